@@ -237,7 +237,7 @@ static bool drained(struct run *r)
 	return counted.open == 0;
 }
 
-static int one_run(const char *hillockd, const char *dir, unsigned number, uint64_t seed, unsigned load_ms, uint16_t port)
+static int one_run(const char *hillockd, const char *dir, unsigned number, uint64_t seed, unsigned load_ms, uint16_t port, const char *between)
 {
 	struct run *r = calloc(1, sizeof *r);
 	ENSURE(r);
@@ -255,6 +255,8 @@ static int one_run(const char *hillockd, const char *dir, unsigned number, uint6
 		pause_ms(5);
 	pause_ms(20 + random % load_ms);
 	broker_kill(broker, SIGKILL);
+	if (between && system(between) != 0)
+		violation(r, "the command between the kill and the start has failed", 0);
 	uint64_t confirmed_before = atomic_load(&r->confirmed);
 	broker = broker_start(hillockd, dir, port);
 	for (int i = 0; i < 4000 && atomic_load(&r->confirmed) == confirmed_before; i++)
@@ -292,23 +294,26 @@ int main(int argc, char **argv)
 {
 	unsigned runs = 5, load_ms = 700;
 	uint64_t seed = 1;
+	const char *between = NULL;
 	if (argc < 3) {
-		(void)fprintf(stderr, "usage: kill9 HILLOCKD DIR [--runs N] [--seed S] [--load-ms N]\n");
+		(void)fprintf(stderr, "usage: kill9 HILLOCKD DIR [--runs N] [--seed S] [--load-ms N] [--between COMMAND]\n");
 		return 1;
 	}
 	for (int i = 3; i + 1 < argc; i += 2) {
 		unsigned long long value = strtoull(argv[i + 1], NULL, 10);
 		if (strcmp(argv[i], "--runs") == 0)
 			runs = (unsigned)value;
+		else if (strcmp(argv[i], "--between") == 0)
+			between = argv[i + 1];
 		else if (strcmp(argv[i], "--seed") == 0)
 			seed = value;
 		else if (strcmp(argv[i], "--load-ms") == 0)
 			load_ms = value > 0 ? (unsigned)value : 1;
 	}
-	uint16_t port = (uint16_t)(20000 + (unsigned)getpid() % 20000);
+	uint16_t port = (uint16_t)(20000 + (unsigned)getpid() % 12000); /* below those that the kernel gives to whoever dials */
 	int bad = 0;
 	for (unsigned n = 0; n < runs && bad == 0; n++) {
-		bad += one_run(argv[1], argv[2], n, seed, load_ms, port);
+		bad += one_run(argv[1], argv[2], n, seed, load_ms, port, between);
 		if (bad)
 			(void)fprintf(stderr, "repeat: kill9 %s DIR --seed %llu --runs %u --load-ms %u\n", argv[1],
 				      (unsigned long long)seed, n + 1, load_ms);
