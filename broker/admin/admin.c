@@ -97,7 +97,7 @@ static enum err fill_payload(struct ask *a, const struct task_view *v, bool bodi
 static enum err fill_result(struct ask *a, const struct task_view *v, bool bodies, struct task_info *out)
 {
 	struct log_record record;
-	out->reason = v->asked;
+	out->reason = v->state == TASK_DEAD && v->code == ERR_DAMAGED ? span_str("its payload cannot be read from the disk") : v->asked;
 	out->gone = v->gone;
 	out->result_size = v->state == TASK_DONE ? v->result_size : 0;
 	if (v->result_addr == 0)

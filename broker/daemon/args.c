@@ -20,6 +20,7 @@ static const char usage_text[] =
 	"  --node NAME        name of this node\n"
 	"  --log-level LEVEL  error, warn, info or debug\n"
 	"  --accept-loss      start although confirmed tasks are damaged, without what cannot be read\n"
+	"  --blobs            fsck reads every blob and compares it with its digest\n"
 	"  --check-config     check the settings and exit\n"
 	"  --print-config     print all settings, explained, as a config file\n"
 	"  --version, --help\n"
@@ -38,7 +39,7 @@ static int usage_error(char *what)
 }
 
 enum option_id { OPT_CONFIG = 256, OPT_DATA, OPT_LISTEN, OPT_NODE, OPT_LOG_LEVEL, OPT_ACCEPT_LOSS, OPT_CHECK, OPT_PRINT,
-	      OPT_VERSION };
+	      OPT_VERSION, OPT_BLOBS };
 
 static const struct option options[] = {
 	{ "config", required_argument, NULL, OPT_CONFIG },
@@ -47,6 +48,7 @@ static const struct option options[] = {
 	{ "node", required_argument, NULL, OPT_NODE },
 	{ "log-level", required_argument, NULL, OPT_LOG_LEVEL },
 	{ "accept-loss", no_argument, NULL, OPT_ACCEPT_LOSS },
+	{ "blobs", no_argument, NULL, OPT_BLOBS },
 	{ "check-config", no_argument, NULL, OPT_CHECK },
 	{ "print-config", no_argument, NULL, OPT_PRINT },
 	{ "version", no_argument, NULL, OPT_VERSION },
@@ -95,6 +97,7 @@ static enum err apply_option(struct args *args, int option, uint32_t *listens, c
 	case OPT_NODE: return config_set(&args->config, "node", optarg, true, text);
 	case OPT_LOG_LEVEL: return config_set(&args->config, "log_level", optarg, true, text);
 	case OPT_ACCEPT_LOSS: args->accept_loss = true; return ERR_OK;
+	case OPT_BLOBS: args->blobs = true; return ERR_OK;
 	case OPT_CHECK: args->check_config = true; return ERR_OK;
 	case OPT_PRINT: args->print_config = true; return ERR_OK;
 	case OPT_CONFIG: return ERR_OK; /* read already */

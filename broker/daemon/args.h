@@ -13,7 +13,7 @@ enum exit_code {
 
 struct args {
 	struct config config;
-	bool check_config, print_config, accept_loss;
+	bool check_config, print_config, accept_loss, blobs;
 	const char *command, *dir; /* "fsck" or "dump" and its directory; NULL = run the broker */
 	int argc;
 	char **argv; /* borrowed */

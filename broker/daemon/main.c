@@ -76,6 +76,30 @@ static void note_out(void *ctx, const char *line, size_t len)
 	host_say(line, len);
 }
 
+static struct tasks_config tasks_config_of(const struct config *c)
+{
+	return (struct tasks_config){
+		.queues_max = (uint32_t)c->queues_max,
+		.producers_max = (uint32_t)c->producers_max,
+		.keys_max = (uint32_t)c->keys_max,
+		.recent_max = (uint32_t)c->recent_max,
+		.retained_max = (uint32_t)c->retained_max,
+		.producer_idle_ms = c->producer_idle_ms,
+		.key_window_ms = c->key_window_ms,
+		.cancel_grace_ms = c->cancel_grace_ms,
+		.auto_create = c->auto_create != 0,
+		.defaults = {
+			.length_max = (int64_t)c->queue_length_max,
+			.max_attempts = (int64_t)c->queue_max_attempts,
+			.lease_ms = (int64_t)c->queue_lease_ms,
+			.backoff_min_ms = (int64_t)c->queue_backoff_min_ms,
+			.backoff_max_ms = (int64_t)c->queue_backoff_max_ms,
+			.expires_ms = (int64_t)c->queue_expires_ms,
+			.retention_ms = (int64_t)c->queue_retention_ms,
+		},
+	};
+}
+
 /* ---- the commands that need no broker ---- */
 
 static int run_offline(const struct args *args)
@@ -87,7 +111,8 @@ static int run_offline(const struct args *args)
 		(void)fprintf(stderr, "hillockd: %s\n", text);
 		return EXIT_DATA;
 	}
-	enum err e = strcmp(args->command, "fsck") == 0 ? offline_fsck(io, stdout) : offline_dump(io, stdout);
+	const struct tasks_config tasks = tasks_config_of(&args->config);
+	enum err e = strcmp(args->command, "fsck") == 0 ? offline_fsck(io, &tasks, args->blobs, stdout) : offline_dump(io, stdout);
 	io->v->free(io);
 	return e == ERR_OK ? EXIT_GOOD : EXIT_DATA;
 }
@@ -222,30 +247,6 @@ static void shard_cost(void *ctx, double *cpu_seconds, double *resident_bytes)
 	host_get_cost(((const struct process *)ctx)->statm, &cost);
 	*cpu_seconds = cost.cpu_seconds;
 	*resident_bytes = (double)cost.resident_bytes;
-}
-
-static struct tasks_config tasks_config_of(const struct config *c)
-{
-	return (struct tasks_config){
-		.queues_max = (uint32_t)c->queues_max,
-		.producers_max = (uint32_t)c->producers_max,
-		.keys_max = (uint32_t)c->keys_max,
-		.recent_max = (uint32_t)c->recent_max,
-		.retained_max = (uint32_t)c->retained_max,
-		.producer_idle_ms = c->producer_idle_ms,
-		.key_window_ms = c->key_window_ms,
-		.cancel_grace_ms = c->cancel_grace_ms,
-		.auto_create = c->auto_create != 0,
-		.defaults = {
-			.length_max = (int64_t)c->queue_length_max,
-			.max_attempts = (int64_t)c->queue_max_attempts,
-			.lease_ms = (int64_t)c->queue_lease_ms,
-			.backoff_min_ms = (int64_t)c->queue_backoff_min_ms,
-			.backoff_max_ms = (int64_t)c->queue_backoff_max_ms,
-			.expires_ms = (int64_t)c->queue_expires_ms,
-			.retention_ms = (int64_t)c->queue_retention_ms,
-		},
-	};
 }
 
 static struct shard_config shard_config_of(const struct args *args, struct io *io, struct process *process, uint16_t *ports)

@@ -6,19 +6,60 @@
 #include "offline.h"
 
 #include "log_lines.h"
-#include "broker/tasks/tasks.h"
+#include "broker/session/part.h"
+#include "broker/tasks/loss.h"
 
 static const char no_store[] = "NOT_FOUND: there is no store in this directory\n";
 
-static void print_line(void *ctx, const char *text)
+struct rehearsal {
+	struct state state; /* first: the log calls back with it */
+	FILE *out;
+};
+
+static void on_note(void *ctx, const char *text)
 {
-	(void)fprintf((FILE *)ctx, "%s\n", text);
+	(void)fprintf(((struct rehearsal *)ctx)->out, "%s\n", text);
 }
 
-enum err offline_fsck(struct io *io, FILE *out)
+static void on_apply(void *ctx, const struct log_entry *entry, const struct log_record *record, bool live)
 {
-	struct log_check check = { .segments = 0 };
-	enum err blobs, e = offline_check(io, &check, print_line, out, &blobs);
+	struct applied applied;
+	parts_apply(ctx, entry, record, live, &applied);
+}
+
+static void on_salvaged(void *ctx, log_readable *readable, void *readable_ctx)
+{
+	struct rehearsal *x = ctx;
+	char text[256];
+	const struct losses cost = tasks_salvaged(x->state.tasks, readable, readable_ctx, 1);
+	losses_print(&cost, text);
+	(void)fprintf(x->out, "a start with --accept-loss costs: %s\n", text);
+}
+
+static enum err rehearse(struct rehearsal *x, struct io *io, struct log_check *check)
+{
+	struct log_config machine = { .io = io, .apply = on_apply, .salvaged = on_salvaged, .note = on_note };
+	char text[256];
+	state_attach(&x->state, &machine);
+	enum err e = log_check_with(&machine, check);
+	if (check->replayed && tasks_verify(x->state.tasks, UINT32_MAX, text) != ERR_OK) {
+		on_note(x, text);
+		return ERR_DAMAGED;
+	}
+	losses_print(tasks_losses(x->state.tasks), text);
+	if (e == ERR_OK && tasks_losses(x->state.tasks)->time_ms != 0)
+		(void)fprintf(x->out, "earlier damage has cost: %s\n", text);
+	return e;
+}
+
+enum err offline_fsck(struct io *io, const struct tasks_config *config, bool read_blobs, FILE *out)
+{
+	struct rehearsal x = { .out = out };
+	struct log_check check;
+	state_open(&x.state, config);
+	enum err e = rehearse(&x, io, &check);
+	enum err blobs = check.replayed ? offline_blobs(io, tasks_blobs(x.state.tasks), read_blobs, out) : ERR_OK;
+	state_free(&x.state);
 	if (e == ERR_OK || e == ERR_DAMAGED)
 		(void)fprintf(out, "segments=%llu batches=%llu records=%llu bytes=%llu damaged_batches=%llu torn_bytes=%llu "
 				   "missing_files=%llu\n",

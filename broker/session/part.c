@@ -11,8 +11,10 @@
 #include "broker/state/blob_index.h"
 #include "broker/state/blocks.h"
 #include "broker/state/types.h"
+#include "broker/tasks/loss.h"
 #include "broker/tasks/tasks_record.h"
 #include "broker/tasks/topics.h"
+#include "record_known.h"
 
 enum { PARTS_MAGIC = 0x504b4c48, PARTS_VERSION = 1 }; /* "HLKP" */
 
@@ -83,6 +85,10 @@ static bool pace_there(const struct state *x) { return tasks_is_paced(x->tasks);
 static void pace_put(const struct state *x, struct buf *out) { tasks_put_pace(x->tasks, out); }
 static enum err pace_get(struct state *x, struct span section, char text[256]) { return tasks_get_pace(x->tasks, section, text); }
 
+static bool losses_there(const struct state *x) { return tasks_losses(x->tasks)->time_ms != 0; }
+static void losses_section(const struct state *x, struct buf *out) { losses_put(x->tasks, out); }
+static enum err losses_read(struct state *x, struct span section, char text[256]) { return losses_get(x->tasks, section, text); }
+
 /* By the settings tasks are read. Topics name queues, and keys name tasks: they come behind the tasks. Topics and schedules hold blobs:
  * those are in front. */
 static const struct part parts[] = {
@@ -100,6 +106,7 @@ static const struct part parts[] = {
 	{ 10, "redrives", NULL, redrives_put, redrives_get },
 	{ 9, "access", NULL, access_put, access_get },
 	{ 19, "pace", pace_there, pace_put, pace_get },
+	{ 17, "losses", losses_there, losses_section, losses_read },
 };
 
 void state_open(struct state *x, const struct tasks_config *config)
@@ -137,7 +144,8 @@ void parts_apply(struct state *x, const struct log_entry *entry, const struct lo
 	    record->kind != REC_REDRIVES && record->kind != REC_BLOCK) {
 		if (record->kind == REC_QUEUE)
 			queue_changes(x, record);
-		tasks_apply(x->tasks, entry, record, live, out);
+		if (live || tasks_behind_gap(x->tasks, record, !access_is_open(x->access)))
+			tasks_apply(x->tasks, entry, record, live, out);
 		return;
 	}
 	*out = (struct applied){ .origin = APPLIED_ADMIN };
@@ -237,4 +245,43 @@ enum err parts_restore(struct state *x, struct span checkpoint, char text[256])
 			return e;
 	}
 	return r.rest.len == 0 ? ERR_OK : damaged(text, "there are more bytes");
+}
+
+/* ---- as the log sees it ---- */
+
+static struct tasks *tasks_of(void *ctx) { return ((struct state *)ctx)->tasks; }
+static enum err on_restore(void *ctx, struct span checkpoint, char text[256]) { return parts_restore(ctx, checkpoint, text); }
+static enum err on_loaded(void *ctx, uint32_t segment, char text[256]) { return tasks_verify(tasks_of(ctx), segment, text); }
+static void on_seal(void *ctx, uint32_t segment, struct buf *out) { tasks_seal(tasks_of(ctx), segment, out); }
+static void on_checkpoint(void *ctx, struct buf *out) { parts_checkpoint(ctx, out); }
+static uint64_t on_checkpoint_size(void *ctx) { return parts_checkpoint_size(ctx); }
+static bool on_segment_live(void *ctx, uint32_t segment) { return tasks_segment_live(tasks_of(ctx), segment); }
+static void on_lost(void *ctx, const struct log_loss *loss) { tasks_lost(tasks_of(ctx), loss); }
+static uint64_t on_numbered(void *ctx) { return tasks_newest(tasks_of(ctx)); }
+
+static enum err on_load_segment(void *ctx, uint32_t segment, struct span index, char text[256])
+{
+	return tasks_load_segment(tasks_of(ctx), segment, index, text);
+}
+
+static void on_reindex(void *ctx, uint32_t segment, const struct log_record *record, struct buf *out)
+{
+	tasks_reindex(tasks_of(ctx), segment, record, out);
+}
+
+void state_attach(struct state *x, struct log_config *config)
+{
+	config->ctx = x;
+	config->record_format = record_format;
+	config->known = record_known;
+	config->restore = on_restore;
+	config->load_segment = on_load_segment;
+	config->loaded = on_loaded;
+	config->reindex = on_reindex;
+	config->seal = on_seal;
+	config->checkpoint = on_checkpoint;
+	config->checkpoint_size = on_checkpoint_size;
+	config->segment_live = on_segment_live;
+	config->lost = on_lost;
+	config->numbered = on_numbered;
 }

@@ -21,6 +21,8 @@ struct state {
 /* Empty, as before the first record. */
 void state_open(struct state *x, const struct tasks_config *config);
 void state_free(struct state *x);
+/* Sets those callbacks of a log that need nothing but the state; it is the context of the others, too. */
+void state_attach(struct state *x, struct log_config *config);
 /* Gives a committed record to its part. *out says who waits for it, as for tasks_apply. */
 void parts_apply(struct state *x, const struct log_entry *entry, const struct log_record *record, bool live, struct applied *out);
 void parts_checkpoint(const struct state *x, struct buf *out);

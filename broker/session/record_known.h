@@ -3,7 +3,7 @@
 
 #include "storage/log/log.h"
 
-/* ERR_OK, or ERR_FOREIGN and a text: a later version has written it. For log_config and log_look; ctx is not used. */
+/* ERR_OK, or ERR_FOREIGN and a text: a later version has written it. For log_config; ctx is not used. */
 enum err record_known(void *ctx, const struct log_record *record, char text[256]);
 /* The first format of a store that may have such a record. For log_config. */
 uint32_t record_format(void *ctx, const struct log_record *record);

@@ -9,6 +9,7 @@
 
 #include "broker/state/blob_index.h"
 #include "broker/state/blocks.h"
+#include "broker/tasks/loss.h"
 #include "conn_tls.h"
 #include "defaults.h"
 #include "admission.h"
@@ -17,7 +18,6 @@
 #include "sysevent.h"
 #include "part.h"
 #include "permit.h"
-#include "record_known.h"
 #include "audit.h"
 
 enum { COMPACT_MS = 1000 };
@@ -55,24 +55,9 @@ uint64_t shard_date(const struct shard *s, uint64_t time_ms)
 
 /* ---- callbacks of the log ---- */
 
-static enum err on_restore(void *ctx, struct span checkpoint, char text[256])
+static struct shard *shard_of(void *state)
 {
-	return parts_restore(&((struct shard *)ctx)->state, checkpoint, text);
-}
-
-static enum err on_load_segment(void *ctx, uint32_t segment, struct span index, char text[256])
-{
-	return tasks_load_segment(((struct shard *)ctx)->tasks, segment, index, text);
-}
-
-static enum err on_loaded(void *ctx, uint32_t segment, char text[256])
-{
-	return tasks_verify(((struct shard *)ctx)->tasks, segment, text);
-}
-
-static void on_reindex(void *ctx, uint32_t segment, const struct log_record *record, struct buf *out)
-{
-	tasks_reindex(((struct shard *)ctx)->tasks, segment, record, out);
+	return (struct shard *)(void *)((char *)state - offsetof(struct shard, state));
 }
 
 /* What sessions and operators hear of at once. */
@@ -87,7 +72,7 @@ static void tell_changed(struct shard *s, const struct log_record *record)
 
 static void on_apply(void *ctx, const struct log_entry *entry, const struct log_record *record, bool live)
 {
-	struct shard *s = ctx;
+	struct shard *s = shard_of(ctx);
 	parts_apply(&s->state, entry, record, live, &s->applied);
 	if (!live || !s->live)
 		return;
@@ -97,35 +82,25 @@ static void on_apply(void *ctx, const struct log_entry *entry, const struct log_
 	confirm_applied(s, record, &s->applied);
 }
 
-static void on_seal(void *ctx, uint32_t segment, struct buf *out)
+static void on_salvaged(void *ctx, log_readable *readable, void *readable_ctx)
 {
-	tasks_seal(((struct shard *)ctx)->tasks, segment, out);
-}
-
-static void on_checkpoint(void *ctx, struct buf *out)
-{
-	parts_checkpoint(&((struct shard *)ctx)->state, out);
-}
-
-static uint64_t on_checkpoint_size(void *ctx)
-{
-	return parts_checkpoint_size(&((struct shard *)ctx)->state);
-}
-
-static bool on_segment_live(void *ctx, uint32_t segment)
-{
-	return tasks_segment_live(((struct shard *)ctx)->tasks, segment);
+	struct shard *s = shard_of(ctx);
+	char text[256];
+	const struct losses cost =
+		tasks_salvaged(s->tasks, readable, readable_ctx, dates_resume(schedules_dates(s->state.schedules), 1, s->clock.date_ms));
+	losses_print(&cost, text);
+	shard_note(s, SHARD_ERROR, "log", "loss", "%s: what lost entries did is undone; tasks set aside are dead letters of class DAMAGED", text);
 }
 
 static void on_fetched(void *ctx, uint64_t addr)
 {
-	struct shard *s = ctx;
+	struct shard *s = shard_of(ctx);
 	FEATURES_CALL(s, fetched, s, addr);
 }
 
 static void on_fatal(void *ctx, const char *what, int errno_value)
 {
-	struct shard *s = ctx;
+	struct shard *s = shard_of(ctx);
 	bool fatal_returned = true;
 	if (s->config.fatal)
 		s->config.fatal(s->config.ctx, what, errno_value);
@@ -134,7 +109,8 @@ static void on_fatal(void *ctx, const char *what, int errno_value)
 
 static void on_log_note(void *ctx, const char *line)
 {
-	shard_note(ctx, SHARD_INFO, "log", "note", "%s", line);
+	static const char routine[] = "checkpoint at"; /* an event has a budget of lines: these must not use up that of the rare ones */
+	shard_note(shard_of(ctx), SHARD_INFO, "log", strncmp(line, routine, sizeof routine - 1) == 0 ? "routine" : "note", "%s", line);
 }
 
 /* ---- callbacks of the task machine ---- */
@@ -211,7 +187,7 @@ static void fill_defaults(struct shard_config *k)
 static enum err open_log(struct shard *s, char text[256])
 {
 	const struct shard_config *k = &s->config;
-	const struct log_config config = {
+	struct log_config config = {
 		.io = s->io,
 		.segment_bytes = k->segment_bytes,
 		.batch_bytes = k->batch_bytes,
@@ -220,23 +196,14 @@ static enum err open_log(struct shard *s, char text[256])
 		.node_name = k->node,
 		.create = k->create,
 		.accept_loss = k->accept_loss,
-		.ctx = s,
-		.record_format = record_format,
-		.known = record_known,
-		.restore = on_restore,
-		.load_segment = on_load_segment,
-		.loaded = on_loaded,
-		.reindex = on_reindex,
-		.apply = on_apply,
-		.seal = on_seal,
-		.checkpoint = on_checkpoint,
-		.checkpoint_size = on_checkpoint_size,
 		.image_above = k->image_above,
-		.segment_live = on_segment_live,
+		.apply = on_apply,
+		.salvaged = on_salvaged,
 		.fetched = on_fetched,
 		.fatal = on_fatal,
 		.note = on_log_note,
 	};
+	state_attach(&s->state, &config);
 	return log_open(&config, &s->log, text);
 }
 
@@ -517,6 +484,7 @@ static uint64_t wait_until_ns(struct shard *s, bool more, uint64_t until_ns)
 	if (s->stop.stage != STOP_NOT)
 		ms = MIN_OF(ms, s->clock.now_ms + 20);
 	ms = MIN_OF(ms, memory_retry_ms(s));
+	ms = MIN_OF(ms, log_next_ms(s->log));
 	for (const struct feature *const *f = s->features; *f; f++)
 		if ((*f)->next_ms)
 			ms = MIN_OF(ms, (*f)->next_ms(s));

@@ -1,4 +1,5 @@
 /* broker/session/shard_stats.c: every figure of a shard by name, for VERB_STATS and for metrics: one list, so that they agree. */
+#include "broker/tasks/loss.h"
 #include "feature.h"
 #include "memory.h"
 
@@ -110,6 +111,16 @@ static void put_tasks(struct shard *s, struct figures *o)
 	figure(o, "queues", (double)tasks_queue_count(s->tasks));
 }
 
+static void put_losses(const struct shard *s, struct figures *o)
+{
+	const struct losses *l = tasks_losses(s->tasks);
+	figure(o, "damage_entries_lost_total", (double)l->entries);
+	figure(o, "damage_tasks_lost_total", (double)l->tasks);
+	figure(o, "damage_tasks_set_aside_total", (double)l->set_aside);
+	figure(o, "damage_queues_made_anew_total", (double)l->queues);
+	figure(o, "damage_time_seconds", l->time_ms ? (double)shard_date(s, l->time_ms) / 1000 : 0);
+}
+
 static void put_log(struct shard *s, struct figures *o)
 {
 	struct log_stats l;
@@ -142,6 +153,7 @@ uint32_t shard_stats(struct shard *s, struct shard_stat *out, uint32_t max)
 	put_shard(s, &o);
 	put_tasks(s, &o);
 	put_log(s, &o);
+	put_losses(s, &o);
 	FEATURES_CALL(s, figures, s, &o);
 	if (s->config.process_stats) {
 		double cpu_seconds = 0, resident_bytes = 0;

@@ -12,5 +12,5 @@ struct keep_item {
 };
 
 /* Appends the record that has it from now on; *bytes: of that. ERR_OK and 0 bytes: it is not needed there any more. ERR_AGAIN: it is being
- * read. ERR_RESOURCE_EXHAUSTED: no room now. ERR_DAMAGED, ERR_NOT_FOUND: it cannot be read. */
+ * read. ERR_RESOURCE_EXHAUSTED: no room now. Others: it cannot be read. */
 enum err keep_propose(struct tasks *t, struct log *log, const struct keep_item *i, size_t *bytes);

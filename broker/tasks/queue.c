@@ -191,7 +191,7 @@ static void id_clear(struct tasks *t, uint32_t id)
 }
 
 /* CREATE of a name that exists by now (two proposals crossed) changes nothing. */
-static bool apply_create(struct tasks *t, const struct queue_view *v)
+bool queue_create(struct tasks *t, const struct queue_view *v)
 {
 	const struct rec_queue *rec = &v->fixed;
 	bool here = rec->queue <= t->queue_count && t->queues[rec->queue - 1]->name_size > 0;
@@ -208,10 +208,22 @@ static bool apply_create(struct tasks *t, const struct queue_view *v)
 	queue_former_set(t, rec->queue, span_of(NULL, 0));
 	q->known = true;
 	q->proposed_create = false;
-	q->paused = false;
+	q->paused = q->guessed = false;
 	q->submitted = q->done = q->failed = q->expired = q->cancelled = q->dead_total = 0;
 	q->settings = queue_settings_over(QUEUE_SETTINGS_BASE, v->settings);
 	return true;
+}
+
+void queue_remove(struct tasks *t, uint32_t id)
+{
+	struct queue *q = t->queues[id - 1];
+	shares_free(t, q);
+	fair_weigh(q);
+	ENSURE(q->ready + q->leased + q->scheduled + q->dead == 0);
+	lanes_forget(t, q);
+	queue_former_set(t, id, span_of(q->name, q->name_size));
+	queue_names_set(t, id, (struct span){ NULL, 0 });
+	topics_queue_removed(t->topics, id);
 }
 
 void apply_queue(struct tasks *t, const struct log_record *record, bool live, struct applied *out)
@@ -224,7 +236,7 @@ void apply_queue(struct tasks *t, const struct log_record *record, bool live, st
 	out->origin = rec.origin;
 	struct queue *q = queue_applied(t, rec.queue);
 	switch ((enum rec_queue_op)rec.op) {
-	case QUEUE_OP_CREATE: out->affected = apply_create(t, &v); return;
+	case QUEUE_OP_CREATE: out->affected = queue_create(t, &v); return;
 	case QUEUE_OP_SET:
 		if (q)
 			q->settings = queue_settings_over(q->settings, v.settings);
@@ -244,15 +256,8 @@ void apply_queue(struct tasks *t, const struct log_record *record, bool live, st
 		return;
 	case QUEUE_OP_REMOVE:
 		out->affected = q && q->alive == 0;
-		if (out->affected) {
-			shares_free(t, q);
-			fair_weigh(q);
-			ENSURE(q->ready + q->leased + q->scheduled + q->dead == 0);
-			lanes_forget(t, q);
-			queue_former_set(t, rec.queue, span_of(q->name, q->name_size));
-			queue_names_set(t, rec.queue, (struct span){ NULL, 0 });
-			topics_queue_removed(t->topics, rec.queue);
-		}
+		if (out->affected)
+			queue_remove(t, rec.queue);
 		return;
 	}
 	ensure_failed("a queue record has a known operation", __FILE__, __LINE__);

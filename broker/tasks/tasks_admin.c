@@ -201,7 +201,7 @@ static bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms)
 	if (!h->fixed)
 		h->retention_ms = t->options[class_options(h->class)].retention_ms;
 	h->final = TASK_UNKNOWN;
-	h->counted = group_recalled(t, task, (enum counted)h->counted);
+	h->counted = (uint8_t)group_recalled(t, task, (enum counted)h->counted);
 	h->failed = 0;
 	if (h->life) { /* its time begins anew */
 		h->life->close_ms = 0;
@@ -291,12 +291,16 @@ enum err task_cancel(struct tasks *t, struct log *log, uint64_t task, uint64_t n
 		phase_say(t, h, PHASE_CANCELLING, ERR_OK, t->reason);
 		return ERR_OK;
 	}
-	if (!h)
-		h = hot_new(t, task, class);
+	task_withhold(t, h ? h : hot_new(t, task, class));
+	return ERR_OK;
+}
+
+void task_withhold(struct tasks *t, struct hot *h)
+{
+	t->peeked.count = 0;
 	view_take(t, h);
 	h->settling = true;
 	view_timer(t, h);
-	return ERR_OK;
 }
 
 uint32_t tasks_group_held(const struct tasks *t, struct span name)

@@ -186,7 +186,7 @@ uint32_t after_shape(struct tasks *t, const struct producer *p, uint64_t seq, ui
 
 static void resolve_task(struct tasks *t, uint64_t task, struct dependency *out)
 {
-	enum task_state state = after_outcome(t, task);
+	enum task_state state = task_in_doubt(t, task) ? TASK_UNKNOWN : after_outcome(t, task);
 	if (state == TASK_READY) {
 		buf_append(out->found, &task, sizeof task);
 	} else if (is_bad((uint8_t)state) && !out->bad) {

@@ -20,6 +20,7 @@
 #include "wire/base/map64.h"
 #include "fair.h"
 #include "broker/state/hash.h"
+#include "loss.h"
 #include "owner.h"
 #include "tasks.h"
 #include "tasks_record.h"
@@ -206,6 +207,7 @@ struct queue {
 	uint8_t *former;                /* the name of the queue that was removed from here, until there is another */
 	bool paused;
 	bool proposed_create;           /* (v) */
+	bool guessed;                   /* (v) its name is: the record that made it was lost */
 	bool known;                     /* a record has made it; else the id was only proposed */
 	struct queue_settings settings;
 	struct shares shares;           /* weights of principals, where it is fair */
@@ -286,6 +288,14 @@ struct leases {                         /* lease.h */
 	bool limbo_ends;
 };
 
+struct salvage {                        /* loss.c: a start that accepts loss */
+	struct losses cost;
+	uint64_t doubt_first, doubt_count; /* numbers that may have been those of other tasks */
+	uint64_t skipped;               /* numbers that damaged records have taken since the last intact one */
+	uint32_t unindexed;             /* the segment whose index is being made, once that has met a gap */
+	bool gap, holes;                /* records were not applied; indexes may lack tasks that live */
+};
+
 struct topics;
 struct taken;
 struct event_view;
@@ -302,7 +312,9 @@ struct tasks {
 	uint64_t memory;          /* (v) */
 	uint64_t random;          /* (v) */
 	uint64_t proposed_task;   /* (v) behind the numbers that records on their way take */
+	struct salvage salvage;   /* (v) */
 	/* durable */
+	struct losses losses;
 	struct rules rules;
 	bool rules_said;           /* by the log; else they are those of the process */
 	uint64_t next_task, time_ms;
@@ -396,7 +408,12 @@ struct hot **hots_sorted(const struct tasks *t, bool (*keep)(const struct hot *h
 /* The number of the next task that is proposed. */
 static inline uint64_t tasks_next_number(const struct tasks *t) { return MAX_OF(t->proposed_task, t->next_task); }
 
+/* loss.c */
+static inline bool task_in_doubt(const struct tasks *t, uint64_t task) { return task - t->salvage.doubt_first < t->salvage.doubt_count; }
+void loss_drop_unindexed(struct tasks *t); /* tasks that live, and of which no index knows the queue */
+
 /* tasks_segment.c */
+void segment_skip_to(struct tasks *t, struct task_segment *s, uint64_t number); /* those before it are no tasks: their class is 0 */
 struct task_segment *segment_for_append(struct tasks *t, uint32_t id, uint64_t base);
 void segment_append(struct tasks *t, struct task_segment *s, uint32_t count, uint64_t addr, uint32_t class);
 uint32_t submit_class(struct tasks *t, const struct submit_view *v); /* of the tasks in a record (tasks_submit.c) */
@@ -458,6 +475,8 @@ static inline struct span queue_vnet(const struct queue *q)
 void apply_queue(struct tasks *t, const struct log_record *record, bool live, struct applied *out);
 bool queue_propose(struct tasks *t, struct log *log, struct span name, uint32_t id, enum rec_queue_op op,
 		   const struct queue_settings *settings, enum applied_origin origin);
+bool queue_create(struct tasks *t, const struct queue_view *v); /* as their records do */
+void queue_remove(struct tasks *t, uint32_t id);
 void queues_free(struct tasks *t);
 
 /* fifo.c: ranges of numbers, first in, first out */
@@ -634,6 +653,7 @@ static inline struct rec_settle_item item_of(const struct tasks *t, const struct
  * particular. False: the log has no room. */
 bool settle_propose_texts(struct log *log, enum applied_origin origin, const struct rec_settle_item *items, uint32_t count,
 			  struct span texts, const char *worker);
+void task_withhold(struct tasks *t, struct hot *h); /* it waits, and a record that settles it is under way */
 /* tasks_propose_cancel, with who waits for the answer. */
 enum err task_cancel(struct tasks *t, struct log *log, uint64_t task, uint64_t now_ms, enum applied_origin origin,
 		     uint32_t *records, char text[256]) MUST_CHECK;

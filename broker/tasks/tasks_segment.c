@@ -340,6 +340,16 @@ void segment_append(struct tasks *t, struct task_segment *s, uint32_t count, uin
 	s->live_count += count;
 }
 
+void segment_skip_to(struct tasks *t, struct task_segment *s, uint64_t number)
+{
+	if (number <= s->base + s->count)
+		return;
+	uint32_t first = s->count, count = (uint32_t)(number - s->base - s->count);
+	segment_append(t, s, count, (uint64_t)s->id << 32 | (first ? s->offsets[first - 1] + 1 : 0), 0); /* no record is there */
+	bits_fill(s->live, first, count, false);
+	s->live_count -= count;
+}
+
 void segment_append_extra(struct tasks *t, struct task_segment *s, uint32_t count, uint64_t lane, uint64_t order)
 {
 	struct segment_extra *last = s->extra_count ? &s->extras[s->extra_count - 1] : NULL;
@@ -613,9 +623,16 @@ void tasks_reindex(struct tasks *t, uint32_t segment, const struct log_record *r
 	bool is_event = record && record->kind == REC_EVENT && rec_event_read(record->body, &event) == ERR_OK;
 	if (record && (!known || (!is_event && (record->kind != REC_SUBMIT || rec_submit_read(record->body, &v) != ERR_OK))))
 		return;
-	if (record && !t->reindexed) {
+	bool gaps = known && t->salvage.unindexed == segment;
+	if ((record || gaps) && !t->reindexed) {
 		t->reindexed = mem_resize(t, NULL, 0, sizeof *t->reindexed);
 		*t->reindexed = (struct task_segment){ .id = segment, .base = known->base };
+	}
+	if (gaps) {
+		uint64_t end = known->base + known->count, first = !record ? end : is_event ? event.first_task : v.first_task;
+		if (first == 0 || first > end)
+			return; /* nobody can tell which numbers it has made */
+		segment_skip_to(t, t->reindexed, first);
 	}
 	if (is_event) {
 		topics_event_append(t, t->reindexed, &event, record->addr);

@@ -232,7 +232,7 @@ static enum err apply_item(struct tasks *t, const struct settlement *s)
 {
 	uint32_t class;
 	struct hot *h;
-	if (!task_open(t, s->item.task, &class, &h))
+	if (!task_open(t, s->item.task, &class, &h) || task_in_doubt(t, s->item.task))
 		return ERR_LATE_RESULT;
 	if (s->kind == PAYLOAD_BLOB && !task_blob(t, class, s->text)) { /* gone between the proposal and this: the lease stays */
 		if (h)
@@ -260,6 +260,10 @@ static enum err apply_item(struct tasks *t, const struct settlement *s)
 		h->failed++;
 	else if (s->item.verb == REPORT_FAIL)
 		(h = hot_new(t, s->item.task, class))->failed = 1;
+	if (s->item.code == ERR_DAMAGED && s->origin == APPLIED_INTERNAL) {
+		t->losses.set_aside++;
+		t->losses.time_ms = s->time_ms;
+	}
 	task_finish(t, s->item.task, h, class, s);
 	return ERR_OK;
 }

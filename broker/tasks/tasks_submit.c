@@ -595,6 +595,8 @@ static void arrival_refuse(struct tasks *t, struct arrival *a, uint32_t count, e
 	segment_drop_range(t, a->first_task + a->done, count);
 	if (code == ERR_OK)
 		t->duplicates_total += count;
+	else if (t->salvage.gap) /* what it needs was in the gap, most likely */
+		t->salvage.cost.tasks += count;
 	a->done += count;
 }
 

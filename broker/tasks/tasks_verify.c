@@ -48,6 +48,8 @@ static enum err verify_run(struct verify *v, struct task_segment *s, uint32_t fi
 {
 	struct tasks *t = v->t;
 	uint32_t live = segment_count_live(s, first, end - first), queue = class_queue(class), options = class_options(class);
+	if (class == 0 && live == 0) /* numbers that were lost */
+		return ERR_OK;
 	if (queue == 0 || queue > t->queue_count || (options != OPTIONS_MAX && options >= t->options_count))
 		return damaged(v, "segment %u: task %llu has queue %u and options %u, and there are %u and %u", s->id,
 			       (unsigned long long)(s->base + first), queue, options, t->queue_count, t->options_count);
@@ -132,7 +134,9 @@ static enum err verify_all(struct verify *v)
 	if (e == ERR_OK)
 		e = blobs_verify(t->blobs, v->text);
 	for (uint32_t id = 1; id <= t->queue_count && e == ERR_OK; id++) {
-		const struct queue *q = t->queues[id - 1];
+		struct queue *q = t->queues[id - 1];
+		if (t->salvage.holes)
+			q->alive = MIN_OF(q->alive, v->alive[id]);
 		if (q->alive != v->alive[id])
 			e = damaged(v, "queue %.*s: its counter says %llu open tasks and dead letters, and there are %llu", q->name_size,
 				    (const char *)q->name, (unsigned long long)q->alive, (unsigned long long)v->alive[id]);
@@ -189,6 +193,8 @@ enum err tasks_verify(struct tasks *t, uint32_t segment, char text[256])
 	struct verify v = { .t = t, .alive = calloc((size_t)t->queue_count + 1, sizeof *v.alive), .text = text };
 	uint32_t last = t->segment_count ? t->segments[t->segment_count - 1]->id : 0;
 	ENSURE(v.alive != NULL && !t->begun);
+	if (t->salvage.holes)
+		loss_drop_unindexed(t);
 	enum err e = verify_all(&v);
 	if (e == ERR_OK && last > segment)
 		e = damaged(&v, "it has tasks in segment %u, and the log goes on in segment %u", last, segment);

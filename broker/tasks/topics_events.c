@@ -22,10 +22,10 @@ size_t topics_publish_bytes(size_t head, uint32_t count, size_t payload)
 bool topics_propose_events(struct tasks *t, struct log *log, const struct topics_publish *p, uint64_t now_ms)
 {
 	const struct event_view v = {
-		.fixed = { .version = REC_VERSION, .flags = p->blobs ? EVENT_BLOB : 0,
+		.fixed = { .version = REC_EVENT_NUMBERED, .flags = p->blobs ? EVENT_BLOB : 0,
 			   .queue_count = (uint16_t)p->queue_count, .head_size = (uint16_t)p->head.len,
 			   .count = p->count, .id_hi = p->id.hi, .id_lo = p->id.lo, .submitted_ms = now_ms },
-		.queues = p->queues, .sizes = p->sizes, .head = p->head, .payload = p->payload,
+		.first_task = tasks_next_number(t), .queues = p->queues, .sizes = p->sizes, .head = p->head, .payload = p->payload,
 	};
 	uint64_t addr;
 	ENSURE(p->queue_count > 0 && p->queue_count <= TOPIC_FEEDS_MAX && p->count > 0);
@@ -33,6 +33,7 @@ bool topics_propose_events(struct tasks *t, struct log *log, const struct topics
 	if (!body)
 		return false;
 	rec_event_write(&v, body);
+	t->proposed_task = v.first_task + (uint64_t)p->count * p->queue_count;
 	for (uint32_t i = 0; i < p->queue_count; i++)
 		t->queues[p->queues[i] - 1]->proposed += p->count;
 	return true;

@@ -39,8 +39,9 @@ enum err rec_event_read(struct span body, struct event_view *out)
 {
 	struct reader r = { .rest = body };
 	read_into(&r, &out->fixed, sizeof out->fixed);
-	if (r.failed || out->fixed.version != REC_VERSION || out->fixed.count == 0 || out->fixed.count > LIMIT_FRAME_ITEMS ||
-	    out->fixed.queue_count == 0 || out->fixed.queue_count > TOPIC_FEEDS_MAX)
+	out->first_task = out->fixed.version == REC_EVENT_NUMBERED ? read_u64(&r) : 0;
+	if (r.failed || (out->fixed.version != REC_VERSION && out->first_task == 0) || out->fixed.count == 0 ||
+	    out->fixed.count > LIMIT_FRAME_ITEMS || out->fixed.queue_count == 0 || out->fixed.queue_count > TOPIC_FEEDS_MAX)
 		return ERR_DAMAGED;
 	out->queues = (const uint16_t *)(const void *)read_padded(&r, out->fixed.queue_count * sizeof(uint16_t)).data;
 	out->sizes = (const uint32_t *)(const void *)read_padded(&r, out->fixed.count * sizeof(uint32_t)).data;
@@ -51,7 +52,7 @@ enum err rec_event_read(struct span body, struct event_view *out)
 
 size_t rec_event_size(const struct event_view *v)
 {
-	return sizeof v->fixed + align_up(v->fixed.queue_count * sizeof(uint16_t), 8) +
+	return sizeof v->fixed + (v->first_task ? sizeof v->first_task : 0) + align_up(v->fixed.queue_count * sizeof(uint16_t), 8) +
 	       align_up(v->fixed.count * sizeof(uint32_t), 8) + align_up(v->head.len, 8) + v->payload.len;
 }
 
@@ -59,6 +60,8 @@ void rec_event_write(const struct event_view *v, uint8_t *out)
 {
 	ENSURE(v->fixed.head_size == v->head.len);
 	out = write_padded(out, &v->fixed, sizeof v->fixed);
+	if (v->first_task)
+		out = write_padded(out, &v->first_task, sizeof v->first_task);
 	out = write_padded(out, v->queues, v->fixed.queue_count * sizeof(uint16_t));
 	out = write_padded(out, v->sizes, v->fixed.count * sizeof(uint32_t));
 	out = write_padded(out, v->head.data, v->head.len);

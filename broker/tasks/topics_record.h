@@ -1,8 +1,8 @@
 /* broker/tasks/topics_record.h: the bodies of the records of topics and events on disk. The rules of tasks_record.h hold.
  *
  *   REC_TOPIC   rec_topic | vnet | pattern
- *   REC_EVENT   rec_event | u16 queues[queue_count] | u32 sizes[count] | head | payloads
- *               (takes queue_count * count task numbers: first those of the first queue)
+ *   REC_EVENT   rec_event | u64 number of the first task (from version 2 on) | u16 queues[queue_count] | u32 sizes[count] | head |
+ *               payloads (takes queue_count * count task numbers: first those of the first queue)
  *   REC_RETAIN  rec_retain | in version 2, where the value is a blob: its name, struct blob_ref | frame | vnet | type | key
  *               (frame_size 0: the value has ended)
  *   REC_TAKEN   rec_taken | vnet */
@@ -10,7 +10,7 @@
 
 #include "tasks_record.h"
 
-enum { REC_RETAIN_BLOB = 2 /* the version */, EVENT_BLOB = 1 /* the flag: each payload names a blob */ };
+enum { REC_RETAIN_BLOB = 2, REC_EVENT_NUMBERED = 2 /* versions */, EVENT_BLOB = 1 /* the flag: each payload names a blob */ };
 enum rec_topic_op { TOPIC_OP_ADD = 1, TOPIC_OP_REMOVE = 2 };
 struct rec_topic {
 	uint8_t version, op, kind;
@@ -39,6 +39,7 @@ _Static_assert(sizeof(struct rec_taken) == 24, "on disk");
 struct topic_view { struct rec_topic fixed; struct span vnet, pattern; };
 struct event_view {
 	struct rec_event fixed;
+	uint64_t first_task; /* its number; 0 = version 1: the next one */
 	const uint16_t *queues;
 	const uint32_t *sizes;
 	struct span head, payload;

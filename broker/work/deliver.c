@@ -10,9 +10,10 @@
  * 4. The work of a turn is bounded; what is left goes on in the next. */
 #include "broker/directory/directory.h"
 #include "broker/session/permit.h"
+#include "broker/tasks/loss.h"
 #include "outlet.h"
 
-enum { FRAMES_PER_TURN = 2048, BYTES_PER_TURN = 32 << 20, BROKEN_RETRY_MS = 1000 };
+enum { FRAMES_PER_TURN = 2048, BYTES_PER_TURN = 32 << 20, BROKEN_RETRY_MS = 1000, NO_ROOM_RETRY_MS = 10 };
 
 /* ---- lists ---- */
 
@@ -374,6 +375,7 @@ static uint32_t measure(struct shard *s, const struct submit_record *r, const st
 	return count;
 }
 
+/* Its payloads are not to be had now. True: they never will be, and it is out of the way. */
 static bool park(struct shard *s, struct outlet *o, const struct ready_run *run, enum err e)
 {
 	if (e == ERR_AGAIN || e == ERR_RESOURCE_EXHAUSTED) {
@@ -383,15 +385,23 @@ static bool park(struct shard *s, struct outlet *o, const struct ready_run *run,
 		s->work->parked = o;
 		return false;
 	}
+	uint32_t aside = e == ERR_IO ? 0 : tasks_set_aside(s->tasks, s->log, run);
+	s->counters.deliver_damaged_total++;
+	if (o->told_addr != run->addr)
+		shard_note(s, SHARD_ERROR, "deliver", "damaged",
+			   "queue=%.*s task=%llu segment=%u offset=%llu code=%s tasks=%u: the stored payloads cannot be read; %s",
+			   (int)o->name_len, o->name ? o->name : "", (unsigned long long)run->first_task, log_addr_segment(run->addr),
+			   (unsigned long long)log_addr_offset(run->addr), err_name(e), run->count,
+			   e == ERR_IO ? "the queue is held and tried again every second; a start with --accept-loss gives them up"
+				       : "they become dead letters");
+	o->told_addr = run->addr;
+	if (aside > 0) {
+		hold_urgent(s); /* tasks of their ordering keys wait for it */
+		return true;
+	}
 	o->broken_task = run->first_task;
 	s->work->outlets_broken++;
-	s->work->broken_retry_ms = s->clock.now_ms + BROKEN_RETRY_MS;
-	s->counters.deliver_damaged_total++;
-	shard_note(s, SHARD_ERROR, "deliver", "damaged",
-		   "queue=%.*s task=%llu segment=%u offset=%llu code=%s: the stored payload cannot be read; the queue is held and "
-		   "tried again every second, until it can be read or the task is cancelled",
-		   (int)o->name_len, o->name ? o->name : "", (unsigned long long)run->first_task,
-		   log_addr_segment(run->addr), (unsigned long long)log_addr_offset(run->addr), err_name(e));
+	s->work->broken_retry_ms = s->clock.now_ms + (e == ERR_IO ? BROKEN_RETRY_MS : NO_ROOM_RETRY_MS);
 	return false;
 }
 

@@ -246,7 +246,7 @@ static enum err item_of(struct session *session, uint64_t task, struct result_it
 		return ERR_AGAIN;
 	if (e != ERR_OK) {
 		shard_note(s, SHARD_ERROR, "results", "damaged", "task=%llu code=%s", (unsigned long long)task, err_name(e));
-		item->code = (uint16_t)e;
+		item->code = (uint16_t)(e == ERR_IO ? ERR_DAMAGED : e);
 		return ERR_OK;
 	}
 	*bytes = settle_record_result(&record, task, kind);

@@ -80,7 +80,8 @@ static void made(void *ctx)
 		 log->image.res == -ECHILD ? "was ended" : strerror(-log->image.res));
 }
 
-static void take(struct log *log)
+/* The head of a checkpoint of this moment. */
+static void take_head(struct log *log)
 {
 	struct segments *s = &log->segments;
 	struct checkpoint_segment *live =
@@ -94,7 +95,7 @@ static void take(struct log *log)
 			continue;
 		segment->dead = !log->config.segment_live(log->config.ctx, segment->number);
 		if (!segment->dead)
-			live[count++] = (struct checkpoint_segment){ .number = segment->number, .bytes = segment->bytes };
+			live[count++] = (struct checkpoint_segment){ segment->number, segment->lost_words, segment->bytes };
 	}
 	log->taken = (struct checkpoint){
 		.index = log->applied_index, .term = log->applied_term, .hash = log->applied_hash,
@@ -104,6 +105,26 @@ static void take(struct log *log)
 	log->taken_index = log->applied_index;
 	log->taken_since = log->since_checkpoint;
 	log->since_checkpoint = 0;
+}
+
+int checkpoint_write(struct log *log)
+{
+	struct buf bytes = { NULL, 0, 0 };
+
+	take_head(log);
+	make(log, &bytes);
+	checkpoint_free(&log->taken);
+	int res = io_replace_file(log->config.io, "checkpoint", buf_span(&bytes));
+	if (errno_is_full(res) && reserve_give(log, bytes.len))
+		res = io_replace_file(log->config.io, "checkpoint", buf_span(&bytes));
+	log->checkpoint_bytes = log->stats.checkpoint_bytes = bytes.len;
+	buf_free(&bytes);
+	return res;
+}
+
+static void take(struct log *log)
+{
+	take_head(log);
 	log->checkpoint_busy = true;
 	log->checkpoint_busy_forced = log->checkpoint_forced;
 	log->checkpoint_forced = false;
@@ -131,7 +152,7 @@ void checkpoint_finished(void *ctx, struct replace_job *job, bool done)
 	if (job->kind == JOB_IDENTITY) {
 		log->identity.format = (uint32_t)job->number;
 		log->format_rises = false;
-		log_note(log, "the store has format %u now: earlier versions of hillockd cannot open it any more", log->identity.format);
+		identity_risen(log);
 	}
 	if (job->kind != JOB_CHECKPOINT)
 		return;

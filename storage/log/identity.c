@@ -56,7 +56,7 @@ static enum err read_checked(struct io *io, const char *name, char lines[SMALL_F
 		if (res < 0 || len <= TAIL || strlen(lines) != len ||
 		    sscanf(lines + len - TAIL, "crc %8" SCNx32, &crc) != 1 ||
 		    crc32c(0, span_of(lines, len - TAIL)) != crc) {
-			(void)snprintf(text, 256, "the file \"%s\" is damaged: restore it from a backup", name);
+			(void)snprintf(text, 256, "the file \"%s\" is damaged", name);
 			e = ERR_DAMAGED;
 		} else {
 			lines[len - TAIL] = 0;
@@ -88,12 +88,19 @@ enum err identity_write(struct io *io, const struct identity *identity, char tex
 	return err_of_res(res);
 }
 
+void identity_risen(struct log *log)
+{
+	log_note(log, "the store has format %u now: earlier versions of hillockd cannot open it any more", log->identity.format);
+}
+
 enum err identity_read(struct io *io, uint32_t format, struct identity *out, char text[256])
 {
 	char lines[SMALL_FILE_MAX], state[16];
 	int end = 0;
 
 	enum err e = read_checked(io, "identity", lines, text);
+	if (e == ERR_DAMAGED)
+		(void)snprintf(text, 256, "the file \"identity\" is damaged: restore it from a backup");
 	if (e != ERR_OK)
 		return e;
 	memset(out, 0, sizeof *out);

@@ -486,6 +486,7 @@ void log_drive(struct log *log)
 		landed(log);
 	if (log->apply_next < log->cache.next)
 		apply_committed(log);
+	reach_drive(log);
 	if (log->cache.completed > 0)
 		cache_drive(log);
 	if (log->applied_segment < log->segments.active || log->checkpoint_wanted || log->checkpoint_forced)
@@ -576,7 +577,7 @@ void log_close(struct log *log)
 
 	/* Zeros, reads and background files may still be on their way, and own memory of ours. */
 	for (int idle = 0; idle < 64 && (log->flying || log->cache.reading > log->cache.completed || log->replace.busy ||
-					 log->segments.zero_busy || log->discard.busy);
+					 log->segments.zero_busy || log->discard.busy || log->reach.busy);
 	     idle++) {
 		(void)io_reap(io, io_now_ns(io) + 1000000000ull);
 		if (log->landed)
@@ -585,6 +586,8 @@ void log_close(struct log *log)
 	while (log->imaging)
 		(void)io_reap(io, io_now_ns(io) + 1000000000ull);
 	log->replace.busy = false;
+	if (log->reach.file >= 0)
+		io->v->close(io, log->reach.file);
 	cache_free(log);
 	replace_free(&log->replace);
 	segments_free(&log->segments);

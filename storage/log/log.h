@@ -47,6 +47,19 @@ struct log_entry {
 	uint64_t time_ms;   /* wall clock of the proposer, never below that of the entry before */
 };
 
+/* A place where confirmed bytes cannot be read. */
+struct log_loss {
+	uint32_t segment;
+	uint64_t offset, bytes;
+	uint64_t entries;                /* that are missing there, whole or in part */
+	const struct log_record *record; /* where it is one record: its kind and size are right, its body is not. Else NULL */
+	bool applied;                    /* the checkpoint has what these records did */
+	bool unindexed;                  /* ... and `reindex` is at this place now */
+	bool end;                        /* the replay is over, and nobody knows how much followed */
+	uint64_t numbered;               /* with `end`: what config.numbered has said last; 0 = not known */
+};
+typedef bool log_readable(void *ctx, uint64_t addr);
+
 struct log_config {
 	struct io *io;
 	uint64_t segment_bytes;    /* >= LIMIT_SEGMENT_BYTES_MIN, a multiple of DISK_BLOCK, >= 2 * batch_bytes */
@@ -81,6 +94,11 @@ struct log_config {
 	uint64_t (*checkpoint_size)(void *ctx);
 	uint64_t image_above;
 	bool (*segment_live)(void *ctx, uint32_t segment);
+	/* With accept_loss: each gap, in order with the records; then, where there was damage, a last word before the checkpoint that leaves
+	 * it behind. `numbered`: how many things the records have made so far, to tell what a lost end has cost. All may be NULL. */
+	void (*lost)(void *ctx, const struct log_loss *loss);
+	void (*salvaged)(void *ctx, log_readable *readable, void *readable_ctx);
+	uint64_t (*numbered)(void *ctx);
 	/* A fetch that answered ERR_AGAIN may be tried again now. Called from log_drive. */
 	void (*fetched)(void *ctx, uint64_t addr);
 	/* Storage is lost or lies. Must not return. */
@@ -111,6 +129,8 @@ void log_flush(struct log *log, uint64_t now_ms);
 /* Runs what completed: Raft steps, apply of what is committed, `fetched`, segment preparation, deletion, checkpoints.
  * Cheap when there is nothing to do. Call once a turn after io_reap. */
 void log_drive(struct log *log);
+/* When log_drive has something to do by itself (monotonic ms); UINT64_MAX: never. */
+uint64_t log_next_ms(const struct log *log);
 /* A batch is pending and no write is in flight: a log_flush starts one. */
 bool log_waiting(const struct log *log);
 /* How long a write has taken lately, until its completion was seen. */
@@ -120,7 +140,7 @@ bool log_busy(const struct log *log);
 
 /* The record at `addr`, checksum verified. ERR_OK: *out borrows memory that stays until the next log_drive.
  * ERR_AGAIN: being read from disk; `fetched` will be called. ERR_RESOURCE_EXHAUSTED: too many reads under way, try after the
- * next `fetched`. ERR_DAMAGED, ERR_NOT_FOUND (deleted segment). */
+ * next `fetched`. ERR_IO: a call has failed, and the next may not. ERR_DAMAGED, ERR_NOT_FOUND (deleted segment). */
 enum err log_fetch(struct log *log, uint64_t addr, struct log_record *out) MUST_CHECK;
 
 enum log_room {
@@ -158,20 +178,13 @@ struct log_check {
 	uint64_t segments, batches, records, bytes;
 	uint64_t damaged_batches, torn_bytes, missing_files;
 	bool would_lose_confirmed;
+	bool replayed; /* to the end: the state machine is as a start would have it */
 };
 /* Checks every file in io's directory; `line` gets findings in plain words, one at a time. ERR_OK when clean or only a
  * torn, never confirmed tail; ERR_DAMAGED when confirmed bytes are lost; ERR_FOREIGN, ERR_NOT_FOUND, ERR_LOCKED. */
 enum err log_check_dir(struct io *io, struct log_check *out, void (*line)(void *ctx, const char *text), void *ctx) MUST_CHECK;
-/* The same, and what is in the log: the state of the checkpoint, if there is one, and how far it goes; then every record that can be
- * read. */
-struct log_look {
-	void (*state)(void *ctx, struct span state, uint64_t index);
-	void (*each)(void *ctx, const struct log_entry *entry, const struct log_record *record);
-	void *ctx;
-	enum err (*known)(void *ctx, const struct log_record *record, char text[256]); /* as in log_config; may be NULL */
-};
-enum err log_check_with(struct io *io, struct log_check *out, void (*line)(void *ctx, const char *text), void *ctx,
-			const struct log_look *look) MUST_CHECK;
+/* The same with a state machine, which gets what a start with accept_loss would give it. Findings go to its `note`. */
+enum err log_check_with(const struct log_config *machine, struct log_check *out) MUST_CHECK;
 /* Walks all readable records in order (for dump). */
 enum err log_walk_dir(struct io *io, void (*each)(void *ctx, const struct log_entry *entry, const struct log_record *record),
 		      void *ctx) MUST_CHECK;

@@ -226,6 +226,7 @@ static bool chunk_submit(struct chunk *chunk)
 
 	ENSURE(segment != NULL);
 	int file = segments_reader(&log->segments, segment, log->turn);
+	chunk->result = file;
 	if (file < 0)
 		return false;
 	segment->reads++;
@@ -241,7 +242,6 @@ static bool chunk_submit(struct chunk *chunk)
 
 static enum err chunk_wait(struct chunk *chunk, uint64_t addr)
 {
-	chunk->ahead = false;
 	if (chunk->waiting >= LOG_WAITERS_MAX)
 		return ERR_RESOURCE_EXHAUSTED;
 	if (chunk->waiting == chunk->waiters_cap) {
@@ -276,9 +276,12 @@ static enum err chunk_begin(struct log *log, struct segment *segment, uint64_t f
 	c->chunk_total += chunk->size;
 	log->stats.cache_misses++;
 	if (!chunk_submit(chunk)) {
-		log_note(log, "segment %08x cannot be opened for reading", segment->number);
+		int error = (int)-chunk->result;
+		if (!segment->wary)
+			log_note(log, "segment %08x cannot be opened for reading: %s", segment->number, strerror(error));
+		segment->wary = true;
 		chunk_free(c, c->chunk_count - 1);
-		return ERR_DAMAGED;
+		return error == ENOENT ? ERR_DAMAGED : ERR_IO;
 	}
 	c->reading++;
 	*out = chunk;
@@ -295,10 +298,13 @@ static enum err chunk_read(struct log *log, struct segment *segment, uint64_t ad
 		return ERR_DAMAGED; /* its header promises more than was ever written */
 	if (log->cache.reading >= LOG_READS_MAX)
 		return ERR_RESOURCE_EXHAUSTED;
-	uint64_t len = MIN_OF(MAX_OF(least, (uint64_t)ahead), segment->bytes - from);
+	uint64_t len = MIN_OF(MAX_OF(least, segment->wary ? 0 : (uint64_t)ahead), segment->bytes - from);
 	struct chunk *chunk;
 	enum err e = chunk_begin(log, segment, from, (size_t)len, &chunk);
-	return e == ERR_OK ? chunk_wait(chunk, addr) : e;
+	if (e != ERR_OK)
+		return e;
+	chunk->only = len == least ? addr : 0;
+	return chunk_wait(chunk, addr);
 }
 
 /* Begins to read what lies behind the chunk, and the end of it once more: a record like this one may begin there. Half of the reads
@@ -310,12 +316,11 @@ static void read_ahead(struct log *log, struct segment *segment, struct chunk *c
 	size_t again = MIN_OF(align_up(record, DISK_BLOCK), chunk->len / 2 / DISK_BLOCK * DISK_BLOCK);
 	struct chunk *next;
 
-	if (end >= segment->bytes || c->reading >= LOG_READS_MAX / 2)
+	if (segment->wary || end >= segment->bytes || c->reading >= LOG_READS_MAX / 2)
 		return;
 	chunk->followed = true;
 	uint64_t len = MIN_OF((uint64_t)c->chunk_most, segment->bytes - (end - again));
-	if (chunk_begin(log, segment, end - again, (size_t)len, &next) == ERR_OK)
-		next->ahead = true;
+	(void)chunk_begin(log, segment, end - again, (size_t)len, &next);
 }
 
 /* One read came back. True when the chunk is finished. */
@@ -328,16 +333,18 @@ static bool chunk_advance(struct chunk *chunk)
 	segments_read_done(&log->segments, chunk->segment);
 	if (chunk->result > 0)
 		chunk->filled += (size_t)chunk->result / DISK_BLOCK * DISK_BLOCK;
-	bool gone = segments_find(&log->segments, chunk->segment) == NULL;
+	struct segment *segment = segments_find(&log->segments, chunk->segment);
 	bool partial = chunk->result >= DISK_BLOCK && chunk->filled < chunk->len;
-	if (!gone && (again || partial) && chunk_submit(chunk))
+	if (segment && (again || partial) && chunk_submit(chunk))
 		return false;
 	chunk->state = chunk->filled == chunk->len ? CHUNK_READY : CHUNK_FAILED;
 	chunk->used = log->turn;
-	if (chunk->state == CHUNK_FAILED && !gone)
+	if (chunk->state == CHUNK_FAILED && segment && !segment->wary) {
 		log_note(log, "cannot read segment %08x at %llu: %s", chunk->segment,
 			 (unsigned long long)(chunk->offset + chunk->filled),
 			 chunk->result < 0 ? strerror((int)-chunk->result) : "the file is shorter than it was");
+		segment->wary = true;
+	}
 	return true;
 }
 
@@ -392,10 +399,12 @@ static enum err fetch_from_chunks(struct log *log, struct segment *segment, uint
 			continue;
 		}
 		if (chunk->state == CHUNK_FAILED) {
-			bool asked = !chunk->ahead;
+			bool its = chunk->only == addr, lasts = chunk->result >= 0 || (chunk->result == -EIO && segment->lost_words > 0);
+			if (!its && chunk->only != 0)
+				continue; /* it is the answer for another record */
 			chunk_free(c, i); /* the next try reads again */
-			if (asked)
-				return ERR_DAMAGED;
+			if (its)
+				return lasts ? ERR_DAMAGED : ERR_IO;
 			continue;
 		}
 		struct span bytes = { chunk->data + (offset - chunk->offset), (size_t)(chunk->offset + chunk->len - offset) };

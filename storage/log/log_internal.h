@@ -44,7 +44,7 @@ struct chunk {
 	struct io_op op;
 	int64_t result;
 	bool completed;
-	bool ahead;                  /* nobody has asked for it yet */
+	uint64_t only;               /* the record that needs every block of it; 0: more was read */
 	bool followed;               /* the one behind it was read ahead */
 	uint64_t *waiters;
 	uint32_t waiting, waiters_cap;
@@ -75,7 +75,7 @@ struct identity {
 
 /* ---- checkpoint_file.c ---- */
 
-struct checkpoint_segment { uint32_t number, spare; uint64_t bytes; };
+struct checkpoint_segment { uint32_t number, lost_words; uint64_t bytes; };
 struct checkpoint {
 	uint64_t index, term, hash, time_ms, members_index;
 	uint32_t next_segment, segment_count;
@@ -94,6 +94,17 @@ struct discard {
 	bool busy, done;
 	bool unsynced;           /* files are gone, not yet durably */
 	bool held;               /* somebody copies the directory: they wait */
+};
+
+/* ---- reach.c ---- */
+
+struct reach_note { uint64_t store, index, term, numbered, crc; }; /* as on disk */
+struct reach {
+	struct reach_note note;
+	struct io_op op;
+	uint64_t next_ms;
+	int file;                /* < 0: not open */
+	bool busy, failing;
 };
 
 /* ---- the log ---- */
@@ -148,6 +159,7 @@ struct log {
 	struct io_image image;       /* its bytes, while they are made */
 	bool imaging;
 
+	struct reach reach;
 	struct discard discard;
 	uint64_t reserve_bytes;      /* of the file "reserve" */
 	uint64_t index_bytes;        /* of the newest index */
@@ -204,6 +216,12 @@ enum err index_decode(struct span bytes, uint64_t store, uint32_t segment, struc
 void checkpoint_drive(struct log *log);
 void checkpoint_finished(void *ctx, struct replace_job *job, bool done);
 bool checkpoint_room(void *ctx, uint64_t bytes);
+/* At a start: one of this moment, durable on return. 0 or -errno. */
+int checkpoint_write(struct log *log) MUST_CHECK;
+
+/* reach.c */
+struct reach_note reach_read(struct io *io, uint64_t store); /* zeros: it says nothing */
+void reach_drive(struct log *log);
 
 /* discard.c */
 void discard_begin(struct log *log); /* those that were dead when the checkpoint was taken */
@@ -230,6 +248,7 @@ struct vote {
 /* ERR_NOT_FOUND where there is no file; ERR_DAMAGED, ERR_FOREIGN, ERR_IO with text. format: the newest that is read here. */
 enum err identity_read(struct io *io, uint32_t format, struct identity *out, char text[256]) MUST_CHECK;
 enum err identity_write(struct io *io, const struct identity *identity, char text[256]) MUST_CHECK;
+void identity_risen(struct log *log); /* tells the operator */
 /* The bytes of the file. */
 void identity_print(const struct identity *identity, struct buf *out);
 enum err vote_read(struct io *io, uint64_t store, struct vote *out, char text[256]) MUST_CHECK;

@@ -6,8 +6,8 @@
  * 1. Nothing is changed on disk before everything has been read and judged, but for leftovers that nothing refers to,
  *    indexes, which can be made again from what they index, and a last batch that is put back from its copy (log_tail.c).
  * 2. Where the chain of intact batches ends, the rest is a torn write only if nothing proves that more had been synced: no
- *    later intact header with a synced_end beyond, no index of this or a later segment, no vote file that saw more.
- *    Otherwise it is damage: refused, or with accept_loss skipped and noted.
+ *    later intact header with a synced_end beyond, no index of this or a later segment, no vote or reach file that saw more.
+ *    Otherwise it is damage: refused, or with accept_loss left behind (log_loss.c).
  * 3. What is cut is overwritten with zeros, durably, before a new batch may be written. Every step can be repeated: a
  *    crash at any point leaves a directory that recovers to the same log.
  * 4. A missing file is damage, never an empty log. Only an index can be made again from its segment (log_reindex.c). */
@@ -122,12 +122,10 @@ static enum err sync_dir(struct recovery *r)
 
 /* ---- a new store ---- */
 
-static enum err create_first_batch(struct recovery *r)
+void recovery_group_of_one(const struct log *log, struct buf *out)
 {
-	struct log *log = r->log;
 	struct raft_configuration members;
 	struct raft_buffer bytes;
-	uint64_t addr;
 
 	raft_configuration_init(&members);
 	int res = raft_configuration_add(&members, LOG_NODE_ID, log->config.node_name, RAFT_VOTER);
@@ -135,7 +133,16 @@ static enum err create_first_batch(struct recovery *r)
 	res = raft_configuration_encode(&members, &bytes);
 	raft_configuration_close(&members);
 	ENSURE(res == 0);
+	buf_append(out, bytes.base, bytes.len);
+	raft_free(bytes.base);
+}
 
+static enum err create_first_batch(struct recovery *r)
+{
+	struct log *log = r->log;
+	struct buf bytes = { NULL, 0, 0 };
+
+	recovery_group_of_one(log, &bytes);
 	size_t disk = batch_disk_bytes(record_bytes(bytes.len));
 	uint8_t *data = (uint8_t *)aligned_alloc(DISK_BLOCK, disk);
 	ENSURE(data != NULL);
@@ -144,10 +151,9 @@ static enum err create_first_batch(struct recovery *r)
 		.time_ms = io_wall_ms(r->io), .body_len = (uint32_t)record_bytes(bytes.len),
 		.synced_end = log_addr(1, 0),
 	};
-	memcpy(record_begin(data + BATCH_HEADER, 0, (uint32_t)bytes.len), bytes.base, bytes.len);
-	raft_free(bytes.base);
+	memcpy(record_begin(data + BATCH_HEADER, 0, (uint32_t)bytes.len), bytes.data, bytes.len);
+	buf_free(&bytes);
 	batch_encode(data, &head);
-	(void)addr;
 
 	char name[SEGMENT_NAME_MAX];
 	segment_name(name, 1, "log");
@@ -251,46 +257,47 @@ static enum err load_index(struct recovery *r, const struct checkpoint_segment *
 	char name[SEGMENT_NAME_MAX];
 	struct span state;
 
-	segment_name(name, named->number, "log");
-	enum err e = ERR_OK;
-	if (!f || !f->log) {
-		e = say(r, ERR_DAMAGED, "the file \"%s\" is missing, and what lives in it with it: restore it from a backup", name);
-	} else {
-		int64_t size = recovery_file_bytes(r, f);
-		if (size < 0)
-			return say(r, ERR_IO, "cannot look at \"%s\": %s", name, strerror((int)-size));
-		if ((uint64_t)size < named->bytes)
-			e = say(r, ERR_DAMAGED, "the file \"%s\" is cut short at %lld of %llu bytes: restore it from a backup",
-				name, (long long)size, (unsigned long long)named->bytes);
-	}
-	if (e == ERR_OK) {
-		segment_name(name, named->number, "idx");
-		int res = io_read_file(r->io, name, SIZE_MAX, &bytes);
-		if (res == -ENOENT)
-			e = say(r, ERR_DAMAGED, "the file \"%s\" is missing", name);
-		else if (res < 0)
-			e = say(r, ERR_IO, "cannot read \"%s\": %s", name, strerror(-res));
-		else
-			e = index_decode(buf_span(&bytes), log->store, named->number, &state, r->text);
-		if (e == ERR_DAMAGED) {
-			e = recovery_reindex(r, named, &bytes);
-			f->idx = f->idx || e == ERR_OK;
-			if (e == ERR_OK)
-				e = index_decode(buf_span(&bytes), log->store, named->number, &state, r->text);
-		}
-	}
-	if (e == ERR_OK) {
-		struct segment *segment = segments_add(&log->segments, named->number, named->bytes, f->file_bytes);
+	int64_t size = f && f->log ? recovery_file_bytes(r, f) : 0;
+	if (size < 0)
+		return say(r, ERR_IO, "cannot look at \"seg-%08x.log\": %s", named->number, strerror((int)-size));
+	struct segment *segment = segments_add(&log->segments, named->number, named->bytes, (uint64_t)size);
+	segment->lost_words = named->lost_words;
+	enum err e = recovery_check_sealed(r, segment, f && f->log);
+	if (e != ERR_OK)
+		return e;
+	if (f)
 		f->kept = true;
-		e = log->config.load_segment(log->config.ctx, segment->number, state, r->text);
-	} else if (e == ERR_DAMAGED && log->config.accept_loss) {
-		log_note(log, "loss accepted: %s", r->text);
-		if (f)
-			f->kept = true; /* left where it is, for whoever wants to look into it */
-		e = ERR_OK;
+	segment_name(name, named->number, "idx");
+	int res = io_read_file(r->io, name, SIZE_MAX, &bytes);
+	r->missing += res == -ENOENT;
+	if (res == -ENOENT)
+		e = say(r, ERR_DAMAGED, "the file \"%s\" is missing", name);
+	else if (res < 0)
+		e = say(r, res == -EIO && log->config.accept_loss ? ERR_DAMAGED : ERR_IO, "cannot read \"%s\": %s", name, strerror(-res));
+	else
+		e = index_decode(buf_span(&bytes), log->store, named->number, &state, r->text);
+	if (e == ERR_DAMAGED) {
+		e = recovery_reindex(r, named, &bytes);
+		if (e == ERR_OK)
+			e = index_decode(buf_span(&bytes), log->store, named->number, &state, r->text);
 	}
+	if (e == ERR_OK && log->config.load_segment)
+		e = log->config.load_segment(log->config.ctx, named->number, state, r->text);
 	buf_free(&bytes);
 	return e;
+}
+
+void recovery_from_here(struct recovery *r)
+{
+	const struct log *log = r->log;
+
+	while (r->entry_count > 0)
+		free(r->entries[--r->entry_count].buf.base);
+	r->start_index = log->index;
+	r->start_term = log->term;
+	r->start_members_index = log->members_index;
+	r->start_members.len = 0;
+	buf_append(&r->start_members, log->members.data, log->members.len);
 }
 
 static enum err restore(struct recovery *r, const struct checkpoint *c)
@@ -305,11 +312,8 @@ static enum err restore(struct recovery *r, const struct checkpoint *c)
 	log->members.len = 0;
 	buf_append(&log->members, c->members.data, c->members.len);
 	log->members_index = c->members_index;
-	r->start_index = c->index;
-	r->start_term = c->term;
-	r->start_members_index = c->members_index;
-	buf_append(&r->start_members, c->members.data, c->members.len);
-	enum err e = log->config.restore(log->config.ctx, c->state, r->text);
+	recovery_from_here(r);
+	enum err e = log->config.restore ? log->config.restore(log->config.ctx, c->state, r->text) : ERR_OK;
 	for (uint32_t i = 0; i < c->segment_count && e == ERR_OK; i++)
 		e = load_index(r, &c->segments[i]);
 	if (e == ERR_OK && log->config.loaded)
@@ -330,7 +334,8 @@ static enum err load_checkpoint(struct recovery *r)
 	if (res == -ENOENT) {
 		if (whole)
 			return ERR_OK;
-		return say(r, ERR_DAMAGED, "the file \"checkpoint\" or the first segment is missing: restore it from a backup");
+		(void)say(r, ERR_DAMAGED, "the file \"checkpoint\" or the first segment is missing");
+		return recovery_damaged(r);
 	}
 	if (res < 0) {
 		buf_free(&bytes);
@@ -346,6 +351,8 @@ static enum err load_checkpoint(struct recovery *r)
 		/* Nothing was ever deleted, or the replay will find the gap: the log alone is enough. */
 		log_note(log, "%s; replaying the log from its beginning instead", r->text);
 		e = ERR_OK;
+	} else if (e == ERR_DAMAGED) {
+		e = recovery_damaged(r);
 	}
 	buf_free(&bytes);
 	return e;
@@ -488,36 +495,44 @@ static enum err check_config(const struct log_config *config, char text[256])
 	return ERR_INVALID_INPUT;
 }
 
+enum err recovery_read(struct recovery *r)
+{
+	r->reach = reach_read(r->io, r->log->store);
+	enum err e = tail_restore(r);
+	if (e != ERR_OK)
+		return e;
+	e = vote_read(r->io, r->log->store, &r->vote, r->text);
+	r->missing += e == ERR_NOT_FOUND;
+	if (e == ERR_NOT_FOUND || e == ERR_DAMAGED)
+		e = recovery_damaged(r); /* the term is taken from the log then */
+	if (e == ERR_OK)
+		e = load_checkpoint(r);
+	if (e == ERR_OK)
+		e = recovery_replay(r);
+	return e == ERR_OK && r->lost ? recovery_accept(r) : e;
+}
+
+/* The log goes on in the segment in which it has ended. */
+static enum err go_on(struct recovery *r)
+{
+	make_room(r->log);
+	enum err e = open_active(r);
+	if (e == ERR_OK)
+		e = tail_keep(r);
+	return e == ERR_OK ? cut_tail(r) : e;
+}
+
 static enum err recover(struct recovery *r)
 {
 	struct log *log = r->log;
 
 	enum err e = identify(r);
 	if (e == ERR_OK)
-		e = tail_restore(r);
-	if (e != ERR_OK)
-		return e;
-	e = vote_read(r->io, log->store, &r->vote, r->text);
-	if (e == ERR_NOT_FOUND)
-		e = ERR_DAMAGED;
-	if (e == ERR_DAMAGED && log->config.accept_loss) {
-		log_note(log, "loss accepted: %s; the term is taken from the log", r->text);
-		e = ERR_OK;
-	}
-	if (e == ERR_OK)
-		e = load_checkpoint(r);
-	if (e == ERR_OK)
-		e = recovery_replay(r);
+		e = recovery_read(r);
 	if (e == ERR_OK)
 		e = remove_leftovers(r);
-	if (e == ERR_OK)
-		make_room(log);
-	if (e == ERR_OK)
-		e = open_active(r);
-	if (e == ERR_OK)
-		e = tail_keep(r);
-	if (e == ERR_OK)
-		e = cut_tail(r);
+	if (e == ERR_OK && !r->lost)
+		e = go_on(r);
 	if (e != ERR_OK)
 		return e;
 	int res = segments_prepare(&log->segments);
@@ -538,6 +553,7 @@ enum err log_open(const struct log_config *config, struct log **out, char text[2
 	log->config = *config;
 	log->config.format = MAX_OF(config->format, (uint32_t)LOG_FORMAT);
 	log->opening = true;
+	log->reach.file = -1;
 	log->body_max = (uint32_t)record_bytes(config->batch_bytes);
 	log->batch_max = batch_disk_bytes(log->body_max);
 	segments_init(&log->segments, &log->config);
@@ -556,8 +572,6 @@ enum err log_open(const struct log_config *config, struct log **out, char text[2
 	log->opening = false;
 	reserve_fill(log);
 	segments_zero_later(&log->segments);
-	if (r.lost)
-		log_checkpoint_now(log); /* so that the next start does not meet the damage again */
 	log->stats.recovered_entries = r.entry_count;
 	log->stats.recovered_ms = (io_now_ns(config->io) - begun) / 1000000;
 	log_note(log, "recovered %u entries behind entry %llu in %llu ms; leading in term %llu", r.entry_count,

@@ -2,7 +2,7 @@
  *
  * Data flow: window (blocks of one segment file) -> batch_classify -> log_apply_batch. Where the chain ends: `judge`.
  *
- * 1. What is applied continues the hash chain, the index and the place without a gap; only accept_loss may skip.
+ * 1. What is applied continues the hash chain, the index and the place without a gap; behind one log_loss.c goes on.
  * 2. An unreadable block is an error, not an end of the log. */
 #include <errno.h>
 
@@ -26,6 +26,7 @@ int window_open(struct window *w, struct io *io, uint32_t number)
 		return (int)bytes;
 	}
 	w->file = file;
+	w->segment = number;
 	w->file_bytes = (uint64_t)bytes / DISK_BLOCK * DISK_BLOCK;
 	w->offset = 0;
 	w->len = 0;
@@ -120,7 +121,7 @@ int64_t recovery_file_bytes(struct recovery *r, struct found *f)
 	return (int64_t)f->file_bytes;
 }
 
-static enum err cannot_read(struct recovery *r, uint32_t segment, uint64_t offset, int res)
+enum err recovery_cannot_read(struct recovery *r, uint32_t segment, uint64_t offset, int res)
 {
 	(void)snprintf(r->text, 256, "cannot read segment %08x at offset %llu: %s", segment, (unsigned long long)offset,
 		       strerror(-res));
@@ -151,8 +152,6 @@ static void apply(struct recovery *r, const struct batch_head *head, struct span
 	struct log *log = r->log;
 
 	log_apply_batch(log, head, body, false);
-	while (r->start_index + r->entry_count + 1 < head->index) /* lost ones: accept_loss */
-		remember_entry(r, head->term, RAFT_BARRIER);
 	if (head->type != BATCH_MARK)
 		remember_entry(r, head->term, (enum raft_entry_type)head->type);
 	log->index = log->commit = head->index;
@@ -208,7 +207,8 @@ static int next_batch(struct recovery *r, struct batch_head *head, struct span *
 	return batch_body_intact(head, *body) && change_is_sane(head, *body);
 }
 
-enum err recovery_known(struct recovery *r, const struct batch_head *head, struct span body)
+/* ERR_FOREIGN with a text where a later version has written one of the records. */
+static enum err recovery_known(struct recovery *r, const struct batch_head *head, struct span body)
 {
 	const struct log_config *config = &r->log->config;
 	struct log_record record;
@@ -234,7 +234,7 @@ static enum err replay_segment(struct recovery *r)
 	}
 	segments_active(&r->log->segments)->bytes = r->expect.offset;
 	if (res < 0)
-		return cannot_read(r, r->expect.segment, r->expect.offset, res);
+		return recovery_cannot_read(r, r->expect.segment, r->expect.offset, res);
 	if (window_get(&r->window, r->expect.offset, DISK_BLOCK, &body) != 0 || !batch_newer(body, &r->expect))
 		return ERR_OK;
 	(void)snprintf(r->text, 256, "segment %08x goes on at offset %llu with a batch of a later version of hillockd, which has to open it",
@@ -249,7 +249,7 @@ static enum err enter_segment(struct recovery *r, struct found *f)
 
 	int res = window_open(&r->window, r->io, f->number);
 	if (res < 0)
-		return cannot_read(r, f->number, 0, res);
+		return recovery_cannot_read(r, f->number, 0, res);
 	f->file_bytes = r->window.file_bytes;
 	f->sized = true;
 	s->active = f->number;
@@ -259,19 +259,21 @@ static enum err enter_segment(struct recovery *r, struct found *f)
 	return ERR_OK;
 }
 
-/* All of the segment is applied and a later one follows: its index, as at run time. */
-static enum err seal_replayed(struct recovery *r, struct found *f)
+enum err recovery_seal(struct recovery *r, struct found *f)
 {
 	struct log *log = r->log;
 	struct buf now = { NULL, 0, 0 }, before = { NULL, 0, 0 };
 	char name[SEGMENT_NAME_MAX];
 
 	log->applied_segment = f->number + 1;
-	if (r->readonly)
-		return ERR_OK;
 	segment_name(name, f->number, "idx");
 	index_begin(&now);
-	log->config.seal(log->config.ctx, f->number, &now);
+	if (log->config.seal)
+		log->config.seal(log->config.ctx, f->number, &now);
+	if (r->readonly) {
+		buf_free(&now);
+		return ERR_OK;
+	}
 	index_end(&now, log->store, f->number, segments_find(&log->segments, f->number)->bytes);
 	int res = io_read_file(r->io, name, SIZE_MAX, &before);
 	if (res < 0 || !span_eq(buf_span(&now), buf_span(&before)))
@@ -327,200 +329,131 @@ static enum err goes_on(struct recovery *r, struct found *f, struct found *next,
 		if (res == 0)
 			*out = batch_classify(bytes, &expect, &head) == BATCH_GOOD;
 	}
-	return res < 0 ? cannot_read(r, next->number, 0, res) : ERR_OK;
+	return res < 0 ? recovery_cannot_read(r, next->number, 0, res) : ERR_OK;
 }
 
-/* What lies from offset to the end of a segment. */
+/* What lies behind the end of the chain. */
 struct rest {
-	uint64_t blank_from; /* everything from here on is zeros */
-	bool proof;          /* an intact header proves that more than the end of the log was synced */
-	uint64_t index;      /* of that header */
-	struct batch_head resync;
-	bool can_resync;     /* resync is the first intact batch at its place */
+	uint64_t blank_from; /* in the segment that was looked at last: everything from here on is zeros */
+	uint64_t index;      /* an intact header proves that more was synced, up to this entry; 0 = none does */
+	bool cut;            /* the file ends inside a batch, though it had its size before that was written */
 };
 
-static enum err look_at_rest(struct recovery *r, uint32_t number, uint64_t offset, uint64_t end_addr, struct rest *out)
+static enum err look_at_rest(struct recovery *r, uint32_t number, uint64_t offset, struct rest *out)
 {
+	uint64_t end_addr = log_addr(r->expect.segment, r->expect.offset);
 	struct batch_head head;
 	struct span bytes;
 
-	for (; offset < r->window.file_bytes; offset += DISK_BLOCK) {
-		int res = window_get(&r->window, offset, DISK_BLOCK, &bytes);
+	int res = window_open(&r->window, r->io, number);
+	for (out->blank_from = 0; res == 0 && offset < r->window.file_bytes; offset += DISK_BLOCK) {
+		res = window_get(&r->window, offset, DISK_BLOCK, &bytes);
 		if (res < 0)
-			return cannot_read(r, number, offset, res);
+			break;
 		if (bytes_blank(bytes))
 			continue;
 		out->blank_from = offset + DISK_BLOCK;
 		if (!batch_head_decode(bytes, &head) || head.store != r->log->store || head.segment != number ||
 		    head.offset != offset || head.index < r->expect.index)
 			continue;
-		if (head.synced_end > end_addr && !out->proof) {
-			out->proof = true;
-			out->index = head.index;
-		}
-		if (out->can_resync || head.synced_end <= end_addr)
-			continue;
-		res = window_get(&r->window, offset, batch_disk_bytes(head.body_len), &bytes);
-		if (res < 0 && res != -ERANGE)
-			return cannot_read(r, number, offset, res);
-		if (res == 0 && batch_body_intact(&head, span_sub(bytes, BATCH_HEADER, head.body_len)) &&
-		    change_is_sane(&head, span_sub(bytes, BATCH_HEADER, head.body_len))) {
-			out->resync = head;
-			out->can_resync = true;
-		}
+		if (head.synced_end > end_addr)
+			out->index = MAX_OF(out->index, head.index - (head.type != BATCH_MARK));
+		out->cut = out->cut || (offset > 0 && offset + batch_disk_bytes(head.body_len) > r->window.file_bytes);
 	}
-	return ERR_OK;
+	return res < 0 ? recovery_cannot_read(r, number, offset, res) : ERR_OK;
 }
 
-/* Skips to the first intact batch behind the damage. */
-static enum err skip_damage(struct recovery *r, const struct rest *rest)
+static enum err damaged(struct recovery *r, const char *proof)
 {
-	struct log *log = r->log;
-	const struct batch_head *to = &rest->resync;
-
-	r->lost = true;
-	while (log->segments.active < to->segment) {
-		struct found *f = recovery_find(r, log->segments.active);
-		enum err e = seal_replayed(r, f);
-		if (e != ERR_OK)
-			return e;
-		uint32_t number = log->segments.active; /* some in between may be missing, too; the one of `to` is there */
-		struct found *next;
-		do
-			next = recovery_find(r, ++number);
-		while (number < to->segment && (next == NULL || !next->log));
-		ENSURE(next != NULL && next->log);
-		e = enter_segment(r, next);
-		if (e != ERR_OK)
-			return e;
-		log->applied_segment = next->number;
-	}
-	int res = window_open(&r->window, r->io, to->segment);
-	if (res < 0)
-		return cannot_read(r, to->segment, 0, res);
-	r->expect.offset = to->offset;
-	r->expect.prev = to->prev;
-	r->expect.index = to->type == BATCH_MARK ? to->index : to->index - 1;
-	return ERR_OK;
-}
-
-static enum err damaged(struct recovery *r, const struct rest *rest, const char *proof)
-{
-	(void)snprintf(r->text, 256,
-		       "segment %08x is damaged at offset %llu: %s, but what follows entry %llu cannot be read; "
-		       "restore it from a backup, or start with accept_loss to drop it",
+	(void)snprintf(r->text, 256, "segment %08x is damaged at offset %llu: %s, but what follows entry %llu cannot be read",
 		       r->expect.segment, (unsigned long long)r->expect.offset, proof, (unsigned long long)r->expect.index);
-	if (!r->log->config.accept_loss)
-		return ERR_DAMAGED;
-	log_note(r->log, "%s%s", r->readonly ? "" : "loss accepted: ", r->text);
-	r->lost = true;
 	r->damages++;
-	return rest->can_resync ? ERR_AGAIN : ERR_OK;
+	return ERR_DAMAGED;
 }
 
-/* The chain has ended in the active segment. ERR_OK: a clean or torn end; ERR_AGAIN: go on behind accepted damage. */
+static enum err missing(struct recovery *r, uint32_t number)
+{
+	(void)snprintf(r->text, 256, "the file \"seg-%08x.log\" is missing", number);
+	r->missing++;
+	return ERR_DAMAGED;
+}
+
+/* The chain has ended in the active segment. ERR_OK: a clean or torn end. */
 static enum err judge(struct recovery *r)
 {
-	struct log *log = r->log;
-	uint64_t end_addr = log_addr(r->expect.segment, r->expect.offset);
-	struct rest here = { 0 }, later = { 0 };
+	struct rest rest = { 0 };
+	uint64_t torn_later = 0;
 	bool intact, sealed = false;
+	char proof[64];
 
-	int res = window_open(&r->window, r->io, r->expect.segment);
-	if (res < 0)
-		return cannot_read(r, r->expect.segment, 0, res);
-	enum err e = look_at_rest(r, r->expect.segment, r->expect.offset, end_addr, &here);
-	later = here;
+	enum err e = look_at_rest(r, r->expect.segment, r->expect.offset, &rest);
+	uint64_t tail_end = rest.blank_from;
 	for (uint32_t i = 0; i < r->found_count && e == ERR_OK; i++) {
-		struct found *f = &r->found[i];
-		if (f->number < r->expect.segment)
-			continue;
-		if (f->idx && (f->number > r->expect.segment || sealed_bytes(r, f->number, &intact) > r->expect.offset))
-			sealed = true;
-		if (f->number == r->expect.segment && f->idx && sealed_bytes(r, f->number, &intact) == r->expect.offset &&
-		    intact) {
-			(void)snprintf(r->text, 256, "segment %08x is sealed, but the file \"seg-%08x.log\" behind it is missing: "
-				       "restore it from a backup", f->number, f->number + 1);
-			if (!log->config.accept_loss)
-				return ERR_DAMAGED;
-			log_note(log, "%s%s", r->readonly ? "" : "loss accepted: ", r->text);
-			r->lost = true;
-			r->missing++;
+		const struct found *f = &r->found[i];
+		if (f->number == r->expect.segment && f->idx) {
+			uint64_t bytes = sealed_bytes(r, f->number, &intact);
+			if (intact && bytes == r->expect.offset)
+				return missing(r, f->number + 1);
+			sealed = bytes > r->expect.offset;
 		}
-		if (f->number == r->expect.segment || !f->log)
+		if (f->number <= r->expect.segment)
 			continue;
-		res = window_open(&r->window, r->io, f->number);
-		if (res < 0)
-			return cannot_read(r, f->number, 0, res);
-		later.blank_from = 0;
-		e = look_at_rest(r, f->number, 0, end_addr, &later);
-		r->torn_later += later.blank_from;
+		sealed = sealed || f->idx;
+		if (f->log) {
+			e = look_at_rest(r, f->number, 0, &rest);
+			torn_later += rest.blank_from;
+		}
 	}
 	if (e != ERR_OK)
 		return e;
-	if (later.proof || sealed || log->index < r->vote.index) {
-		char proof[96];
-		(void)snprintf(proof, sizeof proof, "entries up to %llu at least were confirmed",
-			       (unsigned long long)(later.proof ? later.index - 1 : r->vote.index));
-		e = damaged(r, &later, sealed && !later.proof ? "it was sealed with more in it" : proof);
-		if (e == ERR_AGAIN) {
-			enum err skipped = skip_damage(r, &later);
-			return skipped == ERR_OK ? ERR_AGAIN : skipped;
-		}
-		if (e != ERR_OK)
-			return e;
-	}
-	log->segments.end = r->expect.offset;
-	r->tail_end = here.blank_from;
+	uint64_t confirmed = MAX_OF(MAX_OF(rest.index, recovery_confirmed(r)), 1u);
+	(void)snprintf(proof, sizeof proof, "entries up to %llu at least were confirmed", (unsigned long long)confirmed);
+	if (rest.index > 0 || r->log->index < confirmed)
+		return damaged(r, proof);
+	if (sealed || rest.cut)
+		return damaged(r, sealed ? "it was sealed with more in it" : "its file was longer");
+	r->log->segments.end = r->expect.offset;
+	r->tail_end = tail_end;
+	r->torn_later = torn_later;
 	return ERR_OK;
 }
 
 /* ---- all of it ---- */
 
-/* Segments that the checkpoint wants replayed and the log has moved past must all be there. */
-static enum err missing(struct recovery *r, uint32_t number)
+/* As far as the chain goes. */
+static enum err replay_chain(struct recovery *r)
 {
-	(void)snprintf(r->text, 256, "the file \"seg-%08x.log\" is missing: restore it from a backup", number);
-	return ERR_DAMAGED;
+	struct found *f = recovery_find(r, r->expect.segment);
+
+	if (!f || !f->log)
+		return missing(r, r->expect.segment);
+	for (;;) {
+		struct found *next = recovery_find(r, f->number + 1);
+		bool more = false;
+		enum err e = enter_segment(r, f);
+		if (e == ERR_OK)
+			e = replay_segment(r);
+		if (e == ERR_OK)
+			e = goes_on(r, f, next, &more);
+		if (e == ERR_OK)
+			e = more ? recovery_seal(r, f) : judge(r);
+		if (e != ERR_OK || !more)
+			return e;
+		f = next;
+	}
 }
 
 enum err recovery_replay(struct recovery *r)
 {
 	struct log *log = r->log;
-	struct found *f = recovery_find(r, log->applied_segment);
 
 	r->first_replayed = log->applied_segment;
 	r->expect = (struct batch_expect){
-		.store = log->store, .prev = log->hash, .index = log->index, .term = log->term,
+		.store = log->store, .prev = log->hash, .index = log->index, .term = log->term, .segment = log->applied_segment,
 	};
-	if (!f || !f->log)
-		return missing(r, log->applied_segment);
-	enum err e = enter_segment(r, f);
-	while (e == ERR_OK) {
-		e = replay_segment(r);
-		if (e != ERR_OK)
-			return e;
-		bool more;
-		f = recovery_find(r, r->expect.segment);
-		struct found *next = recovery_find(r, r->expect.segment + 1);
-		e = goes_on(r, f, next, &more);
-		if (e != ERR_OK)
-			return e;
-		if (more) {
-			e = seal_replayed(r, f);
-			if (e == ERR_OK)
-				e = enter_segment(r, next);
-			continue;
-		}
-		e = judge(r);
-		if (e == ERR_OK)
-			break;
-		if (e == ERR_AGAIN)
-			e = ERR_OK;
-	}
-	if (e == ERR_OK && log->index == 0) {
-		(void)snprintf(r->text, 256, "the log has no first entry: restore it from a backup");
-		return ERR_DAMAGED;
-	}
-	return e;
+	enum err e = replay_chain(r);
+	if (e != ERR_DAMAGED)
+		return e;
+	e = recovery_damaged(r);
+	return e == ERR_OK ? recovery_salvage(r) : e;
 }

@@ -81,8 +81,10 @@ enum err tail_restore(struct recovery *r)
 	int res = io_read_file(r->io, file_name, sizeof head + (size_t)LIMIT_BATCH_BYTES * 2, &file);
 	enum err e = ERR_OK;
 	if (res == -ENOENT || r->readonly) {
-		if (res != -ENOENT)
+		if (res != -ENOENT) {
 			log_note(r->log, "a start did not end; the next one puts the last batch back from the file \"%s\"", file_name);
+			r->reach.index -= r->reach.index > 0;
+		}
 	} else if (res < 0) {
 		e = failed(r, res, "read the copy of", 0);
 	} else if (!copy_decode(buf_span(&file), r->log->store, &head, &batch)) {
@@ -95,6 +97,8 @@ enum err tail_restore(struct recovery *r)
 			 (unsigned long long)head.offset, head.segment);
 		if (written < 0)
 			e = failed(r, written, "put back", head.segment);
+		else
+			e = remove_copy(r);
 	}
 	buf_free(&file);
 	return e;

@@ -194,6 +194,19 @@ bool batch_body_intact(const struct batch_head *head, struct span body)
 	return body.len == 0 && body_crc == head->body_crc;
 }
 
+bool batch_heads_intact(const struct batch_head *head, struct span body)
+{
+	struct disk_record record;
+	uint32_t crc = 0;
+	size_t pos = 0;
+
+	for (; pos + sizeof record <= body.len; pos += record_bytes(record.size)) {
+		memcpy(&record, body.data + pos, sizeof record);
+		crc = crc32c(crc, span_of(&record, sizeof record));
+	}
+	return pos == body.len && crc == head->body_crc;
+}
+
 bool batch_next_record(const struct batch_head *head, struct span body, size_t *pos, struct log_record *out)
 {
 	struct disk_record record;

@@ -61,6 +61,8 @@ void batch_encode(uint8_t *at, struct batch_head *head);
 bool batch_head_decode(struct span bytes, struct batch_head *out);
 /* True where the body (head->body_len bytes) is what the header says. */
 bool batch_body_intact(const struct batch_head *head, struct span body);
+/* The same for the headers of its records alone: then it can be walked. */
+bool batch_heads_intact(const struct batch_head *head, struct span body);
 
 /* Walks an intact body. *pos starts at 0; false at the end. */
 bool batch_next_record(const struct batch_head *head, struct span body, size_t *pos, struct log_record *out);

@@ -1,5 +1,4 @@
-/* storage/log/recover.h: what log_recover.c, log_reindex.c, log_replay.c and fsck.c share: the directory as found, and a reader of
- * segments. */
+/* storage/log/recover.h: what the files of a start and fsck.c share: the directory as found, and a reader of segments. */
 #pragma once
 
 #include <stdarg.h>
@@ -20,6 +19,7 @@ struct found {
 struct window {
 	struct io *io;
 	int file;            /* -1: none open */
+	uint32_t segment;
 	uint64_t file_bytes; /* whole blocks */
 	uint8_t *data;
 	size_t cap, len;
@@ -46,9 +46,11 @@ struct recovery {
 	uint32_t temporary_count;
 	bool other_files;            /* a checkpoint or vote file is there */
 	struct vote vote;
+	struct reach_note reach;
 	uint32_t first_replayed;     /* segments from this number on were replayed */
 	bool lost;                   /* accept_loss had to be used */
 	bool readonly;               /* fsck: nothing is written */
+	bool shows_sealed;           /* dump: records before the checkpoint are applied, too */
 	uint64_t batches, records, bytes, damages, missing;
 	uint64_t torn_later;         /* bytes of a torn write in the segment behind the last one */
 
@@ -66,7 +68,15 @@ struct recovery {
 	uint32_t stuck;
 };
 
+/* The last entry of which another file says that it was durable. */
+static inline uint64_t recovery_confirmed(const struct recovery *r) { return MAX_OF(r->vote.index, r->reach.index); }
+
 /* log_recover.c */
+/* All that is read, judged and applied once the store is known. */
+enum err recovery_read(struct recovery *r) MUST_CHECK;
+/* Raft starts from what is applied now, as from a snapshot. */
+void recovery_from_here(struct recovery *r);
+void recovery_group_of_one(const struct log *log, struct buf *out);
 enum err recovery_list(struct recovery *r) MUST_CHECK;
 struct found *recovery_find(struct recovery *r, uint32_t number);
 
@@ -76,10 +86,34 @@ enum err tail_restore(struct recovery *r) MUST_CHECK;
 /* Makes the last batch durable, whatever was said of it before. Once everything was read and judged. */
 enum err tail_keep(struct recovery *r) MUST_CHECK;
 
+/* log_walk.c */
+struct walk {
+	uint32_t segment;
+	bool sealed;                 /* it is read by itself, and all of sealed_bytes were confirmed */
+	bool follows;                /* nothing is missing in front of `at` */
+	uint64_t sealed_bytes;
+	void (*record)(struct recovery *r, const struct log_entry *entry, const struct log_record *record); /* both may be NULL */
+	void (*gap)(struct recovery *r, const struct log_loss *loss);
+	uint64_t at;                 /* where it begins; then behind what was read or passed over */
+	struct batch_head last;      /* the batch before that */
+	uint64_t batches, records, unreadable, first_gap;
+};
+enum err recovery_walk(struct recovery *r, struct walk *w) MUST_CHECK;
+/* The record at this address of the open segment. 1, 0 where it is damaged, or -errno. */
+int window_record(struct window *w, uint64_t addr, struct log_record *out) MUST_CHECK;
+
+/* log_loss.c */
+/* r->text names damage. ERR_DAMAGED, and the text says what to do; or ERR_OK: it is accepted, and noted. */
+enum err recovery_damaged(struct recovery *r) MUST_CHECK;
+void recovery_tell(struct recovery *r, const struct log_loss *loss);
+/* A segment that the checkpoint names; there: it has a file. */
+enum err recovery_check_sealed(struct recovery *r, struct segment *segment, bool there) MUST_CHECK;
+/* Applies all that can be read from r->expect on, and seals it. */
+enum err recovery_salvage(struct recovery *r) MUST_CHECK;
+/* Where something was lost, behind the replay: leaves it behind for good. Then a new segment is active, and open. */
+enum err recovery_accept(struct recovery *r) MUST_CHECK;
+
 /* log_reindex.c */
-/* The batch at `offset` of a sealed segment whose window is open; *last is the one before, and then this one. All zero for
- * the first. 1, 0 where there is none that continues the chain, or -errno. */
-int sealed_batch(struct recovery *r, uint32_t segment, uint64_t offset, struct batch_head *last, struct span *body) MUST_CHECK;
 /* The index of a sealed segment made anew, and written. r->text says what was wrong with the old one. */
 enum err recovery_reindex(struct recovery *r, const struct checkpoint_segment *named, struct buf *index) MUST_CHECK;
 
@@ -90,5 +124,6 @@ void recovery_end(struct recovery *r);
 int64_t recovery_file_bytes(struct recovery *r, struct found *f);
 /* Applies everything behind the checkpoint, judges the end. On ERR_OK log->segments has the active segment and its end. */
 enum err recovery_replay(struct recovery *r) MUST_CHECK;
-/* ERR_FOREIGN with a text where a later version has written one of the records. */
-enum err recovery_known(struct recovery *r, const struct batch_head *head, struct span body) MUST_CHECK;
+/* All of the segment is applied, and nothing is added to it: its index, as at run time. */
+enum err recovery_seal(struct recovery *r, struct found *f) MUST_CHECK;
+enum err recovery_cannot_read(struct recovery *r, uint32_t segment, uint64_t offset, int res) MUST_CHECK;

@@ -24,6 +24,8 @@ struct segment {
 	int writer;          /* direct, each write durable; open until the segment is sealed */
 	enum segment_end ending;
 	bool dead;           /* nothing lived in it when the checkpoint under way was taken */
+	bool wary;           /* a read of it has failed: no more is read than is asked for, so that a bad block costs no neighbour */
+	uint32_t lost_words; /* so many times 8 bytes of it cannot be read, and the operator has accepted that */
 	uint64_t bytes;      /* of durable batches in it */
 	uint64_t file_bytes; /* on disk */
 	uint64_t used;       /* turn of the last read, for closing readers */

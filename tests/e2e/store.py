@@ -166,21 +166,62 @@ def damage_in_a_sealed_segment_is_found(scratch):
     contains(checked.stdout, name_of(path))
     equal(any(place - BLOCK <= offset <= place for offset in offsets(checked.stdout)), True, checked.stdout)
     damaged = next(task for task, payload in confirmed.items() if payload.startswith(b"00000010"))
-    # A start reads indexes, not payloads: the damage is met when the task is to be handed out. Its queue is held then, and the
-    # place is named; other queues go on, and so does this one when the operator has given the task up.
+    # A start reads indexes, not payloads: the damage is met when the task is to be handed out.
     broker = Broker(data, **SMALL)
-    with Connection(broker.port) as me, Connection(broker.port) as other:
-        equal(len(drain(me, 9)), 9, "tasks before it")
+    with Connection(broker.port) as me:
+        equal(drain(me, 79), {task: payload for task, payload in confirmed.items() if task != damaged}, "all others")
         place_named = broker.wait_for(r"error deliver damaged queue=t.Fill task=(\d+) segment=(\d+) offset=(\d+) code=DAMAGED")
         equal(int(place_named.group(1)), damaged, "task")
         equal(int(place_named.group(2)), int(name_of(path), 16), "segment")
         equal(place - BLOCK <= int(place_named.group(3)) <= place, True, "offset")
-        other.submit(5, 1, [b"x"], type="t.Other")
-        equal(drain(other, 1, "t.Other"), {len(confirmed) + 1: b"x"}, "another queue")
-        equal(me.round_trip()["tasks_waiting"], len(confirmed) - 9, "nothing was dropped")
-        broker.run("task", "cancel", damaged)
-        rest = drain(me, len(confirmed) - 10)
-        equal(damaged in rest, False, "no worker gets damaged bytes")
+        wait_until(lambda: me.round_trip()["damage_tasks_set_aside_total"] == 1, "it is set aside")
+    contains(broker.run("dlq", "ls", "t.Fill"), "cannot be read")
+    equal(broker.end(signal.SIGTERM), 0, "exit")
+    equal(broker.text.count(" error "), 1, "it is told once")
+    flip(path, place + 5000)
+    broker = Broker(data, **SMALL)
+    broker.run("task", "retry", damaged)
+    with Connection(broker.port) as me:
+        equal(drain(me, 1), {damaged: confirmed[damaged]}, "with the file of a backup in its place")
+
+
+def a_log_that_has_lost_its_end_says_how_many_tasks_that_were(scratch):
+    data = scratch / "data"
+    broker = Broker(data, **SMALL)
+    with Connection(broker.port) as me:
+        confirmed, _, _ = fill(me, 20, 100)
+    wait_until(lambda: (data / "reach").read_bytes()[24:32] == (20).to_bytes(8, "little"), "the file that says how far it went")
+    broker.end(signal.SIGKILL)
+    path, place = find(data, b"00000006..")
+    whole = path.read_bytes()
+    for left in (whole[:place // BLOCK * BLOCK], whole[:place // BLOCK * BLOCK].ljust(len(whole), b"\0")):
+        path.write_bytes(left)
+        said, checked = refusals(data)
+        contains(said, "--accept-loss")
+        contains(checked, "tasks_lost=15 ")
+    broker = Broker(data, flags=["--accept-loss"], **SMALL)
+    broker.wait_for("error log loss entries_lost=15 tasks_lost=15 ")
+    broker.end(signal.SIGKILL)
+    equal(offline("fsck", data).returncode, 0, "what was accepted is no damage any more")
+    broker = Broker(data, **SMALL)
+    equal(" error " in broker.text, False, "it is told once")
+    row = next(row for row in broker.ask("doctor") if row["check"] == "damage")
+    equal((row["state"], row["detail"][:8]), ("warn", "15 tasks"), "doctor")
+    with Connection(broker.port) as me:
+        equal(drain(me, 5), {task: confirmed[task] for task in range(1, 6)}, "what was in front")
+        equal(min(fill(me, 1, 100, "t.Later", 2)[0]) > 20, True, "no number is given again")
+
+
+def fsck_reads_blobs_when_asked_to(scratch):
+    data = scratch / "data"
+    broker = Broker(data, **SMALL)
+    (scratch / "big").write_bytes(b"x" * 3000000)
+    broker.run("blob", "put", scratch / "big", "--pin", "this")
+    broker.end(signal.SIGTERM)
+    equal(offline("fsck", "--blobs", data).returncode, 0, "whole")
+    flip(next(data.glob("blobs/??/*-*")), 2999999)
+    equal(offline("fsck", data).returncode, 0, "its size is right")
+    contains(broker.run("fsck", "--blobs", data, status=2).stdout, "blobs_damaged=1")
 
 
 def a_lost_file_is_refused_by_name(scratch):
@@ -241,4 +282,5 @@ def a_torn_end_is_cut(scratch):
 
 main([a_full_disk_refuses_tasks_settles_them_and_takes_them_again, a_second_broker_on_a_directory_is_locked_out,
       damage_in_the_confirmed_log_is_refused_with_its_place, damage_in_a_sealed_segment_is_found,
+      a_log_that_has_lost_its_end_says_how_many_tasks_that_were, fsck_reads_blobs_when_asked_to,
       a_lost_file_is_refused_by_name, a_lost_index_is_made_anew, a_torn_end_is_cut])

@@ -16,7 +16,7 @@ enum { PRODUCERS_MAX = 3, WORKERS_MAX = 5, LIFE = 0, BLOBS = 5 /* their places a
 enum { REMEMBERED_MS = 2000000000 }; /* longer than any jump of the clock: what is sent again over one counts as sent again */
 
 static const struct workload *const workloads[] = {
-	&workload_life, &workload_directory, &workload_events, &workload_refusals, &workload_timed, &workload_blobs,
+	&workload_life, &workload_directory, &workload_events, &workload_refusals, &workload_timed, &workload_blobs, &workload_removals,
 };
 
 struct dice {                   /* what the seed meant */
@@ -26,6 +26,7 @@ struct dice {                   /* what the seed meant */
 	uint64_t segment_bytes;
 	uint32_t batch_bytes;
 	bool kill_only, slow_disk, jumpy_clock, split, tenants, fair, closed;
+	bool retunes, loses_files, fills_disk; /* what its operator does */
 };
 
 struct run {
@@ -43,7 +44,7 @@ struct run {
 	struct sim_result *result;
 	uint64_t jumps_ms;      /* of the wall clock since the last start, either way */
 	uint64_t pause_ns;      /* the broker's process does nothing for this long, from its next turn on */
-	bool healing, storage_failed;
+	bool healing, storage_failed, disk_filled, file_lost;
 	jmp_buf out;            /* where a storage failure of the broker leads: the process is over */
 };
 
@@ -64,6 +65,20 @@ static void node_fatal(void *ctx, const char *what, int errno_value)
 	longjmp(r->out, 1);
 }
 
+/* Between two starts. The file that is lost holds no task, so nothing may be missing afterwards. */
+static void operate(struct run *r, struct shard_config *config)
+{
+	if (r->dice.retunes && r->scene.restarts > 0 && scene_one_in(&r->scene, 2)) {
+		config->tasks.keys_max = 4;
+		config->tasks.recent_max *= 2;
+		config->segment_bytes = (256u << 10) << sim_rand_below(r->world, 3);
+		scene_mark(&r->scene, MARK_OTHER_SETTINGS);
+	}
+	if (r->dice.loses_files && r->scene.restarts > 0 && scene_one_in(&r->scene, 3))
+		r->file_lost = r->io->v->unlink(r->io, "vote") == 0 || r->file_lost;
+	config->accept_loss = r->file_lost;
+}
+
 static bool node_open(struct run *r)
 {
 	static const char *const urls[] = { "tcp://127.0.0.1:4333" };
@@ -81,13 +96,19 @@ static bool node_open(struct run *r)
 		.ctx = r, .fatal = node_fatal,
 	};
 	char text[256] = "";
+	operate(r, &config);
 	enum err e = shard_open(&config, &r->shard, text);
 	r->scene.jumped_ms += r->jumps_ms;
 	r->jumps_ms = 0;
+	if (e == ERR_OK && r->file_lost && !sim_dead(r->world, 0)) {
+		r->file_lost = false;
+		scene_mark(&r->scene, MARK_LOSS_ACCEPTED);
+	}
 	if (e == ERR_OK)
 		return true;
 	r->shard = NULL;
-	if (!sim_dead(r->world, 0) && !r->storage_failed && (r->dice.fail_every_ms == 0 || r->healing)) {
+	if (!sim_dead(r->world, 0) && !r->storage_failed &&
+	    (r->healing || (e == ERR_DISK_FULL ? !r->scene.disk_fails : r->dice.fail_every_ms == 0))) {
 		char line[400];
 		(void)snprintf(line, sizeof line, "C8: the broker refuses to start: %s: %s", err_name(e), text);
 		violation(r, line);
@@ -221,6 +242,18 @@ static void fail_io(void *ctx)
 	sim_after(r->world, SIM_MS * (1 + sim_rand_below(r->world, 2 * r->dice.fail_every_ms)), fail_io, r);
 }
 
+/* Somebody else takes all that is free, or gives it back. */
+static void fill_disk(void *ctx)
+{
+	struct run *r = ctx;
+	if (r->healing)
+		return;
+	r->disk_filled = !r->disk_filled;
+	sim_disk_limit(r->world, 0, r->disk_filled ? sim_disk_used(r->world, 0) : UINT64_MAX);
+	scene_mark(&r->scene, MARK_DISK_FILLED);
+	sim_after(r->world, SIM_MS * (1 + sim_rand_below(r->world, 500)), fill_disk, r);
+}
+
 static void jump(void *ctx)
 {
 	struct run *r = ctx;
@@ -316,12 +349,16 @@ static void roll(struct run *r, uint64_t seed)
 	r->scene.priorities = chance(r, 30) ? 3 : 1;
 	d->closed = d->tenants && seed % 3 == 1; /* as fair below; with it all would be one principal */
 	d->fair = seed % 3 == 0; /* by the seed alone: what the others of it mean stays what it was */
+	d->retunes = seed % 5 < 2;
+	d->loses_files = seed % 7 < 2;
+	d->fills_disk = seed % 11 < 2 && seed % 6 != 0;
 	if (seed % 6 == 0)
 		roll_fair(r);
 	for (uint32_t i = 0; i < COUNT_OF(workloads); i++)
 		d->has[i] = workloads[i] == &workload_refusals ? seed % 3 == 1
 			    : workloads[i] == &workload_timed  ? seed % 3 == 2
 			    : workloads[i] == &workload_blobs  ? seed % 4 < 2
+			    : workloads[i] == &workload_removals ? seed % 5 >= 3
 							       : chance(r, 50);
 	int len = snprintf(r->result->options, sizeof r->result->options,
 		       "producers %u workers %u credit %u crash %u%s cut %u stall %u pause %u freeze %u fail %u*%u "
@@ -383,7 +420,9 @@ static void begin(struct run *r)
 	if (d->jumpy_clock)
 		sim_after(r->world, SIM_MS * 100, jump, r);
 	sim_short_io(r->world, d->short_io);
-	r->scene.disk_fails = d->fail_every_ms > 0;
+	if (d->fills_disk)
+		sim_after(r->world, SIM_MS * 80, fill_disk, r);
+	r->scene.disk_fails = d->fail_every_ms > 0 || d->fills_disk;
 }
 
 /* Black holes made during the chaos end with the connections they are on, so those are cut. */
@@ -393,6 +432,7 @@ static void heal(struct run *r)
 	r->pause_ns = 0;
 	ledger_fair(r->scene.ledger, 0); /* what was on its way is lost with the connections, and held until their sessions end */
 	r->scene.stop_submitting = true;
+	sim_disk_limit(r->world, 0, UINT64_MAX);
 	sim_fail_none(r->world);
 	sim_node_stall(r->world, 0, SIM_BOTH_WAYS, false);
 	r->scene.healed_ns = scene_now(&r->scene);

@@ -12,6 +12,10 @@
 	M(NODE_PAUSED, "pauses of the broker")                                               \
 	M(CLIENT_PAUSED, "pauses of a client")                                               \
 	M(WALL_JUMPED, "jumps of the wall clock")                                            \
+	M(OTHER_SETTINGS, "starts under other settings")                                     \
+	M(LOSS_ACCEPTED, "starts that have accepted the loss of a file")                     \
+	M(DISK_FILLED, "disks that somebody else has filled")                                \
+	M(QUEUE_REMOVED, "queues removed")                                                   \
 	M(FAULTS_TOGETHER, "several fault rules at once")                                    \
 	M(STREAM_DONE, "streams that came whole")                                            \
 	M(STREAM_RESUMED, "streams that went on after a cut of their caller")                \
@@ -122,4 +126,5 @@ struct workload {
 	bool (*idle)(void *state);  /* after healing: nothing waits for an answer */
 	const char *(*waits)(void *state); /* for what, in words */
 };
-extern const struct workload workload_life, workload_directory, workload_events, workload_refusals, workload_timed, workload_blobs;
+extern const struct workload workload_life, workload_directory, workload_events, workload_refusals, workload_timed, workload_blobs,
+	workload_removals;

@@ -60,10 +60,10 @@ static inline void world_open(struct world *w)
 }
 
 /* Change w->config before world_open where the test wants other limits. */
-static inline void world_init(struct world *w)
+static inline void world_init_seeded(struct world *w, uint64_t seed)
 {
 	memset(w, 0, sizeof *w);
-	w->sim = sim_new(7);
+	w->sim = sim_new(seed);
 	w->io = sim_node_io(w->sim, 0);
 	w->config.segment_bytes = 16 << 20;
 	w->config.batch_bytes = 8 << 20;
@@ -74,6 +74,11 @@ static inline void world_init(struct world *w)
 		.defaults = { .length_max = 0, .max_attempts = 3, .lease_ms = 30000, .backoff_min_ms = 100,
 			      .backoff_max_ms = 10000, .expires_ms = 0, .retention_ms = 60000 },
 	};
+}
+
+static inline void world_init(struct world *w)
+{
+	world_init_seeded(w, 7);
 }
 
 static inline void world_close(struct world *w)

@@ -72,7 +72,7 @@ static void test_records_of_one_turn_are_one_batch_and_one_write(void **state)
 	log_get_stats(w->m.log, &after);
 	assert_int_equal(after.batches, before.batches + 1);
 	assert_int_equal(after.records, before.records + 100);
-	assert_int_equal(sim_calls_of(w->sim, SIM_WRITE), writes + 1);
+	assert_int_equal(sim_calls_of(w->sim, SIM_WRITE), writes + 2); /* and the file "reach", for which nobody waits */
 	assert_int_equal(after.index, before.index + 1);
 }
 
@@ -295,7 +295,7 @@ static unsigned work_off(struct world *w, uint64_t count, bool fail_ahead)
 		assert_true(model_item_right(&w->m, i));
 		model_turn(&w->m, 1000000);
 		for (uint32_t k = 0; fail_ahead && k < c->chunk_count; k++)
-			if (c->chunks[k]->ahead && c->chunks[k]->state == CHUNK_READY)
+			if (c->chunks[k]->offset > log_addr_offset(w->m.items[i].addr) && c->chunks[k]->state == CHUNK_READY)
 				c->chunks[k]->state = CHUNK_FAILED;
 	}
 	return waits;
@@ -401,6 +401,7 @@ static void test_what_is_left_of_a_segment_is_zeroed_when_it_takes_writes_after_
 	w->m.config.segment_bytes = 1 << 20; /* so that the next one is not due for its zeros */
 	for (int start = 0; start < 2; start++) {
 		open_log(w);
+		w->m.log->reach.next_ms = UINT64_MAX; /* its writes are not counted here */
 		log_get_stats(w->m.log, &before);
 		uint64_t writes = sim_calls_of(w->sim, SIM_WRITE), syncs = sim_calls_of(w->sim, SIM_SYNC);
 		for (int i = 0; i < 20; i++)

@@ -2,9 +2,9 @@
  *
  * Random steps over all verbs that leave something in the log, in any order and under way at the same time. After each of them the bytes
  * of a checkpoint are compared: of the running machine, of a replay of the whole log, and of what was read back from a checkpoint and
- * followed the log since (state_world.h). HISTORY_SEED=N repeats one seed. */
+ * followed the log since (state_world.h). In the end the log is replayed with gaps (state_gaps.h). HISTORY_SEED=N repeats one seed. */
 #include "schema_files.h"
-#include "state_world.h"
+#include "state_gaps.h"
 
 enum { HOLDERS = 3, STEPS = 2000, SEEDS = 20, PRODUCERS = 10, CONTENTS = 5 };
 static const char *const queues[] = { "mail", "jobs", "a/mail", "a/jobs", "b/mail", "x.one", "x.two", "b/x.one" };
@@ -547,6 +547,8 @@ static void run_seed(uint64_t seed)
 		assert_true(tasks_propose_secret(tasks_of(r), log_of(r), (const uint8_t *)"sixteen  random"));
 	for (r->h.step = 0; r->h.step < STEPS; r->h.step++)
 		step(r);
+	for (uint32_t one_in = 3; one_in < 1000; one_in += one_in / 3)
+		history_with_gaps(&r->h, one_in);
 	r->h.w->full = true;
 	for (uint32_t i = 0; i < HOLDERS; i++)
 		tasks_holder_lost(tasks_of(r), log_of(r), r->holders[i], now(r));

@@ -11,7 +11,7 @@
 #include <math.h>
 #include <time.h>
 
-enum { FIGURES_MAX = 192, SKEW_MS = 5000, EXPIRY_DAYS = 14, NEAR_PERCENT = 90 };
+enum { FIGURES_MAX = 192, SKEW_MS = 5000, EXPIRY_DAYS = 14, DAMAGE_DAYS = 30, NEAR_PERCENT = 90 };
 
 struct figure { char name[64]; double value; };
 struct doctor {
@@ -195,6 +195,22 @@ static void look_disk(struct doctor *d)
 	    *full > 0 ? ": no new tasks are taken" : "");
 }
 
+static void look_damage(struct doctor *d)
+{
+	const double *when = figure(d, "damage_time_seconds"), *now = figure(d, "time_seconds");
+	const double *entries = figure(d, "damage_entries_lost_total"), *tasks = figure(d, "damage_tasks_lost_total");
+	const double *aside = figure(d, "damage_tasks_set_aside_total");
+	if (!when || !now || !entries || !tasks || !aside) {
+		row(d, "damage", "skip", "only an administrator may ask");
+	} else if (*when <= 0) {
+		row(d, "damage", "ok", "none was ever met");
+	} else {
+		double days = fmax(0, floor((*now - *when) / 86400));
+		row(d, "damage", days < DAMAGE_DAYS ? "warn" : "ok", "%.0f tasks and %.0f entries of the log were lost, %.0f tasks set aside as dead "
+		    "letters; last %.0f days ago", *tasks, *entries, *aside, days);
+	}
+}
+
 static void look_memory(struct doctor *d)
 {
 	static const char *const states[] = { "ok", "warn", "warn", "fail" };
@@ -267,6 +283,7 @@ static int doctor_run(struct cli *cli)
 		look_credentials(d);
 		look_clock(d);
 		look_disk(d);
+		look_damage(d);
 		look_memory(d);
 		look_queues(d);
 		look_schedules(d);
@@ -280,8 +297,8 @@ static int doctor_run(struct cli *cli)
 
 const struct command doctor_command = {
 	"doctor", NULL, "", 0, 0, "looks at what usually goes wrong, and says what to look at",
-	"Reachable, TLS and the end of its certificate, credentials, clocks, versions, disk, memory, queues that nobody serves, dead letters,\n"
-	"one-time schedules that never ran, limits that are near. It changes nothing. Exit 0: nothing failed; 3: something did; 4: nobody\n"
-	"answered.",
+	"Reachable, TLS and the end of its certificate, credentials, clocks, versions, disk, damage, memory, queues that nobody serves,\n"
+	"dead letters, one-time schedules that never ran, limits that are near. It changes nothing. Exit 0: nothing failed; 3: something\n"
+	"did; 4: nobody answered.",
 	"hillock doctor\tthe broker that is in use\nhillock doctor --context prod -o json\tfor a script", NULL, doctor_run,
 };

@@ -25,11 +25,11 @@ static void try_beside(const char *relative, char *const argv[])
 
 static int fsck_run(struct cli *cli)
 {
-	char name[] = "hillockd", verb[] = "fsck", dashes[] = "--", dir[PATH_MAX];
+	char name[] = "hillockd", verb[] = "fsck", blobs[] = "--blobs", dashes[] = "--", dir[PATH_MAX];
 	if (snprintf(dir, sizeof dir, "%s", cli->args.plain[0]) >= (int)sizeof dir)
 		return cli_usage(cli, "the path of the directory is too long");
-	char *argv[] = { name, verb, dir, NULL }, *dashed[] = { name, verb, dashes, dir, NULL };
-	char *const *chosen = dir[0] == '-' ? dashed : argv;
+	char *plain[] = { name, verb, dashes, dir, NULL }, *deep[] = { name, verb, blobs, dashes, dir, NULL };
+	char *const *chosen = args_number(&cli->args, "blobs") ? deep : plain;
 	try_beside("hillockd", chosen);
 	try_beside("../sbin/hillockd", chosen);
 	(void)execvp("hillockd", chosen);
@@ -38,9 +38,14 @@ static int fsck_run(struct cli *cli)
 	return CLI_UNAVAILABLE;
 }
 
+static const struct option fsck_options[] = {
+	{ "blobs", OPTION_FLAG, 0, NULL, NULL, 0, 0, "read every blob and compare it with its digest; else only sizes are compared" },
+	{ 0 },
+};
+
 const struct command fsck_command = {
 	"fsck", NULL, "DIR", 1, 1, "checks a data directory that no broker is using",
 	"Reads everything, changes nothing, says what is wrong and what it would cost. Runs hillockd fsck DIR and gives\n"
 	"its exit code: 0 sound, otherwise damaged or not readable.",
-	"hillock fsck /var/lib/hillock\tafter a crash of the machine, before the broker is started", NULL, fsck_run,
+	"hillock fsck /var/lib/hillock\tafter a crash of the machine, before the broker is started", fsck_options, fsck_run,
 };

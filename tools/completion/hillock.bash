@@ -84,7 +84,7 @@ _hillock()
 	'bench call') words="$globals --count --size --window" ;;
 	'bench schema') words="$globals --root --count" ;;
 	'bench blob') words="$globals --size --count --up --down" ;;
-	'fsck ') words="$globals" ;;
+	'fsck ') words="$globals --blobs" ;;
 	'backup ') words="$globals" ;;
 	'restore ') words="$globals" ;;
 	'publish ') words="$globals --payload --file --lines --key --retain --header --fingerprint" ;;

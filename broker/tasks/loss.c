@@ -1,0 +1,284 @@
+/* broker/tasks/loss.c: see loss.h.
+ *
+ * Invariants
+ *  1. A number means the task that it has always meant, or none. Those of a gap stay unused, as do those that a lost end may have given.
+ *  2. Records of format 1 do not say their numbers. Behind a gap of unknown size they are in doubt: their tasks are kept, and nothing that
+ *     names such a number is believed. They run again rather than count as done.
+ *  3. An intact task gets a queue, even where the record that made the queue is lost; never one in a vnet that may be somebody else's.
+ *  4. None of this is in a record: the checkpoint of the start that accepts the loss has it. */
+#include "after.h"
+#include "broker/state/vnet.h"
+#include "topics_record.h"
+
+enum { LOSSES_VERSION = 1, NUMBERS_LEFT_OUT = 1000000000, ASIDE_MAX = 256 };
+
+const struct losses *tasks_losses(const struct tasks *t)
+{
+	return &t->losses;
+}
+
+void losses_put(const struct tasks *t, struct buf *out)
+{
+	const uint64_t version = LOSSES_VERSION;
+	buf_append(out, &version, sizeof version);
+	buf_append(out, &t->losses, sizeof t->losses);
+}
+
+enum err losses_get(struct tasks *t, struct span section, char text[256])
+{
+	struct reader r = { .rest = section };
+	uint64_t version = read_u64(&r);
+	if (version == LOSSES_VERSION && r.rest.len == sizeof t->losses) {
+		memcpy(&t->losses, r.rest.data, sizeof t->losses);
+		return ERR_OK;
+	}
+	(void)snprintf(text, 256, "the checkpoint of what was lost is not known here");
+	return ERR_DAMAGED;
+}
+
+void losses_print(const struct losses *l, char text[256])
+{
+	(void)snprintf(text, 256, "entries_lost=%llu tasks_lost=%llu tasks_set_aside=%llu queues_made_anew=%llu", (unsigned long long)l->entries,
+		       (unsigned long long)l->tasks, (unsigned long long)l->set_aside, (unsigned long long)l->queues);
+}
+
+/* ---- numbers ---- */
+
+/* The next task that is made in this segment has that number. */
+static void skip_to(struct tasks *t, uint32_t segment, uint64_t number)
+{
+	struct task_segment *last = t->segment_count ? t->segments[t->segment_count - 1] : NULL;
+	if (number <= t->next_task)
+		return;
+	if (last && last->id == segment)
+		segment_skip_to(t, last, number);
+	t->salvage.cost.tasks += (number - t->next_task) % NUMBERS_LEFT_OUT; /* an earlier loss may lie in this gap */
+	t->next_task = number;
+}
+
+/* How many numbers a damaged record has taken. Its count is believed where its sizes still add up to its length. */
+static bool numbers_of(const struct log_record *record, uint64_t *count)
+{
+	struct submit_record r;
+	*count = 0;
+	if (record->kind != REC_SUBMIT)
+		return record->kind != REC_EVENT;
+	if (submit_record_open(record, &r) != ERR_OK || submit_record_offset(&r, r.count) != r.payload.len)
+		return false;
+	*count = r.count;
+	return r.sizes[r.count - 1] > 0 && (r.count % 2 == 0 || r.sizes[r.count] == 0); /* else the last size may be padding, or the reverse */
+}
+
+void tasks_lost(struct tasks *t, const struct log_loss *loss)
+{
+	struct salvage *x = &t->salvage;
+	uint64_t count;
+	if (loss->applied) {
+		x->unindexed = loss->unindexed ? loss->segment : x->unindexed;
+		x->holes = true;
+		return;
+	}
+	x->gap = true;
+	x->cost.entries += loss->entries;
+	if (loss->end) {
+		skip_to(t, 0, loss->numbered + 1);
+		t->next_task += NUMBERS_LEFT_OUT;
+	} else if (loss->record && numbers_of(loss->record, &count)) {
+		x->skipped += count;
+	} else if (x->doubt_count == 0) {
+		x->doubt_first = t->next_task;
+		x->doubt_count = UINT64_MAX - t->next_task;
+	}
+}
+
+/* first: what the record says, 0 = nothing. */
+static void number(struct tasks *t, const struct log_record *record, uint64_t first)
+{
+	struct salvage *x = &t->salvage;
+	if (first != 0 && x->doubt_count > 0)
+		x->doubt_count = MIN_OF(x->doubt_count, t->next_task - x->doubt_first);
+	skip_to(t, log_addr_segment(record->addr), first ? first : t->next_task + x->skipped);
+	x->skipped = 0;
+}
+
+/* ---- tasks of which nothing is left ---- */
+
+static void finish_dead(struct tasks *t, uint64_t task, struct hot *h, uint32_t class)
+{
+	const struct settlement s = { .time_ms = t->time_ms, .item = { .task = task, .state = TASK_DEAD, .code = ERR_DAMAGED } };
+	task_finish(t, task, h, class, &s);
+}
+
+/* Whoever waits for it hears of a bad end. */
+static void task_drop(struct tasks *t, uint64_t task)
+{
+	struct hot *h = hot_find(t, task);
+	if (!h) {
+		task_drop_payload(t, task);
+		after_settled(t, task, TASK_DEAD);
+		group_settled(t, task, TASK_DEAD, false);
+		return;
+	}
+	if (h->final == TASK_UNKNOWN)
+		finish_dead(t, task, h, h->class & ~(uint32_t)CLASS_EXTRA);
+	task_forget(t, h);
+}
+
+/* The first task from `from` on whose payload is needed; 0 = none. */
+static uint64_t next_live(const struct tasks *t, uint64_t from, uint32_t *class)
+{
+	for (uint32_t i = segment_position(t, from); i < t->segment_count; i++) {
+		const struct task_segment *s = t->segments[i];
+		for (uint32_t k = from > s->base ? (uint32_t)(from - s->base) : 0; s->run_count > 0 && k < s->count; k++) {
+			if (!segment_is_live(s, k))
+				continue;
+			*class = segment_class(s, k);
+			return s->base + k;
+		}
+	}
+	return 0;
+}
+
+static uint64_t drop_all_of(struct tasks *t, uint32_t queue)
+{
+	uint64_t count = 0;
+	uint32_t class;
+	for (uint64_t task = 0; (task = next_live(t, task + 1, &class)) != 0;) {
+		if (class_queue(class) != queue)
+			continue;
+		task_drop(t, task);
+		count++;
+	}
+	return count;
+}
+
+void loss_drop_unindexed(struct tasks *t)
+{
+	t->salvage.cost.tasks += drop_all_of(t, 0);
+}
+
+/* ---- queues ---- */
+
+static bool has_vnets(const struct tasks *t)
+{
+	for (uint32_t id = 1; id <= t->queue_count; id++)
+		if (vnet_slash(tasks_queue_name(t, id)))
+			return true;
+	return false;
+}
+
+/* A name that is free, in a vnet that nobody is in until an administrator goes there. */
+static struct span found_name(const struct tasks *t, uint32_t id, struct span was, char room[LIMIT_NAME_BYTES])
+{
+	char text[256];
+	was = queue_name_ok(was, text) ? span_sub(was, 0, MIN_OF(was.len, (size_t)100)) : span_str("queue");
+	do
+		(void)snprintf(room, LIMIT_NAME_BYTES, "lost-and-found/%.*s.%u", (int)was.len, (const char *)was.data, id++);
+	while (queue_lookup(t, span_str(room)) != 0);
+	return span_str(room);
+}
+
+/* The queue with this id has this name, as a record says. */
+static void queue_is(struct tasks *t, uint32_t id, struct span name, bool made_now)
+{
+	char room[LIMIT_NAME_BYTES];
+	uint32_t other = queue_lookup(t, name);
+	struct queue *q = queue_at(t, id);
+	if (other == id)
+		return;
+	if (other != 0)
+		queue_names_set(t, other, found_name(t, other, vnet_short(name), room));
+	if (q && q->guessed && !made_now) {
+		queue_names_set(t, id, name);
+		return;
+	}
+	if (q) { /* it was removed, so it was empty: how its tasks have ended is in a gap */
+		(void)drop_all_of(t, id);
+		q->alive = 0;
+		queue_remove(t, id);
+	}
+	if (!made_now)
+		t->salvage.cost.queues += queue_create(t, &(struct queue_view){ .fixed.queue = id, .settings = t->config.defaults, .name = name });
+}
+
+/* Tasks name it by its id alone; their head says what it was called, but not in which vnet. */
+static void queue_needed(struct tasks *t, uint32_t id, struct span head_bytes, bool guarded)
+{
+	struct task_head head;
+	char text[256], room[LIMIT_NAME_BYTES];
+	if (queue_at(t, id))
+		return;
+	struct span name = task_head_decode(head_bytes, &head, text) != ERR_OK ? span_str("") : head.queue.len ? head.queue : head.type;
+	if (guarded || has_vnets(t) || !queue_name_ok(name, text) || queue_lookup(t, name) != 0)
+		name = found_name(t, id, name, room);
+	queue_is(t, id, name, false);
+	queue_at(t, id)->guessed = true;
+}
+
+bool tasks_behind_gap(struct tasks *t, const struct log_record *record, bool guarded)
+{
+	struct submit_view submit;
+	struct event_view event;
+	struct queue_view queue;
+	uint16_t kind = record->kind;
+	if (!t->salvage.gap)
+		return true;
+	if (kind == REC_SUBMIT && rec_submit_read(record->body, &submit) == ERR_OK) {
+		number(t, record, submit.first_task);
+		queue_needed(t, submit.fixed.queue, submit.head, guarded);
+	} else if (kind == REC_EVENT && rec_event_read(record->body, &event) == ERR_OK) {
+		number(t, record, event.first_task);
+		for (uint32_t i = 0; i < event.fixed.queue_count; i++)
+			queue_needed(t, event.queues[i], event.head, true); /* an event does not say what its queues are called */
+	} else if (kind == REC_QUEUE && rec_queue_read(record->body, &queue) == ERR_OK) {
+		if (queue.fixed.op != QUEUE_OP_REMOVE)
+			queue_is(t, queue.fixed.queue, queue.name, queue.fixed.op == QUEUE_OP_CREATE);
+	} else if (kind == REC_SECRET) { /* it came when no task had a name made without it; their ends may be in a gap */
+		return t->lane_class_live == 0;
+	}
+	bool doubt = t->salvage.doubt_count > 0 && t->next_task > t->salvage.doubt_first;
+	return !doubt || (kind != REC_LEASE && kind != REC_YIELD && kind != REC_MOVE && kind != REC_KEEP && kind != REC_PURGE);
+}
+
+/* ---- payloads that cannot be read ---- */
+
+struct losses tasks_salvaged(struct tasks *t, log_readable *readable, void *ctx, uint64_t now_ms)
+{
+	struct losses cost = t->salvage.cost;
+	uint64_t addr, asked = 0;
+	uint32_t class, item;
+	struct hot *h;
+	bool good = true;
+	ENSURE(!t->begun);
+	for (uint64_t task = 0; (task = next_live(t, task + 1, &class)) != 0;) {
+		if (!task_open(t, task, &class, &h) || !task_locate(t, task, &addr, &item))
+			continue;
+		good = addr == asked ? good : readable(ctx, addr);
+		asked = addr;
+		cost.set_aside += !good;
+		if (!good)
+			finish_dead(t, task, h, class);
+	}
+	for (uint32_t i = 0; i < t->queue_count; i++)
+		t->queues[i]->known = true; /* those of a gap, too */
+	t->salvage = (struct salvage){ 0 };
+	t->losses = (struct losses){ t->losses.entries + cost.entries, t->losses.tasks + cost.tasks, t->losses.set_aside + cost.set_aside,
+				     t->losses.queues + cost.queues, MAX_OF(now_ms, t->time_ms) };
+	return cost;
+}
+
+uint32_t tasks_set_aside(struct tasks *t, struct log *log, const struct ready_run *run)
+{
+	struct rec_settle_item items[ASIDE_MAX];
+	size_t room = log_append_room(log) / sizeof *items;
+	uint32_t count = (uint32_t)MIN_OF(MIN_OF(run->count, (uint32_t)ASIDE_MAX), room - MIN_OF(room, 1u)), class;
+	struct hot *h;
+	for (uint32_t i = 0; i < count; i++)
+		items[i] = (struct rec_settle_item){ .task = run->first_task + i, .state = TASK_DEAD, .code = ERR_DAMAGED };
+	if (count == 0 || !settle_propose_texts(log, APPLIED_INTERNAL, items, count, span_of(NULL, 0), ""))
+		return 0;
+	for (uint32_t i = 0; i < count; i++)
+		if (task_open(t, items[i].task, &class, &h))
+			task_withhold(t, h ? h : hot_new(t, items[i].task, class));
+	return count;
+}

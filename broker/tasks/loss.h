@@ -1,0 +1,32 @@
+/* broker/tasks/loss.h: what damage on the disk has cost, and how the task machine goes on without it.
+ *
+ *   start with accepted loss: tasks_lost at each gap, tasks_behind_gap before each record -> tasks_salvaged -> checkpoint
+ *   delivery meets a damaged record: tasks_set_aside -> log ... commit -> apply */
+#pragma once
+
+#include "tasks.h"
+
+/* Since the store was made; as on disk. */
+struct losses {
+	uint64_t entries;   /* of the log, whole or in part: what they did is undone */
+	uint64_t tasks;     /* of which nothing is left; at least so many */
+	uint64_t set_aside; /* dead letters whose payload cannot be read */
+	uint64_t queues;    /* made anew, with the default settings */
+	uint64_t time_ms;   /* of the log, when the last of that was; 0 = never */
+};
+const struct losses *tasks_losses(const struct tasks *t);
+void losses_put(const struct tasks *t, struct buf *out);
+enum err losses_get(struct tasks *t, struct span section, char text[256]) MUST_CHECK;
+
+/* As log_config.lost. */
+void tasks_lost(struct tasks *t, const struct log_loss *loss);
+/* Before each record that is replayed: makes what it relies on, where that was in a gap. guarded: the store has principals. False: it is
+ * not to be applied, for nobody knows which tasks it means. */
+bool tasks_behind_gap(struct tasks *t, const struct log_record *record, bool guarded);
+/* As log_config.salvaged: tasks whose payload cannot be read become dead letters. Returns what this start has lost. */
+struct losses tasks_salvaged(struct tasks *t, log_readable *readable, void *ctx, uint64_t now_ms);
+/* For the operator, as KEY=NUMBER. */
+void losses_print(const struct losses *l, char text[256]);
+
+/* The first of these ready tasks become dead letters: their payload cannot be read. Returns how many; 0: the log has no room now. */
+uint32_t tasks_set_aside(struct tasks *t, struct log *log, const struct ready_run *run);
