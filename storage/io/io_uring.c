@@ -281,7 +281,7 @@ static int ring_restrict(struct uring *u)
 				       IORING_OP_RECV, IORING_OP_SEND, IORING_OP_TIMEOUT, IORING_OP_TIMEOUT_REMOVE,
 				       IORING_OP_ASYNC_CANCEL, IORING_OP_UNLINKAT, IORING_OP_SYNC_FILE_RANGE,
 				       IORING_OP_SPLICE, IORING_OP_POLL_ADD };
-	struct io_uring_restriction rules[COUNT_OF(ops) + 1];
+	struct io_uring_restriction rules[COUNT_OF(ops) + 2];
 	memset(rules, 0, sizeof rules);
 	for (size_t i = 0; i < COUNT_OF(ops); i++) {
 		rules[i].opcode = IORING_RESTRICTION_SQE_OP;
@@ -289,6 +289,9 @@ static int ring_restrict(struct uring *u)
 	}
 	rules[COUNT_OF(ops)].opcode = IORING_RESTRICTION_SQE_FLAGS_ALLOWED;
 	rules[COUNT_OF(ops)].sqe_flags = IOSQE_BUFFER_SELECT;
+	/* Newer kernels restrict registrations only where a rule speaks of them. This one allows nothing but a question. */
+	rules[COUNT_OF(ops) + 1].opcode = IORING_RESTRICTION_REGISTER_OP;
+	rules[COUNT_OF(ops) + 1].register_op = IORING_REGISTER_PROBE;
 	int err = io_uring_register_restrictions(&u->ring, rules, COUNT_OF(rules));
 	return err ? err : io_uring_enable_rings(&u->ring);
 }
