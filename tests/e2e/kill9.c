@@ -237,7 +237,8 @@ static bool drained(struct run *r)
 	return counted.open == 0;
 }
 
-static int one_run(const char *hillockd, const char *dir, unsigned number, uint64_t seed, unsigned load_ms, uint16_t port, const char *between)
+static int one_run(const char *hillockd, const char *dir, unsigned number, uint64_t seed, unsigned load_ms, uint16_t port,
+		   const char *between)
 {
 	struct run *r = calloc(1, sizeof *r);
 	ENSURE(r);

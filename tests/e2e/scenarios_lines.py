@@ -123,6 +123,7 @@ def refused_lines_are_named_and_the_others_go_on(scratch: pathlib.Path) -> None:
     with pipe(broker, scratch, "submit", "t.Short", "-", "--lines") as log:
         log.write(b"1\n2\n3\n4\n5\n")
         wait_until(lambda: "lines 4 to 5" in log.said.read_text(), "the refusal, while the input is open")
+        wait_until(lambda: payloads(broker, "t.Short") == ["1", "2", "3"], "the others: a refusal does not wait for their sync")
         broker.run("queue", "purge", "t.Short", "--yes")
         log.write(b"6\n")
         equal(log.end(), 3, "exit")

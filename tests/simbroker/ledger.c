@@ -1,6 +1,8 @@
 /* tests/simbroker/ledger.c: see ledger.h. One array of tasks by serial, one map from task id to serial. */
 #include "ledger.h"
 
+#include "wire/base/map64.h"
+
 #include <stdarg.h>
 
 struct seen {
@@ -30,8 +32,7 @@ struct ledger {
 	uint64_t seed;
 	struct seen *tasks;      /* index = serial; 0 unused */
 	uint64_t count, cap;
-	uint64_t *by_id;         /* task id -> serial; ids are dense */
-	uint64_t by_id_cap;
+	struct map64 by_id;      /* task id + 1 -> serial; ids jump where a loss is accepted */
 	struct order *orders;
 	uint32_t order_count, order_cap;
 	struct { uint64_t serial, highest; } current[LEDGER_ORDERS + 1]; /* of an ordering key, handed out last */
@@ -72,7 +73,7 @@ void ledger_fair(struct ledger *l, uint32_t bound)
 void ledger_free(struct ledger *l)
 {
 	free(l->tasks);
-	free(l->by_id);
+	map64_free(&l->by_id, NULL);
 	free(l->orders);
 	free(l);
 }
@@ -111,22 +112,21 @@ uint64_t ledger_submit(struct ledger *l, const struct ledger_task *task, uint8_t
 
 static uint64_t *slot_of(struct ledger *l, uint64_t task)
 {
-	if (task >= l->by_id_cap) {
-		uint64_t cap = l->by_id_cap ? l->by_id_cap : 1024;
-		while (cap <= task)
-			cap *= 2;
-		l->by_id = realloc(l->by_id, size_mul(cap, 8));
-		ENSURE(l->by_id);
-		memset(l->by_id + l->by_id_cap, 0, size_mul(cap - l->by_id_cap, 8));
-		l->by_id_cap = cap;
-	}
-	return &l->by_id[task];
+	if (!map64_find(&l->by_id, task + 1))
+		map64_add(&l->by_id, task + 1, 0, NULL);
+	return &map64_find(&l->by_id, task + 1)->value;
+}
+
+static uint64_t serial_of(const struct ledger *l, uint64_t task)
+{
+	const struct map64_slot *slot = map64_find(&l->by_id, task + 1);
+	return slot ? slot->value : 0;
 }
 
 void ledger_confirmed(struct ledger *l, uint64_t serial, uint64_t task, bool duplicate)
 {
 	struct seen *s = &l->tasks[serial];
-	if (task == 0 || task > 1u << 26) {
+	if (task == 0 || task % 1000000000 > 1u << 26) {
 		violate(l, "C1: serial %llu confirmed with the impossible id %llu", (unsigned long long)serial,
 			(unsigned long long)task);
 		return;
@@ -259,7 +259,7 @@ static void check_turn(struct ledger *l, uint64_t serial, struct task_ref ref, c
 static const struct seen *owner_of(const struct ledger *l, const struct seen *s)
 {
 	uint64_t task = s->task ? s->task : s->last.task; /* its confirm may have been lost */
-	uint64_t owner = task < l->by_id_cap ? l->by_id[task] : 0;
+	uint64_t owner = serial_of(l, task);
 	return owner ? &l->tasks[owner] : s;
 }
 
@@ -437,7 +437,7 @@ void ledger_counts(const struct ledger *l, struct ledger_counts *out)
 
 static bool settled_by_key(const struct ledger *l, const struct seen *s)
 {
-	uint64_t owner = s->task < l->by_id_cap ? l->by_id[s->task] : 0;
+	uint64_t owner = serial_of(l, s->task);
 	return owner != 0 && l->tasks[owner].done;
 }
 
@@ -457,7 +457,7 @@ void ledger_state(struct ledger *l, uint64_t serial, enum task_state state)
 {
 	l->tasks[serial].final = state;
 	uint64_t task = l->tasks[serial].task;
-	uint64_t owner = task < l->by_id_cap && l->by_id[task] ? l->by_id[task] : serial; /* of one key, one stands for all */
+	uint64_t owner = serial_of(l, task) ? serial_of(l, task) : serial; /* of one key, one stands for all */
 	bool lost_answer = l->tasks[owner].may_be_done && (state == TASK_DONE || state == TASK_UNKNOWN);
 	bool cancelled = state == TASK_CANCELLED && may_be_cancelled(l, &l->tasks[serial]);
 	if (state != TASK_DEAD && state != TASK_FAILED && !lost_answer && !cancelled)

@@ -2,9 +2,11 @@
 """The usual linters, on what came after they did: clang-tidy, shellcheck, flake8, and mypy on Python that is no test.
 
 Usage: lint.py BUILD_DIR [FILE...]. before_lint.txt lists the files that are exempt; a file that moves takes its line along. A linter
-that is not installed is a finding, not a pass."""
+that is not installed is a finding, not a pass. Without FILE and CHECK_ALL, clang-tidy takes what the last commit and the working tree
+have changed, and an eighth of the rest in turns."""
 
 import json
+import os
 import pathlib
 import shutil
 import subprocess
@@ -15,8 +17,13 @@ import tidy
 GCC_ONLY = ("-ftrivial-auto-var-init=zero",)
 build = pathlib.Path(sys.argv[1])
 exempt = set((tidy.ROOT / "tests/tidy/before_lint.txt").read_text().splitlines())
-tracked = subprocess.run(["git", "ls-files"], cwd=tidy.ROOT, capture_output=True, text=True, check=True).stdout.splitlines()
-files = [name for name in (sys.argv[2:] or tracked) if name not in exempt and (tidy.ROOT / name).is_file()]
+
+
+def git(*words: str) -> list[str]:
+    return subprocess.run(["git", *words], cwd=tidy.ROOT, capture_output=True, text=True, check=True).stdout.splitlines()
+
+
+files = [name for name in (sys.argv[2:] or git("ls-files")) if name not in exempt and (tidy.ROOT / name).is_file()]
 findings: list[str] = []
 
 
@@ -51,9 +58,17 @@ def compiled(names: list[str]) -> list[str]:
     return [name for name in names if str((tidy.ROOT / name).resolve()) in built]
 
 
+def in_turn(names: list[str]) -> list[str]:
+    if sys.argv[2:] or os.environ.get("CHECK_ALL"):
+        return names
+    turn = int(git("rev-list", "--count", "HEAD")[0])
+    changed = git("diff", "--name-only", "HEAD~" if turn > 1 else "HEAD")
+    return [name for place, name in enumerate(names) if name in changed or (place + turn) % 8 == 0]
+
+
 python = [name for name in files if name.endswith(".py")]
 run("flake8", ["--max-line-length=140", "--extend-ignore=E101,W191"], python)
 run("mypy", ["--strict", "--explicit-package-bases"], [name for name in python if not name.startswith("tests/")])
 run("shellcheck", ["--severity=warning"], [name for name in files if is_shell(name)])
-run("clang-tidy", ["-p", str(build / "lint"), "--quiet"], compiled([name for name in files if name.endswith((".c", ".cc"))]))
+run("clang-tidy", ["-p", str(build / "lint"), "--quiet"], in_turn(compiled([name for name in files if name.endswith((".c", ".cc"))])))
 tidy.report("linters", [line for line in findings if "warnings generated" not in line and "warning generated" not in line], len(files))

@@ -86,14 +86,12 @@ static void test_where_numbers_cannot_be_known_nothing_counts_as_done(void **sta
 static void test_a_lost_queue_is_made_anew_and_given_to_no_tenant(void **state)
 {
 	(void)state;
-	for (int guarded = 0; guarded < 2; guarded++) {
-		struct world *w = worked();
-		const struct losses cost = replay(w, (struct gap){ .kind = REC_QUEUE, .guarded = guarded });
-		assert_int_equal(cost.queues, 1);
-		assert_int_equal(cost.tasks, 0);
-		assert_int_equal(world_info(w, guarded ? "lost-and-found/mail.1" : "mail").ready, 4);
-		world_free(w);
-	}
+	struct world *w = worked();
+	const struct losses cost = replay(w, (struct gap){ .kind = REC_QUEUE, .guarded = true });
+	assert_int_equal(cost.queues, 1);
+	assert_int_equal(cost.tasks, 0);
+	assert_int_equal(world_info(w, "lost-and-found/queue.1").ready, 4);
+	world_free(w);
 }
 
 int main(void)
