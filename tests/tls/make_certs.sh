@@ -51,12 +51,17 @@ keyUsage = critical,keyCertSign,cRLSign
 extendedKeyUsage = clientAuth
 subjectKeyIdentifier = hash
 authorityKeyIdentifier = keyid
+[v3_lister]
+basicConstraints = critical,CA:TRUE
+keyUsage = critical,cRLSign
+subjectKeyIdentifier = hash
+authorityKeyIdentifier = keyid
 [v3_leaf]
 basicConstraints = CA:FALSE
 keyUsage = critical,digitalSignature
 subjectKeyIdentifier = hash
 authorityKeyIdentifier = keyid"
-	for ca in root issuer deep workers other; do section "$ca"; done
+	for ca in root issuer deep workers lister other; do section "$ca"; done
 } > openssl.cnf
 
 key() {
@@ -95,6 +100,7 @@ ca root root
 ca issuer root
 ca deep issuer
 ca workers root v3_workers
+ca lister root v3_lister # its key is for revocation lists alone
 ca other other
 cp root.crt ca.pem
 cat root.crt issuer.crt > cas.pem # whoever checks a revocation list needs the certificate of who issued it
@@ -119,6 +125,7 @@ leaf client-revoked issuer clientAuth URI:spiffe://example.com/revoked
 leaf client-later issuer clientAuth URI:spiffe://example.com/later
 leaf workers-client workers clientAuth URI:spiffe://example.com/other
 leaf workers-server workers serverAuth "$here"
+leaf lister-client lister clientAuth URI:spiffe://example.com/other
 leaf client-deep deep clientAuth URI:spiffe://example.com/deep
 cat issuer.crt >> client-deep.pem
 more="tlsfeature = status_request"

@@ -17,6 +17,8 @@ static const struct { const char *shown, *trusted; bool server, client; const ch
 	{ "minted-server", "server.pem", true, true, "unknown CA" },
 	/* By a CA that may only make clients. */
 	{ "workers-client", "ca.pem", false, true, NULL }, { "workers-server", "ca.pem", true, false, "is for another purpose" },
+	/* By one whose key may sign no certificates. */
+	{ "lister-client", "ca.pem", false, true, "" },
 	/* An old one, from before there were CAs. */
 	{ "self-client", "self-client.pem", false, true, NULL }, { "self-client", "self-server.pem", false, true, "unknown CA" },
 };

@@ -112,10 +112,46 @@ static void in_a_handshake_too_records_need_something_in_them(void **state)
 	tls_ctx_unref(b);
 }
 
+/* What a server says of a hello with these extensions, in records of so many bytes. */
+static bool is_malformed(struct span extensions, size_t record)
+{
+	uint8_t hello[128] = { 1, 0, 0, (uint8_t)(43 + extensions.len), 3, 3, [40] = 2, 0x13, 1, 1, 0, 0, (uint8_t)extensions.len };
+	struct tls_ctx *a = context(true, &plain_server), *b = context(false, &plain_client);
+	struct buf got = { 0 };
+	struct pair p;
+	memcpy(hello + 47, extensions.data, extensions.len);
+	begin(&p, a, b, "localhost");
+	for (size_t at = 0, total = 47 + extensions.len; at < total; at += record) {
+		const uint8_t header[HEADER] = { 22, 3, 3, 0, (uint8_t)MIN_OF(record, total - at) };
+		feed(p.server, span_of(header, HEADER), &got);
+		feed(p.server, span_of(hello + at, header[4]), &got);
+	}
+	bool malformed = strcmp(tls_failure_text(p.server), "its handshake is malformed") == 0;
+	end(&p);
+	tls_ctx_unref(a);
+	tls_ctx_unref(b);
+	return malformed;
+}
+
+static void the_lists_of_a_hello_are_checked_however_it_is_cut(void **state)
+{
+	static const uint8_t names[] = { 0, 16, 0, 6, 0, 4, 1, 'a', 1, 'b' }, long_name[] = { 0, 16, 0, 6, 0, 4, 1, 'a', 9, 'h' },
+			     shares[] = { 0, 51, 0, 12, 0, 10, 0, 29, 0, 1, 7, 0, 23, 0, 1, 7 },
+			     share_twice[] = { 0, 51, 0, 12, 0, 10, 0, 29, 0, 1, 7, 0, 29, 0, 1, 7 };
+	(void)state;
+	for (size_t record = 7; record < 128; record *= 3) {
+		assert_false(is_malformed(span_of(names, sizeof names), record));
+		assert_true(is_malformed(span_of(long_name, sizeof long_name), record));
+		assert_false(is_malformed(span_of(shares, sizeof shares), record));
+		assert_true(is_malformed(span_of(share_twice, sizeof share_twice), record));
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_record_with_nothing_but_its_tag_is_refused_however_it_arrives),
+		cmocka_unit_test(the_lists_of_a_hello_are_checked_however_it_is_cut),
 		cmocka_unit_test(in_a_handshake_too_records_need_something_in_them),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -172,6 +172,18 @@ static void look_tls(struct doctor *d)
 	    days);
 }
 
+/* docs/threat-model.md has the list. What a distribution has mended in an old version cannot be seen from here. */
+static void look_tls_library(struct doctor *d)
+{
+	enum { NO_KNOWN_HOLES = 5009002 };
+	const double *told = figure(d, "tls_library_version");
+	if (!told || *told < 1 || *told > UINT32_MAX)
+		return;
+	unsigned v = (unsigned)*told;
+	row(d, "tls library", v < NO_KNOWN_HOLES ? "warn" : "ok", "wolfSSL %u.%u.%u%s", v / 1000000, v / 1000 % 1000, v % 1000,
+	    v < NO_KNOWN_HOLES ? " has known holes: install your distribution's updates; docs/threat-model.md says which remain" : "");
+}
+
 static void look_clock(struct doctor *d)
 {
 	const double *seconds = figure(d, "time_seconds");
@@ -280,6 +292,7 @@ static int doctor_run(struct cli *cli)
 		d->stats_code = hlk_stats(cli->client, take_figure, d);
 		look_version(d);
 		look_tls(d);
+		look_tls_library(d);
 		look_credentials(d);
 		look_clock(d);
 		look_disk(d);

@@ -3,35 +3,10 @@
  * 1. wolfSSL reads from `in` and writes to `out` and nothing else: it never waits and never knows of a socket.
  * 2. Whatever wolfSSL says that is not "more input" or "closed in order" ends the session. The reason is kept.
  * 3. What wolfSSL only needs for the handshake is given back when that is done.
- * 4. A record that has nothing to open is refused before wolfSSL sees its end: 5.5.4 would read 64 KB behind its memory (CVE-2024-0901).
- *    Anybody can send one who has begun a handshake. */
+ * 4. wolfSSL sees nothing that tls_guard.c has not seen. */
 #include "tls_impl.h"
 
 #include <wolfssl/wolfcrypt/error-crypt.h>
-
-/* What is encrypted is a byte at least, which says what kind it is, and its tag. False: not so. */
-static bool records_good(struct tls_records *r, const uint8_t *at, size_t len)
-{
-	enum { APPLICATION_DATA = 23, TAG_BYTES = 16 };
-	while (len > 0) {
-		size_t part = MIN_OF(len, r->left > 0 ? r->left : sizeof r->header - r->have);
-		if (r->left > 0) {
-			r->left -= part;
-		} else {
-			memcpy(r->header + r->have, at, part);
-			r->have += part;
-		}
-		at += part;
-		len -= part;
-		if (r->have < sizeof r->header)
-			continue;
-		r->have = 0;
-		r->left = (size_t)r->header[3] << 8 | r->header[4];
-		if (r->header[0] == APPLICATION_DATA && r->left <= TAG_BYTES)
-			return false;
-	}
-	return true;
-}
 
 static int on_recv(WOLFSSL *wolf, char *out, int room, void *ctx)
 {
@@ -40,8 +15,9 @@ static int on_recv(WOLFSSL *wolf, char *out, int room, void *ctx)
 	size_t take = MIN_OF((size_t)room, t->in.len);
 	if (take == 0)
 		return WOLFSSL_CBIO_ERR_WANT_READ;
-	if (!records_good(&t->records, t->in.data, take)) {
-		t->verdict = SANITY_CIPHER_E;
+	int refusal = tls_guard(t, span_of(t->in.data, take));
+	if (refusal != 0) {
+		t->verdict = refusal;
 		return WOLFSSL_CBIO_ERR_GENERAL;
 	}
 	memcpy(out, t->in.data, take);

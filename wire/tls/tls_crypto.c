@@ -145,6 +145,13 @@ void tls_heap_get(struct tls_heap_stats *out)
 					.limit = atomic_load(&library.limit), .refused_total = atomic_load(&library.refused) };
 }
 
+uint32_t tls_library_version(void)
+{
+	char digits[16];
+	(void)snprintf(digits, sizeof digits, "%x", wolfSSL_lib_version_hex()); /* its hexadecimal digits are the decimal ones */
+	return (uint32_t)strtoul(digits, NULL, 10);
+}
+
 /* ---- AES-GCM ---- */
 
 #ifdef HILLOCK_IPSEC_MB
@@ -162,7 +169,7 @@ static bool expand(const Aes *aes, struct gcm_key_data *key)
 
 static int encrypt(wc_CryptoInfo *info)
 {
-	struct gcm_key_data key;
+	_Alignas(64) struct gcm_key_data key; /* the header says so to some compilers only */
 	struct gcm_context_data context;
 	if (info->cipher.aesgcm_enc.ivSz != 12 || !expand(info->cipher.aesgcm_enc.aes, &key))
 		return CRYPTOCB_UNAVAILABLE;
@@ -177,7 +184,7 @@ static int encrypt(wc_CryptoInfo *info)
 
 static int decrypt(wc_CryptoInfo *info)
 {
-	struct gcm_key_data key;
+	_Alignas(64) struct gcm_key_data key; /* the header says so to some compilers only */
 	struct gcm_context_data context;
 	uint8_t tag[16], differs = 0;
 	word32 tag_bytes = info->cipher.aesgcm_dec.authTagSz;

@@ -61,7 +61,7 @@ struct tls {
 	enum tls_phase phase;
 	enum err failure;
 	struct tls_forgotten forgotten;
-	struct buf hello;    /* tls_ticket.c: of the server's first messages, as far as they are there */
+	struct buf hello;    /* the first messages of the other side, as far as they are there */
 	struct tls_peer *peer, *ticket_peer; /* server: who the client is; who it is if its ticket holds */
 	int verdict;         /* why our callback refused, as an error of wolfSSL; 0: it did not */
 	bool heard;          /* there was a first byte */
@@ -117,3 +117,6 @@ bool tls_tickets_begin(struct tls_ctx *ctx);
 /* The server's side of the handshake, as it is on the wire. False: it would resume without new keys. */
 bool tls_hello_look(struct tls *t, const void *bytes, size_t len);
 void tls_ticket_settle(struct tls *t); /* the handshake is done */
+
+/* tls_guard.c: the next bytes that came. 0, or the error of wolfSSL that they are refused with. */
+int tls_guard(struct tls *t, struct span in);

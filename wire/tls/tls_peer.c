@@ -159,6 +159,7 @@ static const struct reason reasons[] = {
 	{ UNSUPPORTED_PROTO_VERSION, ERR_VERSION, "it does not speak TLS 1.3" },
 	{ UNKNOWN_RECORD_TYPE, ERR_MALFORMED, "it does not speak TLS" },
 	{ SANITY_CIPHER_E, ERR_MALFORMED, "it sent an empty record" },
+	{ SANITY_MSG_E, ERR_MALFORMED, "its handshake is malformed" },
 	{ MEMORY_E, ERR_RESOURCE_EXHAUSTED, "no memory is left for TLS" },
 	{ MEMORY_ERROR, ERR_RESOURCE_EXHAUSTED, "no memory is left for TLS" },
 };

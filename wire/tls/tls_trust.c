@@ -151,6 +151,7 @@ static bool serves(const struct tls *t, const WOLFSSL_BUFFER_INFO *issuer)
 	bool good = wc_ParseCert(&cert, CERT_TYPE, NO_VERIFY, NULL) == 0;
 	int purpose = EXTKEYUSE_ANY | (t->ctx->server ? EXTKEYUSE_CLIENT_AUTH : EXTKEYUSE_SERVER_AUTH);
 	good = good && (!cert.isCA || !cert.extExtKeyUsageSet || (cert.extExtKeyUsage & purpose) != 0);
+	good = good && (!cert.isCA || !cert.extKeyUsageSet || (cert.extKeyUsage & KEYUSE_KEY_CERT_SIGN) != 0);
 	wc_FreeDecodedCert(&cert);
 	return good;
 }
