@@ -92,17 +92,21 @@ void s3_req_resume(struct s3_req *r)
 
 /* ---- what came of it ---- */
 
-/* The first Code there is; what stands behind it does not matter. */
+static bool is_word(const char *text)
+{
+	size_t plain = strspn(text, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-");
+	return plain > 0 && text[plain] == '\0' && plain < S3_CODE;
+}
+
+/* The first Code and the first Region there is. */
 static bool code_closed(void *ctx, const char *name, uint32_t depth, const char *text)
 {
 	struct s3_req *r = ctx;
+	char *out = strcmp(name, "Code") == 0 ? r->code : strcmp(name, "Region") == 0 ? r->region : NULL;
 	(void)depth;
-	if (strcmp(name, "Code") != 0)
-		return true;
-	size_t plain = strspn(text, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789");
-	if (text[plain] == '\0' && plain < S3_CODE)
-		(void)snprintf(r->code, sizeof r->code, "%s", text);
-	return false;
+	if (out && !out[0] && is_word(text))
+		(void)snprintf(out, S3_CODE, "%s", text);
+	return true;
 }
 
 static void read_code(struct s3_req *r)
@@ -120,8 +124,9 @@ static bool code_is(const struct s3_req *r, const char *code)
 static struct verdict judge_status(struct s3_req *r)
 {
 	read_code(r);
-	s3_req_text(r, "HTTP %ld%s%s%s", r->status, r->code[0] ? " " : "", r->code,
-		    r->tries > 0 ? ", each time" : "");
+	bool elsewhere = is_word(r->region) && (r->status / 100 == 3 || r->status == 400);
+	s3_req_text(r, "HTTP %ld%s%s%s%s%s", r->status, r->code[0] ? " " : "", r->code, r->tries > 0 ? ", each time" : "",
+		    elsewhere ? "; the region of the bucket (blob_s3_region) is " : "", elsewhere ? r->region : "");
 	if (r->status == 507 || code_is(r, "QuotaExceeded") || code_is(r, "EntityTooLarge") || code_is(r, "InsufficientCapacity"))
 		return (struct verdict){ ERR_RESOURCE_EXHAUSTED, false };
 	if (r->status >= 500 || r->status == 429 || r->status == 408 || code_is(r, "RequestTimeout") || code_is(r, "SlowDown") ||

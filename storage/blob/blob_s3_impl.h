@@ -125,7 +125,7 @@ struct s3_req {
 	/* what came of it */
 	long status;
 	struct buf reply;
-	char etag[S3_ETAG], meta_got[S3_HEX + 1], code[S3_CODE];
+	char etag[S3_ETAG], meta_got[S3_HEX + 1], code[S3_CODE], region[S3_CODE];
 	int64_t length, range_total; /* -1: not said */
 	uint64_t retry_after_ms;
 	enum err bad;               /* what a sink or a header has found wrong */

@@ -50,7 +50,7 @@ static void forget_outcome(struct s3_req *r)
 {
 	r->status = 0;
 	r->reply.len = 0;
-	r->etag[0] = r->meta_got[0] = r->code[0] = r->error[0] = '\0';
+	r->etag[0] = r->meta_got[0] = r->code[0] = r->region[0] = r->error[0] = '\0';
 	r->length = r->range_total = -1;
 	r->retry_after_ms = 0;
 	r->bad = ERR_OK;
@@ -64,6 +64,7 @@ static size_t on_header(char *data, size_t size, size_t count, void *ctx)
 		forget_outcome(r); /* behind a 100 Continue, say */
 	header_text(header_value(line, "etag:"), r->etag, sizeof r->etag);
 	header_text(header_value(line, "x-amz-meta-hillock-sha256:"), r->meta_got, sizeof r->meta_got);
+	header_text(header_value(line, "x-amz-bucket-region:"), r->region, sizeof r->region);
 	v = header_value(line, "content-length:");
 	if (v.len > 0)
 		r->length = header_number(v);

@@ -42,13 +42,13 @@ uint64_t uring_now(void) { return clock_ns(CLOCK_MONOTONIC); }
 
 struct io_uring_sqe *uring_sqe(struct uring *u)
 {
-	struct io_uring_sqe *sqe = io_uring_get_sqe(&u->ring);
-	if (!sqe) {
+	struct io_uring_sqe *sqe;
+	while (!(sqe = io_uring_get_sqe(&u->ring))) {
 		/* The submission ring is full: hand it over. Completions of these come in a later batch. */
 		int n = io_uring_submit(&u->ring);
-		ENSURE(n > 0);
-		sqe = io_uring_get_sqe(&u->ring);
-		ENSURE(sqe != NULL);
+		ENSURE(n >= 0 || n == -EINTR || n == -EAGAIN || n == -EBUSY);
+		if (n <= 0) /* the kernel is short of memory for requests, and gets back that of those which it may finish */
+			(void)io_uring_get_events(&u->ring);
 	}
 	return sqe;
 }
@@ -263,7 +263,7 @@ static int ring_open(struct uring *u, char text[256])
 	else if (err == -ENOSYS || err == -EPERM)
 		why = "not available: switched off by kernel.io_uring_disabled, a seccomp filter or the kernel's build";
 	else if (err == -ENOMEM)
-		why = "no memory for the ring: raise RLIMIT_MEMLOCK";
+		why = "no memory for the ring: look at the memory limit of the container or unit, then at ulimit -l";
 	if (err == 0 && !(p.features & IORING_FEAT_EXT_ARG && p.features & IORING_FEAT_NODROP)) {
 		io_uring_queue_exit(&u->ring);
 		err = -EOPNOTSUPP;

@@ -71,8 +71,10 @@ bool reserve_give(struct log *log, uint64_t bytes)
 {
 	struct segments *s = &log->segments;
 	struct io *io = log->config.io;
+	bool was_full = s->full;
 
 	segments_sample(s, s->sampled_ms, true);
+	s->full = was_full && s->free_bytes < log->config.segment_bytes; /* else each refusal would be followed by a try to make a segment */
 	bytes += least(log) / 8; /* not all that is free is to be had */
 	if (log->reserve_bytes == 0 || s->free_bytes + log->reserve_bytes < bytes)
 		return false;

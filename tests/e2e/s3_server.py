@@ -154,7 +154,7 @@ def verify(request, keys):
         raise Refused(403, "InvalidToken")
     day = stamp[:8]
     if scope != f"{day}/{REGION}/s3/aws4_request":
-        raise Refused(403, "SignatureDoesNotMatch", "scope")
+        raise Refused(400, "AuthorizationHeaderMalformed", "scope")
     lines = [request.command, quote(urllib.parse.unquote(request.raw_path), "/"), canonical_query(request.raw_query, without)]
     lines += [f"{name}:{headers.get(name, '')}" for name in names.split(";")]
     text = "\n".join(lines + ["", names, payload])
@@ -221,6 +221,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.close_connection = True
             headers = [*headers, ("Connection", "close")]
         body = f"<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<Error><Code>{code}</Code><Message>{escape(text)}</Message></Error>"
+        if code == "AuthorizationHeaderMalformed" and self.command == "HEAD":
+            headers = [*headers, ("x-amz-bucket-region", REGION)]
+        elif code == "AuthorizationHeaderMalformed":
+            body = body.replace("</Error>", f"<Region>{REGION}</Region></Error>")
         self.answer(status, body.encode(), [("Content-Type", "application/xml"), *headers])
 
     def xml(self, body):

@@ -8,6 +8,7 @@ struct hold {
 	struct task_ref ref;
 	uint32_t what;              /* the payload */
 	uint8_t end;                /* a report_verb, once it is said; 0 = at work */
+	bool refused;               /* for now: it is said again */
 	uint64_t due_ns;
 };
 
@@ -113,9 +114,14 @@ static void end(struct timed_worker *w, struct hold *h)
 static void work(void *ctx)
 {
 	struct timed_worker *w = ctx;
-	for (uint32_t i = 0; i < w->count && w->link.welcome; i++)
-		if (!w->held[i].end && w->held[i].due_ns <= scene_now(w->timed->scene))
-			end(w, &w->held[i]);
+	for (uint32_t i = 0; i < w->count && w->link.welcome; i++) {
+		struct hold *h = &w->held[i];
+		if (h->refused)
+			say(w, h, h->end);
+		else if (!h->end && h->due_ns <= scene_now(w->timed->scene))
+			end(w, h);
+		h->refused = false;
+	}
 	sim_after(w->timed->scene->world, SIM_MS * 3, work, w);
 }
 
@@ -128,8 +134,7 @@ static void answered(struct timed_worker *w, const struct reported_item *r)
 		return;
 	struct hold *h = &w->held[i];
 	if (r->code == ERR_AGAIN || r->code == ERR_RESOURCE_EXHAUSTED || r->code == ERR_DISK_FULL) {
-		if (h->end)
-			say(w, h, h->end);
+		h->refused = h->end != 0;
 		return;
 	}
 	if (r->code == ERR_OK && h->end == REPORT_REJECT)

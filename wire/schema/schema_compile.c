@@ -191,7 +191,7 @@ static bool struct_head(struct compile *c, const struct bfbs_object *o, uint32_t
 {
 	if (depth > STRUCT_DEPTH_MAX)
 		return refuse(c, o->name, "structs within structs without end");
-	if (o->align < 1 || o->align > 16 || (o->align & (o->align - 1)) != 0)
+	if (o->align < 1 || o->align > 32 || (o->align & (o->align - 1)) != 0)
 		return refuse(c, o->name, "a struct cannot be aligned to %d", o->align);
 	if (o->size < 1 || o->size > STRUCT_BYTES_MAX || o->size % o->align != 0 || o->fields == 0)
 		return refuse(c, o->name, "a struct cannot have %d bytes aligned to %d", o->size, o->align);
