@@ -6,13 +6,17 @@
  *
  * The one rule about threads: a struct hlk is used by one thread at a time; different ones have nothing in common.
  * Only hlk_wake (and hlk_stop) may be called from any thread (and from a signal handler) at any time. A host given by
- * name is looked up in a thread that the library starts for that and that ends with it; nothing else is done in threads.
+ * name is looked up in a thread that the library starts for that and that ends with it. While hlk_worker_run runs, one thread
+ * of the process sends heartbeats. Nothing else is done in threads.
  *
  * Two ways to use it, freely mixed:
  *  - blocking calls, each with a deadline (the names that end in _wait, and everything under "administration");
  *  - an event loop: poll hlk_fd for reading; when it is readable call hlk_process, which calls your callbacks.
  * Callbacks run only inside hlk_process and inside blocking calls. They may call anything but hlk_close and the blocking
  * calls.
+ *
+ * HLK_AGAIN means that too much is under way. In the handler of a task, call, event, result or answer, try again: the client then works
+ * under the call, and may call callbacks of confirms, but no handler and no signal. Under hlk_worker_run the call waits for room itself.
  *
  * Results. Functions return 0 (HLK_OK) or an error code; hlk_last_error tells kind and text. Times are milliseconds.
  * A deadline of HLK_FOREVER never passes. Strings are UTF-8, borrowed during the call unless said otherwise. */
@@ -64,7 +68,7 @@ enum {
 	HLK_BLOCKED = 49, HLK_DISPLACED = 50, HLK_SPILL = 51,
 	/* outcome classes for hlk_fail: the first four and TIMEOUT, RESOURCE_EXHAUSTED are tried again */
 	HLK_TRANSIENT = 60, HLK_INTERNAL = 64, HLK_PERMANENT = 61, HLK_DEPENDENCY = 62, HLK_SECURITY = 63,
-	HLK_EXPIRED = 65, HLK_LOST = 66, HLK_DAMAGED = 81, HLK_NETWORK = 90, HLK_CLOSED = 91, HLK_MEMORY = 92,
+	HLK_EXPIRED = 65, HLK_LOST = 66, HLK_DAMAGED = 81, HLK_FOREIGN = 82, HLK_NETWORK = 90, HLK_CLOSED = 91, HLK_MEMORY = 92,
 };
 
 enum hlk_error_kind { HLK_KIND_NONE, HLK_KIND_USAGE, HLK_KIND_NETWORK, HLK_KIND_AUTH, HLK_KIND_PROTOCOL,
@@ -104,6 +108,9 @@ struct hlk_options {
 	bool force;             /* a live client of the same identity is displaced; else this one waits */
 	void (*state)(struct hlk *c, bool connected, const char *detail, void *ctx); /* told of every change; may be NULL */
 	void *ctx;
+	/* Another client of this thread. The new one takes one descriptor instead of four, and shares its buffers. All that are beside each other
+	 * have one hlk_fd; processing one processes all, and a callback of one is a callback of all. They are closed in any order. */
+	struct hlk *beside;
 };
 
 /* Makes a client and starts to connect; does not wait. 0, or HLK_INVALID_INPUT (text in *error) with *out NULL. */
@@ -171,7 +178,7 @@ struct hlk_submit_options {
 HLK_FIT struct hlk_head *hlk_head_new(const struct hlk_submit_options *options, struct hlk_error *error);
 HLK_API void hlk_head_free(struct hlk_head *head); /* submissions under way keep what they need */
 
-/* The answer to a submission: code HLK_OK and the task's id, or why it was refused. */
+/* The answer to a submission: code HLK_OK and the task's id (0 below the level durable), or why it was refused. */
 struct hlk_confirmed {
 	int code; uint64_t task; bool duplicate; enum hlk_confirm level; const char *text;
 	bool payload_differs;     /* a duplicate by its key: the task has another payload, and keeps it */
@@ -197,7 +204,7 @@ enum hlk_payload_kind { HLK_INLINE, HLK_BLOB, HLK_REFERENCE };
 struct hlk_result {
 	uint64_t task;
 	const char *state;       /* "done", "failed", "dead", "cancelled", "expired", "lost" */
-	int code;                /* HLK_OK when done, else the class; HLK_NOT_FOUND; HLK_TIMEOUT; HLK_CLOSED */
+	int code;                /* HLK_OK when done, else the class; HLK_NOT_FOUND; HLK_TIMEOUT; HLK_CLOSED; HLK_FOREIGN: another store */
 	uint32_t app_code, failed; void *object; /* object: see hlk_shape */
 	const void *data; size_t size; enum hlk_payload_kind kind; /* result, or error text; borrowed until return */
 	uint64_t gone;           /* 1: it may have had a result or an error text, and the broker has not kept it: data says nothing */
@@ -251,8 +258,8 @@ struct hlk_task_info {
 	const char *group, *after_group; /* it is a member of; it is the callback of: see hlk_group_show, hlk_group_members */
 };
 /* A task arrived. Settle it with hlk_complete or one of its sisters, now or later; it stays valid until then. The start has been reported
- * already unless the entry says manual_start. Handlers run inside hlk_process: one that takes long should hand the task to a thread
- * or process of its own and settle it from the client's thread when that is done. */
+ * already unless the entry says manual_start. Under hlk_worker_run a handler may block as long as it likes. In an event loop one that
+ * takes long should hand the task to a thread or process of its own, and settle it from the client's thread when that is done. */
 typedef void hlk_task_fn(struct hlk *c, struct hlk_task *task, void *ctx);
 /* The broker says something of a task: signal is "cancel" (settle it soon; hlk_confirm_cancel or complete), "interrupt" (the same,
  * at once), "pause", "resume", "step" (see hlk_paused), "lease-lost" or "deadline-soon". After "lease-lost" settling is a no-op that
@@ -281,10 +288,11 @@ struct hlk_serve_options {
 	const char *const *call_types; size_t call_type_count; /* the types `call` understands; none: all */
 	size_t fetch;                /* blobs of up to so many bytes are fetched before a handler is called; 0: none are */
 	const char *reference_type;  /* references are taken only to something of this type; NULL: whatever they refer to */
+	uint64_t pool;               /* entries with the same number have one credit: "one task, of any of these"; 0: its own */
 };
 /* Declares one more responsibility of this session; kept over reconnects. *entry_out may be NULL. */
 HLK_FIT int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *entry_out);
-/* Waits until the broker has taken what was declared; else why it did not (a parameter it cannot read ...). */
+/* Waits until the broker has taken what was declared; else why it did not. What it refuses is left out, or stays as it was before. */
 HLK_API int hlk_serve_wait(struct hlk *c, int timeout_ms);
 HLK_API int hlk_serve_credit(struct hlk *c, uint32_t entry, uint32_t credit); /* changes it; 0 drains */
 /* Says anew what the directory says of an entry: params, vnets, capacity, cost and hot of `options`; all else in it is not looked at. Its
@@ -521,7 +529,8 @@ HLK_API bool hlk_call_wanted(const struct hlk_call *call); /* false: cancelled, 
 /* Each ends the call and frees it (but for HLK_TOO_BIG and HLK_INVALID_INPUT). HLK_NOT_DELIVERED: the connection was lost meanwhile. */
 HLK_API int hlk_answer(struct hlk_call *call, const void *data, size_t size);
 HLK_API int hlk_answer_error(struct hlk_call *call, int code, uint32_t app_code, const char *text);
-/* One part of a streamed answer; hlk_answer ends it. */
+/* One part of a streamed answer; hlk_answer ends it. Parts leave as the caller reads. Where too many wait, a handler waits here;
+ * anybody else gets HLK_AGAIN. */
 HLK_API int hlk_answer_part(struct hlk_call *call, const void *data, size_t size);
 
 /* ---------------------------------------------------------------- reservations */

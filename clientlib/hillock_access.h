@@ -71,6 +71,12 @@ HLK_API int hlk_rule_list(struct hlk *c, hlk_access_fn *each, void *ctx);
 /* May this principal do that (one verb) to this target in this vnet? The row says whether, and why. */
 HLK_FIT int hlk_rule_test(struct hlk *c, const struct hlk_rule *question, hlk_access_fn *each, void *ctx);
 
+/* The identity of a worker (hlk_options) belongs to the principal that first served with it in a vnet. Rows have the principal as name and
+ * the identity as target. principal NULL: of all. */
+HLK_API int hlk_identity_list(struct hlk *c, const char *principal, hlk_access_fn *each, void *ctx);
+/* It belongs to whoever serves with it next. A * at its end frees all that begin so. vnet NULL: this client's. */
+HLK_API int hlk_identity_free(struct hlk *c, const char *identity, const char *vnet);
+
 #ifdef __cplusplus
 }
 #endif

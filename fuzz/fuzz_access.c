@@ -70,7 +70,7 @@ static void as_rule(struct span bytes)
 	ENSURE(v.allowed == !fits);
 	ENSURE(v.allowed || (access_always(a, &who, span_str("default")) >> ACCESS_SEE & 1) == 0);
 	if (part[3].len > 0)
-		(void)access_denied_within(a, &who, ACCESS_SEE, part[3], span_str("default"));
+		(void)access_denied_within(a, &who, ACCESS_SEE, part[3], span_str("default"), &v);
 	access_free(a);
 }
 

@@ -149,7 +149,8 @@ static inline bool names_equal(const struct span *a, uint32_t a_count, const str
 static inline bool entry_equal(const struct wire_entry *a, const struct wire_entry *b)
 {
 	return a->id == b->id && a->by_queue == b->by_queue && a->credit == b->credit && a->capacity == b->capacity &&
-	       a->cost == b->cost && span_eq(a->service, b->service) && span_eq(a->params, b->params) &&
+	       a->cost == b->cost && a->pool == b->pool && a->next == b->next &&
+	       span_eq(a->service, b->service) && span_eq(a->params, b->params) &&
 	       names_equal(a->vnets, a->vnet_count, b->vnets, b->vnet_count) &&
 	       names_equal(a->hot, a->hot_count, b->hot, b->hot_count);
 }
@@ -195,6 +196,8 @@ static inline bool call_message_equal(const struct msg *a, const struct msg *b)
 		       span_eq(i->head, j->head) && bytes_equal(i->items, i->count, j->items, j->count, sizeof *i->items);
 	if (a->kind == FRAME_ANSWER)
 		return bytes_equal(a->answer.items, a->answer.count, b->answer.items, b->answer.count, sizeof *a->answer.items);
+	if (a->kind == FRAME_CALL_CREDIT)
+		return a->call_credit.call == b->call_credit.call && a->call_credit.bytes == b->call_credit.bytes;
 	if (a->kind == FRAME_CALL_CANCEL)
 		return bytes_equal(a->call_cancel.calls.at, a->call_cancel.calls.count, b->call_cancel.calls.at,
 				   b->call_cancel.calls.count, 8);
@@ -392,6 +395,7 @@ static inline bool msg_equal(const struct msg *a, const struct msg *b)
 	case FRAME_ANSWER:
 	case FRAME_INVOKE:
 	case FRAME_CALL_CANCEL:
+	case FRAME_CALL_CREDIT:
 	case FRAME_BIND:
 	case FRAME_BINDING:
 	case FRAME_UNBIND: return call_message_equal(a, b);

@@ -19,7 +19,7 @@ const struct option cli_global_options[] = {
 	{ "server", OPTION_TEXT, 's', "URL", NULL, 0, 0,
 	  "the broker: tcp://HOST:PORT, tls://HOST:PORT or unix:///PATH; default: HILLOCK_URL, else tcp://127.0.0.1:4333" },
 	{ "output", OPTION_CHOICE, 'o', "table|json|jsonl", "table", 0, 0, "how to print the result" },
-	{ "timeout", OPTION_DURATION, 0, "D", "10s", 1, 86400000ull * 24, "how long to wait for the broker" },
+	{ "timeout", OPTION_DURATION, 0, "D", "10s", 1, 86400000ull * 24, "how long to wait for the broker; if given, for all of it" },
 	{ "tls-ca", OPTION_TEXT, 0, "FILE", NULL, 0, 0,
 	  "tls://: PEM file with whom to trust; default: HILLOCK_TLS_CA, else whom this system trusts" },
 	{ "tls-cert", OPTION_TEXT, 0, "FILE", NULL, 0, 0, "tls://: PEM file with our certificate; default: HILLOCK_TLS_CERT" },
@@ -60,7 +60,8 @@ const struct command *const cli_commands[] = {
 	&principal_ls_command, &principal_show_command, &principal_add_command,
 	&principal_set_command, &principal_rm_command, &token_ls_command, &token_add_command,
 	&token_rotate_command, &token_rm_command, &token_access_command, &acl_ls_command,
-	&acl_add_command, &acl_rm_command, &acl_test_command, &blob_put_command, &blob_get_command, &blob_ls_command,
+	&acl_add_command, &acl_rm_command, &acl_test_command, &identity_ls_command, &identity_free_command,
+	&blob_put_command, &blob_get_command, &blob_ls_command,
 	&blob_show_command, &blob_pin_command, &blob_unpin_command, &blob_rm_command, &blob_gc_command,
 	&blob_scrub_command,
 	&context_ls_command, &context_show_command, &context_use_command,
@@ -104,7 +105,7 @@ static int run(struct cli *cli, int argc, char **argv)
 	if (code == CLI_OK)
 		code = command->run(cli);
 	if (cli->client)
-		hlk_close(cli->client, cli->timeout_ms);
+		hlk_close(cli->client, code == CLI_UNAVAILABLE ? 0 : cli->timeout_ms); /* it is not waited for twice */
 	contexts_free(&contexts);
 	if (!output_finish(&cli->out) && code == CLI_OK)
 		code = CLI_PARTIAL;

@@ -389,7 +389,7 @@ PROPOSE(queue_weigh, tasks_propose_weight(a->s->tasks, a->s->log, a->m->name, a-
 PROPOSE(queue_pause, tasks_propose_pause(a->s->tasks, a->s->log, a->m->name, true, &records, a->text))
 PROPOSE(queue_resume, tasks_propose_pause(a->s->tasks, a->s->log, a->m->name, false, &records, a->text))
 PROPOSE(dlq_redrive_queue, tasks_propose_redrive(a->s->tasks, a->s->log, a->m->name, a->m->code, a->m->limit, &records, a->text))
-PROPOSE(queue_remove_record, tasks_propose_remove(a->s->tasks, a->s->log, a->m->name, &records, a->text))
+PROPOSE(queue_remove, tasks_propose_remove(a->s->tasks, a->s->log, a->m->name, &records, a->text))
 
 static struct span events_in(struct ask *a)
 {
@@ -414,7 +414,7 @@ PROPOSE(subscription_remove, topics_propose_unbind(a->s->tasks, a->s->log, TOPIC
 /* Publishers that hold back what it wants hear of it first: what is published after the answer is in the queue. */
 static enum err ask_subscription_add(struct ask *a)
 {
-	return hints_recall_pattern(a->s, a->m->text) ? ask_subscription_add_record(a) : ERR_AGAIN;
+	return hints_recall_pattern(a->c->session, a->m->text) ? ask_subscription_add_record(a) : ERR_AGAIN;
 }
 
 /* Those of one queue, or all; cursor: how many to pass over. */
@@ -443,12 +443,6 @@ static enum err ask_topic_list(struct ask *a)
 static enum err ask_dlq_redrive(struct ask *a)
 {
 	return a->m->tasks.count > 0 ? each_task(a) : ask_dlq_redrive_queue(a);
-}
-
-static enum err ask_queue_remove(struct ask *a)
-{
-	a->s->work->queues_removed = true; /* looked at when a queue record is applied */
-	return ask_queue_remove_record(a);
 }
 
 /* ---- the broker ---- */
@@ -493,7 +487,8 @@ static enum err ask_worker_list(struct ask *a)
 	size_t bytes = 0;
 	for (; slot < s->sessions.slot_count && count < limit && bytes < REPLY_BYTES; slot++) {
 		const struct session *session = s->sessions.slots[slot];
-		if (!session || !session->holder || strcmp(session->vnet, a->c->session->vnet) != 0)
+		if (!session || !session->holder || strcmp(session->vnet, a->c->session->vnet) != 0 ||
+		    !permit_sees(a->c->session, span_str(session->client)))
 			continue;
 		fill_worker(session, &infos[count]);
 		bytes += 256 + infos[count].name.len + infos[count].vnet.len;
@@ -647,9 +642,35 @@ static enum err ask_group_members(struct ask *a)
 	return reply_known(a, tasks, count, true, false, next);
 }
 
+static bool may_cancel(struct ask *a, uint64_t task)
+{
+	struct task_view v;
+	shard_looks(a->s, 4);
+	return task == 0 || !tasks_show(a->s->tasks, task, &v) ||
+	       permit(a->c->session, ACCESS_CONTROL, vnet_short(tasks_queue_name(a->s->tasks, v.queue)), a->text);
+}
+
+/* A group stands for its members and its callback. */
+static bool may_cancel_group(struct ask *a)
+{
+	uint64_t tasks[LIST_MAX], next = 0;
+	struct group_info info;
+	if ((a->c->session->always >> ACCESS_CONTROL & 1) != 0 || !tasks_group(a->s->tasks, a->m->name, &info))
+		return true;
+	do {
+		uint32_t count = tasks_group_members(a->s->tasks, a->m->name, next, LIST_MAX, tasks, &next);
+		for (uint32_t i = 0; i < count; i++)
+			if (!may_cancel(a, tasks[i]))
+				return false;
+	} while (next != 0);
+	return may_cancel(a, info.callback);
+}
+
 static enum err ask_group_cancel(struct ask *a)
 {
 	uint32_t records = 0;
+	if (!may_cancel_group(a))
+		return fail(a, ERR_PERMISSION, a->text);
 	enum err e = tasks_propose_group_cancel(a->s->tasks, a->s->log, a->m->name, &records, a->text);
 	if (e != ERR_OK || records == 0)
 		return wait_for(a, e, records);
@@ -701,7 +722,7 @@ static enum err (*const verbs[])(struct ask *a) = {
 	[VERB_PRINCIPAL_LIST] = ask_access, [VERB_TOKEN_ADD] = ask_access, [VERB_TOKEN_ROTATE] = ask_access,
 	[VERB_TOKEN_REMOVE] = ask_access, [VERB_TOKEN_LIST] = ask_access, [VERB_RULE_ADD] = ask_access,
 	[VERB_RULE_REMOVE] = ask_access, [VERB_RULE_LIST] = ask_access, [VERB_ACCESS_TEST] = ask_access,
-	[VERB_ACCESS_TOKEN] = ask_access,
+	[VERB_ACCESS_TOKEN] = ask_access, [VERB_IDENTITY_LIST] = ask_access, [VERB_IDENTITY_FREE] = ask_access,
 	[VERB_BLOB_LIST] = ask_blob, [VERB_BLOB_SHOW] = ask_blob, [VERB_BLOB_PIN] = ask_blob, [VERB_BLOB_UNPIN] = ask_blob,
 	[VERB_BLOB_REMOVE] = ask_blob, [VERB_BLOB_COLLECT] = ask_blob, [VERB_BLOB_SCRUB] = ask_blob,
 };
@@ -715,5 +736,9 @@ enum err admin_request(struct conn *c, const struct msg_request *m, uint32_t cor
 		return fail(&a, ERR_UNSUPPORTED, "REQUEST.verb: not known here");
 	struct vnet_name room;
 	enum err e = admin_permit(c->session, &request, &room, a.text);
-	return e == ERR_OK ? verbs[m->verb](&a) : fail(&a, e, a.text);
+	if (e != ERR_OK)
+		return fail(&a, e, a.text);
+	if ((m->verb == VERB_QUEUE_CREATE || m->verb == VERB_SUBSCRIPTION_ADD) && idle_make_room(c->s, request.name))
+		return ERR_AGAIN;
+	return verbs[m->verb](&a);
 }

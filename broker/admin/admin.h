@@ -16,10 +16,8 @@ enum err admin_access(struct conn *c, const struct msg_request *m, uint32_t corr
 /* What was asked for and goes on by itself. */
 struct upkeep {
 	struct purging *purges;   /* under way, oldest first */
-	uint32_t purge_count;
 	bool purge_proposed;      /* a piece of one of them */
 	struct felling *trees;    /* that are being cancelled */
-	uint32_t tree_count;
 	uint64_t schedules_retry_ms;
 };
 bool purge_run(struct shard *s); /* true = there is more */

@@ -3,6 +3,7 @@
  * 1. A secret is in one REPLY, to who asked for it, when its record was applied, and nowhere else: the log has its hash.
  * 2. Every change is a line of the audit. */
 #include "admin.h"
+#include "broker/session/judge.h"
 #include "broker/session/audit.h"
 #include "broker/session/permit.h"
 #include "broker/session/quota.h"
@@ -49,7 +50,7 @@ static void reply_one(struct ask_access *a, const struct access_info *info)
 
 typedef void item_of(const struct access *a, uint32_t index, struct access_info *out);
 
-/* `name`: only those of it. */
+/* `name`: only those of it. Without `item`: identities. */
 static enum err list(struct ask_access *a, item_of *item, uint32_t total)
 {
 	struct span specs[ACCESS_PER_REPLY];
@@ -58,7 +59,10 @@ static enum err list(struct ask_access *a, item_of *item, uint32_t total)
 	struct access_info info;
 	uint32_t at = (uint32_t)MIN_OF(a->m->cursor, (uint64_t)total), count = 0;
 	for (; at < total && count < ACCESS_PER_REPLY; at++) {
-		item(a->s->state.access, at, &info);
+		if (item)
+			item(a->s->state.access, at, &info);
+		else
+			identities_info(a->s->state.identities, at, &info);
 		if (a->m->name.len > 0 && !span_eq(a->m->name, info.name))
 			continue;
 		if (item == access_principal)
@@ -195,6 +199,18 @@ static enum err simple(struct ask_access *a, enum access_op op, const char *what
 
 /* ---- questions ---- */
 
+/* As the frame with this verb would be judged. */
+static struct span judge_deed(const struct question *q, struct span target, struct verdict *v)
+{
+	struct span judged = judge_name(q, target, v), bound = judge_bound(q, target);
+	struct verdict behind;
+	bool part = v->allowed && q->verb == ACCESS_SUBSCRIBE && judge_within(q, target, &behind);
+	if (!part && !(v->allowed && q->verb == ACCESS_SUBMIT && bound.len > 0 && judge_named(q, bound, &behind)))
+		return judged;
+	*v = behind;
+	return part ? behind.rule.target : bound;
+}
+
 static enum err test(struct ask_access *a)
 {
 	static const char *const whys[] = { "the broker is open", "local administration", "a rule", "its own vnet, and no rule says otherwise",
@@ -207,12 +223,30 @@ static enum err test(struct ask_access *a)
 		admin_reply(a->c, a->correlation, ERR_INVALID_INPUT, a->text, 0);
 		return ERR_OK;
 	}
+	const struct access *access = a->s->state.access;
+	struct who who = { .kind = WHO_PRINCIPAL };
+	struct span judged = a->spec.target;
+	(void)snprintf(who.name, sizeof who.name, "%.*s", (int)a->m->name.len, a->m->name.len ? (const char *)a->m->name.data : "");
 	struct span vnet = a->spec.vnet.len ? a->spec.vnet : span_str("default");
-	access_decide_name(a->s->state.access, a->m->name, (enum access_verb)verb, a->spec.target, vnet, &v);
+	const struct question q = { a->s, &who, (enum access_verb)verb, vnet, true };
+	access_decide_name(access, a->m->name, q.verb, judged, vnet, &v);
+	if (v.allowed && v.why != VERDICT_OPEN && !access_has_vnet(access, &who, vnet)) {
+		out.deny = true;
+		(void)snprintf(a->text, sizeof a->text, "it is no member of this vnet and cannot log in there%s",
+			       verb == ACCESS_SERVE ? "; a rule lets it offer calls there from its own" :
+			       verb == ACCESS_SEE || verb == ACCESS_CONTROL ? "; a rule lets it reach tasks there by their numbers" : "");
+		reply_one(a, &out);
+		return ERR_OK;
+	}
+	if (v.allowed && v.why != VERDICT_OPEN)
+		judged = judge_deed(&q, judged, &v);
 	if (v.why == VERDICT_RULE)
 		out = v.rule;
 	out.deny = !v.allowed;
-	(void)snprintf(a->text, sizeof a->text, "%s", whys[v.why]);
+	if (span_eq(judged, a->spec.target))
+		(void)snprintf(a->text, sizeof a->text, "%s", whys[v.why]);
+	else
+		(void)snprintf(a->text, sizeof a->text, "%s (it leads to %.*s)", whys[v.why], (int)MIN_OF(judged.len, 150u), (const char *)judged.data);
 	reply_one(a, &out);
 	return ERR_OK;
 }
@@ -262,6 +296,11 @@ enum err admin_access(struct conn *c, const struct msg_request *m, uint32_t corr
 	case VERB_TOKEN_REMOVE: return simple(&a, ACCESS_OP_TOKEN_REMOVE, "token rm");
 	case VERB_RULE_ADD: return simple(&a, ACCESS_OP_RULE_ADD, "acl add");
 	case VERB_RULE_REMOVE: return simple(&a, ACCESS_OP_RULE_REMOVE, "acl rm");
+	case VERB_IDENTITY_LIST: return list(&a, NULL, identities_count(a.s->state.identities));
+	case VERB_IDENTITY_FREE:
+		e = identities_propose_free(a.s->state.identities, a.s->log, a.spec.vnet.len ? a.spec.vnet : span_str(c->session->vnet),
+					    m->name, &a.records, a.text);
+		return changed(&a, e, "identity free", NULL);
 	case VERB_ACCESS_TEST: return test(&a);
 	default: return access_token_ask(&a);
 	}

@@ -7,7 +7,7 @@
 #include "broker/events/event.h"
 #include "broker/events/event_route.h"
 
-enum on { ON_NOTHING, ON_QUEUE, ON_ANY_QUEUE, ON_NAME, ON_ALL, ON_TASKS, ON_SELF, ON_GROUP, ON_FEED };
+enum on { ON_NOTHING, ON_QUEUE, ON_ANY_QUEUE, ON_NAME, ON_ALL, ON_TASKS, ON_SELF, ON_GROUP, ON_FEED, ON_BOUND };
 struct need { bool known; uint8_t verb, on; };
 
 #define NEED(verb_, on_) { true, ACCESS_##verb_, ON_##on_ }
@@ -23,11 +23,11 @@ static const struct need needs[] = {
 	[VERB_QUEUE_CREATE] = NEED(CONTROL, QUEUE), [VERB_QUEUE_SET] = NEED(CONTROL, QUEUE), [VERB_QUEUE_PURGE] = NEED(CONTROL, QUEUE),
 	[VERB_QUEUE_PAUSE] = NEED(CONTROL, QUEUE), [VERB_QUEUE_RESUME] = NEED(CONTROL, QUEUE), [VERB_QUEUE_WEIGH] = NEED(CONTROL, QUEUE),
 	[VERB_QUEUE_REMOVE] = NEED(CONTROL, QUEUE), [VERB_DLQ_REDRIVE] = NEED(CONTROL, ANY_QUEUE), [VERB_DLQ_PURGE] = NEED(CONTROL, QUEUE),
-	[VERB_QUEUE_BIND] = NEED(CONTROL, QUEUE), [VERB_QUEUE_UNBIND] = NEED(CONTROL, QUEUE),
+	[VERB_QUEUE_BIND] = NEED(CONTROL, BOUND), [VERB_QUEUE_UNBIND] = NEED(CONTROL, QUEUE),
 	[VERB_SUBSCRIPTION_ADD] = NEED(CONTROL, FEED), [VERB_SUBSCRIPTION_REMOVE] = NEED(CONTROL, QUEUE),
-	/* workers: of the session's vnet only */
-	[VERB_WORKER_LIST] = NEED(SEE, ALL), [VERB_WORKER_DRAIN] = NEED(CONTROL, NAME), [VERB_WORKER_KICK] = NEED(CONTROL, NAME),
-	[VERB_WORKER_SHOW] = NEED(SEE, NAME), [VERB_WORKER_STOP] = NEED(CONTROL, NAME), [VERB_ENTRY_REMOVE] = NEED(SEE, NOTHING),
+	/* workers: of the session's vnet only, each judged by its name and identity */
+	[VERB_WORKER_LIST] = NEED(SEE, ALL), [VERB_WORKER_DRAIN] = NEED(CONTROL, NOTHING), [VERB_WORKER_KICK] = NEED(CONTROL, NOTHING),
+	[VERB_WORKER_SHOW] = NEED(SEE, NOTHING), [VERB_WORKER_STOP] = NEED(CONTROL, NOTHING), [VERB_ENTRY_REMOVE] = NEED(SEE, NOTHING),
 	/* a block is by name, whatever the vnet */
 	[VERB_WORKER_BLOCK] = NEED(ADMIN, ALL), [VERB_WORKER_UNBLOCK] = NEED(ADMIN, ALL), [VERB_WORKER_BLOCKED] = NEED(ADMIN, ALL),
 	/* the registry of types is the broker's, one for all vnets */
@@ -50,6 +50,7 @@ static const struct need needs[] = {
 	[VERB_PRINCIPAL_LIST] = NEED(ADMIN, ALL), [VERB_TOKEN_ADD] = NEED(ADMIN, ALL), [VERB_TOKEN_ROTATE] = NEED(ADMIN, ALL),
 	[VERB_TOKEN_REMOVE] = NEED(ADMIN, ALL), [VERB_TOKEN_LIST] = NEED(ADMIN, ALL), [VERB_RULE_ADD] = NEED(ADMIN, ALL),
 	[VERB_RULE_REMOVE] = NEED(ADMIN, ALL), [VERB_RULE_LIST] = NEED(ADMIN, ALL), [VERB_ACCESS_TEST] = NEED(ADMIN, SELF),
+	[VERB_IDENTITY_LIST] = NEED(ADMIN, ALL), [VERB_IDENTITY_FREE] = NEED(ADMIN, ALL),
 	[VERB_ACCESS_TOKEN] = NEED(SEE, NOTHING), /* of whoever asks */
 };
 
@@ -69,6 +70,16 @@ static enum err full_name(const struct session *session, struct msg_request *m, 
 	return ERR_OK;
 }
 
+/* Whoever leads tasks into a queue must be allowed on all of them what it is allowed on the queue. */
+static bool may_bind(const struct session *session, const struct msg_request *m, char text[256])
+{
+	static const enum access_verb verbs[] = { ACCESS_CONTROL, ACCESS_SERVE, ACCESS_SEE };
+	for (size_t i = 0; i < COUNT_OF(verbs); i++)
+		if (permit_quiet(session, verbs[i], m->name) && !permit_pattern(session, verbs[i], m->text, false, text))
+			return false;
+	return true;
+}
+
 enum err admin_permit(const struct session *session, struct msg_request *m, struct vnet_name *room, char text[256])
 {
 	struct span all = span_str("*");
@@ -85,6 +96,8 @@ enum err admin_permit(const struct session *session, struct msg_request *m, stru
 	case ON_SELF: allowed = span_eq(m->name, span_str(session->who.name)) || permit(session, verb, all, text); break;
 	case ON_ALL: allowed = permit(session, verb, all, text); break;
 	case ON_NAME: allowed = permit(session, verb, m->name, text); break;
+	case ON_BOUND:
+		return permit(session, verb, m->name, text) && may_bind(session, m, text) ? full_name(session, m, room, text) : ERR_PERMISSION;
 	case ON_FEED:
 		allowed = permit_pattern(session, ACCESS_SUBSCRIBE, m->text, false, text) &&
 			  (!event_is_system(m->text) || permit(session, ACCESS_ADMIN, m->text, text));

@@ -23,9 +23,9 @@ enum err admin_purge(struct conn *c, const struct msg_request *m, uint32_t corre
 	struct purge_work work;
 	char text[256] = "";
 	enum err e = tasks_purge_begin(s->tasks, m->name, m->verb == VERB_DLQ_PURGE, &work, text);
-	if (e == ERR_OK && s->upkeep->purge_count >= PURGES_MAX) {
+	if (e == ERR_OK && tenant_room(c->tenant, STOCK_PURGES, PURGES_MAX) == 0) {
 		e = ERR_RESOURCE_EXHAUSTED;
-		(void)snprintf(text, sizeof text, "%d purges are under way already", (int)PURGES_MAX);
+		(void)snprintf(text, sizeof text, "%d purges are under way already", (int)s->tenants.used[STOCK_PURGES]);
 	}
 	if (e != ERR_OK) {
 		admin_reply(c, correlation, e, text, 0);
@@ -36,7 +36,7 @@ enum err admin_purge(struct conn *c, const struct msg_request *m, uint32_t corre
 	while (*at)
 		at = &(*at)->next;
 	*at = x;
-	s->upkeep->purge_count++;
+	tenant_take(c->tenant, STOCK_PURGES, 1);
 	c->refs++;
 	return ERR_OK;
 }
@@ -48,11 +48,11 @@ static void purge_applied(struct shard *s, struct pending *p, const struct appli
 	s->upkeep->purge_proposed = false;
 }
 
-static void finish(struct shard *s, struct purging **at)
+static void finish(struct purging **at)
 {
 	struct purging *x = *at;
 	*at = x->next;
-	s->upkeep->purge_count--;
+	tenant_give(x->conn->tenant, STOCK_PURGES, 1);
 	admin_reply(x->conn, x->correlation, ERR_OK, "", x->affected);
 	conn_unref(x->conn);
 	free(x);
@@ -77,7 +77,7 @@ bool purge_run(struct shard *s)
 		char text[256];
 		uint32_t records = 0;
 		if (x->work.over) {
-			finish(s, &u->purges);
+			finish(&u->purges);
 			continue;
 		}
 		if (tasks_propose_purge(s->tasks, s->log, &x->work, &records, text) != ERR_OK)

@@ -74,10 +74,26 @@ static enum err fits_type(struct ask_schedule *a)
 	if (schedule_info_decode(a->m->spec, &info, why) != ERR_OK || info.head.len == 0 ||
 	    task_head_decode(info.head, &head, why) != ERR_OK)
 		return ERR_OK; /* the proposal says what is wrong */
-	struct span queue = head.queue.len ? head.queue : head.type;
-	if (!permit(a->c->session, ACCESS_SUBMIT, head.type, a->text) || !permit(a->c->session, ACCESS_SUBMIT, queue, a->text))
+	if (!permit_submit(a->c->session, &head, a->text))
 		return ERR_PERMISSION;
+	if (!schedules_fit(a->s->state.schedules, tasks_tenant(a->s->tasks, vnet_of(a->m->name)), a->m->name, a->m->spec.len)) {
+		(void)snprintf(a->text, sizeof a->text, "there is no room for more schedules, or this vnet has its part of it");
+		return ERR_RESOURCE_EXHAUSTED;
+	}
 	return types_check(a->s->state.types, head.type, head.fingerprint, head.payload, info.payload, a->text);
+}
+
+/* A schedule stands for the tasks that it makes. */
+static bool may_ask(struct ask_schedule *a)
+{
+	uint32_t asked = a->m->verb;
+	enum access_verb verb = asked == VERB_SCHEDULE_SHOW ? ACCESS_SEE : asked == VERB_SCHEDULE_RUN ? ACCESS_SUBMIT : ACCESS_CONTROL;
+	struct schedule_info info;
+	struct task_head head;
+	if (asked == VERB_SCHEDULE_LIST || !schedules_show(a->s->state.schedules, a->m->name, &info) ||
+	    task_head_decode(info.head, &head, a->text) != ERR_OK)
+		return true;
+	return permit_behind(a->c->session, verb, head.type, a->text) && permit_behind(a->c->session, verb, head.queue, a->text);
 }
 
 /* Records of ours, a SUBMIT and perhaps the cancel of the task before, are next in the line of those who wait; nobody does. */
@@ -104,6 +120,10 @@ enum err admin_schedule(struct conn *c, const struct msg_request *m, uint32_t co
 	const struct schedule_world world = { s->tasks, s->state.types, s->log, s->clock.wall_ms };
 	uint32_t records = 0, tasks = 0;
 	enum err e;
+	if (!may_ask(&a)) {
+		admin_reply(c, correlation, ERR_PERMISSION, a.text, 0);
+		return ERR_OK;
+	}
 	look_at_clock(s);
 	switch (m->verb) {
 	case VERB_SCHEDULE_LIST: return list(&a);
@@ -139,7 +159,7 @@ enum err admin_schedule(struct conn *c, const struct msg_request *m, uint32_t co
 uint64_t schedule_due_ms(const struct shard *s)
 {
 	uint64_t due = schedules_next_ms(s->state.schedules);
-	if (due == UINT64_MAX || s->stop.stage != STOP_NOT)
+	if (due == UINT64_MAX || s->stop.stage != STOP_NOT || tasks_queue_leaving(s->tasks, 0))
 		return UINT64_MAX;
 	return MAX_OF(due <= s->clock.date_ms ? s->clock.now_ms : s->clock.now_ms + (due - s->clock.date_ms), s->upkeep->schedules_retry_ms);
 }

@@ -97,11 +97,11 @@ static void tree_free(struct felling *x)
 	free(x);
 }
 
-static void finish(struct shard *s, struct felling **at)
+static void finish(struct felling **at)
 {
 	struct felling *x = *at;
 	*at = x->next;
-	s->upkeep->tree_count--;
+	tenant_give(x->conn->tenant, STOCK_TREES, 1);
 	admin_reply_asked(x->conn, x->correlation, x->code, x->code ? x->text : "", x->affected, x->asked);
 	conn_unref(x->conn);
 	tree_free(x);
@@ -111,7 +111,7 @@ enum err admin_tree(struct conn *c, const struct msg_request *m, uint32_t correl
 {
 	struct shard *s = c->s;
 	uint32_t records;
-	if (s->upkeep->tree_count >= TREES_MAX) {
+	if (tenant_room(c->tenant, STOCK_TREES, TREES_MAX) == 0) {
 		admin_reply(c, correlation, ERR_RESOURCE_EXHAUSTED, "too many trees are being cancelled already", 0);
 		return ERR_OK;
 	}
@@ -119,7 +119,7 @@ enum err admin_tree(struct conn *c, const struct msg_request *m, uint32_t correl
 	*x = (struct felling){ .next = s->upkeep->trees, .conn = c, .correlation = correlation, .interrupt = m->verb == VERB_TASK_INTERRUPT };
 	buf_append(&x->reason, m->text.data, m->text.len);
 	s->upkeep->trees = x;
-	s->upkeep->tree_count++;
+	tenant_take(c->tenant, STOCK_TREES, 1);
 	c->refs++;
 	if (fell(s, x, m->tasks.at[0], &records) != ERR_OK) {
 		x->code = ERR_RESOURCE_EXHAUSTED;
@@ -139,7 +139,7 @@ void trees_run(struct shard *s)
 		if (x->under_way == 0 && !x->over && s->stop.stage == STOP_NOT)
 			step(s, x);
 		if (x->under_way == 0 && x->over)
-			finish(s, at);
+			finish(at);
 		else
 			at = &x->next;
 	}

@@ -29,8 +29,7 @@ static void drain(struct shard *s, struct session *session, enum signal_kind sig
 	struct conn *c = session->conn;
 	session->draining = true;
 	deliver_drain(s, session);
-	s->directory->bindings_due = true;
-	calls_changed(s);
+	directory_stir(session);
 	if (!c || c->closing)
 		return;
 	const struct signal_item item = { .signal = (uint8_t)signal };
@@ -155,12 +154,34 @@ static enum err show(struct conn *c, const struct msg_request *m, uint32_t corre
 	return ERR_OK;
 }
 
+/* All that are meant, by what they are: a number is no way around a rule about a name. */
+static bool may_ask(const struct conn *c, const struct msg_request *m, char text[256])
+{
+	enum access_verb verb = m->verb == VERB_WORKER_SHOW ? ACCESS_SEE : ACCESS_CONTROL;
+	bool any = false;
+	shard_looks(c->s, 4 * (uint64_t)c->s->sessions.slot_count);
+	for (uint32_t i = 0; i < c->s->sessions.slot_count; i++) {
+		const struct session *x = c->s->sessions.slots[i];
+		if (!x || !is_meant(c, x, m->name))
+			continue;
+		any = true;
+		if (!permit(c->session, verb, span_str(x->client), text) || !permit_behind(c->session, verb, span_str(x->identity), text))
+			return false;
+	}
+	return any || permit(c->session, verb, m->name, text);
+}
+
 enum err admin_worker(struct conn *c, const struct msg_request *m, uint32_t correlation)
 {
 	struct shard *s = c->s;
 	uint64_t count = 0;
 	if (m->name.len == 0) {
 		admin_reply(c, correlation, ERR_INVALID_INPUT, "REQUEST.name: empty", 0);
+		return ERR_OK;
+	}
+	char text[256];
+	if (!may_ask(c, m, text)) {
+		admin_reply(c, correlation, ERR_PERMISSION, text, 0);
 		return ERR_OK;
 	}
 	if (m->verb == VERB_WORKER_SHOW)

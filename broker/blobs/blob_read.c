@@ -84,6 +84,7 @@ static void session_leave(struct blob_read *r)
 	*at = r->session_next;
 	struct session *session = r->session;
 	session->read_count--;
+	tenant_give(session->tenant, STOCK_READS, 1);
 	if (!session->last_reads)
 		session->last_reads = zalloc(BLOB_LAST_READS * sizeof *session->last_reads);
 	session->last_reads[session->last_read++ % BLOB_LAST_READS] = (struct last_read){ r->id, r->key.number };
@@ -363,6 +364,7 @@ static void begin(struct conn *c, const struct msg_blob_get *m, struct blob *b)
 	r->session_next = c->session->reads;
 	c->session->reads = r;
 	c->session->read_count++;
+	tenant_take(c->tenant, STOCK_READS, 1);
 	r->job = (struct blob_job){ .done = opened, .ctx = r };
 	d->backend->v->open(d->backend, &r->job, &r->key, r->size, &r->reader);
 }
@@ -386,7 +388,8 @@ enum err blob_get(struct conn *c, const struct msg_blob_get *get)
 	else if (m.offset > b->size)
 		refuse(c, m.read, ERR_INVALID_INPUT, "BLOB_GET.offset: %llu, and the blob has %llu bytes", (unsigned long long)m.offset,
 		       (unsigned long long)b->size);
-	else if (c->session->read_count >= BLOB_SESSION_READS || d->read_count >= BLOB_READS_MAX)
+	else if (c->session->read_count >= BLOB_SESSION_READS || d->read_count >= BLOB_READS_MAX ||
+		 tenant_room(c->tenant, STOCK_READS, BLOB_READS_MAX) == 0)
 		refuse(c, m.read, ERR_RESOURCE_EXHAUSTED, "this session has %u reads, all have %u", c->session->read_count, d->read_count);
 	else if (m.direct)
 		get_direct(c, m.read, b);

@@ -65,6 +65,7 @@ static void session_leave(struct upload *u)
 		at = &(*at)->session_next;
 	*at = u->session_next;
 	u->session->upload_count--;
+	tenant_give(u->session->tenant, STOCK_UPLOADS, 1);
 	u->session = NULL;
 }
 
@@ -74,6 +75,7 @@ static void session_join(struct upload *u, struct session *session)
 	u->session_next = session->uploads;
 	session->uploads = u;
 	session->upload_count++;
+	tenant_take(session->tenant, STOCK_UPLOADS, 1);
 }
 
 static void chunk_free(struct upload *u)
@@ -394,9 +396,11 @@ static bool put_refused(struct conn *c, const struct msg_blob_put *m)
 	else if (size > k->blob_max)
 		refuse(c, m->upload, ERR_TOO_BIG, 0, "BLOB_PUT.size: %llu bytes, and a blob has at most %llu (blob_max)",
 		       (unsigned long long)size, (unsigned long long)k->blob_max);
+	else if (m->direct && size > 5ull << 30)
+		refuse(c, m->upload, ERR_TOO_BIG, 0, "BLOB_PUT.direct: S3 takes at most 5 GiB by one URL; send it through the broker");
 	else if (c->session->upload_count >= k->blob_session_uploads)
 		refuse(c, m->upload, ERR_RESOURCE_EXHAUSTED, BLOB_RETRY_MS, "this session has %u uploads already", c->session->upload_count);
-	else if (d->upload_count >= k->blob_uploads)
+	else if (d->upload_count >= k->blob_uploads || tenant_room(c->tenant, STOCK_UPLOADS, k->blob_uploads) == 0)
 		refuse(c, m->upload, ERR_RESOURCE_EXHAUSTED, BLOB_RETRY_MS, "there are %u uploads already (blob_uploads)", d->upload_count);
 	else if (log_room(s->log) != LOG_ROOM_OK || room < coming || room - coming < size)
 		refuse(c, m->upload, ERR_DISK_FULL, BLOB_RETRY_MS, "the disk is too full for %llu bytes more", (unsigned long long)size);

@@ -4,7 +4,7 @@
 
 #include "call.h"
 
-enum { SESSION_BINDINGS = 64, WAITING_DEFAULT = 1000, WAITING_MAX = 65536 };
+enum { SESSION_BINDINGS = 64, BINDINGS_MAX = 1 << 17, WAITING_DEFAULT = 1000, WAITING_MAX = 65536 };
 
 struct binding *binding_find(struct session *session, uint32_t id)
 {
@@ -28,7 +28,8 @@ static void tell(struct shard *s, const struct binding *b, uint8_t state, enum e
 
 static bool fits(const struct binding *b, const struct dir_entry *e)
 {
-	return calls_holder(e) && directory_fits(e->line, span_str(b->session->vnet), buf_span(&b->where));
+	shard_looks(b->session->shard, 2);
+	return calls_holder(e) && directory_fits(b->session->shard, e->line, b->service->vnet, buf_span(&b->where));
 }
 
 static bool is_leg(const struct binding *b, const struct dir_entry *e)
@@ -46,7 +47,7 @@ static bool keep_legs(struct shard *s, struct binding *b)
 	for (uint32_t i = 0; i < b->leg_count; i++) {
 		struct session *session = directory_session(s, b->legs[i].session);
 		const struct dir_entry *e = session ? directory_entry(session, b->legs[i].entry) : NULL;
-		if (e && e->service == b->service && fits(b, e))
+		if (e && span_eq(e->line->service, b->service->name) && fits(b, e))
 			b->legs[kept++] = b->legs[i];
 	}
 	bool changed = kept != b->leg_count;
@@ -57,14 +58,18 @@ static bool keep_legs(struct shard *s, struct binding *b)
 static bool add_legs(struct binding *b)
 {
 	uint32_t before = b->leg_count;
-	for (const struct dir_entry *e = b->service->first; e && b->leg_count < b->desired; e = e->next)
+	for (struct chain_node *n = b->service->places.first; n && b->leg_count < b->desired; n = n->next) {
+		const struct dir_entry *e = CONTAINER_OF(n, struct dir_place, all)->entry;
 		if (fits(b, e) && !is_leg(b, e))
 			b->legs[b->leg_count++] = (struct leg){ e->line->session, e->line->id, 0 };
+	}
 	return b->leg_count != before;
 }
 
-static void heal(struct shard *s, struct binding *b)
+static void heal(struct shard *s, struct chore *chore)
 {
+	struct binding *b = CONTAINER_OF(chore, struct binding, chore);
+	chore_sleep(chore, &b->service->on_change);
 	bool changed = keep_legs(s, b);
 	changed = add_legs(b) || changed;
 	uint8_t state = b->leg_count < MAX_OF(b->min, 1u) ? BINDING_WAITING : b->leg_count < b->desired ? BINDING_DEGRADED : BINDING_ACTIVE;
@@ -72,19 +77,7 @@ static void heal(struct shard *s, struct binding *b)
 		return;
 	b->state = state;
 	tell(s, b, state, ERR_OK, "");
-	calls_changed(s);
-}
-
-void bindings_run(struct shard *s)
-{
-	struct directory *d = s->directory;
-	if (!d->bindings_due)
-		return;
-	d->bindings_due = false;
-	for (uint32_t i = 0; d->binding_count > 0 && i < d->hash_size; i++)
-		for (struct dir_service *service = d->hash[i]; service; service = service->next)
-			for (struct binding *b = service->bindings; b; b = b->next)
-				heal(s, b);
+	calls_rebound(b);
 }
 
 enum err binding_bind(struct conn *c, const struct msg_bind *m, char text[128])
@@ -100,6 +93,10 @@ enum err binding_bind(struct conn *c, const struct msg_bind *m, char text[128])
 		(void)snprintf(text, 128, "BIND: over %d bindings of a session, or %d calls that wait", SESSION_BINDINGS, WAITING_MAX);
 		return ERR_RESOURCE_EXHAUSTED;
 	}
+	if (tenant_room(c->tenant, STOCK_BINDINGS, BINDINGS_MAX) == 0) {
+		(void)snprintf(text, 128, "BIND: this principal has its part of the %d bindings that there can be", BINDINGS_MAX);
+		return ERR_RESOURCE_EXHAUSTED;
+	}
 	enum err e = directory_where(s, m->where, &where, why);
 	if (e != ERR_OK) {
 		(void)snprintf(text, 128, "BIND.where: %.110s", why);
@@ -111,18 +108,15 @@ enum err binding_bind(struct conn *c, const struct msg_bind *m, char text[128])
 		return ERR_EXISTS;
 	}
 	struct binding *b = zalloc(sizeof *b);
-	*b = (struct binding){ .session = session, .session_next = session->bindings, .service = directory_service_get(s, bind.service),
+	*b = (struct binding){ .session = session, .session_next = session->bindings,
+			       .service = directory_service_get(s, span_str(session->vnet), bind.service),
 			       .id = bind.binding, .min = bind.min, .desired = bind.desired,
 			       .waiting = bind.waiting ? bind.waiting : WAITING_DEFAULT };
 	buf_append(&b->where, where.data, where.len);
 	session->bindings = b;
-	b->next = b->service->bindings;
-	b->link = &b->service->bindings;
-	if (b->next)
-		b->next->link = &b->next;
-	b->service->bindings = b;
-	s->directory->binding_count++;
-	heal(s, b);
+	tenant_take(c->tenant, STOCK_BINDINGS, 1);
+	chore_begin(&b->chore, c->tenant, heal);
+	heal(s, &b->chore);
 	return ERR_OK;
 }
 
@@ -132,10 +126,8 @@ static void end(struct shard *s, struct binding *b)
 	while (*at != b)
 		at = &(*at)->session_next;
 	*at = b->session_next;
-	*b->link = b->next;
-	if (b->next)
-		b->next->link = b->link;
-	s->directory->binding_count--;
+	chore_end(&b->chore);
+	tenant_give(b->session->tenant, STOCK_BINDINGS, 1);
 	calls_unbound(s, b);
 	struct dir_service *service = b->service;
 	buf_free(&b->where);

@@ -12,7 +12,7 @@
 #include "broker/directory/directory.h"
 
 struct binding {
-	struct binding *next, **link;    /* of the service */
+	struct chore chore;              /* looks at its legs when holders of the service change */
 	struct binding *session_next;
 	struct session *session;
 	struct dir_service *service;
@@ -29,5 +29,3 @@ void binding_unbind(struct session *session, uint32_t id);
 void bindings_end(struct session *session);
 void bindings_end_refused(struct session *session); /* the rules have changed: those that they no longer allow */
 struct binding *binding_find(struct session *session, uint32_t id);
-/* Holders of some service came, went or changed: at the end of the turn legs are looked at. */
-void bindings_run(struct shard *s);

@@ -16,7 +16,7 @@ struct asking {
 	struct conn *c;
 	struct shard *s;
 	const struct msg_call *m;
-	struct dir_service *service; /* NULL: nobody ever had it */
+	struct dir_service *service; /* what is called, however it is named; NULL: there is no such address or binding */
 	struct binding *binding;
 	struct span where, vnet;
 	uint64_t deadline_ms;
@@ -42,12 +42,10 @@ static void place(struct asking *a, uint32_t index, struct span payload)
 	else if (a->binding)
 		choice = call_choose_leg(s, a->binding);
 	else if (a->service)
-		choice = call_choose(a->service, a->vnet, a->where);
+		choice = call_choose(s, a->service, a->where);
 	const struct call_line *ahead = a->binding ? a->binding->line : a->service ? a->service->line : NULL;
-	if (ahead && ahead->count > 0) {
+	if (ahead && chore_awake(&ahead->chore))
 		choice.entry = NULL; /* they come first, at the end of this turn */
-		calls->due = true;
-	}
 	a->full = choice.entry == NULL;
 	a->nobody = choice;
 	if (choice.holders == 0 && !m->wait) {
@@ -56,7 +54,7 @@ static void place(struct asking *a, uint32_t index, struct span payload)
 										    : "no holder of this service fits");
 		return;
 	}
-	if (a->c->session->call_count >= SESSION_CALLS || calls->open >= CALLS_MAX) {
+	if (a->c->session->call_count >= SESSION_CALLS || tenant_room(a->c->tenant, STOCK_CALLS, CALLS_MAX) == 0) {
 		call_refuse(a->c, number, ERR_RESOURCE_EXHAUSTED, "too many calls are open");
 		return;
 	}
@@ -65,61 +63,57 @@ static void place(struct asking *a, uint32_t index, struct span payload)
 	call->wait = m->wait;
 	if (choice.entry) {
 		call_hand_to(s, call, choice.entry);
-		calls->chosen[index] = choice.entry;
+		if (choice.entry->last_chosen)
+			calls->same[choice.entry->last_chosen - 1] = index;
+		else
+			calls->chosen[index] = choice.entry;
+		choice.entry->last_chosen = index + 1;
+		calls->same[index] = 0;
 		calls->items[index] = (struct invoke_item){ call->id, (uint32_t)payload.len, m->deadline_ms };
 		return;
 	}
-	if (m->wait && !a->service)
-		a->service = directory_service_get(s, m->service);
-	struct dir_service *service = a->service;
-	if (m->session) {
-		service = directory_entry(directory_session(s, m->session), m->entry)->service;
-		call->target_session = m->session;
-		call->target_entry = m->entry;
-	}
-	struct call_line **line = a->binding ? &a->binding->line : &service->line;
-	if (!*line)
-		*line = call_line_new(s, a->binding ? NULL : service, a->binding);
-	if (!call_wait(calls, call, *line, &(struct asked){ a->where, m->head, payload }))
+	call->nobody = choice.holders == 0;
+	call->target_session = m->session;
+	call->target_entry = m->entry;
+	shard_looks(s, 8);
+	if (!call_wait(call, a->service, a->binding, &(struct asked){ a->where, m->head, payload }))
 		call_end(s, call, ERR_RESOURCE_EXHAUSTED,
 			 choice.holders ? "all holders are busy and the line is full" : "no holder of this service fits, and the line is full");
 }
 
 /* One INVOKE for each holder that was chosen, with all of its calls. */
-static void hand_out(struct asking *a)
+static void hand_out(struct asking *a, uint32_t from, uint32_t to)
 {
 	struct calls *calls = a->s->calls;
-	uint32_t count = a->m->sizes.count;
 	struct span pieces[64];
 	struct invoke_item items[64];
-	for (uint32_t i = 0; i < count; i++) {
+	for (uint32_t i = from; i < to; i++) {
 		struct dir_entry *e = calls->chosen[i];
-		if (!e)
-			continue;
-		uint32_t n = 0;
-		for (uint32_t j = i; j < count; j++) {
-			if (calls->chosen[j] != e)
-				continue;
+		for (uint32_t j = i, n = 0; e && e->last_chosen; j = calls->same[j]) {
 			pieces[n] = calls->pieces[j];
 			items[n++] = calls->items[j];
-			calls->chosen[j] = NULL;
-			if (n < COUNT_OF(items))
+			e->last_chosen = calls->same[j];
+			if (n < COUNT_OF(items) && e->last_chosen)
 				continue;
 			call_invoke(a->s, e, a->c->session, a->m->head, a->m->stream, items, pieces, n);
 			n = 0;
 		}
-		if (n > 0)
-			call_invoke(a->s, e, a->c->session, a->m->head, a->m->stream, items, pieces, n);
 	}
+}
+
+static struct dir_entry *holder_at(const struct asking *a, struct chain_node *place)
+{
+	struct dir_entry *e = CONTAINER_OF(place, struct dir_place, all)->entry;
+	shard_looks(a->s, 4);
+	return calls_holder(e) && directory_fits(a->s, e->line, a->vnet, a->where) ? e : NULL;
 }
 
 /* Are there holders, and is there room for a call to each of them? */
 static bool all_have_room(const struct asking *a, uint64_t number)
 {
-	const struct shard *s = a->s;
-	uint32_t holders = 0, room = MIN_OF(CALLS_MAX - s->calls->open, SESSION_CALLS - a->c->session->call_count);
-	for (const struct dir_entry *e = a->service ? a->service->first : NULL; e; e = e->next)
-		holders += calls_holder(e) && directory_fits(e->line, a->vnet, a->where);
+	uint64_t holders = 0, room = MIN_OF(tenant_room(a->c->tenant, STOCK_CALLS, CALLS_MAX), SESSION_CALLS - a->c->session->call_count);
+	for (struct chain_node *n = a->service->places.first; n; n = n->next)
+		holders += holder_at(a, n) != NULL;
 	if (holders == 0)
 		call_refuse(a->c, number, ERR_NOT_DELIVERED, "no holder of this service fits");
 	else if (holders > room)
@@ -137,8 +131,9 @@ static void ask_all(struct asking *a, uint64_t number, struct span payload)
 	struct call_group *group = zalloc(sizeof *group);
 	bool busy = false;
 	group->left = 1; /* ours, until all are made */
-	for (struct dir_entry *e = a->service->first; e; e = e->next) {
-		if (!calls_holder(e) || !directory_fits(e->line, a->vnet, a->where))
+	for (struct chain_node *n = a->service->places.first; n; n = n->next) {
+		struct dir_entry *e = holder_at(a, n);
+		if (!e)
 			continue;
 		struct live_call *call = call_new(s, caller, number, a->deadline_ms);
 		call->stream = a->m->stream;
@@ -170,24 +165,19 @@ static void judge_head(struct asking *a)
 {
 	struct event_head head;
 	struct blobs_stats stats;
-	struct span service = a->m->service;
-	if (a->m->session) { /* an address: one that may not be called is nobody's */
-		struct session *holder = directory_session(a->s, a->m->session);
-		struct dir_entry *e = holder ? directory_entry(holder, a->m->entry) : NULL;
-		if (e && directory_fits(e->line, a->vnet, span_of(NULL, 0)) && !permit(a->c->session, ACCESS_CALL, e->line->service, a->text)) {
-			a->admits = ERR_NOT_DELIVERED;
+	bool ruled = (a->c->session->always >> ACCESS_CALL & 1) == 0;
+	if (a->service && !permit(a->c->session, ACCESS_CALL, a->service->name, a->text)) {
+		a->admits = a->m->session ? ERR_NOT_DELIVERED : ERR_PERMISSION;
+		if (a->m->session) /* an address that may not be called is nobody's */
 			(void)snprintf(a->text, sizeof a->text, "nobody is at this address");
-			return;
-		}
-	}
-	if (service.len > 0 && !permit(a->c->session, ACCESS_CALL, service, a->text)) {
-		a->admits = ERR_PERMISSION;
 		return;
 	}
 	blobs_get_stats(tasks_blobs(a->s->tasks), &stats);
-	if (types_generation(a->s->state.types) == 0 && stats.blobs == 0)
-		return; /* no type was ever registered, and there are no blobs */
+	if (types_generation(a->s->state.types) == 0 && stats.blobs == 0 && !ruled)
+		return; /* nothing depends on its head */
 	a->admits = event_head_decode(a->m->head, &head, a->text);
+	if (a->admits == ERR_OK && !permit_behind(a->c->session, ACCESS_CALL, head.type, a->text))
+		a->admits = ERR_PERMISSION;
 	if (a->admits != ERR_OK)
 		return;
 	a->kind = head.payload;
@@ -212,6 +202,15 @@ static enum err judge_payload(struct asking *a, struct span payload)
 	return type_verifies(a->type) ? type_verify(a->type, payload, a->text) : ERR_OK;
 }
 
+static struct dir_service *service_called(const struct asking *a)
+{
+	struct session *holder = directory_session(a->s, a->m->session);
+	const struct dir_entry *e = holder ? directory_entry(holder, a->m->entry) : NULL;
+	bool seen = e && directory_fits(a->s, e->line, a->vnet, span_of(NULL, 0));
+	struct span name = seen ? e->line->service : a->binding ? a->binding->service->name : a->m->service;
+	return name.len ? directory_service_get(a->s, a->vnet, name) : NULL;
+}
+
 enum err call_frame(struct conn *c, const struct msg_call *m, struct span payload, char text[128])
 {
 	struct shard *s = c->s;
@@ -226,14 +225,15 @@ enum err call_frame(struct conn *c, const struct msg_call *m, struct span payloa
 		(void)snprintf(text, 128, "CALL.first: numbers grow; %llu was used", (unsigned long long)c->session->call_last);
 		return ERR_INVALID_INPUT;
 	}
-	c->session->call_last = m->first + m->sizes.count - 1;
-	a.service = m->service.len ? directory_service(s, m->service) : NULL;
 	a.binding = m->binding ? binding_find(c->session, m->binding) : NULL;
-	s->counters.calls_total += m->sizes.count;
+	a.service = service_called(&a);
 	size_t at = 0;
+	uint32_t i = 0;
 	judge_head(&a);
-	memset(s->calls->chosen, 0, m->sizes.count * sizeof s->calls->chosen[0]);
-	for (uint32_t i = 0; i < m->sizes.count; i++) {
+	while (i < c->items_done)
+		at += m->sizes.at[i++];
+	for (uint64_t end = s->counters.looks_total + LOOKS_AT_ONCE; i < m->sizes.count && s->counters.looks_total < end; i++) {
+		s->calls->chosen[i] = NULL;
 		struct span piece = span_sub(payload, at, m->sizes.at[i]);
 		at += piece.len;
 		s->calls->pieces[i] = piece;
@@ -245,7 +245,16 @@ enum err call_frame(struct conn *c, const struct msg_call *m, struct span payloa
 		else
 			place(&a, i, piece);
 	}
-	hand_out(&a);
+	hand_out(&a, c->items_done, i);
+	if (a.service)
+		directory_service_drop(s, a.service);
+	c->items_done = i % m->sizes.count;
+	if (c->items_done > 0) {
+		s->more = true;
+		return ERR_AGAIN;
+	}
+	c->session->call_last = m->first + m->sizes.count - 1;
+	s->counters.calls_total += m->sizes.count;
 	return ERR_OK;
 }
 
@@ -269,7 +278,7 @@ void call_answers(struct conn *c, const struct msg_answer *m, struct span payloa
 		if (item->payload == PAYLOAD_BLOB)
 			blobs_touch(tasks_blobs(s->tasks), span_str(c->session->vnet), bytes, s->clock.wall_ms);
 		s->counters.answers_total++;
-		call_answer(s, call, answer, bytes, !item->more || !call->stream);
+		call_pass_on(s, call, answer, bytes, !item->more || !call->stream);
 	}
 }
 
@@ -298,6 +307,7 @@ void call_cancel(struct conn *c, const struct msg_call_cancel *m)
 	uint32_t i = 0;
 	for (struct live_call *call = c->session->calls, *next; call; call = next) {
 		next = call->caller_next;
+		shard_looks(c->s, 1);
 		while (i < m->calls.count && numbers[i] > call->number)
 			i++;
 		if (i == m->calls.count)

@@ -6,17 +6,20 @@
  *    by its deadline, or with NOT_DELIVERED when its holder is gone.
  * 2. Only the session that was asked can answer: the number of a call at the broker is never used twice, and its holder is compared.
  * 3. A call that was handed out is never handed out again. One that waits for a holder goes to whoever is there first.
- * 4. An entry has at most its capacity in work; what waits is bounded for each service. */
+ * 4. An entry has at most its capacity in work; what waits is bounded for each service and tenant.
+ * 5. A holder gets credit for parts of an answer as the caller reads them. A caller that does not read loses calls, not its connection. */
 #pragma once
 
 #include "broker/directory/directory.h"
 
+struct binding;
 struct calls; /* all of the shard */
 
 struct calls *calls_new(struct shard *s);
 void calls_free(struct calls *calls);
 
-/* ERR_OK: each of the calls has its answer, is in work, or waits. Else the frame was refused as a whole. */
+/* ERR_OK: each of the calls has its answer, is in work, or waits. ERR_AGAIN: so have some, the rest is for the next turn. Else the frame
+ * was refused as a whole. */
 enum err call_frame(struct conn *c, const struct msg_call *m, struct span payload, char text[128]) MUST_CHECK;
 void call_answers(struct conn *c, const struct msg_answer *m, struct span payload);
 void call_cancel(struct conn *c, const struct msg_call_cancel *m);
@@ -31,9 +34,8 @@ void calls_lost(struct shard *s, struct dir_entry *e, const char *why);
 void calls_unbound(struct shard *s, struct binding *b);
 /* Is it here, and not on its way out? */
 bool calls_holder(const struct dir_entry *e);
-/* Holders came, went or have room again: at the end of the turn, who waits is looked at. */
-void calls_changed(struct shard *s);
-void calls_run(struct shard *s);
+/* The legs of the binding have changed. */
+void calls_rebound(struct binding *b);
 
 uint32_t calls_open(const struct calls *calls); /* in work or waiting */
 uint32_t calls_held(const struct session *session); /* in work at its entries */

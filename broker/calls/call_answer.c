@@ -56,6 +56,7 @@ void call_refuse(struct conn *c, uint64_t number, enum err code, const char *tex
 {
 	struct span bytes = span_str(text);
 	const struct answer_item item = { .call = number, .size = (uint32_t)bytes.len, .code = (uint16_t)code };
+	shard_looks(c->s, 1);
 	c->s->counters.calls_not_delivered_total += code == ERR_NOT_DELIVERED;
 	answer_put(c, &item, bytes);
 }
@@ -74,6 +75,43 @@ void call_answer(struct shard *s, struct live_call *call, struct answer_item ite
 		return;
 	s->counters.calls_not_delivered_total += item.code == ERR_NOT_DELIVERED;
 	call_free(s, call);
+}
+
+static size_t unread(const struct conn *c)
+{
+	return conn_queued(c) + (c->calls ? c->calls->bytes.len + c->calls->answers.len : 0);
+}
+
+static void give_credit(struct shard *s, struct chore *chore)
+{
+	struct live_call *call = CONTAINER_OF(chore, struct live_call, credit);
+	struct conn *holder = call->holder->session->conn;
+	if (unread(call->caller->conn) > s->config.out_buffer_soft) {
+		conn_await_room(call->caller->conn, chore);
+		return;
+	}
+	s->answer.kind = FRAME_CALL_CREDIT;
+	s->answer.call_credit = (struct msg_call_credit){ call->id, call->owed };
+	msg_encode(&holder->out, &s->answer, 0, NULL, 0);
+	conn_touch(holder);
+	call->owed = 0;
+}
+
+void call_pass_on(struct shard *s, struct live_call *call, struct answer_item item, struct span bytes, bool last)
+{
+	if (unread(call->caller->conn) + bytes.len > s->config.out_buffer_max - s->config.out_buffer_max / 8) {
+		call_tell_holder(call);
+		call_end(s, call, ERR_RESOURCE_EXHAUSTED, "answers come faster than this client reads them (conn_out_max)");
+		return;
+	}
+	call_answer(s, call, item, bytes, last);
+	if (last || !(call->holder->session->features & FEATURE_CALL_CREDIT))
+		return;
+	if (!call->credit.step)
+		chore_begin(&call->credit, call->caller->tenant, give_credit);
+	call->owed += item.size + CALL_PART_COST;
+	if (call->owed >= CALL_WINDOW / 4)
+		chore_wake(&call->credit);
 }
 
 void call_end(struct shard *s, struct live_call *call, enum err code, const char *text)

@@ -10,3 +10,5 @@ void call_answer(struct shard *s, struct live_call *call, struct answer_item ite
 void call_end(struct shard *s, struct live_call *call, enum err code, const char *text);
 void call_tell_holder(struct live_call *call); /* its answer is not wanted any more */
 void call_timed_out(struct shard *s, struct timer *t);
+/* call_answer for what a holder says: bounded by what the caller reads. */
+void call_pass_on(struct shard *s, struct live_call *call, struct answer_item item, struct span bytes, bool last);

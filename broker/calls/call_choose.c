@@ -12,7 +12,7 @@ bool call_can_take(const struct dir_entry *e)
 		return false;
 	if (conn_queued(c) <= c->s->config.out_buffer_soft)
 		return true;
-	c->starved = true; /* calls_unblock comes when it has room */
+	c->starved = true; /* calls_room comes when it has room */
 	return false;
 }
 
@@ -22,27 +22,46 @@ bool calls_holder(const struct dir_entry *e)
 	return e->session->conn && !e->session->conn->closing && !e->session->draining && !e->line->by_queue;
 }
 
-struct choice call_choose(struct dir_service *service, struct span vnet, struct span where)
+static bool fits(struct shard *s, const struct dir_place *p, struct span where)
 {
-	struct choice c = { NULL, 0 };
+	return calls_holder(p->entry) && (where.len == 0 || directory_fits(s, p->entry->line, p->service->vnet, where));
+}
+
+struct dir_entry *call_choose_free(struct shard *s, struct dir_service *service, struct span where)
+{
+	struct dir_place *best = NULL;
 	uint32_t seen = 0;
-	for (struct dir_entry *e = service->room; e && seen < CHOOSE_LOOK; e = e->room_next) {
-		if (!calls_holder(e) || !directory_fits(e->line, vnet, where))
+	for (struct chain_node *n = service->room.first; n && seen < CHOOSE_LOOK; n = n->next) {
+		struct dir_place *p = CONTAINER_OF(n, struct dir_place, room);
+		if (!fits(s, p, where) || !call_can_take(p->entry)) {
+			shard_looks(s, 1);
 			continue;
-		c.holders++;
-		if (!call_can_take(e))
-			continue;
+		}
 		seen++;
-		if (!c.entry || e->in_flight < c.entry->in_flight)
-			c.entry = e;
-		if (e->in_flight == 0)
+		if (!best || p->entry->in_flight < best->entry->in_flight)
+			best = p;
+		if (p->entry->in_flight == 0)
 			break;
 	}
-	for (struct dir_entry *e = service->first; e && c.holders == 0; e = e->next)
-		c.holders += calls_holder(e) && directory_fits(e->line, vnet, where);
-	if (c.entry)
-		directory_rotate(c.entry);
-	return c;
+	if (best)
+		chain_append(&service->room, &best->room);
+	return best ? best->entry : NULL;
+}
+
+bool call_has_holder(struct shard *s, const struct dir_service *service, struct span where, uint64_t since)
+{
+	for (struct chain_node *n = service->recent.last; n && CONTAINER_OF(n, struct dir_place, recent)->changed > since; n = n->prev) {
+		if (fits(s, CONTAINER_OF(n, struct dir_place, recent), where))
+			return true;
+		shard_looks(s, 1);
+	}
+	return false;
+}
+
+struct choice call_choose(struct shard *s, struct dir_service *service, struct span where)
+{
+	struct dir_entry *e = call_choose_free(s, service, where);
+	return (struct choice){ e, e || call_has_holder(s, service, where, 0) };
 }
 
 struct choice call_choose_address(struct shard *s, uint64_t number, uint32_t entry, struct span vnet)
@@ -50,7 +69,7 @@ struct choice call_choose_address(struct shard *s, uint64_t number, uint32_t ent
 	struct choice c = { NULL, 0 };
 	struct session *session = directory_session(s, number);
 	struct dir_entry *e = session ? directory_entry(session, entry) : NULL;
-	if (!e || !calls_holder(e) || !directory_fits(e->line, vnet, span_of(NULL, 0)))
+	if (!e || !calls_holder(e) || !directory_fits(s, e->line, vnet, span_of(NULL, 0)))
 		return c;
 	c.holders = 1;
 	c.entry = call_can_take(e) ? e : NULL;
@@ -63,7 +82,8 @@ struct choice call_choose_leg(struct shard *s, const struct binding *b)
 	for (uint32_t i = 0; b->state != BINDING_WAITING && i < b->leg_count; i++) {
 		struct session *session = directory_session(s, b->legs[i].session);
 		struct dir_entry *e = session ? directory_entry(session, b->legs[i].entry) : NULL;
-		if (e && e->service == b->service && calls_holder(e) && call_can_take(e) && (!c.entry || e->in_flight < c.entry->in_flight))
+		if (e && span_eq(e->line->service, b->service->name) && calls_holder(e) && call_can_take(e) &&
+		    (!c.entry || e->in_flight < c.entry->in_flight))
 			c.entry = e;
 	}
 	return c;

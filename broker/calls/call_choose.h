@@ -10,6 +10,9 @@
 struct choice { struct dir_entry *entry; uint32_t holders; }; /* no entry: none of the holders has room */
 
 bool call_can_take(const struct dir_entry *e); /* now */
-struct choice call_choose(struct dir_service *service, struct span vnet, struct span where);
+struct choice call_choose(struct shard *s, struct dir_service *service, struct span where);
+struct dir_entry *call_choose_free(struct shard *s, struct dir_service *service, struct span where); /* NULL: none has room */
+/* Is there a holder among the entries that have changed since the service had so many changes? */
+bool call_has_holder(struct shard *s, const struct dir_service *service, struct span where, uint64_t since);
 struct choice call_choose_address(struct shard *s, uint64_t number, uint32_t entry, struct span vnet);
 struct choice call_choose_leg(struct shard *s, const struct binding *b);

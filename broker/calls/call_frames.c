@@ -22,7 +22,7 @@ static enum err on_unbind(const struct request *r)
 static enum err on_call(const struct request *r)
 {
 	const char *text;
-	enum err e = memory_gate(r->c, &text);
+	enum err e = r->c->items_done ? ERR_OK : memory_gate(r->c, &text);
 	if (e != ERR_OK)
 		return e == ERR_AGAIN ? e : request_refuse(r, e, text);
 	return call_frame(r->c, &r->msg->call, r->frame->payload, r->text);
@@ -51,8 +51,6 @@ static void calls_open_all(struct shard *s)
 
 static void calls_close(struct shard *s)
 {
-	calls_changed(s);
-	calls_run(s);
 	calls_free(s->calls);
 	s->calls = NULL;
 }
@@ -72,19 +70,13 @@ static bool calls_judged(struct session *session)
 
 static void calls_room(struct conn *c)
 {
-	calls_changed(c->s);
+	for (struct dir_entry *e = c->session ? c->session->entries : NULL; e; e = e->session_next)
+		directory_room(e);
 }
 
 static void calls_entry_lost(struct dir_entry *entry, const char *why)
 {
 	calls_lost(entry->session->shard, entry, why);
-}
-
-static bool calls_turn(struct shard *s)
-{
-	bindings_run(s);
-	calls_run(s);
-	return false;
 }
 
 static void calls_count(const struct shard *s, struct shard_counters *out)
@@ -99,6 +91,5 @@ static const struct frame_row frames[] = {
 
 const struct feature calls_feature = {
 	.name = "calls", .frames = frames, .open = calls_open_all, .close = calls_close, .detached = calls_end, .ended = calls_end,
-	.judged = calls_judged, .room = calls_room, .flush = call_encode, .entry_lost = calls_entry_lost, .entries_changed = calls_changed,
-	.run = calls_turn, .count = calls_count,
+	.judged = calls_judged, .room = calls_room, .flush = call_encode, .entry_lost = calls_entry_lost, .count = calls_count,
 };

@@ -1,7 +1,10 @@
 /* broker/calls/call_line.c: calls that wait for a holder, and go to whoever is there first.
  *
- * In the flow: CALL with nobody free -> a line -> INVOKE at the end of a turn in which something has changed. Each line is bounded, and so
- * are all of them together. */
+ * In the flow: CALL with nobody free -> a line -> INVOKE at the end of a turn in which something has changed for its service.
+ *
+ * 1. While a line sleeps, no call in it fits a holder that has room. So a new call need not queue behind it.
+ * 2. A call for which there is no holder is compared only with entries that have changed since.
+ * 3. A pass over a line is made in pieces, each at the cost of the tenant whose call it begins with. */
 #include "call_line.h"
 
 #include "call_answer.h"
@@ -26,22 +29,48 @@ static uint32_t left_ms(const struct shard *s, const struct live_call *call)
 	return call->deadline_ms > s->clock.now_ms ? (uint32_t)(call->deadline_ms - s->clock.now_ms) : 1;
 }
 
-struct call_line *call_line_new(struct shard *s, struct dir_service *service, struct binding *binding)
+static void serve_line(struct shard *s, struct chore *chore);
+
+static struct call_line *line_new(struct session *caller, struct dir_service *service, struct binding *binding)
 {
 	struct call_line *line = zalloc(sizeof *line);
-	*line = (struct call_line){ .service = service, .binding = binding, .next = s->calls->lines };
-	line->tail = &line->first;
-	s->calls->lines = line;
+	*line = (struct call_line){ .service = service, .binding = binding, .tail = &line->first, .judged = service->changes };
+	service->refs++;
+	chore_begin(&line->chore, caller->tenant, serve_line);
 	return line;
 }
 
-bool call_wait(struct calls *calls, struct live_call *call, struct call_line *line, const struct asked *asked)
+static void line_free(struct shard *s, struct call_line *line)
 {
+	*(line->binding ? &line->binding->line : &line->service->line) = NULL;
+	chore_end(&line->chore);
+	directory_service_drop(s, line->service);
+	map64_free(&line->counts, NULL);
+	map64_free(&line->bytes, NULL);
+	free(line);
+}
+
+static void line_sleep(struct call_line *line)
+{
+	chore_sleep(&line->chore, line->busy > 0 ? &line->service->on_room : &line->service->on_change);
+}
+
+static uint64_t whose(const struct live_call *call)
+{
+	return call->caller->tenant->key | 1;
+}
+
+bool call_wait(struct live_call *call, struct dir_service *service, struct binding *binding, const struct asked *asked)
+{
+	struct call_line **at = binding ? &binding->line : &service->line, *line = *at;
 	struct span where = asked->where, head = asked->head, payload = asked->payload;
 	size_t bytes = where.len + head.len + payload.len;
-	if (line->count >= (line->binding ? line->binding->waiting : LINE_CALLS) || line->bytes + bytes > LINE_BYTES ||
-	    calls->kept + bytes > KEPT_BYTES)
+	if (bytes > tenant_room(call->caller->tenant, STOCK_CALL_BYTES, KEPT_BYTES) ||
+	    (line && (portion_of(&line->counts, whose(call)) >= (binding ? binding->waiting : LINE_CALLS) ||
+		      portion_of(&line->bytes, whose(call)) + bytes > LINE_BYTES)))
 		return false;
+	if (!line)
+		*at = line = line_new(call->caller, service, binding);
 	buf_append(&call->kept, head.data, head.len);
 	buf_append(&call->kept, where.data, where.len);
 	buf_append(&call->kept, payload.data, payload.len);
@@ -52,10 +81,29 @@ bool call_wait(struct calls *calls, struct live_call *call, struct call_line *li
 	call->link = line->tail;
 	*line->tail = call;
 	line->tail = &call->next;
-	line->count++;
-	line->bytes += bytes;
-	calls->kept += bytes;
+	call->judged = service->changes;
+	line->busy += !call->nobody;
+	portion_take(&line->counts, whose(call), 1, NULL);
+	portion_take(&line->bytes, whose(call), bytes, NULL);
+	tenant_take(call->caller->tenant, STOCK_CALL_BYTES, bytes);
+	if (!chore_awake(&line->chore))
+		line_sleep(line);
 	return true;
+}
+
+void call_line_left(struct shard *s, struct live_call *call)
+{
+	struct call_line *line = call->line;
+	if (line->tail == &call->next)
+		line->tail = call->link;
+	if (line->cursor == call)
+		line->cursor = call->next;
+	line->busy -= !call->nobody;
+	portion_give(&line->counts, whose(call), 1);
+	portion_give(&line->bytes, whose(call), call->kept.len);
+	tenant_give(call->caller->tenant, STOCK_CALL_BYTES, call->kept.len);
+	if (!line->first && !line->serving)
+		line_free(s, line);
 }
 
 static void leave_line(struct shard *s, struct live_call *call, struct dir_entry *e)
@@ -70,71 +118,84 @@ static void leave_line(struct shard *s, struct live_call *call, struct dir_entry
 	buf_free(&kept);
 }
 
-static void serve_line(struct shard *s, struct call_line *line)
+static struct span where_of(const struct live_call *call)
 {
-	struct span no_where = span_of(NULL, 0), no_vnet = no_where; /* found nobody free: nor will the next that asks the same */
-	bool nobody = false;                                         /* nor anybody at all */
-	for (struct live_call *call = line->first, *next; call; call = next) {
-		next = call->next;
-		struct span where = span_sub(buf_span(&call->kept), call->head_len, call->where_len);
-		struct span vnet = span_str(call->caller->vnet);
-		if (!call->target_session && no_vnet.data && span_eq(where, no_where) && span_eq(vnet, no_vnet) && (call->wait || !nobody))
-			continue;
-		struct choice c = line->binding ? call_choose_leg(s, line->binding)
-				  : call->target_session ? call_choose_address(s, call->target_session, call->target_entry, vnet)
-							 : call_choose(line->service, vnet, where);
+	return span_sub(buf_span(&call->kept), call->head_len, call->where_len);
+}
+
+/* `before`: a call of this piece that has found nobody free, or NULL. Nor will one that asks the same. */
+static struct choice choose(struct shard *s, const struct live_call *call, const struct live_call *before)
+{
+	struct dir_service *service = call->line->service;
+	struct span where = where_of(call);
+	if (call->line->binding)
+		return call_choose_leg(s, call->line->binding);
+	if (call->target_session)
+		return call_choose_address(s, call->target_session, call->target_entry, service->vnet);
+	if (before && span_eq(where, where_of(before)))
+		return (struct choice){ NULL, !before->nobody };
+	if (call->nobody && !call_has_holder(s, service, where, call->judged))
+		return (struct choice){ NULL, 0 };
+	if (call->nobody || call->judged == service->changes)
+		return (struct choice){ call_choose_free(s, service, where), 1 };
+	return call_choose(s, service, where);
+}
+
+static void serve_some(struct shard *s, struct call_line *line)
+{
+	const struct live_call *before = NULL;
+	for (uint64_t end = s->counters.looks_total + LOOKS_AT_ONCE; line->cursor && s->counters.looks_total < end; shard_looks(s, 1)) {
+		struct live_call *call = line->cursor;
+		struct choice c = choose(s, call, before);
+		line->cursor = call->next;
 		if (c.entry) {
 			leave_line(s, call, c.entry);
 		} else if (c.holders == 0 && !call->wait) {
 			call_end(s, call, ERR_NOT_DELIVERED, "the holders it waited for have gone");
-		} else if (!call->target_session) {
-			no_where = where;
-			no_vnet = vnet;
-			nobody = c.holders == 0;
+		} else {
+			line->busy += (uint32_t)call->nobody - (c.holders == 0);
+			call->nobody = c.holders == 0;
+			call->judged = line->service->changes;
+			before = call->target_session ? before : call;
+			if (line->binding || (!line->service->room.first && line->judged == line->service->changes))
+				line->cursor = NULL; /* there is nothing for the rest, either */
 		}
 	}
 }
 
-void calls_run(struct shard *s)
+static void serve_line(struct shard *s, struct chore *chore)
 {
-	struct calls *calls = s->calls;
-	if (!calls->due)
-		return;
-	for (struct call_line **at = &calls->lines; *at;) {
-		struct call_line *line = *at;
-		serve_line(s, line);
-		if (line->count > 0) {
-			at = &line->next;
-			continue;
-		}
-		*at = line->next;
-		if (line->binding) {
-			line->binding->line = NULL;
-		} else {
-			line->service->line = NULL;
-			directory_service_drop(s, line->service);
-		}
-		free(line);
+	struct call_line *line = CONTAINER_OF(chore, struct call_line, chore);
+	if (!line->cursor) {
+		line->cursor = line->first;
+		line->stirs = line->service->stirs;
+		line->changes = line->service->changes;
 	}
-	calls->due = false;
+	line->serving = true;
+	serve_some(s, line);
+	line->serving = false;
+	if (!line->first) {
+		line_free(s, line);
+		return;
+	}
+	chore_end(chore);
+	chore_begin(chore, (line->cursor ? line->cursor : line->first)->caller->tenant, serve_line);
+	if (!line->cursor)
+		line->judged = line->changes;
+	if (line->cursor || line->stirs != line->service->stirs)
+		chore_wake(chore);
+	else
+		line_sleep(line);
+}
+
+void calls_rebound(struct binding *b)
+{
+	if (b->line)
+		chore_wake(&b->line->chore);
 }
 
 void calls_unbound(struct shard *s, struct binding *b)
 {
-	struct call_line *line = b->line;
-	if (!line)
-		return;
-	while (line->first)
-		call_end(s, line->first, ERR_NOT_DELIVERED, "the binding it waited for has ended");
-	struct call_line **at = &s->calls->lines;
-	while (*at != line)
-		at = &(*at)->next;
-	*at = line->next;
-	b->line = NULL;
-	free(line);
-}
-
-void calls_changed(struct shard *s)
-{
-	s->calls->due = s->calls->lines != NULL;
+	while (b->line)
+		call_end(s, b->line->first, ERR_NOT_DELIVERED, "the binding it waited for has ended");
 }

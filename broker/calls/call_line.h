@@ -5,8 +5,8 @@
 
 struct asked { struct span where, head, payload; };
 
-struct call_line *call_line_new(struct shard *s, struct dir_service *service, struct binding *binding);
-/* False: the line is full. */
-bool call_wait(struct calls *calls, struct live_call *call, struct call_line *line, const struct asked *asked);
+/* In the line of the binding, or without one in that of the service. False: it is full. */
+bool call_wait(struct live_call *call, struct dir_service *service, struct binding *binding, const struct asked *asked);
+void call_line_left(struct shard *s, struct live_call *call); /* it is unlinked; a line ends with its last call */
 void call_invoke(struct shard *s, const struct dir_entry *e, const struct session *caller, struct span head, bool stream,
 		 const struct invoke_item *items, const struct span *pieces, uint32_t count);

@@ -4,6 +4,7 @@
 #include "call_pool.h"
 
 #include "call_answer.h"
+#include "call_line.h"
 
 enum { SLAB = 256 };
 
@@ -70,14 +71,15 @@ struct live_call *call_new(struct shard *s, struct session *caller, uint64_t num
 		call->caller_next->caller_link = &call->caller_next;
 	caller->calls = call;
 	caller->call_count++;
+	tenant_take(caller->tenant, STOCK_CALLS, 1);
 	call->timer.fire = call_timed_out;
 	timer_set(s, &call->timer, deadline_ms);
 	return call;
 }
 
-void call_unlink(struct calls *calls, struct live_call *call)
+/* Out of its line, or away from its holder. */
+static void call_unlink(struct shard *s, struct live_call *call)
 {
-	calls->due = calls->lines != NULL;
 	if (call->link) {
 		*call->link = call->next;
 		if (call->next)
@@ -87,12 +89,7 @@ void call_unlink(struct calls *calls, struct live_call *call)
 		call->holder->in_flight--;
 		directory_room(call->holder);
 	} else if (call->line) {
-		struct call_line *line = call->line;
-		if (line->tail == &call->next)
-			line->tail = call->link;
-		line->count--;
-		line->bytes -= call->kept.len;
-		calls->kept -= call->kept.len;
+		call_line_left(s, call);
 	}
 	call->link = NULL;
 	call->holder = NULL;
@@ -101,27 +98,30 @@ void call_unlink(struct calls *calls, struct live_call *call)
 
 void call_hand_to(struct shard *s, struct live_call *call, struct dir_entry *e)
 {
-	call_unlink(s->calls, call);
+	call_unlink(s, call);
 	call->holder = e;
 	call->next = e->calls;
 	call->link = &e->calls;
 	if (call->next)
 		call->next->link = &call->next;
 	e->calls = call;
-	e->in_flight++;
-	directory_room(e);
+	if (++e->in_flight >= e->line->capacity)
+		directory_room(e);
 }
 
 void call_free(struct shard *s, struct live_call *call)
 {
 	struct calls *calls = s->calls;
 	struct session *caller = call->caller;
-	call_unlink(calls, call);
+	call_unlink(s, call);
 	timer_clear(s, &call->timer);
 	*call->caller_link = call->caller_next;
 	if (call->caller_next)
 		call->caller_next->caller_link = call->caller_link;
 	caller->call_count--;
+	tenant_give(caller->tenant, STOCK_CALLS, 1);
+	if (call->credit.step)
+		chore_end(&call->credit);
 	if (call->group && --call->group->left == 0)
 		free(call->group);
 	buf_free(&call->kept);

@@ -25,27 +25,33 @@ struct live_call {
 	uint32_t target_entry;
 	bool stream, refused;
 	bool wait;                         /* also where there is no holder at all */
+	bool nobody;                       /* while it waits: no holder fits, */
+	uint64_t judged;                   /* as of so many changes of its service */
+	struct chore credit;               /* of a stream: gives its holder what is owed, when the caller has room */
+	uint32_t owed;
 	struct buf kept;                   /* while it waits: predicate, head, payload */
 	size_t where_len, head_len;
 };
 
 /* Who waits for a holder of one service, or for a leg of one binding. */
 struct call_line {
-	struct dir_service *service;       /* one of the two */
-	struct binding *binding;
-	struct call_line *next;            /* of those that somebody waits in, or did in this turn */
+	struct dir_service *service;
+	struct binding *binding;           /* NULL: it is the service's own */
+	struct chore chore;
 	struct live_call *first, **tail;
-	uint32_t count;
-	size_t bytes;
+	struct live_call *cursor;          /* of a pass over it that is under way */
+	uint64_t stirs, changes;           /* of the service when that began */
+	uint64_t judged;                   /* all of its calls are judged as of so many changes, at least */
+	uint32_t busy;                     /* calls for which there is a holder */
+	bool serving;
+	struct map64 counts, bytes;        /* of each tenant */
 };
 
 struct calls {
 	struct live_call **slabs;
 	uint32_t slab_count, open;
-	size_t kept;                       /* bytes in all lines */
 	struct live_call *free;
-	struct call_line *lines;
-	bool due;                          /* who waits may be served, or has nobody left to wait for */
+	uint32_t same[LIMIT_FRAME_ITEMS];  /* the next call of the frame that goes to the same holder; 0 = none */
 	struct dir_entry *chosen[LIMIT_FRAME_ITEMS];
 	struct invoke_item items[LIMIT_FRAME_ITEMS];
 	struct span pieces[LIMIT_FRAME_ITEMS];
@@ -54,6 +60,5 @@ struct calls {
 
 struct live_call *call_at(const struct calls *calls, uint64_t id); /* NULL: it is over */
 struct live_call *call_new(struct shard *s, struct session *caller, uint64_t number, uint64_t deadline_ms);
-void call_unlink(struct calls *calls, struct live_call *call); /* out of its line, or away from its holder */
 void call_hand_to(struct shard *s, struct live_call *call, struct dir_entry *e); /* it is in work there now */
 void call_free(struct shard *s, struct live_call *call);

@@ -10,7 +10,7 @@ static const struct feature *const features[] = {
 	&admin_feature,     /* questions, schedules, redrives, purges */
 	&events_feature,    /* publish and subscribe */
 	&calls_feature,     /* live requests and reservations */
-	&directory_feature, /* who is responsible for what: last, so that watches see the turn as it was */
+	&directory_feature, /* who is responsible for what */
 	NULL,
 };
 

@@ -102,6 +102,7 @@ static const char *kind_name(uint16_t kind)
 	case REC_REDRIVES: return "redrives";
 	case REC_GROUP: return "group";
 	case REC_BLOCK: return "block";
+	case REC_IDENTITY: return "identity";
 	case REC_BLOB: return "blob";
 	case REC_SETTINGS: return "settings";
 	case REC_CLOCK: return "clock";

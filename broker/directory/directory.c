@@ -86,8 +86,9 @@ static bool line_same(const struct dir_line *a, const struct dir_line *b)
 	       names_same(a->hot, b->hot, a->hot_count);
 }
 
-bool directory_fits(const struct dir_line *line, struct span vnet, struct span where)
+bool directory_fits(struct shard *s, const struct dir_line *line, struct span vnet, struct span where)
 {
+	shard_looks(s, (where.len + 31) / 32 + where.len * line->params.len / 1024);
 	for (uint32_t i = 0; i < line->vnet_count; i++)
 		if (span_eq(line->vnets[i], vnet))
 			return predicate_holds(where, line->params);
@@ -99,6 +100,7 @@ enum err directory_where(struct shard *s, struct span text_form, struct span *ou
 	struct directory *d = s->directory;
 	if (!span_eq(buf_span(&d->where_text), text_form)) {
 		struct buf packed = { NULL, 0, 0 };
+		shard_looks(s, text_form.len / 2);
 		enum err e = predicate_parse(text_form, &packed, text);
 		if (e != ERR_OK) {
 			buf_free(&packed); /* empty, but it may have grown */
@@ -115,21 +117,12 @@ enum err directory_where(struct shard *s, struct span text_form, struct span *ou
 
 /* ---- services ---- */
 
-static struct dir_service **service_slot(struct directory *d, struct span name)
+static struct dir_service **service_slot(struct directory *d, struct span vnet, struct span name)
 {
-	uint64_t h = d->s->sessions.hash_seed;
-	for (size_t i = 0; i < name.len; i++)
-		h = (h ^ name.data[i]) * 0x100000001b3u;
-	h ^= h >> 32;
-	struct dir_service **at = &d->hash[h & (d->hash_size - 1)];
-	while (*at && !span_eq((*at)->name, name))
+	struct dir_service **at = &d->hash[bytes_hash(name, bytes_hash(vnet, d->s->sessions.hash_seed)) & (d->hash_size - 1)];
+	while (*at && !(span_eq((*at)->name, name) && span_eq((*at)->vnet, vnet)))
 		at = &(*at)->next;
 	return at;
-}
-
-struct dir_service *directory_service(struct shard *s, struct span name)
-{
-	return *service_slot(s->directory, name);
 }
 
 static void services_grow(struct directory *d)
@@ -143,84 +136,96 @@ static void services_grow(struct directory *d)
 			struct dir_service *service = old[i];
 			old[i] = service->next;
 			service->next = NULL;
-			*service_slot(d, service->name) = service;
+			*service_slot(d, service->vnet, service->name) = service;
 		}
 	}
 	free(old);
 }
 
-struct dir_service *directory_service_get(struct shard *s, struct span name)
+struct dir_service *directory_service_get(struct shard *s, struct span vnet, struct span name)
 {
 	struct directory *d = s->directory;
-	struct dir_service **at = service_slot(d, name);
-	if (*at)
-		return *at;
-	struct dir_service *service = zalloc(sizeof *service + name.len);
-	memcpy(service->bytes, name.data, name.len);
-	service->name = span_of(service->bytes, name.len);
-	service->tail = &service->first;
-	service->room_tail = &service->room;
-	*at = service;
-	if (++d->service_count > d->hash_size)
-		services_grow(d);
+	struct dir_service **slot = service_slot(d, vnet, name), *service = *slot;
+	if (!service) {
+		*slot = service = zalloc(sizeof *service + vnet.len + name.len);
+		uint8_t *at = service->bytes;
+		service->vnet = put_bytes(&at, vnet);
+		service->name = put_bytes(&at, name);
+		if (++d->service_count > d->hash_size)
+			services_grow(d);
+	}
+	service->refs++;
 	return service;
 }
 
 void directory_service_drop(struct shard *s, struct dir_service *service)
 {
 	struct directory *d = s->directory;
-	if (service->first || service->bindings || service->line)
+	if (--service->refs > 0)
 		return;
-	*service_slot(d, service->name) = service->next;
+	*service_slot(d, service->vnet, service->name) = service->next;
 	d->service_count--;
 	free(service);
 }
 
-static void entry_unlink(struct dir_entry *e)
+static void places_take(struct shard *s, struct dir_entry *e)
 {
-	*e->link = e->next;
-	if (e->next)
-		e->next->link = e->link;
-	else
-		e->service->tail = e->link;
+	e->places = zalloc(sizeof *e->places * 2 * e->line->vnet_count);
+	for (uint32_t i = 0; i < 2 * e->line->vnet_count; i++) {
+		struct dir_service *service = directory_service_get(s, e->line->vnets[i / 2], i % 2 ? span_of(NULL, 0) : e->line->service);
+		if (service->places.last && CONTAINER_OF(service->places.last, struct dir_place, all)->entry == e) {
+			directory_service_drop(s, service); /* it has named this vnet twice */
+			continue;
+		}
+		e->places[e->place_count] = (struct dir_place){ .entry = e, .service = service };
+		chain_append(&service->places, &e->places[e->place_count++].all);
+	}
 }
 
-static void entry_link(struct dir_entry *e)
+static void places_leave(struct shard *s, struct dir_entry *e)
 {
-	e->next = NULL;
-	e->link = e->service->tail;
-	*e->link = e;
-	e->service->tail = &e->next;
-}
-
-static void room_unlink(struct dir_entry *e)
-{
-	if (!e->room_link)
-		return;
-	*e->room_link = e->room_next;
-	if (e->room_next)
-		e->room_next->room_link = e->room_link;
-	else
-		e->service->room_tail = e->room_link;
-	e->room_link = NULL;
+	for (; e->place_count > 0; e->place_count--) {
+		struct dir_place *p = &e->places[e->place_count - 1];
+		chain_leave(&p->all);
+		chain_leave(&p->recent);
+		chain_leave(&p->room);
+		directory_service_drop(s, p->service);
+	}
+	free(e->places);
 }
 
 void directory_room(struct dir_entry *e)
 {
-	if (e->in_flight >= e->line->capacity) {
-		room_unlink(e);
-	} else if (!e->room_link) {
-		e->room_next = NULL;
-		e->room_link = e->service->room_tail;
-		*e->room_link = e;
-		e->service->room_tail = &e->room_next;
+	for (struct dir_place *p = e->places; p < e->places + e->place_count; p += 2) {
+		if (e->in_flight >= e->line->capacity) {
+			chain_leave(&p->room);
+			continue;
+		}
+		if (!p->room.in)
+			chain_append(&p->service->room, &p->room);
+		p->service->stirs++;
+		chores_wake(&p->service->on_room);
 	}
 }
 
-void directory_rotate(struct dir_entry *e)
+/* Before the change that it is about. */
+static void stir(const struct directory *d, struct dir_entry *e)
 {
-	room_unlink(e);
+	for (struct dir_place *p = e->places; p < e->places + e->place_count; p++) {
+		p->changed = ++p->service->changes;
+		p->service->stirs++;
+		chain_append(&p->service->recent, &p->recent);
+		chores_wake(&p->service->on_change);
+		chores_wake(&p->service->on_room);
+		directory_watches_wake(p->service, d->revision);
+	}
 	directory_room(e);
+}
+
+void directory_stir(struct session *session)
+{
+	for (struct dir_entry *e = session->entries; e; e = e->session_next)
+		stir(session->shard->directory, e);
 }
 
 /* ---- changes ---- */
@@ -236,8 +241,6 @@ static void change(struct directory *d, struct dir_line *before, struct dir_line
 		before->refs++;
 	if (after)
 		after->refs++;
-	d->watches_behind = d->watch_count > 0;
-	d->bindings_due = d->binding_count > 0;
 }
 
 /* Watches that have not seen all of it get a snapshot. */
@@ -258,10 +261,10 @@ static struct dir_entry *entry_add(struct directory *d, struct session *session,
 	struct dir_entry *e = zalloc(sizeof *e);
 	e->session = session;
 	e->line = line;
-	e->service = directory_service_get(d->s, line->service);
-	entry_link(e);
-	directory_room(e);
-	e->service->count++;
+	places_take(d->s, e);
+	stir(d, e);
+	tenant_take(session->tenant, STOCK_ENTRIES, 1);
+	tenant_take(session->tenant, STOCK_ENTRY_BYTES, line->bytes);
 	d->entry_count++;
 	usage_entries(session, 1);
 	change(d, NULL, line, session->conn == NULL);
@@ -271,18 +274,16 @@ static struct dir_entry *entry_add(struct directory *d, struct session *session,
 /* It is in no list of its session any more. */
 static void entry_remove(struct directory *d, struct dir_entry *e, const char *why)
 {
-	struct dir_service *service = e->service;
-	entry_unlink(e);
-	service->count--;
+	stir(d, e);
+	tenant_give(e->session->tenant, STOCK_ENTRIES, 1);
+	tenant_give(e->session->tenant, STOCK_ENTRY_BYTES, e->line->bytes);
 	d->entry_count--;
 	usage_entries(e->session, -1);
 	change(d, e->line, NULL, false);
 	FEATURES_CALL(d->s, entry_lost, e, why);
-	FEATURES_CALL(d->s, entries_changed, d->s);
-	room_unlink(e);
+	places_leave(d->s, e);
 	line_unref(d, e->line);
 	free(e);
-	directory_service_drop(d->s, service);
 }
 
 struct dir_entry *directory_entry(struct session *session, uint32_t id)
@@ -313,10 +314,18 @@ static struct dir_entry *entry_declare(struct directory *d, struct session *sess
 		return e;
 	}
 	if (e && span_eq(e->line->service, line->service)) {
-		change(d, e->line, line, session->conn == NULL);
-		line_unref(d, e->line);
+		struct dir_line *old = e->line;
 		e->line = line;
-		directory_room(e);
+		if (old->vnet_count != line->vnet_count || !names_same(old->vnets, line->vnets, line->vnet_count)) {
+			stir(d, e);
+			places_leave(d->s, e);
+			places_take(d->s, e);
+		}
+		stir(d, e);
+		change(d, old, line, session->conn == NULL);
+		tenant_take(session->tenant, STOCK_ENTRY_BYTES, line->bytes);
+		tenant_give(session->tenant, STOCK_ENTRY_BYTES, old->bytes);
+		line_unref(d, old);
 		return e;
 	}
 	if (e)
@@ -339,8 +348,8 @@ enum err directory_params(const struct session *session, struct span params, str
 	return ERR_OK;
 }
 
-static enum err params_pack(struct directory *d, const struct session *session, const
-			     struct msg_serve *m, size_t *ends, size_t *bytes, char text[128])
+static enum err params_pack(struct directory *d, const struct session *session, const struct msg_serve *m, size_t *ends, size_t *bytes,
+			    uint32_t *item, char text[128])
 {
 	d->packed.len = 0;
 	*bytes = 0;
@@ -350,6 +359,7 @@ static enum err params_pack(struct directory *d, const struct session *session, 
 		enum err code = directory_params(session, e->params, &d->packed, why);
 		if (code != ERR_OK) {
 			(void)snprintf(text, 128, "SERVE.entries[%u].%.100s", i, why);
+			*item = i + 1;
 			return code;
 		}
 		ends[i] = d->packed.len;
@@ -360,20 +370,22 @@ static enum err params_pack(struct directory *d, const struct session *session, 
 	return ERR_OK;
 }
 
-enum err directory_serve(struct session *session, const struct msg_serve *m, char text[128])
+enum err directory_serve(struct session *session, const struct msg_serve *m, uint32_t *item, char text[128])
 {
 	struct shard *s = session->conn->s;
 	struct directory *d = s->directory;
 	size_t ends[LIMIT_SESSION_ENTRIES], bytes;
-	enum err code = params_pack(d, session, m, ends, &bytes, text);
+	enum err code = params_pack(d, session, m, ends, &bytes, item, text);
 	if (code != ERR_OK)
 		return code;
 	if (!usage_may_serve(session, m->count, text))
 		return ERR_RESOURCE_EXHAUSTED;
 	if (d->bytes + bytes > BYTES_MAX)
 		changes_forget(d); /* what was must not keep out what is */
-	if (d->entry_count + m->count > ENTRIES_MAX + session->entry_count || d->bytes + bytes > BYTES_MAX) {
-		(void)snprintf(text, 128, "SERVE.entries: the directory is full (%u entries, %zu bytes)", d->entry_count, d->bytes);
+	if (m->count > session->entry_count + tenant_room(session->tenant, STOCK_ENTRIES, ENTRIES_MAX) ||
+	    bytes > tenant_room(session->tenant, STOCK_ENTRY_BYTES, BYTES_MAX)) {
+		(void)snprintf(text, 128, "SERVE.entries: the directory is full (%u entries, %zu bytes), or this principal has its part",
+			       d->entry_count, d->bytes);
 		return ERR_RESOURCE_EXHAUSTED;
 	}
 	bool first = session->entries == NULL && m->count > 0;
@@ -392,7 +404,6 @@ enum err directory_serve(struct session *session, const struct msg_serve *m, cha
 	}
 	session->entries = declared;
 	session->entry_count = m->count;
-	FEATURES_CALL(s, entries_changed, s);
 	struct sys_text name;
 	if (first)
 		sys_event(s, "worker.joined", "\"worker\":\"%s\",\"entries\":%u", sys_quote(&name, span_str(session->client)), m->count);
@@ -441,11 +452,11 @@ void directory_away(struct session *session, bool away)
 	if (!session->entries)
 		return;
 	for (struct dir_entry *e = session->entries; e; e = e->session_next) {
+		stir(s->directory, e);
 		change(s->directory, e->line, e->line, away);
 		if (away)
 			FEATURES_CALL(s, entry_lost, e, "the connection of its holder is lost; it may have been carried out");
 	}
-	FEATURES_CALL(s, entries_changed, s);
 }
 
 void directory_end(struct session *session)
@@ -478,5 +489,6 @@ void directory_free(struct directory *d)
 
 uint64_t directory_memory(const struct directory *d)
 {
-	return d->bytes + d->map_memory + (uint64_t)d->entry_count * sizeof(struct dir_entry);
+	return d->bytes + d->map_memory + d->entry_count * (sizeof(struct dir_entry) + 2 * sizeof(struct dir_place)) +
+	       d->service_count * sizeof(struct dir_service);
 }

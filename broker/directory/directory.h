@@ -27,26 +27,36 @@ struct dir_line {
 	struct span *vnets, *hot;
 };
 
+/* A service as one vnet sees it: nothing of other vnets is ever looked at. The one with the empty name has all entries of its vnet. */
 struct dir_service {
 	struct dir_service *next;            /* hash chain */
-	struct dir_entry *first, **tail;
-	struct dir_entry *room, **room_tail; /* those below their capacity; who was chosen goes to the end */
-	uint32_t count;
+	struct chain places;                 /* in the order in which they came */
+	struct chain recent;                 /* the same; who has changed goes to the end */
+	struct chain room;                   /* those below their capacity; who was chosen goes to the end */
+	struct chain watches, on_change, on_room; /* chores that sleep until an entry changes; on_room: or has room again */
+	uint64_t changes, stirs;             /* how often the first has happened, and either */
+	uint32_t refs;
 	struct call_line *line;              /* call_line.c: calls that wait for a holder; NULL = none */
-	struct binding *bindings;            /* binding.c: that want this service */
-	struct span name;
+	struct span vnet, name;
 	uint8_t bytes[];
+};
+
+/* An entry in one of the services that have it. */
+struct dir_place {
+	struct dir_entry *entry;
+	struct dir_service *service;
+	struct chain_node all, recent, room;
+	uint64_t changed;                    /* service.changes when it did */
 };
 
 struct dir_entry {
 	struct session *session;
 	struct dir_entry *session_next;
-	struct dir_service *service;
-	struct dir_entry *next, **link;      /* of the service */
-	struct dir_entry *room_next, **room_link; /* of those with room; NULL = at its capacity */
+	struct dir_place *places;            /* two for each vnet: under its name, and under the empty one */
 	struct dir_line *line;
-	struct live_call *calls;                  /* in work */
-	uint32_t in_flight;
+	struct live_call *calls;             /* in work */
+	uint32_t place_count, in_flight;
+	uint32_t last_chosen;                /* call.c: 1 + the last call of the frame in hand that goes to it */
 };
 
 struct dir_change { struct dir_line *before, *after; bool away; };
@@ -60,9 +70,6 @@ struct directory {
 	struct map64 sessions;               /* number -> struct session */
 	uint64_t revision, forgotten;        /* changes up to the second are not in the ring any more */
 	struct dir_change changes[CHANGES_KEPT]; /* by revision */
-	struct dir_watch *watches;
-	uint32_t watch_count, binding_count;
-	bool watches_behind, bindings_due;
 	struct buf packed;                   /* of the set that is being declared */
 	struct buf where_text, where;        /* the predicate that was asked for last, and its packed form */
 };
@@ -73,8 +80,8 @@ uint64_t directory_memory(const struct directory *d); /* bytes that entries and 
 
 /* A session begins: it gets its number. Its vnet is set. */
 void directory_begin(struct session *session);
-/* Replaces what the session is responsible for. A refusal changes nothing. */
-enum err directory_serve(struct session *session, const struct msg_serve *m, char text[128]) MUST_CHECK;
+/* Replaces what the session is responsible for. A refusal changes nothing; *item may say of which entry it is, from 1. */
+enum err directory_serve(struct session *session, const struct msg_serve *m, uint32_t *item, char text[128]) MUST_CHECK;
 /* Takes out those of its entries that are of this service (empty: of any) and fit the packed predicate; returns how many. */
 uint32_t directory_withdraw(struct session *session, struct span service, struct span where, const char *why);
 /* Its connection is lost, or there again. */
@@ -84,24 +91,22 @@ void directory_end(struct session *session);
 
 struct session *directory_session(struct shard *s, uint64_t number);
 struct dir_entry *directory_entry(struct session *session, uint32_t id);
-struct dir_service *directory_service(struct shard *s, struct span name);
-struct dir_service *directory_service_get(struct shard *s, struct span name); /* makes it */
-void directory_service_drop(struct shard *s, struct dir_service *service);    /* where nobody uses it any more */
+struct dir_service *directory_service_get(struct shard *s, struct span vnet, struct span name); /* a reference */
+void directory_service_drop(struct shard *s, struct dir_service *service);
 /* Seen from this vnet, and its parameters fit. */
-bool directory_fits(const struct dir_line *line, struct span vnet, struct span where);
+bool directory_fits(struct shard *s, const struct dir_line *line, struct span vnet, struct span where);
 /* Appends the packed form of an entry's parameters, with what the broker says of the session itself. */
 enum err directory_params(const struct session *session, struct span params, struct buf *out, char text[128]) MUST_CHECK;
 /* Packs a predicate; borrowed until the next call of this. */
 enum err directory_where(struct shard *s, struct span text_form, struct span *out, char text[128]) MUST_CHECK;
-/* To the end of those of its service with room: others come first now. */
-void directory_rotate(struct dir_entry *e);
-void directory_room(struct dir_entry *e); /* its calls in work have become more, or fewer */
+void directory_stir(struct session *session); /* whether its entries can be chosen has changed */
+void directory_room(struct dir_entry *e); /* its calls in work have become more, or fewer; or its connection takes more */
 
 /* directory_watch.c */
 enum err directory_watch(struct conn *c, const struct msg_watch *m, char text[128]) MUST_CHECK;
 void directory_unwatch(struct session *session, uint32_t watch);
 void directory_unwatch_all(struct session *session);
-void directory_tell(struct shard *s); /* what changed in this turn goes to the watches */
+void directory_watches_wake(struct dir_service *service, uint64_t revision); /* nothing up to that was for those that sleep */
 
 static inline struct span session_principal(const struct session *session) /* where nobody authenticates: the name of the client */
 {

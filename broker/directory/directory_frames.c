@@ -43,8 +43,6 @@ static void directory_detached(struct session *session)
 /* Entries that are not allowed any more end the session: its client says what it still may when it is back. */
 static bool directory_judged(struct session *session)
 {
-	if ((session->always >> ACCESS_SERVE & 1) != 0)
-		return true;
 	for (const struct dir_entry *e = session->entries; e; e = e->session_next) {
 		for (uint32_t i = 0; i < e->line->vnet_count; i++) {
 			if (permit_entry(session, e->line->service, e->line->vnets[i], NULL))
@@ -54,12 +52,6 @@ static bool directory_judged(struct session *session)
 		}
 	}
 	return true;
-}
-
-static bool directory_run(struct shard *s)
-{
-	directory_tell(s);
-	return false;
 }
 
 static uint64_t directory_bytes(const struct shard *s)
@@ -77,5 +69,5 @@ static const struct frame_row frames[] = { { FRAME_WATCH, on_watch }, { FRAME_UN
 const struct feature directory_feature = {
 	.name = "directory", .frames = frames, .open = directory_open, .close = directory_close, .began = directory_begin,
 	.attached = directory_attached, .detached = directory_detached, .ended = directory_end, .judged = directory_judged,
-	.run = directory_run, .memory = directory_bytes, .count = directory_count,
+	.memory = directory_bytes, .count = directory_count,
 };

@@ -10,22 +10,21 @@
 enum { WATCHES_MAX = 4096, SESSION_WATCHES = 64 };
 
 struct dir_watch {
-	struct dir_watch *next, **link;  /* all */
+	struct chore chore;
 	struct dir_watch *session_next;
 	struct session *session;
 	uint64_t seen, told;             /* looked at up to here; what the client was told last */
 	uint32_t id;
 	bool fresh, once;                /* needs a snapshot; ends with it */
-	struct buf service, where;
+	struct dir_service *service;
+	struct buf where;
 };
 
 static void watch_free(struct directory *d, struct dir_watch *w)
 {
-	*w->link = w->next;
-	if (w->next)
-		w->next->link = w->link;
-	d->watch_count--;
-	buf_free(&w->service);
+	chore_end(&w->chore);
+	tenant_give(w->session->tenant, STOCK_WATCHES, 1);
+	directory_service_drop(d->s, w->service);
 	buf_free(&w->where);
 	free(w);
 }
@@ -94,6 +93,7 @@ static void frame_add(struct telling *t, uint8_t kind, const struct dir_line *li
 	e->vnet_count = line->vnet_count;
 	e->hot = line->hot;
 	e->hot_count = line->hot_count;
+	shard_looks(t->s, 16 + line->bytes / 16);
 	params_print(line->params, &t->params);
 	e->params.len = t->params.len - t->param_at[m->count - 1];
 	t->texts += names;
@@ -103,16 +103,10 @@ static void frame_add(struct telling *t, uint8_t kind, const struct dir_line *li
 
 static bool watched(const struct dir_watch *w, const struct dir_line *line)
 {
-	return line && (w->service.len == 0 || span_eq(buf_span(&w->service), line->service)) &&
-	       directory_fits(line, span_str(w->session->vnet), buf_span(&w->where)) &&
+	shard_looks(w->session->shard, 1);
+	return line && (w->service->name.len == 0 || span_eq(w->service->name, line->service)) &&
+	       directory_fits(w->session->shard, line, w->service->vnet, buf_span(&w->where)) &&
 	       permit_sees(w->session, line->service);
-}
-
-static void tell_service(struct telling *t, const struct dir_service *service, uint64_t revision)
-{
-	for (const struct dir_entry *e = service->first; e; e = e->next)
-		if (watched(t->w, e->line))
-			frame_add(t, CHANGE_JOINED, e->line, e->session->conn == NULL, e->in_flight, revision);
 }
 
 static void tell_snapshot(struct telling *t)
@@ -120,14 +114,10 @@ static void tell_snapshot(struct telling *t)
 	struct directory *d = t->s->directory;
 	t->begin = true;
 	t->before = d->revision;
-	if (t->w->service.len > 0) {
-		const struct dir_service *service = directory_service(t->s, buf_span(&t->w->service));
-		if (service)
-			tell_service(t, service, d->revision);
-	} else {
-		for (uint32_t i = 0; i < d->hash_size; i++)
-			for (const struct dir_service *service = d->hash[i]; service; service = service->next)
-				tell_service(t, service, d->revision);
+	for (struct chain_node *n = t->w->service->places.first; n; n = n->next) {
+		const struct dir_entry *e = CONTAINER_OF(n, struct dir_place, all)->entry;
+		if (watched(t->w, e->line))
+			frame_add(t, CHANGE_JOINED, e->line, e->session->conn == NULL, e->in_flight, d->revision);
 	}
 	frame_send(t, true, d->revision);
 	t->w->fresh = false;
@@ -165,29 +155,24 @@ static void tell(struct shard *s, struct dir_watch *w)
 	buf_free(&t.params);
 }
 
-static void tell_and_end(struct shard *s, struct dir_watch *w)
+static void step(struct shard *s, struct chore *chore)
 {
+	struct dir_watch *w = CONTAINER_OF(chore, struct dir_watch, chore);
+	if (conn_queued(w->session->conn) > s->config.out_buffer_soft) {
+		conn_await_room(w->session->conn, chore);
+		return;
+	}
 	tell(s, w);
+	chore_sleep(chore, &w->service->watches);
 	if (w->once)
 		directory_unwatch(w->session, w->id);
 }
 
-void directory_tell(struct shard *s)
+void directory_watches_wake(struct dir_service *service, uint64_t revision)
 {
-	struct directory *d = s->directory;
-	if (!d->watches_behind)
-		return;
-	d->watches_behind = false;
-	for (struct dir_watch *w = d->watches, *next; w; w = next) {
-		next = w->next;
-		struct conn *c = w->session->conn;
-		if (!c || c->closing || (!w->fresh && w->seen == d->revision))
-			continue;
-		if (conn_queued(c) > s->config.out_buffer_soft)
-			d->watches_behind = true; /* seen again at the next turn that something causes */
-		else
-			tell_and_end(s, w);
-	}
+	for (struct chain_node *n = service->watches.first; n; n = n->next)
+		CONTAINER_OF(n, struct dir_watch, chore.node)->seen = revision;
+	chores_wake(&service->watches);
 }
 
 /* ---- who asks ---- */
@@ -195,14 +180,13 @@ void directory_tell(struct shard *s)
 enum err directory_watch(struct conn *c, const struct msg_watch *m, char text[128])
 {
 	struct shard *s = c->s;
-	struct directory *d = s->directory;
 	struct session *session = c->session;
 	struct span where;
 	uint32_t count = 0;
 	for (const struct dir_watch *w = session->watches; w; w = w->session_next)
 		count += w->id != m->watch;
-	if (count >= SESSION_WATCHES || d->watch_count >= WATCHES_MAX) {
-		(void)snprintf(text, 128, "WATCH: over %d of a session or %d of all", SESSION_WATCHES, WATCHES_MAX);
+	if (count >= SESSION_WATCHES || tenant_room(c->tenant, STOCK_WATCHES, WATCHES_MAX) == 0) {
+		(void)snprintf(text, 128, "WATCH: over %d of a session or this principal's part of %d", SESSION_WATCHES, WATCHES_MAX);
 		return ERR_RESOURCE_EXHAUSTED;
 	}
 	char why[128];
@@ -213,19 +197,13 @@ enum err directory_watch(struct conn *c, const struct msg_watch *m, char text[12
 	}
 	directory_unwatch(session, m->watch);
 	struct dir_watch *w = zalloc(sizeof *w);
-	*w = (struct dir_watch){ .next = d->watches, .link = &d->watches, .session_next = session->watches, .session = session,
-				 .id = m->watch, .fresh = true, .once = m->once };
-	buf_append(&w->service, m->service.data, m->service.len);
+	*w = (struct dir_watch){ .session_next = session->watches, .session = session, .id = m->watch, .fresh = true, .once = m->once,
+				 .service = directory_service_get(s, span_str(session->vnet), m->service) };
 	buf_append(&w->where, where.data, where.len);
-	if (w->next)
-		w->next->link = &w->next;
-	d->watches = w;
-	d->watch_count++;
 	session->watches = w;
-	if (conn_queued(c) > s->config.out_buffer_soft)
-		d->watches_behind = true; /* its snapshot comes when there is room: many that are asked for at once are not all made now */
-	else
-		tell_and_end(s, w);       /* in the struct msg that *m was read into */
+	tenant_take(c->tenant, STOCK_WATCHES, 1);
+	chore_begin(&w->chore, c->tenant, step);
+	step(s, &w->chore);
 	return ERR_OK;
 }
 

@@ -12,6 +12,31 @@
 
 /* ---- peers ---- */
 
+static void peer_free(struct event_peer *p)
+{
+	ENSURE(!p->session && !p->first && p->in_log == 0);
+	chore_end(&p->chore);
+	chain_leave(&p->all);
+	buf_free(&p->answers);
+	buf_free(&p->head_bytes);
+	buf_free(&p->task_head);
+	free(p->feeds);
+	free(p);
+}
+
+static void peer_step(struct shard *s, struct chore *chore)
+{
+	struct event_peer *p = CONTAINER_OF(chore, struct event_peer, chore);
+	struct subscription *full = publishes_run(p);
+	publish_answers_flush(p);
+	(void)events_run(s);
+	chain_leave(&chore->node); /* its own answers have woken it */
+	if (full)
+		chore_sleep(chore, &full->blocked);
+	else if (!p->session && !p->first && p->in_log == 0)
+		peer_free(p);
+}
+
 struct event_peer *event_peer_get(struct shard *s, struct session *session)
 {
 	if (session->events)
@@ -22,26 +47,9 @@ struct event_peer *event_peer_get(struct shard *s, struct session *session)
 	p->last = &p->first;
 	p->id_salt = bytes_hash(span_str(session->vnet), s->events->match.seed);
 	session->events = p;
+	chore_begin(&p->chore, session->tenant, peer_step);
+	chain_append(&s->events->peers, &p->all);
 	return p;
-}
-
-void peer_work(struct event_peer *p)
-{
-	if (p->listed)
-		return;
-	p->listed = true;
-	p->work_next = p->shard->events->work;
-	p->shard->events->work = p;
-}
-
-static void peer_free(struct event_peer *p)
-{
-	ENSURE(!p->session && !p->first && p->in_log == 0 && !p->listed);
-	buf_free(&p->answers);
-	buf_free(&p->head_bytes);
-	buf_free(&p->task_head);
-	free(p->feeds);
-	free(p);
 }
 
 void event_conn_room(struct conn *c)
@@ -84,76 +92,24 @@ void event_session_ended(struct shard *s, struct session *session)
 	p->session = NULL;
 	p->answers.len = 0;
 	(void)s;
-	peer_work(p); /* events_run frees it when its publishes are out */
+	peer_work(p); /* it is freed when its publishes are out */
 }
 
 /* ---- once a turn ---- */
 
-static void peers_run(struct events *e)
-{
-	if (e->again) {
-		struct event_peer **end = &e->blocked;
-		while (*end)
-			end = &(*end)->work_next;
-		*end = e->work;
-		e->work = e->blocked;
-		e->blocked = NULL;
-		e->again = false;
-	}
-	struct event_peer *list = e->work;
-	e->work = NULL;
-	while (list) {
-		struct event_peer *p = list;
-		list = p->work_next;
-		publishes_run(p);
-		publish_answers_flush(p);
-		p->listed = p->first != NULL;
-		if (p->listed) {
-			p->work_next = e->blocked;
-			e->blocked = p;
-		} else if (!p->session && p->in_log == 0) {
-			peer_free(p);
-		}
-	}
-}
-
-static void subscribe_answers_run(struct shard *s)
-{
-	struct subscription **at = &s->events->answers;
-	while (*at) {
-		struct subscription *x = *at;
-		if (!hints_recalled(x)) {
-			at = &x->answer_next;
-			continue;
-		}
-		*at = x->answer_next;
-		x->answer_next = NULL;
-		subscription_answer(x, false, false);
-	}
-}
-
 bool events_run(struct shard *s)
 {
-	struct events *e = s->events;
-	if (e->work || e->again)
-		peers_run(e);
-	while (e->due) {
-		struct subscription *x = e->due;
-		e->due = x->due_next;
-		x->counts_due = false;
+	while (s->events->due.first) {
+		struct subscription *x = CONTAINER_OF(s->events->due.first, struct subscription, due);
+		chain_leave(&x->due);
 		subscription_tell_counts(x);
 	}
-	if (e->answers)
-		subscribe_answers_run(s);
-	return e->work != NULL || e->again;
+	return false;
 }
 
 uint64_t events_next_ms(const struct shard *s)
 {
-	uint64_t next = s->events->quiet_until_ms > s->clock.now_ms ? s->events->quiet_until_ms : UINT64_MAX;
-	for (const struct subscription *x = s->events->answers; x; x = x->answer_next)
-		next = MIN_OF(next, x->answer_at_ms);
-	return next;
+	return s->events->quiet_until_ms > s->clock.now_ms ? s->events->quiet_until_ms : UINT64_MAX;
 }
 
 /* ---- the whole ---- */
@@ -183,17 +139,12 @@ void events_free(struct shard *s)
 	struct events *e = s->events;
 	if (!e)
 		return;
-	struct event_peer *lists[] = { e->work, e->blocked };
-	for (size_t i = 0; i < COUNT_OF(lists); i++) {
-		while (lists[i]) {
-			struct event_peer *p = lists[i];
-			lists[i] = p->work_next;
-			p->listed = false;
-			while (p->first)
-				publish_drop(p);
-			p->in_log = 0;
-			peer_free(p);
-		}
+	while (e->peers.first) {
+		struct event_peer *p = CONTAINER_OF(e->peers.first, struct event_peer, all);
+		while (p->first)
+			publish_drop(p);
+		p->in_log = 0;
+		peer_free(p);
 	}
 	routes_free(e);
 	match_free(&e->match);

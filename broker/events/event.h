@@ -4,7 +4,7 @@
  *
  * An event is encoded once, as the EVENTS frame that every subscriber gets; a connection takes a copy of the bytes, a queue a
  * reference. What a full queue does is the subscription's choice; with Block the publisher's answer waits, and what it publishes
- * behind it, but nobody else.
+ * behind it, but nobody else. What waits in a queue counts for the subscriber's tenant: beyond its portion its queues are full.
  *
  * Part of the shard, private to it; one thread. */
 #pragma once
@@ -23,6 +23,8 @@ enum {
 	EVENT_WAITING_BYTES_MAX = 8 << 20,
 	EVENT_HINT_MS = 2000,             /* how long a publisher may hold back what nobody wants */
 	EVENT_HINTS_MAX = 1024,           /* of one session */
+	EVENT_ALL_SUBSCRIPTIONS_MAX = 1 << 20,
+	EVENT_BOARDS = 1024,
 	EVENT_ROUTES_MAX = 65536,
 	EVENT_ROUTE_BUCKETS = 16384,
 };
@@ -33,6 +35,8 @@ struct batch {
 	uint64_t fingerprint;
 	struct events *events;
 	struct buf frame;
+	struct batch_holder { struct tenant *tenant; uint32_t slices; } *holders; /* whose queues name it: it counts once for each */
+	uint32_t holder_count;
 };
 
 struct slice { struct batch *batch; uint32_t first, count; };
@@ -41,7 +45,8 @@ struct subscription {
 	struct match_item match;
 	struct event_peer *peer;
 	struct subscription *next;        /* of the session */
-	struct subscription *due_next;    /* its counts are to be told */
+	struct chain_node due;            /* its counts are to be told */
+	struct chain blocked;             /* chores of publishers that wait for room in it */
 	uint32_t id, queue_max;
 	size_t queue_bytes_max;
 	uint64_t credit, fingerprint;
@@ -50,9 +55,10 @@ struct subscription {
 	uint32_t head, slices, cap, queued;
 	size_t queued_bytes;
 	uint8_t overflow;
-	bool unlimited, descendants, counts_due, system;
+	bool unlimited, descendants, system;
 	/* the answer to SUBSCRIBE waits for publishers that hold back */
-	struct subscription *answer_next;
+	struct chore answer;
+	struct timer answer_timer;
 	uint64_t answer_notice, answer_at_ms; /* for all notices up to this number, but not longer */
 	uint32_t correlation;
 	uint32_t pattern_size;
@@ -75,9 +81,17 @@ struct publish {
 
 struct hint { /* "nobody wants this type", said to a publisher */
 	struct hint *next;
+	struct event_peer *peer;
+	struct chain_node on_board;
 	uint64_t until_ms, number;        /* number: of the notice that took it back; 0 = it stands */
 	uint32_t type_size;
 	uint8_t type[];
+};
+
+/* The hints of a vnet, and of the few whose names fall on the same place. */
+struct hint_board {
+	struct chain standing, recalled;  /* recalled: by number */
+	struct chain answers;             /* chores of subscriptions that wait for those */
 };
 
 /* What events know of a session; outlives it while publishes are under way. */
@@ -89,9 +103,9 @@ struct event_peer {
 	struct publish *first, **last;
 	uint32_t waiting, in_log;
 	size_t waiting_bytes;
-	struct event_peer *work_next;
+	struct chore chore;               /* hands out what waits, and answers */
+	struct chain_node all;
 	uint64_t id_salt;                 /* of its vnet: ids are remembered apart for each */
-	bool listed;                      /* in one of the two lists of struct events */
 	struct buf answers;               /* struct published_item */
 	char answer_text[256];
 	struct hint *hints;
@@ -124,15 +138,14 @@ struct events {
 	uint64_t generation, route_epoch, next_notice;
 	struct route **routes;
 	uint32_t route_count;
-	struct event_peer *work, *blocked; /* looked at in every turn; when `again` is set */
-	bool again;                       /* a queue with Block has room, or a record was applied */
-	struct subscription *due;         /* with drops to tell of */
-	struct subscription *answers;     /* whose answer waits for publishers */
+	struct chain peers;
+	struct chain due;                 /* subscriptions with drops to tell of */
+	struct hint_board boards[EVENT_BOARDS];
 	struct msg part;                  /* while a part of a batch is made */
 	char type_text[256];              /* why a payload is refused */
 	uint64_t types_generation;        /* routes follow the ancestors of types */
 	size_t batch_bytes;               /* of all frames that live, and of the queues that name them */
-	uint32_t batches, subscription_count, hint_count;
+	uint32_t batches, subscription_count;
 	uint32_t system_count;            /* subscriptions that may get what the broker says about itself */
 	uint64_t quiet_until_ms;          /* no hints are given: a durable subscription is being made */
 	uint64_t sys_origin, sys_id;      /* the id of the last one; the seed of the tables is told to nobody */
@@ -160,9 +173,11 @@ void event_conn_room(struct conn *c);
 void event_session_detached(struct session *session);
 void event_session_attached(struct session *session);
 void event_session_ended(struct shard *s, struct session *session);
-/* Once a turn: publishes that wait, answers, counts. True: there is more to do. */
+/* Once a turn: subscribers hear what was dropped. */
 bool events_run(struct shard *s);
 uint64_t events_next_ms(const struct shard *s); /* when a turn is due for events; UINT64_MAX = none */
 
+/* What events keep of a session; made at first need. */
 struct event_peer *event_peer_get(struct shard *s, struct session *session);
-void peer_work(struct event_peer *p); /* events_run looks at it */
+static inline void peer_work(struct event_peer *p) { chore_wake(&p->chore); }
+static inline struct hint_board *peer_board(const struct event_peer *p) { return &p->shard->events->boards[p->id_salt % EVENT_BOARDS]; }

@@ -83,8 +83,7 @@ static void events_ended(struct session *session)
 
 static bool events_judged(struct session *session)
 {
-	if ((session->always >> ACCESS_SUBSCRIBE & 1) == 0)
-		event_end_refused(session);
+	event_end_refused(session);
 	return true;
 }
 

@@ -67,7 +67,6 @@ static void event_applied(struct shard *s, struct pending *pending, const struct
 	ENSURE(p && peer->in_log > 0);
 	peer->in_log--;
 	p->records--;
-	peer->shard->events->again = true;
 	peer_work(peer);
 }
 
@@ -162,7 +161,7 @@ enum err event_log_refusal(struct shard *s, const struct event_peer *p, const st
 		*text = "the disk is filling up: only results are taken";
 		return ERR_DISK_FULL;
 	}
-	if (m->retain && last > 0 && !topics_retained_room(tasks_topics(s->tasks), session_events_vnet(p->session, p->head.type),
+	if (m->retain && last > 0 && !topics_retained_room(s->tasks, session_events_vnet(p->session, p->head.type),
 							   &p->head, last + m->head.len + 1024)) {
 		*text = "no room for more retained values";
 		return ERR_RESOURCE_EXHAUSTED;

@@ -47,18 +47,21 @@ static bool wants(const struct subscription *x, const struct publish *p)
 	       subscription_wants(x, p->from, p->elsewhere);
 }
 
-static bool publish_fan_out(struct events *e, struct publish *p)
+/* Returns the subscription that holds it up; NULL: it is out. */
+static struct subscription *publish_fan_out(struct events *e, struct publish *p)
 {
 	struct route *r = p->route;
 	route_refresh(e, r);
 	p->receivers = MAX_OF(p->receivers, p->queues);
 	while (p->batch && p->done < p->batch->count) {
 		uint32_t count = p->batch->count - p->done;
-		for (uint32_t i = 0; i < r->count; i++)
+		shard_looks(e->shard, r->count);
+		for (uint32_t i = 0; i < r->count; i++) {
 			if (r->at[i]->overflow == OVERFLOW_BLOCK && wants(r->at[i], p))
 				count = MIN_OF(count, subscription_room(r->at[i], p->batch));
-		if (count == 0)
-			return false;
+			if (count == 0)
+				return r->at[i];
+		}
 		p->receivers = p->queues;
 		for (uint32_t i = 0; i < r->count; i++) {
 			if (!wants(r->at[i], p))
@@ -68,7 +71,12 @@ static bool publish_fan_out(struct events *e, struct publish *p)
 		}
 		p->done += count;
 	}
-	return true;
+	return NULL;
+}
+
+static size_t publish_bytes(const struct publish *p)
+{
+	return sizeof *p + (p->batch ? p->batch->frame.cap : 0);
 }
 
 /* It waits behind the others of its session. Takes the reference to the batch. */
@@ -81,6 +89,7 @@ static void publish_wait(struct event_peer *peer, const struct publish *from)
 	*peer->last = p;
 	peer->last = &p->next;
 	peer->waiting++;
+	tenant_take(peer->chore.tenant, STOCK_PUBLISH_BYTES, publish_bytes(p));
 	peer->waiting_bytes += p->batch ? p->batch->frame.len : 0;
 	peer_work(peer);
 }
@@ -92,6 +101,7 @@ void publish_drop(struct event_peer *peer)
 	if (!p->next)
 		peer->last = &peer->first;
 	peer->waiting--;
+	tenant_give(peer->chore.tenant, STOCK_PUBLISH_BYTES, publish_bytes(p));
 	peer->waiting_bytes -= p->batch ? p->batch->frame.len : 0;
 	p->route->refs--;
 	if (p->batch)
@@ -99,13 +109,14 @@ void publish_drop(struct event_peer *peer)
 	free(p);
 }
 
-void publishes_run(struct event_peer *peer)
+struct subscription *publishes_run(struct event_peer *peer)
 {
-	struct events *e = peer->shard->events;
-	while (peer->first && peer->first->records == 0 && publish_fan_out(e, peer->first)) {
+	struct subscription *full = NULL;
+	while (peer->first && peer->first->records == 0 && !(full = publish_fan_out(peer->shard->events, peer->first))) {
 		answer_done(peer, peer->first);
 		publish_drop(peer);
 	}
+	return full;
 }
 
 static const struct event_head *head_of(struct event_peer *p, struct span bytes)
@@ -151,8 +162,8 @@ static enum err room_refusal(const struct shard *s, const struct event_peer *p, 
 		*text = "too much that this session has published waits for a slow subscriber";
 		return ERR_RESOURCE_EXHAUSTED;
 	}
-	if (s->events->batch_bytes > s->config.memory_max / 2) {
-		*text = "events that wait for subscribers have half of memory_max";
+	if (tenant_room(p->chore.tenant, STOCK_PUBLISH_BYTES, s->config.memory_max / 4) == 0) {
+		*text = "what this principal has published waits for slow subscribers, and takes its part of memory_max";
 		return ERR_RESOURCE_EXHAUSTED;
 	}
 	return ERR_OK;
@@ -184,7 +195,7 @@ static void publish_stretch(struct event_peer *peer, const struct msg_publish *m
 		p.batch = batch_new(e, &events, &peer->head, &piece, 1);
 	else if (m->interest && peer->feed_count == 0 && !peer->first && !route_wanted(e, p.route, peer, true))
 		hint_give(peer, peer->head.type, m->number, 0);
-	if (peer->first || p.records > 0 || !publish_fan_out(e, &p)) {
+	if (peer->first || p.records > 0 || publish_fan_out(e, &p) != NULL) {
 		e->stats.blocked += !peer->first && p.records == 0;
 		publish_wait(peer, &p);
 		return;

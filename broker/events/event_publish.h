@@ -3,8 +3,8 @@
 
 #include "event.h"
 
-/* Hands out what it can, in order. */
-void publishes_run(struct event_peer *peer);
+/* Hands out what it can, in order. Returns the subscription that holds up the rest, or NULL. */
+struct subscription *publishes_run(struct event_peer *peer);
 /* The first of those that wait; it is done with. */
 void publish_drop(struct event_peer *peer);
 void publish_answers_flush(struct event_peer *p);

@@ -4,7 +4,7 @@
  *
  * 1. matched = delivered + dropped + queued, at any time.
  * 2. Events leave in the order in which they came: nothing goes to the connection past a queue that is not empty.
- * 3. A queue is bounded in events and in bytes; one event is taken by an empty queue whatever its size.
+ * 3. A queue is bounded in events and in bytes; one event is taken by an empty queue whatever its size, while its tenant has room.
  * 4. The bytes of a batch live while a slice names it, and are shared by all of them. */
 #include "event_queue.h"
 
@@ -49,12 +49,36 @@ void batch_unref(struct batch *b)
 	b->events->batches--;
 	b->events->batch_bytes -= b->frame.cap;
 	buf_free(&b->frame);
+	free(b->holders);
 	free(b);
 }
 
 static size_t bytes_each(const struct batch *b)
 {
 	return b->frame.len / b->count;
+}
+
+static struct tenant *tenant_of(const struct subscription *x)
+{
+	return x->peer->chore.tenant;
+}
+
+static uint32_t *slices_of(struct batch *b, struct tenant *t)
+{
+	for (uint32_t i = b->holder_count; i-- > 0;)
+		if (b->holders[i].tenant == t)
+			return &b->holders[i].slices;
+	b->holders = realloc(b->holders, (b->holder_count + 1) * sizeof *b->holders);
+	ENSURE(b->holders != NULL);
+	b->holders[b->holder_count] = (struct batch_holder){ t, 0 };
+	return &b->holders[b->holder_count++].slices;
+}
+
+bool queues_have_room(const struct event_peer *p)
+{
+	const struct shard *s = p->shard;
+	uint64_t used = MIN_OF(s->tenants.used[STOCK_EVENT_BYTES], s->events->batch_bytes); /* tenants may have the same batches */
+	return portion_room(1, p->chore.tenant->held[STOCK_EVENT_BYTES], used, s->config.memory_max / 2) > 0;
 }
 
 /* ---- out ---- */
@@ -77,6 +101,7 @@ static void append_part(struct events *e, struct buf *out, const struct batch *b
 	const struct span payload = span_sub(frame.payload, from, bytes);
 	msg_encode_events(out, &part, &payload, 1);
 	e->stats.frames_encoded++;
+	shard_looks(e->shard, b->frame.len / 256);
 }
 
 static void send_slice(struct subscription *x, struct batch *b, uint32_t first, uint32_t count)
@@ -128,6 +153,8 @@ static void pop(struct subscription *x, uint32_t count)
 	s->count -= count;
 	if (s->count > 0)
 		return;
+	if (--*slices_of(s->batch, tenant_of(x)) == 0)
+		tenant_give(tenant_of(x), STOCK_EVENT_BYTES, s->batch->frame.cap);
 	batch_unref(s->batch);
 	x->head = (x->head + 1) & (x->cap - 1);
 	x->slices--;
@@ -144,12 +171,15 @@ static void append(struct subscription *x, struct batch *b, uint32_t first, uint
 			ring[i] = x->ring[(x->head + i) & (x->cap - 1)];
 		free(x->ring);
 		b->events->batch_bytes += (cap - x->cap) * sizeof *ring;
+		tenant_take(tenant_of(x), STOCK_EVENT_BYTES, (cap - x->cap) * sizeof *ring);
 		x->ring = ring;
 		x->cap = cap;
 		x->head = 0;
 	}
 	x->ring[(x->head + x->slices++) & (x->cap - 1)] = (struct slice){ b, first, count };
 	b->refs++;
+	if ((*slices_of(b, tenant_of(x)))++ == 0)
+		tenant_take(tenant_of(x), STOCK_EVENT_BYTES, b->frame.cap);
 	x->queued += count;
 	x->queued_bytes += count * bytes_each(b);
 }
@@ -160,6 +190,7 @@ void subscription_clear(struct subscription *x)
 		pop(x, front(x)->count);
 	free(x->ring);
 	x->peer->shard->events->batch_bytes -= x->cap * sizeof *x->ring;
+	tenant_give(tenant_of(x), STOCK_EVENT_BYTES, x->cap * sizeof *x->ring);
 	x->ring = NULL;
 	x->cap = x->head = 0;
 }
@@ -169,11 +200,7 @@ static void drop(struct subscription *x, uint32_t count)
 	struct events *e = x->peer->shard->events;
 	x->dropped += count;
 	e->stats.dropped += count;
-	if (x->counts_due)
-		return;
-	x->counts_due = true;
-	x->due_next = e->due;
-	e->due = x;
+	chain_append(&e->due, &x->due);
 }
 
 static uint32_t room_for(const struct subscription *x, size_t each)
@@ -190,7 +217,8 @@ static uint32_t room_for(const struct subscription *x, size_t each)
 uint32_t subscription_room(const struct subscription *x, const struct batch *b)
 {
 	uint64_t direct = x->queued == 0 ? sendable(x) : 0;
-	return (uint32_t)MIN_OF(direct + MIN_OF(UINT64_MAX - direct, room_for(x, bytes_each(b))), (uint64_t)UINT32_MAX);
+	uint32_t queue = queues_have_room(x->peer) ? room_for(x, bytes_each(b)) : 0;
+	return (uint32_t)MIN_OF(direct + MIN_OF(UINT64_MAX - direct, queue), (uint64_t)UINT32_MAX);
 }
 
 uint32_t subscription_push(struct subscription *x, struct batch *b, uint32_t first, uint32_t count)
@@ -212,7 +240,12 @@ uint32_t subscription_push(struct subscription *x, struct batch *b, uint32_t fir
 		pop(x, victims);
 		drop(x, victims);
 	}
-	uint32_t fits = MIN_OF(room_for(x, each), count), lost = count - fits;
+	while (x->overflow == OVERFLOW_DROP_OLDEST && x->slices > 0 && !queues_have_room(x->peer)) {
+		drop(x, front(x)->count);
+		pop(x, front(x)->count);
+	}
+	bool room = x->overflow == OVERFLOW_BLOCK || queues_have_room(x->peer); /* Block was asked before, and loses nothing */
+	uint32_t fits = room ? MIN_OF(room_for(x, each), count) : 0, lost = count - fits;
 	if (lost > 0)
 		drop(x, lost);
 	if (x->overflow == OVERFLOW_DROP_OLDEST)
@@ -237,9 +270,8 @@ void subscription_drain(struct subscription *x)
 		uint32_t count = (uint32_t)MIN_OF(may, (uint64_t)s->count);
 		send_slice(x, s->batch, s->first, count);
 		pop(x, count);
-		if (x->overflow == OVERFLOW_BLOCK)
-			x->peer->shard->events->again = true;
 	}
+	chores_wake(&x->blocked);
 	if (x->slices == 0 && x->cap > 1024)
 		subscription_clear(x);
 }

@@ -17,3 +17,4 @@ struct batch *batch_of(struct events *e, struct span frame, uint64_t fingerprint
 void subscription_drain(struct subscription *x);      /* what its connection and its credit allow */
 void subscription_tell_counts(struct subscription *x); /* at the end of the turn */
 void subscription_clear(struct subscription *x);      /* its queue */
+bool queues_have_room(const struct event_peer *p);    /* those of its tenant, in half of memory_max */

@@ -146,7 +146,9 @@ static void hint_unlink(struct event_peer *p, struct hint **at)
 	struct hint *h = *at;
 	*at = h->next;
 	p->hint_count--;
-	p->shard->events->hint_count--;
+	if (h->number != 0)
+		chores_wake(&peer_board(p)->answers);
+	chain_leave(&h->on_board);
 	free(h);
 }
 
@@ -154,6 +156,7 @@ static void hint_unlink(struct event_peer *p, struct hint **at)
 static struct hint **hint_find(struct event_peer *p, struct span type)
 {
 	struct hint **at = &p->hints;
+	shard_looks(p->shard, p->hint_count / 4);
 	while (*at) {
 		if ((*at)->until_ms <= p->shard->clock.now_ms) {
 			hint_unlink(p, at);
@@ -182,9 +185,10 @@ void hint_give(struct event_peer *p, struct span type, uint64_t number, uint32_t
 		h->next = p->hints;
 		p->hints = h;
 		p->hint_count++;
-		p->shard->events->hint_count++;
+		h->peer = p;
 		at = &p->hints;
 	}
+	chain_append(&peer_board(p)->standing, &(*at)->on_board);
 	(*at)->until_ms = p->shard->clock.now_ms + EVENT_HINT_MS;
 	say_interest(p, type, false, number, correlation);
 }
@@ -195,69 +199,62 @@ void hints_drop(struct event_peer *p)
 		hint_unlink(p, &p->hints);
 }
 
-void hints_recall(struct subscription *x)
+/* Is a notice up to this number not answered yet? */
+static bool notice_open(const struct event_peer *p, uint64_t up_to)
 {
-	struct shard *s = x->peer->shard;
-	struct events *e = s->events;
-	for (uint32_t i = 0; e->hint_count > 0 && i < s->sessions.slot_count; i++) {
-		struct event_peer *p = s->sessions.slots[i] ? s->sessions.slots[i]->events : NULL;
-		if (!p || !p->hints)
-			continue;
-		(void)hint_find(p, span_of(NULL, 0)); /* what has run out goes */
-		for (struct hint *h = p->hints; h; h = h->next) {
-			struct span type = span_of(h->type, h->type_size);
-			struct span vnet = session_events_vnet(s->sessions.slots[i], type);
-			if (!match_item_matches(&e->match, &x->match, vnet, type))
-				continue;
-			x->answer_notice = e->next_notice;
-			if (h->number == 0) {
-				h->number = x->answer_notice = ++e->next_notice;
-				say_interest(p, type, true, h->number, 0);
-			}
-		}
-	}
-}
-
-bool hints_recall_pattern(struct shard *s, struct span pattern)
-{
-	struct events *e = s->events;
-	struct pattern parsed = pattern_parse(pattern);
-	bool open = false;
-	for (uint32_t i = 0; e->hint_count > 0 && i < s->sessions.slot_count; i++) {
-		struct event_peer *p = s->sessions.slots[i] ? s->sessions.slots[i]->events : NULL;
-		if (p)
-			(void)hint_find(p, span_of(NULL, 0)); /* what has run out goes */
-		for (struct hint *h = p ? p->hints : NULL; h; h = h->next) {
-			struct span type = span_of(h->type, h->type_size);
-			if (!pattern_matches(&parsed, type))
-				continue;
-			open = true;
-			if (h->number == 0) {
-				h->number = ++e->next_notice;
-				say_interest(p, type, true, h->number, 0);
-			}
-		}
-	}
-	if (e->quiet_until_ms <= s->clock.now_ms)
-		e->quiet_until_ms = s->clock.now_ms + EVENT_HINT_MS;
-	return !open;
-}
-
-static bool notice_open(struct shard *s, uint64_t up_to)
-{
-	for (uint32_t i = 0; i < s->sessions.slot_count; i++) {
-		const struct event_peer *p = s->sessions.slots[i] ? s->sessions.slots[i]->events : NULL;
-		for (const struct hint *h = p ? p->hints : NULL; h; h = h->next)
-			if (h->number != 0 && h->number <= up_to && h->until_ms > s->clock.now_ms)
-				return true;
+	for (struct chain *recalled = &peer_board(p)->recalled; recalled->first; chain_leave(recalled->first)) {
+		const struct hint *h = CONTAINER_OF(recalled->first, struct hint, on_board);
+		if (h->until_ms > p->shard->clock.now_ms)
+			return h->number <= up_to;
 	}
 	return false;
 }
 
+/* Takes back the hints of the vnet that the subscription matches, or else the pattern. True: one of them is not answered yet. */
+static bool recall(const struct event_peer *p, const struct subscription *x, const struct pattern *pattern)
+{
+	struct shard *s = p->shard;
+	struct chain *const lists[] = { &peer_board(p)->recalled, &peer_board(p)->standing };
+	bool open = false;
+	for (size_t i = 0; i < COUNT_OF(lists); i++) {
+		for (struct chain_node *n = lists[i]->first, *next; n; n = next, shard_looks(s, 2)) {
+			struct hint *h = CONTAINER_OF(n, struct hint, on_board);
+			struct span type = span_of(h->type, h->type_size), vnet = session_events_vnet(h->peer->session, type);
+			next = n->next;
+			if (h->until_ms <= s->clock.now_ms)
+				chain_leave(n);
+			if (!n->in || h->peer->id_salt != p->id_salt ||
+			    !(x ? match_item_matches(&s->events->match, &x->match, vnet, type) : pattern_matches(pattern, type)))
+				continue;
+			open = true;
+			if (h->number != 0)
+				continue;
+			h->number = ++s->events->next_notice;
+			chain_append(lists[0], n);
+			say_interest(h->peer, type, true, h->number, 0);
+		}
+	}
+	return open;
+}
+
+void hints_recall(struct subscription *x)
+{
+	if (recall(x->peer, x, NULL))
+		x->answer_notice = x->peer->shard->events->next_notice;
+}
+
+bool hints_recall_pattern(struct session *session, struct span pattern)
+{
+	struct shard *s = session->shard;
+	const struct pattern parsed = pattern_parse(pattern);
+	if (s->events->quiet_until_ms <= s->clock.now_ms)
+		s->events->quiet_until_ms = s->clock.now_ms + EVENT_HINT_MS;
+	return !recall(event_peer_get(s, session), NULL, &parsed);
+}
+
 bool hints_recalled(const struct subscription *x)
 {
-	struct shard *s = x->peer->shard;
-	return s->events->hint_count == 0 || s->clock.now_ms >= x->answer_at_ms || !notice_open(s, x->answer_notice);
+	return x->peer->shard->clock.now_ms >= x->answer_at_ms || !notice_open(x->peer, x->answer_notice);
 }
 
 void event_interest(struct conn *c, const struct msg_interest *m, uint32_t correlation)

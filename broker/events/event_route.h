@@ -20,4 +20,4 @@ void hints_recall(struct subscription *x);
 bool hints_recalled(const struct subscription *x); /* the answer may go */
 void hints_drop(struct event_peer *p);
 /* Before a durable subscription is made: false while a publisher may still hold back what it wants; ask again in the next turn. */
-bool hints_recall_pattern(struct shard *s, struct span pattern);
+bool hints_recall_pattern(struct session *session, struct span pattern);

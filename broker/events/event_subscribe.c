@@ -12,6 +12,7 @@
 static struct subscription **subscription_find(struct event_peer *p, uint32_t id)
 {
 	struct subscription **at = &p->subscriptions;
+	shard_looks(p->shard, p->subscription_count / 8);
 	while (*at && (*at)->id != id)
 		at = &(*at)->next;
 	return at;
@@ -46,12 +47,22 @@ static void subscription_refuse(struct subscription *x, const char *text)
 	conn_touch(c);
 }
 
-static void unlink_from(struct subscription **at, struct subscription *x, size_t next_offset)
+static void answer_step(struct shard *s, struct chore *chore)
 {
-	while (*at && *at != x)
-		at = (struct subscription **)(void *)((char *)*at + next_offset);
-	if (*at)
-		*at = *(struct subscription **)(void *)((char *)x + next_offset);
+	struct subscription *x = CONTAINER_OF(chore, struct subscription, answer);
+	if (hints_recalled(x)) {
+		timer_clear(s, &x->answer_timer);
+		subscription_answer(x, false, false);
+		return;
+	}
+	chore_sleep(chore, &peer_board(x->peer)->answers);
+	timer_set(s, &x->answer_timer, x->answer_at_ms);
+}
+
+static void answer_due(struct shard *s, struct timer *t)
+{
+	(void)s;
+	chore_wake(&CONTAINER_OF(t, struct subscription, answer_timer)->answer);
 }
 
 void subscription_end(struct subscription **at)
@@ -66,10 +77,12 @@ void subscription_end(struct subscription **at)
 	e->system_count -= x->system;
 	match_remove(&e->match, &x->match);
 	e->generation++;
-	unlink_from(&e->due, x, offsetof(struct subscription, due_next));
-	unlink_from(&e->answers, x, offsetof(struct subscription, answer_next));
+	chain_leave(&x->due);
+	timer_clear(e->shard, &x->answer_timer);
+	tenant_give(x->answer.tenant, STOCK_SUBSCRIPTIONS, 1);
+	chore_end(&x->answer);
 	subscription_clear(x);
-	e->again = true; /* it may have blocked somebody */
+	chores_wake(&x->blocked);
 	free(x);
 }
 
@@ -94,6 +107,9 @@ static struct subscription *subscription_new(struct event_peer *p, const struct 
 	struct events *e = p->shard->events;
 	struct subscription *x = zalloc(sizeof *x + m->pattern.len);
 	x->peer = p;
+	x->answer_timer.fire = answer_due;
+	chore_begin(&x->answer, p->chore.tenant, answer_step);
+	tenant_take(p->chore.tenant, STOCK_SUBSCRIPTIONS, 1);
 	x->id = m->subscription;
 	x->descendants = m->descendants;
 	x->fingerprint = m->fingerprint;
@@ -120,11 +136,12 @@ static void push_retained(struct subscription *x)
 {
 	struct events *e = x->peer->shard->events;
 	const struct retained *r = topics_retained_first(tasks_topics(x->peer->shard->tasks));
-	for (; r; r = r->next) {
+	for (; r; r = r->next, shard_looks(e->shard, 1)) {
 		if (!match_item_matches(&e->match, &x->match, retained_vnet(r), retained_type(r)) ||
 		    (x->fingerprint != 0 && x->fingerprint != r->fingerprint))
 			continue;
 		struct batch *b = batch_of(e, span_of(r->bytes, r->frame_size), r->fingerprint);
+		shard_looks(e->shard, 8 + r->frame_size / 128);
 		subscription_push_retained(x, b);
 		batch_unref(b);
 	}
@@ -141,7 +158,6 @@ enum err event_subscribe(struct conn *c, const struct msg_subscribe *m, uint32_t
 		x->correlation = correlation;
 		subscription_answer(x, true, false);
 		subscription_drain(x);
-		s->events->again = true; /* with its new bounds it may hold nobody up any more */
 		return ERR_OK;
 	}
 	if (x)
@@ -152,20 +168,19 @@ enum err event_subscribe(struct conn *c, const struct msg_subscribe *m, uint32_t
 	}
 	if (!usage_may_subscribe(c->session, text))
 		return ERR_RESOURCE_EXHAUSTED;
-	if (m->retained && s->events->batch_bytes > s->config.memory_max / 2) { /* each gets its own copies */
-		(void)snprintf(text, 128, "SUBSCRIBE.retained: events that wait for subscribers have half of memory_max");
+	if (tenant_room(c->tenant, STOCK_SUBSCRIPTIONS, EVENT_ALL_SUBSCRIPTIONS_MAX) == 0) {
+		(void)snprintf(text, 128, "SUBSCRIBE: this principal has its part of %d subscriptions", EVENT_ALL_SUBSCRIPTIONS_MAX);
+		return ERR_RESOURCE_EXHAUSTED;
+	}
+	if (m->retained && !queues_have_room(p)) { /* each gets its own copies */
+		(void)snprintf(text, 128, "SUBSCRIBE.retained: events that wait for this principal take its part of memory_max");
 		return ERR_RESOURCE_EXHAUSTED;
 	}
 	x = subscription_new(p, m);
 	x->correlation = correlation;
 	x->answer_at_ms = s->clock.now_ms + EVENT_HINT_MS;
 	hints_recall(x);
-	if (hints_recalled(x)) {
-		subscription_answer(x, false, false);
-	} else {
-		x->answer_next = s->events->answers;
-		s->events->answers = x;
-	}
+	answer_step(s, &x->answer);
 	if (m->retained)
 		push_retained(x);
 	return ERR_OK;

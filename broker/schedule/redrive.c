@@ -6,6 +6,8 @@
  *  3. Apply takes a letter only if it is dead, in that queue, and died before the redrive began: whatever happened to it meanwhile. */
 #include "redrive.h"
 
+#include "broker/state/portion.h"
+#include "broker/state/vnet.h"
 #include <stdarg.h>
 
 enum { REC_REDRIVES_VERSION = 1, SECTION_VERSION = 1 };
@@ -117,8 +119,14 @@ enum err redrives_propose_start(struct redrives *r, struct tasks *t, struct log 
 			      ask->queue.len ? (const char *)ask->queue.data : "");
 	if (ask->rate == 0 || ask->rate > REDRIVE_RATE_MAX)
 		return refuse(text, ERR_INVALID_INPUT, "RedriveInfo.rate: 1 to %d in a second", (int)REDRIVE_RATE_MAX);
-	if (running(r) + r->proposed_starts >= REDRIVES_RUNNING_MAX)
-		return refuse(text, ERR_RESOURCE_EXHAUSTED, "%d redrives are running already", (int)REDRIVES_RUNNING_MAX);
+	uint32_t all = running(r) + r->proposed_starts, own = r->proposed_starts;
+	for (uint32_t i = 0; i < r->count; i++) {
+		struct redrive_info info;
+		redrives_info(r, t, i, &info);
+		own += info.state == REDRIVE_RUNNING && span_eq(vnet_of(info.queue), vnet_of(ask->queue));
+	}
+	if (portion_room(tasks_tenant(t, vnet_of(ask->queue)), own, all, REDRIVES_RUNNING_MAX) == 0)
+		return refuse(text, ERR_RESOURCE_EXHAUSTED, "%u redrives are running already", all);
 	const struct fixed f = { .limit = ask->limit, .rate = ask->rate, .queue = queue, .code = ask->code, .state = REDRIVE_RUNNING,
 				 .type_size = (uint8_t)ask->type.len };
 	const struct rec_redrives rec = { .op = REDRIVE_START };

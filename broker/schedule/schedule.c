@@ -39,6 +39,8 @@ void schedules_free(struct schedules *s)
 		schedule_free(s->all[i]);
 	free(s->all);
 	free(s->due);
+	map64_free(&s->portions, NULL);
+	map64_free(&s->byte_portions, NULL);
 	free(s);
 }
 
@@ -80,6 +82,8 @@ void schedule_insert(struct schedules *s, struct schedule *x)
 	s->all[at] = x;
 	s->count++;
 	s->bytes += x->spec.len;
+	portion_take(&s->portions, portion_vnet(vnet_of(x->info.name)), 1, NULL);
+	portion_take(&s->byte_portions, portion_vnet(vnet_of(x->info.name)), x->spec.len, NULL);
 	if (x->blob)
 		blobs_hold(s->blobs, x->blob);
 	schedule_settle(s, x);
@@ -271,6 +275,8 @@ static void apply_remove(struct schedules *s, struct schedule *x, uint64_t time_
 	s->removed_task = schedule_task(x);
 	schedule_forget(s, x);
 	s->bytes -= x->spec.len;
+	portion_give(&s->portions, portion_vnet(vnet_of(x->info.name)), 1);
+	portion_give(&s->byte_portions, portion_vnet(vnet_of(x->info.name)), x->spec.len);
 	if (x->blob)
 		blobs_drop(s->blobs, x->blob, time_ms);
 	memmove(&s->all[at], &s->all[at + 1], (--s->count - at) * sizeof s->all[0]);
@@ -329,6 +335,13 @@ void schedules_apply(struct schedules *s, const struct tasks *t, const struct lo
 }
 
 /* ---- looking ---- */
+
+bool schedules_fit(const struct schedules *s, uint64_t whose, struct span name, size_t bytes)
+{
+	const struct schedule *old = schedule_find(s, name);
+	return portion_fits(&s->portions, whose, !old, s->count, SCHEDULES_MAX) &&
+	       portion_fits(&s->byte_portions, whose, bytes - MIN_OF(bytes, old ? old->spec.len : 0), s->bytes, SCHEDULES_BYTES_MAX);
+}
 
 uint32_t schedules_count(const struct schedules *s)
 {

@@ -60,6 +60,8 @@ void schedules_checkpoint(const struct schedules *s, struct buf *out);
 enum err schedules_restore(struct schedules *s, struct span section, char text[256]) MUST_CHECK;
 enum err schedules_restore_dates(struct schedules *s, struct span section, char text[256]) MUST_CHECK;
 
+/* Has the vnet of this name, which asks as `whose` (portion.h), room for a schedule of so many bytes in the place of that one? */
+bool schedules_fit(const struct schedules *s, uint64_t whose, struct span name, size_t bytes);
 uint32_t schedules_count(const struct schedules *s);
 /* By name; without head and payload. Borrowed until the next change. */
 void schedules_info(const struct schedules *s, uint32_t index, struct schedule_info *out);

@@ -7,6 +7,8 @@
  *  2. `due` has those that fire by themselves: not paused, not `proposed`, due at some time. The first is due first. */
 #pragma once
 
+#include "broker/state/portion.h"
+#include "broker/state/vnet.h"
 #include "schedule.h"
 
 /* Since version 2 cron is as in crontab(5) and cron(8). Of a schedule that version 1 has added, a star with a step in one of the days
@@ -29,6 +31,7 @@ struct schedule {
 };
 
 struct schedules {
+	struct map64 portions, byte_portions; /* by vnet */
 	struct blobs *blobs;
 	struct schedule **all;    /* by name */
 	uint32_t count, cap;

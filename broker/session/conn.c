@@ -27,6 +27,8 @@ static void account(struct conn *c)
 	if (c->cache)
 		now += sizeof *c->cache + c->cache->bytes.cap;
 	c->s->conns.buffer_bytes += now - c->accounted;
+	if (c->tenant)
+		tenant_take(c->tenant, STOCK_BUFFER_BYTES, now - c->accounted);
 	c->accounted = now;
 }
 
@@ -80,6 +82,10 @@ static void conn_free(struct conn *c)
 	calls_forget(c);
 	conn_tls_free(c);
 	account(c);
+	if (c->tenant) {
+		tenant_give(c->tenant, STOCK_CONNS, 1);
+		chore_end(&c->again);
+	}
 	free(c);
 }
 
@@ -98,14 +104,7 @@ void conn_unref(struct conn *c)
 
 static void unpause(struct conn *c)
 {
-	if (!c->paused)
-		return;
-	struct conn **at = &c->s->conns.paused;
-	while (*at != c)
-		at = &(*at)->paused_next;
-	*at = c->paused_next;
-	if (!*at)
-		c->s->conns.paused_tail = at;
+	chain_leave(&c->again.node);
 	c->paused = false;
 }
 
@@ -276,6 +275,31 @@ static bool may_login(struct conn *c, const struct frame *frame)
 	return false;
 }
 
+enum { FRAME_LOOKS = 6, REFUSAL_LOOKS = 32 };
+
+static void pause_reading(struct conn *c)
+{
+	c->paused = true;
+	c->s->io->v->pause(c->s->io, c->io, true);
+}
+
+static void retry(struct conn *c);
+
+static void retry_chore(struct shard *s, struct chore *chore)
+{
+	retry(CONTAINER_OF(chore, struct conn, again));
+	s->more = true; /* the features have had their turn */
+}
+
+static void welcomed(struct conn *c)
+{
+	door_passed(c);
+	c->tenant = c->session->tenant;
+	tenant_take(c->tenant, STOCK_CONNS, 1);
+	tenant_take(c->tenant, STOCK_BUFFER_BYTES, c->accounted);
+	chore_begin(&c->again, c->tenant, retry_chore);
+}
+
 /* False: stop reading from this connection (paused, or it is being closed). */
 static bool on_frame(struct conn *c, const struct frame *frame)
 {
@@ -283,22 +307,28 @@ static bool on_frame(struct conn *c, const struct frame *frame)
 	bool greeted = c->session != NULL;
 	if (!greeted && !may_login(c, frame))
 		return false; /* it is being closed */
+	if (greeted && tenant_waits(c->s, c->tenant)) {
+		c->s->counters.tenant_waits_total++;
+		pause_reading(c);
+		chore_wake(&c->again);
+		return false;
+	}
+	uint64_t looks = c->s->counters.looks_total;
 	enum err e = route_frame(c, frame, text);
+	shard_looks(c->s, e == ERR_OK || e == ERR_AGAIN ? FRAME_LOOKS : REFUSAL_LOOKS);
+	if (greeted)
+		tenant_heard(c->s, c->tenant, c->s->counters.looks_total - looks);
 	if (e == ERR_AGAIN) {
-		if (!c->paused) {
-			c->paused = true;
-			c->paused_next = NULL;
-			*c->s->conns.paused_tail = c;
-			c->s->conns.paused_tail = &c->paused_next;
-			c->s->counters.submits_paused_total++;
-			c->s->io->v->pause(c->s->io, c->io, true);
-		}
+		c->s->counters.submits_paused_total++;
+		c->retries = (uint16_t)MIN_OF(c->retries + 1, UINT16_MAX);
+		pause_reading(c);
+		chore_sleep(&c->again, &c->s->conns.paused);
 		return false;
 	}
 	c->s->counters.frames_in_total++;
 	c->retries = 0;
 	if (!greeted && c->session)
-		door_passed(c);
+		welcomed(c);
 	if (e != ERR_OK) {
 		if (!greeted)
 			c->s->counters.handshakes_failed_total++;
@@ -492,34 +522,43 @@ void conn_plain(struct conn *c, struct span bytes)
 	feed(c, bytes);
 }
 
+static void retry(struct conn *c)
+{
+	struct shard *s = c->s;
+	struct buf held = c->in;
+	unpause(c);
+	c->in = (struct buf){ NULL, 0, 0 };
+	c->frame_ms = 0;
+	c->in_ms = s->clock.now_ms;
+	shard_looks(s, held.len / 256); /* what has to wait again is copied */
+	feed(c, buf_span(&held));
+	buf_free(&held);
+	account(c);
+	if (!c->paused && !c->slowed && !c->gone && !c->closing)
+		s->io->v->pause(s->io, c->io, false);
+}
+
 void conn_retry_paused(struct shard *s)
 {
-	struct conn *list = s->conns.paused;
-	s->conns.paused = NULL;
-	s->conns.paused_tail = &s->conns.paused;
-	while (list) {
-		struct conn *c = list;
-		list = c->paused_next;
-		c->paused = false;
-		struct buf held = c->in;
-		c->in = (struct buf){ NULL, 0, 0 };
-		c->frame_ms = 0;
-		c->in_ms = s->clock.now_ms;
-		if (c->retries < UINT16_MAX)
-			c->retries++;
-		feed(c, buf_span(&held));
-		buf_free(&held);
-		account(c);
-		if (!c->paused && !c->slowed && !c->gone && !c->closing)
-			s->io->v->pause(s->io, c->io, false);
-	}
+	struct chain now = { NULL, NULL }; /* a frame of one may end another */
+	while (s->conns.paused.first)
+		chain_append(&now, s->conns.paused.first);
+	while (now.first)
+		retry(CONTAINER_OF(now.first, struct conn, again.node));
 }
 
 /* ---- out ---- */
 
+void conn_await_room(struct conn *c, struct chore *chore)
+{
+	c->starved = true;
+	chore_sleep(chore, &c->until_room);
+}
+
 static void conn_unblock(struct conn *c)
 {
 	c->starved = false;
+	chores_wake(&c->until_room);
 	FEATURES_CALL(c->s, room, c);
 }
 
@@ -606,12 +645,17 @@ static void on_sent(void *owner, void *ctx, int res)
 	account(c);
 }
 
-/* Memory is short: the connection that holds most of it has to go. */
+static uint64_t weight(const struct conn *c)
+{
+	return c->accounted + (c->tenant ? c->tenant->held[STOCK_BUFFER_BYTES] : 0);
+}
+
+/* Memory is short: the largest connection of the tenant that holds most has to go. */
 void conn_shed(struct shard *s)
 {
 	struct conn *largest = NULL;
 	for (struct conn *c = s->conns.first; c; c = c->next)
-		if (!c->close_started && (!largest || c->accounted > largest->accounted))
+		if (!c->close_started && (!largest || weight(c) > weight(largest)))
 			largest = c;
 	if (largest) {
 		s->counters.conns_slow_total++;
@@ -690,7 +734,6 @@ static const struct io_net_events conn_events = {
 
 void conn_init(struct shard *s)
 {
-	s->conns.paused_tail = &s->conns.paused;
 	s->io->net = &conn_events;
 	s->io->net_owner = s;
 }

@@ -52,7 +52,6 @@ struct feature {
 	/* Entries of the directory. */
 	void (*entry_lost)(struct dir_entry *entry, const char *why); /* gone, or its holder is away */
 	void (*entry_withdrawn)(struct session *session, uint32_t entry); /* alone: its session stays, and says nothing anew */
-	void (*entries_changed)(struct shard *s);
 
 	/* Looking. */
 	uint64_t (*memory)(const struct shard *s);          /* what it holds, within a turn or two */

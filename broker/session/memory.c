@@ -77,7 +77,7 @@ enum err memory_gate(struct conn *c, const char **text)
 
 uint64_t memory_retry_ms(const struct shard *s)
 {
-	return s->conns.paused && s->memory.level >= MEMORY_TIGHT ? s->memory.retry_ms : UINT64_MAX;
+	return s->conns.paused.first && s->memory.level >= MEMORY_TIGHT ? s->memory.retry_ms : UINT64_MAX;
 }
 
 bool memory_may_retry(struct shard *s)

@@ -14,7 +14,6 @@
 #include "broker/tasks/loss.h"
 #include "broker/tasks/tasks_record.h"
 #include "broker/tasks/topics.h"
-#include "record_known.h"
 
 enum { PARTS_MAGIC = 0x504b4c48, PARTS_VERSION = 1 }; /* "HLKP" */
 
@@ -89,6 +88,13 @@ static bool losses_there(const struct state *x) { return tasks_losses(x->tasks)-
 static void losses_section(const struct state *x, struct buf *out) { losses_put(x->tasks, out); }
 static enum err losses_read(struct state *x, struct span section, char text[256]) { return losses_get(x->tasks, section, text); }
 
+static bool identities_there(const struct state *x) { return identities_count(x->identities) > 0; }
+static void identities_put(const struct state *x, struct buf *out) { identities_checkpoint(x->identities, out); }
+static enum err identities_get(struct state *x, struct span section, char text[256])
+{
+	return identities_restore(x->identities, section, text);
+}
+
 /* By the settings tasks are read. Topics name queues, and keys name tasks: they come behind the tasks. Topics and schedules hold blobs:
  * those are in front. */
 static const struct part parts[] = {
@@ -107,6 +113,7 @@ static const struct part parts[] = {
 	{ 9, "access", NULL, access_put, access_get },
 	{ 19, "pace", pace_there, pace_put, pace_get },
 	{ 17, "losses", losses_there, losses_section, losses_read },
+	{ 21, "identities", identities_there, identities_put, identities_get },
 };
 
 void state_open(struct state *x, const struct tasks_config *config)
@@ -117,6 +124,7 @@ void state_open(struct state *x, const struct tasks_config *config)
 	x->schedules = schedules_new(tasks_blobs(x->tasks));
 	x->redrives = redrives_new();
 	x->blocks = blocks_new();
+	x->identities = identities_new();
 }
 
 void state_free(struct state *x)
@@ -127,6 +135,7 @@ void state_free(struct state *x)
 	schedules_free(x->schedules);
 	redrives_free(x->redrives);
 	blocks_free(x->blocks);
+	identities_free(x->identities);
 }
 
 /* Looked at before it is applied: which queue had this number until now? */
@@ -141,7 +150,7 @@ static void queue_changes(struct state *x, const struct log_record *record)
 void parts_apply(struct state *x, const struct log_entry *entry, const struct log_record *record, bool live, struct applied *out)
 {
 	if (record->kind != REC_ACCESS && record->kind != REC_TYPE && record->kind != REC_SCHEDULE && record->kind != REC_CLOCK &&
-	    record->kind != REC_REDRIVES && record->kind != REC_BLOCK) {
+	    record->kind != REC_REDRIVES && record->kind != REC_BLOCK && record->kind != REC_IDENTITY) {
 		if (record->kind == REC_QUEUE)
 			queue_changes(x, record);
 		if (live || tasks_behind_gap(x->tasks, record, !access_is_open(x->access)))
@@ -159,6 +168,8 @@ void parts_apply(struct state *x, const struct log_entry *entry, const struct lo
 		schedules_apply_clock(x->schedules, entry, record, out);
 	else if (record->kind == REC_REDRIVES)
 		redrives_apply(x->redrives, x->tasks, entry, record, out);
+	else if (record->kind == REC_IDENTITY)
+		identities_apply(x->identities, entry, record, out);
 	else
 		blocks_apply(x->blocks, record, out);
 }
@@ -191,7 +202,7 @@ uint64_t parts_checkpoint_size(const struct state *x)
 	struct blobs_stats blobs;
 	topics_get_stats(tasks_topics(x->tasks), &topics);
 	blobs_get_stats(tasks_blobs(x->tasks), &blobs);
-	return tasks_checkpoint_size(x->tasks) + topics.retained_bytes + blobs.memory + OTHERS;
+	return tasks_checkpoint_size(x->tasks) + topics.retained_bytes + blobs.memory + identities_bytes(x->identities) + OTHERS;
 }
 
 static enum err damaged(char text[256], const char *what)

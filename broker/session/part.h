@@ -7,6 +7,7 @@
  * broker wrote (the tasks alone, without a head) is read. It knows no session: what a live broker does about a change is shard.c's. */
 #pragma once
 
+#include "broker/state/identities.h"
 #include "broker/tasks/tasks.h"
 
 struct state {
@@ -16,6 +17,7 @@ struct state {
 	struct schedules *schedules;
 	struct redrives *redrives;
 	struct blocks *blocks;
+	struct identities *identities;
 };
 
 /* Empty, as before the first record. */
@@ -29,3 +31,8 @@ void parts_checkpoint(const struct state *x, struct buf *out);
 /* How large a checkpoint would be now, rather more than less. */
 uint64_t parts_checkpoint_size(const struct state *x);
 enum err parts_restore(struct state *x, struct span checkpoint, char text[256]) MUST_CHECK;
+
+/* record_known.c, for log_config. ERR_OK, or ERR_FOREIGN and a text: a later version has written it. ctx is not used. */
+enum err record_known(void *ctx, const struct log_record *record, char text[256]);
+/* The first format of a store that may have such a record. */
+uint32_t record_format(void *ctx, const struct log_record *record);

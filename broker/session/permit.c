@@ -4,6 +4,7 @@
  * 2. session.always is never wider than the rules: it is computed anew in the turn in which they change, before the next frame. */
 #include "permit.h"
 
+#include "judge.h"
 #include "audit.h"
 #include "feature.h"
 #include "sysevent.h"
@@ -69,25 +70,45 @@ static uint64_t scope_of(const struct session *session)
 	return scope | 1;
 }
 
+static void look_at(struct shard *s, struct session *session);
+
+static void expired(struct shard *s, struct timer *t)
+{
+	struct session *session = CONTAINER_OF(t, struct session, expiry);
+	if (access_valid(s->state.access, &session->who, s->clock.wall_ms))
+		permit_begin(session);
+	else
+		look_at(s, session);
+}
+
 void permit_begin(struct session *session)
 {
 	struct shard *s = session->shard;
 	bool anybody = session->who.kind == WHO_OPEN && strcmp(session->vnet, plain) == 0;
 	session->scope = anybody ? 0 : scope_of(session);
 	session->always = access_always(s->state.access, &session->who, span_str(session->vnet));
-	if (session->who.until_ms)
-		s->permits.at_ms = MIN_OF(s->permits.at_ms, session->who.until_ms);
+	if (session->who.kind == WHO_PRINCIPAL)
+		tasks_guard(s->tasks);
+	uint64_t end = session->who.until_ms ? session->who.until_ms : UINT64_MAX;
 	struct access_info token;
 	if (session->who.token && access_token_find(s->state.access, session->who.token, &token) && token.expires_ms)
-		s->permits.at_ms = MIN_OF(s->permits.at_ms, token.expires_ms);
+		end = MIN_OF(end, token.expires_ms);
+	session->expiry.fire = expired;
+	if (end != UINT64_MAX)
+		timer_set(s, &session->expiry, s->clock.now_ms + MIN_OF(end - MIN_OF(end, s->clock.wall_ms), (uint64_t)UINT32_MAX));
 }
 
 /* ---- may it? ---- */
 
+static struct question question_of(const struct session *session, enum access_verb verb)
+{
+	return (struct question){ session->shard, &session->who, verb, span_str(session->vnet), true };
+}
+
 static bool ask(const struct session *session, enum access_verb verb, struct span target, struct span vnet, bool own, char text[256])
 {
 	struct verdict verdict;
-	access_decide(session->shard->state.access, &session->who, verb, target, vnet, own, &verdict);
+	target = judge_name(&(struct question){ session->shard, &session->who, verb, vnet, own }, target, &verdict);
 	if (!verdict.allowed && text)
 		(void)snprintf(text, 256, "principal %s may not %s %.*s in vnet %.*s", session->who.name, access_verb_name(verb),
 			       (int)MIN_OF(target.len, 100u), target.len ? (const char *)target.data : "", (int)MIN_OF(vnet.len, 64u),
@@ -101,6 +122,7 @@ static bool refused(const struct session *session, enum access_verb verb, struct
 	audit(s, session->conn ? session->conn->peer : "", session->who.name, access_verb_name(verb), "refused", "%s/%.*s", session->vnet,
 	      (int)MIN_OF(target.len, 100u), target.len ? (const char *)target.data : "");
 	struct sys_text name;
+	shard_looks(s, 64);
 	sys_event(s, "acl.refused", "\"principal\":\"%s\",\"verb\":\"%s\",\"target\":\"%s\"", session->who.name, access_verb_name(verb),
 		  sys_quote(&name, target));
 	return false;
@@ -111,9 +133,30 @@ bool permit_slow(const struct session *session, enum access_verb verb, struct sp
 	return ask(session, verb, target, span_str(session->vnet), true, text) || refused(session, verb, target);
 }
 
-bool permit_sees(const struct session *session, struct span target)
+bool permit_quiet(const struct session *session, enum access_verb verb, struct span target)
 {
-	return (session->always >> ACCESS_SEE & 1) != 0 || ask(session, ACCESS_SEE, target, span_str(session->vnet), true, NULL);
+	return (session->always >> verb & 1) != 0 || ask(session, verb, target, span_str(session->vnet), true, NULL);
+}
+
+bool permit_behind(const struct session *session, enum access_verb verb, struct span target, char text[256])
+{
+	struct verdict verdict;
+	if ((session->always >> verb & 1) != 0 || target.len == 0)
+		return true;
+	const struct question q = question_of(session, verb);
+	return !judge_named(&q, target, &verdict) || permit_slow(session, verb, target, text);
+}
+
+bool permit_submit(const struct session *session, const struct task_head *head, char text[256])
+{
+	if ((session->always >> ACCESS_SUBMIT & 1) != 0)
+		return true;
+	if (!permit_slow(session, ACCESS_SUBMIT, head->type, text))
+		return false;
+	if (head->queue.len > 0)
+		return permit_slow(session, ACCESS_SUBMIT, head->queue, text);
+	const struct question q = question_of(session, ACCESS_SUBMIT);
+	return permit_behind(session, ACCESS_SUBMIT, judge_bound(&q, head->type), text);
 }
 
 bool permit_pattern(const struct session *session, enum access_verb verb, struct span pattern, bool descendants, char text[256])
@@ -122,8 +165,9 @@ bool permit_pattern(const struct session *session, enum access_verb verb, struct
 		return true;
 	if (!permit_slow(session, verb, pattern, text))
 		return false;
-	if (!access_denied_within(session->shard->state.access, &session->who, verb, descendants ? span_str("*") : pattern,
-				  span_str(session->vnet)))
+	const struct question q = question_of(session, verb);
+	struct verdict verdict;
+	if (!judge_within(&q, descendants ? span_str("*") : pattern, &verdict))
 		return true;
 	(void)snprintf(text, 256, "principal %s may not %s all of %.*s in vnet %s: a rule denies a part of it", session->who.name,
 		       access_verb_name(verb), (int)MIN_OF(pattern.len, 80u), (const char *)pattern.data, session->vnet);
@@ -172,7 +216,7 @@ enum err permit_task(const struct session *session, enum access_verb verb, uint6
 void permit_changed(struct shard *s, const struct log_record *record)
 {
 	(void)record;
-	s->permits.due = true;
+	s->permits_due = true;
 	sys_event(s, "acl.changed", "\"revision\":%llu", (unsigned long long)access_counts(s->state.access).revision);
 }
 
@@ -204,8 +248,6 @@ static void look_at(struct shard *s, struct session *session)
 	usage_limits(session);
 	if (session->conn)
 		conn_lift(session->conn);
-	if (session->always == ACCESS_ALL)
-		return;
 	for (const struct feature *const *f = s->features; *f; f++)
 		if ((*f)->judged && !(*f)->judged(session))
 			return;
@@ -213,8 +255,7 @@ static void look_at(struct shard *s, struct session *session)
 
 void permits_run(struct shard *s)
 {
-	s->permits.due = false;
-	s->permits.at_ms = UINT64_MAX;
+	s->permits_due = false;
 	for (uint32_t i = 0; i < s->sessions.slot_count; i++)
 		if (s->sessions.slots[i])
 			look_at(s, s->sessions.slots[i]);

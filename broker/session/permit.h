@@ -24,7 +24,12 @@ static inline bool permit(const struct session *session, enum access_verb verb, 
 	return (session->always >> verb & 1) != 0 || permit_slow(session, verb, target, text);
 }
 /* The same for lists, where what is not to be seen is left out without a word. */
-bool permit_sees(const struct session *session, struct span target);
+bool permit_quiet(const struct session *session, enum access_verb verb, struct span target);
+static inline bool permit_sees(const struct session *session, struct span target) { return permit_quiet(session, ACCESS_SEE, target); }
+/* For what lies behind a name that was allowed: it is refused only by a rule that names it (judge.h). */
+bool permit_behind(const struct session *session, enum access_verb verb, struct span target, char text[256]);
+/* Tasks with this head: their type, and the queue that they would wait in. */
+bool permit_submit(const struct session *session, const struct task_head *head, char text[256]);
 /* Is the verb allowed on all that begins as the pattern does? */
 bool permit_pattern(const struct session *session, enum access_verb verb, struct span pattern, bool descendants, char text[256]);
 /* May an entry of this service be seen, and served, in that vnet, which may be another? */

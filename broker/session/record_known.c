@@ -5,7 +5,7 @@
  *    format of a store (LOG_FORMAT): then the identity file says so before the first of them is written, and earlier versions refuse the
  *    store in words.
  * 2. A record that is not known here is never applied: that would be a guess about what somebody was promised. */
-#include "record_known.h"
+#include "part.h"
 
 #include "broker/state/access.h"
 #include "broker/state/blob_index.h"
@@ -45,6 +45,7 @@ static const struct kind kinds[] = {
 	{ REC_KEEP, 1, 1, KEEP_PACE, false, { 2 } },
 	{ REC_TAKEN, 1, 0, 0, false, { 2 } },
 	{ REC_PRODUCER, 1, 1, PRODUCER_OP_OVER, false, { 2 } },
+	{ REC_IDENTITY, 1, 1, 2, false, { 2 } },
 };
 
 static const struct kind *kind_of(uint16_t kind)

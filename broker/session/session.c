@@ -71,6 +71,27 @@ static uint32_t slot_take(struct shard *s)
 	return s->sessions.slot_count++;
 }
 
+/* ---- identities ---- */
+
+static uint64_t identity_key(const struct shard *s, const struct who *who, struct span vnet, struct span identity)
+{
+	return bytes_hash(identity, bytes_hash(vnet, bytes_hash(span_str(who->name), s->sessions.hash_seed + who->kind))) | 1;
+}
+
+static void identity_set(struct session *session, struct span identity)
+{
+	struct shard *s = session->shard;
+	struct map64 *all = &s->sessions.identities;
+	struct span vnet = span_str(session->vnet);
+	struct map64_slot *old = session->identity ? map64_find(all, identity_key(s, &session->who, vnet, span_str(session->identity))) : NULL;
+	if (old && old->value == (uintptr_t)session)
+		map64_remove(all, old);
+	free(session->identity);
+	session->identity = identity.len ? strndup((const char *)identity.data, identity.len) : NULL;
+	if (session->identity)
+		ids_put(all, identity_key(s, &session->who, vnet, span_str(session->identity)), session);
+}
+
 /* ---- the end ---- */
 
 void session_lost(struct session *session, const char *format, ...)
@@ -104,11 +125,13 @@ void session_end(struct shard *s, struct session *session)
 	if (session->holder && s->log)
 		tasks_holder_lost(s->tasks, s->log, session->holder, s->clock.wall_ms);
 	usage_leave(session);
+	tenant_give(session->tenant, STOCK_SESSIONS, 1);
+	timer_clear(s, &session->expiry);
+	identity_set(session, span_of(NULL, 0));
 	memset(session->id, 0, sizeof session->id);
 	free(session->client);
 	if (session->vnet != vnet_default)
 		free((void *)(uintptr_t)session->vnet);
-	free(session->identity);
 	free(session->release);
 	free(session);
 }
@@ -208,17 +231,11 @@ static bool same_principal(const struct session *session, const struct who *who,
 	       (!vnet_said || span_eq(span_str(session->vnet), vnet));
 }
 
-/* The other session that is what this one says it is. Few have an identity, so all are looked at. */
-static struct session *session_of_identity(struct shard *s, struct span identity, const struct session *self, const struct who *who,
-					   struct span vnet)
+static uint64_t tenant_key(const struct shard *s, const struct who *who, struct span vnet)
 {
-	for (uint32_t i = 0; identity.len > 0 && i < s->sessions.slot_count; i++) {
-		struct session *session = s->sessions.slots[i];
-		if (session && session != self && session->identity && span_eq(span_str(session->identity), identity) &&
-		    same_principal(session, who, vnet, true))
-			return session;
-	}
-	return NULL;
+	if (who->kind == WHO_PRINCIPAL)
+		return bytes_hash(span_str(who->name), s->sessions.hash_seed) | 1;
+	return span_eq(vnet, span_str(vnet_default)) ? 0 : portion_vnet(vnet);
 }
 
 /* It ends here and now: its leases are taken back, and its connection, should it still be read, can say nothing more. */
@@ -269,9 +286,14 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 		return ERR_PERMISSION;
 	}
 	bool resumed = session != NULL;
-	if (!session && s->counters.sessions >= s->config.sessions_max)
+	struct tenant *tenant = session ? session->tenant : tenant_get(s, tenant_key(s, &who, vnet));
+	if (!session && (tenant_room(tenant, STOCK_SESSIONS, s->config.sessions_max) == 0 ||
+			 (tenant->key && tenant_room(tenant, STOCK_CONNS, s->config.conns_max) == 0))) {
+		(void)snprintf(text, 128, "HELLO: sessions_max or conns_max is reached, or this principal has its part of them");
 		return ERR_RESOURCE_EXHAUSTED;
-	struct session *rival = session_of_identity(s, m->identity, session, &who, vnet);
+	}
+	struct session *rival = m->identity.len ? ids_get(&s->sessions.identities, identity_key(s, &who, vnet, m->identity)) : NULL;
+	rival = rival == session ? NULL : rival;
 	bool rival_lives = rival && rival->conn && s->clock.now_ms - rival->conn->in_ms <= s->config.heartbeat_ms;
 	if (rival_lives && !m->force)
 		return ERR_DUPLICATE_SESSION;
@@ -294,14 +316,15 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 		session = session_new(s, m->session);
 		session->vnet = span_eq(vnet, span_str(vnet_default)) ? vnet_default : strndup((const char *)vnet.data, vnet.len);
 		ENSURE(session->vnet != NULL);
+		session->tenant = tenant;
+		tenant_take(tenant, STOCK_SESSIONS, 1);
 		FEATURES_CALL(s, began, session);
 	}
 	session->who = who;
 	session->features = m->features;
 	usage_join(session);
 	permit_begin(session);
-	free(session->identity);
-	session->identity = m->identity.len ? strndup((const char *)m->identity.data, m->identity.len) : NULL;
+	identity_set(session, m->identity);
 	free(session->release);
 	session->release = m->release.len ? strndup((const char *)m->release.data, m->release.len) : NULL;
 	if (rival)
@@ -337,4 +360,5 @@ void sessions_free(struct shard *s)
 	free(s->sessions.slot_generations);
 	free(s->sessions.slot_free);
 	free(s->sessions.hash);
+	map64_free(&s->sessions.identities, NULL);
 }

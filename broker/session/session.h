@@ -12,10 +12,11 @@
 
 #include "wire/msg/later.h"
 #include "wire/base/map64.h"
-#include "bucket.h"
+#include "wire/base/bucket.h"
 #include "broker/state/hash.h"
 #include "shard.h"
 #include "part.h"
+#include "tenant.h"
 #include "broker/schedule/redrive.h"
 #include "broker/schedule/schedule.h"
 #include "broker/state/types.h"
@@ -58,7 +59,12 @@ struct conn {
 	struct io_conn io;
 	struct session *session; /* NULL before WELCOME and once it is detached */
 	struct conn *next, *prev; /* all connections */
-	struct conn *dirty_next, *paused_next;
+	struct conn *dirty_next;
+	struct tenant *tenant;   /* NULL before WELCOME */
+	struct chore again;      /* while paused: in conns.paused, or among the chores of its tenant */
+	struct chain until_room; /* chores that wait until it takes more */
+	uint32_t items_done;     /* of the frame that is held, where its handler does it in pieces */
+	uint32_t unanswered;     /* submissions in the log that it waits for */
 	struct timer timer;
 	struct buf in;           /* the part of a frame that is there; several frames only while paused */
 	size_t in_need;
@@ -117,6 +123,8 @@ void conn_close(struct conn *c);
 /* At once; nothing more is sent. */
 void conn_abort(struct conn *c, const char *why);
 void conn_unref(struct conn *c);
+/* The chore sleeps until the connection takes more. */
+void conn_await_room(struct conn *c, struct chore *chore);
 /* Gives paused connections another try. */
 void conn_retry_paused(struct shard *s);
 void conn_shed(struct shard *s); /* memory_max */
@@ -140,7 +148,11 @@ struct session {
 	struct holder *holder;
 	struct consumer *consumers;
 	uint32_t consumer_count;
-	struct timer grace;
+	struct timer grace, expiry; /* expiry: of what it has logged in with */
+	struct tenant *tenant;
+	uint64_t awaited;  /* results that it waits for, or has not been sent yet */
+	struct chain_node fetching; /* among those whose results or yields are being read */
+	uint64_t claim;    /* its identity is judged when so many claims were applied */
 	uint64_t grace_at_ms, connected_wall_ms;
 	uint64_t *results; /* settled tasks it waits for, not yet pushed: a ring */
 	uint32_t results_head, results_count, results_cap;
@@ -165,7 +177,7 @@ struct session {
 	bool draining;       /* no new work for it */
 	bool results_listed, streams_listed;
 	struct stream *streams;       /* all of them; those with something to push are on the list, too */
-	struct stream *streams_due, **streams_tail;
+	struct chain streams_due;
 	struct session *streams_next;
 	char *identity;      /* NULL: any number of its kind may live */
 	char *release;       /* of its library, as it says */
@@ -215,6 +227,7 @@ struct pending {
 	uint16_t code;         /* of the first refusal */
 	uint32_t records;      /* still to be applied */
 	uint32_t correlation;
+	uint32_t tasks, awaited; /* SUBMIT: how many, and for how many results there is room kept */
 	struct conn *conn;
 	void *owner;           /* of the feature that proposed them */
 	struct session_ref session;
@@ -271,7 +284,8 @@ struct pendings { struct pending *at; uint32_t head, count, cap; };
 struct clock { uint64_t now_ns, now_ms, wall_ms, date_ms; bool stale; };
 
 struct conns {
-	struct conn *first, *dirty, *paused, **paused_tail;
+	struct conn *first, *dirty;
+	struct chain paused;
 	uint64_t buffer_bytes;
 	struct buf spare_in;      /* memory of the last frame that came in pieces (conn.c) */
 };
@@ -283,6 +297,7 @@ struct sessions {
 	struct session **hash;
 	uint32_t hash_size;
 	uint64_t hash_seed;
+	struct map64 identities; /* hash of principal, vnet and identity -> the session that is it */
 };
 
 struct shard_tls {
@@ -313,7 +328,8 @@ struct shard {
 	struct door *door;        /* admission.h */
 	struct sessions sessions;
 	struct { struct usage **hash, *spare; } quota; /* quota.h */
-	struct { bool due; uint64_t at_ms; } permits;  /* due: rules have changed; at_ms (wall clock): the next token that ends */
+	struct tenants tenants;
+	bool permits_due;         /* rules have changed */
 	struct audit *audit;
 	struct memory memory;
 	uint32_t limits_told;     /* audit.h */
@@ -332,6 +348,8 @@ struct shard {
 	struct upkeep *upkeep;
 };
 
+/* Counts work that grows with what the broker holds: see tenant.h. */
+static inline void shard_looks(struct shard *s, uint64_t count) { s->counters.looks_total += count; }
 /* Brings the clocks up to date, once after each wait. */
 void shard_time(struct shard *s);
 /* What the wall clock said, or will say, at a time of the log: for everything that people see. */

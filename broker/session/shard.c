@@ -64,6 +64,7 @@ static struct shard *shard_of(void *state)
 static void tell_changed(struct shard *s, const struct log_record *record)
 {
 	struct sys_text name;
+	s->permits_due = s->permits_due || record->kind == REC_TYPE; /* a name may stand for another type now */
 	if (record->kind == REC_ACCESS)
 		permit_changed(s, record);
 	else if (record->kind == REC_TYPE)
@@ -217,7 +218,6 @@ static void open_tasks(struct shard *s)
 	state_open(&s->state, &config);
 	s->tasks = s->state.tasks;
 	s->audit = audit_new(s, s->io);
-	s->permits.at_ms = UINT64_MAX;
 }
 
 static void shard_free(struct shard *s)
@@ -238,6 +238,7 @@ static void shard_free(struct shard *s)
 	if (s->tasks)
 		state_free(&s->state);
 	confirms_free(s);
+	tenants_free(s);
 	door_free(s->door);
 	free(s->quota.hash); /* empty: the sessions are gone */
 	free(s);
@@ -281,7 +282,7 @@ void shard_set_limits(struct shard *s, const struct shard_config *k)
 	c->blob_uploads = k->blob_uploads;
 	c->blob_session_uploads = k->blob_session_uploads;
 	tasks_set_defaults(s->tasks, &k->tasks);
-	s->permits.due = true; /* sessions keep the limits of their principals */
+	s->permits_due = true; /* sessions keep the limits of their principals */
 }
 
 static bool url_is_local(const char *url)
@@ -488,15 +489,18 @@ static uint64_t wait_until_ns(struct shard *s, bool more, uint64_t until_ns)
 	for (const struct feature *const *f = s->features; *f; f++)
 		if ((*f)->next_ms)
 			ms = MIN_OF(ms, (*f)->next_ms(s));
-	uint64_t due = MIN_OF(tasks_next_ms(s->tasks), s->permits.at_ms); /* wall clock */
+	uint64_t due = tasks_next_ms(s->tasks); /* wall clock */
 	if (due != UINT64_MAX)
 		ms = MIN_OF(ms, due <= s->clock.wall_ms ? s->clock.now_ms : s->clock.now_ms + (due - s->clock.wall_ms));
+	if (ms <= s->clock.now_ms && log_room(s->log) != LOG_ROOM_OK)
+		ms = s->clock.now_ms + 5; /* what is due may find no room in the log, turn after turn */
 	if (ms <= s->clock.now_ms)
 		return 0;
 	uint64_t ns = ms >= UINT64_MAX / 1000000 ? UINT64_MAX : ms * 1000000;
 	if (s->hold.until_ns != 0)
 		ns = MIN_OF(ns, s->hold.until_ns);
-	return MIN_OF(ns, until_ns);
+	uint64_t chores_ns = tenants_next_ns(s);
+	return MIN_OF(MIN_OF(ns, chores_ns), until_ns);
 }
 
 void shard_turn_until(struct shard *s, uint64_t until_ns)
@@ -514,11 +518,11 @@ void shard_turn_until(struct shard *s, uint64_t until_ns)
 
 	log_drive(s->log);              /* what is durable is applied and answered */
 	hold_or_flush(s);               /* the next batch is on its way while we deliver */
-	if (s->permits.due || s->clock.wall_ms >= s->permits.at_ms)
+	if (s->permits_due)
 		permits_run(s);
 	s->more = conn_tls_run(s);
 	memory_look(s);
-	if (s->conns.paused && memory_may_retry(s))
+	if (s->conns.paused.first && memory_may_retry(s))
 		conn_retry_paused(s);
 	if (s->compaction.again && s->stop.stage == STOP_NOT) {
 		enum compacting state = tasks_compact(s->tasks, s->log);
@@ -527,6 +531,7 @@ void shard_turn_until(struct shard *s, uint64_t until_ns)
 	}
 	for (const struct feature *const *f = s->features; *f; f++)
 		s->more = ((*f)->run && (*f)->run(s)) || s->more;
+	tenants_run(s);
 	stop_step(s);
 	conn_flush_dirty(s);
 	audit_run(s);

@@ -18,6 +18,7 @@ static void put_tls(struct figures *o, const struct shard *s)
 		tls_heap_get(&heap);
 	figure(o, "tls_ocsp_stapling", s->tls.ctx && tls_ctx_stapling(s->tls.ctx) ? 1 : 0);
 	figure(o, "tls_certificate_expires_seconds", s->tls.ctx ? (double)tls_ctx_expires(s->tls.ctx) : 0);
+	figure(o, "tls_library_version", s->tls.ctx ? tls_library_version() : 0);
 	figure(o, "tls_memory_bytes", (double)heap.used);
 	figure(o, "tls_memory_refused_total", (double)heap.refused_total);
 }
@@ -153,6 +154,9 @@ uint32_t shard_stats(struct shard *s, struct shard_stat *out, uint32_t max)
 	put_shard(s, &o);
 	put_tasks(s, &o);
 	put_log(s, &o);
+	figure(&o, "tenants", s->tenants.by_key.count);
+	figure(&o, "tenant_looks_total", (double)s->counters.looks_total);
+	figure(&o, "tenant_waits_total", (double)s->counters.tenant_waits_total);
 	put_losses(s, &o);
 	FEATURES_CALL(s, figures, s, &o);
 	if (s->config.process_stats) {

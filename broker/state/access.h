@@ -66,7 +66,8 @@ void access_decide_name(const struct access *a, struct span name, enum access_ve
 /* Bits of the verbs that it may do to every target of this vnet, its own. */
 uint32_t access_always(const struct access *a, const struct who *who, struct span vnet);
 /* Does a rule that denies the verb match anything that begins as the pattern does? For subscriptions, which cannot be cut out. */
-bool access_denied_within(const struct access *a, const struct who *who, enum access_verb verb, struct span pattern, struct span vnet);
+bool access_denied_within(const struct access *a, const struct who *who, enum access_verb verb, struct span pattern, struct span vnet,
+			  struct verdict *out);
 
 /* ---- changes: one record each (*records counts them) ---- */
 

@@ -84,7 +84,8 @@ uint32_t access_always(const struct access *a, const struct who *who, struct spa
 	return always | (seen & 1u << ACCESS_ADMIN);
 }
 
-bool access_denied_within(const struct access *a, const struct who *who, enum access_verb verb, struct span pattern, struct span vnet)
+bool access_denied_within(const struct access *a, const struct who *who, enum access_verb verb, struct span pattern, struct span vnet,
+			  struct verdict *out)
 {
 	if (who->kind != WHO_PRINCIPAL || pattern.data[pattern.len - 1] != '*')
 		return false;
@@ -92,8 +93,10 @@ bool access_denied_within(const struct access *a, const struct who *who, enum ac
 	for (uint32_t i = 0; i < a->rules.count; i++) {
 		const struct access_info *r = &a->rules.at[i]->info;
 		bool inside = r->target.len >= begin.len && (begin.len == 0 || memcmp(r->target.data, begin.data, begin.len) == 0);
-		if (r->deny && inside && applies(r, span_str(who->name), verb, vnet) && !span_eq(r->target, pattern))
+		if (r->deny && inside && applies(r, span_str(who->name), verb, vnet) && !span_eq(r->target, pattern)) {
+			*out = (struct verdict){ .why = VERDICT_RULE, .rule = *r };
 			return true;
+		}
 	}
 	return false;
 }

@@ -52,18 +52,12 @@ static struct span pattern_of(const struct block *x)
 	return span_of(x->bytes, x->pattern_size);
 }
 
-static int compare(struct span a, struct span b)
-{
-	int order = memcmp(a.data, b.data, MIN_OF(a.len, b.len));
-	return order ? order : (a.len > b.len) - (a.len < b.len);
-}
-
 static uint32_t place(const struct blocks *b, struct span pattern)
 {
 	uint32_t low = 0, high = b->count;
 	while (low < high) {
 		uint32_t middle = (low + high) / 2;
-		if (compare(pattern_of(b->all[middle]), pattern) < 0)
+		if (span_order(pattern_of(b->all[middle]), pattern) < 0)
 			low = middle + 1;
 		else
 			high = middle;

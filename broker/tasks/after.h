@@ -117,3 +117,5 @@ uint32_t after_shape(struct tasks *t, const struct producer *p, uint64_t seq, ui
 /* Of the task that gets this number and sequence; *count is cut to how many may be taken at once. Fills t->found. */
 enum err after_resolve(struct tasks *t, const struct submit_view *v, const struct producer *p, uint64_t seq, uint64_t task,
 		       uint32_t *count, struct dependency *out);
+/* For propose alone: has the vnet room for the groups that this would make? */
+enum err group_portion(const struct tasks *t, const struct submit_view *v, char text[256]) MUST_CHECK;

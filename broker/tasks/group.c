@@ -39,6 +39,7 @@ struct group *group_find(const struct tasks *t, struct span name)
 
 static void name_add(struct tasks *t, struct group *g)
 {
+	portion_take(&t->group_portions, portion_vnet(vnet_of(name_of(g))), 1, &t->memory);
 	struct map64_slot *slot = map64_find(&t->group_names, name_hash(t, name_of(g)));
 	g->name_next = slot ? group_by_number(t, slot->value) : NULL;
 	if (slot)
@@ -49,6 +50,7 @@ static void name_add(struct tasks *t, struct group *g)
 
 static void name_remove(struct tasks *t, struct group *g)
 {
+	portion_give(&t->group_portions, portion_vnet(vnet_of(name_of(g))), 1);
 	struct map64_slot *slot = map64_find(&t->group_names, name_hash(t, name_of(g)));
 	struct group *before = group_by_number(t, slot->value);
 	if (before == g) {
@@ -233,6 +235,16 @@ static bool groups_room(const struct tasks *t, const struct submit_view *v)
 	for (uint32_t i = 0; i < 2; i++)
 		more += names[i].len > 0 && !group_find(t, names[i]);
 	return t->groups.count + more <= GROUPS_MAX;
+}
+
+enum err group_portion(const struct tasks *t, const struct submit_view *v, char text[256])
+{
+	struct span name = v->group.len > 0 && !group_find(t, v->group) ? v->group : v->after_group;
+	if (name.len == 0 || group_find(t, name) ||
+	    portion_fits(&t->group_portions, tasks_tenant(t, vnet_of(name)), 1, t->groups.count, GROUPS_MAX))
+		return ERR_OK;
+	(void)snprintf(text, 256, "this vnet has its part of the %u groups that there can be", GROUPS_MAX);
+	return ERR_RESOURCE_EXHAUSTED;
 }
 
 enum err group_admits(const struct tasks *t, const struct submit_view *v, bool tied, uint32_t *count, char text[256])
@@ -648,6 +660,7 @@ void groups_free(struct tasks *t)
 		if (t->groups.slots[i].key)
 			group_free(t, (struct group *)(uintptr_t)t->groups.slots[i].value);
 	map64_free(&t->groups, &t->memory);
+	map64_free(&t->group_portions, &t->memory);
 	map64_free(&t->group_names, &t->memory);
 	map64_free(&t->callbacks, &t->memory);
 	(void)mem_resize(t, t->ranges, t->range_cap * sizeof *t->ranges, 0);

@@ -120,7 +120,7 @@ bool keys_full(const struct tasks *t, uint64_t now_ms)
 uint64_t keys_wait(const struct tasks *t, uint64_t whose, uint64_t now_ms)
 {
 	const struct keys *k = &t->keys;
-	if (portion_left(&k->portions, whose, k->end - k->first, t->rules.keys_max))
+	if (portion_fits(&k->portions, whose, 1, k->end - k->first, t->rules.keys_max))
 		return 0;
 	uint64_t over_ms = k->end == k->first ? NEVER : ms_after(entry_at(k, k->first)->time_ms, t->rules.key_window_ms);
 	return over_ms > now_ms ? over_ms - now_ms : 0;
@@ -153,7 +153,7 @@ void key_add(struct tasks *t, const struct key_entry *entry)
 		slot->value = k->end;
 	else
 		map64_add(&k->by_name, e->name.at[0], k->end, &t->memory);
-	portion_take(t, &k->portions, e->whose);
+	portion_take(&k->portions, e->whose, 1, &t->memory);
 	k->end++;
 }
 
@@ -175,7 +175,7 @@ static void key_drop_oldest(struct tasks *t)
 	ENSURE(slot != NULL);
 	if (slot->value == k->first)
 		map64_remove(&k->by_name, slot); /* the newest of its name is also the oldest: it was alone */
-	portion_give(&k->portions, e->whose);
+	portion_give(&k->portions, e->whose, 1);
 	k->first++; /* older `next` links end at `first` by comparison */
 }
 

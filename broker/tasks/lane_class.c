@@ -72,7 +72,7 @@ static bool class_room(const struct tasks *t, size_t bytes)
 	return t->lane_class_bytes + bytes <= LANE_BYTES_MAX && t->lane_class_live < LANE_CLASSES_MAX;
 }
 
-enum err lane_class_check(const struct tasks *t, struct span text, struct span principal, char out[256])
+enum err lane_class_check(const struct tasks *t, uint32_t queue, struct span text, struct span principal, char out[256])
 {
 	struct buf packed = { NULL, 0, 0 };
 	char why[128] = "";
@@ -85,7 +85,9 @@ enum err lane_class_check(const struct tasks *t, struct span text, struct span p
 	}
 	if (text.len > UINT16_MAX || principal.len > LIMIT_NAME_BYTES)
 		return ERR_TOO_BIG;
-	if (class_room(t, more))
+	uint64_t whose = queue ? tasks_tenant(t, queue_vnet(t->queues[queue - 1])) : 0; /* apply names none: portions are for propose */
+	if (portion_fits(&t->lane_portions, whose, 1, t->lane_class_live, LANE_CLASSES_MAX) &&
+	    portion_fits(&t->lane_byte_portions, whose, more, t->lane_class_bytes, LANE_BYTES_MAX))
 		return ERR_OK;
 	(void)snprintf(out, 256, "the waiting tasks differ in their requirements too much: there are %u kinds already",
 		       t->lane_class_live);
@@ -182,7 +184,7 @@ uint32_t lane_class_intern(struct tasks *t, uint32_t queue, struct span text, st
 		return id;
 	if (same)
 		return class_room(t, class_bytes(c->text_size, c->packed_size, c->principal_size)) ? id : LANE_CLASS_NONE;
-	if ((known && c->refs > 0) || lane_class_check(t, text, principal, why) != ERR_OK)
+	if ((known && c->refs > 0) || lane_class_check(t, 0, text, principal, why) != ERR_OK)
 		return LANE_CLASS_NONE;
 	if (known)
 		class_free(t, id);
@@ -204,6 +206,9 @@ void lane_class_ref(struct tasks *t, uint32_t class, uint64_t count)
 	if (c->refs == 0) {
 		idle_remove(t, class);
 		fair_live(t->queues[c->queue - 1], t->queues[c->queue - 1]->slots_account[c->slot], true);
+		c->whose = portion_vnet(queue_vnet(t->queues[c->queue - 1]));
+		portion_take(&t->lane_portions, c->whose, 1, &t->memory);
+		portion_take(&t->lane_byte_portions, c->whose, class_bytes(c->text_size, c->packed_size, c->principal_size), &t->memory);
 		t->lane_class_live++;
 		t->lane_class_bytes += class_bytes(c->text_size, c->packed_size, c->principal_size);
 	}
@@ -220,6 +225,8 @@ void lane_class_unref(struct tasks *t, uint32_t class, uint64_t count)
 	if (c->refs > 0)
 		return;
 	fair_live(t->queues[c->queue - 1], t->queues[c->queue - 1]->slots_account[c->slot], false);
+	portion_give(&t->lane_portions, c->whose, 1);
+	portion_give(&t->lane_byte_portions, c->whose, class_bytes(c->text_size, c->packed_size, c->principal_size));
 	t->lane_class_live--;
 	t->lane_class_bytes -= class_bytes(c->text_size, c->packed_size, c->principal_size);
 	lane_slot_rest(t, t->queues[c->queue - 1], c->slot);
@@ -279,7 +286,7 @@ static bool class_get(struct tasks *t, struct reader *r)
 	char why[256], text_why[128];
 	struct buf packed = { NULL, 0, 0 };
 	bool ok = lane_class_by_hash(t, lane_class_hash(t, h.queue, text, principal)) == LANE_CLASS_NONE &&
-		  lane_class_check(t, text, principal, why) == ERR_OK && predicate_parse(text, &packed, text_why) == ERR_OK;
+		  lane_class_check(t, 0, text, principal, why) == ERR_OK && predicate_parse(text, &packed, text_why) == ERR_OK;
 	if (ok)
 		class_fill(t, class_id_new(t), h.queue, text, principal, &packed);
 	buf_free(&packed);
@@ -300,6 +307,8 @@ bool lane_classes_get(struct tasks *t, struct reader *r)
 
 void lane_classes_free(struct tasks *t)
 {
+	map64_free(&t->lane_portions, &t->memory);
+	map64_free(&t->lane_byte_portions, &t->memory);
 	for (uint32_t i = 1; i < t->lane_class_count; i++) {
 		struct lane_class *c = &t->lane_classes[i];
 		if (c->queue == 0)

@@ -47,7 +47,7 @@ static void producer_free(struct tasks *t, struct producer *p)
 {
 	map64_remove(&t->producers, map64_find(&t->producers, p->id));
 	producer_unlink(t, p);
-	portion_give(&t->producer_portions, p->whose);
+	portion_give(&t->producer_portions, p->whose, 1);
 	if (p->runs != &p->only)
 		(void)mem_resize(t, p->runs, p->run_cap * sizeof *p->runs, 0);
 	(void)mem_resize(t, p, sizeof *p, 0);
@@ -57,7 +57,7 @@ static struct producer *producer_new(struct tasks *t, uint64_t id, uint64_t whos
 {
 	struct producer *p = mem_resize(t, NULL, 0, sizeof *p);
 	*p = (struct producer){ .id = id, .resolved_below = 1, .whose = whose, .runs = &p->only, .run_cap = 1 };
-	portion_take(t, &t->producer_portions, whose);
+	portion_take(&t->producer_portions, whose, 1, &t->memory);
 	map64_add(&t->producers, id, (uint64_t)(uintptr_t)p, &t->memory);
 	producer_link(t, p);
 	return p;
@@ -71,7 +71,7 @@ void producer_make_room(struct tasks *t, uint64_t id)
 
 uint64_t producers_wait(const struct tasks *t, uint64_t whose, uint64_t now_ms)
 {
-	if (portion_left(&t->producer_portions, whose, t->producers.count, t->rules.producers_max))
+	if (portion_fits(&t->producer_portions, whose, 1, t->producers.count, t->rules.producers_max))
 		return 0;
 	uint64_t over_ms = t->producer_oldest ? ms_after(t->producer_oldest->last_ms, t->rules.producer_idle_ms) : NEVER;
 	return over_ms > now_ms ? over_ms - now_ms : 0;
@@ -311,7 +311,7 @@ bool producer_owners_get(struct tasks *t, struct reader *r)
 		if (!p || p->whose != 0 || pair[1] == 0)
 			return false;
 		p->whose = pair[1];
-		portion_take(t, &t->producer_portions, p->whose);
+		portion_take(&t->producer_portions, p->whose, 1, &t->memory);
 	}
 	return !r->failed;
 }

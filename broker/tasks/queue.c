@@ -63,6 +63,10 @@ void queue_names_set(struct tasks *t, uint32_t id, struct span name)
 	struct queue *q = t->queues[id - 1];
 	ENSURE(name.len <= LIMIT_NAME_BYTES);
 	name_changes(t, &t->queue_names, id, span_of(q->name, q->name_size), name);
+	if (q->name_size > 0)
+		portion_give(&t->queue_portions, portion_vnet(vnet_of(span_of(q->name, q->name_size))), 1);
+	if (name.len > 0)
+		portion_take(&t->queue_portions, portion_vnet(vnet_of(name)), 1, &t->memory);
 	q->name_size = (uint8_t)name.len;
 	if (name.len > 0)
 		memcpy(q->name, name.data, name.len);
@@ -125,21 +129,63 @@ static bool slot_grow(struct tasks *t)
 	return true;
 }
 
+void tasks_guard(struct tasks *t)
+{
+	t->guarded = true;
+}
+
+uint64_t tasks_tenant(const struct tasks *t, struct span vnet)
+{
+	return !t->guarded && (vnet.len == 0 || span_eq(vnet, span_str("default"))) ? 0 : portion_vnet(vnet);
+}
+
+bool tasks_queues_short(const struct tasks *t)
+{
+	return t->queues_leaving > 0 || (uint64_t)t->queue_names.count * 8 >= (uint64_t)t->config.queues_max * 7;
+}
+
+bool tasks_queue_fits(const struct tasks *t, struct span name)
+{
+	return queue_lookup(t, name) != 0 ||
+	       portion_fits(&t->queue_portions, tasks_tenant(t, vnet_of(name)), 1, t->queue_names.count, t->config.queues_max);
+}
+
+static bool is_idle(const struct tasks *t, uint32_t id)
+{
+	const struct queue *q = queue_applied(t, id);
+	return q && q->casual && q->alive == 0 && !topics_of_queue(t->topics, id);
+}
+
+bool tasks_propose_idle(struct tasks *t, struct log *log, uint32_t queue, bool kept)
+{
+	struct queue *q = queue_at(t, queue);
+	if (!t->config.auto_create || !is_idle(t, queue) || q->proposed > 0 || q->leaving || (q->kept > 0 && !kept) ||
+	    !queue_propose(t, log, span_of(q->name, q->name_size), queue, QUEUE_OP_REMOVE, NULL, APPLIED_INTERNAL))
+		return false;
+	q->leaving = true;
+	t->queues_leaving++;
+	return true;
+}
+
+bool tasks_queue_leaving(const struct tasks *t, uint32_t queue)
+{
+	return t->queues_leaving > 0 && (queue == 0 || t->queues[queue - 1]->leaving);
+}
+
 /* The one that the queue had before; a new one; one that no kept task names; a new one all the same, if queues were removed. */
 static uint32_t id_choose(const struct tasks *t, struct span name)
 {
 	const struct map64_slot *before = map64_find(&t->queue_formers, name_key(t, name));
-	uint32_t there = 0;
+	if (!tasks_queue_fits(t, name))
+		return 0;
 	if (before && t->queues[before->value - 1]->name_size == 0 && span_eq(former_of(t->queues[before->value - 1]), name))
 		return (uint32_t)before->value;
 	if (t->queue_count < MIN_OF(t->config.queues_max, QUEUES_EVER_MAX))
 		return t->queue_count + 1;
-	for (uint32_t i = 0; i < t->queue_count; i++) {
+	for (uint32_t i = 0; i < t->queue_count; i++)
 		if (t->queues[i]->name_size == 0 && t->queues[i]->kept == 0)
 			return i + 1;
-		there += t->queues[i]->name_size > 0;
-	}
-	return there < t->config.queues_max && t->queue_count < QUEUES_EVER_MAX ? t->queue_count + 1 : 0;
+	return t->queue_count < QUEUES_EVER_MAX ? t->queue_count + 1 : 0;
 }
 
 /* A slot for a new queue: `id` from a record, or 0 to choose. Answers the id, 0 = no slot left. */
@@ -209,6 +255,7 @@ bool queue_create(struct tasks *t, const struct queue_view *v)
 	q->known = true;
 	q->proposed_create = false;
 	q->paused = q->guessed = false;
+	q->casual = rec->origin == APPLIED_INTERNAL;
 	q->submitted = q->done = q->failed = q->expired = q->cancelled = q->dead_total = 0;
 	q->settings = queue_settings_over(QUEUE_SETTINGS_BASE, v->settings);
 	return true;
@@ -235,6 +282,8 @@ void apply_queue(struct tasks *t, const struct log_record *record, bool live, st
 	struct rec_queue rec = v.fixed;
 	out->origin = rec.origin;
 	struct queue *q = queue_applied(t, rec.queue);
+	if (q && rec.op != QUEUE_OP_CREATE && rec.op != QUEUE_OP_REMOVE)
+		q->casual = false;
 	switch ((enum rec_queue_op)rec.op) {
 	case QUEUE_OP_CREATE: out->affected = queue_create(t, &v); return;
 	case QUEUE_OP_SET:
@@ -255,7 +304,11 @@ void apply_queue(struct tasks *t, const struct log_record *record, bool live, st
 		out->code = q && !out->affected ? ERR_RESOURCE_EXHAUSTED : ERR_OK;
 		return;
 	case QUEUE_OP_REMOVE:
-		out->affected = q && q->alive == 0;
+		if (rec.origin == APPLIED_INTERNAL && tasks_queue_leaving(t, rec.queue)) {
+			t->queues[rec.queue - 1]->leaving = false;
+			t->queues_leaving--;
+		}
+		out->affected = rec.origin == APPLIED_INTERNAL ? is_idle(t, rec.queue) : q && q->alive == 0;
 		if (out->affected)
 			queue_remove(t, rec.queue);
 		return;
@@ -275,6 +328,7 @@ void queues_free(struct tasks *t)
 	(void)mem_resize(t, t->queues, t->queue_cap * sizeof *t->queues, 0);
 	map64_free(&t->queue_names, &t->memory);
 	map64_free(&t->queue_formers, &t->memory);
+	map64_free(&t->queue_portions, &t->memory);
 }
 
 const struct queue_settings *tasks_queue_settings(const struct tasks *t, uint32_t queue)

@@ -122,6 +122,7 @@ void tasks_apply(struct tasks *t, const struct log_entry *entry, const struct lo
 	case REC_SCHEDULE:
 	case REC_CLOCK:
 	case REC_BLOCK:
+	case REC_IDENTITY:
 	case REC_REDRIVES:
 	case REC_ACCESS: break;
 	}

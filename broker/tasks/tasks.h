@@ -409,3 +409,16 @@ struct tasks_stats {
 	uint64_t memory_bytes; /* what this module has allocated */
 };
 void tasks_get_stats(const struct tasks *t, struct tasks_stats *out);
+
+/* ---- room for queues ---- */
+
+/* There are principals: from now on the vnet default has a portion like any other. */
+void tasks_guard(struct tasks *t);
+uint64_t tasks_tenant(const struct tasks *t, struct span vnet); /* as whom a vnet asks for room: see portion.h */
+bool tasks_queues_short(const struct tasks *t);                  /* seven eighths of queues_max are there, or some are leaving */
+bool tasks_queue_fits(const struct tasks *t, struct span name);  /* it is there, or can be made */
+/* Proposes to remove a queue that was made on first use, is empty, and has neither settings nor bindings. With `kept` also one whose
+ * results are still kept; they stay. False: it is no such queue, or the log has no room. */
+bool tasks_propose_idle(struct tasks *t, struct log *log, uint32_t queue, bool kept);
+/* Is that under way, for this queue or (0) for any? What names it must wait, or it would find it gone. */
+bool tasks_queue_leaving(const struct tasks *t, uint32_t queue);

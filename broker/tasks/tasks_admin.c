@@ -33,18 +33,22 @@ enum err tasks_propose_queue(struct tasks *t, struct log *log, struct span name,
 	if (!queue_settings_ok(&s, text))
 		return ERR_INVALID_INPUT;
 	if (id && create) {
-		if (memcmp(&s, &base, sizeof s) == 0)
+		if (memcmp(&s, &base, sizeof s) != 0) {
+			(void)snprintf(text, 256, "queue %.*s exists with other settings", (int)name.len, name.data);
+			return ERR_EXISTS;
+		}
+		if (!t->queues[id - 1]->casual)
 			return ERR_OK;
-		(void)snprintf(text, 256, "queue %.*s exists with other settings", (int)name.len, name.data);
-		return ERR_EXISTS;
+		create = false; /* it was made on first use: now it is wanted, and stays */
 	}
 	if (!id) {
 		id = queue_slot_new(t, 0, name);
 		if (!id) {
-			(void)snprintf(text, 256, "there are %u queues already", t->config.queues_max);
+			(void)snprintf(text, 256, "there are %u queues already: queues_max, or this vnet's part of it", t->queue_names.count);
 			return ERR_RESOURCE_EXHAUSTED;
 		}
 		t->queues[id - 1]->proposed_create = true;
+		t->queues[id - 1]->casual = false;
 		t->queues[id - 1]->settings = s;
 	}
 	enum rec_queue_op op = create ? QUEUE_OP_CREATE : QUEUE_OP_SET;

@@ -27,7 +27,7 @@ struct checkpoint_queue {
 	uint64_t totals[7]; /* alive, submitted, done, failed, expired, cancelled, dead */
 	uint8_t name_size, paused;
 	uint8_t former_size; /* of a removed one: its name is still there */
-	uint8_t told;        /* 1: former_size says so. Earlier versions left it out, and gave the id to others */
+	uint8_t told;        /* 1: former_size says so. Earlier versions left it out, and gave the id to others. 3: and it is casual */
 	uint32_t setting_count;
 	uint8_t name[256];
 };
@@ -61,6 +61,7 @@ static void put_queue(struct buf *out, const struct queue *q)
 		settings = q->settings;
 		c.name_size = q->name_size;
 		c.paused = q->paused;
+		c.told = q->casual ? 3 : 1;
 		memcpy(c.name, q->name, q->name_size);
 	} else if (q->former_size > 0) {
 		c.former_size = q->former_size;
@@ -223,6 +224,7 @@ static bool get_queues(struct tasks *t, struct reader *r, uint32_t version, uint
 		q->known = true;
 		t->ids_mixed = t->ids_mixed || !c.told;
 		q->paused = c.paused;
+		q->casual = c.told == 3;
 		q->settings = settings;
 		q->alive = c.totals[0];
 		q->submitted = c.totals[1];

@@ -7,7 +7,7 @@
  *   lane_class.c     what tasks of a lane have in common: queue, requirements, principal
  *   fair.c, shares.c whose turn it is among principals (volatile), and by which weights
  *   order.c          whose turn it is among tasks of one ordering key (volatile)
- *   producer.c, keys.c  what was submitted before; portion.c: how much of that is whose
+ *   producer.c, keys.c  what was submitted before
  *   owner.c          how many tasks and bytes those have whom a limit counts
  *   pins.c           which segments of the log hold something that is needed
  *   secret.c         the key of the hashes that are on disk
@@ -20,6 +20,8 @@
 #include "wire/base/map64.h"
 #include "fair.h"
 #include "broker/state/hash.h"
+#include "broker/state/portion.h"
+#include "broker/state/vnet.h"
 #include "loss.h"
 #include "owner.h"
 #include "tasks.h"
@@ -182,6 +184,7 @@ struct lane_slot {
 };
 
 struct lane_class {
+	uint64_t whose; /* (v) the vnet that it counts for, while tasks name it */
 	uint8_t *bytes;                 /* requirements as text, then the principal */
 	uint8_t *packed;                /* (v) the requirements, compiled */
 	uint64_t hash;                  /* its name in segments */
@@ -206,7 +209,8 @@ struct queue {
 	uint8_t former_size;
 	uint8_t *former;                /* the name of the queue that was removed from here, until there is another */
 	bool paused;
-	bool proposed_create;           /* (v) */
+	bool casual;                    /* made on first use, and nobody has said anything about it since */
+	bool proposed_create, leaving;  /* (v) */
 	bool guessed;                   /* (v) its name is: the record that made it was lost */
 	bool known;                     /* a record has made it; else the id was only proposed */
 	struct queue_settings settings;
@@ -352,6 +356,9 @@ struct tasks {
 	struct map64 queue_formers; /* (v) the same of removed ones */
 	bool ids_mixed;            /* (v) the checkpoint is of a version that gave ids again while tasks named them */
 	struct map64 producers, producer_portions;
+	struct map64 queue_portions, group_portions, lane_portions, lane_byte_portions; /* (v) by vnet */
+	uint32_t queues_leaving;        /* (v) removals of idle queues that are not applied yet */
+	bool guarded;                   /* (v) there are principals */
 	struct producer *producer_oldest, *producer_newest;
 	struct keys keys;
 	struct recent *recent;
@@ -492,7 +499,7 @@ uint64_t lane_class_hash(const struct tasks *t, uint32_t queue, struct span text
 uint32_t lane_class_by_hash(const struct tasks *t, uint64_t hash);
 uint32_t lane_class_find(const struct tasks *t, uint32_t queue, struct span text, struct span principal);
 /* Why a class cannot be made; ERR_OK. */
-enum err lane_class_check(const struct tasks *t, struct span text, struct span principal, char out[256]);
+enum err lane_class_check(const struct tasks *t, uint32_t queue, struct span text, struct span principal, char out[256]);
 /* Found or made; the caller adds references at once. LANE_CLASS_NONE: it cannot be. */
 uint32_t lane_class_intern(struct tasks *t, uint32_t queue, struct span text, struct span principal);
 struct span lane_class_principal(const struct tasks *t, uint32_t class); /* empty = nobody's */
@@ -564,10 +571,6 @@ bool producers_get(struct tasks *t, struct reader *r);
 void producer_owners_put(const struct tasks *t, struct buf *out);
 bool producer_owners_get(struct tasks *t, struct reader *r);
 
-/* portion.c: is there one more for him? */
-bool portion_left(const struct map64 *m, uint64_t whose, uint64_t used, uint64_t max);
-void portion_take(struct tasks *t, struct map64 *m, uint64_t whose);
-void portion_give(struct map64 *m, uint64_t whose);
 
 /* keys.c */
 struct key_name key_name(uint64_t whose, struct span type, struct span key);

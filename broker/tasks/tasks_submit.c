@@ -132,11 +132,11 @@ static uint32_t submit_queue(struct tasks *t, struct log *log, const struct task
 	}
 	id = queue_slot_new(t, 0, name);
 	if (id == 0) {
-		(void)snprintf(text, 256, "there are %u queues already", t->config.queues_max);
+		(void)snprintf(text, 256, "there are %u queues already: queues_max, or this vnet's part of it", t->queue_names.count);
 		return 0;
 	}
 	struct queue *q = t->queues[id - 1];
-	q->proposed_create = true;
+	q->proposed_create = q->casual = true;
 	q->settings = t->config.defaults;
 	if (!queue_propose(t, log, name, id, QUEUE_OP_CREATE, &q->settings, APPLIED_INTERNAL)) {
 		queue_names_set(t, id, (struct span){ NULL, 0 });
@@ -361,6 +361,8 @@ static void submit_dependent(struct tasks *t, struct log *log, struct submission
 	bool tied = v->after.count + v->after.back_count > 0 || v->after_group.len > 0 || v->lane.order;
 	if (code == ERR_OK)
 		code = group_admits(t, v, tied, &n, text);
+	if (code == ERR_OK)
+		code = group_portion(t, v, text);
 	const uint64_t *before = (const uint64_t *)(const void *)v->after_tasks.data;
 	if (code == ERR_OK && !after_room(t, before, v->after.count)) {
 		code = ERR_RESOURCE_EXHAUSTED;
@@ -479,7 +481,7 @@ void tasks_propose_checked(struct tasks *t, struct log *log, const struct submit
 	s.after_code = after_prepare(t, head, &s.record, s.after_text);
 	s.base = s.record;
 	if (lane_class_find(t, s.queue, s.record.requires, s.record.principal) == LANE_CLASS_NONE &&
-	    (code = lane_class_check(t, s.record.requires, s.record.principal, text)) != ERR_OK) {
+	    (code = lane_class_check(t, s.queue, s.record.requires, s.record.principal, text)) != ERR_OK) {
 		refuse(out, &s, count, code, "%s", text);
 		return;
 	}

@@ -18,6 +18,8 @@ struct topics {
 	struct retained **buckets;
 	uint32_t bucket_count, retained_count;
 	uint64_t retained_bytes;
+	struct map64 of_queue; /* -> its newest struct topic */
+	struct map64 topic_portions, value_portions, byte_portions;
 };
 
 struct topics *tasks_topics(struct tasks *t)
@@ -64,6 +66,11 @@ static void topic_add(struct topics *p, enum topic_kind kind, uint32_t queue, st
 	ENSURE(added); /* looked at before it was proposed, and when it was read back */
 	*p->last = x;
 	p->last = &x->next;
+	x->queue_next = ids_get(&p->of_queue, queue);
+	if (x->queue_next)
+		x->queue_next->queue_prev = x;
+	ids_put(&p->of_queue, queue, x);
+	portion_take(&p->topic_portions, portion_vnet(vnet), 1, NULL);
 	p->counts[kind]++;
 	p->generation++;
 }
@@ -75,6 +82,15 @@ static void topic_drop(struct topics *p, struct topic **at)
 	if (!x->next)
 		p->last = at;
 	match_remove(match_of(p, (enum topic_kind)x->kind), &x->match);
+	if (x->queue_next)
+		x->queue_next->queue_prev = x->queue_prev;
+	if (x->queue_prev)
+		x->queue_prev->queue_next = x->queue_next;
+	else if (x->queue_next)
+		ids_put(&p->of_queue, x->queue, x->queue_next);
+	else
+		map64_remove(&p->of_queue, map64_find(&p->of_queue, x->queue));
+	portion_give(&p->topic_portions, portion_vnet(topic_vnet(x)), 1);
 	p->counts[x->kind]--;
 	p->generation++;
 	free(x);
@@ -92,10 +108,15 @@ static struct topic **topic_find(struct topics *p, struct topic **from, enum top
 	return at;
 }
 
+const struct topic *topics_of_queue(const struct topics *p, uint32_t queue)
+{
+	return queue ? ids_get(&p->of_queue, queue) : NULL;
+}
+
 void topics_queue_removed(struct topics *p, uint32_t queue)
 {
 	struct topic **at = &p->first;
-	while (*at) {
+	while (*at && topics_of_queue(p, queue)) {
 		if ((*at)->queue == queue)
 			topic_drop(p, at);
 		else
@@ -213,8 +234,8 @@ static enum err bind_check(struct tasks *t, enum topic_kind kind, uint32_t id, s
 		(void)snprintf(text, 256, "queue %.*s has the same pattern: it would be ambiguous", q->name_size, (const char *)q->name);
 		return ERR_AMBIGUOUS;
 	}
-	if (p->counts[TOPIC_TASKS] + p->counts[TOPIC_EVENTS] >= TOPICS_MAX) {
-		(void)snprintf(text, 256, "there are %d bindings and durable subscriptions already", TOPICS_MAX);
+	if (!portion_fits(&p->topic_portions, tasks_tenant(t, vnet), 1, p->counts[TOPIC_TASKS] + p->counts[TOPIC_EVENTS], TOPICS_MAX)) {
+		(void)snprintf(text, 256, "there are %d bindings and durable subscriptions already, or this vnet has its part", TOPICS_MAX);
 		return ERR_RESOURCE_EXHAUSTED;
 	}
 	if (kind == TOPIC_EVENTS && feeds_full(p, id, vnet, pattern)) {
@@ -333,6 +354,8 @@ static void value_drop(struct topics *p, struct retained *r)
 		r->next->link = r->link;
 	else
 		p->retained_last = r->link;
+	portion_give(&p->value_portions, portion_vnet(retained_vnet(r)), 1);
+	portion_give(&p->byte_portions, portion_vnet(retained_vnet(r)), value_bytes(r));
 	p->retained_count--;
 	p->retained_bytes -= value_bytes(r);
 	free(r);
@@ -383,15 +406,19 @@ static void value_set(struct tasks *t, const struct retain_view *v, struct blob 
 	p->retained_last = &r->next;
 	r->hash_next = p->buckets[hash & (p->bucket_count - 1)];
 	p->buckets[hash & (p->bucket_count - 1)] = r;
+	portion_take(&p->value_portions, portion_vnet(v->vnet), 1, NULL);
+	portion_take(&p->byte_portions, portion_vnet(v->vnet), value_bytes(r), NULL);
 	p->retained_count++;
 	p->retained_bytes += value_bytes(r);
 }
 
-bool topics_retained_room(const struct topics *p, struct span vnet, const struct event_head *head, size_t bytes)
+bool topics_retained_room(const struct tasks *t, struct span vnet, const struct event_head *head, size_t bytes)
 {
+	const struct topics *p = t->topics;
 	const struct retained *old = value_find(p, value_hash(p, vnet, head->type, head->key), vnet, head->type, head->key);
-	return (old || p->retained_count < RETAINED_VALUES_MAX) &&
-	       p->retained_bytes - (old ? value_bytes(old) : 0) + bytes <= RETAINED_BYTES_MAX;
+	uint64_t whose = tasks_tenant(t, vnet), more = bytes - MIN_OF(bytes, old ? value_bytes(old) : 0);
+	return portion_fits(&p->value_portions, whose, !old, p->retained_count, RETAINED_VALUES_MAX) &&
+	       portion_fits(&p->byte_portions, whose, more, p->retained_bytes, RETAINED_BYTES_MAX);
 }
 
 bool topics_propose_retain(struct tasks *t, struct log *log, struct span vnet, const struct event_head *head, struct span frame,
@@ -528,6 +555,10 @@ void topics_free(struct topics *p)
 		topic_drop(p, &p->first);
 	while (p->retained)
 		value_drop(p, p->retained);
+	map64_free(&p->of_queue, NULL);
+	map64_free(&p->topic_portions, NULL);
+	map64_free(&p->value_portions, NULL);
+	map64_free(&p->byte_portions, NULL);
 	match_free(&p->tasks);
 	match_free(&p->events);
 	free(p->buckets);

@@ -18,6 +18,7 @@ enum { TOPICS_MAX = 65536, TOPIC_FEEDS_MAX = 1024, TOPIC_TASKS_MAX = 1 << 20, RE
 struct topic {
 	struct match_item match;
 	struct topic *next;        /* all of them, in the order of making */
+	struct topic *queue_next, *queue_prev;
 	uint32_t queue;
 	uint8_t kind, vnet_size, pattern_size;
 	uint8_t text[];            /* vnet, pattern */
@@ -80,12 +81,13 @@ uint32_t topics_taken(const struct tasks *t, struct span vnet, struct event_id i
 /* Grows with each change: what was looked up before may be different now. */
 uint64_t topics_generation(const struct topics *p);
 const struct topic *topics_first(const struct topics *p);
+const struct topic *topics_of_queue(const struct topics *p, uint32_t queue); /* the others follow by queue_next; NULL = none */
 /* All last values, in the order in which their topics were first used; those of one, with an empty key too. */
 const struct retained *topics_retained_first(const struct topics *p);
 struct topics_stats { uint32_t bindings, subscriptions, retained; uint64_t retained_bytes; };
 void topics_get_stats(const struct topics *p, struct topics_stats *out);
 /* Is there room for a value of this size, in place of the one that it replaces? */
-bool topics_retained_room(const struct topics *p, struct span vnet, const struct event_head *head, size_t bytes);
+bool topics_retained_room(const struct tasks *t, struct span vnet, const struct event_head *head, size_t bytes);
 static inline struct span retained_type(const struct retained *r)
 {
 	return span_of(r->bytes + r->frame_size + r->vnet_size, r->type_size);

@@ -19,16 +19,8 @@ enum { FRAMES_PER_TURN = 2048, BYTES_PER_TURN = 32 << 20, BROKEN_RETRY_MS = 1000
 
 static void unlink_consumer(struct shard *s, struct consumer *x)
 {
-	if (!x->link)
-		return;
-	if (x->queue > 0) {
+	if (x->link)
 		outlet_unlink(s->work->outlets[x->queue], x);
-		return;
-	}
-	*x->link = x->next;
-	if (x->next)
-		x->next->link = x->link;
-	x->link = NULL;
 }
 
 static void make_runnable(struct shard *s, struct outlet *o)
@@ -90,19 +82,31 @@ static void unbind_consumer(struct shard *s, struct consumer *x)
 	x->queue = 0;
 }
 
-/* Who serves an alias serves the queue of its type. 0 = there is none yet. */
-static uint32_t queue_of(struct shard *s, const struct consumer *x)
+/* Who serves an alias serves the queue of its type. */
+static struct span queue_name(struct shard *s, const struct consumer *x, struct vnet_name *room)
 {
-	struct vnet_name room;
-	return tasks_queue_find(s->tasks, vnet_full(x->session, types_resolve(s->state.types, span_of(x->name, x->name_len)), &room));
+	shard_looks(s, 4);
+	return vnet_full(x->session, types_resolve(s->state.types, span_of(x->name, x->name_len)), room);
 }
 
-/* An entry finds its queue, or waits with the others until it is created. */
+static struct chain *named(struct shard *s, struct span queue)
+{
+	return &s->work->by_name[bytes_hash(queue, s->sessions.hash_seed) % NAME_BUCKETS];
+}
+
+/* An entry finds its queue, or waits until it is created. */
 static void bind_consumer(struct shard *s, struct consumer *x)
 {
+	struct vnet_name room;
+	struct span name = queue_name(s, x, &room);
+	uint32_t queue = tasks_queue_find(s->tasks, name);
+	if (x->named.in != named(s, name))
+		chain_append(named(s, name), &x->named);
+	if (queue == x->queue)
+		return;
 	unbind_consumer(s, x);
-	x->queue = queue_of(s, x);
-	if (x->queue > 0 && !outlet_takes(s, outlet_get(s, x->queue), x)) {
+	x->queue = queue;
+	if (x->queue > 0 && !outlet_takes(outlet_get(s, x->queue), x)) {
 		shard_note(s, SHARD_ERROR, "deliver", "kinds", "there are %d kinds of entries already: one of %s is not served", ENTRY_KINDS_MAX,
 			   x->session->client);
 		x->queue = 0;
@@ -113,13 +117,33 @@ static void bind_consumer(struct shard *s, struct consumer *x)
 			outlet_name(s, o);
 		outlet_join(s, o, x);
 		link_consumer(s, x);
-		return;
 	}
-	x->next = s->work->unbound;
-	x->link = &s->work->unbound;
-	if (x->next)
-		x->next->link = &x->next;
-	s->work->unbound = x;
+}
+
+/* For all that share it. The queue that was served last comes last. */
+static void credit_set(struct shard *s, struct consumer *x, uint32_t credit)
+{
+	struct consumer *last = x;
+	for (struct consumer *y = x->sibling; y != x; y = y->sibling, shard_looks(s, 1))
+		last = y->sent_at > last->sent_at ? y : last;
+	x = last;
+	do {
+		x = x->sibling;
+		x->credit = credit;
+		if (credit > 0 && !x->able && !x->session->draining)
+			outlet_able(x, true);
+		if (x->queue > 0)
+			link_consumer(s, x);
+	} while (x != last);
+}
+
+static struct consumer *consumer_find(const struct session *session, uint32_t entry)
+{
+	struct consumer *x = session->consumers;
+	while (x && x->entry != entry)
+		x = x->session_next;
+	shard_looks(session->shard, session->consumer_count / 16);
+	return x;
 }
 
 /* ---- what sessions ask for ---- */
@@ -150,6 +174,11 @@ static void describe(struct shard *s, struct consumer *x, const struct wire_entr
 
 static void consumer_free(struct consumer *x)
 {
+	struct consumer *before = x;
+	while (before->sibling != x)
+		before = before->sibling;
+	before->sibling = x->sibling;
+	chain_leave(&x->named);
 	free((void *)(uintptr_t)x->params.data);
 	free(x->hot);
 	free(x);
@@ -166,12 +195,13 @@ void deliver_drain(struct shard *s, struct session *session)
 
 bool deliver_could(struct shard *s, uint32_t queue, struct span name, struct span requires)
 {
+	shard_looks(s, requires.len ? deliver_workers(s, queue) : 0);
 	if (queue > 0)
 		return queue < s->work->outlet_cap && s->work->outlets[queue] && outlet_could(s->work->outlets[queue], requires);
-	for (const struct consumer *x = s->work->unbound; x; x = x->next) {
+	for (struct chain_node *n = named(s, name)->first; n; n = n->next) {
+		const struct consumer *x = CONTAINER_OF(n, struct consumer, named);
 		struct vnet_name room;
-		struct span own = vnet_full(x->session, types_resolve(s->state.types, span_of(x->name, x->name_len)), &room);
-		if (x->able && span_eq(own, name) && predicate_holds(requires, x->params))
+		if (span_eq(queue_name(s, x, &room), name) && x->able && predicate_holds(requires, x->params))
 			return true;
 	}
 	return false;
@@ -205,50 +235,87 @@ void deliver_withdraw_one(struct shard *s, struct session *session, uint32_t ent
 	consumer_free(x);
 }
 
-bool deliver_room(const struct shard *s, uint32_t entries)
+bool deliver_room(const struct session *session, uint32_t entries)
 {
-	return s->work->group_count + entries <= ENTRY_KINDS_MAX;
+	return entries <= session->consumer_count + tenant_room(session->tenant, STOCK_ENTRY_KINDS, ENTRY_KINDS_MAX);
+}
+
+/* *on_the_way: tasks that were sent to this entry, and that its client had not seen when it said this. */
+static struct consumer *consumer_new(struct session *session, const struct wire_entry *e, uint64_t *on_the_way)
+{
+	const struct consumer *old = consumer_find(session, e->id);
+	ENSURE(e->service.len <= LIMIT_NAME_BYTES);
+	struct consumer *x = zalloc(sizeof *x + e->service.len);
+	memcpy(x->name, e->service.data, e->service.len);
+	x->name_len = (uint8_t)e->service.len;
+	x->session = session;
+	x->sibling = x;
+	x->entry = e->id;
+	x->credit = e->credit;
+	x->sent = MAX_OF(old ? old->sent : 0, e->next ? e->next - 1 : 0);
+	x->sent_at = old ? old->sent_at : 0;
+	x->able = !session->draining && session->holder && tasks_holder_leases(session->holder) > 0;
+	*on_the_way = e->next ? x->sent - (e->next - 1) : 0;
+	describe(session->shard, x, e);
+	return x;
 }
 
 void deliver_serve(struct session *session, const struct msg_serve *m)
 {
 	struct shard *s = session->conn->s;
-	deliver_withdraw(s, session);
-	struct consumer **tail = &session->consumers;
+	struct consumer *made[LIMIT_SESSION_ENTRIES], **tail = &session->consumers;
+	bool leads[LIMIT_SESSION_ENTRIES];
 	for (uint32_t i = 0; i < m->count; i++) {
-		const struct wire_entry *e = &m->entries[i];
-		ENSURE(e->service.len <= LIMIT_NAME_BYTES);
-		struct consumer *x = zalloc(sizeof *x + e->service.len);
-		memcpy(x->name, e->service.data, e->service.len);
-		x->name_len = (uint8_t)e->service.len;
-		x->session = session;
-		x->entry = e->id;
-		x->credit = e->credit;
-		x->able = !session->draining && (e->credit > 0 || (session->holder && tasks_holder_leases(session->holder) > 0));
-		describe(s, x, e);
-		*tail = x;
-		tail = &x->session_next;
+		uint64_t on_the_way;
+		uint32_t first = m->entries[i].pool ? 0 : i;
+		while (m->entries[first].pool != m->entries[i].pool)
+			first++;
+		made[i] = consumer_new(session, &m->entries[i], &on_the_way);
+		made[i]->sibling = made[first]->sibling;
+		made[first]->sibling = made[i];
+		made[first]->credit -= (uint32_t)MIN_OF(made[first]->credit, on_the_way);
+		leads[i] = first == i;
+	}
+	deliver_withdraw(s, session);
+	for (uint32_t i = 0; i < m->count; i++) {
+		if (leads[i])
+			credit_set(s, made[i], made[i]->credit);
+		*tail = made[i];
+		tail = &made[i]->session_next;
 		session->consumer_count++;
 		s->counters.consumers++;
-		bind_consumer(s, x);
+		bind_consumer(s, made[i]);
+	}
+	deliver_judged(session);
+}
+
+/* Tasks come from the vnet of the session, wherever an entry is seen. */
+void deliver_judged(struct session *session)
+{
+	for (struct consumer *x = session->consumers, *next; x; x = next) {
+		next = x->session_next;
+		if (!permit_quiet(session, ACCESS_SERVE, span_of(x->name, x->name_len)))
+			deliver_withdraw_one(session->shard, session, x->entry);
 	}
 }
 
 void deliver_credit(struct session *session, const struct msg_credit *m)
 {
-	struct shard *s = session->conn->s;
 	for (uint32_t i = 0; i < m->count; i++) {
-		struct consumer *x = session->consumers;
-		while (x && x->entry != m->items[i].entry)
-			x = x->session_next;
-		if (!x)
-			continue; /* an entry that a later SERVE took back */
-		x->credit = MIN_OF(x->credit + m->items[i].credit, (uint32_t)LIMIT_ENTRY_CREDIT);
-		if (x->credit > 0 && !x->able && !session->draining)
-			outlet_able(x, true);
-		if (x->queue > 0)
-			link_consumer(s, x);
+		struct consumer *x = consumer_find(session, m->items[i].entry);
+		if (x) /* else a later SERVE took it back */
+			credit_set(session->shard, x, MIN_OF(x->credit + m->items[i].credit, (uint32_t)LIMIT_ENTRY_CREDIT));
 	}
+}
+
+void deliver_refund(struct session *session, uint32_t entry)
+{
+	struct consumer *x = consumer_find(session, entry);
+	if (!x || x->sent == 0)
+		return;
+	x->sent--;
+	credit_set(session->shard, x, x->credit + 1);
+	session->shard->more = true;
 }
 
 void deliver_unblock(struct conn *c)
@@ -313,24 +380,14 @@ uint32_t deliver_workers(const struct shard *s, uint32_t queue)
 	return queue < s->work->outlet_cap && s->work->outlets[queue] ? s->work->outlets[queue]->consumers : 0;
 }
 
-void deliver_rebind(struct shard *s)
+void deliver_rebind(struct shard *s, struct span queue)
 {
-	s->work->queues_changed = false;
-	struct consumer *x = s->work->unbound;
-	while (x) {
-		struct consumer *next = x->next;
-		if (queue_of(s, x) > 0)
-			bind_consumer(s, x);
-		x = next;
-	}
-	if (!s->work->queues_removed)
-		return;
-	s->work->queues_removed = false;
-	for (uint32_t i = 0; i < s->sessions.slot_count; i++) {
-		struct session *session = s->sessions.slots[i];
-		for (x = session ? session->consumers : NULL; x; x = x->session_next)
-			if (x->queue > 0 && queue_of(s, x) != x->queue)
-				bind_consumer(s, x);
+	struct chain *from = queue.len ? named(s, queue) : s->work->by_name, *to = from + (queue.len ? 1 : NAME_BUCKETS);
+	for (; from < to; from++) {
+		for (struct chain_node *n = from->first, *next; n; n = next) {
+			next = n->next;
+			bind_consumer(s, CONTAINER_OF(n, struct consumer, named));
+		}
 	}
 }
 
@@ -469,7 +526,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		return true;
 	}
 	uint64_t bytes;
-	uint32_t max = MIN_OF(MIN_OF(run.count, x->credit), (uint32_t)DELIVER_TASKS_MAX);
+	uint32_t max = MIN_OF(MIN_OF(run.count, x->credit), o->linked > 1 ? o->portion : (uint32_t)DELIVER_TASKS_MAX);
 	uint32_t count = measure(s, &r, &run, max, &bytes);
 	const struct span payload = span_sub(r.payload, o->last_offset, bytes);
 	const struct terms terms = terms_of(s, o);
@@ -495,9 +552,10 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		tasks_commit_leases(s->tasks, s->log, run.first_task, count);
 		once_hold(s, x, s->work->items, count);
 	}
-	x->credit -= count;
+	x->sent += count;
+	x->sent_at = s->counters.deliver_frames_total + 1;
 	x->session->counts.delivered += count;
-	link_consumer(s, x);
+	credit_set(s, x, x->credit - count);
 	conn_touch(c);
 	s->counters.delivered_total += count;
 	s->counters.deliver_frames_total++;
@@ -521,6 +579,14 @@ static void ask_on(struct shard *s)
 	}
 }
 
+/* What waits is dealt out among those that have credit, instead of filling the first of them. */
+static uint32_t portion_each(const struct shard *s, const struct outlet *o)
+{
+	struct queue_info info;
+	tasks_queue_info(s->tasks, o->queue, &info);
+	return (uint32_t)MIN_OF(MAX_OF(info.ready / o->linked, 1u), (uint64_t)DELIVER_TASKS_MAX);
+}
+
 bool deliver_run(struct shard *s)
 {
 	if (s->stop.stage != STOP_NOT)
@@ -535,6 +601,7 @@ bool deliver_run(struct shard *s)
 			s->work->runnable_tail = &s->work->runnable;
 		uint32_t share = 64; /* then it is another queue's turn */
 		bool more = true;
+		o->portion = o->linked > 1 ? portion_each(s, o) : DELIVER_TASKS_MAX;
 		while (share-- > 0 && more && bytes < BYTES_PER_TURN) {
 			more = deliver_one(s, o, &bytes);
 			frames++;
@@ -546,7 +613,7 @@ bool deliver_run(struct shard *s)
 		if (s->work->log_full) {
 			s->work->log_full = false;
 			make_runnable(s, o);
-			break;
+			return false; /* work_next_ms asks for another turn */
 		}
 	}
 	return s->work->runnable || s->work->asking;

@@ -44,17 +44,17 @@ static enum err leave(struct shard *s, const struct committed *x)
 	struct submit_record r;
 	struct span payload;
 	if (!c || c->closing || !session->holder || !tasks_show(s->tasks, x->task, &view) || view.holder != session->holder)
-		return ERR_OK; /* in grace the client will not name it among what it holds: then it is given back */
+		return ERR_NOT_DELIVERED; /* in grace the client will not name it among what it holds: then it is given back */
 	enum err e = log_fetch(s->log, view.addr, &record);
 	if (e == ERR_AGAIN || e == ERR_RESOURCE_EXHAUSTED)
 		return ERR_AGAIN;
 	if (e != ERR_OK || submit_record_open(&record, &r) != ERR_OK || !submit_record_payload(&r, view.item, &payload)) {
 		shard_note(s, SHARD_ERROR, "deliver", "damaged", "task=%llu: the payload of a leased task cannot be read",
 			   (unsigned long long)x->task);
-		return ERR_OK;
+		return ERR_NOT_DELIVERED;
 	}
 	if (!tasks_commit_leave(s->tasks, x->task, x->attempt, session->holder))
-		return ERR_OK;
+		return ERR_NOT_DELIVERED;
 	struct queue_info queue;
 	tasks_queue_info(s->tasks, view.queue, &queue);
 	int64_t lease_ms = MIN_OF(queue.settings.lease_ms, (int64_t)UINT32_MAX);
@@ -76,8 +76,11 @@ bool once_run(struct shard *s)
 {
 	while (s->work->committed_ready > 0) {
 		const struct committed x = s->work->committed[s->work->committed_head];
-		if (leave(s, &x) != ERR_OK)
+		enum err e = leave(s, &x);
+		if (e == ERR_AGAIN)
 			return false; /* the end of the read makes another turn */
+		if (e != ERR_OK && session_get(s, x.session))
+			deliver_refund(session_get(s, x.session), x.entry);
 		s->work->committed_head = (s->work->committed_head + 1) & (s->work->committed_cap - 1);
 		s->work->committed_count--;
 		s->work->committed_ready--;

@@ -185,7 +185,9 @@ static struct entry_kind *group_new(struct shard *s, struct outlet *o, const str
 	g->index = group_index(o);
 	g->slots = zalloc(o->slot_words * sizeof *g->slots);
 	o->groups[g->index] = g;
-	s->work->group_count++;
+	g->tenant = x->session->tenant;
+	tenant_take(g->tenant, STOCK_ENTRY_KINDS, 1);
+	shard_looks(s, o->group_count / 16 + o->slot_count);
 	fit(s, o, g, 0); /* holds for everybody, and is what the plain path goes by */
 	g->asked = 1;
 	if (!ask_for_slots(s, o, g)) {
@@ -199,8 +201,9 @@ static struct entry_kind *group_new(struct shard *s, struct outlet *o, const str
 
 static void group_free(struct shard *s, struct outlet *o, struct entry_kind *g)
 {
-	ENSURE(g->filled == 0 && s->work->group_count > 0);
-	s->work->group_count--;
+	ENSURE(g->filled == 0);
+	tenant_give(g->tenant, STOCK_ENTRY_KINDS, 1);
+	shard_looks(s, o->slot_count / 4);
 	hungry_remove(o, g);
 	asking_remove(o, g);
 	for (uint32_t i = 0; i < o->slot_count; i++)
@@ -212,13 +215,13 @@ static void group_free(struct shard *s, struct outlet *o, struct entry_kind *g)
 	free(g);
 }
 
-bool outlet_takes(const struct shard *s, const struct outlet *o, const struct consumer *x)
+bool outlet_takes(const struct outlet *o, const struct consumer *x)
 {
 	const struct map64_slot *slot;
 	uint64_t hash = kind_hash(x);
 	while ((slot = map64_find(&o->group_names, hash)) && !same_kind(o->groups[slot->value], x))
 		hash += 2;
-	return slot || s->work->group_count < ENTRY_KINDS_MAX;
+	return slot || tenant_room(x->session->tenant, STOCK_ENTRY_KINDS, ENTRY_KINDS_MAX) > 0;
 }
 
 void outlet_join(struct shard *s, struct outlet *o, struct consumer *x)
@@ -313,6 +316,7 @@ void outlet_unlink(struct outlet *o, struct consumer *x)
 	else
 		g->tails[x->bucket] = x->link;
 	x->link = NULL;
+	o->linked--;
 	if (g->buckets[x->bucket])
 		return;
 	g->filled &= ~(1u << x->bucket);
@@ -330,6 +334,7 @@ void outlet_link(struct outlet *o, struct consumer *x)
 		hungry_push(o, g);
 	x->bucket = bucket_of(x->credit);
 	x->stamp = ++o->clock;
+	o->linked++;
 	x->next = NULL;
 	x->link = g->tails[x->bucket];
 	*x->link = x;

@@ -22,6 +22,7 @@ struct entry_kind {
 	struct consumer **tails[CREDIT_BUCKETS];
 	uint32_t filled;        /* bit per bucket */
 	uint32_t index, entries;
+	struct tenant *tenant;  /* of its first entry */
 	uint32_t able;          /* entries that are */
 	uint64_t hash;
 	struct span params;     /* packed */
@@ -35,6 +36,7 @@ struct entry_kind {
 
 struct outlet {
 	uint32_t queue, consumers; /* bound ones, with credit or without */
+	uint32_t linked, portion;  /* those with credit; how many tasks one of them gets before it is another's turn */
 	struct entry_kind **groups;  /* by index; NULL = free */
 	uint32_t group_count, group_cap, group_words;
 	uint32_t slot_count, slot_words;
@@ -79,7 +81,7 @@ void outlet_able(struct consumer *x, bool able);
 /* Is there an entry that could, and for which this packed predicate holds? */
 bool outlet_could(const struct outlet *o, struct span requires);
 /* Is there room for the group of an entry, or the group itself? */
-bool outlet_takes(const struct shard *s, const struct outlet *o, const struct consumer *x);
+bool outlet_takes(const struct outlet *o, const struct consumer *x);
 /* Asks on, as far as the turn has time. True: there is more. */
 bool outlet_ask(struct shard *s, struct outlet *o);
 /* A slot means other requirements than before. */

@@ -6,7 +6,8 @@
  * that waits for it; the ring is pushed when the session has a connection with room.
  *
  * 1. A watch of a session that has ended is found stale by its generation and dropped when it is met or when the table grows.
- * 2. A result is read from the log when it is pushed, not kept; while it is being read the session's ring waits. */
+ * 2. A result is read from the log when it is pushed, not kept; while it is being read the session's ring waits.
+ * 3. session.awaited counts its watches and its ring. Room for them is asked for with the AWAIT or SUBMIT, so none is lost later. */
 #include "broker/session/permit.h"
 #include "work.h"
 
@@ -64,37 +65,56 @@ static bool same_ref(struct session_ref a, struct session_ref b)
 	return a.slot == b.slot && a.generation == b.generation;
 }
 
-bool results_watch(struct shard *s, uint64_t first_task, uint32_t count, struct session_ref session)
+static void count_in(struct session *session)
 {
-	if (!session_get(s, session))
-		return false;
-	for (uint32_t i = 0; i < count; i++) {
-		if (s->work->watch_count >= s->work->watch_cap / 2)
-			rehash(s);
-		if (s->work->watch_count + s->work->results_waiting >= s->config.watches_max)
-			return false;
-		uint64_t task = first_task + i, at = hash_of(s, task);
-		while (s->work->watches[at].task != 0 &&
-		       (s->work->watches[at].task != task || !same_ref(s->work->watches[at].session, session)))
-			at = (at + 1) & (s->work->watch_cap - 1);
-		if (s->work->watches[at].task == 0)
-			insert(s, &(struct watch){ task, session });
-	}
-	return true;
+	session->awaited++;
+	tenant_take(session->tenant, STOCK_RESULTS, 1);
 }
 
-void results_forget(struct shard *s, uint64_t task, struct session_ref session)
+static void count_out(struct session *session, uint64_t count)
 {
-	if (s->work->watch_count == 0 || task == 0)
-		return;
-	uint64_t at = hash_of(s, task);
-	while (s->work->watches[at].task != 0) {
-		if (s->work->watches[at].task == task && same_ref(s->work->watches[at].session, session)) {
-			erase(s, at);
-			return;
-		}
-		at = (at + 1) & (s->work->watch_cap - 1);
+	session->awaited -= count;
+	tenant_give(session->tenant, STOCK_RESULTS, count);
+}
+
+uint64_t results_room(const struct session *session, bool updates)
+{
+	uint64_t max = session->shard->config.watches_max, room = tenant_room(session->tenant, STOCK_RESULTS, max);
+	return updates ? MIN_OF(room, tenant_room(session->tenant, STOCK_STREAMS, max)) : room;
+}
+
+static struct watch *find(const struct session *session, uint64_t task)
+{
+	struct shard *s = session->shard;
+	struct watch *all = s->work->watches;
+	for (uint64_t at = all ? hash_of(s, task) : 0; all && all[at].task != 0; at = (at + 1) & (s->work->watch_cap - 1)) {
+		if (all[at].task == task && same_ref(all[at].session, session->ref))
+			return &all[at];
+		shard_looks(s, all[at].task == task);
 	}
+	return NULL;
+}
+
+void results_watch(struct session *session, uint64_t first_task, uint32_t count)
+{
+	struct shard *s = session->shard;
+	for (uint64_t task = first_task; task < first_task + count; task++) {
+		if (s->work->watch_count >= s->work->watch_cap / 2)
+			rehash(s);
+		if (find(session, task))
+			continue;
+		insert(s, &(struct watch){ task, session->ref });
+		count_in(session);
+	}
+}
+
+void results_forget(struct session *session, uint64_t task)
+{
+	const struct watch *w = find(session, task);
+	if (!w)
+		return;
+	erase(session->shard, (uint64_t)(w - session->shard->work->watches));
+	count_out(session, 1);
 }
 
 /* ---- rings ---- */
@@ -122,24 +142,23 @@ static void ring_push(struct shard *s, struct session *session, uint64_t task)
 		session->results_head = 0;
 	}
 	session->results[(session->results_head + session->results_count++) & (session->results_cap - 1)] = task;
-	s->work->results_waiting++;
+	count_in(session);
 	results_list(s, session);
 }
 
-static uint64_t ring_pop(struct shard *s, struct session *session)
+static uint64_t ring_pop(struct session *session)
 {
 	uint64_t task = session->results[session->results_head];
-	ENSURE(session->results_count > 0 && s->work->results_waiting > 0);
+	ENSURE(session->results_count > 0);
 	session->results_head = (session->results_head + 1) & (session->results_cap - 1);
 	session->results_count--;
-	s->work->results_waiting--;
+	count_out(session, 1);
 	return task;
 }
 
 void results_end(struct session *session, struct shard *s)
 {
-	ENSURE(s->work->results_waiting >= session->results_count);
-	s->work->results_waiting -= session->results_count;
+	count_out(session, session->awaited);
 	if (session->results_listed) {
 		struct session **in = &s->work->results;
 		while (*in != session)
@@ -171,6 +190,8 @@ void results_settled(struct shard *s, uint64_t task)
 		}
 		struct session *session = session_get(s, s->work->watches[at].session);
 		erase(s, at); /* moves others up: look at this place again */
+		if (session)
+			count_out(session, 1);
 		if (session && !streams_final(s, task, session))
 			ring_push(s, session, task);
 	}
@@ -187,14 +208,24 @@ static bool await_one(struct session *session, uint64_t task, bool want_updates,
 	struct shard *s = session->shard;
 	struct task_view view;
 	bool there = task != 0 && tasks_show(s->tasks, task, &view) && permit_queue(session, ACCESS_SEE, view.queue);
-	bool open = there && !is_final(view.state), updates = want_updates && (there || !tasks_show(s->tasks, task, &view));
-	bool room = open ? results_watch(s, task, 1, session->ref)
-			 : s->work->watch_count + s->work->results_waiting < s->config.watches_max;
-	if (!room || (updates && !streams_open(s, task, 1, session, from_yield)))
+	bool open = there && !is_final(view.state), updates = want_updates && there;
+	shard_looks(s, 4);
+	if (results_room(session, updates) == 0 && !(open && find(session, task)))
 		return false;
+	if (open)
+		results_watch(session, task, 1);
+	if (updates)
+		streams_open(s, task, 1, session, from_yield);
 	if (!open && !(updates && streams_final(s, task, session)))
 		ring_push(s, session, task);
 	return true;
+}
+
+static void refuse(struct conn *c, uint32_t correlation)
+{
+	if (c)
+		conn_error(c, ERR_RESOURCE_EXHAUSTED, "AWAIT.tasks: watches_max is reached, or this principal has its part", FRAME_AWAIT,
+			   correlation, false);
 }
 
 enum err results_await(struct conn *c, const struct msg_tasks *m, uint32_t correlation)
@@ -202,7 +233,7 @@ enum err results_await(struct conn *c, const struct msg_tasks *m, uint32_t corre
 	for (uint32_t i = 0; i < m->tasks.count; i++) {
 		if (await_one(c->session, m->tasks.at[i], m->want_updates, i < m->from_yield.count ? m->from_yield.at[i] : 0))
 			continue;
-		conn_error(c, ERR_RESOURCE_EXHAUSTED, "AWAIT.tasks: watches_max is reached", FRAME_AWAIT, correlation, false);
+		refuse(c, correlation);
 		break;
 	}
 	return ERR_OK;
@@ -210,9 +241,11 @@ enum err results_await(struct conn *c, const struct msg_tasks *m, uint32_t corre
 
 void results_again(struct session *session, const struct confirm_run *run, bool updates)
 {
-	for (uint32_t i = 0; i < run->count; i++)
-		if (!await_one(session, run->first_task + i, updates, 0))
-			return;
+	uint32_t i = 0;
+	while (i < run->count && await_one(session, run->first_task + i, updates, 0))
+		i++;
+	if (i < run->count)
+		refuse(session->conn, 0);
 }
 
 /* ---- pushing ---- */
@@ -283,7 +316,7 @@ static bool push_some(struct shard *s, struct session *session)
 		struct span piece;
 		enum err e = item_of(session, task, &s->work->result_items[count], &piece, &s->work->result_kinds[count]);
 		if (e == ERR_WRONG_STATE) { /* a dead letter that was put back: the wait goes on */
-			(void)results_watch(s, ring_pop(s, session), 1, session->ref);
+			results_watch(session, ring_pop(session), 1);
 			continue;
 		}
 		if (e != ERR_OK)
@@ -295,10 +328,10 @@ static bool push_some(struct shard *s, struct session *session)
 		if (piece.len > 0)
 			s->work->result_pieces[pieces++] = piece;
 		count++;
-		(void)ring_pop(s, session);
+		(void)ring_pop(session);
 	}
 	if (count == 0) {
-		s->work->results_blocked = true; /* being read: results_fetched lists it again */
+		chain_append(&s->work->fetching, &session->fetching);
 		return false;
 	}
 	confirm_encode(c); /* the confirm of a task goes before its result */
@@ -314,16 +347,6 @@ static bool push_some(struct shard *s, struct session *session)
 		session->results_cap = session->results_head = 0;
 	}
 	return session->results_count > 0;
-}
-
-void results_fetched(struct shard *s)
-{
-	if (!s->work->results_blocked)
-		return;
-	s->work->results_blocked = false;
-	for (struct conn *c = s->conns.first; c; c = c->next)
-		if (c->session)
-			results_list(s, c->session);
 }
 
 bool results_run(struct shard *s)

@@ -5,17 +5,18 @@
 #include "broker/session/permit.h"
 #include "work.h"
 
-static bool may_serve(const struct session *session, const struct msg_serve *m, char text[256])
+/* Returns which entry is refused, from 1; 0 = none. */
+static uint32_t forbidden(const struct session *session, const struct msg_serve *m, char text[256])
 {
 	for (uint32_t i = 0; i < m->count; i++) {
 		const struct wire_entry *e = &m->entries[i];
-		if (e->vnet_count == 0 && !permit(session, ACCESS_SERVE, e->service, text))
-			return false;
+		if ((e->vnet_count == 0 || e->credit > 0) && !permit(session, ACCESS_SERVE, e->service, text))
+			return i + 1;
 		for (uint32_t k = 0; k < e->vnet_count; k++)
 			if (!permit_entry(session, e->service, e->vnets[k], text))
-				return false;
+				return i + 1;
 	}
-	return true;
+	return 0;
 }
 
 /* Of a lease that is lost it hears before it gets the task again. */
@@ -29,22 +30,38 @@ static void hold(struct conn *c, const struct msg_serve *m)
 	confirm_encode(c);
 }
 
+static enum err declare(struct session *session, const struct msg_serve *m, uint32_t *item, char text[256])
+{
+	if (!deliver_room(session, m->count)) {
+		(void)snprintf(text, 256, "SERVE.entries: the broker has too many kinds of entries (parameters, cost, hot set)");
+		return ERR_RESOURCE_EXHAUSTED;
+	}
+	if (m->count > 0 && block_refuses(session, text))
+		return ERR_BLOCKED; /* what it holds it may finish */
+	enum err e = directory_serve(session, m, item, text);
+	if (e == ERR_OK)
+		deliver_serve(session, m);
+	return e;
+}
+
 enum err on_serve(const struct request *r)
 {
 	const struct msg_serve *m = &r->msg->serve;
+	struct session *session = r->c->session;
 	char why[256];
-	hold(r->c, m); /* whatever becomes of its entries */
-	if (!may_serve(r->c->session, m, why))
-		return request_refuse(r, ERR_PERMISSION, why);
-	if (!deliver_room(r->c->s, m->count))
-		return request_refuse(r, ERR_RESOURCE_EXHAUSTED, "SERVE.entries: the broker has too many kinds of entries (parameters, cost, hot set)");
-	bool blocked = m->count > 0 && block_refuses(r->c->session, r->text);
-	enum err e = blocked ? ERR_OK : directory_serve(r->c->session, m, r->text);
-	if (e != ERR_OK)
+	uint32_t item = forbidden(session, m, why);
+	enum err e = item ? ERR_PERMISSION : identity_claim(session, m, why);
+	if (e == ERR_AGAIN)
 		return e;
-	if (blocked)
-		return ERR_BLOCKED; /* what it holds it may finish */
-	deliver_serve(r->c->session, m);
+	shard_looks(r->c->s, 32 * (uint64_t)(m->count + session->entry_count) + r->frame->meta.len / 4);
+	hold(r->c, m); /* whatever becomes of its entries */
+	if (e == ERR_OK)
+		e = declare(session, m, &item, why);
+	if (e != ERR_OK)
+		conn_refuse(r->c, &(struct msg_error){ .code = (uint16_t)e, .text = span_str(why), .kind = FRAME_SERVE, .item = item },
+			    r->frame->correlation);
+	else if (session->features & FEATURE_SERVED)
+		admin_reply(r->c, r->frame->correlation, ERR_OK, "", m->count);
 	return ERR_OK;
 }
 

@@ -10,7 +10,8 @@
  * 2. The result of the task is held back until the last yield has been pushed.
  * 3. The queue is bounded: the oldest piece goes, and progress that nobody has read yet is replaced by newer progress. All queues together
  *    take an eighth of memory_max; beyond, what comes is left out. What was left out is counted.
- * 4. A stream is in its session's list of due ones exactly when `due`; one frame per session and turn of the list. */
+ * 4. One frame per session and turn of the list. */
+#include "broker/session/permit.h"
 #include "work.h"
 
 enum { PIECES_MAX = 64, STREAM_ITEMS = 256, STREAM_BYTES = 256 << 10 };
@@ -26,10 +27,10 @@ struct stream {
 	struct session *session;
 	struct stream *task_next;                 /* of the same task */
 	struct stream *session_next, **session_at;
-	struct stream *due_next;
+	struct chain_node due;
 	uint32_t next;                            /* yield */
 	uint32_t piece_count;
-	bool due, final, noted;                   /* noted: the operator knows of its damage */
+	bool final, noted;                        /* noted: the operator knows of its damage */
 	struct piece *pieces;                     /* PIECES_MAX of them, once there is one */
 };
 
@@ -44,7 +45,7 @@ static struct stream *find(const struct shard *s, uint64_t task, const struct se
 
 static void list_session(struct shard *s, struct session *session)
 {
-	if (session->streams_listed || !session->conn || !session->streams_due)
+	if (session->streams_listed || !session->conn || !session->streams_due.first)
 		return;
 	session->streams_listed = true;
 	session->streams_next = NULL;
@@ -55,40 +56,24 @@ static void list_session(struct shard *s, struct session *session)
 static void make_due(struct shard *s, struct stream *x)
 {
 	struct session *session = x->session;
-	if (!x->due) {
-		x->due = true;
-		x->due_next = NULL;
-		*session->streams_tail = x;
-		session->streams_tail = &x->due_next;
-	}
+	if (!x->due.in)
+		chain_append(&session->streams_due, &x->due);
 	list_session(s, session);
 }
 
-static void take_due(struct session *session, struct stream *x)
+static void piece_free(const struct stream *x, struct piece *p)
 {
-	struct stream **at = &session->streams_due;
-	while (*at != x)
-		at = &(*at)->due_next;
-	*at = x->due_next;
-	if (!*at)
-		session->streams_tail = at;
-	x->due = false;
-}
-
-static void piece_free(struct shard *s, struct piece *p)
-{
-	s->work->piece_bytes -= p->item.size;
+	tenant_give(x->session->tenant, STOCK_UPDATE_BYTES, p->item.size);
 	free(p->bytes);
 }
 
 /* The queue of a stream, where it is to have one. */
-static void pieces_resize(struct shard *s, struct stream *x, bool some)
+static void pieces_resize(struct stream *x, bool some)
 {
 	size_t bytes = PIECES_MAX * sizeof *x->pieces;
 	if (some == (x->pieces != NULL))
 		return;
-	s->work->piece_bytes += some ? bytes : 0;
-	s->work->piece_bytes -= some ? 0 : bytes;
+	(some ? tenant_take : tenant_give)(x->session->tenant, STOCK_UPDATE_BYTES, bytes);
 	free(x->pieces);
 	x->pieces = some ? zalloc(bytes) : NULL;
 }
@@ -103,14 +88,14 @@ static void drop(struct shard *s, struct stream *x)
 	slot->value = (uint64_t)(uintptr_t)first;
 	if (!first)
 		map64_remove(&s->work->streams, slot);
-	if (x->due)
-		take_due(x->session, x);
+	chain_leave(&x->due);
+	tenant_give(x->session->tenant, STOCK_STREAMS, 1);
 	*x->session_at = x->session_next;
 	if (x->session_next)
 		x->session_next->session_at = x->session_at;
 	for (uint32_t i = 0; i < x->piece_count; i++)
-		piece_free(s, &x->pieces[i]);
-	pieces_resize(s, x, false);
+		piece_free(x, &x->pieces[i]);
+	pieces_resize(x, false);
 	free(x);
 	s->work->stream_count--;
 }
@@ -131,11 +116,12 @@ static void add(struct shard *s, uint64_t task, struct session *session, uint32_
 		map64_add(&s->work->streams, task, (uint64_t)(uintptr_t)x, &s->work->stream_memory);
 	}
 	s->work->stream_count++;
+	tenant_take(session->tenant, STOCK_STREAMS, 1);
 	if (tasks_yields(s->tasks, task) > from)
 		make_due(s, x);
 }
 
-bool streams_open(struct shard *s, uint64_t first_task, uint32_t count, struct session *session, uint32_t from)
+void streams_open(struct shard *s, uint64_t first_task, uint32_t count, struct session *session, uint32_t from)
 {
 	for (uint32_t i = 0; i < count; i++) {
 		struct stream *x = first_task + i ? find(s, first_task + i, session) : NULL;
@@ -144,12 +130,9 @@ bool streams_open(struct shard *s, uint64_t first_task, uint32_t count, struct s
 			make_due(s, x);
 			continue;
 		}
-		if (s->work->stream_count >= s->config.watches_max)
-			return false;
 		if (first_task + i != 0)
 			add(s, first_task + i, session, from);
 	}
-	return true;
 }
 
 void streams_close(struct shard *s, uint64_t task, struct session *session)
@@ -173,19 +156,20 @@ void streams_update(struct shard *s, const struct update_item *item, struct span
 {
 	const struct map64_slot *slot = map64_find(&s->work->streams, item->task);
 	for (struct stream *x = slot ? (struct stream *)(uintptr_t)slot->value : NULL; x; x = x->task_next) {
-		if (s->work->piece_bytes + data.len + (x->pieces ? 0 : PIECES_MAX * sizeof *x->pieces) > s->config.memory_max / 8) {
+		if (data.len + (x->pieces ? 0 : PIECES_MAX * sizeof *x->pieces) >
+		    tenant_room(x->session->tenant, STOCK_UPDATE_BYTES, s->config.memory_max / 8)) {
 			s->counters.updates_dropped_total++;
 			continue;
 		}
-		pieces_resize(s, x, true);
+		pieces_resize(x, true);
 		struct piece *last = x->piece_count ? &x->pieces[x->piece_count - 1] : NULL;
 		bool newer = last && last->item.kind == UPDATE_PROGRESS && item->kind == UPDATE_PROGRESS;
 		if (newer) {
-			piece_free(s, last);
+			piece_free(x, last);
 			x->piece_count--;
 		} else if (x->piece_count == PIECES_MAX) {
 			s->counters.updates_dropped_total++;
-			piece_free(s, &x->pieces[0]);
+			piece_free(x, &x->pieces[0]);
 			memmove(x->pieces, x->pieces + 1, --x->piece_count * sizeof *x->pieces);
 		}
 		uint8_t *bytes = data.len ? zalloc(data.len) : NULL;
@@ -193,7 +177,7 @@ void streams_update(struct shard *s, const struct update_item *item, struct span
 			memcpy(bytes, data.data, data.len);
 		x->pieces[x->piece_count] = (struct piece){ *item, after, bytes };
 		x->pieces[x->piece_count++].item.size = (uint32_t)data.len;
-		s->work->piece_bytes += data.len;
+		tenant_take(x->session->tenant, STOCK_UPDATE_BYTES, data.len);
 		make_due(s, x);
 	}
 }
@@ -287,7 +271,7 @@ static bool push_stream(struct shard *s, struct stream *x, struct push *p)
 			return true;
 		enum err e = push_yields(s, x, p, piece ? MIN_OF(piece->after, yields) : yields);
 		if (e == ERR_AGAIN)
-			s->work->streams_blocked = true;
+			chain_append(&s->work->fetching, &x->session->fetching);
 		if (e == ERR_DAMAGED && !push_damaged(s, x, p))
 			return false;
 		if (e != ERR_OK && e != ERR_DAMAGED)
@@ -295,15 +279,15 @@ static bool push_stream(struct shard *s, struct stream *x, struct push *p)
 	}
 }
 
-static void pieces_done(struct shard *s, struct stream *x, uint32_t count)
+static void pieces_done(struct stream *x, uint32_t count)
 {
 	for (uint32_t i = 0; i < count; i++)
-		piece_free(s, &x->pieces[i]);
+		piece_free(x, &x->pieces[i]);
 	if (count > 0)
 		memmove(x->pieces, x->pieces + count, (x->piece_count - count) * sizeof *x->pieces);
 	x->piece_count -= count;
 	if (x->piece_count == 0)
-		pieces_resize(s, x, false);
+		pieces_resize(x, false);
 }
 
 static void encode(struct shard *s, struct conn *c, struct push *p)
@@ -326,8 +310,9 @@ static bool push_session(struct shard *s, struct session *session)
 	if (!s->work->push_room)
 		s->work->push_room = zalloc(sizeof *s->work->push_room);
 	struct push *p = s->work->push_room;
-	for (struct stream *x = session->streams_due, *next; x; x = next) {
-		next = x->due_next;
+	for (struct chain_node *n = session->streams_due.first, *next; n; n = next) {
+		struct stream *x = CONTAINER_OF(n, struct stream, due);
+		next = n->next;
 		if (!c || c->closing || conn_queued(c) > s->config.out_buffer_soft)
 			return false; /* listed again when it has drained, or is resumed */
 		p->count = p->span_count = 0;
@@ -335,27 +320,30 @@ static bool push_session(struct shard *s, struct session *session)
 		bool done = push_stream(s, x, p);
 		uint32_t taken = p->taken;
 		encode(s, c, p);
-		pieces_done(s, x, taken);
+		pieces_done(x, taken);
 		if (!done)
 			continue;
-		take_due(session, x);
+		chain_leave(&x->due);
 		if (!x->final)
 			continue;
 		uint64_t task = x->task;
 		drop(s, x);
 		results_ready(s, session, task);
 	}
-	return session->streams_due != NULL && !s->work->streams_blocked;
+	return session->streams_due.first && !session->fetching.in;
 }
 
-void streams_fetched(struct shard *s)
+void streams_judged(struct session *session)
 {
-	if (!s->work->streams_blocked)
-		return;
-	s->work->streams_blocked = false;
-	for (struct conn *c = s->conns.first; c; c = c->next)
-		if (c->session)
-			list_session(s, c->session);
+	char text[256];
+	for (struct stream *x = session->streams, *next; x; x = next) {
+		next = x->session_next;
+		if (permit_task(session, ACCESS_SEE, x->task, text) == ERR_OK)
+			continue;
+		if (x->final)
+			results_ready(session->shard, session, x->task);
+		drop(session->shard, x);
+	}
 }
 
 bool streams_run(struct shard *s)

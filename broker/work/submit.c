@@ -41,7 +41,7 @@ static const struct task_head *head_of(struct conn *c, struct span bytes)
 }
 
 /* What makes the broker as a whole unable to take tasks now. */
-static enum err submit_refusal(struct shard *s, const struct msg_submit *m, const char **text)
+static enum err submit_refusal(struct shard *s, const struct tenant *tenant, const struct msg_submit *m, const char **text)
 {
 	if (m->producer == SCHEDULE_PRODUCER) {
 		*text = "SUBMIT.producer: this number is the schedules'";
@@ -56,7 +56,7 @@ static enum err submit_refusal(struct shard *s, const struct msg_submit *m, cons
 		limit_reached(s, SHARD_LIMIT_DISK, "disk", *text);
 		return ERR_DISK_FULL;
 	}
-	if (s->conns.buffer_bytes > s->config.memory_max) {
+	if (s->conns.buffer_bytes > s->config.memory_max && tenant->held[STOCK_BUFFER_BYTES] > s->config.memory_max / 8) {
 		*text = "the buffers of all connections are at memory_max";
 		limit_reached(s, SHARD_LIMIT_BUFFERS, "memory", *text);
 		return ERR_RESOURCE_EXHAUSTED;
@@ -92,16 +92,20 @@ static void confirm_accepted(struct conn *c, const struct msg_submit *m, const s
 /* The record is in the log: its producer, and who waits for results, are told. */
 static void submit_applied(struct shard *s, struct pending *p, const struct applied *applied)
 {
+	struct session *session = p->want_result ? session_get(s, p->session) : NULL;
+	p->conn->unanswered -= p->tasks;
+	if (p->awaited > 0)
+		tenant_give(p->conn->tenant, STOCK_RESULTS, p->awaited);
+	p->tasks = p->awaited = 0;
 	for (uint32_t i = 0; i < applied->run_count; i++) {
 		const struct confirm_run *run = &applied->runs[i];
 		bool ok = run->code == ERR_OK;
-		struct session *session = ok && (p->want_updates || run->duplicate) ? session_get(s, p->session) : NULL;
-		if (ok && p->want_result && run->duplicate && session)
+		if (ok && session && run->duplicate)
 			results_again(session, run, p->want_updates);
-		else if (ok && p->want_result)
-			(void)results_watch(s, run->first_task, run->count, p->session);
-		if (session && !run->duplicate)
-			(void)streams_open(s, run->first_task, run->count, session, 0);
+		else if (ok && session)
+			results_watch(session, run->first_task, run->count);
+		if (ok && session && p->want_updates && !run->duplicate)
+			streams_open(s, run->first_task, run->count, session, 0);
 		if (!ok)
 			s->counters.submits_refused_total += run->count;
 		if (p->confirm == CONFIRM_DURABLE || !ok)
@@ -115,8 +119,10 @@ static void answer_submit(struct conn *c, const struct msg_submit *m, bool want_
 {
 	struct shard *s = c->s;
 	const struct submit_answer *a = &s->work->answer;
+	uint32_t proposed = m->sizes.count;
 	for (uint32_t i = 0; i < a->run_count; i++) {
 		const struct confirm_run *run = &a->runs[i];
+		proposed -= run->count;
 		if (run->code != ERR_OK)
 			s->counters.submits_refused_total += run->count;
 		else if (want_result)
@@ -129,9 +135,11 @@ static void answer_submit(struct conn *c, const struct msg_submit *m, bool want_
 	if (a->records > 0 && m->confirm == CONFIRM_ACCEPTED)
 		confirm_accepted(c, m, a);
 	if (a->records > 0) {
+		c->unanswered += proposed;
+		tenant_take(c->tenant, STOCK_RESULTS, want_result ? proposed : 0);
 		confirm_push(s, &(struct pending){ .applied = submit_applied, .origin = APPLIED_SUBMIT, .confirm = m->confirm,
 						   .want_result = want_result, .want_updates = want_updates,
-						   .records = a->records, .conn = c,
+						   .records = a->records, .conn = c, .tasks = proposed, .awaited = want_result ? proposed : 0,
 						   .session = c->session->ref, .producer = m->producer });
 	}
 }
@@ -167,15 +175,6 @@ static const struct submit_check *check_payloads(struct shard *s, const struct h
 		}
 	}
 	return check->code == ERR_OK ? NULL : check;
-}
-
-/* The type it says, and the queue where it says that, too. */
-static bool may_submit(struct conn *c, char text[256])
-{
-	const struct task_head *head = &c->cache->head;
-	struct span queue = head->queue.len ? head->queue : head->type;
-	return permit(c->session, ACCESS_SUBMIT, head->type, text) &&
-	       (span_eq(queue, head->type) || permit(c->session, ACCESS_SUBMIT, queue, text));
 }
 
 /* Of another vnet are as those that are not known any more. */
@@ -224,19 +223,46 @@ static enum err may_fail_fast(struct conn *c, char text[256])
 	return ERR_NOT_DELIVERED;
 }
 
+/* A task whose result is wanted is refused where that could not be pushed. `refused`: what is refused already, or NULL. */
+static const struct submit_check *check_results(struct conn *c, uint32_t count, const struct submit_check *refused,
+						struct submit_check *check)
+{
+	const struct task_head *head = &c->cache->head;
+	uint64_t room = head->want_result || head->want_updates ? results_room(c->session, head->want_updates) : count;
+	uint64_t *bits = c->s->work->refused_bits;
+	if (room >= count)
+		return refused;
+	if (!refused)
+		memset(bits, 0, (count + 63) / 64 * sizeof *bits);
+	for (uint64_t i = room; i < count; i++)
+		bits[i / 64] |= (uint64_t)1 << i % 64;
+	*check = (struct submit_check){ bits, ERR_RESOURCE_EXHAUSTED,
+					"TaskHead.want_result: watches_max is reached, or this principal has its part of it" };
+	return check;
+}
+
+/* Its queue is being removed for being idle, or others are, to make room for it. */
+static bool waits_for_queue(struct shard *s, const struct task_head *head)
+{
+	struct span name;
+	char room[LIMIT_NAME_BYTES + 2];
+	uint32_t queue = tasks_submit_queue(s->tasks, head, &name, room);
+	return queue ? tasks_queue_leaving(s->tasks, queue) : idle_make_room(s, name);
+}
+
 /* A parent is in the hands of the session when the task is made; one that was accepted before is answered all the same. */
 static const struct submit_check *check_submit(struct conn *c, const struct msg_submit *m, struct span payload,
 					       struct submit_check *check, uint64_t *root, char text[256])
 {
 	struct shard *s = c->s;
 	uint64_t parent = c->cache->head.parent;
-	enum err e = !may_submit(c, text) ? ERR_PERMISSION : may_come_after(c, text) ? ERR_OK : ERR_NOT_FOUND;
+	enum err e = !permit_submit(c->session, &c->cache->head, text) ? ERR_PERMISSION : may_come_after(c, text) ? ERR_OK : ERR_NOT_FOUND;
 	if (e == ERR_OK && parent)
 		e = tasks_parent(s->tasks, parent, c->session->holder, root, text);
 	if (e == ERR_OK)
 		e = may_fail_fast(c, text);
 	if (e == ERR_OK)
-		return check_payloads(s, c->cache, m, payload, check, text);
+		return check_results(c, m->sizes.count, check_payloads(s, c->cache, m, payload, check, text), check);
 	memset(s->work->refused_bits, 0xff, (m->sizes.count + 63) / 64 * sizeof s->work->refused_bits[0]);
 	*check = (struct submit_check){ s->work->refused_bits, e, text };
 	return check;
@@ -248,7 +274,7 @@ enum err on_submit(const struct request *r)
 	struct shard *s = c->s;
 	const struct msg_submit *m = &r->msg->submit;
 	const char *text = "";
-	enum err e = submit_refusal(s, m, &text);
+	enum err e = submit_refusal(s, c->tenant, m, &text);
 	if (e == ERR_OK)
 		e = memory_gate(c, &text);
 	if (e == ERR_AGAIN)
@@ -261,7 +287,7 @@ enum err on_submit(const struct request *r)
 		return ERR_OK;
 	}
 	size_t need = 4096 + m->head.len + 4 * (size_t)m->sizes.count + r->frame->payload.len;
-	if (!log_has_room(s, need))
+	if (!log_has_room(s, need) || c->unanswered >= s->config.producer_window)
 		return ERR_AGAIN;
 	const struct task_head *head = head_of(c, m->head);
 	struct msg_submit own; /* copied only where it differs */
@@ -269,7 +295,7 @@ enum err on_submit(const struct request *r)
 		own = *m;
 		own.producer = own_producer(c->session, m->producer);
 	}
-	if (tasks_submit_early(s->tasks, c->session->scope ? &own : m, head))
+	if (tasks_submit_early(s->tasks, c->session->scope ? &own : m, head) || (tasks_queues_short(s->tasks) && waits_for_queue(s, head)))
 		return ERR_AGAIN;
 	s->work->answer.run_count = s->work->answer.records = 0;
 	s->work->answer.text[0] = '\0';
@@ -299,7 +325,7 @@ enum err on_forget(const struct request *r)
 {
 	const struct u64s *tasks = &r->msg->tasks.tasks;
 	for (uint32_t i = 0; i < tasks->count; i++) {
-		results_forget(r->c->s, tasks->at[i], r->c->session->ref);
+		results_forget(r->c->session, tasks->at[i]);
 		streams_close(r->c->s, tasks->at[i], r->c->session);
 	}
 	return ERR_OK;

@@ -5,6 +5,7 @@
 #include "broker/session/feature.h"
 #include "broker/session/sysevent.h"
 #include "broker/tasks/tasks_record.h"
+#include "broker/tasks/tasks_record.h"
 #include "work.h"
 
 /* ---- what the task machine says ---- */
@@ -68,15 +69,32 @@ static void work_hooks(struct tasks_hooks *h)
 
 static void work_applied(struct shard *s, const struct log_record *record, const struct applied *x)
 {
-	(void)x;
-	s->work->queues_removed = s->work->queues_removed || record->kind == REC_TYPE; /* an alias leads to another queue */
-	if (record->kind == REC_QUEUE || record->kind == REC_TYPE)
-		s->work->queues_changed = true;
+	struct queue_view v;
+	s->work->types_changed = s->work->types_changed || record->kind == REC_TYPE;
+	if (record->kind == REC_IDENTITY)
+		identity_applied(s, x);
+	if (record->kind == REC_TOPIC && !access_is_open(s->state.access))
+		s->permits_due = true; /* a queue may hold other types now */
+	if (record->kind == REC_QUEUE && rec_queue_read(record->body, &v) == ERR_OK &&
+	    (v.fixed.op == QUEUE_OP_CREATE || v.fixed.op == QUEUE_OP_REMOVE)) {
+		deliver_rebind(s, v.name);
+		idle_watch(s);
+	}
+}
+
+static void work_list(struct session *session)
+{
+	struct shard *s = session->shard;
+	chain_leave(&session->fetching);
+	if (session->results_count > 0)
+		results_list(s, session);
+	streams_list(s, session);
 }
 
 static void work_fetched(struct shard *s, uint64_t addr)
 {
-	s->work->fetched = true;
+	while (s->work->fetching.first)
+		work_list(CONTAINER_OF(s->work->fetching.first, struct session, fetching));
 	deliver_fetched(s, addr);
 }
 
@@ -90,8 +108,16 @@ static void work_open(struct shard *s)
 	w->streaming_tail = &w->streaming;
 }
 
+static enum err work_begin(struct shard *s, char text[256])
+{
+	(void)text;
+	idle_watch(s);
+	return ERR_OK;
+}
+
 static void work_close(struct shard *s)
 {
+	timer_clear(s, &s->work->idle);
 	streams_free(s);
 	deliver_free(s);
 	free(s->work->committed);
@@ -102,19 +128,17 @@ static void work_close(struct shard *s)
 
 static uint64_t work_next_ms(const struct shard *s)
 {
+	if (s->work->runnable && s->stop.stage == STOP_NOT)
+		return 0;
 	return s->work->outlets_broken > 0 ? s->work->broken_retry_ms : UINT64_MAX;
 }
 
 static bool work_run(struct shard *s)
 {
 	struct work *w = s->work;
-	if (w->queues_changed)
-		deliver_rebind(s);
-	if (w->fetched) {
-		w->fetched = false;
-		results_fetched(s);
-		streams_fetched(s);
-	}
+	if (w->types_changed)
+		deliver_rebind(s, span_of(NULL, 0));
+	w->types_changed = false;
 	deliver_retry(s);
 	bool more = deliver_run(s);
 	more = once_run(s) || more;
@@ -125,27 +149,21 @@ static bool work_run(struct shard *s)
 static uint64_t work_memory(const struct shard *s)
 {
 	const struct work *w = s->work;
-	return w->stream_memory + w->piece_bytes + (uint64_t)w->watch_cap * sizeof(struct watch);
+	return w->stream_memory + s->tenants.used[STOCK_UPDATE_BYTES] + (uint64_t)w->watch_cap * sizeof(struct watch);
 }
 
 static void work_count(const struct shard *s, struct shard_counters *out)
 {
-	out->watches = s->work->watch_count + s->work->results_waiting;
+	out->watches = s->tenants.used[STOCK_RESULTS];
 }
 
 /* ---- sessions ---- */
 
-static void work_began(struct session *session)
+static bool work_judged(struct session *session)
 {
-	session->streams_tail = &session->streams_due;
-}
-
-static void work_list(struct session *session)
-{
-	struct shard *s = session->shard;
-	if (session->results_count > 0)
-		results_list(s, session);
-	streams_list(s, session);
+	deliver_judged(session);
+	streams_judged(session);
+	return identity_judged(session);
 }
 
 static void work_attached(struct session *session)
@@ -170,6 +188,7 @@ static void work_ended(struct session *session)
 {
 	struct shard *s = session->shard;
 	deliver_withdraw(s, session);
+	chain_leave(&session->fetching);
 	results_end(session, s);
 	streams_end(s, session);
 	producers_ended(session);
@@ -192,8 +211,8 @@ static const struct frame_row frames[] = {
 };
 
 const struct feature work_feature = {
-	.name = "work", .frames = frames, .hooks = work_hooks, .open = work_open, .close = work_close,
-	.began = work_began, .attached = work_attached, .detached = work_detached, .ended = work_ended, .sent = work_sent, .room = work_room,
+	.name = "work", .frames = frames, .hooks = work_hooks, .open = work_open, .begin = work_begin, .close = work_close,
+	.judged = work_judged, .attached = work_attached, .detached = work_detached, .ended = work_ended, .sent = work_sent, .room = work_room,
 	.next_ms = work_next_ms, .due = producers_due, .run = work_run, .applied = work_applied, .fetched = work_fetched,
 	.entry_withdrawn = work_entry_withdrawn, .memory = work_memory, .count = work_count,
 };

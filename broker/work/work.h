@@ -9,12 +9,15 @@
 struct outlet; /* outlet.h */
 struct entry_kind;
 
-enum { DELIVER_TASKS_MAX = 1024, DELIVER_BYTES_MAX = 256 << 10, PRODUCERS_OVER_MAX = 128 };
+enum { DELIVER_TASKS_MAX = 1024, DELIVER_BYTES_MAX = 256 << 10, PRODUCERS_OVER_MAX = 128, NAME_BUCKETS = 4096 };
 
 struct consumer {
 	struct session *session;
 	struct consumer *session_next;
-	struct consumer *next, **link; /* a credit bucket of its group, or the unbound ones; NULL = in none */
+	struct consumer *next, **link; /* a credit bucket of its group; NULL = in none */
+	struct chain_node named;       /* in work.by_name */
+	struct consumer *sibling;      /* a ring of those that have one credit: each has a copy of it */
+	uint64_t sent, sent_at;        /* how many tasks, in this connection; and which frame of all was the last */
 	uint32_t entry, queue, credit;
 	struct entry_kind *group; /* those like it in its outlet; NULL while unbound */
 	uint64_t stamp;      /* when it got into its bucket */
@@ -38,20 +41,23 @@ struct work {
 	struct outlet *runnable, **runnable_tail;
 	struct outlet *parked;       /* wait for a read */
 	struct outlet *asking;       /* have pairs of group and slot that were not asked for yet */
-	uint32_t group_count, asks_left;
-	struct consumer *unbound;
-	bool queues_changed, queues_removed;
+	uint32_t asks_left;
+	struct chain by_name[NAME_BUCKETS]; /* all entries, by the name of their queue, be it there or not */
+	bool types_changed;          /* an alias may lead to another queue */
+	struct timer idle;           /* idle.c */
+	uint32_t idle_at;            /* the queue that it has looked at last */
+	uint64_t claims, claims_applied; /* identity.c */
+	bool identities_freed;
 	bool blocks_changed;         /* sessions are looked at in this turn */
 	bool log_full;               /* no room for a lease in this batch */
 
 	struct watch *watches;
 	uint32_t watch_cap, watch_count;
-	uint32_t results_waiting;    /* in the rings of all sessions: bounded together with the watches */
 	struct session *results, **results_tail;
-	bool results_blocked, streams_blocked, fetched;
+	struct chain fetching;       /* sessions whose results or yields are being read */
 	struct map64 streams;        /* task -> its first struct stream */
 	uint32_t stream_count;
-	uint64_t stream_memory, piece_bytes; /* piece_bytes: of updates that wait to be read */
+	uint64_t stream_memory;
 	struct session *streaming, **streaming_tail;
 	struct committed *committed; /* leases on their way to the log, in order: a ring */
 	uint32_t committed_head, committed_count, committed_ready, committed_cap;
@@ -78,9 +84,18 @@ frame_handler on_submit, on_await, on_forget, on_serve, on_credit, on_report;
 void producers_ended(const struct session *session);
 void producers_due(struct shard *s);
 
+/* idle.c: true = the queue of this name has to be made or is leaving, and there will be room: ask again when the log has moved. */
+bool idle_make_room(struct shard *s, struct span name);
+void idle_watch(struct shard *s); /* there may be many queues now */
+
+/* identity.c: may the session serve these entries with its identity? ERR_AGAIN: its claim is on its way to the log. */
+enum err identity_claim(struct session *session, const struct msg_serve *m, char text[256]) MUST_CHECK;
+void identity_applied(struct shard *s, const struct applied *applied);
+bool identity_judged(struct session *session); /* false: it is another's now, and the session has ended */
+
 /* ---- delivery ---- */
 
-bool deliver_room(const struct shard *s, uint32_t entries); /* for so many entries, should all be of new kinds */
+bool deliver_room(const struct session *session, uint32_t entries); /* for so many entries, should all be of new kinds */
 void deliver_serve(struct session *session, const struct msg_serve *m);
 void deliver_credit(struct session *session, const struct msg_credit *m);
 void deliver_drain(struct shard *s, struct session *session); /* no new tasks for it */
@@ -94,7 +109,9 @@ uint32_t deliver_workers(const struct shard *s, uint32_t queue); /* entries that
 /* Is there a live entry of the queue (0: of the one of this name, which is not there yet) that could take a task with these packed
  * requirements, now or when it has done what it has? */
 bool deliver_could(struct shard *s, uint32_t queue, struct span name, struct span requires);
-void deliver_rebind(struct shard *s);           /* queues came or went */
+void deliver_rebind(struct shard *s, struct span queue); /* it came or went; empty: any may be another now */
+void deliver_refund(struct session *session, uint32_t entry); /* a task that has taken its credit does not leave after all */
+void deliver_judged(struct session *session);   /* rules have changed */
 void deliver_unblock(struct conn *c);           /* its output has room again */
 bool deliver_run(struct shard *s);              /* true = there is more */
 void deliver_retry(struct shard *s);            /* tries held queues again now and then: a failed read may have been a passing fault */
@@ -106,29 +123,29 @@ void deliver_free(struct shard *s);
 
 /* ---- results ---- */
 
-bool results_watch(struct shard *s, uint64_t first_task, uint32_t count, struct session_ref session);
-void results_forget(struct shard *s, uint64_t task, struct session_ref session);
+uint64_t results_room(const struct session *session, bool updates); /* for how many more it may wait */
+void results_watch(struct session *session, uint64_t first_task, uint32_t count); /* there is room */
+void results_forget(struct session *session, uint64_t task);
 void results_settled(struct shard *s, uint64_t task);
 /* The same for tasks that had been submitted before: they may be final. */
 void results_again(struct session *session, const struct confirm_run *run, bool updates);
 enum err results_await(struct conn *c, const struct msg_tasks *m, uint32_t correlation);
 void results_end(struct session *session, struct shard *s); /* the session is over */
 void results_list(struct shard *s, struct session *session); /* it has something to push and a connection */
-void results_fetched(struct shard *s);
 bool results_run(struct shard *s);
 
 /* ---- streams: what becomes known of tasks while they run ---- */
 
 struct stream; /* streams.c */
-/* Updates of these tasks go to the session, yields from number `from` on. False: streams_max is reached. */
-bool streams_open(struct shard *s, uint64_t first_task, uint32_t count, struct session *session, uint32_t from);
+/* Updates of these tasks go to the session, yields from number `from` on. */
+void streams_open(struct shard *s, uint64_t first_task, uint32_t count, struct session *session, uint32_t from);
 void streams_close(struct shard *s, uint64_t task, struct session *session);
 /* The task is final. True: a stream holds the result back; results_ready is called when the last yield is on its way. */
 bool streams_final(struct shard *s, uint64_t task, struct session *session);
 void streams_update(struct shard *s, const struct update_item *item, struct span data, uint32_t after);
 void streams_yielded(struct shard *s, uint64_t task);
 void streams_list(struct shard *s, struct session *session); /* it may have something to push and has a connection */
-void streams_fetched(struct shard *s);
+void streams_judged(struct session *session); /* rules have changed */
 bool streams_run(struct shard *s); /* true = there is more */
 void streams_end(struct shard *s, struct session *session); /* the session is over */
 void streams_free(struct shard *s);

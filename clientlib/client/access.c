@@ -195,6 +195,16 @@ int hlk_rule_remove(struct hlk *c, const struct hlk_rule *rule)
 	return code == HLK_OK ? ask(c, VERB_RULE_REMOVE, rule->principal, &a, false, NULL, NULL, "acl rm") : code;
 }
 
+int hlk_identity_list(struct hlk *c, const char *principal, hlk_access_fn *each, void *ctx)
+{
+	return ask(c, VERB_IDENTITY_LIST, principal, NULL, true, each, ctx, "identity ls");
+}
+
+int hlk_identity_free(struct hlk *c, const char *identity, const char *vnet)
+{
+	return ask(c, VERB_IDENTITY_FREE, identity, &(struct access_info){ .vnet = span_str(vnet) }, false, NULL, NULL, "identity free");
+}
+
 int hlk_rule_list(struct hlk *c, hlk_access_fn *each, void *ctx)
 {
 	return ask(c, VERB_RULE_LIST, NULL, NULL, true, each, ctx, "acl ls");

@@ -45,6 +45,7 @@ static int call_wait(struct hlk *c, struct call *call, const char *what)
 {
 	struct admin *a = &c->admin;
 	bool was_sent = false;
+	uint64_t store = c->session.store;
 	int code = client_may_block(c);
 	if (code != HLK_OK)
 		return code;
@@ -57,6 +58,8 @@ static int call_wait(struct hlk *c, struct call *call, const char *what)
 					 "been done", what);
 		if (!a->sent && c->session.refused_code)
 			return error_set(c, c->session.refused_code, "%s", c->session.last_text);
+		if (!a->sent && store != 0 && store != c->session.store && call->msg.request.tasks.count > 0)
+			return error_set(c, HLK_FOREIGN, "%s: the client is connected to another store now, where numbers mean other tasks", what);
 		if (!a->sent && net_ready(c)) {
 			session_send(c, &call->msg, a->correlation);
 			a->sent = was_sent = true;

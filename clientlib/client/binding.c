@@ -67,7 +67,8 @@ void binding_down(struct hlk *c)
 {
 	for (struct client_binding *b = c->bindings.first; b; b = b->next) {
 		b->asked = false;
-		tell(c, b, HLK_BINDING_WAITING, 0);
+		if (!b->refused)
+			tell(c, b, HLK_BINDING_WAITING, 0);
 	}
 }
 

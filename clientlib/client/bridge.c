@@ -22,7 +22,8 @@ void bridge_tell(struct hlk_bridge *b, const struct hlk_bridge_note *note)
 
 size_t bridge_backlog(const struct hlk *c)
 {
-	return c->link.out.len - c->link.out_sent + c->holder.payload.len + c->caller.unsent.len + c->caller.batch.payload.len;
+	return c->link.out.len - c->link.out_sent + c->holder.payload.len + c->holder.queued +
+	       c->caller.unsent.len + c->caller.batch.payload.len;
 }
 
 /* ---- beginning ---- */
@@ -125,7 +126,7 @@ int hlk_bridge_process(struct hlk_bridge *b)
 int hlk_bridge_run(struct hlk_bridge *b, int timeout_ms)
 {
 	struct pollfd fds[2] = { { hlk_fd(b->from), POLLIN, 0 }, { hlk_fd(b->to), POLLIN, 0 } };
-	if (!b->from->in_step && !b->to->in_step)
+	if (!b->from->loop->in_step && !b->to->loop->in_step)
 		(void)poll(fds, 2, timeout_ms);
 	return hlk_bridge_process(b);
 }
@@ -191,7 +192,7 @@ void hlk_bridge_close(struct hlk_bridge *b)
 {
 	if (!b)
 		return;
-	ENSURE(!b->from->in_step && !b->to->in_step); /* not from a callback */
+	ENSURE(!b->from->loop->in_step && !b->to->loop->in_step); /* not from a callback */
 	b->note = NULL;
 	passing_end(b);
 	stop(b, "");

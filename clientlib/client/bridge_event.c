@@ -89,14 +89,9 @@ void feeds_step(struct hlk_bridge *b)
 	for (struct feed *f = b->feeds; f; f = f->next) {
 		if (!f->subscription || f->answered == 0)
 			continue;
-		if (net_ready(b->from))
-			(void)hlk_subscription_credit(b->from, f->subscription, f->answered);
-		else
-			subscription_window(b->from, f->subscription, f->credit - f->under_way);
+		(void)hlk_subscription_credit(b->from, f->subscription, f->answered);
 		f->answered = 0;
 	}
-	for (struct feed *f = b->feeds; f && !net_ready(b->from); f = f->next)
-		subscription_window(b->from, f->subscription, f->credit - f->under_way);
 }
 
 void feeds_free(struct hlk_bridge *b)

@@ -8,13 +8,15 @@
  *    (SPILLED) and gets its number when it is sent; other calls do not wait for it. */
 #include "blob_impl.h"
 
-enum { LATE_MS = 2000 }; /* the broker tells of the deadline; we do where it does not */
+enum { LATE_MS = 100 }; /* the broker tells of the deadline, and knows why; we do where it does not */
 #define SPILLED (1ull << 63)
 
 struct pending_call {
 	hlk_answer_fn *fn;
 	void *ctx;
 	int64_t deadline_ms;
+	struct alarm alarm;
+	bool addressed;
 	uint64_t number, told;           /* told: the program's number for it */
 	uint32_t correlation;
 	struct pending_call *free;
@@ -83,7 +85,7 @@ static void batch_close(struct hlk *c)
 static void cancels_close(struct hlk *c)
 {
 	struct caller *w = &c->caller;
-	struct msg *msg = &w->cancel_msg;
+	struct msg room __attribute__((uninitialized)), *msg = &room;
 	const uint64_t *numbers = (const uint64_t *)(const void *)w->cancels.data;
 	if (!net_ready(c))
 		return;
@@ -122,9 +124,9 @@ static void drop_over(struct hlk *c)
 void caller_flush(struct hlk *c)
 {
 	struct caller *w = &c->caller;
+	batch_close(c);
 	if (w->stale)
 		drop_over(c);
-	batch_close(c);
 	cancels_close(c);
 	if (w->unsent.len == 0 || !net_ready(c))
 		return;
@@ -208,7 +210,8 @@ static struct pending_call *pending_new(struct hlk *c, uint64_t number, hlk_answ
 		ENSURE((p = malloc(sizeof *p)) != NULL);
 	*p = (struct pending_call){ .fn = fn, .ctx = ctx, .deadline_ms = c->now_ms + deadline_ms, .number = number, .told = number };
 	map64_add(&w->pending, number, (uint64_t)(uintptr_t)p, &w->map_memory);
-	w->next_deadline_ms = MIN_OF(w->next_deadline_ms, p->deadline_ms);
+	p->addressed = w->batch.to.session != 0;
+	alarm_set(&w->deadlines, &p->alarm, p->deadline_ms);
 	return p;
 }
 
@@ -225,7 +228,7 @@ int hlk_call(struct hlk *c, const struct hlk_call_options *o, const void *payloa
 		return error_set(c, HLK_CLOSED, "call: the client is being closed");
 	if (spill_needed(c, size, 0))
 		return call_spilled(c, o, span_of(payload, size), fn, ctx, number_out);
-	if (!fits_batch(b, o, deadline_ms, c->now_ms + deadline_ms, size) || size > c->session.payload_max) {
+	if (!fits_batch(b, o, deadline_ms, client_now(c) + deadline_ms, size) || size > c->session.payload_max) {
 		struct address to;
 		int code = options_check(c, o, size, &to);
 		if (code == HLK_OK)
@@ -277,6 +280,7 @@ static void finish(struct hlk *c, struct pending_call *p, const struct hlk_answe
 	void *ctx = p->ctx;
 	if (!answer->more) {
 		spilled_free(c, p);
+		alarm_set(&w->deadlines, &p->alarm, INT64_MAX);
 		w->stale = w->stale || p->number >= w->sent_below; /* what would ask for it is not to leave any more */
 		map64_remove(&w->pending, map64_find(&w->pending, p->number));
 		p->free = w->free;
@@ -315,9 +319,10 @@ static bool was_sent(const struct hlk *c, const struct pending_call *p)
 	return p->number < c->caller.sent_below;
 }
 
-static bool is_over(const struct hlk *c, const struct pending_call *p)
+static bool is_addressed(const struct hlk *c, const struct pending_call *p)
 {
-	return p->deadline_ms + (was_sent(c, p) ? LATE_MS : 0) <= c->now_ms;
+	(void)c;
+	return p->addressed;
 }
 
 static bool any(const struct hlk *c, const struct pending_call *p)
@@ -338,19 +343,23 @@ void caller_down(struct hlk *c)
 		finish_all(c, HLK_NETWORK, "the connection broke with the call under way; it may have been carried out", was_sent);
 }
 
+void caller_moved(struct hlk *c, const char *why)
+{
+	finish_all(c, HLK_NOT_DELIVERED, why, is_addressed);
+}
+
 void caller_timers(struct hlk *c)
 {
 	struct caller *w = &c->caller;
-	if (w->next_deadline_ms > c->now_ms)
-		return;
-	finish_all(c, HLK_TIMEOUT, "no answer within the deadline", is_over);
-	w->next_deadline_ms = INT64_MAX;
-	for (uint32_t i = 0; i < w->pending.cap; i++) {
-		const struct pending_call *p = (const struct pending_call *)(uintptr_t)w->pending.slots[i].value;
-		if (!w->pending.slots[i].key)
+	for (struct alarm *due; (due = alarms_take(&w->deadlines, c->looked_ms));) {
+		struct pending_call *p = CONTAINER_OF(due, struct pending_call, alarm);
+		if (was_sent(c, p) && c->looked_ms < p->deadline_ms + LATE_MS) {
+			alarm_set(&w->deadlines, due, p->deadline_ms + LATE_MS);
 			continue;
-		int64_t at = p->deadline_ms + (was_sent(c, p) ? LATE_MS : 0);
-		w->next_deadline_ms = MIN_OF(w->next_deadline_ms, MAX_OF(at, c->now_ms + 1));
+		}
+		if (was_sent(c, p))
+			buf_append(&w->cancels, &p->number, sizeof p->number);
+		finish_with(c, p, HLK_TIMEOUT, "no answer within the deadline");
 	}
 }
 
@@ -414,6 +423,7 @@ void caller_close(struct hlk *c, bool tell)
 	}
 	batch_drop(&w->batch);
 	map64_free(&w->pending, &w->map_memory);
+	free(w->deadlines.at);
 	buf_free(&w->unsent);
 	buf_free(&w->waiting);
 	buf_free(&w->cancels);
@@ -493,9 +503,10 @@ static struct pending_call *begin_alone(struct hlk *c, const struct hlk_call_opt
 		code = batch_open(c, o, deadline_ms, &to);
 	if (code != HLK_OK)
 		return NULL;
+	struct pending_call *p = pending_new(c, SPILLED | ++w->last_spilled, fn, ctx, deadline_ms);
 	*out = w->batch;
 	w->batch = (struct call_batch){ 0 };
-	return pending_new(c, SPILLED | ++w->last_spilled, fn, ctx, deadline_ms);
+	return p;
 }
 
 static int call_spilled(struct hlk *c, const struct hlk_call_options *o, struct span payload, hlk_answer_fn *fn, void *ctx,
@@ -571,7 +582,6 @@ int hlk_call_wait(struct hlk *c, const struct hlk_call_options *options, const v
 {
 	struct waiting w = { .out = out, .c = c };
 	int code = client_may_block(c);
-	(void)client_now(c);
 	if (code == HLK_OK)
 		code = hlk_call(c, options, payload, size, take_answer, &w, NULL);
 	if (code != HLK_OK)

@@ -1,25 +1,25 @@
-/* clientlib/client/client.c: the client as a whole: opening, closing, one step, and waiting for the next. In the flow: around it.
+/* clientlib/client/client.c: the client as a whole: opening, closing, and one step. In the flow: loop.c -> CLIENT.
  *
- *   hlk_process: net_step (connect, read, callbacks) -> timers -> flush -> arm the timer
+ *   client_step: net_step (connect, read, callbacks) -> timers -> flush
  *
- * 1. One descriptor, an epoll set with socket, timer and wake-up inside, stands for everything that can become due.
- * 2. After every step the timer is armed for the earliest deadline; what is due without a deadline arms it for now.
- * 3. Every blocking call is a loop over client_wait with its own condition and deadline. */
+ * 1. Every blocking call is a loop over client_wait with its own condition and deadline. */
 #include <errno.h>
-#include <sys/epoll.h>
-#include <sys/eventfd.h>
 #include <sys/random.h>
-#include <sys/timerfd.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "client.h"
 
-int64_t client_now(struct hlk *c)
+int64_t client_clock_ms(void)
 {
 	struct timespec t;
 	(void)clock_gettime(CLOCK_MONOTONIC, &t);
-	c->now_ms = (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+	return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+}
+
+int64_t client_now(struct hlk *c)
+{
+	c->now_ms = client_clock_ms();
 	return c->now_ms;
 }
 
@@ -53,23 +53,6 @@ static char *name_or_process(const char *name)
 	return strndup(name && *name ? name : program_invocation_short_name, LIMIT_NAME_BYTES);
 }
 
-static bool watch(struct hlk *c, int fd)
-{
-	struct epoll_event event = { .events = EPOLLIN, .data.fd = fd };
-	return fd >= 0 && epoll_ctl(c->epoll_fd, EPOLL_CTL_ADD, fd, &event) == 0;
-}
-
-static int open_descriptors(struct hlk *c, struct hlk_error *error)
-{
-	c->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
-	c->timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
-	c->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-	if (c->epoll_fd >= 0 && watch(c, c->timer_fd) && watch(c, c->wake_fd))
-		return HLK_OK;
-	error_fill(error, HLK_RESOURCE_EXHAUSTED, "a client needs four descriptors: %s", strerror(errno));
-	return HLK_RESOURCE_EXHAUSTED;
-}
-
 static void set_options(struct hlk *c, const struct hlk_options *o)
 {
 	c->backoff_min_ms = o->backoff_min_ms ? o->backoff_min_ms : 50;
@@ -83,9 +66,8 @@ static void set_options(struct hlk *c, const struct hlk_options *o)
 	c->producer.next_seq = c->producer.resolved_below = 1;
 	c->session.payload_max = LIMIT_PAYLOAD_BYTES;
 	c->session.frame_payload_max = LIMIT_FRAME_PAYLOAD;
-	c->results.next_deadline_ms = c->blobs.due_ms = INT64_MAX;
+	c->blobs.due_ms = INT64_MAX;
 	c->events.last = &c->events.first;
-	c->caller.next_deadline_ms = INT64_MAX;
 	c->caller.next = c->caller.sent_below = 1;
 	if (o->session) {
 		memcpy(c->session.id, o->session, sizeof c->session.id);
@@ -96,10 +78,7 @@ static void set_options(struct hlk *c, const struct hlk_options *o)
 static void free_client(struct hlk *c)
 {
 	net_free(c);
-	const int fds[] = { c->epoll_fd, c->timer_fd, c->wake_fd };
-	for (size_t i = 0; i < COUNT_OF(fds); i++)
-		if (fds[i] >= 0)
-			(void)close(fds[i]);
+	loop_leave(c);
 	explicit_bzero(c->session.id, sizeof c->session.id);
 	free(c->name);
 	token_set(c, NULL, 0);
@@ -114,7 +93,7 @@ static void free_client(struct hlk *c)
 
 static int start(struct hlk *c, const struct hlk_options *o, struct hlk_error *error)
 {
-	int code = open_descriptors(c, error);
+	int code = loop_join(c, o->beside, error);
 	if (code == HLK_OK)
 		code = net_parse_urls(c, o->url, error);
 	if (code != HLK_OK)
@@ -151,8 +130,6 @@ static int start(struct hlk *c, const struct hlk_options *o, struct hlk_error *e
 	return HLK_OK;
 }
 
-static void arm(struct hlk *c);
-
 int hlk_open(const struct hlk_options *options, struct hlk **out, struct hlk_error *error)
 {
 	*out = NULL;
@@ -163,8 +140,7 @@ int hlk_open(const struct hlk_options *options, struct hlk **out, struct hlk_err
 		error_fill(error, HLK_MEMORY, "out of memory");
 		return HLK_MEMORY;
 	}
-	c->epoll_fd = c->timer_fd = c->wake_fd = c->link.fd = -1;
-	c->armed_ms = INT64_MAX;
+	c->link.fd = -1;
 	set_options(c, options);
 	int code = start(c, options, error);
 	if (code != HLK_OK) {
@@ -172,7 +148,7 @@ int hlk_open(const struct hlk_options *options, struct hlk **out, struct hlk_err
 		return code;
 	}
 	c->link.due_ms = client_now(c); /* the first hlk_process dials */
-	arm(c);
+	loop_plan(c);
 	*out = c;
 	return HLK_OK;
 }
@@ -208,20 +184,20 @@ int hlk_ready_wait(struct hlk *c, int timeout_ms)
 static bool closing_waits(const struct hlk *c)
 {
 	return c->producer.unresolved > 0 || c->events.unanswered > 0 || c->worker.undone > 0 || c->worker.item_count > 0 ||
-	       c->worker.spills;
+	       c->worker.spills || c->holder.queued > 0 || c->holder.items.len > 0 || (net_ready(c) && net_full(c));
 }
 
 void hlk_close(struct hlk *c, int timeout_ms)
 {
 	if (!c)
 		return;
-	ENSURE(!c->in_step); /* not from a callback */
+	ENSURE(!c->loop->in_step); /* not from a callback */
 	c->closing = true;
 	int64_t deadline = client_deadline(c, timeout_ms);
-	worker_retire(c);
+	entries_retire(c);
 	while (closing_waits(c) && client_wait(c, deadline) == HLK_OK)
 		;
-	c->in_step = true;
+	c->in_step = c->loop->in_step = true;
 	blob_close(c, true);
 	producer_close(c, true);
 	results_close(c, true);
@@ -243,12 +219,10 @@ void hlk_close(struct hlk *c, int timeout_ms)
 	publish_close(c);
 	blob_close(c, false);
 	shape_close(c);
+	c->loop->in_step = false;
+	if (c->loop->clients > 1)
+		hlk_wake(c); /* its last callbacks may have given others something to send */
 	free_client(c);
-}
-
-int hlk_fd(struct hlk *c)
-{
-	return c->epoll_fd;
 }
 
 bool hlk_connected(const struct hlk *c)
@@ -256,31 +230,9 @@ bool hlk_connected(const struct hlk *c)
 	return net_ready(c);
 }
 
-void hlk_wake(struct hlk *c)
+int64_t client_next_due(struct hlk *c)
 {
-	const uint64_t one = 1;
-	int saved = errno;
-	ssize_t written = write(c->wake_fd, &one, sizeof one); /* full means that a wake-up is due anyway */
-	(void)written;
-	errno = saved;
-}
-
-void client_touch(struct hlk *c)
-{
-	if (!c->in_step)
-		hlk_wake(c);
-}
-
-static void drain(int fd)
-{
-	uint64_t count;
-	ssize_t got = read(fd, &count, sizeof count);
-	(void)got;
-}
-
-static void arm(struct hlk *c)
-{
-	int64_t due = MIN_OF(net_next_due(c), MIN_OF(c->results.next_deadline_ms, c->caller.next_deadline_ms));
+	int64_t due = MIN_OF(net_next_due(c), MIN_OF(alarms_next(&c->results.deadlines), alarms_next(&c->caller.deadlines)));
 	if (net_ready(c))
 		due = MIN_OF(due, c->blobs.due_ms);
 	if (c->worker.serve_again_ms && net_ready(c))
@@ -288,25 +240,22 @@ static void arm(struct hlk *c)
 	if (c->worker.again_ms)
 		due = MIN_OF(due, c->worker.again_ms);
 	bool written = c->producer.none_frames > 0 && c->producer.held_count == 0 && net_ready(c) && c->link.out.len == 0 && !net_full(c);
-	if (c->due || written || c->worker.dropped_count > 0 || c->producer.head || c->worker.item_count > 0 || c->events.topic)
-		due = 0;
-	if (due == c->armed_ms)
-		return;
-	c->armed_ms = due;
-	struct itimerspec spec = { .it_value = { 0 } };
-	if (due != INT64_MAX && due <= c->now_ms) {
-		spec.it_value.tv_nsec = 1; /* in the past: at once */
-	} else if (due != INT64_MAX) {
-		spec.it_value.tv_sec = due / 1000;
-		spec.it_value.tv_nsec = due % 1000 * 1000000 + 1;
-	}
-	(void)timerfd_settime(c->timer_fd, TFD_TIMER_ABSTIME, &spec, NULL);
+	bool collected = c->touched || c->producer.head || c->worker.item_count > 0 || c->events.topic;
+	return c->due || written || collected || c->worker.dropped_count > 0 ? 0 : due;
 }
 
 void client_flush(struct hlk *c)
 {
+	if (c->flushing) { /* by a callback of it: the next step sends what that has said */
+		c->due = true;
+		return;
+	}
+	beat_hold(c);
+	c->flushing = true;
+	c->touched = false;
 	producer_flush(c);
-	worker_flush(c);
+	report_flush(c);
+	entries_flush(c);
 	results_flush(c);
 	subscribe_flush(c);
 	publish_flush(c);
@@ -316,55 +265,32 @@ void client_flush(struct hlk *c)
 	holder_flush(c);
 	blob_flush(c); /* behind all else, and only as much as the socket takes */
 	net_write(c);
+	c->flushing = false;
+	beat_release(c);
 }
 
-int hlk_flush(struct hlk *c)
+void client_step(struct hlk *c)
 {
-	client_flush(c);
-	arm(c);
-	return HLK_OK;
-}
-
-int hlk_process(struct hlk *c)
-{
-	if (c->in_step)
-		return error_set(c, HLK_WRONG_STATE, "hlk_process is not for callbacks: they run inside it");
-	c->in_step = true;
-	drain(c->wake_fd);
-	if (c->armed_ms <= client_now(c)) {
-		drain(c->timer_fd);
-		c->armed_ms = -1; /* has fired: whatever comes next is armed anew */
-	}
 	c->due = false;
+	c->looked_ms = client_now(c);
 	net_step(c);
 	client_now(c);
 	net_timers(c);
-	results_timers(c);
-	caller_timers(c);
 	report_timers(c);
 	blob_step(c);
+	if (!c->handlers.under) {
+		results_timers(c);
+		caller_timers(c);
+		handlers_run(c);
+		entries_sweep(c);
+	}
 	client_flush(c);
 	producer_written(c);
-	c->in_step = false;
-	arm(c);
-	return HLK_OK;
-}
-
-int hlk_run(struct hlk *c, int timeout_ms)
-{
-	if (c->in_step)
-		return error_set(c, HLK_WRONG_STATE, "hlk_run is not for callbacks: they run inside it");
-	client_flush(c);
-	client_now(c);
-	arm(c);
-	struct epoll_event events[4];
-	(void)epoll_wait(c->epoll_fd, events, COUNT_OF(events), timeout_ms);
-	return hlk_process(c);
 }
 
 int client_may_block(struct hlk *c)
 {
-	if (c->in_step)
+	if (c->loop->in_step)
 		return error_set(c, HLK_WRONG_STATE, "blocking calls are not for callbacks");
 	return HLK_OK;
 }

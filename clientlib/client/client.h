@@ -6,13 +6,14 @@
  * net.c moves bytes and knows nodes, sockets and timers; session.c knows frames and the handshake; producer.c, results.c,
  * worker.c with report.c, and admin.c each own one conversation and keep what must be said again after a reconnect.
  *
- * 1. Nothing here blocks but epoll_wait in client.c. The resolver, which does, has a thread of its own (resolve.c).
+ * 1. Nothing here blocks but loop.c and handlers.c. The resolver, which does, has a thread of its own (resolve.c).
  * 2. Callbacks run from session_frame and from client_step only. A callback may do anything but close and block, so after
  *    each one every pointer into a growing array must be looked up again.
  * 3. A connection that fails while frames are being read or written is only marked (link_fail); net_step takes it down.
  * 4. What was promised to the caller lives in these structs, never in the connection: losing it loses nothing. */
 #pragma once
 
+#include <pthread.h>
 #include <stdatomic.h>
 
 #include "clientlib/mock/mock.h"
@@ -23,6 +24,9 @@
 #include "wire/tls/tls.h"
 #include "sized_impl.h"
 #define HLK_PLAIN
+#include "alarm.h"
+#include "wire/base/chain.h"
+#include "wire/msg/later.h"
 #include "clientlib/hillock.h"
 #include "resolve.h"
 
@@ -41,6 +45,17 @@ enum {
 	SPILL_BYTES_MAX = 64 << 20,   /* copies of payloads that go up; then hlk_submit says HLK_AGAIN */
 	MAP_ERROR_TEXT = 512,
 };
+
+/* Room for item `count` of an array that grows as it is needed. */
+static inline void *array_room(void *at, uint32_t *cap, uint32_t count, size_t size)
+{
+	if (count < *cap)
+		return at;
+	*cap = MAX_OF(2 * *cap, 4u);
+	at = realloc(at, size_mul(*cap, size));
+	ENSURE(at != NULL);
+	return at;
+}
 
 /* What was there, or NULL. */
 static inline void *ids_take(struct map64 *m, uint64_t id)
@@ -96,7 +111,7 @@ struct session {
 	uint32_t blob_above, blob_chunk; /* above 0: the broker keeps blobs; 0 before the first connection, too */
 	uint64_t blob_max;
 	char *node, *broker;
-	uint64_t address, store;
+	uint64_t address, store, features;
 };
 
 struct hlk_head {
@@ -105,6 +120,7 @@ struct hlk_head {
 	enum hlk_confirm confirm;
 	bool alone;                      /* has a key: one task per frame */
 	bool child;                      /* has a parent, which this client holds */
+	bool numbers;                    /* names tasks by their numbers */
 	bool want_result, want_updates;
 	uint32_t reach;                  /* how far back it refers */
 };
@@ -135,15 +151,15 @@ struct producer {
 	uint64_t told_below;             /* the highest resolved_below in a frame */
 	bool children;                   /* there were frames with parents */
 	uint32_t reach;                  /* of all heads so far: what they refer to is not given up as resolved */
-	uint32_t batch_count;
+	uint32_t batch_count, sizes_cap;
 	uint32_t *sizes;
 	struct buf payload;
 };
 
 struct await {
-	struct await *next;              /* of the same task */
+	struct await *next, *prev;       /* of the same task */
 	uint64_t task;
-	int64_t deadline_ms;             /* INT64_MAX: never */
+	struct alarm deadline;
 	uint32_t correlation;            /* of the AWAIT that asked for it last; 0 = none */
 	hlk_result_fn *fn;
 	void *ctx;
@@ -160,13 +176,23 @@ struct results {
 	void *update_ctx;
 	bool blind;                      /* want_result without a confirm was asked for: ids are not known */
 	struct u64_list ask, forget;     /* not sent yet */
-	int64_t next_deadline_ms;
+	struct alarms deadlines;
 	struct buf kept;                 /* what hlk_await_wait gave out */
 };
 
+/* Of one entry, or of all of a pool. */
+struct credit { uint64_t pool; uint32_t refs, limit, granted, held; }; /* granted: what the broker may still send */
+/* What the directory says of an entry. */
+struct description { char *params, **vnets, **hot; uint32_t vnet_count, hot_count, capacity, cost; };
 struct entry {
-	uint32_t id, credit, granted, held; /* granted: what the broker may still send */
+	uint32_t id, held, calls;        /* tasks and calls that name it */
+	struct credit *credit;
 	uint64_t taken, max;             /* delivered so far, and how many may be */
+	uint64_t received;               /* in this connection */
+	struct description *is, *was;    /* was: to go back to, until the broker has taken the other; or NULL */
+	uint32_t item, since;            /* its place in the last SERVE, from 1; the first SERVE that said it so, 0 = none yet */
+	int refused;                     /* why it is left out of SERVE; 0 = it is not */
+	bool stands;                     /* the broker has taken it */
 	char *service;
 	bool by_queue, manual_start, gone, fast;
 	bool bridged;                    /* it stands for one elsewhere: see bridge.c */
@@ -174,8 +200,8 @@ struct entry {
 	hlk_signal_fn *signal;
 	hlk_call_fn *call, *call_cancelled;
 	void *ctx;
-	char *params, **vnets, **hot, **call_types;
-	uint32_t vnet_count, hot_count, call_type_count, capacity, cost;
+	char **call_types;
+	uint32_t call_type_count;
 	size_t fetch;                    /* blobs up to this size come before the handler is called */
 	char *reference_type;
 	uint32_t above;                  /* results of more bytes are known to be refused inline; 0 = nothing is known */
@@ -195,7 +221,8 @@ struct hlk_task {
 	struct entry *entry;
 	void *ctx;
 	uint32_t epoch;
-	bool started, lost, paused;
+	bool started, lost, paused, known; /* known: to its handler */
+	struct chain_node waiting;       /* for its handler; a known one: to be told that it is lost */
 	uint32_t progress;               /* millionths, as last said */
 	uint32_t next_yield;
 	uint32_t fetch;                  /* the transfer that brings its payload; until then the handler does not know of it */
@@ -204,7 +231,7 @@ struct hlk_task {
 	struct hlk_task_info info;
 };
 
-struct report_key { struct task_ref ref; uint32_t number; uint8_t verb; bool done, blob; }; /* number: of a yield */
+struct report_key { struct task_ref ref; uint32_t number; uint8_t verb; bool done, blob, ours; }; /* number: of a yield */
 /* A REPORT frame with settling verbs, kept until each is acknowledged. */
 struct report_frame {
 	struct report_frame *next;
@@ -219,7 +246,9 @@ struct worker {
 	struct entry **entries;          /* by id */
 	uint32_t entry_count, last_entry;
 	bool serve_dirty, credit_dirty, held_due; /* held_due: the next SERVE says what we hold */
-	uint32_t serve_correlation;
+	bool any_gone, draining;
+	struct entry *running;           /* that of hlk_worker_run */
+	uint32_t serve_correlation;      /* of the last one, until it is answered */
 	int serve_code;
 	char serve_text[256];
 	int64_t serve_again_ms;          /* 0, or when a blocked client asks again */
@@ -229,7 +258,7 @@ struct worker {
 	void **slabs;
 	uint32_t slab_count;
 	struct report_item *items;       /* of the batch that is being collected */
-	uint32_t item_count, item_kept;
+	uint32_t item_count, item_kept, item_cap;
 	struct buf payload;
 	struct report_frame *first, *last, *cursor;
 	struct spilled_report *spills;   /* in the order in which they were made */
@@ -285,7 +314,7 @@ struct events {
 	struct hlk_topic *topic;         /* of the batch that is being collected; NULL = none */
 	struct published_slot *slots;
 	uint32_t *sizes;
-	uint32_t count;
+	uint32_t count, slots_cap, sizes_cap;
 	bool confirm;
 	struct buf payload;
 	struct publish_frame *first, **last;
@@ -330,16 +359,17 @@ struct caller {
 	struct buf waiting;              /* struct call_frame of each CALL in `unsent` */
 	bool stale;                      /* calls that were not sent are over: see drop_over */
 	uint32_t refused;                /* the CALL that is being refused as a whole */
-	int64_t next_deadline_ms;
-	struct msg cancel_msg;
+	struct alarms deadlines;
 };
 struct holder {
 	struct hlk_call *live, *free;
+	struct map64 numbers;            /* of this connection -> struct hlk_call */
 	struct buf items, payload;       /* answers of this step */
+	uint64_t queued;                 /* bytes of answers that wait for credit or an upload */
 	uint32_t connection;             /* grows with each that is lost */
 };
 struct watch;
-struct directory { struct watch *watches; uint32_t last; };
+struct directory { struct watch *watches, *telling; uint32_t last; };
 struct client_binding;
 struct bindings { struct client_binding *first; uint32_t last; };
 
@@ -357,6 +387,28 @@ struct blobs {
 	struct shape *shapes;
 };
 
+/* What clients that are beside each other have in common. */
+struct loop {
+	int epoll_fd, timer_fd, wake_fd;
+	uint32_t clients;
+	int64_t armed_ms;
+	struct alarms due;
+	bool in_step, woken, polled;     /* polled: the program has asked for the descriptor */
+	struct buf spare_in;             /* lent to whoever reads */
+	uint8_t *spare_tls;
+	bool beating;                    /* beat.c: the lock is in use */
+	uint32_t holds;
+	pthread_mutex_t lock;
+};
+
+struct handlers {
+	bool running, under;             /* one is; and a step under it */
+	bool refused;                    /* it has had an HLK_AGAIN */
+	struct chain tasks, calls;       /* that wait for theirs */
+	struct buf later;                /* frames that wait */
+	struct buf read;                 /* link.in as it was before the first step under it */
+};
+
 struct mock;
 struct hlk {
 	struct hlk_error error;
@@ -371,12 +423,18 @@ struct hlk {
 	uint32_t node_count, backoff_min_ms, backoff_max_ms;
 	void (*state)(struct hlk *c, bool connected, const char *detail, void *ctx);
 	void *state_ctx;
-	int epoll_fd, timer_fd, wake_fd;
-	int64_t now_ms, armed_ms;
+	struct loop *loop;
+	struct alarm alarm;
+	struct chain_node stepping;
+	struct { struct chain_node node; int64_t every_ms; } beat;
+	struct handlers handlers;
+	int64_t now_ms;
+	int64_t looked_ms;               /* what had come by then is read: silence is judged by this, not by how long handlers took */
 	int timeout_ms;
 	uint64_t random;
 	uint32_t correlation;
 	bool in_step, due;               /* due: there is work that no descriptor shows */
+	bool touched, flushing;          /* touched: something was put aside since the last flush */
 	bool closing;                    /* takes nothing new any more */
 	struct link link;
 	struct session session;
@@ -391,7 +449,6 @@ struct hlk {
 	struct admin admin;
 	struct many *many;               /* of many.c, during a call */
 	struct blobs blobs;
-	struct msg msg;                  /* the frame being read: large, so not on the stack */
 	struct mock *mock;
 	uint32_t retry_after_ms;         /* said in the last refusal that said one */
 	bool payload_differs;            /* of the last submission that was waited for */
@@ -402,6 +459,7 @@ int error_set(struct hlk *c, int code, const char *format, ...) PRINTF_LIKE(3, 4
 void error_fill(struct hlk_error *error, int code, const char *format, ...) PRINTF_LIKE(3, 4);
 
 /* ---- client.c ---- */
+int64_t client_clock_ms(void);
 int64_t client_now(struct hlk *c);     /* reads the clock and remembers it */
 uint64_t client_random(struct hlk *c);
 uint32_t client_correlation(struct hlk *c);
@@ -411,8 +469,43 @@ int client_wait(struct hlk *c, int64_t deadline_ms); /* one turn of a blocking c
 void client_touch(struct hlk *c);
 int client_may_block(struct hlk *c);
 void client_flush(struct hlk *c);      /* everything collected goes to link.out and on to the socket */
+void client_step(struct hlk *c);
+int64_t client_next_due(struct hlk *c);
+
+/* ---- loop.c ---- */
+int loop_join(struct hlk *c, struct hlk *beside, struct hlk_error *error);
+void loop_leave(struct hlk *c);
+void loop_plan(struct hlk *c);         /* when it is due may have changed */
+
+/* ---- handlers.c ---- */
+void handlers_frame(struct hlk *c, const struct frame *frame, struct span bytes);
+void handlers_run(struct hlk *c);      /* those that wait */
+void handler_enter(struct hlk *c);
+void handler_leave(struct hlk *c);
+/* There is no room for what the program says. True: the client has taken a step; look again. False: answer HLK_AGAIN. */
+struct handler_wait { bool must; uint32_t steps; int64_t until_ms; }; /* must: wait, also in an event loop */
+bool handler_wait(struct hlk *c, struct handler_wait *w);
+
+/* ---- beat.c ---- */
+void beat_begin(struct hlk *c);
+void beat_up(struct hlk *c);
+void beat_end(struct hlk *c);
+
+/* Around whatever a handler can reach that touches the connection. */
+static inline void beat_hold(struct hlk *c)
+{
+	if (c->loop->beating && c->loop->holds++ == 0)
+		(void)pthread_mutex_lock(&c->loop->lock);
+}
+
+static inline void beat_release(struct hlk *c)
+{
+	if (c->loop->beating && --c->loop->holds == 0)
+		(void)pthread_mutex_unlock(&c->loop->lock);
+}
 
 /* ---- net.c ---- */
+bool net_beat(struct hlk *c, int64_t now_ms); /* from the thread of beat.c. False: more is to be sent soon */
 int net_parse_urls(struct hlk *c, const char *urls, struct hlk_error *error);
 void net_free(struct hlk *c);
 void net_step(struct hlk *c);          /* connects, takes down what failed, reads */
@@ -422,7 +515,7 @@ int64_t net_next_due(struct hlk *c);
 void net_fail(struct hlk *c, int code, const char *format, ...) PRINTF_LIKE(3, 4); /* marks the connection as failed */
 void net_close(struct hlk *c);
 static inline bool net_ready(const struct hlk *c) { return c->link.state == LINK_READY && !c->link.failed; }
-void net_queue(struct hlk *c, struct span bytes); /* whole frames */
+uint64_t net_queue(struct hlk *c, struct span bytes); /* whole frames; returns link.queued_total */
 bool net_full(const struct hlk *c);   /* the socket takes nothing more for now */
 
 /* ---- net_tls.c: between net.c and the socket, where the url says tls:// ---- */
@@ -438,6 +531,7 @@ void net_tls_drop(struct hlk *c, bool tell); /* tell: close_notify is sent, if t
 /* ---- session.c ---- */
 void session_say_hello(struct hlk *c);
 void session_frame(struct hlk *c, const struct frame *frame);
+void session_handled(struct hlk *c, const struct frame *frame); /* one whose callbacks are handlers */
 void session_down(struct hlk *c);      /* the connection is gone */
 void session_heartbeat(struct hlk *c);
 int64_t session_next_due(const struct hlk *c);
@@ -450,7 +544,8 @@ void producer_children(struct hlk *c); /* before a report, which may end a paren
 void producer_down(struct hlk *c);
 bool producer_more(struct hlk *c);     /* queues frames until the connection is full; false: there were none */
 void producer_confirms(struct hlk *c, const struct msg_confirms *m);
-int producer_check(struct hlk *c, const struct hlk_head *head); /* is there room for one more? */
+void producer_moved(struct hlk *c, const char *why); /* to another store: numbers of tasks mean others now */
+int producer_check(struct hlk *c, const struct hlk_head *head, size_t size); /* is there room for one more? */
 bool producer_spill_again(struct hlk *c, struct submit_frame *f, uint64_t seq, const struct confirm_run *run);
 void producer_spill_free(struct hlk *c, struct submit_frame *f);
 struct submit_frame *producer_frame(struct hlk *c, struct hlk_head *head, hlk_submit_fn *fn, void *ctx); /* one task, held */
@@ -469,26 +564,35 @@ void results_updates(struct hlk *c, const struct msg_updates *m, struct span pay
 void results_frame(struct hlk *c, const struct msg_results *m, struct span payload);
 bool results_refused(struct hlk *c, uint32_t correlation, int code, struct span text);
 void results_give(struct hlk *c, const struct hlk_result *result); /* to those who wait for it */
+void results_moved(struct hlk *c, const char *why);
 void results_timers(struct hlk *c);
 void results_close(struct hlk *c, bool tell);
 
+/* ---- entry.c ---- */
+struct entry *worker_entry(struct hlk *c, uint32_t id); /* NULL: there is none */
+uint32_t entry_room(const struct entry *e); /* for how many more tasks */
+void entry_hold(struct hlk *c, struct entry *e, int more); /* tasks that count against its credit */
+void entries_flush(struct hlk *c);
+void entries_up(struct hlk *c, bool resumed);
+bool entries_taken(struct hlk *c, uint32_t correlation); /* is this REPLY that to a SERVE? */
+void entries_refused(struct hlk *c, uint32_t correlation, uint32_t item, int code, struct span text);
+void entries_retire(struct hlk *c);    /* no more tasks: what is on its way is given back */
+void entries_sweep(struct hlk *c);     /* frees those that are gone; not under a callback */
+
 /* ---- worker.c ---- */
-void worker_flush(struct hlk *c);
 void worker_up(struct hlk *c, bool resumed, bool keeps); /* keeps: the broker, restarted, knows who held what */
+void worker_moved(struct hlk *c);
+struct task_ref *worker_held(const struct worker *w, uint32_t *count); /* their tokens; the caller frees it */
 void worker_deliver(struct hlk *c, const struct frame *frame);
+void worker_run_handlers(struct hlk *c);
 void worker_signals(struct hlk *c, const struct msg_signals *m);
-bool worker_refused(struct hlk *c, uint32_t correlation, int code, struct span text);
-void worker_blocked(struct hlk *c, struct span text); /* the operator has: nothing that was declared stands */
 void worker_lost(struct hlk *c, const struct task_ref *ref); /* a start or extension was refused */
-void worker_retire(struct hlk *c);     /* no more tasks: what is on its way is given back */
 void worker_close(struct hlk *c);
 void task_free(struct hlk_task *task);
-void worker_hand_over(struct hlk *c, struct hlk_task *task); /* a task whose payload has come */
-
-struct entry *worker_entry(struct hlk *c, uint32_t id); /* NULL: there is none */
 
 /* ---- caller.c ---- */
 void caller_flush(struct hlk *c);
+void caller_moved(struct hlk *c, const char *why);
 void caller_down(struct hlk *c);
 void caller_timers(struct hlk *c);
 void caller_answers(struct hlk *c, const struct msg_answer *m, struct span payload);
@@ -501,7 +605,8 @@ void holder_invoke(struct hlk *c, const struct frame *frame);
 void holder_cancelled(struct hlk *c, const struct msg_call_cancel *m);
 /* hlk_answer and its sisters in one, with the number of the holder's own whatever the code. */
 int holder_answer(struct hlk_call *call, const struct hlk_answer *answer);
-bool holder_uses(const struct hlk *c, const struct entry *e); /* a call to it is not answered */
+void holder_credit(struct hlk *c, const struct msg_call_credit *m);
+void holder_run_handlers(struct hlk *c);
 void holder_down(struct hlk *c);
 void holder_close(struct hlk *c);
 
@@ -523,6 +628,7 @@ void directory_close(struct hlk *c);
 /* Adds one report to the batch. Copies `data`. */
 void report_add(struct hlk_task *task, const struct report_item *item, struct span data);
 void report_flush(struct hlk *c);
+void report_moved(struct hlk *c);
 void report_up(struct hlk *c);
 void report_reported(struct hlk *c, const struct msg_reported *m);
 bool report_refused(struct hlk *c, uint32_t correlation, int code);
@@ -546,7 +652,7 @@ static inline bool report_parts_wait(const struct hlk *c) { return c->producer.h
 /* A report was refused because of what its bytes are. True: it is made again in another form. */
 bool report_spill_again(struct hlk *c, const struct report_frame *f, const struct report_key *key, int code);
 uint32_t report_spill_refs(const struct worker *w, struct task_ref *out); /* of settled tasks; at most spill_count */
-void report_spill_close(struct hlk *c);
+void report_spill_close(struct hlk *c, bool tell);
 
 /* ---- fetch.c: what a payload needs before a handler may see it ---- */
 /* False: the handler may be called. Else it is called later, or the task (the call) was refused. */
@@ -575,8 +681,6 @@ void publish_close(struct hlk *c);
 
 /* ---- subscribe.c ---- */
 void subscribe_flush(struct hlk *c);
-/* What it will have in the next connection; nothing is sent. */
-void subscription_window(struct hlk *c, uint32_t subscription, uint32_t window);
 void subscribe_up(struct hlk *c);
 void subscribe_subscribed(struct hlk *c, const struct msg_subscribed *m);
 void subscribe_events(struct hlk *c, uint32_t id, const struct msg_events *m, struct span payload);

@@ -55,7 +55,9 @@ void directory_flush(struct hlk *c)
 			const struct msg msg = { .kind = FRAME_UNWATCH, .unwatch = { .watch = w->id } };
 			if (w->asked)
 				session_send(c, &msg, 0);
-			watch_free(c, w);
+			w->asked = false;
+			if (w != c->directory.telling)
+				watch_free(c, w);
 		} else if (!w->asked && !w->done) {
 			ask(c, w);
 		}
@@ -99,6 +101,7 @@ void directory_changes(struct hlk *c, const struct msg_changes *m)
 	char address[HLK_ADDRESS_BYTES];
 	const char *names[2 * LIMIT_ENTRY_TEXTS];
 	w->revision = m->revision;
+	c->directory.telling = w;
 	if (m->begin && !w->once)
 		w->fn(c, w->id, HLK_CHANGE_RESET, NULL, w->ctx);
 	for (uint32_t i = 0; i < m->count && !w->gone; i++) {
@@ -109,6 +112,7 @@ void directory_changes(struct hlk *c, const struct msg_changes *m)
 	w->done = w->done || (w->once && m->end);
 	if (m->end && !w->once && !w->gone)
 		w->fn(c, w->id, HLK_CHANGE_SYNCED, NULL, w->ctx);
+	c->directory.telling = NULL;
 }
 
 bool directory_refused(struct hlk *c, uint32_t correlation, int code, struct span text)
@@ -121,7 +125,7 @@ bool directory_refused(struct hlk *c, uint32_t correlation, int code, struct spa
 	w->done = true;
 	w->code = code;
 	(void)snprintf(w->text, sizeof w->text, "%.*s", (int)MIN_OF(text.len, 250u), (const char *)text.data);
-	if (!w->once) {
+	if (!w->once && !w->gone) {
 		(void)error_set(c, code, "directory watch: %s", w->text);
 		w->fn(c, w->id, HLK_CHANGE_REFUSED, NULL, w->ctx);
 	}
@@ -147,6 +151,8 @@ static int watch_new(struct hlk *c, const char *service, const char *where, stru
 int hlk_directory_watch(struct hlk *c, const char *service, const char *where, hlk_change_fn *fn, void *ctx, uint32_t *watch_out)
 {
 	struct watch *w;
+	if (!fn)
+		return error_set(c, HLK_INVALID_INPUT, "directory watch: needs a callback");
 	int code = watch_new(c, service, where, &w);
 	if (code != HLK_OK)
 		return code;
@@ -161,7 +167,7 @@ int hlk_directory_watch(struct hlk *c, const char *service, const char *where, h
 int hlk_directory_unwatch(struct hlk *c, uint32_t watch)
 {
 	struct watch *w = c->directory.watches;
-	while (w && (w->id != watch || w->gone))
+	while (w && (w->id != watch || w->gone || w->once))
 		w = w->next;
 	if (!w)
 		return error_set(c, HLK_NOT_FOUND, "directory: no watch %u", watch);

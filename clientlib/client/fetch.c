@@ -55,7 +55,7 @@ static void task_fetched(struct hlk *c, const struct hlk_blob_done *done, void *
 	task->info.payload = task->fetched.data;
 	task->info.size = task->fetched.len;
 	task->info.kind = HLK_INLINE;
-	worker_hand_over(c, task);
+	chain_append(&c->handlers.tasks, &task->waiting);
 }
 
 bool fetch_task(struct hlk *c, struct hlk_task *task)
@@ -108,7 +108,7 @@ static void call_fetched(struct hlk *c, const struct hlk_blob_done *done, void *
 	call->info.payload = call->fetched.data;
 	call->info.size = call->fetched.len;
 	call->info.kind = HLK_INLINE;
-	call->entry->call(c, call, call->entry->ctx);
+	chain_append(&c->handlers.calls, &call->waiting);
 }
 
 bool fetch_call(struct hlk *c, struct hlk_call *call)

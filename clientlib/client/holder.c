@@ -4,7 +4,8 @@
  * 2. hillock.Ping is answered here, exactly once, whatever the entry serves (but for one of a bridge, which passes it on). What an entry
  *    has no handler for is answered with DOES_NOT_UNDERSTAND and the type.
  * 3. Answers of one step leave in one frame.
- * 4. An answer that is too big for a frame goes up first; the parts of one call leave in their order. */
+ * 4. An answer that is too big for a frame goes up first; the parts of one call leave in their order, as the broker gives
+ *    credit for them. */
 #include "blob_impl.h"
 #include "holder_impl.h"
 
@@ -63,21 +64,31 @@ static void answer_add(struct hlk *c, uint64_t number, const struct hlk_answer *
 	client_touch(c);
 }
 
+static void spill_pop(struct hlk_call *call)
+{
+	struct spilled_answer *s = call->spills;
+	call->spills = s->next;
+	call->queued -= s->answer.size + CALL_PART_COST;
+	call->client->holder.queued -= s->answer.size + CALL_PART_COST;
+	blob_forget(call->client, s->transfer);
+	buf_free(&s->data);
+	free(s);
+}
+
 static void spills_drop(struct hlk_call *call)
 {
-	while (call->spills) {
-		struct spilled_answer *s = call->spills;
-		call->spills = s->next;
-		blob_forget(call->client, s->transfer);
-		buf_free(&s->data);
-		free(s);
-	}
+	while (call->spills)
+		spill_pop(call);
 }
 
 static void call_free(struct hlk_call *call)
 {
 	struct holder *h = &call->client->holder;
 	spills_drop(call);
+	chain_leave(&call->waiting);
+	call->entry->calls--;
+	if (ids_get(&h->numbers, call->number) == call)
+		(void)ids_take(&h->numbers, call->number);
 	blob_forget(call->client, call->fetch);
 	buf_free(&call->fetched);
 	*(call->prev ? &call->prev->next : &h->live) = call->next;
@@ -95,20 +106,29 @@ static bool is_there(const struct hlk_call *call)
 	return call->connection == call->client->holder.connection && net_ready(call->client);
 }
 
-/* What is up, in its order. The last one ends the call. */
+static bool has_credit(const struct hlk_call *call, const struct hlk_answer *a)
+{
+	return !a->more || call->credit > 0;
+}
+
+static void say(struct hlk_call *call, const struct hlk_answer *a)
+{
+	call->credit -= (int64_t)a->size + CALL_PART_COST;
+	if (is_there(call))
+		answer_add(call->client, call->number, a);
+}
+
+/* What may leave, in its order. The last one ends the call. */
 static void drain(struct hlk_call *call)
 {
-	struct hlk *c = call->client;
 	bool last = false;
-	while (call->spills && !call->spills->transfer && !last) {
-		struct spilled_answer *s = call->spills;
-		if (is_there(call))
-			answer_add(c, call->number, &(struct hlk_answer){ .data = s->data.data, .size = s->data.len, .kind = s->kind,
-									  .more = s->more });
-		last = !s->more;
-		call->spills = s->next;
-		buf_free(&s->data);
-		free(s);
+	while (call->spills && !call->spills->transfer && has_credit(call, &call->spills->answer) && !last) {
+		struct hlk_answer a = call->spills->answer;
+		a.data = call->spills->data.data;
+		a.size = call->spills->data.len;
+		say(call, &a);
+		last = !a.more;
+		spill_pop(call);
 	}
 	if (last || (call->answered && !is_there(call)))
 		call_free(call);
@@ -126,7 +146,7 @@ static void uploaded(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
 	if (done->code == HLK_OK) {
 		struct span bytes = spill_ref(&done->blob, &ref);
 		buf_append(&s->data, bytes.data, bytes.len);
-		s->kind = HLK_BLOB;
+		s->answer.kind = HLK_BLOB;
 		drain(call);
 		return;
 	}
@@ -142,13 +162,14 @@ static void uploaded(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
 
 static void spill(struct hlk_call *call, const struct hlk_answer *a, bool up)
 {
-	struct spilled_answer *s = calloc(1, sizeof *s), **at = &call->spills;
+	struct spilled_answer *s = calloc(1, sizeof *s);
 	ENSURE(s != NULL);
-	*s = (struct spilled_answer){ .call = call, .kind = a->kind, .more = a->more };
+	*s = (struct spilled_answer){ .call = call, .answer = *a };
 	buf_append(&s->data, a->data, a->size);
-	while (*at)
-		at = &(*at)->next;
-	*at = s;
+	*(call->spills ? &call->last_spill->next : &call->spills) = s;
+	call->last_spill = s;
+	call->queued += a->size + CALL_PART_COST;
+	call->client->holder.queued += a->size + CALL_PART_COST;
 	call->answered = !a->more;
 	if (up)
 		s->transfer = put_memory(call->client, buf_span(&s->data), false, uploaded, s);
@@ -161,12 +182,12 @@ static int give(struct hlk_call *call, const struct hlk_answer *a)
 	if (!up && a->size > c->session.payload_max)
 		return error_set(c, HLK_TOO_BIG, "answer: %zu bytes are over the limit of %u", a->size, c->session.payload_max);
 	bool there = is_there(call);
-	if (there && (up || (call->spills && a->code == HLK_OK))) {
+	if (there && !call->cancelled && (up || call->spills || !has_credit(call, a))) {
 		spill(call, a, up);
 		return HLK_OK;
 	}
-	if (there)
-		answer_add(c, call->number, a);
+	if (!call->cancelled || (!a->more && !up))
+		say(call, a);
 	if (!a->more)
 		call_free(call);
 	return there ? HLK_OK : error_set(c, HLK_NOT_DELIVERED, "answer: the connection that brought the call is lost");
@@ -179,12 +200,13 @@ int holder_answer(struct hlk_call *call, const struct hlk_answer *answer)
 	return give(call, &a);
 }
 
-bool holder_uses(const struct hlk *c, const struct entry *e)
+void holder_credit(struct hlk *c, const struct msg_call_credit *m)
 {
-	const struct hlk_call *call = c->holder.live;
-	while (call && call->entry != e)
-		call = call->next;
-	return call != NULL;
+	struct hlk_call *call = m->call ? ids_get(&c->holder.numbers, m->call) : NULL;
+	if (!call || call->credit > CALL_WINDOW)
+		return;
+	call->credit += m->bytes;
+	drain(call);
 }
 
 int hlk_answer(struct hlk_call *call, const void *data, size_t size)
@@ -208,6 +230,14 @@ int hlk_answer_part(struct hlk_call *call, const void *data, size_t size)
 {
 	if (!call->info.stream)
 		return error_set(call->client, HLK_WRONG_STATE, "answer: the caller did not ask for parts");
+	struct hlk *c = call->client;
+	uint64_t number = call->number, max = c->worker.running && c->handlers.running ? 2 * CALL_WINDOW : SPILL_BYTES_MAX;
+	for (struct handler_wait wait = { .must = true }; call->queued > max;) {
+		if (!handler_wait(c, &wait))
+			return error_set(c, HLK_AGAIN, "answer: the caller has not read the parts before");
+		if (!call->client || call->number != number)
+			return error_set(c, HLK_WRONG_STATE, "answer: a callback has ended the call meanwhile");
+	}
 	return give(call, &(struct hlk_answer){ .data = data, .size = size, .more = true });
 }
 
@@ -240,7 +270,9 @@ static struct hlk_call *call_new(struct hlk *c, struct entry *e, struct delivery
 	else
 		ENSURE((call = malloc(sizeof *call)) != NULL);
 	*call = (struct hlk_call){ .client = c, .next = h->live, .delivery = d, .entry = e, .number = number,
-				   .connection = h->connection };
+				   .connection = h->connection, .credit = c->session.features & FEATURE_CALL_CREDIT ? CALL_WINDOW : INT64_MAX };
+	e->calls++;
+	ids_put(&h->numbers, number, call);
 	if (h->live)
 		h->live->prev = call;
 	h->live = call;
@@ -267,7 +299,7 @@ static void invoke_items(struct hlk *c, struct entry *e, const struct msg_invoke
 			answer_add(c, item->call, &(struct hlk_answer){ .data = bytes.data, .size = bytes.len });
 			continue;
 		}
-		if (!known) {
+		if (!known || item->call == 0) {
 			answer_add(c, item->call, &(struct hlk_answer){ .code = HLK_DOES_NOT_UNDERSTAND, .data = info->type,
 									.size = strlen(info->type) });
 			continue;
@@ -280,14 +312,21 @@ static void invoke_items(struct hlk *c, struct entry *e, const struct msg_invoke
 		memcpy(call->address, info->caller, strlen(info->caller) + 1);
 		call->info.caller = call->address;
 		if (info->kind == HLK_INLINE || !fetch_call(c, call))
-			e->call(c, call, e->ctx);
+			chain_append(&c->handlers.calls, &call->waiting);
 	}
 }
 
-static enum err read_invoke(struct hlk *c, const struct frame *frame, struct event_head *head, char text[128])
+void holder_run_handlers(struct hlk *c)
 {
-	enum err e = msg_decode(frame, &c->msg, text);
-	return e == ERR_OK ? event_head_receive(c->msg.invoke.head, head, text) : e;
+	for (uint32_t left = c->holder.numbers.count + 1; left > 0 && c->handlers.calls.first; left--) { /* steps under them bring more */
+		struct hlk_call *call = CONTAINER_OF(c->handlers.calls.first, struct hlk_call, waiting);
+		hlk_call_fn *fn = call->known ? call->entry->call_cancelled : call->entry->call;
+		chain_leave(&call->waiting);
+		call->known = true;
+		handler_enter(c);
+		fn(c, call, call->entry->ctx);
+		handler_leave(c);
+	}
 }
 
 void holder_invoke(struct hlk *c, const struct frame *from)
@@ -303,11 +342,14 @@ void holder_invoke(struct hlk *c, const struct frame *from)
 	memcpy(d->bytes, from->meta.data, from->meta.len);
 	if (from->payload.len > 0)
 		memcpy(d->bytes + from->meta.len, from->payload.data, from->payload.len);
-	enum err code = read_invoke(c, &frame, &head, text);
+	struct msg msg __attribute__((uninitialized));
+	enum err code = msg_decode(&frame, &msg, text);
+	if (code == ERR_OK)
+		code = event_head_receive(msg.invoke.head, &head, text);
 	if (code != ERR_OK) {
 		net_fail(c, (int)code, "the broker sent a bad INVOKE: %s", text);
 	} else {
-		const struct msg_invoke m = c->msg.invoke;
+		const struct msg_invoke m = msg.invoke;
 		for (uint32_t i = 0; i < head.header_count; i++)
 			d->headers[i] = (struct hlk_header){ text_of(head.headers[i].name), text_of(head.headers[i].value) };
 		address_print(&(struct address){ span_str(c->session.node), m.caller, 0 }, address, sizeof address);
@@ -325,16 +367,15 @@ void holder_invoke(struct hlk *c, const struct frame *from)
 void holder_cancelled(struct hlk *c, const struct msg_call_cancel *m)
 {
 	for (uint32_t i = 0; i < m->calls.count; i++) {
-		struct hlk_call *call = c->holder.live;
-		while (call && (call->number != m->calls.at[i] || call->connection != c->holder.connection))
-			call = call->next;
+		struct hlk_call *call = m->calls.at[i] ? ids_get(&c->holder.numbers, m->calls.at[i]) : NULL;
 		if (!call || call->cancelled)
 			continue;
 		call->cancelled = true;
-		if (call->fetch || call->answered)
+		spills_drop(call);
+		if (!call->known || call->answered)
 			call_free(call); /* its program does not know of it yet, or is done with it */
 		else if (call->entry->call_cancelled)
-			call->entry->call_cancelled(c, call, call->entry->ctx);
+			chain_append(&c->handlers.calls, &call->waiting);
 	}
 }
 
@@ -342,10 +383,12 @@ void holder_down(struct hlk *c)
 {
 	struct holder *h = &c->holder;
 	h->connection++;
+	map64_free(&h->numbers, NULL);
 	h->items.len = h->payload.len = 0;
 	for (struct hlk_call *call = h->live, *next; call; call = next) {
 		next = call->next;
-		if (call->fetch || call->answered)
+		spills_drop(call);
+		if (!call->known || call->answered)
 			call_free(call);
 	}
 }
@@ -360,6 +403,7 @@ void holder_close(struct hlk *c)
 		h->free = call->next;
 		free(call);
 	}
+	map64_free(&h->numbers, NULL);
 	buf_free(&h->items);
 	buf_free(&h->payload);
 }

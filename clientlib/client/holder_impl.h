@@ -3,13 +3,12 @@
 
 #include "client.h"
 
-/* An answer, or a part of one, that waits for its upload or for one before it. */
+/* An answer, or a part of one, that waits for credit, for its upload, or for one before it. */
 struct spilled_answer {
 	struct spilled_answer *next;
 	struct hlk_call *call;
 	uint32_t transfer;               /* 0: it is up, or needs not go up */
-	enum hlk_payload_kind kind;
-	bool more;
+	struct hlk_answer answer;        /* its size is what it came with */
 	struct buf data;
 };
 
@@ -23,7 +22,11 @@ struct hlk_call {
 	bool cancelled, answered;        /* answered: by the program; what it said still waits */
 	uint32_t fetch;                  /* the transfer that brings its payload; until then the handler does not know of it */
 	struct buf fetched;
-	struct spilled_answer *spills;
+	struct spilled_answer *spills, *last_spill;
+	int64_t credit;                  /* a part may leave while there is any */
+	uint64_t queued;                 /* what those that wait will cost */
+	bool known;                      /* to its handler */
+	struct chain_node waiting;       /* for its handler; a known one: to be told that it is cancelled */
 	void *ctx;
 	struct hlk_call_info info;
 	char address[HLK_ADDRESS_BYTES];

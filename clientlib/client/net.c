@@ -38,8 +38,11 @@ static void drop_socket(struct hlk *c)
 {
 	struct link *l = &c->link;
 	net_tls_drop(c, false);
-	if (l->fd >= 0)
+	if (l->fd >= 0) {
+		if (c->loop->clients > 1) /* a child process may have it open, too, and the set outlives this client */
+			(void)epoll_ctl(c->loop->epoll_fd, EPOLL_CTL_DEL, l->fd, NULL);
 		(void)close(l->fd);
+	}
 	l->fd = -1;
 	l->want_write = l->failed = false;
 	l->out.len = l->in.len = 0;
@@ -110,8 +113,8 @@ static void take_down(struct hlk *c)
 
 static int watch_socket(struct hlk *c, int op, uint32_t events)
 {
-	struct epoll_event event = { .events = events, .data.fd = c->link.fd };
-	return epoll_ctl(c->epoll_fd, op, c->link.fd, &event);
+	struct epoll_event event = { .events = events, .data.ptr = c };
+	return epoll_ctl(c->loop->epoll_fd, op, c->link.fd, &event);
 }
 
 static void secured(struct hlk *c)
@@ -207,7 +210,7 @@ static void dial_tcp(struct hlk *c, struct node *node)
 	l->state = LINK_CONNECTING;
 	l->due_ms = c->now_ms + CONNECT_TIMEOUT_MS;
 	if (!node->job)
-		node->job = resolve_start(node->host, node->port, c->wake_fd);
+		node->job = resolve_start(node->host, node->port, c->loop->wake_fd);
 	if (node->job)
 		check_resolved(c); /* begun by an attempt before, perhaps */
 	else
@@ -271,24 +274,44 @@ bool net_full(const struct hlk *c)
 	return c->link.want_write;
 }
 
+/* As much as the socket takes. False: an error, in errno. */
+static bool send_out(struct hlk *c, int64_t now_ms)
+{
+	struct link *l = &c->link;
+	while (l->out_sent < l->out.len || net_tls_unsent(c)) {
+		ssize_t sent = send_some(c, span_sub(buf_span(&l->out), l->out_sent, l->out.len - l->out_sent));
+		if (sent < 0 && errno == EINTR)
+			continue;
+		if (sent < 0)
+			return errno == EAGAIN;
+		l->out_sent += (size_t)sent;
+		l->sent_total += (uint64_t)sent;
+		l->last_sent_ms = now_ms;
+	}
+	return true;
+}
+
+bool net_beat(struct hlk *c, int64_t now_ms)
+{
+	struct link *l = &c->link;
+	if (!net_ready(c))
+		return true;
+	if (l->out_sent == l->out.len && now_ms - l->last_sent_ms >= c->session.heartbeat_ms / 2) {
+		l->out.len = l->out_sent = 0;
+		msg_encode(&l->out, &(struct msg){ .kind = FRAME_PONG }, 0, NULL, 0); /* it asks for no answer, which nobody would read */
+		l->queued_total += l->out.len;
+	}
+	return !send_out(c, now_ms) || l->out_sent == l->out.len; /* the program's thread meets an error again */
+}
+
 static void write_out(struct hlk *c)
 {
 	struct link *l = &c->link;
 	if (l->state < LINK_HELLO || l->failed)
 		return;
-	while (l->out_sent < l->out.len || net_tls_unsent(c)) {
-		ssize_t sent = send_some(c, span_sub(buf_span(&l->out), l->out_sent, l->out.len - l->out_sent));
-		if (sent < 0 && errno == EINTR)
-			continue;
-		if (sent < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
-			break;
-		if (sent < 0) {
-			net_fail(c, HLK_NETWORK, "%s", strerror(errno));
-			return;
-		}
-		l->out_sent += (size_t)sent;
-		l->sent_total += (uint64_t)sent;
-		l->last_sent_ms = c->now_ms;
+	if (!send_out(c, c->now_ms)) {
+		net_fail(c, HLK_NETWORK, "%s", strerror(errno));
+		return;
 	}
 	watch_writable(c, l->out_sent < l->out.len || net_tls_unsent(c));
 	if (l->out_sent == l->out.len) {
@@ -303,15 +326,18 @@ static void write_out(struct hlk *c)
 
 void net_write(struct hlk *c)
 {
+	beat_hold(c);
 	do
 		write_out(c);
 	while (c->link.out.len == 0 && !c->link.failed && producer_more(c));
+	beat_release(c);
 }
 
-void net_queue(struct hlk *c, struct span bytes)
+uint64_t net_queue(struct hlk *c, struct span bytes)
 {
 	struct link *l = &c->link;
-	l->queued_total += bytes.len;
+	beat_hold(c);
+	uint64_t total = l->queued_total += bytes.len;
 	/* Much of it, and nothing in front: what the socket takes at once is not copied before. */
 	bool direct = bytes.len >= OUT_EAGER_BYTES && l->out.len == 0 && l->state >= LINK_HELLO && !l->failed;
 	ssize_t sent = direct ? send_some(c, bytes) : 0;
@@ -325,6 +351,8 @@ void net_queue(struct hlk *c, struct span bytes)
 		watch_writable(c, bytes.len > 0);
 	else if (l->out.len - l->out_sent >= OUT_EAGER_BYTES)
 		write_out(c); /* this is where an error is told */
+	beat_release(c);
+	return total;
 }
 
 /* Hands every whole frame to the session; what is left is the beginning of one. Returns how many bytes it needs. */
@@ -343,8 +371,8 @@ static size_t parse(struct hlk *c)
 			net_fail(c, (int)e, "the broker sent bytes that are no frame: %s", text);
 			break;
 		}
-		session_frame(c, &frame);
 		l->in_from += used;
+		handlers_frame(c, &frame, span_sub(rest, 0, used)); /* may take steps: link.in, and the connection, may be others now */
 		need = LIMIT_FRAME_HEADER;
 	}
 	return need;
@@ -383,8 +411,12 @@ static ssize_t receive_some(struct hlk *c)
 static void read_all(struct hlk *c)
 {
 	struct link *l = &c->link;
-	size_t need = LIMIT_FRAME_HEADER;
-	for (int round = 0; round < READ_ROUNDS && !l->failed; round++) {
+	size_t need = parse(c); /* under a handler there may be frames behind its own */
+	for (int round = 0; round < READ_ROUNDS && !l->failed && l->state >= LINK_HELLO; round++) {
+		if (l->in.cap == 0) {
+			l->in = c->loop->spare_in;
+			c->loop->spare_in = (struct buf){ NULL, 0, 0 };
+		}
 		make_room(l, need);
 		ssize_t got = receive_some(c);
 		if (got < 0 && errno == EINTR)
@@ -417,6 +449,12 @@ void net_step(struct hlk *c)
 		read_all(c);
 	if (l->failed)
 		take_down(c);
+	if (l->in.cap > 0 && l->in_from == l->in.len) {
+		buf_free(&c->loop->spare_in);
+		c->loop->spare_in = (struct buf){ l->in.data, 0, l->in.cap };
+		l->in = (struct buf){ NULL, 0, 0 };
+		l->in_from = 0;
+	}
 }
 
 void net_timers(struct hlk *c)
@@ -443,6 +481,8 @@ void net_timers(struct hlk *c)
 
 int64_t net_next_due(struct hlk *c)
 {
+	if (c->link.state == LINK_CONNECTING && c->link.fd < 0 && c->loop->clients > 1)
+		return c->now_ms + 5; /* the resolver's wake-up does not say for whom it is */
 	return c->link.state == LINK_READY ? session_next_due(c) : c->link.due_ms;
 }
 

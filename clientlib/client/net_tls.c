@@ -198,10 +198,29 @@ void net_tls_begin(struct hlk *c)
 	tls_ticket_free(node->ticket); /* used or not: the next one comes with this session */
 	node->ticket = NULL;
 	memcpy(node->ticket_of, id, sizeof id);
-	if (!l->tls_room)
-		l->tls_room = malloc(READ_BYTES);
-	ENSURE(l->tls_room != NULL);
 	c->due = true; /* net_tls_handshake has the first word */
+}
+
+static uint8_t *room_take(struct hlk *c)
+{
+	if (!c->link.tls_room) {
+		c->link.tls_room = c->loop->spare_tls ? c->loop->spare_tls : malloc(READ_BYTES);
+		c->loop->spare_tls = NULL;
+		ENSURE(c->link.tls_room != NULL);
+	}
+	return c->link.tls_room;
+}
+
+/* All that was in it is unwrapped. */
+static void room_give(struct hlk *c)
+{
+	int saved = errno;
+	if (c->loop->spare_tls)
+		free(c->link.tls_room);
+	else
+		c->loop->spare_tls = c->link.tls_room;
+	c->link.tls_room = NULL;
+	errno = saved;
 }
 
 bool net_tls_handshake(struct hlk *c)
@@ -215,11 +234,13 @@ bool net_tls_handshake(struct hlk *c)
 			failed(c);
 		if (l->failed || tls_phase(l->tls) == TLS_OPEN)
 			return !l->failed;
-		ssize_t got = recv(l->fd, l->tls_room, READ_BYTES, MSG_DONTWAIT);
+		ssize_t got = recv(l->fd, room_take(c), READ_BYTES, MSG_DONTWAIT);
 		if (got < 0 && errno == EINTR)
 			continue;
-		if (got < 0 && errno == EAGAIN)
+		if (got < 0 && errno == EAGAIN) {
+			room_give(c);
 			return false;
+		}
 		if (got <= 0) {
 			net_fail(c, HLK_NETWORK, "TLS handshake: %s", got == 0 ? "closed by the peer" : strerror(errno));
 			return false;
@@ -242,7 +263,6 @@ ssize_t net_tls_send(struct hlk *c, struct span bytes)
 		if (part == 0)
 			return (ssize_t)done;
 		if (!tls_write(l->tls, span_of(bytes.data + done, part))) {
-			failed(c);
 			errno = EPIPE;
 			return -1;
 		}
@@ -259,17 +279,21 @@ ssize_t net_tls_receive(struct hlk *c, void *room, size_t size)
 	for (;;) {
 		while (total < size && (got = tls_read(l->tls, at + total, size - total)) > 0)
 			total += got;
+		if (total < size)
+			room_give(c);
 		if (total > 0)
 			return (ssize_t)total;
 		if (tls_phase(l->tls) == TLS_FAILED)
 			failed(c);
 		if (tls_phase(l->tls) != TLS_OPEN)
 			return 0;
-		ssize_t some = recv(l->fd, l->tls_room, READ_BYTES, MSG_DONTWAIT);
+		ssize_t some = recv(l->fd, room_take(c), READ_BYTES, MSG_DONTWAIT);
 		if (some == 0)
 			net_fail(c, HLK_NETWORK, "cut: the stream ended without close_notify");
-		if (some <= 0)
+		if (some <= 0) {
+			room_give(c);
 			return some;
+		}
 		tls_feed(l->tls, span_of(l->tls_room, (size_t)some));
 	}
 }

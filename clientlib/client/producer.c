@@ -152,6 +152,7 @@ struct hlk_head *hlk_head_new(const struct hlk_submit_options *options, struct h
 	atomic_init(&head->refs, 1);
 	head->confirm = options->confirm;
 	head->child = options->parent != 0;
+	head->numbers = head->child || options->after_count > 0;
 	head->alone = (options->key && *options->key) || (options->after_group && *options->after_group);
 	for (size_t i = 0; i < options->after_back_count; i++)
 		head->reach = MAX_OF(head->reach, options->after_back[i]);
@@ -232,8 +233,7 @@ static void frame_free(struct hlk *c, struct submit_frame *f)
 static void queue_frame(struct hlk *c, struct submit_frame *f)
 {
 	f->queued = true;
-	net_queue(c, buf_span(&f->bytes));
-	f->end = c->link.queued_total;
+	f->end = net_queue(c, buf_span(&f->bytes));
 }
 
 bool producer_more(struct hlk *c)
@@ -328,19 +328,31 @@ void producer_flush(struct hlk *c)
 		seal(c);
 }
 
-static void prepare_slots(struct producer *p)
+static void slots_grow(struct producer *p)
 {
-	uint32_t count = 64;
-	while (count < p->window)
-		count *= 2;
-	p->mask = count - 1;
-	p->slots = calloc(count, sizeof *p->slots);
-	p->resolved = calloc(count, 1);
-	p->sizes = calloc(BATCH_TASKS, sizeof *p->sizes);
-	ENSURE(p->slots && p->resolved && p->sizes);
+	uint32_t mask = 2 * p->mask + 1;
+	struct slot *slots = calloc(mask + 1, sizeof *slots);
+	uint8_t *resolved = calloc(mask + 1, 1);
+	ENSURE(slots && resolved);
+	for (uint64_t seq = p->resolved_below; seq < p->next_seq; seq++) {
+		slots[seq & mask] = p->slots[seq & p->mask];
+		resolved[seq & mask] = p->resolved[seq & p->mask];
+	}
+	free(p->slots);
+	free(p->resolved);
+	p->slots = slots;
+	p->resolved = resolved;
+	p->mask = mask;
 }
 
-int producer_check(struct hlk *c, const struct hlk_head *head)
+static bool is_full(const struct hlk *c, const struct hlk_head *head, size_t size)
+{
+	const struct producer *p = &c->producer;
+	return p->next_seq - p->resolved_below >= MIN_OF(p->window_now, (uint32_t)LIMIT_PRODUCER_WINDOW - p->reach) ||
+	       (p->spilled_bytes > 0 && p->spilled_bytes + size > SPILL_BYTES_MAX && spill_needed(c, size, atomic_load(&head->above)));
+}
+
+int producer_check(struct hlk *c, const struct hlk_head *head, size_t size)
 {
 	struct producer *p = &c->producer;
 	if (c->closing)
@@ -349,10 +361,14 @@ int producer_check(struct hlk *c, const struct hlk_head *head)
 		return error_set(c, HLK_WRONG_STATE, "submit: after_back: what was submitted %u before is not there, or let go: name its id",
 				 head->reach);
 	p->reach = MAX_OF(p->reach, head->reach);
-	if (p->next_seq - p->resolved_below >= MIN_OF(p->window_now, (uint32_t)LIMIT_PRODUCER_WINDOW - p->reach))
-		return error_set(c, HLK_AGAIN, "submit: %u submissions are unconfirmed", p->window_now);
-	if (!p->slots)
-		prepare_slots(p);
+	for (struct handler_wait wait = { .must = false }; is_full(c, head, size);)
+		if (!handler_wait(c, &wait))
+			return error_set(c, HLK_AGAIN, "submit: %u submissions are unconfirmed, %llu bytes are being uploaded", p->unresolved,
+					 (unsigned long long)p->spilled_bytes);
+	if (p->next_seq - p->resolved_below >= p->mask)
+		slots_grow(p);
+	if (!c->touched && (c->loop->polled || c->loop->clients > 1)) /* else hlk_run sends it, and need not be woken */
+		client_touch(c);
 	return HLK_OK;
 }
 
@@ -393,7 +409,7 @@ void producer_ready(struct hlk *c, struct submit_frame *f, struct span head, str
 int hlk_submit(struct hlk *c, struct hlk_head *head, const void *payload, size_t size, hlk_submit_fn *fn, void *ctx)
 {
 	struct producer *p = &c->producer;
-	int code = producer_check(c, head);
+	int code = producer_check(c, head, size);
 	if (code != HLK_OK)
 		return code;
 	if (spill_needed(c, size, atomic_load_explicit(&head->above, memory_order_relaxed)))
@@ -410,6 +426,7 @@ int hlk_submit(struct hlk *c, struct hlk_head *head, const void *payload, size_t
 		p->batch_seq = p->next_seq;
 	}
 	(void)take_seq(p, fn, ctx);
+	p->sizes = array_room(p->sizes, &p->sizes_cap, p->batch_count, sizeof *p->sizes);
 	p->sizes[p->batch_count++] = (uint32_t)size;
 	buf_append(&p->payload, payload, size);
 	if (p->batch_count == BATCH_TASKS || head->alone)
@@ -438,7 +455,7 @@ static void resolve(struct hlk *c, struct submit_frame *f, uint64_t seq, const s
 	struct producer *p = &c->producer;
 	uint32_t at = (uint32_t)(seq & p->mask);
 	struct slot slot = p->slots[at];
-	if (p->resolved[at])
+	if (seq < p->resolved_below || p->resolved[at])
 		return;
 	p->resolved[at] = true;
 	p->unresolved--;
@@ -448,7 +465,7 @@ static void resolve(struct hlk *c, struct submit_frame *f, uint64_t seq, const s
 		shape_expect(c, f->head, answer->task);
 	if (f->want_result && answer->code == HLK_OK && answer->task)
 		results_expect(c, answer->task, answer->duplicate, f->want_updates);
-	else if (f->want_result && f->confirm == HLK_CONFIRM_NONE)
+	else if (f->want_result && f->confirm != HLK_CONFIRM_DURABLE)
 		c->results.blind = true;
 	if (--f->unresolved == 0) {
 		p->none_frames -= f->confirm == HLK_CONFIRM_NONE;
@@ -482,7 +499,7 @@ void producer_confirms(struct hlk *c, const struct msg_confirms *m)
 				continue; /* it had its answer before, or has not left yet */
 			if (run.code != ERR_OK && producer_spill_again(c, f, seq, &run))
 				continue;
-			answer.task = run.code == ERR_OK ? run.first_task + (seq - run.first_seq) : 0;
+			answer.task = run.code == ERR_OK && run.first_task ? run.first_task + (seq - run.first_seq) : 0;
 			resolve(c, f, seq, &answer);
 		}
 	}
@@ -525,6 +542,17 @@ void producer_written(struct hlk *c)
 		next = f->next;
 		if (f->confirm == HLK_CONFIRM_NONE && f->queued && f->end <= c->link.sent_total)
 			resolve_frame(c, f, &answer); /* a callback may append, behind `next` or as the new last */
+	}
+}
+
+void producer_moved(struct hlk *c, const char *why)
+{
+	uint64_t end = c->producer.next_seq;
+	producer_flush(c);
+	for (struct submit_frame *f = c->producer.first, *next; f && f->first_seq < end; f = next) {
+		next = f->next;
+		if (f->head->numbers)
+			resolve_frame(c, f, &(struct hlk_confirmed){ .code = HLK_FOREIGN, .text = why });
 	}
 }
 

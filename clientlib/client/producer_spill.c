@@ -65,9 +65,6 @@ static void spill(struct hlk *c, struct submit_frame *f, struct span payload)
 
 int producer_spill(struct hlk *c, struct hlk_head *head, const void *payload, size_t size, hlk_submit_fn *fn, void *ctx)
 {
-	uint64_t under_way = c->producer.spilled_bytes;
-	if (under_way > 0 && under_way + size > SPILL_BYTES_MAX)
-		return error_set(c, HLK_AGAIN, "submit: %llu bytes of payloads are being uploaded", (unsigned long long)under_way);
 	spill(c, producer_frame(c, head, fn, ctx), span_of(payload, size));
 	return HLK_OK;
 }
@@ -140,7 +137,7 @@ int hlk_submit_payload(struct hlk *c, struct hlk_head *head, const struct hlk_pa
 	struct buf bytes = { 0 }, with_kind = { 0 };
 	if (payload->kind == HLK_INLINE)
 		return hlk_submit(c, head, payload->data, (size_t)payload->size, fn, ctx);
-	int code = producer_check(c, head);
+	int code = producer_check(c, head, 0);
 	if (code == HLK_OK && !spill_encode(c, payload, "submit", &bytes))
 		code = c->error.code;
 	if (code == HLK_OK) {

@@ -344,9 +344,10 @@ static int room_check(struct hlk *c, size_t size)
 		return error_set(c, HLK_TOO_BIG, "publish: %zu bytes are over the limit of %u", size, c->session.payload_max);
 	if (c->closing)
 		return error_set(c, HLK_CLOSED, "publish: the client is being closed");
-	if (e->unanswered + e->count >= WINDOW_EVENTS || e->unanswered_bytes + e->payload.len > WINDOW_BYTES)
-		return error_set(c, HLK_AGAIN, "publish: %u events wait for their answer or for a connection",
-				 e->unanswered + e->count);
+	struct handler_wait wait = { .must = false };
+	while (e->unanswered + e->count >= WINDOW_EVENTS || e->unanswered_bytes + e->payload.len > WINDOW_BYTES)
+		if (!handler_wait(c, &wait))
+			return error_set(c, HLK_AGAIN, "publish: %u events wait for their answer or for a connection", e->unanswered + e->count);
 	return HLK_OK;
 }
 
@@ -357,11 +358,8 @@ static void send_event(struct hlk *c, struct hlk_topic *t, struct span payload, 
 	bool full = e->count == BATCH_EVENTS || e->payload.len + payload.len > BATCH_BYTES;
 	if (e->topic && (e->topic != t || full))
 		publish_flush(c);
-	if (!e->slots) {
-		e->slots = calloc(BATCH_EVENTS, sizeof *e->slots);
-		e->sizes = calloc(BATCH_EVENTS, sizeof *e->sizes);
-		ENSURE(e->slots && e->sizes);
-	}
+	e->slots = array_room(e->slots, &e->slots_cap, e->count, sizeof *e->slots);
+	e->sizes = array_room(e->sizes, &e->sizes_cap, e->count, sizeof *e->sizes);
 	if (!e->topic) {
 		e->topic = t;
 		t->refs++;

@@ -74,15 +74,12 @@ static inline __attribute__((always_inline)) void put(struct hlk *c, const struc
 							 struct span data)
 {
 	struct worker *w = &c->worker;
-	if (!w->items) {
-		w->items = calloc(BATCH_TASKS, sizeof *w->items);
-		ENSURE(w->items != NULL);
-	}
 	size_t batch_max = MIN_OF((size_t)BATCH_BYTES, (size_t)c->session.frame_payload_max);
 	if (w->item_count == BATCH_TASKS || (w->item_count > 0 && w->payload.len + data.len > batch_max))
 		report_flush(c);
 	if (w->item_count == 0)
 		client_touch(c);
+	w->items = array_room(w->items, &w->item_cap, w->item_count, sizeof *w->items);
 	struct report_item *to = &w->items[w->item_count++];
 	*to = *item;
 	to->ref = *ref;
@@ -145,7 +142,7 @@ void report_drop(struct hlk *c, uint64_t task, uint32_t attempt)
 static void settle_later(struct hlk_task *task, const struct report_item *item, struct span data)
 {
 	const struct task_ref ref = ref_of(task);
-	task->entry->held++;
+	entry_hold(task->client, task->entry, 1);
 	report_behind(task->client, &ref, task->entry, item, data);
 }
 
@@ -239,6 +236,15 @@ static int yield(struct hlk_task *task, uint8_t flags, struct span data)
 {
 	struct hlk *c = task->client;
 	const struct worker *w = &c->worker;
+	struct handler_wait wait = { .must = false };
+	while (!task->lost && (w->undone + w->item_kept + w->spill_count >= YIELDS_UNDONE_MAX ||
+			       w->kept_bytes + w->payload.len + w->spilled_bytes > YIELD_BYTES_MAX)) {
+		uint64_t id = task->info.id;
+		if (!handler_wait(c, &wait))
+			return error_set(c, HLK_AGAIN, "yield: too much is not acknowledged yet");
+		if (!task->client || task->info.id != id)
+			return error_set(c, HLK_WRONG_STATE, "yield: a callback has settled the task meanwhile");
+	}
 	bool up = !flags && spill_needed(c, data.len, task->entry->above);
 	if (task->lost)
 		return lost(task, "yield");
@@ -248,8 +254,6 @@ static int yield(struct hlk_task *task, uint8_t flags, struct span data)
 	if (task->next_yield >= LIMIT_YIELDS) /* refused for good there, and the result would wait for it for ever */
 		return error_set(c, HLK_TOO_BIG, "yield: task %llu has made %d, the limit", (unsigned long long)task->info.id,
 				 LIMIT_YIELDS);
-	if (w->undone + w->item_kept >= YIELDS_UNDONE_MAX || w->kept_bytes + w->payload.len + w->spilled_bytes > YIELD_BYTES_MAX)
-		return HLK_AGAIN;
 	if (task->next_yield < task->info.yielded) {
 		task->next_yield++;
 		return HLK_OK; /* an earlier attempt has done it */
@@ -272,7 +276,7 @@ int hlk_yield(struct hlk_task *task, const void *data, size_t size)
 static int complete_spilled(struct hlk_task *task, const struct report_item *item, struct span data)
 {
 	const struct task_ref ref = ref_of(task);
-	task->entry->held++;
+	entry_hold(task->client, task->entry, 1);
 	report_spill(task->client, &ref, task->entry, item, data);
 	task_free(task);
 	return HLK_OK;
@@ -431,19 +435,42 @@ static void drop_frame(struct worker *w, struct report_frame *gone)
 	free(gone);
 }
 
+/* A result or a yield is refused for good, and the lease is still ours: the attempt fails, or the task would stay open for ever. */
+static void fail_for(struct hlk *c, const struct task_ref *ref, bool yield, int code)
+{
+	const struct report_item fail = { .verb = REPORT_FAIL, .class_code = code == ERR_NOT_FOUND ? ERR_TRANSIENT : ERR_PERMANENT };
+	char text[128];
+	(void)snprintf(text, sizeof text, "the broker has refused %s: %s", yield ? "a yield" : "the result", err_name((uint32_t)code));
+	report_put(c, ref, &fail, span_str(text));
+	report_flush(c);
+	c->worker.last->keys[c->worker.last->count - 1].ours = true;
+}
+
 /* `key` belongs to w->cursor: it was just found. */
 static void finish(struct hlk *c, struct report_key *key, int code)
 {
 	struct worker *w = &c->worker;
 	const struct task_ref ref = key->ref;
 	bool again = code != HLK_OK && report_spill_again(c, w->cursor, key, code);
-	bool yield = key->verb == REPORT_YIELD; /* a lost lease is told by a signal */
+	bool yield = key->verb == REPORT_YIELD, tell = !yield && !again && !key->ours, refused = code != HLK_OK && !again;
+	if (refused && (yield || key->verb == REPORT_COMPLETE) && code != ERR_STALE_LEASE && code != ERR_LATE_RESULT)
+		fail_for(c, &ref, yield, code);
 	key->done = true;
 	w->undone--;
 	if (--w->cursor->undone == 0)
 		drop_frame(w, w->cursor);
-	if (w->settled && !yield && !again)
+	if (yield && refused)
+		worker_lost(c, &ref);
+	if (w->settled && tell)
 		w->settled(c, ref.task, ref.attempt, code, w->settled_ctx);
+}
+
+void report_moved(struct hlk *c)
+{
+	report_spill_close(c, true);
+	report_flush(c);
+	while (c->worker.first)
+		(void)report_refused(c, c->worker.first->correlation, HLK_STALE_LEASE);
 }
 
 static void say_again(struct hlk *c, struct report_frame *f)
@@ -529,7 +556,7 @@ void report_close(struct hlk *c)
 		buf_free(&f->bytes);
 		free(f);
 	}
-	report_spill_close(c);
+	report_spill_close(c, false);
 	free(w->items);
 	free(w->dropped);
 	buf_free(&w->payload);

@@ -51,10 +51,8 @@ static void spill_free(struct hlk *c, struct spilled_report *s)
 	blob_forget(c, s->transfer);
 	w->spill_count--;
 	w->spilled_bytes -= s->data.len;
-	if (s->entry) {
-		s->entry->held--;
-		w->credit_dirty = true;
-	}
+	if (s->entry)
+		entry_hold(c, s->entry, -1);
 	buf_free(&s->data);
 	free(s);
 }
@@ -153,11 +151,13 @@ uint32_t report_spill_refs(const struct worker *w, struct task_ref *out)
 	return count;
 }
 
-void report_spill_close(struct hlk *c)
+void report_spill_close(struct hlk *c, bool tell)
 {
 	while (c->worker.spills) {
 		struct spilled_report *s = c->worker.spills;
 		c->worker.spills = s->next;
+		if (tell && (s->entry || s->item.verb == REPORT_COMPLETE))
+			report_drop(c, s->ref.task, s->ref.attempt);
 		spill_free(c, s);
 	}
 }

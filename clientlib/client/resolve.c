@@ -54,16 +54,13 @@ static void *look_up(void *arg)
 	return NULL;
 }
 
-static bool thread_start(struct resolve_job *job)
+bool thread_start(pthread_t *thread, void *(*run)(void *), void *arg)
 {
-	pthread_t thread;
 	sigset_t all, before;
 	(void)sigfillset(&all);
 	(void)pthread_sigmask(SIG_SETMASK, &all, &before);
-	bool started = pthread_create(&thread, NULL, look_up, job) == 0;
+	bool started = pthread_create(thread, NULL, run, arg) == 0;
 	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
-	if (started)
-		(void)pthread_detach(thread);
 	return started;
 }
 
@@ -76,8 +73,11 @@ struct resolve_job *resolve_start(const char *host, const char *port, int wake_f
 	ENSURE(job->host && job->port);
 	job->wake_fd = dup(wake_fd);
 	job->refs = 2;
-	if (job->wake_fd >= 0 && thread_start(job))
+	pthread_t thread;
+	if (job->wake_fd >= 0 && thread_start(&thread, look_up, job)) {
+		(void)pthread_detach(thread);
 		return job;
+	}
 	job->refs = 1;
 	resolve_drop(job);
 	return NULL;

@@ -1,6 +1,7 @@
 /* clientlib/client/resolve.h: the look-up of a host's addresses in a thread of its own. Private. */
 #pragma once
 
+#include <pthread.h>
 #include <stdbool.h>
 
 struct addrinfo;
@@ -12,3 +13,5 @@ struct resolve_job *resolve_start(const char *host, const char *port, int wake_f
 bool resolve_done(struct resolve_job *job, int *result, struct addrinfo **addresses);
 /* The caller is through with it, done or not. NULL is fine. */
 void resolve_drop(struct resolve_job *job);
+
+bool thread_start(pthread_t *thread, void *(*run)(void *), void *arg); /* one that takes no signals */

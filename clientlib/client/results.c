@@ -11,12 +11,7 @@ enum { ASK_MAX = 4096 }; /* ids in one AWAIT */
 
 static void list_add(struct u64_list *list, uint64_t value)
 {
-	if (list->count == list->cap) {
-		list->cap = list->cap ? list->cap * 2 : 64;
-		uint64_t *at = realloc(list->at, list->cap * sizeof *at);
-		ENSURE(at != NULL);
-		list->at = at;
-	}
+	list->at = array_room(list->at, &list->cap, list->count, sizeof *list->at);
 	list->at[list->count++] = value;
 }
 
@@ -99,6 +94,7 @@ static void tell(struct hlk *c, struct await *chain, const struct hlk_result *re
 		chain = a->next;
 		hlk_result_fn *fn = a->fn;
 		void *ctx = a->ctx;
+		alarm_set(&c->results.deadlines, &a->deadline, INT64_MAX);
 		free(a);
 		fn(c, result, ctx);
 	}
@@ -267,49 +263,36 @@ int hlk_await(struct hlk *c, uint64_t task, int timeout_ms, hlk_result_fn *fn, v
 		return error_set(c, HLK_CLOSED, "await: the client is being closed");
 	struct await *a = malloc(sizeof *a);
 	ENSURE(a != NULL);
-	*a = (struct await){ .next = ids_get(&r->awaits, task), .task = task, .fn = fn, .ctx = ctx,
-			     .deadline_ms = client_deadline(c, timeout_ms) };
-	if (!a->next)
+	*a = (struct await){ .next = ids_get(&r->awaits, task), .task = task, .fn = fn, .ctx = ctx };
+	if (a->next)
+		a->next->prev = a;
+	else
 		list_add(&r->ask, task);
+	a->correlation = a->next ? a->next->correlation : 0;
 	ids_put(&r->awaits, task, a);
-	r->next_deadline_ms = MIN_OF(r->next_deadline_ms, a->deadline_ms);
+	alarm_set(&r->deadlines, &a->deadline, client_deadline(c, timeout_ms));
 	client_touch(c);
 	return HLK_OK;
 }
 
-/* Unlinks one await that is overdue, and finds the next deadline. */
-static struct await *take_overdue(struct hlk *c)
+static void await_unlink(struct results *r, struct await *a)
 {
-	struct results *r = &c->results;
-	r->next_deadline_ms = INT64_MAX;
-	for (uint32_t i = 0; i < r->awaits.cap; i++) {
-		struct map64_slot *slot = &r->awaits.slots[i];
-		struct await *before = NULL, *chain = slot->key ? (struct await *)(uintptr_t)slot->value : NULL;
-		for (struct await *a = chain; a; before = a, a = a->next) {
-			if (a->deadline_ms > c->now_ms) {
-				r->next_deadline_ms = MIN_OF(r->next_deadline_ms, a->deadline_ms);
-				continue;
-			}
-			r->next_deadline_ms = a->deadline_ms; /* look again */
-			if (before)
-				before->next = a->next;
-			else if (a->next)
-				slot->value = (uintptr_t)a->next;
-			else
-				map64_remove(&r->awaits, slot);
-			a->next = NULL;
-			return a;
-		}
-	}
-	return NULL;
+	if (a->next)
+		a->next->prev = a->prev;
+	if (a->prev)
+		a->prev->next = a->next;
+	else if (a->next)
+		ids_put(&r->awaits, a->task, a->next);
+	else
+		(void)ids_take(&r->awaits, a->task);
+	a->next = NULL;
 }
 
 void results_timers(struct hlk *c)
 {
-	while (c->results.next_deadline_ms <= c->now_ms) {
-		struct await *a = take_overdue(c);
-		if (!a)
-			return;
+	for (struct alarm *due; (due = alarms_take(&c->results.deadlines, c->looked_ms));) {
+		struct await *a = CONTAINER_OF(due, struct await, deadline);
+		await_unlink(&c->results, a);
 		if (!ids_get(&c->results.awaits, a->task) && !map64_find(&c->results.expected, a->task)) {
 			list_add(&c->results.forget, a->task);
 			unwatch(&c->results, a->task);
@@ -319,23 +302,35 @@ void results_timers(struct hlk *c)
 	}
 }
 
+static void end_all(struct hlk *c, const struct map64 *map, int code, const char *text)
+{
+	struct u64_list tasks = { NULL, 0, 0 };
+	for (uint32_t i = 0; i < map->cap; i++)
+		if (map->slots[i].key)
+			list_add(&tasks, map->slots[i].key);
+	for (uint32_t i = 0; i < tasks.count; i++)
+		results_give(c, &(struct hlk_result){ .task = tasks.at[i], .state = "unknown", .code = code, .data = text, .size = strlen(text) });
+	free(tasks.at);
+}
+
+void results_moved(struct hlk *c, const char *why)
+{
+	end_all(c, &c->results.awaits, HLK_FOREIGN, why);
+	end_all(c, &c->results.expected, HLK_FOREIGN, why);
+	map64_free(&c->results.shaped, NULL);
+}
+
 void results_close(struct hlk *c, bool tell_all)
 {
 	struct results *r = &c->results;
-	while (r->awaits.count > 0) {
-		uint32_t i = 0;
-		while (!r->awaits.slots[i].key)
-			i++;
-		const struct hlk_result result = { .task = r->awaits.slots[i].key, .state = "unknown", .code = HLK_CLOSED,
-						   .data = "" };
-		tell(c, reversed(ids_take(&r->awaits, result.task)), &result);
-	}
+	end_all(c, &r->awaits, HLK_CLOSED, "");
 	if (tell_all)
 		return;
 	map64_free(&r->awaits, NULL);
 	map64_free(&r->expected, NULL);
 	map64_free(&r->watched, NULL);
 	map64_free(&r->shaped, NULL);
+	free(r->deadlines.at);
 	free(r->ask.at);
 	free(r->forget.at);
 	buf_free(&r->kept);

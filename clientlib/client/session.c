@@ -33,9 +33,22 @@ void session_say_hello(struct hlk *c)
 	session_send(c, &msg, 0);
 }
 
+/* Numbers of tasks and addresses begin anew in each store: whatever names one of the store before ends here, unsent. */
+static void moved(struct hlk *c)
+{
+	static const char why[] = "the client is connected to another store now, where numbers mean other things";
+	worker_moved(c);
+	producer_moved(c, why);
+	results_moved(c, why);
+	caller_moved(c, why);
+}
+
 static void welcome(struct hlk *c, const struct msg_welcome *m)
 {
 	struct session *s = &c->session;
+	if (s->store != 0 && m->store != s->store)
+		moved(c);
+	s->features = m->features;
 	s->known = true;
 	free(s->node);
 	s->node = strndup(m->node.len ? (const char *)m->node.data : "", m->node.len);
@@ -66,6 +79,7 @@ static void welcome(struct hlk *c, const struct msg_welcome *m)
 	subscribe_up(c);
 	publish_up(c);
 	renew_up(c);
+	beat_up(c);
 	if (c->state)
 		c->state(c, true, resumed ? "resumed" : "new session", c->state_ctx);
 }
@@ -91,15 +105,16 @@ static void refused(struct hlk *c, uint32_t correlation, const struct msg_error 
 		return;
 	}
 	int code = m->code ? m->code : HLK_INVALID_INPUT;
-	if (correlation == 0 && code == ERR_BLOCKED && m->kind == FRAME_SERVE)
-		worker_blocked(c, text);
+	if (m->kind == FRAME_SERVE || (correlation != 0 && correlation == c->worker.serve_correlation)) {
+		entries_refused(c, correlation, m->item, code, text);
+		return;
+	}
 	if (correlation == 0 || admin_refused(c, correlation, code, text) || producer_refused(c, correlation, code, text) ||
 	    report_refused(c, correlation, code) || results_refused(c, correlation, code, text) ||
 	    publish_refused(c, correlation, code, text) || subscribe_refused(c, correlation, code, text))
 		return;
 	(void)(blob_refused(c, correlation, code, text) || directory_refused(c, correlation, code, text) ||
-	       binding_refused(c, correlation, code, text) || caller_refused(c, correlation, code, text) ||
-	       worker_refused(c, correlation, code, text));
+	       binding_refused(c, correlation, code, text) || caller_refused(c, correlation, code, text));
 }
 
 static void goodbye(struct hlk *c, const struct msg_goodbye *m)
@@ -130,8 +145,9 @@ static void ready_frame(struct hlk *c, const struct frame *frame, const struct m
 	case FRAME_CHANGES: directory_changes(c, &m->changes); return;
 	case FRAME_ANSWER: caller_answers(c, &m->answer, frame->payload); return;
 	case FRAME_CALL_CANCEL: holder_cancelled(c, &m->call_cancel); return;
+	case FRAME_CALL_CREDIT: holder_credit(c, &m->call_credit); return;
 	case FRAME_REPLY:
-		if (!renew_reply(c, frame->correlation, &m->reply))
+		if (!entries_taken(c, frame->correlation) && !renew_reply(c, frame->correlation, &m->reply))
 			admin_take_reply(c, frame->correlation, &m->reply);
 		return;
 	case FRAME_HELLO:
@@ -196,7 +212,7 @@ void session_frame(struct hlk *c, const struct frame *frame)
 		holder_invoke(c, frame);
 		return;
 	}
-	struct msg *m = &c->msg;
+	struct msg room __attribute__((uninitialized)), *m = &room;
 	enum err e = msg_decode(frame, m, text);
 	if (e == ERR_UNKNOWN_KIND && ready)
 		return; /* a newer broker may say more than we asked for */
@@ -216,6 +232,20 @@ void session_frame(struct hlk *c, const struct frame *frame)
 		ready_frame(c, frame, m);
 }
 
+void session_handled(struct hlk *c, const struct frame *frame)
+{
+	struct msg m __attribute__((uninitialized));
+	char text[128];
+	enum err e = msg_decode(frame, &m, text);
+	if (e != ERR_OK) {
+		net_fail(c, (int)e, "the broker sent a bad %s: %s", frame_kind_name(frame->kind), text);
+		return;
+	}
+	handler_enter(c);
+	ready_frame(c, frame, &m);
+	handler_leave(c);
+}
+
 void session_down(struct hlk *c)
 {
 	producer_down(c);
@@ -233,7 +263,7 @@ void session_heartbeat(struct hlk *c)
 {
 	int64_t beat = c->session.heartbeat_ms;
 	renew_due(c);
-	if (c->now_ms - c->link.last_heard_ms >= 3 * beat) {
+	if (c->looked_ms - c->link.last_heard_ms >= 3 * beat) {
 		net_fail(c, HLK_NETWORK, "nothing was heard for %lld ms", (long long)(3 * beat));
 		return;
 	}

@@ -1,6 +1,6 @@
 /* clientlib/client/subscribe.c: subscriptions to events. In the flow: hlk_subscribe -> SUBSCRIBE -> broker; EVENTS -> handler.
  *
- * 1. Subscriptions are said again in every connection, with all their credit: what was on its way is lost with the old one.
+ * 1. Subscriptions are said again in every connection, with the credit that is left: `window`. What was on its way is lost.
  * 2. A handler may do anything but close and block, also unsubscribe: a subscription is freed when nobody is inside.
  * 3. Events that this client published are handed over by publish.c; the broker leaves them out. Descendants of a type are known to the
  *    broker alone: subscriptions to them get everything from it. */
@@ -136,8 +136,10 @@ void subscribe_subscribed(struct hlk *c, const struct msg_subscribed *m)
 	struct subscription *x = find(c, m->subscription);
 	if (m->ended)
 		ended(c, m->subscription);
-	if (!x || m->ended)
+	if (!x || (m->ended && m->code == ERR_OK))
 		return;
+	if (m->code != ERR_OK)
+		(void)error_set(c, m->code, "subscribe: %.300s", text_of(m->text));
 	x->code = m->code;
 	x->stands = m->code == ERR_OK;
 	set_counts(x, m->matched, m->delivered, m->dropped);
@@ -203,6 +205,8 @@ void subscribe_events(struct hlk *c, uint32_t id, const struct msg_events *from,
 		tell_state(c, x, HLK_OK);
 		return;
 	}
+	if (x->options.manual_credit)
+		x->window -= MIN_OF(x->window, m.sizes.count);
 	c->events.depth++;
 	hand_over(c, x, &m, payload);
 	c->events.depth--;
@@ -327,19 +331,11 @@ int hlk_subscription_credit(struct hlk *c, uint32_t subscription, uint32_t more)
 	const struct msg msg = { .kind = FRAME_EVENT_CREDIT, .event_credit = { .items = &item, .count = 1 } };
 	if (!x)
 		return error_set(c, HLK_NOT_FOUND, "subscription: there is no %u", subscription);
-	if (x->dirty)
-		x->window += more;
-	else if (net_ready(c))
+	x->window += MIN_OF(more, UINT32_MAX - x->window);
+	if (!x->dirty && net_ready(c))
 		session_send(c, &msg, 0);
 	client_touch(c);
 	return HLK_OK;
-}
-
-void subscription_window(struct hlk *c, uint32_t subscription, uint32_t window)
-{
-	struct subscription *x = find(c, subscription);
-	if (x)
-		x->window = window;
 }
 
 int hlk_subscription_counts(const struct hlk *c, uint32_t subscription, struct hlk_subscription_counts *out)

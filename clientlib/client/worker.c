@@ -1,9 +1,7 @@
-/* clientlib/client/worker.c: what this session is responsible for, and the tasks that it holds. In the flow: DELIVER -> WORKER ->
- * handler -> report.c.
+/* clientlib/client/worker.c: the tasks that this session holds. In the flow: DELIVER -> WORKER -> handler -> report.c.
  *
- * 1. Per entry: `granted` is what the broker may still send, `held` what is in work; granted + held is kept at the entry's
- *    credit by CREDIT frames, one per step for all entries.
- * 2. SERVE says what is left of the credit at this moment. After a cut nothing is on its way, so it is exact.
+ * 1. A handler never has more tasks than its credit. What comes beyond, because that was lowered meanwhile, is given back.
+ * 2. A task is held from its DELIVER on, also while it waits for its handler.
  * 3. After a resume the broker may deliver again what the cut swallowed. A lease that is held here, or whose settling report
  *    is not acknowledged yet, is not given to a handler twice.
  * 4. A task that is lost stays valid until its handler settles it; that settles nothing at the broker.
@@ -11,10 +9,7 @@
  *    reports. Otherwise the start is on its way before the handler runs, so that a crash there counts as an attempt. */
 #include <time.h>
 
-#include "wire/base/predicate.h"
 #include "client.h"
-
-enum { SLAB_TASKS = 128 };
 
 /* ---- tasks ---- */
 
@@ -22,11 +17,12 @@ static struct hlk_task *task_alloc(struct worker *w)
 {
 	if (!w->free) {
 		void **slabs = realloc(w->slabs, (w->slab_count + 1) * sizeof *slabs);
-		struct hlk_task *slab = calloc(SLAB_TASKS, sizeof *slab);
+		uint32_t count = 1u << MIN_OF(w->slab_count, 7u);
+		struct hlk_task *slab = calloc(count, sizeof *slab);
 		ENSURE(slabs && slab);
 		w->slabs = slabs;
 		w->slabs[w->slab_count++] = slab;
-		for (uint32_t i = 0; i < SLAB_TASKS; i++) {
+		for (uint32_t i = 0; i < count; i++) {
 			slab[i].next = w->free;
 			w->free = &slab[i];
 		}
@@ -53,8 +49,8 @@ void task_free(struct hlk_task *task)
 	shape_release_task(task);
 	buf_free(&task->fetched);
 	delivery_drop(task->delivery);
-	task->entry->held--;
-	w->credit_dirty = true;
+	chain_leave(&task->waiting);
+	entry_hold(task->client, task->entry, -1);
 	task->client = NULL; /* a second settling of it is noticed */
 	task->next = w->free;
 	w->free = task;
@@ -75,34 +71,6 @@ void *hlk_task_ctx(const struct hlk_task *task)
 	return task->ctx;
 }
 
-/* ---- entries and credit ---- */
-
-static struct entry *entry_find(struct worker *w, uint32_t id)
-{
-	uint32_t low = 0, high = w->entry_count;
-	while (low < high) {
-		uint32_t middle = low + (high - low) / 2;
-		if (w->entries[middle]->id < id)
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	return low < w->entry_count && w->entries[low]->id == id ? w->entries[low] : NULL;
-}
-
-struct entry *worker_entry(struct hlk *c, uint32_t id)
-{
-	return entry_find(&c->worker, id);
-}
-
-/* How many more the broker may be allowed to send, in all. */
-static uint32_t entry_room(const struct entry *e)
-{
-	uint64_t left = e->max - MIN_OF(e->max, e->taken);
-	uint32_t room = e->credit - MIN_OF(e->credit, e->held);
-	return (uint32_t)MIN_OF((uint64_t)room, left);
-}
-
 /* So many tasks at most are ours, those included whose report has no answer yet. */
 static uint32_t held_count(const struct worker *w)
 {
@@ -112,8 +80,7 @@ static uint32_t held_count(const struct worker *w)
 	return count;
 }
 
-/* Their tokens. The caller frees it. */
-static struct task_ref *held_refs(const struct worker *w, uint32_t *count)
+struct task_ref *worker_held(const struct worker *w, uint32_t *count)
 {
 	uint32_t n = 0, cap = held_count(w) + 1;
 	struct task_ref *refs = calloc(cap, sizeof *refs);
@@ -129,353 +96,6 @@ static struct task_ref *held_refs(const struct worker *w, uint32_t *count)
 	ENSURE(n < cap);
 	*count = n;
 	return refs;
-}
-
-/* The names as spans, in what is left of the message's own room (serve_check has counted). */
-static const struct span *spans_of(char *const *names, uint32_t count, struct span *texts, uint32_t *used)
-{
-	struct span *at = texts + *used;
-	ENSURE(*used + count <= LIMIT_SERVE_TEXTS);
-	for (uint32_t i = 0; i < count; i++)
-		at[i] = span_str(names[i]);
-	*used += count;
-	return at;
-}
-
-static void entry_free(struct entry *e);
-
-/* Those of a bridge come and go for as long as it is there, and no task is ever delivered to them: they are forgotten. */
-static void forget_bridged(struct hlk *c)
-{
-	struct worker *w = &c->worker;
-	uint32_t kept = 0;
-	for (uint32_t i = 0; i < w->entry_count; i++) {
-		struct entry *e = w->entries[i];
-		if (e->gone && e->bridged && !holder_uses(c, e))
-			entry_free(e);
-		else
-			w->entries[kept++] = e;
-	}
-	w->entry_count = kept;
-}
-
-static void send_serve(struct hlk *c)
-{
-	struct worker *w = &c->worker;
-	struct msg *msg = calloc(1, sizeof *msg);
-	ENSURE(msg != NULL);
-	msg->kind = FRAME_SERVE;
-	uint32_t used = 0;
-	for (uint32_t i = 0; i < w->entry_count; i++) {
-		struct entry *e = w->entries[i];
-		e->granted = 0;
-		if (e->gone)
-			continue;
-		e->granted = entry_room(e);
-		msg->serve.entries[msg->serve.count++] = (struct wire_entry){
-			.id = e->id, .service = span_str(e->service), .by_queue = e->by_queue, .credit = e->granted,
-			.params = span_str(e->params), .capacity = e->capacity, .cost = e->cost };
-		struct wire_entry *to = &msg->serve.entries[msg->serve.count - 1];
-		to->vnets = spans_of(e->vnets, e->vnet_count, msg->serve.texts, &used);
-		to->vnet_count = e->vnet_count;
-		to->hot = spans_of(e->hot, e->hot_count, msg->serve.texts, &used);
-		to->hot_count = e->hot_count;
-	}
-	struct task_ref *held = NULL;
-	if (w->held_due) {
-		report_flush(c); /* what is collected is a report that we hold, too */
-		held = held_refs(w, &msg->serve.held_count);
-		msg->serve.held = held;
-		msg->serve.has_held = msg->serve.held_count <= LIMIT_SERVE_HELD;
-		if (!msg->serve.has_held)
-			msg->serve.held_count = 0; /* leases that were lost on the way then end with this session */
-	}
-	w->serve_correlation = client_correlation(c);
-	session_send(c, msg, w->serve_correlation);
-	free(held);
-	free(msg);
-	if (w->serve_again_ms)
-		w->serve_code = 0; /* it is asked anew */
-	w->serve_again_ms = 0;
-	w->held_due = false;
-	w->serve_dirty = false;
-	forget_bridged(c);
-}
-
-static void send_credit(struct hlk *c)
-{
-	struct worker *w = &c->worker;
-	struct credit_item items[LIMIT_SESSION_ENTRIES];
-	struct msg_credit m = { .items = items, .count = 0 };
-	w->credit_dirty = false;
-	for (uint32_t i = 0; i < w->entry_count && m.count < COUNT_OF(items); i++) {
-		struct entry *e = w->entries[i];
-		uint32_t room = entry_room(e);
-		if (e->gone || room <= e->granted)
-			continue;
-		items[m.count++] = (struct credit_item){ e->id, room - e->granted };
-		e->granted = room;
-	}
-	if (m.count == 0)
-		return;
-	struct buf bytes = { 0 };
-	msg_encode_credit(&bytes, &m);
-	net_queue(c, buf_span(&bytes));
-	buf_free(&bytes);
-}
-
-void worker_flush(struct hlk *c)
-{
-	report_flush(c);
-	if (!net_ready(c))
-		return;
-	if (c->worker.serve_again_ms && c->worker.serve_again_ms <= c->now_ms)
-		c->worker.serve_dirty = true;
-	if (c->worker.serve_dirty)
-		send_serve(c);
-	if (c->worker.credit_dirty)
-		send_credit(c);
-}
-
-/* What the directory says of an entry: within the limits? `but`: this one's own names are about to go; NULL = it is a new one. */
-static int describe_check(struct hlk *c, const struct hlk_serve_options *o, const struct entry *but)
-{
-	size_t texts = o->vnet_count + o->hot_count;
-	for (uint32_t i = 0; i < c->worker.entry_count; i++) {
-		const struct entry *e = c->worker.entries[i];
-		texts += e->gone || e == but ? 0 : e->vnet_count + e->hot_count;
-	}
-	if (o->vnet_count > LIMIT_ENTRY_TEXTS || o->hot_count > LIMIT_ENTRY_TEXTS || texts > LIMIT_SERVE_TEXTS)
-		return error_set(c, HLK_TOO_BIG, "serve: over %d vnets or hot names of one entry, or %d of all", LIMIT_ENTRY_TEXTS,
-				 LIMIT_SERVE_TEXTS);
-	if (o->params && strlen(o->params) > LIMIT_PARAMS_BYTES)
-		return error_set(c, HLK_TOO_BIG, "serve: the parameters are over %d bytes", LIMIT_PARAMS_BYTES);
-	if (o->capacity > LIMIT_ENTRY_CREDIT)
-		return error_set(c, HLK_TOO_BIG, "serve: capacity %u is over %d", o->capacity, LIMIT_ENTRY_CREDIT);
-	return HLK_OK;
-}
-
-static int serve_check(struct hlk *c, const struct hlk_serve_options *o)
-{
-	bool type = o->type && *o->type, queue = o->queue && *o->queue;
-	uint32_t live = 0;
-	for (uint32_t i = 0; i < c->worker.entry_count; i++)
-		live += !c->worker.entries[i]->gone;
-	if (type == queue || !(o->task || o->call))
-		return error_set(c, HLK_INVALID_INPUT, "serve: needs a type or a queue, one of the two, and a handler");
-	if (strlen(type ? o->type : o->queue) > LIMIT_NAME_BYTES)
-		return error_set(c, HLK_TOO_BIG, "serve: the name is over %d bytes", LIMIT_NAME_BYTES);
-	if (o->credit > LIMIT_ENTRY_CREDIT)
-		return error_set(c, HLK_TOO_BIG, "serve: credit %u is over %d", o->credit, LIMIT_ENTRY_CREDIT);
-	if (live >= LIMIT_SESSION_ENTRIES)
-		return error_set(c, HLK_TOO_BIG, "serve: over %d entries", LIMIT_SESSION_ENTRIES);
-	return describe_check(c, o, NULL);
-}
-
-static char *copy_name(const char *name)
-{
-	char *out = strdup(name);
-	ENSURE(out != NULL);
-	return out;
-}
-
-static char **copy_names(const char *const *names, size_t count)
-{
-	char **out = count ? calloc(count, sizeof *out) : NULL;
-	ENSURE(count == 0 || out);
-	for (size_t i = 0; i < count; i++)
-		out[i] = copy_name(names[i]);
-	return out;
-}
-
-static void free_names(char **names, uint32_t count)
-{
-	for (uint32_t i = 0; i < count; i++)
-		free(names[i]);
-	free(names);
-}
-
-static void entry_free(struct entry *e)
-{
-	free_names(e->vnets, e->vnet_count);
-	free_names(e->hot, e->hot_count);
-	free_names(e->call_types, e->call_type_count);
-	free(e->params);
-	free(e->reference_type);
-	free(e->service);
-	free(e);
-}
-
-static void describe(struct entry *e, const struct hlk_serve_options *options)
-{
-	e->capacity = options->capacity;
-	e->cost = options->cost;
-	e->vnet_count = (uint32_t)options->vnet_count;
-	e->hot_count = (uint32_t)options->hot_count;
-	e->params = options->params ? copy_name(options->params) : NULL;
-	e->vnets = copy_names(options->vnets, options->vnet_count);
-	e->hot = copy_names(options->hot, options->hot_count);
-}
-
-int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *entry_out)
-{
-	struct worker *w = &c->worker;
-	int code = serve_check(c, options);
-	if (code != HLK_OK)
-		return code;
-	struct entry **entries = realloc(w->entries, (w->entry_count + 1) * sizeof(struct entry *));
-	struct entry *e = calloc(1, sizeof *e);
-	bool by_queue = !options->type || !*options->type;
-	char *service = strdup(by_queue ? options->queue : options->type);
-	ENSURE(entries && e && service);
-	w->entries = entries;
-	w->entries[w->entry_count++] = e;
-	*e = (struct entry){ .id = ++w->last_entry, .service = service, .by_queue = by_queue,
-			     .credit = !options->task ? 0 : options->credit ? options->credit : 1, .max = UINT64_MAX,
-			     .manual_start = options->manual_start, .task = options->task,
-			     .signal = options->signal, .call = options->call, .call_cancelled = options->call_cancelled,
-			     .ctx = options->ctx, .call_type_count = (uint32_t)options->call_type_count };
-	describe(e, options);
-	e->fetch = options->fetch;
-	e->reference_type = options->reference_type ? copy_name(options->reference_type) : NULL;
-	e->call_types = copy_names(options->call_types, options->call_type_count);
-	w->serve_dirty = true;
-	w->serve_code = 0;
-	client_touch(c);
-	if (entry_out)
-		*entry_out = e->id;
-	return HLK_OK;
-}
-
-static void ignore_entry(const struct hlk_entry_row *row, void *ctx)
-{
-	(void)row;
-	(void)ctx;
-}
-
-/* Frames are handled in the order they were sent, so any question behind the SERVE will do. */
-int hlk_serve_wait(struct hlk *c, int timeout_ms)
-{
-	int before = c->timeout_ms;
-	c->timeout_ms = timeout_ms;
-	int code = hlk_directory_list(c, "-", NULL, ignore_entry, NULL);
-	c->timeout_ms = before;
-	if (code != HLK_OK || !c->worker.serve_code)
-		return code;
-	return error_set(c, c->worker.serve_code, "serve: %s", c->worker.serve_text);
-}
-
-int hlk_serve_credit(struct hlk *c, uint32_t entry, uint32_t credit)
-{
-	struct entry *e = entry_find(&c->worker, entry);
-	if (!e || e->gone)
-		return error_set(c, HLK_NOT_FOUND, "serve: no entry %u", entry);
-	if (credit > LIMIT_ENTRY_CREDIT)
-		return error_set(c, HLK_TOO_BIG, "serve: credit %u is over %d", credit, LIMIT_ENTRY_CREDIT);
-	c->worker.credit_dirty = true;
-	c->worker.serve_dirty = c->worker.serve_dirty || credit < e->credit; /* only SERVE takes credit back */
-	e->credit = credit;
-	client_touch(c);
-	return HLK_OK;
-}
-
-int hlk_serve_describe(struct hlk *c, uint32_t entry, const struct hlk_serve_options *options)
-{
-	struct entry *e = entry_find(&c->worker, entry);
-	if (!e || e->gone)
-		return error_set(c, HLK_NOT_FOUND, "serve: no entry %u", entry);
-	int code = describe_check(c, options, e);
-	if (code != HLK_OK)
-		return code;
-	free_names(e->vnets, e->vnet_count);
-	free_names(e->hot, e->hot_count);
-	free(e->params);
-	describe(e, options);
-	c->worker.serve_dirty = true;
-	c->worker.serve_code = 0;
-	client_touch(c);
-	return HLK_OK;
-}
-
-int hlk_unserve(struct hlk *c, uint32_t entry)
-{
-	struct entry *e = entry_find(&c->worker, entry);
-	if (!e || e->gone)
-		return error_set(c, HLK_NOT_FOUND, "serve: no entry %u", entry);
-	e->gone = true;
-	c->worker.serve_dirty = true;
-	client_touch(c);
-	return HLK_OK;
-}
-
-static bool entry_is(const struct entry *e, const char *service, struct span where)
-{
-	struct buf params = { NULL, 0, 0 };
-	char text[128];
-	bool fits = !e->gone && strcmp(e->service, service) == 0 &&
-		    params_parse(span_str(e->params), &params, text) == ERR_OK && predicate_holds(where, buf_span(&params));
-	buf_free(&params);
-	return fits;
-}
-
-static void take_count(struct hlk *c, const struct msg_reply *m, void *arg)
-{
-	(void)c;
-	*(uint64_t *)arg = m->count;
-}
-
-/* What is declared is at the broker before the question is; and what it has taken out is not declared again. */
-int hlk_unserve_service(struct hlk *c, const char *service, const char *where, uint64_t *count_out)
-{
-	struct buf packed = { NULL, 0, 0 };
-	uint64_t count = 0;
-	char text[128];
-	if (predicate_parse(span_str(where), &packed, text) != ERR_OK) {
-		buf_free(&packed);
-		return error_set(c, HLK_INVALID_INPUT, "unserve: %s", text);
-	}
-	client_flush(c);
-	int code = admin_ask(c, &(struct msg_request){ .verb = VERB_ENTRY_REMOVE, .name = span_str(service), .text = span_str(where) },
-			     false, "unserve", take_count, &count);
-	for (uint32_t i = 0; code == HLK_OK && i < c->worker.entry_count; i++) {
-		struct entry *e = c->worker.entries[i];
-		if (!entry_is(e, service, buf_span(&packed)))
-			continue;
-		e->gone = true;
-		c->worker.serve_dirty = true;
-	}
-	if (code == HLK_OK)
-		client_touch(c);
-	buf_free(&packed);
-	if (count_out)
-		*count_out = count;
-	return code;
-}
-
-static void refuse_serve(struct hlk *c, int code, struct span text)
-{
-	struct worker *w = &c->worker;
-	w->serve_code = code;
-	(void)snprintf(w->serve_text, sizeof w->serve_text, "%.*s", (int)MIN_OF(text.len, 250u), (const char *)text.data);
-	(void)error_set(c, code, "serve: %.*s", (int)MIN_OF(text.len, 300u), (const char *)text.data);
-	if (code == ERR_BLOCKED)
-		w->serve_again_ms = c->now_ms + SERVE_AGAIN_MS + (int64_t)(client_random(c) % SERVE_AGAIN_MS);
-	if (c->state)
-		c->state(c, true, c->error.text, c->state_ctx);
-}
-
-void worker_blocked(struct hlk *c, struct span text)
-{
-	refuse_serve(c, ERR_BLOCKED, text);
-}
-
-bool worker_refused(struct hlk *c, uint32_t correlation, int code, struct span text)
-{
-	struct worker *w = &c->worker;
-	if (correlation != w->serve_correlation)
-		return false;
-	refuse_serve(c, code, text);
-	return true;
 }
 
 /* ---- delivery ---- */
@@ -539,12 +159,12 @@ static struct hlk_task *task_new(struct hlk *c, struct entry *e, struct delivery
 	task->entry = e;
 	task->ctx = NULL;
 	task->epoch = epoch;
-	task->started = task->lost = task->paused = false;
+	task->started = task->lost = task->paused = task->known = false;
 	task->progress = 0;
 	task->fetch = 0;
 	task->fetched = (struct buf){ 0 };
 	task->object = NULL;
-	e->held++;
+	entry_hold(c, e, 1);
 	return task;
 }
 
@@ -564,7 +184,10 @@ static int64_t hand_over(struct hlk *c, struct hlk_task *task, int64_t before_us
 		client_flush(c);
 		before_us = now_us();
 	}
+	task->known = true;
+	handler_enter(c);
 	e->task(c, task, e->ctx);
+	handler_leave(c);
 	int64_t after_us = now_us();
 	e->fast = after_us - before_us <= FAST_HANDLER_US;
 	c->now_ms = after_us / 1000;
@@ -576,7 +199,6 @@ static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliv
 {
 	struct worker *w = &c->worker;
 	size_t at = 0;
-	int64_t time_us = now_us();
 	for (uint32_t i = 0; i < m->count; i++) {
 		const struct deliver_item *item = &m->items[i];
 		if (item->task == 0) {
@@ -586,15 +208,21 @@ static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliv
 		const struct task_ref ref = { item->task, item->attempt, m->epoch };
 		const uint8_t *data = span_sub(payload, at, item->size).data;
 		at += item->size;
-		e->granted -= e->granted > 0;
-		if (is_repeat(w, &ref)) {
-			w->credit_dirty = true;
+		w->credit_dirty = true;
+		if (e && e->item > 0)
+			e->credit->granted -= e->credit->granted > 0;
+		if (e)
+			e->received++;
+		if (is_repeat(w, &ref))
 			continue;
-		}
-		e->taken++;
 		const struct hlk_task *before = ids_get(&w->tasks, item->task);
 		if (before) /* whoever gets it again has lost it before */
 			worker_lost(c, &(struct task_ref){ item->task, before->info.attempt, before->epoch });
+		if (!e || entry_room(e) == 0) {
+			report_put(c, &ref, &(struct report_item){ .verb = REPORT_RELEASE }, span_of(NULL, 0));
+			continue;
+		}
+		e->taken++;
 		struct hlk_task *task = task_new(c, e, d, m->epoch);
 		task->info = *info;
 		task->info.id = item->task;
@@ -605,20 +233,28 @@ static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliv
 		task->next_yield = 0;
 		ids_put(&w->tasks, item->task, task);
 		if (info->kind == HLK_INLINE || !fetch_task(c, task))
-			time_us = hand_over(c, task, time_us);
+			chain_append(&c->handlers.tasks, &task->waiting);
 	}
 }
 
-void worker_hand_over(struct hlk *c, struct hlk_task *task)
+void worker_run_handlers(struct hlk *c)
 {
-	(void)hand_over(c, task, now_us());
+	int64_t time_us = now_us();
+	for (uint32_t left = c->worker.tasks.count + 1; left > 0 && c->handlers.tasks.first; left--) { /* steps under them bring more */
+		struct hlk_task *task = CONTAINER_OF(c->handlers.tasks.first, struct hlk_task, waiting);
+		chain_leave(&task->waiting);
+		if (task->known)
+			task->entry->signal(c, task, "lease-lost", task->entry->ctx);
+		else
+			time_us = hand_over(c, task, time_us);
+	}
 }
 
 void worker_deliver(struct hlk *c, const struct frame *from)
 {
 	size_t size = size_add(from->meta.len, from->payload.len);
 	struct delivery *d = malloc(size_add(sizeof *d, size));
-	struct msg *m = &c->msg;
+	struct msg room __attribute__((uninitialized)), *m = &room;
 	struct task_head head;
 	char text[128];
 	ENSURE(d != NULL);
@@ -637,11 +273,10 @@ void worker_deliver(struct hlk *c, const struct frame *from)
 		delivery_drop(d);
 		return;
 	}
-	struct entry *entry = entry_find(&c->worker, m->deliver.entry);
-	if (entry) {
+	struct entry *entry = worker_entry(c, m->deliver.entry);
+	if (m->deliver.entry > 0 && m->deliver.entry <= c->worker.last_entry) {
 		const struct hlk_task_info info = info_of(&m->deliver, &head, d);
-		const struct msg_deliver deliver = m->deliver;
-		deliver_items(c, entry, &deliver, frame.payload, &info, d);
+		deliver_items(c, entry, &m->deliver, frame.payload, &info, d);
 	} else {
 		net_fail(c, HLK_MALFORMED, "the broker delivered to entry %u, which does not exist", m->deliver.entry);
 	}
@@ -656,8 +291,10 @@ static void lose(struct hlk *c, struct hlk_task *task)
 	if (task->lost)
 		return;
 	task->lost = true;
-	if (task->fetch)
+	if (!task->known)
 		fetch_signal(c, task, "lease-lost");
+	else if (e->signal && c->handlers.under)
+		chain_append(&c->handlers.tasks, &task->waiting);
 	else if (e->signal)
 		e->signal(c, task, "lease-lost", e->ctx);
 }
@@ -704,7 +341,7 @@ void worker_signals(struct hlk *c, const struct msg_signals *m)
 			continue;
 		if (item->signal == SIGNAL_LEASE_LOST)
 			lose(c, task);
-		else if (task->fetch && signal_name(item->signal))
+		else if (!task->known && signal_name(item->signal))
 			fetch_signal(c, task, signal_name(item->signal));
 		else if (e->signal && signal_name(item->signal))
 			e->signal(c, task, signal_name(item->signal), e->ctx);
@@ -712,17 +349,17 @@ void worker_signals(struct hlk *c, const struct msg_signals *m)
 }
 
 /* The signal may settle any task, so the tasks are named first and each is looked up again. */
-static void lose_all(struct hlk *c)
+static void lose_all(struct hlk *c, bool once_too)
 {
 	struct worker *w = &c->worker;
 	uint32_t count = 0, left;
 	for (const struct hlk_task *t = w->live; t; t = t->next)
-		count += !t->lost && !t->info.never_again;
+		count += !t->lost && (once_too || !t->info.never_again);
 	struct task_ref *refs = calloc((size_t)count + 1, sizeof *refs);
 	ENSURE(refs != NULL);
 	left = count;
 	for (const struct hlk_task *t = w->live; t; t = t->next) /* newest first: fill from the end */
-		if (!t->lost && !t->info.never_again)
+		if (!t->lost && (once_too || !t->info.never_again))
 			refs[--left] = (struct task_ref){ t->info.id, t->info.attempt, t->epoch };
 	for (uint32_t i = 0; i < count; i++)
 		worker_lost(c, &refs[i]);
@@ -745,24 +382,19 @@ void worker_up(struct hlk *c, bool resumed, bool keeps)
 {
 	struct worker *w = &c->worker;
 	if (!resumed && !(keeps && held_count(w) <= LIMIT_SERVE_HELD))
-		lose_all(c); /* but for tasks that are handed out once: every broker keeps those */
-	w->held_due = (resumed && w->entry_count > 0) || held_count(w) > 0;
-	if (w->held_due)
-		send_serve(c); /* before the reports: they end leases that are named in it */
+		lose_all(c, false); /* but for tasks that are handed out once: every broker keeps those */
+	w->held_due = (resumed && w->last_entry > 0) || held_count(w) > 0;
+	entries_up(c, resumed);
 	report_up(c);
 	for (struct hlk_task *t = w->live; t; t = t->next)
 		if (t->started && !t->lost)
 			say_begun(t, resumed);
-	w->serve_dirty = w->serve_dirty || (!resumed && w->entry_count > 0);
 }
 
-void worker_retire(struct hlk *c)
+void worker_moved(struct hlk *c)
 {
-	struct worker *w = &c->worker;
-	for (uint32_t i = 0; i < w->entry_count; i++) {
-		w->serve_dirty = w->serve_dirty || !w->entries[i]->gone;
-		w->entries[i]->gone = true;
-	}
+	lose_all(c, true);
+	report_moved(c);
 }
 
 void worker_close(struct hlk *c)
@@ -771,8 +403,8 @@ void worker_close(struct hlk *c)
 	while (w->live)
 		task_free(w->live);
 	report_close(c);
-	for (uint32_t i = 0; i < w->entry_count; i++)
-		entry_free(w->entries[i]);
+	entries_sweep(c);
+	ENSURE(w->entry_count == 0);
 	for (uint32_t i = 0; i < w->slab_count; i++)
 		free(w->slabs[i]);
 	free(w->entries);

@@ -97,7 +97,7 @@ static void hello(struct mock *m, const struct msg_hello *from)
 	struct msg *msg = calloc(1, sizeof *msg);
 	ENSURE(msg != NULL);
 	msg->kind = FRAME_WELCOME;
-	msg->welcome = (struct msg_welcome){ .version = 1, .node = span_str("mock"), .epoch = m->epoch,
+	msg->welcome = (struct msg_welcome){ .version = 1, .features = FEATURE_SERVED, .node = span_str("mock"), .epoch = m->epoch,
 		.heartbeat_ms = 3600000, .payload_max = LIMIT_PAYLOAD_BYTES, .frame_payload_max = LIMIT_FRAME_PAYLOAD,
 		.window_max = LIMIT_PRODUCER_WINDOW, .broker = span_str("mock"), .address = m->session,
 		.store = m->store, .blob_above = MOCK_BLOB_ABOVE, .blob_chunk = LIMIT_BLOB_CHUNK, .blob_max = 1ull << 32 };
@@ -162,7 +162,7 @@ static void credit(struct mock *m, const struct msg_credit *c)
 	for (uint32_t i = 0; i < c->count; i++) {
 		struct mock_entry *e = mock_entry_find(m, c->items[i].entry);
 		if (e)
-			e->credit += c->items[i].credit;
+			*mock_credit(m, e) += c->items[i].credit;
 	}
 }
 
@@ -241,6 +241,7 @@ static void one_frame(struct mock *m, const struct frame *f)
 	case FRAME_EVENTS:
 	case FRAME_CHANGES:
 	case FRAME_INVOKE:
+	case FRAME_CALL_CREDIT:
 	case FRAME_BINDING:
 	case FRAME_BLOB_STATE:
 	case FRAME_BLOB_DATA: break;

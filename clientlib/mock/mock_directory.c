@@ -31,7 +31,7 @@ static void entry_free(struct mock_entry *e)
 
 static enum err entry_fill(struct mock_entry *e, const struct wire_entry *w, const char *identity, char text[128])
 {
-	*e = (struct mock_entry){ .id = w->id, .credit = w->credit, .capacity = w->capacity ? w->capacity : 64, .cost = w->cost,
+	*e = (struct mock_entry){ .id = w->id, .credit = w->credit, .pool = w->pool, .capacity = w->capacity ? w->capacity : 64, .cost = w->cost,
 				  .by_queue = w->by_queue, .name = mock_text(w->service), .vnet_count = w->vnet_count,
 				  .hot_count = w->hot_count };
 	uint32_t count = w->vnet_count + w->hot_count;
@@ -290,6 +290,14 @@ uint32_t mock_entries_of(const struct mock *m, struct span service, struct span 
 	return count;
 }
 
+uint32_t *mock_credit(struct mock *m, struct mock_entry *e)
+{
+	struct mock_entry *first = e->pool ? m->entries : e;
+	while (first->pool != e->pool)
+		first++;
+	return &first->credit;
+}
+
 void mock_serve(struct mock *m, const struct msg_serve *s, uint32_t correlation)
 {
 	struct mock_entry *set = calloc(LIMIT_SESSION_ENTRIES, sizeof *set);
@@ -305,12 +313,21 @@ void mock_serve(struct mock *m, const struct msg_serve *s, uint32_t correlation)
 		mock_error(m, correlation, FRAME_SERVE, e, text);
 		return;
 	}
+	for (uint32_t i = 0; i < count; i++) {
+		const struct mock_entry *old = mock_entry_find(m, set[i].id);
+		set[i].sent = old ? old->sent : s->entries[i].next - 1;
+	}
 	for (uint32_t i = 0; i < MAX_OF(count, old_count); i++) {
 		struct mock_entry swap = m->entries[i];
 		m->entries[i] = set[i];
 		set[i] = swap;
 	}
 	m->entry_count = count;
+	for (uint32_t i = 0; i < count; i++) { /* less what is on its way */
+		uint32_t *credit = mock_credit(m, &m->entries[i]);
+		*credit -= (uint32_t)MIN_OF(*credit, m->entries[i].sent + 1 - s->entries[i].next);
+	}
+	mock_send(m, &(struct msg){ .kind = FRAME_REPLY, .reply.count = count }, correlation);
 	tell_changes(m, set, old_count);
 	entries_free(set, old_count);
 	free(set);

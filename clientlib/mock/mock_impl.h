@@ -8,6 +8,7 @@
  * 4. There is one session, so all holders of a service are entries of the client itself, and nothing is a matter of permission. */
 #pragma once
 
+#include "wire/msg/later.h"
 #include "wire/base/name.h"
 #include "wire/base/params.h"
 #include "wire/base/map64.h"
@@ -51,6 +52,7 @@ struct mock_task {
 };
 
 struct mock_entry {
+	uint64_t pool, sent;
 	uint32_t id, credit, in_flight, capacity, cost; /* in_flight: calls */
 	bool by_queue;
 	char *name;
@@ -124,6 +126,7 @@ struct mock {
 /* ---- mock.c ---- */
 char *mock_text(struct span s);          /* a copy that ends in a zero byte */
 void mock_error(struct mock *m, uint32_t correlation, enum frame_kind kind, enum err code, const char *text);
+uint32_t *mock_credit(struct mock *m, struct mock_entry *e); /* its own, or that of its pool */
 void mock_send(struct mock *m, const struct msg *msg, uint32_t correlation);
 void mock_send_result(struct mock *m, const struct mock_task *t);
 void mock_signal(struct mock *m, const struct mock_task *t, enum signal_kind signal, enum err code);

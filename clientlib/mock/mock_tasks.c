@@ -369,7 +369,8 @@ static struct mock_task *next_ready(const struct mock *m, const struct mock_queu
 
 static void deliver(struct mock *m, struct mock_entry *e, struct mock_task *t)
 {
-	e->credit--;
+	--*mock_credit(m, e);
+	e->sent++;
 	t->attempt++;
 	t->entry = e->id;
 	mock_task_state(m, t, TASK_LEASED);
@@ -388,7 +389,7 @@ void mock_tick(struct mock *m)
 	for (uint32_t i = 0; m->welcomed && i < m->entry_count; i++) {
 		struct mock_entry *e = &m->entries[i];
 		struct mock_queue *q = mock_queue_find(m, span_str(e->name));
-		for (struct mock_task *t; e->credit > 0 && (t = next_ready(m, q, e));)
+		for (struct mock_task *t; *mock_credit(m, e) > 0 && (t = next_ready(m, q, e));)
 			deliver(m, e, t);
 	}
 	mock_calls_tick(m);

@@ -54,7 +54,7 @@ RUNS = {
     "token ls": ([], {0}), "token add": (["ops"], {0}), "token rotate": (["{token}"], {0}), "token rm": (["{token}"], {0}),
     "token access": ([], {0}),
     "acl ls": ([], {0}), "acl add": (["allow", "new", "see", "x"], {0}), "acl test": (["ops", "see", "x"], {0}),
-    "acl rm": (["new", "see", "x"], {0}),
+    "acl rm": (["new", "see", "x"], {0}), "identity ls": ([], {0}), "identity free": (["nobody"], {2}),
     # UNSUPPORTED (5) where the broker keeps none
     "blob put": (["{file}"], {0, 5}), "blob get": (["{digest}"], {0, 5}), "blob ls": ([], {0, 5}), "blob show": (["{digest}"], {0, 5}),
     "blob pin": (["{digest}", "kept"], {0, 5}), "blob unpin": (["{digest}", "kept"], {0, 5}), "blob gc": ([], {0, 5}),

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -40,6 +41,7 @@ static struct child start(const struct sim_options *options, uint64_t seed)
 		struct sim_options mine = *options;
 		struct sim_result result;
 		mine.seed = seed;
+		(void)setrlimit(RLIMIT_CPU, &(struct rlimit){ 120, 120 }); /* a broker that spins lets no simulated time pass */
 		memset(&result, 0, sizeof result);
 		sim_run_seed(&mine, &result);
 		ENSURE(write(ends[1], &result, sizeof result) == (ssize_t)sizeof result);

@@ -10,7 +10,6 @@
 #include "broker/schedule/redrive.h"
 #include "broker/schedule/schedule.h"
 #include "broker/session/part.h"
-#include "broker/session/record_known.h"
 #include "broker/state/access.h"
 #include "broker/state/blocks.h"
 #include "broker/state/types.h"

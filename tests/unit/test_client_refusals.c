@@ -133,6 +133,7 @@ static void test_a_refused_serve_ends_the_worker_with_the_reason(void **state)
 	UNTIL(c, strstr(log.text, "not yours") != NULL);
 	assert_string_equal(hlk_last_error(c)->text, "serve: t.X is not yours to serve");
 	assert_true(hlk_connected(c));
+	hear(b, c, FRAME_SERVE); /* without it */
 	refuse(b, b->frame.correlation + 1, ERR_PERMISSION, "nor is this one");
 	assert_int_equal(hlk_worker_run(c, &s, 0), HLK_PERMISSION);
 	assert_non_null(strstr(hlk_last_error(c)->text, "nor is this one"));

@@ -300,9 +300,7 @@ static void an_unknown_verb_is_refused_alone(void **state)
 	client_open(&c, *state, 1);
 	struct msg m = { .kind = FRAME_REQUEST, .request = { .verb = 999, .settings = QUEUE_SETTINGS_UNSET } };
 	client_send(&c, &m, 4, (struct span){ NULL, 0 });
-	struct msg *e = client_expect(&c, FRAME_ERROR);
-	assert_int_equal(e->error.code, ERR_UNSUPPORTED);
-	assert_false(e->error.fatal);
+	assert_int_equal(client_expect(&c, FRAME_REPLY)->reply.code, ERR_UNSUPPORTED);
 	assert_int_equal(c.frame.correlation, 4);
 	client_free(&c);
 }

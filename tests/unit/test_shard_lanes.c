@@ -271,7 +271,7 @@ static void many_of_both(struct world *w, bool entries_last)
 	assert_true(!entries_last || took >= KINDS * LANES / ASKS_PER_TURN - 1);
 	assert_int_equal(tasks + got(worker_), LANES);
 	assert_null(w->shard->work->asking);
-	assert_int_equal(w->shard->work->group_count, KINDS);
+	assert_int_equal(w->shard->tenants.used[STOCK_ENTRY_KINDS], KINDS);
 	client_free(worker_);
 	client_free(&p);
 	free(worker_);
@@ -295,12 +295,12 @@ static void test_more_kinds_of_entries_than_there_is_room_for_are_refused_by_nam
 	struct client c, p;
 	client_open(&c, w, 1);
 	client_open(&p, w, 2);
-	w->shard->work->group_count += ENTRY_KINDS_MAX; /* as if there were so many */
+	w->shard->tenants.used[STOCK_ENTRY_KINDS] += ENTRY_KINDS_MAX; /* as if there were so many */
 	client_serve(&c, "t", 1);
 	struct msg *m = client_expect(&c, FRAME_ERROR);
 	assert_int_equal(m->error.code, ERR_RESOURCE_EXHAUSTED);
 	assert_false(m->error.fatal);
-	w->shard->work->group_count -= ENTRY_KINDS_MAX;
+	w->shard->tenants.used[STOCK_ENTRY_KINDS] -= ENTRY_KINDS_MAX;
 	client_serve(&c, "t", 1);
 	submit(&p, (struct submit_args){ .count = 1 });
 	assert_int_equal(got(&c), 1);

@@ -8,7 +8,7 @@
 	X(HELLO) X(WELCOME) X(ERROR) X(PING) X(PONG) X(GOODBYE) X(SUBMIT) X(CONFIRMS) X(AWAIT) X(FORGET) \
 	X(RESULTS) X(UPDATES) X(SERVE) X(CREDIT) X(DELIVER) X(REPORT) X(REPORTED) X(SIGNALS) X(REQUEST) X(REPLY) \
 	X(SUBSCRIBE) X(SUBSCRIBED) X(UNSUBSCRIBE) X(PUBLISH) X(PUBLISHED) X(EVENTS) X(EVENT_CREDIT) X(INTEREST) \
-	X(WATCH) X(UNWATCH) X(CHANGES) X(CALL) X(ANSWER) X(INVOKE) X(CALL_CANCEL) X(BIND) X(BINDING) X(UNBIND) \
+	X(WATCH) X(UNWATCH) X(CHANGES) X(CALL) X(ANSWER) X(INVOKE) X(CALL_CANCEL) X(BIND) X(BINDING) X(UNBIND) X(CALL_CREDIT) \
 	X(BLOB_PUT) X(BLOB_STATE) X(BLOB_CHUNK) X(BLOB_END) X(BLOB_GET) X(BLOB_DATA) X(BLOB_MORE)
 
 static const uint16_t sample_kinds[] = {
@@ -169,7 +169,7 @@ static inline void sample_session_message(uint16_t kind, struct msg *m)
 			.store = 0x1234567890abcdefu,
 		};
 	else if (kind == FRAME_ERROR)
-		m->error = (struct msg_error){ ERR_MALFORMED, span_str("SUBMIT.sizes: empty"), FRAME_SUBMIT, true, 0 };
+		m->error = (struct msg_error){ ERR_MALFORMED, span_str("SUBMIT.sizes: empty"), FRAME_SUBMIT, true, 0, 0 };
 	else if (kind == FRAME_GOODBYE)
 		m->goodbye = (struct msg_goodbye){ ERR_UNAVAILABLE, span_str("restarting"), 1500 };
 	else
@@ -295,6 +295,8 @@ static inline void sample_call_message(uint16_t kind, struct msg *m, struct span
 						 .items = sample_invokes, .count = 3 };
 	else if (kind == FRAME_ANSWER)
 		m->answer = (struct msg_answer){ .items = sample_answers, .count = 3 };
+	else if (kind == FRAME_CALL_CREDIT)
+		m->call_credit = (struct msg_call_credit){ 0x100000007u, 300000 };
 	else if (kind == FRAME_CALL_CANCEL)
 		m->call_cancel = (struct msg_call_cancel){ { sample_tasks, 3 } };
 	else if (kind == FRAME_BIND)

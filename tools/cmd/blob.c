@@ -70,7 +70,7 @@ static int blob_put(struct cli *cli)
 		return code;
 	}
 	progress_begin(&progress, "uploading", 0);
-	code = hlk_blob_put_wait(cli->client, &source, args_given(&cli->args, "timeout") ? cli->timeout_ms : HLK_FOREVER, &blob, &known);
+	code = hlk_blob_put_wait(cli->client, &source, cli_left_ms(cli, HLK_FOREVER), &blob, &known);
 	progress_end(&progress);
 	input_free(&in);
 	if (code == HLK_OK && pin)
@@ -124,7 +124,7 @@ static int blob_get(struct cli *cli)
 	if (code != CLI_OK)
 		return code;
 	progress_begin(&progress, "downloading", 0);
-	code = hlk_blob_get_wait(cli->client, digest, &sink, args_given(&cli->args, "timeout") ? cli->timeout_ms : HLK_FOREVER, NULL);
+	code = hlk_blob_get_wait(cli->client, digest, &sink, cli_left_ms(cli, HLK_FOREVER), NULL);
 	progress_end(&progress);
 	if (out)
 		(void)fflush(stdout);

@@ -70,7 +70,7 @@ static int call_run(struct cli *cli)
 	const char *address = args_text(args, "address"), *payload = args_text(args, "payload");
 	if ((args->plain_count == 1) == (address != NULL))
 		return cli_usage(cli, "say whom to ask: a SERVICE, or --address ADDRESS");
-	const struct hlk_call_options options_of_call = {
+	struct hlk_call_options options_of_call = {
 		.service = address ? NULL : args->plain[0], .address = address, .where = args_text(args, "params"),
 		.all = args_number(args, "all"), .type = args_text(args, "type"), .stream = args_number(args, "stream"),
 		.deadline_ms = (uint32_t)args_number(args, "deadline"), .wait = args_number(args, "wait"),
@@ -88,6 +88,7 @@ static int call_run(struct cli *cli)
 	}
 	if (cli->out.format != OUTPUT_TABLE)
 		output_begin(&cli->out, columns, COUNT_OF(columns));
+	options_of_call.deadline_ms = MIN_OF(options_of_call.deadline_ms, (uint32_t)cli_left_ms(cli, INT32_MAX));
 	code = hlk_call_payload(cli->client, &options_of_call, &in.payload, answered, &asking, NULL);
 	input_free(&in);
 	if (code != HLK_OK)

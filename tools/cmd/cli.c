@@ -99,11 +99,19 @@ static void end_by_signals(void)
 			(void)sigaction(numbers[i], &ending, NULL);
 }
 
+int cli_left_ms(const struct cli *cli, int otherwise)
+{
+	if (!args_given(&cli->args, "timeout"))
+		return otherwise;
+	uint64_t gone_ms = (clock_ns() - cli->dialed_ns) / 1000000;
+	return gone_ms < (uint64_t)cli->timeout_ms ? cli->timeout_ms - (int)gone_ms : 1;
+}
+
 int cli_ready(struct cli *cli)
 {
 	int all = cli->patient ? HLK_FOREVER : cli->timeout_ms;
 	int first = cli->patient ? SAY_AFTER_MS : MIN_OF(all, SAY_AFTER_MS);
-	uint64_t begun = clock_ns();
+	uint64_t begun = cli->dialed_ns = clock_ns();
 	end_by_signals();
 	int code = hlk_ready_wait(cli->client, first);
 	bool refused = (clock_ns() - begun) / 1000000 < SAY_AFTER_MS / 2; /* for good: nothing else ends the wait early */
@@ -159,7 +167,7 @@ int cli_connect_vnet(struct cli *cli, const char *name, const char *vnet)
 		options.vnet = vnet;
 	int code = open_ready(cli, &options, &error);
 	if (code == HLK_OK) {
-		hlk_set_timeout(cli->client, cli->timeout_ms);
+		hlk_set_timeout(cli->client, cli->patient ? cli->timeout_ms : cli_left_ms(cli, cli->timeout_ms));
 		return CLI_OK;
 	}
 	cli->client = NULL;

@@ -23,6 +23,7 @@ struct cli {
 	const char *url;
 	struct hlk_options connect; /* url, credentials, vnet, and what tls:// needs; copy it and add to it */
 	int timeout_ms;
+	uint64_t dialed_ns; /* from when it counts */
 	bool patient;       /* set by a command that runs until it is stopped: it also waits for its broker for ever */
 	struct hlk *client; /* after cli_connect; main closes it */
 	struct rows { uint64_t max, count; bool tell, cut; } rows; /* of a list: rows.h */
@@ -42,6 +43,9 @@ struct command {
 /* Every command, in the order of the help; ends with a noun of NULL. */
 extern const struct command *const cli_commands[];
 extern const struct option cli_global_options[];
+
+/* What is left of --timeout, 1 at least. Where it is not given: `otherwise`. */
+int cli_left_ms(const struct cli *cli, int otherwise);
 
 /* Connects cli->client. CLI_OK, or the exit code after a message on stderr. */
 int cli_connect(struct cli *cli) MUST_CHECK;

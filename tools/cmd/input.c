@@ -109,7 +109,7 @@ int input_send(struct cli *cli, struct input *in)
 		source.size = in->small.len;
 	}
 	progress_begin(&progress, "uploading", 0);
-	int code = hlk_blob_put_wait(cli->client, &source, HLK_FOREVER, &blob, NULL);
+	int code = hlk_blob_put_wait(cli->client, &source, cli_left_ms(cli, HLK_FOREVER), &blob, NULL);
 	progress_end(&progress);
 	in->payload = (struct hlk_payload){ .kind = HLK_BLOB, .size = blob.size, .blob = blob };
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "%s", in->file ? in->file : "the payload");
@@ -146,15 +146,21 @@ int input_save(struct cli *cli, enum hlk_payload_kind kind, const void *data, si
 	struct progress progress;
 	struct hlk_payload p;
 	struct saving s = { .done = false };
-	bool out = strcmp(file, "-") == 0;
+	uint32_t transfer = 0;
+	bool out = strcmp(file, "-") == 0, late = false;
 	const struct hlk_blob_sink sink = { .path = out ? NULL : file, .write = out ? write_out : NULL, .write_ctx = stdout,
 					    .progress = input_progress, .progress_ctx = &progress };
 	progress_begin(&progress, "downloading", 0);
 	int code = hlk_payload_of(cli->client, kind, data, size, &p);
 	if (code == HLK_OK)
-		code = hlk_payload_get(cli->client, &p, &sink, saved, &s, NULL);
-	while (code == HLK_OK && !s.done)
-		(void)hlk_run(cli->client, 60000);
+		code = hlk_payload_get(cli->client, &p, &sink, saved, &s, &transfer);
+	while (code == HLK_OK && !s.done) {
+		int left_ms = cli_left_ms(cli, 60000);
+		late = late || (left_ms == 1 && hlk_blob_cancel(cli->client, transfer) == HLK_OK);
+		(void)hlk_run(cli->client, left_ms);
+	}
+	if (late)
+		code = HLK_TIMEOUT;
 	progress_end(&progress);
 	if (out)
 		(void)fflush(stdout);

@@ -201,7 +201,7 @@ static int submit_input(struct cli *cli, const struct request *request, struct i
 	code = input_send(cli, in);
 	if (code != CLI_OK)
 		return code;
-	code = hlk_submit_payload_wait(cli->client, &request->options, &in->payload, cli->timeout_ms, task, duplicate);
+	code = hlk_submit_payload_wait(cli->client, &request->options, &in->payload, cli_left_ms(cli, cli->timeout_ms), task, duplicate);
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "submit %s", request->options.type);
 }
 
@@ -250,7 +250,7 @@ static int wait_one(struct cli *cli, const struct request *request, uint64_t tas
 	struct waited w = { .done = false };
 	uint64_t begun = clock_ns();
 	bool looked = false;
-	int code = hlk_await(cli->client, task, request->wait_ms, has_ended, &w);
+	int code = hlk_await(cli->client, task, cli_left_ms(cli, HLK_FOREVER), has_ended, &w);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "waiting for task %llu", (unsigned long long)task);
 	while (!w.done) {

@@ -247,7 +247,7 @@ static int task_wait(struct cli *cli)
 		code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
-	int deadline = args_given(&cli->args, "timeout") ? cli->timeout_ms : HLK_FOREVER;
+	int deadline = cli_left_ms(cli, HLK_FOREVER);
 	code = hlk_await_wait(cli->client, task, deadline, &result);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "task %llu", (unsigned long long)task);

@@ -46,7 +46,7 @@ static int watch_run(struct cli *cli)
 	if (code != CLI_OK)
 		return code;
 	hlk_on_update(cli->client, update_print, cli);
-	int deadline = args_given(&cli->args, "timeout") ? cli->timeout_ms : HLK_FOREVER;
+	int deadline = cli_left_ms(cli, HLK_FOREVER);
 	code = hlk_await_updates_wait(cli->client, task, (uint32_t)args_number(&cli->args, "from"), deadline, &result);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "task %llu", (unsigned long long)task);

@@ -20,7 +20,7 @@ _hillock()
 	submit|work|call|serve|bind|bridge|stats|checkpoint|fsck|backup|restore|publish|subscribe|events|doctor) verb='' ;;
 	esac
 	case "$noun $verb" in
-	' ') words="submit work task queue dlq call serve bind bridge directory worker stats checkpoint node bench fsck backup restore publish subscribe events subscription type schedule group principal token acl blob context doctor $globals --version" ;;
+	' ') words="submit work task queue dlq call serve bind bridge directory worker stats checkpoint node bench fsck backup restore publish subscribe events subscription type schedule group principal token acl identity blob context doctor $globals --version" ;;
 	'submit ') words="$globals --queue --payload --file --lines --key --priority --delay --expires --execution --require --order-key --hot --sticky --max-attempts --retention --header --fingerprint --wait --updates --parent --never-again --again --heartbeat --close --worker --fail-fast --after --chain --group --after-group --group-size --callback --on-failure --dry-run" ;;
 	'work ') words="$globals --queue --exec --concurrency --prefetch --name --count --limit --grace --heartbeat --param --cost --hot --identity --force --quiet --payload-file --result-file --reference-type" ;;
 	'task ') words="ls show wait cancel retry why watch interrupt pause resume step tree" ;;
@@ -131,6 +131,9 @@ _hillock()
 	'acl add') words="$globals" ;;
 	'acl rm') words="$globals" ;;
 	'acl test') words="$globals" ;;
+	'identity ') words="ls free" ;;
+	'identity ls') words="$globals" ;;
+	'identity free') words="$globals" ;;
 	'blob ') words="put get ls show pin unpin rm gc scrub" ;;
 	'blob put') words="$globals --media-type --pin" ;;
 	'blob get') words="$globals --file --no-resume" ;;

@@ -141,3 +141,10 @@ static inline void hex_print(const uint8_t *bytes, size_t count, char *out)
 	}
 	*out = '\0';
 }
+
+/* As strcmp. */
+static inline int span_order(struct span a, struct span b)
+{
+	int order = a.len && b.len ? memcmp(a.data, b.data, MIN_OF(a.len, b.len)) : 0;
+	return order ? order : (a.len > b.len) - (a.len < b.len);
+}

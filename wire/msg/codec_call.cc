@@ -89,6 +89,12 @@ static enum err read(const hw::Unbind *m, struct msg_unbind *out, char *)
 	return ERR_OK;
 }
 
+static enum err read(const hw::CallCredit *m, struct msg_call_credit *out, char *)
+{
+	*out = { m->call(), m->bytes() };
+	return ERR_OK;
+}
+
 static enum err read_kind(uint16_t kind, struct span meta, struct msg *out, char text[128])
 {
 	const char *name = frame_kind_name(kind);
@@ -97,6 +103,7 @@ static enum err read_kind(uint16_t kind, struct span meta, struct msg *out, char
 	case FRAME_ANSWER: return verify_and_read<hw::Answer>(meta, name, &out->answer, text, read);
 	case FRAME_INVOKE: return verify_and_read<hw::Invoke>(meta, name, &out->invoke, text, read);
 	case FRAME_CALL_CANCEL: return verify_and_read<hw::CallCancel>(meta, name, &out->call_cancel, text, read);
+	case FRAME_CALL_CREDIT: return verify_and_read<hw::CallCredit>(meta, name, &out->call_credit, text, read);
 	case FRAME_BIND: return verify_and_read<hw::Bind>(meta, name, &out->bind, text, read);
 	case FRAME_BINDING: return verify_and_read<hw::Binding>(meta, name, &out->binding, text, read);
 	case FRAME_UNBIND: return verify_and_read<hw::Unbind>(meta, name, &out->unbind, text, read);
@@ -152,6 +159,7 @@ static void write_kind(builder &b, const struct msg *m)
 {
 	switch (m->kind) {
 	case FRAME_CALL_CANCEL: b.Finish(hw::CreateCallCancel(b, put_u64s(b, m->call_cancel.calls))); break;
+	case FRAME_CALL_CREDIT: b.Finish(hw::CreateCallCredit(b, m->call_credit.call, m->call_credit.bytes)); break;
 	case FRAME_BIND: write(b, &m->bind); break;
 	case FRAME_BINDING: write(b, &m->binding); break;
 	case FRAME_UNBIND: b.Finish(hw::CreateUnbind(b, m->unbind.binding)); break;

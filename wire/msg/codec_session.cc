@@ -45,6 +45,7 @@ static enum err read(const hw::Welcome *m, struct msg_welcome *out, char *)
 
 static enum err read(const hw::Error *m, struct msg_error *out, char *)
 {
+	out->item = m->item();
 	out->code = m->code();
 	out->text = text_of(m->text());
 	out->kind = m->kind();
@@ -108,7 +109,7 @@ static void write(builder &b, const struct msg_welcome *m)
 static void write(builder &b, const struct msg_error *m)
 {
 	auto text = put_text(b, m->text);
-	b.Finish(hw::CreateError(b, m->code, text, m->kind, m->fatal, m->retry_after_ms));
+	b.Finish(hw::CreateError(b, m->code, text, m->kind, m->fatal, m->retry_after_ms, m->item));
 }
 
 static void write(builder &b, const struct msg_ping *m)

@@ -8,8 +8,13 @@
 
 #include "msg.h"
 
-/* KEEPS: the broker keeps leases over a restart, and the client its work: SERVE.held says what. */
-enum { FEATURE_LATER_VALUES = 1, FEATURE_KEEPS = 2, FEATURES = FEATURE_LATER_VALUES | FEATURE_KEEPS };
+enum {
+	FEATURE_LATER_VALUES = 1,
+	FEATURE_KEEPS = 2,       /* the broker keeps leases over a restart, and the client its work: SERVE.held says what */
+	FEATURE_SERVED = 4,      /* a SERVE that is taken gets a REPLY; the broker knows Entry.pool and Entry.next */
+	FEATURE_CALL_CREDIT = 8, /* parts of a streamed answer wait for CALL_CREDIT */
+	FEATURES = FEATURE_LATER_VALUES | FEATURE_KEEPS | FEATURE_SERVED | FEATURE_CALL_CREDIT,
+};
 enum { TASK_STATES_FIRST = TASK_DEAD + 1 }; /* how many version 0.1.0 knew */
 
 /* The state of a task that is over, to somebody who knows so many. */

@@ -185,6 +185,7 @@ void msg_encode(struct buf *out, const struct msg *msg, uint32_t correlation, co
 	case FRAME_UNWATCH:
 	case FRAME_CHANGES:
 	case FRAME_CALL_CANCEL:
+	case FRAME_CALL_CREDIT:
 	case FRAME_BIND:
 	case FRAME_BINDING:
 	case FRAME_UNBIND:

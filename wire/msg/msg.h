@@ -60,6 +60,7 @@ enum verb {
 	VERB_NODE_RELOAD = 110,
 	VERB_PRINCIPAL_ADD = 130, VERB_PRINCIPAL_SET, VERB_PRINCIPAL_REMOVE, VERB_PRINCIPAL_LIST, VERB_TOKEN_ADD, VERB_TOKEN_ROTATE,
 	VERB_TOKEN_REMOVE, VERB_TOKEN_LIST, VERB_RULE_ADD, VERB_RULE_REMOVE, VERB_RULE_LIST, VERB_ACCESS_TEST, VERB_ACCESS_TOKEN,
+	VERB_IDENTITY_LIST, VERB_IDENTITY_FREE,
 	VERB_QUEUE_WEIGH = 150,
 	VERB_BLOB_LIST = 160, VERB_BLOB_SHOW, VERB_BLOB_PIN, VERB_BLOB_UNPIN, VERB_BLOB_REMOVE, VERB_BLOB_COLLECT, VERB_BLOB_SCRUB,
 	VERB_LAST = VERB_BLOB_SCRUB
@@ -95,7 +96,7 @@ struct msg_welcome {
 	uint32_t blob_above, blob_chunk; uint64_t blob_max;
 	uint64_t store;
 };
-struct msg_error { uint16_t code; struct span text; uint16_t kind; bool fatal; uint32_t retry_after_ms; };
+struct msg_error { uint16_t code; struct span text; uint16_t kind; bool fatal; uint32_t retry_after_ms, item; };
 struct msg_ping { uint64_t echo; };
 struct msg_goodbye { uint16_t code; struct span text; uint32_t retry_after_ms; };
 
@@ -131,6 +132,7 @@ struct msg_results {
 struct wire_entry {
 	uint32_t id; struct span service; bool by_queue; uint32_t credit, capacity, cost; struct span params;
 	const struct span *vnets, *hot; uint32_t vnet_count, hot_count; /* decoded: in msg_serve.texts, so not for copies of it */
+	uint64_t pool, next;
 };
 struct msg_serve {
 	struct wire_entry entries[LIMIT_SESSION_ENTRIES]; uint32_t count;
@@ -224,7 +226,7 @@ struct msg {
 		struct msg_credit event_credit; struct msg_interest interest;
 		struct msg_watch watch; struct msg_unwatch unwatch; struct msg_changes changes;
 		struct msg_call call; struct msg_invoke invoke; struct msg_answer answer; struct msg_call_cancel call_cancel;
-		struct msg_bind bind; struct msg_binding binding; struct msg_unbind unbind;
+		struct msg_bind bind; struct msg_binding binding; struct msg_unbind unbind; struct msg_call_credit call_credit;
 		struct msg_blob_put blob_put; struct msg_blob_state blob_state; struct msg_blob_chunk blob_chunk;
 		struct msg_blob_end blob_end; struct msg_blob_get blob_get; struct msg_blob_data blob_data;
 		struct msg_blob_more blob_more;

@@ -19,6 +19,9 @@ struct msg_invoke {
 };
 struct msg_answer { const struct answer_item *items; uint32_t count; uint32_t crc; };
 struct msg_call_cancel { struct u64s calls; };
+/* A streamed answer begins with CALL_WINDOW bytes of credit; a part costs its size and CALL_PART_COST. */
+enum { CALL_WINDOW = 512 << 10, CALL_PART_COST = 32 };
+struct msg_call_credit { uint64_t call; uint32_t bytes; };
 struct msg_bind { uint32_t binding, min, desired, waiting; struct span service, where; };
 struct msg_binding { uint32_t binding; uint8_t state; uint16_t code; struct span text; const struct leg *legs; uint32_t leg_count; };
 struct msg_unbind { uint32_t binding; };

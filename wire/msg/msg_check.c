@@ -370,6 +370,7 @@ static enum err plain_check(const struct msg *msg, char text[128])
 	case FRAME_ANSWER:
 	case FRAME_INVOKE:
 	case FRAME_CALL_CANCEL:
+	case FRAME_CALL_CREDIT:
 	case FRAME_BIND:
 	case FRAME_BINDING:
 	case FRAME_UNBIND:
@@ -391,7 +392,7 @@ enum err msg_check(const struct msg *msg, struct span payload, char text[128])
 		return msg_check_event(msg, payload, text);
 	if (msg->kind >= FRAME_WATCH && msg->kind <= FRAME_CHANGES)
 		return msg_check_directory(msg, payload, text);
-	if (msg->kind >= FRAME_CALL && msg->kind <= FRAME_UNBIND)
+	if (msg->kind >= FRAME_CALL && msg->kind <= FRAME_CALL_CREDIT)
 		return msg_check_call(msg, payload, text);
 	if (msg->kind >= FRAME_BLOB_PUT && msg->kind <= FRAME_BLOB_MORE)
 		return msg_check_blob(msg, payload, text);

@@ -1,4 +1,4 @@
-/* broker/session/bucket.h: token buckets: so many at once, so many a second after that. Header only; whole numbers, no clock of its own.
+/* wire/base/bucket.h: token buckets: so many at once, so many a second after that. Header only; whole numbers, no clock of its own.
  *
  * A bucket of zero rate never fills up again; one of zero burst lets nothing through. Time must not go back. */
 #pragma once

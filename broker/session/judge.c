@@ -1,0 +1,83 @@
+/* broker/session/judge.c: see judge.h. */
+#include "judge.h"
+
+#include "broker/state/vnet.h"
+#include "broker/tasks/topics.h"
+
+static bool names(const struct verdict *v)
+{
+	return v->why == VERDICT_RULE && !span_eq(v->rule.target, span_str("*"));
+}
+
+static void decide(const struct question *q, struct span name, struct verdict *out)
+{
+	access_decide(q->s->state.access, q->who, q->verb, name, q->vnet, q->own, out);
+}
+
+bool judge_named(const struct question *q, struct span name, struct verdict *out)
+{
+	struct span type = types_resolve(q->s->state.types, name);
+	decide(q, name, out);
+	if ((out->allowed || !names(out)) && !span_eq(type, name))
+		decide(q, type, out);
+	return !out->allowed && names(out);
+}
+
+bool judge_within(const struct question *q, struct span pattern, struct verdict *out)
+{
+	const struct types *types = q->s->state.types;
+	struct type_info type;
+	if (pattern.len == 0 || pattern.data[pattern.len - 1] != '*')
+		return false;
+	if (access_denied_within(q->s->state.access, q->who, q->verb, pattern, q->vnet, out))
+		return true;
+	shard_looks(q->s, types_count(types));
+	for (uint32_t i = 0; i < types_count(types); i++) {
+		types_info(types, i, &type);
+		for (uint32_t k = 0; k < type.alias_count; k++)
+			if (access_pattern_matches(pattern, type.aliases[k]) && judge_named(q, type.name, out))
+				return true;
+	}
+	return false;
+}
+
+static struct span vnet_said(const struct question *q)
+{
+	return span_eq(q->vnet, span_str("default")) ? span_of(NULL, 0) : q->vnet;
+}
+
+struct span judge_bound(const struct question *q, struct span type)
+{
+	uint32_t queue = types_find(q->s->state.types, type) ? 0 : topics_queue(tasks_topics(q->s->tasks), vnet_said(q), type);
+	return vnet_short(tasks_queue_name(q->s->tasks, queue));
+}
+
+static const struct topic *topics_behind(const struct question *q, struct span name)
+{
+	const struct topics *topics = tasks_topics(q->s->tasks);
+	const struct task_head head = { .queue = name, .vnet = vnet_said(q) };
+	char room[LIMIT_NAME_BYTES + 2];
+	if (name.len == 0 || !topics_first(topics) || (q->verb != ACCESS_SERVE && q->verb != ACCESS_SEE && q->verb != ACCESS_CONTROL))
+		return NULL;
+	return topics_of_queue(topics, tasks_submit_queue(q->s->tasks, &head, &name, room));
+}
+
+struct span judge_name(const struct question *q, struct span name, struct verdict *out)
+{
+	struct span type = types_resolve(q->s->state.types, name);
+	struct verdict behind;
+	decide(q, name, out);
+	if (!out->allowed)
+		return name;
+	if (!span_eq(type, name))
+		decide(q, type, out);
+	for (const struct topic *x = out->allowed && !names(out) ? topics_behind(q, type) : NULL; x; x = x->queue_next) {
+		struct span pattern = span_of(x->text + x->vnet_size, x->pattern_size);
+		shard_looks(q->s, 4);
+		if (judge_named(q, pattern, &behind) || judge_within(q, pattern, &behind)) {
+			*out = behind;
+			return behind.rule.target;
+		}
+	}
+	return type;
+}

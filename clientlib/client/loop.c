@@ -1,0 +1,161 @@
+/* clientlib/client/loop.c: waiting for what is due, for one client or for all that are beside each other. In the flow: around it.
+ *
+ *   hlk_process: each client that is due -> client_step -> when is it due again? -> arm the timer
+ *
+ * 1. One descriptor, an epoll set with sockets, timer and wake-up inside, stands for everything that can become due.
+ * 2. The timer is armed for the earliest deadline; what is due without a deadline arms it for now.
+ * 3. A client that is not due costs nothing, and keeps no buffer to read into. */
+#include <errno.h>
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
+#include <sys/timerfd.h>
+#include <unistd.h>
+
+#include "client.h"
+
+static bool watch(const struct loop *l, int fd)
+{
+	struct epoll_event event = { .events = EPOLLIN };
+	return fd >= 0 && epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, fd, &event) == 0;
+}
+
+int loop_join(struct hlk *c, struct hlk *beside, struct hlk_error *error)
+{
+	struct loop *l = c->loop = beside ? beside->loop : calloc(1, sizeof *l);
+	ENSURE(l != NULL);
+	if (l->clients++ > 0)
+		return HLK_OK;
+	l->armed_ms = INT64_MAX;
+	l->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
+	l->timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
+	l->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+	if (l->epoll_fd >= 0 && watch(l, l->timer_fd) && watch(l, l->wake_fd))
+		return HLK_OK;
+	error_fill(error, HLK_RESOURCE_EXHAUSTED, "a client needs four descriptors, or one beside another: %s", strerror(errno));
+	return HLK_RESOURCE_EXHAUSTED;
+}
+
+void loop_leave(struct hlk *c)
+{
+	struct loop *l = c->loop;
+	const int fds[] = { l->epoll_fd, l->timer_fd, l->wake_fd };
+	alarm_set(&l->due, &c->alarm, INT64_MAX);
+	if (--l->clients > 0)
+		return;
+	for (size_t i = 0; i < COUNT_OF(fds); i++)
+		if (fds[i] >= 0)
+			(void)close(fds[i]);
+	buf_free(&l->spare_in);
+	free(l->spare_tls);
+	free(l->due.at);
+	free(l);
+}
+
+int hlk_fd(struct hlk *c)
+{
+	if (!c->loop->polled && c->producer.unresolved > 0)
+		hlk_wake(c);
+	c->loop->polled = true;
+	return c->loop->epoll_fd;
+}
+
+void hlk_wake(struct hlk *c)
+{
+	const uint64_t one = 1;
+	int saved = errno;
+	ssize_t written = write(c->loop->wake_fd, &one, sizeof one); /* full means that a wake-up is due anyway */
+	(void)written;
+	errno = saved;
+}
+
+void client_touch(struct hlk *c)
+{
+	struct loop *l = c->loop;
+	c->touched = true;
+	if (c->in_step)
+		return;
+	alarm_set(&l->due, &c->alarm, 0);
+	if (l->in_step || l->woken)
+		return;
+	l->woken = true;
+	hlk_wake(c);
+}
+
+static void drain(int fd)
+{
+	uint64_t count;
+	ssize_t got = read(fd, &count, sizeof count);
+	(void)got;
+}
+
+static void arm(struct loop *l)
+{
+	int64_t due = alarms_next(&l->due);
+	struct itimerspec spec = { .it_value = { 0 } };
+	if (due == l->armed_ms)
+		return;
+	l->armed_ms = due;
+	if (due != INT64_MAX)
+		spec.it_value = (struct timespec){ due / 1000, due % 1000 * 1000000 + 1 };
+	(void)timerfd_settime(l->timer_fd, TFD_TIMER_ABSTIME, &spec, NULL);
+}
+
+void loop_plan(struct hlk *c)
+{
+	alarm_set(&c->loop->due, &c->alarm, client_next_due(c));
+	if (!c->loop->in_step)
+		arm(c->loop);
+}
+
+int hlk_flush(struct hlk *c)
+{
+	beat_hold(c);
+	client_flush(c);
+	loop_plan(c);
+	beat_release(c);
+	return HLK_OK;
+}
+
+int hlk_process(struct hlk *c)
+{
+	struct loop *l = c->loop;
+	struct epoll_event events[64];
+	struct chain now = { NULL, NULL };
+	if (l->in_step)
+		return error_set(c, HLK_WRONG_STATE, "hlk_process is not for callbacks: they run inside it");
+	l->in_step = true;
+	l->woken = false;
+	drain(l->wake_fd);
+	if (l->armed_ms <= client_now(c)) {
+		drain(l->timer_fd);
+		l->armed_ms = -1; /* has fired: whatever comes next is armed anew */
+	}
+	chain_append(&now, &c->stepping);
+	for (int i = l->clients > 1 ? epoll_wait(l->epoll_fd, events, COUNT_OF(events), 0) : 0; i-- > 0;)
+		if (events[i].data.ptr)
+			chain_append(&now, &((struct hlk *)events[i].data.ptr)->stepping);
+	for (struct alarm *a; (a = alarms_take(&l->due, c->now_ms));)
+		chain_append(&now, &CONTAINER_OF(a, struct hlk, alarm)->stepping);
+	while (now.first) {
+		struct hlk *one = CONTAINER_OF(now.first, struct hlk, stepping);
+		chain_leave(&one->stepping);
+		one->in_step = true;
+		client_step(one);
+		one->in_step = false;
+		loop_plan(one);
+	}
+	l->in_step = false;
+	arm(l);
+	return HLK_OK;
+}
+
+int hlk_run(struct hlk *c, int timeout_ms)
+{
+	struct epoll_event event;
+	if (c->loop->in_step)
+		return error_set(c, HLK_WRONG_STATE, "hlk_run is not for callbacks: they run inside it");
+	(void)client_now(c);
+	(void)hlk_flush(c);
+	(void)epoll_wait(c->loop->epoll_fd, &event, 1, timeout_ms);
+	return hlk_process(c);
+}
