@@ -65,6 +65,10 @@ foreach(test ${unit_tests})
     target_compile_definitions(${name} PRIVATE S3_SERVER="${CMAKE_CURRENT_SOURCE_DIR}/e2e/s3_server.py" CERTS="${certs}")
     add_dependencies(${name} certs)
   endif()
+  if(name MATCHES "^test_client_live")
+    target_compile_definitions(${name} PRIVATE HILLOCKD="$<TARGET_FILE:hillockd>")
+    add_dependencies(${name} hillockd)
+  endif()
   if(name MATCHES "_(codec|frame)$")
     target_compile_definitions(${name} PRIVATE SOURCE_DIR="${PROJECT_SOURCE_DIR}")
   endif()
@@ -79,6 +83,12 @@ foreach(test ${unit_tests})
     list(APPEND thread_tests ${name})
   endif()
 endforeach()
+file(GLOB public_headers ${PROJECT_SOURCE_DIR}/clientlib/hillock*.h)
+add_custom_command(OUTPUT every_call.inc
+  COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/unit/every_call.py ${PROJECT_SOURCE_DIR}/clientlib every_call.inc
+  DEPENDS unit/every_call.py ${public_headers})
+target_sources(test_client_live_every PRIVATE every_call.inc)
+target_include_directories(test_client_live_every SYSTEM PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 # What ThreadSanitizer looks at: the library that foreign programs use from several threads, and helper threads.
 add_custom_target(thread_tests DEPENDS ${thread_tests})
 

@@ -770,13 +770,10 @@ void conns_free(struct shard *s)
 {
 	s->io->net = &dead_events;
 	s->io->net_owner = NULL;
-	while (s->conns.dirty) {
-		s->conns.dirty->dirty = false;
-		s->conns.dirty = s->conns.dirty->dirty_next;
-	}
 	while (s->conns.first) {
 		struct conn *c = s->conns.first;
 		c->refs = 0;
 		on_closed(s, c, 0);
 	}
+	conn_flush_dirty(s); /* all are gone: it frees them */
 }

@@ -334,7 +334,8 @@ enum err access_propose_behind(struct log *log, enum access_op op, const struct 
 	struct buf bytes = { NULL, 0, 0 };
 	uint64_t addr;
 	access_info_encode(&bytes, info);
-	uint8_t *body = log_append(log, REC_ACCESS, sizeof rec + bytes.len, &addr);
+	enum err e = access_info_decode(buf_span(&bytes), &(struct access_info){ .set = 0 }, text); /* as apply will */
+	uint8_t *body = e == ERR_OK ? log_append(log, REC_ACCESS, sizeof rec + bytes.len, &addr) : NULL;
 	if (body) {
 		memcpy(body, &rec, sizeof rec);
 		memcpy(body + sizeof rec, bytes.data, bytes.len);
@@ -342,7 +343,7 @@ enum err access_propose_behind(struct log *log, enum access_op op, const struct 
 	}
 	explicit_bzero(bytes.data, bytes.len);
 	buf_free(&bytes);
-	return body ? ERR_OK : no(text, ERR_RESOURCE_EXHAUSTED, "no room in this batch of the log");
+	return body || e != ERR_OK ? e : no(text, ERR_RESOURCE_EXHAUSTED, "no room in this batch of the log");
 }
 
 void access_apply(struct access *a, const struct log_entry *entry, const struct log_record *record, struct applied *out)
@@ -354,10 +355,10 @@ void access_apply(struct access *a, const struct log_entry *entry, const struct 
 	(void)entry; /* all times are in the record */
 	read_into(&r, &rec, sizeof rec);
 	ENSURE(!r.failed && rec.version == ACCESS_VERSION);
-	enum err e = access_info_decode(r.rest, &info, text);
-	ENSURE(e == ERR_OK);
+	enum err e = access_info_decode(r.rest, &info, text); /* version 0.1.0 wrote rules with names that are too long */
 	out->origin = APPLIED_ADMIN;
-	e = judge(a, (enum access_op)rec.op, &info, text); /* another proposal may have been first */
+	if (e == ERR_OK)
+		e = judge(a, (enum access_op)rec.op, &info, text); /* another proposal may have been first */
 	out->code = (uint16_t)e;
 	out->affected = e == ERR_OK;
 	if (e == ERR_OK)

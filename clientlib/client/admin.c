@@ -83,11 +83,25 @@ static struct call *call_new(enum verb verb, const char *name)
 	return call;
 }
 
+/* Can it be written as a frame? The broker judges the rest. */
+static int call_check(struct hlk *c, const struct msg_request *r, const char *what)
+{
+	const int64_t narrow[] = { r->settings.max_attempts, r->settings.selection, r->settings.fair, r->settings.redelivery, r->settings.renew };
+	if (r->name.len > LIMIT_NAME_BYTES)
+		return error_set(c, HLK_TOO_BIG, "%s: the name is over %d bytes", what, LIMIT_NAME_BYTES);
+	if (r->text.len + r->type.len + r->spec.len + r->tasks.count * sizeof *r->tasks.at > LIMIT_META_BYTES - 1024)
+		return error_set(c, HLK_TOO_BIG, "%s: the request is over %d bytes", what, LIMIT_META_BYTES - 1024);
+	for (size_t i = 0; i < COUNT_OF(narrow); i++)
+		if (narrow[i] != (int32_t)narrow[i])
+			return error_set(c, HLK_INVALID_INPUT, "%s: the setting %lld is out of range", what, (long long)narrow[i]);
+	return HLK_OK;
+}
+
 static int call_end(struct hlk *c, struct call *call, const char *what)
 {
-	int code = call->msg.request.name.len > LIMIT_NAME_BYTES
-			   ? error_set(c, HLK_TOO_BIG, "%s: the name is over %d bytes", what, LIMIT_NAME_BYTES)
-			   : call_wait(c, call, what);
+	int code = call_check(c, &call->msg.request, what);
+	if (code == HLK_OK)
+		code = call_wait(c, call, what);
 	free(call);
 	return code;
 }

@@ -183,7 +183,7 @@ struct results {
 /* Of one entry, or of all of a pool. */
 struct credit { uint64_t pool; uint32_t refs, limit, granted, held; }; /* granted: what the broker may still send */
 /* What the directory says of an entry. */
-struct description { char *params, **vnets, **hot; uint32_t vnet_count, hot_count, capacity, cost; };
+struct description { char *params, **vnets, **hot; uint32_t vnet_count, hot_count, capacity, cost; size_t bytes; };
 struct entry {
 	uint32_t id, held, calls;        /* tasks and calls that name it */
 	struct credit *credit;

@@ -63,12 +63,21 @@ static void free_names(char **names, uint32_t count)
 	free(names);
 }
 
+/* What it takes of a SERVE, at most. */
+static size_t bytes_of(const struct hlk_serve_options *o)
+{
+	size_t bytes = LIMIT_NAME_BYTES + 128 + span_str(o->params).len;
+	for (size_t i = 0; i < o->vnet_count + o->hot_count; i++)
+		bytes += 12 + strlen(i < o->vnet_count ? o->vnets[i] : o->hot[i - o->vnet_count]);
+	return bytes;
+}
+
 static struct description *description_new(const struct hlk_serve_options *o)
 {
 	struct description *d = malloc(sizeof *d);
 	ENSURE(d != NULL);
 	*d = (struct description){ o->params ? copy_name(o->params) : NULL, copy_names(o->vnets, o->vnet_count), copy_names(o->hot, o->hot_count),
-				   (uint32_t)o->vnet_count, (uint32_t)o->hot_count, o->capacity, o->cost };
+				   (uint32_t)o->vnet_count, (uint32_t)o->hot_count, o->capacity, o->cost, bytes_of(o) };
 	return d;
 }
 
@@ -151,6 +160,7 @@ static void send_serve(struct hlk *c)
 	ENSURE(msg != NULL);
 	msg->kind = FRAME_SERVE;
 	uint32_t used = 0;
+	size_t bytes = 0;
 	w->serve_correlation = client_correlation(c);
 	for (uint32_t i = 0; i < w->entry_count; i++) {
 		struct entry *e = w->entries[i];
@@ -163,6 +173,7 @@ static void send_serve(struct hlk *c)
 		e->stands = e->stands || (e->since && !broker_answers(c));
 		e->since = e->since && e->item == item ? e->since : w->serve_correlation;
 		e->item = item;
+		bytes += item > 0 ? d->bytes : 0;
 		if (item > 0)
 			msg->serve.entries[item - 1] = (struct wire_entry){
 				.id = e->id, .service = span_str(e->service), .by_queue = e->by_queue, .credit = entry_room(e),
@@ -178,7 +189,7 @@ static void send_serve(struct hlk *c)
 		report_flush(c); /* what is collected is a report that we hold, too */
 		held = worker_held(w, &msg->serve.held_count);
 		msg->serve.held = held;
-		msg->serve.has_held = msg->serve.held_count <= LIMIT_SERVE_HELD;
+		msg->serve.has_held = msg->serve.held_count <= LIMIT_SERVE_HELD && bytes + msg->serve.held_count * sizeof *held <= LIMIT_META_BYTES;
 		if (!msg->serve.has_held)
 			msg->serve.held_count = 0; /* leases that were lost on the way then end with this session */
 	}
@@ -331,16 +342,19 @@ static uint32_t names_of(const struct description *d)
 /* What the directory says of an entry: within the limits? `but`: this one's own names are about to go; NULL = it is a new one. */
 static int describe_check(struct hlk *c, const struct hlk_serve_options *o, const struct entry *but)
 {
-	size_t texts = o->vnet_count + o->hot_count;
+	size_t texts = o->vnet_count + o->hot_count, bytes = 0;
 	for (uint32_t i = 0; i < c->worker.entry_count; i++) {
 		const struct entry *e = c->worker.entries[i];
 		texts += e->gone || e == but ? 0 : MAX_OF(names_of(e->is), names_of(e->was));
+		bytes += e->gone || e == but ? 0 : MAX_OF(e->is->bytes, e->was ? e->was->bytes : 0);
 	}
 	if (o->vnet_count > LIMIT_ENTRY_TEXTS || o->hot_count > LIMIT_ENTRY_TEXTS || texts > LIMIT_SERVE_TEXTS)
 		return error_set(c, HLK_TOO_BIG, "serve: over %d vnets or hot names of one entry, or %d of all", LIMIT_ENTRY_TEXTS,
 				 LIMIT_SERVE_TEXTS);
 	if (o->params && strlen(o->params) > LIMIT_PARAMS_BYTES)
 		return error_set(c, HLK_TOO_BIG, "serve: the parameters are over %d bytes", LIMIT_PARAMS_BYTES);
+	if (bytes + bytes_of(o) > LIMIT_META_BYTES)
+		return error_set(c, HLK_TOO_BIG, "serve: the descriptions of all entries are over %d bytes", LIMIT_META_BYTES);
 	if (o->capacity > LIMIT_ENTRY_CREDIT)
 		return error_set(c, HLK_TOO_BIG, "serve: capacity %u is over %d", o->capacity, LIMIT_ENTRY_CREDIT);
 	return HLK_OK;

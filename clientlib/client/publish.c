@@ -505,6 +505,10 @@ int publish_relay(struct hlk *c, const struct hlk_event *event, bool always, hlk
 		return error_set(c, HLK_INVALID_INPUT, "relay: an object that was not encoded");
 	if (event->kind == HLK_BLOB)
 		return error_set(c, HLK_UNSUPPORTED, "relay: the other broker does not have this blob: fetch and publish it");
+	if (event->size > c->session.payload_max)
+		return error_set(c, HLK_TOO_BIG, "relay: %zu bytes are over the limit of %u", event->size, c->session.payload_max);
+	if (payload_check("relay", (uint8_t)event->kind, span_of(event->payload, event->size), error.text) != ERR_OK)
+		return error_set(c, HLK_MALFORMED, "%s", error.text);
 	int code = room_check(c, event->size);
 	if (code != HLK_OK && !(always && code == HLK_AGAIN))
 		return code;

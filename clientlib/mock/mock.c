@@ -197,7 +197,13 @@ static void one_frame(struct mock *m, const struct frame *f)
 {
 	struct msg *msg = m->msg;
 	char text[128];
-	ENSURE(msg_decode(f, msg, text) == ERR_OK); /* from our own client */
+	enum err e = msg_decode(f, msg, text);
+	if (e != ERR_OK) {
+		msg->kind = FRAME_ERROR;
+		msg->error = (struct msg_error){ .code = (uint16_t)e, .text = span_str(text), .kind = f->kind };
+		msg_encode(&m->output, msg, f->correlation, NULL, 0);
+		return;
+	}
 	switch (msg->kind) {
 	case FRAME_HELLO: hello(m, &msg->hello); break;
 	case FRAME_SUBMIT: submit(m, &msg->submit, f->payload); break;

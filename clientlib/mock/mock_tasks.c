@@ -260,6 +260,8 @@ enum err mock_task_report(struct mock *m, const struct report_item *item, struct
 	uint8_t kind = report_payload_kind(item->flags);
 	if (!mock_payload_there(m, kind, data))
 		return ERR_NOT_FOUND;
+	if (item->verb == REPORT_COMPLETE && delay > t->yield_count)
+		return ERR_AGAIN;
 	switch ((enum report_verb)item->verb) {
 	case REPORT_START: started(m, t); break;
 	case REPORT_PROGRESS:

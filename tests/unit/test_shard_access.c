@@ -128,6 +128,15 @@ static void every_frame_and_every_verb_has_a_row(void **state)
 	}
 }
 
+static void a_rule_that_could_not_be_read_back_is_not_written(void **state)
+{
+	struct realm *r = *state;
+	char name[LIMIT_NAME_BYTES + 1] = "";
+	const struct access_info rule = { .verbs = ACCESS_ALL, .target = span_str("*"), .vnet = span_str("*") };
+	memset(name, 'n', LIMIT_NAME_BYTES);
+	assert_int_equal(access_ask(&r->ops, VERB_RULE_ADD, name, rule)->code, ERR_TOO_BIG);
+}
+
 /* ---- no principal ---- */
 
 static void nobody_gets_in_without_credentials(void **state)
@@ -563,6 +572,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(every_frame_and_every_verb_has_a_row, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_rule_that_could_not_be_read_back_is_not_written, setup, teardown),
 		cmocka_unit_test_setup_teardown(nobody_gets_in_without_credentials, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_session_is_resumed_by_its_own_principal_alone, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_task_of_another_vnet_is_one_that_never_was, setup, teardown),
