@@ -509,6 +509,10 @@ enum err recovery_read(struct recovery *r)
 		e = load_checkpoint(r);
 	if (e == ERR_OK)
 		e = recovery_replay(r);
+	if (e == ERR_OK && r->lost && !r->readonly) { /* the checkpoint that accepts the loss counts on the last batch */
+		make_room(r->log);
+		e = tail_keep(r);
+	}
 	return e == ERR_OK && r->lost ? recovery_accept(r) : e;
 }
 

@@ -430,10 +430,33 @@ static void test_a_start_that_failed_is_no_proof_for_the_next_one(void **state)
 	assert_true(runs > 200 / stride());
 }
 
+static void test_a_start_that_accepts_loss_makes_durable_what_it_has_read(void **state)
+{
+	(void)state;
+	for (uint64_t kill = 60; kill < 100; kill++) {
+		struct run r;
+		begin(&r);
+		gate.crash_at = kill;
+		gate.pattern = SIM_KILL;
+		expect(&r, !scenario(&r), "the scenario ends before the kill");
+		next_process(&r, SIM_KILL);
+		gate.crash_at = UINT64_MAX;
+		assert_int_equal(r.m.config.io->v->unlink(r.m.config.io, "vote"), 0);
+		r.m.config.accept_loss = true;
+		assert_int_equal(model_open(&r.m), ERR_OK);
+		next_process(&r, SIM_CRASH_DROP_ALL);
+		r.m.config.accept_loss = false;
+		r.proposed = MAX_OF(r.proposed, r.confirmed);
+		check(&r);
+		finish(&r);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_a_start_that_failed_is_no_proof_for_the_next_one),
+		cmocka_unit_test(test_a_start_that_accepts_loss_makes_durable_what_it_has_read),
 		cmocka_unit_test(test_every_call_may_fail),
 		cmocka_unit_test(test_every_instant_may_be_the_last),
 		cmocka_unit_test(test_every_instant_of_a_recovery_may_be_the_last),
