@@ -181,7 +181,7 @@ set_tests_properties(cli PROPERTIES LABELS e2e)
 # Real processes on loopback: a client of its own in Python, the commands, the examples. Each program lists its tests.
 file(GLOB scenarios CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/e2e e2e/scenarios_*.py)
 list(FILTER scenarios EXCLUDE REGEX "_(tls|blobs_s3)\\.py$") # where those can run is said below
-foreach(program workers.py hostile.py store.py examples.py edges.py blobs_kill9.py attack.py ${scenarios})
+foreach(program workers.py hostile.py store.py examples.py edges.py blobs_kill9.py attack.py conformance.py ${scenarios})
   get_filename_component(name ${program} NAME_WE)
   add_test(NAME e2e_${name} COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/e2e/${name}.py ${PROJECT_BINARY_DIR})
   set_tests_properties(e2e_${name} PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT 300

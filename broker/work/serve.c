@@ -53,7 +53,8 @@ enum err on_serve(const struct request *r)
 	enum err e = item ? ERR_PERMISSION : identity_claim(session, m, why);
 	if (e == ERR_AGAIN)
 		return e;
-	shard_looks(r->c->s, 32 * (uint64_t)(m->count + session->entry_count) + r->frame->meta.len / 4);
+	uint64_t entries = m->count + session->entry_count; /* a large set cannot be taken in pieces, so it must be rare */
+	shard_looks(r->c->s, (32 + entries / 4) * entries + r->frame->meta.len / 4);
 	hold(r->c, m); /* whatever becomes of its entries */
 	if (e == ERR_OK)
 		e = declare(session, m, &item, why);

@@ -12,6 +12,7 @@ import subprocess
 
 import s3_server
 from broker import Broker, BUILD, HILLOCK, HILLOCKD, Process, Skip, WAIT_S, contains, equal, main, wait_until
+from wire import Connection
 
 MIB = 1 << 20
 os.environ["no_proxy"] = "*"  # libcurl would ask a proxy for localhost, too
@@ -154,5 +155,15 @@ def an_outage_slows_blobs_and_nothing_else(scratch):
     equal(bucket.left().count(MIB), 1, "the outage is over")
 
 
-main([a_file_goes_in_as_a_task_and_comes_out_as_a_result, a_file_much_larger_than_memory_goes_the_same_way,
+def a_wrong_region_and_too_much_for_one_url_are_named(scratch):
+    broker = Broker(scratch / "data", **{**Bucket(scratch).settings, "blob_s3_region": '"elsewhere-1"'})
+    content(scratch / "in", MIB)
+    contains(broker.run("blob", "put", scratch / "in", status=None).stderr, s3_server.REGION)
+    with Connection(broker.port) as c:
+        c.send("BLOB_PUT", upload=1, size=(5 << 30) + 1, digest=bytes(32), direct=True)
+        contains(c.expect("BLOB_STATE")["text"], "5 GiB")
+
+
+main([a_wrong_region_and_too_much_for_one_url_are_named,
+      a_file_goes_in_as_a_task_and_comes_out_as_a_result, a_file_much_larger_than_memory_goes_the_same_way,
       uploads_cut_off_by_kill_9_leave_nothing_in_the_bucket, an_outage_slows_blobs_and_nothing_else])

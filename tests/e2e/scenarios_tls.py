@@ -243,6 +243,23 @@ class Responder(http.server.BaseHTTPRequestHandler):
         pass
 
 
+def a_certificate_behind_a_link_is_renewed_and_the_doctor_names_the_library(scratch):
+    def renew(name):
+        for kind in ("pem", "key"):
+            shutil.copy(CERTS / f"{name}.{kind}", scratch / "archive")
+            (scratch / "live" / kind).unlink(missing_ok=True)
+            (scratch / "live" / kind).symlink_to(f"../archive/{name}.{kind}")
+    for folder in ("live", "archive", "node"):
+        (scratch / folder).mkdir()
+    renew("server")
+    broker = Broker(scratch / "node", tls_cert=f'"{scratch}/live/pem"', tls_key=f'"{scratch}/live/key"')
+    renew("server2")
+    broker.hillock("node", "reload")
+    contains(s_client(broker.port), "CN=server2")
+    version, verdict = re.search(r"wolfSSL ([\d.]+)(.*)", broker.hillock("doctor")).groups()
+    equal("known holes" in verdict, [int(n) for n in version.split(".")] < [5, 9, 2], "the doctor's warning")
+
+
 def the_ocsp_answer_is_fetched_renewed_and_replaced_by_a_good_one_alone(scratch):
     ca = scratch / "ca"
     shutil.copytree(CERTS, ca)
@@ -464,6 +481,7 @@ if __name__ == "__main__":
           a_client_comes_back_by_ticket_only_where_nothing_has_changed,
           an_ocsp_answer_is_believed_if_it_is_good_and_demanded_if_it_is_required,
           the_ocsp_answer_is_fetched_renewed_and_replaced_by_a_good_one_alone,
+          a_certificate_behind_a_link_is_renewed_and_the_doctor_names_the_library,
           a_list_that_is_missing_is_not_fetched_from_where_a_certificate_says,
           a_server_that_is_not_what_it_should_be_is_refused_with_reason_and_alert,
           a_client_that_is_not_what_it_should_be_is_refused_with_reason_and_alert,

@@ -1,0 +1,175 @@
+/* tests/unit/test_shard_neighbours.c: what a tenant holds costs its neighbour nothing, and what it fills leaves room for the neighbour.
+ * Work is counted in looks (broker/session/tenant.h). tests/e2e/neighbours.py measures the same in time. */
+#include "access_world.h"
+
+#include "broker/session/session.h"
+
+enum { HOARDERS = 10, ENTRIES = 200 };
+
+static struct msg m;
+static uint8_t bytes[200000];
+static uint64_t number;
+
+/* Without a sleep until the next timer. */
+static struct msg *soon(struct client *c, enum frame_kind kind)
+{
+	world_run(c->w, 10 * SIM_MS);
+	return client_expect(c, kind);
+}
+
+static void enter(struct client *c, struct world *w, uint8_t id, const char *vnet)
+{
+	hello_with(c, w, id, "", vnet);
+	(void)soon(c, FRAME_WELCOME);
+}
+
+static void say(struct client *c, enum frame_kind kind, size_t size)
+{
+	m.kind = kind;
+	client_send(c, &m, 0, span_of(bytes, size));
+}
+
+static void call(struct client *c, const char *where)
+{
+	struct buf head = { 0 };
+	static const uint32_t size = 1;
+	event_head_encode(&head, &(struct event_head){ .type = span_str("s") });
+	m.call = (struct msg_call){ .first = ++number, .deadline_ms = 60000, .wait = true, .service = span_str("s"), .where = span_str(where),
+				    .head = buf_span(&head), .sizes = { &size, 1 } };
+	say(c, FRAME_CALL, size);
+	buf_free(&head);
+}
+
+static void publish(struct client *c, uint32_t size)
+{
+	struct buf head = { 0 };
+	static uint32_t sizes[1];
+	sizes[0] = size;
+	event_head_encode(&head, &(struct event_head){ .type = span_str("s") });
+	number++;
+	m.publish = (struct msg_publish){ .number = number, .id = { 1, number }, .head = buf_span(&head), .sizes = { sizes, 1 } };
+	say(c, FRAME_PUBLISH, size);
+	buf_free(&head);
+}
+
+static void subscribe(struct client *c, uint32_t id, bool reads)
+{
+	m.subscribe = (struct msg_subscribe){ .subscription = id, .pattern = span_str("*"), .unlimited = reads, .queue_max = 1 << 20,
+					      .queue_bytes = 256 << 20, .overflow = OVERFLOW_DROP_NEWEST };
+	say(c, FRAME_SUBSCRIBE, 0);
+}
+
+static void declare(struct client *c, const char *params)
+{
+	m.serve = (struct msg_serve){ .count = ENTRIES };
+	for (uint32_t i = 0; i < ENTRIES; i++)
+		m.serve.entries[i] = (struct wire_entry){ .id = i + 1, .service = span_str("s"), .params = span_str(params), .credit = 1 };
+	say(c, FRAME_SERVE, 0);
+}
+
+/* Entries, calls and tasks that fit none of them, watches, bindings, awaited results, keys, queues and unread events. */
+static void hoard(struct client *c)
+{
+	char text[32];
+	declare(c, "n=0");
+	for (uint32_t i = 1; i <= 400; i++) {
+		(void)snprintf(text, sizeof text, "n == %llu", (unsigned long long)number + 1);
+		call(c, text);
+		client_submit(c, (struct submit_args){ .type = i % 2 ? "s" : text + 5, .producer = number, .first_seq = 1, .count = 1,
+						       .want_result = true, .key = text, .requirements = text });
+		if (i > 20)
+			continue;
+		m.watch = (struct msg_watch){ .watch = i, .service = span_str("s"), .where = span_str(text) };
+		say(c, FRAME_WATCH, 0);
+		m.bind = (struct msg_bind){ .binding = i, .min = 1, .desired = 1, .service = span_str("s"), .where = span_str(text) };
+		say(c, FRAME_BIND, 0);
+		subscribe(c, i, false);
+		publish(c, sizeof bytes);
+	}
+}
+
+/* A login, an entry, a call, an event, and a task with a key and a result. */
+static void ordinary_day(struct world *w, uint8_t id)
+{
+	struct client c;
+	enter(&c, w, id, "shop");
+	client_serve(&c, "s", 0);
+	call(&c, "");
+	static struct answer_item answer;
+	answer.call = soon(&c, FRAME_INVOKE)->invoke.items[0].call;
+	m.answer = (struct msg_answer){ .items = &answer, .count = 1 };
+	say(&c, FRAME_ANSWER, 0);
+	assert_int_equal(soon(&c, FRAME_ANSWER)->answer.items[0].code, ERR_OK);
+	subscribe(&c, 1, true);
+	(void)soon(&c, FRAME_SUBSCRIBED);
+	publish(&c, sizeof bytes);
+	assert_int_equal(soon(&c, FRAME_EVENTS)->events.sizes.count, 1);
+	client_submit(&c, (struct submit_args){ .type = "s", .producer = number, .first_seq = 1, .count = 1, .want_result = true,
+						.key = (const char[]){ (char)id, 0 } });
+	assert_int_equal(soon(&c, FRAME_CONFIRMS)->confirms.runs[0].code, ERR_OK);
+	client_credit(&c, 1);
+	const struct msg_deliver *d = &soon(&c, FRAME_DELIVER)->deliver;
+	client_report(&c, (struct task_ref){ d->items[0].task, d->items[0].attempt, d->epoch }, REPORT_COMPLETE, "");
+	(void)soon(&c, FRAME_REPORTED);
+	(void)soon(&c, FRAME_RESULTS);
+	m.goodbye = (struct msg_goodbye){ .code = ERR_OK };
+	say(&c, FRAME_GOODBYE, 0);
+	world_run(w, SIM_MS);
+	client_free(&c);
+}
+
+struct costs { uint64_t day, worst_turn; };
+
+static struct costs beside(uint8_t hoarders)
+{
+	static struct client guests[HOARDERS];
+	struct costs costs = { 0, 0 };
+	struct world w;
+	world_init(&w);
+	w.config.memory_max = 32 << 20;
+	w.config.watches_max = 1000;
+	w.config.tasks.queues_max = 300;
+	world_open(&w);
+	const uint64_t *looks = &w.shard->counters.looks_total;
+	for (uint8_t i = 0; i < hoarders; i++) {
+		enter(&guests[i], &w, i + 1, "guest");
+		hoard(&guests[i]);
+		world_run(&w, 230 * SIM_MS);
+	}
+	assert_int_equal(w.shard->tenants.used[STOCK_CALLS], 400 * hoarders);
+	costs.day = UINT64_MAX;
+	for (uint8_t id = 'a'; id < 'd'; id++) { /* the least: a timer may fall into one */
+		uint64_t before = *looks;
+		ordinary_day(&w, id);
+		costs.day = MIN_OF(costs.day, *looks - before);
+	}
+	for (uint8_t i = 0; i < hoarders; i++)
+		declare(&guests[i], "n=-1"); /* all that waits has to be tried again */
+	for (uint64_t end = io_now_ns(w.io) + 20 * SIM_MS; io_now_ns(w.io) < end;) {
+		uint64_t before = *looks;
+		tenant_heard(w.shard, tenant_get(w.shard, 0), 0);
+		shard_turn_until(w.shard, end);
+		costs.worst_turn = MAX_OF(costs.worst_turn, *looks - before);
+	}
+	ordinary_day(&w, 'z');
+	for (uint8_t i = 0; i < hoarders; i++)
+		client_free(&guests[i]);
+	world_close(&w);
+	return costs;
+}
+
+static void work_does_not_grow_with_what_a_neighbour_holds(void **state)
+{
+	(void)state;
+	struct costs alone = beside(0), some = beside(1), much = beside(HOARDERS);
+	assert_true(alone.day > 0);
+	assert_in_range(some.day, 1, alone.day);
+	assert_in_range(much.day, 1, alone.day);
+	assert_in_range(much.worst_turn, 1, some.worst_turn + 2 * (uint64_t)LOOKS_AT_ONCE);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = { cmocka_unit_test(work_does_not_grow_with_what_a_neighbour_holds) };
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
