@@ -124,9 +124,10 @@ static bool code_is(const struct s3_req *r, const char *code)
 static struct verdict judge_status(struct s3_req *r)
 {
 	read_code(r);
-	bool elsewhere = is_word(r->region) && (r->status / 100 == 3 || r->status == 400);
-	s3_req_text(r, "HTTP %ld%s%s%s%s%s", r->status, r->code[0] ? " " : "", r->code, r->tries > 0 ? ", each time" : "",
-		    elsewhere ? "; the region of the bucket (blob_s3_region) is " : "", elsewhere ? r->region : "");
+	if (is_word(r->region) && (r->status / 100 == 3 || r->status == 400))
+		s3_req_text(r, "HTTP %ld (its region is %s) %s", r->status, r->region, r->code);
+	else
+		s3_req_text(r, "HTTP %ld%s%s%s", r->status, r->code[0] ? " " : "", r->code, r->tries > 0 ? ", each time" : "");
 	if (r->status == 507 || code_is(r, "QuotaExceeded") || code_is(r, "EntityTooLarge") || code_is(r, "InsufficientCapacity"))
 		return (struct verdict){ ERR_RESOURCE_EXHAUSTED, false };
 	if (r->status >= 500 || r->status == 429 || r->status == 408 || code_is(r, "RequestTimeout") || code_is(r, "SlowDown") ||

@@ -76,6 +76,7 @@ def a_registered_type_holds_its_payloads_to_the_schema(_: World, c: Client) -> N
     def register(schema: str, **more: Any) -> str:
         return code(c.ask("TypeRegister", name="job", spec=spec("TypeInfo", schema=(files / f"job_{schema}.bfbs").read_bytes(), **more)))
     files = BUILD / "tests/schemas"
+    c.do("TypeRegister", "wide", spec=spec("TypeInfo", schema=(files / "aligned.bfbs").read_bytes()))
     good = (files / "job_base.bin").read_bytes()
     same((register("base", policy=1, answers=1), register("comments")), ("OK", "OK"))
     (known,) = specs(c.ask("TypeShow", name="job"), "TypeInfo")[0]["fingerprints"]

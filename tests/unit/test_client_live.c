@@ -265,7 +265,7 @@ static void a_slow_caller_slows_its_stream_and_gets_all_of_it(void **state)
 	(void)serve_as(holder, (struct hlk_serve_options){ .type = "stream", .call = keep_call, .ctx = &call });
 	OK(hlk_call(c, &((struct hlk_call_options){ .service = "stream", .stream = true, .deadline_ms = 120000 }), "", 0, answered, &log, NULL));
 	OK(hlk_flush(c));
-	UNTIL(holder, call);
+	UNTIL(holder, call && hlk_call_wanted(call));
 	for (; sent < PARTS && hlk_answer_part(call, big, 100000) == HLK_OK; sent++)
 		live_sync(holder);
 	assert_in_range(sent, 1, PARTS - 1);

@@ -138,7 +138,7 @@ static struct costs beside(uint8_t hoarders)
 	}
 	assert_int_equal(w.shard->tenants.used[STOCK_CALLS], 400 * hoarders);
 	costs.day = UINT64_MAX;
-	for (uint8_t id = 'a'; id < 'd'; id++) { /* the least: a timer may fall into one */
+	for (uint8_t id = 100; id < 103; id++) { /* the least: a timer may fall into one */
 		uint64_t before = *looks;
 		ordinary_day(&w, id);
 		costs.day = MIN_OF(costs.day, *looks - before);
