@@ -294,7 +294,7 @@ struct hlk_serve_options {
 HLK_FIT int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *entry_out);
 /* Waits until the broker has taken what was declared; else why it did not. What it refuses is left out, or stays as it was before. */
 HLK_API int hlk_serve_wait(struct hlk *c, int timeout_ms);
-HLK_API int hlk_serve_credit(struct hlk *c, uint32_t entry, uint32_t credit); /* changes it; 0 drains */
+HLK_API int hlk_serve_credit(struct hlk *c, uint32_t entry, uint32_t credit); /* 0 drains; what comes beyond it is given back */
 /* Says anew what the directory says of an entry: params, vnets, capacity, cost and hot of `options`; all else in it is not looked at. Its
  * tasks and calls go on, its address stays, watches see a change. Of several changes at once the last one is told. */
 HLK_FIT int hlk_serve_describe(struct hlk *c, uint32_t entry, const struct hlk_serve_options *options);

@@ -407,6 +407,8 @@ static bool put_refused(struct conn *c, const struct msg_blob_put *m)
 	else if (k->blob_store_max > 0 && stats.bytes + coming + size > k->blob_store_max)
 		refuse(c, m->upload, ERR_RESOURCE_EXHAUSTED, BLOB_RETRY_MS, "all blobs together have at most %llu bytes (blob_store_max)",
 		       (unsigned long long)k->blob_store_max);
+	else if (c->session->who.kind == WHO_PRINCIPAL && !blobs_room_of(tasks_blobs(s->tasks), span_str(c->session->who.name)))
+		refuse(c, m->upload, ERR_RESOURCE_EXHAUSTED, BLOB_RETRY_MS, "this principal has its part of %d blobs", (int)BLOBS_MAX);
 	else if (!upload_may(d, c->session, size, text))
 		refuse(c, m->upload, ERR_RESOURCE_EXHAUSTED, BLOB_RETRY_MS, "%s", text);
 	else

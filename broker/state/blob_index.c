@@ -5,6 +5,7 @@
  *  2. Two blobs never have equal (vnet, digest), nor equal numbers.
  *  3. Only fields marked (v) change outside of apply. */
 #include "blob_index_impl.h"
+#include "portion.h"
 
 #include "hash.h"
 
@@ -162,6 +163,12 @@ static struct principal_bytes *principal_of(const struct blobs *x, struct span n
 	while (p && !span_eq(span_of(p->name, p->size), name))
 		p = p->next;
 	return p;
+}
+
+bool blobs_room_of(const struct blobs *x, struct span principal)
+{
+	const struct principal_bytes *p = principal_of(x, principal);
+	return !p || portion_room(1, p->blobs, x->by_number.count, BLOBS_MAX) > 0;
 }
 
 uint64_t blobs_bytes_of(const struct blobs *x, struct span principal)

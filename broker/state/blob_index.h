@@ -60,6 +60,7 @@ void blobs_touch(struct blobs *x, struct span vnet, struct span payload, uint64_
 uint32_t blobs_list(const struct blobs *x, uint64_t cursor, uint32_t max, struct blob **out, uint64_t *next);
 /* The one without references for longest that has been so before or at `before_ms`, behind `after` (NULL = the first); NULL = none. */
 struct blob *blobs_idle(const struct blobs *x, const struct blob *after, uint64_t before_ms);
+bool blobs_room_of(const struct blobs *x, struct span principal);      /* has it less than its part of BLOBS_MAX? */
 uint64_t blobs_bytes_of(const struct blobs *x, struct span principal); /* that it has uploaded and that are there */
 struct blobs_stats { uint64_t blobs, bytes, references, pins, idle, memory, added_total, collected_total; };
 void blobs_get_stats(const struct blobs *x, struct blobs_stats *out);

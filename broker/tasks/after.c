@@ -81,6 +81,7 @@ static void edge_add(struct tasks *t, struct wait *w, uint64_t before)
 		w->first = e;
 	}
 	w->open++;
+	portion_take(&t->edge_portions, w->whose, 1, &t->memory);
 }
 
 /* Out of the ring of its task, and gone. */
@@ -94,6 +95,7 @@ static void edge_drop(struct tasks *t, struct wait *w, uint32_t e)
 	ENSURE(w->open > 0 && t->edge_count > 0);
 	w->open--;
 	t->edge_count--;
+	portion_give(&t->edge_portions, w->whose, 1);
 	x->next = t->edge_free;
 	t->edge_free = e;
 }
@@ -136,6 +138,7 @@ static struct wait *wait_new(struct tasks *t, struct hot *h)
 {
 	struct wait *w = mem_resize(t, NULL, 0, sizeof *w);
 	*w = (struct wait){ .task = h->task, .queue = class_queue(h->class) };
+	w->whose = portion_vnet(vnet_of(tasks_queue_name(t, w->queue)));
 	map64_add(&t->waits, h->task, (uint64_t)(uintptr_t)w, &t->memory);
 	t->queues[w->queue - 1]->blocked++;
 	h->blocked = true;
@@ -347,6 +350,7 @@ void after_free(struct tasks *t)
 		if (t->waits.slots[i].key)
 			(void)mem_resize(t, (void *)(uintptr_t)t->waits.slots[i].value, sizeof(struct wait), 0);
 	map64_free(&t->waits, &t->memory);
+	map64_free(&t->edge_portions, &t->memory);
 	map64_free(&t->before, &t->memory);
 	(void)mem_resize(t, t->edges, t->edge_cap * sizeof *t->edges, 0);
 	buf_free(&t->found);

@@ -17,6 +17,7 @@ enum { AFTER_TEXT_MAX = 96 };
 struct wait {
 	uint64_t task, bad;      /* bad: the first that ended badly, 0 = none */
 	uint64_t group;          /* number of the group whose end it waits for, 0 = none */
+	uint64_t whose;          /* (v) portion_vnet */
 	uint32_t first, open;    /* its edges */
 	uint32_t queue;
 	uint16_t doom;           /* it is to be cancelled with this code; ERR_OK = not so */
@@ -117,5 +118,5 @@ uint32_t after_shape(struct tasks *t, const struct producer *p, uint64_t seq, ui
 /* Of the task that gets this number and sequence; *count is cut to how many may be taken at once. Fills t->found. */
 enum err after_resolve(struct tasks *t, const struct submit_view *v, const struct producer *p, uint64_t seq, uint64_t task,
 		       uint32_t *count, struct dependency *out);
-/* For propose alone: has the vnet room for the groups that this would make? */
+/* For propose alone: has the vnet room for the groups and members that this would make? */
 enum err group_portion(const struct tasks *t, const struct submit_view *v, char text[256]) MUST_CHECK;

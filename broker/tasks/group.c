@@ -136,6 +136,8 @@ static void group_forget(struct tasks *t, struct group *g)
 {
 	struct map64_slot *callback = g->callback ? map64_find(&t->callbacks, g->callback) : NULL;
 	t->range_gone += g->ranges;
+	if (g->ranges > 0)
+		portion_give(&t->range_portions, portion_vnet(vnet_of(name_of(g))), g->ranges);
 	name_remove(t, g);
 	map64_remove(&t->groups, map64_find(&t->groups, g->number));
 	if (callback)
@@ -240,6 +242,11 @@ static bool groups_room(const struct tasks *t, const struct submit_view *v)
 enum err group_portion(const struct tasks *t, const struct submit_view *v, char text[256])
 {
 	struct span name = v->group.len > 0 && !group_find(t, v->group) ? v->group : v->after_group;
+	if (v->group.len > 0 &&
+	    !portion_fits(&t->range_portions, tasks_tenant(t, vnet_of(v->group)), 1, t->range_count - t->range_gone, MEMBER_RANGES_MAX)) {
+		(void)snprintf(text, 256, "this vnet has its part of the %u stretches of members that there can be", MEMBER_RANGES_MAX);
+		return ERR_RESOURCE_EXHAUSTED;
+	}
 	if (name.len == 0 || group_find(t, name) ||
 	    portion_fits(&t->group_portions, tasks_tenant(t, vnet_of(name)), 1, t->groups.count, GROUPS_MAX))
 		return ERR_OK;
@@ -273,7 +280,9 @@ static void range_add(struct tasks *t, uint64_t group, uint64_t first, uint32_t 
 		t->range_cap = cap;
 	}
 	t->ranges[t->range_count++] = (struct member_range){ first, group, count, 0 };
-	group_by_number(t, group)->ranges++;
+	struct group *g = group_by_number(t, group);
+	g->ranges++;
+	portion_take(&t->range_portions, portion_vnet(vnet_of(name_of(g))), 1, &t->memory);
 }
 
 void group_join(struct tasks *t, struct span name, uint64_t first, uint32_t count)
@@ -661,6 +670,7 @@ void groups_free(struct tasks *t)
 			group_free(t, (struct group *)(uintptr_t)t->groups.slots[i].value);
 	map64_free(&t->groups, &t->memory);
 	map64_free(&t->group_portions, &t->memory);
+	map64_free(&t->range_portions, &t->memory);
 	map64_free(&t->group_names, &t->memory);
 	map64_free(&t->callbacks, &t->memory);
 	(void)mem_resize(t, t->ranges, t->range_cap * sizeof *t->ranges, 0);

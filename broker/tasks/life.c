@@ -81,6 +81,7 @@ void life_free(struct tasks *t, struct hot *h)
 	for (uint32_t i = 0; i < l->run_count; i++)
 		pin_drop(t, l->runs[i].addr);
 	t->yields_kept -= l->yields;
+	portion_give(&t->yield_portions, l->whose, l->yields);
 	t->notes_kept -= l->note_count;
 	blobs_drop_task(t->blobs, BLOB_OF_YIELD, l->task, t->time_ms);
 	(void)mem_resize(t, l->runs, l->run_cap * sizeof *l->runs, 0);
@@ -223,6 +224,19 @@ void phase_set(struct tasks *t, struct hot *h, enum phase phase, uint16_t code)
 
 /* ---- proposing yields ---- */
 
+static struct span vnet_of_task(const struct tasks *t, const struct hot *h)
+{
+	return vnet_of(tasks_queue_name(t, class_queue(h->class)));
+}
+
+static void yields_count(struct tasks *t, struct life *l, uint32_t more)
+{
+	if (!l->whose)
+		l->whose = portion_vnet(vnet_of_task(t, hot_find(t, l->task)));
+	portion_take(&t->yield_portions, l->whose, more, &t->memory);
+	t->yields_kept += more;
+}
+
 struct yield_source { uint64_t offset; struct hot *hot; struct rec_yield_item item; uint8_t kind; };
 
 enum err yield_take(struct tasks *t, struct hot *h, const struct report_item *i, uint64_t offset, bool *wait)
@@ -236,7 +250,7 @@ enum err yield_take(struct tasks *t, struct hot *h, const struct report_item *i,
 		return ERR_AGAIN;
 	if (number >= LIMIT_YIELDS)
 		return ERR_TOO_BIG;
-	if (t->yields_kept >= YIELDS_KEPT_MAX)
+	if (!portion_fits(&t->yield_portions, tasks_tenant(t, vnet_of_task(t, h)), 1, t->yields_kept, YIELDS_KEPT_MAX))
 		return ERR_RESOURCE_EXHAUSTED;
 	const struct yield_source source = { offset, h, { h->task, number, i->size, h->acquired, h->epoch },
 					     report_payload_kind(i->flags) };
@@ -330,7 +344,7 @@ static enum err yield_apply(struct tasks *t, const struct rec_yield_item *i, uin
 		blobs_hold_task(t->blobs, BLOB_OF_YIELD, i->task, blob);
 	l->yields++;
 	l->yields_next = MAX_OF(l->yields_next, l->yields);
-	t->yields_kept++;
+	yields_count(t, l, 1);
 	return ERR_OK;
 }
 
@@ -454,7 +468,7 @@ static bool get_runs(struct tasks *t, struct life *l, struct reader *r, uint32_t
 		l->runs[l->run_count - 1].count = run.count;
 		pin_grow(t, run.addr, PIN_GUESS);
 		l->yields += run.count;
-		t->yields_kept += run.count;
+		yields_count(t, l, run.count);
 	}
 	l->yields_next = l->yields;
 	return true;

@@ -37,6 +37,7 @@ struct life {
 	uint64_t parent, root, close_ms; /* 0 = none */
 	struct life *elder, *younger; /* of the same parent; younger: in the order of the list, newest first */
 	/* (v) */
+	uint64_t whose;           /* portion_vnet, once it has yields */
 	uint32_t yields_next;     /* accepted or in a record under way */
 	bool never, left;         /* the lease is, or is to be, durable; the task may be at its holder */
 	uint64_t heartbeat_ms, beat_ms; /* once started: how often the holder must be heard of it, and by when */

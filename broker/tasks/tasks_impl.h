@@ -357,6 +357,8 @@ struct tasks {
 	bool ids_mixed;            /* (v) the checkpoint is of a version that gave ids again while tasks named them */
 	struct map64 producers, producer_portions;
 	struct map64 queue_portions, group_portions, lane_portions, lane_byte_portions; /* (v) by vnet */
+	struct map64 edge_portions, range_portions, yield_portions;
+	uint64_t edges_proposed; /* (v) at most so many are in records under way */
 	uint32_t queues_leaving;        /* (v) removals of idle queues that are not applied yet */
 	bool guarded;                   /* (v) there are principals */
 	struct producer *producer_oldest, *producer_newest;

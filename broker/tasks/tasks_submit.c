@@ -45,7 +45,7 @@ struct submission {
 	const struct producer *producer;
 	enum err after_code;        /* why new ones are refused */
 	char after_text[256];
-	struct span payload;
+	struct span payload, vnet;
 	uint64_t now_ms, resolved_below;
 	uint32_t queue;
 	uint64_t payload_offset;    /* of item `done` */
@@ -231,6 +231,11 @@ static struct submit_view record_template(const struct tasks *t, const struct su
 	return v;
 }
 
+static uint64_t edges_of(const struct submit_view *v, uint32_t count)
+{
+	return v->fixed.flags & SUBMIT_AFTER ? (uint64_t)count * (v->after.count + v->after.back_count) : 0;
+}
+
 /* One record for the next `count` items. False: no room in this batch. */
 static bool submit_append(struct tasks *t, struct log *log, struct submission *s, uint32_t count)
 {
@@ -252,6 +257,7 @@ static bool submit_append(struct tasks *t, struct log *log, struct submission *s
 		return false;
 	rec_submit_write(v, body);
 	t->proposed_task = v->first_task + count;
+	t->edges_proposed += edges_of(v, count);
 	t->queues[s->queue - 1]->proposed += count;
 	if (v->principal.len > 0)
 		fair_proposed(t, t->queues[s->queue - 1], v->principal);
@@ -364,7 +370,9 @@ static void submit_dependent(struct tasks *t, struct log *log, struct submission
 	if (code == ERR_OK)
 		code = group_portion(t, v, text);
 	const uint64_t *before = (const uint64_t *)(const void *)v->after_tasks.data;
-	if (code == ERR_OK && !after_room(t, before, v->after.count)) {
+	uint64_t whose = tasks_tenant(t, s->vnet), edges = edges_of(v, n);
+	bool its = !whose || !edges || portion_fits(&t->edge_portions, whose, edges + t->edges_proposed, t->edge_count, EDGES_MAX);
+	if (code == ERR_OK && (!its || !after_room(t, before, v->after.count))) {
 		code = ERR_RESOURCE_EXHAUSTED;
 		(void)snprintf(text, sizeof text, "TaskHead.after: %u tasks wait for one of those already, or too many for others",
 			       DEPENDENTS_MAX);
@@ -455,7 +463,8 @@ void tasks_propose_checked(struct tasks *t, struct log *log, const struct submit
 	out->limit = OWNER_LIMIT_NONE;
 	owner_submits(t, from ? from : &nobody);
 	out->text[0] = 0;
-	struct submission s = { .from = from ? from : &nobody, .m = m, .payload = payload, .now_ms = now_ms, .kind = head->payload };
+	struct submission s = { .from = from ? from : &nobody, .m = m, .payload = payload, .now_ms = now_ms, .kind = head->payload,
+				.vnet = head->vnet };
 	char text[256] = "";
 	enum err code = ERR_INVALID_INPUT;
 	uint32_t count = m->sizes.count;
@@ -713,6 +722,7 @@ void apply_submit(struct tasks *t, const struct log_entry *entry, const struct l
 	if (live && fixed->queue <= t->queue_count) {
 		struct queue *slot = t->queues[fixed->queue - 1];
 		slot->proposed -= MIN_OF(slot->proposed, fixed->count);
+		t->edges_proposed -= MIN_OF(t->edges_proposed, edges_of(&a.v, fixed->count));
 		if (a.v.principal.len > 0)
 			fair_arrived(t, slot, a.v.principal);
 		if (a.v.owner)

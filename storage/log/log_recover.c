@@ -434,9 +434,8 @@ static enum err cut_tail(struct recovery *r)
 }
 
 /* A start writes a copy of the last batch, a small file or two, and what the segment lacks: also on a disk that was filled meanwhile. */
-static void make_room(struct log *log)
+static void make_room(struct log *log, uint64_t has)
 {
-	uint64_t has = segments_active(&log->segments)->file_bytes;
 	uint64_t needs = 2 * (uint64_t)log->batch_max + log->config.segment_bytes - MIN_OF(has, log->config.segment_bytes);
 
 	segments_sample(&log->segments, io_wall_ms(log->config.io), true);
@@ -510,7 +509,7 @@ enum err recovery_read(struct recovery *r)
 	if (e == ERR_OK)
 		e = recovery_replay(r);
 	if (e == ERR_OK && r->lost && !r->readonly) { /* the checkpoint that accepts the loss counts on the last batch */
-		make_room(r->log);
+		make_room(r->log, r->log->config.segment_bytes);
 		e = tail_keep(r);
 	}
 	return e == ERR_OK && r->lost ? recovery_accept(r) : e;
@@ -519,7 +518,7 @@ enum err recovery_read(struct recovery *r)
 /* The log goes on in the segment in which it has ended. */
 static enum err go_on(struct recovery *r)
 {
-	make_room(r->log);
+	make_room(r->log, segments_active(&r->log->segments)->file_bytes);
 	enum err e = open_active(r);
 	if (e == ERR_OK)
 		e = tail_keep(r);

@@ -6,6 +6,8 @@
 #include <sys/prctl.h>
 #include <sys/wait.h>
 
+#include "clientlib/client/client.h" /* tests cut its connection and count its entries */
+
 #include "client_world.h"
 
 #define OK(call) assert_int_equal((call), HLK_OK)

@@ -5,8 +5,6 @@
 
 #include "live_world.h"
 
-#include "clientlib/client/client.h"
-
 static struct live real;
 static char big[600000];
 

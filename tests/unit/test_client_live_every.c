@@ -4,7 +4,6 @@
  * It must hold: the answer is a code of the header, the client works on, and the sanitizers find nothing. EVERY_ROUNDS=N draws more. */
 #include "live_world.h"
 
-#include "clientlib/client/client.h"
 #include "clientlib/hillock_bridge.h"
 
 enum place { PLAINLY, IN_A_HANDLER, AFTER_A_CUT, IN_THE_CLOSE, PLACES };

@@ -181,11 +181,11 @@ static void test_credit_that_falls_is_taken_back_and_grows_only_from_below(void 
 	hear(b, c, FRAME_SERVE); /* only this takes credit back: 3 are held, so nothing is left */
 	assert_int_equal(b->msg.serve.entries[0].credit, 0);
 	deliver(b, 1, 64, "d"); /* was on its way */
-	UNTIL(c, log.tasks == 4);
-	for (int i = 0; i < 2; i++) { /* two are still held: no credit for these */
-		assert_int_equal(hlk_complete(log.kept[i], NULL, 0), HLK_OK);
-		hear(b, c, FRAME_REPORT);
-	}
+	hear(b, c, FRAME_REPORT);
+	assert_int_equal(b->msg.report.items[0].verb, REPORT_RELEASE);
+	assert_int_equal(log.tasks, 3);
+	assert_int_equal(hlk_complete(log.kept[0], NULL, 0), HLK_OK); /* two are still held: no credit for this one */
+	hear(b, c, FRAME_REPORT);
 	assert_int_equal(hlk_complete(log.kept[2], NULL, 0), HLK_OK);
 	do
 		assert_true(next_frame(b) || hlk_run(c, 2) == HLK_OK);

@@ -3,6 +3,7 @@
 #include "access_world.h"
 
 #include "broker/session/session.h"
+#include "broker/tasks/life.h"
 
 enum { HOARDERS = 10, ENTRIES = 200 };
 
@@ -168,8 +169,75 @@ static void work_does_not_grow_with_what_a_neighbour_holds(void **state)
 	assert_in_range(much.worst_turn, 1, some.worst_turn + 2 * (uint64_t)LOOKS_AT_ONCE);
 }
 
+/* Each of these takes one more of a limit, in the vnet of the client, and says what the broker answers. */
+static uint16_t offer(struct client *c, struct task_head h)
+{
+	static const uint32_t size;
+	struct buf head = { 0 };
+	h.type = span_str("s");
+	task_head_encode(&head, &h);
+	m.submit = (struct msg_submit){ .producer = ++number, .first_seq = 1, .head = buf_span(&head), .sizes = { &size, 1 } };
+	say(c, FRAME_SUBMIT, 0);
+	buf_free(&head);
+	return soon(c, FRAME_CONFIRMS)->confirms.runs[0].code;
+}
+
+static uint16_t come_after(struct client *c, struct task_ref ref, uint32_t round)
+{
+	(void)round;
+	return offer(c, (struct task_head){ .after = span_of(&ref.task, sizeof ref.task) });
+}
+
+static uint16_t join(struct client *c, struct task_ref ref, uint32_t round)
+{
+	(void)ref;
+	return offer(c, (struct task_head){ .group = span_str(round % 2 ? "a" : "b") });
+}
+
+static uint16_t yield(struct client *c, struct task_ref ref, uint32_t round)
+{
+	static struct report_item item;
+	item = (struct report_item){ .ref = ref, .verb = REPORT_YIELD, .app_code = round };
+	m.report = (struct msg_report){ .items = &item, .count = 1 };
+	say(c, FRAME_REPORT, 0);
+	return soon(c, FRAME_REPORTED)->reported.items[0].code;
+}
+
+static void of_what_is_left_of_a_large_limit_a_ninth_stays_for_the_next(void **state)
+{
+	enum { LEFT = 18 };
+	uint16_t (*const takes[])(struct client *, struct task_ref, uint32_t) = { come_after, join, yield };
+	struct world w;
+	(void)state;
+	world_init(&w);
+	world_open(&w);
+	struct tasks *t = w.shard->tasks;
+	t->edge_count += EDGES_MAX - LEFT; /* as if others had so many */
+	t->range_gone -= MEMBER_RANGES_MAX - LEFT;
+	t->yields_kept += YIELDS_KEPT_MAX - LEFT;
+	for (uint8_t id = 1; id <= 2; id++) {
+		struct client c;
+		enter(&c, &w, id, id == 1 ? "guest" : "shop");
+		assert_int_equal(offer(&c, (struct task_head){ .priority = 4 }), ERR_OK);
+		client_serve(&c, "s", 1);
+		const struct msg_deliver *d = &soon(&c, FRAME_DELIVER)->deliver;
+		const struct task_ref ref = { d->items[0].task, d->items[0].attempt, d->epoch };
+		for (size_t i = 0; i < COUNT_OF(takes); i++) {
+			uint32_t got = 0;
+			while (got <= LEFT && takes[i](&c, ref, got) == ERR_OK)
+				got++;
+			assert_int_equal(got, id == 1 ? 16 : 2);
+		}
+		client_free(&c);
+	}
+	world_close(&w);
+}
+
 int main(void)
 {
-	const struct CMUnitTest tests[] = { cmocka_unit_test(work_does_not_grow_with_what_a_neighbour_holds) };
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(work_does_not_grow_with_what_a_neighbour_holds),
+		cmocka_unit_test(of_what_is_left_of_a_large_limit_a_ninth_stays_for_the_next),
+	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
