@@ -14,6 +14,7 @@ static const char *const queues[] = { "one", "two" };
 
 struct fate {
 	uint64_t task, submitted, settled; /* addresses of its records; settled 0: it is open */
+	uint64_t moved;                    /* where compaction has put its payload */
 	bool hurt, again, came;            /* its submission, its end lie in damage; it was handed out since */
 };
 struct harm { uint32_t segment; uint64_t from, to; }; /* records that begin in there may be lost */
@@ -104,6 +105,8 @@ static void end(struct trial *x, bool in_order)
 		shard_stop(x->w.shard);
 	while (in_order && !shard_stopped(x->w.shard))
 		shard_turn(x->w.shard);
+	for (struct fate *f = x->fates; f < x->fates + x->count; f++)
+		f->moved = view_of(x, f->task).addr;
 	sim_crash(x->w.sim, 0, SIM_KILL);
 	sim_bury(x->w.sim, 0);
 	shard_close(x->w.shard);
@@ -236,7 +239,7 @@ static void one_round(struct trial *x)
 	for (uint64_t n = 1 + roll(x, HARMS_MAX); n > 0; n--) {
 		const struct harm h = do_harm(x, &must_accept);
 		for (struct fate *f = x->fates; f < x->fates + x->count; f++) {
-			f->hurt = f->hurt || lies_in(&h, f->submitted);
+			f->hurt = f->hurt || lies_in(&h, f->submitted) || lies_in(&h, f->moved);
 			f->again = f->again || lies_in(&h, f->settled);
 		}
 	}
