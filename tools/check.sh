@@ -7,7 +7,7 @@
 # stages (a stage that fails to build counts as one failed test), and 'N skipped' where a stage could not run here, which says why. Exit
 # status 0 only when nothing failed.
 # CHECK_SEEDS, CHECK_KILLS and CHECK_FUZZ_SECONDS make the long stages longer, CHECK_ALL=1 runs what the commit suite takes in turns
-# by the number of commits (a fifth of the planted bugs; a build without TLS; the slowest program and two thirds of the scenarios under
+# by the number of commits (a fifth of the planted bugs; a build without TLS; two thirds of the scenarios under
 # sanitizers; one of two fresh machines) or in steps (faults of the log under sanitizers); docs/testing.md says how to repeat one failure.
 set -u
 cd "$(dirname "$0")/.." || exit 1
@@ -180,10 +180,9 @@ if its_turn 0 3 && stage build-without-tls build_without_tls; then
 fi
 if stage build-clang-asan build fuzz; then
 	[ -n "$all" ] || export LOG_FAULTS_STRIDE=5
-	slow='^test_shard_edges$'
-	its_turn 1 3 && slow='^$'
-	[ -n "$all" ] || slow="$slow|$(others_turn)"
-	stage test-asan tests test-asan fuzz -LE 'tidy|install|plain' -E "$slow"
+	later='^$'
+	[ -n "$all" ] || later=$(others_turn)
+	stage test-asan tests test-asan fuzz -LE 'tidy|install|plain' -E "$later"
 	stage fuzz fuzz
 fi
 fresh=()

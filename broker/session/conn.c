@@ -81,6 +81,7 @@ static void conn_free(struct conn *c)
 	buf_free(&c->signals);
 	calls_forget(c);
 	conn_tls_free(c);
+	chain_leave(&c->again.node);
 	account(c);
 	if (c->tenant) {
 		tenant_give(c->tenant, STOCK_CONNS, 1);
@@ -725,6 +726,7 @@ static void on_closed(void *owner, void *ctx, int res)
 	ENSURE(s->counters.conns > 0);
 	s->counters.conns--;
 	c->gone = c->closing = true;
+	chain_append(&s->conns.gone, &c->again.node);
 	free_if_done(c);
 }
 
@@ -770,10 +772,12 @@ void conns_free(struct shard *s)
 {
 	s->io->net = &dead_events;
 	s->io->net_owner = NULL;
-	while (s->conns.first) {
-		struct conn *c = s->conns.first;
+	while (s->conns.first)
+		on_closed(s, s->conns.first, 0);
+	conn_flush_dirty(s);
+	while (s->conns.gone.first) {
+		struct conn *c = CONTAINER_OF(s->conns.gone.first, struct conn, again.node);
 		c->refs = 0;
-		on_closed(s, c, 0);
+		conn_free(c);
 	}
-	conn_flush_dirty(s); /* all are gone: it frees them */
 }

@@ -285,7 +285,7 @@ struct clock { uint64_t now_ns, now_ms, wall_ms, date_ms; bool stale; };
 
 struct conns {
 	struct conn *first, *dirty;
-	struct chain paused;
+	struct chain paused, gone; /* gone: closed, and something still refers to them */
 	uint64_t buffer_bytes;
 	struct buf spare_in;      /* memory of the last frame that came in pieces (conn.c) */
 };

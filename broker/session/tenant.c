@@ -6,6 +6,7 @@ enum {
 	AHEAD_NS = LOOKS_AT_ONCE * LOOK_NS, /* so much may be owed */
 	OTHERS_NS = 20 * 1000 * 1000,       /* who was heard so recently is at work */
 	STEP_LOOKS = 4,
+	TURN_LOOKS = 16 * LOOKS_AT_ONCE,
 };
 
 static uint64_t slot_of(uint64_t key)
@@ -46,6 +47,8 @@ void tenant_give(struct tenant *t, enum stock stock, uint64_t amount)
 static void charge(const struct shard *s, struct tenant *t, uint64_t looks)
 {
 	t->paid_ns = MAX_OF(t->paid_ns, s->clock.now_ns) + looks * LOOK_NS;
+	t->turn_looks = looks + (t->turn == s->counters.turns_total ? t->turn_looks : 0);
+	t->turn = s->counters.turns_total;
 }
 
 void tenant_heard(struct shard *s, struct tenant *t, uint64_t looks)
@@ -67,6 +70,8 @@ static uint64_t free_ns(const struct tenant *t)
 
 bool tenant_waits(struct shard *s, struct tenant *t)
 {
+	if (t->turn_looks > TURN_LOOKS && t->turn == s->counters.turns_total)
+		return true;
 	if (t->paid_ns <= s->clock.now_ns + AHEAD_NS)
 		return false;
 	if (free_ns(t) > s->clock.now_ns)

@@ -6,7 +6,8 @@
  *   frame -> handler -> charged;   something changed -> chores wake -> each tenant's, in turns -> charged
  *
  * 1. What waits costs nothing: it is a chore that sleeps in the list of what it waits for.
- * 2. While others are at work, a tenant that is over its rate of looks waits: its frames and its chores. Alone it is never held back.
+ * 2. While others are at work, a tenant that is over its rate of looks waits: its frames and its chores. Alone it waits only for the next
+ *    turn, in which a newcomer is heard.
  * 3. A tenant is freed when it holds nothing of any stock. */
 #pragma once
 
@@ -27,6 +28,7 @@ struct tenant {
 	uint64_t key; /* as in portion.h */
 	uint64_t held[STOCKS];
 	uint64_t paid_ns; /* when what it has taken of the loop is paid for */
+	uint64_t turn, turn_looks;
 	struct chain chores;
 	struct chain_node due;
 };

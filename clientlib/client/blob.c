@@ -69,12 +69,15 @@ void blob_over(struct hlk *c, struct transfer *t, int code, const char *format, 
 
 void blob_forget(struct hlk *c, uint32_t id)
 {
-	struct transfer *t = blob_find(c, id);
+	struct transfer *t = c->blobs.first;
+	while (t && t->id != id) /* also one that is over, and has not told it yet */
+		t = t->next;
 	if (!t)
 		return;
 	t->fn = NULL;
 	t->progress = NULL;
-	blob_over(c, t, HLK_CANCELLED, "cancelled");
+	if (!t->over)
+		blob_over(c, t, HLK_CANCELLED, "cancelled");
 }
 
 int hlk_blob_cancel(struct hlk *c, uint32_t transfer)

@@ -32,7 +32,7 @@ def stalled_handshakes_and_dials_keep_no_worker_from_its_tasks(scratch):
     wait_until(lambda: stat(broker, "door_evicted_total") > 500, "stalled handshakes are evicted")
     wait_until(lambda: stat(broker, "door_hasty_total") > 100, "the address that dials too fast is turned away")
     work(broker, 20000)  # each of its own connections has to come in through the same door
-    assert stat(broker, "conns") < 64 + 32, "what is not a session is bounded"
+    wait_until(lambda: stat(broker, "conns") < 64 + 32, "what is not a session is bounded")  # the evicted count until they are closed
     assert broker.memory() - before < 64 * MIB, "memory"
     for process in (stalled, churning):
         process.kill_group()

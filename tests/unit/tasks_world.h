@@ -46,7 +46,7 @@ struct world {
 	struct applied last;
 	struct confirm_run runs[256];
 	uint32_t run_count;
-	struct reported_item reported[4096];
+	struct reported_item reported[8192];
 	uint32_t reported_count;
 	uint64_t affected;
 	uint32_t ready_calls;

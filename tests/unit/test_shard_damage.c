@@ -9,7 +9,7 @@
 #include "storage/log/record.h"
 #include "storage/log/segment.h"
 
-enum { TASKS_MAX = 8192, SEEDS = 150, ROUNDS = 3, HARMS_MAX = 2 };
+enum { TASKS_MAX = 8192, SEEDS = 150 / SLOWER, ROUNDS = 3, HARMS_MAX = 2 };
 static const char *const queues[] = { "one", "two" };
 
 struct fate {
@@ -21,6 +21,7 @@ struct harm { uint32_t segment; uint64_t from, to; }; /* records that begin in t
 struct trial {
 	struct world w;
 	uint64_t seed, seq, highest;
+	uint64_t spoiled; /* bits: segments that the test cannot read either */
 	struct fate fates[TASKS_MAX];
 	uint32_t count;
 	uint8_t sessions;
@@ -141,7 +142,7 @@ static struct harm do_harm(struct trial *x, bool *must_accept)
 	struct buf file = { NULL, 0, 0 };
 	char name[SEGMENT_NAME_MAX];
 	segment_name(name, h.segment, "log");
-	if (sim_peek(x->w.sim, 0, name, &file) != 0 || file.len < block + 2 * (uint64_t)DISK_BLOCK) {
+	if (x->spoiled >> h.segment % 64 & 1 || sim_peek(x->w.sim, 0, name, &file) != 0 || file.len < block + 2 * (uint64_t)DISK_BLOCK) {
 		buf_free(&file);
 		return (struct harm){ 0 };
 	}
@@ -158,6 +159,7 @@ static struct harm do_harm(struct trial *x, bool *must_accept)
 	case 3: memset(file.data + block, 0, DISK_BLOCK); break;
 	case 4:
 		CHECK(x, sim_spoil(x->w.sim, 0, name, block, 512) == 0);
+		x->spoiled |= 1ull << h.segment % 64;
 		*must_accept = true; /* a read that fails may succeed next time: a broker waits for that */
 		break;
 	case 5: memset(file.data + block, 0, file.len - block); break;

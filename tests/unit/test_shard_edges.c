@@ -203,12 +203,14 @@ static void a_stop_does_not_wait_for_a_client_that_goes_on(void **state)
 	(void)submit_one(&c, (struct submit_args){ .type = "t", .producer = 9, .first_seq = 1 });
 	sim_disk_speed(w->sim, 0, (struct sim_disk_speed){ slow, slow, slow });
 	shard_stop(w->shard);
-	uint64_t end = io_now_ns(w->io) + 3 * SIM_S;
+	uint64_t end = io_now_ns(w->io) + 3 * SIM_S, next_ns = 0;
 	struct msg m = { .kind = FRAME_REQUEST };
 	m.request = (struct msg_request){ .verb = VERB_QUEUE_PAUSE, .name = span_str("t"), .settings = QUEUE_SETTINGS_UNSET };
 	while (!shard_stopped(w->shard) && io_now_ns(w->io) < end) {
-		if (!sim_peer_closed(c.peer))
+		if (!sim_peer_closed(c.peer) && io_now_ns(w->io) >= next_ns) {
 			client_send(&c, &m, 1, (struct span){ NULL, 0 });
+			next_ns = io_now_ns(w->io) + SIM_MS / 10;
+		}
 		shard_turn_until(w->shard, io_now_ns(w->io) + SIM_MS);
 	}
 	assert_true(shard_stopped(w->shard));

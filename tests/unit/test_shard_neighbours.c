@@ -169,6 +169,30 @@ static void work_does_not_grow_with_what_a_neighbour_holds(void **state)
 	assert_in_range(much.worst_turn, 1, some.worst_turn + 2 * (uint64_t)LOOKS_AT_ONCE);
 }
 
+static void a_flood_of_questions_takes_many_turns_although_nobody_else_is_there(void **state)
+{
+	enum { QUESTIONS = 1000 };
+	struct buf all = { 0 };
+	struct client c;
+	struct world w;
+	(void)state;
+	world_init(&w);
+	world_open(&w);
+	enter(&c, &w, 1, "guest");
+	m.kind = FRAME_REQUEST;
+	m.request = (struct msg_request){ .verb = VERB_STATS, .settings = QUEUE_SETTINGS_UNSET };
+	for (int i = 0; i < QUESTIONS; i++)
+		msg_encode(&all, &m, 1, NULL, 0);
+	sim_peer_send(c.peer, buf_span(&all));
+	for (uint64_t done = 0; done < QUESTIONS; done = w.shard->counters.requests_total) {
+		shard_turn(w.shard);
+		assert_in_range(w.shard->counters.requests_total - done, 0, QUESTIONS / 5);
+	}
+	buf_free(&all);
+	client_free(&c);
+	world_close(&w);
+}
+
 /* Each of these takes one more of a limit, in the vnet of the client, and says what the broker answers. */
 static uint16_t offer(struct client *c, struct task_head h)
 {
@@ -237,6 +261,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(work_does_not_grow_with_what_a_neighbour_holds),
+		cmocka_unit_test(a_flood_of_questions_takes_many_turns_although_nobody_else_is_there),
 		cmocka_unit_test(of_what_is_left_of_a_large_limit_a_ninth_stays_for_the_next),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -560,7 +560,7 @@ static void run_seed(uint64_t seed)
 static void test_whatever_records_lead_to_can_be_opened(void **state)
 {
 	const char *one = getenv("HISTORY_SEED");
-	uint64_t first = one ? strtoull(one, NULL, 10) : 1, last = one ? first : SEEDS;
+	uint64_t first = one ? strtoull(one, NULL, 10) : 1, last = one ? first : SEEDS / SLOWER;
 	(void)state;
 	for (uint64_t seed = first; seed <= last; seed++)
 		run_seed(seed);

@@ -397,6 +397,9 @@ static void the_answer_to_a_repeat_by_another_session_is_as_durable(void **state
 	client_free(&a);
 	client_free(&b);
 	sim_crash(w->sim, 0, SIM_CRASH_DROP_ALL);
+	sim_bury(w->sim, 0);
+	shard_close(w->shard);
+	w->io->v->free(w->io);
 	w->io = sim_restart(w->sim, 0);
 	world_open(w);
 	assert_int_equal(work_off(w, 3, "s", "abc"), 3);

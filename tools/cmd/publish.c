@@ -128,7 +128,7 @@ static int publish_whole(struct publishing *run, struct input *in)
 	int code = input_send(cli, in);
 	if (code != CLI_OK)
 		return code;
-	int64_t deadline = now_ms() + cli->timeout_ms;
+	int64_t deadline = now_ms() + cli_left_ms(cli, cli->timeout_ms);
 	while ((code = hlk_publish_payload(cli->client, run->topic, &in->payload, was_published, run)) == HLK_AGAIN)
 		(void)hlk_run(cli->client, 100);
 	if (code != HLK_OK)
@@ -139,7 +139,6 @@ static int publish_whole(struct publishing *run, struct input *in)
 	if (run->answered > 0)
 		return CLI_OK;
 	cli_say("no answer in time: the event may or may not have gone out");
-	cli->timeout_ms = 0; /* and we do not wait for it a second time */
 	return CLI_UNAVAILABLE;
 }
 
@@ -167,6 +166,10 @@ static int publish_go(struct publishing *run, struct feed *lines, struct input *
 	if (cli->client)
 		hlk_topic_free(run->topic);
 	int printed = publish_print(run);
+	if (code == CLI_UNAVAILABLE) { /* its last callback needs `run` */
+		hlk_close(cli->client, 0);
+		cli->client = NULL;
+	}
 	return code == CLI_OK ? printed : code;
 }
 

@@ -20,11 +20,13 @@ typedef fb::Vector<const hw::AccessLimit *> limits_at;
 static enum err limits(const limits_at *from, const char *name, uint64_t *out, uint32_t *mask, char *text)
 {
 	for (uint32_t i = 0; from && i < from->size(); i++) {
-		uint32_t key = from->Get(i)->key();
+		hw::AccessLimit limit; // a nested buffer may lie anywhere
+		memcpy(static_cast<void *>(&limit), from->Data() + i * sizeof limit, sizeof limit);
+		uint32_t key = limit.key();
 		if (key >= ACCESS_LIMITS || (*mask >> key & 1))
 			return msg_refuse(text, ERR_INVALID_INPUT, "%s: key %u is not known, or there twice", name, key);
 		*mask |= 1u << key;
-		out[key] = from->Get(i)->value();
+		out[key] = limit.value();
 	}
 	return ERR_OK;
 }
