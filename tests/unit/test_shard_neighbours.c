@@ -171,7 +171,7 @@ static void work_does_not_grow_with_what_a_neighbour_holds(void **state)
 
 static void a_flood_of_questions_takes_many_turns_although_nobody_else_is_there(void **state)
 {
-	enum { QUESTIONS = 1000 };
+	enum { QUESTIONS = 3000 };
 	struct buf all = { 0 };
 	struct client c;
 	struct world w;
