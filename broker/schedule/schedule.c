@@ -228,6 +228,8 @@ enum err schedules_propose_add(struct schedules *s, struct log *log, struct span
 {
 	const struct schedule *x = schedule_find(s, name);
 	*records = 0;
+	if (s->clock_proposed) /* the clock may have jumped once more, and the next record would move it by that */
+		return ERR_AGAIN;
 	enum err e = x ? schedule_same(x, name, spec, text) : schedule_ask(s, NULL, name, spec, now_ms, text);
 	if (x || e != ERR_OK)
 		return e;

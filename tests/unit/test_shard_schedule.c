@@ -575,6 +575,26 @@ static void what_a_clock_that_was_hours_ahead_has_moved_comes_back(void **state)
 	client_free(&c);
 }
 
+static void one_that_is_added_between_two_jumps_keeps_its_interval(void **state)
+{
+	const struct sim_latency slow = { 2 * SIM_S, 2 * SIM_S }, quick = { SIM_MS, SIM_MS };
+	struct world *w = *state;
+	struct client c;
+	client_open(&c, w, 1);
+	sim_wall_jump(w->sim, HOUR_MS); /* the first one raises the format of the store */
+	world_run(w, SIM_S);
+	sim_disk_speed(w->sim, 0, (struct sim_disk_speed){ slow, slow, slow });
+	sim_wall_jump(w->sim, HOUR_MS);
+	world_run(w, 100 * SIM_MS);
+	sim_disk_speed(w->sim, 0, (struct sim_disk_speed){ quick, quick, quick });
+	sim_wall_jump(w->sim, -6 * HOUR_MS); /* the log has not got the jump before yet */
+	assert_int_equal(add(&c, "often", (struct schedule_info){ .every_ms = HOUR_MS }), ERR_OK);
+	world_run(w, SIM_S);
+	const struct schedule_info often = show(&c, "often");
+	assert_int_equal(often.fired_total + often.skipped_total, 0);
+	client_free(&c);
+}
+
 static void a_change_of_up_to_three_hours_is_as_in_cron(void **state)
 {
 	struct world *w = *state;
@@ -740,6 +760,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(its_tasks_have_no_parent, setup, teardown),
 		cmocka_unit_test_setup_teardown(what_a_clock_that_was_hours_ahead_has_moved_comes_back, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_change_of_up_to_three_hours_is_as_in_cron, setup, teardown),
+		cmocka_unit_test_setup_teardown(one_that_is_added_between_two_jumps_keeps_its_interval, setup, teardown),
 		cmocka_unit_test_setup_teardown(no_jump_of_the_clock_ends_a_running_task, setup, teardown),
 		cmocka_unit_test_setup_teardown(what_people_see_is_what_clocks_said_then, setup, teardown),
 		cmocka_unit_test_setup_teardown(what_version_1_has_added_keeps_its_days, setup, teardown),
