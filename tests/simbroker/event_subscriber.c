@@ -7,6 +7,7 @@ struct event_subscriber {
 	struct events *e;
 	uint8_t overflow;
 	uint32_t id;              /* of the subscription; a new one each time */
+	uint32_t oldest;          /* that the broker may still have */
 	bool open;                /* SUBSCRIBED has come */
 	uint32_t since;           /* what was published until then it may get or not */
 	uint32_t last;            /* number of the event that came last */
@@ -101,6 +102,7 @@ static void frame(void *owner, const struct msg *m, const struct frame *f)
 	if (!x->ended) {
 		s->open = x->code == ERR_OK;
 		s->since = s->e->count;
+		s->oldest = s->id;
 		return;
 	}
 	counts(s, x->matched, x->delivered, x->dropped);
@@ -114,8 +116,8 @@ static void frame(void *owner, const struct msg *m, const struct frame *f)
 static void up(void *owner, bool resumed)
 {
 	struct event_subscriber *s = owner;
-	if (resumed)
-		unsubscribe(&s->link, s->id); /* what was on its way is lost: a new one */
+	for (uint32_t id = MAX_OF(s->oldest, 1u); resumed && id <= s->id; id++)
+		unsubscribe(&s->link, id); /* what was on its way is lost: a new one */
 	subscribe(s);
 }
 

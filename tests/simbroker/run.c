@@ -511,7 +511,12 @@ static void settle_down(struct run *r)
 		return;
 	}
 	/* What nobody may do yet must not have kept anything else: the ledger looks when its first task is handed out. */
-	node_run(r, sim_now_ns(r->world) + LANES_CLOSED_S * SIM_S);
+	struct ledger_counts before = { 0 }, now = { 0 };
+	for (int s = 0; !r->result->violation[0] && (s < LANES_CLOSED_S || now.settled > before.settled); s += 10) { /* or a backlog */
+		before = now;
+		node_run(r, sim_now_ns(r->world) + 10 * SIM_S);
+		ledger_counts(r->scene.ledger, &now);
+	}
 	r->scene.lanes_open = true;
 	for (uint32_t i = 0; i < r->dice.workers; i++)
 		if (worker_peer(r->workers[i]))

@@ -2,6 +2,8 @@
  * lets some of the latter die. A report without an answer is kept over cuts and said again; with a new session it is given up. */
 #include "timed.h"
 
+#include "broker/schedule/dates.h"
+
 enum { HOLD_MAX = 16, CREDIT = 6 };
 
 struct hold {
@@ -55,6 +57,8 @@ static void tick_came(struct timed *t, uint64_t id, uint32_t which)
 	t->ticks[t->tick_count++] = id;
 	x->tasks++;
 	uint64_t passed_ms = (scene_now(sc) - x->asked_ns) / SIM_MS + (sc->jumped_ms - x->jumped_ms);
+	if (sc->marks[MARK_WALL_JUMPED] > 0)
+		passed_ms += DATE_STEP_MS; /* so much either way is taken for no jump; the other half is the 1 below */
 	if (x->asked_ns == 0 || x->tasks > passed_ms / x->every_ms + 1 + x->runs)
 		scene_violate(sc, "T1: task %llu is the %lluth of schedule %u, which fires every %u ms and is %llu ms old",
 			      (unsigned long long)id, (unsigned long long)x->tasks, which, x->every_ms, (unsigned long long)passed_ms);
