@@ -25,6 +25,7 @@ struct life_task {
 	uint32_t delivered, acked;   /* acked: yields that the broker has said are durable */
 	uint64_t begun_restarts;     /* how often the broker had been restarted when it began */
 	bool complete_sent, complete_acked, fail_sent;
+	uint64_t acked_lease; /* epoch and attempt of the last one that had a yield acknowledged */
 	/* the caller's */
 	bool refused, answered;
 	uint32_t next;               /* the yield that comes next */

@@ -135,6 +135,11 @@ static void taken(const struct life_worker *w, const struct hold *h, const char 
 			      (unsigned long long)((w->life->scene->killed_ns - h->begun_ns) / SIM_MS));
 }
 
+static uint64_t lease_of(struct task_ref ref)
+{
+	return (uint64_t)ref.epoch << 32 | ref.attempt;
+}
+
 static void delivered(struct life_worker *w, struct task_ref ref, uint32_t base, struct span payload)
 {
 	struct scene *sc = w->life->scene;
@@ -144,7 +149,8 @@ static void delivered(struct life_worker *w, struct task_ref ref, uint32_t base,
 	if (t->kind == LIFE_ONCE && t->delivered > 0)
 		scene_violate(sc, "L3: task %llu is handed out again (attempt %u, epoch %u)", (unsigned long long)ref.task,
 			      ref.attempt, ref.epoch);
-	if (base < t->acked || base > t->yields)
+	bool overtaken = lease_of(ref) < t->acked_lease; /* it has waited in the socket of a frozen worker */
+	if ((base < t->acked && !overtaken) || base > t->yields)
 		scene_violate(sc, "L7: task %llu is handed out with %u yields; %u of %u had been acknowledged",
 			      (unsigned long long)ref.task, base, t->acked, t->yields);
 	for (uint32_t i = 0; i < LIFE_WORKERS && t->kind == LIFE_LONG; i++)
@@ -192,6 +198,7 @@ static void answered(struct life_worker *w, const struct reported_item *r)
 		h->acked = MAX_OF(h->acked, r->number + 1);
 		h->sent = MAX_OF(h->sent, h->acked);
 		h->task->acked = MAX_OF(h->task->acked, h->acked);
+		h->task->acked_lease = MAX_OF(h->task->acked_lease, lease_of(h->ref));
 		push(h);
 	} else if (end) {
 		h->task->complete_acked |= r->verb == REPORT_COMPLETE;

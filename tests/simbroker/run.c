@@ -12,7 +12,7 @@
 #include "realm.h"
 #include "tenant.h"
 
-enum { PRODUCERS_MAX = 3, WORKERS_MAX = 5, LIFE = 0, BLOBS = 5 /* their places among the workloads */, LONG_MS = 2500 };
+enum { PRODUCERS_MAX = 3, WORKERS_MAX = 5, LIFE = 0, TIMED = 4, BLOBS = 5 /* their places among the workloads */, LONG_MS = 2500 };
 enum { REMEMBERED_MS = 2000000000 }; /* longer than any jump of the clock: what is sent again over one counts as sent again */
 
 static const struct workload *const workloads[] = {
@@ -498,7 +498,8 @@ static void settle_down(struct run *r)
 	heal(r);
 	if (r->states[LIFE])
 		kill_once_more(r);
-	for (int step = 0; step < 600 && !clients_idle(r) && !r->result->violation[0]; step++)
+	uint64_t backlog = r->states[TIMED] ? r->scene.jumped_ms / 20000 : 0; /* of schedules that make up for the hours of a jump */
+	for (uint64_t step = 0; step < 600 + backlog && !clients_idle(r) && !r->result->violation[0]; step++)
 		node_run(r, sim_now_ns(r->world) + 100 * SIM_MS);
 	if (!clients_idle(r) && !r->result->violation[0]) {
 		char line[400];
