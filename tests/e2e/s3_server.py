@@ -25,6 +25,7 @@ import json
 import os
 import pathlib
 import re
+import socket
 import ssl
 import sys
 import tempfile
@@ -226,6 +227,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
         elif code == "AuthorizationHeaderMalformed":
             body = body.replace("</Error>", f"<Region>{REGION}</Region></Error>")
         self.answer(status, body.encode(), [("Content-Type", "application/xml"), *headers])
+        if not self.body_read: # a close over unread bytes is a reset, which can overtake the answer
+            self.connection.shutdown(socket.SHUT_WR)
+            self.hang()
 
     def xml(self, body):
         self.answer(200, ('<?xml version="1.0" encoding="UTF-8"?>\n' + body).encode(), [("Content-Type", "application/xml")])
