@@ -37,8 +37,9 @@ static void start(void)
 		.io = world.io, .listen = urls, .listen_count = 1, .create = true, .note = note, .fatal = fatal, .conns_max = 32,
 		.sessions_max = 32, .watches_max = 16, .producer_window = 16, .grace_ms = 300, .payload_max = PAYLOAD_MAX,
 		.frame_payload_max = 4 * PAYLOAD_MAX, .segment_bytes = 1 << 20, .batch_bytes = 256 << 10, .cache_bytes = 256 << 10,
+		.blob_grace_ms = 1000, .blob_uploads = 4, .blob_store_max = 2ull * PAYLOAD_MAX,
 		.tasks = { .queues_max = 8, .producers_max = 16, .keys_max = 16, .recent_max = 16, .producer_idle_ms = 5000, .key_window_ms = 5000,
-			   .cancel_grace_ms = 200, .auto_create = true,
+			   .cancel_grace_ms = 200, .retained_max = 6, .auto_create = true,
 			   .defaults = { .max_attempts = 2, .lease_ms = 1000, .backoff_min_ms = 1, .backoff_max_ms = 50, .retention_ms = 500 } },
 	};
 	char text[256];

@@ -1,9 +1,10 @@
 /* fuzz/session_frames.h: the frames of fuzz_session.c, made from the bytes of its input. */
 #pragma once
 
+#include "wire/base/sha256.h"
 #include "wire/msg/msg.h"
 
-enum { KEPT = 4, PAYLOAD_MAX = 16 << 10 };
+enum { KEPT = 4, PAYLOAD_MAX = 16 << 10, BLOBS_FROM = 55 };
 
 struct guest {
 	struct sim_peer *peer;
@@ -19,6 +20,7 @@ struct draft {
 	size_t payload;
 	uint32_t sizes[4], correlation;
 	uint64_t numbers[2];
+	uint8_t digest[SHA256_BYTES];
 	union { struct credit_item credit; struct report_item report; struct answer_item answer; };
 };
 
@@ -206,6 +208,31 @@ static void call_draft(struct draft *d, struct guest *g, uint32_t kind)
 	}
 }
 
+/* A blob is zeros, so its size says which one it is. */
+static void blob_draft(struct draft *d)
+{
+	static const enum frame_kind kinds[] = { FRAME_BLOB_PUT, FRAME_BLOB_CHUNK, FRAME_BLOB_END, FRAME_BLOB_GET, FRAME_BLOB_MORE };
+	struct msg *m = &d->m;
+	struct sha256 sha;
+	uint32_t id = 1 + seldom(), size = some_size(), offset = seldom() ? some_size() : 0;
+	const struct span digest = span_of(d->digest, sizeof d->digest);
+	sha256_begin(&sha);
+	sha256_add(&sha, span_of(zeros, size));
+	sha256_end(&sha, d->digest);
+	m->kind = kinds[pick(COUNT_OF(kinds))];
+	if (m->kind == FRAME_BLOB_PUT)
+		m->blob_put = (struct msg_blob_put){ id, size, seldom() ? pick(4) : 0, pick(2) ? digest : span_str(""), rare_name(), seldom() };
+	else if (m->kind == FRAME_BLOB_CHUNK)
+		m->blob_chunk = (struct msg_blob_chunk){ id, size, offset };
+	else if (m->kind == FRAME_BLOB_END)
+		m->blob_end = (struct msg_blob_end){ id, size, digest, seldom() };
+	else if (m->kind == FRAME_BLOB_GET)
+		m->blob_get = (struct msg_blob_get){ id, offset, seldom() ? some_size() : 0, pick(2) ? size : 1, digest, seldom() };
+	else
+		m->blob_more = (struct msg_blob_more){ id, size, seldom(), seldom() };
+	d->payload = m->kind == FRAME_BLOB_CHUNK ? size : 0;
+}
+
 static void frame_write(struct buf *out, struct guest *g, uint32_t what)
 {
 	static const enum frame_kind kinds[] = {
@@ -217,6 +244,8 @@ static void frame_write(struct buf *out, struct guest *g, uint32_t what)
 	static struct draft d;
 	d.m.kind = kinds[what % COUNT_OF(kinds)];
 	d.payload = d.correlation = 0;
+	if (what >= BLOBS_FROM)
+		blob_draft(&d);
 	work_draft(&d, g, d.m.kind);
 	event_draft(&d, g, d.m.kind);
 	call_draft(&d, g, d.m.kind);
