@@ -189,7 +189,7 @@ static void publish_stretch(struct event_peer *peer, const struct msg_publish *m
 						      .status = PUBLISH_REFUSED }, "no room in this batch of the log");
 		return;
 	}
-	seen_add(e->seen, m->id.hi ^ peer->id_salt, m->id.lo + first, count);
+	seen_add(e->seen, peer->session->tenant->key, m->id.hi ^ peer->id_salt, m->id.lo + first, count);
 	e->stats.published += count;
 	if (wanted || m->retain) /* who subscribes before the value is kept must not miss it */
 		p.batch = batch_new(e, &events, &peer->head, &piece, 1);

@@ -1,16 +1,20 @@
 /* broker/events/event_seen.c: see event_seen.h. In the flow: publish -> SEEN -> match.
  *
  * 1. Runs of one hi lie in one chain of the hash table; none overlap, and neighbours that touch are joined.
- * 2. Memory is fixed from the start: a new run takes the place of the one touched longest ago. */
+ * 2. Memory is fixed from the start: a new run takes the place of an old one. */
 #include "event_seen.h"
+
+#include "broker/state/portion.h"
 
 struct run {
 	uint64_t hi, from, to;      /* from <= id < to */
+	uint64_t whose;
 	uint32_t next;              /* in the bucket: 1 + index, 0 = end */
 	uint32_t older, newer;      /* by touch: 1 + index */
 };
 struct seen {
 	uint64_t seed;
+	struct map64 portions;
 	uint32_t used, oldest, newest;
 	uint32_t free, free_count;  /* by next */
 	uint32_t buckets[SEEN_RUNS];
@@ -27,6 +31,7 @@ struct seen *seen_new(uint64_t seed)
 
 void seen_free(struct seen *w)
 {
+	map64_free(&w->portions, NULL);
 	free(w);
 }
 
@@ -64,6 +69,7 @@ static void run_drop(struct seen *w, uint32_t id)
 	while (*at != id)
 		at = &w->runs[*at - 1].next;
 	*at = r->next;
+	portion_give(&w->portions, r->whose, 1);
 	age_unlink(w, id);
 }
 
@@ -95,12 +101,15 @@ static uint32_t run_take(struct seen *w)
 	}
 	if (w->used < SEEN_RUNS)
 		return ++w->used;
-	id = w->oldest;
+	for (id = w->oldest; portion_spared(&w->portions, w->runs[id - 1].whose, SEEN_RUNS); id = w->oldest) {
+		age_unlink(w, id);
+		age_push(w, id);
+	}
 	run_drop(w, id);
 	return id;
 }
 
-void seen_add(struct seen *w, uint64_t hi, uint64_t lo, uint32_t count)
+void seen_add(struct seen *w, uint64_t tenant, uint64_t hi, uint64_t lo, uint32_t count)
 {
 	uint32_t before = 0, behind = 0, of = 0, last = 0;
 	for (uint32_t id = *bucket_of(w, hi); id; id = w->runs[id - 1].next) {
@@ -131,7 +140,8 @@ void seen_add(struct seen *w, uint64_t hi, uint64_t lo, uint32_t count)
 	if (of >= SEEN_RUNS_OF)
 		run_drop(w, last);
 	uint32_t id = of >= SEEN_RUNS_OF ? last : run_take(w), *bucket = bucket_of(w, hi);
-	w->runs[id - 1] = (struct run){ .hi = hi, .from = lo, .to = lo + count, .next = *bucket };
+	w->runs[id - 1] = (struct run){ .hi = hi, .from = lo, .to = lo + count, .whose = tenant | 1, .next = *bucket };
+	portion_take(&w->portions, tenant | 1, 1, NULL);
 	*bucket = id;
 	age_push(w, id);
 }

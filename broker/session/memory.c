@@ -5,7 +5,7 @@
 #include "feature.h"
 #include "sysevent.h"
 
-enum { PAUSE_MS = 1000, RETRY_MS = 50, CONN_BYTES = 1024, SESSION_BYTES = 1024, PENDING_BYTES = sizeof(struct pending) };
+enum { PAUSE_MS = 1000, RETRY_MS = 50, SURVEY_MS = 100, CONN_BYTES = 1024, SESSION_BYTES = 1024, PENDING_BYTES = sizeof(struct pending) };
 
 uint64_t memory_used(const struct shard *s)
 {
@@ -58,6 +58,26 @@ void memory_look(struct shard *s)
 		conn_shed(s);
 }
 
+static uint64_t held_by(struct shard *s, const struct session *session)
+{
+	const uint64_t *held = session->tenant->held;
+	if (s->clock.now_ms >= s->memory.survey_ms) {
+		s->memory.survey_ms = s->clock.now_ms + SURVEY_MS;
+		map64_free(&s->memory.by_vnet, NULL);
+		tasks_memory_by_vnet(s->tasks, &s->memory.by_vnet);
+	}
+	return portion_of(&s->memory.by_vnet, portion_vnet(span_str(session->vnet))) + tasks_memory_of_scope(s->tasks, session->scope) +
+	       held[STOCK_BUFFER_BYTES] + held[STOCK_ENTRY_BYTES] + held[STOCK_CALL_BYTES] + held[STOCK_UPDATE_BYTES] +
+	       held[STOCK_EVENT_BYTES] + held[STOCK_PUBLISH_BYTES];
+}
+
+/* Of what lies below TIGHT: from there on everybody would wait. */
+static bool has_its_portion(struct shard *s, const struct session *session)
+{
+	uint64_t cap = s->config.memory_cap, mine = session->tenant->key ? held_by(s, session) : 0;
+	return mine >= cap / 64 && portion_room(session->tenant->key, mine, s->memory.used, cap - cap / 8) == 0;
+}
+
 enum err memory_gate(struct conn *c, const char **text)
 {
 	struct shard *s = c->s;
@@ -66,6 +86,11 @@ enum err memory_gate(struct conn *c, const char **text)
 	if (s->memory.level == MEMORY_FULL) {
 		s->counters.memory_refused_total++;
 		*text = "the broker is at its memory_cap: only what settles tasks is taken";
+		return ERR_RESOURCE_EXHAUSTED;
+	}
+	if (s->memory.level >= MEMORY_SHORT && has_its_portion(s, c->session)) {
+		s->counters.memory_refused_total++;
+		*text = "this principal or its vnet has its part of memory_cap: only what settles tasks is taken";
 		return ERR_RESOURCE_EXHAUSTED;
 	}
 	if (s->memory.level < MEMORY_TIGHT || (held && s->clock.now_ms - held >= PAUSE_MS))

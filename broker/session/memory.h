@@ -7,6 +7,7 @@
  * system counts: the allocator's own share is in the margin between the last level and the cap.
  *
  *   SHORT  3/4 of the cap      caches give back: the log keeps an eighth of cache_bytes, until half of the cap is free
+ *                              new work of a tenant that has its portion is refused
  *   TIGHT  7/8                 connections that bring new work are read again after PAUSE_MS for each frame of it
  *   FULL   15/16               new work is refused; settling, questions, credit and logins go on
  *   over the cap               the connection that holds most of the buffers is closed

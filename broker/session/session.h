@@ -272,6 +272,8 @@ struct memory { /* memory.h */
 	uint64_t used, peak, retry_ms;
 	enum memory_level level;
 	bool small; /* the cache of the log is */
+	struct map64 by_vnet;
+	uint64_t survey_ms; /* until when that is good */
 };
 
 enum stop_stage { STOP_NOT, STOP_DRAIN, STOP_CHECKPOINT, STOP_CLOSE, STOP_DONE };

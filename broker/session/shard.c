@@ -239,6 +239,7 @@ static void shard_free(struct shard *s)
 		state_free(&s->state);
 	confirms_free(s);
 	tenants_free(s);
+	map64_free(&s->memory.by_vnet, NULL);
 	door_free(s->door);
 	free(s->quota.hash); /* empty: the sessions are gone */
 	free(s);

@@ -22,6 +22,9 @@ uint64_t portion_of(const struct map64 *m, uint64_t whose);
 void portion_take(struct map64 *m, uint64_t whose, uint64_t amount, uint64_t *memory);
 void portion_give(struct map64 *m, uint64_t whose, uint64_t amount);
 bool portion_fits(const struct map64 *m, uint64_t whose, uint64_t more, uint64_t used, uint64_t max);
+/* Of a memory of `max` places in which the oldest make room: who has less than half of an equal part is passed over. So are fewer than
+ * half of the places. */
+static inline bool portion_spared(const struct map64 *m, uint64_t whose, uint64_t max) { return portion_of(m, whose) * m->count < max / 2; }
 
 /* What has no owner in the log, like a queue, counts for its vnet (empty: default). Never 0. */
 uint64_t portion_vnet(struct span vnet);

@@ -40,7 +40,7 @@ static uint64_t *view_counter(struct queue *q, const struct hot *h)
 void view_timer(struct tasks *t, struct hot *h)
 {
 	if (h->final != TASK_UNKNOWN)
-		return; /* its heap is `retained` */
+		return; /* its heap is its shelf */
 	uint64_t due = NEVER;
 	bool held = h->state == TASK_LEASED || h->state == TASK_STARTED;
 	if (h->state == TASK_SCHEDULED)

@@ -362,12 +362,20 @@ void hots_free(struct tasks *t)
 	t->slabs_empty = 0;
 	pages_free(t);
 	map64_free(&t->children, &t->memory);
-	(void)mem_resize(t, t->timers.items, t->timers.cap * sizeof *t->timers.items, 0);
-	(void)mem_resize(t, t->retained.items, t->retained.cap * sizeof *t->retained.items, 0);
-	t->timers = t->retained = (struct heap){ NULL, 0, 0 };
+	heap_free(t, &t->timers);
 }
 
 /* ---- heaps: by due time, then by number, so that equal times have one order ---- */
+
+static uint32_t *index_of(const struct heap *heap, struct hot *h)
+{
+	return (void *)((char *)h + offsetof(struct hot, heap_index) + heap->index_at);
+}
+
+void heap_free(struct tasks *t, struct heap *heap)
+{
+	(void)mem_resize(t, heap->items, heap->cap * sizeof *heap->items, 0);
+}
 
 static bool heap_before(const struct heap_item *a, const struct heap_item *b)
 {
@@ -377,7 +385,7 @@ static bool heap_before(const struct heap_item *a, const struct heap_item *b)
 static void heap_put(struct heap *heap, uint32_t i, struct heap_item item)
 {
 	heap->items[i] = item;
-	item.hot->heap_index = i + 1;
+	*index_of(heap, item.hot) = i + 1;
 }
 
 static void heap_up(struct heap *heap, uint32_t i, struct heap_item item)
@@ -415,9 +423,9 @@ static void heap_settle(struct heap *heap, uint32_t i, struct heap_item item)
 
 static void heap_remove(struct heap *heap, struct hot *h)
 {
-	uint32_t i = h->heap_index - 1;
+	uint32_t i = *index_of(heap, h) - 1;
 	ENSURE(i < heap->count && heap->items[i].hot == h);
-	h->heap_index = 0;
+	*index_of(heap, h) = 0;
 	struct heap_item last = heap->items[--heap->count];
 	if (last.hot != h)
 		heap_settle(heap, i, last);
@@ -426,14 +434,14 @@ static void heap_remove(struct heap *heap, struct hot *h)
 void heap_set(struct tasks *t, struct heap *heap, struct hot *h, uint64_t due)
 {
 	if (due == NEVER) {
-		if (h->heap_index)
+		if (heap->count > 0 && *index_of(heap, h))
 			heap_remove(heap, h);
 		return;
 	}
 	struct heap_item item = { due, h };
-	if (h->heap_index) {
-		ENSURE(heap->items[h->heap_index - 1].hot == h);
-		heap_settle(heap, h->heap_index - 1, item);
+	if (*index_of(heap, h)) {
+		ENSURE(heap->items[*index_of(heap, h) - 1].hot == h);
+		heap_settle(heap, *index_of(heap, h) - 1, item);
 		return;
 	}
 	if (heap->count == heap->cap) {

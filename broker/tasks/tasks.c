@@ -32,6 +32,7 @@ struct tasks *tasks_new(const struct tasks_config *config)
 	t->config = *config;
 	tasks_set_defaults(t, config);
 	rules_begin(t);
+	retained_begin(t);
 	t->next_task = 1;
 	t->next_group_ms = t->leases.due_ms = NEVER;
 	t->random = config->seed;
@@ -46,6 +47,7 @@ struct tasks *tasks_new(const struct tasks_config *config)
 void tasks_free(struct tasks *t)
 {
 	ENSURE(t->holders == 0);
+	retained_free(t);
 	hots_free(t);
 	leases_free(t);
 	orders_free(t);
@@ -56,7 +58,7 @@ void tasks_free(struct tasks *t)
 	producers_free(t);
 	keys_free(t);
 	topics_free(t->topics);
-	free(t->taken);
+	taken_free(t);
 	blobs_free(t->blobs);
 	after_free(t);
 	groups_free(t);
@@ -444,11 +446,6 @@ uint32_t tasks_list(struct tasks *t, uint32_t queue, enum task_state state, uint
 	return count;
 }
 
-uint64_t tasks_forget_ms(const struct tasks *t)
-{
-	return t->retained.count > 0 ? t->retained.items[0].due : NEVER;
-}
-
 uint64_t tasks_newest(const struct tasks *t)
 {
 	return t->next_task - 1;
@@ -477,9 +474,40 @@ void tasks_get_stats(const struct tasks *t, struct tasks_stats *out)
 			    t->scratch_texts.cap + t->found.cap;
 }
 
+enum { CHECKPOINT_BYTES = 96 }; /* of an object, without its history; all else is small beside them */
+
 uint64_t tasks_memory(const struct tasks *t)
 {
-	enum { CHECKPOINT_BYTES = 96 }; /* of an object, without its history; all else is small beside them */
 	return t->memory + t->scratch_items.cap + t->scratch_sources.cap + t->scratch_yields.cap + t->scratch_texts.cap + t->found.cap +
 	       (uint64_t)t->hots.count * CHECKPOINT_BYTES + t->notes_kept * sizeof(struct attempt_note);
+}
+
+uint64_t tasks_memory_of_scope(const struct tasks *t, uint64_t scope)
+{
+	return 2 * (portion_of(&t->keys.portions, scope) * sizeof(struct key_entry) +
+		    portion_of(&t->producer_portions, scope) * sizeof(struct producer));
+}
+
+void tasks_memory_by_vnet(const struct tasks *t, struct map64 *out)
+{
+	enum { WAITING_BYTES = 12, SAMPLES = 2048 };
+	const struct { const struct map64 *of; uint64_t bytes; } counted[] = {
+		{ &t->queue_portions, sizeof(struct queue) }, { &t->group_portions, sizeof(struct group) }, { &t->lane_byte_portions, 1 },
+		{ &t->edge_portions, sizeof(struct edge) }, { &t->range_portions, sizeof(struct member_range) },
+		{ &t->yield_portions, sizeof(struct yield_run) },
+	};
+	for (size_t k = 0; k < COUNT_OF(counted); k++)
+		for (uint32_t i = 0; i < counted[k].of->cap; i++)
+			portion_take(out, counted[k].of->slots[i].key, counted[k].of->slots[i].value * counted[k].bytes, NULL);
+	for (uint32_t i = 0; i < t->queue_count; i++)
+		if (t->queues[i]->alive > 0)
+			portion_take(out, queue_portion(t->queues[i]), t->queues[i]->alive * WAITING_BYTES, NULL);
+	/* Objects come in the order of a hash: the first ones are a sample. Counting them would cost each task that is handed out. */
+	uint64_t at = 0, task, samples = MIN_OF(t->hots.count, (uint32_t)SAMPLES);
+	for (uint64_t i = 0; i < samples; i++) {
+		const struct hot *h = hots_next(t, &at, &task);
+		uint64_t life = h->life ? sizeof *h->life + 2 * sizeof(struct attempt_note) * MIN_OF(h->failed, (uint32_t)LIMIT_HISTORY) : 0;
+		uint64_t bytes = sizeof *h + CHECKPOINT_BYTES + life;
+		portion_take(out, queue_portion(t->queues[class_queue(h->class) - 1]), bytes * t->hots.count / samples, NULL);
+	}
 }

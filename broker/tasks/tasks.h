@@ -44,7 +44,7 @@ struct tasks_hooks {
 /* Settings: length_max 0 and max_attempts 0 = no limit; expires_ms 0 = never; retention_ms 0 = only for those who want a result. */
 struct tasks_config {
 	uint32_t queues_max, producers_max, keys_max, recent_max; /* recent_max: settled tasks remembered for `task show` */
-	uint32_t retained_max;     /* settled tasks kept with their result; beyond, those that end first go early. 0 = 1 million */
+	uint32_t retained_max;     /* settled tasks kept with their result; beyond, some go early. 0 = 1 million */
 	uint64_t producer_idle_ms; /* a producer's numbers are forgotten after this long unused (dedup window) */
 	uint64_t key_window_ms;    /* idempotency keys */
 	uint64_t cancel_grace_ms;  /* a silent worker is overruled after this */
@@ -152,6 +152,10 @@ uint64_t tasks_owner_bytes(const struct tasks *t, struct span principal);
 uint64_t tasks_owner_tasks(const struct tasks *t, struct span principal, uint32_t queue);
 /* What the machine takes of memory, and what a checkpoint of it would take besides. */
 uint64_t tasks_memory(const struct tasks *t);
+/* Estimates of who holds how much of it: for keys and producers; for all else, added to portions (portion.h). */
+struct map64;
+uint64_t tasks_memory_of_scope(const struct tasks *t, uint64_t scope);
+void tasks_memory_by_vnet(const struct tasks *t, struct map64 *out);
 /* Bytes that tasks_checkpoint would give now, rather more than less. Looks at each segment. */
 uint64_t tasks_checkpoint_size(const struct tasks *t);
 /* Bytes that something else keeps for it (blobs), more or less of them. Volatile: who keeps them says so again behind tasks_begin. */

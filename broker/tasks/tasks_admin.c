@@ -188,9 +188,8 @@ static bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms)
 	if (h->final == TASK_DEAD && t->begun)
 		view_leave(t, h);
 	if (h->final != TASK_DEAD) {
-		heap_set(t, &t->retained, h, NEVER);
+		retained_remove(t, h);
 		queue_at(t, class_queue(h->class))->alive++;
-		queue_at(t, class_queue(h->class))->kept--;
 	}
 	owner_let_go(t, h);
 	owner_opened(t, owner_of(t, task), class_queue(h->class), 1);

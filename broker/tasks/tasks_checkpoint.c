@@ -84,7 +84,7 @@ static void put_moved(const struct tasks *t, struct buf *out)
 	buf_free(&sorted);
 }
 
-static void put_hot(struct tasks *t, struct buf *out, const struct hot *h)
+static void put_hot(struct buf *out, const struct hot *h)
 {
 	struct checkpoint_hot c = {
 		.task = h->task, .ready_ms = h->ready_ms, .expires_ms = h->expires_ms, .retention_ms = h->retention_ms,
@@ -94,7 +94,7 @@ static void put_hot(struct tasks *t, struct buf *out, const struct hot *h)
 		.blocked = h->blocked, .counted = h->counted,
 	};
 	if (h->final != TASK_UNKNOWN && h->final != TASK_DEAD)
-		c.retained_until_ms = t->retained.items[h->heap_index - 1].due;
+		c.retained_until_ms = retained_until(h);
 	buf_append(out, &c, sizeof c);
 }
 
@@ -151,7 +151,7 @@ void tasks_checkpoint(struct tasks *t, struct buf *out)
 		segment_put(out, t->segments[i], true);
 	put_moved(t, out);
 	for (uint32_t i = 0; i < hots; i++)
-		put_hot(t, out, sorted[i]);
+		put_hot(out, sorted[i]);
 	producers_put(t, out);
 	buf_append(out, &no_keys, sizeof no_keys);
 	for (uint32_t i = 0; i <= t->recent_mask; i++)
@@ -309,8 +309,7 @@ static bool get_hot(struct tasks *t, struct reader *r)
 	if (terminal)
 		h->state = h->final;
 	if (terminal && c.final != TASK_DEAD)
-		heap_set(t, &t->retained, h, c.retained_until_ms);
-	t->queues[queue - 1]->kept += terminal && c.final != TASK_DEAD;
+		retained_add(t, h, c.retained_until_ms);
 	return true;
 }
 

@@ -115,7 +115,7 @@ struct hot {
 	uint32_t class;
 	uint32_t acquired;              /* (v) times handed out; the current attempt where leased */
 	uint32_t epoch;                 /* (v) of its lease: with the attempt the fencing token */
-	uint32_t heap_index;            /* (v) 1 + place in `timers` or `retained`, 0 = in none */
+	uint32_t heap_index;            /* (v) 1 + place in `timers` or on its shelf, 0 = in none */
 	uint8_t state;                  /* (v) SCHEDULED, READY, LEASED, STARTED; as counted in its queue */
 	uint8_t place;                  /* (v) */
 	uint8_t final;                  /* TASK_UNKNOWN while open, else the terminal state */
@@ -139,6 +139,8 @@ struct hot {
 	uint64_t execution_ms, overrun_ms, cancel_ms;
 	uint32_t place_in_slab;         /* as long as there is room for it */
 	uint32_t seen_ms;               /* since when lease.c has seen it begun, in this attempt; 0 = it has not */
+	struct shelf *shelf;            /* while it is kept: see retained.c */
+	uint32_t soonest_index, fullest_index;
 };
 _Static_assert(offsetof(struct hot, ready_ms) == 64, "the first cache line is what it says");
 
@@ -161,6 +163,13 @@ struct hots {
 struct heap {
 	struct heap_item { uint64_t due; struct hot *hot; } *items;
 	uint32_t count, cap;
+	uint32_t index_at; /* which field of an object says where it is: so many bytes behind heap_index */
+};
+
+struct retention {
+	struct map64 shelves; /* by vnet */
+	struct heap soonest, fullest;
+	uint32_t count;
 };
 
 struct hot_slab; /* task_object.c */
@@ -349,7 +358,7 @@ struct tasks {
 	uint64_t notes_kept;       /* failed attempts that are remembered, of all tasks */
 	struct leases leases;
 	struct map64 children;     /* parent -> the newest struct life of its children */
-	struct heap retained;      /* final and not dead, by the time they are forgotten */
+	struct retention retained; /* final and not dead */
 	struct queue **queues;     /* id - 1 */
 	uint32_t queue_count, queue_cap; /* count: slots used, also by proposed ones */
 	struct map64 queue_names;  /* (v) hash of name -> id, proposed ones included */
@@ -411,11 +420,24 @@ void hot_insert_after(struct hot_list *list, struct hot *before, struct hot *h);
 void hot_unlink(struct hot_list *list, struct hot *h);
 void hots_free(struct tasks *t);
 void heap_set(struct tasks *t, struct heap *heap, struct hot *h, uint64_t due); /* NEVER removes */
+void heap_free(struct tasks *t, struct heap *heap);
 /* All hot objects that `keep` accepts, ascending by task; the caller frees. */
 struct hot **hots_sorted(const struct tasks *t, bool (*keep)(const struct hot *h), uint32_t *count);
 
 /* The number of the next task that is proposed. */
 static inline uint64_t tasks_next_number(const struct tasks *t) { return MAX_OF(t->proposed_task, t->next_task); }
+
+/* retained.c */
+void retained_begin(struct tasks *t);
+void retained_add(struct tasks *t, struct hot *h, uint64_t until_ms);
+void retained_remove(struct tasks *t, struct hot *h);
+uint64_t retained_until(const struct hot *h);
+struct hot *retained_due(const struct tasks *t);     /* whose time is over, or NULL */
+struct hot *retained_surplus(const struct tasks *t); /* that goes early, for there are too many, or NULL */
+void retained_free(struct tasks *t);
+
+/* topics_taken.c */
+void taken_free(struct tasks *t);
 
 /* loss.c */
 static inline bool task_in_doubt(const struct tasks *t, uint64_t task) { return task - t->salvage.doubt_first < t->salvage.doubt_count; }
@@ -480,6 +502,11 @@ static inline struct span queue_vnet(const struct queue *q)
 {
 	const uint8_t *slash = (const uint8_t *)memchr(q->name, '/', q->name_size);
 	return span_of(q->name, slash ? (size_t)(slash - q->name) : 0);
+}
+/* The vnet that its tasks count for, also when it has been removed. */
+static inline uint64_t queue_portion(const struct queue *q)
+{
+	return portion_vnet(q->former_size ? vnet_of(span_of(q->former, q->former_size)) : queue_vnet(q));
 }
 void apply_queue(struct tasks *t, const struct log_record *record, bool live, struct applied *out);
 bool queue_propose(struct tasks *t, struct log *log, struct span name, uint32_t id, enum rec_queue_op op,

@@ -104,8 +104,7 @@ void task_forget(struct tasks *t, struct hot *h)
 		if (t->begun)
 			view_leave(t, h);
 	} else {
-		heap_set(t, &t->retained, h, NEVER);
-		t->queues[class_queue(h->class) - 1]->kept--;
+		retained_remove(t, h);
 	}
 	uint64_t task = h->task;
 	hot_free(t, h);
@@ -114,8 +113,8 @@ void task_forget(struct tasks *t, struct hot *h)
 
 void forget_due(struct tasks *t, uint32_t max)
 {
-	for (; max > 0 && t->retained.count > 0 && t->retained.items[0].due <= t->time_ms; max--)
-		task_forget(t, t->retained.items[0].hot);
+	for (; max > 0 && retained_due(t); max--)
+		task_forget(t, retained_due(t));
 }
 
 /* The object of a final task that is kept: for its result, for a retry by hand, or as a dead letter. */
@@ -148,12 +147,11 @@ static void retain(struct tasks *t, struct hot *h, const struct settlement *s, u
 	h->settling = false;
 	h->state = h->final;
 	h->retention_ms = retention_ms;
-	heap_set(t, &t->retained, h, ms_after(s->time_ms, retention_ms));
-	t->queues[class_queue(h->class) - 1]->kept++;
+	retained_add(t, h, ms_after(s->time_ms, retention_ms));
 	if (s->keep_ms == 0)
 		task_drop_payload(t, h->task);
-	if (t->retained.count > t->rules.retained_max)
-		task_forget(t, t->retained.items[0].hot);
+	if (retained_surplus(t))
+		task_forget(t, retained_surplus(t));
 	if (t->paced)
 		forget_due(t, 2); /* so that they go faster than they come */
 }

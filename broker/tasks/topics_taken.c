@@ -9,7 +9,8 @@
  *     between two events that are kept.
  *  2. Of a publisher at most TAKEN_PAGES_OF pages are kept: a new one takes the place of the one so many pages away. That is more than a
  *     client may have without an answer.
- *  3. Of all publishers at most TAKEN_PAGES: the one that was added to longest ago goes first. Looking changes nothing. */
+ *  3. Of all publishers at most TAKEN_PAGES: the one that was added to longest ago goes first, unless its vnet has few. Looking
+ *     changes nothing. */
 #include "broker/state/hash.h"
 #include "tasks_impl.h"
 #include "topics.h"
@@ -27,6 +28,7 @@ _Static_assert(PAGE_STORED == 152, "on disk");
 
 struct taken {
 	uint64_t seed;                  /* of the table: clients choose their ids */
+	struct map64 portions;
 	uint32_t count, oldest, newest;
 	uint32_t buckets[TAKEN_BUCKETS];
 	struct page pages[TAKEN_PAGES]; /* memory that is not used is not there */
@@ -75,6 +77,11 @@ static void age_push(struct taken *w, struct page *p)
 static struct page *page_new(struct taken *w, uint64_t vnet, uint64_t hi, uint64_t number)
 {
 	bool full = w->count == TAKEN_PAGES;
+	while (full && portion_spared(&w->portions, w->pages[w->oldest - 1].vnet | 1, TAKEN_PAGES)) {
+		struct page *spared = &w->pages[w->oldest - 1];
+		age_unlink(w, spared);
+		age_push(w, spared);
+	}
 	uint32_t id = full ? w->oldest : ++w->count;
 	struct page *p = &w->pages[id - 1];
 	if (full) {
@@ -83,7 +90,9 @@ static struct page *page_new(struct taken *w, uint64_t vnet, uint64_t hi, uint64
 			at = &w->pages[*at - 1].next;
 		*at = p->next;
 		age_unlink(w, p);
+		portion_give(&w->portions, p->vnet | 1, 1);
 	}
+	portion_take(&w->portions, vnet | 1, 1, NULL);
 	uint32_t *bucket = bucket_of(w, vnet, hi, number);
 	*p = (struct page){ .vnet = vnet, .hi = hi, .number = number, .next = *bucket };
 	*bucket = id;
@@ -99,6 +108,13 @@ static struct taken *taken_of(struct tasks *t)
 	ENSURE(t->taken != NULL);
 	t->taken->seed = t->config.seed;
 	return t->taken;
+}
+
+void taken_free(struct tasks *t)
+{
+	if (t->taken)
+		map64_free(&t->taken->portions, NULL);
+	free(t->taken);
 }
 
 static void add(struct taken *w, uint64_t vnet, struct event_id id, uint32_t count)

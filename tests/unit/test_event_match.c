@@ -178,7 +178,7 @@ static void an_event_is_new_once(void **state)
 	struct seen *s = seen_new(3);
 	(void)state;
 	assert_int_equal(look(s, 5, 10, 4, false), 4);
-	seen_add(s, 5, 10, 4);
+	seen_add(s, 0, 5, 10, 4);
 	assert_int_equal(look(s, 5, 10, 4, true), 4);
 	assert_int_equal(look(s, 6, 10, 4, false), 4);
 	assert_int_equal(look(s, 5, 8, 10, false), 2);  /* up to what is known */
@@ -192,13 +192,24 @@ static void an_orderly_publisher_takes_one_run_and_gaps_are_joined(void **state)
 	struct seen *s = seen_new(3);
 	(void)state;
 	for (uint64_t i = 0; i < 1000; i++)
-		seen_add(s, 5, i * 10, 10);
+		seen_add(s, 0, 5, i * 10, 10);
 	assert_int_equal(seen_count(s), 1);
-	seen_add(s, 5, 20000, 10);
+	seen_add(s, 0, 5, 20000, 10);
 	assert_int_equal(seen_count(s), 2);
-	seen_add(s, 5, 10000, 10000);
+	seen_add(s, 0, 5, 10000, 10000);
 	assert_int_equal(seen_count(s), 1);
 	assert_int_equal(look(s, 5, 0, 20010, true), 20010);
+	seen_free(s);
+}
+
+static void a_flood_of_ids_pushes_out_none_of_another_tenant(void **state)
+{
+	struct seen *s = seen_new(3);
+	(void)state;
+	for (uint64_t hi = 1; hi <= 3ull * SEEN_RUNS; hi++)
+		seen_add(s, hi <= 1000 ? 7 : 9, hi, 1, 1);
+	for (uint64_t hi = 1; hi <= 2000; hi++)
+		(void)look(s, hi, 1, 1, hi <= 1000);
 	seen_free(s);
 }
 
@@ -207,13 +218,13 @@ static void memory_is_bounded_and_the_oldest_is_forgotten_first(void **state)
 	struct seen *s = seen_new(3);
 	(void)state;
 	for (uint64_t hi = 1; hi <= SEEN_RUNS + 100; hi++)
-		seen_add(s, hi, 1, 1);
+		seen_add(s, 0, hi, 1, 1);
 	assert_int_equal(seen_count(s), SEEN_RUNS);
 	(void)look(s, 100, 1, 1, false);
 	(void)look(s, 101, 1, 1, true);
 	(void)look(s, SEEN_RUNS + 100, 1, 1, true);
 	for (uint64_t i = 0; i < SEEN_RUNS_OF + 10; i++)
-		seen_add(s, 777777, i * 3, 1);
+		seen_add(s, 0, 777777, i * 3, 1);
 	assert_true(seen_count(s) <= SEEN_RUNS);
 	(void)look(s, 777777, 0, 1, false);
 	(void)look(s, 777777, (SEEN_RUNS_OF + 9) * 3, 1, true);
@@ -231,6 +242,7 @@ int main(void)
 		cmocka_unit_test(ten_thousand_patterns_cost_no_more_than_ten),
 		cmocka_unit_test(an_event_is_new_once),
 		cmocka_unit_test(an_orderly_publisher_takes_one_run_and_gaps_are_joined),
+		cmocka_unit_test(a_flood_of_ids_pushes_out_none_of_another_tenant),
 		cmocka_unit_test(memory_is_bounded_and_the_oldest_is_forgotten_first),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

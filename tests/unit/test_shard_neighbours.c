@@ -4,6 +4,8 @@
 
 #include "broker/session/session.h"
 #include "broker/tasks/life.h"
+#include "broker/tasks/topics.h"
+#include "broker/tasks/topics_record.h"
 
 enum { HOARDERS = 10, ENTRIES = 200 };
 
@@ -257,12 +259,84 @@ static void of_what_is_left_of_a_large_limit_a_ninth_stays_for_the_next(void **s
 	world_close(&w);
 }
 
+static uint16_t submit_delayed(struct client *c, uint32_t count)
+{
+	client_submit(c, (struct submit_args){ .type = "s", .producer = ++number, .first_seq = 1, .count = count, .delay_ms = 3600000 });
+	return soon(c, FRAME_CONFIRMS)->confirms.runs[0].code;
+}
+
+static void who_fills_the_memory_is_refused_before_anybody_waits(void **state)
+{
+	struct world w;
+	struct client guest;
+	uint32_t frames = 0;
+	(void)state;
+	world_init(&w);
+	w.config.memory_cap = 32 << 20;
+	w.config.tasks.defaults.retention_ms = 0;
+	w.config.cache_bytes = 1 << 20;
+	world_open(&w);
+	enter(&guest, &w, 1, "guest");
+	while (submit_delayed(&guest, 500) == ERR_OK)
+		assert_true(++frames < 1000);
+	assert_int_equal(w.shard->memory.level, MEMORY_SHORT);
+	ordinary_day(&w, 2);
+	assert_int_equal(w.shard->counters.memory_paused_total, 0);
+	(void)client_ask(&guest, (struct msg_request){ .verb = VERB_QUEUE_PURGE, .name = span_str("s") });
+	world_run(&w, SIM_S);
+	assert_int_equal(submit_delayed(&guest, 500), ERR_OK);
+	client_free(&guest);
+	world_close(&w);
+}
+
+static void a_flood_of_results_pushes_out_none_of_a_vnet_that_keeps_less(void **state)
+{
+	struct world w;
+	struct client c;
+	(void)state;
+	world_init(&w);
+	w.config.tasks.retained_max = 10;
+	world_open(&w);
+	for (uint64_t task = 1; task <= 40; task++) {
+		enter(&c, &w, (uint8_t)task, task <= 3 || task == 30 ? "shop" : "guest");
+		assert_int_equal(submit_delayed(&c, 1), ERR_OK);
+		assert_int_equal(client_ask(&c, (struct msg_request){ .verb = VERB_TASK_CANCEL, .tasks = { &task, 1 } })->code, ERR_OK);
+		client_free(&c);
+	}
+	for (uint64_t task = 1; task <= 40; task++)
+		assert_int_equal(hot_find(w.shard->tasks, task) != NULL, task <= 3 || task == 30 || task > 34);
+	world_close(&w);
+}
+
+static void a_flood_of_kept_events_pushes_out_no_id_of_another_vnet(void **state)
+{
+	struct world w;
+	bool taken;
+	(void)state;
+	world_init(&w);
+	world_open(&w);
+	for (uint64_t hi = 1; hi <= 50000; hi++) {
+		const struct { struct rec_taken rec; char vnet; } body = {
+			{ .version = REC_VERSION, .vnet_size = 1, .count = 1, .id_hi = hi, .id_lo = 1 }, hi <= 100 ? 's' : 'g' };
+		static struct applied out;
+		apply_taken(w.shard->tasks, &(struct log_record){ .kind = REC_TAKEN, .body = span_of(&body, sizeof body.rec + 1) }, &out);
+	}
+	for (uint64_t hi = 1; hi <= 200; hi++) {
+		(void)topics_taken(w.shard->tasks, span_str(hi <= 100 ? "s" : "g"), (struct event_id){ hi, 1 }, 1, &taken);
+		assert_int_equal(taken, hi <= 100);
+	}
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(work_does_not_grow_with_what_a_neighbour_holds),
 		cmocka_unit_test(a_flood_of_questions_takes_many_turns_although_nobody_else_is_there),
 		cmocka_unit_test(of_what_is_left_of_a_large_limit_a_ninth_stays_for_the_next),
+		cmocka_unit_test(who_fills_the_memory_is_refused_before_anybody_waits),
+		cmocka_unit_test(a_flood_of_results_pushes_out_none_of_a_vnet_that_keeps_less),
+		cmocka_unit_test(a_flood_of_kept_events_pushes_out_no_id_of_another_vnet),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,98 @@
+/* broker/tasks/retained.c: settled tasks that are kept, and which of them goes next.
+ *
+ * Each vnet has a shelf: a heap by the time its tasks are forgotten. The first task of each shelf stands for it in two more heaps, by that
+ * time and by how full the shelf is. Beyond retained_max the fullest shelf gives, so no vnet pushes out the results of one that keeps less.
+ *
+ * 1. No shelf is empty.
+ * 2. Who goes next follows from what is kept, not from the order in which it came: a checkpoint does not know that. */
+#include "tasks_impl.h"
+
+struct shelf {
+	uint64_t whose;
+	struct heap heap;
+};
+
+void retained_begin(struct tasks *t)
+{
+	t->retained.soonest.index_at = offsetof(struct hot, soonest_index) - offsetof(struct hot, heap_index);
+	t->retained.fullest.index_at = offsetof(struct hot, fullest_index) - offsetof(struct hot, heap_index);
+}
+
+static void shelf_free(struct tasks *t, struct shelf *s)
+{
+	heap_free(t, &s->heap);
+	(void)mem_resize(t, s, sizeof *s, 0);
+}
+
+static void shelf_set(struct tasks *t, struct shelf *s, struct hot *h, uint64_t until_ms)
+{
+	struct retention *r = &t->retained;
+	struct hot *was = s->heap.count ? s->heap.items[0].hot : NULL;
+	heap_set(t, &s->heap, h, until_ms);
+	struct hot *first = s->heap.count ? s->heap.items[0].hot : NULL;
+	if (was && was != first) {
+		heap_set(t, &r->soonest, was, NEVER);
+		heap_set(t, &r->fullest, was, NEVER);
+	}
+	if (first) {
+		heap_set(t, &r->soonest, first, s->heap.items[0].due);
+		heap_set(t, &r->fullest, first, UINT32_MAX - s->heap.count);
+	} else {
+		map64_remove(&r->shelves, map64_find(&r->shelves, s->whose));
+		shelf_free(t, s);
+	}
+}
+
+void retained_add(struct tasks *t, struct hot *h, uint64_t until_ms)
+{
+	struct queue *q = t->queues[class_queue(h->class) - 1];
+	uint64_t whose = queue_portion(q);
+	const struct map64_slot *slot = map64_find(&t->retained.shelves, whose);
+	h->shelf = slot ? (struct shelf *)(uintptr_t)slot->value : mem_resize(t, NULL, 0, sizeof *h->shelf);
+	if (!slot) {
+		*h->shelf = (struct shelf){ .whose = whose };
+		map64_add(&t->retained.shelves, whose, (uintptr_t)h->shelf, &t->memory);
+	}
+	shelf_set(t, h->shelf, h, until_ms);
+	t->retained.count++;
+	q->kept++;
+}
+
+void retained_remove(struct tasks *t, struct hot *h)
+{
+	shelf_set(t, h->shelf, h, NEVER);
+	h->shelf = NULL;
+	t->retained.count--;
+	t->queues[class_queue(h->class) - 1]->kept--;
+}
+
+uint64_t retained_until(const struct hot *h)
+{
+	return h->shelf->heap.items[h->heap_index - 1].due;
+}
+
+uint64_t tasks_forget_ms(const struct tasks *t)
+{
+	return t->retained.count > 0 ? t->retained.soonest.items[0].due : NEVER;
+}
+
+struct hot *retained_due(const struct tasks *t)
+{
+	return t->retained.count > 0 && tasks_forget_ms(t) <= t->time_ms ? t->retained.soonest.items[0].hot : NULL;
+}
+
+struct hot *retained_surplus(const struct tasks *t)
+{
+	const struct heap *from = t->rules_said ? &t->retained.fullest : &t->retained.soonest; /* the first release knew no shelves */
+	return t->retained.count > t->rules.retained_max ? from->items[0].hot : NULL;
+}
+
+void retained_free(struct tasks *t)
+{
+	struct retention *r = &t->retained;
+	for (uint32_t i = 0; i < r->soonest.count; i++)
+		shelf_free(t, r->soonest.items[i].hot->shelf);
+	heap_free(t, &r->soonest);
+	heap_free(t, &r->fullest);
+	map64_free(&r->shelves, &t->memory);
+}
