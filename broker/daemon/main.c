@@ -514,6 +514,7 @@ static int run_broker(struct args *args)
 	}
 	process.shard = shard;
 	if (confine(c, note) && start_blobs(&process)) {
+		io_uring_allow_writer(io);
 		share_sockets(&process);
 		say_ready(c, ports);
 	} else {

@@ -194,6 +194,9 @@ struct io_uring_config {
 
 /* Opens the real thing on a ring of its own. 0 and *out, or -errno and a message in text (256 bytes). */
 int io_uring_open(const struct io_uring_config *config, struct io **out, char text[256]) MUST_CHECK;
+/* From now on a thread writes to IO_DSYNC files while the ring is slow at it (docs/adr/0016). Call it once the process is confined, for a
+ * thread has the sandbox that was there when it began. */
+void io_uring_allow_writer(struct io *io);
 
 /* ---- blocking helpers for start and stop (storage/io/io_sync.c), built on the calls above ---- */
 

@@ -228,7 +228,8 @@ static void free_io(struct io *io)
 {
 	struct uring *u = uring_of(io);
 	ENSURE(u->ops_in_flight == 0);
-	uring_work_free(u);
+	uring_worker_free(u->worker);
+	uring_worker_free(u->writer.worker);
 	while (io_posts_run(&u->posts) > 0)
 		;
 	uring_net_free(u);

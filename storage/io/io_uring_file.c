@@ -75,7 +75,11 @@ int uring_open(struct io *io, const char *name, unsigned flags)
 		/* tmpfs and some others have no O_DIRECT. The failed call may have created the file already. */
 		fd = uring_open_below(u, name, how & ~O_EXCL);
 	}
-	return fd < 0 ? -errno : uring_file_new(u, fd);
+	if (fd < 0)
+		return -errno;
+	int file = uring_file_new(u, fd);
+	u->files[file].synced = flags & IO_DSYNC;
+	return file;
 }
 
 void uring_close(struct io *io, int file)

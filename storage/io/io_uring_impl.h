@@ -14,6 +14,17 @@ struct uring_listener;
 struct uring_file {
 	int fd;             /* -1 = free */
 	uint32_t in_flight;
+	bool synced;        /* IO_DSYNC */
+};
+
+struct uring_writer {
+	struct uring_worker *worker; /* NULL: all writes go through the ring */
+	struct io_work work;
+	struct io_op *op;            /* NULL: idle */
+	int fd;
+	int32_t res;
+	uint32_t stint, left;        /* so many writes it got last, and has still to make */
+	uint64_t quick;              /* writes through the ring since the last slow one */
 };
 
 enum {
@@ -51,6 +62,7 @@ struct uring {
 
 	/* computation (io_uring_work.c); NULL until somebody wants some */
 	struct uring_worker *worker;
+	struct uring_writer writer; /* io_uring_op.c */
 
 	/* files to sockets (io_uring_splice.c): empty pipes */
 	struct uring_pour *pours;
@@ -130,7 +142,9 @@ void uring_op_done(struct uring *u, struct io_op *op, int32_t res);
 /* io_uring_work.c */
 void uring_work(struct io *io, struct io_work *work);
 bool uring_works_in_flight(const struct uring *u);
-void uring_work_free(struct uring *u);
+struct uring_worker *uring_worker_new(struct uring *u);
+void uring_worker_give(struct uring_worker *w, struct io_work *work);
+void uring_worker_free(struct uring_worker *w); /* may be NULL */
 
 /* io_uring_image.c */
 void uring_image(struct io *io, struct io_image *image);

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 enum { TRANSFER_MAX = 1 << 30 }; /* the kernel takes a little less than 2 GiB at a time */
+enum { SLOW_NS = 900 * 1000, STINT_MIN = 8, STINT_MAX = 4096 }; /* the shortest tick of a kernel is a millisecond */
 
 static void prep_on_file(struct io_uring_sqe *sqe, const struct io_op *op, int fd)
 {
@@ -36,11 +37,64 @@ static void prep_on_name(struct uring *u, struct io_uring_sqe *sqe, struct io_op
 		io_uring_prep_nop(sqe);
 }
 
+static void write_now(void *ctx)
+{
+	struct uring_writer *w = &((struct uring *)ctx)->writer;
+	ssize_t n = pwrite(w->fd, w->op->data, MIN_OF(w->op->len, (size_t)TRANSFER_MAX), (off_t)w->op->offset);
+	w->res = n < 0 ? -errno : (int32_t)n;
+}
+
+static void written(void *ctx)
+{
+	struct uring *u = ctx;
+	struct io_op *op = u->writer.op;
+	u->writer.op = NULL;
+	uring_op_done(u, op, u->writer.res);
+}
+
+void io_uring_allow_writer(struct io *io)
+{
+	struct uring *u = uring_of(io);
+	ENSURE(!u->writer.worker);
+	u->writer = (struct uring_writer){ .worker = uring_worker_new(u), .work = { .run = write_now, .done = written, .ctx = u } };
+}
+
+/* The ring is quicker than the thread until its writes wait for a tick. The sooner that happens again, the longer the thread has them. */
+static void ring_wrote(struct uring_writer *w, uint64_t ns)
+{
+	if (ns < SLOW_NS) {
+		w->quick++;
+		return;
+	}
+	w->stint = w->quick < 4ull * STINT_MIN ? MIN_OF(2 * w->stint + STINT_MIN, (uint32_t)STINT_MAX) : STINT_MIN;
+	w->left = w->stint;
+	w->quick = 0;
+}
+
+/* One at a time, as the log has them. impl[1]: since when the ring has a synced write, or 0. */
+static bool writer_takes(struct uring *u, struct io_op *op)
+{
+	struct uring_writer *w = &u->writer;
+	struct uring_file *f = op->kind == IO_WRITE && w->worker && !w->op ? uring_file_get(u, op->file) : NULL;
+	op->impl[1] = f && f->synced && w->left == 0 ? uring_now() : 0;
+	if (!f || !f->synced || w->left == 0)
+		return false;
+	w->left--;
+	f->in_flight++;
+	w->op = op;
+	w->fd = f->fd;
+	uring_worker_give(w->worker, &w->work);
+	return true;
+}
+
 void uring_submit(struct io *io, struct io_op *op)
 {
 	struct uring *u = uring_of(io);
 	ENSURE(op->done != NULL);
 	ENSURE(op->kind != IO_UNLINK || io_name_ok(op->data));
+	u->ops_in_flight++;
+	if (writer_takes(u, op))
+		return;
 	int dir = op->kind == IO_SYNC_DIR ? uring_open_dir(u, op->data) : 0;
 	struct io_uring_sqe *sqe = uring_sqe(u);
 	if (io_op_has_file(op->kind)) {
@@ -51,13 +105,14 @@ void uring_submit(struct io *io, struct io_op *op)
 		prep_on_name(u, sqe, op, dir);
 	}
 	io_uring_sqe_set_data64(sqe, uring_data(op, URING_TAG_OP));
-	u->ops_in_flight++;
 }
 
 void uring_op_done(struct uring *u, struct io_op *op, int32_t res)
 {
 	ENSURE(u->ops_in_flight > 0);
 	u->ops_in_flight--;
+	if (op->impl[1])
+		ring_wrote(&u->writer, uring_now() - op->impl[1]);
 	if (io_op_has_file(op->kind)) {
 		struct uring_file *f = uring_file_get(u, op->file);
 		ENSURE(f->in_flight > 0);

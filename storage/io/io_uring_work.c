@@ -1,4 +1,4 @@
-/* storage/io/io_uring_work.c: the helper thread of the io_uring world: computation that would hold up the loop.
+/* storage/io/io_uring_work.c: helper threads of the io_uring world: one for computation, one for synced writes.
  *
  * Place in the data flow: beside the loop. A work waits in a list, runs on the thread, and is posted back to the loop.
  *
@@ -74,7 +74,7 @@ static void *helper(void *arg)
 	return NULL;
 }
 
-static struct uring_worker *worker_new(struct uring *u)
+struct uring_worker *uring_worker_new(struct uring *u)
 {
 	struct uring_worker *w = calloc(1, sizeof *w);
 	ENSURE(w != NULL);
@@ -97,8 +97,12 @@ void uring_work(struct io *io, struct io_work *work)
 {
 	struct uring *u = uring_of(io);
 	if (!u->worker)
-		u->worker = worker_new(u);
-	struct uring_worker *w = u->worker;
+		u->worker = uring_worker_new(u);
+	uring_worker_give(u->worker, work);
+}
+
+void uring_worker_give(struct uring_worker *w, struct io_work *work)
+{
 	if (!w->running)
 		start(w);
 	work->post.fn = done;
@@ -106,13 +110,13 @@ void uring_work(struct io *io, struct io_work *work)
 	w->in_flight++;
 	if (!w->running) { /* no thread is to be had: slower, but it goes on */
 		work->run(work->ctx);
-		io->v->post(io, &work->post);
+		w->io->v->post(w->io, &work->post);
 		return;
 	}
 	ENSURE(pthread_mutex_lock(&w->lock) == 0);
 	list_add(&w->waiting, work);
-	ENSURE(pthread_cond_signal(&w->more) == 0);
 	ENSURE(pthread_mutex_unlock(&w->lock) == 0);
+	ENSURE(pthread_cond_signal(&w->more) == 0);
 }
 
 bool uring_works_in_flight(const struct uring *u)
@@ -120,9 +124,8 @@ bool uring_works_in_flight(const struct uring *u)
 	return u->worker && u->worker->in_flight > 0;
 }
 
-void uring_work_free(struct uring *u)
+void uring_worker_free(struct uring_worker *w)
 {
-	struct uring_worker *w = u->worker;
 	if (!w)
 		return;
 	ENSURE(w->in_flight == 0);

@@ -554,6 +554,36 @@ static void test_time_and_randomness_look_right(void **state)
 	assert_true(io_wall_ms(io) > 1700000000000u);
 }
 
+static void note_result(struct io_op *op, int64_t res)
+{
+	*(int64_t *)op->ctx = res;
+}
+
+/* The ring begins nothing before a reap: that makes a write slow, and shows one that the thread has made. */
+static void test_behind_a_slow_synced_write_a_thread_has_the_next_ones_for_a_while(void **state)
+{
+	struct io *io = ((struct server *)*state)->io;
+	int file = io->v->open(io, "log", IO_CREATE | IO_DSYNC), read_only = io->v->open(io, "log", IO_READONLY | IO_DSYNC);
+	char byte = 'x';
+	io_uring_allow_writer(io);
+	for (int64_t i = 0; i < 10; i++) {
+		int64_t res = 0;
+		bool by_thread = i != 0 && i != 9;
+		struct io_op op = { .kind = IO_WRITE, .file = file, .data = &byte, .len = 1, .offset = (uint64_t)i, .done = note_result, .ctx = &res };
+		io_submit(io, &op);
+		for (int ms = 0; ms < (by_thread ? 60000 : 2) && io->v->size(io, file) == i; ms++)
+			(void)usleep(1000);
+		assert_int_equal(io->v->size(io, file), i + by_thread);
+		assert_int_equal(res, 0);
+		while (res == 0)
+			(void)io_reap(io, io_now_ns(io) + SECOND);
+		assert_int_equal(res, 1);
+	}
+	assert_int_equal(io_do(io, IO_WRITE, read_only, &byte, 1, 0), -EBADF);
+	io->v->close(io, read_only);
+	io->v->close(io, file);
+}
+
 int main(void)
 {
 	if (!available())
@@ -584,6 +614,7 @@ int main(void)
 		DISK(test_a_wake_from_a_signal_ends_the_wait),
 		DISK(test_a_wake_from_another_thread_is_not_lost),
 		DISK(test_what_another_thread_posts_is_run_once_and_in_order),
+		DISK(test_behind_a_slow_synced_write_a_thread_has_the_next_ones_for_a_while),
 		DISK(test_a_deadline_ends_the_wait_and_not_before),
 		MEMORY(test_an_idle_loop_does_not_spin),
 		DISK(test_time_and_randomness_look_right),
