@@ -1,6 +1,4 @@
 pkg_check_modules(URING REQUIRED liburing)
-pkg_check_modules(RAFT REQUIRED raft=0.22.1) # the guards in raft_node.c are for exactly this version
-find_library(RAFT_STATIC libraft.a REQUIRED)  # the archive needs neither libuv nor lz4
 find_library(URING_STATIC liburing.a REQUIRED)
 file(GLOB sources CONFIGURE_DEPENDS */*.c)
 pkg_check_modules(EXPAT REQUIRED expat)
@@ -19,4 +17,4 @@ endif()
 set(HILLOCK_HAS_S3 ${CURL_FOUND} CACHE INTERNAL "")
 add_library(hillock_storage STATIC ${sources})
 target_include_directories(hillock_storage SYSTEM PRIVATE ${CURL_INCLUDE_DIRS})
-target_link_libraries(hillock_storage PUBLIC ${RAFT_STATIC} ${URING_STATIC} ${CURL_LINK_LIBRARIES} ${EXPAT_LINK_LIBRARIES} Threads::Threads)
+target_link_libraries(hillock_storage PUBLIC ${URING_STATIC} ${CURL_LINK_LIBRARIES} ${EXPAT_LINK_LIBRARIES} Threads::Threads)

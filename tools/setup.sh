@@ -9,8 +9,8 @@
 # looks (dpkg-query) and ends at once. Without root and sudo it prints what an administrator has to install.
 # No mirror is named here: the machine's own apt sources decide.
 #
-# Debian 12 carries libraft 0.15, which is unsafe; 0.22.1 is in its backports. They are added from the same mirror
-# that serves main, pinned so that only libraft comes from there.
+# The tests build the first release, which needs libraft 0.22.1. Debian 12 has that in its backports. They are added from the
+# mirror that serves main, pinned so that only libraft comes from there.
 set -eu
 
 LIBRAFT_MIN=0.22.1
@@ -19,12 +19,12 @@ WOLFSSL_MIN=5.5.4-2+deb12u3 # an earlier one of Debian 12 takes forged certifica
 
 packages_runtime="libconfuse2 libjansson4 libexpat1"
 packages_build="$packages_runtime gcc g++ libc6-dev make cmake ninja-build pkg-config flatbuffers-compiler
-	libflatbuffers-dev liburing-dev libraft-dev libconfuse-dev libjansson-dev libxxhash-dev libwolfssl-dev
+	libflatbuffers-dev liburing-dev libconfuse-dev libjansson-dev libxxhash-dev libwolfssl-dev
 	libcurl4-openssl-dev libexpat1-dev jq" # jq: for what README.md and the help do with --output json
 # AES-GCM for TLS, some 50 times faster; looked for at run time.
 [ "$(dpkg --print-architecture 2>/dev/null || true)" != amd64 ] || packages_build="$packages_build libipsec-mb-dev"
 packages_test="$packages_build ca-certificates ccache openssl gnutls-bin libcmocka-dev python3 procps util-linux file patch systemd git debootstrap
-	iproute2 clang-tidy shellcheck flake8 mypy"
+	iproute2 clang-tidy shellcheck flake8 mypy libraft-dev"
 
 usage() {
 	sed -n '2,6s/^# \{0,1\}//p' "$0"

@@ -2,7 +2,7 @@
  *
  * Data flow: log_drive -> checkpoint_drive: a segment whose batches are all applied is sealed (config.seal -> seg-N.idx); with a
  * seal, when the log has grown enough, config.checkpoint -> "checkpoint": here when it is small, else of a picture of memory (io_image),
- * beside the loop. Both are written by replace.c in the background, in this order. When the checkpoint is durable, libraft is told
+ * beside the loop. Both are written by replace.c in the background, in this order. When the checkpoint is durable, Raft is told
  * and dead segments go.
  *
  * 1. A checkpoint covers exactly the entries of the segments before next_segment: its state and its head are of one instant.
@@ -165,9 +165,7 @@ void checkpoint_finished(void *ctx, struct replace_job *job, bool done)
 	log->checkpoint_busy_forced = false;
 	log->stats.checkpoints++;
 	log->stats.checkpoint_bytes = job->bytes.len;
-	int res = raft_node_snapshot(log->raft, log_now_ms(log), job->number, log->members_index,
-				     buf_span(&log->members), LOG_TRAILING);
-	ENSURE(res == 0);
+	raft_node_forget(log->raft, job->number);
 	discard_begin(log);
 	log_note(log, "checkpoint at entry %llu: %zu bytes, %u segments", (unsigned long long)job->number,
 		 job->bytes.len, log->segments.count);

@@ -247,22 +247,21 @@ void log_flush(struct log *log, uint64_t now_ms)
 	log->flushed_ms = now_ms;
 	log->time_ms = MAX_OF(now_ms, log->time_ms);
 	struct span body = { pending->data + BATCH_HEADER, pending->body_len };
-	int res = raft_node_submit(log->raft, log_now_ms(log), RAFT_COMMAND, body);
-	ENSURE(res == 0);
+	enum err e = raft_node_submit(log->raft, log_now_ms(log), RAFT_COMMAND, body);
+	ENSURE(e == ERR_OK);
 	ENSURE(log->flying);
 }
 
 /* ---- Raft's wishes ---- */
 
-static void raft_entries(void *ctx, uint64_t index, const struct raft_entry *entries, unsigned count)
+static void on_write(void *ctx, uint64_t index, const struct raft_entry *entry)
 {
 	struct log *log = (struct log *)ctx;
-	const struct raft_entry *entry = &entries[0];
 
-	ENSURE(count == 1 && index == log->index + 1); /* a group of one truncates nothing */
+	ENSURE(index == log->index + 1); /* a group of one truncates nothing */
 	if (entry->type != RAFT_COMMAND) {
 		/* A barrier has no body here; a configuration travels as one record. */
-		size_t size = entry->type == RAFT_CHANGE ? entry->buf.len : 0;
+		size_t size = entry->bytes.len;
 		uint64_t addr;
 		ENSURE(!log->pending.data);
 		if (!begin_pending(log, size)) {
@@ -270,24 +269,16 @@ static void raft_entries(void *ctx, uint64_t index, const struct raft_entry *ent
 			return;
 		}
 		if (entry->type == RAFT_CHANGE)
-			memcpy(log_append(log, 0, size, &addr), entry->buf.base, size);
+			memcpy(log_append(log, 0, size, &addr), entry->bytes.data, size);
 	}
 	fly(log, (enum batch_type)entry->type, index, entry->term);
 }
 
-static void raft_commit(void *ctx, uint64_t index)
-{
-	struct log *log = (struct log *)ctx;
-
-	if (index > log->commit)
-		log->commit = index;
-}
-
-static void raft_hard_state(void *ctx, uint64_t term, uint64_t voted_for)
+static void on_promise(void *ctx, const struct raft_promise *promise)
 {
 	struct log *log = (struct log *)ctx;
 	struct vote vote = {
-		.term = term, .voted_for = voted_for, .index = log->index,
+		.term = promise->term, .voted_for = promise->voted_for, .index = log->index,
 		.addr = log_addr(log->segments.active, log->segments.end),
 	};
 
@@ -296,29 +287,9 @@ static void raft_hard_state(void *ctx, uint64_t term, uint64_t voted_for)
 		log_fail(log, "write the file \"vote\"", res);
 }
 
-static void raft_message(void *ctx, const struct raft_message *message)
+struct raft_node_hooks log_raft_hooks(struct log *log)
 {
-	(void)ctx;
-	(void)message;
-	ENSURE(false && "a group of one sends nothing");
-}
-
-static void raft_install(void *ctx, const struct raft_snapshot_metadata *metadata, struct span chunk)
-{
-	(void)ctx;
-	(void)metadata;
-	(void)chunk;
-	ENSURE(false && "a group of one installs nothing");
-}
-
-static const struct raft_node_hooks raft_hooks = {
-	.hard_state = raft_hard_state, .entries = raft_entries, .install = raft_install, .message = raft_message,
-	.commit = raft_commit,
-};
-
-const struct raft_node_hooks *log_raft_hooks(void)
-{
-	return &raft_hooks;
+	return (struct raft_node_hooks){ .ctx = log, .promise = on_promise, .write = on_write };
 }
 
 /* ---- drive ---- */
@@ -362,10 +333,8 @@ static void landed(struct log *log)
 	log->stats.sync_ns_total += took;
 	log->stats.sync_ns_max = MAX_OF(log->stats.sync_ns_max, took);
 	segments_find(&log->segments, head->segment)->bytes = head->offset + log->flying_bytes;
-	if (head->type == BATCH_MARK)
-		return;
-	int res = raft_node_persisted(log->raft, now_ns / 1000000, head->index);
-	ENSURE(res == 0);
+	if (head->type != BATCH_MARK)
+		raft_node_stored(log->raft);
 }
 
 static void apply_change(struct log *log, const struct batch_head *head, struct span body)
@@ -403,7 +372,7 @@ static void apply_committed(struct log *log)
 		struct batch_head head = cached->head; /* apply may append and so move the table */
 		struct span body = { cached->data + BATCH_HEADER, head.body_len };
 
-		if (head.index > log->commit || (log->flying && log->apply_next + 1 == log->cache.next))
+		if (head.index > raft_node_commit(log->raft) || (log->flying && log->apply_next + 1 == log->cache.next))
 			return;
 		if (head.segment != log->applied_segment)
 			checkpoint_drive(log);
@@ -411,10 +380,6 @@ static void apply_committed(struct log *log)
 			return; /* zeros are on their way to the one before */
 		log_apply_batch(log, &head, body, true);
 		log->apply_next++;
-		if (head.type == BATCH_CHANGE) {
-			int res = raft_node_configured(log->raft, log_now_ms(log), head.index, buf_span(&log->members));
-			ENSURE(res == 0);
-		}
 	}
 }
 

@@ -13,7 +13,6 @@ enum {
 	LOG_MARK_MS = 100,           /* an idle log says that its last batch is safe after this long */
 	LOG_SLOW_MS = 3000,          /* a log that has not filled a segment for so long is not waited for */
 	LOG_NODE_ID = 1,             /* of the group of one */
-	LOG_TRAILING = 1024,         /* entries libraft remembers below a checkpoint */
 };
 
 /* ---- the tail cache: batches stay in the very memory they were appended to (log_cache.c) ---- */
@@ -144,7 +143,6 @@ struct log {
 	bool unmarked;               /* nothing on disk says yet that the newest batch was synced */
 
 	/* Applied so far. */
-	uint64_t commit;             /* entries up to here are committed */
 	uint64_t apply_next;         /* number in the cache */
 	uint64_t applied_index, applied_term, applied_hash;
 	uint32_t applied_segment;    /* the first segment that is not sealed */
@@ -177,7 +175,7 @@ void log_fail(struct log *log, const char *what, int64_t res);
 void log_note(struct log *log, const char *format, ...) PRINTF_LIKE(2, 3);
 /* Applies one intact batch and advances applied_*. */
 void log_apply_batch(struct log *log, const struct batch_head *head, struct span body, bool live);
-const struct raft_node_hooks *log_raft_hooks(void);
+struct raft_node_hooks log_raft_hooks(struct log *log);
 static inline uint64_t log_now_ms(const struct log *log) { return io_now_ns(log->config.io) / 1000000; }
 
 /* log_cache.c */

@@ -175,11 +175,11 @@ enum err recovery_accept(struct recovery *r)
 		identity_risen(log);
 	}
 	if (log->members.len == 0) {
-		recovery_group_of_one(log, &log->members);
+		recovery_group_of_one(&log->members);
 		log->members_index = 1;
 	}
 	/* An entry that is in no segment: a replay from further back does not come past this place unawares. */
-	log->applied_index = log->commit = ++log->index;
+	log->applied_index = ++log->index;
 	log->applied_term = log->term = MAX_OF(MAX_OF(log->term, r->reach.term), MAX_OF(r->vote.term, 1u));
 	log->applied_hash = log->hash = log->index;
 	int res = begin_segment(r);
@@ -191,6 +191,6 @@ enum err recovery_accept(struct recovery *r)
 	}
 	for (uint32_t i = 0; i < r->found_count; i++)
 		r->found[i].kept = segments_find(&log->segments, r->found[i].number) != NULL;
-	recovery_from_here(r);
+	r->start_index = log->index;
 	return ERR_OK;
 }

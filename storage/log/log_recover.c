@@ -122,19 +122,9 @@ static enum err sync_dir(struct recovery *r)
 
 /* ---- a new store ---- */
 
-void recovery_group_of_one(const struct log *log, struct buf *out)
+void recovery_group_of_one(struct buf *out)
 {
-	struct raft_configuration members;
-	struct raft_buffer bytes;
-
-	raft_configuration_init(&members);
-	int res = raft_configuration_add(&members, LOG_NODE_ID, log->config.node_name, RAFT_VOTER);
-	ENSURE(res == 0);
-	res = raft_configuration_encode(&members, &bytes);
-	raft_configuration_close(&members);
-	ENSURE(res == 0);
-	buf_append(out, bytes.base, bytes.len);
-	raft_free(bytes.base);
+	members_encode(&(struct raft_members){ 1, { { LOG_NODE_ID, true } } }, out);
 }
 
 static enum err create_first_batch(struct recovery *r)
@@ -142,7 +132,7 @@ static enum err create_first_batch(struct recovery *r)
 	struct log *log = r->log;
 	struct buf bytes = { NULL, 0, 0 };
 
-	recovery_group_of_one(log, &bytes);
+	recovery_group_of_one(&bytes);
 	size_t disk = batch_disk_bytes(record_bytes(bytes.len));
 	uint8_t *data = (uint8_t *)aligned_alloc(DISK_BLOCK, disk);
 	ENSURE(data != NULL);
@@ -287,24 +277,11 @@ static enum err load_index(struct recovery *r, const struct checkpoint_segment *
 	return e;
 }
 
-void recovery_from_here(struct recovery *r)
-{
-	const struct log *log = r->log;
-
-	while (r->entry_count > 0)
-		free(r->entries[--r->entry_count].buf.base);
-	r->start_index = log->index;
-	r->start_term = log->term;
-	r->start_members_index = log->members_index;
-	r->start_members.len = 0;
-	buf_append(&r->start_members, log->members.data, log->members.len);
-}
-
 static enum err restore(struct recovery *r, const struct checkpoint *c)
 {
 	struct log *log = r->log;
 
-	log->index = log->commit = log->applied_index = c->index;
+	log->index = r->start_index = log->applied_index = c->index;
 	log->term = log->applied_term = c->term;
 	log->hash = log->applied_hash = c->hash;
 	log->time_ms = c->time_ms;
@@ -312,7 +289,6 @@ static enum err restore(struct recovery *r, const struct checkpoint *c)
 	log->members.len = 0;
 	buf_append(&log->members, c->members.data, c->members.len);
 	log->members_index = c->members_index;
-	recovery_from_here(r);
 	enum err e = log->config.restore ? log->config.restore(log->config.ctx, c->state, r->text) : ERR_OK;
 	for (uint32_t i = 0; i < c->segment_count && e == ERR_OK; i++)
 		e = load_index(r, &c->segments[i]);
@@ -450,24 +426,18 @@ static enum err lead(struct recovery *r)
 {
 	struct log *log = r->log;
 	struct raft_node_config node = {
-		.id = LOG_NODE_ID, .address = "self", .election_ms = 1000, .heartbeat_ms = 100, .inflight_max = 512,
-		.hooks = *log_raft_hooks(),
-	};
-	struct raft_node_start start = {
-		.term = MAX_OF(r->vote.term, log->term), .voted_for = r->vote.voted_for,
-		.snapshot_index = r->start_index, .snapshot_term = r->start_term,
-		.configuration_index = r->start_members_index, .configuration = buf_span(&r->start_members),
-		.start_index = r->start_index + 1, .entries = r->entries, .count = r->entry_count,
+		.id = LOG_NODE_ID, .election_ms = 500, .heartbeat_ms = 50, .window = 1, .hooks = log_raft_hooks(log),
+		.base = { log->index, log->term }, /* what is durable on the only voter is committed */
 	};
 
-	node.hooks.ctx = log;
+	if (!members_decode(buf_span(&log->members), &node.members))
+		return say(r, ERR_DAMAGED, "the log does not say who its members are");
+	if (node.members.count != 1 || node.members.at[0].id != LOG_NODE_ID)
+		return say(r, ERR_FOREIGN, "this store is a member of a cluster, which this version cannot start");
+	log->stats.recovered_entries = log->index - r->start_index;
 	r->io->v->random(r->io, &node.seed, sizeof node.seed);
 	log->raft = raft_node_new(&node);
-	int res = raft_node_start(log->raft, log_now_ms(log), &start);
-	if (res != 0)
-		return say(r, ERR_DAMAGED, "the Raft log cannot be started: %s", raft_strerror(res));
-	if (log->failed == 0 && !raft_node_leads(log->raft))
-		return say(r, ERR_FOREIGN, "this store is a member of a cluster, which this version cannot start");
+	raft_node_start(log->raft, log_now_ms(log), &(struct raft_promise){ .term = r->vote.term, .voted_for = r->vote.voted_for });
 	while (log->failed == 0 && (log->flying || log->apply_next < log->cache.next)) {
 		(void)io_reap(r->io, io_now_ns(r->io) + 1000000000ull);
 		if (r->io->v->now_ns(r->io) == r->last_ns && ++r->stuck > 1000)
@@ -575,9 +545,9 @@ enum err log_open(const struct log_config *config, struct log **out, char text[2
 	log->opening = false;
 	reserve_fill(log);
 	segments_zero_later(&log->segments);
-	log->stats.recovered_entries = r.entry_count;
 	log->stats.recovered_ms = (io_now_ns(config->io) - begun) / 1000000;
-	log_note(log, "recovered %u entries behind entry %llu in %llu ms; leading in term %llu", r.entry_count,
+	log_note(log, "recovered %llu entries behind entry %llu in %llu ms; leading in term %llu",
+		 (unsigned long long)log->stats.recovered_entries,
 		 (unsigned long long)r.start_index, (unsigned long long)log->stats.recovered_ms,
 		 (unsigned long long)log->term);
 	*out = log;

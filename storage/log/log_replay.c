@@ -101,11 +101,7 @@ void recovery_begin(struct recovery *r)
 void recovery_end(struct recovery *r)
 {
 	window_free(&r->window);
-	for (uint32_t i = 0; i < r->entry_count; i++)
-		free(r->entries[i].buf.base);
-	free(r->entries);
 	free(r->found);
-	buf_free(&r->start_members);
 }
 
 int64_t recovery_file_bytes(struct recovery *r, struct found *f)
@@ -128,33 +124,12 @@ enum err recovery_cannot_read(struct recovery *r, uint32_t segment, uint64_t off
 	return ERR_IO;
 }
 
-/* libraft wants to know the terms of all entries behind the snapshot, and the configurations among them. */
-static void remember_entry(struct recovery *r, uint64_t term, enum raft_entry_type type)
-{
-	if (r->entry_count == r->entry_cap) {
-		r->entry_cap = r->entry_cap ? r->entry_cap * 2 : 1024;
-		r->entries = (struct raft_entry *)realloc(r->entries, size_mul(r->entry_cap, sizeof *r->entries));
-		ENSURE(r->entries != NULL);
-	}
-	struct raft_entry entry = { .term = term, .type = type };
-	if (type == RAFT_CHANGE) {
-		const struct buf *members = &r->log->members;
-		entry.buf.base = malloc(members->len + 1);
-		ENSURE(entry.buf.base != NULL);
-		memcpy(entry.buf.base, members->data, members->len);
-		entry.buf.len = members->len;
-	}
-	r->entries[r->entry_count++] = entry;
-}
-
 static void apply(struct recovery *r, const struct batch_head *head, struct span body)
 {
 	struct log *log = r->log;
 
 	log_apply_batch(log, head, body, false);
-	if (head->type != BATCH_MARK)
-		remember_entry(r, head->term, (enum raft_entry_type)head->type);
-	log->index = log->commit = head->index;
+	log->index = head->index;
 	log->term = head->term;
 	log->hash = head->hash;
 	log->time_ms = MAX_OF(log->time_ms, head->time_ms);
@@ -170,10 +145,9 @@ static void apply(struct recovery *r, const struct batch_head *head, struct span
 	r->last = (struct batch_place){ r->expect.segment, head->offset, batch_disk_bytes(head->body_len) };
 }
 
-/* A RAFT_CHANGE must decode before libraft sees it. */
 static bool change_is_sane(const struct batch_head *head, struct span body)
 {
-	struct raft_configuration members;
+	struct raft_members members;
 	struct log_record record;
 	size_t pos = 0;
 
@@ -181,10 +155,7 @@ static bool change_is_sane(const struct batch_head *head, struct span body)
 		return true;
 	if (head->records != 1 || !batch_next_record(head, body, &pos, &record))
 		return false;
-	if (raft_node_decode_members(record.body, &members) != 0)
-		return false;
-	raft_configuration_close(&members);
-	return true;
+	return members_decode(record.body, &members);
 }
 
 /* ---- one segment ---- */

@@ -20,7 +20,7 @@ enum {
 	BATCH_FORMAT = 1,
 };
 
-/* The first three are libraft's entry types. A MARK is not an entry: it has the index of the entry before and says only
+/* The first three are those of enum raft_type. A MARK is not an entry: it has the index of the entry before and says only
  * that everything before it was synced. */
 enum batch_type { BATCH_COMMAND = 1, BATCH_BARRIER = 2, BATCH_CHANGE = 3, BATCH_MARK = 4 };
 

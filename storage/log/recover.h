@@ -59,11 +59,7 @@ struct recovery {
 	struct batch_place last;     /* the batch before it */
 	uint64_t tail_end;           /* bytes behind the end of the log, up to here, are not blank */
 
-	/* For raft_node_start. */
-	uint64_t start_index, start_term, start_members_index;
-	struct buf start_members;
-	struct raft_entry *entries;
-	uint32_t entry_count, entry_cap;
+	uint64_t start_index;        /* of the checkpoint */
 	uint64_t last_ns;
 	uint32_t stuck;
 };
@@ -74,9 +70,7 @@ static inline uint64_t recovery_confirmed(const struct recovery *r) { return MAX
 /* log_recover.c */
 /* All that is read, judged and applied once the store is known. */
 enum err recovery_read(struct recovery *r) MUST_CHECK;
-/* Raft starts from what is applied now, as from a snapshot. */
-void recovery_from_here(struct recovery *r);
-void recovery_group_of_one(const struct log *log, struct buf *out);
+void recovery_group_of_one(struct buf *out);
 enum err recovery_list(struct recovery *r) MUST_CHECK;
 struct found *recovery_find(struct recovery *r, uint32_t number);
 

@@ -1,95 +1,104 @@
-/* storage/raft/raft_node.h: libraft's state machine behind the guards that make it safe.
+/* storage/raft/raft_node.h: one member of a Raft group, as a state machine without disk, network or clock. docs/adr/0002 has its rules.
  *
- * raft_step() of libraft 0.22.1 is pure: no log, no I/O, no clock. It is also not safe bare; raft_node.c adds the guards,
- * each named there with the defect it answers. The owner feeds events in and carries out what the hooks ask for.
- * Nothing here may be called from inside a hook. Times are monotonic milliseconds. */
+ *   submit, message, tick, stored -> RAFT NODE -> hooks: keep a promise, write an entry, send;   raft_node_commit -> apply
+ *
+ * It knows the term of each entry and none of its bytes. Messages may be lost, doubled, late and out of order. Hooks may look at the node
+ * and must not change it. Times are monotonic milliseconds above 0. */
 #pragma once
 
-#include <raft.h>
-
+#include "members.h"
 #include "wire/base/err.h"
-#include "wire/base/span.h"
-
-/* The guards depend on what this very version does, down to who frees what. */
-_Static_assert(RAFT_VERSION_NUMBER == 2201, "raft_node.c is written for libraft 0.22.1 and no other");
 
 struct raft_node;
 
-/* What a step asks for, always in this order. */
+struct raft_place { uint64_t index, term; };
+
+enum raft_type { RAFT_NO_ENTRY, RAFT_COMMAND, RAFT_BARRIER, RAFT_CHANGE }; /* as on disk */
+struct raft_entry {
+	enum raft_type type;
+	uint64_t term;
+	struct span bytes; /* lent, and only passed on; of a change: the members */
+};
+
+/* What a node must know after any crash. */
+struct raft_promise {
+	uint64_t term, voted_for;
+	/* Its log may have reached this far, and the end is lost; zeros: it is whole. Until it is there again the node does not stand for
+	 * election, and votes as if it had it. Its owner sets this, durably, before it cuts the damage off. */
+	struct raft_place doubt;
+};
+
+enum raft_kind {
+	RAFT_APPEND,    /* `entry` follows `place`; a heartbeat has none */
+	RAFT_APPENDED,  /* yes: the logs are equal and durable up to place.index. No: they are not equal beyond it */
+	RAFT_OFFER,     /* the leader has no entry up to `place` any more */
+	RAFT_POLL,      /* would you vote in `term` for a log that ends at `place`? Changes nothing */
+	RAFT_POLLED,
+	RAFT_VOTE,      /* yes: the leader has handed over, so nobody waits for it */
+	RAFT_VOTED,
+	RAFT_TAKE_OVER,
+};
+struct raft_message {
+	enum raft_kind kind;
+	bool yes;
+	uint64_t from, to, term;
+	struct raft_place place;
+	uint64_t commit;         /* APPEND */
+	uint64_t round, sent_ms; /* APPEND; APPENDED gives them back */
+	struct raft_entry entry;
+};
+
 struct raft_node_hooks {
 	void *ctx;
-	/* Both durable before it returns. */
-	void (*hard_state)(void *ctx, uint64_t term, uint64_t voted_for);
-	/* Append `count` entries from `index` on; what the log had there and after is void. Borrowed until return. When
-	 * they are durable: raft_node_persisted. */
-	void (*entries)(void *ctx, uint64_t index, const struct raft_entry *entries, unsigned count);
-	/* Install this snapshot; then raft_node_installed. The configuration is lent until return. */
-	void (*install)(void *ctx, const struct raft_snapshot_metadata *metadata, struct span chunk);
-	/* Send; entries and snapshot bytes are to be filled in from the log. Borrowed until return. */
-	void (*message)(void *ctx, const struct raft_message *message);
-	/* Everything up to index is committed. */
-	void (*commit)(void *ctx, uint64_t index);
+	void (*promise)(void *ctx, const struct raft_promise *promise); /* durable before it returns */
+	/* What the log had at this index and behind is void. Each call is answered by one raft_node_stored, in order; a void one too. */
+	void (*write)(void *ctx, uint64_t index, const struct raft_entry *entry);
+	/* A node alone needs none of the others. */
+	/* Type and bytes of an entry for this member. False: it is being read, or the link is full; raft_node_resume asks again. */
+	bool (*read)(void *ctx, uint64_t to, uint64_t index, struct raft_entry *out);
+	void (*send)(void *ctx, const struct raft_message *message);
+	/* Only a snapshot helps: pull one, and start a new node from it if raft_node_lacks it then. Said at each heartbeat. */
+	void (*offer)(void *ctx, uint64_t from);
 };
 
 struct raft_node_config {
-	uint64_t id;
-	const char *address;
-	uint32_t election_ms, heartbeat_ms, inflight_max;
+	uint64_t id;                        /* never that of an earlier member */
+	uint32_t election_ms, heartbeat_ms; /* the same on all members */
+	uint32_t window;                    /* entries on their way to one member */
 	uint32_t seed;
+	struct raft_place base;             /* the log goes on behind this entry, which is committed; zeros: from its beginning */
+	struct raft_members members;        /* as of then */
 	struct raft_node_hooks hooks;
 };
 
+/* A start: new, recall for each durable entry behind the base, start. The only voter leads at once, in a new term. */
 struct raft_node *raft_node_new(const struct raft_node_config *config);
-void raft_node_free(struct raft_node *node);
+bool raft_node_recall(struct raft_node *n, const struct raft_entry *entry) MUST_CHECK; /* false: no log goes on like this */
+void raft_node_start(struct raft_node *n, uint64_t now_ms, const struct raft_promise *promise);
+void raft_node_free(struct raft_node *n);
 
-struct raft_node_start {
-	uint64_t term, voted_for;
-	/* The latest snapshot, 0 where there is none; configuration encoded by raft_configuration_encode. */
-	uint64_t snapshot_index, snapshot_term, configuration_index;
-	struct span configuration;
-	uint64_t start_index;           /* of entries[0] */
-	const struct raft_entry *entries; /* lent; bodies are looked at for RAFT_CHANGE only */
-	unsigned count;
-};
-/* Once, first of all. A sole voter takes a new durable term here (hooks.hard_state) and leads when it returns. All functions
- * below return 0 or an error code of raft.h. */
-int raft_node_start(struct raft_node *node, uint64_t now_ms, const struct raft_node_start *start) MUST_CHECK;
-/* One entry of the leader. The bytes are lent until the entries hook returns. */
-int raft_node_submit(struct raft_node *node, uint64_t now_ms, enum raft_entry_type type, struct span bytes) MUST_CHECK;
-/* All entries up to index are durable. */
-int raft_node_persisted(struct raft_node *node, uint64_t now_ms, uint64_t index) MUST_CHECK;
-/* A message from a peer, lent. Malformed ones are dropped. RAFT_SHUTDOWN: our committed log differs from theirs: stop. */
-int raft_node_receive(struct raft_node *node, uint64_t now_ms, struct raft_message *message) MUST_CHECK;
-/* The timer ran out (raft_node_timeout). */
-int raft_node_tick(struct raft_node *node, uint64_t now_ms) MUST_CHECK;
-/* A RAFT_CHANGE entry was applied. */
-int raft_node_configured(struct raft_node *node, uint64_t now_ms, uint64_t index, struct span configuration) MUST_CHECK;
-/* A checkpoint up to index is durable; `trailing` entries before it stay known. */
-int raft_node_snapshot(struct raft_node *node, uint64_t now_ms, uint64_t index, uint64_t configuration_index,
-		       struct span configuration, unsigned trailing) MUST_CHECK;
-/* The snapshot of the install hook is durable and restored. */
-int raft_node_installed(struct raft_node *node, uint64_t now_ms, const struct raft_snapshot_metadata *metadata) MUST_CHECK;
+void raft_node_stored(struct raft_node *n);
+/* False: the sender's log differs in what is committed here. Stop. */
+bool raft_node_receive(struct raft_node *n, uint64_t now_ms, const struct raft_message *m) MUST_CHECK;
+void raft_node_tick(struct raft_node *n, uint64_t now_ms); /* at any time; at raft_node_next_ms at the latest */
+/* The process of this member is dead for sure: if it led, nobody waits for it. */
+void raft_node_gone(struct raft_node *n, uint64_t now_ms, uint64_t id);
+void raft_node_forget(struct raft_node *n, uint64_t index); /* entries up to this committed one cannot be read any more */
 
-/* Membership, one change at a time. A server enters as RAFT_SPARE, gets RAFT_STANDBY, then RAFT_VOTER. */
-enum raft_node_change { RAFT_NODE_ADD, RAFT_NODE_ASSIGN, RAFT_NODE_REMOVE };
-struct raft_node_member {
-	uint64_t id;
-	const char *address; /* RAFT_NODE_ADD */
-	int role;            /* RAFT_NODE_ASSIGN */
-};
-/* RAFT_CANTCHANGE: not now (no entry of this term is committed, or another change is under way); RAFT_BADROLE,
- * RAFT_BADID, RAFT_DUPLICATEID: never. */
-int raft_node_change(struct raft_node *node, uint64_t now_ms, enum raft_node_change what,
-		     const struct raft_node_member *member) MUST_CHECK;
+/* Of a leader. ERR_UNAVAILABLE: this node is none, or is handing over. */
+enum err raft_node_submit(struct raft_node *n, uint64_t now_ms, enum raft_type type, struct span bytes) MUST_CHECK;
+/* A member comes as a standby. ERR_AGAIN: the barrier or the last change is not committed, or too few would be there and up to date.
+ * ERR_EXISTS, ERR_NOT_FOUND, ERR_TOO_BIG; ERR_INVALID_INPUT: the leader itself. */
+enum raft_change { RAFT_ADD, RAFT_PROMOTE, RAFT_REMOVE };
+enum err raft_node_change(struct raft_node *n, uint64_t now_ms, enum raft_change what, uint64_t id) MUST_CHECK;
+/* To this voter once it has everything (0: the first that has); given up after an election timeout. ERR_NOT_FOUND. */
+enum err raft_node_transfer(struct raft_node *n, uint64_t now_ms, uint64_t id) MUST_CHECK;
+void raft_node_resume(struct raft_node *n, uint64_t now_ms, uint64_t id); /* its link is new or has room, or `read` will do now */
 
-/* When raft_node_tick is due; always later than the last tick. */
-uint64_t raft_node_timeout(const struct raft_node *node);
-/* True when this node, not being the leader, has become the only voter: close the node and start it again from the log. */
-bool raft_node_must_restart(const struct raft_node *node);
-bool raft_node_leads(const struct raft_node *node);
-uint64_t raft_node_term(const struct raft_node *node);
-uint64_t raft_node_commit(const struct raft_node *node);
-/* Decodes a configuration from bytes that nobody vouches for; raft_configuration_close it. RAFT_MALFORMED. */
-int raft_node_decode_members(struct span bytes, struct raft_configuration *out) MUST_CHECK;
-/* For tests and for the transport. */
-struct raft *raft_node_raft(struct raft_node *node);
+uint64_t raft_node_next_ms(const struct raft_node *n);
+uint64_t raft_node_commit(const struct raft_node *n); /* may be ahead of what is stored here */
+uint64_t raft_node_leader(const struct raft_node *n); /* 0: not known */
+/* It leads, knows all that is committed, and no other has been elected, if no clock runs a quarter faster than its own. */
+bool raft_node_sure(const struct raft_node *n, uint64_t now_ms);
+bool raft_node_lacks(const struct raft_node *n, struct raft_place committed);
+const struct raft_members *raft_node_members(const struct raft_node *n); /* the latest in its log */

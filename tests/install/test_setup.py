@@ -38,10 +38,13 @@ with tempfile.TemporaryDirectory(prefix="hillock_setup_") as scratch:
         (folder / name).chmod(0o755)
     said = setup(folder, "build")
     install = re.search(r"(?m)^apt-get install --no-install-recommends (.*)$", said)
-    if not install or not {"gcc", "cmake", "libraft-dev", "libwolfssl-dev"} <= set(install.group(1).split()):
+    if not install or not {"gcc", "cmake", "libwolfssl-dev"} <= set(install.group(1).split()):
         sys.exit(f"the packages are not named:\n{said}")
+    if "libcmocka-dev" in said or "backports" in said:
+        sys.exit("only tests need cmocka and backports")
+    said = setup(folder, "test")
     if not re.search(r"(?s)hillock-libraft <<END\nPackage: libraft-dev.*URIs: http://mirror\.example/debian\nSuites: \w+-backports", said):
         sys.exit(f"where libraft comes from is not said:\n{said}")
-    if "libcmocka-dev" in said or "libcmocka-dev" not in setup(folder, "test"):
-        sys.exit("only tests need cmocka")
+    if "libcmocka-dev" not in said:
+        sys.exit("tests need cmocka")
 print("ok: setup.sh says what an administrator has to install")

@@ -1,625 +1,232 @@
-/* tests/unit/test_raft_node.c: libraft behind its guards, driven with hand-made messages. Each guard has a test that fails
- * when the guard is taken out of raft_node.c (CLAMP and TRIM cover for each other in one case: noted there). */
-#include "storage/raft/raft_node.h"
+/* tests/unit/test_raft_node.c: situations of a Raft group that chance meets too seldom, and how soon things happen. */
+#include "raft_world.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stdio.h>
+static struct node *a, *b, *c; /* the leader, and two others */
 
-#include <cmocka.h>
-
-enum { LOG_MAX = 64 };
-
-struct seen {
-	struct { uint64_t term; enum raft_entry_type type; } log[LOG_MAX]; /* by index */
-	uint64_t last;          /* index */
-	uint64_t entries_index; /* of the last entries hook */
-	unsigned entries_count, entries_calls;
-	uint64_t term, vote, commit, commit_lowest_step;
-	unsigned hard_states, messages, installs;
-	struct raft_message message; /* the last one */
-	uint64_t install_index;
-	char order[64];         /* which hooks ran */
-};
-
-static void mark(struct seen *s, char what)
+static void group(uint64_t seed, uint32_t voters)
 {
-	size_t len = strlen(s->order);
-
-	if (len + 1 < sizeof s->order)
-		s->order[len] = what;
+	world_begin(seed, voters, 4);
+	a = leader_within(20 * ELECTION);
+	assert_non_null(a);
+	b = &w.nodes[1 + a->id % voters];
+	c = &w.nodes[1 + b->id % voters];
+	run(2 * BEAT);
 }
 
-static void on_hard_state(void *ctx, uint64_t term, uint64_t voted_for)
+static void commit(uint32_t count)
 {
-	struct seen *s = ctx;
-
-	mark(s, 'h');
-	s->term = term;
-	s->vote = voted_for;
-	s->hard_states++;
-}
-
-static void on_entries(void *ctx, uint64_t index, const struct raft_entry *entries, unsigned count)
-{
-	struct seen *s = ctx;
-
-	mark(s, 'e');
-	s->entries_index = index;
-	s->entries_count = count;
-	s->entries_calls++;
-	s->last = index - 1;
-	for (unsigned i = 0; i < count; i++) {
-		s->last++;
-		assert_true(s->last < LOG_MAX);
-		s->log[s->last].term = entries[i].term;
-		s->log[s->last].type = entries[i].type;
+	for (; count > 0; count--) {
+		assert_int_equal(submit(a), ERR_OK);
+		run(2);
+		assert_int_equal(a->applied, a->last);
 	}
 }
 
-static void on_install(void *ctx, const struct raft_snapshot_metadata *metadata, struct span chunk)
+static void the_only_voter_leads_at_once_in_a_new_term(void **state)
 {
-	struct seen *s = ctx;
-
-	mark(s, 'i');
-	s->installs++;
-	s->install_index = metadata->index;
-	assert_int_equal(chunk.len, 3);
+	(void)state;
+	group(1, 1);
+	uint64_t term = a->promise.term;
+	crash(a);
+	start(a);
+	assert_true(leads(a));
+	assert_int_equal(a->promise.term, term + 1);
+	assert_false(raft_node_sure(a->raft, clock_of(a)));
+	assert_int_equal(change(a, RAFT_ADD, 2), ERR_AGAIN); /* before its barrier */
+	assert_int_equal(raft_node_transfer(a->raft, clock_of(a), 0), ERR_NOT_FOUND);
 }
 
-static void on_message(void *ctx, const struct raft_message *message)
+static void an_entry_takes_one_round_trip_and_is_sent_once_also_after_lost_heartbeats(void **state)
 {
-	struct seen *s = ctx;
-
-	mark(s, 'm');
-	s->messages++;
-	s->message = *message;
+	(void)state;
+	group(1, 3);
+	w.loss = 100;
+	run(3 * BEAT);
+	w.loss = 0;
+	w.entries_sent = 0;
+	commit(100);
+	assert_int_equal(w.entries_sent, 200);
 }
 
-static void on_commit(void *ctx, uint64_t index)
+static void the_longest_log_is_elected_although_it_has_missed_terms(void **state)
 {
-	struct seen *s = ctx;
-
-	mark(s, 'c');
-	s->commit = index;
+	(void)state;
+	group(1, 3);
+	crash(c);
+	commit(1);
+	crash(a);
+	c->promise.term += 5;
+	start(c);
+	assert_ptr_equal(leader_within(8 * ELECTION), b);
 }
 
-static struct raft_node *new_node(struct seen *s)
+static void a_standby_that_has_not_heard_of_its_promotion_votes(void **state)
 {
-	struct raft_node_config config = {
-		.id = 1, .address = "one", .election_ms = 1000, .heartbeat_ms = 100, .inflight_max = 64, .seed = 7,
-		.hooks = { s, on_hard_state, on_entries, on_install, on_message, on_commit },
-	};
-
-	memset(s, 0, sizeof *s);
-	return raft_node_new(&config);
+	(void)state;
+	group(1, 2);
+	start(c = node_add());
+	assert_int_equal(change(a, RAFT_ADD, c->id), ERR_OK);
+	run(ELECTION);
+	isolate(c, true);
+	assert_int_equal(change(a, RAFT_PROMOTE, c->id), ERR_OK);
+	run(BEAT);
+	crash(a);
+	isolate(c, false);
+	assert_ptr_equal(leader_within(3 * ELECTION), b);
 }
 
-/* Encodes a configuration: roles of servers 1, 2, 3 ...; 'v', 'b' (standby), 's' (spare), '-' (not in it). */
-static struct raft_buffer members(const char *roles)
+static void a_node_that_was_cut_off_or_removed_disturbs_nobody(void **state)
 {
-	static const char *const addresses[] = { "one", "two", "three", "four" };
-	struct raft_configuration configuration;
-	struct raft_buffer bytes;
+	(void)state;
+	group(1, 5);
+	uint64_t term = a->promise.term;
+	assert_int_equal(change(a, RAFT_REMOVE, b->id), ERR_OK);
+	isolate(c, true);
+	run(10 * ELECTION);
+	isolate(c, false);
+	run(10 * ELECTION);
+	assert_true(leads(a) && a->promise.term == term && c->applied == a->last);
+}
 
-	raft_configuration_init(&configuration);
-	for (size_t i = 0; roles[i]; i++) {
-		int role = roles[i] == 'v' ? RAFT_VOTER : roles[i] == 'b' ? RAFT_STANDBY : RAFT_SPARE;
-		if (roles[i] != '-')
-			assert_int_equal(raft_configuration_add(&configuration, i + 1, addresses[i], role), 0);
+static void a_leader_that_hears_nobody_makes_way(void **state)
+{
+	(void)state;
+	group(1, 3);
+	w.cut[b->id][a->id] = w.cut[c->id][a->id] = true;
+	run(ELECTION + 2 * BEAT);
+	assert_int_equal(submit(a), ERR_UNAVAILABLE);
+	assert_non_null(leader_within(8 * ELECTION));
+}
+
+static void a_node_that_has_just_started_elects_nobody(void **state)
+{
+	(void)state;
+	group(1, 3);
+	w.cut[a->id][c->id] = true;
+	run(3 * ELECTION);
+	isolate(a, true);
+	crash(b);
+	start(b);
+	run(ELECTION - 1);
+	assert_false(leads(c));
+	assert_non_null(leader_within(4 * ELECTION));
+}
+
+static void a_damaged_log_elects_nobody_who_has_less_than_it_had_and_is_mended(void **state)
+{
+	(void)state;
+	group(1, 3);
+	crash(c);
+	commit(3);
+	crash(b);
+	damage(b, b->durable - 3);
+	start(b);
+	run(4 * BEAT);
+	assert_true(leads(a) && b->durable == a->last && b->promise.doubt.index == 0);
+	crash(a);
+	crash(b);
+	run(BEAT);
+	damage(b, b->durable - 3);
+	start(b);
+	start(c);
+	assert_null(leader_within(20 * ELECTION));
+	start(a);
+	assert_ptr_equal(leader_within(3 * ELECTION), a);
+}
+
+static void no_timeout_is_waited_for_after_a_transfer_or_a_sure_death(void **state)
+{
+	(void)state;
+	for (uint64_t seed = 1; seed <= 100; seed++) {
+		group(seed, 3);
+		assert_int_equal(submit(a), ERR_OK);
+		assert_int_equal(raft_node_transfer(a->raft, clock_of(a), c->id), ERR_OK);
+		assert_int_equal(submit(a), ERR_UNAVAILABLE);
+		run(3 * BEAT);
+		assert_ptr_equal(leader_within(1), c);
+		crash(c);
+		run(2);
+		tell_gone(c);
+		HOLDS(leader_within(ELECTION / 2) != NULL);
 	}
-	assert_int_equal(raft_configuration_encode(&configuration, &bytes), 0);
-	raft_configuration_close(&configuration);
-	return bytes;
 }
 
-/* Starts on a log whose first entry is this configuration, followed by `commands` entries of term 1. */
-static void start_on(struct raft_node *node, const char *roles, uint64_t term, unsigned commands)
+static void a_transfer_to_a_dead_node_is_given_up(void **state)
 {
-	struct raft_entry entries[LOG_MAX] = { { .term = 1, .type = RAFT_CHANGE, .buf = members(roles) } };
-
-	for (unsigned i = 0; i < commands; i++)
-		entries[i + 1] = (struct raft_entry){ .term = 1, .type = RAFT_COMMAND };
-	struct raft_node_start start = {
-		.term = term, .start_index = 1, .entries = entries, .count = commands + 1,
-	};
-	assert_int_equal(raft_node_start(node, 1000, &start), 0);
-	raft_free(entries[0].buf.base);
-}
-
-static struct raft_entry command(uint64_t term)
-{
-	static char body[8];
-
-	return (struct raft_entry){ .term = term, .type = RAFT_COMMAND, .buf = { body, sizeof body } };
-}
-
-static struct raft_entry change(uint64_t term, const char *roles)
-{
-	return (struct raft_entry){ .term = term, .type = RAFT_CHANGE, .buf = members(roles) };
-}
-
-struct append { uint64_t term, prev, prev_term, commit; };
-
-static int append(struct raft_node *node, struct append m, struct raft_entry *entries, unsigned count)
-{
-	struct raft_message message = {
-		.type = RAFT_APPEND_ENTRIES, .server_id = 2, .server_address = "two",
-		.append_entries = {
-			.version = 1, .term = m.term, .prev_log_index = m.prev, .prev_log_term = m.prev_term,
-			.leader_commit = m.commit, .entries = entries, .n_entries = count,
-		},
-	};
-	int res = raft_node_receive(node, 2000, &message);
-
-	for (unsigned i = 0; i < count; i++)
-		if (entries[i].type == RAFT_CHANGE)
-			raft_free(entries[i].buf.base);
-	return res;
-}
-
-static void win_election(struct raft_node *node, struct seen *s)
-{
-	raft_set_pre_vote(raft_node_raft(node), false);
-	assert_int_equal(raft_node_tick(node, 10000), 0);
-	uint64_t term = raft_node_term(node);
-	assert_int_equal(s->term, term);
-	struct raft_message message = {
-		.type = RAFT_REQUEST_VOTE_RESULT, .server_id = 2, .server_address = "two",
-		.request_vote_result = { .version = 2, .term = term, .vote_granted = true },
-	};
-	assert_int_equal(raft_node_receive(node, 10001, &message), 0);
-	assert_true(raft_node_leads(node));
-}
-
-static void acknowledge(struct raft_node *node, uint64_t id, uint64_t index)
-{
-	struct raft_message message = {
-		.type = RAFT_APPEND_ENTRIES_RESULT, .server_id = id, .server_address = id == 2 ? "two" : "three",
-		.append_entries_result = { .version = 1, .term = raft_node_term(node), .last_log_index = index },
-	};
-	assert_int_equal(raft_node_receive(node, 10002, &message), 0);
-}
-
-/* ---- ONEV ---- */
-
-static void test_a_sole_voter_takes_a_new_durable_term_before_it_leads(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-
 	(void)state;
-	start_on(node, "v", 5, 3);
-	assert_true(raft_node_leads(node));
-	assert_int_equal(raft_node_term(node), 6);
-	assert_int_equal(s.term, 6);
-	assert_int_equal(s.vote, 1);
-	assert_int_equal(s.hard_states, 1);
-	assert_int_equal(s.order[0], 'h'); /* durable before anything else is asked for */
-	raft_node_free(node);
+	group(1, 3);
+	crash(c);
+	assert_int_equal(raft_node_transfer(a->raft, clock_of(a), c->id), ERR_OK);
+	run(ELECTION + BEAT);
+	commit(1);
 }
 
-static void test_a_follower_that_becomes_the_only_voter_does_not_lead_in_its_old_term(void **state)
+static void no_change_is_made_that_would_stop_the_group(void **state)
 {
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-
 	(void)state;
-	start_on(node, "vv", 1, 0);
-	struct raft_entry entries[] = { change(1, "vb") };
-	assert_int_equal(append(node, (struct append){ 1, 1, 1, 1 }, entries, 1), 0);
-	assert_int_equal(raft_node_persisted(node, 2001, 2), 0);
-	assert_true(raft_node_must_restart(node));
-	assert_int_equal(raft_node_tick(node, 60000), 0);
-	assert_false(raft_node_leads(node));
-	raft_node_free(node);
+	group(1, 3);
+	assert_int_equal(change(b, RAFT_ADD, 4), ERR_UNAVAILABLE);
+	assert_int_equal(change(a, RAFT_REMOVE, a->id), ERR_INVALID_INPUT);
+	assert_int_equal(change(a, RAFT_REMOVE, 4), ERR_NOT_FOUND);
+	assert_int_equal(change(a, RAFT_ADD, b->id), ERR_EXISTS);
+	assert_int_equal(change(a, RAFT_PROMOTE, b->id), ERR_EXISTS);
+	assert_int_equal(change(a, RAFT_ADD, node_add()->id), ERR_OK);
+	assert_int_equal(change(a, RAFT_REMOVE, c->id), ERR_AGAIN); /* one at a time */
+	run(BEAT);
+	assert_int_equal(change(a, RAFT_PROMOTE, 4), ERR_AGAIN); /* it is not there */
+	crash(c);
+	run(2 * ELECTION);
+	assert_int_equal(change(a, RAFT_REMOVE, b->id), ERR_AGAIN);
+	assert_int_equal(change(a, RAFT_REMOVE, c->id), ERR_OK);
+	run(BEAT);
+	commit(1);
 }
 
-/* ---- CLAMP, TRIM ---- */
-
-/* Either guard is enough here: the library would take min(leader_commit, prev + n) = 2 over its own 6. */
-static void test_the_commit_index_never_moves_backwards(void **state)
+static void nonsense_is_dropped_and_another_history_stops_the_node(void **state)
 {
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-
 	(void)state;
-	start_on(node, "vvv", 1, 5);
-	assert_int_equal(append(node, (struct append){ 1, 6, 1, 6 }, NULL, 0), 0);
-	assert_int_equal(raft_node_commit(node), 6);
-	assert_int_equal(append(node, (struct append){ 1, 2, 1, 9 }, NULL, 0), 0);
-	assert_int_equal(raft_node_commit(node), 6);
-	raft_node_free(node);
-}
-
-static void test_the_commit_index_stays_within_what_a_message_has_shown(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-
-	(void)state;
-	start_on(node, "vvv", 1, 5);
-	struct raft_entry entries[] = { command(1) };
-	assert_int_equal(append(node, (struct append){ 1, 2, 1, 100 }, entries, 1), 0);
-	assert_int_equal(raft_node_commit(node), 3);
-	raft_node_free(node);
-}
-
-static void test_a_message_that_reaches_below_a_compaction_appends_only_what_is_new(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-	struct raft_buffer configuration = members("vvv");
-
-	(void)state;
-	start_on(node, "vvv", 1, 5);
-	assert_int_equal(append(node, (struct append){ 1, 6, 1, 6 }, NULL, 0), 0);
-	assert_int_equal(raft_node_snapshot(node, 2000, 6, 1, span_of(configuration.base, configuration.len), 0), 0);
-	raft_free(configuration.base);
-	struct raft_entry entries[8] = { change(1, "vvv") };
-	for (int i = 1; i < 8; i++)
-		entries[i] = command(1);
-	unsigned before = s.entries_calls;
-	assert_int_equal(append(node, (struct append){ 1, 0, 0, 6 }, entries, 8), 0);
-	assert_int_equal(s.entries_calls, before + 1);
-	assert_int_equal(s.entries_index, 7);
-	assert_int_equal(s.entries_count, 2);
-	assert_int_equal(raft_node_commit(node), 6);
-	raft_node_free(node);
-}
-
-static void test_a_heartbeat_below_a_compaction_is_answered_with_success(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-	struct raft_buffer configuration = members("vvv");
-
-	(void)state;
-	start_on(node, "vvv", 1, 5);
-	assert_int_equal(append(node, (struct append){ 1, 6, 1, 6 }, NULL, 0), 0);
-	assert_int_equal(raft_node_snapshot(node, 2000, 6, 1, span_of(configuration.base, configuration.len), 0), 0);
-	raft_free(configuration.base);
-	assert_int_equal(append(node, (struct append){ 1, 3, 1, 6 }, NULL, 0), 0);
-	assert_int_equal(s.message.type, RAFT_APPEND_ENTRIES_RESULT);
-	assert_int_equal(s.message.append_entries_result.rejected, 0);
-	assert_int_equal(s.message.append_entries_result.last_log_index, 6);
-	raft_node_free(node);
-}
-
-/* ---- SPLIT ---- */
-
-static void test_a_change_inside_a_message_is_booked_at_its_own_index(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-
-	(void)state;
-	start_on(node, "vvv", 1, 0);
-	struct raft_entry entries[] = { command(1), command(1), change(1, "vvvs"), command(1) };
-	assert_int_equal(append(node, (struct append){ 1, 1, 1, 1 }, entries, 4), 0);
-	assert_int_equal(raft_node_raft(node)->configuration_uncommitted_index, 4);
-	assert_int_equal(raft_node_raft(node)->configuration.n, 4);
-	assert_int_equal(s.last, 5);
-	raft_node_free(node);
-}
-
-static void test_an_overwritten_change_inside_a_message_is_rolled_back(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-
-	(void)state;
-	start_on(node, "vvv", 1, 0);
-	struct raft_entry entries[] = { command(1), command(1), change(1, "vvvs") };
-	assert_int_equal(append(node, (struct append){ 1, 1, 1, 1 }, entries, 3), 0);
-	assert_int_equal(raft_node_persisted(node, 2001, 4), 0);
-	struct raft_entry newer[] = { command(2) };
-	assert_int_equal(append(node, (struct append){ 2, 3, 1, 1 }, newer, 1), 0);
-	assert_int_equal(raft_node_raft(node)->configuration_uncommitted_index, 0);
-	assert_int_equal(raft_node_raft(node)->configuration.n, 3);
-	assert_int_equal(s.last, 4);
-	assert_int_equal(s.log[4].term, 2);
-	raft_node_free(node);
-}
-
-static void test_a_second_change_records_the_first_as_committed(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-
-	(void)state;
-	start_on(node, "vvv", 1, 0);
-	struct raft_entry entries[] = { change(1, "vvvs"), command(1), change(1, "vvvb") };
-	assert_int_equal(append(node, (struct append){ 1, 1, 1, 1 }, entries, 3), 0);
-	struct raft *raft = raft_node_raft(node);
-	assert_int_equal(raft->configuration_committed_index, 2);
-	assert_int_equal(raft->configuration_committed.servers[3].role, RAFT_SPARE);
-	assert_int_equal(raft->configuration_uncommitted_index, 4);
-	/* A rollback now gives the first change, not the configuration before it. */
-	struct raft_entry newer[] = { command(2) };
-	assert_int_equal(append(node, (struct append){ 2, 3, 1, 1 }, newer, 1), 0);
-	assert_int_equal(raft->configuration.n, 4);
-	assert_int_equal(raft->configuration.servers[3].role, RAFT_SPARE);
-	raft_node_free(node);
-}
-
-/* ---- BARRIER ---- */
-
-static void test_a_new_leader_proposes_a_barrier_and_changes_nothing_before_it_is_committed(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-	struct raft_node_member newcomer = { .id = 4, .address = "four" };
-
-	(void)state;
-	start_on(node, "vvv", 1, 0); /* nothing uncommitted: the library alone would propose nothing */
-	win_election(node, &s);
-	assert_int_equal(s.log[2].type, RAFT_BARRIER);
-	assert_int_equal(s.log[2].term, raft_node_term(node));
-	assert_int_equal(raft_node_change(node, 10001, RAFT_NODE_ADD, &newcomer), RAFT_CANTCHANGE);
-	assert_int_equal(raft_node_persisted(node, 10001, 2), 0);
-	assert_int_equal(raft_node_change(node, 10001, RAFT_NODE_ADD, &newcomer), RAFT_CANTCHANGE);
-	acknowledge(node, 2, 2);
-	assert_int_equal(raft_node_commit(node), 2);
-	assert_int_equal(raft_node_change(node, 10003, RAFT_NODE_ADD, &newcomer), 0);
-	assert_int_equal(s.log[3].type, RAFT_CHANGE);
-	raft_node_free(node);
-}
-
-/* ---- VOTE ---- */
-
-static void test_a_standby_grants_its_vote_because_the_candidate_may_know_it_as_a_voter(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-
-	(void)state;
-	start_on(node, "bvv", 1, 0);
-	struct raft_message message = {
-		.type = RAFT_REQUEST_VOTE, .server_id = 2, .server_address = "two",
-		.request_vote = { .version = 2, .term = 2, .candidate_id = 2, .last_log_index = 5, .last_log_term = 1 },
-	};
-	assert_int_equal(raft_node_receive(node, 2000, &message), 0);
-	assert_int_equal(s.message.type, RAFT_REQUEST_VOTE_RESULT);
-	assert_true(s.message.request_vote_result.vote_granted);
-	assert_int_equal(s.term, 2);
-	assert_int_equal(s.vote, 2);
-	const char *hard = strchr(s.order, 'h');
-	assert_non_null(hard);
-	assert_true(hard < strchr(s.order, 'm')); /* durable before it is sent */
-	assert_int_equal(raft_node_raft(node)->configuration.servers[0].role, RAFT_STANDBY);
-	raft_node_free(node);
-}
-
-static void test_a_server_outside_its_own_configuration_grants_its_vote_once(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-
-	(void)state;
-	start_on(node, "-vv", 1, 0);
-	struct raft_message message = {
-		.type = RAFT_REQUEST_VOTE, .server_id = 2, .server_address = "two",
-		.request_vote = { .version = 2, .term = 2, .candidate_id = 2, .last_log_index = 5, .last_log_term = 1 },
-	};
-	assert_int_equal(raft_node_receive(node, 2000, &message), 0);
-	assert_true(s.message.request_vote_result.vote_granted);
-	message.server_id = message.request_vote.candidate_id = 3;
-	message.server_address = "three";
-	assert_int_equal(raft_node_receive(node, 2000, &message), 0);
-	assert_false(s.message.request_vote_result.vote_granted);
-	assert_int_equal(raft_node_raft(node)->configuration.n, 2);
-	raft_node_free(node);
-}
-
-/* ---- OPS ---- */
-
-static void lead_committed(struct raft_node *node, struct seen *s, const char *roles)
-{
-	start_on(node, roles, 1, 0);
-	win_election(node, s);
-	assert_int_equal(raft_node_persisted(node, 10001, 2), 0);
-	acknowledge(node, 2, 2);
-	assert_int_equal(raft_node_commit(node), 2);
-}
-
-static void test_the_leader_refuses_changes_of_itself(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-	struct raft_node_member self = { .id = 1, .role = RAFT_STANDBY };
-
-	(void)state;
-	lead_committed(node, &s, "vvv");
-	assert_int_equal(raft_node_change(node, 10003, RAFT_NODE_REMOVE, &self), RAFT_BADID);
-	assert_int_equal(raft_node_change(node, 10003, RAFT_NODE_ASSIGN, &self), RAFT_BADID);
-	assert_int_equal(s.last, 2);
-	raft_node_free(node);
-}
-
-static void test_the_leader_keeps_two_voters_and_makes_no_spares(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-	struct raft_node_member two = { .id = 2, .role = RAFT_STANDBY }, three = { .id = 3, .role = RAFT_SPARE };
-	struct raft_node_member stranger = { .id = 9, .role = RAFT_VOTER };
-
-	(void)state;
-	lead_committed(node, &s, "vvb");
-	assert_int_equal(raft_node_change(node, 10003, RAFT_NODE_ASSIGN, &two), RAFT_BADROLE);
-	assert_int_equal(raft_node_change(node, 10003, RAFT_NODE_REMOVE, &two), RAFT_BADROLE);
-	assert_int_equal(raft_node_change(node, 10003, RAFT_NODE_ASSIGN, &three), RAFT_BADROLE);
-	assert_int_equal(raft_node_change(node, 10003, RAFT_NODE_ASSIGN, &stranger), RAFT_BADID);
-	assert_int_equal(s.last, 2);
-	raft_node_free(node);
-}
-
-static void test_one_change_at_a_time(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-	struct raft_node_member four = { .id = 4, .address = "four" }, again = { .id = 3, .role = RAFT_STANDBY };
-
-	(void)state;
-	lead_committed(node, &s, "vvv");
-	assert_int_equal(raft_node_change(node, 10003, RAFT_NODE_ADD, &four), 0);
-	assert_int_equal(raft_node_change(node, 10003, RAFT_NODE_ASSIGN, &again), RAFT_CANTCHANGE);
-	assert_int_equal(raft_node_persisted(node, 10004, 3), 0);
-	acknowledge(node, 2, 3);
-	struct raft_buffer configuration = members("vvvs");
-	assert_int_equal(raft_node_configured(node, 10005, 3, span_of(configuration.base, configuration.len)), 0);
-	raft_free(configuration.base);
-	assert_int_equal(raft_node_change(node, 10006, RAFT_NODE_ADD, &four), RAFT_DUPLICATEID);
-	assert_int_equal(raft_node_change(node, 10006, RAFT_NODE_ASSIGN, &again), 0);
-	raft_node_free(node);
-}
-
-/* ---- TIMER ---- */
-
-static void test_the_timer_never_stands_in_the_past(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-
-	(void)state;
-	lead_committed(node, &s, "vvb");
-	/* As a leader of another version might: server 3 becomes a spare, which is never sent anything again. */
-	struct raft_entry entry = change(raft_node_term(node), "vvs");
-	entry.batch = entry.buf.base;
-	struct raft_event event = {
-		.time = 10003, .type = RAFT_SUBMIT, .capacity = UINT16_MAX, .submit = { &entry, 1 },
-	};
-	struct raft_update update;
-	assert_int_equal(raft_step(raft_node_raft(node), &event, &update), 0);
-	raft_free(entry.buf.base);
-	for (uint64_t now = 10100; now < 13000; now += 100) {
-		acknowledge(node, 2, 3);
-		assert_int_equal(raft_node_tick(node, now), 0);
-		assert_true(raft_node_timeout(node) > now);
+	group(1, 3);
+	uint64_t term = a->promise.term;
+	struct raft_message m = { RAFT_APPEND, .from = a->id, .to = b->id, .term = term, .place = { a->last, term } };
+	const struct raft_entry bad[] = { { RAFT_COMMAND, .term = term + 1 }, { RAFT_COMMAND, .term = term - 1 }, { RAFT_CHANGE, .term = term } };
+	for (size_t i = 0; i < COUNT_OF(bad); i++) {
+		m.entry = bad[i];
+		assert_true(raft_node_receive(b->raft, clock_of(b), &m));
+		assert_int_equal(b->writes, 0);
 	}
-	raft_node_free(node);
+	m.entry.type = RAFT_NO_ENTRY;
+	m.term = m.place.term = term + 1;
+	assert_false(raft_node_receive(b->raft, clock_of(b), &m));
 }
 
-/* ---- the rest of the contract ---- */
-
-static void test_entries_are_asked_for_before_the_commit_that_covers_them(void **state)
+static void members_of_the_first_release_are_read_and_no_part_of_them(void **state)
 {
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-
+	uint8_t bytes[] = { 1, 1, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 'n', 'o', 'd', 'e', 0, 1, 0 };
+	struct raft_members members;
 	(void)state;
-	start_on(node, "vvv", 1, 0);
-	memset(s.order, 0, sizeof s.order);
-	struct raft_entry entries[] = { command(1) };
-	assert_int_equal(append(node, (struct append){ 1, 1, 1, 2 }, entries, 1), 0);
-	assert_string_equal(s.order, "ec");
-	raft_node_free(node);
-}
-
-static void test_malformed_messages_are_dropped(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-
-	(void)state;
-	start_on(node, "vvv", 1, 0);
-	struct raft_entry bad_term[] = { command(0) }, future[] = { command(9) };
-	struct raft_entry bad_change[] = { { .term = 1, .type = RAFT_CHANGE } };
-	unsigned messages = s.messages;
-	assert_int_equal(append(node, (struct append){ 1, 0, 7, 0 }, NULL, 0), 0);
-	assert_int_equal(append(node, (struct append){ 1, 5, 0, 0 }, NULL, 0), 0);
-	assert_int_equal(append(node, (struct append){ 1, 1, 1, 0 }, bad_term, 1), 0);
-	assert_int_equal(append(node, (struct append){ 1, 1, 1, 0 }, future, 1), 0);
-	assert_int_equal(append(node, (struct append){ 1, 1, 1, 0 }, bad_change, 1), 0);
-	assert_int_equal(s.messages, messages);
-	assert_int_equal(s.entries_calls, 0);
-	raft_node_free(node);
-}
-
-static void test_a_conflict_with_what_is_committed_stops_the_node(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-
-	(void)state;
-	start_on(node, "vvv", 1, 5);
-	assert_int_equal(append(node, (struct append){ 1, 4, 1, 4 }, NULL, 0), 0);
-	struct raft_node_start start = { .term = 1 };
-	(void)start;
-	/* The leader claims another term for an entry at our commit index. */
-	assert_int_equal(append(node, (struct append){ 3, 4, 3, 4 }, NULL, 0), RAFT_SHUTDOWN);
-	assert_int_equal(append(node, (struct append){ 3, 6, 1, 4 }, NULL, 0), RAFT_SHUTDOWN);
-	raft_node_free(node);
-}
-
-static void test_a_snapshot_is_installed_once_and_acknowledged(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-	struct raft_buffer encoded = members("vvv");
-	struct raft_configuration configuration;
-
-	(void)state;
-	start_on(node, "vvv", 1, 0);
-	assert_int_equal(raft_configuration_decode(&encoded, &configuration), 0);
-	char data[3] = "abc";
-	struct raft_message message = {
-		.type = RAFT_INSTALL_SNAPSHOT, .server_id = 2, .server_address = "two",
-		.install_snapshot = { .version = 0, .term = 1, .last_index = 9, .last_term = 1, .conf = configuration,
-				      .conf_index = 1, .data = { data, sizeof data } },
-	};
-	assert_int_equal(raft_node_receive(node, 2000, &message), 0);
-	assert_int_equal(s.installs, 1);
-	assert_int_equal(s.install_index, 9);
-	assert_int_equal(raft_node_receive(node, 2000, &message), 0);
-	assert_int_equal(s.installs, 1);
-	struct raft_snapshot_metadata metadata = {
-		.index = 9, .term = 1, .configuration = configuration, .configuration_index = 1,
-	};
-	assert_int_equal(raft_node_installed(node, 2001, &metadata), 0);
-	assert_int_equal(raft_node_commit(node), 9);
-	assert_int_equal(s.message.append_entries_result.last_log_index, 9);
-	raft_configuration_close(&configuration);
-	raft_free(encoded.base);
-	raft_node_free(node);
-}
-
-static void test_a_log_that_does_not_start_with_its_members_is_refused(void **state)
-{
-	struct seen s;
-	struct raft_node *node = new_node(&s);
-	struct raft_entry entries[] = { command(1) };
-	struct raft_node_start start = { .term = 1, .start_index = 1, .entries = entries, .count = 1 };
-
-	(void)state;
-	assert_int_equal(raft_node_start(node, 1000, &start), RAFT_CORRUPT);
-	raft_node_free(node);
+	for (size_t len = 0; len <= sizeof bytes; len++)
+		assert_int_equal(members_decode(span_of(bytes, len), &members), len >= 23);
+	assert_true(members.count == 1 && members_vote(&members, 1));
+	bytes[22] = 0;
+	assert_false(members_decode(span_of(bytes, sizeof bytes), &members));
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_a_sole_voter_takes_a_new_durable_term_before_it_leads),
-		cmocka_unit_test(test_a_follower_that_becomes_the_only_voter_does_not_lead_in_its_old_term),
-		cmocka_unit_test(test_the_commit_index_never_moves_backwards),
-		cmocka_unit_test(test_the_commit_index_stays_within_what_a_message_has_shown),
-		cmocka_unit_test(test_a_message_that_reaches_below_a_compaction_appends_only_what_is_new),
-		cmocka_unit_test(test_a_heartbeat_below_a_compaction_is_answered_with_success),
-		cmocka_unit_test(test_a_change_inside_a_message_is_booked_at_its_own_index),
-		cmocka_unit_test(test_an_overwritten_change_inside_a_message_is_rolled_back),
-		cmocka_unit_test(test_a_second_change_records_the_first_as_committed),
-		cmocka_unit_test(test_a_new_leader_proposes_a_barrier_and_changes_nothing_before_it_is_committed),
-		cmocka_unit_test(test_a_standby_grants_its_vote_because_the_candidate_may_know_it_as_a_voter),
-		cmocka_unit_test(test_a_server_outside_its_own_configuration_grants_its_vote_once),
-		cmocka_unit_test(test_the_leader_refuses_changes_of_itself),
-		cmocka_unit_test(test_the_leader_keeps_two_voters_and_makes_no_spares),
-		cmocka_unit_test(test_one_change_at_a_time),
-		cmocka_unit_test(test_the_timer_never_stands_in_the_past),
-		cmocka_unit_test(test_entries_are_asked_for_before_the_commit_that_covers_them),
-		cmocka_unit_test(test_malformed_messages_are_dropped),
-		cmocka_unit_test(test_a_conflict_with_what_is_committed_stops_the_node),
-		cmocka_unit_test(test_a_snapshot_is_installed_once_and_acknowledged),
-		cmocka_unit_test(test_a_log_that_does_not_start_with_its_members_is_refused),
+		cmocka_unit_test(the_only_voter_leads_at_once_in_a_new_term),
+		cmocka_unit_test(an_entry_takes_one_round_trip_and_is_sent_once_also_after_lost_heartbeats),
+		cmocka_unit_test(the_longest_log_is_elected_although_it_has_missed_terms),
+		cmocka_unit_test(a_standby_that_has_not_heard_of_its_promotion_votes),
+		cmocka_unit_test(a_node_that_was_cut_off_or_removed_disturbs_nobody),
+		cmocka_unit_test(a_leader_that_hears_nobody_makes_way),
+		cmocka_unit_test(a_node_that_has_just_started_elects_nobody),
+		cmocka_unit_test(a_damaged_log_elects_nobody_who_has_less_than_it_had_and_is_mended),
+		cmocka_unit_test(no_timeout_is_waited_for_after_a_transfer_or_a_sure_death),
+		cmocka_unit_test(a_transfer_to_a_dead_node_is_given_up),
+		cmocka_unit_test(no_change_is_made_that_would_stop_the_group),
+		cmocka_unit_test(nonsense_is_dropped_and_another_history_stops_the_node),
+		cmocka_unit_test(members_of_the_first_release_are_read_and_no_part_of_them),
 	};
-	return cmocka_run_group_tests(tests, NULL, NULL);
+	return cmocka_run_group_tests(tests, NULL, world_end);
 }
