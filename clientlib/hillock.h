@@ -111,6 +111,7 @@ struct hlk_options {
 	/* Another client of this thread. The new one takes one descriptor instead of four, and shares its buffers. All that are beside each other
 	 * have one hlk_fd; processing one processes all, and a callback of one is a callback of all. They are closed in any order. */
 	struct hlk *beside;
+	bool this_node;         /* of a cluster: stays with the node that answers, for hlk_cluster_show, hlk_stats and hlk_node_reload alone */
 };
 
 /* Makes a client and starts to connect; does not wait. 0, or HLK_INVALID_INPUT (text in *error) with *out NULL. */
@@ -715,9 +716,6 @@ struct hlk_block_row { const char *pattern, *reason; uint64_t since_ms, until_ms
 typedef void hlk_block_fn(const struct hlk_block_row *row, void *ctx);
 HLK_API int hlk_worker_blocked(struct hlk *c, hlk_block_fn *each, void *ctx);
 HLK_API int hlk_stats(struct hlk *c, hlk_stat_fn *each, void *ctx);
-/* The broker reads certificates and settings again; no good: it keeps what it has. text: what was taken over, what waits for a restart. */
-HLK_API int hlk_node_reload(struct hlk *c);
-HLK_API int hlk_node_reload_text(struct hlk *c, char *text, size_t size);
 HLK_API int hlk_checkpoint(struct hlk *c);
 
 /* ---------------------------------------------------------------- schedules (blocking, as administration) */
@@ -790,6 +788,7 @@ HLK_API const char *hlk_version(void); /* "0.1.0" */
 }
 #endif
 #include "hillock_tasks.h"
+#include "hillock_cluster.h"
 #include "hillock_access.h"
 #include "hillock_blob.h"
 #include "hillock_types.h"

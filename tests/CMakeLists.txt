@@ -142,7 +142,8 @@ else()
   set(sim_seeds 1..20)
 endif()
 add_test(NAME sim_broker COMMAND sim_broker --seeds ${sim_seeds} --twice 2)
-set_tests_properties(sim_broker PROPERTIES LABELS sim)
+add_test(NAME sim_cluster COMMAND sim_broker --nodes 3 --seeds 1..4 --twice 1)
+set_tests_properties(sim_broker sim_cluster PROPERTIES LABELS sim)
 
 # Not a test: what a task costs the broker, on the same world. docs/benchmarks.md says how to read it.
 add_executable(broker_cost cost/main.c $<TARGET_OBJECTS:hillock_wire>)
@@ -155,6 +156,10 @@ add_executable(kill9 e2e/kill9.c ${client_objects})
 target_link_libraries(kill9 PRIVATE Threads::Threads ${CLIENT_TLS_LIBRARIES})
 add_test(NAME kill9 COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/e2e/in_tempdir.sh $<TARGET_FILE:kill9> $<TARGET_FILE:hillockd> @DIR@ --runs 2)
 set_tests_properties(kill9 PROPERTIES LABELS e2e)
+
+# The clients of e2e/cluster_faults.py.
+add_executable(cluster_ledger e2e/cluster_ledger.c ${client_objects})
+target_link_libraries(cluster_ledger PRIVATE Threads::Threads ${CLIENT_TLS_LIBRARIES})
 
 # Not a test: tools/bench/run_all.sh measures beside it. It must keep building, though.
 add_executable(idle_workers e2e/idle_workers.c ${client_objects})
@@ -188,7 +193,7 @@ set_tests_properties(cli PROPERTIES LABELS e2e)
 # Real processes on loopback: a client of its own in Python, the commands, the examples. Each program lists its tests.
 file(GLOB scenarios CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/e2e e2e/scenarios_*.py)
 list(FILTER scenarios EXCLUDE REGEX "_(tls|blobs_s3)\\.py$") # where those can run is said below
-foreach(program workers.py hostile.py store.py examples.py edges.py blobs_kill9.py attack.py conformance.py ${scenarios})
+foreach(program workers.py hostile.py store.py examples.py edges.py blobs_kill9.py attack.py conformance.py cluster_faults.py ${scenarios})
   get_filename_component(name ${program} NAME_WE)
   add_test(NAME e2e_${name} COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/e2e/${name}.py ${PROJECT_BINARY_DIR})
   set_tests_properties(e2e_${name} PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT 300

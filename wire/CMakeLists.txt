@@ -2,12 +2,13 @@
 find_program(FLATC flatc REQUIRED NO_CACHE)
 set(generated ${CMAKE_CURRENT_BINARY_DIR}/generated)
 add_custom_command(
-  OUTPUT ${generated}/hillock_generated.h
+  OUTPUT ${generated}/hillock_generated.h ${generated}/node_generated.h
   COMMAND ${FLATC} --cpp --cpp-std c++11 -o ${generated} ${CMAKE_CURRENT_SOURCE_DIR}/schema/hillock.fbs
-  DEPENDS schema/hillock.fbs)
+          ${CMAKE_CURRENT_SOURCE_DIR}/schema/node.fbs
+  DEPENDS schema/hillock.fbs schema/node.fbs)
 file(GLOB sources CONFIGURE_DEPENDS */*.c */*.cc)
 list(FILTER sources EXCLUDE REGEX "/tls/")
-add_library(hillock_wire OBJECT ${sources} ${generated}/hillock_generated.h)
+add_library(hillock_wire OBJECT ${sources} ${generated}/hillock_generated.h ${generated}/node_generated.h)
 set_target_properties(hillock_wire PROPERTIES C_VISIBILITY_PRESET hidden) # libhillock.so exports its own interface only
 target_include_directories(hillock_wire SYSTEM PRIVATE ${generated})
 # Optimised in every build: unoptimised, the unused parts of the library would ask for the run time after all.

@@ -5,6 +5,7 @@
  * 1. A REPLY stays under LIMIT_META_BYTES: lists are cut and say where to go on (next), payloads are cut at PEEK_BYTES.
  * 2. A payload that has to be read from disk makes the request wait as a whole (ERR_AGAIN), a bounded number of times. */
 #include "admin.h"
+#include "broker/session/feature.h"
 #include "broker/work/block.h"
 #include "broker/blobs/blob_service.h"
 #include "broker/session/permit.h"
@@ -690,6 +691,13 @@ static enum err ask_blob(struct ask *a)
 	return admin_blob(a->c, a->m, a->correlation);
 }
 
+static enum err ask_cluster(struct ask *a)
+{
+	if (!a->s->config.cluster)
+		return fail(a, ERR_WRONG_STATE, "this broker is alone: its settings name no cluster");
+	return a->s->config.cluster->request(a->c, a->m, a->correlation);
+}
+
 static enum err (*const verbs[])(struct ask *a) = {
 	[VERB_TASK_SHOW] = ask_task_show, [VERB_TASK_LIST] = ask_task_list, [VERB_TASK_CANCEL] = each_task,
 	[VERB_TASK_RETRY] = each_task, [VERB_TASK_PEEK] = ask_task_peek,
@@ -717,7 +725,8 @@ static enum err (*const verbs[])(struct ask *a) = {
 	[VERB_REDRIVE_START] = ask_redrive, [VERB_REDRIVE_LIST] = ask_redrive, [VERB_REDRIVE_STOP] = ask_redrive,
 	[VERB_GROUP_LIST] = ask_group_list, [VERB_GROUP_SHOW] = ask_group_show, [VERB_GROUP_MEMBERS] = ask_group_members,
 	[VERB_GROUP_CANCEL] = ask_group_cancel,
-	[VERB_NODE_RELOAD] = ask_node_reload,
+	[VERB_NODE_RELOAD] = ask_node_reload, [VERB_CLUSTER_SHOW] = ask_cluster, [VERB_CLUSTER_ADD] = ask_cluster,
+	[VERB_CLUSTER_REMOVE] = ask_cluster, [VERB_CLUSTER_TRANSFER] = ask_cluster,
 	[VERB_PRINCIPAL_ADD] = ask_access, [VERB_PRINCIPAL_SET] = ask_access, [VERB_PRINCIPAL_REMOVE] = ask_access,
 	[VERB_PRINCIPAL_LIST] = ask_access, [VERB_TOKEN_ADD] = ask_access, [VERB_TOKEN_ROTATE] = ask_access,
 	[VERB_TOKEN_REMOVE] = ask_access, [VERB_TOKEN_LIST] = ask_access, [VERB_RULE_ADD] = ask_access,

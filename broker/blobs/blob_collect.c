@@ -126,7 +126,8 @@ static void swept(struct blob_job *job, enum err code)
 	d->sweeping = false;
 	d->due = true;
 	if (code == ERR_OK && !d->sweep_again) {
-		look_for_missing(d);
+		if (!shard_copies_blobs(d->s)) /* else they are on their way */
+			look_for_missing(d);
 		shard_note(d->s, SHARD_INFO, "blobs", "swept", "removed=%llu", (unsigned long long)d->totals.swept);
 		return;
 	}

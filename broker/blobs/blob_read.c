@@ -379,9 +379,14 @@ enum err blob_get(struct conn *c, const struct msg_blob_get *get)
 	memcpy(digest, m.digest.data, sizeof digest);
 	struct blob *b = d ? blobs_find(tasks_blobs(s->tasks), span_str(c->session->vnet), digest) : NULL;
 	struct blob_read *old = find(c->session, m.read);
+	enum err here = b && shard_copies_blobs(s) ? s->config.cluster->blob_here(s, b) : ERR_OK;
+	if (here == ERR_AGAIN)
+		return here;
 	if (old)
 		end(old);
-	if (!b || b->ending)
+	if (here != ERR_OK)
+		refuse(c, m.read, here, "blob %s is on nodes that do not answer now", blob_name(digest, name));
+	else if (!b || b->ending)
 		refuse(c, m.read, d ? ERR_NOT_FOUND : ERR_UNSUPPORTED, "there is no blob %s here", blob_name(digest, name));
 	else if (old)
 		refuse(c, m.read, ERR_INVALID_INPUT, "BLOB_GET.read: %u is in use", m.read);

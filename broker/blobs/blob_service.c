@@ -55,6 +55,14 @@ uint64_t desk_number(struct blob_desk *d)
 	return (uint64_t)d->s->epoch << 32 | ++d->counter;
 }
 
+uint64_t desk_decided(const struct blob_desk *d)
+{
+	uint64_t number = ((uint64_t)d->s->epoch << 32 | d->counter) + 1;
+	for (const struct upload *u = d->uploads; u; u = u->next)
+		number = MIN_OF(number, u->number);
+	return number;
+}
+
 bool desk_memory(const struct blob_desk *d, uint64_t bytes)
 {
 	return d->memory + d->promised + bytes <= d->s->config.blob_memory;
@@ -105,6 +113,8 @@ void blob_is_damaged(struct blob_desk *d, uint64_t number, const char *why)
 		return;
 	b->damaged = true;
 	d->totals.damaged++;
+	if (shard_copies_blobs(s))
+		s->config.cluster->blob_hurt(s, b);
 	shard_note(s, SHARD_ERROR, "blobs", "damaged", "blob=%s references=%llu why=%s", blob_name(b->digest, name),
 		   (unsigned long long)b->references, why);
 	sys_event(s, "blob.damaged", "\"digest\":\"%s\",\"references\":%llu,\"pins\":%u,\"why\":\"%s\"", name,

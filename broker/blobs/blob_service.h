@@ -12,7 +12,7 @@
 
 #include "wire/base/sha256.h"
 #include "broker/state/blob_index.h"
-#include "broker/session/session.h"
+#include "broker/session/feature.h"
 
 enum { BLOB_TURN_BYTES = 1 << 20, BLOB_QUEUED_BYTES = 256 << 10, BLOB_WINDOW_MAX = 4 << 20, BLOB_IDLE_MS = 600000, BLOB_SLOW_MS = 30000,
        BLOB_RETRY_MS = 1000, BLOB_LAST_READS = 8, BLOB_SESSION_READS = 32, BLOB_READS_MAX = 1024, BLOB_REMOVALS_MAX = 4096,
@@ -90,6 +90,7 @@ enum err admin_blob(struct conn *c, const struct msg_request *m, uint32_t correl
 
 /* ---- among its files ---- */
 
+uint64_t desk_decided(const struct blob_desk *d); /* no blob with a lower number is added any more */
 uint64_t desk_number(struct blob_desk *d);
 bool desk_memory(const struct blob_desk *d, uint64_t bytes); /* is there room for so much more? */
 uint64_t upload_bytes_coming(const struct blob_desk *d);      /* declared and not there yet */

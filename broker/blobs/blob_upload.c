@@ -193,9 +193,7 @@ static void finished(struct blob_job *job, enum err code)
 	if (!job_done(u, code))
 		return;
 	u->writer = NULL;
-	u->stage = UPLOAD_THERE;
-	if (u->over) /* its session has ended meanwhile */
-		remove_later(u->desk, &u->key);
+	u->stage = shard_copies_blobs(u->desk->s) ? UPLOAD_HERE : UPLOAD_THERE;
 }
 
 static struct blob_job *job_of(struct upload *u, void (*done)(struct blob_job *job, enum err code))
@@ -269,12 +267,16 @@ static void step(struct upload *u)
 		chunk_free(u);
 	}
 	if (u->over) {
+		if (u->stage == UPLOAD_HERE || u->stage == UPLOAD_THERE)
+			remove_later(d, &u->key);
 		if (!u->job_busy && !u->hashing && u->stage != UPLOAD_ADDING)
 			upload_free(u);
 		return;
 	}
 	if (u->ended && !u->first && !u->job_busy && u->stage < UPLOAD_FINISHING)
 		compare(u);
+	if (u->stage == UPLOAD_HERE && d->s->config.cluster->blob_spread(d->s, &u->key, u->offset))
+		u->stage = UPLOAD_THERE;
 	if (u->stage == UPLOAD_THERE && !u->over)
 		propose(u);
 }

@@ -14,6 +14,7 @@ enum upload_stage {
 	UPLOAD_OPEN,      /* takes bytes */
 	UPLOAD_DIRECT,    /* the client puts them into the store itself */
 	UPLOAD_FINISHING, /* the backend makes them durable, or looks at them */
+	UPLOAD_HERE,      /* durable on this node; the others take their copies */
 	UPLOAD_THERE,     /* durable; its record is to be proposed */
 	UPLOAD_ADDING,    /* the record is under way */
 	UPLOAD_STORED,

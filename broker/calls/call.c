@@ -211,6 +211,18 @@ static struct dir_service *service_called(const struct asking *a)
 	return name.len ? directory_service_get(a->s, a->vnet, name) : NULL;
 }
 
+/* Behind a change of leader they are on their way here. A call waits half its time for them at most. */
+static bool awaits_holders(const struct asking *a)
+{
+	const struct shard *s = a->s;
+	if (!shard_is_fresh(s) || !a->service || a->m->wait || s->clock.now_ms + SHARD_FRESH_MS >= s->fresh_ms + a->m->deadline_ms / 2)
+		return false;
+	for (struct chain_node *n = a->service->places.first; n; n = n->next)
+		if (holder_at(a, n))
+			return false;
+	return true;
+}
+
 enum err call_frame(struct conn *c, const struct msg_call *m, struct span payload, char text[128])
 {
 	struct shard *s = c->s;
@@ -230,6 +242,10 @@ enum err call_frame(struct conn *c, const struct msg_call *m, struct span payloa
 	size_t at = 0;
 	uint32_t i = 0;
 	judge_head(&a);
+	if (a.admits == ERR_OK && awaits_holders(&a)) {
+		directory_service_drop(s, a.service);
+		return ERR_AGAIN;
+	}
 	while (i < c->items_done)
 		at += m->sizes.at[i++];
 	for (uint64_t end = s->counters.looks_total + LOOKS_AT_ONCE; i < m->sizes.count && s->counters.looks_total < end; i++) {

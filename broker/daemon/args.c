@@ -13,6 +13,7 @@ static const char usage_text[] =
 	"usage: hillockd [options]        run the broker in the foreground\n"
 	"       hillockd fsck DIR         check a data directory, change nothing\n"
 	"       hillockd dump DIR         list the records of its log\n"
+	"       hillockd recover DIR      the majority of its cluster is lost for good: this directory goes on alone\n"
 	"\n"
 	"  --config FILE      settings (see --print-config); the options below win over it. -/PATH: where there is that file\n"
 	"  --data DIR         data directory; made where it does not exist\n"
@@ -113,7 +114,7 @@ static enum err take_command(struct args *args, int argc, char **argv, char text
 	if (optind == argc)
 		return ERR_OK;
 	args->command = argv[optind];
-	if (strcmp(args->command, "fsck") != 0 && strcmp(args->command, "dump") != 0) {
+	if (strcmp(args->command, "fsck") != 0 && strcmp(args->command, "dump") != 0 && strcmp(args->command, "recover") != 0) {
 		(void)snprintf(text, CONFIG_TEXT, "unknown command '%.100s'; see hillockd --help", args->command);
 		return ERR_INVALID_INPUT;
 	}

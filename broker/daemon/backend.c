@@ -56,10 +56,12 @@ uint32_t backend_paths(const struct config *c, char dirs[2][LIMIT_TEXT_BYTES], s
 	static const char *const trusted[] = { "/etc/ssl", "/usr/share/ca-certificates", "/usr/local/share/ca-certificates" };
 	uint32_t count = 0;
 	_Static_assert(COUNT_OF(resolver) + COUNT_OF(trusted) + 2 <= BACKEND_PATHS, "room for all");
-	if (c->blob_backend != CONFIG_BLOBS_S3)
+	if (c->blob_backend != CONFIG_BLOBS_S3 && c->cluster_count == 0) /* nodes look names up, too */
 		return 0;
 	for (size_t i = 0; i < COUNT_OF(resolver); i++)
 		out[count++] = (struct sandbox_path){ resolver[i], SANDBOX_READ };
+	if (c->blob_backend != CONFIG_BLOBS_S3)
+		return count;
 	for (size_t i = 0; i < COUNT_OF(trusted); i++)
 		out[count++] = (struct sandbox_path){ trusted[i], SANDBOX_READ };
 	const char *files[2] = { c->blob_s3_credentials, c->blob_s3_ca };

@@ -39,7 +39,7 @@ const struct config_key config_keys[] = {
 	{ "tls_key", CONFIG_STRING, AT(tls_key), 0, CONFIG_PATH, 0, "",
 	  "The private key of tls_cert, PEM, without a passphrase." },
 	{ "tls_ca", CONFIG_STRING, AT(tls_ca), 0, CONFIG_PATH, 0, "",
-	  "PEM file with the CAs whose certificates clients may show." },
+	  "PEM file with the CAs whose certificates clients, and other nodes of the cluster, may show." },
 	{ "tls_crl", CONFIG_STRING, AT(tls_crl), 0, CONFIG_PATH, 0, "",
 	  "PEM file with revocation lists: a list of every CA in the chain of a client, and the certificate of every CA\n"
 	  "that signed one in tls_ca. A list that has expired refuses everybody." },
@@ -56,6 +56,22 @@ const struct config_key config_keys[] = {
 	  "root and the broker's own user, over a unix socket, administer the broker without further credentials." },
 	{ "access_token", CONFIG_MS, AT(access_token_ms), 10 * SECOND, 30 * DAY, DEFAULT_ACCESS_TOKEN_MS, NULL,
 	  "How long an access token is good, at most. Clients renew theirs before that." },
+
+	{ "cluster", CONFIG_LIST, AT(cluster), 0, 0, 0, "",
+	  "The nodes of a cluster, this one among them, each NAME=tls://HOST[:4335]; empty: this broker is alone.\n"
+	  "They found it; only the first may bring a store. Later members change by 'hillock cluster', and this says where to dial." },
+	{ "cluster_key", CONFIG_STRING, AT(cluster_key), 0, CONFIG_PATH, 0, "",
+	  "File with a secret of at least 16 bytes, the same on all nodes. Whoever has it can read and change everything." },
+	{ "cluster_listen", CONFIG_STRING, AT(cluster_listen), 0, 0, 0, "",
+	  "Where other nodes dial: tls://HOST:PORT; empty: the address of this node in cluster." },
+	{ "cluster_advertise", CONFIG_STRING, AT(cluster_advertise), 0, 0, 0, "",
+	  "The URLs under which clients reach this node, with commas between them; empty: those of listen." },
+	{ "cluster_election", CONFIG_MS, AT(cluster_election_ms), 100, MINUTE, 500, NULL,
+	  "A leader that is silent for one to two times this is replaced. It must be the same on all nodes." },
+	{ "cluster_keep", CONFIG_SIZE, AT(cluster_keep_bytes), 0, 64 * GIB, GIB, NULL,
+	  "So much of the log is kept for a node that is away. One that has missed more copies what is alive instead." },
+	{ "cluster_plain", CONFIG_BOOL, AT(cluster_plain), 0, 1, 0, NULL,
+	  "Allow tcp:// between machines. Whoever is on the way can then read and change everything." },
 
 	{ "conns_max", CONFIG_INT, AT(conns_max), 1, 1000000, DEFAULT_CONNS_MAX, NULL,
 	  "Connections at a time; more are closed at once. The limit of open files is raised to fit." },
@@ -90,7 +106,8 @@ const struct config_key config_keys[] = {
 	{ "login_penalty_max", CONFIG_MS, AT(login_penalty_max_ms), SECOND, DAY, DEFAULT_LOGIN_PENALTY_MAX_MS, NULL,
 	  "... but never longer than this, which is also how long it takes until one of them is forgotten." },
 	{ "heartbeat", CONFIG_MS, AT(heartbeat_ms), 100, HOUR, DEFAULT_HEARTBEAT_MS, NULL,
-	  "A peer that was silent for this long is asked; silent for three times this, it is lost." },
+	  "A peer that was silent for this long is asked; silent for three times this, it is lost.\n"
+	  "Clients of a cluster ask after twice cluster_election, where that is less: they leave a frozen leader soon." },
 	{ "session_grace", CONFIG_MS, AT(session_grace_ms), 1, DAY, DEFAULT_GRACE_MS, NULL,
 	  "How long a session that lost its connection keeps its leases, so that its client can come back for them; from a start on, too." },
 	{ "frame_timeout", CONFIG_MS, AT(frame_timeout_ms), 100, HOUR, DEFAULT_FRAME_MS, NULL,
@@ -146,7 +163,7 @@ const struct config_key config_keys[] = {
 	{ "recent_max", CONFIG_INT, AT(recent_max), 0, 10000000, 100000, NULL,
 	  "Settled tasks without retention that 'hillock task show' still knows." },
 	{ "retained_max", CONFIG_INT, AT(retained_max), 1, 100000000, 1000000, NULL,
-	  "Settled tasks kept with their result; beyond it those that would end first go early." },
+	  "Settled tasks kept with their result; beyond it the vnet with the most gives up those that would end first." },
 	{ "cancel_grace", CONFIG_MS, AT(cancel_grace_ms), 0, DAY, 30 * SECOND, NULL,
 	  "A worker that does not answer a cancel within this time is overruled." },
 
@@ -224,14 +241,14 @@ const struct config_key *config_key_find(const char *name)
 	return NULL;
 }
 
-void config_listen_clear(struct config *c)
+void config_list_clear(struct config *c, const struct config_key *k)
 {
-	while (c->listen_count > 0)
-		free(c->listen[--c->listen_count]);
+	for (uint32_t *count = config_count(c, k); *count > 0;)
+		free(config_string(c, k)[--*count]);
 }
 
 /* What can be seen of an address without listening on it. */
-static bool listen_ok(const char *url)
+bool config_url_ok(const char *url)
 {
 	enum { UNIX_PATH_MAX_LEN = 107 };
 	if (strncmp(url, "unix://", 7) == 0)
@@ -269,15 +286,15 @@ static enum err set_text(struct config *c, const struct config_key *k, const cha
 		*config_string(c, k) = copy_text(value);
 		return ERR_OK;
 	}
-	if (!listen_ok(value)) {
+	if (config_string(c, k) == c->listen && !config_url_ok(value)) {
 		(void)snprintf(text, 256, "'%.100s' is not tcp://HOST:PORT, tls://HOST:PORT or unix://PATH", value);
 		return ERR_INVALID_INPUT;
 	}
-	if (c->listen_count == CONFIG_LISTEN_MAX) {
+	if (*config_count(c, k) == CONFIG_LISTEN_MAX) {
 		(void)snprintf(text, 256, "at most %d addresses", (int)CONFIG_LISTEN_MAX);
 		return ERR_INVALID_INPUT;
 	}
-	c->listen[c->listen_count++] = copy_text(value);
+	config_string(c, k)[(*config_count(c, k))++] = copy_text(value);
 	return ERR_OK;
 }
 
@@ -309,7 +326,7 @@ void config_init(struct config *c)
 		if (config_is_number(k)) {
 			ENSURE(k->def >= k->min && k->def <= k->max);
 			*config_number(c, k) = k->def;
-		} else {
+		} else if (k->type != CONFIG_LIST || k->def_text[0]) {
 			ENSURE(set_text(c, k, k->def_text, text) == ERR_OK);
 		}
 	}
@@ -317,8 +334,9 @@ void config_init(struct config *c)
 
 void config_free(struct config *c)
 {
-	config_listen_clear(c);
 	for (size_t index = 0; index < config_key_count; index++) {
+		if (config_keys[index].type == CONFIG_LIST)
+			config_list_clear(c, &config_keys[index]);
 		if (config_keys[index].type == CONFIG_STRING)
 			free(*config_string(c, &config_keys[index]));
 	}
@@ -332,7 +350,7 @@ enum err config_set(struct config *c, const char *key, const char *value, bool r
 	const struct config_key *k = config_key_find(key);
 	ENSURE(k != NULL);
 	if (k->type == CONFIG_LIST && replace)
-		config_listen_clear(c);
+		config_list_clear(c, k);
 	if (c->file && *config_line(c, k) != 0 && k->max == CONFIG_PATH && strcmp(*config_string(c, k), value) != 0)
 		config_warn(c, "%s:%u: %s = %s does not count: the command line says %s", c->file, *config_line(c, k), k->name,
 			    *config_string(c, k), value);
@@ -385,9 +403,9 @@ void config_print(struct config *c, FILE *out)
 			(void)fputc('\n', out);
 		} else {
 			(void)fprintf(out, "%s = {", k->name);
-			for (uint32_t i = 0; i < c->listen_count; i++) {
+			for (uint32_t i = 0; i < *config_count(c, k); i++) {
 				(void)fputs(i > 0 ? ", " : "", out);
-				print_quoted(c->listen[i], out);
+				print_quoted(config_string(c, k)[i], out);
 			}
 			(void)fputs("}\n", out);
 		}

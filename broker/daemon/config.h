@@ -34,6 +34,12 @@ struct config {
 	uint64_t open, local_admin; /* bool */
 	uint64_t access_token_ms;
 
+	/* the cluster */
+	char *cluster[CONFIG_LISTEN_MAX];
+	uint32_t cluster_count; /* 0: it is alone */
+	char *cluster_key, *cluster_listen, *cluster_advertise;
+	uint64_t cluster_election_ms, cluster_keep_bytes, cluster_plain;
+
 	/* sessions */
 	uint64_t principal_sessions_max, principal_entries_max, principal_subscriptions_max;
 	uint64_t principal_bytes_rate, principal_frames_rate;

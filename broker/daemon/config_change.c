@@ -12,11 +12,11 @@ static const char *const live[] = {
 	"blob_session_uploads", "stop_timeout",
 };
 
-static bool same_list(const struct config *a, const struct config *b)
+static bool same_list(struct config *a, struct config *b, const struct config_key *k)
 {
-	bool same = a->listen_count == b->listen_count;
-	for (uint32_t i = 0; same && i < a->listen_count; i++)
-		same = strcmp(a->listen[i], b->listen[i]) == 0;
+	bool same = *config_count(a, k) == *config_count(b, k);
+	for (uint32_t i = 0; same && i < *config_count(a, k); i++)
+		same = strcmp(config_string(a, k)[i], config_string(b, k)[i]) == 0;
 	return same;
 }
 
@@ -35,7 +35,7 @@ uint32_t config_change(struct config *now, struct config *next, char waits[CONFI
 	waits[0] = '\0';
 	for (uint32_t i = 0; i < config_key_count; i++) {
 		const struct config_key *k = &config_keys[i];
-		bool same = k->type == CONFIG_LIST  ? same_list(now, next) :
+		bool same = k->type == CONFIG_LIST  ? same_list(now, next, k) :
 			    config_is_number(k) ? *config_number(now, k) == *config_number(next, k) :
 						  strcmp(*config_string(now, k), *config_string(next, k)) == 0;
 		if (same)

@@ -182,6 +182,8 @@ enum err config_check(struct config *c, char text[CONFIG_TEXT])
 	enum err e = check_tls(c, text);
 	if (e == ERR_OK)
 		e = check_listen(c, text);
+	if (e == ERR_OK && c->cluster_count > 0)
+		e = config_check_cluster(c, text);
 	if (e != ERR_OK)
 		return e;
 	if (c->blob_backend == CONFIG_BLOBS_S3 && !c->blob_s3_bucket[0])
@@ -301,7 +303,7 @@ static void no_effect(struct config *c, const char *name, const char *because)
 
 static void tell_idle(struct config *c)
 {
-	bool tls = false;
+	bool links = c->cluster_count > 0 && strstr(c->cluster[0], "=tls://"), tls = links;
 	for (uint32_t i = 0; i < c->listen_count; i++)
 		tls = tls || strncmp(c->listen[i], "tls://", 6) == 0;
 	if (!tls)
@@ -309,11 +311,14 @@ static void tell_idle(struct config *c)
 	if (!c->tls_cert[0])
 		for (size_t i = 0; i < 3; i++)
 			no_effect(c, (const char *const[]){ "tls_ca", "tls_crl", "tls_ocsp" }[i], "there is no tls_cert");
-	else if (c->tls_verify == TLS_VERIFY_NONE)
+	else if (c->tls_verify == TLS_VERIFY_NONE && !links)
 		no_effect(c, "tls_crl", "tls_verify = none asks clients for no certificate");
 	for (uint32_t i = 0; i < config_key_count && c->blob_backend != CONFIG_BLOBS_S3; i++)
 		if (strncmp(config_keys[i].name, "blob_s3_", 8) == 0)
 			no_effect(c, config_keys[i].name, "blob_backend is not s3");
+	for (uint32_t i = 0; i < config_key_count && c->cluster_count == 0; i++)
+		if (strncmp(config_keys[i].name, "cluster_", 8) == 0)
+			no_effect(c, config_keys[i].name, "cluster names no nodes");
 }
 
 void config_settle(struct config *c)

@@ -106,7 +106,7 @@ static uint32_t uncomment(char *text)
 
 struct writer {
 	struct config *config;
-	uint32_t line, listen_line;
+	uint32_t line, list_lines[CONFIG_KEYS_MAX];
 	const char *next; /* the lines behind this one */
 	struct buf out;
 	char quote;    /* a quoted text goes on from the line before */
@@ -210,7 +210,10 @@ static void put_value(struct writer *w, const struct config_key *k, char *value)
 		put(w, "{", 1);
 		for (size_t at = 0, size; at < len; at += size + strspn(value + at + size, " \t,")) {
 			size = strcspn(value + at, " \t,");
-			put(w, value + at, size);
+			if (memchr(value + at, '=', size))
+				put_quoted(w, value + at, size);
+			else
+				put(w, value + at, size);
 			put(w, ",", 1);
 		}
 		put(w, "}", 1);
@@ -252,7 +255,10 @@ static void put_line(struct writer *w, char *line)
 	char *word = line + strspn(line, " \t");
 	size_t len = strspn(word, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-");
 	if (w->dashes && strncmp(word, "- ", 2) == 0) {
-		put_rest(w, word + 2);
+		if (isalnum((uint8_t)word[2]) && strchr(word, '='))
+			put_quoted(w, word + 2, strcspn(word + 2, " \t"));
+		else
+			put_rest(w, word + 2);
 		put(w, ",", 1);
 		return;
 	}
@@ -270,11 +276,11 @@ static void put_line(struct writer *w, char *line)
 		put_rest(w, line);
 		return;
 	}
-	if (k->type == CONFIG_LIST && w->listen_line)
+	if (k->type == CONFIG_LIST && w->list_lines[k - config_keys])
 		config_warn(w->config, "%s:%u: %s is set again: what line %u says does not count; for both write %s = {\"FIRST\", \"SECOND\"}",
-			    w->config->file, w->line, k->name, w->listen_line, k->name);
+			    w->config->file, w->line, k->name, w->list_lines[k - config_keys], k->name);
 	if (k->type == CONFIG_LIST)
-		w->listen_line = w->line;
+		w->list_lines[k - config_keys] = w->line;
 	*sign = '=';
 	char *value = sign + 1 + strspn(sign + 1, " \t");
 	put(w, line, (size_t)(value - line));
@@ -370,9 +376,9 @@ static enum err take_values(struct config *c, cfg_t *cfg, char text[CONFIG_TEXT]
 			continue;
 		char why[256] = "at least one value is needed";
 		unsigned count = cfg_size(cfg, k->name);
-		enum err e = count > 0 ? ERR_OK : ERR_INVALID_INPUT;
+		enum err e = count > 0 || (k->type == CONFIG_LIST && !k->def_text[0]) ? ERR_OK : ERR_INVALID_INPUT;
 		if (k->type == CONFIG_LIST)
-			config_listen_clear(c);
+			config_list_clear(c, k);
 		for (unsigned i = 0; i < count && e == ERR_OK; i++)
 			e = config_take(c, k, cfg_getnstr(cfg, k->name, i), why);
 		if (e != ERR_OK) {

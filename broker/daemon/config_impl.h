@@ -20,7 +20,8 @@ extern const uint32_t config_key_count;
 const struct config_key *config_key_find(const char *name); /* NULL = there is none */
 /* Sets one value. ERR_INVALID_INPUT: why is without the key's name. */
 enum err config_take(struct config *c, const struct config_key *k, const char *value, char why[256]) MUST_CHECK;
-void config_listen_clear(struct config *c);
+void config_list_clear(struct config *c, const struct config_key *k);
+bool config_url_ok(const char *url); /* to listen on */
 
 static inline bool config_is_number(const struct config_key *k)
 {
@@ -34,6 +35,10 @@ static inline char **config_string(struct config *c, const struct config_key *k)
 {
 	return (char **)(void *)((char *)c + k->at);
 }
+static inline uint32_t *config_count(struct config *c, const struct config_key *k) /* of a list; config_string is its first */
+{
+	return config_string(c, k) == c->listen ? &c->listen_count : &c->cluster_count;
+}
 static inline uint32_t *config_line(struct config *c, const struct config_key *k)
 {
 	return &c->lines[k - config_keys];
@@ -41,3 +46,6 @@ static inline uint32_t *config_line(struct config *c, const struct config_key *k
 
 /* "FILE:LINE: KEY: what", or what is known of it. */
 void config_place(const struct config *c, const struct config_key *k, const char *what, char text[CONFIG_TEXT]);
+
+/* config_cluster.c: its part of config_check. */
+enum err config_check_cluster(struct config *c, char text[CONFIG_TEXT]) MUST_CHECK;

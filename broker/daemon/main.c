@@ -10,11 +10,12 @@
 #include "backend.h"
 #include "certs.h"
 #include "config_look.h"
+#include "config_parts.h"
 #include "host.h"
 #include "log_lines.h"
 #include "offline.h"
 #include "sandbox.h"
-#include "broker/session/shard.h"
+#include "broker/cluster/link.h"
 
 #include <errno.h>
 #include <signal.h>
@@ -76,30 +77,6 @@ static void note_out(void *ctx, const char *line, size_t len)
 	host_say(line, len);
 }
 
-static struct tasks_config tasks_config_of(const struct config *c)
-{
-	return (struct tasks_config){
-		.queues_max = (uint32_t)c->queues_max,
-		.producers_max = (uint32_t)c->producers_max,
-		.keys_max = (uint32_t)c->keys_max,
-		.recent_max = (uint32_t)c->recent_max,
-		.retained_max = (uint32_t)c->retained_max,
-		.producer_idle_ms = c->producer_idle_ms,
-		.key_window_ms = c->key_window_ms,
-		.cancel_grace_ms = c->cancel_grace_ms,
-		.auto_create = c->auto_create != 0,
-		.defaults = {
-			.length_max = (int64_t)c->queue_length_max,
-			.max_attempts = (int64_t)c->queue_max_attempts,
-			.lease_ms = (int64_t)c->queue_lease_ms,
-			.backoff_min_ms = (int64_t)c->queue_backoff_min_ms,
-			.backoff_max_ms = (int64_t)c->queue_backoff_max_ms,
-			.expires_ms = (int64_t)c->queue_expires_ms,
-			.retention_ms = (int64_t)c->queue_retention_ms,
-		},
-	};
-}
-
 /* ---- the commands that need no broker ---- */
 
 static int run_offline(const struct args *args)
@@ -107,12 +84,15 @@ static int run_offline(const struct args *args)
 	char text[256];
 	struct io_uring_config config = { .dir = args->dir, .conns_max = 1, .recv_buffers = 16, .recv_buffer_bytes = 1024 };
 	struct io *io;
-	if (io_uring_open(&config, &io, text) != 0) {
+	char owner[256];
+	bool recovers = strcmp(args->command, "recover") == 0, foreign = recovers && sandbox_is_root() && sandbox_owner(args->dir, owner);
+	if (io_uring_open(&config, &io, text) != 0 || (foreign && sandbox_become_user(owner, args->dir, text) != ERR_OK)) {
 		(void)fprintf(stderr, "hillockd: %s\n", text);
 		return EXIT_DATA;
 	}
 	const struct tasks_config tasks = tasks_config_of(&args->config);
-	enum err e = strcmp(args->command, "fsck") == 0 ? offline_fsck(io, &tasks, args->blobs, stdout) : offline_dump(io, stdout);
+	enum err e = recovers ? offline_recover(io, stdout) :
+		     strcmp(args->command, "fsck") == 0 ? offline_fsck(io, &tasks, args->blobs, stdout) : offline_dump(io, stdout);
 	io->v->free(io);
 	return e == ERR_OK ? EXIT_GOOD : EXIT_DATA;
 }
@@ -124,7 +104,11 @@ struct process {
 	int statm;        /* from host_open_statm */
 	struct args *args;
 	struct config *config;
-	struct shard *shard; /* NULL until it is open */
+	struct shard *shard; /* NULL until it is open; in a cluster also in between */
+	struct node *node;   /* NULL = it is alone */
+	struct tls_ctx *tls;
+	struct buf key;      /* of the cluster */
+	uint16_t ports[CONFIG_LISTEN_MAX];
 	struct io *io;
 	struct blob_backend *blobs; /* NULL = none */
 	uint64_t store;      /* number of the store */
@@ -145,17 +129,31 @@ __attribute__((noreturn)) static void shard_fatal(void *ctx, const char *what, i
 	_exit(EXIT_STORAGE);
 }
 
+static enum err load_link_tls(struct process *p, char text[256])
+{
+	struct tls_ctx *accepts, *dials;
+	enum err e = certs_load_links(p->config, &accepts, &dials, text);
+	if (e == ERR_OK)
+		node_set_tls(p->node, accepts, dials);
+	return e == ERR_OK ? e : ERR_INVALID_INPUT;
+}
+
 /* Certificates and whom to trust. What is no good changes nothing. */
 static enum err reload_tls(struct process *p, char text[256])
 {
 	struct tls_ctx *tls;
 	(void)snprintf(text, 256, "no certificate is configured: there is nothing to reload");
 	enum err e = certs_load(p->config, &tls, text);
-	if (tls) {
-		shard_set_tls(p->shard, tls);
+	if (tls && p->node)
+		e = load_link_tls(p, text);
+	if (tls && e == ERR_OK) {
+		tls_ctx_unref(p->tls);
+		p->tls = tls_ctx_ref(tls);
+		if (p->shard)
+			shard_set_tls(p->shard, tls);
 		(void)snprintf(text, 256, "certificates were read again; connections stay, but for those whose certificates are not trusted any more");
-		tls_ctx_unref(tls);
 	}
+	tls_ctx_unref(tls);
 	if (e == ERR_OK)
 		NOTE(&p->note, NOTE_INFO, "tls", "reloaded", NOTE_STR("text", text));
 	else
@@ -176,8 +174,6 @@ static void note_warnings(struct note *note, struct config *c)
 	}
 	c->warnings.len = 0;
 }
-
-static struct shard_config shard_config_of(const struct args *args, struct io *io, struct process *process, uint16_t *ports);
 
 /* Would another start take the settings, and the certificates that they name? ERR_OK with text "": just as this one. */
 static enum err reload_settings(struct process *p, char text[CONFIG_TEXT])
@@ -203,8 +199,9 @@ static enum err reload_settings(struct process *p, char text[CONFIG_TEXT])
 	uint32_t taken = config_change(p->config, &next.config, waits);
 	args_free(&next);
 	if (taken > 0) {
-		struct shard_config limits = shard_config_of(p->args, p->io, p, NULL);
-		shard_set_limits(p->shard, &limits);
+		struct shard_config limits = shard_config_of(p->config);
+		if (p->shard)
+			shard_set_limits(p->shard, &limits);
 		p->note.config.level = (enum note_level)p->config->log_level;
 	}
 	if (taken > 0 || waits[0]) {
@@ -229,6 +226,8 @@ static enum err open_blobs(void *ctx, uint64_t store, struct blob_backend **out,
 {
 	struct process *p = ctx;
 	enum err e = backend_open(p->config, p->io, &p->blobs, text);
+	if (e == ERR_OK && p->node) /* it takes over: the sandbox is there */
+		e = backend_start(p->config, p->blobs, store, text);
 	p->store = store;
 	*out = p->blobs;
 	return e;
@@ -249,71 +248,68 @@ static void shard_cost(void *ctx, double *cpu_seconds, double *resident_bytes)
 	*resident_bytes = (double)cost.resident_bytes;
 }
 
-static struct shard_config shard_config_of(const struct args *args, struct io *io, struct process *process, uint16_t *ports)
+static enum err open_shard(void *ctx, const struct shard_cluster *cluster, bool create, struct shard **out, char text[256])
 {
-	const struct config *c = &args->config;
-	return (struct shard_config){
-		.io = io,
-		.node = c->node,
-		.broker = "hillockd " HILLOCK_VERSION,
-		.listen = (const char *const *)c->listen,
-		.listen_count = c->listen_count,
-		.ports_out = ports,
-		.conns_max = (uint32_t)c->conns_max,
-		.sessions_max = (uint32_t)c->sessions_max,
-		.memory_max = c->buffers_max_bytes,
-		.memory_cap = c->memory_cap_bytes,
-		.memory_base = config_memory_base(c),
-		.out_buffer_soft = c->conn_out_soft_bytes,
-		.out_buffer_max = c->conn_out_max_bytes,
-		.principal_sessions_max = (uint32_t)c->principal_sessions_max,
-		.principal_entries_max = (uint32_t)c->principal_entries_max,
-		.principal_subscriptions_max = (uint32_t)c->principal_subscriptions_max,
-		.principal_bytes_rate = c->principal_bytes_rate,
-		.principal_frames_rate = c->principal_frames_rate,
-		.principal_queue_tasks_max = c->principal_queue_tasks_max,
-		.principal_queue_permille = c->principal_queue_permille,
-		.principal_stored_bytes_max = c->principal_stored_bytes_max,
-		.handshakes_max = (uint32_t)c->handshakes_max,
-		.address_conns_max = (uint32_t)c->address_conns_max,
-		.address_rate = (uint32_t)c->address_rate,
-		.address_burst = (uint32_t)c->address_burst,
-		.login_failures_max = (uint32_t)c->login_failures_max,
-		.login_penalty_max_ms = (uint32_t)c->login_penalty_max_ms,
-		.frame_ms = (uint32_t)c->frame_timeout_ms,
-		.heartbeat_ms = (uint32_t)c->heartbeat_ms,
-		.grace_ms = (uint32_t)c->session_grace_ms,
-		.lease_ms = (uint32_t)MIN_OF(c->queue_lease_ms, UINT32_MAX),
-		.payload_max = (uint32_t)c->payload_max_bytes,
-		.frame_payload_max = (uint32_t)c->frame_payload_max_bytes,
-		.producer_window = (uint32_t)c->producer_window,
-		.watches_max = (uint32_t)c->watches_max,
-		.stop_ms = (uint32_t)c->stop_timeout_ms,
-		.admin_uid = c->local_admin ? (int64_t)geteuid() : -1,
-		.open = c->open != 0,
-		.access_token_ms = c->access_token_ms,
-		.segment_bytes = c->segment_bytes,
-		.cache_bytes = c->cache_bytes,
-		.batch_bytes = (uint32_t)c->batch_bytes,
-		.reserve_segments = (uint32_t)c->reserve_segments,
-		.blob_above = (uint32_t)c->blob_threshold_bytes,
-		.blob_max = c->blob_max_bytes,
-		.blob_store_max = c->blob_store_max_bytes,
-		.blob_principal_max = c->blob_principal_max_bytes,
-		.blob_memory = c->blob_memory_bytes,
-		.blob_grace_ms = c->blob_grace_ms,
-		.blob_uploads = (uint32_t)c->blob_uploads,
-		.blob_session_uploads = (uint32_t)c->blob_session_uploads,
-		.create = true,
-		.accept_loss = args->accept_loss,
-		.tasks = tasks_config_of(c),
-		.ctx = process,
-		.note = shard_note,
-		.fatal = shard_fatal,
-		.process_stats = shard_cost,
-		.reload = reload,
-		.blobs_open = open_blobs,
-	};
+	struct process *p = ctx;
+	struct shard_config k = shard_config_of(p->config);
+	k.io = p->io;
+	k.tls = p->tls;
+	k.cluster = cluster;
+	k.ports_out = p->ports;
+	k.admin_uid = p->config->local_admin ? (int64_t)geteuid() : -1;
+	k.create = create;
+	k.accept_loss = p->args->accept_loss;
+	k.ctx = p;
+	k.note = shard_note;
+	k.fatal = shard_fatal;
+	k.process_stats = shard_cost;
+	k.reload = reload;
+	k.blobs_open = open_blobs;
+	enum err e = shard_open(&k, &p->shard, text);
+	*out = p->shard;
+	return e;
+}
+
+static void close_shard(void *ctx, struct shard *shard)
+{
+	struct process *p = ctx;
+	if (shard)
+		shard_close(shard);
+	p->shard = NULL;
+	close_blobs(p);
+}
+
+static enum err open_node(struct process *p, char text[256])
+{
+	struct node_config k = node_config_of(p->config);
+	p->key.len = 0;
+	enum err e = certs_load_key(p->config, &p->key, text);
+	k.io = p->io;
+	k.ports_out = p->ports;
+	k.key = buf_span(&p->key);
+	k.ctx = p;
+	k.open = open_shard;
+	k.close = close_shard;
+	k.note = shard_note;
+	k.fatal = shard_fatal;
+	e = e != ERR_OK ? e : node_open(&k, &p->node, text);
+	e = e != ERR_OK ? e : backend_open(p->config, p->io, &p->blobs, text); /* its faults show now, not at a takeover */
+	close_blobs(p);
+	return e != ERR_OK ? e : load_link_tls(p, text);
+}
+
+static void close_all(struct process *p)
+{
+	if (p->node)
+		node_close(p->node);
+	close_shard(p, p->shard);
+	tls_ctx_unref(p->tls);
+	buf_free(&p->key);
+	/* The handlers must not find a freed io. */
+	(void)signal(SIGTERM, SIG_IGN);
+	(void)signal(SIGINT, SIG_IGN);
+	(void)signal(SIGHUP, SIG_IGN);
+	p->io->v->free(p->io);
 }
 
 /* "ready: listening on URL", one line each, with the port that was given: scripts wait for it. */
@@ -335,7 +331,7 @@ static void say_ready(const struct config *c, const uint16_t *ports)
 static void share_sockets(struct process *p)
 {
 	const struct config *c = p->config;
-	if (p->shared || shard_is_open(p->shard))
+	if (p->shared || !p->shard || shard_is_open(p->shard))
 		return;
 	p->shared = true;
 	for (uint32_t i = 0; i < c->listen_count; i++)
@@ -343,26 +339,36 @@ static void share_sockets(struct process *p)
 			NOTE(&p->note, NOTE_WARN, "main", "socket_mode", NOTE_STR("path", c->listen[i] + 7), NOTE_STR("error", strerror(errno)));
 }
 
+static void stop(struct process *p)
+{
+	if (p->node)
+		node_stop(p->node);
+	else
+		shard_stop(p->shard);
+}
+
 static void run_turns(struct process *p)
 {
-	struct shard *shard = p->shard;
 	struct note *note = &p->note;
 	char text[SHARD_RELOAD_TEXT];
 	bool stopping = false;
 	sig_atomic_t hangups = 0;
-	while (!shard_stopped(shard)) {
+	while (p->node ? !node_stopped(p->node) : !shard_stopped(p->shard)) {
 		if (signals.stop && !stopping) {
 			stopping = true;
 			NOTE(note, NOTE_INFO, "main", "stopping", NOTE_STR("why", "signal"));
 			host_notify("STOPPING=1");
-			shard_stop(shard);
+			stop(p);
 		}
 		if (signals.hangups != hangups) {
 			hangups = signals.hangups;
 			(void)reload(p, text); /* has been told */
 		}
 		share_sockets(p);
-		shard_turn(shard);
+		if (p->node)
+			node_turn(p->node);
+		else
+			shard_turn(p->shard);
 	}
 }
 
@@ -433,7 +439,7 @@ static bool confine(const struct config *c, struct note *note)
 		paths[count++] = (struct sandbox_path){ dirs[i], SANDBOX_SOCKETS };
 	}
 	count += backend_paths(c, blob_dirs, paths + count);
-	enum err e = sandbox_confine(paths, count, c->blob_backend == CONFIG_BLOBS_S3, text);
+	enum err e = sandbox_confine(paths, count, c->blob_backend == CONFIG_BLOBS_S3 || c->cluster_count > 0, text);
 	if (e == ERR_OK)
 		return true;
 	NOTE(note, e == ERR_UNSUPPORTED ? NOTE_WARN : NOTE_ERROR, "main", "no_sandbox", NOTE_STR("text", text));
@@ -451,15 +457,20 @@ static bool start_blobs(struct process *p)
 	return e == ERR_OK;
 }
 
-static enum err open_shard(struct process *p, const struct shard_config *config, struct shard **out, char text[256])
+static enum err open_once(struct process *p, char text[256])
+{
+	return p->config->cluster_count > 0 ? open_node(p, text) : open_shard(p, NULL, true, &p->shard, text);
+}
+
+static enum err open_all(struct process *p, char text[256])
 {
 	const uint64_t until_ns = io_now_ns(p->io) + LOCK_WAIT_MS * 1000000ull;
-	enum err e = shard_open(config, out, text);
+	enum err e = open_once(p, text);
 	if (e == ERR_LOCKED)
 		NOTE(&p->note, NOTE_WARN, "main", "waiting", NOTE_STR("text", text), NOTE_U64("wait_ms", LOCK_WAIT_MS));
 	while (e == ERR_LOCKED && !signals.stop && io_now_ns(p->io) < until_ns) {
 		(void)io_reap(p->io, io_now_ns(p->io) + LOCK_LOOK_MS * 1000000ull);
-		e = shard_open(config, out, text);
+		e = open_once(p, text);
 	}
 	return e;
 }
@@ -480,7 +491,7 @@ static int run_broker(struct args *args)
 	if (code != EXIT_GOOD)
 		return code;
 	struct io_uring_config io_config = { .dir = c->data,
-					     .conns_max = (uint32_t)c->conns_max,
+					     .conns_max = (uint32_t)c->conns_max + (c->cluster_count > 0 ? LINKS_MAX : 0),
 					     .recv_buffers = (uint32_t)c->recv_buffers,
 					     .recv_buffer_bytes = (uint32_t)c->recv_buffer_bytes,
 					     .spin_us = (uint32_t)c->spin_us };
@@ -489,46 +500,33 @@ static int run_broker(struct args *args)
 		NOTE(note, NOTE_ERROR, "main", "refused", NOTE_STR("text", text));
 		return exit_of(res == -ENOMEM || res == -ENFILE ? ERR_MEMORY : ERR_IO);
 	}
-	uint16_t ports[CONFIG_LISTEN_MAX] = { 0 };
 	process.io = io;
-	struct shard_config config = shard_config_of(args, io, &process, ports);
 	tls_heap_limit(c->tls_memory_max_bytes);
-	if (certs_load(c, &config.tls, text) != ERR_OK) {
+	if (certs_load(c, &process.tls, text) != ERR_OK) {
 		NOTE(note, NOTE_ERROR, "tls", "refused", NOTE_STR("text", text));
 		io->v->free(io);
 		return EXIT_USAGE;
 	}
-	if (config.tls)
+	if (process.tls)
 		NOTE(note, NOTE_INFO, "tls", "ready", NOTE_STR("engine", tls_engine()));
-	struct tls_ctx *tls = config.tls;
-	struct shard *shard;
 	/* Before recovery, so that a stop during a long one is not lost; it takes effect behind it. */
 	signals_install(io);
-	enum err e = open_shard(&process, &config, &shard, text);
-	tls_ctx_unref(tls);
+	enum err e = open_all(&process, text);
 	if (e != ERR_OK) {
 		NOTE(note, NOTE_ERROR, "main", "refused", NOTE_STR("code", err_name(e)), NOTE_STR("text", text));
-		close_blobs(&process);
-		io->v->free(io);
+		close_all(&process);
 		return e == ERR_LOCKED && signals.stop ? EXIT_GOOD : exit_of(e);
 	}
-	process.shard = shard;
-	if (confine(c, note) && start_blobs(&process)) {
+	if (confine(c, note) && (process.node || start_blobs(&process))) {
 		io_uring_allow_writer(io);
 		share_sockets(&process);
-		say_ready(c, ports);
+		say_ready(c, process.ports);
 	} else {
 		code = EXIT_USAGE;
-		shard_stop(shard);
+		stop(&process);
 	}
 	run_turns(&process);
-	shard_close(shard);
-	close_blobs(&process);
-	/* The handlers must not find a freed io. */
-	(void)signal(SIGTERM, SIG_IGN);
-	(void)signal(SIGINT, SIG_IGN);
-	(void)signal(SIGHUP, SIG_IGN);
-	io->v->free(io);
+	close_all(&process);
 	NOTE(note, NOTE_INFO, "main", "stopped", NOTE_STR("data", c->data));
 	return code;
 }

@@ -1,6 +1,6 @@
-/* broker/daemon/offline.c: fsck and dump: reading a data directory while no broker runs on it.
+/* broker/daemon/offline.c: fsck, dump and recover: a data directory while no broker runs on it.
  *
- * In the flow: none. Everything is read through struct io and nothing is written.
+ * In the flow: none. Everything is read through struct io and only recover writes.
  *
  * The words of fsck are for an operator in trouble: what is wrong, where, and what would be lost. */
 #include "offline.h"
@@ -8,6 +8,7 @@
 #include "log_lines.h"
 #include "broker/session/part.h"
 #include "broker/tasks/loss.h"
+#include "storage/log/group.h"
 
 static const char no_store[] = "NOT_FOUND: there is no store in this directory\n";
 
@@ -52,6 +53,29 @@ static enum err rehearse(struct rehearsal *x, struct io *io, struct log_check *c
 	return e;
 }
 
+static void say_last(const struct log_check *check, FILE *out)
+{
+	(void)fprintf(out, "last entry: term=%llu index=%llu time_ms=%llu\n", (unsigned long long)check->last.term,
+		      (unsigned long long)check->last.index, (unsigned long long)check->last.time_ms);
+}
+
+enum err offline_recover(struct io *io, FILE *out)
+{
+	struct rehearsal x = { .out = out };
+	struct log_check check;
+	char text[256];
+	enum err e = log_check_dir(io, &check, on_note, &x);
+	if (!check.replayed)
+		return e == ERR_OK ? ERR_NOT_FOUND : e;
+	say_last(&check, out);
+	e = log_make_alone(io, text);
+	(void)fprintf(out, "%s\n", e != ERR_OK ? text : "this directory goes on alone: what only other nodes had is lost. They join it again with "
+		      "empty directories");
+	if (e == ERR_OK && check.would_lose_confirmed)
+		(void)fputs("it is damaged: its first start needs --accept-loss\n", out);
+	return e;
+}
+
 enum err offline_fsck(struct io *io, const struct tasks_config *config, bool read_blobs, FILE *out)
 {
 	struct rehearsal x = { .out = out };
@@ -60,6 +84,8 @@ enum err offline_fsck(struct io *io, const struct tasks_config *config, bool rea
 	enum err e = rehearse(&x, io, &check);
 	enum err blobs = check.replayed ? offline_blobs(io, tasks_blobs(x.state.tasks), read_blobs, out) : ERR_OK;
 	state_free(&x.state);
+	if (check.replayed && log_origin(io).member != 0)
+		say_last(&check, out);
 	if (e == ERR_OK || e == ERR_DAMAGED)
 		(void)fprintf(out, "segments=%llu batches=%llu records=%llu bytes=%llu damaged_batches=%llu torn_bytes=%llu "
 				   "missing_files=%llu\n",

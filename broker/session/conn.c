@@ -158,12 +158,12 @@ void conn_refuse(struct conn *c, const struct msg_error *error, uint32_t correla
 	confirm_encode(c);
 	s->answer.kind = FRAME_ERROR;
 	s->answer.error = *error;
-	if (error->retry_after_ms == 0)
+	if (error->retry_after_ms == 0 && error->nodes.len == 0)
 		s->answer.error.retry_after_ms = err_retry_after_ms(error->code);
 	msg_encode(&c->out, &s->answer, correlation, NULL, 0);
 	s->counters.frames_refused_total++;
 	if (error->fatal) {
-		shard_note(s, SHARD_INFO, "conn", "refused", "peer=%s code=%s text=%.*s", c->peer, err_name(error->code),
+		shard_note(s, error->nodes.len ? SHARD_DEBUG : SHARD_INFO, "conn", "refused", "peer=%s code=%s text=%.*s", c->peer, err_name(error->code),
 			   (int)error->text.len, (const char *)error->text.data);
 		session_lost(c->session, "%.*s", (int)error->text.len, (const char *)error->text.data);
 		conn_close(c);
@@ -203,7 +203,7 @@ static void idle_shrink(struct conn *c)
 static void conn_timer(struct shard *s, struct timer *t)
 {
 	struct conn *c = CONTAINER_OF(t, struct conn, timer);
-	uint64_t now = s->clock.now_ms, beat = s->config.heartbeat_ms;
+	uint64_t now = s->clock.now_ms, beat = s->config.heartbeat_ms, patience = MAX_OF(3 * beat, s->config.patience_ms);
 	if (c->gone)
 		return;
 	if (c->closing) {
@@ -234,9 +234,9 @@ static void conn_timer(struct shard *s, struct timer *t)
 		conn_error(c, ERR_TIMEOUT, "a frame was begun and not completed in time", 0, 0, true);
 		return;
 	}
-	if (now - c->in_ms >= 3 * beat && read) {
+	if (now - c->in_ms >= patience && read) {
 		s->counters.conns_silent_total++;
-		session_lost(c->session, "silent for %g s", (double)(3 * beat) / 1000);
+		session_lost(c->session, "silent for %g s", (double)patience / 1000);
 		conn_error(c, ERR_TIMEOUT, "silent for three heartbeats", 0, 0, true);
 		return;
 	}
@@ -670,7 +670,7 @@ static void *on_accepted(void *owner, struct io_conn io, const char *peer, enum 
 {
 	struct shard *s = owner;
 	shard_time(s);
-	if (!door_knock(s, peer, kind == IO_PEER_LOCAL))
+	if (!s->live || !door_knock(s, peer, kind == IO_PEER_LOCAL))
 		return NULL;
 	if (s->counters.conns >= s->config.conns_max || s->stop.stage != STOP_NOT) {
 		s->counters.conns_refused_total++;
@@ -768,10 +768,15 @@ static const struct io_net_events dead_events = {
 	.accepted = dead_accepted, .received = dead_received, .sent = dead_sent, .closed = dead_sent,
 };
 
+void conns_disown(struct io *io)
+{
+	io->net = &dead_events;
+	io->net_owner = NULL;
+}
+
 void conns_free(struct shard *s)
 {
-	s->io->net = &dead_events;
-	s->io->net_owner = NULL;
+	conns_disown(s->io);
 	while (s->conns.first)
 		on_closed(s, s->conns.first, 0);
 	conn_flush_dirty(s);

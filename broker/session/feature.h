@@ -70,3 +70,29 @@ struct feature {
 /* shard_open with these features; the table is theirs who call it. */
 enum err shard_open_with(const struct shard_config *config, const struct feature *const *features, struct shard **out,
 			 char text[256]) MUST_CHECK;
+
+/* ---- in a cluster ----
+ *
+ * The shard opens as a follower: it applies, and no feature has begun. It leads once; after that its node closes it. */
+struct blob;
+struct shard_cluster {
+	const struct log_group *group;
+	frame_handler *admit;                        /* sees each frame first. ERR_OK: its handler gets it */
+	struct span (*nodes)(const struct conn *c);  /* for WELCOME, ERROR and GOODBYE; good until the next call */
+	enum err (*request)(struct conn *c, const struct msg_request *m, uint32_t correlation); /* VERB_CLUSTER_...; permitted already */
+	void (*figures)(struct shard *s, struct figures *out);
+	/* Of blobs in the data directory; else NULL. */
+	void (*blob_followed)(struct shard *s, const struct log_record *record);
+	bool (*blob_spread)(struct shard *s, const struct blob_key *key, uint64_t size); /* a majority has it; else ask again */
+	enum err (*blob_here)(struct shard *s, const struct blob *b); /* ERR_AGAIN: it is coming; ERR_UNAVAILABLE: not now */
+	void (*blob_hurt)(struct shard *s, const struct blob *b);
+};
+static inline bool shard_copies_blobs(const struct shard *s) { return s->config.cluster && s->config.cluster->blob_spread; }
+
+enum err shard_lead(struct shard *s, char text[256]) MUST_CHECK;
+/* A turn in two halves, around a reap of the caller's. */
+uint64_t shard_rest(struct shard *s, uint64_t until_ns);
+void shard_work(struct shard *s);
+/* Without `port`: for links. While the io has no shard, whoever dials is hung up on. */
+enum err shard_listen(struct io *io, const char *url, uint16_t *port, char text[256]) MUST_CHECK;
+bool url_is_local(const char *url);

@@ -97,9 +97,11 @@ enum err route_frame(struct conn *c, const struct frame *frame, char text[128])
 		return ERR_UNKNOWN_KIND;
 	}
 	enum err e = msg_decode(frame, &s->msg, text);
+	if (e == ERR_OK && s->config.cluster)
+		e = s->config.cluster->admit(&r);
 	if (e == ERR_OK)
-		return s->handlers[frame->kind](&r);
-	if (frame->kind != FRAME_REQUEST || e == ERR_MALFORMED)
+		return c->closing ? ERR_OK : s->handlers[frame->kind](&r);
+	if (frame->kind != FRAME_REQUEST || e == ERR_MALFORMED || e == ERR_AGAIN)
 		return e;
 	admin_reply(c, frame->correlation, e, text, 0); /* each REQUEST gets a REPLY */
 	return ERR_OK;

@@ -219,6 +219,7 @@ static void welcome(struct conn *c, bool resumed, uint32_t correlation)
 		.broker = span_str(k->broker),
 		.address = c->session->number,
 		.store = log_store(s->log),
+		.nodes = k->cluster ? k->cluster->nodes(c) : span_of(NULL, 0),
 	};
 	FEATURES_CALL(s, welcome, s, &s->answer.welcome);
 	msg_encode(&c->out, &s->answer, correlation, NULL, 0);

@@ -128,6 +128,7 @@ void conn_await_room(struct conn *c, struct chore *chore);
 /* Gives paused connections another try. */
 void conn_retry_paused(struct shard *s);
 void conn_shed(struct shard *s); /* memory_max */
+void conns_disown(struct io *io); /* nobody hears of them */
 void conns_free(struct shard *s);
 
 /* ---- sessions ---- */
@@ -319,6 +320,9 @@ struct shard {
 	struct tasks *tasks;      /* of it, as it is asked for everywhere */
 	uint32_t epoch;
 	bool live, more;          /* live: recovery is over; more: the next turn has work without waiting */
+	bool leads;               /* its features have begun */
+	bool idle;                /* it does not lead, or is not sure of that any more: it hands out nothing */
+	uint64_t fresh_ms;        /* until then the clients of the last leader are on their way here */
 	struct clock clock;
 	struct wheel wheel;
 	struct { enum stop_stage stage; uint64_t at_ms; bool cut; } stop; /* cut: the time for it is over, connections were cut */
@@ -352,6 +356,8 @@ struct shard {
 
 /* Counts work that grows with what the broker holds: see tenant.h. */
 static inline void shard_looks(struct shard *s, uint64_t count) { s->counters.looks_total += count; }
+enum { SHARD_FRESH_MS = 2000 };
+static inline bool shard_is_fresh(const struct shard *s) { return s->clock.now_ms < s->fresh_ms; }
 /* Brings the clocks up to date, once after each wait. */
 void shard_time(struct shard *s);
 /* What the wall clock said, or will say, at a time of the log: for everything that people see. */

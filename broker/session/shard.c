@@ -1,4 +1,4 @@
-/* broker/session/shard.c: a shard opens, turns and stops. Read shard_turn_until first: it is the data flow.
+/* broker/session/shard.c: a shard opens, turns and stops. Read shard_work first: it is the data flow.
  *
  * 1. Only io_reap waits. Everything between two reaps is one batch: one log entry, one sync, one send per connection.
  * 2. The log is flushed right after a batch was applied, so that the next one is on its way while we deliver, and again
@@ -10,6 +10,7 @@
 #include "broker/state/blob_index.h"
 #include "broker/state/blocks.h"
 #include "broker/tasks/loss.h"
+#include "storage/log/group.h"
 #include "conn_tls.h"
 #include "defaults.h"
 #include "admission.h"
@@ -46,6 +47,7 @@ void shard_time(struct shard *s)
 	s->clock.date_ms = io_wall_ms(s->io);
 	s->clock.wall_ms += now_ms - s->clock.now_ms;
 	s->clock.now_ms = now_ms;
+	s->idle = s->config.cluster && !(s->leads && s->live && log_sure(s->log));
 }
 
 uint64_t shard_date(const struct shard *s, uint64_t time_ms)
@@ -71,10 +73,19 @@ static void tell_changed(struct shard *s, const struct log_record *record)
 		sys_event(s, "type.changed", "\"type\":\"%s\"", sys_quote(&name, types_record_name(record)));
 }
 
+static void followed(struct shard *s, const struct log_record *record)
+{
+	s->permits_due = s->permits_due || record->kind == REC_ACCESS;
+	if (record->kind == REC_BLOB && shard_copies_blobs(s))
+		s->config.cluster->blob_followed(s, record);
+}
+
 static void on_apply(void *ctx, const struct log_entry *entry, const struct log_record *record, bool live)
 {
 	struct shard *s = shard_of(ctx);
 	parts_apply(&s->state, entry, record, live, &s->applied);
+	if (!live && s->live)
+		followed(s, record);
 	if (!live || !s->live)
 		return;
 	if (s->applied.code == ERR_OK)
@@ -197,6 +208,7 @@ static enum err open_log(struct shard *s, char text[256])
 		.node_name = k->node,
 		.create = k->create,
 		.accept_loss = k->accept_loss,
+		.group = k->cluster ? k->cluster->group : NULL,
 		.image_above = k->image_above,
 		.apply = on_apply,
 		.salvaged = on_salvaged,
@@ -286,7 +298,7 @@ void shard_set_limits(struct shard *s, const struct shard_config *k)
 	s->permits_due = true; /* sessions keep the limits of their principals */
 }
 
-static bool url_is_local(const char *url)
+bool url_is_local(const char *url)
 {
 	static const char *const good[] = { "unix://", "tcp://127.", "tcp://localhost:", "tcp://[::1]:", "tls://127.", "tls://localhost:",
 					    "tls://[::1]:" };
@@ -296,11 +308,19 @@ static bool url_is_local(const char *url)
 	return false;
 }
 
+enum err shard_listen(struct io *io, const char *url, uint16_t *port, char text[256])
+{
+	if (!io->net)
+		conns_disown(io);
+	int res = port ? io->v->listen(io, url, port) : io->v->listen_links(io, url);
+	if (res == 0)
+		return ERR_OK;
+	(void)snprintf(text, 256, "cannot listen on %.180s: %s", url, strerror(-res));
+	return res == -EADDRINUSE || res == -EADDRNOTAVAIL ? ERR_UNAVAILABLE : res == -ENOSPC ? ERR_DISK_FULL : ERR_INVALID_INPUT;
+}
+
 static enum err listen_all(struct shard *s, char text[256])
 {
-	if (s->config.tls)
-		shard_set_tls(s, s->config.tls);
-	s->config.tls = NULL;
 	for (uint32_t i = 0; i < s->config.listen_count; i++) {
 		uint16_t port = 0;
 		if (!s->tls.ctx && strncmp(s->config.listen[i], "tls://", 6) == 0) {
@@ -312,12 +332,9 @@ static enum err listen_all(struct shard *s, char text[256])
 				       "everything; add one first, or set open", s->config.listen[i]);
 			return ERR_INVALID_INPUT;
 		}
-		int res = s->io->v->listen(s->io, s->config.listen[i], &port);
-		if (res != 0) {
-			(void)snprintf(text, 256, "cannot listen on %.180s: %s", s->config.listen[i], strerror(-res));
-			return res == -EADDRINUSE || res == -EADDRNOTAVAIL ? ERR_UNAVAILABLE :
-			       res == -ENOSPC				   ? ERR_DISK_FULL : ERR_INVALID_INPUT;
-		}
+		enum err e = shard_listen(s->io, s->config.listen[i], &port, text);
+		if (e != ERR_OK)
+			return e;
 		if (s->config.ports_out)
 			s->config.ports_out[i] = port;
 	}
@@ -348,6 +365,30 @@ static void propose_secret(struct shard *s)
 	memset(random, 0, sizeof random);
 }
 
+enum err shard_lead(struct shard *s, char text[256])
+{
+	enum err e = s->config.blobs_open ? s->config.blobs_open(s->config.ctx, log_store(s->log), &s->config.blobs, text) : ERR_OK;
+	if (e != ERR_OK)
+		return e;
+	struct log_stats stats;
+	log_get_stats(s->log, &stats);
+	s->epoch = (uint32_t)stats.term;
+	s->clock.stale = true;
+	shard_time(s);
+	s->clock.wall_ms = dates_resume(schedules_dates(s->state.schedules), stats.time_ms, s->clock.date_ms);
+	tasks_set_epoch(s->tasks, s->epoch);
+	tasks_begin(s->tasks, s->clock.wall_ms);
+	if (!tasks_propose_rules(s->tasks, s->log))
+		shard_note(s, SHARD_ERROR, "tasks", "settings", "the log has no room for the settings: those in it count until the next start");
+	propose_secret(s);
+	for (const struct feature *const *f = s->features; *f && e == ERR_OK; f++)
+		e = (*f)->begin ? (*f)->begin(s, text) : ERR_OK;
+	s->compaction.timer.fire = compact_timer;
+	timer_set(s, &s->compaction.timer, s->clock.now_ms + COMPACT_MS);
+	s->leads = true;
+	return e;
+}
+
 enum err shard_open_with(const struct shard_config *config, const struct feature *const *features, struct shard **out, char text[256])
 {
 	struct shard *s = zalloc(sizeof *s);
@@ -366,37 +407,13 @@ enum err shard_open_with(const struct shard_config *config, const struct feature
 	FEATURES_CALL(s, open, s);
 	open_tasks(s);
 	enum err e = open_log(s, text);
-	if (e != ERR_OK) {
-		shard_free(s);
-		return e;
-	}
-	if (s->config.blobs_open)
-		e = s->config.blobs_open(s->config.ctx, log_store(s->log), &s->config.blobs, text);
-	if (e != ERR_OK) {
-		shard_free(s);
-		return e;
-	}
-	struct log_stats stats;
-	log_get_stats(s->log, &stats);
-	s->epoch = (uint32_t)stats.term;
-	s->live = true;
-	s->clock.stale = true;
-	shard_time(s);
-	s->clock.wall_ms = dates_resume(schedules_dates(s->state.schedules), stats.time_ms, s->clock.date_ms);
-	tasks_set_epoch(s->tasks, s->epoch);
-	tasks_begin(s->tasks, s->clock.wall_ms);
-	if (!tasks_propose_rules(s->tasks, s->log))
-		shard_note(s, SHARD_ERROR, "tasks", "settings", "the log has no room for the settings: those in it count until the next start");
-	propose_secret(s);
-	for (const struct feature *const *f = features; *f && e == ERR_OK; f++)
-		e = (*f)->begin ? (*f)->begin(s, text) : ERR_OK;
-	if (e != ERR_OK) {
-		shard_free(s);
-		return e;
-	}
-	s->compaction.timer.fire = compact_timer;
-	timer_set(s, &s->compaction.timer, s->clock.now_ms + COMPACT_MS);
-	e = listen_all(s, text);
+	s->live = e == ERR_OK;
+	if (e == ERR_OK && config->tls)
+		shard_set_tls(s, config->tls);
+	if (e == ERR_OK && !config->cluster)
+		e = shard_lead(s, text);
+	if (e == ERR_OK && !config->cluster)
+		e = listen_all(s, text);
 	if (e != ERR_OK) {
 		shard_free(s);
 		return e;
@@ -420,14 +437,18 @@ void shard_stop(struct shard *s)
 	sys_event(s, "broker.stopping", "\"node\":\"%s\"", s->config.node);
 	s->stop.stage = STOP_DRAIN;
 	s->stop.at_ms = s->clock.now_ms + s->config.stop_ms;
-	tasks_note_leases(s->tasks, s->log, s->clock.wall_ms);
-	s->io->v->stop_listening(s->io);
+	(s->config.cluster ? tasks_hand_over : tasks_note_leases)(s->tasks, s->log, s->clock.wall_ms);
+	if (!s->config.cluster)
+		s->io->v->stop_listening(s->io);
 	for (struct conn *c = s->conns.first; c; c = c->next) {
 		if (c->closing)
 			continue;
 		s->answer.kind = FRAME_GOODBYE;
 		s->answer.goodbye = (struct msg_goodbye){ .code = ERR_UNAVAILABLE, .text = span_str("the broker is stopping"),
 						       .retry_after_ms = s->config.stop_retry_ms };
+		if (s->config.cluster)
+			s->answer.goodbye = (struct msg_goodbye){ .code = ERR_UNAVAILABLE, .text = span_str("another node takes over"),
+								  .nodes = s->config.cluster->nodes(c) };
 		msg_encode(&c->out, &s->answer, 0, NULL, 0);
 		conn_touch(c);
 	}
@@ -449,7 +470,8 @@ static void stop_step(struct shard *s)
 	case STOP_DRAIN:
 		if (log_busy(s->log) || s->pendings.count > 0)
 			return;
-		log_checkpoint_now(s->log);
+		if (!s->config.cluster)
+			log_checkpoint_now(s->log);
 		s->stop.stage = STOP_CHECKPOINT;
 		return;
 	case STOP_CHECKPOINT:
@@ -478,15 +500,19 @@ bool shard_stopped(const struct shard *s)
 
 /* ---- the turn ---- */
 
-static uint64_t wait_until_ns(struct shard *s, bool more, uint64_t until_ns)
+uint64_t shard_rest(struct shard *s, uint64_t until_ns)
 {
-	if (more || s->stop.stage == STOP_DONE)
+	s->clock.stale = true;
+	if (s->more || (s->stop.stage == STOP_DONE && !s->config.cluster))
 		return 0;
 	uint64_t ms = wheel_next_ms(s);
 	if (s->stop.stage != STOP_NOT)
 		ms = MIN_OF(ms, s->clock.now_ms + 20);
+	uint64_t log_ms = log_next_ms(s->log);
+	ms = MIN_OF(ms, log_ms);
+	if (s->idle)
+		return MIN_OF(ms * 1000000, until_ns);
 	ms = MIN_OF(ms, memory_retry_ms(s));
-	ms = MIN_OF(ms, log_next_ms(s->log));
 	for (const struct feature *const *f = s->features; *f; f++)
 		if ((*f)->next_ms)
 			ms = MIN_OF(ms, (*f)->next_ms(s));
@@ -504,15 +530,37 @@ static uint64_t wait_until_ns(struct shard *s, bool more, uint64_t until_ns)
 	return MIN_OF(MIN_OF(ns, chores_ns), until_ns);
 }
 
+/* The turn of one that is idle. */
+static void follow(struct shard *s)
+{
+	log_drive(s->log);
+	log_flush(s->log, s->clock.wall_ms);
+	if (s->permits_due)
+		permits_run(s);
+	s->more = conn_tls_run(s);
+	if (!s->leads) {
+		conn_retry_paused(s);
+		tenants_run(s);
+	}
+	conn_flush_dirty(s);
+	audit_run(s);
+}
+
 void shard_turn_until(struct shard *s, uint64_t until_ns)
 {
-	uint64_t deadline = wait_until_ns(s, s->more, until_ns);
-	s->clock.stale = true;
-	(void)io_reap(s->io, deadline);
+	(void)io_reap(s->io, shard_rest(s, until_ns));
+	shard_work(s);
+}
+
+void shard_work(struct shard *s)
+{
 	shard_time(s);
 	s->counters.turns_total++;
-
 	wheel_run(s);
+	if (s->idle) {
+		follow(s);
+		return;
+	}
 	if (tasks_next_ms(s->tasks) <= s->clock.wall_ms)
 		tasks_tick(s->tasks, s->log, s->clock.wall_ms);
 	FEATURES_CALL(s, due, s);

@@ -29,6 +29,7 @@ struct shard_config {
 	const char *const *listen;    /* urls, see io.h */
 	uint32_t listen_count;
 	struct tls_ctx *tls;          /* for tls:// urls; the shard takes a reference of its own; NULL = there are none */
+	const struct shard_cluster *cluster; /* feature.h; NULL = it is alone. Else its node listens, turns and stops it */
 	uint16_t *ports_out;          /* NULL, or room for listen_count: the port each listener got (0 for unix) */
 
 	/* connections and sessions */
@@ -51,6 +52,7 @@ struct shard_config {
 	uint32_t login_penalty_max_ms; /* how long at most (1 min) */
 	uint32_t frame_ms;            /* a frame that was begun must be complete after this (30 s) */
 	uint32_t heartbeat_ms;        /* silence longer than three of these is a lost peer (5 s) */
+	uint32_t patience_ms;         /* or than this, where that is more */
 	uint32_t grace_ms;            /* how long a lost session can be resumed (30 s) */
 	uint32_t lease_ms;            /* said in DELIVER where the queue has none (default 30 s) */
 	uint32_t frame_payload_max;   /* of all payloads of a frame: it has to fit into a batch */
@@ -144,7 +146,7 @@ void shard_counters_get(const struct shard *s, struct shard_counters *out);
 /* Every figure of the shard, its log and its tasks, by name ("log_syncs_total"): what VERB_STATS answers and what metrics print. Names
  * end in _total where they only grow. Returns how many were written (at most max). Names are literals. */
 struct shard_stat { const char *name; double value; };
-enum { SHARD_STATS_MAX = 192 };
+enum { SHARD_STATS_MAX = 224 };
 uint32_t shard_stats(struct shard *s, struct shard_stat *out, uint32_t max);
 
 /* For those who print more than that (queues): borrowed until shard_close. */

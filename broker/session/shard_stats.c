@@ -159,6 +159,8 @@ uint32_t shard_stats(struct shard *s, struct shard_stat *out, uint32_t max)
 	figure(&o, "tenant_waits_total", (double)s->counters.tenant_waits_total);
 	put_losses(s, &o);
 	FEATURES_CALL(s, figures, s, &o);
+	if (s->config.cluster)
+		s->config.cluster->figures(s, &o);
 	if (s->config.process_stats) {
 		double cpu_seconds = 0, resident_bytes = 0;
 		s->config.process_stats(s->config.ctx, &cpu_seconds, &resident_bytes);

@@ -100,13 +100,13 @@ void lease_give_back(struct tasks *t, struct hot *h, uint64_t now_ms)
 }
 
 /* Nobody writes down when a task begins: that would cost all of them something. */
-static bool lasts(struct hot *h, uint64_t now_ms)
+static bool lasts(const struct tasks *t, struct hot *h, uint64_t now_ms)
 {
 	if (h->state != TASK_STARTED || h->settling)
 		return false;
 	if (h->seen_ms == 0)
 		h->seen_ms = (uint32_t)now_ms | 1;
-	return (uint32_t)now_ms - h->seen_ms + 1 >= SEEN_MS;
+	return t->leases.hands_over || (uint32_t)now_ms - h->seen_ms + 1 >= SEEN_MS;
 }
 
 /* Takes what has been begun long enough ago to the notes, and to the front. True: there is more to be noted, now or later. */
@@ -117,7 +117,7 @@ static bool holder_look(struct tasks *t, struct holder *holder, uint64_t now_ms,
 	bool more = false;
 	for (; h && !(h->life && h->life->noted == NOTE_RIGHT); h = before, ++*looked) {
 		before = h->prev;
-		if (!lasts(h, now_ms) || end == max) {
+		if (!lasts(t, h, now_ms) || end == max) {
 			more = true;
 			continue;
 		}
@@ -180,6 +180,14 @@ static void leases_look(struct tasks *t, struct log *log, uint64_t now_ms, uint3
 void tasks_note_leases(struct tasks *t, struct log *log, uint64_t now_ms)
 {
 	leases_look(t, log, now_ms, UINT32_MAX);
+}
+
+void tasks_hand_over(struct tasks *t, struct log *log, uint64_t now_ms)
+{
+	t->leases.hands_over = true;
+	do
+		leases_look(t, log, now_ms, UINT32_MAX);
+	while (t->scratch_items.len == NOTES_MAX * sizeof(struct rec_lease_note));
 }
 
 /* ---- tasks that are handed out once ---- */

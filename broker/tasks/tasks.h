@@ -267,6 +267,7 @@ void tasks_holder_known(struct holder *holder, uint64_t key, uint64_t old_key, s
 void tasks_holder_keeps(struct holder *holder);
 /* Now, and not when it is time: before a stop. */
 void tasks_note_leases(struct tasks *t, struct log *log, uint64_t now_ms);
+void tasks_hand_over(struct tasks *t, struct log *log, uint64_t now_ms); /* the same for all that has begun */
 /* What its tasks say of it, should it be lost: "connection closed". The first word counts; "" takes it back. */
 void tasks_holder_why(struct holder *holder, const char *why);
 /* The session is back, and says what it holds. After a restart it takes over those leases that it had and that the log knows; what else

@@ -299,6 +299,7 @@ struct leases {                         /* lease.h */
 	uint64_t due_ms, limbo_ms;      /* when there is something to do; until when limbo lasts */
 	struct buf limbo, over;         /* who waits for which session; notes of ends that the log does not know yet */
 	bool limbo_ends;
+	bool hands_over;                /* another node is about to lead: every lease is noted, however short */
 };
 
 struct salvage {                        /* loss.c: a start that accepts loss */

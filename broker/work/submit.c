@@ -305,6 +305,8 @@ enum err on_submit(const struct request *r)
 	if (c->cache->type)
 		from.type = type_name(c->cache->type);
 	c->session->producer = c->session->scope ? own.producer : m->producer;
+	if (head->fail_fast && shard_is_fresh(s) && may_fail_fast(c, why) != ERR_OK)
+		return ERR_AGAIN;
 	usage_submits(c->session, &from);
 	const struct submit_check *refused = check_submit(c, m, r->frame->payload, &check, &from.root, why);
 	tasks_propose_checked(s->tasks, s->log, &from, c->session->scope ? &own : m, head, r->frame->payload, s->clock.wall_ms, refused,

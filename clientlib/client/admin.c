@@ -523,27 +523,6 @@ int hlk_checkpoint(struct hlk *c)
 	return simple(c, VERB_CHECKPOINT, NULL, "checkpoint", NULL, NULL);
 }
 
-int hlk_node_reload(struct hlk *c)
-{
-	return simple(c, VERB_NODE_RELOAD, NULL, "node reload", NULL, NULL);
-}
-
-struct text_room { char *text; size_t size; };
-
-static void take_text(struct hlk *c, const struct msg_reply *m, void *arg)
-{
-	const struct text_room *room = arg;
-	(void)c;
-	(void)snprintf(room->text, room->size, "%.*s", (int)m->text.len, (const char *)m->text.data);
-}
-
-int hlk_node_reload_text(struct hlk *c, char *text, size_t size)
-{
-	struct text_room room = { text, size };
-	(void)snprintf(text, size, "%s", "");
-	return simple(c, VERB_NODE_RELOAD, NULL, "node reload", take_text, &room);
-}
-
 /* ---- topics ---- */
 
 struct topic_rows { hlk_topic_fn *each; void *ctx; uint64_t next; };

@@ -108,6 +108,7 @@ static int start(struct hlk *c, const struct hlk_options *o, struct hlk_error *e
 		return code;
 	c->identity = o->identity ? strdup(o->identity) : NULL;
 	c->force = o->force;
+	c->this_node = o->this_node;
 	if (!c->name || (o->token && !c->token) || (o->token_file && !c->token_file) || (o->vnet && !c->vnet)) {
 		error_fill(error, HLK_MEMORY, "out of memory");
 		return HLK_MEMORY;

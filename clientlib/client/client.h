@@ -98,6 +98,7 @@ struct link {
 	int64_t last_sent_ms, last_heard_ms;
 	uint32_t goodbye_ms;             /* the broker asked us to wait this long (plus one) before we come back */
 	uint32_t node, attempts, round;  /* attempts since the last success; rounds over all nodes */
+	uint32_t sent_to, sent_by;       /* nodes, from 1: the one that a refusal names; where the round goes on if that fails */
 	struct addrinfo *addresses, *address;
 };
 
@@ -420,7 +421,8 @@ struct hlk {
 	bool tls_ocsp_required;
 	uint32_t tls_bad_files;          /* how often in a row they could not be used */
 	struct node *nodes;
-	uint32_t node_count, backoff_min_ms, backoff_max_ms;
+	uint32_t node_count, nodes_given, backoff_min_ms, backoff_max_ms;
+	bool this_node, clustered;
 	void (*state)(struct hlk *c, bool connected, const char *detail, void *ctx);
 	void *state_ctx;
 	struct loop *loop;
@@ -506,6 +508,8 @@ static inline void beat_release(struct hlk *c)
 
 /* ---- net.c ---- */
 bool net_beat(struct hlk *c, int64_t now_ms); /* from the thread of beat.c. False: more is to be sent soon */
+void nodes_learn(struct hlk *c, struct span urls, bool welcome); /* nodes.c, as the next two */
+void nodes_free(struct hlk *c);
 int net_parse_urls(struct hlk *c, const char *urls, struct hlk_error *error);
 void net_free(struct hlk *c);
 void net_step(struct hlk *c);          /* connects, takes down what failed, reads */

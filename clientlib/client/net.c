@@ -19,6 +19,13 @@
 
 #include "client.h"
 
+enum { HASTY_DIAL_MS = 1000, HASTY_HELLO_MS = 2500, CLUSTER_BACKOFF_MS = 1000 };
+
+/* Where there are others, a node gets little time at first. */
+static bool is_hasty(const struct hlk *c) { return c->node_count > 1 && c->link.round < (c->clustered ? 3 : 1); }
+static int dial_ms(const struct hlk *c) { return is_hasty(c) ? HASTY_DIAL_MS : CONNECT_TIMEOUT_MS; }
+static int hello_ms(const struct hlk *c) { return is_hasty(c) ? HASTY_HELLO_MS : LIMIT_HANDSHAKE_MS; }
+
 /* ---- failing and coming back ---- */
 
 void net_fail(struct hlk *c, int code, const char *format, ...)
@@ -65,11 +72,19 @@ static void plan_attempt(struct hlk *c)
 	struct link *l = &c->link;
 	l->state = LINK_WAITING;
 	l->due_ms = c->now_ms;
+	if (l->sent_to && !l->sent_by) { /* one hop: nodes that name each other make no loop */
+		forget_addresses(l);
+		l->sent_by = l->node + 1;
+		l->node = l->sent_to - 1;
+		return;
+	}
 	if (l->address && l->address->ai_next) {
 		l->address = l->address->ai_next;
 		return;
 	}
 	forget_addresses(l);
+	l->node = l->sent_by ? l->sent_by - 1 : l->node;
+	l->sent_by = 0;
 	if (++l->node < c->node_count)
 		return;
 	l->node = 0;
@@ -77,6 +92,8 @@ static void plan_attempt(struct hlk *c)
 	for (uint32_t i = 0; i < l->round && bound < c->backoff_max_ms; i++)
 		bound *= 2;
 	bound = MIN_OF(bound, (uint64_t)c->backoff_max_ms);
+	if (c->clustered)
+		bound = MIN_OF(bound, MAX_OF(c->backoff_min_ms, (uint64_t)CLUSTER_BACKOFF_MS));
 	l->round++;
 	l->due_ms += (int64_t)(1 + client_random(c) % bound);
 }
@@ -87,6 +104,7 @@ static void take_down(struct hlk *c)
 	struct link *l = &c->link;
 	bool was_ready = l->state == LINK_READY;
 	const char *url = c->nodes[l->node].url;
+	bool referred = !was_ready && l->sent_to && !l->sent_by; /* no news for the program */
 	l->attempts++;
 	c->session.last_code = l->fail_code;
 	(void)snprintf(c->session.last_text, sizeof c->session.last_text, "%s %s: %.400s (%u attempt%s)",
@@ -97,15 +115,17 @@ static void take_down(struct hlk *c)
 		forget_addresses(l); /* begin again with the first address of this node */
 		l->state = LINK_WAITING;
 		l->due_ms = c->now_ms + (int64_t)(client_random(c) % c->backoff_min_ms);
-		l->round = 0;
+		l->round = l->sent_by = 0;
+		if (c->clustered) /* or with another, which knows whether this one still leads */
+			l->node = l->sent_to ? l->sent_to - 1 : (l->node + 1) % c->node_count;
 	} else {
 		plan_attempt(c);
 	}
 	if (l->goodbye_ms) /* all clients of a broker that stops hear this at once: spread them */
 		l->due_ms = c->now_ms + l->goodbye_ms + (int64_t)(client_random(c) % (l->goodbye_ms / 2 + 1));
-	l->goodbye_ms = 0;
+	l->goodbye_ms = l->sent_to = 0;
 	session_down(c);
-	if (c->state)
+	if (c->state && !referred)
 		c->state(c, false, c->session.last_text, c->state_ctx);
 }
 
@@ -121,7 +141,7 @@ static void secured(struct hlk *c)
 {
 	struct link *l = &c->link;
 	l->state = LINK_HELLO;
-	l->due_ms = c->now_ms + LIMIT_HANDSHAKE_MS;
+	l->due_ms = c->now_ms + hello_ms(c);
 	l->last_heard_ms = l->last_sent_ms = c->now_ms;
 	session_say_hello(c);
 	net_write(c);
@@ -134,7 +154,7 @@ static void connected(struct hlk *c)
 		return;
 	}
 	c->link.state = LINK_TLS;
-	c->link.due_ms = c->now_ms + LIMIT_HANDSHAKE_MS;
+	c->link.due_ms = c->now_ms + hello_ms(c);
 	net_tls_begin(c);
 }
 
@@ -142,7 +162,7 @@ static void dial(struct hlk *c, int family, const struct sockaddr *address, sock
 {
 	struct link *l = &c->link;
 	l->state = LINK_CONNECTING;
-	l->due_ms = c->now_ms + CONNECT_TIMEOUT_MS;
+	l->due_ms = c->now_ms + dial_ms(c);
 	l->fd = socket(family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	if (l->fd < 0) {
 		net_fail(c, HLK_NETWORK, "socket: %s", strerror(errno));
@@ -208,7 +228,7 @@ static void dial_tcp(struct hlk *c, struct node *node)
 	}
 	l->addresses = NULL;
 	l->state = LINK_CONNECTING;
-	l->due_ms = c->now_ms + CONNECT_TIMEOUT_MS;
+	l->due_ms = c->now_ms + dial_ms(c);
 	if (!node->job)
 		node->job = resolve_start(node->host, node->port, c->loop->wake_fd);
 	if (node->job)
@@ -464,11 +484,11 @@ void net_timers(struct hlk *c)
 		session_heartbeat(c);
 	if (l->state == LINK_CONNECTING && c->now_ms >= l->due_ms)
 		net_fail(c, HLK_NETWORK, "%s in %d ms", l->fd < 0 ? "its name was not resolved" : "no answer",
-			 CONNECT_TIMEOUT_MS);
+			 dial_ms(c));
 	if (l->state == LINK_TLS && c->now_ms >= l->due_ms)
-		net_fail(c, HLK_NETWORK, "no TLS handshake in %d ms: perhaps nobody speaks TLS there", LIMIT_HANDSHAKE_MS);
+		net_fail(c, HLK_NETWORK, "no TLS handshake in %d ms: perhaps nobody speaks TLS there", hello_ms(c));
 	if (l->state == LINK_HELLO && c->now_ms >= l->due_ms)
-		net_fail(c, HLK_NETWORK, "no WELCOME in %d ms", LIMIT_HANDSHAKE_MS);
+		net_fail(c, HLK_NETWORK, "no WELCOME in %d ms", hello_ms(c));
 	if (l->failed)
 		take_down(c);
 	/* Attempts that fail at once (a path that is not there) are followed by the next node's in the same step. */
@@ -493,98 +513,6 @@ void net_close(struct hlk *c)
 	c->link.state = LINK_CLOSED;
 }
 
-/* ---- URLs ---- */
-
-static bool parse_port(const char *text)
-{
-	uint32_t port = 0;
-	if (!*text || strlen(text) > 5)
-		return false;
-	for (; *text; text++) {
-		if (*text < '0' || *text > '9')
-			return false;
-		port = port * 10 + (uint32_t)(*text - '0');
-	}
-	return port >= 1 && port <= 65535;
-}
-
-/* HOST, HOST:PORT, [V6], [V6]:PORT; a trailing slash is forgiven. Cuts `rest` into pieces. */
-static bool parse_tcp(struct node *node, enum node_kind kind, char *rest)
-{
-	char *port = NULL, *host = rest;
-	size_t len = strlen(rest);
-	if (len > 0 && rest[len - 1] == '/')
-		rest[len - 1] = 0;
-	if (*rest == '[') {
-		char *end = strchr(rest, ']');
-		if (!end || (end[1] && end[1] != ':'))
-			return false;
-		host = rest + 1;
-		port = end[1] ? end + 2 : NULL;
-		*end = 0;
-	} else if ((port = strchr(rest, ':'))) {
-		*port++ = 0;
-	}
-	if (!*host || strchr(host, '/') || (port && !parse_port(port)))
-		return false;
-	node->kind = kind;
-	node->host = strdup(host);
-	node->port = strdup(port ? port : kind == NODE_TLS ? "4334" : "4333");
-	return node->host && node->port;
-}
-
-static bool parse_url(struct node *node, const char *url)
-{
-	static const char tcp[] = "tcp://", tls[] = "tls://", unix_[] = "unix://", mock[] = "mock://";
-	bool secure = strncmp(url, tls, sizeof tls - 1) == 0;
-	if (secure || strncmp(url, tcp, sizeof tcp - 1) == 0) {
-		char *rest = strdup(url + sizeof tcp - 1);
-		bool good = rest && parse_tcp(node, secure ? NODE_TLS : NODE_TCP, rest);
-		free(rest);
-		return good;
-	}
-	if (strncmp(url, unix_, sizeof unix_ - 1) == 0) {
-		const char *path = url + sizeof unix_ - 1;
-		node->kind = NODE_UNIX;
-		node->host = strdup(path);
-		return *path == '/' && strlen(path) < sizeof((struct sockaddr_un *)NULL)->sun_path && node->host;
-	}
-	node->kind = NODE_MOCK;
-	return strncmp(url, mock, sizeof mock - 1) == 0;
-}
-
-static int bad_url(struct hlk_error *error, const char *url)
-{
-	error_fill(error, HLK_INVALID_INPUT, "url \"%.200s\": want tcp://HOST[:PORT], tls://HOST[:PORT], unix:///PATH or mock://", url);
-	return HLK_INVALID_INPUT;
-}
-
-int net_parse_urls(struct hlk *c, const char *urls, struct hlk_error *error)
-{
-	if (!urls || !*urls)
-		return bad_url(error, "");
-	for (const char *at = urls; at; at = strchr(at, ',')) {
-		at += *at == ',';
-		struct node *nodes = realloc(c->nodes, (c->node_count + 1) * sizeof *nodes);
-		ENSURE(nodes != NULL);
-		c->nodes = nodes;
-		struct node *node = &nodes[c->node_count++];
-		*node = (struct node){ .url = strndup(at, strcspn(at, ",")) };
-		ENSURE(node->url != NULL);
-		if (!parse_url(node, node->url))
-			return bad_url(error, node->url);
-		if (node->kind == NODE_TLS && !tls_built()) {
-			error_fill(error, HLK_UNSUPPORTED, "url \"%.200s\": this library was built without TLS", node->url);
-			return HLK_UNSUPPORTED;
-		}
-		if (node->kind == NODE_MOCK && c->node_count == 1 && !strchr(at, ','))
-			c->mock = mock_new();
-		else if (node->kind == NODE_MOCK)
-			return bad_url(error, urls); /* a double stands alone */
-	}
-	return HLK_OK;
-}
-
 void net_free(struct hlk *c)
 {
 	drop_socket(c);
@@ -592,11 +520,5 @@ void net_free(struct hlk *c)
 	net_tls_free(c);
 	buf_free(&c->link.in);
 	buf_free(&c->link.out);
-	for (uint32_t i = 0; i < c->node_count; i++) {
-		resolve_drop(c->nodes[i].job);
-		free(c->nodes[i].url);
-		free(c->nodes[i].host);
-		free(c->nodes[i].port);
-	}
-	free(c->nodes);
+	nodes_free(c);
 }

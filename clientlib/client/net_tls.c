@@ -43,8 +43,6 @@ void net_tls_free(struct hlk *c)
 {
 	for (int i = 0; i < CLIENT_TLS_FILES; i++)
 		free(c->tls_files[i]);
-	for (uint32_t i = 0; i < c->node_count; i++)
-		tls_ticket_free(c->nodes[i].ticket);
 	free(c->tls_server_name);
 	free(c->link.tls_room);
 }

@@ -21,7 +21,7 @@ void session_say_hello(struct hlk *c)
 	struct msg msg = { .kind = FRAME_HELLO };
 	msg.hello.versions[0] = 1;
 	msg.hello.version_count = 1;
-	msg.hello.features = FEATURES;
+	msg.hello.features = FEATURES | (c->this_node ? FEATURE_THIS_NODE : 0);
 	memcpy(msg.hello.session, c->session.id, sizeof msg.hello.session);
 	msg.hello.client = span_str(c->name);
 	msg.hello.token = span_str(c->token);
@@ -48,6 +48,7 @@ static void welcome(struct hlk *c, const struct msg_welcome *m)
 	struct session *s = &c->session;
 	if (s->store != 0 && m->store != s->store)
 		moved(c);
+	nodes_learn(c, m->nodes, true);
 	s->features = m->features;
 	s->known = true;
 	free(s->node);
@@ -94,6 +95,7 @@ static void refused(struct hlk *c, uint32_t correlation, const struct msg_error 
 	struct span text = m->text.len ? m->text : span_str(err_text(m->code));
 	if (m->fatal || c->link.state != LINK_READY) {
 		char why[300] = "";
+		nodes_learn(c, m->nodes, false);
 		if (ends_all_attempts(m->code))
 			c->session.refused_code = m->code;
 		if (c->link.state != LINK_READY && m->code == ERR_PERMISSION)
@@ -121,6 +123,7 @@ static void goodbye(struct hlk *c, const struct msg_goodbye *m)
 {
 	net_fail(c, m->code ? m->code : HLK_UNAVAILABLE, "the broker said goodbye: %.*s", (int)MIN_OF(m->text.len, 300u),
 		 m->text.len ? (const char *)m->text.data : "");
+	nodes_learn(c, m->nodes, false);
 	if (m->code == ERR_DISPLACED)
 		c->session.refused_code = m->code;
 	c->link.goodbye_ms = 1 + MIN_OF(m->retry_after_ms, 60000u);

@@ -99,6 +99,8 @@ struct io_net_events {
 	 * accepted connection, also after io_close_conn, and is the last call for it: no send is in flight
 	 * any more and conn_ctx may be freed. */
 	void (*closed)(void *owner, void *conn_ctx, int res);
+	/* A dial has got through. Of one that has not there is `closed` alone. */
+	void (*connected)(void *owner, void *conn_ctx, struct io_conn conn);
 };
 
 /* ---- names ---- */
@@ -148,6 +150,10 @@ struct io_vtable {
 	/* Network. `url` is tcp://HOST:PORT, tcp://[V6]:PORT, the same with tls://, or unix://PATH; port 0 = any, and *port_out tells which. */
 	int (*listen)(struct io *io, const char *url, uint16_t *port_out);  /* 0 or -errno; more than one allowed */
 	void (*stop_listening)(struct io *io);                              /* all listeners; accepted connections stay */
+	/* Links are connections between brokers, over TCP: io.links hears of them. A dial looks the name up anew, and gives each address a
+	 * second. -ECONNREFUSED: the machine is there, and nobody listens. */
+	int (*listen_links)(struct io *io, const char *url);
+	void (*dial)(struct io *io, const char *url, void *conn_ctx);
 	/* Sends all of `bytes` in order; one send in flight per connection; memory stays put until `sent`. */
 	void (*send)(struct io *io, struct io_conn conn, struct span bytes);
 	/* The same with `len` > 0 bytes of a file at `offset`, which do not pass through our memory. The file stays open until `sent`; one
@@ -167,13 +173,13 @@ struct io_vtable {
 	/* Callable from another thread (of the simulator: from its own): post->fn runs once, inside reap, in the order of the calls; from
 	 * then on the post is its owner's again. What was not run by then is run when the io is freed. */
 	void (*post)(struct io *io, struct io_post *post);
-	void (*free)(struct io *io); /* no operation and no work may be in flight */
+	void (*free)(struct io *io); /* no operation, work or dial may be in flight */
 };
 
 struct io {
 	const struct io_vtable *v;
-	const struct io_net_events *net;
-	void *net_owner;
+	const struct io_net_events *net, *links;
+	void *net_owner, *links_owner;
 };
 
 /* Convenience spellings, so that callers read io_now_ns(io). */

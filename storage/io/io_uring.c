@@ -248,6 +248,7 @@ static const struct io_vtable uring_vtable = {
 	.truncate = uring_truncate, .rename = uring_rename, .unlink = uring_unlink, .sync_dir = uring_sync_dir,
 	.mkdir = uring_mkdir, .size_of = uring_size_of, .list = uring_list, .free_bytes = uring_free_bytes, .lock = uring_lock,
 	.pinned = uring_pinned, .listen = uring_listen, .stop_listening = uring_stop_listening,
+	.listen_links = uring_listen_links, .dial = uring_dial,
 	.send = uring_send, .send_file = uring_send_file, .work = uring_work, .image = uring_image, .pause = uring_pause,
 	.close_conn = uring_close_conn, .peer_uid = uring_peer_uid, .wake = wake, .post = post, .free = free_io,
 };

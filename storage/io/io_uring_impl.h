@@ -160,7 +160,8 @@ void uring_pours_free(struct uring *u);
 /* io_uring_net.c */
 int uring_net_init(struct uring *u, const struct io_uring_config *config); /* 0 or -errno */
 void uring_net_free(struct uring *u); /* drops what is still connected and waits until the kernel let go */
-void uring_conn_new(struct uring *u, int fd, enum io_peer kind);
+void uring_conn_new(struct uring *u, int fd, enum io_peer kind, bool link);
+void uring_conn_dialled(struct uring *u, int fd, void *ctx); /* fd: or -errno */
 void uring_on_conn(struct uring *u, uint64_t data, int32_t res, uint32_t flags);
 void uring_on_linger(struct uring *u);
 void uring_send(struct io *io, struct io_conn conn, struct span bytes);
@@ -169,7 +170,13 @@ void uring_pause(struct io *io, struct io_conn conn, bool paused);
 void uring_close_conn(struct io *io, struct io_conn conn, bool abort);
 int64_t uring_peer_uid(struct io *io, struct io_conn id);
 
+/* io_uring_dial.c */
+void uring_dial(struct io *io, const char *url, void *ctx);
+
 /* io_uring_listen.c */
+struct addrinfo;
+int uring_resolve(const char *address, int flags, struct addrinfo **out); /* HOST:PORT or [V6]:PORT; 0 or -errno */
+int uring_listen_links(struct io *io, const char *url);
 int uring_listen(struct io *io, const char *url, uint16_t *port_out);
 void uring_stop_listening(struct io *io);
 void uring_reserve_fill(struct uring *u);

@@ -23,7 +23,7 @@ enum { BACKLOG = 4096, RETRY_NS = 100 * 1000 * 1000 };
 struct uring_listener {
 	struct uring_listener *next;
 	int fd;
-	bool accepting, resting, stopping;
+	bool accepting, resting, stopping, links;
 	enum io_peer kind;
 	struct sockaddr_un path; /* local: to be removed at the stop */
 	dev_t device;
@@ -56,8 +56,7 @@ static int tcp_socket(const struct addrinfo *a, uint16_t *port_out)
 	return fd;
 }
 
-/* `address` is HOST:PORT or [V6]:PORT; an empty host or * means every address. */
-static int tcp_listen(const char *address, uint16_t *port_out)
+int uring_resolve(const char *address, int flags, struct addrinfo **out)
 {
 	char host[256];
 	const char *colon = strrchr(address, ':');
@@ -75,10 +74,17 @@ static int tcp_listen(const char *address, uint16_t *port_out)
 	host[len] = '\0';
 	bool any = len == 0 || strcmp(host, "*") == 0;
 	struct addrinfo hints = { .ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM,
-				  .ai_flags = AI_PASSIVE | AI_NUMERICSERV };
+				  .ai_flags = flags | AI_NUMERICSERV };
+	return getaddrinfo(any ? NULL : host, colon + 1, &hints, out) == 0 ? 0 : -EADDRNOTAVAIL;
+}
+
+/* An empty host or * means every address. */
+static int tcp_listen(const char *address, uint16_t *port_out)
+{
 	struct addrinfo *found = NULL;
-	if (getaddrinfo(any ? NULL : host, colon + 1, &hints, &found) != 0)
-		return -EADDRNOTAVAIL;
+	int res = uring_resolve(address, AI_PASSIVE, &found);
+	if (res < 0)
+		return res;
 	int fd = -EADDRNOTAVAIL;
 	for (struct addrinfo *a = found; a && fd < 0; a = a->ai_next)
 		fd = tcp_socket(a, port_out);
@@ -213,7 +219,7 @@ void uring_on_accept(struct uring *u, struct uring_listener *l, int32_t res, uin
 		int on = 1;
 		if (l->kind != IO_PEER_LOCAL)
 			(void)setsockopt(res, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-		uring_conn_new(u, res, l->kind);
+		uring_conn_new(u, res, l->kind, l->links);
 	} else if (out_of_resources(res) && !l->stopping) {
 		turn_away(u, l);
 		if (!l->resting)
@@ -260,6 +266,14 @@ int uring_listen(struct io *io, const char *url, uint16_t *port_out)
 		u->spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
 	accept_arm(u, l);
 	return 0;
+}
+
+int uring_listen_links(struct io *io, const char *url)
+{
+	int res = uring_listen(io, url, NULL);
+	if (res == 0)
+		uring_of(io)->listeners->links = true;
+	return res;
 }
 
 void uring_stop_listening(struct io *io)

@@ -34,6 +34,7 @@ enum conn_flag {
 	CONN_DRAINING = 128,
 	CONN_ABORT = 256,
 	CONN_CANCELLED = 512, /* the cancellation is on its way */
+	CONN_LINK = 1024,
 };
 
 enum {
@@ -70,6 +71,9 @@ static struct uring_conn *conn_get(struct uring *u, struct io_conn id)
 	struct uring_conn *c = slot_at(u, id.slot);
 	return (c->flags & CONN_OPEN) && c->generation == id.generation ? c : NULL;
 }
+
+static const struct io_net_events *events_of(const struct uring *u, uint16_t flags) { return flags & CONN_LINK ? u->io.links : u->io.net; }
+static void *owner_of(const struct uring *u, uint16_t flags) { return flags & CONN_LINK ? u->io.links_owner : u->io.net_owner; }
 
 static uint64_t conn_data(uint32_t slot, const struct uring_conn *c, enum uring_tag tag)
 {
@@ -269,11 +273,12 @@ static void finish(struct uring *u, uint32_t slot, struct uring_conn *c)
 		linger_remove(u, slot);
 	void *ctx = c->ctx;
 	int res = c->close_res;
+	uint16_t flags = c->flags;
 	(void)close(c->fd);
 	slot_give(u, slot);
 	if (!u->freeing) {
 		u->callbacks++;
-		u->io.net->closed(u->io.net_owner, ctx, res);
+		events_of(u, flags)->closed(owner_of(u, flags), ctx, res);
 	}
 }
 
@@ -346,7 +351,24 @@ int64_t uring_peer_uid(struct io *io, struct io_conn id)
 
 /* ---- the owner's calls ---- */
 
-void uring_conn_new(struct uring *u, int fd, enum io_peer kind)
+void uring_conn_dialled(struct uring *u, int fd, void *ctx)
+{
+	uint32_t slot = fd < 0 ? URING_NONE : slot_take(u);
+	if (slot == URING_NONE) {
+		if (fd >= 0)
+			(void)close(fd);
+		u->io.links->closed(u->io.links_owner, ctx, fd < 0 ? fd : -EMFILE);
+		return;
+	}
+	struct uring_conn *c = slot_at(u, slot);
+	c->fd = fd;
+	c->flags = CONN_OPEN | CONN_LINK;
+	c->ctx = ctx;
+	recv_arm(u, slot, c);
+	u->io.links->connected(u->io.links_owner, ctx, (struct io_conn){ slot, c->generation });
+}
+
+void uring_conn_new(struct uring *u, int fd, enum io_peer kind, bool link)
 {
 	char name[96];
 	uring_peer_name(fd, kind == IO_PEER_LOCAL, name, sizeof name);
@@ -357,10 +379,10 @@ void uring_conn_new(struct uring *u, int fd, enum io_peer kind)
 	}
 	struct uring_conn *c = slot_at(u, slot);
 	c->fd = fd;
-	c->flags = CONN_OPEN;
+	c->flags = CONN_OPEN | (link ? CONN_LINK : 0);
 	struct io_conn id = { slot, c->generation };
 	u->callbacks++;
-	c->ctx = u->io.net->accepted(u->io.net_owner, id, name, kind);
+	c->ctx = events_of(u, c->flags)->accepted(owner_of(u, c->flags), id, name, kind);
 	if (!c->ctx) {
 		(void)close(fd);
 		slot_give(u, slot);
@@ -441,7 +463,7 @@ static void on_recv(struct uring *u, uint32_t slot, struct uring_conn *c, int32_
 		ENSURE(id < u->buf_count);
 		if (res > 0 && !(c->flags & CONN_CLOSING) && !u->freeing) {
 			u->callbacks++;
-			u->io.net->received(u->io.net_owner, c->ctx,
+			events_of(u, c->flags)->received(owner_of(u, c->flags), c->ctx,
 					    span_of(u->bufs + (size_t)id * u->buf_bytes, (size_t)res));
 		}
 		buf_give(u, id);
@@ -466,7 +488,7 @@ static void send_over(struct uring *u, struct uring_conn *c, int result)
 		begin_close(c, result, true);
 	if (!u->freeing) {
 		u->callbacks++;
-		u->io.net->sent(u->io.net_owner, c->ctx, result);
+		events_of(u, c->flags)->sent(owner_of(u, c->flags), c->ctx, result);
 	}
 }
 

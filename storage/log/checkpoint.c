@@ -11,7 +11,7 @@
  * 4. One that comes to nothing changes nothing: the next occasion takes another. */
 #include <errno.h>
 
-#include "log_internal.h"
+#include "member.h"
 
 static void seal(struct log *log, uint32_t number)
 {
@@ -165,8 +165,11 @@ void checkpoint_finished(void *ctx, struct replace_job *job, bool done)
 	log->checkpoint_busy_forced = false;
 	log->stats.checkpoints++;
 	log->stats.checkpoint_bytes = job->bytes.len;
-	raft_node_forget(log->raft, job->number);
 	discard_begin(log);
+	if (log->member)
+		member_checkpointed(log, job->number, checkpoint_sum(buf_span(&job->bytes)));
+	else
+		raft_node_forget(log->raft, job->number);
 	log_note(log, "checkpoint at entry %llu: %zu bytes, %u segments", (unsigned long long)job->number,
 		 job->bytes.len, log->segments.count);
 }
@@ -176,7 +179,7 @@ static void consider_forced(struct log *log)
 {
 	struct segments *s = &log->segments;
 
-	if (log->pending.data || log->checkpoint_busy)
+	if (log->pending.data || log->checkpoint_busy || (log->member && !member_may_submit(log)))
 		return;
 	if (s->end > 0) {
 		int res = segments_rotate(s);
@@ -191,6 +194,19 @@ static void consider_forced(struct log *log)
 		log->checkpoint_forced = true;
 	}
 	log->checkpoint_wanted = false;
+	if (log->member && s->end == 0)
+		log_submit_barrier(log);
+}
+
+/* Until an entry behind a segment is committed, another leader may go on in it. A barrier there asks all members for a checkpoint. */
+static bool is_left(struct log *log)
+{
+	const struct batch_head *next = log->apply_next < log->write_next ? &cache_at(log, log->apply_next)->head : NULL;
+
+	if (!next || next->index > raft_node_commit(log->raft))
+		return false;
+	log->checkpoint_forced = log->checkpoint_forced || next->type == BATCH_BARRIER;
+	return true;
 }
 
 void checkpoint_drive(struct log *log)
@@ -201,12 +217,18 @@ void checkpoint_drive(struct log *log)
 		if (log->apply_next < log->cache.next &&
 		    cache_at(log, log->apply_next)->head.segment == log->applied_segment)
 			return;
+		if (log->member && !is_left(log))
+			return;
 		if (segments_zeroing(&log->segments, log->applied_segment))
 			return; /* their completion comes back here */
 		seal(log, log->applied_segment);
 		bool grown = log->since_checkpoint >= 2 * log->checkpoint_bytes;
 		if (!log->checkpoint_busy && (log->checkpoint_forced || grown))
 			take(log);
+	}
+	if (log->checkpoint_forced && log->member) { /* the moment has passed */
+		log->checkpoint_forced = false;
+		log->checkpoint_wanted = log->member->led;
 	}
 	if (log->checkpoint_forced && !log->checkpoint_busy && log->segments.end == 0)
 		take(log);

@@ -46,6 +46,14 @@ void checkpoint_end(struct buf *out, uint64_t store, const struct checkpoint *c)
 	memcpy(out->data, &head, sizeof head);
 }
 
+uint32_t checkpoint_sum(struct span made)
+{
+	struct disk_checkpoint head;
+
+	memcpy(&head, made.data, sizeof head);
+	return crc32c(crc32c(0, span_sub(made, sizeof head, head.state_bytes)), span_sub(made, made.len - head.members_bytes, head.members_bytes));
+}
+
 static enum err bad(char text[256], enum err e, const char *what, const char *why)
 {
 	(void)snprintf(text, 256, "%s %s", what, why);

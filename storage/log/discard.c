@@ -75,6 +75,19 @@ void discard_begin(struct log *log)
 		if (!s->at[i].dead || s->at[i].ending != END_NOT)
 			continue;
 		ENSURE(s->at[i].number != s->active);
+		s->at[i].ending = END_KEPT;
+	}
+	if (!log->member)
+		discard_release(log, s->active);
+}
+
+void discard_release(struct log *log, uint32_t below)
+{
+	struct segments *s = &log->segments;
+
+	for (uint32_t i = 0; i < s->count && s->at[i].number < below; i++) {
+		if (s->at[i].ending != END_KEPT)
+			continue;
 		s->at[i].ending = END_DOOMED;
 		log->discard.left++;
 	}

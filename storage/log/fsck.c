@@ -48,6 +48,7 @@ static enum err check(const struct log_config *machine, bool shows_sealed, struc
 		log_note(log, "%s", text);
 	*out = (struct log_check){
 		.segments = log->segments.count, .batches = r.batches, .records = r.records, .bytes = r.bytes,
+		.last = { log->index, log->term, log->time_ms },
 		.damaged_batches = r.damages, .missing_files = r.missing, .would_lose_confirmed = r.lost || e == ERR_DAMAGED,
 		.torn_bytes = r.torn_later + r.tail_end - MIN_OF(r.tail_end, log->segments.end), .replayed = e == ERR_OK,
 	};

@@ -70,8 +70,11 @@ void identity_print(const struct identity *identity, struct buf *out)
 {
 	char lines[512];
 
-	(void)snprintf(lines, sizeof lines, "hillock store\nformat %" PRIu32 "\nstore %016" PRIx64 "\nnode %s\nstate %s\n",
+	int len = snprintf(lines, sizeof lines, "hillock store\nformat %" PRIu32 "\nstore %016" PRIx64 "\nnode %s\nstate %s\n",
 		       identity->format, identity->store, identity->name, identity->ready ? "ready" : "creating");
+	if (identity->incarnation)
+		(void)snprintf(lines + len, sizeof lines - (size_t)len, "member %016" PRIx64 "\nincarnation %016" PRIx64 "\n", identity->member,
+			       identity->incarnation);
 	print_checked(lines, out);
 }
 
@@ -95,10 +98,15 @@ void identity_risen(struct log *log)
 
 enum err identity_read(struct io *io, uint32_t format, struct identity *out, char text[256])
 {
+	return identity_read_as(io, "identity", format, out, text);
+}
+
+enum err identity_read_as(struct io *io, const char *name, uint32_t format, struct identity *out, char text[256])
+{
 	char lines[SMALL_FILE_MAX], state[16];
 	int end = 0;
 
-	enum err e = read_checked(io, "identity", lines, text);
+	enum err e = read_checked(io, name, lines, text);
 	if (e == ERR_DAMAGED)
 		(void)snprintf(text, 256, "the file \"identity\" is damaged: restore it from a backup");
 	if (e != ERR_OK)
@@ -113,7 +121,8 @@ enum err identity_read(struct io *io, uint32_t format, struct identity *out, cha
 			       ": a later version has written to it, and has to open it", out->format, format);
 		return ERR_FOREIGN;
 	}
-	if (sscanf(lines + end, "store %16" SCNx64 "\nnode %127[^\n]\nstate %15s", &out->store, out->name, state) != 3 ||
+	if (sscanf(lines + end, "store %16" SCNx64 "\nnode %127[^\n]\nstate %15s\nmember %16" SCNx64 "\nincarnation %16" SCNx64,
+		   &out->store, out->name, state, &out->member, &out->incarnation) < 3 ||
 	    (strcmp(state, "ready") != 0 && strcmp(state, "creating") != 0) || out->store == 0) {
 		(void)snprintf(text, 256, "the file \"identity\" has a line that this version does not know");
 		return ERR_FOREIGN;
@@ -126,11 +135,21 @@ int vote_write(struct io *io, uint64_t store, const struct vote *vote)
 {
 	char lines[512];
 
-	(void)snprintf(lines, sizeof lines,
+	int len = snprintf(lines, sizeof lines,
 		       "hillock vote\nstore %016" PRIx64 "\nterm %" PRIu64 "\nvote %" PRIu64 "\nindex %" PRIu64
 		       "\naddr %016" PRIx64 "\n",
 		       store, vote->term, vote->voted_for, vote->index, vote->addr);
+	if (vote->cut || vote->doubt.index)
+		(void)snprintf(lines + len, sizeof lines - (size_t)len, "cut %" PRIu64 "\ndoubt_term %" PRIu64 "\ndoubt_index %" PRIu64 "\n",
+			       vote->cut, vote->doubt.term, vote->doubt.index);
 	return write_checked(io, "vote", lines);
+}
+
+int vote_keep(struct log *log, const struct vote *vote)
+{
+	int res = vote_write(log->config.io, log->store, vote);
+
+	return errno_is_full(res) && reserve_give(log, DISK_BLOCK) ? vote_write(log->config.io, log->store, vote) : res;
 }
 
 enum err vote_read(struct io *io, uint64_t store, struct vote *out, char text[256])
@@ -144,8 +163,8 @@ enum err vote_read(struct io *io, uint64_t store, struct vote *out, char text[25
 	memset(out, 0, sizeof *out);
 	if (sscanf(lines,
 		   "hillock vote\nstore %16" SCNx64 "\nterm %20" SCNu64 "\nvote %20" SCNu64 "\nindex %20" SCNu64
-		   "\naddr %16" SCNx64,
-		   &theirs, &out->term, &out->voted_for, &out->index, &out->addr) != 5 ||
+		   "\naddr %16" SCNx64 "\ncut %20" SCNu64 "\ndoubt_term %20" SCNu64 "\ndoubt_index %20" SCNu64,
+		   &theirs, &out->term, &out->voted_for, &out->index, &out->addr, &out->cut, &out->doubt.term, &out->doubt.index) < 5 ||
 	    out->term > UINT64_MAX / 2 || out->index > UINT64_MAX / 2) {
 		(void)snprintf(text, 256, "the file \"vote\" has a line that this version does not know");
 		return ERR_FOREIGN;

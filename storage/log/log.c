@@ -3,7 +3,7 @@
  *   log_append -> pending batch -> log_flush: Raft entry, checksums, one write -> log_drive: durable -> Raft: committed -> apply
  *
  * 1. One write is in flight at most; meanwhile the next batch fills. So a batch on disk proves that all before it
- *    were durable (synced_end).
+ *    were durable (synced_end). Only a member that is behind writes several at once, all of them committed.
  * 2. A record is applied only when its batch is durable here and Raft calls it committed.
  * 3. A failed write or sync is final (log_fail). A short write is continued.
  * 4. Completion callbacks only note the result; log_drive acts on it.
@@ -11,7 +11,7 @@
 #include <errno.h>
 #include <stdarg.h>
 
-#include "log_internal.h"
+#include "member.h"
 
 void log_note(struct log *log, const char *format, ...)
 {
@@ -67,6 +67,8 @@ static bool begin_pending(struct log *log, size_t size)
 	/* Rather start the next segment than make batches small at the end of this one. */
 	uint64_t comfortable = MIN_OF((uint64_t)log->batch_max, log->config.segment_bytes / 8);
 
+	if (log->member && !log->member->led)
+		return false;
 	if (left < MAX_OF((uint64_t)least, comfortable)) {
 		int res = segments_rotate(s);
 		if (res == -ENOSPC && left < least)
@@ -78,8 +80,8 @@ static bool begin_pending(struct log *log, size_t size)
 		left = space_left(log);
 	}
 	uint64_t room = MIN_OF(left, (uint64_t)log->batch_max) - BATCH_HEADER;
-	log->pending = (struct pending){
-		.data = cache_reserve(log), .offset = s->end, .segment = s->active,
+	log->pending = (struct open_batch){
+		.data = cache_reserve(log, log->batch_max), .offset = s->end, .segment = s->active,
 		.body_max = (uint32_t)MIN_OF(room, (uint64_t)log->body_max),
 	};
 	return true;
@@ -92,7 +94,7 @@ void *log_append(struct log *log, uint16_t kind, size_t size, uint64_t *addr_out
 
 void *log_append_summed(struct log *log, uint16_t kind, size_t size, uint32_t tail, uint32_t tail_crc, uint64_t *addr_out)
 {
-	struct pending *pending = &log->pending;
+	struct open_batch *pending = &log->pending;
 
 	if (size > log->config.batch_bytes)
 		return NULL;
@@ -113,7 +115,7 @@ void *log_append_summed(struct log *log, uint16_t kind, size_t size, uint32_t ta
 
 size_t log_append_room(const struct log *log)
 {
-	const struct pending *pending = &log->pending;
+	const struct open_batch *pending = &log->pending;
 	const struct segments *s = &log->segments;
 	uint64_t room = log->body_max;
 
@@ -139,7 +141,7 @@ static void write_completed(struct io_op *op, int64_t res)
 
 static void submit_write(struct log *log)
 {
-	struct cached *cached = cache_at(log, log->cache.next - 1);
+	struct cached *cached = cache_at(log, log->write_next);
 	struct segment *segment = segments_find(&log->segments, cached->head.segment);
 
 	ENSURE(segment != NULL && segment->writer >= 0);
@@ -152,47 +154,95 @@ static void submit_write(struct log *log)
 	io_submit(log->config.io, &log->op);
 }
 
+/* May this batch go with those in front of it? Torn, such a write looks like damage: that costs nothing where others have all of it. */
+static bool joins(struct log *log, const struct cached *first, size_t bytes, const struct cached *next)
+{
+	return next->head.index <= raft_node_commit(log->raft) && next->head.segment == first->head.segment && next->slab == first->slab &&
+	       bytes < MEMBER_FLIGHT_BYTES / 2;
+}
+
+static void begin_write(struct log *log)
+{
+	const struct cached *first = cache_at(log, log->write_next);
+	size_t bytes = batch_disk_bytes(first->head.body_len);
+	uint64_t end = log->write_next + 1;
+
+	while (end < log->cache.next && joins(log, first, bytes, cache_at(log, end)))
+		bytes += batch_disk_bytes(cache_at(log, end++)->head.body_len);
+	if (!segments_may_write(&log->segments, first->head.segment, first->head.offset, bytes))
+		return;
+	log->write_end = end;
+	log->flying_bytes = bytes;
+	log->flown = 0;
+	log->flying = true;
+	log->flying_ns = io_now_ns(log->config.io);
+	submit_write(log);
+}
+
+void log_enqueue(struct log *log, const struct batch_head *head, uint8_t *data)
+{
+	size_t bytes = batch_disk_bytes(head->body_len);
+
+	(void)cache_push(log, head, data);
+	segments_wrote(&log->segments, bytes);
+	log->index = head->index;
+	log->term = head->term;
+	log->hash = head->hash;
+	log->unmarked = head->type != (log->member ? BATCH_BARRIER : BATCH_MARK);
+	if (log->member)
+		member_place(log, head);
+
+	log->stats.batches++;
+	log->stats.records += head->records;
+	log->stats.bytes_appended += head->body_len;
+	log->stats.bytes_written += bytes;
+	log->since_checkpoint += bytes;
+}
+
 /* The pending batch becomes this entry and is written. */
 static void fly(struct log *log, enum batch_type type, uint64_t index, uint64_t term)
 {
-	struct pending *pending = &log->pending;
+	struct open_batch *pending = &log->pending;
 	struct batch_head head = {
 		.type = (uint16_t)type, .segment = pending->segment, .offset = pending->offset, .store = log->store,
 		.index = index, .term = term, .time_ms = log->time_ms, .prev = log->hash,
 		.synced_end = log_addr(pending->segment, pending->offset),
-		.body_len = pending->body_len, .records = pending->records,
+		.body_len = pending->body_len, .records = pending->records, .commit = log->member ? raft_node_commit(log->raft) : 0,
 	};
 
-	ENSURE(!log->flying);
 	ENSURE(pending->data != NULL);
 	batch_encode(pending->data, &head);
-	(void)cache_push(log, &head, pending->data);
-	log->flying_bytes = batch_disk_bytes(head.body_len);
-	log->flown = 0;
-	log->flying = true;
-	log->flying_ns = io_now_ns(log->config.io);
-	segments_wrote(&log->segments, log->flying_bytes);
-	log->index = index;
-	log->term = term;
-	log->hash = head.hash;
-	log->unmarked = type != BATCH_MARK;
-	*pending = (struct pending){ .data = NULL };
+	log_enqueue(log, &head, pending->data);
+	*pending = (struct open_batch){ .data = NULL };
+	if (!log->flying)
+		begin_write(log);
+}
 
-	log->stats.batches++;
-	log->stats.records += head.records;
-	log->stats.bytes_appended += head.body_len;
-	log->stats.bytes_written += log->flying_bytes;
-	log->since_checkpoint += log->flying_bytes;
-	submit_write(log);
+void log_submit_pending(struct log *log, uint64_t now_ms)
+{
+	log->flushed_ms = now_ms;
+	log->time_ms = MAX_OF(now_ms, log->time_ms);
+	enum err e = raft_node_submit(log->raft, log_now_ms(log), RAFT_COMMAND, span_of(NULL, 0));
+	ENSURE(e == ERR_OK);
+}
+
+void log_submit_barrier(struct log *log)
+{
+	enum err e = raft_node_submit(log->raft, log_now_ms(log), RAFT_BARRIER, span_of(NULL, 0));
+	ENSURE(e == ERR_OK);
 }
 
 /* Says on an idle log that the last batch was synced, so that damage to it cannot pass for a torn write. */
 static void write_mark(struct log *log)
 {
-	if (space_left(log) < DISK_BLOCK || !segments_may_write(&log->segments, log->segments.end, DISK_BLOCK))
+	if (space_left(log) < DISK_BLOCK || !segments_may_write(&log->segments, log->segments.active, log->segments.end, DISK_BLOCK))
 		return;
-	log->pending = (struct pending){
-		.data = cache_reserve(log), .offset = log->segments.end, .segment = log->segments.active,
+	if (log->member) {
+		log_submit_barrier(log);
+		return;
+	}
+	log->pending = (struct open_batch){
+		.data = cache_reserve(log, log->batch_max), .offset = log->segments.end, .segment = log->segments.active,
 	};
 	fly(log, BATCH_MARK, log->index, log->term);
 }
@@ -200,7 +250,7 @@ static void write_mark(struct log *log)
 /* Is the pending batch one that the store may have, as its identity file says? Else that is written first. */
 static bool format_said(struct log *log)
 {
-	const struct pending *pending = &log->pending;
+	const struct open_batch *pending = &log->pending;
 	const struct batch_head head = { .segment = pending->segment, .offset = pending->offset };
 	const struct span body = { pending->data + BATCH_HEADER, pending->body_len };
 	struct identity identity = log->identity;
@@ -225,13 +275,13 @@ static bool format_said(struct log *log)
 
 void log_flush(struct log *log, uint64_t now_ms)
 {
-	struct pending *pending = &log->pending;
+	struct open_batch *pending = &log->pending;
 
 	if (now_ms - log->segments.sampled_ms >= 1000) { /* also when the clock went back */
 		segments_sample(&log->segments, now_ms, true);
 		log->segments_due = true;
 	}
-	if (log->flying)
+	if (log->flying || (log->member && !member_may_submit(log)))
 		return;
 	if (pending->records == 0) {
 		if (log->unmarked && now_ms - log->flushed_ms >= LOG_MARK_MS)
@@ -240,16 +290,11 @@ void log_flush(struct log *log, uint64_t now_ms)
 	}
 	if (!format_said(log))
 		return;
-	if (!segments_may_write(&log->segments, pending->offset, batch_disk_bytes(pending->body_len))) {
+	if (!segments_may_write(&log->segments, pending->segment, pending->offset, batch_disk_bytes(pending->body_len))) {
 		segments_batch_waits(&log->segments);
 		return;
 	}
-	log->flushed_ms = now_ms;
-	log->time_ms = MAX_OF(now_ms, log->time_ms);
-	struct span body = { pending->data + BATCH_HEADER, pending->body_len };
-	enum err e = raft_node_submit(log->raft, log_now_ms(log), RAFT_COMMAND, body);
-	ENSURE(e == ERR_OK);
-	ENSURE(log->flying);
+	log_submit_pending(log, now_ms);
 }
 
 /* ---- Raft's wishes ---- */
@@ -258,7 +303,9 @@ static void on_write(void *ctx, uint64_t index, const struct raft_entry *entry)
 {
 	struct log *log = (struct log *)ctx;
 
-	ENSURE(index == log->index + 1); /* a group of one truncates nothing */
+	if (log->member && member_follows(log, index))
+		return;
+	ENSURE(index == log->index + 1);
 	if (entry->type != RAFT_COMMAND) {
 		/* A barrier has no body here; a configuration travels as one record. */
 		size_t size = entry->bytes.len;
@@ -325,7 +372,7 @@ static void landed(struct log *log)
 {
 	uint64_t now_ns = io_now_ns(log->config.io);
 	uint64_t took = now_ns - log->flying_ns;
-	const struct batch_head *head = &cache_at(log, log->cache.next - 1)->head;
+	const struct batch_head *head = &cache_at(log, log->write_next)->head;
 
 	log->flying = false;
 	log->write_ns = log->write_ns - log->write_ns / 8 + took / 8;
@@ -333,7 +380,11 @@ static void landed(struct log *log)
 	log->stats.sync_ns_total += took;
 	log->stats.sync_ns_max = MAX_OF(log->stats.sync_ns_max, took);
 	segments_find(&log->segments, head->segment)->bytes = head->offset + log->flying_bytes;
-	if (head->type != BATCH_MARK)
+	uint64_t count = log->write_end - log->write_next;
+	log->write_next = log->write_end;
+	if (log->member)
+		member_stored(log, count);
+	else if (head->type != BATCH_MARK)
 		raft_node_stored(log->raft);
 }
 
@@ -372,13 +423,13 @@ static void apply_committed(struct log *log)
 		struct batch_head head = cached->head; /* apply may append and so move the table */
 		struct span body = { cached->data + BATCH_HEADER, head.body_len };
 
-		if (head.index > raft_node_commit(log->raft) || (log->flying && log->apply_next + 1 == log->cache.next))
+		if (head.index > raft_node_commit(log->raft) || log->apply_next == log->write_next)
 			return;
 		if (head.segment != log->applied_segment)
 			checkpoint_drive(log);
 		if (head.segment != log->applied_segment)
 			return; /* zeros are on their way to the one before */
-		log_apply_batch(log, &head, body, true);
+		log_apply_batch(log, &head, body, !log->member || head.term == log->member->led);
 		log->apply_next++;
 	}
 }
@@ -403,6 +454,7 @@ static void look_for_dead(struct log *log)
 	bool low = log_room(log) != LOG_ROOM_OK, slow = log_now_ms(log) - log->sealed_ms >= LOG_SLOW_MS;
 
 	if (log->checkpoint_busy || log->checkpoint_wanted || (!low && !slow) ||
+	    (log->member && (!log->member->led || log->checkpoint_forced)) ||
 	    (s->next == NEXT_NONE && log->reserve_bytes < log->config.segment_bytes))
 		return;
 	uint64_t least = low ? 1 : MAX_OF(log->config.segment_bytes / 4, 2 * log->checkpoint_bytes);
@@ -449,6 +501,10 @@ void log_drive(struct log *log)
 	log->turn++;
 	if (log->landed && land(log))
 		landed(log);
+	if (log->member && !member_drive(log))
+		return;
+	if (log->write_next < log->cache.next && !log->flying)
+		begin_write(log);
 	if (log->apply_next < log->cache.next)
 		apply_committed(log);
 	reach_drive(log);
@@ -466,7 +522,7 @@ void log_drive(struct log *log)
 
 bool log_waiting(const struct log *log)
 {
-	return log->pending.records > 0 && !log->flying;
+	return log->pending.records > 0 && !log->flying && (!log->member || member_may_submit(log));
 }
 
 uint64_t log_write_ns(const struct log *log)
@@ -481,6 +537,11 @@ bool log_busy(const struct log *log)
 }
 
 enum log_room log_room(const struct log *log)
+{
+	return log->member && log->member->advice.short_of_room ? LOG_ROOM_SETTLE : log_own_room(log);
+}
+
+enum log_room log_own_room(const struct log *log)
 {
 	const struct segments *s = &log->segments;
 	uint64_t needed = (log->config.reserve_segments - 1) * log->config.segment_bytes + reserve_wanted(log);
@@ -543,13 +604,14 @@ void log_close(struct log *log)
 	/* Zeros, reads and background files may still be on their way, and own memory of ours. */
 	for (int idle = 0; idle < 64 && (log->flying || log->cache.reading > log->cache.completed || log->replace.busy ||
 					 log->segments.zero_busy || log->discard.busy || log->reach.busy);
-	     idle++) {
+	     idle += !log->member) { /* the process of a member goes on */
 		(void)io_reap(io, io_now_ns(io) + 1000000000ull);
 		if (log->landed)
 			log->flying = false;
 	}
 	while (log->imaging)
 		(void)io_reap(io, io_now_ns(io) + 1000000000ull);
+	member_free(log);
 	log->replace.busy = false;
 	if (log->reach.file >= 0)
 		io->v->close(io, log->reach.file);

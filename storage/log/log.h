@@ -69,6 +69,7 @@ struct log_config {
 	const char *node_name;     /* for the identity file on first start */
 	bool create;               /* a directory without an identity file becomes a new store; else it is a refusal */
 	bool accept_loss;          /* start although confirmed bytes are damaged, dropping what cannot be read (said in text) */
+	const struct log_group *group; /* group.h; borrowed. NULL: the log is alone */
 
 	uint32_t format;           /* the newest that `record_format` may ask for; 0 = LOG_FORMAT */
 
@@ -107,8 +108,8 @@ struct log_config {
 	void (*note)(void *ctx, const char *line);
 };
 
-/* Opens or creates the store in io's directory: lock, identity, checkpoint, segments, Raft group of one, replay. On
- * return the node leads, everything confirmed has been applied, and the log takes appends. Blocks (uses io_do).
+/* Opens or creates the store in io's directory: lock, identity, checkpoint, segments, Raft, replay. On
+ * return a node alone leads, everything confirmed has been applied, and the log takes appends. Blocks (uses io_do).
  * ERR_LOCKED, ERR_FOREIGN, ERR_NOT_FOUND (no identity and !create), ERR_DAMAGED, ERR_IO: text says what, where and what
  * the operator can do. A tail that was never confirmed is cut and noted; confirmed bytes never are. */
 enum err log_open(const struct log_config *config, struct log **out, char text[256]) MUST_CHECK;
@@ -176,6 +177,7 @@ void log_close(struct log *log);
 /* ---- offline (storage/log/fsck.c): reads everything, changes nothing ---- */
 struct log_check {
 	uint64_t segments, batches, records, bytes;
+	struct log_entry last;
 	uint64_t damaged_batches, torn_bytes, missing_files;
 	bool would_lose_confirmed;
 	bool replayed; /* to the end: the state machine is as a start would have it */

@@ -14,7 +14,7 @@
  * 3. Bytes from disk are handed out only after their checksum, which includes their address, was verified. */
 #include <errno.h>
 
-#include "log_internal.h"
+#include "member.h"
 
 enum { CHUNKS_AHEAD = 8 };
 
@@ -89,28 +89,31 @@ static void drop_oldest(struct cache *c)
 	c->oldest = slab->next;
 	c->first += slab->batches;
 	c->bytes -= slab->used;
-	if (!c->spare) {
-		*slab = (struct slab){ .data = slab->data };
+	if (!c->spare && slab->size == c->slab_bytes) {
+		*slab = (struct slab){ .data = slab->data, .size = slab->size };
 		c->spare = slab;
 	} else {
 		slab_free(slab);
 	}
 }
 
-uint8_t *cache_reserve(struct log *log)
+uint8_t *cache_reserve(struct log *log, size_t bytes)
 {
 	struct cache *c = &log->cache;
 
-	if (c->newest && c->slab_bytes - c->newest->used >= log->batch_max)
+	if (c->newest && c->newest->size - c->newest->used >= bytes)
 		return c->newest->data + c->newest->used;
 	while (c->oldest && c->bytes + c->slab_bytes > log->config.cache_bytes && slab_droppable(log))
 		drop_oldest(c);
+	if (bytes > c->slab_bytes) /* of a leader with other settings */
+		cache_spare_free(log);
 	struct slab *slab = c->spare;
 	c->spare = NULL;
 	if (!slab) {
 		slab = (struct slab *)calloc(1, sizeof *slab);
 		ENSURE(slab != NULL);
-		slab->data = (uint8_t *)aligned_alloc(DISK_BLOCK, c->slab_bytes);
+		slab->size = MAX_OF(c->slab_bytes, bytes);
+		slab->data = (uint8_t *)aligned_alloc(DISK_BLOCK, slab->size);
 		ENSURE(slab->data != NULL);
 	}
 	if (c->newest)
@@ -127,7 +130,7 @@ struct cached *cache_push(struct log *log, const struct batch_head *head, uint8_
 	size_t bytes = batch_disk_bytes(head->body_len);
 
 	ENSURE(data == c->newest->data + c->newest->used);
-	ENSURE(bytes <= c->slab_bytes - c->newest->used);
+	ENSURE(bytes <= c->newest->size - c->newest->used);
 	if (c->next - c->first == c->cap) {
 		struct cached *at = (struct cached *)calloc(size_mul(c->cap, 2), sizeof *at);
 		ENSURE(at != NULL);
@@ -179,6 +182,13 @@ static void chunk_free(struct cache *c, uint32_t index)
 	free(chunk->waiters);
 	free(chunk);
 	c->chunks[index] = c->chunks[--c->chunk_count];
+}
+
+void cache_forget(struct log *log, uint32_t segment)
+{
+	for (uint32_t i = log->cache.chunk_count; i-- > 0;)
+		if (log->cache.chunks[i]->segment == segment)
+			chunk_free(&log->cache, i);
 }
 
 static void trim_chunks(struct log *log)
@@ -424,7 +434,7 @@ static enum err fetch_from_chunks(struct log *log, struct segment *segment, uint
 
 enum err log_fetch(struct log *log, uint64_t addr, struct log_record *out)
 {
-	const struct pending *pending = &log->pending;
+	const struct open_batch *pending = &log->pending;
 	uint64_t pending_addr = log_addr(pending->segment, pending->offset);
 
 	if (pending->data && addr >= pending_addr &&
@@ -448,5 +458,6 @@ enum err log_fetch(struct log *log, uint64_t addr, struct log_record *out)
 	struct segment *segment = segments_find(&log->segments, log_addr_segment(addr));
 	if (!segment || segment->ending != END_NOT || log_addr_offset(addr) + LOG_RECORD_HEADER > segment->bytes)
 		return ERR_NOT_FOUND;
-	return fetch_from_chunks(log, segment, addr, out);
+	enum err e = segment->hurt == HURT_COPIED ? ERR_IO : fetch_from_chunks(log, segment, addr, out);
+	return (e == ERR_DAMAGED || e == ERR_IO) && log->member && member_hurt(log, segment) ? ERR_IO : e;
 }

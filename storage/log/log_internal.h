@@ -1,8 +1,7 @@
-/* storage/log/log_internal.h: struct log, shared by log.c, log_recover.c, log_cache.c and checkpoint.c only. */
+/* storage/log/log_internal.h: struct log, shared by the files of this folder. */
 #pragma once
 
-#include "log.h"
-#include "storage/raft/raft_node.h"
+#include "group.h"
 #include "record.h"
 #include "replace.h"
 #include "segment.h"
@@ -20,7 +19,7 @@ enum {
 struct slab {
 	struct slab *next;
 	uint8_t *data;
-	size_t used;
+	size_t used, size;
 	uint64_t pinned;             /* the turn it was last looked at by log_fetch */
 	uint32_t batches;
 };
@@ -68,6 +67,8 @@ struct cache {
 struct identity {
 	uint64_t store;
 	uint32_t format;         /* who does not know it may not open the store */
+	uint64_t member;         /* 0: it is alone */
+	uint64_t incarnation;    /* 0: it always was */
 	char name[128];
 	bool ready;              /* false while the store is being created */
 };
@@ -108,7 +109,7 @@ struct reach {
 
 /* ---- the log ---- */
 
-struct pending {
+struct open_batch {
 	uint8_t *data;               /* NULL: nothing pending */
 	uint64_t offset;
 	uint32_t segment, body_len, records, body_max;
@@ -120,16 +121,18 @@ struct log {
 	struct cache cache;
 	struct replace replace;
 	struct raft_node *raft;
+	struct member *member;       /* member.h; NULL: it is alone */
 	uint64_t store;              /* number of this store, from the identity file */
 	struct identity identity;
 	bool format_rises;           /* the identity file is on its way */
 	uint64_t turn;
 
-	struct pending pending;
+	struct open_batch pending;
 	uint32_t body_max;           /* record bytes of a batch, headers included */
 	size_t batch_max;            /* on disk */
 
-	/* The write in flight: always the newest batch in the cache. */
+	/* The write in flight. Only a member has batches that wait behind it. */
+	uint64_t write_next, write_end; /* numbers in the cache: the first that is not durable, and that is not being written */
 	struct io_op op;
 	uint64_t flying_ns, write_ns; /* when it began; what one takes lately */
 	size_t flying_bytes, flown;
@@ -175,6 +178,10 @@ void log_fail(struct log *log, const char *what, int64_t res);
 void log_note(struct log *log, const char *format, ...) PRINTF_LIKE(2, 3);
 /* Applies one intact batch and advances applied_*. */
 void log_apply_batch(struct log *log, const struct batch_head *head, struct span body, bool live);
+/* This batch, in memory from cache_reserve, is the next of the log. */
+void log_enqueue(struct log *log, const struct batch_head *head, uint8_t *data);
+void log_submit_pending(struct log *log, uint64_t now_ms);
+void log_submit_barrier(struct log *log);
 struct raft_node_hooks log_raft_hooks(struct log *log);
 static inline uint64_t log_now_ms(const struct log *log) { return io_now_ns(log->config.io) / 1000000; }
 
@@ -182,8 +189,8 @@ static inline uint64_t log_now_ms(const struct log *log) { return io_now_ns(log-
 void cache_init(struct log *log);
 void cache_free(struct log *log);
 void cache_spare_free(struct log *log); /* the slab that is kept to be used again */
-/* Memory for a batch of at most batch_max bytes; stays reserved until cache_push. */
-uint8_t *cache_reserve(struct log *log);
+/* Memory for a batch of at most so many bytes; stays reserved until cache_push. */
+uint8_t *cache_reserve(struct log *log, size_t bytes);
 struct cached *cache_push(struct log *log, const struct batch_head *head, uint8_t *data);
 static inline struct cached *cache_at(struct log *log, uint64_t number)
 {
@@ -191,6 +198,7 @@ static inline struct cached *cache_at(struct log *log, uint64_t number)
 }
 /* Drops the oldest batches and chunks over the limit. */
 void cache_trim(struct log *log);
+void cache_forget(struct log *log, uint32_t segment); /* its chunks; none is being read */
 /* Completed reads: tells who waits. */
 void cache_drive(struct log *log);
 
@@ -199,6 +207,7 @@ enum { JOB_INDEX = 1, JOB_CHECKPOINT = 2, JOB_IDENTITY = 3 }; /* of struct repla
 /* "checkpoint" file bytes. The state is what was appended to *out between begin and end. */
 void checkpoint_begin(struct buf *out);
 void checkpoint_end(struct buf *out, uint64_t store, const struct checkpoint *head);
+uint32_t checkpoint_sum(struct span made); /* of what all members have alike in it */
 /* Borrows bytes; *segments_out is allocated (free). ERR_DAMAGED, ERR_FOREIGN with text. */
 enum err checkpoint_decode(struct span bytes, uint64_t store, struct checkpoint *out, char text[256]) MUST_CHECK;
 void checkpoint_free(struct checkpoint *c);
@@ -223,6 +232,7 @@ void reach_drive(struct log *log);
 
 /* discard.c */
 void discard_begin(struct log *log); /* those that were dead when the checkpoint was taken */
+void discard_release(struct log *log, uint32_t below); /* those that were kept for other members */
 void discard_drive(struct log *log);
 bool discard_look(struct log *log); /* whether they may go now: nobody copies the directory */
 static inline bool discard_due(const struct log *log)
@@ -241,13 +251,17 @@ bool reserve_give(struct log *log, uint64_t bytes); /* so much is free now; fals
 /* identity.c */
 struct vote {
 	uint64_t term, voted_for;
-	uint64_t index, addr;    /* the log was durable up to here when this was written */
+	uint64_t index, addr;    /* the log was durable up to here when this was written; of a member: 0 */
+	uint64_t cut;            /* entries from this one on are void, and the next start removes them; 0: none */
+	struct raft_place doubt;
 };
 /* ERR_NOT_FOUND where there is no file; ERR_DAMAGED, ERR_FOREIGN, ERR_IO with text. format: the newest that is read here. */
 enum err identity_read(struct io *io, uint32_t format, struct identity *out, char text[256]) MUST_CHECK;
 enum err identity_write(struct io *io, const struct identity *identity, char text[256]) MUST_CHECK;
+enum err identity_read_as(struct io *io, const char *name, uint32_t format, struct identity *out, char text[256]) MUST_CHECK;
 void identity_risen(struct log *log); /* tells the operator */
 /* The bytes of the file. */
 void identity_print(const struct identity *identity, struct buf *out);
 enum err vote_read(struct io *io, uint64_t store, struct vote *out, char text[256]) MUST_CHECK;
 int vote_write(struct io *io, uint64_t store, const struct vote *vote) MUST_CHECK;
+int vote_keep(struct log *log, const struct vote *vote) MUST_CHECK; /* the same, on a full disk too */

@@ -14,6 +14,8 @@ enum err recovery_damaged(struct recovery *r)
 {
 	size_t len = strlen(r->text);
 
+	if (r->log->identity.member)
+		return ERR_DAMAGED;
 	if (!r->log->config.accept_loss) {
 		(void)snprintf(r->text + len, 256 - len, ": restore a backup, or start with --accept-loss to do without it");
 		return ERR_DAMAGED;

@@ -13,6 +13,7 @@
  * 4. A missing file is damage, never an empty log. Only an index can be made again from its segment (log_reindex.c). */
 #include <errno.h>
 
+#include "install.h"
 #include "recover.h"
 
 static enum err say(struct recovery *r, enum err e, const char *format, ...) PRINTF_LIKE(3, 4);
@@ -124,7 +125,7 @@ static enum err sync_dir(struct recovery *r)
 
 void recovery_group_of_one(struct buf *out)
 {
-	members_encode(&(struct raft_members){ 1, { { LOG_NODE_ID, true } } }, out);
+	members_encode(&(struct raft_members){ 1, { { .id = LOG_NODE_ID, .votes = true } } }, out);
 }
 
 static enum err create_first_batch(struct recovery *r)
@@ -210,13 +211,15 @@ static enum err identify(struct recovery *r)
 	struct log *log = r->log;
 	struct identity identity = { 0 };
 
-	int res = r->io->v->lock(r->io, "lock");
+	int res = log->config.group ? 0 : r->io->v->lock(r->io, "lock");
 	if (res == -EWOULDBLOCK)
 		return say(r, ERR_LOCKED, "another process uses this data directory");
 	if (res < 0)
 		return say(r, err_of_res(res), "cannot lock the data directory: %s", strerror(-res));
 	/* What the last process saw of the directory may not be durable. */
 	enum err e = sync_dir(r);
+	if (e == ERR_OK && log->config.group)
+		e = install_finish(r->io, r->text);
 	if (e == ERR_OK)
 		e = recovery_list(r);
 	if (e != ERR_OK)
@@ -234,7 +237,7 @@ static enum err identify(struct recovery *r)
 		return e;
 	log->store = identity.store;
 	log->identity = identity;
-	return identity.ready ? ERR_OK : create_store(r, &identity);
+	return identity.ready ? recovery_belongs(r) : create_store(r, &identity);
 }
 
 /* ---- checkpoint and indexes ---- */
@@ -252,7 +255,11 @@ static enum err load_index(struct recovery *r, const struct checkpoint_segment *
 		return say(r, ERR_IO, "cannot look at \"seg-%08x.log\": %s", named->number, strerror((int)-size));
 	struct segment *segment = segments_add(&log->segments, named->number, named->bytes, (uint64_t)size);
 	segment->lost_words = named->lost_words;
-	enum err e = recovery_check_sealed(r, segment, f && f->log);
+	if (log->identity.member && named->lost_words == 0 && (uint64_t)size < named->bytes) {
+		log_note(log, "segment %08x is missing or too short: it is fetched from another member", named->number);
+		segment->hurt = HURT_WAITS;
+	}
+	enum err e = log->identity.member ? ERR_OK : recovery_check_sealed(r, segment, f && f->log);
 	if (e != ERR_OK)
 		return e;
 	if (f)
@@ -263,7 +270,7 @@ static enum err load_index(struct recovery *r, const struct checkpoint_segment *
 	if (res == -ENOENT)
 		e = say(r, ERR_DAMAGED, "the file \"%s\" is missing", name);
 	else if (res < 0)
-		e = say(r, res == -EIO && log->config.accept_loss ? ERR_DAMAGED : ERR_IO, "cannot read \"%s\": %s", name, strerror(-res));
+		e = say(r, res == -EIO && r->window.tolerant ? ERR_DAMAGED : ERR_IO, "cannot read \"%s\": %s", name, strerror(-res));
 	else
 		e = index_decode(buf_span(&bytes), log->store, named->number, &state, r->text);
 	if (e == ERR_DAMAGED) {
@@ -303,7 +310,7 @@ static enum err load_checkpoint(struct recovery *r)
 	struct buf bytes = { NULL, 0, 0 };
 	struct checkpoint c;
 	struct found *first = recovery_find(r, 1);
-	bool whole = first && first->log;
+	bool whole = first && first->log && !log->identity.member;
 
 	log->applied_segment = 1;
 	int res = io_read_file(r->io, "checkpoint", SIZE_MAX, &bytes);
@@ -379,8 +386,11 @@ static enum err cut_tail(struct recovery *r)
 {
 	struct log *log = r->log;
 	struct segment *segment = segments_active(&log->segments);
-	bool removed = false;
+	bool removed = r->vote.cut != 0;
+	enum err unsealed = remove_segment(r, &(struct found){ .number = segment->number, .idx = removed });
 
+	if (unsealed != ERR_OK)
+		return unsealed;
 	for (uint32_t i = 0; i < r->found_count; i++) {
 		if (r->found[i].number <= segment->number || (!r->found[i].log && !r->found[i].idx))
 			continue;
@@ -404,7 +414,7 @@ static enum err cut_tail(struct recovery *r)
 	free(zeros);
 	if (res < 0)
 		return say(r, err_of_res(res), "cannot cut the torn end of segment %08x: %s", segment->number, strerror((int)-res));
-	log_note(log, "cut %zu bytes of a torn write, never confirmed, behind entry %llu in segment %08x", bytes,
+	log_note(log, "cut %zu bytes%s behind entry %llu in segment %08x", bytes, r->vote.cut ? "" : " of a torn write, never confirmed,",
 		 (unsigned long long)log->index, segment->number);
 	return ERR_OK;
 }
@@ -432,8 +442,6 @@ static enum err lead(struct recovery *r)
 
 	if (!members_decode(buf_span(&log->members), &node.members))
 		return say(r, ERR_DAMAGED, "the log does not say who its members are");
-	if (node.members.count != 1 || node.members.at[0].id != LOG_NODE_ID)
-		return say(r, ERR_FOREIGN, "this store is a member of a cluster, which this version cannot start");
 	log->stats.recovered_entries = log->index - r->start_index;
 	r->io->v->random(r->io, &node.seed, sizeof node.seed);
 	log->raft = raft_node_new(&node);
@@ -476,6 +484,8 @@ enum err recovery_read(struct recovery *r)
 		e = recovery_damaged(r); /* the term is taken from the log then */
 	if (e == ERR_OK)
 		e = load_checkpoint(r);
+	if (e == ERR_OK && r->log->identity.member)
+		e = recovery_join(r);
 	if (e == ERR_OK)
 		e = recovery_replay(r);
 	if (e == ERR_OK && r->lost && !r->readonly) { /* the checkpoint that accepts the loss counts on the last batch */
@@ -506,13 +516,17 @@ static enum err recover(struct recovery *r)
 		e = remove_leftovers(r);
 	if (e == ERR_OK && !r->lost)
 		e = go_on(r);
+	if (e == ERR_OK)
+		e = recovery_cut_done(r);
+	if (e == ERR_OK && !log->member)
+		e = recovery_regroup(r);
 	if (e != ERR_OK)
 		return e;
 	int res = segments_prepare(&log->segments);
 	if (res < 0 && res != -ENOSPC)
 		return say(r, ERR_IO, "cannot allocate a segment: %s", strerror(-res));
 	segments_sample(&log->segments, io_wall_ms(r->io), true);
-	return lead(r);
+	return log->member ? recovery_follow(r) : lead(r);
 }
 
 enum err log_open(const struct log_config *config, struct log **out, char text[256])
@@ -546,10 +560,10 @@ enum err log_open(const struct log_config *config, struct log **out, char text[2
 	reserve_fill(log);
 	segments_zero_later(&log->segments);
 	log->stats.recovered_ms = (io_now_ns(config->io) - begun) / 1000000;
-	log_note(log, "recovered %llu entries behind entry %llu in %llu ms; leading in term %llu",
+	log_note(log, "recovered %llu entries behind entry %llu in %llu ms; %s in term %llu",
 		 (unsigned long long)log->stats.recovered_entries,
 		 (unsigned long long)r.start_index, (unsigned long long)log->stats.recovered_ms,
-		 (unsigned long long)log->term);
+		 log->member ? "a member" : "leading", (unsigned long long)log->term);
 	*out = log;
 	return ERR_OK;
 }

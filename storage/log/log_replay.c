@@ -128,7 +128,8 @@ static void apply(struct recovery *r, const struct batch_head *head, struct span
 {
 	struct log *log = r->log;
 
-	log_apply_batch(log, head, body, false);
+	if (!log->member)
+		log_apply_batch(log, head, body, false);
 	log->index = head->index;
 	log->term = head->term;
 	log->hash = head->hash;
@@ -160,6 +161,8 @@ static bool change_is_sane(const struct batch_head *head, struct span body)
 
 /* ---- one segment ---- */
 
+static bool is_void(const struct recovery *r, uint64_t index) { return r->vote.cut != 0 && index >= r->vote.cut; }
+
 /* The intact batch at expect.offset that continues the log. 1, 0 where there is none, or -errno. */
 static int next_batch(struct recovery *r, struct batch_head *head, struct span *body)
 {
@@ -169,7 +172,7 @@ static int next_batch(struct recovery *r, struct batch_head *head, struct span *
 	int res = window_get(w, r->expect.offset, DISK_BLOCK, &bytes);
 	if (res < 0)
 		return res == -ERANGE ? 0 : res;
-	if (batch_classify(bytes, &r->expect, head) != BATCH_GOOD)
+	if (batch_classify(bytes, &r->expect, head) != BATCH_GOOD || is_void(r, head->index))
 		return 0;
 	res = window_get(w, r->expect.offset, batch_disk_bytes(head->body_len), &bytes);
 	if (res < 0)
@@ -199,6 +202,8 @@ static enum err replay_segment(struct recovery *r)
 
 	while ((res = next_batch(r, &head, &body)) == 1) {
 		enum err e = recovery_known(r, &head, body);
+		if (e == ERR_OK && r->log->member)
+			e = recovery_recall(r, &head, body.data - BATCH_HEADER);
 		if (e != ERR_OK)
 			return e;
 		apply(r, &head, body);
@@ -277,6 +282,22 @@ static uint64_t sealed_bytes(struct recovery *r, uint32_t number, bool *intact)
 	return segment_bytes;
 }
 
+/* A member has left a segment only where a whole entry is in the next. */
+static enum err member_goes_on(struct recovery *r, uint32_t next, bool *out)
+{
+	const struct batch_expect here = r->expect;
+	struct batch_head head;
+	struct span body;
+
+	r->expect.segment = next;
+	r->expect.offset = 0;
+	int res = window_open(&r->window, r->io, next);
+	res = res < 0 ? res : next_batch(r, &head, &body);
+	r->expect = here;
+	*out = res == 1;
+	return res < 0 ? recovery_cannot_read(r, next, 0, res) : ERR_OK;
+}
+
 /* Does the log go on in the segment after this one? */
 static enum err goes_on(struct recovery *r, struct found *f, struct found *next, bool *out)
 {
@@ -287,6 +308,8 @@ static enum err goes_on(struct recovery *r, struct found *f, struct found *next,
 	*out = false;
 	if (!next || !next->log)
 		return ERR_OK;
+	if (r->log->member)
+		return member_goes_on(r, next->number, out);
 	if (f->idx && sealed_bytes(r, f->number, &intact) == r->expect.offset && intact) {
 		*out = true; /* sealed right here */
 		return ERR_OK;
@@ -307,6 +330,7 @@ static enum err goes_on(struct recovery *r, struct found *f, struct found *next,
 struct rest {
 	uint64_t blank_from; /* in the segment that was looked at last: everything from here on is zeros */
 	uint64_t index;      /* an intact header proves that more was synced, up to this entry; 0 = none does */
+	struct raft_place seen; /* the latest of all intact headers */
 	bool cut;            /* the file ends inside a batch, though it had its size before that was written */
 };
 
@@ -325,9 +349,11 @@ static enum err look_at_rest(struct recovery *r, uint32_t number, uint64_t offse
 			continue;
 		out->blank_from = offset + DISK_BLOCK;
 		if (!batch_head_decode(bytes, &head) || head.store != r->log->store || head.segment != number ||
-		    head.offset != offset || head.index < r->expect.index)
+		    head.offset != offset || head.index < r->expect.index || is_void(r, head.index))
 			continue;
-		if (head.synced_end > end_addr)
+		if (place_before(out->seen, (struct raft_place){ head.index, head.term }))
+			out->seen = (struct raft_place){ head.index, head.term };
+		if (head.synced_end > end_addr && head.prev != r->expect.prev)
 			out->index = MAX_OF(out->index, head.index - (head.type != BATCH_MARK));
 		out->cut = out->cut || (offset > 0 && offset + batch_disk_bytes(head.body_len) > r->window.file_bytes);
 	}
@@ -363,9 +389,9 @@ static enum err judge(struct recovery *r)
 		const struct found *f = &r->found[i];
 		if (f->number == r->expect.segment && f->idx) {
 			uint64_t bytes = sealed_bytes(r, f->number, &intact);
-			if (intact && bytes == r->expect.offset)
+			if (intact && bytes == r->expect.offset && !r->log->member && r->vote.cut == 0)
 				return missing(r, f->number + 1);
-			sealed = bytes > r->expect.offset;
+			sealed = intact && bytes >= r->expect.offset;
 		}
 		if (f->number <= r->expect.segment)
 			continue;
@@ -380,9 +406,13 @@ static enum err judge(struct recovery *r)
 	uint64_t confirmed = MAX_OF(MAX_OF(rest.index, recovery_confirmed(r)), 1u);
 	(void)snprintf(proof, sizeof proof, "entries up to %llu at least were confirmed", (unsigned long long)confirmed);
 	if (rest.index > 0 || r->log->index < confirmed)
-		return damaged(r, proof);
-	if (sealed || rest.cut)
-		return damaged(r, sealed ? "it was sealed with more in it" : "its file was longer");
+		e = damaged(r, proof);
+	else if ((sealed || rest.cut) && !is_void(r, r->log->index + 1))
+		e = damaged(r, sealed ? "it was sealed with more in it" : "its file was longer");
+	if (e != ERR_OK && r->log->member && !rest.cut && (rest.seen.index > 0 || r->vote.doubt.index > 0))
+		e = recovery_doubt(r, rest.seen); /* else nothing says how far the log went */
+	if (e != ERR_OK)
+		return e;
 	r->log->segments.end = r->expect.offset;
 	r->tail_end = tail_end;
 	r->torn_later = torn_later;
@@ -407,7 +437,7 @@ static enum err replay_chain(struct recovery *r)
 		if (e == ERR_OK)
 			e = goes_on(r, f, next, &more);
 		if (e == ERR_OK)
-			e = more ? recovery_seal(r, f) : judge(r);
+			e = !more ? judge(r) : r->log->member ? ERR_OK : recovery_seal(r, f);
 		if (e != ERR_OK || !more)
 			return e;
 		f = next;

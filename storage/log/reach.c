@@ -7,7 +7,7 @@
 #include <errno.h>
 
 #include "wire/base/crc32c.h"
-#include "log_internal.h"
+#include "member.h"
 
 enum { REACH_MS = 20 };
 static const char file_name[] = "reach";
@@ -38,9 +38,16 @@ static void written(struct io_op *op, int64_t res)
 	log->reach.failing = res < 0;
 }
 
-uint64_t log_next_ms(const struct log *log)
+static uint64_t reach_next_ms(const struct log *log)
 {
 	return log->reach.busy || log->reach.note.index == log->applied_index ? UINT64_MAX : log->reach.next_ms;
+}
+
+uint64_t log_next_ms(const struct log *log)
+{
+	uint64_t own = reach_next_ms(log), group = log->member ? member_next_ms(log) : UINT64_MAX;
+
+	return MIN_OF(own, group);
 }
 
 void reach_drive(struct log *log)
@@ -48,7 +55,7 @@ void reach_drive(struct log *log)
 	struct reach *x = &log->reach;
 	struct io *io = log->config.io;
 
-	if (log->opening || log_next_ms(log) == UINT64_MAX || log_now_ms(log) < x->next_ms)
+	if (log->opening || reach_next_ms(log) == UINT64_MAX || log_now_ms(log) < x->next_ms)
 		return;
 	x->next_ms = log_now_ms(log) + REACH_MS;
 	x->note = (struct reach_note){ .store = log->store, .index = log->applied_index, .term = log->applied_term,

@@ -20,7 +20,7 @@ struct disk_head {
 	uint32_t body_len, body_crc;
 	uint64_t synced_end, prev;
 	uint32_t records, flags;
-	uint64_t spare[5];
+	uint64_t commit, spare[4];
 };
 _Static_assert(sizeof(struct disk_head) == BATCH_HEADER, "disk layout");
 
@@ -118,7 +118,7 @@ void batch_encode(uint8_t *at, struct batch_head *head)
 		.magic = BATCH_MAGIC, .format = BATCH_FORMAT, .type = head->type, .store = head->store,
 		.segment = head->segment, .offset = head->offset, .index = head->index, .term = head->term,
 		.time_ms = head->time_ms, .body_len = head->body_len, .body_crc = body_crc,
-		.synced_end = head->synced_end, .prev = head->prev, .records = head->records,
+		.synced_end = head->synced_end, .prev = head->prev, .records = head->records, .commit = head->commit,
 	};
 	disk.crc = crc32c(0, span_of(&disk, sizeof disk));
 	memcpy(at, &disk, sizeof disk);
@@ -149,7 +149,7 @@ bool batch_head_decode(struct span bytes, struct batch_head *out)
 		.type = disk.type, .segment = disk.segment, .offset = disk.offset, .store = disk.store,
 		.index = disk.index, .term = disk.term, .time_ms = disk.time_ms, .synced_end = disk.synced_end,
 		.prev = disk.prev, .body_len = disk.body_len, .records = disk.records, .body_crc = disk.body_crc,
-		.hash = batch_hash(crc, disk.body_crc),
+		.commit = disk.commit, .hash = batch_hash(crc, disk.body_crc),
 	};
 	return true;
 }
@@ -192,6 +192,12 @@ bool batch_body_intact(const struct batch_head *head, struct span body)
 		addr += need / 8;
 	}
 	return body.len == 0 && body_crc == head->body_crc;
+}
+
+bool batch_decode(struct span bytes, struct batch_head *out)
+{
+	return batch_head_decode(bytes, out) && out->body_len <= bytes.len - BATCH_HEADER &&
+	       batch_body_intact(out, span_sub(bytes, BATCH_HEADER, out->body_len));
 }
 
 bool batch_heads_intact(const struct batch_head *head, struct span body)

@@ -32,6 +32,7 @@ struct batch_head {
 	uint64_t index, term, time_ms;
 	uint64_t synced_end;  /* log_addr: everything before was synced when this was written */
 	uint64_t prev;        /* hash of the batch before; 0 for the first */
+	uint64_t commit;      /* what its leader knew to be committed; 0 in a log without members */
 	uint32_t body_len, records;
 	uint32_t body_crc;
 	uint64_t hash;        /* of this one: not stored, derived from its checksums */
@@ -61,7 +62,9 @@ void batch_encode(uint8_t *at, struct batch_head *head);
 bool batch_head_decode(struct span bytes, struct batch_head *out);
 /* True where the body (head->body_len bytes) is what the header says. */
 bool batch_body_intact(const struct batch_head *head, struct span body);
-/* The same for the headers of its records alone: then it can be walked. */
+/* True where `bytes` start with a whole, intact batch; its padding need not be there. Its place is not checked. */
+bool batch_decode(struct span bytes, struct batch_head *out);
+/* As batch_body_intact, for the headers of its records alone: then it can be walked. */
 bool batch_heads_intact(const struct batch_head *head, struct span body);
 
 /* Walks an intact body. *pos starts at 0; false at the end. */

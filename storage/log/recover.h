@@ -3,7 +3,7 @@
 
 #include <stdarg.h>
 
-#include "log_internal.h"
+#include "member.h"
 
 enum { RECOVER_WINDOW = 1 << 20 };
 
@@ -73,6 +73,17 @@ enum err recovery_read(struct recovery *r) MUST_CHECK;
 void recovery_group_of_one(struct buf *out);
 enum err recovery_list(struct recovery *r) MUST_CHECK;
 struct found *recovery_find(struct recovery *r, uint32_t number);
+
+/* member_start.c */
+enum err recovery_belongs(struct recovery *r) MUST_CHECK; /* is it started as what its identity says? */
+enum err recovery_join(struct recovery *r) MUST_CHECK;    /* behind the checkpoint */
+enum err recovery_recall(struct recovery *r, const struct batch_head *head, const uint8_t *batch) MUST_CHECK;
+/* r->text names damage behind the last entry; `seen` is the latest head behind it. ERR_OK: it may be cut. */
+enum err recovery_doubt(struct recovery *r, struct raft_place seen) MUST_CHECK;
+enum err recovery_cut_done(struct recovery *r) MUST_CHECK;
+/* Of a store that is alone: it founds a cluster where it has a group, and else forgets the members that it had. */
+enum err recovery_regroup(struct recovery *r) MUST_CHECK;
+enum err recovery_follow(struct recovery *r) MUST_CHECK;
 
 /* log_tail.c */
 /* Puts back the copy of a last batch that an earlier start has left. Before anything is read of the log. */

@@ -152,11 +152,16 @@ int segments_reader(struct segments *s, struct segment *segment, uint64_t turn)
 	return file;
 }
 
-static void remove_entry(struct segments *s, struct segment *segment)
+void segments_close_reader(struct segments *s, struct segment *segment)
 {
 	if (segment->reader >= 0)
 		s->readers--;
 	close_file(s, &segment->reader);
+}
+
+static void remove_entry(struct segments *s, struct segment *segment)
+{
+	segments_close_reader(s, segment);
 	size_t index = (size_t)(segment - s->at);
 	memmove(segment, segment + 1, (s->count - index - 1) * sizeof *segment);
 	s->count--;
@@ -273,7 +278,9 @@ int segments_seal(struct segments *s, uint32_t number)
 	struct segment *segment = segments_find(s, number);
 
 	ENSURE(number < s->active);
-	ENSURE(segment != NULL && segment->writer >= 0);
+	ENSURE(segment != NULL);
+	if (segment->writer < 0) /* it was full before this start */
+		return 0;
 	int res = s->config->io->v->truncate(s->config->io, segment->writer, segment->bytes);
 	if (res < 0)
 		return res;
@@ -395,9 +402,9 @@ int segments_drive(struct segments *s)
 	return zero_start(s, s->active + 1, s->zero_segment > s->active ? s->zero_end : 0); /* on from where it was given up */
 }
 
-bool segments_may_write(const struct segments *s, uint64_t offset, uint64_t len)
+bool segments_may_write(const struct segments *s, uint32_t number, uint64_t offset, uint64_t len)
 {
-	return !s->zero_busy || s->zero_segment != s->active || s->zero_op.kind == IO_SYNC ||
+	return !s->zero_busy || s->zero_segment != number || s->zero_op.kind == IO_SYNC ||
 	       offset + len <= s->zero_op.offset || offset >= s->zero_op.offset + s->zero_op.len;
 }
 

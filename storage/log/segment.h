@@ -14,8 +14,11 @@ enum { SEGMENT_NAME_MAX = 24, SEGMENT_READERS_MAX = 64, SEGMENT_ZERO_BYTES = 1 <
        SEGMENT_ZERO_BATCHES = 64, /* no zeros where, on average, fewer batches fill a segment: of 64 MiB, larger ones than 1 MiB */
        SEGMENT_ZERO_WEIGHT = 8 }; /* a batch counts one part in so many in that average */
 
-/* How far its deletion is (discard.c). GONE: the files are; the entry goes when the last read is back. */
-enum segment_end { END_NOT, END_DOOMED, END_UNINDEXED /* not yet durably */, END_BARE, END_GONE };
+/* How far its deletion is (discard.c). KEPT: for other members. GONE: the files are; the entry goes when the last read is back. */
+enum segment_end { END_NOT, END_KEPT, END_DOOMED, END_UNINDEXED /* not yet durably */, END_BARE, END_GONE };
+
+/* Of a member: damage was found, and another copy is waited for, has come, or is nowhere. */
+enum segment_hurt { HURT_NOT, HURT_WAITS, HURT_COPIED, HURT_FOR_GOOD };
 
 struct segment {
 	uint32_t number;
@@ -23,6 +26,7 @@ struct segment {
 	int reader;          /* read-only file, or -1 */
 	int writer;          /* direct, each write durable; open until the segment is sealed */
 	enum segment_end ending;
+	enum segment_hurt hurt;
 	bool dead;           /* nothing lived in it when the checkpoint under way was taken */
 	bool wary;           /* a read of it has failed: no more is read than is asked for, so that a bad block costs no neighbour */
 	uint32_t lost_words; /* so many times 8 bytes of it cannot be read, and the operator has accepted that */
@@ -77,6 +81,7 @@ struct segment *segments_active(struct segments *s);
 struct segment *segments_find(struct segments *s, uint32_t number);
 /* A file to read from, opened on demand; < 0 is -errno. */
 int segments_reader(struct segments *s, struct segment *segment, uint64_t turn);
+void segments_close_reader(struct segments *s, struct segment *segment); /* no read is in flight */
 void segments_read_done(struct segments *s, uint32_t number);
 /* Its files are deleted: the entry goes when nobody reads it any more. */
 void segments_gone(struct segments *s, struct segment *segment);
@@ -96,9 +101,9 @@ int segments_drive(struct segments *s) MUST_CHECK;
 bool segments_due(const struct segments *s);
 /* Zeros are on their way to this segment: it must not be sealed. */
 bool segments_zeroing(const struct segments *s, uint32_t number);
-/* False while zeros are on their way to these bytes of the active segment; segments_batch_waits: once they are back, the
+/* False while zeros are on their way to these bytes of a segment; segments_batch_waits: once they are back, the
  * batch is next. */
-bool segments_may_write(const struct segments *s, uint64_t offset, uint64_t len);
+bool segments_may_write(const struct segments *s, uint32_t number, uint64_t offset, uint64_t len);
 void segments_batch_waits(struct segments *s);
 /* Asks how much is free, at most once a second unless forced. */
 void segments_sample(struct segments *s, uint64_t now_ms, bool force);

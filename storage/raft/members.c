@@ -11,9 +11,9 @@ void members_encode(const struct raft_members *members, struct buf *out)
 	buf_append(out, &format, 1);
 	buf_append(out, &count, sizeof count);
 	for (const struct raft_member *m = members->at; m < members->at + count; m++) {
-		const uint8_t rest[2] = { '\0', m->votes };
 		buf_append(out, &m->id, sizeof m->id);
-		buf_append(out, rest, sizeof rest);
+		buf_append(out, m->label, strlen(m->label) + 1);
+		buf_append(out, &m->votes, 1);
 	}
 	buf_append(out, &zeros, align_up(out->len - from, 8) - (out->len - from));
 }
@@ -27,13 +27,14 @@ bool members_decode(struct span bytes, struct raft_members *out)
 	if (format != MEMBERS_FORMAT || count > RAFT_MEMBERS_MAX)
 		return false;
 	for (out->count = 0; out->count < count; out->count++) {
-		uint64_t id = read_u64(&r);
-		while (read_u8(&r) != 0) /* a text that means nothing */
+		struct raft_member m = { .id = read_u64(&r) };
+		for (size_t i = 0; (m.label[i] = (char)read_u8(&r)) != 0; i += i + 1 < RAFT_LABEL)
 			;
 		uint8_t role = read_u8(&r);
-		if (r.failed || id == 0 || role > 1 || members_find(out, id) >= 0)
+		if (r.failed || m.id == 0 || role > 1 || members_find(out, m.id) >= 0)
 			return false;
-		out->at[out->count] = (struct raft_member){ id, role };
+		m.votes = role;
+		out->at[out->count] = m;
 		voter = voter || role;
 	}
 	return voter;

@@ -3,11 +3,15 @@
 
 #include "wire/base/span.h"
 
-enum { RAFT_MEMBERS_MAX = 16 };
+enum { RAFT_MEMBERS_MAX = 16, RAFT_LABEL = 336 };
 
 struct raft_members {
 	uint32_t count;
-	struct raft_member { uint64_t id; bool votes; } at[RAFT_MEMBERS_MAX]; /* a standby gets the log and has no vote */
+	struct raft_member {
+		uint64_t id;
+		bool votes;             /* a standby gets the log and has no vote */
+		char label[RAFT_LABEL]; /* the owner's */
+	} at[RAFT_MEMBERS_MAX];
 };
 
 void members_encode(const struct raft_members *members, struct buf *out);

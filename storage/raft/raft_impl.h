@@ -40,8 +40,6 @@ struct raft_node {
 	bool invited;         /* to stand, by the last leader */
 };
 
-static inline bool place_before(struct raft_place a, struct raft_place b) { return a.term != b.term ? a.term < b.term : a.index < b.index; }
-
 /* raft_state.c */
 struct raft_place raft_base(const struct raft_node *n);
 struct raft_place raft_run_of(const struct raft_node *n, uint64_t index); /* its term and where that begins; zeros: not in the log */

@@ -7,7 +7,7 @@
 #include "raft_impl.h"
 
 static bool is_self(const struct raft_node *n, uint32_t place) { return n->members.at[place].id == n->config.id; }
-static bool takes_work(const struct raft_node *n) { return n->role == ROLE_LEADER && n->lead.heir_ms == 0; }
+bool raft_node_takes_work(const struct raft_node *n) { return n->role == ROLE_LEADER && n->lead.heir_ms == 0; }
 
 static void send_append(struct raft_node *n, uint32_t place, struct raft_entry entry)
 {
@@ -149,7 +149,7 @@ enum err raft_node_submit(struct raft_node *n, uint64_t now_ms, enum raft_type t
 {
 	ENSURE(type == RAFT_COMMAND || type == RAFT_BARRIER);
 	n->now_ms = now_ms;
-	if (!takes_work(n))
+	if (!raft_node_takes_work(n))
 		return ERR_UNAVAILABLE;
 	propose(n, type, bytes);
 	return ERR_OK;
@@ -159,7 +159,7 @@ enum err raft_node_transfer(struct raft_node *n, uint64_t now_ms, uint64_t id)
 {
 	bool any = false;
 	n->now_ms = now_ms;
-	if (!takes_work(n))
+	if (!raft_node_takes_work(n))
 		return ERR_UNAVAILABLE;
 	for (uint32_t i = 0; i < n->members.count; i++)
 		any = any || (n->members.at[i].votes && !is_self(n, i) && (id == 0 || id == n->members.at[i].id));
@@ -173,10 +173,22 @@ enum err raft_node_transfer(struct raft_node *n, uint64_t now_ms, uint64_t id)
 
 /* ---- members ---- */
 
+uint64_t raft_node_match(const struct raft_node *n, uint64_t id)
+{
+	int place = members_find(&n->members, id);
+	return place < 0 ? 0 : n->peers[place].match;
+}
+
 static bool keeps_up(const struct raft_node *n, uint32_t place)
 {
 	const struct raft_peer *p = &n->peers[place];
 	return is_self(n, place) || (!p->probing && p->match + n->config.window >= n->commit && n->now_ms < p->heard_ms + n->config.election_ms);
+}
+
+bool raft_node_keeps_up(const struct raft_node *n, uint64_t id)
+{
+	int place = members_find(&n->members, id);
+	return place >= 0 && keeps_up(n, (uint32_t)place);
 }
 
 /* Would the group go on with this vote more, or less? */
@@ -190,10 +202,10 @@ static bool survives(const struct raft_node *n, uint32_t place, bool votes)
 	return (there[place] || !votes) && members_agree(&then, there) > 0;
 }
 
-static enum err may_change(const struct raft_node *n, enum raft_change what, uint64_t id)
+enum err raft_node_may_change(const struct raft_node *n, enum raft_change what, uint64_t id)
 {
 	int place = members_find(&n->members, id);
-	if (!takes_work(n))
+	if (!raft_node_takes_work(n))
 		return ERR_UNAVAILABLE;
 	if (id == 0 || id == n->config.id)
 		return ERR_INVALID_INPUT;
@@ -208,18 +220,19 @@ static enum err may_change(const struct raft_node *n, enum raft_change what, uin
 	return survives(n, (uint32_t)place, what == RAFT_PROMOTE) ? ERR_OK : ERR_AGAIN;
 }
 
-enum err raft_node_change(struct raft_node *n, uint64_t now_ms, enum raft_change what, uint64_t id)
+enum err raft_node_change(struct raft_node *n, uint64_t now_ms, enum raft_change what, uint64_t id, const char *label)
 {
 	struct raft_members then = n->members;
 	struct buf bytes = { NULL, 0, 0 };
 	int place = members_find(&then, id);
 	n->now_ms = now_ms;
-	enum err e = may_change(n, what, id);
+	enum err e = raft_node_may_change(n, what, id);
 	if (e != ERR_OK)
 		return e;
 	if (what == RAFT_ADD) {
 		n->peers[then.count] = peer_unknown(n);
-		then.at[then.count++] = (struct raft_member){ id, false };
+		then.at[then.count] = (struct raft_member){ .id = id };
+		(void)snprintf(then.at[then.count++].label, RAFT_LABEL, "%s", label);
 	} else if (what == RAFT_PROMOTE) {
 		then.at[place].votes = true;
 	} else {

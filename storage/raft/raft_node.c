@@ -30,6 +30,11 @@ bool raft_node_recall(struct raft_node *n, const struct raft_entry *entry)
 	return true;
 }
 
+void raft_node_recall_commit(struct raft_node *n, uint64_t index)
+{
+	n->commit = MAX_OF(n->commit, MIN_OF(index, n->last.index));
+}
+
 static void end_doubt(struct raft_node *n)
 {
 	if (n->promise.doubt.index == 0 || place_before((struct raft_place){ n->stored, raft_run_of(n, n->stored).term }, n->promise.doubt))

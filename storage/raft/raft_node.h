@@ -12,6 +12,7 @@
 struct raft_node;
 
 struct raft_place { uint64_t index, term; };
+static inline bool place_before(struct raft_place a, struct raft_place b) { return a.term != b.term ? a.term < b.term : a.index < b.index; }
 
 enum raft_type { RAFT_NO_ENTRY, RAFT_COMMAND, RAFT_BARRIER, RAFT_CHANGE }; /* as on disk */
 struct raft_entry {
@@ -74,6 +75,7 @@ struct raft_node_config {
 /* A start: new, recall for each durable entry behind the base, start. The only voter leads at once, in a new term. */
 struct raft_node *raft_node_new(const struct raft_node_config *config);
 bool raft_node_recall(struct raft_node *n, const struct raft_entry *entry) MUST_CHECK; /* false: no log goes on like this */
+void raft_node_recall_commit(struct raft_node *n, uint64_t index);                     /* so many of them are committed */
 void raft_node_start(struct raft_node *n, uint64_t now_ms, const struct raft_promise *promise);
 void raft_node_free(struct raft_node *n);
 
@@ -90,7 +92,8 @@ enum err raft_node_submit(struct raft_node *n, uint64_t now_ms, enum raft_type t
 /* A member comes as a standby. ERR_AGAIN: the barrier or the last change is not committed, or too few would be there and up to date.
  * ERR_EXISTS, ERR_NOT_FOUND, ERR_TOO_BIG; ERR_INVALID_INPUT: the leader itself. */
 enum raft_change { RAFT_ADD, RAFT_PROMOTE, RAFT_REMOVE };
-enum err raft_node_change(struct raft_node *n, uint64_t now_ms, enum raft_change what, uint64_t id) MUST_CHECK;
+enum err raft_node_change(struct raft_node *n, uint64_t now_ms, enum raft_change what, uint64_t id, const char *label) MUST_CHECK;
+enum err raft_node_may_change(const struct raft_node *n, enum raft_change what, uint64_t id); /* what that would say */
 /* To this voter once it has everything (0: the first that has); given up after an election timeout. ERR_NOT_FOUND. */
 enum err raft_node_transfer(struct raft_node *n, uint64_t now_ms, uint64_t id) MUST_CHECK;
 void raft_node_resume(struct raft_node *n, uint64_t now_ms, uint64_t id); /* its link is new or has room, or `read` will do now */
@@ -100,5 +103,8 @@ uint64_t raft_node_commit(const struct raft_node *n); /* may be ahead of what is
 uint64_t raft_node_leader(const struct raft_node *n); /* 0: not known */
 /* It leads, knows all that is committed, and no other has been elected, if no clock runs a quarter faster than its own. */
 bool raft_node_sure(const struct raft_node *n, uint64_t now_ms);
+bool raft_node_takes_work(const struct raft_node *n);             /* it leads, and is not handing over */
+uint64_t raft_node_match(const struct raft_node *n, uint64_t id); /* of a leader: what is durable on this member */
+bool raft_node_keeps_up(const struct raft_node *n, uint64_t id);  /* of a leader: it answers, and lacks a window at most */
 bool raft_node_lacks(const struct raft_node *n, struct raft_place committed);
 const struct raft_members *raft_node_members(const struct raft_node *n); /* the latest in its log */

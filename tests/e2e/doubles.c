@@ -134,7 +134,6 @@ static void what_waits(void)
 	uint64_t low = submit(c, &(struct hlk_submit_options){ .type = "d.v1.Wait", .priority = 1 }, "low");
 	(void)submit(c, &(struct hlk_submit_options){ .type = "d.v1.Wait", .priority = 32 }, "high");
 	uint64_t gone = submit(c, &(struct hlk_submit_options){ .type = "d.v1.Wait", .retention_ms = 60000 }, "cancelled");
-	(void)submit(c, &(struct hlk_submit_options){ .type = "d.v1.Wait", .delay_ms = 300 }, "later");
 	printf("cancel: %s\n", hlk_error_name(hlk_task_cancel(c, gone, "enough")));
 	printf("cancel again: %s\n", hlk_error_name(hlk_task_cancel(c, gone, "enough")));
 	printf("cancel nothing: %s\n", hlk_error_name(hlk_task_cancel(c, 999999999, "enough")));
@@ -144,8 +143,10 @@ static void what_waits(void)
 	serve(c, "d.v1.Wait", NULL);
 	for (int i = 0; i < 10; i++)
 		(void)hlk_run(c, 20);
+	(void)submit(c, &(struct hlk_submit_options){ .type = "d.v1.Wait", .delay_ms = 2000 }, "later");
+	(void)hlk_run(c, 20);
 	printf("time goes by\n");
-	pass(c, 400);
+	pass(c, 2100);
 	for (int i = 0; i < 10; i++)
 		(void)hlk_run(c, 20);
 	hlk_close(c, 1000);

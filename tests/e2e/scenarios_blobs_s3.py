@@ -6,12 +6,14 @@ Usage: scenarios_blobs_s3.py BUILD_DIR [TEST...]. The service is tests/e2e/s3_se
 import hashlib
 import json
 import os
+import pathlib
 import random
 import re
 import subprocess
 
 import s3_server
 from broker import Broker, BUILD, HILLOCK, HILLOCKD, Process, Skip, WAIT_S, contains, equal, main, wait_until
+from cluster import Cluster
 from wire import Connection
 
 MIB = 1 << 20
@@ -164,6 +166,21 @@ def a_wrong_region_and_too_much_for_one_url_are_named(scratch):
         contains(c.expect("BLOB_STATE")["text"], "5 GiB")
 
 
-main([a_wrong_region_and_too_much_for_one_url_are_named,
+def the_nodes_of_a_cluster_share_the_bucket(scratch: pathlib.Path) -> None:
+    bucket = Bucket(scratch)
+    cluster = Cluster(scratch, **bucket.settings).start()
+    want = content(scratch / "in", MIB)
+    digest = cluster.ask("blob", "put", scratch / "in", "--pin", "kept")["digest"]
+    for name in "bca":
+        cluster.lead(name)
+        cluster.run("blob", "get", digest, "-f", scratch / f"out-{name}")
+        equal(digest_of(scratch / f"out-{name}"), want, f"the bytes, from {name}")
+    equal((bucket.left(), list(scratch.glob("?/blobs/*"))), ([MIB], []), "objects and files")
+    cluster.run("blob", "unpin", digest, "kept")
+    cluster.end("a")
+    wait_until(lambda: not bucket.left(), "another leader to collect it")
+
+
+main([a_wrong_region_and_too_much_for_one_url_are_named, the_nodes_of_a_cluster_share_the_bucket,
       a_file_goes_in_as_a_task_and_comes_out_as_a_result, a_file_much_larger_than_memory_goes_the_same_way,
       uploads_cut_off_by_kill_9_leave_nothing_in_the_bucket, an_outage_slows_blobs_and_nothing_else])

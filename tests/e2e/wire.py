@@ -234,8 +234,8 @@ class Closed(Exception):
 class Connection:
     """One connection, blocking with a deadline. PINGs are answered on the way."""
 
-    def __init__(self, port, session=None, resume=False, hello=True, client="e2e", **more):
-        self.socket = socket.create_connection(("127.0.0.1", port), WAIT_S)
+    def __init__(self, port, session=None, resume=False, hello=True, client="e2e", host="127.0.0.1", **more):
+        self.socket = socket.create_connection((host, port), WAIT_S)
         if os.environ.get("HILLOCK_E2E_TLS"): # see broker.py
             trust = ssl.create_default_context(cafile=os.environ["HILLOCK_TLS_CA"])
             self.socket = trust.wrap_socket(self.socket, server_hostname="127.0.0.1")

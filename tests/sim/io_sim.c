@@ -371,6 +371,10 @@ static uint32_t reap(struct io *io, uint64_t deadline_ns)
 	struct sim_proc *p = sim_proc_of(io);
 	struct sim *w = p->w;
 	ENSURE(!p->reaping); /* callbacks never reap */
+	if (w->nodes[p->node].fiber) {
+		p->deadline_ns = MAX_OF(deadline_ns, w->now + SIM_US);
+		sim_fiber_wait(p);
+	}
 	if (p->dead) {
 		p->reaping = true;
 		bury(p);
@@ -408,7 +412,7 @@ static uint64_t now_ns(struct io *io) { return sim_proc_of(io)->w->now; }
 static uint64_t wall_ms(struct io *io)
 {
 	struct sim *w = sim_proc_of(io)->w;
-	return (uint64_t)((int64_t)(w->now / SIM_MS) + w->wall_offset_ms);
+	return (uint64_t)((int64_t)(w->now / SIM_MS) + w->wall_offset_ms + w->nodes[sim_proc_of(io)->node].skew_ms);
 }
 
 static void random_bytes(struct io *io, void *out, size_t len)
@@ -558,6 +562,7 @@ void sim_free(struct sim *w)
 	}
 	for (size_t i = 0; i < w->peer_count; i++)
 		free(w->peers[i]);
+	sim_nodes_free(w);
 	free(w->peers);
 	for (int n = 0; n < SIM_NODES_MAX; n++)
 		sim_disk_free(w->nodes[n].disk);

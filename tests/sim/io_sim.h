@@ -54,6 +54,14 @@ void sim_wall_jump(struct sim *w, int64_t ms);
 void sim_stepped(struct sim *w, bool on);
 bool sim_node_due(struct sim *w, int node);
 
+/* Nodes that wait in io_reap as real ones do, each on a stack of its own. `main` is the process that sim_node_io has started; one that
+ * has crashed never comes back from its reap. sim_run_one runs one node that is due, or else the next event: that node, or -1. */
+void sim_spawn(struct sim *w, int node, void (*main)(void *ctx), void *ctx);
+int sim_run_one(struct sim *w);
+void sim_freeze(struct sim *w, int node, uint64_t ns); /* its process does nothing for so long */
+void sim_wall_skew(struct sim *w, int node, int64_t ms); /* against the others */
+void sim_wipe(struct sim *w, int node);                  /* it does not run, and gets a new disk */
+
 /* ---- determinism ---- */
 
 /* Over all calls, completions, bytes and times so far. */
@@ -204,3 +212,9 @@ void sim_peer_blackhole(struct sim_peer *peer, enum sim_way way);
 void sim_peer_cut(struct sim_peer *peer);
 /* All links of a node: stalled ways, as a partition does. New dials wait too. */
 void sim_node_stall(struct sim *w, int node, enum sim_way way, bool on);
+
+/* ---- network: between nodes. The last digit of a URL is the node ---- */
+
+/* Nothing gets from one to the other until it is lifted; then what has waited arrives. Dials between the two time out. */
+void sim_sever(struct sim *w, int from, int to, bool on);
+void sim_reset_links(struct sim *w, int from, int to); /* those that `from` has dialled */

@@ -333,7 +333,8 @@ static void sync_effect(struct sim_flight *f)
 				s->page->dirty &= (uint8_t)~bit;
 				continue;
 			}
-			sector_durable(s->page, b, s->bytes + b * SIM_SECTOR);
+			if (s->page->dirty & bit || s->page->lost & bit) /* else something later is durable already */
+				sector_durable(s->page, b, s->bytes + b * SIM_SECTOR);
 			if (s->page->stamp <= f->stamp)
 				s->page->dirty &= (uint8_t)~bit;
 		}

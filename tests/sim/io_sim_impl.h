@@ -86,6 +86,10 @@ struct sim_event {
 struct sim_node {
 	struct sim_proc *proc;    /* the running or crashed one */
 	struct sim_disk *disk;
+	struct sim_fiber *fiber;
+	uint64_t frozen_ns;
+	int64_t skew_ms;
+	bool severed[SIM_NODES_MAX];
 	unsigned stalled;         /* enum sim_way */
 };
 
@@ -117,6 +121,7 @@ struct sim {
 	struct sim_peer **peers;
 	size_t peer_count, peer_cap;
 	struct sim_link link;
+	struct sim_bridge *bridges;
 };
 
 /* io_sim.c */
@@ -153,3 +158,10 @@ void sim_net_leave(struct sim_proc *p);   /* the process is gone: peers are rese
 void sim_net_bury(struct sim_proc *p);    /* gives closed() for what is open */
 void sim_net_free(struct sim *w);
 void sim_item_free(struct sim_item *item);
+/* A peer that the node takes for a link; with `dialled` for the one that it has dialled with this context. */
+struct sim_peer *sim_link_peer(struct sim *w, int node, void *dialled, const struct sim_peer_events *events, void *ctx);
+
+/* io_sim_nodes.c */
+void sim_fiber_wait(struct sim_proc *p);
+void sim_nodes_dial(struct io *io, const char *url, void *ctx);
+void sim_nodes_free(struct sim *w);

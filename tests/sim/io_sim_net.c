@@ -46,7 +46,8 @@ struct sim_peer {
 	struct sim_proc *proc;
 	enum node_side side;
 	struct io_conn id;
-	void *conn_ctx;
+	void *conn_ctx, *dialled;
+	bool of_node;
 	bool node_paused, sending, ending, saw_end, close_wanted;
 	int node_res;
 	const uint8_t *send_at;
@@ -170,7 +171,7 @@ static void refused_at_peer(struct sim *w, void *ctx)
 static void deliver_dial(struct sim_peer *p)
 {
 	struct sim_proc *proc = p->w->nodes[p->node].proc;
-	if (p->cut)
+	if (p->cut || p->dialled)
 		return;
 	if (!proc || proc->dead || proc->listeners == 0) {
 		p->side = SIDE_CLOSED;
@@ -283,6 +284,9 @@ static void arrive(struct sim *w, void *ctx)
 
 /* ---- the node's callbacks ---- */
 
+static const struct io_net_events *events_of(const struct sim_peer *p) { return p->of_node ? p->proc->io.links : p->proc->io.net; }
+static void *owner_of(const struct sim_peer *p) { return p->of_node ? p->proc->io.links_owner : p->proc->io.net_owner; }
+
 static void run_accept(struct sim_proc *proc, struct sim_peer *p)
 {
 	if (p->side != SIDE_ACCEPTING)
@@ -301,7 +305,9 @@ static void run_accept(struct sim_proc *proc, struct sim_peer *p)
 	char name[64];
 	(void)snprintf(name, sizeof name, "%s:%u", p->link.host ? p->link.host : "sim", p->number);
 	sim_note(proc->w, proc->node, "accepted", p->number, slot);
-	p->conn_ctx = proc->io.net->accepted(proc->io.net_owner, p->id, name, false);
+	if (p->dialled)
+		events_of(p)->connected(owner_of(p), p->dialled, p->id);
+	p->conn_ctx = p->dialled ? p->dialled : events_of(p)->accepted(owner_of(p), p->id, name, false);
 	if (p->conn_ctx || proc->dead)
 		return;
 	proc->slots[slot].peer = NULL;
@@ -321,20 +327,20 @@ static void send_over(struct sim_proc *proc, struct sim_peer *p)
 
 static void run_end(struct sim_proc *proc, struct sim_peer *p)
 {
-	const struct io_net_events *net = proc->io.net;
+	const struct io_net_events *net = events_of(p);
 	if (p->side != SIDE_OPEN)
 		return;
 	for (int i = 0; p->sending; i++) {
 		ENSURE(i < 1000); /* the owner answers each failed send with another one */
 		send_over(proc, p);
 		p->send_left = 0;
-		net->sent(proc->io.net_owner, p->conn_ctx, p->node_res < 0 ? p->node_res : -ECANCELED);
+		net->sent(owner_of(p), p->conn_ctx, p->node_res < 0 ? p->node_res : -ECANCELED);
 	}
 	p->side = SIDE_CLOSED;
 	proc->slots[p->id.slot].peer = NULL;
 	proc->slots[p->id.slot].generation++;
 	sim_note(proc->w, proc->node, "closed", p->number, (uint64_t)p->node_res);
-	net->closed(proc->io.net_owner, p->conn_ctx, p->node_res);
+	net->closed(owner_of(p), p->conn_ctx, p->node_res);
 }
 
 static void run_sent(struct sim_proc *proc, struct sim_peer *p)
@@ -343,7 +349,7 @@ static void run_sent(struct sim_proc *proc, struct sim_peer *p)
 		return;
 	send_over(proc, p);
 	sim_note(proc->w, proc->node, "sent", p->number, 0);
-	proc->io.net->sent(proc->io.net_owner, p->conn_ctx, 0);
+	events_of(p)->sent(owner_of(p), p->conn_ctx, 0);
 	if (proc->dead || p->sending)
 		return;
 	if (p->close_wanted)
@@ -362,7 +368,7 @@ void sim_net_ready(struct sim_proc *proc, struct sim_ready *r)
 	case READY_DATA:
 		if (p->side == SIDE_OPEN && !p->close_wanted && !p->ending) {
 			sim_note(proc->w, proc->node, "received", p->number, r->item->len);
-			proc->io.net->received(proc->io.net_owner, p->conn_ctx,
+			events_of(p)->received(owner_of(p), p->conn_ctx,
 					       span_of(r->item->bytes, r->item->len));
 		}
 		sim_item_free(r->item);
@@ -491,6 +497,7 @@ static int net_listen(struct io *io, const char *url, uint16_t *port_out)
 	return 0;
 }
 
+static int net_listen_links(struct io *io, const char *url) { return net_listen(io, url, NULL); }
 static void net_stop_listening(struct io *io) { sim_proc_of(io)->listeners = 0; }
 
 static int64_t net_peer_uid(struct io *io, struct io_conn id)
@@ -504,6 +511,8 @@ void sim_net_vtable(struct io_vtable *v)
 {
 	v->peer_uid = net_peer_uid;
 	v->listen = net_listen;
+	v->listen_links = net_listen_links;
+	v->dial = sim_nodes_dial;
 	v->stop_listening = net_stop_listening;
 	v->send = net_send;
 	v->send_file = net_send_file;
@@ -555,6 +564,20 @@ struct sim_peer *sim_dial(struct sim *w, int node, const struct sim_peer_events 
 	w->peers[w->peer_count++] = p;
 	sim_note(w, node, "dial", p->number, 0);
 	travel(p, true, ITEM_DIAL, span_of(NULL, 0));
+	return p;
+}
+
+struct sim_peer *sim_link_peer(struct sim *w, int node, void *dialled, const struct sim_peer_events *events, void *ctx)
+{
+	struct sim_peer *p = sim_dial(w, node, events, ctx);
+	p->of_node = true;
+	p->dialled = dialled;
+	p->link.chunk_max *= 100; /* batches are large */
+	if (dialled) {
+		p->proc = w->nodes[node].proc;
+		p->side = SIDE_ACCEPTING;
+		sim_push(p->proc, (struct sim_ready){ .kind = READY_ACCEPT, .peer = p });
+	}
 	return p;
 }
 

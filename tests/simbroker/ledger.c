@@ -21,6 +21,7 @@ struct seen {
 	bool ended;        /* a report was sent that ends it for good, if it arrived */
 	bool may_be_done;  /* a settling report was sent; its answer may have been lost */
 	enum task_state final;
+	uint64_t floor;           /* the highest id that was confirmed when it was submitted */
 	uint64_t original;        /* of those with this id, the one whose confirm did not say duplicate */
 	struct task_ref last;     /* newest token seen */
 	struct task_ref settled;  /* the token whose settling report was accepted */
@@ -31,7 +32,7 @@ struct order { uint32_t worker, epoch; uint8_t priority, lane, principal; uint64
 struct ledger {
 	uint64_t seed;
 	struct seen *tasks;      /* index = serial; 0 unused */
-	uint64_t count, cap;
+	uint64_t count, cap, highest;
 	struct map64 by_id;      /* task id + 1 -> serial; ids jump where a loss is accepted */
 	struct order *orders;
 	uint32_t order_count, order_cap;
@@ -101,7 +102,8 @@ uint64_t ledger_submit(struct ledger *l, const struct ledger_task *task, uint8_t
 		ENSURE(l->tasks);
 	}
 	uint64_t serial = l->count++;
-	l->tasks[serial] = (struct seen){ .size = task->size, .key = task->key, .priority = task->priority,
+	l->tasks[serial] = (struct seen){ .floor = l->highest,
+		 .size = task->size, .key = task->key, .priority = task->priority,
 					  .delayed = task->delayed, .order = task->order, .lane = task->lane,
 					  .after = task->after, .group = task->group, .callback_of = task->callback_of,
 					  .run_anyway = task->run_anyway, .principal = task->principal };
@@ -134,6 +136,10 @@ void ledger_confirmed(struct ledger *l, uint64_t serial, uint64_t task, bool dup
 	if (s->task != 0 && s->task != task)
 		violate(l, "C1: serial %llu was task %llu and is confirmed again as %llu", (unsigned long long)serial,
 			(unsigned long long)s->task, (unsigned long long)task);
+	if (task <= s->floor && !s->key)
+		violate(l, "K5: serial %llu is task %llu, and was submitted after task %llu was confirmed", (unsigned long long)serial,
+			(unsigned long long)task, (unsigned long long)s->floor);
+	l->highest = MAX_OF(l->highest, task);
 	uint64_t *slot = slot_of(l, task);
 	uint64_t other = *slot;
 	bool same_key = other != 0 && s->key != 0 && l->tasks[other].key == s->key;

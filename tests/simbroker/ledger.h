@@ -14,6 +14,7 @@
  *  C12 a task that comes after another, or after a group, is handed out only when that one, or all members, can have ended
  *  C11 when the first task of the lane that nobody could do for long is handed out, no task of another lane has been left behind
  *  C13 in a fair queue, while a principal's plain tasks wait, no other one gets more than a bound of its own in a row
+ *  K5  a task that is submitted after the confirm of another has the greater id
  * and at the end of a healed run:
  *  C6  every confirmed task was settled, or the broker says it is dead, or cancelled because of what it comes after (promises 1, 5)
  *  C7  two submissions with one idempotency key gave one task (promise 4) */

@@ -60,6 +60,8 @@ static void handle(struct link *l, const struct frame *f)
 		l->address = m.welcome.address;
 		l->heartbeat_ms = m.welcome.heartbeat_ms;
 		l->up(l->owner, m.welcome.resumed);
+	} else if (m.kind == FRAME_GOODBYE && m.goodbye.nodes.len > 0) {
+		link_cut(l);
 	} else if (m.kind == FRAME_PING) {
 		struct msg pong = { .kind = FRAME_PONG, .ping = { .echo = m.ping.echo } };
 		link_send(l, &pong, NULL, 0);
@@ -95,7 +97,9 @@ static void link_dial(void *ctx)
 		return;
 	l->generation++;
 	l->heard_ns = sim_now_ns(l->scene->world);
-	l->peer = sim_dial(l->scene->world, 0, &events, l);
+	struct scene *sc = l->scene;
+	bool astray = sc->nodes > 0 && (sc->leader < 0 || (!sc->healed_ns && scene_one_in(sc, 4)));
+	l->peer = sim_dial(sc->world, astray ? (int)sim_rand_below(sc->world, (uint64_t)sc->nodes) : sc->leader, &events, l);
 }
 
 /* Silence for longer than three heartbeats is a lost peer, on both sides. */

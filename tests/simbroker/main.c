@@ -1,7 +1,7 @@
 /* tests/simbroker/main.c: runs seeds, each in a process of its own (a crashed broker's memory is thrown away with it), and prints how
  * to repeat what failed.
  *
- *	sim_broker [--seeds FIRST..LAST] [--seed N] [--trace] [--twice N] [--ms N] [--jobs N] [--stop]
+ *	sim_broker [--seeds FIRST..LAST] [--seed N] [--trace] [--twice N] [--ms N] [--jobs N] [--stop] [--nodes 1|3|5] [--say]
  *
  * --stop ends at the first seed that fails.
  * --twice N runs the first N seeds two times and compares their trace hashes: the simulation must be deterministic. */
@@ -68,7 +68,7 @@ static struct outcome finish(const struct child *child)
 	return out;
 }
 
-static bool report(uint64_t seed, const struct outcome *o)
+static bool report(uint64_t seed, int nodes, const struct outcome *o)
 {
 	if (o->status == 0 && o->result.violation[0] == 0)
 		return true;
@@ -76,7 +76,7 @@ static bool report(uint64_t seed, const struct outcome *o)
 		(void)printf("seed %llu: the broker's process died (status %d)\n", (unsigned long long)seed, o->status);
 	else
 		(void)printf("seed %llu: %s\n", (unsigned long long)seed, o->result.violation);
-	(void)printf("  repeat: sim_broker --seed %llu --trace   (%s)\n", (unsigned long long)seed, o->result.options);
+	(void)printf("  repeat: sim_broker --nodes %d --seed %llu --trace   (%s)\n", nodes, (unsigned long long)seed, o->result.options);
 	return false;
 }
 
@@ -91,6 +91,11 @@ static bool parse(int argc, char **argv, struct options *o)
 	for (int i = 1; i < argc; i++) {
 		if (strcmp(argv[i], "--trace") == 0) {
 			o->sim.trace = true;
+			continue;
+		}
+		if (strcmp(argv[i], "--say") == 0) {
+			o->sim.says = true;
+			(void)setvbuf(stdout, NULL, _IOLBF, 0);
 			continue;
 		}
 		if (strcmp(argv[i], "--stop") == 0) {
@@ -108,20 +113,24 @@ static bool parse(int argc, char **argv, struct options *o)
 			o->twice = strtoull(value, NULL, 10);
 		else if (strcmp(argv[i], "--ms") == 0)
 			o->sim.chaos_ms = (uint32_t)strtoul(value, NULL, 10);
+		else if (strcmp(argv[i], "--nodes") == 0)
+			o->sim.nodes = (int)strtol(value, NULL, 10);
 		else if (strcmp(argv[i], "--jobs") == 0)
 			o->jobs = strtoull(value, NULL, 10);
 		else if (strcmp(argv[i], "--seeds") != 0)
 			return false;
 		i++;
 	}
-	return o->jobs >= 1 && o->jobs <= JOBS_MAX && o->first <= o->last;
+	if (o->sim.chaos_ms == 0)
+		o->sim.chaos_ms = o->sim.nodes > 1 ? 3000 : 1000;
+	return (o->sim.nodes == 1 || o->sim.nodes == 3 || o->sim.nodes == 5) && o->jobs >= 1 && o->jobs <= JOBS_MAX && o->first <= o->last;
 }
 
 /* One outcome is judged; `twice` asks for a second run that must leave the same trace. */
 static bool judge(const struct options *o, const struct child *child, struct sim_result *total)
 {
 	struct outcome out = finish(child);
-	bool good = report(child->seed, &out);
+	bool good = report(child->seed, o->sim.nodes, &out);
 	if (good && child->seed < o->first + o->twice) {
 		struct child second = start(&o->sim, child->seed);
 		struct outcome again = finish(&second);
@@ -146,9 +155,10 @@ static bool judge(const struct options *o, const struct child *child, struct sim
 
 int main(int argc, char **argv)
 {
-	struct options o = { .first = 1, .last = 100, .jobs = 1, .sim = { .chaos_ms = 1000 } };
+	struct options o = { .first = 1, .last = 100, .jobs = 1, .sim = { .nodes = 1 } };
 	if (!parse(argc, argv, &o)) {
-		(void)fprintf(stderr, "usage: sim_broker [--seeds A..B | --seed N] [--trace] [--twice N] [--ms N] [--jobs N] [--stop]\n");
+		(void)fprintf(stderr, "usage: sim_broker [--seeds A..B | --seed N] [--trace] [--twice N] [--ms N] [--jobs N] [--stop] "
+			      "[--nodes 1|3|5] [--say]\n");
 		return 1;
 	}
 	struct child children[JOBS_MAX];
@@ -168,8 +178,8 @@ int main(int argc, char **argv)
 		(void)printf("too little load: fewer than 500 confirmed tasks per seed\n");
 		failed++;
 	}
-	for (int i = 0; i < MARK_COUNT; i++) {
-		if (total.marks[i] > 0 || seeds < MARKED_SEEDS) {
+	for (int i = 0; i < (o.sim.nodes > 1 ? MARK_COUNT : MARK_TAKEOVER); i++) {
+		if (total.marks[i] > 0 || (o.sim.nodes > 1 && i < MARK_TAKEOVER) || seeds < MARKED_SEEDS) {
 			(void)printf("  %8llu %s\n", (unsigned long long)total.marks[i], mark_text((enum mark)i));
 			continue;
 		}

@@ -36,7 +36,7 @@ static void act(void *ctx)
 {
 	struct remover *r = ctx;
 	struct msg m = { .kind = FRAME_REQUEST };
-	if (r->link.scene->stop_submitting && r->step == STEP_SUBMIT)
+	if (r->link.scene->stop_submitting && r->step == STEP_SUBMIT && !r->asked)
 		return;
 	sim_after(r->link.scene->world, 5 * SIM_MS, act, r);
 	if (!r->link.welcome || r->asked)

@@ -7,8 +7,7 @@
 
 #include <setjmp.h>
 
-#include "broker/session/shard.h"
-#include "link.h"
+#include "cluster.h"
 #include "realm.h"
 #include "tenant.h"
 
@@ -35,6 +34,7 @@ struct run {
 	struct sim *world;
 	struct io *io;
 	struct shard *shard;
+	struct cluster cluster; /* in their place, where its count is above 1 */
 	struct producer *producers[PRODUCERS_MAX];
 	struct worker *workers[WORKERS_MAX];
 	struct inspector *inspector;
@@ -74,29 +74,36 @@ static void operate(struct run *r, struct shard_config *config)
 		config->segment_bytes = (256u << 10) << sim_rand_below(r->world, 3);
 		scene_mark(&r->scene, MARK_OTHER_SETTINGS);
 	}
-	if (r->dice.loses_files && r->scene.restarts > 0 && scene_one_in(&r->scene, 3))
+	if (r->dice.loses_files && r->io && r->scene.restarts > 0 && scene_one_in(&r->scene, 3))
 		r->file_lost = r->io->v->unlink(r->io, "vote") == 0 || r->file_lost;
 	config->accept_loss = r->file_lost;
 }
 
-static bool node_open(struct run *r)
+static struct shard_config settings(void *ctx, struct io *io)
 {
+	struct run *r = ctx;
 	static const char *const urls[] = { "tcp://127.0.0.1:4333" };
 	struct shard_config config = {
-		.io = r->io, .node = "sim", .listen = urls, .listen_count = 1,
+		.io = io, .node = "sim", .listen = urls, .listen_count = 1,
 		.blob_grace_ms = 1500, .conns_max = 100, .heartbeat_ms = 500, .grace_ms = 1500, .stop_retry_ms = 50,
 		.segment_bytes = r->dice.segment_bytes, .batch_bytes = r->dice.batch_bytes,
 		.cache_bytes = 2 * r->dice.segment_bytes, .reserve_segments = 1, .create = true,
 		.image_above = r->scene.restarts % 2, /* every second process makes all checkpoints of pictures */
-		.tasks = { .queues_max = 100, .producers_max = 1000, .keys_max = 10000, .recent_max = 100000,
+		.tasks = { .queues_max = 100, .producers_max = 1000, .keys_max = 10000, .recent_max = r->io ? 100000 : 30000,
 			   .producer_idle_ms = REMEMBERED_MS, .key_window_ms = REMEMBERED_MS, .cancel_grace_ms = 500, .auto_create = true,
 			   .defaults = { .length_max = 0, .max_attempts = 4, .lease_ms = 30000, .backoff_min_ms = 5,
 					 .backoff_max_ms = 200, .expires_ms = 0, .retention_ms = 60000,
 					 .fair = r->dice.fair ? FAIR_PRINCIPAL : FAIR_OFF } },
 		.ctx = r, .fatal = node_fatal,
 	};
-	char text[256] = "";
 	operate(r, &config);
+	return config;
+}
+
+static bool broker_open(struct run *r)
+{
+	const struct shard_config config = settings(r, r->io);
+	char text[256] = "";
 	enum err e = shard_open(&config, &r->shard, text);
 	r->scene.jumped_ms += r->jumps_ms;
 	r->jumps_ms = 0;
@@ -129,11 +136,42 @@ static void node_restart(struct run *r)
 	r->io = sim_restart(r->world, 0);
 }
 
+/* Behind a turn; `shard` is NULL where it was not that of one that serves. */
+static bool is_over(struct run *r, struct shard *shard)
+{
+	if (r->realm && shard)
+		realm_look(r->realm, shard_tasks(shard));
+	const char *bad = ledger_violation(r->scene.ledger);
+	if (!bad && r->scene.violation[0])
+		bad = r->scene.violation;
+	if (r->scene.crossed[0])
+		bad = r->scene.crossed;
+	if (bad)
+		violation(r, bad);
+	return bad || (r->healing && inspector_done(r->inspector));
+}
+
+static bool is_cluster(const struct run *r) { return r->cluster.count > 1; }
+static int any_node(struct run *r) { return is_cluster(r) ? cluster_any(&r->cluster) : 0; }
+
+static void cluster_run(struct run *r, uint64_t until_ns)
+{
+	while (sim_now_ns(r->world) < until_ns) {
+		int node = sim_run_one(r->world);
+		if (node >= 0 && is_over(r, r->cluster.machines[node].serves ? r->cluster.machines[node].shard : NULL))
+			return;
+	}
+}
+
 static void node_run(struct run *r, uint64_t until_ns)
 {
+	if (is_cluster(r)) {
+		cluster_run(r, until_ns);
+		return;
+	}
 	while (sim_now_ns(r->world) < until_ns && r->result->violation[0] == 0) {
 		if (setjmp(r->out) == 0) {
-			if (!r->shard && !node_open(r) && !sim_dead(r->world, 0) && !r->storage_failed)
+			if (!r->shard && !broker_open(r) && !sim_dead(r->world, 0) && !r->storage_failed)
 				return;
 			while (r->shard && !sim_dead(r->world, 0) && sim_now_ns(r->world) < until_ns) {
 				if (r->pause_ns) {
@@ -143,16 +181,7 @@ static void node_run(struct run *r, uint64_t until_ns)
 						break;
 				}
 				shard_turn(r->shard);
-				if (r->realm)
-					realm_look(r->realm, shard_tasks(r->shard));
-				const char *bad = ledger_violation(r->scene.ledger);
-				if (!bad && r->scene.violation[0])
-					bad = r->scene.violation;
-				if (r->scene.crossed[0])
-					bad = r->scene.crossed;
-				if (bad)
-					violation(r, bad);
-				if (bad || (r->healing && inspector_done(r->inspector)))
+				if (is_over(r, r->shard))
 					return;
 			}
 		}
@@ -165,15 +194,24 @@ static void node_run(struct run *r, uint64_t until_ns)
 
 /* ---- chaos ---- */
 
+static void crash_node(struct run *r, int node, enum sim_crash_pattern pattern)
+{
+	if (is_cluster(r))
+		cluster_crash(&r->cluster, node, pattern);
+	else
+		sim_crash(r->world, 0, pattern);
+}
+
 static void crash(void *ctx)
 {
 	struct run *r = ctx;
 	if (r->healing)
 		return;
-	if (!sim_dead(r->world, 0)) {
+	int node = any_node(r);
+	if (!sim_dead(r->world, node)) {
 		enum sim_crash_pattern p = r->dice.kill_only ? SIM_KILL
 			: (enum sim_crash_pattern)sim_rand_below(r->world, SIM_CRASH_PATTERNS);
-		sim_crash(r->world, 0, p);
+		crash_node(r, node, p);
 		r->result->crashes++;
 		scene_mark(&r->scene, MARK_CRASH);
 	}
@@ -211,8 +249,10 @@ static void cut(void *ctx)
 static void unstall(void *ctx)
 {
 	struct run *r = ctx;
-	sim_node_stall(r->world, 0, SIM_BOTH_WAYS, false);
-	sim_pin(r->world, 0, false);
+	for (int node = 0; node < r->cluster.count; node++) {
+		sim_node_stall(r->world, node, SIM_BOTH_WAYS, false);
+		sim_pin(r->world, node, false);
+	}
 }
 
 static void stall(void *ctx)
@@ -220,8 +260,9 @@ static void stall(void *ctx)
 	struct run *r = ctx;
 	if (r->healing)
 		return;
-	sim_node_stall(r->world, 0, SIM_BOTH_WAYS, true);
-	sim_pin(r->world, 0, true); /* and somebody copies the directory meanwhile */
+	int node = any_node(r);
+	sim_node_stall(r->world, node, SIM_BOTH_WAYS, true);
+	sim_pin(r->world, node, true); /* and somebody copies the directory meanwhile */
 	sim_after(r->world, SIM_MS * (1 + sim_rand_below(r->world, 2500)), unstall, r);
 	sim_after(r->world, SIM_MS * (1 + sim_rand_below(r->world, 2 * r->dice.stall_every_ms)), stall, r);
 }
@@ -249,7 +290,8 @@ static void fill_disk(void *ctx)
 	if (r->healing)
 		return;
 	r->disk_filled = !r->disk_filled;
-	sim_disk_limit(r->world, 0, r->disk_filled ? sim_disk_used(r->world, 0) : UINT64_MAX);
+	int node = any_node(r);
+	sim_disk_limit(r->world, node, r->disk_filled ? sim_disk_used(r->world, node) : UINT64_MAX);
 	scene_mark(&r->scene, MARK_DISK_FILLED);
 	sim_after(r->world, SIM_MS * (1 + sim_rand_below(r->world, 500)), fill_disk, r);
 }
@@ -260,9 +302,10 @@ static void jump(void *ctx)
 	if (r->healing)
 		return;
 	int64_t most = scene_one_in(&r->scene, 4) ? 8 * 3600000 : 2000; /* a correction, or somebody's mistake */
+	most = is_cluster(r) ? MIN_OF(most, 300000) : most; /* schedules make up for it, on every node */
 	int64_t ms = (int64_t)sim_rand_below(r->world, (uint64_t)most * 2) - most;
 	sim_wall_jump(r->world, ms);
-	r->jumps_ms += (uint64_t)(ms < 0 ? -ms : ms);
+	*(is_cluster(r) ? &r->scene.jumped_ms : &r->jumps_ms) += (uint64_t)(ms < 0 ? -ms : ms);
 	scene_mark(&r->scene, MARK_WALL_JUMPED);
 	sim_after(r->world, SIM_MS * (100 + sim_rand_below(r->world, 600)), jump, r);
 }
@@ -274,6 +317,8 @@ static void pause_node(void *ctx)
 	if (r->healing)
 		return;
 	r->pause_ns = SIM_MS * (1 + sim_rand_below(r->world, scene_one_in(&r->scene, 4) ? 2500 : 300));
+	if (is_cluster(r))
+		sim_freeze(r->world, any_node(r), r->pause_ns);
 	scene_mark(&r->scene, MARK_NODE_PAUSED);
 	sim_after(r->world, SIM_MS * (1 + sim_rand_below(r->world, 2 * r->dice.pause_every_ms)), pause_node, r);
 }
@@ -352,7 +397,8 @@ static void roll(struct run *r, uint64_t seed)
 	d->retunes = seed % 5 < 2;
 	d->loses_files = seed % 7 < 2;
 	d->fills_disk = seed % 11 < 2 && seed % 6 != 0;
-	if (seed % 6 == 0)
+	d->crash_every_ms *= is_cluster(r) ? 2 : 1;
+	if (seed % 6 == 0 && !is_cluster(r))
 		roll_fair(r);
 	for (uint32_t i = 0; i < COUNT_OF(workloads); i++)
 		d->has[i] = workloads[i] == &workload_refusals ? seed % 3 == 1
@@ -419,10 +465,29 @@ static void begin(struct run *r)
 		sim_after(r->world, SIM_MS * 15, freeze, r);
 	if (d->jumpy_clock)
 		sim_after(r->world, SIM_MS * 100, jump, r);
+	if (is_cluster(r))
+		chaos_begin(&r->cluster);
 	sim_short_io(r->world, d->short_io);
 	if (d->fills_disk)
 		sim_after(r->world, SIM_MS * 80, fill_disk, r);
 	r->scene.disk_fails = d->fail_every_ms > 0 || d->fills_disk;
+}
+
+static void await_whole(struct run *r)
+{
+	enum { LEADER_S = 4, WHOLE_S = 20 };
+	uint64_t from_ns = sim_now_ns(r->world);
+	while (!check_whole(&r->cluster) && !r->result->violation[0]) {
+		cluster_run(r, sim_now_ns(r->world) + SIM_MS);
+		uint64_t seconds = (sim_now_ns(r->world) - from_ns) / SIM_S;
+		if (seconds >= LEADER_S && r->scene.leader == LEADER_NONE && r->cluster.formed)
+			violation(r, "C9: 4 s after healing there is no leader");
+		if (seconds >= WHOLE_S)
+			violation(r, "K6: 20 s after healing a node has no vote, or not everything");
+	}
+	if (!r->result->violation[0])
+		check_disks(&r->cluster);
+	(void)is_over(r, NULL);
 }
 
 /* Black holes made during the chaos end with the connections they are on, so those are cut. */
@@ -432,9 +497,15 @@ static void heal(struct run *r)
 	r->pause_ns = 0;
 	ledger_fair(r->scene.ledger, 0); /* what was on its way is lost with the connections, and held until their sessions end */
 	r->scene.stop_submitting = true;
-	sim_disk_limit(r->world, 0, UINT64_MAX);
 	sim_fail_none(r->world);
-	sim_node_stall(r->world, 0, SIM_BOTH_WAYS, false);
+	for (int node = 0; node < r->cluster.count; node++) {
+		sim_disk_limit(r->world, node, UINT64_MAX);
+		sim_node_stall(r->world, node, SIM_BOTH_WAYS, false);
+	}
+	if (is_cluster(r)) {
+		chaos_heal(&r->cluster);
+		await_whole(r);
+	}
 	r->scene.healed_ns = scene_now(&r->scene);
 	for (struct link *l = r->scene.links; l; l = l->next)
 		if (l->peer)
@@ -469,10 +540,11 @@ static void each_file(void *ctx, const char *name)
 /* Where the workload of blobs has let go of everything there is nothing left, and nothing half written. */
 static void check_files(struct run *r)
 {
+	struct io *io = is_cluster(r) ? r->cluster.machines[MAX_OF(r->scene.leader, 0)].io : r->io;
 	struct files f = { .count = 0 };
 	for (uint32_t i = 0; r->states[BLOBS] && !r->result->violation[0] && i <= 256; i++) {
 		(void)snprintf(f.dir, sizeof f.dir, i < 256 ? "blobs/%02x" : "blobs/up", i);
-		(void)r->io->v->list(r->io, f.dir, each_file, &f);
+		(void)io->v->list(io, f.dir, each_file, &f);
 	}
 	if (f.count > 0) {
 		char line[256];
@@ -490,7 +562,7 @@ static void kill_once_more(struct run *r)
 	if (r->result->violation[0])
 		return;
 	r->scene.killed_ns = scene_now(&r->scene);
-	sim_crash(r->world, 0, SIM_KILL);
+	crash_node(r, MAX_OF(r->scene.leader, 0), SIM_KILL);
 }
 
 static void settle_down(struct run *r)
@@ -513,9 +585,11 @@ static void settle_down(struct run *r)
 	}
 	/* What nobody may do yet must not have kept anything else: the ledger looks when its first task is handed out. */
 	struct ledger_counts before = { 0 }, now = { 0 };
-	for (int s = 0; !r->result->violation[0] && (s < LANES_CLOSED_S || now.settled > before.settled); s += 10) { /* or a backlog */
+	int peace_s = is_cluster(r) ? LANES_CLOSED_S / 6 : LANES_CLOSED_S; /* its heartbeats are work */
+	for (int s = 0; !r->result->violation[0] && (s < peace_s || now.settled > before.settled); s += is_cluster(r) ? 5 :
+			10) { /* or a backlog */
 		before = now;
-		node_run(r, sim_now_ns(r->world) + 10 * SIM_S);
+		node_run(r, sim_now_ns(r->world) + (is_cluster(r) ? 5 : 10) * SIM_S);
 		ledger_counts(r->scene.ledger, &now);
 	}
 	r->scene.lanes_open = true;
@@ -532,6 +606,8 @@ static void settle_down(struct run *r)
 		violation(r, line);
 	} else if (!inspector_done(r->inspector))
 		violation(r, "C9: 120 s after healing not every open task could be asked about");
+	if (is_cluster(r))
+		await_whole(r);
 	check_files(r);
 	ledger_final(r->scene.ledger);
 	if (ledger_violation(r->scene.ledger))
@@ -545,13 +621,17 @@ void sim_run_seed(const struct sim_options *options, struct sim_result *result)
 	r->result = result;
 	r->world = sim_new(options->seed);
 	r->scene = (struct scene){ .world = r->world, .ledger = ledger_new(options->seed) };
+	r->cluster = (struct cluster){ .scene = &r->scene, .count = options->nodes, .settings = settings, .ctx = r, .says = options->says };
 	roll(r, options->seed);
 	if (options->trace) {
 		(void)printf("%s\n", result->options);
 		sim_trace_to(r->world, stdout);
 	}
 	uint64_t start_ns = sim_now_ns(r->world);
-	r->io = sim_node_io(r->world, 0);
+	if (is_cluster(r))
+		cluster_open(&r->cluster);
+	else
+		r->io = sim_node_io(r->world, 0);
 	if (r->dice.closed)
 		close_broker(r);
 	begin(r);

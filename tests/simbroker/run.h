@@ -9,7 +9,8 @@
 struct sim_options {
 	uint64_t seed;
 	uint32_t chaos_ms; /* simulated time before the healing begins */
-	bool trace;
+	int nodes;         /* 1, 3 or 5 */
+	bool trace, says;  /* every call; the lines of the brokers of a cluster */
 };
 
 struct sim_result {

@@ -74,7 +74,19 @@
 	M(BLOB_RESUMED, "uploads that went on after a cut")                                  \
 	M(BLOB_READ, "blobs read")                                                           \
 	M(BLOB_RESULT, "results that are blobs")                                             \
-	M(BLOB_NONE_LEFT, "stores without a blob in the end")
+	M(BLOB_NONE_LEFT, "stores without a blob in the end")                               \
+	/* from here on: of a cluster */                                                     \
+	M(TAKEOVER, "changes of leader")                                                     \
+	M(DEPOSED, "leaders that have become followers")                                     \
+	M(PARTITION, "partitions")                                                           \
+	M(BLACKOUT, "power cuts of all nodes")                                               \
+	M(TRUNCATED, "logs that were cut back")                                              \
+	M(SNAPSHOT, "snapshots")                                                             \
+	M(WIPED, "disks replaced")                                                           \
+	M(DOUBT, "damaged ends that were fetched again")                                     \
+	M(SEGMENT_MENDED, "sealed segments that were fetched again")                         \
+	M(REJOINED, "damaged stores that have joined anew")                                  \
+	M(MEMBER_REMOVED, "nodes removed")
 
 #define MARK_ENUM(name, text) MARK_##name,
 enum mark { MARKS(MARK_ENUM) MARK_COUNT };
@@ -95,6 +107,7 @@ struct scene {
 	struct ledger *ledger;
 	struct mood mood;
 	struct link *links;         /* of all clients */
+	int nodes, leader;          /* of a cluster; 0: the broker is alone. leader < 0: there is none */
 	bool stop_submitting;
 	const char *token;          /* what clients show that have none of their own; NULL: the broker is open */
 	bool greedy;                /* the first producer submits far more than the others */

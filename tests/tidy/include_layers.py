@@ -15,7 +15,7 @@ FOLDERS: dict[str, tuple[set[str], list[list[str]]]] = {
     "wire": (set(), [["base"], ["msg", "schema", "tls"]]),
     "storage": ({"wire"}, [["io"], ["raft", "blob"], ["log"]]),
     "broker": ({"storage", "wire"}, [["state"], ["tasks"], ["schedule"], ["session"], ["directory"], ["work", "calls", "events", "blobs"],
-                                     ["admin"], ["daemon"]]),
+                                     ["admin"], ["cluster"], ["daemon"]]),
     "clientlib": ({"wire"}, [["mock"], ["client"]]),
     "tools": ({"clientlib", "wire"}, [["cmd"], ["bench"]]),
 }
@@ -56,7 +56,7 @@ def includes() -> None:
             name, where = match.group(1), f"{tidy.name(path)}:{line}"
             target = next((p for p in (path.parent / name, tidy.ROOT / name) if p.exists()), None)
             if not target or not target.resolve().is_relative_to(tidy.ROOT):
-                if name != "hillock_generated.h":  # built from wire/schema
+                if not name.endswith("_generated.h"):  # built from wire/schema
                     findings.append(f"{where}: no such file of ours: {name}")
                 continue
             target = target.resolve().relative_to(tidy.ROOT)

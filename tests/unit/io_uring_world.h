@@ -114,7 +114,7 @@ static void on_closed(void *owner, void *ctx, int res)
 	s->last_closed = res;
 }
 
-static const struct io_net_events events = { on_accepted, on_received, on_sent, on_closed };
+static const struct io_net_events events = { on_accepted, on_received, on_sent, on_closed, NULL };
 
 static struct server *server_open(const char *base, uint32_t conns_max, uint32_t spin_us)
 {

@@ -274,7 +274,7 @@ static void world_begin(uint64_t seed, uint32_t voters, uint32_t window)
 	w.dice = seed * 0x9e3779b97f4a7c15u;
 	w.window = window;
 	for (uint32_t i = 0; i < voters; i++)
-		members.at[i] = (struct raft_member){ i + 1, true };
+		members.at[i] = (struct raft_member){ i + 1, true, "" };
 	members_encode(&members, &bytes);
 	w.truth[++w.committed] = item_new(&(struct raft_entry){ RAFT_CHANGE, 1, buf_span(&bytes) });
 	buf_free(&bytes);
@@ -332,7 +332,10 @@ static struct node *leader_within(uint32_t ms)
 }
 
 static enum err submit(struct node *x) { return raft_node_submit(x->raft, clock_of(x), RAFT_COMMAND, span_str("x")); }
-static enum err change(struct node *x, enum raft_change what, uint64_t id) { return raft_node_change(x->raft, clock_of(x), what, id); }
+static enum err change(struct node *x, enum raft_change what, uint64_t id)
+{
+	return raft_node_change(x->raft, clock_of(x), what, id, "");
+}
 
 static void isolate(const struct node *x, bool cut)
 {

@@ -1,6 +1,7 @@
 /* The client library against the broker of client_world.h: connections, submissions, work and results as they should go. */
 #include "client_world.h"
 
+#include "clientlib/client/client.h"
 #include "wire/msg/later.h"
 
 static void test_equal_submissions_travel_together_and_one_run_confirms_them(void **state)
@@ -324,6 +325,30 @@ static void test_a_node_that_refuses_is_followed_by_the_next(void **state)
 	welcome(b, c, false, 60000);
 	hlk_close(c, 0);
 	broker_free(b);
+}
+
+static void test_named_nodes_are_bounded_and_lead_no_weaker_way(void **state)
+{
+	struct hlk *c = calloc(1, sizeof *c);
+	struct hlk_error error;
+	char url[64];
+	(void)state;
+	assert_int_equal(net_parse_urls(c, "tcp://a.invalid", &error), HLK_OK);
+	nodes_learn(c, span_str("unix:///s,mock://,,tcp://:1,tcp://a.invalid:4333,tcp://b.invalid"), false);
+	assert_int_equal(c->node_count, 2);
+	c->nodes[0].kind = NODE_TLS;
+	nodes_learn(c, span_str("tcp://c.invalid"), false);
+	assert_int_equal(c->node_count, 2);
+	assert_int_equal(c->link.sent_to, 0);
+	c->nodes[0].kind = NODE_TCP;
+	for (int port = 1; port <= 100; port++)
+		nodes_learn(c, span_of(url, (size_t)snprintf(url, sizeof url, "tcp://d.invalid:%d", port)), false);
+	assert_int_equal(c->node_count, 33);
+	nodes_learn(c, span_str("tcp://d.invalid:31"), true);
+	assert_int_equal(c->node_count, 9);
+	assert_string_equal(c->nodes[8].url, "tcp://d.invalid:31");
+	nodes_free(c);
+	free(c);
 }
 
 static void test_connecting_says_what_failed_and_how_often(void **state)
@@ -650,6 +675,7 @@ int main(void)
 		cmocka_unit_test(test_frames_that_arrive_byte_by_byte_are_understood),
 		cmocka_unit_test(test_awaits_are_repeated_after_a_cut_and_end_at_their_deadline),
 		cmocka_unit_test(test_a_node_that_refuses_is_followed_by_the_next),
+		cmocka_unit_test(test_named_nodes_are_bounded_and_lead_no_weaker_way),
 		cmocka_unit_test(test_connecting_says_what_failed_and_how_often),
 		cmocka_unit_test(test_a_refused_session_ends_the_wait_at_once),
 		cmocka_unit_test(test_an_await_outside_of_a_callback_is_seen_by_a_poll_loop),

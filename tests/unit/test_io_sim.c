@@ -391,7 +391,7 @@ static void on_closed(void *owner, void *ctx, int res)
 	t->closed_res = res;
 }
 
-static const struct io_net_events net = { on_accepted, on_received, on_sent, on_closed };
+static const struct io_net_events net = { on_accepted, on_received, on_sent, on_closed, NULL };
 
 static void on_peer_connected(void *ctx, struct sim_peer *peer)
 {

@@ -268,7 +268,7 @@ static void net_closed(void *owner, void *ctx, int res)
 	n->closed_res = res;
 }
 
-static const struct io_net_events net_events = { net_accepted, net_received, net_sent, net_closed };
+static const struct io_net_events net_events = { net_accepted, net_received, net_sent, net_closed, NULL };
 
 static void turn_for(struct net *n, uint64_t ns)
 {

@@ -37,7 +37,8 @@ static bool ends_with(const char *name, const char *end)
 /* What is half written when the broker ends belongs to nobody. */
 static enum kind kind_of(const char *name, mode_t mode)
 {
-	if (strcmp(name, "lock") == 0 || strcmp(name, "reserve") == 0 || strcmp(name, "blobs/up") == 0 || ends_with(name, ".tmp"))
+	if (strcmp(name, "lock") == 0 || strcmp(name, "reserve") == 0 || strcmp(name, "blobs/up") == 0 || ends_with(name, ".tmp") ||
+	    ends_with(name, ".new") || strcmp(name, BACKUP_MARK) == 0)
 		return KIND_LEFT_OUT;
 	if (S_ISDIR(mode))
 		return KIND_DIR;
@@ -159,10 +160,26 @@ static bool backup_dirs(struct copying *c, const char *in, int depth)
 	return good;
 }
 
+/* The copy of a member must never pass for that member. */
+static bool mark_member(struct copying *c)
+{
+	static const char of_nothing[] = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+	char path[PATH_MAX], identity[1024] = "";
+	FILE *file = copy_join(path, c->from, "identity") ? fopen(path, "re") : NULL;
+	bool read = file && fread(identity, 1, sizeof identity - 1, file) > 0;
+	if (file)
+		(void)fclose(file);
+	if (read && !strstr(identity, "\nmember "))
+		return true;
+	file = copy_join(path, c->to, BACKUP_MARK) ? fopen(path, "wxe") : NULL;
+	c->files++;
+	return (file && fclose(file) == 0 && fprintf(c->manifest, "%s 0 %s\n", of_nothing, BACKUP_MARK) > 0) || copy_failed(path, "write");
+}
+
 static bool backup_all(struct copying *c, const char *target)
 {
 	if (!copy_dir(c, c->from, c->to) || !backup_kind(c, "", KIND_OTHER) || !backup_log(c) || !backup_dirs(c, "", 0) ||
-	    !backup_kind(c, "", KIND_IDENTITY) || !copy_sync_dir(c->to))
+	    !mark_member(c) || !backup_kind(c, "", KIND_IDENTITY) || !copy_sync_dir(c->to))
 		return false;
 	bool good = fprintf(c->manifest, "end %llu\n", (unsigned long long)c->files) > 0 && fflush(c->manifest) == 0 &&
 		    fsync(fileno(c->manifest)) == 0;

@@ -11,7 +11,7 @@
 #include <math.h>
 #include <time.h>
 
-enum { FIGURES_MAX = 192, SKEW_MS = 5000, EXPIRY_DAYS = 14, DAMAGE_DAYS = 30, NEAR_PERCENT = 90 };
+enum { FIGURES_MAX = 224, SKEW_MS = 5000, EXPIRY_DAYS = 14, DAMAGE_DAYS = 30, NEAR_PERCENT = 90, LAG_ENTRIES = 5000 };
 
 struct figure { char name[64]; double value; };
 struct doctor {
@@ -207,6 +207,36 @@ static void look_disk(struct doctor *d)
 	    *full > 0 ? ": no new tasks are taken" : "");
 }
 
+struct nodes_seen { uint32_t count; char leader[64], release[64], odd[160]; };
+
+static void take_node(const struct hlk_node_row *node, void *ctx)
+{
+	struct nodes_seen *seen = ctx;
+	if (seen->count++ == 0)
+		(void)snprintf(seen->release, sizeof seen->release, "%s", node->release);
+	if (strcmp(node->role, "leader") == 0)
+		(void)snprintf(seen->leader, sizeof seen->leader, "%s", node->name);
+	if (strcmp(node->state, "up") != 0)
+		(void)snprintf(seen->odd, sizeof seen->odd, "; %.63s is %.20s", node->name, node->state);
+	else if (!seen->odd[0] && (node->clock_ms > SKEW_MS || node->clock_ms < -SKEW_MS))
+		(void)snprintf(seen->odd, sizeof seen->odd, "; the clock of %.63s is %+.0f s from the leader's", node->name,
+				(double)node->clock_ms / 1e3);
+	else if (!seen->odd[0] && node->lag > LAG_ENTRIES)
+		(void)snprintf(seen->odd, sizeof seen->odd, "; %.63s is %" PRIu64 " entries behind", node->name, node->lag);
+	else if (!seen->odd[0] && strcmp(node->release, seen->release) != 0)
+		(void)snprintf(seen->odd, sizeof seen->odd, "; they run different releases");
+}
+
+static void look_cluster(struct doctor *d)
+{
+	struct nodes_seen seen = { 0 };
+	uint32_t may_lose = 0;
+	if (!figure(d, "cluster_nodes") || hlk_cluster_show(d->cli->client, &may_lose, take_node, &seen) != HLK_OK)
+		return;
+	row(d, "cluster", may_lose == 0 ? "fail" : seen.odd[0] ? "warn" : "ok", "%s leads %u nodes, of which %u more may be lost%s", seen.leader,
+	    seen.count, may_lose, seen.odd);
+}
+
 static void look_damage(struct doctor *d)
 {
 	const double *when = figure(d, "damage_time_seconds"), *now = figure(d, "time_seconds");
@@ -296,6 +326,7 @@ static int doctor_run(struct cli *cli)
 		look_credentials(d);
 		look_clock(d);
 		look_disk(d);
+		look_cluster(d);
 		look_damage(d);
 		look_memory(d);
 		look_queues(d);
@@ -310,7 +341,7 @@ static int doctor_run(struct cli *cli)
 
 const struct command doctor_command = {
 	"doctor", NULL, "", 0, 0, "looks at what usually goes wrong, and says what to look at",
-	"Reachable, TLS and the end of its certificate, credentials, clocks, versions, disk, damage, memory, queues that nobody serves,\n"
+	"Reachable, TLS and the end of its certificate, credentials, clocks, versions, disk, cluster, damage, memory, queues that nobody serves,\n"
 	"dead letters, one-time schedules that never ran, limits that are near. It changes nothing. Exit 0: nothing failed; 3: something\n"
 	"did; 4: nobody answered.",
 	"hillock doctor\tthe broker that is in use\nhillock doctor --context prod -o json\tfor a script", NULL, doctor_run,

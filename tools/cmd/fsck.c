@@ -23,6 +23,15 @@ static void try_beside(const char *relative, char *const argv[])
 		(void)execv(path, argv);
 }
 
+void cli_become_broker(char *const argv[])
+{
+	try_beside("hillockd", argv);
+	try_beside("../sbin/hillockd", argv);
+	(void)execvp("hillockd", argv);
+	(void)execv("/usr/sbin/hillockd", argv);
+	cli_say("hillockd, which does the work, was not found beside this program, in PATH or in /usr/sbin (%m)");
+}
+
 static int fsck_run(struct cli *cli)
 {
 	char name[] = "hillockd", verb[] = "fsck", blobs[] = "--blobs", dashes[] = "--", dir[PATH_MAX];
@@ -30,11 +39,7 @@ static int fsck_run(struct cli *cli)
 		return cli_usage(cli, "the path of the directory is too long");
 	char *plain[] = { name, verb, dashes, dir, NULL }, *deep[] = { name, verb, blobs, dashes, dir, NULL };
 	char *const *chosen = args_number(&cli->args, "blobs") ? deep : plain;
-	try_beside("hillockd", chosen);
-	try_beside("../sbin/hillockd", chosen);
-	(void)execvp("hillockd", chosen);
-	(void)execv("/usr/sbin/hillockd", chosen);
-	cli_say("hillockd, which does the check, was not found beside this program, in PATH or in /usr/sbin (%m)");
+	cli_become_broker(chosen);
 	return CLI_UNAVAILABLE;
 }
 

@@ -20,7 +20,7 @@ _hillock()
 	submit|work|call|serve|bind|bridge|stats|checkpoint|fsck|backup|restore|publish|subscribe|events|doctor) verb='' ;;
 	esac
 	case "$noun $verb" in
-	' ') words="submit work task queue dlq call serve bind bridge directory worker stats checkpoint node bench fsck backup restore publish subscribe events subscription type schedule group principal token acl identity blob context doctor $globals --version" ;;
+	' ') words="submit work task queue dlq call serve bind bridge directory worker stats checkpoint node cluster bench fsck backup restore publish subscribe events subscription type schedule group principal token acl identity blob context doctor $globals --version" ;;
 	'submit ') words="$globals --queue --payload --file --lines --key --priority --delay --expires --execution --require --order-key --hot --sticky --max-attempts --retention --header --fingerprint --wait --updates --parent --never-again --again --heartbeat --close --worker --fail-fast --after --chain --group --after-group --group-size --callback --on-failure --dry-run" ;;
 	'work ') words="$globals --queue --exec --concurrency --prefetch --name --count --limit --grace --heartbeat --param --cost --hot --identity --force --quiet --payload-file --result-file --reference-type" ;;
 	'task ') words="ls show wait cancel retry why watch interrupt pause resume step tree" ;;
@@ -75,6 +75,12 @@ _hillock()
 	'checkpoint ') words="$globals" ;;
 	'node ') words="reload" ;;
 	'node reload') words="$globals" ;;
+	'cluster ') words="try show add rm transfer" ;;
+	'cluster try') words="$globals" ;;
+	'cluster show') words="$globals" ;;
+	'cluster add') words="$globals" ;;
+	'cluster rm') words="$globals" ;;
+	'cluster transfer') words="$globals" ;;
 	'bench ') words="task submit drain disk publish call schema blob" ;;
 	'bench task') words="$globals --producers --workers --count --size --window --rate --confirm --prefetch --lanes --stretch --entries --alike --queue --shared --disk --threads --stall" ;;
 	'bench submit') words="$globals --producers --count --size --window --rate --confirm --lanes --stretch --first-lane --queue --threads --stall" ;;

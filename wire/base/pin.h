@@ -3,3 +3,5 @@
 #pragma once
 
 enum { LOCK_PIN = 1, LOCK_LOOKS = 2 };
+
+#define BACKUP_MARK "backup" /* an empty file in the copy of a member of a cluster */

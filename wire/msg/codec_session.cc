@@ -40,6 +40,7 @@ static enum err read(const hw::Welcome *m, struct msg_welcome *out, char *)
 	out->blob_max = m->blob_max();
 	out->blob_chunk = m->blob_chunk();
 	out->store = m->store();
+	out->nodes = text_of(m->nodes());
 	return ERR_OK;
 }
 
@@ -51,6 +52,7 @@ static enum err read(const hw::Error *m, struct msg_error *out, char *)
 	out->kind = m->kind();
 	out->fatal = m->fatal();
 	out->retry_after_ms = m->retry_after_ms();
+	out->nodes = text_of(m->nodes());
 	return ERR_OK;
 }
 
@@ -65,6 +67,7 @@ static enum err read(const hw::Goodbye *m, struct msg_goodbye *out, char *)
 	out->code = m->code();
 	out->text = text_of(m->text());
 	out->retry_after_ms = m->retry_after_ms();
+	out->nodes = text_of(m->nodes());
 	return ERR_OK;
 }
 
@@ -100,16 +103,18 @@ static void write(builder &b, const struct msg_welcome *m)
 {
 	auto node = put_text(b, m->node);
 	auto broker = put_text(b, m->broker);
+	auto nodes = put_text(b, m->nodes);
 	b.Finish(hw::CreateWelcome(b, m->version, m->features, node, m->epoch, m->resumed, m->heartbeat_ms,
 				   m->grace_ms, m->payload_max, m->frame_payload_max, m->window_max, broker, m->address,
 				   m->blob_above, m->blob_max, m->blob_chunk,
-				   m->store));
+				   m->store, nodes));
 }
 
 static void write(builder &b, const struct msg_error *m)
 {
 	auto text = put_text(b, m->text);
-	b.Finish(hw::CreateError(b, m->code, text, m->kind, m->fatal, m->retry_after_ms, m->item));
+	auto nodes = put_text(b, m->nodes);
+	b.Finish(hw::CreateError(b, m->code, text, m->kind, m->fatal, m->retry_after_ms, m->item, nodes));
 }
 
 static void write(builder &b, const struct msg_ping *m)
@@ -120,7 +125,8 @@ static void write(builder &b, const struct msg_ping *m)
 static void write(builder &b, const struct msg_goodbye *m)
 {
 	auto text = put_text(b, m->text);
-	b.Finish(hw::CreateGoodbye(b, m->code, text, m->retry_after_ms));
+	auto nodes = put_text(b, m->nodes);
+	b.Finish(hw::CreateGoodbye(b, m->code, text, m->retry_after_ms, nodes));
 }
 
 static void write_kind(builder &b, const struct msg *m)

@@ -104,7 +104,7 @@ static void pad_to_8(struct buf *out, size_t begin)
 		memset(buf_extend(out, more), 0, more);
 }
 
-size_t frame_begin(struct buf *out, enum frame_kind kind, uint32_t correlation)
+size_t frame_begin(struct buf *out, uint32_t kind, uint32_t correlation)
 {
 	size_t begin = out->len;
 	struct header h = { .kind = (uint16_t)kind, .correlation = correlation };

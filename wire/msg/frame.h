@@ -49,7 +49,7 @@ enum err frame_decode(struct span in, size_t frame_max, struct frame *out, size_
 /* Starts a frame at the end of `out`: reserves the header, returns where it is (an offset).
  * Then append meta, call frame_meta_done, append payload, call frame_end (both pad). Frames start 8-aligned
  * relative to the buffer's start where the previous one was ended by frame_end. */
-size_t frame_begin(struct buf *out, enum frame_kind kind, uint32_t correlation);
+size_t frame_begin(struct buf *out, uint32_t kind, uint32_t correlation);
 void frame_meta_done(struct buf *out, size_t begin);
 void frame_end(struct buf *out, size_t begin);
 /* Ends it where `more` bytes of payload, and their padding to 8, will follow from elsewhere. */

@@ -57,7 +57,7 @@ enum verb {
 	VERB_SCHEDULE_RESUME, VERB_SCHEDULE_RUN, VERB_SCHEDULE_SET,
 	VERB_GROUP_LIST = 85, VERB_GROUP_SHOW, VERB_GROUP_MEMBERS, VERB_GROUP_CANCEL,
 	VERB_REDRIVE_START = 90, VERB_REDRIVE_LIST, VERB_REDRIVE_STOP,
-	VERB_NODE_RELOAD = 110,
+	VERB_NODE_RELOAD = 110, VERB_CLUSTER_SHOW, VERB_CLUSTER_ADD, VERB_CLUSTER_REMOVE, VERB_CLUSTER_TRANSFER,
 	VERB_PRINCIPAL_ADD = 130, VERB_PRINCIPAL_SET, VERB_PRINCIPAL_REMOVE, VERB_PRINCIPAL_LIST, VERB_TOKEN_ADD, VERB_TOKEN_ROTATE,
 	VERB_TOKEN_REMOVE, VERB_TOKEN_LIST, VERB_RULE_ADD, VERB_RULE_REMOVE, VERB_RULE_LIST, VERB_ACCESS_TEST, VERB_ACCESS_TOKEN,
 	VERB_IDENTITY_LIST, VERB_IDENTITY_FREE,
@@ -95,10 +95,11 @@ struct msg_welcome {
 	uint64_t address;
 	uint32_t blob_above, blob_chunk; uint64_t blob_max;
 	uint64_t store;
+	struct span nodes;
 };
-struct msg_error { uint16_t code; struct span text; uint16_t kind; bool fatal; uint32_t retry_after_ms, item; };
+struct msg_error { uint16_t code; struct span text; uint16_t kind; bool fatal; uint32_t retry_after_ms, item; struct span nodes; };
 struct msg_ping { uint64_t echo; };
-struct msg_goodbye { uint16_t code; struct span text; uint32_t retry_after_ms; };
+struct msg_goodbye { uint16_t code; struct span text; uint32_t retry_after_ms; struct span nodes; };
 
 struct task_header { struct span name, value; };
 struct task_head {
@@ -206,6 +207,7 @@ struct msg_reply {
 
 #include "msg_event.h"
 #include "msg_why.h"
+#include "msg_member.h"
 #include "msg_redrive.h"
 #include "msg_group.h"
 #include "msg_directory.h"

@@ -1,0 +1,265 @@
+/* broker/cluster/copies.c: makes the files of blobs on this node what the index says.
+ *
+ *   a start looks at the index | a record is applied | TAKE | damage | a sweep -> a job for one number -> pulled, or removed
+ *
+ * 1. A file is removed only where the index lacks its number for good: a record has ended it, or the leader calls it decided.
+ * 2. What somebody waits for goes first, and always finds a pull that is free of the rest. */
+#include <errno.h>
+
+#include "broker/blobs/blob_service.h"
+#include "node_impl.h"
+
+enum { PAGE = 256, JOBS_AHEAD = 4096, DIRS = 256, SWEEP_MS = 10 * 60 * 1000 };
+
+struct job {
+	struct chain_node node;
+	struct node_file file;
+	uint64_t asker;    /* the leader that waits for it, ahead of its record */
+	uint64_t retry_ms; /* 0: it has not failed yet */
+	bool owed, damaged, ended;
+};
+
+static struct job *job_of(struct chain_node *node) { return CONTAINER_OF(node, struct job, node); }
+static struct blob *blob_of(const struct node *n, uint64_t number) { return blobs_by_number(tasks_blobs(n->shard->tasks), number); }
+
+static struct node_file file_of(uint64_t number, const uint8_t *digest, uint64_t size)
+{
+	struct node_file file = { .kind = FILE_BLOB, .number = number, .size = size };
+	memcpy(file.digest, digest, sizeof file.digest);
+	return file;
+}
+
+static bool is_there(const struct node *n, const struct node_file *file)
+{
+	char name[BLOB_LOCAL_NAME];
+	file_name(file, false, name);
+	return n->io->v->size_of(n->io, name) == (int64_t)file->size;
+}
+
+static struct job *job_for(struct node *n, struct node_file file, bool urgent)
+{
+	struct copies *x = &n->copies;
+	struct job *j = ids_get(&x->by_number, file.number);
+	if (!j) {
+		j = zalloc(sizeof *j);
+		j->file = file;
+		ids_put(&x->by_number, file.number, j);
+		chain_append(&x->later, &j->node);
+	}
+	if (urgent && j->node.in == &x->later)
+		chain_append(&x->urgent, &j->node);
+	return j;
+}
+
+static void job_free(struct copies *x, struct job *j)
+{
+	x->owed -= j->owed;
+	map64_remove(&x->by_number, map64_find(&x->by_number, j->file.number));
+	chain_leave(&j->node);
+	free(j);
+}
+
+static void completed(struct io_op *op, int64_t res)
+{
+	struct node *n = op->ctx;
+	(void)res; /* a sweep finds what is left, and the next start what is missing */
+	n->copies.busy = false;
+	n->more = true;
+}
+
+static void submit(struct node *n, enum io_op_kind kind)
+{
+	n->copies.op = (struct io_op){ .kind = kind, .data = n->copies.name, .done = completed, .ctx = n };
+	n->copies.busy = true;
+	io_submit(n->io, &n->copies.op);
+}
+
+/* A pull may have been ended between its rename and its sync. True: every name that is there is durable. */
+static bool sync_names(struct node *n)
+{
+	struct copies *x = &n->copies;
+	for (; x->synced <= DIRS && !x->busy; x->synced++) {
+		(void)snprintf(x->name, sizeof x->name, x->synced < DIRS ? "blobs/%02x" : "blobs", x->synced);
+		if (n->io->v->size_of(n->io, x->name) != -ENOENT)
+			submit(n, IO_SYNC_DIR);
+	}
+	return !x->busy;
+}
+
+/* ---- where jobs come from ---- */
+
+/* NULL: it is there. */
+static struct job *need(struct node *n, const struct blob *b, bool owed)
+{
+	const struct node_file file = file_of(b->number, b->digest, b->size);
+	struct job *j = ids_get(&n->copies.by_number, b->number);
+	if (!j && is_there(n, &file))
+		return NULL;
+	j = job_for(n, file, false);
+	owed = owed && !j->owed && !j->asker;
+	n->copies.owed += owed;
+	j->owed = j->owed || owed;
+	return j;
+}
+
+static void follow(struct node *n, uint64_t number, const uint8_t *digest)
+{
+	const struct blob *b = blob_of(n, number);
+	if (b)
+		(void)need(n, b, true);
+	else
+		job_for(n, file_of(number, digest, 0), false)->ended = true;
+}
+
+void copies_followed(struct shard *s, const struct log_record *record)
+{
+	struct blob_view v;
+	if (rec_blob_read(record->body, &v) != ERR_OK || v.fixed.op > BLOB_OP_REMOVE)
+		return;
+	follow(node_of(s), v.fixed.number, v.fixed.digest);
+	if (v.fixed.op == BLOB_OP_ADD && v.fixed.unreferenced_ms != 0) /* in place of damaged bytes */
+		follow(node_of(s), v.fixed.unreferenced_ms, v.fixed.digest);
+}
+
+void copies_take(struct node *n, const struct node_link *l, const struct node_file *m)
+{
+	if (n->shard && n->config.local_blobs && m->number != 0)
+		job_for(n, file_of(m->number, m->digest, m->size), true)->asker = l->state.id;
+}
+
+enum err copies_here(struct shard *s, const struct blob *b)
+{
+	struct node *n = node_of(s);
+	const struct job *j = b->damaged ? ids_get(&n->copies.by_number, b->number) : need(n, b, false);
+	return !j ? ERR_OK : job_for(n, j->file, true)->retry_ms ? ERR_UNAVAILABLE : ERR_AGAIN;
+}
+
+void copies_hurt(struct shard *s, const struct blob *b)
+{
+	job_for(node_of(s), file_of(b->number, b->digest, b->size), true)->damaged = true;
+}
+
+static void look_at_index(struct node *n)
+{
+	struct blob *page[PAGE];
+	uint32_t count = blobs_list(tasks_blobs(n->shard->tasks), n->copies.cursor, PAGE, page, &n->copies.cursor);
+	for (uint32_t i = 0; i < count; i++)
+		(void)need(n, page[i], true);
+	n->copies.looked = n->copies.cursor == 0;
+	n->more = true;
+}
+
+static void each_file(void *ctx, const char *name)
+{
+	struct node *n = ctx;
+	struct blob_key key = { .number = 0 };
+	bool up = n->copies.sweep.dir == DIRS;
+	if (blob_local_parse(name, up, n->copies.sweep.dir, &key) && key.number - 1 < n->copies.sweep.decided - 1 && !blob_of(n, key.number))
+		follow(n, key.number, key.digest);
+}
+
+/* Of a follower, which may have missed records, and has taken blobs that never got one. A leader has a sweep of its own. */
+static void sweep(struct node *n)
+{
+	struct copies *x = &n->copies;
+	char dir[16];
+	if (x->sweep.decided == 0 && (x->sweep.term != n->standing.term || n->now_ms >= x->sweep.next_ms)) {
+		const struct node_link *leader = link_with(n, NODE_SERVES);
+		x->sweep.decided = leader ? leader->state.blobs_decided : 0;
+		x->sweep.index = leader ? leader->state.index : 0;
+		x->sweep.dir = 0;
+	}
+	if (x->sweep.decided == 0 || n->standing.index < x->sweep.index)
+		return;
+	(void)snprintf(dir, sizeof dir, x->sweep.dir < DIRS ? "blobs/%02x" : "blobs/up", x->sweep.dir);
+	(void)n->io->v->list(n->io, dir, each_file, n);
+	n->more = true;
+	if (x->sweep.dir++ < DIRS)
+		return;
+	x->sweep.decided = 0;
+	x->sweep.term = n->standing.term;
+	x->sweep.next_ms = n->now_ms + SWEEP_MS;
+}
+
+/* ---- doing them ---- */
+
+static void rest(struct node *n, struct job *j)
+{
+	j->retry_ms = n->now_ms + n->config.election_ms;
+	chain_append(&n->copies.resting, &j->node);
+}
+
+static void pulled(struct node *n, const struct pull_order *order, enum err e)
+{
+	struct job *j = order->ctx;
+	struct blob *b = blob_of(n, j->file.number);
+	struct node_link *asker = link_to(n, j->asker);
+	if (e == ERR_OK && asker)
+		link_say(asker, &(struct node_msg){ .kind = NODE_TAKEN, .file = j->file });
+	if (b && e == ERR_NOT_FOUND && !order->from && n->shard->blobs)
+		blob_is_damaged(n->shard->blobs, b->number, "no node has its bytes");
+	if (b && e == ERR_OK)
+		b->damaged = false;
+	if (b ? e != ERR_OK && order->from : j->ended || !j->asker)
+		chain_append(&n->copies.urgent, &j->node);
+	else if (b && e != ERR_OK && e != ERR_NOT_FOUND)
+		rest(n, j);
+	else
+		job_free(&n->copies, j);
+}
+
+static void remove_file(struct node *n, struct job *j)
+{
+	static const uint8_t none[BLOB_DIGEST];
+	struct copies *x = &n->copies;
+	file_name(&j->file, false, x->name);
+	if (memcmp(j->file.digest, none, sizeof none) == 0) /* an upload of the time when it led */
+		(void)snprintf(x->name, sizeof x->name, "blobs/up/%016llx", (unsigned long long)j->file.number);
+	submit(n, IO_UNLINK);
+	job_free(x, j);
+}
+
+static void begin(struct node *n, struct pull *p, struct job *j)
+{
+	bool known = blob_of(n, j->file.number) != NULL;
+	if (known || (j->asker && !j->ended)) {
+		chain_append(&n->copies.running, &j->node);
+		pull_begin(p, &(struct pull_order){ .file = j->file, .from = known ? 0 : j->asker, .there = !j->damaged && is_there(n, &j->file),
+						    .ctx = j }, pulled);
+	} else if (n->io->v->pinned(n->io)) {
+		rest(n, j);
+	} else if (!n->copies.busy) {
+		remove_file(n, j);
+	}
+}
+
+void copies_run(struct node *n)
+{
+	struct copies *x = &n->copies;
+	if (x->by_number.count < JOBS_AHEAD && !x->looked && sync_names(n))
+		look_at_index(n);
+	else if (x->by_number.count < JOBS_AHEAD && !n->shard->leads)
+		sweep(n);
+	while (x->resting.first && job_of(x->resting.first)->retry_ms <= n->now_ms)
+		chain_append(&x->later, x->resting.first);
+	for (uint32_t i = 1; i < PULLS; i++) {
+		struct chain_node *next = x->urgent.first ? x->urgent.first : i > 1 ? x->later.last : NULL; /* the newest are read soonest */
+		if (next && n->pulls[i].stage == PULL_IDLE)
+			begin(n, &n->pulls[i], job_of(next));
+	}
+}
+
+void copies_forget(struct node *n)
+{
+	struct copies *x = &n->copies;
+	const struct chain *const all[] = { &x->urgent, &x->later, &x->resting, &x->running };
+	while (x->busy)
+		(void)io_reap(n->io, UINT64_MAX);
+	for (size_t i = 0; i < COUNT_OF(all); i++)
+		for (struct chain_node *at = all[i]->first, *next; at; at = next) {
+			next = at->next;
+			free(job_of(at));
+		}
+	map64_free(&x->by_number, NULL);
+	memset(x, 0, sizeof *x);
+}

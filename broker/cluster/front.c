@@ -1,0 +1,88 @@
+/* broker/cluster/front.c: clients at a node: who is served, who waits, and who is sent where.
+ *
+ * 1. Only a leader that is sure of it hears more than questions about the node itself.
+ * 2. A client is sent only to a node that has just said that it serves. Until there is one, its HELLO waits. */
+#include "node_impl.h"
+
+enum { HELLO_WAITS_MS = 2000 };
+
+struct span front_url(const char *urls, const struct conn *c)
+{
+	bool tls = c && c->tls;
+	for (const char *at = urls; *at; at += *at == ',') {
+		if (url_is_tls(at) == tls)
+			return span_of(at, strcspn(at, ","));
+		at += strcspn(at, ",");
+	}
+	return span_of(urls, tls ? 0 : strcspn(urls, ","));
+}
+
+static void list(struct node *n, const struct node_state *node, const struct conn *c)
+{
+	struct span url = front_url(node->urls, c);
+	buf_append(&n->urls, ",", n->urls.len > 0 && url.len > 0);
+	buf_append(&n->urls, url.data, url.len);
+}
+
+static const struct node_link *leader_of(const struct node *n)
+{
+	const struct node_link *l = link_with(n, NODE_SERVES);
+	return l && (l->state.term >= n->standing.term || n->removed) ? l : NULL;
+}
+
+struct span front_nodes(const struct conn *c)
+{
+	struct node *n = node_of(c->s);
+	const struct node_link *first = n->handover.stage != HANDOVER_NOT ? link_to(n, n->handover.heir) : c->session ? NULL : leader_of(n);
+	n->urls.len = 0;
+	list(n, first ? &first->state : &n->state, c);
+	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++)
+		if ((!first || p->last.id != first->state.id) && roster_named(n, p->address.name) && !peer_is_foreign(n, p))
+			list(n, &p->last, c);
+	if (first && !n->removed)
+		list(n, &n->state, c);
+	return buf_span(&n->urls);
+}
+
+static bool is_near(const struct conn *c) { return c->local || strncmp(c->peer, "127.", 4) == 0 || strncmp(c->peer, "[::1]", 5) == 0; }
+
+static enum err hello(const struct request *r)
+{
+	struct conn *c = r->c;
+	const struct shard *s = c->s;
+	const struct node *n = node_of(s);
+	if (!s->idle || r->msg->hello.features & FEATURE_THIS_NODE) {
+		if (shard_is_open(s) && !s->config.open && !is_near(c))
+			return request_refuse(r, s->idle ? ERR_UNAVAILABLE : ERR_PERMISSION,
+					      "there is no principal yet: add one on the machine of the leader, or set open");
+		return ERR_OK;
+	}
+	const struct node_link *leader = leader_of(n);
+	bool early = s->clock.now_ms + s->config.handshake_ms < c->deadline_ms + HELLO_WAITS_MS;
+	if (!leader && early && (c->retries > 0 || s->counters.conns <= s->config.handshakes_max / 2))
+		return ERR_AGAIN;
+	char text[400];
+	struct span url = front_url(leader ? leader->state.urls : "", c);
+	if (leader)
+		(void)snprintf(text, sizeof text, "%s does not lead, %s does: %.*s", n->self.name, leader->peer.name, (int)url.len,
+				(const char *)url.data);
+	else
+		(void)snprintf(text, sizeof text, "%s knows of no leader: see hillock cluster show", n->self.name);
+	conn_refuse(c, &(struct msg_error){ .code = ERR_UNAVAILABLE, .text = span_str(text), .kind = FRAME_HELLO, .fatal = true,
+					    .nodes = front_nodes(c) }, r->frame->correlation);
+	return ERR_OK;
+}
+
+enum err front_admit(const struct request *r)
+{
+	const struct shard *s = r->c->s;
+	uint16_t kind = r->frame->kind, verb = kind == FRAME_REQUEST ? r->msg->request.verb : VERB_NONE;
+	if (kind == FRAME_HELLO)
+		return hello(r);
+	if (kind == FRAME_PING || kind == FRAME_PONG || kind == FRAME_GOODBYE || verb == VERB_CLUSTER_SHOW || verb == VERB_STATS ||
+	    verb == VERB_NODE_RELOAD)
+		return ERR_OK;
+	if (r->c->session->features & FEATURE_THIS_NODE)
+		return request_refuse(r, ERR_WRONG_STATE, "this session is for questions about its node: cluster show, stats, node reload");
+	return s->idle ? ERR_AGAIN : ERR_OK;
+}

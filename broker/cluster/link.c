@@ -1,0 +1,350 @@
+/* broker/cluster/link.c: see link.h.
+ *
+ * 1. Who dials proves the key first, so a stranger gets nothing that was made with it.
+ * 2. Until then a link has little time and few bytes, and a new stranger costs the oldest its place.
+ * 3. A link that is silent, or does not read, ends. */
+#include "link.h"
+
+#include <stdarg.h>
+
+enum {
+	SILENT_ELECTIONS = 4, STRANGER_BYTES = 64 << 10, LAST_WORDS_MS = 100,
+	MESSAGE_BYTES = LIMIT_BATCH_BYTES + (64 << 10), QUEUED_BYTES = 8 * MESSAGE_BYTES,
+};
+
+static uint64_t now_ms(const struct links *all) { return io_now_ns(all->io) / 1000000; }
+
+static void cut(struct node_link *l)
+{
+	if (l->connected && !l->gone)
+		l->all->io->v->close_conn(l->all->io, l->conn, true);
+	l->stage = LINK_ENDING;
+	l->closing = true;
+	l->connected = false;
+}
+
+static void end(struct node_link *l, const char *lead, const char *why)
+{
+	if (l->stage != LINK_ENDING)
+		(void)snprintf(l->why, sizeof l->why, "%s%s", lead, why);
+	l->stage = LINK_ENDING;
+}
+
+void link_say(struct node_link *l, const struct node_msg *m)
+{
+	if (l->out.len > QUEUED_BYTES)
+		cut(l);
+	if (l->stage != LINK_ENDING)
+		node_encode(&l->out, m);
+}
+
+void link_refuse(struct node_link *l, const char *format, ...)
+{
+	struct node_msg m = { .kind = NODE_REFUSAL };
+	va_list args;
+	va_start(args, format);
+	(void)vsnprintf(m.greeting.text, sizeof m.greeting.text, format, args);
+	va_end(args);
+	link_say(l, &m);
+	end(l, "", m.greeting.text);
+}
+
+/* ---- the greeting ---- */
+
+static void say_hello(struct node_link *l)
+{
+	struct node_msg m = { .kind = NODE_HELLO, .greeting = { NODE_VERSION, NODE_VERSION, .bulk = l->bulk,
+			.election_ms = l->all->election_ms } };
+	l->all->io->v->random(l->all->io, m.greeting.secret, sizeof m.greeting.secret);
+	(void)snprintf(m.greeting.text, sizeof m.greeting.text, "%s", l->all->name);
+	link_say(l, &m);
+	sha256_add(&l->greetings, buf_span(&l->out));
+}
+
+static void proof_of(const struct node_link *l, bool dialler, uint8_t out[SHA256_BYTES])
+{
+	struct sha256 greetings = l->greetings;
+	uint8_t said[1 + SHA256_BYTES] = { dialler };
+	sha256_end(&greetings, said + 1);
+	hmac_sha256(l->all->key, span_of(said, sizeof said), out);
+}
+
+static void say_proof(struct node_link *l)
+{
+	struct node_msg m = { .kind = NODE_PROOF };
+	proof_of(l, l->dialled, m.greeting.secret);
+	link_say(l, &m);
+}
+
+static void on_hello(struct node_link *l, const struct node_greeting *m, struct span frame)
+{
+	const struct links *all = l->all;
+	sha256_add(&l->greetings, frame);
+	l->stage = LINK_PROVING;
+	if (m->version_min > NODE_VERSION || m->version_max < NODE_VERSION) {
+		link_refuse(l, "%s speaks version %d between nodes, %.63s %u to %u", all->name, NODE_VERSION, m->text, m->version_min, m->version_max);
+	} else if (l->dialled && strcmp(m->text, l->peer.name) != 0) {
+		link_refuse(l, "%s was dialled, and %.63s has answered", l->peer.name, m->text);
+	} else if (strcmp(m->text, all->name) == 0) {
+		link_refuse(l, "both nodes are called %s", all->name);
+	} else if (m->election_ms != all->election_ms) {
+		link_refuse(l, "cluster_election is %u ms on %s, %u ms on %.63s", all->election_ms, all->name, m->election_ms, m->text);
+	} else if (l->dialled) {
+		say_proof(l);
+	} else {
+		(void)snprintf(l->peer.name, sizeof l->peer.name, "%.63s", m->text);
+		l->bulk = m->bulk;
+		say_hello(l);
+	}
+}
+
+static void on_proof(struct node_link *l, const struct node_greeting *m)
+{
+	uint8_t proof[SHA256_BYTES];
+	proof_of(l, !l->dialled, proof);
+	if (!bytes_same(proof, m->secret, sizeof proof)) {
+		link_refuse(l, "%s and %s do not have the same cluster_key", l->all->name, l->peer.name);
+		return;
+	}
+	if (!l->dialled)
+		say_proof(l);
+	l->stage = LINK_OPEN;
+	l->was_open = true;
+	l->all->opened(l);
+}
+
+/* ---- inside a reap ---- */
+
+static struct node_link *link_new(struct links *all)
+{
+	struct node_link *l = malloc(sizeof *l);
+	ENSURE(l != NULL);
+	*l = (struct node_link){ .next = all->first, .all = all, .need = LIMIT_FRAME_HEADER };
+	sha256_begin(&l->greetings);
+	return all->first = l;
+}
+
+static void unwrap(struct node_link *l, struct span bytes)
+{
+	size_t got;
+	tls_feed(l->tls, bytes);
+	do {
+		buf_reserve(&l->in, TLS_RECORD_BYTES);
+		got = tls_read(l->tls, l->in.data + l->in.len, TLS_RECORD_BYTES);
+		l->in.len += got;
+	} while (got > 0);
+	tls_feed(l->tls, span_of(NULL, 0));
+	if (tls_phase(l->tls) == TLS_FAILED)
+		end(l, "TLS: ", tls_failure_text(l->tls));
+}
+
+static void begin(struct node_link *l, struct io_conn conn, bool tls)
+{
+	struct tls_ctx *ctx = l->dialled ? l->all->dials : l->all->accepts;
+	struct span host = url_host(l->peer.url);
+	int bracket = host.data[0] == '[';
+	char name[NODE_URL];
+	(void)snprintf(name, sizeof name, "%.*s", (int)host.len - 2 * bracket, (const char *)host.data + bracket);
+	l->conn = conn;
+	l->connected = l->all->more = true;
+	l->stage = LINK_GREETING;
+	l->since_ms = now_ms(l->all);
+	l->tls = tls && ctx ? tls_new(ctx, l->dialled ? name : NULL) : NULL;
+	if (tls && !l->tls)
+		end(l, "TLS: ", ctx ? "no memory is left (tls_memory_max)" : "this node has no tls_cert or no tls_ca");
+}
+
+static void *on_accepted(void *owner, struct io_conn conn, const char *peer, enum io_peer kind)
+{
+	struct links *all = owner;
+	uint32_t strangers = 0, count = 0;
+	for (struct node_link *l = all->first; l; l = l->next, count++)
+		if (!l->dialled && !l->was_open && l->connected && ++strangers >= LINK_STRANGERS)
+			cut(l);
+	if (all->closed || count >= LINKS_MAX - 2 * RAFT_MEMBERS_MAX)
+		return NULL;
+	struct node_link *l = link_new(all);
+	(void)snprintf(l->peer.url, sizeof l->peer.url, "%s://%s", kind == IO_PEER_TLS ? "tls" : "tcp", peer);
+	begin(l, conn, kind == IO_PEER_TLS);
+	return l;
+}
+
+static void on_connected(void *owner, void *ctx, struct io_conn conn)
+{
+	struct node_link *l = ctx;
+	(void)owner;
+	begin(l, conn, url_is_tls(l->peer.url));
+	say_hello(l);
+	if (l->tls)
+		unwrap(l, span_of(NULL, 0));
+}
+
+static void on_received(void *owner, void *ctx, struct span bytes)
+{
+	struct links *all = owner;
+	struct node_link *l = ctx;
+	l->heard_ms = now_ms(all);
+	l->taken += l->was_open ? 0 : bytes.len;
+	if (l->taken > STRANGER_BYTES || l->in.len > QUEUED_BYTES)
+		cut(l);
+	if (l->stage == LINK_ENDING)
+		return;
+	if (l->tls)
+		unwrap(l, bytes);
+	else
+		buf_append(&l->in, bytes.data, bytes.len);
+	all->more = true;
+}
+
+static void on_sent(void *owner, void *ctx, int res)
+{
+	struct node_link *l = ctx;
+	(void)owner;
+	l->busy = res != 0;
+	l->sending.len = 0;
+}
+
+static void on_closed(void *owner, void *ctx, int res)
+{
+	struct node_link *l = ctx;
+	l->res = res;
+	l->gone = ((struct links *)owner)->more = true;
+}
+
+/* ---- the turn ---- */
+
+static void take(struct node_link *l, const struct node_msg *m, struct span frame)
+{
+	if (m->kind == NODE_REFUSAL)
+		end(l, "it says: ", m->greeting.text);
+	else if (l->stage == LINK_OPEN)
+		l->all->message(l, m);
+	else if (l->stage == LINK_GREETING && m->kind == NODE_HELLO)
+		on_hello(l, &m->greeting, frame);
+	else if (l->stage == LINK_PROVING && m->kind == NODE_PROOF)
+		on_proof(l, &m->greeting);
+	else
+		link_refuse(l, "a link begins with HELLO and PROOF");
+}
+
+static void swap(struct buf *a, struct buf *b)
+{
+	const struct buf was = *a;
+	*a = *b;
+	*b = was;
+}
+
+/* More may come meanwhile, into the other buffer. */
+static void read_messages(struct node_link *l)
+{
+	struct node_msg m;
+	char text[128];
+	size_t at = 0;
+	enum err e = ERR_OK;
+	swap(&l->in, &l->reading);
+	while (e == ERR_OK && l->stage != LINK_ENDING) {
+		struct span rest = span_sub(buf_span(&l->reading), at, l->reading.len - at);
+		e = node_decode(rest, l->was_open ? MESSAGE_BYTES : LIMIT_HANDSHAKE_BYTES, &m, &l->need, text);
+		if (e == ERR_OK)
+			take(l, &m, span_sub(rest, 0, l->need));
+		else if (e != ERR_AGAIN)
+			link_refuse(l, "no message of a node, or TLS on one side only: %s", text);
+		at += e == ERR_OK ? l->need : 0;
+	}
+	if (at > 0)
+		buf_consume(&l->reading, at);
+	buf_append(&l->reading, l->in.data, l->in.len);
+	l->in.len = 0;
+	swap(&l->in, &l->reading);
+}
+
+static void free_gone(struct links *all)
+{
+	for (struct node_link **at = &all->first, *l; (l = *at) != NULL;) {
+		if (!l->gone) {
+			at = &l->next;
+			continue;
+		}
+		*at = l->next;
+		if (!all->closed)
+			all->ended(l);
+		tls_free(l->tls);
+		buf_free(&l->in);
+		buf_free(&l->reading);
+		buf_free(&l->out);
+		buf_free(&l->sending);
+		free(l);
+	}
+}
+
+void links_read(struct links *all)
+{
+	uint64_t now = now_ms(all), patience = (uint64_t)SILENT_ELECTIONS * all->election_ms;
+	all->more = false;
+	for (struct node_link *l = all->first; l; l = l->next) {
+		if (l->in.len >= l->need && l->stage != LINK_ENDING)
+			read_messages(l);
+		if (l->connected && now > (l->stage == LINK_OPEN ? l->heard_ms : l->since_ms) + patience)
+			cut(l);
+	}
+	free_gone(all);
+}
+
+static void write_link(struct node_link *l)
+{
+	struct io *io = l->all->io;
+	if (l->tls && l->out.len > 0 && tls_phase(l->tls) == TLS_OPEN) {
+		if (!tls_write(l->tls, buf_span(&l->out)))
+			end(l, "TLS: ", tls_failure_text(l->tls));
+		l->out.len = 0;
+	}
+	struct buf *ready = l->tls ? tls_out(l->tls) : &l->out;
+	if (ready->len > 0) {
+		swap(ready, &l->sending);
+		l->busy = true;
+		io->v->send(io, l->conn, buf_span(&l->sending));
+	}
+	l->closing = l->stage == LINK_ENDING;
+	if (l->closing)
+		io->v->close_conn(io, l->conn, false);
+}
+
+void links_write(struct links *all)
+{
+	for (struct node_link *l = all->first; l; l = l->next)
+		if (l->connected && !l->busy && !l->closing && !l->gone)
+			write_link(l);
+}
+
+void links_dial(struct links *all, const struct node_address *to, bool bulk)
+{
+	struct node_link *l = link_new(all);
+	l->peer = *to;
+	l->dialled = true;
+	l->bulk = bulk;
+	all->io->v->dial(all->io, to->url, l);
+}
+
+void links_open(struct links *all)
+{
+	static const struct io_net_events events = { on_accepted, on_received, on_sent, on_closed, on_connected };
+	all->io->links = &events;
+	all->io->links_owner = all;
+}
+
+void links_close(struct links *all)
+{
+	uint64_t until_ms = now_ms(all) + LAST_WORDS_MS;
+	all->closed = true;
+	for (free_gone(all); all->first; free_gone(all)) {
+		for (struct node_link *l = all->first; l; l = l->next) {
+			l->stage = LINK_ENDING;
+			if (now_ms(all) >= until_ms)
+				cut(l);
+		}
+		links_write(all);
+		(void)io_reap(all->io, io_now_ns(all->io) + LAST_WORDS_MS * 1000000ull / 10);
+	}
+	tls_ctx_unref(all->accepts);
+	tls_ctx_unref(all->dials);
+}

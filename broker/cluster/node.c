@@ -1,0 +1,268 @@
+/* broker/cluster/node.c: a node opens, turns, takes over, hands over, and opens its store again. Read node_turn first.
+ *
+ * 1. Links are read before the log looks at the time: a node that stood still hears its leader before it doubts it.
+ * 2. A node without a log that opens has a new number, and so has promised nothing.
+ * 3. A shard is closed only when the io has no connection of it any more. */
+#include <errno.h>
+#include <stdarg.h>
+
+#include "node_impl.h"
+
+void node_note(const struct node *n, enum shard_level level, const char *event, const char *format, ...)
+{
+	char line[768];
+	va_list args;
+	va_start(args, format);
+	(void)vsnprintf(line, sizeof line, format, args);
+	va_end(args);
+	n->config.note(n->config.ctx, level, "cluster", event, line);
+}
+
+static void look(struct node *n)
+{
+	n->now_ms = io_now_ns(n->io) / 1000000;
+	n->standing = n->log ? log_standing(n->log) : (struct log_standing){ 0 };
+}
+
+static void must(struct node *n, enum err e, const char *text)
+{
+	if (e != ERR_OK)
+		n->config.fatal(n->config.ctx, text, e == ERR_DISK_FULL ? ENOSPC : EIO);
+}
+
+/* ---- the store ---- */
+
+static enum err open_store(struct node *n, bool create, char text[256])
+{
+	enum err e = n->config.open(n->config.ctx, &n->cluster, create, &n->shard, text);
+	n->shard = e == ERR_OK ? n->shard : NULL;
+	n->log = n->shard ? n->shard->log : NULL;
+	look(n);
+	struct log_origin origin = n->log ? (struct log_origin){ log_store(n->log), n->standing.incarnation, n->standing.id } : log_origin(n->io);
+	if (e == ERR_DAMAGED && origin.member != 0)
+		node_note(n, SHARD_ERROR, "damaged", "%s: this node joins anew, and copies all from the others; without them see hillockd recover", text);
+	else if (e != ERR_OK && e != ERR_NOT_FOUND)
+		return e;
+	if (!n->log) {
+		n->io->v->random(n->io, &origin.member, sizeof origin.member);
+		origin.member |= LOG_FOUNDER << 1;
+	}
+	n->state.id = origin.member;
+	n->state.store = origin.store;
+	n->state.incarnation = origin.incarnation;
+	n->tick_ms = n->state_ms = 0;
+	return ERR_OK;
+}
+
+static void close_store(struct node *n)
+{
+	struct shard *s = n->shard;
+	pulls_cancel(n);
+	snapshot_forget(n);
+	while (s && s->conns.first) {
+		s->stop.stage = STOP_DONE;
+		for (struct conn *c = s->conns.first; c; c = c->next)
+			if (!c->close_started || n->now_ms + n->config.election_ms / LOG_BEATS <= io_now_ns(n->io) / 1000000)
+				conn_abort(c, "this node serves no more");
+		(void)io_reap(n->io, io_now_ns(n->io) + 1000000);
+	}
+	if (s)
+		n->config.close(n->config.ctx, s);
+	n->shard = NULL;
+	n->log = NULL;
+	copies_forget(n);
+	spreads_forget(n, UINT64_MAX);
+	n->reopen = false;
+	memset(&n->handover, 0, sizeof n->handover);
+}
+
+static void reopen(struct node *n)
+{
+	char text[256];
+	if (n->shard && n->shard->leads)
+		node_note(n, n->handover.stage ? SHARD_INFO : SHARD_WARN, "deposed", "this node leads no more");
+	close_store(n);
+	must(n, open_store(n, false, text), text);
+}
+
+/* ---- leading ---- */
+
+static void take_over(struct node *n)
+{
+	struct shard *s = n->shard;
+	char text[256];
+	bool served = tasks_has_rules(s->tasks);
+	must(n, shard_lead(s, text), text);
+	s->fresh_ms = served ? s->clock.now_ms + SHARD_FRESH_MS : 0;
+	n->more = true;
+}
+
+static void hand_over(struct node *n)
+{
+	if (n->handover.stage == HANDOVER_WANTED) {
+		n->handover.stage = HANDOVER_DRAINS;
+		n->handover.until_ms = n->now_ms + n->shard->config.stop_ms;
+		shard_stop(n->shard);
+		n->more = true;
+	} else if (n->handover.stage == HANDOVER_DRAINS && (n->shard->stop.stage > STOP_DRAIN || n->now_ms >= n->handover.until_ms)) {
+		n->handover.stage = HANDOVER_TOLD;
+		n->handover.until_ms = n->now_ms + (log_transfer(n->log, n->handover.heir) == ERR_OK ? n->config.election_ms : 0);
+	}
+	n->reopen = n->reopen || (n->handover.stage == HANDOVER_TOLD && n->now_ms >= n->handover.until_ms);
+}
+
+void node_stop(struct node *n)
+{
+	n->stopping = n->more = true;
+	if (n->shard && n->shard->leads && n->handover.stage == HANDOVER_NOT) {
+		n->handover.stage = HANDOVER_WANTED;
+		n->handover.heir = roster_heir(n, "");
+	}
+}
+
+bool node_stopped(const struct node *n) { return n->stopped; }
+
+/* ---- the turn ---- */
+
+static void tick(struct node *n)
+{
+	char text[256];
+	n->tick_ms = n->now_ms + n->config.election_ms / LOG_BEATS;
+	peers_tick(n);
+	if (n->state.store == 0 && roster_may_found(n))
+		must(n, open_store(n, true, text), text);
+	snapshot_tick(n);
+	if (n->standing.leads)
+		roster_tick(n);
+	view_tick(n);
+}
+
+void node_turn(struct node *n)
+{
+	uint64_t until_ns = n->more || n->links.more ? 0 : n->tick_ms * 1000000;
+	(void)io_reap(n->io, n->shard ? shard_rest(n->shard, until_ns) : until_ns);
+	n->more = false;
+	look(n);
+	links_read(&n->links);
+	if (n->shard) {
+		n->shard->clock.stale = true;
+		shard_work(n->shard);
+	}
+	look(n);
+	if (n->standing.leads && !n->shard->leads && !n->stopping && roster_may_serve(n))
+		take_over(n);
+	if (n->now_ms >= n->tick_ms)
+		tick(n);
+	if (n->handover.stage != HANDOVER_NOT)
+		hand_over(n);
+	if (n->shard && n->config.local_blobs)
+		copies_run(n);
+	peers_tell(n);
+	pulls_run(n);
+	gives_run(n);
+	links_write(&n->links);
+	if (n->stopping)
+		n->stopped = n->handover.stage == HANDOVER_NOT || n->reopen || n->standing.over;
+	else if (n->reopen || n->standing.over)
+		reopen(n);
+}
+
+/* ---- open ---- */
+
+static void read_nodes(struct node *n)
+{
+	struct raft_members *founders = &n->group.founders;
+	for (founders->count = 0; founders->count < n->config.node_count; founders->count++) {
+		struct raft_member *m = &founders->at[founders->count];
+		struct node_address address;
+		ENSURE(!address_read(n->config.nodes[founders->count], &address));
+		address_label(&address, m->label);
+		m->votes = strcmp(address.name, n->config.name) == 0;
+		m->id = m->votes ? LOG_FOUNDER : LOG_FOUNDER + 1 + founders->count; /* it keeps the place until the node is there */
+		if (m->votes)
+			n->self = address;
+	}
+	ENSURE(n->self.name[0]);
+}
+
+static void advertise(struct node *n, const char *url, uint16_t port)
+{
+	char *urls = n->state.urls;
+	size_t len = strlen(urls);
+	struct span host = url_host(url_is_everywhere(url) ? n->self.url : url);
+	if (n->config.advertise[0] || port == 0 || (url_is_local(url) && !url_is_local(n->self.url)) || len + host.len + 16 > NODE_URLS)
+		return;
+	(void)snprintf(urls + len, NODE_URLS - len, "%s%.6s%.*s:%u", len ? "," : "", url, (int)host.len, (const char *)host.data, port);
+}
+
+static enum err listen_all(struct node *n, char text[256])
+{
+	const struct node_config *k = &n->config;
+	enum err e = shard_listen(n->io, k->link_listen[0] ? k->link_listen : n->self.url, NULL, text);
+	(void)snprintf(n->state.urls, NODE_URLS, "%s", k->advertise);
+	for (uint32_t i = 0; i < k->listen_count && e == ERR_OK; i++) {
+		e = shard_listen(n->io, k->listen[i], &k->ports_out[i], text);
+		advertise(n, k->listen[i], k->ports_out[i]);
+	}
+	if (e == ERR_OK && !n->state.urls[0])
+		node_note(n, SHARD_WARN, "no_url", "clients of other machines cannot be sent to this node: see listen and cluster_advertise");
+	return e;
+}
+
+static enum err claim(const struct node_config *k, char text[256])
+{
+	int res = k->io->v->lock(k->io, "lock");
+	if (res < 0) {
+		(void)snprintf(text, 256, "cannot lock the data directory: %s", res == -EWOULDBLOCK ? "another process uses it" : strerror(-res));
+		return res == -EWOULDBLOCK ? ERR_LOCKED : res == -ENOSPC ? ERR_DISK_FULL : ERR_IO;
+	}
+	const struct log_origin origin = log_origin(k->io);
+	if (origin.store == 0 || origin.incarnation != 0 || label_is_of(k->nodes[0], k->name))
+		return ERR_OK;
+	(void)snprintf(text, 256, "%s has a store of its own, and only the first node in cluster may bring one: name it first on all nodes, or "
+		       "empty its data directory", k->name);
+	return ERR_FOREIGN;
+}
+
+enum err node_open(const struct node_config *config, struct node **out, char text[256])
+{
+	enum err e = claim(config, text);
+	if (e != ERR_OK)
+		return e;
+	struct node *n = zalloc(sizeof *n);
+	n->config = *config;
+	n->io = config->io;
+	n->cluster = (struct shard_cluster){ &n->group, front_admit, front_nodes, roster_request, view_figures, copies_followed,
+					     config->local_blobs ? spread_done : NULL, copies_here, copies_hurt };
+	n->state.format = LOG_FORMAT;
+	(void)snprintf(n->state.release, sizeof n->state.release, "%s", config->release);
+	peers_open(n);
+	read_nodes(n);
+	pulls_open(n);
+	e = open_store(n, false, text);
+	if (e == ERR_OK)
+		e = listen_all(n, text);
+	if (e == ERR_OK)
+		*out = n;
+	else
+		node_close(n);
+	return e;
+}
+
+void node_set_tls(struct node *n, struct tls_ctx *accepts, struct tls_ctx *dials)
+{
+	tls_ctx_unref(n->links.accepts);
+	tls_ctx_unref(n->links.dials);
+	n->links.accepts = accepts;
+	n->links.dials = dials;
+}
+
+void node_close(struct node *n)
+{
+	n->io->v->stop_listening(n->io);
+	close_store(n);
+	gives_close(n);
+	links_close(&n->links);
+	buf_free(&n->urls);
+	free(n);
+}

@@ -1,0 +1,325 @@
+/* broker/cluster/peers.c: the other nodes: dialling them for ever, what they say of themselves, and Raft's messages.
+ *
+ * 1. Each node dials each other, and either link will do: an address that has changed needs nobody's consent.
+ * 2. Of a node with another store or incarnation nothing is taken but its state. */
+#include <errno.h>
+
+#include "broker/blobs/blob_service.h"
+#include "node_impl.h"
+
+enum { QUEUED_BYTES = 4 << 20, PULL_LINGERS = 10 /* election timeouts: the puller opens what it has got */ };
+
+static struct node *owner_of(const struct node_link *l) { return CONTAINER_OF(l->all, struct node, links); }
+
+static bool is_foreign(const struct node *n, const struct node_state *other)
+{
+	return other->store && n->state.store && (other->store != n->state.store || other->incarnation != n->state.incarnation);
+}
+
+bool link_counts(const struct node *n, const struct node_link *l)
+{
+	return l->stage == LINK_OPEN && !l->gone && l->state.id != 0 && !is_foreign(n, &l->state);
+}
+
+bool peer_is_foreign(const struct node *n, const struct peer *p) { return is_foreign(n, &p->last); }
+
+static bool is_fresh(const struct node *n, const struct node_link *l) { return n->now_ms < l->heard_ms + n->config.election_ms; }
+
+static struct node_link *better(const struct node *n, struct node_link *best, struct node_link *l)
+{
+	if (l->bulk || !link_counts(n, l))
+		return best;
+	return !best || 2 * is_fresh(n, l) + l->dialled > 2 * is_fresh(n, best) + best->dialled ? l : best;
+}
+
+struct node_link *link_to(const struct node *n, uint64_t id)
+{
+	struct node_link *best = NULL;
+	for (struct node_link *l = n->links.first; l; l = l->next)
+		best = l->state.id == id ? better(n, best, l) : best;
+	return best;
+}
+
+struct node_link *link_named(const struct node *n, const char *name)
+{
+	struct node_link *best = NULL;
+	for (struct node_link *l = n->links.first; l; l = l->next)
+		best = strcmp(l->peer.name, name) == 0 ? better(n, best, l) : best;
+	return best;
+}
+
+struct node_link *link_with(const struct node *n, uint32_t flags)
+{
+	struct node_link *best = NULL;
+	for (struct node_link *l = n->links.first; l; l = l->next)
+		if (better(n, NULL, l) && is_fresh(n, l) && (l->state.flags & flags) == flags && (!best || l->state.term > best->state.term))
+			best = l;
+	return best;
+}
+
+static struct peer *peer_named(struct node *n, const char *name)
+{
+	for (struct peer *p = n->peers; p < n->peers + n->peer_count; p++)
+		if (strcmp(p->address.name, name) == 0)
+			return p;
+	return NULL;
+}
+
+/* Once, until it is something else. */
+static void trouble(struct node *n, struct peer *p, enum shard_level level, const char *text)
+{
+	uint64_t hash = bytes_hash(span_str(text), 0);
+	if (p->trouble != hash)
+		node_note(n, level, "link", "%s at %s: %s", p->address.name, p->address.url, text);
+	p->trouble = hash;
+}
+
+/* ---- Raft ---- */
+
+static bool takes(void *ctx, uint64_t to)
+{
+	struct node_link *l = link_to(ctx, to);
+	if (l)
+		l->starved = l->out.len > QUEUED_BYTES;
+	return l && !l->starved && !(l->state.flags & NODE_STUCK);
+}
+
+static void send_raft(void *ctx, const struct raft_message *m)
+{
+	struct node_link *l = link_to(ctx, m->to);
+	if (l)
+		link_say(l, &(struct node_msg){ NODE_RAFT, m->entry.bytes, .raft = { (uint8_t)m->kind, m->yes, m->from, m->to, m->term,
+										     m->place.index, m->place.term, m->commit, m->round, m->sent_ms } });
+}
+
+static void on_raft(struct node *n, struct node_link *l, const struct node_raft *m, struct span batch)
+{
+	const struct raft_message message = { (enum raft_kind)m->kind, m->yes, m->from, m->to, m->term, { m->place_index, m->place_term },
+					      m->commit, m->round, m->sent_ms, { .bytes = batch } };
+	if (n->log && l->state.store != 0 && m->from == l->state.id && !log_receive(n->log, &message))
+		link_refuse(l, "entry %llu has come damaged", (unsigned long long)m->place_index + 1);
+}
+
+/* ---- states ---- */
+
+static uint32_t own_flags(const struct node *n)
+{
+	const struct log_standing *x = &n->standing;
+	uint32_t pulls = n->snapshot.active ? NODE_PULLS : 0;
+	if (!n->log)
+		return pulls;
+	bool whole = !x->doubt && !x->hurt && !pulls && (!n->config.local_blobs || (n->copies.looked && n->copies.owed == 0));
+	return pulls | NODE_HAS_LOG | (x->leads ? NODE_LEADS : 0) | (whole ? NODE_WHOLE : 0) | (x->stuck ? NODE_STUCK : 0) |
+	       (x->leads && n->shard->leads && n->handover.stage == HANDOVER_NOT ? NODE_SERVES : 0) |
+	       (log_own_room(n->log) != LOG_ROOM_OK ? NODE_SHORT : 0);
+}
+
+static void say_state(struct node_link *l)
+{
+	const struct node *n = owner_of(l);
+	struct node_msg m = { .kind = NODE_STATE, .state = n->state };
+	m.state.wall_ms = io_wall_ms(n->io);
+	if (roster_named(n, l->peer.name))
+		m.state.flags |= NODE_NAMES_YOU | (members_find(log_members(n->log), l->state.id) >= 0 ? NODE_COUNTS_YOU : 0);
+	link_say(l, &m);
+}
+
+void peers_tell(struct node *n)
+{
+	struct log_stats stats = { 0 };
+	uint32_t flags = own_flags(n);
+	for (struct node_link *l = n->links.first; l && n->log; l = l->next) {
+		if (l->starved && l->out.len == 0) {
+			l->starved = false;
+			log_resume(n->log, l->state.id);
+		}
+	}
+	if (flags == n->state.flags && n->standing.sum == n->state.sum && n->now_ms < n->state_ms)
+		return;
+	if (n->log)
+		log_get_stats(n->log, &stats);
+	n->state_ms = n->now_ms + n->config.election_ms / 2;
+	n->state.flags = flags;
+	n->state.term = n->standing.term;
+	n->state.index = n->standing.index;
+	n->state.lag = n->standing.lag;
+	n->state.checkpoint = n->standing.checkpoint;
+	n->state.sum = n->standing.sum;
+	n->state.disk_free = stats.disk_free_bytes;
+	n->state.blobs_decided = n->standing.leads && n->shard->blobs ? desk_decided(n->shard->blobs) : 0;
+	spreads_forget(n, n->state.blobs_decided);
+	for (struct node_link *l = n->links.first; l; l = l->next)
+		if (l->stage == LINK_OPEN)
+			say_state(l);
+}
+
+static void on_state(struct node *n, struct node_link *l, const struct node_state *state)
+{
+	struct peer *p = peer_named(n, l->peer.name);
+	bool news = state->id != l->state.id || state->flags != l->state.flags;
+	l->state = *state;
+	l->clock_ms = (int64_t)(state->wall_ms - io_wall_ms(n->io));
+	if (news)
+		n->tick_ms = 0;
+	if (!p)
+		return;
+	p->last = *state;
+	if (is_foreign(n, state)) {
+		trouble(n, p, SHARD_ERROR, state->store != n->state.store ? "it has another store: empty the data directory of one of the two"
+			: "one of the two is from before a recovery or a restore: empty its data directory");
+		return;
+	}
+	if (l->dialled)
+		p->trouble = p->pause_ms = 0;
+	if (state->flags & NODE_PULLS)
+		n->pulled_ms = n->now_ms + (uint64_t)PULL_LINGERS * n->config.election_ms;
+	if (news && n->log && !l->bulk)
+		log_resume(n->log, state->id);
+}
+
+static void on_message(struct node_link *l, const struct node_msg *m)
+{
+	struct node *n = owner_of(l);
+	if (m->kind == NODE_STATE)
+		on_state(n, l, &m->state);
+	else if (l->state.id == 0 || is_foreign(n, &l->state))
+		return;
+	else if (m->kind == NODE_RAFT)
+		on_raft(n, l, &m->raft, m->bytes);
+	else if (m->kind == NODE_GET)
+		give_asked(n, l, &m->file);
+	else if (m->kind == NODE_DATA)
+		pulls_data(n, l, m);
+	else if (m->kind == NODE_TAKE)
+		copies_take(n, l, &m->file);
+	else if (m->kind == NODE_TAKEN)
+		spread_taken(n, l, m->file.number);
+}
+
+/* ---- dialling ---- */
+
+static void on_ended(struct node_link *l)
+{
+	struct node *n = owner_of(l);
+	struct peer *p = l->dialled && !l->bulk ? peer_named(n, l->peer.name) : NULL;
+	pulls_link_ended(n, l);
+	gives_link_ended(n, l);
+	if (!l->dialled && l->why[0])
+		node_note(n, SHARD_DEBUG, "refused", "%s: %s", l->peer.url, l->why);
+	if (!p)
+		return;
+	if (l->why[0] || !l->was_open)
+		trouble(n, p, l->why[0] ? SHARD_ERROR : SHARD_INFO, l->why[0] ? l->why : l->res == -EADDRNOTAVAIL ? "its name is not known"
+											   : l->res ? strerror(-l->res) : "it does not answer");
+	if (l->res == -ECONNREFUSED && n->log && p->last.id != 0 && !link_to(n, p->last.id))
+		log_gone(n->log, p->last.id);
+	p->dial_ms = n->now_ms + p->pause_ms;
+	p->pause_ms = MIN_OF(2 * p->pause_ms + 2, n->config.election_ms / 2);
+	n->tick_ms = MIN_OF(n->tick_ms, p->dial_ms);
+}
+
+static void dial(struct node *n, struct peer *p)
+{
+	const struct node_link *own[2] = { NULL, NULL };
+	for (const struct node_link *l = n->links.first; l; l = l->next)
+		if (l->dialled && strcmp(l->peer.name, p->address.name) == 0)
+			own[l->bulk] = l;
+	if (!url_is_tls(p->address.url) && !url_is_local(p->address.url) && !n->config.plain)
+		trouble(n, p, SHARD_ERROR, "not dialled without TLS: see cluster_plain");
+	else if (!own[0] && n->now_ms < p->dial_ms)
+		n->tick_ms = MIN_OF(n->tick_ms, p->dial_ms);
+	else if (!own[0] || (!own[1] && link_counts(n, own[0]) && n->now_ms >= p->dial_ms))
+		links_dial(&n->links, &p->address, own[0] != NULL);
+	if (own[0] && own[1])
+		p->dial_ms = n->now_ms + n->config.election_ms / 2;
+}
+
+static bool is_founder(const struct node *n, const char *name)
+{
+	for (uint32_t i = 0; i < n->config.node_count; i++)
+		if (label_is_of(n->config.nodes[i], name))
+			return true;
+	return false;
+}
+
+static void add_peers(struct node *n, const struct raft_members *members)
+{
+	for (const struct raft_member *m = members->at; m < members->at + members->count; m++) {
+		bool known = label_is_of(m->label, n->self.name);
+		struct node_address address;
+		for (uint32_t i = 0; i < n->peer_count && !known; i++)
+			known = label_is_of(m->label, n->peers[i].address.name);
+		if (!known && !address_read(m->label, &address))
+			n->peers[n->peer_count++] = (struct peer){ .address = address };
+	}
+}
+
+/* What the settings say of an address goes before what the log does. */
+void peers_list(struct node *n)
+{
+	for (uint32_t i = n->peer_count; i-- > 0;)
+		if (!is_founder(n, n->peers[i].address.name) && !roster_named(n, n->peers[i].address.name))
+			n->peers[i] = n->peers[--n->peer_count];
+	add_peers(n, &n->group.founders);
+	if (n->log)
+		add_peers(n, log_members(n->log));
+}
+
+static void advise(struct node *n)
+{
+	const struct raft_members *members = log_members(n->log);
+	struct log_advice advice = { .pulled = n->now_ms < n->pulled_ms };
+	uint64_t roomy[RAFT_MEMBERS_MAX] = { 0 };
+	uint32_t clocks = 0, apart = 0, shorts = 0;
+	for (uint32_t i = 0; i < members->count; i++) {
+		const struct node_link *l = link_to(n, members->at[i].id);
+		for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++)
+			advice.applied[i] = p->last.id == members->at[i].id ? p->last.index : advice.applied[i];
+		roomy[i] = l ? !(l->state.flags & NODE_SHORT) : members->at[i].id == n->state.id;
+		shorts += l && !roomy[i];
+		clocks += l != NULL;
+		apart += l && (l->clock_ms > CLOCK_OFF_MS || l->clock_ms < -CLOCK_OFF_MS);
+	}
+	if (clocks >= 2) /* of two nobody knows which is wrong */
+		n->clock_off = 2 * apart > clocks;
+	advice.short_of_room = shorts > 0 && members_agree(members, roomy) == 0;
+	advice.shy = n->clock_off;
+	log_advise(n->log, &advice);
+}
+
+/* Equal entries make equal states. Of two that differ nobody knows which is wrong: a node stops where two others agree. */
+static void compare(struct node *n)
+{
+	const struct node_state *own = &n->state;
+	const struct peer *other = NULL;
+	char text[320];
+	for (const struct peer *p = n->peers; p < n->peers + n->peer_count && own->sum != 0; p++) {
+		if (p->last.checkpoint != own->checkpoint || p->last.sum == 0 || p->last.sum == own->sum || peer_is_foreign(n, p) ||
+		    strcmp(p->last.release, own->release) != 0)
+			continue;
+		if (other && other->last.sum == p->last.sum) {
+			(void)snprintf(text, sizeof text, "%.63s and %.63s have another history at entry %llu: keep a copy of this directory, and empty it",
+				       other->address.name, p->address.name, (unsigned long long)own->checkpoint);
+			n->config.fatal(n->config.ctx, text, EILSEQ);
+		}
+		other = p;
+	}
+}
+
+void peers_tick(struct node *n)
+{
+	compare(n);
+	peers_list(n);
+	for (uint32_t i = 0; i < n->peer_count; i++)
+		dial(n, &n->peers[i]);
+	if (n->log)
+		advise(n);
+}
+
+void peers_open(struct node *n)
+{
+	const struct node_config *k = &n->config;
+	n->group = (struct log_group){ k->election_ms, k->keep_bytes, .ctx = n, .takes = takes, .send = send_raft, .offer = snapshot_offered };
+	n->links = (struct links){ k->io, k->name, k->key, k->election_ms, .opened = say_state, .message = on_message, .ended = on_ended };
+	links_open(&n->links);
+}

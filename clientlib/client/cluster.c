@@ -1,0 +1,70 @@
+/* clientlib/client/cluster.c: nodes and clusters. In the flow: application -> REQUEST -> broker/cluster/ -> rows. */
+#include "client.h"
+
+int hlk_node_reload(struct hlk *c)
+{
+	return admin_ask(c, &(struct msg_request){ .verb = VERB_NODE_RELOAD }, false, "node reload", NULL, NULL);
+}
+
+struct text_room { char *text; size_t size; };
+
+static void take_text(struct hlk *c, const struct msg_reply *m, void *arg)
+{
+	const struct text_room *room = arg;
+	(void)c;
+	(void)snprintf(room->text, room->size, "%.*s", (int)m->text.len, (const char *)m->text.data);
+}
+
+int hlk_node_reload_text(struct hlk *c, char *text, size_t size)
+{
+	struct text_room room = { text, size };
+	(void)snprintf(text, size, "%s", "");
+	return admin_ask(c, &(struct msg_request){ .verb = VERB_NODE_RELOAD }, false, "node reload", take_text, &room);
+}
+
+struct node_rows { hlk_node_fn *each; void *ctx; uint32_t *may_lose; };
+
+static void node_rows(struct hlk *c, const struct msg_reply *m, void *arg)
+{
+	const struct node_rows *rows = arg;
+	(void)c;
+	if (rows->may_lose)
+		*rows->may_lose = (uint32_t)m->count;
+	for (uint32_t i = 0; i < m->spec_count; i++) {
+		struct member_info x;
+		char text[128];
+		if (member_info_decode(msg_reply_spec(m, i), &x, text) != ERR_OK)
+			continue;
+		const struct hlk_node_row row = {
+			.name = (const char *)x.name.data, .role = (const char *)x.role.data, .state = (const char *)x.state.data,
+			.url = (const char *)x.url.data, .address = (const char *)x.address.data, .release = (const char *)x.release.data,
+			.lag = x.lag, .disk_free = x.disk_free, .clock_ms = x.clock_ms,
+		};
+		rows->each(&row, rows->ctx);
+	}
+}
+
+int hlk_cluster_show(struct hlk *c, uint32_t *may_lose, hlk_node_fn *each, void *ctx)
+{
+	struct node_rows rows = { each, ctx, may_lose };
+	return admin_ask(c, &(struct msg_request){ .verb = VERB_CLUSTER_SHOW }, true, "cluster show", node_rows, &rows);
+}
+
+int hlk_cluster_add(struct hlk *c, const char *name, const char *address)
+{
+	const struct msg_request request = { .verb = VERB_CLUSTER_ADD, .name = span_str(name), .text = span_str(address) };
+	return admin_ask(c, &request, true, "cluster add", NULL, NULL);
+}
+
+int hlk_cluster_remove(struct hlk *c, const char *name)
+{
+	return admin_ask(c, &(struct msg_request){ .verb = VERB_CLUSTER_REMOVE, .name = span_str(name) }, false, "cluster rm", NULL, NULL);
+}
+
+int hlk_cluster_transfer(struct hlk *c, const char *name, char *text, size_t size)
+{
+	const struct msg_request request = { .verb = VERB_CLUSTER_TRANSFER, .name = span_str(name) };
+	struct text_room room = { text, size };
+	(void)snprintf(text, size, "%s", "");
+	return admin_ask(c, &request, false, "cluster transfer", take_text, &room);
+}

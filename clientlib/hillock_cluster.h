@@ -1,0 +1,41 @@
+/* hillock_cluster.h: the part of hillock.h about nodes and clusters. Included by it; programs include hillock.h. */
+#include "hillock.h"
+#ifndef HILLOCK_CLUSTER_H
+#define HILLOCK_CLUSTER_H
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/* ---------------------------------------------------------------- nodes and clusters (blocking, as administration) */
+
+/* The broker reads certificates and settings again; no good: it keeps what it has. text: what was taken over, what waits for a restart. */
+HLK_API int hlk_node_reload(struct hlk *c);
+HLK_API int hlk_node_reload_text(struct hlk *c, char *text, size_t size);
+
+/* A client needs none of the following to use a cluster: from the URL of any node it learns the others, and follows the leader.
+ * A broker that is alone answers HLK_WRONG_STATE. */
+struct hlk_node_row {
+	const char *name;
+	const char *role;          /* leader, follower, standby (it has no vote yet) */
+	const char *state;         /* up, joining, mending, full, down, foreign, removed */
+	const char *url, *address; /* for clients ("" = not known); for other nodes */
+	const char *release;
+	uint64_t lag, disk_free;   /* entries of the log; bytes */
+	int64_t clock_ms;          /* how far it is ahead of the node that answers */
+};
+typedef void hlk_node_fn(const struct hlk_node_row *row, void *ctx); /* borrowed until return */
+/* *may_lose (may be NULL): so many more nodes may fail before the cluster stops. */
+HLK_API int hlk_cluster_show(struct hlk *c, uint32_t *may_lose, hlk_node_fn *each, void *ctx);
+/* A node of this name may join from now on. It gets its vote once it has copied everything. */
+HLK_API int hlk_cluster_add(struct hlk *c, const char *name, const char *address);
+/* HLK_WRONG_STATE: it leads, or the rest would be no majority that is up. */
+HLK_API int hlk_cluster_remove(struct hlk *c, const char *name);
+/* The leader begins to hand over to this node (NULL: to any), whose name is in text then. */
+HLK_API int hlk_cluster_transfer(struct hlk *c, const char *name, char *text, size_t size);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

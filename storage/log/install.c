@@ -1,0 +1,214 @@
+/* storage/log/install.c: see install.h. Copies are called NAME.new.
+ *
+ * 1. "identity.new" is written last and renamed last. While it is there, every start does all that is left of the exchange.
+ * 2. A member keeps its vote over a snapshot. One with a new number has none. */
+#include "install.h"
+
+#include <errno.h>
+
+#include "member.h"
+
+static const char identity_copy[] = "identity.new", checkpoint_copy[] = "checkpoint.new";
+
+void install_name(enum install_kind kind, uint32_t number, bool copy, char out[INSTALL_NAME])
+{
+	char name[SEGMENT_NAME_MAX] = "checkpoint";
+	if (kind != INSTALL_CHECKPOINT)
+		segment_name(name, number, kind == INSTALL_SEGMENT ? "log" : "idx");
+	(void)snprintf(out, INSTALL_NAME, "%s%s", name, copy ? ".new" : "");
+}
+
+/* ---- on their way ---- */
+
+static bool check_batches(struct install_check *c)
+{
+	struct batch_head head;
+	size_t at = 0;
+	while (c->rest.len - at >= BATCH_HEADER) {
+		struct span bytes = span_sub(buf_span(&c->rest), at, c->rest.len - at);
+		if (!batch_head_decode(bytes, &head) || head.store != c->store || head.segment != c->file.number || head.offset != c->offset + at ||
+		    (head.offset > 0 && head.prev != c->hash))
+			return false;
+		if (bytes.len < batch_disk_bytes(head.body_len))
+			break;
+		if (!batch_decode(bytes, &head))
+			return false;
+		c->hash = head.hash;
+		at += batch_disk_bytes(head.body_len);
+	}
+	if (at > 0)
+		buf_consume(&c->rest, at);
+	c->offset += at;
+	return true;
+}
+
+bool install_check(struct install_check *c, struct span bytes, bool last)
+{
+	struct checkpoint checkpoint = { 0 };
+	struct span state;
+	char text[256];
+	if (c->file.lossy)
+		return true;
+	buf_append(&c->rest, bytes.data, bytes.len);
+	if (c->file.kind == INSTALL_SEGMENT)
+		return check_batches(c) && (!last || c->offset == c->file.bytes);
+	if (!last)
+		return true;
+	enum err e = c->file.kind == INSTALL_INDEX ? index_decode(buf_span(&c->rest), c->store, c->file.number, &state, text)
+						   : checkpoint_decode(buf_span(&c->rest), c->store, &checkpoint, text);
+	checkpoint_free(&checkpoint);
+	return e == ERR_OK;
+}
+
+enum err install_sealed(struct log *log, uint32_t number, uint64_t *bytes)
+{
+	const struct segment *segment = segments_find(&log->segments, number);
+	if (number >= log->applied_segment)
+		return ERR_AGAIN;
+	if (!segment || segment->ending > END_KEPT)
+		return ERR_NOT_FOUND;
+	*bytes = segment->bytes;
+	return ERR_OK;
+}
+
+void install_distrust(struct log *log, enum install_kind kind, uint32_t number)
+{
+	struct segment *segment = segments_find(&log->segments, number);
+	if (kind == INSTALL_CHECKPOINT && log->member->led)
+		log_checkpoint_now(log);
+	else if (kind == INSTALL_INDEX)
+		log->member->over = true; /* a start makes it anew */
+	else if (kind == INSTALL_SEGMENT && segment)
+		(void)member_hurt(log, segment);
+}
+
+void install_mended(struct log *log, uint32_t number, bool copied)
+{
+	struct segment *segment = segments_find(&log->segments, number);
+	if (segment)
+		segment->hurt = copied ? HURT_COPIED : HURT_FOR_GOOD;
+	if (segment && !copied)
+		log_note(log, "no member has segment %08x whole: what cannot be read of it is lost", number);
+	log->member->hurt = 0;
+	log->member->tidy_ms = 0;
+}
+
+void install_plan(struct io *io, struct log *log, const struct install_check *checkpoint, struct install_plan *out)
+{
+	struct checkpoint c;
+	char text[256], name[INSTALL_NAME];
+	ENSURE(checkpoint_decode(buf_span(&checkpoint->rest), checkpoint->store, &c, text) == ERR_OK);
+	*out = (struct install_plan){ .index = c.index, .term = c.term };
+	for (const struct checkpoint_segment *named = c.segments; named < c.segments + c.segment_count; named++) {
+		const struct segment *own = log && named->number < log->member->replayed_from ? segments_find(&log->segments, named->number) : NULL;
+		if (own && own->ending == END_NOT && own->hurt == HURT_NOT)
+			continue;
+		for (enum install_kind kind = INSTALL_SEGMENT; kind <= INSTALL_INDEX; kind++) {
+			const struct install_file file = { kind, named->number, named->bytes, kind == INSTALL_SEGMENT && named->lost_words > 0 };
+			install_name(kind, named->number, true, name);
+			if (io->v->size_of(io, name) < 0)
+				buf_append(&out->files, &file, sizeof file);
+		}
+	}
+	checkpoint_free(&c);
+}
+
+int install_commit(struct io *io, struct log *log, const struct install_plan *plan, const struct log_origin *as, const char *name)
+{
+	struct identity identity = { .store = as->store, .format = LOG_FORMAT, .member = as->member,
+			.incarnation = as->incarnation, .ready = true };
+	struct buf bytes = { NULL, 0, 0 };
+	if (log && (log_standing(log).over || !raft_node_lacks(log->raft, (struct raft_place){ plan->index, plan->term })))
+		return -EALREADY;
+	if (io->v->pinned(io))
+		return -EBUSY;
+	if (log)
+		log->member->over = true;
+	(void)snprintf(identity.name, sizeof identity.name, "%s", name);
+	identity_print(&identity, &bytes);
+	int res = io->v->sync_dir(io);
+	if (res == 0)
+		res = io_replace_file(io, identity_copy, buf_span(&bytes));
+	buf_free(&bytes);
+	return res;
+}
+
+/* ---- in place ---- */
+
+static void each_name(void *ctx, const char *name)
+{
+	if (strncmp(name, "seg-", 4) == 0 && strlen(name) < INSTALL_NAME)
+		(void)snprintf((char *)buf_extend(ctx, INSTALL_NAME), INSTALL_NAME, "%s", name);
+}
+
+static int remove_file(struct io *io, const char *name)
+{
+	int res = io->v->unlink(io, name);
+	return res == -ENOENT ? 0 : res;
+}
+
+/* Copies of segments below `next` take their places; all other copies go. So do the files from `next` on, unless that is 0. */
+static int exchange_segments(struct io *io, uint32_t next)
+{
+	struct buf names = { NULL, 0, 0 };
+	int res = io->v->list(io, "", each_name, &names);
+	for (size_t at = 0; at < names.len && res >= 0; at += INSTALL_NAME) {
+		const char *name = (const char *)names.data + at;
+		char own[INSTALL_NAME];
+		(void)snprintf(own, sizeof own, "%.16s", name);
+		uint32_t number = segment_number(own, "log") + segment_number(own, "idx");
+		bool copy = strcmp(name + strlen(own), ".new") == 0;
+		if (number > 0 && number < next && copy)
+			res = io->v->rename(io, name, own);
+		else if (number > 0 && number >= next && (copy || next > 0))
+			res = remove_file(io, name);
+	}
+	buf_free(&names);
+	return res < 0 ? res : io->v->sync_dir(io);
+}
+
+int install_clear(struct io *io)
+{
+	int res = remove_file(io, checkpoint_copy);
+	return res < 0 ? res : exchange_segments(io, 0);
+}
+
+static int exchange(struct io *io, uint64_t store)
+{
+	struct buf bytes = { NULL, 0, 0 };
+	struct checkpoint c = { 0 };
+	char text[256], name[INSTALL_NAME];
+	int res = io_read_file(io, checkpoint_copy, SIZE_MAX, &bytes);
+	if (res == -ENOENT)
+		return 0;
+	if (res == 0 && checkpoint_decode(buf_span(&bytes), store, &c, text) == ERR_OK) { /* else the start finds it damaged */
+		install_name(INSTALL_SEGMENT, c.next_segment, false, name);
+		res = remove_file(io, "tail");
+		res = res < 0 ? res : remove_file(io, "reach");
+		res = res < 0 ? res : exchange_segments(io, c.next_segment);
+		res = res < 0 ? res : io_replace_file(io, name, span_of(NULL, 0));
+	}
+	checkpoint_free(&c);
+	buf_free(&bytes);
+	res = res < 0 ? res : io->v->rename(io, checkpoint_copy, "checkpoint");
+	return res < 0 ? res : io->v->sync_dir(io);
+}
+
+enum err install_finish(struct io *io, char text[256])
+{
+	struct identity then, now = { 0 };
+	enum err e = identity_read_as(io, identity_copy, LOG_FORMAT, &then, text);
+	if (e != ERR_OK)
+		return e == ERR_NOT_FOUND ? ERR_OK : e;
+	if (identity_read(io, LOG_FORMAT, &now, text) == ERR_IO)
+		return ERR_IO;
+	int res = exchange(io, then.store);
+	if (res == 0 && now.member != then.member)
+		res = vote_write(io, then.store, &(struct vote){ 0 });
+	res = res < 0 ? res : io->v->rename(io, identity_copy, "identity");
+	res = res < 0 ? res : io->v->sync_dir(io);
+	if (res == 0)
+		return ERR_OK;
+	(void)snprintf(text, 256, "cannot put the files of another member in place: %s", strerror(-res));
+	return err_of_res(res);
+}

@@ -1,0 +1,60 @@
+/* storage/log/member.h: what a log has beside struct log where it is a member. group.h is the contract. */
+#pragma once
+
+#include "log_internal.h"
+
+enum {
+	MEMBER_FLIGHT_BYTES = 8 << 20, /* on their way to one member, and one entry more */
+	MEMBER_FLIGHT_ENTRIES = MEMBER_FLIGHT_BYTES / DISK_BLOCK,
+	MEMBER_UNCOMMITTED = 2,        /* entries: meanwhile the next batch grows */
+};
+
+struct entry_place { uint64_t addr, total; }; /* total: bytes of all entries up to and with it */
+
+/* Entries for a member that is behind, from disk. */
+struct cursor {
+	uint64_t id;         /* 0: free */
+	uint64_t first, end; /* entries */
+	uint64_t addr, used_ms;
+	uint8_t *data;
+	size_t len, filled;
+	struct io_op op;
+	int64_t result;
+	bool busy, done;
+};
+
+struct member {
+	struct vote vote;          /* as on disk */
+	struct log_advice advice;
+	uint64_t led;              /* the term in which it has; 0: it has not */
+	uint64_t heard_commit, members_index;
+	bool over, mute;
+	uint64_t stuck_ms;         /* no entries until then */
+	struct batch_head head;    /* of the entry that is being received */
+	const uint8_t *batch;
+
+	struct buf places;         /* struct entry_place, of the entries from `base` on */
+	uint64_t base;             /* those behind this one can be sent */
+	uint64_t checkpoint;       /* the last entry of the one on disk */
+	uint32_t replayed_from;    /* the first segment behind that */
+	uint32_t sum, hurt;
+	uint64_t tidy_ms;
+	struct cursor cursors[RAFT_MEMBERS_MAX];
+};
+
+/* member.c */
+bool member_new(struct log *log, const struct vote *vote) MUST_CHECK; /* behind the checkpoint. False: that names no members */
+bool member_recall(struct log *log, const struct batch_head *head, const uint8_t *batch) MUST_CHECK; /* into the cache */
+void member_free(struct log *log);
+bool member_follows(struct log *log, uint64_t index); /* Raft writes: true where the entry is another's, and taken care of */
+void member_stored(struct log *log, uint64_t entries);
+bool member_may_submit(const struct log *log);
+bool member_drive(struct log *log);                   /* false: it is over */
+uint64_t member_next_ms(const struct log *log);
+
+/* member_past.c */
+void member_place(struct log *log, const struct batch_head *head);
+bool member_read(void *ctx, uint64_t to, uint64_t index, struct raft_entry *out);
+void member_checkpointed(struct log *log, uint64_t index, uint32_t sum);
+bool member_hurt(struct log *log, struct segment *segment); /* false: no other copy will come */
+void member_past_drive(struct log *log, uint64_t now_ms);

@@ -1,0 +1,234 @@
+/* storage/log/member_past.c: the entries that a member keeps for others: where they are, how they are read, and when they go.
+ *
+ * 1. Every entry behind `base` is in the cache or in a segment that is there. `base` is never beyond the checkpoint on disk, so that
+ *    a snapshot and these entries are always the whole log.
+ * 2. What comes from the disk is checked before it is sent. */
+#include "install.h"
+#include "member.h"
+
+enum { CURSOR_BYTES = 1 << 20, TIDY_MS = 250 };
+
+static const struct entry_place *place_of(const struct member *m, uint64_t index)
+{
+	const struct entry_place *all = (const void *)m->places.data;
+	ENSURE(index - m->base < m->places.len / sizeof *all);
+	return &all[index - m->base];
+}
+
+/* Of the entries behind one, up to and with another. */
+static uint64_t bytes_between(const struct member *m, uint64_t from, uint64_t to)
+{
+	return place_of(m, to)->total - place_of(m, MAX_OF(from, m->base))->total;
+}
+
+static uint32_t segment_of(const struct member *m, uint64_t index) { return log_addr_segment(place_of(m, index)->addr); }
+
+void member_place(struct log *log, const struct batch_head *head)
+{
+	struct member *m = log->member;
+	const struct entry_place place = { log_addr(head->segment, head->offset),
+					   place_of(m, head->index - 1)->total + batch_disk_bytes(head->body_len) };
+	buf_append(&m->places, &place, sizeof place);
+	if (head->type == BATCH_CHANGE)
+		m->members_index = head->index;
+}
+
+bool log_keeps_up(const struct log *log, uint64_t id)
+{
+	uint64_t commit = raft_node_commit(log->raft), has = raft_node_match(log->raft, id);
+	return raft_node_keeps_up(log->raft, id) && (has >= commit || bytes_between(log->member, has, commit) <= 4 * (uint64_t)LIMIT_BATCH_BYTES);
+}
+
+/* ---- letting go ---- */
+
+static void forget(struct log *log, uint64_t index)
+{
+	struct member *m = log->member;
+	if (index > m->base)
+		buf_consume(&m->places, (index - m->base) * sizeof(struct entry_place));
+	m->base = index;
+	raft_node_forget(log->raft, index);
+	discard_release(log, index == m->checkpoint ? m->replayed_from : segment_of(m, index + 1));
+}
+
+static void let_go(struct log *log)
+{
+	const struct member *m = log->member;
+	bool room = log_own_room(log) == LOG_ROOM_OK;
+	uint64_t index = m->checkpoint;
+	for (uint32_t i = 0; i < RAFT_MEMBERS_MAX && room; i++) {
+		uint64_t has = m->advice.applied[i];
+		if (has >= m->base && has < index && bytes_between(m, has, m->checkpoint) <= log->config.group->keep_bytes)
+			index = has;
+	}
+	if (!room || !m->advice.pulled)
+		forget(log, index);
+}
+
+void member_checkpointed(struct log *log, uint64_t index, uint32_t sum)
+{
+	log->member->sum = sum;
+	log->member->checkpoint = index;
+	log->member->replayed_from = segment_of(log->member, index + 1);
+}
+
+/* ---- damage ---- */
+
+bool member_hurt(struct log *log, struct segment *segment)
+{
+	struct member *m = log->member;
+	if (segment->hurt == HURT_FOR_GOOD || segment->lost_words > 0)
+		return false;
+	if (segment->hurt == HURT_NOT) {
+		log_note(log, "segment %08x cannot be read: it is fetched from another member", segment->number);
+		segment->hurt = HURT_WAITS;
+	}
+	m->over = m->over || segment->number >= m->replayed_from; /* a start finds where, and cuts there */
+	return true;
+}
+
+static void take_copy(struct log *log, struct segment *segment)
+{
+	struct io *io = log->config.io;
+	char from[INSTALL_NAME], to[INSTALL_NAME];
+	install_name(INSTALL_SEGMENT, segment->number, true, from);
+	install_name(INSTALL_SEGMENT, segment->number, false, to);
+	bool done = io->v->rename(io, from, to) == 0 && io->v->sync_dir(io) == 0;
+	segments_close_reader(&log->segments, segment);
+	cache_forget(log, segment->number);
+	segment->hurt = done ? HURT_NOT : HURT_WAITS;
+	segment->file_bytes = segment->bytes;
+	segment->wary = false;
+	if (done)
+		log_note(log, "segment %08x is whole again", segment->number);
+}
+
+static void look_at_hurt(struct log *log)
+{
+	log->member->hurt = 0;
+	for (struct segment *s = log->segments.at; s < log->segments.at + log->segments.count; s++) {
+		if (s->ending == END_NOT && s->hurt == HURT_COPIED && s->reads == 0)
+			take_copy(log, s);
+		if (s->ending == END_NOT && s->hurt == HURT_WAITS)
+			log->member->hurt = s->number;
+	}
+}
+
+/* ---- reading ---- */
+
+static void completed(struct io_op *op, int64_t res)
+{
+	struct cursor *c = op->ctx;
+	c->result = res;
+	c->done = true;
+}
+
+static void cursor_end(struct cursor *c)
+{
+	free(c->data);
+	*c = (struct cursor){ 0 };
+}
+
+/* A file that does not open reads as one that is empty. */
+static void cursor_read(struct log *log, struct cursor *c)
+{
+	struct segment *segment = segments_find(&log->segments, log_addr_segment(c->addr));
+	int file = segments_reader(&log->segments, segment, log->turn);
+	segment->reads++;
+	c->op = (struct io_op){ .kind = file < 0 ? IO_NOP : IO_READ, .file = file, .data = c->data + c->filled, .len = c->len - c->filled,
+				.offset = log_addr_offset(c->addr) + c->filled, .done = completed, .ctx = c };
+	c->busy = true;
+	io_submit(log->config.io, &c->op);
+}
+
+static void cursor_begin(struct log *log, struct cursor *c, uint64_t id, uint64_t index)
+{
+	const struct member *m = log->member;
+	uint64_t last = index;
+	while (last < log->applied_index && segment_of(m, last + 1) == segment_of(m, index) && bytes_between(m, index, last + 1) < CURSOR_BYTES)
+		last++;
+	cursor_end(c);
+	*c = (struct cursor){ .id = id, .first = index, .end = last + 1, .addr = place_of(m, index)->addr,
+			      .len = bytes_between(m, index - 1, last) };
+	c->data = aligned_alloc(DISK_BLOCK, c->len);
+	ENSURE(c->data != NULL);
+	cursor_read(log, c);
+}
+
+static bool cursor_intact(const struct cursor *c)
+{
+	struct batch_head head;
+	size_t at = 0;
+	for (uint64_t index = c->first; index < c->end; index++, at += batch_disk_bytes(head.body_len))
+		if (!batch_decode(span_of(c->data + at, c->filled - at), &head) || head.index != index)
+			return false;
+	return true;
+}
+
+static void cursor_landed(struct log *log, struct cursor *c, uint64_t now_ms)
+{
+	c->busy = c->done = false;
+	c->used_ms = now_ms;
+	c->filled += c->result > 0 ? (size_t)c->result / DISK_BLOCK * DISK_BLOCK : 0;
+	segments_read_done(&log->segments, log_addr_segment(c->addr));
+	if (c->first <= log->member->base) {
+		cursor_end(c);
+	} else if (c->result >= DISK_BLOCK && c->filled < c->len) {
+		cursor_read(log, c);
+	} else if (cursor_intact(c)) {
+		log_resume(log, c->id);
+	} else {
+		(void)member_hurt(log, segments_find(&log->segments, log_addr_segment(c->addr)));
+		forget(log, log->member->checkpoint);
+		cursor_end(c);
+	}
+}
+
+static const uint8_t *from_disk(struct log *log, uint64_t to, uint64_t index)
+{
+	struct member *m = log->member;
+	struct cursor *c = NULL;
+	for (uint32_t i = 0; i < RAFT_MEMBERS_MAX; i++)
+		if (m->cursors[i].id == to || (!c && m->cursors[i].id == 0))
+			c = &m->cursors[i];
+	if (!c || c->busy)
+		return NULL;
+	if (index >= c->first && index < c->end)
+		return c->data + log_addr_offset(place_of(m, index)->addr - c->addr);
+	cursor_begin(log, c, to, index);
+	return NULL;
+}
+
+bool member_read(void *ctx, uint64_t to, uint64_t index, struct raft_entry *out)
+{
+	struct log *log = ctx;
+	const struct log_group *group = log->config.group;
+	struct batch_head head;
+	uint64_t back = log->index - index + 1;
+	if (!group->takes(group->ctx, to) || bytes_between(log->member, raft_node_match(log->raft, to), index - 1) >= MEMBER_FLIGHT_BYTES)
+		return false;
+	const uint8_t *batch = back <= log->cache.next - log->cache.first ? cache_at(log, log->cache.next - back)->data :
+			from_disk(log, to, index);
+	if (!batch)
+		return false;
+	ENSURE(batch_head_decode(span_of(batch, BATCH_HEADER), &head) && head.index == index);
+	out->type = (enum raft_type)head.type;
+	out->bytes = span_of(batch, BATCH_HEADER + (size_t)head.body_len);
+	return true;
+}
+
+void member_past_drive(struct log *log, uint64_t now_ms)
+{
+	struct member *m = log->member;
+	for (struct cursor *c = m->cursors; c < m->cursors + RAFT_MEMBERS_MAX; c++) {
+		if (c->done)
+			cursor_landed(log, c, now_ms);
+		else if (c->id && !c->busy && now_ms > c->used_ms + TIDY_MS)
+			cursor_end(c);
+	}
+	if (now_ms < m->tidy_ms)
+		return;
+	m->tidy_ms = now_ms + TIDY_MS;
+	let_go(log);
+	look_at_hurt(log);
+}

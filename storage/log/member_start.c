@@ -1,0 +1,174 @@
+/* storage/log/member_start.c: what a start does for a member, and how a store becomes one or goes on alone.
+ *
+ * 1. Only what an intact head calls committed is applied. The rest waits in the cache for a leader.
+ * 2. `vote` says what is cut, and what may have been acknowledged of it, before anything is cut.
+ * 3. Members change without their consent only by a checkpoint, and the store is alone meanwhile. It gets a new incarnation behind that. */
+#include <errno.h>
+
+#include "install.h"
+#include "recover.h"
+#include "wire/base/pin.h"
+
+enum { TERMS_UNSEEN = 1000 }; /* the others may have gone on: their terms are in leases and in the names of blobs */
+
+static enum err failed(struct recovery *r, const char *what, int res)
+{
+	if (res == 0)
+		return ERR_OK;
+	(void)snprintf(r->text, 256, "cannot %s: %s", what, strerror(-res));
+	return err_of_res(res);
+}
+
+enum err recovery_belongs(struct recovery *r)
+{
+	struct log *log = r->log;
+	if (!log->identity.member)
+		return ERR_OK;
+	if (r->io->v->size_of(r->io, BACKUP_MARK) >= 0) { /* it has forgotten what the member has promised since */
+		(void)snprintf(r->text, 256, "this is a backup of a member: empty it if the cluster lives, else see hillockd recover");
+		log->identity.member = 0;
+		return log->config.group ? ERR_FOREIGN : log_make_alone(r->io, r->text);
+	}
+	log->config.accept_loss = false; /* the others have it */
+	r->window.tolerant = true;
+	if (!log->config.group)
+		(void)snprintf(r->text, 256, "this store is a member of a cluster: set cluster; if the others are lost for good, see hillockd recover");
+	else if (strcmp(log->identity.name, log->config.node_name) != 0)
+		(void)snprintf(r->text, 256, "this is the directory of member %.64s, not of %.64s: a new member begins with an empty one",
+			       log->identity.name, log->config.node_name);
+	else
+		return ERR_OK;
+	return ERR_FOREIGN;
+}
+
+enum err recovery_join(struct recovery *r)
+{
+	if (member_new(r->log, &r->vote))
+		return ERR_OK;
+	(void)snprintf(r->text, 256, "the file \"checkpoint\" is missing or damaged");
+	return ERR_DAMAGED;
+}
+
+enum err recovery_recall(struct recovery *r, const struct batch_head *head, const uint8_t *batch)
+{
+	struct log *log = r->log;
+	if (!member_recall(log, head, batch)) {
+		(void)snprintf(r->text, 256, "entry %llu is none that a member writes", (unsigned long long)head->index);
+		return ERR_DAMAGED;
+	}
+	while (log->applied_index < raft_node_commit(log->raft)) {
+		const struct cached *next = cache_at(log, log->apply_next++);
+		enum err e = next->head.segment == log->applied_segment ? ERR_OK : recovery_seal(r, recovery_find(r, log->applied_segment));
+		if (e != ERR_OK)
+			return e;
+		log_apply_batch(log, &next->head, span_of(next->data + BATCH_HEADER, next->head.body_len), false);
+	}
+	return ERR_OK;
+}
+
+enum err recovery_doubt(struct recovery *r, struct raft_place seen)
+{
+	struct log *log = r->log;
+	const struct raft_members *members = log_members(log);
+	const struct raft_place reach = { r->reach.index, r->reach.term };
+	bool others = false;
+	for (uint32_t i = 0; i < members->count; i++)
+		others = others || (members->at[i].votes && members->at[i].id != log->identity.member);
+	if (!others)
+		return ERR_DAMAGED;
+	log_note(log, "%s: it is fetched from the leader", r->text);
+	seen = place_before(seen, reach) ? reach : seen;
+	r->vote.doubt = place_before(r->vote.doubt, seen) ? seen : r->vote.doubt;
+	r->vote.cut = log->index + 1;
+	reserve_find(log);
+	return failed(r, "write the file \"vote\"", vote_keep(log, &r->vote));
+}
+
+enum err recovery_cut_done(struct recovery *r)
+{
+	if (r->vote.cut == 0)
+		return ERR_OK;
+	r->vote.cut = 0;
+	return failed(r, "write the file \"vote\"", vote_keep(r->log, &r->vote));
+}
+
+/* A checkpoint with these members, at an entry that is in no segment. */
+static enum err regroup(struct recovery *r, const struct raft_members *members, uint64_t terms)
+{
+	struct log *log = r->log;
+	struct segments *s = &log->segments;
+	log->identity.format = LOG_FORMAT;
+	enum err e = identity_write(r->io, &log->identity, r->text);
+	if (e == ERR_OK && s->end > 0) {
+		e = failed(r, "start a segment", segments_rotate(s));
+		e = e != ERR_OK ? e : failed(r, "seal a segment", segments_seal(s, s->active - 1));
+		e = e != ERR_OK ? e : recovery_seal(r, recovery_find(r, s->active - 1));
+	}
+	if (e != ERR_OK)
+		return e;
+	log->members.len = 0;
+	members_encode(members, &log->members);
+	log->applied_hash = log->hash = log->members_index = log->applied_index = ++log->index;
+	log->applied_term = log->term = MAX_OF(log->term, r->vote.term) + terms;
+	r->vote = (struct vote){ .term = log->term };
+	e = failed(r, "write a checkpoint", checkpoint_write(log));
+	if (e != ERR_OK)
+		return e;
+	discard_begin(log);
+	return failed(r, "write the file \"vote\"", vote_keep(log, &r->vote));
+}
+
+enum err recovery_regroup(struct recovery *r)
+{
+	struct log *log = r->log;
+	struct raft_members was = { 0 };
+	bool had_members = members_decode(buf_span(&log->members), &was) && (was.count > 1 || was.at[0].id != LOG_NODE_ID);
+	if (!log->config.group)
+		return had_members ? regroup(r, &(struct raft_members){ 1, { { .id = LOG_NODE_ID, .votes = true } } }, TERMS_UNSEEN) : ERR_OK;
+	enum err e = regroup(r, &log->config.group->founders, had_members ? TERMS_UNSEEN : 0);
+	if (e != ERR_OK)
+		return e;
+	int res = r->io->v->unlink(r->io, BACKUP_MARK);
+	if (res != -ENOENT && (res < 0 || (res = r->io->v->sync_dir(r->io)) < 0))
+		return failed(r, "remove the file \"" BACKUP_MARK "\"", res);
+	log->identity.member = LOG_FOUNDER;
+	r->io->v->random(r->io, &log->identity.incarnation, sizeof log->identity.incarnation);
+	log->identity.incarnation |= 1;
+	(void)snprintf(log->identity.name, sizeof log->identity.name, "%s", log->config.node_name);
+	e = identity_write(r->io, &log->identity, r->text);
+	if (e != ERR_OK)
+		return e;
+	log_note(log, "this store is the first member of a cluster now");
+	return recovery_join(r);
+}
+
+enum err recovery_follow(struct recovery *r)
+{
+	struct log *log = r->log;
+	log->stats.recovered_entries = log->index - r->start_index;
+	if (r->vote.term < log->term) /* of a snapshot */
+		r->vote = (struct vote){ .term = log->term, .doubt = r->vote.doubt };
+	log->member->vote = r->vote;
+	raft_node_start(log->raft, log_now_ms(log), &(struct raft_promise){ r->vote.term, r->vote.voted_for, r->vote.doubt });
+	return failed(r, log->failed_what, log->failed);
+}
+
+struct log_origin log_origin(struct io *io)
+{
+	struct identity identity;
+	char text[256];
+	if (identity_read(io, LOG_FORMAT, &identity, text) != ERR_OK)
+		return (struct log_origin){ 0 };
+	return (struct log_origin){ identity.store, identity.incarnation, identity.member };
+}
+
+enum err log_make_alone(struct io *io, char text[256])
+{
+	struct identity identity;
+	enum err e = install_finish(io, text);
+	e = e != ERR_OK ? e : identity_read(io, LOG_FORMAT, &identity, text);
+	if (e != ERR_OK || identity.member == 0)
+		return e;
+	identity.member = 0;
+	return identity_write(io, &identity, text);
+}

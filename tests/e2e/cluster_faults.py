@@ -1,0 +1,141 @@
+#!/usr/bin/env python3
+"""Three brokers in network namespaces of their own, under load: killed, frozen, cut off, wiped. cluster_ledger keeps the books.
+
+Usage: cluster_faults.py BUILD_DIR. ROUNDS (each fault once) and SEED in the environment. Prints how long confirms have paused in each
+round, and judges no time. Needs root."""
+
+import os
+import pathlib
+import random
+import select
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+
+from broker import BUILD, WAIT_S, Process, equal, main, wait_until
+from cluster import Cluster
+
+CALM_S = 1.8  # between rounds: long work comes of age
+
+
+def ip(words: str, before: list[str] | None = None) -> None:
+    subprocess.run([*(before or []), "ip", *words.split()], check=True)
+
+
+class Faults:
+    """Each begins with a whole cluster, and mends what it has done once confirms come again."""
+
+    def __init__(self, scratch: pathlib.Path):
+        self.cluster = Cluster(scratch, open="true", cluster_plain="true", queue_retention="0", queue_max_attempts="0")
+        self.dice = random.Random(os.environ.get("SEED", "1"))
+        self.pause = 0
+        for words in ("link set lo up", "link add switch type bridge", "addr add 192.0.2.100/24 dev switch",
+                      "link set switch address 02:00:00:00:00:64 up"):
+            ip(words)
+        for number, name in enumerate("abc", 1):
+            self.add_machine(name, f"192.0.2.{number}")
+        self.cluster.start().whole()
+        self.ledger = subprocess.Popen([BUILD / "tests/cluster_ledger", self.cluster.url("c")],
+                                       stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+
+    def add_machine(self, name: str, host: str) -> None:
+        pid = Process(["unshare", "--net", "sleep", "infinity"]).process.pid
+        wait_until(lambda: os.readlink(f"/proc/{pid}/ns/net") != os.readlink("/proc/self/ns/net"), "its namespace")
+        self.cluster.hosts[name] = host
+        self.cluster.before[name] = ["nsenter", f"--net=/proc/{pid}/ns/net"]
+        ip(f"link add to-{name} master switch up type veth peer name wire netns {pid}")
+        for words in (f"addr add {host}/24 dev wire", "link set wire up", "link set lo up"):
+            ip(words, self.cluster.before[name])
+
+    def confirms(self) -> None:
+        assert self.ledger.stdin and self.ledger.stdout
+        os.write(self.ledger.stdin.fileno(), b"?")
+        equal(bool(select.select([self.ledger.stdout], [], [], WAIT_S)[0]), True, "confirms come again")
+        self.pause = max(self.pause, int(self.ledger.stdout.readline()))
+
+    def lose(self, name: str, number: int = signal.SIGKILL, wiped: str = "") -> None:
+        self.cluster.end(name, number)
+        self.confirms()
+        self.cluster.wipe(wiped)
+        self.cluster.start(name)
+
+    def leader_killed(self, leader: str) -> None:
+        self.lose(leader)
+
+    def leader_wiped(self, leader: str) -> None:
+        self.lose(leader, wiped=leader)
+
+    def leader_stopped(self, leader: str) -> None:
+        self.lose(leader, signal.SIGTERM)
+
+    def follower_killed(self, leader: str) -> None:
+        name = self.dice.choice("abc".replace(leader, ""))
+        self.lose(name, wiped=self.dice.choice(["", name]))
+
+    def all_killed(self, _: str) -> None:
+        self.cluster.end("abc")
+        self.cluster.start()
+
+    def leader_frozen(self, leader: str) -> None:
+        process = self.cluster.nodes[leader].process
+        process.send_signal(signal.SIGSTOP)
+        time.sleep(self.dice.choice([1, 2] + [4] * 7 + [20]) if "ROUNDS" in os.environ else 1.5)
+        process.send_signal(signal.SIGCONT)
+
+    def leader_unplugged(self, leader: str) -> None:
+        ip(f"link set to-{leader} nomaster")
+        self.confirms()
+        ip(f"link set to-{leader} master switch")
+
+    def leader_parted(self, leader: str) -> None:
+        """From the other nodes, one way or both; clients still reach it."""
+        out = [(leader, other) for other in "abc" if other != leader]
+        back = [(b, a) for a, b in out]
+        ways = self.dice.choice([out, back, out + back])
+        for verb in ("add", "del"):
+            for sender, receiver in ways:
+                ip(f"route {verb} blackhole {self.cluster.hosts[receiver]}", self.cluster.before[sender])
+            self.confirms()
+
+    def round(self, fault: Callable[[str], None]) -> int:
+        time.sleep(CALM_S)
+        leader = self.cluster.leader()
+        self.confirms()
+        self.pause = 0
+        fault(leader)
+        self.confirms()
+        self.cluster.whole()
+        self.confirms()
+        return self.pause
+
+
+def nothing_is_lost_and_nothing_done_twice(scratch: pathlib.Path) -> None:
+    x = Faults(scratch)
+    faults: list[Callable[[str], None]] = [x.leader_killed, x.leader_wiped, x.leader_stopped, x.follower_killed, x.all_killed,
+                                           x.leader_frozen, x.leader_unplugged, x.leader_parted]
+    try:
+        for number in range(int(os.environ.get("ROUNDS", len(faults)))):
+            if number % len(faults) == 0:
+                x.dice.shuffle(faults)
+            fault = faults[number % len(faults)]
+            print(f"{fault.__name__} {x.round(fault)} ms", flush=True)
+        print(x.ledger.communicate(timeout=4 * WAIT_S)[0].decode(), end="")
+        equal(x.ledger.returncode, 0, "the ledger")
+        x.cluster.end("abc", signal.SIGTERM)
+    except AssertionError:
+        print(*(f"---- {name}\n{x.cluster.said(name)[-3000:]}" for name in "abc"))
+        raise
+    finally:
+        x.ledger.kill()
+
+
+if os.environ.get("HILLOCK_OWN_NET") == str(os.getpid()):
+    main([nothing_is_lost_and_nothing_done_twice])
+TRIAL = ["unshare", "--net", "sh", "-c", "ip link add one type bridge && ip link add two type veth"]
+if not shutil.which("ip") or subprocess.run(TRIAL, capture_output=True, check=False).returncode != 0:
+    print("skipped: no network namespaces with a bridge can be made")
+    sys.exit(77)
+os.execvpe("unshare", ["unshare", "--net", sys.executable, *sys.argv], os.environ | {"HILLOCK_OWN_NET": str(os.getpid())})

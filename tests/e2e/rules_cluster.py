@@ -1,0 +1,35 @@
+"""Clusters: section 17 of docs/protocol.md."""
+
+from broker import wait_until
+from cluster import Cluster
+from rules import Client, Table, World, code, pick, rule, same, specs
+
+
+def greet(w: World, cluster: Cluster, name: str, features: int = 15) -> tuple[Client, Table]:
+    c = Client(int(cluster.url(name).rsplit(":", 1)[1]), hello=False, host=cluster.hosts[name])
+    w.clients.append(c)
+    c.send("HELLO", versions=[1], features=features, session=c.session)
+    return c, c.expect("WELCOME", "ERROR")
+
+
+@rule("17.1 17.2 17.3")
+def the_leader_serves_and_the_others_say_where_it_is(w: World, alone: Client) -> None:
+    same(bool(alone.welcome["nodes"]), False)
+    cluster = Cluster(w.data.parent, cluster_election="2s").start()
+    cluster.lead("b")
+    cluster.whole()
+    c, welcome = greet(w, cluster, "b")
+    same(pick(welcome, "nodes heartbeat_ms"), (cluster.urls("bac"), 4000))
+    refusal = greet(w, cluster, "a")[1]
+    same((code(refusal), bool(refusal["fatal"]), refusal["nodes"]), ("UNAVAILABLE", True, cluster.urls("bca")))
+    asker = greet(w, cluster, "a", 31)[0]
+    reply = asker.do("ClusterShow")
+    same((reply["count"], [row["role"] for row in specs(reply, "MemberInfo")]), (1, ["follower", "leader", "follower"]))
+    asker.send("REQUEST", verb=6)
+    same(code(asker.expect("ERROR", "REPLY")), "WRONG_STATE")
+    same(c.do("ClusterTransfer", "c")["text"], "c")
+    same(c.expect("GOODBYE")["nodes"], cluster.urls("cab"))
+    wait_until(lambda: cluster.leader() == "c", "c leads")
+    later = greet(w, cluster, "c")[1]
+    same((later["store"], later["epoch"] > welcome["epoch"]), (welcome["store"], True))
+    cluster.end("abc")

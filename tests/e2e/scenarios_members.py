@@ -1,0 +1,236 @@
+#!/usr/bin/env python3
+"""A cluster as its operator meets it: it is formed, grows, shrinks, loses disks and its majority, and is set up wrongly.
+
+Usage: scenarios_members.py BUILD_DIR [TEST...]"""
+
+import os
+import pathlib
+import shutil
+import signal
+import socket
+import struct
+import subprocess
+
+import wire
+from broker import BUILD, WAIT_S, Broker, Process, Skip, contains, equal, main, offline, wait_until
+from cluster import HOST, Cluster
+
+SMALL = {"segment_size": "256KiB", "batch_size": "128KiB", "cache_size": "1MiB"}
+
+
+def refusal(cluster: Cluster, name: str, status: int, /, **settings: str) -> str:
+    node = Process(cluster.command(name, **settings))
+    equal(node.end(), status, f"the start of {name} with {settings}")
+    return str(node.text)
+
+
+def greeted(cluster: Cluster, oldest: int, newest: int) -> str:
+    """What a says to the HELLO of a node with these versions."""
+    schema = wire.Schema(pathlib.Path(__file__).parents[2] / "wire/schema/node.fbs")
+    meta = wire.padded(wire.encode(schema, "NodeGreeting", {"version_min": oldest, "version_max": newest, "text": "later",
+                                                            "secret": bytes(32), "election_ms": 500}))
+    with socket.create_connection((HOST, cluster.port + 10), WAIT_S) as link:
+        link.sendall(struct.pack("<IHHII", len(meta), 160, 0, len(meta), 0) + meta)
+        answer = link.makefile("rb")
+        return str(wire.decode(schema, "NodeGreeting", answer.read(struct.unpack("<I12x", answer.read(16))[0]))["text"])
+
+
+def a_store_is_made_only_when_all_are_there_and_empty(scratch: pathlib.Path) -> None:
+    cluster = Cluster(scratch).start("ab")
+    cluster.says("a", "waiting for c (2 of 3 are here)")
+    equal(list(scratch.glob("?/identity")), [], "stores")
+    cluster.start("c").fill("t.Kept", 10)
+    cluster.lead("c")
+    cluster.end("abc")
+    cluster.wipe("ab")
+    cluster.start()
+    wait_until(lambda: [row["state"] for row in cluster.rows("c").values()] == ["joining", "joining", "up"], "c sees the two")
+    cluster.run("queue", "ls", "--timeout", "1s", status=4)
+    equal(list(scratch.glob("?/identity")), [scratch / "c/identity"], "stores")
+
+
+def one_node_becomes_three_then_five_then_three_others(scratch: pathlib.Path) -> None:
+    alone = Broker(scratch / "a", **SMALL)
+    alone.run("bench", "submit", "--queue", "t.Kept", "--count", 5000)
+    equal(alone.end(signal.SIGTERM), 0, "its stop")
+    cluster = Cluster(scratch, "bac", "tcp", **SMALL)
+    contains(refusal(cluster, "a", 2), "name it first")
+    cluster.names = "abc"
+    equal(cluster.start("a").ready("t.Kept"), 5000, "tasks, before the others are there")
+    cluster.start("bc").whole()
+    cluster.names = "abcde"
+    cluster.start("d", segment_size="8MiB", batch_size="4MiB").says("d", "never added")
+    for name in "de":
+        cluster.run("cluster", "add", name, cluster.address(name))
+    equal(cluster.rows(cluster.leader())["e"]["role"], "standby", "one that is not there")
+    contains(cluster.run("cluster", "transfer", "e", status=5), "no follower that is up")
+    contains(cluster.run("cluster", "add", "e", cluster.url("e"), status=5), "another address")
+    contains(cluster.run("cluster", "add", "f", "nowhere", status=1), "want tls://")
+    cluster.start("e").whole()
+    cluster.lead("d")
+    cluster.fill("t.Wide", 30, 100_000)  # in batches that are larger than the segments of the others
+    contains(cluster.run("cluster", "rm", "d", status=5), "transfer first")
+    cluster.run("cluster", "rm", "x", status=2)
+    for name in "ab":
+        cluster.run("cluster", "rm", name)
+        cluster.says(name, "was removed")
+    equal(list(cluster.rows("a")), list("cde"), "the nodes, asked at one that is out")
+    cluster.end("abd", signal.SIGTERM)
+    cluster.names = "cde"
+    cluster.lead("e")
+    contains(cluster.run("cluster", "rm", "c", status=5), "no majority")
+    equal(cluster.ready("t.Wide"), 30, "tasks")
+    cluster.run("bench", "drain", "--queue", "t.Kept", "--count", 5000)
+
+
+def who_was_away_or_damaged_gets_what_it_lacks(scratch: pathlib.Path) -> None:
+    cluster = Cluster(scratch, "abc", "tcp", cluster_keep="0", **SMALL).start()
+    cluster.whole()
+    cluster.end("c")
+    cluster.run("bench", "submit", "--queue", "t.Kept", "--count", 20000)
+    cluster.run("checkpoint")
+    cluster.start("c").whole()
+    cluster.lead("c")
+    cluster.run("checkpoint")
+    cluster.end("bc", signal.SIGTERM)
+    segments = sorted(scratch.glob("c/seg-*.log"))
+    segments[2].unlink()
+    with segments[3].open("r+b") as file:
+        file.write(bytes(100_000))
+    (scratch / "b/checkpoint").write_bytes(b"garbage")
+    cluster.start("bc").whole()
+    contains(cluster.said("b"), "joins anew")
+    cluster.lead("c")
+    cluster.run("bench", "drain", "--queue", "t.Kept", "--count", 20000)
+    equal(cluster.ask("stats")["damage_tasks_set_aside_total"], 0, "tasks set aside")
+    equal(cluster.said("c").count("is whole again"), 2, "segments")
+
+
+def a_node_whose_state_is_not_that_of_the_others_stops(scratch: pathlib.Path) -> None:
+    cluster, path = Cluster(scratch).start(), scratch / "c/checkpoint"
+    cluster.run("queue", "create", "t.Right")
+    wait_until(lambda: (cluster.run("checkpoint"), b"t.Right" in path.read_bytes())[1], "c has a checkpoint")
+    cluster.end("c")
+    wrong = path.read_bytes().replace(b"t.Right", b"t.Wrong")
+    path.write_bytes(wrong[:8] + struct.pack("<I", wire.crc32c(wrong[16:])) + wrong[12:])
+    node = cluster.start("c").nodes["c"].process
+    wait_until(lambda: (cluster.run("checkpoint"), cluster.rows("ca"), node.poll())[2], "c stops")
+    contains(cluster.said("c"), "a and b have another history at entry")
+    cluster.wipe("c")
+    cluster.start("c").lead("c")
+    equal(cluster.ready("t.Right"), 0, "the queue")
+
+
+def the_last_node_goes_on_and_old_ones_stay_out(scratch: pathlib.Path) -> None:
+    cluster = Cluster(scratch).start()
+    cluster.lead("c")
+    cluster.fill("t.Kept", 10)
+    contains(offline("recover", scratch / "c").stdout, "another process")
+    cluster.end("abc")
+    contains(refusal(cluster, "c", 2, cluster="{}"), "member of a cluster")
+    contains(offline("recover", scratch / "c").stdout, "last entry: term=")
+    cluster.start("ac").fill("t.Kept", 10)
+    cluster.says("a", "from before a recovery")
+    wait_until(lambda: cluster.rows("c")["a"]["state"] == "foreign", "a is refused")
+    cluster.end("a")
+    cluster.wipe("ab")
+    Broker(scratch / "a").end(signal.SIGTERM)
+    cluster.start("a").says("a", "it has another store")
+    cluster.end("a")
+    cluster.wipe("a")
+    cluster.start("ab").whole()
+    cluster.end("c")
+    equal(cluster.ready("t.Kept"), 20, "tasks")
+
+
+def a_copy_never_passes_for_a_member(scratch: pathlib.Path) -> None:
+    cluster = Cluster(scratch).start()
+    name, other = cluster.followers()
+    cluster.end(other)
+    cluster.fill("t.Kept", 10)
+    cluster.run("backup", scratch / name, scratch / "backup")
+    cluster.end("".join(cluster.nodes))
+    cluster.wipe(other)
+    shutil.move(scratch / name, scratch / other)
+    contains(refusal(cluster, other, 2), f"the directory of member {name}")
+    for target in (name, "alone"):
+        cluster.run("restore", scratch / "backup", scratch / target)
+    contains(refusal(cluster, name, 2), "a backup of a member")
+    equal(Broker(scratch / "alone").ask("queue", "show", "t.Kept")["ready"], 10, "tasks, without a cluster")
+    equal(offline("recover", scratch / name).returncode, 0, "recover")
+    for _ in range(2):
+        equal(cluster.start(name).ready("t.Kept"), 10, "tasks")
+        cluster.end(name)
+
+
+def wrong_settings_and_strangers_are_refused_in_words(scratch: pathlib.Path) -> None:
+    cluster = Cluster(scratch)
+    (scratch / "short").write_text("short\n")
+    (scratch / "other").write_text("another key, and long enough")
+    for words, key, value in (("none of them is this node", "cluster", "x=tcp://127.0.0.1:1"), ("want NAME=URL", "cluster", "tcp://h"),
+                              ("same name", "cluster", "a=tcp://127.0.0.1:1, a=tcp://127.0.0.1:2"),
+                              ("cluster_plain", "cluster", "a=tcp://a.invalid"), ("needs tls_cert", "cluster", "a=tls://127.0.0.1"),
+                              ("needs cluster_key", "cluster_key", '""'), ("at least 16", "cluster_key", f"{scratch}/short"),
+                              ("its port", "cluster_advertise", "tcp://h:0")):
+        contains(refusal(cluster, "a", 1, **{key: value}), words)
+    cluster.start("a").start("b", cluster_key=f"{scratch}/other").start("c", cluster_election="1s")
+    cluster.says("a", "do not have the same cluster_key")
+    cluster.says("c", "cluster_election is 500 ms on a")
+    cluster.end("bc")
+    contains(greeted(cluster, 2, 3), "speaks version 1 between nodes, later 2 to 3")
+    equal(greeted(cluster, 1, 2), "a", "the answer to a later release that speaks this version, too")
+    strangers = [socket.create_connection((HOST, cluster.port + 10)) for _ in range(100)]
+    strangers[-1].sendall(b"GET / HTTP/1.1\r\n\r\n")
+    cluster.start("bc").fill("t.Kept", 1)
+    for stranger in strangers:
+        stranger.close()
+
+
+def links_have_tls_and_principals_hold_on_every_node(scratch: pathlib.Path) -> None:
+    if not (BUILD / "tests/certs/done").exists():
+        raise Skip("a build without TLS")
+    for name, more in (("ca", []), ("node", ["-CA", "ca.pem", "-CAkey", "ca.key", "-addext", f"subjectAltName=IP:{HOST}",
+                                             "-addext", "basicConstraints=CA:FALSE"])):
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", f"/CN={name}",
+                        "-keyout", f"{name}.key", "-out", f"{name}.pem", *more], cwd=scratch, capture_output=True, check=True)
+    cluster = Cluster(scratch, scheme="tls", tls_cert=f"{scratch}/node.pem", tls_key=f"{scratch}/node.key", tls_ca=f"{scratch}/ca.pem")
+    cluster.options = ["--tls-ca", scratch / "ca.pem"]
+    cluster.start("a").start("c", tls_cert=f"{BUILD}/tests/certs/server.pem", tls_key=f"{BUILD}/tests/certs/server.key")
+    cluster.says("a", "TLS: ")
+    cluster.end("c")
+    cluster.start("bc").whole()
+    (scratch / "token").touch(0o600)
+    (scratch / "token").write_text(cluster.ask("principal", "add", "ops", "--admin", "--with-token")["secret"])
+    wait_until(lambda: cluster.call(["cluster", "show"], at="c").returncode == 5, "a follower asks for credentials")
+    cluster.options += ["--token-file", scratch / "token"]
+    cluster.run("node", "reload", at="c")
+    contains(cluster.said("c"), "reloaded")
+    cluster.fill("t.Wide", 30, 100_000)
+    cluster.end("a")
+    cluster.wipe("a")
+    cluster.start("a").lead("a")
+    equal(cluster.ask("queue", "show", "t.Wide", at="b")["ready"], 30, "tasks")
+
+
+def a_full_disk_stops_its_node_alone(scratch: pathlib.Path) -> None:
+    cluster = Cluster(scratch, "abc", "tcp", **SMALL)
+    if subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode != 0:
+        raise Skip("no file system of its own can be made")
+    (scratch / "a").mkdir()
+    cluster.before["a"] = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=12m none "$0" && exec "$@"', str(scratch / "a")]
+    cluster.start().lead("a")
+    filler = pathlib.Path(f"/proc/{cluster.nodes['a'].process.pid}/root{scratch}/a/filler")
+    filler.write_bytes(bytes(os.statvfs(filler.parent).f_bavail * 4096 - 65536))
+    wait_until(lambda: cluster.leader() != "a", "another node leads")
+    cluster.run("bench", "submit", "--queue", "t.Kept", "--count", 20000)
+    equal(cluster.rows("b")["a"]["state"], "full", "a")
+    filler.unlink()
+    cluster.whole()
+    cluster.lead("a")
+    cluster.run("bench", "drain", "--queue", "t.Kept", "--count", 20000)
+
+
+main([a_store_is_made_only_when_all_are_there_and_empty, one_node_becomes_three_then_five_then_three_others,
+      who_was_away_or_damaged_gets_what_it_lacks, the_last_node_goes_on_and_old_ones_stay_out, a_copy_never_passes_for_a_member,
+      wrong_settings_and_strangers_are_refused_in_words, links_have_tls_and_principals_hold_on_every_node,
+      a_full_disk_stops_its_node_alone, a_node_whose_state_is_not_that_of_the_others_stops])

@@ -1,0 +1,193 @@
+/* tests/simbroker/cluster_chaos.c: partitions, power cuts everywhere, damage and loss on a minority, clocks, and an operator. */
+#include "cluster.h"
+#include "storage/log/member.h"
+
+static uint64_t below(const struct cluster *x, uint64_t bound) { return sim_rand_below(x->scene->world, bound); }
+static int any_node(const struct cluster *x) { return (int)below(x, (uint64_t)x->count); }
+static struct machine *a_frail(struct cluster *x) { return &x->machines[(x->frail + (int)below(x, (uint64_t)x->count / 2)) % x->count]; }
+static enum sim_crash_pattern a_pattern(const struct cluster *x) { return (enum sim_crash_pattern)below(x, SIM_CRASH_PATTERNS); }
+
+/* ---- the network ---- */
+
+static void join_all(void *ctx)
+{
+	const struct cluster *x = ctx;
+	for (int i = 0; i < x->count * x->count; i++)
+		sim_sever(x->scene->world, i / x->count, i % x->count, false);
+}
+
+/* One or two nodes from the rest: both ways or one, from all or from some. */
+static void part(struct cluster *x)
+{
+	unsigned apart = 1u << cluster_any(x);
+	apart |= below(x, 3) == 0 ? 1u << any_node(x) : 0;
+	uint64_t way = below(x, 4), some = below(x, 3) == 0;
+	for (int i = 0; i < x->count * x->count; i++) {
+		int in = i / x->count, out = i % x->count;
+		if (!(apart >> in & 1) || apart >> out & 1 || (some && below(x, 2) == 0))
+			continue;
+		sim_sever(x->scene->world, in, out, way != 0);
+		sim_sever(x->scene->world, out, in, way != 1);
+	}
+	scene_mark(x->scene, MARK_PARTITION);
+	sim_after(x->scene->world, SIM_MS * below(x, 1500), join_all, x);
+}
+
+static void reset(struct cluster *x)
+{
+	int from = cluster_any(x);
+	sim_reset_links(x->scene->world, from, any_node(x));
+}
+
+/* ---- machines ---- */
+
+static void black_out(struct cluster *x)
+{
+	for (int i = 0; i < x->count; i++)
+		cluster_crash(x, i, a_pattern(x));
+	scene_mark(x->scene, MARK_BLACKOUT);
+}
+
+static void stop(struct cluster *x) { x->machines[cluster_any(x)].stops = true; }
+
+static void skew(struct cluster *x)
+{
+	int node = any_node(x);
+	x->skew_ms = 16000;
+	sim_wall_skew(x->scene->world, node, (int64_t)below(x, x->skew_ms) - 8000);
+}
+
+static void disk_speed(const struct cluster *x, int node, uint64_t most_ns)
+{
+	const struct sim_latency quick = { 20 * SIM_US, 60 * SIM_US }, slow = { 20 * SIM_US, most_ns };
+	sim_disk_speed(x->scene->world, node, (struct sim_disk_speed){ quick, slow, quick });
+}
+
+static void slow_down(struct cluster *x)
+{
+	int node = cluster_any(x);
+	for (int i = 0; i < x->count; i++)
+		disk_speed(x, i, i != node ? 60 * SIM_US : below(x, 4) == 0 ? 2 * SIM_MS * ELECTION_MS : 10 * SIM_MS);
+}
+
+/* ---- disks ---- */
+
+/* The second of five suffers only where all are well: a cluster that is replacing the first has four voters. */
+static bool may_suffer(const struct cluster *x, const struct machine *m)
+{
+	return x->formed && (m->number == x->frail || check_whole(x));
+}
+
+static void lose(struct cluster *x, bool all)
+{
+	struct machine *m = a_frail(x);
+	if (!may_suffer(x, m))
+		return;
+	*(all ? &m->wipes : &m->loses_file) = true;
+	cluster_crash(x, m->number, a_pattern(x));
+}
+
+static void wipe(struct cluster *x) { lose(x, true); }
+static void lose_file(struct cluster *x) { lose(x, false); }
+
+static void each_index(void *ctx, const char *name)
+{
+	uint32_t *lowest = ctx, number = segment_number(name, "idx");
+	*lowest = number ? MIN_OF(*lowest, number) : *lowest;
+}
+
+void chaos_before_start(struct machine *m)
+{
+	char name[SEGMENT_NAME_MAX];
+	uint32_t sealed = UINT32_MAX;
+	if (!m->loses_file)
+		return;
+	m->loses_file = false;
+	uint64_t which = below(m->cluster, 5);
+	(void)m->io->v->list(m->io, "", each_index, &sealed);
+	segment_name(name, sealed, which == 2 ? "idx" : "log");
+	(void)m->io->v->unlink(m->io, which == 0 ? "vote" : which == 1 ? "checkpoint" : name);
+}
+
+/* Not in the last entries: nobody can tell that from a write that was torn before it was acknowledged. */
+static void rot(struct cluster *x)
+{
+	struct machine *m = &x->machines[x->frail];
+	struct log *log = m->shard && x->formed ? m->shard->log : NULL;
+	char name[SEGMENT_NAME_MAX];
+	if (!log || log->apply_next < log->cache.first + 2)
+		return;
+	const struct batch_head *safe = &cache_at(log, log->apply_next - 2)->head;
+	const struct segment *s = below(x, 2) ? segments_find(&log->segments, safe->segment) : &log->segments.at[below(x, log->segments.count)];
+	uint64_t blocks = !s || s->number > safe->segment ? 0 : (s->number == safe->segment ? safe->offset : s->bytes) / DISK_BLOCK;
+	if (blocks == 0)
+		return;
+	uint64_t at = below(x, blocks) * DISK_BLOCK;
+	segment_name(name, s->number, "log");
+	x->rotten = true;
+	if (below(x, 3) == 0)
+		(void)sim_spoil(x->scene->world, m->number, name, at, 512);
+	else
+		(void)sim_flip(x->scene->world, m->number, name, at + below(x, 400), 0x10);
+	if (below(x, 2) == 0)
+		cluster_crash(x, m->number, a_pattern(x));
+}
+
+/* ---- the operator ---- */
+
+static void ask(struct cluster *x, enum verb verb, int node)
+{
+	const struct msg m = { .kind = FRAME_REQUEST, .request = { .verb = (uint16_t)verb, .name = span_of(cluster_label(node), 1),
+			       .text = span_str(cluster_label(node) + 2), .settings = QUEUE_SETTINGS_UNSET } };
+	if (x->operator.welcome)
+		link_send_as(&x->operator, &m, 1, NULL, 0);
+}
+
+static void transfer(struct cluster *x) { ask(x, VERB_CLUSTER_TRANSFER, any_node(x)); }
+static void checkpoint(struct cluster *x) { ask(x, VERB_CHECKPOINT, 0); }
+static void shuffle(struct cluster *x)
+{
+	int node = a_frail(x)->number;
+	ask(x, below(x, 2) ? VERB_CLUSTER_ADD : VERB_CLUSTER_REMOVE, node);
+}
+
+static void operator_up(void *owner, bool resumed) { (void)owner, (void)resumed; }
+static void operator_down(void *owner) { (void)owner; }
+static void operator_frame(void *owner, const struct msg *m, const struct frame *f) { (void)owner, (void)m, (void)f; }
+
+/* ---- all of it ---- */
+
+static void (*const harms[])(struct cluster *x) = {
+	part, part, reset, black_out, stop, skew, slow_down, wipe, lose_file, rot, transfer, checkpoint, shuffle,
+};
+
+static void harm(void *ctx)
+{
+	struct cluster *x = ctx;
+	uint64_t which = below(x, COUNT_OF(harms));
+	if (!x->healed && x->harms >> which & 1)
+		harms[which](x);
+	for (int i = 0; x->healed && i < x->count; i++)
+		if (x->machines[i].node && x->machines[i].node->removed)
+			ask(x, VERB_CLUSTER_ADD, i);
+	sim_after(x->scene->world, SIM_MS * (1 + below(x, 2 * (uint64_t)x->harm_every_ms)), harm, x);
+}
+
+void chaos_begin(struct cluster *x)
+{
+	x->harms = (uint32_t)sim_rand(x->scene->world);
+	x->harm_every_ms = 30 + (uint32_t)below(x, 300);
+	x->operator = (struct link){ .up = operator_up, .down = operator_down, .frame = operator_frame };
+	link_open(&x->operator, x->scene, "cluster-operator", x);
+	sim_after(x->scene->world, SIM_MS * below(x, 100), harm, x);
+}
+
+void chaos_heal(struct cluster *x)
+{
+	x->healed = true;
+	join_all(x);
+	for (int i = 0; i < x->count; i++) {
+		disk_speed(x, i, 60 * SIM_US);
+		sim_freeze(x->scene->world, i, 0);
+	}
+}

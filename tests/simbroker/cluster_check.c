@@ -1,0 +1,152 @@
+/* tests/simbroker/cluster_check.c: what must hold inside a cluster, looked at behind every turn of every node. K5 is the ledger's.
+ *
+ * K1 an entry is the same wherever it is applied   K2 one leader a term; terms and votes never go back   K3 equal index, equal state
+ * K4 what a leader applies, entry or blob, is durable on a majority   K6 in the end all have all   K7 no two nodes hand out tasks */
+#include "broker/state/blob_index.h"
+#include "cluster.h"
+#include "storage/log/member.h"
+#include "wire/base/crc32c.h"
+
+enum { STATE_EVERY = 64, BLOBS_SEEN = 256 };
+
+/* Remembers the first value of each key. */
+static bool is_same(struct map64 *seen, uint64_t key, uint64_t value)
+{
+	const struct map64_slot *slot = map64_find(seen, key);
+	if (!slot)
+		map64_add(seen, key, value, NULL);
+	return !slot || slot->value == value;
+}
+
+static void check_promises(struct machine *m, const struct log *log)
+{
+	struct cluster *x = m->cluster;
+	const struct vote *vote = &log->member->vote;
+	if (m->id == log->identity.member && (vote->term < m->term || (vote->term == m->term && m->voted_for && vote->voted_for != m->voted_for)))
+		scene_violate(x->scene, "K2: %s has forgotten what it promised in term %llu", m->name, (unsigned long long)m->term);
+	m->id = log->identity.member;
+	m->term = vote->term;
+	m->voted_for = vote->voted_for;
+	if (log->member->led && !is_same(&x->leaders, log->member->led, (uint64_t)m->number))
+		scene_violate(x->scene, "K2: term %llu has two leaders", (unsigned long long)log->member->led);
+	for (const struct machine *other = x->machines; other < x->machines + x->count && !m->shard->idle && !log_standing(log).over; other++)
+		if (other != m && other->serves && other->shard->epoch > m->shard->epoch && m->shard->clock.now_ns > other->serves_ns)
+			scene_violate(x->scene, "K7: %s serves, and %s has taken over", m->name, other->name);
+}
+
+static void check_state(struct machine *m, const struct log *log)
+{
+	struct buf bytes = { NULL, 0, 0 };
+	parts_checkpoint(&m->shard->state, &bytes);
+	if (!is_same(&m->cluster->states, log->applied_index << 24 | log->applied_segment, crc32c(0, buf_span(&bytes))))
+		scene_violate(m->cluster->scene, "K3: %s has another state at entry %llu", m->name, (unsigned long long)log->applied_index);
+	buf_free(&bytes);
+}
+
+static bool has_blob(const struct machine *m, const struct blob *b)
+{
+	struct blob_key key = { .number = b->number };
+	struct buf bytes = { NULL, 0, 0 };
+	char name[BLOB_LOCAL_NAME];
+	memcpy(key.digest, b->digest, sizeof key.digest);
+	blob_local_name(&key, name);
+	bool has = sim_peek_platter(m->cluster->scene->world, m->number, name, &bytes) == 0 && bytes.len == b->size;
+	buf_free(&bytes);
+	return has;
+}
+
+/* Of an entry, or of a blob. A disk that is gone may have had it. */
+static bool on_majority(const struct machine *leader, uint64_t index, const struct blob *b)
+{
+	const struct raft_members *members = log_members(leader->shard->log);
+	uint64_t has[RAFT_MEMBERS_MAX] = { 0 };
+	for (uint32_t i = 0; i < members->count; i++) {
+		const struct machine *m = &leader->cluster->machines[members->at[i].label[0] - 'a'];
+		has[i] = m->id != members->at[i].id || !m->shard || (b ? has_blob(m, b) : m->durable >= index);
+	}
+	return members_agree(members, has) > 0;
+}
+
+static uint32_t blobs_of(const struct machine *m, struct blob *out[BLOBS_SEEN])
+{
+	uint64_t next;
+	return blobs_list(tasks_blobs(m->shard->tasks), 0, BLOBS_SEEN, out, &next);
+}
+
+static void check_majority(struct machine *m, const struct log *log)
+{
+	struct cluster *x = m->cluster;
+	struct blob *blobs[BLOBS_SEEN];
+	bool settled = log->member->members_index + 4 < log->applied_index; /* else other members have counted */
+	if (settled && !on_majority(m, log->applied_index, NULL))
+		scene_violate(x->scene, "K4: %s has applied entry %llu, which no majority has synced", m->name, (unsigned long long)log->applied_index);
+	for (uint32_t i = blobs_of(m, blobs); i-- > 0;)
+		if (is_same(&x->blobs, blobs[i]->number, log->applied_index) && blobs[i]->number >> 32 == m->shard->epoch && settled &&
+		    !on_majority(m, 0, blobs[i]))
+			scene_violate(x->scene, "K4: blob %llx is stored, and no majority has it", (unsigned long long)blobs[i]->number);
+}
+
+void check_turn(struct machine *m)
+{
+	struct log *log = m->shard ? m->shard->log : NULL;
+	if (!log)
+		return;
+	check_promises(m, log);
+	m->durable = MAX_OF(m->durable, log->index - (log->cache.next - log->write_next));
+	if (m->checked == log->applied_index)
+		return;
+	m->checked = log->applied_index;
+	for (uint64_t i = log->apply_next; i > log->cache.first && i + 16 > log->apply_next; i--) { /* a hash stands for all before it */
+		const struct batch_head *head = &cache_at(log, i - 1)->head;
+		if (!is_same(&m->cluster->hashes, head->index, head->hash))
+			scene_violate(m->cluster->scene, "K1: %s has applied another entry %llu", m->name, (unsigned long long)head->index);
+	}
+	if (log->applied_index % STATE_EVERY == 0 && !m->cluster->healed && tasks_has_rules(m->shard->tasks))
+		check_state(m, log);
+	if (m->serves && !log_standing(log).over)
+		check_majority(m, log);
+}
+
+bool check_whole(const struct cluster *x)
+{
+	const struct machine *leader = x->scene->leader == LEADER_NONE ? NULL : &x->machines[x->scene->leader];
+	if (!leader || !leader->shard || !leader->node || leader->node->standing.changing || leader->node->handover.stage != HANDOVER_NOT)
+		return false;
+	for (const struct machine *m = x->machines; m < x->machines + x->count; m++)
+		if (!m->shard || !m->node || m->stops || m->node->stopping || !(m->node->state.flags & NODE_WHOLE) || m->term != leader->term ||
+		    m->node->copies.by_number.count > 0 || m->checked + 8 < leader->checked || !members_vote(log_members(leader->shard->log), m->id))
+			return false;
+	return (int)log_members(leader->shard->log)->count == x->count;
+}
+
+static void check_segments(const struct machine *m, struct map64 *sums)
+{
+	const struct log *log = m->shard->log;
+	for (const struct segment *s = log->segments.at; s < log->segments.at + log->segments.count; s++) {
+		struct buf bytes = { NULL, 0, 0 };
+		char name[SEGMENT_NAME_MAX];
+		segment_name(name, s->number, "log");
+		struct install_check check = { .file = { INSTALL_SEGMENT, s->number, s->bytes }, .store = log->store };
+		bool rots = m->cluster->rotten && m->number == m->cluster->frail; /* where nobody has read since */
+		if (s->number < log->applied_segment && tasks_segment_live(m->shard->tasks, s->number) &&
+		    (sim_peek_platter(m->cluster->scene->world, m->number, name, &bytes) != 0 || bytes.len < s->bytes ||
+		     (!rots && !(install_check(&check, span_of(bytes.data, s->bytes), true) && is_same(sums, s->number, check.hash)))))
+			scene_violate(m->cluster->scene, "K6: %s lacks %s, or has other bytes in it", m->name, name);
+		buf_free(&check.rest);
+		buf_free(&bytes);
+	}
+}
+
+void check_disks(struct cluster *x)
+{
+	struct map64 sums = { 0 };
+	struct blob *blobs[BLOBS_SEEN];
+	for (struct machine *m = x->machines; m < x->machines + x->count; m++) {
+		check_state(m, m->shard->log);
+		check_segments(m, &sums);
+		for (uint32_t i = blobs_of(m, blobs); i-- > 0;)
+			if (!has_blob(m, blobs[i]))
+				scene_violate(x->scene, "K6: %s lacks blob %llx", m->name, (unsigned long long)blobs[i]->number);
+	}
+	map64_free(&sums, NULL);
+}

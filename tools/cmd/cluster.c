@@ -1,0 +1,136 @@
+/* tools/cmd/cluster.c: `hillock cluster show`, `add`, `rm` and `transfer`. */
+#include "commands.h"
+
+enum { LOOK_MS = 20, TRANSFER_LOOKS = 250 };
+
+struct seen { json_t *rows; uint32_t may_lose; bool removed; char leader[64]; };
+
+static void take_row(const struct hlk_node_row *row, void *ctx)
+{
+	struct seen *seen = ctx;
+	const char *const texts[][2] = { { "name", row->name }, { "role", row->role }, { "state", row->state }, { "url", row->url },
+					 { "address", row->address }, { "release", row->release } };
+	json_t *object = json_object();
+	for (size_t i = 0; i < COUNT_OF(texts); i++)
+		output_set_bytes(object, texts[i][0], texts[i][1], strlen(texts[i][1]));
+	cli_set(object, "lag", cli_integer(row->lag));
+	cli_set(object, "disk_free_bytes", cli_integer(row->disk_free));
+	cli_set(object, "clock_ms", json_integer(row->clock_ms));
+	ENSURE(json_array_append_new(seen->rows, object) == 0);
+	seen->removed = seen->removed || strcmp(row->state, "removed") == 0;
+	if (strcmp(row->role, "leader") == 0)
+		(void)snprintf(seen->leader, sizeof seen->leader, "%s", row->name);
+}
+
+static int look(struct cli *cli, struct seen *seen)
+{
+	json_decref(seen->rows);
+	*seen = (struct seen){ .rows = json_array() };
+	int code = cli->client ? CLI_OK : cli_connect_vnet(cli, NULL, "");
+	if (code != CLI_OK)
+		return code;
+	code = hlk_cluster_show(cli->client, &seen->may_lose, take_row, seen);
+	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "cluster show");
+}
+
+static void print(struct cli *cli, const struct seen *seen)
+{
+	static const struct column columns[] = {
+		{ "name", "NAME", COLUMN_ID }, { "role", "ROLE", COLUMN_STATE }, { "state", "STATE", COLUMN_STATE }, { "lag", "LAG", COLUMN_NUMBER },
+		{ "disk", "DISK", COLUMN_NUMBER }, { "clock", "CLOCK", COLUMN_NUMBER }, { "release", "RELEASE", COLUMN_TEXT },
+		{ "url", "URL", COLUMN_TEXT },
+	};
+	output_begin(&cli->out, columns, COUNT_OF(columns));
+	for (size_t i = 0; i < json_array_size(seen->rows); i++) {
+		json_t *row = json_incref(json_array_get(seen->rows, i));
+		if (cli->out.format == OUTPUT_TABLE && strcmp(json_string_value(json_object_get(row, "state")), "down") != 0) {
+			cli_set(row, "disk", json_sprintf("%.1fGB", json_number_value(json_object_get(row, "disk_free_bytes")) / 1e9));
+			cli_set(row, "clock", json_sprintf("%+.0fms", json_number_value(json_object_get(row, "clock_ms"))));
+		}
+		output_row(&cli->out, row);
+	}
+	output_end(&cli->out);
+	(void)fflush(stdout);
+}
+
+static int show_run(struct cli *cli)
+{
+	struct seen seen = { 0 };
+	cli->connect.this_node = true;
+	int code = look(cli, &seen);
+	if (code == CLI_OK && seen.removed && seen.leader[0]) { /* its list of members is old */
+		hlk_close(cli->client, 0);
+		cli->client = NULL;
+		cli->connect.this_node = false;
+		code = look(cli, &seen);
+	}
+	if (code == CLI_OK)
+		print(cli, &seen);
+	json_decref(seen.rows);
+	if (code != CLI_OK || (seen.leader[0] && seen.may_lose > 0))
+		return code;
+	cli_say("%s", seen.leader[0] ? "one more loss would stop the cluster" : "no leader, as far as this node sees: that takes a majority");
+	return CLI_PARTIAL;
+}
+
+static int change_run(struct cli *cli)
+{
+	const char *name = cli->args.plain[0];
+	int code = cli_connect_vnet(cli, NULL, "");
+	if (code != CLI_OK)
+		return code;
+	code = cli->command == &cluster_add_command ? hlk_cluster_add(cli->client, name, cli->args.plain[1]) :
+			hlk_cluster_remove(cli->client, name);
+	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "cluster %s %s", cli->command->verb, name);
+}
+
+/* The node that was asked first is asked again, for credentials may hold there alone, as on a unix socket. */
+static int transfer_run(struct cli *cli)
+{
+	struct seen seen = { 0 };
+	char heir[sizeof seen.leader];
+	int code = cli_connect_vnet(cli, NULL, "");
+	if (code != CLI_OK)
+		return code;
+	code = hlk_cluster_transfer(cli->client, cli->args.plain_count > 0 ? cli->args.plain[0] : NULL, heir, sizeof heir);
+	if (code != HLK_OK)
+		return cli_failed(cli, code, "cluster transfer");
+	hlk_close(cli->client, 0);
+	cli->client = NULL;
+	cli->connect.this_node = true;
+	for (int i = 0; (code = look(cli, &seen)) == CLI_OK && strcmp(seen.leader, heir) != 0 && i < TRANSFER_LOOKS; i++)
+		(void)hlk_run(cli->client, LOOK_MS);
+	if (code == CLI_OK)
+		print(cli, &seen);
+	json_decref(seen.rows);
+	if (code != CLI_OK || strcmp(seen.leader, heir) == 0)
+		return code;
+	cli_say("%s has not taken over", heir);
+	return CLI_PARTIAL;
+}
+
+const struct command cluster_show_command = {
+	"cluster", "show", "", 0, 0, "lists the nodes of the cluster: who leads, who is there, who is behind",
+	"Any node answers, also without a majority, and says what it sees. LAG counts entries of the log, DISK is what is free, CLOCK is\n"
+	"against the node that answers. Exit 3: there is no leader, or one more loss would stop the cluster.",
+	"hillock cluster show\tbefore a node is stopped\nhillock cluster show -o json\tfor a script", NULL, show_run,
+};
+
+const struct command cluster_add_command = {
+	"cluster", "add", "NAME URL", 2, 2, "lets a node join the cluster",
+	"URL is where other nodes dial it. Start it with an empty data directory, before or after this. It is a standby until it has\n"
+	"copied everything, and then gets its vote. A node whose disk was replaced needs no command.",
+	"hillock cluster add d tls://d.example:4335\ta fourth node", NULL, change_run,
+};
+
+const struct command cluster_rm_command = {
+	"cluster", "rm", "NAME", 1, 1, "takes a node out of the cluster",
+	"It stays out until it is added again. Refused for the leader, and where the rest would be no majority that is up.",
+	"hillock cluster rm c\tits machine goes", NULL, change_run,
+};
+
+const struct command cluster_transfer_command = {
+	"cluster", "transfer", "[NAME]", 0, 1, "makes another node the leader",
+	"Clients follow by themselves, and workers keep their work. A leader that is stopped with SIGTERM does the same.",
+	"hillock cluster transfer b\tto this node\nhillock cluster transfer\tto any that has everything", NULL, transfer_run,
+};

@@ -1,0 +1,219 @@
+/* tools/cmd/cluster_try.c: `hillock cluster try DIR`: three brokers on loopback, until Ctrl-C.
+ *
+ * 1. DIR has for each node NAME.conf, NAME.log, NAME.pid and its data in NAME/; `url`, written last, says that it is set up.
+ * 2. The brokers end with this process, however that ends. */
+#include "copy.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <sys/file.h>
+#include <sys/prctl.h>
+#include <sys/random.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum { NODES = 3, PORT_FIRST = 10000, PORT_TENS = 2000 /* below those that the system hands out */, LOOK_MS = 50, START_LOOKS = 1200 };
+
+struct trial {
+	const char *dir;
+	char url[128];
+	pid_t pids[NODES];
+	uint32_t missing;
+	char leader;
+	int stop;
+};
+
+struct path { char text[PATH_MAX + 16]; };
+
+static struct path path_of(const struct trial *t, int node, const char *end)
+{
+	struct path path;
+	(void)snprintf(path.text, sizeof path.text, "%.*s/%.*s%s", PATH_MAX, t->dir, node >= 0, &"abc"[MAX_OF(node, 0)], end);
+	return path;
+}
+
+PRINTF_LIKE(2, 3)
+static bool write_file(struct path path, const char *format, ...)
+{
+	va_list args;
+	int fd = open(path.text, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
+	if (fd < 0)
+		return copy_failed(path.text, "open");
+	va_start(args, format);
+	int len = vdprintf(fd, format, args);
+	va_end(args);
+	return (close(fd) == 0 && len > 0) || copy_failed(path.text, "write");
+}
+
+static bool is_free(unsigned port)
+{
+	const struct sockaddr_in at = { .sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+	int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	bool bound = fd >= 0 && bind(fd, (const struct sockaddr *)(const void *)&at, sizeof at) == 0;
+	if (fd >= 0)
+		(void)close(fd);
+	return bound;
+}
+
+/* The first of six in a row. Where none is free, the brokers say so. */
+static unsigned free_ports(unsigned from)
+{
+	unsigned first = 0;
+	for (unsigned ten = 0, good = 0; ten < PORT_TENS && good < 2 * NODES; ten++) {
+		first = PORT_FIRST + (from + ten) % PORT_TENS * 10 + 1;
+		for (good = 0; good < 2 * NODES && is_free(first + good);)
+			good++;
+	}
+	return first;
+}
+
+static bool set_up(const struct trial *t)
+{
+	struct { uint8_t key[32]; uint16_t ports; } drawn;
+	char key[2 * sizeof drawn.key + 1], real[PATH_MAX], quoted[2 * PATH_MAX], *to = quoted;
+	ENSURE(getrandom(&drawn, sizeof drawn, 0) == sizeof drawn);
+	hex_print(drawn.key, sizeof drawn.key, key);
+	if (!realpath(t->dir, real))
+		return copy_failed(t->dir, "look");
+	for (const char *from = real; *from; *to++ = *from++)
+		if (strchr("\"\\$", *from))
+			*to++ = '\\';
+	*to = '\0';
+	unsigned port = free_ports(drawn.ports);
+	bool good = write_file(path_of(t, -1, "key"), "%s\n", key);
+	for (int i = 0; i < NODES && good; i++)
+		good = write_file(path_of(t, i, ".conf"), "node = \"%c\"\ndata = \"%s/%c\"\nlisten = {\"tcp://127.0.0.1:%u\"}\ncluster_key = \"%s/key\"\n"
+				  "cluster = {\"a=tcp://127.0.0.1:%u\", \"b=tcp://127.0.0.1:%u\", \"c=tcp://127.0.0.1:%u\"}\n",
+				  'a' + i, quoted, 'a' + i, port + (unsigned)i, quoted, port + 3, port + 4, port + 5);
+	return good && write_file(path_of(t, -1, "url"), "tcp://127.0.0.1:%u,tcp://127.0.0.1:%u,tcp://127.0.0.1:%u\n", port, port + 1, port + 2);
+}
+
+static bool read_url(struct trial *t)
+{
+	FILE *file = fopen(path_of(t, -1, "url").text, "re");
+	bool good = file && fscanf(file, "%127s", t->url) == 1;
+	if (file)
+		(void)fclose(file);
+	return good;
+}
+
+static bool is_unused(const struct trial *t)
+{
+	static const char *const ends[] = { "", ".conf", ".log", ".pid" };
+	bool unused = access(path_of(t, -1, "key").text, F_OK) != 0;
+	for (size_t i = 0; i < NODES * COUNT_OF(ends); i++)
+		unused = unused && access(path_of(t, (int)(i % NODES), ends[i / NODES]).text, F_OK) != 0;
+	if (!unused)
+		cli_say("%s has files of other uses with the names that are needed: take a new directory", t->dir);
+	return unused;
+}
+
+static bool start(struct trial *t, int node)
+{
+	struct path conf = path_of(t, node, ".conf"), log = path_of(t, node, ".log");
+	char name[] = "hillockd", option[] = "--config";
+	pid_t parent = getpid();
+	t->pids[node] = fork();
+	if (t->pids[node] != 0)
+		return t->pids[node] > 0 ? write_file(path_of(t, node, ".pid"), "%d\n", (int)t->pids[node]) : copy_failed(name, "fork");
+	sigset_t none;
+	int fd = open(log.text, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600);
+	if (fd >= 0 && dup2(fd, STDOUT_FILENO) >= 0 && dup2(fd, STDERR_FILENO) >= 0 && setpgid(0, 0) == 0 && sigemptyset(&none) == 0 &&
+	    sigprocmask(SIG_SETMASK, &none, NULL) == 0 && prctl(PR_SET_PDEATHSIG, SIGTERM) == 0 && getppid() == parent)
+		cli_become_broker((char *const[]){ name, option, conf.text, NULL });
+	_exit(1);
+}
+
+/* A node that has ended since the last call, or -1. */
+static int ended(struct trial *t)
+{
+	for (int i = 0; i < NODES; i++) {
+		if (t->pids[i] <= 0 || waitpid(t->pids[i], NULL, WNOHANG) != t->pids[i])
+			continue;
+		t->pids[i] = 0;
+		return i;
+	}
+	return -1;
+}
+
+static bool goes_on(const struct trial *t) { return poll(&(struct pollfd){ .fd = t->stop, .events = POLLIN }, 1, LOOK_MS) <= 0; }
+
+static void count(const struct hlk_node_row *row, void *ctx)
+{
+	struct trial *t = ctx;
+	t->missing += strcmp(row->state, "up") != 0;
+	if (strcmp(row->role, "leader") == 0)
+		t->leader = row->name[0];
+}
+
+/* A leader that asks for credentials serves, too. */
+static bool is_ready(struct trial *t, bool whole)
+{
+	struct hlk *c;
+	int code = hlk_connect(t->url, 4 * LOOK_MS, &c, NULL);
+	t->missing = 0;
+	if (code != HLK_OK)
+		return code == HLK_PERMISSION;
+	code = hlk_cluster_show(c, NULL, count, t);
+	hlk_close(c, LOOK_MS);
+	return code == HLK_OK && (t->missing == 0 || !whole);
+}
+
+static int run(struct trial *t)
+{
+	for (int looks = 0; !is_ready(t, looks < START_LOOKS / 20); looks++) {
+		int node = ended(t);
+		if (node >= 0 || looks == START_LOOKS) {
+			cli_say("the cluster has not started: see %s", path_of(t, MAX_OF(node, 0), ".log").text);
+			return CLI_UNAVAILABLE;
+		}
+		if (!goes_on(t))
+			return CLI_OK;
+	}
+	(void)printf("Three nodes are running, until Ctrl-C. In another terminal:\n\n  export HILLOCK_URL=%s\n  hillock cluster show\n"
+		     "  hillock work demo.v1.Upper --exec 'tr a-z A-Z' &\n  kill -9 \"$(cat '%s/%c.pid')\"\n"
+		     "  hillock submit demo.v1.Upper --payload hello --wait\n\n",
+		     t->url, strchr(t->dir, '\'') ? "DIR" : t->dir, t->leader);
+	(void)fflush(stdout);
+	while (goes_on(t)) {
+		int node = ended(t);
+		if (node >= 0)
+			cli_say("%c has ended; this brings it back: hillockd --config %s", 'a' + node, path_of(t, node, ".conf").text);
+	}
+	return CLI_OK;
+}
+
+static int try_run(struct cli *cli)
+{
+	struct trial t = { .dir = cli->args.plain[0], .leader = 'a', .stop = cli_stop_fd() };
+	int dir = mkdir(t.dir, 0700) == 0 || errno == EEXIST ? open(t.dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+	if (dir < 0)
+		return cli_usage(cli, "%s: %m", t.dir);
+	bool good = flock(dir, LOCK_EX | LOCK_NB) == 0;
+	if (!good)
+		cli_say("%s: a cluster is running there already", t.dir);
+	good = good && (read_url(&t) || (is_unused(&t) && set_up(&t) && read_url(&t)));
+	for (int i = 0; i < NODES && good; i++)
+		good = start(&t, i);
+	int code = good ? run(&t) : CLI_REFUSED;
+	for (int i = 0; i < NODES; i++)
+		if (t.pids[i] > 0)
+			(void)kill(t.pids[i], SIGTERM), (void)kill(t.pids[i], SIGCONT);
+	while (wait(NULL) > 0)
+		;
+	for (int i = 0; i < NODES && good; i++)
+		(void)unlink(path_of(&t, i, ".pid").text);
+	(void)close(dir);
+	return code;
+}
+
+const struct command cluster_try_command = {
+	"cluster", "try", "DIR", 1, 1, "runs a cluster of three nodes on this machine, until Ctrl-C",
+	"The nodes are a, b and c, on loopback. DIR gets their data, and NAME.conf, NAME.log and NAME.pid of each; DIR/url has their URLs.\n"
+	"A second run with the same DIR goes on with its tasks.",
+	"hillock cluster try /tmp/trial\tprints what to try next", NULL, try_run,
+};

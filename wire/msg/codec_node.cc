@@ -1,0 +1,163 @@
+// wire/msg/codec_node.cc: frames between brokers, and the members in the answer to VERB_CLUSTER_SHOW. Invariants stand in codec.cc.
+#include "codec_impl.hh"
+#include "node_generated.h"
+
+extern "C" {
+#include "node.h"
+}
+
+template <size_t N> static void copy_text(const fb::String *from, char (&to)[N])
+{
+	const struct span text = text_of(from);
+	size_t len = MIN_OF(text.len, N - 1);
+	for (size_t i = 0; i < len; i++)
+		to[i] = text.data[i] >= ' ' && text.data[i] <= '~' ? static_cast<char>(text.data[i]) : '?';
+	to[len] = '\0';
+}
+
+static void copy_digest(const fb::Vector<uint8_t> *from, uint8_t to[SHA256_BYTES])
+{
+	struct reader r = { bytes_of(from), false };
+	read_into(&r, to, SHA256_BYTES);
+}
+
+static enum err read(const hw::NodeGreeting *m, struct node_greeting *out, char *)
+{
+	out->version_min = m->version_min();
+	out->version_max = m->version_max();
+	out->bulk = m->bulk();
+	out->election_ms = m->election_ms();
+	copy_digest(m->secret(), out->secret);
+	copy_text(m->text(), out->text);
+	return ERR_OK;
+}
+
+static enum err read(const hw::NodeState *m, struct node_state *out, char *)
+{
+	out->id = m->id();
+	out->store = m->store();
+	out->incarnation = m->incarnation();
+	out->term = m->term();
+	out->index = m->index();
+	out->lag = m->lag();
+	out->disk_free = m->disk_free();
+	out->wall_ms = m->wall_ms();
+	out->blobs_decided = m->blobs_decided();
+	out->checkpoint = m->checkpoint();
+	out->sum = m->sum();
+	out->flags = m->flags();
+	out->format = m->format();
+	copy_text(m->release(), out->release);
+	copy_text(m->urls(), out->urls);
+	return ERR_OK;
+}
+
+static enum err read(const hw::NodeRaft *m, struct node_raft *out, char *)
+{
+	*out = { m->kind(), m->yes(), m->from(), m->to(), m->term(), m->place_index(), m->place_term(), m->commit(), m->round(), m->sent_ms() };
+	return ERR_OK;
+}
+
+static enum err read(const hw::NodeFile *m, struct node_file *out, char *)
+{
+	*out = { m->ticket(), m->number(), m->offset(), m->size(), m->kind(), {}, m->code() };
+	copy_digest(m->digest(), out->digest);
+	return ERR_OK;
+}
+
+extern "C" enum err node_decode(struct span in, size_t max, struct node_msg *out, size_t *size, char text[128])
+{
+	struct frame f = {};
+	size_t used = 0;
+	enum err e = frame_decode(in, max, &f, &used, size, text);
+	if (e != ERR_OK)
+		return e;
+	*size = used + align_up(f.correlation, 8);
+	if (*size > max)
+		return msg_refuse(text, ERR_TOO_BIG, "a message of %zu bytes is over the limit of %zu", *size, max);
+	if (*size > in.len)
+		return ERR_AGAIN;
+	out->kind = f.kind;
+	out->bytes = span_sub(in, used, f.correlation);
+	if (f.kind < NODE_HELLO)
+		return msg_refuse(text, ERR_UNKNOWN_KIND, "%s is a frame between clients and brokers: one of the two ports is wrong",
+				  frame_kind_name(f.kind));
+	if (f.kind <= NODE_REFUSAL)
+		return verify_and_read<hw::NodeGreeting>(f.meta, "NodeGreeting", &out->greeting, text, read);
+	if (f.kind == NODE_STATE)
+		return verify_and_read<hw::NodeState>(f.meta, "NodeState", &out->state, text, read);
+	if (f.kind == NODE_RAFT)
+		return verify_and_read<hw::NodeRaft>(f.meta, "NodeRaft", &out->raft, text, read);
+	return f.kind <= NODE_TAKEN ? verify_and_read<hw::NodeFile>(f.meta, "NodeFile", &out->file, text, read) : ERR_OK;
+}
+
+static void write(builder &b, const struct node_greeting *m)
+{
+	auto text = put_text(b, span_str(m->text));
+	auto secret = b.CreateVector(m->secret, sizeof m->secret);
+	b.Finish(hw::CreateNodeGreeting(b, m->version_min, m->version_max, text, secret, m->bulk, m->election_ms));
+}
+
+static void write(builder &b, const struct node_state *m)
+{
+	auto release = put_text(b, span_str(m->release));
+	auto urls = put_text(b, span_str(m->urls));
+	b.Finish(hw::CreateNodeState(b, m->id, m->store, m->incarnation, m->term, m->index, m->lag, m->disk_free, m->wall_ms, m->blobs_decided,
+				     m->flags, m->format, release, urls, m->checkpoint, m->sum));
+}
+
+static void write(builder &b, const struct node_raft *m)
+{
+	b.Finish(hw::CreateNodeRaft(b, m->kind, m->yes, m->from, m->to, m->term, m->place_index, m->place_term, m->commit, m->round, m->sent_ms));
+}
+
+static void write(builder &b, const struct node_file *m)
+{
+	auto digest = b.CreateVector(m->digest, sizeof m->digest);
+	b.Finish(hw::CreateNodeFile(b, m->ticket, m->kind, m->number, digest, m->offset, m->size, m->code));
+}
+
+extern "C" void node_encode(struct buf *out, const struct node_msg *m)
+{
+	const uint64_t zeros = 0;
+	heap memory;
+	builder b(256, &memory);
+	if (m->kind <= NODE_REFUSAL)
+		write(b, &m->greeting);
+	else if (m->kind == NODE_STATE)
+		write(b, &m->state);
+	else if (m->kind == NODE_RAFT)
+		write(b, &m->raft);
+	else
+		write(b, &m->file);
+	size_t begin = frame_begin(out, m->kind, static_cast<uint32_t>(m->bytes.len));
+	buf_append(out, b.GetBufferPointer(), b.GetSize());
+	frame_meta_done(out, begin);
+	frame_end(out, begin);
+	buf_append(out, m->bytes.data, m->bytes.len);
+	buf_append(out, &zeros, align_up(m->bytes.len, 8) - m->bytes.len);
+}
+
+// ---------------------------------------------------------------- for clients
+
+static enum err read(const hw::MemberInfo *m, struct member_info *out, char *)
+{
+	*out = { text_of(m->name()), text_of(m->role()), text_of(m->state()), text_of(m->url()), text_of(m->address()), text_of(m->release()),
+		 m->lag(), m->disk_free(), m->clock_ms() };
+	return ERR_OK;
+}
+
+extern "C" enum err member_info_decode(struct span bytes, struct member_info *out, char text[128])
+{
+	return verify_and_read<hw::MemberInfo>(bytes, "MemberInfo", out, text, read);
+}
+
+extern "C" void member_info_encode(struct buf *out, const struct member_info *m)
+{
+	heap memory;
+	builder b(256, &memory);
+	const text_at texts[] = { put_name(b, m->name), put_name(b, m->role), put_name(b, m->state), put_name(b, m->url), put_name(b, m->address),
+				  put_name(b, m->release) };
+	b.Finish(hw::CreateMemberInfo(b, texts[0], texts[1], texts[2], texts[3], texts[4], texts[5], m->lag, m->disk_free, m->clock_ms));
+	buf_append(out, b.GetBufferPointer(), b.GetSize());
+}

@@ -1,0 +1,53 @@
+/* wire/msg/node.h: frames between the brokers of a cluster, as wire/schema/node.fbs explains them.
+ *
+ * A batch is larger than a frame may be. So bytes follow their frame, padded to 8, and the header's `correlation` counts them. */
+#pragma once
+
+#include "frame.h"
+#include "wire/base/sha256.h"
+
+enum { NODE_VERSION = 1, NODE_URLS = 1024, NODE_RELEASE = 64, NODE_TEXT = 200 };
+enum node_frame { NODE_HELLO = 160, NODE_PROOF, NODE_REFUSAL, NODE_STATE, NODE_RAFT, NODE_GET, NODE_DATA, NODE_TAKE, NODE_TAKEN };
+
+enum node_flag {
+	NODE_HAS_LOG = 1,
+	NODE_LEADS = 2,
+	NODE_SERVES = 4,
+	NODE_WHOLE = 8,         /* it has every blob and segment, and no doubt */
+	NODE_PULLS = 16,        /* a snapshot */
+	NODE_SHORT = 32,        /* of room on its disk */
+	NODE_STUCK = 64,        /* no room for the next entry */
+	NODE_NAMES_YOU = 128,   /* among its members is the receiver's name */
+	NODE_COUNTS_YOU = 256,  /* and number */
+};
+
+/* Texts are cut to size, and what is not printable in them is '?'. */
+struct node_greeting {
+	uint16_t version_min, version_max;
+	bool bulk;
+	uint32_t election_ms;
+	uint8_t secret[SHA256_BYTES];
+	char text[NODE_TEXT];
+};
+struct node_state {
+	uint64_t id, store, incarnation, term, index, lag, disk_free, wall_ms, blobs_decided, checkpoint;
+	uint32_t flags, format, sum;
+	char release[NODE_RELEASE], urls[NODE_URLS];
+};
+struct node_raft { uint8_t kind; bool yes; uint64_t from, to, term, place_index, place_term, commit, round, sent_ms; };
+struct node_file { uint64_t ticket, number, offset, size; uint8_t kind, digest[SHA256_BYTES]; uint16_t code; };
+
+struct node_msg {
+	uint16_t kind; /* enum node_frame; a later version may have more */
+	struct span bytes;
+	union {
+		struct node_greeting greeting;
+		struct node_state state;
+		struct node_raft raft;
+		struct node_file file;
+	};
+};
+
+void node_encode(struct buf *out, const struct node_msg *m);
+/* One message of at most `max` bytes from the start of `in`, which is 8-aligned. *size: what it takes; with ERR_AGAIN, at least. */
+enum err node_decode(struct span in, size_t max, struct node_msg *out, size_t *size, char text[128]) MUST_CHECK;
