@@ -260,7 +260,7 @@ void segments_wrote(struct segments *s, uint64_t len)
 
 static bool zeros_pay(const struct segments *s)
 {
-	return s->batch_mean <= s->config->segment_bytes / SEGMENT_ZERO_BATCHES;
+	return s->batch_mean <= s->config->segment_bytes / SEGMENT_ZERO_BATCHES && s->batch_mean <= SEGMENT_ZERO_MEAN;
 }
 
 void segments_zero_later(struct segments *s)

@@ -11,7 +11,8 @@
 
 enum { SEGMENT_NAME_MAX = 24, SEGMENT_READERS_MAX = 64, SEGMENT_ZERO_BYTES = 1 << 20,
        SEGMENT_ZERO_GAP = 64 << 10,
-       SEGMENT_ZERO_BATCHES = 64, /* no zeros where, on average, fewer batches fill a segment: of 64 MiB, larger ones than 1 MiB */
+       SEGMENT_ZERO_BATCHES = 64, /* no zeros where, on average, fewer batches fill a segment */
+       SEGMENT_ZERO_MEAN = 128 << 10, /* nor where they are larger: the bytes cost more then than the journal does */
        SEGMENT_ZERO_WEIGHT = 8 }; /* a batch counts one part in so many in that average */
 
 /* How far its deletion is (discard.c). KEPT: for other members. GONE: the files are; the entry goes when the last read is back. */
