@@ -146,7 +146,7 @@ static bool notes_append(struct log *log, const struct rec_lease_note *notes, ui
 	return true;
 }
 
-static uint32_t notes_room(const struct log *log)
+static uint32_t notes_room(struct log *log)
 {
 	size_t room = log_append_room(log), fixed = sizeof(struct rec_lease) + 2 * (size_t)LOG_RECORD_HEADER;
 	return room <= fixed ? 0 : (uint32_t)MIN_OF((room - fixed) / sizeof(struct rec_lease_note), (size_t)NOTES_MAX);
@@ -192,7 +192,7 @@ void tasks_hand_over(struct tasks *t, struct log *log, uint64_t now_ms)
 
 /* ---- tasks that are handed out once ---- */
 
-bool tasks_commit_room(const struct log *log, uint32_t count)
+bool tasks_commit_room(struct log *log, uint32_t count)
 {
 	return notes_room(log) >= count;
 }

@@ -309,7 +309,7 @@ void tasks_lease(struct tasks *t, uint32_t queue, uint32_t count, struct holder 
 
 /* Right behind tasks_lease, for tasks that are never handed out again: their leases go to the log, and the tasks may leave when `committed`
  * has been called for them. False: no room in the log; ask tasks_commit_room before. */
-bool tasks_commit_room(const struct log *log, uint32_t count);
+bool tasks_commit_room(struct log *log, uint32_t count);
 void tasks_commit_leases(struct tasks *t, struct log *log, uint64_t first_task, uint32_t count);
 /* The task leaves now: it is lost if this holder is. False: the lease is over. */
 bool tasks_commit_leave(struct tasks *t, uint64_t task, uint32_t attempt, const struct holder *holder);

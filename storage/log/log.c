@@ -113,18 +113,28 @@ void *log_append_summed(struct log *log, uint16_t kind, size_t size, uint32_t ta
 	return body;
 }
 
-size_t log_append_room(const struct log *log)
+/* No next segment is allocated. Only what is counts: another program may take what is free, or what the reserve gives back. */
+static uint64_t scarce_room(struct log *log)
+{
+	int res = segments_prepare(&log->segments);
+
+	if (res == -ENOSPC && space_left(log) < 2 * (uint64_t)DISK_BLOCK && (!log->member || log->member->led))
+		res = rotate_into_reserve(log);
+	if (res < 0 && res != -ENOSPC)
+		log_fail(log, "start a segment", res);
+	uint64_t left = space_left(log);
+	return res == 0 ? log->body_max : left < DISK_BLOCK ? 0 : MIN_OF((uint64_t)log->body_max, left - BATCH_HEADER);
+}
+
+size_t log_append_room(struct log *log)
 {
 	const struct open_batch *pending = &log->pending;
-	const struct segments *s = &log->segments;
 	uint64_t room = log->body_max;
 
 	if (pending->data)
 		room = pending->body_max - pending->body_len;
-	else if (s->next == NEXT_NONE && s->full && log->reserve_bytes < log->config.segment_bytes) {
-		uint64_t left = space_left(log);
-		room = left < DISK_BLOCK ? 0 : MIN_OF(room, left - BATCH_HEADER);
-	}
+	else if (log->segments.next == NEXT_NONE && space_left(log) < log->batch_max)
+		room = scarce_room(log);
 	return room < LOG_RECORD_HEADER ? 0 : (size_t)MIN_OF((room - LOG_RECORD_HEADER) / 8 * 8,
 							      (uint64_t)log->config.batch_bytes);
 }

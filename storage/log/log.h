@@ -122,8 +122,8 @@ enum { LOG_SUMMED_MIN = 16 << 10 }; /* from so many bytes on it is cheaper to jo
 void *log_append_summed(struct log *log, uint16_t kind, size_t size, uint32_t tail, uint32_t tail_crc, uint64_t *addr_out) MUST_CHECK;
 /* The checksum of the last `tail` bytes of a record that was fetched or is being applied, without a look at them. */
 uint32_t log_tail_crc(const struct log_record *record, uint32_t tail);
-/* Bytes that log_append can still take in this batch. */
-size_t log_append_room(const struct log *log);
+/* Bytes that log_append is sure to take in this batch. */
+size_t log_append_room(struct log *log);
 
 /* Starts the write of the pending batch if there is one and no write is in flight. `now_ms` stamps the entry. */
 void log_flush(struct log *log, uint64_t now_ms);
@@ -140,8 +140,9 @@ uint64_t log_write_ns(const struct log *log);
 bool log_busy(const struct log *log);
 
 /* The record at `addr`, checksum verified. ERR_OK: *out borrows memory that stays until the next log_drive.
- * ERR_AGAIN: being read from disk; `fetched` will be called. ERR_RESOURCE_EXHAUSTED: too many reads under way, try after the
- * next `fetched`. ERR_IO: a call has failed, and the next may not. ERR_DAMAGED, ERR_NOT_FOUND (deleted segment). */
+ * ERR_AGAIN: being read from disk; `fetched` will be called. ERR_RESOURCE_EXHAUSTED: too many reads under way, or it is being fetched from
+ * another member; try after the next `fetched`. ERR_IO: a call has failed, and the next may not. ERR_DAMAGED,
+ * ERR_NOT_FOUND (deleted segment). */
 enum err log_fetch(struct log *log, uint64_t addr, struct log_record *out) MUST_CHECK;
 
 enum log_room {

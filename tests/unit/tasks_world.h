@@ -85,7 +85,7 @@ void *log_append_summed(struct log *log, uint16_t kind, size_t size, uint32_t ta
 	return log_append(log, kind, size, addr_out);
 }
 
-size_t log_append_room(const struct log *log)
+size_t log_append_room(struct log *log)
 {
 	const struct world *w = (const struct world *)(const void *)log;
 	return w->full ? 0 : (1 << 20) - MIN_OF(w->count - w->applied, 1u << 19);

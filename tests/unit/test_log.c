@@ -597,6 +597,20 @@ static void test_a_full_disk_leaves_room_for_settling_and_comes_back(void **stat
 	assert_int_equal(w->m.count, count + 10);
 }
 
+/* Another program takes what the reserve gives back. */
+static void test_room_that_was_promised_is_there(void **state)
+{
+	struct world *w = *state;
+
+	open_log(w);
+	put_all(w, 10, 1000);
+	sim_disk_limit(w->sim, 0, 1);
+	for (int i = 0; log_append_room(w->m.log) > 0; i++) {
+		assert_true(i < 10000 && (log_append_room(w->m.log) < 100 || model_settle(&w->m, 0)));
+		model_turn(&w->m, 20000000);
+	}
+}
+
 static void test_short_transfers_are_continued(void **state)
 {
 	struct world *w = *state;
@@ -693,6 +707,7 @@ int main(void)
 		TEST(test_a_segment_is_sealed_after_the_zeros_on_their_way_to_it),
 		TEST(test_items_go_on_into_the_next_segment_while_zeros_are_on_their_way_to_the_one_before),
 		TEST(test_a_full_disk_leaves_room_for_settling_and_comes_back),
+		TEST(test_room_that_was_promised_is_there),
 		TEST(test_short_transfers_are_continued),
 		TEST(test_an_idle_log_marks_its_last_batch_as_safe),
 		TEST(test_apply_may_append_and_fetch),
