@@ -202,7 +202,7 @@ static void pulled(struct node *n, const struct pull_order *order, enum err e)
 		b->damaged = false;
 	if (b ? e != ERR_OK && order->from : j->ended || !j->asker)
 		chain_append(&n->copies.urgent, &j->node);
-	else if (b && e != ERR_OK && e != ERR_NOT_FOUND)
+	else if (e == ERR_IO || (b && e != ERR_OK && e != ERR_NOT_FOUND)) /* the first may have left a name that is not durable */
 		rest(n, j);
 	else
 		job_free(&n->copies, j);

@@ -459,5 +459,5 @@ enum err log_fetch(struct log *log, uint64_t addr, struct log_record *out)
 	if (!segment || segment->ending != END_NOT || log_addr_offset(addr) + LOG_RECORD_HEADER > segment->bytes)
 		return ERR_NOT_FOUND;
 	enum err e = segment->hurt == HURT_COPIED ? ERR_IO : fetch_from_chunks(log, segment, addr, out);
-	return (e == ERR_DAMAGED || e == ERR_IO) && log->member && member_hurt(log, segment) ? ERR_IO : e;
+	return (e == ERR_DAMAGED || e == ERR_IO) && log->member && member_hurt(log, segment) ? ERR_RESOURCE_EXHAUSTED : e;
 }

@@ -29,6 +29,7 @@ struct member {
 	uint64_t led;              /* the term in which it has; 0: it has not */
 	uint64_t heard_commit, members_index;
 	bool over, mute;
+	bool readers;              /* may wait for a segment that is hurt */
 	uint64_t stuck_ms;         /* no entries until then */
 	struct batch_head head;    /* of the entry that is being received */
 	const uint8_t *batch;

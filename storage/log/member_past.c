@@ -83,6 +83,7 @@ bool member_hurt(struct log *log, struct segment *segment)
 		log_note(log, "segment %08x cannot be read: it is fetched from another member", segment->number);
 		segment->hurt = HURT_WAITS;
 	}
+	m->readers = true;
 	m->over = m->over || segment->number >= m->replayed_from; /* a start finds where, and cuts there */
 	return true;
 }
@@ -111,6 +112,10 @@ static void look_at_hurt(struct log *log)
 			take_copy(log, s);
 		if (s->ending == END_NOT && s->hurt == HURT_WAITS)
 			log->member->hurt = s->number;
+	}
+	if (log->member->readers) {
+		log->member->readers = false;
+		log->config.fetched(log->config.ctx, 0);
 	}
 }
 

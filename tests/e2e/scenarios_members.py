@@ -106,6 +106,21 @@ def who_was_away_or_damaged_gets_what_it_lacks(scratch: pathlib.Path) -> None:
     equal(cluster.said("c").count("is whole again"), 2, "segments")
 
 
+def a_damaged_result_is_waited_for(scratch: pathlib.Path) -> None:
+    cluster = Cluster(scratch).start()
+    cluster.run("submit", "t.Upper", "-p", "a fine result")
+    cluster.run("work", "t.Upper", "--exec", "tr a-z A-Z", "--count", 1)
+    cluster.lead("a")
+    cluster.run("checkpoint")
+    cluster.says("a", "checkpoint at entry")
+    cluster.end("a")
+    for path in scratch.glob("a/seg-*.log"):
+        path.write_bytes(path.read_bytes().replace(b"A FINE RESULT", b"A FOUL RESULT"))
+    cluster.start("a").lead("a")
+    contains(cluster.run("task", "wait", 1), "A FINE RESULT")
+    contains(cluster.said("a"), "is whole again")
+
+
 def a_node_whose_state_is_not_that_of_the_others_stops(scratch: pathlib.Path) -> None:
     cluster, path = Cluster(scratch).start(), scratch / "c/checkpoint"
     cluster.run("queue", "create", "t.Right")
@@ -233,4 +248,4 @@ def a_full_disk_stops_its_node_alone(scratch: pathlib.Path) -> None:
 main([a_store_is_made_only_when_all_are_there_and_empty, one_node_becomes_three_then_five_then_three_others,
       who_was_away_or_damaged_gets_what_it_lacks, the_last_node_goes_on_and_old_ones_stay_out, a_copy_never_passes_for_a_member,
       wrong_settings_and_strangers_are_refused_in_words, links_have_tls_and_principals_hold_on_every_node,
-      a_full_disk_stops_its_node_alone, a_node_whose_state_is_not_that_of_the_others_stops])
+      a_full_disk_stops_its_node_alone, a_node_whose_state_is_not_that_of_the_others_stops, a_damaged_result_is_waited_for])
