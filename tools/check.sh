@@ -149,11 +149,11 @@ fuzz() {
 	[ "$bad" = 0 ] && [ "$good" -gt 0 ]
 }
 
-# Each seed is a test; the program prints how to repeat one.
+# simulate STAGE SEEDS OPTION...: each seed is a test; the program prints how to repeat one.
 simulate() {
 	local status=0
-	build/release/tests/sim_broker --seeds "1..$seeds" --twice 20 --jobs "$((jobs < 8 ? 2 * jobs : jobs))" --ms 600 || status=$?
-	sed -n 's/^\([0-9]*\) passed, \([0-9]*\) failed$/\1 \2/p' "$logs/simulation.log" | tail -n 1 >"$logs/simulation.count"
+	build/release/tests/sim_broker --seeds "1..$2" --jobs "$((jobs < 8 ? 2 * jobs : jobs))" "${@:3}" || status=$?
+	sed -n 's/^\([0-9]*\) passed, \([0-9]*\) failed$/\1 \2/p' "$logs/$1.log" | tail -n 1 >"$logs/$1.count"
 	return "$status"
 }
 
@@ -188,7 +188,9 @@ fi
 fresh=()
 [ -z "$all" ] || fresh=(bookworm trixie)
 stage fresh-machine tests/fresh/run.sh "${fresh[@]}"
-stage simulation simulate
+stage simulation simulate simulation "$seeds" --twice 20 --ms 600
+stage simulation-3 simulate simulation-3 $(((seeds + 1) / 2)) --nodes 3 --ms 2000
+stage simulation-5 simulate simulation-5 $(((seeds + 5) / 6)) --nodes 5 --ms 2000
 stage planted-bugs planted
 [ -z "$all" ] || stage grown-structs tests/compat/grown.sh
 stage kill-9 tests/e2e/in_tempdir.sh build/release/tests/kill9 build/release/hillockd @DIR@ --runs "$kills"

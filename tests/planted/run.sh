@@ -1,6 +1,7 @@
 #!/bin/sh
 # tests/planted/run.sh: proves that the tests can fail. Each *.patch here plants one known bug; its header names the program that
 # must catch it ("Caught-by: PROGRAM ARGS"). The patch is applied to a copy of the tree, built, and the program must fail.
+# PROGRAM is a target of the build, or a script in tests/e2e.
 #
 #	tests/planted/run.sh BUILD_DIR [NAME ...]
 set -eu
@@ -42,11 +43,14 @@ for patch in "$here"/*.patch; do
 		continue
 	fi
 	start=$(date +%s)
-	if ! ninja -C "$build" "$program" >"$work/$name.build.log" 2>&1; then
+	case $program in *.py) targets='hillockd hillock' ;; *) targets=$program ;; esac
+	# shellcheck disable=SC2086
+	if ! ninja -C "$build" $targets >"$work/$name.build.log" 2>&1; then
 		echo "planted $name: does not build (see $work/$name.build.log)"
 		failed=$((failed + 1))
 	else
 		binary=$(find "$build" -type f -name "$program" -perm -u+x | head -n 1)
+		case $program in *.py) binary=python3 arguments="src/tests/e2e/$program src/build/release $arguments" ;; esac
 		# shellcheck disable=SC2086
 		if (cd "$work" && timeout 200 "$binary" $arguments) >"$work/$name.log" 2>&1; then
 			echo "planted $name: NOT caught by $caught_by"

@@ -86,6 +86,8 @@ static enum err open_shard(void *ctx, const struct shard_cluster *cluster, bool 
 	enum err e = shard_open(&config, &m->shard, text);
 	if (e == ERR_DAMAGED && !is_frail(m->cluster, m->number))
 		scene_violate(m->cluster->scene, "C8: %s has lost its store: %s", m->name, text);
+	if (e == ERR_OK)
+		check_start(m);
 	*out = m->shard;
 	return e;
 }

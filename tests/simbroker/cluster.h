@@ -22,6 +22,7 @@ struct machine {
 
 	/* cluster_check.c */
 	uint64_t id, term, voted_for, checked, durable;
+	uint32_t unsealed;
 };
 
 struct cluster {
@@ -54,6 +55,7 @@ void chaos_before_start(struct machine *m);
 void chaos_heal(struct cluster *x);
 static inline bool is_frail(const struct cluster *x, int node) { return (node - x->frail + x->count) % x->count < x->count / 2; }
 
+void check_start(struct machine *m);
 void check_turn(struct machine *m);
 bool check_whole(const struct cluster *x); /* all run, vote and have everything */
 void check_disks(struct cluster *x);

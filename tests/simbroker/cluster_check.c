@@ -29,7 +29,7 @@ static void check_promises(struct machine *m, const struct log *log)
 	m->voted_for = vote->voted_for;
 	if (log->member->led && !is_same(&x->leaders, log->member->led, (uint64_t)m->number))
 		scene_violate(x->scene, "K2: term %llu has two leaders", (unsigned long long)log->member->led);
-	for (const struct machine *other = x->machines; other < x->machines + x->count && !m->shard->idle && !log_standing(log).over; other++)
+	for (const struct machine *other = x->machines; other < x->machines + x->count && !m->shard->idle; other++)
 		if (other != m && other->serves && other->shard->epoch > m->shard->epoch && m->shard->clock.now_ns > other->serves_ns)
 			scene_violate(x->scene, "K7: %s serves, and %s has taken over", m->name, other->name);
 }
@@ -86,12 +86,39 @@ static void check_majority(struct machine *m, const struct log *log)
 			scene_violate(x->scene, "K4: blob %llx is stored, and no majority has it", (unsigned long long)blobs[i]->number);
 }
 
+void check_start(struct machine *m)
+{
+	const struct log *log = m->shard->log;
+	struct scene *sc = m->cluster->scene;
+	struct buf bytes = { NULL, 0, 0 };
+	struct batch_head head;
+	char name[SEGMENT_NAME_MAX];
+	if (m->id == log->identity.member && MAX_OF(log->index, log->member->vote.doubt.index) < m->checked)
+		scene_violate(sc, "K4: %s has lost entry %llu, and has no doubt", m->name, (unsigned long long)m->checked);
+	segment_name(name, log->segments.active, "log");
+	if (sim_peek_platter(sc->world, m->number, name, &bytes) == 0 && bytes.len > log->segments.end &&
+	    batch_decode(span_sub(buf_span(&bytes), log->segments.end, bytes.len - log->segments.end), &head) && !sc->disk_fails)
+		scene_violate(sc, "K1: %s has dropped entry %llu, and the next start would find it", m->name, (unsigned long long)head.index);
+	buf_free(&bytes);
+	m->unsealed = log->applied_segment;
+}
+
+static void check_seal(struct machine *m, struct log *log)
+{
+	const struct batch_head *next = log->apply_next < log->cache.next ? &cache_at(log, log->apply_next)->head : NULL;
+	if (m->unsealed != log->applied_segment && next && next->segment == log->applied_segment && next->offset == 0 &&
+	    next->index > raft_node_commit(log->raft))
+		scene_violate(m->cluster->scene, "K1: %s has sealed segment %u, in which another leader may go on", m->name, m->unsealed);
+	m->unsealed = log->applied_segment;
+}
+
 void check_turn(struct machine *m)
 {
 	struct log *log = m->shard ? m->shard->log : NULL;
 	if (!log)
 		return;
 	check_promises(m, log);
+	check_seal(m, log);
 	m->durable = MAX_OF(m->durable, log->index - (log->cache.next - log->write_next));
 	if (m->checked == log->applied_index)
 		return;
