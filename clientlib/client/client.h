@@ -247,6 +247,7 @@ struct worker {
 	struct entry **entries;          /* by id */
 	uint32_t entry_count, last_entry;
 	bool serve_dirty, credit_dirty, held_due; /* held_due: the next SERVE says what we hold */
+	bool returning;                           /* reports wait for that, and for report_up */
 	bool any_gone, draining;
 	struct entry *running;           /* that of hlk_worker_run */
 	uint32_t serve_correlation;      /* of the last one, until it is answered */

@@ -56,7 +56,7 @@ void report_flush(struct hlk *c)
 	struct report_frame *f = w->item_kept ? keep_frame(w) : NULL;
 	w->item_count = w->item_kept = 0;
 	w->payload.len = 0;
-	if (net_ready(c)) {
+	if (net_ready(c) && !w->returning) {
 		producer_children(c);
 		net_queue(c, buf_span(&bytes));
 	}

@@ -381,10 +381,12 @@ static void say_begun(struct hlk_task *task, bool resumed)
 void worker_up(struct hlk *c, bool resumed, bool keeps)
 {
 	struct worker *w = &c->worker;
+	w->returning = true;
 	if (!resumed && !(keeps && held_count(w) <= LIMIT_SERVE_HELD))
 		lose_all(c, false); /* but for tasks that are handed out once: every broker keeps those */
 	w->held_due = (resumed && w->last_entry > 0) || held_count(w) > 0;
 	entries_up(c, resumed);
+	w->returning = false;
 	report_up(c);
 	for (struct hlk_task *t = w->live; t; t = t->next)
 		if (t->started && !t->lost)

@@ -127,6 +127,7 @@ def nothing_is_lost_and_nothing_done_twice(scratch: pathlib.Path) -> None:
         x.cluster.end("abc", signal.SIGTERM)
     except AssertionError:
         print(*(f"---- {name}\n{x.cluster.said(name)[-3000:]}" for name in "abc"))
+        print(*(x.cluster.call(words.split()).stdout for words in ("queue show t.Ledger", "dlq ls")))
         raise
     finally:
         x.ledger.kill()

@@ -13,11 +13,11 @@
 #include "wire/base/base.h"
 
 enum {
-	SERIALS_MAX = 1 << 26, WORDS = 16, TICK_MS = 10, EACH_TICK = 20, LONG_EVERY = 200, LONG_MS = 4000, SAFE_MS = 1500, STALL_MS = 100,
-	CREDIT = 4096, DRAIN_MS = 90000,
+	SERIALS_MAX = 1 << 26, WORDS = 16, TICK_MS = 10, EACH_TICK = 20, LONG_EVERY = 100, LONG_MS = 4000, SAFE_MS = 1500, STALL_MS = 100,
+	CREDIT = 4096, DRAIN_MS = 30000,
 };
 
-struct fate { uint32_t task; bool confirmed, settled, safe; };
+struct fate { uint32_t task; uint8_t runs, answers, code; bool confirmed, settled, safe; };
 struct held { struct hlk_task *task; uint64_t serial, since_ms; };
 
 static struct {
@@ -38,8 +38,10 @@ static uint64_t now_ms(void)
 
 static void expect(bool good, const char *what, uint64_t serial)
 {
+	const struct fate *fate = &run.fates[serial];
 	if (!good && run.violations++ < 10)
-		(void)fprintf(stderr, "VIOLATION: %s (serial %llu)\n", what, (unsigned long long)serial);
+		(void)fprintf(stderr, "VIOLATION: %s (serial %llu, task %u: %u runs, %u answers, the last %s)\n", what, (unsigned long long)serial,
+			      fate->task, fate->runs, fate->answers, hlk_error_name(fate->code));
 }
 
 static void payload_of(uint64_t serial, uint64_t out[WORDS])
@@ -86,6 +88,7 @@ static void on_task(struct hlk *c, struct hlk_task *task, void *ctx)
 	is_task(serial, info->id);
 	expect(!run.fates[serial].settled, "handed out after it was settled", serial);
 	expect(!run.fates[serial].safe, "long work runs again", serial);
+	run.fates[serial].runs++;
 	if (serial % LONG_EVERY == 0 && run.held_count < CREDIT)
 		run.held[run.held_count++] = (struct held){ task, serial, now_ms() };
 	else
@@ -96,6 +99,8 @@ static void on_settled(struct hlk *c, uint64_t task, uint32_t attempt, int code,
 {
 	struct fate *fate = &run.fates[run.serial_of[task]];
 	(void)c, (void)attempt, (void)ctx;
+	fate->answers++;
+	fate->code = (uint8_t)code;
 	if (code != HLK_OK)
 		return;
 	expect(!fate->settled, "settled twice", run.serial_of[task]);

@@ -1,7 +1,8 @@
 /* The client library against the broker of client_world.h: connections, submissions, work and results as they should go. */
+#include "clientlib/client/client.h"
+
 #include "client_world.h"
 
-#include "clientlib/client/client.h"
 #include "wire/msg/later.h"
 
 static void test_equal_submissions_travel_together_and_one_run_confirms_them(void **state)
@@ -141,6 +142,34 @@ static void test_where_the_broker_keeps_leases_only_those_are_lost_that_it_names
 		for (uint32_t i = 0; i < b->msg.report.count; i++)
 			said = said || (b->msg.report.items[i].verb == REPORT_COMPLETE && b->msg.report.items[i].ref.task == 13);
 	}
+	hlk_close(c, 0);
+	broker_free(b);
+}
+
+/* In front of SERVE it would be refused, and its second copy taken. */
+static void test_a_report_that_meets_the_welcome_goes_once_behind_what_is_held(void **state)
+{
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct log log = { .confirms = 0 };
+	const struct msg again = { .kind = FRAME_WELCOME, .welcome = { .version = 1, .features = FEATURE_KEEPS, .heartbeat_ms = 60000 } };
+	(void)state;
+	serve(c, 4, false, &log);
+	welcome_with(b, c, false, 60000, FEATURE_KEEPS);
+	hear(b, c, FRAME_SERVE);
+	deliver(b, 1, 11, "a");
+	UNTIL(c, log.tasks == 1);
+	broker_cut(b);
+	hear(b, c, FRAME_HELLO);
+	say(b, &again, 0, NULL);
+	assert_int_equal(poll(&(struct pollfd){ .fd = c->link.fd, .events = POLLIN }, 1, 30000), 1);
+	assert_int_equal(hlk_complete(log.kept[0], "A", 1), HLK_OK);
+	assert_int_equal(hlk_process(c), HLK_OK);
+	UNTIL(c, next_frame(b));
+	assert_int_equal(b->msg.kind, FRAME_SERVE);
+	assert_int_equal(b->msg.serve.held_count, 1);
+	hear(b, c, FRAME_REPORT);
+	assert_int_equal(b->msg.report.items[0].verb, REPORT_COMPLETE);
 	hlk_close(c, 0);
 	broker_free(b);
 }
@@ -668,6 +697,7 @@ int main(void)
 		cmocka_unit_test(test_unconfirmed_submissions_are_sent_again_as_the_same_bytes),
 		cmocka_unit_test(test_a_resumed_session_keeps_its_tasks_and_repeats_its_reports),
 		cmocka_unit_test(test_where_the_broker_keeps_leases_only_those_are_lost_that_it_names),
+		cmocka_unit_test(test_a_report_that_meets_the_welcome_goes_once_behind_what_is_held),
 		cmocka_unit_test(test_a_session_that_is_new_has_lost_its_tasks_but_not_its_reports),
 		cmocka_unit_test(test_a_report_that_met_a_full_broker_is_made_again),
 		cmocka_unit_test(test_a_silent_broker_is_left_and_dialled_again),
