@@ -249,6 +249,7 @@ enum err schedules_propose(struct schedules *s, struct log *log, struct span nam
 	if (!schedule_append(log, (struct rec_schedule){ .op = (uint8_t)op }, name, span_of(NULL, 0)))
 		return schedule_no_room(text);
 	x->changes++;
+	schedule_settle(s, x);
 	*records = 1;
 	return ERR_OK;
 }

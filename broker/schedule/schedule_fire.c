@@ -56,7 +56,7 @@ void schedule_forget(struct schedules *s, struct schedule *x)
 
 void schedule_settle(struct schedules *s, struct schedule *x)
 {
-	if (x->info.paused || x->proposed || x->info.next_ms == NEVER) {
+	if (x->info.paused || x->proposed || x->changes > 0 || x->info.next_ms == NEVER) {
 		schedule_forget(s, x);
 		return;
 	}
