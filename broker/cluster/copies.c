@@ -194,7 +194,9 @@ static void pulled(struct node *n, const struct pull_order *order, enum err e)
 	struct job *j = order->ctx;
 	struct blob *b = blob_of(n, j->file.number);
 	struct node_link *asker = link_to(n, j->asker);
-	if (e == ERR_OK && asker)
+	if (!b && n->shard->leads && j->file.number >> 32 < n->shard->epoch) /* of an earlier leader, and too late for the sweep */
+		j->ended = true;
+	else if (e == ERR_OK && asker)
 		link_say(asker, &(struct node_msg){ .kind = NODE_TAKEN, .file = j->file });
 	if (b && e == ERR_NOT_FOUND && !order->from && n->shard->blobs)
 		blob_is_damaged(n->shard->blobs, b->number, "no node has its bytes");

@@ -46,6 +46,17 @@ struct span front_nodes(const struct conn *c)
 
 static bool is_near(const struct conn *c) { return c->local || strncmp(c->peer, "127.", 4) == 0 || strncmp(c->peer, "[::1]", 5) == 0; }
 
+/* One that is cut off will not hear of a leader soon, and others may have one. */
+static uint32_t hello_waits_ms(const struct node *n)
+{
+	uint32_t here = 1;
+	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++) {
+		const struct node_link *l = link_named(n, p->address.name);
+		here += l && n->now_ms < l->heard_ms + n->config.election_ms;
+	}
+	return 2 * here > n->peer_count + 1 ? HELLO_WAITS_MS : HELLO_WAITS_MS / 10;
+}
+
 static enum err hello(const struct request *r)
 {
 	struct conn *c = r->c;
@@ -58,7 +69,7 @@ static enum err hello(const struct request *r)
 		return ERR_OK;
 	}
 	const struct node_link *leader = leader_of(n);
-	bool early = s->clock.now_ms + s->config.handshake_ms < c->deadline_ms + HELLO_WAITS_MS;
+	bool early = s->clock.now_ms + s->config.handshake_ms < c->deadline_ms + hello_waits_ms(n);
 	if (!leader && early && (c->retries > 0 || s->counters.conns <= s->config.handshakes_max / 2))
 		return ERR_AGAIN;
 	char text[400];

@@ -133,6 +133,8 @@ void gives_link_ended(struct node *n, const struct node_link *l)
 void gives_close(struct node *n)
 {
 	gives_link_ended(n, NULL);
-	for (gives_run(n); n->gives.first; gives_run(n))
-		(void)io_reap(n->io, UINT64_MAX);
+	for (struct chain_node *at = n->gives.first; at; at = at->next)
+		while (give_of(at)->busy && !give_of(at)->done)
+			(void)io_reap(n->io, UINT64_MAX);
+	gives_run(n);
 }

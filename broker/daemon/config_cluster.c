@@ -5,6 +5,7 @@
 #include "broker/session/feature.h"
 #include "config_impl.h"
 
+PRINTF_LIKE(4, 5)
 static enum err refuse(const struct config *c, const char *key, char text[CONFIG_TEXT], const char *format, ...)
 {
 	char what[CONFIG_TEXT];

@@ -31,7 +31,7 @@ static void serve(struct machine *m, bool serves)
 	m->serves = serves;
 	m->serves_ns = scene_now(sc);
 	sc->restarts += m->cluster->formed;
-	sc->jumped_ms += m->cluster->skew_ms;
+	sc->jumped_ms += m->cluster->skew_ms + m->cluster->jumps_ms;
 	sc->leader = serves ? m->number : sc->leader == m->number ? LEADER_NONE : sc->leader;
 	sc->marks[MARK_TAKEOVER] += serves && m->cluster->formed;
 	m->cluster->formed = true;

@@ -34,6 +34,7 @@ struct cluster {
 	bool says;              /* the lines of the brokers are printed */
 	bool formed, healed, rotten;
 	uint64_t keep_bytes, skew_ms;
+	uint64_t jumps_ms;      /* of the wall clock: one that is in no record counts when the next leader begins */
 
 	/* cluster_chaos.c */
 	int frail;              /* it, and with five the next, may lose what is on their disks */

@@ -153,7 +153,7 @@ static void check_segments(const struct machine *m, struct map64 *sums)
 		struct buf bytes = { NULL, 0, 0 };
 		char name[SEGMENT_NAME_MAX];
 		segment_name(name, s->number, "log");
-		struct install_check check = { .file = { INSTALL_SEGMENT, s->number, s->bytes }, .store = log->store };
+		struct install_check check = { .file = { INSTALL_SEGMENT, s->number, s->bytes, false }, .store = log->store };
 		bool rots = m->cluster->rotten && m->number == m->cluster->frail; /* where nobody has read since */
 		if (s->number < log->applied_segment && tasks_segment_live(m->shard->tasks, s->number) &&
 		    (sim_peek_platter(m->cluster->scene->world, m->number, name, &bytes) != 0 || bytes.len < s->bytes ||

@@ -306,6 +306,7 @@ static void jump(void *ctx)
 	int64_t ms = (int64_t)sim_rand_below(r->world, (uint64_t)most * 2) - most;
 	sim_wall_jump(r->world, ms);
 	*(is_cluster(r) ? &r->scene.jumped_ms : &r->jumps_ms) += (uint64_t)(ms < 0 ? -ms : ms);
+	r->cluster.jumps_ms += (uint64_t)(ms < 0 ? -ms : ms);
 	scene_mark(&r->scene, MARK_WALL_JUMPED);
 	sim_after(r->world, SIM_MS * (100 + sim_rand_below(r->world, 600)), jump, r);
 }
