@@ -3,7 +3,8 @@
 # installs, so it is for root.sh.
 #
 # Each indented line of a page is a command and must succeed. Where it ends with '# prints TEXT', TEXT must be in what it prints. An
-# indented program in C becomes example.c. The first task of a newcomer has to come back at once.
+# indented program in C becomes example.c. The first task of a newcomer has to come back at once. Python stands in fences,
+# and is left to tests/e2e/scenarios_wheel.py.
 set -m
 cd "$(dirname "$0")/../.." || exit 1
 output=$(mktemp -d)
@@ -36,7 +37,7 @@ while IFS= read -r -u 3 placed; do
 	fi
 	count=$((count + 1))
 done 3< <(awk 'FNR == 1 { page = FILENAME; sub(/.*\//, "", page) }
-	/^    #include/ { off = 1 } /^    [^ #]/ && !off { print page ":" FNR ":" $0 }
+	/^```/ { off = !off } /^    #include/ { off = 1 } /^    [^ #]/ && !off { print page ":" FNR ":" $0 }
 	off && /^    }/ { off = 0 }' "${pages[@]}")
 [ "$count" -gt 20 ] || fail "${pages[*]}" "only $count commands were found"
 [ -n "$first" ] || fail "${pages[*]}" "no command submits a task and waits"

@@ -68,7 +68,9 @@ def in_turn(names: list[str]) -> list[str]:
 
 python = [name for name in files if name.endswith(".py")]
 run("flake8", ["--max-line-length=140", "--extend-ignore=E101,W191"], python)
-run("mypy", ["--strict", "--explicit-package-bases"], [name for name in python if not name.startswith("tests/")])
+run("mypy", ["--strict", "--explicit-package-bases"], [name for name in python if not name.startswith(("tests/", "clientlib/python/"))])
+run("mypy", ["--strict", "--explicit-package-bases", "--python-version=3.9"],
+    ["clientlib/python"] * any(name.startswith("clientlib/python/") for name in python))
 run("shellcheck", ["--severity=warning"], [name for name in files if is_shell(name)])
 run("clang-tidy", ["-p", str(build / "lint"), "--quiet"], in_turn(compiled([name for name in files if name.endswith((".c", ".cc"))])))
 tidy.report("linters", [line for line in findings if "warnings generated" not in line and "warning generated" not in line], len(files))

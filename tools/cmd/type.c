@@ -5,7 +5,7 @@
 
 #include <errno.h>
 
-#include "wire/base/limits.h"
+#include "wire/base/params.h"
 #include "wire/schema/schema.h"
 
 static json_t *hex(uint64_t value)
@@ -142,12 +142,39 @@ static int ls_run(struct cli *cli)
 	return CLI_OK;
 }
 
+static const struct column function_fields[] = {
+	{ "name", "name", COLUMN_TEXT }, { "signature", "signature", COLUMN_TEXT }, { "doc", "doc", COLUMN_TEXT },
+	{ "codec", "codec", COLUMN_TEXT },
+};
+
+/* What the first of its workers says of a function. */
+static void function_row(const struct hlk_entry_row *row, void *ctx)
+{
+	struct buf params = { NULL, 0, 0 };
+	struct param_value value;
+	char why[128];
+	if (json_object_size(ctx) > 0 || params_parse(span_str(row->params), &params, why) != ERR_OK)
+		return;
+	output_set_bytes(ctx, "name", row->service, strlen(row->service));
+	for (size_t i = 1; i < COUNT_OF(function_fields); i++)
+		if (params_find(buf_span(&params), span_str(function_fields[i].key), &value) && value.kind == PARAM_STRING)
+			output_set_bytes(ctx, function_fields[i].key, value.string.data, value.string.len);
+	buf_free(&params);
+}
+
 static int show_run(struct cli *cli)
 {
 	int code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
+	json_t *function = json_object();
+	(void)hlk_directory_list(cli->client, cli->args.plain[0], "has(function) && has(signature)", function_row, function);
 	code = hlk_type_show(cli->client, cli->args.plain[0], type_one, cli);
+	if ((code == HLK_NOT_FOUND || code == HLK_PERMISSION) && json_object_size(function) > 0) {
+		output_one(&cli->out, function_fields, COUNT_OF(function_fields), function);
+		return CLI_OK;
+	}
+	json_decref(function);
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "type %s", cli->args.plain[0]);
 }
 
@@ -221,7 +248,8 @@ const struct command type_ls_command = {
 	"type", "ls", "", 0, 0, "lists the registered types", NULL, "hillock type ls\ta table of all types", NULL, ls_run,
 };
 const struct command type_show_command = {
-	"type", "show", "NAME", 1, 1, "shows a type and what its schema says", NULL,
+	"type", "show", "NAME", 1, 1, "shows a type and what its schema says",
+	"Of a function that is not registered as a type: the signature and the docstring that its worker declares.",
 	"hillock type show video.Transcode\tpolicy, names, fingerprint, fields\n"
 	"hillock type show video.Transcode -o json | jq -r .fingerprint\tfor submit --fingerprint", NULL, show_run,
 };

@@ -1,0 +1,21 @@
+"""Hillock for Python: write a function, and it can be called from anywhere."""
+
+from . import blocking
+from ._blobs import Blob
+from ._job import Context
+from ._live import Event, Holder
+from ._loop import Stream
+from ._shared import close
+from ._tasks import Update
+from .app import App, Function
+from .client import VERSION, Client, Reservation
+from .errors import (Cancelled, Closed, Error, Internal, InvalidInput, Network, NotDelivered, NotFound, Permanent, Permission, QueueFull,
+                     Timeout, Transient)
+from .remote import Remote, Task, apublish, asubscribe, find, publish, subscribe
+from .values import FLATBUFFERS, JSON, PICKLE, Codec, structure
+
+__version__ = VERSION
+__all__ = ["App", "Blob", "Cancelled", "Client", "Closed", "Codec", "Context", "Error", "Event", "FLATBUFFERS", "Function", "Holder",
+           "Internal", "InvalidInput", "JSON", "Network", "NotDelivered", "NotFound", "PICKLE", "Permanent", "Permission", "QueueFull",
+           "Remote", "Reservation", "Stream", "Task", "Timeout", "Transient", "Update", "apublish", "asubscribe", "blocking", "close",
+           "find", "publish", "structure", "subscribe"]

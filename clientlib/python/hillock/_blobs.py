@@ -1,0 +1,142 @@
+"""Blobs, up and down and over cuts; payloads that are too big become blobs here. Section 16."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import hashlib
+import io
+import struct
+from typing import IO, Union
+
+from ._link import Link, Part, refusal
+from ._loop import Inbox
+from ._wire import Table
+from .errors import Error, Network, Transient, error_of
+
+INLINE, BLOB = 0, 1
+NAME = struct.Struct("<32sQ8x")
+READ_AHEAD = 4 << 20
+
+
+@dataclasses.dataclass(frozen=True)
+class Blob:
+    """Content that the broker has. It may stand for any payload."""
+    digest: str  # SHA-256, in hexadecimal
+    size: int
+
+
+Payload = Union[bytes, str, Blob]
+
+
+class Blobs(Part):
+    def __init__(self, link: Link) -> None:
+        super().__init__(link)
+        self.boxes: dict[int, Inbox] = {}
+        self.uploads, self.reads = asyncio.Semaphore(4), asyncio.Semaphore(16)
+
+    def on_blobstate(self, m: Table) -> None:
+        if box := self.boxes.get(m.get("upload") or m.get("read") or m["correlation"]):
+            box.put(refusal(m) if m["code"] else m)
+
+    on_blobdata = refused_blobput = refused_blobget = on_blobstate
+
+    def down(self, error: Error) -> None:
+        for box in self.boxes.values():
+            box.put(error)
+
+    async def pack(self, payload: Payload, timeout: float | None, above: int = 0) -> tuple[int, bytes]:
+        """Its kind and its bytes, for a message."""
+        if not self.link.welcome:
+            await self.link.ready(timeout)
+        if not isinstance(payload, Blob):
+            data = payload.encode() if isinstance(payload, str) else bytes(memoryview(payload))
+            most = self.link.welcome["payload_max"]
+            if len(data) <= min(above or self.link.welcome["blob_above"] or most, most):
+                return INLINE, data
+            payload = await self.put(io.BytesIO(data), "", timeout)
+        return BLOB, NAME.pack(bytes.fromhex(payload.digest), payload.size)
+
+    async def unpack(self, kind: int, data: bytes, timeout: float | None) -> bytes:
+        if kind != BLOB:
+            return data
+        await self.get(data[:32], out := io.BytesIO(), timeout)
+        return out.getvalue()
+
+    async def put(self, source: IO[bytes], media_type: str, timeout: float | None) -> Blob:
+        upload = Upload(self.link, source)
+        async with self.uploads:
+            try:
+                while True:
+                    await self.link.ready(timeout)
+                    box = self.boxes[upload.id] = self.link.inbox("an upload")
+                    try:
+                        return await upload.go_on(box, media_type, timeout)
+                    except Network:
+                        continue
+            except BaseException:
+                self.link.send("BlobEnd", {"upload": upload.id, "abandon": True})
+                raise
+            finally:
+                self.boxes.pop(upload.id, None)
+
+    async def get(self, digest: bytes, sink: IO[bytes], timeout: float | None) -> None:
+        seen, offset, m = hashlib.sha256(), 0, {"end": False}
+        async with self.reads:
+            while not m["end"]:
+                await self.link.ready(timeout)
+                read = next(self.link.numbers)
+                box = self.boxes[read] = self.link.inbox("a download")
+                self.link.send("BlobGet", {"read": read, "digest": digest, "offset": offset, "credit": offset + READ_AHEAD}, b"", read)
+                try:
+                    while not m["end"]:
+                        m = piece = await box.get(timeout)
+                        await asyncio.to_thread(sink.write, piece["parts"][0])
+                        seen.update(piece["parts"][0])
+                        offset += piece["size"]
+                        self.link.send("BlobMore", {"read": read, "credit": offset + READ_AHEAD})
+                except Network:
+                    continue
+                finally:
+                    del self.boxes[read]
+                    self.link.send("BlobMore", {"read": read, "cancel": True, "damaged": m["end"] and seen.digest() != digest})
+        if seen.digest() != digest:
+            raise error_of("IntegrityMismatch", f"what has come of blob {digest.hex()} has another digest")
+
+
+class Upload:
+    """Keeps what the broker has not acknowledged, so that a pipe, too, goes on after a cut."""
+
+    def __init__(self, link: Link, source: IO[bytes]) -> None:
+        self.link, self.source, self.id, self.number = link, source, next(link.numbers), 0
+        self.start = source.tell() if source.seekable() else None
+        self.kept, self.kept_from, self.seen = bytearray(), 0, hashlib.sha256()
+
+    def begin_again(self) -> None:
+        if self.start is None:
+            raise Transient("the broker has lost the upload, and its source cannot go back")
+        self.source.seek(self.start)
+        self.kept, self.kept_from, self.seen = bytearray(), 0, hashlib.sha256()
+
+    async def go_on(self, box: Inbox, media_type: str, timeout: float | None) -> Blob:
+        link, connection, sent, ended = self.link, self.link.connection, 0, False
+        link.send("BlobPut", {"upload": self.id, "size": 2**64 - 1, "media_type": media_type, "number": self.number}, b"", self.id)
+        while not (m := await box.get(timeout))["stored"]:
+            if m["offset"] < self.kept_from:
+                self.begin_again()
+            del self.kept[:m["offset"] - self.kept_from]
+            self.number, self.kept_from, sent = m["number"], m["offset"], max(sent, m["offset"])
+            while not ended:
+                at, most = sent - self.kept_from, link.welcome["blob_chunk"]
+                if at == len(self.kept):
+                    self.kept += await asyncio.to_thread(self.source.read, most)
+                    self.seen.update(self.kept[at:])
+                chunk, ended = bytes(self.kept[at:at + min(most, max(m["credit"] - sent, 0))]), at == len(self.kept)
+                if link.connection is not connection or not (chunk or ended):
+                    break
+                if ended:
+                    link.send("BlobEnd", {"upload": self.id, "digest": self.seen.digest(), "size": sent})
+                else:
+                    link.send("BlobChunk", {"upload": self.id, "offset": sent, "size": len(chunk)}, chunk)
+                sent += len(chunk)
+        return Blob(m["digest"].hex(), m["size"])

@@ -1,0 +1,106 @@
+"""A task or a call in the hands of a handler, and how each kind of handler is run."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import contextlib
+import functools
+import inspect
+import logging
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from ._loop import Inbox, Loop, block, hop, tell
+from ._wire import Table
+from .errors import Cancelled
+
+if TYPE_CHECKING:
+    from ._work import Entry, Worker
+
+Ref = tuple[int, int, int]  # task, attempt, epoch; of a call: its number and zeros
+
+
+class Context:
+    """What a handler knows of its task or call. Its methods are for any thread, and do not wait."""
+
+    def __init__(self, worker: Worker, entry: Entry, ref: Ref, m: Table, head: Table, payload: bytes) -> None:
+        self.payload = payload
+        self.task, self.attempt = ref[:2] if ref[1] else (0, 0)  # of a call both are 0
+        self.type: str = head["type"]
+        self.trace: str = head["trace"]
+        self.headers: dict[str, str] = {header["name"]: header["value"] for header in head["headers"]}
+        self.cancelled = False
+        self._worker, self._entry, self._ref, self._kind = worker, entry, ref, head["payload"]
+        self._stream, self._credit = m.get("stream", True), 512 << 10
+        self._yielded = self._yielded_before = 0
+        self._lost = self._pausing = False
+        self._news = Inbox()
+        self._running: asyncio.Task[tuple[int, bytes]] | None = None
+
+    def check(self) -> None:
+        """Raises Cancelled where the work is not wanted any more. A coroutine need not ask: it is cancelled."""
+        if self.cancelled:
+            raise Cancelled("the work is not wanted any more")
+
+    def progress(self, done: float, text: str = "") -> None:
+        """From 0 to 1, for those who watch the task. It checks, too."""
+        self.check()
+        self._say("Progress", text, number=round(min(max(done, 0), 1) * 1e6))
+
+    def log(self, text: str, level: int = logging.INFO) -> None:
+        self._say("Log", text, code=sum(level >= step for step in (logging.INFO, logging.INFO + 5, logging.WARNING, logging.ERROR)))
+
+    def _say(self, verb: str, text: str, **more: int) -> None:
+        if self.task and not self._lost:
+            tell(self._worker.link.loop, functools.partial(self._worker.report, self._ref, verb, clip(text), **more))
+
+
+Handler = Callable[[Context], Any]
+
+
+def clip(text: str) -> bytes:
+    return text.encode(errors="replace")[:4096].decode(errors="ignore").encode()
+
+
+def is_async(function: Callable[..., Any]) -> bool:
+    return inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
+
+
+async def _on_loop(out: Any, job: Context) -> Any:
+    try:
+        if not inspect.isasyncgen(out):
+            return await out
+        try:
+            async for item in out:
+                await hop(job._worker.link.loop, job._worker.emit(job, item))
+        finally:
+            await out.aclose()
+    except SystemExit as error:
+        raise RuntimeError(repr(error)) from error
+
+
+def _in_thread(handler: Handler, job: Context) -> Any:
+    try:
+        if not inspect.isgenerator(out := handler(job)):
+            return out
+        with contextlib.closing(out):
+            for item in out:
+                block(job._worker.link.loop, job._worker.emit(job, item))
+    except (SystemExit, KeyboardInterrupt, StopIteration) as error:  # these would end the loop, or never reach it
+        raise RuntimeError(repr(error)) from error
+
+
+async def carry_out(handler: Handler, job: Context, loop: Loop, threads: concurrent.futures.Executor | None) -> Any:
+    if threads:
+        threads.submit(_in_thread, handler, job).add_done_callback(functools.partial(tell, job._worker.link.loop, (box := Inbox()).put))
+        try:
+            out = (await box.get(None)).result()
+        except asyncio.CancelledError:  # a thread cannot be stopped: its place is taken until it ends
+            out = (await box.get(None)).result()
+    else:
+        out = handler(job)
+    if inspect.iscoroutine(out) or inspect.isasyncgen(out):
+        job.check()
+        return await hop(loop, _on_loop(out, job))
+    return out

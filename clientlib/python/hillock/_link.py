@@ -1,0 +1,293 @@
+"""One session over any number of connections: dialling, signs of life, the leader of a cluster, requests. Sections 3, 9, 15 and 17."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import logging
+import os
+import random
+import ssl
+import urllib.parse
+from collections.abc import Callable
+from typing import Any, cast
+
+from . import _wire
+from ._loop import Inbox, resolve
+from ._wire import Table
+from .errors import Error, InvalidInput, Network, Timeout, error_of
+
+log = logging.getLogger("hillock")
+FEATURES = 15
+PASSING = ("AGAIN", "QUEUE_FULL", "DISK_FULL", "RESOURCE_EXHAUSTED", "UNAVAILABLE", "INTEGRITY_MISMATCH")
+
+
+def ms(seconds: float) -> int:
+    """Never 0 for more than nothing: that means "no limit" in most places."""
+    if not 0 <= seconds < 1e15:
+        raise ValueError(f"want seconds from 0 on, got {seconds!r}")
+    return max(round(seconds * 1000), seconds > 0)
+
+
+def refusal(m: Table) -> Error:
+    return error_of(m["code"], m["text"], m.get("retry_after_ms", 0))
+
+
+def address_of(url: str) -> tuple[str, str, int]:
+    with contextlib.suppress(ValueError):
+        parts = urllib.parse.urlsplit(url)
+        if parts.scheme in ("tcp", "tls") and parts.hostname and parts.path in ("", "/"):
+            return parts.scheme, parts.hostname, parts.port or (4333 if parts.scheme == "tcp" else 4334)
+    if url.startswith(("unix:///", "mock://")):
+        return url[:4], url[7:], 0
+    raise InvalidInput(f"url {url!r}: want tcp://HOST[:PORT], tls://HOST[:PORT], unix:///PATH or mock://")
+
+
+def tls_of_environment() -> ssl.SSLContext:
+    ca, cert, key, crl, ocsp = (os.environ.get(f"HILLOCK_TLS_{name}") or None for name in ("CA", "CERT", "KEY", "CRL", "OCSP_REQUIRED"))
+    if ocsp:
+        raise error_of("Unsupported", "HILLOCK_TLS_OCSP_REQUIRED: Python's ssl does not look at OCSP answers")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.hostname_checks_common_name = False
+    try:
+        context.load_verify_locations(ca) if ca else context.load_default_certs()
+        if cert:
+            context.load_cert_chain(cert, key)
+        if crl:
+            context.load_verify_locations(crl)
+            context.verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF
+    except OSError as error:
+        raise InvalidInput(f"HILLOCK_TLS_*: one of {[name for name in (ca, cert, key, crl) if name]} is no good: {error}") from None
+    return context
+
+
+class Part:
+    """A conversation of the session. Its on_KIND gets the frames of that kind, its refused_KIND the errors about them."""
+
+    def __init__(self, link: Link) -> None:
+        self.link = link
+        link.parts.append(self)
+        link.handlers.update({name: getattr(self, name) for name in dir(self) if name.startswith(("on_", "refused_"))})
+
+    def up(self, moved: bool) -> None:
+        """Behind each WELCOME; `moved`: of another store."""
+
+    def down(self, error: Error) -> None:
+        """The connection has ended; for good, where the link is over."""
+
+    def flush(self) -> None:
+        """Sends what this turn of the loop has collected."""
+
+
+class Connection(asyncio.Protocol):
+    def __init__(self, link: Link) -> None:
+        self.link, self.buffer = link, bytearray()
+        self.ended: asyncio.Future[None] = link.loop.create_future()
+        self.why: Error | None = None
+        self.silent = 0  # looks, not seconds: a loop that stood still has not listened
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast(asyncio.Transport, transport)
+
+    def data_received(self, data: bytes) -> None:
+        self.buffer += data
+        self.silent = 0
+        try:
+            for kind, m in _wire.frames(self.buffer):
+                if not self.transport.is_closing():
+                    self.link.take(self, kind, m)
+        except ValueError as error:
+            self.fail(error_of("Malformed", str(error)))
+
+    def fail(self, why: Error) -> None:
+        self.why = self.why or why
+        self.transport.abort()
+
+    def connection_lost(self, error: Exception | None) -> None:
+        self.why = self.why or Network(str(error or "the broker has closed the connection"))
+        resolve(self.ended)
+
+
+class Link:
+    def __init__(self, urls: str, hello: Table, token: Callable[[], str], tls: ssl.SSLContext | None, timeout: float) -> None:
+        self.loop, self.timeout, self.token = asyncio.get_running_loop(), timeout, token
+        self.given = [url.strip() for url in urls.split(",")]
+        self.tls = tls or (tls_of_environment() if "tls" in [address_of(url)[0] for url in self.given] else None)
+        self.hello = {**hello, "versions": [1], "features": FEATURES, "session": os.urandom(16)}
+        self.parts: list[Part] = []
+        self.handlers: dict[str, Callable[..., None]] = {"on_reply": self.on_reply, "refused_request": self.on_reply}
+        self.requests: dict[int, Callable[[Any], None]] = {}
+        self.numbers = itertools.count(1)
+        self.welcome: Table = {}
+        self.connection: Connection | None = None  # from WELCOME on
+        self.over: Error | None = None
+        self.waiting: set[Inbox] = set()
+        self.learned: list[str] = []
+        self.out: list[bytes] = []
+        self.url, self.leader, self.trouble, self.flushing = "", "", f"{urls} has not answered", False
+        self.tokens = ("", "")  # as given, and as renewed
+        self.renewal: asyncio.Task[None] | None = None
+        self.task = self.loop.create_task(self.run())
+
+    def inbox(self, what: str) -> Inbox:
+        if self.over:
+            raise self.over
+        return Inbox(lambda: Timeout(f"waiting for {what}" + ("" if self.connection else f": {self.trouble}")))
+
+    async def ready(self, timeout: float | None) -> None:
+        while not self.connection or self.over:
+            self.waiting.add(box := self.inbox("a connection"))
+            try:
+                await box.get(timeout)
+            finally:
+                self.waiting.discard(box)
+
+    def send(self, kind: str, values: Table, payload: bytes = b"", correlation: int = 0) -> None:
+        """Without a connection it is dropped: each part says again what counts."""
+        if self.connection:
+            self.out.append(_wire.frame(kind, values, payload, correlation))
+            self.touch()
+
+    def touch(self) -> None:
+        if not self.flushing:
+            self.flushing = True
+            self.loop.call_soon(self.flush)
+
+    def flush(self) -> None:
+        if self.connection:
+            for part in self.parts:
+                part.flush()
+            if not self.connection.transport.is_closing():
+                self.connection.transport.write(b"".join(self.out))
+        self.out.clear()
+        self.flushing = False
+
+    async def request(self, verb: str, fields: Table, timeout: float) -> Table:
+        await self.ready(timeout)
+        box, number = self.inbox(f"the answer to {verb}"), next(self.numbers)
+        self.send("Request", {"verb": _wire.ENUMS["Verb"][verb], **fields}, correlation=number)
+        self.requests[number] = box.put
+        return cast(Table, await box.get(timeout))
+
+    def on_reply(self, m: Table) -> None:
+        if answered := self.requests.pop(m["correlation"], None):
+            answered(refusal(m) if m["code"] else m)
+
+    def take(self, connection: Connection, kind: str, m: Table) -> None:
+        if m.get("nodes"):  # credentials go no weaker way
+            self.learned = [url for url in m["nodes"].split(",")[:32] if url.startswith(("tls://", "tcp://")[:1 + (self.url[:3] != "tls")])]
+            self.leader = "".join(self.learned[:kind != "Welcome"])
+        if kind == "Welcome" and not self.connection:
+            self.welcomed(connection, m)
+        elif kind == "Goodbye" or (kind == "Error" and (m["fatal"] or not self.connection)):
+            connection.fail(refusal(m))
+        elif kind == "Ping":
+            self.send("Pong", {"echo": m["echo"]}, correlation=m["correlation"])
+        else:
+            name = "refused_" + _wire.NAMES["FrameKind"].get(m["kind"], "") if kind == "Error" else "on_" + kind
+            if handler := self.handlers.get(name.lower()):
+                handler(m)
+            elif kind == "Error":
+                log.warning("%s", refusal(m))
+
+    def welcomed(self, connection: Connection, m: Table) -> None:
+        moved = self.welcome.get("store", m["store"]) != m["store"]
+        self.welcome, self.connection = m, connection
+        self.out.clear()
+        log.info("connected to %s", self.url)
+        for part in self.parts:
+            part.up(moved)
+        for box in self.waiting:
+            box.put(None)
+        if self.tokens[1].startswith("hla1_"):
+            self.renewal = self.loop.create_task(self.renew())
+        self.touch()
+
+    async def renew(self) -> None:
+        while True:
+            pause = 1.0
+            with contextlib.suppress(Error):
+                reply = await self.request("AccessToken", {"spec": _wire.encode("AccessInfo", {})}, self.timeout)
+                info = _wire.decode("AccessInfo", reply["specs"][0]["bytes"])
+                self.tokens, pause = (self.tokens[0], info["secret"]), max(info["lifetime_ms"] / 2000, 0.1)
+            await asyncio.sleep(pause)
+
+    async def dial(self, connection: Connection) -> None:
+        scheme, host, port = address_of(self.url)
+        if scheme == "mock":
+            from ._mock import dial
+            await self.loop.create_connection(lambda: connection, sock=await dial(host))
+        elif scheme == "unix":
+            await self.loop.create_unix_connection(lambda: connection, host)
+        elif scheme == "tls":
+            await self.loop.create_connection(lambda: connection, host, port, ssl=self.tls or tls_of_environment(),
+                                              server_hostname=os.environ.get("HILLOCK_TLS_SERVER_NAME") or host)
+        else:
+            await self.loop.create_connection(lambda: connection, host, port)
+
+    async def converse(self, patience: float) -> Error:
+        """One connection, to its end."""
+        connection = Connection(self)
+        try:
+            token = self.token()
+            self.tokens = self.tokens if token == self.tokens[0] else (token, token)
+            hello = _wire.frame("Hello", {**self.hello, "token": self.tokens[1], "resume": bool(self.welcome)})
+            await asyncio.wait_for(self.dial(connection), patience)
+        except (OSError, ValueError, Error, asyncio.TimeoutError) as error:
+            return error_of("Permission" if isinstance(error, ssl.SSLCertVerificationError) else "Network", str(error) or "no answer")
+        try:
+            connection.transport.write(hello)
+            while not connection.ended.done() and not self.over:
+                pause = self.welcome["heartbeat_ms"] / 2000 if self.connection else (patience + 2) / 6
+                await asyncio.wait([connection.ended], timeout=pause)
+                connection.silent += 1
+                self.send("Ping", {})
+                if connection.silent > 6:
+                    connection.fail(Network("nothing was heard for three heartbeats"))
+            return connection.why or Network()
+        finally:
+            connection.transport.abort()
+
+    async def run(self) -> None:
+        rounds, left = 0, list(self.given)
+        while not self.over:
+            self.url = left.pop(0)
+            why = await self.converse(1 if rounds < 3 and len(self.given + self.learned) > 1 else 5)
+            trouble, was_up = f"{self.url}: {why}", self.connection is not None
+            if not self.over and (was_up or (rounds == 3 and trouble != self.trouble)):
+                log.warning("%s; dialling again", trouble)
+            self.trouble = trouble
+            if why.name in ("DISPLACED", "VERSION") or (why.name == "PERMISSION" and not self.welcome):
+                self.over = self.over or why
+            self.down(self.over or Network(trouble))
+            if was_up:
+                rounds, left = 0, []
+            elif self.leader in left:
+                left.sort(key=lambda url: url != self.leader)
+            if not left:
+                left = sorted(dict.fromkeys(self.given + self.learned), key=lambda url: (url != self.leader, was_up and url == self.url))
+                await asyncio.sleep(min(why.retry_after, 60) + random.uniform(0, min(0.05 * 2 ** rounds, 1 if self.learned else 5)))
+                rounds = min(rounds + 1, 10)
+
+    def down(self, error: Error) -> None:
+        self.connection = None
+        if self.renewal:
+            self.renewal.cancel()
+        while self.requests:
+            self.requests.popitem()[1](error)
+        for part in self.parts:
+            part.down(error)
+        for box in self.waiting if self.over else ():
+            box.put(error)
+
+    async def close(self, why: Error) -> None:
+        self.flush()
+        connection, self.over = self.connection, self.over or why
+        self.down(self.over)
+        if connection and not connection.transport.is_closing():
+            connection.transport.write(_wire.frame("Goodbye", {}))
+            await asyncio.wait([connection.ended], timeout=1)
+        self.task.cancel()
+        await asyncio.wait([self.task])

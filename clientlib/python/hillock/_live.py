@@ -1,0 +1,197 @@
+"""What is not stored: calls, events, the directory, reservations. Sections 10 to 12."""
+
+from __future__ import annotations
+
+import dataclasses
+import itertools
+import json
+import re
+import secrets
+from collections.abc import Mapping
+from typing import Any
+
+from ._link import Link, Part, refusal
+from ._loop import End, Inbox
+from ._wire import NAMES, Table, decode
+from .errors import Error, error_of
+
+EVENT_CREDIT = 256
+QUOTED = r'"(?:[^"\\]|\\.)*"'
+
+
+def literal(value: object) -> str:
+    """A value as parameters and predicates write it. Control characters become blanks."""
+    if isinstance(value, (list, tuple)):
+        return f"[{', '.join(map(literal, value))}]"
+    return json.dumps(re.sub(r"[\x00-\x1f\x7f]", " ", value) if isinstance(value, str) else value, ensure_ascii=False)
+
+
+def params_text(params: Mapping[str, object], equals: str = "=", between: str = ", ") -> str:
+    if odd := [name for name in params if not re.fullmatch(r"[A-Za-z_][\w.-]*", name)]:
+        raise ValueError(f"{odd[0]!r} is no name of a parameter")
+    return between.join(name + equals + literal(value) for name, value in params.items())
+
+
+def value_of(text: str) -> Any:
+    if text.startswith("["):
+        return [value_of(item) for item in re.findall(QUOTED + r"|[^\s,]+", text[1:-1])]
+    try:
+        return text if text in ("null", "NaN", "Infinity") else json.loads(text)
+    except ValueError:
+        return text
+
+
+def params_of(text: str) -> dict[str, Any]:
+    return {name: value_of(value) for name, value in re.findall(rf'([\w.-]+)\s*=\s*({QUOTED}|\[(?:{QUOTED}|[^]"])*]|[^\s,]+)', text)}
+
+
+@dataclasses.dataclass
+class Holder:
+    """An entry of the directory."""
+    service: str
+    address: tuple[int, int]
+    params: dict[str, Any]
+    client: str
+    away: bool
+
+
+@dataclasses.dataclass
+class Event:
+    type: str
+    payload: bytes
+    key: str
+    headers: dict[str, str]
+    retained: bool
+    dropped: int  # events that this subscription has missed by its overflow, as far as the broker has said
+
+
+@dataclasses.dataclass
+class Standing:
+    """What is said again in each connection: a subscription, a watch, a reservation, an event without an answer."""
+    kind: str
+    values: Table
+    payload: bytes
+    box: Inbox
+    taken: Inbox  # of a subscription: events may come before that
+    known: Any = None
+
+    def fail(self, error: Error) -> None:
+        self.box.put(error)
+        self.taken.put(error)
+
+
+class Live(Part):
+    def __init__(self, link: Link) -> None:
+        super().__init__(link)
+        self.origin = 1 + secrets.randbits(63)
+        self.events, self.call_numbers = itertools.count(1), itertools.count(1)
+        self.calls: dict[int, Inbox] = {}
+        self.standing: dict[int, Standing] = {}
+        self.left: set[int] = set()  # subscriptions outlive a cut: these have ended, and the broker has not said so
+
+    def begin(self, kind: str, field: str, values: Table, payload: bytes = b"") -> tuple[int, Standing]:
+        """With a connection, so that what cannot be said is raised here."""
+        number = next(self.link.numbers)
+        one = Standing(kind, {field: number, **values}, payload, self.link.inbox(f"what {kind} brings"), self.link.inbox(kind))
+        self.link.send(kind, one.values, payload, number)
+        self.standing[number] = one
+        return number, one
+
+    def end(self, number: int) -> None:
+        if one := self.standing.pop(number, None):
+            one.box.put(End())
+            if one.kind == "Subscribe":
+                self.left.add(number)
+            if one.kind != "Publish":
+                self.link.send("Un" + one.kind.lower(), {next(iter(one.values)): number})
+
+    def up(self, moved: bool) -> None:
+        for number, one in self.standing.items():
+            credit = {"credit": max(EVENT_CREDIT - len(one.box.items), 1)} if one.kind == "Subscribe" else {}
+            self.link.send(one.kind, {**one.values, **credit}, one.payload, number)
+        for number in self.left:
+            self.link.send("Unsubscribe", {"subscription": number})
+
+    def down(self, error: Error) -> None:
+        while self.calls:
+            self.calls.popitem()[1].put(error)
+        while self.link.over and self.standing:
+            self.standing.popitem()[1].fail(error)
+
+    def refused_watch(self, m: Table) -> None:
+        if one := self.standing.pop(m.get("subscription") or m.get("binding") or m["correlation"], None):
+            one.fail(refusal(m))
+
+    refused_subscribe = refused_bind = refused_publish = refused_watch
+
+    # ---- calls
+
+    def call(self, values: Table, payload: bytes) -> tuple[int, Inbox]:
+        number, box = next(self.call_numbers), self.link.inbox("an answer")
+        self.link.send("Call", {"first": number, "sizes": [len(payload)], **values}, payload, number)
+        self.calls[number] = box
+        return number, box
+
+    def hang_up(self, number: int) -> None:
+        if box := self.calls.pop(number, None):
+            box.put(End())
+            self.link.send("CallCancel", {"calls": [number]})
+
+    def on_answer(self, m: Table) -> None:
+        for (number, _, _, _, app_code, code, more, kind), data in zip(m["items"], m["parts"]):
+            if box := self.calls.get(number):
+                box.put((error_of(code, data.decode(errors="replace"), 0, app_code) if code else None, more, kind, data))
+                if not more:
+                    self.calls.pop(number).put(End())
+
+    def refused_call(self, m: Table) -> None:
+        if box := self.calls.pop(m["correlation"], None):
+            box.put(refusal(m))
+
+    # ---- events
+
+    def on_published(self, m: Table) -> None:
+        for number, receivers, _, code, _ in m["items"]:
+            if one := self.standing.pop(number, None):
+                one.box.put(error_of(code, m["text"], m["retry_after_ms"]) if code else receivers)
+
+    def on_subscribed(self, m: Table) -> None:
+        if m["code"] or m["ended"]:
+            self.left.discard(m["subscription"])
+            self.refused_watch(m)
+        elif (one := self.standing.get(m["subscription"])) and one.known is None:
+            one.known = 0
+            one.taken.put(None)
+
+    def on_events(self, m: Table) -> None:
+        one = self.standing.get(m["correlation"])
+        if one and not m["parts"] and one.known is not None:
+            one.known = m["dropped"]
+        elif one and m["parts"]:
+            head = decode("EventHead", m["head"])
+            headers = {header["name"]: header["value"] for header in head["headers"]}
+            for data in m["parts"]:
+                one.box.put((head["payload"], Event(head["type"], data, head["key"], headers, m["retained"], one.known or 0)))
+
+    # ---- the directory: its reader gets only the latest state
+
+    def on_changes(self, m: Table) -> None:
+        if not (one := self.standing.get(m["watch"])):
+            return
+        holders, whole = ({}, False) if m["begin"] else one.known
+        one.known = holders, whole or m["end"]
+        for item in m["items"]:
+            entry, address = item["entry"], (item["session"], item["entry"]["id"])
+            holders[address] = Holder(entry["service"], address, params_of(entry["params"]), item["client"], item["away"])
+            if NAMES["ChangeKind"].get(item["kind"]) == "Left":
+                del holders[address]
+        if whole or m["end"]:
+            one.box.items.clear()
+            one.box.put(holders.values())
+
+    def on_binding(self, m: Table) -> None:
+        if m["code"]:
+            self.refused_watch(m)
+        elif one := self.standing.get(m["binding"]):
+            one.box.items.clear()
+            one.box.put(NAMES["BindingState"].get(m["state"], "Degraded" if m["legs"] else "Waiting").lower())

@@ -1,0 +1,135 @@
+"""Waiting: streams with deadlines, and the thread whose loop serves all that blocks."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import os
+import threading
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, Generic, TypeVar, cast
+
+from .errors import Error, Timeout
+
+T = TypeVar("T")
+Loop = asyncio.AbstractEventLoop
+_loops: dict[int, Loop] = {}  # by process: a child of fork has no threads
+
+
+def background() -> Loop:
+    if os.getpid() not in _loops:
+        loop = asyncio.new_event_loop()
+        if _loops.setdefault(os.getpid(), loop) is loop:
+            threading.Thread(target=loop.run_forever, name="hillock", daemon=True).start()
+        else:
+            loop.close()
+    return _loops[os.getpid()]
+
+
+def runs_on(loop: Loop) -> bool:
+    try:
+        return asyncio.get_running_loop() is loop
+    except RuntimeError:
+        return False
+
+
+def block(loop: Loop, work: Coroutine[Any, Any, T]) -> T:
+    if runs_on(loop):
+        work.close()
+        raise RuntimeError("this would block the loop that has to do it: use the form with await")
+    future = asyncio.run_coroutine_threadsafe(work, loop)
+    try:
+        return future.result()
+    finally:
+        future.cancel()
+
+
+def hop(loop: Loop, work: Coroutine[Any, Any, T]) -> Awaitable[T]:
+    return work if runs_on(loop) else asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, loop))
+
+
+def tell(loop: Loop, function: Callable[..., object], *args: object) -> None:
+    if runs_on(loop):
+        function(*args)
+    elif not loop.is_closed():
+        loop.call_soon_threadsafe(function, *args)
+
+
+def resolve(future: asyncio.Future[Any], outcome: object = None) -> None:
+    if not future.done():
+        (future.set_exception if isinstance(outcome, Error) else future.set_result)(outcome)
+
+
+class Inbox:
+    """What the connection has for one reader. An Error among it is raised in its turn, and from then on."""
+
+    def __init__(self, late: Callable[[], Error] = Timeout) -> None:
+        self.items: collections.deque[Any] = collections.deque()
+        self.late = late
+        self.waiters: list[asyncio.Future[None]] = []
+
+    def put(self, item: object) -> None:
+        self.items.append(item)
+        for waiter in self.waiters:
+            resolve(waiter)
+
+    async def get(self, timeout: float | None) -> Any:
+        while not self.items:
+            loop = asyncio.get_running_loop()
+            waiter = loop.create_future()
+            timer = None if timeout is None else loop.call_later(timeout, lambda: resolve(waiter, self.late()))
+            self.waiters.append(waiter)
+            try:
+                await waiter
+            finally:
+                self.waiters.remove(waiter)
+                if timer:
+                    timer.cancel()
+        if isinstance(self.items[0], Error):
+            raise self.items[0]
+        return self.items.popleft()
+
+
+class End(Error):
+    """Of a stream: there is no more."""
+
+
+class Stream(Generic[T]):
+    """For `async for` in any loop, and `for` in any other thread. `with`, `close` and the last reference end it at the broker."""
+
+    def __init__(self, loop: Loop, step: Callable[[float | None], Coroutine[Any, Any, Any]], end: Callable[[], object],
+                 timeout: float | None = None) -> None:
+        self._loop, self._step, self._end = loop, step, end
+        self._read: Callable[[Any], T] = lambda item: cast("T", item)  # in the thread of the reader
+        self.timeout = timeout  # for each item; None: no limit
+
+    def __aiter__(self) -> Stream[T]:
+        return self
+
+    async def __anext__(self) -> T:
+        try:
+            return self._read(await hop(self._loop, self._step(self.timeout)))
+        except End:
+            raise StopAsyncIteration from None
+
+    def __iter__(self) -> Stream[T]:
+        return self
+
+    def __next__(self) -> T:
+        try:
+            return self._read(block(self._loop, self._step(self.timeout)))
+        except End:
+            raise StopIteration from None
+
+    def close(self) -> None:
+        end, self._end = self._end, lambda: None
+        if not self._loop.is_closed():
+            self._loop.call_soon_threadsafe(end)
+
+    __del__ = close
+
+    def __enter__(self) -> Stream[T]:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()

@@ -1,0 +1,269 @@
+"""The broker behind mock://NAME: in memory, for the clients of this process that use that name, until the last of them has gone.
+
+It has tasks, calls, events and a look at the directory. Retries come at once. What it does not have it refuses with UNSUPPORTED."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import fnmatch
+import heapq
+import itertools
+import operator
+import re
+import socket
+from typing import Any, cast
+
+from ._live import QUOTED, params_of, value_of
+from ._loop import background, hop
+from ._wire import ENUMS, KINDS, NAMES, Table, decode, frame, frames
+from .errors import Error, error_of
+
+CODES, STATES = ENUMS["ErrorCode"], ENUMS["TaskState"]
+COMPARE: Table = {"==": operator.eq, "!=": operator.ne, "<=": operator.le, ">=": operator.ge, "<": operator.lt, ">": operator.gt}
+TERM = rf"\s*([\w.-]+)\s*({'|'.join(COMPARE)})\s*({QUOTED}|[\w.:/+-]+)\s*"
+LACKING = ("expires_ms", "execution_ms", "heartbeat_ms", "close_ms", "order_key", "after", "group", "after_group", "parent", "fail_fast",
+           "redelivery", "all", "session", "binding", "wait", "descendants")
+RETRIED = [CODES[name] for name in ("Transient", "Timeout", "ResourceExhausted", "Internal")]
+
+
+def lack(what: str) -> Error:
+    return error_of("Unsupported", f"mock:// does not have {what}: test that against hillockd")
+
+
+def admit(m: Table) -> Table:
+    if odd := [field for field in LACKING if m.get(field)]:
+        raise lack(odd[0])
+    if (where := m.get("where") or m.get("requirements")) and not re.fullmatch(f"{TERM}(&&{TERM})*", where):
+        raise lack("other predicates than comparisons with && between them")
+    return m
+
+
+def fits(entry: Table, where: str) -> bool:
+    params = params_of(entry["params"]) if where else {}
+    pairs = [(params.get(name), sign, value_of(text)) for name, sign, text in re.findall(TERM, where)]
+    return all((type(a) is type(b) or {type(a), type(b)} == {int, float}) and COMPARE[sign](a, b) for a, sign, b in pairs)
+
+
+@dataclasses.dataclass
+class Task:
+    id: int
+    raw_head: bytes
+    head: Table
+    payload: bytes
+    attempt: int = 0
+    failed: int = 0
+    cancelling: bool = False
+    holder: Session | None = None
+    outcome: tuple[int, int, int, bytes] | None = None  # the worker's code, code, state, bytes
+    yields: list[bytes] = dataclasses.field(default_factory=list)
+    watchers: set[Session] = dataclasses.field(default_factory=set)
+
+    def end(self, outcome: tuple[int, int, int, bytes]) -> None:
+        self.outcome, self.holder = outcome, None
+        while self.watchers:
+            item = (self.id, len(outcome[3]), *outcome[:3], min(self.failed, 255), len(self.yields))
+            self.watchers.pop().send("Results", outcome[3], items=[item])
+
+
+class Broker:
+    def __init__(self) -> None:
+        self.sessions: list[Session] = []
+        self.tasks: dict[int, Task] = {}
+        self.keys: dict[tuple[str, str], int] = {}
+        self.lanes: dict[tuple[str, str], list[tuple[int, int]]] = {}
+        self.calls: dict[int, tuple[Session, int, Session]] = {}
+        self.retained: dict[tuple[str, str], tuple[bytes, bytes]] = {}
+        self.numbers = itertools.count(1)
+
+    def holders(self, service: str, where: str) -> list[tuple[Session, Table]]:
+        return [(s, entry) for s in self.sessions for entry in s.entries if service in ("", entry["service"]) and fits(entry, where)]
+
+    def ready(self, task: Task) -> None:
+        task.holder, head = None, task.head
+        if task.cancelling:
+            task.end((0, CODES["Cancelled"], STATES["Cancelled"], b""))
+        heapq.heappush(self.lanes.setdefault((head["queue"] or head["type"], head["requirements"]), []), (-head["priority"], task.id))
+        background().call_soon(self.deliver)
+
+    def deliver(self) -> None:
+        for (queue, where), lane in self.lanes.items():
+            for session, entry in self.holders(queue, where) if lane else ():
+                while lane and entry["credit"] > 0:
+                    if not (task := self.tasks[heapq.heappop(lane)[1]]).outcome:
+                        task.holder, task.attempt, entry["credit"] = session, task.attempt + 1, entry["credit"] - 1
+                        session.send("Deliver", task.payload, entry=entry["id"], epoch=1, head=task.raw_head, yields=[len(task.yields)],
+                                     items=[(task.id, task.attempt, len(task.payload))])
+
+    def end_call(self, call: int, code: str) -> None:
+        if call in self.calls:
+            caller, number, holder = self.calls.pop(call)
+            caller.send("Answer", items=[(number, 0, 0, 0, 0, CODES[code], 0, 0)])
+            holder.send("CallCancel", calls=[call])
+
+
+BROKERS: dict[str, Broker] = {}
+
+
+class Session(asyncio.Protocol):
+    def __init__(self, name: str) -> None:
+        self.name, self.broker, self.buffer = name, BROKERS.setdefault(name, Broker()), bytearray()
+        self.number = next(self.broker.numbers)
+        self.entries: list[Table] = []
+        self.patterns: dict[int, str] = {}
+        self.watches: dict[int, Table] = {}
+        self.broker.sessions.append(self)
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast(asyncio.Transport, transport)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        self.broker.sessions.remove(self)
+        if not self.broker.sessions:
+            del BROKERS[self.name]
+        for task in self.broker.tasks.values():
+            if task.holder is self:
+                self.broker.ready(task)
+        for call in [call for call, ends in self.broker.calls.items() if self in ends]:
+            self.broker.end_call(call, "NotDelivered")
+        self.declare([])
+
+    def send(self, kind: str, payload: bytes = b"", to: int = 0, /, **values: Any) -> None:
+        if not self.transport.is_closing():
+            self.transport.write(frame(kind, values, payload, to))
+
+    def data_received(self, data: bytes) -> None:
+        self.buffer += data
+        for kind, m in frames(self.buffer):
+            try:
+                if kind in ("Bind", "BlobPut", "BlobGet"):
+                    raise lack("reservations" if kind == "Bind" else "blobs, or payloads over 4 MiB")
+                getattr(self, "on_" + kind.lower(), lambda m: None)(m)
+            except Error as error:
+                self.send("Error", b"", m["correlation"], code=error.code, text=error.text, kind=KINDS[kind])
+        self.broker.deliver()
+
+    def on_hello(self, m: Table) -> None:
+        self.client = m["client"]
+        self.send("Welcome", version=1, heartbeat_ms=3_600_000, payload_max=4 << 20, window_max=65536)
+
+    def on_ping(self, m: Table) -> None:
+        self.send("Pong")
+
+    def on_goodbye(self, m: Table) -> None:
+        self.transport.close()
+
+    def on_submit(self, m: Table) -> None:
+        b, head = self.broker, admit(decode("TaskHead", m["head"]))
+        for sequence, payload in enumerate(m["parts"], m["first_seq"]):
+            number = b.keys.setdefault((head["type"], head["key"]), len(b.tasks) + 1) if head["key"] else len(b.tasks) + 1
+            if number not in b.tasks:
+                b.tasks[number] = Task(number, m["head"], head, payload)
+                background().call_later(head["delay_ms"] / 1000, b.ready, b.tasks[number])
+            self.send("Confirms", runs=[(sequence, number, 1, 0, 0, False)])
+
+    def on_await(self, m: Table) -> None:
+        for number in m["tasks"]:
+            task = self.broker.tasks.get(number) or Task(number, b"", {}, b"", outcome=(0, CODES["NotFound"], 0, b""))
+            task.watchers.add(self)
+            for place, data in enumerate(task.yields):
+                self.update(task, "Yield", place, 0, data)
+            if task.outcome:
+                task.end(task.outcome)
+
+    def update(self, task: Task, kind: str, number: int, level: int, data: bytes) -> None:
+        self.send("Updates", data, items=[(task.id, number, len(data), ENUMS["UpdateKind"][kind], level, 0, 0)])
+
+    def on_request(self, m: Table) -> None:
+        if (verb := NAMES["Verb"][m["verb"]]) != "TaskCancel":
+            raise lack(verb)
+        for task in map(self.broker.tasks.get, m["tasks"]):
+            if not task or task.outcome:
+                raise error_of("WrongState" if task else "NotFound", "there is no such task that is open")
+            task.cancelling = True
+            if task.holder:
+                task.holder.send("Signals", items=[(task.id, task.attempt, 1, ENUMS["Signal"]["Cancel"], 0, 0)])
+            else:
+                self.broker.ready(task)
+        self.send("Reply", b"", m["correlation"], count=len(m["tasks"]))
+
+    def declare(self, entries: list[Table]) -> None:
+        self.entries = entries
+        for session in self.broker.sessions:
+            for watch in session.watches.values():
+                session.on_watch(watch)
+
+    def on_serve(self, m: Table) -> None:
+        self.declare(m["entries"])
+        self.send("Reply", b"", m["correlation"])
+
+    def on_credit(self, m: Table) -> None:
+        for entry in self.entries:
+            entry["credit"] += dict(m["items"]).get(entry["id"], 0)
+
+    def on_report(self, m: Table) -> None:
+        for (id, attempt, epoch, _, number, _, verb, _, code), data in zip(m["items"], m["parts"]):
+            task, name = self.broker.tasks[id], NAMES["ReportVerb"][verb]
+            task.failed += name == "Fail"
+            task.yields += [data] * (name == "Yield")
+            for watcher in task.watchers if name in ENUMS["UpdateKind"] else ():
+                watcher.update(task, name, number, code, data)
+            if name in ("Release", "Cancelled") or (name == "Fail" and code in RETRIED and task.failed < (task.head["max_attempts"] or 5)):
+                self.broker.ready(task)
+            elif name in ("Complete", "Fail"):
+                task.end((number, code, STATES["Done" if not code else "Failed" if code == CODES["InvalidInput"] else "Dead"], data))
+            self.send("Reported", items=[(id, attempt, epoch, 0, verb, 0, number * (name == "Yield"))])
+
+    def on_watch(self, m: Table) -> None:
+        self.watches[m["watch"]] = admit(m)
+        self.send("Changes", watch=m["watch"], begin=True, end=True, items=[
+            {"session": s.number, "client": s.client, "entry": entry} for s, entry in self.broker.holders(m["service"], m["where"])])
+
+    def on_unwatch(self, m: Table) -> None:
+        self.watches.pop(m["watch"], None)
+
+    def on_call(self, m: Table) -> None:
+        call, holders = next(self.broker.numbers), self.broker.holders(admit(m)["service"], m["where"])
+        if not holders:
+            raise error_of("NotDelivered", "no holder of this service fits")
+        holder, entry = holders[call % len(holders)]
+        self.broker.calls[call] = self, m["first"], holder
+        background().call_later(m["deadline_ms"] / 1000, self.broker.end_call, call, "Timeout")
+        holder.send("Invoke", m["parts"][0], entry=entry["id"], stream=m["stream"], head=m["head"], items=[(call, m["sizes"][0], 0)])
+
+    def on_answer(self, m: Table) -> None:
+        for (call, *rest, more, kind), data in zip(m["items"], m["parts"]):
+            if ends := (self.broker.calls.get(call) if more else self.broker.calls.pop(call, None)):
+                ends[0].send("Answer", data, items=[(ends[1], *rest, more, kind)])
+                self.send("CallCredit", call=call, bytes=len(data) + 32)
+
+    def on_callcancel(self, m: Table) -> None:
+        for call in [call for call, ends in self.broker.calls.items() if ends[0] is self and ends[1] in m["calls"]]:
+            self.broker.end_call(call, "Cancelled")
+
+    def on_subscribe(self, m: Table) -> None:
+        self.patterns[m["subscription"]] = admit(m)["pattern"]
+        self.send("Subscribed", subscription=m["subscription"])
+        for (kind, _), (head, data) in self.broker.retained.items():
+            if m["retained"] and data and fnmatch.fnmatchcase(kind, m["pattern"]):
+                self.send("Events", data, m["subscription"], head=head, sizes=[len(data)], retained=True)
+
+    def on_unsubscribe(self, m: Table) -> None:
+        self.patterns.pop(m["subscription"], None)
+        self.send("Subscribed", subscription=m["subscription"], ended=True)
+
+    def on_publish(self, m: Table) -> None:
+        head = decode("EventHead", m["head"])
+        if m["retain"]:
+            self.broker.retained[head["type"], head["key"]] = m["head"], m["parts"][0]
+        receivers = [(s, number) for s in self.broker.sessions for number, pattern in s.patterns.items()
+                     if fnmatch.fnmatchcase(head["type"], pattern) and not (m["elsewhere"] and s is self)]
+        for session, number in receivers:
+            session.send("Events", m["parts"][0], number, head=m["head"], sizes=m["sizes"])
+        self.send("Published", items=[(m["number"], len(receivers), 0, 0, 0)])
+
+
+async def dial(name: str) -> socket.socket:
+    ours, theirs = socket.socketpair()
+    await hop(background(), background().create_connection(lambda: Session(name), sock=ours))
+    return theirs

@@ -1,0 +1,202 @@
+"""Submissions until their confirms, and results with what comes before them. Sections 5 and 8."""
+
+from __future__ import annotations
+
+import collections
+import dataclasses
+import secrets
+
+from ._link import PASSING, Link, Part, refusal
+from ._loop import Inbox
+from ._wire import NAMES, Table
+from .errors import Error, NotFound, error_of
+
+FRAME_ITEMS, FRAME_BYTES = 1024, 256 << 10
+YIELD = 3
+
+
+@dataclasses.dataclass
+class Submission:
+    head: bytes
+    payload: bytes
+    alone: bool  # in its frame
+    box: Inbox
+    until: float
+    frame: int = 0
+
+
+class Producer(Part):
+    def __init__(self, link: Link) -> None:
+        super().__init__(link)
+        self.number, self.lowest, self.next = 1 + secrets.randbits(63), 1, 1
+        self.open: dict[int, Submission] = {}
+        self.unsent: collections.deque[int] = collections.deque()
+        self.refused: list[int] = []
+
+    async def submit(self, head: bytes, payload: bytes, alone: bool, timeout: float) -> int:
+        sequence, box = self.next, self.link.inbox("a confirm")
+        self.open[sequence] = Submission(head, payload, alone, box, self.link.loop.time() + timeout)
+        self.unsent.append(sequence)
+        self.next += 1
+        self.link.touch()
+        try:
+            return int(await box.get(timeout))
+        finally:
+            del self.open[sequence]
+            self.link.touch()
+
+    def up(self, moved: bool) -> None:
+        self.unsent, self.refused = collections.deque(sequence for sequence, one in self.open.items() if not one.box.items), []
+
+    def down(self, error: Error) -> None:
+        for one in self.open.values() if self.link.over else ():
+            one.box.put(error)
+
+    def flush(self) -> None:
+        while self.lowest < self.next and self.lowest not in self.open:
+            self.lowest += 1
+        end = self.lowest + self.link.welcome["window_max"]
+        while self.unsent and (first := self.unsent[0]) < end:
+            if not (lead := self.open.get(self.unsent.popleft())):
+                continue
+            lead.frame, payloads, size = first, [lead.payload], len(lead.payload)
+            while not lead.alone and self.unsent and self.unsent[0] == first + len(payloads) < min(end, first + FRAME_ITEMS):
+                one = self.open.get(self.unsent[0])
+                if not one or one.head != lead.head or (size := size + len(one.payload)) > FRAME_BYTES:
+                    break
+                one.frame = first
+                payloads.append(one.payload)
+                self.unsent.popleft()
+            self.link.send("Submit", {"producer": self.number, "first_seq": first, "resolved_below": self.lowest, "head": lead.head,
+                                      "sizes": [len(payload) for payload in payloads]}, b"".join(payloads), first)
+
+    def on_confirms(self, m: Table) -> None:
+        for first, task, count, code, _, _ in m["runs"]:
+            for sequence in range(max(first, self.lowest), min(first + count, self.next)):
+                if code:
+                    self.refuse(sequence, error_of(code, m["text"], m["retry_after_ms"]))
+                elif one := self.open.get(sequence):
+                    one.box.put(task + sequence - first)
+
+    def refused_submit(self, m: Table) -> None:
+        for sequence, one in self.open.items():
+            if one.frame & 0xFFFFFFFF == m["correlation"]:
+                self.refuse(sequence, refusal(m))
+
+    def refuse(self, sequence: int, error: Error) -> None:
+        one, pause = self.open.get(sequence), min(error.retry_after or 0.1, 1)
+        if one and (error.name not in PASSING or self.link.loop.time() + pause + 0.5 > one.until):
+            one.box.put(error)
+        elif one:
+            self.refused.append(sequence)
+            if len(self.refused) == 1:
+                self.link.loop.call_later(pause, self.again)
+
+    def again(self) -> None:
+        self.unsent.extendleft(sorted(self.refused, reverse=True))
+        self.refused.clear()
+        self.link.touch()
+
+
+@dataclasses.dataclass
+class Update:
+    kind: str  # progress, log, yield, state; the last is the result
+    data: bytes
+    number: float = 0  # progress: 0 to 1; log: its level, 0 (debug) to 4 (error); yield: from 0; state: the attempt
+
+
+@dataclasses.dataclass(eq=False)
+class Watcher:
+    task: int
+    updates: bool
+    box: Inbox  # (kind of payload, Update)
+    next_yield: int = 0
+    asked_at: int = -1  # the gap that it has asked about
+
+
+class Results(Part):
+    def __init__(self, link: Link) -> None:
+        super().__init__(link)
+        self.watchers: dict[int, list[Watcher]] = {}
+        self.due: set[int] = set()
+
+    def watch(self, task: int, updates: bool) -> Watcher:
+        if not isinstance(task, int) or not 0 < task < 2**64:
+            raise NotFound(f"{task!r} is no id of a task")
+        watcher = Watcher(task, updates, self.link.inbox(f"task {task}"))
+        self.watchers.setdefault(task, []).append(watcher)
+        self.due.add(task)
+        self.link.touch()
+        return watcher
+
+    def forget(self, watcher: Watcher, answered: bool = False) -> None:
+        if watcher in (watchers := self.watchers.get(watcher.task, [])):
+            watchers.remove(watcher)
+            if not watchers:
+                del self.watchers[watcher.task]
+            if not watchers and not answered:
+                self.link.send("Forget", {"tasks": [watcher.task]})
+
+    def up(self, moved: bool) -> None:
+        if moved:
+            self.end(NotFound("the broker has another store now, where this id is of another task"))
+        self.due = set(self.watchers)
+        self.link.touch()
+
+    def down(self, error: Error) -> None:
+        if self.link.over:
+            self.end(error)
+
+    def end(self, error: Error) -> None:
+        while self.watchers:
+            for watcher in self.watchers.popitem()[1]:
+                watcher.box.put(error)
+
+    def flush(self) -> None:
+        plain = []
+        for task in self.due:
+            if wanted := [watcher.next_yield for watcher in self.watchers.get(task, ()) if watcher.updates]:
+                self.link.send("Await", {"tasks": [task], "want_updates": True, "from_yield": [min(wanted)]})
+            elif task in self.watchers:
+                plain.append(task)
+        self.due.clear()
+        for at in range(0, len(plain), FRAME_ITEMS):
+            self.link.send("Await", {"tasks": plain[at:at + FRAME_ITEMS]})
+
+    def refused_await(self, m: Table) -> None:
+        self.link.loop.call_at(self.link.loop.time() // 1 + 1, self.up, False)  # those of one second are asked again as one
+
+    def lacks(self, watcher: Watcher) -> bool:
+        """Asks for the yields of a gap, once."""
+        if watcher.asked_at == watcher.next_yield:
+            return False
+        watcher.asked_at = watcher.next_yield
+        self.due.add(watcher.task)
+        self.link.touch()
+        return True
+
+    def on_updates(self, m: Table) -> None:
+        for (task, number, _, kind, level, code, form), data in zip(m["items"], m["parts"]):
+            name = NAMES["UpdateKind"].get(kind, "").lower()
+            data = NAMES["Phase"].get(level, "").lower().encode() if name == "state" else data
+            for watcher in self.watchers.get(task, ()):
+                if not watcher.updates or not name or (kind == YIELD and number != watcher.next_yield):
+                    continue  # a gap: another watcher is ahead, and this one's AWAIT is on its way
+                watcher.next_yield += kind == YIELD
+                update = Update(name, data, {"progress": number / 1e6, "log": level}.get(name, number))
+                watcher.box.put(error_of(code, f"yield {number} of task {task}") if kind == YIELD and code else (form, update))
+
+    def on_results(self, m: Table) -> None:
+        for place, ((task, _, app_code, code, state, _, yields), data) in enumerate(zip(m["items"], m["parts"])):
+            for watcher in list(self.watchers.get(task, ())):
+                short = watcher.updates and watcher.next_yield < yields
+                if short and self.lacks(watcher):
+                    continue
+                self.forget(watcher, True)
+                if code:
+                    ended = NAMES["TaskState"].get(state, "Failed").lower()
+                    watcher.box.put(error_of(code, f"task {task}, {ended}: {data.decode(errors='replace')}".rstrip(": "), 0, app_code))
+                elif short or any(m["gone"][place:place + 1]):
+                    watcher.box.put(NotFound(f"task {task} is done, and its result is not kept any more: see retention"))
+                else:
+                    watcher.box.put((sum(m["kinds"][place:place + 1]), Update("result", data)))

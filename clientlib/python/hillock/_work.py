@@ -1,0 +1,313 @@
+"""The side that serves: entries, leases, reports, answers. Sections 7 and 12.
+
+1. Behind a WELCOME the SERVE that names what is held goes before any report. One SERVE is on its way at a time.
+2. A report that settles or yields is kept until it is answered."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import concurrent.futures
+import contextlib
+import functools
+
+from . import _wire
+from ._blobs import Blobs, Payload
+from ._job import Context, Handler, Ref, carry_out, clip, is_async
+from ._link import PASSING, Part, log, ms, refusal
+from ._loop import Inbox, Loop
+from ._tasks import FRAME_BYTES, FRAME_ITEMS
+from ._wire import Table
+from .errors import Cancelled, Error, Internal, InvalidInput, error_of
+
+VERBS = _wire.ENUMS["ReportVerb"]
+KEPT = ("Complete", "Fail", "Release", "Cancelled", "Yield")
+OUTCOMES = ("TRANSIENT", "TIMEOUT", "RESOURCE_EXHAUSTED", "INTERNAL", "INVALID_INPUT", "INTEGRITY_MISMATCH", "PERMANENT", "SECURITY",
+            "DEPENDENCY")
+Report = tuple[tuple[int, ...], bytes]
+head_of = functools.lru_cache(256)(_wire.decode)
+
+
+class Entry:
+    """One thing that a client serves."""
+
+    def __init__(self, declared: Table, handler: Handler, concurrency: int, window: int, loop: Loop, news: Inbox) -> None:
+        self.declared, self.handler, self.free, self.room, self.loop = declared, handler, concurrency, window, loop
+        self.threads = None if is_async(handler) else concurrent.futures.ThreadPoolExecutor(concurrency, declared["service"])
+        self.waiting: collections.deque[Context] = collections.deque()
+        self.news = news  # that it is taken, then that it has ended; or why not
+        self.received = self.freed = 0
+        self.taken = self.leaving = False
+
+
+class Worker(Part):
+    def __init__(self, blobs: Blobs) -> None:
+        super().__init__(blobs.link)
+        self.blobs = blobs
+        self.entries: dict[int, Entry] = {}
+        self.jobs: dict[Ref, Context] = {}
+        self.reports: list[Report] = []
+        self.kept: dict[tuple[Ref, int, int], Report] = {}
+        self.serving: list[Entry] | None = None
+        self.dirty = self.claims = False
+
+    # ---- entries
+
+    def declare(self) -> None:
+        self.dirty = True
+        self.link.touch()
+
+    def drop(self, entry: Entry, why: Error | None) -> None:
+        self.entries.pop(entry.declared["id"], None)
+        entry.news.put(why)
+        self.declare()
+
+    async def withdraw(self, entry: Entry, grace: float) -> None:
+        """What has not begun goes back; what has gets its time. The entry stays meanwhile, for its calls would end with it."""
+        entry.leaving, until = True, self.link.loop.time() + grace
+        self.declare()
+        for job in list(entry.waiting):
+            self.stop(job)
+        mine = {ref for ref, job in self.jobs.items() if job._entry is entry} | {ref for ref, _, _ in self.kept}
+        while mine and self.link.loop.time() < until and not self.link.over:
+            await asyncio.sleep(0.005)
+            mine &= self.jobs.keys() | {ref for ref, _, _ in self.kept}
+        for job in [job for job in self.jobs.values() if job._entry is entry]:
+            self.stop(job)
+        self.drop(entry, None)
+        if entry.threads:
+            entry.threads.shutdown(wait=False)
+
+    def up(self, moved: bool) -> None:
+        if moved:
+            self.kept.clear()
+            for job in list(self.jobs.values()):
+                self.stop(job, lost=True)
+        for entry in self.entries.values():
+            entry.received = 0
+        self.dirty = self.claims = bool(self.entries or self.jobs or self.kept or self.dirty)
+        self.reports = list(self.kept.values())
+        for job in self.jobs.values():
+            if job._running:
+                self.report(job._ref, "Start")
+
+    def down(self, error: Error) -> None:
+        self.serving = None
+        for job in list(self.jobs.values()):
+            if self.link.over or not job.task:
+                self.stop(job, lost=True)
+        for entry in list(self.entries.values()) if self.link.over else ():
+            self.drop(entry, error)
+
+    def serve(self) -> None:
+        self.serving, self.dirty, number = list(self.entries.values()), False, next(self.link.numbers)
+        values: Table = {"entries": [{**e.declared, "credit": 0 if e.leaving else max(e.room, 0), "next": e.received + 1}
+                                     for e in self.serving]}
+        if self.claims:
+            values["held"] = list({ref for ref in self.jobs if ref[1]} | {ref for ref, _, _ in self.kept})
+        self.link.requests[number] = self.served
+        self.link.send("Serve", values, correlation=number)
+
+    def served(self, reply: object) -> None:
+        if not isinstance(reply, Error):
+            for entry in self.serving or ():
+                if not entry.taken:
+                    entry.taken = True
+                    entry.news.put(None)
+            self.serving, self.claims = None, False
+            self.link.touch()
+
+    def refused_serve(self, m: Table) -> None:
+        error, entries = refusal(m), self.serving or []
+        if self.link.requests.pop(m["correlation"], None):
+            self.serving = None
+        new = [entry for entry in entries if not entry.taken]
+        if error.name == "BLOCKED" or (error.name in PASSING and not new):
+            log.warning("%s", error)
+            self.link.loop.call_later(3, self.declare)
+            return
+        for entry in entries[m["item"] - 1:m["item"]] or new or entries:
+            self.drop(entry, error)
+
+    def flush(self) -> None:
+        freed = [entry for entry in self.entries.values() if entry.freed and not entry.leaving]
+        if self.dirty and self.serving is None:
+            self.serve()
+        elif freed:
+            self.link.send("Credit", {"items": [(entry.declared["id"], entry.freed) for entry in freed]})
+        for entry in freed:
+            entry.freed = 0
+        first = size = 0
+        for end, (_, data) in enumerate(self.reports, 1):
+            size += len(data)
+            if end in (len(self.reports), first + FRAME_ITEMS) or size + len(self.reports[end][1]) > FRAME_BYTES:
+                items, payloads = zip(*self.reports[first:end])
+                self.link.send("Report", {"items": items}, b"".join(payloads))
+                first, size = end, 0
+        self.reports.clear()
+
+    # ---- what is said of jobs
+
+    def report(self, ref: Ref, verb: str, data: bytes = b"", number: int = 0, code: int = 0, kind: int = 0, delay_ms: int = 0) -> None:
+        report = (*ref, len(data), number, delay_ms, VERBS[verb], (delay_ms > 0) | kind << 1, code), data
+        if verb in KEPT:
+            self.kept[ref, VERBS[verb], number if verb == "Yield" else 0] = report
+        if self.link.connection:
+            self.reports.append(report)
+            self.link.touch()
+
+    def report_again(self, key: tuple[Ref, int, int]) -> None:
+        if key in self.kept:
+            self.reports.append(self.kept[key])
+            self.link.touch()
+
+    def refused_report(self, m: Table) -> None:
+        if self.link.connection:  # the next one says all of them again
+            self.link.connection.fail(error_of(m["code"], m["text"], 1000))
+
+    def on_reported(self, m: Table) -> None:
+        for task, attempt, epoch, code, verb, _, number in m["items"]:
+            key, error = ((task, attempt, epoch), verb, number), error_of(code, m["text"]) if code else None
+            if error and error.name in PASSING:
+                self.link.loop.call_later(max(m["retry_after_ms"] / 1000, 0.1), self.report_again, key)
+                continue
+            was_kept, job = self.kept.pop(key, None), self.jobs.get(key[0])
+            void = error and error.name in ("STALE_LEASE", "LATE_RESULT")
+            if job and void:
+                self.stop(job, lost=True)
+            elif job and was_kept:
+                job._news.put(error)
+            elif error and was_kept and not void and verb == VERBS["Complete"]:
+                self.report(key[0], "Fail", clip(f"the broker has refused the result: {error}"), code=Internal.code)
+
+    def answer(self, call: int, data: bytes, code: int = 0, app_code: int = 0, more: bool = False, kind: int = 0) -> None:
+        self.link.send("Answer", {"items": [(call, 0, 0, len(data), app_code, code, more, kind)]}, data)
+
+    async def emit(self, job: Context, item: Payload) -> None:
+        """One item of a generator. What earlier attempts have yielded is left out."""
+        number, job._yielded = job._yielded, job._yielded + 1
+        if not job._stream:
+            raise InvalidInput(f"{job.type} yields: ask for a stream")
+        if number >= job._yielded_before:
+            kind, data = await self.blobs.pack(item, None)
+            while job._credit <= 0:
+                await job._news.get(None)
+            job.check()
+            if job.task:
+                self.report(job._ref, "Yield", data, number, kind=kind)
+            else:
+                job._credit -= len(data) + 32
+                self.answer(job._ref[0], data, more=True, kind=kind)
+        while (job._ref, VERBS["Yield"], number) in self.kept or job._news.items:
+            await job._news.get(None)
+        if job._pausing:
+            self.report(job._ref, "Paused")
+            await job._news.get(None)
+            self.report(job._ref, "Resumed")
+
+    # ---- jobs
+
+    def on_deliver(self, m: Table) -> None:
+        entry, head = self.entries.get(m["entry"]), head_of("TaskHead", m["head"])
+        for place, ((task, attempt, _), payload) in enumerate(zip(m["items"], m["parts"])):
+            ref = task, attempt, m["epoch"]
+            if not entry or entry.leaving:
+                self.report(ref, "Release")
+                continue
+            job = self.jobs[ref] = Context(self, entry, ref, m, head, payload)
+            job._yielded_before = sum(m["yields"][place:place + 1])
+            entry.received, entry.room = entry.received + 1, entry.room - 1
+            entry.waiting.append(job)
+            self.begin(entry)
+
+    def on_invoke(self, m: Table) -> None:
+        entry, head = self.entries.get(m["entry"]), head_of("EventHead", m["head"])
+        for (call, _, _), payload in zip(m["items"], m["parts"]):
+            if head["type"] == "hillock.Ping":
+                self.answer(call, payload)
+            elif not entry or entry.leaving:
+                self.answer(call, b"its holder is leaving", _wire.ENUMS["ErrorCode"]["NotDelivered"])
+            else:
+                job = self.jobs[call, 0, 0] = Context(self, entry, (call, 0, 0), m, head, payload)
+                entry.waiting.appendleft(job)  # somebody waits for it
+                self.begin(entry)
+
+    def begin(self, entry: Entry) -> None:
+        while entry.free and entry.waiting:
+            job, entry.free = entry.waiting.popleft(), entry.free - 1
+            if job.task:
+                self.report(job._ref, "Start")  # it leaves before the handler runs, so that one which kills the process counts
+            job._running = self.link.loop.create_task(self.run(job))
+            job._running.add_done_callback(functools.partial(self.finish, job))
+
+    async def run(self, job: Context) -> tuple[int, bytes]:
+        job.payload = await self.blobs.unpack(job._kind, job.payload, None)
+        result = await carry_out(job._entry.handler, job, job._entry.loop, job._entry.threads)
+        return await self.blobs.pack(b"" if result is None or job._lost else result, None)
+
+    def finish(self, job: Context, run: asyncio.Task[tuple[int, bytes]] | None) -> None:
+        entry, error = job._entry, Cancelled("it was stopped") if not run or run.cancelled() else run.exception()
+        entry.free, entry.room, entry.freed = entry.free + bool(run), entry.room + bool(job.task), entry.freed + bool(job.task)
+        self.link.touch()
+        if not job._lost:
+            del self.jobs[job._ref]
+            kind, data = run.result() if run and not error else (0, b"")
+            if error:
+                self.fail(job, error)
+            elif job.task:
+                self.report(job._ref, "Complete", data, kind=kind)
+            else:
+                self.answer(job._ref[0], data, kind=kind)
+        self.begin(entry)
+
+    def fail(self, job: Context, error: BaseException) -> None:
+        if not isinstance(error, Error):
+            log.error("%s has raised", job.type, exc_info=error)
+            error = Internal(f"{type(error).__name__}: {error}")
+        number = delay_ms = 0
+        with contextlib.suppress(TypeError, ValueError):
+            number, delay_ms = error.app_code & 0xFFFFFFFF, min(ms(error.retry_after), 0xFFFFFFFF)
+        if not job.task:
+            self.answer(job._ref[0], clip(str(error.text)), error.code, number)
+        elif job.cancelled:  # a task that is being cancelled ends so by either
+            self.report(job._ref, "Release" if job._entry.leaving else "Cancelled")
+        else:
+            code, text = (error.code, error.text) if error.name in OUTCOMES else (Internal.code, error)
+            self.report(job._ref, "Fail", clip(str(text)), number, code, delay_ms=delay_ms)
+
+    def stop(self, job: Context, lost: bool = False) -> None:
+        if lost:
+            job._lost = True
+            del self.jobs[job._ref]
+        if job.cancelled:
+            return
+        job.cancelled = True
+        job._news.put(Cancelled("the work is not wanted any more"))
+        if job._running:
+            job._running.cancel()
+        else:
+            job._entry.waiting.remove(job)
+            self.finish(job, None)
+
+    def on_signals(self, m: Table) -> None:
+        for task, attempt, epoch, number, _, _ in m["items"]:
+            job, signal = self.jobs.get((task, attempt, epoch)), _wire.NAMES["Signal"].get(number)
+            if signal in ("Drain", "Stop"):
+                for entry in self.entries.values():
+                    entry.news.put(None)
+            elif job and signal in ("Cancel", "Interrupt", "LeaseLost"):
+                self.stop(job, lost=signal == "LeaseLost")
+            elif job and signal in ("Pause", "Resume", "Step"):
+                job._pausing = signal != "Resume"
+                if signal != "Pause":
+                    job._news.put(None)
+
+    def on_callcancel(self, m: Table) -> None:
+        for call in m["calls"]:
+            if job := self.jobs.get((call, 0, 0)):
+                self.stop(job, lost=True)
+
+    def on_callcredit(self, m: Table) -> None:
+        if job := self.jobs.get((m["call"], 0, 0)):
+            job._credit += m["bytes"]
+            job._news.put(None)

@@ -1,0 +1,207 @@
+"""The function level, for who serves: a function of an app is the type APP.FUNCTION, for tasks and calls alike."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import inspect
+import reprlib
+import signal
+import sys
+import typing
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from typing import Any, overload
+
+from ._job import Context, Handler
+from ._loop import Loop, background, block, hop
+from ._shared import Shared
+from ._work import Entry
+from .client import Client
+from .errors import InvalidInput
+from .remote import Remote, same_codec
+from .values import JSON, Codec, checked, decoded, hints_of, name_of
+
+NO_LIMIT = 1e9
+
+
+def _short(text: str, most: int) -> str:
+    """Parameters of an entry have 4 KiB together."""
+    return " ".join(text.split()).encode()[:most].decode(errors="ignore")
+
+
+class Function(Remote):
+    """A registered function. Called plainly it runs here, as before."""
+
+    def __init__(self, shared: Shared, service: str, function: Callable[..., Any], codec: Codec, options: dict[str, Any]) -> None:
+        functools.update_wrapper(self, function, updated=())
+        inner = inspect.unwrap(function)
+        hints, whole = hints_of(inner), inspect.signature(function)
+        self._function, self._hints, self._whole = function, hints, whole
+        self._contexts = [name for name in whole.parameters if Context in (hints.get(name), *typing.get_args(hints.get(name)))]
+        self._signature = whole.replace(parameters=[one for name, one in whole.parameters.items() if name not in self._contexts])
+        if codec.single and len(self._signature.parameters) != 1:
+            raise TypeError(f"{service}: the codec {codec.name} carries one argument")
+        yields, returns = inspect.isgeneratorfunction(inner) or inspect.isasyncgenfunction(inner), hints.get("return", Any)
+        super().__init__(shared, service, codec, (*typing.get_args(returns), Any)[0] if yields else returns, options)
+
+    def __call__(self, /, *args: Any, **named: Any) -> Any:
+        return self._function(*args, **named)
+
+    def _description(self) -> dict[str, object]:
+        returns, parameters = name_of(self._hints.get("return", Any)), self._signature.parameters
+        kinds = [name_of(self._hints.get(name, Any)) for name in parameters]
+        shown = [f"{name}: {kind}" + " = ..." * (one.default is not one.empty) for (name, one), kind in zip(parameters.items(), kinds)]
+        return {"signature": _short(f"({', '.join(shown)}) -> {returns}", 800), "doc": _short(inspect.getdoc(self._function) or "", 800),
+                "types": _short(f"({','.join(kinds)})->{returns}".replace(" ", ""), 400), "codec": self._codec.name}
+
+    def _bind(self, job: Context) -> inspect.BoundArguments:
+        same_codec(self._codec, job.headers, self.service)
+        if self._codec.single:
+            hint = self._hints.get(next(iter(self._signature.parameters)), Any)
+            return self._signature.bind(decoded(self._codec, job.payload, hint, self.service))
+        named = decoded(self._codec, job.payload, dict, self.service) if job.payload else {}
+        if not isinstance(named, dict) or not isinstance(args := named.pop("$args", ()), (list, tuple)):
+            raise InvalidInput(f"{self.service}: want its arguments by name, got {reprlib.repr(named)}")
+        try:
+            return self._signature.bind(*args, **named)
+        except TypeError as error:
+            raise InvalidInput(f"{self.service}{self._description()['signature']}: {error}; got {reprlib.repr([*args, named])}") from None
+
+    def _invoke(self, job: Context) -> Any:
+        bound = self._bind(job)
+        for name, value in bound.arguments.items():
+            hint, one, path = self._hints.get(name, Any), self._signature.parameters[name], f"{self.service}, argument {name}"
+            if one.kind is one.VAR_POSITIONAL:
+                bound.arguments[name] = [checked(item, hint, path) for item in value]
+            elif one.kind is one.VAR_KEYWORD:
+                bound.arguments[name] = {key: checked(item, hint, path) for key, item in value.items() if key not in self._contexts}
+            elif value is not None or one.default is not None:
+                bound.arguments[name] = checked(value, hint, path)
+        if self._contexts:
+            bound.apply_defaults()
+            given, bound = bound.arguments, self._whole.bind_partial()
+            bound.arguments.update(given, **dict.fromkeys(self._contexts, job))
+        return self._function(*bound.args, **bound.kwargs)
+
+    async def _awaited(self, job: Context, out: Any = None) -> bytes:
+        return self._codec.encode(await (out or self._invoke(job)))
+
+    async def _async_items(self, job: Context, out: Any = None) -> AsyncIterator[bytes]:
+        out = out or self._invoke(job)
+        try:
+            async for item in out:
+                yield self._codec.encode(item)
+        finally:
+            await out.aclose()
+
+    def _items(self, out: Any) -> Iterator[bytes]:
+        with contextlib.closing(out):
+            yield from map(self._codec.encode, out)
+
+    def _plain(self, job: Context) -> Any:
+        """Behind a decorator it may turn out to be any kind."""
+        if inspect.iscoroutine(out := self._invoke(job)):
+            return self._awaited(job, out)
+        if inspect.isasyncgen(out):
+            return self._async_items(job, out)
+        return self._items(out) if inspect.isgenerator(out) else self._codec.encode(out)
+
+    def _handler(self) -> Handler:
+        if inspect.iscoroutinefunction(self._function):
+            return self._awaited
+        if inspect.isasyncgenfunction(self._function):
+            return self._async_items
+        return self._plain
+
+
+class App:
+    """Functions that are served together: by `run`, by `await serve`, or inside `with` and `async with`.
+
+    `params` describe this worker to requirements; `grace` is the time for work to end at a stop. The rest is as for Client."""
+
+    def __init__(self, name: str, url: str = "", *, params: Mapping[str, object] = {}, grace: float = 30, **client: Any) -> None:
+        self.name, self.params, self.grace, self._shared = name, params, grace, Shared(url, client)
+        self._functions: dict[str, tuple[Function, dict[str, Any]]] = {}
+        self._entries: list[tuple[Client, Entry]] = []
+
+    @overload
+    def register(self, function: Callable[..., Any], /, **options: Any) -> Function:
+        ...
+
+    @overload
+    def register(self, /, **options: Any) -> Callable[[Callable[..., Any]], Function]:
+        ...
+
+    def register(self, function: Callable[..., Any] | None = None, /, *, name: str = "", concurrency: int = 0, prefetch: int = 0,
+                 params: Mapping[str, object] = {}, codec: Codec = JSON, **options: Any) -> Any:
+        """`concurrency`: 1 thread, or 64 coroutines, unless it is said. Other options are defaults for who uses the returned object."""
+        def add(function: Callable[..., Any]) -> Function:
+            own = name or function.__name__
+            if own in self._functions or self._entries:
+                raise ValueError(f"{self.name}.{own}: " + ("the app is running already" if self._entries else "there is one of this name"))
+            made = Function(self._shared, f"{self.name}.{own}", function, codec, options)
+            self._functions[own] = made, {"concurrency": concurrency or (1 if made._handler() == made._plain else 64), "prefetch": prefetch,
+                                          "params": {**self.params, **params, "app": self.name, "function": own, **made._description()}}
+            return made
+        return add(function) if function else add
+
+    async def _start(self, client: Client, loop: Loop | None, timeout: float | None = None) -> None:
+        if not self._functions:
+            raise ValueError(f"{self.name} has no function: see App.register")
+        try:
+            for function, how in self._functions.values():
+                self._entries.append((client, await client.serve(function.service, function._handler(), loop=loop, timeout=timeout, **how)))
+        except BaseException:
+            await self._stop()
+            raise
+
+    async def _stop(self) -> None:
+        entries, self._entries = self._entries, []
+        await asyncio.gather(*(client.withdraw(entry, self.grace) for client, entry in entries))
+
+    def __enter__(self) -> App:
+        self._shared.wait(lambda client: self._start(client, None))
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        block(background(), self._stop())
+
+    async def __aenter__(self) -> App:
+        await self._shared.do(functools.partial(self._start, loop=asyncio.get_running_loop()))
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await hop(background(), self._stop())
+
+    async def serve(self, ready: Callable[[], object] = lambda: None) -> None:
+        """Until it is cancelled, or the operator drains or stops this worker. It waits for a broker as long as that takes."""
+        try:
+            await self._shared.do(functools.partial(self._start, loop=asyncio.get_running_loop(), timeout=NO_LIMIT))
+            ready()
+            await asyncio.gather(*(hop(background(), client.served(entry)) for client, entry in self._entries))
+        finally:
+            await self.__aexit__()
+
+    def run(self) -> None:
+        """Serves until Ctrl-C or SIGTERM, and lets work end. A second signal ends the process at once."""
+        before: dict[int, Any] = {}
+
+        async def main() -> None:
+            serving = asyncio.create_task(self.serve(lambda: print(f"{self.name} serves {', '.join(self._functions)}", file=sys.stderr)))
+
+            def stop(*_: object) -> None:
+                for number in before:
+                    signal.signal(number, signal.SIG_DFL)
+                serving.get_loop().call_soon_threadsafe(serving.cancel)
+            with contextlib.suppress(ValueError):  # not the main thread
+                before.update({number: signal.signal(number, stop) for number in (signal.SIGINT, signal.SIGTERM)})
+            while not serving.done():  # a signal that another thread has got wakes nobody
+                await asyncio.wait([serving], timeout=0.5)
+            if not serving.cancelled():
+                serving.result()
+        try:
+            asyncio.run(main())
+        finally:
+            for number, handler in before.items():
+                signal.signal(number, handler)

@@ -1,0 +1,58 @@
+"""The client level without asyncio: the same names, for any thread. A thread of the package keeps the connection."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Coroutine
+from typing import TYPE_CHECKING, Any, cast
+
+from . import client
+from ._loop import T, background, block
+
+if TYPE_CHECKING:
+    from typing_extensions import Concatenate, ParamSpec
+    P = ParamSpec("P")
+
+
+def _waits(method: Callable[Concatenate[client.Client, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Client, P], T]:
+    @functools.wraps(method)
+    def waiting(self: Client, *args: Any, **more: Any) -> Any:
+        if self._loop is not background():
+            raise RuntimeError("this client is of the process before fork: make a new one")
+        return block(self._loop, method(self._client, *args, **more))
+    return cast("Callable[Concatenate[Client, P], T]", waiting)
+
+
+class Client:
+    """Takes what hillock.Client takes."""
+
+    def __init__(self, url: str = "", **options: Any) -> None:
+        async def make() -> client.Client:
+            return client.Client(url, **options)
+        self._loop = background()
+        self._client = block(self._loop, make())
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    close = _waits(client.Client.close)
+    submit = _waits(client.Client.submit)
+    result = _waits(client.Client.result)
+    updates = _waits(client.Client.updates)
+    cancel = _waits(client.Client.cancel)
+    serve = _waits(client.Client.serve)
+    served = _waits(client.Client.served)
+    withdraw = _waits(client.Client.withdraw)
+    call = _waits(client.Client.call)
+    stream = _waits(client.Client.stream)
+    reserve = _waits(client.Client.reserve)
+    watch = _waits(client.Client.watch)
+    directory = _waits(client.Client.directory)
+    publish = _waits(client.Client.publish)
+    subscribe = _waits(client.Client.subscribe)
+    put_blob = _waits(client.Client.put_blob)
+    get_blob = _waits(client.Client.get_blob)
+    request = _waits(client.Client.request)

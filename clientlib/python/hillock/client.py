@@ -1,0 +1,308 @@
+"""The client level, for asyncio: payloads are bytes. Times are seconds; `timeout=None` means that of the client unless it is said."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import io
+import os
+import pathlib
+import re
+import secrets
+import ssl
+import sys
+from collections.abc import Mapping, Sequence
+from typing import IO, Any, Union
+
+from . import _wire
+from ._blobs import Blob, Blobs, Payload
+from ._job import Handler
+from ._link import Link, ms
+from ._live import EVENT_CREDIT, Event, Holder, Live, params_text
+from ._loop import End, Inbox, Loop, Stream
+from ._tasks import Producer, Results, Update
+from ._wire import Table
+from ._work import Entry, Worker
+from .errors import Closed, Error, InvalidInput
+
+VERSION = "0.1.0"
+Where = Union[str, Mapping[str, object]]  # a predicate, or parameters that must be equal
+File = Union[str, "os.PathLike[str]", IO[bytes]]
+SPECS = {"Type": "TypeInfo", "Schedule": "ScheduleInfo", "Redrive": "RedriveInfo", "Group": "GroupInfo", "Blob": "BlobInfo",
+         "Cluster": "MemberInfo", "TaskWhy": "WhyReason", "WorkerShow": "WorkerShow", "Worker": "BlockInfo", "": "AccessInfo"}
+
+
+class Reservation(Stream[str]):
+    """Holders that the broker keeps for calls. Its items are its states: waiting, degraded, active."""
+    service = ""
+    number = 0
+
+
+Target = Union[str, Holder, Reservation]
+
+
+def _predicate(where: Where) -> str:
+    return where if isinstance(where, str) else params_text(where, " == ", " && ")
+
+
+@functools.lru_cache(256)
+def _head(table: str, headers: tuple[tuple[str, str], ...], **fields: object) -> bytes:
+    given: Table = {name: value for name, value in fields.items() if name == "type" or value != _wire.DEFAULTS[table][name]}
+    return _wire.encode(table, {**given, "headers": [{"name": name, "value": value} for name, value in headers]} if headers else given)
+
+
+def _token() -> str:
+    file = os.environ.get("HILLOCK_TOKEN_FILE")
+    return (pathlib.Path(file).read_text("utf-8-sig") if file else os.environ.get("HILLOCK_TOKEN", "")).strip()
+
+
+class Client:
+    """One session. Make it inside a running loop; it dials at once, and again until it is closed."""
+
+    def __init__(self, url: str = "", *, token: str = "", vnet: str = "", name: str = "", identity: str = "", force: bool = False,
+                 tls: ssl.SSLContext | None = None, timeout: float = 30) -> None:
+        hello = {"client": name or pathlib.Path(sys.argv[0]).name or "python", "vnet": vnet or os.environ.get("HILLOCK_VNET", ""),
+                 "identity": identity, "force": force, "release": f"hillock for Python {VERSION}"}
+        url = url or os.environ.get("HILLOCK_URL") or "tcp://127.0.0.1:4333"
+        self._link = link = Link(url, hello, lambda: token or _token(), tls, timeout)
+        self._blobs, self._producer, self._results, self._live = Blobs(link), Producer(link), Results(link), Live(link)
+        self._worker = Worker(self._blobs)
+
+    def _time(self, timeout: float | None) -> float:
+        return self._link.timeout if timeout is None else timeout
+
+    async def __aenter__(self) -> Client:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self, grace: float = 5) -> None:
+        """Work that has begun gets `grace` to end."""
+        try:
+            await asyncio.gather(*(self.withdraw(entry, grace) for entry in self._worker.entries.values()))
+        finally:
+            await self._link.close(Closed("the client is closed"))
+
+    # ---- tasks
+
+    async def submit(self, type: str, payload: Payload = b"", *, queue: str = "", priority: int = 4, key: str = "", order_key: str = "",
+                     require: Where = "", delay: float = 0, expires: float = 0, execution: float = 0, heartbeat: float = 0,
+                     close: float = 0, retention: float = 600, max_attempts: int = 0, never_again: bool = False, fail_fast: bool = False,
+                     after: Sequence[int] = (), after_failure: bool = False, group: str = "", after_group: str = "", group_size: int = 0,
+                     parent: int = 0, hot: str = "", sticky: str = "", headers: Mapping[str, str] = {}, trace: str = "",
+                     fingerprint: int = 0, timeout: float | None = None) -> int:
+        """The id of the task, once it is durable. Those of one turn of the loop travel together. 0 means the queue's setting."""
+        above, timeout = 0, self._time(timeout)
+        while True:
+            kind, data = await self._blobs.pack(payload, timeout, above)
+            head = _head("TaskHead", tuple(headers.items()), type=type, queue=queue, priority=priority, key=key, order_key=order_key,
+                         requirements=_predicate(require), delay_ms=ms(delay), expires_ms=ms(expires), execution_ms=ms(execution),
+                         heartbeat_ms=ms(heartbeat), close_ms=ms(close), retention_ms=ms(retention), max_attempts=max_attempts,
+                         redelivery=never_again, fail_fast=fail_fast, after=tuple(after), on_failure=after_failure, group=group,
+                         after_group=after_group, group_size=group_size, parent=parent, hot=hot, sticky=sticky, trace=trace,
+                         fingerprint=fingerprint, payload=kind)
+            try:
+                return await self._producer.submit(head, data, bool(key or after_group or after), timeout)
+            except Error as error:
+                if above or error.name != ("NOT_FOUND" if kind else "SPILL"):  # its blob was collected, or the queue wants one
+                    raise
+                above = -1
+
+    async def result(self, task: int, timeout: float | None = None) -> bytes:
+        """Raises how it has ended, if not as done. Without a timeout it waits as long as the task takes."""
+        watcher = self._results.watch(task, False)
+        try:
+            kind, update = await watcher.box.get(timeout)
+        finally:
+            self._results.forget(watcher)
+        return await self._blobs.unpack(kind, update.data, timeout)
+
+    async def updates(self, task: int, kinds: Sequence[str] = (), timeout: float | None = None) -> Stream[Update]:
+        """All its yields, from the first; progress, log lines and states from now on; then its result. Or only those of some kinds."""
+        watcher = self._results.watch(task, True)
+
+        def end() -> None:
+            self._results.forget(watcher)
+            watcher.box.put(End())
+
+        async def step(timeout: float | None) -> Any:
+            while True:
+                kind, update = await watcher.box.get(timeout)
+                if update.kind == "result":
+                    end()
+                if not kinds or update.kind in kinds:
+                    update.data = await self._blobs.unpack(kind, update.data, timeout)
+                    return update
+        return Stream(self._link.loop, step, end, timeout)
+
+    async def cancel(self, task: int, reason: str = "") -> None:
+        await self.request("task cancel", tasks=[task], text=reason)
+
+    # ---- serving
+
+    async def serve(self, service: str, handler: Handler, *, concurrency: int = 1, prefetch: int = 0, params: Mapping[str, object] = {},
+                    by_queue: bool = False, vnets: Sequence[str] = (), cost: int = 0, hot: Sequence[str] = (), loop: Loop | None = None,
+                    timeout: float | None = None) -> Entry:
+        """Tasks and calls of this name go to the handler, which returns or yields payloads. Coroutines run on `loop`, else on this one;
+        other functions in threads. `prefetch` more tasks wait here: good for short ones."""
+        if not (concurrency >= 1 and prefetch >= 0 and concurrency + prefetch <= 65536):
+            raise ValueError(f"{service}: concurrency is from 1 on, and with prefetch at most 65536")
+        number = next(self._link.numbers)
+        declared = {"id": number, "service": service, "by_queue": by_queue, "params": params_text(params), "vnets": vnets,
+                    "capacity": concurrency, "cost": cost, "hot": hot}
+        _wire.encode("Entry", {**declared, "credit": prefetch})
+        entry = Entry(declared, handler, concurrency, concurrency + prefetch, loop or self._link.loop, self._link.inbox(service))
+        self._worker.entries[number] = entry
+        self._worker.declare()
+        try:
+            await entry.news.get(self._time(timeout))
+        except BaseException:
+            self._worker.drop(entry, None)
+            raise
+        return entry
+
+    async def served(self, entry: Entry) -> None:
+        """Waits until it is withdrawn, or the operator drains or stops this client. Raises why else it has ended."""
+        entry.news.put(await entry.news.get(None))
+
+    async def withdraw(self, entry: Entry, grace: float = 5) -> None:
+        await self._worker.withdraw(entry, grace)
+
+    # ---- calls
+
+    async def _ask(self, to: Target, payload: Payload, require: Where, headers: Mapping[str, str], timeout: float,
+                   **values: object) -> tuple[int, Inbox]:
+        until = self._link.loop.time() + timeout
+        kind, data = await self._blobs.pack(payload, timeout)
+        await self._link.ready(timeout)
+        whom: Table = ({"service": to, "where": _predicate(require)} if isinstance(to, str) else
+                       {"binding": to.number} if isinstance(to, Reservation) else dict(zip(("session", "entry"), to.address)))
+        head = _head("EventHead", tuple(headers.items()), type=to if isinstance(to, str) else to.service, payload=kind)
+        return self._live.call({**whom, **values, "head": head, "deadline_ms": ms(max(until - self._link.loop.time(), 0.001))}, data)
+
+    async def _answer(self, box: Inbox, timeout: float | None, stream: bool = False) -> bytes:
+        error, more, kind, data = await box.get(timeout and timeout + 1)  # the broker's word goes first
+        if error or (stream and not more and not data):
+            raise error or End()
+        return await self._blobs.unpack(kind, data, timeout)
+
+    async def call(self, to: Target, payload: Payload = b"", *, require: Where = "", wait: bool = False, headers: Mapping[str, str] = {},
+                   timeout: float | None = None) -> bytes:
+        """Asks a holder now; nothing is stored, and nothing is asked twice. `wait`: for one to come."""
+        number, box = await self._ask(to, payload, require, headers, self._time(timeout), wait=wait)
+        try:
+            return await self._answer(box, self._time(timeout))
+        finally:
+            self._live.hang_up(number)
+
+    async def stream(self, to: Target, payload: Payload = b"", *, require: Where = "", wait: bool = False, all: bool = False,
+                     headers: Mapping[str, str] = {}, timeout: float | None = None) -> Stream[bytes]:
+        """A call that is answered in parts; or with `all`, once by each holder. The timeout is for all of it."""
+        number, box = await self._ask(to, payload, require, headers, self._time(timeout), wait=wait, all=all, stream=not all)
+        return Stream(self._link.loop, lambda left: self._answer(box, left, not all), lambda: self._live.hang_up(number),
+                      self._time(timeout))
+
+    async def reserve(self, service: str, require: Where = "", *, least: int = 1, desired: int = 1) -> Reservation:
+        await self._link.ready(self._link.timeout)
+        values = {"service": service, "where": _predicate(require), "min": least, "desired": max(least, desired)}
+        number, one = self._live.begin("Bind", "binding", values)
+        reservation = Reservation(self._link.loop, one.box.get, lambda: self._live.end(number))
+        reservation.service, reservation.number = service, number
+        one.box.put(await one.box.get(self._link.timeout))
+        return reservation
+
+    async def watch(self, service: str = "", require: Where = "") -> Stream[list[Holder]]:
+        """Who is there: now, and after each change."""
+        await self._link.ready(self._link.timeout)
+        number, one = self._live.begin("Watch", "watch", {"service": service, "where": _predicate(require)})
+
+        async def step(timeout: float | None) -> list[Holder]:
+            return list(await one.box.get(timeout))
+        return Stream(self._link.loop, step, lambda: self._live.end(number))
+
+    async def directory(self, service: str = "", require: Where = "") -> list[Holder]:
+        with await self.watch(service, require) as changes:
+            changes.timeout = self._link.timeout
+            return await changes.__anext__()
+
+    # ---- events
+
+    async def publish(self, type: str, payload: Payload = b"", *, key: str = "", retain: bool = False, headers: Mapping[str, str] = {},
+                      elsewhere: bool = False, timeout: float | None = None) -> int:
+        """How many subscriptions get it. `elsewhere`: not those of this client."""
+        kind, data = await self._blobs.pack(payload, self._time(timeout))
+        head = _head("EventHead", tuple(headers.items()), type=type, key=key, payload=kind)
+        number, one = self._live.begin("Publish", "number", {
+            "id_hi": self._live.origin, "id_lo": next(self._live.events), "origin": self._live.origin, "retain": retain, "confirm": True,
+            "elsewhere": elsewhere, "head": head, "sizes": [len(data)]}, data)
+        try:
+            return int(await one.box.get(self._time(timeout)))
+        finally:
+            self._live.end(number)
+
+    async def subscribe(self, pattern: str, *, overflow: str = "block", queue_max: int = 0, retained: bool = False,
+                        descendants: bool = False) -> Stream[Event]:
+        """From the return on, nothing is missed while the session lasts. `overflow`: block, drop-oldest, drop-newest or reject."""
+        await self._link.ready(self._link.timeout)
+        number, one = self._live.begin("Subscribe", "subscription", {
+            "pattern": pattern, "overflow": _wire.ENUMS["Overflow"][_label("Overflow", overflow)], "credit": EVENT_CREDIT,
+            "queue_max": queue_max, "retained": retained, "descendants": descendants})
+
+        async def step(timeout: float | None) -> Any:
+            kind, event = await one.box.get(timeout)
+            if kind is not None:  # else it is an object of this process
+                self._link.send("EventCredit", {"items": [(number, 1)]})
+                event.payload = await self._blobs.unpack(kind, event.payload, timeout)
+            return event
+        stream: Stream[Event] = Stream(self._link.loop, step, lambda: self._live.end(number))
+        await one.taken.get(self._link.timeout)
+        return stream
+
+    # ---- blobs: the timeout is for each piece
+
+    async def put_blob(self, source: bytes | File, media_type: str = "", timeout: float | None = None) -> Blob:
+        """Bytes, a path or an open file. Submit or pin it soon: what nothing refers to is collected."""
+        if isinstance(source, (str, os.PathLike)):
+            with open(source, "rb") as file:
+                return await self.put_blob(file, media_type, timeout)
+        return await self._blobs.put(io.BytesIO(source) if isinstance(source, bytes) else source, media_type, self._time(timeout))
+
+    async def get_blob(self, blob: Blob | str, sink: File, timeout: float | None = None) -> None:
+        """Into an open file, or to a path, which is there only when all of it has its digest."""
+        digest = bytes.fromhex(blob.digest if isinstance(blob, Blob) else blob.removeprefix("sha256:"))
+        if not isinstance(sink, (str, os.PathLike)):
+            return await self._blobs.get(digest, sink, self._time(timeout))
+        part = pathlib.Path(sink).with_name(f".hillock-{secrets.token_hex(8)}")
+        try:
+            with part.open("xb") as file:
+                await self._blobs.get(digest, file, self._time(timeout))
+            os.replace(part, sink)
+        finally:
+            part.unlink(missing_ok=True)
+
+    # ---- administration
+
+    async def request(self, /, verb: str, name: str = "", *, spec: Table | None = None, timeout: float | None = None,
+                      **fields: Any) -> Table:
+        """Any verb of docs/protocol.md, as "queue show". The reply is a dict, its specs too; a list comes with all its pages."""
+        verb = _label("Verb", verb)
+        table = next(table for start, table in SPECS.items() if verb.startswith(start))
+        if spec is not None:
+            spec = {**spec, "head": _wire.encode("TaskHead", spec["head"])} if isinstance(spec.get("head"), dict) else spec
+            fields["spec"] = _wire.encode(table, spec)
+        reply = await self._link.request(verb, {"name": name, **fields}, self._time(timeout))
+        while reply["next"] and verb.endswith(("List", "Members", "Tree", "Blocked")) and "limit" not in fields:
+            page = await self._link.request(verb, {"name": name, **fields, "cursor": reply["next"], "limit": 500}, self._time(timeout))
+            reply["next"] = page["next"]
+            for rows in ("tasks", "queues", "workers", "topics", "specs"):
+                reply[rows] = reply[rows] or []
+                reply[rows] += page[rows]
+        return {**reply, "specs": [_wire.decode(table, item["bytes"]) for item in reply["specs"]]}
+
+
+def _label(enum: str, words: str) -> str:
+    for label in _wire.ENUMS[enum]:
+        if label.lower() == re.sub("[ _-]", "", words.lower()):
+            return label
+    raise InvalidInput(f"{words!r} is no {enum.lower()}: there are {', '.join(_wire.ENUMS[enum])}")

@@ -1,0 +1,229 @@
+"""The function level, for who asks: functions of others, their tasks, and events by class. Each verb blocks; with an `a` it is awaited."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import inspect
+import itertools
+from collections.abc import Awaitable, Generator, Iterable
+from typing import Any, cast, overload
+
+from ._live import Event
+from ._loop import Stream, T
+from ._shared import Shared
+from ._tasks import Update
+from .client import Client
+from .errors import InvalidInput, NotFound
+from .values import JSON, Codec, checked, decoded
+
+_OF_TASKS = inspect.signature(Client.submit).parameters.keys() - {"self", "type", "payload"}
+_OF_CALLS = inspect.signature(Client.call).parameters.keys() - {"self", "to", "payload"}
+MAP_WINDOW = 1024
+
+
+def marked(codec: Codec) -> dict[str, str]:
+    return {} if codec is JSON else {"codec": codec.name}
+
+
+def same_codec(codec: Codec, headers: dict[str, str], path: str) -> None:
+    if (theirs := headers.get("codec", codec.name if codec.single else JSON.name)) != codec.name:
+        raise InvalidInput(f"{path}: its codec is {codec.name}, and what has come is {theirs!r}")
+
+
+class Remote:
+    """A function, wherever it runs."""
+
+    def __init__(self, shared: Shared, service: str, codec: Codec, returns: Any, options: dict[str, Any]) -> None:
+        if odd := sorted(options.keys() - _OF_TASKS - _OF_CALLS):
+            raise TypeError(f"{service}: there is no option {odd[0]!r}")
+        self.service, self._shared, self._codec, self._returns, self._options = service, shared, codec, returns, options
+        options = {**options, "headers": {**options.get("headers", {}), **marked(codec)}}
+        self._of_tasks = {name: options[name] for name in options.keys() & _OF_TASKS}
+        self._of_calls = {name: options[name] for name in options.keys() & _OF_CALLS}
+
+    def options(self, **options: Any) -> Remote:
+        """The same with options of Client.submit and Client.call: timeout, require, priority, delay, key ..."""
+        return Remote(self._shared, self.service, self._codec, self._returns, {**self._options, **options})
+
+    def _payload(self, args: tuple[Any, ...], named: dict[str, Any]) -> bytes:
+        if not self._codec.single:
+            return self._codec.encode({"$args": args, **named} if args else named)
+        if len(args) + len(named) != 1:
+            raise TypeError(f"{self.service}: the codec {self._codec.name} carries one argument")
+        return self._codec.encode(*args, *named.values())
+
+    def _value(self, data: bytes) -> Any:
+        path = f"the result of {self.service}"
+        return checked(decoded(self._codec, data, self._returns, path), self._returns, path) if data else None
+
+    def _values(self, stream: Stream[Any]) -> Stream[Any]:
+        stream._read = lambda item: self._value(getattr(item, "data", item))
+        return stream
+
+    def call(self, /, *args: Any, **named: Any) -> Any:
+        """Now, by a worker that is there. Nothing is stored, and nothing is done twice."""
+        payload = self._payload(args, named)
+        return self._value(self._shared.wait(lambda c: c.call(self.service, payload, **self._of_calls)))
+
+    async def acall(self, /, *args: Any, **named: Any) -> Any:
+        payload = self._payload(args, named)
+        return self._value(await self._shared.do(lambda c: c.call(self.service, payload, **self._of_calls)))
+
+    def __call__(self, /, *args: Any, **named: Any) -> Any:
+        return self.acall(*args, **named)
+
+    def stream(self, /, *args: Any, **named: Any) -> Stream[Any]:
+        """A call of a generator."""
+        payload = self._payload(args, named)
+        return self._values(self._shared.wait(lambda c: c.stream(self.service, payload, **self._of_calls)))
+
+    async def astream(self, /, *args: Any, **named: Any) -> Stream[Any]:
+        payload = self._payload(args, named)
+        return self._values(await self._shared.do(lambda c: c.stream(self.service, payload, **self._of_calls)))
+
+    def submit(self, /, *args: Any, **named: Any) -> Task:
+        """As a task: it is on disk when this returns, and is carried out at least once, whoever dies."""
+        payload = self._payload(args, named)
+        return Task(self, self._shared.wait(lambda c: c.submit(self.service, payload, **self._of_tasks)))
+
+    async def asubmit(self, /, *args: Any, **named: Any) -> Task:
+        payload = self._payload(args, named)
+        return Task(self, await self._shared.do(lambda c: c.submit(self.service, payload, **self._of_tasks)))
+
+    def task(self, id: int) -> Task:
+        """One that was submitted before, by anybody."""
+        return Task(self, id)
+
+    async def _map(self, client: Client, payloads: list[bytes]) -> list[bytes]:
+        places = itertools.count()
+
+        async def lane() -> None:
+            while (place := next(places)) < len(payloads):
+                payloads[place] = await client.result(await client.submit(self.service, payloads[place], **self._of_tasks))
+        lanes = [asyncio.create_task(lane()) for _ in payloads[:MAP_WINDOW]]
+        try:
+            await asyncio.gather(*lanes)
+        finally:
+            for one in lanes:
+                one.cancel()
+        return payloads
+
+    def map(self, *columns: Iterable[Any]) -> list[Any]:
+        """As the built-in, with a task for each. The first failure is raised, and no more are submitted."""
+        payloads = [self._payload(args, {}) for args in zip(*columns)]
+        return [self._value(data) for data in self._shared.wait(lambda c: self._map(c, payloads))]
+
+    async def amap(self, *columns: Iterable[Any]) -> list[Any]:
+        payloads = [self._payload(args, {}) for args in zip(*columns)]
+        return [self._value(data) for data in await self._shared.do(lambda c: self._map(c, payloads))]
+
+
+@dataclasses.dataclass
+class Task:
+    function: Remote = dataclasses.field(repr=False)
+    id: int
+
+    def result(self, timeout: float | None = None) -> Any:
+        return self.function._value(self.function._shared.wait(lambda c: c.result(self.id, timeout)))
+
+    async def aresult(self, timeout: float | None = None) -> Any:
+        return self.function._value(await self.function._shared.do(lambda c: c.result(self.id, timeout)))
+
+    def __await__(self) -> Generator[Any, None, Any]:
+        return self.aresult().__await__()
+
+    def updates(self, timeout: float | None = None) -> Stream[Update]:
+        return self.function._shared.wait(lambda c: c.updates(self.id, (), timeout))
+
+    def yields(self, timeout: float | None = None) -> Stream[Any]:
+        """Of a generator: each item once, over all attempts."""
+        return self.function._values(self.function._shared.wait(lambda c: c.updates(self.id, ["yield"], timeout)))
+
+    def cancel(self, reason: str = "") -> None:
+        self.function._shared.wait(lambda c: c.cancel(self.id, reason))
+
+    async def acancel(self, reason: str = "") -> None:
+        await self.function._shared.do(lambda c: c.cancel(self.id, reason))
+
+
+class RemoteApp:
+    """Its attributes are the functions of an app."""
+
+    def __init__(self, shared: Shared, name: str, codec: Codec) -> None:
+        self._shared, self._name, self._codec = shared, name, codec
+
+    def __getattr__(self, function: str) -> Remote:
+        if function.startswith("_"):
+            raise AttributeError(function)
+        return Remote(self._shared, f"{self._name}.{function}", self._codec, Any, {})
+
+
+@overload
+def find(app: str, function: str, *, returns: Any = ..., codec: Codec = ..., url: str = ..., **client: Any) -> Remote:
+    ...
+
+
+@overload
+def find(app: str = ..., *, signature: str, returns: Any = ..., codec: Codec = ..., url: str = ..., **client: Any) -> Remote:
+    ...
+
+
+@overload
+def find(app: str, *, codec: Codec = ..., url: str = ..., token: str = ..., vnet: str = ..., timeout: float = ...) -> RemoteApp:
+    ...
+
+
+def find(app: str = "", function: str = "", *, signature: str = "", returns: Any = Any, codec: Codec = JSON, url: str = "",
+         **client: Any) -> Remote | RemoteApp:
+    """A function by its name, which asks nobody; a whole app; or the first function with a signature like "(Image, int) -> Image"."""
+    shared = Shared(url, client)
+    if not signature:
+        return Remote(shared, f"{app}.{function}", codec, returns, {}) if function else RemoteApp(shared, app, codec)
+    wanted = {name: value for name, value in (("app", app), ("function", function), ("types", signature.replace(" ", ""))) if value}
+    if not (holders := shared.wait(lambda c: c.directory(require={**wanted, "codec": codec.name}))):
+        raise NotFound(f"nobody serves a function {signature}")
+    return Remote(shared, min(holder.service for holder in holders), codec, returns, {})
+
+
+# ---- events
+
+def _type_of(kind: type) -> str:
+    return str(vars(kind).get("__hillock_type__", kind.__name__))
+
+
+def _publish(client: Client, event: object, payload: bytes, codec: Codec, key: str, retain: bool) -> Awaitable[int]:
+    for one in client._live.standing.values():
+        if one.values.get("pattern") == _type_of(type(event)):
+            one.box.put((None, event))
+    return client.publish(_type_of(type(event)), payload, key=key, retain=retain, headers=marked(codec), elsewhere=True)
+
+
+def publish(event: object, *, key: str = "", retain: bool = False, codec: Codec = JSON, url: str = "", **client: Any) -> None:
+    """To the subscribers of its class. Those of this process get this very object."""
+    payload = codec.encode(event)
+    Shared(url, client).wait(lambda c: _publish(c, event, payload, codec, key, retain))
+
+
+async def apublish(event: object, *, key: str = "", retain: bool = False, codec: Codec = JSON, url: str = "", **client: Any) -> None:
+    payload = codec.encode(event)
+    await Shared(url, client).do(lambda c: _publish(c, event, payload, codec, key, retain))
+
+
+def _objects(stream: Stream[Any], kind: type[T], codec: Codec) -> Stream[T]:
+    def read(event: Any) -> T:
+        if isinstance(event, Event):
+            same_codec(codec, event.headers, event.type)
+            event = decoded(codec, event.payload, kind, event.type)
+        return cast(T, checked(event, kind, _type_of(kind)))
+    stream._read = read
+    return stream
+
+
+def subscribe(kind: type[T], *, retained: bool = False, codec: Codec = JSON, url: str = "", **client: Any) -> Stream[T]:
+    """Its type is the name of the class, or its `__hillock_type__`. An event that does not fit is raised, and the stream goes on."""
+    return _objects(Shared(url, client).wait(lambda c: c.subscribe(_type_of(kind), retained=retained)), kind, codec)
+
+
+async def asubscribe(kind: type[T], *, retained: bool = False, codec: Codec = JSON, url: str = "", **client: Any) -> Stream[T]:
+    return _objects(await Shared(url, client).do(lambda c: c.subscribe(_type_of(kind), retained=retained)), kind, codec)

@@ -1,0 +1,76 @@
+#!/usr/bin/env python3
+"""python_vs_peers.py BUILD_DIR: functions that do nothing, from their submission to their results: Hillock, and Celery and RQ over Redis.
+
+One producer and one worker process, in turns; medians of 3. Redis syncs each write, as Hillock does. The workers of the peers do not fork,
+which is their fastest form. Needs redis-server, python3-celery, python3-redis and python3-rq."""
+
+import contextlib
+import importlib
+import pathlib
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "clientlib/python"))
+hillock, celery, redis, rq = map(importlib.import_module, ("hillock", "celery", "redis", "rq"))
+HILLOCK, REDIS = "tcp://127.0.0.1:26401", "redis://127.0.0.1:26402"
+
+
+def nothing(x: int) -> int:
+    return x
+
+
+ours, theirs = hillock.App("bench", HILLOCK), celery.Celery("bench", broker=REDIS, backend=REDIS)
+theirs.conf.update(task_acks_late=True, worker_prefetch_multiplier=256)
+function, task = ours.register(nothing, prefetch=256), theirs.task(name="nothing")(nothing)
+queue = rq.Queue(connection=redis.from_url(REDIS))
+WORKERS: dict[str, Callable[[], object]] = {
+    "hillock": ours.run, "celery": lambda: theirs.worker_main(["worker", "--pool=solo", "--without-mingle", "--without-gossip"]),
+    "rq": lambda: rq.SimpleWorker([queue], connection=queue.connection).work(logging_level="ERROR")}
+
+
+def by_rq(count: int) -> object:
+    jobs = queue.enqueue_many([queue.prepare_data("__main__.nothing", (number,)) for number in range(count)])
+    while jobs[-1].get_status() != "finished":
+        time.sleep(0.0002 * count ** 0.5)
+    return [job.result for job in jobs]
+
+
+WAYS: dict[str, tuple[int, Callable[[int], object]]] = {
+    "Hillock, `map`": (20000, lambda count: function.map(range(count))),
+    "Hillock, `submit` in a loop": (2000, lambda count: [one.result() for one in [function.submit(x) for x in range(count)]]),
+    "Hillock, `call`; not durable": (2000, lambda count: [function.call(x) for x in range(count)]),
+    "Celery, `group`": (1000, lambda count: celery.group(task.s(x) for x in range(count))().get()),
+    "Celery, `delay` in a loop": (1000, lambda count: [one.get() for one in [task.delay(x) for x in range(count)]]),
+    "RQ, `enqueue_many`": (500, by_rq)}
+
+
+def seconds(way: Callable[[int], object], count: int) -> float:
+    begun = time.perf_counter()
+    if way(count) != list(range(count)):
+        sys.exit("a result is wrong")
+    return time.perf_counter() - begun
+
+
+def compare(build: str) -> None:
+    with contextlib.ExitStack() as stack:
+        data = stack.enter_context(tempfile.TemporaryDirectory())
+        for command in ([f"{build}/hillockd", "--data", f"{data}/hillock", "--listen", HILLOCK],
+                        ["redis-server", "--bind", "127.0.0.1", "--port", "26402", "--dir", data, "--appendonly", "yes",
+                         "--appendfsync", "always"], *([sys.executable, __file__, name] for name in WORKERS)):
+            stack.callback(stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL)).kill)
+            time.sleep(1)
+        stack.callback(hillock.close)
+        single = {name: statistics.median(seconds(way, 1) for _ in range(100)) for name, (_, way) in WAYS.items()}
+        turns = [{name: count / seconds(way, count) for name, (count, way) in WAYS.items()} for _ in range(3)]
+    print("| | a second | one alone, ms |\n|---|---|---|")
+    for name in WAYS:
+        print(f"| {name} | {statistics.median(turn[name] for turn in turns):,.0f} | {single[name] * 1000:.2f} |")
+
+
+if len(sys.argv) != 2:
+    sys.exit(__doc__)
+WORKERS.get(sys.argv[1], lambda: compare(sys.argv[1]))()
