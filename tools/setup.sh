@@ -1,9 +1,10 @@
 #!/bin/sh
-# tools/setup.sh [runtime|build|test]: installs the Debian packages that are missing, and nothing else.
+# tools/setup.sh [runtime|build|test|package]: installs the Debian packages that are missing, and nothing else.
 #
 #   runtime  what an installed hillockd and hillock need
 #   build    what compiles them (the default)
 #   test     what ./tools/check.sh needs on top of that
+#   package  what tools/debian/build.sh needs
 #
 # Works on Debian 12 and 13, as root or through sudo, without standard input. When everything is there it only
 # looks (dpkg-query) and ends at once. Without root and sudo it prints what an administrator has to install.
@@ -24,10 +25,10 @@ packages_build="$packages_runtime gcc g++ libc6-dev make cmake ninja-build pkg-c
 # AES-GCM for TLS, some 50 times faster; looked for at run time.
 [ "$(dpkg --print-architecture 2>/dev/null || true)" != amd64 ] || packages_build="$packages_build libipsec-mb-dev"
 packages_test="$packages_build ca-certificates ccache openssl gnutls-bin libcmocka-dev python3 procps util-linux file patch systemd git debootstrap
-	iproute2 clang-tidy shellcheck flake8 mypy libraft-dev"
+	iproute2 clang-tidy shellcheck flake8 mypy python3-pip python3-pydantic python3-flatbuffers libraft-dev"
 
 usage() {
-	sed -n '2,6s/^# \{0,1\}//p' "$0"
+	sed -n '2,7s/^# \{0,1\}//p' "$0"
 	exit "$1"
 }
 
@@ -155,6 +156,7 @@ case ${1:-build} in
 runtime) wanted="$packages_runtime $(wolfssl_runtime) $(curl_runtime) $(ipsec_runtime)" ;;
 build) wanted=$packages_build ;;
 test) wanted=$packages_test ;;
+package) wanted="$packages_build build-essential debhelper dh-python python3" ;;
 -h | --help) usage 0 ;;
 *) usage 1 >&2 ;;
 esac
