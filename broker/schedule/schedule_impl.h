@@ -4,7 +4,7 @@
  *
  * Invariants
  *  1. next_ms is a function of the durable state: apply computes it from the record's times, never from a clock.
- *  2. `due` has those that fire by themselves: not paused, not `proposed`, no change on its way, due at some time. The first is due first. */
+ *  2. `due` has those that fire by themselves: not paused, not `proposed`, not being changed, due at some time. The first is due first. */
 #pragma once
 
 #include "broker/state/portion.h"

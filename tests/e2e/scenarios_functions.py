@@ -195,7 +195,7 @@ def pydantic_and_flatbuffers_are_used_where_they_are(scratch: pathlib.Path) -> N
     except ImportError as error:
         raise Skip(str(error)) from None
     (scratch / "s.fbs").write_text("table Note { text:string; }")
-    subprocess.run(["flatc", "--python", "--gen-object-api", "s.fbs"], cwd=scratch, check=True)
+    subprocess.run(["flatc", "--python", "--gen-object-api", "-o", scratch, "s.fbs"], cwd=scratch, check=True)
     sys.path.append(str(scratch))
     app, note = hillock.App("app", "mock://"), importlib.import_module("Note").NoteT()
     note.text, user = "hello", pydantic.create_model("User", age=(int, ...))
@@ -223,6 +223,7 @@ def a_worker_is_killed_stopped_and_called_by_others(scratch: pathlib.Path) -> No
         worker.wait_for("app serves work")
         wait_until(lambda: (row := broker.ask("task", "show", task.id))["state"] == "started" and row["failed"] == attempt - 1, "it runs")
         worker.process.send_signal(number)
+    wait_until(lambda: not broker.ask("directory", "ls"), "calls go to it no more", 20)
     (scratch / "go").touch()
     equal((task.result(WAIT_S), worker.end()), (2, 0), "the attempt that was let end, and its process")
     program(broker.url, source).wait_for("app serves work")

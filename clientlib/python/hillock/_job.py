@@ -34,7 +34,8 @@ class Context:
         self._worker, self._entry, self._ref, self._kind = worker, entry, ref, head["payload"]
         self._stream, self._credit = m.get("stream", True), 512 << 10
         self._yielded = self._yielded_before = 0
-        self._lost = self._pausing = False
+        self._lost = self._pausing = self._progress_due = False
+        self._progress = "", 0
         self._news = Inbox()
         self._running: asyncio.Task[tuple[int, bytes]] | None = None
 
@@ -46,7 +47,14 @@ class Context:
     def progress(self, done: float, text: str = "") -> None:
         """From 0 to 1, for those who watch the task. It checks, too."""
         self.check()
-        self._say("Progress", text, number=round(min(max(done, 0), 1) * 1e6))
+        self._progress = text, round(min(max(done, 0), 1) * 1e6)
+        if not self._progress_due:  # of a tight loop only the latest is sent
+            self._progress_due = True
+            self._worker.link.loop.call_soon_threadsafe(self._say_progress)
+
+    def _say_progress(self) -> None:
+        self._progress_due = False
+        self._say("Progress", self._progress[0], number=self._progress[1])
 
     def log(self, text: str, level: int = logging.INFO) -> None:
         self._say("Log", text, code=sum(level >= step for step in (logging.INFO, logging.INFO + 5, logging.WARNING, logging.ERROR)))

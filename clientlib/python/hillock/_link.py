@@ -127,7 +127,7 @@ class Link:
         self.learned: list[str] = []
         self.out: list[bytes] = []
         self.url, self.leader, self.trouble, self.flushing = "", "", f"{urls} has not answered", False
-        self.tokens = ("", "")  # as given, and as renewed
+        self.tokens = (token(), token())  # as given, and as renewed
         self.renewal: asyncio.Task[None] | None = None
         self.task = self.loop.create_task(self.run())
 

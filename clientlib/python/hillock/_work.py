@@ -63,13 +63,15 @@ class Worker(Part):
         self.declare()
 
     async def withdraw(self, entry: Entry, grace: float) -> None:
-        """What has not begun goes back; what has gets its time. The entry stays meanwhile, for its calls would end with it."""
+        """What has not begun goes back; what has gets its time. The entry stays while it has calls, which would end with it."""
         entry.leaving, until = True, self.link.loop.time() + grace
         self.declare()
         for job in list(entry.waiting):
             self.stop(job)
         mine = {ref for ref, job in self.jobs.items() if job._entry is entry} | {ref for ref, _, _ in self.kept}
         while mine and self.link.loop.time() < until and not self.link.over:
+            if entry.declared["id"] in self.entries and all(attempt for _, attempt, _ in mine):
+                self.drop(entry, None)
             await asyncio.sleep(0.005)
             mine &= self.jobs.keys() | {ref for ref, _, _ in self.kept}
         for job in [job for job in self.jobs.values() if job._entry is entry]:
