@@ -79,6 +79,7 @@ static void guard_again(struct crew *crew)
 	guard_end(&crew->guard);
 	for (uint32_t i = 0; i < crew->count; i++) {
 		struct job *job = &crew->jobs[i];
+		job_keep_end(job);
 		if (!job->pid || job->gone)
 			continue;
 		guard_signal(job->pid, SIGKILL);
@@ -96,7 +97,9 @@ static void read_news(struct crew *crew)
 	while ((more = guard_read(&crew->guard, &news)) > 0) {
 		crew->frozen = crew->frozen || news.pid == 0;
 		for (uint32_t i = 0; news.pid && i < crew->count; i++)
-			if (crew->jobs[i].pid == news.pid && !crew->jobs[i].gone)
+			if (crew->jobs[i].kept.pid == news.pid)
+				job_keep_end(&crew->jobs[i]);
+			else if (crew->jobs[i].pid == news.pid && !crew->jobs[i].gone)
 				job_news(&crew->jobs[i], &news);
 	}
 	if (more < 0)
@@ -129,7 +132,9 @@ static void thaw(struct crew *crew, struct hlk *client)
 	if (code == HLK_NETWORK || code == HLK_TIMEOUT)
 		return;
 	for (uint32_t i = 0; i < crew->count; i++)
-		if (crew->jobs[i].pid && !crew->jobs[i].gone && !crew->jobs[i].paused)
+		if (crew->jobs[i].kept.pid)
+			guard_signal(crew->jobs[i].kept.pid, SIGCONT);
+		else if (crew->jobs[i].pid && !crew->jobs[i].gone && !crew->jobs[i].paused)
 			guard_signal(crew->jobs[i].pid, SIGCONT);
 	crew->frozen = false;
 }

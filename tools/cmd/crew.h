@@ -18,6 +18,7 @@ struct crew {
 	uint64_t grace_ms;  /* for what runs when we are asked to end */
 	uint64_t stop_ns;   /* when a signal asked us; 0: none has */
 	bool asked, over;   /* by another one than SIGHUP; the grace has passed, or a second one came */
+	bool keeps;         /* a program takes task after task */
 	bool frozen;        /* we had been stopped, and our programs still are */
 	struct job *jobs;
 	uint32_t count;

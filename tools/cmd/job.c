@@ -33,28 +33,39 @@ bool job_prepared(const struct job *job)
 	return job->pid != 0;
 }
 
+/* Something to write, or an end to say. */
+static bool has_input(const struct job *job)
+{
+	return !job->crew->keeps || job->line.len > 0 || job->written < job->payload_size;
+}
+
 void job_fds(const struct job *job, struct pollfd *fds)
 {
 	bool running = (job->task || job->call) && job_prepared(job) && !job->files.transfer;
-	fds[0] = (struct pollfd){ running ? job->input : -1, POLLOUT, 0 };
-	fds[1] = (struct pollfd){ running ? job->output : -1, POLLIN, 0 };
+	fds[0] = (struct pollfd){ running && has_input(job) ? job->input : -1, POLLOUT, 0 };
+	fds[1] = (struct pollfd){ running && !job->answered ? job->output : -1, POLLIN, 0 };
 	fds[2] = (struct pollfd){ running ? job->error : -1, POLLIN, 0 };
 	fds[3] = (struct pollfd){ running && job->lines.len < JOB_LINES ? job->events : -1, POLLIN, 0 };
 }
 
 static void input_write(struct job *job)
 {
-	while (job->written < job->payload_size) {
-		ssize_t n = write(job->input, job->payload + job->written, job->payload_size - job->written);
+	while (job->line.len > 0 || job->written < job->payload_size) {
+		struct span next = job->line.len ? buf_span(&job->line) : span_of(job->payload + job->written, job->payload_size - job->written);
+		ssize_t n = write(job->input, next.data, next.len);
 		if (n < 0 && errno == EAGAIN)
 			return;
 		if (n < 0 && errno == EINTR)
 			continue;
 		if (n < 0)
 			break; /* EPIPE: the child does not want the rest, which is its right */
-		job->written += (size_t)n;
+		if (job->line.len > 0)
+			buf_consume(&job->line, (size_t)n);
+		else
+			job->written += (size_t)n;
 	}
-	close_once(&job->input);
+	if (has_input(job))
+		close_once(&job->input);
 }
 
 /* Reads from one of its pipes: up to JOB_READ_BYTES, 0 where nothing is there now. Closes it at the end. */
@@ -248,7 +259,7 @@ bool job_step(struct job *job, const struct pollfd *fds, uint64_t now_ns)
 	}
 	if (job->input >= 0 && fds[0].revents)
 		input_write(job);
-	if (job->output >= 0 && (fds[1].revents || last))
+	if (job->output >= 0 && !job->answered && (fds[1].revents || last))
 		output_read(job, now_ns);
 	if (job->error >= 0 && (fds[2].revents || last))
 		error_read(job);
@@ -259,6 +270,8 @@ bool job_step(struct job *job, const struct pollfd *fds, uint64_t now_ns)
 	if (job->exited && !job->gone)
 		clear_up(job, now_ns);
 	bool lines = job->lines.len > 0 && memchr(job->lines.data, '\n', job->lines.len) != NULL;
+	if (job->crew->keeps && job_keep_step(job, now_ns))
+		return !lines;
 	return job->gone && !lines && cause_known(job, now_ns);
 }
 
@@ -315,6 +328,8 @@ int job_settle(struct job *job, char *text, size_t size)
 	struct hlk_task *task = job->task;
 	int code = class_of(job->status);
 	uint32_t app_code = (uint32_t)(WIFSIGNALED(job->status) ? 128 + WTERMSIG(job->status) : WEXITSTATUS(job->status));
+	if (job->crew->keeps)
+		job_keep_rest(job);
 	ENSURE((task || job->call) && job->gone);
 	close_once(&job->input);
 	close_once(&job->output);

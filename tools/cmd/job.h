@@ -7,6 +7,7 @@
  *   job_start -> runs -> the command has ended: its status and its output count -> its session is empty -> job_settle */
 #pragma once
 
+#include <jansson.h>
 #include <poll.h>
 
 #include "clientlib/hillock.h"
@@ -17,7 +18,10 @@
 enum { JOB_PIPES = GUARD_FDS, JOB_LINES = 2 << 20, JOB_TAIL = 1024, JOB_KILL_AFTER_MS = 5000 };
 
 /* Why the command was told to end, when it was not its own decision. */
-enum job_stop { JOB_RUNS, JOB_CANCELLED, JOB_LEASE_LOST, JOB_OVERTIME, JOB_TOO_BIG, JOB_ABANDONED };
+enum job_stop { JOB_RUNS, JOB_CANCELLED, JOB_LEASE_LOST, JOB_OVERTIME, JOB_TOO_BIG, JOB_ABANDONED, JOB_GARBLED };
+
+/* With --keep: a program between two tasks. pid 0: there is none. */
+struct job_kept { int pid, fds[JOB_PIPES]; };
 
 struct job {
 	struct crew *crew;     /* whose slot it is */
@@ -43,6 +47,11 @@ struct job {
 	uint64_t ended_ns;        /* when the command had ended and its output was read */
 	bool exited, gone;        /* the command; all of its group */
 	int status;               /* of waitpid */
+
+	struct job_kept kept;
+	struct buf line;          /* what is left to write in front of the payload */
+	bool mapped, answered;    /* the payload is a file in memory; `result` is the whole answer, without its line */
+	uint8_t answer;           /* its status */
 };
 
 /* Starts the crew's command under /bin/sh for the task. False, with errno, where no process could be made. */
@@ -68,3 +77,14 @@ uint64_t job_due_ns(const struct job *job);
 /* Settles the task, or answers the call, by how the command ended and frees the slot. Returns the error code it was settled
  * with: HLK_OK when complete; `text` says how it ended otherwise. */
 int job_settle(struct job *job, char *text, size_t size);
+
+/* ---- job_keep.c ---- */
+
+/* Frames the task for a program that has just been given the slot. Takes `about`. */
+void job_keep_ask(struct job *job, json_t *about);
+/* Looks at its output. True: it has answered, and goes on. Else it has to end as any other. */
+bool job_keep_step(struct job *job, uint64_t now_ns) MUST_CHECK;
+/* The task is over: a program that goes on moves to job->kept. */
+void job_keep_rest(struct job *job);
+/* Kills that one, if there is any. */
+void job_keep_end(struct job *job);

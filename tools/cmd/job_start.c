@@ -27,8 +27,7 @@ static void set_number(struct buf *own, const char *name, uint64_t value)
 	set(own, name, text);
 }
 
-/* x-trace.id is HILLOCK_HEADER_X_TRACE_ID; of those that come to the same name, the first. HILLOCK_HEADERS has them all as they are. */
-static void set_headers(struct buf *own, const struct hlk_header *headers, size_t count)
+static json_t *headers_json(const struct hlk_header *headers, size_t count)
 {
 	json_t *all = json_array();
 	for (size_t i = 0; i < count; i++) {
@@ -36,6 +35,25 @@ static void set_headers(struct buf *own, const struct hlk_header *headers, size_
 		output_set_bytes(one, "name", headers[i].name, strlen(headers[i].name));
 		output_set_bytes(one, "value", headers[i].value, strlen(headers[i].value));
 		ENSURE(json_array_append_new(all, one) == 0);
+	}
+	return all;
+}
+
+/* For a program that is kept, in the place of the environment. */
+static json_t *about(const struct hlk_task_info *info)
+{
+	json_t *object = json_pack("{sIsIsbso}", "id", (json_int_t)info->id, "attempt", (json_int_t)info->attempt, "reference",
+				   info->kind == HLK_REFERENCE, "headers", headers_json(info->headers, info->header_count));
+	output_set_bytes(object, "type", info->type, strlen(info->type));
+	output_set_bytes(object, "key", info->key, strlen(info->key));
+	return object;
+}
+
+/* x-trace.id is HILLOCK_HEADER_X_TRACE_ID; of those that come to the same name, the first. HILLOCK_HEADERS has them all as they are. */
+static void set_headers(struct buf *own, const struct hlk_header *headers, size_t count)
+{
+	json_t *all = headers_json(headers, count);
+	for (size_t i = 0; i < count; i++) {
 		char name[LIMIT_NAME_BYTES + 32];
 		size_t at = (size_t)snprintf(name, sizeof name, "HILLOCK_HEADER_");
 		for (const char *c = headers[i].name; *c && at < sizeof name - 2; c++) {
@@ -70,7 +88,6 @@ static void pipes_close(int fds[JOB_PIPES])
 
 static bool pipes_make(struct pipes *p)
 {
-	*p = (struct pipes){ { -1, -1, -1, -1 }, { -1, -1, -1, -1 } };
 	for (int i = 0; i < JOB_PIPES; i++) {
 		int ends[2];
 		if (pipe2(ends, O_CLOEXEC) < 0)
@@ -98,11 +115,14 @@ static bool input_from(struct pipes *p, const struct job_files *files)
 
 static bool start(struct job *job, const struct buf *own)
 {
-	struct pipes p;
+	struct pipes p = { { -1, -1, -1, -1 }, { -1, -1, -1, -1 } };
 	struct crew *crew = job->crew;
 	const struct job_files files = job->files;
 	int pid = -1;
-	if (pipes_make(&p) && input_from(&p, &files)) {
+	if (job->kept.pid) {
+		pid = job->kept.pid;
+		memcpy(p.ours, job->kept.fds, sizeof p.ours);
+	} else if (pipes_make(&p) && (crew->keeps || input_from(&p, &files))) {
 		char *command = job_files_command(&files, crew->command);
 		pid = guard_start(&crew->guard, command, own, p.child);
 		free(command);
@@ -128,22 +148,28 @@ static void set_limit(struct job *job, uint64_t own_ms)
 	job->limit_ns = limit ? clock_ns() + limit * 1000000 : 0;
 }
 
+static void set_task(struct buf *own, const struct job *job, const struct hlk_task_info *info)
+{
+	set_number(own, "HILLOCK_TASK_ID", info->id);
+	set(own, "HILLOCK_TASK_TYPE", info->type);
+	set_number(own, "HILLOCK_ATTEMPT", info->attempt);
+	set(own, "HILLOCK_QUEUE", info->queue);
+	set(own, "HILLOCK_TASK_KEY", info->key);
+	set_number(own, "HILLOCK_TASK_PRIORITY", info->priority > 0 ? (uint64_t)info->priority - 1 : 0);
+	set_number(own, "HILLOCK_TASK_YIELDED", info->yielded);
+	set(own, "HILLOCK_PAYLOAD_KIND", job->files.reference ? "reference" : "bytes");
+	set(own, "HILLOCK_PAYLOAD_FILE", job->files.on_stdin ? "" : job->files.payload);
+	set(own, "HILLOCK_RESULT_FILE", job->files.result);
+	set_headers(own, info->headers, info->header_count);
+}
+
 bool job_start(struct job *job, struct hlk_task *task)
 {
 	const struct hlk_task_info *info = hlk_task_info(task);
 	struct buf own = { 0 };
-	set_number(&own, "HILLOCK_TASK_ID", info->id);
-	set(&own, "HILLOCK_TASK_TYPE", info->type);
-	set_number(&own, "HILLOCK_ATTEMPT", info->attempt);
-	set(&own, "HILLOCK_QUEUE", info->queue);
-	set(&own, "HILLOCK_TASK_KEY", info->key);
-	set_number(&own, "HILLOCK_TASK_PRIORITY", info->priority > 0 ? (uint64_t)info->priority - 1 : 0);
-	set_number(&own, "HILLOCK_TASK_YIELDED", info->yielded);
 	set(&own, "HILLOCK_FD", "3");
-	set(&own, "HILLOCK_PAYLOAD_KIND", job->files.reference ? "reference" : "bytes");
-	set(&own, "HILLOCK_PAYLOAD_FILE", job->files.on_stdin ? "" : job->files.payload);
-	set(&own, "HILLOCK_RESULT_FILE", job->files.result);
-	set_headers(&own, info->headers, info->header_count);
+	if (!job->crew->keeps)
+		set_task(&own, job, info);
 	bool begun = start(job, &own);
 	buf_free(&own);
 	if (!begun)
@@ -156,6 +182,8 @@ bool job_start(struct job *job, struct hlk_task *task)
 		job->payload = info->payload;
 		job->payload_size = info->size;
 	}
+	if (job->crew->keeps)
+		job_keep_ask(job, about(info));
 	set_limit(job, info->execution_ms);
 	hlk_task_set_ctx(task, job);
 	return true;
@@ -163,7 +191,7 @@ bool job_start(struct job *job, struct hlk_task *task)
 
 void job_prepare(struct job *job, struct hlk_task *task)
 {
-	*job = (struct job){ .crew = job->crew, .task = task, .input = -1, .output = -1, .error = -1, .events = -1 };
+	*job = (struct job){ .crew = job->crew, .task = task, .input = -1, .output = -1, .error = -1, .events = -1, .kept = job->kept };
 	hlk_task_set_ctx(task, job);
 }
 

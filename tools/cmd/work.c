@@ -20,6 +20,7 @@ enum { WORK_CONCURRENCY_MAX = 1024, WORK_WAITING_MAX = 65536, WORK_SIGN_MS = 200
 static const struct option options[] = {
 	{ "queue", OPTION_TEXT, 'q', "QUEUE", NULL, 0, 0, "serve this queue, whatever the types in it" },
 	{ "exec", OPTION_TEXT, 'e', "CMD", NULL, 0, 0, "run by /bin/sh for each task: payload in, result out" },
+	{ "keep", OPTION_FLAG, 0, NULL, NULL, 0, 0, "CMD stays, and gets task after task: see above" },
 	{ "concurrency", OPTION_COUNT, 'c', "N", "1", 1, WORK_CONCURRENCY_MAX, "children at the same time" },
 	{ "prefetch", OPTION_COUNT, 0, "N", "0", 0, WORK_WAITING_MAX, "tasks to hold ready beyond those; hides the way" },
 	{ "name", OPTION_TEXT, 0, "NAME", "hillock work", 0, 0, "of this worker, for people and for hillock worker" },
@@ -394,6 +395,7 @@ static int work_run(struct cli *cli)
 	struct work work = {
 		.cli = cli,
 		.crew.owner = &work,
+		.crew.keeps = args_number(args, "keep"),
 		.count = args_number(args, "count"),
 		.quiet = args_number(args, "quiet"),
 		.heartbeat = args_number(args, "heartbeat"),
@@ -401,6 +403,8 @@ static int work_run(struct cli *cli)
 	};
 	if (!args_text(args, "exec"))
 		return cli_usage(cli, "--exec CMD is missing: the program that does the work");
+	if (work.crew.keeps && (work.wish.payload_file || work.wish.result_file))
+		return cli_usage(cli, "with --keep payloads and results go through pipes, not files");
 	work.waiting_room = (uint32_t)(args_number(args, "concurrency") + args_number(args, "prefetch"));
 	work.credit = (uint32_t)(work.count ? MIN_OF(work.count, work.waiting_room) : work.waiting_room);
 	work.waiting = calloc(work.waiting_room, sizeof(struct hlk_task *));
@@ -442,6 +446,8 @@ const struct command work_command = {
 	"  100    rejected: to the dead letters, never again\n"
 	"  other  TRANSIENT: tried again, with backoff; also when killed by a signal (75, EX_TEMPFAIL, says it plainly)\n"
 	"The end of its standard error is the error text.\n"
+	"\nWith --keep it reads a line SIZE JSON and so many bytes of payload. It prints a line STATUS SIZE, with a status of this table, and\n"
+	"so many bytes of result or error text. Then it stays for the next task. The JSON has id, attempt, type, key, headers and reference.\n"
 	"\nAfter SIGINT, SIGTERM or SIGHUP nothing new begins, and what runs may finish. When --grace has passed, or at a second\n"
 	"signal, programs get SIGTERM, and SIGKILL two seconds later, and their tasks go back, which counts as nothing; so does a\n"
 	"program that the same stop has ended. Long jobs that are to finish need --grace 1d, and as much time from systemd\n"

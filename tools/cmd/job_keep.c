@@ -1,0 +1,116 @@
+/* tools/cmd/job_keep.c: `hillock work --keep`: one program for task after task.
+ *
+ *   "SIZE JSON\n" payload -> program -> "STATUS SIZE\n" result or error text
+ *
+ * 1. A program gets another task only when it has taken all of one, and written exactly one answer.
+ * 2. Without an answer no task is done, however the program ends. */
+#include <fcntl.h>
+#include <signal.h>
+#include <sys/ioctl.h>
+#include <sys/mman.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "crew.h"
+#include "progress.h"
+
+enum { LINE_BYTES = 32, STATUS_AGAIN = 75 };
+
+static void set_text(struct job *job, struct span text)
+{
+	job->tail_len = MIN_OF(text.len, (size_t)JOB_TAIL - 1);
+	memcpy(job->tail, text.data, job->tail_len);
+}
+
+static bool map_payload(struct job *job)
+{
+	int fd = open(job->files.payload, O_RDONLY | O_CLOEXEC);
+	off_t size = fd < 0 ? -1 : lseek(fd, 0, SEEK_END);
+	void *data = size > 0 ? mmap(NULL, (size_t)size, PROT_READ, MAP_PRIVATE, fd, 0) : MAP_FAILED;
+	if (fd >= 0)
+		(void)close(fd);
+	job->mapped = data != MAP_FAILED;
+	job->payload = job->mapped ? data : NULL;
+	job->payload_size = job->mapped ? (size_t)size : 0;
+	return job->mapped || size == 0;
+}
+
+void job_keep_ask(struct job *job, json_t *about)
+{
+	char size[LINE_BYTES], *text = json_dumps(about, JSON_COMPACT | JSON_ENSURE_ASCII);
+	ENSURE(text != NULL);
+	if (job->files.payload[0] && !map_payload(job)) {
+		cli_say("%s cannot be read: %m", job->files.payload);
+		job_end(job, JOB_ABANDONED, clock_ns(), 0);
+	} else {
+		buf_append(&job->line, size, (size_t)snprintf(size, sizeof size, "%zu ", job->payload_size));
+		buf_append(&job->line, text, strlen(text));
+		buf_append(&job->line, "\n", 1);
+	}
+	free(text);
+	json_decref(about);
+}
+
+/* False: it never will be one. */
+static bool read_answer(struct job *job)
+{
+	char line[LINE_BYTES] = "", *middle, *end;
+	int unread = 0;
+	memcpy(line, job->result.data, MIN_OF(job->result.len, sizeof line - 1));
+	size_t len = strspn(line, "0123456789 \r");
+	if (line[len] != '\n')
+		return len == job->result.len;
+	line[len++] = '\0';
+	uint64_t status = strtoull(line, &middle, 10), size = strtoull(middle, &end, 10), has = job->result.len - len;
+	if (end == middle || end[strspn(end, " \r")] || status > UINT8_MAX || size > job->result_max || has > size)
+		return false;
+	if (has < size)
+		return true;
+	if (job->line.len > 0 || job->written < job->payload_size || (ioctl(job->input, FIONREAD, &unread) == 0 && unread > 0))
+		return false;
+	buf_consume(&job->result, len);
+	job->answer = (uint8_t)status;
+	job->answered = true;
+	return true;
+}
+
+bool job_keep_step(struct job *job, uint64_t now_ns)
+{
+	if (!job->answered && job->stop == JOB_RUNS && job->result.len > 0 && !read_answer(job))
+		job_end(job, JOB_GARBLED, now_ns, 0);
+	if (job->answered) {
+		job->status = W_EXITCODE(job->answer, 0);
+		if (job->result.len > 0)
+			set_text(job, buf_span(&job->result));
+	} else if (job->exited && (job->status == 0 || job->stop == JOB_GARBLED)) {
+		job->status = W_EXITCODE(STATUS_AGAIN, 0);
+		set_text(job, span_str(job->stop == JOB_GARBLED ? "the program must read the payload, then print STATUS SIZE, a line end and SIZE bytes"
+								: "the program has ended without an answer"));
+	}
+	return job->answered && !job->exited && job->stop == JOB_RUNS;
+}
+
+void job_keep_rest(struct job *job)
+{
+	buf_free(&job->line);
+	if (job->mapped)
+		(void)munmap((void *)(uintptr_t)job->payload, job->payload_size);
+	if (job->gone)
+		return;
+	if (job->paused)
+		guard_signal(job->pid, SIGCONT);
+	job->kept = (struct job_kept){ job->pid, { job->input, job->output, job->error, job->events } };
+	job->input = job->output = job->error = job->events = -1;
+	job->gone = true;
+}
+
+void job_keep_end(struct job *job)
+{
+	if (job->kept.pid == 0)
+		return;
+	guard_signal(job->kept.pid, SIGKILL);
+	for (int i = 0; i < JOB_PIPES; i++)
+		if (job->kept.fds[i] >= 0)
+			(void)close(job->kept.fds[i]);
+	job->kept.pid = 0;
+}
