@@ -5,6 +5,8 @@ Usage: scenarios_functions.py BUILD_DIR [TEST...]"""
 
 import asyncio
 import dataclasses
+import datetime
+import decimal
 import enum
 import functools
 import importlib
@@ -58,6 +60,7 @@ def arguments_are_what_their_hints_say(app: Any) -> None:
              (list[int], [1], [1, "a"], "x[1]: want int"), (dict[int, Colour], {1: Colour.BLUE}, {"a": "red"}, "a key: want int"),
              (Optional[int], None, "a", "want int"), (Union[float, int], 3, None, "want float | int"), (set[str], {"a"}, "a", "want set"),
              (tuple[int, str], (1, "a"), [1], "want tuple[int, str]"), (Literal["a"], "a", "b", "want Literal['a']"),
+             (datetime.date, datetime.date.max, "today", "want date"), (decimal.Decimal, decimal.Decimal("0.10"), "x", "want Decimal"),
              (Pair, Pair(1, b""), [1, 2], "x.b: want bytes"), (Row, {"n": 1}, {}, "'n' is missing"),
              (dict, {"$bytes": 1, "$$structure": [b"x"], "$ref": 2}, [], "want dict"),
              (Shape, Shape(Colour.RED, [Shape(Colour.BLUE, [], b"x")]), {"colour": "red", "parts": [{}]}, "x.parts[0]: want Shape")]
@@ -239,7 +242,26 @@ def a_worker_is_killed_stopped_and_called_by_others(scratch: pathlib.Path) -> No
     hillock.close()
 
 
+def a_function_that_hangs_holds_up_no_stop(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", heartbeat="10s")
+    worker = program(broker.url, """
+        import time, hillock
+        app = hillock.App("app", grace=0.1)
+        app.register(lambda: time.sleep(1000), name="hang", concurrency=2)
+        app.run()""")
+    tasks = [find("app", "hang", url=broker.url).options(never_again=once).submit().id for once in (False, True)]
+
+    def states() -> list[str]:
+        return [broker.ask("task", "show", task)["state"] for task in tasks]
+    wait_until(lambda: states() == ["started"] * 2, "both run")
+    worker.process.terminate()
+    equal(worker.process.wait(WAIT_S), 0, "its end")
+    wait_until(lambda: states() == ["ready", "dead"], "one goes back, and one must not")
+    equal(broker.ask("task", "show", tasks[0])["failed"], 0, "failed attempts")
+    hillock.close()
+
+
 main([arguments_are_what_their_hints_say, functions_are_found_by_name_and_by_signature, a_failure_is_tried_again_and_yields_come_once,
       work_tells_its_progress_and_is_cancelled, structures_are_shrunk_and_pickle_needs_both_sides,
       events_go_by_class_and_within_a_process_as_they_are, pydantic_and_flatbuffers_are_used_where_they_are,
-      a_worker_is_killed_stopped_and_called_by_others])
+      a_worker_is_killed_stopped_and_called_by_others, a_function_that_hangs_holds_up_no_stop])

@@ -152,6 +152,8 @@ def refusals_are_exceptions_and_cost_nothing_else(scratch: pathlib.Path) -> None
                         lambda: c.reserve("t.X", "("), lambda: c.serve("t.X", print, params={"hillock.x": 1})):
             with raises("INVALID_INPUT"):
                 refused()
+        with contextlib.suppress(ValueError):
+            equal(c.submit("t.X", headers={"a": "x" * (2 << 20)}), None, "a head that no frame holds")
         with raises("PERMISSION"):
             c.publish("hillock.sys.x")
         with raises("NOT_FOUND"):

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import concurrent.futures
 import contextlib
 import functools
 import inspect
 import logging
+import queue
+import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -33,6 +34,7 @@ class Context:
         self.cancelled = False
         self._worker, self._entry, self._ref, self._kind = worker, entry, ref, head["payload"]
         self._stream, self._credit = m.get("stream", True), 512 << 10
+        self._once = m.get("once") or head.get("redelivery") == 1
         self._yielded = self._yielded_before = 0
         self._lost = self._pausing = self._progress_due = False
         self._progress = "", 0
@@ -99,15 +101,42 @@ def _in_thread(handler: Handler, job: Context) -> Any:
         raise RuntimeError(repr(error)) from error
 
 
-async def carry_out(handler: Handler, job: Context, loop: Loop, threads: concurrent.futures.Executor | None) -> Any:
-    if threads:
-        threads.submit(_in_thread, handler, job).add_done_callback(functools.partial(tell, job._worker.link.loop, (box := Inbox()).put))
+class Threads:
+    """As many as were ever busy at once. Unlike those of concurrent.futures, one that hangs does not keep the process from ending."""
+
+    def __init__(self) -> None:
+        self.orders: queue.SimpleQueue[tuple[Handler, Context, Inbox] | None] = queue.SimpleQueue()
+        self.idle = 0
+
+    def work(self) -> None:
+        while order := self.orders.get():
+            handler, job, box = order
+            try:
+                tell(job._worker.link.loop, box.put, (_in_thread(handler, job), None))
+            except BaseException as error:
+                tell(job._worker.link.loop, box.put, (None, error))
+        self.end()
+
+    def end(self) -> None:
+        self.orders.put(None)
+
+    async def run(self, handler: Handler, job: Context) -> Any:
+        if not self.idle:
+            threading.Thread(target=self.work, name=job.type, daemon=True).start()
+        self.idle, box = max(self.idle - 1, 0), Inbox()
+        self.orders.put((handler, job, box))
         try:
-            out = (await box.get(None)).result()
+            out, error = await box.get(None)
         except asyncio.CancelledError:  # a thread cannot be stopped: its place is taken until it ends
-            out = (await box.get(None)).result()
-    else:
-        out = handler(job)
+            out, error = await box.get(None)
+        self.idle += 1
+        if error:
+            raise error
+        return out
+
+
+async def carry_out(handler: Handler, job: Context, loop: Loop, threads: Threads | None) -> Any:
+    out = await threads.run(handler, job) if threads else handler(job)
     if inspect.iscoroutine(out) or inspect.isasyncgen(out):
         job.check()
         return await hop(loop, _on_loop(out, job))

@@ -130,6 +130,8 @@ def encode(name: str, values: Table) -> bytes:
         for field in values if len(values) > 1 else ():  # which one it is
             encode(name, {field: values[field]})
         raise ValueError(f"{name}.{next(iter(values))}: {error}") from None
+    if len(out) > (most := 64 << 10 if name in ("TaskHead", "EventHead", "Entry") else 1 << 20):  # it would cost the connection
+        raise ValueError(f"{name}: {len(out)} bytes are over the limit of {most}")
     return bytes(out + bytes(-len(out) % 8))
 
 

@@ -7,18 +7,17 @@ from __future__ import annotations
 
 import asyncio
 import collections
-import concurrent.futures
 import contextlib
 import functools
 
 from . import _wire
 from ._blobs import Blobs, Payload
-from ._job import Context, Handler, Ref, carry_out, clip, is_async
+from ._job import Context, Handler, Ref, Threads, carry_out, clip, is_async
 from ._link import PASSING, Part, log, ms, refusal
 from ._loop import Inbox, Loop
 from ._tasks import FRAME_BYTES, FRAME_ITEMS
 from ._wire import Table
-from .errors import Cancelled, Error, Internal, InvalidInput, error_of
+from .errors import Cancelled, Error, Internal, InvalidInput, Permanent, error_of
 
 VERBS = _wire.ENUMS["ReportVerb"]
 KEPT = ("Complete", "Fail", "Release", "Cancelled", "Yield")
@@ -33,7 +32,7 @@ class Entry:
 
     def __init__(self, declared: Table, handler: Handler, concurrency: int, window: int, loop: Loop, news: Inbox) -> None:
         self.declared, self.handler, self.free, self.room, self.loop = declared, handler, concurrency, window, loop
-        self.threads = None if is_async(handler) else concurrent.futures.ThreadPoolExecutor(concurrency, declared["service"])
+        self.threads = None if is_async(handler) else Threads()
         self.waiting: collections.deque[Context] = collections.deque()
         self.news = news  # that it is taken, then that it has ended; or why not
         self.received = self.freed = 0
@@ -75,10 +74,14 @@ class Worker(Part):
             await asyncio.sleep(0.005)
             mine &= self.jobs.keys() | {ref for ref, _, _ in self.kept}
         for job in [job for job in self.jobs.values() if job._entry is entry]:
-            self.stop(job)
+            self.stop(job, lost=True)
+            if job._once:
+                self.report(job._ref, "Fail", b"its worker has stopped, and it is handed out once", code=Permanent.code)
+            elif job.task:
+                self.report(job._ref, "Release")
         self.drop(entry, None)
         if entry.threads:
-            entry.threads.shutdown(wait=False)
+            entry.threads.end()
 
     def up(self, moved: bool) -> None:
         if moved:

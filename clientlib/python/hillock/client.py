@@ -23,7 +23,7 @@ from ._loop import End, Inbox, Loop, Stream
 from ._tasks import Producer, Results, Update
 from ._wire import Table
 from ._work import Entry, Worker
-from .errors import Closed, Error, InvalidInput
+from .errors import Closed, Error, InvalidInput, NotDelivered
 
 VERSION = "0.1.0"
 Where = Union[str, Mapping[str, object]]  # a predicate, or parameters that must be equal
@@ -193,6 +193,8 @@ class Client:
         number, box = await self._ask(to, payload, require, headers, self._time(timeout), wait=wait)
         try:
             return await self._answer(box, self._time(timeout))
+        except NotDelivered as error:
+            raise NotDelivered(f"{getattr(to, 'service', to)}: {error.text}") from None
         finally:
             self._live.hang_up(number)
 

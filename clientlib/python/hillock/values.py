@@ -6,16 +6,20 @@ import base64
 import collections.abc
 import contextlib
 import dataclasses
+import datetime
+import decimal
 import enum
 import functools
 import importlib
 import json
+import pathlib
 import pickle
 import re
 import reprlib
 import sys
 import types
 import typing
+import uuid
 from collections.abc import Callable
 from typing import Any, Protocol
 
@@ -27,6 +31,7 @@ _EXPAND: dict[str, Callable[[Any], Any]] = {}
 _MARK = re.compile(r"\$+(bytes|structure)\Z")  # such a key of the user's gets one more $
 _NONE = type(None)
 _UNIONS = (typing.Union, getattr(types, "UnionType", typing.Union))
+_DATES, _TEXTS = (datetime.date, datetime.time), (uuid.UUID, decimal.Decimal, pathlib.PurePath)
 _DICTS = (dict, collections.abc.Mapping)
 _LISTS: dict[Any, Any] = {list: list, tuple: tuple, set: set, frozenset: frozenset, collections.abc.Sequence: list,
                           collections.abc.Iterable: list}
@@ -75,7 +80,9 @@ def _plain(value: Any) -> Any:
         return _plain(json.loads((getattr(value, "model_dump_json", None) or value.json)(by_alias=True)))
     if isinstance(value, (int, float, str)):
         return value
-    raise InvalidInput(f"a {type(value).__name__} has no form in JSON: see hillock.structure, or take another codec")
+    if isinstance(value, _DATES + _TEXTS):
+        return value.isoformat() if isinstance(value, _DATES) else str(value)
+    raise InvalidInput(f"the class {type(value).__name__} has no form in JSON: see hillock.structure, or take another codec")
 
 
 def _marked(plain: dict[str, Any]) -> Any:
@@ -210,7 +217,7 @@ def checked(value: Any, hint: Any, path: str) -> Any:
     elif isinstance(kind, type) and kind not in _LISTS:
         try:
             return _instance(value, kind, path)
-        except (TypeError, ValueError, OverflowError) as error:
+        except (TypeError, ValueError, ArithmeticError) as error:
             raise InvalidInput(f"{path}: want {name_of(hint)}, got {reprlib.repr(value)}: {error}".removesuffix(": ")) from None
     raise InvalidInput(f"{path}: want {name_of(hint)}, got {reprlib.repr(value)}")
 
@@ -226,6 +233,8 @@ def _instance(value: Any, kind: Any, path: str) -> Any:
         return value
     if (kind is float and type(value) is int) or isinstance(kind, enum.EnumMeta):
         return typing.cast(Any, kind)(tuple(value) if isinstance(value, list) else value)
+    if isinstance(value, str) and issubclass(kind, _DATES + _TEXTS):
+        return getattr(kind, "fromisoformat", kind)(value)
     if validate := getattr(kind, "model_validate", None) or getattr(kind, "parse_obj", None):
         return validate(value)
     raise ValueError()
