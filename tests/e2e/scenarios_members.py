@@ -124,13 +124,16 @@ def a_damaged_result_is_waited_for(scratch: pathlib.Path) -> None:
 def a_node_whose_state_is_not_that_of_the_others_stops(scratch: pathlib.Path) -> None:
     cluster, path = Cluster(scratch).start(), scratch / "c/checkpoint"
     cluster.run("queue", "create", "t.Right")
-    wait_until(lambda: (cluster.run("checkpoint"), b"t.Right" in path.read_bytes())[1], "c has a checkpoint")
+    cluster.whole()
+    cluster.run("checkpoint")  # one only: behind another c would get a snapshot, which mends it
+    wait_until(lambda: b"t.Right" in path.read_bytes(), "c has a checkpoint")
     cluster.end("c")
     wrong = path.read_bytes().replace(b"t.Right", b"t.Wrong")
     path.write_bytes(wrong[:8] + struct.pack("<I", wire.crc32c(wrong[16:])) + wrong[12:])
-    node = cluster.start("c").nodes["c"].process
-    wait_until(lambda: (cluster.run("checkpoint"), cluster.rows("ca"), node.poll())[2], "c stops")
-    contains(cluster.said("c"), "a and b have another history at entry")
+    cluster.start("c").whole()
+    cluster.call(["checkpoint"])
+    cluster.says("c", "a and b have another history at entry")
+    equal(cluster.nodes["c"].end(), 3, "its end")
     cluster.wipe("c")
     cluster.start("c").lead("c")
     equal(cluster.ready("t.Right"), 0, "the queue")
