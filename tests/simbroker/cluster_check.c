@@ -109,6 +109,8 @@ static void check_seal(struct machine *m, struct log *log)
 	if (m->unsealed != log->applied_segment && next && next->segment == log->applied_segment && next->offset == 0 &&
 	    next->index > raft_node_commit(log->raft))
 		scene_violate(m->cluster->scene, "K1: %s has sealed segment %u, in which another leader may go on", m->name, m->unsealed);
+	if (!is_same(&m->cluster->states, log->members_index << 24, crc32c(0, buf_span(&log->members))))
+		scene_violate(m->cluster->scene, "K3: %s has other members as of entry %llu", m->name, (unsigned long long)log->members_index);
 	m->unsealed = log->applied_segment;
 }
 
