@@ -370,7 +370,7 @@ static uint32_t reap(struct io *io, uint64_t deadline_ns)
 {
 	struct sim_proc *p = sim_proc_of(io);
 	struct sim *w = p->w;
-	ENSURE(!p->reaping); /* callbacks never reap */
+	ENSURE(!p->reaping || (p->dead && w->nodes[p->node].fiber)); /* callbacks never reap, but to end a fiber that has died in them */
 	if (w->nodes[p->node].fiber) {
 		p->deadline_ns = MAX_OF(deadline_ns, w->now + SIM_US);
 		sim_fiber_wait(p);
