@@ -130,8 +130,10 @@ static void answered(struct worker *w, const struct reported_item *item)
 {
 	if (item->code == ERR_RESOURCE_EXHAUSTED) {
 		for (uint32_t i = 0; i < w->owed_count; i++)
-			if (w->owed[i].ref.task == item->ref.task && w->owed[i].verb == item->verb)
-				report(w, w->owed[i]);
+			if (memcmp(&w->owed[i].ref, &item->ref, sizeof item->ref) == 0 && w->owed[i].verb == item->verb) {
+				report(w, w->owed[i]); /* one for each refusal, or they double with each round */
+				break;
+			}
 		return;
 	}
 	for (uint32_t i = 0; i < w->owed_count; i++) {
