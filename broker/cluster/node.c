@@ -38,7 +38,9 @@ static enum err open_store(struct node *n, bool create, char text[256])
 	n->shard = e == ERR_OK ? n->shard : NULL;
 	n->log = n->shard ? n->shard->log : NULL;
 	look(n);
-	struct log_origin origin = n->log ? (struct log_origin){ log_store(n->log), n->standing.incarnation, n->standing.id } : log_origin(n->io);
+	struct log_origin origin = { n->log ? log_store(n->log) : 0, n->standing.incarnation, n->standing.id };
+	if (!n->log && log_origin(n->io, &origin, text) != ERR_OK)
+		return ERR_IO;
 	if (e == ERR_DAMAGED && origin.member != 0)
 		node_note(n, SHARD_ERROR, "damaged", "%s: this node joins anew, and copies all from the others; without them see hillockd recover", text);
 	else if (e != ERR_OK && e != ERR_NOT_FOUND)
@@ -216,7 +218,9 @@ static enum err claim(const struct node_config *k, char text[256])
 		(void)snprintf(text, 256, "cannot lock the data directory: %s", res == -EWOULDBLOCK ? "another process uses it" : strerror(-res));
 		return res == -EWOULDBLOCK ? ERR_LOCKED : res == -ENOSPC ? ERR_DISK_FULL : ERR_IO;
 	}
-	const struct log_origin origin = log_origin(k->io);
+	struct log_origin origin;
+	if (log_origin(k->io, &origin, text) != ERR_OK)
+		return ERR_IO;
 	if (origin.store == 0 || origin.incarnation != 0 || label_is_of(k->nodes[0], k->name))
 		return ERR_OK;
 	(void)snprintf(text, 256, "%s has a store of its own, and only the first node in cluster may bring one: name it first on all nodes, or "

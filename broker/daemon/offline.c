@@ -84,7 +84,9 @@ enum err offline_fsck(struct io *io, const struct tasks_config *config, bool rea
 	enum err e = rehearse(&x, io, &check);
 	enum err blobs = check.replayed ? offline_blobs(io, tasks_blobs(x.state.tasks), read_blobs, out) : ERR_OK;
 	state_free(&x.state);
-	if (check.replayed && log_origin(io).member != 0)
+	struct log_origin origin;
+	char ignored[256];
+	if (check.replayed && log_origin(io, &origin, ignored) == ERR_OK && origin.member != 0)
 		say_last(&check, out);
 	if (e == ERR_OK || e == ERR_DAMAGED)
 		(void)fprintf(out, "segments=%llu batches=%llu records=%llu bytes=%llu damaged_batches=%llu torn_bytes=%llu "

@@ -58,6 +58,6 @@ enum err log_transfer(struct log *log, uint64_t id);
 
 /* What the file "identity" says; zeros: nothing. Incarnation 0: the store never had members. Member 0: it is alone. */
 struct log_origin { uint64_t store, incarnation, member; };
-struct log_origin log_origin(struct io *io);
+enum err log_origin(struct io *io, struct log_origin *out, char text[256]) MUST_CHECK; /* ERR_IO: it cannot be read */
 /* The store in this directory is no member any more: all of its log counts as committed. Takes no lock. */
 enum err log_make_alone(struct io *io, char text[256]) MUST_CHECK;

@@ -265,21 +265,29 @@ enum err recovery_seal(struct recovery *r, struct found *f)
 
 /* ---- where the log ends ---- */
 
-/* The size the index of a segment was made for, 0 where there is no intact one. */
-static uint64_t sealed_bytes(struct recovery *r, uint32_t number, bool *intact)
+/* What the index of a segment says. It is read once, so that all who judge by it have seen the same. */
+struct seal {
+	int res; /* -errno: it is there and cannot be read, which proves nothing */
+	bool intact;
+	uint64_t bytes; /* the size that it was made for */
+};
+
+static struct seal seal_of(struct recovery *r, const struct found *f)
 {
 	struct buf bytes = { NULL, 0, 0 };
 	char name[SEGMENT_NAME_MAX], ignored[256];
 	struct span state;
-	uint64_t segment_bytes = 0;
+	struct seal seal = { 0 };
 
-	segment_name(name, number, "idx");
-	*intact = io_read_file(r->io, name, SIZE_MAX, &bytes) == 0 &&
-		  index_decode(buf_span(&bytes), r->log->store, number, &state, ignored) == ERR_OK;
-	if (*intact)
-		segment_bytes = index_segment_bytes(buf_span(&bytes));
+	if (!f->idx)
+		return seal;
+	segment_name(name, f->number, "idx");
+	seal.res = io_read_file(r->io, name, SIZE_MAX, &bytes);
+	seal.intact = seal.res == 0 && index_decode(buf_span(&bytes), r->log->store, f->number, &state, ignored) == ERR_OK;
+	if (seal.intact)
+		seal.bytes = index_segment_bytes(buf_span(&bytes));
 	buf_free(&bytes);
-	return segment_bytes;
+	return seal;
 }
 
 /* A member has left a segment only where a whole entry is in the next. */
@@ -299,18 +307,17 @@ static enum err member_goes_on(struct recovery *r, uint32_t next, bool *out)
 }
 
 /* Does the log go on in the segment after this one? */
-static enum err goes_on(struct recovery *r, struct found *f, struct found *next, bool *out)
+static enum err goes_on(struct recovery *r, const struct seal *seal, struct found *next, bool *out)
 {
 	struct batch_head head;
 	struct span bytes;
-	bool intact;
 
 	*out = false;
 	if (!next || !next->log)
 		return ERR_OK;
 	if (r->log->member)
 		return member_goes_on(r, next->number, out);
-	if (f->idx && sealed_bytes(r, f->number, &intact) == r->expect.offset && intact) {
+	if (seal->intact && seal->bytes == r->expect.offset) {
 		*out = true; /* sealed right here */
 		return ERR_OK;
 	}
@@ -376,23 +383,23 @@ static enum err missing(struct recovery *r, uint32_t number)
 }
 
 /* The chain has ended in the active segment. ERR_OK: a clean or torn end. */
-static enum err judge(struct recovery *r)
+static enum err judge(struct recovery *r, const struct seal *seal)
 {
 	struct rest rest = { 0 };
 	uint64_t torn_later = 0;
-	bool intact, sealed = false;
+	bool sealed = seal->intact && seal->bytes >= r->expect.offset;
 	char proof[64];
 
+	if (seal->res < 0 && !(seal->res == -EIO && r->window.tolerant)) {
+		(void)snprintf(r->text, 256, "cannot read \"seg-%08x.idx\": %s", r->expect.segment, strerror(-seal->res));
+		return ERR_IO;
+	}
+	if (sealed && seal->bytes == r->expect.offset && !r->log->member && r->vote.cut == 0)
+		return missing(r, r->expect.segment + 1);
 	enum err e = look_at_rest(r, r->expect.segment, r->expect.offset, &rest);
 	uint64_t tail_end = rest.blank_from;
 	for (uint32_t i = 0; i < r->found_count && e == ERR_OK; i++) {
 		const struct found *f = &r->found[i];
-		if (f->number == r->expect.segment && f->idx) {
-			uint64_t bytes = sealed_bytes(r, f->number, &intact);
-			if (intact && bytes == r->expect.offset && !r->log->member && r->vote.cut == 0)
-				return missing(r, f->number + 1);
-			sealed = intact && bytes >= r->expect.offset;
-		}
 		if (f->number <= r->expect.segment)
 			continue;
 		sealed = sealed || f->idx;
@@ -434,10 +441,12 @@ static enum err replay_chain(struct recovery *r)
 		enum err e = enter_segment(r, f);
 		if (e == ERR_OK)
 			e = replay_segment(r);
+		if (e != ERR_OK)
+			return e;
+		const struct seal seal = seal_of(r, f);
+		e = goes_on(r, &seal, next, &more);
 		if (e == ERR_OK)
-			e = goes_on(r, f, next, &more);
-		if (e == ERR_OK)
-			e = !more ? judge(r) : r->log->member ? ERR_OK : recovery_seal(r, f);
+			e = !more ? judge(r, &seal) : r->log->member ? ERR_OK : recovery_seal(r, f);
 		if (e != ERR_OK || !more)
 			return e;
 		f = next;

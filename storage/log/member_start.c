@@ -24,7 +24,10 @@ enum err recovery_belongs(struct recovery *r)
 	struct log *log = r->log;
 	if (!log->identity.member)
 		return ERR_OK;
-	if (r->io->v->size_of(r->io, BACKUP_MARK) >= 0) { /* it has forgotten what the member has promised since */
+	int64_t mark = r->io->v->size_of(r->io, BACKUP_MARK);
+	if (mark < 0 && mark != -ENOENT)
+		return failed(r, "look for the file \"" BACKUP_MARK "\"", (int)mark);
+	if (mark >= 0) { /* it has forgotten what the member has promised since */
 		(void)snprintf(r->text, 256, "this is a backup of a member: empty it if the cluster lives, else see hillockd recover");
 		log->identity.member = 0;
 		return log->config.group ? ERR_FOREIGN : log_make_alone(r->io, r->text);
@@ -153,13 +156,16 @@ enum err recovery_follow(struct recovery *r)
 	return failed(r, log->failed_what, log->failed);
 }
 
-struct log_origin log_origin(struct io *io)
+enum err log_origin(struct io *io, struct log_origin *out, char text[256])
 {
 	struct identity identity;
-	char text[256];
-	if (identity_read(io, LOG_FORMAT, &identity, text) != ERR_OK)
-		return (struct log_origin){ 0 };
-	return (struct log_origin){ identity.store, identity.incarnation, identity.member };
+	char why[256];
+	enum err e = identity_read(io, LOG_FORMAT, &identity, why);
+	*out = e == ERR_OK ? (struct log_origin){ identity.store, identity.incarnation, identity.member } : (struct log_origin){ 0 };
+	if (e != ERR_IO)
+		return ERR_OK;
+	(void)snprintf(text, 256, "%s", why);
+	return e;
 }
 
 enum err log_make_alone(struct io *io, char text[256])

@@ -409,6 +409,31 @@ static void test_making_an_index_anew_can_fail_at_any_call_and_is_done_again(voi
 	buf_free(&before);
 }
 
+/* The log ends in a sealed segment, with an empty one behind it and no checkpoint: only the index says where it goes on. */
+static void test_a_call_that_fails_at_a_start_is_never_taken_for_damage(void **state)
+{
+	for (uint64_t at = 0, fired = true; fired; at++) {
+		assert_int_equal(tear_down(state) + set_up(state), 0);
+		struct world *w = *state;
+		open_log(w);
+		put_singly(w, 3);
+		assert_int_equal(segments_rotate(&w->m.log->segments), 0);
+		for (int i = 0; i < 50; i++)
+			model_turn(&w->m, 1000000);
+		crash(w, SIM_KILL);
+		remove_named(w, "checkpoint");
+		sim_fail_call(w->sim, sim_calls(w->sim) + at, EIO, false);
+		enum err e = try_open(w);
+		fired = sim_fault_fired(w->sim);
+		sim_fail_none(w->sim);
+		assert_true(e == ERR_OK || e == ERR_IO);
+		if (e == ERR_OK)
+			stop(w);
+		open_log(w);
+		assert_int_equal(w->m.count, 3);
+	}
+}
+
 static void test_a_damaged_vote_or_identity_is_refused(void **state)
 {
 	static const char *const names[] = { "vote", "identity" };
@@ -525,6 +550,7 @@ int main(void)
 		TEST(test_an_index_that_is_lost_is_made_anew_from_its_segment),
 		TEST(test_an_index_is_not_made_from_a_segment_that_cannot_be_read),
 		TEST(test_making_an_index_anew_can_fail_at_any_call_and_is_done_again),
+		TEST(test_a_call_that_fails_at_a_start_is_never_taken_for_damage),
 		TEST(test_a_damaged_vote_or_identity_is_refused),
 		TEST(test_files_of_another_store_are_refused),
 		TEST(test_a_creation_that_was_cut_short_is_done_again),
