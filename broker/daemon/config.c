@@ -13,14 +13,15 @@
 #include "log_lines.h"
 
 #define DAY (24 * HOUR)
-#define AT(field) offsetof(struct config, field)
+#define AT(field) { offsetof(struct config, field), 0 }
+#define LIST_AT(field) { offsetof(struct config, field), offsetof(struct config, field##_count) }
 
 const struct config_key config_keys[] = {
 	{ "node", CONFIG_STRING, AT(node), 0, 0, 0, "hillock",
 	  "Name of this node. Written into a new data directory; clients see it." },
 	{ "data", CONFIG_STRING, AT(data), 0, CONFIG_PATH, 0, "/var/lib/hillock",
 	  "Data directory. Made (mode 0700) where it does not exist; one process at a time may use it." },
-	{ "listen", CONFIG_LIST, AT(listen), 0, 0, 0, "tcp://127.0.0.1:4333",
+	{ "listen", CONFIG_LIST, LIST_AT(listen), 0, 0, 0, "tcp://127.0.0.1:4333",
 	  "Where clients dial: tcp://HOST:PORT, tcp://[V6]:PORT (port 0 = any), the same with tls://, and unix://PATH.\n"
 	  "While there is no principal everybody who gets here may do everything: then only loopback and unix sockets are taken." },
 	{ "log_level", CONFIG_LEVEL, AT(log_level), 0, NOTE_LEVELS - 1, NOTE_INFO, NULL,
@@ -57,7 +58,7 @@ const struct config_key config_keys[] = {
 	{ "access_token", CONFIG_MS, AT(access_token_ms), 10 * SECOND, 30 * DAY, DEFAULT_ACCESS_TOKEN_MS, NULL,
 	  "How long an access token is good, at most. Clients renew theirs before that." },
 
-	{ "cluster", CONFIG_LIST, AT(cluster), 0, 0, 0, "",
+	{ "cluster", CONFIG_LIST, LIST_AT(cluster), 0, 0, 0, "",
 	  "The nodes of a cluster, this one among them, each NAME=tls://HOST[:4335]; empty: this broker is alone.\n"
 	  "They found it; only the first may bring a store. Later members change by 'hillock cluster', and this says where to dial." },
 	{ "cluster_key", CONFIG_STRING, AT(cluster_key), 0, CONFIG_PATH, 0, "",

@@ -9,7 +9,7 @@ enum { CONFIG_PATH = 1 }; /* max of a string that names a file or directory: ~/ 
 struct config_key {
 	const char *name;
 	enum config_type type;
-	size_t at;              /* of a uint64_t, a char * or the list in struct config */
+	struct { size_t value, count; } at; /* in struct config: a uint64_t, a char *, or a list and its uint32_t count */
 	uint64_t min, max, def; /* numbers */
 	const char *def_text;   /* strings and lists; "" = may be empty */
 	const char *doc;        /* lines of the manual; the first one is a summary */
@@ -29,15 +29,15 @@ static inline bool config_is_number(const struct config_key *k)
 }
 static inline uint64_t *config_number(struct config *c, const struct config_key *k)
 {
-	return (uint64_t *)(void *)((char *)c + k->at);
+	return (uint64_t *)(void *)((char *)c + k->at.value);
 }
 static inline char **config_string(struct config *c, const struct config_key *k)
 {
-	return (char **)(void *)((char *)c + k->at);
+	return (char **)(void *)((char *)c + k->at.value);
 }
 static inline uint32_t *config_count(struct config *c, const struct config_key *k) /* of a list; config_string is its first */
 {
-	return config_string(c, k) == c->listen ? &c->listen_count : &c->cluster_count;
+	return (uint32_t *)(void *)((char *)c + k->at.count);
 }
 static inline uint32_t *config_line(struct config *c, const struct config_key *k)
 {
