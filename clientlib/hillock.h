@@ -89,7 +89,8 @@ HLK_API const char *hlk_error_text(int code);   /* a sentence; static */
 /* ---------------------------------------------------------------- connecting */
 
 struct hlk_options {
-	/* tcp://HOST[:4333], tcp://[V6]:PORT, tls://HOST[:4334], unix:///PATH, mock:// ; several, comma separated, are tried in turn */
+	/* tcp://HOST[:4333], tcp://[V6]:PORT, tls://HOST[:4334], unix:///PATH, mock:// ; several, comma separated, are tried in turn.
+	 * find://[NAME] asks the local network; with a token or a tls_ option it dials only TLS, verified for tls_server_name, else NAME */
 	const char *url;
 	const char *name;       /* of this program, for people; default: the process name */
 	const char *token;      /* shows who it is: a token or an access token; an access token is renewed before it ends */

@@ -17,7 +17,7 @@
 
 const struct option cli_global_options[] = {
 	{ "server", OPTION_TEXT, 's', "URL", NULL, 0, 0,
-	  "the broker: tcp://HOST:PORT, tls://HOST:PORT or unix:///PATH; default: HILLOCK_URL, else tcp://127.0.0.1:4333" },
+	  "the broker: tcp://HOST:PORT, tls://HOST:PORT, unix:///PATH or find://[NAME]; default: HILLOCK_URL, else tcp://127.0.0.1:4333" },
 	{ "output", OPTION_CHOICE, 'o', "table|json|jsonl", "table", 0, 0, "how to print the result" },
 	{ "timeout", OPTION_DURATION, 0, "D", "10s", 1, 86400000ull * 24, "how long to wait for the broker; if given, for all of it" },
 	{ "tls-ca", OPTION_TEXT, 0, "FILE", NULL, 0, 0,

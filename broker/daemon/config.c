@@ -24,6 +24,9 @@ const struct config_key config_keys[] = {
 	{ "listen", CONFIG_LIST, LIST_AT(listen), 0, 0, 0, "tcp://127.0.0.1:4333",
 	  "Where clients dial: tcp://HOST:PORT, tcp://[V6]:PORT (port 0 = any), the same with tls://, and unix://PATH.\n"
 	  "While there is no principal everybody who gets here may do everything: then only loopback and unix sockets are taken." },
+	{ "announce", CONFIG_STRING, AT(announce), 0, 0, 0, "",
+	  "A name under which clients find this broker, by find:// or find://NAME; empty: they do not. The same on all nodes of a cluster.\n"
+	  "It answers on UDP port 4333, in the local IPv4 networks that listen serves. With TLS, take a name of the certificate." },
 	{ "log_level", CONFIG_LEVEL, AT(log_level), 0, NOTE_LEVELS - 1, NOTE_INFO, NULL,
 	  "Lines above this level are not written to standard error." },
 

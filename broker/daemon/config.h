@@ -26,6 +26,7 @@ struct config {
 	char *node, *data, *user; /* user: "" = stay who we are */
 	char *listen[CONFIG_LISTEN_MAX];
 	uint32_t listen_count;
+	char *announce; /* "" = it is not found */
 	char *tls_cert, *tls_key, *tls_ca, *tls_crl, *tls_ocsp; /* files; "" = none */
 	uint64_t tls_verify; /* enum tls_verify */
 	uint64_t tls_memory_max_bytes;

@@ -5,6 +5,7 @@
  *    and a warning says so (config_settle). What started once starts always. */
 #include "broker/session/defaults.h"
 #include "config_impl.h"
+#include "wire/base/beacon.h"
 
 #include <stdarg.h>
 
@@ -161,6 +162,20 @@ static enum err check_listen(struct config *c, char text[CONFIG_TEXT])
 	return ERR_OK;
 }
 
+static enum err check_announce(const struct config *c, char text[CONFIG_TEXT])
+{
+	char why[256];
+	uint64_t on;
+	if (config_value_parse(CONFIG_BOOL, c->announce, &on, why) == ERR_OK)
+		return relation(c, "announce", "is a name, such as \"lab\", and no switch; \"\" turns it off", text);
+	if (!beacon_name_ok(c->announce))
+		return relation(c, "announce", "a name has " BEACON_NAME_RULE, text);
+	for (uint32_t i = 0; i < c->listen_count; i++)
+		if (strncmp(c->listen[i], "unix://", 7) != 0 && !strchr(c->listen[i], '['))
+			return ERR_OK;
+	return relation(c, "announce", "needs an IPv4 address in listen", text);
+}
+
 static enum err check_tls(const struct config *c, char text[CONFIG_TEXT])
 {
 	if (c->tls_cert[0] && !tls_built())
@@ -182,6 +197,8 @@ enum err config_check(struct config *c, char text[CONFIG_TEXT])
 	enum err e = check_tls(c, text);
 	if (e == ERR_OK)
 		e = check_listen(c, text);
+	if (e == ERR_OK && c->announce[0])
+		e = check_announce(c, text);
 	if (e == ERR_OK && c->cluster_count > 0)
 		e = config_check_cluster(c, text);
 	if (e != ERR_OK)

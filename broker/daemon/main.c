@@ -16,6 +16,7 @@
 #include "offline.h"
 #include "sandbox.h"
 #include "broker/cluster/link.h"
+#include "storage/io/io_uring_beacon.h"
 
 #include <errno.h>
 #include <signal.h>
@@ -112,6 +113,8 @@ struct process {
 	struct io *io;
 	struct blob_backend *blobs; /* NULL = none */
 	uint64_t store;      /* number of the store */
+	struct io_beacon *beacon; /* NULL = it does not announce itself */
+	uint64_t found_as;   /* what the beacon answers with; 0 while it does not lead */
 	bool shared;         /* everybody may connect to the unix sockets */
 };
 
@@ -228,7 +231,7 @@ static enum err open_blobs(void *ctx, uint64_t store, struct blob_backend **out,
 	enum err e = backend_open(p->config, p->io, &p->blobs, text);
 	if (e == ERR_OK && p->node) /* it takes over: the sandbox is there */
 		e = backend_start(p->config, p->blobs, store, text);
-	p->store = store;
+	p->store = p->found_as = store;
 	*out = p->blobs;
 	return e;
 }
@@ -276,6 +279,8 @@ static void close_shard(void *ctx, struct shard *shard)
 	if (shard)
 		shard_close(shard);
 	p->shard = NULL;
+	p->found_as = 0;
+	io_beacon_set(p->beacon, 0); /* now: opening the store again may take long */
 	close_blobs(p);
 }
 
@@ -303,6 +308,7 @@ static void close_all(struct process *p)
 	if (p->node)
 		node_close(p->node);
 	close_shard(p, p->shard);
+	io_beacon_close(p->beacon);
 	tls_ctx_unref(p->tls);
 	buf_free(&p->key);
 	/* The handlers must not find a freed io. */
@@ -365,6 +371,7 @@ static void run_turns(struct process *p)
 			(void)reload(p, text); /* has been told */
 		}
 		share_sockets(p);
+		io_beacon_set(p->beacon, stopping ? 0 : p->found_as);
 		if (p->node)
 			node_turn(p->node);
 		else
@@ -457,6 +464,23 @@ static bool start_blobs(struct process *p)
 	return e == ERR_OK;
 }
 
+static enum err start_beacon(struct process *p)
+{
+	const char *name = p->config->announce;
+	if (!name[0])
+		return ERR_OK;
+	if (!p->node) /* two copies of a store are two brokers */
+		p->io->v->random(p->io, &p->found_as, sizeof p->found_as);
+	int res = io_beacon_open(p->io, name, &p->beacon);
+	if (res == 0) {
+		NOTE(&p->note, NOTE_INFO, "announce", "ready", NOTE_STR("name", name));
+		return ERR_OK;
+	}
+	NOTE(&p->note, NOTE_ERROR, "announce", "refused", NOTE_STR("text", "needs UDP port 4333, and an IPv4 address in listen"),
+	     NOTE_STR("error", strerror(-res)));
+	return res == -EAFNOSUPPORT ? ERR_INVALID_INPUT : ERR_UNAVAILABLE;
+}
+
 static enum err open_once(struct process *p, char text[256])
 {
 	return p->config->cluster_count > 0 ? open_node(p, text) : open_shard(p, NULL, true, &p->shard, text);
@@ -517,12 +541,13 @@ static int run_broker(struct args *args)
 		close_all(&process);
 		return e == ERR_LOCKED && signals.stop ? EXIT_GOOD : exit_of(e);
 	}
-	if (confine(c, note) && (process.node || start_blobs(&process))) {
+	e = confine(c, note) && (process.node || start_blobs(&process)) ? start_beacon(&process) : ERR_INVALID_INPUT;
+	if (e == ERR_OK) {
 		io_uring_allow_writer(io);
 		share_sockets(&process);
 		say_ready(c, process.ports);
 	} else {
-		code = EXIT_USAGE;
+		code = exit_of(e);
 		stop(&process);
 	}
 	run_turns(&process);

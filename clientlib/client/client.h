@@ -73,6 +73,7 @@ enum node_kind { NODE_TCP, NODE_TLS, NODE_UNIX, NODE_MOCK };
 struct node {
 	enum node_kind kind;
 	char *url, *host, *port;         /* unix: host is the path */
+	struct find *find;               /* of find://, else NULL: host is its NAME, kind that of the last attempt */
 	struct resolve_job *job;         /* the look-up of the host that is under way; one that hangs is not begun again */
 	struct tls_ticket *ticket;       /* net_tls.c: back to its last session; NULL: there is none */
 	uint8_t ticket_of[SHA256_BYTES]; /* the settings with which it was got */
@@ -524,6 +525,7 @@ uint64_t net_queue(struct hlk *c, struct span bytes); /* whole frames; returns l
 bool net_full(const struct hlk *c);   /* the socket takes nothing more for now */
 
 /* ---- net_tls.c: between net.c and the socket, where the url says tls:// ---- */
+bool net_tls_demanded(const struct hlk *c); /* of a broker that was found */
 int net_tls_options(struct hlk *c, const struct hlk_options *o, struct hlk_error *error);
 void net_tls_free(struct hlk *c);
 void net_tls_begin(struct hlk *c);     /* the socket is connected */

@@ -104,11 +104,15 @@ static void take_down(struct hlk *c)
 	struct link *l = &c->link;
 	bool was_ready = l->state == LINK_READY;
 	const char *url = c->nodes[l->node].url;
+	const struct find *found = c->nodes[l->node].find;
+	char at[32] = "";
+	if (found && found->host[0])
+		(void)snprintf(at, sizeof at, " at %s:%s", found->host, found->port);
 	bool referred = !was_ready && l->sent_to && !l->sent_by; /* no news for the program */
 	l->attempts++;
 	c->session.last_code = l->fail_code;
-	(void)snprintf(c->session.last_text, sizeof c->session.last_text, "%s %s: %.400s (%u attempt%s)",
-		       was_ready ? "connection to" : "connect to", url, l->fail_text, l->attempts,
+	(void)snprintf(c->session.last_text, sizeof c->session.last_text, "%s %s%s: %.400s (%u attempt%s)",
+		       was_ready ? "connection to" : "connect to", url, at, l->fail_text, l->attempts,
 		       l->attempts == 1 ? "" : "s");
 	drop_socket(c);
 	if (was_ready) {
@@ -199,19 +203,39 @@ static void dial_address(struct hlk *c)
 	dial(c, to->ai_family, to->ai_addr, to->ai_addrlen);
 }
 
+/* A client that had a session keeps to the name that it found, but never checks a certificate against that. */
+static void prepare_find(const struct hlk *c, const struct node *node)
+{
+	struct find next = { .may_tcp = !net_tls_demanded(c), .may_tls = tls_built() && (node->host[0] || c->tls_server_name),
+			     .turn = c->link.round };
+	(void)snprintf(next.name, sizeof next.name, "%s", c->session.known && !node->host[0] ? node->find->name : node->host);
+	*node->find = next;
+}
+
+static void not_found(struct hlk *c, const struct find *f)
+{
+	if (f->code != HLK_NETWORK && !c->session.known && c->node_count == 1)
+		c->session.refused_code = f->code;
+	net_fail(c, f->code, "%s", f->why);
+}
+
 /* Looks whether the addresses of the host are known by now. */
 static void check_resolved(struct hlk *c)
 {
 	struct link *l = &c->link;
 	struct node *node = &c->nodes[l->node];
 	int result;
-	if (!resolve_done(node->job, &result, &l->addresses))
+	if (!resolve_done(node->job, &result, &l->addresses, node->find))
 		return;
 	resolve_drop(node->job);
 	node->job = NULL;
 	l->address = l->addresses;
+	if (node->find)
+		node->kind = node->find->tls ? NODE_TLS : NODE_TCP;
 	if (result == 0)
 		dial_address(c);
+	else if (node->find && node->find->code)
+		not_found(c, node->find);
 	else
 		net_fail(c, HLK_NETWORK, "%s: %s", node->host, gai_strerror(result));
 }
@@ -220,7 +244,9 @@ static void dial_tcp(struct hlk *c, struct node *node)
 {
 	struct link *l = &c->link;
 	const struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV | AI_NUMERICHOST };
-	if (!l->addresses && getaddrinfo(node->host, node->port, &hints, &l->addresses) == 0)
+	if (node->find)
+		prepare_find(c, node);
+	else if (!l->addresses && getaddrinfo(node->host, node->port, &hints, &l->addresses) == 0)
 		l->address = l->addresses;
 	if (l->address) {
 		dial_address(c);
@@ -230,7 +256,7 @@ static void dial_tcp(struct hlk *c, struct node *node)
 	l->state = LINK_CONNECTING;
 	l->due_ms = c->now_ms + dial_ms(c);
 	if (!node->job)
-		node->job = resolve_start(node->host, node->port, c->loop->wake_fd);
+		node->job = resolve_start(node->host, node->port, node->find, c->loop->wake_fd);
 	if (node->job)
 		check_resolved(c); /* begun by an attempt before, perhaps */
 	else

@@ -18,6 +18,27 @@ enum { FILE_BYTES_MAX = 16 << 20, PART_BYTES = 16 * TLS_RECORD_BYTES, FILE_TRIES
 static const char system_ca[] = "/etc/ssl/certs/ca-certificates.crt";
 static const char *const file_names[CLIENT_TLS_FILES] = { "tls_ca", "tls_cert", "tls_key", "tls_crl" };
 
+bool net_tls_demanded(const struct hlk *c)
+{
+	bool any = (c->token && c->token[0]) || c->token_file || c->tls_server_name || c->tls_ocsp_required;
+	for (int i = 0; i < CLIENT_TLS_FILES; i++)
+		any = any || c->tls_files[i];
+	return any;
+}
+
+static int check_finds(const struct hlk *c, struct hlk_error *error)
+{
+	for (uint32_t i = 0; i < c->node_count && net_tls_demanded(c); i++) {
+		if (!c->nodes[i].find || (tls_built() && (c->nodes[i].host[0] || c->tls_server_name)))
+			continue;
+		int code = tls_built() ? HLK_INVALID_INPUT : HLK_UNSUPPORTED;
+		error_fill(error, code, "find:// with credentials or TLS settings: %s",
+			   tls_built() ? "anybody may answer, so " FIND_SAY_NAME : "this library was built without TLS");
+		return code;
+	}
+	return HLK_OK;
+}
+
 int net_tls_options(struct hlk *c, const struct hlk_options *o, struct hlk_error *error)
 {
 	const char *const files[CLIENT_TLS_FILES] = { o->tls_ca, o->tls_cert, o->tls_key, o->tls_crl };
@@ -36,7 +57,7 @@ int net_tls_options(struct hlk *c, const struct hlk_options *o, struct hlk_error
 	c->tls_server_name = o->tls_server_name ? strdup(o->tls_server_name) : NULL;
 	ENSURE(!o->tls_server_name || c->tls_server_name);
 	c->tls_ocsp_required = o->tls_ocsp_required;
-	return HLK_OK;
+	return check_finds(c, error);
 }
 
 void net_tls_free(struct hlk *c)

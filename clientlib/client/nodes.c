@@ -1,7 +1,8 @@
 /* clientlib/client/nodes.c: whom a client may dial: the URLs of its program, and those that the nodes of a cluster have named.
  *
  * 1. A broker names only TCP and TLS addresses, and what was heard over TLS leads only to TLS: credentials go no weaker way.
- * 2. What the program has given stays, in front. Others go when there are many and WELCOME lacks them: a leader may not know all. */
+ * 2. What the program has given stays, in front. Others go when there are many and WELCOME lacks them: a leader may not know all.
+ * 3. A broker that was found names nobody: the next leader is found the same way, and held to the same name. */
 #include <sys/un.h>
 
 #include "client.h"
@@ -27,6 +28,7 @@ static void node_remove(struct hlk *c, uint32_t place)
 	free(node->url);
 	free(node->host);
 	free(node->port);
+	free(node->find);
 	*node = c->nodes[--c->node_count];
 	c->link.node = c->link.node == c->node_count ? place : c->link.node;
 }
@@ -78,6 +80,15 @@ static bool parse_tcp(struct node *node, enum node_kind kind, char *rest)
 	return node->host && node->port;
 }
 
+static bool parse_find(struct node *node, const char *name)
+{
+	size_t len = strlen(name);
+	node->host = strndup(name, len - (len > 0 && name[len - 1] == '/'));
+	node->port = strdup("");
+	node->find = calloc(1, sizeof *node->find);
+	return node->host && node->port && node->find && beacon_name_ok(node->host);
+}
+
 static bool parse_url(struct node *node, const char *url)
 {
 	static const char tcp[] = "tcp://", tls[] = "tls://", unix_[] = "unix://", mock[] = "mock://";
@@ -100,7 +111,8 @@ static bool parse_url(struct node *node, const char *url)
 
 static int bad_url(struct hlk_error *error, const char *url)
 {
-	error_fill(error, HLK_INVALID_INPUT, "url \"%.200s\": want tcp://HOST[:PORT], tls://HOST[:PORT], unix:///PATH or mock://", url);
+	error_fill(error, HLK_INVALID_INPUT,
+		   "url \"%.200s\": want tcp://HOST[:PORT], tls://HOST[:PORT], unix:///PATH or mock://, or find://[NAME]", url);
 	return HLK_INVALID_INPUT;
 }
 
@@ -111,7 +123,7 @@ int net_parse_urls(struct hlk *c, const char *urls, struct hlk_error *error)
 	for (const char *at = urls; at; at = strchr(at, ',')) {
 		at += *at == ',';
 		struct node *node = node_add(c, span_of(at, strcspn(at, ",")));
-		if (!parse_url(node, node->url))
+		if (strncmp(node->url, "find://", 7) == 0 ? !parse_find(node, node->url + 7) : !parse_url(node, node->url))
 			return bad_url(error, node->url);
 		if (node->kind == NODE_TLS && !tls_built()) {
 			error_fill(error, HLK_UNSUPPORTED, "url \"%.200s\": this library was built without TLS", node->url);
@@ -148,6 +160,8 @@ void nodes_learn(struct hlk *c, struct span urls, bool welcome)
 {
 	uint64_t named = 0;
 	c->clustered = urls.len > 0 || (c->clustered && !welcome);
+	if (c->nodes[c->link.node].find)
+		return;
 	for (size_t at = 0, count = 0; at < urls.len && count < LEARNED_MAX && !c->this_node; count++) {
 		const uint8_t *comma = memchr(urls.data + at, ',', urls.len - at);
 		size_t end = comma ? (size_t)(comma - urls.data) : urls.len;

@@ -24,6 +24,8 @@ struct resolve_job {
 	int result;
 	struct addrinfo *addresses;
 	char *host, *port;
+	bool finds;
+	struct find find;
 };
 
 void resolve_drop(struct resolve_job *job)
@@ -44,7 +46,13 @@ static void *look_up(void *arg)
 	struct resolve_job *job = arg;
 	const struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV };
 	const uint64_t one = 1;
-	job->result = getaddrinfo(job->host, job->port, &hints, &job->addresses);
+	struct find *f = &job->find;
+	if (job->finds) {
+		find_run(f);
+		job->result = f->code ? EAI_FAIL : getaddrinfo(f->host, f->port, &hints, &job->addresses);
+	} else {
+		job->result = getaddrinfo(job->host, job->port, &hints, &job->addresses);
+	}
 	if (job->result != 0)
 		job->addresses = NULL;
 	atomic_store(&job->done, true);
@@ -64,13 +72,16 @@ bool thread_start(pthread_t *thread, void *(*run)(void *), void *arg)
 	return started;
 }
 
-struct resolve_job *resolve_start(const char *host, const char *port, int wake_fd)
+struct resolve_job *resolve_start(const char *host, const char *port, const struct find *find, int wake_fd)
 {
 	struct resolve_job *job = calloc(1, sizeof *job);
 	ENSURE(job != NULL);
 	job->host = strdup(host);
 	job->port = strdup(port);
 	ENSURE(job->host && job->port);
+	job->finds = find != NULL;
+	if (find)
+		job->find = *find;
 	job->wake_fd = dup(wake_fd);
 	job->refs = 2;
 	pthread_t thread;
@@ -83,10 +94,12 @@ struct resolve_job *resolve_start(const char *host, const char *port, int wake_f
 	return NULL;
 }
 
-bool resolve_done(struct resolve_job *job, int *result, struct addrinfo **addresses)
+bool resolve_done(struct resolve_job *job, int *result, struct addrinfo **addresses, struct find *find)
 {
 	if (!atomic_load(&job->done))
 		return false;
+	if (find)
+		*find = job->find;
 	*result = job->result;
 	*addresses = job->addresses;
 	job->addresses = NULL; /* the caller's */

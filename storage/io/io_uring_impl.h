@@ -140,6 +140,7 @@ void uring_submit(struct io *io, struct io_op *op);
 void uring_op_done(struct uring *u, struct io_op *op, int32_t res);
 
 /* io_uring_work.c */
+int uring_thread(pthread_t *thread, void *(*run)(void *), void *arg); /* one that takes no signals; 0 or -errno */
 void uring_work(struct io *io, struct io_work *work);
 bool uring_works_in_flight(const struct uring *u);
 struct uring_worker *uring_worker_new(struct uring *u);
@@ -178,6 +179,8 @@ struct addrinfo;
 int uring_resolve(const char *address, int flags, struct addrinfo **out); /* HOST:PORT or [V6]:PORT; 0 or -errno */
 int uring_listen_links(struct io *io, const char *url);
 int uring_listen(struct io *io, const char *url, uint16_t *port_out);
+struct uring_door { uint32_t address; uint16_t port; bool tls; }; /* address: in the order of the network */
+size_t uring_doors(const struct uring *u, struct uring_door *out, size_t max); /* where clients dial over IPv4; how many */
 void uring_stop_listening(struct io *io);
 void uring_reserve_fill(struct uring *u);
 void uring_on_accept(struct uring *u, struct uring_listener *l, int32_t res, uint32_t flags);

@@ -276,6 +276,17 @@ int uring_listen_links(struct io *io, const char *url)
 	return res;
 }
 
+size_t uring_doors(const struct uring *u, struct uring_door *out, size_t max)
+{
+	size_t count = 0;
+	for (const struct uring_listener *l = u->listeners; l && count < max; l = l->next) {
+		struct sockaddr_in a = { 0 };
+		if (!l->links && getsockname(l->fd, (struct sockaddr *)&a, &(socklen_t){ sizeof a }) == 0 && a.sin_family == AF_INET)
+			out[count++] = (struct uring_door){ a.sin_addr.s_addr, ntohs(a.sin_port), l->kind == IO_PEER_TLS };
+	}
+	return count;
+}
+
 void uring_stop_listening(struct io *io)
 {
 	struct uring *u = uring_of(io);

@@ -84,13 +84,19 @@ struct uring_worker *uring_worker_new(struct uring *u)
 	return w;
 }
 
-static void start(struct uring_worker *w)
+int uring_thread(pthread_t *thread, void *(*run)(void *), void *arg)
 {
 	sigset_t all, before;
 	(void)sigfillset(&all);
 	ENSURE(pthread_sigmask(SIG_SETMASK, &all, &before) == 0);
-	w->running = pthread_create(&w->thread, NULL, helper, w) == 0;
+	int error = pthread_create(thread, NULL, run, arg);
 	ENSURE(pthread_sigmask(SIG_SETMASK, &before, NULL) == 0);
+	return -error;
+}
+
+static void start(struct uring_worker *w)
+{
+	w->running = uring_thread(&w->thread, helper, w) == 0;
 }
 
 void uring_work(struct io *io, struct io_work *work)

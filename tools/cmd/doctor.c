@@ -113,6 +113,20 @@ static void take_schedule(const struct hlk_schedule_row *s, void *ctx)
 
 /* ---- the checks ---- */
 
+static bool finds(const struct cli *cli)
+{
+	return strncmp(cli->url, "find://", 7) == 0;
+}
+
+static bool demands_tls(const struct cli *cli)
+{
+	const struct hlk_options *o = &cli->connect;
+	if (finds(cli))
+		return (o->token && o->token[0]) || o->token_file || o->tls_ca || o->tls_cert || o->tls_crl || o->tls_server_name ||
+		       o->tls_ocsp_required;
+	return strncmp(cli->url, "tls://", 6) == 0;
+}
+
 /* CLI_OK, or what the exit code is to be when nothing more can be asked. */
 static int look_reachable(struct doctor *d)
 {
@@ -121,7 +135,7 @@ static int look_reachable(struct doctor *d)
 	int code = hlk_open(&cli->connect, &cli->client, &error);
 	if (code == HLK_OK && (code = cli_ready(cli)) != HLK_OK)
 		error = *hlk_last_error(cli->client);
-	bool tls = strncmp(cli->url, "tls://", 6) == 0;
+	bool tls = demands_tls(cli) || finds(cli);
 	if (code == HLK_OK) {
 		hlk_set_timeout(cli->client, cli->timeout_ms);
 		row(d, "reachable", "ok", "%s answers: %s", cli->url, hlk_broker(cli->client));
@@ -157,7 +171,11 @@ static void look_credentials(struct doctor *d)
 static void look_tls(struct doctor *d)
 {
 	const double *until = figure(d, "tls_certificate_expires_seconds");
-	if (strncmp(d->cli->url, "tls://", 6) != 0) {
+	if (finds(d->cli) && !demands_tls(d->cli)) {
+		row(d, "tls", "warn", "not demanded: anybody on the local network can answer as the broker");
+		return;
+	}
+	if (!demands_tls(d->cli)) {
 		bool local = strncmp(d->cli->url, "unix://", 7) == 0 || strstr(d->cli->url, "//127.") || strstr(d->cli->url, "//localhost") ||
 			     strstr(d->cli->url, "//[::1]");
 		row(d, "tls", local ? "ok" : "warn", local ? "not used, and not needed on this machine" : "not used: everybody on the way can read");

@@ -13,7 +13,7 @@ import urllib.parse
 from collections.abc import Callable
 from typing import Any, cast
 
-from . import _wire
+from . import _beacon, _wire
 from ._loop import Inbox, resolve
 from ._wire import Table
 from .errors import Error, InvalidInput, Network, Timeout, error_of
@@ -39,9 +39,9 @@ def address_of(url: str) -> tuple[str, str, int]:
         parts = urllib.parse.urlsplit(url)
         if parts.scheme in ("tcp", "tls") and parts.hostname and parts.path in ("", "/"):
             return parts.scheme, parts.hostname, parts.port or (4333 if parts.scheme == "tcp" else 4334)
-    if url.startswith(("unix:///", "mock://")):
+    if url.startswith(("unix:///", "mock://")) or _beacon.URL.fullmatch(url):
         return url[:4], url[7:], 0
-    raise InvalidInput(f"url {url!r}: want tcp://HOST[:PORT], tls://HOST[:PORT], unix:///PATH or mock://")
+    raise InvalidInput(f"url {url!r}: want tcp://HOST[:PORT], tls://HOST[:PORT], unix:///PATH, find://[NAME] or mock://")
 
 
 def tls_of_environment() -> ssl.SSLContext:
@@ -115,6 +115,7 @@ class Link:
         self.loop, self.timeout, self.token = asyncio.get_running_loop(), timeout, token
         self.given = [url.strip() for url in urls.split(",")]
         self.tls = tls or (tls_of_environment() if "tls" in [address_of(url)[0] for url in self.given] else None)
+        self.finders = {url: _beacon.Finder(match[1]) for url in self.given if (match := _beacon.URL.fullmatch(url))}
         self.hello = {**hello, "versions": [1], "features": FEATURES, "session": os.urandom(16)}
         self.parts: list[Part] = []
         self.handlers: dict[str, Callable[..., None]] = {"on_reply": self.on_reply, "refused_request": self.on_reply}
@@ -176,7 +177,7 @@ class Link:
             answered(refusal(m) if m["code"] else m)
 
     def take(self, connection: Connection, kind: str, m: Table) -> None:
-        if m.get("nodes"):  # credentials go no weaker way
+        if m.get("nodes") and self.url not in self.finders:  # credentials go no weaker way
             self.learned = [url for url in m["nodes"].split(",")[:32] if url.startswith(("tls://", "tcp://")[:1 + (self.url[:3] != "tls")])]
             self.leader = "".join(self.learned[:kind != "Welcome"])
         if kind == "Welcome" and not self.connection:
@@ -216,14 +217,16 @@ class Link:
 
     async def dial(self, connection: Connection) -> None:
         scheme, host, port = address_of(self.url)
+        if finder := self.finders.get(self.url):
+            scheme, host, port = await finder.address(bool(self.tokens[1] or self.tls), bool(self.welcome))
         if scheme == "mock":
             from ._mock import dial
             await self.loop.create_connection(lambda: connection, sock=await dial(host))
         elif scheme == "unix":
             await self.loop.create_unix_connection(lambda: connection, host)
         elif scheme == "tls":
-            await self.loop.create_connection(lambda: connection, host, port, ssl=self.tls or tls_of_environment(),
-                                              server_hostname=os.environ.get("HILLOCK_TLS_SERVER_NAME") or host)
+            name = finder.verify if finder else os.environ.get("HILLOCK_TLS_SERVER_NAME") or host
+            await self.loop.create_connection(lambda: connection, host, port, ssl=self.tls or tls_of_environment(), server_hostname=name)
         else:
             await self.loop.create_connection(lambda: connection, host, port)
 
@@ -236,6 +239,9 @@ class Link:
             hello = _wire.frame("Hello", {**self.hello, "token": self.tokens[1], "resume": bool(self.welcome)})
             await asyncio.wait_for(self.dial(connection), patience)
         except (OSError, ValueError, Error, asyncio.TimeoutError) as error:
+            if isinstance(error, Error) and self.given == [self.url] and self.finders:
+                self.over = self.over or (None if self.welcome or isinstance(error, Network) else error)
+                return error
             return error_of("Permission" if isinstance(error, ssl.SSLCertVerificationError) else "Network", str(error) or "no answer")
         try:
             connection.transport.write(hello)
