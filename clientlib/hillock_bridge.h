@@ -17,8 +17,11 @@ extern "C" {
  *
  * Two parameters say where such an entry comes from: bridge.origin is the address of the entry it stands for, bridge.via the numbers of
  * the stores of all brokers it has come through. Nothing goes to a broker it has been at, nor over more than 8 bridges: bridges in both
- * directions, and rings of them, come to rest. Tasks are not passed on, and who serves a queue by its name is left out.
- * Who is called sees the bridge as the caller; a payload is not looked at, but the registry of each broker judges it by its own types. */
+ * directions, and rings of them, come to rest. Who serves a queue by its name is left out.
+ * Who is called sees the bridge as the caller; a payload is not looked at, but the registry of each broker judges it by its own types.
+ *
+ * For the types in `tasks` it is also a worker of `to`: it submits each task at `from`, under a key, and holds it until it has ended there.
+ * Progress, log lines, yields and the outcome come back; cancels cross both ways. Blobs pass through files in TMPDIR, else /var/tmp. */
 struct hlk_bridge;
 
 enum hlk_bridge_kind {
@@ -43,6 +46,9 @@ struct hlk_bridge_options {
 	enum hlk_overflow overflow;        /* at `from`, of events, when more are */
 	hlk_bridge_fn *note;               /* may be NULL */
 	void *ctx;
+	const char *const *tasks; size_t task_count; /* patterns, at most 32. With some, only these and `services` are shown at `to` */
+	uint32_t task_credit;              /* tasks of each type that are held at a time; 0 = 64 */
+	uint32_t patience_ms;              /* a task goes back where `from` does not begin it, or is away, for so long; 0 = a minute */
 };
 /* Makes a bridge; strings are copied. Neither client need be connected yet. HLK_INVALID_INPUT or HLK_TOO_BIG, with text in *error (may be
  * NULL). */
@@ -59,10 +65,14 @@ struct hlk_bridge_counts {
 	uint64_t looped_total;             /* sightings of entries that have been at `to`, or come from too far */
 	uint64_t events_refused_total;     /* by `to` */
 	uint64_t events_dropped_total;     /* at `from`, as of its last word: too many were under way */
+	uint64_t tasks, tasks_total;       /* held now; deliveries so far */
 };
 /* Never fails. */
 HLK_FIT void hlk_bridge_count(const struct hlk_bridge *b, struct hlk_bridge_counts *out);
-/* Takes everything back that it has declared, ends calls in work with HLK_NOT_DELIVERED, and frees it. Before the clients are closed. */
+/* Takes no more tasks, and gives back those that nobody has begun. Process on until the count of tasks is 0, or time is up. Never fails. */
+HLK_API void hlk_bridge_drain(struct hlk_bridge *b);
+/* Takes everything back that it has declared, ends calls in work with HLK_NOT_DELIVERED, and frees it. Before the clients are closed.
+ * Tasks are given back at `to` and go on at `from`, where the next bridge finds them. */
 HLK_API void hlk_bridge_close(struct hlk_bridge *b);
 
 #ifdef __cplusplus

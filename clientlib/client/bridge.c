@@ -36,6 +36,7 @@ static void stop(struct hlk_bridge *b, const char *why)
 	mirrors_drop(b, why);
 	mirrors_end(b);
 	feeds_end(b);
+	errands_end(b);
 }
 
 static void begin(struct hlk_bridge *b)
@@ -50,6 +51,7 @@ static void begin(struct hlk_bridge *b)
 	if (b->code != HLK_OK)
 		return;
 	b->begun = true;
+	errands_begin(b);
 	int code = mirrors_begin(b);
 	if (code == HLK_OK)
 		code = feeds_begin(b);
@@ -107,6 +109,7 @@ static void step(struct hlk_bridge *b)
 		begin(b);
 	passing_step(b);
 	feeds_step(b);
+	errands_step(b);
 	look_at_serve(b);
 }
 
@@ -131,9 +134,19 @@ int hlk_bridge_run(struct hlk_bridge *b, int timeout_ms)
 	return hlk_bridge_process(b);
 }
 
+void hlk_bridge_drain(struct hlk_bridge *b)
+{
+	b->errands.draining = true;
+	b->to->guest.due_ms = 0;
+	for (const struct mirror *m = b->mirrors; m; m = m->next)
+		(void)hlk_serve_credit(b->to, m->entry, 0);
+	hlk_wake(b->to);
+}
+
 void hlk_bridge_count(const struct hlk_bridge *b, struct hlk_bridge_counts *out)
 {
 	*out = b->counts;
+	out->tasks = errands_held(b);
 	for (const struct mirror *m = b->mirrors; m; m = m->next)
 		out->entries++;
 	for (const struct passing *p = b->passing; p; p = p->next)
@@ -160,8 +173,13 @@ static int options_check(const struct hlk_bridge_options *o, struct hlk_error *e
 		error_fill(error, code = HLK_TOO_BIG, "bridge: over %d services, or patterns of events", BRIDGE_WATCHES);
 	else if (o->event_credit > LIMIT_ENTRY_CREDIT)
 		error_fill(error, code = HLK_TOO_BIG, "bridge: a credit of %u events is over %d", o->event_credit, LIMIT_ENTRY_CREDIT);
+	else if (o->task_count > BRIDGE_WATCHES || o->task_credit > LIMIT_ENTRY_CREDIT)
+		error_fill(error, code = HLK_TOO_BIG, "bridge: over %d patterns of tasks, or a credit over %d", BRIDGE_WATCHES, LIMIT_ENTRY_CREDIT);
 	else if ((unsigned)o->overflow > HLK_REJECT)
 		error_fill(error, code = HLK_INVALID_INPUT, "bridge: overflow %u is unknown", (unsigned)o->overflow);
+	for (size_t i = 0; code == HLK_OK && i < o->task_count; i++)
+		if (pattern_parse(span_str(o->tasks[i])).kind == PATTERN_BAD)
+			error_fill(error, code = HLK_INVALID_INPUT, "bridge: tasks \"%.100s\": want TYPE, NAMESPACE.* or *", o->tasks[i]);
 	for (size_t i = 0; code == HLK_OK && i < o->event_count; i++)
 		if (strncmp(o->events[i], PARAMS_BROKER, strlen(PARAMS_BROKER)) == 0)
 			error_fill(error, code = HLK_INVALID_INPUT, "bridge: %.100s: what a broker says of itself stays there", o->events[i]);
@@ -184,6 +202,10 @@ int hlk_bridge_open(const struct hlk_bridge_options *o, struct hlk_bridge **out,
 		b->services[b->service_count++] = copy(o->services[i]);
 	for (size_t i = o->event_count; i > 0; i--)
 		b->feeds = feed_new(b, o->events[i - 1], o->event_credit);
+	for (size_t i = 0; i < o->task_count; i++)
+		b->errands.types[b->errands.type_count++] = copy(o->tasks[i]);
+	b->errands.credit = o->task_credit ? o->task_credit : BRIDGE_TASKS;
+	b->errands.patience_ms = o->patience_ms ? o->patience_ms : BRIDGE_PATIENCE_MS;
 	*out = b;
 	return HLK_OK;
 }
@@ -201,6 +223,8 @@ void hlk_bridge_close(struct hlk_bridge *b)
 	(void)hlk_flush(b->to);
 	for (uint32_t i = 0; i < b->service_count; i++)
 		free(b->services[i]);
+	for (uint32_t i = 0; i < b->errands.type_count; i++)
+		free(b->errands.types[i]);
 	free(b->where);
 	free(b);
 }

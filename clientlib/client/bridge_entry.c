@@ -6,8 +6,9 @@
  * 3. One that cannot be declared (parameters too long, too many entries) is left out by itself: the set of all is never refused for it. */
 #include "bridge_impl.h"
 
+#include "wire/base/crc32c.h"
+
 #define PARAM_ORIGIN "bridge.origin"
-#define PARAM_VIA "bridge.via"
 
 /* ---- where it comes from ---- */
 
@@ -121,6 +122,7 @@ static void drop(struct hlk_bridge *b, struct mirror **at, const char *why)
 	*at = m->next;
 	(void)hlk_unserve(b->to, m->entry);
 	tell(b, HLK_BRIDGE_LEFT, m, why);
+	buf_free(&m->params);
 	free(m->service);
 	free(m);
 }
@@ -131,13 +133,22 @@ static void skip(struct hlk_bridge *b, const struct hlk_entry_row *row, int code
 						  .text = text });
 }
 
+static void remember(struct mirror *m, const struct hlk_entry_row *row)
+{
+	char text[128];
+	m->seen = true;
+	m->params.len = 0;
+	if (params_parse(span_str(row->params), &m->params, text) != ERR_OK)
+		buf_free(&m->params);
+}
+
 static void declare(struct hlk_bridge *b, uint32_t watch, const struct hlk_entry_row *row, const struct hlk_serve_options *o,
 		    struct mirror **at)
 {
 	uint32_t id;
 	if (*at) {
 		if (hlk_serve_describe(b->to, (*at)->entry, o) == HLK_OK) {
-			(*at)->seen = true;
+			remember(*at, row);
 			return;
 		}
 		drop(b, at, "its description does not fit any more");
@@ -153,11 +164,27 @@ static void declare(struct hlk_bridge *b, uint32_t watch, const struct hlk_entry
 	ENSURE(m != NULL && (m->service = strdup(row->service)) != NULL);
 	m->watch = watch;
 	m->entry = id;
-	m->seen = true;
+	remember(m, row);
 	(void)snprintf(m->address, sizeof m->address, "%s", row->address);
 	m->next = b->mirrors;
 	b->mirrors = m;
 	tell(b, HLK_BRIDGE_JOINED, m, "");
+}
+
+static bool among(char *const *patterns, uint32_t count, const char *service)
+{
+	for (uint32_t i = 0; i < count; i++) {
+		const struct pattern p = pattern_parse(span_str(patterns[i]));
+		if (pattern_matches(&p, span_str(service)))
+			return true;
+	}
+	return false;
+}
+
+/* All entries of a service have one credit. */
+static uint64_t pool_of(const char *service)
+{
+	return (uint64_t)strlen(service) << 32 | crc32c(0, span_str(service));
 }
 
 /* An entry as it is now. */
@@ -166,13 +193,16 @@ static void put(struct hlk_bridge *b, uint32_t watch, const struct hlk_entry_row
 	struct mirror **at = place(b, row->address);
 	struct buf params = { NULL, 0, 0 };
 	char text[128] = "";
+	bool tasks = !b->errands.draining && among(b->errands.types, b->errands.type_count, row->service);
+	if (b->errands.type_count > 0 && !tasks && !*at && !among(b->services, b->service_count, row->service))
+		return;
 	int code = row->by_queue || row->away ? HLK_NOT_FOUND : params_of(b, row, &params, text);
 	if (code == HLK_OK) {
 		declare(b, watch, row, &(struct hlk_serve_options){
 			.type = row->service, .params = (const char *)params.data, .capacity = row->capacity, .cost = row->cost,
 			.hot = row->hot, .hot_count = row->hot_count, .call = passing_begin, .call_cancelled = passing_cancelled,
-			.fetch = BRIDGE_FETCH,
-			.ctx = b }, at);
+			.fetch = BRIDGE_FETCH, .task = tasks ? errand_begin : NULL, .signal = errand_signal, .manual_start = true,
+			.credit = b->errands.credit, .pool = pool_of(row->service), .ctx = b }, at);
 	} else {
 		if (*at)
 			drop(b, at, row->away ? "its holder has lost its connection" : text);
@@ -221,9 +251,10 @@ static void changed(struct hlk *c, uint32_t watch, enum hlk_change kind, const s
 
 int mirrors_begin(struct hlk_bridge *b)
 {
-	uint32_t count = MAX_OF(b->service_count, 1u);
+	bool all = b->errands.type_count > 0 || b->service_count == 0; /* a watch takes no pattern */
+	uint32_t count = all ? 1 : b->service_count;
 	for (uint32_t i = 0; i < count; i++) {
-		int code = hlk_directory_watch(b->from, b->services[i], b->where, changed, b, &b->watches[b->watch_count]);
+		int code = hlk_directory_watch(b->from, all ? NULL : b->services[i], b->where, changed, b, &b->watches[b->watch_count]);
 		if (code != HLK_OK)
 			return code;
 		b->watch_count++;

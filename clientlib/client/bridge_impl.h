@@ -3,15 +3,20 @@
  *   bridge.c          the two connections: what is told, when it is begun anew, opening and closing
  *   bridge_entry.c    entries at `from` -> entries at `to`
  *   bridge_call.c     calls at `to` -> calls at `from`, answers back
- *   bridge_event.c    events at `from` -> events at `to` */
+ *   bridge_event.c    events at `from` -> events at `to`
+ *   bridge_task.h     tasks at `to` -> tasks at `from`, outcomes back */
 #pragma once
 
 #include "wire/base/params.h"
+#include "wire/base/pattern.h"
 #include "client.h"
+
+#define PARAM_VIA "bridge.via"
 
 enum {
 	BRIDGE_WATCHES = 32,              /* services; patterns of events */
 	BRIDGE_HOPS = 8,
+	BRIDGE_TASKS = 64, BRIDGE_PATIENCE_MS = 60000,
 	BRIDGE_BACKLOG = 32 << 20,        /* bytes that wait to be sent at one end: beyond, calls are refused */
 	BRIDGE_FETCH = 64 << 20,          /* larger payloads of calls do not cross */
 };
@@ -21,6 +26,7 @@ struct mirror {                           /* an entry that is there twice */
 	uint32_t watch, entry;            /* at `from`; at `to` */
 	bool seen;                        /* in the snapshot that is under way */
 	char *service, address[HLK_ADDRESS_BYTES];
+	struct buf params;                /* at `from`, packed */
 };
 
 struct passing {                          /* a call that is in work over there */
@@ -40,6 +46,15 @@ struct feed {
 	char *pattern;
 };
 
+struct errands {
+	char *types[BRIDGE_WATCHES];
+	uint32_t type_count, credit, cuts;
+	bool draining;
+	int64_t patience_ms, reached_ms, tell_ms; /* when `from` was last connected; when a refusal is told again */
+	struct chain all, due;
+	struct map64 above, below, questions; /* -> struct errand */
+};
+
 struct bridge_end { bool up, told; };     /* told: that it is not */
 
 struct hlk_bridge {
@@ -57,6 +72,7 @@ struct hlk_bridge {
 	uint64_t from_store, to_store;    /* of those it has begun with */
 	struct mirror *mirrors;
 	struct passing *passing;
+	struct errands errands;
 	struct hlk_bridge_counts counts;
 };
 
@@ -73,6 +89,13 @@ void passing_begin(struct hlk *to, struct hlk_call *call, void *bridge);
 void passing_cancelled(struct hlk *to, struct hlk_call *call, void *bridge);
 void passing_step(struct hlk_bridge *b); /* what nobody waits for any more is cancelled */
 void passing_end(struct hlk_bridge *b);
+/* bridge_task.c */
+void errand_begin(struct hlk *to, struct hlk_task *task, void *bridge);
+void errand_signal(struct hlk *to, struct hlk_task *task, const char *signal, void *bridge);
+void errands_begin(struct hlk_bridge *b);
+void errands_step(struct hlk_bridge *b);
+void errands_end(struct hlk_bridge *b);  /* tasks are given back above, and go on below */
+uint32_t errands_held(const struct hlk_bridge *b);
 /* bridge_event.c */
 struct feed *feed_new(struct hlk_bridge *b, const char *pattern, uint32_t credit);
 int feeds_begin(struct hlk_bridge *b);

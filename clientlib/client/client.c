@@ -240,6 +240,8 @@ int64_t client_next_due(struct hlk *c)
 		due = MIN_OF(due, c->worker.serve_again_ms);
 	if (c->worker.again_ms)
 		due = MIN_OF(due, c->worker.again_ms);
+	if (c->guest.due_ms)
+		due = MIN_OF(due, c->guest.due_ms);
 	bool written = c->producer.none_frames > 0 && c->producer.held_count == 0 && net_ready(c) && c->link.out.len == 0 && !net_full(c);
 	bool collected = c->touched || c->producer.head || c->worker.item_count > 0 || c->events.topic;
 	return c->due || written || collected || c->worker.dropped_count > 0 ? 0 : due;

@@ -212,6 +212,7 @@ struct entry {
 /* A DELIVER frame, kept while one of its tasks lives. */
 struct delivery {
 	uint32_t refs;
+	struct span head;
 	struct span after;               /* u64 each */
 	struct hlk_header headers[LIMIT_HEADERS];
 	_Alignas(8) uint8_t bytes[];
@@ -412,6 +413,13 @@ struct handlers {
 	struct buf read;                 /* link.in as it was before the first step under it */
 };
 
+/* A bridge sends requests without waiting, and has a clock. */
+struct guest {
+	bool (*reply)(struct hlk *c, uint32_t correlation, const struct msg_reply *m); /* true: it was its own */
+	void *ctx;
+	int64_t due_ms;                  /* 0: never */
+};
+
 struct mock;
 struct hlk {
 	struct hlk_error error;
@@ -451,6 +459,7 @@ struct hlk {
 	struct directory directory;
 	struct bindings bindings;
 	struct admin admin;
+	struct guest guest;
 	struct many *many;               /* of many.c, during a call */
 	struct blobs blobs;
 	struct mock *mock;
@@ -548,6 +557,7 @@ void session_send(struct hlk *c, const struct msg *msg, uint32_t correlation);
 void producer_flush(struct hlk *c);
 void producer_up(struct hlk *c);       /* a connection: nothing of it has been sent there; producer_more follows */
 void producer_children(struct hlk *c); /* before a report, which may end a parent: queues submissions with parents, room or not */
+void producer_abandon(struct hlk *c, void *ctx); /* the confirm with this context is not told */
 void producer_down(struct hlk *c);
 bool producer_more(struct hlk *c);     /* queues frames until the connection is full; false: there were none */
 void producer_confirms(struct hlk *c, const struct msg_confirms *m);

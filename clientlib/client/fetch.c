@@ -69,7 +69,7 @@ bool fetch_task(struct hlk *c, struct hlk_task *task)
 		(void)hlk_fail(task, HLK_INVALID_INPUT, HLK_SCHEMA_MISMATCH, why, -1);
 		return true;
 	}
-	if (task->entry->gone || !wanted(c, i->kind, i->payload, i->size, max, &p))
+	if (task->entry->gone || task->entry->bridged || !wanted(c, i->kind, i->payload, i->size, max, &p))
 		return false;
 	task->fetch = begin(c, &p, task_fetched, task);
 	return task->fetch != 0;

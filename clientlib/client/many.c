@@ -31,7 +31,7 @@ bool many_take(struct hlk *c, uint32_t correlation, int code, struct span text, 
 	struct many *x = c->many;
 	uint32_t i = x ? correlation - x->first : 0;
 	if (!x || i >= x->count)
-		return false;
+		return c->guest.reply && c->guest.reply(c, correlation, m ? m : &(struct msg_reply){ .code = (uint16_t)code, .text = text });
 	if (!x->answered[i])
 		tell(x, i, code, text, m);
 	return true;

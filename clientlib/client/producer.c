@@ -615,7 +615,7 @@ static void waited_confirm(struct hlk *c, const struct hlk_confirmed *confirmed,
 }
 
 /* The caller gives up: the submission itself goes on, but nobody may write to his stack any more. */
-static void abandon(struct hlk *c, void *ctx)
+void producer_abandon(struct hlk *c, void *ctx)
 {
 	struct producer *p = &c->producer;
 	for (uint64_t seq = p->resolved_below; seq < p->next_seq; seq++)
@@ -650,7 +650,7 @@ int hlk_submit_payload_wait(struct hlk *c, const struct hlk_submit_options *opti
 	while (!w.done && code == HLK_OK)
 		code = client_wait(c, deadline);
 	if (!w.done) {
-		abandon(c, &w);
+		producer_abandon(c, &w);
 		return code;
 	}
 	if (w.code != HLK_OK)

@@ -110,6 +110,7 @@ static struct hlk_task_info info_of(const struct msg_deliver *m, const struct ta
 {
 	for (uint32_t i = 0; i < head->header_count; i++)
 		d->headers[i] = (struct hlk_header){ text_of(head->headers[i].name), text_of(head->headers[i].value) };
+	d->head = m->head;
 	d->after = head->after;
 	const char *type = text_of(head->type);
 	const char *own = head->queue.len ? text_of(head->queue) : type;

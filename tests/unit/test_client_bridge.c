@@ -280,6 +280,46 @@ static void a_bridge_needs_two_ends(void **state)
 	assert_int_equal(hlk_bridge_open(&o, &b, NULL), HLK_TOO_BIG);
 }
 
+static void on_task(struct hlk *c, struct hlk_task *task, void *ctx)
+{
+	(void)c;
+	*(struct hlk_task **)ctx = task;
+}
+
+static void on_result(struct hlk *c, const struct hlk_result *r, void *ctx)
+{
+	(void)c;
+	note(ctx, "%s %.*s", r->state, (int)r->size, (const char *)r->data);
+}
+
+static void a_task_is_done_once_though_its_bridge_is_closed_at_any_step(void **state)
+{
+	struct world *w = *state;
+	const struct hlk_bridge_options o = { .from = w->from, .to = w->to, .tasks = (const char *[]){ "job" }, .task_count = 1 };
+	struct hlk_task *held = NULL;
+	struct hlk_bridge_counts counts;
+	uint64_t task;
+	assert_int_equal(hlk_serve(w->from, &(struct hlk_serve_options){ .type = "job", .task = on_task, .ctx = &held }, NULL), HLK_OK);
+	assert_int_equal(hlk_submit_wait(w->to, &(struct hlk_submit_options){ .type = "job" }, "x", 1, HLK_FOREVER, &task, NULL), HLK_OK);
+	for (int steps = 0; steps < 12; steps++) {
+		hlk_bridge_close(w->bridge);
+		assert_int_equal(hlk_bridge_open(&o, &w->bridge, NULL), HLK_OK);
+		for (int i = 0; i < steps; i++)
+			assert_int_equal(hlk_bridge_process(w->bridge), HLK_OK);
+	}
+	assert_int_equal(hlk_await(w->to, task, HLK_FOREVER, on_result, w), HLK_OK);
+	hlk_bridge_drain(w->bridge);
+	hlk_bridge_count(w->bridge, &counts);
+	assert_int_equal(counts.tasks, 1);
+	assert_int_equal(hlk_complete(held, "y", 1), HLK_OK);
+	held = NULL;
+	settle(w);
+	assert_said(w, "done y");
+	assert_null(held);
+	hlk_bridge_count(w->bridge, &counts);
+	assert_int_equal(counts.tasks, 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -289,6 +329,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(what_comes_back_goes_no_further, setup, teardown),
 		cmocka_unit_test_setup_teardown(entries_that_come_and_go_for_long_leave_nothing, setup, teardown),
 		cmocka_unit_test_setup_teardown(events_cross_once, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_task_is_done_once_though_its_bridge_is_closed_at_any_step, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_bridge_needs_two_ends, setup, teardown),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -2,18 +2,23 @@
  *
  * Invariants:
  * 1. Neither end need be there at the start, nor stay: the bridge waits, and takes back meanwhile what it cannot keep.
- * 2. After a signal it takes everything back, says goodbye at both ends, and ends with 0. */
+ * 2. After a signal it lets tasks end, takes everything back, says goodbye at both ends, and ends with 0. */
 #include "commands.h"
 #include "progress.h"
 
 #include <poll.h>
+#include <sys/signalfd.h>
 #include <unistd.h>
 
 static const struct option options[] = {
 	{ "from", OPTION_TEXT, 0, "URL", NULL, 0, 0, "the broker where it is" },
 	{ "to", OPTION_TEXT, 0, "URL", NULL, 0, 0, "the broker where it is to be, too" },
-	{ "service", OPTION_LIST, 0, "SERVICE", NULL, 0, 0, "only this one; may be given again; default: all" },
+	{ "service", OPTION_LIST, 0, "SERVICE", NULL, 0, 0, "only this one; may be given again; default: all, or those of --tasks" },
 	{ "where", OPTION_TEXT, 'w', "PRED", NULL, 0, 0, "only entries whose parameters fit: gpu == A100 && vram_gb >= 40" },
+	{ "tasks", OPTION_LIST, 0, "TYPE", NULL, 0, 0, "also its tasks, to be done at the first broker; or NAMESPACE.* or *; may be given again" },
+	{ "in-flight", OPTION_COUNT, 0, "N", "64", 1, 65536, "tasks of each type that are held at a time" },
+	{ "patience", OPTION_DURATION, 0, "D", "1m", 1, UINT32_MAX, "tasks go back if not begun, or the first broker is away, for so long" },
+	{ "grace", OPTION_DURATION, 0, "D", "5s", 0, 0, "after SIGTERM tasks may go on for so long; then they are given back" },
 	{ "events", OPTION_LIST, 0, "PATTERN", NULL, 0, 0, "also events of these types: TYPE, NAMESPACE.* or *; may be given again" },
 	{ "policy", OPTION_CHOICE, 0, "drop-oldest|drop-newest|block|reject", "drop-oldest", 0, 0,
 	  "what the first broker does with events that come faster than they can go on" },
@@ -80,10 +85,13 @@ static int make(struct bridging *run, struct hlk_bridge **out)
 	static const char *const policies[] = { [HLK_DROP_OLDEST] = "drop-oldest", [HLK_DROP_NEWEST] = "drop-newest",
 						[HLK_BLOCK] = "block", [HLK_REJECT] = "reject" };
 	const struct args *args = &run->cli->args;
-	const char *services[ARGS_LIST], *events[ARGS_LIST];
+	const char *services[ARGS_LIST], *events[ARGS_LIST], *tasks[ARGS_LIST];
 	struct hlk_error error;
 	struct hlk_bridge_options o = { .from = run->from, .to = run->to, .services = services, .events = events,
-					.where = args_text(args, "where"), .note = noted, .ctx = run };
+					.where = args_text(args, "where"), .note = noted, .ctx = run, .tasks = tasks,
+					.task_credit = (uint32_t)args_number(args, "in-flight"),
+					.patience_ms = (uint32_t)args_number(args, "patience") };
+	o.task_count = args_list(args, "tasks", tasks);
 	o.service_count = args_list(args, "service", services);
 	o.event_count = args_list(args, "events", events);
 	for (uint32_t i = 0; i < COUNT_OF(policies); i++)
@@ -103,6 +111,27 @@ static void say_missing(const struct bridging *run)
 		cli_say("no session with %s yet; trying on", args_text(args, "to"));
 }
 
+/* Until no task is held, the grace is over, or another signal. */
+static int drain(const struct bridging *run, struct hlk_bridge *b, struct pollfd fds[3])
+{
+	struct signalfd_siginfo first;
+	struct hlk_bridge_counts now;
+	uint64_t begun_ns = clock_ns(), grace_ms = args_number(&run->cli->args, "grace");
+	if (fds[2].revents && read(fds[2].fd, &first, sizeof first) < 0)
+		return CLI_OK;
+	hlk_bridge_drain(b);
+	hlk_bridge_count(b, &now);
+	if (now.tasks > 0 && !run->quiet)
+		cli_say("stopping; tasks to wait for: %llu", (unsigned long long)now.tasks);
+	while (now.tasks > 0 && (clock_ns() - begun_ns) / 1000000 < grace_ms) {
+		(void)poll(fds, 3, 100);
+		if (fds[2].revents || hlk_bridge_process(b) != HLK_OK)
+			break;
+		hlk_bridge_count(b, &now);
+	}
+	return CLI_OK;
+}
+
 /* Until a signal, or until it is clear that it can never be. */
 static int loop(struct bridging *run, struct hlk_bridge *b, int signals)
 {
@@ -116,8 +145,10 @@ static int loop(struct bridging *run, struct hlk_bridge *b, int signals)
 			say_ns = 0;
 		}
 		if (fds[2].revents)
-			return CLI_OK;
+			return drain(run, b, fds);
 		code = hlk_bridge_process(b);
+		if (hlk_stop_asked(run->to) && args_given(&run->cli->args, "tasks"))
+			return drain(run, b, fds);
 	}
 	const struct hlk_error *why = hlk_last_error(run->from);
 	cli_say("%s (%s)", why->text, hlk_error_name(code));
@@ -146,12 +177,14 @@ static int bridge_run(struct cli *cli)
 }
 
 const struct command bridge_command = {
-	"bridge", NULL, "", 0, 0, "shows what is served at one broker at another, and passes calls and events on",
+	"bridge", NULL, "", 0, 0, "shows what is served at one broker at another, and passes calls, events and tasks on",
 	"Runs until it is interrupted, and waits for a broker that is not there. An entry at the second broker goes with the one it stands for,\n"
 	"and with the connection to the first. Its parameters bridge.origin and bridge.via say where it comes from; nothing goes to a broker\n"
-	"where it has been, so bridges may go both ways and in rings. Only calls and events cross it, no tasks.",
+	"where it has been, so bridges may go both ways and in rings.\n"
+	"With --tasks the first broker is a worker of the second: progress, logs, yields and results come back, and cancels cross both ways.",
 	"hillock bridge --from tcp://lab:4333 --to tcp://office:4333\twhat is served in the lab can be called in the office\n"
 	"hillock bridge --from tcp://lab:4333 --to tls://office:4334 --service math.v1.AddOne --events 'room.*'\tone service, some events\n"
+	"hillock bridge --from tcp://lab:4333 --to tcp://office:4333 --tasks 'imaging.*'\tsubmitted in the office, done in the lab\n"
 	"hillock bridge --from unix:///run/a --to unix:///run/b --from-vnet test --to-vnet test -o jsonl\tof one scope, for a script",
 	options, bridge_run,
 };

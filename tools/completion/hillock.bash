@@ -58,7 +58,7 @@ _hillock()
 	'call ') words="$globals --payload --file --params --all --address --type --deadline --wait --stream" ;;
 	'serve ') words="$globals --exec --param --concurrency --count --name --type --limit --grace --quiet" ;;
 	'bind ') words="$globals --params --min --desired --count" ;;
-	'bridge ') words="$globals --from --to --service --where --events --policy --from-vnet --to-vnet --from-token-file --to-token-file --name --quiet" ;;
+	'bridge ') words="$globals --from --to --service --where --tasks --in-flight --patience --grace --events --policy --from-vnet --to-vnet --from-token-file --to-token-file --name --quiet" ;;
 	'directory ') words="ls resolve watch" ;;
 	'directory ls') words="$globals --params" ;;
 	'directory resolve') words="$globals --params" ;;
