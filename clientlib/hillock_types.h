@@ -11,8 +11,8 @@ extern "C" {
 
 /* What is NULL or empty stays as it is. */
 struct hlk_type_spec {
-	const void *schema; size_t schema_size; /* a .bfbs: what `flatc -b --schema` writes; add --bfbs-builtins for nested buffers */
-	const char *root;                       /* its root table; default: the file's root_type */
+	const void *schema; size_t schema_size; /* a JSON Schema, or what `flatc -b --schema --bfbs-builtins --bfbs-comments` writes */
+	const char *root;                       /* a table, or a name in $defs; default: the root_type, or the whole JSON Schema */
 	const char *policy;                     /* "open", "fingerprint", "verify" */
 	const char *alias, *parent;             /* one more name; the type whose subscribers get this one, too */
 	const char *answers;                    /* calls of it: "one" answer, or "stream": in parts. Said once, then part of the type: a
@@ -37,7 +37,7 @@ HLK_API int hlk_type_check(struct hlk *c, const char *name, const void *payload,
 /* May this schema take the place of the registered one? HLK_INCOMPATIBLE lists the differences. */
 HLK_API int hlk_type_diff(struct hlk *c, const char *name, const void *schema, size_t size, const char *root);
 HLK_API int hlk_type_remove(struct hlk *c, const char *name); /* with its aliases; or one alias */
-/* The fingerprint for hlk_submit_options, without a broker. *error may be NULL. */
+/* The fingerprint for hlk_submit_options, without a broker. A JSON Schema is hashed, not judged. *error may be NULL. */
 HLK_FIT int hlk_fingerprint(const char *name, const void *schema, size_t size, const char *root, uint64_t *out,
 			    struct hlk_error *error);
 

@@ -18,9 +18,9 @@ LIBRAFT_MIN=0.22.1
 
 WOLFSSL_MIN=5.5.4-2+deb12u3 # an earlier one of Debian 12 takes forged certificates
 
-packages_runtime="libconfuse2 libjansson4 libexpat1"
+packages_runtime="libconfuse2 libjansson4 libpcre2-8-0 libexpat1"
 packages_build="$packages_runtime gcc g++ libc6-dev make cmake ninja-build pkg-config flatbuffers-compiler
-	libflatbuffers-dev liburing-dev libconfuse-dev libjansson-dev libxxhash-dev libwolfssl-dev
+	libflatbuffers-dev liburing-dev libconfuse-dev libjansson-dev libpcre2-dev libxxhash-dev libwolfssl-dev
 	libcurl4-openssl-dev libexpat1-dev jq" # jq: for what README.md and the help do with --output json
 # AES-GCM for TLS, some 50 times faster; looked for at run time.
 [ "$(dpkg --print-architecture 2>/dev/null || true)" != amd64 ] || packages_build="$packages_build libipsec-mb-dev"

@@ -7,7 +7,7 @@ add_custom_command(
           ${CMAKE_CURRENT_SOURCE_DIR}/schema/node.fbs
   DEPENDS schema/hillock.fbs schema/node.fbs)
 file(GLOB sources CONFIGURE_DEPENDS */*.c */*.cc)
-list(FILTER sources EXCLUDE REGEX "/tls/")
+list(FILTER sources EXCLUDE REGEX "/tls/|/schema_json_[a-z]+\\.c$")
 add_library(hillock_wire OBJECT ${sources} ${generated}/hillock_generated.h ${generated}/node_generated.h)
 set_target_properties(hillock_wire PROPERTIES C_VISIBILITY_PRESET hidden) # libhillock.so exports its own interface only
 target_include_directories(hillock_wire SYSTEM PRIVATE ${generated})
@@ -21,6 +21,15 @@ if(HILLOCK_SANITIZE MATCHES "undefined")
 endif()
 file(GLOB codec_sources CONFIGURE_DEPENDS msg/codec*.cc)
 set_source_files_properties(${codec_sources} PROPERTIES COMPILE_OPTIONS "${codec_options}")
+
+# JSON Schema is for the broker and the command: the client library does without jansson and PCRE2.
+if(HILLOCK_PROGRAMS OR HILLOCK_TESTS)
+  find_library(JANSSON jansson REQUIRED)
+  find_library(PCRE2 pcre2-8 REQUIRED)
+  file(GLOB json_sources CONFIGURE_DEPENDS schema/schema_json_*.c)
+  add_library(hillock_json_schema STATIC ${json_sources})
+  target_link_libraries(hillock_json_schema PUBLIC ${JANSSON} ${PCRE2} m)
+endif()
 
 # TLS is a library of its own: what it links (wolfSSL) is only for those who use it. `hillock_wire_tls` is for the broker, `hillock_client_tls` for the
 # client library and what is made of it; each is tls_none.c in a build without.

@@ -27,7 +27,7 @@ static const struct kind kinds[] = {
 	{ REC_REDRIVE, 1, 0, 0, false, { 1 } },
 	{ REC_PURGE, 2, 0, 0, false, { 1, 1 } },
 	{ REC_MOVE, 1, 0, 0, false, { 1 } },
-	{ REC_TYPE, 1, 1, 2, false, { 1 } },
+	{ REC_TYPE, 2, 1, 2, false, { 1, 2 } },
 	{ REC_TOPIC, 1, 1, TOPIC_OP_REMOVE, false, { 1 } },
 	{ REC_EVENT, 2, 1, EVENT_BLOB, true, { 1, 2 } },
 	{ REC_LEASE, 2, 1, LEASE_LEAVES, true, { 1, 2 } },

@@ -27,9 +27,8 @@ static void type_free(struct type *type)
 {
 	for (uint32_t i = 0; i < type->alias_count; i++)
 		free(type->aliases[i]);
-	schema_free(type->schema);
+	type_schema_free(type->schema);
 	free(type->name);
-	free(type->root);
 	free(type);
 }
 
@@ -177,11 +176,6 @@ bool type_verifies(const struct type *type)
 	return type && type->policy == TYPE_VERIFY;
 }
 
-enum err type_verify(const struct type *type, struct span payload, char text[256])
-{
-	return schema_verify(type->schema, payload, text);
-}
-
 enum err type_takes(const struct type *type, uint8_t kind, char text[256])
 {
 	if (kind == PAYLOAD_INLINE || !type_verifies(type))
@@ -224,15 +218,13 @@ void types_add_alias(struct types *t, struct type *type, struct span alias)
 	name_add(t, copy, type);
 }
 
-void types_set_schema(struct types *t, struct type *type, struct schema *schema, struct span root)
+void types_set_schema(struct types *t, struct type *type, struct type_schema *schema)
 {
 	if (type->schema)
-		t->schema_bytes -= schema_bytes(type->schema).len;
-	schema_free(type->schema);
+		t->schema_bytes -= type->schema->bytes.len;
+	type_schema_free(type->schema);
 	type->schema = schema;
-	t->schema_bytes += schema_bytes(schema).len;
-	free(type->root);
-	type->root = copy_of(root);
+	t->schema_bytes += schema->bytes.len;
 }
 
 void types_set_parent(struct type *type, struct type *parent)
@@ -255,7 +247,7 @@ void types_drop(struct types *t, struct type *type)
 	name_drop(t, type->name);
 	types_set_parent(type, NULL);
 	if (type->schema)
-		t->schema_bytes -= schema_bytes(type->schema).len;
+		t->schema_bytes -= type->schema->bytes.len;
 	type_free(type);
 }
 
@@ -279,7 +271,7 @@ uint32_t types_count(const struct types *t)
 static void fill(const struct type *type, struct type_info *out)
 {
 	*out = (struct type_info){
-		.name = span_str(type->name), .root = span_str(type->root), .policy = type->policy,
+		.name = span_str(type->name), .root = type->schema ? type->schema->root : span_of(NULL, 0), .policy = type->policy,
 		.parent = type->parent ? span_str(type->parent->name) : span_of(NULL, 0), .alias_count = type->alias_count,
 		.fingerprint_count = type->fingerprint_count, .registered_ms = type->registered_ms, .changed_ms = type->changed_ms,
 		.answers = type->answers,
@@ -302,21 +294,21 @@ bool types_show(const struct types *t, struct span name, struct type_info *out)
 		return false;
 	fill(type, out);
 	if (type->schema)
-		out->schema = schema_bytes(type->schema);
+		out->schema = type->schema->bytes;
 	return true;
 }
 
 enum err types_diff(const struct types *t, struct span name, const struct type_info *spec, struct buf *lines, char text[256])
 {
 	const struct type *type = types_get(t, name);
-	struct schema *schema = NULL;
-	char why[256];
+	struct type_schema *schema = NULL;
 	if (!type || !type->schema)
 		return types_refuse(text, ERR_NOT_FOUND, "%.*s: no such type, or it has no schema", SHOWN(name));
-	enum err e = schema_compile(spec->schema, spec->root.len ? spec->root : span_str(type->root), &schema, why);
-	if (e != ERR_OK)
-		return types_refuse(text, e, "schema: %.240s", why);
-	e = schema_diff(type->schema, schema, lines, text);
-	schema_free(schema);
+	enum err e = type_schema_compile(type->schema, spec->schema, spec->root, &schema, text);
+	if (e == ERR_OK)
+		e = type_schema_usable(schema, text);
+	if (e == ERR_OK)
+		e = type_schema_diff(type->schema, schema, lines, text);
+	type_schema_free(schema);
 	return e;
 }

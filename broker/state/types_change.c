@@ -4,7 +4,7 @@
  * The body of a record is rec_type, then name, alias, parent, root and schema, one after the other. */
 #include "types_impl.h"
 
-enum { TYPE_OP_REGISTER = 1, TYPE_OP_REMOVE = 2, REC_TYPE_VERSION = 1 };
+enum { TYPE_OP_REGISTER = 1, TYPE_OP_REMOVE = 2, REC_TYPE_VERSION = 1, REC_TYPE_JSON = 2 };
 
 struct rec_type {
 	uint8_t version, op, policy;
@@ -55,21 +55,19 @@ enum err types_judge_parent(const struct types *t, const struct type *type, stru
 }
 
 /* *schema is the caller's to free or to keep. */
-static enum err judge_schema(const struct types *t, const struct type *type, const struct type_info *spec, struct schema **schema,
+static enum err judge_schema(const struct types *t, const struct type *type, const struct type_info *spec, struct type_schema **schema,
 			     char text[256])
 {
-	char why[256];
-	size_t old = type && type->schema ? schema_bytes(type->schema).len : 0;
-	struct span root = spec->root.len || !type || !type->root ? spec->root : span_str(type->root);
-	enum err e = schema_compile(spec->schema, root, schema, why);
+	size_t old = type && type->schema ? type->schema->bytes.len : 0;
+	enum err e = type_schema_compile(type ? type->schema : NULL, spec->schema, spec->root, schema, text);
 	if (e != ERR_OK)
-		return types_refuse(text, e, "schema: %.240s", why);
+		return e;
 	if (t->schema_bytes - old + spec->schema.len > TYPE_SCHEMAS_BYTES)
 		return types_refuse(text, ERR_RESOURCE_EXHAUSTED, "all schemas together are over %d bytes", (int)TYPE_SCHEMAS_BYTES);
-	return type && type->schema ? schema_diff(type->schema, *schema, NULL, text) : ERR_OK;
+	return type && type->schema ? type_schema_diff(type->schema, *schema, NULL, text) : ERR_OK;
 }
 
-static enum err judge_register(const struct types *t, struct span name, const struct type_info *spec, struct schema **schema,
+static enum err judge_register(const struct types *t, struct span name, const struct type_info *spec, struct type_schema **schema,
 			       char text[256])
 {
 	const struct type *type = types_get(t, name);
@@ -95,7 +93,7 @@ static enum err judge_register(const struct types *t, struct span name, const st
 	if (e == ERR_OK && spec->policy != TYPE_OPEN && spec->policy != TYPE_POLICY_UNSET && !*schema && !(type && type->schema))
 		e = types_refuse(text, ERR_INVALID_INPUT, "policy %s needs a schema", type_policy_name(spec->policy));
 	if (e != ERR_OK) {
-		schema_free(*schema);
+		type_schema_free(*schema);
 		*schema = NULL;
 	}
 	return e;
@@ -118,7 +116,8 @@ static enum err append(struct log *log, uint8_t op, struct span name, const stru
 	const struct type_info none = { .policy = TYPE_POLICY_UNSET };
 	const struct type_info *s = spec ? spec : &none;
 	const struct span parts[] = { name, s->alias_count ? s->aliases[0] : span_of(NULL, 0), s->parent, s->root, s->schema };
-	const struct rec_type rec = { .version = REC_TYPE_VERSION, .op = op, .policy = s->policy, .name_size = (uint8_t)parts[0].len,
+	const uint8_t version = schema_is_json(s->schema) ? REC_TYPE_JSON : REC_TYPE_VERSION;
+	const struct rec_type rec = { .version = version, .op = op, .policy = s->policy, .name_size = (uint8_t)parts[0].len,
 				      .alias_size = (uint8_t)parts[1].len, .parent_size = (uint8_t)parts[2].len,
 				      .root_size = (uint8_t)parts[3].len, .answers = s->answers, .schema_size = (uint32_t)parts[4].len };
 	size_t size = sizeof rec;
@@ -142,10 +141,12 @@ static enum err append(struct log *log, uint8_t op, struct span name, const stru
 enum err types_propose_register(struct types *t, struct log *log, struct span name, const struct type_info *spec, uint32_t *records,
 				char text[256])
 {
-	struct schema *schema;
+	struct type_schema *schema;
 	*records = 0;
 	enum err e = judge_register(t, name, spec, &schema, text);
-	schema_free(schema);
+	if (e == ERR_OK)
+		e = type_schema_usable(schema, text);
+	type_schema_free(schema);
 	return e == ERR_OK ? append(log, TYPE_OP_REGISTER, name, spec, records, text) : e;
 }
 
@@ -160,7 +161,7 @@ enum err types_propose_remove(struct types *t, struct log *log, struct span name
 
 static void fingerprint_add(struct type *type, struct span name)
 {
-	uint64_t value = schema_fingerprint(type->schema, name);
+	uint64_t value = type_schema_fingerprint(type->schema, name);
 	uint32_t at = 0;
 	while (at < type->fingerprint_count && type->fingerprints[at] != value)
 		at++;
@@ -180,7 +181,7 @@ static void fingerprints_renew(struct type *type)
 	fingerprint_add(type, span_str(type->name));
 }
 
-static void apply_register(struct types *t, struct span name, const struct type_info *spec, struct schema *schema, uint64_t time_ms)
+static void apply_register(struct types *t, struct span name, const struct type_info *spec, struct type_schema *schema, uint64_t time_ms)
 {
 	struct type *type = types_get(t, name);
 	if (!type) {
@@ -188,7 +189,7 @@ static void apply_register(struct types *t, struct span name, const struct type_
 		type->registered_ms = time_ms;
 	}
 	if (schema)
-		types_set_schema(t, type, schema, schema_root(schema));
+		types_set_schema(t, type, schema);
 	if (spec->policy != TYPE_POLICY_UNSET)
 		type->policy = spec->policy;
 	if (spec->answers)
@@ -225,8 +226,8 @@ static bool rec_read(struct span body, struct rec_type *rec, struct span *name, 
 	spec->schema = read_bytes(&r, rec->schema_size);
 	spec->policy = rec->policy;
 	spec->answers = rec->answers;
-	return !r.failed && r.rest.len == 0 && rec->version == REC_TYPE_VERSION && rec->answers < TYPE_ANSWERS &&
-	       (rec->policy < TYPE_POLICIES || rec->policy == TYPE_POLICY_UNSET);
+	return !r.failed && r.rest.len == 0 && (rec->version == REC_TYPE_VERSION || rec->version == REC_TYPE_JSON) &&
+	       rec->answers < TYPE_ANSWERS && (rec->policy < TYPE_POLICIES || rec->policy == TYPE_POLICY_UNSET);
 }
 
 struct span types_record_name(const struct log_record *record)
@@ -242,7 +243,7 @@ void types_apply(struct types *t, const struct log_entry *entry, const struct lo
 	struct rec_type rec;
 	struct type_info spec;
 	struct span name;
-	struct schema *schema;
+	struct type_schema *schema;
 	char text[256];
 	bool good = rec_read(record->body, &rec, &name, &spec);
 	ENSURE(good);

@@ -30,18 +30,19 @@ void types_checkpoint(const struct types *t, struct buf *out)
 	buf_append(out, &head, sizeof head);
 	for (uint32_t i = 0; i < t->type_count; i++) {
 		const struct type *type = t->all[i];
-		struct span schema = type->schema ? schema_bytes(type->schema) : span_of(NULL, 0);
+		struct span schema = type->schema ? type->schema->bytes : span_of(NULL, 0);
+		struct span root = type->schema ? type->schema->root : span_of(NULL, 0);
 		struct section_type s = { .schema_size = (uint32_t)schema.len, .registered_ms = type->registered_ms,
 					  .changed_ms = type->changed_ms, .fingerprint_count = (uint16_t)type->fingerprint_count,
 					  .name_size = (uint8_t)strlen(type->name), .policy = type->policy,
-					  .root_size = (uint8_t)(type->root ? strlen(type->root) : 0),
+					  .root_size = (uint8_t)root.len,
 					  .alias_count = (uint8_t)type->alias_count, .answers = type->answers };
 		for (uint32_t k = 0; type->parent && k < t->type_count; k++)
 			if (t->all[k] == type->parent)
 				s.parent = k + 1;
 		buf_append(out, &s, sizeof s);
 		buf_append(out, type->name, s.name_size);
-		buf_append(out, type->root, s.root_size);
+		buf_append(out, root.data, s.root_size);
 		buf_append(out, schema.data, schema.len);
 		buf_append(out, type->fingerprints, type->fingerprint_count * sizeof type->fingerprints[0]);
 		for (uint32_t k = 0; k < type->alias_count; k++)
@@ -64,7 +65,7 @@ static bool get_aliases(struct types *t, struct type *type, struct reader *r, ui
 static bool get_type(struct types *t, struct reader *r, uint32_t *parent)
 {
 	struct section_type s;
-	struct schema *schema = NULL;
+	struct type_schema *schema = NULL;
 	char text[256];
 	read_into(r, &s, sizeof s);
 	struct span name = read_bytes(r, s.name_size), root = read_bytes(r, s.root_size), bytes = read_bytes(r, s.schema_size);
@@ -73,11 +74,11 @@ static bool get_type(struct types *t, struct reader *r, uint32_t *parent)
 		return false;
 	if (t->type_count > 0 && types_compare(t->all[t->type_count - 1]->name, name) >= 0)
 		return false;
-	if (bytes.len > 0 && schema_compile(bytes, root, &schema, text) != ERR_OK)
+	if (bytes.len > 0 && type_schema_compile(NULL, bytes, root, &schema, text) != ERR_OK)
 		return false;
 	struct type *type = types_add(t, name);
 	if (schema)
-		types_set_schema(t, type, schema, root);
+		types_set_schema(t, type, schema);
 	type->policy = schema ? s.policy : TYPE_OPEN;
 	type->answers = s.answers;
 	type->registered_ms = s.registered_ms;

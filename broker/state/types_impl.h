@@ -2,6 +2,7 @@
  *
  *   types.c             names, questions, looking
  *   types_change.c      judging, proposing and applying a REC_TYPE
+ *   types_schema.c      FlatBuffers or JSON Schema
  *   types_checkpoint.c  its section of the checkpoint
  *
  * All names, those of types and aliases, are in one sorted array; a type is there once for each of its names.
@@ -15,11 +16,18 @@
 #pragma once
 
 #include "types.h"
+#include "wire/schema/schema_json.h"
+
+struct type_schema {
+	struct schema *flat; /* one of the two */
+	struct json_schema *json;
+	struct span bytes, root;
+};
 
 struct type {
-	char *name, *root;
+	char *name;
 	struct type *parent;
-	struct schema *schema;
+	struct type_schema *schema;
 	uint8_t policy, answers;
 	uint32_t children;
 	char *aliases[TYPE_ALIASES];
@@ -54,11 +62,20 @@ bool types_name_ok(const char *what, struct span name, char text[256]);
 /* Writes the text and gives back the code. */
 enum err types_refuse(char text[256], enum err code, const char *format, ...) PRINTF_LIKE(3, 4);
 
+/* An empty root is that of `before`, which may be NULL. */
+enum err type_schema_compile(const struct type_schema *before, struct span bytes, struct span root, struct type_schema **out,
+			     char text[256]);
+void type_schema_free(struct type_schema *s);
+/* Asked by propose alone: see json_schema_flaw. */
+enum err type_schema_usable(const struct type_schema *s, char text[256]);
+uint64_t type_schema_fingerprint(const struct type_schema *s, struct span name);
+enum err type_schema_diff(const struct type_schema *before, const struct type_schema *after, struct buf *lines, char text[256]);
+
 /* The steps of a change, each as good as its judgement. */
 struct type *types_add(struct types *t, struct span name);
 void types_drop(struct types *t, struct type *type);
 void types_add_alias(struct types *t, struct type *type, struct span alias);
 void types_drop_alias(struct types *t, struct type *type, struct span alias);
-void types_set_schema(struct types *t, struct type *type, struct schema *schema, struct span root);
+void types_set_schema(struct types *t, struct type *type, struct type_schema *schema);
 void types_set_parent(struct type *type, struct type *parent);
 enum err types_judge_parent(const struct types *t, const struct type *type, struct span parent, char text[256]);

@@ -111,6 +111,10 @@ int hlk_fingerprint(const char *name, const void *schema, size_t size, const cha
 {
 	struct schema *compiled;
 	char text[256] = "";
+	if (schema_is_json(span_of(schema, size))) {
+		*out = schema_text_fingerprint(span_of(schema, size), span_str(root), span_str(name));
+		return HLK_OK;
+	}
 	enum err e = schema_compile(span_of(schema, size), span_str(root), &compiled, text);
 	if (e != ERR_OK) {
 		if (error)

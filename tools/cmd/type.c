@@ -1,12 +1,12 @@
 /* tools/cmd/type.c: `hillock type`: the registry of types: schemas, policies, aliases, parents.
  *
- * Data flow: a .bfbs file -> register, diff; a payload file -> check; rows -> output. */
+ * Data flow: a schema file -> register, diff; a payload file -> check; rows -> output. */
 #include "commands.h"
 
 #include <errno.h>
 
 #include "wire/base/params.h"
-#include "wire/schema/schema.h"
+#include "wire/schema/schema_json.h"
 
 static json_t *hex(uint64_t value)
 {
@@ -51,7 +51,8 @@ static const struct column columns[] = {
 static const struct column fields[] = {
 	{ "name", "name", COLUMN_TEXT },
 	{ "policy", "policy", COLUMN_TEXT },
-	{ "root", "root table", COLUMN_TEXT },
+	{ "language", "schema language", COLUMN_TEXT },
+	{ "root", "root", COLUMN_TEXT },
 	{ "answers", "answers of calls", COLUMN_TEXT },
 	{ "parent", "parent", COLUMN_TEXT },
 	{ "alias_list", "aliases", COLUMN_TEXT },
@@ -67,22 +68,72 @@ static void type_row(const struct hlk_type_row *row, void *ctx)
 	output_row(&((struct cli *)ctx)->out, type_json(row));
 }
 
-/* Then the canonical form, where people read it. */
+static void comment_add(struct span place, struct span title, struct span text, void *ctx)
+{
+	json_t *comment = json_object();
+	output_set_bytes(comment, "of", place.data, place.len);
+	output_set_bytes(comment, "title", title.len ? (const char *)title.data : "", title.len);
+	output_set_bytes(comment, "text", text.len ? (const char *)text.data : "", text.len);
+	(void)json_array_append_new(ctx, comment);
+}
+
+/* A row for each line of each. */
+static void comments_print(struct cli *cli, const json_t *comments)
+{
+	static const struct column titles[] = { { "of", "OF", COLUMN_TEXT }, { "line", "COMMENT", COLUMN_ID } }; /* never cut */
+	static const char *const parts[] = { "title", "text" };
+	(void)printf("\n");
+	output_begin(&cli->out, titles, COUNT_OF(titles));
+	for (size_t i = 0; i < json_array_size(comments); i++) {
+		const json_t *comment = json_array_get(comments, i);
+		const char *of = json_string_value(json_object_get(comment, "of"));
+		for (size_t k = 0; k < COUNT_OF(parts); k++) {
+			const char *line = json_string_value(json_object_get(comment, parts[k]));
+			for (; *(line += strspn(line, "\r\n")); line += strcspn(line, "\r\n"), of = " ")
+				output_row(&cli->out, json_pack("{ssss%}", "of", of, "line", line, strcspn(line, "\r\n")));
+		}
+	}
+	output_end(&cli->out);
+}
+
+/* Returns the language of the schema. */
+static const char *schema_read(struct span bytes, struct span root, struct buf *text, json_t *comments)
+{
+	struct schema *flat;
+	struct json_schema *json;
+	char why[256];
+	if (schema_is_json(bytes) && json_schema_compile(bytes, root, &json, why) == ERR_OK) {
+		json_schema_describe(json, text);
+		json_schema_comments(json, comment_add, comments);
+		json_schema_free(json);
+		return "json-schema";
+	}
+	if (bytes.len == 0 || schema_compile(bytes, root, &flat, why) != ERR_OK)
+		return "";
+	schema_describe(flat, text);
+	schema_comments(flat, comment_add, comments);
+	schema_free(flat);
+	return "flatbuffers";
+}
+
+/* Then what the schema says and its comments, where people read it. */
 static void type_one(const struct hlk_type_row *row, void *ctx)
 {
 	struct cli *cli = ctx;
-	struct schema *schema = NULL;
 	struct buf text = { NULL, 0, 0 };
-	char why[256];
-	json_t *object = type_json(row);
-	if (row->schema_size > 0 &&
-	    schema_compile(span_of(row->schema, row->schema_size), span_str(row->root), &schema, why) == ERR_OK)
-		schema_describe(schema, &text);
+	struct span bytes = span_of(row->schema, row->schema_size), source = schema_without_bom(bytes);
+	json_t *object = type_json(row), *comments = json_array();
+	cli_set(object, "language", json_string(schema_read(bytes, span_str(row->root), &text, comments)));
 	cli_set(object, "describes", json_stringn(text.len ? (const char *)text.data : "", text.len));
+	cli_set(object, "comments", json_incref(comments));
+	if (schema_is_json(bytes))
+		output_set_bytes(object, "schema", source.data, source.len);
 	output_one(&cli->out, fields, COUNT_OF(fields), object);
 	if (cli->out.format == OUTPUT_TABLE && text.len > 0)
 		(void)printf("\n%.*s", (int)text.len, (const char *)text.data);
-	schema_free(schema);
+	if (cli->out.format == OUTPUT_TABLE && json_array_size(comments) > 0)
+		comments_print(cli, comments);
+	json_decref(comments);
 	buf_free(&text);
 }
 
@@ -167,15 +218,19 @@ static int show_run(struct cli *cli)
 	int code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
-	json_t *function = json_object();
-	(void)hlk_directory_list(cli->client, cli->args.plain[0], "has(function) && has(signature)", function_row, function);
-	code = hlk_type_show(cli->client, cli->args.plain[0], type_one, cli);
-	if ((code == HLK_NOT_FOUND || code == HLK_PERMISSION) && json_object_size(function) > 0) {
-		output_one(&cli->out, function_fields, COUNT_OF(function_fields), function);
-		return CLI_OK;
+	const char *name = cli->args.plain[0];
+	code = hlk_type_show(cli->client, name, type_one, cli);
+	if (code == HLK_NOT_FOUND || code == HLK_PERMISSION) {
+		json_t *function = json_object();
+		(void)hlk_directory_list(cli->client, name, "has(function) && has(signature)", function_row, function);
+		if (json_object_size(function) > 0) {
+			output_one(&cli->out, function_fields, COUNT_OF(function_fields), function);
+			return CLI_OK;
+		}
+		json_decref(function);
+		code = hlk_type_show(cli->client, name, type_one, cli); /* the client keeps the words of its last answer only */
 	}
-	json_decref(function);
-	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "type %s", cli->args.plain[0]);
+	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "type %s", name);
 }
 
 static int check_run(struct cli *cli)
@@ -222,8 +277,8 @@ static int rm_run(struct cli *cli)
 }
 
 static const struct option register_options[] = {
-	{ "schema", OPTION_TEXT, 0, "FILE", NULL, 0, 0, "a .bfbs, as flatc -b --schema --bfbs-builtins writes it" },
-	{ "root", OPTION_TEXT, 0, "TABLE", NULL, 0, 0, "the table that a payload is; default: the schema's root_type" },
+	{ "schema", OPTION_TEXT, 0, "FILE", NULL, 0, 0, "a JSON Schema, or a .bfbs of flatc -b --schema --bfbs-builtins --bfbs-comments" },
+	{ "root", OPTION_TEXT, 0, "NAME", NULL, 0, 0, "the table or definition that a payload is; default: root_type, or the whole" },
 	{ "policy", OPTION_CHOICE, 0, "open|fingerprint|verify", NULL, 0, 0, "what a payload must be; default: as it was, or open" },
 	{ "answers", OPTION_CHOICE, 0, "one|stream", NULL, 0, 0,
 	  "how calls of it are answered: once, or in parts; said once and for all; default: either" },
@@ -232,15 +287,16 @@ static const struct option register_options[] = {
 	{ 0 },
 };
 static const struct option diff_options[] = {
-	{ "root", OPTION_TEXT, 0, "TABLE", NULL, 0, 0, "default: the registered one" },
+	{ "root", OPTION_TEXT, 0, "NAME", NULL, 0, 0, "default: the registered one" },
 	{ 0 },
 };
 
 const struct command type_register_command = {
 	"type", "register", "NAME", 1, 1, "makes a type, or changes it; what is not given stays",
 	"A schema takes the place of an older one where no program breaks: fields may be appended or become deprecated, values and\n"
-	"members added. Anything else is refused, and the refusal names the field.",
+	"members added, bounds widened. Anything else is refused, and the refusal names the field.",
 	"hillock type register video.Transcode --schema video.bfbs --root Transcode --policy verify\tpayloads are checked from now on\n"
+	"hillock type register shop.Order --schema order.json --policy verify\tthe same for payloads in JSON\n"
 	"hillock type register video.Transcode --alias transcode\tthe old name keeps working",
 	register_options, register_run,
 };
@@ -250,7 +306,7 @@ const struct command type_ls_command = {
 const struct command type_show_command = {
 	"type", "show", "NAME", 1, 1, "shows a type and what its schema says",
 	"Of a function that is not registered as a type: the signature and the docstring that its worker declares.",
-	"hillock type show video.Transcode\tpolicy, names, fingerprint, fields\n"
+	"hillock type show video.Transcode\tpolicy, names, fingerprint, fields, comments\n"
 	"hillock type show video.Transcode -o json | jq -r .fingerprint\tfor submit --fingerprint", NULL, show_run,
 };
 const struct command type_check_command = {

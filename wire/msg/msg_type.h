@@ -14,7 +14,7 @@ struct type_info {
 	uint8_t policy;               /* TYPE_POLICY_UNSET in a request: as it is */
 	struct span aliases[TYPE_ALIASES];
 	uint32_t alias_count;
-	struct span schema;           /* a .bfbs; left out of lists */
+	struct span schema;           /* a .bfbs or a JSON Schema; left out of lists */
 	uint64_t fingerprints[TYPE_FINGERPRINTS]; /* the first is that of the newest schema under this name */
 	uint32_t fingerprint_count;
 	uint64_t registered_ms, changed_ms;

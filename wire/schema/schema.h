@@ -47,3 +47,13 @@ void schema_describe(const struct schema *schema, struct buf *out);
  * ERR_OK or ERR_INCOMPATIBLE; appends one line for each difference to `lines`: "+ ..." what was added, "! ..." what is refused.
  * `lines` may be NULL. text names the first refusal. */
 enum err schema_diff(const struct schema *before, const struct schema *after, struct buf *lines, char text[256]) MUST_CHECK;
+
+/* The doc comments of what the root reaches, where flatc was given --bfbs-comments. They may hold any bytes, and have no title. */
+typedef void schema_comment_fn(struct span place, struct span title, struct span text, void *ctx);
+void schema_comments(const struct schema *schema, schema_comment_fn *each, void *ctx);
+
+/* Are these bytes meant as a JSON Schema (schema_json.h)? */
+bool schema_is_json(struct span bytes);
+struct span schema_without_bom(struct span bytes);
+/* Of a JSON Schema; never 0. White space, the order of members, titles, descriptions and $comment do not count. */
+uint64_t schema_text_fingerprint(struct span bytes, struct span root, struct span type_name);

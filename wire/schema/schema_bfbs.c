@@ -202,7 +202,7 @@ void bfbs_read_enum(struct span b, uint32_t index, struct bfbs_enum *out)
 void bfbs_read_value(struct span b, const struct bfbs_enum *e, uint32_t index, struct bfbs_value *out)
 {
 	size_t at = element(b, e->at, ENUM_VALUES, index), type = target(b, field_at(b, at, VALUE_TYPE));
-	*out = (struct bfbs_value){ .name = string(b, at, VALUE_NAME), .value = (int64_t)number(b, at, VALUE_VALUE, 8, 0),
+	*out = (struct bfbs_value){ .at = at, .name = string(b, at, VALUE_NAME), .value = (int64_t)number(b, at, VALUE_VALUE, 8, 0),
 				    .has_type = type != 0 };
 	if (type)
 		out->type = type_of(b, type);
@@ -218,4 +218,31 @@ const char *bfbs_identifier(struct span b)
 {
 	const char *identifier = string(b, schema_at(b), SCHEMA_IDENTIFIER);
 	return identifier ? identifier : "";
+}
+
+void schema_comments(const struct schema *s, schema_comment_fn *each, void *ctx)
+{
+	static const uint8_t slots[] = { [ITEM_TABLE] = 16, [ITEM_STRUCT] = 16, [ITEM_FIELD] = 24, [ITEM_MEMBER] = 24, [ITEM_ENUM] = 14,
+					 [ITEM_VALUE] = 12 }; /* of `documentation` */
+	struct span b = buf_span(&s->bytes);
+	struct buf text = { NULL, 0, 0 };
+	size_t total = 0; /* lines can be shared, so a small file can hold any amount of them */
+	uint32_t item_count;
+	const struct schema_item *item = schema_items(s, &item_count);
+	for (; item_count > 0; item_count--, item++) {
+		char place[512];
+		text.len = 0;
+		for (uint32_t i = 0; i < count(b, item->at, slots[item->kind]) && total < 16 * b.len; i++) {
+			size_t at = element(b, item->at, slots[item->kind], i);
+			struct span line = span_sub(b, at + 4, load(b, at, 4));
+			size_t blank = line.len > 0 && line.data[0] == ' ';
+			buf_append(&text, "\n", i > 0);
+			buf_append(&text, line.data + blank, line.len - blank);
+			total += line.len + 1;
+		}
+		(void)snprintf(place, sizeof place, "%s%s%s", item->owner, item->name[0] ? "." : "", item->name);
+		if (text.len > 0)
+			each(span_str(place), span_str(""), buf_span(&text), ctx);
+	}
+	buf_free(&text);
 }

@@ -94,7 +94,7 @@ static bool enum_of(struct compile *c, const char *owner, const char *name, int3
 
 static bool value_item(struct compile *c, const struct bfbs_enum *e, const struct bfbs_value *v)
 {
-	struct schema_item item = { .kind = ITEM_VALUE, .owner = e->name, .name = v->name, .number = v->value, .ref = "",
+	struct schema_item item = { .kind = ITEM_VALUE, .at = v->at, .owner = e->name, .name = v->name, .number = v->value, .ref = "",
 				    .nested = "" };
 	if (!name_good(v->name))
 		return refuse(c, e->name, "a value without a proper name");
@@ -115,7 +115,7 @@ static bool enum_items(struct compile *c, uint32_t index, const struct bfbs_enum
 	if (c->enums_done[index])
 		return true;
 	c->enums_done[index] = true;
-	struct schema_item item = { .kind = ITEM_ENUM, .base = e->underlying.base, .is_union = e->is_union, .owner = e->name,
+	struct schema_item item = { .kind = ITEM_ENUM, .at = e->at, .base = e->underlying.base, .is_union = e->is_union, .owner = e->name,
 				    .name = "", .ref = "", .nested = "" };
 	if (!add_item(c, &item))
 		return false;
@@ -217,7 +217,7 @@ static bool struct_layout(struct compile *c, uint32_t index, uint32_t depth)
 		return true;
 	if (!struct_head(c, o, depth))
 		return false;
-	struct schema_item head = { .kind = ITEM_STRUCT, .owner = o->name, .name = "", .number = o->size,
+	struct schema_item head = { .kind = ITEM_STRUCT, .at = o->at, .owner = o->name, .name = "", .number = o->size,
 				    .default_integer = o->align, .ref = "", .nested = "" };
 	bool good = add_item(c, &head);
 	struct place places[STRUCT_FIELDS_MAX];
@@ -233,7 +233,7 @@ static bool struct_layout(struct compile *c, uint32_t index, uint32_t depth)
 		bfbs_read_field(c->bytes, o, places[done].field, &next);
 		if (next.offset < end)
 			return refuse(c, o->name, "fields of the struct lie on top of each other");
-		struct schema_item item = { .kind = ITEM_MEMBER, .base = next.type.base, .element = next.type.element,
+		struct schema_item item = { .kind = ITEM_MEMBER, .at = next.at, .base = next.type.base, .element = next.type.element,
 					    .fixed_length = next.type.fixed_length, .owner = o->name, .name = next.name,
 					    .number = next.offset, .ref = "", .nested = "" };
 		uint8_t base = next.type.base == BFBS_ARRAY ? next.type.element : next.type.base;
@@ -425,7 +425,7 @@ static bool table_field(struct compile *c, const struct bfbs_object *o, const st
 			const struct bfbs_field *before)
 {
 	struct schema_field out = { .slot = (uint16_t)(4 + 2 * f->id), .required = f->required };
-	struct schema_item item = { .kind = ITEM_FIELD, .base = f->type.base, .element = f->type.element,
+	struct schema_item item = { .kind = ITEM_FIELD, .at = f->at, .base = f->type.base, .element = f->type.element,
 				    .required = f->required, .deprecated = f->deprecated, .optional = f->optional,
 				    .owner = o->name, .name = f->name, .ref = "", .nested = "", .number = f->id,
 				    .default_integer = f->default_integer, .default_real = f->default_real };
@@ -454,7 +454,7 @@ static bool table_fields(struct compile *c, uint32_t index)
 {
 	const struct bfbs_object *o = &c->objects[index].in;
 	struct schema_range range = { (uint32_t)(c->s->fields.len / sizeof(struct schema_field)), o->fields };
-	struct schema_item head = { .kind = ITEM_TABLE, .owner = o->name, .name = "", .ref = "", .nested = "" };
+	struct schema_item head = { .kind = ITEM_TABLE, .at = o->at, .owner = o->name, .name = "", .ref = "", .nested = "" };
 	if (o->fields > SCHEMA_ITEMS_MAX)
 		return refuse(c, o->name, "%u fields", o->fields);
 	buf_append(&c->s->tables, &range, sizeof range);

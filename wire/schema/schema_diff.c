@@ -121,18 +121,24 @@ static uint64_t hash_bytes(uint64_t h, struct span bytes)
 	return h;
 }
 
-uint64_t schema_fingerprint(const struct schema *s, struct span type_name)
+uint64_t schema_hash(struct span name, struct span text)
 {
-	struct buf text = { NULL, 0, 0 };
-	schema_describe(s, &text);
-	uint64_t h = hash_bytes(0xcbf29ce484222325, type_name);
+	uint64_t h = hash_bytes(0xcbf29ce484222325, name);
 	h = hash_bytes(h, span_of("\n", 1));
-	h = hash_bytes(h, buf_span(&text));
-	buf_free(&text);
+	h = hash_bytes(h, text);
 	h ^= h >> 32;
 	h *= 0xd6e8feb86659fd93;
 	h ^= h >> 32;
 	return h ? h : 1;
+}
+
+uint64_t schema_fingerprint(const struct schema *s, struct span type_name)
+{
+	struct buf text = { NULL, 0, 0 };
+	schema_describe(s, &text);
+	uint64_t h = schema_hash(type_name, buf_span(&text));
+	buf_free(&text);
+	return h;
 }
 
 /* ---- differences ---- */

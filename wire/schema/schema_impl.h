@@ -73,6 +73,7 @@ struct schema_item {
 	int64_t number;              /* field: id; struct: bytes; member: its offset; value: its number */
 	int64_t default_integer;     /* struct: alignment */
 	double default_real;
+	size_t at;                   /* of its table in the .bfbs */
 };
 
 struct schema {
@@ -87,6 +88,9 @@ static inline const struct schema_item *schema_items(const struct schema *s, uin
 	*count = (uint32_t)(s->items.len / sizeof(struct schema_item));
 	return (const struct schema_item *)(const void *)s->items.data;
 }
+
+/* What fingerprints are made by. Never 0. */
+uint64_t schema_hash(struct span name, struct span text);
 
 /* ---- reading a .bfbs that bfbs_verify has accepted ---- */
 
@@ -105,7 +109,7 @@ struct bfbs_field {
 	bool deprecated, required, optional;
 };
 struct bfbs_enum { size_t at; const char *name; bool is_union; struct bfbs_type underlying; uint32_t values; };
-struct bfbs_value { const char *name; int64_t value; struct bfbs_type type; bool has_type; };
+struct bfbs_value { size_t at; const char *name; int64_t value; struct bfbs_type type; bool has_type; };
 
 uint32_t bfbs_objects(struct span bytes);
 uint32_t bfbs_enums(struct span bytes);

@@ -1,0 +1,61 @@
+/* broker/state/types_schema.c: the schema of a type, whichever language it is in. */
+#include "types_impl.h"
+
+enum err type_schema_compile(const struct type_schema *before, struct span bytes, struct span root, struct type_schema **out,
+			     char text[256])
+{
+	struct type_schema s = { 0 };
+	bool json = schema_is_json(bytes);
+	char why[256];
+	if (root.len == 0 && before && json == (before->json != NULL))
+		root = before->root;
+	enum err e = json ? json_schema_compile(bytes, root, &s.json, why) : schema_compile(bytes, root, &s.flat, why);
+	if (e != ERR_OK && !json && (bytes.len < 8 || memcmp(bytes.data + 4, "BFBS", 4) != 0))
+		return types_refuse(text, e, "schema: %.180s; nor is it a JSON Schema, which begins with {", why);
+	if (e != ERR_OK)
+		return types_refuse(text, e, "schema: %.240s", why);
+	s.bytes = json ? json_schema_bytes(s.json) : schema_bytes(s.flat);
+	s.root = json ? json_schema_root(s.json) : schema_root(s.flat);
+	*out = malloc(sizeof s);
+	ENSURE(*out != NULL);
+	**out = s;
+	return ERR_OK;
+}
+
+void type_schema_free(struct type_schema *s)
+{
+	if (!s)
+		return;
+	schema_free(s->flat);
+	json_schema_free(s->json);
+	free(s);
+}
+
+enum err type_schema_usable(const struct type_schema *s, char text[256])
+{
+	const char *flaw = s && s->json ? json_schema_flaw(s->json) : NULL;
+	return flaw ? types_refuse(text, ERR_INVALID_INPUT, "schema: %.240s", flaw) : ERR_OK;
+}
+
+uint64_t type_schema_fingerprint(const struct type_schema *s, struct span name)
+{
+	return s->json ? schema_text_fingerprint(s->bytes, s->root, name) : schema_fingerprint(s->flat, name);
+}
+
+enum err type_schema_diff(const struct type_schema *before, const struct type_schema *after, struct buf *lines, char text[256])
+{
+	static const char line[] = "! one schema is for FlatBuffers, the other for JSON\n";
+	if (before->json && after->json)
+		return json_schema_diff(before->json, after->json, lines, text);
+	if (before->flat && after->flat)
+		return schema_diff(before->flat, after->flat, lines, text);
+	if (lines)
+		buf_append(lines, line, strlen(line));
+	return types_refuse(text, ERR_INCOMPATIBLE, "%.*s", (int)strlen(line) - 3, line + 2);
+}
+
+enum err type_verify(const struct type *type, struct span payload, char text[256])
+{
+	const struct type_schema *s = type->schema;
+	return s->json ? json_schema_verify(s->json, payload, text) : schema_verify(s->flat, payload, text);
+}
