@@ -45,14 +45,17 @@ class Blobs(Part):
         for box in self.boxes.values():
             box.put(error)
 
-    async def pack(self, payload: Payload, timeout: float | None, above: int = 0) -> tuple[int, bytes]:
+    def is_small(self, data: bytes) -> bool:
+        most = self.link.welcome["payload_max"]
+        return bool(len(data) <= min(self.link.welcome["blob_above"] or most, most))
+
+    async def pack(self, payload: Payload, timeout: float | None, spill: bool = False) -> tuple[int, bytes]:
         """Its kind and its bytes, for a message."""
         if not self.link.welcome:
             await self.link.ready(timeout)
         if not isinstance(payload, Blob):
             data = payload.encode() if isinstance(payload, str) else bytes(memoryview(payload))
-            most = self.link.welcome["payload_max"]
-            if len(data) <= min(above or self.link.welcome["blob_above"] or most, most):
+            if not spill and self.is_small(data):
                 return INLINE, data
             payload = await self.put(io.BytesIO(data), "", timeout)
         return BLOB, NAME.pack(bytes.fromhex(payload.digest), payload.size)

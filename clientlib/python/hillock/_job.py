@@ -36,10 +36,10 @@ class Context:
         self._stream, self._credit = m.get("stream", True), 512 << 10
         self._once = m.get("once") or head.get("redelivery") == 1
         self._yielded = self._yielded_before = 0
-        self._lost = self._pausing = self._progress_due = False
+        self._begun = self._lost = self._pausing = self._progress_due = False
         self._progress = "", 0
         self._news = Inbox()
-        self._running: asyncio.Task[tuple[int, bytes]] | None = None
+        self._running: asyncio.Task[Any] | None = None  # not while a thread has it: that cannot be stopped
 
     def check(self) -> None:
         """Raises Cancelled where the work is not wanted any more. A coroutine need not ask: it is cancelled."""
@@ -105,38 +105,38 @@ class Threads:
     """As many as were ever busy at once. Unlike those of concurrent.futures, one that hangs does not keep the process from ending."""
 
     def __init__(self) -> None:
-        self.orders: queue.SimpleQueue[tuple[Handler, Context, Inbox] | None] = queue.SimpleQueue()
+        self.orders: queue.SimpleQueue[tuple[Handler, Context] | None] = queue.SimpleQueue()
         self.idle = 0
 
     def work(self) -> None:
         while order := self.orders.get():
-            handler, job, box = order
+            handler, job = order
             try:
-                tell(job._worker.link.loop, box.put, (_in_thread(handler, job), None))
+                tell(job._worker.link.loop, self.returned, job, _in_thread(handler, job), None)
             except BaseException as error:
-                tell(job._worker.link.loop, box.put, (None, error))
+                tell(job._worker.link.loop, self.returned, job, None, error)
+            del order, job  # and its payload
         self.end()
 
     def end(self) -> None:
         self.orders.put(None)
 
-    async def run(self, handler: Handler, job: Context) -> Any:
-        if not self.idle:
-            threading.Thread(target=self.work, name=job.type, daemon=True).start()
-        self.idle, box = max(self.idle - 1, 0), Inbox()
-        self.orders.put((handler, job, box))
+    def start(self, handler: Handler, job: Context) -> None:
         try:
-            out, error = await box.get(None)
-        except asyncio.CancelledError:  # a thread cannot be stopped: its place is taken until it ends
-            out, error = await box.get(None)
+            job.check()
+            if not self.idle:
+                threading.Thread(target=self.work, name=job.type, daemon=True).start()
+        except (Cancelled, RuntimeError) as error:
+            return job._worker.finish(job, None, error)
+        self.idle = max(self.idle - 1, 0)
+        self.orders.put((handler, job))
+
+    def returned(self, job: Context, out: Any, error: BaseException | None) -> None:
         self.idle += 1
-        if error:
-            raise error
-        return out
+        job._worker.returned(job, out, error)
 
 
-async def carry_out(handler: Handler, job: Context, loop: Loop, threads: Threads | None) -> Any:
-    out = await threads.run(handler, job) if threads else handler(job)
+async def carry_out(out: Any, job: Context, loop: Loop) -> Any:
     if inspect.iscoroutine(out) or inspect.isasyncgen(out):
         job.check()
         return await hop(loop, _on_loop(out, job))

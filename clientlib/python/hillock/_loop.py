@@ -9,7 +9,7 @@ import threading
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Generic, TypeVar, cast
 
-from .errors import Error, Timeout
+from .errors import Closed, Error, Timeout
 
 T = TypeVar("T")
 Loop = asyncio.AbstractEventLoop
@@ -37,11 +37,27 @@ def block(loop: Loop, work: Coroutine[Any, Any, T]) -> T:
     if runs_on(loop):
         work.close()
         raise RuntimeError("this would block the loop that has to do it: use the form with await")
-    future = asyncio.run_coroutine_threadsafe(work, loop)
+    done, tasks = threading.Lock(), []  # half the cost of run_coroutine_threadsafe
+    outcome: list[Any] = [None, None]
+
+    async def run() -> None:
+        try:
+            outcome[0] = await work
+        except (Exception, asyncio.CancelledError) as error:
+            outcome[1] = error
+        done.release()
+    done.acquire()
+    loop.call_soon_threadsafe(lambda: tasks.append(loop.create_task(run())))
     try:
-        return future.result()
-    finally:
-        future.cancel()
+        while not done.acquire(timeout=1):  # on Windows, Ctrl-C ends no wait
+            if loop.is_closed():
+                raise Closed("the loop of the client is closed")
+    except BaseException:
+        tell(loop, lambda: loop.call_soon(tasks[0].cancel))
+        raise
+    if outcome[1] is not None:
+        raise outcome.pop()
+    return cast(T, outcome.pop(0))
 
 
 def hop(loop: Loop, work: Coroutine[Any, Any, T]) -> Awaitable[T]:

@@ -18,11 +18,17 @@ class Shared:
     def __init__(self, url: str, options: dict[str, Any]) -> None:
         self.url, self.options = url, options
 
+    def key(self) -> tuple[Any, ...]:
+        return (self.url or os.environ.get("HILLOCK_URL", ""), *sorted(self.options.items()))
+
+    def client(self) -> Client | None:
+        client = _clients.get(self.key())
+        return None if not client or client._link.over else client
+
     async def _run(self, work: Callable[[Client], Awaitable[T]]) -> T:
-        key = (self.url or os.environ.get("HILLOCK_URL", ""), *sorted(self.options.items()))
-        if key not in _clients or _clients[key]._link.over:
-            _clients[key] = Client(self.url, **self.options)
-        return await work(_clients[key])
+        if not (client := self.client()):
+            client = _clients[self.key()] = Client(self.url, **self.options)
+        return await work(client)
 
     def wait(self, work: Callable[[Client], Awaitable[T]]) -> T:
         return block(background(), self._run(work))

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import collections
 import dataclasses
+import queue
 import secrets
+import threading
+from collections.abc import Callable
 
 from ._link import PASSING, Link, Part, refusal
 from ._loop import Inbox
@@ -20,8 +23,9 @@ class Submission:
     head: bytes
     payload: bytes
     alone: bool  # in its frame
-    box: Inbox
+    answer: Callable[[int | Error], None]
     until: float
+    sequence: int = 0
     frame: int = 0
 
 
@@ -33,24 +37,54 @@ class Producer(Part):
         self.unsent: collections.deque[int] = collections.deque()
         self.refused: list[int] = []
 
+    def offer(self, one: Submission) -> None:
+        one.sequence, self.next = self.next, self.next + 1
+        self.open[one.sequence] = one
+        self.unsent.append(one.sequence)
+
+    def settle(self, one: Submission, outcome: int | Error) -> None:
+        if self.open.pop(one.sequence, None):
+            one.answer(outcome)
+            if self.unsent:
+                self.link.touch()
+
     async def submit(self, head: bytes, payload: bytes, alone: bool, timeout: float) -> int:
-        sequence, box = self.next, self.link.inbox("a confirm")
-        self.open[sequence] = Submission(head, payload, alone, box, self.link.loop.time() + timeout)
-        self.unsent.append(sequence)
-        self.next += 1
+        box = self.link.inbox("a confirm")
+        self.offer(one := Submission(head, payload, alone, box.put, self.link.loop.time() + timeout))
         self.link.touch()
         try:
             return int(await box.get(timeout))
         finally:
-            del self.open[sequence]
-            self.link.touch()
+            self.settle(one, 0)
+
+    def submit_from_thread(self, head: bytes, payload: bytes, alone: bool, timeout: float) -> int:
+        """The same in two turns of the loop: one sends, one reads the confirm."""
+        box: queue.SimpleQueue[int | Error] = queue.SimpleQueue()
+        one, outcome = Submission(head, payload, alone, box.put, self.link.loop.time() + timeout), None
+
+        def send() -> None:
+            self.offer(one)
+            if self.link.over:
+                self.settle(one, self.link.over)
+            self.link.flush() if len(self.open) == 1 else self.link.touch()
+        try:
+            self.link.loop.call_soon_threadsafe(send)
+            outcome = box.get(timeout=min(max(timeout, 0), threading.TIMEOUT_MAX))
+        except queue.Empty:
+            raise self.link.inbox("a confirm").late() from None
+        finally:
+            if outcome is None:
+                self.link.loop.call_soon_threadsafe(self.settle, one, 0)
+        if isinstance(outcome, Error):
+            raise outcome
+        return outcome
 
     def up(self, moved: bool) -> None:
-        self.unsent, self.refused = collections.deque(sequence for sequence, one in self.open.items() if not one.box.items), []
+        self.unsent, self.refused = collections.deque(self.open), []
 
     def down(self, error: Error) -> None:
-        for one in self.open.values() if self.link.over else ():
-            one.box.put(error)
+        for one in list(self.open.values()) if self.link.over else ():
+            self.settle(one, error)
 
     def flush(self) -> None:
         while self.lowest < self.next and self.lowest not in self.open:
@@ -76,17 +110,17 @@ class Producer(Part):
                 if code:
                     self.refuse(sequence, error_of(code, m["text"], m["retry_after_ms"]))
                 elif one := self.open.get(sequence):
-                    one.box.put(task + sequence - first)
+                    self.settle(one, task + sequence - first)
 
     def refused_submit(self, m: Table) -> None:
-        for sequence, one in self.open.items():
+        for sequence, one in list(self.open.items()):
             if one.frame & 0xFFFFFFFF == m["correlation"]:
                 self.refuse(sequence, refusal(m))
 
     def refuse(self, sequence: int, error: Error) -> None:
         one, pause = self.open.get(sequence), min(error.retry_after or 0.1, 1)
         if one and (error.name not in PASSING or self.link.loop.time() + pause + 0.5 > one.until):
-            one.box.put(error)
+            self.settle(one, error)
         elif one:
             self.refused.append(sequence)
             if len(self.refused) == 1:
@@ -114,6 +148,10 @@ class Watcher:
     asked_at: int = -1  # the gap that it has asked about
 
 
+def is_id(task: object) -> bool:
+    return isinstance(task, int) and 0 < task < 2**64
+
+
 class Results(Part):
     def __init__(self, link: Link) -> None:
         super().__init__(link)
@@ -121,7 +159,7 @@ class Results(Part):
         self.due: set[int] = set()
 
     def watch(self, task: int, updates: bool) -> Watcher:
-        if not isinstance(task, int) or not 0 < task < 2**64:
+        if not is_id(task):
             raise NotFound(f"{task!r} is no id of a task")
         watcher = Watcher(task, updates, self.link.inbox(f"task {task}"))
         self.watchers.setdefault(task, []).append(watcher)
@@ -153,8 +191,10 @@ class Results(Part):
                 watcher.box.put(error)
 
     def flush(self) -> None:
+        if not self.due:
+            return
         plain = []
-        for task in self.due:
+        for task in sorted(self.due):
             if wanted := [watcher.next_yield for watcher in self.watchers.get(task, ()) if watcher.updates]:
                 self.link.send("Await", {"tasks": [task], "want_updates": True, "from_yield": [min(wanted)]})
             elif task in self.watchers:

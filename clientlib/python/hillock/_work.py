@@ -9,6 +9,8 @@ import asyncio
 import collections
 import contextlib
 import functools
+from collections.abc import Callable, Coroutine
+from typing import Any
 
 from . import _wire
 from ._blobs import Blobs, Payload
@@ -93,7 +95,7 @@ class Worker(Part):
         self.dirty = self.claims = bool(self.entries or self.jobs or self.kept or self.dirty)
         self.reports = list(self.kept.values())
         for job in self.jobs.values():
-            if job._running:
+            if job._begun:
                 self.report(job._ref, "Start")
 
     def down(self, error: Error) -> None:
@@ -138,7 +140,7 @@ class Worker(Part):
         freed = [entry for entry in self.entries.values() if entry.freed and not entry.leaving]
         if self.dirty and self.serving is None:
             self.serve()
-        elif freed:
+        elif freed := [entry for entry in freed if 8 * entry.freed >= entry.room]:  # else the broker has plenty
             self.link.send("Credit", {"items": [(entry.declared["id"], entry.freed) for entry in freed]})
         for entry in freed:
             entry.freed = 0
@@ -242,21 +244,46 @@ class Worker(Part):
             job, entry.free = entry.waiting.popleft(), entry.free - 1
             if job.task:
                 self.report(job._ref, "Start")  # it leaves before the handler runs, so that one which kills the process counts
-            job._running = self.link.loop.create_task(self.run(job))
-            job._running.add_done_callback(functools.partial(self.finish, job))
+            job._begun = True
+            if job._kind:
+                self.follow(job, self.blobs.unpack(job._kind, job.payload, None), self.run)
+            else:
+                self.run(job, job.payload, None)
 
-    async def run(self, job: Context) -> tuple[int, bytes]:
-        job.payload = await self.blobs.unpack(job._kind, job.payload, None)
-        result = await carry_out(job._entry.handler, job, job._entry.loop, job._entry.threads)
+    def follow(self, job: Context, work: Coroutine[Any, Any, Any], then: Callable[[Context, Any, BaseException | None], None]) -> None:
+        def done(task: asyncio.Task[Any]) -> None:
+            job._running, error = None, Cancelled("it was stopped") if task.cancelled() else task.exception()
+            then(job, None if error else task.result(), error)
+        job._running = self.link.loop.create_task(work)
+        job._running.add_done_callback(done)
+
+    def run(self, job: Context, payload: bytes, error: BaseException | None) -> None:
+        job.payload, entry = payload, job._entry
+        if error or job.cancelled:
+            self.finish(job, None, error or Cancelled("it was stopped"))
+        elif entry.threads:
+            self.link.loop.call_soon(entry.threads.start, entry.handler, job)
+        else:
+            self.follow(job, self.packed(job, entry.handler), self.finish)
+
+    def returned(self, job: Context, out: Any, error: BaseException | None) -> None:
+        """From a thread."""
+        if error or (type(out) is bytes and self.blobs.is_small(out)):
+            self.finish(job, (0, out), error)
+        else:
+            self.follow(job, self.packed(job, lambda _: out), self.finish)
+
+    async def packed(self, job: Context, handler: Handler) -> tuple[int, bytes]:
+        result = await carry_out(handler(job), job, job._entry.loop)
         return await self.blobs.pack(b"" if result is None or job._lost else result, None)
 
-    def finish(self, job: Context, run: asyncio.Task[tuple[int, bytes]] | None) -> None:
-        entry, error = job._entry, Cancelled("it was stopped") if not run or run.cancelled() else run.exception()
-        entry.free, entry.room, entry.freed = entry.free + bool(run), entry.room + bool(job.task), entry.freed + bool(job.task)
+    def finish(self, job: Context, result: tuple[int, bytes] | None, error: BaseException | None) -> None:
+        entry = job._entry
+        entry.free, entry.room, entry.freed = entry.free + job._begun, entry.room + bool(job.task), entry.freed + bool(job.task)
         self.link.touch()
         if not job._lost:
             del self.jobs[job._ref]
-            kind, data = run.result() if run and not error else (0, b"")
+            kind, data = result or (0, b"")
             if error:
                 self.fail(job, error)
             elif job.task:
@@ -290,9 +317,9 @@ class Worker(Part):
         job._news.put(Cancelled("the work is not wanted any more"))
         if job._running:
             job._running.cancel()
-        else:
+        elif not job._begun:
             job._entry.waiting.remove(job)
-            self.finish(job, None)
+            self.finish(job, None, Cancelled("it was stopped"))
 
     def on_signals(self, m: Table) -> None:
         for task, attempt, epoch, number, _, _ in m["items"]:

@@ -28,6 +28,8 @@ from .errors import Closed, Error, InvalidInput, NotDelivered
 VERSION = "0.1.0"
 Where = Union[str, Mapping[str, object]]  # a predicate, or parameters that must be equal
 File = Union[str, "os.PathLike[str]", IO[bytes]]
+TIMES = "delay expires execution heartbeat close retention".split()
+AS_THEY_ARE = "queue key order_key max_attempts fail_fast group after_group group_size parent hot sticky trace fingerprint".split()
 SPECS = {"Type": "TypeInfo", "Schedule": "ScheduleInfo", "Redrive": "RedriveInfo", "Group": "GroupInfo", "Blob": "BlobInfo",
          "Cluster": "MemberInfo", "TaskWhy": "WhyReason", "WorkerShow": "WorkerShow", "Worker": "BlockInfo", "": "AccessInfo"}
 
@@ -49,6 +51,15 @@ def _predicate(where: Where) -> str:
 def _head(table: str, headers: tuple[tuple[str, str], ...], **fields: object) -> bytes:
     given: Table = {name: value for name, value in fields.items() if name == "type" or value != _wire.DEFAULTS[table][name]}
     return _wire.encode(table, {**given, "headers": [{"name": name, "value": value} for name, value in headers]} if headers else given)
+
+
+def task_head(type: str, kind: int, options: Table) -> tuple[bytes, bool]:
+    """For all options of Client.submit; and whether such a task must be alone in its frame."""
+    times = {name + "_ms": ms(options[name]) for name in TIMES if options[name]}
+    head = _head("TaskHead", tuple(options["headers"].items()), type=type, payload=kind, priority=options["priority"],
+                 requirements=_predicate(options["require"]), redelivery=options["never_again"], after=tuple(options["after"]),
+                 on_failure=options["after_failure"], **times, **{name: options[name] for name in AS_THEY_ARE if options[name]})
+    return head, bool(options["key"] or options["after_group"] or options["after"])
 
 
 def _token() -> str:
@@ -93,21 +104,16 @@ class Client:
                      parent: int = 0, hot: str = "", sticky: str = "", headers: Mapping[str, str] = {}, trace: str = "",
                      fingerprint: int = 0, timeout: float | None = None) -> int:
         """The id of the task, once it is durable. Those of one turn of the loop travel together. 0 means the queue's setting."""
-        above, timeout = 0, self._time(timeout)
+        options, spill, timeout = dict(locals()), False, self._time(timeout)
         while True:
-            kind, data = await self._blobs.pack(payload, timeout, above)
-            head = _head("TaskHead", tuple(headers.items()), type=type, queue=queue, priority=priority, key=key, order_key=order_key,
-                         requirements=_predicate(require), delay_ms=ms(delay), expires_ms=ms(expires), execution_ms=ms(execution),
-                         heartbeat_ms=ms(heartbeat), close_ms=ms(close), retention_ms=ms(retention), max_attempts=max_attempts,
-                         redelivery=never_again, fail_fast=fail_fast, after=tuple(after), on_failure=after_failure, group=group,
-                         after_group=after_group, group_size=group_size, parent=parent, hot=hot, sticky=sticky, trace=trace,
-                         fingerprint=fingerprint, payload=kind)
+            kind, data = await self._blobs.pack(payload, timeout, spill)
+            head, alone = task_head(type, kind, options)
             try:
-                return await self._producer.submit(head, data, bool(key or after_group or after), timeout)
+                return await self._producer.submit(head, data, alone, timeout)
             except Error as error:
-                if above or error.name != ("NOT_FOUND" if kind else "SPILL"):  # its blob was collected, or the queue wants one
+                if spill or error.name != ("NOT_FOUND" if kind else "SPILL"):  # its blob was collected, or the queue wants one
                     raise
-                above = -1
+                spill = True
 
     async def result(self, task: int, timeout: float | None = None) -> bytes:
         """Raises how it has ended, if not as done. Without a timeout it waits as long as the task takes."""

@@ -4,22 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import functools
 import inspect
 import itertools
+import weakref
 from collections.abc import Awaitable, Generator, Iterable
 from typing import Any, cast, overload
 
 from ._live import Event
-from ._loop import Stream, T
+from ._loop import Stream, T, runs_on
 from ._shared import Shared
-from ._tasks import Update
-from .client import Client
-from .errors import InvalidInput, NotFound
+from ._tasks import Update, is_id
+from .client import Client, task_head
+from .errors import Error, InvalidInput, NotFound
 from .values import JSON, Codec, checked, decoded
 
 _OF_TASKS = inspect.signature(Client.submit).parameters.keys() - {"self", "type", "payload"}
 _OF_CALLS = inspect.signature(Client.call).parameters.keys() - {"self", "to", "payload"}
-MAP_WINDOW = 1024
+MAP_WINDOW, AHEAD_MAX = 1024, 128
+_places = itertools.count()
+_tasks: weakref.WeakValueDictionary[int, Task] = weakref.WeakValueDictionary()  # those that the program holds, in their order
 
 
 def marked(codec: Codec) -> dict[str, str]:
@@ -82,9 +86,20 @@ class Remote:
         payload = self._payload(args, named)
         return self._values(await self._shared.do(lambda c: c.stream(self.service, payload, **self._of_calls)))
 
+    @functools.cached_property
+    def _head(self) -> tuple[bytes, bool]:
+        return task_head(self.service, 0, {**(Client.submit.__kwdefaults__ or {}), **self._of_tasks})
+
     def submit(self, /, *args: Any, **named: Any) -> Task:
         """As a task: it is on disk when this returns, and is carried out at least once, whoever dies."""
-        payload = self._payload(args, named)
+        payload, client = self._payload(args, named), self._shared.client()
+        if client and client._link.welcome and client._blobs.is_small(payload) and not runs_on(client._link.loop):
+            (head, alone), timeout = self._head, client._time(self._options.get("timeout"))
+            try:
+                return Task(self, client._producer.submit_from_thread(head, payload, alone, timeout))
+            except Error as error:
+                if error.name != "SPILL":
+                    raise
         return Task(self, self._shared.wait(lambda c: c.submit(self.service, payload, **self._of_tasks)))
 
     async def asubmit(self, /, *args: Any, **named: Any) -> Task:
@@ -124,11 +139,34 @@ class Task:
     function: Remote = dataclasses.field(repr=False)
     id: int
 
+    def __post_init__(self) -> None:
+        self._place, self._ahead = next(_places), 1
+        self._early: bytes | None = None
+        _tasks[self._place] = self
+
+    async def _fetch(self, client: Client, timeout: float | None) -> bytes:
+        """Results are mostly read in order, so the same AWAIT asks for the next ones: for more of them while they are found done."""
+        key, following = self.function._shared.key(), map(_tasks.get, range(self._place + 1, self._place + 1 + self._ahead))
+        ahead = [(task, client._results.watch(task.id, False)) for task in following
+                 if task and task._ahead and task._early is None and is_id(task.id) and task.function._shared.key() == key]
+        self._ahead = found = 0
+        try:
+            return await client.result(self.id, timeout)
+        finally:
+            for task, watcher in ahead:
+                client._results.forget(watcher)
+                if watcher.box.items and isinstance(item := watcher.box.items[0], tuple) and not item[0]:  # done, and no blob
+                    task._early, task._ahead, found = item[1].data, 0, found + 1
+            if (heir := _tasks.get(self._place + 1 + found)) and heir._ahead:
+                heir._ahead = min(2 * found + 1, AHEAD_MAX)
+
     def result(self, timeout: float | None = None) -> Any:
-        return self.function._value(self.function._shared.wait(lambda c: c.result(self.id, timeout)))
+        data, self._early = self._early, None
+        return self.function._value(self.function._shared.wait(lambda c: self._fetch(c, timeout)) if data is None else data)
 
     async def aresult(self, timeout: float | None = None) -> Any:
-        return self.function._value(await self.function._shared.do(lambda c: c.result(self.id, timeout)))
+        data, self._early = self._early, None
+        return self.function._value(await self.function._shared.do(lambda c: self._fetch(c, timeout)) if data is None else data)
 
     def __await__(self) -> Generator[Any, None, Any]:
         return self.aresult().__await__()
