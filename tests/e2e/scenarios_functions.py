@@ -17,16 +17,23 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
-from typing import Any, Literal, NamedTuple, Optional, TypedDict, Union
+from collections.abc import AsyncIterator, Callable, Collection, Iterator
+from typing import Any, Generic, Literal, NamedTuple, Optional, TypedDict, TypeVar, Union
+from unittest import mock
 
 from broker import WAIT_S, Broker, Skip, contains, equal, main, wait_until
-from package import hillock, program, raises
+from package import Wire, hillock, program, raises
 
 find, Context = hillock.find, hillock.Context
 Colour = enum.Enum("Colour", {"RED": "red", "BLUE": "blue"})
 Pair = NamedTuple("Pair", [("a", int), ("b", bytes)])
 Row = TypedDict("Row", {"n": int})
+T = TypeVar("T")
+
+
+@dataclasses.dataclass
+class Box(Generic[T]):
+    items: list[T]
 
 
 @dataclasses.dataclass
@@ -61,6 +68,9 @@ def arguments_are_what_their_hints_say(app: Any) -> None:
              (Optional[int], None, "a", "want int"), (Union[float, int], 3, None, "want float | int"), (set[str], {"a"}, "a", "want set"),
              (tuple[int, str], (1, "a"), [1], "want tuple[int, str]"), (Literal["a"], "a", "b", "want Literal['a']"),
              (datetime.date, datetime.date.max, "today", "want date"), (decimal.Decimal, decimal.Decimal("0.10"), "x", "want Decimal"),
+             (Box[Colour], Box([Colour.RED]), {"items": [1]}, "x.items[0]: want Colour"), (set, {1}, [[1]], "want set"),
+             (Literal[Colour.RED], Colour.RED, "blue", "want Literal"), (Collection[int], [1], ["a"], "x[0]: want int"),
+             (datetime.timedelta, datetime.timedelta(3, 2, 1), object(), "argument 1: the class object"),
              (Pair, Pair(1, b""), [1, 2], "x.b: want bytes"), (Row, {"n": 1}, {}, "'n' is missing"),
              (dict, {"$bytes": 1, "$$structure": [b"x"], "$ref": 2}, [], "want dict"),
              (Shape, Shape(Colour.RED, [Shape(Colour.BLUE, [], b"x")]), {"colour": "red", "parts": [{}]}, "x.parts[0]: want Shape")]
@@ -93,6 +103,8 @@ def functions_are_found_by_name_and_by_signature(app: Any) -> None:
         async with app, hillock.Client() as c:
             equal([await find("app").add(40, y=2), await find("app", "add").acall(x=41), await (await add.asubmit(41))], [42] * 3, "sums")
             equal([item async for item in await twice.astream("a")], ["a", "True"], "a stream, made in this loop")
+            equal([item async for item in await (await twice.asubmit("a")).ayields(WAIT_S)], ["a", "True"], "yields")
+            equal((await hillock.afind(signature="(x: int, y: int = ...) -> int")).service, "app.add", "by what the directory shows")
             params = (await c.directory("app.add"))[0].params
             equal((params["signature"], params["doc"]), ("(x: int, y: int = ...) -> int", 'Adds "two" numbers.'), "what others see")
     asyncio.run(run())
@@ -192,6 +204,64 @@ def events_go_by_class_and_within_a_process_as_they_are(_: Any) -> None:
         equal(next(hillock.subscribe(Shape, retained=True)), shape, "the last value")
 
 
+@both
+def an_event_is_encoded_only_for_others(_: Any) -> None:
+    with hillock.subscribe(Box) as here:
+        for box in (Box([threading.Lock()]), Box([object()])):
+            hillock.publish(box)
+            equal(next(here) is box, True, "what has no form in JSON")
+        with hillock.subscribe(Box, name="another") as there:
+            there.timeout = WAIT_S
+            asyncio.run(hillock.apublish(Box([1])))
+            equal([next(here), next(there)], [Box([1])] * 2, "the first one after another has come")
+
+
+@both
+def a_reader_that_gives_up_waiting_loses_nothing(_: Any) -> None:
+    async def run() -> None:
+        with await hillock.asubscribe(Box) as events:
+            events.timeout, reader = WAIT_S, asyncio.ensure_future(events.__anext__())
+            await asyncio.sleep(0)
+            for number in (1, 2):
+                hillock.publish(Box([number]))
+            reader.cancel()
+            await asyncio.wait([reader])
+            equal(await events.__anext__(), Box([1]), "what was on its way to the reader")
+    asyncio.run(run())
+
+
+@both
+def results_in_order_take_few_questions(app: Any) -> None:
+    def divide(a: int, b: int) -> float:
+        return a / b
+    function, numbers = app.register(functools.partial(divide, 1), name="f", prefetch=64, max_attempts=1), range(-100, 100)
+    with app:
+        tasks, never = [function.submit(number) for number in numbers], find("app", "absent").submit()
+        function.submit(1).result(WAIT_S)
+        with mock.patch.object(hillock._wire, "frame", wraps=hillock._wire.frame) as frames:
+            equal([task.result(WAIT_S) for task, n in zip(tasks, numbers) if n], [1 / n for n in numbers if n], "results")
+        equal((asked := sum(call.args[0] == "Await" for call in frames.call_args_list)) < 100, True, f"{asked} questions")
+        equal(tasks[1].result(WAIT_S), -1 / 99, "once more")
+        with raises("INTERNAL", "ZeroDivision"):
+            tasks[100].result(WAIT_S)
+        with raises("TIMEOUT"):
+            never.result(0.01)
+
+
+def a_submit_that_has_returned_is_there_once_after_cuts_and_kill_9(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    function = find("app", "f", url=Wire(broker.port, 3000).url)
+    with hillock.blocking.Client(broker.url) as c:
+        c.request("queue create", "app.f", settings={"inline_max": 100})
+    tasks = [function.submit("x" * size).id for size in range(90)]
+    broker.end(signal.SIGKILL)
+    with raises("TIMEOUT", "a confirm"):
+        function.options(timeout=0.05).submit()
+    hillock.close()
+    with hillock.blocking.Client(Broker(scratch / "data").url) as c:
+        equal([row["task"] for row in c.request("task list")["tasks"]], tasks, "what is there")
+
+
 def pydantic_and_flatbuffers_are_used_where_they_are(scratch: pathlib.Path) -> None:
     try:
         pydantic, _ = map(importlib.import_module, ("pydantic", "flatbuffers"))
@@ -203,7 +273,16 @@ def pydantic_and_flatbuffers_are_used_where_they_are(scratch: pathlib.Path) -> N
     app, note = hillock.App("app", "mock://"), importlib.import_module("Note").NoteT()
     note.text, user = "hello", pydantic.create_model("User", age=(int, ...))
     flat, model = echo(app, "flat", type(note), codec=hillock.FLATBUFFERS), echo(app, "model", user)
+    fields = {"raw": (bytes, b"\xff"), "secret": (pydantic.SecretStr, "pw"), "most": (float, float("inf")),
+              "day": (datetime.date, datetime.date.max), "url": (pydantic.AnyUrl, "http://example.org/")}
+    two = pydantic.VERSION >= "2"
+    odd = pydantic.create_model("Odd", __config__={"strict": True} if two else None, **{name: (fields[name][0], ...) for name in fields})
+    value, odds = odd(**{name: fields[name][1] for name in fields}), echo(app, "odds", list[odd])
+    positive = echo(app, "positive", pydantic.PositiveInt)
     with app:
+        equal((odds.call([value]), positive.call(1)), ([value], 1), "what the JSON of pydantic does not keep")
+        with raises("INVALID_INPUT", "greater than 0"):
+            positive.call(-1)
         equal((flat.call(note).text in ("hello", b"hello"), model.call(user(age=3))), (True, user(age=3)), "both")
         with raises("INVALID_INPUT", "age"):
             model.call({"age": "old"})
@@ -264,4 +343,6 @@ def a_function_that_hangs_holds_up_no_stop(scratch: pathlib.Path) -> None:
 main([arguments_are_what_their_hints_say, functions_are_found_by_name_and_by_signature, a_failure_is_tried_again_and_yields_come_once,
       work_tells_its_progress_and_is_cancelled, structures_are_shrunk_and_pickle_needs_both_sides,
       events_go_by_class_and_within_a_process_as_they_are, pydantic_and_flatbuffers_are_used_where_they_are,
-      a_worker_is_killed_stopped_and_called_by_others, a_function_that_hangs_holds_up_no_stop])
+      a_worker_is_killed_stopped_and_called_by_others, a_function_that_hangs_holds_up_no_stop, an_event_is_encoded_only_for_others,
+      a_reader_that_gives_up_waiting_loses_nothing, results_in_order_take_few_questions,
+      a_submit_that_has_returned_is_there_once_after_cuts_and_kill_9])

@@ -14,6 +14,7 @@ import signal
 import subprocess
 import threading
 import time
+import tracemalloc
 from collections.abc import Iterator
 from typing import Any
 from unittest import mock
@@ -136,6 +137,36 @@ def blobs_go_on_over_cuts_also_from_a_pipe(scratch: pathlib.Path) -> None:
         c.get_blob(c.put_blob(b""), scratch / "empty")
 
 
+def a_file_goes_through_a_task_and_is_never_in_memory(scratch: pathlib.Path) -> None:
+    def copy(job: Any) -> pathlib.Path:
+        job.save(scratch / "work")
+        return scratch / "work"
+    (scratch / "in").write_bytes(data := random.Random(1).randbytes(1 << 20) * 48)
+    with Client(Broker(scratch / "data", heartbeat="10s").url) as c:
+        c.serve("t.Copy", copy, load=False)
+        small = io.BytesIO()
+        c.result(c.submit("t.Copy", b"small"), WAIT_S, into=small)
+        tracemalloc.start()
+        c.result(c.submit("t.Copy", scratch / "in"), WAIT_S, into=scratch / "out")
+        peak = tracemalloc.get_traced_memory()[1]
+        tracemalloc.stop()
+    equal((small.getvalue(), (scratch / "out").read_bytes() == data, peak < len(data) / 2), (b"small", True, True), f"with {peak} B")
+
+
+def a_reader_that_is_cancelled_in_a_download_gets_that_event_later(scratch: pathlib.Path) -> None:
+    async def run() -> None:
+        async with hillock.Client(Broker(scratch / "data", heartbeat="10s").url) as c:
+            events = await c.subscribe("t.X")
+            for size in (2 << 20, 1):
+                await c.publish("t.X", bytes(size))
+            reader = asyncio.ensure_future(events.__anext__())
+            await asyncio.sleep(0)
+            reader.cancel()
+            await asyncio.wait([reader])
+            equal(len((await events.__anext__()).payload), 2 << 20, "the first")
+    asyncio.run(run())
+
+
 def refusals_are_exceptions_and_cost_nothing_else(scratch: pathlib.Path) -> None:
     with raises("INVALID_INPUT", "want tcp://"):
         Client("amqp://x")
@@ -225,4 +256,5 @@ main([every_golden_frame_is_read_and_written_and_damage_is_an_error, over_cuts_e
       long_work_and_subscriptions_outlive_kill_9_of_the_broker, another_store_gives_no_result_of_a_stranger,
       it_follows_the_leader_from_one_url, blobs_go_on_over_cuts_also_from_a_pipe, refusals_are_exceptions_and_cost_nothing_else,
       holders_are_found_reserved_and_asked, an_operator_pauses_a_generator_and_drains_its_worker,
-      tokens_are_shown_and_renewed_and_certificates_checked])
+      tokens_are_shown_and_renewed_and_certificates_checked, a_file_goes_through_a_task_and_is_never_in_memory,
+      a_reader_that_is_cancelled_in_a_download_gets_that_event_later])

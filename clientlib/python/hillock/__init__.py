@@ -11,11 +11,11 @@ from .app import App, Function
 from .client import VERSION, Client, Reservation
 from .errors import (Cancelled, Closed, Error, Internal, InvalidInput, Network, NotDelivered, NotFound, Permanent, Permission, QueueFull,
                      Timeout, Transient)
-from .remote import Remote, Task, apublish, asubscribe, find, publish, subscribe
+from .remote import Remote, Task, afind, apublish, asubscribe, find, publish, subscribe
 from .values import FLATBUFFERS, JSON, PICKLE, Codec, structure
 
 __version__ = VERSION
 __all__ = ["App", "Blob", "Cancelled", "Client", "Closed", "Codec", "Context", "Error", "Event", "FLATBUFFERS", "Function", "Holder",
            "Internal", "InvalidInput", "JSON", "Network", "NotDelivered", "NotFound", "PICKLE", "Permanent", "Permission", "QueueFull",
-           "Remote", "Reservation", "Stream", "Task", "Timeout", "Transient", "Update", "apublish", "asubscribe", "blocking", "close",
-           "find", "publish", "structure", "subscribe"]
+           "Remote", "Reservation", "Stream", "Task", "Timeout", "Transient", "Update", "afind", "apublish", "asubscribe", "blocking",
+           "close", "find", "publish", "structure", "subscribe"]

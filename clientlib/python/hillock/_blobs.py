@@ -6,6 +6,9 @@ import asyncio
 import dataclasses
 import hashlib
 import io
+import os
+import pathlib
+import secrets
 import struct
 from typing import IO, Union
 
@@ -26,7 +29,8 @@ class Blob:
     size: int
 
 
-Payload = Union[bytes, str, Blob]
+Payload = Union[bytes, str, Blob, "os.PathLike[str]"]
+File = Union[str, "os.PathLike[str]", IO[bytes]]
 
 
 class Blobs(Part):
@@ -53,6 +57,9 @@ class Blobs(Part):
         """Its kind and its bytes, for a message."""
         if not self.link.welcome:
             await self.link.ready(timeout)
+        if isinstance(payload, os.PathLike):
+            with open(payload, "rb") as file:
+                payload = await self.put(file, "", timeout)
         if not isinstance(payload, Blob):
             data = payload.encode() if isinstance(payload, str) else bytes(memoryview(payload))
             if not spill and self.is_small(data):
@@ -65,6 +72,20 @@ class Blobs(Part):
             return data
         await self.get(data[:32], out := io.BytesIO(), timeout)
         return out.getvalue()
+
+    async def save(self, kind: int, data: bytes, sink: File, timeout: float | None) -> None:
+        if not isinstance(sink, (str, os.PathLike)):
+            if kind == BLOB:
+                return await self.get(data[:32], sink, timeout)
+            await asyncio.to_thread(sink.write, data)
+            return
+        part = pathlib.Path(sink).with_name(f".hillock-{secrets.token_hex(8)}")
+        try:
+            with part.open("xb") as file:
+                await self.save(kind, data, file, timeout)
+            os.replace(part, sink)
+        finally:
+            part.unlink(missing_ok=True)
 
     async def put(self, source: IO[bytes], media_type: str, timeout: float | None) -> Blob:
         upload = Upload(self.link, source)

@@ -12,6 +12,8 @@ import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from ._blobs import BLOB, Blob, File
+from ._link import ms
 from ._loop import Inbox, Loop, block, hop, tell
 from ._wire import Table
 from .errors import Cancelled
@@ -23,16 +25,18 @@ Ref = tuple[int, int, int]  # task, attempt, epoch; of a call: its number and ze
 
 
 class Context:
-    """What a handler knows of its task or call. Its methods are for any thread, and do not wait."""
+    """What a handler knows of its task or call. Its methods are for any thread, and only `save` waits."""
 
     def __init__(self, worker: Worker, entry: Entry, ref: Ref, m: Table, head: Table, payload: bytes) -> None:
-        self.payload = payload
+        self.kind: int = head["payload"]  # 0 inline, 1 blob, 2 the bytes of a reference
+        self.blob = Blob(payload[:32].hex(), int.from_bytes(payload[32:40], "little")) if self.kind == BLOB else None
+        self.payload = b"" if self.blob else payload
         self.task, self.attempt = ref[:2] if ref[1] else (0, 0)  # of a call both are 0
         self.type: str = head["type"]
         self.trace: str = head["trace"]
         self.headers: dict[str, str] = {header["name"]: header["value"] for header in head["headers"]}
         self.cancelled = False
-        self._worker, self._entry, self._ref, self._kind = worker, entry, ref, head["payload"]
+        self._worker, self._entry, self._ref, self._raw = worker, entry, ref, payload
         self._stream, self._credit = m.get("stream", True), 512 << 10
         self._once = m.get("once") or head.get("redelivery") == 1
         self._yielded = self._yielded_before = 0
@@ -60,6 +64,17 @@ class Context:
 
     def log(self, text: str, level: int = logging.INFO) -> None:
         self._say("Log", text, code=sum(level >= step for step in (logging.INFO, logging.INFO + 5, logging.WARNING, logging.ERROR)))
+
+    def extend(self, seconds: float) -> None:
+        """The lease shall end so long from now: for queues where only a word about the task renews it."""
+        self._say("Extend", "", delay_ms=min(ms(seconds), 0xFFFFFFFF))
+
+    def save(self, sink: File) -> None:
+        """The payload, piece by piece, to a path or into an open file."""
+        block(self._worker.link.loop, self.asave(sink))
+
+    async def asave(self, sink: File) -> None:
+        await hop(self._worker.link.loop, self._worker.blobs.save(self.kind, self._raw, sink, None))
 
     def _say(self, verb: str, text: str, **more: int) -> None:
         if self.task and not self._lost:

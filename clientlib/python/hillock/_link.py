@@ -238,7 +238,7 @@ class Link:
             self.tokens = self.tokens if token == self.tokens[0] else (token, token)
             hello = _wire.frame("Hello", {**self.hello, "token": self.tokens[1], "resume": bool(self.welcome)})
             await asyncio.wait_for(self.dial(connection), patience)
-        except (OSError, ValueError, Error, asyncio.TimeoutError) as error:
+        except (OSError, ValueError, NotImplementedError, Error, asyncio.TimeoutError) as error:
             if isinstance(error, Error) and self.given == [self.url] and self.finders:
                 self.over = self.over or (None if self.welcome or isinstance(error, Network) else error)
                 return error

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import itertools
 import json
@@ -13,7 +14,7 @@ from typing import Any
 from ._link import Link, Part, refusal
 from ._loop import End, Inbox
 from ._wire import NAMES, Table, decode
-from .errors import Error, error_of
+from .errors import Error, Network, error_of
 
 EVENT_CREDIT = 256
 QUOTED = r'"(?:[^"\\]|\\.)*"'
@@ -88,6 +89,7 @@ class Live(Part):
         self.calls: dict[int, Inbox] = {}
         self.standing: dict[int, Standing] = {}
         self.left: set[int] = set()  # subscriptions outlive a cut: these have ended, and the broker has not said so
+        self.interest: dict[str, tuple[bool, float]] = {}  # whether others want a type, and until when that holds
 
     def begin(self, kind: str, field: str, values: Table, payload: bytes = b"") -> tuple[int, Standing]:
         """With a connection, so that what cannot be said is raised here."""
@@ -113,6 +115,7 @@ class Live(Part):
             self.link.send("Unsubscribe", {"subscription": number})
 
     def down(self, error: Error) -> None:
+        self.interest.clear()
         while self.calls:
             self.calls.popitem()[1].put(error)
         while self.link.over and self.standing:
@@ -150,6 +153,37 @@ class Live(Part):
 
     # ---- events
 
+    async def is_wanted(self, type: str) -> bool:
+        """By another session; in doubt it is. The broker need not answer the query, so a PING goes behind it."""
+        await self.link.ready(self.link.timeout)
+        (wanted, until), now = self.interest.get(type, (True, 0)), self.link.loop.time()
+        if now < until:
+            return wanted
+        box, number = self.link.inbox("who wants an event"), next(self.link.numbers)
+
+        def answered(m: Any) -> None:
+            if not isinstance(m, Error):
+                self.interest[type] = m.get("wanted", True), now + m.get("ttl_ms", 0) / 1000
+            box.put(m)
+        self.link.send("Interest", {"type": type, "query": True, "number": number}, correlation=number)
+        self.link.send("Ping", {}, correlation=number)
+        self.link.requests[number] = answered
+        with contextlib.suppress(Network):
+            return bool((await box.get(self.link.timeout)).get("wanted", True))
+        return True
+
+    def on_pong(self, m: Table) -> None:
+        if answered := self.link.requests.pop(m["correlation"], None):
+            answered(m)
+
+    refused_interest = on_pong
+
+    def on_interest(self, m: Table) -> None:
+        if m["wanted"] and m["number"]:
+            self.interest.pop(m["type"], None)
+            self.link.send("Interest", {"type": m["type"], "wanted": True, "number": m["number"]})
+        self.on_pong(m)
+
     def on_published(self, m: Table) -> None:
         for number, receivers, _, code, _ in m["items"]:
             if one := self.standing.pop(number, None):
@@ -176,10 +210,13 @@ class Live(Part):
     # ---- the directory: its reader gets only the latest state
 
     def on_changes(self, m: Table) -> None:
-        if not (one := self.standing.get(m["watch"])):
+        if not (one := self.standing.get(m["watch"])) or not (m["begin"] or one.known):
             return
-        holders, whole = ({}, False) if m["begin"] else one.known
-        one.known = holders, whole or m["end"]
+        holders, whole, revision = ({}, False, 0) if m["begin"] else one.known
+        if whole and m["before"] != revision:
+            one.known = None
+            return self.link.send("Watch", one.values, correlation=m["watch"])
+        one.known = holders, whole or m["end"], m["revision"]
         for item in m["items"]:
             entry, address = item["entry"], (item["session"], item["entry"]["id"])
             holders[address] = Holder(entry["service"], address, params_of(entry["params"]), item["client"], item["away"])

@@ -110,6 +110,19 @@ class End(Error):
     """Of a stream: there is no more."""
 
 
+class Step:
+    """The wait for one item of a stream, in another thread than its reader."""
+
+    def __init__(self, loop: Loop, work: Coroutine[Any, Any, Any]) -> None:
+        readers: list[asyncio.Future[None]] = []
+
+        def wake(_: object) -> None:
+            for reader in readers[:]:
+                tell(reader.get_loop(), resolve, reader)
+        self.readers, self.future = readers, asyncio.run_coroutine_threadsafe(work, loop)
+        self.future.add_done_callback(wake)
+
+
 class Stream(Generic[T]):
     """For `async for` in any loop, and `for` in any other thread. `with`, `close` and the last reference end it at the broker."""
 
@@ -118,13 +131,32 @@ class Stream(Generic[T]):
         self._loop, self._step, self._end = loop, step, end
         self._read: Callable[[Any], T] = lambda item: cast("T", item)  # in the thread of the reader
         self.timeout = timeout  # for each item; None: no limit
+        self._left: list[Step] = []  # whose reader has given up
 
     def __aiter__(self) -> Stream[T]:
         return self
 
+    async def _from_afar(self) -> Any:
+        """An item may be between the threads when its reader is cancelled, as by asyncio.wait_for. The next reader gets it."""
+        step, waiter = self._begin(), asyncio.get_running_loop().create_future()
+        step.readers[:] = [waiter]
+        try:
+            if not step.future.done():
+                await waiter
+        except asyncio.CancelledError:
+            self._left.append(step)
+            raise
+        return step.future.result()
+
+    def _begin(self) -> Step:
+        while self._left:
+            if not (step := self._left.pop(0)).future.done() or not isinstance(step.future.exception(), Timeout):
+                return step
+        return Step(self._loop, self._step(self.timeout))
+
     async def __anext__(self) -> T:
         try:
-            return self._read(await hop(self._loop, self._step(self.timeout)))
+            return self._read(await (self._step(self.timeout) if runs_on(self._loop) and not self._left else self._from_afar()))
         except End:
             raise StopAsyncIteration from None
 
@@ -133,7 +165,7 @@ class Stream(Generic[T]):
 
     def __next__(self) -> T:
         try:
-            return self._read(block(self._loop, self._step(self.timeout)))
+            return self._read(block(self._loop, self._from_afar() if self._left else self._step(self.timeout)))
         except End:
             raise StopIteration from None
 

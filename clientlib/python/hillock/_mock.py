@@ -148,7 +148,7 @@ class Session(asyncio.Protocol):
         self.send("Welcome", version=1, heartbeat_ms=3_600_000, payload_max=4 << 20, window_max=65536)
 
     def on_ping(self, m: Table) -> None:
-        self.send("Pong")
+        self.send("Pong", b"", m["correlation"])
 
     def on_goodbye(self, m: Table) -> None:
         self.transport.close()
@@ -251,6 +251,10 @@ class Session(asyncio.Protocol):
     def on_unsubscribe(self, m: Table) -> None:
         self.patterns.pop(m["subscription"], None)
         self.send("Subscribed", subscription=m["subscription"], ended=True)
+
+    def on_interest(self, m: Table) -> None:
+        others = [pattern for s in self.broker.sessions if s is not self for pattern in s.patterns.values()]
+        self.send("Interest", b"", m["correlation"], type=m["type"], wanted=any(fnmatch.fnmatchcase(m["type"], one) for one in others))
 
     def on_publish(self, m: Table) -> None:
         head = decode("EventHead", m["head"])

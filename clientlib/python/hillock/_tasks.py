@@ -118,7 +118,7 @@ class Producer(Part):
                 self.refuse(sequence, refusal(m))
 
     def refuse(self, sequence: int, error: Error) -> None:
-        one, pause = self.open.get(sequence), min(error.retry_after or 0.1, 1)
+        one, pause = self.open.get(sequence), error.retry_after or 0.1
         if one and (error.name not in PASSING or self.link.loop.time() + pause + 0.5 > one.until):
             self.settle(one, error)
         elif one:
@@ -145,7 +145,8 @@ class Watcher:
     updates: bool
     box: Inbox  # (kind of payload, Update)
     next_yield: int = 0
-    asked_at: int = -1  # the gap that it has asked about
+    asked_at: int = -1  # the gap that it has asked about, at the result
+    gap: int = -1  # and before it
 
 
 def is_id(task: object) -> bool:
@@ -220,8 +221,12 @@ class Results(Part):
             name = NAMES["UpdateKind"].get(kind, "").lower()
             data = NAMES["Phase"].get(level, "").lower().encode() if name == "state" else data
             for watcher in self.watchers.get(task, ()):
+                if watcher.updates and kind == YIELD and number > watcher.next_yield != watcher.gap:
+                    watcher.gap = watcher.next_yield
+                    self.due.add(task)
+                    self.link.touch()
                 if not watcher.updates or not name or (kind == YIELD and number != watcher.next_yield):
-                    continue  # a gap: another watcher is ahead, and this one's AWAIT is on its way
+                    continue
                 watcher.next_yield += kind == YIELD
                 update = Update(name, data, {"progress": number / 1e6, "log": level}.get(name, number))
                 watcher.box.put(error_of(code, f"yield {number} of task {task}") if kind == YIELD and code else (form, update))

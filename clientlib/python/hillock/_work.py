@@ -39,6 +39,7 @@ class Entry:
         self.news = news  # that it is taken, then that it has ended; or why not
         self.received = self.freed = 0
         self.taken = self.leaving = False
+        self.load = True
 
 
 class Worker(Part):
@@ -245,8 +246,8 @@ class Worker(Part):
             if job.task:
                 self.report(job._ref, "Start")  # it leaves before the handler runs, so that one which kills the process counts
             job._begun = True
-            if job._kind:
-                self.follow(job, self.blobs.unpack(job._kind, job.payload, None), self.run)
+            if job.blob and entry.load:
+                self.follow(job, self.blobs.unpack(job.kind, job._raw, None), self.run)
             else:
                 self.run(job, job.payload, None)
 
@@ -257,8 +258,8 @@ class Worker(Part):
         job._running = self.link.loop.create_task(work)
         job._running.add_done_callback(done)
 
-    def run(self, job: Context, payload: bytes, error: BaseException | None) -> None:
-        job.payload, entry = payload, job._entry
+    def run(self, job: Context, payload: bytes | None, error: BaseException | None) -> None:
+        job.payload, entry = payload or b"", job._entry
         if error or job.cancelled:
             self.finish(job, None, error or Cancelled("it was stopped"))
         elif entry.threads:

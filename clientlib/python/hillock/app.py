@@ -20,7 +20,7 @@ from ._work import Entry
 from .client import Client
 from .errors import InvalidInput
 from .remote import Remote, same_codec
-from .values import JSON, Codec, checked, decoded, hints_of, name_of
+from .values import JSON, Codec, checked, decoded, encoded, hints_of, limits_of, name_of
 
 NO_LIMIT = 1e9
 
@@ -35,7 +35,9 @@ class Function(Remote):
 
     def __init__(self, shared: Shared, service: str, function: Callable[..., Any], codec: Codec, options: dict[str, Any]) -> None:
         functools.update_wrapper(self, function, updated=())
-        inner = inspect.unwrap(function)
+        inner = inspect.unwrap(function.func if isinstance(function, functools.partial) else function)
+        inner = inner if inspect.isroutine(inner) or inspect.isclass(inner) else inner.__call__
+        self._limits = limits_of(inner)
         hints, whole = hints_of(inner), inspect.signature(function)
         self._function, self._hints, self._whole = function, hints, whole
         self._contexts = [name for name in whole.parameters if Context in (hints.get(name), *typing.get_args(hints.get(name)))]
@@ -68,16 +70,26 @@ class Function(Remote):
         except TypeError as error:
             raise InvalidInput(f"{self.service}{self._description()['signature']}: {error}; got {reprlib.repr([*args, named])}") from None
 
+    def _checked(self, name: str, value: Any) -> Any:
+        value = checked(value, self._hints.get(name, Any), path := f"{self.service}, argument {name}")
+        try:
+            return self._limits[name](value) if name in self._limits else value
+        except ValueError as error:
+            raise InvalidInput(f"{path}: got {reprlib.repr(value)}: {error}") from None
+
+    def _result(self, value: Any) -> bytes:
+        return encoded(self._codec, value, f"the result of {self.service}")
+
     def _invoke(self, job: Context) -> Any:
         bound = self._bind(job)
         for name, value in bound.arguments.items():
-            hint, one, path = self._hints.get(name, Any), self._signature.parameters[name], f"{self.service}, argument {name}"
+            one = self._signature.parameters[name]
             if one.kind is one.VAR_POSITIONAL:
-                bound.arguments[name] = [checked(item, hint, path) for item in value]
+                bound.arguments[name] = [self._checked(name, item) for item in value]
             elif one.kind is one.VAR_KEYWORD:
-                bound.arguments[name] = {key: checked(item, hint, path) for key, item in value.items() if key not in self._contexts}
+                bound.arguments[name] = {key: self._checked(name, item) for key, item in value.items() if key not in self._contexts}
             elif value is not None or one.default is not None:
-                bound.arguments[name] = checked(value, hint, path)
+                bound.arguments[name] = self._checked(name, value)
         if self._contexts:
             bound.apply_defaults()
             given, bound = bound.arguments, self._whole.bind_partial()
@@ -85,19 +97,19 @@ class Function(Remote):
         return self._function(*bound.args, **bound.kwargs)
 
     async def _awaited(self, job: Context, out: Any = None) -> bytes:
-        return self._codec.encode(await (out or self._invoke(job)))
+        return self._result(await (out or self._invoke(job)))
 
     async def _async_items(self, job: Context, out: Any = None) -> AsyncIterator[bytes]:
         out = out or self._invoke(job)
         try:
             async for item in out:
-                yield self._codec.encode(item)
+                yield self._result(item)
         finally:
             await out.aclose()
 
     def _items(self, out: Any) -> Iterator[bytes]:
         with contextlib.closing(out):
-            yield from map(self._codec.encode, out)
+            yield from map(self._result, out)
 
     def _plain(self, job: Context) -> Any:
         """Behind a decorator it may turn out to be any kind."""
@@ -105,7 +117,7 @@ class Function(Remote):
             return self._awaited(job, out)
         if inspect.isasyncgen(out):
             return self._async_items(job, out)
-        return self._items(out) if inspect.isgenerator(out) else self._codec.encode(out)
+        return self._items(out) if inspect.isgenerator(out) else self._result(out)
 
     def _handler(self) -> Handler:
         if inspect.iscoroutinefunction(self._function):
@@ -137,7 +149,8 @@ class App:
                  params: Mapping[str, object] = {}, codec: Codec = JSON, **options: Any) -> Any:
         """`concurrency`: 1 thread, or 64 coroutines, unless it is said. Other options are defaults for who uses the returned object."""
         def add(function: Callable[..., Any]) -> Function:
-            own = name or function.__name__
+            if not callable(function) or not (own := name or getattr(function, "__name__", "")):
+                raise TypeError(f"{self.name}: want a function, and name=... where it has none; got {function!r}")
             if own in self._functions or self._entries:
                 raise ValueError(f"{self.name}.{own}: " + ("the app is running already" if self._entries else "there is one of this name"))
             made = Function(self._shared, f"{self.name}.{own}", function, codec, options)

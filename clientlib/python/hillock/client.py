@@ -8,14 +8,13 @@ import io
 import os
 import pathlib
 import re
-import secrets
 import ssl
 import sys
 from collections.abc import Mapping, Sequence
-from typing import IO, Any, Union
+from typing import Any, Union
 
 from . import _wire
-from ._blobs import Blob, Blobs, Payload
+from ._blobs import BLOB, Blob, Blobs, File, Payload
 from ._job import Handler
 from ._link import Link, ms
 from ._live import EVENT_CREDIT, Event, Holder, Live, params_text
@@ -23,11 +22,10 @@ from ._loop import End, Inbox, Loop, Stream
 from ._tasks import Producer, Results, Update
 from ._wire import Table
 from ._work import Entry, Worker
-from .errors import Closed, Error, InvalidInput, NotDelivered
+from .errors import Closed, Error, InvalidInput, NotDelivered, Timeout
 
 VERSION = "0.1.0"
 Where = Union[str, Mapping[str, object]]  # a predicate, or parameters that must be equal
-File = Union[str, "os.PathLike[str]", IO[bytes]]
 TIMES = "delay expires execution heartbeat close retention".split()
 AS_THEY_ARE = "queue key order_key max_attempts fail_fast group after_group group_size parent hot sticky trace fingerprint".split()
 SPECS = {"Type": "TypeInfo", "Schedule": "ScheduleInfo", "Redrive": "RedriveInfo", "Group": "GroupInfo", "Blob": "BlobInfo",
@@ -82,6 +80,14 @@ class Client:
     def _time(self, timeout: float | None) -> float:
         return self._link.timeout if timeout is None else timeout
 
+    async def _load(self, kind: int, data: bytes, timeout: float | None, box: Inbox, item: object) -> bytes:
+        """An item whose download is given up goes back."""
+        try:
+            return await self._blobs.unpack(kind, data, timeout)
+        except (asyncio.CancelledError, Timeout):
+            box.items.appendleft(item)
+            raise
+
     async def __aenter__(self) -> Client:
         return self
 
@@ -115,14 +121,18 @@ class Client:
                     raise
                 spill = True
 
-    async def result(self, task: int, timeout: float | None = None) -> bytes:
-        """Raises how it has ended, if not as done. Without a timeout it waits as long as the task takes."""
+    async def result(self, task: int, timeout: float | None = None, *, into: File | None = None) -> bytes:
+        """Raises how it has ended, if not as done. Without a timeout it waits as long as the task takes.
+        `into`: it goes to this file, piece by piece, and no bytes are returned."""
         watcher = self._results.watch(task, False)
         try:
             kind, update = await watcher.box.get(timeout)
         finally:
             self._results.forget(watcher)
-        return await self._blobs.unpack(kind, update.data, timeout)
+        if into is None:
+            return await self._blobs.unpack(kind, update.data, timeout)
+        await self._blobs.save(kind, update.data, into, timeout)
+        return b""
 
     async def updates(self, task: int, kinds: Sequence[str] = (), timeout: float | None = None) -> Stream[Update]:
         """All its yields, from the first; progress, log lines and states from now on; then its result. Or only those of some kinds."""
@@ -138,7 +148,7 @@ class Client:
                 if update.kind == "result":
                     end()
                 if not kinds or update.kind in kinds:
-                    update.data = await self._blobs.unpack(kind, update.data, timeout)
+                    update.data = await self._load(kind, update.data, timeout, watcher.box, (kind, update))
                     return update
         return Stream(self._link.loop, step, end, timeout)
 
@@ -149,9 +159,10 @@ class Client:
 
     async def serve(self, service: str, handler: Handler, *, concurrency: int = 1, prefetch: int = 0, params: Mapping[str, object] = {},
                     by_queue: bool = False, vnets: Sequence[str] = (), cost: int = 0, hot: Sequence[str] = (), loop: Loop | None = None,
-                    timeout: float | None = None) -> Entry:
+                    load: bool = True, timeout: float | None = None) -> Entry:
         """Tasks and calls of this name go to the handler, which returns or yields payloads. Coroutines run on `loop`, else on this one;
-        other functions in threads. `prefetch` more tasks wait here: good for short ones."""
+        other functions in threads. `prefetch` more tasks wait here: good for short ones. Without `load` a payload that is a blob
+        stays out of memory: see Context.save."""
         if not (concurrency >= 1 and prefetch >= 0 and concurrency + prefetch <= 65536):
             raise ValueError(f"{service}: concurrency is from 1 on, and with prefetch at most 65536")
         number = next(self._link.numbers)
@@ -159,7 +170,7 @@ class Client:
                     "capacity": concurrency, "cost": cost, "hot": hot}
         _wire.encode("Entry", {**declared, "credit": prefetch})
         entry = Entry(declared, handler, concurrency, concurrency + prefetch, loop or self._link.loop, self._link.inbox(service))
-        self._worker.entries[number] = entry
+        entry.load, self._worker.entries[number] = load, entry
         self._worker.declare()
         try:
             await entry.news.get(self._time(timeout))
@@ -178,25 +189,26 @@ class Client:
     # ---- calls
 
     async def _ask(self, to: Target, payload: Payload, require: Where, headers: Mapping[str, str], timeout: float,
-                   **values: object) -> tuple[int, Inbox]:
+                   trace: str, fingerprint: int, **values: object) -> tuple[int, Inbox]:
         until = self._link.loop.time() + timeout
         kind, data = await self._blobs.pack(payload, timeout)
         await self._link.ready(timeout)
         whom: Table = ({"service": to, "where": _predicate(require)} if isinstance(to, str) else
                        {"binding": to.number} if isinstance(to, Reservation) else dict(zip(("session", "entry"), to.address)))
-        head = _head("EventHead", tuple(headers.items()), type=to if isinstance(to, str) else to.service, payload=kind)
+        head = _head("EventHead", tuple(headers.items()), type=to if isinstance(to, str) else to.service, payload=kind,
+                     trace=trace, fingerprint=fingerprint)
         return self._live.call({**whom, **values, "head": head, "deadline_ms": ms(max(until - self._link.loop.time(), 0.001))}, data)
 
     async def _answer(self, box: Inbox, timeout: float | None, stream: bool = False) -> bytes:
         error, more, kind, data = await box.get(timeout and timeout + 1)  # the broker's word goes first
         if error or (stream and not more and not data):
             raise error or End()
-        return await self._blobs.unpack(kind, data, timeout)
+        return await self._load(kind, data, timeout, box, (error, more, kind, data))
 
     async def call(self, to: Target, payload: Payload = b"", *, require: Where = "", wait: bool = False, headers: Mapping[str, str] = {},
-                   timeout: float | None = None) -> bytes:
+                   trace: str = "", fingerprint: int = 0, timeout: float | None = None) -> bytes:
         """Asks a holder now; nothing is stored, and nothing is asked twice. `wait`: for one to come."""
-        number, box = await self._ask(to, payload, require, headers, self._time(timeout), wait=wait)
+        number, box = await self._ask(to, payload, require, headers, self._time(timeout), trace, fingerprint, wait=wait)
         try:
             return await self._answer(box, self._time(timeout))
         except NotDelivered as error:
@@ -205,9 +217,10 @@ class Client:
             self._live.hang_up(number)
 
     async def stream(self, to: Target, payload: Payload = b"", *, require: Where = "", wait: bool = False, all: bool = False,
-                     headers: Mapping[str, str] = {}, timeout: float | None = None) -> Stream[bytes]:
+                     headers: Mapping[str, str] = {}, trace: str = "", fingerprint: int = 0, timeout: float | None = None) -> Stream[bytes]:
         """A call that is answered in parts; or with `all`, once by each holder. The timeout is for all of it."""
-        number, box = await self._ask(to, payload, require, headers, self._time(timeout), wait=wait, all=all, stream=not all)
+        number, box = await self._ask(to, payload, require, headers, self._time(timeout), trace, fingerprint,
+                                      wait=wait, all=all, stream=not all)
         return Stream(self._link.loop, lambda left: self._answer(box, left, not all), lambda: self._live.hang_up(number),
                       self._time(timeout))
 
@@ -237,10 +250,10 @@ class Client:
     # ---- events
 
     async def publish(self, type: str, payload: Payload = b"", *, key: str = "", retain: bool = False, headers: Mapping[str, str] = {},
-                      elsewhere: bool = False, timeout: float | None = None) -> int:
+                      elsewhere: bool = False, fingerprint: int = 0, timeout: float | None = None) -> int:
         """How many subscriptions get it. `elsewhere`: not those of this client."""
         kind, data = await self._blobs.pack(payload, self._time(timeout))
-        head = _head("EventHead", tuple(headers.items()), type=type, key=key, payload=kind)
+        head = _head("EventHead", tuple(headers.items()), type=type, key=key, payload=kind, fingerprint=fingerprint)
         number, one = self._live.begin("Publish", "number", {
             "id_hi": self._live.origin, "id_lo": next(self._live.events), "origin": self._live.origin, "retain": retain, "confirm": True,
             "elsewhere": elsewhere, "head": head, "sizes": [len(data)]}, data)
@@ -261,7 +274,7 @@ class Client:
             kind, event = await one.box.get(timeout)
             if kind is not None:  # else it is an object of this process
                 self._link.send("EventCredit", {"items": [(number, 1)]})
-                event.payload = await self._blobs.unpack(kind, event.payload, timeout)
+                event.payload = await self._load(kind, event.payload, timeout, one.box, (kind, event))
             return event
         stream: Stream[Event] = Stream(self._link.loop, step, lambda: self._live.end(number))
         await one.taken.get(self._link.timeout)
@@ -279,15 +292,9 @@ class Client:
     async def get_blob(self, blob: Blob | str, sink: File, timeout: float | None = None) -> None:
         """Into an open file, or to a path, which is there only when all of it has its digest."""
         digest = bytes.fromhex(blob.digest if isinstance(blob, Blob) else blob.removeprefix("sha256:"))
-        if not isinstance(sink, (str, os.PathLike)):
-            return await self._blobs.get(digest, sink, self._time(timeout))
-        part = pathlib.Path(sink).with_name(f".hillock-{secrets.token_hex(8)}")
-        try:
-            with part.open("xb") as file:
-                await self._blobs.get(digest, file, self._time(timeout))
-            os.replace(part, sink)
-        finally:
-            part.unlink(missing_ok=True)
+        if len(digest) != 32:
+            raise InvalidInput(f"{blob!r} is no SHA-256: want 64 hexadecimal digits")
+        await self._blobs.save(BLOB, digest, sink, self._time(timeout))
 
     # ---- administration
 

@@ -7,6 +7,7 @@ import dataclasses
 import functools
 import inspect
 import itertools
+import re
 import weakref
 from collections.abc import Awaitable, Generator, Iterable
 from typing import Any, cast, overload
@@ -17,7 +18,7 @@ from ._shared import Shared
 from ._tasks import Update, is_id
 from .client import Client, task_head
 from .errors import Error, InvalidInput, NotFound
-from .values import JSON, Codec, checked, decoded
+from .values import JSON, Codec, checked, decoded, encoded
 
 _OF_TASKS = inspect.signature(Client.submit).parameters.keys() - {"self", "type", "payload"}
 _OF_CALLS = inspect.signature(Client.call).parameters.keys() - {"self", "to", "payload"}
@@ -52,7 +53,12 @@ class Remote:
 
     def _payload(self, args: tuple[Any, ...], named: dict[str, Any]) -> bytes:
         if not self._codec.single:
-            return self._codec.encode({"$args": args, **named} if args else named)
+            try:
+                return encoded(self._codec, {"$args": args, **named} if args else named, self.service)
+            except InvalidInput:
+                for name, value in [*enumerate(args, 1), *named.items()]:  # which one it is
+                    encoded(self._codec, value, f"{self.service}, argument {name}")
+                raise
         if len(args) + len(named) != 1:
             raise TypeError(f"{self.service}: the codec {self._codec.name} carries one argument")
         return self._codec.encode(*args, *named.values())
@@ -178,6 +184,12 @@ class Task:
         """Of a generator: each item once, over all attempts."""
         return self.function._values(self.function._shared.wait(lambda c: c.updates(self.id, ["yield"], timeout)))
 
+    async def aupdates(self, timeout: float | None = None) -> Stream[Update]:
+        return await self.function._shared.do(lambda c: c.updates(self.id, (), timeout))
+
+    async def ayields(self, timeout: float | None = None) -> Stream[Any]:
+        return self.function._values(await self.function._shared.do(lambda c: c.updates(self.id, ["yield"], timeout)))
+
     def cancel(self, reason: str = "") -> None:
         self.function._shared.wait(lambda c: c.cancel(self.id, reason))
 
@@ -216,12 +228,29 @@ def find(app: str = "", function: str = "", *, signature: str = "", returns: Any
          **client: Any) -> Remote | RemoteApp:
     """A function by its name, which asks nobody; a whole app; or the first function with a signature like "(Image, int) -> Image"."""
     shared = Shared(url, client)
-    if not signature:
-        return Remote(shared, f"{app}.{function}", codec, returns, {}) if function else RemoteApp(shared, app, codec)
-    wanted = {name: value for name, value in (("app", app), ("function", function), ("types", signature.replace(" ", ""))) if value}
-    if not (holders := shared.wait(lambda c: c.directory(require={**wanted, "codec": codec.name}))):
+    if signature:
+        return Remote(shared, shared.wait(lambda c: _look_up(c, app, function, signature, codec)), codec, returns, {})
+    if not app:
+        raise TypeError("find wants an app or a signature")
+    return Remote(shared, f"{app}.{function}", codec, returns, {}) if function else RemoteApp(shared, app, codec)
+
+
+async def afind(app: str = "", function: str = "", *, signature: str = "", returns: Any = Any, codec: Codec = JSON, url: str = "",
+                **client: Any) -> Remote:
+    """A function, without holding up the loop while the directory is asked."""
+    if not signature and not (app and function):
+        raise TypeError("afind wants an app and a function, or a signature")
+    shared = Shared(url, client)
+    service = await shared.do(lambda c: _look_up(c, app, function, signature, codec)) if signature else f"{app}.{function}"
+    return Remote(shared, service, codec, returns, {})
+
+
+async def _look_up(client: Client, app: str, function: str, signature: str, codec: Codec) -> str:
+    types = re.sub(r"\w+:|=\.\.\.", "", signature.replace(" ", ""))  # also as the directory shows it
+    wanted = {name: value for name, value in (("app", app), ("function", function), ("types", types), ("codec", codec.name)) if value}
+    if not (holders := await client.directory(require=wanted)):
         raise NotFound(f"nobody serves a function {signature}")
-    return Remote(shared, min(holder.service for holder in holders), codec, returns, {})
+    return min(holder.service for holder in holders)
 
 
 # ---- events
@@ -230,22 +259,36 @@ def _type_of(kind: type) -> str:
     return str(vars(kind).get("__hillock_type__", kind.__name__))
 
 
-def _publish(client: Client, event: object, payload: bytes, codec: Codec, key: str, retain: bool) -> Awaitable[int]:
+def _hand_over(client: Client, event: object) -> None:
     for one in client._live.standing.values():
         if one.values.get("pattern") == _type_of(type(event)):
             one.box.put((None, event))
+
+
+async def _stays_here(client: Client, event: object) -> bool:
+    if stays := not await client._live.is_wanted(_type_of(type(event))):
+        _hand_over(client, event)
+    return stays
+
+
+def _publish(client: Client, event: object, payload: bytes, codec: Codec, key: str, retain: bool) -> Awaitable[int]:
+    _hand_over(client, event)
     return client.publish(_type_of(type(event)), payload, key=key, retain=retain, headers=marked(codec), elsewhere=True)
 
 
 def publish(event: object, *, key: str = "", retain: bool = False, codec: Codec = JSON, url: str = "", **client: Any) -> None:
-    """To the subscribers of its class. Those of this process get this very object."""
-    payload = codec.encode(event)
-    Shared(url, client).wait(lambda c: _publish(c, event, payload, codec, key, retain))
+    """To the subscribers of its class. Those of this process get this very object; it is encoded only for others."""
+    shared = Shared(url, client)
+    if retain or not shared.wait(lambda c: _stays_here(c, event)):
+        payload = codec.encode(event)
+        shared.wait(lambda c: _publish(c, event, payload, codec, key, retain))
 
 
 async def apublish(event: object, *, key: str = "", retain: bool = False, codec: Codec = JSON, url: str = "", **client: Any) -> None:
-    payload = codec.encode(event)
-    await Shared(url, client).do(lambda c: _publish(c, event, payload, codec, key, retain))
+    shared = Shared(url, client)
+    if retain or not await shared.do(lambda c: _stays_here(c, event)):
+        payload = codec.encode(event)
+        await shared.do(lambda c: _publish(c, event, payload, codec, key, retain))
 
 
 def _objects(stream: Stream[Any], kind: type[T], codec: Codec) -> Stream[T]:

@@ -11,6 +11,7 @@ import decimal
 import enum
 import functools
 import importlib
+import inspect
 import json
 import pathlib
 import pickle
@@ -32,9 +33,11 @@ _MARK = re.compile(r"\$+(bytes|structure)\Z")  # such a key of the user's gets o
 _NONE = type(None)
 _UNIONS = (typing.Union, getattr(types, "UnionType", typing.Union))
 _DATES, _TEXTS = (datetime.date, datetime.time), (uuid.UUID, decimal.Decimal, pathlib.PurePath)
-_DICTS = (dict, collections.abc.Mapping)
+_DICTS = (dict, collections.abc.Mapping, collections.abc.MutableMapping)
 _LISTS: dict[Any, Any] = {list: list, tuple: tuple, set: set, frozenset: frozenset, collections.abc.Sequence: list,
-                          collections.abc.Iterable: list}
+                          collections.abc.Iterable: list, collections.abc.Collection: list, collections.abc.MutableSequence: list,
+                          collections.abc.Set: set, collections.deque: collections.deque}
+_MANY = (list, tuple, set, frozenset, collections.deque)
 
 
 @functools.lru_cache(None)
@@ -49,39 +52,59 @@ def hints_of(thing: Any) -> dict[str, Any]:
     return {name: resolved(hint) for name, hint in typing.get_type_hints(thing).items()}
 
 
+def limits_of(function: Any) -> dict[str, Callable[[Any], Any]]:
+    """A check for each argument with constraints of pydantic 2, such as PositiveInt."""
+    def limited(hint: Any) -> bool:
+        makers = [type(note).__module__ for note in getattr(hint, "__metadata__", ())]
+        return any(maker.startswith(("pydantic", "annotated_types")) for maker in makers) or any(map(limited, typing.get_args(hint)))
+    adapter, hints = getattr(sys.modules.get("pydantic"), "TypeAdapter", None), typing.get_type_hints(function, include_extras=True)
+    return {name: adapter(hint).validate_python for name, hint in hints.items() if adapter and limited(hint)}
+
+
 def structure(kind: type[T], *, shrink: Callable[[T], Any], expand: Callable[[Any], T], name: str = "") -> None:
     """Objects of this class travel as what `shrink` makes of them, such as a key. Both sides say so, with the same name."""
+    if inspect.iscoroutinefunction(shrink) or inspect.iscoroutinefunction(expand):
+        raise TypeError(f"{kind.__name__}: shrink and expand are plain functions, not coroutines")
     _SHRINK[kind] = name or kind.__name__, shrink
     _EXPAND[name or kind.__name__] = expand
 
 
-def _key(key: object) -> str:
-    text = plain if isinstance(plain := _plain(key), str) else json.dumps(plain)
+def _key(key: object, other: Callable[[Any], Any] | None) -> str:
+    text = plain if isinstance(plain := _plain(key, other), str) else json.dumps(plain)
     return "$" + text if _MARK.match(text) else text
 
 
-def _plain(value: Any) -> Any:
+def _plain(value: Any, other: Callable[[Any], Any] | None = None) -> Any:
     if value is None or type(value) in (int, str, float, bool):
         return value
     for kind in type(value).__mro__:
         if kind in _SHRINK:
             return {"$structure": [_SHRINK[kind][0], _plain(_SHRINK[kind][1](value))]}
     if isinstance(value, collections.abc.Mapping):
-        return {_key(key): _plain(item) for key, item in value.items()}
-    if isinstance(value, (list, tuple, set, frozenset)):
-        return [_plain(item) for item in value]
+        return {_key(key, other): _plain(item, other) for key, item in value.items()}
+    if isinstance(value, (*_MANY, range)):
+        return [_plain(item, other) for item in value]
     if isinstance(value, (bytes, bytearray, memoryview)):
         return {"$bytes": base64.b64encode(value).decode()}
     if isinstance(value, enum.Enum):
         return _plain(value.value)
     if dataclasses.is_dataclass(type(value)):
         return {field.name: _plain(getattr(value, field.name)) for field in dataclasses.fields(value) if field.init}
-    if hasattr(value, "parse_obj") or hasattr(value, "model_validate"):  # pydantic 1, 2
-        return _plain(json.loads((getattr(value, "model_dump_json", None) or value.json)(by_alias=True)))
+    if hasattr(value, "model_validate"):  # pydantic 2; its own JSON would spoil bytes, secrets and infinity
+        return _plain(value.model_dump(by_alias=True, round_trip=True), sys.modules["pydantic_core"].to_jsonable_python)
+    if hasattr(value, "parse_obj"):  # pydantic 1
+        return _plain((fields := value.dict(by_alias=True)).get("__root__", fields), value.__json_encoder__)
+    if hasattr(value, "get_secret_value"):
+        return _plain(value.get_secret_value())
+    if isinstance(value, datetime.timedelta):
+        return value.total_seconds()
     if isinstance(value, (int, float, str)):
         return value
     if isinstance(value, _DATES + _TEXTS):
         return value.isoformat() if isinstance(value, _DATES) else str(value)
+    if other:
+        with contextlib.suppress(TypeError, ValueError):
+            return _plain(other(value))
     raise InvalidInput(f"the class {type(value).__name__} has no form in JSON: see hillock.structure, or take another codec")
 
 
@@ -153,6 +176,15 @@ PICKLE: Codec = Pickle()
 FLATBUFFERS: Codec = FlatBuffers()
 
 
+def encoded(codec: Codec, value: Any, path: str) -> bytes:
+    try:
+        return codec.encode(value)
+    except InvalidInput as error:
+        raise InvalidInput(f"{path}: {error.text}") from None
+    except RecursionError:
+        raise InvalidInput(f"{path}: it holds itself, or is nested too deeply") from None
+
+
 def decoded(codec: Codec, data: bytes, hint: Any, path: str) -> Any:
     try:
         return codec.decode(data, hint)
@@ -198,43 +230,67 @@ def checked(value: Any, hint: Any, path: str) -> Any:
         return _one_of(value, inner, path)
     if hasattr(hint, "__supertype__"):
         return checked(value, hint.__supertype__, path)
+    if type(kind).__name__ == "TypeAliasType":
+        return checked(value, _filled(kind.__value__, hint), path)
     if isinstance(value, Shrunk):
         if any(name == value.name and (anything or kind in own.__mro__) for own, (name, _) in _SHRINK.items()):
             return _EXPAND[value.name](checked(value.value, Any, path))
         raise InvalidInput(f"{path}: want {name_of(hint)}, got the structure {value.name!r}: see hillock.structure")
     if anything:
         return checked(value, type(value), path)
-    if kind in _LISTS and isinstance(value, (list, tuple, set, frozenset)):
+    if kind in _LISTS and isinstance(value, _MANY):
         hints = inner if kind is tuple and inner and inner[-1] is not ... else (inner[:1] or (Any,)) * len(value)
         if len(hints) == len(value):
-            return _LISTS[kind](checked(item, hints[place], f"{path}[{place}]") for place, item in enumerate(value))
+            members = [checked(item, hints[place], f"{path}[{place}]") for place, item in enumerate(value)]
+            with contextlib.suppress(TypeError):  # no set holds them
+                return _LISTS[kind](members)
     elif kind in _DICTS and isinstance(value, dict):
         keys, items = inner or (Any, Any)
         return {_checked_key(key, keys, path): checked(item, items, f"{path}[{key!r:.40}]") for key, item in value.items()}
     elif kind is typing.Literal:
-        if any(value == one and type(value) is type(one) for one in inner):
-            return value
+        for one in inner:
+            if any(value == form and type(value) is type(form) for form in (one, getattr(one, "value", one))):
+                return one
     elif isinstance(kind, type) and kind not in _LISTS:
         try:
-            return _instance(value, kind, path)
+            return _instance(value, kind, hint, path)
         except (TypeError, ValueError, ArithmeticError) as error:
             raise InvalidInput(f"{path}: want {name_of(hint)}, got {reprlib.repr(value)}: {error}".removesuffix(": ")) from None
     raise InvalidInput(f"{path}: want {name_of(hint)}, got {reprlib.repr(value)}")
 
 
-def _instance(value: Any, kind: Any, path: str) -> Any:
+def _filled(hint: Any, generic: Any) -> Any:
+    """list[T] inside of Box[int] is list[int]."""
+    if not (given := dict(zip(getattr(typing.get_origin(generic), "__parameters__", ()), typing.get_args(generic)))):
+        return hint
+    if typing.get_origin(hint) and getattr(hint, "__parameters__", ()):
+        return hint[tuple(given.get(one, Any) for one in hint.__parameters__)]
+    return given.get(hint, hint)
+
+
+def _instance(value: Any, kind: Any, hint: Any, path: str) -> Any:
     if hasattr(kind, "_fields") and isinstance(value, list) and len(value) == len(kind._fields):  # a NamedTuple
         value = dict(zip(kind._fields, value))
     if isinstance(value, dict) and any(hasattr(kind, sign) for sign in ("__dataclass_fields__", "_fields", "__total__")):
         if missing := sorted(getattr(kind, "__required_keys__", set()) - value.keys()):
             raise ValueError(f"{missing[0]!r} is missing")
-        return kind(**{name: checked(item, hints_of(kind).get(name, Any), f"{path}.{name}") for name, item in value.items()})
+        hints = hints_of(kind)
+        return kind(**{name: checked(item, _filled(hints.get(name, Any), hint), f"{path}.{name}") for name, item in value.items()})
     if isinstance(value, kind) and not isinstance(value, bool):
         return value
-    if (kind is float and type(value) is int) or isinstance(kind, enum.EnumMeta):
+    if (kind, type(value)) in ((float, int), (bytearray, bytes)) or isinstance(kind, enum.EnumMeta):
         return typing.cast(Any, kind)(tuple(value) if isinstance(value, list) else value)
     if isinstance(value, str) and issubclass(kind, _DATES + _TEXTS):
-        return getattr(kind, "fromisoformat", kind)(value)
-    if validate := getattr(kind, "model_validate", None) or getattr(kind, "parse_obj", None):
-        return validate(value)
+        return kind.fromisoformat(re.sub("Z$", "+00:00", value)) if issubclass(kind, _DATES) else kind(value)
+    if kind is datetime.timedelta and type(value) in (int, float):
+        return datetime.timedelta(seconds=value)
+    if hasattr(kind, "model_validate"):  # not strictly: JSON has no dates or tuples
+        foreign = kind.model_config.get("arbitrary_types_allowed")
+        return kind.model_validate(checked(value, Any, path) if foreign else value, strict=False)
+    if hasattr(kind, "parse_obj"):
+        return kind.parse_obj(value)
+    if hasattr(kind, "__get_pydantic_core_schema__"):
+        return sys.modules["pydantic"].TypeAdapter(kind).validate_python(value)
+    if hasattr(kind, "__get_validators__"):
+        return sys.modules["pydantic"].parse_obj_as(kind, value)
     raise ValueError()
