@@ -105,6 +105,7 @@ def functions_are_found_by_name_and_by_signature(app: Any) -> None:
             equal([item async for item in await twice.astream("a")], ["a", "True"], "a stream, made in this loop")
             equal([item async for item in await (await twice.asubmit("a")).ayields(WAIT_S)], ["a", "True"], "yields")
             equal((await hillock.afind(signature="(x: int, y: int = ...) -> int")).service, "app.add", "by what the directory shows")
+            equal(await asyncio.gather(*[await add.asubmit(x) for x in range(3)]), [1, 2, 3], "tasks, gathered")
             params = (await c.directory("app.add"))[0].params
             equal((params["signature"], params["doc"]), ("(x: int, y: int = ...) -> int", 'Adds "two" numbers.'), "what others see")
     asyncio.run(run())

@@ -140,13 +140,13 @@ class Remote:
         return [self._value(data) for data in await self._shared.do(lambda c: self._map(c, payloads))]
 
 
-@dataclasses.dataclass
+@dataclasses.dataclass(unsafe_hash=True)
 class Task:
     function: Remote = dataclasses.field(repr=False)
     id: int
 
     def __post_init__(self) -> None:
-        self._place, self._ahead = next(_places), 1
+        self._place, self._ahead = next(_places), 1  # how many more to ask for; 0: it has been asked for itself
         self._early: bytes | None = None
         _tasks[self._place] = self
 
@@ -161,7 +161,7 @@ class Task:
         finally:
             for task, watcher in ahead:
                 client._results.forget(watcher)
-                if watcher.box.items and isinstance(item := watcher.box.items[0], tuple) and not item[0]:  # done, and no blob
+                if task._ahead and watcher.box.items and isinstance(item := watcher.box.items[0], tuple) and not item[0]:
                     task._early, task._ahead, found = item[1].data, 0, found + 1
             if (heir := _tasks.get(self._place + 1 + found)) and heir._ahead:
                 heir._ahead = min(2 * found + 1, AHEAD_MAX)
