@@ -258,6 +258,7 @@ struct hlk_task_info {
 	const struct hlk_header *headers; size_t header_count;
 	uint64_t parent;          /* 0 = none */
 	const char *group, *after_group; /* it is a member of; it is the callback of: see hlk_group_show, hlk_group_members */
+	const char *principal;    /* who submitted it: the broker says so, no client can. "" = nobody in particular */
 };
 /* A task arrived. Settle it with hlk_complete or one of its sisters, now or later; it stays valid until then. The start has been reported
  * already unless the entry says manual_start. Under hlk_worker_run a handler may block as long as it likes. In an event loop one that
@@ -521,7 +522,7 @@ struct hlk_call_info {
 	const void *payload; size_t size; enum hlk_payload_kind kind;
 	const struct hlk_header *headers; size_t header_count;
 	uint64_t fingerprint; uint32_t entry, deadline_ms; /* how long the caller waits, from when the broker handed it out */
-	bool stream;
+	bool stream; const char *principal; /* who calls, as in hlk_task_info */
 };
 /* Borrowed for as long as the call is not answered. Never fail. */
 HLK_API const struct hlk_call_info *hlk_call_info(const struct hlk_call *call);
@@ -603,7 +604,7 @@ struct hlk_task_row {
 	uint32_t waits; uint64_t waits_for;     /* how many tasks it comes after are not final, and the first of them */
 	const char *group, *after_group;        /* it is a member of; it waits for the end of: "" = none */
 	uint64_t result_total;                  /* bytes of the whole result; result may be its beginning, as payload of size */
-	bool gone;                              /* as in hlk_result */
+	bool gone; const char *principal;       /* as in hlk_result; as in hlk_task_info, known as long as its type is */
 };
 struct hlk_worker_row {
 	const char *name, *address;

@@ -77,6 +77,9 @@ HLK_API int hlk_identity_list(struct hlk *c, const char *principal, hlk_access_f
 /* It belongs to whoever serves with it next. A * at its end frees all that begin so. vnet NULL: this client's. */
 HLK_API int hlk_identity_free(struct hlk *c, const char *identity, const char *vnet);
 
+/* Tasks and calls that reach mock:// from now on are of this principal; NULL or "": of nobody, as at first. */
+HLK_API int hlk_mock_principal(struct hlk *c, const char *name);
+
 #ifdef __cplusplus
 }
 #endif

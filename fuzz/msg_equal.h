@@ -233,7 +233,7 @@ static inline bool submit_equal(const struct msg_submit *a, const struct msg_sub
 static inline bool deliver_equal(const struct msg_deliver *a, const struct msg_deliver *b)
 {
 	return a->entry == b->entry && a->epoch == b->epoch && a->lease_ms == b->lease_ms &&
-	       span_eq(a->head, b->head) && span_eq(a->queue, b->queue) &&
+	       span_eq(a->head, b->head) && span_eq(a->queue, b->queue) && span_eq(a->principal, b->principal) &&
 	       bytes_equal(a->items, a->count, b->items, b->count, sizeof *a->items) &&
 	       bytes_equal(a->yields, a->yield_count, b->yields, b->yield_count, sizeof *a->yields);
 }

@@ -88,6 +88,7 @@ static enum err fill_payload(struct ask *a, const struct task_view *v, bool bodi
 		out->payload_kind = head.payload;
 	}
 	out->size = (uint32_t)payload.len;
+	out->principal = r.submitter;
 	if (out->submitted_ms == 0)
 		out->submitted_ms = r.submitted_ms;
 	if (bodies)
@@ -118,7 +119,7 @@ static enum err fill_task(struct ask *a, uint64_t task, bool bodies, struct task
 {
 	struct task_view v;
 	*out = (struct task_info){ .task = task };
-	if (task == 0 || !tasks_show(a->s->tasks, task, &v) || !permit_queue(a->c->session, ACCESS_SEE, v.queue))
+	if (task == 0 || !tasks_show(a->s->tasks, task, &v) || !permit_queue(a->c->session, ACCESS_SEE, task, v.queue))
 		return ERR_NOT_FOUND;
 	out->state = (uint8_t)v.state;
 	out->priority = v.priority;
@@ -163,7 +164,7 @@ static enum err fill_task(struct ask *a, uint64_t task, bool bodies, struct task
 static size_t info_bytes(const struct task_info *i)
 {
 	return 256 + i->type.len + i->queue.len + i->reason.len + i->worker.len + i->result.len + i->payload.len + i->key.len +
-	       i->progress_text.len + i->group.len + i->after_group.len + i->attempt_count * sizeof(struct attempt_info) * 4;
+	       i->principal.len + i->progress_text.len + i->group.len + i->after_group.len + i->attempt_count * sizeof(struct attempt_info) * 4;
 }
 
 /* Those of `tasks` that exist; `next` is what the caller goes on from where all fit. `some`: none of them may be left. `place`: of the

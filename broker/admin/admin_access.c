@@ -228,9 +228,11 @@ static enum err test(struct ask_access *a)
 	struct span judged = a->spec.target;
 	(void)snprintf(who.name, sizeof who.name, "%.*s", (int)a->m->name.len, a->m->name.len ? (const char *)a->m->name.data : "");
 	struct span vnet = a->spec.vnet.len ? a->spec.vnet : span_str("default");
-	const struct question q = { a->s, &who, (enum access_verb)verb, vnet, true };
+	const struct question q = { a->s, &who, verb == ACCESS_USE ? ACCESS_SUBMIT : (enum access_verb)verb, vnet, true };
 	access_decide_name(access, a->m->name, q.verb, judged, vnet, &v);
-	if (v.allowed && v.why != VERDICT_OPEN && !access_has_vnet(access, &who, vnet)) {
+	bool foreign = v.why != VERDICT_OPEN && v.why != VERDICT_NOBODY && !access_has_vnet(access, &who, vnet);
+	who.guest = foreign && access_invites(access, &who, q.verb, judged, vnet);
+	if (v.allowed && foreign && !who.guest) {
 		out.deny = true;
 		(void)snprintf(a->text, sizeof a->text, "it is no member of this vnet and cannot log in there%s",
 			       verb == ACCESS_SERVE ? "; a rule lets it offer calls there from its own" :
@@ -238,13 +240,13 @@ static enum err test(struct ask_access *a)
 		reply_one(a, &out);
 		return ERR_OK;
 	}
-	if (v.allowed && v.why != VERDICT_OPEN)
+	if (who.guest || (v.allowed && v.why != VERDICT_OPEN))
 		judged = judge_deed(&q, judged, &v);
 	if (v.why == VERDICT_RULE)
 		out = v.rule;
 	out.deny = !v.allowed;
 	if (span_eq(judged, a->spec.target))
-		(void)snprintf(a->text, sizeof a->text, "%s", whys[v.why]);
+		(void)snprintf(a->text, sizeof a->text, "%s%s", whys[v.why], who.guest ? " for a guest, who reaches no tasks but its own" : "");
 	else
 		(void)snprintf(a->text, sizeof a->text, "%s (it leads to %.*s)", whys[v.why], (int)MIN_OF(judged.len, 150u), (const char *)judged.data);
 	reply_one(a, &out);

@@ -61,6 +61,11 @@ bool admin_permit_knows(uint32_t verb)
 	return verb < COUNT_OF(needs) && needs[verb].known;
 }
 
+static bool for_guests(uint32_t verb)
+{
+	return verb == VERB_TASK_SHOW || verb == VERB_TASK_PEEK || verb == VERB_TASK_CANCEL || verb == VERB_TYPE_SHOW || verb == VERB_ACCESS_TOKEN;
+}
+
 static enum err full_name(const struct session *session, struct msg_request *m, struct vnet_name *room, char text[256])
 {
 	struct span full = m->name.len ? vnet_full(session, m->name, room) : m->name;
@@ -87,6 +92,10 @@ enum err admin_permit(const struct session *session, struct msg_request *m, stru
 	struct span all = span_str("*");
 	if (!admin_permit_knows(m->verb)) {
 		(void)snprintf(text, 256, "REQUEST.verb: no rule says who may do that");
+		return ERR_PERMISSION;
+	}
+	if (session->who.guest && !for_guests(m->verb)) {
+		(void)snprintf(text, 256, "principal %s is a guest in vnet %s: it may show and cancel its own tasks", session->who.name, session->vnet);
 		return ERR_PERMISSION;
 	}
 	const struct need *need = &needs[m->verb];

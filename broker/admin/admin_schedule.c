@@ -83,6 +83,23 @@ static enum err fits_type(struct ask_schedule *a)
 	return types_check(a->s->state.types, head.type, head.fingerprint, head.payload, info.payload, a->text);
 }
 
+/* What is kept has the name of who asks. */
+static enum err propose_spec(struct ask_schedule *a, uint32_t *records)
+{
+	struct shard *s = a->s;
+	struct schedule_info info;
+	struct buf spec = { NULL, 0, 0 };
+	enum err e = schedule_info_decode(a->m->spec, &info, a->text);
+	if (e != ERR_OK)
+		return e;
+	info.principal = span_str(a->c->session->who.name);
+	schedule_info_encode(&spec, &info);
+	e = (a->m->verb == VERB_SCHEDULE_ADD ? schedules_propose_add : schedules_propose_set)(s->state.schedules, s->log, a->m->name,
+											      buf_span(&spec), s->clock.date_ms, records, a->text);
+	buf_free(&spec);
+	return e;
+}
+
 /* A schedule stands for the tasks that it makes. */
 static bool may_ask(struct ask_schedule *a)
 {
@@ -136,8 +153,7 @@ enum err admin_schedule(struct conn *c, const struct msg_request *m, uint32_t co
 	case VERB_SCHEDULE_SET:
 		e = fits_type(&a);
 		if (e == ERR_OK)
-			e = (m->verb == VERB_SCHEDULE_ADD ? schedules_propose_add : schedules_propose_set)(s->state.schedules, s->log, m->name, m->spec,
-													    s->clock.date_ms, &records, a.text);
+			e = propose_spec(&a, &records);
 		break;
 	default:
 		e = schedules_propose(s->state.schedules, s->log, m->name,

@@ -7,6 +7,7 @@
  * 3. What goes through memory from its first byte to its last is compared with its digest before the end is said. What goes from file to
  *    socket is compared by the client, who says so (BLOB_MORE.damaged), and then the broker reads it itself. */
 #include "blob_service.h"
+#include "broker/guests/guest_blobs.h"
 #include "broker/session/conn_file.h"
 
 #include <stdarg.h>
@@ -378,6 +379,7 @@ enum err blob_get(struct conn *c, const struct msg_blob_get *get)
 	uint8_t digest[BLOB_DIGEST];
 	memcpy(digest, m.digest.data, sizeof digest);
 	struct blob *b = d ? blobs_find(tasks_blobs(s->tasks), span_str(c->session->vnet), digest) : NULL;
+	b = b && guest_has_blob(c->session, b) ? b : NULL;
 	struct blob_read *old = find(c->session, m.read);
 	enum err here = b && shard_copies_blobs(s) ? s->config.cluster->blob_here(s, b) : ERR_OK;
 	if (here == ERR_AGAIN)

@@ -8,6 +8,7 @@
  *    that names its number. It ends with its session, or with its first error.
  * 3. It is freed when the backend and the helper thread are done with it. */
 #include "blob_upload.h"
+#include "broker/guests/guest_blobs.h"
 
 #include <stdarg.h>
 
@@ -398,6 +399,8 @@ static bool put_refused(struct conn *c, const struct msg_blob_put *m)
 	else if (size > k->blob_max)
 		refuse(c, m->upload, ERR_TOO_BIG, 0, "BLOB_PUT.size: %llu bytes, and a blob has at most %llu (blob_max)",
 		       (unsigned long long)size, (unsigned long long)k->blob_max);
+	else if (m->direct && c->session->who.guest) /* its digest would be taken on trust */
+		refuse(c, m->upload, ERR_PERMISSION, 0, "BLOB_PUT.direct: a guest sends its blobs through the broker");
 	else if (m->direct && size > 5ull << 30)
 		refuse(c, m->upload, ERR_TOO_BIG, 0, "BLOB_PUT.direct: S3 takes at most 5 GiB by one URL; send it through the broker");
 	else if (c->session->upload_count >= k->blob_session_uploads)
@@ -502,7 +505,7 @@ enum err blob_put(struct conn *c, const struct msg_blob_put *put)
 	if (m->media_type.len > 0)
 		copy.media_type = span_of(memcpy(media, m->media_type.data, m->media_type.len), m->media_type.len);
 	struct blob *b = m->digest.len ? blobs_find(tasks_blobs(s->tasks), span_str(c->session->vnet), digest) : NULL;
-	if (b && !b->ending && !b->damaged) {
+	if (b && !b->ending && !b->damaged && guest_has_blob(c->session, b)) {
 		if (m->size != BLOB_SIZE_UNKNOWN && m->size != b->size) {
 			refuse(c, m->upload, ERR_INTEGRITY_MISMATCH, 0, "BLOB_PUT.size: what has this digest has %llu bytes, not %llu",
 			       (unsigned long long)b->size, (unsigned long long)m->size);
@@ -639,6 +642,8 @@ void upload_applied(struct blob_desk *d, const struct blob_view *v, const struct
 		return;
 	u->stage = UPLOAD_STORED;
 	const struct blob *b = blobs_find(tasks_blobs(d->s->tasks), v->vnet, v->fixed.digest);
+	if (!u->over && u->session)
+		guest_gets_blob(u->session, b);
 	if (!u->over && b && conn_of(u))
 		say_stored(conn_of(u), u->id, b);
 	else if (!u->over && !b)

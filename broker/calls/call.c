@@ -4,6 +4,7 @@
 #include "broker/session/permit.h"
 #include "call.h"
 
+#include "broker/guests/guest_blobs.h"
 #include "broker/state/blob_index.h"
 #include "call_answer.h"
 #include "call_choose.h"
@@ -197,6 +198,8 @@ static enum err judge_payload(struct asking *a, struct span payload)
 		(void)snprintf(a->text, sizeof a->text, "CALL.sizes: %zu bytes are over the broker's payload_max", payload.len);
 		return ERR_TOO_BIG;
 	}
+	if (a->kind == PAYLOAD_BLOB && !guest_may_name(a->c->session, payload, a->text))
+		return ERR_NOT_FOUND;
 	if (a->kind == PAYLOAD_BLOB)
 		blobs_touch(tasks_blobs(a->s->tasks), a->vnet, payload, a->s->clock.wall_ms);
 	return type_verifies(a->type) ? type_verify(a->type, payload, a->text) : ERR_OK;
@@ -293,6 +296,7 @@ void call_answers(struct conn *c, const struct msg_answer *m, struct span payloa
 						    .payload = item->payload };
 		if (item->payload == PAYLOAD_BLOB)
 			blobs_touch(tasks_blobs(s->tasks), span_str(c->session->vnet), bytes, s->clock.wall_ms);
+		guest_is_told(call->caller, item->payload, bytes);
 		s->counters.answers_total++;
 		call_pass_on(s, call, answer, bytes, !item->more || !call->stream);
 	}
@@ -339,6 +343,18 @@ void calls_drop(struct shard *s, struct session *caller)
 {
 	while (caller->calls)
 		drop(s, caller->calls);
+}
+
+void calls_end_refused(struct shard *s, struct session *caller)
+{
+	for (struct live_call *call = caller->calls, *next; call; call = next) {
+		next = call->caller_next;
+		shard_looks(s, 4);
+		if (permit_quiet(caller, ACCESS_CALL, call->holder ? call->holder->line->service : call->line->service->name))
+			continue;
+		call_tell_holder(call);
+		call_end(s, call, ERR_PERMISSION, "this session may no longer call that");
+	}
 }
 
 void calls_lost(struct shard *s, struct dir_entry *e, const char *why)

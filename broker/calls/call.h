@@ -28,6 +28,7 @@ void call_encode(struct conn *c);
 
 /* The caller's connection or session is gone: nobody wants its answers. */
 void calls_drop(struct shard *s, struct session *caller);
+void calls_end_refused(struct shard *s, struct session *caller); /* those that the rules do not allow any more */
 /* The entry is gone or away: what it had in work is NOT_DELIVERED. */
 void calls_lost(struct shard *s, struct dir_entry *e, const char *why);
 /* The binding ends: who waits for a leg of it waits no more. */

@@ -65,6 +65,8 @@ static bool calls_judged(struct session *session)
 {
 	if ((session->always >> ACCESS_CALL & 1) == 0)
 		bindings_end_refused(session);
+	if (session->who.guest)
+		calls_end_refused(session->shard, session);
 	return true;
 }
 

@@ -16,7 +16,7 @@ void call_invoke(struct shard *s, const struct dir_entry *e, const struct sessio
 		 const struct invoke_item *items, const struct span *pieces, uint32_t count)
 {
 	struct conn *c = e->session->conn;
-	const struct msg_invoke m = { .entry = e->line->id, .stream = stream, .caller = caller->number,
+	const struct msg_invoke m = { .entry = e->line->id, .stream = stream, .caller = caller->number, .principal = span_str(caller->who.name),
 				      .client = span_str(caller->client), .head = head, .items = items, .count = count };
 	msg_encode_invoke(&c->out, &m, pieces, count);
 	conn_touch(c);

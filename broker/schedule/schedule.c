@@ -153,6 +153,8 @@ enum err schedule_make(struct span name, struct span spec, uint8_t version, uint
 	x->version = version;
 	if (version == 1)
 		x->cron.both_days = x->cron.both_days_1;
+	if (version == 1 || i->principal.len > PRINCIPAL_BYTES) /* no broker has written that */
+		x->info.principal = span_of(NULL, 0);
 	if (e == ERR_OK) {
 		x->info.name = span_str(x->name);
 		x->info.created_ms = now_ms;

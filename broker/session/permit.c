@@ -10,6 +10,7 @@
 #include "sysevent.h"
 #include "quota.h"
 
+#include "broker/tasks/topics.h"
 #include "wire/base/sha256.h"
 
 /* ---- names ---- */
@@ -32,6 +33,38 @@ struct span vnet_full(const struct session *session, struct span name, struct vn
 	return span_of(room->at, before + name.len);
 }
 
+/* ---- guests (access.h): what rules cannot say ---- */
+
+static bool guest_invited(const struct shard *s, const struct who *who, struct span vnet)
+{
+	return access_invites(s->state.access, who, ACCESS_SUBMIT, span_str("*"), vnet) ||
+	       access_invites(s->state.access, who, ACCESS_CALL, span_str("*"), vnet);
+}
+
+/* Its own, and only while a rule leads to its queue. */
+static bool guest_reaches(const struct session *session, enum access_verb verb, uint64_t task, uint32_t queue)
+{
+	struct shard *s = session->shard;
+	struct span full = tasks_queue_name(s->tasks, queue), vnet = span_str(session->vnet);
+	if (full.len == 0 || !span_eq(vnet_of(full), vnet) || !tasks_owned_by(s->tasks, task, span_str(session->who.name)))
+		return false;
+	bool leads = permit_quiet(session, verb, vnet_short(full));
+	for (const struct topic *x = topics_of_queue(tasks_topics(s->tasks), queue); x && !leads; x = x->queue_next) {
+		shard_looks(s, 4);
+		leads = access_invites(s->state.access, &session->who, verb, span_of(x->text + x->vnet_size, x->pattern_size), vnet);
+	}
+	return leads;
+}
+
+enum err permit_guest_submit(const struct session *session, const struct task_head *head, char text[256])
+{
+	if (head->group.len + head->after_group.len + head->order_key.len == 0)
+		return permit_submit(session, head, text) ? ERR_OK : ERR_PERMISSION;
+	(void)snprintf(text, 256, "principal %s is a guest in vnet %s: its tasks have no group and no ordering key", session->who.name,
+		       session->vnet);
+	return ERR_PERMISSION;
+}
+
 /* ---- who ---- */
 
 enum err permit_login(struct conn *c, const struct msg_hello *m, struct who *out, struct span *vnet, char text[128])
@@ -43,7 +76,7 @@ enum err permit_login(struct conn *c, const struct msg_hello *m, struct who *out
 	enum err e = access_login(s->state.access, &with, s->clock.wall_ms, out);
 	*vnet = m->vnet.len ? m->vnet : access_default_vnet(s->state.access, out);
 	bool good = vnet->len <= VNET_BYTES && !vnet_slash(*vnet) && !memchr(vnet->data, '*', vnet->len);
-	if (e == ERR_OK && good && access_has_vnet(s->state.access, out, *vnet)) {
+	if (e == ERR_OK && good && (access_has_vnet(s->state.access, out, *vnet) || guest_invited(s, out, *vnet))) {
 		if (out->kind != WHO_OPEN)
 			audit(s, c->peer, out->name, "login", "ok", "%.*s", (int)vnet->len, (const char *)vnet->data);
 		return ERR_OK;
@@ -86,6 +119,7 @@ void permit_begin(struct session *session)
 	struct shard *s = session->shard;
 	bool anybody = session->who.kind == WHO_OPEN && strcmp(session->vnet, plain) == 0;
 	session->scope = anybody ? 0 : scope_of(session);
+	session->who.guest = !access_has_vnet(s->state.access, &session->who, span_str(session->vnet));
 	session->always = access_always(s->state.access, &session->who, span_str(session->vnet));
 	if (session->who.kind == WHO_PRINCIPAL)
 		tasks_guard(s->tasks);
@@ -182,11 +216,13 @@ bool permit_entry(const struct session *session, struct span service, struct spa
 	return ask(session, ACCESS_SERVE, service, vnet, own, text) || refused(session, ACCESS_SERVE, service);
 }
 
-bool permit_queue(const struct session *session, enum access_verb verb, uint32_t queue)
+bool permit_queue(const struct session *session, enum access_verb verb, uint64_t task, uint32_t queue)
 {
 	struct span full = tasks_queue_name(session->shard->tasks, queue), vnet = vnet_of(full), name = vnet_short(full);
 	if (queue == 0)
 		return false;
+	if (session->who.guest)
+		return guest_reaches(session, verb, task, queue);
 	if (full.len == 0) /* of a removed queue, kept by a version that did not remember whose it was */
 		return session->who.kind != WHO_PRINCIPAL;
 	if (span_eq(vnet, span_str(session->vnet)))
@@ -201,9 +237,9 @@ enum err permit_task(const struct session *session, enum access_verb verb, uint6
 	(void)snprintf(text, 256, "no such task");
 	if (task == 0 || !tasks_show(s->tasks, task, &view))
 		return ERR_NOT_FOUND;
-	if (permit_queue(session, verb, view.queue))
+	if (permit_queue(session, verb, task, view.queue))
 		return ERR_OK;
-	if (verb == ACCESS_SEE || !permit_queue(session, ACCESS_SEE, view.queue))
+	if (verb == ACCESS_SEE || !permit_queue(session, ACCESS_SEE, task, view.queue))
 		return ERR_NOT_FOUND;
 	struct span queue = tasks_queue_name(s->tasks, view.queue);
 	(void)ask(session, verb, vnet_short(queue), vnet_of(queue), false, text);
@@ -239,8 +275,9 @@ void permit_end(struct session *session, const char *why)
 
 static void look_at(struct shard *s, struct session *session)
 {
-	if (!access_valid(s->state.access, &session->who, s->clock.wall_ms) ||
-	    !access_has_vnet(s->state.access, &session->who, span_str(session->vnet))) {
+	struct span vnet = span_str(session->vnet);
+	bool stays = access_has_vnet(s->state.access, &session->who, vnet) || (session->who.guest && guest_invited(s, &session->who, vnet));
+	if (!stays || !access_valid(s->state.access, &session->who, s->clock.wall_ms)) {
 		permit_end(session, "what this session logged in with is no longer accepted");
 		return;
 	}

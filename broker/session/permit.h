@@ -30,12 +30,14 @@ static inline bool permit_sees(const struct session *session, struct span target
 bool permit_behind(const struct session *session, enum access_verb verb, struct span target, char text[256]);
 /* Tasks with this head: their type, and the queue that they would wait in. */
 bool permit_submit(const struct session *session, const struct task_head *head, char text[256]);
+/* The same for a guest, whose tasks name nothing that members share by name. */
+enum err permit_guest_submit(const struct session *session, const struct task_head *head, char text[256]) MUST_CHECK;
 /* Is the verb allowed on all that begins as the pattern does? */
 bool permit_pattern(const struct session *session, enum access_verb verb, struct span pattern, bool descendants, char text[256]);
 /* May an entry of this service be seen, and served, in that vnet, which may be another? */
 bool permit_entry(const struct session *session, struct span service, struct span vnet, char text[256]);
-/* Does the queue (by its number) exist for the session, and does it have the verb on it? For look-ups by id: false = it never was. */
-bool permit_queue(const struct session *session, enum access_verb verb, uint32_t queue);
+/* Does the queue of this task exist for the session, and does it have the verb on it? For look-ups by id: false = it never was. */
+bool permit_queue(const struct session *session, enum access_verb verb, uint64_t task, uint32_t queue);
 /* A task by its id; *queue may be NULL. ERR_NOT_FOUND for unknown and foreign ones alike, ERR_PERMISSION where it may be seen only. */
 enum err permit_task(const struct session *session, enum access_verb verb, uint64_t task, char text[256]) MUST_CHECK;
 

@@ -242,6 +242,7 @@ void usage_submits(const struct session *session, struct submitter *out)
 	if (session->who.kind != WHO_PRINCIPAL)
 		return;
 	out->owner = span_str(session->who.name);
+	out->guest = session->who.guest;
 	out->limits = (struct owner_limits){ l[ACCESS_LIMIT_QUEUE_TASKS], l[ACCESS_LIMIT_QUEUE_PERMILLE], l[ACCESS_LIMIT_STORED_BYTES] };
 }
 

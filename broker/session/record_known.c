@@ -36,7 +36,7 @@ static const struct kind kinds[] = {
 	{ REC_RETAIN, 2, 0, 0, false, { 1, 1 } },
 	{ REC_GROUP, 1, 1, GROUP_OP_CANCEL, false, { 1 } },
 	{ REC_SECRET, 1, 0, 0, false, { 1 } },
-	{ REC_ACCESS, 1, 1, ACCESS_OP_KEY, false, { 1 } },
+	{ REC_ACCESS, 2, 1, ACCESS_OP_KEY, false, { 1, 2 } },
 	{ REC_REDRIVES, 1, 1, 4, false, { 1 } },
 	{ REC_BLOCK, 1, 1, 3, false, { 1 } },
 	{ REC_BLOB, 1, 1, BLOB_OP_TIME, false, { 1 } },
@@ -77,7 +77,7 @@ static bool known(const struct log_record *record, const struct kind *k)
 	if (k->at && (k->flags ? (body[k->at] & ~k->last) != 0 : body[k->at] > k->last))
 		return false;
 	if (record->kind == REC_SUBMIT) /* its flags are two bytes */
-		return body[3] <= (SUBMIT_BLOB | SUBMIT_ONCE) >> 8 && rec_submit_read(record->body, &submit) == ERR_OK;
+		return body[3] <= (SUBMIT_BLOB | SUBMIT_ONCE | SUBMIT_BY) >> 8 && rec_submit_read(record->body, &submit) == ERR_OK;
 	return record->kind != REC_SETTLE || settles(record);
 }
 

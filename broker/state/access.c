@@ -2,7 +2,7 @@
  * access_impl.h. */
 #include "access_impl.h"
 
-enum { ACCESS_VERSION = 1 };
+enum { ACCESS_VERSION = 1, REC_ACCESS_USE = 2 }; /* the version of a record with that verb */
 struct rec_access { uint8_t version, op, pad[6]; }; /* then the bytes of an AccessInfo */
 struct section_head { uint32_t version, count; };
 struct section_item { uint32_t op, size; };         /* then the same bytes, padded to 8 */
@@ -330,7 +330,7 @@ enum err access_propose(const struct access *a, struct log *log, enum access_op 
 
 enum err access_propose_behind(struct log *log, enum access_op op, const struct access_info *info, uint32_t *records, char text[256])
 {
-	const struct rec_access rec = { .version = ACCESS_VERSION, .op = (uint8_t)op };
+	const struct rec_access rec = { .version = info->verbs > ACCESS_ALL ? REC_ACCESS_USE : ACCESS_VERSION, .op = (uint8_t)op };
 	struct buf bytes = { NULL, 0, 0 };
 	uint64_t addr;
 	access_info_encode(&bytes, info);
@@ -354,7 +354,7 @@ void access_apply(struct access *a, const struct log_entry *entry, const struct 
 	char text[256];
 	(void)entry; /* all times are in the record */
 	read_into(&r, &rec, sizeof rec);
-	ENSURE(!r.failed && rec.version == ACCESS_VERSION);
+	ENSURE(!r.failed && (rec.version == ACCESS_VERSION || rec.version == REC_ACCESS_USE));
 	enum err e = access_info_decode(r.rest, &info, text); /* version 0.1.0 wrote rules with names that are too long */
 	out->origin = APPLIED_ADMIN;
 	if (e == ERR_OK)

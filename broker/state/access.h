@@ -11,6 +11,9 @@
  * target, target before vnet, vnet before verb; a name before a pattern, a longer pattern before a shorter one, fewer verbs before more.
  * Among equals deny. Without a rule: in a vnet of its own a principal may do everything but admin, elsewhere nothing.
  *
+ * A guest has logged in to a vnet that is not its own. Only rules with the verb `use` allow it something there: to submit, call, see and
+ * control their target. Rules that deny count for it as for all. broker/session/permit.c narrows that to its own tasks.
+ *
  * Durable: changed only by access_apply; propose and apply judge by the same function. Bounded by the limits below. */
 #pragma once
 
@@ -27,6 +30,7 @@ void access_free(struct access *a);
 enum who_kind { WHO_OPEN, WHO_LOCAL, WHO_PRINCIPAL }; /* anybody, as the broker is open; root or our own user; a principal */
 struct who {
 	uint8_t kind;
+	bool guest;                     /* of the vnet of its session */
 	char name[PRINCIPAL_BYTES + 1]; /* "" of WHO_OPEN, "local" of WHO_LOCAL */
 	uint64_t token;                 /* it came with, or the one its access token was made from; 0 = none */
 	uint64_t until_ms;              /* wall clock: the end of its access token; 0 = none */
@@ -63,6 +67,8 @@ void access_decide(const struct access *a, const struct who *who, enum access_ve
 /* The same for a name that nobody has logged in with. */
 void access_decide_name(const struct access *a, struct span name, enum access_verb verb, struct span target, struct span vnet,
 			struct verdict *out);
+/* Would it, as a guest of that vnet, have the verb on anything that fits the pattern? */
+bool access_invites(const struct access *a, const struct who *who, enum access_verb verb, struct span pattern, struct span vnet);
 /* Bits of the verbs that it may do to every target of this vnet, its own. */
 uint32_t access_always(const struct access *a, const struct who *who, struct span vnet);
 /* Does a rule that denies the verb match anything that begins as the pattern does? For subscriptions, which cannot be cut out. */

@@ -19,14 +19,21 @@ static bool applies(const struct access_info *r, struct span name, enum access_v
 	return (r->verbs >> verb & 1) != 0 && access_pattern_matches(r->name, name) && access_pattern_matches(r->vnet, vnet);
 }
 
-static void decide(const struct access *a, struct span name, enum access_verb verb, struct span target, struct span vnet, bool own,
+static bool applies_to_guest(const struct access_info *r, struct span name, enum access_verb verb, struct span vnet)
+{
+	bool used = verb == ACCESS_SUBMIT || verb == ACCESS_CALL || verb == ACCESS_SEE || verb == ACCESS_CONTROL;
+	return used && (applies(r, name, ACCESS_USE, vnet) || (r->deny && applies(r, name, verb, vnet)));
+}
+
+static void decide(const struct access *a, const struct who *who, enum access_verb verb, struct span target, struct span vnet, bool own,
 		   struct verdict *out)
 {
+	struct span name = span_str(who->name);
 	const struct access_info *best = NULL;
 	uint64_t best_weight = 0;
 	for (uint32_t i = 0; i < a->rules.count; i++) {
 		const struct access_info *r = &a->rules.at[i]->info;
-		if (!applies(r, name, verb, vnet) || !access_pattern_matches(r->target, target))
+		if (!(who->guest ? applies_to_guest : applies)(r, name, verb, vnet) || !access_pattern_matches(r->target, target))
 			continue;
 		uint64_t w = rule_weight(r);
 		if (!best || w > best_weight || (w == best_weight && r->deny)) {
@@ -34,7 +41,7 @@ static void decide(const struct access *a, struct span name, enum access_verb ve
 			best_weight = w;
 		}
 	}
-	out->why = best ? VERDICT_RULE : own && verb != ACCESS_ADMIN ? VERDICT_OWN_VNET : VERDICT_DEFAULT;
+	out->why = best ? VERDICT_RULE : own && !who->guest && verb != ACCESS_ADMIN ? VERDICT_OWN_VNET : VERDICT_DEFAULT;
 	out->allowed = best ? !best->deny : out->why == VERDICT_OWN_VNET;
 	if (best)
 		out->rule = *best;
@@ -44,7 +51,7 @@ void access_decide(const struct access *a, const struct who *who, enum access_ve
 		   struct verdict *out)
 {
 	if (who->kind == WHO_PRINCIPAL) {
-		decide(a, span_str(who->name), verb, target, vnet, own, out);
+		decide(a, who, verb, target, vnet, own, out);
 		return;
 	}
 	out->allowed = true;
@@ -60,7 +67,24 @@ void access_decide_name(const struct access *a, struct span name, enum access_ve
 	if (!p || p->info.disabled)
 		return;
 	memcpy(who.name, name.data, name.len);
-	decide(a, name, verb, target, vnet, access_has_vnet(a, &who, vnet), out);
+	decide(a, &who, verb, target, vnet, access_has_vnet(a, &who, vnet), out);
+}
+
+bool access_invites(const struct access *a, const struct who *who, enum access_verb verb, struct span pattern, struct span vnet)
+{
+	struct who guest = *who;
+	struct verdict verdict = { .allowed = false };
+	guest.guest = true;
+	for (uint32_t i = 0; i < a->rules.count && !verdict.allowed; i++) {
+		const struct access_info *r = &a->rules.at[i]->info;
+		if (r->deny || !applies(r, span_str(who->name), ACCESS_USE, vnet))
+			continue;
+		if (access_pattern_matches(pattern, r->target))
+			decide(a, &guest, verb, r->target, vnet, false, &verdict);
+		else if (access_pattern_matches(r->target, pattern))
+			decide(a, &guest, verb, pattern, vnet, false, &verdict);
+	}
+	return verdict.allowed;
 }
 
 uint32_t access_always(const struct access *a, const struct who *who, struct span vnet)
@@ -68,6 +92,8 @@ uint32_t access_always(const struct access *a, const struct who *who, struct spa
 	uint32_t always = ACCESS_ALL & ~(1u << ACCESS_ADMIN), seen = 0;
 	if (who->kind != WHO_PRINCIPAL)
 		return ACCESS_ALL;
+	if (who->guest)
+		return 0;
 	for (uint32_t i = 0; i < a->rules.count; i++) {
 		const struct access_info *r = &a->rules.at[i]->info;
 		if (!access_pattern_matches(r->name, span_str(who->name)) || !access_pattern_matches(r->vnet, vnet))

@@ -69,13 +69,16 @@ static enum err keep_payload(struct tasks *t, struct log *log, const struct keep
 	struct span payload = span_sub(r.payload, submit_record_offset(&r, item), r.sizes[item]);
 	const struct rec_keep rec = { .version = REC_VERSION, .what = KEEP_PAYLOAD, .head_size = (uint16_t)r.head.len,
 				      .count = (uint32_t)(tasks->len / sizeof(uint64_t)), .from = addr, .submitted_ms = r.submitted_ms };
-	uint32_t size = (uint32_t)payload.len;
-	size_t head = align_up(r.head.len, 8), more = tasks->len + 8 + head + payload.len;
+	const uint32_t sizes[2] = { (uint32_t)payload.len, (uint32_t)r.submitter.len };
+	size_t head = align_up(r.head.len, 8), submitter = align_up(r.submitter.len, 8), more = tasks->len + 8 + submitter + head + payload.len;
 	uint8_t *out = append(log, &rec, more);
 	if (!out)
 		return ERR_RESOURCE_EXHAUSTED;
 	memcpy(out, tasks->data, tasks->len);
-	memcpy(out += tasks->len, &size, sizeof size);
+	memcpy(out += tasks->len, sizes, sizeof sizes);
+	if (r.submitter.len > 0)
+		memcpy(out + 8, r.submitter.data, r.submitter.len);
+	out += submitter;
 	if (r.head.len > 0)
 		memcpy(out + 8, r.head.data, r.head.len);
 	if (payload.len > 0)

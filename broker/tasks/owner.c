@@ -51,7 +51,7 @@ void owner_submits(struct tasks *t, const struct submitter *from)
 	struct owners *o = &t->owners;
 	const struct owner_limits *limits = &from->limits;
 	struct span principal = from->owner;
-	bool counts = principal.len > 0 && (limits->queue_tasks || limits->queue_permille || limits->stored_bytes);
+	bool counts = principal.len > 0 && (from->guest || limits->queue_tasks || limits->queue_permille || limits->stored_bytes);
 	o->owner = counts ? owner_hash(principal) : 0;
 	if (!counts)
 		return;
@@ -199,6 +199,12 @@ uint64_t owner_of(struct tasks *t, uint64_t task)
 	const struct task_segment *s = segment_of(t, task, &index);
 	const struct owner_run *run = s && s->owner_count > 0 ? run_at(s, index) : NULL;
 	return run ? run->owner : 0;
+}
+
+bool tasks_owned_by(struct tasks *t, uint64_t task, struct span principal)
+{
+	const struct hot *h = hot_find(t, task);
+	return (h && h->owner ? h->owner : owner_of(t, task)) == owner_hash(principal);
 }
 
 void owner_opened(struct tasks *t, uint64_t owner, uint32_t queue, uint32_t count)

@@ -2,7 +2,7 @@
  *
  *   submit propose -> OWNER fits? -> REC_SUBMIT names the owner -> apply -> segment runs, counts;   settle, forget -> counts
  *
- * A principal with a limit of its tasks in a queue, or of its stored bytes, is the owner of what it submits from then on; everything else
+ * A guest, and a principal with a limit of its tasks in a queue or of its stored bytes, is the owner of what it submits; everything else
  * has no owner and costs nothing: no byte in the record, none in memory, one comparison when it is settled. An owner is known by the
  * hash of its name. What is counted:
  *   tasks   of one owner in one queue that are not settled (dead letters are not: they wait for nobody)

@@ -122,6 +122,7 @@ struct submitter {
 	struct span principal;     /* whose share its tasks have in a fair queue; empty = nobody's */
 	struct span owner;         /* whose limits count them; empty, or without any limit: nobody counts them */
 	struct owner_limits limits;
+	bool guest;                /* it is their owner also without a limit */
 	uint64_t root;             /* of the tree that its parent is in, where its head names one: see tasks_parent */
 	struct span type;          /* what the type in its head is an alias of, for its idempotency key; empty: that one */
 };
@@ -150,6 +151,7 @@ bool tasks_submit_early(const struct tasks *t, const struct msg_submit *m, const
 /* What is counted of it now; of tasks only those in this queue. owner.h says what that is. */
 uint64_t tasks_owner_bytes(const struct tasks *t, struct span principal);
 uint64_t tasks_owner_tasks(const struct tasks *t, struct span principal, uint32_t queue);
+bool tasks_owned_by(struct tasks *t, uint64_t task, struct span principal);
 /* What the machine takes of memory, and what a checkpoint of it would take besides. */
 uint64_t tasks_memory(const struct tasks *t);
 /* Estimates of who holds how much of it: for keys and producers; for all else, added to portions (portion.h). */
@@ -322,7 +324,7 @@ void tasks_renewed_by_task(struct tasks *t, uint64_t first_task, uint32_t count,
 
 /* A view of the payloads in a record that has some. */
 struct submit_record { struct span head; const uint32_t *sizes; uint32_t count; struct span payload; uint64_t submitted_ms;
-			uint32_t queues; };
+			uint32_t queues; struct span submitter; };
 enum err submit_record_open(const struct log_record *record, struct submit_record *out) MUST_CHECK;
 /* The item that a task's place among those of its record stands for: several queues may share the items of a record. */
 static inline uint32_t submit_record_item(const struct submit_record *r, uint32_t place)

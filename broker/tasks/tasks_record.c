@@ -25,6 +25,12 @@ static uint8_t *write_padded(uint8_t *out, const void *data, size_t len)
 	return out + len + pad;
 }
 
+static struct span read_submitter(struct reader *r, uint64_t len)
+{
+	r->failed = r->failed || len > PRINCIPAL_BYTES;
+	return read_padded(r, r->failed ? 0 : len);
+}
+
 enum err rec_submit_read(struct span body, struct submit_view *out)
 {
 	struct reader r = { .rest = body };
@@ -47,7 +53,7 @@ enum err rec_submit_read(struct span body, struct submit_view *out)
 	out->once = (struct rec_once){ 0 };
 	if (out->fixed.flags & SUBMIT_ONCE)
 		read_into(&r, &out->once, sizeof out->once);
-	if (r.failed || (numbered ? out->first_task == 0 : out->fixed.version != REC_VERSION || out->fixed.flags & SUBMIT_ONCE))
+	if (r.failed || (numbered ? out->first_task == 0 : out->fixed.version != REC_VERSION || out->fixed.flags & (SUBMIT_ONCE | SUBMIT_BY)))
 		return ERR_DAMAGED;
 	if (out->once.key.at[0] && out->fixed.count != 1)
 		return ERR_DAMAGED;
@@ -64,6 +70,7 @@ enum err rec_submit_read(struct span body, struct submit_view *out)
 	out->backs = read_padded(&r, out->after.back_count * sizeof(uint32_t));
 	out->group = read_padded(&r, out->after.group_len);
 	out->after_group = read_padded(&r, out->after.after_group_len);
+	out->submitter = out->fixed.flags & SUBMIT_BY ? read_submitter(&r, read_u64(&r)) : span_of(NULL, 0);
 	out->head = read_padded(&r, out->fixed.head_size);
 	out->payload = r.rest;
 	return r.failed ? ERR_DAMAGED : ERR_OK;
@@ -78,6 +85,7 @@ size_t rec_submit_size(const struct submit_view *v)
 	size += v->fixed.flags & SUBMIT_LIFE ? sizeof v->life : 0;
 	size += v->fixed.flags & SUBMIT_OWNER ? sizeof v->owner : 0;
 	size += v->fixed.flags & SUBMIT_ONCE ? sizeof v->once : 0;
+	size += v->fixed.flags & SUBMIT_BY ? sizeof(uint64_t) + align_up(v->submitter.len, 8) : 0;
 	if (v->fixed.flags & SUBMIT_AFTER)
 		size += sizeof v->after + v->after_tasks.len + align_up(v->backs.len, 8) + align_up(v->group.len, 8) +
 			align_up(v->after_group.len, 8);
@@ -116,6 +124,10 @@ void rec_submit_write(const struct submit_view *v, uint8_t *out)
 		out = write_padded(out, v->backs.data, v->backs.len);
 		out = write_padded(out, v->group.data, v->group.len);
 		out = write_padded(out, v->after_group.data, v->after_group.len);
+	}
+	if (v->fixed.flags & SUBMIT_BY) {
+		out = write_padded(out, &(uint64_t){ v->submitter.len }, sizeof(uint64_t));
+		out = write_padded(out, v->submitter.data, v->submitter.len);
 	}
 	out = write_padded(out, v->head.data, v->head.len);
 	if (v->payload.len > 0)
@@ -199,7 +211,8 @@ enum err rec_keep_read(struct span body, struct keep_view *out)
 	if (out->fixed.count == 0 || out->fixed.count > r.rest.len / sizeof(uint64_t))
 		return ERR_DAMAGED;
 	out->tasks = (const uint64_t *)(const void *)read_bytes(&r, out->fixed.count * sizeof(uint64_t)).data;
-	out->size = (const uint32_t *)(const void *)read_padded(&r, sizeof(uint32_t)).data;
+	out->size = (const uint32_t *)(const void *)read_bytes(&r, sizeof(uint32_t)).data;
+	out->submitter = read_submitter(&r, read_u32(&r));
 	out->head = read_padded(&r, out->fixed.head_size);
 	out->payload = r.rest;
 	return r.failed || *out->size != r.rest.len ? ERR_DAMAGED : ERR_OK;
@@ -265,7 +278,7 @@ enum err submit_record_open(const struct log_record *record, struct submit_recor
 			return e;
 		if (sum_sizes(v.sizes, v.fixed.count) != v.payload.len)
 			return ERR_DAMAGED;
-		*out = (struct submit_record){ v.head, v.sizes, v.fixed.count, v.payload, v.fixed.submitted_ms, 1 };
+		*out = (struct submit_record){ v.head, v.sizes, v.fixed.count, v.payload, v.fixed.submitted_ms, 1, v.submitter };
 		return ERR_OK;
 	}
 	if (record->kind == REC_EVENT) {
@@ -275,7 +288,7 @@ enum err submit_record_open(const struct log_record *record, struct submit_recor
 			return e;
 		if (sum_sizes(v.sizes, v.fixed.count) != v.payload.len)
 			return ERR_DAMAGED;
-		*out = (struct submit_record){ v.head, v.sizes, v.fixed.count, v.payload, v.fixed.submitted_ms, v.fixed.queue_count };
+		*out = (struct submit_record){ v.head, v.sizes, v.fixed.count, v.payload, v.fixed.submitted_ms, v.fixed.queue_count, { 0 } };
 		return ERR_OK;
 	}
 	if (record->kind == REC_MOVE) {
@@ -283,13 +296,13 @@ enum err submit_record_open(const struct log_record *record, struct submit_recor
 		enum err e = rec_move_read(record->body, &v);
 		if (e != ERR_OK)
 			return e;
-		*out = (struct submit_record){ v.head, v.sizes, v.fixed.count, v.payload, v.fixed.submitted_ms, 1 };
+		*out = (struct submit_record){ v.head, v.sizes, v.fixed.count, v.payload, v.fixed.submitted_ms, 1, { 0 } };
 		return ERR_OK;
 	}
 	struct keep_view kept;
 	if (record->kind != REC_KEEP || rec_keep_read(record->body, &kept) != ERR_OK || kept.fixed.what != KEEP_PAYLOAD)
 		return ERR_DAMAGED;
-	*out = (struct submit_record){ kept.head, kept.size, 1, kept.payload, kept.fixed.submitted_ms, 1 };
+	*out = (struct submit_record){ kept.head, kept.size, 1, kept.payload, kept.fixed.submitted_ms, 1, kept.submitter };
 	return ERR_OK;
 }
 

@@ -8,12 +8,12 @@
  *   REC_SUBMIT   rec_submit | u64 number of the first task (from version 2 on) | rec_options (if SUBMIT_OPTIONS) |
  *                rec_lane (if SUBMIT_LANE) | rec_life (if SUBMIT_LIFE) | rec_after (if SUBMIT_AFTER) | u64 owner (if SUBMIT_OWNER) |
  *                rec_once (if SUBMIT_ONCE) | u32 sizes[count] | key (version 1) | requirements | principal |
- *                u64 after[] | u32 backs[] | group | after_group (if SUBMIT_AFTER) | head | payloads
+ *                u64 after[] | u32 backs[] | group | after_group (if SUBMIT_AFTER) | u64 size, submitter (if SUBMIT_BY) | head | payloads
  *   REC_LEASE    rec_lease | rec_lease_note[count] (version 1: rec_lease_item[count])
  *   REC_MOVE     rec_move | u64 tasks[count] | u32 sizes[count] | u32 text_sizes[count] | head | payloads | texts
  *                (count is 1 in version 1; none are written any more)
- *   REC_KEEP     rec_keep, and by what it is: u64 tasks[count] | u32 size | u32 0 | head | one payload, that of all these tasks; or the
- *                body of a REC_SETTLE or a REC_YIELD that has this one task; or nothing
+ *   REC_KEEP     rec_keep, and by what it is: u64 tasks[count] | u32 size | u32 size of submitter | submitter | head | one payload,
+ *                that of all these tasks; or the body of a REC_SETTLE or a REC_YIELD that has this one task; or nothing
  *   REC_SETTLE   rec_settle | rec_settle_item[count] | u8 kinds[count] (version 3: what the results are, enum payload_kind) |
  *                results and error texts, one after the other | worker (from version 2 on)
  *   REC_QUEUE    rec_queue | i64 settings[setting_count] | name
@@ -36,8 +36,9 @@ struct key_name { uint64_t at[2]; };
 enum { REC_VERSION = 1, REC_SETTLE_WORKER = 2, REC_SETTLE_KINDS = 3, REC_SETTLE_LOST = 4, REC_YIELD_KINDS = 2, REC_LEASE_NOTES = 2,
        REC_QUEUE_VERSION = 2, REC_QUEUE_SETTINGS_V1 = 7, REC_SUBMIT_NUMBERED = 2 };
 
-/* SUBMIT_BLOB: each payload names a blob, as the head says. SUBMIT_ONCE: from version 2 on. */
-enum { SUBMIT_OPTIONS = 1, SUBMIT_LANE = 2, SUBMIT_LIFE = 32, SUBMIT_AFTER = 64, SUBMIT_OWNER = 128, SUBMIT_BLOB = 256, SUBMIT_ONCE = 512 };
+/* SUBMIT_BLOB: each payload names a blob, as the head says. SUBMIT_ONCE, SUBMIT_BY: from version 2 on. */
+enum { SUBMIT_OPTIONS = 1, SUBMIT_LANE = 2, SUBMIT_LIFE = 32, SUBMIT_AFTER = 64, SUBMIT_OWNER = 128, SUBMIT_BLOB = 256, SUBMIT_ONCE = 512,
+       SUBMIT_BY = 1024 };
 struct rec_life {
 	uint64_t parent, root; /* 0 = none */
 	uint64_t close_ms;     /* wall clock; 0 = never */
@@ -221,6 +222,7 @@ struct submit_view {
 	struct span after_tasks, backs, group, after_group; /* after_tasks: u64 each; backs: u32 each */
 	const uint32_t *sizes;
 	struct span key, requires, principal, head, payload; /* requires: requirements as text */
+	struct span submitter; /* as it has logged in; `principal` is only the name of a share in a fair queue */
 };
 /* ERR_DAMAGED where lengths do not fit the body. Payload sizes are not added up here: submit_record_open does that. */
 enum err rec_submit_read(struct span body, struct submit_view *out) MUST_CHECK;
@@ -239,9 +241,9 @@ enum err rec_move_read(struct span body, struct move_view *out) MUST_CHECK;
 
 struct keep_view {
 	struct rec_keep fixed;
-	const uint64_t *tasks; /* of a payload, as the next three */
+	const uint64_t *tasks; /* of a payload, as the next four */
 	const uint32_t *size;
-	struct span head, payload;
+	struct span submitter, head, payload;
 	struct span body;      /* of a result or of yields: the record that it is now */
 };
 /* Opens the body of a REC_KEEP. ERR_DAMAGED where it does not parse. Borrows. */

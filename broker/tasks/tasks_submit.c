@@ -201,7 +201,7 @@ static const struct key_entry *submission_same(const struct tasks *t, const stru
 static struct submit_view record_template(const struct tasks *t, const struct submission *s, const struct task_head *head)
 {
 	const struct queue *q = t->queues[s->queue - 1];
-	struct submit_view v = { .head = s->m->head, .once = s->once };
+	struct submit_view v = { .head = s->m->head, .once = s->once, .submitter = head->principal };
 	uint64_t expires = head->expires_ms ? head->expires_ms : (uint64_t)q->settings.expires_ms;
 	uint64_t retention = head->retention_ms ? head->retention_ms : (uint64_t)q->settings.retention_ms;
 	if (retention == 0 && (head->want_result || head->want_updates))
@@ -224,6 +224,8 @@ static struct submit_view record_template(const struct tasks *t, const struct su
 		v.fixed.flags |= SUBMIT_BLOB;
 	if (head->key.len > 0 || (!s->producer && s->from != &nobody))
 		v.fixed.flags |= SUBMIT_ONCE;
+	if (v.submitter.len > 0)
+		v.fixed.flags |= SUBMIT_BY;
 	record_lane(t, &v, head, s->from->principal);
 	v.owner = t->owners.owner;
 	if (v.owner)

@@ -533,7 +533,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	bool whole = record.kind == REC_SUBMIT && bytes == r.payload.len && bytes >= LOG_SUMMED_MIN;
 	const struct msg_deliver m = {
 		.crc = whole ? log_tail_crc(&record, (uint32_t)bytes) : 0, .crc_known = whole,
-		.entry = x->entry, .epoch = s->epoch, .lease_ms = terms.lease_ms, .head = r.head,
+		.entry = x->entry, .epoch = s->epoch, .lease_ms = terms.lease_ms, .head = r.head, .principal = r.submitter,
 		.queue = vnet_short(span_of(o->name, o->name_len)), .items = s->work->items, .count = count,
 		.yields = s->work->yields, .yield_count = yields_of(s, &run, count),
 	};

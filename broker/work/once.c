@@ -62,7 +62,7 @@ static enum err leave(struct shard *s, const struct committed *x)
 	uint32_t yields = tasks_yields_next(s->tasks, x->task);
 	const struct msg_deliver m = {
 		.entry = x->entry, .epoch = s->epoch, .lease_ms = lease_ms > 0 ? (uint32_t)lease_ms : s->config.lease_ms,
-		.head = r.head, .queue = vnet_short(queue.name), .once = true,
+		.head = r.head, .principal = r.submitter, .queue = vnet_short(queue.name), .once = true,
 		.items = &item, .count = 1, .yields = &yields, .yield_count = yields > 0,
 	};
 	msg_encode_deliver(&c->out, &m, &payload, 1);

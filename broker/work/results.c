@@ -8,6 +8,7 @@
  * 1. A watch of a session that has ended is found stale by its generation and dropped when it is met or when the table grows.
  * 2. A result is read from the log when it is pushed, not kept; while it is being read the session's ring waits.
  * 3. session.awaited counts its watches and its ring. Room for them is asked for with the AWAIT or SUBMIT, so none is lost later. */
+#include "broker/guests/guest_blobs.h"
 #include "broker/session/permit.h"
 #include "work.h"
 
@@ -207,7 +208,7 @@ static bool await_one(struct session *session, uint64_t task, bool want_updates,
 {
 	struct shard *s = session->shard;
 	struct task_view view;
-	bool there = task != 0 && tasks_show(s->tasks, task, &view) && permit_queue(session, ACCESS_SEE, view.queue);
+	bool there = task != 0 && tasks_show(s->tasks, task, &view) && permit_queue(session, ACCESS_SEE, task, view.queue);
 	bool open = there && !is_final(view.state), updates = want_updates && there;
 	shard_looks(s, 4);
 	if (results_room(session, updates) == 0 && !(open && find(session, task)))
@@ -258,7 +259,7 @@ static enum err item_of(struct session *session, uint64_t task, struct result_it
 	*item = (struct result_item){ .task = task, .code = ERR_NOT_FOUND };
 	*bytes = (struct span){ NULL, 0 };
 	*kind = PAYLOAD_INLINE;
-	if (task == 0 || !tasks_show(s->tasks, task, &view) || !permit_queue(session, ACCESS_SEE, view.queue))
+	if (task == 0 || !tasks_show(s->tasks, task, &view) || !permit_queue(session, ACCESS_SEE, task, view.queue))
 		return ERR_OK; /* those of other vnets are as those that never were */
 	if (!is_final(view.state))
 		return ERR_WRONG_STATE;
@@ -283,6 +284,7 @@ static enum err item_of(struct session *session, uint64_t task, struct result_it
 		return ERR_OK;
 	}
 	*bytes = settle_record_result(&record, task, kind);
+	guest_is_told(session, *kind, *bytes);
 	item->size = (uint32_t)bytes->len;
 	return ERR_OK;
 }

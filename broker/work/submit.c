@@ -4,6 +4,7 @@
  * 2. Every check comes before the record, and is made once for each frame where its items do not differ. */
 #include "broker/directory/directory.h"
 #include "broker/session/audit.h"
+#include "broker/guests/guest_blobs.h"
 #include "broker/session/memory.h"
 #include "broker/session/permit.h"
 #include "broker/session/quota.h"
@@ -34,6 +35,7 @@ static const struct task_head *head_of(struct conn *c, struct span bytes)
 	ENSURE(e == ERR_OK); /* msg_decode has verified these bytes */
 	if (c->session->scope != 0) {
 		cache->head.scope = c->session->scope;
+		cache->head.principal = span_str(c->session->who.name);
 		cache->head.vnet = strcmp(c->session->vnet, "default") == 0 ? span_of(NULL, 0) : span_str(c->session->vnet);
 	}
 	see_type(c->s, cache);
@@ -186,7 +188,7 @@ static bool may_come_after(struct conn *c, char text[256])
 		uint64_t task;
 		memcpy(&task, after.data + at, sizeof task);
 		bool known = task != 0 && tasks_show(c->s->tasks, task, &view);
-		if (known ? permit_queue(c->session, ACCESS_SEE, view.queue) : c->session->scope == 0 || task > tasks_newest(c->s->tasks))
+		if (known ? permit_queue(c->session, ACCESS_SEE, task, view.queue) : c->session->scope == 0 || task > tasks_newest(c->s->tasks))
 			continue;
 		(void)snprintf(text, 256, "TaskHead.after: task %llu is final, and how it ended is not known any more", (unsigned long long)task);
 		return false;
@@ -257,6 +259,8 @@ static const struct submit_check *check_submit(struct conn *c, const struct msg_
 	struct shard *s = c->s;
 	uint64_t parent = c->cache->head.parent;
 	enum err e = !permit_submit(c->session, &c->cache->head, text) ? ERR_PERMISSION : may_come_after(c, text) ? ERR_OK : ERR_NOT_FOUND;
+	if (e == ERR_OK && c->cache->head.payload == PAYLOAD_BLOB && !guest_may_name(c->session, payload, text))
+		e = ERR_NOT_FOUND;
 	if (e == ERR_OK && parent)
 		e = tasks_parent(s->tasks, parent, c->session->holder, root, text);
 	if (e == ERR_OK)
@@ -273,8 +277,13 @@ enum err on_submit(const struct request *r)
 	struct conn *c = r->c;
 	struct shard *s = c->s;
 	const struct msg_submit *m = &r->msg->submit;
+	char why[256];
 	const char *text = "";
 	enum err e = submit_refusal(s, c->tenant, m, &text);
+	if (e == ERR_OK && c->session->who.guest) { /* before a queue is looked for, or made */
+		e = permit_guest_submit(c->session, head_of(c, m->head), why);
+		text = why;
+	}
 	if (e == ERR_OK)
 		e = memory_gate(c, &text);
 	if (e == ERR_AGAIN)
@@ -299,7 +308,6 @@ enum err on_submit(const struct request *r)
 		return ERR_AGAIN;
 	s->work->answer.run_count = s->work->answer.records = 0;
 	s->work->answer.text[0] = '\0';
-	char why[256];
 	struct submit_check check;
 	struct submitter from = { .principal = session_principal(c->session) };
 	if (c->cache->type)

@@ -189,7 +189,7 @@ static void task_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 			.progress = t.progress / 1e6, .progress_text = text_of(t.progress_text), .yields = t.yields,
 			.parent = t.parent, .root = t.root, .attempts = attempts, .attempt_count = t.attempt_count,
 			.waits = t.waits, .waits_for = t.waits_for, .group = text_of(t.group), .after_group = text_of(t.after_group),
-			.result_total = t.result_size, .gone = t.gone,
+			.result_total = t.result_size, .gone = t.gone, .principal = text_of(t.principal),
 		};
 		rows->each(&row, rows->ctx);
 	}

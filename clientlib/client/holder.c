@@ -357,6 +357,7 @@ void holder_invoke(struct hlk *c, const struct frame *from)
 			.type = text_of(head.type), .trace = text_of(head.trace), .correlation = text_of(head.correlation),
 			.fingerprint = head.fingerprint, .client = text_of(m.client), .caller = address, .entry = m.entry,
 			.kind = head.payload, .stream = m.stream, .headers = d->headers, .header_count = head.header_count,
+			.principal = text_of(m.principal),
 		};
 		invoke_items(c, worker_entry(c, m.entry), &m, frame.payload, &info, d);
 	}

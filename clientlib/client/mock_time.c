@@ -18,6 +18,16 @@ int hlk_mock_advance(struct hlk *c, uint64_t ms)
 	return HLK_OK;
 }
 
+int hlk_mock_principal(struct hlk *c, const char *name)
+{
+	if (!is_mock(c))
+		return HLK_UNSUPPORTED;
+	if (name && strlen(name) > PRINCIPAL_BYTES)
+		return error_set(c, HLK_TOO_BIG, "the name of a principal has at most %d bytes", PRINCIPAL_BYTES);
+	mock_principal(c->mock, name ? name : "");
+	return HLK_OK;
+}
+
 int hlk_mock_cut(struct hlk *c)
 {
 	if (!is_mock(c))

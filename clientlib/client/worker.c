@@ -120,7 +120,7 @@ static struct hlk_task_info info_of(const struct msg_deliver *m, const struct ta
 		.fingerprint = head->fingerprint, .execution_ms = head->execution_ms, .priority = head->priority + 1,
 		.headers = d->headers, .header_count = head->header_count, .parent = head->parent,
 		.never_again = m->once || head->redelivery == REDELIVERY_NEVER, .group = text_of(head->group), .kind = head->payload,
-		.after_group = text_of(head->after_group),
+		.after_group = text_of(head->after_group), .principal = text_of(m->principal),
 	};
 }
 

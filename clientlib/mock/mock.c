@@ -53,6 +53,11 @@ void mock_connect(struct mock *m)
 	forget(m);
 }
 
+void mock_principal(struct mock *m, const char *name)
+{
+	(void)snprintf(m->principal, sizeof m->principal, "%s", name);
+}
+
 struct buf *mock_output(struct mock *m)
 {
 	return &m->output;

@@ -10,4 +10,5 @@ void mock_connect(struct mock *m);     /* a new connection: what the last one le
 void mock_input(struct mock *m, struct span bytes); /* whole frames */
 struct buf *mock_output(struct mock *m);
 void mock_advance(struct mock *m, uint64_t ms); /* its clock */
+void mock_principal(struct mock *m, const char *name);
 void mock_cut(struct mock *m);         /* as a broker sees the end of a connection and of the grace behind it */

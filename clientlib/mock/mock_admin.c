@@ -18,7 +18,7 @@ static void add_task(struct answer *a, const struct mock_task *t, bool payload)
 	a->tasks = tasks;
 	tasks[r->task_count++] = (struct task_info){
 		.task = t->id, .state = t->state, .priority = t->priority, .type = span_str(t->type),
-		.queue = span_str(t->queue->name), .reason = span_str(t->reason), .key = span_str(t->key),
+		.queue = span_str(t->queue->name), .reason = span_str(t->reason), .key = span_str(t->key), .principal = span_str(t->principal),
 		.worker = span_str(mock_leased(t->state) ? "mock" : ""), .result = buf_span(&t->result),
 		.payload = payload ? buf_span(&t->payload) : (struct span){ NULL, 0 },
 		.submitted_ms = t->submitted_ms, .ready_ms = t->ready_ms, .expires_ms = t->expires_ms,

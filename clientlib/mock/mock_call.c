@@ -67,6 +67,7 @@ static void invoke(struct mock *m, struct mock_call *call, struct mock_entry *e)
 	const uint64_t left = call->deadline_ms > m->now_ms ? call->deadline_ms - m->now_ms : 1;
 	const struct invoke_item item = { call->id, (uint32_t)call->payload.len, (uint32_t)MIN_OF(left, UINT32_MAX) };
 	const struct msg_invoke msg = { .entry = e->id, .stream = call->stream, .caller = m->session, .client = span_str("mock"),
+					.principal = span_str(call->principal),
 					.head = buf_span(&call->head), .items = &item, .count = 1 };
 	const struct span payload = buf_span(&call->payload);
 	call->entry = e->id;
@@ -122,6 +123,7 @@ static struct mock_call *call_new(struct mock *m, const struct msg_call *from, u
 	*call = (struct mock_call){ .id = ++m->last_call, .number = number, .deadline_ms = m->now_ms + from->deadline_ms,
 				    .binding = from->binding, .stream = from->stream, .all = from->all, .wait = from->wait, .to = from->entry,
 				    .service = from->service.len ? mock_text(from->service) : NULL };
+	memcpy(call->principal, m->principal, sizeof call->principal);
 	buf_append(&call->head, from->head.data, from->head.len);
 	buf_append(&call->payload, payload.data, payload.len);
 	while (*at)

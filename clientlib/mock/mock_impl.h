@@ -43,7 +43,7 @@ struct mock_task {
 	uint32_t attempt, failed, max_attempts, app_code, entry;
 	uint16_t code;
 	struct buf head, payload, result, requirements; /* requirements: packed */
-	char *type, *key, *reason, *order_key, *progress_text;
+	char *type, *key, *reason, *order_key, *progress_text, *principal;
 	uint32_t progress;               /* millionths */
 	uint64_t parent, root, close_at_ms, heartbeat_ms, silent_at_ms;
 	struct buf *yields;
@@ -78,6 +78,7 @@ struct mock_call {
 	char *service;                   /* NULL: to an address or a binding */
 	uint32_t to;                     /* the entry of an address */
 	struct buf where, head, payload;
+	char principal[PRINCIPAL_BYTES + 1];
 };
 struct mock_subscription {
 	struct mock_subscription *next;
@@ -106,6 +107,7 @@ struct mock {
 	struct map64 sequences;          /* sequence -> task */
 	uint64_t session;                /* in addresses; another one in every connection */
 	char *identity;                  /* of the session; "" = none */
+	char principal[PRINCIPAL_BYTES + 1];
 	uint64_t store;                  /* no other mock of this process has it */
 	struct mock_entry entries[LIMIT_SESSION_ENTRIES];
 	uint32_t entry_count;

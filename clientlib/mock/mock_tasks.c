@@ -69,7 +69,8 @@ struct mock_task *mock_task_find(struct mock *m, uint64_t id)
 static struct mock_task *find_key(struct mock *m, struct span type, struct span key)
 {
 	for (uint64_t i = 0; key.len > 0 && i < m->task_count; i++)
-		if (span_eq(span_str(m->tasks[i]->key), key) && span_eq(span_str(m->tasks[i]->type), type))
+		if (span_eq(span_str(m->tasks[i]->key), key) && span_eq(span_str(m->tasks[i]->type), type) &&
+		    strcmp(m->tasks[i]->principal, m->principal) == 0)
 			return m->tasks[i];
 	return NULL;
 }
@@ -81,6 +82,7 @@ static void task_fill(struct mock *m, struct mock_task *t, const struct task_hea
 	t->id = m->task_count;
 	t->type = mock_text(h->type);
 	t->key = mock_text(h->key);
+	t->principal = mock_text(span_str(m->principal));
 	t->order_key = mock_text(h->order_key);
 	t->submitted_ms = m->now_ms;
 	t->ready_ms = m->now_ms + h->delay_ms;
@@ -377,7 +379,7 @@ static void deliver(struct mock *m, struct mock_entry *e, struct mock_task *t)
 	t->entry = e->id;
 	mock_task_state(m, t, TASK_LEASED);
 	const struct deliver_item item = { t->id, t->attempt, (uint32_t)t->payload.len };
-	const struct msg_deliver d = { .entry = e->id, .epoch = m->epoch, .lease_ms = 30000,
+	const struct msg_deliver d = { .entry = e->id, .epoch = m->epoch, .lease_ms = 30000, .principal = span_str(t->principal),
 				       .head = buf_span(&t->head), .queue = span_str(t->queue->name),
 				       .items = &item, .count = 1, .yields = &t->yield_count, .yield_count = t->yield_count > 0 };
 	const struct span payload = buf_span(&t->payload);
@@ -413,6 +415,7 @@ void mock_tasks_free(struct mock *m)
 		free(t->progress_text);
 		free(t->type);
 		free(t->key);
+		free(t->principal);
 		free(t->reason);
 		free(t);
 	}

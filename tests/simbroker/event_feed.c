@@ -119,6 +119,7 @@ struct event_feed *event_feed_new(struct events *e, uint32_t number, uint64_t be
 	f->link.up = up;
 	f->link.down = down;
 	f->link.frame = frame;
+	f->link.fed = true;
 	link_open(&f->link, e->scene, f->name, f);
 	if (begins_ns)
 		sim_after(e->scene->world, begins_ns, begin, f);

@@ -43,6 +43,15 @@ static void on_connected(void *ctx, struct sim_peer *peer)
 	buf_free(&out);
 }
 
+/* A tenant is named like its vnet, and all others are the operator. */
+static void check_principal(struct link *l, struct span principal)
+{
+	const char *want = l->token ? l->vnet : l->scene->token ? "ops" : "";
+	if (!span_eq(principal, span_str(l->fed ? "" : want)))
+		scene_violate(l->scene, "C12: %s got work of the principal \"%.*s\"", l->name, (int)principal.len,
+			      principal.len ? (const char *)principal.data : "");
+}
+
 static void handle(struct link *l, const struct frame *f)
 {
 	struct msg m;
@@ -54,6 +63,8 @@ static void handle(struct link *l, const struct frame *f)
 	}
 	if (m.kind != FRAME_WELCOME && !l->welcome)
 		return; /* we have said goodbye, or were not let in */
+	if (m.kind == FRAME_DELIVER || m.kind == FRAME_INVOKE)
+		check_principal(l, m.kind == FRAME_DELIVER ? m.deliver.principal : m.invoke.principal);
 	if (m.kind == FRAME_WELCOME) {
 		l->welcome = l->ever = true;
 		l->epoch = m.welcome.epoch;

@@ -21,6 +21,7 @@ struct link {
 	uint64_t heard_ns;
 	const char *name, *vnet;    /* vnet NULL: the default one */
 	const char *token;          /* NULL: the scene's */
+	bool fed; /* its tasks are made from events, and so of no principal */
 };
 
 void link_open(struct link *l, struct scene *scene, const char *name, void *owner);

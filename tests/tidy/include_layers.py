@@ -14,8 +14,8 @@ import tidy
 FOLDERS: dict[str, tuple[set[str], list[list[str]]]] = {
     "wire": (set(), [["base"], ["msg", "schema", "tls"]]),
     "storage": ({"wire"}, [["io"], ["raft", "blob"], ["log"]]),
-    "broker": ({"storage", "wire"}, [["state"], ["tasks"], ["schedule"], ["session"], ["directory"], ["work", "calls", "events", "blobs"],
-                                     ["admin"], ["cluster"], ["daemon"]]),
+    "broker": ({"storage", "wire"}, [["state"], ["tasks"], ["schedule"], ["session"], ["directory", "guests"],
+                                     ["work", "calls", "events", "blobs"], ["admin"], ["cluster"], ["daemon"]]),
     "clientlib": ({"wire"}, [["mock"], ["client"]]),
     "tools": ({"clientlib", "wire"}, [["cmd"], ["bench"]]),
 }

@@ -86,6 +86,8 @@ static void assert_payload(struct world *w, uint64_t task, uint64_t mark)
 	struct span payload = span_sub(r.payload, submit_record_offset(&r, item), r.sizes[item]);
 	assert_int_equal(payload.len, 8);
 	assert_memory_equal(payload.data, &mark, 8);
+	if (v.queue == tasks_queue_find(w->t, span_str("old")))
+		assert_true(span_eq(r.submitter, span_str("old-timer")));
 }
 
 /* One task of each kind that can hold a segment: its number, and what it says. */
@@ -108,6 +110,7 @@ static void old_tasks(struct world *w, struct old *o)
 		struct order order = { .queue = i == DELAYED || i == BLOCKED ? "later" : "old", .producer = 2, .seq = 1 + i, .count = 1 };
 		const uint64_t after[1] = { o->task[DELAYED] };
 		order.head.delay_ms = i == DELAYED ? 1000000 : 0;
+		order.head.principal = span_str("old-timer");
 		order.head.retention_ms = i == DONE ? 1000000 : 0;
 		if (i == BLOCKED)
 			order.head.after = span_of(after, sizeof after);

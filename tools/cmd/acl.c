@@ -111,7 +111,10 @@ const struct command acl_add_command = {
 	"VERBS are some of submit, serve, publish, subscribe, call, see, control, admin, with commas, or *. PRINCIPAL, TARGET (a type or a\n"
 	"queue) and --vnet are names, or begin so: NAME*. Of the rules that fit the most specific one counts: by principal, then target, then\n"
 	"vnet, then the number of verbs; among equals deny. Without a rule a principal may do all but admin in its own vnets, and nothing\n"
-	"elsewhere. A change is felt by live sessions at once.",
+	"elsewhere. A change is felt by live sessions at once.\n"
+	"The verb use, which is not in *, opens TARGET to a principal of another vnet. It logs in with --vnet as a guest: it may find, call\n"
+	"and submit TARGET, and wait for, show and cancel its own tasks.",
+	"hillock acl add allow bob use imaging.resize --vnet lab\tone function for a guest\n"
 	"hillock acl add deny 'web-*' serve '*'\tno front end works on tasks\n"
 	"hillock acl add allow audit see '*' --vnet '*'\tsees what is in every scope, by id",
 	NULL, add_run,

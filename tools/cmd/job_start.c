@@ -46,6 +46,7 @@ static json_t *about(const struct hlk_task_info *info)
 				   info->kind == HLK_REFERENCE, "headers", headers_json(info->headers, info->header_count));
 	output_set_bytes(object, "type", info->type, strlen(info->type));
 	output_set_bytes(object, "key", info->key, strlen(info->key));
+	output_set_bytes(object, "principal", info->principal, strlen(info->principal));
 	return object;
 }
 
@@ -155,6 +156,7 @@ static void set_task(struct buf *own, const struct job *job, const struct hlk_ta
 	set_number(own, "HILLOCK_ATTEMPT", info->attempt);
 	set(own, "HILLOCK_QUEUE", info->queue);
 	set(own, "HILLOCK_TASK_KEY", info->key);
+	set(own, "HILLOCK_TASK_PRINCIPAL", info->principal);
 	set_number(own, "HILLOCK_TASK_PRIORITY", info->priority > 0 ? (uint64_t)info->priority - 1 : 0);
 	set_number(own, "HILLOCK_TASK_YIELDED", info->yielded);
 	set(own, "HILLOCK_PAYLOAD_KIND", job->files.reference ? "reference" : "bytes");
@@ -202,6 +204,7 @@ bool job_start_call(struct job *job, struct hlk_call *call)
 	set(&own, "HILLOCK_CALL_TYPE", info->type);
 	set(&own, "HILLOCK_CALL_CLIENT", info->client);
 	set(&own, "HILLOCK_CALL_CALLER", info->caller);
+	set(&own, "HILLOCK_CALL_PRINCIPAL", info->principal);
 	set_headers(&own, info->headers, info->header_count);
 	job->files = (struct job_files){ .transfer = 0 };
 	bool begun = start(job, &own);

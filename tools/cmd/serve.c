@@ -136,7 +136,8 @@ static int serve_run(struct cli *cli)
 const struct command serve_command = {
 	"serve", NULL, "SERVICE", 1, 1, "answers calls to a service with any program, until it is interrupted",
 	"The program gets the payload on standard input, up to 64 MiB; what it prints, as much, is the answer. In its environment:\n"
-	"HILLOCK_CALL_TYPE, HILLOCK_CALL_CLIENT, HILLOCK_CALL_CALLER, and headers, as for `hillock work`, like exit status and signals.\n"
+	"HILLOCK_CALL_TYPE, HILLOCK_CALL_CLIENT, HILLOCK_CALL_CALLER, HILLOCK_CALL_PRINCIPAL,\n"
+	"and headers, as for `hillock work`, like exit status and signals.\n"
 	"What the program leaves running in its session is ended before the answer goes out; `setsid` keeps it.\n"
 	"For tasks, which are kept until they are done, use `hillock work`.",
 	"hillock serve math.v1.AddOne --exec 'read n; echo $((n + 1))'\tadds one\n"

@@ -41,6 +41,8 @@ json_t *cli_task_json(struct cli *cli, const struct hlk_task_row *row)
 	cli_set(object, "app_code", json_integer(row->app_code));
 	if (row->key && row->key[0])
 		output_set_bytes(object, "key", row->key, strlen(row->key));
+	if (row->principal && row->principal[0])
+		output_set_bytes(object, "principal", row->principal, strlen(row->principal));
 	if (row->reason && row->reason[0])
 		output_set_bytes(object, "reason", row->reason, strlen(row->reason));
 	if (row->worker && row->worker[0])
@@ -107,6 +109,7 @@ const struct column cli_task_fields[] = {
 	{ "type", "type", COLUMN_TEXT },
 	{ "queue", "queue", COLUMN_TEXT },
 	{ "key", "key", COLUMN_TEXT },
+	{ "principal", "principal", COLUMN_TEXT },
 	{ "priority", "priority", COLUMN_NUMBER },
 	{ "submitted_ms", "submitted", COLUMN_TIME },
 	{ "ready_ms", "ready", COLUMN_TIME },

@@ -431,6 +431,7 @@ const struct command work_command = {
 	"The program gets the payload on standard input, of whatever size; what it prints is the result, up to 64 MiB (--result-file: any size).\n"
 	"A reference to what is kept elsewhere comes as JSON, with HILLOCK_PAYLOAD_KIND=reference. In its environment:\n"
 	"HILLOCK_TASK_ID, HILLOCK_TASK_TYPE, HILLOCK_TASK_KEY, HILLOCK_TASK_PRIORITY, HILLOCK_QUEUE, HILLOCK_ATTEMPT,\n"
+	"HILLOCK_TASK_PRINCIPAL (who submitted it, as the broker knows; empty: nobody in particular),\n"
 	"HILLOCK_TASK_YIELDED; HILLOCK_HEADER_X_TRACE for a header x-trace (capitals and digits, else _; the first of those that come\n"
 	"to the same name), and HILLOCK_HEADERS with all of them as JSON: [{\"name\":...,\"value\":...}].\n"
 	"While it runs it may write lines to descriptor 3 (HILLOCK_FD):\n"

@@ -1,7 +1,7 @@
 /* wire/msg/access.c: the words of permissions and limits, and the patterns of rules, the same for broker, library and command. */
 #include "wire/msg/msg_access.h"
 
-static const char *const names[ACCESS_VERBS] = { "submit", "serve", "publish", "subscribe", "call", "see", "control", "admin" };
+static const char *const names[ACCESS_VERBS] = { "submit", "serve", "publish", "subscribe", "call", "see", "control", "admin", "use" };
 
 const char *access_verb_name(uint32_t verb)
 {

@@ -38,7 +38,9 @@ static enum err read(const hw::AccessInfo *m, struct access_info *out, char *tex
 	out->set = m->set();
 	out->disabled = m->disabled();
 	out->deny = m->deny();
-	out->verbs = m->verbs();
+	if (m->verbs() & ~unsigned(ACCESS_ALL))
+		return msg_refuse(text, ERR_INVALID_INPUT, "AccessInfo.verbs: 0x%x is not one of its values", m->verbs());
+	out->verbs = m->verbs() | unsigned(m->use()) << ACCESS_USE; // apart on the wire: earlier clients refuse a list with more bits
 	out->target = text_of(m->target());
 	out->vnet = text_of(m->vnet());
 	out->token = m->token();
@@ -80,8 +82,6 @@ static enum err check(const struct access_info *a, char *text)
 					 : check_length("AccessInfo.vnets", a->vnets[i], VNET_BYTES, text);
 	if (e == ERR_OK && (a->hash.len > 32 || a->salt.len > 32))
 		e = msg_refuse(text, ERR_TOO_BIG, "AccessInfo.hash: more than 32 bytes");
-	if (e == ERR_OK && (a->verbs & ~unsigned(ACCESS_ALL)))
-		e = msg_refuse(text, ERR_INVALID_INPUT, "AccessInfo.verbs: 0x%x is not one of its values", a->verbs);
 	return e;
 }
 
@@ -127,8 +127,9 @@ extern "C" void access_info_encode(struct buf *out, const struct access_info *a)
 	auto salt = put_bytes(b, a->salt);
 	auto put = put_limits(b, a->limits, a->limit_mask);
 	auto used = put_limits(b, a->used, a->used_mask);
-	b.Finish(hw::CreateAccessInfo(b, name, certificates, vnets, uids, a->set, a->disabled, a->deny, a->verbs, target, vnet, a->token,
+	uint32_t verbs = a->verbs & ~(1u << ACCESS_USE);
+	b.Finish(hw::CreateAccessInfo(b, name, certificates, vnets, uids, a->set, a->disabled, a->deny, verbs, target, vnet, a->token,
 				      a->created_ms, a->expires_ms, a->lifetime_ms, a->overlap_ms, a->with_token, a->admin, secret, hash,
-				      salt, put, used));
+				      salt, put, used, verbs != a->verbs));
 	buf_append(out, b.GetBufferPointer(), b.GetSize());
 }

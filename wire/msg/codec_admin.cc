@@ -115,6 +115,7 @@ extern "C" void msg_reply_task(const struct msg_reply *reply, uint32_t index, st
 	out->payload_kind = static_cast<uint8_t>(t->payload_kind());
 	out->result_kind = static_cast<uint8_t>(t->result_kind());
 	out->result_size = t->result_size();
+	out->principal = text_of(t->principal());
 	out->gone = t->gone();
 	uint32_t count = t->attempts() ? t->attempts()->size() : 0;
 	out->attempt_count = MIN_OF(count, (uint32_t)COUNT_OF(out->attempts));
@@ -268,7 +269,7 @@ static fb::Offset<hw::TaskInfo> put(builder &b, const struct task_info *t)
 				  key, t->parent, t->root, static_cast<hw::Phase>(t->phase), t->progress, progress_text,
 				  t->yields, attempts, t->waits, t->waits_for, group, after_group,
 				  static_cast<hw::PayloadKind>(t->payload_kind), static_cast<hw::PayloadKind>(t->result_kind),
-				  t->result_size, t->gone);
+				  t->result_size, t->gone, put_text(b, t->principal));
 }
 
 static fb::Offset<hw::QueueInfo> put(builder &b, const struct queue_info *q)

@@ -46,6 +46,7 @@ static enum err read(const hw::Invoke *m, struct msg_invoke *out, char text[128]
 	out->entry = m->entry();
 	out->stream = m->stream();
 	out->caller = m->caller();
+	out->principal = text_of(m->principal());
 	out->client = text_of(m->client());
 	out->head = bytes_of(m->head());
 	out->crc = m->crc();
@@ -130,7 +131,7 @@ static void write(builder &b, const struct msg_invoke *m, uint32_t crc)
 	auto client = put_text(b, m->client);
 	auto head = put_head(b, m->head);
 	auto items = b.CreateVectorOfStructs(reinterpret_cast<const hw::InvokeItem *>(m->items), m->count);
-	b.Finish(hw::CreateInvoke(b, m->entry, m->stream, m->caller, client, head, items, crc));
+	b.Finish(hw::CreateInvoke(b, m->entry, m->stream, m->caller, client, head, items, crc, put_text(b, m->principal)));
 }
 
 static void write(builder &b, const struct msg_answer *m, uint32_t crc)

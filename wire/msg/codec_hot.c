@@ -41,8 +41,8 @@ struct credit_meta {
 	uint32_t items;
 };
 struct deliver_meta {
-	TEMPLATE_HEAD(9, 2);
-	uint32_t entry, epoch, lease_ms, head, queue, items, crc, yields, once;
+	TEMPLATE_HEAD(10, 0);
+	uint32_t entry, epoch, lease_ms, head, queue, items, crc, yields, once, principal;
 };
 struct checked_meta { /* UPDATES, REPORT */
 	TEMPLATE_HEAD(2, 0);
@@ -79,7 +79,7 @@ NO_HOLES(confirms_meta, 40);
 NO_HOLES(confirms_wait_meta, 48);
 NO_HOLES(reported_wait_meta, 32);
 NO_HOLES(credit_meta, 20);
-NO_HOLES(deliver_meta, 68);
+NO_HOLES(deliver_meta, 72);
 NO_HOLES(checked_meta, 24);
 NO_HOLES(results_meta, 32);
 NO_HOLES(results_gone_meta, 36);
@@ -253,10 +253,10 @@ void msg_encode_deliver(struct buf *out, const struct msg_deliver *m, const stru
 		expected += m->items[i].size;
 	size_t bytes = bytes_in(payload, payload_count);
 	struct deliver_meta t = {
-		CONSTANTS(deliver_meta, 9, FIELD(deliver_meta, entry), FIELD(deliver_meta, epoch),
+		CONSTANTS(deliver_meta, 10, FIELD(deliver_meta, entry), FIELD(deliver_meta, epoch),
 			  FIELD(deliver_meta, lease_ms), FIELD(deliver_meta, head), FIELD(deliver_meta, queue),
 			  FIELD(deliver_meta, items), FIELD(deliver_meta, crc),
-			  FIELD(deliver_meta, yields), FIELD(deliver_meta, once)),
+			  FIELD(deliver_meta, yields), FIELD(deliver_meta, once), FIELD(deliver_meta, principal)),
 		.entry = m->entry,
 		.epoch = m->epoch,
 		.lease_ms = m->lease_ms,
@@ -268,7 +268,12 @@ void msg_encode_deliver(struct buf *out, const struct msg_deliver *m, const stru
 		t.vtable[9] = 0; /* absent */
 	if (!m->once)
 		t.vtable[10] = 0; /* absent */
-	struct hot h = hot_begin(out, FRAME_DELIVER, &t, sizeof t,
+	if (m->principal.len == 0) { /* as before there was this field */
+		t.vtable[0] -= 2;
+		t.vtable[1] = FIELD(deliver_meta, principal);
+		t.vtable[11] = 0;
+	}
+	struct hot h = hot_begin(out, FRAME_DELIVER, &t, TABLE(deliver_meta) + t.vtable[1],
 				 m->head.len + m->queue.len + sizeof(struct deliver_item) * m->count + bytes);
 	put_vector(&h, offsetof(struct deliver_meta, head), m->head.data, m->head.len, 1, 0);
 	put_vector(&h, offsetof(struct deliver_meta, items), m->items, m->count, sizeof(struct deliver_item), 0);
@@ -276,6 +281,8 @@ void msg_encode_deliver(struct buf *out, const struct msg_deliver *m, const stru
 		put_string(&h, offsetof(struct deliver_meta, queue), m->queue);
 	if (m->yield_count > 0)
 		put_vector(&h, offsetof(struct deliver_meta, yields), m->yields, m->yield_count, sizeof *m->yields, 0);
+	if (m->principal.len > 0)
+		put_string(&h, offsetof(struct deliver_meta, principal), m->principal);
 	if (!m->crc_known) {
 		put_payload(&h, offsetof(struct deliver_meta, crc), payload, payload_count, expected);
 		return;

@@ -149,6 +149,7 @@ static enum err read(const hw::Deliver *m, struct msg_deliver *out, char text[12
 	out->crc = m->crc();
 	out->crc_known = false; // to encode it again is to sum it up again
 	out->once = m->once();
+	out->principal = text_of(m->principal());
 	(void)borrow(m->yields(), &out->yields, &out->yield_count); // 4-aligned by the Verifier
 	return borrow(m->items(), &out->items, &out->count) ? ERR_OK : misaligned("DELIVER.items", text);
 }
@@ -243,7 +244,7 @@ extern "C" enum err codec_head_read(struct span head, struct task_head *out, cha
 	out->group_size = m->group_size();
 	out->payload = static_cast<uint8_t>(m->payload());
 	out->fail_fast = m->fail_fast();
-	out->vnet = none();
+	out->vnet = out->principal = none();
 	out->scope = 0;
 	out->header_count = m->headers() ? m->headers()->size() : 0;
 	if (out->header_count > LIMIT_HEADERS)

@@ -114,6 +114,7 @@ struct task_head {
 	uint8_t payload; /* enum payload_kind */
 	bool fail_fast;
 	struct span vnet; uint64_t scope; /* not sent: where the broker puts it, and whose keys they are; empty and 0: default, anybody's */
+	struct span principal;            /* not sent: who submits it */
 };
 struct msg_submit {
 	uint64_t producer, first_seq, resolved_below; uint8_t confirm;
@@ -156,6 +157,7 @@ struct msg_deliver {
 	const struct deliver_item *items; uint32_t count; uint32_t crc; bool crc_known; /* to encode: not summed up again */
 	const uint32_t *yields; uint32_t yield_count; /* none, or one for each item */
 	bool once; /* they are never handed out again */
+	struct span principal;
 };
 struct msg_report { const struct report_item *items; uint32_t count; uint32_t crc; };
 struct msg_reported { const struct reported_item *items; uint32_t count; struct span text; uint32_t retry_after_ms; };
@@ -177,6 +179,7 @@ struct task_info {
 	uint32_t waits; uint64_t waits_for; struct span group, after_group;
 	uint8_t payload_kind, result_kind; /* enum payload_kind */
 	uint32_t result_size; bool gone;
+	struct span principal;
 };
 struct queue_info {
 	struct span name; bool paused; struct queue_settings settings;

@@ -10,8 +10,8 @@ enum { PRINCIPAL_BYTES = 64, ACCESS_CERTIFICATES = 8, ACCESS_UIDS = 8, ACCESS_VN
 
 /* What a session may want to do. Bits of access_info.verbs are 1 << verb. */
 enum access_verb { ACCESS_SUBMIT, ACCESS_SERVE, ACCESS_PUBLISH, ACCESS_SUBSCRIBE, ACCESS_CALL, ACCESS_SEE, ACCESS_CONTROL, ACCESS_ADMIN,
-		   ACCESS_VERBS };
-enum { ACCESS_ALL = (1 << ACCESS_VERBS) - 1 };
+		   ACCESS_USE, ACCESS_VERBS };
+enum { ACCESS_ALL = (1 << ACCESS_USE) - 1 }; /* `*`: it makes nobody a guest */
 /* "submit", "serve" ...; unknown values give "unknown". Static strings. */
 const char *access_verb_name(uint32_t verb);
 /* "submit,see" or "*" to bits; 0 where a word is none of them. */

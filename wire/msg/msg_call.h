@@ -16,6 +16,7 @@ struct msg_call {
 struct msg_invoke {
 	uint32_t entry; bool stream; uint64_t caller; struct span client, head;
 	const struct invoke_item *items; uint32_t count; uint32_t crc;
+	struct span principal;
 };
 struct msg_answer { const struct answer_item *items; uint32_t count; uint32_t crc; };
 struct msg_call_cancel { struct u64s calls; };

@@ -19,6 +19,7 @@ struct schedule_info {
 	bool paused;
 	uint64_t created_ms, next_ms, last_ms, last_task, fired_total, skipped_total;
 	uint16_t last_code;                    /* why the last one was refused */
+	struct span principal;                 /* of its tasks */
 };
 
 /* Appends the bytes of a ScheduleInfo. */

@@ -34,6 +34,7 @@ class Context:
         self.task, self.attempt = ref[:2] if ref[1] else (0, 0)  # of a call both are 0
         self.type: str = head["type"]
         self.trace: str = head["trace"]
+        self.principal: str = m["principal"]  # who asks, as the broker knows; "": nobody in particular
         self.headers: dict[str, str] = {header["name"]: header["value"] for header in head["headers"]}
         self.cancelled = False
         self._worker, self._entry, self._ref, self._raw = worker, entry, ref, payload

@@ -1,0 +1,108 @@
+"""Rules of docs/protocol.md on whose work is, and on guests. See conformance.py."""
+
+import signal
+from typing import Any
+
+from rules import Client, World, code, rule, same, spec, specs
+from wire import SCHEMA
+
+
+class Lab:
+    """ann is of the vnet lab, bob and eve of another one. All of them dial lab."""
+
+    def __init__(self, w: World, first: Client) -> None:
+        self.w, self.tokens = w, dict[str, str]()
+        for name, vnet in ("ops", "*"), ("ann", "lab"), ("bob", "far"), ("eve", "far"):
+            made = spec("AccessInfo", vnets=[vnet], with_token=True, admin=name == "ops")
+            ops = self("ops") if self.tokens else first
+            self.tokens[name] = specs(ops.do("PrincipalAdd", name, spec=made), "AccessInfo")[0]["secret"]
+
+    def __call__(self, who: str) -> Client:
+        return self.w.client(token=self.tokens[who], vnet="lab", client="ops")
+
+    def rule(self, who: str, target: str, verb: str = "RuleAdd", **what: Any) -> None:
+        self("ops").do(verb, who, spec=spec("AccessInfo", target=target, vnet="lab", **(what or {"use": True})))
+
+    def refuses(self, who: str) -> None:
+        same(code(self.w.greet(token=self.tokens[who], vnet="lab")[1]), "PERMISSION")
+
+
+@rule("15.8")
+def work_names_who_asked_for_it(w: World, first: Client) -> None:
+    nobodys = first.put("open")
+    lab = Lab(w, first)
+    ann, ops = lab("ann"), lab("ops")
+    assert not w.client(token=lab.tokens["ops"], vnet="default").show(nobodys)["principal"]
+    ann.ring(service="s", wait=True)
+    ann.sync()
+    same(ops.work("s").expect("INVOKE")["principal"], "ann")
+    task = ann.put("t")
+    ann.put("once", redelivery=1)
+    for name in "kept", "changed":
+        ann.do("ScheduleAdd", name, spec=spec("ScheduleInfo", every_ms=3600000, head=spec("TaskHead", type=name), principal="ops"))
+    ops.do("ScheduleSet", "changed", spec=spec("ScheduleInfo", every_ms=7200000, head=spec("TaskHead", type="changed"), principal="ann"))
+    same(ops.settle("Reject", ops.work("t", 1).ref()), ("OK", "Dead"))
+    ops.do("PrincipalRemove", "ann")
+    for by in signal.SIGKILL, signal.SIGTERM:
+        w.restart(by)
+        same(lab("ops").show(task)["principal"], "ann")
+    for verb, name in ("DlqRedrive", "t"), ("ScheduleRun", "kept"), ("ScheduleRun", "changed"):
+        lab("ops").do(verb, name)
+    same([lab("ops").work(name).expect("DELIVER")["principal"] for name in ("t", "once", "kept", "changed")], ["ann", "ann", "ann", "ops"])
+
+
+@rule("15.9")
+def a_guest_has_one_function_and_its_own_tasks(w: World, first: Client) -> None:
+    lab = Lab(w, first)
+    lab.rule("bob", "*", verbs=255)
+    lab.refuses("bob")
+    lab.rule("*", "t")
+    ann, bob = lab("ann"), lab("bob")
+    own, waiting, others = bob.put(retention_ms=3600000), bob.put(), [ann.put(), lab("eve").put()]
+    ann.entries({"credit": 1}, {"service": "u"})
+    ann.settle("Complete", ann.ref(), b"its own")
+    same([item["entry"]["service"] for item in bob.look()], ["t"])
+    for field in "type", "queue", "group", "after_group", "order_key":
+        same(code(bob.offer(**{field: "new"})), "PERMISSION")
+    same(code(ann.ask("QueueShow", name="new")), "NOT_FOUND")
+    bob.send("BLOB_PUT", upload=1, size=1, digest=bytes(32), direct=True)
+    same(code(bob.expect("BLOB_STATE")), "PERMISSION")
+    bob.ring(service="u", type="t")
+    same({code(answer) for answer in (bob.answered(), bob.entries({}), bob.subscribe("t"), bob.publish("t"))}, {"PERMISSION"})
+    for verb in SCHEMA.enums["Verb"][1].keys() - {"None", "TaskShow", "TaskPeek", "TaskCancel", "TypeShow", "AccessToken"}:
+        same((verb, code(bob.ask(verb, name="t", tasks=[own]))), (verb, "PERMISSION"))
+    for by in signal.SIGKILL, signal.SIGTERM:
+        w.restart(by)
+        bob = lab("bob")
+        same(bob.outcome(own)[2], b"its own")
+        for task in others:
+            answers = [bob.offer(after=[task]), *(bob.ask(verb, tasks=[task]) for verb in ("TaskShow", "TaskPeek", "TaskCancel"))]
+            same({bob.outcome(task)[1], *map(code, answers)}, {"NOT_FOUND"})
+    bob.do("TaskCancel", tasks=[waiting])
+    same(bob.state(waiting), "Cancelled")
+    lab.rule("eve", "*", verbs=255, deny=True)
+    lab.refuses("eve")
+
+
+@rule("15.9")
+def a_guest_loses_at_once_what_a_rule_gave(w: World, first: Client) -> None:
+    lab = Lab(w, first)
+    for target in "img.t", "u":
+        lab.rule("bob", target)
+    ann, bob = lab("ann"), lab("bob")
+    ann.do("QueueCreate", "images")
+    ann.do("QueueBind", "images", text="img.*")
+    task = bob.put("img.t")
+    same(bob.show(task)["queue"], "images")
+    ann.work("img.t", 0, capacity=1)
+    calls = [bob.ring(service=service, wait=True, deadline_ms=600000) for service in ("img.t", "img.t", "u")]
+    bob.sync()
+    lab.rule("bob", "img.t", "RuleRemove")
+    same({item["call"]: code(item) for item, _ in bob.answers(2)}, dict.fromkeys(calls[:2], "PERMISSION"))
+    ann.expect("CALL_CANCEL")
+    same((code(bob.offer("img.t")), bob.outcome(task)[1], bob.look()), ("PERMISSION", "NOT_FOUND", []))
+    bob.none("ANSWER")
+    lab.rule("bob", "u", "RuleRemove")
+    same(code(bob.expect("GOODBYE")), "PERMISSION")
+    lab.refuses("bob")
+    same(ann.state(task), "Ready")
