@@ -42,15 +42,10 @@ static enum err fail(struct ask *a, enum err code, const char *text)
 	return ERR_OK;
 }
 
-/* The answer comes with the record, or now where there is none. */
 static enum err wait_for(struct ask *a, enum err e, uint32_t records)
 {
 	if (e != ERR_OK)
 		return fail(a, e, a->text);
-	if (records == 0) {
-		admin_reply(a->c, a->correlation, ERR_OK, "", 0);
-		return ERR_OK;
-	}
 	admin_wait(a->c, a->correlation, records);
 	return ERR_OK;
 }
@@ -300,7 +295,7 @@ static enum err all_tasks(struct ask *a, const uint64_t *tasks, uint32_t count)
 	}
 	tasks_set_reason(s->tasks, span_of(NULL, 0));
 	if (records == 0) {
-		admin_reply_asked(a->c, a->correlation, first, first_text, done, asked);
+		admin_unchanged(a->c, a->correlation, first, first_text, done, asked);
 		return ERR_OK;
 	}
 	confirm_push(s, &(struct pending){ .applied = admin_applied, .origin = APPLIED_ADMIN, .code = (uint16_t)first, .records = records,

@@ -91,7 +91,7 @@ static enum err changed(struct ask_access *a, enum err e, const char *what, cons
 	audit(a->s, a->c->peer, a->c->session->who.name, what, e == ERR_OK ? "ok" : "refused", "%.*s %s", (int)MIN_OF(a->m->name.len, 64u),
 	      a->m->name.len ? (const char *)a->m->name.data : "", a->text);
 	if (a->records == 0) {
-		admin_reply(a->c, a->correlation, e, a->text, 0);
+		admin_unchanged(a->c, a->correlation, e, a->text, 0, 0);
 		return ERR_OK;
 	}
 	if (answer)

@@ -106,10 +106,7 @@ static enum err change(struct ask *a)
 			     : blobs_propose_pin(a->s->log, b, info.pin, a->m->verb == VERB_BLOB_PIN, &records, a->text);
 	if (e != ERR_OK)
 		return fail(a, e, a->text);
-	if (records == 0)
-		admin_reply(a->c, a->correlation, ERR_OK, "", 0);
-	else
-		admin_wait(a->c, a->correlation, records);
+	admin_wait(a->c, a->correlation, records);
 	return ERR_OK;
 }
 

@@ -53,7 +53,7 @@ static void finish(struct purging **at)
 	struct purging *x = *at;
 	*at = x->next;
 	tenant_give(x->conn->tenant, STOCK_PURGES, 1);
-	admin_reply(x->conn, x->correlation, ERR_OK, "", x->affected);
+	admin_unchanged(x->conn, x->correlation, ERR_OK, "", x->affected, 0);
 	conn_unref(x->conn);
 	free(x);
 }

@@ -164,7 +164,7 @@ enum err admin_schedule(struct conn *c, const struct msg_request *m, uint32_t co
 	}
 	if (e == ERR_AGAIN)
 		return e;
-	if (e != ERR_OK || records == 0) { /* the latter: there is the same schedule */
+	if (e != ERR_OK) {
 		admin_reply(c, correlation, e, a.text, 0);
 		return ERR_OK;
 	}

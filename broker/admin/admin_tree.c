@@ -102,7 +102,7 @@ static void finish(struct felling **at)
 	struct felling *x = *at;
 	*at = x->next;
 	tenant_give(x->conn->tenant, STOCK_TREES, 1);
-	admin_reply_asked(x->conn, x->correlation, x->code, x->code ? x->text : "", x->affected, x->asked);
+	admin_unchanged(x->conn, x->correlation, x->code, x->code ? x->text : "", x->affected, x->asked);
 	conn_unref(x->conn);
 	tree_free(x);
 }

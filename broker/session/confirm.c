@@ -10,7 +10,7 @@
 #include "session.h"
 #include "sysevent.h"
 
-enum { ANSWER_ITEMS_MAX = 4096 };
+enum { ANSWER_ITEMS_MAX = 4096, UNCHANGED_MAX = 1 << 16 };
 
 void confirm_push(struct shard *s, const struct pending *p)
 {
@@ -24,7 +24,7 @@ void confirm_push(struct shard *s, const struct pending *p)
 		s->pendings.cap = cap;
 		s->pendings.head = 0;
 	}
-	ENSURE(p->records > 0 && (p->conn != NULL || !p->applied));
+	ENSURE((p->records > 0 || s->pendings.count > 0) && (p->conn != NULL || !p->applied));
 	if (p->conn)
 		p->conn->refs++;
 	s->pendings.at[(s->pendings.head + s->pendings.count++) & (s->pendings.cap - 1)] = *p;
@@ -72,6 +72,16 @@ void admin_reply_asked(struct conn *c, uint32_t correlation, enum err code, cons
 	conn_touch(c);
 }
 
+void admin_unchanged(struct conn *c, uint32_t correlation, enum err code, const char *text, uint64_t count, uint64_t asked)
+{
+	if (code != ERR_OK || c->s->pendings.count == 0)
+		admin_reply_asked(c, correlation, code, text, count, asked);
+	else if (c->refs >= UNCHANGED_MAX)
+		admin_reply(c, correlation, ERR_RESOURCE_EXHAUSTED, "too many requests of this connection wait for the disk", 0);
+	else
+		confirm_push(c->s, &(struct pending){ .conn = c, .correlation = correlation, .affected = count, .asked = asked });
+}
+
 void admin_applied(struct shard *s, struct pending *p, const struct applied *applied)
 {
 	(void)s;
@@ -85,8 +95,11 @@ void admin_applied(struct shard *s, struct pending *p, const struct applied *app
 
 void admin_wait(struct conn *c, uint32_t correlation, uint32_t records)
 {
-	confirm_push(c->s, &(struct pending){ .applied = admin_applied, .origin = APPLIED_ADMIN, .records = records, .conn = c,
-					      .correlation = correlation });
+	if (records == 0)
+		admin_unchanged(c, correlation, ERR_OK, "", 0, 0);
+	else
+		confirm_push(c->s, &(struct pending){ .applied = admin_applied, .origin = APPLIED_ADMIN, .records = records, .conn = c,
+						      .correlation = correlation });
 }
 
 /* ---- collecting ---- */
@@ -248,6 +261,17 @@ static void tell_queue(struct shard *s, const struct log_record *record, const s
 	sys_event(s, names[v.fixed.op], "\"queue\":\"%s\"", sys_quote(&name, v.name));
 }
 
+static void pending_pop(struct shard *s)
+{
+	struct pending *p = &s->pendings.at[s->pendings.head];
+	struct conn *c = p->conn;
+	pending_wipe(p);
+	s->pendings.head = (s->pendings.head + 1) & (s->pendings.cap - 1);
+	s->pendings.count--;
+	if (c)
+		conn_unref(c);
+}
+
 void confirm_applied(struct shard *s, const struct log_record *record, const struct applied *applied)
 {
 	if (record->kind == REC_QUEUE)
@@ -262,10 +286,9 @@ void confirm_applied(struct shard *s, const struct log_record *record, const str
 	}
 	if (--p->records > 0)
 		return;
-	struct conn *c = p->conn;
-	pending_wipe(p);
-	s->pendings.head = (s->pendings.head + 1) & (s->pendings.cap - 1);
-	s->pendings.count--;
-	if (c)
-		conn_unref(c);
+	pending_pop(s);
+	while (s->pendings.count > 0 && (p = &s->pendings.at[s->pendings.head])->records == 0) {
+		admin_reply_asked(p->conn, p->correlation, ERR_OK, "", p->affected, p->asked);
+		pending_pop(s);
+	}
 }

@@ -250,6 +250,8 @@ void confirm_encode(struct conn *c); /* answer queues -> frames */
 /* REPLY, at once; and when the records of a change were applied. */
 void admin_reply(struct conn *c, uint32_t correlation, enum err code, const char *text, uint64_t count);
 void admin_reply_asked(struct conn *c, uint32_t correlation, enum err code, const char *text, uint64_t count, uint64_t asked);
+/* Of a change that has no record to wait for. That may be so by the record of another, so OK comes behind all that are under way. */
+void admin_unchanged(struct conn *c, uint32_t correlation, enum err code, const char *text, uint64_t count, uint64_t asked);
 void admin_wait(struct conn *c, uint32_t correlation, uint32_t records); /* for records of a change, and then REPLY */
 void admin_applied(struct shard *s, struct pending *p, const struct applied *applied);
 

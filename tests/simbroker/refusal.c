@@ -25,6 +25,7 @@ struct refusals {
 	struct link link;
 	enum question asked;
 	bool waits, full;          /* full: the queue is there and has its one task */
+	bool refused;              /* on this connection: its one task may not be durable yet */
 	uint64_t sent_ns, next_seq, next_call, next_event;
 	uint32_t after_healing;
 };
@@ -126,7 +127,7 @@ static void ask(struct refusals *r)
 {
 	const uint64_t nobody = 1ull << 40;
 	r->asked = (enum question)sim_rand_below(r->link.scene->world, QUESTIONS);
-	if (r->asked == ASK_FULL && !r->full) {
+	if (r->asked == ASK_FULL && !r->full && !r->refused) {
 		request(r, VERB_QUEUE_CREATE, "sim.v1.Full", NULL); /* answered by EXISTS the second time */
 		submit(r);
 		return; /* neither is waited for: full once the submission is confirmed */
@@ -160,8 +161,9 @@ static void on_act(void *ctx)
 static void confirmed(struct refusals *r, const struct msg_confirms *m)
 {
 	for (uint32_t i = 0; i < m->run_count; i++) {
-		if (m->runs[i].code == ERR_OK || m->runs[i].code == ERR_QUEUE_FULL)
+		if (m->runs[i].code == ERR_OK)
 			r->full = true;
+		r->refused = r->refused || m->runs[i].code == ERR_QUEUE_FULL;
 		if (r->waits && r->asked == ASK_FULL && m->runs[i].first_seq + 1 == r->next_seq)
 			answered(r, (enum err)m->runs[i].code, true);
 	}
@@ -195,7 +197,7 @@ static void on_up(void *owner, bool resumed)
 static void on_down(void *owner)
 {
 	struct refusals *r = owner;
-	r->waits = false;
+	r->waits = r->refused = false;
 }
 
 static void *open_it(struct scene *scene)

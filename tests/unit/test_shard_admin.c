@@ -55,6 +55,37 @@ static void a_queue_is_created_once_and_listed(void **state)
 	client_free(&c);
 }
 
+/* The second finds nothing left to do, but only by a record that may yet be lost. */
+static void twice(struct client *c, struct msg_request request)
+{
+	struct msg m = { .kind = FRAME_REQUEST, .request = request };
+	uint64_t begun = sim_now_ns(c->w->sim);
+	m.request.settings = QUEUE_SETTINGS_UNSET;
+	for (uint32_t i = 1; i <= 2; i++)
+		client_send(c, &m, i, span_of(NULL, 0));
+	for (uint32_t i = 1; i <= 2; i++) {
+		assert_int_equal(client_expect(c, FRAME_REPLY)->reply.code, ERR_OK);
+		assert_true(sim_now_ns(c->w->sim) >= begun + 5 * SIM_MS); /* one write */
+	}
+}
+
+static void a_repeated_change_is_not_answered_before_the_first_is_durable(void **state)
+{
+	const struct sim_latency slow = { 5 * SIM_MS, 5 * SIM_MS };
+	struct client c, worker;
+	client_open(&c, *state, 1);
+	client_open(&worker, *state, 2);
+	sim_disk_speed(((struct world *)*state)->sim, 0, (struct sim_disk_speed){ slow, slow, slow });
+	twice(&c, (struct msg_request){ .verb = VERB_QUEUE_CREATE, .name = span_str("jobs") });
+	client_serve(&worker, "jobs", 2);
+	for (uint64_t seq = 1; seq <= 2; seq++) {
+		uint64_t task = submit(&c, "jobs", seq, 1);
+		twice(&c, (struct msg_request){ .verb = VERB_TASK_CANCEL, .tasks = { &task, 1 }, .tree = seq == 2 });
+	}
+	client_free(&worker);
+	client_free(&c);
+}
+
 static void a_queue_that_does_not_exist_is_named_in_the_refusal(void **state)
 {
 	struct client c;
@@ -335,6 +366,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(a_large_purge_is_answered_when_the_last_piece_is_gone, setup, teardown),
 		TEST(a_queue_is_created_once_and_listed),
+		TEST(a_repeated_change_is_not_answered_before_the_first_is_durable),
 		TEST(a_queue_that_does_not_exist_is_named_in_the_refusal),
 		TEST(a_task_is_shown_peeked_listed_and_cancelled),
 		TEST(a_paused_queue_delivers_nothing_until_it_is_resumed),
