@@ -101,7 +101,8 @@ uint32_t tasks_submit_queue(const struct tasks *t, const struct task_head *head,
 }
 
 /* The queue named by the head, made if policy allows. 0 = refused. */
-static uint32_t submit_queue(struct tasks *t, struct log *log, const struct task_head *head, enum err *code, char text[256])
+static uint32_t submit_queue(struct tasks *t, struct log *log, const struct task_head *head, const struct submit_check *check,
+			     enum err *code, char text[256])
 {
 	struct span name = head->queue.len ? head->queue : head->type;
 	char full[LIMIT_NAME_BYTES + 2];
@@ -119,6 +120,11 @@ static uint32_t submit_queue(struct tasks *t, struct log *log, const struct task
 		return id;
 	if (!queue_full_name_ok(name, text))
 		return 0;
+	if (check && check->code == ERR_PERMISSION) {
+		*code = check->code;
+		(void)snprintf(text, 256, "%s", check->text);
+		return 0;
+	}
 	if (!t->config.auto_create) {
 		*code = ERR_NOT_FOUND;
 		(void)snprintf(text, 256, "there is no queue %.*s, and queues are not made on first use", (int)name.len, name.data);
@@ -472,7 +478,7 @@ void tasks_propose_checked(struct tasks *t, struct log *log, const struct submit
 	uint32_t count = m->sizes.count;
 	if (count == 0)
 		return;
-	if (!submit_head_ok(m, head, text) || (s.queue = submit_queue(t, log, head, &code, text)) == 0) {
+	if (!submit_head_ok(m, head, text) || (s.queue = submit_queue(t, log, head, check, &code, text)) == 0) {
 		refuse(out, &s, count, code, "%s", text);
 		return;
 	}

@@ -34,6 +34,15 @@ class Lab:
         return {"url": self.broker.url, "token": (self.scratch / who).read_text(), "vnet": "lab"}
 
 
+def a_task_that_is_not_allowed_makes_no_queue(scratch: pathlib.Path) -> None:
+    lab = Lab(scratch)
+    lab.run("ops", "acl", "add", "deny", "ann", "submit", "secret.*")
+    for who in "ann", "bob":
+        contains(lab.run(who, "submit", "secret.f", "--payload", "x", status=5).stderr, "PERMISSION")
+    lab.run("ann", "submit", "open.f", "--payload", "x")
+    equal([queue["name"] for queue in lab.run("ops", "queue", "ls", "-o", "json")], ["open.f"], "queues")
+
+
 def programs_are_told_who_asks(scratch: pathlib.Path) -> None:
     lab = Lab(scratch)
     lab.beside("serve", "img.f", "--exec", 'printf "$HILLOCK_CALL_PRINCIPAL"')
@@ -108,4 +117,5 @@ def the_next_leader_knows_whose_a_task_is(scratch: pathlib.Path) -> None:
     equal(json.loads(shown)["principal"], "bob", "shown to the guest")
 
 
-main([programs_are_told_who_asks, a_guest_finds_one_function, a_guest_has_its_own_blobs_only, the_next_leader_knows_whose_a_task_is])
+main([programs_are_told_who_asks, a_guest_finds_one_function, a_guest_has_its_own_blobs_only, the_next_leader_knows_whose_a_task_is,
+      a_task_that_is_not_allowed_makes_no_queue])
