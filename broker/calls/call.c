@@ -202,7 +202,10 @@ static enum err judge_payload(struct asking *a, struct span payload)
 		return ERR_NOT_FOUND;
 	if (a->kind == PAYLOAD_BLOB)
 		blobs_touch(tasks_blobs(a->s->tasks), a->vnet, payload, a->s->clock.wall_ms);
-	return type_verifies(a->type) ? type_verify(a->type, payload, a->text) : ERR_OK;
+	if (!type_verifies(a->type))
+		return ERR_OK;
+	shard_looks(a->s, type_looks(a->type, payload.len));
+	return type_verify(a->type, payload, a->text);
 }
 
 static struct dir_service *service_called(const struct asking *a)

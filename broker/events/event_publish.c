@@ -254,8 +254,10 @@ static enum err type_refusal(struct event_peer *p, const struct msg_publish *m, 
 {
 	const struct types *types = p->shard->state.types;
 	size_t at = 0;
-	if (!types_find(types, p->head.type))
+	const struct type *type = types_find(types, p->head.type);
+	if (!type)
 		return ERR_OK;
+	shard_looks(p->shard, type_looks(type, payload.len));
 	for (uint32_t i = 0; i < m->sizes.count; i++) {
 		enum err e = types_check(types, p->head.type, p->head.fingerprint, p->head.payload,
 					 span_sub(payload, at, m->sizes.at[i]), p->shard->events->type_text);

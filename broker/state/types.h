@@ -47,6 +47,7 @@ enum err type_admits(const struct type *type, uint64_t fingerprint, char text[25
 bool type_verifies(const struct type *type);
 /* May a call of the type ask for its answer in parts, or in one? ERR_OK or ERR_SCHEMA_MISMATCH. */
 enum err type_answers(const struct type *type, bool stream, char text[256]) MUST_CHECK;
+uint64_t type_looks(const struct type *type, size_t bytes); /* what that usually costs, for the share of a tenant */
 enum err type_verify(const struct type *type, struct span payload, char text[256]) MUST_CHECK;
 /* `kind`: what payloads are (enum payload_kind). UNSUPPORTED where they are to be verified and are not here to be looked at. */
 enum err type_takes(const struct type *type, uint8_t kind, char text[256]) MUST_CHECK;

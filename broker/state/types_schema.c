@@ -54,6 +54,11 @@ enum err type_schema_diff(const struct type_schema *before, const struct type_sc
 	return types_refuse(text, ERR_INCOMPATIBLE, "%.*s", (int)strlen(line) - 3, line + 2);
 }
 
+uint64_t type_looks(const struct type *type, size_t bytes)
+{
+	return type_verifies(type) && type->schema->json ? 3 * (uint64_t)bytes : 0;
+}
+
 enum err type_verify(const struct type *type, struct span payload, char text[256])
 {
 	const struct type_schema *s = type->schema;

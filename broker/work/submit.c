@@ -164,6 +164,7 @@ static const struct submit_check *check_payloads(struct shard *s, const struct h
 	if (check->code != ERR_OK)
 		return check;
 	size_t at = 0;
+	shard_looks(s, type_looks(cache->type, payload.len));
 	for (uint32_t i = 0; i < count; i++) {
 		char why[256];
 		enum err e = type_verify(cache->type, span_sub(payload, at, m->sizes.at[i]), why);
