@@ -14,6 +14,7 @@
 #include "cmd/contexts.h"
 #include "cmd/find.h"
 #include "cmd/outlet.h"
+#include "gateway/gateway.h"
 
 const struct option cli_global_options[] = {
 	{ "server", OPTION_TEXT, 's', "URL", NULL, 0, 0,
@@ -45,7 +46,7 @@ const struct command *const cli_commands[] = {
 	&queue_resume_command, &queue_rm_command, &queue_bind_command, &queue_unbind_command,
 	&dlq_ls_command, &dlq_show_command, &dlq_redrive_command, &dlq_purge_command,
 	&dlq_jobs_command, &dlq_stop_command,
-	&call_command, &serve_command, &bind_command, &bridge_command, &directory_ls_command,
+	&call_command, &serve_command, &bind_command, &bridge_command, &gateway_command, &directory_ls_command,
 	&directory_resolve_command, &directory_watch_command, &worker_ls_command, &worker_show_command,
 	&worker_drain_command, &worker_stop_command, &worker_kick_command, &worker_block_command,
 	&worker_unblock_command, &stats_command,
@@ -81,7 +82,20 @@ static bool asks_help(const struct command *command, int argc, char **argv)
 	return false;
 }
 
-static int run(struct cli *cli, int argc, char **argv)
+/* This file is in two programs: hillock, and hillock-gateway, which it becomes with the same words. */
+static int run_gateway(struct cli *cli, char **all)
+{
+#ifdef HILLOCK_GATEWAY
+	(void)all;
+	return gateway_run(cli);
+#else
+	(void)cli;
+	cli_become("hillock-gateway", all);
+	return CLI_UNAVAILABLE;
+#endif
+}
+
+static int run(struct cli *cli, int argc, char **argv, char **all)
 {
 	const struct command *command = cli->command;
 	struct args *args = &cli->args;
@@ -105,7 +119,7 @@ static int run(struct cli *cli, int argc, char **argv)
 	int code = contexts_read(&contexts) ? context_apply(cli, &contexts) : CLI_USAGE;
 	cli->connect.tls_ocsp_required = args_given(args, "tls-ocsp-required") || (ocsp && ocsp[0]);
 	if (code == CLI_OK)
-		code = command->run(cli);
+		code = command == &gateway_command ? run_gateway(cli, all) : command->run(cli);
 	if (cli->client)
 		hlk_close(cli->client, code == CLI_UNAVAILABLE ? 0 : cli->timeout_ms); /* it is not waited for twice */
 	contexts_free(&contexts);
@@ -118,6 +132,8 @@ int main(int argc, char **argv)
 {
 	static struct cli cli; /* large, and the only one */
 	const char *words[2] = { NULL, NULL };
+	static struct buf all; /* argv as it came */
+	buf_append(&all, argv, (size_t)(argc + 1) * sizeof *argv);
 	outlet_guard();
 	(void)signal(SIGPIPE, SIG_IGN); /* a closed pipe is a write error that output_finish reports */
 	argc--;
@@ -142,7 +158,7 @@ int main(int argc, char **argv)
 	if (cli.command && help)
 		help_command(cli.command);
 	else if (cli.command)
-		return run(&cli, argc, argv);
+		return run(&cli, argc, argv, (char **)(void *)all.data);
 	else if (count == 0 && help)
 		help_main();
 	else if (count == 0) {

@@ -17,7 +17,7 @@ FOLDERS: dict[str, tuple[set[str], list[list[str]]]] = {
     "broker": ({"storage", "wire"}, [["state"], ["tasks"], ["schedule"], ["session"], ["directory", "guests"],
                                      ["work", "calls", "events", "blobs"], ["admin"], ["cluster"], ["daemon"]]),
     "clientlib": ({"wire"}, [["mock"], ["client"]]),
-    "tools": ({"clientlib", "wire"}, [["cmd"], ["bench"]]),
+    "tools": ({"clientlib", "wire"}, [["cmd"], ["bench", "gateway"]]),
 }
 FILES_MAX = {"broker/tasks": 52}
 FILES_MAX_OTHER = 35  # of broker/: what a reader can hold in mind

@@ -97,8 +97,8 @@ void result_set(struct hlk *c, json_t *object, const struct hlk_result *result);
 /* watch.c: hlk_update_fn that prints the update as one JSON object on a line of its own, at once. */
 void update_print(struct hlk *c, const struct hlk_update *update, void *ctx);
 
-/* fsck.c: this process runs hillockd from here on. Returns, after a message, where there is none. */
-void cli_become_broker(char *const argv[]);
+/* fsck.c: this process runs that program of ours from here on. Returns, after a message, where there is none. */
+void cli_become(const char *name, char *const argv[]);
 
 /* help.c */
 void help_main(void);

@@ -124,7 +124,7 @@ static bool start(struct trial *t, int node)
 	int fd = open(log.text, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600);
 	if (fd >= 0 && dup2(fd, STDOUT_FILENO) >= 0 && dup2(fd, STDERR_FILENO) >= 0 && setpgid(0, 0) == 0 && sigemptyset(&none) == 0 &&
 	    sigprocmask(SIG_SETMASK, &none, NULL) == 0 && prctl(PR_SET_PDEATHSIG, SIGTERM) == 0 && getppid() == parent)
-		cli_become_broker((char *const[]){ name, option, conf.text, NULL });
+		cli_become("hillockd", (char *const[]){ name, option, conf.text, NULL });
 	_exit(1);
 }
 

@@ -8,7 +8,7 @@
 #include <limits.h>
 #include <unistd.h>
 
-static void try_beside(const char *relative, char *const argv[])
+static void try_beside(const char *folder, const char *name, char *const argv[])
 {
 	char path[PATH_MAX];
 	ssize_t len = readlink("/proc/self/exe", path, sizeof path - 64);
@@ -19,17 +19,19 @@ static void try_beside(const char *relative, char *const argv[])
 	if (!slash)
 		return;
 	size_t room = sizeof path - (size_t)(slash + 1 - path);
-	if (snprintf(slash + 1, room, "%s", relative) < (int)room)
+	if (snprintf(slash + 1, room, "%s%s", folder, name) < (int)room)
 		(void)execv(path, argv);
 }
 
-void cli_become_broker(char *const argv[])
+void cli_become(const char *name, char *const argv[])
 {
-	try_beside("hillockd", argv);
-	try_beside("../sbin/hillockd", argv);
-	(void)execvp("hillockd", argv);
-	(void)execv("/usr/sbin/hillockd", argv);
-	cli_say("hillockd, which does the work, was not found beside this program, in PATH or in /usr/sbin (%m)");
+	char last[64];
+	(void)snprintf(last, sizeof last, "/usr/sbin/%s", name);
+	try_beside("", name, argv);
+	try_beside("../sbin/", name, argv);
+	(void)execvp(name, argv);
+	(void)execv(last, argv);
+	cli_say("%s, which does the work, was not found beside this program, in PATH or in /usr/sbin (%m)", name);
 }
 
 static int fsck_run(struct cli *cli)
@@ -39,7 +41,7 @@ static int fsck_run(struct cli *cli)
 		return cli_usage(cli, "the path of the directory is too long");
 	char *plain[] = { name, verb, dashes, dir, NULL }, *deep[] = { name, verb, blobs, dashes, dir, NULL };
 	char *const *chosen = args_number(&cli->args, "blobs") ? deep : plain;
-	cli_become_broker(chosen);
+	cli_become("hillockd", chosen);
 	return CLI_UNAVAILABLE;
 }
 

@@ -1,0 +1,215 @@
+/* tools/gateway/answer.c: answers: whole, in pieces, and refusals.
+ *
+ * libmicrohttpd cannot answer in the middle of a body. Such an answer is written here, and the rest of the body is read and dropped for a
+ * moment: a reset would take the answer from a sender that reads only when it has sent all. */
+#include <stdarg.h>
+
+#include "peer.h"
+#include "route.h"
+#include "wire/base/err.h"
+
+enum { LINGER_MS = 2000, PIECE_BYTES = 16 << 10 };
+
+void request_add_header(struct request *r, const char *name, const char *format, ...)
+{
+	va_list list;
+	char *value;
+	va_start(list, format);
+	int size = vasprintf(&value, format, list);
+	va_end(list);
+	ENSURE(size >= 0);
+	for (int i = 0; i < size; i++)
+		if ((uint8_t)value[i] < ' ' || value[i] == 127)
+			value[i] = ' ';
+	buf_append(&r->headers, name, strlen(name) + 1);
+	buf_append(&r->headers, value, (size_t)size + 1);
+	free(value);
+}
+
+static const char *next_word(const struct buf *words, size_t *at)
+{
+	const char *word = (const char *)words->data + *at;
+	*at += strlen(word) + 1;
+	return word;
+}
+
+static void last_words(struct peer *p, int status, const struct buf *headers, struct span body)
+{
+	char *text = NULL;
+	size_t size = 0;
+	FILE *out = open_memstream(&text, &size);
+	ENSURE(out != NULL);
+	(void)fprintf(out, "HTTP/1.1 %d %s\r\nConnection: close\r\nContent-Length: %zu\r\n", status,
+		      MHD_get_reason_phrase_for((unsigned)status), body.len);
+	for (size_t at = 0, i = 0; at < headers->len; i++)
+		(void)fprintf(out, "%s%s", next_word(headers, &at), i % 2 ? "\r\n" : ": ");
+	(void)fprintf(out, "\r\n%.*s", (int)body.len, body.len ? (const char *)body.data : "");
+	ENSURE(fclose(out) == 0);
+	(void)send(p->watch.fd, text, size, MSG_NOSIGNAL);
+	(void)shutdown(p->watch.fd, SHUT_WR);
+	free(text);
+}
+
+void request_respond(struct request *r, int status, struct MHD_Response *response)
+{
+	ENSURE(response != NULL && r->peer && !r->status);
+	for (size_t at = 0; at < r->headers.len;) {
+		const char *name = next_word(&r->headers, &at);
+		(void)MHD_add_response_header(response, name, next_word(&r->headers, &at));
+	}
+	r->status = status;
+	r->response = response;
+	if (r->peer->suspended)
+		peer_resume(r->peer);
+}
+
+static bool may_answer(struct request *r, const char *type)
+{
+	if (!r->peer || r->status)
+		return false;
+	chain_leave(&r->waiting);
+	if (type) {
+		request_add_header(r, "Content-Type", "%s", type);
+		request_add_header(r, "X-Content-Type-Options", "nosniff");
+	}
+	return true;
+}
+
+void request_answer(struct request *r, int status, const char *type, struct span body)
+{
+	if (!may_answer(r, type))
+		return;
+	if (r->read || r->length == 0) {
+		request_respond(r, status, MHD_create_response_from_buffer(body.len, (void *)(uintptr_t)body.data, MHD_RESPMEM_MUST_COPY));
+		return;
+	}
+	r->status = status;
+	r->lingers = true;
+	last_words(r->peer, status, &r->headers, body);
+	peer_limit(r->peer, LINGER_MS);
+	peer_resume(r->peer);
+}
+
+static int collect(const char *text, size_t size, void *ctx)
+{
+	buf_append(ctx, text, size);
+	return 0;
+}
+
+void request_answer_json(struct request *r, int status, json_t *document)
+{
+	struct buf text = { 0 };
+	ENSURE(json_dump_callback(document, collect, &text, JSON_COMPACT | JSON_ENCODE_ANY) == 0);
+	buf_append(&text, "\n", 1);
+	request_add_header(r, "Cache-Control", "no-store");
+	request_answer(r, status, "application/json", buf_span(&text));
+	buf_free(&text);
+	json_decref(document);
+}
+
+/* ---- refusals ---- */
+
+int status_of(int code)
+{
+	switch (code) {
+	case HLK_OK: return 200;
+	case HLK_INVALID_INPUT: case HLK_MALFORMED: case HLK_SCHEMA_MISMATCH: case HLK_INTEGRITY_MISMATCH: return 400;
+	case HLK_PERMISSION: case HLK_BLOCKED: return 403;
+	case HLK_NOT_FOUND: return 404;
+	case HLK_EXISTS: case HLK_WRONG_STATE: case HLK_INCOMPATIBLE: case HLK_AMBIGUOUS: return 409;
+	case HLK_TOO_BIG: return 413;
+	case HLK_QUEUE_FULL: case HLK_RESOURCE_EXHAUSTED: case HLK_AGAIN: return 429;
+	case HLK_UNSUPPORTED: case HLK_DOES_NOT_UNDERSTAND: return 501;
+	case HLK_NOT_DELIVERED: case HLK_UNAVAILABLE: case HLK_NETWORK: case HLK_CLOSED: return 503;
+	case HLK_TIMEOUT: return 504;
+	case HLK_DISK_FULL: return 507;
+	default: return 502;
+	}
+}
+
+json_t *error_json(int code, const char *text)
+{
+	json_t *words = json_string(text);
+	if (!words) { /* it quotes bytes that are no text, or was cut inside a character */
+		char plain[512];
+		(void)snprintf(plain, sizeof plain, "%s", text);
+		for (char *c = plain; *c; c++)
+			*c = (uint8_t)*c < 128 ? *c : '?';
+		words = json_string(plain);
+	}
+	return json_pack("{s{sssosb}}", "error", "code", hlk_error_name(code), "text", words, "retryable", err_retryable((uint32_t)code));
+}
+
+void request_refuse(struct request *r, int status, int code, const char *format, ...)
+{
+	char text[512];
+	va_list list;
+	va_start(list, format);
+	(void)vsnprintf(text, sizeof text, format, list);
+	va_end(list);
+	status = status ? status : status_of(code);
+	if (status == 401)
+		request_add_header(r, "WWW-Authenticate", "Bearer");
+	if (status == 429 || status == 503)
+		request_add_header(r, "Retry-After", "%u", r->retry_ms / 1000 + 1);
+	request_answer_json(r, status, (r->route && r->route->error ? r->route->error : error_json)(code, text));
+}
+
+void request_late(struct peer *p)
+{
+	if (p->request && !p->request->status && !p->request->read) {
+		request_refuse(p->request, 408, HLK_TIMEOUT, "the body comes too slowly: see --patience");
+		return;
+	}
+	if (!p->request && p->mhd && !p->served)
+		last_words(p, 408, &(struct buf){ 0 }, span_str("the head of the request comes too slowly\n"));
+	peer_cut(p);
+}
+
+/* ---- in pieces ---- */
+
+static ssize_t on_room(void *ctx, uint64_t at, char *to, size_t room)
+{
+	struct request *r = ctx;
+	(void)at;
+	if (request_backlog(r) == 0 && !r->ends && r->drained)
+		r->drained(r);
+	size_t size = MIN_OF(room, request_backlog(r));
+	if (r->peer->ended)
+		return MHD_CONTENT_READER_END_WITH_ERROR;
+	if (size == 0 && r->ends)
+		return MHD_CONTENT_READER_END_OF_STREAM;
+	peer_limit(r->peer, size ? READER_MS : 0);
+	if (size == 0) {
+		peer_suspend(r->peer);
+		return 0;
+	}
+	memcpy(to, r->out.data + r->out_from, size);
+	r->out_from += size;
+	if (r->out_from >= r->out.len / 2) {
+		buf_consume(&r->out, r->out_from);
+		r->out_from = 0;
+	}
+	return (ssize_t)size;
+}
+
+void request_stream(struct request *r, int status, const char *type, uint64_t size)
+{
+	if (may_answer(r, type))
+		request_respond(r, status, MHD_create_response_from_callback(size, PIECE_BYTES, on_room, r, NULL));
+}
+
+void request_write(struct request *r, struct span bytes)
+{
+	if (!r->peer || r->ends)
+		return;
+	buf_append(&r->out, bytes.data, bytes.len);
+	peer_resume(r->peer);
+}
+
+void request_end(struct request *r, bool whole)
+{
+	r->ends = true;
+	if (r->peer)
+		(whole ? peer_resume : peer_cut)(r->peer);
+}

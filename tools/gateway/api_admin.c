@@ -1,0 +1,4 @@
+/* tools/gateway/api_admin.c */
+#include "route.h"
+
+const struct route admin_routes[] = { { 0 } };

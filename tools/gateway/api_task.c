@@ -1,0 +1,4 @@
+/* tools/gateway/api_task.c */
+#include "route.h"
+
+const struct route task_routes[] = { { 0 } };

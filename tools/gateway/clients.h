@@ -1,0 +1,31 @@
+/* tools/gateway/clients.h: sessions with the broker, all beside each other in the loop. Callers with one token and vnet share one. */
+#pragma once
+
+#include "request.h"
+#include "wire/base/sha256.h"
+
+struct client {
+	struct gateway *g;
+	struct hlk *hlk;
+	int refused;  /* by the broker, for good: why. Nobody new gets this client */
+	void *ctx;
+	void (*changed)(struct client *c); /* of one of client_own: it is connected, is so no more, or is refused. From the loop */
+
+	uint8_t key[SHA256_BYTES];
+	uint32_t holds;
+	bool shared;
+	struct chain waiting;
+	struct chain_node node;
+	struct timer look, idle;
+};
+
+/* How the gateway connects for a caller. Never without a token: over a unix socket that would be an administrator. */
+struct hlk_options client_options(const struct gateway *g, const char *token, const char *vnet);
+/* Sets r->client. The request goes on when that is connected, or is refused. */
+void client_for(struct request *r);
+/* One that nobody shares, held once. NULL: *error. */
+struct client *client_own(struct gateway *g, struct hlk_options options, struct hlk_error *error);
+void client_hold(struct client *c);
+/* After the last one it is closed from the loop, a shared one a minute later. Callbacks of the library that are owed come then. */
+void client_release(struct client *c);
+uint32_t clients_count(const struct gateway *g);

@@ -1,0 +1,4 @@
+/* tools/gateway/desk.c */
+#include "route.h"
+
+const struct part desks_part = { 0 };

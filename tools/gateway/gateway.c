@@ -1,0 +1,108 @@
+/* tools/gateway/gateway.c: the loop, from the first listener to the signal that ends it. */
+#include "gateway.h"
+
+#include <sys/epoll.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "tools/cmd/progress.h"
+
+enum { ROUNDS = 4 /* of timers that set each other, before descriptors are looked at again */ };
+
+static const struct part *const parts[] = {
+	&meters_part, &guard_part, &clients_part, &logins_part, &desks_part, &rxon_part, &peers_part, &listeners_part,
+};
+
+bool watch_set(struct gateway *g, struct watch *w, uint32_t events)
+{
+	struct epoll_event event = { .events = events, .data.ptr = w };
+	if (events == w->events)
+		return true;
+	if (epoll_ctl(g->epoll, !events ? EPOLL_CTL_DEL : w->events ? EPOLL_CTL_MOD : EPOLL_CTL_ADD, w->fd, &event) != 0 && events)
+		return false;
+	w->events = events;
+	for (int i = 0; !events && i < g->events.count; i++)
+		if (g->events.at[i].data.ptr == w)
+			g->events.at[i].data.ptr = NULL;
+	return true;
+}
+
+void timer_stop(struct gateway *g, struct timer *t)
+{
+	chain_leave(&t->node);
+	alarm_set(&g->timers, &t->alarm, INT64_MAX);
+}
+
+void timer_set(struct gateway *g, struct timer *t, int64_t in_ms)
+{
+	timer_stop(g, t);
+	if (in_ms > 0)
+		alarm_set(&g->timers, &t->alarm, g->now_ms + in_ms);
+	else
+		chain_append(&g->soon, &t->node);
+}
+
+static void run_timers(struct gateway *g)
+{
+	struct chain now = { NULL, NULL };
+	for (struct alarm *a; (a = alarms_take(&g->timers, g->now_ms));)
+		chain_append(&g->soon, &CONTAINER_OF(a, struct timer, alarm)->node);
+	for (int round = 0; round < ROUNDS && g->soon.first; round++) {
+		while (g->soon.first)
+			chain_append(&now, g->soon.first);
+		while (now.first) {
+			struct timer *t = CONTAINER_OF(now.first, struct timer, node);
+			chain_leave(&t->node);
+			t->due(g, t);
+		}
+	}
+}
+
+static void turn(struct gateway *g)
+{
+	struct epoll_event events[128];
+	int64_t wait_ms = g->soon.first ? 0 : MIN_OF(alarms_next(&g->timers) - g->now_ms, 60000);
+	g->events.at = events;
+	g->events.count = epoll_wait(g->epoll, events, COUNT_OF(events), (int)wait_ms);
+	g->now_ms = (int64_t)(clock_ns() / 1000000);
+	for (int i = 0; i < g->events.count; i++) {
+		struct watch *w = events[i].data.ptr;
+		if (w)
+			w->ready(g, w, events[i].events);
+	}
+	g->events.at = NULL;
+	g->events.count = 0;
+	run_timers(g);
+}
+
+static void on_stop(struct gateway *g, struct watch *w, uint32_t events)
+{
+	(void)w, (void)events;
+	g->stopping = true;
+}
+
+int gateway_run(struct cli *cli)
+{
+	struct gateway g = { .cli = cli, .epoll = epoll_create1(EPOLL_CLOEXEC), .now_ms = (int64_t)(clock_ns() / 1000000) };
+	struct watch stop = { .ready = on_stop, .fd = cli_stop_fd() };
+	struct rlimit files;
+	g.patience_ms = (int64_t)args_number(&cli->args, "patience");
+	g.body_max = args_number(&cli->args, "body-max");
+	if (getrlimit(RLIMIT_NOFILE, &files) == 0)
+		(void)setrlimit(RLIMIT_NOFILE, &(struct rlimit){ files.rlim_max, files.rlim_max });
+	ENSURE(watch_set(&g, &stop, EPOLLIN));
+	int code = CLI_OK;
+	size_t opened = 0;
+	for (; opened < COUNT_OF(parts) && code == CLI_OK; opened++)
+		code = parts[opened]->open ? parts[opened]->open(&g) : CLI_OK;
+	while (code == CLI_OK && !g.stopping)
+		turn(&g);
+	g.stopping = true;
+	while (opened-- > 0)
+		if (parts[opened]->close)
+			parts[opened]->close(&g);
+	free(g.timers.at);
+	(void)close(stop.fd);
+	(void)close(g.epoll);
+	return code;
+}

@@ -1,0 +1,183 @@
+/* tools/gateway/request.c: a request from its head to its handler.
+ *
+ * 1. Guard, route and client come before the body: a stranger's body is never kept.
+ * 2. The time limit runs while the caller is waited for, not while it waits. */
+#include "clients.h"
+#include "guard.h"
+#include "meter.h"
+#include "peer.h"
+#include "route.h"
+#include "tools/cmd/progress.h"
+
+enum { PROGRESS_BYTES = 16 << 10 /* so much of a body earns its sender new patience */ };
+
+void request_hold(struct request *r) { r->holds++; }
+
+void request_release(struct request *r)
+{
+	if (--r->holds > 0)
+		return;
+	if (r->client)
+		client_release(r->client);
+	for (int i = 0; i < PATH_NAMES; i++)
+		free(r->names[i]);
+	buf_free(&r->body);
+	buf_free(&r->headers);
+	buf_free(&r->out);
+	free(r);
+}
+
+void request_over(struct peer *p, bool sent)
+{
+	struct request *r = p->request;
+	if (!r)
+		return;
+	chain_leave(&r->waiting);
+	meter_request(r);
+	p->request = NULL;
+	r->peer = NULL;
+	if (r->response)
+		MHD_destroy_response(r->response);
+	if (r->over)
+		r->over(r, sent);
+	request_release(r);
+}
+
+const char *request_header(const struct request *r, const char *name)
+{
+	return r->peer ? MHD_lookup_connection_value(r->peer->mhd, MHD_HEADER_KIND, name) : NULL;
+}
+
+const char *request_cookie(const struct request *r, const char *name)
+{
+	return r->peer ? MHD_lookup_connection_value(r->peer->mhd, MHD_COOKIE_KIND, name) : NULL;
+}
+
+struct pairs { bool (*each)(void *ctx, const char *name, const char *value); void *ctx; bool good; };
+
+static enum MHD_Result each_pair(void *ctx, enum MHD_ValueKind kind, const char *raw_name, const char *raw_value)
+{
+	struct pairs *x = ctx;
+	char *name = url_decode(span_str(raw_name)), *value = raw_value ? url_decode(span_str(raw_value)) : NULL;
+	(void)kind;
+	x->good = name && (value || !raw_value) && (!name[0] || x->each(x->ctx, name, value));
+	free(name);
+	free(value);
+	return x->good ? MHD_YES : MHD_NO;
+}
+
+bool request_query(const struct request *r, bool (*each)(void *ctx, const char *name, const char *value), void *ctx)
+{
+	struct pairs x = { each, ctx, true };
+	if (r->peer)
+		(void)MHD_get_connection_values(r->peer->mhd, MHD_GET_ARGUMENT_KIND, each_pair, &x);
+	return x.good;
+}
+
+json_t *request_json(struct request *r)
+{
+	json_error_t error;
+	size_t mark = r->body.len >= 3 && memcmp(r->body.data, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
+	json_t *body = json_loadb(r->body.len ? (const char *)r->body.data + mark : "", r->body.len - mark, JSON_ALLOW_NUL, &error);
+	if (json_is_object(body))
+		return body;
+	if (body)
+		request_refuse(r, 0, HLK_INVALID_INPUT, "the body is a list: expected a JSON object");
+	else
+		request_refuse(r, 0, HLK_INVALID_INPUT, "the body is no JSON: line %d, column %d: %s", error.line, error.column, error.text);
+	json_decref(body);
+	return NULL;
+}
+
+void request_read_on(struct request *r)
+{
+	if (!r->peer || r->read || r->status)
+		return;
+	peer_limit(r->peer, r->g->patience_ms);
+	peer_resume(r->peer);
+}
+
+void request_go_on(struct request *r)
+{
+	chain_leave(&r->waiting);
+	request_read_on(r);
+}
+
+static bool fits(struct request *r, uint64_t size)
+{
+	if (size > r->g->body_max && !(r->route->flags & ROUTE_PIECES))
+		request_refuse(r, 0, HLK_TOO_BIG, "the body has more than %llu bytes: see --body-max", (unsigned long long)r->g->body_max);
+	return r->status == 0;
+}
+
+static struct request *begin(struct peer *p, const char *method, const char *path)
+{
+	struct request *r = p->request = zeros_new(sizeof *r);
+	*r = (struct request){ .g = p->g, .peer = p, .holds = 1, .token = "-", .begun_ns = clock_ns() };
+	const char *length = request_header(r, "Content-Length");
+	r->length = request_header(r, "Transfer-Encoding") ? SIZE_UNKNOWN : length ? strtoull(length, NULL, 10) : 0;
+	peer_limit(p, p->g->patience_ms);
+	r->route = route_find(method, path, r->names);
+	guard_request(r, method);
+	if (!r->route)
+		route_refuse(r, method, path);
+	else if (fits(r, r->length == SIZE_UNKNOWN ? 0 : r->length) && (r->route->flags & ROUTE_CLIENT))
+		client_for(r);
+	return r;
+}
+
+static size_t take(struct request *r, struct span bytes)
+{
+	size_t taken = r->piece ? r->piece(r, bytes) : bytes.len;
+	if (!r->piece && fits(r, r->taken + taken))
+		buf_append(&r->body, bytes.data, taken);
+	if (r->status)
+		return bytes.len;
+	if ((r->taken + taken) / PROGRESS_BYTES > r->taken / PROGRESS_BYTES)
+		peer_limit(r->peer, r->g->patience_ms);
+	r->taken += taken;
+	return taken;
+}
+
+static enum MHD_Result rest(struct peer *p)
+{
+	if (p->ended)
+		return MHD_NO;
+	peer_limit(p, 0);
+	peer_suspend(p);
+	return MHD_YES;
+}
+
+enum MHD_Result request_step(struct peer *p, const char *method, const char *path, struct span bytes, size_t *left)
+{
+	struct request *r = p->request;
+	if (p->g->stopping)
+		return MHD_NO;
+	if (!r) { /* never suspended here: libmicrohttpd would repeat this call, or not, by its version */
+		(void)begin(p, method, path);
+		return MHD_YES;
+	}
+	if (r->waiting.in)
+		return rest(p);
+	if (!r->status && !r->begun && (r->route->flags & ROUTE_PIECES)) {
+		r->begun = true;
+		r->route->handle(r);
+	}
+	if (bytes.len > 0) {
+		*left = r->status ? 0 : bytes.len - take(r, bytes);
+		return *left > 0 ? rest(p) : MHD_YES;
+	}
+	if (r->lingers)
+		return MHD_NO;
+	if (!r->read && !r->status) {
+		r->read = true;
+		if (r->piece)
+			(void)r->piece(r, bytes);
+		else if (!r->begun)
+			r->route->handle(r);
+	}
+	if (!r->response)
+		return rest(p);
+	peer_limit(p, READER_MS);
+	return MHD_queue_response(p->mhd, (unsigned)r->status, r->response);
+}

@@ -1,0 +1,70 @@
+/* tools/gateway/request.h: one request, as its handler sees it.
+ *
+ * A handler answers at once or later. The caller may hang up at any time: whoever keeps the request sets `over`, or holds it. Answers to a
+ * request that is over, or has its answer, are dropped. */
+#pragma once
+
+#include "gateway.h"
+
+enum { PATH_NAMES = 3 };
+#define SIZE_UNKNOWN UINT64_MAX
+
+struct request {
+	struct gateway *g;
+	struct peer *peer; /* NULL: it is over */
+	const struct route *route;
+	char *names[PATH_NAMES];  /* what stands for each {name} of the route's path, decoded */
+	const char *token, *vnet; /* of the caller: guard.c. "-": it has none; NULL: its own vnet. Valid until it is over */
+	struct client *client;    /* ROUTE_CLIENT: connected, and held as long as the request is */
+	struct buf body;          /* whole, but for ROUTE_PIECES */
+	uint64_t length;          /* of the body, as announced; or SIZE_UNKNOWN */
+	uint64_t begun_ns;
+	int status;               /* 0: no answer yet */
+
+	/* The handler's. */
+	void *ctx;
+	uint32_t retry_ms; /* of a refusal with 429 or 503 */
+	void (*over)(struct request *r, bool sent); /* once; sent: the kernel has all of the answer */
+	/* ROUTE_PIECES: how much of it was taken; after less than all nothing comes until request_read_on. No bytes: that was all. */
+	size_t (*piece)(struct request *r, struct span bytes);
+	void (*drained)(struct request *r); /* all of request_write has left */
+
+	struct chain_node waiting; /* for its client */
+	struct MHD_Response *response;
+	struct buf headers, out;
+	size_t out_from;
+	uint64_t taken;
+	uint32_t holds;
+	bool begun, read, ends, lingers;
+};
+
+void request_hold(struct request *r);
+void request_release(struct request *r);
+
+/* NULL: there is none. Valid until it is over. */
+const char *request_header(const struct request *r, const char *name);
+const char *request_cookie(const struct request *r, const char *name);
+/* Each pair of the query, decoded; value NULL: there was no "=". False, and no more of them, where one holds %00 or `each` says so. */
+bool request_query(const struct request *r, bool (*each)(void *ctx, const char *name, const char *value), void *ctx);
+/* The body as a JSON object, the caller's. NULL: it is none, and the request has its answer. */
+json_t *request_json(struct request *r);
+void request_read_on(struct request *r);
+
+/* Before the answer. Control characters of the value become spaces. */
+void request_add_header(struct request *r, const char *name, const char *format, ...) PRINTF_LIKE(3, 4);
+void request_answer(struct request *r, int status, const char *type, struct span body); /* type NULL: no body */
+void request_answer_json(struct request *r, int status, json_t *document);              /* takes it */
+/* code: of the library. status 0: the one of the code. */
+void request_refuse(struct request *r, int status, int code, const char *format, ...) PRINTF_LIKE(4, 5);
+int status_of(int code);
+json_t *error_json(int code, const char *text);
+
+/* An answer in pieces, to a request that was read whole. */
+void request_stream(struct request *r, int status, const char *type, uint64_t size);
+void request_write(struct request *r, struct span bytes);
+static inline size_t request_backlog(const struct request *r) { return r->out.len - r->out_from; }
+void request_end(struct request *r, bool whole); /* not whole: the connection is cut, so that nobody takes it for all */
+
+void request_respond(struct request *r, int status, struct MHD_Response *response); /* takes it */
+/* As a request with ROUTE_CLIENT does when its client is there. */
+void request_go_on(struct request *r);

@@ -1,0 +1,138 @@
+/* tools/gateway/route.c: from method, path and query to a route and its options. */
+#include "route.h"
+
+#include <microhttpd.h>
+
+const struct route *const route_tables[] = {
+	rxon_routes, task_routes, live_routes, admin_routes, login_routes, meter_routes, console_routes, NULL,
+};
+
+char *url_decode(struct span text)
+{
+	char *plain = strndup(text.len ? (const char *)text.data : "", text.len);
+	ENSURE(plain != NULL);
+	size_t size = MHD_http_unescape(plain);
+	if (size == strlen(plain))
+		return plain;
+	free(plain);
+	return NULL;
+}
+
+/* How many names it has; -1: it does not fit. */
+static int match(const char *pattern, const char *path, struct span names[PATH_NAMES])
+{
+	int count = 0;
+	while (*pattern == '{' || (*pattern && *pattern == *path)) {
+		size_t size = *pattern == '{' ? strcspn(path, "/") : 1;
+		if (size == 0)
+			return -1;
+		if (*pattern == '{') {
+			names[count++] = span_of(path, size);
+			pattern = strchr(pattern, '}');
+		}
+		pattern++;
+		path += size;
+	}
+	return *pattern || *path ? -1 : count;
+}
+
+const struct route *route_find(const char *method, const char *path, char *names[PATH_NAMES])
+{
+	struct span raw[PATH_NAMES];
+	for (const struct route *const *table = route_tables; *table; table++) {
+		/* HEAD must take nothing, and a worker's GET takes a task. */
+		const char *wanted = *table != rxon_routes && strcmp(method, "HEAD") == 0 ? "GET" : method;
+		for (const struct route *route = *table; route->method; route++) {
+			int count = strcmp(route->method, wanted) == 0 ? match(route->path, path, raw) : -1;
+			for (int i = 0; i < count; i++)
+				if (!(names[i] = url_decode(raw[i])))
+					return NULL;
+			if (count >= 0)
+				return route;
+		}
+	}
+	return NULL;
+}
+
+void route_refuse(struct request *r, const char *method, const char *path)
+{
+	struct span raw[PATH_NAMES];
+	char allowed[64] = "";
+	for (const struct route *const *table = route_tables; *table; table++)
+		for (const struct route *route = *table; route->method; route++)
+			if (match(route->path, path, raw) >= 0 && !strstr(allowed, route->method))
+				(void)snprintf(strchr(allowed, 0), sizeof allowed - strlen(allowed), ", %s", route->method);
+	if (strstr(path, "%00")) {
+		request_refuse(r, 0, HLK_INVALID_INPUT, "the path holds %%00");
+	} else if (allowed[0]) {
+		request_add_header(r, "Allow", "%s", allowed + 2);
+		request_refuse(r, 405, HLK_UNSUPPORTED, "%.200s takes %s, not %.20s", path, allowed + 2, method);
+	} else {
+		request_refuse(r, 0, HLK_NOT_FOUND, "there is no %.200s: /v1/openapi.json has all paths", path);
+	}
+}
+
+/* ---- the query ---- */
+
+static const struct option *option_named(const struct option *table, const char *name)
+{
+	while (table && table->name && strcmp(table->name, name) != 0)
+		table++;
+	return table && table->name ? table : NULL;
+}
+
+bool query_add(void *query, const char *name, const char *value)
+{
+	struct query *q = query;
+	char dashed[40];
+	(void)snprintf(dashed, sizeof dashed, "%s", name);
+	for (char *c = dashed; (c = strchr(c, '_'));)
+		*c = '-';
+	const struct option *option = option_named(q->route->options, dashed);
+	if (!option && q->route->takes && choice_has(q->route->takes, dashed))
+		option = option_named(q->route->command->options, dashed);
+	if (!option) {
+		(void)snprintf(q->args.error, sizeof q->args.error, "%.40s: no such option of %s", name, q->route->path);
+		return strcmp(name, "vnet") == 0; /* of every route: guard.c */
+	}
+	bool flag = option->kind == OPTION_FLAG;
+	if (flag && value && choice_has("false|0", value))
+		return true;
+	buf_append(&q->words, "--", 2);
+	buf_append(&q->words, dashed, strlen(dashed));
+	if (!flag || (value && value[0] && !choice_has("true|1", value))) {
+		buf_append(&q->words, "=", 1);
+		buf_append(&q->words, value, value ? strlen(value) : 0);
+	}
+	buf_append(&q->words, "", 1);
+	return true;
+}
+
+bool query_parse(struct query *q, char *const names[PATH_NAMES])
+{
+	buf_append(&q->words, "--", 3);
+	for (int i = 0; i < PATH_NAMES && names[i]; i++)
+		buf_append(&q->words, names[i], strlen(names[i]) + 1);
+	for (char *word = (char *)q->words.data; word < (char *)q->words.data + q->words.len; word += strlen(word) + 1)
+		buf_append(&q->argv, &word, sizeof word);
+	q->args.tables[0] = q->route->options;
+	q->args.tables[1] = q->route->command ? q->route->command->options : NULL;
+	return args_parse(&q->args, (int)(q->argv.len / sizeof(char *)), (char **)(void *)q->argv.data);
+}
+
+bool query_of(struct request *r, struct query *q)
+{
+	*q = (struct query){ .route = r->route, .args.error = "the query holds %00" };
+	if (request_query(r, query_add, q) && query_parse(q, r->names))
+		return true;
+	request_refuse(r, 0, HLK_INVALID_INPUT, "%s", q->args.error + strspn(q->args.error, "-"));
+	return false;
+}
+
+void query_free(struct query *q)
+{
+	buf_free(&q->words);
+	buf_free(&q->argv);
+	free(q->args.list);
+	free(q->args.list_of);
+}

@@ -1,0 +1,39 @@
+/* tools/gateway/route.h: the tables of routes. Requests are sent by them, and the OpenAPI document is made of them. */
+#pragma once
+
+#include "request.h"
+
+enum route_flags {
+	ROUTE_CLIENT = 1, /* the handler is called when the broker has let the caller in: request.client */
+	ROUTE_PIECES = 2, /* and before the body, which may have any size: it sets request.piece, or answers */
+	ROUTE_HIDDEN = 4, /* no part of the OpenAPI document */
+};
+
+struct route {
+	const char *method, *path; /* "/v1/tasks/{id}/why"; a method of NULL ends a table */
+	void (*handle)(struct request *r);
+	unsigned flags;
+	const char *summary;           /* one line, no full stop */
+	const struct command *command; /* that does the same */
+	const char *takes;             /* "a|b": those of its options that the query may have */
+	const struct option *options;  /* more of them, the route's own */
+	const char *body, *answers;    /* media types, "a|b"; NULL: no body, and JSON */
+	const char *token_header;      /* where the token is; NULL: Authorization */
+	json_t *(*error)(int code, const char *text); /* the body of a refusal; NULL: error_json */
+};
+
+extern const struct route rxon_routes[], task_routes[], live_routes[], admin_routes[], login_routes[], meter_routes[], console_routes[];
+extern const struct route *const route_tables[]; /* all of them, and NULL */
+
+/* The first that fits, or NULL. The names are the caller's to free. */
+const struct route *route_find(const char *method, const char *path, char *names[PATH_NAMES]);
+void route_refuse(struct request *r, const char *method, const char *path);
+/* The caller's to free. NULL: it holds %00. */
+char *url_decode(struct span text);
+
+/* The query as the options of its route, and the names of the path as plain arguments. Begin with zeros. */
+struct query { struct args args; const struct route *route; struct buf words, argv; };
+bool query_add(void *query, const char *name, const char *value); /* to one with a route; false: args.error */
+bool query_parse(struct query *q, char *const names[PATH_NAMES]);
+bool query_of(struct request *r, struct query *q); /* both; false: the request has its answer */
+void query_free(struct query *q);                  /* also after false */
