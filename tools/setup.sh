@@ -1,7 +1,7 @@
 #!/bin/sh
 # tools/setup.sh [runtime|build|test|package]: installs the Debian packages that are missing, and nothing else.
 #
-#   runtime  what an installed hillockd and hillock need
+#   runtime  what an installed hillockd, hillock and hillock-gateway need
 #   build    what compiles them (the default)
 #   test     what ./tools/check.sh needs on top of that
 #   package  what tools/debian/build.sh needs
@@ -18,14 +18,15 @@ LIBRAFT_MIN=0.22.1
 
 WOLFSSL_MIN=5.5.4-2+deb12u3 # an earlier one of Debian 12 takes forged certificates
 
-packages_runtime="libconfuse2 libjansson4 libpcre2-8-0 libexpat1"
+packages_runtime="libconfuse2 libjansson4 libpcre2-8-0 libexpat1 libwslay1"
 packages_build="$packages_runtime gcc g++ libc6-dev make cmake ninja-build pkg-config flatbuffers-compiler
 	libflatbuffers-dev liburing-dev libconfuse-dev libjansson-dev libpcre2-dev libxxhash-dev libwolfssl-dev
-	libcurl4-openssl-dev libexpat1-dev jq" # jq: for what README.md and the help do with --output json
+	libcurl4-openssl-dev libexpat1-dev libmicrohttpd-dev libwslay-dev nettle-dev jq curl" # the last two: for the lines of README.md
 # AES-GCM for TLS, some 50 times faster; looked for at run time.
 [ "$(dpkg --print-architecture 2>/dev/null || true)" != amd64 ] || packages_build="$packages_build libipsec-mb-dev"
 packages_test="$packages_build ca-certificates ccache openssl gnutls-bin libcmocka-dev python3 procps util-linux file patch systemd git debootstrap
-	iproute2 clang-tidy shellcheck flake8 mypy python3-pip python3-pydantic python3-flatbuffers libraft-dev"
+	iproute2 clang-tidy shellcheck flake8 mypy python3-pip python3-pydantic python3-flatbuffers libraft-dev
+	chromium chromium-driver promtool"
 
 usage() {
 	sed -n '2,7s/^# \{0,1\}//p' "$0"
@@ -68,13 +69,11 @@ wolfssl_runtime() {
 	echo "${name:-libwolfssl35}"
 }
 
-# Debian 13 calls it otherwise: the same library, with a time_t of 64 bits where that was not so.
-curl_runtime() {
-	if installed libcurl4t64 || { ! installed libcurl4 && apt-cache show libcurl4t64 >/dev/null 2>&1; }; then
-		echo libcurl4t64
-	else
-		echo libcurl4
-	fi
+# Debian 13 calls them otherwise: the same libraries, with a time_t of 64 bits where that was not so.
+t64() {
+	for name in "$@"; do
+		if ! installed "$name" && apt-cache show "${name}t64" >/dev/null 2>&1; then echo "${name}t64"; else echo "$name"; fi
+	done
 }
 
 # AES-GCM for TLS, some 50 times faster; looked for at run time. The number in its name is that of the release, too.
@@ -87,7 +86,9 @@ ipsec_runtime() {
 
 missing() {
 	for package in "$@"; do
-		if ! installed "$package"; then
+		if [ "$package" = promtool ]; then
+			command -v promtool >/dev/null || echo "$package"
+		elif ! installed "$package" && ! installed "${package}t64"; then
 			echo "$package"
 		elif [ "$package" = libraft-dev ] && ! libraft_good; then
 			echo "$package"
@@ -133,6 +134,18 @@ offer_libraft() {
 	libraft_candidate_good || die "$mirror offers no libraft-dev >= $LIBRAFT_MIN in $suite"
 }
 
+# Debian 12 has promtool only inside the package of the server, which would start. So that one file is taken out of it.
+# shellcheck disable=SC2016
+unpack_promtool='(cd "$(mktemp -d)" && chown _apt . && apt-get -q download prometheus && dpkg-deb -x prometheus_*.deb . &&
+	install usr/bin/promtool /usr/local/bin && rm -r "$PWD")'
+
+# packaged NAME...: those that are packages in this release.
+packaged() {
+	for package in "$@"; do
+		[ "$package $codename" = "promtool bookworm" ] || printf ' %s' "$package"
+	done
+}
+
 # ask_administrator PACKAGE...: what root would have to do here, as commands.
 ask_administrator() {
 	{
@@ -147,13 +160,14 @@ ask_administrator() {
 			fi
 			;;
 		esac
-		printf '\napt-get update\napt-get install --no-install-recommends %s\n' "$*"
+		printf '\napt-get update\napt-get install --no-install-recommends%s\n' "$(packaged "$@")"
+		[ "$(packaged "$@")" = " $*" ] || echo "$unpack_promtool"
 	} >&2
 	exit 1
 }
 
 case ${1:-build} in
-runtime) wanted="$packages_runtime $(wolfssl_runtime) $(curl_runtime) $(ipsec_runtime)" ;;
+runtime) wanted="$packages_runtime $(wolfssl_runtime) $(t64 libcurl4 libmicrohttpd12 libnettle8) $(ipsec_runtime)" ;;
 build) wanted=$packages_build ;;
 test) wanted=$packages_test ;;
 package) wanted="$packages_build build-essential debhelper dh-python python3" ;;
@@ -186,7 +200,8 @@ need_clang=
 	fi
 	case " $(echo $todo) " in *" libraft-dev "*) offer_libraft ;; esac
 	say "installing:" $todo
-	apt install -y --no-install-recommends $todo
+	apt install -y --no-install-recommends $(packaged $todo)
+	[ "$(missing $wanted)" != promtool ] || as_root sh -c "$unpack_promtool"
 	todo=$(missing $wanted)
 	[ -z "$todo" ] || die "still missing after the install:" $todo
 }

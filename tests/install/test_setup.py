@@ -47,4 +47,6 @@ with tempfile.TemporaryDirectory(prefix="hillock_setup_") as scratch:
         sys.exit(f"where libraft comes from is not said:\n{said}")
     if "libcmocka-dev" not in said:
         sys.exit("tests need cmocka")
+    if "promtool" not in said or re.search(r"apt-get install .*prometheus", said):
+        sys.exit(f"tests need promtool, and no server:\n{said}")
 print("ok: setup.sh says what an administrator has to install")
