@@ -7,6 +7,7 @@
 #include "input.h"
 #include "progress.h"
 #include "rows.h"
+#include "served.h"
 
 static int digest_read(const struct cli *cli, uint32_t index, uint8_t out[HLK_DIGEST_BYTES])
 {
@@ -183,14 +184,13 @@ static const struct option ls_options[] = {
 static int blob_ls(struct cli *cli)
 {
 	bool damaged = args_number(&cli->args, "damaged"); /* few are: pages are as long as they can be */
-	uint64_t cursor = 0;
 	int code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
-	rows_begin(cli, list_columns, COUNT_OF(list_columns));
+	uint64_t cursor = rows_begin(cli, list_columns, COUNT_OF(list_columns));
 	do
-		code = hlk_blob_list(cli->client, damaged ? 0 : rows_more(cli), &cursor, row_out, cli);
-	while (code == HLK_OK && cursor != 0 && rows_more(cli) > 0);
+		code = hlk_blob_list(cli->client, damaged && !served ? 0 : rows_more(cli), &cursor, row_out, cli);
+	while (code == HLK_OK && rows_go_on(cli, cursor));
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "blobs");
 	rows_end(cli);

@@ -12,14 +12,26 @@
 #include <unistd.h>
 
 #include "progress.h"
+#include "served.h"
+
+_Thread_local struct served *served;
+
+PRINTF_LIKE(1, 0) static void say(const char *format, va_list list)
+{
+	if (!served) {
+		(void)fputs("hillock: ", stderr);
+		(void)vfprintf(stderr, format, list);
+		(void)fputc('\n', stderr);
+	} else if (!served->said[0]) {
+		(void)vsnprintf(served->said, sizeof served->said, format, list);
+	}
+}
 
 void cli_say(const char *format, ...)
 {
 	va_list list;
 	va_start(list, format);
-	(void)fputs("hillock: ", stderr);
-	(void)vfprintf(stderr, format, list);
-	(void)fputc('\n', stderr);
+	say(format, list);
 	va_end(list);
 }
 
@@ -28,14 +40,16 @@ int cli_usage(const struct cli *cli, const char *format, ...)
 	const struct command *command = cli->command;
 	va_list list;
 	va_start(list, format);
-	(void)fputs("hillock: ", stderr);
-	(void)vfprintf(stderr, format, list);
+	served_fails(HLK_INVALID_INPUT);
+	say(format, list);
 	va_end(list);
+	if (served)
+		return CLI_USAGE;
 	if (command)
-		(void)fprintf(stderr, "\nusage and examples: hillock %s%s%s --help\n", command->noun,
+		(void)fprintf(stderr, "usage and examples: hillock %s%s%s --help\n", command->noun,
 			      command->verb ? " " : "", command->verb ? command->verb : "");
 	else
-		(void)fprintf(stderr, "\nusage and examples: hillock --help\n");
+		(void)fprintf(stderr, "usage and examples: hillock --help\n");
 	return CLI_USAGE;
 }
 
@@ -75,6 +89,9 @@ int cli_failed(struct cli *cli, int code, const char *format, ...)
 	va_start(list, format);
 	(void)vsnprintf(what, sizeof what, format, list);
 	va_end(list);
+	served_fails(code);
+	if (served && described)
+		cli_say("%s", error->text);
 	cli_say("%s: %s (%s)", what, described ? error->text : hlk_error_text(code), hlk_error_name(code));
 	bool limit = code == HLK_RESOURCE_EXHAUSTED || code == HLK_QUEUE_FULL || code == HLK_DISK_FULL;
 	if (limit && hlk_retry_after_ms(cli->client) > 0)
@@ -112,6 +129,8 @@ int cli_ready(struct cli *cli)
 	int all = cli->patient ? HLK_FOREVER : cli->timeout_ms;
 	int first = cli->patient ? SAY_AFTER_MS : MIN_OF(all, SAY_AFTER_MS);
 	uint64_t begun = cli->dialed_ns = clock_ns();
+	if (served)
+		return hlk_ready_wait(cli->client, all);
 	end_by_signals();
 	int code = hlk_ready_wait(cli->client, first);
 	bool refused = (clock_ns() - begun) / 1000000 < SAY_AFTER_MS / 2; /* for good: nothing else ends the wait early */
@@ -162,15 +181,25 @@ int cli_connect_vnet(struct cli *cli, const char *name, const char *vnet)
 {
 	struct hlk_error error = { 0 };
 	struct hlk_options options = cli->connect;
-	options.name = name;
+	bool usual = served && !options.this_node && (!vnet || vnet == options.vnet);
+	if (usual && (cli->client = served->kept))
+		return CLI_OK;
+	options.name = served ? options.name : name;
 	if (vnet)
 		options.vnet = vnet;
 	int code = open_ready(cli, &options, &error);
 	if (code == HLK_OK) {
+		if (usual)
+			served->kept = cli->client;
 		hlk_set_timeout(cli->client, cli->patient ? cli->timeout_ms : cli_left_ms(cli, cli->timeout_ms));
 		return CLI_OK;
 	}
 	cli->client = NULL;
+	if (served) {
+		served->shut_out = code == HLK_PERMISSION;
+		served_fails(code == HLK_TIMEOUT ? HLK_UNAVAILABLE : code);
+		cli_say("no session with the broker: %s", error.text);
+	}
 	cli_say("no session with %s: %s (%s)", cli->url, error.text[0] ? error.text : hlk_error_text(code),
 		hlk_error_name(code));
 	if (error.kind == HLK_KIND_NETWORK && strncmp(cli->url, "tls://", 6) != 0)
@@ -191,7 +220,7 @@ int cli_sure(const struct cli *cli, const char *format, ...)
 	va_start(list, format);
 	(void)vsnprintf(what, sizeof what, format, list);
 	va_end(list);
-	if (args_number(&cli->args, "yes"))
+	if (served || args_number(&cli->args, "yes"))
 		return CLI_OK;
 	if (!isatty(STDIN_FILENO))
 		return cli_usage(cli, "%s cannot be undone: say --yes", what);
@@ -225,5 +254,5 @@ json_t *cli_integer(uint64_t value)
 
 void cli_set(json_t *object, const char *key, json_t *value)
 {
-	ENSURE(json_object_set_new(object, key, value) == 0);
+	ENSURE(json_object_set_new(object, key, value ? value : json_string("?")) == 0); /* jansson makes no string of what is no UTF-8 */
 }

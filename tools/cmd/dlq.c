@@ -155,8 +155,10 @@ static int redrive_chosen(struct cli *cli, uint64_t limit)
 	int code = wanted_read(cli, &chosen);
 	if (code == CLI_OK)
 		code = cli_connect(cli);
-	if (code != CLI_OK)
+	if (code != CLI_OK) {
+		free(chosen.wanted);
 		return code;
+	}
 	do {
 		code = hlk_dlq_list(cli->client, queue, 500, &cursor, choose, &chosen);
 	} while (code == HLK_OK && cursor != 0 && chosen.count < chosen.limit);

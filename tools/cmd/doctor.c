@@ -11,6 +11,8 @@
 #include <math.h>
 #include <time.h>
 
+#include "served.h"
+
 enum { FIGURES_MAX = 224, SKEW_MS = 5000, EXPIRY_DAYS = 14, DAMAGE_DAYS = 30, NEAR_PERCENT = 90, LAG_ENTRIES = 5000 };
 
 struct figure { char name[64]; double value; };
@@ -132,7 +134,7 @@ static int look_reachable(struct doctor *d)
 {
 	struct hlk_error error = { .code = HLK_OK };
 	struct cli *cli = d->cli;
-	int code = hlk_open(&cli->connect, &cli->client, &error);
+	int code = served ? HLK_OK : hlk_open(&cli->connect, &cli->client, &error);
 	if (code == HLK_OK && (code = cli_ready(cli)) != HLK_OK)
 		error = *hlk_last_error(cli->client);
 	bool tls = demands_tls(cli) || finds(cli);
@@ -331,6 +333,8 @@ static int doctor_run(struct cli *cli)
 {
 	static const struct column columns[] = { { "check", "CHECK", COLUMN_TEXT }, { "state", "STATE", COLUMN_TEXT },
 						 { "detail", "DETAIL", COLUMN_TEXT } };
+	if (served && cli_connect(cli) != CLI_OK)
+		return CLI_UNAVAILABLE;
 	struct doctor *d = calloc(1, sizeof *d);
 	ENSURE(d != NULL);
 	d->cli = cli;

@@ -66,12 +66,11 @@ static int ls_run(struct cli *cli)
 
 static int members(struct cli *cli, const char *name)
 {
-	uint64_t cursor = 0;
 	int code;
-	rows_begin(cli, cli_task_columns, cli_task_column_count);
+	uint64_t cursor = rows_begin(cli, cli_task_columns, cli_task_column_count);
 	do
 		code = hlk_group_members(cli->client, name, rows_more(cli), &cursor, cli_task_row, cli);
-	while (code == HLK_OK && cursor != 0 && rows_more(cli) > 0);
+	while (code == HLK_OK && rows_go_on(cli, cursor));
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "group %s", name);
 	rows_end(cli);

@@ -5,6 +5,8 @@
 
 #include <ctype.h>
 
+#include "served.h"
+
 static void add(char ***words, uint32_t *count, char *word)
 {
 	if ((*count & (*count - 1)) == 0) { /* a power of two: full */
@@ -68,7 +70,7 @@ int cli_spread(const struct cli *cli, const char *key, char ***words, uint32_t *
 	bool given = false;
 	for (uint32_t i = 0; i < *count; i++) {
 		char *word = (*words)[i];
-		if (strcmp(word, "-") != 0) {
+		if (served || strcmp(word, "-") != 0) {
 			add(&out, &n, word);
 			continue;
 		}

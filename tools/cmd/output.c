@@ -9,6 +9,8 @@
 #include <errno.h>
 #include <stdarg.h>
 
+#include "served.h"
+
 void output_init(struct output *out, enum output_format format)
 {
 	*out = (struct output){ .format = format };
@@ -53,6 +55,8 @@ void output_begin(struct output *out, const struct column *columns, uint32_t cou
 	ENSURE(!out->open);
 	out->open = true;
 	out->rows = 0;
+	if (served)
+		output_one(out, NULL, 0, json_array());
 	if (out->format == OUTPUT_TABLE)
 		table_begin(&out->table, columns, count);
 }
@@ -61,6 +65,10 @@ void output_row(struct output *out, json_t *row)
 {
 	ENSURE(row != NULL && out->open);
 	out->rows++;
+	if (served) {
+		served->row(served, row);
+		return;
+	}
 	if (out->format == OUTPUT_JSONL) {
 		output_line(out, row);
 		return;
@@ -89,7 +97,7 @@ void output_end(struct output *out)
 	out->open = false;
 	if (out->format == OUTPUT_TABLE)
 		table_end(&out->table);
-	else if (out->format == OUTPUT_JSON)
+	else if (out->format == OUTPUT_JSON && !served)
 		(void)fputs(out->rows > 0 ? "\n]\n" : "[]\n", stdout);
 }
 
@@ -106,7 +114,10 @@ void output_note(struct output *out, const char *format, ...)
 void output_one(struct output *out, const struct column *columns, uint32_t count, json_t *object)
 {
 	ENSURE(object != NULL);
-	if (out->format == OUTPUT_TABLE) {
+	if (served) {
+		json_decref(served->document);
+		served->document = json_incref(object);
+	} else if (out->format == OUTPUT_TABLE) {
 		table_one(&out->table, columns, count, object);
 	} else {
 		put_json(object, out->format == OUTPUT_JSON ? JSON_INDENT(2) : JSON_COMPACT, "");

@@ -322,14 +322,13 @@ static int queue_peek(struct cli *cli)
 		{ "failed", "FAILED", COLUMN_NUMBER }, { "size", "SIZE", COLUMN_NUMBER },
 		{ "payload", "PAYLOAD", COLUMN_LONG },
 	};
-	uint64_t cursor = 0;
 	int code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
-	rows_begin(cli, peek, COUNT_OF(peek));
+	uint64_t cursor = rows_begin(cli, peek, COUNT_OF(peek));
 	do
 		code = hlk_queue_peek_from(cli->client, cli->args.plain[0], rows_more(cli), &cursor, cli_task_row, cli);
-	while (code == HLK_OK && cursor != 0 && rows_more(cli) > 0);
+	while (code == HLK_OK && rows_go_on(cli, cursor));
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "queue %s", cli->args.plain[0]);
 	rows_end(cli);

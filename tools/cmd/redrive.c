@@ -4,6 +4,8 @@
 
 #include <unistd.h>
 
+#include "served.h"
+
 static const struct column columns[] = {
 	{ "number", "JOB", COLUMN_NUMBER }, { "queue", "QUEUE", COLUMN_TEXT },	{ "state", "STATE", COLUMN_TEXT },
 	{ "redriven", "DONE", COLUMN_NUMBER }, { "rate", "RATE", COLUMN_NUMBER }, { "limit", "LIMIT", COLUMN_NUMBER },
@@ -96,7 +98,7 @@ int redrive_in_broker(struct cli *cli, uint64_t dead)
 	int code = hlk_redrive_start(cli->client, args->plain[0], &o, &wanted.number);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "redrive of queue %s", args->plain[0]);
-	if (!args_number(args, "detach"))
+	if (!served && !args_number(args, "detach"))
 		return follow(cli, &wanted, o.limit ? MIN_OF(o.limit, dead) : o.type || o.code ? 0 : dead);
 	code = hlk_redrive_list(cli->client, job_show, &wanted);
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "dlq jobs");

@@ -5,19 +5,23 @@
  * 1. Nothing is left out in silence: scripts get every row, and where a terminal does not, the last line says so.
  * 2. -n is kept to, whoever reads. */
 #include "rows.h"
+#include "served.h"
 
-enum { ROWS_SHOWN = 100, PAGE = 1000 };
+enum { ROWS_SHOWN = 100, PAGE = 1000, PAGES_SERVED = 128 /* a search that finds little gives its desk back then */ };
 
-void rows_begin(struct cli *cli, const struct column *columns, uint32_t count)
+uint64_t rows_begin(struct cli *cli, const struct column *columns, uint32_t count)
 {
 	const struct args *args = &cli->args;
 	bool person = cli->out.format == OUTPUT_TABLE && cli->out.table.room > 0;
 	cli->rows = (struct rows){ .max = UINT64_MAX };
-	if (!args_number(args, "all") && args_given(args, "limit"))
+	if (served)
+		cli->rows.max = served->limit;
+	else if (!args_number(args, "all") && args_given(args, "limit"))
 		cli->rows.max = args_number(args, "limit");
 	else if (!args_number(args, "all") && person)
 		cli->rows = (struct rows){ .max = ROWS_SHOWN, .tell = true };
 	output_begin(&cli->out, columns, count);
+	return served ? served->cursor : 0;
 }
 
 bool rows_take(struct cli *cli)
@@ -34,6 +38,13 @@ uint32_t rows_more(const struct cli *cli)
 	if (rows->cut || output_broken(&cli->out))
 		return 0;
 	return (uint32_t)MIN_OF(rows->max - rows->count + rows->tell, (uint64_t)PAGE); /* one beyond says that there are more */
+}
+
+bool rows_go_on(const struct cli *cli, uint64_t cursor)
+{
+	if (served)
+		served->cursor = cursor;
+	return (!served || ++served->pages < PAGES_SERVED) && cursor != 0 && rows_more(cli) > 0;
 }
 
 void rows_end(struct cli *cli)

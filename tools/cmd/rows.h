@@ -8,9 +8,12 @@
 	{ "limit", OPTION_COUNT, 'n', "N", NULL, 1, 0, "at most so many; without it all of them, or 100 on a terminal" },     \
 	{ "all", OPTION_FLAG, 0, NULL, NULL, 0, 0, "all of them, on a terminal, too" }
 
-void rows_begin(struct cli *cli, const struct column *columns, uint32_t count);
+/* Returns the cursor of the first page. */
+uint64_t rows_begin(struct cli *cli, const struct column *columns, uint32_t count);
 /* For each row that comes: is it to be shown? */
 bool rows_take(struct cli *cli);
 /* How many rows are wanted next; 0 = no more. */
 uint32_t rows_more(const struct cli *cli);
+/* Behind a page, with the cursor that it gave: is another to be asked for? */
+bool rows_go_on(const struct cli *cli, uint64_t cursor);
 void rows_end(struct cli *cli);

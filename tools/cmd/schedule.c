@@ -3,6 +3,7 @@
  * Data flow: options -> hlk_schedule_add, hlk_schedule_set; rows -> output. */
 #include "commands.h"
 #include "when.h"
+#include "served.h"
 
 static json_t *schedule_json(const struct hlk_schedule_row *row)
 {
@@ -103,6 +104,12 @@ static int spec_of(struct cli *cli, bool change, struct hlk_schedule_spec *spec,
 					    .zone = args_text(args, "timezone"), .overlap = args_text(args, "overlap"),
 					    .misfire = args_text(args, "misfire"), .task = task, .payload = payload,
 					    .payload_size = payload ? strlen(payload) : 0 };
+	if (served && served->body.len > 0) {
+		if (payload)
+			return cli_usage(cli, "--payload or a body, not both");
+		spec->payload = served->body.data;
+		spec->payload_size = served->body.len;
+	}
 	int times = (spec->cron != NULL) + (spec->every_ms > 0) + (at != NULL);
 	if (times > 1 || (times == 0 && !change))
 		return cli_usage(cli, "one of --cron, --every and --at says when");
@@ -149,7 +156,7 @@ static int set_run(struct cli *cli)
 	struct hlk_schedule_spec spec;
 	struct hlk_submit_options task;
 	int code = spec_of(cli, true, &spec, &task);
-	bool change = false;
+	bool change = spec.payload != NULL;
 	for (const struct option *option = spec_options; option->name; option++)
 		change = change || args_given(&cli->args, option->name);
 	if (code == CLI_OK && !change)

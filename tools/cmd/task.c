@@ -5,6 +5,7 @@
 
 #include "input.h"
 #include "rows.h"
+#include "served.h"
 
 /* Of the beginning of something longer: up to where its last character begins. */
 static size_t whole_characters(const void *data, size_t size, size_t total)
@@ -168,12 +169,11 @@ static const struct option ls_options[] = {
 
 int cli_task_list(struct cli *cli, const char *queue, const char *state)
 {
-	uint64_t cursor = 0;
 	int code;
-	rows_begin(cli, cli_task_columns, cli_task_column_count);
+	uint64_t cursor = rows_begin(cli, cli_task_columns, cli_task_column_count);
 	do
 		code = hlk_task_list(cli->client, queue ? queue : "", state ? state : "", rows_more(cli), &cursor, cli_task_row, cli);
-	while (code == HLK_OK && cursor != 0 && rows_more(cli) > 0);
+	while (code == HLK_OK && rows_go_on(cli, cursor));
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "tasks%s%s", queue ? " of queue " : "", queue ? queue : "");
 	rows_end(cli);
@@ -304,6 +304,7 @@ static void deed_row(const struct hlk_deed_row *row, void *ctx)
 	struct deed *deed = ctx;
 	if (row->code != HLK_OK) {
 		deed->refused++;
+		served_fails(row->code);
 		deed->failed = cli_exit_of(row->code);
 		cli_say("%s of task %llu: %s (%s)", deed->what, (unsigned long long)row->task, row->text, hlk_error_name(row->code));
 		return;
@@ -400,16 +401,16 @@ static const struct option tree_options[] = { ROWS_OPTIONS, { 0 } };
 
 static int task_tree(struct cli *cli)
 {
-	uint64_t task, cursor = 0;
+	uint64_t task;
 	int code = cli_task_id(cli, 0, &task);
 	if (code == CLI_OK)
 		code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
-	rows_begin(cli, cli_task_columns, cli_task_column_count);
+	uint64_t cursor = rows_begin(cli, cli_task_columns, cli_task_column_count);
 	do
 		code = hlk_task_tree_from(cli->client, task, rows_more(cli), &cursor, cli_task_row, cli);
-	while (code == HLK_OK && cursor != 0 && rows_more(cli) > 0);
+	while (code == HLK_OK && rows_go_on(cli, cursor));
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "task %llu", (unsigned long long)task);
 	rows_end(cli);

@@ -7,6 +7,7 @@
 
 #include "wire/base/params.h"
 #include "wire/schema/schema_json.h"
+#include "served.h"
 
 static json_t *hex(uint64_t value)
 {
@@ -140,6 +141,10 @@ static void type_one(const struct hlk_type_row *row, void *ctx)
 /* A whole file of at most `max` bytes. CLI_OK, or the exit code after a message. */
 static int file_read(const struct cli *cli, const char *file, size_t max, struct buf *out)
 {
+	if (served) {
+		buf_append(out, served->body.data, served->body.len);
+		return out->len <= max ? CLI_OK : cli_usage(cli, "the body has over %zu bytes", max);
+	}
 	FILE *input = strcmp(file, "-") == 0 ? stdin : fopen(file, "re");
 	if (!input)
 		return cli_usage(cli, "%s: %s", file, strerror(errno));
@@ -165,7 +170,7 @@ static int register_run(struct cli *cli)
 				      .alias = args_text(args, "alias"), .parent = args_text(args, "parent"),
 				      .answers = args_text(args, "answers") };
 	struct buf schema = { NULL, 0, 0 };
-	int code = file ? file_read(cli, file, SCHEMA_BYTES_MAX, &schema) : CLI_OK;
+	int code = file || served ? file_read(cli, file, SCHEMA_BYTES_MAX, &schema) : CLI_OK;
 	spec.schema = schema.data;
 	spec.schema_size = schema.len;
 	if (code == CLI_OK)
@@ -235,7 +240,7 @@ static int show_run(struct cli *cli)
 
 static int check_run(struct cli *cli)
 {
-	const char *name = cli->args.plain[0], *file = cli->args.plain[1];
+	const char *name = cli->args.plain[0], *file = served ? "the body" : cli->args.plain[1];
 	struct buf payload = { NULL, 0, 0 };
 	int code = file_read(cli, file, (size_t)LIMIT_META_BYTES / 2 - 4096, &payload);
 	if (code == CLI_OK)
@@ -252,7 +257,7 @@ static int check_run(struct cli *cli)
 
 static int diff_run(struct cli *cli)
 {
-	const char *name = cli->args.plain[0], *file = cli->args.plain[1];
+	const char *name = cli->args.plain[0], *file = served ? "the body" : cli->args.plain[1];
 	struct buf schema = { NULL, 0, 0 };
 	int code = file_read(cli, file, SCHEMA_BYTES_MAX, &schema);
 	if (code == CLI_OK)

@@ -59,18 +59,16 @@ static void why_row(const struct hlk_why_row *row, void *ctx)
 {
 	struct cli *cli = ctx;
 	json_t *object = row_json(row);
-	if (cli->out.format == OUTPUT_TABLE) {
-		char text[1024];
-		explain(row, text);
-		output_set_bytes(object, "text", text, strlen(text));
-	}
+	char text[1024];
+	explain(row, text);
+	output_set_bytes(object, "sentence", text, strlen(text));
 	output_row(&cli->out, object);
 }
 
 static int task_why(struct cli *cli)
 {
 	static const struct column columns[] = {
-		{ "reason", "REASON", COLUMN_TEXT }, { "worker", "WORKER", COLUMN_TEXT }, { "text", "WHY", COLUMN_LONG },
+		{ "reason", "REASON", COLUMN_TEXT }, { "worker", "WORKER", COLUMN_TEXT }, { "sentence", "WHY", COLUMN_LONG },
 	};
 	uint64_t task;
 	int code = cli_task_id(cli, 0, &task);

@@ -1,4 +1,134 @@
-/* tools/gateway/api_admin.c */
-#include "route.h"
+/* tools/gateway/api_admin.c: the routes of the administration. docs/http-admin.md is their manual.
+ *
+ * A command that is named here must keep to tools/cmd/served.h, and `takes` names no option that is a file. */
+#include "desk.h"
+#include "tools/cmd/commands.h"
 
-const struct route admin_routes[] = { { 0 } };
+#define OWN(...) .options = (const struct option[]){ __VA_ARGS__, { 0 } }
+#define MAY(name, value, help) { name, OPTION_TEXT, ARGUMENT, value, NULL, 0, 0, help }
+#define MUST(name, value, help) { name, OPTION_TEXT, ARGUMENT, value, NULL, 1, 0, help }
+#define PAGES                                                                                 \
+	{ "limit", OPTION_COUNT, 0, "N", NULL, 1, 0, "at most so many rows" },                \
+	{ "cursor", OPTION_COUNT, 0, "N", NULL, 0, 0, "X-Next-Cursor of the page before" },   \
+	{ "fields", OPTION_TEXT, 0, "A,B", NULL, 0, 0, "only these fields of each row" }
+#define SORTED                                                                                            \
+	PAGES, { "sort", OPTION_TEXT, 0, "[-]FIELD", NULL, 0, 0, "by this field; with -, falling" },      \
+	{ "match", OPTION_ANY, 0, "TEXT", NULL, 0, 0, "only rows with this in one of their texts, in any case" }
+
+/* DIRECT: the command does not log in as the loop's client would: it needs no leader, or its vnet is not the one that is named. */
+#define DIRECT(verb, where, name) .method = #verb, .path = "/v1/" where, .handle = desk_answer, .command = &name##_command
+#define AS(verb, where, name) DIRECT(verb, where, name), .flags = ROUTE_CLIENT
+
+#define BYTES "application/octet-stream|application/json"
+#define QUEUE "length-max|max-attempts|lease|backoff-min|backoff-max|expires|retention|selection|fair|weight|redelivery|heartbeat|renew|" \
+	      "inline-max|dry-run"
+#define SCHEDULE "type|cron|every|at|timezone|overlap|misfire|queue|payload|priority|expires|max-attempts|retention"
+#define PATTERN MUST("pattern", "PATTERN", "a type, NAMESPACE.* or *")
+#define RULE(verbs)                                                                                                     \
+	MUST("principal", "NAME", "who"), MUST(verbs, "VERB", "submit, serve, publish, subscribe, call, see, control, admin, use"), \
+	MUST("target", "NAME", "a type or a queue")
+
+const struct route admin_routes[] = {
+	{ AS(GET, "queues", queue_ls), OWN(SORTED) },
+	{ AS(GET, "queues/{name}", queue_show) },
+	{ AS(POST, "queues/{name}", queue_create), .takes = QUEUE },
+	{ AS(PATCH, "queues/{name}", queue_set), .takes = QUEUE },
+	{ AS(DELETE, "queues/{name}", queue_rm), .takes = "yes|dry-run" },
+	{ AS(GET, "queues/{name}/peek", queue_peek), OWN(PAGES) },
+	{ AS(POST, "queues/{name}/purge", queue_purge), .takes = "yes|dry-run" },
+	{ AS(POST, "queues/{name}/pause", queue_pause) },
+	{ AS(POST, "queues/{name}/resume", queue_resume) },
+	{ AS(POST, "queues/{name}/bind", queue_bind), OWN(PATTERN) },
+	{ AS(POST, "queues/{name}/unbind", queue_unbind), OWN(PATTERN) },
+
+	{ AS(GET, "tasks", task_ls), .takes = "queue|state", OWN(PAGES) },
+	{ AS(GET, "tasks/{id}", task_show) }, /* for /v1/live; requests go to the one that can wait */
+	{ AS(GET, "tasks/{id}/why", task_why), OWN(SORTED) },
+	{ AS(GET, "tasks/{id}/tree", task_tree), OWN(PAGES) },
+	{ AS(POST, "tasks/{id}/cancel", task_cancel), .takes = "reason|tree" },
+	{ AS(POST, "tasks/{id}/interrupt", task_interrupt), .takes = "reason" },
+	{ AS(POST, "tasks/{id}/retry", task_retry) },
+	{ AS(POST, "tasks/{id}/pause", task_pause) },
+	{ AS(POST, "tasks/{id}/resume", task_resume) },
+	{ AS(POST, "tasks/{id}/step", task_step) },
+
+	{ AS(GET, "workers", worker_ls), .takes = "blocked", OWN(SORTED) },
+	{ AS(GET, "workers/{name}", worker_show), OWN(SORTED) },
+	{ AS(POST, "workers/{name}/drain", worker_drain) },
+	{ AS(POST, "workers/{name}/stop", worker_stop) },
+	{ AS(POST, "workers/{name}/kick", worker_kick), .takes = "reason" },
+	{ AS(POST, "workers/{name}/block", worker_block), .takes = "for|reason|now" },
+	{ AS(POST, "workers/{name}/unblock", worker_unblock) },
+	{ AS(GET, "directory", directory_ls), .takes = "params", OWN(SORTED, MAY("service", "NAME", "only entries of this service")) },
+	{ AS(GET, "directory/{service}/resolve", directory_resolve), .takes = "params", OWN(SORTED) },
+
+	{ AS(GET, "dlq", dlq_ls), OWN(PAGES, MAY("queue", "NAME", "only those of this queue")) },
+	{ AS(GET, "dlq/{id}", dlq_show) },
+	{ AS(POST, "dlq/{queue}/redrive", dlq_redrive), .takes = "limit|id|rate|detach|dry-run|type|code" },
+	{ AS(POST, "dlq/{queue}/purge", dlq_purge), .takes = "yes|dry-run" },
+	{ AS(GET, "redrives", dlq_jobs), OWN(SORTED) },
+	{ AS(POST, "redrives/{number}/stop", dlq_stop) },
+
+	{ AS(GET, "schedules", schedule_ls), OWN(SORTED) },
+	{ AS(GET, "schedules/{name}", schedule_show) },
+	{ AS(POST, "schedules/{name}", schedule_add), .takes = SCHEDULE, .body = BYTES },
+	{ AS(PATCH, "schedules/{name}", schedule_set), .takes = SCHEDULE, .body = BYTES },
+	{ AS(DELETE, "schedules/{name}", schedule_rm) },
+	{ AS(POST, "schedules/{name}/pause", schedule_pause) },
+	{ AS(POST, "schedules/{name}/resume", schedule_resume) },
+	{ AS(POST, "schedules/{name}/run", schedule_run) },
+
+	{ AS(GET, "groups", group_ls), OWN(SORTED) },
+	{ AS(GET, "groups/{name}", group_show), .takes = "members", OWN(PAGES) },
+	{ AS(POST, "groups/{name}/cancel", group_cancel) },
+
+	{ AS(GET, "topics", subscription_ls), OWN(SORTED) },
+	{ AS(GET, "topics/{name}", subscription_ls), OWN(SORTED) },
+	{ AS(POST, "topics/{name}", subscription_add), OWN(PATTERN) },
+	{ AS(DELETE, "topics/{name}", subscription_rm), OWN(MAY("pattern", "PATTERN", "only this one")) },
+
+	{ AS(GET, "types", type_ls), OWN(SORTED) },
+	{ AS(GET, "types/{name}", type_show) },
+	{ AS(POST, "types/{name}", type_register), .takes = "root|policy|answers|alias|parent", .body = BYTES },
+	{ AS(PATCH, "types/{name}", type_register), .takes = "root|policy|answers|alias|parent", .body = BYTES },
+	{ AS(DELETE, "types/{name}", type_rm) },
+	{ AS(POST, "types/{name}/check", type_check), .body = BYTES },
+	{ AS(POST, "types/{name}/diff", type_diff), .takes = "root", .body = BYTES },
+
+	{ AS(GET, "blobs", blob_ls), .takes = "damaged", OWN(PAGES) },
+	{ AS(POST, "blobs/gc", blob_gc) },
+	{ AS(POST, "blobs/scrub", blob_scrub), OWN(MAY("digest", "DIGEST", "only this one")) },
+	{ AS(GET, "blobs/{digest}", blob_show) },
+	{ AS(DELETE, "blobs/{digest}", blob_rm), .takes = "yes" },
+	{ AS(POST, "blobs/{digest}/pin", blob_pin), OWN(MUST("name", "NAME", "of the pin")) },
+	{ AS(POST, "blobs/{digest}/unpin", blob_unpin), OWN(MUST("name", "NAME", "of the pin")) },
+
+	{ AS(GET, "principals", principal_ls), OWN(SORTED) },
+	{ AS(GET, "principals/{name}", principal_show) },
+	{ AS(POST, "principals/{name}", principal_add), .takes = "vnets|certificates|uids|with-token|admin|limit" },
+	{ AS(PATCH, "principals/{name}", principal_set), .takes = "vnets|certificates|uids|disable|enable|limit" },
+	{ AS(DELETE, "principals/{name}", principal_rm), .takes = "yes" },
+	{ AS(GET, "tokens", token_ls), OWN(SORTED, MAY("principal", "NAME", "only those of this principal")) },
+	{ AS(POST, "tokens", token_add), .takes = "lifetime", OWN(MUST("principal", "NAME", "whose it is")) },
+	{ AS(POST, "tokens/access", token_access), .takes = "lifetime" },
+	{ AS(POST, "tokens/{token}/rotate", token_rotate), .takes = "lifetime|overlap" },
+	{ AS(DELETE, "tokens/{token}", token_rm) },
+	{ AS(GET, "acl", acl_ls), OWN(SORTED) },
+	{ AS(POST, "acl", acl_add), OWN(MUST("effect", "allow|deny", "allow or deny"), RULE("verbs")) },
+	{ AS(DELETE, "acl", acl_rm), OWN(RULE("verbs")) },
+	{ AS(GET, "acl/test", acl_test), OWN(RULE("verb")) },
+	{ AS(GET, "identities", identity_ls), OWN(SORTED, MAY("principal", "NAME", "only those of this principal")) },
+	{ AS(POST, "identities/{name}/free", identity_free) },
+
+	{ AS(GET, "stats", stats), OWN(MAY("prefix", "TEXT", "only figures that begin so")) },
+	{ AS(GET, "doctor", doctor) },
+	{ AS(POST, "checkpoint", checkpoint) },
+	{ AS(GET, "cluster", cluster_show), OWN(SORTED) },
+	{ AS(POST, "cluster/transfer", cluster_transfer), OWN(MAY("to", "NAME", "default: any node that has everything")) },
+	{ AS(POST, "cluster/nodes/{name}", cluster_add), OWN(MUST("url", "URL", "where other nodes dial it")) },
+	{ AS(DELETE, "cluster/nodes/{name}", cluster_rm) },
+
+	{ "GET", "/v1/live", desk_live, ROUTE_CLIENT, .summary = "a WebSocket that sends documents of the administration when they change" },
+	{ "GET", "/v1/openapi.json", route_openapi, .summary = "this document" },
+	{ 0 },
+};

@@ -36,10 +36,10 @@ static int match(const char *pattern, const char *path, struct span names[PATH_N
 	return *pattern || *path ? -1 : count;
 }
 
-const struct route *route_find(const char *method, const char *path, char *names[PATH_NAMES])
+static const struct route *route_among(const struct route *const *tables, const char *method, const char *path, char *names[PATH_NAMES])
 {
 	struct span raw[PATH_NAMES];
-	for (const struct route *const *table = route_tables; *table; table++) {
+	for (const struct route *const *table = tables; *table; table++) {
 		/* HEAD must take nothing, and a worker's GET takes a task. */
 		const char *wanted = *table != rxon_routes && strcmp(method, "HEAD") == 0 ? "GET" : method;
 		for (const struct route *route = *table; route->method; route++) {
@@ -52,6 +52,11 @@ const struct route *route_find(const char *method, const char *path, char *names
 		}
 	}
 	return NULL;
+}
+
+const struct route *route_find(const char *method, const char *path, char *names[PATH_NAMES])
+{
+	return route_among(route_tables, method, path, names);
 }
 
 void route_refuse(struct request *r, const char *method, const char *path)
@@ -74,7 +79,7 @@ void route_refuse(struct request *r, const char *method, const char *path)
 
 /* ---- the query ---- */
 
-static const struct option *option_named(const struct option *table, const char *name)
+const struct option *option_named(const struct option *table, const char *name)
 {
 	while (table && table->name && strcmp(table->name, name) != 0)
 		table++;
@@ -127,6 +132,38 @@ bool query_of(struct request *r, struct query *q)
 		return true;
 	request_refuse(r, 0, HLK_INVALID_INPUT, "%s", q->args.error + strspn(q->args.error, "-"));
 	return false;
+}
+
+static bool pair_add(struct query *q, char *pair, char **vnet)
+{
+	for (char *c = pair; (c = strchr(c, '+'));)
+		*c = ' ';
+	char *name = url_decode(span_str(strsep(&pair, "="))), *value = pair ? url_decode(span_str(pair)) : NULL;
+	(void)snprintf(q->args.error, sizeof q->args.error, "the query holds %%00");
+	bool good = name && (value || !pair) && (!name[0] || query_add(q, name, value));
+	if (good && !*vnet && strcmp(name, "vnet") == 0)
+		*vnet = value;
+	else
+		free(value);
+	free(name);
+	return good;
+}
+
+bool query_of_text(const struct route *table, const char *target, struct query *q, char **vnet)
+{
+	char *names[PATH_NAMES] = { NULL }, *path = strdup(target), *rest = path;
+	ENSURE(path != NULL);
+	const struct route *route = route_among((const struct route *[]){ table, NULL }, "GET", strsep(&rest, "?"), names);
+	bool good = route && route->command;
+	*q = (struct query){ .route = good ? route : NULL };
+	(void)snprintf(q->args.error, sizeof q->args.error, "there is no view %.200s", path);
+	while (good && rest)
+		good = pair_add(q, strsep(&rest, "&"), vnet);
+	good = good && query_parse(q, names);
+	for (int i = 0; i < PATH_NAMES; i++)
+		free(names[i]);
+	free(path);
+	return good;
 }
 
 void query_free(struct query *q)

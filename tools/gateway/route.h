@@ -31,9 +31,17 @@ void route_refuse(struct request *r, const char *method, const char *path);
 /* The caller's to free. NULL: it holds %00. */
 char *url_decode(struct span text);
 
+void route_openapi(struct request *r); /* the handler of /v1/openapi.json */
+
+/* As the letter of a route's own option: its value is the command's next argument. With a min of 1 it must be given. */
+enum { ARGUMENT = '+' };
+const struct option *option_named(const struct option *table, const char *name); /* or NULL */
+
 /* The query as the options of its route, and the names of the path as plain arguments. Begin with zeros. */
 struct query { struct args args; const struct route *route; struct buf words, argv; };
 bool query_add(void *query, const char *name, const char *value); /* to one with a route; false: args.error */
 bool query_parse(struct query *q, char *const names[PATH_NAMES]);
 bool query_of(struct request *r, struct query *q); /* both; false: the request has its answer */
 void query_free(struct query *q);                  /* also after false */
+/* Of "PATH?QUERY", for a GET of the table that has a command. False: args.error. *vnet, if it names one, is the caller's to free. */
+bool query_of_text(const struct route *table, const char *target, struct query *q, char **vnet);

@@ -1,0 +1,29 @@
+/* tools/cmd/served.h: a command that runs for a caller of the gateway. It prints nothing, asks nothing and reads no file. */
+#pragma once
+
+#include "cli.h"
+
+struct served {
+	struct hlk *kept; /* the caller's client from the command before, and for the next; may be NULL */
+	struct span body; /* in the place of a file */
+	void (*row)(struct served *s, json_t *row); /* of a list: takes it */
+	uint64_t limit, cursor; /* of the lists of rows.h; behind one, the cursor says where it goes on */
+	uint32_t pages;         /* that were asked of the broker for it */
+
+	json_t *document; /* what it has put out; a list begins as [] */
+	char said[512];   /* the first of its messages, or the one of its failure */
+	int code;         /* of the library: why it failed */
+	bool shut_out;    /* the broker did not take the credentials */
+};
+
+/* Of the command that this thread runs. NULL: it came from a command line. */
+extern _Thread_local struct served *served;
+
+/* Before the message of a failure. */
+static inline void served_fails(int code)
+{
+	if (!served)
+		return;
+	served->code = code;
+	served->said[0] = '\0';
+}

@@ -1,0 +1,150 @@
+/* tools/gateway/desk_live.c: /v1/live: views of the administration, asked again and again, and sent when they have changed.
+ *
+ * A view has at most one order under way, and none while its reader is behind. */
+#include "desk.h"
+#include "wire/base/sha256.h"
+#include "ws.h"
+
+enum { VIEWS_MAX = 64, GET_MAX = 8192, EVERY_USUAL_MS = 2000, EVERY_MIN_MS = 100, EVERY_MAX_MS = 86400000, BEHIND_BYTES = 256 << 10 };
+
+struct tab { struct ws *ws; struct chain views; uint32_t count; };
+
+struct view {
+	struct request *request;
+	struct chain_node node;
+	struct timer again;
+	struct order *order;
+	json_int_t id, every_ms;
+	int64_t asked_ms;
+	uint8_t sent[SHA256_BYTES];
+	char get[];
+};
+
+static void view_end(struct view *v)
+{
+	if (v->order)
+		v->order->ctx = NULL;
+	((struct tab *)v->request->ctx)->count--;
+	timer_stop(v->request->g, &v->again);
+	chain_leave(&v->node);
+	free(v);
+}
+
+/* Takes the id. */
+static void refuse(struct tab *tab, json_t *id, int status, int code, const char *text)
+{
+	ws_send(tab->ws, json_pack("{so?siso}", "id", id, "status", status, "body", error_json(code, text)));
+}
+
+static void tell(const struct view *v, const struct order *o)
+{
+	struct tab *tab = v->request->ctx;
+	const struct served *s = &o->errand.served;
+	if (s->code) {
+		refuse(tab, json_integer(v->id), s->shut_out ? 401 : status_of(s->code), s->code, s->said);
+		return;
+	}
+	ws_send(tab->ws, json_pack("{sIsisoso*so*}", "id", v->id, "status", 200, "body", json_loadb((const char *)o->text.data, o->text.len, JSON_ALLOW_NUL, NULL),
+		"next", o->next ? cli_integer(o->next) : NULL, "total", o->total != SIZE_UNKNOWN ? cli_integer(o->total) : NULL));
+}
+
+static void on_done(struct errand *e)
+{
+	struct order *o = CONTAINER_OF(e, struct order, errand);
+	struct view *v = o->ctx;
+	struct gateway *g = e->request->g;
+	if (v) {
+		const uint64_t beside[] = { (uint64_t)e->served.code, o->next, o->total };
+		uint8_t digest[SHA256_BYTES];
+		hmac_sha256(span_of(beside, sizeof beside), buf_span(&o->text), digest);
+		if (memcmp(digest, v->sent, sizeof digest) != 0)
+			tell(v, o);
+		memcpy(v->sent, digest, sizeof digest);
+		v->order = NULL;
+		timer_set(g, &v->again, MAX_OF(v->every_ms, g->now_ms - v->asked_ms)); /* a slow one rests as long as it took */
+		if (e->served.shut_out) {
+			ws_close(((struct tab *)e->request->ctx)->ws, 1008, "the broker does not take these credentials");
+			view_end(v);
+		}
+	}
+	order_free(o);
+}
+
+static void on_again(struct gateway *g, struct timer *t)
+{
+	struct view *v = CONTAINER_OF(t, struct view, again);
+	struct request *r = v->request;
+	struct tab *tab = r->ctx;
+	char *vnet = NULL;
+	if (ws_backlog(tab->ws) > BEHIND_BYTES) {
+		timer_set(g, t, EVERY_MIN_MS);
+		return;
+	}
+	struct order *o = order_new(r, on_done);
+	if (query_of_text(admin_routes, v->get, &o->query, &vnet)) {
+		o->ctx = v;
+		v->order = o;
+		v->asked_ms = g->now_ms;
+		desk_ask(g, &o->errand, r->token, vnet ? vnet : r->vnet);
+	} else {
+		int code = o->query.route ? HLK_INVALID_INPUT : HLK_NOT_FOUND;
+		refuse(tab, json_integer(v->id), status_of(code), code, o->query.args.error + strspn(o->query.args.error, "-"));
+		order_free(o);
+		view_end(v);
+	}
+	free(vnet);
+}
+
+/* What is wrong with it, or NULL. */
+static const char *obey(struct request *r, json_t *message)
+{
+	struct tab *tab = r->ctx;
+	json_int_t id, every_ms = EVERY_USUAL_MS;
+	const char *get = NULL;
+	int stop = 0;
+	if (json_unpack(message, "{sIs?ss?Is?b!}", "id", &id, "get", &get, "every", &every_ms, "stop", &stop) != 0 || !get == !stop)
+		return "expected {\"id\":1,\"get\":\"queues\",\"every\":2000} or {\"id\":1,\"stop\":true}";
+	struct chain_node *n = tab->views.first;
+	while (n && CONTAINER_OF(n, struct view, node)->id != id)
+		n = n->next;
+	if (n)
+		view_end(CONTAINER_OF(n, struct view, node));
+	if (!get)
+		return NULL;
+	if (tab->count == VIEWS_MAX || strlen(get) > GET_MAX)
+		return "a socket has at most 64 views, of at most 8192 bytes";
+	size_t room = strlen(get) + sizeof "/v1/";
+	struct view *v = zeros_new(sizeof *v + room);
+	*v = (struct view){ .request = r, .again.due = on_again, .id = id, .every_ms = MIN_OF(every_ms, EVERY_MAX_MS) };
+	v->every_ms = MAX_OF(v->every_ms, EVERY_MIN_MS);
+	(void)snprintf(v->get, room, "%s%s", get[0] == '/' ? "" : "/v1/", get);
+	tab->count++;
+	chain_append(&tab->views, &v->node);
+	timer_set(r->g, &v->again, 0);
+	return NULL;
+}
+
+static void on_message(struct request *r, struct span text)
+{
+	json_t *message = json_loadb((const char *)text.data, text.len, 0, NULL);
+	const char *wrong = obey(r, message);
+	if (wrong)
+		refuse(r->ctx, json_incref(json_object_get(message, "id")), 400, HLK_INVALID_INPUT, wrong);
+	json_decref(message);
+}
+
+static void on_over(struct request *r, bool sent)
+{
+	struct tab *tab = r->ctx;
+	(void)sent;
+	while (tab->views.first)
+		view_end(CONTAINER_OF(tab->views.first, struct view, node));
+	free(tab);
+}
+
+void desk_live(struct request *r)
+{
+	struct tab *tab = r->ctx = zeros_new(sizeof *tab);
+	r->over = on_over;
+	tab->ws = ws_accept(r, on_message);
+}
