@@ -113,6 +113,9 @@ struct hlk_options {
 	 * have one hlk_fd; processing one processes all, and a callback of one is a callback of all. They are closed in any order. */
 	struct hlk *beside;
 	bool this_node;         /* of a cluster: stays with the node that answers, for hlk_cluster_show, hlk_stats and hlk_node_reload alone */
+	/* Of a gateway: the address of whom this client speaks for, "192.0.2.7:4711" or "[2001:db8::7]:4711". Its rights are those of its
+	 * token alone, none come from the socket, the user or the certificate. A broker that cannot promise that is HLK_UNSUPPORTED. */
+	const char *peer;
 };
 
 /* Makes a client and starts to connect; does not wait. 0, or HLK_INVALID_INPUT (text in *error) with *out NULL. */
@@ -132,6 +135,9 @@ HLK_API int hlk_run(struct hlk *c, int timeout_ms); /* waits for something to be
 HLK_API void hlk_wake(struct hlk *c);       /* makes hlk_run return */
 HLK_API int hlk_flush(struct hlk *c);       /* sends what is batched now, instead of at the end of hlk_process */
 HLK_API bool hlk_connected(const struct hlk *c);
+/* While paused nothing more is read from the broker, which holds back what it has. What was read already is still told, heartbeats go
+ * on, deadlines pass, and no confirm or answer comes. */
+HLK_API void hlk_pause_reading(struct hlk *c, bool paused);
 
 /* ---------------------------------------------------------------- submitting */
 
@@ -218,6 +224,9 @@ HLK_API void hlk_on_result(struct hlk *c, hlk_result_fn *fn, void *ctx);
 /* Calls `fn` once when the task is final (from any client, also long after its submission), at the latest at the deadline.
  * A broker that cannot take the question answers it: state "unknown", its code, and its text as data. */
 HLK_API int hlk_await(struct hlk *c, uint64_t task, int timeout_ms, hlk_result_fn *fn, void *ctx);
+/* Ends the awaits of this task that have this ctx: their callbacks are not called. ctx NULL also ends what want_result has asked
+ * for. The task goes on. HLK_NOT_FOUND: there is none. */
+HLK_API int hlk_await_cancel(struct hlk *c, uint64_t task, void *ctx);
 /* Waits for the result. *result borrows memory valid until the next call on this client. Returns HLK_OK when the task is final, whatever
  * its outcome (look at result->code), HLK_TIMEOUT, HLK_NOT_FOUND. */
 HLK_FIT int hlk_await_wait(struct hlk *c, uint64_t task, int timeout_ms, struct hlk_result *result);
@@ -292,12 +301,17 @@ struct hlk_serve_options {
 	size_t fetch;                /* blobs of up to so many bytes are fetched before a handler is called; 0: none are */
 	const char *reference_type;  /* references are taken only to something of this type; NULL: whatever they refer to */
 	uint64_t pool;               /* entries with the same number have one credit: "one task, of any of these"; 0: its own */
+	/* Each task that the handler gets uses up one credit, and settling gives none back: only hlk_serve_more does. `credit` is what there
+	 * is at first, default 0. What is left is kept over reconnects. All entries of a pool say the same. */
+	bool manual_credit;
 };
 /* Declares one more responsibility of this session; kept over reconnects. *entry_out may be NULL. */
 HLK_FIT int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *entry_out);
 /* Waits until the broker has taken what was declared; else why it did not. What it refuses is left out, or stays as it was before. */
 HLK_API int hlk_serve_wait(struct hlk *c, int timeout_ms);
 HLK_API int hlk_serve_credit(struct hlk *c, uint32_t entry, uint32_t credit); /* 0 drains; what comes beyond it is given back */
+/* With manual_credit: so many more tasks may come, for the entry or its pool. hlk_serve_credit sets what is left; 0 takes all back. */
+HLK_API int hlk_serve_more(struct hlk *c, uint32_t entry, uint32_t more);
 /* Says anew what the directory says of an entry: params, vnets, capacity, cost and hot of `options`; all else in it is not looked at. Its
  * tasks and calls go on, its address stays, watches see a change. Of several changes at once the last one is told. */
 HLK_FIT int hlk_serve_describe(struct hlk *c, uint32_t entry, const struct hlk_serve_options *options);
@@ -590,6 +604,7 @@ struct hlk_queue_row {
 	uint32_t workers;
 	uint64_t blocked; /* of those scheduled: wait for other tasks */
 	const char *weights; /* PATTERN=WEIGHT lines; only of hlk_queue_show */
+	uint64_t oldest_ready_ms; /* the age of its oldest ready task; 0 = there is none */
 };
 struct hlk_attempt_row { uint32_t attempt; uint64_t time_ms; int code; uint32_t app_code; const char *worker, *text; };
 struct hlk_task_row {
@@ -605,6 +620,7 @@ struct hlk_task_row {
 	const char *group, *after_group;        /* it is a member of; it waits for the end of: "" = none */
 	uint64_t result_total;                  /* bytes of the whole result; result may be its beginning, as payload of size */
 	bool gone; const char *principal;       /* as in hlk_result; as in hlk_task_info, known as long as its type is */
+	uint64_t leased_ms, started_ms;         /* of its last attempt; since 1970, 0 = not so, or not known */
 };
 struct hlk_worker_row {
 	const char *name, *address;
@@ -642,6 +658,7 @@ HLK_API int hlk_task_show(struct hlk *c, uint64_t task, hlk_task_row_fn *each, v
 struct hlk_why_row {
 	const char *reason, *worker, *predicate, *value, *text;
 	uint32_t entry; uint64_t task, at_ms;
+	int code; /* of "settled": the class of a bad end. Then value is the text of the last failure, worker and at_ms where and when */
 };
 typedef void hlk_why_fn(const struct hlk_why_row *row, void *ctx); /* rows are borrowed until return */
 HLK_API int hlk_task_why(struct hlk *c, uint64_t task, hlk_why_fn *each, void *ctx);
@@ -720,37 +737,6 @@ HLK_API int hlk_worker_blocked(struct hlk *c, hlk_block_fn *each, void *ctx);
 HLK_API int hlk_stats(struct hlk *c, hlk_stat_fn *each, void *ctx);
 HLK_API int hlk_checkpoint(struct hlk *c);
 
-/* ---------------------------------------------------------------- schedules (blocking, as administration) */
-
-struct hlk_schedule_spec {
-	const char *cron;            /* five fields, or @daily and the like; or ... */
-	uint64_t every_ms, at_ms;    /* ... one of these (at_ms since 1970): exactly one of the three */
-	const char *zone;            /* of cron: "Europe/Berlin", read from this machine's database; default UTC */
-	const char *overlap;         /* the task of the time before is not final: "allow" (default), "skip", "replace" */
-	const char *misfire;         /* times that passed while the broker was away: "skip" (default), "run-once" (that of at_ms), "run-all" */
-	const struct hlk_submit_options *task; /* what is submitted; without a key */
-	const void *payload; size_t payload_size;
-};
-/* Durable once it returns HLK_OK. A time fires once, over restarts, too. HLK_EXISTS where the name is taken by another one. */
-HLK_FIT int hlk_schedule_add(struct hlk *c, const char *name, const struct hlk_schedule_spec *spec);
-/* Changes what is said; the rest stays, unchanged times go on, counts begin anew. Of spec->task (NULL: as it is) the type, queue,
- * priority, expires_ms, execution_ms, retention_ms and max_attempts count where they are not 0; the largest number stands for 0. */
-HLK_FIT int hlk_schedule_set(struct hlk *c, const char *name, const struct hlk_schedule_spec *spec);
-
-struct hlk_schedule_row {
-	const char *name, *cron, *zone, *type, *queue, *overlap, *misfire;
-	uint64_t every_ms, at_ms, created_ms, next_ms, last_ms, last_task, fired_total, skipped_total; /* next_ms 0: never again */
-	bool paused;
-	int last_code;               /* HLK_OK, or why the last task was refused */
-	const void *payload; size_t payload_size; /* hlk_schedule_show only */
-};
-typedef void hlk_schedule_fn(const struct hlk_schedule_row *row, void *ctx); /* borrowed until return */
-HLK_API int hlk_schedule_list(struct hlk *c, hlk_schedule_fn *each, void *ctx);
-HLK_API int hlk_schedule_show(struct hlk *c, const char *name, hlk_schedule_fn *each, void *ctx);
-HLK_API int hlk_schedule_remove(struct hlk *c, const char *name);
-HLK_API int hlk_schedule_pause(struct hlk *c, const char *name, bool paused);
-HLK_API int hlk_schedule_run(struct hlk *c, const char *name); /* once now, beside its times */
-
 /* ---------------------------------------------------------------- groups */
 
 /* Members that come to an end, and a task (the callback) that runs when all have: see hlk_submit_options. Each member counts once, by its
@@ -789,6 +775,7 @@ HLK_API const char *hlk_version(void); /* "0.1.0" */
 #ifdef __cplusplus
 }
 #endif
+#include "hillock_schedules.h"
 #include "hillock_tasks.h"
 #include "hillock_cluster.h"
 #include "hillock_access.h"

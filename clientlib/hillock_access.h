@@ -54,6 +54,16 @@ HLK_API int hlk_token_remove(struct hlk *c, uint64_t token); /* sessions that ca
 HLK_API int hlk_token_list(struct hlk *c, const char *principal, hlk_access_fn *each, void *ctx); /* NULL: of all */
 /* A short-lived one for this client's own principal, to hand on. lifetime_ms 0: as long as the broker gives; never longer. */
 HLK_API int hlk_access_token(struct hlk *c, uint64_t lifetime_ms, hlk_access_fn *each, void *ctx);
+/* The same without waiting. With `certificate` (NULL: none) it is for the principal that is known by this name, which the caller has
+ * verified: only administrators may ask, HLK_NOT_FOUND where there is none. HLK_NETWORK: not connected. Else `fn` is called once, also
+ * with HLK_NETWORK or HLK_CLOSED; without HLK_OK `row` is NULL, and hlk_last_error says why. */
+typedef void hlk_access_token_fn(int code, const struct hlk_access_row *row, void *ctx);
+HLK_API int hlk_access_token_ask(struct hlk *c, const char *certificate, hlk_access_token_fn *fn, void *ctx);
+
+/* As of the last connection: whom the broker takes this client for ("local": root or its own user; "": nobody in particular; borrowed
+ * until the next one), and whether it lets everybody in. "" and false before the first, and of a broker that does not say. */
+HLK_API const char *hlk_principal(const struct hlk *c);
+HLK_API bool hlk_broker_open(const struct hlk *c);
 
 /* How long (ms) the broker asked to wait in its last refusal at a limit (HLK_RESOURCE_EXHAUSTED, HLK_QUEUE_FULL, HLK_DISK_FULL), of
  * whatever kind; 0: there was none. */

@@ -86,6 +86,7 @@ struct hlk_blob_done {
 	bool known;              /* the broker had it: nothing was sent */
 	const char *media_type;  /* of a download; "" when there is none */
 	const void *data; size_t size; /* of a download to memory; borrowed until return */
+	const char *url, *place; /* of hlk_blob_locate; borrowed until return */
 };
 typedef void hlk_blob_fn(struct hlk *c, const struct hlk_blob_done *done, void *ctx);
 
@@ -129,6 +130,8 @@ HLK_FIT int hlk_payload_file_wait(struct hlk *c, const struct hlk_payload *paylo
 /* An URL by which whoever has it may GET this content for a while, past the broker; `out` gets it as text. HLK_UNSUPPORTED: this broker
  * keeps blobs where that is not possible. */
 HLK_API int hlk_blob_url(struct hlk *c, const uint8_t digest[HLK_DIGEST_BYTES], int timeout_ms, char *out, size_t room);
+/* The same without waiting. `fn` is called once, with the size, the url and the place: "s3://BUCKET/KEY", "" where none is named. */
+HLK_API int hlk_blob_locate(struct hlk *c, const uint8_t digest[HLK_DIGEST_BYTES], hlk_blob_fn *fn, void *ctx, uint32_t *transfer_out);
 /* An URL for one PUT of this content, past the broker; "" where the broker has it already. hlk_blob_put_end, once that is done, makes it a
  * blob; it is to follow on the same connection. */
 HLK_API int hlk_blob_put_url(struct hlk *c, const struct hlk_blob *blob, const char *media_type, int timeout_ms, char *out, size_t room,

@@ -51,6 +51,10 @@ HLK_API int hlk_schedule_add_sized(struct hlk *c, const char *name, const struct
 		size_t spec_size, size_t task_size);
 HLK_API int hlk_schedule_set_sized(struct hlk *c, const char *name, const struct hlk_schedule_spec *spec,
 		size_t spec_size, size_t task_size);
+HLK_API int hlk_task_find_sized(struct hlk *c, const struct hlk_task_filter *filter, size_t filter_size, uint32_t limit,
+		uint64_t *cursor, hlk_task_row_fn *each, void *ctx);
+HLK_API int hlk_dlq_count_sized(struct hlk *c, const struct hlk_task_filter *filter, size_t filter_size, uint32_t pages,
+		uint64_t *cursor, hlk_dead_fn *each, void *ctx);
 HLK_API int hlk_redrive_start_sized(struct hlk *c, const char *queue, const struct hlk_redrive_options *options,
 		size_t options_size, uint64_t *number_out);
 HLK_API int hlk_principal_add_sized(struct hlk *c, const char *name, const struct hlk_principal_spec *spec,
@@ -192,6 +196,16 @@ static __inline__ int hlk_schedule_add(struct hlk *c, const char *name, const st
 static __inline__ int hlk_schedule_set(struct hlk *c, const char *name, const struct hlk_schedule_spec *spec)
 {
 	return hlk_schedule_set_sized(c, name, spec, sizeof *spec, sizeof *spec->task);
+}
+static __inline__ int hlk_task_find(struct hlk *c, const struct hlk_task_filter *filter, uint32_t limit,
+		uint64_t *cursor, hlk_task_row_fn *each, void *ctx)
+{
+	return hlk_task_find_sized(c, filter, sizeof *filter, limit, cursor, each, ctx);
+}
+static __inline__ int hlk_dlq_count(struct hlk *c, const struct hlk_task_filter *filter, uint32_t pages,
+		uint64_t *cursor, hlk_dead_fn *each, void *ctx)
+{
+	return hlk_dlq_count_sized(c, filter, sizeof *filter, pages, cursor, each, ctx);
 }
 static __inline__ int hlk_redrive_start(struct hlk *c, const char *queue, const struct hlk_redrive_options *options,
 		uint64_t *number_out)

@@ -13,6 +13,31 @@ extern "C" {
 HLK_API int hlk_queue_peek_from(struct hlk *c, const char *queue, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each, void *ctx);
 HLK_API int hlk_task_tree_from(struct hlk *c, uint64_t task, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each, void *ctx);
 
+/* Which tasks; what is NULL, empty or 0 lets all pass. Type, key and time are known as long as the broker has the task's payload. */
+struct hlk_task_filter {
+	const char *queue, *state;
+	const char *type;        /* with a * at its end: all that begin so */
+	const char *key, *group;
+	const char *text;        /* a part of the reason of its bad end */
+	int code;                /* the class of that */
+	uint64_t from_ms, to_ms; /* submitted at or after, and before; since 1970 */
+};
+/* As hlk_task_list. The broker looks at 1000 tasks at most for a page, so one may be short or empty: only *cursor 0 says the end. */
+HLK_FIT int hlk_task_find(struct hlk *c, const struct hlk_task_filter *filter, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each,
+			  void *ctx);
+
+/* Dead letters of one queue, type, class and text. */
+struct hlk_dead_row {
+	const char *queue, *type, *text; int code;
+	uint64_t count, task;       /* task: the first of them */
+	uint64_t first_ms, last_ms; /* when they died; since 1970 */
+};
+typedef void hlk_dead_fn(const struct hlk_dead_row *row, void *ctx); /* borrowed until return */
+/* Counts the dead letters that pass the filter (its state is not looked at); the most frequent come first. Asks for at most `pages` pages
+ * of hlk_task_find (0: all) from *cursor on; where that is not 0 afterwards, there are more. */
+HLK_FIT int hlk_dlq_count(struct hlk *c, const struct hlk_task_filter *filter, uint32_t pages, uint64_t *cursor, hlk_dead_fn *each,
+			  void *ctx);
+
 /* What hlk_task_cancel, hlk_task_retry and the like do, for many tasks: they travel together, which is much quicker than one after the
  * other. `each` hears of every task, in any order. HLK_OK where all were answered, whatever the answers. */
 enum hlk_deed { HLK_DEED_CANCEL, HLK_DEED_CANCEL_TREE, HLK_DEED_INTERRUPT, HLK_DEED_PAUSE, HLK_DEED_RESUME, HLK_DEED_STEP, HLK_DEED_RETRY };

@@ -5,6 +5,7 @@
  * 1. A REPLY stays under LIMIT_META_BYTES: lists are cut and say where to go on (next), payloads are cut at PEEK_BYTES.
  * 2. A payload that has to be read from disk makes the request wait as a whole (ERR_AGAIN), a bounded number of times. */
 #include "admin.h"
+#include "broker/session/admission.h"
 #include "broker/session/feature.h"
 #include "broker/work/block.h"
 #include "broker/blobs/blob_service.h"
@@ -23,7 +24,7 @@ struct ask {
 	struct shard *s;
 	const struct msg_request *m;
 	uint32_t correlation;
-	uint32_t found; /* tasks so far */
+	uint32_t found; /* tasks so far, those that a filter has left out included */
 	bool missing;   /* of the last one something could not be read in time */
 	char text[256];
 };
@@ -168,22 +169,24 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 {
 	struct task_info *infos = zalloc(size_mul(MAX_OF(count, 1u), sizeof *infos));
 	uint32_t found = 0;
+	bool filters = a->m->verb == VERB_TASK_FIND;
 	size_t bytes = 0;
 	enum err e = ERR_OK;
 	for (uint32_t i = 0; i < count; i++) {
-		a->found = found;
 		a->missing = false;
 		e = fill_task(a, tasks[i], bodies, &infos[found]);
 		if (e == ERR_AGAIN)
 			break;
 		if (e != ERR_OK)
 			continue;
-		bytes += info_bytes(&infos[found]);
-		if (bytes > REPLY_BYTES || (a->missing && some && found > 0)) { /* it is on the next page, read by then */
+		bool fits = !filters || task_info_fits(&infos[found], a->m);
+		bytes += fits ? info_bytes(&infos[found]) : 0;
+		if (bytes > REPLY_BYTES || (filters && found == a->m->limit) || (a->missing && some && a->found > 0)) { /* on the next page */
 			next = place == NO_PLACE ? tasks[i] : place + i;
 			break;
 		}
-		found++;
+		found += fits;
+		a->found++;
 	}
 	if (e != ERR_AGAIN) {
 		bool none = found == 0 && count > 0 && !some;
@@ -236,8 +239,9 @@ static enum err list_state(struct ask *a, enum task_state state, bool bodies, bo
 	uint32_t queue = every ? 0 : queue_named(a);
 	if (queue == 0 && !every)
 		return ERR_OK;
-	uint32_t limit = MIN_OF(a->m->limit, (uint32_t)LIST_MAX);
+	uint32_t limit = a->m->verb == VERB_TASK_FIND && a->m->limit > 0 ? LIST_MAX : MIN_OF(a->m->limit, (uint32_t)LIST_MAX);
 	uint32_t count = tasks_list(a->s->tasks, queue, state, a->m->cursor, limit, tasks, &next);
+	shard_looks(a->s, count);
 	return reply_known(a, tasks, count, true, bodies, next);
 }
 
@@ -459,7 +463,7 @@ static void fill_worker(const struct session *session, struct worker_info *out)
 {
 	*out = (struct worker_info){
 		.name = span_str(session->client),
-		.address = span_str(session->conn ? session->conn->peer : ""),
+		.address = span_str(session->conn ? door_peer(session->conn) : ""),
 		.leased = session->holder ? tasks_holder_leases(session->holder) : 0,
 		.connected_ms = shard_date(session->shard, session->connected_wall_ms),
 		.session = session->number,
@@ -696,7 +700,7 @@ static enum err ask_cluster(struct ask *a)
 
 static enum err (*const verbs[])(struct ask *a) = {
 	[VERB_TASK_SHOW] = ask_task_show, [VERB_TASK_LIST] = ask_task_list, [VERB_TASK_CANCEL] = each_task,
-	[VERB_TASK_RETRY] = each_task, [VERB_TASK_PEEK] = ask_task_peek,
+	[VERB_TASK_RETRY] = each_task, [VERB_TASK_PEEK] = ask_task_peek, [VERB_TASK_FIND] = ask_task_list,
 	[VERB_QUEUE_LIST] = ask_queue_list, [VERB_QUEUE_SHOW] = ask_queue_show,
 	[VERB_QUEUE_CREATE] = ask_queue_create, [VERB_QUEUE_SET] = ask_queue_set,
 	[VERB_QUEUE_WEIGH] = ask_queue_weigh,
@@ -728,6 +732,7 @@ static enum err (*const verbs[])(struct ask *a) = {
 	[VERB_TOKEN_REMOVE] = ask_access, [VERB_TOKEN_LIST] = ask_access, [VERB_RULE_ADD] = ask_access,
 	[VERB_RULE_REMOVE] = ask_access, [VERB_RULE_LIST] = ask_access, [VERB_ACCESS_TEST] = ask_access,
 	[VERB_ACCESS_TOKEN] = ask_access, [VERB_IDENTITY_LIST] = ask_access, [VERB_IDENTITY_FREE] = ask_access,
+	[VERB_CERTIFICATE_TOKEN] = ask_access,
 	[VERB_BLOB_LIST] = ask_blob, [VERB_BLOB_SHOW] = ask_blob, [VERB_BLOB_PIN] = ask_blob, [VERB_BLOB_UNPIN] = ask_blob,
 	[VERB_BLOB_REMOVE] = ask_blob, [VERB_BLOB_COLLECT] = ask_blob, [VERB_BLOB_SCRUB] = ask_blob,
 };

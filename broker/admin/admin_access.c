@@ -3,6 +3,7 @@
  * 1. A secret is in one REPLY, to who asked for it, when its record was applied, and nowhere else: the log has its hash.
  * 2. Every change is a line of the audit. */
 #include "admin.h"
+#include "broker/session/admission.h"
 #include "broker/session/judge.h"
 #include "broker/session/audit.h"
 #include "broker/session/permit.h"
@@ -88,7 +89,7 @@ static enum err propose(struct ask_access *a, enum access_op op, const struct ac
 static enum err changed(struct ask_access *a, enum err e, const char *what, const struct access_info *answer)
 {
 	struct buf spec = { NULL, 0, 0 };
-	audit(a->s, a->c->peer, a->c->session->who.name, what, e == ERR_OK ? "ok" : "refused", "%.*s %s", (int)MIN_OF(a->m->name.len, 64u),
+	audit(a->s, door_peer(a->c), a->c->session->who.name, what, e == ERR_OK ? "ok" : "refused", "%.*s %s", (int)MIN_OF(a->m->name.len, 64u),
 	      a->m->name.len ? (const char *)a->m->name.data : "", a->text);
 	if (a->records == 0) {
 		admin_unchanged(a->c, a->correlation, e, a->text, 0, 0);
@@ -253,7 +254,7 @@ static enum err test(struct ask_access *a)
 	return ERR_OK;
 }
 
-/* For whoever asks. A session that came with an access token goes on with the new one. */
+/* For whoever asks, or for whom a certificate names. A session that came with an access token goes on with the new one. */
 static enum err access_token_ask(struct ask_access *a)
 {
 	char text[ACCESS_TEXT_MAX];
@@ -261,19 +262,26 @@ static enum err access_token_ask(struct ask_access *a)
 	uint64_t lifetime = a->spec.lifetime_ms ? MIN_OF(a->spec.lifetime_ms, a->s->config.access_token_ms) : a->s->config.access_token_ms;
 	uint64_t nonce, until = a->s->clock.wall_ms + lifetime;
 	a->s->io->v->random(a->s->io, &nonce, sizeof nonce);
-	enum err e = access_token_make(a->s->state.access, &session->who, until, nonce, text);
+	struct who who = session->who;
+	const struct credentials shown = { .certificate = a->m->name, .uid = -1 };
+	bool own = a->m->verb == VERB_ACCESS_TOKEN;
+	if (!own && (access_login(a->s->state.access, &shown, a->s->clock.wall_ms, &who) != ERR_OK || who.kind != WHO_PRINCIPAL)) {
+		(void)snprintf(a->text, sizeof a->text, "no principal is known by this certificate, or it is disabled");
+		return changed(a, ERR_NOT_FOUND, "access token", NULL);
+	}
+	enum err e = access_token_make(a->s->state.access, &who, until, nonce, text);
 	if (e != ERR_OK) {
 		(void)snprintf(a->text, sizeof a->text, "this session is nobody's in particular");
 		return changed(a, e, "access token", NULL);
 	}
-	if (session->who.until_ms) {
+	if (own && who.until_ms) {
 		session->who.until_ms = until;
 		permit_begin(session);
 	}
-	reply_one(a, &(struct access_info){ .name = span_str(session->who.name), .secret = span_str(text), .expires_ms = until,
+	reply_one(a, &(struct access_info){ .name = span_str(who.name), .secret = span_str(text), .expires_ms = until,
 					    .lifetime_ms = lifetime });
 	explicit_bzero(text, sizeof text);
-	audit(a->s, a->c->peer, session->who.name, "access token", "ok", "%s", "");
+	audit(a->s, door_peer(a->c), session->who.name, "access token", "ok", "%s", own ? "" : who.name);
 	return ERR_OK;
 }
 

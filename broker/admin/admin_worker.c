@@ -4,6 +4,7 @@
  * 1. A session is meant by the name of its client, or by its number in hexadecimal; the answer counts those it was done to.
  * 2. Nobody ends its own session so: the answer would go nowhere. */
 #include "admin.h"
+#include "broker/session/admission.h"
 #include "broker/work/block.h"
 #include "broker/calls/binding.h"
 #include "broker/calls/call.h"
@@ -114,7 +115,7 @@ static void put_worker(struct shard *s, const struct session *session, struct bu
 	const struct session_counts *counts = &session->counts;
 	uint32_t leases = fill_leases(s, session, x), entries = fill_entries(session, x, leases);
 	const struct worker_show show = {
-		.name = span_str(session->client), .address = span_str(session->conn ? session->conn->peer : ""),
+		.name = span_str(session->client), .address = span_str(session->conn ? door_peer(session->conn) : ""),
 		.identity = span_str(session->identity), .release = span_str(session->release), .vnet = span_str(session->vnet),
 		.session = session->number, .connected_ms = shard_date(s, session->connected_wall_ms), .away = session->conn == NULL,
 		.draining = session->draining, .blocked = block_fits(session), .entries_total = session->entry_count,

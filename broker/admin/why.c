@@ -11,7 +11,7 @@
 #include "wire/base/predicate.h"
 
 /* A reason quotes a requirement and a parameter, some kilobytes of text: the last one is far below the other half. */
-enum { WHY_MAX = 512, WHY_BYTES = LIMIT_META_BYTES / 2 };
+enum { WHY_MAX = 512, WHY_BYTES = LIMIT_META_BYTES / 2, WHY_TEXT_BYTES = 1024, WHY_READS = 128 };
 
 struct why {
 	struct shard *s;
@@ -104,14 +104,35 @@ static void say_blocked(struct why *w, const struct blocked_info *b)
 		say(w, &(struct why_reason){ .kind = WHY_GROUP, .text = vnet_short(b->group), .value = span_str(text) });
 }
 
+/* ERR_AGAIN: its last words are being read. */
+static enum err say_settled(struct why *w, uint64_t task, const struct task_view *v, bool patient)
+{
+	struct why_reason reason = { .kind = WHY_SETTLED, .text = span_str(task_state_name(v->state)), .code = v->code };
+	struct attempt_info attempts[LIMIT_HISTORY];
+	struct log_record record;
+	uint8_t kind;
+	if (v->state == TASK_DEAD || v->state == TASK_FAILED || v->state == TASK_LOST) {
+		uint32_t count = tasks_history(w->s->tasks, task, attempts);
+		enum err e = v->result_addr ? log_fetch(w->s->log, v->result_addr, &record) : ERR_NOT_FOUND;
+		if (e == ERR_AGAIN && patient)
+			return e;
+		reason.at_ms = v->settled_ms;
+		if (e == ERR_OK)
+			reason.value = settle_record_result(&record, task, &kind);
+		if (count > 0 && attempts[count - 1].code == v->code) {
+			reason.worker = attempts[count - 1].worker;
+			reason.value = reason.value.len ? reason.value : attempts[count - 1].text;
+		}
+		reason.value.len = MIN_OF(reason.value.len, (size_t)WHY_TEXT_BYTES);
+	}
+	say(w, &reason);
+	return ERR_OK;
+}
+
 static void say_state(struct why *w, uint64_t task, const struct task_view *v)
 {
 	const struct session *holder = v->holder ? tasks_holder_ctx(v->holder) : NULL;
 	struct queue_info queue;
-	if (v->state >= TASK_DONE) {
-		say(w, &(struct why_reason){ .kind = WHY_SETTLED, .text = span_str(task_state_name(v->state)) });
-		return;
-	}
 	if (v->state == TASK_LEASED || v->state == TASK_STARTED) {
 		say(w, &(struct why_reason){ .kind = WHY_LEASED, .worker = span_str(holder ? holder->client : ""),
 					     .text = span_str(task_state_name(v->state)) });
@@ -154,7 +175,10 @@ enum err admin_why(struct conn *c, const struct msg_request *m, uint32_t correla
 			    m->tasks.count == 1 ? "REQUEST.tasks: no such task" : "REQUEST.tasks: one task", 0);
 		return ERR_OK;
 	}
-	say_state(&w, m->tasks.at[0], &v);
+	if (v.state < TASK_DONE)
+		say_state(&w, m->tasks.at[0], &v);
+	else if (say_settled(&w, m->tasks.at[0], &v, c->retries < WHY_READS) == ERR_AGAIN)
+		return ERR_AGAIN;
 	for (uint32_t i = 0; i < w.count; i++)
 		specs[i] = span_sub(buf_span(&w.bytes), i ? w.ends[i - 1] : 0, w.ends[i] - (i ? w.ends[i - 1] : 0));
 	s->answer.kind = FRAME_REPLY;

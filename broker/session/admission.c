@@ -30,6 +30,7 @@ struct door {
 	struct conn *first, *last; /* without a session, the oldest first */
 	uint32_t handshakes, busy; /* in all; sources that have any */
 	uint32_t found;            /* by the last door_knock */
+	struct map64 forwarded;    /* connection whose HELLO named a peer -> that text where it is believed, else NULL */
 	struct source sources[SOURCES];
 };
 
@@ -43,6 +44,11 @@ struct door *door_new(struct shard *s)
 
 void door_free(struct door *d)
 {
+	for (uint32_t i = 0; d && i < d->forwarded.cap; i++)
+		if (d->forwarded.slots[i].key)
+			free((void *)(uintptr_t)d->forwarded.slots[i].value);
+	if (d)
+		map64_free(&d->forwarded, NULL);
 	free(d);
 }
 
@@ -96,18 +102,24 @@ static void tell(struct shard *s, struct source *x, const char *peer, const char
 	sys_event(s, "limit.address", "\"peer\":\"%s\",\"limit\":\"%s\"", sys_quote(&name, span_str(peer)), what);
 }
 
+static bool is_crowded(struct shard *s, struct source *x, const char *peer)
+{
+	x->seen_ms = s->clock.now_ms;
+	if (x->conns < s->config.address_conns_max)
+		return false;
+	s->counters.door_crowded_total++;
+	tell(s, x, peer, "address_conns_max");
+	return true;
+}
+
 bool door_knock(struct shard *s, const char *peer, bool local)
 {
 	struct door *d = s->door;
 	d->found = source_find(s, key_of(d, peer, local));
 	struct source *x = &d->sources[d->found];
-	x->seen_ms = s->clock.now_ms;
 	bucket_refill(&x->knocks, s->config.address_rate, s->config.address_burst, s->clock.now_ms);
-	if (x->conns >= s->config.address_conns_max) {
-		s->counters.door_crowded_total++;
-		tell(s, x, peer, "address_conns_max");
+	if (is_crowded(s, x, peer))
 		return false;
-	}
 	if (!local && !bucket_take(&x->knocks, 1)) {
 		s->counters.door_hasty_total++;
 		tell(s, x, peer, "address_rate");
@@ -175,6 +187,42 @@ void door_left(struct conn *c)
 	waiting_leave(c);
 	ENSURE(source_of(c)->conns > 0);
 	source_of(c)->conns--;
+	struct map64_slot *forwarded = map64_find(&c->s->door->forwarded, (uintptr_t)c);
+	if (forwarded) {
+		free((void *)(uintptr_t)forwarded->value);
+		map64_remove(&c->s->door->forwarded, forwarded);
+	}
+}
+
+/* ---- gateways ---- */
+
+bool door_forwarded(struct conn *c, struct span peer, bool believed)
+{
+	struct door *d = c->s->door;
+	char *text = believed ? strndup((const char *)peer.data, peer.len) : NULL;
+	map64_add(&d->forwarded, (uintptr_t)c, (uintptr_t)text, NULL);
+	if (!text)
+		return true;
+	uint32_t source = source_find(c->s, key_of(d, text, false));
+	if (is_crowded(c->s, &d->sources[source], text))
+		return false;
+	waiting_leave(c);
+	source_of(c)->conns--;
+	c->source = source;
+	source_of(c)->conns++;
+	return true;
+}
+
+const char *door_peer(const struct conn *c)
+{
+	const char *believed = ids_get(&c->s->door->forwarded, (uintptr_t)c);
+	return believed ? believed : c->peer;
+}
+
+static bool is_near_gateway(const struct conn *c)
+{
+	bool near = c->local || strncmp(c->peer, "127.", 4) == 0 || strncmp(c->peer, "[::1]", 5) == 0;
+	return near && map64_find(&c->s->door->forwarded, (uintptr_t)c);
 }
 
 /* ---- wrong credentials ---- */
@@ -206,6 +254,8 @@ void door_login_failed(struct conn *c)
 	struct shard *s = c->s;
 	struct source *x = source_of(c);
 	s->counters.logins_failed_total++;
+	if (is_near_gateway(c))
+		return;
 	fade(s, x);
 	x->failures += x->failures < UINT32_MAX;
 	x->failed_ms = s->clock.now_ms;

@@ -23,6 +23,10 @@ void door_free(struct door *door);
 bool door_knock(struct shard *s, const char *peer, bool local);
 /* The connection that was let in; it may cost another one, without a session, its place. */
 void door_enter(struct shard *s, struct conn *c);
+/* Its HELLO names a peer. Where that is believed, it counts as a connection from there; false: that address has too many. */
+bool door_forwarded(struct conn *c, struct span peer, bool believed);
+/* Where it comes from, for people: the peer that was believed, else the other end of its socket. */
+const char *door_peer(const struct conn *c);
 /* It has a session now. */
 void door_passed(struct conn *c);
 /* It is gone. */
@@ -30,5 +34,5 @@ void door_left(struct conn *c);
 
 /* May it try to log in? False: too many wrong credentials came from its source; not before *retry_ms have passed. */
 bool door_may_login(const struct conn *c, uint32_t *retry_ms);
-/* Its credentials were wrong. */
+/* Its credentials were wrong. Those of a gateway on this machine close no source: it knows whose they were, and holds that one back. */
 void door_login_failed(struct conn *c);

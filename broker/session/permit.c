@@ -6,6 +6,7 @@
 
 #include "judge.h"
 #include "audit.h"
+#include "admission.h"
 #include "feature.h"
 #include "sysevent.h"
 #include "quota.h"
@@ -71,19 +72,26 @@ enum err permit_login(struct conn *c, const struct msg_hello *m, struct who *out
 {
 	struct shard *s = c->s;
 	int64_t uid = c->local ? s->io->v->peer_uid(s->io, c->io) : -1;
-	const struct credentials with = { .token = m->token, .certificate = span_str(c->tls_principal), .uid = uid,
-					  .admin = s->config.admin_uid >= 0 && uid >= 0 && (uid == 0 || uid == s->config.admin_uid) };
+	struct credentials with = { .token = m->token, .certificate = span_str(c->tls_principal), .uid = uid,
+				    .admin = s->config.admin_uid >= 0 && uid >= 0 && (uid == 0 || uid == s->config.admin_uid) };
+	if (m->peer.len > 0) {
+		if (!door_forwarded(c, m->peer, with.admin)) {
+			(void)snprintf(text, 128, "HELLO.peer: address_conns_max is reached for this address");
+			return ERR_RESOURCE_EXHAUSTED;
+		}
+		with = (struct credentials){ .token = m->token, .uid = -1 }; /* the rest is the gateway's own */
+	}
 	enum err e = access_login(s->state.access, &with, s->clock.wall_ms, out);
 	*vnet = m->vnet.len ? m->vnet : access_default_vnet(s->state.access, out);
 	bool good = vnet->len <= VNET_BYTES && !vnet_slash(*vnet) && !memchr(vnet->data, '*', vnet->len);
 	if (e == ERR_OK && good && (access_has_vnet(s->state.access, out, *vnet) || guest_invited(s, out, *vnet))) {
 		if (out->kind != WHO_OPEN)
-			audit(s, c->peer, out->name, "login", "ok", "%.*s", (int)vnet->len, (const char *)vnet->data);
+			audit(s, door_peer(c), out->name, "login", "ok", "%.*s", (int)vnet->len, (const char *)vnet->data);
 		return ERR_OK;
 	}
-	audit(s, c->peer, e == ERR_OK ? out->name : "", "login", e == ERR_OK ? "no such vnet" : "refused", "%.*s", (int)MIN_OF(vnet->len, 64u),
+	audit(s, door_peer(c), e == ERR_OK ? out->name : "", "login", e == ERR_OK ? "no such vnet" : "refused", "%.*s", (int)MIN_OF(vnet->len, 64u),
 	      (const char *)vnet->data);
-	sys_event(s, "auth.refused", "\"peer\":\"%s\"", c->peer);
+	sys_event(s, "auth.refused", "\"peer\":\"%s\"", door_peer(c));
 	(void)snprintf(text, 128, "HELLO: these credentials are not accepted for this vnet");
 	return ERR_PERMISSION;
 }
@@ -153,7 +161,7 @@ static bool ask(const struct session *session, enum access_verb verb, struct spa
 static bool refused(const struct session *session, enum access_verb verb, struct span target)
 {
 	struct shard *s = session->shard;
-	audit(s, session->conn ? session->conn->peer : "", session->who.name, access_verb_name(verb), "refused", "%s/%.*s", session->vnet,
+	audit(s, session->conn ? door_peer(session->conn) : "", session->who.name, access_verb_name(verb), "refused", "%s/%.*s", session->vnet,
 	      (int)MIN_OF(target.len, 100u), target.len ? (const char *)target.data : "");
 	struct sys_text name;
 	shard_looks(s, 64);
@@ -260,7 +268,7 @@ void permit_end(struct session *session, const char *why)
 {
 	struct shard *s = session->shard;
 	struct conn *c = session->conn;
-	audit(s, c ? c->peer : "", session->who.name, "session", "ended", "%s", why);
+	audit(s, c ? door_peer(c) : "", session->who.name, "session", "ended", "%s", why);
 	if (c) {
 		confirm_encode(c);
 		s->answer.kind = FRAME_GOODBYE;

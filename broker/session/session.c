@@ -5,6 +5,7 @@
  * 1. A session has at most one connection. Without one it is in grace, and ends when that runs out.
  * 2. Its id is a secret: it is compared in constant time, never logged, never sent.
  * 3. Leases belong to the session's holder, so a broken connection alone costs none. */
+#include "admission.h"
 #include "feature.h"
 #include "permit.h"
 #include "quota.h"
@@ -200,14 +201,16 @@ static struct session *session_new(struct shard *s, const uint8_t id[16])
 	return session;
 }
 
-static void welcome(struct conn *c, bool resumed, uint32_t correlation)
+static void welcome(struct conn *c, bool resumed, bool forwarded, uint32_t correlation)
 {
 	struct shard *s = c->s;
 	const struct shard_config *k = &s->config;
 	s->answer.kind = FRAME_WELCOME;
 	s->answer.welcome = (struct msg_welcome){
 		.version = 1,
-		.features = c->session->features & FEATURES,
+		.features = (c->session->features & FEATURES) | (forwarded ? FEATURE_PEER : 0),
+		.principal = span_str(c->session->who.name),
+		.open = access_is_open(s->state.access),
 		.node = span_str(k->node),
 		.epoch = s->epoch,
 		.resumed = resumed,
@@ -286,7 +289,7 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 		(void)snprintf(text, 128, "HELLO.session: these credentials are not accepted for it");
 		return ERR_PERMISSION;
 	}
-	bool resumed = session != NULL;
+	bool resumed = session != NULL, forwarded = m->peer.len > 0;
 	struct tenant *tenant = session ? session->tenant : tenant_get(s, tenant_key(s, &who, vnet));
 	if (!session && (tenant_room(tenant, STOCK_SESSIONS, s->config.sessions_max) == 0 ||
 			 (tenant->key && tenant_room(tenant, STOCK_CONNS, s->config.conns_max) == 0))) {
@@ -309,7 +312,7 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 		conn_abort(old, "its session was resumed elsewhere");
 	}
 	if (!session) {
-		e = usage_room(s, &who, c->peer, text);
+		e = usage_room(s, &who, door_peer(c), text);
 		if (e != ERR_OK) {
 			free(client);
 			return e;
@@ -339,7 +342,7 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 	s->counters.sessions_resumed_total += resumed;
 	if (session->holder)
 		tasks_holder_why(session->holder, "");
-	welcome(c, resumed, correlation);
+	welcome(c, resumed, forwarded, correlation);
 	timer_set(s, &c->timer, s->clock.now_ms + s->config.heartbeat_ms);
 	FEATURES_CALL(s, attached, session);
 	return ERR_OK;

@@ -2,6 +2,7 @@
  * SERVE -> IDENTITY -> propose -> log ... applied -> the SERVE comes again.
  *
  * 1. No entry stands before its claim is durable, in the vnet of its session and in each that it is seen in. */
+#include "broker/session/admission.h"
 #include "broker/directory/directory.h"
 #include "broker/session/audit.h"
 #include "broker/session/permit.h"
@@ -17,7 +18,7 @@ static enum err claim_in(struct session *session, struct span vnet, char text[25
 	struct shard *s = session->shard;
 	struct span identity = span_str(session->identity), owner = identities_owner(s->state.identities, vnet, identity);
 	if (is_anothers(session, owner)) {
-		audit(s, session->conn->peer, session->who.name, "identity", "refused", "%.100s", session->identity);
+		audit(s, door_peer(session->conn), session->who.name, "identity", "refused", "%.100s", session->identity);
 		(void)snprintf(text, 256, "the identity %.40s belongs to another principal, until an operator frees it", session->identity);
 		return ERR_PERMISSION;
 	}

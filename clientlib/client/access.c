@@ -112,6 +112,16 @@ const char *hlk_broker(const struct hlk *c)
 	return c->session.broker ? c->session.broker : "";
 }
 
+const char *hlk_principal(const struct hlk *c)
+{
+	return c->session.principal ? c->session.principal : "";
+}
+
+bool hlk_broker_open(const struct hlk *c)
+{
+	return c->session.open;
+}
+
 uint32_t hlk_retry_after_ms(const struct hlk *c)
 {
 	return c->retry_after_ms;
@@ -168,6 +178,57 @@ int hlk_access_token(struct hlk *c, uint64_t lifetime_ms, hlk_access_fn *each, v
 {
 	const struct access_info a = { .lifetime_ms = lifetime_ms };
 	return ask(c, VERB_ACCESS_TOKEN, NULL, &a, true, each, ctx, "token access");
+}
+
+struct token_ask { struct chain_node node; uint32_t correlation; hlk_access_token_fn *fn; void *ctx; };
+
+int hlk_access_token_ask(struct hlk *c, const char *certificate, hlk_access_token_fn *fn, void *ctx)
+{
+	if (c->closing || !net_ready(c))
+		return error_set(c, c->closing ? HLK_CLOSED : HLK_NETWORK, "token access: not connected");
+	if (!fn || span_str(certificate).len > LIMIT_NAME_BYTES)
+		return error_set(c, HLK_INVALID_INPUT, "token access: needs a callback, and a name of at most %d bytes", LIMIT_NAME_BYTES);
+	const struct msg msg = { .kind = FRAME_REQUEST, .request = { .verb = certificate ? VERB_CERTIFICATE_TOKEN : VERB_ACCESS_TOKEN,
+								     .name = span_str(certificate), .settings = QUEUE_SETTINGS_UNSET } };
+	struct token_ask *t = malloc(sizeof *t);
+	ENSURE(t != NULL);
+	*t = (struct token_ask){ .correlation = client_correlation(c), .fn = fn, .ctx = ctx };
+	chain_append(&c->token_asks, &t->node);
+	session_send(c, &msg, t->correlation);
+	client_touch(c);
+	return HLK_OK;
+}
+
+static void token_row(const struct hlk_access_row *row, void *ctx)
+{
+	struct token_ask *t = ctx;
+	if (t->fn)
+		t->fn(HLK_OK, row, t->ctx);
+	t->fn = NULL;
+}
+
+bool token_ask_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *m)
+{
+	for (struct chain_node *n = c->token_asks.first; n; n = n->next) {
+		struct token_ask *t = CONTAINER_OF(n, struct token_ask, node);
+		if (t->correlation != correlation)
+			continue;
+		chain_leave(n);
+		if (m->code == ERR_OK)
+			take(c, m, &(struct rows){ .each = token_row, .ctx = t });
+		if (t->fn)
+			t->fn(error_set(c, m->code ? m->code : HLK_MALFORMED, "token access: %.400s", text_of(m->text)), NULL, t->ctx);
+		free(t);
+		return true;
+	}
+	return false;
+}
+
+void token_asks_end(struct hlk *c, uint16_t code)
+{
+	while (c->token_asks.first)
+		(void)token_ask_reply(c, CONTAINER_OF(c->token_asks.first, struct token_ask, node)->correlation,
+				      &(struct msg_reply){ .code = code, .text = span_str(err_text(code)) });
 }
 
 static int put_rule(struct hlk *c, const struct hlk_rule *o, struct access_info *a)

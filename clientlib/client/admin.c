@@ -10,6 +10,8 @@ struct call { struct msg msg; reply_fn *fn; void *arg; bool question; };
 void admin_take_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *m)
 {
 	struct admin *a = &c->admin;
+	if (token_ask_reply(c, correlation, m))
+		return;
 	if (many_take(c, correlation, m->code, m->text, m) || !a->sent || a->done || correlation != a->correlation)
 		return;
 	a->done = true;
@@ -23,7 +25,8 @@ void admin_take_reply(struct hlk *c, uint32_t correlation, const struct msg_repl
 bool admin_refused(struct hlk *c, uint32_t correlation, int code, struct span text)
 {
 	struct admin *a = &c->admin;
-	if (many_take(c, correlation, code, text, NULL))
+	if (many_take(c, correlation, code, text, NULL) ||
+	    token_ask_reply(c, correlation, &(struct msg_reply){ .code = (uint16_t)code, .text = text }))
 		return true;
 	if (!a->sent || correlation != a->correlation)
 		return false;
@@ -37,6 +40,7 @@ void admin_down(struct hlk *c)
 {
 	struct admin *a = &c->admin;
 	many_down(c);
+	token_asks_end(c, HLK_NETWORK);
 	if (a->sent && !a->done)
 		a->sent = false;
 }
@@ -89,7 +93,7 @@ static int call_check(struct hlk *c, const struct msg_request *r, const char *wh
 	const int64_t narrow[] = { r->settings.max_attempts, r->settings.selection, r->settings.fair, r->settings.redelivery, r->settings.renew };
 	if (r->name.len > LIMIT_NAME_BYTES)
 		return error_set(c, HLK_TOO_BIG, "%s: the name is over %d bytes", what, LIMIT_NAME_BYTES);
-	if (r->text.len + r->type.len + r->spec.len + r->tasks.count * sizeof *r->tasks.at > LIMIT_META_BYTES - 1024)
+	if (r->text.len + r->type.len + r->key.len + r->group.len + r->spec.len + r->tasks.count * sizeof *r->tasks.at > LIMIT_META_BYTES - 1024)
 		return error_set(c, HLK_TOO_BIG, "%s: the request is over %d bytes", what, LIMIT_META_BYTES - 1024);
 	for (size_t i = 0; i < COUNT_OF(narrow); i++)
 		if (narrow[i] != (int32_t)narrow[i])
@@ -155,7 +159,7 @@ static void queue_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 			.submitted_total = q.submitted_total, .done_total = q.done_total,
 			.failed_total = q.failed_total, .expired_total = q.expired_total,
 			.cancelled_total = q.cancelled_total, .dead_total = q.dead_total, .workers = q.workers, .blocked = q.blocked,
-			.weights = text_of(q.weights),
+			.weights = text_of(q.weights), .oldest_ready_ms = q.oldest_ready_ms,
 		};
 		memcpy(&row.settings, &q.settings, sizeof row.settings);
 		rows->each(&row, rows->ctx);
@@ -190,6 +194,7 @@ static void task_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 			.parent = t.parent, .root = t.root, .attempts = attempts, .attempt_count = t.attempt_count,
 			.waits = t.waits, .waits_for = t.waits_for, .group = text_of(t.group), .after_group = text_of(t.after_group),
 			.result_total = t.result_size, .gone = t.gone, .principal = text_of(t.principal),
+			.leased_ms = t.leased_ms, .started_ms = t.started_ms,
 		};
 		rows->each(&row, rows->ctx);
 	}
@@ -362,17 +367,32 @@ int hlk_task_show(struct hlk *c, uint64_t task, hlk_task_row_fn *each, void *ctx
 	return ask_tasks(c, &q, NULL, each, ctx);
 }
 
+static int state_named(struct hlk *c, const char *name, uint8_t *state)
+{
+	while (name && *name && ++*state < TASK_STATES && strcmp(task_state_name(*state), name) != 0)
+		;
+	return *state < TASK_STATES ? HLK_OK : error_set(c, HLK_INVALID_INPUT, "task list: there is no state \"%.40s\"", name);
+}
+
 int hlk_task_list(struct hlk *c, const char *queue, const char *state, uint32_t limit, uint64_t *cursor,
 		  hlk_task_row_fn *each, void *ctx)
 {
 	struct task_query q = { .verb = VERB_TASK_LIST, .queue = queue, .limit = limit, .what = "task list" };
-	if (state && *state) {
-		while (++q.state < TASK_STATES && strcmp(task_state_name(q.state), state) != 0)
-			;
-		if (q.state == TASK_STATES)
-			return error_set(c, HLK_INVALID_INPUT, "task list: there is no state \"%.40s\"", state);
-	}
-	return ask_tasks(c, &q, cursor, each, ctx);
+	int code = state_named(c, state, &q.state);
+	return code == HLK_OK ? ask_tasks(c, &q, cursor, each, ctx) : code;
+}
+
+int hlk_task_find(struct hlk *c, const struct hlk_task_filter *filter, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)
+{
+	struct msg_request r = { .name = span_str(filter->queue), .type = span_str(filter->type), .key = span_str(filter->key),
+				 .group = span_str(filter->group), .text = span_str(filter->text), .code = (uint16_t)filter->code,
+				 .from_ms = filter->from_ms, .to_ms = filter->to_ms, .limit = limit ? limit : 100, .cursor = cursor ? *cursor : 0 };
+	bool plain = r.type.len + r.key.len + r.group.len + r.text.len == 0 && !r.code && !r.from_ms && !r.to_ms;
+	r.verb = plain ? VERB_TASK_LIST : VERB_TASK_FIND; /* every broker knows the first */
+	if (r.code != filter->code)
+		return error_set(c, HLK_INVALID_INPUT, "task list: there is no class %d", filter->code);
+	int code = state_named(c, filter->state, &r.state);
+	return code == HLK_OK ? admin_ask(c, &r, true, "task list", task_rows, &(struct task_rows){ each, ctx, cursor }) : code;
 }
 
 static int change_task(struct hlk *c, enum verb verb, uint64_t task, const char *reason, const char *what)

@@ -171,7 +171,8 @@ static void tell_end(struct hlk *c, struct transfer *t)
 		get_closed(t);
 	const struct hlk_blob_done done = { .transfer = t->id, .code = t->code, .text = t->text, .blob = t->blob,
 					    .known = t->up && t->code == HLK_OK && !t->sent_any,
-					    .media_type = t->media_type, .data = t->memory.data, .size = t->memory.len };
+					    .media_type = t->media_type, .data = t->memory.data, .size = t->memory.len,
+					    .url = t->url, .place = t->place };
 	c->blobs.telling = t;
 	if (t->fn)
 		t->fn(c, &done, t->ctx);
@@ -309,7 +310,8 @@ void blob_wait_done(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
 	w->result.data = kept->data;
 	w->result.media_type = (const char *)kept->data + at;
 	(void)snprintf(w->text, sizeof w->text, "%s", done->text);
-	(void)snprintf(w->url, sizeof w->url, "%s", c->blobs.telling->url);
+	(void)snprintf(w->url, sizeof w->url, "%s", done->url);
+	w->result.url = w->result.place = "";
 	w->result.text = w->text;
 }
 

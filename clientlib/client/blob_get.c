@@ -169,6 +169,8 @@ void get_data(struct hlk *c, struct transfer *t, const struct msg_blob_data *m, 
 		return;
 	}
 	if (t->direct) {
+		t->blob.size = m->total;
+		(void)snprintf(t->place, sizeof t->place, "%.*s", (int)m->place.len, m->place.len ? (const char *)m->place.data : "");
 		(void)snprintf(t->url, sizeof t->url, "%.*s", (int)m->url.len, m->url.len ? (const char *)m->url.data : "");
 		t->wire = 0;
 		blob_over(c, t, t->url[0] ? HLK_OK : HLK_UNSUPPORTED, "%s", t->url[0] ? "" : "this broker gives no urls");
@@ -281,19 +283,30 @@ int hlk_blob_more(struct hlk *c, uint32_t transfer, uint32_t bytes)
 	return HLK_OK;
 }
 
+int hlk_blob_locate(struct hlk *c, const uint8_t digest[HLK_DIGEST_BYTES], hlk_blob_fn *fn, void *ctx, uint32_t *transfer_out)
+{
+	if (c->closing)
+		return error_set(c, HLK_CLOSED, "blob: the client is being closed");
+	struct transfer *t = blob_new(c, false, fn, ctx);
+	memcpy(t->blob.digest, digest, sizeof t->blob.digest);
+	t->direct = true;
+	t->state = TRANSFER_WAITING;
+	if (transfer_out)
+		*transfer_out = t->id;
+	return HLK_OK;
+}
+
 int hlk_blob_url(struct hlk *c, const uint8_t digest[HLK_DIGEST_BYTES], int timeout_ms, char *out, size_t room)
 {
 	struct blob_waited w = { .done = false };
 	int64_t deadline = client_deadline(c, timeout_ms);
 	int code = client_may_block(c);
 	*out = 0;
-	if (code != HLK_OK)
-		return code;
-	struct transfer *t = blob_new(c, false, blob_wait_done, &w);
-	memcpy(t->blob.digest, digest, sizeof t->blob.digest);
-	t->direct = true;
-	t->state = TRANSFER_WAITING;
-	code = blob_wait(c, t->id, &w, deadline, "blob url");
+	uint32_t transfer = 0;
+	if (code == HLK_OK)
+		code = hlk_blob_locate(c, digest, blob_wait_done, &w, &transfer);
+	if (code == HLK_OK)
+		code = blob_wait(c, transfer, &w, deadline, "blob url");
 	if (code == HLK_OK && strlen(w.url) >= room)
 		code = error_set(c, HLK_TOO_BIG, "blob url: of %zu bytes, for which there is no room", strlen(w.url));
 	if (code == HLK_OK)

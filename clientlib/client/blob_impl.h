@@ -41,7 +41,7 @@ struct transfer {
 	struct sha256 sha;
 	uint64_t hashed;                 /* bytes that sha has seen */
 	char media_type[LIMIT_NAME_BYTES + 1];
-	char url[LIMIT_URL_BYTES + 1];
+	char url[LIMIT_URL_BYTES + 1], place[LIMIT_URL_BYTES + 1];
 	int code;                        /* with over */
 	char text[MAP_ERROR_TEXT];
 	/* up */

@@ -87,6 +87,8 @@ static void free_client(struct hlk *c)
 	free(c->session.node);
 	free(c->session.broker);
 	free(c->identity);
+	free(c->peer);
+	free(c->session.principal);
 	mock_free(c->mock);
 	free(c);
 }
@@ -107,9 +109,14 @@ static int start(struct hlk *c, const struct hlk_options *o, struct hlk_error *e
 	if (code != HLK_OK)
 		return code;
 	c->identity = o->identity ? strdup(o->identity) : NULL;
+	if (o->peer && (!o->peer[0] || !peer_is_plain(span_str(o->peer)))) {
+		error_fill(error, HLK_INVALID_INPUT, "options.peer: not an address");
+		return HLK_INVALID_INPUT;
+	}
+	c->peer = o->peer ? strdup(o->peer) : NULL;
 	c->force = o->force;
 	c->this_node = o->this_node;
-	if (!c->name || (o->token && !c->token) || (o->token_file && !c->token_file) || (o->vnet && !c->vnet)) {
+	if (!c->name || (o->token && !c->token) || (o->token_file && !c->token_file) || (o->vnet && !c->vnet) || (o->peer && !c->peer)) {
 		error_fill(error, HLK_MEMORY, "out of memory");
 		return HLK_MEMORY;
 	}
@@ -203,6 +210,7 @@ void hlk_close(struct hlk *c, int timeout_ms)
 	producer_close(c, true);
 	results_close(c, true);
 	caller_close(c, true);
+	token_asks_end(c, HLK_CLOSED);
 	if (net_ready(c)) {
 		const struct msg bye = { .kind = FRAME_GOODBYE, .goodbye = { .text = span_str("closed") } };
 		session_send(c, &bye, 0);

@@ -84,7 +84,7 @@ enum link_state { LINK_WAITING, LINK_CONNECTING, LINK_TLS, LINK_HELLO, LINK_READ
 struct link {
 	enum link_state state;
 	int fd;
-	bool want_write, failed;
+	bool want_write, failed, deaf;   /* deaf: the socket is not watched for input */
 	struct tls *tls;                 /* net_tls.c; NULL: plain bytes */
 	size_t tls_sent;                 /* of its records; the rest waits */
 	uint8_t *tls_room;               /* what was received and is not unwrapped yet; READ_BYTES */
@@ -112,7 +112,8 @@ struct session {
 	uint32_t heartbeat_ms, payload_max, frame_payload_max;
 	uint32_t blob_above, blob_chunk; /* above 0: the broker keeps blobs; 0 before the first connection, too */
 	uint64_t blob_max;
-	char *node, *broker;
+	char *node, *broker, *principal;
+	bool open;
 	uint64_t address, store, features;
 };
 
@@ -178,12 +179,18 @@ struct results {
 	void *update_ctx;
 	bool blind;                      /* want_result without a confirm was asked for: ids are not known */
 	struct u64_list ask, forget;     /* not sent yet */
+	struct await *telling;           /* have their result, and are called next */
 	struct alarms deadlines;
 	struct buf kept;                 /* what hlk_await_wait gave out */
 };
 
 /* Of one entry, or of all of a pool. */
-struct credit { uint64_t pool; uint32_t refs, limit, granted, held; }; /* granted: what the broker may still send */
+struct credit {
+	uint64_t pool;
+	uint32_t refs, limit, granted;   /* granted: what the broker may still send */
+	uint32_t held, coming;           /* coming: of those, not yet known to a handler */
+	bool manual;                     /* limit is what is left, and goes down with each task that a handler gets */
+};
 /* What the directory says of an entry. */
 struct description { char *params, **vnets, **hot; uint32_t vnet_count, hot_count, capacity, cost; size_t bytes; };
 struct entry {
@@ -423,10 +430,11 @@ struct guest {
 struct mock;
 struct hlk {
 	struct hlk_error error;
-	char *name, *token, *token_file, *vnet, *identity;
+	char *name, *token, *token_file, *vnet, *identity, *peer;
 	int token_errno;                 /* why token_file could not be read the last time; 0: it could */
 	struct { int64_t due_ms; uint32_t correlation; } renew; /* of an access token; due 0: never */
-	bool force;
+	struct chain token_asks;
+	bool force, paused;              /* paused: see hlk_pause_reading */
 	char *tls_files[CLIENT_TLS_FILES], *tls_server_name;
 	bool tls_ocsp_required;
 	uint32_t tls_bad_files;          /* how often in a row they could not be used */
@@ -725,6 +733,10 @@ void blob_state(struct hlk *c, const struct msg_blob_state *m);
 void blob_data(struct hlk *c, const struct msg_blob_data *from, struct span payload);
 bool blob_refused(struct hlk *c, uint32_t correlation, int code, struct span text);
 void blob_close(struct hlk *c, bool tell);
+
+/* ---- access.c ---- */
+bool token_ask_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *m); /* true: it was for hlk_access_token_ask */
+void token_asks_end(struct hlk *c, uint16_t code);
 
 /* ---- many.c ---- */
 /* Is this the answer to one of those that travel together? m: NULL where the frame was refused. */

@@ -30,7 +30,8 @@ struct entry *worker_entry(struct hlk *c, uint32_t id)
 uint32_t entry_room(const struct entry *e)
 {
 	uint64_t left = e->gone ? 0 : e->max - MIN_OF(e->max, e->taken);
-	return (uint32_t)MIN_OF((uint64_t)(e->credit->limit - MIN_OF(e->credit->limit, e->credit->held)), left);
+	uint32_t used = e->credit->manual ? e->credit->coming : e->credit->held;
+	return (uint32_t)MIN_OF((uint64_t)(e->credit->limit - MIN_OF(e->credit->limit, used)), left);
 }
 
 void entry_hold(struct hlk *c, struct entry *e, int more)
@@ -364,8 +365,12 @@ static int serve_check(struct hlk *c, const struct hlk_serve_options *o)
 {
 	bool type = o->type && *o->type, queue = o->queue && *o->queue;
 	uint32_t live = 0;
-	for (uint32_t i = 0; i < c->worker.entry_count; i++)
-		live += !c->worker.entries[i]->gone;
+	for (uint32_t i = 0; i < c->worker.entry_count; i++) {
+		const struct entry *e = c->worker.entries[i];
+		live += !e->gone;
+		if (!e->gone && o->task && o->pool && e->credit->pool == o->pool && e->credit->manual != o->manual_credit)
+			return error_set(c, HLK_INVALID_INPUT, "serve: manual_credit is for all entries of a pool, or for none");
+	}
 	if (type == queue || !(o->task || o->call))
 		return error_set(c, HLK_INVALID_INPUT, "serve: needs a type or a queue, one of the two, and a handler");
 	if (strlen(type ? o->type : o->queue) > LIMIT_NAME_BYTES)
@@ -381,14 +386,15 @@ static struct credit *credit_get(const struct worker *w, const struct hlk_serve_
 {
 	struct credit *credit = NULL;
 	for (uint32_t i = 0; o->task && o->pool && i < w->entry_count; i++)
-		credit = w->entries[i]->credit->pool == o->pool ? w->entries[i]->credit : credit;
+		credit = w->entries[i]->credit->pool == o->pool && w->entries[i]->credit->manual == o->manual_credit ? w->entries[i]->credit : credit;
 	if (!credit) {
 		credit = calloc(1, sizeof *credit);
 		ENSURE(credit != NULL);
 	}
 	credit->refs++;
 	credit->pool = o->task ? o->pool : 0;
-	credit->limit = !o->task ? 0 : o->credit ? o->credit : MAX_OF(credit->limit, 1u);
+	credit->limit = !o->task ? 0 : o->credit ? o->credit : MAX_OF(credit->limit, o->manual_credit ? 0u : 1u);
+	credit->manual = o->manual_credit;
 	return credit;
 }
 
@@ -455,6 +461,14 @@ int hlk_serve_credit(struct hlk *c, uint32_t entry, uint32_t credit)
 	e->credit->limit = e->task ? credit : 0;
 	client_touch(c);
 	return HLK_OK;
+}
+
+int hlk_serve_more(struct hlk *c, uint32_t entry, uint32_t more)
+{
+	const struct entry *e = entry_find(&c->worker, entry);
+	if (e && !e->gone && !e->credit->manual)
+		return error_set(c, HLK_WRONG_STATE, "serve: entry %u has no manual_credit", entry);
+	return hlk_serve_credit(c, entry, e ? (uint32_t)MIN_OF((uint64_t)e->credit->limit + more, (uint64_t)UINT32_MAX) : 0);
 }
 
 int hlk_serve_describe(struct hlk *c, uint32_t entry, const struct hlk_serve_options *options)

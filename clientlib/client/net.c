@@ -51,7 +51,7 @@ static void drop_socket(struct hlk *c)
 		(void)close(l->fd);
 	}
 	l->fd = -1;
-	l->want_write = l->failed = false;
+	l->want_write = l->failed = l->deaf = false;
 	l->out.len = l->in.len = 0;
 	l->out_sent = l->in_from = 0;
 	l->queued_total = l->sent_total = 0;
@@ -306,12 +306,25 @@ static ssize_t send_some(struct hlk *c, struct span bytes)
 	return send(c->link.fd, bytes.data, bytes.len, MSG_NOSIGNAL | MSG_DONTWAIT);
 }
 
+static bool is_paused(const struct hlk *c) { return c->paused && !c->closing && c->link.state == LINK_READY; }
+
+void hlk_pause_reading(struct hlk *c, bool paused)
+{
+	if (c->paused == paused)
+		return;
+	c->paused = paused;
+	c->due = true;
+	client_touch(c);
+}
+
 static void watch_writable(struct hlk *c, bool want)
 {
-	if (c->link.want_write == want || c->link.fd < 0)
+	bool deaf = is_paused(c);
+	if ((c->link.want_write == want && c->link.deaf == deaf) || c->link.fd < 0)
 		return;
+	c->link.deaf = deaf; /* a hang-up is told whatever is watched for: once is enough */
 	c->link.want_write = want;
-	if (watch_socket(c, EPOLL_CTL_MOD, want ? EPOLLIN | EPOLLOUT : EPOLLIN) != 0)
+	if (watch_socket(c, EPOLL_CTL_MOD, (deaf ? EPOLLET : EPOLLIN) | (want ? EPOLLOUT : 0u)) != 0)
 		net_fail(c, HLK_NETWORK, "epoll: %s", strerror(errno));
 }
 
@@ -459,6 +472,10 @@ static void read_all(struct hlk *c)
 	struct link *l = &c->link;
 	size_t need = parse(c); /* under a handler there may be frames behind its own */
 	for (int round = 0; round < READ_ROUNDS && !l->failed && l->state >= LINK_HELLO; round++) {
+		if (is_paused(c)) {
+			l->last_heard_ms = c->now_ms;
+			return;
+		}
 		if (l->in.cap == 0) {
 			l->in = c->loop->spare_in;
 			c->loop->spare_in = (struct buf){ NULL, 0, 0 };

@@ -58,10 +58,27 @@ static void send_list(struct hlk *c, enum frame_kind kind, struct u64_list *list
 	list->count = 0;
 }
 
+static bool is_wanted(const struct results *r, uint64_t task)
+{
+	return ids_get(&r->awaits, task) || map64_find(&r->expected, task);
+}
+
+/* What was given up before it was asked for. */
+static void drop_unwanted(struct results *r)
+{
+	uint32_t kept = 0;
+	for (uint32_t i = 0; i < r->ask.count; i++)
+		if (is_wanted(r, r->ask.at[i]))
+			r->ask.at[kept++] = r->ask.at[i];
+	r->ask.count = kept;
+}
+
 void results_flush(struct hlk *c)
 {
 	if (!net_ready(c))
 		return;
+	if (c->results.forget.count > 0)
+		drop_unwanted(&c->results);
 	send_list(c, FRAME_FORGET, &c->results.forget); /* first: a callback may have asked again for what it gave up */
 	send_list(c, FRAME_AWAIT, &c->results.ask);
 }
@@ -89,15 +106,18 @@ void results_expect(struct hlk *c, uint64_t task, bool ask, bool updates)
 
 static void tell(struct hlk *c, struct await *chain, const struct hlk_result *result)
 {
+	struct await *outer = c->results.telling;
 	while (chain) {
 		struct await *a = chain;
-		chain = a->next;
+		c->results.telling = chain = a->next;
 		hlk_result_fn *fn = a->fn;
 		void *ctx = a->ctx;
 		alarm_set(&c->results.deadlines, &a->deadline, INT64_MAX);
 		free(a);
-		fn(c, result, ctx);
+		if (fn)
+			fn(c, result, ctx);
 	}
+	c->results.telling = outer;
 }
 
 /* Oldest await first. */
@@ -241,7 +261,7 @@ bool results_refused(struct hlk *c, uint32_t correlation, int code, struct span 
 		const struct hlk_result result = { .task = tasks.at[i], .state = "unknown", .code = code,
 						   .data = text.data, .size = text.len };
 		list_add(&r->forget, result.task);
-		if (ids_get(&r->awaits, result.task) || map64_find(&r->expected, result.task))
+		if (is_wanted(r, result.task))
 			results_give(c, &result);
 	}
 	free(tasks.at);
@@ -275,6 +295,14 @@ int hlk_await(struct hlk *c, uint64_t task, int timeout_ms, hlk_result_fn *fn, v
 	return HLK_OK;
 }
 
+static void forget_unwanted(struct results *r, uint64_t task)
+{
+	if (is_wanted(r, task))
+		return;
+	list_add(&r->forget, task);
+	unwatch(r, task);
+}
+
 static void await_unlink(struct results *r, struct await *a)
 {
 	if (a->next)
@@ -286,6 +314,37 @@ static void await_unlink(struct results *r, struct await *a)
 	else
 		(void)ids_take(&r->awaits, a->task);
 	a->next = NULL;
+	forget_unwanted(r, a->task);
+}
+
+int hlk_await_cancel(struct hlk *c, uint64_t task, void *ctx)
+{
+	struct results *r = &c->results;
+	bool found = task && !ctx && map64_find(&r->expected, task);
+	if (found) {
+		(void)ids_take(&r->expected, task);
+		forget_unwanted(r, task);
+		if (!is_wanted(r, task))
+			(void)ids_take(&r->shaped, task);
+		client_touch(c);
+	}
+	for (struct await *a = r->telling; a; a = a->next) {
+		if (a->task == task && a->ctx == ctx && a->fn) {
+			a->fn = NULL;
+			found = true;
+		}
+	}
+	for (struct await *a = task ? ids_get(&r->awaits, task) : NULL, *next; a; a = next) {
+		next = a->next;
+		if (a->ctx != ctx)
+			continue;
+		await_unlink(r, a);
+		alarm_set(&r->deadlines, &a->deadline, INT64_MAX);
+		free(a);
+		client_touch(c);
+		found = true;
+	}
+	return found ? HLK_OK : error_set(c, HLK_NOT_FOUND, "await: task %llu is not awaited with this context", (unsigned long long)task);
 }
 
 void results_timers(struct hlk *c)
@@ -293,10 +352,6 @@ void results_timers(struct hlk *c)
 	for (struct alarm *due; (due = alarms_take(&c->results.deadlines, c->looked_ms));) {
 		struct await *a = CONTAINER_OF(due, struct await, deadline);
 		await_unlink(&c->results, a);
-		if (!ids_get(&c->results.awaits, a->task) && !map64_find(&c->results.expected, a->task)) {
-			list_add(&c->results.forget, a->task);
-			unwatch(&c->results, a->task);
-		}
 		const struct hlk_result result = { .task = a->task, .state = "unknown", .code = HLK_TIMEOUT, .data = "" };
 		tell(c, a, &result);
 	}

@@ -28,6 +28,7 @@ void session_say_hello(struct hlk *c)
 	msg.hello.vnet = span_str(c->vnet);
 	msg.hello.resume = c->session.known;
 	msg.hello.identity = span_str(c->identity);
+	msg.hello.peer = span_str(c->peer);
 	msg.hello.release = span_str("libhillock " HILLOCK_VERSION);
 	msg.hello.force = c->force && !c->session.known; /* once: it does not fight for the place */
 	session_send(c, &msg, 0);
@@ -46,6 +47,11 @@ static void moved(struct hlk *c)
 static void welcome(struct hlk *c, const struct msg_welcome *m)
 {
 	struct session *s = &c->session;
+	if (c->peer && !(m->features & FEATURE_PEER)) {
+		s->refused_code = HLK_UNSUPPORTED;
+		net_fail(c, HLK_UNSUPPORTED, "this broker is too old for a gateway: it would give callers the rights of the gateway itself");
+		return;
+	}
 	if (s->store != 0 && m->store != s->store)
 		moved(c);
 	nodes_learn(c, m->nodes, true);
@@ -55,7 +61,10 @@ static void welcome(struct hlk *c, const struct msg_welcome *m)
 	s->node = strndup(m->node.len ? (const char *)m->node.data : "", m->node.len);
 	free(s->broker);
 	s->broker = strndup(m->broker.len ? (const char *)m->broker.data : "", m->broker.len);
-	ENSURE(s->node != NULL && s->broker != NULL);
+	free(s->principal);
+	s->principal = strndup(m->principal.len ? (const char *)m->principal.data : "", m->principal.len);
+	s->open = m->open;
+	ENSURE(s->node != NULL && s->broker != NULL && s->principal != NULL);
 	bool keeps = m->features & FEATURE_KEEPS && m->store == s->store;
 	s->address = m->address;
 	s->store = m->store;

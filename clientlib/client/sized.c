@@ -198,6 +198,20 @@ int hlk_schedule_set_sized(struct hlk *c, const char *name, const struct hlk_sch
 	return hlk_schedule_set(c, name, &spec_whole);
 }
 
+int hlk_task_find_sized(struct hlk *c, const struct hlk_task_filter *filter, size_t filter_size, uint32_t limit,
+		uint64_t *cursor, hlk_task_row_fn *each, void *ctx)
+{
+	struct hlk_task_filter filter_whole;
+	return hlk_task_find(c, WHOLE(filter), limit, cursor, each, ctx);
+}
+
+int hlk_dlq_count_sized(struct hlk *c, const struct hlk_task_filter *filter, size_t filter_size, uint32_t pages,
+		uint64_t *cursor, hlk_dead_fn *each, void *ctx)
+{
+	struct hlk_task_filter filter_whole;
+	return hlk_dlq_count(c, WHOLE(filter), pages, cursor, each, ctx);
+}
+
 int hlk_redrive_start_sized(struct hlk *c, const char *queue, const struct hlk_redrive_options *options,
 		size_t options_size, uint64_t *number_out)
 {

@@ -25,7 +25,7 @@ static void why_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 		const struct hlk_why_row row = {
 			.reason = why_kind_name(r.kind), .worker = text_or(r.worker), .entry = r.entry,
 			.predicate = text_or(r.predicate), .value = text_or(r.value), .text = text_or(r.text),
-			.task = r.task, .at_ms = r.at_ms,
+			.task = r.task, .at_ms = r.at_ms, .code = r.code,
 		};
 		rows->each(&row, rows->ctx);
 	}

@@ -50,6 +50,7 @@ void task_free(struct hlk_task *task)
 	buf_free(&task->fetched);
 	delivery_drop(task->delivery);
 	chain_leave(&task->waiting);
+	task->entry->credit->coming -= !task->known;
 	entry_hold(task->client, task->entry, -1);
 	task->client = NULL; /* a second settling of it is noticed */
 	task->next = w->free;
@@ -165,6 +166,7 @@ static struct hlk_task *task_new(struct hlk *c, struct entry *e, struct delivery
 	task->fetch = 0;
 	task->fetched = (struct buf){ 0 };
 	task->object = NULL;
+	e->credit->coming++;
 	entry_hold(c, e, 1);
 	return task;
 }
@@ -173,7 +175,7 @@ static struct hlk_task *task_new(struct hlk *c, struct entry *e, struct delivery
 static int64_t hand_over(struct hlk *c, struct hlk_task *task, int64_t before_us)
 {
 	struct entry *e = task->entry;
-	if (e->gone) {
+	if (e->gone || (e->credit->manual && e->credit->limit == 0)) {
 		(void)hlk_release(task, -1);
 		return before_us;
 	}
@@ -186,6 +188,8 @@ static int64_t hand_over(struct hlk *c, struct hlk_task *task, int64_t before_us
 		before_us = now_us();
 	}
 	task->known = true;
+	e->credit->coming--;
+	e->credit->limit -= e->credit->manual && e->credit->limit > 0;
 	handler_enter(c);
 	e->task(c, task, e->ctx);
 	handler_leave(c);

@@ -58,7 +58,9 @@ static void list_tasks(struct mock *m, struct answer *a, const struct msg_reques
 			a->msg.reply.next = i;
 			return;
 		}
-		add_task(a, t, r->verb != VERB_TASK_LIST);
+		add_task(a, t, r->verb != VERB_TASK_LIST && r->verb != VERB_TASK_FIND);
+		if (r->verb == VERB_TASK_FIND && !task_info_fits(&a->tasks[a->msg.reply.task_count - 1], r))
+			a->msg.reply.task_count--;
 	}
 }
 
@@ -211,6 +213,7 @@ static enum err answer(struct mock *m, struct answer *a, const struct msg_reques
 	case VERB_TASK_RESUME:
 	case VERB_TASK_STEP:
 	case VERB_TASK_TREE: return task_verb(m, a, r);
+	case VERB_TASK_FIND:
 	case VERB_TASK_LIST: list_tasks(m, a, r, r->state); return ERR_OK;
 	case VERB_QUEUE_LIST:
 		for (const struct mock_queue *q = m->queues; q; q = q->next)

@@ -32,6 +32,10 @@ static enum err read(const hw::Request *m, struct msg_request *out, char text[12
 	out->tree = m->tree();
 	out->spec = bytes_of(m->spec());
 	out->session = m->session();
+	out->key = text_of(m->key());
+	out->group = text_of(m->group());
+	out->from_ms = m->from_ms();
+	out->to_ms = m->to_ms();
 	return borrow(m->tasks(), &out->tasks.at, &out->tasks.count) ? ERR_OK : misaligned("REQUEST.tasks", text);
 }
 
@@ -117,6 +121,8 @@ extern "C" void msg_reply_task(const struct msg_reply *reply, uint32_t index, st
 	out->result_size = t->result_size();
 	out->principal = text_of(t->principal());
 	out->gone = t->gone();
+	out->leased_ms = t->leased_ms();
+	out->started_ms = t->started_ms();
 	uint32_t count = t->attempts() ? t->attempts()->size() : 0;
 	out->attempt_count = MIN_OF(count, (uint32_t)COUNT_OF(out->attempts));
 	for (uint32_t i = 0; i < out->attempt_count; i++) {
@@ -146,6 +152,7 @@ extern "C" void msg_reply_queue(const struct msg_reply *reply, uint32_t index, s
 	out->dead_total = q->dead_total();
 	out->workers = q->workers();
 	out->blocked = q->blocked();
+	out->oldest_ready_ms = q->oldest_ready_ms();
 }
 
 extern "C" void msg_reply_topic(const struct msg_reply *reply, uint32_t index, struct topic_info *out)
@@ -237,9 +244,11 @@ static void write(builder &b, const struct msg_request *m)
 	auto text = put_text(b, m->text);
 	auto type = put_text(b, m->type);
 	auto spec = put_nested(b, m->spec);
+	auto key = put_text(b, m->key);
+	auto group = put_text(b, m->group);
 	b.Finish(hw::CreateRequest(b, static_cast<hw::Verb>(m->verb), name, tasks,
 				   static_cast<hw::TaskState>(m->state), m->cursor, m->limit, m->rate, settings,
-				   text, type, m->code, m->tree, spec, m->session));
+				   text, type, m->code, m->tree, spec, m->session, key, group, m->from_ms, m->to_ms));
 }
 
 static fb::Offset<hw::AttemptInfo> put(builder &b, const struct attempt_info *a)
@@ -269,7 +278,7 @@ static fb::Offset<hw::TaskInfo> put(builder &b, const struct task_info *t)
 				  key, t->parent, t->root, static_cast<hw::Phase>(t->phase), t->progress, progress_text,
 				  t->yields, attempts, t->waits, t->waits_for, group, after_group,
 				  static_cast<hw::PayloadKind>(t->payload_kind), static_cast<hw::PayloadKind>(t->result_kind),
-				  t->result_size, t->gone, put_text(b, t->principal));
+				  t->result_size, t->gone, put_text(b, t->principal), t->leased_ms, t->started_ms);
 }
 
 static fb::Offset<hw::QueueInfo> put(builder &b, const struct queue_info *q)
@@ -279,7 +288,7 @@ static fb::Offset<hw::QueueInfo> put(builder &b, const struct queue_info *q)
 	auto weights = put_text(b, q->weights);
 	return hw::CreateQueueInfo(b, name, q->paused, settings, q->ready, q->leased, q->scheduled, q->dead,
 				   q->submitted_total, q->done_total, q->failed_total, q->expired_total,
-				   q->cancelled_total, q->dead_total, q->workers, q->blocked, weights);
+				   q->cancelled_total, q->dead_total, q->workers, q->blocked, weights, q->oldest_ready_ms);
 }
 
 static fb::Offset<hw::WorkerInfo> put(builder &b, const struct worker_info *w)

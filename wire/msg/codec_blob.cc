@@ -70,6 +70,7 @@ static enum err read(const hw::BlobData *m, struct msg_blob_data *out, char *)
 	out->end = m->end();
 	out->media_type = text_of(m->media_type());
 	out->url = text_of(m->url());
+	out->place = text_of(m->place());
 	return ERR_OK;
 }
 
@@ -173,7 +174,7 @@ static void write(builder &b, const struct msg_blob_data *m)
 	auto text = put_text(b, m->text);
 	auto media_type = put_text(b, m->media_type);
 	auto url = put_text(b, m->url);
-	b.Finish(hw::CreateBlobData(b, m->read, m->offset, m->size, m->code, text, m->total, m->end, media_type, url));
+	b.Finish(hw::CreateBlobData(b, m->read, m->offset, m->size, m->code, text, m->total, m->end, media_type, url, put_text(b, m->place)));
 }
 
 static void write_kind(builder &b, const struct msg *m)

@@ -19,6 +19,7 @@ static enum err read(const hw::Hello *m, struct msg_hello *out, char text[128])
 	out->identity = text_of(m->identity());
 	out->force = m->force();
 	out->release = text_of(m->release());
+	out->peer = text_of(m->peer());
 	return ERR_OK;
 }
 
@@ -40,6 +41,8 @@ static enum err read(const hw::Welcome *m, struct msg_welcome *out, char *)
 	out->blob_max = m->blob_max();
 	out->blob_chunk = m->blob_chunk();
 	out->store = m->store();
+	out->principal = text_of(m->principal());
+	out->open = m->open();
 	out->nodes = text_of(m->nodes());
 	return ERR_OK;
 }
@@ -96,7 +99,7 @@ static void write(builder &b, const struct msg_hello *m)
 	auto identity = put_text(b, m->identity);
 	auto release = put_text(b, m->release);
 	b.Finish(hw::CreateHello(b, versions, m->features, session, client, token, m->resume, vnet, identity,
-				 m->force, release));
+				 m->force, release, put_text(b, m->peer)));
 }
 
 static void write(builder &b, const struct msg_welcome *m)
@@ -107,7 +110,7 @@ static void write(builder &b, const struct msg_welcome *m)
 	b.Finish(hw::CreateWelcome(b, m->version, m->features, node, m->epoch, m->resumed, m->heartbeat_ms,
 				   m->grace_ms, m->payload_max, m->frame_payload_max, m->window_max, broker, m->address,
 				   m->blob_above, m->blob_max, m->blob_chunk,
-				   m->store, nodes));
+				   m->store, nodes, put_text(b, m->principal), m->open));
 }
 
 static void write(builder &b, const struct msg_error *m)

@@ -12,6 +12,7 @@ static enum err read(const hw::WhyReason *m, struct why_reason *out, char *)
 	out->text = text_of(m->text());
 	out->task = m->task();
 	out->at_ms = m->at_ms();
+	out->code = m->code();
 	return ERR_OK;
 }
 
@@ -28,7 +29,7 @@ extern "C" void why_reason_encode(struct buf *out, const struct why_reason *r)
 	auto predicate = put_text(b, r->predicate);
 	auto value = put_text(b, r->value);
 	auto text = put_text(b, r->text);
-	b.Finish(hw::CreateWhyReason(b, r->kind, worker, r->entry, predicate, value, r->task, r->at_ms, text));
+	b.Finish(hw::CreateWhyReason(b, r->kind, worker, r->entry, predicate, value, r->task, r->at_ms, text, r->code));
 	buf_append(out, b.GetBufferPointer(), b.GetSize());
 }
 

@@ -14,6 +14,7 @@ enum {
 	FEATURE_SERVED = 4,      /* a SERVE that is taken gets a REPLY; the broker knows Entry.pool and Entry.next */
 	FEATURE_CALL_CREDIT = 8, /* parts of a streamed answer wait for CALL_CREDIT */
 	FEATURE_THIS_NODE = 16,  /* a session for questions about the node that was dialled, whether it leads or not */
+	FEATURE_PEER = 32,       /* of WELCOME: the broker has read HELLO.peer */
 	FEATURES = FEATURE_LATER_VALUES | FEATURE_KEEPS | FEATURE_SERVED | FEATURE_CALL_CREDIT,
 };
 enum { TASK_STATES_FIRST = TASK_DEAD + 1 }; /* how many version 0.1.0 knew */

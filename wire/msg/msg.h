@@ -49,7 +49,7 @@ enum verb {
 	VERB_STATS, VERB_WORKER_LIST, VERB_CHECKPOINT,
 	VERB_WORKER_DRAIN = 30, VERB_WORKER_KICK, VERB_WORKER_SHOW, VERB_WORKER_STOP, VERB_WORKER_BLOCK, VERB_WORKER_UNBLOCK,
 	VERB_WORKER_BLOCKED, VERB_ENTRY_REMOVE,
-	VERB_TASK_WHY = 40,
+	VERB_TASK_WHY = 40, VERB_TASK_FIND,
 	VERB_TASK_INTERRUPT = 45, VERB_TASK_PAUSE = 46, VERB_TASK_RESUME = 47, VERB_TASK_STEP = 48, VERB_TASK_TREE = 49,
 	VERB_TYPE_REGISTER = 55, VERB_TYPE_LIST, VERB_TYPE_SHOW, VERB_TYPE_CHECK, VERB_TYPE_DIFF, VERB_TYPE_REMOVE,
 	VERB_QUEUE_BIND = 65, VERB_QUEUE_UNBIND, VERB_TOPIC_LIST, VERB_SUBSCRIPTION_ADD, VERB_SUBSCRIPTION_REMOVE,
@@ -60,7 +60,7 @@ enum verb {
 	VERB_NODE_RELOAD = 110, VERB_CLUSTER_SHOW, VERB_CLUSTER_ADD, VERB_CLUSTER_REMOVE, VERB_CLUSTER_TRANSFER,
 	VERB_PRINCIPAL_ADD = 130, VERB_PRINCIPAL_SET, VERB_PRINCIPAL_REMOVE, VERB_PRINCIPAL_LIST, VERB_TOKEN_ADD, VERB_TOKEN_ROTATE,
 	VERB_TOKEN_REMOVE, VERB_TOKEN_LIST, VERB_RULE_ADD, VERB_RULE_REMOVE, VERB_RULE_LIST, VERB_ACCESS_TEST, VERB_ACCESS_TOKEN,
-	VERB_IDENTITY_LIST, VERB_IDENTITY_FREE,
+	VERB_IDENTITY_LIST, VERB_IDENTITY_FREE, VERB_CERTIFICATE_TOKEN,
 	VERB_QUEUE_WEIGH = 150,
 	VERB_BLOB_LIST = 160, VERB_BLOB_SHOW, VERB_BLOB_PIN, VERB_BLOB_UNPIN, VERB_BLOB_REMOVE, VERB_BLOB_COLLECT, VERB_BLOB_SCRUB,
 	VERB_LAST = VERB_BLOB_SCRUB
@@ -87,15 +87,17 @@ struct msg_hello {
 	uint64_t features; uint8_t session[16]; struct span client, token; bool resume;
 	struct span vnet;
 	struct span identity; bool force;
-	struct span release;
+	struct span release, peer;
 };
+/* Can it be a HELLO.peer? At most 127 bytes of visible ASCII, without quotes and backslashes: it goes into logs as it is. */
+bool peer_is_plain(struct span peer);
 struct msg_welcome {
 	uint16_t version; uint64_t features; struct span node; uint32_t epoch; bool resumed;
 	uint32_t heartbeat_ms, grace_ms, payload_max, frame_payload_max, window_max; struct span broker;
 	uint64_t address;
 	uint32_t blob_above, blob_chunk; uint64_t blob_max;
 	uint64_t store;
-	struct span nodes;
+	struct span nodes, principal; bool open;
 };
 struct msg_error { uint16_t code; struct span text; uint16_t kind; bool fatal; uint32_t retry_after_ms, item; struct span nodes; };
 struct msg_ping { uint64_t echo; };
@@ -168,6 +170,7 @@ struct msg_request {
 	struct queue_settings settings; struct span text;
 	struct span type; uint16_t code; bool tree; struct span spec;
 	uint64_t session;
+	struct span key, group; uint64_t from_ms, to_ms;
 };
 struct attempt_info { uint64_t time_ms; uint32_t attempt, app_code; uint16_t code; struct span worker, text; };
 struct task_info {
@@ -180,7 +183,10 @@ struct task_info {
 	uint8_t payload_kind, result_kind; /* enum payload_kind */
 	uint32_t result_size; bool gone;
 	struct span principal;
+	uint64_t leased_ms, started_ms;
 };
+/* Does it pass the filters of a VERB_TASK_FIND, but for queue and state? */
+bool task_info_fits(const struct task_info *task, const struct msg_request *filter);
 struct queue_info {
 	struct span name; bool paused; struct queue_settings settings;
 	uint64_t ready, leased, scheduled, dead;
@@ -188,6 +194,7 @@ struct queue_info {
 	uint32_t workers;
 	uint64_t blocked;
 	struct span weights; /* PATTERN=WEIGHT lines; only of VERB_QUEUE_SHOW */
+	uint64_t oldest_ready_ms; /* an age */
 };
 struct worker_info {
 	struct span name, address; struct span entries[LIMIT_SESSION_ENTRIES]; uint32_t entry_count; uint64_t credit, leased, connected_ms;

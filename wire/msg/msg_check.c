@@ -314,10 +314,20 @@ static enum err request_check(const struct msg_request *m, char text[128])
 	return ERR_OK;
 }
 
+bool peer_is_plain(struct span peer)
+{
+	for (size_t i = 0; i < peer.len; i++)
+		if (peer.data[i] <= ' ' || peer.data[i] > '~' || strchr("\"'\\", peer.data[i]))
+			return false;
+	return peer.len < 128;
+}
+
 static enum err hello_check(const struct msg_hello *m, char text[128])
 {
 	if (m->version_count == 0)
 		return msg_refuse(text, ERR_INVALID_INPUT, "HELLO.versions: empty");
+	if (!peer_is_plain(m->peer))
+		return msg_refuse(text, ERR_INVALID_INPUT, "HELLO.peer: not an address");
 	CHECK(check_length("HELLO.client", m->client, LIMIT_NAME_BYTES, text));
 	CHECK(check_length("HELLO.vnet", m->vnet, LIMIT_NAME_BYTES, text));
 	CHECK(check_length("HELLO.identity", m->identity, LIMIT_NAME_BYTES, text));

@@ -6,7 +6,7 @@
 
 enum why_kind {
 	WHY_NONE,
-	WHY_SETTLED,     /* over: text is its state */
+	WHY_SETTLED,     /* over: text is its state; of a bad end: code, and worker and value (the text) of the last failure */
 	WHY_LEASED,      /* worker has it */
 	WHY_PAUSED,      /* its queue is */
 	WHY_DELAYED,     /* not before at_ms */
@@ -29,6 +29,7 @@ struct why_reason {
 	uint32_t entry;
 	struct span worker, predicate, value, text;
 	uint64_t task, at_ms;
+	uint16_t code;
 };
 
 /* "paused", "no_credit" ...; unknown values give "unknown". Static strings. */
