@@ -43,7 +43,8 @@ static int on_send(WOLFSSL *wolf, char *data, int size, void *ctx)
 static bool prepare(struct tls *t, const char *server_name)
 {
 	WOLFSSL *wolf = t->wolf;
-	char alpn[] = TLS_ALPN;
+	char alpn[32];
+	(void)snprintf(alpn, sizeof alpn, "%s", t->ctx->alpn ? t->ctx->alpn : TLS_ALPN);
 	wolfSSL_SSLSetIORecv(wolf, on_recv);
 	wolfSSL_SSLSetIOSend(wolf, on_send);
 	wolfSSL_SetIOReadCtx(wolf, t);
@@ -51,7 +52,7 @@ static bool prepare(struct tls *t, const char *server_name)
 	wolfSSL_SetCertCbCtx(wolf, t);
 	if (t->ctx->ocsp.len > 0 && !tls_ctx_stapling(t->ctx)) /* it has expired: whoever asks would be refused */
 		(void)wolfSSL_CTX_DisableOCSPStapling(t->ctx->wolf);
-	if (wolfSSL_UseALPN(wolf, alpn, sizeof alpn - 1, WOLFSSL_ALPN_FAILED_ON_MISMATCH) != WOLFSSL_SUCCESS)
+	if (wolfSSL_UseALPN(wolf, alpn, (unsigned)strlen(alpn), WOLFSSL_ALPN_FAILED_ON_MISMATCH) != WOLFSSL_SUCCESS)
 		return false;
 	return !server_name || tls_expect(t, server_name);
 }

@@ -8,7 +8,7 @@
  *	tls_write(t, frames);                     // whole records
  *	... send and empty *tls_out(t) ...        // whatever was called: there may be an alert in it
  *
- * 1. TLS 1.3 only; three cipher suites, two groups; ALPN hillock/1 where the peer speaks ALPN at all.
+ * 1. TLS 1.3 only; three cipher suites, two groups; one name in ALPN, where the peer speaks ALPN at all.
  * 2. A session that failed stays failed; its reason is a code and a text; the alert for the peer is in tls_out.
  * 3. Running out of memory inside is a failure of that session, never the end of the process.
  *
@@ -36,6 +36,7 @@ struct tls_settings {
 	struct span crl;         /* revoked certificates: one list for every CA of the other side's chain */
 	struct span ocsp;        /* server: DER, an OCSP response to staple */
 	bool ocsp_required;      /* client: a server that staples none is refused; else only one whose certificate demands it */
+	const char *alpn;        /* the protocol inside, a literal of up to 31 bytes such as "http/1.1"; NULL = TLS_ALPN */
 };
 
 /* What is wrong with a file that should hold such a PEM text, and what to do, as part of a sentence; static. NULL: there is one in it. */

@@ -231,6 +231,7 @@ enum err tls_ctx_new(const struct tls_settings *settings, struct tls_ctx **out, 
 		tls_ctx_unref(ctx);
 		return e;
 	}
+	ctx->alpn = settings->alpn;
 	*out = ctx;
 	return ERR_OK;
 }

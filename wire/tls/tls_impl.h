@@ -31,6 +31,7 @@ struct tls_ctx {
 	WOLFSSL_CTX *wolf;
 	bool server;
 	enum tls_verify verify;
+	const char *alpn;
 	struct buf ocsp;
 	struct buf alone;        /* tls_anchors.c: certificates that vouch for themselves alone: each with its size (u32) before it */
 	uint64_t expires;        /* seconds since 1970 */
