@@ -236,7 +236,7 @@ struct pending {
 		uint64_t producer; /* SUBMIT */
 		uint64_t asked;    /* ADMIN: workers that were asked to stop */
 	};
-	uint64_t affected;
+	uint64_t affected, proposed_ns;
 	struct buf spec;       /* answered when all is well; owned, wiped */
 };
 void confirms_free(struct shard *s);
@@ -279,6 +279,7 @@ struct memory { /* memory.h */
 	uint64_t survey_ms; /* until when that is good */
 };
 
+enum { ERR_CODES_MAX = 128 };
 enum stop_stage { STOP_NOT, STOP_DRAIN, STOP_CHECKPOINT, STOP_CLOSE, STOP_DONE };
 
 /* Records that wait to be applied, in the order of the log: a ring, a power of two. */
@@ -328,7 +329,7 @@ struct shard {
 	struct clock clock;
 	struct wheel wheel;
 	struct { enum stop_stage stage; uint64_t at_ms; bool cut; } stop; /* cut: the time for it is over, connections were cut */
-	struct { struct timer timer; uint64_t batches; bool again; } compaction;
+	struct { struct timer timer; uint64_t batches; bool again, dating; } compaction;
 	struct hold hold;
 
 	struct conns conns;
@@ -343,6 +344,7 @@ struct shard {
 	uint32_t limits_told;     /* audit.h */
 	struct pendings pendings;
 	struct shard_counters counters;
+	struct { struct histogram confirm_times; uint64_t refused[ERR_CODES_MAX]; } submits; /* frames, by histogram_short_ns; tasks, by code */
 	struct applied applied;
 	struct msg msg, answer;   /* the frame that is being read; the one that is being written */
 

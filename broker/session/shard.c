@@ -351,6 +351,7 @@ static void compact_timer(struct shard *s, struct timer *t)
 	struct log_stats stats;
 	log_get_stats(s->log, &stats);
 	s->compaction.again = s->compaction.again || stats.batches != s->compaction.batches;
+	s->compaction.dating = s->compaction.dating || stats.batches != s->compaction.batches;
 	s->compaction.batches = stats.batches;
 	timer_set(s, t, s->clock.now_ms + COMPACT_MS);
 }
@@ -386,7 +387,7 @@ enum err shard_lead(struct shard *s, char text[256])
 		e = (*f)->begin ? (*f)->begin(s, text) : ERR_OK;
 	s->compaction.timer.fire = compact_timer;
 	timer_set(s, &s->compaction.timer, s->clock.now_ms + COMPACT_MS);
-	s->leads = true;
+	s->leads = s->compaction.dating = true;
 	return e;
 }
 
@@ -577,6 +578,11 @@ void shard_work(struct shard *s)
 	if (s->compaction.again && s->stop.stage == STOP_NOT) {
 		enum compacting state = tasks_compact(s->tasks, s->log);
 		s->compaction.again = state != COMPACT_REST;
+		s->more = s->more || state == COMPACT_MORE;
+	}
+	if (s->compaction.dating && s->stop.stage == STOP_NOT) {
+		enum compacting state = tasks_date(s->tasks, s->log);
+		s->compaction.dating = state != COMPACT_REST;
 		s->more = s->more || state == COMPACT_MORE;
 	}
 	for (const struct feature *const *f = s->features; *f; f++)

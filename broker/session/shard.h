@@ -63,6 +63,8 @@ struct shard_config {
 	uint32_t stop_ms;             /* how long a stop may take before connections are cut (5 s) */
 
 	int64_t admin_uid;            /* this user administers the broker over unix sockets, like root; -1: neither does */
+	uint32_t gateway_uid;         /* this user, too, is believed whose connection it passes on over a unix socket; 0 = nobody */
+	uint32_t metrics_queues;      /* so many queues have series of their own */
 	bool open;                    /* listen everywhere though there is no principal: whoever gets there may do everything */
 	uint64_t access_token_ms;     /* how long an access token is good (1 h) */
 

@@ -109,6 +109,9 @@ void view_enter(struct tasks *t, struct hot *h, uint64_t now_ms, bool front)
 		return;
 	}
 	ENSURE(h->final == TASK_UNKNOWN);
+	if (!front || h->started_after) /* what comes back untouched has waited all the time */
+		h->since_ms = now_ms;
+	h->leased_ms = h->started_after = 0;
 	h->state = h->blocked || h->ready_ms > now_ms ? TASK_SCHEDULED : TASK_READY;
 	++*view_counter(q, h);
 	if ((!class_extra(h->class) || order_claim(t, h)) && h->state == TASK_READY && !h->cancelling)
@@ -127,6 +130,7 @@ void view_ripe(struct tasks *t, struct hot *h, uint64_t now_ms)
 	ENSURE(h->state == TASK_SCHEDULED && q->scheduled > 0);
 	q->scheduled--;
 	q->ready++;
+	h->since_ms = now_ms;
 	h->state = TASK_READY;
 	view_timer(t, h);
 }
@@ -155,7 +159,8 @@ static bool fresh_ok(const struct tasks *t, const struct task_segment *s, uint32
 	return h->place == PLACE_FRESH;
 }
 
-uint32_t fresh_skip(const struct tasks *t, uint64_t first, uint32_t count)
+/* How many of `count` numbers from `first` on are not to be handed out; whole dead words at a time. */
+static uint32_t fresh_skip(const struct tasks *t, uint64_t first, uint32_t count)
 {
 	uint32_t index, position = segment_position(t, first);
 	if (position == t->segment_count)
@@ -174,6 +179,17 @@ uint32_t fresh_skip(const struct tasks *t, uint64_t first, uint32_t count)
 			break;
 	}
 	return index - from;
+}
+
+bool fresh_front(struct tasks *t, struct fifo *f, uint64_t *first, uint32_t *count)
+{
+	while (fifo_front(t, f, first, count)) {
+		uint32_t gone = fresh_skip(t, *first, *count);
+		if (gone == 0)
+			return true;
+		fifo_consume(f, gone);
+	}
+	return false;
 }
 
 /* How many of `count` numbers from a good `first` on are good neighbours in its record. */
@@ -227,19 +243,13 @@ static bool peek_lane(struct tasks *t, struct lane *lane, struct ready_run *out)
 	}
 	uint64_t first;
 	uint32_t count;
-	while (fifo_front(t, &lane->fresh, &first, &count)) {
-		uint32_t skip = fresh_skip(t, first, count);
-		if (skip > 0) {
-			fifo_consume(&lane->fresh, skip);
-			continue;
-		}
-		out->first_task = first;
-		out->count = fresh_run(t, first, count, out);
-		out->attempt = 1;
-		t->peeked.returned = out->returned = false;
-		return true;
-	}
-	return false;
+	if (!fresh_front(t, &lane->fresh, &first, &count))
+		return false;
+	out->first_task = first;
+	out->count = fresh_run(t, first, count, out);
+	out->attempt = 1;
+	t->peeked.returned = out->returned = false;
+	return true;
 }
 
 /* The first slot at or behind `from` whose bit is in both; then those before it. False: none. */
@@ -331,7 +341,7 @@ void tasks_lease(struct tasks *t, uint32_t queue, uint32_t count, struct holder 
 	ENSURE(queue == t->peeked.queue && count > 0 && count <= t->peeked.count);
 	struct queue *q = queue_at(t, queue);
 	struct lane *lane = q->slots[t->peeked.slot].lanes[t->peeked.priority];
-	uint64_t first = t->peeked.first;
+	uint64_t first = t->peeked.first, since_ms = age_since(t, q, first);
 	ENSURE(q->ready >= count);
 	uint32_t index = 0;
 	struct task_segment *s = segment_of(t, first, &index);
@@ -349,6 +359,9 @@ void tasks_lease(struct tasks *t, uint32_t queue, uint32_t count, struct holder 
 		}
 		ENSURE(h->task == first + i);
 		lease_one(t, h, holder, execution_ms);
+		h->leased_ms = now_ms;
+		if (!h->since_ms)
+			h->since_ms = since_ms;
 	}
 	if (!t->peeked.returned)
 		fifo_consume(&lane->fresh, count);

@@ -99,7 +99,6 @@ void lease_give_back(struct tasks *t, struct hot *h, uint64_t now_ms)
 	view_enter(t, h, now_ms, true);
 }
 
-/* Nobody writes down when a task begins: that would cost all of them something. */
 static bool lasts(const struct tasks *t, struct hot *h, uint64_t now_ms)
 {
 	if (h->state != TASK_STARTED || h->settling)

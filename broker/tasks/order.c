@@ -80,19 +80,6 @@ void order_unlink(struct tasks *t, struct hot *h)
 	hot_unlink(&o->rejoined, h);
 }
 
-/* The first fresh one that is still there. */
-static bool waiting_front(struct tasks *t, struct order *o, uint64_t *task)
-{
-	uint32_t count;
-	while (fifo_front(t, &o->waiting, task, &count)) {
-		uint32_t gone = fresh_skip(t, *task, count);
-		if (gone == 0)
-			return true;
-		fifo_consume(&o->waiting, gone);
-	}
-	return false;
-}
-
 /* A fresh one: a number, or an object that is in place FRESH. */
 static void promote_fresh(struct tasks *t, struct order *o, uint64_t task)
 {
@@ -120,9 +107,10 @@ void order_done(struct tasks *t, uint64_t order, uint64_t task)
 {
 	struct order *o = order_find(t, order);
 	uint64_t next;
+	uint32_t count;
 	if (!o || o->current != task)
 		return;
-	bool fresh = waiting_front(t, o, &next);
+	bool fresh = fresh_front(t, &o->waiting, &next, &count);
 	if (o->rejoined.first && (!fresh || o->rejoined.first->task < next)) {
 		promote_rejoined(t, o, o->rejoined.first);
 	} else if (fresh) {

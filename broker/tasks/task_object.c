@@ -10,6 +10,7 @@
 #include "life.h"
 
 enum { SLAB_HOTS = 256, HOT_PAGE = 8, SLAB_PAGES = 63, PAGE_SLAB_BYTES = 4096 };
+_Static_assert(SLAB_HOTS <= UINT8_MAX + 1, "place_in_slab");
 
 /* Lists of slabs. */
 #define PUSH(head, slab, next, prev)                \
@@ -193,7 +194,7 @@ static void slab_add(struct tasks *t)
 	slab->free = NULL;
 	slab->used = 0;
 	for (uint32_t i = SLAB_HOTS; i-- > 0;) {
-		slab->hots[i].place_in_slab = i;
+		slab->hots[i].place_in_slab = (uint8_t)i;
 		slab->hots[i].next = slab->free;
 		slab->free = &slab->hots[i];
 	}

@@ -85,6 +85,7 @@ static void apply_time(struct tasks *t, uint64_t time_ms)
 	if (time_ms <= t->time_ms)
 		return;
 	t->time_ms = time_ms;
+	age_mark(t);
 	forget_due(t, t->paced ? FORGET_MAX : UINT32_MAX);
 	producers_expire(t);
 	keys_expire(t);
@@ -139,6 +140,7 @@ static bool begin_hot(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
 	if (h->final != TASK_UNKNOWN)
 		return false;
+	h->since_ms = h->ready_ms;
 	if (h->life && h->life->lease) {
 		limbo_enter(t, h, now_ms);
 		return false;
@@ -147,6 +149,7 @@ static bool begin_hot(struct tasks *t, struct hot *h, uint64_t now_ms)
 		     (!h->life || h->life->yields == 0);
 	if (!fresh) {
 		view_enter(t, h, now_ms, false);
+		h->since_ms = h->ready_ms;
 		return false;
 	}
 	h->place = PLACE_FRESH;
@@ -223,6 +226,7 @@ void tasks_begin(struct tasks *t, uint64_t now_ms)
 {
 	ENSURE(!t->begun);
 	t->begun = true;
+	t->cancelled_total = t->dead_total = 0;
 	uint32_t count;
 	struct hot **limbo = hots_sorted(t, is_in_limbo, &count);
 	for (uint32_t i = 0; i < count; i++)
@@ -263,6 +267,8 @@ static void show_hot(const struct tasks *t, const struct hot *h, struct task_vie
 	out->ready_ms = h->ready_ms;
 	out->expires_ms = h->expires_ms;
 	out->settled_ms = h->settled_ms;
+	out->leased_ms = h->leased_ms;
+	out->started_ms = h->started_after ? h->leased_ms + h->started_after - 1 : 0;
 	out->acquired = MAX_OF(h->acquired, h->attempts);
 	out->failed = h->failed;
 	out->app_code = h->app_code;
@@ -468,6 +474,8 @@ void tasks_get_stats(const struct tasks *t, struct tasks_stats *out)
 	out->done_total = t->done_total;
 	out->failed_total = t->failed_total;
 	out->duplicates_total = t->duplicates_total;
+	out->cancelled_total = t->cancelled_total;
+	out->dead_total = t->dead_total;
 	out->stale_total = t->stale_total;
 	out->expired_total = t->expired_total;
 	out->memory_bytes = t->memory + t->scratch_items.cap + t->scratch_sources.cap + t->scratch_yields.cap +

@@ -350,6 +350,8 @@ enum compacting {
 	COMPACT_MORE,  /* call it again at once */
 };
 enum compacting tasks_compact(struct tasks *t, struct log *log);
+/* Reads how old the first tasks of the queues are, where they come from a checkpoint (uses log_fetch). Bounded work per call. */
+enum compacting tasks_date(struct tasks *t, struct log *log);
 
 /* ---- looking ---- */
 
@@ -359,6 +361,7 @@ struct task_view {
 	uint8_t priority;
 	uint64_t submitted_ms; /* 0 = see submit_record.submitted_ms of the payload record */
 	uint64_t ready_ms, expires_ms, settled_ms;
+	uint64_t leased_ms, started_ms; /* of the attempt that runs, or that ended it; 0 = none, or not known: a restart forgets them */
 	uint32_t acquired, failed, max_attempts, app_code;
 	uint16_t code;
 	uint64_t addr;        /* payload record, of settled tasks too as long as it is known; 0 when gone */
@@ -409,10 +412,20 @@ void tasks_queue_info(const struct tasks *t, uint32_t queue, struct queue_info *
 uint32_t tasks_list(struct tasks *t, uint32_t queue, enum task_state state, uint64_t cursor, uint32_t limit, uint64_t *out,
 		    uint64_t *next);
 
+/* For how long the oldest task that the queue could hand out has been ready, paused or not; 0 = there is none. See age.c. */
+uint64_t tasks_oldest_ready_ms(struct tasks *t, uint32_t queue, uint64_t now_ms);
+/* Of attempts since tasks_begin: from ready to their start, and from there to their end; by histogram_long_ms. */
+enum run_outcome { RUN_DONE, RUN_FAILED, RUN_CANCELLED, RUN_OUTCOMES };
+struct task_times { struct histogram wait, run[RUN_OUTCOMES]; };
+const struct task_times *tasks_times(const struct tasks *t);
+struct queue_waits { uint64_t started, wait_ms; };
+struct queue_waits tasks_queue_waits(const struct tasks *t, uint32_t queue);
+
 struct tasks_stats {
 	uint64_t waiting, leased, scheduled, dead, retained, producers, keys, segments, blocked, groups;
 	uint64_t kept; /* leases that the log knows: they outlive a restart */
 	uint64_t submitted_total, done_total, failed_total, duplicates_total, stale_total, expired_total;
+	uint64_t cancelled_total, dead_total; /* since tasks_begin; the dead are among the failed */
 	uint64_t memory_bytes; /* what this module has allocated */
 };
 void tasks_get_stats(const struct tasks *t, struct tasks_stats *out);

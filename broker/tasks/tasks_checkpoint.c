@@ -338,6 +338,7 @@ static const char *restore_parts(struct tasks *t, struct reader *r)
 		return "the head: task numbers start at 1";
 	t->next_task = head.next_task;
 	t->time_ms = head.time_ms;
+	t->ages.restored = (struct age_mark){ head.next_task, head.time_ms };
 	t->submitted_total = head.submitted_total;
 	t->done_total = head.done_total;
 	t->failed_total = head.failed_total;

@@ -10,6 +10,7 @@
  *   producer.c, keys.c  what was submitted before
  *   owner.c          how many tasks and bytes those have whom a limit counts
  *   pins.c           which segments of the log hold something that is needed
+ *   age.c            since when tasks are ready (volatile)
  *   secret.c         the key of the hashes that are on disk
  * Fields marked (v) are volatile: derived by tasks_begin, never in a checkpoint, never read by the durable half of apply.
  *
@@ -51,6 +52,8 @@ static inline uint64_t ms_after(uint64_t now_ms, uint64_t more)
 {
 	return more > NEVER / 4 ? NEVER / 2 : now_ms + more;
 }
+
+static inline uint64_t ms_between(uint64_t from_ms, uint64_t to_ms) { return to_ms > from_ms ? to_ms - from_ms : 0; }
 
 /* ---- segments ---- */
 
@@ -106,7 +109,7 @@ struct task_segment {
  * LIMBO: leased before the restart, never to be handed out again; its holder may come back. */
 enum place { PLACE_NONE, PLACE_FRESH, PLACE_RETURNED, PLACE_HELD, PLACE_ORPHAN, PLACE_DEAD, PLACE_REJOINED, PLACE_LIMBO };
 
-/* What a task needs that is handed out, worked on and done comes first: one cache line of it, and no other is read. */
+/* What a task needs that is handed out, worked on and done comes first, in one cache line; its times are in the last. */
 struct hot {
 	_Alignas(64) uint64_t task;
 	struct holder *holder;          /* (v) */
@@ -122,8 +125,9 @@ struct hot {
 	bool settling;                  /* (v) a record that settles it is under way */
 	bool cancelling;                /* (v) to be cancelled, from the proposal of that on */
 	bool cancel_noted;              /* the same, whoever leads */
-	bool warned;                    /* (v) the holder knows that a deadline is near */
-	bool fixed;                     /* options are only here (the table was full) */
+	uint8_t place_in_slab;          /* (v) */
+	bool warned : 1;                /* (v) the holder knows that a deadline is near */
+	bool fixed : 1;                 /* options are only here (the table was full) */
 	/* durable */
 	uint64_t ready_ms, expires_ms;  /* 0 = at once, never */
 	uint64_t retention_ms, settled_ms;
@@ -137,12 +141,16 @@ struct hot {
 	uint64_t owner;                 /* once final: who is charged for its result; 0 = nobody */
 	/* (v) */
 	uint64_t execution_ms, overrun_ms, cancel_ms;
-	uint32_t place_in_slab;         /* as long as there is room for it */
+	uint64_t leased_ms;             /* of the attempt that runs, or that ended it; 0 = none, or not known */
+	uint32_t started_after;         /* 1 + ms from then to its start; 0 = it has not begun */
 	uint32_t seen_ms;               /* since when lease.c has seen it begun, in this attempt; 0 = it has not */
-	struct shelf *shelf;            /* while it is kept: see retained.c */
+	union {
+		struct shelf *shelf;    /* while it is kept: see retained.c */
+		uint64_t since_ms;      /* while it is open: when it became ready; 0 = its number tells (age.c) */
+	};
 	uint32_t soonest_index, fullest_index;
 };
-_Static_assert(offsetof(struct hot, ready_ms) == 64, "the first cache line is what it says");
+_Static_assert(offsetof(struct hot, ready_ms) == 64 && sizeof(struct hot) == 192, "the first cache line is what it says");
 
 /* EARLIER: so it stood in a checkpoint that did not tell the others apart. RECALLED: called back after its whole group was cancelled. */
 enum counted { COUNTED_NOT, COUNTED_EARLIER, COUNTED, COUNTED_RECALLED };
@@ -212,6 +220,14 @@ struct order {
 	struct hot_list rejoined;       /* waiting, too, by number: delayed ones, and the dead that were called back */
 };
 
+enum { AGE_MARKS = 2048 };
+struct age_mark { uint64_t task, ms; };
+struct ages {
+	struct age_mark restored;        /* tasks below this one are of the checkpoint, and came by then */
+	uint32_t dating, count;          /* dating: so many queues were looked at by tasks_date */
+	struct age_mark marks[AGE_MARKS]; /* ascending: tasks from this one on came then, or later */
+};
+
 struct queue {
 	uint8_t name[LIMIT_NAME_BYTES];
 	uint8_t name_size;              /* 0 = removed, or never there */
@@ -230,6 +246,8 @@ struct queue {
 	uint64_t kept;                  /* final ones that are not dead letters and still have an object */
 	/* (v) */
 	uint64_t ready, leased, scheduled, dead, proposed;
+	struct queue_waits waits;
+	struct age_mark dated;          /* the task of the checkpoint whose record was read last */
 	struct lane_slot *slots;
 	uint32_t *slots_account;        /* of each slot: whose it is (fair.h) */
 	struct fair *fair;              /* NULL: no task has a principal */
@@ -393,7 +411,7 @@ struct tasks {
 	struct span reason;        /* of what is cancelled */
 	struct owners owners;
 	uint32_t holder_numbers, holders;
-	uint64_t stale_total;
+	uint64_t stale_total, cancelled_total, dead_total;
 	struct { uint32_t queue, count, slot, priority; bool returned; uint64_t first; } peeked;
 	struct reported_item *reported;
 	uint32_t reported_cap;
@@ -401,7 +419,23 @@ struct tasks {
 	struct buf scratch_items, scratch_sources, scratch_yields, scratch_texts; /* of one proposal */
 	struct compaction *compaction;
 	struct task_segment *reindexed; /* being made from its records */
+	struct task_times times;
+	struct ages ages;
 };
+
+/* age.c */
+void age_mark(struct tasks *t); /* time has gone on */
+uint64_t age_since(const struct tasks *t, const struct queue *q, uint64_t task);
+/* An attempt with leased_ms has begun. */
+static inline void age_started(struct tasks *t, struct hot *h, uint64_t at_ms)
+{
+	struct queue_waits *waits = &t->queues[class_queue(h->class) - 1]->waits;
+	uint64_t wait_ms = ms_between(h->since_ms, at_ms);
+	h->started_after = (uint32_t)(at_ms - h->leased_ms) + 1;
+	waits->started++;
+	waits->wait_ms += wait_ms;
+	histogram_add(&t->times.wait, &histogram_long_ms, wait_ms);
+}
 
 /* task_object.c */
 void *mem_resize(struct tasks *t, void *old, size_t old_size, size_t new_size);
@@ -559,8 +593,8 @@ uint32_t lane_slot_new(struct tasks *t, uint32_t queue, uint32_t class);
 void lane_slot_free(struct tasks *t, struct queue *q, uint32_t slot);
 void lane_slot_rest(struct tasks *t, struct queue *q, uint32_t slot); /* its last task is gone */
 uint64_t *lane_row(const struct queue *q, uint32_t priority);
-/* How many of `count` numbers from `first` on are not to be handed out; whole dead words at a time. */
-uint32_t fresh_skip(const struct tasks *t, uint64_t first, uint32_t count);
+/* As fifo_front, behind the numbers that are not to be handed out any more. */
+bool fresh_front(struct tasks *t, struct fifo *f, uint64_t *first, uint32_t *count);
 void lane_push(struct tasks *t, struct queue *q, uint32_t slot, uint8_t priority, uint64_t first, uint32_t count);
 void lane_return(struct tasks *t, struct queue *q, struct hot *h, bool front); /* into its lane's list of returned ones */
 void lanes_forget(struct tasks *t, struct queue *q); /* all fresh ranges */

@@ -152,6 +152,7 @@ static void report_start(struct tasks *t, struct hot *h, uint64_t now_ms)
 	if (h->state == TASK_STARTED)
 		return;
 	h->state = TASK_STARTED;
+	age_started(t, h, now_ms);
 	phase_set(t, h, PHASE_STARTED, ERR_OK);
 	beat(t, h, now_ms);
 	if (h->execution_ms)

@@ -52,9 +52,9 @@ static void count_outcome(struct tasks *t, struct queue *q, uint8_t state)
 	case TASK_DONE: q->done++; t->done_total++; return;
 	case TASK_LOST:
 	case TASK_FAILED: q->failed++; t->failed_total++; return;
-	case TASK_DEAD: q->dead_total++; t->failed_total++; return;
+	case TASK_DEAD: q->dead_total++; t->dead_total++; t->failed_total++; return;
 	case TASK_EXPIRED: q->expired++; t->expired_total++; return;
-	case TASK_CANCELLED: q->cancelled++; return;
+	case TASK_CANCELLED: q->cancelled++; t->cancelled_total++; return;
 	case TASK_UNKNOWN:
 	case TASK_SCHEDULED:
 	case TASK_READY:
@@ -226,6 +226,20 @@ static void again(struct tasks *t, struct hot *h, uint32_t class, const struct s
 		phase_say(t, h, PHASE_RETRY, s->item.code, s->text);
 }
 
+/* An attempt is over. One that was worked on without a word of its start began when it was handed out. */
+static void count_run(struct tasks *t, struct hot *h, const struct settlement *s)
+{
+	struct histogram *run = &t->times.run[RUN_DONE];
+	if (s->item.state != TASK_DONE) {
+		if (s->item.verb == REPORT_RELEASE || (!h->started_after && s->item.verb != REPORT_FAIL))
+			return;
+		run = &t->times.run[s->item.state == TASK_CANCELLED ? RUN_CANCELLED : RUN_FAILED];
+	}
+	if (!h->started_after)
+		age_started(t, h, h->leased_ms);
+	histogram_add(run, &histogram_long_ms, ms_between(h->leased_ms + h->started_after - 1, s->time_ms));
+}
+
 static enum err apply_item(struct tasks *t, const struct settlement *s)
 {
 	uint32_t class;
@@ -248,6 +262,8 @@ static enum err apply_item(struct tasks *t, const struct settlement *s)
 			view_timer(t, h);
 		return ERR_OK;
 	}
+	if (h && h->leased_ms)
+		count_run(t, h, s);
 	if (t->begun && h && s->origin != APPLIED_REPORT)
 		task_signal(t, h, SIGNAL_LEASE_LOST, s->item.code);
 	if (s->item.state == TASK_READY || s->item.state == TASK_SCHEDULED) {

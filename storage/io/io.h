@@ -86,6 +86,8 @@ struct io_conn {
 /* What came in on which listener: its url's scheme. TLS is the owner's work: to the io it is TCP. */
 enum io_peer { IO_PEER_TCP, IO_PEER_LOCAL, IO_PEER_TLS };
 
+static inline bool io_url_is_web(const char *url) { return strncmp(url, "http://", 7) == 0 || strncmp(url, "https://", 8) == 0; }
+
 /* What the owner of the listeners is told. All spans are borrowed until the callback returns. */
 struct io_net_events {
 	/* A peer dialled in. `peer` is a printable address; `kind` is that of the listener.
@@ -147,9 +149,10 @@ struct io_vtable {
 	/* Somebody copies what this io has locked: nothing that he may want is to be removed now. His end, whatever it is, ends it. */
 	bool (*pinned)(struct io *io);
 
-	/* Network. `url` is tcp://HOST:PORT, tcp://[V6]:PORT, the same with tls://, or unix://PATH; port 0 = any, and *port_out tells which. */
+	/* Network. `url` is tcp://HOST:PORT, tcp://[V6]:PORT, the same with tls://, or unix://PATH; port 0 = any, and *port_out tells which.
+	 * http:// and https:// are as tcp:// and tls://, but io.web hears of their connections, and they listen until the io is freed. */
 	int (*listen)(struct io *io, const char *url, uint16_t *port_out);  /* 0 or -errno; more than one allowed */
-	void (*stop_listening)(struct io *io);                              /* all listeners; accepted connections stay */
+	void (*stop_listening)(struct io *io);                              /* all others; accepted connections stay */
 	/* Links are connections between brokers, over TCP: io.links hears of them. A dial looks the name up anew, and gives each address a
 	 * second. -ECONNREFUSED: the machine is there, and nobody listens. */
 	int (*listen_links)(struct io *io, const char *url);
@@ -178,8 +181,8 @@ struct io_vtable {
 
 struct io {
 	const struct io_vtable *v;
-	const struct io_net_events *net, *links;
-	void *net_owner, *links_owner;
+	const struct io_net_events *net, *links, *web;
+	void *net_owner, *links_owner, *web_owner;
 };
 
 /* Convenience spellings, so that callers read io_now_ns(io). */

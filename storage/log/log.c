@@ -387,6 +387,7 @@ static void landed(struct log *log)
 	log->flying = false;
 	log->write_ns = log->write_ns - log->write_ns / 8 + took / 8;
 	log->stats.syncs++;
+	histogram_add(&log->stats.sync_times, &histogram_short_ns, took);
 	log->stats.sync_ns_total += took;
 	log->stats.sync_ns_max = MAX_OF(log->stats.sync_ns_max, took);
 	segments_find(&log->segments, head->segment)->bytes = head->offset + log->flying_bytes;
