@@ -627,6 +627,7 @@ struct hlk_worker_row {
 	const char *const *entries;
 	size_t entry_count;
 	uint64_t credit, leased, connected_ms; /* connected_ms: since 1970 */
+	uint64_t session; bool away, draining; /* as in hlk_worker_show_row */
 };
 
 typedef void hlk_queue_fn(const struct hlk_queue_row *row, void *ctx);   /* rows are borrowed until return */
