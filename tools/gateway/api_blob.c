@@ -1,0 +1,203 @@
+/* tools/gateway/api_blob.c: bytes of any size, from a body to the broker and from the broker into an answer.
+ *
+ * 1. About WINDOW_BYTES of each are in memory: the faster side waits for the slower one.
+ * 2. The last byte of a download leaves when the digest has been checked: an answer that is whole is right. */
+#include "visit.h"
+#include "tools/cmd/input.h"
+
+enum { WINDOW_BYTES = 1 << 20 };
+
+static bool digest_read(struct visit *v, const char *text, uint8_t digest[HLK_DIGEST_BYTES])
+{
+	if (hlk_digest_parse(text, digest) != HLK_OK)
+		request_refuse(v->r, 0, HLK_INVALID_INPUT, "%.80s: expected a digest of 64 hexadecimal digits", text);
+	return visit_open(v);
+}
+
+/* ---- up ---- */
+
+static int64_t on_read(void *ctx, uint64_t offset, void *out, size_t room)
+{
+	struct visit *v = ctx;
+	struct buf *body = &v->r->body;
+	if (!visit_open(v) || offset != v->moved)
+		return -1;
+	size_t size = MIN_OF(room, body->len);
+	if (size == 0)
+		return v->r->read ? 0 : HLK_BLOB_LATER;
+	memcpy(out, body->data, size);
+	buf_consume(body, size);
+	v->moved += size;
+	if (v->stalled)
+		request_read_on(v->r);
+	v->stalled = false;
+	return (int64_t)size;
+}
+
+static void on_stored(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
+{
+	struct visit *v = ctx;
+	(void)c;
+	v->moved = 0;
+	if (done->code == HLK_TRANSIENT)
+		visit_refuse(v, HLK_UNAVAILABLE, "the broker went away during the upload: send it again");
+	else if (done->code != HLK_OK)
+		visit_refuse(v, done->code, done->text);
+	else if (visit_open(v))
+		v->send(v, &(struct hlk_payload){ .kind = HLK_BLOB, .size = done->blob.size, .blob = done->blob });
+	visit_release(v);
+}
+
+static void upload(struct visit *v)
+{
+	struct hlk_blob_source source = { .read = on_read, .read_ctx = v, .media_type = request_header(v->r, "Content-Type") };
+	json_t *text = json_string(source.media_type);
+	if (!text || header_names(v->r, "Content-Type", "x-www-form-urlencoded")) /* what curl says where nobody has said anything */
+		source.media_type = NULL;
+	json_decref(text);
+	if (visit_alone(v))
+		(void)visit_began(v, hlk_blob_put(v->hlk, &source, on_stored, v, &v->transfer));
+}
+
+static size_t on_piece(struct request *r, struct span bytes)
+{
+	struct visit *v = r->ctx;
+	v->stalled = bytes.len > 0 && r->body.len > WINDOW_BYTES;
+	if (v->stalled)
+		return 0;
+	buf_append(&r->body, bytes.data, bytes.len);
+	if (v->transfer) {
+		(void)hlk_flush(v->hlk);
+	} else if (r->body.len > WINDOW_BYTES) {
+		upload(v);
+	} else if (bytes.len == 0) {
+		v->send(v, &(struct hlk_payload){ .kind = HLK_INLINE, .size = r->body.len, .data = r->body.data });
+		buf_free(&r->body);
+	}
+	return bytes.len;
+}
+
+/* A message names a blob by digest and size. The size comes with its first byte. */
+static size_t on_no_body(struct request *r, struct span bytes)
+{
+	struct visit *v = r->ctx;
+	uint8_t digest[HLK_DIGEST_BYTES];
+	if (bytes.len > 0)
+		visit_refuse(v, HLK_INVALID_INPUT, "blob= and a body are two payloads: choose one");
+	else if (digest_read(v, args_text(&v->query.args, "blob"), digest))
+		(void)visit_began(v, hlk_blob_get(v->hlk, digest, &(struct hlk_blob_sink){ .length = 1 }, on_stored, v, NULL));
+	return bytes.len;
+}
+
+void payload_receive(struct visit *v, void (*send)(struct visit *v, const struct hlk_payload *payload))
+{
+	v->send = send;
+	v->r->piece = args_given(&v->query.args, "blob") ? on_no_body : on_piece;
+}
+
+static void tell_digest(struct visit *v, const struct hlk_payload *payload)
+{
+	char digest[HLK_DIGEST_TEXT];
+	hlk_digest_print(payload->blob.digest, digest);
+	visit_locate(v, "blobs", digest);
+	request_answer_json(v->r, 200, json_pack("{sssosb}", "digest", digest, "size", cli_integer(payload->size), "known", false));
+}
+
+void blob_post(struct request *r)
+{
+	struct visit *v = visit_new(r, sizeof *v);
+	if (!v)
+		return;
+	v->send = tell_digest;
+	r->piece = on_piece;
+	upload(v);
+}
+
+/* ---- down ---- */
+
+void as_attachment(struct request *r)
+{
+	request_add_header(r, "Content-Disposition", "attachment");
+	request_add_header(r, "Cache-Control", "no-store");
+}
+
+static void on_drained(struct request *r)
+{
+	struct visit *v = r->ctx;
+	if (v->moved > 0)
+		(void)hlk_blob_more(v->hlk, v->transfer, (uint32_t)v->moved);
+	v->moved = 0;
+}
+
+static int on_write(struct hlk *c, uint64_t offset, const void *data, size_t size, void *ctx)
+{
+	struct visit *v = ctx;
+	(void)c;
+	request_write(v->r, span_of(&v->last_byte, offset > 0));
+	request_write(v->r, span_of(data, size - 1));
+	v->last_byte = ((const uint8_t *)data)[size - 1];
+	v->moved += size;
+	return HLK_OK;
+}
+
+static void stream_begin(struct visit *v, uint64_t size)
+{
+	if (v->r->status)
+		return;
+	as_attachment(v->r);
+	v->r->drained = on_drained;
+	request_stream(v->r, 200, TYPE_BYTES, size);
+}
+
+static void on_progress(struct hlk *c, uint32_t transfer, uint64_t done, uint64_t total, void *ctx)
+{
+	(void)c, (void)transfer;
+	if (done > 0 && total > WINDOW_BYTES)
+		stream_begin(ctx, total);
+}
+
+static void on_fetched(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
+{
+	struct visit *v = ctx;
+	(void)c;
+	if (done->code != HLK_OK) {
+		visit_refuse(v, done->code == HLK_INTEGRITY_MISMATCH ? HLK_DAMAGED : done->code, done->text);
+	} else if (visit_open(v)) {
+		stream_begin(v, done->blob.size);
+		request_write(v->r, span_of(&v->last_byte, done->blob.size > 0));
+		request_end(v->r, true);
+	}
+	visit_release(v);
+}
+
+static void download(struct visit *v, const uint8_t digest[HLK_DIGEST_BYTES])
+{
+	const struct hlk_blob_sink sink = { .write = on_write, .write_ctx = v, .progress = on_progress, .progress_ctx = v,
+					    .window = WINDOW_BYTES, .manual_credit = true };
+	v->due_ms = 0;
+	if (visit_alone(v))
+		(void)visit_began(v, hlk_blob_get(v->hlk, digest, &sink, on_fetched, v, &v->transfer));
+}
+
+void payload_answer(struct visit *v, enum hlk_payload_kind kind, struct span bytes)
+{
+	struct hlk_payload payload;
+	if (kind == HLK_INLINE) {
+		as_attachment(v->r);
+		request_answer(v->r, 200, TYPE_BYTES, bytes);
+	} else if (kind == HLK_BLOB && hlk_payload_of(v->hlk, kind, bytes.data, bytes.len, &payload) == HLK_OK) {
+		download(v, payload.blob.digest);
+	} else {
+		json_t *document = json_object();
+		input_describe(v->hlk, document, "reference", kind, bytes.data, bytes.len);
+		request_answer_json(v->r, 200, document);
+	}
+}
+
+void blob_fetch(struct request *r)
+{
+	uint8_t digest[HLK_DIGEST_BYTES];
+	struct visit *v = visit_new(r, sizeof *v);
+	if (v && digest_read(v, r->names[0], digest))
+		download(v, digest);
+}

@@ -1,0 +1,13 @@
+/* tools/gateway/api_task.h: what the routes of tasks share. */
+#pragma once
+
+#include "visit.h"
+
+/* By query and headers. line: of many tasks, from 1; else 0. chained: after the task before. NULL: the request has its answer. */
+struct hlk_head *submit_head(struct visit *v, uint64_t line, bool chained);
+const char *submit_key(const struct visit *v);
+json_t *submitted_json(const struct visit *v, uint64_t task);
+void outcome_set(struct hlk *c, json_t *object, const struct hlk_result *result);
+static inline bool outcome_known(const struct hlk_result *result) { return strcmp(result->state, "unknown") != 0; }
+
+void submit_lines(struct request *r);

@@ -1,0 +1,267 @@
+/* tools/gateway/api_task_lines.c: a task for each line of a body of any length.
+ *
+ * 1. Lines are submitted as they come, and the body is read as fast as they are confirmed. A line that was cut off is no task.
+ * 2. 200 and 202 say that every line is confirmed. Every other answer says which are. */
+#include "api_task.h"
+
+enum { FLIGHT_BYTES = 4 << 20, ROWS_MAX = 100000, REFUSALS_MAX = 1000 };
+
+struct batch {
+	struct visit v;
+	struct hlk_head *head;
+	uint64_t line, sent, confirmed, duplicates, refused, first, last, awaited, ended, flight_bytes;
+	int wait_ms, code;       /* code: of what went wrong first */
+	char text[400];
+	json_t *refusals;        /* runs of lines */
+	struct buf rows;         /* one on each line */
+	bool by_row, keyed, chain, stopped;
+};
+
+struct line { struct batch *batch; uint64_t number, size; };
+
+static uint64_t unanswered(const struct batch *b) { return b->sent - b->confirmed - b->refused; }
+
+static json_t *summary_json(const struct batch *b)
+{
+	return json_pack("{sosososososo}", "tasks", cli_integer(b->sent), "confirmed", cli_integer(b->confirmed), "duplicates",
+			 cli_integer(b->duplicates), "refused", cli_integer(b->refused), "first", cli_integer(b->first), "last",
+			 cli_integer(b->last));
+}
+
+static void batch_fail(struct visit *v, int code, const char *text)
+{
+	struct batch *b = (struct batch *)v;
+	v->doubt = unanswered(b) ? "lines that are not confirmed may be tasks all the same" : NULL;
+	json_t *error = visit_error(v, code, span_str(text));
+	ENSURE(json_object_update_new(error, summary_json(b)) == 0);
+	cli_set(error, "lines", cli_integer(b->line));
+	cli_set(error, "refusals", json_incref(b->refusals));
+	bool twice = b->confirmed > 0 && !b->keyed; /* clients repeat after 429 and 503 by themselves */
+	if (twice)
+		cli_set(json_object_get(error, "error"), "retryable", json_false());
+	visit_refuse_with(v, twice ? 422 : 0, code, error);
+}
+
+static void rows_answer(struct batch *b, int status)
+{
+	if (header_names(b->v.r, "Accept", TYPE_LINES)) {
+		request_answer(b->v.r, status, TYPE_LINES, span_sub(buf_span(&b->rows), 1, b->rows.len - 1));
+		return;
+	}
+	b->rows.len -= b->sent > 0;
+	for (size_t i = 0; i < b->rows.len; i++)
+		if (b->rows.data[i] == '\n')
+			b->rows.data[i] = ',';
+	buf_append(&b->rows, "]\n", 2);
+	request_answer(b->v.r, status, "application/json", buf_span(&b->rows));
+}
+
+static void row_add(const struct line *l, json_t *row)
+{
+	cli_set(row, "line", cli_integer(l->number));
+	char *text = json_dumps(row, JSON_COMPACT);
+	ENSURE(text != NULL);
+	buf_append(&l->batch->rows, text, strlen(text));
+	buf_append(&l->batch->rows, "\n", 1);
+	free(text);
+	json_decref(row);
+}
+
+static void blame(struct batch *b, uint64_t line, int code, const char *text)
+{
+	b->code = code;
+	(void)snprintf(b->text, sizeof b->text, "line %llu: %.300s", (unsigned long long)line, text);
+}
+
+/* Before the next line. */
+static void stop(struct batch *b, int code, const char *text)
+{
+	blame(b, b->line + 1, code, text);
+	b->stopped = true;
+}
+
+static void refusal_add(struct batch *b, uint64_t line, const struct hlk_confirmed *why)
+{
+	json_t *run = json_array_get(b->refusals, json_array_size(b->refusals) - 1), *to = json_object_get(run, "to");
+	const char *code = hlk_error_name(why->code);
+	b->refused++;
+	if (!b->code)
+		blame(b, line, why->code, why->text);
+	if (run && (uint64_t)json_integer_value(to) + 1 == line && strcmp(json_string_value(json_object_get(run, "code")), code) == 0)
+		(void)json_integer_set(to, (json_int_t)line);
+	else
+		ENSURE(json_array_append_new(b->refusals, json_pack("{sososs}", "from", cli_integer(line), "to", cli_integer(line),
+								    "code", code)) == 0);
+	b->stopped = b->stopped || json_array_size(b->refusals) >= REFUSALS_MAX;
+}
+
+static void go_on(struct batch *b);
+
+static void line_over(struct line *l)
+{
+	visit_release(&l->batch->v);
+	free(l);
+}
+
+static void on_result(struct hlk *c, const struct hlk_result *result, void *ctx)
+{
+	struct line *l = ctx;
+	struct batch *b = l->batch;
+	b->awaited--;
+	b->ended += outcome_known(result);
+	if (visit_open(&b->v)) {
+		json_t *row = json_object();
+		outcome_set(c, row, result);
+		if (b->rows.len + result->size > b->v.r->g->body_max) {
+			(void)json_object_del(row, result->code == HLK_OK ? "result" : "error");
+			cli_set(row, "left_out", json_true());
+		}
+		row_add(l, row);
+		go_on(b);
+	}
+	line_over(l);
+}
+
+static void on_confirmed(struct hlk *c, const struct hlk_confirmed *confirmed, void *ctx)
+{
+	struct line *l = ctx;
+	struct batch *b = l->batch;
+	bool waits = false;
+	if (!visit_open(&b->v)) {
+		line_over(l);
+		return;
+	}
+	b->flight_bytes -= l->size;
+	b->v.due_ms = 0;
+	if (confirmed->code != HLK_OK) {
+		refusal_add(b, l->number, confirmed);
+	} else {
+		b->first = b->confirmed++ ? MIN_OF(b->first, confirmed->task) : confirmed->task;
+		b->last = MAX_OF(b->last, confirmed->task);
+		b->duplicates += confirmed->duplicate;
+		waits = b->wait_ms && hlk_await(c, confirmed->task, b->wait_ms, on_result, l) == HLK_OK;
+		b->awaited += waits;
+		if (!waits)
+			(void)hlk_await_cancel(c, confirmed->task, NULL);
+		if (!waits && b->by_row)
+			row_add(l, submitted_json(&b->v, confirmed->task));
+	}
+	go_on(b);
+	if (!waits)
+		line_over(l);
+}
+
+/* The line in r->body. False: not now, or not at all. */
+static bool line_send(struct batch *b)
+{
+	struct span text = buf_span(&b->v.r->body);
+	if (text.len >= 3 && memcmp(text.data, "\xef\xbb\xbf", 3) == 0)
+		text = span_sub(text, 3, text.len - 3);
+	text.len -= text.len > 0 && text.data[text.len - 1] == '\r';
+	if (text.len == 0)
+		return true;
+	if (memchr(text.data, 0, text.len))
+		stop(b, HLK_INVALID_INPUT, "holds a zero byte: expected lines of UTF-8, not UTF-16 or a packed file");
+	else if (b->by_row && b->sent == ROWS_MAX)
+		stop(b, HLK_TOO_BIG, "an answer has at most 100000 rows: send more lines without wait= and Accept");
+	if (b->stopped || b->flight_bytes > FLIGHT_BYTES)
+		return false;
+	if (b->keyed || (b->chain && b->sent == 1)) {
+		hlk_head_free(b->head);
+		if (!(b->head = submit_head(&b->v, b->line + 1, b->chain && b->sent > 0)))
+			return false;
+	}
+	struct line *l = zeros_new(sizeof *l);
+	*l = (struct line){ b, b->line + 1, text.len };
+	int code = hlk_submit(b->v.hlk, b->head, text.data, text.len, on_confirmed, l);
+	if (code != HLK_OK) {
+		if (code != HLK_AGAIN)
+			stop(b, code, hlk_last_error(b->v.hlk)->text);
+		free(l);
+		return false;
+	}
+	b->v.holds++;
+	b->sent++;
+	b->flight_bytes += text.len;
+	return true;
+}
+
+static bool line_end(struct batch *b)
+{
+	if (!line_send(b))
+		return false;
+	b->line++;
+	b->v.r->body.len = 0;
+	return true;
+}
+
+static void go_on(struct batch *b)
+{
+	struct request *r = b->v.r;
+	if (r->read && r->body.len > 0 && !b->stopped)
+		(void)line_end(b);
+	if (b->v.stalled && !b->v.due_ms && !b->stopped) {
+		b->v.stalled = false;
+		request_read_on(r);
+	}
+	if (unanswered(b) && !b->v.due_ms)
+		visit_expect(&b->v);
+	if (unanswered(b) || !(r->read || b->stopped))
+		return;
+	if (b->code)
+		batch_fail(&b->v, b->code, b->text);
+	else if (!b->by_row)
+		request_answer_json(r, 202, summary_json(b));
+	else if (b->awaited == 0)
+		rows_answer(b, b->wait_ms && b->ended == b->sent ? 200 : 202);
+}
+
+static size_t on_piece(struct request *r, struct span bytes)
+{
+	struct batch *b = r->ctx;
+	size_t at = 0;
+	while (at < bytes.len && !b->stopped) {
+		const uint8_t *end = memchr(bytes.data + at, '\n', bytes.len - at);
+		size_t size = (end ? (size_t)(end - bytes.data) : bytes.len) - at;
+		buf_append(&r->body, bytes.data + at, size);
+		at += size;
+		if (r->body.len > r->g->body_max)
+			stop(b, HLK_TOO_BIG, "is longer than --body-max");
+		else if (end && line_end(b))
+			at++;
+		else
+			break;
+	}
+	go_on(b);
+	b->v.stalled = at < bytes.len;
+	return at;
+}
+
+static void batch_leave(struct visit *v)
+{
+	struct batch *b = (struct batch *)v;
+	hlk_head_free(b->head);
+	json_decref(b->refusals);
+	buf_free(&b->rows);
+}
+
+void submit_lines(struct request *r)
+{
+	struct batch *b = visit_new(r, sizeof *b);
+	if (!b)
+		return;
+	const struct args *args = &b->v.query.args;
+	b->v.leave = batch_leave;
+	if (args_given(args, "blob") || args_given(args, "after-group"))
+		visit_refuse(&b->v, HLK_INVALID_INPUT, "blob and after-group make one task, " TYPE_LINES " many");
+	if (r->status || !(b->head = submit_head(&b->v, UINT64_MAX, false)) || !visit_alone(&b->v)) /* the longest key must fit */
+		return;
+	b->wait_ms = (int)args_number(args, "wait");
+	b->by_row = b->wait_ms || header_names(b->v.r, "Accept", TYPE_LINES);
+	b->keyed = submit_key(&b->v) != NULL;
+	b->chain = args_number(args, "chain");
+	b->refusals = json_array();
+	buf_append(&b->rows, "[", 1);
+	b->v.fail = batch_fail;
+	r->piece = on_piece;
+}

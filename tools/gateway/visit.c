@@ -1,0 +1,141 @@
+/* tools/gateway/visit.c: see visit.h. */
+#include "visit.h"
+
+#include <ctype.h>
+
+#include "guard.h"
+#include "wire/base/limits.h"
+
+enum { TICK_MS = 1000 };
+
+void visit_release(struct visit *v)
+{
+	if (--v->holds > 0)
+		return;
+	query_free(&v->query);
+	request_release(v->r);
+	free(v);
+}
+
+static void on_over(struct request *r, bool sent)
+{
+	struct visit *v = r->ctx;
+	(void)sent;
+	r->status = r->status ? r->status : -1; /* what `leave` cancels finds it closed */
+	r->ends = true;
+	if (v->leave)
+		v->leave(v);
+	v->hlk = NULL;
+	timer_stop(r->g, &v->tick);
+	client_release(r->client);
+	r->client = NULL;
+	buf_free(&r->body);
+	visit_release(v);
+}
+
+static void on_tick(struct gateway *g, struct timer *t)
+{
+	struct visit *v = CONTAINER_OF(t, struct visit, tick);
+	if (!visit_open(v))
+		return;
+	timer_set(g, t, MIN_OF(TICK_MS, g->cli->timeout_ms));
+	if (hlk_connected(v->hlk))
+		v->connected_ms = g->now_ms;
+	bool late = v->due_ms && g->now_ms >= v->due_ms;
+	if (v->r->client->refused)
+		v->fail(v, v->r->client->refused, "the broker lets this caller in no more");
+	else if (!hlk_connected(v->hlk) && (late || g->now_ms - v->connected_ms > g->cli->timeout_ms))
+		v->fail(v, HLK_UNAVAILABLE, "the broker is away");
+	else if (late)
+		v->fail(v, HLK_TIMEOUT, "the broker has not answered in time");
+	else if (v->events)
+		sse_keep_alive(v);
+}
+
+void *visit_new(struct request *r, size_t size)
+{
+	struct visit *v = r->ctx = zeros_new(size);
+	*v = (struct visit){ .r = r, .hlk = r->client->hlk, .holds = 1, .fail = visit_refuse, .tick.due = on_tick,
+			      .connected_ms = r->g->now_ms };
+	request_hold(r);
+	r->over = on_over;
+	timer_set(r->g, &v->tick, MIN_OF(TICK_MS, r->g->cli->timeout_ms));
+	const char *encoding = request_header(r, "Content-Encoding");
+	if (encoding && strcasecmp(encoding, "identity") != 0)
+		request_refuse(r, 415, HLK_UNSUPPORTED, "Content-Encoding %.40s: the body is the payload as it is, nothing unpacks it", encoding);
+	return !r->status && query_of(r, &v->query) ? v : NULL;
+}
+
+bool visit_began(struct visit *v, int code)
+{
+	if (code == HLK_OK)
+		v->holds++;
+	else
+		v->fail(v, code, hlk_last_error(v->hlk)->text);
+	return code == HLK_OK;
+}
+
+void visit_expect(struct visit *v) { v->due_ms = v->r->g->now_ms + v->r->g->cli->timeout_ms; }
+
+bool visit_alone(struct visit *v)
+{
+	struct request *r = v->r;
+	struct hlk_error error;
+	if (v->alone || !guard_may_log_in(r))
+		return v->alone;
+	struct hlk_options options = client_options(r->g, r->token, r->vnet);
+	struct client *own = client_own(r->g, options, &error);
+	if (!own) {
+		v->fail(v, error.code, error.text);
+		return false;
+	}
+	client_release(r->client);
+	r->client = own;
+	v->hlk = own->hlk;
+	return v->alone = true;
+}
+
+bool header_names(const struct request *r, const char *header, const char *type)
+{
+	const char *value = request_header(r, header);
+	return value && strcasestr(value, type);
+}
+
+json_t *visit_error(const struct visit *v, int code, struct span text)
+{
+	char words[512];
+	text = text.len ? text : span_str(hlk_error_text(code));
+	size_t size = MIN_OF(text.len, (size_t)400);
+	while (size > 0 && size < text.len && (text.data[size] & 0xc0) == 0x80)
+		size--;
+	(void)snprintf(words, sizeof words, "%.*s%s%s", (int)size, (const char *)text.data, v->doubt ? ": " : "", v->doubt ? v->doubt : "");
+	json_t *error = error_json(code, words);
+	if (v->doubt)
+		cli_set(json_object_get(error, "error"), "in_doubt", json_true());
+	return error;
+}
+
+void visit_refuse_with(struct visit *v, int status, int code, json_t *error)
+{
+	status = status ? status : status_of(code);
+	if (visit_open(v) && v->r->status) {
+		if (v->events)
+			sse_send(v, "failure", -1, json_incref(error));
+		request_end(v->r, v->events);
+	}
+	if (status == 429 || status == 503)
+		request_add_header(v->r, "Retry-After", "1");
+	request_answer_json(v->r, status, error);
+}
+
+void visit_refuse(struct visit *v, int code, const char *text) { visit_refuse_with(v, 0, code, visit_error(v, code, span_str(text))); }
+
+void visit_bad_option(struct visit *v) { visit_refuse(v, HLK_INVALID_INPUT, v->query.args.error + strspn(v->query.args.error, "-")); }
+
+void visit_locate(struct visit *v, const char *nouns, const char *name)
+{
+	char vnet[3 * LIMIT_NAME_BYTES + 1] = "", *to = vnet;
+	for (const char *c = v->r->vnet; c && *c && to + 3 < vnet + sizeof vnet; c++)
+		to += snprintf(to, 4, isalnum((uint8_t)*c) ? "%c" : "%%%02X", (uint8_t)*c);
+	request_add_header(v->r, "Location", "/v1/%s/%s%s%s", nouns, name, vnet[0] ? "?vnet=" : "", vnet);
+}

@@ -1,0 +1,64 @@
+/* tools/gateway/visit.h: a request that waits for the broker: its payload on the way in, bytes and events on the way out.
+ *
+ * 1. A visit outlives its request for as long as a callback is owed to it: each of them holds it.
+ * 2. When the request is over the visit has no client any more. One of its own is closed, which ends all that it has begun.
+ * 3. Nobody waits for longer than --timeout for a broker that is away, or that owes a confirm. */
+#pragma once
+
+#include "clients.h"
+#include "route.h"
+
+#define TYPE_BYTES "application/octet-stream"
+#define TYPE_EVENTS "text/event-stream"
+#define TYPE_LINES "application/x-ndjson"
+#define OPTION_BLOB { "blob", OPTION_TEXT, 0, "DIGEST", NULL, 0, 0, "the payload is this blob, and there is no body" }
+
+struct visit {
+	struct request *r;
+	struct hlk *hlk; /* NULL: the request is over */
+	struct query query;
+	int64_t due_ms;    /* of the broker's answer; 0: it may take any time */
+	const char *doubt; /* what may have happened, where that answer never comes */
+	void (*leave)(struct visit *v);                              /* the request is over: the last use of `hlk` */
+	void (*fail)(struct visit *v, int code, const char *text); /* visit_refuse, or what knows better */
+
+	void (*send)(struct visit *v, const struct hlk_payload *payload);
+	struct timer tick;
+	int64_t connected_ms, written_ms;
+	uint64_t moved; /* bytes of a blob that went up, or whose credit is owed */
+	uint32_t holds, transfer;
+	uint8_t last_byte;
+	bool alone, stalled, events;
+};
+
+/* The first member of something of this size. NULL: the query is wrong, and the request has its answer. */
+void *visit_new(struct request *r, size_t size);
+void visit_release(struct visit *v);
+/* Is more of an answer wanted? */
+static inline bool visit_open(const struct visit *v) { return v->hlk && (!v->r->status || (v->r->drained && !v->r->ends)); }
+/* Of a call of the library: HLK_OK holds the visit for the callback, all else fails it. */
+bool visit_began(struct visit *v, int code);
+void visit_expect(struct visit *v); /* sets due_ms */
+/* From here on with a client that nobody shares: what is slow delays nobody else. False: the request has its answer. */
+bool visit_alone(struct visit *v);
+void visit_locate(struct visit *v, const char *nouns, const char *name); /* adds Location */
+bool header_names(const struct request *r, const char *header, const char *type);
+
+/* The body of a refusal, and the refusal with it; status 0: that of the code. An answer that has begun is ended. */
+json_t *visit_error(const struct visit *v, int code, struct span text);
+void visit_refuse_with(struct visit *v, int status, int code, json_t *error);
+void visit_refuse(struct visit *v, int code, const char *text);
+void visit_bad_option(struct visit *v); /* with args.error */
+
+/* api_blob.c */
+/* Reads the body, or OPTION_BLOB. What is large goes to the broker as it comes. */
+void payload_receive(struct visit *v, void (*send)(struct visit *v, const struct hlk_payload *payload));
+void payload_answer(struct visit *v, enum hlk_payload_kind kind, struct span bytes);
+void as_attachment(struct request *r);
+void blob_post(struct request *r);
+void blob_fetch(struct request *r);
+
+/* sse.c: Server-Sent Events, of a visit that is alone. */
+void sse_begin(struct visit *v);
+void sse_send(struct visit *v, const char *name, int64_t id, json_t *data); /* takes it. name NULL, id -1: none */
+void sse_keep_alive(struct visit *v);
