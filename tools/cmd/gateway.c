@@ -3,9 +3,20 @@
 #include "commands.h"
 
 static const struct option options[] = {
-	{ "listen", OPTION_LIST, 0, "URL", "http://127.0.0.1:4336", 0, 0, "where to answer: http://HOST:PORT; repeatable" },
+	{ "listen", OPTION_LIST, 0, "URL", "http://127.0.0.1:4336", 0, 0, "where to answer: http://HOST:PORT or https://HOST:PORT; repeatable" },
+	{ "host", OPTION_LIST, 0, "NAME", NULL, 0, 0, "a name under which callers know the gateway, beside those of --listen; repeatable" },
+	{ "allow-origin", OPTION_LIST, 0, "ORIGIN", NULL, 0, 0, "pages of this site may ask, as https://app.example.com; repeatable" },
+	{ "trust-proxy", OPTION_LIST, 0, "ADDRESS[/BITS]", NULL, 0, 0, "whose X-Forwarded-For is believed; repeatable" },
+	{ "open", OPTION_FLAG, 0, NULL, NULL, 0, 0, "let other machines use a broker without principals: they may do everything" },
+	{ "https-cert", OPTION_TEXT, 0, "FILE", NULL, 0, 0, "https://: PEM file with the certificate; SIGHUP reads these files anew" },
+	{ "https-key", OPTION_TEXT, 0, "FILE", NULL, 0, 0, "https://: PEM file with its key" },
+	{ "https-client-ca", OPTION_TEXT, 0, "FILE", NULL, 0, 0, "https://: PEM file with who vouches for those who log in by certificate" },
+	{ "https-crl", OPTION_TEXT, 0, "FILE", NULL, 0, 0, "https://: PEM file with their revocation lists" },
+	{ "sockets-max", OPTION_COUNT, 0, "N", "131072", 32, 1u << 24, "the most sockets, to callers and to the broker" },
 	{ "body-max", OPTION_SIZE, 0, "SIZE", "16M", 1024, 1u << 30, "the largest body that is held in memory; payloads go on as a stream" },
 	{ "patience", OPTION_DURATION, 0, "D", "10s", 100, 3600000, "how long a sender may take for a head, and for each 16 KiB of a body" },
+	{ "worker-silence", OPTION_DURATION, 0, "D", "2m", 100, 86400000,
+	  "an RXON worker that is not heard for so long is gone, and its tasks go back" },
 	{ 0 },
 };
 

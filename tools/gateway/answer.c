@@ -7,8 +7,9 @@
 #include "peer.h"
 #include "route.h"
 #include "wire/base/err.h"
+#include "ws.h"
 
-enum { LINGER_MS = 2000, PIECE_BYTES = 16 << 10 };
+enum { LINGER_MS = 10000, PIECE_BYTES = 16 << 10 };
 
 void request_add_header(struct request *r, const char *name, const char *format, ...)
 {
@@ -33,7 +34,7 @@ static const char *next_word(const struct buf *words, size_t *at)
 	return word;
 }
 
-static void last_words(struct peer *p, int status, const struct buf *headers, struct span body)
+static void last_words(int fd, int status, const struct buf *headers, struct span body)
 {
 	char *text = NULL;
 	size_t size = 0;
@@ -45,8 +46,8 @@ static void last_words(struct peer *p, int status, const struct buf *headers, st
 		(void)fprintf(out, "%s%s", next_word(headers, &at), i % 2 ? "\r\n" : ": ");
 	(void)fprintf(out, "\r\n%.*s", (int)body.len, body.len ? (const char *)body.data : "");
 	ENSURE(fclose(out) == 0);
-	(void)send(p->watch.fd, text, size, MSG_NOSIGNAL);
-	(void)shutdown(p->watch.fd, SHUT_WR);
+	(void)send(fd, text, size, MSG_NOSIGNAL);
+	(void)shutdown(fd, SHUT_WR);
 	free(text);
 }
 
@@ -57,6 +58,8 @@ void request_respond(struct request *r, int status, struct MHD_Response *respons
 		const char *name = next_word(&r->headers, &at);
 		(void)MHD_add_response_header(response, name, next_word(&r->headers, &at));
 	}
+	if (peers_draining(r->g) && status != 101)
+		(void)MHD_add_response_header(response, "Connection", "close");
 	r->status = status;
 	r->response = response;
 	if (r->peer->suspended)
@@ -79,13 +82,14 @@ void request_answer(struct request *r, int status, const char *type, struct span
 {
 	if (!may_answer(r, type))
 		return;
-	if (r->read || r->length == 0) {
+	if (r->read || r->length == 0 || r->tail.len > 0) {
 		request_respond(r, status, MHD_create_response_from_buffer(body.len, (void *)(uintptr_t)body.data, MHD_RESPMEM_MUST_COPY));
 		return;
 	}
 	r->status = status;
 	r->lingers = true;
-	last_words(r->peer, status, &r->headers, body);
+	last_words(r->peer->watch.fd, status, &r->headers, body);
+	peer_idle(r->peer, true);
 	peer_limit(r->peer, LINGER_MS);
 	peer_resume(r->peer);
 }
@@ -144,6 +148,8 @@ void request_refuse(struct request *r, int status, int code, const char *format,
 {
 	char text[512];
 	va_list list;
+	if (!r->peer || r->status)
+		return;
 	va_start(list, format);
 	(void)vsnprintf(text, sizeof text, format, list);
 	va_end(list);
@@ -155,6 +161,28 @@ void request_refuse(struct request *r, int status, int code, const char *format,
 	request_answer_json(r, status, (r->route && r->route->error ? r->route->error : error_json)(code, text));
 }
 
+void request_abort(struct request *r, int status, int code, const char *text)
+{
+	if (r->peer && r->peer->ws && !r->ends) {
+		r->ends = true;
+		ws_close(r->peer->ws, code == HLK_PERMISSION ? 1008 : 1001, text);
+	} else if (r->streams && !r->ends) {
+		request_end(r, false);
+	}
+	request_refuse(r, status, code, "%s", text);
+}
+
+void refuse_on(int fd, int status, int code, const char *text)
+{
+	uint8_t type[] = "Content-Type\0application/json";
+	char body[512];
+	json_t *error = error_json(code, text);
+	size_t size = json_dumpb(error, body, sizeof body, JSON_COMPACT);
+	ENSURE(size <= sizeof body);
+	last_words(fd, status, &(struct buf){ .data = type, .len = sizeof type }, span_of(body, size));
+	json_decref(error);
+}
+
 void request_late(struct peer *p)
 {
 	if (p->request && !p->request->status && !p->request->read) {
@@ -162,7 +190,7 @@ void request_late(struct peer *p)
 		return;
 	}
 	if (!p->request && p->mhd && !p->served)
-		last_words(p, 408, &(struct buf){ 0 }, span_str("the head of the request comes too slowly\n"));
+		refuse_on(p->watch.fd, 408, HLK_TIMEOUT, "the head of the request comes too slowly: see --patience");
 	peer_cut(p);
 }
 
@@ -195,13 +223,16 @@ static ssize_t on_room(void *ctx, uint64_t at, char *to, size_t room)
 
 void request_stream(struct request *r, int status, const char *type, uint64_t size)
 {
-	if (may_answer(r, type))
-		request_respond(r, status, MHD_create_response_from_callback(size, PIECE_BYTES, on_room, r, NULL));
+	if (!may_answer(r, type))
+		return;
+	r->streams = true;
+	r->endless = size == SIZE_UNKNOWN;
+	request_respond(r, status, MHD_create_response_from_callback(size, PIECE_BYTES, on_room, r, NULL));
 }
 
 void request_write(struct request *r, struct span bytes)
 {
-	if (!r->peer || r->ends)
+	if (!r->peer || !r->streams || r->ends)
 		return;
 	buf_append(&r->out, bytes.data, bytes.len);
 	peer_resume(r->peer);
@@ -210,6 +241,6 @@ void request_write(struct request *r, struct span bytes)
 void request_end(struct request *r, bool whole)
 {
 	r->ends = true;
-	if (r->peer)
+	if (r->peer && (r->streams || !r->status))
 		(whole ? peer_resume : peer_cut)(r->peer);
 }

@@ -14,16 +14,19 @@ struct clients {
 	struct watch watch;
 	struct map64 shared;
 	struct chain all;
-	uint32_t count;
+	uint32_t count, named;
 };
 
 uint32_t clients_count(const struct gateway *g) { return g->clients->count; }
+const struct chain *clients_all(const struct gateway *g) { return &g->clients->all; }
+bool clients_know_closed(const struct gateway *g) { return g->clients->named > 0; }
 
 struct hlk_options client_options(const struct gateway *g, const char *token, const char *vnet)
 {
 	struct hlk_options options = g->cli->connect;
 	options.name = "gateway";
-	options.token = token && token[0] ? token : "-";
+	options.token = token_shown(token);
+	options.peer = "gateway"; /* with any, the broker counts neither our user nor our certificate */
 	options.token_file = NULL;
 	options.vnet = vnet ? vnet : options.vnet;
 	options.backoff_max_ms = 1000;
@@ -53,6 +56,8 @@ static void on_idle(struct gateway *g, struct timer *t)
 	timer_stop(g, &c->look);
 	timer_stop(g, &c->idle);
 	chain_leave(&c->node);
+	source_release(c->source, 1);
+	g->clients->named -= c->named;
 	g->clients->count--;
 	free(c);
 }
@@ -74,7 +79,7 @@ static void on_look(struct gateway *g, struct timer *t)
 	struct client *c = CONTAINER_OF(t, struct client, look);
 	bool wanted = c->holds > 0;
 	client_hold(c);
-	int code = hlk_ready_wait(c->hlk, 0);
+	int code = c->refused ? c->refused : hlk_ready_wait(c->hlk, 0);
 	if (code == HLK_PERMISSION || code == HLK_BLOCKED || code == HLK_DISPLACED) {
 		c->refused = code;
 		withdraw(c);
@@ -84,6 +89,8 @@ static void on_look(struct gateway *g, struct timer *t)
 		int64_t left_ms = (int64_t)(r->begun_ns / 1000000) + AWAY_MS - g->now_ms;
 		if (code == HLK_OK) {
 			request_go_on(r);
+		} else if (c->too_far) {
+			guard_too_far(r);
 		} else if (c->refused == HLK_PERMISSION) {
 			guard_refused(r);
 		} else if (c->refused || left_ms <= 0) {
@@ -94,6 +101,11 @@ static void on_look(struct gateway *g, struct timer *t)
 			break;
 		}
 	}
+	while (c->refused && c->requests.first) {
+		struct request *r = CONTAINER_OF(c->requests.first, struct request, of_client);
+		chain_leave(&r->of_client);
+		request_abort(r, c->refused == HLK_PERMISSION ? 401 : 0, c->refused, "the broker takes these credentials no longer");
+	}
 	if (c->changed && wanted && c->holds > 1)
 		c->changed(c);
 	client_release(c);
@@ -102,7 +114,15 @@ static void on_look(struct gateway *g, struct timer *t)
 static void on_state(struct hlk *hlk, bool connected, const char *detail, void *ctx)
 {
 	struct client *c = ctx;
-	(void)hlk, (void)connected, (void)detail;
+	(void)detail;
+	c->g->clients->named -= c->named;
+	c->named = connected && hlk_principal(hlk)[0] && !hlk_broker_open(hlk);
+	c->g->clients->named += c->named;
+	if (connected && c->far && !c->named) {
+		c->too_far = true;
+		c->refused = HLK_PERMISSION;
+		withdraw(c);
+	}
 	timer_set(c->g, &c->look, 0);
 }
 
@@ -117,6 +137,8 @@ struct client *client_own(struct gateway *g, struct hlk_options options, struct 
 		free(c);
 		return NULL;
 	}
+	struct in6_addr ip;
+	c->source = source_hold(g, ip_read(span_str(options.peer), &ip) ? &ip : &in6addr_any, 1);
 	chain_append(&g->clients->all, &c->node);
 	g->clients->count++;
 	return c;
@@ -127,13 +149,17 @@ void client_for(struct request *r)
 	struct map64 *shared = &r->g->clients->shared;
 	struct hlk_error error;
 	uint8_t key[SHA256_BYTES];
-	hmac_sha256(span_str(r->vnet), span_str(r->token), key);
+	char whose[FROM_BYTES + sizeof r->own_vnet + 4];
+	struct hlk_options options = client_options(r->g, r->token, r->vnet);
+	options.peer = r->from;
+	(void)snprintf(whose, sizeof whose, "%d%.*s/%s", r->far, (int)(strrchr(r->from, ':') - r->from), r->from, r->own_vnet);
+	hmac_sha256(span_str(whose), span_str(options.token), key);
 	struct client *c = ids_get(shared, id_of(key));
 	if (c && bytes_same(c->key, key, sizeof key)) {
 		client_hold(r->client = c);
 	} else if (!guard_may_log_in(r)) {
 		return;
-	} else if (!(r->client = client_own(r->g, client_options(r->g, r->token, r->vnet), &error))) {
+	} else if (!(r->client = client_own(r->g, options, &error))) {
 		request_refuse(r, 0, error.code, "%s", error.text);
 		return;
 	} else if (!c) {
@@ -141,6 +167,8 @@ void client_for(struct request *r)
 		r->client->shared = true;
 		ids_put(shared, id_of(key), r->client);
 	}
+	r->client->far = r->far;
+	chain_append(&r->client->requests, &r->of_client);
 	if (hlk_connected(r->client->hlk))
 		return;
 	chain_append(&r->client->waiting, &r->waiting);

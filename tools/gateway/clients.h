@@ -1,4 +1,4 @@
-/* tools/gateway/clients.h: sessions with the broker, all beside each other in the loop. Callers with one token and vnet share one. */
+/* tools/gateway/clients.h: sessions with the broker, all beside each other in the loop. Callers with one address, token and vnet share one. */
 #pragma once
 
 #include "request.h"
@@ -13,8 +13,10 @@ struct client {
 
 	uint8_t key[SHA256_BYTES];
 	uint32_t holds;
-	bool shared;
-	struct chain waiting;
+	bool shared, far, too_far;
+	bool named; /* it is connected, as a principal */
+	struct source *source;
+	struct chain waiting, requests;
 	struct chain_node node;
 	struct timer look, idle;
 };
@@ -23,9 +25,11 @@ struct client {
 struct hlk_options client_options(const struct gateway *g, const char *token, const char *vnet);
 /* Sets r->client. The request goes on when that is connected, or is refused. */
 void client_for(struct request *r);
-/* One that nobody shares, held once. NULL: *error. */
+/* One that nobody shares, held once. It counts for the address in options.peer. NULL: *error. */
 struct client *client_own(struct gateway *g, struct hlk_options options, struct hlk_error *error);
 void client_hold(struct client *c);
 /* After the last one it is closed from the loop, a shared one a minute later. Callbacks of the library that are owed come then. */
 void client_release(struct client *c);
+bool clients_know_closed(const struct gateway *g); /* false: the broker is open, or no client can tell */
+const struct chain *clients_all(const struct gateway *g);
 uint32_t clients_count(const struct gateway *g);

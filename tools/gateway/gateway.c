@@ -1,10 +1,12 @@
 /* tools/gateway/gateway.c: the loop, from the first listener to the signal that ends it. */
 #include "gateway.h"
 
+#include <signal.h>
 #include <sys/epoll.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "peer.h"
 #include "tools/cmd/progress.h"
 
 enum { ROUNDS = 4 /* of timers that set each other, before descriptors are looked at again */ };
@@ -75,16 +77,12 @@ static void turn(struct gateway *g)
 	run_timers(g);
 }
 
-static void on_stop(struct gateway *g, struct watch *w, uint32_t events)
-{
-	(void)w, (void)events;
-	g->stopping = true;
-}
-
 int gateway_run(struct cli *cli)
 {
 	struct gateway g = { .cli = cli, .epoll = epoll_create1(EPOLL_CLOEXEC), .now_ms = (int64_t)(clock_ns() / 1000000) };
-	struct watch stop = { .ready = on_stop, .fd = cli_stop_fd() };
+	if (args_text(&cli->args, "https-cert"))
+		(void)signal(SIGHUP, SIG_DFL); /* it ends nothing then, and is heard under nohup, too */
+	struct watch stop = { .ready = listeners_signalled, .fd = cli_stop_fd() };
 	struct rlimit files;
 	g.patience_ms = (int64_t)args_number(&cli->args, "patience");
 	g.body_max = args_number(&cli->args, "body-max");

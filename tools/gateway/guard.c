@@ -1,22 +1,264 @@
-/* tools/gateway/guard.c: see guard.h. */
+/* tools/gateway/guard.c: see guard.h.
+ *
+ * 1. A page of another site gets nothing done by a browser: not by a request (Origin), nor by a name that it points here (Host).
+ * 2. A head that a proxy could read in another way ends its connection. */
 #include "guard.h"
 
+#include <unistd.h>
+
+#include "clients.h"
+#include "peer.h"
 #include "route.h"
 
-bool guard_enter(struct peer *p) { return p != NULL; }
-void guard_left(struct peer *p) { (void)p; }
-bool guard_may_log_in(struct request *r) { return r != NULL; }
-void guard_refused(struct request *r) { request_refuse(r, 401, HLK_PERMISSION, "the broker does not take these credentials"); }
+enum { HOST, ORIGIN, SITE, AUTHORIZATION, LENGTH, TRANSFER, ENCODING, FIELDS };
+static const char *const field_names[FIELDS] = {
+	"Host", "Origin", "Sec-Fetch-Site", "Authorization", "Content-Length", "Transfer-Encoding", "Content-Encoding",
+};
+
+struct head { const char *at[FIELDS], *bad; struct buf forwarded; bool proxied; };
+
+static enum MHD_Result each_field(void *ctx, enum MHD_ValueKind kind, const char *name, const char *value)
+{
+	struct head *h = ctx;
+	(void)kind;
+	if (strpbrk(name, " \t\r"))
+		h->bad = name;
+	for (int i = 0; i < FIELDS; i++) {
+		if (strcasecmp(name, field_names[i]) != 0)
+			continue;
+		h->bad = h->at[i] ? name : h->bad;
+		h->at[i] = value;
+	}
+	if (strcasecmp(name, "X-Forwarded-For") == 0) {
+		buf_append(&h->forwarded, ",", 1);
+		buf_append(&h->forwarded, value, strlen(value));
+	}
+	h->proxied |= strncasecmp(name, "X-Forwarded-", 12) == 0 || strcasecmp(name, "Forwarded") == 0 || strcasecmp(name, "X-Real-IP") == 0;
+	return MHD_YES;
+}
+
+static void find_caller(struct request *r, const struct head *h)
+{
+	const struct guard *x = r->g->guard;
+	struct in6_addr ip = ip_of(&r->peer->from);
+	bool named = h->forwarded.len > 0 && nets_have(x->proxies, x->proxy_count, &ip), near = ip_is_loopback(&ip);
+	named = named && forwarded_read(buf_span(&h->forwarded), x->proxies, x->proxy_count, &ip);
+	r->far = !x->open && !(near && ip_is_loopback(&ip) && (named || !h->proxied));
+	r->source = source_hold(r->g, &ip, 0);
+	ip_print(&ip, named ? 0 : ntohs(r->peer->from.v4.sin_port), r->from);
+}
+
+static bool framed(struct request *r, const struct head *h)
+{
+	r->length = SIZE_UNKNOWN;
+	if (h->bad)
+		request_refuse(r, 0, HLK_MALFORMED, "the header \"%.60s\" comes twice, or has a blank in its name", h->bad);
+	else if (h->at[TRANSFER] && (h->at[LENGTH] || r->peer->old || strcasecmp(h->at[TRANSFER], "chunked") != 0))
+		request_refuse(r, 0, HLK_MALFORMED, "Transfer-Encoding: expected chunked, in HTTP/1.1 and without Content-Length");
+	else if (h->at[ENCODING] && choice_has("gzip|deflate|br|zstd", h->at[ENCODING]))
+		request_refuse(r, 415, HLK_UNSUPPORTED, "Content-Encoding %.20s: send the body as it is", h->at[ENCODING]);
+	else if (!h->at[TRANSFER])
+		r->length = h->at[LENGTH] ? strtoull(h->at[LENGTH], NULL, 10) : 0;
+	return !r->status;
+}
+
+/* Nobody can point an address elsewhere, and behind a translator ours is not the one that callers know. */
+static bool host_is_ours(struct request *r, const char *text)
+{
+	const struct guard *x = r->g->guard;
+	struct span host = host_of(without_blanks(span_str(text)));
+	struct in6_addr ip;
+	host.len -= host.len > 0 && host.data[host.len - 1] == '.';
+	for (uint32_t i = 0; i < x->host_count; i++)
+		if (x->hosts[i].len == host.len && strncasecmp((const char *)x->hosts[i].data, (const char *)host.data, host.len) == 0)
+			return true;
+	if (r->route && choice_has("/healthz|/readyz", r->route->path))
+		return true;
+	if (text ? ip_read(host, &ip) && (x->beyond_loopback || ip_is_loopback(&ip)) : r->peer->old)
+		return true;
+	if (host.len == 0)
+		request_refuse(r, 0, HLK_MALFORMED, "Host: expected NAME or NAME:PORT");
+	else
+		request_refuse(r, 0, HLK_PERMISSION, "Host %.200s is no name of this gateway: see --host", text);
+	return false;
+}
+
+static bool is_foreign(const struct request *r, const struct head *h)
+{
+	const char *host = h->at[ORIGIN] ? origin_host(h->at[ORIGIN]) : NULL;
+	if (h->at[ORIGIN] && (!host || !h->at[HOST] || strcasecmp(host, h->at[HOST]) != 0 || (r->peer->tunnel && h->at[ORIGIN][4] != 's')))
+		return true;
+	return h->at[SITE] && !choice_has("same-origin|none", h->at[SITE]);
+}
+
+static void meet_foreigner(struct request *r, const char *origin, const char *method)
+{
+	const struct guard *x = r->g->guard;
+	const char *mode = request_header(r, "Sec-Fetch-Mode"), *wanted = request_header(r, "Access-Control-Request-Headers");
+	bool allowed = false;
+	if (!origin && mode && strcmp(mode, "navigate") == 0 && r->route && strcmp(r->route->path, "/") == 0)
+		return; /* a link to the console */
+	for (uint32_t i = 0; origin && i < x->origin_count; i++)
+		allowed |= strcasecmp(origin, x->origins[i]) == 0;
+	if (!allowed) {
+		request_refuse(r, 0, HLK_PERMISSION, "a page of another Origin (%.200s) may not ask here: see --allow-origin",
+			       origin ? origin : "by Sec-Fetch-Site");
+		return;
+	}
+	request_add_header(r, "Access-Control-Allow-Origin", "%s", origin);
+	request_add_header(r, "Access-Control-Expose-Headers", "*");
+	if (strcmp(method, "OPTIONS") != 0)
+		return;
+	request_add_header(r, "Access-Control-Allow-Methods", "GET, POST, PUT, PATCH, DELETE");
+	request_add_header(r, "Access-Control-Allow-Headers", "%.1000s", wanted ? wanted : "Authorization");
+	request_add_header(r, "Access-Control-Max-Age", "600");
+	request_answer(r, 204, NULL, span_str(""));
+}
+
+static bool take_vnet(void *ctx, const char *name, const char *value)
+{
+	struct request *r = ctx;
+	if (strcmp(name, "vnet") != 0)
+		return true;
+	bool is_login = r->route && (r->route->flags & ROUTE_CLIENT); /* else it may be the pattern of a rule */
+	bool good = !r->vnet && value && value[0] && strlen(value) < sizeof r->own_vnet && !strpbrk(value, is_login ? "/*" : "/");
+	for (const char *c = value; good && *c; c++)
+		good = (uint8_t)*c >= ' ';
+	if (good)
+		r->vnet = memcpy(r->own_vnet, value, strlen(value) + 1);
+	else
+		request_refuse(r, 0, HLK_INVALID_INPUT, "vnet: expected one name of 1 to %zu bytes, without / and *", sizeof r->own_vnet - 1);
+	return good;
+}
+
+bool guard_take_token(struct request *r, struct span token)
+{
+	token = without_blanks(token);
+	const char *fault = token_fault(token);
+	if (fault) {
+		request_refuse(r, 401, HLK_PERMISSION, "%s", fault);
+		return false;
+	}
+	chain_leave(&r->of_login);
+	r->own_token.len = 0;
+	buf_append(&r->own_token, token.data, token.len);
+	buf_append(&r->own_token, "", 1);
+	r->token = (const char *)r->own_token.data;
+	return true;
+}
+
+static void take_credentials(struct request *r, const char *said, bool foreign)
+{
+	const char *own = r->route->token_header ? request_header(r, r->route->token_header) : NULL;
+	if (own || (said && strncasecmp(said, "Bearer", 6) == 0 && (said[6] == ' ' || !said[6]))) {
+		(void)guard_take_token(r, span_str(own ? own : said + 6));
+	} else if (!foreign && !r->route->token_header && login_by_cookie(r)) {
+		const char *mark = request_header(r, "X-Hillock");
+		if (strcmp(r->route->method, "GET") != 0 && !(mark && strcmp(mark, "1") == 0))
+			request_refuse(r, 0, HLK_PERMISSION, "a change by cookie needs the header X-Hillock: 1");
+	} else if (said && (r->route->flags & ROUTE_CLIENT)) {
+		request_refuse(r, 401, HLK_PERMISSION, "Authorization: expected Bearer TOKEN");
+	}
+}
 
 void guard_request(struct request *r, const char *method)
 {
-	const char *own = r->route && r->route->token_header ? request_header(r, r->route->token_header) : NULL;
-	const char *bearer = request_header(r, "Authorization");
-	(void)method;
-	if (own && own[0])
-		r->token = own;
-	else if (bearer && strncasecmp(bearer, "Bearer ", 7) == 0)
-		r->token = bearer + 7;
+	struct head h = { 0 };
+	(void)MHD_get_connection_values(r->peer->mhd, MHD_HEADER_KIND, each_field, &h);
+	find_caller(r, &h);
+	buf_free(&h.forwarded);
+	if (!framed(r, &h) || !host_is_ours(r, h.at[HOST]))
+		return;
+	bool foreign = is_foreign(r, &h);
+	if (r->g->guard->origin_count > 0)
+		request_add_header(r, "Vary", "Origin");
+	if (foreign)
+		meet_foreigner(r, h.at[ORIGIN], method);
+	if (!request_query(r, take_vnet, r))
+		request_refuse(r, 0, HLK_INVALID_INPUT, "the query holds %%00");
+	if (r->route && !r->status)
+		take_credentials(r, h.at[AUTHORIZATION], foreign);
 }
 
-const struct part guard_part = { NULL, NULL };
+/* ---- at the broker ---- */
+
+static bool may_be_guessed(const struct request *r) { return strcmp(r->token, "-") != 0 && !r->of_login.in; }
+
+bool guard_may_log_in(struct request *r)
+{
+	if (may_be_guessed(r) && r->source->closed_until_ms > r->g->now_ms) {
+		r->retry_ms = (uint32_t)(r->source->closed_until_ms - r->g->now_ms);
+		request_refuse(r, 0, HLK_RESOURCE_EXHAUSTED, "too many wrong tokens have come from this address");
+	} else if (strcmp(token_shown(r->token), "-") == 0 && clients_know_closed(r->g)) {
+		guard_refused(r);
+	} else if (!source_make_room(r->source)) {
+		request_refuse(r, 0, HLK_UNAVAILABLE, NO_SOCKETS);
+	} else {
+		return true;
+	}
+	return false;
+}
+
+void guard_refused(struct request *r)
+{
+	if (may_be_guessed(r))
+		source_failed(r->source, r->token);
+	if (login_asks_quietly(r))
+		request_answer_json(r, 200, json_pack("{snsb}", "principal", "open", false));
+	else if (strcmp(r->token, "-") == 0)
+		request_refuse(r, 401, HLK_PERMISSION, "this broker needs a token: log in, or send it as %s",
+			       r->route->token_header ? r->route->token_header : "Authorization: Bearer TOKEN");
+	else
+		request_refuse(r, 401, HLK_PERMISSION, "the token is unknown, was revoked or has expired%s",
+			       r->vnet || r->g->cli->connect.vnet ? ", or has no right to this vnet" : "");
+}
+
+void guard_too_far(struct request *r)
+{
+	request_refuse(r, 0, HLK_PERMISSION, "the broker is open, so only the gateway's own machine may use it: "
+					     "close it with `hillock principal add`, or see --open");
+}
+
+/* ---- options ---- */
+
+void guard_listens(struct gateway *g, struct span host, const struct in6_addr *ip)
+{
+	struct guard *x = g->guard;
+	x->hosts[x->host_count++] = host;
+	if (ip_is_loopback(ip) || x->beyond_loopback)
+		return;
+	x->beyond_loopback = true;
+	if (gethostname(x->machine, sizeof x->machine - 1) == 0 && x->machine[0])
+		x->hosts[x->host_count++] = span_str(x->machine);
+}
+
+static int guard_open(struct gateway *g)
+{
+	struct guard *x = g->guard = zeros_new(sizeof *x);
+	const struct args *args = &g->cli->args;
+	const char *texts[ARGS_LIST];
+	sources_open(g);
+	x->open = args_given(args, "open");
+	x->host_count = args_list(args, "host", texts);
+	for (uint32_t i = 0; i < x->host_count; i++)
+		if ((x->hosts[i] = host_of(span_str(texts[i]))).len == 0)
+			return cli_usage(g->cli, "--host %.80s: expected a name, as hillock.example.com", texts[i]);
+	x->hosts[x->host_count++] = span_str("localhost");
+	x->origin_count = args_list(args, "allow-origin", x->origins);
+	for (uint32_t i = 0; i < x->origin_count; i++)
+		if (!origin_host(x->origins[i]))
+			return cli_usage(g->cli, "--allow-origin %.80s: expected http[s]://HOST[:PORT], and no / behind it", x->origins[i]);
+	x->proxy_count = args_list(args, "trust-proxy", texts);
+	for (uint32_t i = 0; i < x->proxy_count; i++)
+		if (!net_read(texts[i], &x->proxies[i]))
+			return cli_usage(g->cli, "--trust-proxy %.80s: expected ADDRESS or ADDRESS/BITS", texts[i]);
+	return CLI_OK;
+}
+
+static void guard_close(struct gateway *g)
+{
+	sources_close(g);
+	free(g->guard);
+}
+
+const struct part guard_part = { guard_open, guard_close };

@@ -2,12 +2,28 @@
 #pragma once
 
 #include "request.h"
+#include "source.h"
 
-bool guard_enter(struct peer *p); /* false: it is turned away; guard_left follows either way */
-void guard_left(struct peer *p);
-/* Sets token and vnet, or answers. The route may be NULL. */
+struct guard {
+	const char *origins[ARGS_LIST];
+	struct span hosts[2 * ARGS_LIST + 2];
+	struct net proxies[ARGS_LIST];
+	uint32_t origin_count, host_count, proxy_count;
+	char machine[256];
+	bool open, beyond_loopback;
+	struct sources sources;
+};
+
+void guard_listens(struct gateway *g, struct span host, const struct in6_addr *ip); /* keeps the host */
+/* Sets who calls, its token and its vnet, or answers. The route may be NULL. */
 void guard_request(struct request *r, const char *method);
-/* Before credentials are shown to the broker. False: the request has its answer. */
+bool guard_take_token(struct request *r, struct span token); /* false: the request has its answer */
+/* Before each new client for a caller. False: the request has its answer. */
 bool guard_may_log_in(struct request *r);
-/* The broker did not take them: counts that, and answers. */
+/* The broker did not take its credentials: counts that, and answers. */
 void guard_refused(struct request *r);
+void guard_too_far(struct request *r); /* answers a caller of another machine at an open broker */
+
+/* login.c */
+bool login_by_cookie(struct request *r); /* true: the request acts as that login, and ends with it */
+bool login_asks_quietly(const struct request *r);

@@ -1,16 +1,19 @@
-/* tools/gateway/listen.c: the sockets of --listen. */
+/* tools/gateway/listen.c: the sockets of --listen, and what signals do to them. */
 #include <errno.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
+#include <signal.h>
 #include <sys/epoll.h>
+#include <sys/signalfd.h>
 #include <unistd.h>
 
-#include "peer.h"
+#include "guard.h"
+#include "tunnel.h"
 
-enum { ACCEPTS = 64, REST_MS = 100 };
+enum { ACCEPTS = 16, REST_MS = 100, DRAIN_MS = 5000, DRAIN_LOOK_MS = 10 };
 
-struct listener { struct watch watch; struct timer rest; };
-struct listeners { struct listener at[ARGS_LIST]; uint32_t count; };
+struct listener { struct watch watch; struct timer rest; bool https; };
+struct listeners { struct listener at[ARGS_LIST]; uint32_t count; struct tunnels tunnels; struct timer drain; int64_t until_ms; bool late; };
 
 static void on_rested(struct gateway *g, struct timer *t)
 {
@@ -26,7 +29,10 @@ static void on_knock(struct gateway *g, struct watch *w, uint32_t events)
 		socklen_t size = sizeof from;
 		int fd = accept4(w->fd, &from.any, &size, SOCK_NONBLOCK | SOCK_CLOEXEC);
 		if (fd >= 0) {
-			(void)peer_adopt(g, fd, &from);
+			if (CONTAINER_OF(w, struct listener, watch)->https)
+				tunnel_adopt(g, &g->listeners->tunnels, fd, &from);
+			else
+				(void)peer_adopt(g, fd, &from);
 			continue;
 		}
 		if (errno != EAGAIN && errno != ECONNABORTED) { /* no descriptors: it would stay readable */
@@ -37,30 +43,47 @@ static void on_knock(struct gateway *g, struct watch *w, uint32_t events)
 	}
 }
 
+static int need_certificate(struct gateway *g, const char *url)
+{
+	if (!tls_built())
+		return cli_usage(g->cli, "--listen %.80s: this program was built without TLS", url);
+	if (!args_text(&g->cli->args, "https-cert") || !args_text(&g->cli->args, "https-key"))
+		return cli_usage(g->cli, "--listen %.80s needs --https-cert and --https-key", url);
+	return g->listeners->tunnels.ctx || tunnels_load(g, &g->listeners->tunnels) ? CLI_OK : CLI_USAGE;
+}
+
 static int listen_at(struct gateway *g, const char *url)
 {
 	char host[256], port[8];
-	int end = 0, one = 1;
-	bool v6 = sscanf(url, "http://[%255[^]]]:%5[0-9]%n", host, port, &end) == 2;
-	if ((!v6 && sscanf(url, "http://%255[^:/]:%5[0-9]%n", host, port, &end) != 2) || url[end + (url[end] == '/')] || atoi(port) > 65535)
-		return cli_usage(g->cli, "--listen %.80s: expected http://HOST:PORT", url);
+	int one = 1;
+	bool https = strncmp(url, "https://", 8) == 0;
+	const char *rest = https ? url + 8 : strncmp(url, "http://", 7) == 0 ? url + 7 : "", *end = strchrnul(rest, '/'), *colon = strrchr(rest, ':');
+	struct span name = host_of(span_of(rest, (size_t)(end - rest)));
+	if (name.len == 0 || !colon || end[-1] == ']' || (end[0] && end[1]))
+		return cli_usage(g->cli, "--listen %.80s: expected http://HOST:PORT or https://HOST:PORT", url);
+	if (https && need_certificate(g, url) != CLI_OK)
+		return CLI_USAGE;
+	(void)snprintf(host, sizeof host, "%.*s", (int)name.len, (const char *)name.data);
+	(void)snprintf(port, sizeof port, "%u", (uint16_t)atoi(colon + 1));
 	struct addrinfo *found;
 	int res = getaddrinfo(host, port, &(struct addrinfo){ .ai_socktype = SOCK_STREAM }, &found);
 	if (res != 0)
 		return cli_usage(g->cli, "--listen %.80s: %s", url, gai_strerror(res));
 	int fd = socket(found->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 	struct listener *l = &g->listeners->at[g->listeners->count++];
-	*l = (struct listener){ .watch = { .ready = on_knock, .fd = fd }, .rest.due = on_rested };
+	*l = (struct listener){ .watch = { .ready = on_knock, .fd = fd }, .rest.due = on_rested, .https = https };
 	(void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one);
 	(void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
-	union ip own;
+	union ip own = { .v6 = { 0 } };
 	socklen_t size = sizeof own;
 	bool good = bind(fd, found->ai_addr, found->ai_addrlen) == 0 && listen(fd, 16384) == 0 && getsockname(fd, &own.any, &size) == 0 &&
 		    watch_set(g, &l->watch, EPOLLIN);
 	if (good)
-		cli_say("the gateway listens on %.*s%u", end - (int)strlen(port), url, ntohs(own.v4.sin_port));
+		cli_say("the gateway listens on %.*s%u", (int)(colon + 1 - url), url, ntohs(own.v4.sin_port));
 	else
 		cli_say("cannot listen on %s: %m", url);
+	struct in6_addr ip = ip_of(&own);
+	guard_listens(g, name, &ip);
 	freeaddrinfo(found);
 	return good ? CLI_OK : CLI_UNAVAILABLE;
 }
@@ -73,15 +96,52 @@ static int listeners_open(struct gateway *g)
 	g->listeners = zeros_new(sizeof *g->listeners);
 	for (uint32_t i = 0; i < count && code == CLI_OK; i++)
 		code = listen_at(g, urls[i]);
+	if (code == CLI_OK && !g->listeners->tunnels.ctx && args_text(&g->cli->args, "https-cert"))
+		return cli_usage(g->cli, "--https-cert needs --listen https://HOST:PORT");
 	return code;
+}
+
+static void stop_listening(struct gateway *g)
+{
+	while (g->listeners->count > 0) {
+		struct listener *l = &g->listeners->at[--g->listeners->count];
+		timer_stop(g, &l->rest);
+		(void)watch_set(g, &l->watch, 0);
+		(void)close(l->watch.fd);
+	}
+}
+
+static void on_drain(struct gateway *g, struct timer *t)
+{
+	struct listeners *x = g->listeners;
+	bool was_late = x->late; /* the last refusals have had their turn */
+	x->late = g->now_ms >= x->until_ms;
+	g->stopping = was_late || !(peers_drain(g, x->late) || tunnels_owe(&x->tunnels));
+	timer_set(g, t, DRAIN_LOOK_MS);
+}
+
+void listeners_signalled(struct gateway *g, struct watch *w, uint32_t events)
+{
+	struct listeners *x = g->listeners;
+	struct signalfd_siginfo info;
+	(void)events;
+	if (read(w->fd, &info, sizeof info) != sizeof info)
+		return;
+	if (info.ssi_signo == SIGHUP && x->tunnels.ctx) {
+		cli_say(tunnels_load(g, &x->tunnels) ? "the certificates were read anew" : "the old certificates stay");
+		return;
+	}
+	stop_listening(g);
+	x->until_ms = g->now_ms + (x->until_ms ? 0 : DRAIN_MS);
+	x->drain.due = on_drain;
+	timer_set(g, &x->drain, 0);
 }
 
 static void listeners_close(struct gateway *g)
 {
-	for (uint32_t i = 0; i < g->listeners->count; i++) {
-		timer_stop(g, &g->listeners->at[i].rest);
-		(void)close(g->listeners->at[i].watch.fd);
-	}
+	stop_listening(g);
+	timer_stop(g, &g->listeners->drain);
+	tunnels_close(&g->listeners->tunnels);
 	free(g->listeners);
 }
 

@@ -2,16 +2,21 @@
  *
  * 1. An instance looks at all its suspended connections whenever one goes on. So each gets few, and there are many instances.
  * 2. It does not see the end of a suspended connection: our own watch does.
+ *    One who has hung up looks like one who only sends no more (nc -N). An interim answer tells them apart: the first resets.
  * 3. Room for a head is taken for each connection. Workers are many and have short heads; browsers bring the cookies of others. */
 #include "peer.h"
 
+#include <linux/sockios.h>
 #include <sys/epoll.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 
 #include "guard.h"
+#include "route.h"
+#include "tunnel.h"
 #include "ws.h"
 
-enum { SERVER_PEERS = 256, ROOM_WORKER = 6 << 10, ROOM_OTHER = 64 << 10, IDLE_MS = 75000 };
+enum { SERVER_PEERS = 256, ROOM_WORKER = 6 << 10, ROOM_OTHER = 64 << 10, IDLE_MS = 75000, PROBE_MS = 200, TLS_HELLO = 22 };
 
 struct server {
 	struct server *next;
@@ -23,14 +28,48 @@ struct server {
 	uint32_t peers;
 };
 
-struct peers { struct server *servers; struct chain all; };
+struct peers { struct server *servers; struct chain all; bool draining; };
+
+struct in6_addr ip_of(const union ip *from)
+{
+	struct in6_addr mapped = { .s6_addr = { [10] = 255, 255 } };
+	memcpy(mapped.s6_addr + 12, &from->v4.sin_addr, 4);
+	return from->any.sa_family == AF_INET ? mapped : from->v6.sin6_addr;
+}
+
+size_t socket_unsent(int fd)
+{
+	int bytes = 0;
+	return ioctl(fd, SIOCOUTQ, &bytes) == 0 ? (size_t)bytes : 0;
+}
+
+size_t peer_unsent(const struct peer *p)
+{
+	return socket_unsent(p->watch.fd) + (p->tunnel ? tunnel_unsent(p->tunnel) : p->lost);
+}
+
+int peer_socket(const struct peer *p) { return p->tunnel ? tunnel_socket(p->tunnel) : p->watch.fd; }
+
+void peer_idle(struct peer *p, bool idle)
+{
+	chain_leave(&p->idle);
+	chain_leave(&p->idle_here);
+	if (!idle || p->ended)
+		return;
+	chain_append(&p->g->guard->sources.idle, &p->idle);
+	chain_append(&p->source->idle, &p->idle_here);
+}
 
 static void peer_free(struct peer *p)
 {
 	(void)watch_set(p->g, &p->watch, 0);
 	timer_stop(p->g, &p->limit);
 	chain_leave(&p->node);
-	guard_left(p);
+	timer_stop(p->g, &p->probe);
+	peer_idle(p, false);
+	if (p->tunnel)
+		tunnel_left(p->tunnel);
+	source_release(p->source, 1);
 	free(p);
 }
 
@@ -61,6 +100,7 @@ void peer_resume(struct peer *p)
 void peer_cut(struct peer *p)
 {
 	p->ended = true;
+	peer_idle(p, false);
 	(void)shutdown(p->watch.fd, SHUT_RDWR);
 	peer_resume(p);
 }
@@ -75,16 +115,37 @@ static struct peer *peer_of(struct MHD_Connection *c)
 static enum MHD_Result on_request(void *ctx, struct MHD_Connection *c, const char *path, const char *method, const char *version,
 				  const char *data, size_t *size, void **own)
 {
-	(void)ctx, (void)version, (void)own;
-	return request_step(peer_of(c), method, path, span_of(data, *size), size);
+	struct peer *p = peer_of(c);
+	(void)ctx, (void)own;
+	p->old = strcmp(version, MHD_HTTP_VERSION_1_0) == 0;
+	return request_step(p, method, path, span_of(data, *size), size);
 }
+
+static void *on_first_line(void *ctx, const char *target, struct MHD_Connection *c)
+{
+	struct peer *p = peer_of(c);
+	(void)ctx, (void)target;
+	if (p->served)
+		peer_limit(p, p->g->patience_ms);
+	p->served = false;
+	return NULL;
+}
+
+/* libmicrohttpd misses an end that came together with the last bytes. This wakes it. */
+static void show_end(const struct peer *p) { (void)shutdown(p->watch.fd, SHUT_RD); }
 
 static void on_completed(void *ctx, struct MHD_Connection *c, void **own, enum MHD_RequestTerminationCode how)
 {
+	struct peer *p = peer_of(c);
 	(void)ctx, (void)own;
-	request_over(peer_of(c), how == MHD_REQUEST_TERMINATED_COMPLETED_OK);
-	peer_limit(peer_of(c), IDLE_MS);
-	peer_of(c)->served = true;
+	request_over(p, how == MHD_REQUEST_TERMINATED_COMPLETED_OK);
+	peer_limit(p, IDLE_MS);
+	peer_idle(p, true);
+	p->served = true;
+	if (p->half) {
+		show_end(p);
+		timer_set(p->g, &p->probe, PROBE_MS);
+	}
 }
 
 static void on_connection(void *ctx, struct MHD_Connection *c, void **own, enum MHD_ConnectionNotificationCode what)
@@ -136,7 +197,8 @@ static struct server *server_for(struct gateway *g, size_t room)
 	*s = (struct server){ .next = g->peers->servers, .room = room, .watch.ready = server_ready, .run.due = server_run };
 	s->mhd = MHD_start_daemon(MHD_USE_NO_LISTEN_SOCKET | MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME | MHD_ALLOW_UPGRADE, 0, NULL, NULL,
 				  on_request, s, MHD_OPTION_CONNECTION_MEMORY_LIMIT, room, MHD_OPTION_NOTIFY_COMPLETED, on_completed, s,
-				  MHD_OPTION_NOTIFY_CONNECTION, on_connection, s, MHD_OPTION_UNESCAPE_CALLBACK, as_it_came, s, MHD_OPTION_END);
+				  MHD_OPTION_NOTIFY_CONNECTION, on_connection, s, MHD_OPTION_UNESCAPE_CALLBACK, as_it_came, s,
+				  MHD_OPTION_URI_LOG_CALLBACK, on_first_line, s, MHD_OPTION_END);
 	s->watch.fd = s->mhd ? MHD_get_daemon_info(s->mhd, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd : -1;
 	if (watch_set(g, &s->watch, EPOLLIN))
 		return g->peers->servers = s;
@@ -147,18 +209,37 @@ static struct server *server_for(struct gateway *g, size_t room)
 
 /* ---- a connection ---- */
 
+static void on_probe(struct gateway *g, struct timer *t)
+{
+	static const char interim[] = "HTTP/1.1 100 Continue\r\n\r\n";
+	struct peer *p = CONTAINER_OF(t, struct peer, probe);
+	const struct request *r = p->request;
+	show_end(p);
+	if (!r || (r->status && (!r->endless || r->ends)))
+		return;
+	if (!r->status && p->old)
+		peer_limit(p, g->patience_ms);
+	else if (r->status || send(p->watch.fd, interim, sizeof interim - 1, MSG_NOSIGNAL) != sizeof interim - 1)
+		peer_cut(p);
+}
+
 static void on_end(struct gateway *g, struct watch *w, uint32_t events)
 {
 	struct peer *p = CONTAINER_OF(w, struct peer, watch);
-	(void)g, (void)events;
-	p->ended = true;
-	peer_resume(p);
+	p->half = true;
+	timer_set(g, &p->probe, PROBE_MS);
+	if ((events & (EPOLLHUP | EPOLLERR)) || (p->request && request_is_poll(p->request)) || !watch_set(g, w, EPOLLHUP | EPOLLONESHOT)) {
+		p->ended = true;
+		peer_resume(p);
+	}
 }
 
 static void turn_away(struct peer *p)
 {
 	int fd = p->watch.fd;
+	char unread[4096]; /* would make a reset of the end */
 	peer_free(p);
+	(void)recv(fd, unread, sizeof unread, 0);
 	(void)close(fd);
 }
 
@@ -167,7 +248,9 @@ static void on_first_bytes(struct gateway *g, struct watch *w, uint32_t events)
 	struct peer *p = CONTAINER_OF(w, struct peer, watch);
 	char first[16] = "";
 	(void)events;
-	bool speaks = recv(w->fd, first, sizeof first - 1, MSG_PEEK) > 0;
+	bool speaks = recv(w->fd, first, sizeof first - 1, MSG_PEEK) > 0 && first[0] != TLS_HELLO && !p->ended;
+	if (first[0] == TLS_HELLO)
+		refuse_on(w->fd, 400, HLK_MALFORMED, "this port takes http://, not https://");
 	struct server *s = p->server = speaks ? server_for(g, strstr(first, " /_worker") ? ROOM_WORKER : ROOM_OTHER) : NULL;
 	w->ready = on_end;
 	if (!s || !watch_set(g, w, EPOLLRDHUP | EPOLLONESHOT)) {
@@ -190,14 +273,42 @@ static void on_limit(struct gateway *g, struct timer *t)
 struct peer *peer_adopt(struct gateway *g, int fd, const union ip *from)
 {
 	struct peer *p = zeros_new(sizeof *p);
-	*p = (struct peer){ .g = g, .from = *from, .watch = { .ready = on_first_bytes, .fd = fd }, .limit.due = on_limit };
-	if (!guard_enter(p) || !watch_set(g, &p->watch, EPOLLIN)) {
+	struct in6_addr ip = ip_of(from);
+	*p = (struct peer){ .g = g, .from = *from, .watch = { .ready = on_first_bytes, .fd = fd }, .limit.due = on_limit,
+			    .probe.due = on_probe, .source = source_hold(g, &ip, 1) };
+	if (!source_make_room(p->source) || !watch_set(g, &p->watch, EPOLLIN)) {
+		refuse_on(fd, 503, HLK_UNAVAILABLE, NO_SOCKETS);
 		turn_away(p);
 		return NULL;
 	}
 	chain_append(&g->peers->all, &p->node);
 	peer_limit(p, g->patience_ms);
+	peer_idle(p, true);
 	return p;
+}
+
+const struct chain *peers_all(const struct gateway *g) { return &g->peers->all; }
+bool peers_draining(const struct gateway *g) { return g->peers->draining; }
+
+bool peers_drain(struct gateway *g, bool all)
+{
+	bool owed = false;
+	g->peers->draining = true;
+	for (struct chain_node *n = g->peers->all.first; n; n = n->next) {
+		struct request *r = CONTAINER_OF(n, struct peer, node)->request;
+		if (!r || r->lingers)
+			continue;
+		void (*hurry)(struct request *) = r->hurry;
+		r->hurry = NULL;
+		if (hurry && !r->status)
+			hurry(r);
+		if (r->endless || r->status == 101 || (!r->status && strcmp(r->route->method, "GET") == 0))
+			request_abort(r, 0, HLK_UNAVAILABLE, "the gateway stops");
+		else if (all)
+			request_abort(r, 0, HLK_UNAVAILABLE, "the gateway stops, and does not know whether this was done");
+		owed |= r->status != 101;
+	}
+	return owed;
 }
 
 static int peers_open(struct gateway *g)

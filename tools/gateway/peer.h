@@ -8,21 +8,26 @@
 
 enum { READER_MS = 60000 }; /* for taking an answer, or a piece of one */
 
+#define NO_SOCKETS "too many connections: see --sockets-max, and the limit of open files"
+
 union ip { struct sockaddr any; struct sockaddr_in v4; struct sockaddr_in6 v6; };
+struct in6_addr ip_of(const union ip *from);
 
 struct peer {
 	struct gateway *g;
 	union ip from;
 	struct watch watch; /* the socket: its first bytes, and its end */
-	struct timer limit;
-	struct chain_node node;
+	struct timer limit, probe;
+	struct chain_node node, idle, idle_here; /* without a request: in the lists of source.h */
 	struct server *server;
 	struct MHD_Connection *mhd;
 	struct request *request;
 	struct ws *ws;
-	struct source *source; /* guard.c */
+	struct source *source;
 	struct tunnel *tunnel; /* of https:// */
+	size_t lost;           /* what that had not sent when it ended */
 	bool suspended, served, ended;
+	bool old, half; /* it speaks HTTP/1.0; it sends no more, and may still read */
 };
 
 /* Takes the descriptor. NULL: it was turned away. */
@@ -32,8 +37,21 @@ void peer_limit(struct peer *p, int64_t ms);
 void peer_cut(struct peer *p);
 void peer_suspend(struct peer *p); /* inside a callback of libmicrohttpd */
 void peer_resume(struct peer *p);
+void peer_idle(struct peer *p, bool idle);  /* an idle one is cut where sockets run out */
+size_t peer_unsent(const struct peer *p); /* 0: the caller's kernel has all that was sent */
+int peer_socket(const struct peer *p);    /* that of TCP, also under https */
+size_t socket_unsent(int fd);
+/* The gateway stops: no new request is taken, and those that only wait are ended; `all`: the others, too. True: answers are owed. */
+bool peers_drain(struct gateway *g, bool all);
+const struct chain *peers_all(const struct gateway *g);
+bool peers_draining(const struct gateway *g);
 
-/* request.c */
+/* listen.c: of the watch on cli_stop_fd. Reads certificates anew, or sets gateway.stopping when no answer is owed. */
+void listeners_signalled(struct gateway *g, struct watch *w, uint32_t events);
+
+/* request.c, answer.c */
+void refuse_on(int fd, int status, int code, const char *text); /* where there is no request */
+bool request_is_poll(const struct request *r);
 enum MHD_Result request_step(struct peer *p, const char *method, const char *path, struct span bytes, size_t *left);
 void request_over(struct peer *p, bool sent);
 void request_late(struct peer *p);

@@ -1,7 +1,9 @@
 /* tools/gateway/request.c: a request from its head to its handler.
  *
- * 1. Guard, route and client come before the body: a stranger's body is never kept.
- * 2. The time limit runs while the caller is waited for, not while it waits. */
+ * 1. Guard, route and client come before the body: a stranger's body is never kept, unless it is small.
+ * 2. The time limit runs while the caller is waited for, not while it waits.
+ * 3. libmicrohttpd drops a request when it reads the sender's end, and reads whenever it goes on where it was reading. So it is not
+ *    suspended on the last bytes of a body, nor in the first call behind them. */
 #include "clients.h"
 #include "guard.h"
 #include "meter.h"
@@ -9,7 +11,19 @@
 #include "route.h"
 #include "tools/cmd/progress.h"
 
-enum { PROGRESS_BYTES = 16 << 10 /* so much of a body earns its sender new patience */ };
+enum { PROGRESS_BYTES = 16 << 10 /* so much of a body earns its sender new patience */, SMALL_BYTES = 64 << 10, FREE_BYTES = 4 << 10 };
+
+void secret_free(struct buf *secret)
+{
+	if (secret->data)
+		explicit_bzero(secret->data, secret->cap);
+	buf_free(secret);
+}
+
+bool request_is_poll(const struct request *r)
+{
+	return r->route && strncmp(r->route->path, "/_worker", 8) == 0 && strcmp(r->route->method, "GET") == 0;
+}
 
 void request_hold(struct request *r) { r->holds++; }
 
@@ -21,6 +35,10 @@ void request_release(struct request *r)
 		client_release(r->client);
 	for (int i = 0; i < PATH_NAMES; i++)
 		free(r->names[i]);
+	source_give_bytes(r->source, r->charged);
+	source_release(r->source, 0);
+	secret_free(&r->own_token);
+	buf_free(&r->tail);
 	buf_free(&r->body);
 	buf_free(&r->headers);
 	buf_free(&r->out);
@@ -33,6 +51,7 @@ void request_over(struct peer *p, bool sent)
 	if (!r)
 		return;
 	chain_leave(&r->waiting);
+	chain_leave(&r->of_client);
 	meter_request(r);
 	p->request = NULL;
 	r->peer = NULL;
@@ -40,6 +59,9 @@ void request_over(struct peer *p, bool sent)
 		MHD_destroy_response(r->response);
 	if (r->over)
 		r->over(r, sent);
+	if (r->of_login.in)
+		r->token = "-";
+	chain_leave(&r->of_login);
 	request_release(r);
 }
 
@@ -93,6 +115,7 @@ void request_read_on(struct request *r)
 {
 	if (!r->peer || r->read || r->status)
 		return;
+	r->full = false;
 	peer_limit(r->peer, r->g->patience_ms);
 	peer_resume(r->peer);
 }
@@ -107,21 +130,41 @@ static bool fits(struct request *r, uint64_t size)
 {
 	if (size > r->g->body_max && !(r->route->flags & ROUTE_PIECES))
 		request_refuse(r, 0, HLK_TOO_BIG, "the body has more than %llu bytes: see --body-max", (unsigned long long)r->g->body_max);
+	else if (size > SMALL_BYTES && !(r->route->flags & ROUTE_CLIENT) && !r->route->token_header)
+		request_refuse(r, 0, HLK_TOO_BIG, "%s takes a body of at most %d bytes", r->route->path, SMALL_BYTES);
 	return r->status == 0;
+}
+
+/* Routes with clients of their own, too, where the broker may be open or the body large. */
+static bool needs_client(const struct request *r)
+{
+	return (r->route->flags & ROUTE_CLIENT) || (r->route->token_header && (r->length > SMALL_BYTES || (r->far && !clients_know_closed(r->g))));
+}
+
+static void keep(struct request *r, struct span bytes)
+{
+	size_t charge = r->body.len + bytes.len > FREE_BYTES ? bytes.len : 0;
+	if (!source_take_bytes(r->source, charge)) {
+		request_refuse(r, 0, HLK_RESOURCE_EXHAUSTED, "too many large bodies are on their way at once");
+		return;
+	}
+	r->charged += charge;
+	buf_append(&r->body, bytes.data, bytes.len);
 }
 
 static struct request *begin(struct peer *p, const char *method, const char *path)
 {
 	struct request *r = p->request = zeros_new(sizeof *r);
 	*r = (struct request){ .g = p->g, .peer = p, .holds = 1, .token = "-", .begun_ns = clock_ns() };
-	const char *length = request_header(r, "Content-Length");
-	r->length = request_header(r, "Transfer-Encoding") ? SIZE_UNKNOWN : length ? strtoull(length, NULL, 10) : 0;
 	peer_limit(p, p->g->patience_ms);
+	peer_idle(p, false);
 	r->route = route_find(method, path, r->names);
 	guard_request(r, method);
-	if (!r->route)
+	if (peers_draining(r->g))
+		request_refuse(r, 0, HLK_UNAVAILABLE, "the gateway stops");
+	else if (!r->route)
 		route_refuse(r, method, path);
-	else if (fits(r, r->length == SIZE_UNKNOWN ? 0 : r->length) && (r->route->flags & ROUTE_CLIENT))
+	else if (fits(r, r->length == SIZE_UNKNOWN ? 0 : r->length) && needs_client(r))
 		client_for(r);
 	return r;
 }
@@ -130,21 +173,41 @@ static size_t take(struct request *r, struct span bytes)
 {
 	size_t taken = r->piece ? r->piece(r, bytes) : bytes.len;
 	if (!r->piece && fits(r, r->taken + taken))
-		buf_append(&r->body, bytes.data, taken);
+		keep(r, bytes);
 	if (r->status)
 		return bytes.len;
 	if ((r->taken + taken) / PROGRESS_BYTES > r->taken / PROGRESS_BYTES)
 		peer_limit(r->peer, r->g->patience_ms);
 	r->taken += taken;
+	r->full = taken < bytes.len;
 	return taken;
 }
 
 static enum MHD_Result rest(struct peer *p)
 {
-	if (p->ended)
+	if (p->ended || (p->half && request_is_poll(p->request)))
 		return MHD_NO;
 	peer_limit(p, 0);
 	peer_suspend(p);
+	return MHD_YES;
+}
+
+static enum MHD_Result rest_behind_body(struct request *r)
+{
+	if (r->rested || (r->route->token_header && !r->peer->half))
+		return rest(r->peer);
+	r->rested = true;
+	peer_resume(r->peer);
+	return MHD_YES;
+}
+
+static enum MHD_Result body_step(struct request *r, struct span bytes, size_t *left)
+{
+	*left = r->status ? 0 : r->waiting.in ? bytes.len : bytes.len - take(r, bytes);
+	if (*left > 0 && r->taken + *left != r->length)
+		return rest(r->peer);
+	buf_append(&r->tail, bytes.data + bytes.len - *left, *left);
+	*left = 0;
 	return MHD_YES;
 }
 
@@ -157,18 +220,18 @@ enum MHD_Result request_step(struct peer *p, const char *method, const char *pat
 		(void)begin(p, method, path);
 		return MHD_YES;
 	}
-	if (r->waiting.in)
-		return rest(p);
-	if (!r->status && !r->begun && (r->route->flags & ROUTE_PIECES)) {
+	if (!r->waiting.in && !r->status && !r->begun && (r->route->flags & ROUTE_PIECES)) {
 		r->begun = true;
 		r->route->handle(r);
 	}
-	if (bytes.len > 0) {
-		*left = r->status ? 0 : bytes.len - take(r, bytes);
-		return *left > 0 ? rest(p) : MHD_YES;
-	}
+	if (bytes.len > 0)
+		return body_step(r, bytes, left);
 	if (r->lingers)
 		return MHD_NO;
+	if (r->tail.len > 0 && !r->status && !r->waiting.in && !r->full)
+		buf_consume(&r->tail, take(r, buf_span(&r->tail)));
+	if (!r->status && (r->waiting.in || r->tail.len > 0))
+		return rest_behind_body(r);
 	if (!r->read && !r->status) {
 		r->read = true;
 		if (r->piece)
@@ -177,7 +240,7 @@ enum MHD_Result request_step(struct peer *p, const char *method, const char *pat
 			r->route->handle(r);
 	}
 	if (!r->response)
-		return rest(p);
+		return rest_behind_body(r);
 	peer_limit(p, READER_MS);
 	return MHD_queue_response(p->mhd, (unsigned)r->status, r->response);
 }

@@ -5,6 +5,7 @@
 #pragma once
 
 #include "gateway.h"
+#include "guard_text.h"
 
 enum { PATH_NAMES = 3 };
 #define SIZE_UNKNOWN UINT64_MAX
@@ -15,6 +16,7 @@ struct request {
 	const struct route *route;
 	char *names[PATH_NAMES];  /* what stands for each {name} of the route's path, decoded */
 	const char *token, *vnet; /* of the caller: guard.c. "-": it has none; NULL: its own vnet. Valid until it is over */
+	char from[FROM_BYTES];    /* its address, for hlk_options.peer */
 	struct client *client;    /* ROUTE_CLIENT: connected, and held as long as the request is */
 	struct buf body;          /* whole, but for ROUTE_PIECES */
 	uint64_t length;          /* of the body, as announced; or SIZE_UNKNOWN */
@@ -28,14 +30,19 @@ struct request {
 	/* ROUTE_PIECES: how much of it was taken; after less than all nothing comes until request_read_on. No bytes: that was all. */
 	size_t (*piece)(struct request *r, struct span bytes);
 	void (*drained)(struct request *r); /* all of request_write has left */
+	void (*hurry)(struct request *r);   /* the gateway stops: answer with what is known. Once */
 
 	struct chain_node waiting; /* for its client */
+	struct chain_node of_client, of_login;
+	struct source *source;
 	struct MHD_Response *response;
-	struct buf headers, out;
+	struct buf headers, out, own_token, tail; /* tail: the end of the body, not taken yet */
+	char own_vnet[65];
 	size_t out_from;
-	uint64_t taken;
+	uint64_t taken, charged;
 	uint32_t holds;
-	bool begun, read, ends, lingers;
+	bool far; /* an open broker is not for this caller */
+	bool begun, full, read, rested, streams, endless, ends, lingers;
 };
 
 void request_hold(struct request *r);
@@ -56,6 +63,7 @@ void request_answer(struct request *r, int status, const char *type, struct span
 void request_answer_json(struct request *r, int status, json_t *document);              /* takes it */
 /* code: of the library. status 0: the one of the code. */
 void request_refuse(struct request *r, int status, int code, const char *format, ...) PRINTF_LIKE(4, 5);
+void request_abort(struct request *r, int status, int code, const char *text); /* refuses it, or ends its stream or WebSocket */
 int status_of(int code);
 json_t *error_json(int code, const char *text);
 
@@ -68,3 +76,4 @@ void request_end(struct request *r, bool whole); /* not whole: the connection is
 void request_respond(struct request *r, int status, struct MHD_Response *response); /* takes it */
 /* As a request with ROUTE_CLIENT does when its client is there. */
 void request_go_on(struct request *r);
+void secret_free(struct buf *secret);

@@ -1,0 +1,126 @@
+/* tools/gateway/source.c: see source.h. */
+#include <sys/random.h>
+#include <sys/resource.h>
+
+#include "guard.h"
+#include "peer.h"
+#include "wire/base/sha256.h"
+
+enum {
+	SHARE = 64,   /* an address gets more sockets while it has less than so many times what is left */
+	BODIES = 32,  /* of the largest size, in all; half of them for one address */
+	SPARE = 128,  /* descriptors: of desks, files, and connections that are cut and not yet closed */
+	GONE_MAX = 16384, FAILURES_FREE = 10, PENALTY_FIRST_MS = 500, PENALTY_MAX_MS = 60000,
+};
+
+static struct sources *all_of(const struct source *s) { return &s->g->guard->sources; }
+
+static void leave_gone(struct source *s)
+{
+	all_of(s)->gone_count -= s->node.in != NULL;
+	chain_leave(&s->node);
+}
+
+static void forget(struct source *s)
+{
+	leave_gone(s);
+	map64_remove(&all_of(s)->all, map64_find(&all_of(s)->all, s->key));
+	free(s);
+}
+
+struct source *source_hold(struct gateway *g, const struct in6_addr *ip, uint32_t sockets)
+{
+	struct sources *x = &g->guard->sources;
+	uint64_t key;
+	memcpy(&key, ip->s6_addr + (IN6_IS_ADDR_V4MAPPED(ip) ? 8 : 0), sizeof key);
+	key = MAX_OF(be64toh(key) * (x->seed | 1), 1u);
+	struct source *s = ids_get(&x->all, key);
+	if (!s) {
+		s = zeros_new(sizeof *s);
+		*s = (struct source){ .g = g, .key = key };
+		ids_put(&x->all, key, s);
+	}
+	leave_gone(s);
+	s->holds++;
+	s->sockets += sockets;
+	x->sockets += sockets;
+	return s;
+}
+
+void source_release(struct source *s, uint32_t sockets)
+{
+	if (!s)
+		return;
+	struct sources *x = all_of(s);
+	s->sockets -= sockets;
+	x->sockets -= sockets;
+	if (--s->holds > 0)
+		return;
+	chain_append(&x->gone, &s->node);
+	if (++x->gone_count > GONE_MAX || s->failures == 0)
+		forget(s->failures == 0 ? s : CONTAINER_OF(x->gone.first, struct source, node));
+}
+
+bool source_make_room(struct source *s)
+{
+	struct sources *x = all_of(s);
+	uint64_t left = x->sockets_max - MIN_OF(x->sockets, x->sockets_max);
+	bool modest = s->sockets <= x->sockets_max / SHARE + 4;
+	if (s->sockets / SHARE + (modest ? 0 : 8) < left)
+		return true;
+	if (x->sockets >= x->sockets_max + SPARE / 2 || !(modest ? x->idle.first : s->idle.first))
+		return false;
+	peer_cut(modest ? CONTAINER_OF(x->idle.first, struct peer, idle) : CONTAINER_OF(s->idle.first, struct peer, idle_here));
+	return true;
+}
+
+bool source_take_bytes(struct source *s, uint64_t bytes)
+{
+	if (s->bytes + bytes > s->g->body_max * BODIES / 2 || all_of(s)->bytes + bytes > s->g->body_max * BODIES)
+		return false;
+	s->bytes += bytes;
+	all_of(s)->bytes += bytes;
+	return true;
+}
+
+void source_give_bytes(struct source *s, uint64_t bytes)
+{
+	s->bytes -= bytes;
+	all_of(s)->bytes -= bytes;
+}
+
+/* The same one again is no guess: a forgotten worker with a revoked token must not lock its neighbours out. */
+void source_failed(struct source *s, const char *token)
+{
+	uint8_t digest[SHA256_BYTES];
+	uint32_t sum;
+	hmac_sha256(span_of(&all_of(s)->seed, sizeof(uint64_t)), span_str(token), digest);
+	memcpy(&sum, digest, sizeof sum);
+	for (size_t i = 0; i < COUNT_OF(s->wrong); i++)
+		if (s->wrong[i] == sum)
+			return;
+	memmove(s->wrong + 1, s->wrong, sizeof s->wrong - sizeof sum);
+	s->wrong[0] = sum;
+	s->failures -= (uint32_t)MIN_OF((s->g->now_ms - s->failed_ms) / PENALTY_MAX_MS, (int64_t)s->failures);
+	s->failures = MIN_OF(s->failures + 1, FAILURES_FREE + 8u);
+	s->failed_ms = s->g->now_ms;
+	if (s->failures > FAILURES_FREE)
+		s->closed_until_ms = s->failed_ms + MIN_OF(PENALTY_FIRST_MS << (s->failures - FAILURES_FREE - 1), PENALTY_MAX_MS);
+}
+
+void sources_open(struct gateway *g)
+{
+	struct sources *x = &g->guard->sources;
+	struct rlimit files;
+	ENSURE(getrandom(&x->seed, sizeof x->seed, 0) == sizeof x->seed && getrlimit(RLIMIT_NOFILE, &files) == 0);
+	uint64_t spare = MIN_OF(SPARE + files.rlim_cur / 128 /* of libmicrohttpd */, files.rlim_cur / 2);
+	x->sockets_max = MIN_OF(args_number(&g->cli->args, "sockets-max"), files.rlim_cur - spare);
+}
+
+void sources_close(struct gateway *g)
+{
+	struct sources *x = &g->guard->sources;
+	while (x->gone.first)
+		forget(CONTAINER_OF(x->gone.first, struct source, node));
+	map64_free(&x->all, NULL);
+}

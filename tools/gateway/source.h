@@ -1,0 +1,34 @@
+/* tools/gateway/source.h: what one address takes of the gateway, and its wrong tokens. Of IPv6, a /64 is one address. */
+#pragma once
+
+#include "gateway.h"
+#include "guard_text.h"
+#include "wire/base/map64.h"
+
+struct sources {
+	struct map64 all;
+	struct chain gone; /* kept for their wrong tokens alone, the oldest first */
+	struct chain idle; /* connections without a request, likewise */
+	uint64_t seed, bytes, sockets, sockets_max;
+	uint32_t gone_count;
+};
+
+struct source {
+	struct gateway *g;
+	uint64_t key, bytes, sockets;
+	uint32_t holds, failures, wrong[8]; /* checksums of its last wrong tokens */
+	int64_t failed_ms, closed_until_ms;
+	struct chain idle;
+	struct chain_node node;
+};
+
+struct source *source_hold(struct gateway *g, const struct in6_addr *ip, uint32_t sockets);
+void source_release(struct source *s, uint32_t sockets); /* NULL is fine */
+/* May it have one more connection, or client? An idle connection is cut for that, where that helps. */
+bool source_make_room(struct source *s);
+bool source_take_bytes(struct source *s, uint64_t bytes); /* of bodies in memory */
+void source_give_bytes(struct source *s, uint64_t bytes);
+void source_failed(struct source *s, const char *token);
+
+void sources_open(struct gateway *g);
+void sources_close(struct gateway *g);
