@@ -110,11 +110,13 @@ static void on_ping(struct gateway *g, struct timer *t)
 	timer_set(g, t, PING_MS);
 }
 
+void ws_send_text(struct ws *ws, struct span text) { put(ws, WSLAY_TEXT_FRAME, text); }
+
 void ws_send(struct ws *ws, json_t *document)
 {
 	char *text = json_dumps(document, JSON_COMPACT);
 	ENSURE(text != NULL);
-	put(ws, WSLAY_TEXT_FRAME, span_str(text));
+	ws_send_text(ws, span_str(text));
 	free(text);
 	json_decref(document);
 }
