@@ -2,6 +2,7 @@
  *
  * Data flow: options -> hlk_principal_*, hlk_token_*; rows -> output. A secret goes to stdout once and nowhere else. */
 #include "commands.h"
+#include "progress.h"
 
 #include <inttypes.h>
 
@@ -278,8 +279,42 @@ static int token_rm_run(struct cli *cli)
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "token rm %s", cli->args.plain[0]);
 }
 
+struct asked { struct cli *cli; bool done; int code; };
+
+static void on_access(int code, const struct hlk_access_row *row, void *ctx)
+{
+	struct asked *asked = ctx;
+	if (asked->done)
+		return;
+	asked->done = true;
+	asked->code = row ? CLI_OK : cli_failed(asked->cli, code, "token access");
+	if (row)
+		secret_one(row, asked->cli);
+}
+
+/* With a client of its own, whose end ends the question. */
+static int access_of_certificate(struct cli *cli, const char *certificate)
+{
+	struct asked asked = { .cli = cli };
+	if (args_given(&cli->args, "lifetime"))
+		return cli_usage(cli, "--certificate or --lifetime, not both");
+	int code = cli_connect_vnet(cli, NULL, "");
+	if (code != CLI_OK)
+		return code;
+	uint64_t end_ns = clock_ns() + (uint64_t)cli->timeout_ms * 1000000;
+	code = hlk_access_token_ask(cli->client, certificate, on_access, &asked);
+	while (code == HLK_OK && !asked.done && clock_ns() < end_ns)
+		(void)hlk_run(cli->client, 100);
+	on_access(code == HLK_OK ? HLK_TIMEOUT : code, NULL, &asked);
+	hlk_close(cli->client, 0);
+	cli->client = NULL;
+	return asked.code;
+}
+
 static int token_access_run(struct cli *cli)
 {
+	if (args_given(&cli->args, "certificate"))
+		return access_of_certificate(cli, args_text(&cli->args, "certificate"));
 	int code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
@@ -315,6 +350,11 @@ static const struct option sure_options[] = {
 };
 static const struct option token_options[] = {
 	{ "lifetime", OPTION_DURATION, 0, "D", "0", 0, 0, "how long it is good; 0: for ever" },
+	{ 0 },
+};
+static const struct option access_options[] = {
+	{ "lifetime", OPTION_DURATION, 0, "D", "0", 0, 0, "how long it is good; 0: as long as the broker gives" },
+	{ "certificate", OPTION_TEXT, 0, "NAME", NULL, 0, 0, "administrators: for the principal that is known by a certificate of this name" },
 	{ 0 },
 };
 static const struct option rotate_options[] = {
@@ -366,5 +406,5 @@ const struct command token_rm_command = {
 };
 const struct command token_access_command = {
 	"token", "access", "", 0, 0, "makes a short-lived token for who you are, to hand on", NULL,
-	"hillock token access --lifetime 10m -o json\tfor a script", token_options, token_access_run,
+	"hillock token access --lifetime 10m -o json\tfor a script", access_options, token_access_run,
 };

@@ -1,19 +1,65 @@
 /* tools/cmd/dlq.c: `hillock dlq`: the dead letters of the queues: look, put back, drop. */
 #include "commands.h"
+#include "filter.h"
 #include "rows.h"
+#include "served.h"
 
-static const struct option ls_options[] = { ROWS_OPTIONS, { 0 } };
+static const struct option ls_options[] = {
+	FILTER_OPTIONS,
+	{ "counts", OPTION_FLAG, 0, NULL, NULL, 0, 0, "how many there are of each queue, type, class and text, the most frequent first" },
+	ROWS_OPTIONS,
+	{ 0 },
+};
+
+static void count_row(const struct hlk_dead_row *row, void *ctx)
+{
+	struct cli *cli = ctx;
+	if (!rows_take(cli))
+		return;
+	json_t *object = json_object();
+	cli_set(object, "count", cli_integer(row->count));
+	output_set_bytes(object, "queue", row->queue, strlen(row->queue));
+	output_set_bytes(object, "type", row->type, strlen(row->type));
+	cli_set(object, "code", json_string(hlk_error_name(row->code)));
+	output_set_bytes(object, "text", row->text, strlen(row->text));
+	cli_set(object, "task", cli_integer(row->task));
+	cli_set(object, "first_ms", cli_integer(row->first_ms));
+	cli_set(object, "last_ms", cli_integer(row->last_ms));
+	output_row(&cli->out, object);
+}
+
+static int dlq_counts(struct cli *cli, const char *queue)
+{
+	static const struct column columns[] = {
+		{ "count", "COUNT", COLUMN_NUMBER }, { "queue", "QUEUE", COLUMN_TEXT },  { "type", "TYPE", COLUMN_TEXT },
+		{ "code", "CODE", COLUMN_TEXT },     { "last_ms", "LAST", COLUMN_TIME }, { "text", "TEXT", COLUMN_LONG },
+	};
+	struct hlk_task_filter filter = { .queue = queue };
+	if (filter_read(cli, &filter) != CLI_OK)
+		return CLI_USAGE;
+	uint64_t cursor = rows_begin(cli, columns, COUNT_OF(columns));
+	if (served && !served->limit)
+		cli->rows.max = UINT64_MAX; /* the cursor is behind all that was counted */
+	int code = hlk_dlq_count(cli->client, &filter, served ? PAGES_SERVED : 0, &cursor, count_row, cli);
+	if (code != HLK_OK)
+		return cli_failed(cli, code, "dlq ls");
+	(void)rows_go_on(cli, cursor);
+	rows_end(cli);
+	return CLI_OK;
+}
 
 static int dlq_ls(struct cli *cli)
 {
 	const char *queue = cli->args.plain_count > 0 ? cli->args.plain[0] : NULL;
 	int code = cli_connect(cli);
-	return code == CLI_OK ? cli_task_list(cli, queue, "dead") : code;
+	if (code != CLI_OK)
+		return code;
+	return args_number(&cli->args, "counts") ? dlq_counts(cli, queue) : cli_task_list(cli, queue, "dead");
 }
 
 const struct command dlq_ls_command = {
 	"dlq", "ls", "[QUEUE]", 0, 1, "lists dead letters: tasks that failed for good, with the reason", NULL,
-	"hillock dlq ls mail\tthose of one queue\nhillock dlq ls -o json | jq -r '.[].reason' | sort | uniq -c\twhy",
+	"hillock dlq ls mail\tthose of one queue\nhillock dlq ls --counts\twhy they died, and how many of each",
 	ls_options, dlq_ls,
 };
 
@@ -56,8 +102,7 @@ const struct command dlq_show_command = {
 static const struct option redrive_options[] = {
 	{ "limit", OPTION_COUNT, 'n', "N", NULL, 1, UINT32_MAX, "at most this many, the oldest first" },
 	{ "id", OPTION_LIST, 0, "ID|-", NULL, 0, UINT32_MAX, "only this one; may be given again; -: those of standard input" },
-	{ "type", OPTION_TEXT, 0, "TYPE", NULL, 0, 0, "only of this type" },
-	{ "code", OPTION_TEXT, 0, "CODE", NULL, 0, 0, "only those that ended by this class, for example DEPENDENCY" },
+	FILTER_OPTIONS,
 	{ "rate", OPTION_COUNT, 0, "N", "0", 0, 100000, "so many in a second, inside the broker; 0: at once" },
 	{ "detach", OPTION_FLAG, 0, NULL, NULL, 0, 0, "with --rate: print the job, do not wait for its end" },
 	{ "dry-run", OPTION_FLAG, 0, NULL, NULL, 0, 0, "only say what would be done" },
@@ -86,9 +131,11 @@ static int dead_look(struct cli *cli, const char *verb, uint64_t limit, uint64_t
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "queue %s", queue);
 	*go_on = !args_number(&cli->args, "dry-run");
-	if (!*go_on)
-		cli_say("would %s %llu dead letters of queue %s", verb,
-			(unsigned long long)(limit ? MIN_OF(limit, *count_out) : *count_out), queue);
+	if (!*go_on) {
+		uint64_t count = limit ? MIN_OF(limit, *count_out) : *count_out;
+		cli_say("would %s %llu dead letters of queue %s", verb, (unsigned long long)count, queue);
+		served_would(count);
+	}
 	return CLI_OK;
 }
 
@@ -104,6 +151,7 @@ static int dlq_done(struct cli *cli, const char *key, uint64_t count)
 /* The dead letters that the filters choose. */
 struct chosen {
 	const struct cli *cli;
+	const char *type;
 	uint64_t *tasks, limit, *wanted; /* wanted: ascending; only these, if any */
 	size_t count, wanted_count;
 };
@@ -133,7 +181,7 @@ static void choose(const struct hlk_task_row *row, void *ctx)
 {
 	struct chosen *chosen = ctx;
 	const struct args *args = &chosen->cli->args;
-	const char *type = args_text(args, "type"), *code = args_text(args, "code");
+	const char *type = chosen->type, *code = args_text(args, "code");
 	bool listed = args->list_count == 0 ||
 		      bsearch(&row->task, chosen->wanted, chosen->wanted_count, sizeof row->task, by_number) != NULL;
 	if (!listed || (type && strcmp(type, row->type) != 0) || (code && strcmp(code, hlk_error_name(row->code)) != 0) ||
@@ -152,7 +200,14 @@ static int redrive_chosen(struct cli *cli, uint64_t limit)
 	const char *queue = cli->args.plain[0];
 	struct chosen chosen = { .cli = cli, .limit = limit ? limit : UINT64_MAX };
 	uint64_t cursor = 0, done = 0;
-	int code = wanted_read(cli, &chosen);
+	struct hlk_task_filter filter = { .queue = queue, .state = "dead" };
+	int code = filter_read_texts(cli, &filter);
+	if (filter.type && !strchr(filter.type, '*')) { /* it and the class are compared here: that works with brokers of every release */
+		chosen.type = filter.type;
+		filter.type = NULL;
+	}
+	if (code == CLI_OK)
+		code = wanted_read(cli, &chosen);
 	if (code == CLI_OK)
 		code = cli_connect(cli);
 	if (code != CLI_OK) {
@@ -160,13 +215,15 @@ static int redrive_chosen(struct cli *cli, uint64_t limit)
 		return code;
 	}
 	do {
-		code = hlk_dlq_list(cli->client, queue, 500, &cursor, choose, &chosen);
+		code = hlk_task_find(cli->client, &filter, 500, &cursor, choose, &chosen);
 	} while (code == HLK_OK && cursor != 0 && chosen.count < chosen.limit);
 	bool dry = args_number(&cli->args, "dry-run");
 	if (code == HLK_OK && chosen.count < MIN_OF(chosen.wanted_count, chosen.limit))
 		cli_say("of %zu ids %zu are such dead letters of queue %s", chosen.wanted_count, chosen.count, queue);
-	if (code == HLK_OK && dry)
+	if (code == HLK_OK && dry) {
 		cli_say("would put back %zu dead letters of queue %s", chosen.count, queue);
+		served_would(chosen.count);
+	}
 	const size_t piece = 1000;
 	for (size_t at = 0; code == HLK_OK && !dry && at < chosen.count; at += piece) {
 		uint64_t count = 0;
@@ -186,9 +243,13 @@ static int dlq_redrive(struct cli *cli)
 	bool rate = args_number(args, "rate") > 0, dry = args_number(args, "dry-run") > 0;
 	if (rate && args->list_count > 0)
 		return cli_usage(cli, "--rate goes with a queue, --type and --code, not with --id");
+	bool narrow = args_given(args, "text") || args_given(args, "key") || args_given(args, "group") || args_given(args, "from") ||
+		      args_given(args, "to") || (args_given(args, "type") && strchr(args_text(args, "type"), '*'));
+	if (rate && narrow)
+		return cli_usage(cli, "--rate goes with one --type and --code, not with other filters: with those, --limit takes a part");
 	if (args_number(args, "detach") && !rate)
 		return cli_usage(cli, "--detach goes with --rate");
-	if (args->list_count > 0 || ((!rate || dry) && (args_text(args, "type") || args_text(args, "code"))))
+	if (narrow || args->list_count > 0 || ((!rate || dry) && (args_text(args, "type") || args_text(args, "code"))))
 		return redrive_chosen(cli, args_number(args, "limit"));
 	uint64_t count = 0, limit = args_number(&cli->args, "limit");
 	bool go_on;

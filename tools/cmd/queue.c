@@ -1,6 +1,7 @@
 /* tools/cmd/queue.c: `hillock queue`: look at queues, make and change them, stop and empty them. */
 #include "commands.h"
 #include "rows.h"
+#include "served.h"
 
 static const char *const selections[] = {
 	[HLK_SELECT_CREDIT] = "credit", [HLK_SELECT_ROUND_ROBIN] = "round-robin", [HLK_SELECT_CHEAPEST] = "cheapest",
@@ -63,6 +64,7 @@ static json_t *queue_json(const struct hlk_queue_row *row)
 	cli_set(object, "scheduled", cli_integer(row->scheduled));
 	cli_set(object, "blocked", cli_integer(row->blocked));
 	cli_set(object, "dead", cli_integer(row->dead));
+	cli_set(object, "oldest_ready_ms", cli_integer(row->oldest_ready_ms));
 	cli_set(object, "workers", json_integer(row->workers));
 	cli_set(object, "submitted_total", cli_integer(row->submitted_total));
 	cli_set(object, "done_total", cli_integer(row->done_total));
@@ -89,13 +91,14 @@ static const struct column columns[] = {
 	{ "leased", "LEASED", COLUMN_NUMBER },	   { "scheduled", "SCHEDULED", COLUMN_NUMBER },
 	{ "dead", "DEAD", COLUMN_NUMBER },	   { "done_total", "DONE", COLUMN_NUMBER },
 	{ "failed_total", "FAILED", COLUMN_NUMBER }, { "workers", "WORKERS", COLUMN_NUMBER },
-	{ "paused", "PAUSED", COLUMN_TEXT },
+	{ "paused", "PAUSED", COLUMN_TEXT },	   { "oldest_ready_ms", "OLDEST", COLUMN_DURATION },
 };
 
 static const struct column fields[] = {
 	{ "name", "name", COLUMN_TEXT },
 	{ "paused", "paused", COLUMN_TEXT },
 	{ "ready", "ready", COLUMN_NUMBER },
+	{ "oldest_ready_ms", "the oldest waits", COLUMN_DURATION },
 	{ "leased", "leased", COLUMN_NUMBER },
 	{ "scheduled", "scheduled", COLUMN_NUMBER },
 	{ "blocked", "of them blocked", COLUMN_NUMBER },
@@ -364,6 +367,7 @@ static int queue_purge(struct cli *cli)
 		return cli_failed(cli, code, "queue %s", queue);
 	if (args_number(&cli->args, "dry-run")) {
 		cli_say("would drop %llu waiting tasks of queue %s", (unsigned long long)count, queue);
+		served_would(count);
 		return CLI_OK;
 	}
 	code = cli_sure(cli, "dropping %llu waiting tasks of queue %s", (unsigned long long)count, queue);

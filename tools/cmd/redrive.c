@@ -1,10 +1,10 @@
 /* tools/cmd/redrive.c: redrives that run inside the broker: `hillock dlq redrive --rate`, `dlq jobs`, `dlq stop`. */
 #include "commands.h"
+#include "filter.h"
 #include "progress.h"
+#include "served.h"
 
 #include <unistd.h>
-
-#include "served.h"
 
 static const struct column columns[] = {
 	{ "number", "JOB", COLUMN_NUMBER }, { "queue", "QUEUE", COLUMN_TEXT },	{ "state", "STATE", COLUMN_TEXT },
@@ -27,16 +27,6 @@ static json_t *job_json(const struct hlk_redrive_row *row)
 	cli_set(object, "started_ms", cli_integer(row->started_ms));
 	cli_set(object, "ended_ms", cli_integer(row->ended_ms));
 	return object;
-}
-
-/* The number of a class, or -1. */
-static int code_of(const char *name)
-{
-	enum { CODES = 1000 };
-	for (int code = 1; code < CODES; code++)
-		if (strcmp(hlk_error_name(code), name) == 0)
-			return code;
-	return -1;
 }
 
 struct job_wanted {
@@ -89,12 +79,12 @@ static int follow(struct cli *cli, struct job_wanted *wanted, uint64_t total)
 int redrive_in_broker(struct cli *cli, uint64_t dead)
 {
 	const struct args *args = &cli->args;
-	const char *name = args_text(args, "code");
-	struct hlk_redrive_options o = { .type = args_text(args, "type"), .rate = (uint32_t)args_number(args, "rate"),
-					 .limit = args_number(args, "limit"), .code = name ? code_of(name) : 0 };
+	struct hlk_task_filter filter = { 0 };
+	if (filter_read(cli, &filter) != CLI_OK)
+		return CLI_USAGE;
+	struct hlk_redrive_options o = { .type = filter.type, .rate = (uint32_t)args_number(args, "rate"),
+					 .limit = args_number(args, "limit"), .code = filter.code };
 	struct job_wanted wanted = { .cli = cli };
-	if (o.code < 0)
-		return cli_usage(cli, "--code %.60s: there is no such class", name);
 	int code = hlk_redrive_start(cli->client, args->plain[0], &o, &wanted.number);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "redrive of queue %s", args->plain[0]);

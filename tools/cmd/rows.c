@@ -7,7 +7,7 @@
 #include "rows.h"
 #include "served.h"
 
-enum { ROWS_SHOWN = 100, PAGE = 1000, PAGES_SERVED = 128 /* a search that finds little gives its desk back then */ };
+enum { ROWS_SHOWN = 100, PAGE = 1000 };
 
 uint64_t rows_begin(struct cli *cli, const struct column *columns, uint32_t count)
 {
@@ -15,7 +15,7 @@ uint64_t rows_begin(struct cli *cli, const struct column *columns, uint32_t coun
 	bool person = cli->out.format == OUTPUT_TABLE && cli->out.table.room > 0;
 	cli->rows = (struct rows){ .max = UINT64_MAX };
 	if (served)
-		cli->rows.max = served->limit;
+		cli->rows.max = served->limit ? served->limit : PAGE;
 	else if (!args_number(args, "all") && args_given(args, "limit"))
 		cli->rows.max = args_number(args, "limit");
 	else if (!args_number(args, "all") && person)

@@ -2,8 +2,9 @@
  *
  * Data flow: options -> hlk_schedule_add, hlk_schedule_set; rows -> output. */
 #include "commands.h"
-#include "when.h"
+#include "clientlib/client/client.h"
 #include "served.h"
+#include "when.h"
 
 static json_t *schedule_json(const struct hlk_schedule_row *row)
 {
@@ -56,9 +57,29 @@ static void schedule_row(const struct hlk_schedule_row *row, void *ctx)
 	output_row(&((struct cli *)ctx)->out, schedule_json(row));
 }
 
+/* The next times, by what this machine knows of the zone. */
+static json_t *upcoming_json(const struct hlk_schedule_row *row)
+{
+	enum { TIMES = 5 };
+	struct schedule_info info = { .zone_count = 0 };
+	struct hlk_error error;
+	struct cron cron;
+	char why[128];
+	bool known = cron_parse(span_str(row->cron), &cron, why) == ERR_OK && (!row->zone[0] || zone_load(row->zone, &info, &error) == HLK_OK);
+	json_t *times = json_array();
+	for (uint64_t at_ms = row->paused ? 0 : row->next_ms; at_ms && json_array_size(times) < TIMES;) {
+		(void)json_array_append_new(times, cli_integer(at_ms));
+		int64_t next_s = known ? cron_next(&cron, info.zone, info.zone_count, (int64_t)(at_ms / 1000)) : (int64_t)CRON_NEVER_S;
+		at_ms = row->every_ms ? at_ms + row->every_ms : next_s == CRON_NEVER_S ? 0 : (uint64_t)next_s * 1000;
+	}
+	return times;
+}
+
 static void schedule_one(const struct hlk_schedule_row *row, void *ctx)
 {
-	output_one(&((struct cli *)ctx)->out, fields, COUNT_OF(fields), schedule_json(row));
+	json_t *object = schedule_json(row);
+	cli_set(object, "upcoming_ms", upcoming_json(row));
+	output_one(&((struct cli *)ctx)->out, fields, COUNT_OF(fields), object);
 }
 
 /* Without defaults: what is not given is left to the broker, or stays. */
@@ -113,7 +134,11 @@ static int spec_of(struct cli *cli, bool change, struct hlk_schedule_spec *spec,
 	int times = (spec->cron != NULL) + (spec->every_ms > 0) + (at != NULL);
 	if (times > 1 || (times == 0 && !change))
 		return cli_usage(cli, "one of --cron, --every and --at says when");
-	if (at && !when_parse(at, spec->zone, &spec->at_ms, why))
+	struct schedule_info info = { .zone_count = 0 };
+	struct hlk_error error;
+	if (served && at && spec->zone && zone_load(spec->zone, &info, &error) != HLK_OK)
+		return cli_usage(cli, "%s", error.text);
+	if (at && !when_parse_in(at, (struct when_zone){ spec->zone, info.zone, info.zone_count }, &spec->at_ms, why))
 		return cli_usage(cli, "--at %.60s: %s", at, why);
 	if (spec->zone && spec->every_ms)
 		return cli_usage(cli, "--timezone goes with --cron or --at");

@@ -3,11 +3,13 @@
 
 #include "cli.h"
 
+enum { PAGES_SERVED = 128 }; /* of the broker, for one answer: then a search that finds little gives its desk back */
+
 struct served {
 	struct hlk *kept; /* the caller's client from the command before, and for the next; may be NULL */
 	struct span body; /* in the place of a file */
 	void (*row)(struct served *s, json_t *row); /* of a list: takes it */
-	uint64_t limit, cursor; /* of the lists of rows.h; behind one, the cursor says where it goes on */
+	uint64_t limit, cursor; /* of the lists of rows.h; 0: not given. Behind one, the cursor says where it goes on */
 	uint32_t pages;         /* that were asked of the broker for it */
 
 	json_t *document; /* what it has put out; a list begins as [] */
@@ -18,6 +20,13 @@ struct served {
 
 /* Of the command that this thread runs. NULL: it came from a command line. */
 extern _Thread_local struct served *served;
+
+/* Of a dry run, behind its message: on how many it would have worked. */
+static inline void served_would(uint64_t count)
+{
+	if (served)
+		served->document = json_pack("{soso*}", "would", cli_integer(count), "note", json_string(served->said));
+}
 
 /* Before the message of a failure. */
 static inline void served_fails(int code)

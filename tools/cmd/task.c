@@ -3,6 +3,7 @@
  * Also owns how a task looks in every listing (queue peek and dlq use the same row). */
 #include "commands.h"
 
+#include "filter.h"
 #include "input.h"
 #include "rows.h"
 #include "served.h"
@@ -32,6 +33,8 @@ json_t *cli_task_json(struct cli *cli, const struct hlk_task_row *row)
 	cli_set(object, "priority", json_integer(row->priority > 0 ? row->priority - 1 : 0)); /* 0..31, as submit takes it */
 	cli_set(object, "submitted_ms", cli_integer(row->submitted_ms));
 	cli_set(object, "ready_ms", cli_integer(row->ready_ms));
+	cli_set(object, "leased_ms", cli_integer(row->leased_ms));
+	cli_set(object, "started_ms", cli_integer(row->started_ms));
 	cli_set(object, "expires_ms", cli_integer(row->expires_ms));
 	cli_set(object, "settled_ms", cli_integer(row->settled_ms));
 	cli_set(object, "acquired", json_integer(row->acquired));
@@ -114,6 +117,8 @@ const struct column cli_task_fields[] = {
 	{ "priority", "priority", COLUMN_NUMBER },
 	{ "submitted_ms", "submitted", COLUMN_TIME },
 	{ "ready_ms", "ready", COLUMN_TIME },
+	{ "leased_ms", "leased", COLUMN_TIME },
+	{ "started_ms", "started", COLUMN_TIME },
 	{ "expires_ms", "expires", COLUMN_TIME },
 	{ "settled_ms", "settled", COLUMN_TIME },
 	{ "acquired", "handed out", COLUMN_NUMBER },
@@ -163,16 +168,20 @@ static const struct option ls_options[] = {
 	{ "queue", OPTION_TEXT, 'q', "QUEUE", NULL, 0, 0, "only tasks of this queue" },
 	{ "state", OPTION_CHOICE, 0, "scheduled|ready|leased|started|done|failed|cancelled|expired|lost|dead", NULL, 0, 0,
 	  "only tasks in this state" },
+	FILTER_OPTIONS,
 	ROWS_OPTIONS,
 	{ 0 },
 };
 
 int cli_task_list(struct cli *cli, const char *queue, const char *state)
 {
-	int code;
+	struct hlk_task_filter filter = { .queue = queue, .state = state };
+	int code = filter_read(cli, &filter);
+	if (code != CLI_OK)
+		return code;
 	uint64_t cursor = rows_begin(cli, cli_task_columns, cli_task_column_count);
 	do
-		code = hlk_task_list(cli->client, queue ? queue : "", state ? state : "", rows_more(cli), &cursor, cli_task_row, cli);
+		code = hlk_task_find(cli->client, &filter, rows_more(cli), &cursor, cli_task_row, cli);
 	while (code == HLK_OK && rows_go_on(cli, cursor));
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "tasks%s%s", queue ? " of queue " : "", queue ? queue : "");
@@ -189,6 +198,7 @@ static int task_ls(struct cli *cli)
 const struct command task_ls_command = {
 	"task", "ls", "", 0, 0, "lists tasks that are waiting, in work, or kept with their result", NULL,
 	"hillock task ls --queue mail --state ready\twhat waits in one queue\n"
+	"hillock task ls --type 'mail.*' --state failed --from 2h\twhat failed of the last two hours\n"
 	"hillock task ls --state started -o jsonl\twhat is in work now, one JSON object per line",
 	ls_options, task_ls,
 };

@@ -6,6 +6,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "wire/base/cron.h"
+
 enum { YEAR_10000_S = 253402300800 };
 
 PRINTF_LIKE(2, 3) static bool refuse(char why[256], const char *format, ...)
@@ -66,17 +68,26 @@ static bool offset_read(const char **at, int *offset)
 	return hours >= 0 && hours <= 14 && minutes >= 0 && minutes < 60;
 }
 
+static time_t offset_at(struct when_zone zone, time_t at)
+{
+	struct tm there;
+	while (zone.count > 1 && zone.changes[zone.count - 1].from_s > at)
+		zone.count--;
+	if (zone.count > 0)
+		return zone.changes[zone.count - 1].offset_s;
+	ENSURE(localtime_r(&at, &there) != NULL);
+	return there.tm_gmtoff;
+}
+
 /* By the distance to UTC of the day before, then by that of the day after: so a time that comes twice is the first one, whatever the zone
  * calls summer. One that is left out in spring is what clocks would show had nobody changed them. */
-static time_t local(const struct tm *tm)
+static time_t local(const struct tm *tm, struct when_zone zone)
 {
-	struct tm copy = *tm, there, shown;
+	struct tm copy = *tm;
 	time_t wall = timegm(&copy), first = 0;
 	for (int side = -1; side <= 1; side += 2) {
-		time_t near = wall + (time_t)side * 86400;
-		ENSURE(localtime_r(&near, &there) != NULL);
-		time_t at = wall - there.tm_gmtoff;
-		if (localtime_r(&at, &shown) && shown.tm_hour == copy.tm_hour && shown.tm_min == copy.tm_min)
+		time_t at = wall - offset_at(zone, wall + (time_t)side * 86400);
+		if (at + offset_at(zone, at) == wall)
 			return at;
 		first = side < 0 ? at : first;
 	}
@@ -91,7 +102,7 @@ static time_t local_in(const struct tm *tm, const char *zone)
 	if (zone)
 		(void)setenv("TZ", zone, 1);
 	tzset();
-	time_t at = local(tm);
+	time_t at = local(tm, (struct when_zone){ 0 });
 	if (zone && before)
 		(void)setenv("TZ", before, 1);
 	else if (zone)
@@ -133,6 +144,11 @@ static bool seconds_read(const char *text, uint64_t *out_ms, char why[256])
 
 bool when_parse(const char *text, const char *zone, uint64_t *out_ms, char why[256])
 {
+	return when_parse_in(text, (struct when_zone){ .name = zone }, out_ms, why);
+}
+
+bool when_parse_in(const char *text, struct when_zone zone, uint64_t *out_ms, char why[256])
+{
 	struct tm tm = { .tm_isdst = 0 };
 	int offset = 0, ms = 0;
 	const char *at = text + strspn(text, " ");
@@ -158,9 +174,9 @@ bool when_parse(const char *text, const char *zone, uint64_t *out_ms, char why[2
 	bool has_offset = *at != '\0';
 	if (has_offset && (!offset_read(&at, &offset) || *at != '\0'))
 		return refuse(why, "expected nothing more, or a zone: Z, +01:00");
-	if (!has_offset && zone && !zone_good(zone, why))
+	if (!has_offset && zone.name && !zone_good(zone.name, why))
 		return false;
-	time_t seconds = has_offset ? timegm(&tm) - offset : local_in(&tm, zone);
+	time_t seconds = has_offset ? timegm(&tm) - offset : zone.count > 0 ? local(&tm, zone) : local_in(&tm, zone.name);
 	if (seconds < 0)
 		return refuse(why, "expected a time after 1970");
 	*out_ms = (uint64_t)seconds * 1000 + (uint64_t)ms;

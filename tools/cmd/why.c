@@ -15,6 +15,8 @@ static json_t *row_json(const struct hlk_why_row *row)
 		output_set_bytes(object, "value", row->value, strlen(row->value));
 	if (*row->text)
 		output_set_bytes(object, "text", row->text, strlen(row->text));
+	if (row->code)
+		cli_set(object, "code", json_string(hlk_error_name(row->code)));
 	if (row->task)
 		cli_set(object, "task", cli_integer(row->task));
 	if (row->at_ms)
@@ -42,6 +44,8 @@ static void explain(const struct hlk_why_row *row, char out[1024])
 	if (strcmp(row->reason, "requirement") == 0)
 		(void)snprintf(out, 1024, "%.600s does not hold: %s%.200s", row->predicate,
 			       *row->value ? "it has " : "it has declared nothing of that name", row->value);
+	else if (row->code)
+		(void)snprintf(out, 1024, "%.100s (%s): %.800s", row->text, hlk_error_name(row->code), row->value);
 	else if (strcmp(row->reason, "order") == 0)
 		(void)snprintf(out, 1024, "task %llu of its ordering key goes first", (unsigned long long)row->task);
 	else if (strcmp(row->reason, "after") == 0)

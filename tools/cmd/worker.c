@@ -18,6 +18,8 @@ static void worker_row(const struct hlk_worker_row *row, void *ctx)
 	cli_set(object, "credit", cli_integer(row->credit));
 	cli_set(object, "leased", cli_integer(row->leased));
 	cli_set(object, "connected_ms", cli_integer(row->connected_ms));
+	cli_set(object, "session", json_sprintf("%llx", (unsigned long long)row->session));
+	cli_set(object, "state", json_string(row->draining ? "draining" : row->away ? "away" : "serving"));
 	output_row(&((struct cli *)ctx)->out, object);
 }
 

@@ -3,6 +3,7 @@
  * A command that is named here must keep to tools/cmd/served.h, and `takes` names no option that is a file. */
 #include "desk.h"
 #include "tools/cmd/commands.h"
+#include "tools/cmd/filter.h"
 
 #define OWN(...) .options = (const struct option[]){ __VA_ARGS__, { 0 } }
 #define MAY(name, value, help) { name, OPTION_TEXT, ARGUMENT, value, NULL, 0, 0, help }
@@ -41,7 +42,7 @@ const struct route admin_routes[] = {
 	{ AS(POST, "queues/{name}/bind", queue_bind), OWN(PATTERN) },
 	{ AS(POST, "queues/{name}/unbind", queue_unbind), OWN(PATTERN) },
 
-	{ AS(GET, "tasks", task_ls), .takes = "queue|state", OWN(PAGES) },
+	{ AS(GET, "tasks", task_ls), .takes = "queue|state|" FILTER_NAMES, OWN(PAGES) },
 	{ AS(GET, "tasks/{id}", task_show) }, /* for /v1/live; requests go to the one that can wait */
 	{ AS(GET, "tasks/{id}/why", task_why), OWN(SORTED) },
 	{ AS(GET, "tasks/{id}/tree", task_tree), OWN(PAGES) },
@@ -62,9 +63,9 @@ const struct route admin_routes[] = {
 	{ AS(GET, "directory", directory_ls), .takes = "params", OWN(SORTED, MAY("service", "NAME", "only entries of this service")) },
 	{ AS(GET, "directory/{service}/resolve", directory_resolve), .takes = "params", OWN(SORTED) },
 
-	{ AS(GET, "dlq", dlq_ls), OWN(PAGES, MAY("queue", "NAME", "only those of this queue")) },
+	{ AS(GET, "dlq", dlq_ls), .takes = "counts|" FILTER_NAMES, OWN(PAGES, MAY("queue", "NAME", "only those of this queue")) },
 	{ AS(GET, "dlq/{id}", dlq_show) },
-	{ AS(POST, "dlq/{queue}/redrive", dlq_redrive), .takes = "limit|id|rate|detach|dry-run|type|code" },
+	{ AS(POST, "dlq/{queue}/redrive", dlq_redrive), .takes = "limit|id|rate|detach|dry-run|" FILTER_NAMES },
 	{ AS(POST, "dlq/{queue}/purge", dlq_purge), .takes = "yes|dry-run" },
 	{ AS(GET, "redrives", dlq_jobs), OWN(SORTED) },
 	{ AS(POST, "redrives/{number}/stop", dlq_stop) },
@@ -110,7 +111,7 @@ const struct route admin_routes[] = {
 	{ AS(DELETE, "principals/{name}", principal_rm), .takes = "yes" },
 	{ AS(GET, "tokens", token_ls), OWN(SORTED, MAY("principal", "NAME", "only those of this principal")) },
 	{ AS(POST, "tokens", token_add), .takes = "lifetime", OWN(MUST("principal", "NAME", "whose it is")) },
-	{ AS(POST, "tokens/access", token_access), .takes = "lifetime" },
+	{ AS(POST, "tokens/access", token_access), .takes = "lifetime|certificate" },
 	{ AS(POST, "tokens/{token}/rotate", token_rotate), .takes = "lifetime|overlap" },
 	{ AS(DELETE, "tokens/{token}", token_rm) },
 	{ AS(GET, "acl", acl_ls), OWN(SORTED) },

@@ -5,7 +5,7 @@
 #include "desk.h"
 #include "guard.h"
 
-enum { ROWS_USUAL = 1000, ROWS_MAX = 10000 };
+enum { ROWS_MAX = 10000 };
 
 struct row { json_t *key; size_t from, size; };
 
@@ -141,7 +141,7 @@ static void order_run(struct errand *e, struct cli *cli)
 	o->sort = own(o, "sort").text;
 	o->fields = own(o, "fields").text;
 	served->cursor = own(o, "cursor").number;
-	served->limit = own(o, "limit").given ? MIN_OF(own(o, "limit").number, (uint64_t)ROWS_MAX) : ROWS_USUAL;
+	served->limit = MIN_OF(own(o, "limit").number, (uint64_t)ROWS_MAX);
 	int code = command_run(o, cli);
 	if (!served->code && (code == CLI_NOT_FOUND || (code != CLI_OK && !served->document))) {
 		served->code = code == CLI_NOT_FOUND ? HLK_NOT_FOUND : HLK_INVALID_INPUT;

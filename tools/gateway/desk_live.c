@@ -1,8 +1,8 @@
 /* tools/gateway/desk_live.c: /v1/live: views of the administration, asked again and again, and sent when they have changed.
  *
  * A view has at most one order under way, and none while its reader is behind. */
+#include "clients.h"
 #include "desk.h"
-#include "wire/base/sha256.h"
 #include "ws.h"
 
 enum { VIEWS_MAX = 64, GET_MAX = 8192, EVERY_USUAL_MS = 2000, EVERY_MIN_MS = 100, EVERY_MAX_MS = 86400000, BEHIND_BYTES = 256 << 10 };
@@ -85,7 +85,12 @@ static void on_again(struct gateway *g, struct timer *t)
 		o->ctx = v;
 		v->order = o;
 		v->asked_ms = g->now_ms;
-		desk_ask(g, &o->errand, r->token, vnet ? vnet : r->vnet);
+		if (hlk_connected(r->client->hlk) || r->client->refused || !(o->query.route->flags & ROUTE_CLIENT)) {
+			desk_ask(g, &o->errand, r->token, vnet ? vnet : r->vnet);
+		} else {
+			o->errand.served = (struct served){ .code = HLK_UNAVAILABLE, .said = "the broker is away" };
+			on_done(&o->errand);
+		}
 	} else {
 		int code = o->query.route ? HLK_INVALID_INPUT : HLK_NOT_FOUND;
 		refuse(tab, json_integer(v->id), status_of(code), code, o->query.args.error + strspn(o->query.args.error, "-"));
