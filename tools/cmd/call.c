@@ -2,6 +2,7 @@
 #include "commands.h"
 
 #include "input.h"
+#include "message.h"
 
 static const struct option options[] = {
 	{ "payload", OPTION_ANY, 'p', "TEXT", "", 0, 0, "the payload" },
@@ -18,19 +19,6 @@ static const struct option options[] = {
 
 struct asking { struct cli *cli; bool done; int code; uint64_t answers, failed; };
 
-static json_t *answer_json(struct hlk *c, const struct hlk_answer *answer)
-{
-	json_t *object = json_object();
-	cli_set(object, "code", json_string(hlk_error_name(answer->code)));
-	cli_set(object, "app_code", json_integer(answer->app_code));
-	output_set_bytes(object, "address", answer->address, strlen(answer->address));
-	if (answer->code == HLK_OK)
-		input_describe(c, object, "answer", answer->kind, answer->data, answer->size);
-	else
-		output_set_bytes(object, "error", answer->data, answer->size);
-	return object;
-}
-
 static void answered(struct hlk *c, const struct hlk_answer *answer, void *ctx)
 {
 	struct asking *asking = ctx;
@@ -40,7 +28,7 @@ static void answered(struct hlk *c, const struct hlk_answer *answer, void *ctx)
 	if (answer->code != HLK_OK)
 		asking->code = answer->code;
 	if (asking->cli->out.format != OUTPUT_TABLE) {
-		output_row(&asking->cli->out, answer_json(c, answer));
+		output_row(&asking->cli->out, message_answer_json(c, answer));
 		return;
 	}
 	if (answer->code != HLK_OK) {

@@ -16,6 +16,7 @@
 #include "wire/base/limits.h"
 #include "feed.h"
 #include "input.h"
+#include "message.h"
 
 enum { PRINTED_MAX = 64 << 20 }; /* bytes of events that wait for who reads them; beyond it nothing more is received */
 
@@ -107,20 +108,6 @@ static int64_t now_ms(void)
 	return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
 }
 
-static int headers_read(struct cli *cli, struct hlk_header *headers, char names[][256])
-{
-	const struct args *args = &cli->args;
-	for (uint32_t i = 0; i < args->list_count; i++) {
-		const char *equals = strchr(args->list[i], '=');
-		size_t len = equals ? (size_t)(equals - args->list[i]) : 0;
-		if (len == 0 || len >= 256)
-			return cli_usage(cli, "--header %.60s: expected NAME=VALUE", args->list[i]);
-		memcpy(names[i], args->list[i], len);
-		headers[i] = (struct hlk_header){ names[i], equals + 1 };
-	}
-	return CLI_OK;
-}
-
 /* All of a text or a file, of any size; a zero byte in it is a byte like any other. */
 static int publish_whole(struct publishing *run, struct input *in)
 {
@@ -147,17 +134,14 @@ static int publish_go(struct publishing *run, struct feed *lines, struct input *
 {
 	struct cli *cli = run->cli;
 	const struct args *args = &cli->args;
-	struct hlk_header headers[LIMIT_HEADERS];
-	char names[LIMIT_HEADERS][256];
+	struct message_headers headers;
 	struct hlk_error error = { 0 };
-	int code = headers_read(cli, headers, names);
-	if (code == CLI_OK)
-		code = cli_connect(cli);
+	int code = message_headers_read(&cli->args, &headers) ? cli_connect(cli) : cli_usage(cli, "%s", args->error);
 	if (code != CLI_OK)
 		return code;
 	const struct hlk_topic_options options = {
 		.type = args->plain[0], .key = args_text(args, "key"), .retain = args_number(args, "retain"), .always = true,
-		.headers = headers, .header_count = args->list_count, .fingerprint = args_number(args, "fingerprint"),
+		.headers = headers.at, .header_count = args->list_count, .fingerprint = args_number(args, "fingerprint"),
 	};
 	run->topic = hlk_topic_new(cli->client, &options, &error);
 	if (!run->topic)
@@ -248,19 +232,7 @@ static void print_event(const struct subscribing *run, const struct hlk_event *e
 		}
 		(void)putchar('\n');
 	} else {
-		json_t *object = json_object();
-		char id[40];
-		(void)snprintf(id, sizeof id, "%016llx-%016llx", (unsigned long long)e->id_hi, (unsigned long long)e->id_lo);
-		cli_set(object, "type", json_string(e->type));
-		output_set_bytes(object, "key", e->key, strlen(e->key));
-		input_describe(run->cli->client, object, "payload", e->kind, e->payload, e->size);
-		cli_set(object, "id", json_string(id));
-		cli_set(object, "retained", json_boolean(e->retained));
-		for (size_t i = 0; i < e->header_count; i++) {
-			char name[300];
-			(void)snprintf(name, sizeof name, "header_%s", e->headers[i].name);
-			output_set_bytes(object, name, e->headers[i].value, strlen(e->headers[i].value));
-		}
+		json_t *object = message_event_json(run->cli->client, e);
 		(void)json_dumpf(object, stdout, JSON_COMPACT | JSON_ENSURE_ASCII);
 		(void)putchar('\n');
 		json_decref(object);
@@ -342,14 +314,10 @@ static int subscribe_loop(struct subscribing *run)
 
 static int subscribe_go(struct cli *cli, struct hlk_subscribe_options options)
 {
-	static const char *const policies[] = { [HLK_DROP_OLDEST] = "drop-oldest", [HLK_DROP_NEWEST] = "drop-newest",
-						[HLK_BLOCK] = "block", [HLK_REJECT] = "reject" };
 	const struct args *args = &cli->args;
 	struct subscribing run = { .cli = cli, .pattern = options.pattern, .count = args_number(args, "count"),
 				   .slow_ms = args_number(args, "slow"), .quiet = args_number(args, "quiet") };
-	for (uint32_t i = 0; i < COUNT_OF(policies); i++)
-		if (strcmp(args_text(args, "policy"), policies[i]) == 0)
-			options.overflow = (enum hlk_overflow)i;
+	options.overflow = message_overflow(args);
 	options.credit = (uint32_t)args_number(args, "credit");
 	options.queue_max = (uint32_t)args_number(args, "queue");
 	options.event = on_event;

@@ -11,6 +11,7 @@
 #include "wire/base/span.h"
 #include "feed.h"
 #include "input.h"
+#include "message.h"
 
 enum { NOBODY_AFTER_MS = 300 }; /* a result that comes sooner needs no explanation */
 
@@ -55,12 +56,10 @@ static const struct option options[] = {
 /* What the command line asked for. */
 struct request {
 	struct hlk_submit_options options;
-	struct hlk_header headers[LIMIT_HEADERS];
-	char header_names[LIMIT_HEADERS][256];
+	struct message_room room;
 	const char *text, *file, *callback;
 	bool lines, wait, chain;
 	int wait_ms;
-	uint64_t after[LIMIT_AFTER];
 };
 
 /* A --lines run. */
@@ -90,28 +89,10 @@ static const struct column summary_fields[] = {
 	{ "first", "first id", COLUMN_NUMBER },	     { "last", "last id", COLUMN_NUMBER },
 };
 
-/* Ids with commas between them. */
-static int after_read(struct cli *cli, struct request *request)
+static int many_read(struct cli *cli, struct request *request)
 {
-	const char *at = args_text(&cli->args, "after");
-	for (size_t *n = &request->options.after_count; at && *at;) {
-		char *end = NULL;
-		if (*n == COUNT_OF(request->after))
-			return cli_usage(cli, "--after: more than %d tasks", LIMIT_AFTER);
-		request->after[(*n)++] = strtoull(at, &end, 10);
-		if (end == at || (*end != ',' && *end != '\0'))
-			return cli_usage(cli, "--after %.60s: expected ids of tasks, with commas between them", at);
-		at = *end ? end + 1 : end;
-	}
-	request->options.after = request->after;
-	request->options.worker = args_text(&cli->args, "worker");
-	request->options.fail_fast = args_number(&cli->args, "fail-fast");
 	request->chain = args_number(&cli->args, "chain");
 	request->callback = args_text(&cli->args, "callback");
-	request->options.group = args_text(&cli->args, "group");
-	request->options.after_group = args_text(&cli->args, "after-group");
-	request->options.group_size = args_number(&cli->args, "group-size");
-	request->options.run_on_failure = strcmp(args_text(&cli->args, "on-failure"), "run") == 0;
 	if (request->chain && !request->lines)
 		return cli_usage(cli, "--chain goes with --lines");
 	if (request->callback && !(request->lines && request->options.group))
@@ -136,47 +117,13 @@ static int request_read(struct cli *cli, struct request *request)
 	request->wait_ms = args_given(args, "timeout") ? cli->timeout_ms : HLK_FOREVER;
 	if (request->lines && (args_given(args, "key") || request->text))
 		return cli_usage(cli, "--lines makes many tasks: it goes with a file or -, not with --key or --payload");
-	request->options = (struct hlk_submit_options){
-		.type = args->plain[0],
-		.queue = args_text(args, "queue"),
-		.key = args_text(args, "key"),
-		.priority = (int)args_number(args, "priority") + 1,
-		.delay_ms = args_number(args, "delay"),
-		.expires_ms = args_number(args, "expires"),
-		.execution_ms = args_number(args, "execution"),
-		.retention_ms = args_number(args, "retention"),
-		.max_attempts = (uint32_t)args_number(args, "max-attempts"),
-		.want_updates = request->wait && args_number(args, "updates"),
-		.never_again = args_number(args, "never-again"),
-		.again = args_number(args, "again"),
-		.parent = args_number(args, "parent"),
-		.heartbeat_ms = args_number(args, "heartbeat"),
-		.close_ms = args_number(args, "close"),
-		.want_result = request->wait, /* also what keeps the result until we have it */
-		.requirements = args_text(args, "require"),
-		.order_key = args_text(args, "order-key"),
-		.hot = args_text(args, "hot"),
-		.sticky = args_text(args, "sticky"),
-		.headers = request->headers,
-		.header_count = args->list_count,
-	};
-	int code = after_read(cli, request);
+	if (!message_submit_read(&cli->args, &request->room, &request->options))
+		return cli_usage(cli, "%s", args->error);
+	request->options.want_updates = request->wait && args_number(args, "updates");
+	request->options.want_result = request->wait; /* also what keeps the result until we have it */
+	int code = many_read(cli, request);
 	if (code != CLI_OK)
 		return code;
-	const char *fingerprint = args_text(args, "fingerprint");
-	char *end = NULL;
-	if (fingerprint)
-		request->options.fingerprint = strtoull(fingerprint, &end, 16);
-	if (fingerprint && (*end != '\0' || end == fingerprint))
-		return cli_usage(cli, "--fingerprint %.60s: expected a hexadecimal number", fingerprint);
-	for (uint32_t i = 0; i < args->list_count; i++) {
-		const char *equals = strchr(args->list[i], '=');
-		size_t len = equals ? (size_t)(equals - args->list[i]) : 0;
-		if (len == 0 || len >= sizeof request->header_names[i])
-			return cli_usage(cli, "--header %.60s: expected NAME=VALUE", args->list[i]);
-		memcpy(request->header_names[i], args->list[i], len);
-		request->headers[i] = (struct hlk_header){ request->header_names[i], equals + 1 };
-	}
 	struct hlk_error error = { 0 };
 	struct hlk_head *head = hlk_head_new(&request->options, &error);
 	if (!head)

@@ -3,7 +3,7 @@
  * Every update is one JSON object on a line of its own, whatever -o says: a stream has no table. */
 #include "commands.h"
 
-#include "input.h"
+#include "message.h"
 
 static const struct option watch_options[] = {
 	{ "from", OPTION_COUNT, 0, "N", "0", 0, UINT32_MAX, "the first yield wanted: one more than the last that is there" },
@@ -13,26 +13,7 @@ static const struct option watch_options[] = {
 void update_print(struct hlk *c, const struct hlk_update *update, void *ctx)
 {
 	struct cli *cli = ctx;
-	static const char *const names[] = { [HLK_PROGRESS] = "progress", [HLK_LOG] = "log", [HLK_YIELD] = "yield",
-					     [HLK_STATE] = "state" };
-	json_t *object = json_object();
-	cli_set(object, "id", cli_integer(update->task));
-	cli_set(object, "update", json_string(names[update->kind]));
-	if (update->kind == HLK_PROGRESS)
-		cli_set(object, "progress", json_real(update->progress));
-	if (update->kind == HLK_LOG)
-		cli_set(object, "level", json_integer(update->level));
-	if (update->kind == HLK_YIELD)
-		cli_set(object, "number", json_integer(update->number));
-	if (update->kind == HLK_STATE) {
-		cli_set(object, "state", json_string(update->state));
-		cli_set(object, "attempt", json_integer(update->number));
-	}
-	if (update->kind != HLK_STATE || update->size > 0) /* a state may have a reason */
-		input_describe(c, object, update->kind == HLK_YIELD ? "item" : "text", update->item_kind, update->data, update->size);
-	if (update->code != HLK_OK)
-		cli_set(object, "code", json_string(hlk_error_name(update->code)));
-	output_line(&cli->out, object);
+	output_line(&cli->out, message_update_json(c, update));
 }
 
 static int watch_run(struct cli *cli)
