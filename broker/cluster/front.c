@@ -30,6 +30,20 @@ static const struct node_link *leader_of(const struct node *n)
 	return l && (l->state.term >= n->standing.term || n->removed) ? l : NULL;
 }
 
+const char *node_unready(const struct node *n)
+{
+	if (!n->shard)
+		return "this node has no store yet: it waits for the others, or copies theirs";
+	if (n->removed)
+		return "this node is no member of the cluster";
+	if (n->handover.stage != HANDOVER_NOT)
+		return "this node hands over to another";
+	if (!n->shard->idle)
+		return NULL;
+	const struct node_link *l = leader_of(n);
+	return l && n->now_ms < l->heard_ms + 2 * (uint64_t)n->config.election_ms ? NULL : "this node knows of no leader";
+}
+
 struct span front_nodes(const struct conn *c)
 {
 	struct node *n = node_of(c->s);

@@ -1,4 +1,4 @@
-/* broker/cluster/node.c: a node opens, turns, takes over, hands over, and opens its store again. Read node_turn first.
+/* broker/cluster/node.c: a node opens, turns, takes over, hands over, and opens its store again. Read node_turn_until first.
  *
  * 1. Links are read before the log looks at the time: a node that stood still hears its leader before it doubts it.
  * 2. A node without a log that opens has a new number, and so has promised nothing.
@@ -139,9 +139,9 @@ static void tick(struct node *n)
 	view_tick(n);
 }
 
-void node_turn(struct node *n)
+void node_turn_until(struct node *n, uint64_t until_ns)
 {
-	uint64_t until_ns = n->more || n->links.more ? 0 : n->tick_ms * 1000000;
+	until_ns = n->more || n->links.more ? 0 : MIN_OF(until_ns, n->tick_ms * 1000000);
 	(void)io_reap(n->io, n->shard ? shard_rest(n->shard, until_ns) : until_ns);
 	n->more = false;
 	look(n);
@@ -203,6 +203,8 @@ static enum err listen_all(struct node *n, char text[256])
 	enum err e = shard_listen(n->io, k->link_listen[0] ? k->link_listen : n->self.url, NULL, text);
 	(void)snprintf(n->state.urls, NODE_URLS, "%s", k->advertise);
 	for (uint32_t i = 0; i < k->listen_count && e == ERR_OK; i++) {
+		if (io_url_is_web(k->listen[i]))
+			continue;
 		e = shard_listen(n->io, k->listen[i], &k->ports_out[i], text);
 		advertise(n, k->listen[i], k->ports_out[i]);
 	}

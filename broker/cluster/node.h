@@ -38,7 +38,10 @@ struct node_config {
 /* Errors as of shard_open. Nothing is dialled before the first turn. */
 enum err node_open(const struct node_config *config, struct node **out, char text[256]) MUST_CHECK;
 void node_set_tls(struct node *n, struct tls_ctx *accepts, struct tls_ctx *dials); /* for new links; takes both */
-void node_turn(struct node *n);
+void node_turn_until(struct node *n, uint64_t until_ns);
+static inline void node_turn(struct node *n) { node_turn_until(n, UINT64_MAX); }
+/* Why a client that comes here is neither served nor sent to a leader; static. NULL: it is. */
+const char *node_unready(const struct node *n);
 void node_stop(struct node *n); /* a leader hands over first */
 bool node_stopped(const struct node *n);
 void node_close(struct node *n);

@@ -17,13 +17,14 @@ static const char usage_text[] =
 	"\n"
 	"  --config FILE      settings (see --print-config); the options below win over it. -/PATH: where there is that file\n"
 	"  --data DIR         data directory; made where it does not exist\n"
-	"  --listen URL       tcp://HOST:PORT (port 0 = any) or unix://PATH; may be repeated\n"
+	"  --listen URL       tcp://HOST:PORT (port 0 = any) or unix://PATH; for metrics and health http://HOST:PORT; may be repeated\n"
 	"  --node NAME        name of this node\n"
 	"  --log-level LEVEL  error, warn, info or debug\n"
 	"  --accept-loss      start although confirmed tasks are damaged, without what cannot be read\n"
 	"  --blobs            fsck reads every blob and compares it with its digest\n"
 	"  --check-config     check the settings and exit\n"
 	"  --print-config     print all settings, explained, as a config file\n"
+	"  --print-metrics    print what /metrics and 'hillock stats' tell, explained\n"
 	"  --version, --help\n"
 	"\n"
 	"example: hillockd --data ./data --listen tcp://127.0.0.1:4333\n"
@@ -39,7 +40,7 @@ static int usage_error(char *what)
 	return EXIT_USAGE;
 }
 
-enum option_id { OPT_CONFIG = 256, OPT_DATA, OPT_LISTEN, OPT_NODE, OPT_LOG_LEVEL, OPT_ACCEPT_LOSS, OPT_CHECK, OPT_PRINT,
+enum option_id { OPT_CONFIG = 256, OPT_DATA, OPT_LISTEN, OPT_NODE, OPT_LOG_LEVEL, OPT_ACCEPT_LOSS, OPT_CHECK, OPT_PRINT, OPT_METRICS,
 	      OPT_VERSION, OPT_BLOBS };
 
 static const struct option options[] = {
@@ -52,6 +53,7 @@ static const struct option options[] = {
 	{ "blobs", no_argument, NULL, OPT_BLOBS },
 	{ "check-config", no_argument, NULL, OPT_CHECK },
 	{ "print-config", no_argument, NULL, OPT_PRINT },
+	{ "print-metrics", no_argument, NULL, OPT_METRICS },
 	{ "version", no_argument, NULL, OPT_VERSION },
 	{ "help", no_argument, NULL, 'h' },
 	{ NULL, 0, NULL, 0 },
@@ -100,6 +102,7 @@ static enum err apply_option(struct args *args, int option, uint32_t *listens, c
 	case OPT_ACCEPT_LOSS: args->accept_loss = true; return ERR_OK;
 	case OPT_BLOBS: args->blobs = true; return ERR_OK;
 	case OPT_CHECK: args->check_config = true; return ERR_OK;
+	case OPT_METRICS: args->print_metrics = true; return ERR_OK;
 	case OPT_PRINT: args->print_config = true; return ERR_OK;
 	case OPT_CONFIG: return ERR_OK; /* read already */
 	default: break;

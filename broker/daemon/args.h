@@ -13,7 +13,7 @@ enum exit_code {
 
 struct args {
 	struct config config;
-	bool check_config, print_config, accept_loss, blobs;
+	bool check_config, print_metrics, print_config, accept_loss, blobs;
 	const char *command, *dir; /* "fsck", "dump" or "recover", and its directory; NULL = run the broker */
 	int argc;
 	char **argv; /* borrowed */

@@ -15,7 +15,7 @@ static enum err load(const char *path, uint32_t which, struct buf *out, char tex
 	return wrong ? ERR_INVALID_INPUT : e;
 }
 
-static enum err make(const char *const paths[FILES], enum tls_verify verify, struct tls_ctx **out, char text[256])
+static enum err make(const char *const paths[FILES], enum tls_verify verify, const char *alpn, struct tls_ctx **out, char text[256])
 {
 	struct buf files[FILES] = { { NULL, 0, 0 } };
 	enum err e = ERR_OK;
@@ -23,7 +23,7 @@ static enum err make(const char *const paths[FILES], enum tls_verify verify, str
 		if (paths[i][0])
 			e = load(paths[i], i, &files[i], text);
 	if (e == ERR_OK) {
-		const struct tls_settings settings = { .server = paths[0][0] != 0, .verify = verify,
+		const struct tls_settings settings = { .server = paths[0][0] != 0, .verify = verify, .alpn = alpn,
 			.chain = buf_span(&files[0]), .key = buf_span(&files[1]), .ca = buf_span(&files[2]),
 			.crl = buf_span(&files[3]), .ocsp = buf_span(&files[4]) };
 		e = tls_ctx_new(&settings, out, text);
@@ -36,11 +36,16 @@ static enum err make(const char *const paths[FILES], enum tls_verify verify, str
 	return e;
 }
 
-enum err certs_load(const struct config *c, struct tls_ctx **out, char text[256])
+enum err certs_load_for(const struct config *c, const char *alpn, struct tls_ctx **out, char text[256])
 {
 	const char *const paths[FILES] = { c->tls_cert, c->tls_key, c->tls_ca, c->tls_crl, c->tls_ocsp };
 	*out = NULL;
-	return c->tls_cert[0] ? make(paths, (enum tls_verify)c->tls_verify, out, text) : ERR_OK;
+	return c->tls_cert[0] ? make(paths, (enum tls_verify)c->tls_verify, alpn, out, text) : ERR_OK;
+}
+
+enum err certs_load(const struct config *c, struct tls_ctx **out, char text[256])
+{
+	return certs_load_for(c, TLS_ALPN, out, text);
 }
 
 enum err certs_load_links(const struct config *c, struct tls_ctx **accepts, struct tls_ctx **dials, char text[256])
@@ -50,8 +55,8 @@ enum err certs_load_links(const struct config *c, struct tls_ctx **accepts, stru
 	*accepts = *dials = NULL;
 	if (!c->tls_cert[0] || !c->tls_ca[0])
 		return ERR_OK;
-	enum err e = make(own, TLS_VERIFY_NONE, accepts, text);
-	if (e == ERR_OK && (e = make(trusted, TLS_VERIFY_NONE, dials, text)) != ERR_OK)
+	enum err e = make(own, TLS_VERIFY_NONE, NULL, accepts, text);
+	if (e == ERR_OK && (e = make(trusted, TLS_VERIFY_NONE, NULL, dials, text)) != ERR_OK)
 		tls_ctx_unref(*accepts);
 	return e;
 }

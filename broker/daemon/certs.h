@@ -7,6 +7,7 @@
 /* ERR_OK with *out NULL where no certificate is configured. ERR_IO, ERR_INVALID_INPUT: text says which file, and why. Reading and
  * checking takes some milliseconds, and the loop stands still for them. */
 enum err certs_load(const struct config *c, struct tls_ctx **out, char text[256]) MUST_CHECK;
+enum err certs_load_for(const struct config *c, const char *alpn, struct tls_ctx **out, char text[256]) MUST_CHECK;
 /* The same for links between nodes: who is dialled shows its certificate, and who dials checks it. */
 enum err certs_load_links(const struct config *c, struct tls_ctx **accepts, struct tls_ctx **dials, char text[256]) MUST_CHECK;
 /* cluster_key, without the blanks and line ends behind it. */

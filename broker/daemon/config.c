@@ -11,6 +11,7 @@
 #include "broker/session/defaults.h"
 #include "host.h"
 #include "log_lines.h"
+#include "storage/io/io.h"
 
 #define DAY (24 * HOUR)
 #define AT(field) { offsetof(struct config, field), 0 }
@@ -23,7 +24,10 @@ const struct config_key config_keys[] = {
 	  "Data directory. Made (mode 0700) where it does not exist; one process at a time may use it." },
 	{ "listen", CONFIG_LIST, LIST_AT(listen), 0, 0, 0, "tcp://127.0.0.1:4333",
 	  "Where clients dial: tcp://HOST:PORT, tcp://[V6]:PORT (port 0 = any), the same with tls://, and unix://PATH.\n"
-	  "While there is no principal everybody who gets here may do everything: then only loopback and unix sockets are taken." },
+	  "While there is no principal everybody who gets here may do everything: then only loopback and unix sockets are taken.\n"
+	  "http://HOST:PORT and https://HOST:PORT answer /metrics, /healthz and /readyz, and may be any address." },
+	{ "metrics_queues", CONFIG_INT, AT(metrics_queues), 0, 65535, 1000, NULL,
+	  "So many queues, the first by number, have series of their own in /metrics." },
 	{ "announce", CONFIG_STRING, AT(announce), 0, 0, 0, "",
 	  "A name under which clients find this broker, by find:// or find://NAME; empty: they do not. The same on all nodes of a cluster.\n"
 	  "It answers on UDP port 4333, in the local IPv4 networks that listen serves. With TLS, take a name of the certificate." },
@@ -38,7 +42,7 @@ const struct config_key config_keys[] = {
 	  "Allow core files and debuggers. Tasks, tokens and keys are in this process's memory." },
 
 	{ "tls_cert", CONFIG_STRING, AT(tls_cert), 0, CONFIG_PATH, 0, "",
-	  "For tls:// addresses: a PEM file with this node's certificate and behind it those that lead to its CA.\n"
+	  "For tls:// and https://: a PEM file with this node's certificate and behind it those that lead to its CA.\n"
 	  "This and the four files below are read again on SIGHUP and by 'hillock node reload'." },
 	{ "tls_key", CONFIG_STRING, AT(tls_key), 0, CONFIG_PATH, 0, "",
 	  "The private key of tls_cert, PEM, without a passphrase." },
@@ -58,6 +62,9 @@ const struct config_key config_keys[] = {
 	  "Listen on any address though there is no principal yet. Whoever reaches it may do everything." },
 	{ "local_admin", CONFIG_BOOL, AT(local_admin), 0, 1, 1, NULL,
 	  "root and the broker's own user, over a unix socket, administer the broker without further credentials." },
+	{ "gateway_user", CONFIG_STRING, AT(gateway_user), 0, 0, 0, "",
+	  "The user of 'hillock gateway', a name or a number; empty: hillock-gateway, where there is one. Over a unix socket it is\n"
+	  "believed when it says from which address a client comes. That gives it no rights." },
 	{ "access_token", CONFIG_MS, AT(access_token_ms), 10 * SECOND, 30 * DAY, DEFAULT_ACCESS_TOKEN_MS, NULL,
 	  "How long an access token is good, at most. Clients renew theirs before that." },
 
@@ -258,7 +265,7 @@ bool config_url_ok(const char *url)
 	if (strncmp(url, "unix://", 7) == 0)
 		return url[7] != '\0' && strlen(url + 7) <= UNIX_PATH_MAX_LEN;
 	const char *colon = strrchr(url, ':'); /* the port's: a V6 address is in brackets */
-	bool known = strncmp(url, "tcp://", 6) == 0 || strncmp(url, "tls://", 6) == 0;
+	bool known = strncmp(url, "tcp://", 6) == 0 || strncmp(url, "tls://", 6) == 0 || io_url_is_web(url);
 	if (!known || !colon || colon < url + 6)
 		return false;
 	size_t digits = strspn(colon + 1, "0123456789");
@@ -291,7 +298,8 @@ static enum err set_text(struct config *c, const struct config_key *k, const cha
 		return ERR_OK;
 	}
 	if (config_string(c, k) == c->listen && !config_url_ok(value)) {
-		(void)snprintf(text, 256, "'%.100s' is not tcp://HOST:PORT, tls://HOST:PORT or unix://PATH", value);
+		(void)snprintf(text, 256, "'%.100s' is not tcp://HOST:PORT, tls://HOST:PORT or unix://PATH; nor, for metrics, http://HOST:PORT or "
+			       "https://HOST:PORT", value);
 		return ERR_INVALID_INPUT;
 	}
 	if (*config_count(c, k) == CONFIG_LISTEN_MAX) {

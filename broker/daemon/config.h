@@ -33,7 +33,8 @@ struct config {
 	uint64_t log_level; /* enum note_level */
 	uint64_t sandbox, core_dumps; /* bool */
 	uint64_t open, local_admin; /* bool */
-	uint64_t access_token_ms;
+	uint64_t access_token_ms, metrics_queues;
+	char *gateway_user;
 
 	/* the cluster */
 	char *cluster[CONFIG_LISTEN_MAX];

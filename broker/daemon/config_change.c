@@ -9,7 +9,7 @@ static const char *const live[] = {
 	"address_conns_max", "address_rate", "address_burst", "login_failures_max", "login_penalty_max", "frame_timeout", "conn_out_soft",
 	"conn_out_max", "buffers_max", "auto_create", "queue_length_max", "queue_max_attempts", "queue_lease", "queue_backoff_min",
 	"queue_backoff_max", "queue_expires", "queue_retention", "blob_store_max", "blob_principal_max", "blob_grace", "blob_uploads",
-	"blob_session_uploads", "stop_timeout",
+	"blob_session_uploads", "stop_timeout", "metrics_queues",
 };
 
 static bool same_list(struct config *a, struct config *b, const struct config_key *k)

@@ -5,6 +5,7 @@
  *    and a warning says so (config_settle). What started once starts always. */
 #include "broker/session/defaults.h"
 #include "config_impl.h"
+#include "storage/io/io.h"
 #include "wire/base/beacon.h"
 
 #include <stdarg.h>
@@ -126,10 +127,12 @@ static void defaults_give_way(struct config *c)
 		c->queue_backoff_min_ms = c->queue_backoff_max_ms;
 }
 
+static const char *host_of(const char *url) { return strchr(url, ':') + 3; }
+
 /* The port of a TCP address, behind which any address of the machine may stand; NULL = not one, or any port. */
 static const char *port_of(const char *url, bool *every)
 {
-	const char *host = url + 6, *port = strrchr(url, ':') + 1;
+	const char *host = host_of(url), *port = strrchr(url, ':') + 1;
 	*every = host[0] == ':' || host[0] == '*' || strncmp(host, "0.0.0.0:", 8) == 0;
 	return strncmp(url, "unix", 4) == 0 || strtoul(port, NULL, 10) == 0 ? NULL : port;
 }
@@ -141,8 +144,8 @@ static bool same_address(const char *a, const char *b)
 	const char *port_a = port_of(a, &every_a), *port_b = port_of(b, &every_b);
 	if (!port_a || !port_b)
 		return strncmp(a, "unix", 4) == 0 && strcmp(a, b) == 0;
-	bool other_family = a[6] == '[' || b[6] == '[';
-	return strcmp(port_a, port_b) == 0 && (strcmp(a + 6, b + 6) == 0 || ((every_a || every_b) && !other_family));
+	bool other_family = host_of(a)[0] == '[' || host_of(b)[0] == '[';
+	return strcmp(port_a, port_b) == 0 && (strcmp(host_of(a), host_of(b)) == 0 || ((every_a || every_b) && !other_family));
 }
 
 static enum err check_listen(struct config *c, char text[CONFIG_TEXT])
@@ -152,6 +155,8 @@ static enum err check_listen(struct config *c, char text[CONFIG_TEXT])
 		if (strncmp(c->listen[i], "tls://", 6) == 0 && !c->tls_cert[0])
 			return relation(c, "listen", tls_built() ? "a tls:// address needs tls_cert and tls_key" :
 						     "tls:// : this hillockd was built without TLS", text);
+		if (strncmp(c->listen[i], "https://", 8) == 0 && !c->tls_cert[0])
+			return relation(c, "listen", "an https:// address needs tls_cert and tls_key", text);
 		for (uint32_t k = 0; k < i; k++) {
 			if (!same_address(c->listen[k], c->listen[i]))
 				continue;
@@ -171,7 +176,7 @@ static enum err check_announce(const struct config *c, char text[CONFIG_TEXT])
 	if (!beacon_name_ok(c->announce))
 		return relation(c, "announce", "a name has " BEACON_NAME_RULE, text);
 	for (uint32_t i = 0; i < c->listen_count; i++)
-		if (strncmp(c->listen[i], "unix://", 7) != 0 && !strchr(c->listen[i], '['))
+		if (strncmp(c->listen[i], "unix://", 7) != 0 && !io_url_is_web(c->listen[i]) && !strchr(c->listen[i], '['))
 			return ERR_OK;
 	return relation(c, "announce", "needs an IPv4 address in listen", text);
 }
@@ -320,9 +325,13 @@ static void no_effect(struct config *c, const char *name, const char *because)
 
 static void tell_idle(struct config *c)
 {
-	bool links = c->cluster_count > 0 && strstr(c->cluster[0], "=tls://"), tls = links;
-	for (uint32_t i = 0; i < c->listen_count; i++)
-		tls = tls || strncmp(c->listen[i], "tls://", 6) == 0;
+	bool links = c->cluster_count > 0 && strstr(c->cluster[0], "=tls://"), tls = links, clients = false;
+	for (uint32_t i = 0; i < c->listen_count; i++) {
+		tls = tls || strncmp(c->listen[i], "tls://", 6) == 0 || strncmp(c->listen[i], "https://", 8) == 0;
+		clients = clients || !io_url_is_web(c->listen[i]);
+	}
+	if (!clients && c->listen_count > 0)
+		config_warn(c, "listen has only addresses for metrics: no client can connect; add one such as tcp://127.0.0.1:4333");
 	if (!tls)
 		no_effect(c, "tls_cert", "there is no tls:// address in listen");
 	if (!c->tls_cert[0])

@@ -67,7 +67,7 @@ enum err config_check_cluster(struct config *c, char text[CONFIG_TEXT])
 		return ERR_INVALID_INPUT;
 	if (!c->cluster_key[0])
 		return refuse(c, "cluster", text, "needs cluster_key, a file that all nodes have: head -c 32 /dev/urandom | base64 > FILE");
-	if (listen[0] && (listen[0] == 'u' || !config_url_ok(listen)))
+	if (listen[0] && (listen[0] != 't' || !config_url_ok(listen)))
 		return refuse(c, "cluster_listen", text, "'%.200s' is not tls://HOST:PORT or tcp://HOST:PORT", listen);
 	return listen[0] ? check_link(c, "cluster_listen", listen, text) : ERR_OK;
 }

@@ -32,6 +32,7 @@ struct shard_config shard_config_of(const struct config *c)
 		.broker = "hillockd " HILLOCK_VERSION,
 		.listen = (const char *const *)c->listen,
 		.listen_count = c->listen_count,
+		.metrics_queues = (uint32_t)c->metrics_queues,
 		.conns_max = (uint32_t)c->conns_max,
 		.sessions_max = (uint32_t)c->sessions_max,
 		.memory_max = c->buffers_max_bytes,

@@ -16,6 +16,8 @@
 #include "offline.h"
 #include "sandbox.h"
 #include "broker/cluster/link.h"
+#include "broker/web/series.h"
+#include "broker/web/web.h"
 #include "storage/io/io_uring_beacon.h"
 
 #include <errno.h>
@@ -107,6 +109,8 @@ struct process {
 	struct config *config;
 	struct shard *shard; /* NULL until it is open; in a cluster also in between */
 	struct node *node;   /* NULL = it is alone */
+	struct web *web;
+	uint32_t gateway_uid;
 	struct tls_ctx *tls;
 	struct buf key;      /* of the cluster */
 	uint16_t ports[CONFIG_LISTEN_MAX];
@@ -141,6 +145,34 @@ static enum err load_link_tls(struct process *p, char text[256])
 	return e == ERR_OK ? e : ERR_INVALID_INPUT;
 }
 
+static bool listens_on(const struct config *c, const char *scheme)
+{
+	for (uint32_t i = 0; i < c->listen_count; i++)
+		if (strncmp(c->listen[i], scheme, strlen(scheme)) == 0)
+			return true;
+	return false;
+}
+
+static uint32_t web_conns(const struct config *c) { return listens_on(c, "http") ? WEB_CONNS + 1 : 0; } /* one that makes room */
+
+static enum err load_web_tls(struct process *p, char text[256])
+{
+	struct tls_ctx *tls = NULL;
+	if (listens_on(p->config, "https") && certs_load_for(p->config, "http/1.1", &tls, text) != ERR_OK)
+		return ERR_INVALID_INPUT;
+	web_set_tls(p->web, tls);
+	return ERR_OK;
+}
+
+static enum err open_web(struct process *p, char text[256])
+{
+	enum err e = load_web_tls(p, text);
+	for (uint32_t i = 0; i < p->config->listen_count && e == ERR_OK; i++)
+		if (io_url_is_web(p->config->listen[i]))
+			e = shard_listen(p->io, p->config->listen[i], &p->ports[i], text);
+	return e;
+}
+
 /* Certificates and whom to trust. What is no good changes nothing. */
 static enum err reload_tls(struct process *p, char text[256])
 {
@@ -149,6 +181,8 @@ static enum err reload_tls(struct process *p, char text[256])
 	enum err e = certs_load(p->config, &tls, text);
 	if (tls && p->node)
 		e = load_link_tls(p, text);
+	if (tls && e == ERR_OK)
+		e = load_web_tls(p, text);
 	if (tls && e == ERR_OK) {
 		tls_ctx_unref(p->tls);
 		p->tls = tls_ctx_ref(tls);
@@ -260,6 +294,7 @@ static enum err open_shard(void *ctx, const struct shard_cluster *cluster, bool 
 	k.cluster = cluster;
 	k.ports_out = p->ports;
 	k.admin_uid = p->config->local_admin ? (int64_t)geteuid() : -1;
+	k.gateway_uid = p->gateway_uid;
 	k.create = create;
 	k.accept_loss = p->args->accept_loss;
 	k.ctx = p;
@@ -316,6 +351,7 @@ static void close_all(struct process *p)
 	(void)signal(SIGINT, SIG_IGN);
 	(void)signal(SIGHUP, SIG_IGN);
 	p->io->v->free(p->io);
+	web_free(p->web);
 }
 
 /* "ready: listening on URL", one line each, with the port that was given: scripts wait for it. */
@@ -373,9 +409,10 @@ static void run_turns(struct process *p)
 		share_sockets(p);
 		io_beacon_set(p->beacon, stopping ? 0 : p->found_as);
 		if (p->node)
-			node_turn(p->node);
+			node_turn_until(p->node, web_next_ns(p->web));
 		else
-			shard_turn(p->shard);
+			shard_turn_until(p->shard, web_next_ns(p->web));
+		web_run(p->web, p->shard, stopping ? "the broker is stopping" : p->node ? node_unready(p->node) : NULL);
 	}
 }
 
@@ -397,9 +434,11 @@ static int prepare(const struct config *c, struct process *p)
 		NOTE(&p->note, NOTE_ERROR, "main", "refused", NOTE_STR("text", text));
 		return exit_of(e);
 	}
-	uint64_t files = host_raise_files(c->conns_max + FILES_BESIDE_CONNS);
-	if (files < c->conns_max + FILES_BESIDE_CONNS)
+	uint64_t files = host_raise_files(c->conns_max + web_conns(c) + FILES_BESIDE_CONNS);
+	if (files < c->conns_max + web_conns(c) + FILES_BESIDE_CONNS)
 		NOTE(&p->note, NOTE_WARN, "main", "few_files", NOTE_U64("limit", files), NOTE_U64("conns_max", c->conns_max));
+	if (!sandbox_uid(c->gateway_user[0] ? c->gateway_user : "hillock-gateway", &p->gateway_uid) && c->gateway_user[0])
+		NOTE(&p->note, NOTE_WARN, "main", "settings", NOTE_STR("gateway_user", c->gateway_user), NOTE_STR("text", "there is no such user"));
 	p->statm = host_open_statm();
 	if (c->user[0] && sandbox_become_user(c->user, c->data, text) != ERR_OK) {
 		NOTE(&p->note, NOTE_ERROR, "main", "refused", NOTE_STR("text", text));
@@ -489,6 +528,7 @@ static enum err open_once(struct process *p, char text[256])
 static enum err open_all(struct process *p, char text[256])
 {
 	const uint64_t until_ns = io_now_ns(p->io) + LOCK_WAIT_MS * 1000000ull;
+	p->web = web_new(p->io);
 	enum err e = open_once(p, text);
 	if (e == ERR_LOCKED)
 		NOTE(&p->note, NOTE_WARN, "main", "waiting", NOTE_STR("text", text), NOTE_U64("wait_ms", LOCK_WAIT_MS));
@@ -496,7 +536,7 @@ static enum err open_all(struct process *p, char text[256])
 		(void)io_reap(p->io, io_now_ns(p->io) + LOCK_LOOK_MS * 1000000ull);
 		e = open_once(p, text);
 	}
-	return e;
+	return e == ERR_OK ? open_web(p, text) : e;
 }
 
 static int run_broker(struct args *args)
@@ -515,7 +555,7 @@ static int run_broker(struct args *args)
 	if (code != EXIT_GOOD)
 		return code;
 	struct io_uring_config io_config = { .dir = c->data,
-					     .conns_max = (uint32_t)c->conns_max + (c->cluster_count > 0 ? LINKS_MAX : 0),
+					     .conns_max = (uint32_t)c->conns_max + web_conns(c) + (c->cluster_count > 0 ? LINKS_MAX : 0),
 					     .recv_buffers = (uint32_t)c->recv_buffers,
 					     .recv_buffer_bytes = (uint32_t)c->recv_buffer_bytes,
 					     .spin_us = (uint32_t)c->spin_us };
@@ -582,6 +622,8 @@ int main(int argc, char **argv)
 		code = run_offline(&args);
 	else if (args.print_config)
 		config_print(&args.config, stdout);
+	else if (args.print_metrics)
+		series_print(stdout);
 	else if (args.check_config)
 		code = check_config(&args.config);
 	else

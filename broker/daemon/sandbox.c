@@ -58,6 +58,16 @@ bool sandbox_owner(const char *dir, char name[256])
 	return who && snprintf(name, 256, "%s", who->pw_name) < 256;
 }
 
+bool sandbox_uid(const char *user, uint32_t *uid)
+{
+	char *end;
+	const struct passwd *who = getpwnam(user);
+	unsigned long long number = strtoull(user, &end, 10);
+	bool found = who || (end != user && !*end && number < UINT32_MAX);
+	*uid = who ? who->pw_uid : found ? (uint32_t)number : 0;
+	return found;
+}
+
 enum err sandbox_become_user(const char *user, const char *dir, char text[256])
 {
 	errno = 0;

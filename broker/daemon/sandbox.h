@@ -15,6 +15,9 @@ bool sandbox_is_root(void);
 /* The name of the user to whom the directory `dir` belongs. False: it is root, nobody known, or there is no directory. */
 bool sandbox_owner(const char *dir, char name[256]);
 
+/* The user of this name or number. False: there is none. */
+bool sandbox_uid(const char *user, uint32_t *uid);
+
 /* Becomes the user of this name for good, with its groups and without any capability; the directory `dir` is given to it where it is
  * root's. ERR_INVALID_INPUT with text: no such user, or we are not root and somebody else; ERR_IO: the system refused. */
 enum err sandbox_become_user(const char *user, const char *dir, char text[256]) MUST_CHECK;

@@ -27,7 +27,9 @@ void confirm_push(struct shard *s, const struct pending *p)
 	ENSURE((p->records > 0 || s->pendings.count > 0) && (p->conn != NULL || !p->applied));
 	if (p->conn)
 		p->conn->refs++;
-	s->pendings.at[(s->pendings.head + s->pendings.count++) & (s->pendings.cap - 1)] = *p;
+	struct pending *last = &s->pendings.at[(s->pendings.head + s->pendings.count++) & (s->pendings.cap - 1)];
+	*last = *p;
+	last->proposed_ns = s->clock.now_ns;
 }
 
 static void pending_wipe(struct pending *p)
@@ -160,6 +162,9 @@ void confirm_refused(struct conn *c, uint64_t producer, const struct confirm_run
 
 void confirm_runs(struct conn *c, uint64_t producer, const struct confirm_run *runs, uint32_t count, const char *text)
 {
+	for (uint32_t i = 0; i < count; i++)
+		if (runs[i].code != ERR_OK && runs[i].code < ERR_CODES_MAX)
+			c->s->submits.refused[runs[i].code] += runs[i].count;
 	if (c->gone || c->closing || count == 0)
 		return;
 	if (c->confirms.len > 0 && (c->confirm_producer != producer || text[0] != '\0' ||
@@ -286,6 +291,8 @@ void confirm_applied(struct shard *s, const struct log_record *record, const str
 	}
 	if (--p->records > 0)
 		return;
+	if (p->applied && p->origin == APPLIED_SUBMIT)
+		histogram_add(&s->submits.confirm_times, &histogram_short_ns, s->clock.now_ns - p->proposed_ns);
 	pending_pop(s);
 	while (s->pendings.count > 0 && (p = &s->pendings.at[s->pendings.head])->records == 0) {
 		admin_reply_asked(p->conn, p->correlation, ERR_OK, "", p->affected, p->asked);

@@ -93,6 +93,4 @@ enum err shard_lead(struct shard *s, char text[256]) MUST_CHECK;
 /* A turn in two halves, around a reap of the caller's. */
 uint64_t shard_rest(struct shard *s, uint64_t until_ns);
 void shard_work(struct shard *s);
-/* Without `port`: for links. While the io has no shard, whoever dials is hung up on. */
-enum err shard_listen(struct io *io, const char *url, uint16_t *port, char text[256]) MUST_CHECK;
 bool url_is_local(const char *url);

@@ -285,6 +285,7 @@ void shard_set_limits(struct shard *s, const struct shard_config *k)
 	c->login_failures_max = k->login_failures_max;
 	c->login_penalty_max_ms = k->login_penalty_max_ms;
 	c->frame_ms = k->frame_ms;
+	c->metrics_queues = k->metrics_queues;
 	c->memory_max = k->memory_max;
 	c->out_buffer_soft = k->out_buffer_soft;
 	c->out_buffer_max = k->out_buffer_max;
@@ -324,6 +325,8 @@ static enum err listen_all(struct shard *s, char text[256])
 {
 	for (uint32_t i = 0; i < s->config.listen_count; i++) {
 		uint16_t port = 0;
+		if (io_url_is_web(s->config.listen[i]))
+			continue;
 		if (!s->tls.ctx && strncmp(s->config.listen[i], "tls://", 6) == 0) {
 			(void)snprintf(text, 256, "cannot listen on %.180s without a certificate", s->config.listen[i]);
 			return ERR_INVALID_INPUT;

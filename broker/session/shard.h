@@ -26,7 +26,7 @@ struct shard_config {
 	struct io *io;
 	const char *node;             /* name in WELCOME and in the identity file of a new store ("hillock") */
 	const char *broker;           /* what WELCOME says we are ("hillockd VERSION") */
-	const char *const *listen;    /* urls, see io.h */
+	const char *const *listen;    /* urls, see io.h; those for HTTP are left to the owner */
 	uint32_t listen_count;
 	struct tls_ctx *tls;          /* for tls:// urls; the shard takes a reference of its own; NULL = there are none */
 	const struct shard_cluster *cluster; /* feature.h; NULL = it is alone. Else its node listens, turns and stops it */
@@ -121,6 +121,8 @@ bool shard_is_open(const struct shard *s);
 /* Frees everything. Connections still open are forgotten: free the io next, before any reap. */
 void shard_close(struct shard *s);
 
+/* Without `port`: for links. While the io has no shard, whoever dials is hung up on. */
+enum err shard_listen(struct io *io, const char *url, uint16_t *port, char text[256]) MUST_CHECK;
 /* New certificates: connections that come from now on get them, all others stay as they are. Takes a reference of its own. */
 void shard_set_tls(struct shard *s, struct tls_ctx *tls);
 /* Takes over what can change while it runs: limits, and what new queues get. */

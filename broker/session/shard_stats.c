@@ -1,4 +1,5 @@
-/* broker/session/shard_stats.c: every figure of a shard by name, for VERB_STATS and for metrics: one list, so that they agree. */
+/* broker/session/shard_stats.c: every figure of a shard by name, for VERB_STATS and for metrics: one list, so that they agree.
+ * What each means is in broker/web/series.c. */
 #include "broker/tasks/loss.h"
 #include "feature.h"
 #include "memory.h"
@@ -108,6 +109,8 @@ static void put_tasks(struct shard *s, struct figures *o)
 	PUT("tasks_", t, duplicates_total);
 	PUT("tasks_", t, stale_total);
 	PUT("tasks_", t, expired_total);
+	PUT("tasks_", t, cancelled_total);
+	PUT("tasks_", t, dead_total);
 	PUT("tasks_", t, memory_bytes);
 	figure(o, "queues", (double)tasks_queue_count(s->tasks));
 }

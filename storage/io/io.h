@@ -93,7 +93,7 @@ struct io_net_events {
 	/* A peer dialled in. `peer` is a printable address; `kind` is that of the listener.
 	 * The answer is the owner's context for this connection, or NULL to have it closed at once. */
 	void *(*accepted)(void *owner, struct io_conn conn, const char *peer, enum io_peer kind);
-	/* Bytes arrived, in order. */
+	/* Bytes arrived, in order. Only io.web may hear of none: the peer has said all, and may still wait for its answer. */
 	void (*received)(void *owner, void *conn_ctx, struct span bytes);
 	/* The send that io_send or send_file started is over: 0, or -errno and `closed` will follow. */
 	void (*sent)(void *owner, void *conn_ctx, int res);

@@ -161,7 +161,8 @@ void uring_pours_free(struct uring *u);
 /* io_uring_net.c */
 int uring_net_init(struct uring *u, const struct io_uring_config *config); /* 0 or -errno */
 void uring_net_free(struct uring *u); /* drops what is still connected and waits until the kernel let go */
-void uring_conn_new(struct uring *u, int fd, enum io_peer kind, bool link);
+enum uring_owner { URING_NET, URING_LINKS, URING_WEB }; /* who hears of a connection: see struct io */
+void uring_conn_new(struct uring *u, int fd, enum io_peer kind, enum uring_owner owner);
 void uring_conn_dialled(struct uring *u, int fd, void *ctx); /* fd: or -errno */
 void uring_on_conn(struct uring *u, uint64_t data, int32_t res, uint32_t flags);
 void uring_on_linger(struct uring *u);

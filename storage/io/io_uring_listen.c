@@ -23,7 +23,8 @@ enum { BACKLOG = 4096, RETRY_NS = 100 * 1000 * 1000 };
 struct uring_listener {
 	struct uring_listener *next;
 	int fd;
-	bool accepting, resting, stopping, links;
+	bool accepting, resting, stopping;
+	enum uring_owner owner;
 	enum io_peer kind;
 	struct sockaddr_un path; /* local: to be removed at the stop */
 	dev_t device;
@@ -219,7 +220,7 @@ void uring_on_accept(struct uring *u, struct uring_listener *l, int32_t res, uin
 		int on = 1;
 		if (l->kind != IO_PEER_LOCAL)
 			(void)setsockopt(res, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-		uring_conn_new(u, res, l->kind, l->links);
+		uring_conn_new(u, res, l->kind, l->owner);
 	} else if (out_of_resources(res) && !l->stopping) {
 		turn_away(u, l);
 		if (!l->resting)
@@ -247,17 +248,16 @@ int uring_listen(struct io *io, const char *url, uint16_t *port_out)
 	if (port_out)
 		*port_out = 0;
 	int fd = -EINVAL;
-	if (strncmp(url, "tcp://", 6) == 0)
-		fd = tcp_listen(url + 6, port_out);
-	else if (strncmp(url, "tls://", 6) == 0)
-		fd = tcp_listen(url + 6, port_out);
+	l->owner = io->web && io_url_is_web(url) ? URING_WEB : URING_NET;
+	if (l->owner == URING_WEB || strncmp(url, "tcp://", 6) == 0 || strncmp(url, "tls://", 6) == 0)
+		fd = tcp_listen(strchr(url, ':') + 3, port_out);
 	else if (strncmp(url, "unix://", 7) == 0)
 		fd = unix_listen(url + 7, l);
 	if (fd < 0) {
 		free(l);
 		return fd;
 	}
-	if (url[1] == 'l')
+	if (url[1] == 'l' || url[4] == 's')
 		l->kind = IO_PEER_TLS;
 	l->fd = fd;
 	l->next = u->listeners;
@@ -272,7 +272,7 @@ int uring_listen_links(struct io *io, const char *url)
 {
 	int res = uring_listen(io, url, NULL);
 	if (res == 0)
-		uring_of(io)->listeners->links = true;
+		uring_of(io)->listeners->owner = URING_LINKS;
 	return res;
 }
 
@@ -281,7 +281,7 @@ size_t uring_doors(const struct uring *u, struct uring_door *out, size_t max)
 	size_t count = 0;
 	for (const struct uring_listener *l = u->listeners; l && count < max; l = l->next) {
 		struct sockaddr_in a = { 0 };
-		if (!l->links && getsockname(l->fd, (struct sockaddr *)&a, &(socklen_t){ sizeof a }) == 0 && a.sin_family == AF_INET)
+		if (l->owner == URING_NET && getsockname(l->fd, (struct sockaddr *)&a, &(socklen_t){ sizeof a }) == 0 && a.sin_family == AF_INET)
 			out[count++] = (struct uring_door){ a.sin_addr.s_addr, ntohs(a.sin_port), l->kind == IO_PEER_TLS };
 	}
 	return count;
@@ -291,7 +291,7 @@ void uring_stop_listening(struct io *io)
 {
 	struct uring *u = uring_of(io);
 	for (struct uring_listener *l = u->listeners; l; l = l->next) {
-		if (l->stopping)
+		if (l->stopping || (l->owner == URING_WEB && !u->freeing))
 			continue;
 		l->stopping = true;
 		if (l->kind == IO_PEER_LOCAL)

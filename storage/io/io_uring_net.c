@@ -35,6 +35,7 @@ enum conn_flag {
 	CONN_ABORT = 256,
 	CONN_CANCELLED = 512, /* the cancellation is on its way */
 	CONN_LINK = 1024,
+	CONN_WEB = 2048,
 };
 
 enum {
@@ -72,8 +73,15 @@ static struct uring_conn *conn_get(struct uring *u, struct io_conn id)
 	return (c->flags & CONN_OPEN) && c->generation == id.generation ? c : NULL;
 }
 
-static const struct io_net_events *events_of(const struct uring *u, uint16_t flags) { return flags & CONN_LINK ? u->io.links : u->io.net; }
-static void *owner_of(const struct uring *u, uint16_t flags) { return flags & CONN_LINK ? u->io.links_owner : u->io.net_owner; }
+static const struct io_net_events *events_of(const struct uring *u, uint16_t flags)
+{
+	return flags & CONN_LINK ? u->io.links : flags & CONN_WEB ? u->io.web : u->io.net;
+}
+
+static void *owner_of(const struct uring *u, uint16_t flags)
+{
+	return flags & CONN_LINK ? u->io.links_owner : flags & CONN_WEB ? u->io.web_owner : u->io.net_owner;
+}
 
 static uint64_t conn_data(uint32_t slot, const struct uring_conn *c, enum uring_tag tag)
 {
@@ -368,7 +376,7 @@ void uring_conn_dialled(struct uring *u, int fd, void *ctx)
 	u->io.links->connected(u->io.links_owner, ctx, (struct io_conn){ slot, c->generation });
 }
 
-void uring_conn_new(struct uring *u, int fd, enum io_peer kind, bool link)
+void uring_conn_new(struct uring *u, int fd, enum io_peer kind, enum uring_owner owner)
 {
 	char name[96];
 	uring_peer_name(fd, kind == IO_PEER_LOCAL, name, sizeof name);
@@ -379,7 +387,7 @@ void uring_conn_new(struct uring *u, int fd, enum io_peer kind, bool link)
 	}
 	struct uring_conn *c = slot_at(u, slot);
 	c->fd = fd;
-	c->flags = CONN_OPEN | (link ? CONN_LINK : 0);
+	c->flags = CONN_OPEN | (owner == URING_LINKS ? CONN_LINK : owner == URING_WEB ? CONN_WEB : 0);
 	struct io_conn id = { slot, c->generation };
 	u->callbacks++;
 	c->ctx = events_of(u, c->flags)->accepted(owner_of(u, c->flags), id, name, kind);
@@ -467,6 +475,12 @@ static void on_recv(struct uring *u, uint32_t slot, struct uring_conn *c, int32_
 					    span_of(u->bufs + (size_t)id * u->buf_bytes, (size_t)res));
 		}
 		buf_give(u, id);
+	}
+	if (res == 0 && (c->flags & (CONN_WEB | CONN_CLOSING)) == CONN_WEB) {
+		c->flags |= CONN_EOF;
+		u->callbacks++;
+		u->io.web->received(u->io.web_owner, c->ctx, span_of(NULL, 0));
+		return;
 	}
 	if (res == 0) {
 		c->flags |= CONN_EOF;

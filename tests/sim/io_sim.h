@@ -175,6 +175,7 @@ struct sim_peer_events {
 
 /* Dials the node's first listener; any NULL event is skipped. The node is told `peer` "sim:N", or the link's host. */
 struct sim_peer *sim_dial(struct sim *w, int node, const struct sim_peer_events *events, void *ctx);
+struct sim_peer *sim_dial_web(struct sim *w, int node); /* io.web hears of it */
 /* Keeps a copy of the bytes; they travel by the link's rules. Nothing happens on a closed peer. */
 void sim_peer_send(struct sim_peer *peer, struct span bytes);
 /* No more bytes to the node; those from it still come. */

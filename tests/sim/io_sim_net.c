@@ -47,7 +47,7 @@ struct sim_peer {
 	enum node_side side;
 	struct io_conn id;
 	void *conn_ctx, *dialled;
-	bool of_node;
+	bool of_node, web;
 	bool node_paused, sending, ending, saw_end, close_wanted;
 	int node_res;
 	const uint8_t *send_at;
@@ -173,7 +173,7 @@ static void deliver_dial(struct sim_peer *p)
 	struct sim_proc *proc = p->w->nodes[p->node].proc;
 	if (p->cut || p->dialled)
 		return;
-	if (!proc || proc->dead || proc->listeners == 0) {
+	if (!proc || proc->dead || (p->web ? !proc->io.web : proc->listeners == 0)) {
 		p->side = SIDE_CLOSED;
 		sim_at(p->w, p->w->now + p->link.delay_min_ns, refused_at_peer, p);
 		return;
@@ -284,8 +284,15 @@ static void arrive(struct sim *w, void *ctx)
 
 /* ---- the node's callbacks ---- */
 
-static const struct io_net_events *events_of(const struct sim_peer *p) { return p->of_node ? p->proc->io.links : p->proc->io.net; }
-static void *owner_of(const struct sim_peer *p) { return p->of_node ? p->proc->io.links_owner : p->proc->io.net_owner; }
+static const struct io_net_events *events_of(const struct sim_peer *p)
+{
+	return p->of_node ? p->proc->io.links : p->web ? p->proc->io.web : p->proc->io.net;
+}
+
+static void *owner_of(const struct sim_peer *p)
+{
+	return p->of_node ? p->proc->io.links_owner : p->web ? p->proc->io.web_owner : p->proc->io.net_owner;
+}
 
 static void run_accept(struct sim_proc *proc, struct sim_peer *p)
 {
@@ -564,6 +571,13 @@ struct sim_peer *sim_dial(struct sim *w, int node, const struct sim_peer_events 
 	w->peers[w->peer_count++] = p;
 	sim_note(w, node, "dial", p->number, 0);
 	travel(p, true, ITEM_DIAL, span_of(NULL, 0));
+	return p;
+}
+
+struct sim_peer *sim_dial_web(struct sim *w, int node)
+{
+	struct sim_peer *p = sim_dial(w, node, NULL, NULL);
+	p->web = true;
 	return p;
 }
 
