@@ -161,6 +161,10 @@ static int open_ready(struct cli *cli, const struct hlk_options *options, struct
 	if (code != HLK_OK)
 		return code;
 	code = cli_ready(cli);
+	if (code == HLK_OK && served && served->far && (hlk_broker_open(cli->client) || !hlk_principal(cli->client)[0])) {
+		served->too_far = true;
+		code = HLK_PERMISSION;
+	}
 	if (code == HLK_OK)
 		return HLK_OK;
 	*error = *hlk_last_error(cli->client);
@@ -196,7 +200,7 @@ int cli_connect_vnet(struct cli *cli, const char *name, const char *vnet)
 	}
 	cli->client = NULL;
 	if (served) {
-		served->shut_out = code == HLK_PERMISSION;
+		served->shut_out = code == HLK_PERMISSION && !served->too_far;
 		served_fails(code == HLK_TIMEOUT ? HLK_UNAVAILABLE : code);
 		cli_say("no session with the broker: %s", error.text);
 	}

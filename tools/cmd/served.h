@@ -11,11 +11,13 @@ struct served {
 	void (*row)(struct served *s, json_t *row); /* of a list: takes it */
 	uint64_t limit, cursor; /* of the lists of rows.h; 0: not given. Behind one, the cursor says where it goes on */
 	uint32_t pages;         /* that were asked of the broker for it */
+	bool far;               /* an open broker is not for this caller */
 
 	json_t *document; /* what it has put out; a list begins as [] */
 	char said[512];   /* the first of its messages, or the one of its failure */
 	int code;         /* of the library: why it failed */
 	bool shut_out;    /* the broker did not take the credentials */
+	bool too_far;
 };
 
 /* Of the command that this thread runs. NULL: it came from a command line. */

@@ -16,11 +16,11 @@
 
 enum { DESKS = 4, LINE_OF_ONE = 1024, LINE_OF_ALL = 8192, RESTING_MAX = 64, REST_MS = 15000 };
 
-/* A token in a vnet, while it has errands or seats. */
+/* A token from one address in one vnet, while it has errands or seats. */
 struct caller {
 	uint8_t key[SHA256_BYTES];
 	uint64_t id;
-	char *token, *vnet;
+	char *token, *vnet, from[FROM_BYTES];
 	struct chain line, resting;
 	struct chain_node turn;
 	uint32_t waiting, working;
@@ -89,10 +89,16 @@ static void caller_place(struct desks *x, struct caller *c)
 	free(c);
 }
 
-static struct caller *caller_of(struct desks *x, const char *token, const char *vnet)
+static struct caller *caller_of(struct desks *x, const struct request *r, const char *token, const char *vnet)
 {
 	struct caller new = { .id = 0 }, *c;
-	hmac_sha256(span_str(vnet), span_str(token), new.key);
+	char *whose;
+	if (r)
+		memcpy(new.from, r->from, sizeof new.from);
+	const char *port = strrchr(new.from, ':');
+	ENSURE(asprintf(&whose, "%d%.*s/%s", r && r->far, port ? (int)(port - new.from) : 0, new.from, vnet ? vnet : "") > 0);
+	hmac_sha256(span_str(whose), span_str(token), new.key);
+	free(whose);
 	memcpy(&new.id, new.key, sizeof new.id);
 	for (new.id |= 1; (c = ids_get(&x->callers, new.id)); new.id += 2)
 		if (bytes_same(c->key, new.key, sizeof new.key))
@@ -145,6 +151,8 @@ static void begin(struct gateway *g, struct caller *c, struct errand *e)
 	seat_wake(g, s);
 	s->caller = c;
 	s->options = client_options(g, c->token, c->vnet);
+	s->options.peer = c->from[0] ? c->from : s->options.peer;
+	e->served.far = e->request && e->request->far;
 	c->working++;
 	g->desks->working++;
 	pass(g->desks->to[1], e);
@@ -160,7 +168,8 @@ static void step(struct gateway *g, struct timer *t)
 		chain_leave(&e->node);
 		c->waiting--;
 		x->waiting--;
-		if (g->stopping || (e->request && !e->request->peer))
+		struct request *r = e->request; /* asked only now: wrong tokens that wait in line are not all tried */
+		if (g->stopping || (r && (!r->peer || (!r->client && !guard_may_log_in(r)))))
 			turn_away(x, e, HLK_CLOSED, "it was not begun");
 		else
 			begin(g, c, e);
@@ -203,7 +212,7 @@ static void on_back(struct gateway *g, struct watch *w, uint32_t events)
 void desk_ask(struct gateway *g, struct errand *e, const char *token, const char *vnet)
 {
 	struct desks *x = g->desks;
-	struct caller *c = caller_of(x, token, vnet);
+	struct caller *c = caller_of(x, e->request, token, vnet);
 	if (e->request)
 		request_hold(e->request);
 	if (c->waiting >= (x->waiting < LINE_OF_ALL ? LINE_OF_ONE : 1)) {
@@ -221,6 +230,8 @@ void desk_refuse(struct errand *e)
 {
 	if (e->served.shut_out && e->request->peer)
 		guard_refused(e->request);
+	else if (e->served.too_far)
+		guard_too_far(e->request);
 	else
 		request_refuse(e->request, 0, e->served.code, "%s", e->served.said);
 }

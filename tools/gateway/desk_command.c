@@ -3,7 +3,6 @@
  * A route with the option `sort` has a list that the broker gives whole: it is filtered, sorted and cut here, and its cursor counts rows.
  * One with `cursor` alone has a list of rows.h, and the cursor is the broker's. */
 #include "desk.h"
-#include "guard.h"
 
 enum { ROWS_MAX = 10000 };
 
@@ -200,9 +199,12 @@ void desk_answer(struct request *r)
 {
 	struct order *o = order_new(r, on_done);
 	o->errand.served.body = buf_span(&r->body);
+	/* A command may end its caller's credentials, and its answer may hold the only new ones. The desk's own session decides. */
+	chain_leave(&r->of_client);
+	chain_leave(&r->of_login);
 	if (!r->route->body && r->body.len > 0 && !span_eq(buf_span(&r->body), span_str("{}")))
 		request_refuse(r, 0, HLK_INVALID_INPUT, "%s takes no body: options are the query, as in ?name=value", r->route->path);
-	if (r->peer && !r->status && query_of(r, &o->query) && (r->client || guard_may_log_in(r)))
+	if (r->peer && !r->status && query_of(r, &o->query))
 		desk_ask(r->g, &o->errand, r->token, r->vnet);
 	else
 		order_free(o);

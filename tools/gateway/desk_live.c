@@ -5,7 +5,7 @@
 #include "desk.h"
 #include "ws.h"
 
-enum { VIEWS_MAX = 64, GET_MAX = 8192, EVERY_USUAL_MS = 2000, EVERY_MIN_MS = 100, EVERY_MAX_MS = 86400000, BEHIND_BYTES = 256 << 10 };
+enum { VIEWS_MAX = 64, GET_MAX = 8192, EVERY_USUAL_MS = 2000, EVERY_MIN_MS = 100, EVERY_MAX_MS = 86400000, BEHIND_BYTES = 4 << 20 };
 
 struct tab { struct ws *ws; struct chain views; uint32_t count; };
 
@@ -44,8 +44,15 @@ static void tell(const struct view *v, const struct order *o)
 		refuse(tab, json_integer(v->id), s->shut_out ? 401 : status_of(s->code), s->code, s->said);
 		return;
 	}
-	ws_send(tab->ws, json_pack("{sIsisoso*so*}", "id", v->id, "status", 200, "body", json_loadb((const char *)o->text.data, o->text.len, JSON_ALLOW_NUL, NULL),
-		"next", o->next ? cli_integer(o->next) : NULL, "total", o->total != SIZE_UNKNOWN ? cli_integer(o->total) : NULL));
+	char next[32] = "", total[32] = "", *text;
+	if (o->next)
+		(void)snprintf(next, sizeof next, "\"next\":%llu,", (unsigned long long)o->next);
+	if (o->total != SIZE_UNKNOWN)
+		(void)snprintf(total, sizeof total, "\"total\":%llu,", (unsigned long long)o->total);
+	ENSURE(asprintf(&text, "{\"id\":%lld,\"status\":200,%s%s\"body\":%.*s}", v->id, next, total, (int)o->text.len - 1,
+			(const char *)o->text.data) > 0);
+	ws_send_text(tab->ws, span_str(text));
+	free(text);
 }
 
 static void on_done(struct errand *e)
@@ -53,7 +60,10 @@ static void on_done(struct errand *e)
 	struct order *o = CONTAINER_OF(e, struct order, errand);
 	struct view *v = o->ctx;
 	struct gateway *g = e->request->g;
-	if (v) {
+	if (v && ws_backlog(((struct tab *)e->request->ctx)->ws) > BEHIND_BYTES) { /* others came back before it */
+		v->order = NULL;
+		timer_set(g, &v->again, EVERY_MIN_MS);
+	} else if (v) {
 		const uint64_t beside[] = { (uint64_t)e->served.code, o->next, o->total };
 		uint8_t digest[SHA256_BYTES];
 		hmac_sha256(span_of(beside, sizeof beside), buf_span(&o->text), digest);
@@ -62,10 +72,8 @@ static void on_done(struct errand *e)
 		memcpy(v->sent, digest, sizeof digest);
 		v->order = NULL;
 		timer_set(g, &v->again, MAX_OF(v->every_ms, g->now_ms - v->asked_ms)); /* a slow one rests as long as it took */
-		if (e->served.shut_out) {
-			ws_close(((struct tab *)e->request->ctx)->ws, 1008, "the broker does not take these credentials");
+		if (e->served.shut_out)
 			view_end(v);
-		}
 	}
 	order_free(o);
 }
@@ -85,7 +93,7 @@ static void on_again(struct gateway *g, struct timer *t)
 		o->ctx = v;
 		v->order = o;
 		v->asked_ms = g->now_ms;
-		if (hlk_connected(r->client->hlk) || r->client->refused || !(o->query.route->flags & ROUTE_CLIENT)) {
+		if (hlk_connected(r->client->hlk) || !(o->query.route->flags & ROUTE_CLIENT)) {
 			desk_ask(g, &o->errand, r->token, vnet ? vnet : r->vnet);
 		} else {
 			o->errand.served = (struct served){ .code = HLK_UNAVAILABLE, .said = "the broker is away" };
