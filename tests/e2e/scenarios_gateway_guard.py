@@ -5,6 +5,7 @@ Usage: scenarios_gateway_guard.py BUILD_DIR [TEST...]"""
 
 import http.client
 import json
+import os
 import shutil
 import signal
 import ssl
@@ -40,6 +41,11 @@ def refusal(gateway: Gateway, status: int, headers: dict[str, str], path: str = 
 
 def cookie_of(answer: Answer) -> dict[str, str]:
     return {"Cookie": "other=1; " + answer.headers["Set-Cookie"].split(";")[0]}
+
+
+def ends(stream: http.client.HTTPResponse) -> None:
+    equal(stream.status, 200, "a stream")
+    wait_until(lambda: not stream.fp.readline(), "its end")
 
 
 def pages_of_other_sites_get_nothing(scratch: Path) -> None:
@@ -105,7 +111,8 @@ def who_guesses_waits_and_nobody_else(scratch: Path) -> None:
     realm, guesser = Realm(scratch), {"X-Forwarded-For": "192.0.2.7"}
     gateway = Gateway(realm.broker.url, "--trust-proxy", "127.0.0.1")
     gateway.ask("GET", WHO, token=realm.secrets["ann"], headers=guesser)
-    for token in ["", wrong(0)] * 15:
+    access = realm.ops("token", "access", "--lifetime", "1ms", "-o", "json")["secret"]
+    for token in ["", wrong(0)] * 12 + [f"{access}{n}" for n in range(12)]:
         gateway.ask("GET", WHO, status=401, token=token, headers=guesser)
     answers = [gateway.ask("GET", WHO, status=None, token=wrong(n), headers={"X-Forwarded-For": f"198.51.100.{n}, 192.0.2.7"})
                for n in range(1, 30)]
@@ -127,14 +134,19 @@ def a_cookie_is_good_until_logout_or_revocation(scratch: Path) -> None:
     contains(answers[0].headers["Set-Cookie"], "; HttpOnly; SameSite=Strict")
     first, second = map(cookie_of, answers)
     equal(gateway.ask("GET", WHO, headers=first).json["principal"], "ann", "by cookie")
+    callers: list[dict[str, Any]] = [{"headers": first}, {"headers": second}, {"token": realm.secrets["ann"]}]
     refusal(gateway, 401, {"Cookie": first["Cookie"][:-1] + "x"})
     refusal(gateway, 401, first | {"Origin": "https://app.example"})
     contains(refusal(gateway, 403, first, method="DELETE"), "X-Hillock")
+    streams = [gateway.begin("GET", "/v1/events?type=t.*", **how).getresponse() for how in callers]
     gateway.ask("DELETE", WHO, headers=first | {"X-Hillock": "1"})
+    ends(streams[0])
     refusal(gateway, 401, first)
     gateway.ask("GET", WHO, headers=second)
     realm.ops("principal", "rm", "ann", "--yes")
     wait_until(lambda: gateway.ask("GET", WHO, status=None, headers=second).status == 401, "the end of the login")
+    for stream in streams[1:]:
+        ends(stream)
     gateway.stop()
 
 
@@ -194,6 +206,20 @@ def certificates_log_in_and_are_read_anew(scratch: Path) -> None:
     gateway.stop()
 
 
+def https_carries_large_bodies_and_streams(scratch: Path) -> None:
+    gateway, content = Secure(Broker(scratch / "data").url, scratch), os.urandom(6 << 20)
+    connection, listener = gateway.dial(), gateway.dial()
+    digest = over(connection, "POST", "/v1/blobs", content).json["digest"]
+    assert over(connection, path=f"/v1/blobs/{digest}/get", headers={"Connection": "close"}).body == content
+    equal(over(connection, "POST", body=content).status, 413, "a refusal in the middle of a body")
+    listener.request("GET", "/v1/events?type=t.*")
+    stream = listener.getresponse()
+    over(connection, "POST", "/v1/publish/t.News", "hello")
+    wait_until(lambda: b"hello" in stream.readline(), "the event")
+    gateway.stop()
+    ends(stream)
+
+
 def wrong_options_are_named(scratch: Path) -> None:
     for flags in (("--host", "http://a"), ("--allow-origin", "*"), ("--allow-origin", "https://a/"), ("--trust-proxy", "10.0.0.0/33"),
                   ("--listen", "https://127.0.0.1:0"), ("--listen", "http://127.0.0.1"), ("--https-cert", "x")):
@@ -205,4 +231,4 @@ def wrong_options_are_named(scratch: Path) -> None:
 if __name__ == "__main__":
     main([pages_of_other_sites_get_nothing, the_gateway_lends_nobody_its_rights, an_open_broker_is_for_this_machine,
           who_guesses_waits_and_nobody_else, a_cookie_is_good_until_logout_or_revocation,
-          certificates_log_in_and_are_read_anew, wrong_options_are_named])
+          certificates_log_in_and_are_read_anew, https_carries_large_bodies_and_streams, wrong_options_are_named])

@@ -154,6 +154,8 @@ void request_refuse(struct request *r, int status, int code, const char *format,
 	(void)vsnprintf(text, sizeof text, format, list);
 	va_end(list);
 	status = status ? status : status_of(code);
+	if ((status == 429 || status == 503) && r->route && strcmp(r->route->path, "/_worker/tasks/result") == 0)
+		peer_cut(r->peer); /* an RXON worker says its result again after a broken connection, but after no status */
 	if (status == 401)
 		request_add_header(r, "WWW-Authenticate", "Bearer");
 	if (status == 429 || status == 503)
@@ -228,11 +230,13 @@ void request_stream(struct request *r, int status, const char *type, uint64_t si
 	r->streams = true;
 	r->endless = size == SIZE_UNKNOWN;
 	request_respond(r, status, MHD_create_response_from_callback(size, PIECE_BYTES, on_room, r, NULL));
+	if (r->endless && r->peer->head) /* libmicrohttpd 0.9.75 would send the last chunk of a body */
+		(void)MHD_set_response_options(r->response, MHD_RF_HTTP_VERSION_1_0_ONLY, MHD_RO_END);
 }
 
 void request_write(struct request *r, struct span bytes)
 {
-	if (!r->peer || !r->streams || r->ends)
+	if (!r->peer || r->ends)
 		return;
 	buf_append(&r->out, bytes.data, bytes.len);
 	peer_resume(r->peer);

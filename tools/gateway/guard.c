@@ -4,6 +4,7 @@
  * 2. A head that a proxy could read in another way ends its connection. */
 #include "guard.h"
 
+#include <time.h>
 #include <unistd.h>
 
 #include "clients.h"
@@ -182,7 +183,12 @@ void guard_request(struct request *r, const char *method)
 
 /* ---- at the broker ---- */
 
-static bool may_be_guessed(const struct request *r) { return strcmp(r->token, "-") != 0 && !r->of_login.in; }
+/* Access tokens of a whole fleet may end at once, and each worker must hear so to fetch a new one. */
+static bool may_be_guessed(const struct request *r)
+{
+	bool known = r->of_login.in || (r->client && r->client->named);
+	return !known && strcmp(r->token, "-") != 0 && token_end_ms(r->token) / 1000 > (uint64_t)time(NULL);
+}
 
 bool guard_may_log_in(struct request *r)
 {

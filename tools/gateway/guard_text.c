@@ -106,6 +106,15 @@ const char *token_fault(struct span token)
 	return token.len == 0 ? "the token is empty: is its variable set?" : token.len > TOKEN_MAX ? "the token is too long to be one" : NULL;
 }
 
+uint64_t token_end_ms(const char *token)
+{
+	enum { AT = 5 + 16, DIGITS = 16 };
+	uint64_t end;
+	bool says = strncmp(token, "hla1_", 5) == 0 && strlen(token) >= AT + DIGITS &&
+		    address_number(span_of(token + AT, DIGITS), 16, UINT64_MAX, &end);
+	return says ? __builtin_bswap64(end) : UINT64_MAX;
+}
+
 const char *token_shown(const char *token)
 {
 	return token && (strstr(token, "hlk1_") || strstr(token, "hla1_")) ? token : "-";

@@ -36,6 +36,8 @@ static void on_knock(struct gateway *g, struct watch *w, uint32_t events)
 			continue;
 		}
 		if (errno != EAGAIN && errno != ECONNABORTED) { /* no descriptors: it would stay readable */
+			if (g->guard->sources.idle.first)
+				peer_cut(CONTAINER_OF(g->guard->sources.idle.first, struct peer, idle));
 			(void)watch_set(g, w, 0);
 			timer_set(g, &CONTAINER_OF(w, struct listener, watch)->rest, REST_MS);
 		}

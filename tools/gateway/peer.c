@@ -118,6 +118,7 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *c, const cha
 	struct peer *p = peer_of(c);
 	(void)ctx, (void)own;
 	p->old = strcmp(version, MHD_HTTP_VERSION_1_0) == 0;
+	p->head = strcmp(method, "HEAD") == 0;
 	return request_step(p, method, path, span_of(data, *size), size);
 }
 

@@ -18,7 +18,7 @@ struct peer {
 	union ip from;
 	struct watch watch; /* the socket: its first bytes, and its end */
 	struct timer limit, probe;
-	struct chain_node node, idle, idle_here; /* without a request: in the lists of source.h */
+	struct chain_node node, idle, idle_here; /* while nothing is done for it: in the lists of source.h */
 	struct server *server;
 	struct MHD_Connection *mhd;
 	struct request *request;
@@ -27,7 +27,8 @@ struct peer {
 	struct tunnel *tunnel; /* of https:// */
 	size_t lost;           /* what that had not sent when it ended */
 	bool suspended, served, ended;
-	bool old, half; /* it speaks HTTP/1.0; it sends no more, and may still read */
+	bool old, head; /* its request is of HTTP/1.0; is HEAD */
+	bool half;      /* it sends no more, and may still read */
 };
 
 /* Takes the descriptor. NULL: it was turned away. */

@@ -141,15 +141,13 @@ static bool needs_client(const struct request *r)
 	return (r->route->flags & ROUTE_CLIENT) || (r->route->token_header && (r->length > SMALL_BYTES || (r->far && !clients_know_closed(r->g))));
 }
 
-static void keep(struct request *r, struct span bytes)
+/* For what is in memory now, also of ROUTE_PIECES. */
+static void charge(struct request *r)
 {
-	size_t charge = r->body.len + bytes.len > FREE_BYTES ? bytes.len : 0;
-	if (!source_take_bytes(r->source, charge)) {
-		request_refuse(r, 0, HLK_RESOURCE_EXHAUSTED, "too many large bodies are on their way at once");
-		return;
-	}
-	r->charged += charge;
-	buf_append(&r->body, bytes.data, bytes.len);
+	source_give_bytes(r->source, r->charged);
+	r->charged = r->body.len > FREE_BYTES ? r->body.len : 0;
+	if (!source_take_bytes(r->source, r->charged) && r->charged > 0 && !r->read)
+		request_refuse(r, 0, HLK_RESOURCE_EXHAUSTED, "too many large bodies are on their way at once: see --bodies-max");
 }
 
 static struct request *begin(struct peer *p, const char *method, const char *path)
@@ -157,7 +155,6 @@ static struct request *begin(struct peer *p, const char *method, const char *pat
 	struct request *r = p->request = zeros_new(sizeof *r);
 	*r = (struct request){ .g = p->g, .peer = p, .holds = 1, .token = "-", .begun_ns = clock_ns() };
 	peer_limit(p, p->g->patience_ms);
-	peer_idle(p, false);
 	r->route = route_find(method, path, r->names);
 	guard_request(r, method);
 	if (peers_draining(r->g))
@@ -166,6 +163,7 @@ static struct request *begin(struct peer *p, const char *method, const char *pat
 		route_refuse(r, method, path);
 	else if (fits(r, r->length == SIZE_UNKNOWN ? 0 : r->length) && needs_client(r))
 		client_for(r);
+	peer_idle(p, !r->client || r->status);
 	return r;
 }
 
@@ -173,7 +171,12 @@ static size_t take(struct request *r, struct span bytes)
 {
 	size_t taken = r->piece ? r->piece(r, bytes) : bytes.len;
 	if (!r->piece && fits(r, r->taken + taken))
-		keep(r, bytes);
+		buf_append(&r->body, bytes.data, taken);
+	charge(r);
+	if (r->status && !r->piece) {
+		buf_free(&r->body);
+		charge(r);
+	}
 	if (r->status)
 		return bytes.len;
 	if ((r->taken + taken) / PROGRESS_BYTES > r->taken / PROGRESS_BYTES)
@@ -234,10 +237,12 @@ enum MHD_Result request_step(struct peer *p, const char *method, const char *pat
 		return rest_behind_body(r);
 	if (!r->read && !r->status) {
 		r->read = true;
+		peer_idle(p, false);
 		if (r->piece)
 			(void)r->piece(r, bytes);
 		else if (!r->begun)
 			r->route->handle(r);
+		charge(r);
 	}
 	if (!r->response)
 		return rest_behind_body(r);

@@ -8,8 +8,8 @@
 
 enum {
 	SHARE = 64,   /* an address gets more sockets while it has less than so many times what is left */
-	BODIES = 32,  /* of the largest size, in all; half of them for one address */
-	SPARE = 128,  /* descriptors: of desks, files, and connections that are cut and not yet closed */
+	CUT_MAX = 64, /* sockets that are cut and not yet closed */
+	SPARE = 384,  /* descriptors: of those, of desks, of files */
 	GONE_MAX = 16384, FAILURES_FREE = 10, PENALTY_FIRST_MS = 500, PENALTY_MAX_MS = 60000,
 };
 
@@ -68,7 +68,7 @@ bool source_make_room(struct source *s)
 	bool modest = s->sockets <= x->sockets_max / SHARE + 4;
 	if (s->sockets / SHARE + (modest ? 0 : 8) < left)
 		return true;
-	if (x->sockets >= x->sockets_max + SPARE / 2 || !(modest ? x->idle.first : s->idle.first))
+	if (x->sockets >= x->sockets_max + CUT_MAX || !(modest ? x->idle.first : s->idle.first))
 		return false;
 	peer_cut(modest ? CONTAINER_OF(x->idle.first, struct peer, idle) : CONTAINER_OF(s->idle.first, struct peer, idle_here));
 	return true;
@@ -76,11 +76,9 @@ bool source_make_room(struct source *s)
 
 bool source_take_bytes(struct source *s, uint64_t bytes)
 {
-	if (s->bytes + bytes > s->g->body_max * BODIES / 2 || all_of(s)->bytes + bytes > s->g->body_max * BODIES)
-		return false;
 	s->bytes += bytes;
 	all_of(s)->bytes += bytes;
-	return true;
+	return s->bytes <= all_of(s)->bytes_max / 2 && all_of(s)->bytes <= all_of(s)->bytes_max;
 }
 
 void source_give_bytes(struct source *s, uint64_t bytes)
@@ -114,6 +112,7 @@ void sources_open(struct gateway *g)
 	struct rlimit files;
 	ENSURE(getrandom(&x->seed, sizeof x->seed, 0) == sizeof x->seed && getrlimit(RLIMIT_NOFILE, &files) == 0);
 	uint64_t spare = MIN_OF(SPARE + files.rlim_cur / 128 /* of libmicrohttpd */, files.rlim_cur / 2);
+	x->bytes_max = MAX_OF(args_number(&g->cli->args, "bodies-max"), 2 * g->body_max);
 	x->sockets_max = MIN_OF(args_number(&g->cli->args, "sockets-max"), files.rlim_cur - spare);
 }
 

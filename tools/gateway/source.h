@@ -8,8 +8,8 @@
 struct sources {
 	struct map64 all;
 	struct chain gone; /* kept for their wrong tokens alone, the oldest first */
-	struct chain idle; /* connections without a request, likewise */
-	uint64_t seed, bytes, sockets, sockets_max;
+	struct chain idle; /* connections for which nothing is done, likewise */
+	uint64_t seed, bytes, bytes_max, sockets, sockets_max;
 	uint32_t gone_count;
 };
 
@@ -26,7 +26,7 @@ struct source *source_hold(struct gateway *g, const struct in6_addr *ip, uint32_
 void source_release(struct source *s, uint32_t sockets); /* NULL is fine */
 /* May it have one more connection, or client? An idle connection is cut for that, where that helps. */
 bool source_make_room(struct source *s);
-bool source_take_bytes(struct source *s, uint64_t bytes); /* of bodies in memory */
+bool source_take_bytes(struct source *s, uint64_t bytes); /* of bodies in memory. False: they count, and are too many */
 void source_give_bytes(struct source *s, uint64_t bytes);
 void source_failed(struct source *s, const char *token);
 
