@@ -242,8 +242,15 @@ def callers_that_leave_cost_nothing(scratch: pathlib.Path) -> None:
         wait_until(lambda: held() == (0, clients), "nothing is held")
         equal(broker.ask("queue", "show", "t.A")["ready"], 4, "what was cut off is no task")
         staying = callers()
-    for caller in staying:
-        caller.close()
+        staying[4].close()
+    equal((outcome(staying[0])[0], outcome(staying[5])[1]["confirmed"]), (202, 1), "a gateway that stops tells what is confirmed")
+
+
+def a_small_body_max_bounds_memory_and_no_payload(scratch: pathlib.Path) -> None:
+    with door(scratch, "--body-max", "1k") as (broker, gateway):
+        gateway.ask("POST", "/v1/submit/t.A", bytes(200000), 202)
+        equal(broker.ask("task", "show", 1)["payload"]["size"], 200000, "a blob")
+        contains(gateway.ask("POST", "/v1/submit/t.A", b"x" * 200000, 413, headers=LINES).json["error"]["text"], "line 1")
 
 
 def no_confirm_is_no_success(scratch: pathlib.Path) -> None:
@@ -278,4 +285,5 @@ def requests_outlast_their_leader(scratch: pathlib.Path) -> None:
 
 main([a_task_has_its_options_and_keeps_its_result, bad_requests_are_told_why, callers_stay_in_their_vnets, each_line_is_a_task,
       large_bytes_go_through_in_little_memory, yields_are_complete_for_a_reader_that_lags, events_come_or_are_counted,
-      calls_are_answered_whole_or_in_parts, callers_that_leave_cost_nothing, no_confirm_is_no_success, requests_outlast_their_leader])
+      calls_are_answered_whole_or_in_parts, callers_that_leave_cost_nothing, a_small_body_max_bounds_memory_and_no_payload,
+      no_confirm_is_no_success, requests_outlast_their_leader])

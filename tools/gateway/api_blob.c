@@ -39,6 +39,7 @@ static void on_stored(struct hlk *c, const struct hlk_blob_done *done, void *ctx
 	struct visit *v = ctx;
 	(void)c;
 	v->moved = 0;
+	visit_drop_body(v);
 	if (done->code == HLK_TRANSIENT)
 		visit_refuse(v, HLK_UNAVAILABLE, "the broker went away during the upload: send it again");
 	else if (done->code != HLK_OK)
@@ -59,22 +60,35 @@ static void upload(struct visit *v)
 		(void)visit_began(v, hlk_blob_put(v->hlk, &source, on_stored, v, &v->transfer));
 }
 
-static size_t on_piece(struct request *r, struct span bytes)
+static size_t piece_take(struct request *r, struct span bytes)
 {
 	struct visit *v = r->ctx;
-	v->stalled = bytes.len > 0 && r->body.len > WINDOW_BYTES;
-	if (v->stalled)
+	uint64_t window = MIN_OF(r->g->body_max, (uint64_t)WINDOW_BYTES);
+	size_t size = (size_t)MIN_OF(bytes.len, window + 1 - r->body.len);
+	if ((size == 0 && bytes.len > 0) || !visit_keep(v, span_sub(bytes, 0, size)))
 		return 0;
-	buf_append(&r->body, bytes.data, bytes.len);
 	if (v->transfer) {
 		(void)hlk_flush(v->hlk);
-	} else if (r->body.len > WINDOW_BYTES) {
+	} else if (r->body.len > window) {
 		upload(v);
 	} else if (bytes.len == 0) {
 		v->send(v, &(struct hlk_payload){ .kind = HLK_INLINE, .size = r->body.len, .data = r->body.data });
-		buf_free(&r->body);
+		visit_drop_body(v);
 	}
-	return bytes.len;
+	return size;
+}
+
+/* It stalls only with a full window, so on_read is certain to end that. */
+static size_t on_piece(struct request *r, struct span bytes)
+{
+	struct visit *v = r->ctx;
+	size_t at = 0, size;
+	do {
+		size = piece_take(r, span_sub(bytes, at, bytes.len - at));
+		at += size;
+	} while (size > 0 && at < bytes.len && !r->status);
+	v->stalled = at < bytes.len;
+	return at;
 }
 
 /* A message names a blob by digest and size. The size comes with its first byte. */
@@ -132,28 +146,30 @@ static void on_drained(struct request *r)
 static int on_write(struct hlk *c, uint64_t offset, const void *data, size_t size, void *ctx)
 {
 	struct visit *v = ctx;
-	(void)c;
-	request_write(v->r, span_of(&v->last_byte, offset > 0));
-	request_write(v->r, span_of(data, size - 1));
-	v->last_byte = ((const uint8_t *)data)[size - 1];
+	(void)c, (void)offset;
+	buf_append(&v->r->body, data, size);
 	v->moved += size;
 	return HLK_OK;
 }
 
-static void stream_begin(struct visit *v, uint64_t size)
+/* What has come waits in the place of the body. */
+static void pass_on(struct request *r, uint64_t total, size_t held_back)
 {
-	if (v->r->status)
-		return;
-	as_attachment(v->r);
-	v->r->drained = on_drained;
-	request_stream(v->r, 200, TYPE_BYTES, size);
+	size_t size = r->body.len - MIN_OF(r->body.len, held_back);
+	if (!r->status) {
+		as_attachment(r);
+		r->drained = on_drained;
+		request_stream(r, 200, TYPE_BYTES, total);
+	}
+	request_write(r, span_of(r->body.data, size));
+	buf_consume(&r->body, size);
 }
 
 static void on_progress(struct hlk *c, uint32_t transfer, uint64_t done, uint64_t total, void *ctx)
 {
 	(void)c, (void)transfer;
 	if (done > 0 && total > WINDOW_BYTES)
-		stream_begin(ctx, total);
+		pass_on(((struct visit *)ctx)->r, total, 1);
 }
 
 static void on_fetched(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
@@ -163,8 +179,7 @@ static void on_fetched(struct hlk *c, const struct hlk_blob_done *done, void *ct
 	if (done->code != HLK_OK) {
 		visit_refuse(v, done->code == HLK_INTEGRITY_MISMATCH ? HLK_DAMAGED : done->code, done->text);
 	} else if (visit_open(v)) {
-		stream_begin(v, done->blob.size);
-		request_write(v->r, span_of(&v->last_byte, done->blob.size > 0));
+		pass_on(v->r, done->blob.size, 0);
 		request_end(v->r, true);
 	}
 	visit_release(v);
@@ -175,6 +190,7 @@ static void download(struct visit *v, const uint8_t digest[HLK_DIGEST_BYTES])
 	const struct hlk_blob_sink sink = { .write = on_write, .write_ctx = v, .progress = on_progress, .progress_ctx = v,
 					    .window = WINDOW_BYTES, .manual_credit = true };
 	v->due_ms = 0;
+	visit_drop_body(v);
 	if (visit_alone(v))
 		(void)visit_began(v, hlk_blob_get(v->hlk, digest, &sink, on_fetched, v, &v->transfer));
 }

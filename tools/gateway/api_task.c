@@ -1,6 +1,6 @@
 /* tools/gateway/api_task.c: one task: submit it, wait for it, follow it, fetch its result.
  *
- * 1. No 200 or 202 before the confirm; nothing else after it: the caller gets the id, whatever happens to the wait.
+ * 1. No 200 or 202 before the confirm; after it the caller gets the id, also where broker or gateway end its wait.
  * 2. Tasks are submitted with want_result, for which the broker keeps a result where the queue would not. */
 #include "api_task.h"
 
@@ -15,6 +15,7 @@ struct following {
 	void (*awaited)(struct following *f, const struct hlk_result *result);
 	void (*looked)(struct following *f);
 	struct errand look;
+	bool hurried;
 	char state[16]; /* the desk's until `looked` */
 };
 
@@ -157,6 +158,14 @@ static void submit_anyway(struct visit *v, int code, const char *text)
 	submit_answer((struct following *)v);
 }
 
+static void on_hurry(struct request *r)
+{
+	struct following *f = r->ctx;
+	f->hurried = true;
+	if (f->document)
+		submit_answer(f);
+}
+
 static void submit_looked(struct following *f)
 {
 	if (f->state[0])
@@ -203,7 +212,7 @@ static void submit_confirmed(struct following *f, const struct hlk_confirmed *co
 	char id[24];
 	(void)snprintf(id, sizeof id, "%llu", (unsigned long long)f->task);
 	visit_locate(&f->v, "tasks", id);
-	if (wait_of(f))
+	if (wait_of(f) && !f->hurried)
 		await(f, wait_of(f), submit_awaited);
 	else if (confirmed->duplicate)
 		look(f, submit_looked);
@@ -246,6 +255,7 @@ static void submit(struct request *r)
 		visit_refuse(v, HLK_INVALID_INPUT, "chain goes with Content-Type: " TYPE_LINES);
 	else if (r->length > LIMIT_PAYLOAD_BYTES) /* a wrong option is told before the upload */
 		hlk_head_free(submit_head(v, 0, false));
+	r->hurry = on_hurry;
 	payload_receive(v, submit_send);
 }
 

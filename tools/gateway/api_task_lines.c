@@ -223,18 +223,27 @@ static size_t on_piece(struct request *r, struct span bytes)
 	while (at < bytes.len && !b->stopped) {
 		const uint8_t *end = memchr(bytes.data + at, '\n', bytes.len - at);
 		size_t size = (end ? (size_t)(end - bytes.data) : bytes.len) - at;
-		buf_append(&r->body, bytes.data + at, size);
-		at += size;
-		if (r->body.len > r->g->body_max)
+		if (r->body.len + size > r->g->body_max)
 			stop(b, HLK_TOO_BIG, "is longer than --body-max");
-		else if (end && line_end(b))
-			at++;
-		else
+		if (b->stopped || !visit_keep(&b->v, span_sub(bytes, at, size)))
 			break;
+		at += size;
+		if (!end || !line_end(b))
+			break;
+		at++;
 	}
 	go_on(b);
 	b->v.stalled = at < bytes.len;
 	return at;
+}
+
+static void on_hurry(struct request *r)
+{
+	struct batch *b = r->ctx;
+	b->by_row = b->by_row && !b->wait_ms;
+	if (!r->read)
+		stop(b, HLK_UNAVAILABLE, "the gateway stops");
+	go_on(b);
 }
 
 static void batch_leave(struct visit *v)
@@ -264,4 +273,5 @@ void submit_lines(struct request *r)
 	buf_append(&b->rows, "[", 1);
 	b->v.fail = batch_fail;
 	r->piece = on_piece;
+	r->hurry = on_hurry;
 }

@@ -6,7 +6,7 @@
 #include "guard.h"
 #include "wire/base/limits.h"
 
-enum { TICK_MS = 1000 };
+enum { TICK_MS = 1000, FREE_BYTES = 4 << 10 };
 
 void visit_release(struct visit *v)
 {
@@ -15,6 +15,26 @@ void visit_release(struct visit *v)
 	query_free(&v->query);
 	request_release(v->r);
 	free(v);
+}
+
+bool visit_keep(struct visit *v, struct span bytes)
+{
+	struct request *r = v->r;
+	uint64_t size = r->body.len + bytes.len, more = size - MIN_OF(size, r->charged + FREE_BYTES);
+	if (!source_take_bytes(r->source, more)) {
+		v->fail(v, HLK_RESOURCE_EXHAUSTED, "too many large bodies are on their way at once");
+		return false;
+	}
+	r->charged += more;
+	buf_append(&r->body, bytes.data, bytes.len);
+	return true;
+}
+
+void visit_drop_body(struct visit *v)
+{
+	source_give_bytes(v->r->source, v->r->charged);
+	v->r->charged = 0;
+	buf_free(&v->r->body);
 }
 
 static void on_over(struct request *r, bool sent)
@@ -29,7 +49,7 @@ static void on_over(struct request *r, bool sent)
 	timer_stop(r->g, &v->tick);
 	client_release(r->client);
 	r->client = NULL;
-	buf_free(&r->body);
+	visit_drop_body(v);
 	visit_release(v);
 }
 
@@ -42,9 +62,7 @@ static void on_tick(struct gateway *g, struct timer *t)
 	if (hlk_connected(v->hlk))
 		v->connected_ms = g->now_ms;
 	bool late = v->due_ms && g->now_ms >= v->due_ms;
-	if (v->r->client->refused)
-		v->fail(v, v->r->client->refused, "the broker lets this caller in no more");
-	else if (!hlk_connected(v->hlk) && (late || g->now_ms - v->connected_ms > g->cli->timeout_ms))
+	if (!hlk_connected(v->hlk) && (late || g->now_ms - v->connected_ms > g->cli->timeout_ms))
 		v->fail(v, HLK_UNAVAILABLE, "the broker is away");
 	else if (late)
 		v->fail(v, HLK_TIMEOUT, "the broker has not answered in time");
@@ -84,6 +102,7 @@ bool visit_alone(struct visit *v)
 	if (v->alone || !guard_may_log_in(r))
 		return v->alone;
 	struct hlk_options options = client_options(r->g, r->token, r->vnet);
+	options.peer = r->from;
 	struct client *own = client_own(r->g, options, &error);
 	if (!own) {
 		v->fail(v, error.code, error.text);
@@ -91,6 +110,8 @@ bool visit_alone(struct visit *v)
 	}
 	client_release(r->client);
 	r->client = own;
+	own->far = r->far;
+	chain_append(&own->requests, &r->of_client);
 	v->hlk = own->hlk;
 	return v->alone = true;
 }

@@ -19,7 +19,7 @@ struct visit {
 	struct query query;
 	int64_t due_ms;    /* of the broker's answer; 0: it may take any time */
 	const char *doubt; /* what may have happened, where that answer never comes */
-	void (*leave)(struct visit *v);                              /* the request is over: the last use of `hlk` */
+	void (*leave)(struct visit *v);                            /* the request is over: the last use of `hlk` */
 	void (*fail)(struct visit *v, int code, const char *text); /* visit_refuse, or what knows better */
 
 	void (*send)(struct visit *v, const struct hlk_payload *payload);
@@ -27,7 +27,6 @@ struct visit {
 	int64_t connected_ms, written_ms;
 	uint64_t moved; /* bytes of a blob that went up, or whose credit is owed */
 	uint32_t holds, transfer;
-	uint8_t last_byte;
 	bool alone, stalled, events;
 };
 
@@ -35,12 +34,15 @@ struct visit {
 void *visit_new(struct request *r, size_t size);
 void visit_release(struct visit *v);
 /* Is more of an answer wanted? */
-static inline bool visit_open(const struct visit *v) { return v->hlk && (!v->r->status || (v->r->drained && !v->r->ends)); }
+static inline bool visit_open(const struct visit *v) { return v->hlk && (!v->r->status || (v->r->streams && !v->r->ends)); }
 /* Of a call of the library: HLK_OK holds the visit for the callback, all else fails it. */
 bool visit_began(struct visit *v, int code);
 void visit_expect(struct visit *v); /* sets due_ms */
 /* From here on with a client that nobody shares: what is slow delays nobody else. False: the request has its answer. */
 bool visit_alone(struct visit *v);
+/* Adds to the body, within the share of its sender. False: the request has its answer. */
+bool visit_keep(struct visit *v, struct span bytes);
+void visit_drop_body(struct visit *v);
 void visit_locate(struct visit *v, const char *nouns, const char *name); /* adds Location */
 bool header_names(const struct request *r, const char *header, const char *type);
 
