@@ -38,7 +38,7 @@ const struct option cli_global_options[] = {
 };
 
 const struct command *const cli_commands[] = {
-	&submit_command, &work_command, &task_ls_command, &task_show_command, &task_wait_command,
+	&up_command, &submit_command, &work_command, &task_ls_command, &task_show_command, &task_wait_command,
 	&task_cancel_command, &task_retry_command, &task_why_command, &task_watch_command,
 	&task_interrupt_command, &task_pause_command, &task_resume_command, &task_step_command,
 	&task_tree_command, &queue_ls_command, &queue_show_command, &queue_create_command,
@@ -49,7 +49,7 @@ const struct command *const cli_commands[] = {
 	&call_command, &serve_command, &bind_command, &bridge_command, &gateway_command, &directory_ls_command,
 	&directory_resolve_command, &directory_watch_command, &worker_ls_command, &worker_show_command,
 	&worker_drain_command, &worker_stop_command, &worker_kick_command, &worker_block_command,
-	&worker_unblock_command, &stats_command,
+	&worker_unblock_command, &stats_command, &top_command,
 	&checkpoint_command, &node_reload_command,
 	&cluster_try_command, &cluster_show_command, &cluster_add_command, &cluster_rm_command, &cluster_transfer_command,
 	&bench_task_command, &bench_submit_command, &bench_drain_command,

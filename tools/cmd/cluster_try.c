@@ -1,63 +1,26 @@
 /* tools/cmd/cluster_try.c: `hillock cluster try DIR`: three brokers on loopback, until Ctrl-C.
  *
- * 1. DIR has for each node NAME.conf, NAME.log, NAME.pid and its data in NAME/; `url`, written last, says that it is set up.
- * 2. The brokers end with this process, however that ends. */
-#include "copy.h"
+ * DIR has for each node NAME.conf, NAME.log, NAME.pid and its data in NAME/; `url`, written last, says that it is set up. */
+#include "local.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <poll.h>
-#include <signal.h>
-#include <stdarg.h>
 #include <sys/file.h>
-#include <sys/prctl.h>
 #include <sys/random.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
-enum { NODES = 3, PORT_FIRST = 10000, PORT_TENS = 2000 /* below those that the system hands out */, LOOK_MS = 50, START_LOOKS = 1200 };
+enum { NODES = 3, PORT_FIRST = 10000, PORT_TENS = 2000 /* below those that the system hands out */, START_LOOKS = 1200 };
 
 struct trial {
 	const char *dir;
 	char url[128];
-	pid_t pids[NODES];
+	struct local nodes[NODES];
 	uint32_t missing;
 	char leader;
 	int stop;
 };
 
-struct path { char text[PATH_MAX + 16]; };
-
-static struct path path_of(const struct trial *t, int node, const char *end)
-{
-	struct path path;
-	(void)snprintf(path.text, sizeof path.text, "%.*s/%.*s%s", PATH_MAX, t->dir, node >= 0, &"abc"[MAX_OF(node, 0)], end);
-	return path;
-}
-
-PRINTF_LIKE(2, 3)
-static bool write_file(struct path path, const char *format, ...)
-{
-	va_list args;
-	int fd = open(path.text, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
-	if (fd < 0)
-		return copy_failed(path.text, "open");
-	va_start(args, format);
-	int len = vdprintf(fd, format, args);
-	va_end(args);
-	return (close(fd) == 0 && len > 0) || copy_failed(path.text, "write");
-}
-
-static bool is_free(unsigned port)
-{
-	const struct sockaddr_in at = { .sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
-	int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-	bool bound = fd >= 0 && bind(fd, (const struct sockaddr *)(const void *)&at, sizeof at) == 0;
-	if (fd >= 0)
-		(void)close(fd);
-	return bound;
-}
+static const char *const names[NODES] = { "a", "b", "c" };
 
 /* The first of six in a row. Where none is free, the brokers say so. */
 static unsigned free_ports(unsigned from)
@@ -65,7 +28,7 @@ static unsigned free_ports(unsigned from)
 	unsigned first = 0;
 	for (unsigned ten = 0, good = 0; ten < PORT_TENS && good < 2 * NODES; ten++) {
 		first = PORT_FIRST + (from + ten) % PORT_TENS * 10 + 1;
-		for (good = 0; good < 2 * NODES && is_free(first + good);)
+		for (good = 0; good < 2 * NODES && port_is_free(first + good);)
 			good++;
 	}
 	return first;
@@ -84,29 +47,22 @@ static bool set_up(const struct trial *t)
 			*to++ = '\\';
 	*to = '\0';
 	unsigned port = free_ports(drawn.ports);
-	bool good = write_file(path_of(t, -1, "key"), "%s\n", key);
+	bool good = path_write(path_of(t->dir, "key", ""), "%s\n", key);
 	for (int i = 0; i < NODES && good; i++)
-		good = write_file(path_of(t, i, ".conf"), "node = \"%c\"\ndata = \"%s/%c\"\nlisten = {\"tcp://127.0.0.1:%u\"}\ncluster_key = \"%s/key\"\n"
+		good = path_write(path_of(t->dir, names[i], ".conf"), "node = \"%c\"\ndata = \"%s/%c\"\nlisten = {\"tcp://127.0.0.1:%u\"}\ncluster_key = \"%s/key\"\n"
 				  "cluster = {\"a=tcp://127.0.0.1:%u\", \"b=tcp://127.0.0.1:%u\", \"c=tcp://127.0.0.1:%u\"}\n",
 				  'a' + i, quoted, 'a' + i, port + (unsigned)i, quoted, port + 3, port + 4, port + 5);
-	return good && write_file(path_of(t, -1, "url"), "tcp://127.0.0.1:%u,tcp://127.0.0.1:%u,tcp://127.0.0.1:%u\n", port, port + 1, port + 2);
+	return good && path_write(path_of(t->dir, "url", ""), "tcp://127.0.0.1:%u,tcp://127.0.0.1:%u,tcp://127.0.0.1:%u\n", port, port + 1, port + 2);
 }
 
-static bool read_url(struct trial *t)
-{
-	FILE *file = fopen(path_of(t, -1, "url").text, "re");
-	bool good = file && fscanf(file, "%127s", t->url) == 1;
-	if (file)
-		(void)fclose(file);
-	return good;
-}
+static bool read_url(struct trial *t) { return path_read(path_of(t->dir, "url", ""), t->url); }
 
 static bool is_unused(const struct trial *t)
 {
 	static const char *const ends[] = { "", ".conf", ".log", ".pid" };
-	bool unused = access(path_of(t, -1, "key").text, F_OK) != 0;
+	bool unused = access(path_of(t->dir, "key", "").text, F_OK) != 0;
 	for (size_t i = 0; i < NODES * COUNT_OF(ends); i++)
-		unused = unused && access(path_of(t, (int)(i % NODES), ends[i / NODES]).text, F_OK) != 0;
+		unused = unused && access(path_of(t->dir, names[i % NODES], ends[i / NODES]).text, F_OK) != 0;
 	if (!unused)
 		cli_say("%s has files of other uses with the names that are needed: take a new directory", t->dir);
 	return unused;
@@ -114,33 +70,19 @@ static bool is_unused(const struct trial *t)
 
 static bool start(struct trial *t, int node)
 {
-	struct path conf = path_of(t, node, ".conf"), log = path_of(t, node, ".log");
-	char name[] = "hillockd", option[] = "--config";
-	pid_t parent = getpid();
-	t->pids[node] = fork();
-	if (t->pids[node] != 0)
-		return t->pids[node] > 0 ? write_file(path_of(t, node, ".pid"), "%d\n", (int)t->pids[node]) : copy_failed(name, "fork");
-	sigset_t none;
-	int fd = open(log.text, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600);
-	if (fd >= 0 && dup2(fd, STDOUT_FILENO) >= 0 && dup2(fd, STDERR_FILENO) >= 0 && setpgid(0, 0) == 0 && sigemptyset(&none) == 0 &&
-	    sigprocmask(SIG_SETMASK, &none, NULL) == 0 && prctl(PR_SET_PDEATHSIG, SIGTERM) == 0 && getppid() == parent)
-		cli_become("hillockd", (char *const[]){ name, option, conf.text, NULL });
-	_exit(1);
+	struct path conf = path_of(t->dir, names[node], ".conf");
+	t->nodes[node] = (struct local){ .dir = t->dir, .name = names[node] };
+	return local_start(&t->nodes[node], (const char *const[]){ "hillockd", "--config", conf.text, NULL });
 }
 
 /* A node that has ended since the last call, or -1. */
 static int ended(struct trial *t)
 {
-	for (int i = 0; i < NODES; i++) {
-		if (t->pids[i] <= 0 || waitpid(t->pids[i], NULL, WNOHANG) != t->pids[i])
-			continue;
-		t->pids[i] = 0;
-		return i;
-	}
+	for (int i = 0; i < NODES; i++)
+		if (local_ended(&t->nodes[i]))
+			return i;
 	return -1;
 }
-
-static bool goes_on(const struct trial *t) { return poll(&(struct pollfd){ .fd = t->stop, .events = POLLIN }, 1, LOOK_MS) <= 0; }
 
 static void count(const struct hlk_node_row *row, void *ctx)
 {
@@ -168,10 +110,10 @@ static int run(struct trial *t)
 	for (int looks = 0; !is_ready(t, looks < START_LOOKS / 20); looks++) {
 		int node = ended(t);
 		if (node >= 0 || looks == START_LOOKS) {
-			cli_say("the cluster has not started: see %s", path_of(t, MAX_OF(node, 0), ".log").text);
+			cli_say("the cluster has not started: see %s", path_of(t->dir, names[MAX_OF(node, 0)], ".log").text);
 			return CLI_UNAVAILABLE;
 		}
-		if (!goes_on(t))
+		if (!goes_on(t->stop, LOOK_MS))
 			return CLI_OK;
 	}
 	(void)printf("Three nodes are running, until Ctrl-C. In another terminal:\n\n  export HILLOCK_URL=%s\n  hillock cluster show\n"
@@ -179,10 +121,10 @@ static int run(struct trial *t)
 		     "  hillock submit demo.v1.Upper --payload hello --wait\n\n",
 		     t->url, strchr(t->dir, '\'') ? "DIR" : t->dir, t->leader);
 	(void)fflush(stdout);
-	while (goes_on(t)) {
+	while (goes_on(t->stop, LOOK_MS)) {
 		int node = ended(t);
 		if (node >= 0)
-			cli_say("%c has ended; this brings it back: hillockd --config %s", 'a' + node, path_of(t, node, ".conf").text);
+			cli_say("%c has ended; this brings it back: hillockd --config %s", 'a' + node, path_of(t->dir, names[node], ".conf").text);
 	}
 	return CLI_OK;
 }
@@ -200,13 +142,7 @@ static int try_run(struct cli *cli)
 	for (int i = 0; i < NODES && good; i++)
 		good = start(&t, i);
 	int code = good ? run(&t) : CLI_REFUSED;
-	for (int i = 0; i < NODES; i++)
-		if (t.pids[i] > 0)
-			(void)kill(t.pids[i], SIGTERM), (void)kill(t.pids[i], SIGCONT);
-	while (wait(NULL) > 0)
-		;
-	for (int i = 0; i < NODES && good; i++)
-		(void)unlink(path_of(&t, i, ".pid").text);
+	locals_stop(t.nodes, NODES);
 	(void)close(dir);
 	return code;
 }

@@ -51,5 +51,6 @@ extern const struct command bench_blob_command;                                 
 extern const struct command bench_publish_command;                                       /* bench_publish.c */
 extern const struct command context_ls_command, context_show_command, context_use_command, context_add_command,
 	context_rm_command;                                                                /* contexts.c */
+extern const struct command up_command, top_command;
 extern const struct command doctor_command;                                              /* doctor.c */
 extern const struct command cluster_try_command, cluster_show_command, cluster_add_command, cluster_rm_command, cluster_transfer_command;

@@ -39,6 +39,7 @@ void help_main(void)
 	(void)printf("      --version                   prints the version\n"
 		     "\nexit codes: 0 ok, 1 usage, 2 not found, 3 partial, 4 unavailable, 5 refused\n"
 		     "\na first minute:\n"
+		     "  hillock up &\n"
 		     "  hillock work demo.v1.Upper --exec 'tr a-z A-Z' &\n"
 		     "  hillock submit demo.v1.Upper --payload 'hello' --wait\n"
 		     "  hillock queue show demo.v1.Upper\n"
