@@ -315,6 +315,7 @@ int client_wait(struct hlk *c, int64_t deadline_ms)
 		return error_set(c, c->session.last_code ? c->session.last_code : HLK_TIMEOUT, "%s",
 				 c->session.last_text[0] ? c->session.last_text : "not connected in time");
 	}
+	hlk_pause_reading(c, false);
 	return hlk_run(c, (int)MIN_OF(left, 60000));
 }
 

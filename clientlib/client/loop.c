@@ -3,7 +3,8 @@
  *   hlk_process: each client that is due -> client_step -> when is it due again? -> arm the timer
  *
  * 1. One descriptor, an epoll set with sockets, timer and wake-up inside, stands for everything that can become due.
- * 2. The timer is armed for the earliest deadline; what is due without a deadline arms it for now.
+ * 2. The timer is armed for the earliest deadline; what is due without a deadline arms it for now. For several clients it is
+ *    never moved to later: each frame puts a heartbeat off, and one needless turn costs less.
  * 3. A client that is not due costs nothing, and keeps no buffer to read into. */
 #include <errno.h>
 #include <sys/epoll.h>
@@ -13,9 +14,9 @@
 
 #include "client.h"
 
-static bool watch(const struct loop *l, int fd)
+static bool watch(const struct loop *l, int fd, uint32_t events)
 {
-	struct epoll_event event = { .events = EPOLLIN };
+	struct epoll_event event = { .events = events };
 	return fd >= 0 && epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, fd, &event) == 0;
 }
 
@@ -29,7 +30,7 @@ int loop_join(struct hlk *c, struct hlk *beside, struct hlk_error *error)
 	l->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
 	l->timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
 	l->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-	if (l->epoll_fd >= 0 && watch(l, l->timer_fd) && watch(l, l->wake_fd))
+	if (l->epoll_fd >= 0 && watch(l, l->timer_fd, EPOLLIN) && watch(l, l->wake_fd, EPOLLIN | EPOLLET))
 		return HLK_OK;
 	error_fill(error, HLK_RESOURCE_EXHAUSTED, "a client needs four descriptors, or one beside another: %s", strerror(errno));
 	return HLK_RESOURCE_EXHAUSTED;
@@ -63,7 +64,7 @@ void hlk_wake(struct hlk *c)
 {
 	const uint64_t one = 1;
 	int saved = errno;
-	ssize_t written = write(c->loop->wake_fd, &one, sizeof one); /* full means that a wake-up is due anyway */
+	ssize_t written = write(c->loop->wake_fd, &one, sizeof one); /* never read: each write is an edge, and 2^64 are far */
 	(void)written;
 	errno = saved;
 }
@@ -81,18 +82,11 @@ void client_touch(struct hlk *c)
 	hlk_wake(c);
 }
 
-static void drain(int fd)
-{
-	uint64_t count;
-	ssize_t got = read(fd, &count, sizeof count);
-	(void)got;
-}
-
 static void arm(struct loop *l)
 {
 	int64_t due = alarms_next(&l->due);
 	struct itimerspec spec = { .it_value = { 0 } };
-	if (due == l->armed_ms)
+	if (due == l->armed_ms || (l->clients > 1 && l->armed_ms > 0 && due > l->armed_ms))
 		return;
 	l->armed_ms = due;
 	if (due != INT64_MAX)
@@ -116,26 +110,31 @@ int hlk_flush(struct hlk *c)
 	return HLK_OK;
 }
 
-int hlk_process(struct hlk *c)
+static int turn(struct hlk *c, int timeout_ms)
 {
 	struct loop *l = c->loop;
 	struct epoll_event events[64];
 	struct chain now = { NULL, NULL };
-	if (l->in_step)
-		return error_set(c, HLK_WRONG_STATE, "hlk_process is not for callbacks: they run inside it");
+	int count = epoll_wait(l->epoll_fd, events, COUNT_OF(events), timeout_ms);
+	int64_t begun_ms = client_now(c);
+	bool all_seen = count >= 0 && count < (int)COUNT_OF(events) && l->clients > 1;
 	l->in_step = true;
 	l->woken = false;
-	drain(l->wake_fd);
-	if (l->armed_ms <= client_now(c)) {
-		drain(l->timer_fd);
-		l->armed_ms = -1; /* has fired: whatever comes next is armed anew */
-	}
+	if (l->armed_ms <= begun_ms)
+		l->armed_ms = -1; /* has fired: whatever comes next is armed anew, which silences it */
 	chain_append(&now, &c->stepping);
-	for (int i = l->clients > 1 ? epoll_wait(l->epoll_fd, events, COUNT_OF(events), 0) : 0; i-- > 0;)
-		if (events[i].data.ptr)
-			chain_append(&now, &((struct hlk *)events[i].data.ptr)->stepping);
-	for (struct alarm *a; (a = alarms_take(&l->due, c->now_ms));)
-		chain_append(&now, &CONTAINER_OF(a, struct hlk, alarm)->stepping);
+	for (struct alarm *a; (a = alarms_take(&l->due, begun_ms));) {
+		struct hlk *one = CONTAINER_OF(a, struct hlk, alarm);
+		one->link.empty_ms = all_seen && !one->due && !one->mock && !one->link.tls ? begun_ms : 0;
+		chain_append(&now, &one->stepping);
+	}
+	for (int i = 0; i < count; i++) {
+		struct hlk *one = events[i].data.ptr;
+		if (one) {
+			one->link.empty_ms = 0;
+			chain_append(&now, &one->stepping);
+		}
+	}
 	while (now.first) {
 		struct hlk *one = CONTAINER_OF(now.first, struct hlk, stepping);
 		chain_leave(&one->stepping);
@@ -149,13 +148,18 @@ int hlk_process(struct hlk *c)
 	return HLK_OK;
 }
 
+int hlk_process(struct hlk *c)
+{
+	if (c->loop->in_step)
+		return error_set(c, HLK_WRONG_STATE, "hlk_process is not for callbacks: they run inside it");
+	return turn(c, 0);
+}
+
 int hlk_run(struct hlk *c, int timeout_ms)
 {
-	struct epoll_event event;
 	if (c->loop->in_step)
 		return error_set(c, HLK_WRONG_STATE, "hlk_run is not for callbacks: they run inside it");
 	(void)client_now(c);
 	(void)hlk_flush(c);
-	(void)epoll_wait(c->loop->epoll_fd, &event, 1, timeout_ms);
-	return hlk_process(c);
+	return turn(c, timeout_ms);
 }

@@ -306,7 +306,7 @@ static ssize_t send_some(struct hlk *c, struct span bytes)
 	return send(c->link.fd, bytes.data, bytes.len, MSG_NOSIGNAL | MSG_DONTWAIT);
 }
 
-static bool is_paused(const struct hlk *c) { return c->paused && !c->closing && c->link.state == LINK_READY; }
+static bool is_paused(const struct hlk *c) { return c->paused && c->link.state == LINK_READY; }
 
 void hlk_pause_reading(struct hlk *c, bool paused)
 {
@@ -476,6 +476,8 @@ static void read_all(struct hlk *c)
 			l->last_heard_ms = c->now_ms;
 			return;
 		}
+		if (l->empty_ms == c->now_ms && !c->handlers.under)
+			return;
 		if (l->in.cap == 0) {
 			l->in = c->loop->spare_in;
 			c->loop->spare_in = (struct buf){ NULL, 0, 0 };

@@ -56,7 +56,7 @@ static void *look_up(void *arg)
 	if (job->result != 0)
 		job->addresses = NULL;
 	atomic_store(&job->done, true);
-	ssize_t written = write(job->wake_fd, &one, sizeof one); /* full means that a wake-up is due anyway */
+	ssize_t written = write(job->wake_fd, &one, sizeof one);
 	(void)written;
 	resolve_drop(job);
 	return NULL;
