@@ -136,7 +136,7 @@ HLK_API void hlk_wake(struct hlk *c);       /* makes hlk_run return */
 HLK_API int hlk_flush(struct hlk *c);       /* sends what is batched now, instead of at the end of hlk_process */
 HLK_API bool hlk_connected(const struct hlk *c);
 /* While paused nothing more is read from the broker, which holds back what it has. What was read already is still told, heartbeats go
- * on, deadlines pass, and no confirm or answer comes. */
+ * on, deadlines pass, and no confirm or answer comes. A blocking call that has to wait ends the pause. */
 HLK_API void hlk_pause_reading(struct hlk *c, bool paused);
 
 /* ---------------------------------------------------------------- submitting */

@@ -124,6 +124,8 @@ static enum err fill_task(struct ask *a, uint64_t task, bool bodies, struct task
 	out->ready_ms = v.ready_ms;
 	out->expires_ms = v.expires_ms;
 	out->settled_ms = v.settled_ms;
+	out->leased_ms = shard_date(a->s, v.leased_ms);
+	out->started_ms = shard_date(a->s, v.started_ms);
 	out->acquired = v.acquired;
 	out->failed = v.failed;
 	out->max_attempts = v.max_attempts;
@@ -159,7 +161,7 @@ static enum err fill_task(struct ask *a, uint64_t task, bool bodies, struct task
 
 static size_t info_bytes(const struct task_info *i)
 {
-	return 256 + i->type.len + i->queue.len + i->reason.len + i->worker.len + i->result.len + i->payload.len + i->key.len +
+	return 272 + i->type.len + i->queue.len + i->reason.len + i->worker.len + i->result.len + i->payload.len + i->key.len +
 	       i->principal.len + i->progress_text.len + i->group.len + i->after_group.len + i->attempt_count * sizeof(struct attempt_info) * 4;
 }
 
@@ -352,6 +354,7 @@ static enum err ask_queue_list(struct ask *a)
 		if (infos[count].name.len == 0 || !own_queue(a, infos[count].name))
 			continue; /* removed, or another's */
 		infos[count].name = vnet_short(infos[count].name);
+		infos[count].oldest_ready_ms = tasks_oldest_ready_ms(a->s->tasks, id, a->s->clock.wall_ms);
 		infos[count++].workers = deliver_workers(a->s, id);
 	}
 	reply(a, &(struct msg_reply){ .count = count, .next = id < total ? id : 0, .queues = infos, .queue_count = count });
@@ -370,6 +373,7 @@ static enum err ask_queue_show(struct ask *a)
 	info.name = vnet_short(info.name);
 	tasks_queue_weights(a->s->tasks, queue, &weights);
 	info.weights = buf_span(&weights);
+	info.oldest_ready_ms = tasks_oldest_ready_ms(a->s->tasks, queue, a->s->clock.wall_ms);
 	info.workers = deliver_workers(a->s, queue);
 	reply(a, &(struct msg_reply){ .count = 1, .queues = &info, .queue_count = 1 });
 	buf_free(&weights);

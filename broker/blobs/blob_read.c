@@ -331,14 +331,17 @@ static struct blob_read *find(const struct session *session, uint32_t id)
 static void get_direct(struct conn *c, uint32_t id, const struct blob *b)
 {
 	struct blob_desk *d = c->s->blobs;
-	char url[LIMIT_URL_BYTES];
+	char url[LIMIT_URL_BYTES], place[LIMIT_URL_BYTES] = "";
 	struct blob_key key = { .number = b->number };
 	memcpy(key.digest, b->digest, sizeof key.digest);
 	enum err e = d->backend->v->presign(d->backend, &key, false, READ_PRESIGN_S, url, sizeof url);
+	if (d->backend->v->place)
+		d->backend->v->place(d->backend, &key, place, sizeof place);
 	if (e != ERR_OK)
 		refuse(c, id, e, "BLOB_GET.direct: this broker's store gives no URLs");
 	else
-		say(c, &(struct msg_blob_data){ .read = id, .total = b->size, .end = true, .media_type = blob_media(b), .url = span_str(url) });
+		say(c, &(struct msg_blob_data){ .read = id, .total = b->size, .end = true, .media_type = blob_media(b), .url = span_str(url),
+						.place = span_str(place) });
 }
 
 static void begin(struct conn *c, const struct msg_blob_get *m, struct blob *b)

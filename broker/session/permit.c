@@ -75,7 +75,7 @@ enum err permit_login(struct conn *c, const struct msg_hello *m, struct who *out
 	struct credentials with = { .token = m->token, .certificate = span_str(c->tls_principal), .uid = uid,
 				    .admin = s->config.admin_uid >= 0 && uid >= 0 && (uid == 0 || uid == s->config.admin_uid) };
 	if (m->peer.len > 0) {
-		if (!door_forwarded(c, m->peer, with.admin)) {
+		if (!door_forwarded(c, m->peer, with.admin || (uid > 0 && uid == s->config.gateway_uid))) {
 			(void)snprintf(text, 128, "HELLO.peer: address_conns_max is reached for this address");
 			return ERR_RESOURCE_EXHAUSTED;
 		}

@@ -22,11 +22,20 @@ static void add_task(struct answer *a, const struct mock_task *t, bool payload)
 		.worker = span_str(mock_leased(t->state) ? "mock" : ""), .result = buf_span(&t->result),
 		.payload = payload ? buf_span(&t->payload) : (struct span){ NULL, 0 },
 		.submitted_ms = t->submitted_ms, .ready_ms = t->ready_ms, .expires_ms = t->expires_ms,
-		.settled_ms = t->settled_ms, .acquired = t->attempt, .failed = t->failed,
+		.settled_ms = t->settled_ms, .acquired = t->attempt, .failed = t->failed, .leased_ms = t->leased_ms, .started_ms = t->started_ms,
 		.parent = t->parent, .root = t->root, .progress = t->progress, .yields = t->yield_count, .phase = t->phase,
 		.progress_text = span_str(t->progress_text ? t->progress_text : ""),
 		.max_attempts = t->max_attempts, .size = (uint32_t)t->payload.len, .app_code = t->app_code, .code = t->code,
 	};
+}
+
+static uint64_t oldest_ready_ms(const struct mock *m, const struct mock_queue *q)
+{
+	uint64_t since_ms = m->now_ms;
+	for (uint64_t i = 0; q->count[TASK_READY] > 0 && i < m->task_count; i++)
+		if (m->tasks[i]->queue == q && m->tasks[i]->state == TASK_READY)
+			since_ms = MIN_OF(since_ms, m->tasks[i]->ready_ms);
+	return m->now_ms - since_ms;
 }
 
 static void add_queue(struct mock *m, struct answer *a, const struct mock_queue *q)
@@ -44,6 +53,7 @@ static void add_queue(struct mock *m, struct answer *a, const struct mock_queue 
 		.dead = q->count[TASK_DEAD], .submitted_total = q->submitted_total, .done_total = q->count[TASK_DONE],
 		.failed_total = q->count[TASK_FAILED], .expired_total = q->expired_total,
 		.cancelled_total = q->count[TASK_CANCELLED], .dead_total = q->dead_total, .workers = workers,
+		.oldest_ready_ms = oldest_ready_ms(m, q),
 	};
 }
 

@@ -36,7 +36,7 @@ struct mock_queue {
 struct mock_task {
 	struct mock_task *prev, *next;   /* in a list of its queue while ready */
 	struct mock_queue *queue;
-	uint64_t id, submitted_ms, ready_ms, expires_ms, settled_ms, execution_ms, overrun_ms, cancel_ms;
+	uint64_t id, submitted_ms, ready_ms, expires_ms, settled_ms, execution_ms, overrun_ms, cancel_ms, leased_ms, started_ms;
 	uint8_t state, priority;
 	bool want_result, awaited, watched, never; /* watched: updates are wanted in this connection */
 	uint8_t phase, payload_kind, result_kind;

@@ -244,6 +244,7 @@ static void started(struct mock *m, struct mock_task *t)
 	if (t->state != TASK_LEASED)
 		return;
 	t->overrun_ms = t->execution_ms ? m->now_ms + t->execution_ms : 0;
+	t->started_ms = m->now_ms;
 	mock_task_state(m, t, TASK_STARTED);
 	mock_phase(m, t, PHASE_STARTED, ERR_OK);
 }
@@ -377,6 +378,8 @@ static void deliver(struct mock *m, struct mock_entry *e, struct mock_task *t)
 	e->sent++;
 	t->attempt++;
 	t->entry = e->id;
+	t->leased_ms = m->now_ms;
+	t->started_ms = 0;
 	mock_task_state(m, t, TASK_LEASED);
 	const struct deliver_item item = { t->id, t->attempt, (uint32_t)t->payload.len };
 	const struct msg_deliver d = { .entry = e->id, .epoch = m->epoch, .lease_ms = 30000, .principal = span_str(t->principal),

@@ -78,6 +78,8 @@ struct blob_backend_v {
 	/* An URL that lets its holder GET (or, with put, PUT the whole of) this blob for `seconds`. UNSUPPORTED where there is no such
 	 * thing. Makes no request. */
 	enum err (*presign)(struct blob_backend *b, const struct blob_key *key, bool put, uint32_t seconds, char *out, size_t room);
+	/* Where it is, for those with credentials of their own: "s3://BUCKET/KEY". NULL where there is no such place (local). */
+	void (*place)(struct blob_backend *b, const struct blob_key *key, char *out, size_t room);
 	/* After a PUT by URL: is it there, with this size? */
 	void (*check)(struct blob_backend *b, struct blob_job *job, const struct blob_key *key, uint64_t size);
 	/* Room for new blobs in bytes; UINT64_MAX: not known. */

@@ -317,6 +317,14 @@ static enum err presign(struct blob_backend *b, const struct blob_key *key, bool
 	return e;
 }
 
+static void place_of(struct blob_backend *b, const struct blob_key *key, char *out, size_t room)
+{
+	const struct s3 *s3 = CONTAINER_OF(b, struct s3, b);
+	char name[S3_KEY];
+	s3_key_of(s3, key->number, name);
+	(void)snprintf(out, room, "s3://%s/%s", s3->c.bucket, name);
+}
+
 static uint64_t room_left(struct blob_backend *b)
 {
 	(void)b;
@@ -379,7 +387,7 @@ static void free_backend(struct blob_backend *b)
 static const struct blob_backend_v s3_v = {
 	.name = "s3", .create = create, .write = write_bytes, .finish = finish, .abandon = abandon, .open = open_blob, .read = read_bytes_at,
 	.file = file_of, .close = close_reader, .remove = remove_blob, .list = list_blobs, .presign = presign, .check = check,
-	.room = room_left, .stats = stats, .free = free_backend,
+	.place = place_of, .room = room_left, .stats = stats, .free = free_backend,
 };
 
 /* ---- names ---- */
