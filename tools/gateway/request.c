@@ -9,6 +9,7 @@
 #include "meter.h"
 #include "peer.h"
 #include "route.h"
+#include "rxon.h"
 #include "tools/cmd/progress.h"
 
 enum { PROGRESS_BYTES = 16 << 10 /* so much of a body earns its sender new patience */, SMALL_BYTES = 64 << 10, FREE_BYTES = 4 << 10 };
@@ -138,6 +139,8 @@ static bool fits(struct request *r, uint64_t size)
 /* Routes with clients of their own, too, where the broker may be open or the body large. */
 static bool needs_client(const struct request *r)
 {
+	if ((!r->far || clients_know_closed(r->g)) && rxon_knows(r))
+		return false;
 	return (r->route->flags & ROUTE_CLIENT) || (r->route->token_header && (r->length > SMALL_BYTES || (r->far && !clients_know_closed(r->g))));
 }
 

@@ -1,5 +1,260 @@
-/* tools/gateway/rxon.c */
+/* tools/gateway/rxon.c: the routes of RXON, and what their requests have in common: who asks, in which dialect, with which body. */
+#include "rxon.h"
+
+#include <time.h>
+
 #include "route.h"
 
-const struct route rxon_routes[] = { { 0 } };
-const struct part rxon_part = { 0 };
+static const char worker_token[] = "X-Worker-Token";
+
+static uint64_t key_of(const uint8_t digest[SHA256_BYTES])
+{
+	uint64_t key;
+	memcpy(&key, digest, sizeof key);
+	return key | 1;
+}
+
+static void digest_of(struct span first, const char *second, uint8_t out[SHA256_BYTES])
+{
+	struct sha256 s;
+	sha256_begin(&s);
+	sha256_add(&s, first);
+	sha256_add(&s, span_str(second));
+	sha256_end(&s, out);
+}
+
+static struct pass *pass_find(const struct rxon *x, const uint8_t digest[SHA256_BYTES])
+{
+	struct pass *p = ids_get(&x->passes, key_of(digest));
+	return p && bytes_same(p->digest, digest, SHA256_BYTES) ? p : NULL;
+}
+
+static const struct pass *pass_of(const struct request *r, uint8_t digest[SHA256_BYTES])
+{
+	digest_of(span_of(r->token, strlen(r->token) + 1), r->vnet, digest);
+	return pass_find(r->g->rxon, digest);
+}
+
+void pass_show(struct rxon_worker *w, const struct pass *pass)
+{
+	struct rxon *x = w->g->rxon;
+	struct pass *before = w->pass;
+	w->pass = pass ? pass_find(x, pass->digest) : NULL;
+	if (w->pass) {
+		w->pass->holds++;
+	} else if (pass) {
+		w->pass = memcpy(zeros_new(sizeof *pass), pass, sizeof *pass);
+		w->pass->holds = 1;
+		ids_put(&x->passes, key_of(pass->digest), w->pass);
+	}
+	if (before && --before->holds == 0) {
+		ids_drop(&x->passes, key_of(before->digest));
+		free(before);
+	}
+}
+
+/* ---- talks ---- */
+
+static void on_over(struct request *r, bool sent)
+{
+	struct talk *v = r->ctx;
+	chain_leave(&v->node);
+	timer_stop(r->g, &v->timer);
+	if (v->over)
+		v->over(v, sent);
+	json_decref(v->body);
+	free(v);
+}
+
+struct talk *talk_begin(struct request *r)
+{
+	struct talk *v = r->ctx = zeros_new(sizeof *v);
+	const char *version = request_header(r, "X-RXON-Version");
+	const struct pass *known = pass_of(r, v->pass.digest);
+	json_error_t error;
+	r->over = on_over;
+	v->r = r;
+	v->b3 = rxon_is_b3(version);
+	request_add_header(r, "X-RXON-Version", "%.32s", version && version[0] ? version : "1.0b14");
+	if (token_end_ms(token_shown(r->token)) / 1000 < (uint64_t)time(NULL)) { /* the library keeps its sessions going */
+		request_refuse(r, 401, HLK_PERMISSION, "unauthorized: this access token has ended");
+	} else if (known) {
+		v->pass = *known;
+	} else if (r->client) {
+		session_seed(r->client->hlk, v->pass.seed);
+	} else {
+		request_refuse(r, 401, HLK_PERMISSION, "unauthorized: the last worker of this token has just gone");
+	}
+	if (r->body.len >= 3 && memcmp(r->body.data, "\xef\xbb\xbf", 3) == 0)
+		buf_consume(&r->body, 3);
+	v->body = r->body.len > 0 ? rxon_parse(buf_span(&r->body), &error) : NULL;
+	if (r->body.len > 0 && !v->body)
+		request_refuse(r, 0, HLK_INVALID_INPUT, "the body is no JSON: line %d, column %d: %s", error.line, error.column, error.text);
+	else if (v->body && !json_is_object(v->body))
+		request_refuse(r, 0, HLK_INVALID_INPUT, "the body must be a JSON object");
+	return r->status ? NULL : v;
+}
+
+bool talk_name(struct talk *v, const char *id)
+{
+	const char *header = request_header(v->r, "X-Worker-ID"), *said = rxon_string(v->body, "worker_id");
+	size_t size = strspn(id, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.:@");
+	if (size == 0 || size > WORKER_ID_MAX || id[size])
+		request_refuse(v->r, 0, HLK_INVALID_INPUT, "worker_id: expected 1 to %d letters, digits and _ - . : @", WORKER_ID_MAX);
+	else if ((header && strcmp(header, id) != 0) || (said[0] && strcmp(said, id) != 0))
+		request_refuse(v->r, 403, HLK_PERMISSION, "path, X-Worker-ID and worker_id name different workers");
+	digest_of(span_of(v->pass.seed, SHA256_BYTES), id, v->session);
+	v->key = key_of(v->session);
+	return !v->r->status;
+}
+
+void talk_answer(struct talk *v, int status, const char *json)
+{
+	request_answer(v->r, status, json ? "application/json" : NULL, span_str(json));
+}
+
+static void replied(struct talk *v, const struct msg_reply *m)
+{
+	chain_leave(&v->node);
+	timer_stop(v->r->g, &v->timer);
+	v->replied(v, m);
+}
+
+static bool on_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *m)
+{
+	struct talk *v = talk_at(((struct rxon *)session_ask_ctx(c))->asking.first);
+	while (v && (v->asked != c || v->correlation != correlation))
+		v = talk_at(v->node.next);
+	if (v)
+		replied(v, m);
+	return v != NULL;
+}
+
+static void on_no_reply(struct gateway *g, struct timer *t)
+{
+	(void)g;
+	replied(CONTAINER_OF(t, struct talk, timer), &(struct msg_reply){ .code = HLK_UNAVAILABLE, .text = span_str("the broker does not answer") });
+}
+
+void talk_ask(struct talk *v, struct hlk *c, enum verb verb, uint64_t task, void (*fn)(struct talk *v, const struct msg_reply *m))
+{
+	struct gateway *g = v->r->g;
+	v->asked = c;
+	v->replied = fn;
+	v->correlation = session_ask(c, verb, task, on_reply, g->rxon);
+	v->timer.due = on_no_reply;
+	timer_set(g, &v->timer, BROKER_MS);
+	chain_append(&g->rxon->asking, &v->node);
+}
+
+bool talk_refused(struct talk *v, const struct msg_reply *m)
+{
+	struct span text = m->text.len ? m->text : span_str(hlk_error_text(m->code));
+	if (m->code)
+		request_refuse(v->r, 0, m->code, "%.*s", (int)text.len, (const char *)text.data);
+	return m->code != 0;
+}
+
+/* ---- access tokens ---- */
+
+static void answer_token(struct talk *v, struct span token, uint64_t lifetime_ms)
+{
+	json_t *body = json_pack("{sI}", "expires_in", (json_int_t)(lifetime_ms / 1000));
+	const char *id = request_header(v->r, "X-Worker-ID");
+	struct span who = span_str(id ? id : hlk_principal(v->r->client->hlk));
+	output_set_bytes(body, "access_token", token.data, token.len);
+	output_set_bytes(body, "worker_id", who.data, who.len);
+	request_answer_json(v->r, 200, body);
+}
+
+static void on_token(struct talk *v, const struct msg_reply *m)
+{
+	struct access_info a;
+	char text[128];
+	if (talk_refused(v, m))
+		return;
+	if (m->spec_count == 1 && access_info_decode(msg_reply_spec(m, 0), &a, text) == ERR_OK)
+		answer_token(v, a.secret, a.lifetime_ms);
+	else
+		request_refuse(v->r, 502, HLK_MALFORMED, "the broker has answered without a token");
+}
+
+static void give_token(struct request *r)
+{
+	struct talk *v = talk_begin(r);
+	if (v && hlk_broker_open(r->client->hlk)) /* it makes none, and takes any */
+		answer_token(v, span_str(r->token), 3600000);
+	else if (v)
+		talk_ask(v, r->client->hlk, VERB_ACCESS_TOKEN, 0, on_token);
+}
+
+bool rxon_knows(const struct request *r)
+{
+	uint8_t digest[SHA256_BYTES];
+	return r->route->token_header == worker_token && r->route->handle != give_token && pass_of(r, digest);
+}
+
+/* ---- routes ---- */
+
+static json_t *error_body(int code, const char *text)
+{
+	json_t *ours = error_json(code, text);
+	json_t *body = json_pack("{sOss*}", "error", json_object_get(json_object_get(ours, "error"), "text"), "code",
+				 status_of(code) == 429 ? "LIMIT_EXCEEDED_ERROR" : NULL);
+	json_decref(ours);
+	return body;
+}
+
+#define OF_WORKER .flags = ROUTE_CLIENT, .token_header = worker_token, .error = error_body
+#define OF_CLIENT .flags = ROUTE_CLIENT, .token_header = "X-Client-Token", .error = error_body
+#define LACKING rxon_lacking, .flags = ROUTE_HIDDEN, .error = error_body
+#define WITH_BODY .body = "application/json"
+
+const struct route rxon_routes[] = {
+	{ "GET", "/_worker/workers/{id}/tasks/next", rxon_poll, OF_WORKER, .summary = "RXON: waits for a task" },
+	{ "POST", "/_worker/tasks/result", rxon_result, OF_WORKER, WITH_BODY, .summary = "RXON: settles a task" },
+	{ "PATCH", "/_worker/workers/{id}", rxon_heartbeat, OF_WORKER, WITH_BODY, .summary = "RXON: a heartbeat" },
+	{ "POST", "/_worker/workers/register", rxon_register, OF_WORKER, WITH_BODY, .summary = "RXON: registers a worker" },
+	{ "POST", "/_worker/events", rxon_event, OF_WORKER, WITH_BODY, .summary = "RXON: progress, or a line for a task's log" },
+	{ "GET", "/_worker/ws", rxon_socket, OF_WORKER, .summary = "RXON: a WebSocket for progress and commands" },
+	{ "GET", "/_worker/ws/{id}", rxon_socket, OF_WORKER, .summary = "RXON: the WebSocket of this worker" },
+	{ "POST", "/_worker/auth/token", give_token, OF_WORKER, .summary = "RXON: makes an access token" },
+	{ "POST", "/api/v1/{type}", rxon_submit, OF_CLIENT, WITH_BODY, .summary = "RXON: submits a job" },
+	{ "POST", "/api/v1/jobs/{type}", rxon_submit, OF_CLIENT, WITH_BODY, .summary = "RXON: submits a job, by its longer path" },
+	{ "GET", "/api/v1/jobs/{id}", rxon_show, OF_CLIENT, .summary = "RXON: status and result of a job" },
+	{ "POST", "/api/v1/jobs/{id}/cancel", rxon_cancel, OF_CLIENT, .summary = "RXON: cancels a job" },
+	{ "POST", "/_worker/auth/token/refresh", LACKING },
+	{ "GET", "/api/v1/{list}", LACKING },
+	{ "GET", "/api/v1/{list}/{name}/{part}", LACKING },
+	{ "POST", "/_public/webhooks/approval/{id}", LACKING },
+	{ 0 },
+};
+
+static int rxon_open(struct gateway *g)
+{
+	g->rxon = zeros_new(sizeof *g->rxon);
+	g->rxon->silence_ms = (int64_t)args_number(&g->cli->args, "worker-silence");
+	g->rxon->forget.due = verdicts_age;
+	verdicts_age(g, &g->rxon->forget);
+	return CLI_OK;
+}
+
+static void rxon_close(struct gateway *g)
+{
+	struct rxon *x = g->rxon;
+	struct map64 *const maps[] = { &x->workers, &x->sockets, &x->passes, &x->jobs, &x->verdicts[0], &x->verdicts[1] };
+	while (x->all.first) {
+		struct rxon_worker *w = CONTAINER_OF(x->all.first, struct rxon_worker, node);
+		w->linger_ms = 0;
+		polls_serve(w);
+		if (w->jobs.first || w->heir_ms)
+			session_leave(w->client->hlk);
+		worker_end(w);
+	}
+	for (size_t i = 0; i < COUNT_OF(maps); i++)
+		map64_free(maps[i], NULL);
+	timer_stop(g, &x->forget);
+	free(x);
+}
+
+const struct part rxon_part = { rxon_open, rxon_close };

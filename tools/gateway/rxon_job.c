@@ -1,0 +1,144 @@
+/* tools/gateway/rxon_job.c: the leases of a worker, and what the broker says of them. */
+#include <unistd.h>
+
+#include "rxon.h"
+
+static struct job *job_new(struct rxon_worker *w, struct hlk_task *task, enum job_state state)
+{
+	struct job *j = zeros_new(sizeof *j);
+	*j = (struct job){ .worker = w, .task = task, .lease = session_lease(task), .state = state, .socket = -1 };
+	hlk_task_set_ctx(task, j);
+	chain_append(&w->jobs, &j->node);
+	w->job_count++;
+	if (state == JOB_READY || !ids_get(&w->g->rxon->jobs, j->lease.task)) /* a worker's word displaces nobody */
+		ids_put(&w->g->rxon->jobs, j->lease.task, j);
+	return j;
+}
+
+void job_enter(struct job *j, enum job_state state)
+{
+	if (j->socket >= 0)
+		(void)close(j->socket);
+	if (j->poll)
+		j->poll->job = NULL;
+	timer_stop(j->worker->g, &j->arrival);
+	j->socket = -1;
+	j->poll = NULL;
+	j->state = state;
+	j->missed_ms = 0;
+	if (state == JOB_RUNNING)
+		(void)hlk_start(j->task);
+	if (state >= JOB_LOST)
+		j->task = NULL;
+}
+
+void job_free(struct job *j)
+{
+	struct map64 *jobs = &j->worker->g->rxon->jobs;
+	job_enter(j, JOB_LOST);
+	if (ids_get(jobs, j->lease.task) == j)
+		ids_drop(jobs, j->lease.task);
+	chain_leave(&j->node);
+	j->worker->job_count--;
+	free(j->place);
+	free(j);
+}
+
+void job_give_up(struct job *j)
+{
+	if (j->state == JOB_LOST) {
+		job_free(j);
+		return;
+	}
+	if (j->cancelled)
+		(void)hlk_confirm_cancel(j->task);
+	else if (j->state == JOB_RUNNING && hlk_task_info(j->task)->never_again)
+		(void)hlk_reject(j->task, "its worker does not have it any more");
+	else if (j->state == JOB_RUNNING)
+		(void)hlk_fail(j->task, HLK_INTERNAL, 0, "its worker does not have it any more", -1);
+	else
+		(void)hlk_release(j->task, -1);
+	job_enter(j, JOB_SETTLING);
+}
+
+struct job *job_find(const struct rxon_worker *w, struct task_ref lease)
+{
+	struct job *j = ids_get(&w->g->rxon->jobs, lease.task);
+	if (!j || j->worker != w || !lease_same(j->lease, lease))
+		j = job_at(w->jobs.first);
+	while (j && !lease_same(j->lease, lease))
+		j = job_at(j->node.next);
+	return j;
+}
+
+struct job *job_adopt(struct rxon_worker *w, struct task_ref lease)
+{
+	const struct hlk_serve_options like = job_options(w);
+	return job_new(w, session_adopt(w->client->hlk, lease, &like), JOB_RUNNING);
+}
+
+struct job *job_heard(struct rxon_worker *w, struct task_ref lease)
+{
+	struct job *j = job_find(w, lease);
+	if (!j && w->heir_ms && w->job_count < JOBS_MAX && !verdict_of(w, lease))
+		j = job_adopt(w, lease);
+	if (j)
+		job_enter(j, j->task ? JOB_RUNNING : j->state);
+	return j;
+}
+
+static void on_located(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
+{
+	struct rxon_worker *w = ((struct client *)ctx)->ctx;
+	(void)c;
+	for (struct job *j = w ? job_at(w->jobs.first) : NULL; j; j = job_at(j->node.next)) {
+		if (j->state != JOB_LOCATING || j->transfer != done->transfer)
+			continue;
+		j->place = done->code == HLK_OK && done->place[0] ? strdup(done->place) : NULL;
+		j->state = JOB_READY;
+		worker_wake(w);
+	}
+}
+
+static void on_task(struct hlk *c, struct hlk_task *task, void *ctx)
+{
+	struct rxon_worker *w = ((struct client *)ctx)->ctx;
+	const struct hlk_task_info *i = hlk_task_info(task);
+	struct hlk_payload p;
+	if (!w)
+		return;
+	struct job *j = job_new(w, task, JOB_READY);
+	if (w->has_bucket && i->kind == HLK_BLOB && hlk_payload_of(c, i->kind, i->payload, i->size, &p) == HLK_OK &&
+	    hlk_blob_locate(c, p.blob.digest, on_located, ctx, &j->transfer) == HLK_OK)
+		j->state = JOB_LOCATING;
+	w->credit -= w->credit > 0;
+	worker_wake(w);
+}
+
+static void on_signal(struct hlk *c, struct hlk_task *task, const char *signal, void *ctx)
+{
+	struct rxon_worker *w = ((struct client *)ctx)->ctx;
+	struct job *j = hlk_task_ctx(task);
+	bool lost = strcmp(signal, "lease-lost") == 0, stop = lost || strcmp(signal, "cancel") == 0 || strcmp(signal, "interrupt") == 0;
+	(void)c;
+	if (!w || strcmp(signal, "deadline-soon") == 0)
+		return;
+	bool told = j->state >= JOB_SENT;
+	j->cancelled |= stop;
+	if (told)
+		job_command(j, stop ? "cancel_task" : signal);
+	if (lost) {
+		session_forget(task);
+		job_enter(j, JOB_LOST);
+		j->missed_ms = w->g->now_ms;
+	}
+	if (stop && !told)
+		job_give_up(j);
+	worker_wake(w);
+}
+
+struct hlk_serve_options job_options(struct rxon_worker *w)
+{
+	return (struct hlk_serve_options){ .task = on_task, .signal = on_signal, .ctx = w->client, .pool = 1, .fetch = 1 << 20,
+					   .manual_start = true, .manual_credit = true };
+}

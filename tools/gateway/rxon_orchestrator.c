@@ -1,0 +1,144 @@
+/* tools/gateway/rxon_orchestrator.c: the routes by which clients of an RXON orchestrator submit, read and cancel. A job is one task. */
+#include "rxon.h"
+
+enum { RETENTION_MS = 86400000 };
+
+void rxon_lacking(struct request *r)
+{
+	request_refuse(r, 501, HLK_UNSUPPORTED, "jobs can be submitted, read and cancelled; there are no blueprints, webhooks, quotas or refresh "
+						"tokens, and lists are below /v1");
+}
+
+static void on_confirmed(struct hlk *c, const struct hlk_confirmed *confirmed, void *ctx)
+{
+	struct request *r = ctx;
+	char text[80];
+	(void)snprintf(text, sizeof text, "{\"status\":\"accepted\",\"job_id\":\"%llu\"}", (unsigned long long)confirmed->task);
+	r->retry_ms = hlk_retry_after_ms(c);
+	if (confirmed->code)
+		request_refuse(r, 0, confirmed->code, "%s", confirmed->text);
+	else
+		request_answer(r, 202, "application/json", span_str(text));
+	request_release(r);
+}
+
+static uint64_t ms_of(struct talk *v, const char *key)
+{
+	const json_t *value = json_object_get(v->body, key);
+	double seconds = json_number_value(value);
+	if (!value || json_is_null(value) || (json_is_number(value) && seconds >= 0 && seconds < 1e9))
+		return (uint64_t)(seconds * 1000 + 0.999);
+	request_refuse(v->r, 0, HLK_INVALID_INPUT, "%s: expected a number of seconds", key);
+	return 0;
+}
+
+void rxon_submit(struct request *r)
+{
+	struct talk *v = talk_begin(r);
+	struct hlk_error error;
+	if (!v)
+		return;
+	const struct hlk_submit_options options = {
+		.type = r->names[0], .expires_ms = ms_of(v, "dispatch_timeout"), .close_ms = ms_of(v, "result_timeout"),
+		.retention_ms = RETENTION_MS, .key = request_header(r, "Idempotency-Key"), .trace = request_header(r, "traceparent"),
+	};
+	if (rxon_string(v->body, "webhook_url")[0])
+		rxon_lacking(r);
+	if (r->status)
+		return;
+	struct span data = json_object_get(v->body, "initial_data") ? rxon_member(buf_span(&r->body), "initial_data") : buf_span(&r->body);
+	struct hlk_head *head = hlk_head_new(&options, &error);
+	request_hold(r);
+	if (!head || hlk_submit(r->client->hlk, head, data.data, data.len, on_confirmed, r) != HLK_OK) {
+		error = head ? *hlk_last_error(r->client->hlk) : error;
+		on_confirmed(r->client->hlk, &(struct hlk_confirmed){ .code = error.code, .text = error.text }, r);
+	}
+	hlk_head_free(head);
+}
+
+/* ---- reading: the answer grows in request.body ---- */
+
+static void answer_job(struct request *r, const char *last)
+{
+	rxon_put(&r->body, last);
+	request_answer(r, 200, "application/json", buf_span(&r->body));
+}
+
+static void on_bytes(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
+{
+	struct request *r = ctx;
+	json_t *value = rxon_parse(span_of(done->data, done->size), NULL);
+	(void)c;
+	if (done->code)
+		request_refuse(r, 0, done->code, "%s; see /v1/tasks/%s/result", done->text, r->names[0]);
+	rxon_put(&r->body, ",\"result\":");
+	if (value)
+		buf_append(&r->body, done->data, done->size);
+	else
+		rxon_params_write(&r->body, span_of(done->data, done->size));
+	answer_job(r, "}");
+	json_decref(value);
+	request_release(r);
+}
+
+static void on_result(struct hlk *c, const struct hlk_result *result, void *ctx)
+{
+	struct request *r = ctx;
+	struct hlk_payload p;
+	int code = result->code ? result->code : hlk_payload_of(c, result->kind, result->data, result->size, &p);
+	code = code ? code : hlk_payload_get(c, &p, &(struct hlk_blob_sink){ .max = r->g->body_max }, on_bytes, r, NULL);
+	if (code)
+		on_bytes(c, &(struct hlk_blob_done){ .code = code, .text = hlk_error_text(code) }, r);
+}
+
+static void on_shown(struct talk *v, const struct msg_reply *m)
+{
+	static const char *const words[TASK_STATES] = {
+		[TASK_SCHEDULED] = "pending", [TASK_READY] = "waiting_for_worker", [TASK_LEASED] = "running", [TASK_STARTED] = "running",
+		[TASK_DONE] = "finished", [TASK_CANCELLED] = "cancelled", [TASK_DEAD] = "quarantined",
+	};
+	struct request *r = v->r;
+	struct task_info t;
+	char text[160];
+	if (talk_refused(v, m->code || m->task_count == 1 ? m : &(struct msg_reply){ .code = HLK_NOT_FOUND }))
+		return;
+	msg_reply_task(m, 0, &t);
+	(void)snprintf(text, sizeof text, "{\"id\":\"%llu\",\"status\":\"%s\",\"progress\":%g,\"blueprint_name\":", (unsigned long long)t.task,
+		       t.state < TASK_STATES && words[t.state] ? words[t.state] : "failed", t.state == TASK_DONE ? 1 : t.progress / 1e6);
+	r->body.len = 0;
+	rxon_put(&r->body, text);
+	rxon_put_string(&r->body, t.type.len ? t.type : t.queue);
+	if (t.state > TASK_DONE) {
+		rxon_put(&r->body, ",\"error_message\":");
+		rxon_put_string(&r->body, t.result.len ? t.result : t.reason.len ? t.reason : span_str(hlk_error_text(t.code)));
+	}
+	if (t.state != TASK_DONE || t.gone) {
+		answer_job(r, "}");
+		return;
+	}
+	request_hold(r);
+	int code = hlk_await(v->asked, t.task, BROKER_MS, on_result, r);
+	if (code)
+		on_result(v->asked, &(struct hlk_result){ .code = code }, r);
+}
+
+static void on_cancelled(struct talk *v, const struct msg_reply *m)
+{
+	if (m->code == HLK_WRONG_STATE)
+		request_refuse(v->r, 404, m->code, "the job has ended already");
+	else if (!talk_refused(v, m))
+		talk_answer(v, 200, "{\"status\":\"cancellation_request_accepted\"}");
+}
+
+static void ask(struct request *r, enum verb verb, void (*fn)(struct talk *v, const struct msg_reply *m))
+{
+	struct talk *v = talk_begin(r);
+	uint64_t task;
+	if (v && task_id_read(r->names[0], &task))
+		talk_ask(v, r->client->hlk, verb, task, fn);
+	else
+		request_refuse(r, 0, HLK_NOT_FOUND, "Job not found");
+}
+
+void rxon_show(struct request *r) { ask(r, VERB_TASK_SHOW, on_shown); }
+void rxon_cancel(struct request *r) { ask(r, VERB_TASK_CANCEL, on_cancelled); }

@@ -1,0 +1,313 @@
+/* tools/gateway/rxon_read.c: what workers say. A field of the wrong kind counts as left out, unless work depends on it. */
+#include <ctype.h>
+#include <math.h>
+
+#include "rxon_text.h"
+#include "wire/base/name.h"
+#include "wire/base/params.h"
+
+json_t *rxon_parse(struct span text, json_error_t *error)
+{
+	json_t *value = json_loadb(text.len ? (const char *)text.data : "", text.len, JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL | JSON_DECODE_ANY, error);
+	if (!value || !memchr(text.data, 0, text.len))
+		return value;
+	json_decref(value); /* jansson reads over a zero byte behind a number; others do not */
+	if (error)
+		(void)snprintf(error->text, sizeof error->text, "it holds a zero byte");
+	return NULL;
+}
+
+static const char *text_of(const json_t *value) { return json_is_string(value) ? json_string_value(value) : ""; }
+static const char *name_of(const json_t *value) { return text_of(json_is_object(value) ? json_object_get(value, "name") : value); }
+const char *rxon_string(const json_t *object, const char *key) { return text_of(json_object_get(object, key)); }
+
+/* The next key or value, without blanks around it. *at goes behind the sign that ends it. */
+static struct span next_part(struct span text, size_t *at)
+{
+	size_t from = *at, to = from;
+	for (int depth = 0, quoted = 0; to < text.len; to++) {
+		uint8_t c = text.data[to];
+		if (c == '"' || quoted) {
+			quoted ^= c == '"';
+			to += c == '\\';
+		} else if (depth == 0 && (c == ':' || c == ',' || c == '}')) {
+			break;
+		} else {
+			depth += (c == '{' || c == '[') - (c == '}' || c == ']');
+		}
+	}
+	*at = MIN_OF(to + 1, text.len);
+	while (from < to && isspace(text.data[from]))
+		from++;
+	while (from < to && isspace(text.data[to - 1]))
+		to--;
+	return span_sub(text, from, to - from);
+}
+
+static bool key_is(struct span quoted, const char *key)
+{
+	if (!memchr(quoted.data, '\\', quoted.len))
+		return quoted.len > 1 && span_eq(span_sub(quoted, 1, quoted.len - 2), span_str(key));
+	json_t *plain = rxon_parse(quoted, NULL);
+	bool same = strcmp(text_of(plain), key) == 0;
+	json_decref(plain);
+	return same;
+}
+
+struct span rxon_member(struct span object, const char *key)
+{
+	struct span found = span_str("");
+	for (size_t at = (size_t)((const uint8_t *)memchr(object.data, '{', object.len) - object.data) + 1; at < object.len;) {
+		struct span name = next_part(object, &at), value = next_part(object, &at);
+		found = key_is(name, key) ? value : found;
+	}
+	return span_eq(found, span_str("null")) ? span_str("") : found;
+}
+
+bool rxon_lease_read(const char *text, struct task_ref *out)
+{
+	char *end, again[LEASE_TEXT];
+	out->task = strtoull(text, &end, 10);
+	out->attempt = (uint32_t)strtoul(end + (*end == '.'), &end, 10);
+	out->epoch = (uint32_t)strtoul(end + (*end == '.'), &end, 10);
+	rxon_lease_write(*out, again);
+	return out->task > 0 && out->attempt > 0 && strcmp(text, again) == 0;
+}
+
+bool rxon_is_b3(const char *version)
+{
+	return version && strncmp(version, "1.0b", 4) == 0 && version[4] >= '1' && version[4] <= '3' && !version[5];
+}
+
+/* ---- parameters: what cannot be one, is there already or finds no room is left out ---- */
+
+struct params { struct buf text, packed; uint32_t tried; };
+
+static void put_word(struct buf *out, const char *word)
+{
+	value_print(&(struct param_value){ .kind = PARAM_STRING, .string = span_str(word) }, out);
+}
+
+static void param_add(struct params *p, const char *prefix, const char *name, const json_t *value)
+{
+	char text[128];
+	size_t before = p->text.len;
+	if (!value || json_is_null(value) || json_is_object(value) || p->tried++ >= 2 * LIMIT_PARAMS)
+		return;
+	rxon_put(&p->text, before ? ", " : "");
+	rxon_put(&p->text, prefix);
+	for (; *name; name++)
+		buf_append(&p->text, isalnum((uint8_t)*name) || strchr(".-", *name) ? name : "_", 1);
+	rxon_put(&p->text, json_is_array(value) ? "=[" : "=");
+	for (size_t i = 0; i < json_array_size(value); i++) {
+		rxon_put(&p->text, i ? "," : "");
+		put_word(&p->text, name_of(json_array_get(value, i)));
+	}
+	(void)snprintf(text, sizeof text, "%.15g", json_number_value(value));
+	if (json_is_string(value))
+		put_word(&p->text, text_of(value));
+	else
+		rxon_put(&p->text, json_is_array(value) ? "]" : json_is_number(value) ? text : json_is_true(value) ? "true" : "false");
+	p->packed.len = 0;
+	if (params_parse(buf_span(&p->text), &p->packed, text) != ERR_OK || params_are_brokers(buf_span(&p->packed)))
+		p->text.len = before;
+}
+
+static void params_add(struct params *p, const char *prefix, json_t *object)
+{
+	for (void *i = json_object_iter(object); i; i = json_object_iter_next(object, i))
+		param_add(p, prefix, json_object_iter_key(i), json_object_iter_value(i));
+}
+
+static char *params_of(const json_t *body)
+{
+	struct params p = { 0 };
+	const json_t *resources = json_object_get(body, "resources"), *devices = json_object_get(resources, "devices");
+	const json_t *gpu = json_object_get(resources, "gpu_info"), *capabilities = json_object_get(body, "capabilities");
+	for (size_t i = json_array_size(devices); i-- > 0;)
+		if (strcasecmp(rxon_string(json_array_get(devices, i), "type"), "gpu") == 0)
+			gpu = json_array_get(devices, i);
+	param_add(&p, "", "gpu", json_object_get(gpu, "model"));
+	param_add(&p, "", "vram_gb", json_object_get(gpu, "vram_gb"));
+	param_add(&p, "", "vram_gb", json_object_get(json_object_get(gpu, "properties"), "vram_gb"));
+	param_add(&p, "", "vram_gb", json_object_get(json_object_get(gpu, "properties"), "memory_gb"));
+	param_add(&p, "", "cpu_cores", json_object_get(resources, "cpu_cores"));
+	param_add(&p, "", "worker_type", json_object_get(body, "worker_type"));
+	param_add(&p, "", "models", json_object_get(body, "installed_models"));
+	param_add(&p, "", "models", json_object_get(body, "installed_artifacts"));
+	params_add(&p, "", json_object_get(resources, "properties"));
+	params_add(&p, "", json_object_get(capabilities, "extra"));
+	params_add(&p, "software.", json_object_get(body, "installed_software"));
+	char *text = strndup(p.text.len ? (const char *)p.text.data : "", p.text.len);
+	ENSURE(text != NULL);
+	buf_free(&p.text);
+	buf_free(&p.packed);
+	return text;
+}
+
+/* ---- offers ---- */
+
+static json_t *names_add(json_t *names, const json_t *list)
+{
+	for (size_t i = 0; i < json_array_size(list) && i < LIMIT_SESSION_ENTRIES; i++) {
+		const char *name = name_of(json_array_get(list, i));
+		if (name[0] && strlen(name) <= LIMIT_NAME_BYTES)
+			(void)json_array_append_new(names, json_string(name));
+	}
+	return names;
+}
+
+static bool replace(json_t **at, json_t *value)
+{
+	bool changed = !json_equal(*at, value);
+	json_decref(*at);
+	*at = value;
+	return changed;
+}
+
+static bool skills_good(const json_t *skills, char why[256])
+{
+	char text[256];
+	if ((skills && !json_is_null(skills) && !json_is_array(skills)) || json_array_size(skills) > LIMIT_SESSION_ENTRIES) {
+		(void)snprintf(why, 256, "supported_skills: expected a list of at most %d", LIMIT_SESSION_ENTRIES);
+		return false;
+	}
+	for (size_t i = 0; i < json_array_size(skills); i++) {
+		if (!queue_name_ok(span_str(name_of(json_array_get(skills, i))), text)) {
+			(void)snprintf(why, 256, "supported_skills[%zu]: %.200s", i, text);
+			return false;
+		}
+	}
+	return true;
+}
+
+int rxon_offer_read(struct offer *o, const json_t *body, bool registration, char why[256])
+{
+	const json_t *skills = json_object_get(body, "supported_skills");
+	const json_t *cache = json_object_get(body, "hot_cache"), *hot = json_object_get(body, "hot_skills");
+	bool changed = registration;
+	if (!skills_good(skills, why))
+		return -1;
+	if (registration) {
+		const json_t *costs = json_object_get(json_object_get(body, "capabilities"), "cost_per_skill");
+		rxon_offer_free(o);
+		o->params = params_of(body);
+		o->costs = json_object_size(costs) ? json_object() : NULL;
+		for (size_t i = 0; o->costs && i < json_array_size(skills); i++) {
+			const char *name = name_of(json_array_get(skills, i));
+			double cost = fmin(fmax(json_number_value(json_object_get(costs, name)) * 1e6, 0), UINT32_MAX);
+			(void)json_object_set_new(o->costs, name, json_integer(llround(cost)));
+		}
+	}
+	if (registration || json_array_size(skills) > 0) { /* a busy worker says none, and polls again before it says more */
+		changed |= replace(&o->skills, names_add(json_array(), skills));
+		(void)replace(&o->hash, json_sprintf("%.128s", rxon_string(body, "skills_hash")));
+	}
+	if (json_array_size(cache) + json_array_size(hot) > 0 || (o->hot && (json_is_array(cache) || json_is_array(hot))))
+		changed |= replace(&o->hot, names_add(names_add(json_array(), cache), hot));
+	return changed;
+}
+
+bool rxon_offer_stale(const struct offer *o, const json_t *heartbeat)
+{
+	const char *hash = rxon_string(heartbeat, "skills_hash");
+	return hash[0] && strncmp(hash, text_of(o->hash), 128) != 0;
+}
+
+void rxon_offer_free(struct offer *o)
+{
+	json_decref(o->skills);
+	json_decref(o->hot);
+	json_decref(o->costs);
+	json_decref(o->hash);
+	free(o->params);
+	*o = (struct offer){ 0 };
+}
+
+/* ---- results and news ---- */
+
+static int class_of(const char *code)
+{
+	static const struct { const char *code; int class; } classes[] = {
+		{ "PERMANENT_ERROR", HLK_PERMANENT }, { "CONTRACT_VIOLATION_ERROR", HLK_PERMANENT }, { "SECURITY_ERROR", HLK_SECURITY },
+		{ "DEPENDENCY_ERROR", HLK_DEPENDENCY }, { "INVALID_INPUT_ERROR", HLK_INVALID_INPUT }, { "TIMEOUT_ERROR", HLK_TIMEOUT },
+		{ "INTEGRITY_MISMATCH_ERROR", HLK_INTEGRITY_MISMATCH }, { "RESOURCE_EXHAUSTED_ERROR", HLK_RESOURCE_EXHAUSTED },
+		{ "LIMIT_EXCEEDED_ERROR", HLK_RESOURCE_EXHAUSTED }, { "INTERNAL_ERROR", HLK_INTERNAL },
+	};
+	for (size_t i = 0; i < COUNT_OF(classes); i++)
+		if (strcmp(code, classes[i].code) == 0)
+			return classes[i].class;
+	return HLK_TRANSIENT;
+}
+
+/* Words and what goes with them, cut between two characters. */
+static void line_of(char out[LIMIT_TEXT_BYTES], const char *words, struct span more)
+{
+	size_t at = LIMIT_TEXT_BYTES - 2;
+	if (snprintf(out, LIMIT_TEXT_BYTES, "%s%s%.*s", words, more.len ? " " : "", (int)more.len, (const char *)more.data) < LIMIT_TEXT_BYTES)
+		return;
+	while (((uint8_t)out[at] & 0xc0) == 0x80)
+		at--;
+	out[at] = 0;
+}
+
+static void put_member(struct buf *out, const char *key, struct span value)
+{
+	if (value.len == 0)
+		return;
+	rxon_put(out, out->len ? "," : "{");
+	rxon_put(out, key);
+	buf_append(out, value.data, value.len);
+}
+
+/* What is said beside the data joins its members; where that cannot be, the data becomes a member itself. */
+static void result_of(const json_t *body, struct span text, bool own_status, struct buf *out)
+{
+	const json_t *data = json_object_get(body, "data");
+	struct span raw = rxon_member(text, "data");
+	bool files = json_object_size(json_object_get(body, "data_metadata")) > 0;
+	if (!own_status && !files) {
+		buf_append(out, raw.data, raw.len);
+		return;
+	}
+	if (!json_is_object(data) || (own_status && json_object_get(data, "status")) || json_object_get(data, "data_metadata"))
+		put_member(out, "\"data\":", raw);
+	else if (json_object_size(data) > 0)
+		buf_append(out, raw.data, raw.len - 1);
+	if (own_status)
+		put_member(out, "\"status\":", rxon_member(text, "status"));
+	if (files)
+		put_member(out, "\"data_metadata\":", rxon_member(text, "data_metadata"));
+	rxon_put(out, "}");
+}
+
+int rxon_outcome_read(const json_t *body, struct span text, struct buf *out)
+{
+	const json_t *error = json_object_get(body, "error");
+	const char *status = rxon_string(body, "status"), *message = json_is_string(error) ? text_of(error) : rxon_string(error, "message");
+	bool cancelled = strcmp(status, "cancelled") == 0;
+	if (!cancelled && strcmp(status, "failure") != 0) {
+		result_of(body, text, status[0] && strcmp(status, "success") != 0, out);
+		return HLK_OK;
+	}
+	line_of((char *)buf_extend(out, LIMIT_TEXT_BYTES), message[0] ? message : rxon_string(error, "code"),
+		json_is_object(error) ? rxon_member(rxon_member(text, "error"), "details") : span_str(""));
+	return cancelled ? HLK_CANCELLED : class_of(rxon_string(error, "code"));
+}
+
+bool rxon_news_read(const json_t *body, struct span text, struct news *out)
+{
+	const char *kind = rxon_string(body, "event_type");
+	const json_t *about = kind[0] ? json_object_get(body, "payload") : body, *progress = json_object_get(about, "progress");
+	if (!rxon_lease_read(rxon_string(body, "target_task_id"), &out->lease) &&
+	    !rxon_lease_read(rxon_string(body, "origin_task_id"), &out->lease) && !rxon_lease_read(rxon_string(about, "task_id"), &out->lease))
+		return false;
+	double done = json_number_value(progress);
+	bool is_progress = json_is_number(progress) && (!kind[0] || strcmp(kind, "progress") == 0);
+	out->progress = is_progress ? fmin(fmax(done >= 2 ? done / 100 : done, 0), 1) : -1; /* some count in percent */
+	if (is_progress || !kind[0])
+		line_of(out->text, rxon_string(about, "message"), span_str(""));
+	else
+		line_of(out->text, kind, rxon_member(text, "payload"));
+	return true;
+}

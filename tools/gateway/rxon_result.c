@@ -1,0 +1,161 @@
+/* tools/gateway/rxon_result.c: a result, from the worker's word to the broker's.
+ *
+ * 1. It is answered when the broker has settled it, however long that takes.
+ * 2. A repeat gets the first answer: from memory; else from the broker, which knows a repeat; else by how the task has ended. */
+#include "rxon.h"
+
+enum { VERDICT_MS = 600000, VERDICTS_MAX = 190000 /* of each age: 4 MiB */ };
+
+void verdicts_age(struct gateway *g, struct timer *t)
+{
+	struct map64 *verdicts = g->rxon->verdicts;
+	map64_free(&verdicts[1], NULL);
+	verdicts[1] = verdicts[0];
+	verdicts[0] = (struct map64){ 0 };
+	timer_set(g, t, VERDICT_MS);
+}
+
+static uint64_t verdict_key(const struct rxon_worker *w, struct task_ref lease)
+{
+	uint64_t key = (w->key ^ lease.task) * 0xbf58476d1ce4e5b9u;
+	key = (key ^ key >> 29 ^ ((uint64_t)lease.epoch << 32 | lease.attempt) ^ session_store(w->client->hlk)) * 0x94d049bb133111ebu;
+	return key ? key : 1;
+}
+
+const struct map64_slot *verdict_of(const struct rxon_worker *w, struct task_ref lease)
+{
+	const struct map64_slot *newer = map64_find(&w->g->rxon->verdicts[0], verdict_key(w, lease));
+	return newer ? newer : map64_find(&w->g->rxon->verdicts[1], verdict_key(w, lease));
+}
+
+/* There is one at most: the library does not say of which epoch it speaks. */
+static struct job *settling(const struct rxon_worker *w, uint64_t task, uint32_t attempt)
+{
+	struct job *j = job_at(w->jobs.first);
+	while (j && (j->state != JOB_SETTLING || j->lease.task != task || j->lease.attempt != attempt))
+		j = job_at(j->node.next);
+	return j;
+}
+
+void rxon_settled(struct hlk *c, uint64_t task, uint32_t attempt, int code, void *ctx)
+{
+	struct rxon_worker *w = ((struct client *)ctx)->ctx;
+	struct job *j = w ? settling(w, task, attempt) : NULL;
+	(void)c;
+	if (!j)
+		return;
+	struct rxon *x = w->g->rxon;
+	if (x->verdicts[0].count >= VERDICTS_MAX)
+		verdicts_age(w->g, &x->forget);
+	if (j->reported && !verdict_of(w, j->lease))
+		map64_add(&x->verdicts[0], verdict_key(w, j->lease), (uint64_t)code, NULL);
+	job_free(j);
+	worker_wake(w);
+}
+
+static void accept_result(struct talk *v) { talk_answer(v, 200, v->b3 ? "{\"status\":\"ok\"}" : "{\"status\":\"accepted\"}"); }
+
+static void ignore(struct talk *v, const char *reason, const char *message)
+{
+	request_answer_json(v->r, 200, json_pack("{ssssss}", "status", "ignored", "reason", reason, "message", message));
+}
+
+static void on_shown(struct talk *v, const struct msg_reply *m)
+{
+	struct task_info t = { 0 };
+	struct buf text = { 0 };
+	int class = rxon_outcome_read(v->body, buf_span(&v->r->body), &text);
+	if (m->code == HLK_OK && m->task_count == 1)
+		msg_reply_task(m, 0, &t);
+	/* Attempts are counted anew after a crash of the broker. A result that is kept tells them apart. */
+	bool other = t.state == TASK_DONE && t.result_kind == HLK_INLINE && t.result.len > 0 &&
+		     (t.result.len > text.len || memcmp(t.result.data, text.data, t.result.len) != 0);
+	buf_free(&text);
+	if (!other && t.state >= TASK_DONE && t.acquired == v->lease.attempt && class == (t.state == TASK_DONE ? HLK_OK : t.code))
+		accept_result(v);
+	else if (t.state == TASK_DONE || t.acquired > v->lease.attempt)
+		ignore(v, "stale_task", "another attempt has ended the task");
+	else if (t.state == TASK_CANCELLED)
+		ignore(v, "job_cancelled", "the task was cancelled");
+	else
+		ignore(v, "deadline_exceeded", "the task has ended already");
+}
+
+static void report(struct talk *v, struct job *j)
+{
+	struct buf text = { 0 };
+	int class = rxon_outcome_read(v->body, buf_span(&v->r->body), &text);
+	if (!j) {
+		j = job_adopt(v->worker, v->lease);
+		worker_claim(v->worker);
+	}
+	if (j->state != JOB_RUNNING)
+		job_enter(j, JOB_RUNNING);
+	j->reported = true;
+	if (class == HLK_CANCELLED && j->cancelled) {
+		(void)hlk_confirm_cancel(j->task);
+	} else if (class == HLK_CANCELLED) { /* unasked, as at a shutdown: the task is still wanted */
+		(void)hlk_fail(j->task, HLK_TRANSIENT, 0, "its worker has stopped it", -1);
+	} else if (class != HLK_OK) {
+		(void)hlk_fail(j->task, class, 0, (const char *)text.data, -1);
+	} else if (hlk_complete(j->task, text.data, text.len) != HLK_OK) {
+		const struct hlk_error error = *hlk_last_error(j->worker->client->hlk);
+		request_refuse(v->r, 0, error.code, "%s", error.text);
+		(void)hlk_fail(j->task, HLK_PERMANENT, 0, error.text, -1);
+		j->reported = false;
+	}
+	job_enter(j, JOB_SETTLING);
+	buf_free(&text);
+}
+
+static void answer(struct talk *v, int code)
+{
+	if (code == HLK_OK)
+		accept_result(v);
+	else if (code == HLK_LATE_RESULT)
+		talk_ask(v, v->worker->client->hlk, VERB_TASK_PEEK, v->lease.task, on_shown);
+	else
+		ignore(v, code == HLK_STALE_LEASE ? "stale_task" : code == HLK_NOT_FOUND ? "job_not_found" : "result_refused", hlk_error_text(code));
+}
+
+/* The job of this lease, where a worker of the same token has been given it. */
+static struct job *holder_of(const struct talk *v)
+{
+	struct job *j = ids_get(&v->r->g->rxon->jobs, v->lease.task);
+	return j && lease_same(j->lease, v->lease) && j->arrived_at > 0 && pass_fits(j->worker, v) ? j : NULL;
+}
+
+static void settle(struct talk *v)
+{
+	struct rxon_worker *w = v->worker;
+	if (settling(w, v->lease.task, v->lease.attempt))
+		return;
+	struct job *j = job_find(w, v->lease);
+	const struct map64_slot *verdict = j && j->task ? NULL : verdict_of(w, v->lease);
+	if (j && j->state == JOB_LOST) {
+		job_free(j);
+		j = NULL;
+	}
+	if (verdict)
+		answer(v, (int)verdict->value);
+	else if (!j && holder_of(v))
+		ignore(v, "worker_mismatch", "another worker has this task");
+	else
+		report(v, j);
+}
+
+void rxon_result(struct request *r)
+{
+	struct talk *v = talk_begin(r);
+	if (!v)
+		return;
+	const char *task = rxon_string(v->body, "task_id"), *id = request_header(r, "X-Worker-ID");
+	const json_t *status = json_object_get(v->body, "status");
+	id = id ? id : rxon_string(v->body, "worker_id");
+	if (!task[0] || (status && !json_is_string(status)))
+		request_refuse(r, 0, HLK_INVALID_INPUT, "%s: expected a string", task[0] ? "status" : "task_id");
+	else if (!rxon_lease_read(task, &v->lease))
+		ignore(v, "job_not_found", "this task_id was never given out");
+	else
+		worker_meet(v, !id[0] && holder_of(v) ? holder_of(v)->worker->id : id, settle);
+}

@@ -1,0 +1,118 @@
+/* tools/gateway/rxon_session.c: see rxon_session.h. The one file of RXON that looks inside the library. */
+#include "rxon_session.h"
+
+#include "clientlib/client/client.h"
+
+/* The first 16 digits of a token of this kind, or 0. broker/state/access_login.c has the forms. */
+static uint64_t token_field(const char *token, const char *kind)
+{
+	char digits[17] = "";
+	if (strncmp(token, kind, 5) == 0 && strlen(token) > 5 + 16)
+		memcpy(digits, token + 5, 16);
+	return strtoull(digits, NULL, 16);
+}
+
+/* Only its principal can resume a session. The token's number, which is random, keeps others from taking the id first. */
+void session_seed(const struct hlk *c, uint8_t out[SHA256_BYTES])
+{
+	uint64_t number = token_field(c->token, "hlk1_") | __builtin_bswap64(token_field(c->token, "hla1_"));
+	char whose[3 * LIMIT_NAME_BYTES];
+	(void)snprintf(whose, sizeof whose, "rxon\n%llx\n%s\n%s", (unsigned long long)number, hlk_principal(c), c->vnet ? c->vnet : "");
+	hmac_sha256(span_str(number ? "" : c->token), span_str(whose), out);
+}
+
+void session_force(struct hlk *c)
+{
+	c->force = true;
+	c->session.known = false;
+}
+
+session_state_fn *session_listen(struct hlk *c, session_state_fn *fn)
+{
+	session_state_fn *before = c->state;
+	c->state = fn;
+	return before;
+}
+
+uint64_t session_store(const struct hlk *c) { return c->session.store; }
+bool session_full(const struct hlk *c) { return c->link.out.len - c->link.out_sent > 1 << 20; }
+
+struct task_ref session_lease(const struct hlk_task *task)
+{
+	return (struct task_ref){ task->info.id, task->info.attempt, task->epoch };
+}
+
+static struct hlk_task *task_room(struct worker *w)
+{
+	struct hlk_task *task = w->free;
+	if (task) {
+		w->free = task->next;
+		return task;
+	}
+	void **slabs = realloc(w->slabs, (w->slab_count + 1) * sizeof *slabs);
+	task = malloc(sizeof *task);
+	ENSURE(slabs && task);
+	w->slabs = slabs;
+	return w->slabs[w->slab_count++] = task;
+}
+
+struct hlk_task *session_adopt(struct hlk *c, struct task_ref lease, const struct hlk_serve_options *like)
+{
+	struct worker *w = &c->worker;
+	struct entry *e = calloc(1, sizeof *e); /* gone from the start: it is never declared, and is freed with its task */
+	struct credit *credit = calloc(1, sizeof *credit);
+	struct delivery *d = calloc(1, sizeof *d);
+	struct entry **entries = realloc(w->entries, (w->entry_count + 1) * sizeof(struct entry *));
+	ENSURE(e && credit && d && entries);
+	credit->refs = d->refs = 1;
+	*e = (struct entry){ .id = ++w->last_entry, .credit = credit, .gone = true, .signal = like->signal, .ctx = like->ctx };
+	w->entries = entries;
+	w->entries[w->entry_count++] = e;
+	w->any_gone = true;
+	struct hlk_task *task = task_room(w), *last = w->live;
+	while (last && last->next) /* of two leases of one task the broker keeps the one that is named first */
+		last = last->next;
+	*task = (struct hlk_task){ .client = c, .prev = last, .delivery = d, .entry = e, .epoch = lease.epoch, .known = true,
+				   .info = { .id = lease.task, .attempt = lease.attempt, .type = "", .correlation = "" } };
+	*(last ? &last->next : &w->live) = task;
+	entry_hold(c, e, 1);
+	if (!ids_get(&w->tasks, lease.task))
+		ids_put(&w->tasks, lease.task, task);
+	return task;
+}
+
+void session_forget(struct hlk_task *task) { task_free(task); }
+
+void session_say_held(struct hlk *c)
+{
+	c->worker.held_due = c->worker.serve_dirty = true;
+	entries_flush(c); /* before any report */
+	client_touch(c);
+}
+
+int session_served(const struct hlk *c, const char **text)
+{
+	*text = c->worker.serve_text;
+	return !net_ready(c) || c->worker.serve_dirty || c->worker.serve_correlation ? HLK_AGAIN : c->worker.serve_code;
+}
+
+void session_leave(struct hlk *c)
+{
+	client_flush(c);
+	net_close(c);
+}
+
+uint32_t session_ask(struct hlk *c, enum verb verb, uint64_t task, session_reply_fn *reply, void *ctx)
+{
+	struct msg m __attribute__((uninitialized));
+	uint32_t correlation = client_correlation(c);
+	m.kind = FRAME_REQUEST;
+	m.request = (struct msg_request){ .verb = (uint16_t)verb, .tasks = { &task, task != 0 }, .limit = 1, .settings = QUEUE_SETTINGS_UNSET };
+	c->guest = (struct guest){ .reply = reply, .ctx = ctx };
+	if (net_ready(c))
+		session_send(c, &m, correlation);
+	client_touch(c);
+	return correlation;
+}
+
+void *session_ask_ctx(const struct hlk *c) { return c->guest.ctx; }

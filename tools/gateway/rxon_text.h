@@ -1,0 +1,47 @@
+/* tools/gateway/rxon_text.h: the bodies of RXON, read and written, in both dialects.
+ *
+ * Payloads and results pass as the text that they are: no number is rounded, no key moves. */
+#pragma once
+
+#include <jansson.h>
+
+#include "clientlib/hillock.h"
+#include "wire/msg/msg.h"
+
+enum { LEASE_TEXT = 48, WORKER_ID_MAX = 128 };
+
+/* ---- rxon_read.c ---- */
+
+json_t *rxon_parse(struct span text, json_error_t *error); /* any value; all numbers are reals */
+const char *rxon_string(const json_t *object, const char *key); /* "": there is none */
+/* The text of a member of an object that rxon_parse has taken; empty: there is none, or it is null. */
+struct span rxon_member(struct span object, const char *key);
+bool rxon_lease_read(const char *text, struct task_ref *out);
+bool rxon_is_b3(const char *version);
+
+/* What a worker offers. Begin with zeros. */
+struct offer {
+	json_t *skills, *hot; /* lists of names */
+	json_t *costs, *hash; /* millionths by skill; of its skills, in its own words */
+	char *params;
+};
+/* From a registration, or from a heartbeat, which changes only what it says. -1: refused, nothing has changed; else whether it has. */
+int rxon_offer_read(struct offer *o, const json_t *body, bool registration, char why[256]);
+bool rxon_offer_stale(const struct offer *o, const json_t *heartbeat); /* it has other skills than it has told */
+void rxon_offer_free(struct offer *o);
+
+/* HLK_OK and the result; else HLK_CANCELLED or a class, and a text with its zero. */
+int rxon_outcome_read(const json_t *body, struct span text, struct buf *out);
+
+struct news { struct task_ref lease; double progress; /* below 0: a line for the log */ char text[LIMIT_TEXT_BYTES]; };
+bool rxon_news_read(const json_t *body, struct span text, struct news *out); /* false: it is of no task */
+
+/* ---- rxon_write.c ---- */
+
+void rxon_put(struct buf *out, const char *text);
+void rxon_put_string(struct buf *out, struct span text); /* in quotes */
+void rxon_lease_write(struct task_ref lease, char out[LEASE_TEXT]);
+void rxon_job_write(struct buf *out, const struct hlk_task_info *task);
+void rxon_params_write(struct buf *out, struct span payload); /* always an object */
+/* file: where the payload is, if not in the task; its key is the whole URI. */
+void rxon_task_write(struct buf *out, const struct hlk_task_info *task, struct task_ref lease, const struct hlk_reference *file, bool b3);

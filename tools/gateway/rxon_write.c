@@ -1,0 +1,122 @@
+/* tools/gateway/rxon_write.c: tasks, as workers get them. b3 wants every field; b14 wants no null, and times as whole numbers. */
+#include <nettle/base64.h>
+#include <time.h>
+
+#include "rxon_text.h"
+
+void rxon_put(struct buf *out, const char *text) { buf_append(out, text, strlen(text)); }
+
+static void put_number(struct buf *out, const char *before, uint64_t number)
+{
+	char text[64];
+	(void)snprintf(text, sizeof text, "%s%llu", before, (unsigned long long)number);
+	rxon_put(out, text);
+}
+
+static bool is_text(struct span bytes)
+{
+	json_t *text = json_stringn(bytes.len ? (const char *)bytes.data : "", bytes.len);
+	bool good = text != NULL;
+	json_decref(text);
+	return good;
+}
+
+void rxon_put_string(struct buf *out, struct span text)
+{
+	bool good = is_text(text);
+	rxon_put(out, "\"");
+	for (size_t i = 0; i < text.len; i++) {
+		char code[8] = "\\u00";
+		uint8_t c = text.data[i];
+		if (c >= ' ' && c != '"' && c != '\\' && (good || c < 128)) {
+			buf_append(out, &c, 1);
+			continue;
+		}
+		hex_print(&c, 1, code + 4);
+		rxon_put(out, code);
+	}
+	rxon_put(out, "\"");
+}
+
+static void put_field(struct buf *out, const char *before, const char *text)
+{
+	rxon_put(out, before);
+	rxon_put_string(out, span_str(text));
+}
+
+void rxon_lease_write(struct task_ref lease, char out[LEASE_TEXT])
+{
+	(void)snprintf(out, LEASE_TEXT, "%llu.%u.%u", (unsigned long long)lease.task, lease.attempt, lease.epoch);
+}
+
+void rxon_job_write(struct buf *out, const struct hlk_task_info *task)
+{
+	if (task->correlation[0]) {
+		rxon_put_string(out, span_str(task->correlation));
+		return;
+	}
+	put_number(out, "\"", task->parent ? task->parent : task->id);
+	rxon_put(out, "\"");
+}
+
+void rxon_params_write(struct buf *out, struct span payload)
+{
+	size_t mark = payload.len >= 3 && memcmp(payload.data, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
+	struct span text = payload.len ? span_sub(payload, mark, payload.len - mark) : span_str("{}");
+	json_t *value = rxon_parse(text, NULL);
+	if (json_is_object(value)) {
+		buf_append(out, text.data, text.len);
+	} else if (is_text(payload)) {
+		rxon_put(out, "{\"payload\":");
+		rxon_put_string(out, payload);
+		rxon_put(out, "}");
+	} else {
+		rxon_put(out, "{\"payload_base64\":\"");
+		base64_encode_raw((char *)buf_extend(out, BASE64_ENCODE_RAW_LENGTH(payload.len)), payload.len, payload.data);
+		rxon_put(out, "\"}");
+	}
+	json_decref(value);
+}
+
+static void put_file(struct buf *out, const struct hlk_reference *file, bool b3)
+{
+	put_field(out, "{\"payload\":", file->key);
+	if (file->size == 0) { /* not known, and a worker would compare it */
+		rxon_put(out, "}");
+		return;
+	}
+	put_field(out, "},\"params_metadata\":{\"payload\":{\"uri\":", file->key);
+	put_number(out, ",\"size\":", file->size);
+	if (file->etag && file->etag[0])
+		put_field(out, ",\"etag\":", file->etag);
+	else if (b3)
+		rxon_put(out, ",\"etag\":null");
+	rxon_put(out, "}}");
+}
+
+void rxon_task_write(struct buf *out, const struct hlk_task_info *task, struct task_ref lease, const struct hlk_reference *file, bool b3)
+{
+	char id[LEASE_TEXT];
+	uint64_t now_s = (uint64_t)time(NULL);
+	rxon_lease_write(lease, id);
+	rxon_put(out, "{\"job_id\":");
+	rxon_job_write(out, task);
+	put_field(out, ",\"task_id\":", id);
+	put_field(out, ",\"type\":", task->type);
+	rxon_put(out, ",\"params\":");
+	if (file)
+		put_file(out, file, b3);
+	else
+		rxon_params_write(out, span_of(task->payload, task->size));
+	rxon_put(out, ",\"tracing_context\":{");
+	if (task->trace[0])
+		put_field(out, "\"traceparent\":", task->trace);
+	rxon_put(out, b3 && !(file && file->size) ? "},\"params_metadata\":null" : "}");
+	if (!b3) {
+		put_number(out, ",\"priority\":", (uint64_t)task->priority);
+		put_number(out, ",\"timestamp\":", now_s);
+	}
+	if (!b3 && task->execution_ms)
+		put_number(out, ",\"deadline\":", now_s + task->execution_ms / 1000 + 1);
+	rxon_put(out, "}");
+}
