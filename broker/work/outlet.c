@@ -94,25 +94,8 @@ static void slot_asked(struct outlet *o, uint32_t slot)
 
 static void hungry_push(struct outlet *o, struct entry_kind *g)
 {
-	if (g->hungry)
-		return;
-	g->hungry = true;
-	g->hungry_next = NULL;
-	*o->hungry_tail = g;
-	o->hungry_tail = &g->hungry_next;
-}
-
-static void hungry_remove(struct outlet *o, struct entry_kind *g)
-{
-	struct entry_kind **at = &o->hungry;
-	if (!g->hungry)
-		return;
-	while (*at != g)
-		at = &(*at)->hungry_next;
-	*at = g->hungry_next;
-	if (o->hungry_tail == &g->hungry_next)
-		o->hungry_tail = at;
-	g->hungry = false;
+	if (!g->hungry.in)
+		chain_append(&o->hungry, &g->hungry);
 }
 
 static void slots_ensure(struct outlet *o, uint32_t count)
@@ -137,9 +120,9 @@ static void slots_ensure(struct outlet *o, uint32_t count)
 
 static uint32_t group_index(struct outlet *o)
 {
-	for (uint32_t i = 0; i < o->group_count; i++)
-		if (!o->groups[i])
-			return i;
+	for (; o->group_hole < o->group_count; o->group_hole++)
+		if (!o->groups[o->group_hole])
+			return o->group_hole;
 	if (o->group_count == o->group_cap) {
 		uint32_t cap = o->group_cap ? o->group_cap * 2 : 1, words = (cap + 63) / 64;
 		o->groups = realloc(o->groups, size_mul(cap, sizeof(struct entry_kind *)));
@@ -182,12 +165,13 @@ static struct entry_kind *group_new(struct shard *s, struct outlet *o, const str
 		memcpy(g->hot, x->hot, x->hot_count * sizeof *g->hot);
 	for (int i = 0; i < CREDIT_BUCKETS; i++)
 		g->tails[i] = &g->buckets[i];
+	uint32_t hole = o->group_hole;
 	g->index = group_index(o);
 	g->slots = zalloc(o->slot_words * sizeof *g->slots);
 	o->groups[g->index] = g;
 	g->tenant = x->session->tenant;
 	tenant_take(g->tenant, STOCK_ENTRY_KINDS, 1);
-	shard_looks(s, o->group_count / 16 + o->slot_count);
+	shard_looks(s, (g->index - hole) / 16 + o->slot_count);
 	fit(s, o, g, 0); /* holds for everybody, and is what the plain path goes by */
 	g->asked = 1;
 	if (!ask_for_slots(s, o, g)) {
@@ -204,11 +188,12 @@ static void group_free(struct shard *s, struct outlet *o, struct entry_kind *g)
 	ENSURE(g->filled == 0);
 	tenant_give(g->tenant, STOCK_ENTRY_KINDS, 1);
 	shard_looks(s, o->slot_count / 4);
-	hungry_remove(o, g);
+	chain_leave(&g->hungry);
 	asking_remove(o, g);
 	for (uint32_t i = 0; i < o->slot_count; i++)
 		bit_clear(row(o->fits, o->group_words, i), g->index);
 	o->groups[g->index] = NULL;
+	o->group_hole = MIN_OF(o->group_hole, g->index);
 	free((void *)(uintptr_t)g->params.data);
 	free(g->hot);
 	free(g->slots);
@@ -274,7 +259,6 @@ struct outlet *outlet_new(struct shard *s, uint32_t queue)
 {
 	struct outlet *o = zalloc(sizeof *o);
 	o->queue = queue;
-	o->hungry_tail = &o->hungry;
 	o->asking_tail = &o->asking;
 	o->group_words = 1;
 	o->levels = zalloc(CREDIT_BUCKETS * sizeof *o->levels);
@@ -423,11 +407,11 @@ bool outlet_peek(struct shard *s, struct outlet *o, struct ready_run *out)
 {
 	if (o->slot_count == 1) /* nobody has ever required anything here */
 		return tasks_peek(s->tasks, o->queue, NULL, 0, out);
-	while (o->hungry) {
-		struct entry_kind *g = o->hungry;
+	while (o->hungry.first) {
+		struct entry_kind *g = CONTAINER_OF(o->hungry.first, struct entry_kind, hungry);
 		if (g->filled && tasks_peek(s->tasks, o->queue, g->slots, o->slot_words, out))
 			return true;
-		hungry_remove(o, g);
+		chain_leave(&g->hungry);
 	}
 	while (tasks_peek(s->tasks, o->queue, o->fresh, o->slot_words, out)) {
 		if (somebody_fits(o, out->slot))

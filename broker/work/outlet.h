@@ -29,9 +29,10 @@ struct entry_kind {
 	uint32_t cost, hot_count;
 	uint64_t *hot;          /* hashes of names */
 	uint64_t *slots;        /* bit per lane slot: its tasks may come here */
-	struct entry_kind *hungry_next, *asking_next;
+	struct chain_node hungry;
+	struct entry_kind *asking_next;
 	uint32_t asked;         /* slots below have been asked for; further ones only where it is not `asking` */
-	bool hungry, asking;
+	bool asking;
 };
 
 struct outlet {
@@ -39,6 +40,7 @@ struct outlet {
 	uint32_t linked, portion;  /* those with credit; how many tasks one of them gets before it is another's turn */
 	struct entry_kind **groups;  /* by index; NULL = free */
 	uint32_t group_count, group_cap, group_words;
+	uint32_t group_hole;    /* no index below it is free */
 	uint32_t slot_count, slot_words;
 	uint64_t *levels;       /* bit [bucket][group]: that group has entries in that bucket */
 	uint64_t *fits;         /* bit [slot][group] */
@@ -48,7 +50,7 @@ struct outlet {
 	struct entry_kind *asking, **asking_tail;         /* have not been asked for all slots */
 	struct outlet *asking_next;                  /* in shard.asking */
 	bool asks;
-	struct entry_kind *hungry, **hungry_tail;
+	struct chain hungry;
 	uint32_t filled;        /* bit per bucket: a group has entries in it */
 	uint32_t turn;          /* the group whose turn it is among equals */
 	uint64_t clock;         /* of stamps */
