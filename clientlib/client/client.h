@@ -32,6 +32,7 @@
 
 enum {
 	CONNECT_TIMEOUT_MS = 5000,
+	DIALS_MAX = 256,              /* of clients beside each other, at a time: well below the handshakes_max of a broker */
 	READ_BYTES = 256 << 10,
 	READ_ROUNDS = 8,              /* reads of one hlk_process: then the caller gets its turn */
 	OUT_EAGER_BYTES = 64 << 10,   /* this much is written at once instead of at the end of the round */
@@ -402,7 +403,8 @@ struct blobs {
 /* What clients that are beside each other have in common. */
 struct loop {
 	int epoll_fd, timer_fd, wake_fd;
-	uint32_t clients;
+	uint32_t clients, dials;
+	struct chain to_dial;            /* wait for one of these to end */
 	int64_t armed_ms;
 	struct alarms due;
 	bool in_step, woken, polled;     /* polled: the program has asked for the descriptor */
@@ -446,7 +448,8 @@ struct hlk {
 	void *state_ctx;
 	struct loop *loop;
 	struct alarm alarm;
-	struct chain_node stepping;
+	struct chain_node stepping, to_dial;
+	bool dials;                      /* it counts in loop.dials */
 	struct { struct chain_node node; int64_t every_ms; } beat;
 	struct handlers handlers;
 	int64_t now_ms;
@@ -497,6 +500,8 @@ int64_t client_next_due(struct hlk *c);
 /* ---- loop.c ---- */
 int loop_join(struct hlk *c, struct hlk *beside, struct hlk_error *error);
 void loop_leave(struct hlk *c);
+bool loop_dial_begin(struct hlk *c);   /* false: too many do; it is due again when it is its turn */
+void loop_dial_end(struct hlk *c);
 void loop_plan(struct hlk *c);         /* when it is due may have changed */
 
 /* ---- handlers.c ---- */

@@ -36,11 +36,41 @@ int loop_join(struct hlk *c, struct hlk *beside, struct hlk_error *error)
 	return HLK_RESOURCE_EXHAUSTED;
 }
 
+bool loop_dial_begin(struct hlk *c)
+{
+	struct loop *l = c->loop;
+	chain_leave(&c->to_dial);
+	if (c->dials || c->mock || c->handlers.under) /* under a handler no other gets on */
+		return true;
+	c->dials = l->dials < DIALS_MAX;
+	l->dials += c->dials;
+	if (!c->dials) {
+		chain_append(&l->to_dial, &c->to_dial);
+		c->link.due_ms = INT64_MAX;
+	}
+	return c->dials;
+}
+
+void loop_dial_end(struct hlk *c)
+{
+	struct loop *l = c->loop;
+	l->dials -= c->dials;
+	c->dials = false;
+	if (!l->to_dial.first || l->dials == DIALS_MAX)
+		return;
+	struct hlk *next = CONTAINER_OF(l->to_dial.first, struct hlk, to_dial);
+	(void)loop_dial_begin(next);
+	next->link.due_ms = 0;
+	client_touch(next);
+}
+
 void loop_leave(struct hlk *c)
 {
 	struct loop *l = c->loop;
 	const int fds[] = { l->epoll_fd, l->timer_fd, l->wake_fd };
 	alarm_set(&l->due, &c->alarm, INT64_MAX);
+	chain_leave(&c->to_dial);
+	loop_dial_end(c);
 	if (--l->clients > 0)
 		return;
 	for (size_t i = 0; i < COUNT_OF(fds); i++)

@@ -537,11 +537,13 @@ void net_timers(struct hlk *c)
 	if (l->failed)
 		take_down(c);
 	/* Attempts that fail at once (a path that is not there) are followed by the next node's in the same step. */
-	for (uint32_t i = 0; i <= c->node_count && l->state == LINK_WAITING && c->now_ms >= l->due_ms; i++) {
+	for (uint32_t i = 0; i <= c->node_count && l->state == LINK_WAITING && c->now_ms >= l->due_ms && loop_dial_begin(c); i++) {
 		attempt(c);
 		if (l->failed)
 			take_down(c);
 	}
+	if (c->dials && (l->state == LINK_WAITING || l->state == LINK_READY))
+		loop_dial_end(c);
 }
 
 int64_t net_next_due(struct hlk *c)

@@ -254,6 +254,47 @@ static void who_speaks_for_a_peer_has_the_rights_of_its_token_alone(void **state
 	live_kill(&b);
 }
 
+static void a_broker_that_knows_no_peer_is_left_at_once(void **state)
+{
+	struct broker *b = broker_unix();
+	struct hlk *c;
+	(void)state;
+	OK(hlk_open(&((struct hlk_options){ .url = b->url, .peer = "192.0.2.1:9" }), &c, NULL));
+	hear(b, c, FRAME_HELLO);
+	const struct msg msg = { .kind = FRAME_WELCOME, .welcome = { .version = 1, .features = FEATURES } };
+	say(b, &msg, 0, NULL);
+	assert_int_equal(hlk_ready_wait(c, PATIENCE_MS), HLK_UNSUPPORTED);
+	hlk_close(c, 0);
+	broker_free(b);
+}
+
+static void count_up(struct hlk *c, bool connected, const char *detail, void *ctx)
+{
+	(void)c, (void)detail;
+	*(int *)ctx += connected;
+}
+
+/* All at once they would push each other out of the broker's handshakes_max. */
+static void clients_beside_each_other_dial_a_part_at_a_time(void **state)
+{
+	enum { MANY = DIALS_MAX + 40 };
+	struct hlk *first = live_client("mock://"), *c[MANY];
+	int up = 0, dialling = 0;
+	for (int i = 0; i < MANY; i++)
+		OK(hlk_open(&((struct hlk_options){ .url = *state, .beside = first, .state = count_up, .ctx = &up }), &c[i], NULL));
+	OK(hlk_process(first));
+	for (int i = 0; i < MANY; i++)
+		dialling += c[i]->link.fd >= 0;
+	assert_int_equal(dialling, DIALS_MAX);
+	for (int i = 0; i < MANY; i += 8)
+		hlk_close(c[i], 0);
+	UNTIL(first, up == MANY - MANY / 8);
+	for (int i = 0; i < MANY; i++)
+		hlk_close(i % 8 ? c[i] : NULL, 0);
+	assert_int_equal(first->loop->dials, 0);
+	hlk_close(first, 0);
+}
+
 #define BOTH(test) cmocka_unit_test_prestate(test, real.url), { #test " (mock)", test, NULL, NULL, mock }
 
 int main(void)
@@ -265,6 +306,8 @@ int main(void)
 		BOTH(a_paused_client_is_told_nothing_and_wakes_nobody),
 		BOTH(dead_letters_are_found_and_counted_over_pages),
 		BOTH(rows_tell_the_age_of_a_backlog_and_the_times_of_an_attempt),
+		cmocka_unit_test_prestate(clients_beside_each_other_dial_a_part_at_a_time, real.url),
+		cmocka_unit_test(a_broker_that_knows_no_peer_is_left_at_once),
 		cmocka_unit_test(who_speaks_for_a_peer_has_the_rights_of_its_token_alone),
 	};
 	live_start(&real, "");
