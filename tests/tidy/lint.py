@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The usual linters, on what came after they did: clang-tidy, shellcheck, flake8, and mypy on Python that is no test.
+"""The usual linters, on what came after they did: clang-tidy, shellcheck, eslint, flake8, and mypy on Python that is no test.
 
 Usage: lint.py BUILD_DIR [FILE...]. before_lint.txt lists the files that are exempt; a file that moves takes its line along. A linter
 that is not installed is a finding, not a pass. Without FILE and CHECK_ALL, clang-tidy takes what the last commit and the working tree
@@ -72,5 +72,7 @@ run("mypy", ["--strict", "--explicit-package-bases"], [name for name in python i
 run("mypy", ["--strict", "--explicit-package-bases", "--python-version=3.9"],
     ["clientlib/python"] * any(name.startswith("clientlib/python/") for name in python))
 run("shellcheck", ["--severity=warning"], [name for name in files if is_shell(name)])
+os.environ.setdefault("NODE_PATH", "/usr/share/nodejs")  # a node that is not Debian's does not look there
+run("eslint", ["--no-eslintrc", "--config=tests/tidy/eslint.json", "--format=unix"], [name for name in files if name.endswith(".js")])
 run("clang-tidy", ["-p", str(build / "lint"), "--quiet"], in_turn(compiled([name for name in files if name.endswith((".c", ".cc"))])))
 tidy.report("linters", [line for line in findings if "warnings generated" not in line and "warning generated" not in line], len(files))

@@ -1,4 +1,29 @@
-/* tools/gateway/console.c */
+/* tools/gateway/console.c: serves the files of console/, which console.cmake has built in. */
 #include "route.h"
 
-const struct route console_routes[] = { { 0 } };
+static const struct console_file { const char *name, *type, *tag; size_t size; const uint8_t *data; } files[] = {
+#include "console_files.inc"
+};
+
+static void serve(struct request *r)
+{
+	const char *name = r->names[0] ? r->names[0] : "index.html", *known = request_header(r, "If-None-Match");
+	for (const struct console_file *file = files; file < files + COUNT_OF(files); file++) {
+		if (strcmp(file->name, name) != 0)
+			continue;
+		request_add_header(r, "Content-Security-Policy",
+				   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; "
+				   "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'");
+		request_add_header(r, "Cache-Control", "no-cache");
+		request_add_header(r, "ETag", "\"%s\"", file->tag);
+		request_answer(r, known && strstr(known, file->tag) ? 304 : 200, file->type, span_of(file->data, file->size));
+		return;
+	}
+	request_refuse(r, 0, HLK_NOT_FOUND, "the console has no file %.200s", name);
+}
+
+const struct route console_routes[] = {
+	{ .method = "GET", .path = "/", .handle = serve, .flags = ROUTE_HIDDEN },
+	{ .method = "GET", .path = "/console/{file}", .handle = serve, .flags = ROUTE_HIDDEN },
+	{ 0 },
+};

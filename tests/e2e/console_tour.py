@@ -1,0 +1,120 @@
+#!/usr/bin/env python3
+"""For people, not for the suite. console_tour.py BUILD_DIR pictures: every page into BUILD_DIR/../console. BUILD_DIR speed: its times."""
+
+import json
+import pathlib
+import signal
+import statistics
+import time
+
+from broker import BUILD, HILLOCK, Broker, Process, main
+from browser import ENTER, Browser
+from cluster import Cluster
+from gateway import Gateway
+from scenarios_console import ORDER, PAGES
+
+
+def pictures(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    gateway = Gateway(broker.url)
+
+    def take(name: str) -> None:
+        for view, theme, width in (("phone", "light", 390), ("dark", "dark", 1280), ("light", "light", 1280)):
+            page.theme(theme)
+            page.resize(width, 720)
+            page.picture(BUILD.resolve().parent / "console" / f"{name}-{view}.png")
+
+    def visit(scene: str, places: dict[str, str]) -> None:
+        for name, place in places.items():
+            page.open(f"{gateway.url}/#/{place}")
+            time.sleep({"overview": 9, "queues": 4, "task": 2}.get(name, 0) * (scene != "empty"))  # rates and logs take a while
+            take(f"{scene}-{name}")
+
+    def submit(kind: str, count: int, *options: str) -> int:
+        payload = json.dumps({"item": "Teapot", "count": 2, "to": {"city": "Zürich"}, "tags": ["fragile"]})
+        return [broker.ask("submit", kind, "-p", payload, *options) for _ in range(count)][0]["id"]
+
+    with Browser(scratch) as page:
+        every = {name or "overview": name for name in PAGES}
+        visit("empty", every)
+
+        gateway.ask("POST", "/v1/types/shop.v1.Order", ORDER)
+        film = submit("media.v1.Transcode", 5)
+        broker.worker("media.v1.Transcode", "for i in $(seq 900); do echo progress 0.4 second pass; echo log 1 part $i is written; "
+                      "sleep .5; done >&3", "--name", "gpu-1", "-p", "gpu=A100", "-p", "vram_gb=80")
+        for kind in ("shop.v1.Order", "mail.v1.Send", "search.v1.Index"):
+            broker.worker(kind, "cat", "--quiet", "--name", kind.split(".")[0] + "-1", "-p", "gpu=A100", "-p", "vram_gb=16")
+        order = submit("shop.v1.Order", 3)
+        Process(["sh", "-c", 'for i in $(seq 900); do seq $((i % 7)); sleep 1; done | "$0" -s "$1" submit mail.v1.Send --lines -', HILLOCK,
+                 broker.url])
+        broker.run("schedule", "add", "reindex", "--every", "2s", "--type", "search.v1.Index")
+        broker.run("schedule", "add", "newsletter", "--cron", "0 7 * * 1", "--timezone", "Europe/Berlin", "--type", "mail.v1.Send")
+        visit("busy", every | {"directory": "directory?where=has(gpu) %26%26 vram_gb >= 40", "try": f"try?type=shop.v1.Order&like={order}",
+                               "task": f"tasks/{film}", "worker": "workers/gpu-1", "queue": "queues/mail.v1.Send"})
+
+        broker.worker("billing.v1.Charge", "case $HILLOCK_TASK_ID in *[147]) echo the card is declined; exit 100;; esac >&2; "
+                      "echo 'connect to payments:443: connection refused' >&2; exit 1", "--quiet", "--name", "billing-1")
+        dead = submit("billing.v1.Charge", 40)
+        submit("report.v1.Render", 12)
+        broker.run("queue", "pause", "mail.v1.Send")
+        picky = submit("media.v1.Transcode", 1, "--require", "vram_gb > 100")
+        visit("trouble", {"overview": "", "queues": "queues", "queue": "queues/report.v1.Render", "task": f"tasks/{dead}",
+                          "waiting": f"tasks/{picky}", "dead": "dead"})
+        page.press("Redrive what is shown…")
+        take("trouble-dialog")
+        page.fill(rate="1" + ENTER)
+        page.sees("2 of")
+        take("trouble-redrive")
+        token = broker.ask("principal", "add", "ada", "--admin", "--with-token")["secret"]
+        page.sees("Log in")
+        take("closed-login")
+        page.fill(token=token + ENTER)
+        page.sees("Log out")
+        visit("closed", {"access": "access?principal=ada&target=mail.v1.Send", "queues": "queues"})
+        broker.end(signal.SIGKILL)
+        page.sees("No contact")
+        take("trouble-away")
+
+        nodes = Cluster(scratch).start()
+        nodes.run("queue", "ls")
+        gateway = Gateway(nodes.urls())
+        visit("busy", {"cluster": "cluster"})
+        nodes.end("c")
+        page.sees("Node c is down")
+        take("trouble-cluster")
+
+
+def speed(scratch: pathlib.Path) -> None:
+    """Each time ends when the frame that shows it is drawn."""
+    broker = Broker(scratch / "data")
+    gateway = Gateway(broker.url)
+    drawn = "new Promise(go => requestAnimationFrame(() => setTimeout(() => go(performance.now()))))"
+
+    def say(what: str, times: list[float]) -> None:
+        print(f"{what}: median {statistics.median(times):.0f} ms, from {min(times):.0f} to {max(times):.0f}")
+
+    def first_page() -> float:
+        page.send("/url", url="about:blank")
+        page.devtools("Network.clearBrowserCache")
+        time.sleep(1)
+        page.open(gateway.url)
+        return page.until("window.shown")
+
+    with Browser(scratch) as page:
+        page.devtools("Page.addScriptToEvaluateOnNewDocument", source="""new MutationObserver(() => document.querySelector('.tiles') &&
+            setTimeout(() => window.shown ??= performance.now())).observe(document, {childList: true, subtree: true})""")
+        say("first page with its figures, empty cache", [first_page() for _ in range(9)])
+        for team in range(200):
+            for sent in [gateway.begin("POST", f"/v1/submit/team{team * 77 % 200}.v1.Job{job}", "x") for job in range(50)]:
+                assert sent.getresponse().status == 202
+        say("the same with 10,000 queues", [first_page() for _ in range(3)])
+        page.open(f"{gateway.url}/#/queues")
+        page.sees("of 10,000")
+        say("a key in the filter of 10,000 queues", [page.value(f"""(async () => {{
+            const field = document.querySelector('[name=filter]'), begun = performance.now();
+            field.value = a;
+            field.dispatchEvent(new Event('input'));
+            return await {drawn} - begun; }})()""", "team17 job4"[:abs(length)]) for length in range(-11, 12)])
+
+
+main([pictures, speed])

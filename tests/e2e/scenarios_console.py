@@ -1,0 +1,343 @@
+#!/usr/bin/env python3
+"""The console in a real browser. What a button did is asked of the broker. All steps share one browser, since its start is dear."""
+
+import base64
+import json
+import os
+import pathlib
+import re
+import signal
+import subprocess
+from typing import Any
+from urllib.parse import quote
+
+from broker import BUILD, HILLOCK, WAIT_S, Broker, Process, contains, equal, main, wait_until
+from browser import ENTER, ESCAPE, TAB, Browser
+from cluster import Cluster
+from gateway import Gateway
+
+PAGES = ["", "queues", "tasks", "dead", "workers", "directory", "schedules", "try", "access", "cluster"]
+MARKUP = "<b>&lt;#?"
+ORDER = {"type": "object", "required": ["item"], "$defs": {"Place": {"properties": {"city": {"type": "string"}}}}, "properties": {
+    "item": {"type": "string", "description": "As in the catalogue."}, "count": {"type": "integer", "minimum": 1},
+    "gift": {"type": "boolean"}, "to": {"anyOf": [{"$ref": "#/$defs/Place"}, {"type": "null"}]}}}
+
+
+class Console(Browser):
+    def __init__(self, scratch: pathlib.Path) -> None:
+        super().__init__(scratch)
+        self.scratch = scratch
+        self.broker = Broker(scratch / "data", heartbeat="30s")
+        self.gateway = Gateway(self.broker.url)
+
+    def go(self, place: str) -> None:
+        self.open(f"{self.gateway.url}/#/{place}")
+
+    def submit(self, kind: str, *options: object) -> int:
+        return self.broker.ask("submit", kind, *options)["id"]
+
+    def task(self, number: object) -> Any:
+        return self.broker.ask("task", "show", number)
+
+    def answer(self, opener: str, verb: str = "", **fields: str) -> None:
+        """Opens a dialog, fills it in and confirms."""
+        self.press(opener + "…")
+        self.fill(**fields)
+        self.press(verb or opener)
+        self.until("!document.querySelector('dialog :is(.primary, .danger)')")
+
+    def check(self, *marked: str) -> None:
+        """What every page must keep to. `marked`: the places that show MARKUP."""
+        what = self.value("document.title")
+        for where in marked:
+            self.sees(MARKUP, where)
+        equal(self.texts("b"), [], f"elements made of a user's text on {what}")
+        equal(re.findall(r"undefined|NaN|\[object", self.texts("#app")[0]), [], f"fields that are missing on {what}")
+        self.theme("dark")
+        self.check_accessible(f"{what}, dark", "color-contrast", "link-in-text-block")  # the themes differ in nothing else
+        self.theme("light")
+        self.check_accessible(what)
+        self.resize(360, 800)
+        assert self.value("document.documentElement.scrollWidth <= innerWidth"), f"{what} is wider than a phone"
+        self.resize(1280, 800)
+
+    def refused(self, status: int, text: str) -> None:
+        self.sees(text, "[role=alert]")
+        equal([f"status of {status}" in line or line for line in self.log()], [True], "the browser's note of a refusal")
+
+
+def an_empty_broker(c: Console) -> None:
+    for page in PAGES:
+        c.go(page)
+        equal(len(c.texts("main .empty strong, main form")), 2 if page == "access" else 1, f"hints on #/{page}")
+    c.sees("runs alone")
+    c.go("constructor/%zz")
+    c.sees("No such page")
+    c.go("tasks/99")
+    c.sees("Not found")
+
+
+def queues_by_keyboard(c: Console) -> None:
+    for queue in ("mail.a", "mail.a", "mail.b", "other"):
+        c.submit(queue)
+    c.go("")
+    c.sees("Nobody serves mail.a")
+    c.check()
+    c.click("Queues")
+    c.check()
+    c.press("Ready")
+    c.keys("/AIL")
+    equal(c.value("location.hash"), "#/queues?sort=-Ready&filter=AIL", "the view as a URL")
+    equal(c.texts("td a"), ["mail.a", "mail.b"], "filtered and sorted")
+    c.keys(TAB * 14)
+    c.value("getSelection().selectAllChildren(document.activeElement)")
+    for _ in range(2):
+        c.submit("mail.b")
+    c.sees("mail.b", "tbody tr:first-child")
+    equal(c.value("[document.activeElement.textContent, String(getSelection())]"), ["mail.b"] * 2, "focus and selection of a moved row")
+    c.keys(ENTER)
+    c.press("Pause", "Purge…")
+    c.sees("cancels 3 waiting tasks", "dialog")
+    c.keys(ESCAPE)
+    equal(c.value("document.activeElement.textContent"), "Purge…", "focus after a dialog")
+    c.press("Change…")
+    c.fill(lease_ms="90")
+    c.submit("mail.b")
+    c.sees("4", ".tiles a")
+    c.keys("s" + ENTER)
+    c.sees("Saved.")
+    c.answer("Bind", pattern="post.*")
+    c.answer("Purge")
+    queue = c.broker.ask("queue", "show", "mail.b")
+    equal((queue["paused"], queue["ready"], queue["settings"]["lease_ms"], queue["bindings"]), (True, 0, 90000, ["post.*"]), "the queue")
+    c.press("Unbind")
+    c.sees("No bindings")
+    c.answer("Remove")
+    c.broker.run("queue", "show", "mail.b", status=2)
+    c.press("other")
+    c.sees("--queue=other")
+    c.check()
+    c.go(f"queues/{quote(MARKUP)}")
+    c.sees(MARKUP, "h1")
+
+
+def tasks_and_workers(c: Console) -> None:
+    script = f"while :; do echo 'progress 0.5 {MARKUP}'; echo 'log 1 {MARKUP}'; sleep 1; done >&3"
+    worker = c.broker.worker("--queue=film", script, "--name", MARKUP, "-p", "gpu=1", "-p", f'note="{MARKUP}"')
+    picky = c.submit("film", "--require", "gpu > 1")
+    task = c.submit(MARKUP, "-q", "film", "-p", f'{{"{MARKUP}": [9007199254740993]}}', "--key", MARKUP, "--group", MARKUP)
+    c.go(f"tasks/{picky}")
+    c.sees(f"{MARKUP} does not meet gpu > 1: it has 1.")
+    c.go(f"tasks?key={quote(MARKUP)}&from=2020-01-01T00:00")
+    equal(c.texts("td a"), [f"#{task}"], "tasks of a key")
+    c.check("td")
+    c.press(f"#{task}")
+    c.check(".facts", ".timeline", ".tree", ".log", "p:has(progress)")
+    c.sees("9007199254740993", ".tree")
+    c.press("Hex")
+    c.sees("0000  7b 22 3c 62")
+    c.go("directory?where=" + quote('note != "&&" && gpu > 1'))
+    c.sees("fails gpu > 1")
+    c.check("td a", "td code")
+    c.go("workers")
+    c.check("td")
+    c.press(MARKUP)
+    c.check("h1", "td")
+    c.answer("Drain")
+    equal(c.broker.ask("worker", "show", MARKUP)[0]["state"], "draining", "the worker")
+    c.answer("Stop")
+    c.answer("Block", reason=MARKUP)
+    c.press(f"#{task}")
+    c.answer("Cancel task", reason=MARKUP)
+    wait_until(lambda: c.task(task)["state"] == "cancelled", "the end of the task")
+    worker.end()
+    c.press("Retry")
+    c.sees("Nobody serves")
+    c.press("Workers", "Unblock")
+    wait_until(lambda: not c.broker.ask("worker", "ls", "--blocked"), "the end of the block")
+
+
+def dead_letters(c: Console) -> None:
+    (c.scratch / "lines").write_text("declined\n" * 100 + f"{MARKUP}\n" * 2)
+    c.broker.run("submit", "pay", "--lines", "-f", c.scratch / "lines")
+    c.broker.worker("pay", "cat >&2; exit 100", "--count", 102, "--quiet").end()
+    c.go("dead")
+    c.press(MARKUP)
+    c.until("document.querySelectorAll('tbody tr').length === 3")
+    c.check("td a", "td span")
+    c.answer("Redrive what is shown", "Redrive")
+    c.sees("Earlier redrives")
+    equal([task["reason"] for task in c.broker.ask("dlq", "ls")], ["declined"] * 100, "what the filter did not show")
+    c.go("dead")
+    c.press("Next")
+    c.sees(f"#{c.broker.ask('dlq', 'ls')[-1]['id']}")
+    c.answer("Redrive what is shown", "Redrive", rate="1")
+    c.press("Stop")
+    c.sees("stopped", "td")
+    equal([(job["state"], job["rate"]) for job in c.broker.ask("dlq", "jobs")], [("stopped", 1)], "the broker's job")
+    c.go("dead?text=decl")
+    c.answer("Redrive what is shown", "Redrive", rate="1")
+    c.press("Stop")
+    c.until("!document.querySelector('progress')")
+    assert c.broker.ask("dlq", "ls"), "the tab's job went on"
+
+
+def schedules(c: Console) -> None:
+    c.go("schedules")
+    c.answer("New schedule", "Create", name=MARKUP, type="tick", when="@yearly", payload="a&b")
+    c.click("", "[aria-expanded]")
+    c.until("document.querySelectorAll('[aria-expanded] ~ small').length > 2")
+    c.press("Run now", "Pause")
+    c.sees("paused", "td")
+    equal(wait_until(lambda: c.broker.ask("queue", "peek", "tick"), "its task")[0]["payload"], "a&b", "its payload")
+    c.check("td")
+    c.answer("Remove")
+    equal(c.broker.ask("schedule", "ls"), [], "schedules")
+
+
+def trying(c: Console) -> None:
+    schema = ORDER | {"properties": ORDER["properties"] | {MARKUP: {"description": MARKUP, "enum": [MARKUP]}}}
+    c.gateway.ask("POST", "/v1/types/order?policy=verify", schema)
+    c.go("try?type=order")
+    c.send(c.find("select") + "/value", text="t")
+    c.fill(**{"payload.item": "7", "payload.to.city": "Ulm", "payload.count": "0" + ENTER})
+    c.refused(400, "minimum 1")
+    c.fill(**{"payload.count": "2" + ENTER})
+    c.sees("is safe on disk")
+    sent = json.loads(c.broker.ask("queue", "peek", "order")[0]["payload"])
+    equal(sent, {"gift": True, "item": "7", "to": {"city": "Ulm"}, "count": 2}, "what the form sent")
+    Process([HILLOCK, "-s", c.broker.url, "serve", "echo", "--exec", f"echo '{MARKUP}'"])
+    wait_until(lambda: c.broker.ask("directory", "ls", "echo"), "the service")
+    c.check("label span", "label small", "option")
+    c.press("call")
+    c.fill(type="echo" + ENTER)
+    c.sees(MARKUP, ".content")
+    c.press("publish", "Publish the event")
+    c.sees("It went to 0 subscriptions.")
+
+
+def a_form_of_flatbuffers(c: Console) -> None:
+    (c.scratch / "t.fbs").write_text("""namespace n; enum E: short { A = -1, B } struct S { a: byte; b: [double:2]; } union U { T }
+        table T { old: int (deprecated); s: string (required); n: ubyte = 3; big: ulong; e: E; on: bool; at: S; all: [S]; ts: [T]; u: U; }
+        file_identifier "TEST"; root_type T;""")
+    subprocess.run(["flatc", "-b", "--schema", "t.fbs"], cwd=c.scratch, check=True)
+    c.broker.run("type", "register", "flat", "--schema", c.scratch / "t.bfbs", "--policy", "verify")
+    point = {"a": -2, "b": [0.5, 4]}
+    value = {"s": "Zoë", "big": 2**64 - 1, "e": "A", "on": True, "at": point, "all": [point] * 2, "ts": [{"s": ""}], "u_type": "T",
+             "u": {"s": "four"}}
+    c.go("try?type=flat")
+    c.fill(**{"payload": json.dumps(value), "payload.n": "256" + ENTER})
+    c.sees("$.n: expected a value in the range of ubyte", "[role=alert]")
+    c.fill(**{"payload.n": "0" + ENTER})
+    c.sees("is safe on disk")
+    (c.scratch / "sent.bin").write_bytes(base64.b64decode(c.broker.ask("queue", "peek", "flat")[0]["payload"]))
+    subprocess.run(["flatc", "-t", "--strict-json", "t.fbs", "--", "sent.bin"], cwd=c.scratch, check=True)
+    equal(json.loads((c.scratch / "sent.json").read_text()), value | {"n": 0}, "what flatc reads")
+
+
+def the_line_for_a_shell(c: Console) -> None:
+    kind = "-it's$(echo)*"
+    for payload in (b"-a 'b' \"c\" $(echo d) `echo e` \\ ! ~ %s\t\r\x1b[0m\n\n", b"\0\xff'\n"):
+        task = c.gateway.ask("POST", f"/v1/submit/{quote(kind)}?priority=0&queue=other", payload, 202).json["id"]
+        c.go(f"tasks/{task}")
+        line = c.texts(".copy code")[0]
+        assert line.replace("\n", "").isprintable(), line
+        subprocess.run(["sh", "-c", line], env={"PATH": f"{BUILD.resolve()}:{os.defpath}", "HILLOCK_URL": c.broker.url}, cwd=c.scratch,
+                       stdout=subprocess.DEVNULL, timeout=WAIT_S, check=True)
+        c.press("Run again with changes")
+        c.sees(f"those of task {task}")
+        c.press("Submit the task")
+        c.sees("is safe on disk")
+        for copy in map(c.task, (task + 1, task + 2)):
+            sent = base64.b64decode(copy["payload"]) if copy.get("payload_base64") else copy["payload"].encode()
+            equal((copy["type"], copy["priority"], sent), (kind, 0, payload), line)
+
+
+def away_and_back(c: Console) -> None:
+    c.go("queues")
+    c.broker.end(signal.SIGKILL)
+    c.sees("No contact with the broker")
+    c.gateway.stop()
+    c.sees("The gateway does not answer")
+    c.sees("mail.a", "td")
+    c.broker = Broker(c.broker.data, heartbeat="30s")
+    c.gateway = Gateway(c.broker.url, port=c.gateway.port)
+    c.submit("back.again")
+    c.sees("back.again", "td")
+    c.until("!document.querySelector('[role=alert]')")
+    equal([line for line in c.log() if "net::ERR_" not in line], [], "the log, but for the gateway's absence")
+
+
+def access(c: Console) -> None:
+    c.go("access")
+    c.answer("New principal", "Create", name="ada")
+    c.sees("Log in", "h1")
+    token = c.texts("dialog code")[0]
+    c.check()
+    c.keys(ESCAPE)
+    c.fill(token="wrong" + ENTER)
+    c.refused(401, "")
+    c.check()
+    c.fill(token=token + ENTER)
+    c.answer("New principal", "Create", name="bob")
+    bobs = c.texts("dialog code")[0]
+    c.press("Close", "New rule…")
+    c.keys(f"d{TAB}bob{TAB}submit{TAB}{MARKUP}{ENTER}")
+    c.sees("It counts now.")
+    c.gateway.ask("POST", f"/v1/submit/{quote(MARKUP)}?queue=other", "", 403, token=bobs)
+    c.go(f"access?principal=bob&target={quote(MARKUP)}")
+    c.sees("denied")
+    c.check("td", "[role=status] code")
+    c.click("Remove…", "tr:has(.bad) button")
+    c.press("Remove")
+    c.sees("allowed")
+    equal(c.value("[document.cookie, localStorage.length, sessionStorage.length]"), ["", 0, 0], "what a script can find")
+    c.press("Log out")
+    c.fill(token=bobs + ENTER)
+    c.sees("You may not see this")
+    c.go("")
+    c.sees("Nobody serves")
+
+
+def a_cluster(c: Console) -> None:
+    nodes = Cluster(c.scratch).start()
+    nodes.run("queue", "ls", "--timeout", f"{WAIT_S}s")
+    before, c.gateway = c.gateway, Gateway(nodes.urls())
+    c.go("cluster")
+    before.stop()
+    c.until("document.querySelectorAll('td .good').length === 3")
+    c.answer("Make leader")
+    c.sees(" leads.", ".notice")
+    nodes.end("a")
+    c.sees("Node a is down")
+    c.check()
+    c.answer("Remove")
+    c.until("document.querySelectorAll('tbody tr').length === 2")
+
+
+def in_a_browser(scratch: pathlib.Path) -> None:
+    with Console(scratch) as c:
+        for step in (an_empty_broker, queues_by_keyboard, tasks_and_workers, dead_letters, schedules, trying, a_form_of_flatbuffers,
+                     the_line_for_a_shell, away_and_back, access, a_cluster):
+            step(c)
+            equal(c.log(), [], f"the browser's log after {step.__name__}")
+    c.gateway.stop()
+
+
+def its_files(scratch: pathlib.Path) -> None:
+    gateway = Gateway(f"unix://{scratch}/no-broker")
+    page = gateway.ask("GET", "/")
+    for rule in ("default-src 'none'", "frame-ancestors 'none'", "require-trusted-types-for 'script'; trusted-types 'none'"):
+        contains(page.headers["Content-Security-Policy"], rule)
+    served = {name: gateway.ask("GET", f"/console/{name}").body for name in re.findall(r'"console/(.*?)"', page.body.decode())}
+    files = {file.name: file.read_bytes() for file in (pathlib.Path(__file__).resolve().parents[2] / "tools/gateway/console").iterdir()}
+    assert served | {"index.html": page.body} == files, "the page names each file, and each is served as it is"
+    assert sum(map(len, files.values())) <= 150_000
+    gateway.ask("GET", "/", status=304, headers={"If-None-Match": page.headers["ETag"]})
+    gateway.ask("GET", "/console/main.js", headers={"If-None-Match": page.headers["ETag"]})
+    gateway.ask("GET", "/console/..%2fconsole.c", status=404)
+    gateway.stop()
+
+
+if __name__ == "__main__":
+    main([its_files, in_a_browser])

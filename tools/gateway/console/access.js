@@ -1,0 +1,61 @@
+// Who may do what, and which rule says so.
+import { ask, connect, live, session } from './api.js';
+import { h } from './dom.js';
+import { asks, badge, card, copyable, dialog, dim, empty, field, filter, filters, head, loaded, paged, time } from './parts.js';
+
+const VERBS = ['submit', 'serve', 'publish', 'subscribe', 'call', 'see', 'control', 'admin', 'use'];
+
+function showToken({ principal, secret }) {
+  dialog({ title: `The token of ${principal}`, text: 'Keep it now. It is not shown again.', fields: copyable(secret) });
+  if (session.who?.open) connect();
+}
+
+const removal = (verb, title, text, ...where) =>
+  asks(verb, { title, text, danger: true, run: () => ask('DELETE', ...where), done: 'Done.' });
+
+function question({ principal, verb = VERBS[0], target }) {
+  return card('May they?', [
+    filters(filter('Principal', 'principal'), filter('Verb', 'verb', { choices: VERBS, value: verb }), filter('Type or queue', 'target')),
+    h('div.stack', { role: 'status' }, principal && target ? loaded(live(['acl', 'test'], { principal, verb, target }), answer =>
+      h('p', badge(answer.allowed ? 'allowed' : 'denied'), ' ', answer.why, answer.rule && [': ', h('code', answer.rule)]))
+      : dim('Name a principal and a type to see which rule decides.')),
+  ]);
+}
+
+const principals = rows => card('Principals', paged('Principals', rows, p => p.name, [
+  ['Principal', p => [h('strong', p.name), ' ', p.disabled && badge('disabled')]], ['Vnets', p => String(p.vnets) || 'default'],
+  ['Certificates', p => String(p.certificates) || dim('none')], ['Limits', p => p.limits || dim('the defaults')],
+  ['Actions', ({ name }) => [
+    asks('New token', { title: `A token for ${name}`, verb: 'Create',
+      fields: field('Good for', 'lifetime', { hint: 'As in 90d. Empty: for ever.' }),
+      run: values => ask('POST', 'tokens', { principal: name, ...values }), done: showToken }),
+    name !== session.who.principal && removal('Remove', `Remove ${name}?`, 'Its tokens and sessions end.', ['principals', name])],
+    'actions'],
+], empty('This broker is open', 'Whoever reaches it may do everything. The first principal ends that.')), asks('New principal', {
+  text: !rows.length && 'The first one is an administrator. From then on everybody needs credentials: your workers, and this console.',
+  fields: [field('Name', 'name', { required: true }), rows.length > 0 && [field('Vnets', 'vnets', { placeholder: 'default' }),
+    field('Administrator', 'admin', { choices: ['no', 'yes'] })]], verb: 'Create', done: showToken,
+  run: ({ name, vnets, admin }) => ask('POST', ['principals', name], { vnets, admin: admin !== 'no', with_token: true }),
+}));
+
+const rules = () => card('Rules', loaded(live('acl'), rows => paged('Rules', rows, JSON.stringify, [
+  ['Effect', r => badge(r.effect), 'short'], ['Principal', r => r.principal], ['Verbs', r => r.verbs], ['Target', r => r.target],
+  ['Vnet', r => r.vnet], ['Actions', ({ effect, ...rule }) =>
+    removal('Remove', 'Remove this rule?', h('code', `${effect} ${rule.principal} ${rule.verbs} ${rule.target}`), 'acl', rule), 'actions'],
+], empty('No rules', 'Without a rule, a principal may do all but administration in its own vnets.'), 'rules')), asks('New rule', {
+  text: 'The most specific rule counts. Names may end in *.', verb: 'Create', run: values => ask('POST', 'acl', values),
+  done: 'It counts now.',
+  fields: [field('Effect', 'effect', { choices: ['allow', 'deny'] }), field('Principal', 'principal', { required: true }),
+    field('Verbs', 'verbs', { required: true, hint: `With commas, or *: ${VERBS.join(', ')}.` }),
+    field('Type or queue', 'target', { required: true })],
+}));
+
+const tokens = () => card('Tokens', loaded(live('tokens'), rows => paged('Tokens', rows, t => t.token, [
+  ['Token', t => h('code', t.token)], ['Principal', t => t.principal], ['Made', t => time(t.created_ms)],
+  ['Ends', t => t.expires_ms ? time(t.expires_ms) : dim('never')],
+  ['Actions', t => removal('Revoke', `Revoke this token of ${t.principal}?`, 'Sessions that came with it end.', ['tokens', t.token]),
+    'actions'],
+], empty('No tokens'), 'tokens')));
+
+export const access = ({ query }) => [head('Access', 'Who may do what, and which rule says so.'),
+  loaded(live('principals'), rows => [rows.length > 0 && question(query), principals(rows), rules(), rows.length > 0 && tokens()])];

@@ -1,0 +1,37 @@
+// The nodes of a cluster.
+import { ask, live } from './api.js';
+import { h } from './dom.js';
+import { asks, badge, card, copyable, dim, empty, field, head, loaded, table } from './parts.js';
+import { number, size, span } from './words.js';
+
+export const clusterTrouble = nodes => [
+  ...nodes.some(node => node.role === 'leader') ? [] : ['There is no leader: that takes a majority.'],
+  ...nodes.filter(node => node.state !== 'up').map(node => `Node ${node.name} is ${node.state}.`),
+].join(' ');
+
+const actions = ({ name, role, state }) => [
+  role === 'follower' && state === 'up' && asks('Make leader', { title: `Make ${name} the leader?`, text: 'Clients follow by themselves.',
+    run: () => ask('POST', ['cluster', 'transfer'], { to: name }), done: `${name} leads.` }),
+  asks('Remove', { title: `Take ${name} out of the cluster?`, text: 'The data has one copy less then.', danger: true,
+    run: () => ask('DELETE', ['cluster', 'nodes', name]), done: `${name} is taken out.` }),
+];
+
+export function cluster() {
+  const list = live('cluster'), known = show => node => node.state === 'down' ? dim('–') : show(node);
+  return [
+    head('Cluster', 'Who leads, who is there, who is behind.',
+      list.body && asks('Add a node',
+        { verb: 'Add', run: ({ name, url }) => ask('POST', ['cluster', 'nodes', name], { url }), done: 'It may join.',
+        fields: [field('Name', 'name', { required: true }), field('Address for other nodes', 'url', { required: true })] })),
+    list.body && clusterTrouble(list.body) && h('p.note.bad', clusterTrouble(list.body)),
+    card('', list.error?.code === 'WRONG_STATE'
+      ? empty('This broker runs alone', 'Three nodes go on when one is lost. Try that on one machine:',
+        copyable('hillock cluster try ./three'))
+      : loaded(list, nodes => table('Nodes', nodes, node => node.name, [
+        ['Node', node => [h('strong', node.name), h('small', node.url || node.address)]], ['Role', node => badge(node.role), 'short'],
+        ['State', node => badge(node.state), 'short'], ['Release', node => node.release], ['Behind by', node => number(node.lag), 'number'],
+        ['Disk free', known(node => size(node.disk_free_bytes)), 'number'], ['Clock', known(node => span(node.clock_ms)), 'number'],
+        ['Actions', actions, 'actions'],
+      ]))),
+  ];
+}

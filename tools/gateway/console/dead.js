@@ -1,0 +1,94 @@
+// Dead letters by their cause, and their way back.
+import { ask, live, request } from './api.js';
+import { h, hereWith } from './dom.js';
+import {
+  PAGE, action, asks, badge, byCursor, card, empty, field, filter, filters, head, jump, link, loaded, numbers, paged, table, tell, time,
+} from './parts.js';
+import { classFilter, taskTable } from './tasks.js';
+import { count, number, sum } from './words.js';
+
+const BATCH_MAX = 100, ownJobs = [];
+
+// The broker's jobs choose by whole type and class alone. For a finer filter this tab keeps the pace.
+async function pace(queue, chosen, limit, rate) {
+  const job = { number: -ownJobs.length - 1, queue, limit, rate, redriven: 0, state: 'running', started_ms: Date.now() };
+  const warn = event => event.preventDefault();
+  ownJobs.unshift(job);
+  addEventListener('beforeunload', warn);
+  try {
+    for (let cursor = '', left = limit; cursor !== null && left > 0 && job.state === 'running';) {
+      const page = await request('GET', 'dlq', { ...chosen, queue, cursor, fields: 'id', limit: Math.min(rate, left, BATCH_MAX) });
+      const id = (await page.json()).map(task => task.id);
+      if (id.length) job.redriven += (await (await request('POST', ['dlq', queue, 'redrive'], { id })).json()).redriven;
+      cursor = page.headers.get('X-Next-Cursor');
+      left -= id.length;
+      await new Promise(go => setTimeout(go, 1000 * id.length / rate));
+    }
+    if (job.state === 'running') job.state = 'done';
+  } catch (error) {
+    job.state = 'failed';
+    tell(`The redrive of ${queue} has ended: ${error.message}`, true);
+  }
+  job.ended_ms = Date.now();
+  removeEventListener('beforeunload', warn);
+}
+
+async function halt(job) {
+  if (job.number < 0) job.state = 'stopped';
+  else await ask('POST', ['redrives', job.number, 'stop']);
+}
+
+// One job for each queue. Each takes no more than the dialog has said.
+function redrive(causes, { type, code, text }) {
+  const queues = new Map(), inTab = text || type?.endsWith('*');
+  for (const cause of causes) queues.set(cause.queue, (queues.get(cause.queue) ?? 0) + cause.count);
+  return asks('Redrive what is shown', {
+    title: `Redrive ${count(sum(causes, cause => cause.count), 'dead letter')}?`, verb: 'Redrive', done: 'The redrive has begun.',
+    text: [`They go back into ${queues.size === 1 ? causes[0].queue : count(queues.size, 'queue')}, with their attempts counted anew.`,
+      inTab ? ' With this filter, the tab must stay open until that is done.' : ' That goes on when you close the tab.'],
+    fields: field('Tasks in a second, for each queue', 'rate', { type: 'number', min: 1, value: 100, required: true }),
+    run: async ({ rate }) => {
+      for (const [queue, limit] of queues) {
+        if (inTab) pace(queue, { type, code, text }, limit, +rate);
+        else await ask('POST', ['dlq', queue, 'redrive'], { type, code, limit, rate });
+        queues.delete(queue);
+      }
+    },
+  });
+}
+
+const jobTable = (title, jobs) => jobs.length > 0 && card(title, table(title, jobs, job => job.number, [
+  ['Queue', job => link(job.queue, ['queues', job.queue])], ['State', job => badge(job.state), 'short'],
+  ['Put back', job => [number(job.redriven), job.limit > 0 && [` of ${number(job.limit)}`,
+    !job.ended_ms && h('progress', { max: job.limit, value: job.redriven, 'aria-label': 'Put back' })]]],
+  ['Rate', job => `${number(job.rate)}/s`, 'number'], ['Begun', job => time(job.started_ms), 'number'],
+  ['Actions', job => !job.ended_ms && action('Stop', () => halt(job), 'Stopped.'), 'actions'],
+]));
+
+// The link to one cause. It names the text only where that makes a difference.
+function only(cause, { body, next }) {
+  const { queue, type, code, text } = cause, alike = c => c !== cause && c.queue === queue && c.type === type && c.code === code;
+  return hereWith({ queue, type, code, ...(next || body.some(alike)) && { text }, cursor: '', page: '' });
+}
+
+export function deadLetters({ query: { queue, type, code, text, cursor } }) {
+  const chosen = { queue, type, code, text }, counts = live('dlq', { ...chosen, counts: true }, 'causes'), some = counts.body?.length > 0;
+  const list = live('dlq', { ...chosen, cursor, limit: PAGE }), jobs = [...ownJobs, ...live('redrives', { sort: '-number' }).body ?? []];
+  const filtered = Object.values(chosen).some(Boolean);
+  return [
+    head('Dead letters', 'Tasks that failed for good. Mend the cause, then redrive them.',
+      filtered && jump('Show all', 'dead'), some && !counts.loading && redrive(counts.body, chosen)),
+    counts.next && h('p.note.warn', 'There are too many to count at once. These are the causes of the oldest; name a queue to see more.'),
+    jobTable('Redrives', jobs.filter(job => !job.ended_ms)),
+    card('', [filters(filter('Queue', 'queue'), filter('Type', 'type'), classFilter(), filter('Text of the error', 'text')),
+      loaded(counts, causes => paged('Causes', causes, c => JSON.stringify([c.queue, c.type, c.code, c.text]), [
+        ['Cause', c => h('a.clamp', { href: only(c, counts) }, c.text || 'no text'), '', c => -c.count],
+        ['Class', c => badge(c.code), 'short', c => c.code],
+        ['Type', c => [c.type, c.queue !== c.type && h('small', `in ${c.queue}`)], '', c => c.type], numbers('Tasks', c => c.count),
+        numbers('Last', c => c.last_ms, c => time(c.last_ms)),
+      ], filtered ? empty('No dead letter fits', 'Names must be whole; a type may end in *.')
+        : empty('No dead letters', 'A task comes here when its attempts are used up, or a worker rejects it.')))]),
+    some && card('One by one', loaded(list, rows => [taskTable(rows), byCursor(list)])),
+    jobTable('Earlier redrives', jobs.filter(job => job.ended_ms).slice(0, 5)),
+  ];
+}

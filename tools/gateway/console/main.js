@@ -1,0 +1,96 @@
+// The frame of the console: navigation, login, and which page the URL means.
+import { access } from './access.js';
+import { ask, connect, session, settle, vnet } from './api.js';
+import { cluster } from './cluster.js';
+import { deadLetters } from './dead.js';
+import { draw, h, here, redraw, url } from './dom.js';
+import { overview } from './overview.js';
+import { action, badge, button, card, closeDialog, dialog, field, form, head, link, overlays, row } from './parts.js';
+import { queue, queues } from './queues.js';
+import { schedules } from './schedules.js';
+import { task, tasks } from './tasks.js';
+import { tryIt } from './try.js';
+import { directory, worker, workers } from './workers.js';
+
+// [title, icon, the page, the page of one]. A page gets {name, query, state}; its state lasts until it is left, then state.end() is called.
+const PAGES = new Map(Object.entries({
+  '': ['Overview', 'M1 9h3l2-6 4 11 2-5h3', overview],
+  queues: ['Queues', 'M2 4h12M2 8h12M2 12h7', queues, queue],
+  tasks: ['Tasks', 'M2 2h12v12H2zM5 8l2 2 4-4', tasks, task],
+  dead: ['Dead letters', 'M1 3h14v10H1zM1 4l7 5 7-5', deadLetters],
+  workers: ['Workers', 'M2 2h12v5H2zM2 9h12v5H2zM5 4.5h1M5 11.5h1', workers, worker],
+  directory: ['Directory', 'M2 7a5 5 0 1 0 0-.1M11 11l4 4', directory],
+  schedules: ['Schedules', 'M1.5 8a6.5 6.5 0 1 0 0-.1M8 4v4l3 2', schedules],
+  try: ['Try it', 'M4 2l10 6-10 6z', tryIt],
+  access: ['Access', 'M3 7h10v7H3zM5 7V5a3 3 0 0 1 6 0v2', access],
+  cluster: ['Cluster', 'M6 1h4v4H6zM1 11h4v4H1zM11 11h4v4h-4zM8 5v3M3 11V8h10v3', cluster],
+}));
+const NOWHERE = ['No such page', '', () => head('No such page', link('Go to the overview', ''))];
+const brand = h('a.brand', { href: '#/' }, h('img', { src: 'console/icon.svg', alt: '', width: 26, height: 26 }), 'Hillock');
+const toHeading = () => document.querySelector('h1')?.focus();
+let state = {};
+
+const vnetButton = () => button(`Vnet: ${vnet || 'your own'}`, () => dialog({
+  title: 'Change the vnet', text: 'Each vnet has its own queues, tasks and workers.', verb: 'Change',
+  fields: field('Vnet', 'vnet', { value: vnet, hint: 'Empty: your own.' }),
+  run: async values => { location.search = url('', values); },
+}), 'quiet');
+
+function login() {
+  const secure = location.protocol === 'https:';
+  const enter = async ({ token }) => {
+    await ask('POST', 'login', {}, JSON.stringify({ token: token.trim() || undefined }));
+    await connect();
+  };
+  return h('main.login', { key: 'login' }, brand, card('', form(state, enter, [
+    head('Log in', 'This broker wants to know who you are.'),
+    h('input', { hidden: true, autocomplete: 'username', value: 'hillock' }), // password managers want a name
+    field('Token', 'token', { type: 'password', autocomplete: 'current-password', required: !secure, autofocus: true,
+      hint: ['An administrator makes one with ', h('code', 'hillock token add NAME'), '.', secure && ' Empty: use your certificate.'] }),
+  ], h('button.primary', 'Log in'), vnet && vnetButton())));
+}
+
+function freeze() {
+  session.frozen = !session.frozen;
+  draw();
+}
+
+function frame() {
+  const { page, name, query } = here(), [title, , all, one = all] = PAGES.get(page) ?? NOWHERE, { who, frozen } = session;
+  const key = who === null ? 'login' : `${page}/${name}`;
+  if (state.key !== key) {
+    state.end?.();
+    state = { key };
+  }
+  const heading = `${who === null ? 'Log in' : name ? `${name} · ${title}` : title} · Hillock`;
+  if (document.title !== heading) document.title = heading;
+  const body = who === null ? login() : (name ? one : all)({ name, query, state }), { loading, away } = settle();
+  if (who === null) return [body, null, overlays()];
+  return [
+    h('header', button('Skip to the page', toHeading, 'skip'), brand,
+      h('nav', { 'aria-label': 'Pages' }, [...PAGES].map(([path, [text, d]]) =>
+        h('a', { href: `#/${path}`, 'aria-current': path === page && 'page' },
+          h('svg', { viewBox: '0 0 16 16', 'aria-hidden': true }, h('path', { d })), text))),
+      h('div.session', row(badge(away ? 'offline' : frozen ? 'frozen' : 'live'), button(frozen ? 'Go live' : 'Freeze', freeze, 'quiet')),
+        vnetButton(), who?.principal && row(h('span', who.principal), action('Log out', () => ask('DELETE', 'login').then(connect))))),
+    h('main', { key, 'aria-busy': loading && !away }, away && h('div.note.bad', { role: 'alert' },
+      h('strong', 'No contact with the broker. '), 'What you see may be old. The console keeps trying.', h('small', away)), body),
+    overlays(),
+  ];
+}
+
+addEventListener('hashchange', () => {
+  closeDialog();
+  toHeading();
+  scrollTo(0, 0);
+});
+addEventListener('keydown', event => {
+  const first = document.querySelector('main label input');
+  if (event.key !== '/' || !first || event.target.closest('input, textarea, select, dialog')) return;
+  event.preventDefault();
+  first.focus();
+});
+document.addEventListener('visibilitychange', () => draw());
+setInterval(() => session.frozen || redraw(), 1000);
+connect();
+draw(frame);

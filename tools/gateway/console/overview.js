@@ -1,0 +1,88 @@
+// The first page: what needs somebody, and how much is going on.
+import { live, rates } from './api.js';
+import { clusterTrouble } from './cluster.js';
+import { h } from './dom.js';
+import { badge, card, copyable, empty, facts, head, jump, link, loaded, table, tiles } from './parts.js';
+import { allQueues, queueColumns, queueState } from './queues.js';
+import { ago, count, number, size, span, sum } from './words.js';
+
+const OF_A_KIND = 3, SAMPLES = 60, DAY_MS = 864e5;
+
+// A need is [how bad, what, what follows, the way to the remedy].
+function brokerNeeds(stats) {
+  const { log_disk_free_bytes: free, log_full: full } = stats, ends = stats.tls_certificate_expires_seconds * 1000;
+  const largest = jump('Longest queues', 'queues', { sort: '-Ready' });
+  const nodes = stats.cluster_nodes && live('cluster').body, trouble = nodes && clusterTrouble(nodes);
+  return [
+    (full || free < Math.max(2 ** 30, stats.log_segment_bytes_on_disk / 10)) && [full ? 'urgent' : 'warning',
+      full ? 'The disk is full: no new tasks are taken' : 'The disk is nearly full', `${size(free)} are free. Make room, or purge.`,
+      largest],
+    stats.memory_level && [stats.memory_level > 2 ? 'urgent' : 'warning', 'Memory is short',
+      `${size(stats.memory_used_bytes)} of ${size(stats.memory_cap_bytes)} are in use. Raise memory_cap, or shorten queues.`, largest],
+    ends && ends < Date.now() + 14 * DAY_MS && [ends < Date.now() + DAY_MS ? 'urgent' : 'warning',
+      `The certificate ${ends < Date.now() ? 'ended' : 'ends'} ${ago(ends)}`, 'Replace its file, then:', copyable('hillock node reload')],
+    stats.damage_time_seconds * 1000 > Date.now() - 30 * DAY_MS && ['warning', 'Damage was found on the disk',
+      `${count(stats.damage_tasks_lost_total, 'task')} lost, ${stats.damage_tasks_set_aside_total} set aside.`,
+      jump('Dead letters', 'dead')],
+    trouble && ['urgent', 'The cluster is not whole', trouble, jump('See the nodes', 'cluster')],
+  ].filter(Boolean);
+}
+
+const few = (rows, more, to, need) => [...rows.slice(0, OF_A_KIND).map(need),
+  ...rows.length > OF_A_KIND ? [['more', `${more}: ${number(rows.length - OF_A_KIND)} more`, '', jump('See all', ...to)]] : []];
+
+function queueNeeds(queues, rate) {
+  const inState = (state, more, level, remedy, what) => few(queues.filter(q => queueState(q) === state).sort((a, b) => b.ready - a.ready),
+    more, ['queues', { state }], q => [level, what(q.name),
+      [count(q.ready, 'task'), ' ready', q.oldest_ready_ms > 0 && `, the oldest for ${span(q.oldest_ready_ms)}`, '.'],
+      jump(remedy, ['queues', q.name])]);
+  const growing = q => rate(q, 'dead_total') || 0;
+  return [
+    ...inState('no worker', 'Queues without a worker', 'urgent', 'Start a worker', name => `Nobody serves ${name}`),
+    ...few(queues.filter(q => q.dead).sort((a, b) => growing(b) - growing(a) || b.dead - a.dead), 'Queues with dead letters', ['dead'], q =>
+      [growing(q) ? 'urgent' : 'warning', `${q.name} has dead letters`,
+        [count(q.dead, 'task'), ' failed for good', growing(q) > 0 && `, and ${number(60 * growing(q))} more do each minute`, '.'],
+        jump('See why', 'dead', { queue: q.name })]),
+    ...inState('late', 'Late queues', 'warning', 'Add workers', name => `${name} is late`),
+    ...inState('paused', 'Paused queues', 'warning', 'Open the queue', name => `${name} is paused`),
+  ];
+}
+
+const scheduleNeeds = schedules => few(schedules.filter(s => !s.paused && (s.last_code !== 'OK' || (!s.next_ms && !s.fired_total))),
+  'Schedules', ['schedules'], s => ['warning', `The schedule ${s.name} made no task`,
+    s.last_code === 'OK' ? 'Its time has passed.' : `It was refused: ${s.last_code}.`, jump('Open it', 'schedules', { filter: s.name })]);
+
+// A figure, and its course since the page was opened.
+function trend(state, name, value) {
+  const samples = state[name] ?? (state[name] = new Map());
+  if (value !== undefined) samples.set(Math.floor(Date.now() / 2000), value);
+  if (samples.size > SAMPLES) samples.delete(samples.keys().next().value);
+  const values = [...samples.values()], top = Math.max(1, ...values);
+  return [number(value), h('svg', { viewBox: `0 0 ${Math.max(1, values.length - 1)} 1`, preserveAspectRatio: 'none', 'aria-hidden': true },
+    values.length > 1 && h('path', { d: `M${values.map((one, i) => `${i} ${1 - 0.8 * one / top}`).join('L')}` }))];
+}
+
+export function overview({ state }) {
+  const list = allQueues(), rate = rates(list), stats = live('stats').body, schedules = live('schedules').body;
+  return [head('Overview', 'What needs somebody, and what is going on.'), loaded(list, queues => {
+    const needs = [...stats ? brokerNeeds(stats) : [], ...queueNeeds(queues, rate), ...scheduleNeeds(schedules ?? [])];
+    const total = name => trend(state, name, sum(queues, q => q[name]));
+    const flow = name => trend(state, name, rate({}, name) === undefined ? undefined : sum(queues, q => rate(q, name)));
+    const longest = [...queues].sort((a, b) => b.ready - a.ready || b.submitted_total - a.submitted_total).slice(0, 8);
+    return [
+      tiles({ Ready: total('ready'), 'In work': total('leased'), Scheduled: total('scheduled'), 'Dead letters': total('dead'),
+        'Submitted/s': flow('submitted_total'), 'Done/s': flow('done_total') }),
+      card('Needs somebody', needs.length ? h('ul.list', needs.map(([level, what, detail, remedy]) =>
+        h('li', { key: what }, badge(level), h('div', h('strong', what), h('p.dim', detail)), remedy)))
+        : h('p', h('span.badge.good', 'all is well'), ' Nothing needs you now.')),
+      queues.some(q => q.submitted_total || q.ready || q.dead)
+        ? card('Busiest queues', table('Queues', longest.sort((a, b) => a.name < b.name ? -1 : 1), q => q.name,
+          queueColumns(rate).map(column => column.slice(0, 3))), link('All queues', 'queues'))
+        : card('A first task',
+          empty('Nothing was submitted yet', 'Any program can be a worker. Start one in a terminal, then send it a task.',
+          copyable("hillock work demo.v1.Upper --exec 'tr a-z A-Z'"), jump('Send a task', 'try', { type: 'demo.v1.Upper' }))),
+      stats && card('Broker', facts({ Connections: number(stats.conns), Queues: number(stats.queues), Memory: size(stats.memory_used_bytes),
+        'Log on disk': size(stats.log_segment_bytes_on_disk), 'Disk free': size(stats.log_disk_free_bytes) })),
+    ];
+  })];
+}

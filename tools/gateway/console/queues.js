@@ -1,0 +1,109 @@
+// The list of queues, and one queue.
+import { ask, live, rates } from './api.js';
+import { h, url } from './dom.js';
+import {
+  action, asks, badge, card, copyable, dialog, dim, empty, facts, field, filter, filters, head, jump, link, loaded, numbers, paged, tiles,
+} from './parts.js';
+import { commandLine, count, duration, holds, number, span } from './words.js';
+
+const LATE_MS = 300000;
+// [label, what 0 means or the choices]
+const SETTINGS = Object.entries({
+  max_attempts: ['Attempts'], lease_ms: ['Lease'], backoff_min_ms: ['First retry after'], backoff_max_ms: ['Longest wait for a retry'],
+  length_max: ['Most tasks', 'no limit'], expires_ms: ['Tasks expire after', 'never'], retention_ms: ['Results are kept', 'not at all'],
+  heartbeat_ms: ['Heartbeat of a task', 'none'], inline_max: ['Most bytes inline', 'no limit'],
+  selection: ['Choice of worker', ['credit', 'round-robin', 'cheapest', 'hot', 'sticky']], fair: ['Fair turns', ['off', 'principal']],
+  redelivery: ['Redelivery', ['safe', 'never']], renew: ['A lease is kept by', ['session', 'task']],
+});
+
+export const allQueues = () => live('queues',
+  { fields: 'name,paused,ready,oldest_ready_ms,leased,scheduled,dead,workers,submitted_total,done_total,dead_total' });
+
+export function queueState(q) {
+  if (q.paused) return 'paused';
+  if (!q.workers) return q.ready ? 'no worker' : 'idle';
+  return q.oldest_ready_ms > LATE_MS ? 'late' : 'served';
+}
+
+const oldest = q => q.ready && q.oldest_ready_ms ? span(q.oldest_ready_ms) : dim('–');
+
+export const queueColumns = rate => [
+  ['Queue', q => link(q.name, ['queues', q.name]), '', q => q.name],
+  ['State', q => badge(queueState(q)), 'short', queueState],
+  numbers('Ready', q => q.ready), numbers('Oldest', q => q.oldest_ready_ms, oldest), numbers('In work', q => q.leased),
+  numbers('Scheduled', q => q.scheduled), numbers('Dead', q => q.dead), numbers('Workers', q => q.workers),
+  numbers('In/s', q => rate(q, 'submitted_total')), numbers('Done/s', q => rate(q, 'done_total')),
+];
+
+export function queues({ query }) {
+  const list = allQueues(), fits = q => holds(q.name, query.filter) && (!query.state || queueState(q) === query.state);
+  return [
+    head('Queues', 'Where tasks wait for a worker.', asks('New queue', {
+      verb: 'Create', fields: field('Name', 'name', { required: true }), run: ({ name }) => ask('POST', ['queues', name]),
+      done: (answer, { name }) => { location.hash = `#/${url(['queues', name])}`; },
+    })),
+    card('', [
+      filters(filter('Name', 'filter', { type: 'search', placeholder: 'Any part of it' }),
+        filter('State', 'state', { choices: ['', 'served', 'no worker', 'late', 'paused', 'idle'] })),
+      loaded(list, rows => paged('Queues', rows.filter(fits), q => q.name, queueColumns(rates(list)),
+        rows.length ? empty('No queue fits', '', jump('Show all', 'queues'))
+          : empty('No queues yet', 'A queue comes by itself with its first task or worker.', jump('Send a task', 'try')))),
+    ]),
+  ];
+}
+
+function settings(q) {
+  const typed = key => key.endsWith('_ms') ? duration(q.settings[key]) : String(q.settings[key]);
+  const save = async values => {
+    const changed = Object.entries(values).filter(([key, value]) => value !== typed(key));
+    if (changed.length) await ask('PATCH', ['queues', q.name], Object.fromEntries(changed.map(([k, v]) => [k.replace(/_ms$/, ''), v])));
+  };
+  return card('Settings',
+    facts(Object.fromEntries(SETTINGS.map(([key, [label, zero]]) => [label, !q.settings[key] && zero || typed(key)]))),
+    asks('Change', {
+      title: `Settings of ${q.name}`, text: 'Times are written as 500ms, 30s, 5m, 2h or 7d.', verb: 'Save', run: save, done: 'Saved.',
+      fields: SETTINGS.map(([key, [label, more]]) => field(typeof more === 'string' ? `${label} (0: ${more})` : label, key,
+        { value: typed(key), required: true, choices: Array.isArray(more) && more })),
+    }));
+}
+
+function bindings({ name, bindings: patterns, subscribes }) {
+  return card('Bindings', patterns.length + subscribes.length ? h('ul.list',
+    patterns.map(pattern => h('li', { key: pattern }, h('div', dim('Tasks of '), pattern),
+      action('Unbind', () => ask('POST', ['queues', name, 'unbind'], { pattern }), `${pattern} is unbound.`))),
+    subscribes.map(pattern => h('li', h('div', dim('Events of '), pattern))))
+    : empty('No bindings', 'A binding sends tasks of other types to this queue.'),
+  asks('Bind', { title: `Send tasks to ${name}`, fields: field('Types', 'pattern', { required: true, hint: 'A type, or many: mail.*' }),
+    run: ({ pattern }) => ask('POST', ['queues', name, 'bind'], { pattern }), done: 'Bound.' }));
+}
+
+async function purge(name) {
+  const path = ['queues', name, 'purge'], tasks = count((await ask('POST', path, { dry_run: true })).would, 'waiting task');
+  dialog({ title: `Purge ${name}?`, text: `This cancels ${tasks}, and those that come until you confirm. Tasks in work go on.`,
+    verb: 'Purge', danger: true, run: () => ask('POST', path), done: answer => `${count(answer.purged, 'task')} purged.` });
+}
+
+export function queue({ name }) {
+  const one = live(['queues', name]), q = one.body, state = q && queueState(q);
+  const tasks = (n, only) => link(number(n), 'tasks', { queue: name, state: only });
+  return [
+    head([name, ' ', q && badge(state)], link('All queues', 'queues'), q && [
+      jump('Its tasks', 'tasks', { queue: name }),
+      action(q.paused ? 'Resume' : 'Pause', () => ask('POST', ['queues', name, q.paused ? 'resume' : 'pause']),
+        q.paused ? 'Tasks are handed out again.' : 'Paused. New tasks are still taken.'),
+      action('Purge…', () => purge(name)),
+      asks('Remove', { title: `Remove ${name}?`, text: 'Its settings go with it. Only an empty queue can be removed.', danger: true,
+        run: () => ask('DELETE', ['queues', name]).then(() => { location.hash = '#/queues'; }), done: `${name} is removed.` }),
+    ]),
+    loaded(one, () => [
+      tiles({ Ready: tasks(q.ready, 'ready'), Oldest: oldest(q), 'In work': tasks(q.leased, 'started'),
+        Scheduled: tasks(q.scheduled, 'scheduled'), 'Dead letters': link(number(q.dead), 'dead', { queue: name }),
+        Workers: number(q.workers) }),
+      ['no worker', 'late'].includes(state) && card(q.workers ? 'Its workers do not keep up' : 'Nobody serves this queue', [
+        h('p', 'Start a worker. Its program reads the payload and prints the result.'),
+        copyable(commandLine('work', undefined, { queue: name, exec: './your-program' }))]),
+      h('div.halves', settings(q), h('div.stack', bindings(q), card('So far', facts(Object.fromEntries(
+        ['Submitted', 'Done', 'Failed', 'Cancelled', 'Expired', 'Dead'].map(word => [word, number(q[`${word.toLowerCase()}_total`])])))))),
+    ]),
+  ];
+}
