@@ -2,7 +2,7 @@
  *
  * Data flow: options -> hlk_schedule_add, hlk_schedule_set; rows -> output. */
 #include "commands.h"
-#include "clientlib/client/client.h"
+#include "clientlib/client/zone.h"
 #include "served.h"
 #include "when.h"
 
