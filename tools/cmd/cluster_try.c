@@ -49,10 +49,12 @@ static bool set_up(const struct trial *t)
 	unsigned port = free_ports(drawn.ports);
 	bool good = path_write(path_of(t->dir, "key", ""), "%s\n", key);
 	for (int i = 0; i < NODES && good; i++)
-		good = path_write(path_of(t->dir, names[i], ".conf"), "node = \"%c\"\ndata = \"%s/%c\"\nlisten = {\"tcp://127.0.0.1:%u\"}\ncluster_key = \"%s/key\"\n"
+		good = path_write(path_of(t->dir, names[i], ".conf"),
+				  "node = \"%c\"\ndata = \"%s/%c\"\nlisten = {\"tcp://127.0.0.1:%u\"}\ncluster_key = \"%s/key\"\n"
 				  "cluster = {\"a=tcp://127.0.0.1:%u\", \"b=tcp://127.0.0.1:%u\", \"c=tcp://127.0.0.1:%u\"}\n",
 				  'a' + i, quoted, 'a' + i, port + (unsigned)i, quoted, port + 3, port + 4, port + 5);
-	return good && path_write(path_of(t->dir, "url", ""), "tcp://127.0.0.1:%u,tcp://127.0.0.1:%u,tcp://127.0.0.1:%u\n", port, port + 1, port + 2);
+	return good && path_write(path_of(t->dir, "url", ""), "tcp://127.0.0.1:%u,tcp://127.0.0.1:%u,tcp://127.0.0.1:%u\n",
+				  port, port + 1, port + 2);
 }
 
 static bool read_url(struct trial *t) { return path_read(path_of(t->dir, "url", ""), t->url); }

@@ -201,7 +201,8 @@ static void show(struct top *t)
 	struct output *out = &t->cli->out;
 	lines_sort(&t->queues, t->sort);
 	if (out->format != OUTPUT_TABLE) {
-		output_line(out, json_pack("{sf so so}", "seconds", t->seconds, "queues", lines_json(t, &t->queues), "workers", lines_json(t, &t->workers)));
+		output_line(out, json_pack("{sf so so}", "seconds", t->seconds, "queues", lines_json(t, &t->queues),
+					   "workers", lines_json(t, &t->workers)));
 	} else if (!t->in_place) {
 		print_tables(t, SIZE_MAX, SIZE_MAX);
 		(void)putchar('\n');
@@ -259,7 +260,8 @@ static int top_run(struct cli *cli)
 	const struct args *args = &cli->args;
 	const char *term = getenv("TERM");
 	struct top t = { .cli = cli, .prefix = args->plain_count ? args->plain[0] : "", .screen = { .keys = -1, .signals = -1 } };
-	t.in_place = cli->out.format == OUTPUT_TABLE && isatty(STDOUT_FILENO) && !args_given(args, "count") && !(term && strcmp(term, "dumb") == 0);
+	t.in_place = cli->out.format == OUTPUT_TABLE && isatty(STDOUT_FILENO) && !args_given(args, "count") &&
+		     !(term && strcmp(term, "dumb") == 0);
 	while (strcmp(figures[t.sort].word, args_text(args, "sort")) != 0)
 		t.sort++;
 	cli->connect.backoff_max_ms = 1000;

@@ -135,8 +135,9 @@ static void greet(const struct up *u, struct cli *cli)
 		output_line(&cli->out, json_pack("{ss ss ss sb}", "console", http, "broker", url, "metrics", metrics.text, "open", !closed));
 		return;
 	}
-	(void)printf("Hillock is running, until Ctrl-C.\n\n  console  %s\n  broker   %s\n  metrics  %s\n  files    %s\n\n%s In another terminal:\n\n",
-		     http, url, metrics.text, u->dir, closed ? "It asks for a token." : "It is open to all users of this machine.");
+	(void)printf("Hillock is running, until Ctrl-C.\n\n  console  %s\n  broker   %s\n  metrics  %s\n  files    %s\n\n", http, url,
+		     metrics.text, u->dir);
+	(void)printf("%s In another terminal:\n\n", closed ? "It asks for a token." : "It is open to all users of this machine.");
 	if (strcmp(cli->url, url) != 0)
 		(void)printf("  export HILLOCK_URL=%s\n", url);
 	if (closed && u->socket.text[0])
