@@ -45,13 +45,13 @@ die() {
 }
 
 dir=$(mktemp -d "${TMPDIR:-/tmp}/hillock-demo.XXXXXX")
-broker='' submitter='' workers=()
+broker='' gateway='' submitter='' workers=()
 cleanup() {
 	local pid
-	for pid in $submitter "${workers[@]}" $broker; do
+	for pid in $submitter "${workers[@]}" $gateway $broker; do
 		kill "$pid" 2>/dev/null || true
 	done
-	for pid in $submitter "${workers[@]}" $broker; do
+	for pid in $submitter "${workers[@]}" $gateway $broker; do
 		wait "$pid" 2>/dev/null || true
 	done
 	if [ -n "$keep" ]; then
@@ -154,6 +154,23 @@ done_total=$(queue_count done_total)
 say "the broker's own count, over both lives: $done_total done"
 "$hillock" queue ls | sed 's/^/   /'
 
+step "One more task, by curl through the gateway"
+"$hillock" gateway --listen http://127.0.0.1:0 2>"$dir/gateway.log" &
+gateway=$!
+until http=$(grep -so 'http://127.0.0.1:[1-9][0-9]*' "$dir/gateway.log"); do
+	kill -0 "$gateway" 2>/dev/null || die "the gateway did not start"
+	sleep 0.02
+done
+"$hillock" work doc.v1.Hash --exec "$program" --count 1 2>"$dir/worker3.log" &
+workers=($!)
+say "curl -d README.md '$http/v1/submit/doc.v1.Hash?wait=30s'"
+answer=$(curl -sSf --noproxy '*' -d README.md "$http/v1/submit/doc.v1.Hash?wait=30s" | jq -r .result) || die "curl got no answer"
+[ "$answer" = "$(sha256sum README.md)" ] || die "the answer is wrong: $answer"
+say "$answer"
+kill "$gateway"
+wait "${workers[0]}" "$gateway" || die "the gateway ended with $?"
+gateway='' workers=()
+
 step "A short benchmark: submit, sync, confirm, push, start, complete, settle synced"
 say "hillock bench task --producers 1 --workers 1 --size 128 --count $bench"
 "$hillock" bench task --producers 1 --workers 1 --size 128 --count "$bench" --disk "$dir" -o jsonl >"$dir/bench" ||
@@ -167,4 +184,4 @@ wait "$broker" || die "the broker ended with $?"
 broker=
 "$hillockd" fsck "$dir/data" >"$dir/fsck.log" 2>&1 || die "fsck is not content"
 say "exit code 0; hillockd fsck: $(tail -n 1 "$dir/fsck.log")"
-printf '\n%sAll is well.%s\n' "$bold" "$plain"
+printf '\n%sAll is well.%s For a broker that stays, and its console: %s up\n' "$bold" "$plain" "$hillock"

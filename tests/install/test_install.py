@@ -21,6 +21,7 @@ EXPECTED = (
     r"include/hillock_bridge\.h", r"include/hillock_sized\.h", r"lib.*/libhillock\.a", r"lib.*/libhillock\.so",
     r"lib.*/libhillock\.so\.0", r"lib.*/pkgconfig/hillock\.pc", r"lib.*/cmake/Hillock/HillockConfig\.cmake",
     r"sbin/hillock-ocsp", r"lib/systemd/system/hillock-ocsp\.(service|timer)", r"lib/systemd/system/hillockd\.service", r"lib/sysusers\.d/hillock\.conf", r"share/doc/hillock/hillockd\.conf",
+    r"bin/hillock-gateway", r"lib/systemd/system/hillock-gateway\.service", r"share/doc/hillock/monitoring/.*\.json",
     r"share/doc/hillock/LICENSE", r"share/man/man1/hillock\.1", r"share/man/man8/hillockd\.8", r"share/man/man3/.*\.3",
 )
 
@@ -96,17 +97,22 @@ def main(prefix, work):
     check(run(daemon, "--version") == "hillockd 0.1.0\n", "hillockd --version")
     unit = (prefix / "lib/systemd/system/hillockd.service").read_text()
     check(f"\nExecStart={daemon} " in unit, "the unit starts the installed program")
+    with subprocess.Popen([prefix / "bin/hillock", "up", work / "up", "--port=0", "--http-port=0", "--metrics-port=0"],
+                          stdout=subprocess.PIPE, text=True, env={"PATH": str(work)}) as up:
+        said = up.stdout.readline()
+        up.terminate()
+    check("is running" in said and up.returncode == 0, "hillock up finds the installed broker and gateway")
     stage = work / "stage"
     run("cmake", "--install", BUILD, "--prefix", "/opt/hillock", env=dict(os.environ, DESTDIR=str(stage)))
     texts = [p.read_text() for p in stage.rglob("*.pc")] + [p.read_text() for p in stage.rglob("*.service")]
-    check(len(texts) == 3 and all("/opt/hillock/" in text and str(stage) not in text for text in texts),
+    check(len(texts) == 4 and all("/opt/hillock/" in text and str(stage) not in text for text in texts),
           "with DESTDIR files say where they will be, not where they are put")
 
     # Exposure 2.0 at most, in tenths. Offline: nothing of this machine is asked.
     if shutil.which("systemd-analyze"):
-        run("systemd-analyze", "security", "--offline=true", "--threshold=20", "--no-pager",
-            prefix / "lib/systemd/system/hillockd.service")
-        check(True, "systemd-analyze security: the unit's exposure is 2.0 at most")
+        for name in ("hillockd.service", "hillock-gateway.service"):
+            run("systemd-analyze", "security", "--offline=true", "--threshold=20", "--no-pager", prefix / "lib/systemd/system" / name)
+            check(True, f"systemd-analyze security: the exposure of {name} is 2.0 at most")
 
 
 with tempfile.TemporaryDirectory(prefix="hillock_install_") as scratch:
