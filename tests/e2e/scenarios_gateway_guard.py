@@ -97,6 +97,8 @@ def an_open_broker_is_for_this_machine(scratch: Path) -> None:
         gateway.ask("GET", WHO)
         contains(refusal(gateway, 403, far), "principal add")
         gateway.ask("POST", WHO, {"token": wrong(1)}, 403, headers=far)
+        for path in "/v1/acl", "/v1/cluster", "/v1/queues", "/_worker/workers/w/tasks/next":
+            gateway.ask("GET", path, status=403, headers=far | {"X-Worker-Token": "any"})
     trusting.ask("GET", WHO, headers={"X-Forwarded-For": "127.0.0.9"})
     refusal(trusting, 403, {"X-Forwarded-For": "unknown"})
     refusal(plain, 403, {"X-Forwarded-For": "127.0.0.9"})
@@ -111,7 +113,8 @@ def who_guesses_waits_and_nobody_else(scratch: Path) -> None:
     realm, guesser = Realm(scratch), {"X-Forwarded-For": "192.0.2.7"}
     gateway = Gateway(realm.broker.url, "--trust-proxy", "127.0.0.1")
     gateway.ask("GET", WHO, token=realm.secrets["ann"], headers=guesser)
-    access = realm.ops("token", "access", "--lifetime", "1ms", "-o", "json")["secret"]
+    access = realm.ops("token", "access", "--lifetime", "300ms", "-o", "json")["secret"]
+    wait_until(lambda: gateway.ask("GET", WHO, status=None, token=access).status == 401, "the end of an access token in use")
     for token in ["", wrong(0)] * 12 + [f"{access}{n}" for n in range(12)]:
         gateway.ask("GET", WHO, status=401, token=token, headers=guesser)
     answers = [gateway.ask("GET", WHO, status=None, token=wrong(n), headers={"X-Forwarded-For": f"198.51.100.{n}, 192.0.2.7"})

@@ -29,7 +29,7 @@ class Line:
     """A connection, byte by byte, from this address of loopback."""
 
     def __init__(self, gateway: Gateway, text: str = "", address: int = 1) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", gateway.port), WAIT_S, (f"127.0.0.{address}", 0))
+        self.socket = socket.create_connection(("127.0.0.1", gateway.port), WAIT_S, (f"127.0.0.{address}", 0) if address > 1 else None)
         self.file = self.socket.makefile("rb")
         self.send(text)
 

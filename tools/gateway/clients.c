@@ -2,6 +2,7 @@
 #include "clients.h"
 
 #include <sys/epoll.h>
+#include <time.h>
 
 #include "guard.h"
 #include "tools/cmd/progress.h"
@@ -104,7 +105,8 @@ static void on_look(struct gateway *g, struct timer *t)
 	while (c->refused && c->requests.first) {
 		struct request *r = CONTAINER_OF(c->requests.first, struct request, of_client);
 		chain_leave(&r->of_client);
-		request_abort(r, c->refused == HLK_PERMISSION ? 401 : 0, c->refused, "the broker takes these credentials no longer");
+		if (r->status || r->over || !r->read) /* else a desk answers it: it may be the very change that has ended them */
+			request_abort(r, c->refused == HLK_PERMISSION ? 401 : 0, c->refused, "the broker takes these credentials no longer");
 	}
 	if (c->changed && wanted && c->holds > 1)
 		c->changed(c);
@@ -155,6 +157,10 @@ void client_for(struct request *r)
 	(void)snprintf(whose, sizeof whose, "%d%.*s/%s", r->far, (int)(strrchr(r->from, ':') - r->from), r->from, r->own_vnet);
 	hmac_sha256(span_str(whose), span_str(options.token), key);
 	struct client *c = ids_get(shared, id_of(key));
+	if (token_end_ms(options.token) / 1000 < (uint64_t)time(NULL)) { /* a client that it has made lives on: the library renews it */
+		guard_refused(r);
+		return;
+	}
 	if (c && bytes_same(c->key, key, sizeof key)) {
 		client_hold(r->client = c);
 	} else if (!guard_may_log_in(r)) {

@@ -37,10 +37,9 @@ void timer_stop(struct gateway *g, struct timer *t)
 
 void timer_set(struct gateway *g, struct timer *t, int64_t in_ms)
 {
-	timer_stop(g, t);
-	if (in_ms > 0)
-		alarm_set(&g->timers, &t->alarm, g->now_ms + in_ms);
-	else
+	chain_leave(&t->node);
+	alarm_set(&g->timers, &t->alarm, in_ms > 0 ? g->now_ms + in_ms : INT64_MAX);
+	if (in_ms <= 0)
 		chain_append(&g->soon, &t->node);
 }
 

@@ -110,7 +110,8 @@ uint64_t token_end_ms(const char *token)
 {
 	enum { AT = 5 + 16, DIGITS = 16 };
 	uint64_t end;
-	bool says = strncmp(token, "hla1_", 5) == 0 && strlen(token) >= AT + DIGITS &&
+	token = strstr(token, "hlk1_") ? NULL : strstr(token, "hla1_"); /* the library finds either inside of a text */
+	bool says = token && strlen(token) >= AT + DIGITS &&
 		    address_number(span_of(token + AT, DIGITS), 16, UINT64_MAX, &end);
 	return says ? __builtin_bswap64(end) : UINT64_MAX;
 }

@@ -6,9 +6,7 @@
  * 3. Room for a head is taken for each connection. Workers are many and have short heads; browsers bring the cookies of others. */
 #include "peer.h"
 
-#include <linux/sockios.h>
 #include <sys/epoll.h>
-#include <sys/ioctl.h>
 #include <unistd.h>
 
 #include "guard.h"
@@ -35,17 +33,6 @@ struct in6_addr ip_of(const union ip *from)
 	struct in6_addr mapped = { .s6_addr = { [10] = 255, 255 } };
 	memcpy(mapped.s6_addr + 12, &from->v4.sin_addr, 4);
 	return from->any.sa_family == AF_INET ? mapped : from->v6.sin6_addr;
-}
-
-size_t socket_unsent(int fd)
-{
-	int bytes = 0;
-	return ioctl(fd, SIOCOUTQ, &bytes) == 0 ? (size_t)bytes : 0;
-}
-
-size_t peer_unsent(const struct peer *p)
-{
-	return socket_unsent(p->watch.fd) + (p->tunnel ? tunnel_unsent(p->tunnel) : p->lost);
 }
 
 int peer_socket(const struct peer *p) { return p->tunnel ? tunnel_socket(p->tunnel) : p->watch.fd; }
@@ -260,6 +247,8 @@ static void on_first_bytes(struct gateway *g, struct watch *w, uint32_t events)
 	}
 	s->joining = p;
 	(void)MHD_add_connection(s->mhd, w->fd, &p->from.any, p->from.any.sa_family == AF_INET ? sizeof p->from.v4 : sizeof p->from.v6);
+	if (s->joining) /* from version 1.0 on it is taken in the next run */
+		(void)MHD_run(s->mhd);
 	if (s->joining) /* it was not taken, and is closed */
 		peer_free(p);
 	timer_set(g, &s->run, 0);

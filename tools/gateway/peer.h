@@ -25,7 +25,6 @@ struct peer {
 	struct ws *ws;
 	struct source *source;
 	struct tunnel *tunnel; /* of https:// */
-	size_t lost;           /* what that had not sent when it ended */
 	bool suspended, served, ended;
 	bool old, head; /* its request is of HTTP/1.0; is HEAD */
 	bool half;      /* it sends no more, and may still read */
@@ -39,9 +38,7 @@ void peer_cut(struct peer *p);
 void peer_suspend(struct peer *p); /* inside a callback of libmicrohttpd */
 void peer_resume(struct peer *p);
 void peer_idle(struct peer *p, bool idle);  /* an idle one is cut where sockets run out */
-size_t peer_unsent(const struct peer *p); /* 0: the caller's kernel has all that was sent */
 int peer_socket(const struct peer *p);    /* that of TCP, also under https */
-size_t socket_unsent(int fd);
 /* The gateway stops: no new request is taken, and those that only wait are ended; `all`: the others, too. True: answers are owed. */
 bool peers_drain(struct gateway *g, bool all);
 const struct chain *peers_all(const struct gateway *g);

@@ -26,7 +26,6 @@ struct tunnel {
 static void tunnel_free(struct tunnel *t)
 {
 	if (t->peer) {
-		t->peer->lost = peer_unsent(t->peer);
 		t->peer->tunnel = NULL;
 		peer_cut(t->peer);
 	}
@@ -140,7 +139,6 @@ void tunnel_left(struct tunnel *t)
 }
 
 int tunnel_socket(const struct tunnel *t) { return t->outer.fd; }
-size_t tunnel_unsent(const struct tunnel *t) { return tls_out(t->tls)->len + socket_unsent(t->outer.fd); }
 
 bool tunnel_name(const struct tunnel *t, char out[TLS_NAME_BYTES + 1])
 {
@@ -201,7 +199,7 @@ bool tunnels_owe(const struct tunnels *x)
 {
 	for (struct chain_node *n = x->all.first; n; n = n->next) {
 		const struct tunnel *t = CONTAINER_OF(n, struct tunnel, node);
-		if (!t->peer || tls_out(t->tls)->len > 0 || socket_unsent(t->peer->watch.fd) > 0)
+		if (!t->peer || tls_out(t->tls)->len > 0 || recv(t->inner.fd, &(char){ 0 }, 1, MSG_PEEK) > 0)
 			return true;
 	}
 	return false;

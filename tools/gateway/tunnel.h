@@ -14,5 +14,4 @@ void tunnels_close(struct tunnels *x);
 void tunnel_adopt(struct gateway *g, struct tunnels *x, int fd, const union ip *from); /* takes the descriptor */
 void tunnel_left(struct tunnel *t); /* by its connection: it sends what is left, and ends */
 int tunnel_socket(const struct tunnel *t);
-size_t tunnel_unsent(const struct tunnel *t);
 bool tunnel_name(const struct tunnel *t, char out[TLS_NAME_BYTES + 1]); /* in the caller's certificate; t may be NULL */
