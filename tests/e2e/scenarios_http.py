@@ -173,7 +173,7 @@ def yields_are_complete_for_a_reader_that_lags(scratch: pathlib.Path) -> None:
         broker.run("work", "t.B", "--count", 1, "--exec", f"yes yield {'x' * 3000} | head -n {count} >&3")
         equal([int(number) for name, number, _ in stream if name == "yield"], list(range(count)), "yields")
         rest = frames(gateway.begin("GET", "/v1/tasks/2/updates", headers={"Last-Event-ID": str(count - 2)}).getresponse())
-        equal([data for _, _, data in rest], list(map(json.loads, broker.run("task", "watch", 2, "--from", count - 1).splitlines())), "rest")
+        equal([frame[2] for frame in rest], list(map(json.loads, broker.run("task", "watch", 2, "--from", count - 1).splitlines())), "rest")
 
 
 def events_come_or_are_counted(scratch: pathlib.Path) -> None:
