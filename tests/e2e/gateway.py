@@ -57,10 +57,11 @@ class Gateway(Process):
 class WebSocket:
     """Messages are JSON. `status` is 101 where it was accepted."""
 
-    def __init__(self, gateway: Gateway, path: str, headers: Optional[dict[str, str]] = None) -> None:
+    def __init__(self, gateway: Gateway, path: str, headers: Optional[dict[str, str]] = None,
+                 connection: Optional[socket.socket] = None) -> None:
         head = {"Host": f"127.0.0.1:{gateway.port}", "Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13",
                 "Sec-WebSocket-Key": "A" * 22 + "=="} | (headers or {})
-        self.socket = socket.create_connection(("127.0.0.1", gateway.port), WAIT_S)
+        self.socket = connection or socket.create_connection(("127.0.0.1", gateway.port), WAIT_S)
         self.socket.sendall("".join([f"GET {path} HTTP/1.1\r\n", *(f"{k}: {v}\r\n" for k, v in head.items()), "\r\n"]).encode())
         self.file = self.socket.makefile("rb")
         self.status = int(self.file.readline().split()[1])

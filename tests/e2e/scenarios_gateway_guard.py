@@ -219,7 +219,12 @@ def https_carries_large_bodies_and_streams(scratch: Path) -> None:
     stream = listener.getresponse()
     over(connection, "POST", "/v1/publish/t.News", "hello")
     wait_until(lambda: b"hello" in stream.readline(), "the event")
+    connection.connect()
+    live = WebSocket(gateway, "/v1/live", connection=connection.sock)
+    live.send({"id": 1, "get": "queues"})
+    equal(live.receive()["status"], 200, "over a WebSocket")
     gateway.stop()
+    equal(live.receive(), 1001, "its end")
     ends(stream)
 
 

@@ -1,4 +1,4 @@
-/* tools/gateway/clients.h: sessions with the broker, all beside each other in the loop. Callers with one address, token and vnet share one. */
+/* tools/gateway/clients.h: sessions with the broker, beside each other in the loop. Callers with one address, token and vnet share one. */
 #pragma once
 
 #include "request.h"

@@ -13,7 +13,14 @@
 enum { ACCEPTS = 16, REST_MS = 100, DRAIN_MS = 5000, DRAIN_LOOK_MS = 10 };
 
 struct listener { struct watch watch; struct timer rest; bool https; };
-struct listeners { struct listener at[ARGS_LIST]; uint32_t count; struct tunnels tunnels; struct timer drain; int64_t until_ms; bool late; };
+struct listeners {
+	struct listener at[ARGS_LIST];
+	uint32_t count;
+	struct tunnels tunnels;
+	struct timer drain;
+	int64_t until_ms; /* of a stop */
+	bool late;
+};
 
 static void on_rested(struct gateway *g, struct timer *t)
 {
@@ -59,7 +66,8 @@ static int listen_at(struct gateway *g, const char *url)
 	char host[256], port[8];
 	int one = 1;
 	bool https = strncmp(url, "https://", 8) == 0;
-	const char *rest = https ? url + 8 : strncmp(url, "http://", 7) == 0 ? url + 7 : "", *end = strchrnul(rest, '/'), *colon = strrchr(rest, ':');
+	const char *rest = https ? url + 8 : strncmp(url, "http://", 7) == 0 ? url + 7 : "";
+	const char *end = strchrnul(rest, '/'), *colon = strrchr(rest, ':');
 	struct span name = host_of(span_of(rest, (size_t)(end - rest)));
 	if (name.len == 0 || !colon || end[-1] == ']' || (end[0] && end[1]))
 		return cli_usage(g->cli, "--listen %.80s: expected http://HOST:PORT or https://HOST:PORT", url);

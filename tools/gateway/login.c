@@ -1,4 +1,4 @@
-/* tools/gateway/login.c: logins of the console. A token or a certificate is exchanged for an access token; the browser gets a random cookie.
+/* tools/gateway/login.c: logins of the console. A token or a certificate is exchanged for an access token; the browser gets a cookie.
  *
  * 1. The access token stays here, and is exchanged for a new one before it ends. The broker voids it with what it was made from.
  * 2. The gateway's own credentials are used here alone: to ask for the access token of a certificate that it has checked.
@@ -11,7 +11,8 @@
 #include "route.h"
 #include "tunnel.h"
 
-enum { IDLE_MS = 30 * 60000, RENEW_MIN_MS = 2000, RENEW_MAX_MS = 10 * 60000, EXCHANGE_MS = 10000, LOGINS_MAX = 16384, PRINCIPAL_LOGINS = 256 };
+enum { IDLE_MS = 30 * 60000, RENEW_MIN_MS = 2000, RENEW_MAX_MS = 10 * 60000, EXCHANGE_MS = 10000 };
+enum { LOGINS_MAX = 16384, PRINCIPAL_LOGINS = 256 };
 
 struct login {
 	struct gateway *g;

@@ -296,7 +296,7 @@ bool peers_drain(struct gateway *g, bool all)
 			request_abort(r, 0, HLK_UNAVAILABLE, "the gateway stops");
 		else if (all)
 			request_abort(r, 0, HLK_UNAVAILABLE, "the gateway stops, and does not know whether this was done");
-		owed |= r->status != 101;
+		owed |= !r->peer->ws || ws_backlog(r->peer->ws) > 0;
 	}
 	return owed;
 }
