@@ -89,8 +89,8 @@ enum err permit_login(struct conn *c, const struct msg_hello *m, struct who *out
 			audit(s, door_peer(c), out->name, "login", "ok", "%.*s", (int)vnet->len, (const char *)vnet->data);
 		return ERR_OK;
 	}
-	audit(s, door_peer(c), e == ERR_OK ? out->name : "", "login", e == ERR_OK ? "no such vnet" : "refused", "%.*s", (int)MIN_OF(vnet->len, 64u),
-	      (const char *)vnet->data);
+	audit(s, door_peer(c), e == ERR_OK ? out->name : "", "login", e == ERR_OK ? "no such vnet" : "refused", "%.*s",
+	      (int)MIN_OF(vnet->len, 64u), (const char *)vnet->data);
 	sys_event(s, "auth.refused", "\"peer\":\"%s\"", door_peer(c));
 	(void)snprintf(text, 128, "HELLO: these credentials are not accepted for this vnet");
 	return ERR_PERMISSION;

@@ -35,7 +35,7 @@ def only_an_administrator_gets_the_token_of_a_certificate(w: World, c: Client) -
 
 
 @rule("9.1")
-def a_search_is_bounded_and_reads_what_is_on_the_disk_alone(w: World, c: Client) -> None:
+def a_search_is_bounded_and_all_its_filters_hold_after_a_restart(w: World, c: Client) -> None:
     first = c.put("a", 1000)
     member, keyed = c.put("b.x", group="g"), c.put("b.y", key="k")
     w.client(vnet="other").put("b.z", key="k")

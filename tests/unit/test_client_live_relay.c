@@ -22,8 +22,9 @@ static void cut(struct hlk *c)
 static void manual_credit_is_one_task_each_for_a_pool_over_cuts_and_can_be_taken_back(void **state)
 {
 	struct hlk *c = live_client(*state);
-	int got = 0;
+	static int got;
 	uint32_t entry, plain;
+	got = 0;
 	struct hlk_serve_options o = { .type = "left", .pool = 7, .manual_credit = true, .task = finish, .ctx = &got };
 	OK(hlk_serve(c, &o, NULL));
 	o.type = "right";
@@ -167,25 +168,20 @@ static void dead_letters_are_found_and_counted_over_pages(void **state)
 static void keep_task(const struct hlk_task_row *row, void *ctx) { *(struct hlk_task_row *)ctx = *row; }
 static void keep_age(const struct hlk_queue_row *row, void *ctx) { *(uint64_t *)ctx = row->oldest_ready_ms; }
 
-static void hold_it(struct hlk *c, struct hlk_task *task, void *ctx)
-{
-	(void)c;
-	*(struct hlk_task **)ctx = task;
-}
+static void hold_it(struct hlk *c, struct hlk_task *task, void *ctx) { (void)c, (void)task, (void)ctx; }
 
 static void rows_tell_the_age_of_a_backlog_and_the_times_of_an_attempt(void **state)
 {
 	struct hlk *c = live_client(*state);
-	struct hlk_task *held = NULL;
 	struct hlk_task_row row;
 	uint64_t task = live_submit(c, "timed"), age = 0;
 	(void)hlk_mock_advance(c, 50);
 	UNTIL(c, hlk_queue_show(c, "timed", keep_age, &age) == HLK_OK && age > 0);
-	OK(hlk_serve(c, &((struct hlk_serve_options){ .type = "timed", .manual_start = true, .task = hold_it, .ctx = (void *)&held }), NULL));
-	UNTIL(c, held);
+	OK(hlk_serve(c, &((struct hlk_serve_options){ .type = "timed", .manual_start = true, .task = hold_it }), NULL));
+	UNTIL(c, c->worker.live);
 	OK(hlk_task_show(c, task, keep_task, &row));
 	assert_true(row.leased_ms >= row.submitted_ms && row.started_ms == 0);
-	OK(hlk_start(held));
+	OK(hlk_start(c->worker.live));
 	UNTIL(c, hlk_task_show(c, task, keep_task, &row) == HLK_OK && row.started_ms >= row.leased_ms);
 	OK(hlk_queue_show(c, "timed", keep_age, &age));
 	assert_int_equal(age, 0);
@@ -288,7 +284,7 @@ static void clients_beside_each_other_dial_a_part_at_a_time(void **state)
 	assert_int_equal(dialling, DIALS_MAX);
 	for (int i = 0; i < MANY; i += 8)
 		hlk_close(c[i], 0);
-	UNTIL(first, up == MANY - MANY / 8);
+	UNTIL(first, up == MANY - MANY / 8 && first->loop->dials == 0);
 	for (int i = 0; i < MANY; i++)
 		hlk_close(i % 8 ? c[i] : NULL, 0);
 	assert_int_equal(first->loop->dials, 0);
