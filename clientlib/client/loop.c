@@ -143,7 +143,7 @@ int hlk_flush(struct hlk *c)
 static int turn(struct hlk *c, int timeout_ms)
 {
 	struct loop *l = c->loop;
-	struct epoll_event events[64];
+	struct epoll_event events[1024] __attribute__((uninitialized));
 	struct chain now = { NULL, NULL };
 	int count = epoll_wait(l->epoll_fd, events, COUNT_OF(events), timeout_ms);
 	int64_t begun_ms = client_now(c);
