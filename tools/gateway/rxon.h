@@ -37,7 +37,7 @@ struct rxon_worker {
 	char *available, *warm; /* skills, as its last poll has named them */
 	struct chain talks, polls, jobs;
 	struct chain_node node;
-	struct timer look;
+	struct timer look, tick;
 	int64_t heard_ms, linger_ms;
 	int64_t heir_ms;        /* until then the session may have leases that are no job here; 0: it has none */
 	int64_t listed_ms;      /* when it first said which tasks it has */

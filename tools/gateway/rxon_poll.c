@@ -110,7 +110,7 @@ static void on_run_out(struct gateway *g, struct timer *t)
 	if (v->r->status)
 		return;
 	v->worker->heard_ms = g->now_ms;
-	v->worker->linger_ms = g->now_ms + MIN_OF(LINGER_MS, g->rxon->silence_ms / 6);
+	v->worker->linger_ms = g->now_ms + LINGER_MS;
 	worker_wake(v->worker);
 	v->worker = NULL;
 	chain_leave(&v->node);

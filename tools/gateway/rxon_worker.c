@@ -33,6 +33,7 @@ void worker_end(struct rxon_worker *w)
 	ids_drop(&w->g->rxon->workers, w->key);
 	chain_leave(&w->node);
 	timer_stop(w->g, &w->look);
+	timer_stop(w->g, &w->tick);
 	pass_show(w, NULL);
 	(void)session_listen(w->client->hlk, w->state);
 	w->client->ctx = NULL;
@@ -54,18 +55,23 @@ static void give_up_missed(struct rxon_worker *w, int64_t since_ms)
 	}
 }
 
+static void go_on(const struct rxon_worker *w, struct talk *v)
+{
+	if (w->welcomed && !w->client->refused && !v->r->status)
+		v->go(v);
+	if (v->r->status)
+		chain_leave(&v->node);
+}
+
 static void on_look(struct gateway *g, struct timer *t)
 {
 	struct rxon_worker *w = CONTAINER_OF(t, struct rxon_worker, look);
 	int64_t silence_ms = g->rxon->silence_ms;
 	if (w->talks.first || w->polls.first)
 		w->heard_ms = g->now_ms;
-	for (struct talk *v = talk_at(w->talks.first), *next; v && w->welcomed && !w->client->refused; v = next) {
+	for (struct talk *v = talk_at(w->talks.first), *next; v; v = next) {
 		next = talk_at(v->node.next);
-		if (!v->r->status)
-			v->go(v);
-		if (v->r->status)
-			chain_leave(&v->node);
+		go_on(w, v);
 	}
 	if (w->client->refused || g->now_ms - w->heard_ms >= silence_ms || (w->offline && !w->jobs.first && !w->talks.first)) {
 		worker_end(w);
@@ -77,9 +83,13 @@ static void on_look(struct gateway *g, struct timer *t)
 	}
 	give_up_missed(w, g->now_ms - silence_ms);
 	polls_serve(w);
-	if (!t->node.in)
-		timer_set(g, t, MIN_OF(w->linger_ms > g->now_ms ? w->linger_ms - g->now_ms : INT64_MAX, silence_ms / 4));
+	if (!w->polls.first && w->linger_ms > g->now_ms)
+		timer_set(g, &w->tick, w->linger_ms - g->now_ms);
+	else if (!w->tick.alarm.place)
+		timer_set(g, &w->tick, silence_ms / 4);
 }
+
+static void on_tick(struct gateway *g, struct timer *t) { timer_set(g, &CONTAINER_OF(t, struct rxon_worker, tick)->look, 0); }
 
 static void on_changed(struct client *c) { worker_wake(c->ctx); }
 
@@ -109,7 +119,7 @@ static struct rxon_worker *worker_new(struct talk *v, const char *id)
 		return NULL;
 	}
 	struct rxon_worker *w = c->ctx = zeros_new(sizeof *w + strlen(id) + 1);
-	*w = (struct rxon_worker){ .g = r->g, .client = c, .key = v->key, .look.due = on_look };
+	*w = (struct rxon_worker){ .g = r->g, .client = c, .key = v->key, .look.due = on_look, .tick.due = on_tick };
 	memcpy(w->id, id, strlen(id) + 1);
 	c->changed = on_changed;
 	w->state = session_listen(c->hlk, on_welcome);
@@ -146,7 +156,10 @@ void worker_meet(struct talk *v, const char *id, void (*go)(struct talk *v))
 	v->timer.due = on_late;
 	if (!w->welcomed && !v->lease.task) /* a worker does not send a result again that was refused */
 		timer_set(g, &v->timer, BROKER_MS);
+	bool first = !w->talks.first;
 	chain_append(&w->talks, &v->node);
+	if (first) /* an answer at once spares its connection the way through suspension */
+		go_on(w, v);
 	worker_wake(w);
 }
 

@@ -15,7 +15,12 @@ static void put_number(struct buf *out, const char *before, uint64_t number)
 
 static bool is_text(struct span bytes)
 {
-	json_t *text = json_stringn(bytes.len ? (const char *)bytes.data : "", bytes.len);
+	size_t plain = 0;
+	while (plain < bytes.len && bytes.data[plain] < 128)
+		plain++;
+	if (plain == bytes.len)
+		return true;
+	json_t *text = json_stringn((const char *)bytes.data, bytes.len);
 	bool good = text != NULL;
 	json_decref(text);
 	return good;
