@@ -15,7 +15,8 @@ GOLDEN = pathlib.Path(__file__).resolve().parents[1] / "golden/rxon"
 
 class Site:
     def __init__(self, scratch: pathlib.Path, *flags: str, closed: bool = False, **settings: str) -> None:
-        self.scratch, self.flags, self.settings = scratch, flags, {"session_grace": "60s", "cancel_grace": "60s", "heartbeat": "10s"} | settings
+        self.scratch, self.flags = scratch, flags
+        self.settings = {"session_grace": "60s", "cancel_grace": "60s", "heartbeat": "10s"} | settings
         self.broker = Broker(scratch / "data", **self.settings)
         self.gateway = Gateway(self.broker.url, *flags)
         self.token = self.broker.ask("principal", "add", "ops", "--admin", "--with-token")["secret"] if closed else "any"
@@ -76,7 +77,8 @@ class Worker:
             body = response.read()
         equal(response.status, want or response.status, f"the status of {body[:300]!r}")
         if response.status == 200:
-            equal((response.headers["Content-Type"], response.headers["X-RXON-Version"]), ("application/json", "1.0" + self.dialect), "head")
+            equal((response.headers["Content-Type"], response.headers["X-RXON-Version"]),
+                  ("application/json", "1.0" + self.dialect), "head")
         return json.loads(body or "{}")
 
     def ask(self, request: str, task: Any = None, want: Optional[int] = 200, **more: Any) -> Any:

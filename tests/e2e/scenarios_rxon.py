@@ -195,13 +195,15 @@ def an_orchestrators_client_submits_reads_and_cancels(scratch: pathlib.Path) -> 
     equal((jobs[0]["result"], jobs[1]["error_message"]), ({"n": 1}, "no good"), "result and error")
     late = ask("POST", "echo", {"initial_data": {}, "dispatch_timeout": 0.01}, 202)["job_id"]
     wait_until(lambda: ask("GET", f"jobs/{late}")["status"] == "failed", "its expiry")
-    for method, path, body, status in (("POST", f"jobs/{good}/cancel", None, 404), ("GET", "jobs/999999", None, 404), ("GET", "jobs/x", None, 404),
+    for method, path, body, status in (("POST", f"jobs/{good}/cancel", None, 404), ("GET", "jobs/999999", None, 404),
                                        ("POST", "echo", {"webhook_url": "x"}, 501), ("POST", "echo", {"result_timeout": "soon"}, 400),
-                                       ("POST", "a%20b", {}, 400), ("GET", "blueprints/echo/graph", None, 501)):
+                                       ("POST", "a%20b", {}, 400), ("GET", "jobs/x", None, 404),
+                                       ("GET", "blueprints/echo/graph", None, 501)):
         equal(type(ask(method, path, body, status)["error"]), str, "a refusal")
     site.gateway.stop()
 
 
 if __name__ == "__main__":
-    main([the_real_client_works, both_dialects_work, outcomes_keep_their_meaning, payloads_arrive_whole, a_worker_with_a_bucket_gets_the_place,
-          a_poll_takes_one_task_of_what_is_offered, who_may_not_gets_nothing, an_orchestrators_client_submits_reads_and_cancels])
+    main([the_real_client_works, both_dialects_work, outcomes_keep_their_meaning, payloads_arrive_whole,
+          a_worker_with_a_bucket_gets_the_place, a_poll_takes_one_task_of_what_is_offered, who_may_not_gets_nothing,
+          an_orchestrators_client_submits_reads_and_cancels])

@@ -16,7 +16,7 @@ import struct
 import time
 from typing import Any
 
-from broker import WAIT_S, at_the_same_time, equal, main, wait_until
+from broker import WAIT_S, Process, at_the_same_time, equal, main, wait_until
 from rxon_workers import Site, Worker
 
 
@@ -55,13 +55,13 @@ def a_task_that_its_worker_lacks_goes_back(scratch: pathlib.Path) -> None:
     w.register(supported_skills=["resize"])
     alive = w.begin("poll")
     task = next(task for task in tasks if task["job_id"] == str(kept))
-    wait_until(lambda: time.sleep(0.2) or w.ask("heartbeat", task) and site.ask("task", "show", once)["state"] == "dead", "the end of what it lacks")
+    wait_until(lambda: time.sleep(0.2) or w.ask("heartbeat", task) and site.ask("task", "show", once)["state"] == "dead", "its end")
     site.until(lost, state="ready", failed=1)
     site.until(kept, state="started", failed=0)
     unnamed, _ = site.submit(kind="resize"), w.answer(alive)
     site.until(unnamed, state="started")
     site.new_gateway()
-    wait_until(lambda: time.sleep(0.2) or w.ask("heartbeat", task, 404) and site.ask("task", "show", unnamed)["failed"], "what nobody names")
+    wait_until(lambda: time.sleep(0.2) or w.ask("heartbeat", task, 404) and site.ask("task", "show", unnamed)["failed"], "its return")
     w.register(supported_skills=[]).ask("heartbeat", task)
     equal(site.ask("task", "show", kept)["state"], "started", "what it has named")
     time.sleep(4)
@@ -149,7 +149,7 @@ def a_repeat_is_known_when_the_session_is_gone(scratch: pathlib.Path) -> None:
 
 
 class Storm:
-    """Workers that repeat as the real ones do. To the gateway a killed one is a reset, and a new start without its tasks."""
+    """Workers that repeat as the real ones do, and now and then start anew without their task."""
 
     def __init__(self, scratch: pathlib.Path) -> None:
         self.site = Site(scratch, "--worker-silence", "1s", queue_max_attempts="1000", session_grace="1s")
@@ -180,11 +180,21 @@ class Storm:
                 answer = self.insist(w, "success", task, data={"by": task["task_id"]})
                 self.answers.append((task["job_id"], task["task_id"], answer == w.fine))
 
+    def kill_a_worker(self, w: Worker) -> None:
+        """A process has the connection on which it polls."""
+        self.insist(w, "register")
+        with w.begin("poll") as link:
+            link.setblocking(True)
+            victim = Process(["bash", "-c", f"exec cat <&{link.fileno()}"], pass_fds=[link.fileno()])
+        time.sleep(random.random() / 100)
+        victim.kill_group()
+
     def rage(self) -> None:
         try:
             for i in range(int(os.environ.get("HILLOCK_RXON_KILLS", "6"))):
                 before = len(self.answers)
                 self.jobs += [self.site.gateway.ask("POST", "/api/v1/echo", {}, 202).json["job_id"] for _ in range(16)]
+                self.kill_a_worker(Worker(self.site, name=f"victim{i}"))
                 wait_until(lambda before=before: len(self.answers) > before, "work")
                 time.sleep(random.random() / 100)
                 for kill in ([self.site.new_gateway], [self.site.new_broker], [self.site.new_broker, self.site.new_gateway])[i % 3]:
@@ -207,4 +217,5 @@ def kills_at_any_moment_lose_nothing(scratch: pathlib.Path) -> None:
 
 if __name__ == "__main__":
     main([a_task_that_does_not_arrive_counts_as_nothing, a_task_that_its_worker_lacks_goes_back, a_result_is_answered_when_it_is_settled,
-          each_request_bears_each_cut, work_outlives_its_gateway, a_repeat_is_known_when_the_session_is_gone, kills_at_any_moment_lose_nothing])
+          each_request_bears_each_cut, work_outlives_its_gateway, a_repeat_is_known_when_the_session_is_gone,
+          kills_at_any_moment_lose_nothing])

@@ -17,7 +17,7 @@ import time
 from collections.abc import Generator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "tests/e2e"))
-from rxon_workers import Site, Worker  # noqa: E402
+from rxon_workers import Site, Worker  # type: ignore  # noqa: E402
 
 Script = Generator[bytes, bytes, None]  # gives requests, and gets the bodies of their answers
 BUSY_WORKERS, BEAT_S, WATCH_S = 200, 15, 50
@@ -69,7 +69,8 @@ class Load:
             self.turn(0.001)
 
     def cpu_s(self) -> float:
-        return sum(int(path.read_text().split()[0]) for path in pathlib.Path(f"/proc/{self.site.gateway.process.pid}/task").glob("*/schedstat")) / 1e9
+        threads = pathlib.Path(f"/proc/{self.site.gateway.process.pid}/task").glob("*/schedstat")
+        return sum(int(path.read_text().split()[0]) for path in threads) / 1e9
 
 
 def waiting(load: Load, count: int) -> None:
@@ -99,7 +100,8 @@ def working(load: Load, count: int) -> None:
     site.ask("queue", "resume", "echo")
     while load.counts["done"] < count:
         load.turn(1)
-    print(f"{count} tasks: {(load.cpu_s() - before) / count * 1e6:.1f} us of the gateway for each, {count / (time.monotonic() - begun):.0f} a second")
+    print(f"{count} tasks: {(load.cpu_s() - before) / count * 1e6:.1f} us of the gateway for each, "
+          f"{count / (time.monotonic() - begun):.0f} a second")
 
 
 def main(workers: int = 10000, tasks: int = 100000) -> None:

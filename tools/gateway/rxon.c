@@ -133,7 +133,8 @@ static bool on_reply(struct hlk *c, uint32_t correlation, const struct msg_reply
 static void on_no_reply(struct gateway *g, struct timer *t)
 {
 	(void)g;
-	replied(CONTAINER_OF(t, struct talk, timer), &(struct msg_reply){ .code = HLK_UNAVAILABLE, .text = span_str("the broker does not answer") });
+	replied(CONTAINER_OF(t, struct talk, timer),
+		&(struct msg_reply){ .code = HLK_UNAVAILABLE, .text = span_str("the broker does not answer") });
 }
 
 void talk_ask(struct talk *v, struct hlk *c, enum verb verb, uint64_t task, void (*fn)(struct talk *v, const struct msg_reply *m))

@@ -90,7 +90,7 @@ void polls_serve(struct rxon_worker *w)
 			continue;
 		if (w->draining || (!w->polls.first && w->linger_ms <= w->g->now_ms))
 			job_give_up(j);
-		else if (j->state == JOB_READY && w->polls.first)
+		else if (j->state == JOB_READY && w->polls.last && !talk_at(w->polls.last)->r->status)
 			hand_over(j, talk_at(w->polls.last)); /* an older one may be dead */
 		else
 			have++;

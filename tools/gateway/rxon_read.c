@@ -8,7 +8,8 @@
 
 json_t *rxon_parse(struct span text, json_error_t *error)
 {
-	json_t *value = json_loadb(text.len ? (const char *)text.data : "", text.len, JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL | JSON_DECODE_ANY, error);
+	json_t *value = json_loadb(text.len ? (const char *)text.data : "", text.len,
+				   JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL | JSON_DECODE_ANY, error);
 	if (!value || !memchr(text.data, 0, text.len))
 		return value;
 	json_decref(value); /* jansson reads over a zero byte behind a number; others do not */
