@@ -1,7 +1,7 @@
 /* tools/gateway/rxon_session.c: see rxon_session.h. The one file of RXON that looks inside the library. */
-#include "rxon_session.h"
+#include "clientlib/client/client.h" /* first: it says how hillock.h is read */
 
-#include "clientlib/client/client.h"
+#include "rxon_session.h"
 
 /* The first 16 digits of a token of this kind, or 0. broker/state/access_login.c has the forms. */
 static uint64_t token_field(const char *token, const char *kind)
