@@ -15,10 +15,11 @@ from typing import Any
 from broker import WAIT_S, Process, Skip, equal
 
 AXE = "4.10.3"
-TAB, ENTER, ESCAPE, SELECT_ALL = "\ue004", "\ue007", "\ue00c", "\ue009a\ue000"
+CHROMIUM = shutil.which("chromium-headless-shell") or shutil.which("chromium")  # the first takes less CPU
+TAB, ENTER, ESCAPE = "\t", "\r", "\x1b"
 FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
          "--disable-sync", "--disable-extensions", "--disable-dev-shm-usage", "--no-proxy-server", "--disable-features=MediaRouter",
-         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--disable-smooth-scrolling"]
 
 
 def axe_source() -> str:
@@ -37,7 +38,7 @@ class Browser(Process):
     def __init__(self, scratch: pathlib.Path) -> None:
         if os.environ.get("HILLOCK_SANITIZE"):
             raise Skip("sanitizers do not see into the browser")
-        if not (shutil.which("chromium") and shutil.which("chromedriver")):
+        if not (CHROMIUM and shutil.which("chromedriver")):
             raise Skip("no chromium or chromedriver: tools/setup.sh test brings them")
         with socket.socket() as reserved:  # left to itself it may choose a port that is free in IPv6 alone
             reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -48,7 +49,8 @@ class Browser(Process):
             self.wait_for("started successfully")
         self.session = "/session"
         self.session += "/" + self.send("", capabilities={"alwaysMatch": {
-            "goog:chromeOptions": {"binary": shutil.which("chromium"), "args": FLAGS + ["--no-sandbox"] * (os.geteuid() == 0)},
+            "browserName": "chrome-headless-shell" if CHROMIUM.endswith("shell") else "chrome",
+            "goog:chromeOptions": {"binary": CHROMIUM, "args": FLAGS + ["--no-sandbox"] * (os.geteuid() == 0)},
             "goog:loggingPrefs": {"browser": "ALL"}, "timeouts": {"script": 3000 * WAIT_S}}})["sessionId"]
         self.resize(1280, 800)
 
@@ -70,14 +72,14 @@ class Browser(Process):
     def until(self, expression: str, *args: Any) -> Any:
         value = self.value(f"""(async () => {{
             for (const end = Date.now() + {1000 * WAIT_S}; Date.now() < end && !({expression});)
-                await new Promise(go => setTimeout(go, 20));
+                await new Promise(go => setTimeout(go, 50));
             return {expression}; }})()""", *args)
         assert value, f"never came: {expression} {args}\n{self.value('document.body.innerText')[:3000]}\n{self.log()}"
         return value
 
     def open(self, url: str) -> None:
         self.send("/url", url=url)
-        self.until("document.querySelector('main:not([aria-busy])')")
+        self.until("(await new Promise(requestAnimationFrame), document.querySelector('main:not([aria-busy])'))")
 
     def sees(self, text: str, where: str = "body") -> None:
         self.until("[...document.querySelectorAll(b)].some(one => one.textContent.includes(a))", text, where)
@@ -85,28 +87,34 @@ class Browser(Process):
     def texts(self, selector: str) -> list[str]:
         return self.value("[...document.querySelectorAll(a)].map(one => one.textContent)", selector)
 
-    def find(self, selector: str, text: str = "") -> str:
-        """In the dialog, if one is open."""
-        found = self.until("[...(document.querySelector('dialog') ?? document).querySelectorAll(a)].find(e => !b || e.textContent === b)",
-                           selector, text)
-        return f"/element/{found.popitem()[1]}"
+    def focus(self, selector: str, text: str = "") -> None:
+        """In the dialog, if one is open. What a field holds is selected."""
+        self.until("""[...(document.querySelector('dialog') ?? document).querySelectorAll(a)].some(one =>
+            (!b || one.textContent === b) && (one.focus(), one.select?.(), document.activeElement === one))""", selector, text)
 
-    def click(self, text: str, selector: str = "a, button, summary") -> None:
-        self.send(self.find(selector, text) + "/click")
+    def click(self, text: str, selector: str = "a, button") -> None:
+        self.focus(selector, text)
+        self.send(f"/element/{self.value('document.activeElement').popitem()[1]}/click")
 
     def press(self, *texts: str) -> None:
         """By keyboard, which also hits what a live update has just moved."""
         for text in texts:
-            self.send(self.find("a, button, summary", text) + "/value", text=ENTER)
+            self.focus("a, button", text)
+            self.keys(ENTER)
 
     def fill(self, **fields: str) -> None:
+        """A text may end with ENTER."""
         for name, text in fields.items():
-            self.send(self.find(f'[name="{name}"]') + "/value", text=SELECT_ALL + text)
+            self.focus(f'[name="{name}"]')
+            self.devtools("Input.insertText", text=text.removesuffix(ENTER))
+            self.keys(ENTER * text.endswith(ENTER))
 
     def keys(self, keys: str) -> None:
         """To whatever has the focus."""
-        strokes = [{"type": kind, "value": key} for key in keys for kind in ("keyDown", "keyUp")]
-        self.send("/actions", actions=[{"type": "key", "id": "keyboard", "actions": strokes}])
+        for key in keys:
+            name = {TAB: "Tab", ENTER: "Enter", ESCAPE: "Escape"}.get(key)
+            self.devtools("Input.dispatchKeyEvent", type="keyDown", key=name or key, text=key.strip(TAB + ESCAPE),
+                          windowsVirtualKeyCode=ord(key) if name else 0)
 
     def log(self) -> list[str]:
         """What is new in it."""

@@ -7,7 +7,7 @@ import signal
 import statistics
 import time
 
-from broker import BUILD, HILLOCK, Broker, Process, main
+from broker import BUILD, HILLOCK, Broker, Process, main, started
 from browser import ENTER, Browser
 from cluster import Cluster
 from gateway import Gateway
@@ -65,6 +65,8 @@ def pictures(scratch: pathlib.Path) -> None:
         page.fill(rate="1" + ENTER)
         page.sees("2 of")
         take("trouble-redrive")
+        for client in started[started.index(page) + 1:]:  # they have no token
+            client.kill_group()
         token = broker.ask("principal", "add", "ada", "--admin", "--with-token")["secret"]
         page.sees("Log in")
         take("closed-login")

@@ -68,7 +68,7 @@ function receive({ id, status, body, next }) {
   if (!watch) return;
   if (status === 401) reconnect();
   watch.loading = false;
-  watch.away = status >= 502 && body.error.text;
+  watch.away = [503, 504].includes(status) && body.error.text;
   if (!watch.away) Object.assign(watch, status < 400 ? { body, next, error: null } : { body: undefined, error: body.error });
   if (status < 400) {
     // Nothing comes while nothing changes: the last document was still true one period ago.
@@ -117,7 +117,8 @@ export function settle() {
 }
 
 // rate(row, counter) in a second, for a list of named rows; undefined until that can be known.
-export function rates({ past, every }) {
+export function rates({ past, every, away }) {
+  if (away || session.away) return () => undefined;
   const first = past[0], last = past.at(-1);
   if (last && !session.frozen && performance.now() - last.at > 2 * every) return () => 0;
   if (!last || last.at - first.at < every / 2) return () => undefined;

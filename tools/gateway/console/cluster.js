@@ -29,7 +29,8 @@ export function cluster() {
         copyable('hillock cluster try ./three'))
       : loaded(list, nodes => table('Nodes', nodes, node => node.name, [
         ['Node', node => [h('strong', node.name), h('small', node.url || node.address)]], ['Role', node => badge(node.role), 'short'],
-        ['State', node => badge(node.state), 'short'], ['Release', node => node.release], ['Behind by', node => number(node.lag), 'number'],
+        ['State', node => badge(node.state), 'short'], ['Release', node => node.release],
+        ['Behind by', known(node => number(node.lag)), 'number'],
         ['Disk free', known(node => size(node.disk_free_bytes)), 'number'], ['Clock', known(node => span(node.clock_ms)), 'number'],
         ['Actions', actions, 'actions'],
       ]))),

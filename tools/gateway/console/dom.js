@@ -1,17 +1,19 @@
 // Pages describe themselves with h(). Drawing changes only what differs, so focus, selection and typed text stay.
 // Text gets into the document here alone, and as text.
 
+class Part {} // no JSON of a user can pass for one
+
 // h('a.class', {attributes}, children...). `key` tells rows apart; other children are known by their place, empty ones counted.
 export function h(name, ...rest) {
   const [tag, ...classes] = name.split('.');
-  const props = rest[0]?.constructor === Object && !rest[0].tag ? rest.shift() : {};
-  return { tag, props: classes.length ? { class: classes.join(' '), ...props } : props, children: rest };
+  const props = rest[0]?.constructor === Object ? rest.shift() : {};
+  return Object.assign(new Part(), { tag, props: classes.length ? { class: classes.join(' '), ...props } : props, children: rest });
 }
 
 function flatten(children, place = '', all = new Map()) {
   children.forEach((child, i) => {
     if (Array.isArray(child)) flatten(child, `${place}${i}.`, all);
-    else if (child?.tag) all.set(`${place}${child.props.key ?? i} ${child.tag}`, child);
+    else if (child instanceof Part) all.set(`${place}${child.props.key ?? i} ${child.tag}`, child);
     else if (child || child === 0) all.set(place + i, String(child));
   });
   return all;

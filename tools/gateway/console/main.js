@@ -45,7 +45,7 @@ function login() {
   return h('main.login', { key: 'login' }, brand, card('', form(state, enter, [
     head('Log in', 'This broker wants to know who you are.'),
     h('input', { hidden: true, autocomplete: 'username', value: 'hillock' }), // password managers want a name
-    field('Token', 'token', { type: 'password', autocomplete: 'current-password', required: !secure, autofocus: true,
+    field('Token', 'token', { type: 'password', autocomplete: 'current-password', required: !secure,
       hint: ['An administrator makes one with ', h('code', 'hillock token add NAME'), '.', secure && ' Empty: use your certificate.'] }),
   ], h('button.primary', 'Log in'), vnet && vnetButton())));
 }
@@ -61,6 +61,7 @@ function frame() {
   if (state.key !== key) {
     state.end?.();
     state = { key };
+    if (who === null) queueMicrotask(() => document.querySelector('[name=token]').focus());
   }
   const heading = `${who === null ? 'Log in' : name ? `${name} · ${title}` : title} · Hillock`;
   if (document.title !== heading) document.title = heading;

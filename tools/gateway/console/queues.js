@@ -17,7 +17,7 @@ const SETTINGS = Object.entries({
 });
 
 export const allQueues = () => live('queues',
-  { fields: 'name,paused,ready,oldest_ready_ms,leased,scheduled,dead,workers,submitted_total,done_total,dead_total' });
+  { sort: 'name', fields: 'name,paused,ready,oldest_ready_ms,leased,scheduled,dead,workers,submitted_total,done_total,dead_total' });
 
 export function queueState(q) {
   if (q.paused) return 'paused';

@@ -7,7 +7,7 @@ import { contentOf, hex, isBranch, parse, sendLine, viewer } from './payload.js'
 import { activity, taskLink } from './tasks.js';
 import { bytesOf, commandLine, count, textOf } from './words.js';
 
-const DEPTH_MAX = 3;
+const DEPTH_MAX = 3, INNER_MAX = 16; // beyond these, an object is one field
 // [button, {option: [label, attributes]}]
 const VERBS = new Map(Object.entries({
   submit: ['Submit the task',
@@ -34,7 +34,8 @@ function withMember(object, [name, ...path], value) {
 function schemaFields(root, schema, object, state, above = []) {
   return Object.entries(schema.properties ?? {}).map(([name, member]) => {
     const s = resolved(root, member), path = [...above, name], value = object?.[name], label = path.join('.');
-    if (s.properties && path.length < DEPTH_MAX) return schemaFields(root, s, value, state, path);
+    const inner = Object.keys(s.properties ?? {}).length;
+    if (inner && inner <= INNER_MAX && path.length < DEPTH_MAX) return schemaFields(root, s, value, state, path);
     const type = [s.type].flat().find(one => one !== 'null'), choices = s.enum ?? (type === 'boolean' && [true, false]);
     const shown = one => typeof one === 'string' ? one : JSON.stringify(one) ?? '';
     const oninput = ({ target: { value: text, selectedIndex } }) => {
@@ -45,7 +46,7 @@ function schemaFields(root, schema, object, state, above = []) {
     };
     return field([label, schema.required?.includes(name) && ' (required)'], `payload.${label}`, {
       value: state.typed?.label === label && state.typed.gives === state.text ? state.typed.text : shown(value), oninput,
-      hint: s.description,
+      hint: shown(s.description),
       choices: choices && ['', ...choices.map(shown)],
       placeholder: choices ? 'not given' : shown(s.default ?? { array: '[…] as JSON', object: '{…} as JSON' }[type] ?? type ?? 'JSON'),
     });
@@ -68,6 +69,7 @@ function payloadOf({ mode, text = '', digits = '', file }, type) {
     return /^\s*([\da-f]{2}\s*)*$/i.test(digits) ? Uint8Array.from(digits.match(/\S\S/g) ?? [], pair => parseInt(pair, 16))
       : new Error('Hex takes two digits for each byte, as in 0a ff.');
   }
+  if (type === undefined) return new Error('The schema of this type is not here yet.');
   try {
     return isFlat(type) ? flatBytes(type, parse(text || '{}')) : bytesOf(text);
   } catch (error) {
