@@ -113,6 +113,7 @@ static struct caller *caller_of(struct desks *x, const struct request *r, const 
 
 static void seat_wake(struct gateway *g, struct seat *s)
 {
+	/* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): what is freed has left its chain */
 	g->desks->resting -= s->node.in != NULL;
 	chain_leave(&s->node);
 	chain_leave(&s->among_all);
@@ -163,6 +164,7 @@ static void step(struct gateway *g, struct timer *t)
 	struct desks *x = CONTAINER_OF(t, struct desks, step);
 	while (x->turns.first && x->working < DESKS) {
 		struct caller *c = CONTAINER_OF(x->turns.first, struct caller, turn);
+		/* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): what is freed has left its chain */
 		struct errand *e = CONTAINER_OF(c->line.first, struct errand, node);
 		chain_leave(&c->turn);
 		chain_leave(&e->node);

@@ -22,6 +22,7 @@ struct view {
 
 static void view_end(struct view *v)
 {
+	/* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): what is freed has left its chain */
 	if (v->order)
 		v->order->ctx = NULL;
 	((struct tab *)v->request->ctx)->count--;
