@@ -195,7 +195,8 @@ def certificates_log_in_and_are_read_anew(scratch: Path) -> None:
     contains(answer.headers["Set-Cookie"], "; Secure")
     equal(over(cyd, headers=cookie_of(answer)).json["principal"], "cyd", "by certificate")
     equal(over(nobody, headers=cookie_of(answer)).status, 401, "the cookie without it")
-    for new, old, said in ("server2.pem", "server.pem", "stay"), ("crl-later.pem", "crl.pem", ""), ("server2.key", "server.key", "read anew"):
+    for new, old, said in (("server2.pem", "server.pem", "stay"), ("crl-later.pem", "crl.pem", ""),
+                           ("server2.key", "server.key", "read anew")):
         equal(over(gateway.dial("client-later"), headers=cookie_of(answer)).status, 200, "before the files fit")
         shutil.copy(CERTS / new, scratch / old)
         if said:

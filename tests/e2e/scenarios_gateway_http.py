@@ -75,8 +75,9 @@ def bad_input_is_refused_in_words(scratch: Path) -> None:
     Line(gateway, WHO + " HTTP/1.1\r\n\r\n").expect(400)
     Line(gateway, head(WHO, "Cookie: " + "x" * 70000)).expect(431)
     Line(gateway, head(WHO, "Cookie: a=" + "x" * 16000)).expect(200)
-    for fields in (("Content-Length: 5", CHUNKED), ("Content-Length: 5", "Content-Length: 0"), ("Content-Length : 5",), ("Content-Length: -5",),
-                   ("Transfer-Encoding: gzip, chunked",), (CHUNKED, CHUNKED), ("Content-Length: 5", "Host: localhost")):
+    for fields in (("Content-Length: 5", CHUNKED), ("Content-Length: 5", "Content-Length: 0"), ("Content-Length : 5",),
+                   ("Content-Length: -5",), ("Transfer-Encoding: gzip, chunked",), (CHUNKED, CHUNKED),
+                   ("Content-Length: 5", "Host: localhost")):
         line = Line(gateway, head(SUBMIT, *fields) + "0\r\n\r\n" + post(SUBMIT, "hidden"))
         line.expect(400)
         assert b" 202 " not in line.file.read(), fields
@@ -108,7 +109,8 @@ def slow_senders_are_shown_out(scratch: Path) -> None:
 
 def odd_senders_get_their_answers(scratch: Path) -> None:
     gateway = Gateway(Broker(scratch / "data").url)
-    line = Line(gateway, (post(SUBMIT, "a") + head("HEAD /v1/login") + head("GET /nothing") + head(SUBMIT, CHUNKED) + "1\r\nb\r\n0\r\n\r\n") * 5)
+    chunks = "1\r\nb\r\n0\r\n\r\n"
+    line = Line(gateway, (post(SUBMIT, "a") + head("HEAD /v1/login") + head("GET /nothing") + head(SUBMIT, CHUNKED) + chunks) * 5)
     for _ in range(5):
         line.expect(202)
         line.expect(200, body=False)
@@ -121,9 +123,9 @@ def odd_senders_get_their_answers(scratch: Path) -> None:
     line.expect(200, body=False)
     line.ends()
     # A new vnet makes a request wait for its session.
-    for text, statuses in ((head(WHO + "?vnet=a"), [200]), (WHO + " HTTP/1.0\r\n\r\n", [200]), (post(SUBMIT + "?vnet=b", "x") * 2, [202, 202]),
+    for text, statuses in ((head(WHO + "?vnet=a"), [200]), (WHO + " HTTP/1.0\r\n\r\n", [200]),
                            (post(SUBMIT + "?wait=400ms", "x"), [202]), (post(SUBMIT + "?vnet=c", "x" * 3000000), [202]),
-                           (head(SUBMIT + "?vnet=d", CHUNKED) + "1\r\nb\r\n0\r\n\r\n", [202])):
+                           (head(SUBMIT + "?vnet=d", CHUNKED) + chunks, [202]), (post(SUBMIT + "?vnet=b", "x") * 2, [202, 202])):
         line = Line(gateway, text)
         line.socket.shutdown(socket.SHUT_WR)
         for status in statuses:
@@ -172,7 +174,8 @@ def a_stop_gives_the_answers_that_are_owed(scratch: Path) -> None:
     broker = Broker(scratch / "data")
     gateway = Gateway(broker.url)
     place = gateway.ask("POST", "/v1/submit/t.Work", "x", 202).headers["Location"]
-    waits, sends = Line(gateway, head(f"GET {place}/result?wait=5m")), Line(gateway, head(SUBMIT, "Content-Length: 1", "Expect: 100-continue"))
+    waits = Line(gateway, head(f"GET {place}/result?wait=5m"))
+    sends = Line(gateway, head(SUBMIT, "Content-Length: 1", "Expect: 100-continue"))
     sends.expect(100)
     gateway.process.send_signal(signal.SIGTERM)
     waits.expect(202, 503)

@@ -210,8 +210,10 @@ static void clients_close(struct gateway *g)
 		c->hlk = NULL;
 		withdraw(c);
 	}
-	while (x->all.first)
-		on_idle(g, &CONTAINER_OF(x->all.first, struct client, node)->idle);
+	for (struct chain_node *n = x->all.first, *next; n; n = next) {
+		next = n->next;
+		on_idle(g, &CONTAINER_OF(n, struct client, node)->idle);
+	}
 	hlk_close(x->root, 0);
 	map64_free(&x->shared, NULL);
 	free(x);

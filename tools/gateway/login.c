@@ -305,8 +305,10 @@ static int logins_open(struct gateway *g)
 
 static void logins_close(struct gateway *g)
 {
-	while (g->logins->all.first)
-		login_end(CONTAINER_OF(g->logins->all.first, struct login, node));
+	for (struct chain_node *n = g->logins->all.first, *next; n; n = next) {
+		next = n->next;
+		login_end(CONTAINER_OF(n, struct login, node));
+	}
 	map64_free(&g->logins->by_id, NULL);
 	free(g->logins);
 }

@@ -119,7 +119,9 @@ void sources_open(struct gateway *g)
 void sources_close(struct gateway *g)
 {
 	struct sources *x = &g->guard->sources;
-	while (x->gone.first)
-		forget(CONTAINER_OF(x->gone.first, struct source, node));
+	for (struct chain_node *n = x->gone.first, *next; n; n = next) {
+		next = n->next;
+		forget(CONTAINER_OF(n, struct source, node));
+	}
 	map64_free(&x->all, NULL);
 }

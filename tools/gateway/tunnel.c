@@ -207,7 +207,9 @@ bool tunnels_owe(const struct tunnels *x)
 
 void tunnels_close(struct tunnels *x)
 {
-	while (x->all.first)
-		tunnel_free(CONTAINER_OF(x->all.first, struct tunnel, node));
+	for (struct chain_node *n = x->all.first, *next; n; n = next) {
+		next = n->next;
+		tunnel_free(CONTAINER_OF(n, struct tunnel, node));
+	}
 	tls_ctx_unref(x->ctx);
 }
