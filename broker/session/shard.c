@@ -354,7 +354,7 @@ static void compact_timer(struct shard *s, struct timer *t)
 	struct log_stats stats;
 	log_get_stats(s->log, &stats);
 	s->compaction.again = s->compaction.again || stats.batches != s->compaction.batches;
-	s->compaction.dating = s->compaction.dating || stats.batches != s->compaction.batches;
+	s->compaction.dating = true;
 	s->compaction.batches = stats.batches;
 	timer_set(s, t, s->clock.now_ms + COMPACT_MS);
 }

@@ -162,9 +162,8 @@ static void put_broker(struct buf *out, struct scrape *x)
 bool scrape_sees(const struct shard *s, const struct who *who, struct span name)
 {
 	struct verdict verdict;
-	if (!access_has_vnet(s->state.access, who, vnet_of(name)))
-		return false;
-	access_decide(s->state.access, who, ACCESS_SEE, vnet_short(name), vnet_of(name), true, &verdict);
+	bool own = access_has_vnet(s->state.access, who, vnet_of(name));
+	access_decide(s->state.access, who, ACCESS_SEE, vnet_short(name), vnet_of(name), own, &verdict);
 	return verdict.allowed;
 }
 

@@ -1,0 +1,69 @@
+# Alert rules of Prometheus for Hillock. HillockDown expects the job to be called "hillock".
+groups:
+  - name: hillock
+    rules:
+      - alert: HillockDown
+        expr: up{job="hillock"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer."
+      - alert: HillockNotReady
+        expr: hillock_ready == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} serves no clients. Its /readyz says why."
+      - alert: HillockQueueNotServed
+        expr: hillock_queue_tasks{state="ready"} > 0 and ignoring (state) hillock_queue_workers + hillock_queue_paused == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.vnet }}/{{ $labels.queue }} has tasks and no worker."
+      - alert: HillockQueueOld
+        expr: hillock_queue_oldest_ready_age_seconds > 900 and hillock_queue_paused == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A task of {{ $labels.vnet }}/{{ $labels.queue }} has waited over 15 minutes. See hillock task why."
+      - alert: HillockDeadLetters
+        expr: hillock_queue_tasks{state="dead"} > 0 unless ignoring (state) hillock_queue_dead_total == hillock_queue_dead_total offset 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.vnet }}/{{ $labels.queue }} has new dead letters. See hillock dlq ls."
+      - alert: HillockDiskFillsUp
+        expr: predict_linear(hillock_disk_free_bytes[1h], 4 * 3600) < 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} will be full within 4 hours."
+      - alert: HillockDiskFull
+        expr: hillock_log_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses new tasks, as its disk is full."
+      - alert: HillockSlowSyncs
+        expr: histogram_quantile(0.99, rate(hillock_log_sync_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} often takes over 100 ms for a write."
+      - alert: HillockMemoryPressure
+        expr: hillock_memory_pressure >= 2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is near memory_cap, and slows or refuses new work."
+      - alert: HillockCertificateEnds
+        expr: (hillock_tls_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} has less than 14 days left."
+      - alert: HillockClusterAtRisk
+        expr: hillock_cluster_may_lose == 0 and hillock_cluster_leads == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster that {{ $labels.instance }} leads stops if one more node fails. See hillock cluster show."

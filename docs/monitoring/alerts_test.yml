@@ -1,0 +1,152 @@
+# promtool test rules alerts_test.yml
+# Each alert is silent at first. Then it fires for the one in trouble, and not for its neighbours.
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{instance="a",job="hillock"}', values: 1 0x60}
+      - {series: 'up{instance="b",job="hillock"}', values: 1x60}
+    alert_rule_test:
+      - {alertname: HillockDown, eval_time: 1m}
+      - alertname: HillockDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, job: hillock}
+            exp_annotations: {summary: "a does not answer."}
+  - interval: 1m
+    input_series:
+      - {series: 'hillock_ready{instance="a"}', values: 0x60}
+      - {series: 'hillock_ready{instance="b"}', values: 1x60}
+    alert_rule_test:
+      - {alertname: HillockNotReady, eval_time: 1m}
+      - alertname: HillockNotReady
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations: {summary: "a serves no clients. Its /readyz says why."}
+  - interval: 1m
+    input_series:
+      - {series: 'hillock_queue_tasks{vnet="default",queue="mail",state="ready"}', values: 3x60}
+      - {series: 'hillock_queue_workers{vnet="default",queue="mail"}', values: 0x60}
+      - {series: 'hillock_queue_paused{vnet="default",queue="mail"}', values: 0x60}
+      - {series: 'hillock_queue_tasks{vnet="default",queue="served",state="ready"}', values: 3x60}
+      - {series: 'hillock_queue_workers{vnet="default",queue="served"}', values: 1x60}
+      - {series: 'hillock_queue_paused{vnet="default",queue="served"}', values: 0x60}
+      - {series: 'hillock_queue_tasks{vnet="default",queue="paused",state="ready"}', values: 3x60}
+      - {series: 'hillock_queue_workers{vnet="default",queue="paused"}', values: 0x60}
+      - {series: 'hillock_queue_paused{vnet="default",queue="paused"}', values: 1x60}
+      - {series: 'hillock_queue_tasks{vnet="default",queue="empty",state="ready"}', values: 0x60}
+      - {series: 'hillock_queue_workers{vnet="default",queue="empty"}', values: 0x60}
+      - {series: 'hillock_queue_paused{vnet="default",queue="empty"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: HillockQueueNotServed, eval_time: 1m}
+      - alertname: HillockQueueNotServed
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, vnet: default, queue: mail, state: ready}
+            exp_annotations: {summary: "default/mail has tasks and no worker."}
+  - interval: 1m
+    input_series:
+      - {series: 'hillock_queue_oldest_ready_age_seconds{vnet="default",queue="mail"}', values: 0+60x60}
+      - {series: 'hillock_queue_paused{vnet="default",queue="mail"}', values: 0x60}
+      - {series: 'hillock_queue_oldest_ready_age_seconds{vnet="default",queue="quick"}', values: 60x60}
+      - {series: 'hillock_queue_paused{vnet="default",queue="quick"}', values: 0x60}
+      - {series: 'hillock_queue_oldest_ready_age_seconds{vnet="default",queue="paused"}', values: 0+60x60}
+      - {series: 'hillock_queue_paused{vnet="default",queue="paused"}', values: 1x60}
+    alert_rule_test:
+      - {alertname: HillockQueueOld, eval_time: 1m}
+      - alertname: HillockQueueOld
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, vnet: default, queue: mail}
+            exp_annotations: {summary: "A task of default/mail has waited over 15 minutes. See hillock task why."}
+  - interval: 1m
+    input_series:
+      - {series: 'hillock_queue_tasks{vnet="default",queue="mail",state="dead"}', values: _x25 1x30}
+      - {series: 'hillock_queue_dead_total{vnet="default",queue="mail"}', values: _x25 1x30}
+      - {series: 'hillock_queue_tasks{vnet="default",queue="old",state="dead"}', values: 0 0 5x60}
+      - {series: 'hillock_queue_dead_total{vnet="default",queue="old"}', values: 0 0 5x60}
+      - {series: 'hillock_queue_tasks{vnet="default",queue="redriven",state="dead"}', values: 0x60}
+      - {series: 'hillock_queue_dead_total{vnet="default",queue="redriven"}', values: 0+1x60}
+    alert_rule_test:
+      - {alertname: HillockDeadLetters, eval_time: 1m}
+      - alertname: HillockDeadLetters
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, vnet: default, queue: mail, state: dead}
+            exp_annotations: {summary: "default/mail has new dead letters. See hillock dlq ls."}
+  - interval: 1m
+    input_series:
+      - {series: 'hillock_disk_free_bytes{instance="a"}', values: 2000-10x60}
+      - {series: 'hillock_disk_free_bytes{instance="b"}', values: 2000-5x60}
+    alert_rule_test:
+      - {alertname: HillockDiskFillsUp, eval_time: 1m}
+      - alertname: HillockDiskFillsUp
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "The disk of a will be full within 4 hours."}
+  - interval: 1m
+    input_series:
+      - {series: 'hillock_log_full{instance="a"}', values: 0 1x60}
+      - {series: 'hillock_log_full{instance="b"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: HillockDiskFull, eval_time: 1m}
+      - alertname: HillockDiskFull
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations: {summary: "a refuses new tasks, as its disk is full."}
+  - interval: 1m
+    input_series:
+      - {series: 'hillock_log_sync_seconds_bucket{instance="a",le="0.1"}', values: 0+90x60}
+      - {series: 'hillock_log_sync_seconds_bucket{instance="a",le="0.5"}', values: 0+100x60}
+      - {series: 'hillock_log_sync_seconds_bucket{instance="a",le="+Inf"}', values: 0+100x60}
+      - {series: 'hillock_log_sync_seconds_bucket{instance="b",le="0.1"}', values: 0+100x60}
+      - {series: 'hillock_log_sync_seconds_bucket{instance="b",le="0.5"}', values: 0+100x60}
+      - {series: 'hillock_log_sync_seconds_bucket{instance="b",le="+Inf"}', values: 0+100x60}
+    alert_rule_test:
+      - {alertname: HillockSlowSyncs, eval_time: 1m}
+      - alertname: HillockSlowSyncs
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "The disk of a often takes over 100 ms for a write."}
+  - interval: 1m
+    input_series:
+      - {series: 'hillock_memory_pressure{instance="a"}', values: 2x60}
+      - {series: 'hillock_memory_pressure{instance="b"}', values: 1x60}
+    alert_rule_test:
+      - {alertname: HillockMemoryPressure, eval_time: 1m}
+      - alertname: HillockMemoryPressure
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "a is near memory_cap, and slows or refuses new work."}
+  - interval: 1m
+    input_series:
+      - {series: 'hillock_tls_certificate_expiry_timestamp_seconds{instance="a"}', values: 1000000x60}
+      - {series: 'hillock_tls_certificate_expiry_timestamp_seconds{instance="b"}', values: 2000000x60}
+      - {series: 'hillock_tls_certificate_expiry_timestamp_seconds{instance="plain"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: HillockCertificateEnds, eval_time: 1m}
+      - alertname: HillockCertificateEnds
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "The certificate of a has less than 14 days left."}
+  - interval: 1m
+    input_series:
+      - {series: 'hillock_cluster_may_lose{instance="a"}', values: 0x60}
+      - {series: 'hillock_cluster_leads{instance="a"}', values: 1x60}
+      - {series: 'hillock_cluster_may_lose{instance="follower"}', values: 0x60}
+      - {series: 'hillock_cluster_leads{instance="follower"}', values: 0x60}
+      - {series: 'hillock_cluster_may_lose{instance="whole"}', values: 1x60}
+      - {series: 'hillock_cluster_leads{instance="whole"}', values: 1x60}
+    alert_rule_test:
+      - {alertname: HillockClusterAtRisk, eval_time: 1m}
+      - alertname: HillockClusterAtRisk
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "The cluster that a leads stops if one more node fails. See hillock cluster show."}
