@@ -87,11 +87,12 @@ def symbols(build: pathlib.Path) -> None:
         words, (where, source) = rest.split(), objects[name]
         if words[-2] in "TDBRVW" and len(words) == 3:
             defined.setdefault(words[-1], source)
+            defined.setdefault(f"{source[0]}/{words[-1]}", source)  # two programs may use one name
         elif words[-2] == "U":
             wanted.append((where, source, words[-1]))
     for where, source, symbol in wanted:
         if symbol in defined:
-            judge(where, source, defined[symbol], symbol)
+            judge(where, source, defined.get(f"{source[0]}/{symbol}", defined[symbol]), symbol)
 
 
 for room in (tidy.ROOT / "broker").iterdir():
