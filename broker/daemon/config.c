@@ -298,8 +298,9 @@ static enum err set_text(struct config *c, const struct config_key *k, const cha
 		return ERR_OK;
 	}
 	if (config_string(c, k) == c->listen && !config_url_ok(value)) {
-		(void)snprintf(text, 256, "'%.100s' is not tcp://HOST:PORT, tls://HOST:PORT or unix://PATH; nor, for metrics, http://HOST:PORT or "
-			       "https://HOST:PORT", value);
+		bool path = io_url_is_web(value) && strchr(strchr(value, ':') + 3, '/');
+		(void)snprintf(text, 256, "'%.100s' %s", value, path ? "has a path: write http://HOST:PORT or https://HOST:PORT" :
+			       "is not tcp://HOST:PORT, tls://HOST:PORT or unix://PATH");
 		return ERR_INVALID_INPUT;
 	}
 	if (*config_count(c, k) == CONFIG_LISTEN_MAX) {

@@ -5,7 +5,7 @@
  * Invariants
  *  1. It changes where something is, nothing else. If the task names another record by then (it was retried, or is forgotten), nothing.
  *  2. A payload that several tasks have, as events for several queues do, is written once. */
-#include "compact.h"
+#include "life.h"
 
 static uint8_t *append(struct log *log, const struct rec_keep *rec, size_t more)
 {

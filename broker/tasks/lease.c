@@ -310,6 +310,7 @@ void limbo_enter(struct tasks *t, struct hot *h, uint64_t now_ms)
 	const struct rec_lease_note *note = &l->lease->note;
 	const struct waiting waiting = { note->key, h->task };
 	h->place = PLACE_LIMBO;
+	h->since_ms = h->ready_ms;
 	h->state = TASK_STARTED;
 	h->acquired = note->attempt;
 	h->epoch = note->epoch;

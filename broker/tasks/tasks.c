@@ -140,7 +140,6 @@ static bool begin_hot(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
 	if (h->final != TASK_UNKNOWN)
 		return false;
-	h->since_ms = h->ready_ms;
 	if (h->life && h->life->lease) {
 		limbo_enter(t, h, now_ms);
 		return false;
@@ -153,6 +152,7 @@ static bool begin_hot(struct tasks *t, struct hot *h, uint64_t now_ms)
 		return false;
 	}
 	h->place = PLACE_FRESH;
+	h->since_ms = h->ready_ms;
 	h->state = TASK_READY;
 	view_timer(t, h);
 	return true;

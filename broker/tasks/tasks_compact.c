@@ -14,7 +14,7 @@
  *  2. A round writes at most half of what it frees, and has at most COMPACT_BYTES under way.
  *  3. A call looks at LOOKS_MAX numbers or objects at most.
  *  4. What was found not to be worth it, or cannot be read, is not looked at again until an eighth of it is gone. */
-#include "compact.h"
+#include "life.h"
 
 enum { SPARSE_DIVISOR = 8, VICTIMS_MAX = 256, ITEMS_MAX = 16, PINS_FEW = 1024, TRIES_MAX = 16 };
 enum { LOOKS_MAX = 4096, COMPACT_BYTES = 1 << 20 };

@@ -509,6 +509,18 @@ struct task_segment *segment_get(struct tasks *t, struct reader *r);
 bool segment_count_lanes(struct tasks *t, const struct task_segment *s); /* of one just restored */
 void segment_set_moved(struct tasks *t, uint64_t task, uint64_t addr, uint64_t bytes);
 
+/* keep.c: something that is needed of a segment that can go without it. */
+struct keep_item {
+	uint64_t task, from; /* from: address of its record */
+	uint32_t first;      /* of yields: the number of the first */
+	uint8_t what;        /* enum keep_what */
+	uint8_t tries;       /* how often the log had no room for it */
+};
+
+/* Appends the record that has it from now on; *bytes: of that. ERR_OK and 0 bytes: it is not needed there any more. ERR_AGAIN: it is being
+ * read. ERR_RESOURCE_EXHAUSTED: no room now. Others: it cannot be read. */
+enum err keep_propose(struct tasks *t, struct log *log, const struct keep_item *i, size_t *bytes);
+
 /* pins.c */
 struct pinned {
 	uint32_t id, count; /* so many things in this segment are needed */

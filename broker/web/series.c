@@ -86,7 +86,8 @@ const struct series series_table[] = {
 	STAT(LEAD, "tasks_keys", "Idempotency keys that are remembered."),
 	STAT(LEAD, "tasks_segments", "Segments whose tasks are known in memory."),
 	STAT(LEAD, "tasks_submitted_total", "Tasks that were accepted."),
-	STAT_AS(LEAD, "tasks_done_total", "tasks_settled_total", "Tasks that ended. Dead letters and lost tasks have failed.", LABEL(outcome, done)),
+	STAT_AS(LEAD, "tasks_done_total", "tasks_settled_total", "Tasks that ended. Dead letters and lost tasks have failed.",
+		LABEL(outcome, done)),
 	STAT_AS(LEAD, "tasks_failed_total", "tasks_settled_total", NULL, LABEL(outcome, failed)),
 	STAT_AS(LEAD, "tasks_expired_total", "tasks_settled_total", NULL, LABEL(outcome, expired)),
 	STAT_AS(LEAD, "tasks_cancelled_total", "tasks_settled_total", NULL, LABEL(outcome, cancelled)),
@@ -204,7 +205,8 @@ const char *series_type(const struct series *r)
 
 void series_print(FILE *out)
 {
-	(void)fputs("# Metrics of hillockd\n\n`hillockd --print-metrics` prints this page. Series of queues also have the labels `vnet` and `queue`.\n\n"
+	(void)fputs("# Metrics of hillockd\n\n`hillockd --print-metrics` prints this page. "
+		    "Series of queues also have the labels `vnet` and `queue`.\n\n"
 		    "| in /metrics | label | type | told by | in `hillock stats` | meaning |\n|---|---|---|---|---|---|\n", out);
 	for (const struct series *r = series_table; r->name; r++)
 		(void)fprintf(out, "| `%s` | %s | %s | %s | %s | %s |\n", r->name, r->label ? r->label : "", series_type(r),

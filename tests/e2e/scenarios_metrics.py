@@ -68,11 +68,12 @@ def series_tell_what_has_happened(scratch: pathlib.Path) -> None:
 
 
 def odd_requests_get_clear_answers(scratch: pathlib.Path) -> None:
-    broker = Broker(scratch / "data", flags=HTTP, conns_max=1, stop_timeout="1m")
+    broker = Broker(scratch / "data", flags=HTTP, conns_max=1)
     with socket.create_connection(("127.0.0.1", broker.port)):
         for request, part in ((b"GET /metrics HTTP/1.0\n\n", "\nhillock_queues_unlisted 0\n"), (b"GET / HTTP/1.1\n\n", "hillock gateway"),
                               (b"GET /healthz HTTP/1.1\nCookie: " + b"x" * 100000, " 431 "), (b"\x16\x03\x01", "not HTTP"),
-                              (b"POST /metrics HTTP/1.1\n\n" + b"x" * 100000, "Allow: GET"), (b"HEAD /metrics HTTP/1.1\n\n", "close\r\n\r\n$")):
+                              (b"POST /metrics HTTP/1.1\n\n" + b"x" * 100000, "Allow: GET"),
+                              (b"HEAD /metrics HTTP/1.1\n\n", "close\r\n\r\n$")):
             with socket.create_connection(("127.0.0.1", port_of(broker)), WAIT_S) as link:
                 link.sendall(request)
                 link.shutdown(socket.SHUT_WR)
