@@ -123,7 +123,7 @@ static void request_draft(struct draft *d)
 		r->tasks = some_tasks(d);
 	if (verb == VERB_QUEUE_SET || verb == VERB_QUEUE_CREATE)
 		*settings[pick(4)] = pick(5);
-	if (verb >= VERB_PRINCIPAL_ADD && verb <= VERB_IDENTITY_FREE)
+	if (verb >= VERB_PRINCIPAL_ADD && verb <= VERB_CERTIFICATE_TOKEN)
 		access_info_encode(&d->nested, &(struct access_info){ .vnets = { some_vnet() }, .vnet_count = 1, .with_token = true,
 			.admin = pick(2), .verbs = pick(256), .target = some_name(), .vnet = some_vnet(), .deny = pick(2) });
 	else if (verb == VERB_TYPE_REGISTER)

@@ -16,6 +16,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "clientlib/client/zone.h"
 #include "clientlib/mock/mock.h"
 #include "wire/base/map64.h"
 #include "wire/base/address.h"
@@ -721,8 +722,6 @@ void subscribe_local(struct hlk *c, const struct hlk_event *event);             
 void subscribe_close(struct hlk *c);
 
 /* ---- zone.c ---- */
-/* Fills the zone of a schedule from the system's time zone database. */
-int zone_load(const char *name, struct schedule_info *out, struct hlk_error *error);
 /* The same from the bytes of its file, as of that time; false: they are none. */
 bool zone_read(struct span bytes, int64_t now_s, struct schedule_info *out);
 /* Adds the next change; one up to now says how it is now. */

@@ -181,6 +181,17 @@ def the_nodes_of_a_cluster_share_the_bucket(scratch: pathlib.Path) -> None:
     wait_until(lambda: not bucket.left(), "another leader to collect it")
 
 
+def the_place_of_a_blob_is_its_key_in_the_bucket(scratch: pathlib.Path) -> None:
+    bucket = Bucket(scratch)
+    broker = Broker(scratch / "data", **{**bucket.settings, "blob_grace": "1h"})
+    digest = content(scratch / "file", 1000)
+    broker.run("blob", "put", scratch / "file")
+    client = Connection(broker.port)
+    client.send("BLOB_GET", read=1, digest=bytes.fromhex(digest), direct=True)
+    equal([client.expect("BLOB_DATA")["place"]], [f"s3://bucket/{key}" for key in bucket.store.objects], "its place")
+
+
 main([a_wrong_region_and_too_much_for_one_url_are_named, the_nodes_of_a_cluster_share_the_bucket,
       a_file_goes_in_as_a_task_and_comes_out_as_a_result, a_file_much_larger_than_memory_goes_the_same_way,
-      uploads_cut_off_by_kill_9_leave_nothing_in_the_bucket, an_outage_slows_blobs_and_nothing_else])
+      uploads_cut_off_by_kill_9_leave_nothing_in_the_bucket, an_outage_slows_blobs_and_nothing_else,
+      the_place_of_a_blob_is_its_key_in_the_bucket])

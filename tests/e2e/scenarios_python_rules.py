@@ -11,7 +11,7 @@ import re
 from broker import equal, main
 from rules import PAGE, TESTED, TESTS
 
-UNUSED = {"16.7", "17.3"}  # the package asks for neither: blobs by URL, and sessions with a follower
+UNUSED = {"15.10", "16.7", "17.3"}  # the package asks for none: sessions of gateways, blobs by URL, sessions with a follower
 
 
 def every_rule_has_a_test(_: pathlib.Path) -> None:
