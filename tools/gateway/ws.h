@@ -6,7 +6,7 @@
 struct ws;
 typedef void ws_message_fn(struct request *r, struct span text);
 
-/* Answers the request. That lives as long as the socket: its `over` says when both have ended. NULL: it was no handshake, and is refused. */
+/* Answers the request. That lives as long as the socket: its `over` says when both have ended. NULL: no handshake, and refused. */
 struct ws *ws_accept(struct request *r, ws_message_fn *message);
 /* Takes the document. A reader that falls far behind is cut off. */
 void ws_send(struct ws *ws, json_t *document);
