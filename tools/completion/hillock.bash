@@ -17,14 +17,15 @@ _hillock()
 		esac
 	done
 	case $noun in
-	submit|work|call|serve|bind|bridge|stats|checkpoint|fsck|backup|restore|publish|subscribe|events|doctor) verb='' ;;
+	up|submit|work|call|serve|bind|bridge|gateway|stats|top|checkpoint|fsck|backup|restore|publish|subscribe|events|doctor) verb='' ;;
 	esac
 	case "$noun $verb" in
-	' ') words="submit work task queue dlq call serve bind bridge directory worker stats checkpoint node cluster bench fsck backup restore publish subscribe events subscription type schedule group principal token acl identity blob context doctor $globals --version" ;;
+	' ') words="up submit work task queue dlq call serve bind bridge gateway directory worker stats top checkpoint node cluster bench fsck backup restore publish subscribe events subscription type schedule group principal token acl identity blob context doctor $globals --version" ;;
+	'up ') words="$globals --port --http-port --metrics-port" ;;
 	'submit ') words="$globals --queue --payload --file --lines --key --priority --delay --expires --execution --require --order-key --hot --sticky --max-attempts --retention --header --fingerprint --wait --updates --parent --never-again --again --heartbeat --close --worker --fail-fast --after --chain --group --after-group --group-size --callback --on-failure --dry-run" ;;
 	'work ') words="$globals --queue --exec --keep --concurrency --prefetch --name --count --limit --grace --heartbeat --param --cost --hot --identity --force --quiet --payload-file --result-file --reference-type" ;;
 	'task ') words="ls show wait cancel retry why watch interrupt pause resume step tree" ;;
-	'task ls') words="$globals --queue --state --limit --all" ;;
+	'task ls') words="$globals --queue --state --type --code --text --key --group --from --to --limit --all" ;;
 	'task show') words="$globals" ;;
 	'task wait') words="$globals --file" ;;
 	'task cancel') words="$globals --reason --tree" ;;
@@ -49,9 +50,9 @@ _hillock()
 	'queue bind') words="$globals" ;;
 	'queue unbind') words="$globals" ;;
 	'dlq ') words="ls show redrive purge jobs stop" ;;
-	'dlq ls') words="$globals --limit --all" ;;
+	'dlq ls') words="$globals --type --code --text --key --group --from --to --counts --limit --all" ;;
 	'dlq show') words="$globals" ;;
-	'dlq redrive') words="$globals --limit --id --type --code --rate --detach --dry-run" ;;
+	'dlq redrive') words="$globals --limit --id --type --code --text --key --group --from --to --rate --detach --dry-run" ;;
 	'dlq purge') words="$globals --yes --dry-run" ;;
 	'dlq jobs') words="$globals" ;;
 	'dlq stop') words="$globals" ;;
@@ -59,6 +60,7 @@ _hillock()
 	'serve ') words="$globals --exec --param --concurrency --count --name --type --limit --grace --quiet" ;;
 	'bind ') words="$globals --params --min --desired --count" ;;
 	'bridge ') words="$globals --from --to --service --where --tasks --in-flight --patience --grace --events --policy --from-vnet --to-vnet --from-token-file --to-token-file --name --quiet" ;;
+	'gateway ') words="$globals --listen --host --allow-origin --trust-proxy --open --https-cert --https-key --https-client-ca --https-crl --sockets-max --body-max --bodies-max --patience --worker-silence" ;;
 	'directory ') words="ls resolve watch" ;;
 	'directory ls') words="$globals --params" ;;
 	'directory resolve') words="$globals --params" ;;
@@ -72,6 +74,7 @@ _hillock()
 	'worker block') words="$globals --for --reason --now" ;;
 	'worker unblock') words="$globals" ;;
 	'stats ') words="$globals" ;;
+	'top ') words="$globals --every --sort --count" ;;
 	'checkpoint ') words="$globals" ;;
 	'node ') words="reload" ;;
 	'node reload') words="$globals" ;;
@@ -131,7 +134,7 @@ _hillock()
 	'token add') words="$globals --lifetime" ;;
 	'token rotate') words="$globals --lifetime --overlap" ;;
 	'token rm') words="$globals" ;;
-	'token access') words="$globals --lifetime" ;;
+	'token access') words="$globals --lifetime --certificate" ;;
 	'acl ') words="ls add rm test" ;;
 	'acl ls') words="$globals" ;;
 	'acl add') words="$globals" ;;
