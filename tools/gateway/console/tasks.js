@@ -115,7 +115,8 @@ export function activity(t, state) {
         h('div', { key: line.key }, dim((LEVELS[line.level] ?? line.update).padEnd(8)),
           line.text ?? line.item?.blob ?? line.item?.key ?? line.item))
         ?? dim('What the worker logs from now on comes here.')))]),
-    t.result !== undefined && (t.result_kept === false ? card('Result', empty('It is no longer kept'))
+    t.result !== undefined &&
+      (t.result_kept === false ? card('Result', empty('It is no longer kept', 'The queue’s settings say how long results stay.'))
       : viewer('Result', contentOf(t, 'result'), state, t.result_bytes,
         h('a.button', { href: address(['tasks', t.id, 'result']), download: '' }, 'Download'))),
   ];
@@ -142,7 +143,7 @@ export function task({ name, state }) {
       const payload = contentOf(t, 'payload');
       return [
         card('', facts({ Type: t.type, Queue: link(t.queue, ['queues', t.queue]), Priority: t.priority,
-          Failures: `${t.failed} of ${t.max_attempts}`, Worker: t.worker && workerLink(t.worker), Key: t.key,
+          Failures: t.max_attempts > 0 && `${t.failed} of ${t.max_attempts}`, Worker: t.worker && workerLink(t.worker), Key: t.key,
           Group: t.group && link(t.group, 'tasks', { group: t.group }),
           'Part of': t.parent && taskLink(t.parent), Expires: t.expires_ms > 0 && time(t.expires_ms) })),
         h('div.halves', h('div.stack', activity(t, state), viewer('Payload', payload, state, t.size)), h('div.stack', timeline(t),
