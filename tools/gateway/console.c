@@ -2,7 +2,7 @@
 #include "route.h"
 
 static const struct console_file { const char *name, *type, *tag; size_t size; const uint8_t *data; } files[] = {
-#include "console_files.inc"
+#include <console_files.inc>
 };
 
 static void serve(struct request *r)

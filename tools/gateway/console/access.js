@@ -32,10 +32,10 @@ const principals = rows => card('Principals', paged('Principals', rows, p => p.n
     name !== session.who.principal && removal('Remove', `Remove ${name}?`, 'Its tokens and sessions end.', ['principals', name])],
     'actions'],
 ], empty('This broker is open', 'Whoever reaches it may do everything. The first principal ends that.')), asks('New principal', {
-  text: !rows.length && 'The first one is an administrator. From then on everybody needs credentials: your workers, and this console.',
+  text: !rows.length && 'The first one administers all vnets. From then on everybody needs credentials: your workers, and this console.',
   fields: [field('Name', 'name', { required: true }), rows.length > 0 && [field('Vnets', 'vnets', { placeholder: 'default' }),
     field('Administrator', 'admin', { choices: ['no', 'yes'] })]], verb: 'Create', done: showToken,
-  run: ({ name, vnets, admin }) => ask('POST', ['principals', name], { vnets, admin: admin !== 'no', with_token: true }),
+  run: ({ name, vnets = '*', admin }) => ask('POST', ['principals', name], { vnets, admin: admin !== 'no', with_token: true }),
 }));
 
 const rules = () => card('Rules', loaded(live('acl'), rows => paged('Rules', rows, JSON.stringify, [
