@@ -81,7 +81,7 @@ struct talk *talk_begin(struct request *r)
 	} else if (known) {
 		v->pass = *known;
 	} else if (r->client) {
-		session_seed(r->client->hlk, v->pass.seed);
+		deputy_seed(r->client->hlk, "rxon", v->pass.seed);
 	} else {
 		request_refuse(r, 401, HLK_PERMISSION, "unauthorized: the last worker of this token has just gone");
 	}
@@ -122,7 +122,7 @@ static void replied(struct talk *v, const struct msg_reply *m)
 
 static bool on_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *m)
 {
-	struct talk *v = talk_at(((struct rxon *)session_ask_ctx(c))->asking.first);
+	struct talk *v = talk_at(((struct rxon *)deputy_ask_ctx(c))->asking.first);
 	while (v && (v->asked != c || v->correlation != correlation))
 		v = talk_at(v->node.next);
 	if (v)
@@ -142,7 +142,7 @@ void talk_ask(struct talk *v, struct hlk *c, enum verb verb, uint64_t task, void
 	struct gateway *g = v->r->g;
 	v->asked = c;
 	v->replied = fn;
-	v->correlation = session_ask(c, verb, task, on_reply, g->rxon);
+	v->correlation = deputy_ask(c, verb, task, on_reply, g->rxon);
 	v->timer.due = on_no_reply;
 	timer_set(g, &v->timer, BROKER_MS);
 	chain_append(&g->rxon->asking, &v->node);
@@ -249,7 +249,7 @@ static void rxon_close(struct gateway *g)
 		w->linger_ms = 0;
 		polls_serve(w);
 		if (w->jobs.first || w->heir_ms)
-			session_leave(w->client->hlk);
+			deputy_leave(w->client->hlk);
 		worker_end(w);
 	}
 	for (size_t i = 0; i < COUNT_OF(maps); i++)

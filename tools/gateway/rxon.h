@@ -7,8 +7,8 @@
  * 2. Callbacks of the library note what has happened and wake the worker. Workers end in the loop only. */
 #pragma once
 
+#include "clientlib/client/deputy.h"
 #include "clients.h"
-#include "rxon_session.h"
 #include "rxon_text.h"
 #include "wire/base/map64.h"
 
@@ -29,7 +29,7 @@ struct pass { uint8_t digest[SHA256_BYTES], seed[SHA256_BYTES]; uint32_t holds; 
 struct rxon_worker {
 	struct gateway *g;
 	struct client *client;
-	session_state_fn *state; /* of the client */
+	deputy_state_fn *state; /* of the client */
 	struct pass *pass;
 	uint64_t key;
 	struct offer offer;

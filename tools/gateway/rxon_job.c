@@ -6,7 +6,7 @@
 static struct job *job_new(struct rxon_worker *w, struct hlk_task *task, enum job_state state)
 {
 	struct job *j = zeros_new(sizeof *j);
-	*j = (struct job){ .worker = w, .task = task, .lease = session_lease(task), .state = state, .socket = -1 };
+	*j = (struct job){ .worker = w, .task = task, .lease = deputy_lease(task), .state = state, .socket = -1 };
 	hlk_task_set_ctx(task, j);
 	chain_append(&w->jobs, &j->node);
 	w->job_count++;
@@ -74,7 +74,7 @@ struct job *job_find(const struct rxon_worker *w, struct task_ref lease)
 struct job *job_adopt(struct rxon_worker *w, struct task_ref lease)
 {
 	const struct hlk_serve_options like = job_options(w);
-	return job_new(w, session_adopt(w->client->hlk, lease, &like), JOB_RUNNING);
+	return job_new(w, deputy_adopt(w->client->hlk, lease, &like), JOB_RUNNING);
 }
 
 struct job *job_heard(struct rxon_worker *w, struct task_ref lease)
@@ -128,7 +128,7 @@ static void on_signal(struct hlk *c, struct hlk_task *task, const char *signal, 
 	if (told)
 		job_command(j, stop ? "cancel_task" : signal);
 	if (lost) {
-		session_forget(task);
+		deputy_forget(task);
 		job_enter(j, JOB_LOST);
 		j->missed_ms = w->g->now_ms;
 	}

@@ -18,7 +18,7 @@ void verdicts_age(struct gateway *g, struct timer *t)
 static uint64_t verdict_key(const struct rxon_worker *w, struct task_ref lease)
 {
 	uint64_t key = (w->key ^ lease.task) * 0xbf58476d1ce4e5b9u;
-	key = (key ^ key >> 29 ^ ((uint64_t)lease.epoch << 32 | lease.attempt) ^ session_store(w->client->hlk)) * 0x94d049bb133111ebu;
+	key = (key ^ key >> 29 ^ ((uint64_t)lease.epoch << 32 | lease.attempt) ^ deputy_store(w->client->hlk)) * 0x94d049bb133111ebu;
 	return key ? key : 1;
 }
 

@@ -32,7 +32,7 @@ static void take_news(struct talk *v, const json_t *body, struct span text)
 	if (!j || !j->task)
 		return;
 	w->heard_ms = w->g->now_ms;
-	if (!session_full(w->client->hlk))
+	if (!deputy_full(w->client->hlk))
 		(void)(news.progress < 0 ? hlk_log(j->task, 1, news.text) : hlk_progress(j->task, news.progress, news.text));
 }
 

@@ -35,7 +35,7 @@ void worker_end(struct rxon_worker *w)
 	timer_stop(w->g, &w->look);
 	timer_stop(w->g, &w->tick);
 	pass_show(w, NULL);
-	(void)session_listen(w->client->hlk, w->state);
+	(void)deputy_listen(w->client->hlk, w->state);
 	w->client->ctx = NULL;
 	w->client->changed = NULL;
 	client_release(w->client);
@@ -78,7 +78,7 @@ static void on_look(struct gateway *g, struct timer *t)
 		return;
 	}
 	if (w->heir_ms && w->heir_ms <= g->now_ms) {
-		session_say_held(w->client->hlk);
+		deputy_say_held(w->client->hlk);
 		w->heir_ms = 0;
 	}
 	give_up_missed(w, g->now_ms - silence_ms);
@@ -99,7 +99,7 @@ static void on_welcome(struct hlk *c, bool connected, const char *detail, void *
 	w->welcomed = connected;
 	w->heir_ms = strcmp(detail, "resumed") == 0 ? w->g->now_ms + w->g->rxon->silence_ms : 0;
 	if (connected)
-		(void)session_listen(c, w->state);
+		(void)deputy_listen(c, w->state);
 	w->state(c, connected, detail, ctx);
 }
 
@@ -122,7 +122,7 @@ static struct rxon_worker *worker_new(struct talk *v, const char *id)
 	*w = (struct rxon_worker){ .g = r->g, .client = c, .key = v->key, .look.due = on_look, .tick.due = on_tick };
 	memcpy(w->id, id, strlen(id) + 1);
 	c->changed = on_changed;
-	w->state = session_listen(c->hlk, on_welcome);
+	w->state = deputy_listen(c->hlk, on_welcome);
 	hlk_on_settled(c->hlk, rxon_settled, c);
 	ids_put(&r->g->rxon->workers, w->key, w);
 	chain_append(&r->g->rxon->all, &w->node);
@@ -250,7 +250,7 @@ static void answer_registration(struct talk *v)
 {
 	struct rxon_worker *w = v->worker;
 	const char *text;
-	int code = session_served(w->client->hlk, &text);
+	int code = deputy_served(w->client->hlk, &text);
 	if (code == HLK_AGAIN) { /* the library tells of refusals only */
 		v->timer.due = on_again;
 		timer_set(w->g, &v->timer, 1 + (w->g->now_ms - (int64_t)(v->r->begun_ns / 1000000)) / 4);
@@ -287,7 +287,7 @@ void rxon_register(struct request *r)
 	if (v)
 		worker_meet(v, rxon_string(v->body, "worker_id"), enlist);
 	if (v && v->worker && !hlk_connected(v->worker->client->hlk))
-		session_force(v->worker->client->hlk);
+		deputy_force(v->worker->client->hlk);
 }
 
 static bool lease_at(const json_t *tasks, size_t i, struct task_ref *lease)
@@ -299,7 +299,7 @@ static bool lease_at(const json_t *tasks, size_t i, struct task_ref *lease)
 void worker_claim(struct rxon_worker *w)
 {
 	if (!w->heir_ms && !w->entries)
-		session_say_held(w->client->hlk);
+		deputy_say_held(w->client->hlk);
 }
 
 static void adopt_all(struct rxon_worker *w, const json_t *tasks)

@@ -1,7 +1,7 @@
-/* tools/gateway/rxon_session.c: see rxon_session.h. The one file of RXON that looks inside the library. */
-#include "clientlib/client/client.h" /* first: it says how hillock.h is read */
+/* clientlib/client/deputy.c: see deputy.h. */
+#include "client.h" /* first: it says how hillock.h is read */
 
-#include "rxon_session.h"
+#include "deputy.h"
 
 /* The first 16 digits of a token of this kind, or 0. broker/state/access_login.c has the forms. */
 static uint64_t token_field(const char *token, const char *kind)
@@ -13,31 +13,31 @@ static uint64_t token_field(const char *token, const char *kind)
 }
 
 /* Only its principal can resume a session. The token's number, which is random, keeps others from taking the id first. */
-void session_seed(const struct hlk *c, uint8_t out[SHA256_BYTES])
+void deputy_seed(const struct hlk *c, const char *use, uint8_t out[SHA256_BYTES])
 {
 	uint64_t number = token_field(c->token, "hlk1_") | __builtin_bswap64(token_field(c->token, "hla1_"));
 	char whose[3 * LIMIT_NAME_BYTES];
-	(void)snprintf(whose, sizeof whose, "rxon\n%llx\n%s\n%s", (unsigned long long)number, hlk_principal(c), c->vnet ? c->vnet : "");
+	(void)snprintf(whose, sizeof whose, "%s\n%llx\n%s\n%s", use, (unsigned long long)number, hlk_principal(c), c->vnet ? c->vnet : "");
 	hmac_sha256(span_str(number ? "" : c->token), span_str(whose), out);
 }
 
-void session_force(struct hlk *c)
+void deputy_force(struct hlk *c)
 {
 	c->force = true;
 	c->session.known = false;
 }
 
-session_state_fn *session_listen(struct hlk *c, session_state_fn *fn)
+deputy_state_fn *deputy_listen(struct hlk *c, deputy_state_fn *fn)
 {
-	session_state_fn *before = c->state;
+	deputy_state_fn *before = c->state;
 	c->state = fn;
 	return before;
 }
 
-uint64_t session_store(const struct hlk *c) { return c->session.store; }
-bool session_full(const struct hlk *c) { return c->link.out.len - c->link.out_sent > 1 << 20; }
+uint64_t deputy_store(const struct hlk *c) { return c->session.store; }
+bool deputy_full(const struct hlk *c) { return c->link.out.len - c->link.out_sent > 1 << 20; }
 
-struct task_ref session_lease(const struct hlk_task *task)
+struct task_ref deputy_lease(const struct hlk_task *task)
 {
 	return (struct task_ref){ task->info.id, task->info.attempt, task->epoch };
 }
@@ -56,7 +56,7 @@ static struct hlk_task *task_room(struct worker *w)
 	return w->slabs[w->slab_count++] = task;
 }
 
-struct hlk_task *session_adopt(struct hlk *c, struct task_ref lease, const struct hlk_serve_options *like)
+struct hlk_task *deputy_adopt(struct hlk *c, struct task_ref lease, const struct hlk_serve_options *like)
 {
 	struct worker *w = &c->worker;
 	struct entry *e = calloc(1, sizeof *e); /* gone from the start: it is never declared, and is freed with its task */
@@ -81,28 +81,28 @@ struct hlk_task *session_adopt(struct hlk *c, struct task_ref lease, const struc
 	return task;
 }
 
-void session_forget(struct hlk_task *task) { task_free(task); }
+void deputy_forget(struct hlk_task *task) { task_free(task); }
 
-void session_say_held(struct hlk *c)
+void deputy_say_held(struct hlk *c)
 {
 	c->worker.held_due = c->worker.serve_dirty = true;
 	entries_flush(c); /* before any report */
 	client_touch(c);
 }
 
-int session_served(const struct hlk *c, const char **text)
+int deputy_served(const struct hlk *c, const char **text)
 {
 	*text = c->worker.serve_text;
 	return !net_ready(c) || c->worker.serve_dirty || c->worker.serve_correlation ? HLK_AGAIN : c->worker.serve_code;
 }
 
-void session_leave(struct hlk *c)
+void deputy_leave(struct hlk *c)
 {
 	client_flush(c);
 	net_close(c);
 }
 
-uint32_t session_ask(struct hlk *c, enum verb verb, uint64_t task, session_reply_fn *reply, void *ctx)
+uint32_t deputy_ask(struct hlk *c, enum verb verb, uint64_t task, deputy_reply_fn *reply, void *ctx)
 {
 	struct msg m __attribute__((uninitialized));
 	uint32_t correlation = client_correlation(c);
@@ -115,4 +115,4 @@ uint32_t session_ask(struct hlk *c, enum verb verb, uint64_t task, session_reply
 	return correlation;
 }
 
-void *session_ask_ctx(const struct hlk *c) { return c->guest.ctx; }
+void *deputy_ask_ctx(const struct hlk *c) { return c->guest.ctx; }

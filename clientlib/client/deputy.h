@@ -1,0 +1,29 @@
+/* clientlib/client/deputy.h: what a client needs beyond the library's calls where the work is done by another program, which
+ * outlives it. Private: the gateway is such a deputy for each RXON worker. */
+#pragma once
+
+#include "clientlib/hillock.h"
+#include "wire/base/sha256.h"
+#include "wire/msg/msg.h"
+
+/* A secret that is the same in every gateway, for a token and for all access tokens made from it. Of a connected client. */
+void deputy_seed(const struct hlk *c, const char *use, uint8_t out[SHA256_BYTES]);
+void deputy_force(struct hlk *c);        /* its next HELLO displaces whoever else has its identity */
+typedef void deputy_state_fn(struct hlk *c, bool connected, const char *detail, void *ctx);
+deputy_state_fn *deputy_listen(struct hlk *c, deputy_state_fn *fn); /* in the place of options.state, which it returns */
+uint64_t deputy_store(const struct hlk *c);
+bool deputy_full(const struct hlk *c);   /* the broker does not keep up with reading */
+
+struct task_ref deputy_lease(const struct hlk_task *task);
+/* A task without payload for a lease that the session may have. The broker says whether it has. */
+struct hlk_task *deputy_adopt(struct hlk *c, struct task_ref lease, const struct hlk_serve_options *like);
+void deputy_forget(struct hlk_task *task); /* frees it without a word */
+void deputy_say_held(struct hlk *c);       /* the broker takes back all leases that are no task here */
+/* What the broker has said to the entries: HLK_OK, HLK_AGAIN (nothing yet), or a refusal with *text. */
+int deputy_served(const struct hlk *c, const char **text);
+void deputy_leave(struct hlk *c); /* without goodbye: the session stays for the next gateway */
+
+/* A request that does not block; its correlation. `reply` is the same for all of one client, and says whether it was its own. */
+typedef bool deputy_reply_fn(struct hlk *c, uint32_t correlation, const struct msg_reply *m);
+uint32_t deputy_ask(struct hlk *c, enum verb verb, uint64_t task, deputy_reply_fn *reply, void *ctx);
+void *deputy_ask_ctx(const struct hlk *c);
