@@ -203,7 +203,7 @@ static void send_serve(struct hlk *c)
 static void send_credit(struct hlk *c)
 {
 	struct worker *w = &c->worker;
-	struct credit_item items[LIMIT_SESSION_ENTRIES];
+	struct credit_item items[LIMIT_SESSION_ENTRIES] __attribute__((uninitialized));
 	struct msg_credit m = { .items = items, .count = 0 };
 	w->credit_dirty = false;
 	for (uint32_t i = 0; i < w->entry_count && m.count < COUNT_OF(items); i++) {

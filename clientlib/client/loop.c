@@ -14,6 +14,8 @@
 
 #include "client.h"
 
+enum { SMALL_OUT_BYTES = 4096 /* a buffer that is quickly made anew */ };
+
 static bool watch(const struct loop *l, int fd, uint32_t events)
 {
 	struct epoll_event event = { .events = events };
@@ -171,6 +173,9 @@ static int turn(struct hlk *c, int timeout_ms)
 		one->in_step = true;
 		client_step(one);
 		one->in_step = false;
+		one->link.empty_ms = 0;
+		if (l->clients > 1 && one->link.out.len == 0 && one->link.out.cap <= SMALL_OUT_BYTES)
+			buf_free(&one->link.out);
 		loop_plan(one);
 	}
 	l->in_step = false;

@@ -138,16 +138,18 @@ static void goodbye(struct hlk *c, const struct msg_goodbye *m)
 	c->link.goodbye_ms = 1 + MIN_OF(m->retry_after_ms, 60000u);
 }
 
-static void pong(struct hlk *c, uint64_t echo)
+static void send_echo(struct hlk *c, enum frame_kind kind, uint64_t echo)
 {
-	const struct msg msg = { .kind = FRAME_PONG, .ping = { .echo = echo } };
+	struct msg msg __attribute__((uninitialized));
+	msg.kind = kind;
+	msg.ping = (struct msg_ping){ .echo = echo };
 	session_send(c, &msg, 0);
 }
 
 static void ready_frame(struct hlk *c, const struct frame *frame, const struct msg *m)
 {
 	switch (m->kind) {
-	case FRAME_PING: pong(c, m->ping.echo); return;
+	case FRAME_PING: send_echo(c, FRAME_PONG, m->ping.echo); return;
 	case FRAME_PONG: return;
 	case FRAME_CONFIRMS: producer_confirms(c, &m->confirms); return;
 	case FRAME_RESULTS: results_frame(c, &m->results, frame->payload); return;
@@ -271,6 +273,13 @@ void session_down(struct hlk *c)
 	c->worker.serve_correlation = 0;
 }
 
+/* Clients beside each other are a little early, so that many send in one turn. */
+static int64_t ping_due(const struct hlk *c)
+{
+	int64_t beat = c->session.heartbeat_ms, due = c->link.last_sent_ms + beat;
+	return c->loop->clients > 1 ? due - due % (beat / 64 + 1) : due;
+}
+
 void session_heartbeat(struct hlk *c)
 {
 	int64_t beat = c->session.heartbeat_ms;
@@ -279,10 +288,8 @@ void session_heartbeat(struct hlk *c)
 		net_fail(c, HLK_NETWORK, "nothing was heard for %lld ms", (long long)(3 * beat));
 		return;
 	}
-	if (c->now_ms - c->link.last_sent_ms < beat || c->link.out.len > c->link.out_sent)
-		return;
-	const struct msg msg = { .kind = FRAME_PING, .ping = { .echo = (uint64_t)c->now_ms } };
-	session_send(c, &msg, 0);
+	if (c->now_ms >= ping_due(c) && c->link.out.len == c->link.out_sent)
+		send_echo(c, FRAME_PING, (uint64_t)c->now_ms);
 }
 
 int64_t session_next_due(const struct hlk *c)
@@ -291,6 +298,6 @@ int64_t session_next_due(const struct hlk *c)
 	int64_t dead = c->link.last_heard_ms + 3 * beat;
 	if (c->link.out.len > c->link.out_sent)
 		return dead; /* the socket takes nothing: no use in adding a PING */
-	int64_t next = MIN_OF(c->link.last_sent_ms + beat, dead);
+	int64_t next = MIN_OF(ping_due(c), dead);
 	return c->renew.due_ms ? MIN_OF(next, c->renew.due_ms) : next;
 }
