@@ -99,7 +99,7 @@ struct link {
 	size_t in_from;
 	int64_t due_ms;                  /* WAITING: dial; CONNECTING, HELLO: give up */
 	int64_t last_sent_ms, last_heard_ms;
-	int64_t empty_ms;                /* epoll had nothing of the socket then: a step in that millisecond need not read it */
+	int64_t empty_ms;                /* epoll had nothing of the socket then: the step of that turn need not read it; else 0 */
 	uint32_t goodbye_ms;             /* the broker asked us to wait this long (plus one) before we come back */
 	uint32_t node, attempts, round;  /* attempts since the last success; rounds over all nodes */
 	uint32_t sent_to, sent_by;       /* nodes, from 1: the one that a refusal names; where the round goes on if that fails */

@@ -476,8 +476,10 @@ static void read_all(struct hlk *c)
 			l->last_heard_ms = c->now_ms;
 			return;
 		}
-		if (l->empty_ms == c->now_ms && !c->handlers.under)
+		if (l->empty_ms && l->state == LINK_READY && !c->handlers.under) {
+			c->looked_ms = l->empty_ms;
 			return;
+		}
 		if (l->in.cap == 0) {
 			l->in = c->loop->spare_in;
 			c->loop->spare_in = (struct buf){ NULL, 0, 0 };

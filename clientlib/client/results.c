@@ -79,8 +79,10 @@ void results_flush(struct hlk *c)
 		return;
 	if (c->results.forget.count > 0)
 		drop_unwanted(&c->results);
-	send_list(c, FRAME_FORGET, &c->results.forget); /* first: a callback may have asked again for what it gave up */
-	send_list(c, FRAME_AWAIT, &c->results.ask);
+	if (c->results.forget.count > 0)
+		send_list(c, FRAME_FORGET, &c->results.forget); /* first: a callback may have asked again for what it gave up */
+	if (c->results.ask.count > 0)
+		send_list(c, FRAME_AWAIT, &c->results.ask);
 }
 
 void results_up(struct hlk *c)

@@ -9,6 +9,7 @@ import itertools
 import os
 import pathlib
 import random
+import resource
 import select
 import signal
 import socket
@@ -17,6 +18,8 @@ import time
 from typing import Any
 
 from broker import WAIT_S, Process, at_the_same_time, equal, main, wait_until
+from cluster import Cluster
+from gateway import Gateway
 from rxon_workers import Site, Worker
 
 
@@ -148,6 +151,62 @@ def a_repeat_is_known_when_the_session_is_gone(scratch: pathlib.Path) -> None:
     site.gateway.stop()
 
 
+class ClusterSite(Site):
+    def __init__(self, scratch: pathlib.Path) -> None:
+        self.scratch, self.token = scratch, "any"
+        self.cluster = Cluster(scratch, session_grace="60s").start()
+        self.cluster.whole()
+        self.gateway = Gateway(self.cluster.urls())
+
+    def ask(self, *args: object) -> Any:
+        return self.cluster.ask(*args)
+
+
+def work_outlives_a_leader(scratch: pathlib.Path) -> None:
+    site = ClusterSite(scratch)
+    cluster, busy = site.cluster, Worker(site).register(supported_skills=["echo"])
+    idle = Worker(site, "b3", "idle").register(supported_skills=["resize"])
+    for change in lambda: cluster.lead(cluster.followers()[0]), lambda: cluster.end(cluster.whole()):
+        numbers = [site.submit("--never-again") for _ in range(3)]
+        before, during, after = (busy.ask("poll") for _ in numbers)
+        poll = idle.begin("poll")
+        busy.settle(before)
+        change()
+        busy.settle(during)
+        equal(busy.ask("heartbeat", after).get("cancel_task_ids"), None, "what it is to stop")
+        busy.settle(after)
+        busy.settle(before)
+        numbers.append(site.submit(kind="resize"))
+        idle.settle(idle.answer(poll, None) or idle.ask("poll"))
+        for number in numbers:
+            site.until(number, state="done", acquired=1, failed=0)
+    equal(site.ask("queue", "show", "echo")["done_total"], 6, "done")
+    site.gateway.stop()
+
+
+def a_crowd_that_waits_is_heard(scratch: pathlib.Path) -> None:
+    """From 1,000 connections on, the gateway rests between its looks at them."""
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    site = Site(scratch)
+    w = Worker(site).register()
+    beat = w.bytes_of("heartbeat", current_tasks=[])
+    crowd = [w.send(beat) for _ in range(1001)]
+    for link in crowd:
+        w.answer(link.dup())
+    for _ in range(2):
+        time.sleep(0.15)
+        for link in crowd[::200]:
+            link.sendall(beat)
+            equal(w.answer(link.dup())["status"], "ok", "a heartbeat")
+        crowd[0].sendall(w.bytes_of("poll"))
+        site.submit()
+        crowd[-1].sendall(w.bytes_of("success", w.answer(crowd[0].dup())))
+        equal(w.answer(crowd[-1].dup()), w.fine, "the result")
+    site.gateway.stop()
+    for link in crowd:
+        link.close()
+
+
 class Storm:
     """Workers that repeat as the real ones do, and now and then start anew without their task."""
 
@@ -218,4 +277,4 @@ def kills_at_any_moment_lose_nothing(scratch: pathlib.Path) -> None:
 if __name__ == "__main__":
     main([a_task_that_does_not_arrive_counts_as_nothing, a_task_that_its_worker_lacks_goes_back, a_result_is_answered_when_it_is_settled,
           each_request_bears_each_cut, work_outlives_its_gateway, a_repeat_is_known_when_the_session_is_gone,
-          kills_at_any_moment_lose_nothing])
+          work_outlives_a_leader, a_crowd_that_waits_is_heard, kills_at_any_moment_lose_nothing])

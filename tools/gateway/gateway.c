@@ -9,7 +9,7 @@
 #include "peer.h"
 #include "tools/cmd/progress.h"
 
-enum { ROUNDS = 4 /* of timers that set each other, before descriptors are looked at again */ };
+enum { ROUNDS = 4 /* of timers that set each other, before descriptors are looked at again */, LONG_MS = 2000, GRID_MS = 60 };
 
 static const struct part *const parts[] = {
 	&meters_part, &guard_part, &clients_part, &logins_part, &desks_part, &rxon_part, &peers_part, &listeners_part,
@@ -37,6 +37,8 @@ void timer_stop(struct gateway *g, struct timer *t)
 
 void timer_set(struct gateway *g, struct timer *t, int64_t in_ms)
 {
+	if (in_ms >= LONG_MS) /* many share a turn */
+		in_ms += GRID_MS - 1 - (g->now_ms + in_ms) % GRID_MS;
 	chain_leave(&t->node);
 	alarm_set(&g->timers, &t->alarm, in_ms > 0 ? g->now_ms + in_ms : INT64_MAX);
 	if (in_ms <= 0)
@@ -61,7 +63,7 @@ static void run_timers(struct gateway *g)
 
 static void turn(struct gateway *g)
 {
-	struct epoll_event events[128];
+	struct epoll_event events[128] __attribute__((uninitialized));
 	int64_t wait_ms = g->soon.first ? 0 : MIN_OF(alarms_next(&g->timers) - g->now_ms, 60000);
 	g->events.at = events;
 	g->events.count = epoll_wait(g->epoll, events, COUNT_OF(events), (int)wait_ms);

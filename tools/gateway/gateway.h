@@ -44,7 +44,7 @@ struct watch { void (*ready)(struct gateway *g, struct watch *w, uint32_t events
 bool watch_set(struct gateway *g, struct watch *w, uint32_t events);
 
 struct timer { void (*due)(struct gateway *g, struct timer *t); struct alarm alarm; struct chain_node node; };
-void timer_set(struct gateway *g, struct timer *t, int64_t in_ms); /* 0: before the loop sleeps again */
+void timer_set(struct gateway *g, struct timer *t, int64_t in_ms); /* 0: before the loop sleeps again. From 2 s on: up to 60 ms late */
 void timer_stop(struct gateway *g, struct timer *t);
 
 int gateway_run(struct cli *cli);

@@ -3,7 +3,8 @@
  * 1. An instance looks at all its suspended connections whenever one goes on. So each gets few, and there are many instances.
  * 2. It does not see the end of a suspended connection: our own watch does.
  *    One who has hung up looks like one who only sends no more (nc -N). An interim answer tells them apart: the first resets.
- * 3. Room for a head is taken for each connection. Workers are many and have short heads; browsers bring the cookies of others. */
+ * 3. Room for a head is taken for each connection. Workers are many and have short heads; browsers bring the cookies of others.
+ * 4. Waking costs more than a heartbeat does. While a crowd of workers only waits, its instances are looked at every LULL_MS. */
 #include "peer.h"
 
 #include <sys/epoll.h>
@@ -15,6 +16,7 @@
 #include "ws.h"
 
 enum { SERVER_PEERS = 256, ROOM_WORKER = 6 << 10, ROOM_OTHER = 64 << 10, IDLE_MS = 75000, PROBE_MS = 200, TLS_HELLO = 22 };
+enum { CROWD = 1000 /* connections */, LULL_MS = 20, EAGER_MS = 100 /* without a lull, after peers_hasten */ };
 
 struct server {
 	struct server *next;
@@ -26,7 +28,15 @@ struct server {
 	uint32_t peers;
 };
 
-struct peers { struct server *servers; struct chain all; bool draining; };
+struct peers {
+	struct server *servers;
+	struct chain all;
+	struct watch crowd; /* an epoll set of the instances for workers */
+	struct timer lull;
+	int64_t eager_ms;
+	uint32_t count; /* of their connections */
+	bool draining;
+};
 
 struct in6_addr ip_of(const union ip *from)
 {
@@ -99,6 +109,18 @@ static struct peer *peer_of(struct MHD_Connection *c)
 	return MHD_get_connection_info(c, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context;
 }
 
+void peers_hasten(struct gateway *g)
+{
+	g->peers->eager_ms = g->now_ms + EAGER_MS;
+	if (g->peers->lull.alarm.place)
+		timer_set(g, &g->peers->lull, 0);
+}
+
+static bool is_waiting(const char *method, const char *path) /* a poll, or a heartbeat */
+{
+	return strncmp(path, "/_worker/workers/", 17) == 0 && strcmp(method, "POST") != 0;
+}
+
 static enum MHD_Result on_request(void *ctx, struct MHD_Connection *c, const char *path, const char *method, const char *version,
 				  const char *data, size_t *size, void **own)
 {
@@ -106,6 +128,8 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *c, const cha
 	(void)ctx, (void)own;
 	p->old = strcmp(version, MHD_HTTP_VERSION_1_0) == 0;
 	p->head = strcmp(method, "HEAD") == 0;
+	if (p->server->room == ROOM_WORKER && !is_waiting(method, path))
+		peers_hasten(p->g);
 	return request_step(p, method, path, span_of(data, *size), size);
 }
 
@@ -142,12 +166,14 @@ static void on_connection(void *ctx, struct MHD_Connection *c, void **own, enum 
 	if (what == MHD_CONNECTION_NOTIFY_STARTED) {
 		*own = s->joining;
 		s->joining->mhd = c;
+		s->joining->g->peers->count += s->room == ROOM_WORKER;
 		s->joining = NULL;
 		s->peers++;
 		return;
 	}
 	s->peers--;
 	struct peer *p = *own;
+	p->g->peers->count -= s->room == ROOM_WORKER;
 	if (p->ws)
 		ws_drop(p->ws);
 	request_over(p, false);
@@ -176,6 +202,24 @@ static void server_ready(struct gateway *g, struct watch *w, uint32_t events)
 	timer_set(g, &CONTAINER_OF(w, struct server, watch)->run, 0);
 }
 
+static void crowd_look(struct gateway *g, struct timer *lull)
+{
+	struct peers *x = g->peers;
+	struct epoll_event events[256] __attribute__((uninitialized));
+	int count = epoll_wait(x->crowd.fd, events, COUNT_OF(events), 0);
+	for (int i = 0; i < count; i++)
+		server_run(g, events[i].data.ptr);
+	bool rests = count > 0 && x->count >= CROWD && x->eager_ms <= g->now_ms;
+	if (!watch_set(g, &x->crowd, rests ? EPOLLERR /* never */ : EPOLLIN) || rests)
+		timer_set(g, lull, LULL_MS);
+}
+
+static void crowd_ready(struct gateway *g, struct watch *w, uint32_t events)
+{
+	(void)w, (void)events;
+	timer_set(g, &g->peers->lull, 0);
+}
+
 static struct server *server_for(struct gateway *g, size_t room)
 {
 	for (struct server *s = g->peers->servers; s; s = s->next)
@@ -188,7 +232,8 @@ static struct server *server_for(struct gateway *g, size_t room)
 				  MHD_OPTION_NOTIFY_CONNECTION, on_connection, s, MHD_OPTION_UNESCAPE_CALLBACK, as_it_came, s,
 				  MHD_OPTION_URI_LOG_CALLBACK, on_first_line, s, MHD_OPTION_END);
 	s->watch.fd = s->mhd ? MHD_get_daemon_info(s->mhd, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd : -1;
-	if (watch_set(g, &s->watch, EPOLLIN))
+	struct epoll_event event = { .events = EPOLLIN, .data.ptr = &s->run };
+	if (room == ROOM_WORKER ? epoll_ctl(g->peers->crowd.fd, EPOLL_CTL_ADD, s->watch.fd, &event) == 0 : watch_set(g, &s->watch, EPOLLIN))
 		return g->peers->servers = s;
 	MHD_stop_daemon(s->mhd);
 	free(s);
@@ -304,6 +349,8 @@ bool peers_drain(struct gateway *g, bool all)
 static int peers_open(struct gateway *g)
 {
 	g->peers = zeros_new(sizeof *g->peers);
+	*g->peers = (struct peers){ .crowd = { .ready = crowd_ready, .fd = epoll_create1(EPOLL_CLOEXEC) }, .lull.due = crowd_look };
+	ENSURE(watch_set(g, &g->peers->crowd, EPOLLIN));
 	return CLI_OK;
 }
 
@@ -325,6 +372,8 @@ static void peers_close(struct gateway *g)
 		MHD_stop_daemon(s->mhd);
 		timer_stop(g, &s->run);
 	}
+	timer_stop(g, &g->peers->lull);
+	(void)close(g->peers->crowd.fd);
 	free(g->peers);
 }
 

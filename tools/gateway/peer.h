@@ -41,6 +41,7 @@ void peer_idle(struct peer *p, bool idle);  /* an idle one is cut where sockets 
 int peer_socket(const struct peer *p);    /* that of TCP, also under https */
 /* The gateway stops: no new request is taken, and those that only wait are ended; `all`: the others, too. True: answers are owed. */
 bool peers_drain(struct gateway *g, bool all);
+void peers_hasten(struct gateway *g); /* workers have work: what they send is read at once */
 const struct chain *peers_all(const struct gateway *g);
 bool peers_draining(const struct gateway *g);
 

@@ -1,6 +1,7 @@
 /* tools/gateway/rxon.c: the routes of RXON, and what their requests have in common: who asks, in which dialect, with which body. */
 #include "rxon.h"
 
+#include <nettle/sha2.h>
 #include <time.h>
 
 #include "route.h"
@@ -14,13 +15,16 @@ static uint64_t key_of(const uint8_t digest[SHA256_BYTES])
 	return key | 1;
 }
 
+/* nettle uses the processor's instructions for short texts, too. */
 static void digest_of(struct span first, const char *second, uint8_t out[SHA256_BYTES])
 {
-	struct sha256 s;
-	sha256_begin(&s);
-	sha256_add(&s, first);
-	sha256_add(&s, span_str(second));
-	sha256_end(&s, out);
+	struct sha256_ctx s;
+	sha256_init(&s);
+	sha256_update(&s, first.len, first.data);
+	if (second)
+		sha256_update(&s, strlen(second), (const uint8_t *)second);
+	sha256_digest(&s, SHA256_BYTES, out);
+	explicit_bzero(&s, sizeof s);
 }
 
 static struct pass *pass_find(const struct rxon *x, const uint8_t digest[SHA256_BYTES])

@@ -77,6 +77,7 @@ static void hand_over(struct job *j, struct talk *v)
 	v->job = j;
 	v->over = on_answered;
 	chain_leave(&v->node);
+	peers_hasten(v->r->g);
 	request_answer(v->r, 200, "application/json", buf_span(&text));
 	buf_free(&text);
 	free(uri);

@@ -197,7 +197,8 @@ int rxon_offer_read(struct offer *o, const json_t *body, bool registration, char
 		for (size_t i = 0; o->costs && i < json_array_size(skills); i++) {
 			const char *name = name_of(json_array_get(skills, i));
 			double cost = fmin(fmax(json_number_value(json_object_get(costs, name)) * 1e6, 0), UINT32_MAX);
-			(void)json_object_set_new(o->costs, name, json_integer(llround(cost)));
+			if (cost > 0)
+				(void)json_object_set_new(o->costs, name, json_integer(llround(cost)));
 		}
 	}
 	if (registration || json_array_size(skills) > 0) { /* a busy worker says none, and polls again before it says more */

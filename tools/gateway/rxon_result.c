@@ -60,11 +60,22 @@ static void ignore(struct talk *v, const char *reason, const char *message)
 	request_answer_json(v->r, 200, json_pack("{ssssss}", "status", "ignored", "reason", reason, "message", message));
 }
 
+/* A result waits for the broker as text alone: its tree is many times larger, and seldom needed again. */
+static int outcome_of(struct talk *v, struct buf *text)
+{
+	json_t *body = v->body ? v->body : rxon_parse(buf_span(&v->r->body), NULL);
+	ENSURE(body != NULL);
+	int class = rxon_outcome_read(body, buf_span(&v->r->body), text);
+	json_decref(body);
+	v->body = NULL;
+	return class;
+}
+
 static void on_shown(struct talk *v, const struct msg_reply *m)
 {
 	struct task_info t = { 0 };
 	struct buf text = { 0 };
-	int class = rxon_outcome_read(v->body, buf_span(&v->r->body), &text);
+	int class = outcome_of(v, &text);
 	if (m->code == HLK_OK && m->task_count == 1)
 		msg_reply_task(m, 0, &t);
 	/* Attempts are counted anew after a crash of the broker. A result that is kept tells them apart. */
@@ -84,7 +95,7 @@ static void on_shown(struct talk *v, const struct msg_reply *m)
 static void report(struct talk *v, struct job *j)
 {
 	struct buf text = { 0 };
-	int class = rxon_outcome_read(v->body, buf_span(&v->r->body), &text);
+	int class = outcome_of(v, &text);
 	if (!j) {
 		j = job_adopt(v->worker, v->lease);
 		worker_claim(v->worker);
