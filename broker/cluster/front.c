@@ -2,6 +2,7 @@
  *
  * 1. Only a leader that is sure of it hears more than questions about the node itself.
  * 2. A client is sent only to a node that has just said that it serves. Until there is one, its HELLO waits. */
+#include "broker/session/admission.h"
 #include "node_impl.h"
 
 enum { HELLO_WAITS_MS = 2000 };
@@ -58,8 +59,6 @@ struct span front_nodes(const struct conn *c)
 	return buf_span(&n->urls);
 }
 
-static bool is_near(const struct conn *c) { return c->local || strncmp(c->peer, "127.", 4) == 0 || strncmp(c->peer, "[::1]", 5) == 0; }
-
 /* One that is cut off will not hear of a leader soon, and others may have one. */
 static uint32_t hello_waits_ms(const struct node *n)
 {
@@ -77,7 +76,7 @@ static enum err hello(const struct request *r)
 	const struct shard *s = c->s;
 	const struct node *n = node_of(s);
 	if (!s->idle || r->msg->hello.features & FEATURE_THIS_NODE) {
-		if (shard_is_open(s) && !s->config.open && !is_near(c))
+		if (shard_is_open(s) && !s->config.open && !door_is_near(c))
 			return request_refuse(r, s->idle ? ERR_UNAVAILABLE : ERR_PERMISSION,
 					      "there is no principal yet: add one on the machine of the leader, or set open");
 		return ERR_OK;

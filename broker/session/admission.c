@@ -221,8 +221,7 @@ const char *door_peer(const struct conn *c)
 
 static bool is_near_gateway(const struct conn *c)
 {
-	bool near = c->local || strncmp(c->peer, "127.", 4) == 0 || strncmp(c->peer, "[::1]", 5) == 0;
-	return near && map64_find(&c->s->door->forwarded, (uintptr_t)c);
+	return door_is_near(c) && map64_find(&c->s->door->forwarded, (uintptr_t)c);
 }
 
 /* ---- wrong credentials ---- */
@@ -236,12 +235,23 @@ static void fade(const struct shard *s, struct source *x)
 	x->failed_ms += faded * (uint64_t)s->config.login_penalty_max_ms;
 }
 
-bool door_may_login(const struct conn *c, uint32_t *retry_ms)
+bool door_is_near(const struct conn *c)
+{
+	return c->local || strncmp(c->peer, "127.", 4) == 0 || strncmp(c->peer, "[::1]", 5) == 0;
+}
+
+static bool names_a_peer(struct shard *s, const struct frame *frame)
+{
+	char text[128];
+	return frame->kind == FRAME_HELLO && msg_decode(frame, &s->answer, text) == ERR_OK && s->answer.hello.peer.len > 0;
+}
+
+bool door_may_login(const struct conn *c, const struct frame *hello, uint32_t *retry_ms)
 {
 	struct shard *s = c->s;
 	const struct source *x = source_of(c);
 	*retry_ms = 0;
-	if (c->local || s->clock.now_ms >= x->closed_until_ms)
+	if (c->local || s->clock.now_ms >= x->closed_until_ms || (door_is_near(c) && names_a_peer(s, hello)))
 		return true;
 	*retry_ms = (uint32_t)MIN_OF(x->closed_until_ms - s->clock.now_ms, UINT32_MAX);
 	s->counters.logins_held_total++;

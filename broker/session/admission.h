@@ -15,6 +15,7 @@
 
 struct door;
 struct conn;
+struct frame;
 
 struct door *door_new(struct shard *s);
 void door_free(struct door *door);
@@ -32,7 +33,8 @@ void door_passed(struct conn *c);
 /* It is gone. */
 void door_left(struct conn *c);
 
+bool door_is_near(const struct conn *c); /* of this machine */
 /* May it try to log in? False: too many wrong credentials came from its source; not before *retry_ms have passed. */
-bool door_may_login(const struct conn *c, uint32_t *retry_ms);
+bool door_may_login(const struct conn *c, const struct frame *hello, uint32_t *retry_ms);
 /* Its credentials were wrong. Those of a gateway on this machine close no source: it knows whose they were, and holds that one back. */
 void door_login_failed(struct conn *c);

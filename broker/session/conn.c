@@ -268,7 +268,7 @@ static bool refusal_is_fatal(enum err code)
 static bool may_login(struct conn *c, const struct frame *frame)
 {
 	uint32_t retry_ms;
-	if (door_may_login(c, &retry_ms))
+	if (door_may_login(c, frame, &retry_ms))
 		return true;
 	c->s->counters.handshakes_failed_total++;
 	conn_refuse(c, &(struct msg_error){ .code = ERR_RESOURCE_EXHAUSTED, .kind = (uint16_t)frame->kind, .fatal = true,

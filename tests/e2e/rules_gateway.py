@@ -20,6 +20,7 @@ def a_peer_over_tcp_is_not_believed_and_its_wrong_tokens_hold_nobody_back(w: Wor
     same({code(w.greet(peer="192.0.2.1:9", token="-")[1]) for _ in range(12)}, {"PERMISSION"})
     same(pick(w.greet(peer="192.0.2.2:9", token=token)[1], "principal open"), ("ops", False))
     assert "RESOURCE_EXHAUSTED" in {code(w.greet(token="-")[1]) for _ in range(12)}
+    same(w.greet(peer="192.0.2.2:9", token=token)[1].get("principal"), "ops")
 
 
 @rule("15.1")
