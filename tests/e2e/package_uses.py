@@ -189,6 +189,18 @@ def a_principal_has_its_keys_rules_and_limits(c: Any, another: Any) -> None:
         eve.submit("pay.open", timeout=2)
 
 
+@use("15.8 15.9")
+def a_guest_is_known_by_name_and_has_one_function(c: Any, another: Any) -> None:
+    ops = another(token=first_spec(c, "principal add", "ops", spec={"with_token": True, "admin": True})["secret"])
+    token = first_spec(ops, "principal add", "bob", spec={"with_token": True, "vnets": ["far"]})["secret"]
+    ops.request("rule add", "bob", spec={"use": True, "target": "t", "vnet": "default"})
+    ops.serve("t", lambda job: job.principal.encode())
+    bob = another(token=token, vnet="default")
+    assert bob.result(bob.submit("t")) == b"bob"
+    with raises("PERMISSION"):
+        bob.submit("other")
+
+
 @use("16.1 16.4 16.6")
 def what_a_queue_does_not_take_inline_is_a_blob_that_it_holds(c: Any, _: Any) -> None:
     c.request("queue create", "t", settings={"inline_max": 100})

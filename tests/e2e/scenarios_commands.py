@@ -13,6 +13,7 @@ from broker import Broker, HILLOCK, SCHEME, WAIT_S, contains, equal, main, wait_
 
 # What needs no token, and why. Everything else that `hillock help` lists is run below, without one and with one.
 NEEDS_NONE = {
+    "gateway": "acts with the tokens of its callers", "up": "starts a broker of its own",
     "bench disk": "measures this machine's disk, and dials nobody",
     "bench schema": "measures this program, and dials nobody",
     "fsck": "runs hillockd fsck on a directory",
@@ -23,6 +24,7 @@ NEEDS_NONE = {
 }
 # Arguments of a run that is permitted; {0} is replaced. Each ends by itself. A set of exits: all of them mean that the broker was asked and let it.
 RUNS = {
+    "top": (["--count", "1"], {0}),
     "submit": (["w.v1.A", "--payload", "x"], {0}),
     "work": (["w.v1.A", "--exec", "cat", "--count", "1"], {0}),
     "task ls": ([], {0}), "task show": (["{task}"], {0}), "task wait": (["{done}"], {0}), "task cancel": (["{task}"], {0, 3}),

@@ -122,9 +122,9 @@ json_t *js_get(const json_t *map, struct span key);
 /* ---- schema_json_text.c: printable ASCII, cut to fit ---- */
 
 struct js_words { char at[80]; };
-struct js_words js_shown(const json_t *v);
-struct js_words js_tail(struct span text);
-struct js_words js_place(const struct js_node *n);
+struct js_words js_shown(const json_t *v);         /* as JSON; NULL is "none" */
+struct js_words js_tail(struct span text);         /* its end, where all does not fit */
+struct js_words js_place(const struct js_node *n); /* its path in the schema */
 
 /* ---- schema_json_pattern.c ---- */
 
