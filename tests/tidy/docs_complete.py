@@ -19,7 +19,7 @@ for name, code in re.findall(r"\bX\((\w+), (\d+), [01], \"", (tidy.ROOT / "wire/
 # Every promise is numbered and names a test: a file of tests/ or fuzz/, or a named test inside one (`file: name`).
 guarantees = (docs / "guarantees.md").read_text()
 numbers = [int(n) for n in re.findall(r"(?m)^### (\d+)\. ", guarantees)]
-if not numbers or numbers != sorted(set(numbers)) or not set(numbers) <= set(range(1, 14)):
+if not numbers or numbers != sorted(set(numbers)) or not set(numbers) <= set(range(1, 15)):
     findings.append(f"docs/guarantees.md: promises are numbered {numbers}")
 for section in re.split(r"(?m)^### ", guarantees)[1:]:
     looked_at += 1
