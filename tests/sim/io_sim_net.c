@@ -203,11 +203,9 @@ static bool deliver_to_node(struct sim_peer *p, struct sim_item *item)
 			return false;
 		sim_push(p->proc, (struct sim_ready){ .kind = READY_DATA, .peer = p, .item = item });
 		return true;
-	case ITEM_END:
-		p->saw_end = true;
-		if (!p->sending)
-			node_end(p, 0);
-		return false;
+	case ITEM_END: /* behind the bytes that came before it */
+		sim_push(p->proc, (struct sim_ready){ .kind = READY_DATA, .peer = p, .item = item });
+		return true;
 	case ITEM_RESET:
 		node_end(p, -ECONNRESET);
 		return false;
@@ -373,7 +371,11 @@ void sim_net_ready(struct sim_proc *proc, struct sim_ready *r)
 		run_accept(proc, p);
 		break;
 	case READY_DATA:
-		if (p->side == SIDE_OPEN && !p->close_wanted && !p->ending) {
+		if (r->item->kind == ITEM_END) {
+			p->saw_end = true;
+			if (!p->sending)
+				node_end(p, 0);
+		} else if (p->side == SIDE_OPEN && !p->close_wanted && !p->ending) {
 			sim_note(proc->w, proc->node, "received", p->number, r->item->len);
 			events_of(p)->received(owner_of(p), p->conn_ctx,
 					       span_of(r->item->bytes, r->item->len));
