@@ -712,6 +712,8 @@ static void on_closed(void *owner, void *ctx, int res)
 	if (c->tls)
 		conn_tls_closed(c, res);
 	door_left(c);
+	if (c->paused)
+		route_last_words(c);
 	unpause(c);
 	session_detach(c);
 	timer_clear(s, &c->timer);

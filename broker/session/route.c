@@ -45,16 +45,32 @@ static enum err on_pong(const struct request *r)
 	return ERR_OK;
 }
 
-static enum err on_goodbye(const struct request *r)
+static void leave(struct session *session)
 {
-	struct conn *c = r->c;
-	struct session *session = c->session;
-	confirm_encode(c);
 	session->goodbye = true;
 	session_lost(session, "it ended its session");
-	session_end(c->s, session);
-	conn_close(c);
+	session_end(session->shard, session);
+}
+
+static enum err on_goodbye(const struct request *r)
+{
+	confirm_encode(r->c);
+	leave(r->c->session);
+	conn_close(r->c);
 	return ERR_OK;
+}
+
+void route_last_words(struct conn *c)
+{
+	struct span held = buf_span(&c->in);
+	struct frame frame;
+	size_t used, need;
+	char text[128];
+	while (c->session && held.len > 0 && frame_decode(held, LIMIT_FRAME_BYTES, &frame, &used, &need, text) == ERR_OK) {
+		if (frame.kind == FRAME_GOODBYE)
+			leave(c->session);
+		held = span_sub(held, used, held.len - used);
+	}
 }
 
 /* ---- the table ---- */

@@ -219,6 +219,7 @@ void route_open(struct shard *s);
 bool route_knows(const struct shard *s, uint16_t kind); /* may a client send it? */
 /* ERR_AGAIN: not now; keep the frame and try again. Else the frame is done with: ERR_OK, or a refusal (text). */
 enum err route_frame(struct conn *c, const struct frame *frame, char text[128]);
+void route_last_words(struct conn *c); /* it has ended while frames were held back: of those a GOODBYE counts */
 
 /* Who waits for records that were proposed. `applied` is called for each of them, in their order; `records` counts down. */
 struct pending {
