@@ -216,3 +216,5 @@ elseif(NOT HILLOCK_TLS AND NOT HILLOCK_CLIENT_TLS)
   add_test(NAME e2e_without_tls COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/e2e/without_tls.py ${PROJECT_BINARY_DIR})
   set_tests_properties(e2e_without_tls PROPERTIES LABELS e2e)
 endif()
+# The longest begin first, so that none of them runs alone at the end.
+set_tests_properties(e2e_scenarios_work tidy_lint test_log_faults PROPERTIES COST 100)

@@ -7,7 +7,7 @@
 # stages (a stage that fails to build counts as one failed test), and 'N skipped' where a stage could not run here, which says why. Exit
 # status 0 only when nothing failed.
 # CHECK_SEEDS, CHECK_KILLS and CHECK_FUZZ_SECONDS make the long stages longer, CHECK_ALL=1 runs what the commit suite takes in turns
-# by the number of commits (a fifth of the planted bugs; a build without TLS; two thirds of the scenarios under
+# by the number of commits (a fifth of the planted bugs; a build without TLS, and one inside another project; two thirds of the scenarios under
 # sanitizers; one of two fresh machines) or in steps (faults of the log under sanitizers); docs/testing.md says how to repeat one failure.
 set -u
 cd "$(dirname "$0")/.." || exit 1
@@ -129,24 +129,30 @@ tests() {
 	return "$status"
 }
 
-# Every fuzzer for some seconds, from the committed corpus; what it finds stays in the log's folder.
+fuzz_one() {
+	local name=${1##*/fuzz_}
+	mkdir -p "$logs/fuzz/$name"
+	if "$1" -max_total_time="$fuzz_seconds" -timeout=20 -rss_limit_mb=3072 -print_final_stats=1 \
+		-artifact_prefix="$logs/fuzz/$name-" "$logs/fuzz/$name" "fuzz/corpus/$name" >"$logs/fuzz/$name.log" 2>&1; then
+		echo "passed: $name"
+	else
+		tail -n 60 "$logs/fuzz/$name.log"
+		echo "FAILED: $name; repeat: $1 $logs/fuzz/$name-*"
+	fi
+}
+
+# Every fuzzer for some seconds, one on each core, from the committed corpus; what it finds stays in the log's folder.
 fuzz() {
-	local good=0 bad=0 fuzzer name
+	local count=0 good fuzzer
 	for fuzzer in build/fuzz/fuzz/fuzz_*; do
 		[ -x "$fuzzer" ] && [ -f "$fuzzer" ] || continue
-		name=${fuzzer##*/fuzz_}
-		echo "== $name"
-		mkdir -p "$logs/fuzz/$name"
-		if "$fuzzer" -max_total_time="$fuzz_seconds" -timeout=20 -rss_limit_mb=3072 -print_final_stats=1 \
-			-artifact_prefix="$logs/fuzz/$name-" "$logs/fuzz/$name" "fuzz/corpus/$name"; then
-			good=$((good + 1))
-		else
-			bad=$((bad + 1))
-			echo "FAILED: $name; repeat: $fuzzer $logs/fuzz/$name-*"
-		fi
+		fuzz_one "$fuzzer" &
+		[ $((++count % jobs)) != 0 ] || wait
 	done
-	echo "$good $bad" >"$logs/fuzz.count"
-	[ "$bad" = 0 ] && [ "$good" -gt 0 ]
+	wait
+	good=$(grep -c '^passed: ' "$logs/fuzz.log")
+	echo "$good $((count - good))" >"$logs/fuzz.count"
+	[ "$good" = "$count" ] && [ "$good" -gt 0 ]
 }
 
 # simulate STAGE SEEDS OPTION...: each seed is a test; the program prints how to repeat one.
@@ -174,7 +180,9 @@ if [ -n "$quick" ]; then
 	stage test-gcc tests test-gcc release -L 'unit|tidy'
 	finish
 fi
-stage test-gcc tests test-gcc release
+later='^$'
+its_turn 1 3 || later='^embedded$'
+stage test-gcc tests test-gcc release -E "$later"
 if its_turn 0 3 && stage build-without-tls build_without_tls; then
 	stage test-without-tls python3 tests/e2e/without_tls.py build/without-tls
 fi

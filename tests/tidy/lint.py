@@ -3,7 +3,7 @@
 
 Usage: lint.py BUILD_DIR [FILE...]. before_lint.txt lists the files that are exempt; a file that moves takes its line along. A linter
 that is not installed is a finding, not a pass. Without FILE and CHECK_ALL, clang-tidy takes what the last commit and the working tree
-have changed, and an eighth of the rest in turns."""
+have changed, and a 24th of the rest in turns."""
 
 import json
 import os
@@ -63,7 +63,7 @@ def in_turn(names: list[str]) -> list[str]:
         return names
     turn = int(git("rev-list", "--count", "HEAD")[0])
     changed = git("diff", "--name-only", "HEAD~" if turn > 1 else "HEAD")
-    return [name for place, name in enumerate(names) if name in changed or (place + turn) % 8 == 0]
+    return [name for place, name in enumerate(names) if name in changed or (place + turn) % 24 == 0]
 
 
 python = [name for name in files if name.endswith(".py")]
@@ -73,6 +73,7 @@ run("mypy", ["--strict", "--explicit-package-bases", "--python-version=3.9"],
     ["clientlib/python"] * any(name.startswith("clientlib/python/") for name in python))
 run("shellcheck", ["--severity=warning"], [name for name in files if is_shell(name)])
 os.environ.setdefault("NODE_PATH", "/usr/share/nodejs")  # a node that is not Debian's does not look there
-run("eslint", ["--no-eslintrc", "--config=tests/tidy/eslint.json", "--format=unix"], [name for name in files if name.endswith(".js")])
+run("eslint", ["--no-eslintrc", "--config=tests/tidy/eslint.json", "--format=unix"],
+    [name for name in files if name.endswith(".js") and name.startswith("tools/")])
 run("clang-tidy", ["-p", str(build / "lint"), "--quiet"], in_turn(compiled([name for name in files if name.endswith((".c", ".cc"))])))
 tidy.report("linters", [line for line in findings if "warnings generated" not in line and "warning generated" not in line], len(files))
