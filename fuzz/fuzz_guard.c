@@ -2,6 +2,7 @@
  *
  * Properties: a host holds nothing that parts a URL; an address is printed as it is read; nothing that a caller writes in front of its
  * proxy's word changes who it is; the broker is never shown a token that is trimmed to nothing. */
+#include "text.h"
 #include "tools/gateway/guard_text.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -25,7 +26,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct span bytes = span_of(data, size), host = host_of(bytes);
 	struct in6_addr ip, again;
 	struct net net;
-	char from[FROM_BYTES], *text = strndup(size ? (const char *)data : "", size);
+	char from[FROM_BYTES], *text = text_copy(data, size);
 	ENSURE(text != NULL);
 	for (size_t i = 0; i < host.len; i++)
 		ENSURE(host.data[i] > ' ' && !strchr("/@?#\\,", host.data[i]));

@@ -1,4 +1,5 @@
 /* fuzz/fuzz_route.c: "METHOD PATH?QUERY" through the gateway's routes. No option gets to a command that its route does not name. */
+#include "text.h"
 #include "tools/gateway/route.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -17,7 +18,7 @@ static void check(const struct query *q)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	char *line = strndup(size ? (const char *)data : "", size), *rest = line, *vnet = NULL, *names[PATH_NAMES] = { NULL };
+	char *line = text_copy(data, size), *rest = line, *vnet = NULL, *names[PATH_NAMES] = { NULL };
 	const char *method = strsep(&rest, " ");
 	struct query view = { 0 }, q = { 0 };
 	if (rest && query_of_text(admin_routes, rest, &view, &vnet)) {

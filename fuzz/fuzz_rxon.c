@@ -1,4 +1,5 @@
 /* fuzz/fuzz_rxon.c: any bytes as each body of RXON, and as a task's payload. What is made of them must be readable, and say the same. */
+#include "text.h"
 #include "tools/gateway/rxon_text.h"
 #include "wire/base/params.h"
 
@@ -34,7 +35,7 @@ static void as_body(json_t *body, struct span text)
 
 static void as_payload(const json_t *body, struct span text)
 {
-	char *word = strndup((const char *)text.data, text.len);
+	char *word = text_copy(text.data, text.len);
 	const struct hlk_task_info task = { .type = word, .trace = word, .correlation = word, .payload = text.data, .size = text.len };
 	const struct hlk_reference file = { .key = word, .etag = word, .size = text.len % 3 };
 	for (int form = 0; form < 4; form++) {

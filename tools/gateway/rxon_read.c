@@ -139,7 +139,8 @@ static char *params_of(const json_t *body)
 	params_add(&p, "", json_object_get(resources, "properties"));
 	params_add(&p, "", json_object_get(capabilities, "extra"));
 	params_add(&p, "software.", json_object_get(body, "installed_software"));
-	char *text = strndup(p.text.len ? (const char *)p.text.data : "", p.text.len);
+	buf_append(&p.text, "", 1);
+	char *text = strdup((const char *)p.text.data);
 	ENSURE(text != NULL);
 	buf_free(&p.text);
 	buf_free(&p.packed);
