@@ -1,27 +1,14 @@
 #!/bin/bash
 # tools/bench/cluster_vs_peers.sh BUILD-DIR: tasks of 128 B a second through three nodes on this machine: Hillock, NATS JetStream (R3) and a
 # quorum queue of RabbitMQ, and Hillock alone, in turns. One producer, one worker, WINDOW (8192) tasks under way; medians of ROUNDS (5).
-#
-# Needs nats-server, libnats-dev, rabbitmq-server and librabbitmq-dev. All listens on loopback, and its data is below TMPDIR.
 set -euo pipefail
 build=$(cd "${1:?usage: cluster_vs_peers.sh BUILD-DIR}" && pwd)
-here=$(cd "$(dirname "$0")" && pwd)
 rounds=${ROUNDS:-5} window=${WINDOW:-8192}
-dir=$(mktemp -d)
-trap 'jobs -p | xargs -r kill; wait; rm -rf "$dir"' EXIT
-cc -O2 -I"$here/../.." -o "$dir/jetstream_task" "$here/jetstream_task.c" -lnats
-cc -O2 -I"$here/../.." -o "$dir/rabbit_task" "$here/rabbit_task.c" -lrabbitmq
-cd "$dir"
-
-# await WORDS FILE
-await() {
-	for _ in $(seq 600); do
-		grep -qs "$1" "$2" && return
-		sleep 0.1
-	done
-	tail "$2" >&2
-	exit 1
-}
+# shellcheck source=tools/bench/peer_servers.sh
+. "$(dirname "$0")/peer_servers.sh"
+needs nats-server libnats-dev rabbitmq-server librabbitmq-dev
+driver jetstream -lnats
+driver rabbit -lrabbitmq
 
 # jetstream PORTS SETTING: fails where this version does not know the setting
 jetstream() {
@@ -29,7 +16,7 @@ jetstream() {
 		cat >"nats$1$n.conf" <<-END
 			server_name: n$n
 			listen: "127.0.0.1:${1}0$n"
-			jetstream { store_dir: "$dir/nats$1$n", $2 }
+			jetstream { store_dir: "$PWD/nats$1$n", $2 }
 			cluster { name: c, listen: "127.0.0.1:${1}1$n", routes: ["nats://127.0.0.1:${1}11", "nats://127.0.0.1:${1}12"] }
 		END
 		nats-server -t -c "nats$1$n.conf" >/dev/null 2>&1 || return 1
@@ -37,24 +24,15 @@ jetstream() {
 	done
 }
 
-rabbit() {
-	export ERL_EPMD_ADDRESS=127.0.0.1 ERL_EPMD_PORT=26300
-	epmd &
+rabbits() {
 	for n in 1 2 3; do
 		cat >"rabbit$n.conf" <<-END
-			listeners.tcp.1 = 127.0.0.1:2630$n
-			distribution.listener.interface = 127.0.0.1
 			cluster_formation.classic_config.nodes.1 = r1@localhost
 			cluster_formation.classic_config.nodes.2 = r2@localhost
 			cluster_formation.classic_config.nodes.3 = r3@localhost
 			cluster_formation.discovery_retry_limit = 1
 		END
-		# Three of them on few cores: none waits busily.
-		HOME=$dir RABBITMQ_NODENAME=r$n@localhost RABBITMQ_DIST_PORT=2631$n RABBITMQ_CONFIG_FILE=$dir/rabbit$n.conf RABBITMQ_LOGS=- \
-			RABBITMQ_MNESIA_BASE=$dir/rabbit RABBITMQ_LOG_BASE=$dir/rabbit RABBITMQ_ENABLED_PLUGINS_FILE=$dir/plugins \
-			RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS='+sbwt none +sbwtdcpu none +sbwtdio none' \
-			/usr/lib/rabbitmq/bin/rabbitmq-server >"rabbit$n.log" 2>&1 &
-		await 'Server startup complete' "rabbit$n.log"
+		rabbit "$n"
 	done
 	await 'node r3@localhost up' rabbit1.log
 }
@@ -70,14 +48,14 @@ hillock() {
 jetstream 261 ''
 always=yes
 jetstream 262 'sync_interval: always' || always=
-rabbit
+rabbits
 await HILLOCK_URL three.log
 for _ in $(seq "$rounds"); do
 	hillock "$(cat three/url)" >>"Hillock, three nodes.rate"
 	hillock tcp://127.0.0.1:26001 >>"Hillock, one node.rate"
-	./rabbit_task 26301 50000 "$window" >>"RabbitMQ quorum queue.rate"
-	./jetstream_task nats://127.0.0.1:26101 50000 "$window" >>"JetStream R3, not synced.rate"
-	[ -z "$always" ] || ./jetstream_task nats://127.0.0.1:26201 10000 "$window" >>"JetStream R3, sync_interval always.rate"
+	./rabbit_task 26301 quorum 50000 "$window" 128 0 | cut -d" " -f1 >>"RabbitMQ quorum queue.rate"
+	./jetstream_task 26101 3 50000 "$window" 128 0 | cut -d" " -f1 >>"JetStream R3, not synced.rate"
+	[ -z "$always" ] || ./jetstream_task 26201 3 10000 "$window" 128 0 | cut -d" " -f1 >>"JetStream R3, sync_interval always.rate"
 	sync
 done
 median() { sort -n "$1" | sed -n "$(((rounds + 1) / 2))p"; }

@@ -1,72 +1,86 @@
-/* tools/bench/jetstream_task.c: the work of `hillock bench task` on a JetStream work queue with three replicas, by libnats.
- *
- *	jetstream_task URL COUNT WINDOW        prints tasks a second, from the first publish until the stream is empty */
+/* tools/bench/jetstream_task.c: peer_task.h on a JetStream work queue with KIND replicas, by libnats. That keeps the window by itself.
+ * A task counts as settled when its acknowledgement is sent; the run ends when the stream is empty. */
 #include <nats/nats.h>
-#include <pthread.h>
 
-#include "wire/base/base.h"
+#include "peer_task.h"
 
-static const char *url;
-static int count, window;
+static jsCtx *producer, *worker;
+static natsSubscription *subscription;
+static uint64_t sent;
 
 static jsCtx *join(void)
 {
 	natsConnection *connection = NULL;
+	natsOptions *how = NULL;
 	jsCtx *js = NULL;
 	jsOptions options;
-	ENSURE(jsOptions_Init(&options) == NATS_OK && natsConnection_ConnectTo(&connection, url) == NATS_OK);
-	options.PublishAsync.MaxPending = window;
+	char url[32];
+	(void)snprintf(url, sizeof url, "nats://127.0.0.1:%d", plan.port);
+	ENSURE(natsOptions_Create(&how) == NATS_OK && natsOptions_SetURL(how, url) == NATS_OK);
+	ENSURE(natsOptions_SetSendAsap(how, plan.rate || plan.window == 1) == NATS_OK);
+	ENSURE(jsOptions_Init(&options) == NATS_OK && natsConnection_Connect(&connection, how) == NATS_OK);
+	options.PublishAsync.MaxPending = (int64_t)plan.window;
 	options.PublishAsync.StallWait = 60000;
 	ENSURE(natsConnection_JetStream(&js, connection, &options) == NATS_OK);
 	return js;
 }
 
-static void *work(void *subscription)
+void peer_open(void)
 {
-	for (int done = 0; done < count;) {
-		natsMsgList list = { 0 };
-		ENSURE(natsSubscription_Fetch(&list, subscription, MIN_OF(window, count - done), 60000, NULL) == NATS_OK);
-		for (int i = 0; i < list.Count; i++, done++)
-			ENSURE(natsMsg_Ack(list.Msgs[i], NULL) == NATS_OK);
-		natsMsgList_Destroy(&list);
-	}
-	return NULL;
+	jsStreamConfig stream;
+	jsSubOptions options;
+	ENSURE(jsStreamConfig_Init(&stream) == NATS_OK && jsSubOptions_Init(&options) == NATS_OK);
+	stream.Name = "tasks";
+	stream.Retention = js_WorkQueuePolicy;
+	stream.Replicas = atoi(plan.kind);
+	options.Config.MaxAckPending = (int64_t)plan.window;
+	options.ManualAck = true;
+	producer = join();
+	worker = join();
+	for (int tries = 0; js_AddStream(NULL, producer, &stream, NULL, NULL) != NATS_OK; nats_Sleep(500))
+		ENSURE(++tries < 20);
+	ENSURE(js_PullSubscribe(&subscription, worker, "tasks", "worker", NULL, &options, NULL) == NATS_OK);
 }
 
-static bool is_empty(jsCtx *js)
+void peer_put(char *payload)
+{
+	ENSURE(js_PublishAsync(producer, "tasks", payload, (int)plan.size, NULL) == NATS_OK);
+	sent++;
+}
+
+void peer_flush(void) {}
+
+uint64_t peer_confirmed(void)
+{
+	ENSURE((sent < plan.count && plan.window > 1) || js_PublishAsyncComplete(producer, NULL) == NATS_OK);
+	return sent;
+}
+
+static bool is_empty(void)
 {
 	jsStreamInfo *info = NULL;
-	bool empty = js_GetStreamInfo(&info, js, "tasks", NULL, NULL) == NATS_OK && info->State.Msgs == 0;
+	bool empty = js_GetStreamInfo(&info, worker, "tasks", NULL, NULL) == NATS_OK && info->State.Msgs == 0;
 	jsStreamInfo_Destroy(info);
 	return empty;
 }
 
-int main(int argc, char **argv)
+/* A fetch waits until it is full: at a fixed rate it is of one. */
+void peer_work(void)
 {
-	static const char payload[128];
-	natsSubscription *subscription = NULL;
-	jsStreamConfig stream;
-	jsSubOptions options;
-	pthread_t worker;
-	ENSURE(argc == 4 && jsStreamConfig_Init(&stream) == NATS_OK && jsSubOptions_Init(&options) == NATS_OK);
-	url = argv[1];
-	count = (int)strtol(argv[2], NULL, 10);
-	window = (int)strtol(argv[3], NULL, 10);
-	stream.Name = "tasks";
-	stream.Retention = js_WorkQueuePolicy;
-	stream.Replicas = 3;
-	options.Config.MaxAckPending = window;
-	jsCtx *js = join();
-	for (int tries = 0; js_AddStream(NULL, js, &stream, NULL, NULL) != NATS_OK; nats_Sleep(500))
-		ENSURE(++tries < 20);
-	ENSURE(js_PullSubscribe(&subscription, join(), "tasks", "worker", NULL, &options, NULL) == NATS_OK);
-	int64_t began_ms = nats_Now();
-	ENSURE(pthread_create(&worker, NULL, work, subscription) == 0);
-	for (int i = 0; i < count; i++)
-		ENSURE(js_PublishAsync(js, "tasks", payload, sizeof payload, NULL) == NATS_OK);
-	ENSURE(js_PublishAsyncComplete(js, NULL) == NATS_OK && pthread_join(worker, NULL) == 0);
-	while (!is_empty(js))
-		nats_Sleep(5);
-	(void)printf("%.0f\n", count * 1e3 / (double)(nats_Now() - began_ms));
-	return js_DeleteStream(js, "tasks", NULL, NULL) != NATS_OK;
+	for (uint64_t done = 0; done < plan.count;) {
+		natsMsgList list = { 0 };
+		ENSURE(natsSubscription_Fetch(&list, subscription, plan.rate ? 1 : (int)MIN_OF(plan.window, plan.count - done), 60000, NULL) == NATS_OK);
+		for (int i = 0; i < list.Count; i++, done++) {
+			ENSURE(natsMsg_Ack(list.Msgs[i], NULL) == NATS_OK);
+			task_settled(task_number(natsMsg_GetData(list.Msgs[i]), (size_t)natsMsg_GetDataLength(list.Msgs[i])));
+		}
+		natsMsgList_Destroy(&list);
+	}
+	while (!is_empty())
+		nats_Sleep(1);
+}
+
+void peer_close(void)
+{
+	ENSURE(js_DeleteStream(producer, "tasks", NULL, NULL) == NATS_OK);
 }
