@@ -41,14 +41,14 @@ def stalled_handshakes_and_dials_keep_no_worker_from_its_tasks(scratch):
 
 
 def a_guest_who_asks_and_never_reads_is_shown_out(scratch):
-    broker = Broker(scratch / "data", conn_out_soft="64KiB", conn_out_max="1MiB")
+    broker = Broker(scratch / "data", conn_out_soft="64KiB", conn_out_max="1MiB", recv_buffers=64)
     before = broker.memory()
     mute = flood(broker, "mute", "--seconds", "60")
     work(broker, 5000)
     equal(mute.process.wait(60), 0, "it was closed")
     equal(json.loads(mute.output())["closed"], 1, "by the broker")
     equal(stat(broker, "conns_slow_total"), 1, "because it did not read")
-    assert broker.memory() - before < 32 * MIB, "memory"
+    assert broker.memory() - before < 16 * MIB, "memory"
     equal(broker.end(15), 0, "exit code")
 
 
