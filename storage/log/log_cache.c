@@ -14,6 +14,7 @@
  * 3. Bytes from disk are handed out only after their checksum, which includes their address, was verified. */
 #include <errno.h>
 
+#include "storage/io/pages.h"
 #include "member.h"
 
 enum { CHUNKS_AHEAD = 8 };
@@ -39,7 +40,7 @@ void cache_init(struct log *log)
 static void slab_free(struct slab *slab)
 {
 	if (slab)
-		free(slab->data);
+		pages_free(slab->data, slab->size);
 	free(slab);
 }
 
@@ -113,8 +114,7 @@ uint8_t *cache_reserve(struct log *log, size_t bytes)
 		slab = (struct slab *)calloc(1, sizeof *slab);
 		ENSURE(slab != NULL);
 		slab->size = MAX_OF(c->slab_bytes, bytes);
-		slab->data = (uint8_t *)aligned_alloc(DISK_BLOCK, slab->size);
-		ENSURE(slab->data != NULL);
+		slab->data = pages_new(slab->size, !c->newest);
 	}
 	if (c->newest)
 		c->newest->next = slab;

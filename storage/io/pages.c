@@ -1,0 +1,33 @@
+/* storage/io/pages.c: see pages.h.
+ *
+ * 1. Huge pages where the system has them: a write is one piece for the disk then, not one for each 4 KiB.
+ * 2. A second process does not get them: after each fork every page would fault again. */
+#include "pages.h"
+
+#include <sys/mman.h>
+
+#include "wire/base/limits.h"
+
+enum { HUGE_BYTES = 2 << 20, MAPPED_FROM = 2 * HUGE_BYTES };
+
+uint8_t *pages_new(size_t bytes, bool sparing)
+{
+	uint8_t *data = bytes < MAPPED_FROM ? aligned_alloc(DISK_BLOCK, bytes)
+					    : mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	size_t plain = sparing ? HUGE_BYTES / 8 : 0;
+
+	ENSURE(data != NULL && data != MAP_FAILED);
+	if (bytes >= MAPPED_FROM) {
+		(void)madvise(data, bytes, MADV_DONTFORK);
+		(void)madvise(data + plain, bytes - plain, MADV_HUGEPAGE);
+	}
+	return data;
+}
+
+void pages_free(uint8_t *data, size_t bytes)
+{
+	if (bytes < MAPPED_FROM)
+		free(data);
+	else
+		ENSURE(munmap(data, bytes) == 0);
+}

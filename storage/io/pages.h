@@ -1,0 +1,8 @@
+/* storage/io/pages.h: memory that a disk reads from. It is not in pictures of memory (io_image). */
+#pragma once
+
+#include "wire/base/span.h"
+
+/* `bytes` is a multiple of DISK_BLOCK. sparing: most of it may never be touched. */
+uint8_t *pages_new(size_t bytes, bool sparing);
+void pages_free(uint8_t *data, size_t bytes);
