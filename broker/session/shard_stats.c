@@ -141,6 +141,7 @@ static void put_log(struct shard *s, struct figures *o)
 	PUT("log_", l, segments);
 	PUT("log_", l, segment_bytes_on_disk);
 	PUT("log_", l, disk_free_bytes);
+	figure(o, "log_segments_reused_total", (double)l.segments_reused);
 	figure(o, "log_checkpoints_total", (double)l.checkpoints);
 	PUT("log_", l, checkpoint_bytes);
 	PUT("log_", l, cache_bytes);

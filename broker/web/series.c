@@ -107,6 +107,7 @@ const struct series series_table[] = {
 	STAT(STORE, "log_segments", "Files of the log."),
 	STAT_AS(STORE, "log_segment_bytes_on_disk", "log_disk_bytes", "Size of the files of the log."),
 	STAT_AS(STORE, "log_disk_free_bytes", "disk_free_bytes", "Free space where the data directory is."),
+	STAT(STORE, "log_segments_reused_total", "Segments that got the file of a dead one."),
 	STAT(STORE, "log_checkpoints_total", "Checkpoints that were written."),
 	STAT(STORE, "log_checkpoint_bytes", "Size of the last checkpoint."),
 	STAT(STORE, "log_cache_bytes", "Memory in the cache of the log."),

@@ -119,6 +119,7 @@ enum {
 	IO_DIRECT = 2,    /* O_DIRECT where the file system has it */
 	IO_DSYNC = 4,     /* each write is durable when it completes */
 	IO_READONLY = 8,
+	IO_SOLE = 16,     /* fails with -EMLINK where the file has a second name */
 };
 
 struct io_vtable {

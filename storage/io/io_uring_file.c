@@ -77,6 +77,11 @@ int uring_open(struct io *io, const char *name, unsigned flags)
 	}
 	if (fd < 0)
 		return -errno;
+	struct stat st;
+	if (flags & IO_SOLE && (fstat(fd, &st) != 0 || st.st_nlink != 1)) {
+		(void)close(fd);
+		return -EMLINK;
+	}
 	int file = uring_file_new(u, fd);
 	u->files[file].synced = flags & IO_DSYNC;
 	return file;

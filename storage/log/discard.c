@@ -104,6 +104,16 @@ bool discard_look(struct log *log)
 	return !held;
 }
 
+static void reuse_or_delete(struct log *log, struct segment *segment)
+{
+	int res = log_own_room(log) == LOG_ROOM_OK ? segments_reuse(&log->segments, segment) : 0;
+
+	if (res < 0)
+		log_fail(log, "reuse a segment", res);
+	log->stats.segments_reused += res > 0;
+	submit(log, res > 0 ? IO_NOP : IO_UNLINK, "log", segment);
+}
+
 void discard_drive(struct log *log)
 {
 	struct segments *s = &log->segments;
@@ -118,7 +128,7 @@ void discard_drive(struct log *log)
 	else if (first_at(s, END_UNINDEXED))
 		submit(log, IO_SYNC_DIR, NULL, NULL);
 	else if ((segment = first_at(s, END_BARE)) != NULL)
-		submit(log, IO_UNLINK, "log", segment);
+		reuse_or_delete(log, segment);
 	else if (log->discard.unsynced)
 		submit(log, IO_SYNC_DIR, NULL, NULL);
 }

@@ -62,11 +62,12 @@ bool install_check(struct install_check *c, struct span bytes, bool last)
 
 enum err install_sealed(struct log *log, uint32_t number, uint64_t *bytes)
 {
-	const struct segment *segment = segments_find(&log->segments, number);
+	struct segment *segment = segments_find(&log->segments, number);
 	if (number >= log->applied_segment)
 		return ERR_AGAIN;
 	if (!segment || segment->ending > END_KEPT)
 		return ERR_NOT_FOUND;
+	segment->reusable = false; /* its reader may outlast it */
 	*bytes = segment->bytes;
 	return ERR_OK;
 }

@@ -195,6 +195,9 @@ void log_enqueue(struct log *log, const struct batch_head *head, uint8_t *data)
 
 	(void)cache_push(log, head, data);
 	segments_wrote(&log->segments, bytes);
+	for (size_t at = DISK_BLOCK; at < bytes; at += DISK_BLOCK)
+		if (batch_resembles(data + at, log->store))
+			segments_active(&log->segments)->reusable = false;
 	log->index = head->index;
 	log->term = head->term;
 	log->hash = head->hash;

@@ -159,7 +159,7 @@ struct log_stats {
 	uint64_t index, term, batches, records, bytes_appended, bytes_written; /* written = with padding */
 	uint64_t syncs, sync_ns_total, sync_ns_max;
 	struct histogram sync_times; /* by histogram_short_ns */
-	uint64_t segments, segment_bytes_on_disk, disk_free_bytes;
+	uint64_t segments, segments_reused, segment_bytes_on_disk, disk_free_bytes;
 	uint64_t checkpoints, checkpoint_bytes, cache_bytes, cache_hits, cache_misses;
 	uint64_t recovered_entries, recovered_ms;
 	uint64_t time_ms; /* of the newest entry: no later one is below it */

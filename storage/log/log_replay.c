@@ -335,7 +335,7 @@ static enum err goes_on(struct recovery *r, const struct seal *seal, struct foun
 
 /* What lies behind the end of the chain. */
 struct rest {
-	uint64_t blank_from; /* in the segment that was looked at last: everything from here on is zeros */
+	uint64_t blank_from; /* in the segment that was looked at last: everything from here on is zeros, or of an earlier segment */
 	uint64_t index;      /* an intact header proves that more was synced, up to this entry; 0 = none does */
 	struct raft_place seen; /* the latest of all intact headers */
 	bool cut;            /* the file ends inside a batch, though it had its size before that was written */
@@ -343,9 +343,10 @@ struct rest {
 
 static enum err look_at_rest(struct recovery *r, uint32_t number, uint64_t offset, struct rest *out)
 {
-	uint64_t end_addr = log_addr(r->expect.segment, r->expect.offset);
+	uint64_t end_addr = log_addr(r->expect.segment, r->expect.offset), own_end = 0;
 	struct batch_head head;
 	struct span bytes;
+	bool reused = false;
 
 	int res = window_open(&r->window, r->io, number);
 	for (out->blank_from = 0; res == 0 && offset < r->window.file_bytes; offset += DISK_BLOCK) {
@@ -355,8 +356,12 @@ static enum err look_at_rest(struct recovery *r, uint32_t number, uint64_t offse
 		if (bytes_blank(bytes))
 			continue;
 		out->blank_from = offset + DISK_BLOCK;
-		if (!batch_head_decode(bytes, &head) || head.store != r->log->store || head.segment != number ||
-		    head.offset != offset || head.index < r->expect.index || is_void(r, head.index))
+		bool placed = batch_head_decode(bytes, &head) && head.store == r->log->store && head.offset == offset;
+		if (placed && head.segment < number)
+			reused = true;
+		else if (batch_resembles(bytes.data, r->log->store))
+			own_end = MAX_OF(own_end, offset + batch_disk_bytes(placed ? head.body_len : 0));
+		if (!placed || head.segment != number || head.index < r->expect.index || is_void(r, head.index))
 			continue;
 		if (place_before(out->seen, (struct raft_place){ head.index, head.term }))
 			out->seen = (struct raft_place){ head.index, head.term };
@@ -364,6 +369,8 @@ static enum err look_at_rest(struct recovery *r, uint32_t number, uint64_t offse
 			out->index = MAX_OF(out->index, head.index - (head.type != BATCH_MARK));
 		out->cut = out->cut || (offset > 0 && offset + batch_disk_bytes(head.body_len) > r->window.file_bytes);
 	}
+	if (reused)
+		out->blank_from = MIN_OF(out->blank_from, own_end);
 	return res < 0 ? recovery_cannot_read(r, number, offset, res) : ERR_OK;
 }
 

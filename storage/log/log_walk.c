@@ -4,7 +4,8 @@
  *
  * 1. A record is looked for only where an intact head or record says that one begins. Clients choose the bytes of payloads, and can make
  *    them look like a record, checksum included.
- * 2. A damaged record costs itself alone where the heads of all records of its batch are intact; else the rest of the batch, too. */
+ * 2. A damaged record costs itself alone where the heads of all records of its batch are intact; else the rest of the batch, too.
+ * 3. A batch that is not whole is read only where it is known to have been: else payloads of an earlier segment may show through. */
 #include <errno.h>
 
 #include "recover.h"
@@ -53,14 +54,37 @@ static enum err found(struct recovery *r, struct walk *w, const struct log_recor
 	return e;
 }
 
-/* The records in front of the first that cannot be read. */
-static enum err walk_front(struct recovery *r, struct walk *w, uint64_t from, uint64_t to)
+static bool is_head(const struct recovery *r, const struct walk *w, uint64_t offset, struct span block, struct batch_head *head)
+{
+	return batch_head_decode(block, head) && head->store == r->log->store && head->segment == w->segment && head->offset == offset &&
+	       head->index >= w->last.index + (head->type != BATCH_MARK);
+}
+
+/* Was the batch of this index written, all of it, at this offset? 1, 0 where nothing proves it, or -errno. */
+static int was_whole(struct recovery *r, const struct walk *w, uint64_t offset, uint64_t index)
+{
+	struct batch_head head;
+	struct span block;
+
+	for (uint64_t at = offset; !w->sealed; at += DISK_BLOCK) {
+		int res = window_get(&r->window, at, DISK_BLOCK, &block);
+		if (res < 0)
+			return res == -ERANGE ? 0 : res;
+		if (at > offset ? is_head(r, w, at, block, &head) : index <= recovery_confirmed(r) && batch_resembles(block.data, r->log->store))
+			break;
+	}
+	return 1;
+}
+
+/* The records of the batch at `offset` in front of the first that cannot be read. */
+static enum err walk_front(struct recovery *r, struct walk *w, uint64_t offset, uint64_t index, uint64_t to)
 {
 	struct log_record record;
 	enum err e = ERR_OK;
-	int res = 0;
+	uint64_t from = offset + BATCH_HEADER;
+	int res = was_whole(r, w, offset, index);
 
-	while (e == ERR_OK && from < to && (res = window_record(&r->window, log_addr(w->segment, from), &record)) == 1) {
+	while (res == 1 && e == ERR_OK && from < to && (res = window_record(&r->window, log_addr(w->segment, from), &record)) == 1) {
 		e = found(r, w, &record);
 		from = w->at;
 	}
@@ -81,7 +105,7 @@ static enum err walk_batch(struct recovery *r, struct walk *w)
 	if (res < 0 && res != -ERANGE)
 		return recovery_cannot_read(r, w->segment, head->offset, res);
 	if (res < 0 || !batch_heads_intact(head, span_sub(bytes, BATCH_HEADER, head->body_len))) {
-		e = walk_front(r, w, w->at, w->at + head->body_len);
+		e = walk_front(r, w, head->offset, head->index, w->at + head->body_len);
 		gap(r, w, end, (struct log_loss){ .entries = 1 });
 		return e;
 	}
@@ -113,16 +137,14 @@ enum err recovery_walk(struct recovery *r, struct walk *w)
 		res = window_get(&r->window, offset, DISK_BLOCK, &bytes);
 		if (res < 0)
 			return recovery_cannot_read(r, w->segment, offset, res);
-		bool is_head = batch_head_decode(bytes, &head) && head.store == r->log->store && head.segment == w->segment &&
-			       head.offset == offset && head.index >= w->last.index + (head.type != BATCH_MARK);
-		if (is_head) {
+		if (is_head(r, w, offset, bytes, &head)) {
 			bool first = w->sealed && w->batches == 0; /* the batch before it is gone with its segment, perhaps */
 			if (w->at < offset || (!first && head.prev != w->last.hash))
 				gap(r, w, offset, (struct log_loss){ .entries = first ? 1 : head.index - w->last.index - (head.type != BATCH_MARK) });
 			w->last = head;
 			e = walk_batch(r, w);
 		} else if (offset == w->at && (offset > 0 || w->sealed || w->follows)) { /* a batch began here */
-			e = walk_front(r, w, offset + BATCH_HEADER, end);
+			e = walk_front(r, w, offset, w->last.index + 1, end);
 		}
 	}
 	if (e == ERR_OK && w->sealed && w->at < w->sealed_bytes)

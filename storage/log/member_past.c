@@ -82,6 +82,7 @@ bool member_hurt(struct log *log, struct segment *segment)
 	if (segment->hurt == HURT_NOT) {
 		log_note(log, "segment %08x cannot be read: it is fetched from another member", segment->number);
 		segment->hurt = HURT_WAITS;
+		segment->reusable = false;
 	}
 	m->readers = true;
 	m->over = m->over || segment->number >= m->replayed_from; /* a start finds where, and cuts there */

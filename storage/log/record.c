@@ -126,6 +126,14 @@ void batch_encode(uint8_t *at, struct batch_head *head)
 	head->hash = batch_hash(disk.crc, body_crc);
 }
 
+bool batch_resembles(const uint8_t *block, uint64_t store)
+{
+	struct disk_head disk;
+
+	memcpy(&disk, block, offsetof(struct disk_head, segment));
+	return disk.magic == BATCH_MAGIC || disk.store == store;
+}
+
 bool batch_head_decode(struct span bytes, struct batch_head *out)
 {
 	struct disk_head disk;

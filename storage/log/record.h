@@ -60,6 +60,8 @@ void batch_encode(uint8_t *at, struct batch_head *head);
 
 /* True where `bytes` (at least BATCH_HEADER) start with an intact header. Its place is not checked. */
 bool batch_head_decode(struct span bytes, struct batch_head *out);
+/* True where this block begins with the magic number or the store of a header: a damaged one, or what a client has made. */
+bool batch_resembles(const uint8_t *block, uint64_t store);
 /* True where the body (head->body_len bytes) is what the header says. */
 bool batch_body_intact(const struct batch_head *head, struct span body);
 /* True where `bytes` start with a whole, intact batch; its padding need not be there. Its place is not checked. */

@@ -234,6 +234,29 @@ int segments_prepare(struct segments *s)
 	return 0;
 }
 
+int segments_reuse(struct segments *s, const struct segment *dead)
+{
+	struct io *io = s->config->io;
+	uint64_t size = s->config->segment_bytes;
+	char from[SEGMENT_NAME_MAX], to[SEGMENT_NAME_MAX];
+
+	if (s->next != NEXT_ALLOCATED || !dead->reusable || dead->wary || dead->reads > 0 || dead->bytes > size || dead->bytes < size / 4 * 3)
+		return 0;
+	segment_name(from, dead->number, "log");
+	segment_name(to, s->active + 1, "log");
+	int file = io->v->open(io, from, IO_DIRECT | IO_DSYNC | IO_SOLE);
+	int res = file < 0 || io->v->allocate(io, file, size) < 0 ? -ENOSPC : io->v->rename(io, from, to);
+	if (res < 0) {
+		close_file(s, &file);
+		return errno_is_full(res) ? 0 : res;
+	}
+	close_file(s, &s->next_file);
+	s->next_file = file;
+	s->next = NEXT_READY;
+	res = io->v->sync_dir(io);
+	return res < 0 ? res : 1;
+}
+
 int segments_rotate(struct segments *s)
 {
 	int res = segments_prepare(s);
@@ -243,6 +266,7 @@ int segments_rotate(struct segments *s)
 	s->active++;
 	s->end = 0;
 	segments_add(s, s->active, 0, s->config->segment_bytes)->writer = s->next_file;
+	segments_active(s)->reusable = true;
 	s->next_file = -1;
 	s->next = NEXT_NONE;
 	s->zero_at = UINT64_MAX;

@@ -1,10 +1,11 @@
 /* storage/log/segment.h: the segment files: their names, the active one, the one prepared next, readers, deletion.
  *
- * Segments are numbered from 1 and never recycled. The highest two exist ahead of their use: `active` takes writes, `next`
+ * Segments are numbered from 1; no number comes twice. The highest two exist ahead of their use: `active` takes writes, `next`
  * is allocated at rotation and, when the active one is half full, filled with zeros in the background, because a
  * durable write into written blocks costs half of one into merely reserved blocks: the file system has to write the inode,
  * too. What is left of a segment that becomes active without that, as the one at a start, is filled once it is written to.
- * Only while batches are small, though: for large ones the inode costs little, and zeros would take half of the disk. */
+ * Only while batches are small, though: for large ones the inode costs little, and zeros would take half of the disk.
+ * The file of a dead segment is written already, and takes the place of a `next` that is not (docs/adr/0020). */
 #pragma once
 
 #include "log.h"
@@ -29,6 +30,7 @@ struct segment {
 	enum segment_end ending;
 	enum segment_hurt hurt;
 	bool dead;           /* nothing lived in it when the checkpoint under way was taken */
+	bool reusable;       /* this log has written all of it, nothing but its heads looks like one, and nobody else has read it */
 	bool wary;           /* a read of it has failed: no more is read than is asked for, so that a bad block costs no neighbour */
 	uint32_t lost_words; /* so many times 8 bytes of it cannot be read, and the operator has accepted that */
 	uint64_t bytes;      /* of durable batches in it */
@@ -89,6 +91,8 @@ void segments_gone(struct segments *s, struct segment *segment);
 
 /* Creates and reserves the segment after the active one if there is none. 0, -ENOSPC (no harm done), or another -errno. */
 int segments_prepare(struct segments *s) MUST_CHECK;
+/* The file of this dead segment, which has no index, becomes that of the next one. 1, 0 where it is to be deleted, or -errno. */
+int segments_reuse(struct segments *s, const struct segment *dead) MUST_CHECK;
 /* Makes the next segment the active one. 0, -ENOSPC (nothing changed), or another -errno. */
 int segments_rotate(struct segments *s) MUST_CHECK;
 /* Gives back what the segment, not the active one, has not used, and closes its writer. 0 or -errno. */

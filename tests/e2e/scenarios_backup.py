@@ -5,6 +5,7 @@ Usage: scenarios_backup.py BUILD_DIR [TEST...]"""
 
 import fcntl
 import os
+import pathlib
 import signal
 import subprocess
 
@@ -90,7 +91,23 @@ def a_broker_that_does_not_look_for_copies_is_left_alone(scratch):
     equal(command("backup", broker.data, scratch / "backup").returncode, 0, "of a directory at rest")
 
 
+def files_are_reused_but_not_those_that_have_a_second_name(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", **SMALL)
+    broker.run("bench", "submit", "--count", 200, "--size", 8000)
+    sealed = {scratch / index.stem: index.with_suffix(".log") for index in sorted(broker.data.glob("seg-*.idx"))}
+    for link, path in sealed.items():
+        os.link(path, link)
+    before = [link.read_bytes() for link in sealed]
+    broker.run("bench", "drain")
+    load = churn(broker)
+    wait_until(lambda: not any(path.exists() for path in sealed.values()), "they die")
+    wait_until(lambda: broker.run("stats", "-o", "json")["log_segments_reused_total"] > 3, "others are reused")
+    load.kill_group()
+    equal(len(before) > 1 and before == [link.read_bytes() for link in sealed], True, "the linked ones are as they were")
+
+
 main([
+    files_are_reused_but_not_those_that_have_a_second_name,
     what_was_confirmed_before_is_in_a_copy_that_starts,
     nothing_is_removed_under_a_copy_and_its_end_is_the_end_of_that,
     a_broker_that_does_not_look_for_copies_is_left_alone,

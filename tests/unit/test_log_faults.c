@@ -1,6 +1,6 @@
 /* tests/unit/test_log_faults.c: every call fails, every instant is the last: the log must stop or go on, and never lie.
  *
- * One scenario (append, flush, rotate, seal, checkpoint, settle, delete, restart) is run again and again:
+ * One scenario (append, flush, rotate, seal, checkpoint, settle, delete, reuse, restart) is run again and again:
  *  - with the call of each index failing, once or for ever, with each error;
  *  - with a crash after each call, under each pattern of what the disk keeps, followed by a second crash somewhere in the
  *    recovery, which is then run to its end.
@@ -140,6 +140,8 @@ static bool settle(struct run *r, uint64_t from, uint64_t to)
 
 static bool work(struct run *r, int round)
 {
+	struct log_stats stats;
+
 	if (!put_batch(r, 3) || !put_batch(r, 1))
 		return false;
 	for (int i = 0; i < 7; i++)
@@ -158,6 +160,11 @@ static bool work(struct run *r, int round)
 			while (log_fetch(r->m.log, r->m.items[i].addr, &record) == ERR_AGAIN)
 				if (!turn(r))
 					return false;
+	for (int i = 0; i < 7; i++) /* on into the file of a dead segment */
+		if (!put_batch(r, ITEMS_PER_BATCH))
+			return false;
+	log_get_stats(r->m.log, &stats);
+	expect(r, stats.segments_reused > 0 || sim_fault_fired(r->sim), "no file was reused");
 	return true;
 }
 

@@ -139,26 +139,23 @@ static bool read_block(int in, uint8_t *to, size_t len, uint64_t offset)
 	return true;
 }
 
-/* From the end to the beginning, a block at a time. A batch is written only when the one before it is durable; so whatever is seen of one,
- * all before it is read later and whole. A batch on its way may be torn, and then nothing lies behind it. What is further from the end than
- * any batch is long does not change any more. */
+/* What these bytes were at one instant: they are read until they stay the same. A writer passes them once. */
+static bool read_still(int in, uint8_t *to, uint8_t *again, size_t len, uint64_t offset)
+{
+	while (read_block(in, to, len, offset) && read_block(in, again, len, offset))
+		if (memcmp(to, again, len) == 0)
+			return true;
+	return false;
+}
+
+/* From the end to the beginning. A batch is written only when the one before it is durable; so whatever is seen of one, all before it is
+ * read later and whole. A batch on its way may be torn, and then none lies behind it. */
 static bool copy_backwards(struct copying *c, int in, int out, uint64_t size)
 {
-	uint64_t at = align_up(size, COPY_BYTES);
-	for (bool blank = true; at > 0 && blank;) {
-		if (!read_block(in, c->room, COPY_BYTES, at - COPY_BYTES))
-			return false;
-		blank = is_blank(c->room, COPY_BYTES);
-		at -= blank ? COPY_BYTES : 0;
-	}
-	const uint64_t still = at > 2 * (uint64_t)LIMIT_BATCH_BYTES ? at - 2 * (uint64_t)LIMIT_BATCH_BYTES : 0;
-	for (; at > still; at -= DISK_BLOCK)
-		if (!read_block(in, c->room, DISK_BLOCK, at - DISK_BLOCK) ||
-		    (!is_blank(c->room, DISK_BLOCK) && !write_all(out, c->room, DISK_BLOCK, at - DISK_BLOCK)))
-			return false;
-	for (; at > 0; at -= COPY_BYTES)
-		if (!read_block(in, c->room, COPY_BYTES, at - COPY_BYTES) || !write_all(out, c->room, COPY_BYTES, at - COPY_BYTES) ||
-		    (at % WINDOW == 0 && fdatasync(out) != 0))
+	const size_t piece = COPY_BYTES / 2;
+	for (uint64_t at = align_up(size, piece); at > 0; at -= piece)
+		if (!read_still(in, c->room, c->room + piece, piece, at - piece) ||
+		    (!is_blank(c->room, piece) && !write_all(out, c->room, piece, at - piece)) || (at % WINDOW == 0 && fdatasync(out) != 0))
 			return false;
 	return ftruncate(out, (off_t)size) == 0;
 }
