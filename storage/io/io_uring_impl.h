@@ -76,7 +76,7 @@ struct uring {
 	size_t buf_ring_bytes;
 	uint8_t *bufs;
 	size_t bufs_bytes;
-	uint32_t buf_count, buf_bytes;
+	uint32_t buf_count, buf_bytes, bufs_used;
 	uint32_t linger_first, linger_last; /* connections that wait for the peer's end, oldest first */
 	bool linger_armed;
 	bool freeing;             /* no callbacks any more */

@@ -40,6 +40,7 @@ enum conn_flag {
 
 enum {
 	BUF_GROUP = 1,
+	BUFS_STEP = 16,
 	LINGER_NS = 1000 * 1000 * 1000,
 	SEND_MAX = 1 << 30,
 };
@@ -98,6 +99,13 @@ static void buf_give(struct uring *u, uint32_t id)
 	io_uring_buf_ring_advance(u->buf_ring, 1);
 }
 
+/* Buffers take turns. So the kernel gets few at first, which stay in the processor's cache, and more whenever it has run out. */
+static void bufs_more(struct uring *u)
+{
+	for (uint32_t end = MIN_OF(u->bufs_used + BUFS_STEP, u->buf_count); u->bufs_used < end;)
+		buf_give(u, u->bufs_used++);
+}
+
 static void *map_zero(size_t bytes)
 {
 	void *at = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
@@ -114,19 +122,19 @@ int uring_net_init(struct uring *u, const struct io_uring_config *config)
 	u->buf_count = n;
 	u->buf_bytes = config->recv_buffer_bytes;
 	u->buf_ring_bytes = align_up(size_mul(n, sizeof(struct io_uring_buf)), 4096);
-	u->bufs_bytes = size_mul(n, u->buf_bytes);
+	u->bufs_bytes = align_up(size_mul(n, u->buf_bytes), 4096);
 	u->buf_ring = map_zero(u->buf_ring_bytes);
 	u->bufs = map_zero(u->bufs_bytes);
 	if (!u->buf_ring || !u->bufs)
 		return -ENOMEM;
+	(void)madvise(u->bufs, u->bufs_bytes, MADV_DONTFORK); /* or each page would fault again after each checkpoint */
 	struct io_uring_buf_reg reg = { .ring_addr = (uint64_t)(uintptr_t)u->buf_ring, .ring_entries = n,
 					.bgid = BUF_GROUP };
 	int err = io_uring_register_buf_ring(&u->ring, &reg, 0);
 	if (err)
 		return err;
 	io_uring_buf_ring_init(u->buf_ring);
-	for (uint32_t i = 0; i < n; i++)
-		buf_give(u, i);
+	bufs_more(u);
 	uint32_t chunks = (u->conns_max + URING_CHUNK_CONNS - 1) / URING_CHUNK_CONNS;
 	u->chunks = calloc(MAX_OF(chunks, 1u), sizeof *u->chunks);
 	ENSURE(u->chunks != NULL);
@@ -476,6 +484,8 @@ static void on_recv(struct uring *u, uint32_t slot, struct uring_conn *c, int32_
 		}
 		buf_give(u, id);
 	}
+	if (res == -ENOBUFS)
+		bufs_more(u);
 	if (res == 0 && (c->flags & (CONN_WEB | CONN_CLOSING)) == CONN_WEB) {
 		c->flags |= CONN_EOF;
 		u->callbacks++;
