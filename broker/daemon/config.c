@@ -135,7 +135,8 @@ const struct config_key config_keys[] = {
 	  "A connection with more than this waiting to be sent is closed: its peer does not read." },
 	{ "buffers_max", CONFIG_SIZE, AT(buffers_max_bytes), 16 * MIB, 1024 * GIB, DEFAULT_MEMORY_MAX, NULL,
 	  "Bytes in the buffers of all connections together. Above it submissions are refused with\n"
-	  "RESOURCE_EXHAUSTED; an eighth above it the connection that holds most is closed." },
+	  "RESOURCE_EXHAUSTED; an eighth above it the connection that holds most is closed. While half of it is\n"
+	  "taken, or a sixteenth by one principal, conn_out_soft is 16KiB for those concerned." },
 
 	{ "memory_cap", CONFIG_SIZE, AT(memory_cap_bytes), 0, 1024 * GIB, 0, NULL,
 	  "Memory of the whole process. From three quarters of it caches shrink, from seven eighths new work is read more slowly,\n"

@@ -19,35 +19,6 @@ enum { CLOSE_MS = 3000, KEEP_BYTES = 1024,
        SPARE_BYTES = 512 << 10, /* the largest memory for frames that is kept */
        SPARE_LEAST = 8 << 10 }; /* and given to one of which so much has come at once */
 
-static void account(struct conn *c)
-{
-	size_t now = c->in.cap + c->out.cap + c->sending.cap + c->confirms.cap + c->reported.cap + c->signals.cap + conn_tls_memory(c);
-	if (c->calls)
-		now += sizeof *c->calls + c->calls->answers.cap + c->calls->bytes.cap + c->calls->cancels.cap;
-	if (c->cache)
-		now += sizeof *c->cache + c->cache->bytes.cap;
-	c->s->conns.buffer_bytes += now - c->accounted;
-	if (c->tenant)
-		tenant_take(c->tenant, STOCK_BUFFER_BYTES, now - c->accounted);
-	c->accounted = now;
-}
-
-size_t conn_waiting(const struct conn *c)
-{
-	return c->out.len + conn_tls_queued(c);
-}
-
-size_t conn_queued(const struct conn *c)
-{
-	return conn_waiting(c) + c->sending.len;
-}
-
-bool conn_full(const struct conn *c)
-{
-	const struct shard_config *k = &c->s->config;
-	return conn_waiting(c) > k->out_buffer_soft || conn_queued(c) > k->out_buffer_max / 2;
-}
-
 void conn_touch(struct conn *c)
 {
 	if (c->dirty || c->gone || !c->s->live) /* not live: all connections are being freed, and what ends may have something to tell */
@@ -82,7 +53,7 @@ static void conn_free(struct conn *c)
 	calls_forget(c);
 	conn_tls_free(c);
 	chain_leave(&c->again.node);
-	account(c);
+	conn_account(c);
 	if (c->tenant) {
 		tenant_give(c->tenant, STOCK_CONNS, 1);
 		chore_end(&c->again);
@@ -143,7 +114,7 @@ void conn_abort(struct conn *c, const char *why)
 	buf_free(&c->reported);
 	buf_free(&c->signals);
 	drop_cache(c);
-	account(c); /* now: until it is closed memory would look as short as before, and the next one would have to go */
+	conn_account(c); /* now: until it is closed memory would look as short as before, and the next one would have to go */
 	unpause(c);
 	session_lost(c->session, "%s", why);
 	session_detach(c);
@@ -196,7 +167,7 @@ static void idle_shrink(struct conn *c)
 		buf_free(&c->signals);
 	if (c->calls && c->calls->answers.len == 0 && c->calls->cancels.len == 0)
 		calls_forget(c);
-	account(c);
+	conn_account(c);
 }
 
 /* Says what is overdue, or PINGs a silent peer, and arms the timer for the next look. */
@@ -376,7 +347,7 @@ static void keep(struct conn *c, struct span bytes)
 {
 	in_take(c, bytes.len);
 	buf_append(&c->in, bytes.data, bytes.len);
-	account(c);
+	conn_account(c);
 }
 
 /* Room for more of a partial frame, in proportion to what has come of it: a header alone claims nothing. */
@@ -384,7 +355,7 @@ static void partial_reserve(struct conn *c)
 {
 	size_t missing = c->in_need - c->in.len;
 	buf_reserve(&c->in, MIN_OF(missing, 3 * c->in.len + 1024));
-	account(c);
+	conn_account(c);
 }
 
 /* More has come of the partial frame in c->in: it may be whole now. */
@@ -403,7 +374,7 @@ static void partial_grown(struct conn *c)
 	if (on_frame(c, &frame))
 		c->in.len = 0;
 	in_give(c);
-	account(c);
+	conn_account(c);
 }
 
 /* Takes bytes to complete the partial frame in c->in. Returns how many it took. */
@@ -534,7 +505,7 @@ static void retry(struct conn *c)
 	shard_looks(s, held.len / 256); /* what has to wait again is copied */
 	feed(c, buf_span(&held));
 	buf_free(&held);
-	account(c);
+	conn_account(c);
 	if (!c->paused && !c->slowed && !c->gone && !c->closing)
 		s->io->v->pause(s->io, c->io, false);
 }
@@ -586,7 +557,7 @@ static void send_next(struct conn *c)
 	c->out_ms = s->clock.now_ms;
 	s->counters.bytes_out_total += c->sending.len;
 	s->io->v->send(s->io, c->io, buf_span(&c->sending));
-	if (c->starved && conn_waiting(c) <= s->config.out_buffer_soft)
+	if (c->starved && conn_waiting(c) <= conn_soft(c))
 		conn_unblock(c);
 }
 
@@ -597,7 +568,7 @@ static void conn_flush(struct conn *c)
 		return;
 	confirm_encode(c);
 	FEATURES_CALL(s, flush, c);
-	account(c);
+	conn_account(c);
 	if (conn_queued(c) > s->config.out_buffer_max) {
 		s->counters.conns_slow_total++;
 		conn_abort(c, "slow reader: more is queued than out_buffer_max");
@@ -632,36 +603,18 @@ static void on_sent(void *owner, void *ctx, int res)
 	c->sending.len = 0;
 	conn_file_sent(c, res);
 	if (res == 0) {
-		if (c->sending.cap <= KEEP_BYTES)
+		if (c->sending.cap <= KEEP_BYTES || conn_is_crowded(c))
 			buf_free(&c->sending);
 		if (!c->closing && conn_waiting(c) >= EARLY_BYTES)
 			send_next(c); /* the socket is not to run dry before the end of the turn */
-		if (c->starved && conn_waiting(c) <= s->config.out_buffer_soft)
+		if (c->starved && conn_waiting(c) <= conn_soft(c))
 			conn_unblock(c);
 		if (c->session)
 			FEATURES_CALL(s, sent, c);
 		if (conn_queued(c) > 0 || c->file || c->closing)
 			conn_touch(c);
 	}
-	account(c);
-}
-
-static uint64_t weight(const struct conn *c)
-{
-	return c->accounted + (c->tenant ? c->tenant->held[STOCK_BUFFER_BYTES] : 0);
-}
-
-/* Memory is short: the largest connection of the tenant that holds most has to go. */
-void conn_shed(struct shard *s)
-{
-	struct conn *largest = NULL;
-	for (struct conn *c = s->conns.first; c; c = c->next)
-		if (!c->close_started && (!largest || weight(c) > weight(largest)))
-			largest = c;
-	if (largest) {
-		s->counters.conns_slow_total++;
-		conn_abort(largest, "memory_max is reached and this connection holds most");
-	}
+	conn_account(c);
 }
 
 /* ---- begins ---- */

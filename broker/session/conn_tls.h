@@ -1,4 +1,4 @@
-/* broker/session/conn_tls.h: TLS between the bytes of a connection and its frames. Used by conn.c alone.
+/* broker/session/conn_tls.h: TLS between the bytes of a connection and its frames. Used by conn*.c alone.
  *
  * In the flow: socket -> TLS -> conn_plain -> frame, and conn.out -> TLS -> conn.sending -> socket. */
 #pragma once

@@ -107,7 +107,10 @@ void conn_touch(struct conn *c);
 void conn_flush_dirty(struct shard *s);
 size_t conn_waiting(const struct conn *c); /* bytes that are not handed to the io yet */
 size_t conn_queued(const struct conn *c);  /* those and what is being sent */
-bool conn_full(const struct conn *c);      /* it is not to get tasks: what waits is more than out_buffer_soft */
+size_t conn_soft(struct conn *c);          /* with more than this it gets nothing that can wait */
+bool conn_full(struct conn *c);            /* it is not to get tasks */
+bool conn_is_crowded(const struct conn *c); /* the buffers of its tenant, or of all, hold much */
+void conn_account(struct conn *c);         /* its buffers may have other sizes now */
 /* Says ERROR; with fatal the connection is closed behind it. */
 void conn_refuse(struct conn *c, const struct msg_error *error, uint32_t correlation);
 void conn_error(struct conn *c, enum err code, const char *text, uint16_t kind, uint32_t correlation, bool fatal);

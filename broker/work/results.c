@@ -311,7 +311,7 @@ static bool push_some(struct shard *s, struct session *session)
 	size_t bytes = 0;
 	bool kinds = false;
 	struct conn *c = session->conn;
-	if (!c || c->closing || conn_queued(c) > s->config.out_buffer_soft)
+	if (!c || c->closing || conn_queued(c) > conn_soft(c))
 		return false; /* listed again when it has drained, or is resumed */
 	while (session->results_count > 0 && count < DELIVER_TASKS_MAX) {
 		uint64_t task = session->results[session->results_head];

@@ -466,6 +466,34 @@ static double event_bytes(struct world *w)
 	return 0;
 }
 
+static void a_crowd_of_subscribers_shares_the_buffers_and_loses_nothing(void **state)
+{
+	enum { CROWD = 100, FRAMES = 32, EACH = 2048, MEMORY = 16 << 20 }; /* a copy of all frames for each would be five times that */
+	struct world *w = *state;
+	struct client *crowd = calloc(CROWD + 1, sizeof *crowd), *publisher = crowd + CROWD;
+	assert_non_null(crowd);
+	world_close(w);
+	world_init(w);
+	w->config.memory_max = MEMORY;
+	world_open(w);
+	for (uint8_t i = 0; i <= CROWD; i++) {
+		client_dial(&crowd[i], w);
+		client_hello(&crowd[i], i + 1);
+	}
+	for (uint32_t i = 0; i < CROWD; i++)
+		say_subscribe(&crowd[i], (struct msg_subscribe){ .subscription = 1, .pattern = span_str("t"), .credit = FRAMES * EACH,
+								 .overflow = OVERFLOW_BLOCK, .queue_max = FRAMES * EACH });
+	world_run(w, SIM_S);
+	for (uint64_t i = 1; i <= FRAMES; i++)
+		publish(publisher, (struct pub){ .type = "t", .number = i, .lo = i * EACH, .count = EACH });
+	world_run(w, SIM_S);
+	for (uint32_t i = 0; i < CROWD; i++)
+		assert_int_equal(drain(&crowd[i]).events, FRAMES * EACH);
+	for (uint32_t i = 0; i <= CROWD; i++)
+		client_free(&crowd[i]);
+	free(crowd);
+}
+
 static void last_values_for_many_subscriptions_stay_within_memory(void **state)
 {
 	enum { VALUE = 256 << 10, ASKED = 64, MEMORY = 4 << 20 };
@@ -538,6 +566,7 @@ int main(void)
 		TEST(a_subscription_outlives_a_cut_and_keeps_what_came_meanwhile),
 		TEST(a_blocked_publisher_goes_on_when_the_subscriber_asks_for_less),
 		TEST(the_answer_to_a_repeat_does_not_overtake_what_it_repeats),
+		TEST(a_crowd_of_subscribers_shares_the_buffers_and_loses_nothing),
 		TEST(last_values_for_many_subscriptions_stay_within_memory),
 		TEST(one_id_in_two_vnets_is_two_events),
 	};
