@@ -229,6 +229,10 @@ static uint32_t collect(struct redrive *x, struct tasks *t, struct log *log, uin
 static void step(struct redrive *x, struct tasks *t, struct log *log, uint64_t now_ms, uint32_t *looks)
 {
 	uint64_t tasks[REDRIVE_STEP_MAX];
+	if (x->next_ms == 0) { /* not in the millisecond of its start: a second death would look like one from before */
+		x->next_ms = now_ms + 1;
+		return;
+	}
 	bool over = x->f.limit > 0 && x->f.done >= x->f.limit;
 	uint32_t most = over ? 0 : allowed(x, now_ms), count = 0;
 	x->next_ms = now_ms + MAX_OF(100, (1000 - MIN_OF(x->tokens, 999u) + x->f.rate - 1) / x->f.rate);

@@ -217,6 +217,29 @@ static void a_letter_that_dies_again_is_not_taken_again(void **state)
 	client_free(&worker);
 }
 
+static void nor_one_that_dies_in_the_millisecond_in_which_the_redrive_began(void **state)
+{
+	struct world *w = *state;
+	struct client c;
+	struct buf spec = { NULL, 0, 0 };
+	client_open(&c, w, 1);
+	die(w, &c, "q", 1, 1, ERR_PERMANENT);
+	client_serve(&c, "q", 1);
+	world_run(w, SIM_S - io_now_ns(w->io) % SIM_MS);
+	redrive_info_encode(&spec, &(struct redrive_info){ .queue = span_str("q"), .rate = 1000 });
+	client_send(&c, &(struct msg){ .kind = FRAME_REQUEST, .request = { .verb = VERB_REDRIVE_START, .spec = buf_span(&spec),
+									    .settings = QUEUE_SETTINGS_UNSET } }, 1, span_of(NULL, 0));
+	while (!client_poll(&c) || c.msg.kind != FRAME_DELIVER)
+		world_run(w, SIM_MS / 100);
+	const struct msg_deliver *d = &c.msg.deliver;
+	client_report(&c, (struct task_ref){ d->items[0].task, d->items[0].attempt, d->epoch }, REPORT_REJECT, "");
+	(void)client_expect(&c, FRAME_REPORTED);
+	world_run(w, SIM_S);
+	assert_int_equal(look(&c, 1).done, 1);
+	buf_free(&spec);
+	client_free(&c);
+}
+
 static void one_can_be_stopped_and_what_it_put_back_stays(void **state)
 {
 	struct world *w = *state;
@@ -269,6 +292,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(a_redrive_goes_on_without_its_client_and_over_restarts, setup, teardown),
 		cmocka_unit_test_setup_teardown(only_the_class_and_type_that_were_named_come_back_up_to_a_limit, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_letter_that_dies_again_is_not_taken_again, setup, teardown),
+		cmocka_unit_test_setup_teardown(nor_one_that_dies_in_the_millisecond_in_which_the_redrive_began, setup, teardown),
 		cmocka_unit_test_setup_teardown(one_can_be_stopped_and_what_it_put_back_stays, setup, teardown),
 		cmocka_unit_test_setup_teardown(so_many_run_and_the_next_is_refused, setup, teardown),
 	};
