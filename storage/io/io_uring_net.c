@@ -40,7 +40,7 @@ enum conn_flag {
 
 enum {
 	BUF_GROUP = 1,
-	BUFS_STEP = 16,
+	BUFS_FIRST = 16,
 	LINGER_NS = 1000 * 1000 * 1000,
 	SEND_MAX = 1 << 30,
 };
@@ -99,10 +99,10 @@ static void buf_give(struct uring *u, uint32_t id)
 	io_uring_buf_ring_advance(u->buf_ring, 1);
 }
 
-/* Buffers take turns. So the kernel gets few at first, which stay in the processor's cache, and more whenever it has run out. */
-static void bufs_more(struct uring *u)
+/* Buffers take turns. So the kernel gets few at first, which stay in the processor's cache, and one more whenever it had none. */
+static void buf_add(struct uring *u)
 {
-	for (uint32_t end = MIN_OF(u->bufs_used + BUFS_STEP, u->buf_count); u->bufs_used < end;)
+	if (u->bufs_used < u->buf_count)
 		buf_give(u, u->bufs_used++);
 }
 
@@ -134,7 +134,8 @@ int uring_net_init(struct uring *u, const struct io_uring_config *config)
 	if (err)
 		return err;
 	io_uring_buf_ring_init(u->buf_ring);
-	bufs_more(u);
+	for (uint32_t i = 0; i < BUFS_FIRST; i++)
+		buf_add(u);
 	uint32_t chunks = (u->conns_max + URING_CHUNK_CONNS - 1) / URING_CHUNK_CONNS;
 	u->chunks = calloc(MAX_OF(chunks, 1u), sizeof *u->chunks);
 	ENSURE(u->chunks != NULL);
@@ -485,7 +486,7 @@ static void on_recv(struct uring *u, uint32_t slot, struct uring_conn *c, int32_
 		buf_give(u, id);
 	}
 	if (res == -ENOBUFS)
-		bufs_more(u);
+		buf_add(u);
 	if (res == 0 && (c->flags & (CONN_WEB | CONN_CLOSING)) == CONN_WEB) {
 		c->flags |= CONN_EOF;
 		u->callbacks++;
