@@ -16,7 +16,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { PIPE_BYTES = 1 << 20, PIECE_BYTES = 256 << 10, IMAGE_SECONDS = 900, PAGE = 4096 };
+enum { PIPE_BYTES = 1 << 20, PIECE_BYTES = 256 << 10, IMAGE_SECONDS = 900, PAGE = 4096, HUGE_FROM = 32 << 20 };
 
 struct uring_image {
 	struct uring *u;
@@ -110,6 +110,9 @@ static void was_read(struct io_op *op, int64_t res)
 			over(x, -ENOMEM);
 			return;
 		}
+		size_t skip = align_up((uintptr_t)bytes->data, PAGE) - (uintptr_t)bytes->data;
+		if (x->size > HUGE_FROM) /* fewer faults, and it is freed in no time */
+			(void)madvise(bytes->data + skip, (x->size - skip) / PAGE * PAGE, MADV_HUGEPAGE);
 	}
 	if (x->headed)
 		x->image->bytes.len = x->got;

@@ -111,6 +111,8 @@ static void reuse_or_delete(struct log *log, struct segment *segment)
 	if (res < 0)
 		log_fail(log, "reuse a segment", res);
 	log->stats.segments_reused += res > 0;
+	if (segment->reads == 0) /* else its close would free the blocks, in the loop */
+		segments_close_reader(&log->segments, segment);
 	submit(log, res > 0 ? IO_NOP : IO_UNLINK, "log", segment);
 }
 

@@ -2,11 +2,14 @@
  *
  * 1. The old file stays under its name until the new bytes are durable.
  * 2. A write or sync that fails is final: the caller stops the node. Only a full disk, seen before the first byte is
- *    written (the file is allocated first), may be tried again. */
+ *    written (the file is allocated first), may be tried again.
+ * 3. The bytes go past the system's cache, a piece at a time: one sync of all of a large file would hold up the log's, and dropping the
+ *    pages of the old one the loop. */
 #include "replace.h"
 
 #include <errno.h>
 
+#include "wire/base/limits.h"
 #include "segment.h"
 
 enum { REPLACE_WRITE_BYTES = 1 << 20, REPLACE_RETRY_MS = 1000 };
@@ -37,6 +40,8 @@ static void finish(struct replace *r, bool done)
 	struct replace_job *job = r->first;
 
 	r->step = REPLACE_IDLE;
+	free(r->piece);
+	r->piece = NULL;
 	/* It stays in the list: an owner that stops the node in there does not come back, and replace_free finds it. */
 	r->finished(r->ctx, job, done);
 	r->first = job->next;
@@ -58,12 +63,16 @@ static void completed(struct io_op *op, int64_t res)
 static void submit(struct replace *r, enum io_op_kind kind)
 {
 	struct replace_job *job = r->first;
-	size_t left = job->bytes.len - r->written;
 
 	r->op = (struct io_op){ .kind = kind, .file = r->file, .done = completed, .ctx = r };
 	if (kind == IO_WRITE) {
-		r->op.data = job->bytes.data + r->written;
-		r->op.len = MIN_OF(left, (size_t)REPLACE_WRITE_BYTES);
+		size_t len = MIN_OF(job->bytes.len - r->written, (size_t)REPLACE_WRITE_BYTES);
+		r->op.len = align_up(len, DISK_BLOCK);
+		if (!r->piece) /* the first is the largest */
+			r->piece = aligned_alloc(DISK_BLOCK, r->op.len);
+		ENSURE(r->piece != NULL);
+		r->op.data = memcpy(r->piece, job->bytes.data + r->written, len);
+		memset(r->piece + len, 0, r->op.len - len);
 		r->op.offset = r->written;
 	}
 	r->step = kind == IO_WRITE ? REPLACE_WRITING : REPLACE_SYNCING;
@@ -83,9 +92,9 @@ static int prepare(struct replace *r, const char *name)
 	int res = r->io->v->unlink(r->io, name);
 	if (res < 0 && res != -ENOENT)
 		return res;
-	r->file = res = r->io->v->open(r->io, name, IO_CREATE);
+	r->file = res = r->io->v->open(r->io, name, IO_CREATE | IO_DIRECT);
 	if (res >= 0)
-		res = r->io->v->allocate(r->io, r->file, r->first->bytes.len);
+		res = r->io->v->allocate(r->io, r->file, align_up(r->first->bytes.len, DISK_BLOCK));
 	if (res == 0)
 		return 0;
 	if (r->file >= 0)
@@ -151,17 +160,21 @@ int replace_drive(struct replace *r)
 		return (int)r->result;
 	if (r->op.kind == IO_SYNC)
 		return publish(r);
-	if (r->result == 0)
+	r->stuck = r->result < DISK_BLOCK ? r->stuck + 1 : 0;
+	if (r->stuck > 16)
 		return -EIO;
-	r->written += (size_t)r->result;
-	ENSURE(r->written <= r->first->bytes.len);
-	submit(r, r->written < r->first->bytes.len ? IO_WRITE : IO_SYNC);
-	return 0;
+	r->written += (size_t)r->result / DISK_BLOCK * DISK_BLOCK;
+	bool whole = r->written >= r->first->bytes.len;
+	int res = whole ? r->io->v->truncate(r->io, r->file, r->first->bytes.len) : 0;
+	if (res == 0)
+		submit(r, whole ? IO_SYNC : IO_WRITE);
+	return res;
 }
 
 void replace_free(struct replace *r)
 {
 	ENSURE(!r->busy);
+	free(r->piece);
 	if (r->file >= 0)
 		r->io->v->close(r->io, r->file);
 	while (r->first) {

@@ -25,6 +25,8 @@ struct replace {
 	enum replace_step step;
 	struct io_op op;
 	int file;
+	uint8_t *piece; /* whole blocks: what is being written */
+	uint32_t stuck; /* writes in a row that moved no block */
 	size_t written;
 	int64_t result;
 	bool busy, completed;
