@@ -33,7 +33,7 @@ static void reply(struct ask *a, const struct msg_reply *r)
 {
 	a->s->answer.kind = FRAME_REPLY;
 	a->s->answer.reply = *r;
-	msg_encode(&a->c->out, &a->s->answer, a->correlation, NULL, 0);
+	msg_encode(conn_out(a->c), &a->s->answer, a->correlation, NULL, 0);
 	conn_touch(a->c);
 }
 
@@ -58,7 +58,7 @@ static enum err fetch_again(struct ask *a, enum err e)
 	if (e != ERR_AGAIN && e != ERR_RESOURCE_EXHAUSTED)
 		return ERR_OK;
 	a->missing = true;
-	return a->c->retries < (a->found ? READ_RETRIES : 2 * READ_RETRIES) ? ERR_AGAIN : ERR_OK;
+	return a->c->traffic->retries < (a->found ? READ_RETRIES : 2 * READ_RETRIES) ? ERR_AGAIN : ERR_OK;
 }
 
 static struct span cut(struct span s, size_t max)
@@ -479,7 +479,7 @@ static void fill_worker(const struct session *session, struct worker_info *out)
 	for (const struct consumer *x = session->consumers; x; x = x->session_next) {
 		out->credit += x->credit;
 		if (out->entry_count < COUNT_OF(out->entries))
-			out->entries[out->entry_count++] = span_of(x->name, x->name_len);
+			out->entries[out->entry_count++] = x->line->service;
 	}
 }
 
@@ -492,7 +492,7 @@ static enum err ask_worker_list(struct ask *a)
 	size_t bytes = 0;
 	for (; slot < s->sessions.slot_count && count < limit && bytes < REPLY_BYTES; slot++) {
 		const struct session *session = s->sessions.slots[slot];
-		if (!session || !session->holder || strcmp(session->vnet, a->c->session->vnet) != 0 ||
+		if (!session || !session->works || strcmp(session->vnet, a->c->session->vnet) != 0 ||
 		    !permit_sees(a->c->session, span_str(session->client)))
 			continue;
 		fill_worker(session, &infos[count]);

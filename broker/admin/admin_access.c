@@ -4,7 +4,6 @@
  * 2. Every change is a line of the audit. */
 #include "admin.h"
 #include "broker/session/admission.h"
-#include "broker/session/judge.h"
 #include "broker/session/audit.h"
 #include "broker/session/permit.h"
 #include "broker/session/quota.h"
@@ -25,7 +24,7 @@ static void reply(struct ask_access *a, enum err code, const struct span *specs,
 	a->s->answer.kind = FRAME_REPLY;
 	a->s->answer.reply = (struct msg_reply){ .code = (uint16_t)code, .text = span_str(a->text), .count = count, .next = next,
 					      .specs = specs, .spec_count = count };
-	msg_encode(&a->c->out, &a->s->answer, a->correlation, NULL, 0);
+	msg_encode(conn_out(a->c), &a->s->answer, a->correlation, NULL, 0);
 	conn_touch(a->c);
 }
 

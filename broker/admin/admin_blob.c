@@ -51,7 +51,7 @@ static void reply(struct ask *a, struct blob *const *blobs, uint32_t count, uint
 	a->s->answer.kind = FRAME_REPLY;
 	a->s->answer.reply = (struct msg_reply){ .count = put, .next = put < count ? blobs[put]->number : next, .specs = specs,
 					      .spec_count = put };
-	msg_encode(&a->c->out, &a->s->answer, a->correlation, NULL, 0);
+	msg_encode(conn_out(a->c), &a->s->answer, a->correlation, NULL, 0);
 	conn_touch(a->c);
 	buf_free(&bytes);
 }
@@ -125,7 +125,7 @@ static enum err collect(struct ask *a)
 	uint32_t count = collect_now(a->s->blobs, COLLECTS_PER_ASK, &more);
 	a->s->answer.kind = FRAME_REPLY;
 	a->s->answer.reply = (struct msg_reply){ .count = count, .next = more };
-	msg_encode(&a->c->out, &a->s->answer, a->correlation, NULL, 0);
+	msg_encode(conn_out(a->c), &a->s->answer, a->correlation, NULL, 0);
 	conn_touch(a->c);
 	return ERR_OK;
 }

@@ -32,7 +32,7 @@ static enum err list(struct conn *c, uint32_t correlation)
 		specs[i] = span_sub(buf_span(&bytes), ends[i], ends[i + 1] - ends[i]);
 	s->answer.kind = FRAME_REPLY;
 	s->answer.reply = (struct msg_reply){ .count = count, .specs = specs, .spec_count = count };
-	msg_encode(&c->out, &s->answer, correlation, NULL, 0);
+	msg_encode(conn_out(c), &s->answer, correlation, NULL, 0);
 	conn_touch(c);
 	buf_free(&bytes);
 	return ERR_OK;

@@ -22,7 +22,7 @@ static void reply(struct ask_schedule *a, const struct span *specs, uint32_t cou
 {
 	a->s->answer.kind = FRAME_REPLY;
 	a->s->answer.reply = (struct msg_reply){ .count = count, .next = next, .specs = specs, .spec_count = count };
-	msg_encode(&a->c->out, &a->s->answer, a->correlation, NULL, 0);
+	msg_encode(conn_out(a->c), &a->s->answer, a->correlation, NULL, 0);
 	conn_touch(a->c);
 }
 

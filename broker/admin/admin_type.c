@@ -20,7 +20,7 @@ static void reply(struct ask_type *a, struct msg_reply *r)
 {
 	a->s->answer.kind = FRAME_REPLY;
 	a->s->answer.reply = *r;
-	msg_encode(&a->c->out, &a->s->answer, a->correlation, NULL, 0);
+	msg_encode(conn_out(a->c), &a->s->answer, a->correlation, NULL, 0);
 	conn_touch(a->c);
 }
 

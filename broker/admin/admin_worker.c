@@ -34,7 +34,7 @@ static void drain(struct shard *s, struct session *session, enum signal_kind sig
 	if (!c || c->closing)
 		return;
 	const struct signal_item item = { .signal = (uint8_t)signal };
-	buf_append(&c->signals, &item, sizeof item);
+	buf_append(&traffic_of(c)->signals, &item, sizeof item);
 	conn_touch(c);
 }
 
@@ -52,7 +52,7 @@ static void kick(struct shard *s, struct session *session, struct span reason)
 	session_end(s, session);
 	s->answer.kind = FRAME_GOODBYE;
 	s->answer.goodbye = (struct msg_goodbye){ .code = ERR_CANCELLED, .text = reason, .retry_after_ms = s->config.stop_retry_ms };
-	msg_encode(&c->out, &s->answer, 0, NULL, 0);
+	msg_encode(conn_out(c), &s->answer, 0, NULL, 0);
 	conn_close(c);
 }
 
@@ -97,7 +97,7 @@ static uint32_t fill_entries(const struct session *session, struct shown *x, uin
 		bytes += line->bytes + (x->params.len - x->ends[count]);
 		x->entries[count] = (struct worker_entry_info){
 			.entry = { .id = line->id, .service = line->service, .by_queue = line->by_queue, .credit = of ? of->credit : 0,
-				   .capacity = line->capacity, .cost = line->cost, .vnets = line->vnets, .hot = line->hot,
+				   .capacity = line->capacity, .cost = line->cost, .vnets = line->vnets, .hot = line_hot(line),
 				   .vnet_count = line->vnet_count, .hot_count = line->hot_count },
 			.calls = e->in_flight };
 		for (uint32_t i = 0; i < lease_count; i++)
@@ -116,11 +116,11 @@ static void put_worker(struct shard *s, const struct session *session, struct bu
 	uint32_t leases = fill_leases(s, session, x), entries = fill_entries(session, x, leases);
 	const struct worker_show show = {
 		.name = span_str(session->client), .address = span_str(session->conn ? door_peer(session->conn) : ""),
-		.identity = span_str(session->identity), .release = span_str(session->release), .vnet = span_str(session->vnet),
+		.identity = span_str(session->identity), .release = span_str(session_release(session)), .vnet = span_str(session->vnet),
 		.session = session->number, .connected_ms = shard_date(s, session->connected_wall_ms), .away = session->conn == NULL,
 		.draining = session->draining, .blocked = block_fits(session), .entries_total = session->entry_count,
 		.leased = session->holder ? tasks_holder_leases(session->holder) : 0, .calls = calls_held(session),
-		.calls_made = session->call_count, .delivered_total = counts->delivered, .completed_total = counts->completed,
+		.calls_made = session->errands->call_count, .delivered_total = counts->delivered, .completed_total = counts->completed,
 		.failed_total = counts->failed, .returned_total = counts->returned, .calls_total = counts->calls,
 		.entries = x->entries, .entry_count = entries, .leases = x->leases, .lease_count = leases,
 	};
@@ -149,7 +149,7 @@ static enum err show(struct conn *c, const struct msg_request *m, uint32_t corre
 	const struct span spec = buf_span(&bytes);
 	s->answer.kind = FRAME_REPLY;
 	s->answer.reply = (struct msg_reply){ .count = 1, .next = next < s->sessions.slot_count ? next : 0, .specs = &spec, .spec_count = 1 };
-	msg_encode(&c->out, &s->answer, correlation, NULL, 0);
+	msg_encode(conn_out(c), &s->answer, correlation, NULL, 0);
 	conn_touch(c);
 	buf_free(&bytes);
 	return ERR_OK;

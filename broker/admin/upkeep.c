@@ -30,14 +30,14 @@ static uint64_t search_of(const struct shard *s, uint32_t verb)
 static enum err on_request(const struct request *r)
 {
 	struct shard *s = r->c->s;
-	size_t before = r->c->out.len;
-	s->counters.requests_total += r->c->retries == 0;
+	size_t before = r->c->traffic->out.len;
+	s->counters.requests_total += r->c->traffic->retries == 0;
 	if (!log_has_room(s, 64 << 10) || tasks_queue_leaving(s->tasks, 0))
 		return ERR_AGAIN;
 	hold_urgent(s);
-	shard_looks(s, 32 + r->frame->meta.len / 8 + (r->c->retries ? 0 : search_of(s, r->msg->request.verb)));
+	shard_looks(s, 32 + r->frame->meta.len / 8 + (r->c->traffic->retries ? 0 : search_of(s, r->msg->request.verb)));
 	enum err e = admin_request(r->c, &r->msg->request, r->frame->correlation);
-	shard_looks(s, (r->c->out.len - MIN_OF(r->c->out.len, before)) / 16);
+	shard_looks(s, (r->c->traffic->out.len - MIN_OF(r->c->traffic->out.len, before)) / 16);
 	return e;
 }
 

@@ -53,7 +53,7 @@ static void say_requirement(struct why *w, const struct consumer *x, struct span
 {
 	struct buf predicate = { NULL, 0, 0 }, value = { NULL, 0, 0 };
 	predicate_print(failing, &predicate);
-	declared(buf_span(&predicate), x->params, &value);
+	declared(buf_span(&predicate), x->line->params, &value);
 	say(w, &(struct why_reason){ .kind = WHY_REQUIREMENT, .entry = x->entry, .worker = span_str(x->session->client),
 				     .predicate = buf_span(&predicate), .value = buf_span(&value) });
 	buf_free(&predicate);
@@ -63,7 +63,7 @@ static void say_requirement(struct why *w, const struct consumer *x, struct span
 /* The first thing that keeps this entry from taking the task. */
 static void say_entry(struct why *w, const struct consumer *x, struct span requires)
 {
-	struct span failing = predicate_failing(requires, x->params);
+	struct span failing = predicate_failing(requires, x->line->params);
 	struct why_reason reason = { .entry = x->entry, .worker = span_str(x->session->client) };
 	if (failing.len > 0) {
 		say_requirement(w, x, failing);
@@ -177,14 +177,14 @@ enum err admin_why(struct conn *c, const struct msg_request *m, uint32_t correla
 	}
 	if (v.state < TASK_DONE)
 		say_state(&w, m->tasks.at[0], &v);
-	else if (say_settled(&w, m->tasks.at[0], &v, c->retries < WHY_READS) == ERR_AGAIN)
+	else if (say_settled(&w, m->tasks.at[0], &v, c->traffic->retries < WHY_READS) == ERR_AGAIN)
 		return ERR_AGAIN;
 	for (uint32_t i = 0; i < w.count; i++)
 		specs[i] = span_sub(buf_span(&w.bytes), i ? w.ends[i - 1] : 0, w.ends[i] - (i ? w.ends[i - 1] : 0));
 	s->answer.kind = FRAME_REPLY;
 	s->answer.reply = (struct msg_reply){ .count = w.all, .next = w.from + w.count < w.all ? w.from + w.count : 0, .specs = specs,
 					 .spec_count = w.count };
-	msg_encode(&c->out, &s->answer, correlation, NULL, 0);
+	msg_encode(conn_out(c), &s->answer, correlation, NULL, 0);
 	conn_touch(c);
 	buf_free(&w.bytes);
 	return ERR_OK;

@@ -69,7 +69,7 @@ static void blobs_welcome(const struct shard *s, struct msg_welcome *m)
 
 static void blobs_sent(struct conn *c)
 {
-	if (c->session->reads)
+	if (c->session->errands->reads)
 		blob_conn_room(c->session);
 }
 

@@ -43,7 +43,7 @@ static void say(struct conn *c, const struct msg_blob_data *m)
 {
 	if (!c || c->closing || c->gone)
 		return;
-	msg_encode_blob_data(&c->out, m, NULL, 0);
+	msg_encode_blob_data(conn_out(c), m, NULL, 0);
 	conn_touch(c);
 }
 
@@ -79,16 +79,16 @@ static void session_leave(struct blob_read *r)
 {
 	if (!r->session)
 		return;
-	struct blob_read **at = &r->session->reads;
+	struct blob_read **at = &errands_of(r->session)->reads;
 	while (*at != r)
 		at = &(*at)->session_next;
 	*at = r->session_next;
 	struct session *session = r->session;
-	session->read_count--;
+	errands_of(session)->read_count--;
 	tenant_give(session->tenant, STOCK_READS, 1);
-	if (!session->last_reads)
-		session->last_reads = zalloc(BLOB_LAST_READS * sizeof *session->last_reads);
-	session->last_reads[session->last_read++ % BLOB_LAST_READS] = (struct last_read){ r->id, r->key.number };
+	if (!session->errands->last_reads)
+		errands_of(session)->last_reads = zalloc(BLOB_LAST_READS * sizeof *session->errands->last_reads);
+	session->errands->last_reads[errands_of(session)->last_read++ % BLOB_LAST_READS] = (struct last_read){ r->id, r->key.number };
 	r->session = NULL;
 }
 
@@ -200,7 +200,7 @@ static void emit(struct blob_read *r)
 	const struct msg_blob_data m = { .read = r->id, .size = r->filled, .end = last, .offset = r->offset, .total = r->size,
 					 .media_type = media_of(r) };
 	const struct span bytes = span_of(r->room, r->filled);
-	msg_encode_blob_data(&c->out, &m, &bytes, r->filled > 0);
+	msg_encode_blob_data(conn_out(c), &m, &bytes, r->filled > 0);
 	conn_touch(c);
 	r->desk->turn_bytes += r->filled;
 	r->desk->totals.read_bytes += r->filled;
@@ -255,7 +255,7 @@ static void splice(struct blob_read *r, struct conn *c, int file)
 	struct blob_desk *d = r->desk;
 	const struct msg_blob_data m = { .read = r->id, .size = LIMIT_BLOB_CHUNK, .end = r->offset + LIMIT_BLOB_CHUNK == r->end,
 					 .offset = r->offset, .total = r->size, .media_type = media_of(r) };
-	msg_begin_blob_data(&c->out, &m);
+	msg_begin_blob_data(conn_out(c), &m);
 	r->whole = false; /* whoever gets it compares */
 	r->splicing = true;
 	conn_file_put(c, file, r->offset, LIMIT_BLOB_CHUNK, spliced, r);
@@ -313,7 +313,7 @@ void reads_run(struct blob_desk *d)
 void blob_conn_room(struct session *session)
 {
 	struct blob_desk *d = session->shard->blobs;
-	if (d && session->reads)
+	if (d && session->errands->reads)
 		d->due = true;
 }
 
@@ -321,7 +321,7 @@ void blob_conn_room(struct session *session)
 
 static struct blob_read *find(const struct session *session, uint32_t id)
 {
-	struct blob_read *r = session->reads;
+	struct blob_read *r = session->errands->reads;
 	while (r && r->id != id)
 		r = r->session_next;
 	return r;
@@ -365,9 +365,9 @@ static void begin(struct conn *c, const struct msg_blob_get *m, struct blob *b)
 	d->reads = r;
 	d->read_count++;
 	d->totals.reads++;
-	r->session_next = c->session->reads;
-	c->session->reads = r;
-	c->session->read_count++;
+	r->session_next = c->session->errands->reads;
+	errands_of(c->session)->reads = r;
+	errands_of(c->session)->read_count++;
 	tenant_take(c->tenant, STOCK_READS, 1);
 	r->job = (struct blob_job){ .done = opened, .ctx = r };
 	d->backend->v->open(d->backend, &r->job, &r->key, r->size, &r->reader);
@@ -398,9 +398,9 @@ enum err blob_get(struct conn *c, const struct msg_blob_get *get)
 	else if (m.offset > b->size)
 		refuse(c, m.read, ERR_INVALID_INPUT, "BLOB_GET.offset: %llu, and the blob has %llu bytes", (unsigned long long)m.offset,
 		       (unsigned long long)b->size);
-	else if (c->session->read_count >= BLOB_SESSION_READS || d->read_count >= BLOB_READS_MAX ||
+	else if (c->session->errands->read_count >= BLOB_SESSION_READS || d->read_count >= BLOB_READS_MAX ||
 		 tenant_room(c->tenant, STOCK_READS, BLOB_READS_MAX) == 0)
-		refuse(c, m.read, ERR_RESOURCE_EXHAUSTED, "this session has %u reads, all have %u", c->session->read_count, d->read_count);
+		refuse(c, m.read, ERR_RESOURCE_EXHAUSTED, "this session has %u reads, all have %u", c->session->errands->read_count, d->read_count);
 	else if (m.direct)
 		get_direct(c, m.read, b);
 	else
@@ -413,9 +413,9 @@ static uint64_t number_of_read(const struct session *session, uint32_t id)
 	const struct blob_read *r = find(session, id);
 	if (r)
 		return r->key.number;
-	for (uint32_t i = 0; session->last_reads && i < BLOB_LAST_READS; i++)
-		if (session->last_reads[i].id == id)
-			return session->last_reads[i].number;
+	for (uint32_t i = 0; session->errands->last_reads && i < BLOB_LAST_READS; i++)
+		if (session->errands->last_reads[i].id == id)
+			return session->errands->last_reads[i].number;
 	return 0;
 }
 
@@ -441,8 +441,8 @@ enum err blob_more(struct conn *c, const struct msg_blob_more *m)
 
 void blob_reads_end(struct session *session)
 {
-	while (session->reads)
-		end(session->reads);
+	while (session->errands->reads)
+		end(session->errands->reads);
 }
 
 void reads_forget(struct blob_desk *d)

@@ -131,6 +131,6 @@ void blob_session_ended(struct session *session)
 {
 	uploads_ended(session);
 	blob_reads_end(session);
-	free(session->last_reads);
-	session->last_reads = NULL;
+	free(session->errands->last_reads);
+	errands_of(session)->last_reads = NULL;
 }

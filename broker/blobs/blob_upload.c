@@ -22,7 +22,7 @@ static void say(struct conn *c, const struct msg_blob_state *m)
 		return;
 	c->s->answer.kind = FRAME_BLOB_STATE;
 	c->s->answer.blob_state = *m;
-	msg_encode(&c->out, &c->s->answer, 0, NULL, 0);
+	msg_encode(conn_out(c), &c->s->answer, 0, NULL, 0);
 	conn_touch(c);
 }
 
@@ -61,11 +61,11 @@ static void session_leave(struct upload *u)
 {
 	if (!u->session)
 		return;
-	struct upload **at = &u->session->uploads;
+	struct upload **at = &errands_of(u->session)->uploads;
 	while (*at != u)
 		at = &(*at)->session_next;
 	*at = u->session_next;
-	u->session->upload_count--;
+	errands_of(u->session)->upload_count--;
 	tenant_give(u->session->tenant, STOCK_UPLOADS, 1);
 	u->session = NULL;
 }
@@ -73,9 +73,9 @@ static void session_leave(struct upload *u)
 static void session_join(struct upload *u, struct session *session)
 {
 	u->session = session;
-	u->session_next = session->uploads;
-	session->uploads = u;
-	session->upload_count++;
+	u->session_next = session->errands->uploads;
+	errands_of(session)->uploads = u;
+	errands_of(session)->upload_count++;
 	tenant_take(session->tenant, STOCK_UPLOADS, 1);
 }
 
@@ -403,8 +403,8 @@ static bool put_refused(struct conn *c, const struct msg_blob_put *m)
 		refuse(c, m->upload, ERR_PERMISSION, 0, "BLOB_PUT.direct: a guest sends its blobs through the broker");
 	else if (m->direct && size > 5ull << 30)
 		refuse(c, m->upload, ERR_TOO_BIG, 0, "BLOB_PUT.direct: S3 takes at most 5 GiB by one URL; send it through the broker");
-	else if (c->session->upload_count >= k->blob_session_uploads)
-		refuse(c, m->upload, ERR_RESOURCE_EXHAUSTED, BLOB_RETRY_MS, "this session has %u uploads already", c->session->upload_count);
+	else if (c->session->errands->upload_count >= k->blob_session_uploads)
+		refuse(c, m->upload, ERR_RESOURCE_EXHAUSTED, BLOB_RETRY_MS, "this session has %u uploads already", c->session->errands->upload_count);
 	else if (d->upload_count >= k->blob_uploads || tenant_room(c->tenant, STOCK_UPLOADS, k->blob_uploads) == 0)
 		refuse(c, m->upload, ERR_RESOURCE_EXHAUSTED, BLOB_RETRY_MS, "there are %u uploads already (blob_uploads)", d->upload_count);
 	else if (log_room(s->log) != LOG_ROOM_OK || room < coming || room - coming < size)
@@ -423,7 +423,7 @@ static bool put_refused(struct conn *c, const struct msg_blob_put *m)
 
 static struct upload *find(const struct session *session, uint32_t id)
 {
-	struct upload *u = session->uploads;
+	struct upload *u = session->errands->uploads;
 	while (u && u->id != id)
 		u = u->session_next;
 	return u;
@@ -655,7 +655,7 @@ void upload_applied(struct blob_desk *d, const struct blob_view *v, const struct
 
 void uploads_detached(struct session *session)
 {
-	for (struct upload *u = session->uploads, *next; u; u = next) {
+	for (struct upload *u = session->errands->uploads, *next; u; u = next) {
 		next = u->session_next;
 		promise(u, u->offset);
 		if (u->offset == 0 && u->stage == UPLOAD_OPEN)
@@ -665,8 +665,8 @@ void uploads_detached(struct session *session)
 
 void uploads_ended(struct session *session)
 {
-	while (session->uploads)
-		end(session->uploads);
+	while (session->errands->uploads)
+		end(session->errands->uploads);
 }
 
 void uploads_forget(struct blob_desk *d)

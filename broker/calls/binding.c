@@ -8,7 +8,7 @@ enum { SESSION_BINDINGS = 64, BINDINGS_MAX = 1 << 17, WAITING_DEFAULT = 1000, WA
 
 struct binding *binding_find(struct session *session, uint32_t id)
 {
-	struct binding *b = session->bindings;
+	struct binding *b = session->errands->bindings;
 	while (b && b->id != id)
 		b = b->session_next;
 	return b;
@@ -22,7 +22,7 @@ static void tell(struct shard *s, const struct binding *b, uint8_t state, enum e
 	s->answer.kind = FRAME_BINDING;
 	s->answer.binding = (struct msg_binding){ .binding = b->id, .state = state, .code = (uint16_t)code, .text = span_str(text),
 					       .legs = b->legs, .leg_count = state == BINDING_ENDED ? 0 : b->leg_count };
-	msg_encode(&c->out, &s->answer, 0, NULL, 0);
+	msg_encode(conn_out(c), &s->answer, 0, NULL, 0);
 	conn_touch(c);
 }
 
@@ -87,7 +87,7 @@ enum err binding_bind(struct conn *c, const struct msg_bind *m, char text[128])
 	struct span where;
 	char why[128];
 	uint32_t count = 0;
-	for (const struct binding *b = session->bindings; b; b = b->session_next)
+	for (const struct binding *b = session->errands->bindings; b; b = b->session_next)
 		count += b->id != m->binding;
 	if (count >= SESSION_BINDINGS || m->waiting > WAITING_MAX) {
 		(void)snprintf(text, 128, "BIND: over %d bindings of a session, or %d calls that wait", SESSION_BINDINGS, WAITING_MAX);
@@ -108,12 +108,12 @@ enum err binding_bind(struct conn *c, const struct msg_bind *m, char text[128])
 		return ERR_EXISTS;
 	}
 	struct binding *b = zalloc(sizeof *b);
-	*b = (struct binding){ .session = session, .session_next = session->bindings,
+	*b = (struct binding){ .session = session, .session_next = session->errands->bindings,
 			       .service = directory_service_get(s, span_str(session->vnet), bind.service),
 			       .id = bind.binding, .min = bind.min, .desired = bind.desired,
 			       .waiting = bind.waiting ? bind.waiting : WAITING_DEFAULT };
 	buf_append(&b->where, where.data, where.len);
-	session->bindings = b;
+	errands_of(session)->bindings = b;
 	tenant_take(c->tenant, STOCK_BINDINGS, 1);
 	chore_begin(&b->chore, c->tenant, heal);
 	heal(s, &b->chore);
@@ -122,7 +122,7 @@ enum err binding_bind(struct conn *c, const struct msg_bind *m, char text[128])
 
 static void end(struct shard *s, struct binding *b)
 {
-	struct binding **at = &b->session->bindings;
+	struct binding **at = &errands_of(b->session)->bindings;
 	while (*at != b)
 		at = &(*at)->session_next;
 	*at = b->session_next;
@@ -147,14 +147,14 @@ void binding_unbind(struct session *session, uint32_t id)
 
 void bindings_end(struct session *session)
 {
-	while (session->bindings)
-		end(session->shard, session->bindings);
+	while (session->errands->bindings)
+		end(session->shard, session->errands->bindings);
 }
 
 void bindings_end_refused(struct session *session)
 {
 	char text[256];
-	for (struct binding *b = session->bindings, *next; b; b = next) {
+	for (struct binding *b = session->errands->bindings, *next; b; b = next) {
 		next = b->session_next;
 		if (permit(session, ACCESS_CALL, b->service->name, text))
 			continue;

@@ -55,7 +55,7 @@ static void place(struct asking *a, uint32_t index, struct span payload)
 										    : "no holder of this service fits");
 		return;
 	}
-	if (a->c->session->call_count >= SESSION_CALLS || tenant_room(a->c->tenant, STOCK_CALLS, CALLS_MAX) == 0) {
+	if (a->c->session->errands->call_count >= SESSION_CALLS || tenant_room(a->c->tenant, STOCK_CALLS, CALLS_MAX) == 0) {
 		call_refuse(a->c, number, ERR_RESOURCE_EXHAUSTED, "too many calls are open");
 		return;
 	}
@@ -112,7 +112,7 @@ static struct dir_entry *holder_at(const struct asking *a, struct chain_node *pl
 /* Are there holders, and is there room for a call to each of them? */
 static bool all_have_room(const struct asking *a, uint64_t number)
 {
-	uint64_t holders = 0, room = MIN_OF(tenant_room(a->c->tenant, STOCK_CALLS, CALLS_MAX), SESSION_CALLS - a->c->session->call_count);
+	uint64_t holders = 0, room = MIN_OF(tenant_room(a->c->tenant, STOCK_CALLS, CALLS_MAX), SESSION_CALLS - a->c->session->errands->call_count);
 	for (struct chain_node *n = a->service->places.first; n; n = n->next)
 		holders += holder_at(a, n) != NULL;
 	if (holders == 0)
@@ -147,7 +147,7 @@ static void ask_all(struct asking *a, uint64_t number, struct span payload)
 		if (!call->refused)
 			call_invoke(s, e, caller, a->m->head, a->m->stream, &item, &payload, 1);
 	}
-	for (struct live_call *call = busy ? caller->calls : NULL, *next; call && call->number == number; call = next) {
+	for (struct live_call *call = busy ? caller->errands->calls : NULL, *next; call && call->number == number; call = next) {
 		next = call->caller_next;
 		bool last = call->refused && group->left == 2;
 		if (last)
@@ -239,8 +239,8 @@ enum err call_frame(struct conn *c, const struct msg_call *m, struct span payloa
 		(void)snprintf(text, 128, "CALL.where: %.110s", why);
 		return e;
 	}
-	if (m->first <= c->session->call_last) {
-		(void)snprintf(text, 128, "CALL.first: numbers grow; %llu was used", (unsigned long long)c->session->call_last);
+	if (m->first <= c->session->errands->call_last) {
+		(void)snprintf(text, 128, "CALL.first: numbers grow; %llu was used", (unsigned long long)c->session->errands->call_last);
 		return ERR_INVALID_INPUT;
 	}
 	a.binding = m->binding ? binding_find(c->session, m->binding) : NULL;
@@ -252,7 +252,7 @@ enum err call_frame(struct conn *c, const struct msg_call *m, struct span payloa
 		directory_service_drop(s, a.service);
 		return ERR_AGAIN;
 	}
-	while (i < c->items_done)
+	while (i < c->traffic->items_done)
 		at += m->sizes.at[i++];
 	for (uint64_t end = s->counters.looks_total + LOOKS_AT_ONCE; i < m->sizes.count && s->counters.looks_total < end; i++) {
 		s->calls->chosen[i] = NULL;
@@ -267,15 +267,15 @@ enum err call_frame(struct conn *c, const struct msg_call *m, struct span payloa
 		else
 			place(&a, i, piece);
 	}
-	hand_out(&a, c->items_done, i);
+	hand_out(&a, c->traffic->items_done, i);
 	if (a.service)
 		directory_service_drop(s, a.service);
-	c->items_done = i % m->sizes.count;
-	if (c->items_done > 0) {
+	traffic_of(c)->items_done = i % m->sizes.count;
+	if (c->traffic->items_done > 0) {
 		s->more = true;
 		return ERR_AGAIN;
 	}
-	c->session->call_last = m->first + m->sizes.count - 1;
+	errands_of(c->session)->call_last = m->first + m->sizes.count - 1;
 	s->counters.calls_total += m->sizes.count;
 	return ERR_OK;
 }
@@ -328,7 +328,7 @@ void call_cancel(struct conn *c, const struct msg_call_cancel *m)
 	memcpy(numbers, m->calls.at, m->calls.count * sizeof *numbers);
 	qsort(numbers, m->calls.count, sizeof *numbers, newest_first);
 	uint32_t i = 0;
-	for (struct live_call *call = c->session->calls, *next; call; call = next) {
+	for (struct live_call *call = c->session->errands->calls, *next; call; call = next) {
 		next = call->caller_next;
 		shard_looks(c->s, 1);
 		while (i < m->calls.count && numbers[i] > call->number)
@@ -344,13 +344,13 @@ void call_cancel(struct conn *c, const struct msg_call_cancel *m)
 
 void calls_drop(struct shard *s, struct session *caller)
 {
-	while (caller->calls)
-		drop(s, caller->calls);
+	while (caller->errands->calls)
+		drop(s, caller->errands->calls);
 }
 
 void calls_end_refused(struct shard *s, struct session *caller)
 {
-	for (struct live_call *call = caller->calls, *next; call; call = next) {
+	for (struct live_call *call = caller->errands->calls, *next; call; call = next) {
 		next = call->caller_next;
 		shard_looks(s, 4);
 		if (permit_quiet(caller, ACCESS_CALL, call->holder ? call->holder->line->service : call->line->service->name))

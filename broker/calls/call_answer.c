@@ -6,18 +6,18 @@
 /* Also in the middle of a turn: the frame in hand is read from s->msg, which stays as it is. */
 static void answers_encode(struct conn *c)
 {
-	struct conn_calls *x = c->calls;
+	struct conn_calls *x = c->traffic->calls;
 	const struct msg_answer m = { .items = (const void *)x->answers.data,
 				      .count = (uint32_t)(x->answers.len / sizeof(struct answer_item)) };
 	const struct span payload = buf_span(&x->bytes);
-	msg_encode_answer(&c->out, &m, &payload, 1);
+	msg_encode_answer(conn_out(c), &m, &payload, 1);
 	x->answers.len = x->bytes.len = 0;
 }
 
 /* At the end of a turn. */
 void call_encode(struct conn *c)
 {
-	struct conn_calls *x = c->calls;
+	struct conn_calls *x = c->traffic->calls;
 	if (!x)
 		return;
 	if (x->answers.len > 0)
@@ -26,7 +26,7 @@ void call_encode(struct conn *c)
 	for (size_t at = 0, count = x->cancels.len / sizeof *cancels; at < count; at += LIMIT_FRAME_ITEMS) {
 		c->s->answer.kind = FRAME_CALL_CANCEL;
 		c->s->answer.call_cancel.calls = (struct u64s){ cancels + at, (uint32_t)MIN_OF(count - at, (size_t)LIMIT_FRAME_ITEMS) };
-		msg_encode(&c->out, &c->s->answer, 0, NULL, 0);
+		msg_encode(conn_out(c), &c->s->answer, 0, NULL, 0);
 	}
 	x->cancels.len = 0;
 }
@@ -34,9 +34,9 @@ void call_encode(struct conn *c)
 /* Most connections never have anything to say about calls. */
 static struct conn_calls *calls_of(struct conn *c)
 {
-	if (!c->calls)
-		c->calls = zalloc(sizeof *c->calls);
-	return c->calls;
+	if (!c->traffic->calls)
+		traffic_of(c)->calls = zalloc(sizeof *c->traffic->calls);
+	return c->traffic->calls;
 }
 
 static void answer_put(struct conn *c, const struct answer_item *item, struct span bytes)
@@ -79,7 +79,7 @@ void call_answer(struct shard *s, struct live_call *call, struct answer_item ite
 
 static size_t unread(const struct conn *c)
 {
-	return conn_queued(c) + (c->calls ? c->calls->bytes.len + c->calls->answers.len : 0);
+	return conn_queued(c) + (c->traffic->calls ? c->traffic->calls->bytes.len + c->traffic->calls->answers.len : 0);
 }
 
 static void give_credit(struct shard *s, struct chore *chore)
@@ -92,7 +92,7 @@ static void give_credit(struct shard *s, struct chore *chore)
 	}
 	s->answer.kind = FRAME_CALL_CREDIT;
 	s->answer.call_credit = (struct msg_call_credit){ call->id, call->owed };
-	msg_encode(&holder->out, &s->answer, 0, NULL, 0);
+	msg_encode(conn_out(holder), &s->answer, 0, NULL, 0);
 	conn_touch(holder);
 	call->owed = 0;
 }

@@ -29,23 +29,24 @@ static bool fits(struct shard *s, const struct dir_place *p, struct span where)
 
 struct dir_entry *call_choose_free(struct shard *s, struct dir_service *service, struct span where)
 {
-	struct dir_place *best = NULL;
+	struct dir_seat *best = NULL;
 	uint32_t seen = 0;
 	for (struct chain_node *n = service->room.first; n && seen < CHOOSE_LOOK; n = n->next) {
-		struct dir_place *p = CONTAINER_OF(n, struct dir_place, room);
+		struct dir_seat *seat = CONTAINER_OF(n, struct dir_seat, room);
+		const struct dir_place *p = seat->places;
 		if (!fits(s, p, where) || !call_can_take(p->entry)) {
 			shard_looks(s, 1);
 			continue;
 		}
 		seen++;
-		if (!best || p->entry->in_flight < best->entry->in_flight)
-			best = p;
+		if (!best || p->entry->in_flight < best->places->entry->in_flight)
+			best = seat;
 		if (p->entry->in_flight == 0)
 			break;
 	}
 	if (best)
 		chain_append(&service->room, &best->room);
-	return best ? best->entry : NULL;
+	return best ? best->places->entry : NULL;
 }
 
 bool call_has_holder(struct shard *s, const struct dir_service *service, struct span where, uint64_t since)

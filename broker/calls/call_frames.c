@@ -22,7 +22,7 @@ static enum err on_unbind(const struct request *r)
 static enum err on_call(const struct request *r)
 {
 	const char *text;
-	enum err e = r->c->items_done ? ERR_OK : memory_gate(r->c, &text);
+	enum err e = r->c->traffic->items_done ? ERR_OK : memory_gate(r->c, &text);
 	if (e != ERR_OK)
 		return e == ERR_AGAIN ? e : request_refuse(r, e, text);
 	return call_frame(r->c, &r->msg->call, r->frame->payload, r->text);

@@ -18,7 +18,7 @@ void call_invoke(struct shard *s, const struct dir_entry *e, const struct sessio
 	struct conn *c = e->session->conn;
 	const struct msg_invoke m = { .entry = e->line->id, .stream = stream, .caller = caller->number, .principal = span_str(caller->who.name),
 				      .client = span_str(caller->client), .head = head, .items = items, .count = count };
-	msg_encode_invoke(&c->out, &m, pieces, count);
+	msg_encode_invoke(conn_out(c), &m, pieces, count);
 	conn_touch(c);
 	s->counters.invokes_total += count;
 	e->session->counts.calls += count;

@@ -65,12 +65,12 @@ struct live_call *call_new(struct shard *s, struct session *caller, uint64_t num
 	call->caller = caller;
 	call->number = number;
 	call->deadline_ms = deadline_ms;
-	call->caller_next = caller->calls;
-	call->caller_link = &caller->calls;
+	call->caller_next = caller->errands->calls;
+	call->caller_link = &errands_of(caller)->calls;
 	if (call->caller_next)
 		call->caller_next->caller_link = &call->caller_next;
-	caller->calls = call;
-	caller->call_count++;
+	errands_of(caller)->calls = call;
+	errands_of(caller)->call_count++;
 	tenant_take(caller->tenant, STOCK_CALLS, 1);
 	call->timer.fire = call_timed_out;
 	timer_set(s, &call->timer, deadline_ms);
@@ -118,7 +118,7 @@ void call_free(struct shard *s, struct live_call *call)
 	*call->caller_link = call->caller_next;
 	if (call->caller_next)
 		call->caller_next->caller_link = call->caller_link;
-	caller->call_count--;
+	errands_of(caller)->call_count--;
 	tenant_give(caller->tenant, STOCK_CALLS, 1);
 	if (call->credit.step)
 		chore_end(&call->credit);

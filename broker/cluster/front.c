@@ -82,8 +82,8 @@ static enum err hello(const struct request *r)
 		return ERR_OK;
 	}
 	const struct node_link *leader = leader_of(n);
-	bool early = s->clock.now_ms + s->config.handshake_ms < c->deadline_ms + hello_waits_ms(n);
-	if (!leader && early && (c->retries > 0 || s->counters.conns <= s->config.handshakes_max / 2))
+	bool early = s->clock.now_ms + s->config.handshake_ms < c->traffic->deadline_ms + hello_waits_ms(n);
+	if (!leader && early && (c->traffic->retries > 0 || s->counters.conns <= s->config.handshakes_max / 2))
 		return ERR_AGAIN;
 	char text[400];
 	struct span url = front_url(leader ? leader->state.urls : "", c);

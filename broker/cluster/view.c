@@ -77,7 +77,7 @@ void view_reply(struct conn *c, uint32_t correlation)
 	}
 	c->s->answer.kind = FRAME_REPLY;
 	c->s->answer.reply = (struct msg_reply){ .count = v.spare, .specs = specs, .spec_count = v.count };
-	msg_encode(&c->out, &c->s->answer, correlation, NULL, 0);
+	msg_encode(conn_out(c), &c->s->answer, correlation, NULL, 0);
 	conn_touch(c);
 	for (uint32_t i = 0; i < v.count; i++)
 		buf_free(&bytes[i]);

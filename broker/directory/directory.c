@@ -19,7 +19,7 @@ struct directory *directory_new(struct shard *s)
 
 /* ---- lines ---- */
 
-static void line_unref(struct directory *d, struct dir_line *line)
+void directory_line_drop(struct directory *d, struct dir_line *line)
 {
 	if (!line || --line->refs > 0)
 		return;
@@ -54,15 +54,13 @@ static struct dir_line *line_new(struct directory *d, const struct session *sess
 		       names_bytes(e->hot, e->hot_count);
 	struct dir_line *line = zalloc(bytes);
 	*line = (struct dir_line){ .refs = 1, .id = e->id, .capacity = e->capacity ? e->capacity : ENTRY_CAPACITY, .cost = e->cost,
-				   .vnet_count = vnet_count, .hot_count = e->hot_count, .session = session->number, .bytes = bytes,
+				   .vnet_count = vnet_count, .hot_count = e->hot_count, .session = session->number, .bytes = (uint32_t)bytes,
 				   .by_queue = e->by_queue };
-	line->vnets = (struct span *)(void *)(line + 1);
-	line->hot = line->vnets + vnet_count;
-	uint8_t *at = (uint8_t *)(line->hot + e->hot_count);
+	uint8_t *at = (uint8_t *)(line->vnets + vnet_count + e->hot_count);
 	for (uint32_t i = 0; i < vnet_count; i++)
 		line->vnets[i] = put_bytes(&at, vnets[i]);
 	for (uint32_t i = 0; i < e->hot_count; i++)
-		line->hot[i] = put_bytes(&at, e->hot[i]);
+		line->vnets[vnet_count + i] = put_bytes(&at, e->hot[i]);
 	line->service = put_bytes(&at, e->service);
 	line->client = put_bytes(&at, client);
 	line->params = put_bytes(&at, params);
@@ -83,7 +81,7 @@ static bool line_same(const struct dir_line *a, const struct dir_line *b)
 	return a->capacity == b->capacity && a->cost == b->cost && a->by_queue == b->by_queue && a->vnet_count == b->vnet_count &&
 	       a->hot_count == b->hot_count && span_eq(a->service, b->service) && span_eq(a->client, b->client) &&
 	       span_eq(a->params, b->params) && names_same(a->vnets, b->vnets, a->vnet_count) &&
-	       names_same(a->hot, b->hot, a->hot_count);
+	       names_same(line_hot(a), line_hot(b), a->hot_count);
 }
 
 bool directory_fits(struct shard *s, const struct dir_line *line, struct span vnet, struct span where)
@@ -170,48 +168,54 @@ void directory_service_drop(struct shard *s, struct dir_service *service)
 
 static void places_take(struct shard *s, struct dir_entry *e)
 {
-	e->places = zalloc(sizeof *e->places * 2 * e->line->vnet_count);
-	for (uint32_t i = 0; i < 2 * e->line->vnet_count; i++) {
-		struct dir_service *service = directory_service_get(s, e->line->vnets[i / 2], i % 2 ? span_of(NULL, 0) : e->line->service);
-		if (service->places.last && CONTAINER_OF(service->places.last, struct dir_place, all)->entry == e) {
-			directory_service_drop(s, service); /* it has named this vnet twice */
+	e->seats = zalloc(sizeof *e->seats * e->line->vnet_count);
+	for (uint32_t i = 0; i < e->line->vnet_count; i++) {
+		struct dir_service *all = directory_service_get(s, e->line->vnets[i], span_of(NULL, 0));
+		if (all->places.last && CONTAINER_OF(all->places.last, struct dir_place, all)->entry == e) {
+			directory_service_drop(s, all); /* it has named this vnet twice */
 			continue;
 		}
-		e->places[e->place_count] = (struct dir_place){ .entry = e, .service = service };
-		chain_append(&service->places, &e->places[e->place_count++].all);
+		struct dir_place *places = e->seats[e->seat_count++].places;
+		places[0] = (struct dir_place){ .entry = e, .service = directory_service_get(s, e->line->vnets[i], e->line->service) };
+		places[1] = (struct dir_place){ .entry = e, .service = all };
+		chain_append(&places[0].service->places, &places[0].all);
+		chain_append(&all->places, &places[1].all);
 	}
 }
 
 static void places_leave(struct shard *s, struct dir_entry *e)
 {
-	for (; e->place_count > 0; e->place_count--) {
-		struct dir_place *p = &e->places[e->place_count - 1];
+	for (uint32_t i = 2 * e->seat_count; i-- > 0;) {
+		struct dir_place *p = &e->seats[i / 2].places[i % 2];
 		chain_leave(&p->all);
 		chain_leave(&p->recent);
-		chain_leave(&p->room);
+		chain_leave(&e->seats[i / 2].room);
 		directory_service_drop(s, p->service);
 	}
-	free(e->places);
+	e->seat_count = 0;
+	free(e->seats);
 }
 
 void directory_room(struct dir_entry *e)
 {
-	for (struct dir_place *p = e->places; p < e->places + e->place_count; p += 2) {
+	for (struct dir_seat *seat = e->seats; seat < e->seats + e->seat_count; seat++) {
+		struct dir_service *service = seat->places[0].service;
 		if (e->in_flight >= e->line->capacity) {
-			chain_leave(&p->room);
+			chain_leave(&seat->room);
 			continue;
 		}
-		if (!p->room.in)
-			chain_append(&p->service->room, &p->room);
-		p->service->stirs++;
-		chores_wake(&p->service->on_room);
+		if (!seat->room.in)
+			chain_append(&service->room, &seat->room);
+		service->stirs++;
+		chores_wake(&service->on_room);
 	}
 }
 
 /* Before the change that it is about. */
 static void stir(const struct directory *d, struct dir_entry *e)
 {
-	for (struct dir_place *p = e->places; p < e->places + e->place_count; p++) {
+	for (uint32_t i = 0; i < 2 * e->seat_count; i++) {
+		struct dir_place *p = &e->seats[i / 2].places[i % 2];
 		p->changed = ++p->service->changes;
 		p->service->stirs++;
 		chain_append(&p->service->recent, &p->recent);
@@ -234,8 +238,8 @@ void directory_stir(struct session *session)
 static void change(struct directory *d, struct dir_line *before, struct dir_line *after, bool away)
 {
 	struct dir_change *c = &d->changes[++d->revision % CHANGES_KEPT];
-	line_unref(d, c->before);
-	line_unref(d, c->after);
+	directory_line_drop(d, c->before);
+	directory_line_drop(d, c->after);
 	*c = (struct dir_change){ before, after, away };
 	if (before)
 		before->refs++;
@@ -247,8 +251,8 @@ static void change(struct directory *d, struct dir_line *before, struct dir_line
 static void changes_forget(struct directory *d)
 {
 	for (uint32_t i = 0; i < CHANGES_KEPT; i++) {
-		line_unref(d, d->changes[i].before);
-		line_unref(d, d->changes[i].after);
+		directory_line_drop(d, d->changes[i].before);
+		directory_line_drop(d, d->changes[i].after);
 		d->changes[i] = (struct dir_change){ NULL, NULL, false };
 	}
 	d->forgotten = d->revision;
@@ -282,7 +286,7 @@ static void entry_remove(struct directory *d, struct dir_entry *e, const char *w
 	change(d, e->line, NULL, false);
 	FEATURES_CALL(d->s, entry_lost, e, why);
 	places_leave(d->s, e);
-	line_unref(d, e->line);
+	directory_line_drop(d, e->line);
 	free(e);
 }
 
@@ -310,7 +314,7 @@ static struct dir_entry *entry_declare(struct directory *d, struct session *sess
 {
 	struct dir_entry *e = entry_take(session, line->id);
 	if (e && line_same(e->line, line)) {
-		line_unref(d, line);
+		directory_line_drop(d, line);
 		return e;
 	}
 	if (e && span_eq(e->line->service, line->service)) {
@@ -325,7 +329,7 @@ static struct dir_entry *entry_declare(struct directory *d, struct session *sess
 		change(d, old, line, session->conn == NULL);
 		tenant_take(session->tenant, STOCK_ENTRY_BYTES, line->bytes);
 		tenant_give(session->tenant, STOCK_ENTRY_BYTES, old->bytes);
-		line_unref(d, old);
+		directory_line_drop(d, old);
 		return e;
 	}
 	if (e)
@@ -333,7 +337,8 @@ static struct dir_entry *entry_declare(struct directory *d, struct session *sess
 	return entry_add(d, session, line);
 }
 
-enum err directory_params(const struct session *session, struct span params, struct buf *out, char text[128])
+/* Appends the packed form of an entry's parameters, with what the broker says of the session itself. */
+static enum err directory_params(const struct session *session, struct span params, struct buf *out, char text[128])
 {
 	size_t begin = out->len;
 	enum err e = params_parse(params, out, text);
@@ -403,7 +408,7 @@ enum err directory_serve(struct session *session, const struct msg_serve *m, uin
 		entry_remove(d, e, "its holder has withdrawn the entry");
 	}
 	session->entries = declared;
-	session->entry_count = m->count;
+	session->entry_count = (uint16_t)m->count;
 	struct sys_text name;
 	if (first)
 		sys_event(s, "worker.joined", "\"worker\":\"%s\",\"entries\":%u", sys_quote(&name, span_str(session->client)), m->count);
@@ -489,6 +494,6 @@ void directory_free(struct directory *d)
 
 uint64_t directory_memory(const struct directory *d)
 {
-	return d->bytes + d->map_memory + d->entry_count * (sizeof(struct dir_entry) + 2 * sizeof(struct dir_place)) +
+	return d->bytes + d->map_memory + d->entry_count * (sizeof(struct dir_entry) + sizeof(struct dir_seat)) +
 	       d->service_count * sizeof(struct dir_service);
 }

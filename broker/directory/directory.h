@@ -21,11 +21,12 @@ enum { CHANGES_KEPT = 4096, ENTRY_CAPACITY = 64 };
 struct dir_line {
 	uint32_t refs, id, capacity, cost, vnet_count, hot_count;
 	uint64_t session;
-	size_t bytes;
+	uint32_t bytes;
 	bool by_queue;
 	struct span service, client, params; /* params packed */
-	struct span *vnets, *hot;
+	struct span vnets[];                 /* and behind them the hot names */
 };
+static inline const struct span *line_hot(const struct dir_line *line) { return line->vnets + line->vnet_count; }
 
 /* A service as one vnet sees it: nothing of other vnets is ever looked at. The one with the empty name has all entries of its vnet. */
 struct dir_service {
@@ -45,17 +46,23 @@ struct dir_service {
 struct dir_place {
 	struct dir_entry *entry;
 	struct dir_service *service;
-	struct chain_node all, recent, room;
+	struct chain_node all, recent;
 	uint64_t changed;                    /* service.changes when it did */
+};
+
+/* An entry in one of its vnets. */
+struct dir_seat {
+	struct dir_place places[2];          /* under its name, and under the empty one */
+	struct chain_node room;              /* under its name */
 };
 
 struct dir_entry {
 	struct session *session;
 	struct dir_entry *session_next;
-	struct dir_place *places;            /* two for each vnet: under its name, and under the empty one */
+	struct dir_seat *seats;
 	struct dir_line *line;
 	struct live_call *calls;             /* in work */
-	uint32_t place_count, in_flight;
+	uint32_t seat_count, in_flight;
 	uint32_t last_chosen;                /* call.c: 1 + the last call of the frame in hand that goes to it */
 };
 
@@ -93,10 +100,9 @@ struct session *directory_session(struct shard *s, uint64_t number);
 struct dir_entry *directory_entry(struct session *session, uint32_t id);
 struct dir_service *directory_service_get(struct shard *s, struct span vnet, struct span name); /* a reference */
 void directory_service_drop(struct shard *s, struct dir_service *service);
+void directory_line_drop(struct directory *d, struct dir_line *line); /* a reference; may be NULL */
 /* Seen from this vnet, and its parameters fit. */
 bool directory_fits(struct shard *s, const struct dir_line *line, struct span vnet, struct span where);
-/* Appends the packed form of an entry's parameters, with what the broker says of the session itself. */
-enum err directory_params(const struct session *session, struct span params, struct buf *out, char text[128]) MUST_CHECK;
 /* Packs a predicate; borrowed until the next call of this. */
 enum err directory_where(struct shard *s, struct span text_form, struct span *out, char text[128]) MUST_CHECK;
 void directory_stir(struct session *session); /* whether its entries can be chosen has changed */

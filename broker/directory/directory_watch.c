@@ -67,7 +67,7 @@ static void frame_send(struct telling *t, bool end, uint64_t revision)
 		e->params = span_sub(buf_span(&t->params), t->param_at[i], e->params.len);
 	}
 	struct conn *c = t->w->session->conn;
-	msg_encode(&c->out, &t->s->answer, 0, NULL, 0);
+	msg_encode(conn_out(c), &t->s->answer, 0, NULL, 0);
 	conn_touch(c);
 	t->begin = false;
 	t->before = revision;
@@ -91,7 +91,7 @@ static void frame_add(struct telling *t, uint8_t kind, const struct dir_line *li
 	e->cost = line->cost;
 	e->vnets = line->vnets;
 	e->vnet_count = line->vnet_count;
-	e->hot = line->hot;
+	e->hot = line_hot(line);
 	e->hot_count = line->hot_count;
 	shard_looks(t->s, 16 + line->bytes / 16);
 	params_print(line->params, &t->params);
@@ -183,7 +183,7 @@ enum err directory_watch(struct conn *c, const struct msg_watch *m, char text[12
 	struct session *session = c->session;
 	struct span where;
 	uint32_t count = 0;
-	for (const struct dir_watch *w = session->watches; w; w = w->session_next)
+	for (const struct dir_watch *w = session->errands->watches; w; w = w->session_next)
 		count += w->id != m->watch;
 	if (count >= SESSION_WATCHES || tenant_room(c->tenant, STOCK_WATCHES, WATCHES_MAX) == 0) {
 		(void)snprintf(text, 128, "WATCH: over %d of a session or this principal's part of %d", SESSION_WATCHES, WATCHES_MAX);
@@ -197,10 +197,10 @@ enum err directory_watch(struct conn *c, const struct msg_watch *m, char text[12
 	}
 	directory_unwatch(session, m->watch);
 	struct dir_watch *w = zalloc(sizeof *w);
-	*w = (struct dir_watch){ .session_next = session->watches, .session = session, .id = m->watch, .fresh = true, .once = m->once,
+	*w = (struct dir_watch){ .session_next = session->errands->watches, .session = session, .id = m->watch, .fresh = true, .once = m->once,
 				 .service = directory_service_get(s, span_str(session->vnet), m->service) };
 	buf_append(&w->where, where.data, where.len);
-	session->watches = w;
+	errands_of(session)->watches = w;
 	tenant_take(c->tenant, STOCK_WATCHES, 1);
 	chore_begin(&w->chore, c->tenant, step);
 	step(s, &w->chore);
@@ -209,7 +209,7 @@ enum err directory_watch(struct conn *c, const struct msg_watch *m, char text[12
 
 void directory_unwatch(struct session *session, uint32_t watch)
 {
-	struct dir_watch **at = &session->watches;
+	struct dir_watch **at = &errands_of(session)->watches;
 	while (*at && (*at)->id != watch)
 		at = &(*at)->session_next;
 	struct dir_watch *w = *at;
@@ -221,6 +221,6 @@ void directory_unwatch(struct session *session, uint32_t watch)
 
 void directory_unwatch_all(struct session *session)
 {
-	while (session->watches)
-		directory_unwatch(session, session->watches->id);
+	while (session->errands->watches)
+		directory_unwatch(session, session->errands->watches->id);
 }

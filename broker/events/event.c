@@ -39,14 +39,14 @@ static void peer_step(struct shard *s, struct chore *chore)
 
 struct event_peer *event_peer_get(struct shard *s, struct session *session)
 {
-	if (session->events)
-		return session->events;
+	if (session->errands->events)
+		return session->errands->events;
 	struct event_peer *p = zalloc(sizeof *p);
 	p->session = session;
 	p->shard = s;
 	p->last = &p->first;
 	p->id_salt = bytes_hash(span_str(session->vnet), s->events->match.seed);
-	session->events = p;
+	errands_of(session)->events = p;
 	chore_begin(&p->chore, session->tenant, peer_step);
 	chain_append(&s->events->peers, &p->all);
 	return p;
@@ -54,7 +54,7 @@ struct event_peer *event_peer_get(struct shard *s, struct session *session)
 
 void event_conn_room(struct conn *c)
 {
-	struct event_peer *p = c->session ? c->session->events : NULL;
+	struct event_peer *p = c->session ? c->session->errands->events : NULL;
 	for (struct subscription *x = p ? p->subscriptions : NULL; x; x = x->next) {
 		subscription_drain(x);
 		subscription_tell_counts(x);
@@ -63,14 +63,14 @@ void event_conn_room(struct conn *c)
 
 void event_session_detached(struct session *session)
 {
-	if (session->events)
-		session->events->answers.len = 0; /* it publishes again what has no answer */
+	if (session->errands->events)
+		session->errands->events->answers.len = 0; /* it publishes again what has no answer */
 }
 
 /* Its subscriptions get nothing until they are said again: what their credit is, only the client knows. */
 void event_session_attached(struct session *session)
 {
-	struct event_peer *p = session->events;
+	struct event_peer *p = session->errands->events;
 	if (!p)
 		return;
 	hints_drop(p);
@@ -82,13 +82,13 @@ void event_session_attached(struct session *session)
 
 void event_session_ended(struct shard *s, struct session *session)
 {
-	struct event_peer *p = session->events;
+	struct event_peer *p = session->errands->events;
 	if (!p)
 		return;
 	while (p->subscriptions)
 		subscription_end(&p->subscriptions);
 	hints_drop(p);
-	session->events = NULL;
+	errands_of(session)->events = NULL;
 	p->session = NULL;
 	p->answers.len = 0;
 	(void)s;

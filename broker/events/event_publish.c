@@ -350,7 +350,7 @@ void publish_answers_flush(struct event_peer *p)
 		m->published = (struct msg_published){ items + done, part, span_str(p->answer_text), 0 };
 		for (uint32_t i = done; i < done + part; i++)
 			m->published.retry_after_ms = MAX_OF(m->published.retry_after_ms, err_retry_after_ms(items[i].code));
-		msg_encode(&c->out, m, 0, NULL, 0);
+		msg_encode(conn_out(c), m, 0, NULL, 0);
 		conn_touch(c);
 		done += part;
 	}

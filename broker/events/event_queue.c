@@ -107,12 +107,12 @@ static void append_part(struct events *e, struct buf *out, const struct batch *b
 static void send_slice(struct subscription *x, struct batch *b, uint32_t first, uint32_t count)
 {
 	struct conn *c = x->peer->session->conn;
-	size_t at = c->out.len;
+	size_t at = c->traffic->out.len;
 	if (count == b->count)
-		buf_append(&c->out, b->frame.data, b->frame.len);
+		buf_append(conn_out(c), b->frame.data, b->frame.len);
 	else
-		append_part(b->events, &c->out, b, first, count);
-	frame_set_correlation(&c->out, at, x->id);
+		append_part(b->events, conn_out(c), b, first, count);
+	frame_set_correlation(conn_out(c), at, x->id);
 	conn_touch(c);
 	x->delivered += count;
 	if (!x->unlimited)
@@ -283,9 +283,9 @@ void subscription_tell_counts(struct subscription *x)
 	if (!c || c->closing || c->gone || x->told == x->dropped)
 		return;
 	const struct msg_events m = { .matched = x->matched, .delivered = x->delivered, .dropped = x->dropped };
-	size_t at = c->out.len;
-	msg_encode_events(&c->out, &m, NULL, 0);
-	frame_set_correlation(&c->out, at, x->id);
+	size_t at = c->traffic->out.len;
+	msg_encode_events(conn_out(c), &m, NULL, 0);
+	frame_set_correlation(conn_out(c), at, x->id);
 	conn_touch(c);
 	x->told = x->dropped;
 }

@@ -137,7 +137,7 @@ static void say_interest(struct event_peer *p, struct span type, bool wanted, ui
 	struct msg *m = &p->shard->events->part;
 	m->kind = FRAME_INTEREST;
 	m->interest = (struct msg_interest){ .type = type, .wanted = wanted, .ttl_ms = EVENT_HINT_MS, .number = number };
-	msg_encode(&c->out, m, correlation, NULL, 0);
+	msg_encode(conn_out(c), m, correlation, NULL, 0);
 	conn_touch(c);
 }
 

@@ -28,7 +28,7 @@ void subscription_answer(struct subscription *x, bool resumed, bool ended)
 	m->kind = FRAME_SUBSCRIBED;
 	m->subscribed = (struct msg_subscribed){ .subscription = x->id, .resumed = resumed, .ended = ended,
 						 .matched = x->matched, .delivered = x->delivered, .dropped = x->dropped };
-	msg_encode(&c->out, m, x->correlation, NULL, 0);
+	msg_encode(conn_out(c), m, x->correlation, NULL, 0);
 	x->told = x->dropped;
 	conn_touch(c);
 }
@@ -43,7 +43,7 @@ static void subscription_refuse(struct subscription *x, const char *text)
 	m->kind = FRAME_SUBSCRIBED;
 	m->subscribed = (struct msg_subscribed){ .subscription = x->id, .code = ERR_PERMISSION, .text = span_str(text), .ended = true,
 						 .matched = x->matched, .delivered = x->delivered, .dropped = x->dropped };
-	msg_encode(&c->out, m, 0, NULL, 0);
+	msg_encode(conn_out(c), m, 0, NULL, 0);
 	conn_touch(c);
 }
 
@@ -204,7 +204,7 @@ void event_unsubscribe(struct conn *c, uint32_t subscription, uint32_t correlati
 void event_end_refused(struct session *session)
 {
 	char text[256];
-	struct subscription **at = session->events ? &session->events->subscriptions : NULL;
+	struct subscription **at = session->errands->events ? &errands_of(session)->events->subscriptions : NULL;
 	while (at && *at) {
 		struct span pattern = span_of((*at)->pattern, (*at)->pattern_size);
 		bool allowed = permit_pattern(session, ACCESS_SUBSCRIBE, pattern, (*at)->descendants, text) &&

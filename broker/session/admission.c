@@ -27,7 +27,7 @@ struct source {
 
 struct door {
 	uint64_t seed;
-	struct conn *first, *last; /* without a session, the oldest first */
+	struct chain waiting;       /* without a session, the oldest first */
 	uint32_t handshakes, busy; /* in all; sources that have any */
 	uint32_t found;            /* by the last door_knock */
 	struct map64 forwarded;    /* connection whose HELLO named a peer -> that text where it is believed, else NULL */
@@ -139,11 +139,9 @@ static struct source *source_of(const struct conn *c)
 static void waiting_leave(struct conn *c)
 {
 	struct door *d = c->s->door;
-	if (!c->at_door)
+	if (!c->traffic->at_door.in)
 		return;
-	c->at_door = false;
-	*(c->door_prev ? &c->door_prev->door_next : &d->first) = c->door_next;
-	*(c->door_next ? &c->door_next->door_prev : &d->last) = c->door_prev;
+	chain_leave(&traffic_of(c)->at_door);
 	d->handshakes--;
 	d->busy -= --source_of(c)->handshakes == 0;
 }
@@ -152,20 +150,19 @@ static void waiting_leave(struct conn *c)
 static struct conn *victim(const struct door *d, const struct conn *newcomer)
 {
 	uint32_t share = d->busy ? d->handshakes / d->busy : 0;
-	struct conn *c = d->first;
-	while (c && (c == newcomer || source_of(c)->handshakes < share))
-		c = c->door_next;
-	return c;
+	for (struct chain_node *n = d->waiting.first; n; n = n->next) {
+		struct conn *c = CONTAINER_OF(n, struct traffic, at_door)->conn;
+		if (c != newcomer && source_of(c)->handshakes >= share)
+			return c;
+	}
+	return NULL;
 }
 
 void door_enter(struct shard *s, struct conn *c)
 {
 	struct door *d = s->door;
 	c->source = d->found;
-	c->at_door = true;
-	c->door_prev = d->last;
-	*(d->last ? &d->last->door_next : &d->first) = c;
-	d->last = c;
+	chain_append(&d->waiting, &traffic_of(c)->at_door);
 	d->handshakes++;
 	source_of(c)->conns++;
 	d->busy += source_of(c)->handshakes++ == 0;

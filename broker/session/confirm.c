@@ -54,7 +54,7 @@ static void reply_spec(const struct pending *p)
 		return;
 	c->s->answer.kind = FRAME_REPLY;
 	c->s->answer.reply = (struct msg_reply){ .count = p->affected, .specs = &spec, .spec_count = 1 };
-	msg_encode(&c->out, &c->s->answer, p->correlation, NULL, 0);
+	msg_encode(conn_out(c), &c->s->answer, p->correlation, NULL, 0);
 	conn_touch(c);
 }
 
@@ -70,7 +70,7 @@ void admin_reply_asked(struct conn *c, uint32_t correlation, enum err code, cons
 	c->s->answer.kind = FRAME_REPLY;
 	c->s->answer.reply = (struct msg_reply){ .code = (uint16_t)code, .text = span_str(text), .count = count, .asked = asked,
 						 .retry_after_ms = err_retry_after_ms(code) };
-	msg_encode(&c->out, &c->s->answer, correlation, NULL, 0);
+	msg_encode(conn_out(c), &c->s->answer, correlation, NULL, 0);
 	conn_touch(c);
 }
 
@@ -108,30 +108,31 @@ void admin_wait(struct conn *c, uint32_t correlation, uint32_t records)
 
 static void encode_confirms(struct conn *c, const char *text)
 {
+	struct traffic *tr = traffic_of(c);
 	struct msg_confirms m = {
-		.producer = c->confirm_producer,
-		.runs = (const struct confirm_run *)(const void *)c->confirms.data,
-		.run_count = (uint32_t)(c->confirms.len / sizeof(struct confirm_run)),
+		.producer = tr->confirm_producer,
+		.runs = (const struct confirm_run *)(const void *)tr->confirms.data,
+		.run_count = (uint32_t)(tr->confirms.len / sizeof(struct confirm_run)),
 		.text = span_str(text),
-		.retry_after_ms = c->confirms_wait_ms,
-		.payload_differs = c->confirms_differ,
+		.retry_after_ms = tr->confirms_wait_ms,
+		.payload_differs = tr->confirms_differ,
 	};
 	if (m.run_count == 0)
 		return;
-	for (uint32_t i = 0; c->confirms_refused && i < m.run_count; i++)
+	for (uint32_t i = 0; tr->confirms_refused && i < m.run_count; i++)
 		m.retry_after_ms = MAX_OF(m.retry_after_ms, err_retry_after_ms(m.runs[i].code));
-	c->confirms_refused = c->confirms_differ = false;
-	c->confirms_wait_ms = 0;
-	msg_encode_confirms(&c->out, &m);
-	c->confirms.len = 0;
+	tr->confirms_refused = tr->confirms_differ = false;
+	tr->confirms_wait_ms = 0;
+	msg_encode_confirms(conn_out(c), &m);
+	tr->confirms.len = 0;
 }
 
 /* Neighbours with the same answer are one run. */
 static bool merge_run(struct conn *c, const struct confirm_run *run)
 {
-	if (c->confirms.len == 0)
+	if (c->traffic->confirms.len == 0)
 		return false;
-	struct confirm_run *last = (struct confirm_run *)(void *)(c->confirms.data + c->confirms.len) - 1;
+	struct confirm_run *last = (struct confirm_run *)(void *)(c->traffic->confirms.data + c->traffic->confirms.len) - 1;
 	bool same = last->code == run->code && last->level == run->level && last->duplicate == run->duplicate &&
 		    last->first_seq + last->count == run->first_seq;
 	bool numbered = run->code == ERR_OK && run->first_task != 0;
@@ -147,36 +148,37 @@ static void confirm_differs(struct conn *c, struct confirm_run run)
 {
 	encode_confirms(c, "");
 	run.duplicate = DUPLICATE;
-	buf_append(&c->confirms, &run, sizeof run);
-	c->confirms_differ = true;
+	buf_append(&traffic_of(c)->confirms, &run, sizeof run);
+	traffic_of(c)->confirms_differ = true;
 	encode_confirms(c, "");
 }
 
 void confirm_refused(struct conn *c, uint64_t producer, const struct confirm_run *run, const char *text, uint64_t wait_ms)
 {
 	encode_confirms(c, "");
-	c->confirms_wait_ms = (uint32_t)MIN_OF(wait_ms, UINT32_MAX);
+	traffic_of(c)->confirms_wait_ms = (uint32_t)MIN_OF(wait_ms, UINT32_MAX);
 	confirm_runs(c, producer, run, 1, text);
 	encode_confirms(c, "");
 }
 
 void confirm_runs(struct conn *c, uint64_t producer, const struct confirm_run *runs, uint32_t count, const char *text)
 {
+	struct traffic *tr = traffic_of(c);
 	for (uint32_t i = 0; i < count; i++)
 		if (runs[i].code != ERR_OK && runs[i].code < ERR_CODES_MAX)
 			c->s->submits.refused[runs[i].code] += runs[i].count;
 	if (c->gone || c->closing || count == 0)
 		return;
-	if (c->confirms.len > 0 && (c->confirm_producer != producer || text[0] != '\0' ||
-				    c->confirms.len >= ANSWER_ITEMS_MAX * sizeof *runs))
+	if (tr->confirms.len > 0 && (tr->confirm_producer != producer || text[0] != '\0' ||
+				    tr->confirms.len >= ANSWER_ITEMS_MAX * sizeof *runs))
 		encode_confirms(c, "");
-	c->confirm_producer = producer;
+	tr->confirm_producer = producer;
 	for (uint32_t i = 0; i < count; i++) {
-		c->confirms_refused = c->confirms_refused || runs[i].code != ERR_OK;
+		tr->confirms_refused = tr->confirms_refused || runs[i].code != ERR_OK;
 		if (runs[i].duplicate == DUPLICATE_DIFFERS)
 			confirm_differs(c, runs[i]);
 		else if (!merge_run(c, &runs[i]))
-			buf_append(&c->confirms, &runs[i], sizeof runs[i]);
+			buf_append(&tr->confirms, &runs[i], sizeof runs[i]);
 	}
 	if (text[0] != '\0')
 		encode_confirms(c, text);
@@ -185,11 +187,11 @@ void confirm_runs(struct conn *c, uint64_t producer, const struct confirm_run *r
 
 static void encode_reported(struct conn *c)
 {
-	struct reported_item *items = (struct reported_item *)(void *)c->reported.data;
+	struct reported_item *items = (struct reported_item *)(void *)c->traffic->reported.data;
 	const uint64_t features = c->session ? c->session->features : 0;
 	struct msg_reported m = {
 		.items = items,
-		.count = (uint32_t)(c->reported.len / sizeof(struct reported_item)),
+		.count = (uint32_t)(c->traffic->reported.len / sizeof(struct reported_item)),
 	};
 	if (m.count == 0)
 		return;
@@ -197,8 +199,8 @@ static void encode_reported(struct conn *c)
 		items[i].state = state_told(features, items[i].state, items[i].code);
 		m.retry_after_ms = MAX_OF(m.retry_after_ms, err_retry_after_ms(items[i].code));
 	}
-	msg_encode_reported(&c->out, &m);
-	c->reported.len = 0;
+	msg_encode_reported(conn_out(c), &m);
+	traffic_of(c)->reported.len = 0;
 }
 
 static void count_reported(struct session *session, const struct reported_item *items, uint32_t count)
@@ -220,9 +222,9 @@ void confirm_reported(struct conn *c, const struct reported_item *items, uint32_
 		return;
 	for (uint32_t done = 0; done < count;) {
 		uint32_t part = MIN_OF(count - done, (uint32_t)ANSWER_ITEMS_MAX);
-		if (c->reported.len / sizeof *items + part > LIMIT_FRAME_ITEMS)
+		if (c->traffic->reported.len / sizeof *items + part > LIMIT_FRAME_ITEMS)
 			encode_reported(c);
-		buf_append(&c->reported, items + done, part * sizeof *items);
+		buf_append(&traffic_of(c)->reported, items + done, part * sizeof *items);
 		done += part;
 	}
 	conn_touch(c);
@@ -230,22 +232,22 @@ void confirm_reported(struct conn *c, const struct reported_item *items, uint32_
 
 static void encode_signals(struct conn *c)
 {
-	uint32_t count = (uint32_t)(c->signals.len / sizeof(struct signal_item));
-	const struct signal_item *items = (const struct signal_item *)(const void *)c->signals.data;
+	uint32_t count = (uint32_t)(c->traffic->signals.len / sizeof(struct signal_item));
+	const struct signal_item *items = (const struct signal_item *)(const void *)c->traffic->signals.data;
 	for (uint32_t done = 0; done < count;) {
 		uint32_t part = MIN_OF(count - done, (uint32_t)ANSWER_ITEMS_MAX);
 		c->s->answer.kind = FRAME_SIGNALS;
 		c->s->answer.signals = (struct msg_signals){ .items = items + done, .count = part };
-		msg_encode(&c->out, &c->s->answer, 0, NULL, 0);
+		msg_encode(conn_out(c), &c->s->answer, 0, NULL, 0);
 		done += part;
 	}
-	c->signals.len = 0;
+	traffic_of(c)->signals.len = 0;
 }
 
 /* Signals go in front of the other answers: they must not wait behind what they are about. */
 void confirm_encode(struct conn *c)
 {
-	if (c->signals.len > 0)
+	if (c->traffic->signals.len > 0)
 		encode_signals(c);
 	encode_reported(c);
 	encode_confirms(c, "");

@@ -30,34 +30,13 @@ void conn_touch(struct conn *c)
 
 /* ---- ends ---- */
 
-static void calls_forget(struct conn *c)
-{
-	if (!c->calls)
-		return;
-	buf_free(&c->calls->answers);
-	buf_free(&c->calls->bytes);
-	buf_free(&c->calls->cancels);
-	free(c->calls);
-	c->calls = NULL;
-}
-
 static void conn_free(struct conn *c)
 {
 	ENSURE(c->gone && c->refs == 0 && !c->dirty);
-	buf_free(&c->in);
-	buf_free(&c->out);
-	buf_free(&c->sending);
-	buf_free(&c->confirms);
-	buf_free(&c->reported);
-	buf_free(&c->signals);
-	calls_forget(c);
 	conn_tls_free(c);
-	chain_leave(&c->again.node);
-	conn_account(c);
-	if (c->tenant) {
+	traffic_free(c);
+	if (c->tenant)
 		tenant_give(c->tenant, STOCK_CONNS, 1);
-		chore_end(&c->again);
-	}
 	free(c);
 }
 
@@ -76,16 +55,8 @@ void conn_unref(struct conn *c)
 
 static void unpause(struct conn *c)
 {
-	chain_leave(&c->again.node);
+	chain_leave(&traffic_of(c)->again.node);
 	c->paused = false;
-}
-
-static void drop_cache(struct conn *c)
-{
-	if (c->cache)
-		buf_free(&c->cache->bytes);
-	free(c->cache);
-	c->cache = NULL;
 }
 
 void conn_close(struct conn *c)
@@ -93,11 +64,11 @@ void conn_close(struct conn *c)
 	if (c->closing || c->gone)
 		return;
 	c->closing = true;
-	c->deadline_ms = c->s->clock.now_ms + CLOSE_MS;
-	buf_free(&c->in);
+	traffic_of(c)->deadline_ms = c->s->clock.now_ms + CLOSE_MS;
+	buf_free(&traffic_of(c)->in);
 	unpause(c);
 	session_detach(c);
-	timer_sooner(c->s, &c->timer, c->deadline_ms);
+	timer_sooner(c->s, &c->timer, c->traffic->deadline_ms);
 	conn_touch(c);
 }
 
@@ -108,13 +79,7 @@ void conn_abort(struct conn *c, const char *why)
 	if (!c->closing)
 		shard_note(c->s, SHARD_INFO, "conn", "aborted", "peer=%s why=%s", c->peer, why);
 	c->closing = c->close_started = true;
-	buf_free(&c->in);
-	buf_free(&c->out);
-	buf_free(&c->confirms);
-	buf_free(&c->reported);
-	buf_free(&c->signals);
-	drop_cache(c);
-	conn_account(c); /* now: until it is closed memory would look as short as before, and the next one would have to go */
+	traffic_drop(c); /* now: until it is closed memory would look as short as before, and the next one would have to go */
 	unpause(c);
 	session_lost(c->session, "%s", why);
 	session_detach(c);
@@ -131,7 +96,7 @@ void conn_refuse(struct conn *c, const struct msg_error *error, uint32_t correla
 	s->answer.error = *error;
 	if (error->retry_after_ms == 0 && error->nodes.len == 0)
 		s->answer.error.retry_after_ms = err_retry_after_ms(error->code);
-	msg_encode(&c->out, &s->answer, correlation, NULL, 0);
+	msg_encode(conn_out(c), &s->answer, correlation, NULL, 0);
 	s->counters.frames_refused_total++;
 	if (error->fatal) {
 		shard_note(s, error->nodes.len ? SHARD_DEBUG : SHARD_INFO, "conn", "refused", "peer=%s code=%s text=%.*s", c->peer, err_name(error->code),
@@ -149,27 +114,6 @@ void conn_error(struct conn *c, enum err code, const char *text, uint16_t kind, 
 
 /* ---- time ---- */
 
-static void idle_shrink(struct conn *c)
-{
-	drop_cache(c);
-	if (c->in.len == 0)
-		buf_free(&c->in);
-	if (c->out.len == 0)
-		buf_free(&c->out);
-	if (!c->send_busy)
-		buf_free(&c->sending);
-	conn_tls_shrink(c);
-	if (c->confirms.len == 0)
-		buf_free(&c->confirms);
-	if (c->reported.len == 0)
-		buf_free(&c->reported);
-	if (c->signals.len == 0)
-		buf_free(&c->signals);
-	if (c->calls && c->calls->answers.len == 0 && c->calls->cancels.len == 0)
-		calls_forget(c);
-	conn_account(c);
-}
-
 /* Says what is overdue, or PINGs a silent peer, and arms the timer for the next look. */
 static void conn_timer(struct shard *s, struct timer *t)
 {
@@ -178,30 +122,30 @@ static void conn_timer(struct shard *s, struct timer *t)
 	if (c->gone)
 		return;
 	if (c->closing) {
-		if (now >= c->deadline_ms)
+		if (now >= c->traffic->deadline_ms)
 			conn_abort(c, "did not take the last frames");
 		else
-			timer_set(s, t, c->deadline_ms);
+			timer_set(s, t, c->traffic->deadline_ms);
 		return;
 	}
 	if (!c->session) {
-		if (now < c->deadline_ms) {
-			timer_set(s, t, c->deadline_ms);
+		if (now < c->traffic->deadline_ms) {
+			timer_set(s, t, c->traffic->deadline_ms);
 			return;
 		}
 		s->counters.handshakes_failed_total++;
 		conn_error(c, ERR_TIMEOUT, "no HELLO within the time for the handshake", 0, 0, true);
 		return;
 	}
-	if (c->slowed && now >= c->slow_until_ms) {
+	if (c->slowed && now >= c->traffic->slow_until_ms) {
 		c->slowed = false;
 		c->in_ms = now;
-		c->frame_ms = c->frame_ms ? now : 0;
+		traffic_of(c)->frame_ms = c->traffic->frame_ms ? now : 0;
 		if (!c->paused)
 			s->io->v->pause(s->io, c->io, false);
 	}
 	bool read = !c->paused && !c->slowed;
-	if (c->frame_ms && read && now - c->frame_ms >= s->config.frame_ms) {
+	if (c->traffic->frame_ms && read && now - c->traffic->frame_ms >= s->config.frame_ms) {
 		conn_error(c, ERR_TIMEOUT, "a frame was begun and not completed in time", 0, 0, true);
 		return;
 	}
@@ -214,17 +158,17 @@ static void conn_timer(struct shard *s, struct timer *t)
 	if (now - c->in_ms >= beat || now - c->out_ms >= beat) {
 		s->answer.kind = FRAME_PING;
 		s->answer.ping.echo = now;
-		msg_encode(&c->out, &s->answer, 0, NULL, 0);
+		msg_encode(conn_out(c), &s->answer, 0, NULL, 0);
 		c->out_ms = now;
 		conn_touch(c);
 	}
 	if (c->in_ms + 1000 < now)
-		idle_shrink(c);
+		traffic_shrink(c);
 	uint64_t next = now + beat;
-	if (c->frame_ms)
-		next = MIN_OF(next, c->frame_ms + s->config.frame_ms);
+	if (c->traffic->frame_ms)
+		next = MIN_OF(next, c->traffic->frame_ms + s->config.frame_ms);
 	if (c->slowed)
-		next = MIN_OF(next, c->slow_until_ms);
+		next = MIN_OF(next, c->traffic->slow_until_ms);
 	timer_set(s, t, next);
 }
 
@@ -259,7 +203,7 @@ static void retry(struct conn *c);
 
 static void retry_chore(struct shard *s, struct chore *chore)
 {
-	retry(CONTAINER_OF(chore, struct conn, again));
+	retry(CONTAINER_OF(chore, struct traffic, again)->conn);
 	s->more = true; /* the features have had their turn */
 }
 
@@ -268,13 +212,13 @@ static void welcomed(struct conn *c)
 	door_passed(c);
 	c->tenant = c->session->tenant;
 	tenant_take(c->tenant, STOCK_CONNS, 1);
-	tenant_take(c->tenant, STOCK_BUFFER_BYTES, c->accounted);
-	chore_begin(&c->again, c->tenant, retry_chore);
+	tenant_take(c->tenant, STOCK_BUFFER_BYTES, c->traffic->accounted);
 }
 
 /* False: stop reading from this connection (paused, or it is being closed). */
 static bool on_frame(struct conn *c, const struct frame *frame)
 {
+	struct traffic *tr = traffic_of(c);
 	char text[128] = "";
 	bool greeted = c->session != NULL;
 	if (!greeted && !may_login(c, frame))
@@ -282,7 +226,8 @@ static bool on_frame(struct conn *c, const struct frame *frame)
 	if (greeted && tenant_waits(c->s, c->tenant)) {
 		c->s->counters.tenant_waits_total++;
 		pause_reading(c);
-		chore_wake(&c->again);
+		tr->again = (struct chore){ .tenant = c->tenant, .step = retry_chore };
+		chore_wake(&tr->again);
 		return false;
 	}
 	uint64_t looks = c->s->counters.looks_total;
@@ -292,13 +237,13 @@ static bool on_frame(struct conn *c, const struct frame *frame)
 		tenant_heard(c->s, c->tenant, c->s->counters.looks_total - looks);
 	if (e == ERR_AGAIN) {
 		c->s->counters.submits_paused_total++;
-		c->retries = (uint16_t)MIN_OF(c->retries + 1, UINT16_MAX);
+		tr->retries = (uint16_t)MIN_OF(tr->retries + 1, UINT16_MAX);
 		pause_reading(c);
-		chore_sleep(&c->again, &c->s->conns.paused);
+		chore_sleep(&tr->again, &c->s->conns.paused);
 		return false;
 	}
 	c->s->counters.frames_in_total++;
-	c->retries = 0;
+	tr->retries = 0;
 	if (!greeted && c->session)
 		welcomed(c);
 	if (e != ERR_OK) {
@@ -315,7 +260,7 @@ static enum err decode(struct conn *c, struct span in, struct frame *frame, size
 {
 	char text[128] = "";
 	size_t max = c->session ? LIMIT_FRAME_BYTES : LIMIT_HANDSHAKE_BYTES;
-	enum err e = frame_decode(in, max, frame, used, &c->in_need, text);
+	enum err e = frame_decode(in, max, frame, used, &traffic_of(c)->in_need, text);
 	if (e != ERR_OK && e != ERR_AGAIN) {
 		c->s->counters.conns_garbage_total++;
 		conn_error(c, e, text, 0, 0, true);
@@ -326,61 +271,64 @@ static enum err decode(struct conn *c, struct span in, struct frame *frame, size
 /* Memory that a partial frame grew to is kept, once in the shard: the next that comes fast needs it, and would be moved as it grew. */
 static void in_take(struct conn *c, size_t come)
 {
-	if (c->in.cap > 0 || come < SPARE_LEAST || !c->session)
+	if (c->traffic->in.cap > 0 || come < SPARE_LEAST || !c->session)
 		return;
-	c->in = c->s->conns.spare_in;
+	traffic_of(c)->in = c->s->conns.spare_in;
 	c->s->conns.spare_in = (struct buf){ NULL, 0, 0 };
 }
 
 static void in_give(struct conn *c)
 {
-	if (c->in.len > 0 || c->in.cap <= KEEP_BYTES)
+	struct traffic *tr = traffic_of(c);
+	if (tr->in.len > 0 || tr->in.cap <= KEEP_BYTES)
 		return;
-	if (c->s->conns.spare_in.cap == 0 && c->in.cap <= SPARE_BYTES) {
-		c->s->conns.spare_in = c->in;
-		c->in = (struct buf){ NULL, 0, 0 };
+	if (c->s->conns.spare_in.cap == 0 && tr->in.cap <= SPARE_BYTES) {
+		c->s->conns.spare_in = tr->in;
+		tr->in = (struct buf){ NULL, 0, 0 };
 	}
-	buf_free(&c->in);
+	buf_free(&tr->in);
 }
 
 static void keep(struct conn *c, struct span bytes)
 {
 	in_take(c, bytes.len);
-	buf_append(&c->in, bytes.data, bytes.len);
+	buf_append(&traffic_of(c)->in, bytes.data, bytes.len);
 	conn_account(c);
 }
 
 /* Room for more of a partial frame, in proportion to what has come of it: a header alone claims nothing. */
 static void partial_reserve(struct conn *c)
 {
-	size_t missing = c->in_need - c->in.len;
-	buf_reserve(&c->in, MIN_OF(missing, 3 * c->in.len + 1024));
+	struct traffic *tr = traffic_of(c);
+	size_t missing = tr->in_need - tr->in.len;
+	buf_reserve(&tr->in, MIN_OF(missing, 3 * tr->in.len + 1024));
 	conn_account(c);
 }
 
-/* More has come of the partial frame in c->in: it may be whole now. */
+/* More has come of the partial frame in traffic.in: it may be whole now. */
 static void partial_grown(struct conn *c)
 {
-	if (c->in.len < c->in_need) {
+	struct traffic *tr = traffic_of(c);
+	if (tr->in.len < tr->in_need) {
 		partial_reserve(c);
 		return;
 	}
 	struct frame frame;
 	size_t used = 0;
-	if (decode(c, buf_span(&c->in), &frame, &used) != ERR_OK)
+	if (decode(c, buf_span(&tr->in), &frame, &used) != ERR_OK)
 		return; /* more is needed (in_need says how much), or it is closing */
-	ENSURE(used == c->in.len);
-	c->frame_ms = 0;
+	ENSURE(used == tr->in.len);
+	tr->frame_ms = 0;
 	if (on_frame(c, &frame))
-		c->in.len = 0;
+		tr->in.len = 0;
 	in_give(c);
 	conn_account(c);
 }
 
-/* Takes bytes to complete the partial frame in c->in. Returns how many it took. */
+/* Takes bytes to complete the partial frame in traffic.in. Returns how many it took. */
 static size_t complete_partial(struct conn *c, struct span bytes)
 {
-	size_t take = MIN_OF(c->in_need - c->in.len, bytes.len);
+	size_t take = MIN_OF(c->traffic->in_need - c->traffic->in.len, bytes.len);
 	keep(c, span_of(bytes.data, take));
 	partial_grown(c);
 	return take;
@@ -388,30 +336,31 @@ static size_t complete_partial(struct conn *c, struct span bytes)
 
 uint8_t *conn_room(struct conn *c, size_t *room)
 {
-	if (c->in.len == 0 || c->paused || !c->session || c->in.len >= c->in_need)
+	if (c->traffic->in.len == 0 || c->paused || !c->session || c->traffic->in.len >= c->traffic->in_need)
 		return NULL;
 	partial_reserve(c);
-	*room = MIN_OF(c->in_need, c->in.cap) - c->in.len;
-	return c->in.data + c->in.len;
+	*room = MIN_OF(c->traffic->in_need, c->traffic->in.cap) - c->traffic->in.len;
+	return c->traffic->in.data + c->traffic->in.len;
 }
 
 void conn_room_used(struct conn *c, size_t bytes)
 {
-	c->in.len += bytes;
+	traffic_of(c)->in.len += bytes;
 	partial_grown(c);
 }
 
 static void feed(struct conn *c, struct span bytes)
 {
+	struct traffic *tr = traffic_of(c);
 	while (bytes.len > 0 && !c->closing && !c->gone) {
 		if (c->paused) {
 			keep(c, bytes);
 			return;
 		}
-		if (c->in.len > 0 || ((uintptr_t)bytes.data & 7) != 0) {
-			if (c->in.len == 0) {
-				c->in_need = LIMIT_FRAME_HEADER;
-				c->frame_ms = c->s->clock.now_ms;
+		if (tr->in.len > 0 || ((uintptr_t)bytes.data & 7) != 0) {
+			if (tr->in.len == 0) {
+				tr->in_need = LIMIT_FRAME_HEADER;
+				tr->frame_ms = c->s->clock.now_ms;
 			}
 			size_t took = complete_partial(c, bytes);
 			bytes = span_sub(bytes, took, bytes.len - took);
@@ -421,7 +370,7 @@ static void feed(struct conn *c, struct span bytes)
 		size_t used = 0;
 		enum err e = decode(c, bytes, &frame, &used);
 		if (e == ERR_AGAIN) {
-			c->frame_ms = c->s->clock.now_ms;
+			tr->frame_ms = c->s->clock.now_ms;
 			keep(c, bytes);
 			partial_reserve(c);
 			break;
@@ -435,8 +384,8 @@ static void feed(struct conn *c, struct span bytes)
 		}
 		bytes = span_sub(bytes, used, bytes.len - used);
 	}
-	if (c->frame_ms && !c->closing && c->in.len > 0)
-		timer_sooner(c->s, &c->timer, c->frame_ms + c->s->config.frame_ms);
+	if (tr->frame_ms && !c->closing && tr->in.len > 0)
+		timer_sooner(c->s, &c->timer, tr->frame_ms + c->s->config.frame_ms);
 }
 
 /* Its principal is over its rate: nothing more is read of it for so long. What is on its way already is taken, and paid for later. */
@@ -445,8 +394,8 @@ static void slow_down(struct conn *c, uint64_t ms)
 	struct shard *s = c->s;
 	if (ms == 0)
 		return;
-	c->slow_until_ms = s->clock.now_ms + ms;
-	timer_sooner(s, &c->timer, c->slow_until_ms);
+	traffic_of(c)->slow_until_ms = s->clock.now_ms + ms;
+	timer_sooner(s, &c->timer, c->traffic->slow_until_ms);
 	if (c->slowed)
 		return;
 	c->slowed = true;
@@ -458,8 +407,8 @@ void conn_lift(struct conn *c)
 {
 	if (!c->slowed)
 		return;
-	c->slow_until_ms = c->s->clock.now_ms;
-	timer_sooner(c->s, &c->timer, c->slow_until_ms);
+	traffic_of(c)->slow_until_ms = c->s->clock.now_ms;
+	timer_sooner(c->s, &c->timer, c->traffic->slow_until_ms);
 }
 
 static void on_received(void *owner, void *ctx, struct span bytes)
@@ -478,18 +427,19 @@ static void on_received(void *owner, void *ctx, struct span bytes)
 		conn_plain(c, bytes);
 	if (c->session && !c->closing)
 		slow_down(c, usage_received(c->session, bytes.len, (uint32_t)(s->counters.frames_in_total - frames)));
+	traffic_rest(c);
 }
 
 void conn_plain(struct conn *c, struct span bytes)
 {
 	struct shard *s = c->s;
 	if (!c->session) {
-		if (bytes.len > LIMIT_HANDSHAKE_BYTES - c->handshake_bytes) {
+		if (bytes.len > LIMIT_HANDSHAKE_BYTES - c->traffic->handshake_bytes) {
 			s->counters.handshakes_failed_total++;
 			conn_error(c, ERR_TOO_BIG, "more bytes than a handshake may have", 0, 0, true);
 			return;
 		}
-		c->handshake_bytes += (uint32_t)bytes.len;
+		traffic_of(c)->handshake_bytes += (uint32_t)bytes.len;
 	}
 	feed(c, bytes);
 }
@@ -497,10 +447,10 @@ void conn_plain(struct conn *c, struct span bytes)
 static void retry(struct conn *c)
 {
 	struct shard *s = c->s;
-	struct buf held = c->in;
+	struct buf held = c->traffic->in;
 	unpause(c);
-	c->in = (struct buf){ NULL, 0, 0 };
-	c->frame_ms = 0;
+	traffic_of(c)->in = (struct buf){ NULL, 0, 0 };
+	traffic_of(c)->frame_ms = 0;
 	c->in_ms = s->clock.now_ms;
 	shard_looks(s, held.len / 256); /* what has to wait again is copied */
 	feed(c, buf_span(&held));
@@ -516,7 +466,7 @@ void conn_retry_paused(struct shard *s)
 	while (s->conns.paused.first)
 		chain_append(&now, s->conns.paused.first);
 	while (now.first)
-		retry(CONTAINER_OF(now.first, struct conn, again.node));
+		retry(CONTAINER_OF(now.first, struct traffic, again.node)->conn);
 }
 
 /* ---- out ---- */
@@ -524,39 +474,40 @@ void conn_retry_paused(struct shard *s)
 void conn_await_room(struct conn *c, struct chore *chore)
 {
 	c->starved = true;
-	chore_sleep(chore, &c->until_room);
+	chore_sleep(chore, &traffic_of(c)->until_room);
 }
 
 static void conn_unblock(struct conn *c)
 {
 	c->starved = false;
-	chores_wake(&c->until_room);
+	chores_wake(&traffic_of(c)->until_room);
 	FEATURES_CALL(c->s, room, c);
 }
 
 /* What is queued is handed over. There is room for as much again then, so that the socket has the next when this is through. */
 static void send_next(struct conn *c)
 {
+	struct traffic *tr = traffic_of(c);
 	struct shard *s = c->s;
 	if (c->tls) {
 		conn_tls_fill(c);
 		if (c->close_started) /* it broke */
 			return;
-	} else if (c->file) {
+	} else if (tr->file) {
 		if (!conn_file_next(c))
 			return;
 	} else {
-		struct buf spare = c->sending;
-		c->sending = c->out;
-		c->out = spare;
-		c->out.len = 0;
+		struct buf spare = tr->sending;
+		tr->sending = tr->out;
+		tr->out = spare;
+		tr->out.len = 0;
 	}
-	if (c->sending.len == 0)
+	if (tr->sending.len == 0)
 		return;
 	c->send_busy = true;
 	c->out_ms = s->clock.now_ms;
-	s->counters.bytes_out_total += c->sending.len;
-	s->io->v->send(s->io, c->io, buf_span(&c->sending));
+	s->counters.bytes_out_total += tr->sending.len;
+	s->io->v->send(s->io, c->io, buf_span(&tr->sending));
 	if (c->starved && conn_waiting(c) <= conn_soft(c))
 		conn_unblock(c);
 }
@@ -600,21 +551,22 @@ static void on_sent(void *owner, void *ctx, int res)
 	struct conn *c = ctx;
 	shard_time(s);
 	c->send_busy = false;
-	c->sending.len = 0;
+	traffic_of(c)->sending.len = 0;
 	conn_file_sent(c, res);
 	if (res == 0) {
-		if (c->sending.cap <= KEEP_BYTES || conn_is_crowded(c))
-			buf_free(&c->sending);
+		if (c->traffic->sending.cap <= KEEP_BYTES || conn_is_crowded(c))
+			buf_free(&traffic_of(c)->sending);
 		if (!c->closing && conn_waiting(c) >= EARLY_BYTES)
 			send_next(c); /* the socket is not to run dry before the end of the turn */
 		if (c->starved && conn_waiting(c) <= conn_soft(c))
 			conn_unblock(c);
 		if (c->session)
 			FEATURES_CALL(s, sent, c);
-		if (conn_queued(c) > 0 || c->file || c->closing)
+		if (conn_queued(c) > 0 || c->traffic->file || c->closing)
 			conn_touch(c);
 	}
 	conn_account(c);
+	traffic_rest(c);
 }
 
 /* ---- begins ---- */
@@ -634,14 +586,15 @@ static void *on_accepted(void *owner, struct io_conn io, const char *peer, enum 
 	}
 	limit_free(s, SHARD_LIMIT_CONNS);
 	size_t peer_len = strlen(peer);
-	struct conn *c = zalloc(sizeof *c + peer_len + 1);
+	struct conn *c = zalloc(MAX_OF(sizeof *c, offsetof(struct conn, peer) + peer_len + 1));
 	c->s = s;
+	c->traffic = &traffic_none;
 	c->io = io;
 	c->local = kind == IO_PEER_LOCAL;
 	if (kind == IO_PEER_TLS)
 		conn_tls_begin(c);
 	c->in_ms = c->out_ms = s->clock.now_ms;
-	c->deadline_ms = s->clock.now_ms + s->config.handshake_ms;
+	traffic_of(c)->deadline_ms = s->clock.now_ms + s->config.handshake_ms;
 	c->timer.fire = conn_timer;
 	memcpy(c->peer, peer, peer_len);
 	c->next = s->conns.first;
@@ -650,7 +603,7 @@ static void *on_accepted(void *owner, struct io_conn io, const char *peer, enum 
 	s->conns.first = c;
 	s->counters.conns++;
 	s->counters.conns_total++;
-	timer_set(s, &c->timer, c->deadline_ms);
+	timer_set(s, &c->timer, c->traffic->deadline_ms);
 	door_enter(s, c);
 	return c;
 }
@@ -670,7 +623,7 @@ static void on_closed(void *owner, void *ctx, int res)
 	unpause(c);
 	session_detach(c);
 	timer_clear(s, &c->timer);
-	drop_cache(c);
+	traffic_drop_cache(c);
 	conn_tls_gone(c);
 	if (c->prev)
 		c->prev->next = c->next;
@@ -681,7 +634,7 @@ static void on_closed(void *owner, void *ctx, int res)
 	ENSURE(s->counters.conns > 0);
 	s->counters.conns--;
 	c->gone = c->closing = true;
-	chain_append(&s->conns.gone, &c->again.node);
+	chain_append(&s->conns.gone, &traffic_of(c)->again.node);
 	free_if_done(c);
 }
 
@@ -736,7 +689,7 @@ void conns_free(struct shard *s)
 		on_closed(s, s->conns.first, 0);
 	conn_flush_dirty(s);
 	while (s->conns.gone.first) {
-		struct conn *c = CONTAINER_OF(s->conns.gone.first, struct conn, again.node);
+		struct conn *c = CONTAINER_OF(s->conns.gone.first, struct traffic, again.node)->conn;
 		c->refs = 0;
 		conn_free(c);
 	}

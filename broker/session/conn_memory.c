@@ -6,27 +6,97 @@
 
 enum { CROWDED_BYTES = 16 << 10 };
 
+const struct traffic traffic_none;
+
+void traffic_new(struct conn *c)
+{
+	struct traffic *tr = zalloc(sizeof *tr);
+	tr->conn = c;
+	c->traffic = tr;
+}
+
+void traffic_rest(struct conn *c)
+{
+	if (!c->traffic->conn || !BLANK_FROM(c->traffic, &traffic_none, cache) || !c->session || c->closing || c->paused || c->slowed)
+		return;
+	free(traffic_of(c));
+	c->traffic = &traffic_none;
+}
+
+void traffic_drop_cache(struct conn *c)
+{
+	struct traffic *tr = traffic_of(c);
+	if (tr->cache)
+		buf_free(&tr->cache->bytes);
+	free(tr->cache);
+	tr->cache = NULL;
+}
+
+/* all: also those that hold something, but for the one that is being sent. */
+static void buffers_free(struct conn *c, bool all)
+{
+	struct traffic *tr = traffic_of(c);
+	struct buf *const bufs[] = { &tr->in, &tr->out, &tr->confirms, &tr->reported, &tr->signals };
+	traffic_drop_cache(c);
+	for (size_t i = 0; i < COUNT_OF(bufs); i++)
+		if (all || bufs[i]->len == 0)
+			buf_free(bufs[i]);
+	if (!c->send_busy)
+		buf_free(&tr->sending);
+	if (tr->calls && (all || tr->calls->answers.len + tr->calls->cancels.len == 0)) {
+		buf_free(&tr->calls->answers);
+		buf_free(&tr->calls->bytes);
+		buf_free(&tr->calls->cancels);
+		free(tr->calls);
+		tr->calls = NULL;
+	}
+	conn_account(c);
+}
+
+void traffic_shrink(struct conn *c)
+{
+	conn_tls_shrink(c);
+	buffers_free(c, false);
+	traffic_rest(c);
+}
+
+void traffic_drop(struct conn *c)
+{
+	buffers_free(c, true);
+}
+
+void traffic_free(struct conn *c)
+{
+	c->send_busy = false;
+	buffers_free(c, true);
+	chain_leave(&traffic_of(c)->again.node);
+	free(traffic_of(c));
+}
+
 void conn_account(struct conn *c)
 {
-	size_t now = c->in.cap + c->out.cap + c->sending.cap + c->confirms.cap + c->reported.cap + c->signals.cap + conn_tls_memory(c);
-	if (c->calls)
-		now += sizeof *c->calls + c->calls->answers.cap + c->calls->bytes.cap + c->calls->cancels.cap;
-	if (c->cache)
-		now += sizeof *c->cache + c->cache->bytes.cap;
-	c->s->conns.buffer_bytes += now - c->accounted;
+	const struct traffic *tr = c->traffic;
+	size_t now = tr->in.cap + tr->out.cap + tr->sending.cap + tr->confirms.cap + tr->reported.cap + tr->signals.cap + conn_tls_memory(c);
+	if (tr->calls)
+		now += sizeof *tr->calls + tr->calls->answers.cap + tr->calls->bytes.cap + tr->calls->cancels.cap;
+	if (tr->cache)
+		now += sizeof *tr->cache + tr->cache->bytes.cap;
+	if (now == tr->accounted)
+		return;
+	c->s->conns.buffer_bytes += now - tr->accounted;
 	if (c->tenant)
-		tenant_take(c->tenant, STOCK_BUFFER_BYTES, now - c->accounted);
-	c->accounted = now;
+		tenant_take(c->tenant, STOCK_BUFFER_BYTES, now - tr->accounted);
+	traffic_of(c)->accounted = now;
 }
 
 size_t conn_waiting(const struct conn *c)
 {
-	return c->out.len + conn_tls_queued(c);
+	return c->traffic->out.len + conn_tls_queued(c);
 }
 
 size_t conn_queued(const struct conn *c)
 {
-	return conn_waiting(c) + c->sending.len;
+	return conn_waiting(c) + c->traffic->sending.len;
 }
 
 bool conn_is_crowded(const struct conn *c)
@@ -49,7 +119,7 @@ bool conn_full(struct conn *c)
 
 static uint64_t weight(const struct conn *c)
 {
-	return c->accounted + (c->tenant ? c->tenant->held[STOCK_BUFFER_BYTES] : 0);
+	return c->traffic->accounted + (c->tenant ? c->tenant->held[STOCK_BUFFER_BYTES] : 0);
 }
 
 /* Memory is short: the largest connection of the tenant that holds most has to go. */

@@ -16,6 +16,7 @@ enum { PART_BYTES = 64 * TLS_RECORD_BYTES, HANDSHAKE_BYTES = 64 << 10 };
 struct conn_tls {
 	struct tls *tls;        /* NULL: nothing has come yet */
 	struct tls_ctx *ctx;    /* of the time when the connection was made; NULL once tls has it */
+	char *principal;        /* whom the certificate of the client names; NULL = nobody */
 	struct buf plain;       /* is being wrapped */
 	size_t plain_from, handshake_bytes;
 	uint32_t reloads;       /* of shard.tls_reloads: by which certificates it was judged */
@@ -41,12 +42,17 @@ static void free_session(struct conn_tls *t)
 
 void conn_tls_free(struct conn *c)
 {
-	if (c->tls)
-		free_session(c->tls);
+	if (!c->tls)
+		return;
+	free_session(c->tls);
+	free(c->tls->principal);
 	free(c->tls);
-	free(c->tls_principal);
 	c->tls = NULL;
-	c->tls_principal = NULL;
+}
+
+struct span conn_tls_principal(const struct conn *c)
+{
+	return span_str(c->tls ? c->tls->principal : NULL);
 }
 
 size_t conn_tls_queued(const struct conn *c)
@@ -89,7 +95,7 @@ static bool recheck(struct conn *c)
 		return true;
 	s->counters.tls_distrusted_total++;
 	(void)snprintf(why, sizeof why, "TLS: this client is not trusted any more: %s", text);
-	shard_note(s, SHARD_INFO, "tls", "distrusted", "peer=%s name=%s text=%s", c->peer, c->tls_principal ? c->tls_principal : "", text);
+	shard_note(s, SHARD_INFO, "tls", "distrusted", "peer=%s name=%s text=%s", c->peer, t->principal ? t->principal : "", text);
 	if (c->session)
 		permit_end(c->session, why);
 	else
@@ -129,10 +135,9 @@ static void opened(struct conn *c)
 	c->tls->open = true;
 	s->counters.tls_handshakes_total++;
 	s->counters.tls_resumed_total += tls_resumed(c->tls->tls) ? 1 : 0;
-	c->tls_principal_kind = (uint8_t)tls_peer_name(c->tls->tls, name);
-	if (c->tls_principal_kind != TLS_NAME_NONE) {
-		c->tls_principal = strdup(name);
-		ENSURE(c->tls_principal != NULL);
+	if (tls_peer_name(c->tls->tls, name) != TLS_NAME_NONE) {
+		c->tls->principal = strdup(name);
+		ENSURE(c->tls->principal != NULL);
 	}
 	(void)recheck(c);
 }
@@ -218,18 +223,19 @@ void conn_tls_closed(struct conn *c, int res)
 /* The next part of what is queued becomes records. */
 static bool wrap(struct conn *c)
 {
+	struct traffic *tr = traffic_of(c);
 	struct conn_tls *t = c->tls;
 	if (t->plain_from == t->plain.len) {
 		struct buf spare = t->plain;
-		t->plain = c->out;
-		c->out = spare;
-		c->out.len = t->plain_from = 0;
+		t->plain = tr->out;
+		tr->out = spare;
+		tr->out.len = t->plain_from = 0;
 	}
 	size_t left = t->plain.len - t->plain_from;
 	size_t part = left <= 2 * PART_BYTES ? left : PART_BYTES; /* no send of a small rest */
 	bool good = part == 0 || tls_write(t->tls, span_of(t->plain.data + t->plain_from, part));
 	t->plain_from += part;
-	if (good && c->closing && t->plain_from == t->plain.len && c->out.len == 0)
+	if (good && c->closing && t->plain_from == t->plain.len && tr->out.len == 0)
 		tls_end(t->tls);
 	return good;
 }
@@ -244,11 +250,11 @@ void conn_tls_fill(struct conn *c)
 			return;
 		}
 	} else {
-		c->out.len = 0; /* a refusal that cannot be said: there is no session to say it in */
+		traffic_of(c)->out.len = 0; /* a refusal that cannot be said: there is no session to say it in */
 	}
 	if (!t->tls)
 		return;
-	struct buf spare = c->sending;
-	c->sending = *tls_out(t->tls);
+	struct buf spare = c->traffic->sending;
+	traffic_of(c)->sending = *tls_out(t->tls);
 	*tls_out(t->tls) = spare;
 }

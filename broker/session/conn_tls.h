@@ -1,4 +1,4 @@
-/* broker/session/conn_tls.h: TLS between the bytes of a connection and its frames. Used by conn*.c alone.
+/* broker/session/conn_tls.h: TLS between the bytes of a connection and its frames.
  *
  * In the flow: socket -> TLS -> conn_plain -> frame, and conn.out -> TLS -> conn.sending -> socket. */
 #pragma once
@@ -9,9 +9,10 @@ struct conn_tls;
 
 void conn_tls_begin(struct conn *c);  /* costs little: the session is made when the first bytes are here */
 void conn_tls_free(struct conn *c);
+struct span conn_tls_principal(const struct conn *c); /* whom the certificate of the client names, if anybody */
 /* Unwraps them and hands on what comes out; ends the connection where that must be. */
 void conn_tls_received(struct conn *c, struct span bytes);
-/* Makes c->sending, which is empty, of what is queued: a bounded part of it, in full records. Empty afterwards: there is nothing. */
+/* Makes traffic.sending, which is empty, of what is queued: a bounded part of it, in full records. Empty afterwards: there is nothing. */
 void conn_tls_fill(struct conn *c);
 void conn_tls_closed(struct conn *c, int res); /* by the io */
 void conn_tls_shrink(struct conn *c);

@@ -1,5 +1,5 @@
-/* broker/session/judge.c: see judge.h. */
-#include "judge.h"
+/* broker/session/judge.c: the verdict of the rules on a name; see permit.h. In the flow: permit -> JUDGE -> rules. */
+#include "permit.h"
 
 #include "broker/state/vnet.h"
 #include "broker/tasks/topics.h"

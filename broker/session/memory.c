@@ -5,7 +5,7 @@
 #include "feature.h"
 #include "sysevent.h"
 
-enum { PAUSE_MS = 1000, RETRY_MS = 50, SURVEY_MS = 100, CONN_BYTES = 1024, SESSION_BYTES = 1024, PENDING_BYTES = sizeof(struct pending) };
+enum { PAUSE_MS = 1000, RETRY_MS = 50, SURVEY_MS = 100, CONN_BYTES = 1280, SESSION_BYTES = 1280, PENDING_BYTES = sizeof(struct pending) };
 
 uint64_t memory_used(const struct shard *s)
 {
@@ -81,8 +81,8 @@ static bool has_its_portion(struct shard *s, const struct session *session)
 enum err memory_gate(struct conn *c, const char **text)
 {
 	struct shard *s = c->s;
-	uint64_t held = c->held_ms;
-	c->held_ms = 0;
+	uint64_t held = c->traffic->held_ms;
+	traffic_of(c)->held_ms = 0;
 	if (s->memory.level == MEMORY_FULL) {
 		s->counters.memory_refused_total++;
 		*text = "the broker is at its memory_cap: only what settles tasks is taken";
@@ -96,7 +96,7 @@ enum err memory_gate(struct conn *c, const char **text)
 	if (s->memory.level < MEMORY_TIGHT || (held && s->clock.now_ms - held >= PAUSE_MS))
 		return ERR_OK;
 	s->counters.memory_paused_total += held == 0;
-	c->held_ms = held ? held : s->clock.now_ms;
+	traffic_of(c)->held_ms = held ? held : s->clock.now_ms;
 	return ERR_AGAIN;
 }
 

@@ -4,8 +4,8 @@
  * 2. session.always is never wider than the rules: it is computed anew in the turn in which they change, before the next frame. */
 #include "permit.h"
 
-#include "judge.h"
 #include "audit.h"
+#include "conn_tls.h"
 #include "admission.h"
 #include "feature.h"
 #include "sysevent.h"
@@ -72,7 +72,7 @@ enum err permit_login(struct conn *c, const struct msg_hello *m, struct who *out
 {
 	struct shard *s = c->s;
 	int64_t uid = c->local ? s->io->v->peer_uid(s->io, c->io) : -1;
-	struct credentials with = { .token = m->token, .certificate = span_str(c->tls_principal), .uid = uid,
+	struct credentials with = { .token = m->token, .certificate = conn_tls_principal(c), .uid = uid,
 				    .admin = s->config.admin_uid >= 0 && uid >= 0 && (uid == 0 || uid == s->config.admin_uid) };
 	if (m->peer.len > 0) {
 		if (!door_forwarded(c, m->peer, with.admin || (uid > 0 && uid == s->config.gateway_uid))) {
@@ -115,7 +115,7 @@ static void look_at(struct shard *s, struct session *session);
 
 static void expired(struct shard *s, struct timer *t)
 {
-	struct session *session = CONTAINER_OF(t, struct session, expiry);
+	struct session *session = CONTAINER_OF(t, struct errands, expiry)->session;
 	if (access_valid(s->state.access, &session->who, s->clock.wall_ms))
 		permit_begin(session);
 	else
@@ -128,16 +128,19 @@ void permit_begin(struct session *session)
 	bool anybody = session->who.kind == WHO_OPEN && strcmp(session->vnet, plain) == 0;
 	session->scope = anybody ? 0 : scope_of(session);
 	session->who.guest = !access_has_vnet(s->state.access, &session->who, span_str(session->vnet));
-	session->always = access_always(s->state.access, &session->who, span_str(session->vnet));
+	_Static_assert(ACCESS_VERBS <= 16, "a bit for each");
+	session->always = (uint16_t)access_always(s->state.access, &session->who, span_str(session->vnet));
 	if (session->who.kind == WHO_PRINCIPAL)
 		tasks_guard(s->tasks);
 	uint64_t end = session->who.until_ms ? session->who.until_ms : UINT64_MAX;
 	struct access_info token;
 	if (session->who.token && access_token_find(s->state.access, session->who.token, &token) && token.expires_ms)
 		end = MIN_OF(end, token.expires_ms);
-	session->expiry.fire = expired;
-	if (end != UINT64_MAX)
-		timer_set(s, &session->expiry, s->clock.now_ms + MIN_OF(end - MIN_OF(end, s->clock.wall_ms), (uint64_t)UINT32_MAX));
+	if (end == UINT64_MAX)
+		return;
+	struct timer *expiry = &errands_of(session)->expiry;
+	expiry->fire = expired;
+	timer_set(s, expiry, s->clock.now_ms + MIN_OF(end - MIN_OF(end, s->clock.wall_ms), (uint64_t)UINT32_MAX));
 }
 
 /* ---- may it? ---- */
@@ -273,7 +276,7 @@ void permit_end(struct session *session, const char *why)
 		confirm_encode(c);
 		s->answer.kind = FRAME_GOODBYE;
 		s->answer.goodbye = (struct msg_goodbye){ .code = ERR_PERMISSION, .text = span_str(why) };
-		msg_encode(&c->out, &s->answer, 0, NULL, 0);
+		msg_encode(conn_out(c), &s->answer, 0, NULL, 0);
 	}
 	session_lost(session, "%s", why);
 	session_end(s, session);

@@ -26,7 +26,7 @@ static inline bool permit(const struct session *session, enum access_verb verb, 
 /* The same for lists, where what is not to be seen is left out without a word. */
 bool permit_quiet(const struct session *session, enum access_verb verb, struct span target);
 static inline bool permit_sees(const struct session *session, struct span target) { return permit_quiet(session, ACCESS_SEE, target); }
-/* For what lies behind a name that was allowed: it is refused only by a rule that names it (judge.h). */
+/* For what lies behind a name that was allowed: it is refused only by a rule that names it (see below). */
 bool permit_behind(const struct session *session, enum access_verb verb, struct span target, char text[256]);
 /* Tasks with this head: their type, and the queue that they would wait in. */
 bool permit_submit(const struct session *session, const struct task_head *head, char text[256]);
@@ -52,3 +52,27 @@ void permits_run(struct shard *s);
 struct vnet_name { char at[LIMIT_NAME_BYTES + 1]; };
 /* The name under which it is kept. An empty span where there is no such name: it has a '/' in it, or is too long. */
 struct span vnet_full(const struct session *session, struct span name, struct vnet_name *room);
+
+/* ---- judge.c: rules are about things, not about the names that somebody types ----
+ *
+ * 1. An alias needs the verb on its type, too.
+ * 2. A queue holds the types that are bound to it or feed it. A rule that names one of them keeps a principal from serving, seeing and
+ *    controlling the queue, unless a rule names the queue and allows it.
+ * 3. A rule names something where its target is more than `*`. So "nothing but these" needs no rules about what lies behind them. */
+
+struct question {
+	struct shard *s;
+	const struct who *who;
+	enum access_verb verb;
+	struct span vnet;
+	bool own; /* it is a member of that vnet */
+};
+
+/* Returns what the verdict is about: the name, or what it stands for. */
+struct span judge_name(const struct question *q, struct span name, struct verdict *out);
+/* Does a rule name this and deny it? */
+bool judge_named(const struct question *q, struct span name, struct verdict *out);
+/* The same for anything that matches a pattern which ends in `*`, by its name or an alias. */
+bool judge_within(const struct question *q, struct span pattern, struct verdict *out);
+/* The queue that is bound to this type; empty = none. */
+struct span judge_bound(const struct question *q, struct span type);

@@ -34,7 +34,7 @@ static enum err on_ping(const struct request *r)
 	struct msg *m = &r->c->s->answer;
 	m->kind = FRAME_PONG;
 	m->ping.echo = r->msg->ping.echo;
-	msg_encode(&r->c->out, m, r->frame->correlation, NULL, 0);
+	msg_encode(conn_out(r->c), m, r->frame->correlation, NULL, 0);
 	conn_touch(r->c);
 	return ERR_OK;
 }
@@ -62,7 +62,7 @@ static enum err on_goodbye(const struct request *r)
 
 void route_last_words(struct conn *c)
 {
-	struct span held = buf_span(&c->in);
+	struct span held = buf_span(&c->traffic->in);
 	struct frame frame;
 	size_t used, need;
 	char text[128];

@@ -14,6 +14,29 @@
 
 static const char vnet_default[] = "default"; /* most sessions are in it: theirs is not copied */
 
+static const struct errands errands_none;
+
+struct errands *errands_of(struct session *session)
+{
+	if (!session->errands->session) {
+		struct errands *made = zalloc(sizeof *made);
+		made->session = session;
+		session->errands = made;
+	}
+	return (struct errands *)(uintptr_t)session->errands;
+}
+
+/* Its client is back. */
+static void grace_end(struct session *session)
+{
+	struct errands *er = errands_of(session);
+	timer_clear(session->shard, &er->grace);
+	if (er->expiry.link || !BLANK_FROM(er, &errands_none, producer))
+		return;
+	free(er);
+	session->errands = &errands_none;
+}
+
 static bool id_eq(const uint8_t a[16], const uint8_t b[16])
 {
 	uint8_t differs = 0;
@@ -114,7 +137,7 @@ void session_end(struct shard *s, struct session *session)
 		session->conn = NULL;
 	}
 	FEATURES_CALL(s, ended, session);
-	timer_clear(s, &session->grace);
+	timer_clear(s, &errands_of(session)->grace);
 	struct session **at = hash_slot(s, session->id);
 	while (*at != session)
 		at = &(*at)->hash_next;
@@ -127,21 +150,21 @@ void session_end(struct shard *s, struct session *session)
 		tasks_holder_lost(s->tasks, s->log, session->holder, s->clock.wall_ms);
 	usage_leave(session);
 	tenant_give(session->tenant, STOCK_SESSIONS, 1);
-	timer_clear(s, &session->expiry);
+	timer_clear(s, &errands_of(session)->expiry);
 	identity_set(session, span_of(NULL, 0));
 	memset(session->id, 0, sizeof session->id);
 	free(session->client);
 	if (session->vnet != vnet_default)
 		free((void *)(uintptr_t)session->vnet);
-	free(session->release);
+	free(errands_of(session));
 	free(session);
 }
 
 static void grace_over(struct shard *s, struct timer *t)
 {
-	struct session *session = CONTAINER_OF(t, struct session, grace);
-	if (s->clock.now_ms < session->grace_at_ms) {
-		timer_set(s, t, session->grace_at_ms);
+	struct session *session = CONTAINER_OF(t, struct errands, grace)->session;
+	if (s->clock.now_ms < session->errands->grace_at_ms) {
+		timer_set(s, t, session->errands->grace_at_ms);
 		return;
 	}
 	s->counters.sessions_lost_total++;
@@ -161,8 +184,10 @@ void session_detach(struct conn *c)
 	FEATURES_CALL(s, detached, session);
 	session->conn = NULL;
 	c->session = NULL;
-	session->grace_at_ms = s->clock.now_ms + s->config.grace_ms;
-	timer_set(s, &session->grace, session->grace_at_ms);
+	struct errands *er = errands_of(session);
+	er->grace.fire = grace_over;
+	er->grace_at_ms = s->clock.now_ms + s->config.grace_ms;
+	timer_set(s, &er->grace, er->grace_at_ms);
 }
 
 struct holder *session_holder(struct shard *s, struct session *session)
@@ -170,6 +195,7 @@ struct holder *session_holder(struct shard *s, struct session *session)
 	if (!session->holder) {
 		struct hash_key id;
 		char whose[512];
+		session->works = true;
 		session->holder = tasks_holder_new(s->tasks, session);
 		memcpy(&id, session->id, sizeof session->id);
 		int size = snprintf(whose, sizeof whose, "%d %s %s", session->who.kind, session->vnet, session->who.name);
@@ -192,7 +218,7 @@ static struct session *session_new(struct shard *s, const uint8_t id[16])
 	session->shard = s;
 	session->ref = (struct session_ref){ slot, s->sessions.slot_generations[slot] };
 	s->sessions.slots[slot] = session;
-	session->grace.fire = grace_over;
+	session->errands = &errands_none;
 	if (++s->counters.sessions > s->sessions.hash_size)
 		hash_grow(s);
 	struct session **at = hash_slot(s, id);
@@ -225,7 +251,7 @@ static void welcome(struct conn *c, bool resumed, bool forwarded, uint32_t corre
 		.nodes = k->cluster ? k->cluster->nodes(c) : span_of(NULL, 0),
 	};
 	FEATURES_CALL(s, welcome, s, &s->answer.welcome);
-	msg_encode(&c->out, &s->answer, correlation, NULL, 0);
+	msg_encode(conn_out(c), &s->answer, correlation, NULL, 0);
 	conn_touch(c);
 }
 
@@ -252,7 +278,7 @@ static void session_displace(struct shard *s, struct session *session)
 		confirm_encode(c);
 		s->answer.kind = FRAME_GOODBYE;
 		s->answer.goodbye = (struct msg_goodbye){ .code = ERR_DISPLACED, .text = span_str(err_text(ERR_DISPLACED)) };
-		msg_encode(&c->out, &s->answer, 0, NULL, 0);
+		msg_encode(conn_out(c), &s->answer, 0, NULL, 0);
 		conn_touch(c);
 	}
 	session_lost(session, "another client took its place");
@@ -267,6 +293,16 @@ static struct session *session_find(struct shard *s, const uint8_t id[16])
 	while (found && !id_eq(found->id, id))
 		found = found->hash_next;
 	return found;
+}
+
+/* That of the client, and behind its zero that of the release. */
+static char *names_new(const struct msg_hello *m)
+{
+	size_t size = m->client.len + m->release.len + 2;
+	char *names = zalloc(size);
+	size_t first = (size_t)snprintf(names, size, "%.*s", (int)m->client.len, m->client.len ? (const char *)m->client.data : "") + 1;
+	(void)snprintf(names + first, size - first, "%.*s", (int)m->release.len, m->release.len ? (const char *)m->release.data : "");
+	return names;
 }
 
 enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t correlation, char text[128])
@@ -301,8 +337,7 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 	bool rival_lives = rival && rival->conn && s->clock.now_ms - rival->conn->in_ms <= s->config.heartbeat_ms;
 	if (rival_lives && !m->force)
 		return ERR_DUPLICATE_SESSION;
-	char *client = strndup(m->client.len ? (const char *)m->client.data : "", m->client.len);
-	ENSURE(client != NULL);
+	char *client = names_new(m);
 	if (session && session->conn) {
 		struct conn *old = session->conn;
 		if (s->clock.now_ms - old->in_ms <= s->config.heartbeat_ms) {
@@ -329,11 +364,10 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 	usage_join(session);
 	permit_begin(session);
 	identity_set(session, m->identity);
-	free(session->release);
-	session->release = m->release.len ? strndup((const char *)m->release.data, m->release.len) : NULL;
 	if (rival)
 		session_displace(s, rival); /* from here on *m is gone */
-	timer_clear(s, &session->grace);
+	if (resumed)
+		grace_end(session);
 	free(session->client);
 	session->client = client;
 	session->conn = c;

@@ -54,20 +54,19 @@ struct head_cache {
 	uint64_t types_generation; /* what is here is as of */
 };
 
-struct conn {
-	struct shard *s;
-	struct io_conn io;
-	struct session *session; /* NULL before WELCOME and once it is detached */
-	struct conn *next, *prev; /* all connections */
-	struct conn *dirty_next;
-	struct tenant *tenant;   /* NULL before WELCOME */
+/* What a connection has only while something is on its way. Idle ones share one, which is blank. */
+struct traffic {
+	struct conn *conn;
 	struct chore again;      /* while paused: in conns.paused, or among the chores of its tenant */
-	struct chain until_room; /* chores that wait until it takes more */
-	uint32_t items_done;     /* of the frame that is held, where its handler does it in pieces */
-	uint32_t unanswered;     /* submissions in the log that it waits for */
-	struct timer timer;
-	struct buf in;           /* the part of a frame that is there; several frames only while paused */
+	struct chain_node at_door; /* admission.c: among those without a session */
+	uint64_t deadline_ms;    /* of the handshake, or of the close */
+	uint64_t slow_until_ms;
+	uint64_t confirm_producer;
 	size_t in_need;
+	uint32_t handshake_bytes;
+	/* It is needed while any byte from here on is not zero. */
+	struct head_cache *cache;
+	struct buf in;           /* the part of a frame that is there; several frames only while paused */
 	struct buf out, sending;
 	struct buf confirms;     /* struct confirm_run, of confirm_producer */
 	struct buf reported;     /* struct reported_item */
@@ -76,33 +75,58 @@ struct conn {
 		struct buf answers, bytes; /* struct answer_item */
 		struct buf cancels;        /* numbers of calls */
 	} *calls;
-	uint64_t confirm_producer;
+	struct conn_file *file;  /* conn_file.h; NULL = all that goes out is in memory */
+	struct chain until_room; /* chores that wait until it takes more */
+	size_t accounted;        /* bytes counted in shard.buffer_bytes */
+	uint64_t frame_ms;       /* when the partial frame was begun; 0 = none */
+	uint64_t held_ms;        /* since when its frame of new work waits for memory; 0 = it does not */
+	uint32_t items_done;     /* of the frame that is held, where its handler does it in pieces */
+	uint32_t unanswered;     /* submissions in the log that it waits for */
+	uint32_t confirms_wait_ms; /* the refused ones: at least */
+	uint16_t retries;        /* of the frame that is held */
 	bool confirms_refused;   /* some of them */
 	bool confirms_differ;    /* it is one, a duplicate with another payload */
-	uint32_t confirms_wait_ms; /* the refused ones: at least */
-	struct head_cache *cache;
-	size_t accounted;        /* bytes counted in shard.buffer_bytes */
+};
+
+struct conn {
+	struct shard *s;
+	struct io_conn io;
+	struct session *session; /* NULL before WELCOME and once it is detached */
+	struct conn *next, *prev; /* all connections */
+	struct conn *dirty_next;
+	struct tenant *tenant;   /* NULL before WELCOME */
+	const struct traffic *traffic; /* to change it: traffic_of */
+	struct timer timer;
 	uint64_t in_ms, out_ms;  /* last traffic, monotonic */
-	uint64_t frame_ms;       /* when the partial frame was begun; 0 = none */
-	uint64_t deadline_ms;    /* of the handshake, or of the close */
-	uint32_t refs;           /* proposals that name it */
-	uint32_t handshake_bytes;
-	struct conn *door_next, *door_prev; /* admission.c: those without a session */
-	uint32_t source;         /* admission.c: where it comes from */
-	uint16_t retries;        /* of the frame that is held */
-	bool at_door, slowed;    /* slowed: not read until slow_until_ms, for its principal is over its rate */
-	uint64_t slow_until_ms;
-	uint64_t held_ms;        /* since when its frame of new work waits for memory; 0 = it does not */
-	bool dirty, closing, close_started, gone, send_busy, paused, retry_wait, starved, local;
-	uint8_t tls_principal_kind; /* enum tls_name_kind */
 	struct conn_tls *tls;    /* conn_tls.h; NULL = the bytes are plain */
-	struct conn_file *file;  /* conn_file.h; NULL = all that goes out is in memory */
-	char *tls_principal;     /* whom the certificate of the client names; NULL = nobody */
+	uint32_t refs;           /* proposals that name it */
+	uint32_t source;         /* admission.c: where it comes from */
+	bool dirty, closing, gone, send_busy, paused;
+	bool close_started : 1, starved : 1, local : 1;
+	bool slowed : 1;         /* not read until slow_until_ms, for its principal is over its rate */
 	char peer[];             /* its address, for people */
 };
 
+#define BLANK_FROM(x, none, field) (memcmp(&(x)->field, &(none)->field, (size_t)((const char *)((x) + 1) - (const char *)&(x)->field)) == 0)
+
+extern const struct traffic traffic_none;
+void traffic_new(struct conn *c);
+void traffic_rest(struct conn *c);   /* gives it back where nothing is on its way; not from under a frame of it */
+void traffic_shrink(struct conn *c); /* frees the buffers that are empty, too */
+void traffic_drop(struct conn *c);   /* frees all that is not being sent */
+void traffic_drop_cache(struct conn *c);
+void traffic_free(struct conn *c);
+/* Good until the end of the turn. */
+static inline struct traffic *traffic_of(struct conn *c)
+{
+	if (!c->traffic->conn)
+		traffic_new(c);
+	return (struct traffic *)(uintptr_t)c->traffic;
+}
+static inline struct buf *conn_out(struct conn *c) { return &traffic_of(c)->out; } /* frames that are to be sent */
+
 void conn_init(struct shard *s);
-/* Something was put into c->out or an answer queue: it is sent at the end of the turn. */
+/* Something was put into conn_out or an answer queue: it is sent at the end of the turn. */
 void conn_touch(struct conn *c);
 void conn_flush_dirty(struct shard *s);
 size_t conn_waiting(const struct conn *c); /* bytes that are not handed to the io yet */
@@ -143,56 +167,67 @@ struct feature;
 struct request;
 typedef enum err frame_handler(const struct request *r);
 
-struct session {
-	uint8_t id[16];
-	struct session_ref ref;
-	struct session *hash_next;
-	struct conn *conn; /* NULL = in grace */
-	uint64_t features; /* as its client has said in HELLO: see wire/msg/later.h */
-	struct holder *holder;
-	struct consumer *consumers;
-	uint32_t consumer_count;
+/* What a session has beside being a worker that is there. Those without any of it share one, which is blank. */
+struct errands {
+	struct session *session;
 	struct timer grace, expiry; /* expiry: of what it has logged in with */
-	struct tenant *tenant;
+	uint64_t grace_at_ms;
+	/* It is needed while any byte from here on is not zero. */
+	uint64_t producer; /* that it has submitted with last, as the log knows it; 0 = none */
 	uint64_t awaited;  /* results that it waits for, or has not been sent yet */
 	struct chain_node fetching; /* among those whose results or yields are being read */
-	uint64_t claim;    /* its identity is judged when so many claims were applied */
-	uint64_t grace_at_ms, connected_wall_ms;
 	uint64_t *results; /* settled tasks it waits for, not yet pushed: a ring */
 	uint32_t results_head, results_count, results_cap;
+	bool results_listed, streams_listed;
 	struct session *results_next;
+	struct stream *streams;    /* all of them; those with something to push are on the list, too */
+	struct chain streams_due;
+	struct session *streams_next;
 	struct event_peer *events; /* event.h; NULL until it publishes or subscribes */
-	char *client;
-	const char *vnet;
 	struct upload *uploads;    /* blob_service.h */
 	struct blob_read *reads;
 	uint32_t last_read;
 	uint16_t upload_count, read_count;
 	struct last_read *last_reads; /* that were over last; NULL until there is one */
-	/* directory.c, call.c */
-	struct shard *shard;
-	uint64_t number;     /* its address */
-	struct dir_entry *entries;
-	uint32_t entry_count, call_count;
 	struct dir_watch *watches;
 	struct binding *bindings;
-	struct live_call *calls;  /* it waits for, newest first */
-	uint64_t call_last;  /* the highest number it has used */
-	bool draining;       /* no new work for it */
-	bool results_listed, streams_listed;
-	struct stream *streams;       /* all of them; those with something to push are on the list, too */
-	struct chain streams_due;
-	struct session *streams_next;
-	char *identity;      /* NULL: any number of its kind may live */
-	char *release;       /* of its library, as it says */
+	struct live_call *calls;   /* it waits for, newest first */
+	uint32_t call_count;
+	uint64_t call_last;        /* the highest number it has used */
+};
+
+struct session {
+	uint8_t id[16];
+	struct session_ref ref;
+	struct shard *shard;
+	struct session *hash_next;
+	struct conn *conn; /* NULL = in grace */
+	const struct errands *errands; /* to change them: errands_of */
+	uint64_t features; /* as its client has said in HELLO: see wire/msg/later.h */
+	struct holder *holder; /* NULL until it has to do with a lease */
+	struct consumer *consumers;
+	struct dir_entry *entries;
+	struct tenant *tenant;
+	uint64_t claim;    /* its identity is judged when so many claims were applied */
+	uint64_t connected_wall_ms;
+	uint64_t number;   /* its address */
+	char *client;      /* behind it: see session_release */
+	const char *vnet;
+	char *identity;    /* NULL: any number of its kind may live */
 	struct session_counts { uint64_t delivered, completed, failed, returned, calls; } counts;
 	struct who who;
 	struct usage *usage; /* quota.h; never NULL once it has been welcomed */
-	uint32_t always;     /* bits of verbs that need no look at the rules: permit.h */
-	uint64_t scope;      /* of its producers and keys; 0: anybody's, in the vnet default */
-	uint64_t producer;   /* that it has submitted with last, as the log knows it; 0 = none */
-	bool goodbye;        /* it ends because its client said so */
+	uint64_t scope;    /* of its producers and keys; 0: anybody's, in the vnet default */
+	uint16_t always;   /* bits of verbs that need no look at the rules: permit.h */
+	uint16_t consumer_count, entry_count;
+	bool works : 1;    /* it has said what it serves, or reported */
+	bool draining : 1; /* no new work for it */
+	bool goodbye : 1;  /* it ends because its client said so */
 };
+
+struct errands *errands_of(struct session *session);
+/* Of its library, as it says. */
+static inline const char *session_release(const struct session *session) { return session->client + strlen(session->client) + 1; }
 
 struct session *session_get(struct shard *s, struct session_ref ref);
 enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t correlation, char text[128]);

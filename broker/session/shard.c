@@ -140,7 +140,7 @@ static void on_signal(void *ctx, struct holder *holder, const struct signal_item
 	}
 	if (!c || c->closing)
 		return;
-	buf_append(&c->signals, item, sizeof *item);
+	buf_append(&traffic_of(c)->signals, item, sizeof *item);
 	conn_touch(c);
 }
 
@@ -454,7 +454,7 @@ void shard_stop(struct shard *s)
 		if (s->config.cluster)
 			s->answer.goodbye = (struct msg_goodbye){ .code = ERR_UNAVAILABLE, .text = span_str("another node takes over"),
 								  .nodes = s->config.cluster->nodes(c) };
-		msg_encode(&c->out, &s->answer, 0, NULL, 0);
+		msg_encode(conn_out(c), &s->answer, 0, NULL, 0);
 		conn_touch(c);
 	}
 }

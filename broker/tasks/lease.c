@@ -25,8 +25,12 @@ void tasks_holder_known(struct holder *holder, uint64_t key, uint64_t old_key, s
 {
 	holder->key = key;
 	holder->old_key = old_key;
-	(void)snprintf(holder->name, sizeof holder->name, "%.*s", (int)MIN_OF(name.len, sizeof holder->name - 1),
-		       name.data ? (const char *)name.data : "");
+	size_t len = MIN_OF(name.len, (size_t)63);
+	free(holder->name);
+	holder->name = calloc(1, len + 1);
+	ENSURE(holder->name != NULL);
+	if (len > 0)
+		memcpy(holder->name, name.data, len);
 }
 
 void tasks_holder_keeps(struct holder *holder)
@@ -423,6 +427,11 @@ static void limbo_release(struct tasks *t, const struct holder *holder, uint64_t
 		h->overrun_ms = now_ms;
 		view_timer(t, h);
 	}
+}
+
+bool tasks_wait_for_holders(const struct tasks *t)
+{
+	return t->leases.limbo.len > 0;
 }
 
 void tasks_holder_adopt(struct tasks *t, struct holder *holder, const struct task_ref *held, uint32_t count, uint64_t now_ms)

@@ -598,7 +598,7 @@ static bool silence_over(struct tasks *t, struct hot *h, uint64_t now_ms, struct
 uint32_t held_text(const struct hot *h, const struct rec_settle_item *item, uint64_t now_ms, char out[END_TEXT_MAX])
 {
 	const struct life *l = h->life;
-	const char *worker = h->holder ? h->holder->name : "";
+	const char *worker = h->holder ? said(h->holder->name) : "";
 	bool held = h->state == TASK_LEASED || h->state == TASK_STARTED;
 	if (!held || (item->verb != REPORT_FAIL && item->state != TASK_LOST))
 		return 0;

@@ -272,6 +272,7 @@ void tasks_note_leases(struct tasks *t, struct log *log, uint64_t now_ms);
 void tasks_hand_over(struct tasks *t, struct log *log, uint64_t now_ms); /* the same for all that has begun */
 /* What its tasks say of it, should it be lost: "connection closed". The first word counts; "" takes it back. */
 void tasks_holder_why(struct holder *holder, const char *why);
+bool tasks_wait_for_holders(const struct tasks *t); /* after a restart: somebody may have something to adopt */
 /* The session is back, and says what it holds. After a restart it takes over those leases that it had and that the log knows; what else
  * waited for it goes back to its queue, or is lost where it is handed out once. */
 void tasks_holder_adopt(struct tasks *t, struct holder *holder, const struct task_ref *held, uint32_t count, uint64_t now_ms);

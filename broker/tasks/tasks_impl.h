@@ -301,10 +301,11 @@ struct holder {
 	uint64_t key, old_key;          /* say which session it is, after a restart, too; old_key: in records of version 1 */
 	bool keeps;                     /* its client comes back with what it holds */
 	struct holder *before, *behind; /* of those: see struct leases */
-	char name[64];
-	char lost[128];                 /* why, should it end */
+	char *name, *lost;              /* lost: why, should it end. NULL = nothing is said */
 	struct hot_list held;
 };
+
+static inline const char *said(const char *text) { return text ? text : ""; }
 
 /* The settings by which apply judges (rules.c); as on disk. */
 struct rules { uint64_t keys_max, key_window_ms, producers_max, producer_idle_ms, recent_max, retained_max; };

@@ -29,8 +29,10 @@ uint32_t tasks_holder_list(const struct holder *holder, uint64_t *tasks, uint32_
 
 void tasks_holder_why(struct holder *holder, const char *why)
 {
-	if (!*why || !holder->lost[0])
-		(void)snprintf(holder->lost, sizeof holder->lost, "%s", why);
+	if (*why && holder->lost)
+		return;
+	free(holder->lost);
+	holder->lost = *why ? strndup(why, 127) : NULL;
 }
 
 void *tasks_holder_ctx(const struct holder *holder)
@@ -363,7 +365,7 @@ uint32_t tasks_propose_report(struct tasks *t, struct log *log, struct holder *h
 			yields_refuse(t, refused, refused_count);
 	}
 	if (t->scratch_items.len > 0)
-		records += report_append(t, log, holder->name, payload, bytes, full, refused, refused_count);
+		records += report_append(t, log, said(holder->name), payload, bytes, full, refused, refused_count);
 	return records;
 }
 
@@ -419,14 +421,16 @@ void tasks_holder_lost(struct tasks *t, struct log *log, struct holder *holder, 
 {
 	ENSURE(holder->tasks == t);
 	t->peeked.count = 0;
-	const struct holder was = t->orphans.first ? (struct holder){ .name = "" } : *holder; /* older ones are not its own */
+	bool own = !t->orphans.first; /* older ones are not */
 	while (holder->held.last) /* from the back, so that the front of the lane is in the old order */
 		holder_drop(t, holder->held.last, now_ms);
 	ENSURE(holder->leases == 0);
 	holder_gone(t, holder);
+	orphans_propose(t, log, said(own ? holder->name : NULL), said(own ? holder->lost : NULL), now_ms);
+	free(holder->name);
+	free(holder->lost);
 	(void)mem_resize(t, holder, sizeof *holder, 0);
 	t->holders--;
-	orphans_propose(t, log, was.name, was.lost, now_ms);
 }
 
 /* It speaks of a lease that it has not, or not any more. What it has reported itself is answered by that report. */
@@ -462,7 +466,7 @@ void tasks_holder_keep(struct tasks *t, struct log *log, struct holder *holder, 
 	map64_free(&attempts, &t->memory);
 	for (uint32_t i = 0; i < count; i++)
 		tell_void(t, holder, &held[i]);
-	orphans_propose(t, log, holder->name, "it came back without the task", now_ms);
+	orphans_propose(t, log, said(holder->name), "it came back without the task", now_ms);
 }
 
 void tasks_holder_remind(struct tasks *t, struct holder *holder, uint64_t now_ms)

@@ -38,7 +38,7 @@ static enum err list(struct conn *c, const struct msg_request *m, uint32_t corre
 		specs[i] = span_sub(buf_span(&bytes), ends[i], ends[i + 1] - ends[i]);
 	c->s->answer.kind = FRAME_REPLY;
 	c->s->answer.reply = (struct msg_reply){ .count = count, .next = at < total ? at : 0, .specs = specs, .spec_count = count };
-	msg_encode(&c->out, &c->s->answer, correlation, NULL, 0);
+	msg_encode(conn_out(c), &c->s->answer, correlation, NULL, 0);
 	conn_touch(c);
 	buf_free(&bytes);
 	return ERR_OK;
@@ -153,7 +153,7 @@ static void end_session(struct shard *s, struct session *session, const char *te
 		s->answer.kind = FRAME_GOODBYE;
 		s->answer.goodbye = (struct msg_goodbye){ .code = ERR_BLOCKED, .text = span_str(text),
 						       .retry_after_ms = s->config.stop_retry_ms };
-		msg_encode(&c->out, &s->answer, 0, NULL, 0);
+		msg_encode(conn_out(c), &s->answer, 0, NULL, 0);
 	}
 	session_lost(session, "%s", text);
 	session_end(s, session);

@@ -86,7 +86,7 @@ static void unbind_consumer(struct shard *s, struct consumer *x)
 static struct span queue_name(struct shard *s, const struct consumer *x, struct vnet_name *room)
 {
 	shard_looks(s, 4);
-	return vnet_full(x->session, types_resolve(s->state.types, span_of(x->name, x->name_len)), room);
+	return vnet_full(x->session, types_resolve(s->state.types, x->line->service), room);
 }
 
 static struct chain *named(struct shard *s, struct span queue)
@@ -113,7 +113,7 @@ static void bind_consumer(struct shard *s, struct consumer *x)
 	}
 	if (x->queue > 0) {
 		struct outlet *o = outlet_get(s, x->queue);
-		if (!o->name || o->name_len != x->name_len || memcmp(o->name, x->name, x->name_len) != 0)
+		if (!o->name || !span_eq(span_of(o->name, o->name_len), x->line->service))
 			outlet_name(s, o);
 		outlet_join(s, o, x);
 		link_consumer(s, x);
@@ -148,30 +148,6 @@ static struct consumer *consumer_find(const struct session *session, uint32_t en
 
 /* ---- what sessions ask for ---- */
 
-static int by_value(const void *a, const void *b)
-{
-	const uint64_t *x = a, *y = b;
-	return *x < *y ? -1 : *x > *y;
-}
-
-/* What the choice between entries looks at. */
-static void describe(struct shard *s, struct consumer *x, const struct wire_entry *e)
-{
-	struct buf params = { NULL, 0, 0 };
-	char text[128];
-	if (directory_params(x->session, e->params, &params, text) == ERR_OK) /* checked where the frame was read */
-		x->params = buf_span(&params);
-	x->cost = e->cost;
-	x->hot_count = e->hot_count;
-	if (e->hot_count > 0)
-		x->hot = zalloc(e->hot_count * sizeof *x->hot);
-	for (uint32_t i = 0; i < e->hot_count; i++)
-		x->hot[i] = bytes_hash(e->hot[i], s->sessions.hash_seed) | 1;
-	if (e->hot_count > 0)
-		qsort(x->hot, e->hot_count, sizeof *x->hot, by_value);
-	x->identity = bytes_hash(span_of(x->session->id, sizeof x->session->id), e->id);
-}
-
 static void consumer_free(struct consumer *x)
 {
 	struct consumer *before = x;
@@ -179,8 +155,7 @@ static void consumer_free(struct consumer *x)
 		before = before->sibling;
 	before->sibling = x->sibling;
 	chain_leave(&x->named);
-	free((void *)(uintptr_t)x->params.data);
-	free(x->hot);
+	directory_line_drop(x->session->shard->directory, x->line);
 	free(x);
 }
 
@@ -201,7 +176,7 @@ bool deliver_could(struct shard *s, uint32_t queue, struct span name, struct spa
 	for (struct chain_node *n = named(s, name)->first; n; n = n->next) {
 		const struct consumer *x = CONTAINER_OF(n, struct consumer, named);
 		struct vnet_name room;
-		if (span_eq(queue_name(s, x, &room), name) && x->able && predicate_holds(requires, x->params))
+		if (span_eq(queue_name(s, x, &room), name) && x->able && predicate_holds(requires, x->line->params))
 			return true;
 	}
 	return false;
@@ -241,13 +216,13 @@ bool deliver_room(const struct session *session, uint32_t entries)
 }
 
 /* *on_the_way: tasks that were sent to this entry, and that its client had not seen when it said this. */
-static struct consumer *consumer_new(struct session *session, const struct wire_entry *e, uint64_t *on_the_way)
+static struct consumer *consumer_new(struct session *session, const struct wire_entry *e, struct dir_line *line, uint64_t *on_the_way)
 {
 	const struct consumer *old = consumer_find(session, e->id);
-	ENSURE(e->service.len <= LIMIT_NAME_BYTES);
-	struct consumer *x = zalloc(sizeof *x + e->service.len);
-	memcpy(x->name, e->service.data, e->service.len);
-	x->name_len = (uint8_t)e->service.len;
+	struct consumer *x = zalloc(sizeof *x);
+	ENSURE(line->id == e->id);
+	x->line = line;
+	line->refs++;
 	x->session = session;
 	x->sibling = x;
 	x->entry = e->id;
@@ -256,7 +231,6 @@ static struct consumer *consumer_new(struct session *session, const struct wire_
 	x->sent_at = old ? old->sent_at : 0;
 	x->able = !session->draining && session->holder && tasks_holder_leases(session->holder) > 0;
 	*on_the_way = e->next ? x->sent - (e->next - 1) : 0;
-	describe(session->shard, x, e);
 	return x;
 }
 
@@ -265,12 +239,13 @@ void deliver_serve(struct session *session, const struct msg_serve *m)
 	struct shard *s = session->conn->s;
 	struct consumer *made[LIMIT_SESSION_ENTRIES], **tail = &session->consumers;
 	bool leads[LIMIT_SESSION_ENTRIES];
-	for (uint32_t i = 0; i < m->count; i++) {
+	const struct dir_entry *declared = session->entries; /* in the same order */
+	for (uint32_t i = 0; i < m->count; i++, declared = declared->session_next) {
 		uint64_t on_the_way;
 		uint32_t first = m->entries[i].pool ? 0 : i;
 		while (m->entries[first].pool != m->entries[i].pool)
 			first++;
-		made[i] = consumer_new(session, &m->entries[i], &on_the_way);
+		made[i] = consumer_new(session, &m->entries[i], declared->line, &on_the_way);
 		made[i]->sibling = made[first]->sibling;
 		made[first]->sibling = made[i];
 		made[first]->credit -= (uint32_t)MIN_OF(made[first]->credit, on_the_way);
@@ -294,7 +269,7 @@ void deliver_judged(struct session *session)
 {
 	for (struct consumer *x = session->consumers, *next; x; x = next) {
 		next = x->session_next;
-		if (!permit_quiet(session, ACCESS_SERVE, span_of(x->name, x->name_len)))
+		if (!permit_quiet(session, ACCESS_SERVE, x->line->service))
 			deliver_withdraw_one(session->shard, session, x->entry);
 	}
 }
@@ -542,7 +517,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		return false; /* tried again in the next turn */
 	}
 	if (!terms.never)
-		msg_encode_deliver(&c->out, &m, &payload, 1);
+		msg_encode_deliver(conn_out(c), &m, &payload, 1);
 	tasks_lease(s->tasks, o->queue, count, session_holder(s, x->session), o->execution_ms, s->clock.wall_ms);
 	if (terms.heartbeat_ms)
 		tasks_heartbeat(s->tasks, run.first_task, count, terms.heartbeat_ms);

@@ -65,7 +65,7 @@ static enum err leave(struct shard *s, const struct committed *x)
 		.head = r.head, .principal = r.submitter, .queue = vnet_short(queue.name), .once = true,
 		.items = &item, .count = 1, .yields = &yields, .yield_count = yields > 0,
 	};
-	msg_encode_deliver(&c->out, &m, &payload, 1);
+	msg_encode_deliver(conn_out(c), &m, &payload, 1);
 	conn_touch(c);
 	s->counters.delivered_total++;
 	s->counters.deliver_frames_total++;

@@ -138,31 +138,52 @@ static uint32_t group_index(struct outlet *o)
 	return o->group_count++;
 }
 
-static bool same_kind(const struct entry_kind *g, const struct consumer *x)
+/* What makes entries alike. */
+struct likeness {
+	const struct dir_line *line;
+	uint64_t hash;               /* under which its group is, or would be */
+	uint64_t hot[LIMIT_ENTRY_TEXTS]; /* hashes of names, sorted */
+};
+
+static int by_value(const void *a, const void *b)
 {
-	return g->cost == x->cost && g->hot_count == x->hot_count && span_eq(g->params, x->params) &&
-	       (x->hot_count == 0 || memcmp(g->hot, x->hot, x->hot_count * sizeof *x->hot) == 0);
+	const uint64_t *x = a, *y = b;
+	return *x < *y ? -1 : *x > *y;
 }
 
-static uint64_t kind_hash(const struct consumer *x)
+static bool same_kind(const struct entry_kind *g, const struct likeness *k)
 {
-	uint64_t hash = bytes_hash(x->params, x->cost);
-	return bytes_hash(span_of(x->hot, x->hot_count * sizeof *x->hot), hash) | 1;
+	return g->cost == k->line->cost && g->hot_count == k->line->hot_count && span_eq(g->params, k->line->params) &&
+	       memcmp(g->hot, k->hot, g->hot_count * sizeof *g->hot) == 0;
 }
 
-static struct entry_kind *group_new(struct shard *s, struct outlet *o, const struct consumer *x, uint64_t hash)
+/* NULL: it has none yet. */
+static struct entry_kind *group_find(const struct outlet *o, const struct consumer *x, struct likeness *k)
+{
+	const struct dir_line *line = k->line = x->line;
+	const struct map64_slot *slot;
+	ENSURE(line->hot_count <= COUNT_OF(k->hot));
+	for (uint32_t i = 0; i < line->hot_count; i++)
+		k->hot[i] = bytes_hash(line_hot(line)[i], x->session->shard->sessions.hash_seed) | 1;
+	qsort(k->hot, line->hot_count, sizeof *k->hot, by_value);
+	k->hash = bytes_hash(span_of(k->hot, line->hot_count * sizeof *k->hot), bytes_hash(line->params, line->cost)) | 1;
+	while ((slot = map64_find(&o->group_names, k->hash)) && !same_kind(o->groups[slot->value], k))
+		k->hash += 2; /* odd stays odd: never 0 */
+	return slot ? o->groups[slot->value] : NULL;
+}
+
+static struct entry_kind *group_new(struct shard *s, struct outlet *o, const struct consumer *x, const struct likeness *k)
 {
 	struct entry_kind *g = zalloc(sizeof *g);
-	uint8_t *params = zalloc(x->params.len + 1);
-	if (x->params.len > 0)
-		memcpy(params, x->params.data, x->params.len);
-	g->hash = hash;
-	g->params = span_of(params, x->params.len);
-	g->cost = x->cost;
-	g->hot_count = x->hot_count;
-	g->hot = zalloc(x->hot_count * sizeof *g->hot + 1);
-	if (x->hot_count > 0)
-		memcpy(g->hot, x->hot, x->hot_count * sizeof *g->hot);
+	uint8_t *params = zalloc(x->line->params.len + 1);
+	if (x->line->params.len > 0)
+		memcpy(params, x->line->params.data, x->line->params.len);
+	g->hash = k->hash;
+	g->params = span_of(params, x->line->params.len);
+	g->cost = x->line->cost;
+	g->hot_count = x->line->hot_count;
+	g->hot = zalloc(x->line->hot_count * sizeof *g->hot + 1);
+	memcpy(g->hot, k->hot, x->line->hot_count * sizeof *g->hot);
 	for (int i = 0; i < CREDIT_BUCKETS; i++)
 		g->tails[i] = &g->buckets[i];
 	uint32_t hole = o->group_hole;
@@ -202,25 +223,18 @@ static void group_free(struct shard *s, struct outlet *o, struct entry_kind *g)
 
 bool outlet_takes(const struct outlet *o, const struct consumer *x)
 {
-	const struct map64_slot *slot;
-	uint64_t hash = kind_hash(x);
-	while ((slot = map64_find(&o->group_names, hash)) && !same_kind(o->groups[slot->value], x))
-		hash += 2;
-	return slot || tenant_room(x->session->tenant, STOCK_ENTRY_KINDS, ENTRY_KINDS_MAX) > 0;
+	struct likeness k;
+	return group_find(o, x, &k) || tenant_room(x->session->tenant, STOCK_ENTRY_KINDS, ENTRY_KINDS_MAX) > 0;
 }
 
 void outlet_join(struct shard *s, struct outlet *o, struct consumer *x)
 {
-	uint64_t hash = kind_hash(x);
-	struct map64_slot *slot;
+	struct likeness k;
 	ENSURE(x->group == NULL);
-	while ((slot = map64_find(&o->group_names, hash)) && !same_kind(o->groups[slot->value], x))
-		hash += 2; /* odd stays odd: never 0 */
-	if (slot) {
-		x->group = o->groups[slot->value];
-	} else {
-		x->group = group_new(s, o, x, hash);
-		map64_add(&o->group_names, hash, x->group->index, &o->memory);
+	x->group = group_find(o, x, &k);
+	if (!x->group) {
+		x->group = group_new(s, o, x, &k);
+		map64_add(&o->group_names, k.hash, x->group->index, &o->memory);
 	}
 	x->group->entries++;
 	x->group->able += x->able;
@@ -455,7 +469,7 @@ static bool is_hot(const struct entry_kind *g, uint64_t name)
 /* Rendezvous: every entry draws a number for the key, the same each time; the highest has it. */
 static uint64_t draw(const struct consumer *x, uint64_t key)
 {
-	return bytes_hash(span_of(&x->identity, sizeof x->identity), key);
+	return bytes_hash(span_of(x->session->id, sizeof x->session->id), key + 2 * (uint64_t)x->entry);
 }
 
 /* How much an entry is wanted, by the setting; equals go by free credit, then by who waited longest. */

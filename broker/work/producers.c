@@ -9,8 +9,8 @@
 void producers_ended(const struct session *session)
 {
 	struct work *w = session->shard->work;
-	if (session->goodbye && session->producer != 0 && w->producers_over_count < PRODUCERS_OVER_MAX)
-		w->producers_over[w->producers_over_count++] = session->producer;
+	if (session->goodbye && session->errands->producer != 0 && w->producers_over_count < PRODUCERS_OVER_MAX)
+		w->producers_over[w->producers_over_count++] = session->errands->producer;
 }
 
 /* A program may have several sessions and number its tasks across them. */
@@ -21,8 +21,8 @@ static void leave_out_living(struct shard *s)
 	uint32_t kept = 0;
 	for (uint32_t i = 0; i < s->sessions.slot_count; i++) {
 		const struct session *session = s->sessions.slots[i];
-		if (session && session->producer != 0 && !map64_find(&living, session->producer))
-			map64_add(&living, session->producer, 1, NULL);
+		if (session && session->errands->producer != 0 && !map64_find(&living, session->errands->producer))
+			map64_add(&living, session->errands->producer, 1, NULL);
 	}
 	for (uint32_t i = 0; i < w->producers_over_count; i++)
 		if (!map64_find(&living, w->producers_over[i]))

@@ -68,13 +68,13 @@ static bool same_ref(struct session_ref a, struct session_ref b)
 
 static void count_in(struct session *session)
 {
-	session->awaited++;
+	errands_of(session)->awaited++;
 	tenant_take(session->tenant, STOCK_RESULTS, 1);
 }
 
 static void count_out(struct session *session, uint64_t count)
 {
-	session->awaited -= count;
+	errands_of(session)->awaited -= count;
 	tenant_give(session->tenant, STOCK_RESULTS, count);
 }
 
@@ -122,56 +122,60 @@ void results_forget(struct session *session, uint64_t task)
 
 void results_list(struct shard *s, struct session *session)
 {
-	if (session->results_listed || !session->conn || session->results_count == 0)
+	if (session->errands->results_listed || !session->conn || session->errands->results_count == 0)
 		return;
-	session->results_listed = true;
-	session->results_next = NULL;
+	struct errands *er = errands_of(session);
+	er->results_listed = true;
+	er->results_next = NULL;
 	*s->work->results_tail = session;
-	s->work->results_tail = &session->results_next;
+	s->work->results_tail = &er->results_next;
 }
 
 static void ring_push(struct shard *s, struct session *session, uint64_t task)
 {
-	if (session->results_count == session->results_cap) {
-		uint32_t cap = session->results_cap ? session->results_cap * 2 : 16;
+	struct errands *er = errands_of(session);
+	if (er->results_count == er->results_cap) {
+		uint32_t cap = er->results_cap ? er->results_cap * 2 : 16;
 		uint64_t *ring = zalloc(size_mul(cap, sizeof *ring));
-		for (uint32_t i = 0; i < session->results_count; i++)
-			ring[i] = session->results[(session->results_head + i) & (session->results_cap - 1)];
-		free(session->results);
-		session->results = ring;
-		session->results_cap = cap;
-		session->results_head = 0;
+		for (uint32_t i = 0; i < er->results_count; i++)
+			ring[i] = er->results[(er->results_head + i) & (er->results_cap - 1)];
+		free(er->results);
+		er->results = ring;
+		er->results_cap = cap;
+		er->results_head = 0;
 	}
-	session->results[(session->results_head + session->results_count++) & (session->results_cap - 1)] = task;
+	er->results[(er->results_head + er->results_count++) & (er->results_cap - 1)] = task;
 	count_in(session);
 	results_list(s, session);
 }
 
 static uint64_t ring_pop(struct session *session)
 {
-	uint64_t task = session->results[session->results_head];
-	ENSURE(session->results_count > 0);
-	session->results_head = (session->results_head + 1) & (session->results_cap - 1);
-	session->results_count--;
+	struct errands *er = errands_of(session);
+	uint64_t task = er->results[er->results_head];
+	ENSURE(er->results_count > 0);
+	er->results_head = (er->results_head + 1) & (er->results_cap - 1);
+	er->results_count--;
 	count_out(session, 1);
 	return task;
 }
 
 void results_end(struct session *session, struct shard *s)
 {
-	count_out(session, session->awaited);
-	if (session->results_listed) {
+	struct errands *er = errands_of(session);
+	count_out(session, er->awaited);
+	if (er->results_listed) {
 		struct session **in = &s->work->results;
 		while (*in != session)
-			in = &(*in)->results_next;
-		*in = session->results_next;
+			in = &errands_of(*in)->results_next;
+		*in = er->results_next;
 		if (!*in)
 			s->work->results_tail = in;
-		session->results_listed = false;
+		er->results_listed = false;
 	}
-	free(session->results);
-	session->results = NULL;
-	session->results_count = 0;
+	free(er->results);
+	er->results = NULL;
+	er->results_count = 0;
 }
 
 void results_ready(struct shard *s, struct session *session, uint64_t task)
@@ -307,14 +311,15 @@ static bool sort_gone(struct shard *s, uint32_t count, bool *kinds)
 /* One frame at most. True: it has more to push and room for it. */
 static bool push_some(struct shard *s, struct session *session)
 {
+	struct errands *er = errands_of(session);
 	uint32_t count = 0, pieces = 0;
 	size_t bytes = 0;
 	bool kinds = false;
 	struct conn *c = session->conn;
 	if (!c || c->closing || conn_queued(c) > conn_soft(c))
 		return false; /* listed again when it has drained, or is resumed */
-	while (session->results_count > 0 && count < DELIVER_TASKS_MAX) {
-		uint64_t task = session->results[session->results_head];
+	while (er->results_count > 0 && count < DELIVER_TASKS_MAX) {
+		uint64_t task = er->results[er->results_head];
 		struct span piece;
 		enum err e = item_of(session, task, &s->work->result_items[count], &piece, &s->work->result_kinds[count]);
 		if (e == ERR_WRONG_STATE) { /* a dead letter that was put back: the wait goes on */
@@ -333,22 +338,22 @@ static bool push_some(struct shard *s, struct session *session)
 		(void)ring_pop(session);
 	}
 	if (count == 0) {
-		chain_append(&s->work->fetching, &session->fetching);
+		chain_append(&s->work->fetching, &er->fetching);
 		return false;
 	}
 	confirm_encode(c); /* the confirm of a task goes before its result */
 	bool gone = kinds && sort_gone(s, count, &kinds);
 	const struct msg_results m = { .items = s->work->result_items, .count = count, .kinds = s->work->result_kinds,
 				       .kind_count = kinds ? count : 0, .gone = s->work->result_gone, .gone_count = gone ? count : 0 };
-	(gone ? msg_encode_results_gone : msg_encode_results)(&c->out, &m, s->work->result_pieces, pieces);
+	(gone ? msg_encode_results_gone : msg_encode_results)(conn_out(c), &m, s->work->result_pieces, pieces);
 	s->counters.results_total += count;
 	conn_touch(c);
-	if (session->results_count == 0 && session->results_cap > 1024) {
-		free(session->results);
-		session->results = NULL;
-		session->results_cap = session->results_head = 0;
+	if (er->results_count == 0 && er->results_cap > 1024) {
+		free(er->results);
+		er->results = NULL;
+		er->results_cap = er->results_head = 0;
 	}
-	return session->results_count > 0;
+	return er->results_count > 0;
 }
 
 bool results_run(struct shard *s)
@@ -357,8 +362,8 @@ bool results_run(struct shard *s)
 	s->work->results = NULL;
 	s->work->results_tail = &s->work->results;
 	while (session) {
-		struct session *next = session->results_next;
-		session->results_listed = false;
+		struct session *next = session->errands->results_next;
+		errands_of(session)->results_listed = false;
 		if (push_some(s, session))
 			results_list(s, session);
 		session = next;

@@ -23,6 +23,9 @@ static uint32_t forbidden(const struct session *session, const struct msg_serve 
 static void hold(struct conn *c, const struct msg_serve *m)
 {
 	struct shard *s = c->s;
+	c->session->works = true;
+	if (!c->session->holder && m->held_count == 0 && !tasks_wait_for_holders(s->tasks))
+		return;
 	struct holder *holder = session_holder(s, c->session);
 	tasks_holder_adopt(s->tasks, holder, m->held, m->has_held ? m->held_count : 0, s->clock.wall_ms);
 	if (m->has_held)

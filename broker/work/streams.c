@@ -46,19 +46,20 @@ static struct stream *find(const struct shard *s, uint64_t task, const struct se
 
 static void list_session(struct shard *s, struct session *session)
 {
-	if (session->streams_listed || !session->conn || !session->streams_due.first)
+	if (session->errands->streams_listed || !session->conn || !session->errands->streams_due.first)
 		return;
-	session->streams_listed = true;
-	session->streams_next = NULL;
+	struct errands *er = errands_of(session);
+	er->streams_listed = true;
+	er->streams_next = NULL;
 	*s->work->streaming_tail = session;
-	s->work->streaming_tail = &session->streams_next;
+	s->work->streaming_tail = &er->streams_next;
 }
 
 static void make_due(struct shard *s, struct stream *x)
 {
 	struct session *session = x->session;
 	if (!x->due.in)
-		chain_append(&session->streams_due, &x->due);
+		chain_append(&errands_of(session)->streams_due, &x->due);
 	list_session(s, session);
 }
 
@@ -103,12 +104,13 @@ static void drop(struct shard *s, struct stream *x)
 
 static void add(struct shard *s, uint64_t task, struct session *session, uint32_t from)
 {
+	struct errands *er = errands_of(session);
 	struct stream *x = zalloc(sizeof *x);
-	*x = (struct stream){ .task = task, .session = session, .next = from, .session_next = session->streams,
-			      .session_at = &session->streams };
-	if (session->streams)
-		session->streams->session_at = &x->session_next;
-	session->streams = x;
+	*x = (struct stream){ .task = task, .session = session, .next = from, .session_next = er->streams,
+			      .session_at = &er->streams };
+	if (er->streams)
+		er->streams->session_at = &x->session_next;
+	er->streams = x;
 	struct map64_slot *slot = map64_find(&s->work->streams, task);
 	if (slot) {
 		x->task_next = (struct stream *)(uintptr_t)slot->value;
@@ -273,7 +275,7 @@ static bool push_stream(struct shard *s, struct stream *x, struct push *p)
 			return true;
 		enum err e = push_yields(s, x, p, piece ? MIN_OF(piece->after, yields) : yields);
 		if (e == ERR_AGAIN)
-			chain_append(&s->work->fetching, &x->session->fetching);
+			chain_append(&s->work->fetching, &errands_of(x->session)->fetching);
 		if (e == ERR_DAMAGED && !push_damaged(s, x, p))
 			return false;
 		if (e != ERR_OK && e != ERR_DAMAGED)
@@ -298,7 +300,7 @@ static void encode(struct shard *s, struct conn *c, struct push *p)
 		return;
 	const struct msg_updates m = { .items = p->items, .count = p->count };
 	confirm_encode(c); /* the confirm of a task goes before what becomes known of it */
-	msg_encode_updates(&c->out, &m, p->spans, p->span_count);
+	msg_encode_updates(conn_out(c), &m, p->spans, p->span_count);
 	s->counters.updates_total += p->count;
 	conn_touch(c);
 	p->count = p->span_count = 0;
@@ -312,7 +314,7 @@ static bool push_session(struct shard *s, struct session *session)
 	if (!s->work->push_room)
 		s->work->push_room = zalloc(sizeof *s->work->push_room);
 	struct push *p = s->work->push_room;
-	for (struct chain_node *n = session->streams_due.first, *next; n; n = next) {
+	for (struct chain_node *n = session->errands->streams_due.first, *next; n; n = next) {
 		struct stream *x = CONTAINER_OF(n, struct stream, due);
 		next = n->next;
 		if (!c || c->closing || conn_queued(c) > conn_soft(c))
@@ -332,13 +334,13 @@ static bool push_session(struct shard *s, struct session *session)
 		drop(s, x);
 		results_ready(s, session, task);
 	}
-	return session->streams_due.first && !session->fetching.in;
+	return session->errands->streams_due.first && !session->errands->fetching.in;
 }
 
 void streams_judged(struct session *session)
 {
 	char text[256];
-	for (struct stream *x = session->streams, *next; x; x = next) {
+	for (struct stream *x = session->errands->streams, *next; x; x = next) {
 		next = x->session_next;
 		if (permit_task(session, ACCESS_SEE, x->task, text) == ERR_OK)
 			continue;
@@ -354,8 +356,8 @@ bool streams_run(struct shard *s)
 	s->work->streaming = NULL;
 	s->work->streaming_tail = &s->work->streaming;
 	while (session) {
-		struct session *next = session->streams_next;
-		session->streams_listed = false;
+		struct session *next = session->errands->streams_next;
+		errands_of(session)->streams_listed = false;
 		if (push_session(s, session))
 			list_session(s, session);
 		session = next;
@@ -365,16 +367,16 @@ bool streams_run(struct shard *s)
 
 void streams_end(struct shard *s, struct session *session)
 {
-	if (session->streams_listed) {
+	if (session->errands->streams_listed) {
 		struct session **in = &s->work->streaming;
 		while (*in != session)
-			in = &(*in)->streams_next;
-		*in = session->streams_next;
+			in = &errands_of(*in)->streams_next;
+		*in = session->errands->streams_next;
 		if (!*in)
 			s->work->streaming_tail = in;
 	}
-	while (session->streams)
-		drop(s, session->streams);
+	while (session->errands->streams)
+		drop(s, session->errands->streams);
 }
 
 void streams_free(struct shard *s)

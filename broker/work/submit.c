@@ -22,9 +22,9 @@ static void see_type(struct shard *s, struct head_cache *cache)
 
 static const struct task_head *head_of(struct conn *c, struct span bytes)
 {
-	if (!c->cache)
-		c->cache = zalloc(sizeof *c->cache);
-	struct head_cache *cache = c->cache;
+	if (!c->traffic->cache)
+		traffic_of(c)->cache = zalloc(sizeof *c->traffic->cache);
+	struct head_cache *cache = c->traffic->cache;
 	if (cache->bytes.len > 0 && cache->types_generation == types_generation(c->s->state.types) &&
 	    span_eq(buf_span(&cache->bytes), bytes))
 		return &cache->head;
@@ -95,7 +95,7 @@ static void confirm_accepted(struct conn *c, const struct msg_submit *m, const s
 static void submit_applied(struct shard *s, struct pending *p, const struct applied *applied)
 {
 	struct session *session = p->want_result ? session_get(s, p->session) : NULL;
-	p->conn->unanswered -= p->tasks;
+	traffic_of(p->conn)->unanswered -= p->tasks;
 	if (p->awaited > 0)
 		tenant_give(p->conn->tenant, STOCK_RESULTS, p->awaited);
 	p->tasks = p->awaited = 0;
@@ -137,7 +137,7 @@ static void answer_submit(struct conn *c, const struct msg_submit *m, bool want_
 	if (a->records > 0 && m->confirm == CONFIRM_ACCEPTED)
 		confirm_accepted(c, m, a);
 	if (a->records > 0) {
-		c->unanswered += proposed;
+		traffic_of(c)->unanswered += proposed;
 		tenant_take(c->tenant, STOCK_RESULTS, want_result ? proposed : 0);
 		confirm_push(s, &(struct pending){ .applied = submit_applied, .origin = APPLIED_SUBMIT, .confirm = m->confirm,
 						   .want_result = want_result, .want_updates = want_updates,
@@ -183,7 +183,7 @@ static const struct submit_check *check_payloads(struct shard *s, const struct h
 /* Of another vnet are as those that are not known any more. */
 static bool may_come_after(struct conn *c, char text[256])
 {
-	struct span after = c->cache->head.after;
+	struct span after = c->traffic->cache->head.after;
 	for (size_t at = 0; at + sizeof(uint64_t) <= after.len; at += sizeof(uint64_t)) {
 		struct task_view view;
 		uint64_t task;
@@ -210,7 +210,7 @@ static uint64_t own_producer(const struct session *session, uint64_t producer)
 /* One that is not to wait in vain: is there an entry that could take it, free or not? */
 static enum err may_fail_fast(struct conn *c, char text[256])
 {
-	const struct task_head *head = &c->cache->head;
+	const struct task_head *head = &c->traffic->cache->head;
 	struct shard *s = c->s;
 	struct span requires = span_of(NULL, 0), name;
 	char room[LIMIT_NAME_BYTES + 2], why[128];
@@ -230,7 +230,7 @@ static enum err may_fail_fast(struct conn *c, char text[256])
 static const struct submit_check *check_results(struct conn *c, uint32_t count, const struct submit_check *refused,
 						struct submit_check *check)
 {
-	const struct task_head *head = &c->cache->head;
+	const struct task_head *head = &c->traffic->cache->head;
 	uint64_t room = head->want_result || head->want_updates ? results_room(c->session, head->want_updates) : count;
 	uint64_t *bits = c->s->work->refused_bits;
 	if (room >= count)
@@ -258,16 +258,17 @@ static const struct submit_check *check_submit(struct conn *c, const struct msg_
 					       struct submit_check *check, uint64_t *root, char text[256])
 {
 	struct shard *s = c->s;
-	uint64_t parent = c->cache->head.parent;
-	enum err e = !permit_submit(c->session, &c->cache->head, text) ? ERR_PERMISSION : may_come_after(c, text) ? ERR_OK : ERR_NOT_FOUND;
-	if (e == ERR_OK && c->cache->head.payload == PAYLOAD_BLOB && !guest_may_name(c->session, payload, text))
+	uint64_t parent = c->traffic->cache->head.parent;
+	enum err e = !permit_submit(c->session, &c->traffic->cache->head, text) ? ERR_PERMISSION :
+		     may_come_after(c, text) ? ERR_OK : ERR_NOT_FOUND;
+	if (e == ERR_OK && c->traffic->cache->head.payload == PAYLOAD_BLOB && !guest_may_name(c->session, payload, text))
 		e = ERR_NOT_FOUND;
 	if (e == ERR_OK && parent)
 		e = tasks_parent(s->tasks, parent, c->session->holder, root, text);
 	if (e == ERR_OK)
 		e = may_fail_fast(c, text);
 	if (e == ERR_OK)
-		return check_results(c, m->sizes.count, check_payloads(s, c->cache, m, payload, check, text), check);
+		return check_results(c, m->sizes.count, check_payloads(s, c->traffic->cache, m, payload, check, text), check);
 	memset(s->work->refused_bits, 0xff, (m->sizes.count + 63) / 64 * sizeof s->work->refused_bits[0]);
 	*check = (struct submit_check){ s->work->refused_bits, e, text };
 	return check;
@@ -297,7 +298,7 @@ enum err on_submit(const struct request *r)
 		return ERR_OK;
 	}
 	size_t need = 4096 + m->head.len + 4 * (size_t)m->sizes.count + r->frame->payload.len;
-	if (!log_has_room(s, need) || c->unanswered >= s->config.producer_window)
+	if (!log_has_room(s, need) || c->traffic->unanswered >= s->config.producer_window)
 		return ERR_AGAIN;
 	const struct task_head *head = head_of(c, m->head);
 	struct msg_submit own; /* copied only where it differs */
@@ -311,9 +312,9 @@ enum err on_submit(const struct request *r)
 	s->work->answer.text[0] = '\0';
 	struct submit_check check;
 	struct submitter from = { .principal = session_principal(c->session) };
-	if (c->cache->type)
-		from.type = type_name(c->cache->type);
-	c->session->producer = c->session->scope ? own.producer : m->producer;
+	if (c->traffic->cache->type)
+		from.type = type_name(c->traffic->cache->type);
+	errands_of(c->session)->producer = c->session->scope ? own.producer : m->producer;
 	if (head->fail_fast && shard_is_fresh(s) && may_fail_fast(c, why) != ERR_OK)
 		return ERR_AGAIN;
 	usage_submits(c->session, &from);

@@ -85,8 +85,9 @@ static void work_applied(struct shard *s, const struct log_record *record, const
 static void work_list(struct session *session)
 {
 	struct shard *s = session->shard;
-	chain_leave(&session->fetching);
-	if (session->results_count > 0)
+	if (session->errands->fetching.in)
+		chain_leave(&errands_of(session)->fetching);
+	if (session->errands->results_count > 0)
 		results_list(s, session);
 	streams_list(s, session);
 }
@@ -94,7 +95,7 @@ static void work_list(struct session *session)
 static void work_fetched(struct shard *s, uint64_t addr)
 {
 	while (s->work->fetching.first)
-		work_list(CONTAINER_OF(s->work->fetching.first, struct session, fetching));
+		work_list(CONTAINER_OF(s->work->fetching.first, struct errands, fetching)->session);
 	deliver_fetched(s, addr);
 }
 
@@ -188,7 +189,7 @@ static void work_ended(struct session *session)
 {
 	struct shard *s = session->shard;
 	deliver_withdraw(s, session);
-	chain_leave(&session->fetching);
+	chain_leave(&errands_of(session)->fetching);
 	results_end(session, s);
 	streams_end(s, session);
 	producers_ended(session);

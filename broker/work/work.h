@@ -4,7 +4,7 @@
  *   REPORT -> serve.c -> log ... applied -> results.c, streams.c -> RESULTS, UPDATES */
 #pragma once
 
-#include "broker/session/session.h"
+#include "broker/directory/directory.h"
 
 struct outlet; /* outlet.h */
 struct entry_kind;
@@ -18,17 +18,12 @@ struct consumer {
 	struct chain_node named;       /* in work.by_name */
 	struct consumer *sibling;      /* a ring of those that have one credit: each has a copy of it */
 	uint64_t sent, sent_at;        /* how many tasks, in this connection; and which frame of all was the last */
-	uint32_t entry, queue, credit;
 	struct entry_kind *group; /* those like it in its outlet; NULL while unbound */
 	uint64_t stamp;      /* when it got into its bucket */
-	uint64_t identity;   /* the same as long as the session lives */
-	struct span params;  /* packed; owned */
-	uint64_t *hot;       /* hashes of names, sorted */
-	uint32_t hot_count, cost;
+	struct dir_line *line; /* what was declared; a reference */
+	uint32_t entry, queue, credit;
 	uint8_t bucket;
-	uint8_t name_len;
 	bool able;           /* it is for tasks, and not on its way out: had credit since it was declared, or work from before */
-	char name[];
 };
 
 struct watch { uint64_t task; struct session_ref session; };

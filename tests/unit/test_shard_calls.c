@@ -108,7 +108,7 @@ static void all_answers_arrive_where_the_caller_holds_a_cancelled_call(void **st
 		call_answers(s->sessions.slots[1]->conn, &s->msg.answer, span_of(bytes, (size_t)count << 20));
 	}
 	assert_int_equal(s->counters.answers_total, 7);
-	assert_int_equal(s->sessions.slots[0]->call_count, 0);
+	assert_int_equal(s->sessions.slots[0]->errands->call_count, 0);
 	free(bytes);
 	client_free(&caller);
 	client_free(&holder);
@@ -191,7 +191,7 @@ static void a_call_to_all_is_refused_where_not_all_can_be_asked(void **state)
 	}
 	while (client_poll(&holder))
 		;
-	assert_int_equal(w->shard->sessions.slots[0]->call_count, 4 * LIMIT_FRAME_ITEMS);
+	assert_int_equal(w->shard->sessions.slots[0]->errands->call_count, 4 * LIMIT_FRAME_ITEMS);
 	call(&caller, "s", 1 + 4 * LIMIT_FRAME_ITEMS, 1, true);
 	const struct msg *m = client_expect(&caller, FRAME_ANSWER);
 	assert_int_equal(m->answer.count, 1);

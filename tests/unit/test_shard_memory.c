@@ -116,12 +116,62 @@ static void the_cache_gives_back_first(void **state)
 	world_close(&w);
 }
 
+static void expect_bare(const struct session *session)
+{
+	assert_null(session->errands->session);
+	assert_ptr_equal(session->conn->traffic, &traffic_none);
+}
+
+static void pong_for(struct client *c, uint32_t seconds)
+{
+	for (uint32_t i = 0; i < seconds; i++) {
+		world_run(c->w, SIM_S);
+		while (client_poll(c))
+			if (c->msg.kind == FRAME_PING)
+				client_send(c, &(struct msg){ .kind = FRAME_PONG }, 0, span_of(NULL, 0));
+	}
+	world_run(c->w, 10 * SIM_MS);
+}
+
+static void a_worker_that_waits_has_nothing_of_what_it_does_not_use(void **state)
+{
+	struct world w;
+	struct client worker, producer;
+	(void)state;
+	world_init(&w);
+	world_open(&w);
+	client_open(&worker, &w, 1);
+	client_serve(&worker, "work", 1);
+	pong_for(&worker, 12);
+	const struct session *session = w.shard->sessions.slots[0];
+	expect_bare(session);
+	assert_null(session->holder);
+
+	client_open(&producer, &w, 2);
+	client_submit(&producer, (struct submit_args){ .type = "work", .producer = 5, .first_seq = 1, .count = 1, .size = 100000 });
+	const struct msg_deliver *d = &client_expect(&worker, FRAME_DELIVER)->deliver;
+	client_report(&worker, (struct task_ref){ d->items[0].task, d->items[0].attempt, d->epoch }, REPORT_COMPLETE, "");
+	client_free(&producer);
+	pong_for(&worker, 12);
+	expect_bare(session);
+
+	client_free(&worker);
+	world_run(&w, SIM_S);
+	client_open(&worker, &w, 1);
+	assert_true(worker.msg.welcome.resumed);
+	world_run(&w, 10 * SIM_MS);
+	expect_bare(session);
+	client_free(&worker);
+	world_close(&w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(near_the_cap_new_work_is_slowed_then_refused_while_settling_goes_on),
 		cmocka_unit_test(a_client_that_settles_behind_its_own_new_work_waits_but_is_not_stuck),
 		cmocka_unit_test(the_cache_gives_back_first),
+		cmocka_unit_test(a_worker_that_waits_has_nothing_of_what_it_does_not_use),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
