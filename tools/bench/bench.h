@@ -11,7 +11,7 @@
 #include "clientlib/hillock.h"
 #include "hist.h"
 
-enum { BENCH_HEADER = 24, BENCH_THREADS = 256 };
+enum { BENCH_HEADER = 24, BENCH_THREADS = 256, BENCH_NAME = 320 };
 
 struct bench_plan {
 	const char *queue;
@@ -24,6 +24,7 @@ struct bench_plan {
 	enum hlk_confirm confirm;
 	int timeout_ms, stall_ms;
 	uint32_t lanes, first_lane, stretch;  /* kinds of tasks (0 = one), the number of the first; tasks of a kind in a row */
+	uint32_t queues;                      /* each kind has a queue of its own, QUEUE.N; 0 = no */
 	uint32_t entries;                     /* of each worker, spread over the lanes by a parameter; 0 = one, without */
 	bool alike;                           /* the same kinds, but they require nothing */
 	bool foreign;                         /* tasks of other runs and programs are settled and counted too */
@@ -37,6 +38,8 @@ struct bench_result {
 	bool interrupted, stalled;
 	char error[256];                      /* of the last refusal */
 };
+
+const char *bench_queue(const struct bench_plan *plan, uint32_t kind, char room[BENCH_NAME]);
 
 /* Runs the plan to its end, to a signal, or until nothing has moved for stall_ms. HLK_OK, or why it could not start,
  * with a text in result->error. */

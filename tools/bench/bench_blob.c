@@ -44,10 +44,13 @@ static int64_t make(void *ctx, uint64_t offset, void *out, size_t room)
 	const struct made *m = ctx;
 	uint64_t end = MIN_OF(m->size, offset + room);
 	uint8_t *to = out;
-	for (uint64_t at = offset; at < end;) {
-		uint64_t word = mix(m->seed + at / 8);
+	for (uint64_t at = offset, seed = m->seed; at < end;) {
+		uint64_t word = mix(seed + at / 8);
 		size_t skip = (size_t)(at % 8), size = (size_t)MIN_OF((uint64_t)(8 - skip), end - at);
-		memcpy(to, (const uint8_t *)&word + skip, size);
+		if (size == sizeof word) /* one store, and no call */
+			memcpy(to, &word, sizeof word);
+		else
+			memcpy(to, (const uint8_t *)&word + skip, size);
 		to += size;
 		at += size;
 	}

@@ -13,6 +13,7 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/resource.h>
 #include <sys/signalfd.h>
@@ -196,10 +197,15 @@ static void confirmed(struct hlk *c, const struct hlk_confirmed *confirmed, void
 	counter_add(&actor->resolved);
 }
 
-static void payload_fill(const struct bench *b, struct bench_header header, uint8_t *payload)
+/* actor.payload is room for a header and the pattern: the header lies over what is in front of the slice, for a moment. */
+static int submit_one(struct actor *actor, struct hlk_head *head, struct bench_header header, struct pending *pending)
 {
+	uint8_t *payload = actor->payload + header.index % PATTERN, covered[sizeof header];
+	memcpy(covered, payload, sizeof covered);
 	memcpy(payload, &header, sizeof header);
-	memcpy(payload + sizeof header, b->pattern + header.index % PATTERN, b->plan->size - sizeof header);
+	int code = hlk_submit(actor->client, head, payload, actor->bench->plan->size, confirmed, pending);
+	memcpy(payload, covered, sizeof covered);
+	return code;
 }
 
 /* Submits what is due and fits into the window. Returns when the next one is due, 0 where it waits for a confirm. */
@@ -215,9 +221,8 @@ static uint64_t producer_fill(struct actor *actor)
 		if (due > now || n == FILL_MAX)
 			return MAX_OF(due, now);
 		*pending = (struct pending){ .actor = actor, .due_ns = due, .next_free = pending->next_free };
-		payload_fill(b, (struct bench_header){ b->run, actor->next, due }, actor->payload);
 		struct hlk_head *head = actor->heads[actor->next / actor->step / MAX_OF(b->plan->stretch, 1u) % actor->head_count];
-		int code = hlk_submit(actor->client, head, actor->payload, b->plan->size, confirmed, pending);
+		int code = submit_one(actor, head, (struct bench_header){ b->run, actor->next, due }, pending);
 		if (code != HLK_OK) {
 			if (code != HLK_AGAIN) {
 				(void)snprintf(actor->error, sizeof actor->error, "submit: %s", hlk_error_name(code));
@@ -334,23 +339,33 @@ static void finish_check(struct bench *b)
 		b->stop = true;
 }
 
-static void lane_wait(const struct lane *lane, struct pollfd *fds, uint64_t due_ns)
+/* Until a client has something to do, or a task is due. */
+static void lane_wait(int epoll_fd, uint64_t due_ns)
 {
+	struct epoll_event events[64];
 	uint64_t now = clock_ns(), wait_ns = IDLE_MS * 1000000ull;
 	if (due_ns != 0)
 		wait_ns = MIN_OF(wait_ns, due_ns > now ? due_ns - now : 0);
 	struct timespec timeout = { (time_t)(wait_ns / 1000000000), (long)(wait_ns % 1000000000) };
-	(void)ppoll(fds, lane->count, &timeout, NULL);
+	if (due_ns != 0 && ppoll(&(struct pollfd){ epoll_fd, POLLIN, 0 }, 1, &timeout, NULL) <= 0) /* epoll counts in milliseconds */
+		return;
+	int count = epoll_wait(epoll_fd, events, COUNT_OF(events), due_ns ? 0 : IDLE_MS);
+	for (int i = 0; i < count; i++) {
+		struct actor *actor = events[i].data.ptr;
+		actor->now_uses = 0;
+		(void)hlk_process(actor->client);
+	}
 }
 
 static void *lane_run(void *ctx)
 {
 	struct lane *lane = ctx;
 	struct bench *b = lane->bench;
-	struct pollfd *fds = calloc(lane->count, sizeof *fds);
-	ENSURE(fds != NULL);
-	for (uint32_t i = 0; i < lane->count; i++)
-		fds[i] = (struct pollfd){ hlk_fd(lane->actors[i]->client), POLLIN, 0 };
+	int epoll_fd = epoll_create1(EPOLL_CLOEXEC);
+	for (uint32_t i = 0; i < lane->count; i++) {
+		struct epoll_event event = { .events = EPOLLIN, .data.ptr = lane->actors[i] };
+		ENSURE(epoll_ctl(epoll_fd, EPOLL_CTL_ADD, hlk_fd(lane->actors[i]->client), &event) == 0);
+	}
 	while (!atomic_load_explicit(&b->stop, memory_order_relaxed)) {
 		uint64_t due = 0;
 		for (uint32_t i = 0; i < lane->count; i++) {
@@ -362,15 +377,10 @@ static void *lane_run(void *ctx)
 			credit_follow(actor);
 			(void)hlk_flush(actor->client); /* of a worker: what was declared before the first turn */
 		}
-		lane_wait(lane, fds, due);
-		for (uint32_t i = 0; i < lane->count; i++)
-			if (fds[i].revents) {
-				lane->actors[i]->now_uses = 0;
-				(void)hlk_process(lane->actors[i]->client);
-			}
+		lane_wait(epoll_fd, due);
 		finish_check(b);
 	}
-	free(fds);
+	(void)close(epoll_fd);
 	if (atomic_fetch_sub(&b->lanes_running, 1) == 1) {
 		uint64_t one = 1;
 		ENSURE(write(b->finished, &one, sizeof one) == (ssize_t)sizeof one);
@@ -380,17 +390,26 @@ static void *lane_run(void *ctx)
 
 /* ---------------------------------------------------------------- set-up */
 
+const char *bench_queue(const struct bench_plan *plan, uint32_t kind, char room[BENCH_NAME])
+{
+	if (plan->queues == 0)
+		return plan->queue;
+	(void)snprintf(room, BENCH_NAME, "%s.%u", plan->queue, kind % plan->queues);
+	return room;
+}
+
 /* A head for each kind: with a requirement that only entries of its lane meet, or only different. */
 static int heads_make(struct actor *actor, struct hlk_error *error)
 {
 	const struct bench_plan *plan = actor->bench->plan;
-	struct hlk_submit_options submit = { .type = "bench.v1.Task", .queue = plan->queue, .confirm = plan->confirm };
-	char text[64];
-	actor->head_count = MAX_OF(plan->lanes, 1u);
+	struct hlk_submit_options submit = { .type = "bench.v1.Task", .confirm = plan->confirm };
+	char text[64], queue[BENCH_NAME];
+	actor->head_count = MAX_OF(plan->lanes + plan->queues, 1u);
 	actor->heads = calloc(actor->head_count, sizeof(struct hlk_head *));
 	ENSURE(actor->heads != NULL);
 	for (uint32_t i = 0; i < actor->head_count; i++) {
 		(void)snprintf(text, sizeof text, "lane == %u", plan->first_lane + i);
+		submit.queue = bench_queue(plan, i, queue);
 		submit.correlation = plan->lanes && plan->alike ? text : NULL;
 		submit.requirements = plan->lanes && !plan->alike ? text : NULL;
 		actor->heads[i] = hlk_head_new(&submit, error);
@@ -404,12 +423,13 @@ static int entries_make(struct actor *actor)
 {
 	const struct bench_plan *plan = actor->bench->plan;
 	uint32_t count = MAX_OF(plan->entries, 1u), first = (uint32_t)(actor - actor->bench->actors) * count;
-	struct hlk_serve_options serve = { .queue = plan->queue, .task = task_arrived, .ctx = actor };
-	char params[64];
+	struct hlk_serve_options serve = { .task = task_arrived, .ctx = actor };
+	char params[64], queue[BENCH_NAME];
 	int code = HLK_OK;
 	actor->credit = serve.credit = MAX_OF(plan->prefetch / count, 1u);
 	for (uint32_t i = first; i < first + count && code == HLK_OK; i++) {
 		(void)snprintf(params, sizeof params, "lane=%u, number=%u", i % MAX_OF(plan->lanes, 1u), i);
+		serve.queue = bench_queue(plan, i, queue);
 		serve.params = plan->entries ? params : NULL;
 		code = hlk_serve(actor->client, &serve, &actor->entry);
 	}
@@ -427,9 +447,10 @@ static int actor_open(struct actor *actor, struct bench_result *result)
 	if (code == HLK_OK && (code = hlk_ready_wait(actor->client, plan->timeout_ms)) != HLK_OK)
 		error = *hlk_last_error(actor->client);
 	if (code == HLK_OK && actor->produces) {
-		actor->payload = malloc(plan->size);
+		actor->payload = calloc(1, plan->size + PATTERN);
 		actor->pendings = calloc(plan->window, sizeof *actor->pendings);
 		ENSURE(actor->payload != NULL && actor->pendings != NULL);
+		memcpy(actor->payload + BENCH_HEADER, actor->bench->pattern, plan->size + PATTERN - BENCH_HEADER);
 		for (uint32_t i = 0; i < plan->window; i++) {
 			actor->pendings[i].next_free = actor->free_pending;
 			actor->free_pending = &actor->pendings[i];

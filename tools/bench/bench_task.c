@@ -32,7 +32,8 @@ static const struct option task_options[] = {
 	OPTIONS_LOAD,
 	OPTION_PREFETCH,
 	OPTIONS_LANES,
-	{ "entries", OPTION_COUNT, 0, "N", "0", 0, LIMIT_SESSION_ENTRIES, "of each worker, spread over the lanes" },
+	{ "queues", OPTION_COUNT, 0, "N", "0", 0, 60000, "instead of lanes: a queue for each kind of tasks; 0: one for all" },
+	{ "entries", OPTION_COUNT, 0, "N", "0", 0, LIMIT_SESSION_ENTRIES, "of each worker, spread over the lanes or queues" },
 	{ "alike", OPTION_FLAG, 0, NULL, NULL, 0, 0, "the same kinds without requirements: the difference is what matching costs" },
 	{ "queue", OPTION_TEXT, 'q', "QUEUE", NULL, 0, 0, "default: one of its own, removed afterwards" },
 	{ "shared", OPTION_FLAG, 0, NULL, NULL, 0, 0, "producer and worker share a connection" },
@@ -257,7 +258,7 @@ static int bench_task(struct cli *cli)
 	const struct args *args = &cli->args;
 	struct bench_plan plan = plan_common(cli);
 	struct hlk_queue_settings settings = HLK_QUEUE_UNCHANGED;
-	char own[64];
+	char own[64], name[BENCH_NAME];
 	bool mock = strncmp(cli->url, "mock:", 5) == 0; /* every mock client is a broker of its own */
 	plan_load(args, &plan);
 	plan.workers = (uint32_t)args_number(args, "workers");
@@ -265,6 +266,9 @@ static int bench_task(struct cli *cli)
 	plan.shared = args_number(args, "shared") || mock;
 	plan.entries = (uint32_t)args_number(args, "entries");
 	plan.alike = args_number(args, "alike");
+	plan.queues = (uint32_t)args_number(args, "queues");
+	if (plan.queues > 0 && (plan.lanes > 0 || plan.queues > plan.workers * MAX_OF(plan.entries, 1u)))
+		return cli_usage(cli, "--queues goes without --lanes, and needs an entry for each: see --workers and --entries");
 	if (mock && (plan.producers != 1 || plan.workers != 1))
 		return cli_usage(cli, "mock:// has one producer and one worker");
 	int code = cli_connect(cli);
@@ -274,13 +278,15 @@ static int bench_task(struct cli *cli)
 	if (temporary) {
 		(void)snprintf(own, sizeof own, "bench-%d-%lld", (int)getpid(), (long long)time(NULL));
 		plan.queue = own;
-		code = hlk_queue_create(cli->client, own, &settings);
-		if (code != HLK_OK)
-			return cli_failed(cli, code, "making queue %s", own);
 	}
+	uint32_t queues = temporary ? MAX_OF(plan.queues, 1u) : 0;
+	for (uint32_t i = 0; i < queues; i++)
+		if ((code = hlk_queue_create(cli->client, bench_queue(&plan, i, name), &settings)) != HLK_OK)
+			return cli_failed(cli, code, "making queue %s", bench_queue(&plan, i, name));
 	code = bench_go(cli, &plan, args_text(args, "disk"));
-	if (temporary && code == CLI_OK && !mock && hlk_queue_remove(cli->client, own) != HLK_OK)
-		cli_say("queue %s stays: it is not empty", own);
+	for (uint32_t i = 0; i < queues && code == CLI_OK && !mock; i++)
+		if (hlk_queue_remove(cli->client, bench_queue(&plan, i, name)) != HLK_OK)
+			cli_say("queue %s stays: it is not empty", bench_queue(&plan, i, name));
 	return code;
 }
 

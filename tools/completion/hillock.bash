@@ -85,7 +85,7 @@ _hillock()
 	'cluster rm') words="$globals" ;;
 	'cluster transfer') words="$globals" ;;
 	'bench ') words="task submit drain disk publish call schema blob" ;;
-	'bench task') words="$globals --producers --workers --count --size --window --rate --confirm --prefetch --lanes --stretch --entries --alike --queue --shared --disk --threads --stall" ;;
+	'bench task') words="$globals --producers --workers --count --size --window --rate --confirm --prefetch --lanes --stretch --queues --entries --alike --queue --shared --disk --threads --stall" ;;
 	'bench submit') words="$globals --producers --count --size --window --rate --confirm --lanes --stretch --first-lane --queue --threads --stall" ;;
 	'bench drain') words="$globals --workers --count --prefetch --queue --threads --stall" ;;
 	'bench disk') words="$globals --dir --count --size" ;;
