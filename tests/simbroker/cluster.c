@@ -121,6 +121,7 @@ static void process(void *ctx)
 			node_stop(n);
 		m->stops = false;
 		node_turn(n);
+		scene_turned(m->cluster->scene, m->number, m->shard);
 		serve(m, m->shard && m->shard->leads);
 		check_turn(m);
 	}

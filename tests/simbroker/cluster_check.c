@@ -97,7 +97,8 @@ void check_start(struct machine *m)
 		scene_violate(sc, "K4: %s has lost entry %llu, and has no doubt", m->name, (unsigned long long)m->checked);
 	segment_name(name, log->segments.active, "log");
 	if (sim_peek_platter(sc->world, m->number, name, &bytes) == 0 && bytes.len > log->segments.end &&
-	    batch_decode(span_sub(buf_span(&bytes), log->segments.end, bytes.len - log->segments.end), &head) && !sc->disk_fails)
+	    batch_decode(span_sub(buf_span(&bytes), log->segments.end, bytes.len - log->segments.end), &head) && !sc->disk_fails &&
+	    head.segment == log->segments.active) /* else an earlier segment has left it in a file that is reused */
 		scene_violate(sc, "K1: %s has dropped entry %llu, and the next start would find it", m->name, (unsigned long long)head.index);
 	buf_free(&bytes);
 	m->unsealed = log->applied_segment;

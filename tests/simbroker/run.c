@@ -181,6 +181,7 @@ static void node_run(struct run *r, uint64_t until_ns)
 						break;
 				}
 				shard_turn(r->shard);
+				scene_turned(&r->scene, 0, r->shard);
 				if (is_over(r, r->shard))
 					return;
 			}

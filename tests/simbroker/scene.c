@@ -1,6 +1,8 @@
 /* tests/simbroker/scene.c: see scene.h. */
 #include "scene.h"
 
+#include "broker/session/shard.h"
+
 #include <stdarg.h>
 
 const char *mark_text(enum mark mark)
@@ -18,4 +20,13 @@ void scene_violate(struct scene *sc, const char *fmt, ...)
 	va_start(args, fmt);
 	(void)vsnprintf(sc->violation, sizeof sc->violation, fmt, args);
 	va_end(args);
+}
+
+void scene_turned(struct scene *sc, int node, struct shard *shard)
+{
+	struct log_stats stats = { .segments_reused = 0 };
+	if (shard)
+		log_get_stats(shard_log(shard), &stats);
+	sc->marks[MARK_FILE_REUSED] += stats.segments_reused > sc->reused[node];
+	sc->reused[node] = stats.segments_reused;
 }

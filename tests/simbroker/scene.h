@@ -15,6 +15,7 @@
 	M(OTHER_SETTINGS, "starts under other settings")                                     \
 	M(LOSS_ACCEPTED, "starts that have accepted the loss of a file")                     \
 	M(DISK_FILLED, "disks that somebody else has filled")                                \
+	M(FILE_REUSED, "segments in the file of a dead one")                                 \
 	M(QUEUE_REMOVED, "queues removed")                                                   \
 	M(FAULTS_TOGETHER, "several fault rules at once")                                    \
 	M(STREAM_DONE, "streams that came whole")                                            \
@@ -122,6 +123,7 @@ struct scene {
 	uint64_t restarts;          /* of the broker so far */
 	uint64_t jumped_ms;         /* jumps of the wall clock, either way, that starts may have taken for time that passed; nobody else does */
 	uint64_t marks[MARK_COUNT];
+	uint64_t reused[8]; /* by node, as last seen */
 	char violation[400];        /* the first one */
 };
 
@@ -141,3 +143,6 @@ struct workload {
 };
 extern const struct workload workload_life, workload_directory, workload_events, workload_refusals, workload_timed, workload_blobs,
 	workload_removals;
+
+struct shard;
+void scene_turned(struct scene *sc, int node, struct shard *shard); /* marks what the broker does by itself */

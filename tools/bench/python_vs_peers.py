@@ -5,6 +5,7 @@ One producer and one worker process, in turns; medians of 3. Redis syncs each wr
 which is their fastest form. Needs redis-server, python3-celery, python3-redis and python3-rq."""
 
 import contextlib
+import gc
 import importlib
 import pathlib
 import statistics
@@ -64,6 +65,7 @@ def compare(build: str) -> None:
             stack.callback(stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL)).kill)
             time.sleep(1)
         stack.callback(hillock.close)
+        stack.callback(gc.collect)  # results of Celery speak to Redis when they go
         single = {name: statistics.median(seconds(way, 1) for _ in range(100)) for name, (_, way) in WAYS.items()}
         turns = [{name: count / seconds(way, count) for name, (count, way) in WAYS.items()} for _ in range(3)]
     print("| | a second | one alone, ms |\n|---|---|---|")
