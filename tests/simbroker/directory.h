@@ -11,7 +11,8 @@
 
 #include "link.h"
 
-enum { HOLDERS = 3, CALLS_MAX = 400, MODEL_MAX = 16, DIRECTORY_BOUND_MS = 6000 };
+enum { HOLDERS = 3, CALLS_MAX = 400, DIRECTORY_BOUND_MS = 6000 };
+enum { MODEL_MAX = 16 + CALLS_MAX }; /* at each call a holder may leave its session behind */
 
 struct holder_sim;
 
