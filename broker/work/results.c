@@ -328,6 +328,10 @@ static bool push_some(struct shard *s, struct session *session)
 		}
 		if (e != ERR_OK)
 			break;
+		if (task != 0 && streams_final(s, task, session)) { /* its yields were asked for again meanwhile: it follows those */
+			(void)ring_pop(session);
+			continue;
+		}
 		if (count > 0 && bytes + piece.len > LIMIT_PAYLOAD_BYTES)
 			break;
 		bytes += piece.len;

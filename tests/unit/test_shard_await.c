@@ -97,6 +97,33 @@ static void a_yield_that_cannot_be_read_is_told_and_the_result_still_comes(void 
 	client_free(&worker);
 }
 
+static void a_result_on_its_way_follows_yields_that_are_asked_for_meanwhile(void **state)
+{
+	struct world *w = *state;
+	struct client c, worker;
+	client_open(&c, w, 1);
+	client_open(&worker, w, 2);
+	uint64_t task = submit(&c, "t", 1, 1, 8);
+	client_serve(&worker, "t", 1);
+	(void)client_expect(&worker, FRAME_DELIVER);
+	struct task_ref ref = { task, worker.msg.deliver.items[0].attempt, worker.msg.deliver.epoch };
+	client_report(&worker, ref, REPORT_START, "");
+	say(&worker, ref, REPORT_YIELD, "the first item");
+	for (uint64_t i = 0; i < 16; i++)
+		(void)submit(&c, "other", 2 + i * 64, 64, 4096); /* the yield leaves the cache */
+	say(&worker, ref, REPORT_COMPLETE, "the result");
+	struct buf both = { NULL, 0, 0 };
+	for (uint32_t i = 0; i < 2; i++)
+		msg_encode(&both, &(struct msg){ .kind = FRAME_AWAIT, .tasks = { .tasks = { &task, 1 }, .want_updates = i == 1 } }, i, NULL, 0);
+	sim_peer_send(c.peer, buf_span(&both));
+	buf_free(&both);
+	client_next(&c);
+	assert_int_equal(c.msg.kind, FRAME_UPDATES);
+	assert_int_equal(client_expect(&c, FRAME_RESULTS)->results.items[0].state, TASK_DONE);
+	client_free(&c);
+	client_free(&worker);
+}
+
 static void updates_that_nobody_reads_take_a_bounded_part_of_the_memory(void **state)
 {
 	enum { LINES = 60, LINE_BYTES = 4000 };
@@ -139,6 +166,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(a_refusal_to_watch_one_more_task_names_the_frame_that_asked, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_yield_that_cannot_be_read_is_told_and_the_result_still_comes, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_result_on_its_way_follows_yields_that_are_asked_for_meanwhile, setup, teardown),
 		cmocka_unit_test_setup_teardown(updates_that_nobody_reads_take_a_bounded_part_of_the_memory, setup, teardown),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
