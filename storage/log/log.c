@@ -168,7 +168,7 @@ static void submit_write(struct log *log)
 static bool joins(struct log *log, const struct cached *first, size_t bytes, const struct cached *next)
 {
 	return next->head.index <= raft_node_commit(log->raft) && next->head.segment == first->head.segment && next->slab == first->slab &&
-	       bytes < MEMBER_FLIGHT_BYTES / 2;
+	       bytes < MEMBER_JOIN_BYTES;
 }
 
 static void begin_write(struct log *log)

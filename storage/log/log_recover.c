@@ -420,9 +420,11 @@ static enum err cut_tail(struct recovery *r)
 }
 
 /* A start writes a copy of the last batch, a small file or two, and what the segment lacks: also on a disk that was filled meanwhile. */
-static void make_room(struct log *log, uint64_t has)
+static void make_room(const struct recovery *r, uint64_t has)
 {
-	uint64_t needs = 2 * (uint64_t)log->batch_max + log->config.segment_bytes - MIN_OF(has, log->config.segment_bytes);
+	struct log *log = r->log;
+	uint64_t copy = MAX_OF((uint64_t)log->batch_max, (uint64_t)r->last.len);
+	uint64_t needs = copy + log->batch_max + log->config.segment_bytes - MIN_OF(has, log->config.segment_bytes);
 
 	segments_sample(&log->segments, io_wall_ms(log->config.io), true);
 	reserve_find(log);
@@ -489,7 +491,7 @@ enum err recovery_read(struct recovery *r)
 	if (e == ERR_OK)
 		e = recovery_replay(r);
 	if (e == ERR_OK && r->lost && !r->readonly) { /* the checkpoint that accepts the loss counts on the last batch */
-		make_room(r->log, r->log->config.segment_bytes);
+		make_room(r, r->log->config.segment_bytes);
 		e = tail_keep(r);
 	}
 	return e == ERR_OK && r->lost ? recovery_accept(r) : e;
@@ -498,7 +500,7 @@ enum err recovery_read(struct recovery *r)
 /* The log goes on in the segment in which it has ended. */
 static enum err go_on(struct recovery *r)
 {
-	make_room(r->log, segments_active(&r->log->segments)->file_bytes);
+	make_room(r, segments_active(&r->log->segments)->file_bytes);
 	enum err e = open_active(r);
 	if (e == ERR_OK)
 		e = tail_keep(r);

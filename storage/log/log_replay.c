@@ -143,7 +143,9 @@ static void apply(struct recovery *r, const struct batch_head *head, struct span
 	r->expect.index = head->index;
 	r->expect.term = head->term;
 	r->expect.offset = head->offset + batch_disk_bytes(head->body_len);
-	r->last = (struct batch_place){ r->expect.segment, head->offset, batch_disk_bytes(head->body_len) };
+	bool joined = log->member && r->last.segment == r->expect.segment && r->last.offset + r->last.len == head->offset;
+	size_t before = joined ? MIN_OF(r->last.len, (size_t)MEMBER_JOIN_BYTES) : 0;
+	r->last = (struct batch_place){ r->expect.segment, head->offset - before, before + batch_disk_bytes(head->body_len) };
 }
 
 static bool change_is_sane(const struct batch_head *head, struct span body)

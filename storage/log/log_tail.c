@@ -4,6 +4,7 @@
  * earlier start. A sync that succeeds now proves nothing then: after one that failed the system may have forgotten what it could
  * not write, and still show it. So the batch is written again. As a power cut could tear what is durable already while that goes on,
  * a copy of it is made durable first, in the file "tail", and a start that finds one puts it back before it reads the log.
+ * A member that catches up writes many batches at once: there "the batch" is all that may have been in its last write.
  *
  *   start -> TAIL restore -> replay ... -> TAIL keep: copy, write again, remove the copy -> cut, lead
  *
@@ -110,9 +111,12 @@ enum err tail_keep(struct recovery *r)
 	if (last->len == 0)
 		return ERR_OK; /* all of it is in the checkpoint, which was written behind it */
 	struct span batch;
+	bool tolerant = r->window.tolerant;
+	r->window.tolerant = false; /* zeros for a block that cannot be read would be written over it */
 	int res = window_open(&r->window, r->io, last->segment);
 	if (res == 0)
 		res = window_get(&r->window, last->offset, last->len, &batch);
+	r->window.tolerant = tolerant;
 	if (res < 0)
 		return failed(r, res, "read", last->segment);
 	struct tail_head head = { .magic = TAIL_MAGIC, .store = r->log->store, .offset = last->offset, .segment = last->segment,

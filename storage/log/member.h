@@ -5,6 +5,7 @@
 
 enum {
 	MEMBER_FLIGHT_BYTES = 8 << 20, /* on their way to one member, and one entry more */
+	MEMBER_JOIN_BYTES = 4 << 20,   /* in one write, and one entry more */
 	MEMBER_FLIGHT_ENTRIES = MEMBER_FLIGHT_BYTES / DISK_BLOCK,
 	MEMBER_UNCOMMITTED = 2,        /* entries: meanwhile the next batch grows */
 };

@@ -56,7 +56,7 @@ struct recovery {
 
 	struct window window;
 	struct batch_expect expect;  /* what comes next */
-	struct batch_place last;     /* the batch before it */
+	struct batch_place last;     /* the batch before it, and what a member may have written in one with that */
 	uint64_t tail_end;           /* bytes behind the end of the log, up to here, are not blank */
 
 	uint64_t start_index;        /* of the checkpoint */

@@ -3,6 +3,7 @@
 
 #include "log_world.h"
 
+#include "storage/log/group.h"
 #include "storage/log/log_internal.h"
 
 static int set_up(void **state)
@@ -434,6 +435,69 @@ static void test_a_call_that_fails_at_a_start_is_never_taken_for_damage(void **s
 	}
 }
 
+/* The only member of a cluster, once it leads. */
+static void open_member(struct world *w)
+{
+	static const struct log_group group = { .election_ms = 100, .founders = { 1, { { LOG_FOUNDER, true, "test=tcp://127.0.0.1:1" } } } };
+	w->m.config.group = &group;
+	open_log(w);
+	for (int i = 0; !log_standing(w->m.log).leads; i++) {
+		assert_true(i < 10000);
+		model_turn(&w->m, 1000000);
+	}
+	w->m.proposed = w->m.count;
+}
+
+/* Returns where the first of 20 items is. */
+static uint64_t kill_a_member(void **state)
+{
+	assert_int_equal(tear_down(state) + set_up(state), 0);
+	struct world *w = *state;
+	open_log(w);
+	stop(w);
+	open_member(w);
+	put_singly(w, 20);
+	uint64_t first = w->m.items[0].addr;
+	crash(w, SIM_KILL);
+	return first;
+}
+
+/* A member writes many batches at once, so that any of them may have been in a cache alone. */
+static void test_a_member_makes_more_than_its_last_batch_durable(void **state)
+{
+	char name[SEGMENT_NAME_MAX];
+	for (uint64_t at = 0, copied = false; !copied; at++) {
+		uint64_t first = kill_a_member(state);
+		struct world *w = *state;
+		sim_fail_kind(w->sim, SIM_WRITE, at, EIO, false);
+		assert_int_not_equal(try_open(w), ERR_OK);
+		sim_fail_none(w->sim);
+		copied = w->m.config.io->v->size_of(w->m.config.io, "tail") > 0;
+		segment_name(name, log_addr_segment(first), "log");
+		if (copied)
+			assert_int_equal(sim_flip(w->sim, 0, name, log_addr_offset(first) + 60, 1), 0);
+		open_member(w);
+		assert_int_equal(w->m.count, 20);
+	}
+}
+
+static void test_a_member_writes_no_zeros_for_what_it_could_not_read_again(void **state)
+{
+	for (uint64_t at = 0, fired = true; fired; at++) {
+		(void)kill_a_member(state);
+		struct world *w = *state;
+		sim_fail_kind(w->sim, SIM_READ, at, EIO, false);
+		sim_fail_more(w->sim, SIM_READ, at + 1, EIO, false);
+		enum err e = try_open(w);
+		fired = sim_fault_fired(w->sim);
+		sim_fail_none(w->sim);
+		if (e == ERR_OK)
+			stop(w);
+		open_member(w);
+		assert_int_equal(w->m.count, 20);
+	}
+}
+
 static void test_a_damaged_vote_or_identity_is_refused(void **state)
 {
 	static const char *const names[] = { "vote", "identity" };
@@ -551,6 +615,8 @@ int main(void)
 		TEST(test_an_index_is_not_made_from_a_segment_that_cannot_be_read),
 		TEST(test_making_an_index_anew_can_fail_at_any_call_and_is_done_again),
 		TEST(test_a_call_that_fails_at_a_start_is_never_taken_for_damage),
+		TEST(test_a_member_makes_more_than_its_last_batch_durable),
+		TEST(test_a_member_writes_no_zeros_for_what_it_could_not_read_again),
 		TEST(test_a_damaged_vote_or_identity_is_refused),
 		TEST(test_files_of_another_store_are_refused),
 		TEST(test_a_creation_that_was_cut_short_is_done_again),
