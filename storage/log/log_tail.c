@@ -105,29 +105,40 @@ enum err tail_restore(struct recovery *r)
 	return e;
 }
 
+/* The whole batches with which these blocks end. A tolerant window gives zeros for what it cannot read: those must not be written. */
+static struct span intact_end(struct span blocks)
+{
+	struct batch_head head;
+	size_t from = 0;
+	for (size_t at = 0; at < blocks.len;) {
+		bool intact = batch_decode(span_sub(blocks, at, blocks.len - at), &head);
+		at += intact ? batch_disk_bytes(head.body_len) : DISK_BLOCK;
+		from = intact ? from : at;
+	}
+	return span_sub(blocks, from, blocks.len - from);
+}
+
 enum err tail_keep(struct recovery *r)
 {
 	const struct batch_place *last = &r->last;
 	if (last->len == 0)
 		return ERR_OK; /* all of it is in the checkpoint, which was written behind it */
 	struct span batch;
-	bool tolerant = r->window.tolerant;
-	r->window.tolerant = false; /* zeros for a block that cannot be read would be written over it */
 	int res = window_open(&r->window, r->io, last->segment);
 	if (res == 0)
 		res = window_get(&r->window, last->offset, last->len, &batch);
-	r->window.tolerant = tolerant;
-	if (res < 0)
-		return failed(r, res, "read", last->segment);
-	struct tail_head head = { .magic = TAIL_MAGIC, .store = r->log->store, .offset = last->offset, .segment = last->segment,
+	batch = res < 0 ? span_of(NULL, 0) : intact_end(batch);
+	if (batch.len == 0)
+		return failed(r, res < 0 ? res : -EIO, "read", last->segment);
+	uint64_t offset = last->offset + last->len - batch.len;
+	struct tail_head head = { .magic = TAIL_MAGIC, .store = r->log->store, .offset = offset, .segment = last->segment,
 				  .len = (uint32_t)batch.len, .crc = crc32c(0, batch) };
 	head.head_crc = crc32c(0, span_of(&head, offsetof(struct tail_head, head_crc)));
 	struct buf copy = { NULL, 0, 0 };
 	buf_append(&copy, &head, sizeof head);
 	buf_append(&copy, batch.data, batch.len);
 	res = io_replace_file(r->io, file_name, buf_span(&copy));
-	int64_t written = res < 0 ? 0 : write_batch(r, last->segment, last->offset,
-						    span_sub(buf_span(&copy), sizeof head, batch.len));
+	int64_t written = res < 0 ? 0 : write_batch(r, last->segment, offset, span_sub(buf_span(&copy), sizeof head, batch.len));
 	buf_free(&copy);
 	if (res < 0)
 		return failed(r, res, "keep a copy of", last->segment);
