@@ -35,7 +35,9 @@ static void as_schedules(struct span section)
 	char text[256] = "";
 	if (schedules_restore(s, section, text) == ERR_OK) {
 		schedules_checkpoint(s, &again);
-		ENSURE(span_eq(buf_span(&again), section) || schedules_count(s) > 1); /* names may have been out of order */
+		/* The version in front is written as the lowest that will do; names may have been out of order. */
+		ENSURE(span_eq(span_sub(buf_span(&again), 4, again.len - 4), span_sub(section, 4, section.len - 4)) ||
+		       schedules_count(s) > 1);
 	} else {
 		ENSURE(text[0] != '\0');
 	}
