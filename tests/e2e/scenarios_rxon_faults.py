@@ -35,13 +35,15 @@ def a_task_that_does_not_arrive_counts_as_nothing(scratch: pathlib.Path) -> None
     site.credit(1)
     poll.close()
     site.credit(0)
-    for size in 20_000, 1_000_000:  # the gateway's kernel has all of the answer; a part of it
+    for size, all_in_the_kernel in (6_000, True), (1_000_000, False):
         number = site.submit(payload=b"\1" * size)
         poll = socket.socket()
         poll.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1024)
         poll.connect(("127.0.0.1", site.gateway.port))
         poll.sendall(w.bytes_of("poll"))
         equal(poll.recv(12), b"HTTP/1.1 200", "the beginning")
+        if all_in_the_kernel:
+            wait_until(lambda: b'waiting{kind="stream"} 0' in site.gateway.ask("GET", "/metrics").body, "the end of the answer")
         reset(poll)
         site.until(number, state="ready", failed=0, acquired=1)
         w.settle(w.ask("poll"))
