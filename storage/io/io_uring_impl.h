@@ -5,6 +5,7 @@
 
 #include "io.h"
 #include "io_post.h"
+#include "stint.h"
 
 struct uring_conn;
 struct uring_pour;
@@ -23,8 +24,7 @@ struct uring_writer {
 	struct io_op *op;            /* NULL: idle */
 	int fd;
 	int32_t res;
-	uint32_t stint, left;        /* so many writes it got last, and has still to make */
-	uint64_t quick;              /* writes through the ring since the last slow one */
+	struct stint stint;
 };
 
 enum {

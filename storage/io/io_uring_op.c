@@ -10,7 +10,6 @@
 #include <unistd.h>
 
 enum { TRANSFER_MAX = 1 << 30 }; /* the kernel takes a little less than 2 GiB at a time */
-enum { SLOW_NS = 900 * 1000, STINT_MIN = 8, STINT_MAX = 4096 }; /* the shortest tick of a kernel is a millisecond */
 
 static void prep_on_file(struct io_uring_sqe *sqe, const struct io_op *op, int fd)
 {
@@ -49,6 +48,8 @@ static void written(void *ctx)
 	struct uring *u = ctx;
 	struct io_op *op = u->writer.op;
 	u->writer.op = NULL;
+	stint_thread_wrote(&u->writer.stint, (int64_t)(uring_now() - op->impl[1]));
+	op->impl[1] = 0;
 	uring_op_done(u, op, u->writer.res);
 }
 
@@ -59,27 +60,14 @@ void io_uring_allow_writer(struct io *io)
 	u->writer = (struct uring_writer){ .worker = uring_worker_new(u), .work = { .run = write_now, .done = written, .ctx = u } };
 }
 
-/* The ring is quicker than the thread until its writes wait for a tick. The sooner that happens again, the longer the thread has them. */
-static void ring_wrote(struct uring_writer *w, uint64_t ns)
-{
-	if (ns < SLOW_NS) {
-		w->quick++;
-		return;
-	}
-	w->stint = w->quick < 4ull * STINT_MIN ? MIN_OF(2 * w->stint + STINT_MIN, (uint32_t)STINT_MAX) : STINT_MIN;
-	w->left = w->stint;
-	w->quick = 0;
-}
-
-/* One at a time, as the log has them. impl[1]: since when the ring has a synced write, or 0. */
+/* One at a time, as the log has them. impl[1]: when a synced write began, or 0. */
 static bool writer_takes(struct uring *u, struct io_op *op)
 {
 	struct uring_writer *w = &u->writer;
 	struct uring_file *f = op->kind == IO_WRITE && w->worker && !w->op ? uring_file_get(u, op->file) : NULL;
-	op->impl[1] = f && f->synced && w->left == 0 ? uring_now() : 0;
-	if (!f || !f->synced || w->left == 0)
+	op->impl[1] = f && f->synced ? uring_now() : 0;
+	if (!op->impl[1] || w->stint.left == 0)
 		return false;
-	w->left--;
 	f->in_flight++;
 	w->op = op;
 	w->fd = f->fd;
@@ -112,7 +100,7 @@ void uring_op_done(struct uring *u, struct io_op *op, int32_t res)
 	ENSURE(u->ops_in_flight > 0);
 	u->ops_in_flight--;
 	if (op->impl[1])
-		ring_wrote(&u->writer, uring_now() - op->impl[1]);
+		stint_ring_wrote(&u->writer.stint, (int64_t)(uring_now() - op->impl[1]));
 	if (io_op_has_file(op->kind)) {
 		struct uring_file *f = uring_file_get(u, op->file);
 		ENSURE(f->in_flight > 0);

@@ -1,0 +1,41 @@
+/* storage/io/stint.h: whether the ring or the thread makes the next synced write. docs/adr/0016 says why.
+ *
+ * The ring is quicker until its writes wait for a tick. A disk that is slow now and then is so for the thread, too: only the
+ * difference between the two counts. Begins as zeros. */
+#pragma once
+
+#include <stdint.h>
+
+enum {
+	STINT_SLOW_NS = 900 * 1000, /* the shortest tick of a kernel is a millisecond */
+	STINT_MIN = 8,
+	STINT_MAX = 4096,
+};
+
+struct stint {
+	uint32_t left, length;      /* writes that the thread has still to make, and got last */
+	uint64_t since;             /* writes of the ring since then */
+	int64_t ring_ns, thread_ns; /* running means */
+};
+
+static inline void stint_thread_wrote(struct stint *s, int64_t ns)
+{
+	s->left--;
+	s->thread_ns += (ns - s->thread_ns) / (s->thread_ns == 0 ? 1 : 32);
+	s->ring_ns = s->thread_ns; /* it begins its next turn as an equal */
+}
+
+/* The sooner the ring falls behind again, the longer the thread has the writes. */
+static inline void stint_ring_wrote(struct stint *s, int64_t ns)
+{
+	s->since++;
+	s->ring_ns += (ns - s->ring_ns) / 16;
+	if (ns < STINT_SLOW_NS)
+		return;
+	s->thread_ns -= s->thread_ns / 128; /* it may have met the disk in a bad hour */
+	if (s->ring_ns <= s->thread_ns + s->thread_ns / 2)
+		return;
+	s->length = s->since > 2ull * STINT_MIN ? STINT_MIN : s->length < STINT_MAX / 2 ? 2 * s->length + STINT_MIN : STINT_MAX;
+	s->left = s->length;
+	s->since = 0;
+}
