@@ -158,7 +158,7 @@ static void tell(struct shard *s, struct dir_watch *w)
 static void step(struct shard *s, struct chore *chore)
 {
 	struct dir_watch *w = CONTAINER_OF(chore, struct dir_watch, chore);
-	if (conn_queued(w->session->conn) > conn_soft(w->session->conn)) {
+	if (conn_behind(w->session->conn)) {
 		conn_await_room(w->session->conn, chore);
 		return;
 	}

@@ -128,7 +128,7 @@ static uint64_t sendable(const struct subscription *x)
 	struct conn *c = session ? session->conn : NULL;
 	if (!c || c->closing || c->gone)
 		return 0;
-	if (conn_queued(c) > conn_soft(c)) {
+	if (conn_behind(c)) {
 		c->starved = true;
 		return 0;
 	}

@@ -132,6 +132,7 @@ void conn_flush_dirty(struct shard *s);
 size_t conn_waiting(const struct conn *c); /* bytes that are not handed to the io yet */
 size_t conn_queued(const struct conn *c);  /* those and what is being sent */
 size_t conn_soft(struct conn *c);          /* with more than this it gets nothing that can wait */
+static inline bool conn_behind(struct conn *c) { return conn_queued(c) > conn_soft(c); }
 bool conn_full(struct conn *c);            /* it is not to get tasks */
 bool conn_is_crowded(const struct conn *c); /* the buffers of its tenant, or of all, hold much */
 void conn_account(struct conn *c);         /* its buffers may have other sizes now */

@@ -25,12 +25,9 @@ void tasks_holder_known(struct holder *holder, uint64_t key, uint64_t old_key, s
 {
 	holder->key = key;
 	holder->old_key = old_key;
-	size_t len = MIN_OF(name.len, (size_t)63);
 	free(holder->name);
-	holder->name = calloc(1, len + 1);
+	holder->name = strndup(name.len ? (const char *)name.data : "", MIN_OF(name.len, (size_t)63));
 	ENSURE(holder->name != NULL);
-	if (len > 0)
-		memcpy(holder->name, name.data, len);
 }
 
 void tasks_holder_keeps(struct holder *holder)

@@ -316,7 +316,7 @@ static bool push_some(struct shard *s, struct session *session)
 	size_t bytes = 0;
 	bool kinds = false;
 	struct conn *c = session->conn;
-	if (!c || c->closing || conn_queued(c) > conn_soft(c))
+	if (!c || c->closing || conn_behind(c))
 		return false; /* listed again when it has drained, or is resumed */
 	while (er->results_count > 0 && count < DELIVER_TASKS_MAX) {
 		uint64_t task = er->results[er->results_head];

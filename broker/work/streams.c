@@ -317,7 +317,7 @@ static bool push_session(struct shard *s, struct session *session)
 	for (struct chain_node *n = session->errands->streams_due.first, *next; n; n = next) {
 		struct stream *x = CONTAINER_OF(n, struct stream, due);
 		next = n->next;
-		if (!c || c->closing || conn_queued(c) > conn_soft(c))
+		if (!c || c->closing || conn_behind(c))
 			return false; /* listed again when it has drained, or is resumed */
 		p->count = p->span_count = 0;
 		p->bytes = 0;
