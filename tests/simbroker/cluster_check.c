@@ -29,6 +29,8 @@ static void check_promises(struct machine *m, const struct log *log)
 	m->voted_for = vote->voted_for;
 	if (log->member->led && !is_same(&x->leaders, log->member->led, (uint64_t)m->number))
 		scene_violate(x->scene, "K2: term %llu has two leaders", (unsigned long long)log->member->led);
+	if (m->shard->leads && log->applied_term < m->shard->epoch)
+		scene_violate(x->scene, "K4: %s has taken over before it has applied what earlier leaders have committed", m->name);
 	for (const struct machine *other = x->machines; other < x->machines + x->count && !m->shard->idle; other++)
 		if (other != m && other->serves && other->shard->epoch > m->shard->epoch && m->shard->clock.now_ns > other->serves_ns)
 			scene_violate(x->scene, "K7: %s serves, and %s has taken over", m->name, other->name);
