@@ -106,13 +106,13 @@ others_turn() {
 build_without_tls() {
 	local options=()
 	command -v ccache >/dev/null && options+=(-DCMAKE_C_COMPILER_LAUNCHER=ccache -DCMAKE_CXX_COMPILER_LAUNCHER=ccache)
-	cmake --preset release -B build/without-tls -DHILLOCK_TLS=OFF -DHILLOCK_CLIENT_TLS=OFF "${options[@]}" || return 1
+	cmake --preset release -B build/without-tls -DHILLOCK_TLS=OFF -DHILLOCK_CLIENT_TLS=OFF -DCMAKE_BUILD_TYPE=Debug "${options[@]}" || return 1
 	cmake --build build/without-tls --parallel "$jobs" --target hillockd hillock
 }
 
 # tests NAME PRESET [CTEST OPTION...]
 tests() {
-	local name=$1 preset=$2 status=0 parallel=$jobs
+	local name=$1 preset=$2 status=0 parallel=$((3 * jobs / 2))
 	[ "$preset" != release ] || parallel=$((2 * jobs)) # they wait more than they compute
 	shift 2
 	ctest --test-dir "build/$preset" --parallel "$parallel" --timeout 300 --no-tests=error \
