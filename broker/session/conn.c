@@ -534,6 +534,13 @@ static void conn_flush(struct conn *c)
 	}
 }
 
+void conn_flush_confirms(struct shard *s)
+{
+	for (struct conn *c = s->conns.dirty; c; c = c->dirty_next)
+		if (c->traffic->confirms.len > 0)
+			conn_flush(c);
+}
+
 void conn_flush_dirty(struct shard *s)
 {
 	while (s->conns.dirty) {

@@ -1,4 +1,4 @@
-/* broker/session/hold.c: when the log is flushed, and when a batch waits a moment for company.
+/* broker/session/hold.c: when the log is flushed, when a batch waits a moment for company, and when confirms go ahead.
  *
  * In the flow: propose -> HOLD -> log append + sync.
  *
@@ -19,10 +19,12 @@ enum {
 	HOLD_MAX_NS = 1000 * 1000,
 	HOLD_PAUSE_NS = 4 * HOLD_MAX_NS, /* a longer gap says no more than this one */
 	HOLD_WEIGHT = 8, /* a new gap counts one part in so many */
+	HEAD_START_TASKS = 100, /* fewer are delivered too soon to be worth a system call */
 };
 
-void hold_confirmed(struct shard *s)
+void hold_confirmed(struct shard *s, uint32_t tasks)
 {
+	s->hold.tasks += tasks;
 	s->hold.confirmed_ns = s->clock.now_ns;
 }
 
@@ -63,4 +65,15 @@ void hold_or_flush(struct shard *s)
 	if (log_waiting(s->log))
 		s->hold.urgent = false;
 	log_flush(s->log, s->clock.wall_ms);
+}
+
+/* To deliver many tasks takes about as long as their producer needs to send the next ones. So the confirms leave first, and the next
+ * write begins, not at the end of the turn. */
+void hold_head_start(struct shard *s)
+{
+	if (s->hold.tasks >= HEAD_START_TASKS) {
+		conn_flush_confirms(s);
+		s->io->v->push(s->io);
+	}
+	s->hold.tasks = 0;
 }

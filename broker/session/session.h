@@ -129,6 +129,7 @@ void conn_init(struct shard *s);
 /* Something was put into conn_out or an answer queue: it is sent at the end of the turn. */
 void conn_touch(struct conn *c);
 void conn_flush_dirty(struct shard *s);
+void conn_flush_confirms(struct shard *s); /* of those, the ones with confirms; they stay dirty */
 size_t conn_waiting(const struct conn *c); /* bytes that are not handed to the io yet */
 size_t conn_queued(const struct conn *c);  /* those and what is being sent */
 size_t conn_soft(struct conn *c);          /* with more than this it gets nothing that can wait */
@@ -301,12 +302,14 @@ struct hold {
 	uint64_t confirmed_ns; /* the last confirm that no submit has followed yet; 0 = none */
 	int64_t gap_ns;        /* what usually lies between the two */
 	uint64_t until_ns;     /* a batch is held until then; 0 = none is */
+	uint64_t tasks;        /* confirmed in this turn */
 	bool urgent;           /* the pending batch holds more than reports */
 };
-void hold_confirmed(struct shard *s); /* a durable confirm is on its way */
+void hold_confirmed(struct shard *s, uint32_t tasks); /* a durable confirm is on its way */
 void hold_submitted(struct shard *s); /* a submit was proposed */
 void hold_urgent(struct shard *s);    /* something else that must not be held was */
 void hold_or_flush(struct shard *s);  /* log_flush, unless what is pending had better wait for company */
+void hold_head_start(struct shard *s); /* before deliveries are made */
 
 /* ---- the shard ---- */
 

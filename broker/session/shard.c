@@ -1,6 +1,7 @@
 /* broker/session/shard.c: a shard opens, turns and stops. Read shard_work first: it is the data flow.
  *
- * 1. Only io_reap waits. Everything between two reaps is one batch: one log entry, one sync, one send per connection.
+ * 1. Only io_reap waits. Everything between two reaps is one batch: one log entry, one sync, one send per connection
+ *    (two where confirms go ahead: hold.c).
  * 2. The log is flushed right after a batch was applied, so that the next one is on its way while we deliver, and again
  *    before we wait, so that nothing that was proposed waits for a turn that nothing would cause.
  * 3. State changes only in on_apply and in what the task machine calls volatile; there is nothing to undo after a crash. */
@@ -574,6 +575,7 @@ void shard_work(struct shard *s)
 	hold_or_flush(s);               /* the next batch is on its way while we deliver */
 	if (s->permits_due)
 		permits_run(s);
+	hold_head_start(s);
 	s->more = conn_tls_run(s);
 	memory_look(s);
 	if (s->conns.paused.first && memory_may_retry(s))

@@ -96,6 +96,8 @@ static void submit_applied(struct shard *s, struct pending *p, const struct appl
 {
 	struct session *session = p->want_result ? session_get(s, p->session) : NULL;
 	traffic_of(p->conn)->unanswered -= p->tasks;
+	if (p->confirm == CONFIRM_DURABLE)
+		hold_confirmed(s, p->tasks);
 	if (p->awaited > 0)
 		tenant_give(p->conn->tenant, STOCK_RESULTS, p->awaited);
 	p->tasks = p->awaited = 0;
@@ -113,8 +115,6 @@ static void submit_applied(struct shard *s, struct pending *p, const struct appl
 		if (p->confirm == CONFIRM_DURABLE || !ok)
 			confirm_runs(p->conn, p->producer, run, 1, "");
 	}
-	if (p->confirm == CONFIRM_DURABLE)
-		hold_confirmed(s);
 }
 
 static void answer_submit(struct conn *c, const struct msg_submit *m, bool want_result, bool want_updates)

@@ -127,6 +127,7 @@ struct io_vtable {
 	 * callbacks that are due. deadline_ns 0 = do not wait. Returns how many callbacks ran. */
 	uint32_t (*reap)(struct io *io, uint64_t deadline_ns);
 	void (*submit)(struct io *io, struct io_op *op);
+	void (*push)(struct io *io); /* what was submitted or sent begins now, not with the next reap; runs no callback */
 
 	uint64_t (*now_ns)(struct io *io);   /* monotonic; never goes back */
 	uint64_t (*wall_ms)(struct io *io);  /* milliseconds since 1970, may jump */

@@ -40,16 +40,22 @@ static uint64_t clock_ns(clockid_t id)
 
 uint64_t uring_now(void) { return clock_ns(CLOCK_MONOTONIC); }
 
+/* Completions of these come in a later batch. */
+static int hand_over(struct uring *u)
+{
+	int n = io_uring_submit(&u->ring);
+	ENSURE(n >= 0 || n == -EINTR || n == -EAGAIN || n == -EBUSY);
+	return n;
+}
+
+static void push(struct io *io) { (void)hand_over(uring_of(io)); }
+
 struct io_uring_sqe *uring_sqe(struct uring *u)
 {
 	struct io_uring_sqe *sqe;
-	while (!(sqe = io_uring_get_sqe(&u->ring))) {
-		/* The submission ring is full: hand it over. Completions of these come in a later batch. */
-		int n = io_uring_submit(&u->ring);
-		ENSURE(n >= 0 || n == -EINTR || n == -EAGAIN || n == -EBUSY);
-		if (n <= 0) /* the kernel is short of memory for requests, and gets back that of those which it may finish */
+	while (!(sqe = io_uring_get_sqe(&u->ring)))
+		if (hand_over(u) <= 0) /* the kernel is short of memory for requests, and gets back that of those which it may finish */
 			(void)io_uring_get_events(&u->ring);
-	}
 	return sqe;
 }
 
@@ -242,7 +248,7 @@ static void free_io(struct io *io)
 }
 
 static const struct io_vtable uring_vtable = {
-	.reap = reap, .submit = uring_submit,
+	.reap = reap, .submit = uring_submit, .push = push,
 	.now_ns = now_ns, .wall_ms = wall_ms, .random = random_bytes,
 	.open = uring_open, .close = uring_close, .size = uring_size, .allocate = uring_allocate,
 	.truncate = uring_truncate, .rename = uring_rename, .unlink = uring_unlink, .sync_dir = uring_sync_dir,

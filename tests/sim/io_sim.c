@@ -407,6 +407,8 @@ static uint32_t reap(struct io *io, uint64_t deadline_ns)
 	return ran;
 }
 
+static void push(struct io *io) { (void)io; } /* here everything begins at once */
+
 static uint64_t now_ns(struct io *io) { return sim_proc_of(io)->w->now; }
 
 static uint64_t wall_ms(struct io *io)
@@ -475,7 +477,7 @@ struct io *sim_node_io(struct sim *w, int node)
 	struct sim_proc *p = calloc(1, sizeof *p);
 	ENSURE(p != NULL);
 	*p = (struct sim_proc){ .w = w, .node = node };
-	p->vtable = (struct io_vtable){ .reap = reap, .now_ns = now_ns, .wall_ms = wall_ms,
+	p->vtable = (struct io_vtable){ .reap = reap, .push = push, .now_ns = now_ns, .wall_ms = wall_ms,
 					.random = random_bytes, .work = work, .image = image, .wake = wake, .post = post,
 					.free = free_io };
 	sim_disk_vtable(&p->vtable);

@@ -161,6 +161,37 @@ static void a_worker_without_producers_is_never_held_up(void **state)
 	}
 }
 
+static struct { const struct shard *shard; uint32_t count; struct shard_counters counters; } pushed;
+
+static void note_push(struct io *io)
+{
+	(void)io;
+	pushed.count++;
+	shard_counters_get(pushed.shard, &pushed.counters);
+}
+
+static void confirms_of_many_tasks_leave_before_their_deliveries_are_made(void **state)
+{
+	struct lone *l = *state;
+	const struct io_vtable *own = l->world.io->v;
+	struct io_vtable noting = *own;
+	noting.push = note_push;
+	l->world.io->v = &noting;
+	pushed.shard = l->world.shard;
+	l->stop = true;
+	client_submit(&l->producer, (struct submit_args){ .type = "t", .producer = 8, .first_seq = 1, .count = 10, .size = 8 });
+	world_run(&l->world, 30 * WRITE_NS);
+	const struct shard_counters before = l->world.shard->counters;
+	client_submit(&l->producer, (struct submit_args){ .type = "t", .producer = 8, .first_seq = 11, .count = 200, .size = 8 });
+	world_run(&l->world, 300 * WRITE_NS);
+	l->world.io->v = own;
+	assert_int_equal(pushed.count, 1);
+	assert_true(pushed.counters.bytes_out_total > before.bytes_out_total);
+	assert_int_equal(pushed.counters.delivered_total, 10);
+	assert_int_equal(l->confirmed, 2);
+	assert_int_equal(l->reported, 210);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -170,6 +201,7 @@ int main(void)
 		TEST(the_settle_of_the_last_task_is_not_held_for_long),
 		TEST(a_producer_that_pauses_is_not_waited_for),
 		TEST(a_worker_without_producers_is_never_held_up),
+		TEST(confirms_of_many_tasks_leave_before_their_deliveries_are_made),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
