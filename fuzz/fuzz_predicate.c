@@ -36,6 +36,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct span rest = line ? span_sub(whole, first + 1, size - first - 1) : span_of(NULL, 0);
 	if (pack(params_parse, params_print, rest, &params) && ok) {
 		bool holds = predicate_holds(buf_span(&predicate), buf_span(&params));
+		ENSURE(!holds || (predicate_marks(buf_span(&predicate)) & ~params_marks(buf_span(&params))) == 0);
 		struct span part = predicate_failing(buf_span(&predicate), buf_span(&params));
 		ENSURE((part.len == 0) == holds);
 		ENSURE(part.len == 0 || !predicate_holds(part, buf_span(&params)));

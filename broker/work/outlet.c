@@ -47,6 +47,15 @@ static void fit(struct shard *s, struct outlet *o, struct entry_kind *g, uint32_
 	}
 }
 
+/* Where marks say no, the bits are clear already. `step` counts the pairs of a walk. */
+static void ask(struct shard *s, struct outlet *o, uint32_t group, uint32_t slot, uint32_t step)
+{
+	bool may_fit = (o->slot_marks[slot] & ~o->group_marks[group]) == 0 && o->groups[group];
+	if (may_fit)
+		fit(s, o, o->groups[group], slot);
+	s->work->asks_left -= may_fit || step % MARKS_PER_ASK == 0;
+}
+
 static void asks_list(struct shard *s, struct outlet *o)
 {
 	if (o->asks)
@@ -72,17 +81,16 @@ static void asking_remove(struct outlet *o, struct entry_kind *g)
 /* True: the group has been asked for every slot. */
 static bool ask_for_slots(struct shard *s, struct outlet *o, struct entry_kind *g)
 {
-	for (; g->asked < o->slot_count && s->work->asks_left > 0; s->work->asks_left--)
-		fit(s, o, g, g->asked++);
+	for (; g->asked < o->slot_count && s->work->asks_left > 0; g->asked++)
+		ask(s, o, g->index, g->asked, g->asked);
 	return g->asked >= o->slot_count;
 }
 
 /* True: every group from *from on has been asked for the slot. */
 static bool ask_groups(struct shard *s, struct outlet *o, uint32_t slot, uint32_t *from)
 {
-	for (; *from < o->group_count && s->work->asks_left > 0; ++*from, s->work->asks_left--)
-		if (o->groups[*from])
-			fit(s, o, o->groups[*from], slot);
+	for (; *from < o->group_count && s->work->asks_left > 0; ++*from)
+		ask(s, o, *from, slot, *from);
 	return *from >= o->group_count;
 }
 
@@ -105,6 +113,7 @@ static void slots_ensure(struct outlet *o, uint32_t count)
 		words = MAX_OF(words, o->slot_words * 2);
 		o->fresh = rows_grow(o->fresh, 1, o->slot_words, words);
 		o->unasked = rows_grow(o->unasked, 1, o->slot_words, words);
+		o->slot_marks = rows_grow(o->slot_marks, 1, o->slot_words * 64, words * 64);
 		for (uint32_t i = 0; i < o->group_count; i++)
 			if (o->groups[i])
 				o->groups[i]->slots = rows_grow(o->groups[i]->slots, 1, o->slot_words, words);
@@ -127,6 +136,7 @@ static uint32_t group_index(struct outlet *o)
 		uint32_t cap = o->group_cap ? o->group_cap * 2 : 1, words = (cap + 63) / 64;
 		o->groups = realloc(o->groups, size_mul(cap, sizeof(struct entry_kind *)));
 		ENSURE(o->groups != NULL);
+		o->group_marks = rows_grow(o->group_marks, 1, o->group_cap, cap);
 		o->group_cap = cap;
 		if (words != o->group_words) {
 			o->levels = rows_grow(o->levels, CREDIT_BUCKETS, o->group_words, words);
@@ -190,6 +200,7 @@ static struct entry_kind *group_new(struct shard *s, struct outlet *o, const str
 	g->index = group_index(o);
 	g->slots = zalloc(o->slot_words * sizeof *g->slots);
 	o->groups[g->index] = g;
+	o->group_marks[g->index] = params_marks(g->params);
 	g->tenant = x->session->tenant;
 	tenant_take(g->tenant, STOCK_ENTRY_KINDS, 1);
 	shard_looks(s, (g->index - hole) / 16 + o->slot_count);
@@ -211,8 +222,9 @@ static void group_free(struct shard *s, struct outlet *o, struct entry_kind *g)
 	shard_looks(s, o->slot_count / 4);
 	chain_leave(&g->hungry);
 	asking_remove(o, g);
-	for (uint32_t i = 0; i < o->slot_count; i++)
-		bit_clear(row(o->fits, o->group_words, i), g->index);
+	for (uint32_t w = 0; w < o->slot_words; w++)
+		for (uint64_t bits = g->slots[w]; bits; bits &= bits - 1)
+			bit_clear(row(o->fits, o->group_words, w * 64 + (uint32_t)__builtin_ctzll(bits)), g->index);
 	o->groups[g->index] = NULL;
 	o->group_hole = MIN_OF(o->group_hole, g->index);
 	free((void *)(uintptr_t)g->params.data);
@@ -277,6 +289,8 @@ struct outlet *outlet_new(struct shard *s, uint32_t queue)
 	o->group_words = 1;
 	o->levels = zalloc(CREDIT_BUCKETS * sizeof *o->levels);
 	slots_ensure(o, tasks_slot_count(s->tasks, queue));
+	for (uint32_t slot = 1; slot < o->slot_count; slot++)
+		o->slot_marks[slot] = predicate_marks(tasks_slot_requires(s->tasks, queue, slot));
 	return o;
 }
 
@@ -289,6 +303,8 @@ void outlet_free(struct shard *s, struct outlet *o)
 	free(o->groups);
 	free(o->levels);
 	free(o->fits);
+	free(o->group_marks);
+	free(o->slot_marks);
 	free(o->fresh);
 	free(o->unasked);
 	free(o->name);
@@ -347,6 +363,7 @@ void outlet_link(struct outlet *o, struct consumer *x)
 void outlet_slot(struct shard *s, struct outlet *o, uint32_t slot)
 {
 	slots_ensure(o, MAX_OF(slot + 1, o->slot_count));
+	o->slot_marks[slot] = predicate_marks(tasks_slot_requires(s->tasks, o->queue, slot));
 	uint64_t *fits = row(o->fits, o->group_words, slot);
 	for (uint32_t w = 0; w < o->group_words; w++)
 		for (uint64_t bits = fits[w]; bits; bits &= bits - 1)

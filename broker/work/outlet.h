@@ -15,6 +15,7 @@ enum {
 	CREDIT_BUCKETS = 18,
 	ENTRY_KINDS_MAX = 1 << 15,    /* of all queues: with all the lanes there can be their bits take 150 MB; an entry of one more kind waits */
 	ASKS_PER_TURN = 1 << 14, /* does what a lane requires hold for a group: what is not asked in one turn is in the next */
+	MARKS_PER_ASK = 64,      /* so many answers that marks give count as one */
 };
 
 struct entry_kind {
@@ -44,6 +45,7 @@ struct outlet {
 	uint32_t slot_count, slot_words;
 	uint64_t *levels;       /* bit [bucket][group]: that group has entries in that bucket */
 	uint64_t *fits;         /* bit [slot][group] */
+	uint64_t *group_marks, *slot_marks; /* see predicate_marks */
 	uint64_t *fresh;        /* bit per slot */
 	uint64_t *unasked;      /* bit per slot: not all groups have been asked since it means what it means */
 	uint32_t unasked_count, ask_slot, ask_group; /* the one that is under way, and how far */

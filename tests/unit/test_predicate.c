@@ -18,6 +18,8 @@ static struct buf params_of(const char *source)
 	return out;
 }
 
+static bool marks_lack; /* in the last call of this: */
+
 static bool holds(const char *predicate, const char *params)
 {
 	struct buf have = params_of(params), packed = { 0 };
@@ -27,6 +29,8 @@ static bool holds(const char *predicate, const char *params)
 		print_error("%s: %s\n", predicate, text);
 	assert_int_equal(e, ERR_OK);
 	bool answer = predicate_holds(buf_span(&packed), buf_span(&have));
+	marks_lack = (predicate_marks(buf_span(&packed)) & ~params_marks(buf_span(&have))) != 0;
+	assert_false(answer && marks_lack);
 	buf_free(&have);
 	buf_free(&packed);
 	return answer;
@@ -328,11 +332,27 @@ static void test_the_first_failing_part_is_named(void **state)
 	buf_free(&have);
 }
 
+static void test_marks_refuse_other_values_and_no_equal_one(void **state)
+{
+	(void)state;
+	assert_true(holds("a == 1.0 && (b == 0 && c == true) && d == \"\"", "a=1, b=-0.0, c=true, d=\"\""));
+	assert_true(holds("!(a == 2) && (a == 3 || b == 4)", "a=1, b=4"));
+	uint32_t refused = 0;
+	for (int i = 0; i < 1000; i++) {
+		char predicate[60];
+		(void)snprintf(predicate, sizeof predicate, i % 2 ? "spot == true && load == %d" : "gpu == \"A%dx\"", i);
+		assert_false(holds(predicate, HOST));
+		refused += marks_lack;
+	}
+	assert_in_range(refused, 950, 1000);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_params_are_sorted_and_printed_back),
 		cmocka_unit_test(test_equal_params_pack_alike),
+		cmocka_unit_test(test_marks_refuse_other_values_and_no_equal_one),
 		cmocka_unit_test(test_a_parameter_of_the_broker_finds_its_place),
 		cmocka_unit_test(test_no_params_are_no_bytes),
 		cmocka_unit_test(test_params_that_are_wrong_say_where),

@@ -235,8 +235,8 @@ static void test_equal_sticky_keys_stay_together(void **state)
 
 enum { KINDS = 256, LANES = 200 };
 
-/* Every lane is asked for every kind of entry: more than a turn does. Which of the two comes last is the question. */
-static void many_of_both(struct world *w, bool entries_last)
+/* Every lane is asked for every kind of entry: more than a turn does, unless marks answer. Either may come last. */
+static void many_of_both(struct world *w, bool entries_last, bool marked)
 {
 	struct client p, *worker_ = malloc(sizeof *worker_);
 	struct msg *m = calloc(1, sizeof *m);
@@ -256,7 +256,7 @@ static void many_of_both(struct world *w, bool entries_last)
 	}
 	uint32_t took = 0, tasks = 0;
 	for (uint32_t i = 0; i < LANES; i++) {
-		(void)snprintf(text, sizeof text, "n == %u", KINDS - 1 - i);
+		(void)snprintf(text, sizeof text, marked ? "n == %u" : "!(n != %u)", KINDS - 1 - i);
 		submit(&p, (struct submit_args){ .count = 1, .requirements = text });
 		tasks += entries_last ? 0 : got(worker_);
 	}
@@ -268,7 +268,7 @@ static void many_of_both(struct world *w, bool entries_last)
 		shard_turn_until(w->shard, io_now_ns(w->io) + 10 * SIM_US);
 		took += w->shard->work->asking != NULL;
 	}
-	assert_true(!entries_last || took >= KINDS * LANES / ASKS_PER_TURN - 1);
+	assert_true(marked || !entries_last ? took == 0 : took >= KINDS * LANES / ASKS_PER_TURN - 1);
 	assert_int_equal(tasks + got(worker_), LANES);
 	assert_null(w->shard->work->asking);
 	assert_int_equal(w->shard->tenants.used[STOCK_ENTRY_KINDS], KINDS);
@@ -281,9 +281,9 @@ static void many_of_both(struct world *w, bool entries_last)
 static void test_kinds_and_lanes_are_asked_for_over_several_turns_and_none_is_forgotten(void **state)
 {
 	(void)state;
-	for (int entries_last = 0; entries_last < 2; entries_last++) {
+	for (int way = 0; way < 4; way++) {
 		struct world *w = world_new();
-		many_of_both(w, entries_last);
+		many_of_both(w, way & 1, way & 2);
 		world_free(w);
 	}
 }

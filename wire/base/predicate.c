@@ -7,6 +7,8 @@
  * 3. Evaluation reads the packed bytes of both sides and nothing else. */
 #include "predicate.h"
 
+#include "crc32c.h"
+
 enum node_kind { AND = 1, OR, NOT, EQ, NE, LT, LE, GT, GE, IN, CONTAINS, GLOB, HAS };
 
 struct node {
@@ -395,6 +397,44 @@ struct span predicate_failing(struct span packed, struct span params)
 		if (!node_holds(&part, params))
 			return span_sub(n.body, from, at - from);
 	return packed;
+}
+
+/* Four of 64 bits. Values that are equal have the same: 1 and 1.0, 0.0 and -0.0. */
+static uint64_t marks_of(struct span name, const struct param_value *value)
+{
+	double number = (value->kind == PARAM_INT ? (double)value->integer : value->kind == PARAM_BOOL ? value->truth : value->real) + 0.0;
+	bool text = value->kind == PARAM_STRING || value->kind == PARAM_STRINGS;
+	uint64_t hash = crc32c(crc32c(0, name), text ? value->string : span_of(&number, sizeof number)) * 0x9e3779b97f4a7c15u, marks = 0;
+	for (int i = 0; i < 4; i++, hash <<= 6)
+		marks |= 1ull << (hash >> 58);
+	return marks;
+}
+
+uint64_t params_marks(struct span params)
+{
+	struct span name;
+	struct param_value value;
+	uint64_t marks = 0;
+	for (size_t at = 0; params_next(params, &at, &name, &value);)
+		marks |= marks_of(name, &value);
+	return marks;
+}
+
+uint64_t predicate_marks(struct span packed)
+{
+	struct node n;
+	uint64_t marks = 0;
+	for (size_t at = 0; node_next(packed, &at, &n);) {
+		if (n.kind == AND)
+			marks |= predicate_marks(n.body);
+		if (n.kind != EQ)
+			continue;
+		struct reader r = { .rest = n.body };
+		struct span name = read_bytes(&r, read_u8(&r));
+		const struct param_value value = value_read(&r);
+		marks |= marks_of(name, &value);
+	}
+	return marks;
 }
 
 /* ---- text ---- */

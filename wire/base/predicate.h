@@ -22,6 +22,10 @@
 enum err predicate_parse(struct span source, struct buf *out, char text[128]) MUST_CHECK;
 /* Does it hold for these packed parameters? No allocation; time is bounded by the two sizes. */
 bool predicate_holds(struct span packed, struct span params);
+/* A quick no. Parameters have marks for their values, a predicate has those of the values that it asks for with ==. It holds for no
+ * parameters that lack one of its marks. */
+uint64_t params_marks(struct span params);
+uint64_t predicate_marks(struct span packed);
 /* Appends the text form. */
 void predicate_print(struct span packed, struct buf *out);
 /* The first part, of those joined by && at the top, that does not hold: itself a packed predicate, borrowed. Empty where all hold. */
