@@ -47,13 +47,13 @@ static void fit(struct shard *s, struct outlet *o, struct entry_kind *g, uint32_
 	}
 }
 
-/* Where marks say no, the bits are clear already. `step` counts the pairs of a walk. */
-static void ask(struct shard *s, struct outlet *o, uint32_t group, uint32_t slot, uint32_t step)
+/* Where marks say no, the bits are clear already. */
+static void ask(struct shard *s, struct outlet *o, uint32_t group, uint32_t slot)
 {
 	bool may_fit = (o->slot_marks[slot] & ~o->group_marks[group]) == 0 && o->groups[group];
 	if (may_fit)
 		fit(s, o, o->groups[group], slot);
-	s->work->asks_left -= may_fit || step % MARKS_PER_ASK == 0;
+	s->work->asks_left -= may_fit || (group + slot) % MARKS_PER_ASK == 0;
 }
 
 static void asks_list(struct shard *s, struct outlet *o)
@@ -82,7 +82,7 @@ static void asking_remove(struct outlet *o, struct entry_kind *g)
 static bool ask_for_slots(struct shard *s, struct outlet *o, struct entry_kind *g)
 {
 	for (; g->asked < o->slot_count && s->work->asks_left > 0; g->asked++)
-		ask(s, o, g->index, g->asked, g->asked);
+		ask(s, o, g->index, g->asked);
 	return g->asked >= o->slot_count;
 }
 
@@ -90,7 +90,7 @@ static bool ask_for_slots(struct shard *s, struct outlet *o, struct entry_kind *
 static bool ask_groups(struct shard *s, struct outlet *o, uint32_t slot, uint32_t *from)
 {
 	for (; *from < o->group_count && s->work->asks_left > 0; ++*from)
-		ask(s, o, *from, slot, *from);
+		ask(s, o, *from, slot);
 	return *from >= o->group_count;
 }
 
