@@ -195,7 +195,8 @@ typedef void hlk_submit_fn(struct hlk *c, const struct hlk_confirmed *confirmed,
 
 /* Queues one task; the payload is copied. `fn` (may be NULL) is called exactly once. HLK_AGAIN when the window is full: process and try
  * again. Tasks with the same head that are submitted one after the other travel together; they leave at the next hlk_flush, at the end of
- * hlk_process, or when a frame is full. Works while disconnected. */
+ * hlk_process, or when a frame is full. Works while disconnected. They leave before the end of a task that is said later, unless they have
+ * no parent and wait for an upload. Only the confirm says that the broker took them. */
 HLK_API int hlk_submit(struct hlk *c, struct hlk_head *head, const void *payload, size_t size, hlk_submit_fn *fn, void *ctx);
 /* Submits one task and waits for the confirm. */
 HLK_FIT int hlk_submit_wait(struct hlk *c, const struct hlk_submit_options *options, const void *payload, size_t size,

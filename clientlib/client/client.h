@@ -137,7 +137,7 @@ struct submit_frame {
 	uint64_t first_seq, end;         /* end: link.queued_total when it had been queued */
 	uint32_t count, unresolved, correlation;
 	enum hlk_confirm confirm;
-	bool want_result, want_updates, queued, child;
+	bool want_result, want_updates, queued;
 	struct hlk_head *head;
 	struct spilled_task *spilled;    /* its payload goes up first, or went; NULL: it is in the frame */
 	bool held;                       /* not ready to be sent, and nor is what is behind it */
@@ -571,7 +571,7 @@ void session_send(struct hlk *c, const struct msg *msg, uint32_t correlation);
 /* ---- producer.c ---- */
 void producer_flush(struct hlk *c);
 void producer_up(struct hlk *c);       /* a connection: nothing of it has been sent there; producer_more follows */
-void producer_children(struct hlk *c); /* before a report, which may end a parent: queues submissions with parents, room or not */
+void producer_ahead(struct hlk *c); /* before a report: queues what was submitted, room or not */
 void producer_abandon(struct hlk *c, void *ctx); /* the confirm with this context is not told */
 void producer_down(struct hlk *c);
 bool producer_more(struct hlk *c);     /* queues frames until the connection is full; false: there were none */

@@ -6,7 +6,8 @@
  * 2. Every callback runs exactly once: `resolved` of its slot is set before it is called.
  * 3. A frame goes to the connection when that has room for it and not before: most of it then goes from here to the socket. Until then
  *    what else the client has to say overtakes it.
- * 4. Submissions that are part of a task go before any report that was made after them: they are refused once it is not held any more.
+ * 4. But not reports: a task must not be over while what its handler has submitted is still here. Only for parts of a task, which are
+ *    refused once it is not held any more, its end also waits for uploads (5).
  * 5. What is too big for a frame goes up first (producer_spill.c); its frame keeps its place, and those behind it wait.
  * 6. next_seq - resolved_below never exceeds the window, so a slot is free when its number comes round. */
 #include "blob_impl.h"
@@ -236,16 +237,23 @@ static void queue_frame(struct hlk *c, struct submit_frame *f)
 	f->end = net_queue(c, buf_span(&f->bytes));
 }
 
+static bool next_is_ready(const struct hlk *c)
+{
+	return c->producer.unsent && !c->producer.unsent->held && net_ready(c);
+}
+
+static void queue_next(struct hlk *c)
+{
+	struct submit_frame *f = c->producer.unsent;
+	c->producer.unsent = f->next;
+	queue_frame(c, f);
+}
+
 bool producer_more(struct hlk *c)
 {
-	struct producer *p = &c->producer;
 	bool any = false;
-	while (p->unsent && !p->unsent->held && net_ready(c) && !net_full(c)) {
-		struct submit_frame *f = p->unsent;
-		p->unsent = f->next;
-		queue_frame(c, f);
-		any = true;
-	}
+	for (; next_is_ready(c) && !net_full(c); any = true)
+		queue_next(c);
 	return any;
 }
 
@@ -273,7 +281,6 @@ static struct submit_frame *frame_add(struct producer *p, struct hlk_head *head,
 	f->confirm = head->confirm;
 	f->want_result = head->want_result;
 	f->want_updates = head->want_updates;
-	f->child = head->child;
 	p->children = p->children || head->child;
 	f->prev = p->last;
 	*(p->last ? &p->last->next : &p->first) = f;
@@ -303,29 +310,17 @@ static void seal(struct hlk *c)
 	(void)producer_more(c);
 }
 
-void producer_children(struct hlk *c)
-{
-	struct producer *p = &c->producer;
-	struct submit_frame *last = NULL;
-	if (p->head && p->head->child)
-		seal(c);
-	if (!p->unsent || !p->children || !net_ready(c))
-		return;
-	for (struct submit_frame *f = p->unsent; f && !f->held; f = f->next) /* reports wait for those behind one that is held */
-		if (f->child)
-			last = f;
-	while (last) {
-		struct submit_frame *f = p->unsent;
-		p->unsent = f->next;
-		queue_frame(c, f);
-		last = f == last ? NULL : last;
-	}
-}
-
 void producer_flush(struct hlk *c)
 {
 	if (c->producer.head)
 		seal(c);
+}
+
+void producer_ahead(struct hlk *c)
+{
+	producer_flush(c);
+	while (next_is_ready(c))
+		queue_next(c);
 }
 
 static void slots_grow(struct producer *p)

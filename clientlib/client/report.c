@@ -57,7 +57,7 @@ void report_flush(struct hlk *c)
 	w->item_count = w->item_kept = 0;
 	w->payload.len = 0;
 	if (net_ready(c) && !w->returning) {
-		producer_children(c);
+		producer_ahead(c);
 		net_queue(c, buf_span(&bytes));
 	}
 	if (!f) {
@@ -115,7 +115,7 @@ void report_add(struct hlk_task *task, const struct report_item *item, struct sp
 void report_up(struct hlk *c)
 {
 	if (c->worker.first)
-		producer_children(c);
+		producer_ahead(c);
 	for (struct report_frame *f = c->worker.first; f; f = f->next) {
 		f->again_ms = 0;
 		f->resent = true;
@@ -537,7 +537,7 @@ void report_timers(struct hlk *c)
 	if (!w->again_ms || w->again_ms > c->now_ms)
 		return;
 	w->again_ms = 0;
-	producer_children(c);
+	producer_ahead(c);
 	for (struct report_frame *f = w->first; f; f = f->next) {
 		if (f->again_ms && f->again_ms <= c->now_ms && net_ready(c)) {
 			f->again_ms = 0;

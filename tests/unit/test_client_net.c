@@ -531,13 +531,13 @@ static void test_submissions_that_the_socket_does_not_take_are_overtaken_and_non
 	broker_free(b);
 }
 
-static void test_a_report_does_not_overtake_submissions_that_are_part_of_its_task(void **state)
+static void test_a_report_does_not_overtake_submissions_made_before_it(void **state)
 {
 	enum { COUNT = 4096, SIZE = 1000 };
 	struct broker *b = broker_unix(); /* its socket takes less than they are */
 	struct hlk *c = open_client(b->url);
 	struct log log = { .confirms = 0 };
-	const struct hlk_submit_options o = { .type = "t.X", .confirm = HLK_CONFIRM_NONE, .parent = 7 };
+	const struct hlk_submit_options o = { .type = "t.X", .confirm = HLK_CONFIRM_NONE };
 	struct hlk_head *head = hlk_head_new(&o, NULL);
 	static const char payload[SIZE];
 	uint64_t next = 1;
@@ -712,7 +712,7 @@ int main(void)
 		cmocka_unit_test(test_a_callback_that_submits_again_does_not_keep_a_client_open),
 		cmocka_unit_test(test_a_submission_without_confirm_is_resolved_when_written),
 		cmocka_unit_test(test_submissions_that_the_socket_does_not_take_are_overtaken_and_none_is_lost),
-		cmocka_unit_test(test_a_report_does_not_overtake_submissions_that_are_part_of_its_task),
+		cmocka_unit_test(test_a_report_does_not_overtake_submissions_made_before_it),
 		cmocka_unit_test(test_a_refused_frame_answers_all_its_submissions),
 		cmocka_unit_test(test_a_subscription_that_ends_during_a_cut_is_ended_at_the_broker),
 		cmocka_unit_test(test_each_of_many_subscriptions_gets_its_credit_back),
