@@ -219,12 +219,13 @@ static void group_free(struct shard *s, struct outlet *o, struct entry_kind *g)
 {
 	ENSURE(g->filled == 0);
 	tenant_give(g->tenant, STOCK_ENTRY_KINDS, 1);
-	shard_looks(s, o->slot_count / 4);
 	chain_leave(&g->hungry);
 	asking_remove(o, g);
+	uint32_t steps = o->slot_words;
 	for (uint32_t w = 0; w < o->slot_words; w++)
-		for (uint64_t bits = g->slots[w]; bits; bits &= bits - 1)
+		for (uint64_t bits = g->slots[w]; bits; bits &= bits - 1, steps++)
 			bit_clear(row(o->fits, o->group_words, w * 64 + (uint32_t)__builtin_ctzll(bits)), g->index);
+	shard_looks(s, steps / 4);
 	o->groups[g->index] = NULL;
 	o->group_hole = MIN_OF(o->group_hole, g->index);
 	free((void *)(uintptr_t)g->params.data);
