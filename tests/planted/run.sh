@@ -52,8 +52,9 @@ for patch in "$here"/*.patch; do
 		binary=$(find "$build" -type f -name "$program" -perm -u+x | head -n 1)
 		case $program in *.py) binary=python3 arguments="src/tests/e2e/$program src/build/release $arguments" ;; esac
 		# shellcheck disable=SC2086
-		if (cd "$work" && timeout 200 "$binary" $arguments) >"$work/$name.log" 2>&1; then
-			echo "planted $name: NOT caught by $caught_by"
+		(cd "$work" && timeout 200 "$binary" $arguments) >"$work/$name.log" 2>&1 && status=0 || status=$?
+		if [ "$status" = 0 ] || [ "$status" = 124 ]; then # 124: out of time, which proves nothing
+			echo "planted $name: NOT caught by $caught_by (status $status)"
 			failed=$((failed + 1))
 		else
 			echo "planted $name: caught by $program in $(($(date +%s) - start)) s (build and run)"
