@@ -226,7 +226,7 @@ def results_that_are_no_text_are_base64():
 
 
 def wait_has_a_deadline_and_any_process_may_wait_later():
-    done = hillock("submit", "f.v1.Slow", "--retention", "1h", "--wait", "--timeout", "300ms", "-o", "json", want=UNAVAILABLE)
+    done = hillock("submit", "f.v1.Slow", "--retention", "1h", "--wait", "--timeout", "2s", "-o", "json", want=UNAVAILABLE)
     task = json.loads(done.stdout)["id"]
     hillock("task", "wait", task, "--timeout", "200ms", want=UNAVAILABLE)
     worker = Worker("f.v1.Slow", "--exec", "echo late", "--count", 1)

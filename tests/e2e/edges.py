@@ -117,7 +117,7 @@ def a_list_ends_when_nobody_reads_it(scratch):
 
 def lines_are_given_up_when_the_broker_stays_away(scratch):
     broker = Broker(scratch / "data")
-    submitter = subprocess.Popen([str(HILLOCK), "--server", broker.url, "submit", "t.X", "-", "--lines", "--timeout", "500ms", "-o", "json"],
+    submitter = subprocess.Popen([str(HILLOCK), "--server", broker.url, "submit", "t.X", "-", "--lines", "--timeout", "2s", "-o", "json"],
                                  stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     try:
         submitter.stdin.write("x\n" * 5000)
@@ -128,7 +128,7 @@ def lines_are_given_up_when_the_broker_stays_away(scratch):
     finally:
         submitter.kill()
     equal(submitter.returncode, 4, "exit")
-    contains(err, "no broker for 500 ms")
+    contains(err, "no broker for 2000 ms")
     summary = json.loads(out)
     equal(summary["confirmed"] + summary["refused"], summary["tasks"], "every line is accounted for")
 

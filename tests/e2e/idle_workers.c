@@ -2,8 +2,8 @@
  *
  *   idle_workers URL COUNT [QUEUE]
  *
- * Connects COUNT clients with one entry each, prints "ready COUNT" when every one of them is connected and has said what
- * it serves, and keeps them alive until its standard input ends. For tls:// HILLOCK_TLS_CA, _CERT and _KEY name files.
+ * Connects COUNT clients with one entry each, prints "ready COUNT" when every one of them is in the broker's
+ * directory, and keeps them alive until its standard input ends. For tls:// HILLOCK_TLS_CA, _CERT and _KEY name files.
  * A client needs four descriptors here, so they are spread over processes.
  *
  * 1. A process answers through its pipe once, when all its clients are up, or not at all.
@@ -37,7 +37,7 @@ static bool open_one(const char *url, const char *queue, int epoll_fd, struct hl
 	int code = hlk_open(&options, out, &error);
 	if (code == HLK_OK && (code = hlk_ready_wait(*out, SETUP_MS)) != HLK_OK)
 		error = *hlk_last_error(*out);
-	if (code == HLK_OK && (code = hlk_serve(*out, &serve, NULL)) != HLK_OK)
+	if (code == HLK_OK && ((code = hlk_serve(*out, &serve, NULL)) != HLK_OK || (code = hlk_serve_wait(*out, SETUP_MS)) != HLK_OK))
 		error = *hlk_last_error(*out);
 	struct epoll_event event = { .events = EPOLLIN, .data.ptr = *out };
 	if (code == HLK_OK && hlk_flush(*out) == HLK_OK && epoll_ctl(epoll_fd, EPOLL_CTL_ADD, hlk_fd(*out), &event) == 0)

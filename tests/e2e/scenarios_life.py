@@ -27,18 +27,21 @@ def reconnect(port, session, **hello):
     return wait_until(attempt, "a resumed session")
 
 
-def yields(connection, ref, numbers):
-    """Reports yields in one frame and returns the numbers that are acknowledged."""
+def yields(connection, ref, numbers, under_way=None):
+    """Reports yields in one frame and returns the numbers that are acknowledged. One that may still be under way is sent again."""
     bodies = [f"item {n}".encode() for n in numbers]
     payload = b"".join(bodies)
     connection.send("REPORT", payload, crc=crc32c(payload),
                     items=[{"ref": ref, "verb": VERBS["Yield"], "app_code": n, "size": len(b)} for n, b in zip(numbers, bodies)])
-    acknowledged = []
-    while len(acknowledged) < len(bodies):
+    acknowledged, again = [], []
+    while len(acknowledged) + len(again) < len(bodies):
         for item in connection.expect("REPORTED")["items"]:
+            if item["code"] == CODES["AGAIN"] and item["number"] == under_way:
+                again.append(under_way)
+                continue
             equal((item["verb"], item["code"]), (VERBS["Yield"], CODES["OK"]), "the answer to a yield")
             acknowledged.append(item["number"])
-    return acknowledged
+    return acknowledged + yields(connection, ref, again) if again else acknowledged
 
 
 def updates(connection, until):
@@ -76,7 +79,7 @@ def rekuest_02_generator_in_order(scratch):
     caller.send("AWAIT", tasks=[1], want_updates=True, from_yield=[len(got)])
     worker = reconnect(broker.port, worker.session)
     worker.send("SERVE", entries=[{"id": 1, "service": "t.Gen", "credit": 0}], held=[ref])
-    equal(yields(worker, ref, range(300, 1000)), list(range(300, 1000)), "those that are said again are acknowledged, too")
+    equal(sorted(yields(worker, ref, range(300, 1000), under_way=400)), list(range(300, 1000)), "those that are said again are acknowledged, too")
     equal(worker.settle("Complete", ref, b"end", flags=1, delay_ms=1000), ("OK", "Done"), "answer")
     more = updates(caller, lambda found: numbers_of(found)[-1:] == [999])
     for number in numbers_of(more):

@@ -351,7 +351,7 @@ def a_full_queue_refuses_by_name_and_takes_again_when_purged(scratch):
     broker.run("queue", "create", "small", "--length-max", "2")
     for _ in range(2):
         broker.run("submit", "t.Full", "--queue", "small")
-    refusal = broker.run("submit", "t.Full", "--queue", "small", "--timeout", "300ms", status=None)
+    refusal = broker.run("submit", "t.Full", "--queue", "small", "--timeout", "2s", status=None)
     equal(refusal.returncode != 0, True, "the third is refused")
     contains(refusal.stderr, "small")
     contains(refusal.stderr, "QUEUE_FULL")

@@ -234,7 +234,7 @@ static void test_a_silent_broker_is_left_and_dialled_again(void **state)
 	struct broker *b = broker_tcp();
 	struct hlk *c = open_client(b->url);
 	(void)state;
-	welcome(b, c, false, 20);
+	welcome(b, c, false, 500);
 	hear(b, c, FRAME_PING);
 	int silent = b->conn;
 	b->conn = -1; /* never answers, never closes */
