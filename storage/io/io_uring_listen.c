@@ -18,7 +18,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-enum { BACKLOG = 4096, RETRY_NS = 100 * 1000 * 1000 };
+enum { BACKLOG = 4096, RETRY_NS = 100 * 1000 * 1000, IN_USE_WAIT_MS = 2000, IN_USE_LOOK_MS = 10 };
 
 struct uring_listener {
 	struct uring_listener *next;
@@ -239,6 +239,21 @@ void uring_on_retry(struct uring *u, struct uring_listener *l)
 	listener_over(u, l);
 }
 
+/* The kernel closes the listeners of a ring only some time after its process has ended. So an address in use may be that of the
+ * broker before, and is waited for. This blocks, but only a start. */
+static int listen_when_free(const char *url, struct uring_listener *l, uint16_t *port_out)
+{
+	bool tcp = l->owner == URING_WEB || strncmp(url, "tcp://", 6) == 0 || strncmp(url, "tls://", 6) == 0;
+	if (!tcp && strncmp(url, "unix://", 7) != 0)
+		return -EINVAL;
+	for (int waited_ms = 0;; waited_ms += IN_USE_LOOK_MS) {
+		int fd = tcp ? tcp_listen(strchr(url, ':') + 3, port_out) : unix_listen(url + 7, l);
+		if (fd != -EADDRINUSE || waited_ms >= IN_USE_WAIT_MS)
+			return fd;
+		(void)poll(NULL, 0, IN_USE_LOOK_MS);
+	}
+}
+
 int uring_listen(struct io *io, const char *url, uint16_t *port_out)
 {
 	struct uring *u = uring_of(io);
@@ -247,12 +262,8 @@ int uring_listen(struct io *io, const char *url, uint16_t *port_out)
 	ENSURE(l != NULL);
 	if (port_out)
 		*port_out = 0;
-	int fd = -EINVAL;
 	l->owner = io->web && io_url_is_web(url) ? URING_WEB : URING_NET;
-	if (l->owner == URING_WEB || strncmp(url, "tcp://", 6) == 0 || strncmp(url, "tls://", 6) == 0)
-		fd = tcp_listen(strchr(url, ':') + 3, port_out);
-	else if (strncmp(url, "unix://", 7) == 0)
-		fd = unix_listen(url + 7, l);
+	int fd = listen_when_free(url, l, port_out);
 	if (fd < 0) {
 		free(l);
 		return fd;

@@ -342,6 +342,18 @@ def a_damaged_identity_is_refused_with_2_and_never_made_anew(scratch):
     equal(back.stop(), OK, "with its identity back")
 
 
+def an_address_that_a_killed_broker_still_has_is_waited_for(scratch):
+    """The kernel closes the listeners of a ring some time after its process has ended."""
+    for family, address in (socket.AF_INET, ("127.0.0.1", 0)), (socket.AF_UNIX, str(scratch / "socket")):
+        with socket.create_server(address, family=family) as left:
+            url = f"unix://{address}" if family == socket.AF_UNIX else f"tcp://127.0.0.1:{left.getsockname()[1]}"
+            broker = Broker(scratch / "data", "--listen", url)
+            broker.wait_for("leading in term")
+            time.sleep(0.1)
+        broker.wait_for(re.escape(f"ready: listening on {url}\n"))
+        equal(broker.stop(), OK, "exit code")
+
+
 def an_address_in_use_exits_1(scratch):
     broker = Broker(scratch / "a")
     port = broker.port()
