@@ -150,10 +150,11 @@ def check_state(expected: Row) -> None:
     end = time.monotonic() + 20
     counts = {vnet: len(expected["state"][vnet]["retained"]) for vnet in VNETS}
     while True:
+        last = time.monotonic() > end  # a look may take longer than that
         found = list(differences(expected["state"], look(expected["ids"], counts)))
         if not found:
             return
-        if time.monotonic() > end:
+        if last:
             raise SystemExit("\n".join(["not as it was stored:", *found[:20], f"{len(found)} differences"]))
 
 

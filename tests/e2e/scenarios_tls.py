@@ -158,7 +158,7 @@ def idle_workers(broker, cert, count):
 def every_session_is_looked_at_at_a_reload_however_many_there_are(scratch):
     crl = scratch / "crl.pem"
     shutil.copy(CERTS / "crl.pem", crl)
-    broker = Broker(scratch, **{**MUTUAL, "tls_crl": f'"{crl}"'})
+    broker = Broker(scratch, heartbeat="1m", **{**MUTUAL, "tls_crl": f'"{crl}"'})  # the first are silent until the last has come
     with idle_workers(broker, "client", 45) as good, idle_workers(broker, "client-later", 45) as bad:
         equal(broker.stat("entries"), 90, "workers")
         shutil.copy(CERTS / "crl-later.pem", crl)
