@@ -183,16 +183,16 @@ static void check_reply(const struct msg *m)
 	reply_items_free(&items);
 }
 
-static void check_head(struct span head)
+static void check_head(struct span head, enum err (*decode)(struct span, struct task_head *, char[128]))
 {
 	static struct task_head first, second;
 	struct buf out = { 0 };
 	char text[128] = "";
-	ENSURE(task_head_decode(head, &first, text) == ERR_OK);
+	ENSURE(decode(head, &first, text) == ERR_OK);
 	task_head_encode(&out, &first);
 	ENSURE(out.len % 8 == 0);
 	if (out.len <= LIMIT_HEAD_BYTES) { /* headers may be shared, so it can have grown */
-		ENSURE(task_head_decode(buf_span(&out), &second, text) == ERR_OK);
+		ENSURE(decode(buf_span(&out), &second, text) == ERR_OK);
 		ENSURE(head_equal(&first, &second));
 	}
 	buf_free(&out);
@@ -212,9 +212,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 			else
 				check_again(&m, &m, span_sub(p.frame.payload, 0, payload_bytes(&m)), e == ERR_OK);
 			if (m.kind == FRAME_SUBMIT)
-				check_head(m.submit.head);
+				check_head(m.submit.head, task_head_decode);
 			else if (m.kind == FRAME_DELIVER)
-				check_head(m.deliver.head);
+				check_head(m.deliver.head, task_head_receive);
 		}
 	}
 	buf_free(&p.bytes);

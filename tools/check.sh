@@ -132,7 +132,7 @@ tests() {
 fuzz_one() {
 	local name=${1##*/fuzz_}
 	mkdir -p "$logs/fuzz/$name"
-	if "$1" -max_total_time="$fuzz_seconds" -timeout=20 -rss_limit_mb=3072 -print_final_stats=1 \
+	if "$1" -seed="$turn" -max_total_time="$fuzz_seconds" -timeout=20 -rss_limit_mb=3072 -print_final_stats=1 \
 		-artifact_prefix="$logs/fuzz/$name-" "$logs/fuzz/$name" "fuzz/corpus/$name" >"$logs/fuzz/$name.log" 2>&1; then
 		echo "passed: $name"
 	else
@@ -141,7 +141,7 @@ fuzz_one() {
 	fi
 }
 
-# Every fuzzer for some seconds, one on each core, from the committed corpus; what it finds stays in the log's folder.
+# Every fuzzer for some seconds, one on each core, from the committed corpus and this commit's seed; findings stay in the log's folder.
 fuzz() {
 	local count=0 good fuzzer
 	for fuzzer in build/fuzz/fuzz/fuzz_*; do
