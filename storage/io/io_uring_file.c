@@ -6,12 +6,10 @@
  *  2. A file with ops in flight is not closed.
  *  3. Connections cannot take the last descriptors: some are held back for files, and taken back when files close. */
 #include "io_uring_impl.h"
-#include "wire/base/pin.h"
 
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -82,6 +80,8 @@ int uring_open(struct io *io, const char *name, unsigned flags)
 		(void)close(fd);
 		return -EMLINK;
 	}
+	if (direct && !(flags & IO_READONLY))
+		uring_mark_writer(fd);
 	int file = uring_file_new(u, fd);
 	u->files[file].synced = flags & IO_DSYNC;
 	return file;
@@ -193,41 +193,6 @@ int64_t uring_free_bytes(struct io *io)
 	if (fstatvfs(uring_of(io)->dir_fd, &st) != 0)
 		return -errno;
 	return (int64_t)st.f_bavail * (int64_t)st.f_frsize;
-}
-
-int uring_lock(struct io *io, const char *name)
-{
-	struct uring *u = uring_of(io);
-	ENSURE(io_name_ok(name));
-	int fd = openat(u->dir_fd, name, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0640);
-	if (fd < 0)
-		return -errno;
-	struct stat dir;
-	if (geteuid() == 0 && fstat(u->dir_fd, &dir) == 0) /* a check by root must not keep out whose directory it is */
-		(void)!fchown(fd, dir.st_uid, dir.st_gid);
-	if (flock(fd, LOCK_EX | LOCK_NB) != 0) {
-		int err = -errno;
-		(void)close(fd);
-		return err;
-	}
-	struct flock looks = { .l_type = F_RDLCK, .l_start = LOCK_LOOKS, .l_len = 1 };
-	(void)fcntl(fd, F_OFD_SETLK, &looks); /* where there are no such locks, nobody can pin */
-	u->locks = realloc(u->locks, size_mul(u->lock_count + 1, sizeof *u->locks));
-	ENSURE(u->locks != NULL);
-	u->locks[u->lock_count++] = fd;
-	return 0;
-}
-
-/* A reader's lock of another process on one byte of ours. */
-bool uring_pinned(struct io *io)
-{
-	const struct uring *u = uring_of(io);
-	for (uint32_t i = 0; i < u->lock_count; i++) {
-		struct flock pin = { .l_type = F_WRLCK, .l_start = LOCK_PIN, .l_len = 1 };
-		if (fcntl(u->locks[i], F_OFD_GETLK, &pin) == 0 && pin.l_type != F_UNLCK)
-			return true;
-	}
-	return false;
 }
 
 void uring_files_free(struct uring *u)

@@ -131,9 +131,12 @@ int uring_mkdir(struct io *io, const char *name);
 int64_t uring_size_of(struct io *io, const char *name);
 int uring_list(struct io *io, const char *dir, void (*each)(void *ctx, const char *name), void *ctx);
 int64_t uring_free_bytes(struct io *io);
+void uring_files_free(struct uring *u);
+
+/* io_uring_lock.c */
 int uring_lock(struct io *io, const char *name);
 bool uring_pinned(struct io *io);
-void uring_files_free(struct uring *u);
+void uring_mark_writer(int fd); /* the directory counts as locked for as long as a write to this file can land */
 
 /* io_uring_op.c */
 void uring_submit(struct io *io, struct io_op *op);

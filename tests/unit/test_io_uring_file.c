@@ -102,6 +102,24 @@ static void test_a_locked_directory_is_locked_for_the_second(void **state)
 	s->io = other; /* the teardown frees it */
 }
 
+/* As the kernel keeps the file of a write that is under way when its process dies. */
+static void test_a_directory_stays_locked_while_a_write_of_its_last_user_may_land(void **state)
+{
+	struct server *s = *state;
+	char text[256];
+	const struct io_uring_config config = { .dir = s->dir, .conns_max = 1, .recv_buffers = 2, .recv_buffer_bytes = 512 };
+	int next = dup(STDERR_FILENO); /* the lowest free descriptor */
+	assert_int_equal(close(next), 0);
+	assert_true(s->io->v->open(s->io, "segment", IO_CREATE | IO_DIRECT | IO_DSYNC) >= 0);
+	int kept = dup(next);
+	assert_true(kept >= 0);
+	s->io->v->free(s->io);
+	assert_int_equal(io_uring_open(&config, &s->io, text), 0);
+	assert_int_equal(s->io->v->lock(s->io, "lock"), -EWOULDBLOCK);
+	assert_int_equal(close(kept), 0);
+	assert_int_equal(s->io->v->lock(s->io, "lock"), 0);
+}
+
 static void test_a_missing_directory_is_named(void **state)
 {
 	(void)state;
@@ -259,6 +277,7 @@ int main(void)
 		cmocka_unit_test(test_a_name_stays_in_the_data_directory),
 		cmocka_unit_test(test_each_short_text_is_a_name_or_not_as_the_rule_says),
 		DISK(test_a_locked_directory_is_locked_for_the_second),
+		DISK(test_a_directory_stays_locked_while_a_write_of_its_last_user_may_land),
 		cmocka_unit_test(test_a_missing_directory_is_named),
 		DISK(test_more_operations_than_the_ring_holds_all_complete_once),
 	};
