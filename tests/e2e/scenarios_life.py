@@ -79,7 +79,8 @@ def rekuest_02_generator_in_order(scratch):
     caller.send("AWAIT", tasks=[1], want_updates=True, from_yield=[len(got)])
     worker = reconnect(broker.port, worker.session)
     worker.send("SERVE", entries=[{"id": 1, "service": "t.Gen", "credit": 0}], held=[ref])
-    equal(sorted(yields(worker, ref, range(300, 1000), under_way=400)), list(range(300, 1000)), "those that are said again are acknowledged, too")
+    equal(sorted(yields(worker, ref, range(300, 1000), under_way=400)), list(range(300, 1000)),
+          "those that are said again are acknowledged, too")
     equal(worker.settle("Complete", ref, b"end", flags=1, delay_ms=1000), ("OK", "Done"), "answer")
     more = updates(caller, lambda found: numbers_of(found)[-1:] == [999])
     for number in numbers_of(more):

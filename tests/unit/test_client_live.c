@@ -227,7 +227,7 @@ static void a_handler_says_more_than_may_be_under_way(void **state)
 		OK(loop ? hlk_serve(c, &o, NULL) : hlk_worker_run(c, &o, 1));
 		UNTIL(c, log.tasks == 1);
 		OK(outcome(c, task));
-		UNTIL(c, log.confirms == 10000); /* answers of different kinds have no order */
+		assert_int_equal(log.confirms, 10000);
 		hlk_close(c, 0);
 	}
 }

@@ -531,17 +531,16 @@ static void test_submissions_that_the_socket_does_not_take_are_overtaken_and_non
 	broker_free(b);
 }
 
-static void test_a_report_does_not_overtake_submissions_made_before_it(void **state)
+static void submit_then_report(uint64_t parent)
 {
 	enum { COUNT = 4096, SIZE = 1000 };
 	struct broker *b = broker_unix(); /* its socket takes less than they are */
 	struct hlk *c = open_client(b->url);
 	struct log log = { .confirms = 0 };
-	const struct hlk_submit_options o = { .type = "t.X", .confirm = HLK_CONFIRM_NONE };
+	const struct hlk_submit_options o = { .type = "t.X", .confirm = HLK_CONFIRM_NONE, .parent = parent };
 	struct hlk_head *head = hlk_head_new(&o, NULL);
 	static const char payload[SIZE];
 	uint64_t next = 1;
-	(void)state;
 	welcome(b, c, false, 60000);
 	serve(c, 1, true, &log);
 	hear(b, c, FRAME_SERVE);
@@ -562,6 +561,13 @@ static void test_a_report_does_not_overtake_submissions_made_before_it(void **st
 	assert_int_equal(next, COUNT + 1);
 	hlk_close(c, 0);
 	broker_free(b);
+}
+
+static void test_a_report_does_not_overtake_submissions_made_before_it(void **state)
+{
+	(void)state;
+	submit_then_report(0);
+	submit_then_report(7);
 }
 
 static void test_a_refused_frame_answers_all_its_submissions(void **state)
