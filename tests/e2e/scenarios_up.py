@@ -11,6 +11,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import urllib.request
 
 from broker import HILLOCK, WAIT_S, Broker, Process, Skip, contains, equal, main, wait_until
@@ -90,7 +91,10 @@ def default_ports_give_way(scratch: pathlib.Path) -> None:
     apart = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
     if subprocess.run([*apart, "true"], capture_output=True, check=False).returncode != 0:
         raise Skip("no network namespaces here")
-    first = Process([*apart, HILLOCK, "up", scratch / "a"])
+    # The port of a killed broker is taken for a moment longer.
+    lingers = ("import os, socket, sys, time\ntaken = socket.create_server(('127.0.0.1', 4333))\n"
+               "os.execv(sys.argv[1], sys.argv[1:]) if os.fork() else time.sleep(0.1)")
+    first = Process([*apart, sys.executable, "-c", lingers, HILLOCK, "up", scratch / "a"])
     contains(greeting(first), "console  http://127.0.0.1:4336\n  broker   tcp://127.0.0.1:4333\n  metrics  http://127.0.0.1:4337/metrics\n")
     second = Process(["nsenter", "--net", "--target", first.process.pid, HILLOCK, "up", scratch / "b"])
     contains(greeting(second), "export HILLOCK_URL=")

@@ -5,12 +5,14 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <sys/file.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 enum { BROKER, GATEWAY, SERVERS, METRICS = SERVERS, PORTS };
 enum { REST_MS = 500, SOCKET_PATH_MAX = 107, LOOKS_UNTOLD = SAY_AFTER_MS / LOOK_MS };
+enum { LINGER_MS = 1000 }; /* the kernel keeps the ports of a killed broker for a moment */
 
 static const struct option options[] = {
 	[BROKER] = { "port", OPTION_COUNT, 0, "N", "4333", 0, 65535, "of the broker; 0: any" },
@@ -54,9 +56,12 @@ static int open_dir(struct up *u, const struct cli *cli)
 
 static void choose_addresses(struct up *u, const struct args *args)
 {
+	int wait_ms = LINGER_MS;
 	for (int i = 0; i < PORTS; i++) {
 		unsigned port = (unsigned)args_number(args, options[i].name);
-		bool taken = !args_given(args, options[i].name) && !port_is_free(port);
+		bool taken;
+		while ((taken = !args_given(args, options[i].name) && !port_is_free(port)) && (wait_ms -= LOOK_MS) >= 0)
+			(void)poll(NULL, 0, LOOK_MS);
 		if (taken)
 			cli_say("port %u is taken, so a free one is used; --%s chooses it", port, options[i].name);
 		(void)snprintf(u->urls[i], sizeof u->urls[i], "%s://127.0.0.1:%u", i == BROKER ? "tcp" : "http", taken ? 0 : port);
