@@ -115,10 +115,11 @@ static uint32_t queues_applied(const struct tasks *t)
 	return count;
 }
 
-/* All but the indexes takes more in memory than here; what is new counts by itself. */
+/* All but the indexes takes more in memory than here; what is new counts by itself. The recent are only copied, which is so much
+ * quicker than making the rest that they count one part in 16. */
 uint64_t tasks_checkpoint_size(const struct tasks *t)
 {
-	uint64_t size = t->memory;
+	uint64_t size = t->memory - (t->recent_mask + 1) * sizeof *t->recent / 16 * 15;
 	for (uint32_t i = 0; i < t->segment_count; i++) {
 		const struct task_segment *s = t->segments[i];
 		if (s->indexed && s->offsets)

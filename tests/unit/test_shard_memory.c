@@ -165,6 +165,24 @@ static void a_worker_that_waits_has_nothing_of_what_it_does_not_use(void **state
 	world_close(&w);
 }
 
+static uint64_t checkpoint_size_with(uint32_t recent_max)
+{
+	struct world w;
+	world_init(&w);
+	w.config.tasks.recent_max = recent_max;
+	world_open(&w);
+	const uint64_t size = parts_checkpoint_size(&w.shard->state);
+	world_close(&w);
+	return size;
+}
+
+static void the_usual_recent_tasks_alone_need_no_second_process(void **state)
+{
+	(void)state;
+	assert_true(checkpoint_size_with(100000) < LOG_IMAGE_ABOVE);
+	assert_true(checkpoint_size_with(300000) > LOG_IMAGE_ABOVE);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -172,6 +190,7 @@ int main(void)
 		cmocka_unit_test(a_client_that_settles_behind_its_own_new_work_waits_but_is_not_stuck),
 		cmocka_unit_test(the_cache_gives_back_first),
 		cmocka_unit_test(a_worker_that_waits_has_nothing_of_what_it_does_not_use),
+		cmocka_unit_test(the_usual_recent_tasks_alone_need_no_second_process),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
