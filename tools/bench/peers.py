@@ -4,6 +4,7 @@ import collections
 import json
 import os
 import pathlib
+import random
 import statistics
 import subprocess
 import sys
@@ -32,7 +33,7 @@ class Case(NamedTuple):
 CASES = [Case("128 B, window 1", 128, 1), Case("128 B, window 256", 128, 256), Case("128 B, window 1,024", 128, 1024),
          Case("1 KiB, window 256", 1024, 256), Case("16 KiB, window 256", 16384, 256),
          Case("median us at 1,000/s", 128, 256, 1000), Case("median us at 5,000/s", 128, 256, 5000)]
-CPU = "broker CPU s for a million"
+CPU = {CASES[1]: "broker CPU s for a million, window 256", CASES[2]: "the same, window 1,024"}
 Figures = dict[tuple[str, str, str], float]  # by mood, peer and title
 
 
@@ -55,20 +56,21 @@ def measure(peers: list[Peer], mood: str) -> Figures:
     for case in CASES:
         print(f"{mood}: {case.title}", file=sys.stderr)
         rates = {peer: run(peer, case, 100 if case.rate else 100 + case.window)[0] for peer in peers}
-        for peer in peers * ROUNDS:
+        for peer in (one for _ in range(ROUNDS) for one in random.sample(peers, len(peers))):  # who runs before whom shows in the rates
             rates[peer], median, cpu = run(peer, case, max(100, int(rates[peer] * SECONDS)))
             runs[mood, peer.name, case.title].append(median if case.rate else rates[peer])
-            if case is CASES[1]:
-                runs[mood, peer.name, CPU].append(cpu)
+            if case in CPU:
+                runs[mood, peer.name, CPU[case]].append(cpu)
     return {key: statistics.median(values) for key, values in runs.items()}
 
 
 def table(names: list[str], figures: Figures) -> str:
-    titles = [case.title for case in CASES] + [CPU]
+    titles = [case.title for case in CASES] + list(CPU.values())
     rows = [["tasks/s", *titles], ["---"] + ["---:"] * len(titles)]
     for mood in MOODS:
         rows.append([f"**{mood}**"] + [""] * len(titles))
-        rows += [[name] + [f"{figures[mood, name, title]:,.{int(title == CPU)}f}" for title in titles] for name in names]
+        rows += [[name] + [f"{figures[mood, name, title]:,.{2 * (title in CPU.values())}f}" for title in titles]
+                 for name in names]
         rows.append([f"{names[0]} / {names[1]}"] + [f"**{figures[mood, names[0], t] / figures[mood, names[1], t]:.2f}**" for t in titles])
     return "".join(f"| {' | '.join(row)} |\n" for row in rows)
 
