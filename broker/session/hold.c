@@ -2,30 +2,93 @@
  *
  * In the flow: propose -> HOLD -> log append + sync.
  *
- * The log has one write in flight. After a confirm, a producer that waits for each of its confirms sends the next submit, and
- * the worker the settle of the task before. If the settle is written alone, the submit behind it waits for that write and then
- * for its own: two syncs where one would do. So a batch of nothing but reports is held back while a submit is expected sooner
- * than its write would end, and both travel together.
+ * The log has one write in flight. What follows a write is often answered at once: a confirm by the producer's next submit, a task by its
+ * report. An answer that just misses the next write waits for that one and then for its own. So the next write waits for the
+ * connections that usually answer sooner than it would end, and all travel together (docs/adr/0021).
  *
- * 1. Only reports and what the broker proposes by itself are held, and only on an idle log; a submit or a request takes all
- *    that is pending with it at once.
- * 2. A hold ends HOLD_FACTOR usual gaps after the confirm it began with, at most HOLD_MAX_NS, whether or not company came.
- * 3. What is usual is learned from every gap, held or not: producers that do not answer a confirm at once end it by themselves.
+ * 1. Submits, reports and what the broker proposes by itself are held; a request, or a batch without room, takes all with it at once.
+ * 2. A hold ends when all have answered, else HOLD_FACTOR usual gaps after the confirms; at the latest after one write and a half.
+ * 3. What is usual is learned for each connection from every gap, held or not. One that still owes an answer is not waited for.
  * 4. Nothing is answered earlier for it: a hold only moves the start of a write. */
 #include "session.h"
 
 enum {
 	HOLD_FACTOR = 2,
-	HOLD_MAX_NS = 1000 * 1000,
-	HOLD_PAUSE_NS = 4 * HOLD_MAX_NS, /* a longer gap says no more than this one */
-	HOLD_WEIGHT = 8, /* a new gap counts one part in so many */
+	WRITE_MAX_NS = 1000 * 1000, /* a slower disk counts as one of this speed */
+	TICK_NS = 64, /* of the times in a connection */
+	/* A new gap counts one part in so many. Long ones count more, so what comes soon by mere chance is not taken for an answer. */
+	WEIGHT_LONGER = 4, WEIGHT_SHORTER = 32,
+	AHEAD_SUBMITS = 15, /* so many in a row, each after the confirm of the one before: it waits for them */
 	HEAD_START_TASKS = 100, /* fewer are delivered too soon to be worth a system call */
 };
+_Static_assert(HOLD_FACTOR * WRITE_MAX_NS / TICK_NS <= UINT16_MAX, "conn.gap");
 
-void hold_confirmed(struct shard *s, uint32_t tasks)
+static uint32_t stamp(uint64_t ns)
 {
-	s->hold.tasks += tasks;
-	s->hold.confirmed_ns = s->clock.now_ns;
+	return (uint32_t)(ns / TICK_NS) | 1;
+}
+
+static uint64_t write_ns(const struct shard *s)
+{
+	return MIN_OF(log_write_ns(s->log), (uint64_t)WRITE_MAX_NS);
+}
+
+/* It is waited for if its answer usually comes within that time. */
+static void expect(struct conn *c, uint64_t within_ns)
+{
+	struct hold *hold = &c->s->hold;
+	const uint64_t gap_ns = (uint64_t)c->gap * TICK_NS;
+	if (c->asked != 0)
+		return;
+	c->asked = stamp(hold->began_ns);
+	c->awaited = gap_ns > 0 && gap_ns < within_ns;
+	if (!c->awaited)
+		return;
+	hold->awaited++;
+	hold->longest_ns = MAX_OF(hold->longest_ns, MIN_OF(HOLD_FACTOR * gap_ns, within_ns));
+}
+
+void hold_confirmed(struct conn *c, uint32_t tasks)
+{
+	struct shard *s = c->s;
+	struct hold *hold = &s->hold;
+	if (hold->began_ns != s->clock.now_ns)
+		*hold = (struct hold){ .began_ns = s->clock.now_ns, .urgent = hold->urgent };
+	hold->tasks += tasks;
+	expect(c, c->ahead == AHEAD_SUBMITS ? write_ns(s) : write_ns(s) * 3 / 2);
+	hold->in_step = hold->in_step || (c->awaited && c->ahead == 0);
+}
+
+/* Nobody is blocked by a late report. So a producer that waits for each confirm is not kept for that alone. */
+void hold_delivered(struct conn *c)
+{
+	struct shard *s = c->s;
+	if (s->hold.began_ns == s->clock.now_ns)
+		expect(c, s->hold.in_step && !log_waiting(s->log) ? 0 : write_ns(s));
+}
+
+void hold_answered(struct conn *c)
+{
+	struct hold *hold = &c->s->hold;
+	if (c->asked == 0)
+		return;
+	const uint64_t most = HOLD_FACTOR * write_ns(c->s) / TICK_NS; /* a longer gap says no more than this one */
+	const int gap = (int)MIN_OF((uint64_t)(stamp(c->s->clock.now_ns) - c->asked), most);
+	const int weight = c->gap == 0 ? 1 : gap > c->gap ? WEIGHT_LONGER : WEIGHT_SHORTER;
+	c->gap = (uint16_t)(c->gap + (gap - c->gap) / weight);
+	if (c->awaited && c->asked == stamp(hold->began_ns) && hold->awaited > 0)
+		hold->awaited--;
+	c->asked = 0;
+	c->awaited = false;
+}
+
+void hold_submitted(struct conn *c)
+{
+	if (c->traffic->unanswered > 0)
+		c->ahead = AHEAD_SUBMITS;
+	else if (c->ahead > 0)
+		c->ahead--;
+	hold_answered(c);
 }
 
 void hold_urgent(struct shard *s)
@@ -33,37 +96,18 @@ void hold_urgent(struct shard *s)
 	s->hold.urgent = true;
 }
 
-void hold_submitted(struct shard *s)
-{
-	struct hold *hold = &s->hold;
-	hold->urgent = true;
-	if (hold->confirmed_ns == 0)
-		return;
-	int64_t gap = (int64_t)MIN_OF(s->clock.now_ns - hold->confirmed_ns, (uint64_t)HOLD_PAUSE_NS);
-	hold->gap_ns += (gap - hold->gap_ns) / HOLD_WEIGHT;
-	hold->confirmed_ns = 0;
-}
-
-/* When the hold of what is pending ends; 0 = it is not to be held. */
-static uint64_t hold_until_ns(const struct shard *s)
-{
-	const struct hold *hold = &s->hold;
-	if (hold->urgent || hold->confirmed_ns == 0 || !log_waiting(s->log))
-		return 0;
-	uint64_t gap = (uint64_t)hold->gap_ns;
-	if (gap >= MIN_OF(log_write_ns(s->log), (uint64_t)HOLD_MAX_NS))
-		return 0; /* the write would be over before company came */
-	uint64_t until = hold->confirmed_ns + MIN_OF(HOLD_FACTOR * gap, (uint64_t)HOLD_MAX_NS);
-	return until > s->clock.now_ns ? until : 0;
-}
-
 void hold_or_flush(struct shard *s)
 {
-	s->hold.until_ns = hold_until_ns(s);
-	if (s->hold.until_ns != 0)
+	struct hold *hold = &s->hold;
+	if (hold->tasks > 0 && hold->tasks < HEAD_START_TASKS)
+		return; /* first it is seen who gets them */
+	const uint64_t until_ns = hold->began_ns + hold->longest_ns;
+	const bool held = hold->awaited > 0 && !hold->urgent && until_ns > s->clock.now_ns && log_waiting(s->log);
+	hold->until_ns = held ? until_ns : 0;
+	if (held)
 		return;
 	if (log_waiting(s->log))
-		s->hold.urgent = false;
+		hold->urgent = false;
 	log_flush(s->log, s->clock.wall_ms);
 }
 

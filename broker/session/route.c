@@ -16,7 +16,10 @@ enum err request_refuse(const struct request *r, enum err code, const char *text
 
 bool log_has_room(struct shard *s, size_t need)
 {
-	return log_append_room(s->log) >= need || need > s->config.batch_bytes || !log_busy(s->log);
+	if (log_append_room(s->log) >= need || need > s->config.batch_bytes || !log_busy(s->log))
+		return true;
+	hold_urgent(s);
+	return false;
 }
 
 static enum err on_hello(const struct request *r)

@@ -101,7 +101,11 @@ struct conn {
 	struct conn_tls *tls;    /* conn_tls.h; NULL = the bytes are plain */
 	uint32_t refs;           /* proposals that name it */
 	uint32_t source;         /* admission.c: where it comes from */
-	bool dirty, closing, gone, send_busy, paused;
+	uint32_t asked;          /* hold.c: when it got a confirm or a task that it has not answered yet; wraps; 0 = it has */
+	uint16_t gap;            /* how long that usually takes; 0 = not known */
+	bool awaited : 1;        /* a write waits for that answer */
+	uint8_t ahead : 4;       /* counts down from a submit that came before the one in front was confirmed */
+	bool dirty : 1, closing : 1, gone : 1, send_busy : 1, paused : 1;
 	bool close_started : 1, starved : 1, local : 1;
 	bool slowed : 1;         /* not read until slow_until_ms, for its principal is over its rate */
 	char peer[];             /* its address, for people */
@@ -299,14 +303,18 @@ void admin_applied(struct shard *s, struct pending *p, const struct applied *app
 /* ---- when to flush ---- */
 
 struct hold {
-	uint64_t confirmed_ns; /* the last confirm that no submit has followed yet; 0 = none */
-	int64_t gap_ns;        /* what usually lies between the two */
+	uint64_t began_ns;     /* the last turn with confirms */
+	uint64_t longest_ns;   /* how long the next batch waits from then on, at most */
 	uint64_t until_ns;     /* a batch is held until then; 0 = none is */
 	uint64_t tasks;        /* confirmed in this turn */
-	bool urgent;           /* the pending batch holds more than reports */
+	uint32_t awaited;      /* connections whose answers it waits for */
+	bool in_step;          /* among them is a producer that waits for each confirm */
+	bool urgent;           /* the pending batch holds more than submits and reports, or is full */
 };
-void hold_confirmed(struct shard *s, uint32_t tasks); /* a durable confirm is on its way */
-void hold_submitted(struct shard *s); /* a submit was proposed */
+void hold_confirmed(struct conn *c, uint32_t tasks); /* a durable confirm is on its way to it */
+void hold_delivered(struct conn *c);  /* tasks are */
+void hold_submitted(struct conn *c);  /* its submit was proposed, and is not counted as unanswered yet */
+void hold_answered(struct conn *c);   /* the end of the last task that it got was */
 void hold_urgent(struct shard *s);    /* something else that must not be held was */
 void hold_or_flush(struct shard *s);  /* log_flush, unless what is pending had better wait for company */
 void hold_head_start(struct shard *s); /* before deliveries are made */

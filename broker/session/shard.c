@@ -2,7 +2,7 @@
  *
  * 1. Only io_reap waits. Everything between two reaps is one batch: one log entry, one sync, one send per connection
  *    (two where confirms go ahead: hold.c).
- * 2. The log is flushed right after a batch was applied, so that the next one is on its way while we deliver, and again
+ * 2. The log is flushed right after a large batch was applied, so that the next one is on its way while we deliver, and again
  *    before we wait, so that nothing that was proposed waits for a turn that nothing would cause.
  * 3. State changes only in on_apply and in what the task machine calls volatile; there is nothing to undo after a crash. */
 #include <errno.h>
@@ -572,7 +572,7 @@ void shard_work(struct shard *s)
 	FEATURES_CALL(s, due, s);
 
 	log_drive(s->log);              /* what is durable is applied and answered */
-	hold_or_flush(s);               /* the next batch is on its way while we deliver */
+	hold_or_flush(s);               /* behind many tasks the next batch is on its way while we deliver */
 	if (s->permits_due)
 		permits_run(s);
 	hold_head_start(s);
@@ -594,6 +594,7 @@ void shard_work(struct shard *s)
 		s->more = ((*f)->run && (*f)->run(s)) || s->more;
 	tenants_run(s);
 	stop_step(s);
+	hold_or_flush(s);               /* in front of the sends */
 	conn_flush_dirty(s);
 	audit_run(s);
 	if (s->conns.buffer_bytes > s->config.memory_max + s->config.memory_max / 8)

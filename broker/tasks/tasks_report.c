@@ -45,6 +45,11 @@ uint32_t tasks_holder_leases(const struct holder *holder)
 	return holder->leases;
 }
 
+bool tasks_holder_through(const struct holder *holder)
+{
+	return !holder->held.last || holder->held.last->settling;
+}
+
 static uint64_t random_next(struct tasks *t)
 {
 	uint64_t x = t->random += 0x9e3779b97f4a7c15u;

@@ -532,6 +532,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	x->session->counts.delivered += count;
 	credit_set(s, x, x->credit - count);
 	conn_touch(c);
+	hold_delivered(c);
 	s->counters.delivered_total += count;
 	s->counters.deliver_frames_total++;
 	*sent_bytes += bytes;

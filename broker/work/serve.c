@@ -99,6 +99,8 @@ enum err on_report(const struct request *r)
 	s->counters.reports_total += m->count;
 	if (refused > 0)
 		confirm_reported(c, s->work->refused, refused);
+	if (tasks_holder_through(holder))
+		hold_answered(c);
 	if (records > 0)
 		confirm_push(s, &(struct pending){ .applied = report_applied, .origin = APPLIED_REPORT, .records = records, .conn = c });
 	return ERR_OK;

@@ -97,7 +97,7 @@ static void submit_applied(struct shard *s, struct pending *p, const struct appl
 	struct session *session = p->want_result ? session_get(s, p->session) : NULL;
 	traffic_of(p->conn)->unanswered -= p->tasks;
 	if (p->confirm == CONFIRM_DURABLE)
-		hold_confirmed(s, p->tasks);
+		hold_confirmed(p->conn, p->tasks);
 	if (p->awaited > 0)
 		tenant_give(p->conn->tenant, STOCK_RESULTS, p->awaited);
 	p->tasks = p->awaited = 0;
@@ -323,7 +323,7 @@ enum err on_submit(const struct request *r)
 			      &s->work->answer);
 	usage_submitted(c->session, (enum owner_limit)s->work->answer.limit);
 	s->counters.submits_total += m->sizes.count;
-	hold_submitted(s);
+	hold_submitted(c);
 	answer_submit(c, m, head->want_result || head->want_updates, head->want_updates);
 	return ERR_OK;
 }

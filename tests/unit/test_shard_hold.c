@@ -1,4 +1,4 @@
-/* tests/unit/test_shard_hold.c: a batch of settles waits for the submit that is about to come, and for nothing else. A producer with
+/* tests/unit/test_shard_hold.c: a batch waits for the answers that are about to come, and for nothing else. Producers with
  * one task under way and a worker that answer as soon as they hear something, on the simulated world; time is virtual. */
 #include "shard_world.h"
 
@@ -13,8 +13,21 @@ struct lone {
 	uint64_t seq, confirmed, reported;
 	uint64_t pause_ns;                 /* from a confirm to the next submit */
 	uint64_t confirmed_ns, reported_ns; /* when the last one was heard */
+	uint64_t every_ns;                 /* not 0: it submits at random, this often, whatever is confirmed */
+	uint64_t work_ns;                  /* of the worker, for each task */
+	struct task_ref working[64];
+	uint64_t delivered, completed;
 	bool stop;
 };
+
+/* As if each of 16 moments in every_ns had the same chance. */
+static uint64_t at_random(struct lone *l)
+{
+	uint64_t ns = l->every_ns / 16;
+	while (sim_rand_below(l->world.sim, 16) != 0)
+		ns += l->every_ns / 16;
+	return ns;
+}
 
 static void submit(void *ctx)
 {
@@ -22,6 +35,8 @@ static void submit(void *ctx)
 	if (l->stop)
 		return;
 	client_submit(&l->producer, (struct submit_args){ .type = "t", .producer = 9, .first_seq = ++l->seq, .count = 1, .size = 8 });
+	if (l->every_ns > 0)
+		sim_after(l->world.sim, at_random(l), submit, l);
 }
 
 static void producer_heard(void *ctx, struct sim_peer *peer, struct span bytes)
@@ -32,13 +47,21 @@ static void producer_heard(void *ctx, struct sim_peer *peer, struct span bytes)
 		if (l->producer.msg.kind != FRAME_CONFIRMS)
 			continue;
 		assert_int_equal(l->producer.msg.confirms.runs[0].code, ERR_OK);
-		l->confirmed++;
+		for (uint32_t i = 0; i < l->producer.msg.confirms.run_count; i++)
+			l->confirmed += l->producer.msg.confirms.runs[i].count;
 		l->confirmed_ns = io_now_ns(l->world.io);
 		if (l->pause_ns > 0)
 			sim_after(l->world.sim, l->pause_ns, submit, l);
-		else
+		else if (l->every_ns == 0)
 			submit(l);
 	}
+}
+
+static void complete(void *ctx)
+{
+	struct lone *l = ctx;
+	client_report(&l->worker, l->working[l->completed++ % COUNT_OF(l->working)], REPORT_COMPLETE, "");
+	client_credit(&l->worker, 1);
 }
 
 static void worker_heard(void *ctx, struct sim_peer *peer, struct span bytes)
@@ -55,8 +78,11 @@ static void worker_heard(void *ctx, struct sim_peer *peer, struct span bytes)
 			continue;
 		assert_int_equal(m->deliver.count, 1);
 		struct task_ref ref = { m->deliver.items[0].task, m->deliver.items[0].attempt, m->deliver.epoch };
-		client_report(&l->worker, ref, REPORT_COMPLETE, "");
-		client_credit(&l->worker, 1);
+		l->working[l->delivered++ % COUNT_OF(l->working)] = ref;
+		if (l->work_ns > 0)
+			sim_after(l->world.sim, l->work_ns, complete, l);
+		else
+			complete(l);
 	}
 }
 
@@ -161,6 +187,118 @@ static void a_worker_without_producers_is_never_held_up(void **state)
 	}
 }
 
+/* A second producer in step, of another queue. */
+struct other { struct client client; uint64_t seq; bool stop; };
+
+static void other_submit(struct other *o)
+{
+	client_submit(&o->client, (struct submit_args){ .type = "u", .producer = 7, .first_seq = ++o->seq, .count = 1, .size = 8 });
+}
+
+static void other_heard(void *ctx, struct sim_peer *peer, struct span bytes)
+{
+	struct other *o = ctx;
+	buf_append(sim_peer_inbox(peer), bytes.data, bytes.len);
+	while (client_poll(&o->client))
+		if (o->client.msg.kind == FRAME_CONFIRMS && !o->stop)
+			other_submit(o);
+}
+
+/* It begins in the middle of a write, so the two take turns unless one waits for the other. */
+static void other_join(struct lone *l, struct other *o)
+{
+	static const struct sim_peer_events events = { .received = other_heard };
+	*o = (struct other){ .client.w = &l->world };
+	o->client.peer = sim_dial(l->world.sim, 0, &events, o);
+	client_hello(&o->client, 3);
+	submit(l);
+	(void)batches_of(l, 20);
+	world_run(&l->world, WRITE_NS / 2);
+	other_submit(o);
+	(void)batches_of(l, 50);
+}
+
+static void two_producers_in_step_share_each_write(void **state)
+{
+	struct lone *l = *state;
+	struct other other;
+	other_join(l, &other);
+	const uint64_t before = other.seq;
+	assert_in_range(batches_of(l, 100), 99, 102);
+	assert_in_range(other.seq - before, 99, 101);
+	l->stop = other.stop = true;
+	world_run(&l->world, 10 * WRITE_NS);
+	client_free(&other.client);
+}
+
+static void a_producer_that_falls_silent_is_waited_for_once(void **state)
+{
+	struct lone *l = *state;
+	struct other other;
+	other_join(l, &other);
+	other.stop = true;
+	const uint64_t begun = io_now_ns(l->world.io);
+	(void)batches_of(l, 100);
+	assert_true(io_now_ns(l->world.io) - begun < 101 * (WRITE_NS + ANSWER_NS));
+	l->stop = true;
+	world_run(&l->world, 10 * WRITE_NS);
+	client_free(&other.client);
+}
+
+/* Mean times: from a submit to its confirm, and from a delivery to the answer to its report. */
+struct means { uint64_t confirm_ns, settle_ns; };
+
+static struct means run_paced(struct lone *l, uint64_t every_ns)
+{
+	enum { TASKS = 2000 };
+	struct means sum = { 0, 0 };
+	l->stop = false;
+	l->every_ns = every_ns;
+	submit(l);
+	(void)batches_of(l, 200);
+	for (const uint64_t until = l->confirmed + TASKS; l->confirmed < until;) {
+		const uint64_t at = io_now_ns(l->world.io), unconfirmed = l->seq - l->confirmed, unsettled = l->delivered - l->reported;
+		shard_turn_until(l->world.shard, at + 20 * SIM_US);
+		sum.confirm_ns += unconfirmed * (io_now_ns(l->world.io) - at);
+		sum.settle_ns += unsettled * (io_now_ns(l->world.io) - at);
+	}
+	l->stop = true;
+	world_run(&l->world, 500 * WRITE_NS);
+	return (struct means){ sum.confirm_ns / TASKS, sum.settle_ns / TASKS };
+}
+
+static void a_quick_report_goes_with_the_next_write(void **state)
+{
+	struct lone *l = *state;
+	client_credit(&l->worker, 32);
+	assert_in_range(run_paced(l, WRITE_NS / 4).settle_ns, WRITE_NS, WRITE_NS * 3 / 2); /* two writes if it missed that */
+}
+
+/* Without any hold a confirm takes up to 1.6 writes. */
+static void submits_and_reports_that_come_by_chance_are_hardly_waited_for(void **state)
+{
+	struct lone *l = *state;
+	client_credit(&l->worker, 32);
+	l->work_ns = 5 * WRITE_NS;
+	for (uint64_t every_ns = WRITE_NS / 8; every_ns <= 4 * WRITE_NS; every_ns *= 2)
+		assert_in_range(run_paced(l, every_ns).confirm_ns, WRITE_NS, WRITE_NS * 7 / 4);
+}
+
+static void a_new_worker_is_not_waited_for_until_it_was_quick(void **state)
+{
+	struct lone *l = *state;
+	l->work_ns = 5 * WRITE_NS;
+	l->stop = true;
+	for (uint64_t seq = 1; seq <= 50; seq++) {
+		const bool warm = seq > 40; /* by then it is known how long a write takes */
+		client_submit(&l->producer, (struct submit_args){ .type = warm ? "t" : "u", .producer = 8, .first_seq = seq, .count = 1, .size = 8 });
+		(void)batches_of(l, 1);
+		assert_true(!warm || l->world.shard->hold.longest_ns == 0);
+		world_run(&l->world, 10 * WRITE_NS);
+	}
+	assert_int_equal(l->reported, 10);
+}
+
 static struct { const struct shard *shard; uint32_t count; struct shard_counters counters; } pushed;
 
 static void note_push(struct io *io)
@@ -188,7 +326,7 @@ static void confirms_of_many_tasks_leave_before_their_deliveries_are_made(void *
 	assert_int_equal(pushed.count, 1);
 	assert_true(pushed.counters.bytes_out_total > before.bytes_out_total);
 	assert_int_equal(pushed.counters.delivered_total, 10);
-	assert_int_equal(l->confirmed, 2);
+	assert_int_equal(l->confirmed, 210);
 	assert_int_equal(l->reported, 210);
 }
 
@@ -201,6 +339,11 @@ int main(void)
 		TEST(the_settle_of_the_last_task_is_not_held_for_long),
 		TEST(a_producer_that_pauses_is_not_waited_for),
 		TEST(a_worker_without_producers_is_never_held_up),
+		TEST(two_producers_in_step_share_each_write),
+		TEST(a_producer_that_falls_silent_is_waited_for_once),
+		TEST(a_quick_report_goes_with_the_next_write),
+		TEST(submits_and_reports_that_come_by_chance_are_hardly_waited_for),
+		TEST(a_new_worker_is_not_waited_for_until_it_was_quick),
 		TEST(confirms_of_many_tasks_leave_before_their_deliveries_are_made),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
