@@ -227,7 +227,8 @@ const struct config_key config_keys[] = {
 	{ "recv_buffer_size", CONFIG_SIZE, AT(recv_buffer_bytes), 1 * KIB, 1 * MIB, 16 * KIB, NULL,
 	  "Size of one receive buffer." },
 	{ "spin", CONFIG_US, AT(spin_us), 0, 10000, 50, NULL,
-	  "How long the loop polls before it sleeps while work is under way. 0 saves power, more saves latency." },
+	  "How long the loop polls before it sleeps while work is under way; four times that for a write that a lone producer waits for.\n"
+	  "0 saves power, more saves latency." },
 	{ "stop_timeout", CONFIG_MS, AT(stop_timeout_ms), 1, HOUR, DEFAULT_STOP_MS, NULL,
 	  "On SIGTERM: how long saying goodbye and the last checkpoint may take before connections are cut." },
 };

@@ -55,6 +55,7 @@ void hold_confirmed(struct conn *c, uint32_t tasks)
 	if (hold->began_ns != s->clock.now_ns)
 		*hold = (struct hold){ .began_ns = s->clock.now_ns, .urgent = hold->urgent };
 	hold->tasks += tasks;
+	hold->alone = hold->tasks == 1;
 	expect(c, c->ahead == AHEAD_SUBMITS ? write_ns(s) : write_ns(s) * 3 / 2);
 	hold->in_step = hold->in_step || (c->awaited && c->ahead == 0);
 }
@@ -108,7 +109,9 @@ void hold_or_flush(struct shard *s)
 		return;
 	if (log_waiting(s->log))
 		hold->urgent = false;
+	s->io->hurried = hold->alone && hold->in_step && hold->awaited == 0 && until_ns > s->clock.now_ns && !s->config.cluster;
 	log_flush(s->log, s->clock.wall_ms);
+	s->io->hurried = false;
 }
 
 /* To deliver many tasks takes about as long as their producer needs to send the next ones. So the confirms leave first, and the next

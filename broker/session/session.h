@@ -309,6 +309,7 @@ struct hold {
 	uint64_t tasks;        /* confirmed in this turn */
 	uint32_t awaited;      /* connections whose answers it waits for */
 	bool in_step;          /* among them is a producer that waits for each confirm */
+	bool alone;            /* that turn has confirmed one task */
 	bool urgent;           /* the pending batch holds more than submits and reports, or is full */
 };
 void hold_confirmed(struct conn *c, uint32_t tasks); /* a durable confirm is on its way to it */

@@ -185,6 +185,7 @@ struct io {
 	const struct io_vtable *v;
 	const struct io_net_events *net, *links, *web;
 	void *net_owner, *links_owner, *web_owner;
+	bool hurried; /* a hint for synced writes that are submitted now: all that goes on is that somebody waits for them */
 };
 
 /* Convenience spellings, so that callers read io_now_ns(io). */

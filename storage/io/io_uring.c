@@ -26,8 +26,7 @@ enum {
 	CQ_ENTRIES = 8192,
 	BATCH = 64,
 	SPIN_BATCH_MAX = 8 * 8,      /* eighths: more than 8 completions per reap is load, and load does not spin */
-	SPIN_CREDIT_MAX = 16,
-	SPIN_PROBE_EVERY = 32,       /* without credit one sleep in so many is preceded by a trial */
+	SPIN_PROBE_EVERY = 32,
 	SPIN_RECENT_NS = 1000 * 1000,
 };
 
@@ -130,28 +129,19 @@ static bool spin_wanted(struct uring *u, uint64_t now)
 		return false;
 	/* Not for the disk: the kernel's worker that finishes a write is often queued on this very CPU, and would have to
 	 * wait until the spin is over (measured: the 99th percentile of a synced write goes from 70 us to spin_us;
-	 * giving way with sched_yield makes it 4 ms, a whole tick). */
+	 * giving way with sched_yield makes it 4 ms, a whole tick). Hurried writes have their own account: spin_for_write. */
 	if (u->ops_in_flight > 0 || uring_works_in_flight(u) || now - u->useful_ns > SPIN_RECENT_NS)
 		return false;
-	if (u->spin_credit > 0)
-		return true;
-	if (++u->spin_skipped < SPIN_PROBE_EVERY)
-		return false;
-	u->spin_skipped = 0;
-	return true;
+	return spin_worth(&u->spin, SPIN_PROBE_EVERY);
 }
 
-static uint32_t spin(struct uring *u, uint64_t now, uint64_t deadline_ns)
+static uint32_t spin(struct uring *u, uint64_t end_ns)
 {
-	uint64_t end = MIN_OF(now + (uint64_t)u->spin_us * 1000, deadline_ns);
 	do {
 		(void)io_uring_get_events(&u->ring);
-		if (io_uring_cq_ready(&u->ring) > 0) {
-			u->spin_credit = MIN_OF(u->spin_credit + 2, (int32_t)SPIN_CREDIT_MAX);
+		if (io_uring_cq_ready(&u->ring) > 0)
 			return drain(u);
-		}
-	} while (uring_now() < end);
-	u->spin_credit = MAX_OF(u->spin_credit - 3, 0);
+	} while (uring_now() < end_ns);
 	return 0;
 }
 
@@ -174,8 +164,12 @@ static uint32_t reap(struct io *io, uint64_t deadline_ns)
 	uint32_t handled = uring_poll(u);
 	if (handled == 0 && deadline_ns != 0) {
 		uint64_t now = uring_now();
-		if (now < deadline_ns && spin_wanted(u, now)) {
-			handled = spin(u, now, deadline_ns);
+		if (now < deadline_ns && now < u->writer.spin_until_ns) {
+			handled = spin(u, MIN_OF(u->writer.spin_until_ns, deadline_ns));
+			now = uring_now();
+		} else if (now < deadline_ns && spin_wanted(u, now)) {
+			handled = spin(u, MIN_OF(now + (uint64_t)u->spin_us * 1000, deadline_ns));
+			spin_note(&u->spin, handled > 0);
 			now = uring_now();
 		}
 		if (handled == 0 && now < deadline_ns) {
@@ -312,7 +306,6 @@ int io_uring_open(const struct io_uring_config *config, struct io **out, char te
 	ENSURE(u != NULL);
 	u->io.v = &uring_vtable;
 	u->spin_us = config->spin_us;
-	u->spin_credit = SPIN_CREDIT_MAX;
 	u->wake_fd = -1;
 	u->spare_fd = -1;
 	u->dir_fd = open(config->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);

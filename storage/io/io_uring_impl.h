@@ -5,6 +5,7 @@
 
 #include "io.h"
 #include "io_post.h"
+#include "spin.h"
 #include "stint.h"
 
 struct uring_conn;
@@ -25,6 +26,8 @@ struct uring_writer {
 	int fd;
 	int32_t res;
 	struct stint stint;
+	struct spin spin;
+	uint64_t spin_until_ns;      /* the loop polls for a write of the ring; 0 = it does not */
 };
 
 enum {
@@ -43,8 +46,7 @@ struct uring {
 	bool woken;
 	uint32_t spin_us;
 	uint32_t batch_average;   /* completions per reap, in eighths, moving */
-	int32_t spin_credit;
-	uint32_t spin_skipped;
+	struct spin spin;
 	uint64_t useful_ns;       /* when something last completed */
 	struct io_posts posts;
 	int wake_fd;

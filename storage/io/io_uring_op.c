@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 enum { TRANSFER_MAX = 1 << 30 }; /* the kernel takes a little less than 2 GiB at a time */
+enum { WRITE_SPINS = 4, WRITE_PROBE_EVERY = 256 };
 
 static void prep_on_file(struct io_uring_sqe *sqe, const struct io_op *op, int fd)
 {
@@ -75,6 +76,22 @@ static bool writer_takes(struct uring *u, struct io_op *op)
 	return true;
 }
 
+/* Saves the loop a wake-up, where the disk is quick and the kernel finishes the write on another CPU. Else it is in vain, and given up. */
+static void spin_for_write(struct uring *u, const struct io_op *op)
+{
+	if (op->impl[1] && u->io.hurried && u->spin_us > 0 && spin_worth(&u->writer.spin, WRITE_PROBE_EVERY))
+		u->writer.spin_until_ns = op->impl[1] + u->spin_us * 1000ull * WRITE_SPINS;
+}
+
+static void ring_wrote(struct uring_writer *w, uint64_t began_ns)
+{
+	const uint64_t now = uring_now();
+	stint_ring_wrote(&w->stint, (int64_t)(now - began_ns));
+	if (w->spin_until_ns)
+		spin_note(&w->spin, now < w->spin_until_ns);
+	w->spin_until_ns = 0;
+}
+
 void uring_submit(struct io *io, struct io_op *op)
 {
 	struct uring *u = uring_of(io);
@@ -83,6 +100,7 @@ void uring_submit(struct io *io, struct io_op *op)
 	u->ops_in_flight++;
 	if (writer_takes(u, op))
 		return;
+	spin_for_write(u, op);
 	int dir = op->kind == IO_SYNC_DIR ? uring_open_dir(u, op->data) : 0;
 	struct io_uring_sqe *sqe = uring_sqe(u);
 	if (io_op_has_file(op->kind)) {
@@ -100,7 +118,7 @@ void uring_op_done(struct uring *u, struct io_op *op, int32_t res)
 	ENSURE(u->ops_in_flight > 0);
 	u->ops_in_flight--;
 	if (op->impl[1])
-		stint_ring_wrote(&u->writer.stint, (int64_t)(uring_now() - op->impl[1]));
+		ring_wrote(&u->writer, op->impl[1]);
 	if (io_op_has_file(op->kind)) {
 		struct uring_file *f = uring_file_get(u, op->file);
 		ENSURE(f->in_flight > 0);

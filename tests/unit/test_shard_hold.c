@@ -299,6 +299,41 @@ static void a_new_worker_is_not_waited_for_until_it_was_quick(void **state)
 	assert_int_equal(l->reported, 10);
 }
 
+static struct { const struct io_vtable *own; uint32_t hurried; } writes;
+
+static void note_submit(struct io *io, struct io_op *op)
+{
+	writes.hurried += io->hurried;
+	writes.own->submit(io, op);
+}
+
+static uint32_t hurried_of_100(struct lone *l)
+{
+	writes.own = l->world.io->v;
+	writes.hurried = 0;
+	struct io_vtable noting = *writes.own;
+	noting.submit = note_submit;
+	l->world.io->v = &noting;
+	(void)batches_of(l, 100);
+	l->world.io->v = writes.own;
+	return writes.hurried;
+}
+
+static void only_the_writes_of_a_lone_producer_in_step_are_hurried(void **state)
+{
+	struct lone *l = *state;
+	struct other other;
+	other_join(l, &other);
+	assert_int_equal(hurried_of_100(l), 0);
+	other.stop = true;
+	assert_in_range(hurried_of_100(l), 95, 100);
+	l->pause_ns = 5 * WRITE_NS;
+	assert_in_range(hurried_of_100(l), 0, 1);
+	l->stop = true;
+	world_run(&l->world, 10 * WRITE_NS);
+	client_free(&other.client);
+}
+
 static struct { const struct shard *shard; uint32_t count; struct shard_counters counters; } pushed;
 
 static void note_push(struct io *io)
@@ -344,6 +379,7 @@ int main(void)
 		TEST(a_quick_report_goes_with_the_next_write),
 		TEST(submits_and_reports_that_come_by_chance_are_hardly_waited_for),
 		TEST(a_new_worker_is_not_waited_for_until_it_was_quick),
+		TEST(only_the_writes_of_a_lone_producer_in_step_are_hurried),
 		TEST(confirms_of_many_tasks_leave_before_their_deliveries_are_made),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
