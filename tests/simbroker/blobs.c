@@ -96,6 +96,11 @@ static void put(struct blobs_client *b)
 	link_send(&b->link, &m, NULL, 0);
 }
 
+static void cut(void *link)
+{
+	link_cut(link);
+}
+
 static void send_pieces(struct blobs_client *b)
 {
 	const struct item *x = &b->items[b->at];
@@ -110,6 +115,10 @@ static void send_pieces(struct blobs_client *b)
 		b->sent += n;
 		if (scene_one_in(b->link.scene, 20))
 			link_send(&b->link, &m, &piece, 1); /* twice */
+		if (!b->link.scene->mood.calm && !b->link.scene->stop_submitting && scene_one_in(b->link.scene, 20)) {
+			sim_after(b->link.scene->world, 5 * SIM_MS, cut, &b->link); /* the cuts of the scene seldom meet an upload */
+			return;
+		}
 	}
 	if (b->sent < x->size || b->doing == ENDS)
 		return;
