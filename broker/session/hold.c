@@ -80,7 +80,6 @@ void hold_answered(struct conn *c)
 	if (c->awaited && c->asked == stamp(hold->began_ns) && hold->awaited > 0)
 		hold->awaited--;
 	c->asked = 0;
-	c->awaited = false;
 }
 
 void hold_submitted(struct conn *c)

@@ -5,7 +5,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <poll.h>
 #include <sys/file.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -61,7 +60,7 @@ static void choose_addresses(struct up *u, const struct args *args)
 		unsigned port = (unsigned)args_number(args, options[i].name);
 		bool taken;
 		while ((taken = !args_given(args, options[i].name) && !port_is_free(port)) && (wait_ms -= LOOK_MS) >= 0)
-			(void)poll(NULL, 0, LOOK_MS);
+			(void)goes_on(u->stop, LOOK_MS);
 		if (taken)
 			cli_say("port %u is taken, so a free one is used; --%s chooses it", port, options[i].name);
 		(void)snprintf(u->urls[i], sizeof u->urls[i], "%s://127.0.0.1:%u", i == BROKER ? "tcp" : "http", taken ? 0 : port);
