@@ -99,8 +99,6 @@ void hold_urgent(struct shard *s)
 void hold_or_flush(struct shard *s)
 {
 	struct hold *hold = &s->hold;
-	if (hold->tasks > 0 && hold->tasks < HEAD_START_TASKS)
-		return; /* first it is seen who gets them */
 	const uint64_t until_ns = hold->began_ns + hold->longest_ns;
 	const bool held = hold->awaited > 0 && !hold->urgent && until_ns > s->clock.now_ns && log_waiting(s->log);
 	hold->until_ns = held ? until_ns : 0;
@@ -108,15 +106,15 @@ void hold_or_flush(struct shard *s)
 		return;
 	if (log_waiting(s->log))
 		hold->urgent = false;
-	s->io->hurried = hold->alone && hold->in_step && hold->awaited == 0 && until_ns > s->clock.now_ns && !s->config.cluster;
-	log_flush(s->log, s->clock.wall_ms);
-	s->io->hurried = false;
+	log_flush(s->log, s->clock.wall_ms, hold->alone && hold->in_step && hold->awaited == 0 && until_ns > s->clock.now_ns);
 }
 
 /* To deliver many tasks takes about as long as their producer needs to send the next ones. So the confirms leave first, and the next
- * write begins, not at the end of the turn. */
+ * write begins, not at the end of the turn. Behind a few it is first seen who gets them. */
 void hold_head_start(struct shard *s)
 {
+	if (s->hold.tasks == 0 || s->hold.tasks >= HEAD_START_TASKS)
+		hold_or_flush(s);
 	if (s->hold.tasks >= HEAD_START_TASKS) {
 		conn_flush_confirms(s);
 		s->io->v->push(s->io);

@@ -540,7 +540,7 @@ uint64_t shard_rest(struct shard *s, uint64_t until_ns)
 static void follow(struct shard *s)
 {
 	log_drive(s->log);
-	log_flush(s->log, s->clock.wall_ms);
+	log_flush(s->log, s->clock.wall_ms, false);
 	if (s->permits_due)
 		permits_run(s);
 	s->more = conn_tls_run(s);
@@ -572,7 +572,6 @@ void shard_work(struct shard *s)
 	FEATURES_CALL(s, due, s);
 
 	log_drive(s->log);              /* what is durable is applied and answered */
-	hold_or_flush(s);               /* behind many tasks the next batch is on its way while we deliver */
 	if (s->permits_due)
 		permits_run(s);
 	hold_head_start(s);

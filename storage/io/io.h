@@ -39,6 +39,7 @@ struct io_op {
 	uint64_t offset;
 	void (*done)(struct io_op *op, int64_t res); /* res < 0 is -errno */
 	void *ctx;         /* the submitter's */
+	bool hurried;      /* a hint for a synced write: all that goes on is that somebody waits for it */
 	void *impl_next;   /* the implementation's, until done */
 	uint64_t impl[4];
 };
@@ -185,7 +186,6 @@ struct io {
 	const struct io_vtable *v;
 	const struct io_net_events *net, *links, *web;
 	void *net_owner, *links_owner, *web_owner;
-	bool hurried; /* a hint for synced writes that are submitted now: all that goes on is that somebody waits for them */
 };
 
 /* Convenience spellings, so that callers read io_now_ns(io). */

@@ -79,7 +79,7 @@ static bool writer_takes(struct uring *u, struct io_op *op)
 /* Saves the loop a wake-up, where the disk is quick and the kernel finishes the write on another CPU. Else it is in vain, and given up. */
 static void spin_for_write(struct uring *u, const struct io_op *op)
 {
-	if (op->impl[1] && u->io.hurried && u->spin_us > 0 && spin_worth(&u->writer.spin, WRITE_PROBE_EVERY))
+	if (op->impl[1] && op->hurried && u->spin_us > 0 && spin_worth(&u->writer.spin, WRITE_PROBE_EVERY))
 		u->writer.spin_until_ns = op->impl[1] + u->spin_us * 1000ull * WRITE_SPINS;
 }
 

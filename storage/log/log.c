@@ -158,7 +158,7 @@ static void submit_write(struct log *log)
 	log->op = (struct io_op){
 		.kind = IO_WRITE, .file = segment->writer, .data = cached->data + log->flown,
 		.len = log->flying_bytes - log->flown, .offset = cached->head.offset + log->flown,
-		.done = write_completed, .ctx = log,
+		.done = write_completed, .ctx = log, .hurried = log->hurried,
 	};
 	log->landed = false;
 	io_submit(log->config.io, &log->op);
@@ -286,7 +286,7 @@ static bool format_said(struct log *log)
 	return false;
 }
 
-void log_flush(struct log *log, uint64_t now_ms)
+void log_flush(struct log *log, uint64_t now_ms, bool hurried)
 {
 	struct open_batch *pending = &log->pending;
 
@@ -296,6 +296,7 @@ void log_flush(struct log *log, uint64_t now_ms)
 	}
 	if (log->flying || (log->member && !member_may_submit(log)))
 		return;
+	log->hurried = hurried && !log->member && pending->records > 0;
 	if (pending->records == 0) {
 		if (log->unmarked && now_ms - log->flushed_ms >= LOG_MARK_MS)
 			write_mark(log);

@@ -126,8 +126,9 @@ uint32_t log_tail_crc(const struct log_record *record, uint32_t tail);
 /* Bytes that log_append is sure to take in this batch. */
 size_t log_append_room(struct log *log);
 
-/* Starts the write of the pending batch if there is one and no write is in flight. `now_ms` stamps the entry. */
-void log_flush(struct log *log, uint64_t now_ms);
+/* Starts the write of the pending batch if there is one and no write is in flight. `now_ms` stamps the entry. `hurried`: see struct io_op;
+ * a member has others to wait for, and takes no notice. */
+void log_flush(struct log *log, uint64_t now_ms, bool hurried);
 /* Runs what completed: Raft steps, apply of what is committed, `fetched`, segment preparation, deletion, checkpoints.
  * Cheap when there is nothing to do. Call once a turn after io_reap. */
 void log_drive(struct log *log);

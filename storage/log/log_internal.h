@@ -138,7 +138,7 @@ struct log {
 	size_t flying_bytes, flown;
 	int64_t result;
 	uint32_t stuck;              /* writes in a row that moved less than a block */
-	bool flying, landed;
+	bool flying, landed, hurried;
 
 	/* The newest batch written, or to be written. */
 	uint64_t index, term, time_ms, hash;

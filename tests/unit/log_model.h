@@ -283,7 +283,7 @@ __attribute__((unused)) static void model_turn(struct model *m, uint64_t wait_ns
 {
 	struct io *io = m->config.io;
 
-	log_flush(m->log, io_wall_ms(io));
+	log_flush(m->log, io_wall_ms(io), false);
 	(void)io_reap(io, wait_ns ? io_now_ns(io) + wait_ns : 0);
 	log_drive(m->log);
 }

@@ -80,7 +80,7 @@ static void test_a_torn_end_is_no_loss(void **state)
 	fill(w);
 	for (int i = 0; i < 40; i++)
 		assert_true(model_put(&w->m, 1000));
-	log_flush(w->m.log, io_wall_ms(w->m.config.io));
+	log_flush(w->m.log, io_wall_ms(w->m.config.io), false);
 	sim_crash(w->sim, 0, SIM_CRASH_EVEN);
 	sim_bury(w->sim, 0);
 	stop(w);
@@ -170,7 +170,7 @@ static void test_checking_changes_nothing(void **state)
 	fill(w);
 	for (int i = 0; i < 40; i++)
 		assert_true(model_put(&w->m, 1000));
-	log_flush(w->m.log, io_wall_ms(w->m.config.io));
+	log_flush(w->m.log, io_wall_ms(w->m.config.io), false);
 	sim_crash(w->sim, 0, SIM_CRASH_EVEN);
 	sim_bury(w->sim, 0);
 	stop(w);

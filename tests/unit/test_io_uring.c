@@ -584,6 +584,53 @@ static void test_behind_a_slow_synced_write_a_thread_has_the_next_ones_for_a_whi
 	io->v->close(io, file);
 }
 
+/* How often the loop sleeps until a write has ended that cannot end for so long: the file is a pipe that is full. */
+static long sleeps_for_a_write(struct server *s, bool hurried, uint64_t ns)
+{
+	char path[128], block[4096] = { 0 };
+	struct rusage before, after;
+	int64_t res = 0;
+	(void)snprintf(path, sizeof path, "%s/pipe", s->dir);
+	assert_int_equal(mkfifo(path, 0600), 0);
+	const int fd = open(path, O_RDWR | O_NONBLOCK), file = s->io->v->open(s->io, "pipe", IO_DSYNC);
+	while (write(fd, block, sizeof block) > 0)
+		;
+	struct io_op op = { .kind = IO_WRITE, .file = file, .data = block, .len = 1, .done = note_result, .ctx = &res, .hurried = hurried };
+	const uint64_t until = io_now_ns(s->io) + ns;
+	io_submit(s->io, &op);
+	(void)io_reap(s->io, 0);
+	assert_int_equal(getrusage(RUSAGE_THREAD, &before), 0);
+	(void)io_reap(s->io, until);
+	assert_int_equal(getrusage(RUSAGE_THREAD, &after), 0);
+	assert_int_equal(res, 0);
+	assert_int_equal(read(fd, block, sizeof block), sizeof block);
+	UNTIL(s, res == 1);
+	s->io->v->close(s->io, file);
+	assert_true(close(fd) == 0 && unlink(path) == 0);
+	return after.ru_nvcsw - before.ru_nvcsw;
+}
+
+/* A busy machine may add a sleep, or let the time pass without one: so one of several tries has to show it. */
+static bool a_write_shows(bool hurried, uint64_t ns, bool sleeps)
+{
+	bool shown = false;
+	for (int i = 0; i < 50 && !shown; i++) {
+		struct server *s = server_open("/tmp", 1, 10000);
+		io_uring_allow_writer(s->io);
+		shown = (sleeps_for_a_write(s, hurried, ns) > 0) == sleeps;
+		server_free(s);
+	}
+	return shown;
+}
+
+static void test_the_loop_polls_for_a_hurried_write_but_not_for_ever(void **state)
+{
+	(void)state;
+	assert_true(a_write_shows(false, SECOND / 50, true));
+	assert_true(a_write_shows(true, SECOND / 50, false));
+	assert_true(a_write_shows(true, SECOND / 10, true));
+}
+
 int main(void)
 {
 	if (!available())
@@ -615,6 +662,7 @@ int main(void)
 		DISK(test_a_wake_from_another_thread_is_not_lost),
 		DISK(test_what_another_thread_posts_is_run_once_and_in_order),
 		DISK(test_behind_a_slow_synced_write_a_thread_has_the_next_ones_for_a_while),
+		cmocka_unit_test(test_the_loop_polls_for_a_hurried_write_but_not_for_ever),
 		DISK(test_a_deadline_ends_the_wait_and_not_before),
 		MEMORY(test_an_idle_loop_does_not_spin),
 		DISK(test_time_and_randomness_look_right),

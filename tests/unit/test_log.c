@@ -52,7 +52,7 @@ static void test_a_record_is_applied_only_after_its_write_has_come_back(void **s
 	open_log(w);
 	assert_true(model_put(&w->m, 100));
 	assert_true(log_busy(w->m.log));
-	log_flush(w->m.log, 1000);
+	log_flush(w->m.log, 1000, false);
 	log_drive(w->m.log);
 	assert_int_equal(w->m.count, 0);
 	model_settle_down(&w->m);
@@ -82,10 +82,10 @@ static void test_the_next_batch_fills_while_one_is_in_flight(void **state)
 
 	open_log(w);
 	assert_true(model_put(&w->m, 64));
-	log_flush(w->m.log, 1000);
+	log_flush(w->m.log, 1000, false);
 	assert_true(model_put(&w->m, 64));
 	uint64_t writes = sim_calls_of(w->sim, SIM_WRITE);
-	log_flush(w->m.log, 1000);
+	log_flush(w->m.log, 1000, false);
 	assert_int_equal(sim_calls_of(w->sim, SIM_WRITE), writes);
 	model_settle_down(&w->m);
 	assert_int_equal(w->m.count, 2);

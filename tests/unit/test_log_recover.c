@@ -92,7 +92,7 @@ static void test_a_torn_last_batch_is_cut_and_does_not_come_back(void **state)
 		/* A big batch in flight, of which every second sector reaches the platter. */
 		for (int i = 0; i < 40; i++)
 			assert_true(model_put(&w->m, 1000));
-		log_flush(w->m.log, io_wall_ms(w->m.config.io));
+		log_flush(w->m.log, io_wall_ms(w->m.config.io), false);
 		crash(w, SIM_CRASH_EVEN);
 		open_log(w);
 		assert_int_equal(w->m.count, 5);
@@ -111,7 +111,7 @@ static void test_a_batch_in_flight_that_reached_the_disk_whole_is_kept(void **st
 	open_log(w);
 	put_singly(w, 5);
 	assert_true(model_put(&w->m, 1000));
-	log_flush(w->m.log, io_wall_ms(w->m.config.io));
+	log_flush(w->m.log, io_wall_ms(w->m.config.io), false);
 	crash(w, SIM_CRASH_KEEP_ALL);
 	open_log(w);
 	assert_true(w->m.count == 5 || w->m.count == 6);

@@ -10,7 +10,7 @@
 struct lone {
 	struct world world;
 	struct client producer, worker;
-	uint64_t seq, confirmed, reported;
+	uint64_t seq, confirmed, confirm_frames, reported;
 	uint64_t pause_ns;                 /* from a confirm to the next submit */
 	uint64_t confirmed_ns, reported_ns; /* when the last one was heard */
 	uint64_t every_ns;                 /* not 0: it submits at random, this often, whatever is confirmed */
@@ -49,6 +49,7 @@ static void producer_heard(void *ctx, struct sim_peer *peer, struct span bytes)
 		assert_int_equal(l->producer.msg.confirms.runs[0].code, ERR_OK);
 		for (uint32_t i = 0; i < l->producer.msg.confirms.run_count; i++)
 			l->confirmed += l->producer.msg.confirms.runs[i].count;
+		l->confirm_frames++;
 		l->confirmed_ns = io_now_ns(l->world.io);
 		if (l->pause_ns > 0)
 			sim_after(l->world.sim, l->pause_ns, submit, l);
@@ -303,7 +304,7 @@ static struct { const struct io_vtable *own; uint32_t hurried; } writes;
 
 static void note_submit(struct io *io, struct io_op *op)
 {
-	writes.hurried += io->hurried;
+	writes.hurried += op->hurried;
 	writes.own->submit(io, op);
 }
 
@@ -362,6 +363,7 @@ static void confirms_of_many_tasks_leave_before_their_deliveries_are_made(void *
 	assert_true(pushed.counters.bytes_out_total > before.bytes_out_total);
 	assert_int_equal(pushed.counters.delivered_total, 10);
 	assert_int_equal(l->confirmed, 210);
+	assert_int_equal(l->confirm_frames, 2);
 	assert_int_equal(l->reported, 210);
 }
 
