@@ -322,7 +322,7 @@ bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t
 
 static void lease_one(struct tasks *t, struct hot *h, struct holder *holder, uint64_t execution_ms)
 {
-	ENSURE(!h->settling && h->final == TASK_UNKNOWN && h->place == PLACE_NONE);
+	ENSURE(!h->settling && h->final == TASK_UNKNOWN);
 	h->acquired++;
 	h->state = TASK_LEASED;
 	h->place = PLACE_HELD;
@@ -355,7 +355,6 @@ void tasks_lease(struct tasks *t, uint32_t queue, uint32_t count, struct holder 
 			bool special = s->special[(index + i) / 64] >> ((index + i) % 64) & 1;
 			s->special[(index + i) / 64] |= 1ull << ((index + i) % 64);
 			h = special ? hot_find(t, first + i) : hot_make(t, first + i, segment_class(s, index + i));
-			h->place = PLACE_NONE;
 		}
 		ENSURE(h->task == first + i);
 		lease_one(t, h, holder, execution_ms);

@@ -614,7 +614,7 @@ uint32_t held_text(const struct hot *h, const struct rec_settle_item *item, uint
 bool held_over(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
 {
 	struct deadline d = deadline_of(h);
-	*item = item_of(t, h, TASK_CANCELLED, ERR_CANCELLED);
+	item_begin(item, h, TASK_CANCELLED, ERR_CANCELLED);
 	if (h->cancelling && h->cancel_ms <= now_ms)
 		return true;
 	if (d.at > now_ms) {

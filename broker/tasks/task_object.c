@@ -237,7 +237,13 @@ struct hot *hot_make(struct tasks *t, uint64_t task, uint32_t class)
 	if (!slab->free)
 		TAKE_OUT(t->slab_room, slab, room_next, room_prev);
 	uint32_t options = class_options(class);
-	*h = (struct hot){ .task = task, .class = class, .state = TASK_READY, .place_in_slab = h->place_in_slab };
+	const uint8_t place = h->place_in_slab;
+	for (size_t at = 0; at < sizeof *h; at += 64) /* all at once, gcc would take a string instruction, which is slow to start */
+		memset((char *)h + at, 0, 64);
+	h->task = task;
+	h->class = class;
+	h->state = TASK_READY;
+	h->place_in_slab = place;
 	if (options < OPTIONS_MAX) {
 		ENSURE(options < t->options_count);
 		h->retention_ms = t->options[options].retention_ms;

@@ -720,14 +720,14 @@ bool task_open(struct tasks *t, uint64_t task, uint32_t *class, struct hot **h);
 /* What a failed attempt leads to: fills state, ready_ms, code of the item. */
 void outcome_of_failure(struct tasks *t, const struct hot *h, uint16_t class_code, uint64_t delay_ms, uint64_t now_ms,
 			struct rec_settle_item *item);
-static inline struct rec_settle_item item_of(const struct tasks *t, const struct hot *h, uint8_t state, uint16_t code)
+static inline void item_begin(struct rec_settle_item *item, const struct hot *h, uint8_t state, uint16_t code)
 {
-	(void)t;
-	bool held = h->state == TASK_LEASED || h->state == TASK_STARTED;
-	return (struct rec_settle_item){
-		.task = h->task, .state = state, .code = code, .attempt = held ? h->acquired : 0, .epoch = held ? h->epoch : 0,
-		.holder = held && h->holder ? h->holder->number : 0,
-	};
+	*item = (struct rec_settle_item){ .task = h->task, .state = state, .code = code };
+	if (h->state != TASK_LEASED && h->state != TASK_STARTED)
+		return;
+	item->attempt = h->acquired;
+	item->epoch = h->epoch;
+	item->holder = h->holder ? h->holder->number : 0;
 }
 /* Appends a REC_SETTLE of these items, with what is said of each (item.size). worker: whose failures these are, "" = nobody's in
  * particular. False: the log has no room. */

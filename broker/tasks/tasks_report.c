@@ -177,7 +177,7 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 		return AT_ONCE;
 	}
 	uint64_t delay = i->flags & REPORT_FLAG_DELAY ? i->delay_ms : NEVER;
-	*item = item_of(t, h, TASK_UNKNOWN, ERR_OK);
+	item_begin(item, h, TASK_UNKNOWN, ERR_OK);
 	item->verb = i->verb;
 	item->app_code = i->app_code;
 	item->size = i->size;
@@ -383,7 +383,8 @@ void orphans_propose(struct tasks *t, struct log *log, const char *worker, const
 	t->scratch_items.len = t->scratch_texts.len = 0;
 	uint32_t count = 0;
 	for (const struct hot *h = t->orphans.first; h && count < TICK_ITEMS_MAX; h = h->next, count++) {
-		struct rec_settle_item item = item_of(t, h, TASK_CANCELLED, ERR_CANCELLED);
+		struct rec_settle_item item;
+		item_begin(&item, h, TASK_CANCELLED, ERR_CANCELLED);
 		const struct life *l = h->life;
 		if (!h->cancelling && l && l->never) {
 			item.state = l->left ? TASK_LOST : TASK_READY; /* it never left: nobody can have begun */

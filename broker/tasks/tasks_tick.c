@@ -28,7 +28,7 @@ static bool due_item(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec
 	bool held = h->state == TASK_LEASED || h->state == TASK_STARTED;
 	if (held)
 		return held_over(t, h, now_ms, item);
-	*item = item_of(t, h, TASK_CANCELLED, ERR_CANCELLED);
+	item_begin(item, h, TASK_CANCELLED, ERR_CANCELLED);
 	if (h->cancelling)
 		return true;
 	if (h->life && h->life->close_ms && h->life->close_ms <= now_ms) {

@@ -225,6 +225,7 @@ struct delivery {
 	struct span head;
 	struct span after;               /* u64 each */
 	struct hlk_header headers[LIMIT_HEADERS];
+	struct hlk_task_info info; /* what its tasks have in common */
 	_Alignas(8) uint8_t bytes[];
 };
 struct hlk_task {

@@ -69,9 +69,8 @@ void report_flush(struct hlk *c)
 	w->kept_bytes += bytes.len;
 }
 
-/* Inlined, so that an item is built where it stays. */
-static inline __attribute__((always_inline)) void put(struct hlk *c, const struct task_ref *ref, const struct report_item *item,
-							 struct span data)
+/* A place for the next item, which the caller fills at once. */
+static struct report_item *item_new(struct hlk *c, uint8_t verb, struct span data)
 {
 	struct worker *w = &c->worker;
 	size_t batch_max = MIN_OF((size_t)BATCH_BYTES, (size_t)c->session.frame_payload_max);
@@ -80,17 +79,17 @@ static inline __attribute__((always_inline)) void put(struct hlk *c, const struc
 	if (w->item_count == 0)
 		client_touch(c);
 	w->items = array_room(w->items, &w->item_cap, w->item_count, sizeof *w->items);
-	struct report_item *to = &w->items[w->item_count++];
-	*to = *item;
-	to->ref = *ref;
-	to->size = (uint32_t)data.len;
 	buf_append(&w->payload, data.data, data.len);
-	w->item_kept += is_kept(item->verb);
+	w->item_kept += is_kept(verb);
+	return &w->items[w->item_count++];
 }
 
 void report_put(struct hlk *c, const struct task_ref *ref, const struct report_item *item, struct span data)
 {
-	put(c, ref, item, data);
+	struct report_item *to = item_new(c, item->verb, data);
+	*to = *item;
+	to->ref = *ref;
+	to->size = (uint32_t)data.len;
 }
 
 static struct task_ref ref_of(const struct hlk_task *task)
@@ -98,18 +97,24 @@ static struct task_ref ref_of(const struct hlk_task *task)
 	return (struct task_ref){ task->info.id, task->info.attempt, task->epoch };
 }
 
-static inline __attribute__((always_inline)) void add(struct hlk_task *task, const struct report_item *item, struct span data)
+void report_add(struct hlk_task *task, const struct report_item *item, struct span data)
 {
 	const struct task_ref ref = ref_of(task);
 	if (task->client->worker.spills && report_waits(&task->client->worker, &ref))
 		report_behind(task->client, &ref, NULL, item, data);
 	else
-		put(task->client, &ref, item, data);
+		report_put(task->client, &ref, item, data);
 }
 
-void report_add(struct hlk_task *task, const struct report_item *item, struct span data)
+/* What nearly every task says, built where it stays: a copy of what was just written has to wait for that. */
+static void add_plain(struct hlk_task *task, uint8_t verb, struct span data)
 {
-	add(task, item, data);
+	if (task->client->worker.spills) {
+		report_add(task, &(struct report_item){ .verb = verb }, data);
+		return;
+	}
+	struct report_item *to = item_new(task->client, verb, data);
+	*to = (struct report_item){ .ref = { task->info.id, task->info.attempt, task->epoch }, .size = (uint32_t)data.len, .verb = verb };
 }
 
 void report_up(struct hlk *c)
@@ -146,7 +151,7 @@ static void settle_later(struct hlk_task *task, const struct report_item *item, 
 	report_behind(task->client, &ref, task->entry, item, data);
 }
 
-static inline __attribute__((always_inline)) int settle(struct hlk_task *task, const struct report_item *item, struct span data)
+static int settle(struct hlk_task *task, const struct report_item *item, struct span data)
 {
 	struct hlk *c = task->client;
 	ENSURE(c != NULL); /* settled twice */
@@ -154,19 +159,20 @@ static inline __attribute__((always_inline)) int settle(struct hlk_task *task, c
 		report_drop(c, task->info.id, task->info.attempt);
 	else if (report_parts_wait(c))
 		settle_later(task, item, data);
+	else if (item->verb == REPORT_COMPLETE && !item->flags)
+		add_plain(task, REPORT_COMPLETE, data);
 	else
-		add(task, item, data);
+		report_add(task, item, data);
 	task_free(task);
 	return HLK_OK;
 }
 
 int hlk_start(struct hlk_task *task)
 {
-	const struct report_item item = { .verb = REPORT_START };
 	if (task->started || task->lost)
 		return HLK_OK;
 	task->started = true;
-	add(task, &item, (struct span){ NULL, 0 });
+	add_plain(task, REPORT_START, (struct span){ NULL, 0 });
 	return HLK_OK;
 }
 
@@ -282,7 +288,7 @@ static int complete_spilled(struct hlk_task *task, const struct report_item *ite
 	return HLK_OK;
 }
 
-static inline __attribute__((always_inline)) int complete(struct hlk_task *task, uint8_t flags, struct span data)
+static int complete(struct hlk_task *task, uint8_t flags, struct span data)
 {
 	struct hlk *c = task->client;
 	ENSURE(c != NULL); /* settled twice */
@@ -317,14 +323,9 @@ static int with_kind(struct hlk_task *task, const struct hlk_payload *p, say_fn 
 	return code;
 }
 
-static int complete_plain(struct hlk_task *task, uint8_t flags, struct span data)
-{
-	return complete(task, flags, data);
-}
-
 int hlk_complete_payload(struct hlk_task *task, const struct hlk_payload *payload)
 {
-	return with_kind(task, payload, complete_plain, "complete");
+	return with_kind(task, payload, complete, "complete");
 }
 
 int hlk_yield_payload(struct hlk_task *task, const struct hlk_payload *payload)

@@ -199,8 +199,7 @@ static int64_t hand_over(struct hlk *c, struct hlk_task *task, int64_t before_us
 	return after_us;
 }
 
-static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliver *m, struct span payload,
-			  const struct hlk_task_info *info, struct delivery *d)
+static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliver *m, struct span payload, struct delivery *d)
 {
 	struct worker *w = &c->worker;
 	size_t at = 0;
@@ -229,7 +228,7 @@ static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliv
 		}
 		e->taken++;
 		struct hlk_task *task = task_new(c, e, d, m->epoch);
-		task->info = *info;
+		task->info = d->info;
 		task->info.id = item->task;
 		task->info.attempt = item->attempt;
 		task->info.payload = data;
@@ -237,7 +236,7 @@ static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliv
 		task->info.yielded = m->yield_count ? m->yields[i] : 0;
 		task->next_yield = 0;
 		ids_put(&w->tasks, item->task, task);
-		if (info->kind == HLK_INLINE || !fetch_task(c, task))
+		if (d->info.kind == HLK_INLINE || !fetch_task(c, task))
 			chain_append(&c->handlers.tasks, &task->waiting);
 	}
 }
@@ -280,8 +279,8 @@ void worker_deliver(struct hlk *c, const struct frame *from)
 	}
 	struct entry *entry = worker_entry(c, m->deliver.entry);
 	if (m->deliver.entry > 0 && m->deliver.entry <= c->worker.last_entry) {
-		const struct hlk_task_info info = info_of(&m->deliver, &head, d);
-		deliver_items(c, entry, &m->deliver, frame.payload, &info, d);
+		d->info = info_of(&m->deliver, &head, d);
+		deliver_items(c, entry, &m->deliver, frame.payload, d);
 	} else {
 		net_fail(c, HLK_MALFORMED, "the broker delivered to entry %u, which does not exist", m->deliver.entry);
 	}
