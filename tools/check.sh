@@ -89,12 +89,23 @@ build() {
 	if [ "$preset" != release ] && ! command -v clang-14 >/dev/null; then
 		options+=(-DCMAKE_C_COMPILER=clang -DCMAKE_CXX_COMPILER=clang++)
 	fi
+	[ "$preset" = release ] || options+=(-DCMAKE_EXE_LINKER_FLAGS=-fuse-ld=lld) # several times quicker with the sanitizers' libraries
 	cmake --preset "$preset" -DHILLOCK_TESTS=ON "${options[@]}" || return 1
 	if [ $# -gt 0 ]; then
 		cmake --build "build/$preset" --parallel "$jobs" --target "$@"
 	else
 		cmake --build "build/$preset" --parallel "$jobs"
 	fi
+}
+
+# Tests wait a third of their time. What a later stage needs is built meanwhile; that stage waits for it, and tells of errors.
+build_ahead() {
+	(renice -n 19 -p "$BASHPID" && build "$@") >/dev/null 2>&1 &
+}
+
+build_behind() {
+	wait
+	build "$@"
 }
 
 # The scenarios that sanitizers leave to the next two commits, as a pattern for ctest.
@@ -182,15 +193,20 @@ if [ -n "$quick" ]; then
 fi
 later='^$'
 its_turn 1 3 || later='^embedded$'
+build_ahead fuzz
 stage test-gcc tests test-gcc release -E "$later"
 if its_turn 0 3 && stage build-without-tls build_without_tls; then
 	stage test-without-tls python3 tests/e2e/without_tls.py build/without-tls
 fi
-if stage build-clang-asan build fuzz; then
+if stage build-clang-asan build_behind fuzz; then
+	build_ahead tsan thread_tests
 	[ -n "$all" ] || export LOG_FAULTS_STRIDE=5
 	later='^$'
 	[ -n "$all" ] || later=$(others_turn)
 	stage test-asan tests test-asan fuzz -LE 'tidy|install|plain' -E "$later"
+	if stage build-tsan build_behind tsan thread_tests; then
+		stage test-tsan tests test-tsan tsan -L 'client|threads'
+	fi
 	stage fuzz fuzz
 fi
 fresh=()
@@ -202,7 +218,4 @@ stage simulation-5 simulate simulation-5 $(((seeds + 5) / 6)) --nodes 5 --ms 200
 stage planted-bugs planted
 [ -z "$all" ] || stage grown-structs tests/compat/grown.sh
 stage kill-9 tests/e2e/in_tempdir.sh build/release/tests/kill9 build/release/hillockd @DIR@ --runs "$kills"
-if stage build-tsan build tsan thread_tests; then
-	stage test-tsan tests test-tsan tsan -L 'client|threads'
-fi
 finish
