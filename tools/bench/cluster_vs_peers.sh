@@ -1,12 +1,13 @@
 #!/bin/bash
 # tools/bench/cluster_vs_peers.sh BUILD-DIR: tasks of 128 B a second through three nodes on this machine: Hillock, NATS JetStream (R3) and a
 # quorum queue of RabbitMQ, and Hillock alone, in turns. One producer, one worker, WINDOW (8192) tasks under way; medians of ROUNDS (5).
+# Then how long a confirm of Hillock takes, with three nodes and with one.
 set -euo pipefail
 build=$(cd "${1:?usage: cluster_vs_peers.sh BUILD-DIR}" && pwd)
 rounds=${ROUNDS:-5} window=${WINDOW:-8192}
 # shellcheck source=tools/bench/peer_servers.sh
 . "$(dirname "$0")/peer_servers.sh"
-needs nats-server libnats-dev rabbitmq-server librabbitmq-dev
+needs jq nats-server libnats-dev rabbitmq-server librabbitmq-dev
 driver jetstream -lnats
 driver rabbit -lrabbitmq
 
@@ -37,10 +38,13 @@ rabbits() {
 	await 'node r3@localhost up' rabbit1.log
 }
 
-# hillock URL
+# hillock URL NODES
 hillock() {
-	"$build/hillock" --server "$1" bench task --count 3M --window "$window" --prefetch "$window" -o json |
-		sed -n 's/.*"tasks_per_s": \([0-9]*\).*/\1/p'
+	"$build/hillock" --server "$1" bench task --count 3M --window "$window" --prefetch "$window" -o json >run.json
+	jq .tasks_per_s run.json >>"Hillock, $2.rate"
+	jq '.confirm_us.p99 | round' run.json >>"p99 under that load.$2"
+	"$build/hillock" --server "$1" bench task --count 3000 --window 1 --prefetch 1 -o json |
+		jq '.confirm_us.p50 | round' >>"median, one at a time.$2"
 }
 
 "$build/hillockd" --data alone --listen tcp://127.0.0.1:26001 2>alone.log &
@@ -51,8 +55,8 @@ jetstream 262 'sync_interval: always' || always=
 rabbits
 await HILLOCK_URL three.log
 for _ in $(seq "$rounds"); do
-	hillock "$(cat three/url)" >>"Hillock, three nodes.rate"
-	hillock tcp://127.0.0.1:26001 >>"Hillock, one node.rate"
+	hillock "$(cat three/url)" 'three nodes'
+	hillock tcp://127.0.0.1:26001 'one node'
 	./rabbit_task 26301 quorum 50000 "$window" 128 0 | cut -d" " -f1 >>"RabbitMQ quorum queue.rate"
 	./jetstream_task 26101 3 50000 "$window" 128 0 | cut -d" " -f1 >>"JetStream R3, not synced.rate"
 	[ -z "$always" ] || ./jetstream_task 26201 3 10000 "$window" 128 0 | cut -d" " -f1 >>"JetStream R3, sync_interval always.rate"
@@ -64,4 +68,9 @@ echo "|---|---|---|---|"
 for file in *.rate; do
 	ratio=$(awk "BEGIN { printf \"%.2f\", $(median "Hillock, three nodes.rate") / $(median "$file") }")
 	echo "| ${file%.rate} | $(median "$file") | $(sort -n "$file" | head -n 1), $(sort -n "$file" | tail -n 1) | $ratio |"
+done
+printf '\n%s\n%s\n' '| a confirm, us | three nodes | one node | times |' '|---|---|---|---|'
+for what in 'median, one at a time' 'p99 under that load'; do
+	three=$(median "$what.three nodes") one=$(median "$what.one node")
+	echo "| $what | $three | $one | $(awk "BEGIN { printf \"%.1f\", $three / $one }") |"
 done
