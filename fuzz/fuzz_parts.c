@@ -91,7 +91,7 @@ static void as_tasks(struct span section)
 		tasks_begin(t, 1u << 20);
 		struct holder *h = tasks_holder_new(t, NULL);
 		for (uint32_t queue = 1; queue <= tasks_queue_count(t); queue++)
-			for (uint32_t i = 0; i < 8 && tasks_peek(t, queue, NULL, 0, &run); i++)
+			for (uint32_t i = 0; i < 8 && tasks_peek(t, queue, NULL, 0, UINT32_MAX, &run); i++)
 				tasks_lease(t, queue, run.count, h, 0, 1u << 20);
 		tasks_holder_lost(t, NULL, h, 1u << 20);
 	} else {

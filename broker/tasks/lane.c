@@ -216,12 +216,12 @@ static uint32_t fresh_run(struct tasks *t, uint64_t first, uint32_t count, struc
 }
 
 /* The same for the head of a returned list. */
-static uint32_t returned_run(struct tasks *t, const struct hot *h, struct ready_run *out)
+static uint32_t returned_run(struct tasks *t, const struct hot *h, uint32_t most, struct ready_run *out)
 {
 	bool found = task_locate(t, h->task, &out->addr, &out->item);
 	ENSURE(found);
 	uint32_t count = 1;
-	for (const struct hot *next = h->next; next; next = next->next, count++) {
+	for (const struct hot *next = h->next; next && count < most; next = next->next, count++) {
 		uint64_t addr;
 		uint32_t item;
 		if (next->task != h->task + count || next->acquired != h->acquired ||
@@ -231,12 +231,12 @@ static uint32_t returned_run(struct tasks *t, const struct hot *h, struct ready_
 	return count;
 }
 
-static bool peek_lane(struct tasks *t, struct lane *lane, struct ready_run *out)
+static bool peek_lane(struct tasks *t, struct lane *lane, uint32_t most, struct ready_run *out)
 {
 	struct hot *h = lane->returned.first;
 	if (h) {
 		out->first_task = h->task;
-		out->count = returned_run(t, h, out);
+		out->count = returned_run(t, h, most, out);
 		out->attempt = h->acquired + 1;
 		t->peeked.returned = out->returned = true;
 		return true;
@@ -246,7 +246,7 @@ static bool peek_lane(struct tasks *t, struct lane *lane, struct ready_run *out)
 	if (!fresh_front(t, &lane->fresh, &first, &count))
 		return false;
 	out->first_task = first;
-	out->count = fresh_run(t, first, count, out);
+	out->count = fresh_run(t, first, MIN_OF(count, most), out);
 	out->attempt = 1;
 	t->peeked.returned = out->returned = false;
 	return true;
@@ -276,7 +276,7 @@ static bool row_empty(const struct queue *q, const uint64_t *row)
 	return true;
 }
 
-static bool peek_priority(struct tasks *t, struct queue *q, uint32_t priority, const uint64_t *slots, uint32_t words,
+static bool peek_priority(struct tasks *t, struct queue *q, uint32_t priority, const uint64_t *slots, uint32_t words, uint32_t most,
 			  struct ready_run *out)
 {
 	uint64_t *row = lane_row(q, priority);
@@ -285,8 +285,7 @@ static bool peek_priority(struct tasks *t, struct queue *q, uint32_t priority, c
 	words = slots ? MIN_OF(words, q->slot_words) : q->slot_words;
 	while (words > 0 && (fair ? fair_next(q, priority, row, slots, words, &slot, &run)
 				  : row_next(row, slots, words, q->turn[priority], &slot))) {
-		if (peek_lane(t, q->slots[slot].lanes[priority], out)) {
-			out->count = MIN_OF(out->count, run);
+		if (peek_lane(t, q->slots[slot].lanes[priority], MIN_OF(most, run), out)) {
 			out->slot = slot;
 			return true;
 		}
@@ -297,7 +296,7 @@ static bool peek_priority(struct tasks *t, struct queue *q, uint32_t priority, c
 	return false;
 }
 
-bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t words, struct ready_run *out)
+bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t words, uint32_t most, struct ready_run *out)
 {
 	struct queue *q = queue_at(t, queue);
 	ENSURE(t->begun);
@@ -306,7 +305,7 @@ bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t
 		return false;
 	for (uint32_t mask = q->lane_mask; mask != 0;) {
 		uint32_t priority = 31 - (uint32_t)__builtin_clz(mask);
-		if (peek_priority(t, q, priority, slots, words, out)) {
+		if (peek_priority(t, q, priority, slots, words, most, out)) {
 			t->peeked.queue = queue;
 			t->peeked.count = out->count;
 			t->peeked.slot = out->slot;

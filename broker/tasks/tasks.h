@@ -300,9 +300,9 @@ struct ready_run {
 };
 /* Tasks that differ in their requirements (or, in a fair queue, their principal) wait in different lanes; a slot is the number
  * of such a lane within its queue, small and dense. Slot 0 has the plain tasks. Only slots whose bit is set in `slots` (`words`
- * words) are looked at; NULL = all. */
+ * words) are looked at; NULL = all. It shows `most` > 0 tasks at most, and each that it shows takes time. */
 enum { TASKS_ANY_SLOT = UINT32_MAX };
-bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t words, struct ready_run *out);
+bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t words, uint32_t most, struct ready_run *out);
 uint32_t tasks_slot_count(const struct tasks *t, uint32_t queue);
 const struct queue_settings *tasks_queue_settings(const struct tasks *t, uint32_t queue); /* an id up to the count */
 enum queue_selection tasks_queue_selection(const struct tasks *t, uint32_t queue);
@@ -328,6 +328,8 @@ void tasks_renewed_by_task(struct tasks *t, uint64_t first_task, uint32_t count,
 struct submit_record { struct span head; const uint32_t *sizes; uint32_t count; struct span payload; uint64_t submitted_ms;
 			uint32_t queues; struct span submitter; };
 enum err submit_record_open(const struct log_record *record, struct submit_record *out) MUST_CHECK;
+/* The same for one that was opened before, without a look at each of its items. */
+enum err submit_record_reopen(const struct log_record *record, struct submit_record *out) MUST_CHECK;
 /* The item that a task's place among those of its record stands for: several queues may share the items of a record. */
 static inline uint32_t submit_record_item(const struct submit_record *r, uint32_t place)
 {

@@ -269,15 +269,13 @@ enum err rec_yield_read(struct span body, struct yield_view *out)
 	return bytes == r.rest.len ? ERR_OK : ERR_DAMAGED;
 }
 
-enum err submit_record_open(const struct log_record *record, struct submit_record *out)
+enum err submit_record_reopen(const struct log_record *record, struct submit_record *out)
 {
 	if (record->kind == REC_SUBMIT) {
 		struct submit_view v;
 		enum err e = rec_submit_read(record->body, &v);
 		if (e != ERR_OK)
 			return e;
-		if (sum_sizes(v.sizes, v.fixed.count) != v.payload.len)
-			return ERR_DAMAGED;
 		*out = (struct submit_record){ v.head, v.sizes, v.fixed.count, v.payload, v.fixed.submitted_ms, 1, v.submitter };
 		return ERR_OK;
 	}
@@ -286,8 +284,6 @@ enum err submit_record_open(const struct log_record *record, struct submit_recor
 		enum err e = rec_event_read(record->body, &v);
 		if (e != ERR_OK)
 			return e;
-		if (sum_sizes(v.sizes, v.fixed.count) != v.payload.len)
-			return ERR_DAMAGED;
 		*out = (struct submit_record){ v.head, v.sizes, v.fixed.count, v.payload, v.fixed.submitted_ms, v.fixed.queue_count, { 0 } };
 		return ERR_OK;
 	}
@@ -304,6 +300,13 @@ enum err submit_record_open(const struct log_record *record, struct submit_recor
 		return ERR_DAMAGED;
 	*out = (struct submit_record){ kept.head, kept.size, 1, kept.payload, kept.fixed.submitted_ms, 1, kept.submitter };
 	return ERR_OK;
+}
+
+enum err submit_record_open(const struct log_record *record, struct submit_record *out)
+{
+	const enum err e = submit_record_reopen(record, out);
+	const bool summed = e == ERR_OK && (record->kind == REC_SUBMIT || record->kind == REC_EVENT);
+	return summed && sum_sizes(out->sizes, out->count) != out->payload.len ? ERR_DAMAGED : e;
 }
 
 uint64_t submit_record_offset(const struct submit_record *r, uint32_t index)

@@ -408,7 +408,7 @@ static uint32_t measure(struct shard *s, const struct submit_record *r, const st
 }
 
 /* Its payloads are not to be had now. True: they never will be, and it is out of the way. */
-static bool park(struct shard *s, struct outlet *o, const struct ready_run *run, enum err e)
+static bool park(struct shard *s, struct outlet *o, struct ready_run *run, enum err e)
 {
 	if (e == ERR_AGAIN || e == ERR_RESOURCE_EXHAUSTED) {
 		o->parked = true;
@@ -417,6 +417,7 @@ static bool park(struct shard *s, struct outlet *o, const struct ready_run *run,
 		s->work->parked = o;
 		return false;
 	}
+	ENSURE(outlet_peek(s, o, UINT32_MAX, run)); /* with all its neighbours */
 	uint32_t aside = e == ERR_IO ? 0 : tasks_set_aside(s->tasks, s->log, run);
 	s->counters.deliver_damaged_total++;
 	if (o->told_addr != run->addr)
@@ -481,11 +482,14 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	struct ready_run run;
 	struct log_record record;
 	struct submit_record r;
-	if (o->parked || o->broken_task || !o->filled || !outlet_peek(s, o, &run))
+	if (o->parked || o->broken_task || !o->filled)
+		return false;
+	const uint32_t portion = o->linked > 1 ? o->portion : (uint32_t)DELIVER_TASKS_MAX;
+	if (!outlet_peek(s, o, MIN_OF(portion, outlet_credit_max(o)), &run))
 		return false;
 	enum err e = log_fetch(s->log, run.addr, &record);
 	if (e == ERR_OK)
-		e = submit_record_open(&record, &r);
+		e = run.addr == o->last_addr ? submit_record_reopen(&record, &r) : submit_record_open(&record, &r);
 	if (e == ERR_OK)
 		run.item = submit_record_item(&r, run.item);
 	if (e == ERR_OK && (run.item >= r.count || run.count > r.count - run.item))
@@ -501,8 +505,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		return true;
 	}
 	uint64_t bytes;
-	uint32_t max = MIN_OF(MIN_OF(run.count, x->credit), o->linked > 1 ? o->portion : (uint32_t)DELIVER_TASKS_MAX);
-	uint32_t count = measure(s, &r, &run, max, &bytes);
+	uint32_t count = measure(s, &r, &run, MIN_OF(run.count, x->credit), &bytes);
 	const struct span payload = span_sub(r.payload, o->last_offset, bytes);
 	const struct terms terms = terms_of(s, o);
 	bool whole = record.kind == REC_SUBMIT && bytes == r.payload.len && bytes >= LOG_SUMMED_MIN;

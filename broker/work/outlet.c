@@ -320,6 +320,12 @@ static uint8_t bucket_of(uint32_t credit)
 	return (uint8_t)MIN_OF(bits, (uint32_t)CREDIT_BUCKETS - 1);
 }
 
+uint32_t outlet_credit_max(const struct outlet *o)
+{
+	_Static_assert(LIMIT_ENTRY_CREDIT < 1 << (CREDIT_BUCKETS - 1), "the last bucket is as the others");
+	return (1u << (31 - __builtin_clz(o->filled))) - 1;
+}
+
 void outlet_unlink(struct outlet *o, struct consumer *x)
 {
 	struct entry_kind *g = x->group;
@@ -435,17 +441,17 @@ static bool somebody_fits(struct outlet *o, uint32_t slot)
 	return false;
 }
 
-bool outlet_peek(struct shard *s, struct outlet *o, struct ready_run *out)
+bool outlet_peek(struct shard *s, struct outlet *o, uint32_t most, struct ready_run *out)
 {
 	if (o->slot_count == 1) /* nobody has ever required anything here */
-		return tasks_peek(s->tasks, o->queue, NULL, 0, out);
+		return tasks_peek(s->tasks, o->queue, NULL, 0, most, out);
 	while (o->hungry.first) {
 		struct entry_kind *g = CONTAINER_OF(o->hungry.first, struct entry_kind, hungry);
-		if (g->filled && tasks_peek(s->tasks, o->queue, g->slots, o->slot_words, out))
+		if (g->filled && tasks_peek(s->tasks, o->queue, g->slots, o->slot_words, most, out))
 			return true;
 		chain_leave(&g->hungry);
 	}
-	while (tasks_peek(s->tasks, o->queue, o->fresh, o->slot_words, out)) {
+	while (tasks_peek(s->tasks, o->queue, o->fresh, o->slot_words, most, out)) {
 		if (somebody_fits(o, out->slot))
 			return true;
 		bit_clear(o->fresh, out->slot);

@@ -91,7 +91,9 @@ bool outlet_ask(struct shard *s, struct outlet *o);
 /* A slot means other requirements than before. */
 void outlet_slot(struct shard *s, struct outlet *o, uint32_t slot);
 void outlet_fresh(struct outlet *o, uint32_t slot); /* TASKS_ANY_SLOT: look at everything again */
-/* The next tasks that somebody can take. */
-bool outlet_peek(struct shard *s, struct outlet *o, struct ready_run *out);
+/* No entry has more; some have credit. */
+uint32_t outlet_credit_max(const struct outlet *o);
+/* The next tasks that somebody can take, `most` at most. */
+bool outlet_peek(struct shard *s, struct outlet *o, uint32_t most, struct ready_run *out);
 /* Who of those that can gets them, by the setting of the queue. */
 struct consumer *outlet_choose(struct shard *s, struct outlet *o, uint32_t slot);
