@@ -48,7 +48,7 @@ static enum err leave(struct shard *s, const struct committed *x)
 	enum err e = log_fetch(s->log, view.addr, &record);
 	if (e == ERR_AGAIN || e == ERR_RESOURCE_EXHAUSTED)
 		return ERR_AGAIN;
-	if (e != ERR_OK || submit_record_open(&record, &r) != ERR_OK || !submit_record_payload(&r, view.item, &payload)) {
+	if (e != ERR_OK || submit_record_reopen(&record, &r) != ERR_OK || !submit_record_payload(&r, view.item, &payload)) {
 		shard_note(s, SHARD_ERROR, "deliver", "damaged", "task=%llu: the payload of a leased task cannot be read",
 			   (unsigned long long)x->task);
 		return ERR_NOT_DELIVERED;

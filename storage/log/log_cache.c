@@ -266,7 +266,7 @@ static enum err chunk_wait(struct chunk *chunk, uint64_t addr)
 static enum err chunk_begin(struct log *log, struct segment *segment, uint64_t from, size_t len, struct chunk **out)
 {
 	struct cache *c = &log->cache;
-	struct chunk *chunk = (struct chunk *)calloc(1, sizeof *chunk);
+	struct chunk *chunk = (struct chunk *)calloc(1, sizeof *chunk + (len / DISK_BLOCK + 1) * sizeof *chunk->checked);
 
 	ENSURE(chunk != NULL);
 	*chunk = (struct chunk){
@@ -389,6 +389,24 @@ void cache_drive(struct log *log)
 
 /* ---- fetch ---- */
 
+/* A record of many tasks is fetched again for each few of them. One that is larger than a block is checked only the first time. */
+static enum err chunk_record(struct chunk *chunk, struct span bytes, uint64_t addr, size_t *need, struct log_record *out)
+{
+	uint64_t *checked = &chunk->checked[(size_t)(bytes.data - chunk->data) / DISK_BLOCK];
+
+	if (*checked == addr) {
+		*need = record_view(bytes, addr, out);
+		return ERR_OK;
+	}
+	enum err e = record_decode(bytes, addr, need, out);
+	if (e != ERR_OK)
+		return e;
+	chunk->log->stats.bytes_checked += *need;
+	if (*need >= DISK_BLOCK)
+		*checked = addr;
+	return ERR_OK;
+}
+
 static enum err fetch_from_chunks(struct log *log, struct segment *segment, uint64_t addr, struct log_record *out)
 {
 	struct cache *c = &log->cache;
@@ -418,7 +436,7 @@ static enum err fetch_from_chunks(struct log *log, struct segment *segment, uint
 			continue;
 		}
 		struct span bytes = { chunk->data + (offset - chunk->offset), (size_t)(chunk->offset + chunk->len - offset) };
-		enum err e = record_decode(bytes, addr, &need, out);
+		enum err e = chunk_record(chunk, bytes, addr, &need, out);
 		if (e == ERR_AGAIN)
 			continue; /* its end is not in this chunk */
 		chunk->used = log->turn;

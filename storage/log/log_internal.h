@@ -46,6 +46,7 @@ struct chunk {
 	bool followed;               /* the one behind it was read ahead */
 	uint64_t *waiters;
 	uint32_t waiting, waiters_cap;
+	uint64_t checked[];          /* for each block: the address of a large record that begins in it and is intact, or 0 */
 };
 
 struct cache {

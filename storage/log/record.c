@@ -162,6 +162,19 @@ bool batch_head_decode(struct span bytes, struct batch_head *out)
 	return true;
 }
 
+size_t record_view(struct span bytes, uint64_t addr, struct log_record *out)
+{
+	struct disk_record record;
+
+	ENSURE(bytes.len >= sizeof record);
+	memcpy(&record, bytes.data, sizeof record);
+	ENSURE(record_bytes(record.size) <= bytes.len);
+	*out = (struct log_record){
+		.addr = addr, .kind = record.kind, .body = { bytes.data + sizeof record, record.size }, .crc = record.crc,
+	};
+	return record_bytes(record.size);
+}
+
 enum err record_decode(struct span bytes, uint64_t addr, size_t *need, struct log_record *out)
 {
 	struct disk_record record;
@@ -177,9 +190,7 @@ enum err record_decode(struct span bytes, uint64_t addr, size_t *need, struct lo
 		return ERR_AGAIN;
 	if (record_crc(&record, addr, bytes.data + sizeof record) != record.crc)
 		return ERR_DAMAGED;
-	*out = (struct log_record){
-		.addr = addr, .kind = record.kind, .body = { bytes.data + sizeof record, record.size }, .crc = record.crc,
-	};
+	(void)record_view(bytes, addr, out);
 	return ERR_OK;
 }
 
@@ -223,20 +234,9 @@ bool batch_heads_intact(const struct batch_head *head, struct span body)
 
 bool batch_next_record(const struct batch_head *head, struct span body, size_t *pos, struct log_record *out)
 {
-	struct disk_record record;
-
 	if (*pos >= body.len)
 		return false;
-	ENSURE(body.len - *pos >= sizeof record);
-	memcpy(&record, body.data + *pos, sizeof record);
-	ENSURE(record_bytes(record.size) <= body.len - *pos);
-	*out = (struct log_record){
-		.addr = log_addr(head->segment, head->offset + BATCH_HEADER + *pos),
-		.kind = record.kind,
-		.body = { body.data + *pos + sizeof record, record.size },
-		.crc = record.crc,
-	};
-	*pos += record_bytes(record.size);
+	*pos += record_view(span_sub(body, *pos, body.len - *pos), log_addr(head->segment, head->offset + BATCH_HEADER + *pos), out);
 	return true;
 }
 

@@ -260,6 +260,21 @@ static void test_fetch_finds_pending_cached_and_cold_records(void **state)
 	assert_true(stats.cache_bytes <= 2 * w->m.config.cache_bytes);
 }
 
+static void test_a_large_cold_record_is_checked_once_however_often_it_is_fetched(void **state)
+{
+	enum { SIZE = 5000 };
+	struct world *w = *state;
+	struct log_stats stats;
+
+	open_log(w);
+	put_all(w, 400, SIZE);
+	for (uint64_t i = 0; i < 40; i += 2)
+		for (uint64_t again = 0; again < 50; again++)
+			assert_true(model_item_right(&w->m, i + again % 2));
+	log_get_stats(w->m.log, &stats);
+	assert_in_range(stats.bytes_checked, 40 * SIZE, 2 * 40 * SIZE); /* some lie in two reads */
+}
+
 static void test_more_cold_fetches_than_reads_are_put_off_and_then_served(void **state)
 {
 	struct world *w = *state;
@@ -694,6 +709,7 @@ int main(void)
 		TEST(test_a_checkpoint_on_demand_leaves_nothing_to_replay),
 		TEST(test_settled_segments_are_deleted_and_a_living_one_pins_no_other),
 		TEST(test_fetch_finds_pending_cached_and_cold_records),
+		TEST(test_a_large_cold_record_is_checked_once_however_often_it_is_fetched),
 		TEST(test_more_cold_fetches_than_reads_are_put_off_and_then_served),
 		TEST(test_a_backlog_that_is_worked_off_is_read_ahead),
 		TEST(test_what_could_not_be_read_ahead_is_read_when_it_is_asked_for),
