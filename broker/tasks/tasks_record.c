@@ -339,7 +339,18 @@ static struct span move_record_text(const struct log_record *record, uint64_t ta
 	return (struct span){ NULL, 0 };
 }
 
-struct span settle_record_result(const struct log_record *stored, uint64_t task, uint8_t *kind)
+/* From the place on, which it moves to the item of the task. */
+static bool result_seek(const struct settle_view *v, uint64_t task, struct result_place *at)
+{
+	for (; at->item < v->fixed.count && v->items[at->item].size <= v->results.len - at->offset; at->item++) {
+		if (v->items[at->item].task == task)
+			return true;
+		at->offset += v->items[at->item].size;
+	}
+	return false;
+}
+
+struct span settle_record_next(const struct log_record *stored, uint64_t task, uint8_t *kind, struct result_place *at)
 {
 	const struct log_record opened = keep_opened(stored), *record = &opened;
 	if (kind)
@@ -349,15 +360,17 @@ struct span settle_record_result(const struct log_record *stored, uint64_t task,
 	struct settle_view v;
 	if (record->kind != REC_SETTLE || rec_settle_read(record->body, &v) != ERR_OK)
 		return (struct span){ NULL, 0 };
-	size_t offset = 0;
-	for (uint32_t i = 0; i < v.fixed.count; i++) {
-		if (v.items[i].size > v.results.len - offset)
+	if (at->addr != stored->addr || !result_seek(&v, task, at)) {
+		*at = (struct result_place){ .addr = stored->addr };
+		if (!result_seek(&v, task, at))
 			return (struct span){ NULL, 0 };
-		if (kind && v.kinds)
-			*kind = v.kinds[i] < PAYLOAD_KINDS ? v.kinds[i] : PAYLOAD_INLINE;
-		if (v.items[i].task == task)
-			return span_sub(v.results, offset, v.items[i].size);
-		offset += v.items[i].size;
 	}
-	return (struct span){ NULL, 0 };
+	if (kind && v.kinds && v.kinds[at->item] < PAYLOAD_KINDS)
+		*kind = v.kinds[at->item];
+	return span_sub(v.results, at->offset, v.items[at->item].size);
+}
+
+struct span settle_record_result(const struct log_record *record, uint64_t task, uint8_t *kind)
+{
+	return settle_record_next(record, task, kind, &(struct result_place){ 0 });
 }

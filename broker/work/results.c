@@ -287,7 +287,7 @@ static enum err item_of(struct session *session, uint64_t task, struct result_it
 		item->code = (uint16_t)(e == ERR_IO ? ERR_DAMAGED : e);
 		return ERR_OK;
 	}
-	*bytes = settle_record_result(&record, task, kind);
+	*bytes = settle_record_next(&record, task, kind, &s->work->result_place);
 	guest_is_told(session, *kind, *bytes);
 	item->size = (uint32_t)bytes->len;
 	return ERR_OK;

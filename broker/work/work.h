@@ -70,6 +70,7 @@ struct work {
 	uint8_t result_kinds[DELIVER_TASKS_MAX]; /* enum payload_kind; while they are collected also RESULT_GONE */
 	uint8_t result_gone[DELIVER_TASKS_MAX];
 	struct span result_pieces[DELIVER_TASKS_MAX];
+	struct result_place result_place; /* of the last one that was pushed */
 };
 
 /* Handlers of frames: submit.c, serve.c. */

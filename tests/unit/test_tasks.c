@@ -1,6 +1,8 @@
 /* tests/unit/test_tasks.c: the rules of the task machine, one by one. */
 #include "tasks_world.h"
 
+#include "broker/tasks/tasks_record.h"
+
 static void test_a_task_goes_from_submit_to_done(void **state)
 {
 	(void)state;
@@ -73,6 +75,25 @@ static void test_peek_shows_no_more_than_is_asked_for(void **state)
 		tasks_holder_lost(w->t, LOG(w), h, w->now_ms);
 	}
 	world_free(w);
+}
+
+static void test_results_of_one_record_are_found_in_any_order_from_any_place(void **state)
+{
+	(void)state;
+	const struct { struct rec_settle head; struct rec_settle_item items[4]; char results[9]; } body = {
+		{ .version = REC_VERSION, .count = 4 },
+		{ { .task = 3, .size = 3 }, { .task = 1, .size = 1 }, { .task = 5 }, { .task = 4, .size = 4 } }, "33314444",
+	};
+	static const char *const results[] = { "", "1", "", "333", "4444", "" };
+	struct log_record record = { .addr = 8, .kind = REC_SETTLE, .body = span_of(&body, sizeof body) };
+	struct result_place at = { 0 };
+	for (uint32_t i = 0; i < 2 * 36; i++) { /* each pair of tasks, also those that it has not */
+		const uint64_t task = i % 2 ? i / 2 % 6 : i / 12;
+		assert_true(span_eq(settle_record_next(&record, task, NULL, &at), span_str(results[task])));
+	}
+	at = (struct result_place){ .addr = 16, .offset = 1000, .item = 1 };
+	assert_true(span_eq(settle_record_next(&record, 4, NULL, &at), span_str("4444")));
+	assert_true(at.addr == 8 && at.item == 3);
 }
 
 static void test_higher_priorities_and_returned_tasks_come_first(void **state)
@@ -647,6 +668,7 @@ int main(void)
 		cmocka_unit_test(test_a_task_goes_from_submit_to_done),
 		cmocka_unit_test(test_peek_shows_neighbours_of_one_record_and_its_place),
 		cmocka_unit_test(test_peek_shows_no_more_than_is_asked_for),
+		cmocka_unit_test(test_results_of_one_record_are_found_in_any_order_from_any_place),
 		cmocka_unit_test(test_higher_priorities_and_returned_tasks_come_first),
 		cmocka_unit_test(test_submissions_known_to_the_producer_window_are_answered_with_their_numbers),
 		cmocka_unit_test(test_duplicates_found_by_apply_get_the_original_number_and_die),
