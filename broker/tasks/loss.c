@@ -63,7 +63,7 @@ static bool numbers_of(const struct log_record *record, uint64_t *count)
 	*count = 0;
 	if (record->kind != REC_SUBMIT)
 		return record->kind != REC_EVENT;
-	if (submit_record_open(record, &r) != ERR_OK || submit_record_offset(&r, r.count) != r.payload.len)
+	if (submit_record_open(record, &r) != ERR_OK)
 		return false;
 	*count = r.count;
 	return r.sizes[r.count - 1] > 0 && (r.count % 2 == 0 || r.sizes[r.count] == 0); /* else the last size may be padding, or the reverse */

@@ -305,8 +305,7 @@ enum err submit_record_reopen(const struct log_record *record, struct submit_rec
 enum err submit_record_open(const struct log_record *record, struct submit_record *out)
 {
 	const enum err e = submit_record_reopen(record, out);
-	const bool summed = e == ERR_OK && (record->kind == REC_SUBMIT || record->kind == REC_EVENT);
-	return summed && sum_sizes(out->sizes, out->count) != out->payload.len ? ERR_DAMAGED : e;
+	return e == ERR_OK && sum_sizes(out->sizes, out->count) != out->payload.len ? ERR_DAMAGED : e;
 }
 
 uint64_t submit_record_offset(const struct submit_record *r, uint32_t index)

@@ -114,7 +114,7 @@ static void add_plain(struct hlk_task *task, uint8_t verb, struct span data)
 		return;
 	}
 	struct report_item *to = item_new(task->client, verb, data);
-	*to = (struct report_item){ .ref = { task->info.id, task->info.attempt, task->epoch }, .size = (uint32_t)data.len, .verb = verb };
+	*to = (struct report_item){ .ref = ref_of(task), .size = (uint32_t)data.len, .verb = verb };
 }
 
 void report_up(struct hlk *c)
