@@ -89,7 +89,7 @@ def help_teaches_on_every_level():
         contains(page, f"usage: hillock {command}", "examples:", "hillock " + command)
     contains(hillock("queue", "--help").stdout, "purge QUEUE", "resume QUEUE")
     contains(hillock("help", "task", "show").stdout, "usage: hillock task show ID")
-    contains(hillock("--version").stdout, "hillock 0.1.0")
+    contains(hillock("--version").stdout, "hillock 0.3.0")
 
 
 def committed_manual_and_completion_are_what_the_command_prints():

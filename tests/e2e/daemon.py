@@ -80,7 +80,7 @@ class Broker:
 
 
 def help_and_version_say_themselves(_):
-    equal(run("--version").stdout, "hillockd 0.1.0\n", "version")
+    equal(run("--version").stdout, "hillockd 0.3.0\n", "version")
     help_text = run("--help")
     equal(help_text.returncode, OK, "help")
     contains(help_text.stdout, "example: hillockd --data")

@@ -95,7 +95,7 @@ def main(prefix, work):
     check(run(daemon, "--print-config") == example, "the example configuration is what hillockd --print-config says")
     run(daemon, "--config", prefix / "share/doc/hillock/hillockd.conf", "--check-config")
     check(True, "hillockd accepts it")
-    check(run(daemon, "--version") == "hillockd 0.1.0\n", "hillockd --version")
+    check(run(daemon, "--version") == "hillockd 0.3.0\n", "hillockd --version")
     unit = (prefix / "lib/systemd/system/hillockd.service").read_text()
     check(f"\nExecStart={daemon} " in unit, "the unit starts the installed program")
     with subprocess.Popen([prefix / "bin/hillock", "up", work / "up", "--port=0", "--http-port=0", "--metrics-port=0"],

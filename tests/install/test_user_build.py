@@ -28,7 +28,7 @@ with tempfile.TemporaryDirectory(prefix="hillock_user_build_") as build:
         sys.exit(f"a user's build looks for what only tests need: {looked_for}")
     commands = run("ninja", "-C", build, "-t", "commands").splitlines()
     made = {match.group(1) for line in commands if (match := re.search(r" -o (\S+)", line))}
-    if not {"hillock", "hillockd", "clientlib/libhillock.so.0.1.0"} <= made:
+    if not {"hillock", "hillockd", "clientlib/libhillock.so.0.3.0"} <= made:
         sys.exit(f"a user's build lacks programs or the library: {sorted(made)[-20:]}")
     others = [line for line in commands if re.search(rf"(?i){FOR_TESTS}|\b(tests|fuzz|examples)/", line)]
     if others:

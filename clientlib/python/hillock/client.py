@@ -24,7 +24,7 @@ from ._wire import Table
 from ._work import Entry, Worker
 from .errors import Closed, Error, InvalidInput, NotDelivered, Timeout
 
-VERSION = "0.1.0"
+VERSION = "0.3.0"
 Where = Union[str, Mapping[str, object]]  # a predicate, or parameters that must be equal
 TIMES = "delay expires execution heartbeat close retention".split()
 AS_THEY_ARE = "queue key order_key max_attempts fail_fast group after_group group_size parent hot sticky trace fingerprint".split()
