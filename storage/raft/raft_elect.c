@@ -3,7 +3,9 @@
  *   silence -> poll -> a majority would -> new term, ask -> a majority has -> lead
  *
  * 1. A term is raised only where a majority would vote, so a node that was cut off disturbs nobody.
- * 2. Whoever is asked votes, also a standby or a stranger: who asks may know of a later change, and counts its own voters only. */
+ * 2. Whoever is asked votes, also a standby or a stranger: who asks may know of a later change, and counts its own voters only.
+ * 3. A standby stands too, after the voters have had their turn. It may have the longest log, and then refuses every candidate that
+ *    counts it as a voter. Its own vote does not count, and it leads only until a voter has its log. */
 #include "raft_impl.h"
 
 static bool has_majority(const struct raft_node *n)
@@ -40,7 +42,7 @@ void elect_stand(struct raft_node *n, bool invited)
 		n->election_ms = MAX_OF(n->now_ms, n->quiet_ms) + 1 + raft_random(n, n->config.heartbeat_ms);
 		return;
 	}
-	if (!members_vote(&n->members, n->config.id) || n->promise.doubt.index > 0) {
+	if (members_find(&n->members, n->config.id) < 0 || n->promise.doubt.index > 0) {
 		raft_become(n, ROLE_FOLLOWER);
 		raft_wait(n);
 		return;

@@ -15,6 +15,7 @@ struct raft_peer {
 	uint64_t round;    /* counts how often `next` was set back: a refusal of an earlier round says nothing new */
 	uint64_t heard_ms; /* when the latest message that it has answered was sent */
 	bool probing;      /* it has refused: no entries until it says yes */
+	bool disconnected; /* since its last answer. Release 0.2.0 may then vote at once, so the lease does not count it */
 	bool granted;
 };
 
@@ -49,7 +50,7 @@ void raft_write(struct raft_node *n, uint64_t index, const struct raft_entry *en
 void raft_promise(struct raft_node *n, uint64_t term, uint64_t voted_for);
 void raft_send(struct raft_node *n, uint64_t to, struct raft_message m); /* in this term, unless it names one */
 uint64_t raft_random(struct raft_node *n, uint32_t below);
-void raft_wait(struct raft_node *n); /* for one to two election timeouts */
+void raft_wait(struct raft_node *n); /* for one to two election timeouts; a standby for three to four */
 void raft_become(struct raft_node *n, enum raft_role role);
 
 /* raft_lead.c */

@@ -55,6 +55,7 @@ void lead_begin(struct raft_node *n)
 	raft_become(n, ROLE_LEADER);
 	n->lead.barrier = n->last.index + 1;
 	n->lead.since_ms = n->now_ms;
+	n->lead.heir_ms = members_vote(&n->members, n->config.id) ? 0 : UINT64_MAX; /* a standby hands over from the start */
 	n->beat_ms = n->now_ms + n->config.heartbeat_ms;
 	for (uint32_t i = 0; i < n->members.count; i++)
 		n->peers[i] = peer_unknown(n);
@@ -71,23 +72,24 @@ void lead_commit(struct raft_node *n)
 		n->commit = MAX_OF(n->commit, index);
 }
 
-/* A majority has followed it at this time or later. */
-static uint64_t followed_ms(const struct raft_node *n, uint64_t now_ms)
+/* A majority has followed it at this time or later. For the `lease`, only connected members count. */
+static uint64_t followed_ms(const struct raft_node *n, uint64_t now_ms, bool lease)
 {
 	uint64_t heard[RAFT_MEMBERS_MAX] = { 0 };
 	for (uint32_t i = 0; i < n->members.count; i++)
-		heard[i] = is_self(n, i) ? now_ms : n->peers[i].heard_ms;
+		heard[i] = is_self(n, i) ? now_ms : lease && n->peers[i].disconnected ? 0 : n->peers[i].heard_ms;
 	return members_agree(&n->members, heard);
 }
 
 bool raft_node_sure(const struct raft_node *n, uint64_t now_ms)
 {
-	return n->role == ROLE_LEADER && n->commit >= n->lead.barrier && now_ms < followed_ms(n, now_ms) + n->config.election_ms * 4 / 5;
+	uint64_t since_ms = n->role == ROLE_LEADER && n->commit >= n->lead.barrier ? followed_ms(n, now_ms, true) : 0;
+	return since_ms > 0 && now_ms < since_ms + n->config.election_ms * 4 / 5;
 }
 
 void lead_beat(struct raft_node *n)
 {
-	if (n->now_ms >= MAX_OF(followed_ms(n, n->now_ms), n->lead.since_ms) + n->config.election_ms) {
+	if (n->now_ms >= MAX_OF(followed_ms(n, n->now_ms, false), n->lead.since_ms) + n->config.election_ms) {
 		raft_become(n, ROLE_FOLLOWER);
 		return;
 	}
@@ -119,6 +121,7 @@ void lead_answered(struct raft_node *n, const struct raft_message *m)
 		return;
 	uint32_t place = (uint32_t)found;
 	struct raft_peer *p = &n->peers[place];
+	p->disconnected = false;
 	p->heard_ms = MAX_OF(p->heard_ms, m->sent_ms);
 	if (!m->yes) {
 		if (m->round == p->round)

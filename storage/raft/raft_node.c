@@ -176,12 +176,15 @@ void raft_node_tick(struct raft_node *n, uint64_t now_ms)
 
 void raft_node_gone(struct raft_node *n, uint64_t now_ms, uint64_t id)
 {
-	if (n->role != ROLE_FOLLOWER || n->leader != id)
+	int place = members_find(&n->members, id);
+	n->now_ms = now_ms;
+	if (n->role == ROLE_LEADER && place >= 0)
+		n->peers[place].disconnected = true;
+	if (n->role != ROLE_FOLLOWER || n->leader != id || !members_vote(&n->members, n->config.id))
 		return;
-	raft_become(n, ROLE_FOLLOWER);
-	n->quiet_ms = 0;
-	n->election_ms = now_ms;
-	for (uint32_t i = 0; i < n->members.count; i++) /* all learn of it at once: they stand in turn, or the vote would be split */
+	/* The others may have received the last heartbeat a moment later. All stand in turn, or the vote would be split. */
+	n->election_ms = n->quiet_ms + n->config.heartbeat_ms / 5;
+	for (uint32_t i = 0; i < n->members.count; i++)
 		if (n->members.at[i].votes && n->members.at[i].id < n->config.id && n->members.at[i].id != id)
 			n->election_ms += n->config.heartbeat_ms * 3 / 2;
 }

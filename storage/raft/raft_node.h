@@ -3,7 +3,7 @@
  *   submit, message, tick, stored -> RAFT NODE -> hooks: keep a promise, write an entry, send;   raft_node_commit -> apply
  *
  * It knows the term of each entry and none of its bytes. Messages may be lost, doubled, late and out of order. Hooks may look at the node
- * and must not change it. Times are monotonic milliseconds above 0. */
+ * and must not change it. Times are milliseconds above 0, of a monotonic clock that also runs while the machine is suspended. */
 #pragma once
 
 #include "members.h"
@@ -83,7 +83,8 @@ void raft_node_stored(struct raft_node *n);
 /* False: the sender's log differs in what is committed here. Stop. */
 bool raft_node_receive(struct raft_node *n, uint64_t now_ms, const struct raft_message *m) MUST_CHECK;
 void raft_node_tick(struct raft_node *n, uint64_t now_ms); /* at any time; at raft_node_next_ms at the latest */
-/* The process of this member is dead for sure: if it led, nobody waits for it. */
+/* A connection to this member has ended. That does not prove that the member is dead, so it never shortens a lease. If the member leads,
+ * this node stands as soon as the lease has run out. If this node leads, its lease does not rest on the member until it answers again. */
 void raft_node_gone(struct raft_node *n, uint64_t now_ms, uint64_t id);
 void raft_node_forget(struct raft_node *n, uint64_t index); /* entries up to this committed one cannot be read any more */
 

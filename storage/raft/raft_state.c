@@ -92,7 +92,8 @@ uint64_t raft_random(struct raft_node *n, uint32_t below)
 
 void raft_wait(struct raft_node *n)
 {
-	n->election_ms = n->now_ms + n->config.election_ms + raft_random(n, n->config.election_ms);
+	uint64_t timeouts = members_vote(&n->members, n->config.id) ? 1 : 3;
+	n->election_ms = n->now_ms + timeouts * n->config.election_ms + raft_random(n, n->config.election_ms);
 }
 
 void raft_become(struct raft_node *n, enum raft_role role)

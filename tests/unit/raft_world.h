@@ -3,7 +3,7 @@
  *  K1 an entry that is committed anywhere is the same everywhere, for ever
  *  K2 a term has one leader; a promise is never taken back, and is durable before anything rests on it
  *  K4 what a node acknowledges is on its disk; what is committed is on a majority of disks and with every later leader
- *  K7 a leader that is sure is the latest */
+ *  K7 a leader that is sure is the latest, and is a voter */
 #pragma once
 
 #include "storage/raft/raft_node.h"
@@ -178,7 +178,7 @@ static void check(struct node *x)
 	HOLDS(term < w.truth_term[w.committed] || (x->last >= w.committed && same(x->log[w.committed], w.truth[w.committed])));
 	w.leaders[term] = x->id;
 	w.latest_term = MAX_OF(w.latest_term, term);
-	HOLDS(term == w.latest_term || !raft_node_sure(x->raft, clock_of(x)));
+	HOLDS((term == w.latest_term && members_vote(raft_node_members(x->raft), x->id)) || !raft_node_sure(x->raft, clock_of(x)));
 }
 
 /* ---- nodes ---- */
@@ -221,7 +221,8 @@ static void crash(struct node *x)
 
 static inline void damage(struct node *x, uint64_t keeps)
 {
-	x->promise.doubt = (struct raft_place){ x->durable, x->disk[x->durable].term };
+	const struct raft_place end = { x->durable, x->disk[x->durable].term };
+	x->promise.doubt = place_before(end, x->promise.doubt) ? x->promise.doubt : end;
 	x->lost = MAX_OF(x->lost, x->durable);
 	x->durable = keeps;
 }
@@ -343,10 +344,10 @@ static void isolate(const struct node *x, bool cut)
 		w.cut[id][x->id] = w.cut[x->id][id] = cut;
 }
 
-/* Of a process whose port refuses. */
+/* The others lose their connections to this node. It may be dead, or alive behind a firewall that rejects. */
 static void tell_gone(const struct node *x)
 {
 	for (struct node *y = w.nodes + 1; y <= w.nodes + w.count; y++)
-		if (y->raft && !w.cut[x->id][y->id])
+		if (y->raft && y != x)
 			raft_node_gone(y->raft, clock_of(y), x->id);
 }

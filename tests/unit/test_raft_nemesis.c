@@ -3,9 +3,9 @@
 #include "raft_world.h"
 
 enum { CHAOS_MS = 3000, PEACE_MS = 60 * ELECTION };
-enum fault { CRASH, KILL, BLACKOUT, ISOLATE, SPLIT, ONE_WAY, FREEZE, SLOW_DISK, DAMAGE, SNAPSHOT, TRANSFER, MEMBERS, FAULTS };
+enum fault { CRASH, KILL, BLACKOUT, ISOLATE, REJECT, SPLIT, ONE_WAY, FREEZE, SLOW_DISK, DAMAGE, SNAPSHOT, TRANSFER, MEMBERS, FAULTS };
 
-static struct { uint64_t cuts, installs, changes, damages, terms, entries; } total;
+static struct { uint64_t cuts, installs, changes, damages, terms, entries, rescues, stops; } total;
 
 static struct node *anyone(void) { return &w.nodes[1 + dice(w.count)]; }
 
@@ -25,35 +25,30 @@ static uint32_t voters_of(const struct raft_members *members)
 	return count;
 }
 
-static bool any_doubt(void)
-{
-	for (uint32_t id = 1; id <= w.count; id++)
-		if (w.nodes[id].promise.doubt.index > 0)
-			return true;
-	return false;
-}
+static bool is_damaged(const struct node *x) { return x->promise.doubt.index > 0; }
+static struct raft_place end_of(const struct node *x) { return (struct raft_place){ x->last, x->log[x->last].term }; }
 
-static void change_members(struct node *x, uint32_t voters_least)
+static void change_members(struct node *x)
 {
 	const struct raft_members *members = raft_node_members(x->raft);
 	const struct raft_member one = members->at[dice(members->count)];
 	if (!one.votes)
 		total.changes += change(x, dice(8) ? RAFT_PROMOTE : RAFT_REMOVE, one.id) == ERR_OK;
-	else if (dice(3) == 0 && voters_of(members) > voters_least)
+	else if (dice(3) == 0 && voters_of(members) > 1)
 		total.changes += change(x, RAFT_REMOVE, one.id) == ERR_OK;
 	else if (dice(3) == 0 && w.count < NODES && members->count < 7 && change(x, RAFT_ADD, w.count + 1) == ERR_OK)
 		start(node_add());
 }
 
-static void strike(enum fault fault, uint32_t faults)
+static void strike(enum fault fault)
 {
 	struct node *x = dice(2) || fault >= TRANSFER ? a_leader() : anyone();
 	uint32_t sides = dice(1u << (NODES + 1));
 	if (fault == CRASH || fault == KILL || fault == DAMAGE)
 		crash(x);
-	if (fault == KILL)
+	if (fault == KILL || fault == REJECT)
 		tell_gone(x);
-	if (fault == DAMAGE && x->durable > x->base && !any_doubt()) {
+	if (fault == DAMAGE && x->durable > x->base) {
 		damage(x, x->durable - 1 - dice(MIN_OF(x->durable - x->base, 20u)));
 		total.damages++;
 	}
@@ -61,7 +56,7 @@ static void strike(enum fault fault, uint32_t faults)
 		start(x);
 	for (uint32_t id = 1; fault == BLACKOUT && sides % 4 == 0 && id <= w.count; id++)
 		crash(&w.nodes[id]);
-	if (fault == ISOLATE)
+	if (fault == ISOLATE || fault == REJECT)
 		isolate(x, true);
 	for (uint32_t a = 1; fault == SPLIT && a <= NODES; a++)
 		for (uint32_t b = 1; b <= NODES; b++)
@@ -79,7 +74,7 @@ static void strike(enum fault fault, uint32_t faults)
 	if (fault == TRANSFER && leads(x))
 		(void)!raft_node_transfer(x->raft, clock_of(x), dice(w.count + 1));
 	if (fault == MEMBERS && leads(x))
-		change_members(x, faults >> DAMAGE & 1 ? 3 : 1); /* damage is borne by a minority only */
+		change_members(x);
 }
 
 static void mend(struct node *x)
@@ -97,7 +92,7 @@ static void chaos(uint32_t faults)
 		enum fault fault = dice(FAULTS);
 		struct node *x = a_leader();
 		if (faults >> fault & 1 && dice(fault == MEMBERS || fault == SNAPSHOT ? 2 : pace) == 0)
-			strike(fault, faults);
+			strike(fault);
 		if (dice(pace) < 2)
 			mend(anyone());
 		if (dice(load) == 0 && leads(x) && x->writes < 8)
@@ -108,44 +103,47 @@ static void chaos(uint32_t faults)
 	}
 }
 
-/* Is a majority of each list of members that may count still there without this one? */
-static bool dispensable(const struct node *x)
+/* Must the running nodes elect a leader, without node `except`? Take the best undamaged log among them. They must if a majority of its
+ * voters runs and has not lost an entry beyond its end. Otherwise a committed entry may be missing, and they have to wait. */
+static bool must_elect(const struct node *except)
 {
-	for (uint32_t id = 1; id <= w.count; id++) {
-		const struct raft_members *members = w.nodes[id].raft ? raft_node_members(w.nodes[id].raft) : NULL;
-		uint32_t there = 0;
-		for (uint32_t i = 0; members && i < members->count; i++)
-			there += members->at[i].votes && members->at[i].id != x->id && w.nodes[members->at[i].id].raft;
-		if (members && members->count > 0 && 2 * there <= voters_of(members))
-			return false;
-	}
-	return !any_doubt();
-}
-
-/* With a damaged log as well there may be nobody whom a majority can elect: see docs/adr/0002. */
-static bool any_change_undecided(void)
-{
+	const struct node *best = NULL;
 	for (const struct node *x = w.nodes + 1; x <= w.nodes + w.count; x++)
-		for (uint64_t i = x->base + 1; i <= x->last; i++)
-			if (x->log[i].type == RAFT_CHANGE && !same(x->log[i], w.truth[i]))
-				return true;
-	return false;
+		if (x->raft && x != except && !is_damaged(x) && (!best || place_before(end_of(best), end_of(x))))
+			best = x;
+	const struct raft_members members = best ? members_at(best->log, best->last) : (struct raft_members){ 0 };
+	uint32_t there = 0;
+	for (uint32_t i = 0; i < members.count; i++) {
+		const struct node *x = &w.nodes[members.at[i].id];
+		there += members.at[i].votes && x->raft && x != except && !place_before(end_of(best), x->promise.doubt);
+	}
+	return 2 * there > voters_of(&members);
 }
 
 static void peace(void)
 {
+	uint32_t damaged = 0;
 	w.loss = w.doubles = w.late = w.unread = 0;
-	for (uint32_t id = 1; id <= w.count; id++)
+	for (uint32_t id = 1; id <= w.count; id++) {
 		mend(&w.nodes[id]);
+		damaged += is_damaged(&w.nodes[id]);
+	}
+	HOLDS(damaged > 0 || must_elect(NULL));
 	for (uint32_t i = 0; i < 4; i++) { /* a bare majority must do */
 		struct node *x = anyone();
-		if (dispensable(x))
+		if (must_elect(x))
 			crash(x);
 	}
 	run(LATE_MAX + ELECTION);
 	struct node *x = leader_within(PEACE_MS);
-	if (!x && any_doubt() && any_change_undecided()) {
-		print_message("seed %llu: damage during a change of members has stopped the group\n", (unsigned long long)w.seed);
+	if (!x && !must_elect(NULL)) { /* late messages may have made a stopped node necessary */
+		for (uint32_t id = 1; id <= w.count; id++)
+			mend(&w.nodes[id]);
+		x = leader_within(PEACE_MS);
+	}
+	total.rescues += x && damaged > 1;
+	if (!x && damaged > 0 && !must_elect(NULL)) {
+		total.stops++;
 		return;
 	}
 	HOLDS(x != NULL && submit(x) == ERR_OK);
@@ -176,7 +174,7 @@ static void nothing_committed_is_lost_and_a_majority_goes_on(void **state)
 		for (uint32_t id = 1; id <= w.count; id++)
 			w.nodes[id].speed = 92 + dice(17);
 		faults |= dice(1u << FAULTS);
-		chaos(w.count < 3 ? faults & ~(1u << DAMAGE) : faults);
+		chaos(faults);
 		peace();
 		total.cuts += w.cuts;
 		total.installs += w.installs;
@@ -189,6 +187,9 @@ static void nothing_committed_is_lost_and_a_majority_goes_on(void **state)
 		print_message("%10llu %s\n", (unsigned long long)met[i], names[i]);
 		assert_true(met[i] >= (to - from) / 10);
 	}
+	print_message("%10llu groups went on with several damaged logs\n%10llu stopped, since a committed entry may be lost\n",
+		      (unsigned long long)total.rescues, (unsigned long long)total.stops);
+	assert_true(total.rescues >= (to - from) / 200 && total.stops <= 1 + (to - from) / 2);
 }
 
 int main(void)

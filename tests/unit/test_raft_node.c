@@ -75,6 +75,29 @@ static void a_standby_that_has_not_heard_of_its_promotion_votes(void **state)
 	assert_ptr_equal(leader_within(3 * ELECTION), b);
 }
 
+/* The promotion stays on its leader, which then needs the standby's vote. The next leader's barrier reaches only the standby. */
+static void a_standby_with_the_longest_log_passes_it_to_a_voter(void **state)
+{
+	(void)state;
+	for (uint64_t seed = 1; seed <= 20; seed++) {
+		group(seed, 3);
+		struct node *standby = node_add();
+		start(standby);
+		assert_int_equal(change(a, RAFT_ADD, standby->id), ERR_OK);
+		run(ELECTION);
+		isolate(a, true);
+		assert_int_equal(change(a, RAFT_PROMOTE, standby->id), ERR_OK);
+		while (!leads(b) && !leads(c))
+			step();
+		w.cut[b->id][c->id] = w.cut[c->id][b->id] = true;
+		run(4 * BEAT);
+		crash(leads(b) ? b : c);
+		memset(w.cut, 0, sizeof w.cut);
+		const struct node *next = leader_within(6 * ELECTION);
+		HOLDS(next != NULL && next != standby);
+	}
+}
+
 static void a_node_that_was_cut_off_or_removed_disturbs_nobody(void **state)
 {
 	(void)state;
@@ -134,7 +157,7 @@ static void a_damaged_log_elects_nobody_who_has_less_than_it_had_and_is_mended(v
 	assert_ptr_equal(leader_within(3 * ELECTION), a);
 }
 
-static void no_timeout_is_waited_for_after_a_transfer_or_a_sure_death(void **state)
+static void a_transfer_waits_for_no_timeout_and_a_lost_connection_for_the_lease_only(void **state)
 {
 	(void)state;
 	for (uint64_t seed = 1; seed <= 100; seed++) {
@@ -147,8 +170,32 @@ static void no_timeout_is_waited_for_after_a_transfer_or_a_sure_death(void **sta
 		crash(c);
 		run(2);
 		tell_gone(c);
-		HOLDS(leader_within(ELECTION / 2) != NULL);
+		HOLDS(leader_within(ELECTION + 3 * BEAT) != NULL);
 	}
+}
+
+static void no_leader_is_elected_while_one_behind_a_rejecting_firewall_has_its_lease(void **state)
+{
+	(void)state;
+	group(1, 3);
+	isolate(a, true);
+	tell_gone(a);
+	assert_true(raft_node_sure(a->raft, clock_of(a)));
+	for (; raft_node_sure(a->raft, clock_of(a)); step())
+		assert_false(leads(b) || leads(c));
+	assert_non_null(leader_within(ELECTION / 2));
+}
+
+/* That member may run release 0.2.0, which votes at once when the leader's port refuses. */
+static void a_lease_does_not_rest_on_a_member_whose_connection_has_ended(void **state)
+{
+	(void)state;
+	group(1, 3);
+	tell_gone(b);
+	assert_true(raft_node_sure(a->raft, clock_of(a)));
+	tell_gone(c);
+	assert_false(raft_node_sure(a->raft, clock_of(a)));
+	assert_ptr_equal(leader_within(2 * BEAT), a);
 }
 
 static void a_transfer_to_a_dead_node_is_given_up(void **state)
@@ -218,11 +265,14 @@ int main(void)
 		cmocka_unit_test(an_entry_takes_one_round_trip_and_is_sent_once_also_after_lost_heartbeats),
 		cmocka_unit_test(the_longest_log_is_elected_although_it_has_missed_terms),
 		cmocka_unit_test(a_standby_that_has_not_heard_of_its_promotion_votes),
+		cmocka_unit_test(a_standby_with_the_longest_log_passes_it_to_a_voter),
 		cmocka_unit_test(a_node_that_was_cut_off_or_removed_disturbs_nobody),
 		cmocka_unit_test(a_leader_that_hears_nobody_makes_way),
 		cmocka_unit_test(a_node_that_has_just_started_elects_nobody),
 		cmocka_unit_test(a_damaged_log_elects_nobody_who_has_less_than_it_had_and_is_mended),
-		cmocka_unit_test(no_timeout_is_waited_for_after_a_transfer_or_a_sure_death),
+		cmocka_unit_test(a_transfer_waits_for_no_timeout_and_a_lost_connection_for_the_lease_only),
+		cmocka_unit_test(no_leader_is_elected_while_one_behind_a_rejecting_firewall_has_its_lease),
+		cmocka_unit_test(a_lease_does_not_rest_on_a_member_whose_connection_has_ended),
 		cmocka_unit_test(a_transfer_to_a_dead_node_is_given_up),
 		cmocka_unit_test(no_change_is_made_that_would_stop_the_group),
 		cmocka_unit_test(nonsense_is_dropped_and_another_history_stops_the_node),
