@@ -204,6 +204,8 @@ static void on_ended(struct node_link *l)
 	struct peer *p = l->dialled && !l->bulk ? peer_named(n, l->peer.name) : NULL;
 	pulls_link_ended(n, l);
 	gives_link_ended(n, l);
+	if (n->log && !l->bulk && l->state.id != 0 && !is_foreign(n, &l->state))
+		log_gone(n->log, l->state.id);
 	if (!l->dialled && l->why[0])
 		node_note(n, SHARD_DEBUG, "refused", "%s: %s", l->peer.url, l->why);
 	if (!p)
@@ -211,8 +213,6 @@ static void on_ended(struct node_link *l)
 	if (l->why[0] || !l->was_open)
 		trouble(n, p, l->why[0] ? SHARD_ERROR : SHARD_INFO, l->why[0] ? l->why : l->res == -EADDRNOTAVAIL ? "its name is not known"
 											   : l->res ? strerror(-l->res) : "it does not answer");
-	if (l->res == -ECONNREFUSED && n->log && p->last.id != 0 && !link_to(n, p->last.id))
-		log_gone(n->log, p->last.id);
 	p->dial_ms = n->now_ms + p->pause_ms;
 	p->pause_ms = MIN_OF(2 * p->pause_ms + 2, n->config.election_ms / 2);
 	n->tick_ms = MIN_OF(n->tick_ms, p->dial_ms);
