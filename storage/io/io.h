@@ -174,6 +174,8 @@ struct io_vtable {
 	/* Queues computation for the helper thread, which is made at the first call. */
 	void (*work)(struct io *io, struct io_work *work);
 	void (*image)(struct io *io, struct io_image *image);
+	/* Call before `done`. `done` then follows promptly, with -ECHILD unless the bytes were already complete. */
+	void (*image_cancel)(struct io *io, struct io_image *image);
 	/* Callable from another thread or a signal handler: makes reap return. */
 	void (*wake)(struct io *io);
 	/* Callable from another thread (of the simulator: from its own): post->fn runs once, inside reap, in the order of the calls; from

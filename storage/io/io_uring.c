@@ -250,6 +250,7 @@ static const struct io_vtable uring_vtable = {
 	.pinned = uring_pinned, .listen = uring_listen, .stop_listening = uring_stop_listening,
 	.listen_links = uring_listen_links, .dial = uring_dial,
 	.send = uring_send, .send_file = uring_send_file, .work = uring_work, .image = uring_image, .pause = uring_pause,
+	.image_cancel = uring_image_cancel,
 	.close_conn = uring_close_conn, .peer_uid = uring_peer_uid, .wake = wake, .post = post, .free = free_io,
 };
 

@@ -16,7 +16,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { PIPE_BYTES = 1 << 20, PIECE_BYTES = 256 << 10, IMAGE_SECONDS = 900, PAGE = 4096, HUGE_FROM = 32 << 20 };
+enum { PIPE_BYTES = 1 << 20, PIECE_BYTES = 256 << 10, IMAGE_SECONDS = 900, HUGE_FROM = 32 << 20 };
 
 struct uring_image {
 	struct uring *u;
@@ -30,18 +30,25 @@ struct uring_image {
 	bool headed;
 };
 
+/* madvise rounds lengths up to whole pages, which have 4, 16 or 64 KiB depending on the kernel. */
+static size_t page_bytes(void)
+{
+	return (size_t)sysconf(_SC_PAGESIZE);
+}
+
 /* ---- the child ---- */
 
 /* What has been poured is given back: the reader has it now. */
 static bool pour(int fd, const uint8_t *data, size_t len)
 {
-	uintptr_t kept = align_up((uintptr_t)data, PAGE);
+	const size_t page = page_bytes();
+	uintptr_t kept = align_up((uintptr_t)data, page);
 	for (size_t done = 0; done < len;) {
 		ssize_t n = write(fd, data + done, MIN_OF(len - done, (size_t)PIPE_BYTES));
 		if (n <= 0)
 			return false;
 		done += (size_t)n;
-		uintptr_t end = ((uintptr_t)data + done) / PAGE * PAGE;
+		uintptr_t end = ((uintptr_t)data + done) / page * page;
 		if (end > kept && len > PIPE_BYTES) {
 			(void)madvise((void *)kept, end - kept, MADV_DONTNEED);
 			kept = end;
@@ -62,6 +69,7 @@ __attribute__((noreturn)) static void be_child(const struct io_image *image, int
 	(void)sigfillset(&others);
 	(void)sigdelset(&others, SIGALRM);
 	(void)sigprocmask(SIG_SETMASK, &others, NULL);
+	(void)signal(SIGALRM, SIG_DFL);
 	(void)alarm(IMAGE_SECONDS);
 	image->make(image->ctx, &bytes);
 	uint64_t size = bytes.len;
@@ -110,9 +118,9 @@ static void was_read(struct io_op *op, int64_t res)
 			over(x, -ENOMEM);
 			return;
 		}
-		size_t skip = align_up((uintptr_t)bytes->data, PAGE) - (uintptr_t)bytes->data;
+		size_t page = page_bytes(), skip = align_up((uintptr_t)bytes->data, page) - (uintptr_t)bytes->data;
 		if (x->size > HUGE_FROM) /* fewer faults, and it is freed in no time */
-			(void)madvise(bytes->data + skip, (x->size - skip) / PAGE * PAGE, MADV_HUGEPAGE);
+			(void)madvise(bytes->data + skip, (x->size - skip) / page * page, MADV_HUGEPAGE);
 	}
 	if (x->headed)
 		x->image->bytes.len = x->got;
@@ -165,6 +173,7 @@ void uring_image(struct io *io, struct io_image *image)
 	*x = (struct uring_image){ .u = uring_of(io), .image = image };
 	image->bytes = (struct buf){ NULL, 0, 0 };
 	image->res = 0;
+	image->work.impl = x;
 	image->held = begin(x);
 	if (image->held == 0) {
 		read_on(x);
@@ -173,4 +182,12 @@ void uring_image(struct io *io, struct io_image *image)
 	image->make(image->ctx, &image->bytes);
 	x->post.fn = made_here;
 	io->v->post(io, &x->post);
+}
+
+void uring_image_cancel(struct io *io, struct io_image *image)
+{
+	const struct uring_image *x = image->work.impl;
+	(void)io;
+	if (image->held == 0)
+		(void)kill(x->child, SIGKILL); /* its pipe closes, which completes the read */
 }

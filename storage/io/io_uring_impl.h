@@ -154,6 +154,7 @@ void uring_worker_free(struct uring_worker *w); /* may be NULL */
 
 /* io_uring_image.c */
 void uring_image(struct io *io, struct io_image *image);
+void uring_image_cancel(struct io *io, struct io_image *image);
 
 /* io_uring_splice.c */
 int uring_pour_new(struct uring *u, int fd, int file, uint64_t offset, uint64_t len, struct uring_pour **out); /* 0 or -errno */

@@ -293,6 +293,13 @@ static void image(struct io *io, struct io_image *image)
 	work(io, &image->work);
 }
 
+static void image_cancel(struct io *io, struct io_image *image)
+{
+	(void)io;
+	buf_free(&image->bytes);
+	image->res = -ECHILD;
+}
+
 /* ---- processes ---- */
 
 struct sim_proc *sim_proc_of(struct io *io) { return (struct sim_proc *)(void *)io; }
@@ -479,7 +486,7 @@ struct io *sim_node_io(struct sim *w, int node)
 	*p = (struct sim_proc){ .w = w, .node = node };
 	p->vtable = (struct io_vtable){ .reap = reap, .push = push, .now_ns = now_ns, .wall_ms = wall_ms,
 					.random = random_bytes, .work = work, .image = image, .wake = wake, .post = post,
-					.free = free_io };
+					.image_cancel = image_cancel, .free = free_io };
 	sim_disk_vtable(&p->vtable);
 	sim_net_vtable(&p->vtable);
 	p->io.v = &p->vtable;

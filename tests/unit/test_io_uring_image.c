@@ -2,6 +2,7 @@
 #include "io_uring_world.h"
 
 #include <sys/mman.h>
+#include <sys/syscall.h>
 
 enum { WORDS = 1 << 20 };
 static const size_t piece = (size_t)16 * DISK_BLOCK;
@@ -12,6 +13,20 @@ static struct {
 	unsigned done;
 	struct io_image image;
 } view;
+
+/* These two replace the C library's. With large_page set, they behave as on a kernel with pages of that size. */
+static size_t large_page;
+long __sysconf(int name);
+
+long sysconf(int name)
+{
+	return name == _SC_PAGESIZE && large_page ? (long)large_page : __sysconf(name);
+}
+
+int madvise(void *at, size_t len, int advice)
+{
+	return (int)syscall(SYS_madvise, at, large_page && advice == MADV_DONTNEED ? align_up(len, large_page) : len, advice);
+}
 
 static void make(void *ctx, struct buf *out)
 {
@@ -80,6 +95,31 @@ static void test_a_child_that_is_killed_has_said_nothing(void **state)
 	buf_free(&view.image.bytes);
 }
 
+static void test_it_is_whole_with_pages_of_any_size(void **state)
+{
+	struct server *s = *state;
+
+	for (large_page = 16 << 10; large_page <= 64 << 10; large_page *= 4) {
+		begin(s);
+		UNTIL(s, view.done == 1);
+		assert_true(view.image.res == 0 && is_whole());
+		buf_free(&view.image.bytes);
+	}
+	large_page = 0;
+}
+
+static void test_a_child_that_stands_still_can_be_cancelled(void **state)
+{
+	struct server *s = *state;
+
+	begin(s);
+	UNTIL(s, view.image.bytes.len > 0);
+	assert_int_equal(kill(*view.child, SIGSTOP), 0);
+	s->io->v->image_cancel(s->io, &view.image);
+	UNTIL(s, view.done == 1);
+	assert_int_equal(view.image.res, -ECHILD);
+}
+
 static void test_without_a_second_process_the_loop_makes_it(void **state)
 {
 	struct server *s = *state;
@@ -128,6 +168,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		DISK(test_it_is_of_the_instant_of_the_call),
 		MEMORY(test_a_child_that_is_killed_has_said_nothing),
+		MEMORY(test_it_is_whole_with_pages_of_any_size),
+		MEMORY(test_a_child_that_stands_still_can_be_cancelled),
 		DISK(test_without_a_second_process_the_loop_makes_it),
 		DISK(test_connections_and_files_go_on_meanwhile),
 	};
