@@ -7,7 +7,8 @@
  *
  * 1. A checkpoint covers exactly the entries of the segments before next_segment: its state and its head are of one instant.
  * 2. Indexes of all segments it names are durable before it is (one queue).
- * 3. A segment is deleted only after a durable checkpoint that does not name it.
+ * 3. A segment is deleted only after a durable checkpoint that does not name it, and that was read back from the disk and matched
+ *    the checksum of the process that made it.
  * 4. One that comes to nothing changes nothing: the next occasion takes another. */
 #include <errno.h>
 
@@ -43,13 +44,26 @@ static void make(void *ctx, struct buf *out)
 	checkpoint_end(out, log->store, &log->taken);
 }
 
+/* The checkpoint, followed by its checkpoint_sum. That is a pass over all of it, which is better made outside the loop. */
+static void make_with_sum(void *ctx, struct buf *out)
+{
+	const struct log *log = (const struct log *)ctx;
+
+	make(ctx, out);
+	uint32_t sum = log->member ? checkpoint_sum(buf_span(out)) : 0;
+	buf_append(out, &sum, sizeof sum);
+}
+
 static void write_it(struct log *log, struct buf *bytes)
 {
 	checkpoint_free(&log->taken);
+	bytes->len -= sizeof log->taken_sum;
+	memcpy(&log->taken_sum, bytes->data + bytes->len, sizeof log->taken_sum);
 	log->checkpoint_bytes = bytes->len;
 	struct replace_job *job = replace_add(&log->replace, "checkpoint", bytes);
 	job->kind = JOB_CHECKPOINT;
 	job->droppable = true;
+	job->crc = checkpoint_crc(buf_span(&job->bytes), &job->crc_from);
 	job->number = log->taken_index;
 }
 
@@ -68,6 +82,11 @@ static void made(void *ctx)
 	struct log *log = (struct log *)ctx;
 
 	log->imaging = false;
+	if (log->closing) {
+		checkpoint_free(&log->taken);
+		buf_free(&log->image.bytes);
+		return;
+	}
 	if (log->image.held < 0)
 		log_note(log, "the checkpoint was made in the loop, which stood still for it: no second process: %s", strerror(-log->image.held));
 	if (log->image.res == 0) {
@@ -107,6 +126,18 @@ static void take_head(struct log *log)
 	log->since_checkpoint = 0;
 }
 
+/* 0 if the file has these bytes, or -errno. */
+static int read_back(struct io *io, const char *name, struct span written)
+{
+	struct buf bytes = { NULL, 0, 0 };
+	int res = io_read_file(io, name, SIZE_MAX, &bytes);
+
+	if (res == 0 && !span_eq(buf_span(&bytes), written))
+		res = -EIO;
+	buf_free(&bytes);
+	return res;
+}
+
 int checkpoint_write(struct log *log)
 {
 	struct buf bytes = { NULL, 0, 0 };
@@ -117,6 +148,8 @@ int checkpoint_write(struct log *log)
 	int res = io_replace_file(log->config.io, "checkpoint", buf_span(&bytes));
 	if (errno_is_full(res) && reserve_give(log, bytes.len))
 		res = io_replace_file(log->config.io, "checkpoint", buf_span(&bytes));
+	if (res == 0)
+		res = read_back(log->config.io, "checkpoint", buf_span(&bytes));
 	log->checkpoint_bytes = log->stats.checkpoint_bytes = bytes.len;
 	buf_free(&bytes);
 	return res;
@@ -131,12 +164,12 @@ static void take(struct log *log)
 	uint64_t size = log->config.checkpoint_size ? log->config.checkpoint_size(log->config.ctx) : 0;
 	if (size > (log->config.image_above ? log->config.image_above : LOG_IMAGE_ABOVE)) {
 		log->imaging = true;
-		log->image = (struct io_image){ .make = make, .done = made, .ctx = log };
+		log->image = (struct io_image){ .make = make_with_sum, .done = made, .ctx = log };
 		io_image(log->config.io, &log->image);
 		return;
 	}
 	struct buf bytes = { NULL, 0, 0 };
-	make(log, &bytes);
+	make_with_sum(log, &bytes);
 	write_it(log, &bytes);
 }
 
@@ -158,7 +191,11 @@ void checkpoint_finished(void *ctx, struct replace_job *job, bool done)
 		return;
 	if (!done) {
 		forget(log);
-		log_note(log, "no checkpoint: the disk is full");
+		if (job->res == -ENOSPC)
+			log_note(log, "no checkpoint: the disk is full");
+		else
+			log_note(log, "no checkpoint: reading it back failed (%s). The previous one and all segments are kept; check the disk and "
+				 "the memory", job->res == -EBADMSG ? "wrong checksum" : strerror(-job->res));
 		return;
 	}
 	log->checkpoint_busy = false;
@@ -167,7 +204,7 @@ void checkpoint_finished(void *ctx, struct replace_job *job, bool done)
 	log->stats.checkpoint_bytes = job->bytes.len;
 	discard_begin(log);
 	if (log->member)
-		member_checkpointed(log, job->number, checkpoint_sum(buf_span(&job->bytes)));
+		member_checkpointed(log, job->number, log->taken_sum);
 	else
 		raft_node_forget(log->raft, job->number);
 	log_note(log, "checkpoint at entry %llu: %zu bytes, %u segments", (unsigned long long)job->number,

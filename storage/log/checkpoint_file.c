@@ -46,6 +46,15 @@ void checkpoint_end(struct buf *out, uint64_t store, const struct checkpoint *c)
 	memcpy(out->data, &head, sizeof head);
 }
 
+uint32_t checkpoint_crc(struct span made, size_t *from)
+{
+	struct disk_checkpoint head;
+
+	memcpy(&head, made.data, sizeof head);
+	*from = offsetof(struct disk_checkpoint, store);
+	return head.crc;
+}
+
 uint32_t checkpoint_sum(struct span made)
 {
 	struct disk_checkpoint head;

@@ -545,10 +545,14 @@ uint64_t log_write_ns(const struct log *log)
 	return log->write_ns;
 }
 
+bool log_has_unapplied(const struct log *log)
+{
+	return log->pending.records > 0 || log->flying || log->apply_next < log->cache.next;
+}
+
 bool log_busy(const struct log *log)
 {
-	return log->pending.records > 0 || log->flying || log->apply_next < log->cache.next ||
-	       log->checkpoint_wanted || log->checkpoint_forced || log->checkpoint_busy_forced;
+	return log_has_unapplied(log) || log->checkpoint_wanted || log->checkpoint_forced || log->checkpoint_busy_forced;
 }
 
 enum log_room log_room(const struct log *log)
@@ -616,6 +620,9 @@ void log_close(struct log *log)
 {
 	struct io *io = log->config.io;
 
+	log->closing = true;
+	if (log->imaging)
+		io->v->image_cancel(io, &log->image);
 	/* Zeros, reads and background files may still be on their way, and own memory of ours. */
 	for (int idle = 0; idle < 64 && (log->flying || log->cache.reading > log->cache.completed || log->replace.busy ||
 					 log->segments.zero_busy || log->discard.busy || log->reach.busy);

@@ -139,7 +139,8 @@ bool log_waiting(const struct log *log);
 /* How long a write has taken lately, until its completion was seen. */
 uint64_t log_write_ns(const struct log *log);
 /* True while a batch is pending or in flight: nothing confirmed may be assumed durable beyond what was applied. */
-bool log_busy(const struct log *log);
+bool log_has_unapplied(const struct log *log);
+bool log_busy(const struct log *log); /* the same, or a requested checkpoint is not durable yet */
 
 /* The record at `addr`, checksum verified. ERR_OK: *out borrows memory that stays until the next log_drive.
  * ERR_AGAIN: being read from disk; `fetched` will be called. ERR_RESOURCE_EXHAUSTED: too many reads under way, or it is being fetched from
@@ -176,7 +177,7 @@ void log_get_stats(const struct log *log, struct log_stats *out);
 
 /* Seals the active segment and writes a checkpoint at the next opportunity; log_busy stays true until it is durable. */
 void log_checkpoint_now(struct log *log);
-/* No write may be in flight (log_busy false) unless the process is about to die anyway. */
+/* No write may be in flight (log_has_unapplied false) unless the process is about to die anyway. Abandons an unfinished checkpoint. */
 void log_close(struct log *log);
 
 /* ---- offline (storage/log/fsck.c): reads everything, changes nothing ---- */

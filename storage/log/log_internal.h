@@ -159,7 +159,8 @@ struct log {
 	struct checkpoint taken;     /* the one under way: its head */
 	uint64_t taken_index, taken_since; /* its last entry; since_checkpoint when it was taken */
 	struct io_image image;       /* its bytes, while they are made */
-	bool imaging;
+	uint32_t taken_sum;          /* of a member: its checkpoint_sum */
+	bool imaging, closing;
 
 	struct reach reach;
 	struct discard discard;
@@ -208,6 +209,7 @@ enum { JOB_INDEX = 1, JOB_CHECKPOINT = 2, JOB_IDENTITY = 3 }; /* of struct repla
 /* "checkpoint" file bytes. The state is what was appended to *out between begin and end. */
 void checkpoint_begin(struct buf *out);
 void checkpoint_end(struct buf *out, uint64_t store, const struct checkpoint *head);
+uint32_t checkpoint_crc(struct span made, size_t *from); /* as checkpoint_end computed it, over the bytes from *from on */
 uint32_t checkpoint_sum(struct span made); /* of what all members have alike in it */
 /* Borrows bytes; *segments_out is allocated (free). ERR_DAMAGED, ERR_FOREIGN with text. */
 enum err checkpoint_decode(struct span bytes, uint64_t store, struct checkpoint *out, char text[256]) MUST_CHECK;

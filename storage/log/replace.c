@@ -1,6 +1,6 @@
 /* storage/log/replace.c: see replace.h. Used for segment indexes and checkpoints.
  *
- * 1. The old file stays under its name until the new bytes are durable.
+ * 1. The old file stays under its name until the new bytes are durable and, if the job has a checksum, were read back and match it.
  * 2. A write or sync that fails is final: the caller stops the node. Only a full disk, seen before the first byte is
  *    written (the file is allocated first), may be tried again.
  * 3. The bytes go past the system's cache, a piece at a time: one sync of all of a large file would hold up the log's, and dropping the
@@ -9,6 +9,7 @@
 
 #include <errno.h>
 
+#include "wire/base/crc32c.h"
 #include "wire/base/limits.h"
 #include "segment.h"
 
@@ -74,8 +75,12 @@ static void submit(struct replace *r, enum io_op_kind kind)
 		r->op.data = memcpy(r->piece, job->bytes.data + r->written, len);
 		memset(r->piece + len, 0, r->op.len - len);
 		r->op.offset = r->written;
+	} else if (kind == IO_READ) {
+		r->op.len = align_up(MIN_OF(job->bytes.len - r->verified, (size_t)REPLACE_WRITE_BYTES), DISK_BLOCK);
+		r->op.data = r->piece;
+		r->op.offset = r->verified;
 	}
-	r->step = kind == IO_WRITE ? REPLACE_WRITING : REPLACE_SYNCING;
+	r->step = kind == IO_WRITE ? REPLACE_WRITING : kind == IO_READ ? REPLACE_VERIFYING : REPLACE_SYNCING;
 	r->busy = true;
 	r->completed = false;
 	io_submit(r->io, &r->op);
@@ -113,7 +118,7 @@ static int start(struct replace *r)
 	if (r->retry_ns != 0 && io_now_ns(r->io) < r->retry_ns)
 		return 0;
 	r->retry_ns = 0;
-	r->written = 0;
+	r->written = r->verified = r->crc = 0;
 	temporary(job, name);
 	int res = prepare(r, name);
 	if (errno_is_full(res) && r->make_room && r->make_room(r->ctx, job->bytes.len))
@@ -124,6 +129,7 @@ static int start(struct replace *r)
 	}
 	if (!errno_is_full(res))
 		return res;
+	job->res = -ENOSPC;
 	if (job->droppable)
 		finish(r, false);
 	else
@@ -146,18 +152,58 @@ static int publish(struct replace *r)
 	return res;
 }
 
+/* The new file cannot be trusted, so the old one stays. */
+static int reject(struct replace *r, int res)
+{
+	char name[40];
+
+	temporary(r->first, name);
+	r->io->v->close(r->io, r->file);
+	r->file = -1;
+	(void)r->io->v->unlink(r->io, name); /* otherwise the next job or the next start removes it */
+	r->first->res = res;
+	finish(r, false);
+	return 0;
+}
+
+/* Takes one piece that was read back. */
+static int verify(struct replace *r)
+{
+	const struct replace_job *job = r->first;
+
+	if (r->result < 0)
+		return reject(r, (int)r->result);
+	size_t left = job->bytes.len - r->verified, got = (size_t)r->result >= left ? left : (size_t)r->result / DISK_BLOCK * DISK_BLOCK;
+	size_t unsummed = r->verified == 0 ? MIN_OF(job->crc_from, got) : 0;
+	r->stuck = got == 0 ? r->stuck + 1 : 0;
+	if (r->stuck > 16 || memcmp(r->piece, job->bytes.data, unsummed) != 0)
+		return reject(r, -EBADMSG);
+	r->crc = crc32c(r->crc, span_of(r->piece + unsummed, got - unsummed));
+	r->verified += got;
+	if (got == left)
+		return r->crc == job->crc ? publish(r) : reject(r, -EBADMSG);
+	submit(r, IO_READ);
+	return 0;
+}
+
 int replace_drive(struct replace *r)
 {
 	if (!r->completed)
 		return r->first && r->step == REPLACE_IDLE ? start(r) : 0;
 	r->completed = false;
 	/* Not so a sync: whatever it failed with, the next one may report success for data that is gone. */
-	if (r->op.kind == IO_WRITE && (r->result == -EINTR || r->result == -EAGAIN)) {
-		submit(r, IO_WRITE);
+	if (r->op.kind != IO_SYNC && (r->result == -EINTR || r->result == -EAGAIN)) {
+		submit(r, r->op.kind);
 		return 0;
 	}
+	if (r->op.kind == IO_READ)
+		return verify(r);
 	if (r->result < 0)
 		return (int)r->result;
+	if (r->op.kind == IO_SYNC && r->first->crc_from > 0) {
+		submit(r, IO_READ);
+		return 0;
+	}
 	if (r->op.kind == IO_SYNC)
 		return publish(r);
 	r->stuck = r->result < DISK_BLOCK ? r->stuck + 1 : 0;

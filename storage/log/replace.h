@@ -1,4 +1,4 @@
-/* storage/log/replace.h: replaces whole files in the background: NAME.tmp, written, synced, renamed, directory synced.
+/* storage/log/replace.h: replaces whole files in the background: NAME.tmp, written, synced, verified, renamed, directory synced.
  * Jobs run one after the other, in order. Nothing blocks but the cold calls at the start and the end of a job. */
 #pragma once
 
@@ -9,16 +9,20 @@ struct replace_job {
 	char name[32];
 	struct buf bytes;     /* taken */
 	bool droppable;       /* a full disk ends this job instead of holding up the queue */
+	/* Above 0, for droppable jobs: the file is read back before it replaces the old one, and must have this CRC-32C from this offset on. */
+	size_t crc_from;
+	uint32_t crc;
+	int res;              /* when it is finished but not done: -ENOSPC, -EBADMSG (wrong checksum), or why it could not be read back */
 	uint32_t kind;        /* the owner's */
 	uint64_t number;      /* the owner's */
 };
 
-enum replace_step { REPLACE_IDLE, REPLACE_WRITING, REPLACE_SYNCING };
+enum replace_step { REPLACE_IDLE, REPLACE_WRITING, REPLACE_SYNCING, REPLACE_VERIFYING };
 
 struct replace {
 	struct io *io;
 	void *ctx;
-	/* The job is over: done = the file is durable under its name; else the disk was full (droppable ones only). */
+	/* The job is over: done = the file is durable under its name; else see job->res (droppable ones only). */
 	void (*finished)(void *ctx, struct replace_job *job, bool done);
 	bool (*make_room)(void *ctx, uint64_t bytes); /* the disk is full: true = try again. NULL: there is none to be made */
 	struct replace_job *first, **last;
@@ -27,7 +31,8 @@ struct replace {
 	int file;
 	uint8_t *piece; /* whole blocks: what is being written */
 	uint32_t stuck; /* writes in a row that moved no block */
-	size_t written;
+	size_t written, verified;
+	uint32_t crc;   /* of the verified bytes */
 	int64_t result;
 	bool busy, completed;
 	uint64_t retry_ns;    /* after a full disk: not before this */

@@ -177,6 +177,41 @@ static void settle_all(struct world *w)
 	model_settle_down(&w->m);
 }
 
+/* Damage on the way from the process that makes a checkpoint, and on the disk. */
+static void test_a_damaged_checkpoint_replaces_nothing_and_deletes_nothing(void **state)
+{
+	struct world *w = *state;
+
+	open_log(w);
+	put_all(w, 300);
+	for (uint64_t i = 0; i < w->m.count; i++)
+		while (!model_settle(&w->m, i))
+			model_turn(&w->m, 1000000);
+	model_settle_down(&w->m);
+	for (int on_disk = 0; on_disk < 2; on_disk++) {
+		take_picture(w);
+		uint64_t before = checkpoints(w), kept = segments(w);
+		w->m.notes[0] = '\0';
+		if (on_disk) {
+			while (w->m.log->imaging || w->m.log->replace.first->kind != JOB_CHECKPOINT || w->m.log->replace.step != REPLACE_SYNCING)
+				model_turn(&w->m, 1000);
+			assert_int_equal(sim_flip(w->sim, 0, "checkpoint.tmp", 100, 4), 0);
+		} else {
+			w->m.log->image.bytes.data[100] ^= 4;
+		}
+		model_settle_down(&w->m);
+		assert_non_null(strstr(w->m.notes, "no checkpoint: reading it back failed (wrong checksum)"));
+		assert_int_equal(checkpoints(w), before);
+		assert_int_equal(segments(w), kept);
+	}
+	stop(w);
+	open_log(w);
+	assert_int_equal(w->m.count, 300);
+	uint64_t kept = segments(w);
+	settle_all(w);
+	assert_true(segments(w) < kept);
+}
+
 static void test_segments_wait_for_whoever_copies_them_and_go_then(void **state)
 {
 	struct world *w = *state;
@@ -219,6 +254,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(test_a_checkpoint_that_comes_to_nothing_is_told_and_the_next_segment_brings_another, set_up,
 						tear_down),
 		cmocka_unit_test_setup_teardown(test_a_log_is_closed_behind_its_picture, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(test_a_damaged_checkpoint_replaces_nothing_and_deletes_nothing, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(test_segments_wait_for_whoever_copies_them_and_go_then, set_up, tear_down),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
