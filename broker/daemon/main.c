@@ -34,7 +34,24 @@ enum { LOCK_WAIT_MS = 5000, LOCK_LOOK_MS = 100 };
 static struct {
 	struct io *io;
 	volatile sig_atomic_t stop, hangups;
+	volatile sig_atomic_t stop_seconds; /* written by the loop: when a stop ends at the latest */
 } signals;
+
+/* The loop has not finished the stop in time: it is making a checkpoint itself, or its disk hangs. Everything confirmed is durable. */
+static void on_stop_overdue(int number)
+{
+	static const char line[] = "hillockd: stop_timeout has passed; exiting without waiting for the disk\n";
+	(void)number;
+	ssize_t written = write(STDERR_FILENO, line, sizeof line - 1);
+	(void)written;
+	_exit(EXIT_GOOD);
+}
+
+/* After stop_timeout the loop still closes connections, or hands leadership over within an election timeout. */
+static void signals_bound_stop(const struct config *c)
+{
+	signals.stop_seconds = (sig_atomic_t)((c->stop_timeout_ms + (c->cluster_count ? c->cluster_election_ms : 0) + 999) / 1000 + 2);
+}
 
 static void on_stop(int number)
 {
@@ -43,6 +60,8 @@ static void on_stop(int number)
 	/* The next one is not asked to wait: its default action ends the process at once. */
 	(void)signal(SIGTERM, SIG_DFL);
 	(void)signal(SIGINT, SIG_DFL);
+	(void)signal(SIGALRM, on_stop_overdue);
+	(void)alarm((unsigned)signals.stop_seconds);
 	signals.stop = 1;
 	signals.io->v->wake(signals.io);
 	errno = saved;
@@ -239,6 +258,7 @@ static enum err reload_settings(struct process *p, char text[CONFIG_TEXT])
 		struct shard_config limits = shard_config_of(p->config);
 		if (p->shard)
 			shard_set_limits(p->shard, &limits);
+		signals_bound_stop(p->config);
 		p->note.config.level = (enum note_level)p->config->log_level;
 	}
 	if (taken > 0 || waits[0]) {
@@ -574,6 +594,7 @@ static int run_broker(struct args *args)
 	if (process.tls)
 		NOTE(note, NOTE_INFO, "tls", "ready", NOTE_STR("engine", tls_engine()));
 	/* Before recovery, so that a stop during a long one is not lost; it takes effect behind it. */
+	signals_bound_stop(c);
 	signals_install(io);
 	enum err e = open_all(&process, text);
 	if (e != ERR_OK) {

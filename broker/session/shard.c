@@ -469,26 +469,29 @@ static void stop_step(struct shard *s)
 		for (struct conn *c = s->conns.first; c; c = c->next)
 			conn_abort(c, "the broker stops");
 	}
+	/* A checkpoint only shortens the next start, so neither a late stop nor the next leader waits for it. */
+	bool checkpoints = !s->config.cluster && !s->stop.cut;
+	bool (*busy)(const struct log *log) = checkpoints ? log_busy : log_has_unapplied;
 	switch (s->stop.stage) {
 	case STOP_NOT:
 	case STOP_DONE:
 		return;
 	case STOP_DRAIN:
-		if (log_busy(s->log) || s->pendings.count > 0)
+		if (busy(s->log) || s->pendings.count > 0)
 			return;
-		if (!s->config.cluster)
+		if (checkpoints)
 			log_checkpoint_now(s->log);
 		s->stop.stage = STOP_CHECKPOINT;
 		return;
 	case STOP_CHECKPOINT:
-		if (log_busy(s->log))
+		if (busy(s->log))
 			return;
 		for (struct conn *c = s->conns.first; c; c = c->next)
 			conn_close(c);
 		s->stop.stage = STOP_CLOSE;
 		return;
 	case STOP_CLOSE:
-		if (!s->conns.first && !log_busy(s->log))
+		if (!s->conns.first && !busy(s->log))
 			s->stop.stage = STOP_DONE;
 		return;
 	}

@@ -3,11 +3,14 @@
 
 Usage: scenarios_operator.py BUILD_DIR [TEST...]"""
 
+import contextlib
 import os
+import pathlib
 import shutil
 import signal
 import stat
 import subprocess
+import time
 
 from broker import Broker, HILLOCK, HILLOCKD, Process, Skip, WAIT_S, contains, equal, main, wait_until
 
@@ -140,6 +143,30 @@ def a_reload_takes_over_what_it_can_and_names_the_rest(scratch):
     equal(broker.end(signal.SIGTERM), 0, "exit")
 
 
+def a_stop_does_not_wait_for_a_checkpoint_that_stands_still(scratch):
+    broker = Broker(scratch / "data", stop_timeout="200ms")
+    subprocess.run([HILLOCK, "--server", broker.url, "submit", "t.Later", "--lines", "--delay", "1h"], input=b"x\n" * 60000, check=True,
+                   stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    children = pathlib.Path(f"/proc/{broker.process.pid}/task/{broker.process.pid}/children")
+    if not children.exists():
+        raise Skip("this kernel does not list the children of a process")
+
+    def stopped_a_child():
+        Process([HILLOCK, "--server", broker.url, "checkpoint"])
+        end = time.monotonic() + 2
+        while time.monotonic() < end:
+            for child in children.read_text().split():
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(int(child), signal.SIGSTOP)
+                    return True
+        return False
+    wait_until(stopped_a_child, "a second process")
+    equal(broker.end(signal.SIGTERM), 0, "the exit status")
+    contains(broker.text, "main stopped")
+    equal(Broker(scratch / "data").ask("queue", "show", "t.Later")["scheduled"], 60000, "tasks after the stop")
+
+
 if __name__ == "__main__":
     main([a_reload_takes_over_what_it_can_and_names_the_rest, a_user_of_this_machine_is_known_by_its_number_on_a_socket,
-          a_restored_directory_belongs_to_whom_it_did, every_payload_is_taken_or_refused_for_good_whatever_else_is_set])
+          a_restored_directory_belongs_to_whom_it_did, every_payload_is_taken_or_refused_for_good_whatever_else_is_set,
+          a_stop_does_not_wait_for_a_checkpoint_that_stands_still])
