@@ -95,58 +95,20 @@ int blob_compare(const void *a, const void *b)
 	return p->number < q->number ? -1 : p->number > q->number;
 }
 
-static int compare_falling(const void *a, const void *b)
-{
-	return blob_compare(b, a);
-}
-
 /* All of them, by number; the caller frees. */
 struct blob **blobs_sorted(const struct blobs *x)
 {
 	struct blob **all = blob_must(malloc(size_mul((size_t)x->by_number.count + 1, sizeof(struct blob *))));
-	uint32_t count = 0;
-	for (uint32_t i = 0; i < x->by_number.cap; i++)
-		if (x->by_number.slots[i].key)
-			all[count++] = blob_pointer(x->by_number.slots[i].value);
-	qsort(all, count, sizeof(struct blob *), blob_compare);
+	ENSURE(blob_order_page(&x->order, 0, x->by_number.count, all) == x->by_number.count);
 	return all;
 }
 
-/* `out` is a heap, the highest number in front: b takes its place. */
-static void heap_replace(struct blob **out, uint32_t count, struct blob *b)
-{
-	uint32_t i = 0;
-	for (uint32_t child; (child = 2 * i + 1) < count; i = child) {
-		if (child + 1 < count && out[child + 1]->number > out[child]->number)
-			child++;
-		if (out[child]->number <= b->number)
-			break;
-		out[i] = out[child];
-	}
-	out[i] = b;
-}
-
-/* One pass over all: the `max` lowest from the cursor on. */
 uint32_t blobs_list(const struct blobs *x, uint64_t cursor, uint32_t max, struct blob **out, uint64_t *next)
 {
-	uint32_t count = 0;
-	bool more = false;
-	for (uint32_t i = 0; i < x->by_number.cap && max > 0; i++) {
-		struct blob *b = x->by_number.slots[i].key >= MAX_OF(cursor, 1) ? blob_pointer(x->by_number.slots[i].value) : NULL;
-		if (!b)
-			continue;
-		if (count < max) {
-			out[count++] = b;
-			if (count == max)
-				qsort(out, count, sizeof(struct blob *), compare_falling);
-			continue;
-		}
-		more = true;
-		if (b->number < out[0]->number)
-			heap_replace(out, count, b);
-	}
-	qsort(out, count, sizeof(struct blob *), blob_compare);
-	*next = more ? out[count - 1]->number + 1 : 0;
+	struct blob *following;
+	uint32_t count = blob_order_page(&x->order, cursor, max, out);
+	uint64_t from = count > 0 && count == max ? out[count - 1]->number + 1 : 0;
+	*next = from != 0 && blob_order_page(&x->order, from, 1, &following) > 0 ? from : 0;
 	return count;
 }
 
@@ -270,6 +232,7 @@ struct blob *blob_insert(struct blobs *x, const struct rec_blob *rec, struct spa
 	else
 		map64_add(&x->by_name, key, (uintptr_t)b, &x->memory);
 	map64_add(&x->by_number, b->number, (uintptr_t)b, &x->memory);
+	blob_order_add(&x->order, b, x->seed, &x->memory);
 	principal_count(x, principal, (int64_t)b->size, 1);
 	x->sums.bytes += b->size;
 	x->memory += sizeof *b + blob_text_bytes(b);
@@ -298,6 +261,7 @@ static void blob_remove(struct blobs *x, struct blob *b)
 	if (!first)
 		map64_remove(&x->by_name, slot);
 	map64_remove(&x->by_number, map64_find(&x->by_number, b->number));
+	blob_order_remove(&x->order, b, &x->memory);
 	principal_count(x, blob_principal(b), -(int64_t)b->size, -1);
 	x->sums.bytes -= b->size;
 	blob_free(x, b);
@@ -319,6 +283,7 @@ void blobs_free(struct blobs *x)
 			next = p->next;
 			free(p);
 		}
+	blob_order_free(&x->order);
 	map64_free(&x->by_name, NULL);
 	map64_free(&x->by_number, NULL);
 	map64_free(&x->principals, NULL);
@@ -533,7 +498,9 @@ static void apply_add(struct blobs *x, const struct blob_view *v, uint64_t time_
 		return;
 	if (instead) {
 		map64_remove(&x->by_number, map64_find(&x->by_number, old->number));
+		blob_order_remove(&x->order, old, &x->memory);
 		old->number = v->fixed.number;
+		blob_order_add(&x->order, old, x->seed, &x->memory);
 		map64_add(&x->by_number, old->number, (uintptr_t)old, &x->memory);
 		old->ending = old->damaged = false; /* what was under way means the other number */
 		old->users = 0;

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "wire/base/map64.h"
-#include "blob_index.h"
+#include "blob_order.h"
 
 struct held_yield { struct blob *blob; struct held_yield *next; };
 struct principal_bytes { struct principal_bytes *next; uint64_t bytes, blobs; uint8_t size; char name[]; };
@@ -11,6 +11,7 @@ struct principal_bytes { struct principal_bytes *next; uint64_t bytes, blobs; ui
 struct blobs {
 	struct blobs_owned owned; /* first: blobs_owned() */
 	struct map64 by_name, by_number; /* -> struct blob */
+	struct blob_order order;
 	struct map64 held[BLOB_OWNERS];  /* task -> struct blob; of yields the first struct held_yield */
 	struct map64 principals;         /* hash -> struct principal_bytes */
 	struct blob *idle_first, *idle_last;

@@ -574,6 +574,41 @@ static void a_list_goes_by_number_and_says_where_to_go_on(void **state)
 	world_free(w);
 }
 
+static void apply_to(struct blobs *x, enum blob_op op, int content, uint64_t number, uint64_t instead)
+{
+	struct rec_blob rec = { .version = 1, .op = (uint8_t)op, .number = number, .size = 1, .unreferenced_ms = instead };
+	struct applied applied = { .code = ERR_OK };
+	memcpy(rec.digest, &content, sizeof content);
+	blobs_apply(x, &(struct log_entry){ .time_ms = 1 }, &(struct log_record){ .body = span_of(&rec, sizeof rec) }, &applied);
+	assert_int_equal(applied.affected, 1);
+}
+
+/* A page that looks at every blob would make these 100,000 pages of one blob each take minutes, and the test would time out. */
+static void pages_of_many_blobs_follow_additions_removals_and_replacements(void **state)
+{
+	(void)state;
+	enum { MANY = 150001, STEP = 7919 };
+	struct blobs *x = blobs_new(1);
+	struct blob *b;
+	uint64_t next = 0;
+	for (uint64_t i = 0; i < MANY; i++)
+		apply_to(x, BLOB_OP_ADD, (int)(i * STEP % MANY), 1 + i * STEP % MANY, 0);
+	for (int i = 0; i < MANY; i += 3)
+		apply_to(x, BLOB_OP_REMOVE, i, 1 + (uint64_t)i, 0);
+	apply_to(x, BLOB_OP_ADD, 1, MANY + 5, 2); /* new bytes for a damaged blob: it moves to the end */
+	for (uint64_t i = 2; i < MANY; i++) {
+		if (i % 3 == 0)
+			continue;
+		assert_int_equal(blobs_list(x, next, 1, &b, &next), 1);
+		assert_int_equal(b->number, 1 + i);
+		assert_int_not_equal(next, 0);
+	}
+	assert_int_equal(blobs_list(x, next, 1, &b, &next), 1);
+	assert_int_equal(b->number, MANY + 5);
+	assert_int_equal(next, 0);
+	blobs_free(x);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -582,6 +617,7 @@ int main(void)
 		cmocka_unit_test(a_reference_in_front_of_a_collection_keeps_the_blob),
 		cmocka_unit_test(a_checkpoint_whose_references_name_nobody_is_damaged),
 		cmocka_unit_test(a_list_goes_by_number_and_says_where_to_go_on),
+		cmocka_unit_test(pages_of_many_blobs_follow_additions_removals_and_replacements),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
