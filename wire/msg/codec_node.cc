@@ -27,6 +27,7 @@ static enum err read(const hw::NodeGreeting *m, struct node_greeting *out, char 
 	out->version_max = m->version_max();
 	out->bulk = m->bulk();
 	out->election_ms = m->election_ms();
+	out->features = m->features();
 	copy_digest(m->secret(), out->secret);
 	copy_text(m->text(), out->text);
 	return ERR_OK;
@@ -49,6 +50,7 @@ static enum err read(const hw::NodeState *m, struct node_state *out, char *)
 	out->format = m->format();
 	copy_text(m->release(), out->release);
 	copy_text(m->urls(), out->urls);
+	copy_text(m->settings(), out->settings);
 	return ERR_OK;
 }
 
@@ -62,6 +64,12 @@ static enum err read(const hw::NodeFile *m, struct node_file *out, char *)
 {
 	*out = { m->ticket(), m->number(), m->offset(), m->size(), m->kind(), {}, m->code() };
 	copy_digest(m->digest(), out->digest);
+	return ERR_OK;
+}
+
+static enum err read(const hw::NodePiece *m, struct node_piece *out, char *)
+{
+	*out = { m->lane(), m->restart(), m->total(), m->flight(), m->sent_us() };
 	return ERR_OK;
 }
 
@@ -88,6 +96,8 @@ extern "C" enum err node_decode(struct span in, size_t max, struct node_msg *out
 		return verify_and_read<hw::NodeState>(f.meta, "NodeState", &out->state, text, read);
 	if (f.kind == NODE_RAFT)
 		return verify_and_read<hw::NodeRaft>(f.meta, "NodeRaft", &out->raft, text, read);
+	if (f.kind == NODE_PIECE || f.kind == NODE_ACK)
+		return verify_and_read<hw::NodePiece>(f.meta, "NodePiece", &out->piece, text, read);
 	return f.kind <= NODE_TAKEN ? verify_and_read<hw::NodeFile>(f.meta, "NodeFile", &out->file, text, read) : ERR_OK;
 }
 
@@ -95,15 +105,16 @@ static void write(builder &b, const struct node_greeting *m)
 {
 	auto text = put_text(b, span_str(m->text));
 	auto secret = b.CreateVector(m->secret, sizeof m->secret);
-	b.Finish(hw::CreateNodeGreeting(b, m->version_min, m->version_max, text, secret, m->bulk, m->election_ms));
+	b.Finish(hw::CreateNodeGreeting(b, m->version_min, m->version_max, text, secret, m->bulk, m->election_ms, m->features));
 }
 
 static void write(builder &b, const struct node_state *m)
 {
 	auto release = put_text(b, span_str(m->release));
 	auto urls = put_text(b, span_str(m->urls));
+	auto settings = put_text(b, span_str(m->settings));
 	b.Finish(hw::CreateNodeState(b, m->id, m->store, m->incarnation, m->term, m->index, m->lag, m->disk_free, m->wall_ms, m->blobs_decided,
-				     m->flags, m->format, release, urls, m->checkpoint, m->sum));
+				     m->flags, m->format, release, urls, m->checkpoint, m->sum, settings));
 }
 
 static void write(builder &b, const struct node_raft *m)
@@ -117,6 +128,11 @@ static void write(builder &b, const struct node_file *m)
 	b.Finish(hw::CreateNodeFile(b, m->ticket, m->kind, m->number, digest, m->offset, m->size, m->code));
 }
 
+static void write(builder &b, const struct node_piece *m)
+{
+	b.Finish(hw::CreateNodePiece(b, m->lane, m->restart, m->total, m->flight, m->sent_us));
+}
+
 extern "C" void node_encode(struct buf *out, const struct node_msg *m)
 {
 	const uint64_t zeros = 0;
@@ -128,6 +144,8 @@ extern "C" void node_encode(struct buf *out, const struct node_msg *m)
 		write(b, &m->state);
 	else if (m->kind == NODE_RAFT)
 		write(b, &m->raft);
+	else if (m->kind == NODE_PIECE || m->kind == NODE_ACK)
+		write(b, &m->piece);
 	else
 		write(b, &m->file);
 	size_t begin = frame_begin(out, m->kind, static_cast<uint32_t>(m->bytes.len));

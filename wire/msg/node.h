@@ -6,8 +6,15 @@
 #include "frame.h"
 #include "wire/base/sha256.h"
 
-enum { NODE_VERSION = 1, NODE_URLS = 1024, NODE_RELEASE = 64, NODE_TEXT = 200 };
-enum node_frame { NODE_HELLO = 160, NODE_PROOF, NODE_REFUSAL, NODE_STATE, NODE_RAFT, NODE_GET, NODE_DATA, NODE_TAKE, NODE_TAKEN };
+enum { NODE_VERSION = 1, NODE_URLS = 1024, NODE_RELEASE = 64, NODE_TEXT = 200, NODE_SETTINGS = 512 };
+enum node_frame {
+	NODE_HELLO = 160, NODE_PROOF, NODE_REFUSAL, NODE_STATE, NODE_RAFT, NODE_GET, NODE_DATA, NODE_TAKE, NODE_TAKEN, NODE_PIECE, NODE_ACK,
+};
+
+/* Bits in HELLO. Use one only where the peer has announced it. */
+enum node_feature {
+	NODE_PACES = 1, /* it understands PIECE and ACK */
+};
 
 enum node_flag {
 	NODE_HAS_LOG = 1,
@@ -25,17 +32,18 @@ enum node_flag {
 struct node_greeting {
 	uint16_t version_min, version_max;
 	bool bulk;
-	uint32_t election_ms;
+	uint32_t election_ms, features;
 	uint8_t secret[SHA256_BYTES];
 	char text[NODE_TEXT];
 };
 struct node_state {
 	uint64_t id, store, incarnation, term, index, lag, disk_free, wall_ms, blobs_decided, checkpoint;
 	uint32_t flags, format, sum;
-	char release[NODE_RELEASE], urls[NODE_URLS];
+	char release[NODE_RELEASE], urls[NODE_URLS], settings[NODE_SETTINGS];
 };
 struct node_raft { uint8_t kind; bool yes; uint64_t from, to, term, place_index, place_term, commit, round, sent_ms; };
 struct node_file { uint64_t ticket, number, offset, size; uint8_t kind, digest[SHA256_BYTES]; uint16_t code; };
+struct node_piece { uint8_t lane; bool restart; uint64_t total, flight, sent_us; };
 
 struct node_msg {
 	uint16_t kind; /* enum node_frame; a later version may have more */
@@ -45,6 +53,7 @@ struct node_msg {
 		struct node_state state;
 		struct node_raft raft;
 		struct node_file file;
+		struct node_piece piece;
 	};
 };
 
