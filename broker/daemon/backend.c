@@ -4,6 +4,8 @@
  *    reads to find a host. */
 #include "backend.h"
 
+#include "host.h"
+#include "lookup.h"
 #include "storage/log/segment.h"
 
 static const char *text_or_null(const char *text)
@@ -49,13 +51,12 @@ void backend_dir_of(const char *path, char out[LIMIT_TEXT_BYTES])
 	(void)snprintf(out, LIMIT_TEXT_BYTES, "%.*s", slash ? (int)len : 1, slash ? path : ".");
 }
 
-uint32_t backend_paths(const struct config *c, char dirs[2][LIMIT_TEXT_BYTES], struct sandbox_path out[BACKEND_PATHS])
+uint32_t backend_paths(const struct config *c, char dirs[BACKEND_DIRS][LIMIT_TEXT_BYTES], struct sandbox_path out[BACKEND_PATHS])
 {
-	static const char *const resolver[] = { "/etc/resolv.conf", "/etc/hosts", "/etc/nsswitch.conf", "/etc/host.conf", "/etc/gai.conf",
-						"/etc/services", "/etc/ld.so.cache", "/usr/lib", "/run/systemd/resolve" };
+	static const char *const resolver[] = { LOOKUP_FILES };
 	static const char *const trusted[] = { "/etc/ssl", "/usr/share/ca-certificates", "/usr/local/share/ca-certificates" };
 	uint32_t count = 0;
-	_Static_assert(COUNT_OF(resolver) + COUNT_OF(trusted) + 2 <= BACKEND_PATHS, "room for all");
+	_Static_assert(COUNT_OF(resolver) + COUNT_OF(trusted) + BACKEND_DIRS <= BACKEND_PATHS, "room for all");
 	if (c->blob_backend != CONFIG_BLOBS_S3 && c->cluster_count == 0) /* nodes look names up, too */
 		return 0;
 	for (size_t i = 0; i < COUNT_OF(resolver); i++)
@@ -68,8 +69,10 @@ uint32_t backend_paths(const struct config *c, char dirs[2][LIMIT_TEXT_BYTES], s
 	for (size_t i = 0; i < COUNT_OF(files); i++) {
 		if (!files[i][0])
 			continue;
-		backend_dir_of(files[i], dirs[i]);
-		out[count++] = (struct sandbox_path){ dirs[i], SANDBOX_READ };
+		backend_dir_of(files[i], dirs[2 * i]);
+		out[count++] = (struct sandbox_path){ dirs[2 * i], SANDBOX_READ };
+		if (host_real_dir(files[i], dirs[2 * i + 1])) /* the file may be a link */
+			out[count++] = (struct sandbox_path){ dirs[2 * i + 1], SANDBOX_READ };
 	}
 	return count;
 }

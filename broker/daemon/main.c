@@ -2,7 +2,7 @@
  *
  *   arguments -> configuration -> data directory -> user -> shard -> listen -> sandbox -> turns -> drain -> checkpoint -> exit
  *
- * The only file of broker/ with state outside a struct: what a signal handler must reach.
+ * Beside lookup.c, the only file of broker/ with state outside a struct: what a signal handler must reach.
  *
  * Exit codes are an interface (docs/operations.md): see enum exit_code in args.h. After "ready:" the only ways out are a signal (0) and
  * storage that failed (3). */
@@ -13,12 +13,15 @@
 #include "config_parts.h"
 #include "host.h"
 #include "log_lines.h"
+#include "lookup.h"
 #include "offline.h"
+#include "own_name.h"
 #include "sandbox.h"
 #include "broker/cluster/link.h"
 #include "broker/web/series.h"
 #include "broker/web/web.h"
 #include "storage/io/io_uring_beacon.h"
+#include "storage/io/io_uring_listen.h"
 
 #include <errno.h>
 #include <signal.h>
@@ -245,7 +248,8 @@ static enum err reload_settings(struct process *p, char text[CONFIG_TEXT])
 	if (e != ERR_OK) {
 		/* What root can read, who then becomes this user, says nothing about the next start. */
 		bool hidden = p->config->user[0] && strstr(why, strerror(EACCES)) != NULL;
-		(void)snprintf(text, CONFIG_TEXT, hidden ? "settings were not looked at: %s" : "the next start will refuse the settings: %s", why);
+		(void)snprintf(text, CONFIG_TEXT, hidden ? "settings were not looked at: %.470s"
+							 : "the next start will refuse the settings: %.470s", why);
 		note_line(&p->note, hidden ? NOTE_WARN : NOTE_ERROR, "main", "settings", text);
 		args_free(&next);
 		return hidden ? ERR_OK : ERR_INVALID_INPUT;
@@ -445,6 +449,30 @@ static int exit_of(enum err e)
 	return e == ERR_UNAVAILABLE || e == ERR_INVALID_INPUT ? EXIT_USAGE : EXIT_DATA;
 }
 
+/* Runs on the thread of a lookup, so it cannot use the note of the process. */
+static void note_lookup_lost(void)
+{
+	struct note note;
+	note_init(&note, &(struct note_config){ .level = NOTE_WARN, .wall_ms = note_now, .write = note_out });
+	NOTE(&note, NOTE_WARN, "main", "no_lookup",
+	     NOTE_STR("text", "the process hillock-lookup is not running; restart the broker after you replace /etc/hosts or /etc/resolv.conf"));
+}
+
+static bool listens_everywhere(void *ctx, const char *url)
+{
+	struct process *p = ctx;
+	enum own_name_choice choice = own_name_choose(p->config, url, lookup_address_kinds);
+	if (choice == OWN_NAME_EVERYWHERE)
+		NOTE(&p->note, NOTE_WARN, "main", "loopback_name", NOTE_STR("url", url),
+		     NOTE_STR("text", "this name resolves to loopback here, so the node listens on all addresses; to choose one, correct "
+				      "/etc/hosts, or put the address in cluster_listen and listen"));
+	else if (choice == OWN_NAME_WARN)
+		NOTE(&p->note, NOTE_WARN, "main", "loopback_name", NOTE_STR("url", url),
+		     NOTE_STR("text", "this name resolves to loopback here, so other machines cannot connect; if they must, correct /etc/hosts, "
+				      "or put an address in listen (in a cluster: also in cluster_listen)"));
+	return choice == OWN_NAME_EVERYWHERE;
+}
+
 /* Who we are and what others may see of us, before anything is read. EXIT_GOOD, or the exit code and a line that says why. */
 static int prepare(const struct config *c, struct process *p)
 {
@@ -468,6 +496,8 @@ static int prepare(const struct config *c, struct process *p)
 		NOTE(&p->note, NOTE_WARN, "main", "root", NOTE_STR("text", "running as root; set user, or start it as a user of its own"));
 	if (!c->core_dumps) /* behind the change of user, which undoes it */
 		sandbox_no_dumps();
+	if (c->sandbox && (c->cluster_count > 0 || c->blob_backend == CONFIG_BLOBS_S3) && lookup_start(note_lookup_lost) != 0)
+		note_lookup_lost();
 	return EXIT_GOOD;
 }
 
@@ -477,7 +507,7 @@ static bool confine(const struct config *c, struct note *note)
 	const char *const files[] = { c->tls_cert, c->tls_key, c->tls_ca, c->tls_crl, c->tls_ocsp, c->file ? c->file : "" };
 	struct sandbox_path paths[4 + 2 * COUNT_OF(files) + CONFIG_LISTEN_MAX + BACKEND_PATHS] = { { c->data, SANDBOX_WRITE },
 												  { "/dev/null", SANDBOX_READ } };
-	char dirs[2 * COUNT_OF(files) + CONFIG_LISTEN_MAX][LIMIT_TEXT_BYTES], blob_dirs[2][LIMIT_TEXT_BYTES], text[256];
+	char dirs[2 * COUNT_OF(files) + CONFIG_LISTEN_MAX][LIMIT_TEXT_BYTES], blob_dirs[BACKEND_DIRS][LIMIT_TEXT_BYTES], text[256];
 	uint32_t count = 2;
 	if (!c->sandbox) {
 		NOTE(note, NOTE_WARN, "main", "no_sandbox", NOTE_STR("text", "switched off in the configuration"));
@@ -585,6 +615,7 @@ static int run_broker(struct args *args)
 		return exit_of(res == -ENOMEM || res == -ENFILE ? ERR_MEMORY : ERR_IO);
 	}
 	process.io = io;
+	io_uring_widen_listeners(io, listens_everywhere, &process);
 	tls_heap_limit(c->tls_memory_max_bytes);
 	if (certs_load(c, &process.tls, text) != ERR_OK) {
 		NOTE(note, NOTE_ERROR, "tls", "refused", NOTE_STR("text", text));

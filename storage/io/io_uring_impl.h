@@ -85,6 +85,8 @@ struct uring {
 
 	/* listeners (io_uring_listen.c) */
 	struct uring_listener *listeners;
+	bool (*everywhere)(void *ctx, const char *url); /* see io_uring_listen.h; may be NULL */
+	void *everywhere_ctx;
 	int spare_fd;             /* given up for an instant to turn a caller away when descriptors run out */
 };
 

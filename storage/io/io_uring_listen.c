@@ -5,6 +5,7 @@
  *     the spare one, so that nobody waits in the backlog for nothing, and rests for a moment.
  *  2. Its memory and descriptor live until nothing of it is in the ring.
  *  3. The path of a unix socket is removed only where nobody answers on it, or where it is still our own. */
+#include "io_uring_listen.h"
 #include "io_uring_impl.h"
 
 #include <errno.h>
@@ -254,15 +255,13 @@ static int listen_when_free(const char *url, struct uring_listener *l, uint16_t 
 	}
 }
 
-int uring_listen(struct io *io, const char *url, uint16_t *port_out)
+static int listen_on(struct uring *u, const char *url, enum uring_owner owner, uint16_t *port_out)
 {
-	struct uring *u = uring_of(io);
-	ENSURE(io->net != NULL);
 	struct uring_listener *l = calloc(1, sizeof *l);
 	ENSURE(l != NULL);
 	if (port_out)
 		*port_out = 0;
-	l->owner = io->web && io_url_is_web(url) ? URING_WEB : URING_NET;
+	l->owner = owner;
 	int fd = listen_when_free(url, l, port_out);
 	if (fd < 0) {
 		free(l);
@@ -279,12 +278,40 @@ int uring_listen(struct io *io, const char *url, uint16_t *port_out)
 	return 0;
 }
 
+/* On the address of the URL, or on its port of all addresses where the owner of the io wants that. */
+static int listen_for(struct uring *u, const char *url, enum uring_owner owner, uint16_t *port_out)
+{
+	char wide[64];
+	uint16_t port = 0;
+	ENSURE(u->io.net != NULL);
+	if (!u->everywhere || strncmp(url, "unix://", 7) == 0 || !u->everywhere(u->everywhere_ctx, url))
+		return listen_on(u, url, owner, port_out);
+	int scheme = (int)strcspn(url, ":");
+	(void)snprintf(wide, sizeof wide, "%.*s://0.0.0.0%s", scheme, url, strrchr(url, ':'));
+	int res = listen_on(u, wide, owner, &port);
+	if (port_out)
+		*port_out = port;
+	if (res < 0)
+		return res;
+	(void)snprintf(wide, sizeof wide, "%.*s://[::]:%u", scheme, url, port);
+	res = listen_on(u, wide, owner, NULL);
+	return res == -EAFNOSUPPORT || res == -EADDRNOTAVAIL ? 0 : res; /* a machine without IPv6 */
+}
+
+void io_uring_widen_listeners(struct io *io, bool (*everywhere)(void *ctx, const char *url), void *ctx)
+{
+	uring_of(io)->everywhere = everywhere;
+	uring_of(io)->everywhere_ctx = ctx;
+}
+
+int uring_listen(struct io *io, const char *url, uint16_t *port_out)
+{
+	return listen_for(uring_of(io), url, io->web && io_url_is_web(url) ? URING_WEB : URING_NET, port_out);
+}
+
 int uring_listen_links(struct io *io, const char *url)
 {
-	int res = uring_listen(io, url, NULL);
-	if (res == 0)
-		uring_of(io)->listeners->owner = URING_LINKS;
-	return res;
+	return listen_for(uring_of(io), url, URING_LINKS, NULL);
 }
 
 size_t uring_doors(const struct uring *u, struct uring_door *out, size_t max)
