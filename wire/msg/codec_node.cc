@@ -33,6 +33,19 @@ static enum err read(const hw::NodeGreeting *m, struct node_greeting *out, char 
 	return ERR_OK;
 }
 
+static void read_report(const hw::NodeState *m, struct node_report *out)
+{
+	*out = { m->rows() ? MIN_OF(m->rows()->size(), uint32_t{ NODE_ROWS }) : 0, m->voters(), m->may_lose(), m->short_lists(), {} };
+	for (uint32_t i = 0; i < out->count; i++) {
+		const hw::NodeRow *row = m->rows()->Get(i);
+		copy_text(row->name(), out->rows[i].name);
+		copy_text(row->role(), out->rows[i].role);
+		copy_text(row->state(), out->rows[i].state);
+		out->rows[i].lag = row->lag();
+		out->rows[i].counts = row->counts();
+	}
+}
+
 static enum err read(const hw::NodeState *m, struct node_state *out, char *)
 {
 	out->id = m->id();
@@ -48,6 +61,8 @@ static enum err read(const hw::NodeState *m, struct node_state *out, char *)
 	out->sum = m->sum();
 	out->flags = m->flags();
 	out->format = m->format();
+	out->blobs_index = m->blobs_index();
+	read_report(m, &out->report);
 	copy_text(m->release(), out->release);
 	copy_text(m->urls(), out->urls);
 	copy_text(m->settings(), out->settings);
@@ -113,8 +128,16 @@ static void write(builder &b, const struct node_state *m)
 	auto release = put_text(b, span_str(m->release));
 	auto urls = put_text(b, span_str(m->urls));
 	auto settings = put_text(b, span_str(m->settings));
+	fb::Offset<hw::NodeRow> rows[NODE_ROWS];
+	for (uint32_t i = 0; i < m->report.count; i++) {
+		const struct node_row *r = &m->report.rows[i];
+		const text_at texts[] = { put_text(b, span_str(r->name)), put_text(b, span_str(r->role)), put_text(b, span_str(r->state)) };
+		rows[i] = hw::CreateNodeRow(b, texts[0], texts[1], texts[2], r->lag, r->counts);
+	}
+	auto report = b.CreateVector(rows, m->report.count);
 	b.Finish(hw::CreateNodeState(b, m->id, m->store, m->incarnation, m->term, m->index, m->lag, m->disk_free, m->wall_ms, m->blobs_decided,
-				     m->flags, m->format, release, urls, m->checkpoint, m->sum, settings));
+				     m->flags, m->format, release, urls, m->checkpoint, m->sum, settings, m->blobs_index, report,
+				     m->report.voters, m->report.may_lose, m->report.short_lists));
 }
 
 static void write(builder &b, const struct node_raft *m)

@@ -15,6 +15,7 @@ enum {
 	FEATURE_CALL_CREDIT = 8, /* parts of a streamed answer wait for CALL_CREDIT */
 	FEATURE_THIS_NODE = 16,  /* a session for questions about the node that was dialled, whether it leads or not */
 	FEATURE_PEER = 32,       /* of WELCOME: the broker has read HELLO.peer */
+	FEATURE_NODES = 64,      /* of HELLO: the client takes a repeated WELCOME, of which only `nodes` counts */
 	FEATURES = FEATURE_LATER_VALUES | FEATURE_KEEPS | FEATURE_SERVED | FEATURE_CALL_CREDIT,
 };
 enum { TASK_STATES_FIRST = TASK_DEAD + 1 }; /* how many version 0.1.0 knew */

@@ -26,6 +26,11 @@ enum node_flag {
 	NODE_STUCK = 64,        /* no room for the next entry */
 	NODE_NAMES_YOU = 128,   /* among its members is the receiver's name */
 	NODE_COUNTS_YOU = 256,  /* and number */
+	NODE_TRACKS_BLOBS = 512, /* it sends blobs_index */
+	NODE_STALLED = 1024,    /* writes to its disk hang or fail */
+	NODE_NO_LEADER = 2048,  /* it has a log, and follows no leader */
+	NODE_KNOWS_STORE = 4096, /* it is empty, and has seen a node with a store */
+	NODE_LIST_SHORT = 8192, /* it is first in its setting `cluster`, which omits a voter */
 };
 
 /* Texts are cut to size, and what is not printable in them is '?'. */
@@ -36,10 +41,17 @@ struct node_greeting {
 	uint8_t secret[SHA256_BYTES];
 	char text[NODE_TEXT];
 };
+/* The leader's view of the members. */
+enum { NODE_ROWS = 10 };
+struct node_row { char name[64], role[12], state[16]; bool counts; /* towards a majority, now */ uint64_t lag; };
+struct node_report { uint32_t count /* 0: there is none */, voters, may_lose, short_lists; struct node_row rows[NODE_ROWS]; };
+
 struct node_state {
 	uint64_t id, store, incarnation, term, index, lag, disk_free, wall_ms, blobs_decided, checkpoint;
 	uint32_t flags, format, sum;
 	char release[NODE_RELEASE], urls[NODE_URLS], settings[NODE_SETTINGS];
+	uint64_t blobs_index;
+	struct node_report report;
 };
 struct node_raft { uint8_t kind; bool yes; uint64_t from, to, term, place_index, place_term, commit, round, sent_ms; };
 struct node_file { uint64_t ticket, number, offset, size; uint8_t kind, digest[SHA256_BYTES]; uint16_t code; };
