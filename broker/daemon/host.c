@@ -41,6 +41,60 @@ enum err host_make_dir(const char *dir, char text[256])
 	return why == ENOSPC || why == EDQUOT ? ERR_DISK_FULL : ERR_IO;
 }
 
+enum { STAMP_BYTES = 48 };
+
+/* A file system without creation times gives every file the same stamp. */
+static void stamp_of(int file, char out[STAMP_BYTES])
+{
+	struct statx st;
+	bool known = statx(file, "", AT_EMPTY_PATH, STATX_BTIME, &st) == 0 && st.stx_mask & STATX_BTIME;
+	(void)snprintf(out, STAMP_BYTES, "created %lld.%09u\n", known ? (long long)st.stx_btime.tv_sec : 0, known ? st.stx_btime.tv_nsec : 0);
+}
+
+static int open_in(const char *dir, const char *name, int flags)
+{
+	char path[LIMIT_TEXT_BYTES + 16];
+	(void)snprintf(path, sizeof path, "%s/%s", dir, name);
+	return open(path, flags | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0640);
+}
+
+/* Replaces the content of "lock", durably. With `text` NULL it writes the file's own stamp. */
+static void lock_write(const char *dir, int flags, const char *text)
+{
+	char own[STAMP_BYTES];
+	int file = open_in(dir, "lock", O_WRONLY | O_CREAT | flags);
+	if (file < 0)
+		return;
+	stamp_of(file, own);
+	text = text ? text : own;
+	if (write(file, text, strlen(text)) > 0)
+		(void)fsync(file);
+	(void)close(file);
+}
+
+enum host_stamp host_stamp_read(const char *dir)
+{
+	char own[STAMP_BYTES], found[STAMP_BYTES] = "";
+	int file = open_in(dir, "lock", O_RDONLY);
+	if (file < 0) {
+		int identity = errno == ENOENT ? open_in(dir, "identity", O_PATH) : -1;
+		if (identity < 0)
+			return STAMP_NONE;
+		(void)close(identity);
+		lock_write(dir, O_EXCL, "copy\n");
+		return STAMP_COPY;
+	}
+	stamp_of(file, own);
+	ssize_t len = read(file, found, sizeof found - 1);
+	(void)close(file);
+	return len <= 0 ? STAMP_NONE : strcmp(found, own) == 0 ? STAMP_OWN : STAMP_COPY;
+}
+
+void host_stamp_write(const char *dir)
+{
+	lock_write(dir, O_TRUNC, NULL);
+}
+
 bool host_is_missing(const char *path)
 {
 	return access(path, F_OK) != 0 && errno == ENOENT;

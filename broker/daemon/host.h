@@ -13,6 +13,17 @@ void host_standard_streams(void);
  * With text otherwise: ERR_DISK_FULL, or ERR_IO. */
 enum err host_make_dir(const char *dir, char text[256]) MUST_CHECK;
 
+/* A broker stamps the file "lock" of its directory with the creation time of that file, which no copy of the file shares. */
+enum host_stamp {
+	STAMP_OWN,
+	STAMP_COPY, /* the stamp of another file, or a store without "lock", as `hillock backup` leaves it */
+	STAMP_NONE, /* a new directory, or one that only versions before 0.3.0 have used */
+};
+/* Call it before the directory is locked. It gives a store without "lock" one that counts as STAMP_COPY from then on. */
+enum host_stamp host_stamp_read(const char *dir);
+/* If the stamp cannot be written, the next start finds STAMP_NONE. */
+void host_stamp_write(const char *dir);
+
 /* Is there nothing of this name, as opposed to something that cannot be looked at? */
 bool host_is_missing(const char *path);
 

@@ -21,6 +21,7 @@
 #include "broker/web/series.h"
 #include "broker/web/web.h"
 #include "storage/io/io_uring_beacon.h"
+#include "storage/log/rewind.h"
 #include "storage/io/io_uring_listen.h"
 
 #include <errno.h>
@@ -115,6 +116,7 @@ static int run_offline(const struct args *args)
 		(void)fprintf(stderr, "hillockd: %s\n", text);
 		return EXIT_DATA;
 	}
+	(void)host_stamp_read(args->dir); /* a backup must still count as one when it has the file "lock" */
 	const struct tasks_config tasks = tasks_config_of(&args->config);
 	enum err e = recovers ? offline_recover(io, stdout) :
 		     strcmp(args->command, "fsck") == 0 ? offline_fsck(io, &tasks, args->blobs, stdout) : offline_dump(io, stdout);
@@ -575,11 +577,22 @@ static enum err open_once(struct process *p, char text[256])
 	return p->config->cluster_count > 0 ? open_node(p, text) : open_shard(p, NULL, true, &p->shard, text);
 }
 
+/* The original of a copied directory may have issued further ids. */
+static enum err notice_copy(struct process *p, char text[256])
+{
+	enum host_stamp stamp = host_stamp_read(p->config->data);
+	enum err e = stamp == STAMP_OWN ? ERR_OK : rewind_mark_copy(p->io, stamp == STAMP_COPY, text);
+	if (e == ERR_OK && stamp != STAMP_OWN)
+		host_stamp_write(p->config->data);
+	return e;
+}
+
 static enum err open_all(struct process *p, char text[256])
 {
 	const uint64_t until_ns = io_now_ns(p->io) + LOCK_WAIT_MS * 1000000ull;
 	p->web = web_new(p->io);
-	enum err e = open_once(p, text);
+	enum err e = notice_copy(p, text);
+	e = e != ERR_OK ? e : open_once(p, text);
 	if (e == ERR_LOCKED)
 		NOTE(&p->note, NOTE_WARN, "main", "waiting", NOTE_STR("text", text), NOTE_U64("wait_ms", LOCK_WAIT_MS));
 	while (e == ERR_LOCKED && !signals.stop && io_now_ns(p->io) < until_ns) {

@@ -8,6 +8,8 @@
 
 #include "broker/state/portion.h"
 #include "broker/state/vnet.h"
+#include "broker/tasks/loss.h"
+#include "storage/log/rewind.h"
 #include <stdarg.h>
 
 enum { REC_REDRIVES_VERSION = 1, SECTION_VERSION = 1 };
@@ -331,6 +333,11 @@ void redrives_apply(struct redrives *r, struct tasks *t, const struct log_entry 
 	if (rec.op == REDRIVE_OP_DONE || (x->f.limit > 0 && x->f.done >= x->f.limit))
 		end(x, REDRIVE_DONE, entry->time_ms);
 	out->affected = 1;
+}
+
+void redrives_rewound(struct redrives *r, uint64_t position)
+{
+	r->number = rewind_skip(r->number, LIMIT_IDS, position);
 }
 
 void redrives_forget(struct redrives *r, uint32_t queue)

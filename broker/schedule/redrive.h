@@ -33,6 +33,8 @@ void redrives_apply(struct redrives *r, struct tasks *t, const struct log_entry 
 		    struct applied *out);
 /* Another queue gets this number: what was redriven is not told as its. */
 void redrives_forget(struct redrives *r, uint32_t queue);
+/* As log_config.rewound: the numbers of redrives skip ahead. */
+void redrives_rewound(struct redrives *r, uint64_t position);
 /* The section of the checkpoint. */
 void redrives_checkpoint(const struct redrives *r, struct buf *out);
 /* Into an empty set. ERR_DAMAGED: the place in text. */

@@ -270,6 +270,14 @@ static bool on_segment_live(void *ctx, uint32_t segment) { return tasks_segment_
 static void on_lost(void *ctx, const struct log_loss *loss) { tasks_lost(tasks_of(ctx), loss); }
 static uint64_t on_numbered(void *ctx) { return tasks_newest(tasks_of(ctx)); }
 
+/* Every durable counter whose values clients see belongs here. ADR 25 lists the ids that need nothing. */
+static void on_rewound(void *ctx, uint64_t position)
+{
+	struct state *x = ctx;
+	tasks_rewound(x->tasks, position);
+	redrives_rewound(x->redrives, position);
+}
+
 static enum err on_load_segment(void *ctx, uint32_t segment, struct span index, char text[256])
 {
 	return tasks_load_segment(tasks_of(ctx), segment, index, text);
@@ -295,4 +303,5 @@ void state_attach(struct state *x, struct log_config *config)
 	config->segment_live = on_segment_live;
 	config->lost = on_lost;
 	config->numbered = on_numbered;
+	config->rewound = on_rewound;
 }

@@ -8,9 +8,11 @@
  *  4. None of this is in a record: the checkpoint of the start that accepts the loss has it. */
 #include "after.h"
 #include "broker/state/vnet.h"
+#include "storage/log/rewind.h"
 #include "topics_record.h"
 
-enum { LOSSES_VERSION = 1, NUMBERS_LEFT_OUT = 1000000000, ASIDE_MAX = 256 };
+enum { LOSSES_VERSION = 1, ASIDE_MAX = 256 };
+enum { TASKS_SKIPPED_MIN = 1000000000 }; /* ids that lie this far apart may have a skip between them */
 
 const struct losses *tasks_losses(const struct tasks *t)
 {
@@ -52,8 +54,21 @@ static void skip_to(struct tasks *t, uint32_t segment, uint64_t number)
 		return;
 	if (last && last->id == segment)
 		segment_skip_to(t, last, number);
-	t->salvage.cost.tasks += (number - t->next_task) % NUMBERS_LEFT_OUT; /* an earlier loss may lie in this gap */
+	if (number - t->next_task < TASKS_SKIPPED_MIN) /* else an earlier skip lies in this gap, and its size says nothing */
+		t->salvage.cost.tasks += number - t->next_task;
 	t->next_task = number;
+}
+
+void tasks_rewound(struct tasks *t, uint64_t position)
+{
+	ENSURE(!t->begun);
+	t->next_task = rewind_skip(t->next_task, LIMIT_IDS, position);
+}
+
+bool tasks_issued(struct tasks *t, uint64_t task)
+{
+	struct task_view view;
+	return task != 0 && task < t->next_task && (t->next_task - task < TASKS_SKIPPED_MIN || tasks_show(t, task, &view));
 }
 
 /* How many numbers a damaged record has taken. Its count is believed where its sizes still add up to its length. */
@@ -82,7 +97,6 @@ void tasks_lost(struct tasks *t, const struct log_loss *loss)
 	x->cost.entries += loss->entries;
 	if (loss->end) {
 		skip_to(t, 0, loss->numbered + 1);
-		t->next_task += NUMBERS_LEFT_OUT;
 	} else if (loss->record && numbers_of(loss->record, &count)) {
 		x->skipped += count;
 	} else if (x->doubt_count == 0) {

@@ -18,6 +18,13 @@ const struct losses *tasks_losses(const struct tasks *t);
 void losses_put(const struct tasks *t, struct buf *out);
 enum err losses_get(struct tasks *t, struct span section, char text[256]) MUST_CHECK;
 
+/* Task ids and redrive numbers stay below this. */
+#define LIMIT_IDS (1ull << 48)
+/* As log_config.rewound: task ids skip ahead. */
+void tasks_rewound(struct tasks *t, uint64_t position);
+/* False if this store has not issued the id, or if nothing is known of it and it is so old that a skip may have passed over it. */
+bool tasks_issued(struct tasks *t, uint64_t task);
+
 /* As log_config.lost. */
 void tasks_lost(struct tasks *t, const struct log_loss *loss);
 /* Before each record that is replayed: makes what it relies on, where that was in a gap. guarded: the store has principals. False: it is

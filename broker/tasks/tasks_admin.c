@@ -132,7 +132,7 @@ static bool redrive_append(struct log *log, const uint64_t *tasks, uint32_t coun
 
 static enum err settled_reason(struct tasks *t, uint64_t task, char text[256])
 {
-	if (task == 0 || task >= t->next_task) {
+	if (!tasks_issued(t, task)) {
 		(void)snprintf(text, 256, "there is no task %llu", (unsigned long long)task);
 		return ERR_NOT_FOUND;
 	}

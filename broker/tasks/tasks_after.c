@@ -64,7 +64,7 @@ static enum err prepare_task(struct tasks *t, uint64_t task, struct rec_after *a
 {
 	enum task_state state = after_outcome(t, task);
 	*open = state == TASK_READY;
-	if (task == 0 || task >= t->next_task) {
+	if (!tasks_issued(t, task)) {
 		(void)snprintf(text, 256, "TaskHead.after: there is no task %llu", (unsigned long long)task);
 		return ERR_NOT_FOUND;
 	}

@@ -141,7 +141,7 @@ static enum err foreign_reason(struct tasks *t, const struct holder *holder, con
 		return ERR_OK;
 	}
 	*state = TASK_UNKNOWN;
-	if (i->ref.task == 0 || i->ref.task >= t->next_task)
+	if (!tasks_issued(t, i->ref.task))
 		return ERR_NOT_FOUND;
 	uint32_t class;
 	struct hot *open;

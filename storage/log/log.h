@@ -101,6 +101,8 @@ struct log_config {
 	void (*lost)(void *ctx, const struct log_loss *loss);
 	void (*salvaged)(void *ctx, log_readable *readable, void *readable_ctx);
 	uint64_t (*numbered)(void *ctx);
+	/* History may have gone further than this log: every counter of ids skips ahead by rewind_skip (rewind.h). May be NULL. */
+	void (*rewound)(void *ctx, uint64_t position);
 	/* A fetch that answered ERR_AGAIN may be tried again now. Called from log_drive. */
 	void (*fetched)(void *ctx, uint64_t addr);
 	/* Storage is lost or lies. Must not return. */

@@ -9,6 +9,7 @@
 #include <errno.h>
 
 #include "recover.h"
+#include "rewind.h"
 
 enum err recovery_damaged(struct recovery *r)
 {
@@ -122,6 +123,7 @@ enum err recovery_salvage(struct recovery *r)
 	}
 	log->index = MAX_OF(last.index, recovery_confirmed(r));
 	log->term = last.term;
+	r->end_lost = true;
 	log->time_ms = MAX_OF(log->time_ms, last.time_ms);
 	if (e == ERR_OK)
 		recovery_tell(r, &(struct log_loss){ .entries = log->index - last.index, .end = true, .numbered = r->reach.numbered });
@@ -182,7 +184,8 @@ enum err recovery_accept(struct recovery *r)
 	}
 	/* An entry that is in no segment: a replay from further back does not come past this place unawares. */
 	log->applied_index = ++log->index;
-	log->applied_term = log->term = MAX_OF(MAX_OF(log->term, r->reach.term), MAX_OF(r->vote.term, 1u));
+	uint64_t term = MAX_OF(MAX_OF(log->term, r->reach.term), MAX_OF(r->vote.term, 1u));
+	log->applied_term = log->term = r->end_lost ? rewind_state(log, term) : term;
 	log->applied_hash = log->hash = log->index;
 	int res = begin_segment(r);
 	if (res == 0)

@@ -7,9 +7,8 @@
 
 #include "install.h"
 #include "recover.h"
+#include "rewind.h"
 #include "wire/base/pin.h"
-
-enum { TERMS_UNSEEN = 1000 }; /* the others may have gone on: their terms are in leases and in the names of blobs */
 
 static enum err failed(struct recovery *r, const char *what, int res)
 {
@@ -95,8 +94,8 @@ enum err recovery_cut_done(struct recovery *r)
 	return failed(r, "write the file \"vote\"", vote_keep(r->log, &r->vote));
 }
 
-/* A checkpoint with these members, at an entry that is in no segment. */
-static enum err regroup(struct recovery *r, const struct raft_members *members, uint64_t terms)
+/* A checkpoint with these members, at an entry that is in no segment. `rewound`: ids skip ahead in it (rewind.h). */
+static enum err regroup(struct recovery *r, const struct raft_members *members, bool rewound)
 {
 	struct log *log = r->log;
 	struct segments *s = &log->segments;
@@ -112,7 +111,8 @@ static enum err regroup(struct recovery *r, const struct raft_members *members, 
 	log->members.len = 0;
 	members_encode(members, &log->members);
 	log->applied_hash = log->hash = log->members_index = log->applied_index = ++log->index;
-	log->applied_term = log->term = MAX_OF(log->term, r->vote.term) + terms;
+	uint64_t term = MAX_OF(log->term, r->vote.term);
+	log->applied_term = log->term = rewound ? rewind_state(log, term) : term;
 	r->vote = (struct vote){ .term = log->term };
 	e = failed(r, "write a checkpoint", checkpoint_write(log));
 	if (e != ERR_OK)
@@ -126,14 +126,21 @@ enum err recovery_regroup(struct recovery *r)
 	struct log *log = r->log;
 	struct raft_members was = { 0 };
 	bool had_members = members_decode(buf_span(&log->members), &was) && (was.count > 1 || was.at[0].id != LOG_NODE_ID);
-	if (!log->config.group)
-		return had_members ? regroup(r, &(struct raft_members){ 1, { { .id = LOG_NODE_ID, .votes = true } } }, TERMS_UNSEEN) : ERR_OK;
-	enum err e = regroup(r, &log->config.group->founders, had_members ? TERMS_UNSEEN : 0);
+	int64_t mark = r->io->v->size_of(r->io, BACKUP_MARK);
+	if (mark < 0 && mark != -ENOENT)
+		return failed(r, "look for the file \"" BACKUP_MARK "\"", (int)mark);
+	bool rewound = mark >= 0 || (had_members && log->identity.incarnation != 0); /* `recover` of 0.2.0 leaves no mark */
+	if (!log->config.group && !had_members && !rewound)
+		return ERR_OK;
+	const struct raft_members alone = { 1, { { .id = LOG_NODE_ID, .votes = true } } };
+	enum err e = regroup(r, log->config.group ? &log->config.group->founders : &alone, rewound);
 	if (e != ERR_OK)
 		return e;
 	int res = r->io->v->unlink(r->io, BACKUP_MARK);
 	if (res != -ENOENT && (res < 0 || (res = r->io->v->sync_dir(r->io)) < 0))
 		return failed(r, "remove the file \"" BACKUP_MARK "\"", res);
+	if (!log->config.group)
+		return ERR_OK;
 	log->identity.member = LOG_FOUNDER;
 	r->io->v->random(r->io, &log->identity.incarnation, sizeof log->identity.incarnation);
 	log->identity.incarnation |= 1;
@@ -173,6 +180,7 @@ enum err log_make_alone(struct io *io, char text[256])
 	struct identity identity;
 	enum err e = install_finish(io, text);
 	e = e != ERR_OK ? e : identity_read(io, LOG_FORMAT, &identity, text);
+	e = e != ERR_OK ? e : rewind_mark(io, text);
 	if (e != ERR_OK || identity.member == 0)
 		return e;
 	identity.member = 0;

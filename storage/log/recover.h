@@ -49,6 +49,7 @@ struct recovery {
 	struct reach_note reach;
 	uint32_t first_replayed;     /* segments from this number on were replayed */
 	bool lost;                   /* accept_loss had to be used */
+	bool end_lost;               /* ... and it is not known how far the log went */
 	bool readonly;               /* fsck: nothing is written */
 	bool shows_sealed;           /* dump: records before the checkpoint are applied, too */
 	uint64_t batches, records, bytes, damages, missing;

@@ -128,7 +128,7 @@ static uint64_t serial_of(const struct ledger *l, uint64_t task)
 void ledger_confirmed(struct ledger *l, uint64_t serial, uint64_t task, bool duplicate)
 {
 	struct seen *s = &l->tasks[serial];
-	if (task == 0 || task % 1000000000 > 1u << 26) {
+	if (task == 0 || task >> 48 != 0) {
 		violate(l, "C1: serial %llu confirmed with the impossible id %llu", (unsigned long long)serial,
 			(unsigned long long)task);
 		return;

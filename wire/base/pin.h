@@ -4,4 +4,4 @@
 
 enum { LOCK_PIN = 1, LOCK_LOOKS = 2 };
 
-#define BACKUP_MARK "backup" /* an empty file in the copy of a member of a cluster */
+#define BACKUP_MARK "backup" /* an empty file in a copy of a store: see storage/log/rewind.h */
