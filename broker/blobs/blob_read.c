@@ -29,6 +29,7 @@ struct blob_read {
 	uint8_t *room;              /* a chunk; NULL between two */
 	uint32_t filled;
 	bool busy, hashed, whole, first, over, splicing;
+	bool fetching;              /* this node is copying the blob from another; the backend has not been asked yet */
 	char media[BLOB_MEDIA_BYTES + 1];
 };
 
@@ -117,6 +118,7 @@ static void read_free(struct blob_read *r)
 	if (r->next)
 		r->next->prev = r->prev;
 	d->read_count--;
+	d->fetching -= r->fetching;
 	free(r);
 }
 
@@ -264,6 +266,40 @@ static void splice(struct blob_read *r, struct conn *c, int file)
 	r->offset += LIMIT_BLOB_CHUNK;
 }
 
+/* ---- from another node ---- */
+
+static void open_reader(struct blob_read *r)
+{
+	r->busy = true;
+	r->job = (struct blob_job){ .done = opened, .ctx = r };
+	r->desk->backend->v->open(r->desk->backend, &r->job, &r->key, r->size, &r->reader);
+}
+
+static void await_copy(struct blob_read *r)
+{
+	struct shard *s = r->desk->s;
+	const struct blob *b = blobs_by_number(tasks_blobs(s->tasks), r->key.number);
+	enum err e = b ? s->config.cluster->blob_here(s, b) : ERR_NOT_FOUND;
+	char name[BLOB_NAME_BYTES];
+	if (e == ERR_AGAIN)
+		return;
+	r->fetching = false;
+	r->desk->fetching--;
+	if (e == ERR_OK) {
+		open_reader(r);
+		return;
+	}
+	refuse(conn_of(r), r->id, e, "blob %s %s", blob_name(r->key.digest, name), b ? "is on nodes that do not answer now" : "has been removed");
+	end(r);
+}
+
+void reads_copying(struct blob_desk *d)
+{
+	for (struct blob_read *r = d->reads; r && d->fetching > 0; r = r->next)
+		if (r->fetching && !r->over)
+			say(conn_of(r), &(struct msg_blob_data){ .read = r->id, .offset = r->offset, .total = r->size, .media_type = span_str(r->media) });
+}
+
 /* ---- the turn ---- */
 
 static void step(struct blob_read *r)
@@ -273,6 +309,10 @@ static void step(struct blob_read *r)
 	if (r->over) {
 		if (!r->busy && !r->splicing)
 			read_free(r);
+		return;
+	}
+	if (r->fetching) {
+		await_copy(r);
 		return;
 	}
 	if (r->busy || r->splicing || !r->reader || !c || c->closing || conn_queued(c) > BLOB_QUEUED_BYTES)
@@ -344,13 +384,12 @@ static void get_direct(struct conn *c, uint32_t id, const struct blob *b)
 						.place = span_str(place) });
 }
 
-static void begin(struct conn *c, const struct msg_blob_get *m, struct blob *b)
+static void begin(struct conn *c, const struct msg_blob_get *m, struct blob *b, bool fetching)
 {
 	struct blob_desk *d = c->s->blobs;
 	struct blob_read *r = zalloc(sizeof *r);
 	*r = (struct blob_read){ .session = c->session, .desk = d, .id = m->read, .size = b->size, .offset = m->offset, .credit = m->credit,
-				 .first = true };
-	r->busy = true;
+				 .first = true, .fetching = fetching };
 	r->end = m->length && m->length < b->size - m->offset ? m->offset + m->length : b->size;
 	r->whole = r->offset == 0 && r->end == r->size;
 	r->key.number = b->number;
@@ -369,8 +408,9 @@ static void begin(struct conn *c, const struct msg_blob_get *m, struct blob *b)
 	errands_of(c->session)->reads = r;
 	errands_of(c->session)->read_count++;
 	tenant_take(c->tenant, STOCK_READS, 1);
-	r->job = (struct blob_job){ .done = opened, .ctx = r };
-	d->backend->v->open(d->backend, &r->job, &r->key, r->size, &r->reader);
+	d->fetching += fetching;
+	if (!fetching)
+		open_reader(r);
 }
 
 enum err blob_get(struct conn *c, const struct msg_blob_get *get)
@@ -385,11 +425,9 @@ enum err blob_get(struct conn *c, const struct msg_blob_get *get)
 	b = b && guest_has_blob(c->session, b) ? b : NULL;
 	struct blob_read *old = find(c->session, m.read);
 	enum err here = b && shard_copies_blobs(s) ? s->config.cluster->blob_here(s, b) : ERR_OK;
-	if (here == ERR_AGAIN)
-		return here;
 	if (old)
 		end(old);
-	if (here != ERR_OK)
+	if (here != ERR_OK && here != ERR_AGAIN)
 		refuse(c, m.read, here, "blob %s is on nodes that do not answer now", blob_name(digest, name));
 	else if (!b || b->ending)
 		refuse(c, m.read, d ? ERR_NOT_FOUND : ERR_UNSUPPORTED, "there is no blob %s here", blob_name(digest, name));
@@ -404,7 +442,7 @@ enum err blob_get(struct conn *c, const struct msg_blob_get *get)
 	else if (m.direct)
 		get_direct(c, m.read, b);
 	else
-		begin(c, &m, b);
+		begin(c, &m, b, here == ERR_AGAIN);
 	return ERR_OK;
 }
 

@@ -71,7 +71,7 @@ bool desk_memory(const struct blob_desk *d, uint64_t bytes)
 bool blobs_run(struct shard *s)
 {
 	struct blob_desk *d = s->blobs;
-	if (!d || !d->due)
+	if (!d || (!d->due && d->fetching == 0))
 		return false;
 	d->due = false;
 	d->turn_bytes = 0;

@@ -57,7 +57,7 @@ struct blob_desk {
 	struct upload *uploads, *next_grant; /* next_grant: whose turn it is to get credit */
 	uint32_t upload_count;
 	struct blob_read *reads;
-	uint32_t read_count;
+	uint32_t read_count, fetching; /* fetching: reads that wait for a copy from another node */
 	struct removal *removals, **removals_last; /* that wait */
 	uint32_t removal_count, removals_busy;
 	struct timer tick;
@@ -86,6 +86,9 @@ enum err blob_chunk(struct conn *c, const struct msg_blob_chunk *m, struct span 
 enum err blob_end(struct conn *c, const struct msg_blob_end *m);
 enum err blob_get(struct conn *c, const struct msg_blob_get *m);
 enum err blob_more(struct conn *c, const struct msg_blob_more *m);
+/* Of a cluster: blobs are moving between nodes. Clients that wait for that get a frame, so that they do not time out. */
+void uploads_copying(struct blob_desk *d);
+void reads_copying(struct blob_desk *d);
 enum err admin_blob(struct conn *c, const struct msg_request *m, uint32_t correlation); /* VERB_BLOB_... */
 
 /* ---- among its files ---- */

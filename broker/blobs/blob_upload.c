@@ -352,6 +352,13 @@ void uploads_tick(struct blob_desk *d)
 	}
 }
 
+void uploads_copying(struct blob_desk *d)
+{
+	for (struct upload *u = d->uploads; u; u = u->next)
+		if (!u->over && u->stage == UPLOAD_HERE)
+			say_state(u);
+}
+
 /* ---- BLOB_PUT ---- */
 
 uint64_t upload_bytes_coming(const struct blob_desk *d)

@@ -2,10 +2,13 @@
  *
  * 1. Who dials proves the key first, so a stranger gets nothing that was made with it.
  * 2. Until then a link has little time and few bytes, and a new stranger costs the oldest its place.
- * 3. A link that is silent, or does not read, ends. */
+ * 3. A link that is silent, or does not read, ends.
+ * 4. Both proofs of a link use the dialler's first key. The link ends when that key is withdrawn. */
 #include "link.h"
 
 #include <stdarg.h>
+
+#include "keys.h"
 
 enum {
 	SILENT_ELECTIONS = 4, STRANGER_BYTES = 64 << 10, LAST_WORDS_MS = 100,
@@ -13,6 +16,7 @@ enum {
 };
 
 static uint64_t now_ms(const struct links *all) { return io_now_ns(all->io) / 1000000; }
+static uint64_t now_us(const struct links *all) { return io_now_ns(all->io) / 1000; }
 
 static void cut(struct node_link *l)
 {
@@ -30,11 +34,28 @@ static void end(struct node_link *l, const char *lead, const char *why)
 	l->stage = LINK_ENDING;
 }
 
+static bool takes_more(struct node_link *l)
+{
+	if (l->out.len + pace_queued(&l->pace, LANE_ENTRIES) + pace_queued(&l->pace, LANE_FILES) > QUEUED_BYTES)
+		cut(l);
+	return l->stage != LINK_ENDING;
+}
+
+void link_queue(struct node_link *l, enum lane_kind lane, const struct node_msg *m)
+{
+	if (!takes_more(l))
+		return;
+	if (l->paced)
+		pace_queue(&l->pace, lane, m);
+	else
+		node_encode(&l->out, m);
+}
+
 void link_say(struct node_link *l, const struct node_msg *m)
 {
-	if (l->out.len > QUEUED_BYTES)
-		cut(l);
-	if (l->stage != LINK_ENDING)
+	if (m->kind == NODE_DATA)
+		link_queue(l, LANE_FILES, m);
+	else if (takes_more(l))
 		node_encode(&l->out, m);
 }
 
@@ -54,25 +75,48 @@ void link_refuse(struct node_link *l, const char *format, ...)
 static void say_hello(struct node_link *l)
 {
 	struct node_msg m = { .kind = NODE_HELLO, .greeting = { NODE_VERSION, NODE_VERSION, .bulk = l->bulk,
-			.election_ms = l->all->election_ms } };
+			.election_ms = l->all->election_ms, .features = NODE_PACES } };
 	l->all->io->v->random(l->all->io, m.greeting.secret, sizeof m.greeting.secret);
 	(void)snprintf(m.greeting.text, sizeof m.greeting.text, "%s", l->all->name);
 	link_say(l, &m);
 	sha256_add(&l->greetings, buf_span(&l->out));
 }
 
-static void proof_of(const struct node_link *l, bool dialler, uint8_t out[SHA256_BYTES])
+static struct keys keys_of(const struct links *all)
+{
+	struct keys keys;
+	(void)keys_read(all->key, &keys);
+	return keys;
+}
+
+static void digest_of(struct span key, uint8_t out[SHA256_BYTES])
+{
+	struct sha256 hash;
+	sha256_begin(&hash);
+	sha256_add(&hash, key);
+	sha256_end(&hash, out);
+}
+
+static bool uses_key(const struct node_link *l, struct span key)
+{
+	uint8_t digest[SHA256_BYTES];
+	digest_of(key, digest);
+	return bytes_same(digest, l->key_digest, sizeof digest);
+}
+
+static void proof_of(const struct node_link *l, struct span key, bool dialler, uint8_t out[SHA256_BYTES])
 {
 	struct sha256 greetings = l->greetings;
 	uint8_t said[1 + SHA256_BYTES] = { dialler };
 	sha256_end(&greetings, said + 1);
-	hmac_sha256(l->all->key, span_of(said, sizeof said), out);
+	hmac_sha256(key, span_of(said, sizeof said), out);
 }
 
-static void say_proof(struct node_link *l)
+static void say_proof(struct node_link *l, struct span key)
 {
 	struct node_msg m = { .kind = NODE_PROOF };
-	proof_of(l, l->dialled, m.greeting.secret);
+	digest_of(key, l->key_digest);
+	proof_of(l, key, l->dialled, m.greeting.secret);
 	link_say(l, &m);
 }
 
@@ -81,6 +125,8 @@ static void on_hello(struct node_link *l, const struct node_greeting *m, struct 
 	const struct links *all = l->all;
 	sha256_add(&l->greetings, frame);
 	l->stage = LINK_PROVING;
+	l->paced = m->features & NODE_PACES;
+	l->greeted_us = now_us(all);
 	if (m->version_min > NODE_VERSION || m->version_max < NODE_VERSION) {
 		link_refuse(l, "%s speaks version %d between nodes, %.63s %u to %u", all->name, NODE_VERSION, m->text, m->version_min, m->version_max);
 	} else if (l->dialled && strcmp(m->text, l->peer.name) != 0) {
@@ -90,7 +136,7 @@ static void on_hello(struct node_link *l, const struct node_greeting *m, struct 
 	} else if (m->election_ms != all->election_ms) {
 		link_refuse(l, "cluster_election is %u ms on %s, %u ms on %.63s", all->election_ms, all->name, m->election_ms, m->text);
 	} else if (l->dialled) {
-		say_proof(l);
+		say_proof(l, keys_of(all).at[0]);
 	} else {
 		(void)snprintf(l->peer.name, sizeof l->peer.name, "%.63s", m->text);
 		l->bulk = m->bulk;
@@ -100,17 +146,40 @@ static void on_hello(struct node_link *l, const struct node_greeting *m, struct 
 
 static void on_proof(struct node_link *l, const struct node_greeting *m)
 {
-	uint8_t proof[SHA256_BYTES];
-	proof_of(l, !l->dialled, proof);
-	if (!bytes_same(proof, m->secret, sizeof proof)) {
+	const struct keys keys = keys_of(l->all);
+	const struct span *proven = NULL;
+	for (const struct span *key = keys.at; key < keys.at + keys.count; key++) {
+		uint8_t proof[SHA256_BYTES];
+		proof_of(l, *key, !l->dialled, proof);
+		if (bytes_same(proof, m->secret, sizeof proof) && (!l->dialled || uses_key(l, *key)))
+			proven = key;
+	}
+	if (!proven) {
 		link_refuse(l, "%s and %s do not have the same cluster_key", l->all->name, l->peer.name);
 		return;
 	}
 	if (!l->dialled)
-		say_proof(l);
+		say_proof(l, *proven);
+	pace_begin(&l->pace, l->all->election_ms, now_us(l->all), now_us(l->all) - l->greeted_us);
 	l->stage = LINK_OPEN;
 	l->was_open = true;
 	l->all->opened(l);
+}
+
+uint32_t links_set_key(struct links *all, struct span key)
+{
+	uint32_t ended = 0;
+	all->key = key;
+	const struct keys keys = keys_of(all);
+	for (struct node_link *l = all->first; l; l = l->next) {
+		bool stays = l->stage != LINK_OPEN; /* on_proof checks those that are not open yet */
+		for (uint32_t i = 0; i < keys.count && !stays; i++)
+			stays = uses_key(l, keys.at[i]);
+		if (!stays)
+			cut(l);
+		ended += !stays;
+	}
+	return ended;
 }
 
 /* ---- inside a reap ---- */
@@ -213,10 +282,61 @@ static void on_closed(void *owner, void *ctx, int res)
 
 /* ---- the turn ---- */
 
+/* Passes on the complete messages of a lane. Returns the bytes that they take. */
+static size_t read_lane(struct node_link *l, struct span bytes, size_t *need)
+{
+	struct node_msg m;
+	char text[128];
+	size_t at = 0;
+	while (l->stage == LINK_OPEN) {
+		enum err e = node_decode(span_sub(bytes, at, bytes.len - at), MESSAGE_BYTES, &m, need, text);
+		if (e == ERR_AGAIN)
+			break;
+		if (e != ERR_OK) {
+			link_refuse(l, "the pieces on this link are no message: %s", text);
+			break;
+		}
+		at += *need;
+		l->all->message(l, &m);
+	}
+	return at;
+}
+
+static void on_piece(struct node_link *l, const struct node_piece *piece, struct span bytes)
+{
+	if (piece->lane >= LANES) {
+		link_refuse(l, "PIECE.lane: there is no lane %u", piece->lane);
+		return;
+	}
+	struct buf *begun = &l->arriving[piece->lane].bytes;
+	size_t *need = &l->arriving[piece->lane].need;
+	if (piece->sent_us != 0)
+		l->ack = *piece;
+	if (piece->restart || begun->len == 0) {
+		size_t used = read_lane(l, bytes, need);
+		begun->len = 0;
+		buf_append(begun, bytes.data + used, bytes.len - used);
+		return;
+	}
+	buf_append(begun, bytes.data, bytes.len);
+	if (begun->len >= *need)
+		buf_consume(begun, read_lane(l, buf_span(begun), need));
+}
+
+static void on_ack(struct node_link *l, const struct node_piece *ack)
+{
+	if (!l->paced || !pace_acked(&l->pace, now_us(l->all), ack))
+		link_refuse(l, "ACK of a piece that was not sent");
+}
+
 static void take(struct node_link *l, const struct node_msg *m, struct span frame)
 {
 	if (m->kind == NODE_REFUSAL)
 		end(l, "it says: ", m->greeting.text);
+	else if (l->stage == LINK_OPEN && m->kind == NODE_PIECE)
+		on_piece(l, &m->piece, m->bytes);
+	else if (l->stage == LINK_OPEN && m->kind == NODE_ACK)
+		on_ack(l, &m->piece);
 	else if (l->stage == LINK_OPEN)
 		l->all->message(l, m);
 	else if (l->stage == LINK_GREETING && m->kind == NODE_HELLO)
@@ -269,6 +389,9 @@ static void free_gone(struct links *all)
 		if (!all->closed)
 			all->ended(l);
 		tls_free(l->tls);
+		pace_free(&l->pace);
+		for (uint32_t i = 0; i < LANES; i++)
+			buf_free(&l->arriving[i].bytes);
 		buf_free(&l->in);
 		buf_free(&l->reading);
 		buf_free(&l->out);
@@ -293,6 +416,11 @@ void links_read(struct links *all)
 static void write_link(struct node_link *l)
 {
 	struct io *io = l->all->io;
+	if (l->stage == LINK_OPEN && l->ack.sent_us != 0)
+		node_encode(&l->out, &(struct node_msg){ .kind = NODE_ACK, .piece = l->ack });
+	l->ack.sent_us = 0;
+	if (l->stage == LINK_OPEN && pace_queued(&l->pace, LANE_ENTRIES) + pace_queued(&l->pace, LANE_FILES) > 0)
+		pace_send(&l->pace, now_us(l->all), &l->out);
 	if (l->tls && l->out.len > 0 && tls_phase(l->tls) == TLS_OPEN) {
 		if (!tls_write(l->tls, buf_span(&l->out)))
 			end(l, "TLS: ", tls_failure_text(l->tls));

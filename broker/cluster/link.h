@@ -2,10 +2,12 @@
  *
  *   dialler: HELLO ->  <- HELLO   PROOF ->  <- PROOF   then anything
  *
+ * Where both nodes announce NODE_PACES, large messages are paced (pace.h) and all others overtake them.
  * Inside a reap, of which the log makes some of its own, bytes are only kept. The owner hears of things in links_read. */
 #pragma once
 
 #include "address.h"
+#include "pace.h"
 #include "storage/io/io.h"
 #include "wire/msg/node.h"
 #include "wire/tls/tls.h"
@@ -19,6 +21,8 @@ struct node_link {
 	struct node_address peer; /* of one that was accepted: what it says, and where it comes from */
 	enum link_stage stage;
 	bool dialled, bulk, was_open;
+	bool paced;               /* the peer has announced NODE_PACES */
+	struct pace pace;
 	int res;                  /* how the io has ended it */
 	char why[256];            /* or why we have, or the peer; "" = no reason that an operator could mend */
 	uint64_t heard_ms;
@@ -28,19 +32,23 @@ struct node_link {
 	struct sha256 greetings;
 	struct buf in, reading, out, sending;
 	size_t need, taken;       /* of `in`, for the next message; all that a stranger has sent */
-	uint64_t since_ms;
+	struct { struct buf bytes; size_t need; } arriving[LANES]; /* the incomplete message of each lane */
+	struct node_piece ack;    /* to be sent, if sent_us is not 0 */
+	uint8_t key_digest[SHA256_BYTES]; /* of the key in its proofs */
+	uint64_t since_ms, greeted_us;
 	bool connected, busy, closing, gone;
 
 	/* The owner's. */
 	struct node_state state;  /* id 0: not heard yet */
 	int64_t clock_ms;
-	bool starved;
+	bool starved, conflicts;
+	struct { uint64_t term, round, beat_ms; } raft; /* of the queued entries; the time of the latest heartbeat */
 };
 
 struct links {
 	struct io *io;
 	const char *name;
-	struct span key;
+	struct span key;                 /* keys.h */
 	uint32_t election_ms;
 	struct tls_ctx *accepts, *dials; /* NULL: no TLS */
 	void (*opened)(struct node_link *l);
@@ -57,6 +65,10 @@ void links_read(struct links *all);
 void links_write(struct links *all);
 void links_close(struct links *all); /* reaps until they are gone; what is queued gets a moment */
 
+uint32_t links_set_key(struct links *all, struct span key); /* ends the links whose key is not in it, and returns their number */
+
 void links_dial(struct links *all, const struct node_address *to, bool bulk);
-void link_say(struct node_link *l, const struct node_msg *m);
+void link_say(struct node_link *l, const struct node_msg *m);   /* DATA goes into LANE_FILES */
+void link_queue(struct node_link *l, enum lane_kind lane, const struct node_msg *m); /* without pacing, the same as link_say */
+static inline size_t link_entries_queued(const struct node_link *l) { return l->paced ? pace_queued(&l->pace, LANE_ENTRIES) : l->out.len; }
 void link_refuse(struct node_link *l, const char *format, ...) PRINTF_LIKE(2, 3); /* says why, and ends it */

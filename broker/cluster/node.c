@@ -230,6 +230,12 @@ static enum err claim(const struct node_config *k, char text[256])
 	return ERR_FOREIGN;
 }
 
+static enum err admit(const struct request *r)
+{
+	enum err e = front_admit(r);
+	return e == ERR_OK ? dispatch_admit(node_of(r->c->s), r) : e;
+}
+
 enum err node_open(const struct node_config *config, struct node **out, char text[256])
 {
 	enum err e = claim(config, text);
@@ -238,7 +244,7 @@ enum err node_open(const struct node_config *config, struct node **out, char tex
 	struct node *n = zalloc(sizeof *n);
 	n->config = *config;
 	n->io = config->io;
-	n->cluster = (struct shard_cluster){ &n->group, front_admit, front_nodes, roster_request, view_figures, copies_followed,
+	n->cluster = (struct shard_cluster){ &n->group, admit, front_nodes, roster_request, view_figures, copies_followed,
 					     config->local_blobs ? spread_done : NULL, copies_here, copies_hurt };
 	n->state.format = LOG_FORMAT;
 	(void)snprintf(n->state.release, sizeof n->state.release, "%s", config->release);
@@ -262,6 +268,8 @@ void node_set_tls(struct node *n, struct tls_ctx *accepts, struct tls_ctx *dials
 	n->links.accepts = accepts;
 	n->links.dials = dials;
 }
+
+uint32_t node_set_key(struct node *n, struct span key) { return links_set_key(&n->links, key); }
 
 void node_close(struct node *n)
 {

@@ -7,6 +7,7 @@
 
 #include "address.h"
 #include "broker/session/shard.h"
+#include "wire/msg/node.h"
 
 struct node;
 
@@ -21,7 +22,8 @@ struct node_config {
 	uint32_t listen_count;
 	uint16_t *ports_out;          /* room for listen_count */
 	const char *advertise;        /* URLs for clients, with commas; "": those that it listens on */
-	struct span key;
+	struct span key;              /* keys.h */
+	char settings[NODE_SETTINGS]; /* conflict.h */
 	uint32_t election_ms;
 	uint64_t keep_bytes;
 	bool plain;                   /* links without TLS may leave this machine */
@@ -38,6 +40,7 @@ struct node_config {
 /* Errors as of shard_open. Nothing is dialled before the first turn. */
 enum err node_open(const struct node_config *config, struct node **out, char text[256]) MUST_CHECK;
 void node_set_tls(struct node *n, struct tls_ctx *accepts, struct tls_ctx *dials); /* for new links; takes both */
+uint32_t node_set_key(struct node *n, struct span key); /* borrowed. Returns how many links end because their key is withdrawn */
 void node_turn_until(struct node *n, uint64_t until_ns);
 static inline void node_turn(struct node *n) { node_turn_until(n, UINT64_MAX); }
 /* Why a client that comes here is neither served nor sent to a leader; static. NULL: it is. */

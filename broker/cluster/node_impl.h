@@ -2,8 +2,11 @@
 #pragma once
 
 #include "broker/session/feature.h"
+#include "conflict.h"
+#include "dispatch.h"
 #include "link.h"
 #include "node.h"
+#include "progress.h"
 #include "storage/log/install.h"
 
 enum { PEERS_MAX = RAFT_MEMBERS_MAX + NODES_MAX, CLOCK_OFF_MS = 5000 };
@@ -119,6 +122,8 @@ struct node {
 	uint64_t told_leader, told_waiting, snapshots_total, pulled_bytes_total;
 
 	struct links links;
+	struct dispatch dispatch;
+	struct progress progress;
 	struct peer peers[PEERS_MAX];
 	uint32_t peer_count;
 	struct pull pulls[PULLS];

@@ -1,13 +1,13 @@
-/* broker/cluster/peers.c: the other nodes: dialling them for ever, what they say of themselves, and Raft's messages.
+/* broker/cluster/peers.c: the other nodes: dialling them for ever, what they say of themselves, and the messages that they send.
  *
  * 1. Each node dials each other, and either link will do: an address that has changed needs nobody's consent.
- * 2. Of a node with another store or incarnation nothing is taken but its state. */
+ * 2. Of a node with another store, incarnation or conflicting settings (conflict.h) nothing is taken but its state. */
 #include <errno.h>
 
 #include "broker/blobs/blob_service.h"
 #include "node_impl.h"
 
-enum { QUEUED_BYTES = 4 << 20, PULL_LINGERS = 10 /* election timeouts: the puller opens what it has got */ };
+enum { PULL_LINGERS = 10 /* election timeouts: the puller opens what it has got */ };
 
 static struct node *owner_of(const struct node_link *l) { return CONTAINER_OF(l->all, struct node, links); }
 
@@ -18,7 +18,7 @@ static bool is_foreign(const struct node *n, const struct node_state *other)
 
 bool link_counts(const struct node *n, const struct node_link *l)
 {
-	return l->stage == LINK_OPEN && !l->gone && l->state.id != 0 && !is_foreign(n, &l->state);
+	return l->stage == LINK_OPEN && !l->gone && l->state.id != 0 && !l->conflicts && !is_foreign(n, &l->state);
 }
 
 bool peer_is_foreign(const struct node *n, const struct peer *p) { return is_foreign(n, &p->last); }
@@ -76,22 +76,6 @@ static void trouble(struct node *n, struct peer *p, enum shard_level level, cons
 
 /* ---- Raft ---- */
 
-static bool takes(void *ctx, uint64_t to)
-{
-	struct node_link *l = link_to(ctx, to);
-	if (l)
-		l->starved = l->out.len > QUEUED_BYTES;
-	return l && !l->starved && !(l->state.flags & NODE_STUCK);
-}
-
-static void send_raft(void *ctx, const struct raft_message *m)
-{
-	struct node_link *l = link_to(ctx, m->to);
-	if (l)
-		link_say(l, &(struct node_msg){ NODE_RAFT, m->entry.bytes, .raft = { (uint8_t)m->kind, m->yes, m->from, m->to, m->term,
-										     m->place.index, m->place.term, m->commit, m->round, m->sent_ms } });
-}
-
 static void on_raft(struct node *n, struct node_link *l, const struct node_raft *m, struct span batch)
 {
 	const struct raft_message message = { (enum raft_kind)m->kind, m->yes, m->from, m->to, m->term, { m->place_index, m->place_term },
@@ -128,12 +112,7 @@ void peers_tell(struct node *n)
 {
 	struct log_stats stats = { 0 };
 	uint32_t flags = own_flags(n);
-	for (struct node_link *l = n->links.first; l && n->log; l = l->next) {
-		if (l->starved && l->out.len == 0) {
-			l->starved = false;
-			log_resume(n->log, l->state.id);
-		}
-	}
+	dispatch_resume(n);
 	if (flags == n->state.flags && n->standing.sum == n->state.sum && n->now_ms < n->state_ms)
 		return;
 	if (n->log)
@@ -156,8 +135,10 @@ void peers_tell(struct node *n)
 static void on_state(struct node *n, struct node_link *l, const struct node_state *state)
 {
 	struct peer *p = peer_named(n, l->peer.name);
+	char conflict[CONFLICT_TEXT];
 	bool news = state->id != l->state.id || state->flags != l->state.flags;
 	l->state = *state;
+	l->conflicts = conflict_between(n->self.name, n->state.settings, l->peer.name, state->settings, conflict);
 	l->clock_ms = (int64_t)(state->wall_ms - io_wall_ms(n->io));
 	if (news)
 		n->tick_ms = 0;
@@ -169,20 +150,28 @@ static void on_state(struct node *n, struct node_link *l, const struct node_stat
 			: "one of the two is from before a recovery or a restore: empty its data directory");
 		return;
 	}
+	if (l->conflicts) {
+		char text[CONFLICT_TEXT + 80];
+		(void)snprintf(text, sizeof text, "incompatible settings: %s; make them equal and restart that node", conflict);
+		trouble(n, p, SHARD_ERROR, text);
+		return;
+	}
 	if (l->dialled)
 		p->trouble = p->pause_ms = 0;
 	if (state->flags & NODE_PULLS)
 		n->pulled_ms = n->now_ms + (uint64_t)PULL_LINGERS * n->config.election_ms;
-	if (news && n->log && !l->bulk)
+	if (news && n->log)
 		log_resume(n->log, state->id);
 }
 
 static void on_message(struct node_link *l, const struct node_msg *m)
 {
 	struct node *n = owner_of(l);
+	if (m->kind == NODE_GET || m->kind == NODE_DATA)
+		progress_note(n, l, m);
 	if (m->kind == NODE_STATE)
 		on_state(n, l, &m->state);
-	else if (l->state.id == 0 || is_foreign(n, &l->state))
+	else if (l->state.id == 0 || l->conflicts || is_foreign(n, &l->state))
 		return;
 	else if (m->kind == NODE_RAFT)
 		on_raft(n, l, &m->raft, m->bytes);
@@ -309,6 +298,7 @@ static void compare(struct node *n)
 void peers_tick(struct node *n)
 {
 	compare(n);
+	progress_tick(n);
 	peers_list(n);
 	for (uint32_t i = 0; i < n->peer_count; i++)
 		dial(n, &n->peers[i]);
@@ -319,7 +309,9 @@ void peers_tick(struct node *n)
 void peers_open(struct node *n)
 {
 	const struct node_config *k = &n->config;
-	n->group = (struct log_group){ k->election_ms, k->keep_bytes, .ctx = n, .takes = takes, .send = send_raft, .offer = snapshot_offered };
+	n->group = (struct log_group){ k->election_ms, k->keep_bytes, .ctx = n, .takes = dispatch_takes, .send = dispatch_send,
+				       .offer = snapshot_offered };
 	n->links = (struct links){ k->io, k->name, k->key, k->election_ms, .opened = say_state, .message = on_message, .ended = on_ended };
+	(void)snprintf(n->state.settings, sizeof n->state.settings, "%s", k->settings);
 	links_open(&n->links);
 }

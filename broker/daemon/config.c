@@ -72,7 +72,8 @@ const struct config_key config_keys[] = {
 	  "The nodes of a cluster, this one among them, each NAME=tls://HOST[:4335]; empty: this broker is alone.\n"
 	  "They found it; only the first may bring a store. Later members change by 'hillock cluster', and this says where to dial." },
 	{ "cluster_key", CONFIG_STRING, AT(cluster_key), 0, CONFIG_PATH, 0, "",
-	  "File with a secret of at least 16 bytes, the same on all nodes. Whoever has it can read and change everything." },
+	  "File with a secret of at least 16 bytes, the same on all nodes. Whoever has it can read and change everything.\n"
+	  "To rotate it, add more keys, each after a line '--- also accept ---'. SIGHUP and 'hillock node reload' read it again." },
 	{ "cluster_listen", CONFIG_STRING, AT(cluster_listen), 0, 0, 0, "",
 	  "Where other nodes dial: tls://HOST:PORT; empty: the address of this node in cluster." },
 	{ "cluster_advertise", CONFIG_STRING, AT(cluster_advertise), 0, 0, 0, "",
@@ -184,6 +185,8 @@ const struct config_key config_keys[] = {
 	  "A store keeps its blobs where they are: a change needs them copied first." },
 	{ "blob_s3_endpoint", CONFIG_STRING, AT(blob_s3_endpoint), 0, 0, 0, "",
 	  "http://HOST[:PORT] or https://HOST[:PORT] of the S3 service; empty: that of AWS for the region." },
+	{ "blob_s3_endpoint_per_node", CONFIG_BOOL, AT(blob_s3_endpoint_per_node), 0, 1, 0, NULL,
+	  "Set this if the nodes of a cluster reach one S3 service at different endpoints. Otherwise such nodes are incompatible." },
 	{ "blob_s3_region", CONFIG_STRING, AT(blob_s3_region), 0, 0, 0, "us-east-1",
 	  "The region that requests are signed for." },
 	{ "blob_s3_bucket", CONFIG_STRING, AT(blob_s3_bucket), 0, 0, 0, "",

@@ -1,6 +1,8 @@
 /* broker/daemon/config_parts.c: see config_parts.h. */
 #include "config_parts.h"
 
+#include "broker/cluster/conflict.h"
+
 struct tasks_config tasks_config_of(const struct config *c)
 {
 	return (struct tasks_config){
@@ -82,9 +84,37 @@ struct shard_config shard_config_of(const struct config *c)
 	};
 }
 
+/* In lower case, and without a final slash or the default port. */
+static void plain_endpoint(const char *endpoint, char out[LIMIT_TEXT_BYTES + 1])
+{
+	size_t len = 0;
+	for (; endpoint[len] && len < LIMIT_TEXT_BYTES; len++)
+		out[len] = endpoint[len] >= 'A' && endpoint[len] <= 'Z' ? (char)(endpoint[len] - 'A' + 'a') : endpoint[len];
+	len -= len > 0 && out[len - 1] == '/';
+	out[len] = '\0';
+	char *port = strrchr(out, ':');
+	if (port && strcmp(port, strncmp(out, "https:", 6) == 0 ? ":443" : ":80") == 0)
+		*port = '\0';
+}
+
+/* Those that say where the data is. cluster_election is compared in HELLO. Of all others the leader's value applies, or each node's own. */
+static void shared_settings(const struct config *c, char out[NODE_SETTINGS])
+{
+	char endpoint[LIMIT_TEXT_BYTES + 1];
+	bool s3 = c->blob_backend == CONFIG_BLOBS_S3;
+	conflict_setting(out, NODE_SETTINGS, "blob_backend", s3 ? "s3" : c->blob_backend == CONFIG_BLOBS_LOCAL ? "local" : "none");
+	if (!s3)
+		return;
+	conflict_setting(out, NODE_SETTINGS, "blob_s3_bucket", c->blob_s3_bucket);
+	conflict_setting(out, NODE_SETTINGS, "blob_s3_prefix", c->blob_s3_prefix);
+	plain_endpoint(c->blob_s3_endpoint, endpoint);
+	if (!c->blob_s3_endpoint_per_node)
+		conflict_setting(out, NODE_SETTINGS, "blob_s3_endpoint", endpoint);
+}
+
 struct node_config node_config_of(const struct config *c)
 {
-	return (struct node_config){
+	struct node_config k = {
 		.name = c->node,
 		.release = HILLOCK_VERSION,
 		.nodes = (const char *const *)c->cluster,
@@ -98,4 +128,6 @@ struct node_config node_config_of(const struct config *c)
 		.plain = c->cluster_plain != 0,
 		.local_blobs = c->blob_backend == CONFIG_BLOBS_LOCAL,
 	};
+	shared_settings(c, k.settings);
+	return k;
 }

@@ -38,6 +38,8 @@ const struct raft_members *log_members(const struct log *log);
 bool log_sure(const struct log *log); /* it leads, and no other can */
 bool log_keeps_up(const struct log *log, uint64_t id); /* of a leader: this member answers, and lacks little */
 enum log_room log_own_room(const struct log *log);
+struct log_backlog { uint64_t pending, uncommitted; }; /* bytes of the next batch, and of the entries that a majority lacks */
+struct log_backlog log_backlog(const struct log *log);
 
 /* What the owner knows of the others. */
 struct log_advice {

@@ -39,6 +39,12 @@ bool log_keeps_up(const struct log *log, uint64_t id)
 	return raft_node_keeps_up(log->raft, id) && (has >= commit || bytes_between(log->member, has, commit) <= 4 * (uint64_t)LIMIT_BATCH_BYTES);
 }
 
+struct log_backlog log_backlog(const struct log *log)
+{
+	uint64_t commit = MIN_OF(raft_node_commit(log->raft), log->index);
+	return (struct log_backlog){ log->pending.body_len, bytes_between(log->member, commit, log->index) };
+}
+
 /* ---- letting go ---- */
 
 static void forget(struct log *log, uint64_t index)

@@ -1,0 +1,23 @@
+/* broker/cluster/conflict.h: settings that must be equal on all nodes, and nodes on which they are not.
+ *
+ * Two nodes in conflict exchange STATE and nothing else. So a minority with other settings gets no entries and no votes, and the majority
+ * goes on without it. A setting that one of the two does not report is not compared. */
+#pragma once
+
+#include "wire/base/span.h"
+
+enum { CONFLICT_TEXT = 448 };
+
+struct node;
+struct peer;
+
+/* Appends NAME=VALUE to `settings`, a text of at most `room` bytes. A long or unprintable value is shortened, and gets a checksum. */
+void conflict_setting(char *settings, size_t room, const char *name, const char *value);
+
+/* True: the settings of this node and `theirs` differ. Then `text` names the first such setting, with both values and both nodes. */
+bool conflict_between(const char *name, const char *own, const char *their_name, const char *theirs, char text[CONFLICT_TEXT]);
+
+/* The same for a peer, as last heard. */
+bool peer_conflicts(const struct node *n, const struct peer *p, char text[CONFLICT_TEXT]);
+/* True: the nodes in conflict with this one are at least as many as those known to agree with it, itself included. */
+bool node_conflicts(const struct node *n, char text[CONFLICT_TEXT]);

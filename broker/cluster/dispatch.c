@@ -1,0 +1,129 @@
+/* broker/cluster/dispatch.c: see dispatch.h. */
+#include "node_impl.h"
+
+enum {
+	QUEUED_BYTES = 4 << 20,  /* of entries in one link, plus one entry */
+	BACKLOG_MIN = 1 << 20,   /* of uncommitted bytes: always allowed */
+	BACKLOG_WINDOWS = 8,     /* a window is at least an eighth of an election timeout of traffic */
+	SMALL_FRAME = 16 << 10,
+};
+
+/* ---- Raft's messages ---- */
+
+/* Entries stay on the link that has some under way, or they would overtake each other. */
+static uint32_t rank(const struct node *n, const struct node_link *l)
+{
+	bool fresh = n->now_ms < l->heard_ms + n->config.election_ms;
+	return 4u * fresh + 2u * !pace_delivered(&l->pace, LANE_ENTRIES) + l->dialled;
+}
+
+/* The link for entries to the peer of `control`. NULL: there is none now. */
+static struct node_link *entry_link(const struct node *n, struct node_link *control)
+{
+	struct node_link *best = NULL;
+	if (!control || !control->paced)
+		return control;
+	for (struct node_link *l = n->links.first; l; l = l->next)
+		if (l->bulk && l->paced && l->state.id == control->state.id && link_counts(n, l) && (!best || rank(n, l) > rank(n, best)))
+			best = l;
+	return best;
+}
+
+bool dispatch_takes(void *ctx, uint64_t to)
+{
+	struct node_link *control = link_to(ctx, to), *l = entry_link(ctx, control);
+	if (l)
+		l->starved = link_entries_queued(l) > QUEUED_BYTES;
+	return l && !l->starved && !(control->state.flags & NODE_STUCK);
+}
+
+void dispatch_resume(struct node *n)
+{
+	for (struct node_link *l = n->links.first; l && n->log; l = l->next) {
+		if (l->starved && link_entries_queued(l) <= QUEUED_BYTES / 4) {
+			l->starved = false;
+			log_resume(n->log, l->state.id);
+		}
+	}
+}
+
+static struct node_msg message_of(const struct raft_message *m)
+{
+	return (struct node_msg){ NODE_RAFT, m->entry.bytes, .raft = { (uint8_t)m->kind, m->yes, m->from, m->to, m->term,
+								       m->place.index, m->place.term, m->commit, m->round, m->sent_ms } };
+}
+
+/* Raft's own heartbeat names the last entry sent, and a follower would refuse it if it arrived before that entry. This one names the start
+ * of the log, which every follower has. Its round is not the current one, so its answer renews the lease and ends no probe. */
+static void send_overtaking_heartbeat(struct node_link *control, const struct raft_message *m)
+{
+	struct node_msg beat = message_of(m);
+	beat.bytes = span_of(NULL, 0);
+	beat.raft.place_index = beat.raft.place_term = 0;
+	beat.raft.round = UINT64_MAX;
+	control->raft.beat_ms = m->sent_ms;
+	link_say(control, &beat);
+}
+
+void dispatch_send(void *ctx, const struct raft_message *m)
+{
+	const struct node *n = ctx;
+	struct node_link *control = link_to(n, m->to), *l = entry_link(n, control);
+	const struct node_msg msg = message_of(m);
+	bool append = m->kind == RAFT_APPEND, heartbeat = append && m->entry.bytes.len == 0, paced = l && l->paced;
+	if (paced && (l->raft.term != m->term || (append && l->raft.round != m->round))) { /* Raft has given up on what is queued */
+		pace_drop(&l->pace, LANE_ENTRIES);
+		l->raft.term = m->term;
+		l->raft.round = m->round;
+	}
+	if (paced && append && !(heartbeat && pace_delivered(&l->pace, LANE_ENTRIES))) {
+		link_queue(l, LANE_ENTRIES, &msg);
+		l->pace.lanes[LANE_ENTRIES].confirm |= heartbeat;
+		if (heartbeat || m->sent_ms > control->raft.beat_ms + 2 * n->config.election_ms / LOG_BEATS)
+			send_overtaking_heartbeat(control, m);
+	} else if (control) {
+		control->raft.beat_ms = append ? m->sent_ms : control->raft.beat_ms;
+		link_say(control, &msg);
+	}
+}
+
+/* ---- new work ---- */
+
+static uint64_t backlog_limit(const struct node *n)
+{
+	const struct raft_members *members = log_members(n->log);
+	uint64_t carries[RAFT_MEMBERS_MAX] = { 0 };
+	for (uint32_t i = 0; i < members->count; i++) {
+		const struct node_link *l = entry_link(n, link_to(n, members->at[i].id));
+		if (members->at[i].id == n->state.id || (l && !l->paced))
+			carries[i] = UINT64_MAX;
+		else if (l)
+			carries[i] = BACKLOG_WINDOWS * l->pace.window;
+	}
+	return MAX_OF(members_agree(members, carries), (uint64_t)BACKLOG_MIN);
+}
+
+/* Small frames pass large ones, but cannot fill the backlog alone: it is at most the next batch and two uncommitted ones. */
+enum err dispatch_admit(struct node *n, const struct request *r)
+{
+	const struct frame *f = r->frame;
+	struct dispatch *d = &n->dispatch;
+	if (f->kind != FRAME_SUBMIT && f->kind != FRAME_PUBLISH && f->kind != FRAME_REPORT)
+		return ERR_OK;
+	const struct log_backlog backlog = log_backlog(n->log);
+	uint64_t bytes = backlog.pending + backlog.uncommitted, turn = n->shard->counters.turns_total;
+	bool reserved = turn < d->until_turn && d->until_turn <= turn + 2; /* a new shard counts from 0 */
+	if (bytes < BACKLOG_MIN && !reserved)
+		return ERR_OK;
+	uint64_t limit = backlog_limit(n);
+	bool mine = reserved && d->next.slot == r->c->io.slot && d->next.generation == r->c->io.generation;
+	bool small = f->meta.len + f->payload.len <= SMALL_FRAME && backlog.pending < limit / 4;
+	if (small || (bytes < limit && (mine || !reserved))) {
+		d->until_turn = mine ? 0 : d->until_turn;
+		return ERR_OK;
+	}
+	if (mine || (!reserved && r->c->traffic->retries > 0))
+		*d = (struct dispatch){ r->c->io, turn + 2 };
+	n->more = n->more || bytes < limit; /* the other connection has its turn, or is gone */
+	return ERR_AGAIN;
+}
