@@ -148,7 +148,8 @@ static void runs_resize(struct tasks *t, struct task_segment *s, uint32_t cap)
 	s->owner_cap = cap;
 }
 
-static struct owner_run *run_at(const struct task_segment *s, uint32_t index)
+/* The first run that ends behind this index. */
+static uint32_t run_behind(const struct task_segment *s, uint32_t index)
 {
 	uint32_t low = 0, high = s->owner_count;
 	while (low < high) {
@@ -158,7 +159,13 @@ static struct owner_run *run_at(const struct task_segment *s, uint32_t index)
 		else
 			high = middle;
 	}
-	return low < s->owner_count && s->owners[low].first <= index ? &s->owners[low] : NULL;
+	return low;
+}
+
+static struct owner_run *run_at(const struct task_segment *s, uint32_t index)
+{
+	uint32_t r = run_behind(s, index);
+	return r < s->owner_count && s->owners[r].first <= index ? &s->owners[r] : NULL;
 }
 
 void owner_append(struct tasks *t, struct task_segment *s, uint32_t count, uint64_t owner, uint64_t bytes)
@@ -223,40 +230,28 @@ void owner_closed(struct tasks *t, uint64_t owner, uint32_t queue)
 
 void owner_kept(struct tasks *t, const struct hot *h)
 {
-	if (h->owner && t->begun && h->result_addr)
+	if (h->owner && h->result_addr)
 		count_add(t, &t->owners.bytes, h->owner, h->result_size);
 }
 
 void owner_let_go(struct tasks *t, struct hot *h)
 {
-	if (h->owner && t->begun && h->result_addr)
+	if (h->owner && h->result_addr)
 		count_take(&t->owners.bytes, h->owner, h->result_size);
 	h->owner = 0;
 }
 
 /* ---- start, end ---- */
 
-void owners_begin(struct tasks *t)
+void owners_begin(struct tasks *t, struct task_segment *s, uint32_t from, uint32_t end)
 {
-	uint64_t at = 0, task;
-	const struct hot *h;
-	uint32_t index;
-	for (uint32_t i = 0; i < t->segment_count; i++) {
-		const struct task_segment *s = t->segments[i];
-		for (uint32_t r = 0; r < s->owner_count; r++) {
-			struct owner_run *run = &s->owners[r];
-			run->live = segment_count_live(s, run->first, run->count);
-			count_add(t, &t->owners.bytes, run->owner, run_bytes(run));
-			count_add(t, &t->owners.tasks, place_key(run->owner, class_queue(segment_class(s, run->first))), run->live);
-		}
-	}
-	while ((h = hots_next(t, &at, &task)) != NULL) {
-		if (h->final == TASK_UNKNOWN)
+	for (uint32_t r = run_behind(s, from); r < s->owner_count && s->owners[r].first < end; r++) {
+		struct owner_run *run = &s->owners[r];
+		if (run->first < from)
 			continue;
-		owner_kept(t, h);
-		const struct task_segment *s = segment_of(t, task, &index);
-		if (s && segment_is_live(s, index))
-			owner_closed(t, owner_of(t, task), class_queue(h->class));
+		run->live = segment_count_live(s, run->first, run->count);
+		count_add(t, &t->owners.bytes, run->owner, run_bytes(run));
+		count_add(t, &t->owners.tasks, place_key(run->owner, class_queue(segment_class(s, run->first))), run->live);
 	}
 }
 
@@ -341,6 +336,7 @@ bool owners_get(struct tasks *t, struct reader *r)
 		if (!h || owner == 0 || h->final == TASK_UNKNOWN)
 			return false;
 		h->owner = owner;
+		owner_kept(t, h);
 		last = task;
 	}
 	return !r->failed;

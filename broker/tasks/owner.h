@@ -11,7 +11,7 @@
  *
  * Invariants
  *  1. Whose a task is, and how many bytes its run had, is durable: in the record, the index file, the checkpoint. All counts are
- *     volatile: made from that, the live bits and the objects by owners_begin, and kept up by apply from there on.
+ *     volatile: made from that and the live bits by owners_begin, and kept up by apply from there on. Results are always counted.
  *  2. A count is never below zero (ENSUREd), and 0 is not kept: what leaked would be there after everything is gone. */
 #pragma once
 
@@ -61,7 +61,8 @@ void owner_closed(struct tasks *t, uint64_t owner, uint32_t queue);             
 void owner_kept(struct tasks *t, const struct hot *h);
 void owner_let_go(struct tasks *t, struct hot *h);
 
-void owners_begin(struct tasks *t);
+/* Counts the runs that start at these indexes, as if all their live tasks were open. The caller closes those that are not. */
+void owners_begin(struct tasks *t, struct task_segment *s, uint32_t from, uint32_t end);
 void owners_free(struct tasks *t);
 /* On disk, as part of a segment's index: count and runs. False: they do not fit `tasks` tasks. */
 void owner_runs_put(const struct task_segment *s, struct buf *out);

@@ -1,5 +1,4 @@
-/* broker/tasks/tasks.c: the task machine as a whole: its making, the dispatch of committed records, the start of its views, and
- * what can be asked of it.
+/* broker/tasks/tasks.c: the task machine as a whole: its making, the dispatch of committed records, and what can be asked of it.
  *
  *   log commit -> TASKS apply -> submit | settle | queue | redrive | purge | move
  *
@@ -49,6 +48,7 @@ void tasks_free(struct tasks *t)
 	ENSURE(t->holders == 0);
 	retained_free(t);
 	hots_free(t);
+	heap_free(t, &t->begin.dead);
 	leases_free(t);
 	orders_free(t);
 	task_segments_free(t);
@@ -131,132 +131,6 @@ void tasks_apply(struct tasks *t, const struct log_entry *entry, const struct lo
 	case REC_ACCESS: break;
 	}
 	ensure_failed("a record of tasks has a known kind", __FILE__, __LINE__);
-}
-
-/* ---- begin ---- */
-
-/* An object finds its place. True: it counts as fresh, so its number belongs into a range. */
-static bool begin_hot(struct tasks *t, struct hot *h, uint64_t now_ms)
-{
-	if (h->final != TASK_UNKNOWN)
-		return false;
-	if (h->life && h->life->lease) {
-		limbo_enter(t, h, now_ms);
-		return false;
-	}
-	bool fresh = h->ready_ms <= now_ms && h->failed == 0 && h->attempts == 0 && !h->cancelling && !h->blocked &&
-		     (!h->life || h->life->yields == 0);
-	if (!fresh) {
-		view_enter(t, h, now_ms, false);
-		h->since_ms = h->ready_ms;
-		return false;
-	}
-	h->place = PLACE_FRESH;
-	h->since_ms = h->ready_ms;
-	h->state = TASK_READY;
-	view_timer(t, h);
-	return true;
-}
-
-/* The same for tasks of which the segment knows more: each finds its lane, or waits for its turn. */
-static void begin_extra(struct tasks *t, struct task_segment *s, uint32_t first, uint32_t end, uint32_t class, uint64_t now_ms)
-{
-	struct queue *q = queue_at(t, class_queue(class));
-	for (uint32_t i = first; i < end; i++) {
-		bool fresh = segment_is_live(s, i);
-		const struct segment_extra *extra = segment_extra(s, i);
-		struct hot *h = fresh && s->special[i / 64] >> (i % 64) & 1 ? hot_find(t, s->base + i) : NULL;
-		if (h)
-			fresh = begin_hot(t, h, now_ms);
-		if (!fresh)
-			continue;
-		uint32_t slot = lane_class_slot(t, lane_class_by_hash(t, extra->lane));
-		q->ready++;
-		if (extra->order)
-			order_arrive(t, extra->order, class, slot, s->base + i, 1);
-		else
-			lane_push(t, q, slot, class_priority(class), s->base + i, 1);
-	}
-}
-
-static void begin_run(struct tasks *t, const struct task_segment *s, uint32_t first, uint32_t end, uint32_t class, uint64_t now_ms)
-{
-	struct queue *q = queue_at(t, class_queue(class));
-	uint32_t start = first, i = first;
-	for (; i <= end; i++) {
-		bool fresh = i < end && segment_is_live(s, i);
-		if (fresh && s->special[i / 64] >> (i % 64) & 1)
-			fresh = begin_hot(t, hot_find(t, s->base + i), now_ms);
-		if (fresh)
-			continue;
-		if (i > start) {
-			ENSURE(q != NULL);
-			lane_push(t, q, 0, class_priority(class), s->base + start, i - start);
-			q->ready += i - start;
-		}
-		start = i + 1;
-	}
-}
-
-static int by_death(const void *a, const void *b)
-{
-	const struct hot *x = *(struct hot *const *)a, *y = *(struct hot *const *)b;
-	if (x->settled_ms != y->settled_ms)
-		return x->settled_ms < y->settled_ms ? -1 : 1;
-	return x->task < y->task ? -1 : x->task > y->task;
-}
-
-static bool is_dead(const struct hot *h)
-{
-	return h->final == TASK_DEAD;
-}
-
-static bool is_in_limbo(const struct hot *h)
-{
-	return h->final == TASK_UNKNOWN && h->life && h->life->lease;
-}
-
-void tasks_set_epoch(struct tasks *t, uint32_t epoch)
-{
-	ENSURE(!t->begun);
-	t->config.epoch = epoch;
-}
-
-void tasks_begin(struct tasks *t, uint64_t now_ms)
-{
-	ENSURE(!t->begun);
-	t->begun = true;
-	t->cancelled_total = t->dead_total = 0;
-	uint32_t count;
-	struct hot **limbo = hots_sorted(t, is_in_limbo, &count);
-	for (uint32_t i = 0; i < count; i++)
-		order_hold(t, limbo[i]);
-	free(limbo);
-	for (uint32_t i = 0; i < t->segment_count; i++) {
-		struct task_segment *s = t->segments[i];
-		ENSURE(s->run_count > 0 || s->count == 0); /* its index file was loaded */
-		for (uint32_t r = 0; r < s->run_count; r++) {
-			uint32_t end = r + 1 < s->run_count ? s->runs[r + 1].first : s->count, class = s->runs[r].class;
-			if (class_extra(class))
-				begin_extra(t, s, s->runs[r].first, end, class, now_ms);
-			else
-				begin_run(t, s, s->runs[r].first, end, class, now_ms);
-		}
-	}
-	struct hot **dead = hots_sorted(t, is_dead, &count);
-	qsort(dead, count, sizeof(struct hot *), by_death);
-	for (uint32_t i = 0; i < count; i++)
-		view_enter(t, dead[i], now_ms, false);
-	free(dead);
-	leases_begin(t);
-	groups_begin(t);
-	owners_begin(t);
-	for (uint32_t i = 0; i < t->queue_count; i++) {
-		const struct queue *q = t->queues[i];
-		ENSURE(q->ready + q->scheduled + q->leased + q->dead == q->alive);
-		if (q->ready > 0)
-			view_ready_hook(t, i + 1, TASKS_ANY_SLOT);
-	}
 }
 
 /* ---- looking ---- */

@@ -329,6 +329,12 @@ struct salvage {                        /* loss.c: a start that accepts loss */
 	bool gap, holes;                /* records were not applied; indexes may lack tasks that live */
 };
 
+struct beginning {                      /* begin.c */
+	uint64_t prepared, next;        /* tasks below these numbers were seen by tasks_prepare, and by tasks_begin_step */
+	struct heap dead;               /* dead letters that are not in their lists yet */
+	bool prepares, done;            /* tasks_prepare was called; tasks_begin was */
+};
+
 struct topics;
 struct taken;
 struct event_view;
@@ -342,6 +348,7 @@ struct tasks {
 	struct secret { struct hash_key key; bool set; } secret; /* durable, once set the same for ever */
 	struct secret secret_next; /* (v) the same from its proposal on: what hashes are made with */
 	bool begun;               /* (v) views are kept up */
+	struct beginning begin;   /* (v) */
 	uint64_t memory;          /* (v) */
 	uint64_t random;          /* (v) */
 	uint64_t proposed_task;   /* (v) behind the numbers that records on their way take */
@@ -437,6 +444,10 @@ static inline void age_started(struct tasks *t, struct hot *h, uint64_t at_ms)
 	waits->wait_ms += wait_ms;
 	histogram_add(&t->times.wait, &histogram_long_ms, wait_ms);
 }
+
+/* begin.c: open tasks of a follower */
+void task_prepare(struct tasks *t, struct hot *h, uint64_t now_ms);
+void task_unprepare(struct tasks *t, struct hot *h);
 
 /* task_object.c */
 void *mem_resize(struct tasks *t, void *old, size_t old_size, size_t new_size);

@@ -68,8 +68,11 @@ static void count_outcome(struct tasks *t, struct queue *q, uint8_t state)
 /* An open task leaves its place in the view. A bare number was ready: its range skips it from now on. */
 static void leave(struct tasks *t, struct hot *h, uint32_t class)
 {
-	if (!t->begun)
+	if (!t->begun) {
+		if (h)
+			task_unprepare(t, h);
 		return;
+	}
 	if (h) {
 		view_leave(t, h);
 		return;
@@ -222,6 +225,8 @@ static void again(struct tasks *t, struct hot *h, uint32_t class, const struct s
 	recent_note(t, class, h->failed, s->time_ms, &s->item);
 	if (t->begun)
 		view_enter(t, h, s->time_ms, false);
+	else if (t->begin.prepares)
+		task_prepare(t, h, s->time_ms);
 	if (s->live && s->item.verb == REPORT_FAIL)
 		phase_say(t, h, PHASE_RETRY, s->item.code, s->text);
 }

@@ -12,6 +12,7 @@
 #include <cmocka.h>
 
 #include "broker/state/blob_index.h"
+#include "broker/tasks/begin.h"
 #include "broker/tasks/topics.h"
 
 enum { WORLD_SEGMENT_BYTES = 4096, WORLD_RECORDS_MAX = 1 << 17 };
@@ -282,7 +283,7 @@ static inline bool world_reindex(struct world *w, struct tasks *t, uint32_t segm
 }
 
 /* A machine built from the files, not begun. Every second index is lost and made again. Its settings are others: apply goes by those in the
- * log. */
+ * log. With an odd epoch it replays as a follower does. */
 static inline struct tasks *world_recover(struct world *w, uint32_t epoch)
 {
 	char text[256] = "";
@@ -311,8 +312,11 @@ static inline struct tasks *world_recover(struct world *w, uint32_t epoch)
 	}
 	if (tasks_verify(t, w->segment, text) != ERR_OK)
 		fail_msg("%s", text);
-	for (uint32_t i = w->checkpoint_at; i < w->applied; i++)
+	for (uint64_t i = w->checkpoint_at, looks = 0; i < w->applied; i++) {
 		world_apply_one(w, t, &w->records[i], false);
+		if (epoch % 2 == 1)
+			(void)tasks_prepare(t, w->records[i].entry.time_ms, &looks);
+	}
 	return t;
 }
 
