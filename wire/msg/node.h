@@ -26,6 +26,7 @@ enum node_flag {
 	NODE_STUCK = 64,        /* no room for the next entry */
 	NODE_NAMES_YOU = 128,   /* among its members is the receiver's name */
 	NODE_COUNTS_YOU = 256,  /* and number */
+	NODE_SERVES_RANGES = 1 << 16, /* it answers a GET for a range of any segment */
 	NODE_TRACKS_BLOBS = 512, /* it sends blobs_index */
 	NODE_STALLED = 1024,    /* writes to its disk hang or fail */
 	NODE_NO_LEADER = 2048,  /* it has a log, and follows no leader */
