@@ -200,6 +200,8 @@ static void test_a_damaged_checkpoint_replaces_nothing_and_deletes_nothing(void 
 			w->m.log->image.bytes.data[100] ^= 4;
 		}
 		model_settle_down(&w->m);
+		for (int i = 0; i < 100; i++)
+			model_turn(&w->m, 1000000);
 		assert_non_null(strstr(w->m.notes, "no checkpoint: reading it back failed (wrong checksum)"));
 		assert_int_equal(checkpoints(w), before);
 		assert_int_equal(segments(w), kept);
@@ -209,6 +211,8 @@ static void test_a_damaged_checkpoint_replaces_nothing_and_deletes_nothing(void 
 	assert_int_equal(w->m.count, 300);
 	uint64_t kept = segments(w);
 	settle_all(w);
+	for (int i = 0; i < 100; i++)
+		model_turn(&w->m, 1000000);
 	assert_true(segments(w) < kept);
 }
 
