@@ -443,7 +443,7 @@ void shard_stop(struct shard *s)
 	sys_event(s, "broker.stopping", "\"node\":\"%s\"", s->config.node);
 	s->stop.stage = STOP_DRAIN;
 	s->stop.at_ms = s->clock.now_ms + s->config.stop_ms;
-	(s->config.cluster ? tasks_hand_over : tasks_note_leases)(s->tasks, s->log, s->clock.wall_ms);
+	tasks_hand_over(s->tasks, s->log, s->clock.wall_ms);
 	if (!s->config.cluster)
 		s->io->v->stop_listening(s->io);
 	for (struct conn *c = s->conns.first; c; c = c->next) {
@@ -477,6 +477,8 @@ static void stop_step(struct shard *s)
 	case STOP_DONE:
 		return;
 	case STOP_DRAIN:
+		if (!log_has_unapplied(s->log))
+			tasks_hand_over(s->tasks, s->log, s->clock.wall_ms); /* the leases that earlier batches had no room for */
 		if (busy(s->log) || s->pendings.count > 0)
 			return;
 		if (checkpoints)

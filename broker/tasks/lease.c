@@ -8,6 +8,8 @@
  *     of that end follows within LOOK_MS.
  *  2. At a start a noted task is in limbo, and only who held it gets it, under the same token. Else a soft one goes back to the front of
  *     its lane and counts as nothing, one that is handed out once is LOST.
+ *     A planned stop notes every lease. If the very next epoch finds that the worker returns without such a task, the task never reached
+ *     it, and goes back even if it is delivered at most once. A later epoch cannot know that: the one between may have revoked it.
  *  3. Among the tasks of a holder those whose note is right come first: who looks for the others begins at the end. */
 #include "lease.h"
 
@@ -69,6 +71,13 @@ static struct rec_lease_note note_of(const struct hot *h, enum lease_kind kind)
 	};
 }
 
+/* A client omits the list of its leases when it has too many, which must not be mistaken for holding none. */
+static void add_hints(const struct tasks *t, const struct hot *h, struct rec_lease_note *note)
+{
+	note->unstarted = h->state != TASK_STARTED;
+	note->stopped_epoch = note->unstarted && h->holder->leases <= LIMIT_SERVE_HELD / 8 ? t->config.epoch : 0;
+}
+
 static void due_in(struct tasks *t, uint64_t at_ms)
 {
 	t->leases.due_ms = MIN_OF(t->leases.due_ms, at_ms);
@@ -102,11 +111,13 @@ void lease_give_back(struct tasks *t, struct hot *h, uint64_t now_ms)
 
 static bool lasts(const struct tasks *t, struct hot *h, uint64_t now_ms)
 {
-	if (h->state != TASK_STARTED || h->settling)
+	if (h->settling || t->leases.hands_over)
+		return !h->settling;
+	if (h->state != TASK_STARTED)
 		return false;
 	if (h->seen_ms == 0)
 		h->seen_ms = (uint32_t)now_ms | 1;
-	return t->leases.hands_over || (uint32_t)now_ms - h->seen_ms + 1 >= SEEN_MS;
+	return (uint32_t)now_ms - h->seen_ms + 1 >= SEEN_MS;
 }
 
 /* Takes what has been begun long enough ago to the notes, and to the front. True: there is more to be noted, now or later. */
@@ -121,7 +132,9 @@ static bool holder_look(struct tasks *t, struct holder *holder, uint64_t now_ms,
 			more = true;
 			continue;
 		}
-		const struct rec_lease_note note = note_of(h, h->life && h->life->never ? LEASE_ONCE : LEASE_SOFT);
+		struct rec_lease_note note = note_of(h, h->life && h->life->never ? LEASE_ONCE : LEASE_SOFT);
+		if (t->leases.hands_over)
+			add_hints(t, h, &note);
 		buf_append(&t->scratch_items, &note, sizeof note);
 		end++;
 	}
@@ -177,11 +190,6 @@ static void leases_look(struct tasks *t, struct log *log, uint64_t now_ms, uint3
 		due_in(t, now_ms + LOOK_MS);
 }
 
-void tasks_note_leases(struct tasks *t, struct log *log, uint64_t now_ms)
-{
-	leases_look(t, log, now_ms, UINT32_MAX);
-}
-
 void tasks_hand_over(struct tasks *t, struct log *log, uint64_t now_ms)
 {
 	t->leases.hands_over = true;
@@ -221,6 +229,25 @@ bool tasks_commit_leave(struct tasks *t, uint64_t task, uint32_t attempt, const 
 		return false;
 	h->life->left = true;
 	return true;
+}
+
+/* No worker has seen this at-most-once task, so the record that orphans_propose writes makes it ready again. */
+static void return_unsent(struct tasks *t, struct hot *h)
+{
+	h->life->left = false;
+	view_take(t, h);
+	h->place = PLACE_ORPHAN;
+	hot_push_front(&t->orphans, h);
+	view_timer(t, h);
+}
+
+void tasks_commit_undo(struct tasks *t, struct log *log, uint64_t task, uint32_t attempt, uint64_t now_ms)
+{
+	struct hot *h = hot_find(t, task);
+	if (!h || h->place != PLACE_HELD || h->acquired != attempt || h->settling || h->life->left)
+		return;
+	return_unsent(t, h);
+	orphans_propose(t, log, "", "", now_ms);
 }
 
 /* ---- apply ---- */
@@ -378,6 +405,10 @@ static void adopt(struct tasks *t, struct holder *holder, struct hot *h, uint64_
 	struct life *l = h->life;
 	const struct rec_lease_note *note = &l->lease->note;
 	uint64_t end = note->overrun_ms ? note->overrun_ms : note->execution_ms ? ms_after(now_ms, note->execution_ms) : 0;
+	if (note->unstarted) { /* if it has started since, its worker reports that again */
+		h->state = TASK_LEASED;
+		end = 0;
+	}
 	h->place = PLACE_HELD;
 	h->holder = holder;
 	holder->leases++;
@@ -419,6 +450,11 @@ static void limbo_release(struct tasks *t, const struct holder *holder, uint64_t
 			continue;
 		if (!h->life->never) {
 			lease_give_back(t, h, now_ms);
+			continue;
+		}
+		uint32_t stopped = h->life->lease->note.stopped_epoch;
+		if (stopped != 0 && stopped + 1 == t->config.epoch) {
+			return_unsent(t, h);
 			continue;
 		}
 		h->overrun_ms = now_ms;

@@ -268,9 +268,9 @@ uint32_t tasks_holder_list(const struct holder *holder, uint64_t *tasks, uint32_
 void tasks_holder_known(struct holder *holder, uint64_t key, uint64_t old_key, struct span name);
 /* After a restart its client comes back with what it has begun: the log hears of leases that last. */
 void tasks_holder_keeps(struct holder *holder);
-/* Now, and not when it is time: before a stop. */
-void tasks_note_leases(struct tasks *t, struct log *log, uint64_t now_ms);
-void tasks_hand_over(struct tasks *t, struct log *log, uint64_t now_ms); /* the same for all that has begun */
+/* Before a planned stop: records every lease of such clients, started or not, as far as this batch has room. Repeat it until the log
+ * is idle. */
+void tasks_hand_over(struct tasks *t, struct log *log, uint64_t now_ms);
 /* What its tasks say of it, should it be lost: "connection closed". The first word counts; "" takes it back. */
 void tasks_holder_why(struct holder *holder, const char *why);
 bool tasks_wait_for_holders(const struct tasks *t); /* after a restart: somebody may have something to adopt */
@@ -317,6 +317,8 @@ bool tasks_commit_room(struct log *log, uint32_t count);
 void tasks_commit_leases(struct tasks *t, struct log *log, uint64_t first_task, uint32_t count);
 /* The task leaves now: it is lost if this holder is. False: the lease is over. */
 bool tasks_commit_leave(struct tasks *t, uint64_t task, uint32_t attempt, const struct holder *holder);
+/* The task cannot be sent after all: it returns to its queue. Without that record a restart would have to call it LOST. */
+void tasks_commit_undo(struct tasks *t, struct log *log, uint64_t task, uint32_t attempt, uint64_t now_ms);
 /* Right behind tasks_lease: once started, the holder must be heard of each of these tasks within so many ms. */
 void tasks_heartbeat(struct tasks *t, uint64_t first_task, uint32_t count, uint64_t heartbeat_ms);
 

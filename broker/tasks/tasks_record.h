@@ -161,7 +161,10 @@ struct rec_lease_note {
 	uint64_t execution_ms, overrun_ms; /* how long the attempt may take, and when that is over; 0 = without a limit, not begun */
 	uint64_t heartbeat_ms, silence_ms; /* how often its holder must be heard of it, once it was begun, and always; 0 = never */
 	uint64_t cancel_ms;                /* it is to be cancelled: when a silent holder is overruled */
-	uint8_t kind, pad[7];
+	uint8_t kind;
+	/* Hints, set only by a planned stop. Version 0.2.0 writes zeros here and ignores them, which is the cautious reading. */
+	uint8_t unstarted, pad[2];         /* the worker had not reported a start */
+	uint32_t stopped_epoch;            /* the epoch that stopped, if the worker is sure to name all its leases when it returns */
 };
 
 struct rec_yield {

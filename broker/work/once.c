@@ -5,7 +5,7 @@
  * Leases are proposed and committed in one order, so a ring is enough: what is committed is at its head.
  *
  * 1. A task leaves only when its lease is applied and still held by the session that it was leased to.
- * 2. A task whose session ended before it left was never there: the task machine gives it back. */
+ * 2. A task that cannot be sent, because its connection is gone or the broker has said GOODBYE, returns to its queue at once. */
 #include "broker/session/permit.h"
 #include "work.h"
 
@@ -43,8 +43,12 @@ static enum err leave(struct shard *s, const struct committed *x)
 	struct log_record record;
 	struct submit_record r;
 	struct span payload;
-	if (!c || c->closing || !session->holder || !tasks_show(s->tasks, x->task, &view) || view.holder != session->holder)
-		return ERR_NOT_DELIVERED; /* in grace the client will not name it among what it holds: then it is given back */
+	if (!session || !session->holder || !tasks_show(s->tasks, x->task, &view) || view.holder != session->holder)
+		return ERR_NOT_DELIVERED;
+	if (!c || c->closing || s->stop.stage != STOP_NOT) {
+		tasks_commit_undo(s->tasks, s->log, x->task, x->attempt, s->clock.wall_ms);
+		return ERR_NOT_DELIVERED;
+	}
 	enum err e = log_fetch(s->log, view.addr, &record);
 	if (e == ERR_AGAIN || e == ERR_RESOURCE_EXHAUSTED)
 		return ERR_AGAIN;
