@@ -59,6 +59,8 @@ static enum err read(const hw::NodeState *m, struct node_state *out, char *)
 	out->blobs_decided = m->blobs_decided();
 	out->checkpoint = m->checkpoint();
 	out->sum = m->sum();
+	out->time_ms = m->time_ms();
+	out->time_term = m->time_term();
 	out->flags = m->flags();
 	out->format = m->format();
 	out->blobs_index = m->blobs_index();
@@ -137,7 +139,7 @@ static void write(builder &b, const struct node_state *m)
 	auto report = b.CreateVector(rows, m->report.count);
 	b.Finish(hw::CreateNodeState(b, m->id, m->store, m->incarnation, m->term, m->index, m->lag, m->disk_free, m->wall_ms, m->blobs_decided,
 				     m->flags, m->format, release, urls, m->checkpoint, m->sum, settings, m->blobs_index, report,
-				     m->report.voters, m->report.may_lose, m->report.short_lists));
+				     m->report.voters, m->report.may_lose, m->report.short_lists, m->time_ms, m->time_term));
 }
 
 static void write(builder &b, const struct node_raft *m)

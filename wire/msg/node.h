@@ -48,7 +48,7 @@ struct node_row { char name[64], role[12], state[16]; bool counts; /* towards a 
 struct node_report { uint32_t count /* 0: there is none */, voters, may_lose, short_lists; struct node_row rows[NODE_ROWS]; };
 
 struct node_state {
-	uint64_t id, store, incarnation, term, index, lag, disk_free, wall_ms, blobs_decided, checkpoint;
+	uint64_t id, store, incarnation, term, index, lag, disk_free, wall_ms, blobs_decided, checkpoint, time_ms, time_term;
 	uint32_t flags, format, sum;
 	char release[NODE_RELEASE], urls[NODE_URLS], settings[NODE_SETTINGS];
 	uint64_t blobs_index;
