@@ -199,7 +199,14 @@ foreach(program workers.py hostile.py store.py examples.py edges.py blobs_kill9.
   set_tests_properties(e2e_${name} PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT 300
     ENVIRONMENT "HILLOCK_SANITIZE=${HILLOCK_SANITIZE}")
 endforeach()
-# The same with their bytes in S3.
+# The long suite: `ctest -C Long -L long`, or tools/check.sh --long.
+file(GLOB long_tests CONFIGURE_DEPENDS e2e/long_*.py)
+foreach(program ${long_tests})
+  get_filename_component(name ${program} NAME_WE)
+  add_test(NAME ${name} CONFIGURATIONS Long COMMAND Python3::Interpreter ${program} ${PROJECT_BINARY_DIR})
+  set_tests_properties(${name} PROPERTIES LABELS long SKIP_RETURN_CODE 77 TIMEOUT 1800 RUN_SERIAL ON)
+endforeach()
+# The blob scenarios with their bytes in S3.
 if(HILLOCK_HAS_S3)
   add_test(NAME e2e_scenarios_blobs_s3 COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/e2e/scenarios_blobs_s3.py ${PROJECT_BINARY_DIR})
   set_tests_properties(e2e_scenarios_blobs_s3 PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT 300

@@ -1,7 +1,8 @@
 #!/bin/bash
-# tools/check.sh [--quick]: everything a change must pass, from a clean clone, without standard input.
+# tools/check.sh [--quick | --long]: everything a change must pass, from a clean clone, without standard input.
 #
 #   --quick   gcc build, unit tests and style only: about a minute
+#   --long    gcc build and the long suite (tests/e2e/long_*.py), which the commit suite leaves out
 #
 # Each stage prints its time; its output is in build/check/NAME.log. The last line is 'N passed, N failed' over all tests of all
 # stages (a stage that fails to build counts as one failed test), and 'N skipped' where a stage could not run here, which says why. Exit
@@ -13,11 +14,14 @@ set -u
 cd "$(dirname "$0")/.." || exit 1
 exec </dev/null
 
+quick=
+long=
 case ${1:-} in
-"") quick= ;;
+"") ;;
+--long) long=yes ;;
 --quick) quick=yes ;;
--h | --help) sed -n '2,12s/^# \{0,1\}//p' "$0"; exit 0 ;;
-*) echo "usage: tools/check.sh [--quick]" >&2; exit 1 ;;
+-h | --help) sed -n '2,13s/^# \{0,1\}//p' "$0"; exit 0 ;;
+*) echo "usage: tools/check.sh [--quick | --long]" >&2; exit 1 ;;
 esac
 
 seeds=${CHECK_SEEDS:-300}
@@ -189,6 +193,10 @@ stage setup tools/setup.sh test || finish
 stage build-gcc build release || finish
 if [ -n "$quick" ]; then
 	stage test-gcc tests test-gcc release -L 'unit|tidy'
+	finish
+fi
+if [ -n "$long" ]; then
+	stage test-long tests test-long release -C Long -L long
 	finish
 fi
 later='^$'
