@@ -13,6 +13,7 @@
 #include "admission.h"
 #include "feature.h"
 #include "quota.h"
+#include "storage/log/group.h"
 
 enum { CLOSE_MS = 3000, KEEP_BYTES = 1024,
        EARLY_BYTES = 64 << 10, /* so much does not wait for the end of the turn once the socket is free */
@@ -484,11 +485,22 @@ static void conn_unblock(struct conn *c)
 	FEATURES_CALL(c->s, room, c);
 }
 
+/* Output of a cluster's leader for this client is valid only under the lease. A leader that stops has nothing new to say. */
+static bool needs_lease(const struct conn *c)
+{
+	const struct shard *s = c->s;
+	return s->config.cluster && s->leads && s->stop.stage == STOP_NOT && c->session && !(c->session->features & FEATURE_THIS_NODE);
+}
+
 /* What is queued is handed over. There is room for as much again then, so that the socket has the next when this is through. */
 static void send_next(struct conn *c)
 {
 	struct traffic *tr = traffic_of(c);
 	struct shard *s = c->s;
+	if (needs_lease(c) && (s->idle || !log_sure(s->log))) { /* the process may have been frozen since the turn began */
+		s->idle = true;
+		return;
+	}
 	if (c->tls) {
 		conn_tls_fill(c);
 		if (c->close_started) /* it broke */
@@ -543,13 +555,20 @@ void conn_flush_confirms(struct shard *s)
 
 void conn_flush_dirty(struct shard *s)
 {
+	struct conn *withheld = NULL; /* until the lease is renewed, or the node steps down */
 	while (s->conns.dirty) {
 		struct conn *c = s->conns.dirty;
 		s->conns.dirty = c->dirty_next;
 		conn_flush(c);
+		if (s->idle && !c->gone && needs_lease(c)) {
+			c->dirty_next = withheld;
+			withheld = c;
+			continue;
+		}
 		c->dirty = false;
 		free_if_done(c);
 	}
+	s->conns.dirty = withheld;
 }
 
 static void on_sent(void *owner, void *ctx, int res)

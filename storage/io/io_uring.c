@@ -37,7 +37,9 @@ static uint64_t clock_ns(clockid_t id)
 	return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
 }
 
-uint64_t uring_now(void) { return clock_ns(CLOCK_MONOTONIC); }
+/* CLOCK_MONOTONIC stops while the machine is suspended, so a leader would wake up with its lease. The ring's timeouts are relative: a
+ * suspend makes them late, never early. */
+uint64_t uring_now(void) { return clock_ns(CLOCK_BOOTTIME); }
 
 /* Completions of these come in a later batch. */
 static int hand_over(struct uring *u)
