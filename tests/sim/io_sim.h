@@ -59,6 +59,12 @@ bool sim_node_due(struct sim *w, int node);
 void sim_spawn(struct sim *w, int node, void (*main)(void *ctx), void *ctx);
 int sim_run_one(struct sim *w);
 void sim_freeze(struct sim *w, int node, uint64_t ns); /* its process does nothing for so long */
+/* The same, beginning inside a turn: when the process next submits a write. */
+void sim_freeze_at_write(struct sim *w, int node, uint64_t ns);
+/* A freeze during which the timeout of its wait does not run. Its clock does, as CLOCK_BOOTTIME. */
+void sim_suspend(struct sim *w, int node, uint64_t ns);
+/* Called whenever this node begins a send to a client, with the node's context of that connection. */
+void sim_watch_sends(struct sim *w, int node, void (*fn)(void *ctx, void *conn), void *ctx);
 void sim_wall_skew(struct sim *w, int node, int64_t ms); /* against the others */
 void sim_wipe(struct sim *w, int node);                  /* it does not run, and gets a new disk */
 
@@ -218,4 +224,7 @@ void sim_node_stall(struct sim *w, int node, enum sim_way way, bool on);
 
 /* Nothing gets from one to the other until it is lifted; then what has waited arrives. Dials between the two time out. */
 void sim_sever(struct sim *w, int from, int to, bool on);
+/* A firewall that rejects: severs both ways; `node` loses its connections with `other`, and its dials are refused. `other` is told nothing.
+ * It lasts until sim_sever lifts the way from `node` to `other`. */
+void sim_reject(struct sim *w, int node, int other);
 void sim_reset_links(struct sim *w, int from, int to); /* those that `from` has dialled */

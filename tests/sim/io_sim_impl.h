@@ -87,9 +87,10 @@ struct sim_node {
 	struct sim_proc *proc;    /* the running or crashed one */
 	struct sim_disk *disk;
 	struct sim_fiber *fiber;
-	uint64_t frozen_ns;
+	uint64_t frozen_ns, freeze_at_write_ns;
+	struct { void (*fn)(void *ctx, void *conn); void *ctx; } send_watch;
 	int64_t skew_ms;
-	bool severed[SIM_NODES_MAX];
+	bool severed[SIM_NODES_MAX], rejected[SIM_NODES_MAX];
 	unsigned stalled;         /* enum sim_way */
 };
 

@@ -422,7 +422,10 @@ static void pump(struct sim_peer *p)
 
 static void begin_send(struct sim_proc *proc, struct sim_peer *p, struct span bytes, int err)
 {
+	const struct sim_node *n = &proc->w->nodes[proc->node];
 	ENSURE(!p->sending); /* one at a time */
+	if (n->send_watch.fn && events_of(p) == proc->io.net)
+		n->send_watch.fn(n->send_watch.ctx, p->conn_ctx);
 	p->sending = true;
 	p->send_at = bytes.data;
 	p->send_left = bytes.len;

@@ -50,6 +50,18 @@ static void fiber_main(unsigned high, unsigned low)
 	go(&f->own, &f->driver);
 }
 
+static void submit_and_freeze(struct io *io, struct io_op *op)
+{
+	struct sim_proc *p = sim_proc_of(io);
+	struct sim_node *n = &p->w->nodes[p->node];
+	sim_disk_submit(io, op);
+	if (n->freeze_at_write_ns == 0 || op->kind != IO_WRITE || p->reaping || p->dead)
+		return;
+	sim_freeze(p->w, p->node, n->freeze_at_write_ns);
+	p->deadline_ns = p->w->now;
+	sim_fiber_wait(p);
+}
+
 void sim_spawn(struct sim *w, int node, void (*main)(void *ctx), void *ctx)
 {
 	struct sim_node *n = &w->nodes[node];
@@ -65,6 +77,7 @@ void sim_spawn(struct sim *w, int node, void (*main)(void *ctx), void *ctx)
 	f->own.context.uc_link = NULL;
 	makecontext(&f->own.context, (void (*)(void))fiber_main, 2, (unsigned)((uintptr_t)f >> 32), (unsigned)(uintptr_t)f);
 	n->frozen_ns = 0;
+	n->proc->vtable.submit = submit_and_freeze;
 	w->stepped = true;
 }
 
@@ -90,7 +103,24 @@ int sim_run_one(struct sim *w)
 void sim_freeze(struct sim *w, int node, uint64_t ns)
 {
 	w->nodes[node].frozen_ns = w->now + ns;
+	w->nodes[node].freeze_at_write_ns = 0;
 	sim_after(w, ns, NULL, NULL);
+}
+
+void sim_freeze_at_write(struct sim *w, int node, uint64_t ns) { w->nodes[node].freeze_at_write_ns = ns; }
+
+void sim_suspend(struct sim *w, int node, uint64_t ns)
+{
+	struct sim_proc *p = w->nodes[node].proc;
+	sim_freeze(w, node, ns);
+	if (p && p->deadline_ns > w->now && p->deadline_ns < UINT64_MAX - ns)
+		p->deadline_ns += ns;
+}
+
+void sim_watch_sends(struct sim *w, int node, void (*fn)(void *ctx, void *conn), void *ctx)
+{
+	w->nodes[node].send_watch.fn = fn;
+	w->nodes[node].send_watch.ctx = ctx;
 }
 
 void sim_wall_skew(struct sim *w, int node, int64_t ms) { w->nodes[node].skew_ms = ms; }
@@ -178,19 +208,34 @@ void sim_nodes_dial(struct io *io, const char *url, void *ctx)
 	ENSURE(b != NULL);
 	*b = (struct sim_bridge){ { .fn = tell_failure }, w->bridges, w, p, ctx, .from = p->node, .to = url[strlen(url) - 1] - '0' };
 	w->bridges = b;
-	if (!w->nodes[b->from].severed[b->to] && !w->nodes[b->to].severed[b->from])
+	if (w->nodes[b->from].rejected[b->to])
+		fail(b, -ECONNREFUSED);
+	else if (!w->nodes[b->from].severed[b->to] && !w->nodes[b->to].severed[b->from])
 		b->far = sim_link_peer(w, b->to, NULL, &(struct sim_peer_events){ on_connected, on_received, on_closed }, b);
 	sim_after(w, SIM_S, time_out, b);
 }
 
 void sim_sever(struct sim *w, int from, int to, bool on)
 {
+	w->nodes[from].rejected[to] = w->nodes[from].rejected[to] && on;
 	if (w->nodes[from].severed[to] == on)
 		return;
 	w->nodes[from].severed[to] = on;
 	for (const struct sim_bridge *b = w->bridges; b; b = b->next)
 		if (b->from + b->to == from + to)
 			hold(b);
+}
+
+void sim_reject(struct sim *w, int node, int other)
+{
+	sim_sever(w, node, other, true);
+	sim_sever(w, other, node, true);
+	w->nodes[node].rejected[other] = true;
+	for (const struct sim_bridge *b = w->bridges; b; b = b->next) {
+		struct sim_peer *end = b->from == node && b->to == other ? b->near : b->from == other && b->to == node ? b->far : NULL;
+		if (end && b->near && !sim_peer_closed(end))
+			sim_peer_cut(end);
+	}
 }
 
 void sim_reset_links(struct sim *w, int from, int to)

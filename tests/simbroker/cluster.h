@@ -58,5 +58,6 @@ static inline bool is_frail(const struct cluster *x, int node) { return (node - 
 
 void check_start(struct machine *m);
 void check_turn(struct machine *m);
+void check_send(void *machine, void *conn);
 bool check_whole(const struct cluster *x); /* all run, vote and have everything */
 void check_disks(struct cluster *x);

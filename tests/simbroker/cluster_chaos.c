@@ -33,6 +33,21 @@ static void part(struct cluster *x)
 	sim_after(x->scene->world, SIM_MS * below(x, 1500), join_all, x);
 }
 
+/* A firewall around one node begins to reject. Half the time that node is told nothing. */
+static void reject(struct cluster *x)
+{
+	int node = cluster_any(x);
+	bool told = below(x, 2) == 0;
+	for (int other = 0; other < x->count; other++) {
+		if (other != node)
+			sim_reject(x->scene->world, other, node);
+		if (other != node && told)
+			sim_reject(x->scene->world, node, other);
+	}
+	scene_mark(x->scene, MARK_PARTITION);
+	sim_after(x->scene->world, SIM_MS * below(x, 1500), join_all, x);
+}
+
 static void reset(struct cluster *x)
 {
 	int from = cluster_any(x);
@@ -49,6 +64,25 @@ static void black_out(struct cluster *x)
 }
 
 static void stop(struct cluster *x) { x->machines[cluster_any(x)].stops = true; }
+
+/* When the machine wakes up, its clients reach it before the other nodes do. */
+static void suspend(struct cluster *x)
+{
+	int node = cluster_any(x);
+	uint64_t ms = below(x, 5 * (uint64_t)ELECTION_MS);
+	sim_suspend(x->scene->world, node, SIM_MS * ms);
+	for (int other = 0; other < x->count; other++) {
+		sim_sever(x->scene->world, node, other, other != node);
+		sim_sever(x->scene->world, other, node, other != node);
+	}
+	sim_after(x->scene->world, SIM_MS * (ms + below(x, ELECTION_MS)), join_all, x);
+}
+
+static void freeze_in_turn(struct cluster *x)
+{
+	int node = cluster_any(x);
+	sim_freeze_at_write(x->scene->world, node, SIM_MS * below(x, 5 * (uint64_t)ELECTION_MS));
+}
 
 static void skew(struct cluster *x)
 {
@@ -159,6 +193,7 @@ static void operator_frame(void *owner, const struct msg *m, const struct frame 
 
 static void (*const harms[])(struct cluster *x) = {
 	part, part, reset, black_out, stop, skew, slow_down, wipe, lose_file, rot, transfer, checkpoint, shuffle,
+	reject, suspend, freeze_in_turn,
 };
 
 static void harm(void *ctx)

@@ -36,6 +36,19 @@ static void check_promises(struct machine *m, const struct log *log)
 			scene_violate(x->scene, "K7: %s serves, and %s has taken over", m->name, other->name);
 }
 
+/* K7 as clients see it: by the world's time, and whatever the node believes. */
+void check_send(void *machine, void *conn)
+{
+	const struct machine *m = machine;
+	const struct conn *c = conn;
+	const struct cluster *x = m->cluster;
+	if (!m->serves || m->shard->stop.stage != STOP_NOT || !c->session || c->session->features & FEATURE_THIS_NODE)
+		return;
+	for (const struct machine *other = x->machines; other < x->machines + x->count; other++)
+		if (other->serves && other->shard->epoch > m->shard->epoch)
+			scene_violate(x->scene, "K7: %s sends to a client, and %s has taken over", m->name, other->name);
+}
+
 static void check_state(struct machine *m, const struct log *log)
 {
 	struct buf bytes = { NULL, 0, 0 };
