@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 """Three brokers in network namespaces of their own, under load: killed, frozen, cut off, wiped. cluster_ledger keeps the books.
 
-Usage: cluster_faults.py BUILD_DIR. ROUNDS (each fault once) and SEED in the environment. Prints how long confirms have paused in each
-round, and judges no time. Needs root."""
+Usage: cluster_faults.py BUILD_DIR. ROUNDS (each fault once), FAULTS (names, with commas; all) and SEED in the environment. Prints how long
+confirms have paused in each round, and judges no time. Needs root. long_raft.py runs the test with a firewall."""
 
+import json
 import os
 import pathlib
 import random
@@ -15,7 +16,7 @@ import sys
 import time
 from collections.abc import Callable
 
-from broker import BUILD, WAIT_S, Process, equal, main, wait_until
+from broker import BUILD, WAIT_S, Process, Skip, equal, main, wait_until
 from cluster import Cluster
 
 CALM_S = 1.8  # between rounds: long work comes of age
@@ -28,8 +29,8 @@ def ip(words: str, before: list[str] | None = None) -> None:
 class Faults:
     """Each begins with a whole cluster, and mends what it has done once confirms come again."""
 
-    def __init__(self, scratch: pathlib.Path):
-        self.cluster = Cluster(scratch, open="true", cluster_plain="true", queue_retention="0", queue_max_attempts="0")
+    def __init__(self, scratch: pathlib.Path, **settings: str):
+        self.cluster = Cluster(scratch, open="true", cluster_plain="true", queue_retention="0", queue_max_attempts="0", **settings)
         self.dice = random.Random(os.environ.get("SEED", "1"))
         self.pause = 0
         for words in ("link set lo up", "link add switch type bridge", "addr add 192.0.2.100/24 dev switch",
@@ -116,6 +117,8 @@ def nothing_is_lost_and_nothing_done_twice(scratch: pathlib.Path) -> None:
     x = Faults(scratch)
     faults: list[Callable[[str], None]] = [x.leader_killed, x.leader_wiped, x.leader_stopped, x.follower_killed, x.all_killed,
                                            x.leader_frozen, x.leader_unplugged, x.leader_parted]
+    faults = [fault for fault in faults if fault.__name__ in os.environ.get("FAULTS", fault.__name__).split(",")]
+    equal(bool(faults), True, "FAULTS names a fault")
     try:
         for number in range(int(os.environ.get("ROUNDS", len(faults)))):
             if number % len(faults) == 0:
@@ -133,8 +136,28 @@ def nothing_is_lost_and_nothing_done_twice(scratch: pathlib.Path) -> None:
         x.ledger.kill()
 
 
-if os.environ.get("HILLOCK_OWN_NET") == str(os.getpid()):
-    main([nothing_is_lost_and_nothing_done_twice])
+def a_leader_behind_a_rejecting_firewall_serves_no_longer_than_its_lease(scratch: pathlib.Path) -> None:
+    """The followers' connections are reset and their dials refused. The leader is told nothing, and clients still reach it."""
+    if not shutil.which("nft"):
+        raise Skip("nft is not installed")
+    x = Faults(scratch, cluster_election="4s")
+    x.ledger.kill()
+    cluster, old = x.cluster, x.cluster.whole()
+    others = cluster.names.replace(old, "")
+    hosts = ", ".join(cluster.hosts[name] for name in others)
+    task = cluster.run("submit", "t.Cancelled", "-p", "x").split()[0]
+    subprocess.run([*cluster.before[old], "nft", "-f", "-"], check=True, text=True, input=f"""table ip wall {{
+        chain in {{ type filter hook input priority 0; ip saddr {{ {hosts} }} meta l4proto tcp reject with tcp reset; }}
+        chain out {{ type filter hook output priority 0; ip daddr {{ {hosts} }} tcp flags & rst == 0 drop; }}
+    }}""")
+    wait_until(lambda: cluster.call(["task", "cancel", task, "--timeout", "2s"], at=others).returncode == 0, "the next leader cancels it")
+    stale = cluster.call(["queue", "show", "t.Cancelled", "--timeout", "5s", "-o", "json"], at=old)
+    equal(json.loads(stale.stdout)["ready"] if stale.returncode == 0 else 0, 0, "ready tasks, as the old leader answers")
+
+
+if os.environ.get("HILLOCK_OWN_NET") == str(os.getpid()):  # the namespace has room for one test
+    main([a_leader_behind_a_rejecting_firewall_serves_no_longer_than_its_lease] if "FIREWALL" in os.environ else
+         [nothing_is_lost_and_nothing_done_twice])
 TRIAL = ["unshare", "--net", "sh", "-c", "ip link add one type bridge && ip link add two type veth"]
 if not shutil.which("ip") or subprocess.run(TRIAL, capture_output=True, check=False).returncode != 0:
     print("skipped: no network namespaces with a bridge can be made")
