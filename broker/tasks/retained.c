@@ -71,6 +71,11 @@ uint64_t retained_until(const struct hot *h)
 	return h->shelf->heap.items[h->heap_index - 1].due;
 }
 
+const struct heap *retained_shelf(const struct tasks *t, uint32_t index)
+{
+	return &t->retained.soonest.items[index].hot->shelf->heap;
+}
+
 uint64_t tasks_forget_ms(const struct tasks *t)
 {
 	return t->retained.count > 0 ? t->retained.soonest.items[0].due : NEVER;

@@ -248,21 +248,64 @@ static bool is_special(const struct tasks *t, uint64_t task, const struct hot *h
 	return state >= TASK_DONE && state < TASK_DEAD && r->task == task && r->state == state && is_of(r->queue, queue);
 }
 
-/* Everything that is not simply waiting has an object, or is only remembered. Adds to what is in `out`. Where they are close to each other
- * they are looked for by number, and a page costs what it has; else all of them are looked at. */
-static uint32_t list_special(const struct tasks *t, uint32_t queue, enum task_state state, uint64_t cursor, uint32_t limit,
-			     uint64_t *out, uint32_t count)
+/* A search looks at no more than this for one page: a large backlog must not block the loop. */
+enum { LIST_WORK_MAX = 1 << 16, SPECIAL_WORK_MAX = 1 << 19 };
+
+static void list_stop(uint64_t *next, uint64_t task)
 {
-	uint64_t at = 0, task = MAX_OF(cursor, 1u);
-	if (t->next_task - MIN_OF(task, t->next_task) <= 8 * ((uint64_t)t->hots.count + t->recent_mask)) {
-		for (; task < t->next_task && list_wants(out, count, limit, cursor, task); task++)
+	*next = *next ? MIN_OF(*next, task) : task;
+}
+
+/* Open tasks with an object, and dead letters. Their segments know them. */
+static uint32_t list_live(const struct tasks *t, uint32_t queue, enum task_state state, uint64_t cursor, uint32_t limit, uint64_t *out,
+			  uint32_t count, uint64_t *next)
+{
+	uint32_t work = 0;
+	for (uint32_t i = segment_position(t, cursor); i < t->segment_count; i++) {
+		const struct task_segment *s = t->segments[i];
+		for (uint32_t word = cursor > s->base ? (uint32_t)(cursor - s->base) / 64 : 0; word * 64 < s->count; word++, work++) {
+			uint64_t first = s->base + (uint64_t)word * 64;
+			if (count == limit && out[limit - 1] < first)
+				return count;
+			if (work >= SPECIAL_WORK_MAX) {
+				list_stop(next, first);
+				return count;
+			}
+			for (uint64_t bits = s->live[word] & s->special[word]; bits != 0; bits &= bits - 1, work++) {
+				const struct hot *h = hot_find(t, first + (uint32_t)__builtin_ctzll(bits));
+				if (h->task >= cursor && !hot_is_kept(h) && is_special(t, h->task, h, queue, state))
+					list_insert(out, &count, limit, h->task);
+			}
+		}
+	}
+	return count;
+}
+
+/* Everything that is not simply waiting has an object, or is only remembered. Adds to what is in `out`, which is complete below *next if
+ * that is set. Where settled tasks are close to each other they are looked for by number, and a page costs what it has. */
+static uint32_t list_special(const struct tasks *t, uint32_t queue, enum task_state state, uint64_t cursor, uint32_t limit,
+			     uint64_t *out, uint32_t count, uint64_t *next)
+{
+	uint64_t task = MAX_OF(cursor, 1u), candidates = (uint64_t)(state == TASK_UNKNOWN ? t->hots.count : t->retained.count) + t->recent_mask;
+	if (state == TASK_SCHEDULED || state == TASK_LEASED || state == TASK_STARTED || state == TASK_DEAD)
+		return list_live(t, queue, state, cursor, limit, out, count, next);
+	if (t->next_task - MIN_OF(task, t->next_task) <= 8 * candidates) {
+		uint64_t end = MIN_OF(t->next_task, task + SPECIAL_WORK_MAX);
+		for (; task < end && list_wants(out, count, limit, cursor, task); task++)
 			if (is_special(t, task, hot_find(t, task), queue, state))
 				list_insert(out, &count, limit, task);
+		if (task == end && end < t->next_task)
+			list_stop(next, end);
 		return count;
 	}
-	for (const struct hot *h; (h = hots_next(t, &at, &task)) != NULL;)
-		if (list_wants(out, count, limit, cursor, task) && is_special(t, task, h, queue, state))
-			list_insert(out, &count, limit, task);
+	if (state == TASK_UNKNOWN)
+		count = list_live(t, queue, state, cursor, limit, out, count, next);
+	for (uint32_t i = 0; i < t->retained.soonest.count; i++) {
+		const struct heap *shelf = retained_shelf(t, i);
+		for (const struct heap_item *kept = shelf->items; kept < shelf->items + shelf->count; kept++)
+			if (list_wants(out, count, limit, cursor, kept->hot->task) && is_special(t, kept->hot->task, kept->hot, queue, state))
+				list_insert(out, &count, limit, kept->hot->task);
+	}
 	bool terminal = state >= TASK_DONE && state < TASK_DEAD;
 	for (uint32_t i = 0; terminal && i <= t->recent_mask; i++) {
 		const struct recent *r = &t->recent[i];
@@ -272,8 +315,6 @@ static uint32_t list_special(const struct tasks *t, uint32_t queue, enum task_st
 	}
 	return count;
 }
-
-enum { LIST_WORK_MAX = 1 << 16 };
 
 /* Ready ones; with `plain` only those without an object. */
 static uint32_t list_ready(const struct tasks *t, uint32_t queue, bool plain, uint64_t cursor, uint32_t limit, uint64_t *out,
@@ -302,12 +343,26 @@ static uint32_t list_ready(const struct tasks *t, uint32_t queue, bool plain, ui
 static uint32_t list_any(const struct tasks *t, uint32_t queue, uint64_t cursor, uint32_t limit, uint64_t *out, uint64_t *next)
 {
 	uint32_t count = list_ready(t, queue, true, cursor, limit, out, next);
-	count = list_special(t, queue, TASK_UNKNOWN, cursor, limit, out, count);
+	count = list_special(t, queue, TASK_UNKNOWN, cursor, limit, out, count, next);
 	while (*next != 0 && count > 0 && out[count - 1] >= *next)
 		count--;
 	if (count == limit)
 		*next = out[count - 1] + 1;
 	return count;
+}
+
+/* False if the counters say that there is no task in this state, so that no search is needed. */
+static bool may_have(const struct tasks *t, uint32_t queue, enum task_state state)
+{
+	bool held = state == TASK_LEASED || state == TASK_STARTED;
+	if (!t->begun || (!held && state != TASK_SCHEDULED && state != TASK_DEAD))
+		return true;
+	for (uint32_t i = 0; i < t->queue_count; i++) {
+		const struct queue *q = t->queues[i];
+		if (is_of(i + 1, queue) && (held ? q->leased : state == TASK_DEAD ? q->dead : q->scheduled) > 0)
+			return true;
+	}
+	return false;
 }
 
 uint32_t tasks_list(struct tasks *t, uint32_t queue, enum task_state state, uint64_t cursor, uint32_t limit, uint64_t *out,
@@ -320,7 +375,9 @@ uint32_t tasks_list(struct tasks *t, uint32_t queue, enum task_state state, uint
 		return list_any(t, queue, cursor, limit, out, next);
 	if (state == TASK_READY)
 		return list_ready(t, queue, false, cursor, limit, out, next);
-	uint32_t count = list_special(t, queue, state, cursor, limit, out, 0);
+	if (!may_have(t, queue, state))
+		return 0;
+	uint32_t count = list_special(t, queue, state, cursor, limit, out, 0, next);
 	if (count == limit)
 		*next = out[count - 1] + 1;
 	return count;

@@ -308,11 +308,14 @@ void task_withhold(struct tasks *t, struct hot *h)
 
 uint32_t tasks_group_held(const struct tasks *t, struct span name)
 {
-	uint64_t at = 0, task;
+	uint64_t members[256], cursor = 0;
 	uint32_t count = 0;
-	for (const struct hot *h; (h = hots_next(t, &at, &task)) != NULL;)
-		count += h->final == TASK_UNKNOWN && (h->place == PLACE_HELD || h->place == PLACE_ORPHAN || h->place == PLACE_LIMBO) &&
-			 span_eq(tasks_group_of(t, task), name);
+	do {
+		for (uint32_t i = tasks_group_members(t, name, cursor, COUNT_OF(members), members, &cursor); i-- > 0;) {
+			const struct hot *h = hot_find(t, members[i]);
+			count += h && h->final == TASK_UNKNOWN && (h->place == PLACE_HELD || h->place == PLACE_ORPHAN || h->place == PLACE_LIMBO);
+		}
+	} while (cursor != 0);
 	return count;
 }
 

@@ -479,6 +479,7 @@ void retained_begin(struct tasks *t);
 void retained_add(struct tasks *t, struct hot *h, uint64_t until_ms);
 void retained_remove(struct tasks *t, struct hot *h);
 uint64_t retained_until(const struct hot *h);
+const struct heap *retained_shelf(const struct tasks *t, uint32_t index); /* index < retained.soonest.count */
 struct hot *retained_due(const struct tasks *t);     /* whose time is over, or NULL */
 struct hot *retained_surplus(const struct tasks *t); /* that goes early, for there are too many, or NULL */
 void retained_free(struct tasks *t);
