@@ -93,7 +93,9 @@ typedef void hlk_blob_fn(struct hlk *c, const struct hlk_blob_done *done, void *
 /* Uploads. Memory and files are hashed first, piece by piece beside other work, and a content that the broker has is not sent. `fn` is
  * called once. HLK_INVALID_INPUT: the source cannot be opened, or is none. *transfer_out (may be NULL) is for hlk_blob_cancel. */
 HLK_FIT int hlk_blob_put(struct hlk *c, const struct hlk_blob_source *source, hlk_blob_fn *fn, void *ctx, uint32_t *transfer_out);
-/* Uploads and waits. *known_out (may be NULL): the broker had it. HLK_TIMEOUT: it is given up. */
+/* Uploads and waits. *known_out (may be NULL): the broker had it. HLK_TIMEOUT: it is given up.
+ * While a cluster reports that it is copying the blob between its nodes, timeout_ms starts again with each report. The same holds for the
+ * calls that wait for a download, and for hlk_submit_wait and hlk_publish_wait with a payload that becomes a blob. */
 HLK_FIT int hlk_blob_put_wait(struct hlk *c, const struct hlk_blob_source *source, int timeout_ms, struct hlk_blob *out, bool *known_out);
 
 /* Takes bytes of a content, in order. Returns HLK_OK, or a code that ends the transfer. */

@@ -1,9 +1,10 @@
 /* broker/daemon/certs.c: the contract stands in certs.h. Key files are zeroed in memory once they were read. */
 #include "certs.h"
 
+#include "broker/cluster/keys.h"
 #include "host.h"
 
-enum { FILE_BYTES_MAX = 16 << 20, FILES = 5, KEY_BYTES_MIN = 16, KEY_BYTES_MAX = 64 << 10 };
+enum { FILE_BYTES_MAX = 16 << 20, FILES = 5, KEY_FILE_BYTES_MAX = KEYS_MAX * (64 << 10) };
 
 static enum err load(const char *path, uint32_t which, struct buf *out, char text[256])
 {
@@ -61,19 +62,42 @@ enum err certs_load_links(const struct config *c, struct tls_ctx **accepts, stru
 	return e;
 }
 
-enum err certs_load_key(const struct config *c, struct buf *out, char text[256])
+static enum err check_keys(const char *path, struct span file, char text[256])
+{
+	struct keys keys;
+	if (!keys_read(file, &keys)) {
+		(void)snprintf(text, 256, "cluster_key: %.150s has more than %d keys", path, KEYS_MAX);
+		return ERR_INVALID_INPUT;
+	}
+	for (uint32_t i = 0; i < keys.count; i++) {
+		char which[32] = "";
+		if (keys.at[i].len >= KEY_BYTES_MIN)
+			continue;
+		if (keys.count > 1)
+			(void)snprintf(which, sizeof which, "key %u of ", i + 1);
+		(void)snprintf(text, 256, "cluster_key: %s%.140s has %zu bytes, and a key has at least %d", which, path, keys.at[i].len, KEY_BYTES_MIN);
+		return ERR_INVALID_INPUT;
+	}
+	return ERR_OK;
+}
+
+enum err certs_load_key(struct config *c, struct buf *out, char text[256])
 {
 	char why[256];
-	enum err e = host_read_file(c->cluster_key, KEY_BYTES_MAX, out, why);
-	if (out->len >= 3 && memcmp(out->data, "\xef\xbb\xbf", 3) == 0) /* of an editor */
-		buf_consume(out, 3);
-	while (out->len > 0 && memchr(" \t\r\n", out->data[out->len - 1], 4))
-		out->len--;
-	if (e == ERR_OK && out->len >= KEY_BYTES_MIN)
-		return ERR_OK;
-	if (e == ERR_OK)
-		(void)snprintf(text, 256, "cluster_key: %.150s has %zu bytes, and a key has at least %d", c->cluster_key, out->len, KEY_BYTES_MIN);
-	else
+	if (host_read_file(c->cluster_key, KEY_FILE_BYTES_MAX, out, why) != ERR_OK) {
 		(void)snprintf(text, 256, "cluster_key: %.240s", why);
-	return ERR_INVALID_INPUT;
+		return ERR_INVALID_INPUT;
+	}
+	enum err e = check_keys(c->cluster_key, buf_span(out), text);
+	if (e == ERR_OK && host_others_read(c->cluster_key))
+		config_warn(c, "cluster_key: %.200s is readable by its group or by all users, and the key gives full access to the cluster: "
+			    "make the broker's user its owner, and run chmod 600 on it", c->cluster_key);
+	return e;
+}
+
+void certs_free_key(struct buf *key)
+{
+	if (key->data)
+		explicit_bzero(key->data, key->cap);
+	buf_free(key);
 }

@@ -122,7 +122,7 @@ enum err config_look(struct config *c, char text[CONFIG_TEXT])
 	struct buf key = { NULL, 0, 0 };
 	if (e == ERR_OK && c->cluster_count > 0)
 		e = certs_load_key(c, &key, text);
-	buf_free(&key);
+	certs_free_key(&key);
 	backend_dir_of(c->data, dir);
 	if (e == ERR_OK)
 		e = look_dir(c, "data", host_is_missing(c->data) ? dir : c->data, root, text);

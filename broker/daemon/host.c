@@ -100,6 +100,12 @@ bool host_is_missing(const char *path)
 	return access(path, F_OK) != 0 && errno == ENOENT;
 }
 
+bool host_others_read(const char *path)
+{
+	struct stat st;
+	return stat(path, &st) == 0 && (st.st_mode & (S_IRGRP | S_IROTH)) != 0;
+}
+
 bool host_real_dir(const char *path, char out[LIMIT_TEXT_BYTES])
 {
 	char *real = realpath(path, NULL), *slash = real ? strrchr(real, '/') : NULL;

@@ -27,6 +27,9 @@ void host_stamp_write(const char *dir);
 /* Is there nothing of this name, as opposed to something that cannot be looked at? */
 bool host_is_missing(const char *path);
 
+/* May the file's group, or all users, read it? False also where there is no such file. */
+bool host_others_read(const char *path);
+
 /* The directory of the file that `path` leads to by links. False: there is none. */
 bool host_real_dir(const char *path, char out[LIMIT_TEXT_BYTES]);
 

@@ -8,6 +8,7 @@
  * storage that failed (3). */
 #include "args.h"
 #include "backend.h"
+#include "broker/cluster/keys.h"
 #include "certs.h"
 #include "config_look.h"
 #include "config_parts.h"
@@ -274,14 +275,37 @@ static enum err reload_settings(struct process *p, char text[CONFIG_TEXT])
 	return ERR_OK;
 }
 
+/* A file that cannot be used changes nothing. */
+static enum err reload_key(struct process *p, char text[256])
+{
+	struct buf key = { NULL, 0, 0 };
+	struct keys keys;
+	enum err e = certs_load_key(p->config, &key, text);
+	note_warnings(&p->note, p->config);
+	if (e != ERR_OK) {
+		NOTE(&p->note, NOTE_ERROR, "cluster", "keys_kept", NOTE_STR("why", text), NOTE_STR("text", "the previous keys stay in use"));
+		certs_free_key(&key);
+		return e;
+	}
+	(void)keys_read(buf_span(&key), &keys);
+	uint32_t ended = node_set_key(p->node, buf_span(&key));
+	NOTE(&p->note, NOTE_INFO, "cluster", "keys_reloaded", NOTE_U64("keys", keys.count), NOTE_U64("links_ended", ended));
+	certs_free_key(&p->key);
+	p->key = key;
+	return ERR_OK;
+}
+
 static enum err reload(void *ctx, char text[SHARD_RELOAD_TEXT])
 {
-	char tls[256], settings[CONFIG_TEXT];
-	enum err e = reload_tls(ctx, tls), s = reload_settings(ctx, settings);
+	struct process *p = ctx;
+	char tls[256], key[256], settings[CONFIG_TEXT];
+	enum err e = reload_tls(p, tls), k = p->node ? reload_key(p, key) : ERR_OK, s = reload_settings(p, settings);
+	const char *failure = e != ERR_OK ? tls : key;
+	e = e != ERR_OK ? e : k;
 	if (e == ERR_OK)
 		(void)snprintf(text, SHARD_RELOAD_TEXT, "%.399s", settings);
 	else
-		(void)snprintf(text, SHARD_RELOAD_TEXT, "%s%s%.140s", tls, settings[0] ? "; " : "", settings);
+		(void)snprintf(text, SHARD_RELOAD_TEXT, "%.255s%s%.140s", failure, settings[0] ? "; " : "", settings);
 	return e == ERR_OK ? s : e;
 }
 
@@ -350,6 +374,7 @@ static enum err open_node(struct process *p, char text[256])
 	struct node_config k = node_config_of(p->config);
 	p->key.len = 0;
 	enum err e = certs_load_key(p->config, &p->key, text);
+	note_warnings(&p->note, p->config);
 	k.io = p->io;
 	k.ports_out = p->ports;
 	k.key = buf_span(&p->key);
@@ -371,7 +396,7 @@ static void close_all(struct process *p)
 	close_shard(p, p->shard);
 	io_beacon_close(p->beacon);
 	tls_ctx_unref(p->tls);
-	buf_free(&p->key);
+	certs_free_key(&p->key);
 	/* The handlers must not find a freed io. */
 	(void)signal(SIGTERM, SIG_IGN);
 	(void)signal(SIGINT, SIG_IGN);
@@ -506,7 +531,8 @@ static int prepare(const struct config *c, struct process *p)
 /* Gives up what is not needed once everything is open. False: that failed, and the line that says why was written. */
 static bool confine(const struct config *c, struct note *note)
 {
-	const char *const files[] = { c->tls_cert, c->tls_key, c->tls_ca, c->tls_crl, c->tls_ocsp, c->file ? c->file : "" };
+	const char *const files[] = { c->tls_cert, c->tls_key, c->tls_ca, c->tls_crl, c->tls_ocsp, c->file ? c->file : "",
+				      c->cluster_count > 0 ? c->cluster_key : "" };
 	struct sandbox_path paths[4 + 2 * COUNT_OF(files) + CONFIG_LISTEN_MAX + BACKEND_PATHS] = { { c->data, SANDBOX_WRITE },
 												  { "/dev/null", SANDBOX_READ } };
 	char dirs[2 * COUNT_OF(files) + CONFIG_LISTEN_MAX][LIMIT_TEXT_BYTES], blob_dirs[BACKEND_DIRS][LIMIT_TEXT_BYTES], text[256];

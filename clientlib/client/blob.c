@@ -315,14 +315,32 @@ void blob_wait_done(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
 	w->result.text = w->text;
 }
 
+static uint64_t notices_of(const struct hlk *c, uint32_t transfer)
+{
+	uint64_t sum = 0;
+	for (const struct transfer *t = c->blobs.first; t; t = t->next)
+		sum += (transfer ? t->id == transfer : t->spilled && !t->patient) ? t->notices : 0;
+	return sum;
+}
+
+int blob_wait_step(struct hlk *c, uint32_t transfer, int64_t *deadline, int64_t timeout_ms)
+{
+	uint64_t before = notices_of(c, transfer);
+	int code = client_wait(c, *deadline);
+	if (*deadline != INT64_MAX && notices_of(c, transfer) != before)
+		*deadline = client_now(c) + timeout_ms;
+	return code;
+}
+
 int blob_wait(struct hlk *c, uint32_t transfer, struct blob_waited *w, int64_t deadline, const char *what)
 {
 	int code = HLK_OK;
+	const int64_t timeout_ms = deadline - client_now(c);
 	while (!w->done && code == HLK_OK) {
 		if (c->session.refused_code)
 			code = error_set(c, c->session.refused_code, "%s", c->session.last_text);
 		else
-			code = client_wait(c, deadline);
+			code = blob_wait_step(c, transfer, &deadline, timeout_ms);
 	}
 	if (!w->done) {
 		blob_forget(c, transfer);

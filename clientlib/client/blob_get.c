@@ -185,6 +185,7 @@ void get_data(struct hlk *c, struct transfer *t, const struct msg_blob_data *m, 
 			 (unsigned long long)MIN_OF(t->credit, limit));
 		return;
 	}
+	t->notices += m->size == 0;
 	if (m->size > 0)
 		take(c, t, span_sub(payload, 0, m->size));
 	if (t->over)

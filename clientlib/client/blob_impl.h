@@ -31,10 +31,12 @@ struct transfer {
 	uint32_t id, wire, correlation;
 	enum transfer_state state;
 	bool up, over, digest_known, sent_any, direct, patient;
+	bool spilled;                    /* the library uploads it in place of a payload that is too large for a frame */
 	hlk_blob_fn *fn;
 	void *ctx;
 	hlk_blob_progress_fn *progress;
 	void *progress_ctx;
+	uint64_t notices;                /* how often the broker has said that blobs are moving between nodes */
 	uint64_t told;                   /* of progress */
 	uint64_t offset, credit, total;  /* offset: next byte to send or to come; total BLOB_SIZE_UNKNOWN: not known yet */
 	struct hlk_blob blob;

@@ -201,6 +201,7 @@ void put_state(struct hlk *c, struct transfer *t, const struct msg_blob_state *m
 		return;
 	}
 	t->number = m->number ? m->number : t->number;
+	t->notices += t->state == TRANSFER_ENDING;
 	if (m->url.len > 0 && t->direct) {
 		(void)snprintf(t->url, sizeof t->url, "%.*s", (int)m->url.len, (const char *)m->url.data);
 		return;
@@ -222,6 +223,7 @@ uint32_t put_memory(struct hlk *c, struct span data, bool patient, hlk_blob_fn *
 	t->data = data.data;
 	t->total = data.len;
 	t->patient = patient;
+	t->spilled = true;
 	return t->id;
 }
 

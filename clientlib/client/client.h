@@ -732,6 +732,9 @@ bool zone_rule_changes(struct span text, int64_t after_s, int64_t now_s, struct 
 
 /* ---- blob.c ---- */
 void blob_flush(struct hlk *c);
+/* client_wait, but the timeout starts again whenever the broker reports that this transfer is being copied between nodes.
+ * Transfer 0: the upload of any payload that was too large for a frame. */
+int blob_wait_step(struct hlk *c, uint32_t transfer, int64_t *deadline, int64_t timeout_ms);
 void blob_step(struct hlk *c);
 void blob_up(struct hlk *c, bool resumed);
 void blob_down(struct hlk *c);

@@ -637,13 +637,13 @@ int hlk_submit_payload_wait(struct hlk *c, const struct hlk_submit_options *opti
 	struct waited w = { .done = false };
 	int64_t deadline = client_deadline(c, timeout_ms);
 	while ((code = hlk_submit_payload(c, head, payload, waited_confirm, &w)) == HLK_AGAIN)
-		if ((code = client_wait(c, deadline)) != HLK_OK)
+		if ((code = blob_wait_step(c, 0, &deadline, timeout_ms)) != HLK_OK)
 			break;
 	hlk_head_free(head);
 	if (code != HLK_OK)
 		return code;
 	while (!w.done && code == HLK_OK)
-		code = client_wait(c, deadline);
+		code = blob_wait_step(c, 0, &deadline, timeout_ms);
 	if (!w.done) {
 		producer_abandon(c, &w);
 		return code;

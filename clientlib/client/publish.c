@@ -614,14 +614,14 @@ int hlk_publish_wait(struct hlk *c, struct hlk_topic *topic, const void *payload
 	int64_t deadline = client_deadline(c, timeout_ms);
 	int code = client_may_block(c);
 	while (code == HLK_OK && (code = hlk_publish(c, topic, payload, size, wait_done, &w)) == HLK_AGAIN)
-		code = client_wait(c, deadline);
+		code = blob_wait_step(c, 0, &deadline, timeout_ms);
 	if (code != HLK_OK)
 		return code;
 	while (!w.done && code == HLK_OK) {
 		if (c->session.refused_code)
 			code = error_set(c, c->session.refused_code, "%s", c->session.last_text);
 		else
-			code = client_wait(c, deadline);
+			code = blob_wait_step(c, 0, &deadline, timeout_ms);
 	}
 	if (!w.done) {
 		give_up(c, &w);
