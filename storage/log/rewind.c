@@ -7,23 +7,12 @@
 #include "wire/base/pin.h"
 
 enum {
-	WINDOW_SHARE = 64,
-	WINDOW_MIN = 2048,
 	IDS_PER_MS = 1 << 16,
 	JITTER_IDS = 16 * IDS_PER_MS, /* separates starts that read the same time; a restore takes longer than these 16 ms */
 	FORMAT_WITH_RESERVE = 2,
 };
 #define YEAR_MS (365ull * 24 * 3600 * 1000)
 #define TERM_LIMIT (1ull << 31) /* a term is the upper half of session addresses and blob numbers */
-
-uint64_t rewind_skip(uint64_t next, uint64_t limit, uint64_t position)
-{
-	uint64_t share = (limit - MIN_OF(next, limit)) / WINDOW_SHARE, window = WINDOW_MIN;
-	while (window <= share / 2)
-		window *= 2;
-	uint64_t least = next + window / 2;
-	return least + (position - least) % window;
-}
 
 uint64_t rewind_position(uint64_t wall_ms, uint64_t log_ms, uint64_t random)
 {

@@ -11,7 +11,16 @@
 
 /* Where a counter continues. `next` is the first value that this copy has not used, and the result stays below `limit`. The window is
  * 1/64 of what is left, rounded down to a power of two. The counter skips half a window, then advances to `position` modulo the window. */
-uint64_t rewind_skip(uint64_t next, uint64_t limit, uint64_t position);
+static inline uint64_t rewind_skip(uint64_t next, uint64_t limit, uint64_t position)
+{
+	enum { WINDOW_SHARE = 64, WINDOW_MIN = 2048 };
+	uint64_t share = (limit - MIN_OF(next, limit)) / WINDOW_SHARE, window = WINDOW_MIN;
+	while (window <= share / 2)
+		window *= 2;
+	uint64_t least = next + window / 2;
+	return least + (position - least) % window;
+}
+
 /* The position for a start at wall_ms on a log that ends at log_ms. It advances with the clock, faster than a broker issues ids. If the
  * clock is not plausible, it is `random`. */
 uint64_t rewind_position(uint64_t wall_ms, uint64_t log_ms, uint64_t random);
