@@ -129,7 +129,7 @@ static enum err code_of(int64_t res, bool reading)
 	case -EFBIG:
 		return ERR_RESOURCE_EXHAUSTED;
 	case -EIO:
-		return reading ? ERR_DAMAGED : ERR_UNAVAILABLE;
+		return reading ? ERR_IO : ERR_UNAVAILABLE; /* the next read may succeed */
 	case -ENOENT:
 		return reading ? ERR_NOT_FOUND : ERR_UNAVAILABLE;
 	default:
@@ -270,8 +270,11 @@ static void read_part(struct blob_reader *r);
 static void read_done(struct act *a, int64_t res)
 {
 	struct blob_reader *r = (struct blob_reader *)(void *)item_of(a);
-	if (res == 0 && r->left > 0)
-		res = -EIO; /* it was longer when it was opened */
+	if (res == 0 && r->left > 0) {
+		(void)snprintf(r->i.job->text, sizeof r->i.job->text, "cannot read %s: it was longer when it was opened", r->i.name);
+		local_job_done(&r->i, ERR_DAMAGED);
+		return;
+	}
 	if (res < 0) {
 		local_job_fail(&r->i, res, true);
 		return;

@@ -164,6 +164,7 @@ static void *helper(void *arg)
 		if (stop)
 			return NULL;
 		int ms = s3_http_turn(s3);
+		atomic_store_explicit(&s3->writers_wait, s3->room_first != NULL, memory_order_relaxed);
 		if (ms > 0)
 			ENSURE(curl_multi_poll(s3->multi, NULL, 0, ms, NULL) == CURLM_OK);
 	}
@@ -341,6 +342,17 @@ static void stats(struct blob_backend *b, struct blob_backend_stats *out)
 	const struct s3 *s3 = CONTAINER_OF(b, struct s3, b);
 	*out = (struct blob_backend_stats){ figure(&s3->requests), figure(&s3->retries), figure(&s3->failed), figure(&s3->sent),
 					    figure(&s3->received), figure(&s3->memory) };
+}
+
+bool blob_s3_writes_fail(struct blob_backend *b)
+{
+	uint64_t from = figure(&CONTAINER_OF(b, struct s3, b)->failing_ns);
+	return from != 0 && from <= s3_now_ns();
+}
+
+bool blob_s3_writers_wait(struct blob_backend *b)
+{
+	return atomic_load_explicit(&CONTAINER_OF(b, struct s3, b)->writers_wait, memory_order_relaxed);
 }
 
 static void tasks_free(struct s3_tasks *list)

@@ -9,7 +9,7 @@
 
 #include "xml.h"
 
-enum { BACKOFF_MAX_MS = 20000, POLL_MAX_MS = 10000 };
+enum { BACKOFF_MAX_MS = 5000, POLL_MAX_MS = 10000, FAILING_AFTER_MS = 500 };
 #define MS 1000000ull
 
 uint64_t s3_now_ns(void)
@@ -143,14 +143,60 @@ static struct verdict judge_status(struct s3_req *r)
 	case 401:
 	case 403:
 		return (struct verdict){ ERR_SECURITY, false };
-	case 404:
-		return (struct verdict){ ERR_NOT_FOUND, false };
-	case 412: /* another object than the one that was opened */
-	case 416: /* shorter */
-		return (struct verdict){ ERR_DAMAGED, false };
-	default:
-		return (struct verdict){ ERR_INTERNAL, false };
+	case 404: /* the answer to a HEAD has no body, so its caller must confirm it */
+		if (strcmp(r->method, "HEAD") == 0 || (!r->of_bucket && (code_is(r, "NoSuchKey") || code_is(r, "NoSuchUpload"))))
+			return (struct verdict){ ERR_NOT_FOUND, false };
+		return (struct verdict){ ERR_UNAVAILABLE, !code_is(r, "NoSuchBucket") };
+	case 412: /* the object has changed since the open: the next open finds out how */
+	case 416:
+		return (struct verdict){ ERR_UNAVAILABLE, false };
+	default: /* without an error code it is a proxy's answer, or a redirect to its page */
+		return r->code[0] ? (struct verdict){ ERR_INTERNAL, false } : (struct verdict){ ERR_UNAVAILABLE, true };
 	}
+}
+
+static bool root_closed(void *ctx, const char *name, uint32_t depth, const char *text)
+{
+	(void)text;
+	return depth > 0 || strcmp(name, ((const struct s3_req *)ctx)->root) == 0;
+}
+
+static bool is_blank(struct span bytes)
+{
+	while (bytes.len > 0 && bytes.data[bytes.len - 1] <= ' ')
+		bytes.len--;
+	return bytes.len == 0;
+}
+
+/* Why a 2xx answer is not what S3 sends for this request, or NULL. A sink checks its answer itself. */
+static const char *not_from_s3(struct s3_req *r)
+{
+	bool put = strcmp(r->method, "PUT") == 0;
+	if (r->root && !xml_read(buf_span(&r->reply), &(struct xml_reader){ NULL, root_closed, r }))
+		return "its body cannot be read as the answer of S3";
+	if ((put || strcmp(r->method, "DELETE") == 0) && !is_blank(buf_span(&r->reply)))
+		return "it has a body, unlike the answer of S3";
+	if ((put || strcmp(r->method, "HEAD") == 0) && !r->etag[0])
+		return "it has no ETag";
+	return NULL;
+}
+
+static struct verdict judge_success(struct s3_req *r)
+{
+	const char *why = not_from_s3(r);
+	if (!why)
+		return (struct verdict){ ERR_OK, false };
+	read_code(r);
+	s3_req_text(r, "HTTP %ld%s%s, but %s", r->status, r->code[0] ? " " : "", r->code, why);
+	return (struct verdict){ ERR_UNAVAILABLE, true };
+}
+
+/* True where a writer that waits out outages tries again. It does not when S3 has rejected the upload itself. */
+static bool is_waited_out(const struct s3_req *r, enum err code)
+{
+	if (!r->patient || !atomic_load_explicit(r->patient, memory_order_relaxed) || code == ERR_OK || code == ERR_NOT_FOUND)
+		return false;
+	return !code_is(r, "InvalidPart") && !code_is(r, "InvalidPartOrder") && !code_is(r, "EntityTooSmall") && !code_is(r, "EntityTooLarge");
 }
 
 static struct verdict judge(struct s3_req *r, CURLcode res, bool stalled)
@@ -162,7 +208,7 @@ static struct verdict judge(struct s3_req *r, CURLcode res, bool stalled)
 		return (struct verdict){ ERR_TIMEOUT, true };
 	}
 	if (res == CURLE_OK)
-		return r->status / 100 == 2 ? (struct verdict){ ERR_OK, false } : judge_status(r);
+		return r->status / 100 == 2 ? judge_success(r) : judge_status(r);
 	s3_req_text(r, "%s", r->error[0] ? r->error : curl_easy_strerror(res));
 	/* Whoever answers is not who should. */
 	bool stranger = res == CURLE_PEER_FAILED_VERIFICATION || res == CURLE_SSL_CACERT_BADFILE;
@@ -198,9 +244,11 @@ static void over(struct s3_req *r, CURLcode res, bool stalled)
 		wait_until(r, 0);
 		return;
 	}
-	if (v.again && r->tries + 1 < r->s3->c.tries && (!r->again || r->again(r))) {
+	bool again = (v.again && r->tries + 1 < r->s3->c.tries) || is_waited_out(r, v.code);
+	if (again && (!r->again || r->again(r))) {
 		uint64_t pause = backoff_ns(r);
 		r->tries++;
+		r->keys_renewed = false;
 		atomic_fetch_add_explicit(&r->s3->retries, 1, memory_order_relaxed);
 		wait_until(r, s3_now_ns() + pause);
 		return;
@@ -244,6 +292,21 @@ static int idle_ms(const struct s3 *s3, uint64_t now)
 	return next > now ? (int)((next - now + MS - 1) / MS) : 0;
 }
 
+/* See `failing_ns`. */
+static uint64_t failing_from(const struct s3 *s3)
+{
+	const struct s3_req *const lists[] = { s3->waiting, s3->active };
+	uint64_t from = UINT64_MAX;
+	for (size_t i = 0; i < COUNT_OF(lists); i++)
+		for (const struct s3_req *r = lists[i]; r; r = r->next) {
+			if (r->patient && r->tries > 0)
+				return 1;
+			if (r->patient && r->state == S3_ACTIVE)
+				from = MIN_OF(from, r->moved_ns + FAILING_AFTER_MS * MS);
+		}
+	return from == UINT64_MAX ? 0 : from;
+}
+
 int s3_http_turn(struct s3 *s3)
 {
 	int left;
@@ -257,5 +320,6 @@ int s3_http_turn(struct s3 *s3)
 		over(r, res, false);
 	}
 	end_stalled(s3, s3_now_ns());
+	atomic_store_explicit(&s3->failing_ns, failing_from(s3), memory_order_relaxed);
 	return idle_ms(s3, s3_now_ns());
 }

@@ -5,7 +5,9 @@
  * 1. A task belongs to one of the two threads at a time, and so does all it points to: writers, readers and jobs are the helper's from
  *    when a task that names them is handed over until it comes back. Only what stands under `lock` is looked at by both.
  * 2. Whatever waits, waits in a list of the helper with a moment at which it is looked at again; the helper never blocks but in one poll.
- * 3. Secrets are in `keys`, under the lock, and in headers while a request lasts; never in a text. */
+ * 3. Secrets are in `keys`, under the lock, and in headers while a request lasts; never in a text.
+ * 4. A status code alone proves nothing, because a proxy may have sent it. A success must have the form that S3 gives it, and only a
+ *    listing proves that an object is missing. */
 #pragma once
 
 #include <curl/curl.h>
@@ -13,7 +15,7 @@
 #include <stdatomic.h>
 
 #include "wire/base/sha256.h"
-#include "blob.h"
+#include "blob_s3_outage.h"
 #include "blob_s3_sign.h"
 
 enum {
@@ -83,6 +85,8 @@ struct s3 {
 	CURLM *multi;            /* its wake-up is called from both */
 
 	_Atomic uint64_t requests, retries, failed, sent, received, memory; /* figures */
+	_Atomic uint64_t failing_ns; /* from this moment on writes count as failing; 0 = no write is under way */
+	_Atomic bool writers_wait;   /* room_first is set */
 
 	/* the helper's */
 	struct s3_req *waiting, **waiting_end, *active;
@@ -113,6 +117,8 @@ struct s3_req {
 	bool ranged;
 	uint64_t from, to;          /* bytes, both included */
 	const char *if_match;       /* NULL = any */
+	const char *root;           /* the root element of a successful answer; NULL = not checked */
+	const _Atomic bool *patient; /* set for requests of a writer; while it is true, there is no limit on tries */
 
 	/* A body that is good (2xx) goes here instead of into `reply`: how many bytes were taken, CURL_WRITEFUNC_PAUSE, or less than n
 	 * where it is no good (text is set). Called from inside the poll. */
@@ -126,7 +132,8 @@ struct s3_req {
 	long status;
 	struct buf reply;
 	char etag[S3_ETAG], meta_got[S3_HEX + 1], code[S3_CODE], region[S3_CODE];
-	int64_t length, range_total; /* -1: not said */
+	int64_t length, range_from, range_total; /* -1: not said */
+	bool has_request_id;        /* the answer has x-amz-request-id, which proxies do not add to their own answers */
 	uint64_t retry_after_ms;
 	enum err bad;               /* what a sink or a header has found wrong */
 	char text[BLOB_JOB_TEXT];
@@ -178,6 +185,8 @@ void s3_on_open(struct s3 *s3, struct s3_task *t); /* and check */
 void s3_on_read(struct s3 *s3, struct s3_task *t);
 void s3_on_close(struct s3 *s3, struct s3_task *t);
 void s3_on_list(struct s3 *s3, struct s3_task *t); /* and remove, and the next page of a list */
+/* Ends an open or a check whose HEAD did not find the expected object, with what a listing of its key shows. */
+void s3_confirm_loss(struct s3 *s3, struct s3_task *t);
 /* Aborts, beside other work, every unfinished upload of a number. */
 void s3_tidy(struct s3 *s3, uint64_t number);
 /* A writer that the owner's thread may name at once; it is the helper's from S3_CREATE on. */

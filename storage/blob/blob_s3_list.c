@@ -3,7 +3,10 @@
  *   list: pages of objects, then pages of unfinished uploads; each page goes to the owner, and the next is asked for when it comes back
  *   remove: DELETE; where the digest is all zeros, the unfinished uploads of that key are aborted, too
  *
- * 1. One page at a time is in memory. A page that cannot be read in whole ends the list: nobody takes for gone what was not seen. */
+ * 1. One page at a time is in memory. A page that cannot be read in whole ends the list: nobody takes for gone what was not seen.
+ * 2. MinIO lists unfinished uploads for one key or the whole bucket, never for a prefix. So where the prefix shows none, the bucket is
+ *    listed. Keys that are not of this store are skipped.
+ * 3. A listing of one key confirms what a status code cannot prove: that an object is missing, or was deleted. */
 #include <errno.h>
 
 #include "blob_s3_impl.h"
@@ -19,6 +22,11 @@ struct s3_lister {
 	struct s3_task *task;    /* NULL: nobody waits */
 	bool uploads;            /* the second half of a list */
 	bool one;                /* of one number: uploads are to be aborted, not told */
+	bool whole_bucket;       /* uploads are listed without a prefix */
+	bool aborted;            /* the uploads are listed again, to confirm that they are gone */
+	bool seen;               /* this listing has shown a key that was asked for */
+	uint64_t seen_size;
+	size_t page_room;
 	uint64_t number;
 	char key_from[S3_KEY], mark[S3_UPLOAD_ID]; /* where the next page begins; "" = with the first */
 	bool truncated;
@@ -85,9 +93,13 @@ static bool take_item(struct s3_lister *l, const struct item *item)
 	struct s3_task *t = l->task;
 	if (!s3_number_of(l->s3, item->key, &number))
 		return true; /* not ours */
+	if (l->one && number != l->number)
+		return true;
+	l->seen = true;
+	l->seen_size = item->size;
+	if (l->one && !l->uploads)
+		return true;
 	if (l->one) {
-		if (number != l->number)
-			return true;
 		struct upload *u = calloc(1, sizeof *u);
 		ENSURE(u != NULL);
 		memcpy(u->id, item->id, sizeof u->id);
@@ -95,8 +107,11 @@ static bool take_item(struct s3_lister *l, const struct item *item)
 		l->found = u;
 		return true;
 	}
-	if (t->page_count == PAGE)
-		return false; /* more than was asked for */
+	if (t->page_count == l->page_room) { /* MinIO sends all uploads of a bucket in one page */
+		l->page_room = MAX_OF(2 * l->page_room, (size_t)PAGE);
+		t->page = realloc(t->page, size_mul(l->page_room, sizeof *t->page));
+		ENSURE(t->page != NULL);
+	}
 	t->page[t->page_count++] = (struct s3_found){ number, item->size };
 	return true;
 }
@@ -134,6 +149,8 @@ static bool page_closed(void *ctx, const char *name, uint32_t depth, const char 
 			good = number_text(text, &item->size);
 	} else if (depth == 1 && strcmp(name, p->what) == 0) {
 		good = item->key[0] && take_item(l, item);
+	} else if (depth == 1 && !l->uploads && strcmp(name, "Name") == 0) {
+		good = strcmp(text, l->s3->c.bucket) == 0;
 	} else if (depth == 1) {
 		(void)(field(name, "IsTruncated", text, p->truncated, sizeof p->truncated, &good) ||
 		       field(name, "NextKeyMarker", text, l->key_from, sizeof l->key_from, &good) ||
@@ -149,10 +166,11 @@ static bool read_page(struct s3_lister *l)
 	l->key_from[0] = l->mark[0] = '\0';
 	bool good = xml_read(buf_span(&l->req.reply), &(struct xml_reader){ page_opened, page_closed, &p });
 	l->truncated = strcmp(p.truncated, "true") == 0;
-	return good && (!l->truncated || l->mark[0] || l->key_from[0]);
+	return good && (l->truncated ? l->mark[0] || l->key_from[0] : l->uploads || strcmp(p.truncated, "false") == 0);
 }
 
 static void abort_next(struct s3_lister *l);
+static void key_listed(struct s3_lister *l);
 static void on_page(struct s3_req *r, enum err code);
 
 static void ask(struct s3_lister *l)
@@ -160,6 +178,7 @@ static void ask(struct s3_lister *l)
 	struct s3_req *r = &l->req;
 	char prefix[S3_KEY];
 	request(l, "GET", true, on_page);
+	r->root = l->uploads ? "ListMultipartUploadsResult" : "ListBucketResult";
 	if (l->one)
 		s3_key_of(l->s3, l->number, prefix);
 	else
@@ -174,7 +193,8 @@ static void ask(struct s3_lister *l)
 		if (l->key_from[0])
 			s3_query(r, "key-marker", l->key_from);
 		s3_query(r, "max-uploads", "1000");
-		s3_query(r, "prefix", prefix);
+		if (!l->whole_bucket)
+			s3_query(r, "prefix", prefix);
 		if (l->mark[0])
 			s3_query(r, "upload-id-marker", l->mark);
 		s3_query(r, "uploads", "");
@@ -182,16 +202,24 @@ static void ask(struct s3_lister *l)
 	s3_req_start(r);
 }
 
+static void ask_for_uploads(struct s3_lister *l)
+{
+	l->uploads = true;
+	l->seen = false;
+	l->key_from[0] = l->mark[0] = '\0';
+	ask(l);
+}
+
 static void next_page(struct s3_lister *l)
 {
-	if (!l->truncated && !l->uploads) {
-		l->uploads = true;
-		l->key_from[0] = l->mark[0] = '\0';
-	} else if (!l->truncated) {
+	if (l->truncated) {
+		ask(l);
+	} else if (!l->uploads || (!l->seen && !l->whole_bucket)) {
+		l->whole_bucket = l->uploads;
+		ask_for_uploads(l);
+	} else {
 		end(l, ERR_OK, "");
-		return;
 	}
-	ask(l);
 }
 
 static void on_page(struct s3_req *r, enum err code)
@@ -205,9 +233,12 @@ static void on_page(struct s3_req *r, enum err code)
 		code = ERR_UNAVAILABLE;
 	}
 	if (code != ERR_OK) {
-		end(l, code, r->text);
+		bool only_prefix = l->whole_bucket && strcmp(r->code, "AccessDenied") == 0; /* the policy allows our prefix, which had none */
+		end(l, only_prefix ? ERR_OK : code, r->text);
+	} else if (l->one && l->truncated && !l->seen) {
+		ask(l);
 	} else if (l->one) {
-		abort_next(l);
+		key_listed(l);
 	} else if (t->page_count == 0) {
 		next_page(l);
 	} else {
@@ -235,7 +266,8 @@ static void on_aborted(struct s3_req *r, enum err code)
 static void abort_next(struct s3_lister *l)
 {
 	if (!l->found) {
-		end(l, ERR_OK, "");
+		l->aborted = !l->truncated;
+		ask_for_uploads(l);
 		return;
 	}
 	request(l, "DELETE", false, on_aborted);
@@ -243,16 +275,64 @@ static void abort_next(struct s3_lister *l)
 	s3_req_start(&l->req);
 }
 
-static void on_removed(struct s3_req *r, enum err code)
+static void object_gone(struct s3_lister *l)
 {
 	static const uint8_t none[BLOB_DIGEST];
+	if (memcmp(l->task->key.digest, none, BLOB_DIGEST) != 0)
+		end(l, ERR_OK, "");
+	else
+		ask_for_uploads(l);
+}
+
+static void on_removed(struct s3_req *r, enum err code)
+{
 	struct s3_lister *l = r->owner;
 	if (code != ERR_OK && code != ERR_NOT_FOUND)
 		end(l, code, r->text);
-	else if (memcmp(l->task->key.digest, none, BLOB_DIGEST) != 0)
-		end(l, ERR_OK, "");
+	else if (r->has_request_id)
+		object_gone(l);
 	else
 		ask(l);
+}
+
+/* ---- one key ---- */
+
+static void object_listed(struct s3_lister *l)
+{
+	struct s3_req *r = &l->req;
+	uint64_t size = l->task->size;
+	if (!l->seen)
+		s3_req_text(r, "the bucket has no such object");
+	else if (l->seen_size != size)
+		s3_req_text(r, "it has %llu bytes instead of %llu", (unsigned long long)l->seen_size, (unsigned long long)size);
+	else
+		s3_req_text(r, "the bucket lists the object, but a HEAD does not find it");
+	end(l, !l->seen ? ERR_NOT_FOUND : l->seen_size != size ? ERR_DAMAGED : ERR_UNAVAILABLE, r->text);
+}
+
+static void key_listed(struct s3_lister *l)
+{
+	l->req.of_bucket = false; /* so that texts name the object */
+	if (!l->uploads && l->task->verb != S3_REMOVE) {
+		object_listed(l);
+	} else if (l->seen && (l->aborted || !l->uploads)) {
+		s3_req_text(&l->req, "the bucket still lists it after a DELETE");
+		end(l, ERR_UNAVAILABLE, l->req.text);
+	} else if (l->seen) {
+		abort_next(l);
+	} else if (l->uploads) {
+		end(l, ERR_OK, "");
+	} else {
+		object_gone(l);
+	}
+}
+
+void s3_confirm_loss(struct s3 *s3, struct s3_task *t)
+{
+	struct s3_lister *l = lister_new(s3, t);
+	l->one = true;
+	l->number = t->key.number;
+	ask(l);
 }
 
 void s3_tidy(struct s3 *s3, uint64_t number)
@@ -272,11 +352,9 @@ void s3_on_list(struct s3 *s3, struct s3_task *t)
 		l->task = t;
 		next_page(l);
 	} else if (t->verb == S3_LIST) {
-		t->page = calloc(PAGE, sizeof *t->page);
-		ENSURE(t->page != NULL);
 		ask(l);
 	} else {
-		l->one = l->uploads = true;
+		l->one = true;
 		l->number = t->key.number;
 		request(l, "DELETE", false, on_removed);
 		s3_req_start(&l->req);

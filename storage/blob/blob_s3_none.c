@@ -1,5 +1,5 @@
 /* storage/blob/blob_s3_none.c: a build without libcurl: there is no S3, and whoever asks for it is told. */
-#include "blob.h"
+#include "blob_s3_outage.h"
 
 #include <errno.h>
 
@@ -15,4 +15,22 @@ int blob_s3_start(struct blob_backend *b, uint64_t store, char text[256])
 	(void)b, (void)store;
 	(void)snprintf(text, 256, "this build has no S3");
 	return -ENOTSUP;
+}
+
+/* Never called: this build cannot open an S3 backend. */
+void blob_s3_keep_trying(struct blob_writer *w)
+{
+	(void)w;
+}
+
+bool blob_s3_writes_fail(struct blob_backend *b)
+{
+	(void)b;
+	return false;
+}
+
+bool blob_s3_writers_wait(struct blob_backend *b)
+{
+	(void)b;
+	return false;
 }

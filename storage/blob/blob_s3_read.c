@@ -69,6 +69,11 @@ static void on_head(struct s3_req *q, enum err code)
 	struct s3_task *t = r->task;
 	if (code == ERR_OK)
 		code = judge_head(r);
+	if (code == ERR_NOT_FOUND || (code == ERR_DAMAGED && !q->meta_got[0])) { /* nothing shows that S3 has sent this answer */
+		s3_confirm_loss(r->s3, t);
+		reader_free(r);
+		return;
+	}
 	if (t->verb == S3_OPEN && code == ERR_OK) {
 		t->reader = r; /* the owner's from now on */
 		memcpy(r->etag, q->etag, sizeof r->etag);
@@ -153,15 +158,20 @@ static bool stream_good(struct blob_reader *r)
 {
 	struct s3_req *q = &r->req;
 	bool whole = q->status == 200 && q->from == 0;
-	if (q->status != 206 && !whole)
-		s3_req_text(q, "HTTP %ld instead of a range", q->status);
-	else if (q->status == 206 && q->range_total >= 0 && (uint64_t)q->range_total != r->size)
+	enum err code = ERR_UNAVAILABLE;
+	if (strcmp(q->etag, r->etag) != 0) {
+		s3_req_text(q, "HTTP %ld, but it is not the object that was opened", q->status);
+	} else if (!whole && (q->status != 206 || q->range_from != (int64_t)q->from)) {
+		s3_req_text(q, "HTTP %ld instead of the range from byte %llu", q->status, (unsigned long long)q->from);
+	} else if (q->status == 206 && q->range_total >= 0 && (uint64_t)q->range_total != r->size) {
 		s3_req_text(q, "it has %lld bytes instead of %llu", (long long)q->range_total, (unsigned long long)r->size);
-	else if (q->length >= 0 && (uint64_t)q->length != r->size - q->from)
+		code = ERR_DAMAGED;
+	} else if (q->length >= 0 && (uint64_t)q->length != r->size - q->from) {
 		s3_req_text(q, "%lld bytes came for a range of %llu", (long long)q->length, (unsigned long long)(r->size - q->from));
-	else
+	} else {
 		return true;
-	q->bad = ERR_DAMAGED;
+	}
+	q->bad = code;
 	return false;
 }
 
@@ -173,7 +183,7 @@ static size_t on_bytes(struct s3_req *q, const uint8_t *data, size_t n)
 		return 0;
 	if (n > r->size - r->at) {
 		s3_req_text(q, "more bytes came than the blob has");
-		q->bad = ERR_DAMAGED;
+		q->bad = ERR_UNAVAILABLE;
 		return 0;
 	}
 	if (!r->task) /* so `rest` may be taken, and nothing is in between */
@@ -199,11 +209,9 @@ static void on_end(struct s3_req *q, enum err code)
 	struct blob_reader *r = q->owner;
 	if (!r->task)
 		return;
-	if (code == ERR_OK) {
+	if (code == ERR_OK)
 		s3_req_text(q, "the answer ended after %llu of %llu bytes", (unsigned long long)r->at, (unsigned long long)r->size);
-		code = ERR_DAMAGED;
-	}
-	answer(r, code, q->text);
+	answer(r, code == ERR_OK || code == ERR_NOT_FOUND ? ERR_UNAVAILABLE : code, q->text); /* only an open establishes a loss */
 }
 
 static void begin_stream(struct blob_reader *r, uint64_t at)
@@ -212,7 +220,7 @@ static void begin_stream(struct blob_reader *r, uint64_t at)
 	s3_req_cancel(q);
 	buf_free(&q->reply);
 	*q = (struct s3_req){ .s3 = r->s3, .method = "GET", .number = r->key.number, .stream = true, .ranged = true, .from = at,
-			      .to = r->size - 1, .if_match = r->etag[0] ? r->etag : NULL, .owner = r, .done = on_end,
+			      .to = r->size - 1, .if_match = r->etag, .owner = r, .done = on_end,
 			      .sink = on_bytes, .again = on_again };
 	r->at = at;
 	r->rest_from = r->rest.len = 0;

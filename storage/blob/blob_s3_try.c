@@ -51,7 +51,8 @@ static void forget_outcome(struct s3_req *r)
 	r->status = 0;
 	r->reply.len = 0;
 	r->etag[0] = r->meta_got[0] = r->code[0] = r->region[0] = r->error[0] = '\0';
-	r->length = r->range_total = -1;
+	r->length = r->range_from = r->range_total = -1;
+	r->has_request_id = false;
 	r->retry_after_ms = 0;
 	r->bad = ERR_OK;
 }
@@ -65,6 +66,7 @@ static size_t on_header(char *data, size_t size, size_t count, void *ctx)
 	header_text(header_value(line, "etag:"), r->etag, sizeof r->etag);
 	header_text(header_value(line, "x-amz-meta-hillock-sha256:"), r->meta_got, sizeof r->meta_got);
 	header_text(header_value(line, "x-amz-bucket-region:"), r->region, sizeof r->region);
+	r->has_request_id |= header_value(line, "x-amz-request-id:").len > 0;
 	v = header_value(line, "content-length:");
 	if (v.len > 0)
 		r->length = header_number(v);
@@ -73,6 +75,9 @@ static size_t on_header(char *data, size_t size, size_t count, void *ctx)
 		const uint8_t *slash = memchr(v.data, '/', v.len);
 		size_t at = slash ? (size_t)(slash - v.data) + 1 : v.len;
 		r->range_total = header_number(span_sub(v, at, v.len - at));
+		const uint8_t *dash = memchr(v.data, '-', v.len);
+		if (dash && v.len > 6 && memcmp(v.data, "bytes ", 6) == 0)
+			r->range_from = header_number(span_sub(v, 6, (size_t)(dash - v.data) - 6));
 	}
 	v = header_value(line, "retry-after:");
 	if (v.len > 0 && header_number(v) >= 0)

@@ -1,10 +1,10 @@
 /* storage/blob/blob_s3_write.c: blobs on their way to S3. In the flow: create, write, finish, abandon -> WRITE -> requests.
  *
- *   bytes -> part (room is reserved for all of it) -> full, and more to come: sealed -> PUT of the part -> ETag
+ *   bytes -> part -> full, and more to come: sealed -> PUT of the part -> ETag
  *   finish: one PUT where no part was sealed, else the last part, then the list of all
  *
- * 1. A part is begun only where memory_bytes has room for all of it, first come first served, so every part that was begun can be filled
- *    and sent: writers do not wait for each other in a circle.
+ * 1. A part counts against memory_bytes with the bytes that it has, so a paused writer holds only those. A writer may add bytes only while
+ *    the rest of its part fits. The writer that added bytes last can therefore always fill its part: writers never deadlock.
  * 2. A write is done when its last byte is in a part. So a writer has at most one part that is not sealed.
  * 3. The first failure stays: it is the answer to every later job, until the writer is abandoned.
  * 4. A writer is freed here, but never before its owner has said, by S3_FORGET or S3_ABANDON, that it will not name it again.
@@ -12,8 +12,6 @@
 #include "blob_s3_impl.h"
 
 #include "xml.h"
-
-enum { COMPLETES_MAX = 3 };
 
 struct part {
 	struct part *next;
@@ -36,7 +34,7 @@ struct blob_writer {
 	bool in_line, finishing, abandoned, beginning, put_sent, completing;
 	bool landing;                  /* the request that makes the blob is under way */
 	bool begun_twice;              /* there may be an upload that we do not know the name of */
-	uint32_t completes;
+	_Atomic bool patient;          /* set by the owner: blob_s3_keep_trying */
 	uint64_t number, size, written; /* size UINT64_MAX: not known */
 	size_t part_bytes;
 	bool has_digest;
@@ -67,6 +65,8 @@ struct blob_writer *s3_writer_new(struct s3 *s3)
 struct s3 *s3_of_writer(struct blob_writer *w) { return w->s3; }
 struct s3_task **s3_task_of_writer(struct blob_writer *w) { return &w->owners; }
 
+void blob_s3_keep_trying(struct blob_writer *w) { atomic_store_explicit(&w->patient, true, memory_order_relaxed); }
+
 /* ---- memory ---- */
 
 static void serve_line(struct s3 *s3);
@@ -77,12 +77,36 @@ static size_t part_cap(const struct blob_writer *w)
 	return (size_t)MIN_OF((uint64_t)w->part_bytes, left);
 }
 
-static bool part_new(struct blob_writer *w)
+/* Bytes that the writer needs to fill its part, or its next one. */
+static size_t part_rest(const struct blob_writer *w)
 {
-	struct s3 *s3 = w->s3;
+	return w->part ? w->part->cap - w->part->len : part_cap(w);
+}
+
+static bool part_fits(const struct blob_writer *w)
+{
+	return atomic_load_explicit(&w->s3->memory, memory_order_relaxed) + part_rest(w) <= w->s3->c.memory_bytes;
+}
+
+/* A new part may not overtake a waiting writer that gets its memory once the parts now being sent are gone. It may overtake one that
+ * depends on other clients, because those may have paused. */
+static bool may_add(const struct blob_writer *w)
+{
+	const struct s3 *s3 = w->s3;
+	uint64_t filling = 0;
+	if (w->part || !s3->room_first || !part_fits(w))
+		return part_fits(w);
+	for (const struct blob_writer *other = s3->writers; other; other = other->next)
+		filling += other->part && !other->finishing ? other->part->len : 0;
+	for (const struct blob_writer *ahead = s3->room_first; ahead && ahead != w; ahead = ahead->room_next)
+		if (filling + part_rest(ahead) <= s3->c.memory_bytes)
+			return false;
+	return true;
+}
+
+static void part_new(struct blob_writer *w)
+{
 	size_t cap = part_cap(w);
-	if (atomic_load_explicit(&s3->memory, memory_order_relaxed) + cap > s3->c.memory_bytes)
-		return false;
 	struct part *p = calloc(1, sizeof *p);
 	ENSURE(p != NULL);
 	p->data = malloc(cap);
@@ -90,9 +114,7 @@ static bool part_new(struct blob_writer *w)
 	p->cap = cap;
 	p->w = w;
 	sha256_begin(&p->sha);
-	atomic_fetch_add_explicit(&s3->memory, cap, memory_order_relaxed);
 	w->part = p;
-	return true;
 }
 
 static void part_free(struct part *p)
@@ -100,18 +122,14 @@ static void part_free(struct part *p)
 	struct s3 *s3 = p->w->s3;
 	s3_req_cancel(&p->req);
 	s3_req_free(&p->req);
-	atomic_fetch_sub_explicit(&s3->memory, p->cap, memory_order_relaxed);
+	atomic_fetch_sub_explicit(&s3->memory, p->len, memory_order_relaxed);
 	free(p->data);
 	free(p);
 }
 
-static bool want_part(struct blob_writer *w)
+static void join_line(struct blob_writer *w)
 {
 	struct s3 *s3 = w->s3;
-	if (w->in_line)
-		return false;
-	if (!s3->room_first && part_new(w))
-		return true;
 	w->in_line = true;
 	w->room_next = NULL;
 	if (s3->room_last)
@@ -119,7 +137,6 @@ static bool want_part(struct blob_writer *w)
 	else
 		s3->room_first = w;
 	s3->room_last = w;
-	return false;
 }
 
 static void leave_line(struct blob_writer *w)
@@ -138,10 +155,16 @@ static void leave_line(struct blob_writer *w)
 
 static void serve_line(struct s3 *s3)
 {
-	struct blob_writer *w;
-	while ((w = s3->room_first) != NULL && part_new(w)) {
+	for (struct blob_writer *w = s3->room_first; w;) {
+		if (!may_add(w)) {
+			w = w->room_next;
+			continue;
+		}
 		leave_line(w);
+		if (!w->part)
+			part_new(w);
 		go(w);
+		w = s3->room_first; /* the line may have changed */
 	}
 }
 
@@ -186,7 +209,7 @@ static void writer_free(struct blob_writer *w)
 static void fail(struct blob_writer *w, enum err code, const char *text)
 {
 	if (w->failed == ERR_OK) {
-		w->failed = code;
+		w->failed = code == ERR_NOT_FOUND ? ERR_UNAVAILABLE : code; /* S3 has dropped the upload: it can be sent again */
 		(void)snprintf(w->text, sizeof w->text, "%s", text);
 	}
 	drop_parts(w);
@@ -198,7 +221,8 @@ static void request(struct blob_writer *w, struct s3_req *r, const char *method,
 {
 	ENSURE(r->state == S3_IDLE);
 	buf_free(&r->reply);
-	*r = (struct s3_req){ .s3 = w->s3, .method = method, .number = w->number, .owner = w, .done = done };
+	*r = (struct s3_req){ .s3 = w->s3, .method = method, .number = w->number, .owner = w, .done = done,
+			      .patient = w->abandoned ? NULL : &w->patient };
 }
 
 /* ---- taking back ---- */
@@ -261,6 +285,7 @@ void s3_on_abandon(struct s3 *s3, struct s3_task *t)
 	(void)s3;
 	free(t);
 	w->abandoned = true;
+	atomic_store_explicit(&w->patient, false, memory_order_relaxed);
 	if (w->landing && w->req.state == S3_ACTIVE) /* what it makes is removed when it is there, for a removal might be faster */
 		answer(w, ERR_CANCELLED, "the upload was abandoned");
 	else
@@ -275,10 +300,6 @@ static void on_part(struct s3_req *r, enum err code)
 {
 	struct part *p = r->owner, **at;
 	struct blob_writer *w = p->w;
-	if (code == ERR_OK && !r->etag[0]) {
-		s3_req_text(r, "the answer has no ETag");
-		code = ERR_INTERNAL;
-	}
 	if (code != ERR_OK) {
 		char text[BLOB_JOB_TEXT];
 		(void)snprintf(text, sizeof text, "%s", r->text);
@@ -354,6 +375,7 @@ static void begin_upload(struct blob_writer *w)
 		hex_print(w->digest, sizeof w->digest, w->req.meta);
 	s3_query(&w->req, "uploads", "");
 	w->req.alone = true;
+	w->req.root = "InitiateMultipartUploadResult";
 	s3_req_start(&w->req);
 }
 
@@ -407,20 +429,10 @@ static void on_looked(struct s3_req *r, enum err code)
 	fail(w, code == ERR_OK || code == ERR_NOT_FOUND ? ERR_UNAVAILABLE : code, r->text);
 }
 
-static bool result_closed(void *ctx, const char *name, uint32_t depth, const char *text)
-{
-	(void)text;
-	if (depth == 0)
-		*(bool *)ctx = strcmp(name, "CompleteMultipartUploadResult") == 0;
-	return true;
-}
-
 static void on_complete(struct s3_req *r, enum err code)
 {
 	struct blob_writer *w = r->owner;
-	bool is_result = false;
-	/* It may say 200 long before it knows. */
-	bool joined = code == ERR_OK && xml_read(buf_span(&r->reply), &(struct xml_reader){ NULL, result_closed, &is_result }) && is_result;
+	bool joined = code == ERR_OK;
 	w->landing = false;
 	if (joined)
 		w->upload[0] = '\0'; /* it is a blob now */
@@ -431,15 +443,6 @@ static void on_complete(struct s3_req *r, enum err code)
 	if (joined) {
 		finished(w);
 		return;
-	}
-	if (code == ERR_OK && ++w->completes < COMPLETES_MAX) {
-		w->landing = true;
-		s3_req_start(r);
-		return;
-	}
-	if (code == ERR_OK) {
-		s3_req_text(r, "200, but the parts were not joined");
-		code = ERR_UNAVAILABLE;
 	}
 	if (!r->uncertain && code != ERR_NOT_FOUND && code != ERR_UNAVAILABLE && code != ERR_TIMEOUT) {
 		fail(w, code, r->text);
@@ -469,6 +472,7 @@ static void try_complete(struct blob_writer *w)
 	s3_append(&w->list, "</CompleteMultipartUpload>");
 	request(w, &w->req, "POST", on_complete);
 	w->req.body = buf_span(&w->list);
+	w->req.root = "CompleteMultipartUploadResult"; /* S3 sends the 200 long before it knows */
 	w->req.again = still_wanted;
 	s3_query(&w->req, "uploadId", w->upload);
 	w->landing = true;
@@ -524,14 +528,19 @@ static void go(struct blob_writer *w)
 			}
 			seal(w);
 		}
-		if (!w->part && !want_part(w))
+		if (!may_add(w)) {
+			join_line(w);
 			return;
+		}
+		if (!w->part)
+			part_new(w);
 		struct part *p = w->part;
 		size_t n = MIN_OF(t->bytes.len, p->cap - p->len);
 		memcpy(p->data + p->len, t->bytes.data, n);
 		sha256_add(&p->sha, span_of(p->data + p->len, n));
 		p->len += n;
 		w->written += n;
+		atomic_fetch_add_explicit(&w->s3->memory, n, memory_order_relaxed);
 		t->bytes = span_sub(t->bytes, n, t->bytes.len - n);
 	}
 	if (t && t->verb == S3_WRITE)
@@ -557,7 +566,6 @@ void s3_on_create(struct s3 *s3, struct s3_task *t)
 void s3_on_write(struct s3 *s3, struct s3_task *t)
 {
 	struct blob_writer *w = t->writer;
-	(void)s3;
 	ENSURE(!w->task && !w->finishing && !w->abandoned);
 	w->task = t;
 	if (w->failed == ERR_OK && w->size != UINT64_MAX && t->bytes.len > w->size - w->written)
@@ -566,6 +574,7 @@ void s3_on_write(struct s3 *s3, struct s3_task *t)
 		answer(w, w->failed, w->text);
 	else
 		go(w);
+	serve_line(s3); /* writers that were kept behind another one may overtake it now */
 }
 
 void s3_on_finish(struct s3 *s3, struct s3_task *t)

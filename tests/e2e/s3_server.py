@@ -9,7 +9,8 @@ ones cost no memory.
 Faults are set by a POST to /-/fault, one JSON object, and last until another one is set ({} = none):
   mode    400 (with code), 403, 500, 503, garbage (200 and half an answer), hang (says nothing), held (until another fault is set), drop (hangs up), slow; of an object's body: cut, stall, flip, short, long; digest (another
           one in the metadata); lost (done, but nobody hears of it); plain200 (of a complete: 200 and an error); wrongxml (half a list);
-          etag (none)
+          etag (none); proxy (not S3 answers, but a proxy in front of it: with status, body, and headers as an object);
+          nobucket (NoSuchBucket); minio (unfinished uploads are listed for one key or the whole bucket, not for a prefix)
   count   how many requests it hits (absent: all)
   method, sub   only these (sub: object, list, uploads, begin, part, complete, abort)
   after   for Retry-After, in seconds (503)
@@ -178,7 +179,13 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def log_message(self, *args):
         pass
 
+    def send_response(self, code, message=None):
+        super().send_response(code, message)
+        if not self.as_proxy:
+            self.send_header("x-amz-request-id", os.urandom(8).hex())
+
     def handle_one_request(self):
+        self.as_proxy = False
         try:
             super().handle_one_request()
         except (ConnectionError, BrokenPipeError):
@@ -258,7 +265,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             payload = verify(self, keys)
             with self.store.lock:
                 self.store.verified += 1
-            if bucket != BUCKET:
+            if bucket != BUCKET or fault.get("mode") == "nobucket":
                 raise Refused(404, "NoSuchBucket")
             getattr(self, f"{self.command.lower()}_{sub}")(key, query, payload, fault)
         except Refused as e:
@@ -276,6 +283,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.error(500, "InternalError")
         elif mode == "503":
             self.error(503, "SlowDown", headers=[("Retry-After", str(fault["after"]))] if "after" in fault else [])
+        elif mode == "proxy":
+            self.read_body(len, "UNSIGNED-PAYLOAD")
+            self.as_proxy = True
+            self.answer(fault["status"], fault.get("body", "").encode(), fault.get("headers", {}).items())
         elif mode == "hang":
             self.hang()
         elif mode == "garbage" and self.body_read:
@@ -435,7 +446,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         mark = (query.get("key-marker", ""), query.get("upload-id-marker", ""))
         with self.store.lock:
             all_of_them = sorted((u["key"], i) for i, u in self.store.uploads.items() if u["key"].startswith(prefix))
-        found = [u for u in all_of_them if u > mark]
+        found = [u for u in all_of_them if u > mark and (fault.get("mode") != "minio" or prefix in ("", u[0]))]
         items = "".join(f"<Upload><Key>{escape(k)}</Key><UploadId>{escape(i)}</UploadId><Initiator><ID>x</ID></Initiator></Upload>"
                         for k, i in found[:page])
         more = len(found) > page

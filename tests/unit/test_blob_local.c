@@ -555,7 +555,7 @@ static void test_what_is_short_or_unreadable_is_damaged_and_what_is_gone_not_fou
 	assert_int_equal(put(&w, b), ERR_OK);
 	path_of(b, path);
 	assert_int_equal(sim_spoil(w.sim, 0, path, PART, 1), 0);
-	assert_int_equal(get(&w, b), ERR_DAMAGED);
+	assert_int_equal(get(&w, b), ERR_IO);
 	struct wait wait = waiting();
 	w.b->v->open(w.b, &wait.job, &b->key, b->len, &r);
 	assert_int_equal(wait_for(&w, &wait), ERR_OK);

@@ -1,84 +1,12 @@
 /* tests/unit/test_blob_s3.c: blobs in S3, against a strict server of our own (tests/e2e/s3_server.py) and everything it can do wrong.
  * Exit 77 (skipped) where io_uring is not available. */
-#include "s3_world.h"
+#include "s3_fixture.h"
 
 #include "broker/daemon/backend.h"
+#include "storage/blob/blob_s3_outage.h"
 
 #include <fcntl.h>
 #include <sys/stat.h>
-
-enum { PART = 512 << 10, PARTS_IN_MEMORY = 3, HANG_MS = 300, PAUSE_MS = 1000 };
-#define SECRET "secret+/of_the_test"
-#define DIGITS(x) #x
-#define TEXT_OF(x) DIGITS(x)
-
-static struct s3_server server;
-static char dir[64], keys_path[96], endpoint[64];
-
-static void write_keys(const char *id, const char *secret, const char *token)
-{
-	FILE *f = fopen(keys_path, "w");
-	assert_non_null(f);
-	(void)fprintf(f, "[default]\naws_access_key_id = %s\naws_secret_access_key = %s\n", id, secret);
-	if (token)
-		(void)fprintf(f, "aws_session_token = %s\n", token);
-	assert_int_equal(fclose(f), 0);
-}
-
-static struct blob_s3_config config_of(void)
-{
-	return (struct blob_s3_config){ .endpoint = endpoint, .region = "test-region-1", .bucket = "bucket", .prefix = "blobs & more/",
-					.credentials = keys_path, .stall_ms = 60000, .tries = 2, .retry_ms = 20, .part_bytes = PART,
-					.memory_bytes = PARTS_IN_MEMORY * PART };
-}
-
-static uint64_t store; /* whose blobs these are */
-
-static void attach(struct blob_world *world, const struct blob_s3_config *config)
-{
-	char text[256] = "";
-	if (blob_s3_open(world->io, config, &world->b, text) != 0 || blob_s3_start(world->b, store, text) != 0)
-		fail_msg("%s", text);
-}
-
-static struct blob_world *world_of(const struct blob_s3_config *config)
-{
-	char text[256] = "";
-	struct blob_world *world = calloc(1, sizeof *world);
-	struct io_uring_config io = { .dir = dir, .conns_max = 2, .recv_buffers = 16, .recv_buffer_bytes = 1024 };
-	assert_non_null(world);
-	assert_int_equal(io_uring_open(&io, &world->io, text), 0);
-	world->part = PART;
-	world->number = 7ull << 32;
-	if (config)
-		attach(world, config);
-	return world;
-}
-
-static void forget_world(struct blob_world *world)
-{
-	if (world->b)
-		world->b->v->free(world->b);
-	world->io->v->free(world->io);
-	free(world);
-}
-
-static int setup(void **state)
-{
-	struct blob_s3_config config = config_of();
-	write_keys("AKTEST", SECRET, NULL);
-	store = 0xabcd;
-	tell(&server, "reset", "");
-	tell(&server, "keys", "{\"id\": \"AKTEST\", \"secret\": \"" SECRET "\", \"token\": \"\"}");
-	*state = world_of(&config);
-	return 0;
-}
-
-static int teardown(void **state)
-{
-	forget_world(*state);
-	return 0;
-}
 
 /* ---- faults ---- */
 
@@ -97,14 +25,14 @@ static const struct fault faults[] = {
 	{ "{'mode': 'hang', 'method': 'PUT'}", PUT, ERR_TIMEOUT, "nothing moved for 300 ms" },
 	{ "{'mode': 'drop', 'method': 'PUT'}", PUT, ERR_UNAVAILABLE, "PUT s3:bucket" },
 	{ "{'mode': '403', 'sub': 'begin'}", PUT_PARTS, ERR_SECURITY, "HTTP 403 AccessDenied" },
-	{ "{'mode': 'garbage', 'sub': 'begin'}", PUT_PARTS, ERR_INTERNAL, "no UploadId" },
+	{ "{'mode': 'garbage', 'sub': 'begin'}", PUT_PARTS, ERR_UNAVAILABLE, "cannot be read" },
 	{ "{'mode': '400', 'code': 'InvalidRequest', 'sub': 'begin'}", PUT_PARTS, ERR_INTERNAL, "HTTP 400 InvalidRequest" },
 	{ "{'mode': '400', 'code': 'ExpiredToken', 'sub': 'begin'}", PUT_PARTS, ERR_SECURITY, "HTTP 400 ExpiredToken" },
 	{ "{'mode': '400', 'code': 'BadDigest', 'sub': 'part'}", PUT_PARTS, ERR_UNAVAILABLE, "HTTP 400 BadDigest" },
 	{ "{'mode': '400', 'code': 'QuotaExceeded', 'sub': 'part'}", PUT_PARTS, ERR_RESOURCE_EXHAUSTED, "HTTP 400 QuotaExceeded" },
 	{ "{'mode': '500', 'sub': 'part'}", PUT_PARTS, ERR_UNAVAILABLE, "HTTP 500 InternalError" },
 	{ "{'mode': 'hang', 'sub': 'part'}", PUT_PARTS, ERR_TIMEOUT, "nothing moved" },
-	{ "{'mode': 'etag', 'sub': 'part'}", PUT_PARTS, ERR_INTERNAL, "no ETag" },
+	{ "{'mode': 'etag', 'sub': 'part'}", PUT_PARTS, ERR_UNAVAILABLE, "no ETag" },
 	{ "{'mode': '503', 'sub': 'complete'}", PUT_PARTS, ERR_UNAVAILABLE, "was lost" },
 	{ "{'mode': 'plain200', 'sub': 'complete'}", PUT_PARTS, ERR_UNAVAILABLE, "was lost" },
 	{ "{'mode': '403', 'method': 'HEAD'}", OPEN, ERR_SECURITY, "HTTP 403" },
@@ -214,6 +142,61 @@ static void test_every_fault_has_its_code_and_its_text(void **state)
 	}
 }
 
+static void test_no_answer_of_a_proxy_counts_as_stored_deleted_listed_or_lost(void **state)
+{
+	struct blob_world *world = *state;
+	static const char *const answers[] = {
+		"'mode': 'nobucket'",
+		"'mode': 'proxy', 'status': 404, 'body': '404 page not found'",
+		"'mode': 'proxy', 'status': 302, 'headers': {'Location': '/login'}",
+		"'mode': 'proxy', 'status': 204",
+		"'mode': 'proxy', 'status': 200",
+		"'mode': 'proxy', 'status': 200, 'body': '<html><body>Back soon</body></html>', 'headers': {'ETag': '5f3a-23'}",
+		"'mode': 'proxy', 'status': 200, 'body': '<Error><Code>InternalError</Code></Error>'",
+		"'mode': 'proxy', 'status': 200, 'body': '<ListBucketResult><IsTruncated>false</IsTruncated>'",
+		"'mode': 'proxy', 'status': 416",
+	};
+	static const struct { enum verb verb; const char *only; } requests[] = {
+		{ PUT, "" }, { PUT_PARTS, ", 'sub': 'begin'" }, { PUT_PARTS, ", 'sub': 'part'" }, { PUT_PARTS, ", 'sub': 'complete'" },
+		{ OPEN, "" }, { OPEN, ", 'method': 'HEAD'" }, { CHECK, "" }, { READ, "" }, { LIST, "" }, { LIST, ", 'sub': 'uploads'" },
+		{ REMOVE, "" }, { REMOVE, ", 'method': 'DELETE'" },
+	};
+	struct blob_s3_config config = config_of();
+	config.tries = 1;
+	world->b->v->free(world->b);
+	attach(world, &config);
+	struct blob_key key = put(world, 1000, true);
+	for (size_t a = 0; a < COUNT_OF(answers); a++)
+		for (size_t r = 0; r < COUNT_OF(requests); r++) {
+			char json[256];
+			struct waited j;
+			(void)snprintf(json, sizeof json, "{%s%s}", answers[a], requests[r].only);
+			enum err e = meet(world, requests[r].verb, &key, 1000, json, &j);
+			if (e != ERR_UNAVAILABLE)
+				fail_msg("request %zu, %s: %s (%s)", r, json, err_name(e), j.job.text);
+		}
+	expect_whole(world, &key, 1000, 1000);
+}
+
+static void test_a_writer_that_keeps_trying_outlasts_a_refusal(void **state)
+{
+	struct blob_world *world = *state;
+	struct waited j;
+	struct blob_backend_stats stats = { 0 };
+	struct blob_key key = key_of(++world->number, 2 * PART);
+	struct blob_writer *w = world->b->v->create(world->b, key.number, 2 * PART, key.digest);
+	blob_s3_keep_trying(w);
+	set_fault("{'mode': 'proxy', 'status': 403}");
+	assert_int_equal(write_some(world, w, key.number, 0, 2 * PART, LIMIT_BLOB_CHUNK, &j), ERR_OK);
+	world->b->v->finish(w, job_of(&j), key.digest);
+	for (; stats.retries_total < 4 && !j.done; world->b->v->stats(world->b, &stats))
+		(void)io_reap(world->io, io_now_ns(world->io) + 10000000);
+	assert_true(blob_s3_writes_fail(world->b));
+	set_fault("{}");
+	assert_err(world, &j, ERR_OK);
+	expect_whole(world, &key, 2 * PART, LIMIT_BLOB_CHUNK);
+}
+
 static void test_an_outage_that_ends_is_not_noticed(void **state)
 {
 	struct blob_world *world = *state;
@@ -298,6 +281,11 @@ static void test_a_sweep_ends_the_uploads_of_a_life_before(void **state)
 	world->b->v->free(world->b); /* as a kill -9 would */
 	attach(world, &config);
 	struct blob_key kept = put(world, 100, true);
+	store++;
+	struct blob_world *other = world_of(&config); /* it must not see this store's upload */
+	set_fault("{'mode': 'minio'}");
+	assert_int_equal(count_all(other), 0);
+	forget_world(other);
 	struct listed *l = list_all(world);
 	assert_int_equal(l->count, 2);
 	for (uint32_t i = 0; i < l->count; i++) {
@@ -461,6 +449,21 @@ static void test_a_write_waits_until_there_is_memory(void **state)
 	world->b->v->finish(w, job_of(&j), key.digest);
 	assert_err(world, &j, ERR_OK);
 	expect_whole(world, &key, size, LIMIT_BLOB_CHUNK);
+}
+
+static void test_paused_writers_hold_only_the_bytes_that_they_have_written(void **state)
+{
+	struct blob_world *world = *state;
+	struct blob_writer *paused[2 * PARTS_IN_MEMORY];
+	struct waited j;
+	for (size_t i = 0; i < COUNT_OF(paused); i++) {
+		paused[i] = world->b->v->create(world->b, ++world->number, UINT64_MAX, NULL);
+		assert_int_equal(write_some(world, paused[i], world->number, 0, PART / 4, PART / 4, &j), ERR_OK);
+	}
+	struct blob_key key = put(world, 3 * PART, false);
+	expect_whole(world, &key, 3 * PART, LIMIT_BLOB_CHUNK);
+	for (size_t i = 0; i < COUNT_OF(paused); i++)
+		world->b->v->abandon(paused[i]);
 }
 
 static void test_a_reader_may_pause_for_longer_than_a_stall(void **state)
@@ -674,7 +677,7 @@ static enum err wait_quietly(struct blob_world *world, struct waited *w)
 /* A broker's start in small: from settings to a blob, by a host's name, with credentials that change behind the sandbox. 0 = all held. */
 static int confined(void)
 {
-	char text[256] = "", ports[64], set[CONFIG_TEXT], dirs[2][LIMIT_TEXT_BYTES];
+	char text[256] = "", ports[64], set[CONFIG_TEXT], dirs[BACKEND_DIRS][LIMIT_TEXT_BYTES];
 	struct config c;
 	struct sandbox_path paths[BACKEND_PATHS + 1] = { { dir, SANDBOX_WRITE } };
 	struct waited j;
@@ -730,6 +733,9 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		BLOB_SUITE(setup, teardown),
 		WITH(test_every_fault_has_its_code_and_its_text),
+		WITH(test_no_answer_of_a_proxy_counts_as_stored_deleted_listed_or_lost),
+		WITH(test_a_writer_that_keeps_trying_outlasts_a_refusal),
+		WITH(test_paused_writers_hold_only_the_bytes_that_they_have_written),
 		WITH(test_an_outage_that_ends_is_not_noticed),
 		WITH(test_answers_that_are_lost_leave_nothing_twice),
 		WITH(test_figures_tell_an_outage),
