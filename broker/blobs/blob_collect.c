@@ -5,10 +5,12 @@
  * 1. Bytes are removed only of numbers that the index does not have: checked once more when the removal begins. What a power cut left of a
  *    write beside the whole file is no exception: the local backend has it under a name of its own.
  * 2. The sweep removes numbers of earlier epochs alone: those of this one are known to this process.
- * 3. A removal that failed is tried again later; over a restart the sweep finds it. */
+ * 3. A removal that failed is tried again later; over a restart the sweep finds it.
+ * 4. Nothing is removed, and no blob is called missing, until the location is confirmed (blob_location.h). */
 #include "blob_service.h"
 
-enum { COLLECTS_PER_TURN = 64, REMOVAL_RETRY_MS = 30000, SWEEP_RETRY_MS = 60000 };
+enum { COLLECTS_PER_TURN = 64, REMOVAL_RETRY_MS = 30000, SWEEP_RETRY_MS = 30000, MISSING_PER_TURN = 1024,
+       SWEEP_ROUNDS = 16 };
 
 /* ---- removals ---- */
 
@@ -27,9 +29,10 @@ static bool is_part(const struct blob_desk *d, const struct blob_key *key)
 void remove_later(struct blob_desk *d, const struct blob_key *key)
 {
 	struct removal *r = zalloc(sizeof *r);
-	*r = (struct removal){ .desk = d, .key = *key };
-	*d->removals_last = r;
-	d->removals_last = &r->next;
+	*r = (struct removal){ .next = d->removals, .desk = d, .key = *key }; /* in front of those that wait for a retry */
+	if (!d->removals)
+		d->removals_last = &r->next;
+	d->removals = r;
 	d->removal_count++;
 	d->due = true;
 }
@@ -56,13 +59,11 @@ static void removed(struct blob_job *job, enum err code)
 static void removals_run(struct blob_desk *d)
 {
 	const struct blobs *x = tasks_blobs(d->s->tasks);
-	if (!d->removals || d->s->io->v->pinned(d->s->io))
+	if (!d->removals || d->location != LOCATION_CONFIRMED || d->s->io->v->pinned(d->s->io))
 		return; /* they wait for whoever copies the directory; the next tick looks again */
 	for (struct removal **at = &d->removals, *r; (r = *at) != NULL && d->removals_busy < BLOB_REMOVALS_AT_ONCE;) {
-		if (r->not_before_ms > d->s->clock.now_ms) {
-			at = &r->next;
-			continue;
-		}
+		if (r->not_before_ms > d->s->clock.now_ms)
+			return; /* the rest are due later still */
 		*at = r->next;
 		if (!*at)
 			d->removals_last = at;
@@ -89,17 +90,19 @@ static void found(void *ctx, const struct blob_key *key, uint64_t size)
 	struct blob_desk *d = ctx;
 	struct blob *b = blobs_by_number(tasks_blobs(d->s->tasks), key->number);
 	bool part = is_part(d, key);
+	d->listed++;
 	if (b && !part) {
 		if (size == 0 && b->size > 0 && is_bare(key))
 			return; /* a multipart upload of the same number that was begun and never heard of; the whole object is another line */
 		b->seen = true;
+		location_has(d, b->number);
 		if (b->size != size)
 			blob_is_damaged(d, b->number, "the store has another size");
 		return;
 	}
 	if (key->number >> 32 >= d->s->epoch)
 		return; /* of this process: it knows itself what becomes of it */
-	if (d->removal_count >= BLOB_REMOVALS_MAX) {
+	if (d->removal_count >= MAX_OF((uint64_t)BLOB_REMOVALS_MAX, d->listed / SWEEP_ROUNDS)) { /* so that few listings are needed */
 		d->sweep_again = true;
 		return;
 	}
@@ -110,14 +113,16 @@ static void found(void *ctx, const struct blob_key *key, uint64_t size)
 /* All that is of an earlier start and was not listed has no bytes. */
 static void look_for_missing(struct blob_desk *d)
 {
-	struct blob *page[256];
-	uint64_t next = 0;
-	do {
-		uint32_t count = blobs_list(tasks_blobs(d->s->tasks), next, COUNT_OF(page), page, &next);
-		for (uint32_t i = 0; i < count; i++)
-			if (!page[i]->seen && page[i]->number >> 32 < d->s->epoch)
-				blob_is_damaged(d, page[i]->number, "its bytes are not in the store");
-	} while (next != 0);
+	struct blob *page[MISSING_PER_TURN];
+	if (d->missing_from == 0)
+		return;
+	uint32_t count = blobs_list(tasks_blobs(d->s->tasks), d->missing_from, COUNT_OF(page), page, &d->missing_from);
+	for (uint32_t i = 0; i < count; i++)
+		if (!page[i]->seen && page[i]->number >> 32 < d->s->epoch)
+			blob_is_damaged(d, page[i]->number, "its bytes are not in the store");
+	if (d->missing_from == 0)
+		shard_note(d->s, SHARD_INFO, "blobs", "swept", "removed=%llu", (unsigned long long)d->totals.swept);
+	d->due = true;
 }
 
 static void swept(struct blob_job *job, enum err code)
@@ -125,25 +130,27 @@ static void swept(struct blob_job *job, enum err code)
 	struct blob_desk *d = job->ctx;
 	d->sweeping = false;
 	d->due = true;
-	if (code == ERR_OK && !d->sweep_again) {
-		if (!shard_copies_blobs(d->s)) /* else they are on their way */
-			look_for_missing(d);
-		shard_note(d->s, SHARD_INFO, "blobs", "swept", "removed=%llu", (unsigned long long)d->totals.swept);
+	location_listed(d, code == ERR_OK);
+	bool valid = code == ERR_OK && d->location == LOCATION_CONFIRMED;
+	if (valid && !d->sweep_again) {
+		d->missing_from = shard_copies_blobs(d->s) ? UINT64_MAX : 1; /* in a cluster, missing blobs are on their way */
 		return;
 	}
 	if (code != ERR_OK)
 		shard_note(d->s, SHARD_WARN, "blobs", "sweep", "code=%s text=%s", err_name(code), job->text);
 	d->sweep_wanted = true;
-	d->sweep_ms = code == ERR_OK ? d->s->clock.now_ms : d->s->clock.now_ms + SWEEP_RETRY_MS;
+	d->sweep_pause_ms = valid ? 0 : MIN_OF(2 * d->sweep_pause_ms + BLOB_RETRY_MS, (uint64_t)SWEEP_RETRY_MS);
+	d->sweep_ms = d->s->clock.now_ms + d->sweep_pause_ms;
 }
 
 static void sweep_run(struct blob_desk *d)
 {
-	if (!d->sweep_wanted || d->sweeping || d->sweep_ms > d->s->clock.now_ms || d->removal_count + d->removals_busy > 0 ||
-	    d->s->stop.stage != STOP_NOT)
+	bool removing = d->location == LOCATION_CONFIRMED && d->removal_count + d->removals_busy > 0;
+	if (!d->sweep_wanted || d->sweeping || d->sweep_ms > d->s->clock.now_ms || removing || d->s->stop.stage != STOP_NOT)
 		return;
 	d->sweep_wanted = d->sweep_again = false;
 	d->sweeping = true;
+	d->listed = 0;
 	d->sweep = (struct blob_job){ .done = swept, .ctx = d };
 	d->backend->v->list(d->backend, &d->sweep, found, d);
 }
@@ -193,5 +200,6 @@ void collect_run(struct blob_desk *d)
 	if (d->s->clock.wall_ms > grace && d->s->stop.stage == STOP_NOT)
 		(void)collect(d, d->s->clock.wall_ms - grace, grace, COLLECTS_PER_TURN, &more);
 	sweep_run(d);
+	look_for_missing(d);
 	removals_run(d);
 }

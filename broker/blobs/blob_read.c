@@ -9,6 +9,7 @@
 #include "blob_service.h"
 #include "broker/guests/guest_blobs.h"
 #include "broker/session/conn_file.h"
+#include "broker/state/blob_marks.h"
 
 #include <stdarg.h>
 
@@ -22,6 +23,8 @@ struct blob_read {
 	uint32_t id;
 	struct blob_key key;
 	uint64_t size, offset, end, credit;
+	uint64_t wait_ms;           /* since when it waits for the store; 0 = it does not */
+	uint64_t retry_ms;          /* the store has failed, and is asked again at this time; 0 = it has not */
 	struct blob_reader *reader;
 	struct blob_job job;
 	struct io_work work;
@@ -122,19 +125,59 @@ static void read_free(struct blob_read *r)
 	free(r);
 }
 
+static uint64_t waited(const struct blob_read *r)
+{
+	return r->wait_ms ? r->desk->s->clock.now_ms - r->wait_ms : 0;
+}
+
+static void wait_begin(struct blob_read *r)
+{
+	r->wait_ms = r->wait_ms ? r->wait_ms : MAX_OF(r->desk->s->clock.now_ms, 1u);
+}
+
+static void give_up(struct blob_read *r, enum err code, const char *text)
+{
+	refuse(conn_of(r), r->id, code, "blob at %llu: %s", (unsigned long long)r->offset, text);
+	end(r);
+}
+
+/* The store cannot deliver now. No job may be under way. */
+static void unavailable(struct blob_read *r, enum err code, const char *text)
+{
+	struct blob_desk *d = r->desk;
+	if (!outage_read_failed(d, r->session, r->key.number, waited(r))) {
+		give_up(r, session_holds_tasks(r->session) ? ERR_UNAVAILABLE : code, text);
+		return;
+	}
+	room_free(r);
+	if (r->reader)
+		d->backend->v->close(r->reader);
+	r->reader = NULL;
+	r->retry_ms = d->s->clock.now_ms + BLOB_RETRY_MS;
+	wait_begin(r);
+}
+
 static void failed(struct blob_read *r, enum err code, const char *text)
 {
 	if (r->over)
 		return;
-	if (code == ERR_DAMAGED || code == ERR_NOT_FOUND)
-		blob_is_damaged(r->desk, r->key.number, text);
-	struct conn *c = conn_of(r);
-	if (c)
-		refuse(c, r->id, code == ERR_NOT_FOUND ? ERR_DAMAGED : code, "blob at %llu: %s", (unsigned long long)r->offset, text);
-	end(r);
+	code = outage_classify(r->desk, r->key.number, code, text);
+	if (code != ERR_DAMAGED)
+		unavailable(r, code, text);
+	else if (!r->reader && shard_copies_blobs(r->desk->s) && session_holds_tasks(r->session))
+		unavailable(r, code, text); /* another node's copy is being fetched */
+	else
+		give_up(r, code, text);
 }
 
 /* ---- through memory ---- */
+
+static void job_succeeded(struct blob_read *r)
+{
+	outage_read_succeeded(r->desk, waited(r));
+	location_has(r->desk, r->key.number);
+	r->wait_ms = 0;
+}
 
 static void opened(struct blob_job *job, enum err code)
 {
@@ -143,6 +186,8 @@ static void opened(struct blob_job *job, enum err code)
 	r->desk->due = true;
 	if (code != ERR_OK)
 		failed(r, code, job->text);
+	else
+		job_succeeded(r);
 }
 
 static void work_run(void *ctx)
@@ -169,6 +214,8 @@ static void was_read(struct blob_job *job, enum err code)
 	d->due = true;
 	if (code == ERR_OK && job->got == 0 && want > 0)
 		code = ERR_DAMAGED;
+	if (code == ERR_OK)
+		job_succeeded(r);
 	if (code != ERR_OK || r->over) {
 		failed(r, code, job->text[0] ? job->text : "it is shorter than it should be");
 		return;
@@ -198,6 +245,9 @@ static void emit(struct blob_read *r)
 			failed(r, ERR_DAMAGED, text);
 			return;
 		}
+		struct blob *b = blobs_by_number(tasks_blobs(r->desk->s->tasks), r->key.number);
+		if (b && !shard_copies_blobs(r->desk->s)) /* in a cluster, the repair clears it */
+			b->damaged = false;
 	}
 	const struct msg_blob_data m = { .read = r->id, .size = r->filled, .end = last, .offset = r->offset, .total = r->size,
 					 .media_type = media_of(r) };
@@ -238,6 +288,8 @@ static void spliced(void *ctx, enum conn_file_how how)
 	struct blob_read *r = ctx;
 	struct blob_desk *d = r->desk;
 	d->due = true;
+	if (how != CONN_FILE_SENT) /* a read error here costs the connection, so the next reads go through memory */
+		blob_mark_set(tasks_blobs(d->s->tasks), BLOB_MARK_SEND, r->key.number, d->s->clock.wall_ms);
 	if (how == CONN_FILE_STUCK) {
 		r->room = zalloc(LIMIT_BLOB_CHUNK);
 		d->memory += LIMIT_BLOB_CHUNK;
@@ -271,6 +323,7 @@ static void splice(struct blob_read *r, struct conn *c, int file)
 static void open_reader(struct blob_read *r)
 {
 	r->busy = true;
+	wait_begin(r);
 	r->job = (struct blob_job){ .done = opened, .ctx = r };
 	r->desk->backend->v->open(r->desk->backend, &r->job, &r->key, r->size, &r->reader);
 }
@@ -289,7 +342,11 @@ static void await_copy(struct blob_read *r)
 		open_reader(r);
 		return;
 	}
-	refuse(conn_of(r), r->id, e, "blob %s %s", blob_name(r->key.digest, name), b ? "is on nodes that do not answer now" : "has been removed");
+	if (b) {
+		unavailable(r, e, "it is on nodes that do not answer now");
+		return;
+	}
+	refuse(conn_of(r), r->id, e, "blob %s has been removed", blob_name(r->key.digest, name));
 	end(r);
 }
 
@@ -327,7 +384,8 @@ static void step(struct blob_read *r)
 		return;
 	}
 	uint64_t n = r->credit > r->offset ? MIN_OF(MIN_OF(r->credit, r->end) - r->offset, (uint64_t)LIMIT_BLOB_CHUNK) : 0;
-	int file = n == LIMIT_BLOB_CHUNK && conn_file_free(c) ? d->backend->v->file(r->reader) : -1;
+	bool from_file = n == LIMIT_BLOB_CHUNK && conn_file_free(c) && !blob_mark_time(tasks_blobs(d->s->tasks), BLOB_MARK_SEND, r->key.number);
+	int file = from_file ? d->backend->v->file(r->reader) : -1;
 	if (file >= 0) {
 		splice(r, c, file);
 		return;
@@ -338,6 +396,7 @@ static void step(struct blob_read *r)
 	ENSURE(r->room != NULL);
 	d->memory += LIMIT_BLOB_CHUNK;
 	r->busy = true;
+	wait_begin(r);
 	r->job = (struct blob_job){ .done = was_read, .ctx = r };
 	d->backend->v->read(r->reader, &r->job, r->offset, r->room, (size_t)n);
 }
@@ -347,6 +406,29 @@ void reads_run(struct blob_desk *d)
 	for (struct blob_read *r = d->reads, *next; r; r = next) {
 		next = r->next;
 		step(r);
+	}
+}
+
+static void retry(struct blob_read *r)
+{
+	r->retry_ms = 0;
+	r->fetching = shard_copies_blobs(r->desk->s);
+	r->desk->fetching += r->fetching;
+	if (!r->fetching)
+		open_reader(r);
+}
+
+void reads_watch(struct blob_desk *d)
+{
+	for (struct blob_read *r = d->reads; r; r = r->next) {
+		if (r->over || r->wait_ms == 0)
+			continue;
+		if (outage_read_waits(d, r->session, r->key.number, waited(r), !r->first)) {
+			(void)outage_read_failed(d, r->session, r->key.number, waited(r));
+			give_up(r, ERR_UNAVAILABLE, "S3 does not answer in time");
+		} else if (r->retry_ms != 0 && r->retry_ms <= d->s->clock.now_ms) {
+			retry(r);
+		}
 	}
 }
 
@@ -408,6 +490,8 @@ static void begin(struct conn *c, const struct msg_blob_get *m, struct blob *b, 
 	errands_of(c->session)->reads = r;
 	errands_of(c->session)->read_count++;
 	tenant_take(c->tenant, STOCK_READS, 1);
+	outage_watch(d);
+	wait_begin(r);
 	d->fetching += fetching;
 	if (!fetching)
 		open_reader(r);
@@ -427,7 +511,7 @@ enum err blob_get(struct conn *c, const struct msg_blob_get *get)
 	enum err here = b && shard_copies_blobs(s) ? s->config.cluster->blob_here(s, b) : ERR_OK;
 	if (old)
 		end(old);
-	if (here != ERR_OK && here != ERR_AGAIN)
+	if (here != ERR_OK && here != ERR_AGAIN && !outage_read_failed(d, c->session, b->number, 0))
 		refuse(c, m.read, here, "blob %s is on nodes that do not answer now", blob_name(digest, name));
 	else if (!b || b->ending)
 		refuse(c, m.read, d ? ERR_NOT_FOUND : ERR_UNSUPPORTED, "there is no blob %s here", blob_name(digest, name));
@@ -441,8 +525,10 @@ enum err blob_get(struct conn *c, const struct msg_blob_get *get)
 		refuse(c, m.read, ERR_RESOURCE_EXHAUSTED, "this session has %u reads, all have %u", c->session->errands->read_count, d->read_count);
 	else if (m.direct)
 		get_direct(c, m.read, b);
+	else if (outage_refuses_read(d, c->session, b))
+		refuse(c, m.read, ERR_UNAVAILABLE, "blob %s: S3 does not answer at present", blob_name(digest, name));
 	else
-		begin(c, &m, b, here == ERR_AGAIN);
+		begin(c, &m, b, here != ERR_OK);
 	return ERR_OK;
 }
 
@@ -463,6 +549,9 @@ enum err blob_more(struct conn *c, const struct msg_blob_more *m)
 	if (!d)
 		return ERR_OK;
 	uint64_t number = m->damaged ? number_of_read(c->session, m->read) : 0;
+	const struct blob *b = blobs_by_number(tasks_blobs(d->s->tasks), number);
+	if (b && !b->damaged) /* its task fails only once the scrub has confirmed the damage */
+		blob_mark_set(tasks_blobs(d->s->tasks), BLOB_MARK_READ, number, d->s->clock.wall_ms);
 	if (number)
 		scrub_add(d, number);
 	struct blob_read *r = find(c->session, m->read);

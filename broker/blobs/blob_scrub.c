@@ -2,10 +2,11 @@
  *
  *   BLOB_MORE.damaged, VERB_BLOB_SCRUB -> numbers -> backend -> helper thread -> blob.damaged
  *
- * 1. One chunk of memory, one chunk a turn: nobody waits for a scrub. */
+ * 1. One chunk of memory, one chunk a turn: nobody waits for a scrub.
+ * 2. A damaged blob is scrubbed again at growing intervals, until it is intact or has been read to its end with the wrong digest. */
 #include "blob_service.h"
 
-enum { SCRUB_NUMBERS_MAX = BLOBS_MAX };
+enum { SCRUB_NUMBERS_MAX = BLOBS_MAX, RECHECK_MIN_MS = 2000, RECHECK_MAX_MS = 30000 };
 
 static bool is_queued(const struct scrub *x, uint64_t number)
 {
@@ -24,6 +25,43 @@ void scrub_add(struct blob_desk *d, uint64_t number)
 		return;
 	buf_append(&x->numbers, &number, sizeof number);
 	d->due = true;
+}
+
+void scrub_later(struct blob_desk *d, uint64_t number)
+{
+	struct scrub *x = &d->scrub;
+	if (x->recheck.count == 0) {
+		x->recheck_pause_ms = RECHECK_MIN_MS;
+		x->recheck_ms = d->s->clock.now_ms + RECHECK_MIN_MS;
+	}
+	ids_put(&x->recheck, number, x);
+}
+
+static void recheck_no_more(struct scrub *x, uint64_t number)
+{
+	struct map64_slot *slot = map64_find(&x->recheck, number);
+	if (slot)
+		map64_remove(&x->recheck, slot);
+}
+
+/* Call while nothing is queued. */
+static void recheck_all(struct blob_desk *d)
+{
+	struct scrub *x = &d->scrub;
+	if (x->recheck.count == 0 || x->recheck_ms > d->s->clock.now_ms)
+		return;
+	struct map64 all = x->recheck;
+	x->recheck = (struct map64){ NULL, 0, 0 };
+	for (uint32_t i = 0; i < all.cap; i++) {
+		const struct blob *b = blobs_by_number(tasks_blobs(d->s->tasks), all.slots[i].key);
+		if (b && b->damaged) {
+			ids_put(&x->recheck, b->number, x);
+			buf_append(&x->numbers, &b->number, sizeof b->number);
+		}
+	}
+	map64_free(&all, NULL);
+	x->recheck_pause_ms = MIN_OF(2 * x->recheck_pause_ms, (uint64_t)RECHECK_MAX_MS);
+	x->recheck_ms = d->s->clock.now_ms + x->recheck_pause_ms;
 }
 
 /* `good`: it is what it should be; else what is wrong, NULL = nobody knows. */
@@ -45,15 +83,25 @@ static void over(struct blob_desk *d, bool good, const char *damage)
 	d->due = true;
 }
 
+static void failed(struct blob_desk *d, enum err code, const char *text)
+{
+	bool damaged = (code == ERR_DAMAGED || code == ERR_NOT_FOUND || code == ERR_IO) && location_proves_loss(d, d->scrub.number);
+	uint64_t number = d->scrub.number;
+	bool reading = d->scrub.reader != NULL;
+	if (!damaged)
+		shard_note(d->s, SHARD_WARN, "blobs", "unchecked", "code=%s text=%s", err_name(code), text);
+	over(d, false, damaged ? text : NULL);
+	if (code == ERR_DAMAGED && reading)
+		recheck_no_more(&d->scrub, number);
+}
+
 static void opened(struct blob_job *job, enum err code)
 {
 	struct blob_desk *d = job->ctx;
 	d->scrub.busy = false;
 	d->due = true;
-	if (code == ERR_DAMAGED || code == ERR_NOT_FOUND)
-		over(d, false, job->text);
-	else if (code != ERR_OK) /* it says nothing about the blob */
-		over(d, false, NULL);
+	if (code != ERR_OK)
+		failed(d, code, job->text);
 }
 
 static void work_run(void *ctx)
@@ -78,12 +126,8 @@ static void was_read(struct blob_job *job, enum err code)
 	struct scrub *x = &d->scrub;
 	x->busy = false;
 	d->due = true;
-	if (code == ERR_DAMAGED || code == ERR_NOT_FOUND || (code == ERR_OK && job->got == 0)) {
-		over(d, false, job->text[0] ? job->text : "it is shorter than it should be");
-		return;
-	}
-	if (code != ERR_OK) {
-		over(d, false, NULL);
+	if (code != ERR_OK || job->got == 0) {
+		failed(d, code != ERR_OK ? code : ERR_DAMAGED, job->text[0] ? job->text : "it is shorter than it should be");
 		return;
 	}
 	x->filled = (uint32_t)job->got;
@@ -133,11 +177,14 @@ static void finish(struct blob_desk *d)
 	(void)snprintf(text, sizeof text, "what is stored is %s", blob_name(digest, is));
 	bool good = memcmp(digest, x->key.digest, sizeof digest) == 0;
 	over(d, good, good ? NULL : text);
+	recheck_no_more(x, x->key.number);
 }
 
 void scrub_run(struct blob_desk *d)
 {
 	struct scrub *x = &d->scrub;
+	if (x->number == 0 && x->numbers.len == 0)
+		recheck_all(d);
 	if (x->busy || (x->number == 0 && x->numbers.len == 0))
 		return;
 	if (x->number == 0) {
@@ -158,5 +205,6 @@ void scrub_run(struct blob_desk *d)
 void scrub_forget(struct blob_desk *d)
 {
 	buf_free(&d->scrub.numbers);
+	map64_free(&d->scrub.recheck, NULL);
 	free(d->scrub.room);
 }

@@ -9,6 +9,7 @@ static void tick(struct shard *s, struct timer *t)
 {
 	struct blob_desk *d = s->blobs;
 	uploads_tick(d);
+	outage_tick(d);
 	d->due = true;
 	timer_set(s, t, s->clock.now_ms + TICK_MS);
 }
@@ -26,6 +27,7 @@ enum err desk_open(struct shard *s, char text[256])
 	*d = (struct blob_desk){ .s = s, .backend = backend, .owned = owned, .started_ms = s->clock.wall_ms, .sweep_wanted = true };
 	d->removals_last = &d->removals;
 	d->tick.fire = tick;
+	location_open(d);
 	s->blobs = d;
 	d->due = true;
 	timer_set(s, &d->tick, s->clock.now_ms + TICK_MS);
@@ -47,6 +49,7 @@ void desk_free(struct shard *s)
 	removals_forget(d);
 	scrub_forget(d);
 	timer_clear(s, &d->tick);
+	timer_clear(s, &d->outage.watch);
 	free(d);
 }
 
@@ -75,6 +78,7 @@ bool blobs_run(struct shard *s)
 		return false;
 	d->due = false;
 	d->turn_bytes = 0;
+	location_run(d);
 	uploads_run(d);
 	reads_run(d);
 	collect_run(d);
@@ -115,6 +119,8 @@ void blob_is_damaged(struct blob_desk *d, uint64_t number, const char *why)
 	d->totals.damaged++;
 	if (shard_copies_blobs(s))
 		s->config.cluster->blob_hurt(s, b);
+	else
+		scrub_later(d, number);
 	shard_note(s, SHARD_ERROR, "blobs", "damaged", "blob=%s references=%llu why=%s", blob_name(b->digest, name),
 		   (unsigned long long)b->references, why);
 	sys_event(s, "blob.damaged", "\"digest\":\"%s\",\"references\":%llu,\"pins\":%u,\"why\":\"%s\"", name,

@@ -7,12 +7,15 @@
  *    durable: docs/adr/0009-blobs.md.
  * 2. Memory for bytes on their way in and out is at most blob_memory: what may come is promised in credit before it comes.
  * 3. Tasks go first: one turn starts at most BLOB_TURN_BYTES, and a connection has at most BLOB_QUEUED_BYTES of blobs queued.
- * 4. A failure of the backend is an answer to whoever asked, never the end of anything else. */
+ * 4. A failure of the backend is an answer to whoever asked, never the end of anything else. For workers see blob_outage.h. */
 #pragma once
 
 #include "wire/base/sha256.h"
 #include "broker/state/blob_index.h"
 #include "broker/session/feature.h"
+#include "storage/blob/blob_s3_outage.h"
+#include "blob_location.h"
+#include "blob_outage.h"
 
 enum { BLOB_TURN_BYTES = 1 << 20, BLOB_QUEUED_BYTES = 256 << 10, BLOB_WINDOW_MAX = 4 << 20, BLOB_IDLE_MS = 600000, BLOB_SLOW_MS = 30000,
        BLOB_RETRY_MS = 1000, BLOB_LAST_READS = 8, BLOB_SESSION_READS = 32, BLOB_READS_MAX = 1024, BLOB_REMOVALS_MAX = 4096,
@@ -43,6 +46,8 @@ struct scrub { /* one blob at a time */
 	uint8_t *room;
 	uint32_t filled;
 	bool busy;
+	struct map64 recheck;         /* numbers of damaged blobs that may become readable again */
+	uint64_t recheck_ms, recheck_pause_ms;
 };
 
 struct blob_desk {
@@ -65,6 +70,12 @@ struct blob_desk {
 	bool sweeping, sweep_again;   /* again: there was more than could be remembered */
 	bool sweep_wanted;
 	uint64_t sweep_ms, started_ms; /* not before; wall clock of the start */
+	uint64_t sweep_pause_ms;      /* before the next sweep, if this one fails */
+	uint64_t listed;              /* objects that this sweep has seen */
+	uint64_t missing_from;        /* blobs from this number on are still to be compared with the listing; 0 = none */
+	enum blob_location location;
+	bool location_read, location_seen; /* its file was read; the backend has shown a blob of an earlier start */
+	struct blob_outage outage;
 	struct scrub scrub;
 	struct { uint64_t uploaded_bytes, read_bytes, uploads, reads, upload_failures, swept, damaged, scrubbed, removal_failures; } totals;
 };
@@ -102,7 +113,9 @@ void uploads_run(struct blob_desk *d);
 void uploads_tick(struct blob_desk *d);
 void upload_applied(struct blob_desk *d, const struct blob_view *v, const struct applied *applied);
 void uploads_forget(struct blob_desk *d);
+void uploads_watch(struct blob_desk *d);
 void reads_run(struct blob_desk *d);
+void reads_watch(struct blob_desk *d);
 void reads_forget(struct blob_desk *d);
 void blob_reads_end(struct session *session);
 void collect_run(struct blob_desk *d);
@@ -111,6 +124,7 @@ uint32_t collect_now(struct blob_desk *d, uint32_t max, bool *more);
 void remove_later(struct blob_desk *d, const struct blob_key *key);
 void removals_forget(struct blob_desk *d);
 void scrub_add(struct blob_desk *d, uint64_t number);
+void scrub_later(struct blob_desk *d, uint64_t number); /* repeatedly, until it can be read */
 void scrub_run(struct blob_desk *d);
 void scrub_forget(struct blob_desk *d);
 /* Its bytes are not what they should be: whoever looks is told, and an upload of the same may take its place. */

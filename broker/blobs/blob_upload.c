@@ -40,6 +40,7 @@ static void refuse(struct conn *c, uint32_t id, enum err code, uint32_t retry_ms
 	(void)vsnprintf(text, sizeof text, format, args);
 	va_end(args);
 	c->s->blobs->totals.upload_failures++;
+	outage_upload_failed(c->session, code);
 	say(c, &(struct msg_blob_state){ .upload = id, .code = (uint16_t)code, .text = span_str(text), .retry_after_ms = retry_ms });
 }
 
@@ -104,6 +105,9 @@ static void upload_free(struct upload *u)
 	if (d->next_grant == u)
 		d->next_grant = u->next;
 	d->upload_count--;
+	/* The backend's own clean-up fails during an outage, and does not know what a client has put by URL. A removal is retried. */
+	if (u->stage < UPLOAD_HERE && (u->offset > 0 || u->url[0]) && d->s->blobs && blob_backend_is_s3(d->backend))
+		remove_later(d, &(struct blob_key){ .number = u->number });
 	free(u);
 }
 
@@ -139,6 +143,7 @@ static void fail(struct upload *u, enum err code, const char *format, ...)
 	va_end(args);
 	bool later = code == ERR_UNAVAILABLE || code == ERR_DISK_FULL || code == ERR_TIMEOUT;
 	u->desk->totals.upload_failures++;
+	outage_upload_failed(u->session, code);
 	say(conn_of(u), &(struct msg_blob_state){ .upload = u->id, .code = (uint16_t)code, .text = span_str(text), .number = u->number,
 						  .retry_after_ms = later ? BLOB_RETRY_MS : 0 });
 	end(u);
@@ -202,6 +207,7 @@ static struct blob_job *job_of(struct upload *u, void (*done)(struct blob_job *j
 	ENSURE(!u->job_busy);
 	u->job = (struct blob_job){ .done = done, .ctx = u };
 	u->job_busy = true;
+	u->job_ms = u->desk->s->clock.now_ms;
 	return &u->job;
 }
 
@@ -297,6 +303,10 @@ static bool grant(struct upload *u)
 	struct blob_desk *d = u->desk;
 	if (u->over || u->stage != UPLOAD_OPEN || !conn_of(u) || u->ended)
 		return true;
+	if (d->location == LOCATION_WRONG)
+		fail(u, ERR_UNAVAILABLE, "%s", LOCATION_WRONG_TEXT);
+	if (u->over || d->location == LOCATION_CHECKING)
+		return true;
 	uint64_t want = u->done + window_of(u), size = u->size == BLOB_SIZE_UNKNOWN ? d->s->config.blob_max + 1 : u->size;
 	want = MIN_OF(want, size);
 	/* In steps that are worth a frame. */
@@ -340,12 +350,17 @@ void uploads_run(struct blob_desk *d)
 void uploads_tick(struct blob_desk *d)
 {
 	uint64_t now = d->s->clock.now_ms;
-	bool short_of = !desk_memory(d, LIMIT_BLOB_CHUNK);
+	bool short_of = !desk_memory(d, LIMIT_BLOB_CHUNK), s3 = blob_backend_is_s3(d->backend);
+	bool parts_short = s3 && blob_s3_writers_wait(d->backend), failing = s3 && blob_s3_writes_fail(d->backend);
 	for (struct upload *u = d->uploads; u; u = u->next) {
+		bool stuck = u->job_busy && u->stage == UPLOAD_OPEN && now - u->job_ms >= BLOB_SLOW_MS;
+		if (stuck && parts_short && failing && !session_holds_tasks(u->session)) /* behind uploads that wait out the outage */
+			fail(u, ERR_UNAVAILABLE, "upload %llu: S3 does not accept uploads at present", (unsigned long long)u->number);
 		if (u->over || u->first || u->job_busy || u->hashing || u->stage > UPLOAD_DIRECT)
 			continue;
 		uint64_t idle = now - MIN_OF(now, u->active_ms);
-		bool holds = u->credit > u->offset && short_of; /* memory that others wait for */
+		/* It holds memory that others wait for. */
+		bool holds = (u->credit > u->offset && short_of) || (u->done > 0 && parts_short && !failing);
 		if (idle >= (holds ? BLOB_SLOW_MS : u->stage == UPLOAD_DIRECT ? UPLOAD_PRESIGN_S * 1000 : BLOB_IDLE_MS))
 			fail(u, ERR_TIMEOUT, "upload %llu: nothing has come for %llu s", (unsigned long long)u->number,
 			     (unsigned long long)(idle / 1000));
@@ -357,6 +372,17 @@ void uploads_copying(struct blob_desk *d)
 	for (struct upload *u = d->uploads; u; u = u->next)
 		if (!u->over && u->stage == UPLOAD_HERE)
 			say_state(u);
+}
+
+void uploads_watch(struct blob_desk *d)
+{
+	bool failing = blob_backend_is_s3(d->backend) && blob_s3_writes_fail(d->backend);
+	for (struct upload *u = d->uploads; u; u = u->next) {
+		if (u->over || !(d->location == LOCATION_CHECKING || (failing && (u->job_busy || u->credit == u->offset))))
+			continue;
+		u->active_ms = d->s->clock.now_ms;
+		outage_session_waits(d, u->session);
+	}
 }
 
 /* ---- BLOB_PUT ---- */
@@ -403,6 +429,8 @@ static bool put_refused(struct conn *c, const struct msg_blob_put *m)
 	uint64_t coming = upload_bytes_coming(d), room = d->backend->v->room(d->backend);
 	if (s->stop.stage != STOP_NOT)
 		refuse(c, m->upload, ERR_UNAVAILABLE, k->stop_retry_ms, "the broker is stopping");
+	else if (d->location == LOCATION_WRONG)
+		refuse(c, m->upload, ERR_UNAVAILABLE, BLOB_RETRY_MS, "%s", LOCATION_WRONG_TEXT);
 	else if (size > k->blob_max)
 		refuse(c, m->upload, ERR_TOO_BIG, 0, "BLOB_PUT.size: %llu bytes, and a blob has at most %llu (blob_max)",
 		       (unsigned long long)size, (unsigned long long)k->blob_max);
@@ -483,6 +511,7 @@ static struct upload *begin(struct conn *c, const struct msg_blob_put *m)
 	d->upload_count++;
 	d->totals.uploads++;
 	session_join(u, c->session);
+	outage_watch(d);
 	if (m->direct) {
 		enum err e = d->backend->v->presign(d->backend, &u->key, true, UPLOAD_PRESIGN_S, u->url, sizeof u->url);
 		u->stage = UPLOAD_DIRECT;
@@ -492,6 +521,8 @@ static struct upload *begin(struct conn *c, const struct msg_blob_put *m)
 	}
 	sha256_begin(&u->hash);
 	u->writer = d->backend->v->create(d->backend, u->number, u->size, m->digest.len ? u->key.digest : NULL);
+	if (blob_backend_is_s3(d->backend) && session_holds_tasks(c->session))
+		blob_s3_keep_trying(u->writer);
 	return u;
 }
 

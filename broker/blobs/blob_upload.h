@@ -33,6 +33,7 @@ struct upload {
 	uint64_t number, size;      /* size: as announced, or BLOB_SIZE_UNKNOWN */
 	uint64_t offset, credit, done;
 	uint64_t window, active_ms;
+	uint64_t job_ms;            /* when the backend's job began */
 	struct blob_key key;
 	uint8_t said[BLOB_DIGEST];
 	uint64_t said_size;

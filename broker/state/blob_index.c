@@ -283,6 +283,8 @@ void blobs_free(struct blobs *x)
 			next = p->next;
 			free(p);
 		}
+	blob_marks_age(x); /* twice: both generations */
+	blob_marks_age(x);
 	blob_order_free(&x->order);
 	map64_free(&x->by_name, NULL);
 	map64_free(&x->by_number, NULL);

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "wire/base/map64.h"
+#include "blob_marks.h"
 #include "blob_order.h"
 
 struct held_yield { struct blob *blob; struct held_yield *next; };
@@ -17,6 +18,8 @@ struct blobs {
 	struct blob *idle_first, *idle_last;
 	uint64_t seed, memory;
 	struct blobs_stats sums;
+	struct map64 marks[2][BLOB_MARKS]; /* (v) key -> time; the newer generation first */
+	uint32_t marked_generations;
 };
 
 static inline void *blob_must(void *p)

@@ -3,6 +3,7 @@
 #include "block.h"
 #include "broker/directory/directory.h"
 #include "broker/session/permit.h"
+#include "broker/tasks/outage.h"
 #include "work.h"
 
 /* Returns which entry is refused, from 1; 0 = none. */
@@ -93,6 +94,7 @@ enum err on_report(const struct request *r)
 		return ERR_AGAIN;
 	uint32_t refused = 0;
 	struct holder *holder = session_holder(s, c->session);
+	tasks_excuse_failures(holder, s->log, m, s->clock.wall_ms);
 	uint32_t records = tasks_propose_report(s->tasks, s->log, holder, m, r->frame->payload, s->clock.wall_ms,
 						s->work->refused, &refused);
 	ENSURE(refused <= m->count);

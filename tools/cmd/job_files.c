@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "clientlib/client/blob_patient.h"
 #include "wire/base/limits.h"
 #include "input.h"
 
@@ -94,7 +95,7 @@ int job_files_result(struct hlk *c, struct job_files *f, struct buf *small, hlk_
 	if ((uint64_t)st.st_size <= (above ? above : LIMIT_PAYLOAD_BYTES) && read_small(f, (size_t)st.st_size, small))
 		return HLK_NOT_FOUND;
 	const struct hlk_blob_source source = { .path = f->result };
-	return hlk_blob_put(c, &source, fn, ctx, &f->transfer);
+	return blob_put_patiently(c, &source, fn, ctx, &f->transfer);
 }
 
 void job_files_end(struct hlk *c, struct job_files *f)

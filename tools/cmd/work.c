@@ -184,7 +184,8 @@ static void job_begin(struct work *work, struct job *job, struct hlk_task *task)
 	(void)hlk_release(task, 1000);
 }
 
-/* A payload that does not come fails the attempt. */
+/* A payload that is lost fails the attempt. One that the blob store cannot deliver at present does not: the broker counts this Fail as a
+ * release and chooses the delay. */
 static void unprepared(struct work *work, struct job *job, int code, const char *text)
 {
 	struct hlk_task *task = job->task;
@@ -192,8 +193,8 @@ static void unprepared(struct work *work, struct job *job, int code, const char 
 	if (!work->quiet)
 		cli_say("task %llu: its payload cannot be fetched: %s (%s)", (unsigned long long)hlk_task_info(task)->id, text, hlk_error_name(code));
 	slot_drop(work, job);
-	work->settled++;
-	work->failed++;
+	work->settled += code != HLK_UNAVAILABLE;
+	work->failed += code != HLK_UNAVAILABLE;
 	credit_adjust(work);
 	(void)hlk_start(task);
 	(void)hlk_fail(task, wrong ? HLK_INTEGRITY_MISMATCH : code == HLK_NOT_FOUND ? HLK_PERMANENT : HLK_TRANSIENT, 0, text, -1);

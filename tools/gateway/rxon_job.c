@@ -87,16 +87,39 @@ struct job *job_heard(struct rxon_worker *w, struct task_ref lease)
 	return j;
 }
 
+static struct job *job_of_transfer(const struct client *client, uint32_t transfer)
+{
+	const struct rxon_worker *w = client->ctx;
+	struct job *j = w ? job_at(w->jobs.first) : NULL;
+	while (j && (j->state != JOB_LOCATING || j->transfer != transfer))
+		j = job_at(j->node.next);
+	return j;
+}
+
 static void on_located(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
 {
-	struct rxon_worker *w = ((struct client *)ctx)->ctx;
+	struct job *j = job_of_transfer(ctx, done->transfer);
 	(void)c;
-	for (struct job *j = w ? job_at(w->jobs.first) : NULL; j; j = job_at(j->node.next)) {
-		if (j->state != JOB_LOCATING || j->transfer != done->transfer)
-			continue;
-		j->place = done->code == HLK_OK && done->place[0] ? strdup(done->place) : NULL;
-		j->state = JOB_READY;
-		worker_wake(w);
+	if (!j)
+		return;
+	j->place = done->code == HLK_OK && done->place && done->place[0] ? strdup(done->place) : NULL;
+	j->state = JOB_READY;
+	worker_wake(j->worker);
+}
+
+/* The worker fetches a large payload itself, so it gets the task only if the first byte can be read. The broker counts this Fail as a
+ * release and chooses the delay. */
+static void on_probed(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
+{
+	struct job *j = job_of_transfer(ctx, done->transfer);
+	if (!j)
+		return;
+	if (done->code == HLK_UNAVAILABLE) {
+		(void)hlk_fail(j->task, HLK_TRANSIENT, 0, done->text, -1);
+		job_enter(j, JOB_SETTLING);
+		worker_wake(j->worker);
+	} else if (!j->worker->has_bucket || hlk_blob_locate(c, done->blob.digest, on_located, ctx, &j->transfer) != HLK_OK) {
+		on_located(c, done, ctx);
 	}
 }
 
@@ -108,8 +131,8 @@ static void on_task(struct hlk *c, struct hlk_task *task, void *ctx)
 	if (!w)
 		return;
 	struct job *j = job_new(w, task, JOB_READY);
-	if (w->has_bucket && i->kind == HLK_BLOB && hlk_payload_of(c, i->kind, i->payload, i->size, &p) == HLK_OK &&
-	    hlk_blob_locate(c, p.blob.digest, on_located, ctx, &j->transfer) == HLK_OK)
+	if (i->kind == HLK_BLOB && hlk_payload_of(c, i->kind, i->payload, i->size, &p) == HLK_OK &&
+	    hlk_blob_get(c, p.blob.digest, &(struct hlk_blob_sink){ .length = 1 }, on_probed, ctx, &j->transfer) == HLK_OK)
 		j->state = JOB_LOCATING;
 	w->credit -= w->credit > 0;
 	worker_wake(w);

@@ -197,7 +197,7 @@ class Worker(Part):
         if not job._stream:
             raise InvalidInput(f"{job.type} yields: ask for a stream")
         if number >= job._yielded_before:
-            kind, data = await self.blobs.pack(item, None)
+            kind, data = await self.pack(job, item)
             while job._credit <= 0:
                 await job._news.get(None)
             job.check()
@@ -276,7 +276,17 @@ class Worker(Part):
 
     async def packed(self, job: Context, handler: Handler) -> tuple[int, bytes]:
         result = await carry_out(handler(job), job, job._entry.loop)
-        return await self.blobs.pack(b"" if result is None or job._lost else result, None)
+        return await self.pack(job, b"" if result is None or job._lost else result)
+
+    async def pack(self, job: Context, result: Payload) -> tuple[int, bytes]:
+        """A task's result or item, for a report. While the blob store is full or failing, the upload is repeated."""
+        while True:
+            try:
+                return await self.blobs.pack(result, None)
+            except Error as error:
+                if not job.task or error.name not in ("UNAVAILABLE", "DISK_FULL", "RESOURCE_EXHAUSTED"):
+                    raise
+            await asyncio.sleep(1)
 
     def finish(self, job: Context, result: tuple[int, bytes] | None, error: BaseException | None) -> None:
         entry = job._entry

@@ -1,0 +1,102 @@
+/* broker/tasks/outage.c: see outage.h. */
+#include "outage.h"
+
+#include "broker/state/blob_marks.h"
+#include "lease.h"
+#include "life.h"
+
+/* UPLOAD_EXCUSE_MS: how long after a refused upload a Fail is excused. UPLOAD_RETRY_MS: the longest that clients wait between tries. */
+enum { DELAY_MIN_MS = 1000, DELAY_MAX_MS = 15000, UPLOAD_EXCUSE_MS = 5000, UPLOAD_RETRY_MS = 2000 };
+
+static bool is_never_again(const struct hot *h)
+{
+	return h->life && h->life->never;
+}
+
+enum payload_use tasks_payload_use(const struct holder *holder, const struct blob *b)
+{
+	enum payload_use use = PAYLOAD_OF_NO_TASK;
+	for (const struct hot *h = holder->held.first; h && use != PAYLOAD_OF_NEVER_AGAIN_TASK; h = h->next)
+		if (!h->settling && blob_of_payload(holder->tasks->blobs, h->task) == b)
+			use = is_never_again(h) ? PAYLOAD_OF_NEVER_AGAIN_TASK : PAYLOAD_OF_TASK;
+	return use;
+}
+
+static void postpone(uint64_t *deadline_ms, uint64_t ms)
+{
+	if (*deadline_ms != 0)
+		*deadline_ms = ms_after(*deadline_ms, ms);
+}
+
+void tasks_extend_deadlines(struct holder *holder, const struct blob *payload, uint64_t ms, uint64_t now_ms)
+{
+	struct tasks *t = holder->tasks;
+	/* Backwards, because lease_changed moves a task to the end of the list. */
+	for (struct hot *h = holder->held.last, *before; h; h = before) {
+		before = h->prev;
+		if (h->settling || (payload && blob_of_payload(t->blobs, h->task) != payload))
+			continue;
+		if (h->life) {
+			postpone(&h->life->beat_ms, ms);
+			postpone(&h->life->silent_ms, ms);
+		}
+		if (h->overrun_ms) {
+			postpone(&h->overrun_ms, ms);
+			lease_changed(t, h, now_ms);
+		}
+		view_timer(t, h);
+	}
+}
+
+void tasks_upload_failed(struct holder *holder, uint64_t now_ms)
+{
+	struct blobs *x = holder->tasks->blobs;
+	uint64_t since = ms_between(blob_mark_time(x, BLOB_MARK_UPLOAD, holder->number), now_ms);
+	tasks_extend_deadlines(holder, NULL, since <= UPLOAD_EXCUSE_MS ? since : UPLOAD_RETRY_MS, now_ms);
+	blob_mark_set(x, BLOB_MARK_UPLOAD, holder->number, now_ms);
+}
+
+static bool is_excused(const struct holder *holder, const struct hot *h, uint64_t now_ms)
+{
+	const struct blobs *x = holder->tasks->blobs;
+	const struct blob *payload = blob_of_payload(x, h->task);
+	uint64_t read_ms = payload ? blob_mark_time(x, BLOB_MARK_READ, payload->number) : 0;
+	uint64_t upload_ms = blob_mark_time(x, BLOB_MARK_UPLOAD, holder->number);
+	if (h->cancelling || is_never_again(h))
+		return false;
+	return (read_ms != 0 && read_ms >= h->leased_ms) ||
+	       (upload_ms != 0 && upload_ms >= h->leased_ms && ms_between(upload_ms, now_ms) <= UPLOAD_EXCUSE_MS);
+}
+
+/* Doubles with each delivery that was not counted as an attempt. */
+static uint64_t delay_of(const struct hot *h)
+{
+	uint32_t uncounted = h->acquired - MIN_OF(h->acquired, h->failed + 1);
+	return MIN_OF((uint64_t)DELAY_MIN_MS << MIN_OF(uncounted, 16U), (uint64_t)DELAY_MAX_MS);
+}
+
+void tasks_excuse_failures(struct holder *holder, struct log *log, const struct msg_report *m, uint64_t now_ms)
+{
+	struct tasks *t = holder->tasks;
+	if (!blob_marks_any(t->blobs))
+		return;
+	t->scratch_items.len = 0;
+	for (const struct report_item *i = m->items; i < m->items + m->count; i++) {
+		struct hot *h = i->verb == REPORT_FAIL ? hot_find(t, i->ref.task) : NULL;
+		bool held = h && h->holder == holder && !h->settling && h->final == TASK_UNKNOWN;
+		if (!held || h->acquired != i->ref.attempt || h->epoch != i->ref.epoch || !is_excused(holder, h, now_ms))
+			continue;
+		struct rec_settle_item item;
+		item_begin(&item, h, TASK_SCHEDULED, ERR_UNAVAILABLE);
+		item.verb = REPORT_RELEASE;
+		item.ready_ms = now_ms + delay_of(h);
+		buf_append(&t->scratch_items, &item, sizeof item);
+		h->settling = true;
+		view_timer(t, h);
+	}
+	uint32_t count = (uint32_t)(t->scratch_items.len / sizeof(struct rec_settle_item));
+	if (count == 0)
+		return;
+	bool appended = settle_propose_texts(log, APPLIED_INTERNAL, (const void *)t->scratch_items.data, count, span_of(NULL, 0), "");
+	ENSURE(appended); /* the caller has made sure of room for all items of the report */
+}
