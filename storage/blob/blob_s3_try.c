@@ -229,6 +229,9 @@ static void set_rules(struct s3_req *r)
 	(void)curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS, (long)s3->c.connect_ms);
 	(void)curl_easy_setopt(e, CURLOPT_BUFFERSIZE, 64L << 10);
 	(void)curl_easy_setopt(e, CURLOPT_UPLOAD_BUFFERSIZE, 256L << 10);
+#if LIBCURL_VERSION_NUM >= 0x075700 /* these versions would keep a replaced CA bundle for a day */
+	(void)curl_easy_setopt(e, CURLOPT_CA_CACHE_TIMEOUT, 0L);
+#endif
 	if (s3->c.ca_file) {
 		(void)curl_easy_setopt(e, CURLOPT_CAINFO, s3->c.ca_file);
 		(void)curl_easy_setopt(e, CURLOPT_CAPATH, NULL);
