@@ -19,6 +19,7 @@ struct upkeep {
 	bool purge_proposed;      /* a piece of one of them */
 	struct felling *trees;    /* that are being cancelled */
 	uint64_t schedules_retry_ms;
+	struct timer stranded;    /* broker/tasks/stranded.h */
 };
 bool purge_run(struct shard *s); /* true = there is more */
 void purges_free(struct shard *s);

@@ -1,6 +1,7 @@
 /* broker/admin/upkeep.c: administration as a feature: requests, and what goes on by itself: schedules, redrives, purges, and the end of
  * retentions where nothing else happens. */
 #include "admin.h"
+#include "broker/tasks/stranded.h"
 #include "broker/tasks/topics.h"
 #include "broker/session/feature.h"
 #include "broker/state/blob_index.h"
@@ -46,8 +47,25 @@ static void upkeep_open(struct shard *s)
 	s->upkeep = zalloc(sizeof *s->upkeep);
 }
 
+static void stranded_timer(struct shard *s, struct timer *t)
+{
+	bool may_propose = !s->idle && s->stop.stage == STOP_NOT;
+	uint64_t wait_ms = may_propose ? tasks_cancel_stranded(s->tasks, s->log, s->clock.wall_ms) : OVERDUE_MS;
+	if (wait_ms > 0)
+		timer_set(s, t, s->clock.now_ms + wait_ms);
+}
+
+static enum err upkeep_begin(struct shard *s, char text[256])
+{
+	text[0] = 0;
+	s->upkeep->stranded.fire = stranded_timer;
+	timer_set(s, &s->upkeep->stranded, s->clock.now_ms + STRANDED_MS);
+	return ERR_OK;
+}
+
 static void upkeep_close(struct shard *s)
 {
+	timer_clear(s, &s->upkeep->stranded);
 	purges_free(s);
 	trees_free(s);
 	free(s->upkeep);
@@ -97,5 +115,5 @@ static const struct frame_row frames[] = { { FRAME_REQUEST, on_request }, { 0, N
 
 const struct feature admin_feature = {
 	.name = "admin", .frames = frames, .open = upkeep_open, .close = upkeep_close, .due = upkeep_due, .next_ms = upkeep_next_ms,
-	.run = upkeep_run,
+	.begin = upkeep_begin, .run = upkeep_run,
 };

@@ -289,15 +289,17 @@ static uint32_t list_special(const struct tasks *t, uint32_t queue, enum task_st
 	uint64_t task = MAX_OF(cursor, 1u), candidates = (uint64_t)(state == TASK_UNKNOWN ? t->hots.count : t->retained.count) + t->recent_mask;
 	if (state == TASK_SCHEDULED || state == TASK_LEASED || state == TASK_STARTED || state == TASK_DEAD)
 		return list_live(t, queue, state, cursor, limit, out, count, next);
-	if (t->next_task - MIN_OF(task, t->next_task) <= 8 * candidates) {
-		uint64_t end = MIN_OF(t->next_task, task + SPECIAL_WORK_MAX);
-		for (; task < end && list_wants(out, count, limit, cursor, task); task++)
-			if (is_special(t, task, hot_find(t, task), queue, state))
-				list_insert(out, &count, limit, task);
-		if (task == end && end < t->next_task)
-			list_stop(next, end);
+	bool dense = t->next_task - MIN_OF(task, t->next_task) <= 8 * candidates;
+	/* Ids in front of a skip (loss.h) can be dense, too: a short search finds out. */
+	uint64_t end = MIN_OF(t->next_task, task + (dense ? SPECIAL_WORK_MAX : MIN_OF(candidates / 8, (uint64_t)SPECIAL_WORK_MAX)));
+	for (; task < end && list_wants(out, count, limit, cursor, task); task++)
+		if (is_special(t, task, hot_find(t, task), queue, state))
+			list_insert(out, &count, limit, task);
+	if (dense && task == end && end < t->next_task)
+		list_stop(next, end);
+	if (dense || task < end)
 		return count;
-	}
+	cursor = task;
 	if (state == TASK_UNKNOWN)
 		count = list_live(t, queue, state, cursor, limit, out, count, next);
 	for (uint32_t i = 0; i < t->retained.soonest.count; i++) {

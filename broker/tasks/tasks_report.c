@@ -141,8 +141,10 @@ static enum err foreign_reason(struct tasks *t, const struct holder *holder, con
 		return ERR_OK;
 	}
 	*state = TASK_UNKNOWN;
-	if (!tasks_issued(t, i->ref.task))
+	if (i->ref.task == 0 || i->ref.task >= t->next_task)
 		return ERR_NOT_FOUND;
+	if (!tasks_issued(t, i->ref.task))
+		return ERR_STALE_LEASE; /* to a worker NOT_FOUND means that the blob of its result is missing */
 	uint32_t class;
 	struct hot *open;
 	if (!task_open(t, i->ref.task, &class, &open))

@@ -422,7 +422,8 @@ static int await_wait(struct hlk *c, uint64_t task, bool updates, uint32_t from,
 		(void)client_wait(c, INT64_MAX); /* the await has the deadline */
 	*result = w.result;
 	if (w.result.code == HLK_NOT_FOUND)
-		return error_set(c, HLK_NOT_FOUND, "await: no task %llu", (unsigned long long)task);
+		return error_set(c, HLK_NOT_FOUND, "await: no task %llu: it never existed, is no longer kept, or was lost in a restore",
+				 (unsigned long long)task);
 	if (w.result.code == HLK_TIMEOUT && strcmp(w.result.state, "unknown") == 0)
 		return error_set(c, HLK_TIMEOUT, "await: task %llu is not final yet%s%s", (unsigned long long)task,
 				 net_ready(c) ? "" : "; ", net_ready(c) ? "" : c->session.last_text);

@@ -69,6 +69,10 @@ static int follow(struct cli *cli, struct job_wanted *wanted, uint64_t total)
 	progress_end(&bar);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "redrive %llu goes on in the broker, but", (unsigned long long)wanted->number);
+	if (!wanted->shown) {
+		cli_say("redrive %llu: the broker no longer knows it; was its store restored? (NOT_FOUND)", (unsigned long long)wanted->number);
+		return CLI_NOT_FOUND;
+	}
 	const struct column field = { "redriven", "redriven", COLUMN_NUMBER };
 	json_t *object = json_object();
 	cli_set(object, "redriven", cli_integer(wanted->done));

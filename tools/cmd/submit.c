@@ -209,6 +209,8 @@ static int wait_one(struct cli *cli, const struct request *request, uint64_t tas
 	}
 	if (strcmp(w.result.state, "unknown") == 0) {
 		const char *text = w.result.code == HLK_TIMEOUT ? "it is not final yet" : (const char *)w.result.data;
+		if (w.result.code == HLK_NOT_FOUND)
+			text = "no such task: it is no longer kept, or was lost when the store was restored";
 		cli_say("waiting for task %llu: %s (%s)", (unsigned long long)task, *text ? text : hlk_error_text(w.result.code),
 			hlk_error_name(w.result.code));
 		code = cli_exit_of(w.result.code) == CLI_UNAVAILABLE ? CLI_UNAVAILABLE : CLI_PARTIAL;

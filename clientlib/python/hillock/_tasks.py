@@ -238,7 +238,9 @@ class Results(Part):
                 if short and self.lacks(watcher):
                     continue
                 self.forget(watcher, True)
-                if code:
+                if code and not state and not data:
+                    watcher.box.put(error_of(code, f"task {task}, unknown: it never existed, is no longer kept, or was lost in a restore"))
+                elif code:
                     ended = NAMES["TaskState"].get(state, "Failed").lower()
                     watcher.box.put(error_of(code, f"task {task}, {ended}: {data.decode(errors='replace')}".rstrip(": "), 0, app_code))
                 elif short or any(m["gone"][place:place + 1]):
