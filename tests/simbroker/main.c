@@ -13,7 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "run.h"
+#include "rewind.h"
 
 enum { JOBS_MAX = 64, MARKED_SEEDS = 100 /* from so many on each situation must have been met */ };
 
@@ -44,6 +44,8 @@ static struct child start(const struct sim_options *options, uint64_t seed)
 		(void)setrlimit(RLIMIT_CPU, &(struct rlimit){ 120, 120 }); /* a broker that spins lets no simulated time pass */
 		memset(&result, 0, sizeof result);
 		sim_run_seed(&mine, &result);
+		if (seed % REWIND_EVERY == 0 && !result.violation[0])
+			sim_rewind_seed(&mine, &result);
 		ENSURE(write(ends[1], &result, sizeof result) == (ssize_t)sizeof result);
 		_exit(0);
 	}

@@ -76,8 +76,14 @@
 	M(BLOB_READ, "blobs read")                                                           \
 	M(BLOB_RESULT, "results that are blobs")                                             \
 	M(BLOB_NONE_LEFT, "stores without a blob in the end")                               \
+	M(RESTORED, "backups restored")                                                      \
+	M(RESTORED_AGAIN, "backups restored a second time")                                  \
+	M(REWIND_INTERRUPTED, "first starts after a rewind that crashed")                    \
+	M(LOST_TASK_AWAITED, "waiters that were told their task is lost")                    \
+	M(REPORT_OVER_REWIND, "reports for a lease from before a rewind")                    \
 	/* from here on: of a cluster */                                                     \
 	M(TAKEOVER, "changes of leader")                                                     \
+	M(RECOVERED, "clusters recovered from a follower that was behind")                   \
 	M(DEPOSED, "leaders that have become followers")                                     \
 	M(PARTITION, "partitions")                                                           \
 	M(BLACKOUT, "power cuts of all nodes")                                               \
