@@ -18,7 +18,7 @@ HLK_API int hlk_node_reload_text(struct hlk *c, char *text, size_t size);
 struct hlk_node_row {
 	const char *name;
 	const char *role;          /* leader, follower, standby (it has no vote yet) */
-	const char *state;         /* up, joining, mending, full, down, foreign, removed */
+	const char *state;         /* up, joining, mending, stalled, full, down, foreign, removed */
 	const char *url, *address; /* for clients ("" = not known); for other nodes */
 	const char *release;
 	uint64_t lag, disk_free;   /* entries of the log; bytes */
@@ -29,10 +29,14 @@ typedef void hlk_node_fn(const struct hlk_node_row *row, void *ctx); /* borrowed
 HLK_API int hlk_cluster_show(struct hlk *c, uint32_t *may_lose, hlk_node_fn *each, void *ctx);
 /* A node of this name may join from now on. It gets its vote once it has copied everything. */
 HLK_API int hlk_cluster_add(struct hlk *c, const char *name, const char *address);
-/* HLK_WRONG_STATE: it leads, or the rest would be no majority that is up. */
+/* HLK_WRONG_STATE: it leads, or the remaining nodes would have no majority that is up and has every blob. */
 HLK_API int hlk_cluster_remove(struct hlk *c, const char *name);
 /* The leader begins to hand over to this node (NULL: to any), whose name is in text then. */
 HLK_API int hlk_cluster_transfer(struct hlk *c, const char *name, char *text, size_t size);
+/* Writes the URLs of a cluster that this client was given or has learned, with commas, the current one first. Pass them as the url of a
+ * new client, so that it finds the cluster after the first nodes were replaced. Does not block. URLs that do not fit are left out.
+ * Returns how many were written: 0 for a single broker, before the first connection, and with find://. */
+HLK_API uint32_t hlk_cluster_urls(const struct hlk *c, char *urls, size_t size);
 
 #ifdef __cplusplus
 }

@@ -3,16 +3,19 @@
  *   a start looks at the index | a record is applied | TAKE | damage | a sweep -> a job for one number -> pulled, or removed
  *
  * 1. A file is removed only where the index lacks its number for good: a record has ended it, or the leader calls it decided.
- * 2. What somebody waits for goes first, and always finds a pull that is free of the rest. */
+ * 2. What somebody waits for goes first, and always finds a pull that is free of the rest.
+ * 3. Once the index has been looked at, each blob in it that is not durable here has a job in `missing` or in `arriving`. */
 #include <errno.h>
 
 #include "broker/blobs/blob_service.h"
 #include "node_impl.h"
 
-enum { PAGE = 256, JOBS_AHEAD = 4096, DIRS = 256, SWEEP_MS = 10 * 60 * 1000 };
+enum { PAGE = 256, JOBS_AHEAD = 4096, DIRS = 256, SWEEP_MS = 10 * 60 * 1000, ARRIVAL_ELECTIONS = 2 };
 
 struct job {
 	struct chain_node node;
+	struct chain_node lack; /* in `missing` or `arriving`, once the index has the blob */
+	uint64_t after, lack_ms; /* of one in `arriving`: an entry before its record, and when that record was applied */
 	struct node_file file;
 	uint64_t asker;    /* the leader that waits for it, ahead of its record */
 	uint64_t retry_ms; /* 0: it has not failed yet */
@@ -20,6 +23,7 @@ struct job {
 };
 
 static struct job *job_of(struct chain_node *node) { return CONTAINER_OF(node, struct job, node); }
+static struct job *lack_of(struct chain_node *node) { return CONTAINER_OF(node, struct job, lack); }
 static struct blob *blob_of(const struct node *n, uint64_t number) { return blobs_by_number(tasks_blobs(n->shard->tasks), number); }
 
 static struct node_file file_of(uint64_t number, const uint8_t *digest, uint64_t size)
@@ -56,6 +60,7 @@ static void job_free(struct copies *x, struct job *j)
 	x->owed -= j->owed;
 	map64_remove(&x->by_number, map64_find(&x->by_number, j->file.number));
 	chain_leave(&j->node);
+	chain_leave(&j->lack);
 	free(j);
 }
 
@@ -88,25 +93,36 @@ static bool sync_names(struct node *n)
 
 /* ---- where jobs come from ---- */
 
-/* NULL: it is there. */
-static struct job *need(struct node *n, const struct blob *b, bool owed)
+/* This node is not whole until the job is done. */
+static void owe(struct copies *x, struct job *j)
+{
+	x->owed += !j->owed;
+	j->owed = true;
+}
+
+/* NULL: it is there. `added`: its record is being applied. A new blob whose copy is already under way gets a moment to arrive. */
+static struct job *need(struct node *n, const struct blob *b, bool added)
 {
 	const struct node_file file = file_of(b->number, b->digest, b->size);
 	struct job *j = ids_get(&n->copies.by_number, b->number);
 	if (!j && is_there(n, &file))
 		return NULL;
 	j = job_for(n, file, false);
-	owed = owed && !j->owed && !j->asker;
-	n->copies.owed += owed;
-	j->owed = j->owed || owed;
+	if (j->lack.in)
+		return j;
+	j->after = n->standing.index;
+	j->lack_ms = n->now_ms;
+	chain_append(added ? &n->copies.arriving : &n->copies.missing, &j->lack);
+	if (!added || !j->asker)
+		owe(&n->copies, j);
 	return j;
 }
 
-static void follow(struct node *n, uint64_t number, const uint8_t *digest)
+static void follow(struct node *n, uint64_t number, const uint8_t *digest, bool added)
 {
 	const struct blob *b = blob_of(n, number);
 	if (b)
-		(void)need(n, b, true);
+		(void)need(n, b, added);
 	else
 		job_for(n, file_of(number, digest, 0), false)->ended = true;
 }
@@ -116,9 +132,9 @@ void copies_followed(struct shard *s, const struct log_record *record)
 	struct blob_view v;
 	if (rec_blob_read(record->body, &v) != ERR_OK || v.fixed.op > BLOB_OP_REMOVE)
 		return;
-	follow(node_of(s), v.fixed.number, v.fixed.digest);
+	follow(node_of(s), v.fixed.number, v.fixed.digest, v.fixed.op == BLOB_OP_ADD);
 	if (v.fixed.op == BLOB_OP_ADD && v.fixed.unreferenced_ms != 0) /* in place of damaged bytes */
-		follow(node_of(s), v.fixed.unreferenced_ms, v.fixed.digest);
+		follow(node_of(s), v.fixed.unreferenced_ms, v.fixed.digest, false);
 }
 
 void copies_take(struct node *n, const struct node_link *l, const struct node_file *m)
@@ -136,7 +152,11 @@ enum err copies_here(struct shard *s, const struct blob *b)
 
 void copies_hurt(struct shard *s, const struct blob *b)
 {
-	job_for(node_of(s), file_of(b->number, b->digest, b->size), true)->damaged = true;
+	struct node *n = node_of(s);
+	struct job *j = job_for(n, file_of(b->number, b->digest, b->size), true);
+	j->damaged = true;
+	chain_append(&n->copies.missing, &j->lack);
+	owe(&n->copies, j);
 }
 
 static void look_at_index(struct node *n)
@@ -144,7 +164,7 @@ static void look_at_index(struct node *n)
 	struct blob *page[PAGE];
 	uint32_t count = blobs_list(tasks_blobs(n->shard->tasks), n->copies.cursor, PAGE, page, &n->copies.cursor);
 	for (uint32_t i = 0; i < count; i++)
-		(void)need(n, page[i], true);
+		(void)need(n, page[i], false);
 	n->copies.looked = n->copies.cursor == 0;
 	n->more = true;
 }
@@ -155,7 +175,7 @@ static void each_file(void *ctx, const char *name)
 	struct blob_key key = { .number = 0 };
 	bool up = n->copies.sweep.dir == DIRS;
 	if (blob_local_parse(name, up, n->copies.sweep.dir, &key) && key.number - 1 < n->copies.sweep.decided - 1 && !blob_of(n, key.number))
-		follow(n, key.number, key.digest);
+		follow(n, key.number, key.digest, false);
 }
 
 /* Of a follower, which may have missed records, and has taken blobs that never got one. A leader has a sweep of its own. */
@@ -235,9 +255,31 @@ static void begin(struct node *n, struct pull *p, struct job *j)
 	}
 }
 
+uint64_t copies_index(const struct node *n)
+{
+	const struct copies *x = &n->copies;
+	if (n->config.local_blobs && (!x->looked || x->missing.first))
+		return 0;
+	return x->arriving.first ? lack_of(x->arriving.first)->after : n->standing.index;
+}
+
+/* A standby that is still reading the log does not know yet which blobs there are. */
+bool copies_complete(const struct node *n)
+{
+	const struct copies *x = &n->copies;
+	bool knows = members_vote(log_members(n->log), n->state.id) || (x->goal != 0 && n->standing.index >= x->goal);
+	return !n->config.local_blobs || (knows && x->looked && x->owed == 0);
+}
+
 void copies_run(struct node *n)
 {
 	struct copies *x = &n->copies;
+	const struct node_link *leader = x->goal == 0 ? link_with(n, NODE_LEADS) : NULL;
+	struct job *oldest = x->arriving.first ? lack_of(x->arriving.first) : NULL;
+	if (leader)
+		x->goal = leader->state.index;
+	if (oldest && n->now_ms >= oldest->lack_ms + (uint64_t)ARRIVAL_ELECTIONS * n->config.election_ms)
+		owe(x, oldest);
 	if (x->by_number.count < JOBS_AHEAD && !x->looked && sync_names(n))
 		look_at_index(n);
 	else if (x->by_number.count < JOBS_AHEAD && !n->shard->leads)

@@ -5,7 +5,9 @@
 #include "broker/session/admission.h"
 #include "node_impl.h"
 
-enum { HELLO_WAITS_MS = 2000 };
+enum { HELLO_WAITS_MS = 2000, LAG_ENTRIES = 100 /* still ready, under a leader of version 0.2.0, which sends no report */ };
+
+static const char second_store[] = "this node has created a second store although it is a member of an existing cluster: see its log";
 
 struct span front_url(const char *urls, const struct conn *c)
 {
@@ -31,18 +33,37 @@ static const struct node_link *leader_of(const struct node *n)
 	return l && (l->state.term >= n->standing.term || n->removed) ? l : NULL;
 }
 
+/* Why this node itself, leader or follower, would not count towards a majority. */
+static const char *own_trouble(const struct node *n)
+{
+	if (n->state.flags & NODE_STALLED)
+		return "writes to the disk of this node hang or fail";
+	if (n->state.flags & NODE_STUCK)
+		return "the disk of this node is full";
+	if (!members_vote(log_members(n->log), n->state.id))
+		return "this node is joining: it has no vote until it has copied everything";
+	return n->state.flags & NODE_WHOLE ? NULL : "this node lacks blobs or log entries, and is copying them";
+}
+
 const char *node_unready(const struct node *n)
 {
 	if (!n->shard)
 		return "this node has no store yet: it waits for the others, or copies theirs";
+	if (n->founding.claimed_by[0])
+		return second_store;
 	if (n->removed)
 		return "this node is no member of the cluster";
 	if (n->handover.stage != HANDOVER_NOT)
 		return "this node hands over to another";
-	if (!n->shard->idle)
-		return NULL;
+	const char *trouble = own_trouble(n);
+	if (trouble || !n->shard->idle)
+		return trouble;
 	const struct node_link *l = leader_of(n);
-	return l && n->now_ms < l->heard_ms + 2 * (uint64_t)n->config.election_ms ? NULL : "this node knows of no leader";
+	if (!l)
+		return "this node knows of no leader";
+	const struct node_row *row = view_row(&l->state.report, n->self.name);
+	bool counts = row ? row->counts : l->state.report.count == 0 && n->standing.leader == l->state.id && n->standing.lag < LAG_ENTRIES;
+	return counts ? NULL : "the leader does not count this node: it is behind, or its answers do not arrive";
 }
 
 struct span front_nodes(const struct conn *c)
@@ -83,11 +104,13 @@ static enum err hello(const struct request *r)
 	}
 	const struct node_link *leader = leader_of(n);
 	bool early = s->clock.now_ms + s->config.handshake_ms < c->traffic->deadline_ms + hello_waits_ms(n);
-	if (!leader && early && (c->traffic->retries > 0 || s->counters.conns <= s->config.handshakes_max / 2))
+	if (!leader && early && !n->founding.claimed_by[0] && (c->traffic->retries > 0 || s->counters.conns <= s->config.handshakes_max / 2))
 		return ERR_AGAIN;
 	char text[400];
 	struct span url = front_url(leader ? leader->state.urls : "", c);
-	if (leader)
+	if (n->founding.claimed_by[0])
+		(void)snprintf(text, sizeof text, "%s: %s", n->self.name, second_store);
+	else if (leader)
 		(void)snprintf(text, sizeof text, "%s does not lead, %s does: %.*s", n->self.name, leader->peer.name, (int)url.len,
 				(const char *)url.data);
 	else

@@ -74,6 +74,7 @@ static void close_store(struct node *n)
 	n->log = NULL;
 	copies_forget(n);
 	spreads_forget(n, UINT64_MAX);
+	spread_plan_end(n);
 	n->reopen = false;
 	memset(&n->handover, 0, sizeof n->handover);
 }
@@ -95,6 +96,7 @@ static void take_over(struct node *n)
 	char text[256];
 	bool served = tasks_has_rules(s->tasks);
 	must(n, shard_lead(s, text), text);
+	announce_tick(n);
 	s->fresh_ms = served ? s->clock.now_ms + SHARD_FRESH_MS : 0;
 	n->more = true;
 }
@@ -131,11 +133,15 @@ static void tick(struct node *n)
 	char text[256];
 	n->tick_ms = n->now_ms + n->config.election_ms / LOG_BEATS;
 	peers_tick(n);
-	if (n->state.store == 0 && roster_may_found(n))
+	founding_tick(n);
+	if (n->state.store == 0 && founding_allowed(n))
 		must(n, open_store(n, true, text), text);
 	snapshot_tick(n);
+	health_tick(n);
+	spread_tick(n);
 	if (n->standing.leads)
 		roster_tick(n);
+	announce_tick(n);
 	view_tick(n);
 }
 
@@ -275,6 +281,7 @@ void node_close(struct node *n)
 {
 	n->io->v->stop_listening(n->io);
 	close_store(n);
+	health_close(n);
 	gives_close(n);
 	links_close(&n->links);
 	buf_free(&n->urls);

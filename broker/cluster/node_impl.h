@@ -5,6 +5,7 @@
 #include "conflict.h"
 #include "dispatch.h"
 #include "link.h"
+#include "members.h"
 #include "node.h"
 #include "progress.h"
 #include "storage/log/install.h"
@@ -17,7 +18,7 @@ struct peer {
 	struct node_state last;  /* as last heard */
 	uint64_t dial_ms, pause_ms;
 	uint64_t trouble;        /* hash of what the operator was told last */
-	const char *role, *state; /* likewise */
+	char role[12], state[16]; /* likewise */
 };
 
 /* ---- pull.c: one file from whoever has it ---- */
@@ -81,7 +82,10 @@ void snapshot_forget(struct node *n);
 struct copies {
 	struct map64 by_number;
 	struct chain urgent, later, resting, running;
-	uint64_t cursor, owed;       /* of the look at the index; how many of those that it has found are missing still */
+	struct chain missing;        /* jobs for blobs in the index that were found absent or damaged */
+	struct chain arriving;       /* jobs for blobs whose records were applied before their bytes came, oldest first */
+	uint64_t cursor, owed;       /* of the look at the index; jobs that keep this node from being whole */
+	uint64_t goal;               /* the leader's applied index when this node first heard it; 0: not yet */
 	bool looked;
 	uint32_t synced;             /* directories, before that look */
 	struct { uint64_t term, index, decided, next_ms; uint32_t dir; } sweep; /* decided 0: none is under way */
@@ -93,6 +97,8 @@ void copies_followed(struct shard *s, const struct log_record *record);
 enum err copies_here(struct shard *s, const struct blob *b);
 void copies_hurt(struct shard *s, const struct blob *b);
 void copies_take(struct node *n, const struct node_link *l, const struct node_file *m);
+uint64_t copies_index(const struct node *n); /* every blob that was added up to this entry is durable here */
+bool copies_complete(const struct node *n);
 void copies_run(struct node *n);
 void copies_forget(struct node *n);
 
@@ -119,7 +125,7 @@ struct node {
 	bool more, reopen, stopping, stopped, clock_off, removed;
 	struct { enum handover stage; uint64_t heir, until_ms; } handover;
 	struct { struct io_conn conn; uint64_t until_ms; } change; /* whose request for a change of members is under way */
-	uint64_t told_leader, told_waiting, snapshots_total, pulled_bytes_total;
+	uint64_t told_leader, snapshots_total, pulled_bytes_total;
 
 	struct links links;
 	struct dispatch dispatch;
@@ -131,6 +137,10 @@ struct node {
 	struct chain gives, spreads;
 	struct snapshot snapshot;
 	struct copies copies;
+	struct vote_plan plan;
+	struct founding founding;
+	struct health health;
+	struct announced announced;
 	struct buf urls;               /* of front_nodes */
 };
 
@@ -151,7 +161,6 @@ void peers_tell(struct node *n);
 
 /* roster.c */
 const struct raft_member *roster_named(const struct node *n, const char *name); /* a voter, if one of that name is */
-bool roster_may_found(struct node *n);
 bool roster_may_serve(const struct node *n);
 uint64_t roster_heir(const struct node *n, const char *name); /* "": any. 0: it cannot lead now */
 void roster_tick(struct node *n);
@@ -165,4 +174,6 @@ struct span front_url(const char *urls, const struct conn *c);
 /* view.c */
 void view_reply(struct conn *c, uint32_t correlation);
 void view_figures(struct shard *s, struct figures *out);
+const struct node_row *view_row(const struct node_report *report, const char *name);
+void view_share(struct node *n); /* puts the leader's report into this node's state */
 void view_tick(struct node *n);

@@ -80,6 +80,8 @@ static void on_raft(struct node *n, struct node_link *l, const struct node_raft 
 {
 	const struct raft_message message = { (enum raft_kind)m->kind, m->yes, m->from, m->to, m->term, { m->place_index, m->place_term },
 					      m->commit, m->round, m->sent_ms, { .bytes = batch } };
+	if (n->log && m->from == l->state.id)
+		health_acked(n, m);
 	if (n->log && l->state.store != 0 && m->from == l->state.id && !log_receive(n->log, &message))
 		link_refuse(l, "entry %llu has come damaged", (unsigned long long)m->place_index + 1);
 }
@@ -92,7 +94,7 @@ static uint32_t own_flags(const struct node *n)
 	uint32_t pulls = n->snapshot.active ? NODE_PULLS : 0;
 	if (!n->log)
 		return pulls;
-	bool whole = !x->doubt && !x->hurt && !pulls && (!n->config.local_blobs || (n->copies.looked && n->copies.owed == 0));
+	bool whole = !x->doubt && !x->hurt && !pulls && copies_complete(n);
 	return pulls | NODE_HAS_LOG | (x->leads ? NODE_LEADS : 0) | (whole ? NODE_WHOLE : 0) | (x->stuck ? NODE_STUCK : 0) |
 	       (x->leads && n->shard->leads && n->handover.stage == HANDOVER_NOT ? NODE_SERVES : 0) |
 	       (log_own_room(n->log) != LOG_ROOM_OK ? NODE_SHORT : 0);
@@ -111,7 +113,7 @@ static void say_state(struct node_link *l)
 void peers_tell(struct node *n)
 {
 	struct log_stats stats = { 0 };
-	uint32_t flags = own_flags(n);
+	uint32_t flags = health_flags(n, own_flags(n)) | founding_flags(n);
 	dispatch_resume(n);
 	if (flags == n->state.flags && n->standing.sum == n->state.sum && n->now_ms < n->state_ms)
 		return;
@@ -126,6 +128,8 @@ void peers_tell(struct node *n)
 	n->state.sum = n->standing.sum;
 	n->state.disk_free = stats.disk_free_bytes;
 	n->state.blobs_decided = n->standing.leads && n->shard->blobs ? desk_decided(n->shard->blobs) : 0;
+	n->state.blobs_index = copies_index(n);
+	view_share(n);
 	spreads_forget(n, n->state.blobs_decided);
 	for (struct node_link *l = n->links.first; l; l = l->next)
 		if (l->stage == LINK_OPEN)

@@ -2,11 +2,11 @@
  *
  *   a name -> a node with it is there: standby -> it has everything: other numbers of that name go -> voter
  *
- * 1. A store is made only by the first node of the settings, when all are there and all are empty.
+ * 1. A vote is given or taken only when every blob is on a majority of the resulting voters (spread.c).
  * 2. Nothing is remembered here: each step follows from the members in the log and from who is there, so any leader goes on with it. */
 #include "node_impl.h"
 
-enum { CHANGE_ELECTIONS = 6 };
+enum { CHANGE_ELECTIONS = 6, PLAN_ELECTIONS = 20, WHY_BYTES = 256 };
 
 const struct raft_member *roster_named(const struct node *n, const char *name)
 {
@@ -18,23 +18,6 @@ const struct raft_member *roster_named(const struct node *n, const char *name)
 	return found;
 }
 
-bool roster_may_found(struct node *n)
-{
-	const char *missing = NULL;
-	uint32_t here = 1;
-	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++) {
-		const struct node_link *l = link_named(n, p->address.name);
-		if (l && l->state.store != 0)
-			return false;
-		missing = l || missing ? missing : p->address.name;
-		here += l != NULL;
-	}
-	if (missing && n->told_waiting != here)
-		node_note(n, SHARD_INFO, "waiting", "waiting for %s (%u of %u are here)", missing, here, n->peer_count + 1);
-	n->told_waiting = here;
-	return !missing && label_is_of(n->config.nodes[0], n->self.name);
-}
-
 /* The first confirm of a new store is one of the whole cluster. A store that has served before does not wait. */
 bool roster_may_serve(const struct node *n)
 {
@@ -42,7 +25,7 @@ bool roster_may_serve(const struct node *n)
 	bool all = !n->standing.changing;
 	for (uint32_t i = 0; i < members->count; i++)
 		all = all && members->at[i].votes;
-	return all || tasks_has_rules(n->shard->tasks) || tasks_newest(n->shard->tasks) > 0;
+	return founding_lets_serve(n) && (all || tasks_has_rules(n->shard->tasks) || tasks_newest(n->shard->tasks) > 0);
 }
 
 uint64_t roster_heir(const struct node *n, const char *name)
@@ -60,9 +43,17 @@ uint64_t roster_heir(const struct node *n, const char *name)
 static enum err change(struct node *n, enum raft_change what, uint64_t id, const char *label)
 {
 	enum err e = log_change(n->log, n->shard->clock.wall_ms, what, id, label);
-	if (e == ERR_OK)
-		n->state_ms = 0;
-	return e;
+	if (e != ERR_OK)
+		return e;
+	n->state_ms = 0;
+	n->standing.changing = true;
+	spread_plan_end(n);
+	return ERR_OK;
+}
+
+static enum err remove_member(struct node *n, const struct raft_member *m, bool by_operator)
+{
+	return m->votes && !spread_allows(n, m->id, false, by_operator) ? ERR_AGAIN : change(n, RAFT_REMOVE, m->id, "");
 }
 
 /* The next step for the node that has this name. */
@@ -79,11 +70,13 @@ static void settle(struct node *n, const char *name, const struct node_state *no
 	}
 	for (const struct raft_member *m = members->at; m < members->at + members->count; m++) {
 		if (m->id != node->id && label_is_of(m->label, name) && (ready || !m->votes)) {
-			(void)change(n, RAFT_REMOVE, m->id, "");
+			(void)remove_member(n, m, false);
 			return;
 		}
 	}
-	if (ready && !votes)
+	/* A plan outlasts short gaps in `ready`, which each large upload can cause. */
+	bool planned = n->plan.id == node->id && n->now_ms < n->plan.began_ms + (uint64_t)PLAN_ELECTIONS * n->config.election_ms;
+	if ((ready || planned) && !votes && spread_allows(n, node->id, true, false))
 		(void)change(n, RAFT_PROMOTE, node->id, "");
 }
 
@@ -154,11 +147,22 @@ static enum err drop(struct node *n, const char *name, bool begun, const char **
 		return begun ? ERR_OK : say(text, ERR_NOT_FOUND, "there is no node of this name");
 	if (strcmp(name, n->self.name) == 0)
 		return say(text, ERR_WRONG_STATE, "it leads: transfer first");
-	enum err e = change(n, RAFT_REMOVE, named->id, "");
+	enum err e = remove_member(n, named, true);
 	return e == ERR_OK ? ERR_AGAIN : e;
 }
 
-static enum err add_or_drop(struct node *n, const struct conn *c, const struct msg_request *m, const char *name, const char **text)
+static const char *why_not(struct node *n, char why[WHY_BYTES])
+{
+	if (n->plan.id == 0)
+		return "the nodes that would be left are no majority that is up: remove those that are down first";
+	(void)snprintf(why, WHY_BYTES, "%s is still copying blobs or log segments, so some would not be on a majority of the remaining nodes: "
+		       "try again when cluster show lists it as up", n->plan.lacking);
+	spread_plan_end(n);
+	return why;
+}
+
+static enum err add_or_drop(struct node *n, const struct conn *c, const struct msg_request *m, const char *name, const char **text,
+			    char why[WHY_BYTES])
 {
 	uint64_t now_ms = c->s->clock.now_ms;
 	bool begun = n->change.until_ms != 0 && n->change.conn.slot == c->io.slot && n->change.conn.generation == c->io.generation;
@@ -170,7 +174,7 @@ static enum err add_or_drop(struct node *n, const struct conn *c, const struct m
 	}
 	enum err e = m->verb == VERB_CLUSTER_ADD ? add(n, name, m->text, text) : drop(n, name, begun, text);
 	if (e == ERR_AGAIN && now_ms >= n->change.until_ms && !log_standing(n->log).changing)
-		e = say(text, ERR_WRONG_STATE, "the nodes that would be left are no majority that is up: remove those that are down first");
+		e = say(text, ERR_WRONG_STATE, why_not(n, why));
 	if (e != ERR_AGAIN)
 		n->change.until_ms = 0;
 	return e;
@@ -190,13 +194,13 @@ static enum err transfer(struct node *n, const char *name, const char **text)
 enum err roster_request(struct conn *c, const struct msg_request *m, uint32_t correlation)
 {
 	const char *text = "";
-	char name[NODE_NAME + 1];
+	char name[NODE_NAME + 1], why[WHY_BYTES];
 	if (m->verb == VERB_CLUSTER_SHOW) {
 		view_reply(c, correlation);
 		return ERR_OK;
 	}
 	(void)snprintf(name, sizeof name, "%.*s", (int)m->name.len, m->name.len ? (const char *)m->name.data : "");
-	enum err e = m->verb == VERB_CLUSTER_TRANSFER ? transfer(node_of(c->s), name, &text) : add_or_drop(node_of(c->s), c, m, name, &text);
+	enum err e = m->verb == VERB_CLUSTER_TRANSFER ? transfer(node_of(c->s), name, &text) : add_or_drop(node_of(c->s), c, m, name, &text, why);
 	if (e == ERR_AGAIN)
 		return e;
 	if (e == ERR_OK)

@@ -1,119 +1,226 @@
-/* broker/cluster/view.c: the cluster as an operator sees it from this node: rows, figures, lines and events. */
+/* broker/cluster/view.c: the cluster as an operator sees it: rows, figures, lines and events.
+ *
+ * 1. The leader judges every member (health.c) and sends that report in its state. Followers pass it on one step, so every node that
+ *    hears the leader or one of its followers gives the same answer.
+ * 2. Without a report a node shows what the others say about themselves. Without a leader no node may be lost. */
 #include "broker/session/sysevent.h"
 #include "node_impl.h"
 
-struct row {
-	const struct node_address *address;
-	const struct node_state *node;
-	const char *role, *state;
-	int64_t clock_ms;
-	uint64_t lag;
-	bool votes, counts; /* counts: towards a majority, now */
-};
-
-static const char *state_of(const struct node *n, const struct node_state *node)
+static const struct peer *peer_of(const struct node *n, const char *name)
 {
+	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++)
+		if (strcmp(p->address.name, name) == 0)
+			return p;
+	return NULL;
+}
+
+const struct node_row *view_row(const struct node_report *report, const char *name)
+{
+	for (const struct node_row *r = report->rows; r < report->rows + report->count; r++)
+		if (strcmp(r->name, name) == 0)
+			return r;
+	return NULL;
+}
+
+/* A follower cannot see acknowledgements. It can see that a node has no leader although there is one. */
+static enum follower_health health_seen(const struct node *n, const struct node_state *node)
+{
+	if (n->standing.leads)
+		return node == &n->state ? FOLLOWER_UP : health_of(n, node->id);
+	return node->flags & NODE_NO_LEADER && link_with(n, NODE_SERVES) ? FOLLOWER_SILENT : FOLLOWER_UP;
+}
+
+static const char *absent_state(const struct node *n, const struct peer *p)
+{
+	char conflict[CONFLICT_TEXT];
+	return peer_is_foreign(n, p) ? "foreign" : peer_conflicts(n, p, conflict) ? "incompatible" : "down";
+}
+
+/* Of a node that is heard. */
+static const char *state_of(const struct node *n, const struct node_state *node, enum follower_health health)
+{
+	bool votes = members_vote(log_members(n->log), node->id);
+	char conflict[CONFLICT_TEXT];
+	if (node == &n->state && node_conflicts(n, conflict) && !n->standing.leader)
+		return "incompatible";
 	if (node == &n->state && n->removed)
 		return "removed";
+	if (node == &n->state && n->founding.claimed_by[0])
+		return "foreign";
+	if (node->flags & NODE_STALLED)
+		return "stalled";
+	if (votes && health == FOLLOWER_SILENT)
+		return "down";
 	if (node->flags & (NODE_SHORT | NODE_STUCK))
 		return "full";
-	return !members_vote(log_members(n->log), node->id) ? "joining" : node->flags & NODE_WHOLE ? "up" : "mending";
+	if (!votes)
+		return "joining";
+	if (health == FOLLOWER_STALLED && !(node->flags & NODE_PULLS))
+		return "stalled";
+	return node->flags & NODE_WHOLE && health == FOLLOWER_UP ? "up" : "mending";
 }
 
-/* Of a peer; behind the last, of this node. False: it is no member. */
-static bool row_at(const struct node *n, uint32_t place, struct row *out)
+/* Adds the row of a peer, or with NULL of this node. A peer that is no member gets none. */
+static void add_row(const struct node *n, const struct peer *p, struct node_report *out)
 {
-	const struct peer *p = place < n->peer_count ? &n->peers[place] : NULL;
-	const struct node_link *l = p ? link_named(n, p->address.name) : NULL;
+	const char *name = p ? p->address.name : n->self.name;
+	const struct raft_member *named = roster_named(n, name);
+	if ((!named && p) || out->count == NODE_ROWS)
+		return;
+	const struct node_link *l = p ? link_named(n, name) : NULL;
+	const struct node_state *node = !p ? &n->state : l ? &l->state : &p->last;
 	bool here = !p || (l && n->now_ms < l->heard_ms + 2 * (uint64_t)n->config.election_ms);
-	*out = (struct row){ p ? &p->address : &n->self, !p ? &n->state : l ? &l->state : &p->last, .clock_ms = l ? l->clock_ms : 0 };
-	const struct raft_member *named = roster_named(n, out->address->name);
-	if (!named && p)
-		return false;
-	bool voter = here ? members_vote(log_members(n->log), out->node->id) : named->votes;
-	out->role = here && out->node->flags & NODE_SERVES && out->node->term >= n->standing.term ? "leader" : voter ? "follower" : "standby";
-	out->state = here ? state_of(n, out->node) : peer_is_foreign(n, p) ? "foreign" : "down";
-	out->lag = here && out->node->flags & NODE_HAS_LOG ? out->node->lag : n->standing.index - MIN_OF(n->standing.index, out->node->index);
-	out->votes = named && named->votes;
-	out->counts = here && voter && (out->node->flags & (NODE_WHOLE | NODE_STUCK)) == NODE_WHOLE;
-	return true;
+	bool voter = here ? members_vote(log_members(n->log), node->id) : named->votes;
+	bool leads = here && node->flags & NODE_SERVES && node->term >= n->standing.term;
+	enum follower_health health = here ? health_seen(n, node) : FOLLOWER_SILENT;
+	struct node_row *r = &out->rows[out->count++];
+	(void)snprintf(r->name, sizeof r->name, "%s", name);
+	(void)snprintf(r->role, sizeof r->role, "%s", leads ? "leader" : voter ? "follower" : "standby");
+	(void)snprintf(r->state, sizeof r->state, "%s", here ? state_of(n, node, health) : absent_state(n, p));
+	r->lag = health == FOLLOWER_UP && node->flags & NODE_HAS_LOG ? node->lag : n->standing.index - MIN_OF(n->standing.index, node->index);
+	r->counts = voter && health == FOLLOWER_UP && (node->flags & (NODE_WHOLE | NODE_STUCK)) == NODE_WHOLE;
+	out->short_lists += here && node->flags & NODE_LIST_SHORT;
 }
 
-static int by_name(const void *a, const void *b)
+static int by_name(const void *a, const void *b) { return strcmp(((const struct node_row *)a)->name, ((const struct node_row *)b)->name); }
+
+static bool has_leader(const struct node_report *report)
 {
-	return strcmp(((const struct row *)a)->address->name, ((const struct row *)b)->address->name);
+	for (const struct node_row *r = report->rows; r < report->rows + report->count; r++)
+		if (strcmp(r->role, "leader") == 0)
+			return true;
+	return false;
 }
 
-struct view { struct row rows[PEERS_MAX + 1]; uint32_t count, voters, up, spare; uint64_t lag; };
-
-static void view_of(const struct node *n, struct view *v)
+static uint32_t voters_up(const struct node_report *report)
 {
-	memset(v, 0, sizeof *v);
-	for (uint32_t i = 0; i <= n->peer_count; i++)
-		v->count += row_at(n, i, &v->rows[v->count]);
-	qsort(v->rows, v->count, sizeof *v->rows, by_name);
-	for (const struct row *r = v->rows; r < v->rows + v->count; r++) {
-		v->up += r->counts;
-		v->lag = MAX_OF(v->lag, r->lag);
-	}
+	uint32_t up = 0;
+	for (const struct node_row *r = report->rows; r < report->rows + report->count; r++)
+		up += r->counts;
+	return up;
+}
+
+static void own_report(const struct node *n, struct node_report *out)
+{
+	memset(out, 0, sizeof *out);
+	add_row(n, NULL, out);
+	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++)
+		add_row(n, p, out);
+	qsort(out->rows, out->count, sizeof *out->rows, by_name);
 	for (uint32_t i = 0; i < log_members(n->log)->count; i++)
-		v->voters += log_members(n->log)->at[i].votes;
-	v->spare = n->removed || n->standing.changing ? 0 : v->up - MIN_OF(v->up, v->voters / 2 + 1);
+		out->voters += log_members(n->log)->at[i].votes;
+	uint32_t up = voters_up(out);
+	out->may_lose = n->removed || n->standing.changing || !has_leader(out) ? 0 : up - MIN_OF(up, out->voters / 2 + 1);
+}
+
+/* Made here as the leader, or received from the leader. Otherwise it has no rows. */
+static void first_hand_report(const struct node *n, struct node_report *out)
+{
+	const struct node_link *l = n->log && !n->removed ? link_with(n, NODE_LEADS) : NULL;
+	if (n->standing.leads)
+		own_report(n, out);
+	else if (l && l->state.term >= n->standing.term)
+		*out = l->state.report;
+	else
+		memset(out, 0, sizeof *out);
+}
+
+void view_share(struct node *n) { first_hand_report(n, &n->state.report); }
+
+static void report_of(const struct node *n, struct node_report *out)
+{
+	first_hand_report(n, out);
+	for (const struct peer *p = n->peers; p < n->peers + n->peer_count && out->count == 0 && !n->removed; p++) {
+		const struct node_link *l = link_named(n, p->address.name);
+		/* While this node follows a leader that it no longer hears, the report of a peer is as likely to be out of date. */
+		if (l && n->now_ms < l->heard_ms + n->config.election_ms && l->state.term >= n->standing.term && n->standing.leader == 0 &&
+		    !(l->state.flags & NODE_NO_LEADER))
+			*out = l->state.report;
+	}
+	if (out->count == 0)
+		own_report(n, out);
+}
+
+static void encode_row(const struct conn *c, const struct node_row *r, struct buf *out)
+{
+	const struct node *n = node_of(c->s);
+	const struct peer *p = peer_of(n, r->name);
+	const struct node_link *l = link_named(n, r->name);
+	bool self = strcmp(r->name, n->self.name) == 0;
+	const struct node_state *node = self ? &n->state : l ? &l->state : p ? &p->last : NULL;
+	const struct member_info info = {
+		span_str(r->name), span_str(r->role), span_str(r->state), front_url(node ? node->urls : "", c),
+		span_str(self ? n->self.url : p ? p->address.url : ""), span_str(node ? node->release : ""), r->lag, node ? node->disk_free : 0,
+		l ? l->clock_ms : 0,
+	};
+	member_info_encode(out, &info);
 }
 
 void view_reply(struct conn *c, uint32_t correlation)
 {
-	struct buf bytes[PEERS_MAX + 1] = { { NULL, 0, 0 } };
-	struct span specs[PEERS_MAX + 1];
-	struct view v;
+	struct buf bytes[NODE_ROWS] = { { NULL, 0, 0 } };
+	struct span specs[NODE_ROWS];
+	struct node_report report;
 	peers_list(node_of(c->s));
-	view_of(node_of(c->s), &v);
-	for (uint32_t i = 0; i < v.count; i++) {
-		const struct row *r = &v.rows[i];
-		const struct member_info info = { span_str(r->address->name), span_str(r->role), span_str(r->state), front_url(r->node->urls, c),
-						  span_str(r->address->url), span_str(r->node->release), r->lag, r->node->disk_free, r->clock_ms };
-		member_info_encode(&bytes[i], &info);
+	report_of(node_of(c->s), &report);
+	for (uint32_t i = 0; i < report.count; i++) {
+		encode_row(c, &report.rows[i], &bytes[i]);
 		specs[i] = buf_span(&bytes[i]);
 	}
 	c->s->answer.kind = FRAME_REPLY;
-	c->s->answer.reply = (struct msg_reply){ .count = v.spare, .specs = specs, .spec_count = v.count };
+	c->s->answer.reply = (struct msg_reply){ .count = report.may_lose, .specs = specs, .spec_count = report.count };
 	msg_encode(conn_out(c), &c->s->answer, correlation, NULL, 0);
 	conn_touch(c);
-	for (uint32_t i = 0; i < v.count; i++)
+	for (uint32_t i = 0; i < report.count; i++)
 		buf_free(&bytes[i]);
 }
 
 void view_figures(struct shard *s, struct figures *out)
 {
 	const struct node *n = node_of(s);
-	struct view v;
-	view_of(n, &v);
+	struct node_report report;
+	uint64_t lag = 0;
+	report_of(n, &report);
+	for (uint32_t i = 0; i < report.count; i++)
+		lag = MAX_OF(lag, report.rows[i].lag);
 	figure(out, "cluster_leads", !s->idle);
-	figure(out, "cluster_nodes", v.count);
-	figure(out, "cluster_voters", v.voters);
-	figure(out, "cluster_voters_up", v.up);
-	figure(out, "cluster_may_lose", v.spare);
-	figure(out, "cluster_lag_max", (double)v.lag);
+	figure(out, "cluster_has_leader", has_leader(&report));
+	figure(out, "cluster_nodes", report.count);
+	figure(out, "cluster_voters", report.voters);
+	figure(out, "cluster_voters_up", voters_up(&report));
+	figure(out, "cluster_may_lose", report.may_lose);
+	figure(out, "cluster_lag_max", (double)lag);
+	figure(out, "cluster_incomplete_lists", report.short_lists);
 	figure(out, "cluster_blobs_waiting", n->copies.by_number.count);
 	figure(out, "cluster_snapshots_total", (double)n->snapshots_total);
 	figure(out, "cluster_pulled_bytes_total", (double)n->pulled_bytes_total);
 }
 
-static void tell_members(struct node *n)
+static void tell_members(struct node *n, const struct node_report *report)
 {
-	for (uint32_t i = 0; i < n->peer_count; i++) {
-		struct peer *p = &n->peers[i];
-		struct row r;
-		if (!row_at(n, i, &r))
-			r = (struct row){ .role = "standby", .state = "removed" };
-		if (r.role == p->role && r.state == p->state)
+	static const struct node_row removed = { .role = "standby", .state = "removed" };
+	for (struct peer *p = n->peers; p < n->peers + n->peer_count; p++) {
+		const struct raft_member *named = roster_named(n, p->address.name);
+		const struct node_row *r = named ? view_row(report, p->address.name) : &removed;
+		if (!r || (strcmp(r->role, p->role) == 0 && strcmp(r->state, p->state) == 0))
 			continue;
-		p->role = r.role;
-		p->state = r.state;
-		node_note(n, r.votes && !r.counts ? SHARD_WARN : SHARD_INFO, "member", "node=%s role=%s state=%s", p->address.name, r.role, r.state);
-		sys_event(n->shard, "member.changed", "\"node\":\"%s\",\"role\":\"%s\",\"state\":\"%s\",\"lag\":%llu", p->address.name, r.role,
-			  r.state, (unsigned long long)r.lag);
+		memcpy(p->role, r->role, sizeof p->role);
+		memcpy(p->state, r->state, sizeof p->state);
+		node_note(n, named && named->votes && !r->counts ? SHARD_WARN : SHARD_INFO, "member", "node=%s role=%s state=%s", p->address.name,
+			  r->role, r->state);
+		sys_event(n->shard, "member.changed", "\"node\":\"%s\",\"role\":\"%s\",\"state\":\"%s\",\"lag\":%llu", p->address.name, r->role,
+			  r->state, (unsigned long long)r->lag);
 	}
+}
+
+/* Lags change all the time, and travel with the next regular state. */
+static bool differ(const struct node_report *a, const struct node_report *b)
+{
+	bool same = a->count == b->count && a->may_lose == b->may_lose;
+	for (uint32_t i = 0; i < a->count && same; i++)
+		same = a->rows[i].counts == b->rows[i].counts && strcmp(a->rows[i].role, b->rows[i].role) == 0 &&
+		       strcmp(a->rows[i].state, b->rows[i].state) == 0;
+	return !same;
 }
 
 void view_tick(struct node *n)
@@ -128,10 +235,14 @@ void view_tick(struct node *n)
 		node_note(n, SHARD_ERROR, "no_member", "%s was removed, or never added: it stays out until 'hillock cluster add %s %s'", n->self.name,
 			  n->self.name, n->self.url);
 	n->removed = removed;
+	struct node_report report;
+	first_hand_report(n, &report);
+	if (differ(&report, &n->state.report))
+		n->state_ms = 0;
 	if (!(n->state.flags & NODE_SERVES) || !n->standing.leads || shard_is_fresh(n->shard))
 		return;
 	if (n->shard->fresh_ms != 0) /* subscribers are back by now */
 		sys_event(n->shard, "leader.changed", "\"node\":\"%s\",\"term\":%llu", n->self.name, (unsigned long long)term);
 	n->shard->fresh_ms = 0;
-	tell_members(n);
+	tell_members(n, &report);
 }

@@ -166,6 +166,8 @@ const struct series series_table[] = {
 	STAT(STORE, "cluster_nodes", "Members of the cluster."),
 	STAT(STORE, "cluster_voters", "Members that vote."),
 	STAT(STORE, "cluster_voters_up", "Voters that count towards a majority now."),
+	STAT(STORE, "cluster_has_leader", "1 while this node knows of a leader that serves clients."),
+	STAT(STORE, "cluster_incomplete_lists", "Nodes that could create a second store because their setting cluster omits a member."),
 	STAT(STORE, "cluster_may_lose", "How many more voters may fail."),
 	STAT(STORE, "cluster_lag_max", "Entries by which the slowest member is behind."),
 	STAT(STORE, "cluster_blobs_waiting", "Blobs that this node still has to copy."),

@@ -175,3 +175,18 @@ void nodes_learn(struct hlk *c, struct span urls, bool welcome)
 		if (!(named >> (i - c->nodes_given) & 1) && i != c->link.node)
 			node_remove(c, i);
 }
+
+uint32_t hlk_cluster_urls(const struct hlk *c, char *urls, size_t size)
+{
+	uint32_t count = 0;
+	size_t len = 0;
+	(void)snprintf(urls, size, "%s", "");
+	if (!c->clustered || c->nodes[c->link.node].find)
+		return 0;
+	for (uint32_t i = 0; i < c->node_count; i++) {
+		const char *url = c->nodes[(c->link.node + i) % c->node_count].url;
+		if (len + strlen(url) + 2 <= size)
+			len += (size_t)snprintf(urls + len, size - len, "%s%s", count++ ? "," : "", url);
+	}
+	return count;
+}

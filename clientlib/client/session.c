@@ -21,7 +21,7 @@ void session_say_hello(struct hlk *c)
 	struct msg msg = { .kind = FRAME_HELLO };
 	msg.hello.versions[0] = 1;
 	msg.hello.version_count = 1;
-	msg.hello.features = FEATURES | (c->this_node ? FEATURE_THIS_NODE : 0);
+	msg.hello.features = FEATURES | FEATURE_NODES | (c->this_node ? FEATURE_THIS_NODE : 0);
 	memcpy(msg.hello.session, c->session.id, sizeof msg.hello.session);
 	msg.hello.client = span_str(c->name);
 	msg.hello.token = span_str(c->token);
@@ -151,6 +151,7 @@ static void ready_frame(struct hlk *c, const struct frame *frame, const struct m
 	switch (m->kind) {
 	case FRAME_PING: send_echo(c, FRAME_PONG, m->ping.echo); return;
 	case FRAME_PONG: return;
+	case FRAME_WELCOME: nodes_learn(c, m->welcome.nodes, true); return; /* the members have changed */
 	case FRAME_CONFIRMS: producer_confirms(c, &m->confirms); return;
 	case FRAME_RESULTS: results_frame(c, &m->results, frame->payload); return;
 	case FRAME_UPDATES: results_updates(c, &m->updates, frame->payload); return;
@@ -165,7 +166,6 @@ static void ready_frame(struct hlk *c, const struct frame *frame, const struct m
 			admin_take_reply(c, frame->correlation, &m->reply);
 		return;
 	case FRAME_HELLO:
-	case FRAME_WELCOME:
 	case FRAME_ERROR:
 	case FRAME_GOODBYE:
 	case FRAME_SUBMIT:

@@ -33,16 +33,27 @@ static int look(struct cli *cli, struct seen *seen)
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "cluster show");
 }
 
+/* A node that is down or has no vote does not count towards the majority, so stopping it changes nothing. */
+static bool may_stop(const struct seen *seen, const json_t *row)
+{
+	const char *role = json_string_value(json_object_get(row, "role")), *state = json_string_value(json_object_get(row, "state"));
+	return seen->leader[0] && (seen->may_lose > 0 || strcmp(role, "standby") == 0 || strcmp(state, "down") == 0);
+}
+
 static void print(struct cli *cli, const struct seen *seen)
 {
 	static const struct column columns[] = {
 		{ "name", "NAME", COLUMN_ID }, { "role", "ROLE", COLUMN_STATE }, { "state", "STATE", COLUMN_STATE }, { "lag", "LAG", COLUMN_NUMBER },
 		{ "disk", "DISK", COLUMN_NUMBER }, { "clock", "CLOCK", COLUMN_NUMBER }, { "release", "RELEASE", COLUMN_TEXT },
-		{ "url", "URL", COLUMN_TEXT },
+		{ "url", "URL", COLUMN_TEXT }, { "stop", "MAY-STOP", COLUMN_TEXT },
 	};
 	output_begin(&cli->out, columns, COUNT_OF(columns));
 	for (size_t i = 0; i < json_array_size(seen->rows); i++) {
 		json_t *row = json_incref(json_array_get(seen->rows, i));
+		cli_set(row, "may_stop", json_boolean(may_stop(seen, row)));
+		cli_set(row, "may_lose", cli_integer(seen->may_lose));
+		if (cli->out.format == OUTPUT_TABLE)
+			cli_set(row, "stop", json_string(may_stop(seen, row) ? "yes" : "no"));
 		if (cli->out.format == OUTPUT_TABLE && strcmp(json_string_value(json_object_get(row, "state")), "down") != 0) {
 			cli_set(row, "disk", json_sprintf("%.1fGB", json_number_value(json_object_get(row, "disk_free_bytes")) / 1e9));
 			cli_set(row, "clock", json_sprintf("%+.0fms", json_number_value(json_object_get(row, "clock_ms"))));
@@ -69,7 +80,8 @@ static int show_run(struct cli *cli)
 	json_decref(seen.rows);
 	if (code != CLI_OK || (seen.leader[0] && seen.may_lose > 0))
 		return code;
-	cli_say("%s", seen.leader[0] ? "one more loss would stop the cluster" : "no leader, as far as this node sees: that takes a majority");
+	cli_say("%s", seen.leader[0] ? "do not stop another node: one more loss would stop the cluster"
+				     : "do not stop another node: there is no leader, as far as this node sees, and electing one takes a majority");
 	return CLI_PARTIAL;
 }
 
@@ -111,8 +123,9 @@ static int transfer_run(struct cli *cli)
 
 const struct command cluster_show_command = {
 	"cluster", "show", "", 0, 0, "lists the nodes of the cluster: who leads, who is there, who is behind",
-	"Any node answers, also without a majority, and says what it sees. LAG counts entries of the log, DISK is what is free, CLOCK is\n"
-	"against the node that answers. Exit 3: there is no leader, or one more loss would stop the cluster.",
+	"Any node answers with the leader's view, or with its own if there is no leader. LAG counts log entries, DISK is free space, CLOCK\n"
+	"is relative to the node that answers. MAY-STOP (may_stop in JSON) says whether you can stop that one node now; may_lose in JSON\n"
+	"says how many voters may fail. Exit 0: another node may stop. Exit 3: there is no leader, or one more loss would stop the cluster.",
 	"hillock cluster show\tbefore a node is stopped\nhillock cluster show -o json\tfor a script", NULL, show_run,
 };
 
@@ -125,7 +138,8 @@ const struct command cluster_add_command = {
 
 const struct command cluster_rm_command = {
 	"cluster", "rm", "NAME", 1, 1, "takes a node out of the cluster",
-	"It stays out until it is added again. Refused for the leader, and where the rest would be no majority that is up.",
+	"It stays out until it is added again. Refused for the leader, and unless a majority of the remaining nodes is up and has\n"
+	"every blob.",
 	"hillock cluster rm c\tits machine goes", NULL, change_run,
 };
 

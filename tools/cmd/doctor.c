@@ -255,6 +255,10 @@ static void look_cluster(struct doctor *d)
 		return;
 	row(d, "cluster", may_lose == 0 ? "fail" : seen.odd[0] ? "warn" : "ok", "%s leads %u nodes, of which %u more may be lost%s", seen.leader,
 	    seen.count, may_lose, seen.odd);
+	const double *incomplete = figure(d, "cluster_incomplete_lists");
+	if (incomplete && *incomplete > 0)
+		row(d, "members", "warn", "on %.0f of the nodes the setting cluster omits a member (see list_incomplete in their logs): list all "
+		    "members, or such a node can create a second store after it loses its disk", *incomplete);
 }
 
 static void look_damage(struct doctor *d)

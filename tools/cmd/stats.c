@@ -1,5 +1,6 @@
 /* tools/cmd/stats.c: `hillock stats` and `hillock checkpoint`: the broker as a whole. */
 #include "commands.h"
+#include "served.h"
 
 struct stats {
 	struct cli *cli;
@@ -24,11 +25,39 @@ static void stat_row(const char *name, double value, void *ctx)
 	}
 }
 
+struct role { bool follows, alone; };
+
+static void take_role(const char *name, double value, void *ctx)
+{
+	struct role *role = ctx;
+	role->follows = role->follows || (strcmp(name, "cluster_leads") == 0 && value == 0);
+	role->alone = role->alone || (strcmp(name, "cluster_has_leader") == 0 && value == 0);
+}
+
+/* One URL means that node. Several URLs mean the cluster: its leader, or any node if there is none. */
+static int connect_for_stats(struct cli *cli)
+{
+	struct role role = { false, false };
+	cli->connect.this_node = !served;
+	int code = cli_connect(cli);
+	if (code != CLI_OK || served || (!strchr(cli->url, ',') && strncmp(cli->url, "find://", 7) != 0))
+		return code;
+	if (hlk_stats(cli->client, take_role, &role) == HLK_OK && (!role.follows || role.alone)) {
+		if (role.follows)
+			cli_say("the cluster has no leader: these are the figures of the first node that answered");
+		return CLI_OK;
+	}
+	hlk_close(cli->client, 0);
+	cli->client = NULL;
+	cli->connect.this_node = false;
+	return cli_connect(cli);
+}
+
 static int stats_run(struct cli *cli)
 {
 	static const struct column columns[] = { { "name", "NAME", COLUMN_TEXT }, { "value", "VALUE", COLUMN_NUMBER } };
 	struct stats stats = { cli, cli->args.plain_count ? cli->args.plain[0] : NULL, NULL };
-	int code = cli_connect(cli);
+	int code = connect_for_stats(cli);
 	if (code != CLI_OK)
 		return code;
 	stats.all = json_object();
@@ -49,7 +78,8 @@ static int stats_run(struct cli *cli)
 }
 
 const struct command stats_command = {
-	"stats", NULL, "[PREFIX]", 0, 1, "prints the broker's counters and gauges", NULL,
+	"stats", NULL, "[PREFIX]", 0, 1, "prints the broker's counters and gauges",
+	"In a cluster, one URL gives the figures of that node, whether it leads or not. Several URLs give those of the leader.",
 	"hillock stats\tall of them\nhillock stats process_\tonly those that begin so\n"
 	"hillock stats -o json | jq .process_cpu_seconds_total\tone of them, for a script", NULL, stats_run,
 };

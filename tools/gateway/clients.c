@@ -8,6 +8,7 @@
 #include "tools/cmd/progress.h"
 #include "wire/base/map64.h"
 
+enum { URLS_BYTES = 4096 };
 enum { IDLE_MS = 60000, AWAY_MS = 3000 /* so long a request waits for a broker: a cluster has a new leader by then */ };
 
 struct clients {
@@ -16,15 +17,39 @@ struct clients {
 	struct map64 shared;
 	struct chain all;
 	uint32_t count, named;
+	struct urls *urls; /* NULL: none were learned */
 };
+
+/* The URLs of the cluster, the latest list first. Earlier lists stay allocated, because other threads may be reading them. */
+struct urls { struct urls *next; char text[]; };
 
 uint32_t clients_count(const struct gateway *g) { return g->clients->count; }
 const struct chain *clients_all(const struct gateway *g) { return &g->clients->all; }
 bool clients_know_closed(const struct gateway *g) { return g->clients->named > 0; }
 
+void clients_learn(const struct gateway *g, const struct hlk *hlk)
+{
+	char text[URLS_BYTES];
+	struct urls **at = &g->clients->urls;
+	if (hlk_cluster_urls(hlk, text, sizeof text) == 0 || !hlk_connected(hlk))
+		return;
+	while (*at && strcmp((*at)->text, text) != 0)
+		at = &(*at)->next;
+	struct urls *urls = *at ? *at : zeros_new(sizeof *urls + strlen(text) + 1);
+	if (*at)
+		*at = urls->next;
+	else
+		memcpy(urls->text, text, strlen(text));
+	urls->next = g->clients->urls;
+	g->clients->urls = urls;
+}
+
 struct hlk_options client_options(const struct gateway *g, const char *token, const char *vnet)
 {
 	struct hlk_options options = g->cli->connect;
+	if (g->clients->all.first && !g->stopping)
+		clients_learn(g, CONTAINER_OF(g->clients->all.first, struct client, node)->hlk);
+	options.url = g->clients->urls ? g->clients->urls->text : options.url;
 	options.name = "gateway";
 	options.token = token_shown(token);
 	options.peer = "gateway"; /* with any, the broker counts neither our user nor our certificate */
@@ -49,9 +74,20 @@ static void withdraw(struct client *c)
 	c->shared = false;
 }
 
+/* The last shared client of a cluster stays open, so that an idle gateway still hears of new members. */
+static bool is_last_of_cluster(const struct client *c)
+{
+	char urls[URLS_BYTES];
+	return c->shared && c->g->clients->shared.count == 1 && hlk_cluster_urls(c->hlk, urls, sizeof urls) > 0;
+}
+
 static void on_idle(struct gateway *g, struct timer *t)
 {
 	struct client *c = CONTAINER_OF(t, struct client, idle);
+	if (is_last_of_cluster(c)) {
+		timer_set(g, t, IDLE_MS);
+		return;
+	}
 	withdraw(c);
 	hlk_close(c->hlk, 0);
 	timer_stop(g, &c->look);
@@ -120,6 +156,7 @@ static void on_state(struct hlk *hlk, bool connected, const char *detail, void *
 	c->g->clients->named -= c->named;
 	c->named = connected && hlk_principal(hlk)[0] && !hlk_broker_open(hlk);
 	c->g->clients->named += c->named;
+	clients_learn(c->g, hlk);
 	if (connected && c->far && !c->named) {
 		c->too_far = true;
 		c->refused = HLK_PERMISSION;
@@ -215,6 +252,10 @@ static void clients_close(struct gateway *g)
 		on_idle(g, &CONTAINER_OF(n, struct client, node)->idle);
 	}
 	hlk_close(x->root, 0);
+	for (struct urls *urls = x->urls, *next; urls; urls = next) {
+		next = urls->next;
+		free(urls);
+	}
 	map64_free(&x->shared, NULL);
 	free(x);
 }

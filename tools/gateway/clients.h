@@ -22,6 +22,8 @@ struct client {
 };
 
 /* How the gateway connects for a caller. Never without a token: over a unix socket that would be an administrator. */
+/* Later clients are opened with the URLs of the cluster that this one has learned. */
+void clients_learn(const struct gateway *g, const struct hlk *hlk);
 struct hlk_options client_options(const struct gateway *g, const char *token, const char *vnet);
 /* Sets r->client. The request goes on when that is connected, or is refused. */
 void client_for(struct request *r);

@@ -196,6 +196,8 @@ static void on_back(struct gateway *g, struct watch *w, uint32_t events)
 	struct seat *s = e->seat;
 	s->caller->working--;
 	x->working--;
+	if (s->hlk)
+		clients_learn(g, s->hlk);
 	s->rest.due = seat_end;
 	s->watch = (struct watch){ .ready = on_resting, .fd = s->hlk ? hlk_fd(s->hlk) : -1 };
 	if (s->hlk && hlk_connected(s->hlk) && x->resting < RESTING_MAX && watch_set(g, &s->watch, EPOLLIN)) {

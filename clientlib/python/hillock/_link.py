@@ -19,7 +19,7 @@ from ._wire import Table
 from .errors import Error, InvalidInput, Network, Timeout, error_of
 
 log = logging.getLogger("hillock")
-FEATURES = 15
+FEATURES = 15 | 64  # 64: a repeated Welcome names the new members of a cluster
 PASSING = ("AGAIN", "QUEUE_FULL", "DISK_FULL", "RESOURCE_EXHAUSTED", "UNAVAILABLE", "INTEGRITY_MISMATCH")
 
 

@@ -7,6 +7,7 @@ import { number, size, span } from './words.js';
 export const clusterTrouble = nodes => [
   ...nodes.some(node => node.role === 'leader') ? [] : ['There is no leader: that takes a majority.'],
   ...nodes.filter(node => node.state !== 'up').map(node => `Node ${node.name} is ${node.state}.`),
+  ...nodes.some(node => node.may_lose === 0) ? ['Do not stop another node.'] : [],
 ].join(' ');
 
 const actions = ({ name, role, state }) => [
@@ -29,7 +30,8 @@ export function cluster() {
         copyable('hillock cluster try ./three'))
       : loaded(list, nodes => table('Nodes', nodes, node => node.name, [
         ['Node', node => [h('strong', node.name), h('small', node.url || node.address)]], ['Role', node => badge(node.role), 'short'],
-        ['State', node => badge(node.state), 'short'], ['Release', node => node.release],
+        ['State', node => badge(node.state), 'short'], ['May stop', node => node.may_stop ? 'yes' : 'no', 'short'],
+        ['Release', node => node.release],
         ['Behind by', known(node => number(node.lag)), 'number'],
         ['Disk free', known(node => size(node.disk_free_bytes)), 'number'], ['Clock', known(node => span(node.clock_ms)), 'number'],
         ['Actions', actions, 'actions'],

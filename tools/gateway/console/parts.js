@@ -7,7 +7,7 @@ const TONES = {
   good: ['done', 'serving', 'served', 'up', 'allow', 'allowed', 'fits', 'active', 'live'],
   busy: ['started', 'leased', 'running', 'leader'],
   warn: ['paused', 'draining', 'stopping', 'away', 'expired', 'late', 'warning'],
-  bad: ['failed', 'dead', 'lost', 'down', 'deny', 'denied', 'no worker', 'blocked', 'disabled', 'urgent', 'offline', 'fails'],
+  bad: ['failed', 'dead', 'lost', 'down', 'stalled', 'deny', 'denied', 'no worker', 'blocked', 'disabled', 'urgent', 'offline', 'fails'],
 };
 
 export const badge = word => h(`span.badge.${Object.keys(TONES).find(tone => TONES[tone].includes(word)) ?? 'plain'}`, word);

@@ -1,0 +1,70 @@
+/* broker/cluster/members.h: the state and functions of founding.c, health.c, announce.c and of a planned change of voters (spread.c).
+ * Included by node_impl.h. docs/adr/0029 has the reasons. */
+#pragma once
+
+#include "link.h"
+
+struct node;
+
+/* ---- founding.c ---- */
+
+struct founding {
+	uint64_t started_ms;
+	uint32_t told_here;         /* how many nodes were present when "waiting for" was last logged */
+	char store_at[NODE_NAME];   /* a node outside the `cluster` setting that has, or knows of, a store; "" = none seen */
+	char claimed_by[NODE_NAME]; /* a node of another store that lists this node as a member; "" = none seen */
+	bool list_short;            /* this node is first in its `cluster` setting, and the setting omits a voter */
+};
+void founding_tick(struct node *n);
+bool founding_allowed(struct node *n);            /* may this empty node create a store now? */
+bool founding_lets_serve(const struct node *n);
+uint32_t founding_flags(const struct node *n);
+
+/* ---- health.c ---- */
+
+/* What a leader has had acknowledged by one member. */
+struct acks {
+	uint64_t id, term;
+	uint64_t index, acked_ms, advanced_ms; /* the last durable entry; the latest answer; when `index` last grew */
+	uint64_t goal, goal_ms;                /* the leader's applied index at that time, which the member has yet to reach */
+	bool late;                             /* it needed, or still needs, too long for a goal */
+	bool behind;                           /* late, or it lacks many bytes */
+};
+
+struct health {
+	struct acks acks[RAFT_MEMBERS_MAX];
+	struct { struct io_op op; uint64_t sent_ms, bytes; int file; bool open, busy, failed; } probe;
+};
+
+enum follower_health { FOLLOWER_UP, FOLLOWER_BEHIND, FOLLOWER_STALLED, FOLLOWER_SILENT };
+void health_acked(struct node *n, const struct node_raft *m);
+void health_tick(struct node *n);
+enum follower_health health_of(const struct node *n, uint64_t id); /* on a leader only */
+uint32_t health_flags(const struct node *n, uint32_t flags);       /* adds this node's own condition to the flags of its state */
+void health_close(struct node *n);
+
+/* ---- announce.c ---- */
+
+struct announced {
+	uint64_t sum;                     /* hash of the members' client URLs as last announced */
+	uint64_t known[RAFT_MEMBERS_MAX]; /* hashes of the URLs that every connected client knows */
+	uint32_t known_count;
+};
+void announce_tick(struct node *n);
+
+/* ---- spread.c ---- */
+
+/* A leader's plan to give or take one vote. While it exists, a new blob needs a majority of the present and of the planned voters. */
+struct vote_plan {
+	uint64_t id;                 /* 0: there is no plan */
+	bool votes;
+	uint64_t began_ms, asked_ms;
+	uint64_t number;             /* uploads up to this number may have passed without the planned voters; 0 once all of them are applied */
+	uint64_t index;              /* from then on: the planned voters need every blob up to this entry */
+	char lacking[NODE_NAME];     /* a node that the plan waits for; "" if too few of the planned voters are up */
+};
+/* True if this vote may be given or taken now. Otherwise call again at each tick; a plan that is not asked for ends.
+ * There is one plan at a time, and an operator's replaces any other. */
+bool spread_allows(struct node *n, uint64_t id, bool votes, bool by_operator);
+void spread_plan_end(struct node *n);
+void spread_tick(struct node *n);
