@@ -78,6 +78,11 @@ static uint32_t range_position(const struct tasks *t, uint64_t task)
 	return low;
 }
 
+static bool range_may_be_of(const struct tasks *t, uint32_t i, const struct group *g)
+{
+	return i < t->range_count && t->ranges[i].first < g->members_end;
+}
+
 struct group *group_of(const struct tasks *t, uint64_t task)
 {
 	uint32_t i = t->range_count ? range_position(t, task) : 0;
@@ -89,10 +94,11 @@ struct group *group_of(const struct tasks *t, uint64_t task)
 static struct group *group_new(struct tasks *t, struct span name)
 {
 	struct group *g = mem_resize(t, NULL, 0, sizeof *g + name.len);
-	*g = (struct group){ .number = ++t->group_numbers, .name_size = (uint8_t)name.len, .cursor = NEVER };
+	*g = (struct group){ .number = ++t->group_numbers, .name_size = (uint8_t)name.len };
 	memcpy(g->name, name.data, name.len);
 	map64_add(&t->groups, g->number, (uint64_t)(uintptr_t)g, &t->memory);
 	name_add(t, g);
+	chain_append(&t->group_order, &g->in_order);
 	return g;
 }
 
@@ -112,7 +118,7 @@ static uint64_t group_due(const struct group *g)
 static void group_touch(struct tasks *t, struct group *g)
 {
 	g->touched_ms = t->time_ms;
-	t->next_group_ms = MIN_OF(t->next_group_ms, group_due(g));
+	group_expiry_set(t, g, group_due(g));
 }
 
 static void group_end(struct tasks *t, struct group *g)
@@ -143,47 +149,43 @@ static void group_forget(struct tasks *t, struct group *g)
 	if (callback)
 		map64_remove(&t->callbacks, callback);
 	wait_orphaned(t, g->callback, g->number);
-	if (g->cursor != NEVER)
-		t->groups_cancelling--;
+	chain_leave(&g->cancelling);
+	chain_leave(&g->in_order);
 	group_free(t, g);
 	if (t->range_gone * 2 > t->range_count)
 		ranges_sweep(t);
 }
 
-static int by_key(const void *a, const void *b)
+static struct group *group_in_order(struct chain_node *at)
 {
-	const struct map64_slot *x = a, *y = b;
-	return x->key < y->key ? -1 : x->key > y->key;
+	return at ? CONTAINER_OF(at, struct group, in_order) : NULL;
 }
 
-/* Slots of all groups by number; the caller frees. */
-static struct map64_slot *groups_sorted(const struct tasks *t)
+static int by_number(const void *a, const void *b)
 {
-	struct map64_slot *out = malloc(size_mul(t->groups.count + 1, sizeof *out));
-	uint32_t count = 0;
-	ENSURE(out != NULL);
-	for (uint32_t i = 0; i < t->groups.cap; i++)
-		if (t->groups.slots[i].key)
-			out[count++] = t->groups.slots[i];
-	qsort(out, count, sizeof *out, by_key);
-	return out;
+	const struct group *x = *(struct group *const *)a, *y = *(struct group *const *)b;
+	return x->number < y->number ? -1 : x->number > y->number;
 }
 
+/* In the order of their numbers, which does not depend on how the heap was built. */
 void groups_expire(struct tasks *t)
 {
-	if (t->groups.count == 0 || t->time_ms < t->next_group_ms)
+	if (t->time_ms < t->next_group_ms)
 		return;
-	struct map64_slot *all = groups_sorted(t);
-	uint32_t count = t->groups.count;
-	t->next_group_ms = NEVER;
-	for (uint32_t i = 0; i < count; i++) {
-		struct group *g = (struct group *)(uintptr_t)all[i].value;
+	struct buf due = { NULL, 0, 0 };
+	for (struct group *g; (g = group_expiry_take(t, t->time_ms)) != NULL;) {
 		if (group_due(g) <= t->time_ms)
-			group_forget(t, g);
+			buf_append(&due, &g, sizeof(struct group *));
 		else
-			t->next_group_ms = MIN_OF(t->next_group_ms, group_due(g));
+			group_expiry_set(t, g, group_due(g));
 	}
-	free(all);
+	struct group **all = (struct group **)(void *)due.data;
+	size_t count = due.len / sizeof(struct group *);
+	if (count > 0)
+		qsort(all, count, sizeof(struct group *), by_number);
+	for (size_t i = 0; i < count; i++)
+		group_forget(t, all[i]);
+	buf_free(&due);
 }
 
 /* ---- joining and closing ---- */
@@ -269,7 +271,9 @@ enum err group_admits(const struct tasks *t, const struct submit_view *v, bool t
 static void range_add(struct tasks *t, uint64_t group, uint64_t first, uint32_t count)
 {
 	struct member_range *last = t->range_count ? &t->ranges[t->range_count - 1] : NULL;
+	struct group *g = group_by_number(t, group);
 	ENSURE(!last || last->first + last->count <= first);
+	g->members_end = first + count;
 	if (last && last->group == group && last->first + last->count == first && last->count < UINT32_MAX - count) {
 		last->count += count;
 		return;
@@ -280,7 +284,6 @@ static void range_add(struct tasks *t, uint64_t group, uint64_t first, uint32_t 
 		t->range_cap = cap;
 	}
 	t->ranges[t->range_count++] = (struct member_range){ first, group, count, 0 };
-	struct group *g = group_by_number(t, group);
 	g->ranges++;
 	portion_take(&t->range_portions, portion_vnet(vnet_of(name_of(g))), 1, &t->memory);
 }
@@ -404,8 +407,7 @@ enum err tasks_propose_group_cancel(struct tasks *t, struct log *log, struct spa
 
 static void walk_start(struct tasks *t, struct group *g)
 {
-	if (g->cursor == NEVER)
-		t->groups_cancelling++;
+	chain_append(&t->groups_cancelling, &g->cancelling);
 	g->cursor = g->first_member;
 }
 
@@ -430,18 +432,16 @@ void apply_group(struct tasks *t, const struct log_record *record, struct applie
 
 void groups_begin(struct tasks *t)
 {
-	for (uint32_t i = 0; i < t->groups.cap; i++) {
-		struct group *g = (struct group *)(uintptr_t)t->groups.slots[i].value;
-		if (!t->groups.slots[i].key || !g->cancelled_whole)
-			continue;
-		g->resumed = true;
-		walk_start(t, g);
+	for (struct group *g = group_in_order(t->group_order.first); g; g = group_in_order(g->in_order.next)) {
+		g->resumed = g->cancelled_whole;
+		if (g->cancelled_whole)
+			walk_start(t, g);
 	}
 }
 
 bool groups_busy(const struct tasks *t)
 {
-	return t->groups_cancelling > 0;
+	return t->groups_cancelling.first != NULL;
 }
 
 /* One task of it. What somebody has called back since then is his. False: the log has no room now. */
@@ -466,7 +466,7 @@ static void walk(struct tasks *t, struct log *log, struct group *g, uint32_t *bu
 		return;
 	}
 	uint32_t i = g->members > 0 ? range_position(t, g->cursor) : t->range_count;
-	for (; i < t->range_count && *budget > 0; i++, --*budget) {
+	for (; range_may_be_of(t, i, g) && *budget > 0; i++, --*budget) {
 		const struct member_range *x = &t->ranges[i];
 		for (g->cursor = MAX_OF(g->cursor, x->first); x->group == g->number && g->cursor < x->first + x->count && *budget > 0;
 		     g->cursor++, --*budget)
@@ -477,20 +477,17 @@ static void walk(struct tasks *t, struct log *log, struct group *g, uint32_t *bu
 		if (*budget == 0)
 			return;
 	}
-	if (i < t->range_count)
+	if (range_may_be_of(t, i, g))
 		return;
-	g->cursor = NEVER;
-	t->groups_cancelling--;
+	chain_leave(&g->cancelling);
+	*budget -= *budget > 0;
 }
 
 void groups_tick(struct tasks *t, struct log *log, uint64_t now_ms)
 {
 	uint32_t budget = TICK_ITEMS_MAX;
-	for (uint32_t i = 0; t->groups_cancelling > 0 && i < t->groups.cap && budget > 0 && t->retry_ms == 0; i++) {
-		struct group *g = (struct group *)(uintptr_t)t->groups.slots[i].value;
-		if (t->groups.slots[i].key && g->cursor != NEVER)
-			walk(t, log, g, &budget, now_ms);
-	}
+	while (t->groups_cancelling.first && budget > 0 && t->retry_ms == 0)
+		walk(t, log, CONTAINER_OF(t->groups_cancelling.first, struct group, cancelling), &budget, now_ms);
 }
 
 /* ---- looking ---- */
@@ -520,19 +517,15 @@ struct span tasks_group_of(const struct tasks *t, uint64_t task)
 
 uint32_t tasks_groups(const struct tasks *t, uint64_t cursor, uint32_t limit, struct group_info *out, uint64_t *next)
 {
-	struct map64_slot *all = groups_sorted(t);
+	const struct group *g = cursor ? group_by_number(t, cursor) : NULL;
 	uint32_t found = 0;
-	*next = 0;
-	for (uint32_t i = 0; i < t->groups.count; i++) {
-		if (all[i].key < cursor)
-			continue;
-		if (found == limit) {
-			*next = all[i].key;
-			break;
-		}
-		info_of((const struct group *)(uintptr_t)all[i].value, &out[found++]);
+	if (!g) { /* the first page, or the group of the cursor has been forgotten: then most before it have, too */
+		for (g = group_in_order(t->group_order.first); g && g->number < cursor;)
+			g = group_in_order(g->in_order.next);
 	}
-	free(all);
+	for (; g && found < limit; g = group_in_order(g->in_order.next))
+		info_of(g, &out[found++]);
+	*next = g ? g->number : 0;
 	return found;
 }
 
@@ -545,7 +538,7 @@ uint32_t tasks_group_members(const struct tasks *t, struct span name, uint64_t c
 	if (!g || g->members == 0)
 		return 0;
 	cursor = MAX_OF(cursor, g->first_member);
-	for (uint32_t i = range_position(t, cursor); i < t->range_count; i++) {
+	for (uint32_t i = range_position(t, cursor); range_may_be_of(t, i, g); i++) {
 		const struct member_range *x = &t->ranges[i];
 		for (uint64_t task = MAX_OF(cursor, x->first); x->group == g->number && task < x->first + x->count; task++) {
 			if (count == limit) {
@@ -578,12 +571,10 @@ _Static_assert(sizeof(struct member_range) == 24, "on disk");
 
 void groups_put(const struct tasks *t, struct buf *out)
 {
-	struct map64_slot *all = groups_sorted(t);
 	struct groups_head head = { t->group_numbers, t->groups.count, 0 };
 	size_t at = out->len;
 	buf_append(out, &head, sizeof head);
-	for (uint32_t i = 0; i < t->groups.count; i++) {
-		const struct group *g = (const struct group *)(uintptr_t)all[i].value;
+	for (const struct group *g = group_in_order(t->group_order.first); g; g = group_in_order(g->in_order.next)) {
 		const struct checkpoint_group c = {
 			g->number, g->members, g->size, g->open, g->done, g->failed, g->cancelled, g->expired, g->lost, g->dead,
 			g->callback, g->bad, g->first_member, g->touched_ms, g->ended_ms, g->keep_ms,
@@ -594,7 +585,6 @@ void groups_put(const struct tasks *t, struct buf *out)
 		buf_append(out, g->name, g->name_size);
 		buf_append(out, &zero, align_up(g->name_size, 8) - g->name_size);
 	}
-	free(all);
 	for (uint32_t i = 0; i < t->range_count; i++) {
 		if (!group_by_number(t, t->ranges[i].group))
 			continue; /* of a forgotten one, not swept yet */
@@ -637,7 +627,7 @@ static bool get_group(struct tasks *t, struct reader *r)
 	g->ended = c.ended;
 	if (g->callback)
 		map64_add(&t->callbacks, g->callback, g->number, &t->memory);
-	t->next_group_ms = MIN_OF(t->next_group_ms, group_due(g));
+	group_expiry_set(t, g, group_due(g));
 	return true;
 }
 
@@ -668,6 +658,7 @@ void groups_free(struct tasks *t)
 	for (uint32_t i = 0; i < t->groups.cap; i++)
 		if (t->groups.slots[i].key)
 			group_free(t, (struct group *)(uintptr_t)t->groups.slots[i].value);
+	buf_free(&t->group_expiry);
 	map64_free(&t->groups, &t->memory);
 	map64_free(&t->group_portions, &t->memory);
 	map64_free(&t->range_portions, &t->memory);

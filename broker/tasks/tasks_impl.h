@@ -18,6 +18,7 @@
 #pragma once
 
 #include "wire/base/name.h"
+#include "wire/base/chain.h"
 #include "wire/base/map64.h"
 #include "fair.h"
 #include "broker/state/hash.h"
@@ -407,10 +408,12 @@ struct tasks {
 	uint32_t edge_cap, edge_count, edge_free;
 	struct map64 groups, group_names, callbacks; /* number -> struct group; hash of name, callback -> number */
 	uint64_t group_numbers, next_group_ms;
+	struct chain group_order, groups_cancelling; /* (v) all by number; those whose members are being cancelled */
+	struct buf group_expiry;                     /* (v) group_expiry.c */
 	struct member_range *ranges;
 	uint32_t range_count, range_cap, range_gone; /* gone: of forgotten groups */
 	/* (v) */
-	uint32_t groups_cancelling, purges_in_flight;
+	uint32_t purges_in_flight;
 	struct buf found;          /* of one arrival */
 	struct heap timers;
 	struct hot_list orphans;   /* started, holder lost, record still to be proposed */

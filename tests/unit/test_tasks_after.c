@@ -1,30 +1,30 @@
 /* tests/unit/test_tasks_after.c: tasks that come after others, and groups with a callback. */
 #include "tasks_world.h"
 
-struct chain { struct world *w; struct holder *h; uint64_t seq; };
+struct pipeline { struct world *w; struct holder *h; uint64_t seq; };
 
-static struct chain chain_new(void)
+static struct pipeline chain_new(void)
 {
-	struct chain c = { .w = world_new(), .seq = 1 };
+	struct pipeline c = { .w = world_new(), .seq = 1 };
 	c.h = tasks_holder_new(c.w->t, c.w);
 	return c;
 }
 
-static void chain_free(struct chain *c)
+static void chain_free(struct pipeline *c)
 {
 	tasks_holder_lost(c->w->t, LOG(c->w), c->h, c->w->now_ms);
 	world_free(c->w);
 }
 
 /* Proposes without flush; `count` tasks of one head. */
-static struct submit_answer propose(struct chain *c, struct task_head head, uint32_t count)
+static struct submit_answer propose(struct pipeline *c, struct task_head head, uint32_t count)
 {
 	struct order o = { .queue = "q", .seq = c->seq, .resolved_below = 1, .count = count, .head = head };
 	c->seq += count;
 	return world_propose(c->w, &o);
 }
 
-static uint64_t submit(struct chain *c, struct task_head head, uint32_t count)
+static uint64_t submit(struct pipeline *c, struct task_head head, uint32_t count)
 {
 	struct submit_answer a = propose(c, head, count);
 	assert_true(a.records > 0);
@@ -33,7 +33,7 @@ static uint64_t submit(struct chain *c, struct task_head head, uint32_t count)
 	return c->w->runs[0].first_task;
 }
 
-static enum err refusal(struct chain *c, struct task_head head, uint32_t count)
+static enum err refusal(struct pipeline *c, struct task_head head, uint32_t count)
 {
 	struct submit_answer a = propose(c, head, count);
 	world_flush(c->w);
@@ -45,7 +45,7 @@ static struct task_head after_all(const uint64_t *tasks, uint32_t count)
 	return (struct task_head){ .after = span_of(tasks, count * sizeof *tasks) };
 }
 
-static uint64_t after_one(struct chain *c, uint64_t task, uint8_t on_failure)
+static uint64_t after_one(struct pipeline *c, uint64_t task, uint8_t on_failure)
 {
 	struct task_head head = after_all(&task, 1);
 	head.on_failure = on_failure;
@@ -63,7 +63,7 @@ static struct task_head member(const char *group)
 }
 
 /* The next task of the queue is this one; it ends so. */
-static void work(struct chain *c, uint64_t expected, uint8_t verb)
+static void work(struct pipeline *c, uint64_t expected, uint8_t verb)
 {
 	uint64_t got = 0;
 	assert_int_equal(world_lease(c->w, "q", c->h, 1, &got), 1);
@@ -71,20 +71,20 @@ static void work(struct chain *c, uint64_t expected, uint8_t verb)
 	world_report(c->w, c->h, got, verb, ERR_PERMANENT);
 }
 
-static void expect_nothing(struct chain *c)
+static void expect_nothing(struct pipeline *c)
 {
 	uint64_t got;
 	assert_int_equal(world_lease(c->w, "q", c->h, 1, &got), 0);
 }
 
-static struct group_info group(struct chain *c, const char *name)
+static struct group_info group(struct pipeline *c, const char *name)
 {
 	struct group_info info = { .members = 0 };
 	assert_true(tasks_group(c->w->t, span_str(name), &info));
 	return info;
 }
 
-static void restart(struct chain *c, bool checkpoint)
+static void restart(struct pipeline *c, bool checkpoint)
 {
 	tasks_holder_lost(c->w->t, LOG(c->w), c->h, c->w->now_ms);
 	if (checkpoint)
@@ -96,7 +96,7 @@ static void restart(struct chain *c, bool checkpoint)
 static void test_a_task_starts_when_the_last_of_those_it_comes_after_is_done(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	uint64_t first = submit(&c, (struct task_head){ .priority = 0 }, 3), before[3] = { first, first + 1, first + 2 };
 	uint64_t last = submit(&c, after_all(before, 3), 1);
 	struct blocked_info b;
@@ -118,7 +118,7 @@ static void test_a_task_starts_when_the_last_of_those_it_comes_after_is_done(voi
 static void test_a_bad_end_cancels_what_comes_after_and_all_behind_it(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	uint64_t first = submit(&c, (struct task_head){ .priority = 0 }, 1);
 	uint64_t second = after_one(&c, first, ON_FAILURE_CANCEL), third = after_one(&c, second, ON_FAILURE_CANCEL);
 	uint64_t anyway = after_one(&c, first, ON_FAILURE_RUN);
@@ -143,7 +143,7 @@ static void test_a_bad_end_cancels_what_comes_after_and_all_behind_it(void **sta
 static void test_a_chain_in_one_frame_runs_link_by_link(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	const uint32_t back = 1;
 	uint64_t first = submit(&c, (struct task_head){ .priority = 0 }, 1);
 	uint64_t link = submit(&c, (struct task_head){ .after_back = span_of(&back, sizeof back) }, 5);
@@ -160,7 +160,7 @@ static void test_a_chain_in_one_frame_runs_link_by_link(void **state)
 static void test_a_chain_is_sent_before_anything_is_confirmed(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	const uint32_t back = 1;
 	const struct task_head link = { .after_back = span_of(&back, sizeof back) };
 	(void)propose(&c, (struct task_head){ .priority = 0 }, 1);
@@ -177,7 +177,7 @@ static void test_a_chain_is_sent_before_anything_is_confirmed(void **state)
 static void test_a_link_behind_one_that_was_refused_is_refused(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	const uint32_t back = 1;
 	const struct task_head link = { .after_back = span_of(&back, sizeof back) };
 	assert_int_equal(refusal(&c, link, 1), ERR_NOT_FOUND); /* nothing has come before */
@@ -188,7 +188,7 @@ static void test_a_link_behind_one_that_was_refused_is_refused(void **state)
 static void test_unknown_tasks_are_refused_and_settled_ones_count_by_how_they_ended(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	uint64_t unknown = 17, done = submit(&c, (struct task_head){ .priority = 0 }, 2), failed = done + 1;
 	assert_int_equal(refusal(&c, after_all(&unknown, 1), 1), ERR_NOT_FOUND);
 	work(&c, done, REPORT_COMPLETE);
@@ -208,7 +208,7 @@ static void test_unknown_tasks_are_refused_and_settled_ones_count_by_how_they_en
 static void test_a_submission_waits_while_one_it_comes_after_is_being_settled(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	uint64_t first = submit(&c, (struct task_head){ .priority = 0 }, 1), got = 0;
 	const uint32_t back = 1, one = 8;
 	struct task_head by_id = after_all(&first, 1), by_back = { .after_back = span_of(&back, sizeof back) };
@@ -235,7 +235,7 @@ static void test_a_submission_waits_while_one_it_comes_after_is_being_settled(vo
 static void test_a_blocked_task_has_its_deadline_and_can_be_cancelled_but_not_retried(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	uint64_t first = submit(&c, (struct task_head){ .priority = 0 }, 1);
 	struct task_head head = after_all(&first, 1);
 	head.expires_ms = 100;
@@ -257,7 +257,7 @@ static void test_a_blocked_task_has_its_deadline_and_can_be_cancelled_but_not_re
 static void test_a_delay_and_what_it_comes_after_both_hold_a_task(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	uint64_t first = submit(&c, (struct task_head){ .priority = 0 }, 1);
 	struct task_head head = after_all(&first, 1);
 	head.delay_ms = 50;
@@ -273,7 +273,7 @@ static void test_a_delay_and_what_it_comes_after_both_hold_a_task(void **state)
 static void test_an_ordering_key_and_what_it_comes_after_both_hold_a_task(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	uint64_t free_one = submit(&c, (struct task_head){ .priority = 0 }, 1);
 	struct task_head keyed = { .order_key = span_str("k") }, head = after_all(&free_one, 1);
 	uint64_t first = submit(&c, keyed, 1);
@@ -292,7 +292,7 @@ static void test_an_ordering_key_and_what_it_comes_after_both_hold_a_task(void *
 static void test_the_callback_runs_once_when_the_last_member_is_done_over_restarts(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	for (int checkpoint = 0; checkpoint < 2; checkpoint++) {
 		const char *name = checkpoint ? "two" : "one";
 		uint64_t first = submit(&c, member(name), 3), callback = submit(&c, after_group(name, 0), 1);
@@ -333,7 +333,7 @@ static void test_the_callback_runs_once_when_the_last_member_is_done_over_restar
 static void test_a_callback_may_come_before_the_members_it_counts(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	uint64_t callback = submit(&c, after_group("g", 3), 1), first = submit(&c, member("g"), 2), again;
 	work(&c, first, REPORT_COMPLETE);
 	work(&c, first + 1, REPORT_COMPLETE);
@@ -354,7 +354,7 @@ static void test_a_callback_may_come_before_the_members_it_counts(void **state)
 static void test_a_group_has_one_callback_and_a_count_that_fits(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	assert_int_equal(refusal(&c, after_group("none", 0), 1), ERR_NOT_FOUND);
 	(void)submit(&c, member("g"), 3);
 	assert_int_equal(refusal(&c, after_group("g", 2), 1), ERR_INVALID_INPUT);
@@ -366,7 +366,7 @@ static void test_a_group_has_one_callback_and_a_count_that_fits(void **state)
 static void test_a_member_counts_once_however_often_it_ends_or_is_sent(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	struct task_head callback_head = after_group("g", 2);
 	callback_head.on_failure = ON_FAILURE_RUN;
 	uint64_t first = submit(&c, member("g"), 1);
@@ -392,7 +392,7 @@ static void test_a_member_counts_once_however_often_it_ends_or_is_sent(void **st
 static void test_a_cancelled_group_cancels_its_members_and_the_callback_over_a_restart(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	struct task_head callback_head = after_group("g", 0);
 	callback_head.on_failure = ON_FAILURE_RUN;
 	uint64_t first = submit(&c, member("g"), 1500), other = submit(&c, (struct task_head){ .priority = 0 }, 1);
@@ -423,7 +423,7 @@ static void test_a_cancelled_group_cancels_its_members_and_the_callback_over_a_r
 static void test_what_was_called_back_from_a_cancelled_group_stays_so_over_restarts(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	uint64_t first = submit(&c, member("g"), 1500), callback = submit(&c, after_group("g", 0), 1);
 	uint32_t records;
 	char text[256];
@@ -453,7 +453,7 @@ static void test_what_was_called_back_from_a_cancelled_group_stays_so_over_resta
 static void test_groups_are_forgotten_when_they_are_over_or_nobody_comes(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	struct group_info info;
 	uint64_t first = submit(&c, member("over"), 1), callback = submit(&c, after_group("over", 0), 1);
 	work(&c, first, REPORT_COMPLETE);
@@ -473,7 +473,7 @@ static void test_groups_are_forgotten_when_they_are_over_or_nobody_comes(void **
 static void test_many_members_cost_no_list_and_are_listed_all_the_same(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	struct tasks_stats before, after;
 	uint64_t tasks[1000], next = 0, total = 0;
 	uint32_t members = 0;
@@ -500,7 +500,7 @@ static void test_many_members_cost_no_list_and_are_listed_all_the_same(void **st
 static void test_one_task_has_a_bounded_number_that_come_after_it(void **state)
 {
 	(void)state;
-	struct chain c = chain_new();
+	struct pipeline c = chain_new();
 	uint64_t first = submit(&c, (struct task_head){ .priority = 0 }, 1);
 	struct task_head head = after_all(&first, 1);
 	c.w->segment_bytes = 1 << 30;
