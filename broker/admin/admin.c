@@ -321,18 +321,26 @@ static enum err each_task(struct ask *a)
 	return admin_tree(a->c, a->m, a->correlation);
 }
 
-/* cursor: how many to pass over. */
+/* cursor: how many to pass over. The second page collects the whole tree, and later pages take it from there. */
 static enum err ask_task_tree(struct ask *a)
 {
-	struct buf family = { NULL, 0, 0 };
+	enum { FAMILY_KEPT_MS = 10000 /* between two pages */ };
+	struct upkeep *u = a->s->upkeep;
 	if (a->m->tasks.count != 1)
 		return fail(a, ERR_INVALID_INPUT, "REQUEST.tasks: one task is wanted");
 	uint64_t limit = a->m->limit ? MIN_OF(a->m->limit, (uint32_t)LIST_MAX) : LIST_MAX, from = MIN_OF(a->m->cursor, UINT64_MAX / 2);
-	tasks_family(a->s->tasks, a->m->tasks.at[0], from + limit + 1, &family);
-	uint64_t all = family.len / sizeof(uint64_t), count = MIN_OF(all - MIN_OF(from, all), limit);
-	const uint64_t *tasks = (const uint64_t *)(const void *)family.data + MIN_OF(from, all);
+	if (from == 0 || a->s->clock.now_ms >= u->family_until_ms || u->family.len == 0 ||
+	    memcmp(u->family.data, &a->m->tasks.at[0], sizeof(uint64_t)) != 0) {
+		u->family.len = 0;
+		tasks_family(a->s->tasks, a->m->tasks.at[0], from == 0 ? limit + 1 : UINT64_MAX, &u->family);
+		shard_looks(a->s, u->family.len / sizeof(uint64_t));
+	}
+	u->family_until_ms = from == 0 ? 0 : a->s->clock.now_ms + FAMILY_KEPT_MS;
+	uint64_t all = u->family.len / sizeof(uint64_t), count = MIN_OF(all - MIN_OF(from, all), limit);
+	const uint64_t *tasks = (const uint64_t *)(const void *)u->family.data + MIN_OF(from, all);
 	enum err e = reply_placed(a, tasks, (uint32_t)count, from > 0, false, from + count < all ? from + count : 0, from);
-	buf_free(&family);
+	if (e == ERR_OK && from + count >= all)
+		buf_free(&u->family);
 	return e;
 }
 
@@ -422,22 +430,24 @@ static enum err ask_subscription_add(struct ask *a)
 	return hints_recall_pattern(a->c->session, a->m->text) ? ask_subscription_add_record(a) : ERR_AGAIN;
 }
 
-/* Those of one queue, or all; cursor: how many to pass over. */
+/* Those of one queue, or all; cursor: the number of the first. */
 static enum err ask_topic_list(struct ask *a)
 {
 	uint32_t limit = a->m->limit ? MIN_OF(a->m->limit, (uint32_t)LIST_MAX) : LIST_MAX, count = 0;
+	uint32_t only = a->m->name.len > 0 ? tasks_queue_find(a->s->tasks, a->m->name) : 0;
 	struct topic_info *infos = zalloc(sizeof *infos * limit);
-	uint64_t at = 0, next = 0;
-	for (const struct topic *x = topics_first(tasks_topics(a->s->tasks)); x; x = x->next) {
-		struct queue_info queue;
-		tasks_queue_info(a->s->tasks, x->queue, &queue);
-		if ((a->m->name.len > 0 && !span_eq(a->m->name, queue.name)) || !own_queue(a, queue.name) || at++ < a->m->cursor)
+	const struct topic *x = only || a->m->name.len == 0 ? topics_from(tasks_topics(a->s->tasks), only, a->m->cursor) : NULL;
+	uint64_t next = 0;
+	for (; x; x = only ? x->queue_prev : x->next) {
+		struct span queue = tasks_queue_name(a->s->tasks, x->queue);
+		shard_looks(a->s, 1);
+		if (!own_queue(a, queue))
 			continue;
 		if (count == limit) {
-			next = at - 1;
+			next = x->number;
 			break;
 		}
-		infos[count++] = (struct topic_info){ x->kind, vnet_short(queue.name), span_of(x->text + x->vnet_size, x->pattern_size),
+		infos[count++] = (struct topic_info){ x->kind, vnet_short(queue), span_of(x->text + x->vnet_size, x->pattern_size),
 						      span_of(x->text, x->vnet_size) };
 	}
 	reply(a, &(struct msg_reply){ .count = count, .next = next, .topics = infos, .topic_count = count });

@@ -18,6 +18,8 @@ struct upkeep {
 	struct purging *purges;   /* under way, oldest first */
 	bool purge_proposed;      /* a piece of one of them */
 	struct felling *trees;    /* that are being cancelled */
+	struct buf family;        /* u64: the tree of tasks that is being listed page by page, its root first */
+	uint64_t family_until_ms; /* after this it is too old to be used */
 	uint64_t schedules_retry_ms;
 	struct timer stranded;    /* broker/tasks/stranded.h */
 };

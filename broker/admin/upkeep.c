@@ -2,6 +2,7 @@
  * retentions where nothing else happens. */
 #include "admin.h"
 #include "broker/tasks/stranded.h"
+#include "broker/events/event_route.h"
 #include "broker/tasks/topics.h"
 #include "broker/session/feature.h"
 #include "broker/state/blob_index.h"
@@ -9,18 +10,17 @@
 enum { OVERDUE_MS = 1000, TIME_BYTES = 4096 };
 
 /* How much a verb may have to go through, whatever it finds. */
-static uint64_t search_of(const struct shard *s, uint32_t verb)
+static uint64_t search_of(const struct conn *c, const struct msg_request *m)
 {
+	const struct shard *s = c->s;
 	enum { TASKS_OF_A_PAGE = 1 << 15 };
-	struct topics_stats topics;
-	topics_get_stats(tasks_topics(s->tasks), &topics);
-	switch (verb) {
+	switch (m->verb) {
 	case VERB_TASK_LIST: case VERB_QUEUE_PEEK: case VERB_DLQ_LIST: case VERB_GROUP_LIST: case VERB_GROUP_MEMBERS: case VERB_TASK_TREE:
 	case VERB_BLOB_LIST: case VERB_DLQ_REDRIVE:
 		return MIN_OF(tasks_newest(s->tasks), (uint64_t)TASKS_OF_A_PAGE);
-	case VERB_QUEUE_BIND: case VERB_QUEUE_UNBIND: case VERB_TOPIC_LIST: case VERB_SUBSCRIPTION_ADD: case VERB_SUBSCRIPTION_REMOVE:
-	case VERB_QUEUE_REMOVE:
-		return topics.bindings + topics.subscriptions + 32 * s->counters.sessions; /* they are judged anew */
+	case VERB_QUEUE_BIND: case VERB_QUEUE_UNBIND: case VERB_SUBSCRIPTION_ADD: case VERB_SUBSCRIPTION_REMOVE: case VERB_QUEUE_REMOVE:
+		return topics_search_cost(tasks_topics(s->tasks), session_events_vnet(c->session, m->text), m->text) +
+		       32 * s->counters.sessions; /* they are judged anew */
 	case VERB_TASK_WHY: case VERB_WORKER_LIST: return s->sessions.slot_count + s->counters.consumers;
 	case VERB_QUEUE_LIST: return tasks_queue_count(s->tasks);
 	case VERB_SCHEDULE_LIST: return 8 * (uint64_t)schedules_count(s->state.schedules);
@@ -36,7 +36,7 @@ static enum err on_request(const struct request *r)
 	if (!log_has_room(s, 64 << 10) || tasks_queue_leaving(s->tasks, 0))
 		return ERR_AGAIN;
 	hold_urgent(s);
-	shard_looks(s, 32 + r->frame->meta.len / 8 + (r->c->traffic->retries ? 0 : search_of(s, r->msg->request.verb)));
+	shard_looks(s, 32 + r->frame->meta.len / 8 + (r->c->traffic->retries ? 0 : search_of(r->c, &r->msg->request)));
 	enum err e = admin_request(r->c, &r->msg->request, r->frame->correlation);
 	shard_looks(s, (r->c->traffic->out.len - MIN_OF(r->c->traffic->out.len, before)) / 16);
 	return e;
@@ -68,6 +68,7 @@ static void upkeep_close(struct shard *s)
 	timer_clear(s, &s->upkeep->stranded);
 	purges_free(s);
 	trees_free(s);
+	buf_free(&s->upkeep->family);
 	free(s->upkeep);
 	s->upkeep = NULL;
 }

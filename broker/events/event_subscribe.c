@@ -131,19 +131,31 @@ static struct subscription *subscription_new(struct event_peer *p, const struct 
 	return x;
 }
 
+static void push_if_it_matches(struct subscription *x, const struct retained *r)
+{
+	struct events *e = x->peer->shard->events;
+	shard_looks(e->shard, 1);
+	if (!match_item_matches(&e->match, &x->match, retained_vnet(r), retained_type(r)) ||
+	    (x->fingerprint != 0 && x->fingerprint != r->fingerprint))
+		return;
+	struct batch *b = batch_of(e, span_of(r->bytes, r->frame_size), r->fingerprint);
+	shard_looks(e->shard, 8 + r->frame_size / 128);
+	subscription_push_retained(x, b);
+	batch_unref(b);
+}
+
 /* The last values that match: in front of everything that is published from now on. */
 static void push_retained(struct subscription *x)
 {
-	struct events *e = x->peer->shard->events;
-	const struct retained *r = topics_retained_first(tasks_topics(x->peer->shard->tasks));
-	for (; r; r = r->next, shard_looks(e->shard, 1)) {
-		if (!match_item_matches(&e->match, &x->match, retained_vnet(r), retained_type(r)) ||
-		    (x->fingerprint != 0 && x->fingerprint != r->fingerprint))
-			continue;
-		struct batch *b = batch_of(e, span_of(r->bytes, r->frame_size), r->fingerprint);
-		shard_looks(e->shard, 8 + r->frame_size / 128);
-		subscription_push_retained(x, b);
-		batch_unref(b);
+	const struct topics *topics = tasks_topics(x->peer->shard->tasks);
+	const struct span text = span_of(x->pattern, x->pattern_size), vnet = session_events_vnet(x->peer->session, text);
+	const struct pattern pattern = pattern_parse(text);
+	if (x->descendants || pattern.kind == PATTERN_ALL) {
+		for (const struct retained *r = topics_retained_first(topics); r; r = r->next)
+			push_if_it_matches(x, r);
+	} else {
+		for (const struct prefix_link *at = topics_retained_below(topics, vnet, pattern.name); at; at = prefix_next(at))
+			push_if_it_matches(x, at->item);
 	}
 	subscription_drain(x);
 }

@@ -10,7 +10,7 @@ struct match_node {
 	struct match_node *next;
 	struct match_item *first, **last;
 	uint64_t hash;
-	uint32_t vnet_size, name_size;
+	uint32_t vnet_size, name_size, count;
 	uint8_t kind;
 	uint8_t text[]; /* vnet, name */
 };
@@ -103,6 +103,7 @@ bool match_add(struct match *m, struct match_item *item, struct span vnet, struc
 	item->link = n->last;
 	*n->last = item;
 	n->last = &item->next;
+	n->count++;
 	m->item_count++;
 	return true;
 }
@@ -119,6 +120,7 @@ void match_remove(struct match *m, struct match_item *item)
 		n->last = item->link;
 	item->link = NULL;
 	item->node = NULL;
+	n->count--;
 	m->item_count--;
 	if (n->first)
 		return;
@@ -153,6 +155,17 @@ void match_each(const struct match *m, struct span vnet, struct span type, match
 			return;
 		ancestor = m->parent ? m->parent(m->parent_ctx, ancestor) : span_of(NULL, 0);
 	}
+}
+
+uint32_t match_count(const struct match *m, struct span vnet, struct span type)
+{
+	const struct match_node *n = node_find(m, NODE_TYPE, vnet, type);
+	uint32_t count = n ? n->count : 0;
+	for (size_t len = type.len; len-- > 0;) {
+		n = type.data[len] == '.' || len == 0 ? node_find(m, NODE_NAMESPACE, vnet, span_of(type.data, len)) : NULL;
+		count += n ? n->count : 0;
+	}
+	return count;
 }
 
 static bool is_namespace_of(struct span name, struct span type)

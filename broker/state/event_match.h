@@ -32,6 +32,8 @@ void match_remove(struct match *m, struct match_item *item);
  * then ancestors from near to far; in the order of adding among equals. `each` returns false to stop. */
 typedef bool match_fn(void *ctx, struct match_item *item);
 void match_each(const struct match *m, struct span vnet, struct span type, match_fn *each, void *ctx);
+/* How many items match_each would find by the type and its namespaces; ancestors are not counted. */
+uint32_t match_count(const struct match *m, struct span vnet, struct span type);
 /* True where the item's pattern matches the type. */
 bool match_item_matches(const struct match *m, const struct match_item *item, struct span vnet, struct span type);
 void match_free(struct match *m); /* all items must be out */

@@ -13,7 +13,9 @@ struct topics {
 	struct match tasks, events;
 	struct topic *first, **last;
 	uint32_t counts[3];
-	uint64_t generation;
+	uint64_t generation, numbers;
+	struct map64 by_number;
+	struct prefix_index patterns, value_types;
 	struct retained *retained, **retained_last;
 	struct retained **buckets;
 	uint32_t bucket_count, retained_count;
@@ -31,7 +33,7 @@ struct topics *topics_new(uint64_t seed)
 {
 	struct topics *p = calloc(1, sizeof *p);
 	ENSURE(p != NULL);
-	p->tasks.seed = p->events.seed = seed;
+	p->tasks.seed = p->events.seed = p->patterns.seed = p->value_types.seed = seed;
 	p->last = &p->first;
 	p->retained_last = &p->retained;
 	p->generation = 1;
@@ -64,6 +66,10 @@ static void topic_add(struct topics *p, enum topic_kind kind, uint32_t queue, st
 	memcpy(x->text + vnet.len, pattern.data, pattern.len);
 	bool added = match_add(match_of(p, kind), &x->match, vnet, pattern, false);
 	ENSURE(added); /* looked at before it was proposed, and when it was read back */
+	x->prefixes = prefix_add(&p->patterns, vnet, pattern, x);
+	x->number = ++p->numbers;
+	ids_put(&p->by_number, x->number, x);
+	x->link = p->last;
 	*p->last = x;
 	p->last = &x->next;
 	x->queue_next = ids_get(&p->of_queue, queue);
@@ -75,12 +81,12 @@ static void topic_add(struct topics *p, enum topic_kind kind, uint32_t queue, st
 	p->generation++;
 }
 
-static void topic_drop(struct topics *p, struct topic **at)
+static void topic_drop(struct topics *p, struct topic *x)
 {
-	struct topic *x = *at;
-	*at = x->next;
-	if (!x->next)
-		p->last = at;
+	*x->link = x->next;
+	*(x->next ? &x->next->link : &p->last) = x->link;
+	prefix_remove(&p->patterns, x->prefixes);
+	map64_remove(&p->by_number, map64_find(&p->by_number, x->number));
 	match_remove(match_of(p, (enum topic_kind)x->kind), &x->match);
 	if (x->queue_next)
 		x->queue_next->queue_prev = x->queue_prev;
@@ -96,16 +102,49 @@ static void topic_drop(struct topics *p, struct topic **at)
 	free(x);
 }
 
-/* With queue 0 any queue's; an empty pattern is any. */
-static struct topic **topic_find(struct topics *p, struct topic **from, enum topic_kind kind, uint32_t queue, struct span vnet,
-				 struct span pattern)
+static bool topic_is(const struct topic *x, enum topic_kind kind, uint32_t queue, struct span vnet, struct span pattern)
 {
-	struct topic **at = from;
-	while (*at && ((*at)->kind != kind || (queue != 0 && (*at)->queue != queue) || !span_eq(topic_vnet(*at), vnet) ||
-		       (pattern.len > 0 && !span_eq(topic_pattern(*at), pattern))))
-		at = &(*at)->next;
-	(void)p;
-	return at;
+	return x->kind == kind && (queue == 0 || x->queue == queue) && span_eq(topic_vnet(x), vnet) &&
+	       (pattern.len == 0 || span_eq(topic_pattern(x), pattern));
+}
+
+/* Either the queue may be 0, for any queue, or the pattern may be empty, for any pattern. */
+static struct topic *topic_find(const struct topics *p, enum topic_kind kind, uint32_t queue, struct span vnet, struct span pattern)
+{
+	for (struct topic *x = pattern.len == 0 && queue != 0 ? ids_get(&p->of_queue, queue) : NULL; x; x = x->queue_next)
+		if (topic_is(x, kind, queue, vnet, pattern))
+			return x;
+	for (const struct prefix_link *at = pattern.len > 0 ? prefix_first(&p->patterns, vnet, pattern) : NULL; at; at = prefix_next(at))
+		if (topic_is(at->item, kind, queue, vnet, pattern))
+			return at->item;
+	return NULL;
+}
+
+uint32_t topics_search_cost(const struct topics *p, struct span vnet, struct span pattern)
+{
+	const struct pattern parsed = pattern_parse(pattern);
+	uint32_t count = 0;
+	if (parsed.kind == PATTERN_BAD || parsed.kind == PATTERN_ALL)
+		return p->counts[TOPIC_TASKS] + p->counts[TOPIC_EVENTS];
+	for (const struct prefix_link *at = prefix_first(&p->patterns, vnet, parsed.name); at; at = prefix_next(at))
+		count++;
+	return count;
+}
+
+const struct topic *topics_from(const struct topics *p, uint32_t queue, uint64_t number)
+{
+	const struct topic *x = number ? ids_get(&p->by_number, number) : NULL;
+	if (x && (queue == 0 || x->queue == queue))
+		return x;
+	if (queue == 0) {
+		for (x = p->first; x && x->number < number;)
+			x = x->next;
+		return x;
+	}
+	x = NULL;
+	for (const struct topic *older = topics_of_queue(p, queue); older && older->number >= number; older = older->queue_next)
+		x = older;
+	return x;
 }
 
 const struct topic *topics_of_queue(const struct topics *p, uint32_t queue)
@@ -115,13 +154,8 @@ const struct topic *topics_of_queue(const struct topics *p, uint32_t queue)
 
 void topics_queue_removed(struct topics *p, uint32_t queue)
 {
-	struct topic **at = &p->first;
-	while (*at && topics_of_queue(p, queue)) {
-		if ((*at)->queue == queue)
-			topic_drop(p, at);
-		else
-			at = &(*at)->next;
-	}
+	for (struct topic *x; (x = ids_get(&p->of_queue, queue)) != NULL;)
+		topic_drop(p, x);
 }
 
 static bool first_match(void *ctx, struct match_item *item)
@@ -138,12 +172,16 @@ uint32_t topics_queue(const struct topics *p, struct span vnet, struct span type
 	return found ? found->queue : 0;
 }
 
-struct feeds { uint16_t *queues; uint32_t count, max; };
+/* The topics of one pattern have different queues, so a queue is compared only with the `earlier` ones, of other patterns. */
+struct feeds { uint16_t *queues; uint32_t count, max, earlier; const struct match_node *node; };
 static bool each_feed(void *ctx, struct match_item *item)
 {
 	struct feeds *f = ctx;
 	uint16_t queue = (uint16_t)CONTAINER_OF(item, struct topic, match)->queue;
-	for (uint32_t i = 0; i < f->count; i++)
+	if (item->node != f->node)
+		f->earlier = f->count;
+	f->node = item->node;
+	for (uint32_t i = 0; i < f->earlier; i++)
 		if (f->queues[i] == queue)
 			return true; /* two of its patterns match */
 	if (f->count < f->max)
@@ -153,7 +191,7 @@ static bool each_feed(void *ctx, struct match_item *item)
 
 uint32_t topics_feeds(const struct topics *p, struct span vnet, struct span type, uint16_t *queues, uint32_t max)
 {
-	struct feeds f = { queues, 0, max };
+	struct feeds f = { .queues = queues, .max = max };
 	if (p->counts[TOPIC_EVENTS] > 0)
 		match_each(&p->events, vnet, type, each_feed, &f);
 	return f.count;
@@ -162,6 +200,11 @@ uint32_t topics_feeds(const struct topics *p, struct span vnet, struct span type
 uint64_t topics_generation(const struct topics *p) { return p->generation; }
 const struct topic *topics_first(const struct topics *p) { return p->first; }
 const struct retained *topics_retained_first(const struct topics *p) { return p->retained; }
+
+const struct prefix_link *topics_retained_below(const struct topics *p, struct span vnet, struct span name)
+{
+	return prefix_first(&p->value_types, vnet, name);
+}
 
 void topics_get_stats(const struct topics *p, struct topics_stats *out)
 {
@@ -196,28 +239,41 @@ static struct span any_type_of(struct span pattern, char text[LIMIT_NAME_BYTES +
 	return span_of(text, pattern.len);
 }
 
+/* Do the events of a type of this pattern already go to TOPIC_FEEDS_MAX other queues? */
+static bool type_is_full(const struct topics *p, uint32_t queue, struct span vnet, struct span pattern, const struct pattern *within)
+{
+	uint16_t queues[TOPIC_FEEDS_MAX];
+	char text[LIMIT_NAME_BYTES + 1];
+	struct span type = any_type_of(pattern, text);
+	if ((within && !pattern_matches(within, type)) || match_count(&p->events, vnet, type) < TOPIC_FEEDS_MAX)
+		return false;
+	uint32_t count = topics_feeds(p, vnet, type, queues, TOPIC_FEEDS_MAX);
+	for (uint32_t i = 0; i < count; i++)
+		if (queues[i] == queue)
+			return false;
+	return count == TOPIC_FEEDS_MAX;
+}
+
+static bool fills(const struct topics *p, const struct topic *x, uint32_t queue, struct span vnet, const struct pattern *wide)
+{
+	return topic_is(x, TOPIC_EVENTS, 0, vnet, span_of(NULL, 0)) && type_is_full(p, queue, vnet, topic_pattern(x), wide);
+}
+
 /* Would the events of some type go to more than TOPIC_FEEDS_MAX queues, if this one were fed by the pattern as well? Those of the types
  * that the patterns below it name are looked at, too. */
 static bool feeds_full(const struct topics *p, uint32_t queue, struct span vnet, struct span pattern)
 {
-	uint16_t queues[TOPIC_FEEDS_MAX];
-	char text[LIMIT_NAME_BYTES + 1];
 	if (p->counts[TOPIC_EVENTS] < TOPIC_FEEDS_MAX)
 		return false;
 	const struct pattern wide = pattern_parse(pattern);
-	bool full = false;
-	for (const struct topic *x = p->first; !full; x = x->next) {
-		struct span type = any_type_of(x ? topic_pattern(x) : pattern, text);
-		if (x && (x->kind != TOPIC_EVENTS || !span_eq(topic_vnet(x), vnet) || !pattern_matches(&wide, type)))
-			continue;
-		uint32_t count = topics_feeds(p, vnet, type, queues, TOPIC_FEEDS_MAX);
-		full = count == TOPIC_FEEDS_MAX;
-		for (uint32_t i = 0; full && i < count; i++)
-			full = queues[i] != queue;
-		if (!x)
-			break;
-	}
-	return full;
+	for (const struct topic *x = wide.kind == PATTERN_ALL ? p->first : NULL; x; x = x->next)
+		if (fills(p, x, queue, vnet, &wide))
+			return true;
+	for (const struct prefix_link *at = wide.kind == PATTERN_NAMESPACE ? prefix_first(&p->patterns, vnet, wide.name) : NULL; at;
+	     at = prefix_next(at))
+		if (fills(p, at->item, queue, vnet, &wide))
+			return true;
+	return type_is_full(p, queue, vnet, pattern, NULL);
 }
 
 static enum err bind_check(struct tasks *t, enum topic_kind kind, uint32_t id, struct span vnet, struct span pattern,
@@ -228,7 +284,7 @@ static enum err bind_check(struct tasks *t, enum topic_kind kind, uint32_t id, s
 		(void)snprintf(text, 256, "a pattern is a type, NAMESPACE.* or *");
 		return ERR_INVALID_INPUT;
 	}
-	const struct topic *other = kind == TOPIC_TASKS ? *topic_find(p, &p->first, kind, 0, vnet, pattern) : NULL;
+	const struct topic *other = kind == TOPIC_TASKS ? topic_find(p, kind, 0, vnet, pattern) : NULL;
 	if (other && other->queue != id) {
 		const struct queue *q = t->queues[other->queue - 1];
 		(void)snprintf(text, 256, "queue %.*s has the same pattern: it would be ambiguous", q->name_size, (const char *)q->name);
@@ -264,7 +320,7 @@ enum err topics_propose_bind(struct tasks *t, struct log *log, enum topic_kind k
 		(void)snprintf(text, 256, "there is no queue %.*s", (int)MIN_OF(queue.len, 200), queue.len ? (const char *)queue.data : "");
 		return ERR_NOT_FOUND;
 	}
-	if (*topic_find(t->topics, &t->topics->first, kind, id, vnet, pattern))
+	if (topic_find(t->topics, kind, id, vnet, pattern))
 		return ERR_OK;
 	if (!propose(log, TOPIC_OP_ADD, kind, id, vnet, pattern)) {
 		(void)snprintf(text, 256, "no room in this batch of the log");
@@ -279,7 +335,7 @@ enum err topics_propose_unbind(struct tasks *t, struct log *log, enum topic_kind
 {
 	uint32_t id = queue_lookup(t, queue);
 	*records = 0;
-	if (!id || !*topic_find(t->topics, &t->topics->first, kind, id, vnet, pattern)) {
+	if (!id || !topic_find(t->topics, kind, id, vnet, pattern)) {
 		(void)snprintf(text, 256, id ? "the queue has no such pattern" : "there is no such queue");
 		return ERR_NOT_FOUND;
 	}
@@ -302,10 +358,9 @@ void apply_topic(struct tasks *t, const struct log_record *record, struct applie
 	out->origin = APPLIED_ADMIN;
 	if (!queue_applied(t, queue))
 		return; /* removed in the meantime */
-	struct topic **at = topic_find(p, &p->first, kind, v.fixed.op == TOPIC_OP_ADD && kind == TOPIC_TASKS ? 0 : queue, v.vnet,
-				       v.pattern);
+	struct topic *x = topic_find(p, kind, v.fixed.op == TOPIC_OP_ADD && kind == TOPIC_TASKS ? 0 : queue, v.vnet, v.pattern);
 	if (v.fixed.op == TOPIC_OP_ADD) {
-		if (*at)
+		if (x)
 			return; /* another proposal was first */
 		if (kind == TOPIC_EVENTS && feeds_full(p, queue, v.vnet, v.pattern)) {
 			out->code = ERR_RESOURCE_EXHAUSTED; /* others were: none of what it asked for may be left out in silence */
@@ -315,10 +370,12 @@ void apply_topic(struct tasks *t, const struct log_record *record, struct applie
 		out->affected = 1;
 		return;
 	}
-	while (*at) {
-		topic_drop(p, at);
+	for (struct topic *older; x; x = older) {
+		older = v.pattern.len == 0 ? x->queue_next : NULL;
+		if (!topic_is(x, kind, queue, v.vnet, v.pattern))
+			continue;
+		topic_drop(p, x);
 		out->affected++;
-		at = topic_find(p, at, kind, queue, v.vnet, v.pattern);
 	}
 }
 
@@ -356,6 +413,7 @@ static void value_drop(struct topics *p, struct retained *r)
 		p->retained_last = r->link;
 	portion_give(&p->value_portions, portion_vnet(retained_vnet(r)), 1);
 	portion_give(&p->byte_portions, portion_vnet(retained_vnet(r)), value_bytes(r));
+	prefix_remove(&p->value_types, r->prefixes);
 	p->retained_count--;
 	p->retained_bytes -= value_bytes(r);
 	free(r);
@@ -401,6 +459,7 @@ static void value_set(struct tasks *t, const struct retain_view *v, struct blob 
 			memcpy(at, parts[i].data, parts[i].len);
 		at += parts[i].len;
 	}
+	r->prefixes = prefix_add(&p->value_types, v->vnet, v->type, r);
 	r->link = p->retained_last;
 	*p->retained_last = r;
 	p->retained_last = &r->next;
@@ -552,9 +611,12 @@ enum err topics_get(struct tasks *t, struct span section, char text[256])
 void topics_free(struct topics *p)
 {
 	while (p->first)
-		topic_drop(p, &p->first);
+		topic_drop(p, p->first);
 	while (p->retained)
 		value_drop(p, p->retained);
+	prefix_index_free(&p->patterns);
+	prefix_index_free(&p->value_types);
+	map64_free(&p->by_number, NULL);
 	map64_free(&p->of_queue, NULL);
 	map64_free(&p->topic_portions, NULL);
 	map64_free(&p->value_portions, NULL);

@@ -7,6 +7,7 @@
 #pragma once
 
 #include "broker/state/event_match.h"
+#include "broker/state/prefix_index.h"
 #include "tasks.h"
 
 enum topic_kind {
@@ -17,8 +18,10 @@ enum { TOPICS_MAX = 65536, TOPIC_FEEDS_MAX = 1024, TOPIC_TASKS_MAX = 1 << 20, RE
 
 struct topic {
 	struct match_item match;
-	struct topic *next;        /* all of them, in the order of making */
-	struct topic *queue_next, *queue_prev;
+	struct topic *next, **link; /* all of them, in the order of making */
+	struct topic *queue_next, *queue_prev; /* the older and the newer one of its queue */
+	struct prefix_link *prefixes;
+	uint64_t number;           /* ascends in that order, from 1; valid until a restart */
 	uint32_t queue;
 	uint8_t kind, vnet_size, pattern_size;
 	uint8_t text[];            /* vnet, pattern */
@@ -27,6 +30,7 @@ struct topic {
 /* The last value of (vnet, type, key), as the EVENTS frame that a subscriber gets. */
 struct retained {
 	struct retained *next, *hash_next, **link;
+	struct prefix_link *prefixes;
 	uint64_t hash;
 	uint64_t fingerprint;
 	uint8_t vnet_size, type_size, key_size;
@@ -81,9 +85,15 @@ uint32_t topics_taken(const struct tasks *t, struct span vnet, struct event_id i
 /* Grows with each change: what was looked up before may be different now. */
 uint64_t topics_generation(const struct topics *p);
 const struct topic *topics_first(const struct topics *p);
+/* About how many topics a change of this pattern has to look at. */
+uint32_t topics_search_cost(const struct topics *p, struct span vnet, struct span pattern);
+/* For lists: the oldest topic whose number is at least `number`, of this queue or, with 0, of any. Go on by queue_prev or by next. */
+const struct topic *topics_from(const struct topics *p, uint32_t queue, uint64_t number);
 const struct topic *topics_of_queue(const struct topics *p, uint32_t queue); /* the others follow by queue_next; NULL = none */
 /* All last values, in the order in which their topics were first used; those of one, with an empty key too. */
 const struct retained *topics_retained_first(const struct topics *p);
+/* In the same order, a superset of those whose type is `name` or lies below it. Each link's item is a struct retained. */
+const struct prefix_link *topics_retained_below(const struct topics *p, struct span vnet, struct span name);
 struct topics_stats { uint32_t bindings, subscriptions, retained; uint64_t retained_bytes; };
 void topics_get_stats(const struct topics *p, struct topics_stats *out);
 /* Is there room for a value of this size, in place of the one that it replaces? */
