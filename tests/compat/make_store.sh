@@ -4,7 +4,10 @@
 #
 # Everything is made twice: `early` ends up in a checkpoint and in indexes of sealed segments, `late` in the log behind it. What a clock
 # could take away is kept for as long as it can be asked for: most of it for a century, the settings of queues for ten years.
-# A fixture that was committed is never made anew: each release gets a directory of its own.
+# make_store.sh PREFIX FOLDER cluster: makes cluster.tar.xz and cluster.json instead: the data directories of three nodes after kill -9 of
+# all, one of them behind the others.
+#
+# Needs libfaketime, to set the wall clock of a running broker. A fixture that was committed is never made anew: each release gets a directory of its own.
 # shellcheck disable=SC2016,SC2129 # texts for other shells
 set -euo pipefail
 PREFIX=$(realpath "${1:?where the release is installed}") FOLDER=$(realpath "${2:?the folder of the release}")
@@ -13,7 +16,7 @@ HILLOCKD=$PREFIX/sbin/hillockd HILLOCK=$PREFIX/bin/hillock
 T=$(mktemp -d /tmp/hillock_compat.XXXXXX)
 LONG=36500d TEN=3650d
 broker='' jobs=()
-export HILLOCK_URL=unix://$T/s HILLOCK_CONFIG=$T/no-contexts NO_COLOR=1
+export HILLOCK HILLOCK_URL=unix://$T/s HILLOCK_CONFIG=$T/no-contexts NO_COLOR=1
 unset HILLOCK_TOKEN HILLOCK_TOKEN_FILE HILLOCK_VNET HILLOCK_CONTEXT
 end() { # end PID...: as a machine that goes away
 	kill -9 "$@" 2>/dev/null || true
@@ -25,9 +28,19 @@ finish() {
 }
 trap finish EXIT
 
-start() { # start SEGMENT_SIZE BATCH_SIZE
-	printf 'node = "fixture"\nsegment_size = %s\nbatch_size = %s\nsession_grace = 200ms\nheartbeat = 100ms\nqueue_backoff_min = 1ms\nqueue_backoff_max = 2ms\n' "$1" "$2" >"$T/conf"
-	"$HILLOCKD" --config "$T/conf" --data "$T/data" --listen "$HILLOCK_URL" 2>"$T/log" &
+settings() { # settings SEGMENT_SIZE BATCH_SIZE
+	printf '%s\n' 'node = "fixture"' "segment_size = $1" "batch_size = $2" 'session_grace = 2s' 'heartbeat = 1s' 'queue_backoff_min = 1ms' \
+		'queue_backoff_max = 2ms' 'sandbox = false' >"$T/conf" # libfaketime reads its file again and again
+}
+clock() { # clock OFFSET: sets the broker's wall clock
+	echo "$1" >"$T/clock.new"
+	mv "$T/clock.new" "$T/clock"
+}
+start() { # start SEGMENT_SIZE BATCH_SIZE [OPTION]...
+	settings "$1" "$2"
+	: >"$T/log"
+	LD_PRELOAD=$(echo /usr/lib/*/faketime/libfaketimeMT.so.1) FAKETIME_TIMESTAMP_FILE=$T/clock FAKETIME_NO_CACHE=1 DONT_FAKE_MONOTONIC=1 \
+		"$HILLOCKD" "${@:3}" --config "$T/conf" --data "$T/data" --listen "$HILLOCK_URL" 2>"$T/log" &
 	broker=$!
 	for _ in $(seq 1000); do grep -q '^ready: ' "$T/log" && return; sleep 0.01; done
 	cat "$T/log" >&2
@@ -158,6 +171,7 @@ everything() {
 	id=$(submit "$p.lost" --payload 'lost with its worker' --never-again --retention $LONG)
 	holds "$p.lost"
 	end "${jobs[-1]}"
+	until "$HILLOCK" task show "$id" -o json | grep '"state": "lost"' >/dev/null; do sleep 0.1; done
 	waits "$p.held" 'in work when the lights went out'
 	holds "$p.held"
 	id=$(submit "$p.once" --payload 'in work then, and handed out once' --never-again --retention $LONG)
@@ -271,6 +285,115 @@ everything() {
 	h worker block "$p.short" --for 10ms
 	h worker block "$p.good"
 	h worker unblock "$p.good"
+	format_2 "$p"
+}
+
+# Records of format 2 that the rest does not write by itself.
+format_2() {
+	local p=$1 n
+	echo '{ "type": "object", "required": ["sku"], "properties": { "sku": { "type": "string" } } }' >"$T/order.json"
+	h type register "$p.shop.Order" --schema "$T/order.json" --policy verify
+	waits "$p.shop.Order" '{"sku":"a-1"}'
+	h schedule add "$p.steps" --cron '0 3 29 2 *' --type "$p.stepped" --payload 'as added'
+	h schedule set "$p.steps" --cron '0 3 */28 2 1' --payload 'as set'
+	h schedule pause "$p.steps"
+	echo "default $p.stepped $(printf 'as set' | sum)" >>"$T/due"
+	h acl add allow "$p.guest" use "$p.shop.*" --vnet default
+	h submit "$p.shop.Order" --payload '{"sku":"first"}' --key "$p.repeated"
+	"$HILLOCK" submit "$p.shop.Order" --payload '{"sku":"second"}' --key "$p.repeated" >/dev/null 2>&1 || true # a duplicate that differs
+	echo "default $p.shop.Order $(printf '{"sku":"first"}' | sum)" >>"$T/due"
+	for n in kept freed; do
+		id=$(submit "$p.claimed" --payload "for the identity $n" --retention $LONG)
+		HILLOCK_TOKEN_FILE=$T/team.token work "$p.claimed" 1 cat --identity "$p.$n"
+	done
+	h identity free "$p.freed"
+}
+
+# One task is damaged, and the operator accepts its loss. Its neighbours stay.
+accepted_loss() {
+	local segment=$T/data/seg-00000001.log at
+	waits damaged 'before the damage'
+	id=$(submit damaged --payload 'lost to damage')
+	waits damaged 'after the damage'
+	waits damaged 'the last before the crash'
+	end "$broker"
+	at=$(grep -abo 'lost to damage' "$segment" | cut -d: -f1)
+	printf X | dd of="$segment" bs=1 seek="$at" conv=notrunc status=none
+	start 256KiB 128KiB --accept-loss
+}
+
+principals() { # The first principal closes the broker; we go on as its own user, over the unix socket.
+	"$HILLOCK" principal add ops --admin --with-token -o json 2>/dev/null | field secret >"$T/ops.token"
+	"$HILLOCK" principal add team --vnets default,lab --with-token --limit stored-bytes=10M --limit queue-tasks=1000 -o json 2>/dev/null | field secret >"$T/team.token"
+	chmod 600 "$T"/*.token
+}
+checkpoint() {
+	h checkpoint
+	until [ "$("$HILLOCK" stats log_checkpoint_bytes -o json | grep -c ': 0$')" = 0 ]; do sleep 0.01; done
+	sleep 0.3
+}
+pack() { tar --sort=name --owner=0 --group=0 --numeric-owner --mtime=@0 --sparse -cf - "$@" | xz -9e; }
+
+# ---- three nodes
+
+declare -A node
+run_node() {
+	"$HILLOCKD" --config "$T/conf" --node "$1" --data "$T/nodes/$1" --listen "unix://$T/$1.s" 2>>"$T/log" &
+	node[$1]=$!
+	jobs+=($!)
+}
+lead() { # lead NAME UP: once so many nodes are up and none lags, this one leads and gets the commands
+	HILLOCK_URL=unix://$T/$1.s
+	until [ "$("$HILLOCK" cluster show -o jsonl 2>/dev/null | grep -v standby | grep '"state":"up"' | grep -c '"lag":0,')" = "$2" ] &&
+		"$HILLOCK" cluster show | grep "^$1  *leader" >/dev/null; do
+		for n in fixture b c; do "$HILLOCK" --server "unix://$T/$n.s" --timeout 500ms cluster transfer "$1" >/dev/null 2>&1 || true; done
+		sleep 0.1
+	done
+}
+term() { # term NAME: what one leader stores
+	waits cluster.ready "under $1" --key "$1.key" --order-key terms
+	echo "$1.key cluster.ready $id" >>"$T/keys"
+	id=$(submit cluster.delayed --payload "$1, in a century" --delay $LONG)
+	id=$(submit cluster.done --payload "a result under $1" --retention $LONG)
+	work cluster.done 1 'echo "yield one" >&3; tr a-z A-Z'
+	seq -s' ' -f "$1 %g" 400 >"$T/blob"
+	id=$(submit cluster.blobs --file "$T/blob")
+	echo "default cluster.blobs $(sum <"$T/blob")" >>"$T/due"
+	h publish room.v1.Temperature --key "$1" --payload 20.5 --retain
+	echo default >>"$T/retained"
+}
+three_nodes() {
+	local host=tcp://127.63.0.1 n
+	settings 256KiB 128KiB
+	(umask 077 && echo 'a key for tests, and long enough' >"$T/key")
+	printf '%s\n' "cluster = fixture=$host:20000, b=$host:20001, c=$host:20002" "cluster_key = $T/key" 'cluster_election = 2s' >>"$T/conf"
+	mkdir "$T/nodes"
+	for n in fixture b c; do run_node $n; done
+	lead fixture 3
+	principals
+	h queue create cluster.blobs --inline-max 512
+	term first
+	bulk
+	checkpoint
+	end "${node[c]}" # it comes back as a new member, from a snapshot
+	rm -r "$T/nodes/c"
+	term second
+	run_node c
+	lead c 3
+	term third
+	format_2 cluster
+	h cluster add d "$host:20003"
+	h cluster rm d
+	lead fixture 3
+	end "${node[b]}" # it misses entries and a blob
+	term fourth
+	in_order cluster.ready 'under first' 'under second' 'under third' 'under fourth'
+	python3 store.py look "$T" >"$FOLDER/cluster.json"
+	end "${jobs[@]}"
+	jobs=()
+	rm -f "$T"/nodes/*/audit.log
+	pack -C "$T/nodes" . >"$FOLDER/cluster.tar.xz"
+	ls -l "$FOLDER"/cluster.{tar.xz,json}
 }
 
 # Many tasks, of which nearly none is left: segments that are emptied, and the few that are moved out of them.
@@ -290,23 +413,27 @@ cc -std=gnu11 -Wall -Wextra -I"$PREFIX/include" make_store.c "$(find "$PREFIX" -
 
 touch "$T"/{due,ids,keys,orders,retained}
 basename "$FOLDER" >"$T/release"
+if [ "${3:-}" = cluster ]; then
+	three_nodes
+	exit
+fi
+clock -2h
 start 256KiB 128KiB
-# The first principal closes the broker; we go on as its own user, over the unix socket.
-"$HILLOCK" principal add ops --admin --with-token -o json 2>/dev/null | field secret >"$T/ops.token"
-"$HILLOCK" principal add team --vnets default,lab --with-token --limit stored-bytes=10M --limit queue-tasks=1000 -o json 2>/dev/null | field secret >"$T/team.token"
-chmod 600 "$T"/*.token
+principals
+accepted_loss
 bulk
+clock -1h # one correction of the clock is in the checkpoint, and one in the log
 everything early
-h checkpoint
-until [ "$("$HILLOCK" stats log_checkpoint_bytes -o json | grep -c ': 0$')" = 0 ]; do sleep 0.01; done
-sleep 0.3
+checkpoint
 end "$broker"
 
 start 8MiB 4MiB # from here on there is one segment and no checkpoint
+clock +0
 everything late
 for queue in early.held late.held; do
 	until "$HILLOCK" queue show $queue -o json | grep -q '"leased": 1'; do sleep 0.05; done
 done
+sleep 2 # a restart keeps leases that are older than a second
 # What is under way when the lights go out: a redrive, a schedule that is due before they are on again, submissions without an answer.
 h dlq redrive late.redrive.running --rate 2 --detach
 for n in 1 2 3 4 5 6 7 8; do echo "default late.redrive.running $(printf 'late.running %s' $n | sum)"; done >>"$T/due"
@@ -316,7 +443,7 @@ h queue create burst.lines
 for n in $(seq 40); do printf 'burst %d ' "$n"; seq -s' ' 20000; done >"$T/lines"
 "$HILLOCK" submit burst.lines - --lines <"$T/lines" >/dev/null 2>&1 &
 jobs+=($!)
-sleep 0.04
+until "$HILLOCK" queue show burst.lines -o json | grep '"ready": [1-9]' >/dev/null; do :; done
 end "$broker" "${jobs[@]}"
 jobs=()
 rm "$T/data/audit.log" # names processes and users of this machine
@@ -328,10 +455,9 @@ sleep 2
 "$HILLOCK" backup "$T/data" "$T/backup" >/dev/null
 start 8MiB 4MiB
 n=$("$HILLOCK" queue show burst.lines -o json | field ready) # of those without an answer
-[ "$n" -gt 0 ] # else the lights went out too early: once more
 head -n "$n" "$T/lines" | while read -r n; do echo "default burst.lines $(printf %s "$n" | sum)"; done >>"$T/due"
 until "$HILLOCK" dlq jobs -o json | grep -q '"redriven": 8'; do sleep 0.1; done
 until "$HILLOCK" task ls --state lost -o json | grep -c '"queue": "[a-z]*.once"' | grep -q 2; do sleep 0.1; done
 python3 store.py look "$T" >"$FOLDER/expected.json"
-tar --sort=name --owner=0 --group=0 --numeric-owner --mtime=@0 -C "$T/backup" -cf - . | xz -9e >"$FOLDER/data.tar.xz"
+pack -C "$T/backup" . >"$FOLDER/data.tar.xz"
 ls -l "$FOLDER/data.tar.xz" "$FOLDER/expected.json"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # release.sh COMMIT: prints where that release is installed. It is built once, outside of the tree, and kept there for later runs.
-# 77: this clone does not have the commit.
+# Its Python package, if it has one, is in python/ there. 77: this clone does not have the commit.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 kept=${XDG_CACHE_HOME:-$HOME/.cache}/hillock/$1
@@ -25,6 +25,10 @@ if [ ! -e "$kept/done" ]; then
 		tail -20 "$kept/log" >&2
 		exit 1
 	}
+	if [ -d "$T/clientlib/python" ]; then # the package as a wheel has it
+		cp -r "$T/clientlib/python" "$kept/prefix"
+		cp "$T/wire/schema/hillock.fbs" "$kept/prefix/python/hillock"
+	fi
 	touch "$kept/done"
 fi
 echo "$kept/prefix"

@@ -25,7 +25,7 @@ WAIT_S = 300
 # What moves when the fixture is opened is looked at where it comes out of its queue.
 MOVING = ("due", "late.redrive.running")
 # Of now, or moved on by the calendar: not stored.
-FLEETING = {"next_ms", "skipped_total", "workers"}
+FLEETING = {"next_ms", "skipped_total", "workers", "oldest_ready_ms"}
 
 
 def hillock(*args: object, vnet: str = "default", want: int | None = 0, **more: str) -> "subprocess.CompletedProcess[str]":
@@ -73,6 +73,8 @@ def task(number: int, vnet: str) -> Row:
     if row.get("yields"):
         row["stream"] = [json.loads(line) for line in hillock("task", "watch", number, vnet=vnet).stdout.splitlines()] \
             if row["state"] == "done" else []
+    for key in ("leased_ms", "started_ms"):  # not stored: only the process that has delivered the task knows them
+        row.pop(key, None)
     if row["queue"].endswith(".once"):  # was in work: lost by the start
         row["attempts"] = [{k: v for k, v in attempt.items() if k != "time_ms"} for attempt in row.get("attempts", [])]
         del row["settled_ms"]
@@ -107,6 +109,7 @@ def look(ids: dict[str, list[int]], retained_counts: dict[str, int]) -> Row:
         "principals": stable(ask("principal", "ls"), "name"),
         "tokens": stable(ask("token", "ls"), "token"),
         "rules": stable(ask("acl", "ls")),
+        "identities": stable(ask("identity", "ls")),
     }
 
 

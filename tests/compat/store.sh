@@ -3,7 +3,9 @@
 # these folders), compares all that can be seen with expected.json, reads the blobs, uses tokens and idempotency keys, works off what waits
 # and compares the payloads; then stops the broker, starts it once more on what it has written itself, and looks whether everything is done.
 #
-# All of it twice: alone, and as the first node of a cluster, where a node that has copied it answers.
+# A store is opened in two ways (HOW): `alone`, and `grown` into a cluster, where a node that has copied it answers. Without CHECK_ALL=1 or
+# a FOLDER, the two take turns by the number of commits. `cluster` opens cluster.tar.xz, the directories of three nodes, at other addresses
+# than they had; the node that was behind answers. LATER=400d runs the brokers with a wall clock that is so far ahead (libfaketime).
 #
 # One line for each and exit status 0: whole. Everything else: not, and the reason. Listens on loopback and on a unix socket; leaves nothing
 # behind.
@@ -11,17 +13,22 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 BUILD=$(realpath "${1:?the build to try}")
 shift
-if [ $# != 1 ]; then
+if [ -z "${HOW:-}" ]; then
+	ways=(alone grown) all=${CHECK_ALL:-${1:-}}
+	turn=$(git -C "$here" rev-list --count HEAD 2>/dev/null || echo 0)
 	[ $# -gt 0 ] || set -- "$here"/*/
 	for folder; do
-		"$0" "$BUILD" "$folder"
-		AS_CLUSTER=1 "$0" "$BUILD" "$folder"
+		turn=$((turn + 1))
+		HOW=${ways[turn % 2]} "$0" "$BUILD" "$folder"
+		[ -z "$all" ] || HOW=${ways[(turn + 1) % 2]} "$0" "$BUILD" "$folder"
+		[ ! -e "$folder/cluster.tar.xz" ] || HOW=cluster "$0" "$BUILD" "$folder"
 	done
 	exit
 fi
 FIXTURE=${1%/} HILLOCKD=$BUILD/hillockd HILLOCK=$BUILD/hillock
 T=$(mktemp -d /tmp/hillock_compat.XXXXXX)
-broker='' own=(--data "$T/data")
+broker='' own=(--data "$T/data") expected=$FIXTURE/expected.json hillockd=("$HILLOCKD")
+[ -z "${LATER:-}" ] || hillockd=(env LD_PRELOAD="$(echo /usr/lib/*/faketime/libfaketimeMT.so.1)" FAKETIME="+$LATER" DONT_FAKE_MONOTONIC=1 "$HILLOCKD")
 export HILLOCK HILLOCK_URL=unix://$T/s HILLOCK_CONFIG=$T/no-contexts NO_COLOR=1 PYTHONDONTWRITEBYTECODE=1
 unset HILLOCK_TOKEN HILLOCK_TOKEN_FILE HILLOCK_VNET HILLOCK_CONTEXT HILLOCK_TCP
 finish() {
@@ -31,11 +38,12 @@ finish() {
 trap finish EXIT
 
 fail() {
-	echo "$(basename "$FIXTURE"): $*" >&2
+	echo "$(basename "$FIXTURE"), $HOW: $*" >&2
 	exit 1
 }
 start() {
-	"$HILLOCKD" --config "$T/conf" "${own[@]}" --listen "$HILLOCK_URL" --listen tcp://127.0.0.1:0 2>"$T/log" &
+	: >"$T/log"
+	"${hillockd[@]}" --config "$T/conf" "${own[@]}" --listen "$HILLOCK_URL" --listen tcp://127.0.0.1:0 2>"$T/log" &
 	broker=$!
 	for _ in $(seq 6000); do
 		[ "$(grep -c '^ready: ' "$T/log")" = 2 ] && break
@@ -44,7 +52,7 @@ start() {
 	done
 	HILLOCK_TCP=$(sed -n 's/^ready: listening on \(tcp:.*\)/\1/p' "$T/log")
 	export HILLOCK_TCP
-	[ -n "${AS_CLUSTER:-}" ] || return 0
+	[ "$HOW" != alone ] || return 0
 	for _ in $(seq 200); do
 		for socket in fixture c s; do "$HILLOCK" --server "unix://$T/$socket" --timeout 500ms cluster transfer b >"$T/said" 2>&1 || true; done
 		"$HILLOCK" --timeout 500ms cluster show 2>&1 | grep '^b  *leader' >/dev/null && return
@@ -54,10 +62,19 @@ start() {
 }
 
 mkdir "$T/backup" "$T/out"
-tar -C "$T/backup" -xJf "$FIXTURE/data.tar.xz"
-# It is a backup, as `hillock backup` of that release has made it: that, too, must be understood ever after.
-"$HILLOCK" restore "$T/backup" "$T/data" >"$T/said" 2>&1 || fail "the backup is refused: $(cat "$T/said")"
-"$HILLOCKD" fsck "$T/data" >"$T/said" 2>&1 || fail "fsck: $(tail -2 "$T/said")"
+if [ "$HOW" = cluster ]; then
+	expected=$FIXTURE/cluster.json
+	tar -C "$T/backup" -xJf "$FIXTURE/cluster.tar.xz" --no-same-owner
+	mv "$T/backup/fixture" "$T/data"
+	for node in b c; do mv "$T/backup/$node" "$T/data-$node"; done
+else
+	tar -C "$T/backup" -xJf "$FIXTURE/data.tar.xz"
+	# It is a backup, as `hillock backup` of that release has made it: that, too, must be understood ever after.
+	"$HILLOCK" restore "$T/backup" "$T/data" >"$T/said" 2>&1 || fail "the backup is refused: $(cat "$T/said")"
+fi
+for data in "$T"/data*; do
+	"$HILLOCKD" fsck "$data" >"$T/said" 2>&1 || fail "fsck: $(tail -2 "$T/said")"
+done
 
 # Settings of that release; what is remembered for some time is remembered for as long as can be.
 cat >"$T/conf" <<END
@@ -70,16 +87,16 @@ key_window = 365d
 producer_idle = 365d
 blob_grace = 365d
 END
-if [ -n "${AS_CLUSTER:-}" ]; then
+if [ "$HOW" != alone ]; then
 	host=tcp://127.$((64 + ($$ >> 16))).$(($$ >> 8 & 255)).$(($$ & 255))
 	echo 'a key for tests, and long enough' >"$T/key"
 	printf '%s\n' "cluster = fixture=$host:20000, b=$host:20001, c=$host:20002" "cluster_key = $T/key" 'cluster_election = 2s' >>"$T/conf"
-	"$HILLOCKD" --config "$T/conf" --data "$T/data" --listen "unix://$T/fixture" 2>"$T/fixture.log" &
-	"$HILLOCKD" --config "$T/conf" --node c --data "$T/data-c" --listen "unix://$T/c" 2>"$T/c.log" &
+	"${hillockd[@]}" --config "$T/conf" --data "$T/data" --listen "unix://$T/fixture" 2>"$T/fixture.log" &
+	"${hillockd[@]}" --config "$T/conf" --node c --data "$T/data-c" --listen "unix://$T/c" 2>"$T/c.log" &
 	own=(--node b --data "$T/data-b")
 fi
 start
-saw=$(python3 "$here/store.py" check "$FIXTURE/expected.json" "$T/out") || exit 1
+saw=$(python3 "$here/store.py" check "$expected" "$T/out") || fail 'see above'
 
 kill -TERM "$broker"
 wait "$broker" || fail "the broker ended with $?"
@@ -89,4 +106,4 @@ left=$("$HILLOCK" stats tasks_ -o json | sed -n 's/.*"\(tasks_waiting\|tasks_lea
 kill -TERM "$broker"
 wait "$broker" || fail "the broker ended with $?"
 broker=''
-echo "$(basename "$FIXTURE")${AS_CLUSTER:+ in a cluster}: $saw; and after another start"
+echo "$(basename "$FIXTURE"), $HOW${LATER:+, $LATER later}: $saw; and after another start"

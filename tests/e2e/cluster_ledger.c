@@ -1,6 +1,6 @@
 /* tests/e2e/cluster_ledger.c: steady load on a cluster, and the ledger of its clients; cluster_faults.py does the harm.
  *
- *	cluster_ledger URL
+ *	cluster_ledger URL [TYPE]
  *
  * For each byte on standard input it waits for the confirm of a new task, and prints the longest pause between confirms since the last
  * time, in ms. At the end of the input it drains and judges: nothing confirmed is lost, doubled or refused, nothing is settled twice, and
@@ -141,14 +141,15 @@ static void produce(struct hlk *c, struct hlk_head *head)
 int main(int argc, char **argv)
 {
 	struct hlk *producer, *worker;
-	struct hlk_head *head = hlk_head_new(&(struct hlk_submit_options){ .type = "t.Ledger" }, NULL);
+	const char *type = argc == 3 ? argv[2] : "t.Ledger";
+	struct hlk_head *head = hlk_head_new(&(struct hlk_submit_options){ .type = type }, NULL);
 	run.fates = calloc(SERIALS_MAX, sizeof *run.fates);
 	run.serial_of = calloc(SERIALS_MAX, sizeof *run.serial_of);
-	ENSURE(argc == 2 && head && run.fates && run.serial_of);
+	ENSURE(argc >= 2 && head && run.fates && run.serial_of);
 	const struct hlk_options first = { .url = argv[1] };
 	ENSURE(hlk_open(&first, &producer, NULL) == HLK_OK);
 	const struct hlk_options second = { .url = argv[1], .state = on_state, .beside = producer };
-	const struct hlk_serve_options serve = { .type = "t.Ledger", .credit = CREDIT, .task = on_task };
+	const struct hlk_serve_options serve = { .type = type, .credit = CREDIT, .task = on_task };
 	ENSURE(hlk_open(&second, &worker, NULL) == HLK_OK && hlk_serve(worker, &serve, NULL) == HLK_OK);
 	hlk_on_settled(worker, on_settled, NULL);
 	for (uint64_t tick = 0, end = 0; !end || (now_ms() < end && MIN_OF(run.settled, run.confirmed) < run.submitted);) {

@@ -177,7 +177,8 @@ def a_cluster_on_one_machine_listens_on_loopback_only(scratch: pathlib.Path) -> 
 if os.environ.get("HILLOCK_OWN_NET") == str(os.getpid()):
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     main([a_cluster_forms_once_the_hosts_files_are_replaced, a_cluster_forms_once_the_name_server_is_another,
-          without_its_lookup_process_a_node_warns_and_uses_the_files_of_its_start, s3_is_reached_after_the_hosts_file_and_the_ca_are_replaced,
+          without_its_lookup_process_a_node_warns_and_uses_the_files_of_its_start,
+          s3_is_reached_after_the_hosts_file_and_the_ca_are_replaced,
           a_cluster_forms_where_each_machine_knows_its_own_name_as_loopback, a_cluster_on_one_machine_listens_on_loopback_only])
 if not shutil.which("ip") or subprocess.run(["unshare", "--net", "--mount", "true"], capture_output=True, check=False).returncode != 0:
     print("skipped: no network and mount namespaces can be made")
