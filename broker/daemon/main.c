@@ -22,6 +22,7 @@
 #include "broker/web/series.h"
 #include "broker/web/web.h"
 #include "storage/io/io_uring_beacon.h"
+#include "storage/log/group.h"
 #include "storage/log/rewind.h"
 #include "storage/io/io_uring_listen.h"
 
@@ -610,6 +611,10 @@ static enum err notice_copy(struct process *p, char text[256])
 	enum err e = stamp == STAMP_OWN ? ERR_OK : rewind_mark_copy(p->io, stamp == STAMP_COPY, text);
 	if (e == ERR_OK && stamp != STAMP_OWN)
 		host_stamp_write(p->config->data);
+	struct log_origin origin;
+	if (e == ERR_OK && stamp == STAMP_COPY && log_origin(p->io, &origin, text) == ERR_OK && origin.member != 0)
+		NOTE(&p->note, NOTE_WARN, "main", "copy", NOTE_STR("text", "this directory is a copy of a cluster member's. If the member has run "
+		     "since the copy was made, stop this node and empty the directory, or see hillockd recover"));
 	return e;
 }
 
