@@ -222,6 +222,9 @@ void sim_node_stall(struct sim *w, int node, enum sim_way way, bool on);
 
 /* ---- network: between nodes. The last digit of a URL is the node ---- */
 
+/* All that this node sends, on any connection, passes one queue that drains at this many bytes a second; 0: no limit. Each connection can
+ * put up to its window into that queue. */
+void sim_node_rate(struct sim *w, int node, uint64_t bytes_per_second);
 /* Nothing gets from one to the other until it is lifted; then what has waited arrives. Dials between the two time out. */
 void sim_sever(struct sim *w, int from, int to, bool on);
 /* A firewall that rejects: severs both ways; `node` loses its connections with `other`, and its dials are refused. `other` is told nothing.

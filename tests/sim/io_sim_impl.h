@@ -90,6 +90,7 @@ struct sim_node {
 	uint64_t frozen_ns, freeze_at_write_ns;
 	struct { void (*fn)(void *ctx, void *conn); void *ctx; } send_watch;
 	int64_t skew_ms;
+	uint64_t rate, drained_ns; /* of what it sends: bytes a second, and when its queue will be empty */
 	bool severed[SIM_NODES_MAX], rejected[SIM_NODES_MAX];
 	unsigned stalled;         /* enum sim_way */
 };

@@ -72,6 +72,18 @@ static void way_clear(struct way *way)
 	way->last = NULL;
 }
 
+/* When these bytes have left the node's queue. */
+static uint64_t drained_at(struct sim *w, int node, size_t bytes)
+{
+	struct sim_node *n = &w->nodes[node];
+	if (n->rate == 0)
+		return w->now;
+	n->drained_ns = MAX_OF(n->drained_ns, w->now) + bytes * SIM_S / n->rate;
+	return n->drained_ns;
+}
+
+void sim_node_rate(struct sim *w, int node, uint64_t bytes_per_second) { w->nodes[node].rate = bytes_per_second; }
+
 static void travel(struct sim_peer *p, bool to_node, enum item_kind kind, struct span bytes)
 {
 	struct sim *w = p->w;
@@ -83,7 +95,8 @@ static void travel(struct sim_peer *p, bool to_node, enum item_kind kind, struct
 	*item = (struct sim_item){ .peer = p, .kind = kind, .to_node = to_node, .len = bytes.len };
 	if (bytes.len > 0)
 		memcpy(item->bytes, bytes.data, bytes.len);
-	uint64_t at = w->now + sim_world_between(w, p->link.delay_min_ns, p->link.delay_max_ns);
+	uint64_t at = to_node || kind != ITEM_DATA ? w->now : drained_at(w, p->node, bytes.len);
+	at += sim_world_between(w, p->link.delay_min_ns, p->link.delay_max_ns);
 	if (kind != ITEM_RESET)
 		way->last_at = at = MAX_OF(at, way->last_at);
 	sim_at(w, at, arrive, item);

@@ -1,8 +1,9 @@
 /* tests/simbroker/main.c: runs seeds, each in a process of its own (a crashed broker's memory is thrown away with it), and prints how
  * to repeat what failed.
  *
- *	sim_broker [--seeds FIRST..LAST] [--seed N] [--trace] [--twice N] [--ms N] [--jobs N] [--stop] [--nodes 1|3|5] [--say]
+ *	sim_broker [--seeds FIRST..LAST] [--seed N] [--trace] [--twice N] [--ms N] [--jobs N] [--stop] [--nodes 1|3|5] [--say] [--slow-links]
  *
+ * --slow-links runs only the part of slow_links.h, for every seed. It needs 3 or 5 nodes.
  * --stop ends at the first seed that fails.
  * --twice N runs the first N seeds two times and compares their trace hashes: the simulation must be deterministic. */
 #include <errno.h>
@@ -14,6 +15,7 @@
 #include <unistd.h>
 
 #include "rewind.h"
+#include "slow_links.h"
 
 enum { JOBS_MAX = 64, MARKED_SEEDS = 100 /* from so many on each situation must have been met */ };
 
@@ -43,9 +45,12 @@ static struct child start(const struct sim_options *options, uint64_t seed)
 		mine.seed = seed;
 		(void)setrlimit(RLIMIT_CPU, &(struct rlimit){ 120, 120 }); /* a broker that spins lets no simulated time pass */
 		memset(&result, 0, sizeof result);
-		sim_run_seed(&mine, &result);
-		if (seed % REWIND_EVERY == 0 && !result.violation[0])
+		if (!mine.slow_links)
+			sim_run_seed(&mine, &result);
+		if (!mine.slow_links && seed % REWIND_EVERY == 0 && !result.violation[0])
 			sim_rewind_seed(&mine, &result);
+		if (mine.nodes > 1 && (mine.slow_links || seed % SLOW_LINKS_EVERY == 0) && !result.violation[0])
+			slow_links_run(&mine, &result);
 		ENSURE(write(ends[1], &result, sizeof result) == (ssize_t)sizeof result);
 		_exit(0);
 	}
@@ -100,6 +105,10 @@ static bool parse(int argc, char **argv, struct options *o)
 			(void)setvbuf(stdout, NULL, _IOLBF, 0);
 			continue;
 		}
+		if (strcmp(argv[i], "--slow-links") == 0) {
+			o->sim.slow_links = true;
+			continue;
+		}
 		if (strcmp(argv[i], "--stop") == 0) {
 			o->stop = true;
 			continue;
@@ -123,6 +132,8 @@ static bool parse(int argc, char **argv, struct options *o)
 			return false;
 		i++;
 	}
+	if (o->sim.slow_links && o->sim.nodes == 1)
+		return false;
 	if (o->sim.chaos_ms == 0)
 		o->sim.chaos_ms = o->sim.nodes > 1 ? 3000 : 1000;
 	return (o->sim.nodes == 1 || o->sim.nodes == 3 || o->sim.nodes == 5) && o->jobs >= 1 && o->jobs <= JOBS_MAX && o->first <= o->last;
@@ -160,7 +171,7 @@ int main(int argc, char **argv)
 	struct options o = { .first = 1, .last = 100, .jobs = 1, .sim = { .nodes = 1 } };
 	if (!parse(argc, argv, &o)) {
 		(void)fprintf(stderr, "usage: sim_broker [--seeds A..B | --seed N] [--trace] [--twice N] [--ms N] [--jobs N] [--stop] "
-			      "[--nodes 1|3|5] [--say]\n");
+			      "[--nodes 1|3|5] [--say] [--slow-links]\n");
 		return 1;
 	}
 	struct child children[JOBS_MAX];
@@ -175,6 +186,10 @@ int main(int argc, char **argv)
 		     "%llu connections cut\n", seeds, (unsigned long long)total.simulated_ms / 1000,
 		     (unsigned long long)total.confirmed, (unsigned long long)total.settled,
 		     (unsigned long long)total.crashes, (unsigned long long)total.stops, (unsigned long long)total.cuts);
+	if (o.sim.slow_links) {
+		(void)printf("%llu passed, %llu failed\n", seeds - failed, failed);
+		return failed ? 1 : 0;
+	}
 	/* A run without load proves nothing. Most of the simulated time is the quiet at the end, in which nobody submits. */
 	if (seeds >= 100 && total.confirmed < 500 * seeds) {
 		(void)printf("too little load: fewer than 500 confirmed tasks per seed\n");
