@@ -95,10 +95,11 @@ static void take_over(struct node *n)
 	struct shard *s = n->shard;
 	char text[256];
 	bool served = tasks_has_rules(s->tasks);
+	if (!takeover_step(n))
+		return;
 	must(n, shard_lead(s, text), text);
 	announce_tick(n);
 	s->fresh_ms = served ? s->clock.now_ms + SHARD_FRESH_MS : 0;
-	n->more = true;
 }
 
 static void hand_over(struct node *n)
@@ -159,6 +160,8 @@ void node_turn_until(struct node *n, uint64_t until_ns)
 	look(n);
 	if (n->standing.leads && !n->shard->leads && !n->stopping && roster_may_serve(n))
 		take_over(n);
+	else if (n->shard && !n->shard->leads)
+		takeover_prepare(n);
 	if (n->now_ms >= n->tick_ms)
 		tick(n);
 	if (n->handover.stage != HANDOVER_NOT)
@@ -251,7 +254,8 @@ enum err node_open(const struct node_config *config, struct node **out, char tex
 	n->config = *config;
 	n->io = config->io;
 	n->cluster = (struct shard_cluster){ &n->group, admit, front_nodes, roster_request, view_figures, copies_followed,
-					     config->local_blobs ? spread_done : NULL, copies_here, copies_hurt };
+					     config->local_blobs ? spread_done : NULL, copies_here, copies_hurt, takeover_date };
+	n->time.fresh_ms = 4 * config->election_ms;
 	n->state.format = LOG_FORMAT;
 	(void)snprintf(n->state.release, sizeof n->state.release, "%s", config->release);
 	peers_open(n);

@@ -9,8 +9,10 @@
 #include "node.h"
 #include "progress.h"
 #include "storage/log/install.h"
+#include "takeover.h"
+#include "timekeeper.h"
 
-enum { PEERS_MAX = RAFT_MEMBERS_MAX + NODES_MAX, CLOCK_OFF_MS = 5000 };
+enum { PEERS_MAX = RAFT_MEMBERS_MAX + NODES_MAX };
 
 /* Another node, by name: of the settings or among the members. */
 struct peer {
@@ -137,6 +139,8 @@ struct node {
 	struct chain gives, spreads;
 	struct snapshot snapshot;
 	struct copies copies;
+	struct timekeeper time;
+	bool told_clock;               /* the operator was told that this node's wall clock is ignored */
 	struct vote_plan plan;
 	struct founding founding;
 	struct health health;

@@ -104,7 +104,7 @@ static void say_state(struct node_link *l)
 {
 	const struct node *n = owner_of(l);
 	struct node_msg m = { .kind = NODE_STATE, .state = n->state };
-	m.state.wall_ms = io_wall_ms(n->io);
+	takeover_tell(n, &m.state);
 	if (roster_named(n, l->peer.name))
 		m.state.flags |= NODE_NAMES_YOU | (members_find(log_members(n->log), l->state.id) >= 0 ? NODE_COUNTS_YOU : 0);
 	link_say(l, &m);
@@ -144,6 +144,7 @@ static void on_state(struct node *n, struct node_link *l, const struct node_stat
 	l->state = *state;
 	l->conflicts = conflict_between(n->self.name, n->state.settings, l->peer.name, state->settings, conflict);
 	l->clock_ms = (int64_t)(state->wall_ms - io_wall_ms(n->io));
+	takeover_hear(n, state);
 	if (news)
 		n->tick_ms = 0;
 	if (!p)

@@ -86,9 +86,11 @@ struct shard_cluster {
 	bool (*blob_spread)(struct shard *s, const struct blob_key *key, uint64_t size); /* a majority has it; else ask again */
 	enum err (*blob_here)(struct shard *s, const struct blob *b); /* ERR_AGAIN: it is coming; ERR_UNAVAILABLE: not now */
 	void (*blob_hurt)(struct shard *s, const struct blob *b);
+	uint64_t (*date)(struct shard *s, uint64_t wall_ms); /* the date by the majority of the clocks; wall_ms is this node's */
 };
 static inline bool shard_copies_blobs(const struct shard *s) { return s->config.cluster && s->config.cluster->blob_spread; }
 
+/* In a cluster, the node has set clock.wall_ms before. */
 enum err shard_lead(struct shard *s, char text[256]) MUST_CHECK;
 /* A turn in two halves, around a reap of the caller's. */
 uint64_t shard_rest(struct shard *s, uint64_t until_ns);

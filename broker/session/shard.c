@@ -48,6 +48,8 @@ void shard_time(struct shard *s)
 	s->clock.date_ms = io_wall_ms(s->io);
 	s->clock.wall_ms += now_ms - s->clock.now_ms;
 	s->clock.now_ms = now_ms;
+	if (s->config.cluster)
+		s->clock.date_ms = s->config.cluster->date(s, s->clock.date_ms);
 	s->idle = s->config.cluster && !(s->leads && s->live && log_sure(s->log));
 }
 
@@ -381,7 +383,8 @@ enum err shard_lead(struct shard *s, char text[256])
 	s->epoch = (uint32_t)stats.term;
 	s->clock.stale = true;
 	shard_time(s);
-	s->clock.wall_ms = dates_resume(schedules_dates(s->state.schedules), stats.time_ms, s->clock.date_ms);
+	if (!s->config.cluster)
+		s->clock.wall_ms = dates_resume(schedules_dates(s->state.schedules), stats.time_ms, s->clock.date_ms);
 	tasks_set_epoch(s->tasks, s->epoch);
 	tasks_begin(s->tasks, s->clock.wall_ms);
 	if (!tasks_propose_rules(s->tasks, s->log))
