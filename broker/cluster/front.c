@@ -3,7 +3,7 @@
  * 1. Only a leader that is sure of it hears more than questions about the node itself.
  * 2. A client is sent only to a node that has just said that it serves. Until there is one, its HELLO waits. */
 #include "broker/session/admission.h"
-#include "node_impl.h"
+#include "full_disk.h"
 
 enum { HELLO_WAITS_MS = 2000, LAG_ENTRIES = 100 /* still ready, under a leader of version 0.2.0, which sends no report */ };
 
@@ -131,5 +131,10 @@ enum err front_admit(const struct request *r)
 		return ERR_OK;
 	if (r->c->session->features & FEATURE_THIS_NODE)
 		return request_refuse(r, ERR_WRONG_STATE, "this session is for questions about its node: cluster show, stats, node reload");
-	return s->idle ? ERR_AGAIN : ERR_OK;
+	if (s->idle)
+		return ERR_AGAIN;
+	if (kind != FRAME_SUBMIT && kind != FRAME_PUBLISH && kind != FRAME_BLOB_PUT)
+		return ERR_OK;
+	(void)log_append_room(s->log); /* allocates the next segment where one is due, which is when a full disk shows */
+	return full_disk_hands_over(node_of(s), kind == FRAME_BLOB_PUT) ? ERR_AGAIN : ERR_OK;
 }

@@ -4,7 +4,7 @@
  *
  * 1. A vote is given or taken only when every blob is on a majority of the resulting voters (spread.c).
  * 2. Nothing is remembered here: each step follows from the members in the log and from who is there, so any leader goes on with it. */
-#include "node_impl.h"
+#include "full_disk.h"
 
 enum { CHANGE_ELECTIONS = 6, PLAN_ELECTIONS = 20, WHY_BYTES = 256 };
 
@@ -92,22 +92,13 @@ static enum err hand_over(struct node *n, const char *name)
 
 void roster_tick(struct node *n)
 {
-	const struct raft_members *members = log_members(n->log);
-	uint64_t roomy[RAFT_MEMBERS_MAX] = { 0 };
 	settle(n, n->self.name, &n->state);
 	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++) {
 		const struct node_link *l = link_named(n, p->address.name);
 		if (l)
 			settle(n, p->address.name, &l->state);
 	}
-	if (!(n->state.flags & NODE_SHORT))
-		return;
-	for (uint32_t i = 0; i < members->count; i++) { /* where disks fill up in step, another leader is of no use */
-		const struct node_link *l = link_to(n, members->at[i].id);
-		roomy[i] = l && !(l->state.flags & NODE_SHORT) && l->state.disk_free > n->state.disk_free + 4 * n->shard->config.segment_bytes;
-	}
-	if (members_agree(members, roomy) > 0 && hand_over(n, "") == ERR_OK)
-		node_note(n, SHARD_WARN, "disk", "this disk is filling up, and those of the others are not: another node is to lead");
+	(void)full_disk_hands_over(n, false);
 }
 
 /* ---- operators. ERR_AGAIN until it is committed ---- */
