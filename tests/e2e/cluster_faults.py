@@ -145,7 +145,7 @@ def a_leader_behind_a_rejecting_firewall_serves_no_longer_than_its_lease(scratch
     cluster, old = x.cluster, x.cluster.whole()
     others = cluster.names.replace(old, "")
     hosts = ", ".join(cluster.hosts[name] for name in others)
-    task = cluster.run("submit", "t.Cancelled", "-p", "x").split()[0]
+    task = cluster.ask("submit", "t.Cancelled", "-p", "x")["id"]
     subprocess.run([*cluster.before[old], "nft", "-f", "-"], check=True, text=True, input=f"""table ip wall {{
         chain in {{ type filter hook input priority 0; ip saddr {{ {hosts} }} meta l4proto tcp reject with tcp reset; }}
         chain out {{ type filter hook output priority 0; ip daddr {{ {hosts} }} tcp flags & rst == 0 drop; }}

@@ -33,11 +33,10 @@ static void part(struct cluster *x)
 	sim_after(x->scene->world, SIM_MS * below(x, 1500), join_all, x);
 }
 
-/* A firewall around one node begins to reject. Half the time that node is told nothing. */
-static void reject(struct cluster *x)
+/* A firewall around one node begins to reject. Mostly that node is told nothing. */
+static void reject(struct cluster *x, int node)
 {
-	int node = cluster_any(x);
-	bool told = below(x, 2) == 0;
+	bool told = below(x, 4) == 0;
 	for (int other = 0; other < x->count; other++) {
 		if (other != node)
 			sim_reject(x->scene->world, other, node);
@@ -66,10 +65,9 @@ static void black_out(struct cluster *x)
 static void stop(struct cluster *x) { x->machines[cluster_any(x)].stops = true; }
 
 /* When the machine wakes up, its clients reach it before the other nodes do. */
-static void suspend(struct cluster *x)
+static void suspend(struct cluster *x, int node)
 {
-	int node = cluster_any(x);
-	uint64_t ms = below(x, 5 * (uint64_t)ELECTION_MS);
+	uint64_t ms = ELECTION_MS / 2 + below(x, 4 * (uint64_t)ELECTION_MS);
 	sim_suspend(x->scene->world, node, SIM_MS * ms);
 	for (int other = 0; other < x->count; other++) {
 		sim_sever(x->scene->world, node, other, other != node);
@@ -78,10 +76,9 @@ static void suspend(struct cluster *x)
 	sim_after(x->scene->world, SIM_MS * (ms + below(x, ELECTION_MS)), join_all, x);
 }
 
-static void freeze_in_turn(struct cluster *x)
+static void freeze_in_turn(struct cluster *x, int node)
 {
-	int node = cluster_any(x);
-	sim_freeze_at_write(x->scene->world, node, SIM_MS * below(x, 5 * (uint64_t)ELECTION_MS));
+	sim_freeze_at_write(x->scene->world, node, SIM_MS * (ELECTION_MS / 2 + below(x, 4 * (uint64_t)ELECTION_MS)));
 }
 
 static void skew(struct cluster *x)
@@ -193,7 +190,6 @@ static void operator_frame(void *owner, const struct msg *m, const struct frame 
 
 static void (*const harms[])(struct cluster *x) = {
 	part, part, reset, black_out, stop, skew, slow_down, wipe, lose_file, rot, transfer, checkpoint, shuffle,
-	reject, suspend, freeze_in_turn,
 };
 
 static void harm(void *ctx)
@@ -208,6 +204,21 @@ static void harm(void *ctx)
 	sim_after(x->scene->world, SIM_MS * (1 + below(x, 2 * (uint64_t)x->harm_every_ms)), harm, x);
 }
 
+/* These faults can break a lease only where the rest of the cluster is well enough to elect another leader. */
+static void strain_lease(void *ctx)
+{
+	static void (*const strains[])(struct cluster *x, int node) = { reject, suspend, freeze_in_turn };
+	struct cluster *x = ctx;
+	bool whole = check_whole(x);
+	if (x->healed)
+		return;
+	if (whole) {
+		int node = below(x, 8) == 0 ? any_node(x) : x->scene->leader;
+		strains[below(x, COUNT_OF(strains))](x, node);
+	}
+	sim_after(x->scene->world, SIM_MS * (whole ? 600 + below(x, 1000) : 1 + below(x, 100)), strain_lease, x);
+}
+
 void chaos_begin(struct cluster *x)
 {
 	x->harms = (uint32_t)sim_rand(x->scene->world);
@@ -215,6 +226,8 @@ void chaos_begin(struct cluster *x)
 	x->operator = (struct link){ .up = operator_up, .down = operator_down, .frame = operator_frame };
 	link_open(&x->operator, x->scene, "cluster-operator", x);
 	sim_after(x->scene->world, SIM_MS * below(x, 100), harm, x);
+	if (below(x, 2) == 0)
+		sim_after(x->scene->world, SIM_MS * below(x, 1500), strain_lease, x);
 }
 
 void chaos_heal(struct cluster *x)
