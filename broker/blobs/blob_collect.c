@@ -10,7 +10,7 @@
 #include "blob_service.h"
 
 enum { COLLECTS_PER_TURN = 64, REMOVAL_RETRY_MS = 30000, SWEEP_RETRY_MS = 30000, MISSING_PER_TURN = 1024,
-       SWEEP_ROUNDS = 16 };
+       SWEEP_ROUNDS = 16, LOCATION_RETRY_MS = 5000 };
 
 /* ---- removals ---- */
 
@@ -130,8 +130,11 @@ static void swept(struct blob_job *job, enum err code)
 	struct blob_desk *d = job->ctx;
 	d->sweeping = false;
 	d->due = true;
-	location_listed(d, code == ERR_OK);
-	bool valid = code == ERR_OK && d->location == LOCATION_CONFIRMED;
+	location_listed(d, code);
+	bool empty = code == ERR_OK && d->listed == 0 && location_cannot_be_empty(d);
+	bool valid = code == ERR_OK && !empty && d->location == LOCATION_CONFIRMED;
+	if (empty)
+		shard_note(d->s, SHARD_WARN, "blobs", "sweep", "text=the bucket has no object of this store");
 	if (valid && !d->sweep_again) {
 		d->missing_from = shard_copies_blobs(d->s) ? UINT64_MAX : 1; /* in a cluster, missing blobs are on their way */
 		return;
@@ -139,7 +142,8 @@ static void swept(struct blob_job *job, enum err code)
 	if (code != ERR_OK)
 		shard_note(d->s, SHARD_WARN, "blobs", "sweep", "code=%s text=%s", err_name(code), job->text);
 	d->sweep_wanted = true;
-	d->sweep_pause_ms = valid ? 0 : MIN_OF(2 * d->sweep_pause_ms + BLOB_RETRY_MS, (uint64_t)SWEEP_RETRY_MS);
+	uint64_t longest_ms = d->location == LOCATION_WRONG ? LOCATION_RETRY_MS : SWEEP_RETRY_MS; /* uploads wait for the former */
+	d->sweep_pause_ms = valid ? 0 : MIN_OF(2 * d->sweep_pause_ms + BLOB_RETRY_MS, longest_ms);
 	d->sweep_ms = d->s->clock.now_ms + d->sweep_pause_ms;
 }
 

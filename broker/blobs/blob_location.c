@@ -77,16 +77,28 @@ void location_has(struct blob_desk *d, uint64_t number)
 	d->due = true;
 }
 
-void location_listed(struct blob_desk *d, bool complete)
+void location_listed(struct blob_desk *d, enum err code)
 {
 	char line[URL_ROOM];
 	location_run(d);
 	if (d->location == LOCATION_CONFIRMED || d->location == LOCATION_WRONG)
 		return;
-	d->location = complete ? LOCATION_WRONG : LOCATION_UNKNOWN;
-	size_t len = complete ? location_line(d, line) : 0;
+	d->location = code == ERR_SECURITY ? LOCATION_UNKNOWN : LOCATION_WRONG; /* SeaweedFS would create a mistyped bucket upon a PUT */
+	size_t len = d->location == LOCATION_WRONG ? location_line(d, line) : 0;
 	if (len > 0)
 		shard_note(d->s, SHARD_ERROR, "blobs", "location", "url=%.*s text=%s", (int)len - 1, line, LOCATION_WRONG_TEXT);
+}
+
+bool location_cannot_be_empty(const struct blob_desk *d)
+{
+	struct blobs_stats stats;
+	blobs_get_stats(tasks_blobs(d->s->tasks), &stats);
+	return blob_backend_is_s3(d->backend) && stats.blobs > 1;
+}
+
+enum err location_open_result(const struct blob_desk *d, const struct blob_job *job, enum err code)
+{
+	return code == ERR_NOT_FOUND && location_cannot_be_empty(d) && blob_s3_store_is_empty(job) ? ERR_UNAVAILABLE : code;
 }
 
 bool location_proves_loss(const struct blob_desk *d, uint64_t number)

@@ -70,10 +70,25 @@ void outage_session_waits(struct blob_desk *d, const struct session *session)
 
 /* ---- reads ---- */
 
+static void probed(struct blob_job *job, enum err code)
+{
+	struct blob_outage *o = job->ctx;
+	o->probing = false;
+	if (code == ERR_OK || code == ERR_NOT_FOUND || code == ERR_DAMAGED)
+		o->refuse_until_ms = 0;
+}
+
 bool outage_refuses_read(struct blob_desk *d, const struct session *session, const struct blob *b)
 {
-	return d->s->clock.now_ms < d->outage.refuse_until_ms && use_of(d, session, b->number) == PAYLOAD_OF_TASK &&
-	       !outage_read_failed(d, session, b->number, 0);
+	struct blob_outage *o = &d->outage;
+	if (d->s->clock.now_ms >= o->refuse_until_ms || use_of(d, session, b->number) != PAYLOAD_OF_TASK)
+		return false;
+	if (!o->probing) {
+		o->probing = true;
+		o->probe = (struct blob_job){ .done = probed, .ctx = o };
+		d->backend->v->check(d->backend, &o->probe, &(struct blob_key){ .number = b->number }, b->size);
+	}
+	return !outage_read_failed(d, session, b->number, 0);
 }
 
 void outage_read_succeeded(struct blob_desk *d, uint64_t took_ms)

@@ -14,7 +14,9 @@ struct blob_outage {
 	uint64_t watched_ms;       /* when it last fired */
 	uint64_t elapsed_ms;       /* between its last two firings */
 	struct map64 extended;     /* holders whose deadlines were all extended in this firing */
-	uint64_t refuse_until_ms;  /* S3 is slow to answer: until then, payload reads are refused without a request */
+	uint64_t refuse_until_ms;  /* S3 is slow to answer: until then, payload reads are refused at once */
+	struct blob_job probe;     /* meanwhile, one request at a time finds out whether S3 is back */
+	bool probing;
 	uint64_t slowest_ms;       /* the longest that a successful read has taken lately */
 	uint64_t aged_ms;          /* when failure marks were last aged */
 };
@@ -24,7 +26,7 @@ bool session_holds_tasks(const struct session *session);
 /* A transfer begins. */
 void outage_watch(struct blob_desk *d);
 void outage_tick(struct blob_desk *d);
-/* True if this read is refused without asking the store. */
+/* True if this read is refused without waiting for the store. */
 bool outage_refuses_read(struct blob_desk *d, const struct session *session, const struct blob *b);
 void outage_read_succeeded(struct blob_desk *d, uint64_t took_ms);
 /* The blob cannot be read now. Returns true if the read is to wait and be retried, false if it is to be refused. */

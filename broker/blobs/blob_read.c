@@ -185,7 +185,7 @@ static void opened(struct blob_job *job, enum err code)
 	r->busy = false;
 	r->desk->due = true;
 	if (code != ERR_OK)
-		failed(r, code, job->text);
+		failed(r, location_open_result(r->desk, job, code), job->text);
 	else
 		job_succeeded(r);
 }

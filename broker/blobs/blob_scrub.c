@@ -101,7 +101,7 @@ static void opened(struct blob_job *job, enum err code)
 	d->scrub.busy = false;
 	d->due = true;
 	if (code != ERR_OK)
-		failed(d, code, job->text);
+		failed(d, location_open_result(d, job, code), job->text);
 }
 
 static void work_run(void *ctx)

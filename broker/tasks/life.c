@@ -7,6 +7,7 @@
  *  2. yields <= yields_next; they are equal when no record is under way. What lies between is not acknowledged to anybody.
  *  3. Every run pins its record until the task is forgotten; a task that has yields is kept after its end. */
 #include "life.h"
+#include "outage.h"
 
 #include "lease.h"
 
@@ -635,7 +636,7 @@ bool held_over(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settl
 	} else if (h->state == TASK_LEASED) {
 		item->state = TASK_EXPIRED;
 		item->code = ERR_EXPIRED;
-	} else {
+	} else if (!outcome_of_outage(h, now_ms, item)) {
 		outcome_of_failure(t, h, ERR_TIMEOUT, NEVER, now_ms, item);
 	}
 	return true;

@@ -59,11 +59,11 @@ void tasks_upload_failed(struct holder *holder, uint64_t now_ms)
 static bool is_excused(const struct holder *holder, const struct hot *h, uint64_t now_ms)
 {
 	const struct blobs *x = holder->tasks->blobs;
+	if (!blob_marks_any(x) || h->cancelling || is_never_again(h))
+		return false;
 	const struct blob *payload = blob_of_payload(x, h->task);
 	uint64_t read_ms = payload ? blob_mark_time(x, BLOB_MARK_READ, payload->number) : 0;
 	uint64_t upload_ms = blob_mark_time(x, BLOB_MARK_UPLOAD, holder->number);
-	if (h->cancelling || is_never_again(h))
-		return false;
 	return (read_ms != 0 && read_ms >= h->leased_ms) ||
 	       (upload_ms != 0 && upload_ms >= h->leased_ms && ms_between(upload_ms, now_ms) <= UPLOAD_EXCUSE_MS);
 }
@@ -75,6 +75,16 @@ static uint64_t delay_of(const struct hot *h)
 	return MIN_OF((uint64_t)DELAY_MIN_MS << MIN_OF(uncounted, 16U), (uint64_t)DELAY_MAX_MS);
 }
 
+bool outcome_of_outage(const struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
+{
+	if (!h->holder || !is_excused(h->holder, h, now_ms))
+		return false;
+	item_begin(item, h, TASK_SCHEDULED, ERR_UNAVAILABLE);
+	item->verb = REPORT_RELEASE;
+	item->ready_ms = now_ms + delay_of(h);
+	return true;
+}
+
 void tasks_excuse_failures(struct holder *holder, struct log *log, const struct msg_report *m, uint64_t now_ms)
 {
 	struct tasks *t = holder->tasks;
@@ -84,12 +94,9 @@ void tasks_excuse_failures(struct holder *holder, struct log *log, const struct 
 	for (const struct report_item *i = m->items; i < m->items + m->count; i++) {
 		struct hot *h = i->verb == REPORT_FAIL ? hot_find(t, i->ref.task) : NULL;
 		bool held = h && h->holder == holder && !h->settling && h->final == TASK_UNKNOWN;
-		if (!held || h->acquired != i->ref.attempt || h->epoch != i->ref.epoch || !is_excused(holder, h, now_ms))
-			continue;
 		struct rec_settle_item item;
-		item_begin(&item, h, TASK_SCHEDULED, ERR_UNAVAILABLE);
-		item.verb = REPORT_RELEASE;
-		item.ready_ms = now_ms + delay_of(h);
+		if (!held || h->acquired != i->ref.attempt || h->epoch != i->ref.epoch || !outcome_of_outage(h, now_ms, &item))
+			continue;
 		buf_append(&t->scratch_items, &item, sizeof item);
 		h->settling = true;
 		view_timer(t, h);

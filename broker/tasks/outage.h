@@ -1,7 +1,7 @@
 /* broker/tasks/outage.h: keeps a failure of the blob store from being charged to a task. See docs/adr/0024-blob-outages.md.
  *
- * 1. A worker's Fail counts as a delayed release if the store failed to deliver the task's payload during this lease, or has just refused
- *    an upload of that worker. A never-again task is not released, because it may have run.
+ * 1. A worker's Fail, or a timeout, counts as a delayed release if the store failed to deliver the task's payload during this lease, or
+ *    has just refused an upload of that worker. A never-again task is not released, because it may have run.
  * 2. Only records that every release understands are written. */
 #pragma once
 
@@ -10,6 +10,8 @@
 enum payload_use { PAYLOAD_OF_NO_TASK, PAYLOAD_OF_TASK, PAYLOAD_OF_NEVER_AGAIN_TASK };
 
 struct blob;
+struct hot;
+struct rec_settle_item;
 
 /* Whether this blob is the payload of a task that the holder has. Never-again tasks take precedence. */
 enum payload_use tasks_payload_use(const struct holder *holder, const struct blob *b);
@@ -17,5 +19,7 @@ enum payload_use tasks_payload_use(const struct holder *holder, const struct blo
 void tasks_extend_deadlines(struct holder *holder, const struct blob *payload, uint64_t ms, uint64_t now_ms);
 /* The store could not take an upload of this holder. Its tasks get the time until its next try. */
 void tasks_upload_failed(struct holder *holder, uint64_t now_ms);
+/* For the task machine: true if the failure of this attempt is excused. *item is then its release. */
+bool outcome_of_outage(const struct hot *h, uint64_t now_ms, struct rec_settle_item *item);
 /* Call before tasks_propose_report. Releases the tasks whose Fail in `m` is excused; the report then finds their leases ended. */
 void tasks_excuse_failures(struct holder *holder, struct log *log, const struct msg_report *m, uint64_t now_ms);

@@ -23,6 +23,7 @@ struct s3_lister {
 	bool uploads;            /* the second half of a list */
 	bool one;                /* of one number: uploads are to be aborted, not told */
 	bool whole_bucket;       /* uploads are listed without a prefix */
+	bool any_key;            /* the key is missing: the listing shows whether the store has other objects */
 	bool aborted;            /* the uploads are listed again, to confirm that they are gone */
 	bool seen;               /* this listing has shown a key that was asked for */
 	uint64_t seen_size;
@@ -93,7 +94,7 @@ static bool take_item(struct s3_lister *l, const struct item *item)
 	struct s3_task *t = l->task;
 	if (!s3_number_of(l->s3, item->key, &number))
 		return true; /* not ours */
-	if (l->one && number != l->number)
+	if (l->one && !l->any_key && number != l->number)
 		return true;
 	l->seen = true;
 	l->seen_size = item->size;
@@ -179,7 +180,7 @@ static void ask(struct s3_lister *l)
 	char prefix[S3_KEY];
 	request(l, "GET", true, on_page);
 	r->root = l->uploads ? "ListMultipartUploadsResult" : "ListBucketResult";
-	if (l->one)
+	if (l->one && !l->any_key)
 		s3_key_of(l->s3, l->number, prefix);
 	else
 		(void)snprintf(prefix, sizeof prefix, "%s", l->s3->store_prefix);
@@ -187,7 +188,7 @@ static void ask(struct s3_lister *l)
 		if (l->mark[0])
 			s3_query(r, "continuation-token", l->mark);
 		s3_query(r, "list-type", "2");
-		s3_query(r, "max-keys", "1000");
+		s3_query(r, "max-keys", l->one ? "10" : "1000");
 		s3_query(r, "prefix", prefix);
 	} else {
 		if (l->key_from[0])
@@ -301,13 +302,22 @@ static void object_listed(struct s3_lister *l)
 {
 	struct s3_req *r = &l->req;
 	uint64_t size = l->task->size;
-	if (!l->seen)
-		s3_req_text(r, "the bucket has no such object");
-	else if (l->seen_size != size)
+	if (l->any_key) {
+		l->task->got = l->seen; /* blob_s3_store_is_empty */
+		s3_req_text(r, "the bucket has no such object%s", l->seen ? "" : ", nor any other of this store");
+		end(l, ERR_NOT_FOUND, r->text);
+		return;
+	}
+	if (!l->seen) {
+		l->any_key = true;
+		ask(l);
+		return;
+	}
+	if (l->seen_size != size)
 		s3_req_text(r, "it has %llu bytes instead of %llu", (unsigned long long)l->seen_size, (unsigned long long)size);
 	else
 		s3_req_text(r, "the bucket lists the object, but a HEAD does not find it");
-	end(l, !l->seen ? ERR_NOT_FOUND : l->seen_size != size ? ERR_DAMAGED : ERR_UNAVAILABLE, r->text);
+	end(l, l->seen_size != size ? ERR_DAMAGED : ERR_UNAVAILABLE, r->text);
 }
 
 static void key_listed(struct s3_lister *l)

@@ -7,6 +7,9 @@
 
 static inline bool blob_backend_is_s3(const struct blob_backend *b) { return strcmp(b->v->name, "s3") == 0; }
 
+/* After an open that ended with NOT_FOUND: true if the bucket has no object of this store at all. */
+static inline bool blob_s3_store_is_empty(const struct blob_job *open) { return open->got == 0; }
+
 /* From now on the writer's requests are retried until they succeed or the writer is abandoned. Errors that a retry cannot cure, such as
  * an upload that S3 no longer knows, still fail its jobs. */
 void blob_s3_keep_trying(struct blob_writer *w);

@@ -83,11 +83,30 @@ def an_rxon_worker_gets_its_task_when_the_payload_can_be_read(scratch: pathlib.P
         store.fault = {}
         worker.settle(worker.answer(poll))
         site.until(task, state="done", failed=0)
+    task = site.submit(payload=b"z" * 2 * MIB)
+    worker = Worker(site, name="direct").register(capabilities={"s3_config_hash": "1234"})
+    job = worker.ask("poll")
+    store.fault = OUTAGES[0]  # the worker's own download fails
+    worker.ask("failure", job)
+    equal(site.ask("task", "show", task)["failed"], 0, "failed attempts")
     site.gateway.stop()
 
 
 def a_wrong_bucket_or_prefix_damages_nothing(scratch: pathlib.Path) -> None:
     check_wrong_locations(start(scratch)[0])
+
+
+def a_service_that_has_started_empty_damages_nothing(scratch: pathlib.Path) -> None:
+    site, store = start(scratch)
+    tasks = [site.submit("t.Size") for _ in range(2)]
+    objects, store.objects = store.objects, {}
+    site.restart()
+    site.broker.wait_for("no object of this store")
+    site.broker.worker("t.Size", "wc -c")
+    wait_until(lambda: site.show(tasks[0])["acquired"] > 2 or site.damaged(), "several deliveries")
+    equal(site.damaged(), [], "damaged blobs")
+    store.objects = objects
+    equal([site.outcome(task) for task in tasks], ["done"] * 2, "the tasks")
 
 
 def a_lost_object_is_damage_until_it_is_back(scratch: pathlib.Path) -> None:
@@ -125,5 +144,5 @@ def paused_uploads_that_hold_all_memory_give_way(scratch: pathlib.Path) -> None:
 
 main([payloads_wait_out_every_outage_and_small_tasks_go_on, results_wait_out_every_outage_and_are_computed_once,
       an_rxon_worker_gets_its_task_when_the_payload_can_be_read, a_wrong_bucket_or_prefix_damages_nothing,
-      a_lost_object_is_damage_until_it_is_back, an_upload_that_is_abandoned_during_an_outage_is_removed_after_it,
-      paused_uploads_that_hold_all_memory_give_way])
+      a_service_that_has_started_empty_damages_nothing, a_lost_object_is_damage_until_it_is_back,
+      an_upload_that_is_abandoned_during_an_outage_is_removed_after_it, paused_uploads_that_hold_all_memory_give_way])

@@ -44,7 +44,7 @@ class S3Site:
         return self.broker.ask("task", "show", task)
 
     def damaged(self) -> list[str]:
-        return [row["digest"] for row in self.broker.ask("blob", "ls", "--damaged") or []]
+        return [row["digest"] for row in self.broker.ask("blob", "ls", "--all") or [] if row["damaged"]]
 
     def outcome(self, task: int) -> str:
         def final() -> str:
@@ -78,13 +78,13 @@ def check_round_trips(site: S3Site) -> None:
 
 def check_wrong_locations(site: S3Site) -> None:
     task = site.submit("t.Place")
-    for wrong, words in ({"blob_s3_prefix": '"typo/"'}, "blob_s3_prefix"), ({"blob_s3_bucket": '"typo"'}, ""):
+    for wrong in {"blob_s3_prefix": '"typo/"'}, {"blob_s3_bucket": '"typo"'}:
         site.restart(**wrong)
         worker = site.broker.worker("t.Place", "wc -c")
         worker.wait_for("its payload cannot be fetched")
         site.given_back(task)
         worker.kill_group()
-        contains(site.broker.run("blob", "put", site.file(), status=None).stderr, words or "UNAVAILABLE")
+        contains(site.broker.run("blob", "put", site.file(), status=None).stderr, "check blob_s3_endpoint")
         equal(site.damaged(), [], f"damaged blobs with {wrong}")
     site.restart()
     site.broker.worker("t.Place", "wc -c")

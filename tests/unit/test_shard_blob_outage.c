@@ -117,6 +117,18 @@ static void an_hour_of_read_errors_uses_no_attempt_and_few_deliveries(void **unu
 	stage_free(x);
 }
 
+static void a_worker_that_retries_the_read_until_its_time_limit_uses_no_attempt(void **unused)
+{
+	(void)unused;
+	struct stage *x = stage_new(1000, REDELIVERY_SAFE);
+	assert_int_equal(sim_spoil(x->w.sim, 0, x->file, 0, 1), 0);
+	(void)take(x);
+	assert_int_equal(fetch(&x->worker, 9, &x->content, 0), ERR_UNAVAILABLE);
+	client_credit(&x->worker, 1);
+	assert_int_equal(view_of(x, take(x)).failed, 0);
+	stage_free(x);
+}
+
 static void a_never_again_task_waits_for_its_payload_beyond_its_time_limit(void **unused)
 {
 	(void)unused;
@@ -178,6 +190,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(an_hour_of_read_errors_uses_no_attempt_and_few_deliveries),
+		cmocka_unit_test(a_worker_that_retries_the_read_until_its_time_limit_uses_no_attempt),
 		cmocka_unit_test(a_never_again_task_waits_for_its_payload_beyond_its_time_limit),
 		cmocka_unit_test(a_lost_payload_fails_its_task_at_the_second_read_and_recovers_when_it_is_back),
 		cmocka_unit_test(a_result_that_the_disk_refuses_uses_no_attempt),

@@ -69,6 +69,7 @@ struct job {
 	uint32_t transfer;
 	char *place;
 	bool cancelled, reported;
+	bool checking;        /* its failure waits until the broker has tried to read the payload */
 };
 
 /* A request, until it is over. */

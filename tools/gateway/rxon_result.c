@@ -92,6 +92,32 @@ static void on_shown(struct talk *v, const struct msg_reply *m)
 		ignore(v, "deadline_exceeded", "the task has ended already");
 }
 
+static void on_checked(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
+{
+	struct rxon_worker *w = ((struct client *)ctx)->ctx;
+	(void)c;
+	for (struct job *j = w ? job_at(w->jobs.first) : NULL; j; j = job_at(j->node.next))
+		if (j->checking && j->transfer == done->transfer) {
+			j->checking = false;
+			worker_wake(w);
+		}
+}
+
+/* A worker that fetches its payload from the bucket may have failed because of an outage that the broker has not noticed. So the broker
+ * is made to read the payload first: if it cannot, it does not count the failure. Returns true while that is under way. */
+static bool check_payload(struct job *j)
+{
+	const struct hlk_task_info *i = hlk_task_info(j->task);
+	struct client *client = j->worker->client;
+	struct hlk_payload p;
+	if (j->place && !i->never_again && hlk_payload_of(client->hlk, i->kind, i->payload, i->size, &p) == HLK_OK)
+		j->checking = hlk_blob_get(client->hlk, p.blob.digest, &(struct hlk_blob_sink){ .length = 1 }, on_checked, client,
+					   &j->transfer) == HLK_OK;
+	free(j->place);
+	j->place = NULL;
+	return j->checking;
+}
+
 static void report(struct talk *v, struct job *j)
 {
 	struct buf text = { 0 };
@@ -102,6 +128,10 @@ static void report(struct talk *v, struct job *j)
 	}
 	if (j->state != JOB_RUNNING)
 		job_enter(j, JOB_RUNNING);
+	if (class != HLK_OK && class != HLK_CANCELLED && check_payload(j)) {
+		buf_free(&text);
+		return;
+	}
 	j->reported = true;
 	if (class == HLK_CANCELLED && j->cancelled) {
 		(void)hlk_confirm_cancel(j->task);
