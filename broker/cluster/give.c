@@ -1,13 +1,14 @@
 /* broker/cluster/give.c: files for a node that pulls them.
  *
- * 1. Files are asked for by kind and number, never by name; and of the log only what all members have alike is given.
- * 2. A file stays open from its first piece to its last: a checkpoint may be replaced meanwhile. */
+ * 1. Files are asked for by kind and number, never by name; and a whole file of the log is given only if all members have it alike.
+ * 2. A file stays open from its first piece to its last: a checkpoint may be replaced meanwhile.
+ * 3. A range of a segment is given as it is on the disk, also by a node whose log does not open: the receiver proves it (repair.c). */
 #include <errno.h>
 
 #include "broker/state/blob_index.h"
 #include "node_impl.h"
 
-enum { GIVES_MAX = 2 * PULLS * NODES_MAX, IDLE_MS = 30000 };
+enum { GIVES_MAX = 2 * PULLS * NODES_MAX, IDLE_MS = 30000, READ_TRIES = 3 };
 
 struct give {
 	struct chain_node node;
@@ -17,6 +18,7 @@ struct give {
 	struct io_op op;
 	int64_t result;
 	uint64_t asked_ms;
+	uint32_t failures;      /* of this read */
 	bool busy, done;
 };
 
@@ -70,6 +72,37 @@ static enum err give_new(struct node *n, struct node_link *l, const struct node_
 	return ERR_OK;
 }
 
+/* One read, past the page cache: the segment may be written to meanwhile. */
+static enum err range_new(struct node *n, struct node_link *l, const struct node_file *m, struct give **out)
+{
+	char name[INSTALL_NAME];
+	uint64_t readable = UINT64_MAX;
+	if (m->offset % DISK_BLOCK != 0 || m->size % DISK_BLOCK != 0 || m->size == 0 || m->number > UINT32_MAX)
+		return ERR_INVALID_INPUT;
+	if (n->log && damage_readable(n->log, (uint32_t)m->number, &readable) != ERR_OK)
+		return ERR_NOT_FOUND;
+	install_name(INSTALL_SEGMENT, (uint32_t)m->number, false, name);
+	int64_t size = n->io->v->size_of(n->io, name);
+	uint64_t end = size < 0 ? 0 : MIN_OF(readable, (uint64_t)size / DISK_BLOCK * DISK_BLOCK);
+	if (size == -ENOENT || (size >= 0 && m->offset >= end))
+		return ERR_NOT_FOUND;
+	int file = size < 0 ? (int)size : n->io->v->open(n->io, name, IO_READONLY | IO_DIRECT);
+	if (file < 0)
+		return ERR_UNAVAILABLE;
+	struct give *g = *out = zalloc(sizeof *g);
+	*g = (struct give){ .owner = n, .link = l, .file = *m, .op = { .file = file, .done = completed, .ctx = g } };
+	g->file.size = end;
+	g->op.data = aligned_alloc(DISK_BLOCK, MIN_OF(m->size, (uint64_t)PULL_BYTES));
+	ENSURE(g->op.data != NULL);
+	chain_append(&n->gives, &g->node);
+	return ERR_OK;
+}
+
+static enum err begin(struct node *n, struct node_link *l, const struct node_file *m, struct give **out)
+{
+	return m->kind == FILE_RANGE ? range_new(n, l, m, out) : m->offset == 0 ? give_new(n, l, m, out) : ERR_UNAVAILABLE;
+}
+
 void give_asked(struct node *n, struct node_link *l, const struct node_file *m)
 {
 	struct give *g = NULL;
@@ -82,13 +115,16 @@ void give_asked(struct node *n, struct node_link *l, const struct node_file *m)
 		distrust(n, m);
 		return;
 	}
-	enum err e = g ? ERR_OK : m->offset == 0 && count < GIVES_MAX ? give_new(n, l, m, &g) : ERR_UNAVAILABLE;
+	enum err e = g ? ERR_OK : count < GIVES_MAX ? begin(n, l, m, &g) : ERR_UNAVAILABLE;
 	if (e != ERR_OK || g->busy || m->offset > g->file.size) {
 		answer(l, m, e != ERR_OK ? e : ERR_INVALID_INPUT, span_of(NULL, 0));
 		return;
 	}
 	g->op.offset = g->file.offset = m->offset;
 	g->op.len = MIN_OF(g->file.size - m->offset, (uint64_t)PULL_BYTES);
+	if (g->file.kind == FILE_RANGE)
+		g->op.len = MIN_OF(g->op.len, m->size);
+	g->failures = 0;
 	g->op.kind = g->op.len > 0 ? IO_READ : IO_NOP;
 	g->asked_ms = n->now_ms;
 	g->busy = true;
@@ -101,7 +137,7 @@ static void send_piece(struct give *g)
 	answer(g->link, &g->file, g->result < 0 ? ERR_IO : ERR_OK, span_of(g->op.data, got));
 	if (g->result == -EIO)
 		distrust(g->owner, &g->file);
-	if (got == 0 || g->file.offset + got == g->file.size)
+	if (got == 0 || g->file.kind == FILE_RANGE || g->file.offset + got == g->file.size)
 		g->link = NULL;
 }
 
@@ -110,6 +146,10 @@ void gives_run(struct node *n)
 	for (struct chain_node *at = n->gives.first, *next; at; at = next) {
 		struct give *g = give_of(at);
 		next = at->next;
+		if (g->done && g->link && g->result == -EIO && ++g->failures < READ_TRIES) {
+			g->done = false;
+			io_submit(n->io, &g->op);
+		}
 		if (g->done && g->link)
 			send_piece(g);
 		if (g->done)

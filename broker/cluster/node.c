@@ -1,7 +1,7 @@
 /* broker/cluster/node.c: a node opens, turns, takes over, hands over, and opens its store again. Read node_turn_until first.
  *
  * 1. Links are read before the log looks at the time: a node that stood still hears its leader before it doubts it.
- * 2. A node without a log that opens has a new number, and so has promised nothing.
+ * 2. A node without a log that opens has a new number, and so has promised nothing, unless that log can be repaired.
  * 3. A shard is closed only when the io has no connection of it any more. */
 #include <errno.h>
 #include <stdarg.h>
@@ -21,7 +21,7 @@ void node_note(const struct node *n, enum shard_level level, const char *event, 
 static void look(struct node *n)
 {
 	n->now_ms = io_now_ns(n->io) / 1000000;
-	n->standing = n->log ? log_standing(n->log) : (struct log_standing){ 0 };
+	n->standing = n->log ? log_standing(n->log) : (struct log_standing){ .index = n->repair.found.index }; /* the leader keeps the rest */
 }
 
 static void must(struct node *n, enum err e, const char *text)
@@ -34,6 +34,7 @@ static void must(struct node *n, enum err e, const char *text)
 
 static enum err open_store(struct node *n, bool create, char text[256])
 {
+	n->group.damage = &n->repair.found;
 	enum err e = n->config.open(n->config.ctx, &n->cluster, create, &n->shard, text);
 	n->shard = e == ERR_OK ? n->shard : NULL;
 	n->log = n->shard ? n->shard->log : NULL;
@@ -41,11 +42,14 @@ static enum err open_store(struct node *n, bool create, char text[256])
 	struct log_origin origin = { n->log ? log_store(n->log) : 0, n->standing.incarnation, n->standing.id };
 	if (!n->log && log_origin(n->io, &origin, text) != ERR_OK)
 		return ERR_IO;
-	if (e == ERR_DAMAGED && origin.member != 0)
+	bool repairs = n->repair.found.segment != 0;
+	if (repairs)
+		node_note(n, SHARD_WARN, "damaged", "%s: this node asks the others for intact copies", text);
+	else if (e == ERR_DAMAGED && origin.member != 0)
 		node_note(n, SHARD_ERROR, "damaged", "%s: this node joins anew, and copies all from the others; without them see hillockd recover", text);
 	else if (e != ERR_OK && e != ERR_NOT_FOUND)
 		return e;
-	if (!n->log) {
+	if (!n->log && !repairs) {
 		n->io->v->random(n->io, &origin.member, sizeof origin.member);
 		origin.member |= LOG_FOUNDER << 1;
 	}
@@ -61,6 +65,7 @@ static void close_store(struct node *n)
 	struct shard *s = n->shard;
 	pulls_cancel(n);
 	snapshot_forget(n);
+	repair_cancel(n);
 	while (s && s->conns.first) {
 		s->stop.stage = STOP_DONE;
 		for (struct conn *c = s->conns.first; c; c = c->next)
@@ -138,6 +143,7 @@ static void tick(struct node *n)
 	if (n->state.store == 0 && founding_allowed(n))
 		must(n, open_store(n, true, text), text);
 	snapshot_tick(n);
+	repair_tick(n);
 	health_tick(n);
 	spread_tick(n);
 	if (n->standing.leads)
@@ -170,6 +176,7 @@ void node_turn_until(struct node *n, uint64_t until_ns)
 		copies_run(n);
 	peers_tell(n);
 	pulls_run(n);
+	repair_run(n);
 	gives_run(n);
 	links_write(&n->links);
 	if (n->stopping)

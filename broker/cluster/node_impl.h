@@ -7,6 +7,7 @@
 #include "link.h"
 #include "members.h"
 #include "node.h"
+#include "repair.h"
 #include "progress.h"
 #include "storage/log/install.h"
 #include "takeover.h"
@@ -25,7 +26,8 @@ struct peer {
 
 /* ---- pull.c: one file from whoever has it ---- */
 
-enum { FILE_BLOB = INSTALL_KINDS, PULL_BYTES = 1 << 20, PULLS = 5 }; /* the first is for the log, the others for blobs */
+enum { FILE_BLOB = INSTALL_KINDS, FILE_RANGE /* of a segment: repair.h */ };
+enum { PULL_BYTES = 1 << 20, PULLS = 5 }; /* the first is for the log, the others for blobs */
 enum pull_stage { PULL_IDLE, PULL_CHOOSE, PULL_ASKED, PULL_WRITE, PULL_SYNC, PULL_SYNC_DIR };
 
 struct pull_order {
@@ -72,9 +74,10 @@ void gives_close(struct node *n);
 struct snapshot {
 	bool active, cleared;
 	struct install_plan plan;
+	struct buf refused; /* uint32_t: a segment, each time that no node had it intact */
 	uint64_t retry_ms, pause_ms;
 };
-/* An offer begins one; so does a tick where there is no log, or a segment is hurt. */
+/* An offer begins one; so does a tick where there is no log. */
 void snapshot_offered(void *ctx, uint64_t from);
 void snapshot_tick(struct node *n);
 void snapshot_forget(struct node *n);
@@ -138,6 +141,7 @@ struct node {
 	uint64_t tickets;
 	struct chain gives, spreads;
 	struct snapshot snapshot;
+	struct repair repair;
 	struct copies copies;
 	struct timekeeper time;
 	bool told_clock;               /* the operator was told that this node's wall clock is ignored */

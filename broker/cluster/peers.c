@@ -105,6 +105,7 @@ static void say_state(struct node_link *l)
 	const struct node *n = owner_of(l);
 	struct node_msg m = { .kind = NODE_STATE, .state = n->state };
 	takeover_tell(n, &m.state);
+	m.state.flags |= NODE_SERVES_RANGES;
 	if (roster_named(n, l->peer.name))
 		m.state.flags |= NODE_NAMES_YOU | (members_find(log_members(n->log), l->state.id) >= 0 ? NODE_COUNTS_YOU : 0);
 	link_say(l, &m);
@@ -182,6 +183,8 @@ static void on_message(struct node_link *l, const struct node_msg *m)
 		on_raft(n, l, &m->raft, m->bytes);
 	else if (m->kind == NODE_GET)
 		give_asked(n, l, &m->file);
+	else if (m->kind == NODE_DATA && m->file.ticket == n->repair.source.ticket)
+		repair_data(n, l, m);
 	else if (m->kind == NODE_DATA)
 		pulls_data(n, l, m);
 	else if (m->kind == NODE_TAKE)
@@ -197,6 +200,7 @@ static void on_ended(struct node_link *l)
 	struct node *n = owner_of(l);
 	struct peer *p = l->dialled && !l->bulk ? peer_named(n, l->peer.name) : NULL;
 	pulls_link_ended(n, l);
+	repair_link_ended(n, l);
 	gives_link_ended(n, l);
 	if (n->log && !l->bulk && l->state.id != 0 && !is_foreign(n, &l->state))
 		log_gone(n->log, l->state.id);

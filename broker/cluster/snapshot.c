@@ -1,7 +1,8 @@
-/* broker/cluster/snapshot.c: files of the log from the others: all that a node lacks that is new or far behind, or one damaged segment.
+/* broker/cluster/snapshot.c: files of the log from the others: all that a node lacks that is new, far behind, or damaged beyond repair.
  *
- * 1. The checkpoint is the leader's, for that node has the entries behind it. Everything else is anybody's.
- * 2. A try that fails keeps the files that are whole. The next waits longer, so that the others can delete what they have kept for it. */
+ * 1. The checkpoint is the leader's, for that node has the entries behind it. Only a damaged member takes that of any node.
+ * 2. A try that fails keeps the files that are whole. The next waits longer, so that the others can delete what they have kept for it.
+ * 3. A segment is taken with damage in it only after the others have had the chance to repair it, from this node's files too. */
 #include <errno.h>
 
 #include "node_impl.h"
@@ -16,17 +17,23 @@ static void pull_file(struct node *n, const struct install_file *file, uint64_t 
 	pull_begin(&n->pulls[0], &order, done);
 }
 
-void snapshot_forget(struct node *n)
+static void end_try(struct node *n)
 {
 	buf_free(&n->snapshot.plan.files);
 	n->snapshot.active = false;
+}
+
+void snapshot_forget(struct node *n)
+{
+	end_try(n);
+	buf_free(&n->snapshot.refused);
 }
 
 static void try_later(struct node *n, enum err e)
 {
 	struct snapshot *x = &n->snapshot;
 	uint64_t most = (uint64_t)(e == ERR_UNAVAILABLE ? 1 : PAUSE_MAX_ELECTIONS) * n->config.election_ms;
-	snapshot_forget(n);
+	end_try(n);
 	x->pause_ms = MIN_OF(2 * x->pause_ms + 10, most);
 	x->retry_ms = n->now_ms + x->pause_ms;
 }
@@ -46,15 +53,23 @@ static void commit(struct node *n)
 	try_later(n, ERR_IO);
 }
 
+/* A node that is told of damage serves the segment again when its repair is over. If the damage is still there then, it will stay, and
+ * no node could ever join unless it took the segment as it is. */
+static bool is_beyond_repair(const struct node *n, uint32_t segment)
+{
+	const uint32_t *refused = (const void *)n->snapshot.refused.data;
+	uint32_t times = 0;
+	for (size_t i = 0; i < n->snapshot.refused.len / sizeof *refused; i++)
+		times += refused[i] == segment;
+	return times >= 2;
+}
+
 static void pulled(struct node *n, const struct pull_order *order, enum err e)
 {
 	struct buf *files = &n->snapshot.plan.files;
 	struct install_file next = order->check.file;
-	if (e == ERR_NOT_FOUND && next.kind == INSTALL_SEGMENT && !next.lossy) { /* else no node could ever join */
-		next.lossy = true;
-		pull_file(n, &next, 0, pulled);
-		return;
-	}
+	if (e == ERR_NOT_FOUND && next.kind == INSTALL_SEGMENT && !next.lossy)
+		buf_append(&n->snapshot.refused, &next.number, sizeof next.number);
 	if (e != ERR_OK && !(e == ERR_NOT_FOUND && next.lossy)) {
 		try_later(n, e);
 		return;
@@ -67,6 +82,7 @@ static void pulled(struct node *n, const struct pull_order *order, enum err e)
 	}
 	files->len -= sizeof next;
 	memcpy(&next, files->data + files->len, sizeof next);
+	next.lossy = next.lossy || (next.kind == INSTALL_SEGMENT && is_beyond_repair(n, next.number));
 	pull_file(n, &next, 0, pulled);
 }
 
@@ -91,20 +107,17 @@ void snapshot_offered(void *ctx, uint64_t from)
 	pull_file(n, &(struct install_file){ .kind = INSTALL_CHECKPOINT }, from, pulled);
 }
 
-static void mended(struct node *n, const struct pull_order *order, enum err e)
-{
-	if (e == ERR_OK || e == ERR_NOT_FOUND)
-		install_mended(n->log, order->check.file.number, e == ERR_OK);
-	else
-		try_later(n, e);
-}
-
+/* A log that does not open is replaced only by a checkpoint that covers the damage: what follows that checkpoint stays. */
 void snapshot_tick(struct node *n)
 {
-	const struct node_link *leader = n->log ? NULL : link_with(n, NODE_LEADS | NODE_COUNTS_YOU);
-	struct install_file file = { .kind = INSTALL_SEGMENT, .number = n->standing.hurt };
-	if (leader)
+	const struct repair *repair = &n->repair;
+	if (n->log || repair->stage != REPAIR_IDLE)
+		return;
+	const struct node_link *leader = repair->found.segment != 0 ? NULL : link_with(n, NODE_LEADS | NODE_COUNTS_YOU);
+	if (repair->snapshot_from != 0)
+		snapshot_offered(n, repair->snapshot_from);
+	else if (leader && leader->state.checkpoint >= repair->found.index)
 		snapshot_offered(n, leader->state.id);
-	else if (may_begin(n) && file.number != 0 && install_sealed(n->log, file.number, &file.bytes) == ERR_OK)
-		pull_file(n, &file, 0, mended);
+	else if (leader)
+		repair_ask_checkpoint(n);
 }

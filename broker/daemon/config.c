@@ -223,6 +223,9 @@ const struct config_key config_keys[] = {
 	  "Most bytes that one turn of the loop writes and syncs at once." },
 	{ "cache_size", CONFIG_SIZE, AT(cache_bytes), 1 * MIB, 1024 * GIB, DEFAULT_CACHE_BYTES, NULL,
 	  "Memory for the recent end of the log and for what is read back from disk." },
+	{ "scrub_rate", CONFIG_SIZE, AT(scrub_rate), 0, 1024 * MIB, 8 * MIB, NULL,
+	  "Bytes per second at which the log is read in the background to find damage; 0 turns that off.\n"
+	  "After each pass the scrubber rests nine times as long as the pass took, and at least 10 seconds." },
 	{ "reserve_segments", CONFIG_INT, AT(reserve_segments), 1, 1024, DEFAULT_RESERVE_SEGMENTS, NULL,
 	  "Segments kept free for settling tasks when the disk fills up; new tasks are refused before that." },
 	{ "recv_buffers", CONFIG_INT, AT(recv_buffers), 16, 32768, 1024, NULL,

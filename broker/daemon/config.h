@@ -69,7 +69,7 @@ struct config {
 	uint64_t blob_uploads, blob_session_uploads;
 
 	/* storage and the loop */
-	uint64_t segment_bytes, batch_bytes, cache_bytes, reserve_segments;
+	uint64_t segment_bytes, batch_bytes, cache_bytes, reserve_segments, scrub_rate;
 	uint64_t recv_buffers, recv_buffer_bytes, spin_us, stop_timeout_ms;
 
 	/* The line of the file where each key of the table was set; 0 = nowhere, CONFIG_LINE_COMMAND = on the command line. */

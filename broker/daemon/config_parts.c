@@ -70,6 +70,7 @@ struct shard_config shard_config_of(const struct config *c)
 		.access_token_ms = c->access_token_ms,
 		.segment_bytes = c->segment_bytes,
 		.cache_bytes = c->cache_bytes,
+		.scrub_rate = c->scrub_rate,
 		.batch_bytes = (uint32_t)c->batch_bytes,
 		.reserve_segments = (uint32_t)c->reserve_segments,
 		.blob_above = (uint32_t)c->blob_threshold_bytes,

@@ -21,6 +21,7 @@
 #include "part.h"
 #include "permit.h"
 #include "audit.h"
+#include "storage/log/scrub.h"
 
 enum { COMPACT_MS = 1000 };
 
@@ -125,7 +126,11 @@ static void on_fatal(void *ctx, const char *what, int errno_value)
 static void on_log_note(void *ctx, const char *line)
 {
 	static const char routine[] = "checkpoint at"; /* an event has a budget of lines: these must not use up that of the rare ones */
-	shard_note(shard_of(ctx), SHARD_INFO, "log", strncmp(line, routine, sizeof routine - 1) == 0 ? "routine" : "note", "%s", line);
+	static const char scrub[] = "scrub: ";
+	if (strncmp(line, scrub, sizeof scrub - 1) == 0)
+		shard_note(shard_of(ctx), SHARD_ERROR, "log", "scrub", "%s", line + sizeof scrub - 1);
+	else
+		shard_note(shard_of(ctx), SHARD_INFO, "log", strncmp(line, routine, sizeof routine - 1) == 0 ? "routine" : "note", "%s", line);
 }
 
 /* ---- callbacks of the task machine ---- */
@@ -220,7 +225,10 @@ static enum err open_log(struct shard *s, char text[256])
 		.note = on_log_note,
 	};
 	state_attach(&s->state, &config);
-	return log_open(&config, &s->log, text);
+	enum err e = log_open(&config, &s->log, text);
+	if (e == ERR_OK)
+		log_scrub(s->log, k->scrub_rate);
+	return e;
 }
 
 static void open_tasks(struct shard *s)

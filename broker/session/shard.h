@@ -70,6 +70,7 @@ struct shard_config {
 
 	/* log_config's values; io, node_name, ctx and callbacks are filled in by the shard */
 	uint64_t segment_bytes, cache_bytes;
+	uint64_t scrub_rate;          /* bytes per second for log_scrub; 0 = off */
 	uint32_t batch_bytes, reserve_segments;
 	uint64_t image_above;         /* as in struct log_config */
 	bool create, accept_loss;

@@ -3,6 +3,7 @@
 #include "broker/tasks/loss.h"
 #include "feature.h"
 #include "memory.h"
+#include "storage/log/scrub.h"
 
 void figure(struct figures *f, const char *name, double value)
 {
@@ -149,6 +150,11 @@ static void put_log(struct shard *s, struct figures *o)
 	figure(o, "log_cache_misses_total", (double)l.cache_misses);
 	PUT("log_", l, recovered_entries);
 	PUT("log_", l, recovered_ms);
+	const struct log_scrub_stats scrub = log_scrub_stats(s->log);
+	figure(o, "log_scrubbed_bytes_total", (double)scrub.bytes);
+	figure(o, "log_scrub_passes_total", (double)scrub.passes);
+	figure(o, "log_scrub_read_errors_total", (double)scrub.read_errors);
+	PUT("log_", scrub, damaged_segments);
 	figure(o, "log_full", log_room(s->log) == LOG_ROOM_OK ? 0 : 1);
 }
 

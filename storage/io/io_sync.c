@@ -3,6 +3,7 @@
  * They turn the ring by themselves, so callbacks of other operations and connections may run inside them.
  * Invariant: on return no operation of theirs is in flight. */
 #include "io.h"
+#include "io_patient.h"
 
 #include <errno.h>
 
@@ -57,6 +58,18 @@ int64_t io_do(struct io *io, enum io_op_kind kind, int file, void *data, size_t 
 	return (int64_t)moved;
 }
 
+int64_t io_read_patiently(struct io *io, int file, void *data, size_t len, uint64_t offset)
+{
+	int64_t res = io_do(io, IO_READ, file, data, len, offset);
+	for (uint64_t pause_ms = 10; res == -EIO && pause_ms <= 160; pause_ms *= 4) {
+		uint64_t until_ns = io_now_ns(io) + pause_ms * 1000000;
+		for (int reaps = 0; reaps < 1000 && io_now_ns(io) < until_ns; reaps++)
+			(void)io_reap(io, until_ns);
+		res = io_do(io, IO_READ, file, data, len, offset);
+	}
+	return res;
+}
+
 /* Exactly as much more room as the file needs: it may be as large as memory. */
 static int make_room(struct buf *out, uint64_t more)
 {
@@ -84,7 +97,7 @@ int io_read_file(struct io *io, const char *name, size_t max, struct buf *out)
 	size_t before = out->len;
 	if (size > 0) {
 		uint8_t *at = buf_extend(out, (size_t)size);
-		int64_t n = io_do(io, IO_READ, file, at, (size_t)size, 0);
+		int64_t n = io_read_patiently(io, file, at, (size_t)size, 0);
 		if (n >= 0 && n < size)
 			n = -EIO; /* it shrank under our hands: nobody else may touch this directory */
 		if (n < 0)

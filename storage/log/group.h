@@ -16,6 +16,7 @@ struct log_group {
 	uint32_t election_ms;
 	uint64_t keep_bytes;          /* of entries that only other members still need */
 	struct raft_members founders; /* a store that was alone begins with these; it is LOG_FOUNDER, and the only voter */
+	struct log_damage *damage;    /* damage.h; set by a log_open that fails with ERR_DAMAGED. May be NULL */
 	void *ctx;
 	bool (*takes)(void *ctx, uint64_t to);                 /* entries, now; log_resume when it does again */
 	void (*send)(void *ctx, const struct raft_message *m); /* entry.bytes: a batch as on disk, without its padding */
@@ -27,7 +28,7 @@ struct log_standing {
 	uint64_t index;     /* applied */
 	uint64_t index_term, lag, checkpoint;
 	uint32_t sum;       /* of the state at that entry; 0: not known */
-	uint32_t hurt;      /* a sealed segment of which another copy is wanted; 0 = none */
+	uint32_t hurt;      /* a segment that is to be repaired (damage.h); 0 = none */
 	bool leads;         /* and has applied all that earlier leaders have committed */
 	bool over, doubt;
 	bool stuck;         /* the disk has no room for the next entry */

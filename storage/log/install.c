@@ -1,12 +1,14 @@
 /* storage/log/install.c: see install.h. Copies are called NAME.new.
  *
  * 1. "identity.new" is written last and renamed last. While it is there, every start does all that is left of the exchange.
- * 2. A member keeps its vote over a snapshot. One with a new number has none. */
+ * 2. A member keeps its vote over a snapshot. One with a new number has none.
+ * 3. A snapshot replaces no sealed segment that this node has, and removes later segments only if they are of another history. */
 #include "install.h"
 
 #include <errno.h>
 
 #include "member.h"
+#include "storage/io/io_patient.h"
 
 static const char identity_copy[] = "identity.new", checkpoint_copy[] = "checkpoint.new";
 
@@ -69,7 +71,7 @@ enum err install_sealed(struct log *log, uint32_t number, uint64_t *bytes)
 		return ERR_NOT_FOUND;
 	segment->reusable = false; /* its reader may outlast it */
 	*bytes = segment->bytes;
-	return ERR_OK;
+	return segment->hurt ? ERR_UNAVAILABLE : ERR_OK;
 }
 
 void install_distrust(struct log *log, enum install_kind kind, uint32_t number)
@@ -80,18 +82,21 @@ void install_distrust(struct log *log, enum install_kind kind, uint32_t number)
 	else if (kind == INSTALL_INDEX)
 		log->member->over = true; /* a start makes it anew */
 	else if (kind == INSTALL_SEGMENT && segment)
-		(void)member_hurt(log, segment);
+		(void)damage_suspect(log, segment);
 }
 
-void install_mended(struct log *log, uint32_t number, bool copied)
+/* An index proves that its segment was sealed here, so all of the segment is committed. Damage in it is repaired in place. */
+static bool has_sealed(struct io *io, uint64_t store, const struct checkpoint_segment *named)
 {
-	struct segment *segment = segments_find(&log->segments, number);
-	if (segment)
-		segment->hurt = copied ? HURT_COPIED : HURT_FOR_GOOD;
-	if (segment && !copied)
-		log_note(log, "no member has segment %08x whole: what cannot be read of it is lost", number);
-	log->member->hurt = 0;
-	log->member->tidy_ms = 0;
+	struct buf bytes = { NULL, 0, 0 };
+	struct span state;
+	char text[256], name[INSTALL_NAME];
+	install_name(INSTALL_INDEX, named->number, false, name);
+	bool has = io_read_file(io, name, SIZE_MAX, &bytes) == 0 && index_decode(buf_span(&bytes), store, named->number, &state, text) == ERR_OK &&
+		   index_segment_bytes(buf_span(&bytes)) == named->bytes;
+	buf_free(&bytes);
+	install_name(INSTALL_SEGMENT, named->number, false, name);
+	return has && io->v->size_of(io, name) > 0;
 }
 
 void install_plan(struct io *io, struct log *log, const struct install_check *checkpoint, struct install_plan *out)
@@ -102,7 +107,7 @@ void install_plan(struct io *io, struct log *log, const struct install_check *ch
 	*out = (struct install_plan){ .index = c.index, .term = c.term };
 	for (const struct checkpoint_segment *named = c.segments; named < c.segments + c.segment_count; named++) {
 		const struct segment *own = log && named->number < log->member->replayed_from ? segments_find(&log->segments, named->number) : NULL;
-		if (own && own->ending == END_NOT && own->hurt == HURT_NOT)
+		if (own ? own->ending == END_NOT : has_sealed(io, checkpoint->store, named))
 			continue;
 		for (enum install_kind kind = INSTALL_SEGMENT; kind <= INSTALL_INDEX; kind++) {
 			const struct install_file file = { kind, named->number, named->bytes, kind == INSTALL_SEGMENT && named->lost_words > 0 };
@@ -148,8 +153,8 @@ static int remove_file(struct io *io, const char *name)
 	return res == -ENOENT ? 0 : res;
 }
 
-/* Copies of segments below `next` take their places; all other copies go. So do the files from `next` on, unless that is 0. */
-static int exchange_segments(struct io *io, uint32_t next)
+/* Copies of segments below `next` take their places; all other copies go. If `stale`, so do the files behind that of `next`. */
+static int exchange_segments(struct io *io, uint32_t next, bool stale)
 {
 	struct buf names = { NULL, 0, 0 };
 	int res = io->v->list(io, "", each_name, &names);
@@ -161,7 +166,7 @@ static int exchange_segments(struct io *io, uint32_t next)
 		bool copy = strcmp(name + strlen(own), ".new") == 0;
 		if (number > 0 && number < next && copy)
 			res = io->v->rename(io, name, own);
-		else if (number > 0 && number >= next && (copy || next > 0))
+		else if (number > 0 && number >= next && (copy || (stale && segment_number(own, "log") != next)))
 			res = remove_file(io, name);
 	}
 	buf_free(&names);
@@ -171,24 +176,43 @@ static int exchange_segments(struct io *io, uint32_t next)
 int install_clear(struct io *io)
 {
 	int res = remove_file(io, checkpoint_copy);
-	return res < 0 ? res : exchange_segments(io, 0);
+	return res < 0 ? res : exchange_segments(io, 0, false);
+}
+
+/* Does our segment behind this checkpoint begin with an entry of another history? A damaged header proves nothing. 1, 0 or -errno. */
+static int is_stale(struct io *io, uint64_t store, const struct checkpoint *c, const char *name)
+{
+	uint8_t bytes[BATCH_HEADER];
+	struct batch_head head;
+	int file = io->v->open(io, name, IO_READONLY);
+	if (file < 0)
+		return file;
+	int64_t got = io_read_patiently(io, file, bytes, sizeof bytes, 0);
+	io->v->close(io, file);
+	return got == BATCH_HEADER && batch_head_decode(span_of(bytes, sizeof bytes), &head) && head.store == store &&
+	       head.segment == c->next_segment && head.prev != c->hash;
+}
+
+static int exchange_log(struct io *io, uint64_t store, const struct checkpoint *c)
+{
+	char name[INSTALL_NAME];
+	install_name(INSTALL_SEGMENT, c->next_segment, false, name);
+	int stale = is_stale(io, store, c, name);
+	int res = stale < 0 && stale != -ENOENT ? stale : remove_file(io, "tail");
+	res = res < 0 ? res : exchange_segments(io, c->next_segment, stale == 1);
+	return res < 0 || stale == 0 ? res : io_replace_file(io, name, span_of(NULL, 0));
 }
 
 static int exchange(struct io *io, uint64_t store)
 {
 	struct buf bytes = { NULL, 0, 0 };
 	struct checkpoint c = { 0 };
-	char text[256], name[INSTALL_NAME];
+	char text[256];
 	int res = io_read_file(io, checkpoint_copy, SIZE_MAX, &bytes);
 	if (res == -ENOENT)
 		return 0;
-	if (res == 0 && checkpoint_decode(buf_span(&bytes), store, &c, text) == ERR_OK) { /* else the start finds it damaged */
-		install_name(INSTALL_SEGMENT, c.next_segment, false, name);
-		res = remove_file(io, "tail");
-		res = res < 0 ? res : remove_file(io, "reach");
-		res = res < 0 ? res : exchange_segments(io, c.next_segment);
-		res = res < 0 ? res : io_replace_file(io, name, span_of(NULL, 0));
-	}
+	if (res == 0 && checkpoint_decode(buf_span(&bytes), store, &c, text) == ERR_OK) /* else the start finds it damaged */
+		res = exchange_log(io, store, &c);
 	checkpoint_free(&c);
 	buf_free(&bytes);
 	res = res < 0 ? res : io->v->rename(io, checkpoint_copy, "checkpoint");
@@ -204,6 +228,8 @@ enum err install_finish(struct io *io, char text[256])
 	if (identity_read(io, LOG_FORMAT, &now, text) == ERR_IO)
 		return ERR_IO;
 	int res = exchange(io, then.store);
+	if (res == 0 && now.member != then.member)
+		res = remove_file(io, "reach");
 	if (res == 0 && now.member != then.member)
 		res = vote_write(io, then.store, &(struct vote){ 0 });
 	res = res < 0 ? res : io->v->rename(io, identity_copy, "identity");

@@ -1,4 +1,4 @@
-/* storage/log/install.h: files of the log that come from other members: a snapshot, or another copy of a damaged segment.
+/* storage/log/install.h: files of the log that come from other members as a snapshot.
  *
  *   checkpoint -> install_plan -> its segments and indexes -> install_commit -> log_open puts them in place
  *
@@ -43,9 +43,8 @@ int install_clear(struct io *io);
 /* For log_open. */
 enum err install_finish(struct io *io, char text[256]) MUST_CHECK;
 
-/* Bytes of a segment that is sealed, and so the same on all members. ERR_AGAIN: it is not yet; ERR_NOT_FOUND. */
+/* Bytes of a segment that is sealed, and so the same on all members. ERR_AGAIN: it is not yet; ERR_UNAVAILABLE: it is being repaired;
+ * ERR_NOT_FOUND. */
 enum err install_sealed(struct log *log, uint32_t number, uint64_t *bytes) MUST_CHECK;
 /* Another member has found our file damaged. */
 void install_distrust(struct log *log, enum install_kind kind, uint32_t number);
-/* The copy of a segment that log_standing calls hurt has come; or nobody has one. */
-void install_mended(struct log *log, uint32_t number, bool copied);

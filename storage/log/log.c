@@ -523,6 +523,10 @@ void log_drive(struct log *log)
 	if (log->apply_next < log->cache.next)
 		apply_committed(log);
 	reach_drive(log);
+	if (log->scrub.rate > 0)
+		scrub_drive(log);
+	if (log->refetch_ms != UINT64_MAX)
+		damage_refetch(log);
 	if (log->cache.completed > 0)
 		cache_drive(log);
 	if (log->applied_segment < log->segments.active || log->checkpoint_wanted || log->checkpoint_forced)
@@ -633,6 +637,8 @@ void log_close(struct log *log)
 	}
 	while (log->imaging)
 		(void)io_reap(io, io_now_ns(io) + 1000000000ull);
+	scrub_close(log);
+	buf_free(&log->lost);
 	member_free(log);
 	log->replace.busy = false;
 	if (log->reach.file >= 0)

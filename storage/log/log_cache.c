@@ -427,7 +427,7 @@ static enum err fetch_from_chunks(struct log *log, struct segment *segment, uint
 			continue;
 		}
 		if (chunk->state == CHUNK_FAILED) {
-			bool its = chunk->only == addr, lasts = chunk->result >= 0 || (chunk->result == -EIO && segment->lost_words > 0);
+			bool its = chunk->only == addr, lasts = chunk->result >= 0;
 			if (!its && chunk->only != 0)
 				continue; /* it is the answer for another record */
 			chunk_free(c, i); /* the next try reads again */
@@ -476,6 +476,8 @@ enum err log_fetch(struct log *log, uint64_t addr, struct log_record *out)
 	struct segment *segment = segments_find(&log->segments, log_addr_segment(addr));
 	if (!segment || segment->ending != END_NOT || log_addr_offset(addr) + LOG_RECORD_HEADER > segment->bytes)
 		return ERR_NOT_FOUND;
-	enum err e = segment->hurt == HURT_COPIED ? ERR_IO : fetch_from_chunks(log, segment, addr, out);
-	return (e == ERR_DAMAGED || e == ERR_IO) && log->member && member_hurt(log, segment) ? ERR_RESOURCE_EXHAUSTED : e;
+	if (segment->rewritten)
+		return damage_of_fetch(log, segment, addr, ERR_AGAIN);
+	enum err e = fetch_from_chunks(log, segment, addr, out);
+	return e == ERR_DAMAGED || e == ERR_IO ? damage_of_fetch(log, segment, addr, e) : e;
 }

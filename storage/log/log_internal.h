@@ -1,6 +1,7 @@
 /* storage/log/log_internal.h: struct log, shared by the files of this folder. */
 #pragma once
 
+#include "damage.h"
 #include "group.h"
 #include "record.h"
 #include "replace.h"
@@ -108,6 +109,17 @@ struct reach {
 	bool busy, failing;
 };
 
+/* ---- scrub.c ---- */
+
+struct log_scrubber {
+	uint64_t rate;               /* bytes per second; 0: off */
+	uint64_t next_ms, began_ms;  /* of the next step; of this pass */
+	uint32_t segment, last;      /* the one it is at (0: between passes), and the last of this pass */
+	bool scanning;
+	struct scan scan;
+	uint64_t bytes, passes, read_errors;
+};
+
 /* ---- the log ---- */
 
 struct open_batch {
@@ -164,6 +176,10 @@ struct log {
 
 	struct reach reach;
 	struct discard discard;
+	struct log_scrubber scrub;
+	struct log_damage damage;    /* of a member: why its start fails */
+	struct buf lost;             /* damage.c: ranges of which there is no intact copy */
+	uint64_t refetch_ms;         /* when fetches that wait for a repair or a retry go on; UINT64_MAX: there are none */
 	uint64_t reserve_bytes;      /* of the file "reserve" */
 	uint64_t index_bytes;        /* of the newest index */
 	uint64_t sealed_ms;          /* when the last segment was */
@@ -228,6 +244,20 @@ void checkpoint_finished(void *ctx, struct replace_job *job, bool done);
 bool checkpoint_room(void *ctx, uint64_t bytes);
 /* At a start: one of this moment, durable on return. 0 or -errno. */
 int checkpoint_write(struct log *log) MUST_CHECK;
+
+/* damage.c */
+uint64_t damage_applied_bytes(struct log *log, const struct segment *segment);
+bool damage_is_lost(const struct log *log, uint64_t from_addr, uint64_t to_addr);
+bool damage_suspect(struct log *log, struct segment *segment); /* it is to be checked and repaired. False: no copy can come */
+void damage_tidy(struct log *log);                             /* of a member: chooses the next hurt segment */
+/* What log_fetch returns after ERR_IO or ERR_DAMAGED, or for ERR_AGAIN while a repaired segment is still being read. */
+enum err damage_of_fetch(struct log *log, struct segment *segment, uint64_t addr, enum err e);
+void damage_refetch(struct log *log);
+
+/* scrub.c */
+uint64_t scrub_next_ms(const struct log *log);
+void scrub_drive(struct log *log);
+void scrub_close(struct log *log);
 
 /* reach.c */
 struct reach_note reach_read(struct io *io, uint64_t store); /* zeros: it says nothing */

@@ -7,7 +7,8 @@
  *    indexes, which can be made again from what they index, and a last batch that is put back from its copy (log_tail.c).
  * 2. Where the chain of intact batches ends, the rest is a torn write only if nothing proves that more had been synced: no
  *    later intact header with a synced_end beyond, no index of this or a later segment, no vote or reach file that saw more.
- *    Otherwise it is damage: refused, or with accept_loss left behind (log_loss.c).
+ *    Otherwise it is damage, and is never cut: the start is refused, or with accept_loss it is left behind (log_loss.c). A member
+ *    reports the place, so that it can be repaired (damage.h).
  * 3. What is cut is overwritten with zeros, durably, before a new batch may be written. Every step can be repeated: a
  *    crash at any point leaves a directory that recovers to the same log.
  * 4. A missing file is damage, never an empty log. Only an index can be made again from its segment (log_reindex.c). */
@@ -257,7 +258,7 @@ static enum err load_index(struct recovery *r, const struct checkpoint_segment *
 	segment->lost_words = named->lost_words;
 	if (log->identity.member && named->lost_words == 0 && (uint64_t)size < named->bytes) {
 		log_note(log, "segment %08x is missing or too short: it is fetched from another member", named->number);
-		segment->hurt = HURT_WAITS;
+		segment->hurt = true;
 	}
 	enum err e = log->identity.member ? ERR_OK : recovery_check_sealed(r, segment, f && f->log);
 	if (e != ERR_OK)
@@ -543,6 +544,7 @@ enum err log_open(const struct log_config *config, struct log **out, char text[2
 	log->config.format = MAX_OF(config->format, (uint32_t)LOG_FORMAT);
 	log->opening = true;
 	log->reach.file = -1;
+	log->refetch_ms = UINT64_MAX;
 	log->body_max = (uint32_t)record_bytes(config->batch_bytes);
 	log->batch_max = batch_disk_bytes(log->body_max);
 	segments_init(&log->segments, &log->config);
@@ -554,6 +556,8 @@ enum err log_open(const struct log_config *config, struct log **out, char text[2
 	recovery_begin(&r);
 	e = recover(&r);
 	recovery_end(&r);
+	if (e == ERR_DAMAGED && config->group && config->group->damage)
+		*config->group->damage = log->damage;
 	if (e != ERR_OK) {
 		log_close(log);
 		return e;

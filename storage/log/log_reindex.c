@@ -34,6 +34,7 @@ enum err recovery_reindex(struct recovery *r, const struct checkpoint_segment *n
 	if (e == ERR_OK && w.unreadable > 0) {
 		(void)snprintf(r->text, 256, "%s, and segment %08x, which it could be made from, is damaged at offset %llu", why,
 			       named->number, (unsigned long long)w.first_gap);
+		log->damage = (struct log_damage){ .segment = named->number, .end = named->bytes, .index = log->index };
 		e = recovery_damaged(r);
 	} else if (e == ERR_OK && r->readonly) {
 		log_note(log, "%s; the next start makes it anew from its segment", why);

@@ -7,6 +7,9 @@
 #include <errno.h>
 
 #include "recover.h"
+#include "storage/io/io_patient.h"
+
+enum { PATIENT_BLOCKS = 32 }; /* after so many bad blocks, the others get one try each */
 
 /* ---- window ---- */
 
@@ -52,12 +55,13 @@ void window_free(struct window *w)
 static int read_tolerant(struct window *w, uint64_t offset, size_t len)
 {
 	for (size_t done = 0; done < len; done += DISK_BLOCK) {
-		int64_t res = io_do(w->io, IO_READ, w->file, w->data + done, DISK_BLOCK, offset + done);
+		int64_t res = w->unreadable < PATIENT_BLOCKS ? io_read_patiently(w->io, w->file, w->data + done, DISK_BLOCK, offset + done)
+							     : io_do(w->io, IO_READ, w->file, w->data + done, DISK_BLOCK, offset + done);
 		if (res == DISK_BLOCK)
 			continue;
 		if (res < 0 && res != -EIO)
 			return (int)res;
-		memset(w->data + done, 0xff, DISK_BLOCK);
+		memset(w->data + done, SCAN_UNREAD, DISK_BLOCK);
 		w->unreadable++;
 	}
 	return 0;
@@ -77,7 +81,8 @@ int window_get(struct window *w, uint64_t offset, size_t len, struct span *out)
 			ENSURE(w->data != NULL);
 		}
 		w->len = 0;
-		int64_t res = io_do(w->io, IO_READ, w->file, w->data, want, offset);
+		int64_t res = w->tolerant ? io_do(w->io, IO_READ, w->file, w->data, want, offset)
+					  : io_read_patiently(w->io, w->file, w->data, want, offset);
 		if (res == -EIO && w->tolerant)
 			res = read_tolerant(w, offset, want) == 0 ? (int64_t)want : -EIO;
 		if (res < 0)
@@ -165,6 +170,14 @@ static bool change_is_sane(const struct batch_head *head, struct span body)
 
 static bool is_void(const struct recovery *r, uint64_t index) { return r->vote.cut != 0 && index >= r->vote.cut; }
 
+/* What cannot be read may be an entry that this member has acknowledged: it must not pass for a torn write. */
+static int no_batch(struct recovery *r, struct span blocks)
+{
+	if (r->log->member && r->window.unreadable > 0 && scan_has_unread(blocks) && !is_void(r, r->expect.index + 1))
+		r->log->damage.unreadable = true;
+	return 0;
+}
+
 /* The intact batch at expect.offset that continues the log. 1, 0 where there is none, or -errno. */
 static int next_batch(struct recovery *r, struct batch_head *head, struct span *body)
 {
@@ -175,12 +188,12 @@ static int next_batch(struct recovery *r, struct batch_head *head, struct span *
 	if (res < 0)
 		return res == -ERANGE ? 0 : res;
 	if (batch_classify(bytes, &r->expect, head) != BATCH_GOOD || is_void(r, head->index))
-		return 0;
+		return no_batch(r, bytes);
 	res = window_get(w, r->expect.offset, batch_disk_bytes(head->body_len), &bytes);
 	if (res < 0)
 		return res == -ERANGE ? 0 : res;
 	*body = span_sub(bytes, BATCH_HEADER, head->body_len);
-	return batch_body_intact(head, *body) && change_is_sane(head, *body);
+	return batch_body_intact(head, *body) && change_is_sane(head, *body) ? 1 : no_batch(r, bytes);
 }
 
 /* ERR_FOREIGN with a text where a later version has written one of the records. */
@@ -305,6 +318,7 @@ static enum err member_goes_on(struct recovery *r, uint32_t next, bool *out)
 	res = res < 0 ? res : next_batch(r, &head, &body);
 	r->expect = here;
 	*out = res == 1;
+	r->log->damage.unreadable = r->log->damage.unreadable && !*out;
 	return res < 0 ? recovery_cannot_read(r, next, 0, res) : ERR_OK;
 }
 
@@ -340,6 +354,8 @@ struct rest {
 	uint64_t blank_from; /* in the segment that was looked at last: everything from here on is zeros, or of an earlier segment */
 	uint64_t index;      /* an intact header proves that more was synced, up to this entry; 0 = none does */
 	struct raft_place seen; /* the latest of all intact headers */
+	struct batch_head later; /* the first intact header in a later segment */
+	bool begun;          /* where the chain ends, there is what is left of a header */
 	bool cut;            /* the file ends inside a batch, though it had its size before that was written */
 };
 
@@ -363,8 +379,11 @@ static enum err look_at_rest(struct recovery *r, uint32_t number, uint64_t offse
 			reused = true;
 		else if (batch_resembles(bytes.data, r->log->store))
 			own_end = MAX_OF(own_end, offset + batch_disk_bytes(placed ? head.body_len : 0));
+		out->begun = out->begun || (log_addr(number, offset) == end_addr && !placed && batch_resembles(bytes.data, r->log->store));
 		if (!placed || head.segment != number || head.index < r->expect.index || is_void(r, head.index))
 			continue;
+		if (number > r->expect.segment && out->later.index == 0)
+			out->later = head;
 		if (place_before(out->seen, (struct raft_place){ head.index, head.term }))
 			out->seen = (struct raft_place){ head.index, head.term };
 		if (head.synced_end > end_addr && head.prev != r->expect.prev)
@@ -389,6 +408,36 @@ static enum err missing(struct recovery *r, uint32_t number)
 	(void)snprintf(r->text, 256, "the file \"seg-%08x.log\" is missing", number);
 	r->missing++;
 	return ERR_DAMAGED;
+}
+
+/* Says where a member is damaged. It may be repaired only if something shows how far its log went; otherwise it may have forgotten
+ * entries that it has acknowledged, and must join as a new member. */
+static void locate_damage(struct recovery *r, const struct rest *rest)
+{
+	struct log_damage *damage = &r->log->damage;
+	const struct raft_place reach = { r->reach.index, r->reach.term };
+
+	damage->index = r->expect.index + 1;
+	if (rest->cut || (rest->seen.index == 0 && r->vote.doubt.index == 0 && !rest->begun && !damage->unreadable))
+		return;
+	damage->segment = r->expect.segment;
+	damage->offset = r->expect.offset;
+	damage->prev = r->expect.prev;
+	damage->later = rest->later;
+	damage->last = place_before(rest->seen, reach) ? reach : rest->seen;
+}
+
+/* The first segment behind the checkpoint has no file. */
+static enum err first_is_missing(struct recovery *r)
+{
+	struct rest rest = { 0 };
+	enum err e = ERR_OK;
+
+	for (uint32_t i = 0; r->log->member && i < r->found_count && e == ERR_OK; i++)
+		if (r->found[i].number > r->expect.segment && r->found[i].log)
+			e = look_at_rest(r, r->found[i].number, 0, &rest);
+	locate_damage(r, &rest);
+	return e == ERR_OK ? missing(r, r->expect.segment) : e;
 }
 
 /* The chain has ended in the active segment. ERR_OK: a clean or torn end. */
@@ -425,10 +474,12 @@ static enum err judge(struct recovery *r, const struct seal *seal)
 		e = damaged(r, proof);
 	else if ((sealed || rest.cut) && !is_void(r, r->log->index + 1))
 		e = damaged(r, sealed ? "it was sealed with more in it" : "its file was longer");
-	if (e != ERR_OK && r->log->member && !rest.cut && (rest.seen.index > 0 || r->vote.doubt.index > 0))
-		e = recovery_doubt(r, rest.seen); /* else nothing says how far the log went */
-	if (e != ERR_OK)
+	else if (r->log->damage.unreadable)
+		e = damaged(r, "the disk reports read errors");
+	if (e != ERR_OK) {
+		locate_damage(r, &rest);
 		return e;
+	}
 	r->log->segments.end = r->expect.offset;
 	r->tail_end = tail_end;
 	r->torn_later = torn_later;
@@ -443,7 +494,7 @@ static enum err replay_chain(struct recovery *r)
 	struct found *f = recovery_find(r, r->expect.segment);
 
 	if (!f || !f->log)
-		return missing(r, r->expect.segment);
+		return first_is_missing(r);
 	for (;;) {
 		struct found *next = recovery_find(r, f->number + 1);
 		bool more = false;

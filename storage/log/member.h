@@ -30,7 +30,6 @@ struct member {
 	uint64_t led;              /* the term in which it has; 0: it has not */
 	uint64_t heard_commit, members_index;
 	bool over, mute;
-	bool readers;              /* may wait for a segment that is hurt */
 	uint64_t stuck_ms;         /* no entries until then */
 	struct batch_head head;    /* of the entry that is being received */
 	const uint8_t *batch;
@@ -39,7 +38,9 @@ struct member {
 	uint64_t base;             /* those behind this one can be sent */
 	uint64_t checkpoint;       /* the last entry of the one on disk */
 	uint32_t replayed_from;    /* the first segment behind that */
-	uint32_t sum, hurt;
+	uint32_t sum;
+	uint32_t hurt, repaired;   /* the segment to repair next, and that of the last attempt */
+	uint32_t unsent;           /* reads for other members that have failed in a row */
 	uint64_t tidy_ms;
 	struct cursor cursors[RAFT_MEMBERS_MAX];
 };
@@ -58,5 +59,4 @@ uint64_t member_next_ms(const struct log *log);
 void member_place(struct log *log, const struct batch_head *head);
 bool member_read(void *ctx, uint64_t to, uint64_t index, struct raft_entry *out);
 void member_checkpointed(struct log *log, uint64_t index, uint32_t sum);
-bool member_hurt(struct log *log, struct segment *segment); /* false: no other copy will come */
 void member_past_drive(struct log *log, uint64_t now_ms);

@@ -3,10 +3,9 @@
  * 1. Every entry behind `base` is in the cache or in a segment that is there. `base` is never beyond the checkpoint on disk, so that
  *    a snapshot and these entries are always the whole log.
  * 2. What comes from the disk is checked before it is sent. */
-#include "install.h"
 #include "member.h"
 
-enum { CURSOR_BYTES = 1 << 20, TIDY_MS = 250 };
+enum { CURSOR_BYTES = 1 << 20, TIDY_MS = 250, UNSENT_MAX = 20 };
 
 static const struct entry_place *place_of(const struct member *m, uint64_t index)
 {
@@ -78,54 +77,6 @@ void member_checkpointed(struct log *log, uint64_t index, uint32_t sum)
 	log->member->replayed_from = segment_of(log->member, index + 1);
 }
 
-/* ---- damage ---- */
-
-bool member_hurt(struct log *log, struct segment *segment)
-{
-	struct member *m = log->member;
-	if (segment->hurt == HURT_FOR_GOOD || segment->lost_words > 0)
-		return false;
-	if (segment->hurt == HURT_NOT) {
-		log_note(log, "segment %08x cannot be read: it is fetched from another member", segment->number);
-		segment->hurt = HURT_WAITS;
-		segment->reusable = false;
-	}
-	m->readers = true;
-	m->over = m->over || segment->number >= m->replayed_from; /* a start finds where, and cuts there */
-	return true;
-}
-
-static void take_copy(struct log *log, struct segment *segment)
-{
-	struct io *io = log->config.io;
-	char from[INSTALL_NAME], to[INSTALL_NAME];
-	install_name(INSTALL_SEGMENT, segment->number, true, from);
-	install_name(INSTALL_SEGMENT, segment->number, false, to);
-	bool done = io->v->rename(io, from, to) == 0 && io->v->sync_dir(io) == 0;
-	segments_close_reader(&log->segments, segment);
-	cache_forget(log, segment->number);
-	segment->hurt = done ? HURT_NOT : HURT_WAITS;
-	segment->file_bytes = segment->bytes;
-	segment->wary = false;
-	if (done)
-		log_note(log, "segment %08x is whole again", segment->number);
-}
-
-static void look_at_hurt(struct log *log)
-{
-	log->member->hurt = 0;
-	for (struct segment *s = log->segments.at; s < log->segments.at + log->segments.count; s++) {
-		if (s->ending == END_NOT && s->hurt == HURT_COPIED && s->reads == 0)
-			take_copy(log, s);
-		if (s->ending == END_NOT && s->hurt == HURT_WAITS)
-			log->member->hurt = s->number;
-	}
-	if (log->member->readers) {
-		log->member->readers = false;
-		log->config.fetched(log->config.ctx, 0);
-	}
-}
-
 /* ---- reading ---- */
 
 static void completed(struct io_op *op, int64_t res)
@@ -177,6 +128,20 @@ static bool cursor_intact(const struct cursor *c)
 	return true;
 }
 
+/* The next heartbeat reads again. If neither that nor a repair helps, the member gets a snapshot. */
+static void cursor_failed(struct log *log, const struct cursor *c)
+{
+	bool lost = damage_is_lost(log, c->addr, c->addr + c->len / 8);
+	if (!lost && (c->result >= 0 || log->member->unsent >= 2))
+		(void)damage_suspect(log, segments_find(&log->segments, log_addr_segment(c->addr)));
+	if (++log->member->unsent < UNSENT_MAX && !lost)
+		return;
+	log->member->unsent = 0;
+	forget(log, log->member->checkpoint);
+	if (lost && c->end - 1 > log->member->checkpoint && !log->checkpoint_busy)
+		log_checkpoint_now(log);
+}
+
 static void cursor_landed(struct log *log, struct cursor *c, uint64_t now_ms)
 {
 	c->busy = c->done = false;
@@ -188,10 +153,10 @@ static void cursor_landed(struct log *log, struct cursor *c, uint64_t now_ms)
 	} else if (c->result >= DISK_BLOCK && c->filled < c->len) {
 		cursor_read(log, c);
 	} else if (cursor_intact(c)) {
+		log->member->unsent = 0;
 		log_resume(log, c->id);
 	} else {
-		(void)member_hurt(log, segments_find(&log->segments, log_addr_segment(c->addr)));
-		forget(log, log->member->checkpoint);
+		cursor_failed(log, c);
 		cursor_end(c);
 	}
 }
@@ -242,5 +207,5 @@ void member_past_drive(struct log *log, uint64_t now_ms)
 		return;
 	m->tidy_ms = now_ms + TIDY_MS;
 	let_go(log);
-	look_at_hurt(log);
+	damage_tidy(log);
 }

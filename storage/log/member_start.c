@@ -1,7 +1,7 @@
 /* storage/log/member_start.c: what a start does for a member, and how a store becomes one or goes on alone.
  *
  * 1. Only what an intact head calls committed is applied. The rest waits in the cache for a leader.
- * 2. `vote` says what is cut, and what may have been acknowledged of it, before anything is cut.
+ * 2. Only entries that a leader has replaced are cut, and `vote` says so first. Damage is repaired (damage.h).
  * 3. Members change without their consent only by a checkpoint, and the store is alone meanwhile. It gets a new incarnation behind that. */
 #include <errno.h>
 
@@ -66,24 +66,6 @@ enum err recovery_recall(struct recovery *r, const struct batch_head *head, cons
 		log_apply_batch(log, &next->head, span_of(next->data + BATCH_HEADER, next->head.body_len), false);
 	}
 	return ERR_OK;
-}
-
-enum err recovery_doubt(struct recovery *r, struct raft_place seen)
-{
-	struct log *log = r->log;
-	const struct raft_members *members = log_members(log);
-	const struct raft_place reach = { r->reach.index, r->reach.term };
-	bool others = false;
-	for (uint32_t i = 0; i < members->count; i++)
-		others = others || (members->at[i].votes && members->at[i].id != log->identity.member);
-	if (!others)
-		return ERR_DAMAGED;
-	log_note(log, "%s: it is fetched from the leader", r->text);
-	seen = place_before(seen, reach) ? reach : seen;
-	r->vote.doubt = place_before(r->vote.doubt, seen) ? seen : r->vote.doubt;
-	r->vote.cut = log->index + 1;
-	reserve_find(log);
-	return failed(r, "write the file \"vote\"", vote_keep(log, &r->vote));
 }
 
 enum err recovery_cut_done(struct recovery *r)

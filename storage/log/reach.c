@@ -46,8 +46,9 @@ static uint64_t reach_next_ms(const struct log *log)
 uint64_t log_next_ms(const struct log *log)
 {
 	uint64_t own = reach_next_ms(log), group = log->member ? member_next_ms(log) : UINT64_MAX;
+	uint64_t scrub = scrub_next_ms(log);
 
-	return MIN_OF(own, group);
+	return MIN_OF(MIN_OF(own, group), MIN_OF(scrub, log->refetch_ms));
 }
 
 void reach_drive(struct log *log)

@@ -79,8 +79,6 @@ struct found *recovery_find(struct recovery *r, uint32_t number);
 enum err recovery_belongs(struct recovery *r) MUST_CHECK; /* is it started as what its identity says? */
 enum err recovery_join(struct recovery *r) MUST_CHECK;    /* behind the checkpoint */
 enum err recovery_recall(struct recovery *r, const struct batch_head *head, const uint8_t *batch) MUST_CHECK;
-/* r->text names damage behind the last entry; `seen` is the latest head behind it. ERR_OK: it may be cut. */
-enum err recovery_doubt(struct recovery *r, struct raft_place seen) MUST_CHECK;
 enum err recovery_cut_done(struct recovery *r) MUST_CHECK;
 /* Of a store that is alone: it founds a cluster where it has a group, and else forgets the members that it had. */
 enum err recovery_regroup(struct recovery *r) MUST_CHECK;

@@ -19,16 +19,15 @@ enum { SEGMENT_NAME_MAX = 24, SEGMENT_READERS_MAX = 64, SEGMENT_ZERO_BYTES = 1 <
 /* How far its deletion is (discard.c). KEPT: for other members. GONE: the files are; the entry goes when the last read is back. */
 enum segment_end { END_NOT, END_KEPT, END_DOOMED, END_UNINDEXED /* not yet durably */, END_BARE, END_GONE };
 
-/* Of a member: damage was found, and another copy is waited for, has come, or is nowhere. */
-enum segment_hurt { HURT_NOT, HURT_WAITS, HURT_COPIED, HURT_FOR_GOOD };
-
 struct segment {
 	uint32_t number;
 	uint32_t reads;      /* in flight on `reader` */
 	int reader;          /* read-only file, or -1 */
 	int writer;          /* direct, each write durable; open until the segment is sealed */
 	enum segment_end ending;
-	enum segment_hurt hurt;
+	bool hurt;           /* of a member: it waits to be checked and repaired (damage.h) */
+	bool rewritten;      /* a repair has ended: what was read before that must be dropped */
+	bool has_lost;       /* there is no intact copy of a part of it */
 	bool dead;           /* nothing lived in it when the checkpoint under way was taken */
 	bool reusable;       /* this log has written all of it, nothing but its heads looks like one, and nobody else has read it */
 	bool wary;           /* a read of it has failed: no more is read than is asked for, so that a bad block costs no neighbour */
@@ -36,6 +35,7 @@ struct segment {
 	uint64_t bytes;      /* of durable batches in it */
 	uint64_t file_bytes; /* on disk */
 	uint64_t used;       /* turn of the last read, for closing readers */
+	uint64_t failing_since_ms, failed_ms; /* the first and the last of the recent reads that have failed */
 };
 
 enum next_state { NEXT_NONE, NEXT_ALLOCATED, NEXT_ZEROING, NEXT_READY };

@@ -103,7 +103,7 @@ def who_was_away_or_damaged_gets_what_it_lacks(scratch: pathlib.Path) -> None:
     cluster.lead("c")
     cluster.run("bench", "drain", "--queue", "t.Kept", "--count", 20000)
     equal(cluster.ask("stats")["damage_tasks_set_aside_total"], 0, "tasks set aside")
-    equal(cluster.said("c").count("is whole again"), 2, "segments")
+    equal(cluster.said("c").count("with copies from other nodes"), 2, "repaired segments")
 
 
 def a_damaged_result_is_waited_for(scratch: pathlib.Path) -> None:

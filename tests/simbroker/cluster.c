@@ -1,5 +1,6 @@
 /* tests/simbroker/cluster.c: the processes of a cluster: they start, end in order or crash, and are started again. */
 #include "cluster.h"
+#include "storage/log/scrub.h"
 
 static const char *const labels[MACHINES_MAX] = {
 	"a=tcp://127.0.0.1:50", "b=tcp://127.0.0.1:51", "c=tcp://127.0.0.1:52", "d=tcp://127.0.0.1:53", "e=tcp://127.0.0.1:54",
@@ -10,7 +11,7 @@ const char *cluster_label(int node) { return labels[node]; }
 static void on_note(void *ctx, enum shard_level level, const char *module, const char *event, const char *text)
 {
 	static const struct { const char *words; enum mark mark; } signs[] = {
-		{ "copied all up to", MARK_SNAPSHOT }, { "bytes behind entry", MARK_TRUNCATED }, { "is fetched from the leader", MARK_DOUBT },
+		{ "copied all up to", MARK_SNAPSHOT }, { "bytes behind entry", MARK_TRUNCATED }, { "asks the others for intact copies", MARK_DOUBT },
 		{ "is whole again", MARK_SEGMENT_MENDED }, { "joins anew", MARK_REJOINED }, { "was removed", MARK_MEMBER_REMOVED },
 		{ "leads no more", MARK_DEPOSED },
 	};
@@ -84,10 +85,12 @@ static enum err open_shard(void *ctx, const struct shard_cluster *cluster, bool 
 	config.fatal = on_fatal;
 	config.cache_bytes = scene_one_in(m->cluster->scene, 2) ? config.cache_bytes : 128 << 10;
 	enum err e = shard_open(&config, &m->shard, text);
-	if (e == ERR_DAMAGED && !is_frail(m->cluster, m->number))
+	if (e == ERR_DAMAGED && cluster->group->damage->segment == 0 && !is_frail(m->cluster, m->number))
 		scene_violate(m->cluster->scene, "C8: %s has lost its store: %s", m->name, text);
-	if (e == ERR_OK)
+	if (e == ERR_OK) {
+		log_scrub(m->shard->log, 64 << 20);
 		check_start(m);
+	}
 	*out = m->shard;
 	return e;
 }
