@@ -21,7 +21,7 @@ struct upkeep {
 	struct buf family;        /* u64: the tree of tasks that is being listed page by page, its root first */
 	uint64_t family_until_ms; /* after this it is too old to be used */
 	uint64_t schedules_retry_ms;
-	struct timer stranded;    /* broker/tasks/stranded.h */
+	struct timer stranded;    /* for tasks_cancel_stranded */
 };
 bool purge_run(struct shard *s); /* true = there is more */
 void purges_free(struct shard *s);

@@ -1,7 +1,7 @@
 /* broker/admin/upkeep.c: administration as a feature: requests, and what goes on by itself: schedules, redrives, purges, and the end of
  * retentions where nothing else happens. */
 #include "admin.h"
-#include "broker/tasks/stranded.h"
+#include "broker/tasks/loss.h"
 #include "broker/events/event_route.h"
 #include "broker/tasks/topics.h"
 #include "broker/session/feature.h"

@@ -25,6 +25,12 @@ void tasks_rewound(struct tasks *t, uint64_t position);
 /* False if this store has not issued the id, or if nothing is known of it and it is so old that a skip may have passed over it. */
 bool tasks_issued(struct tasks *t, uint64_t task);
 
+/* A backup can hold a callback that expects ten members, and only four of them. The broker cannot tell whether the other six are lost or
+ * still to be submitted. So it cancels the callback once the group has been idle for STRANDED_MS. */
+enum { STRANDED_MS = 10 * 60 * 1000 };
+/* Proposes a limited number of such cancels. Returns how long to wait before the next call, or 0 if no such group is left. */
+uint64_t tasks_cancel_stranded(struct tasks *t, struct log *log, uint64_t now_ms);
+
 /* As log_config.lost. */
 void tasks_lost(struct tasks *t, const struct log_loss *loss);
 /* Before each record that is replayed: makes what it relies on, where that was in a gap. guarded: the store has principals. False: it is

@@ -4,11 +4,10 @@
 #include <errno.h>
 
 #include "broker/tasks/loss.h"
-#include "broker/tasks/stranded.h"
 #include "storage/log/rewind.h"
 
 #define NOW_MS 1790000000000ull
-#define DAY_MS (24 * 3600 * 1000ull)
+#define DAY_MS (24ull * 3600 * 1000)
 #define SKIP (1ull << 40)
 
 static uint64_t first_id(uint64_t wall_ms, uint64_t random)
