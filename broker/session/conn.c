@@ -453,9 +453,18 @@ static void retry(struct conn *c)
 	traffic_of(c)->in = (struct buf){ NULL, 0, 0 };
 	traffic_of(c)->frame_ms = 0;
 	c->in_ms = s->clock.now_ms;
-	shard_looks(s, held.len / 256); /* what has to wait again is copied */
-	feed(c, buf_span(&held));
-	buf_free(&held);
+	struct frame frame;
+	size_t used = 0;
+	bool whole = held.len > 0 && !c->closing && !c->gone && decode(c, buf_span(&held), &frame, &used) == ERR_OK;
+	if (whole && !on_frame(c, &frame) && c->paused) { /* a frame may wait for many turns, so it stays where it is */
+		traffic_of(c)->in = held;
+	} else {
+		used = whole ? used : 0;
+		shard_looks(s, (held.len - used) / 256); /* what has to wait behind it is copied */
+		if (used < held.len)
+			feed(c, span_sub(buf_span(&held), used, held.len - used));
+		buf_free(&held);
+	}
 	conn_account(c);
 	if (!c->paused && !c->slowed && !c->gone && !c->closing)
 		s->io->v->pause(s->io, c->io, false);
