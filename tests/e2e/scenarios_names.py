@@ -11,6 +11,7 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import threading
 from collections.abc import Iterator
 
@@ -94,8 +95,8 @@ def a_cluster_forms_once_the_hosts_files_are_replaced(scratch: pathlib.Path) -> 
         cluster.start(name, cluster_listen=f'"{Cluster.address(cluster, name)}"').says(name, "ready: ")
     hosts = f"{HOST} a.test b.test c.test\n"
     replace(scratch / "etc-a/hosts", hosts)
-    replace(scratch / "elsewhere/hosts", hosts)
-    relink(scratch / "etc-b/hosts", scratch / "elsewhere/hosts")
+    replace(OUTSIDE / "elsewhere/hosts", hosts)
+    relink(scratch / "etc-b/hosts", OUTSIDE / "elsewhere/hosts")
     replace(scratch / "etc-c/hosts", hosts)
     cluster.whole()
     cluster.end("abc")
@@ -104,13 +105,13 @@ def a_cluster_forms_once_the_hosts_files_are_replaced(scratch: pathlib.Path) -> 
 
 def a_cluster_forms_once_the_name_server_is_another(scratch: pathlib.Path) -> None:
     cluster = Named(scratch, "ab")
-    replace(scratch / "run/resolv.conf", "nameserver 127.0.0.52\n")
+    replace(OUTSIDE / "run/resolv.conf", "nameserver 127.0.0.52\n")
     for name in "ab":
         cluster.before[name] = own_etc(scratch / f"etc-{name}", f"{HOST} {name}.test\n")
-        relink(scratch / f"etc-{name}/resolv.conf", scratch / "run/resolv.conf")
+        relink(scratch / f"etc-{name}/resolv.conf", OUTSIDE / "run/resolv.conf")
         cluster.start(name).says(name, "ready: ")
     with name_server("127.0.0.53"):
-        replace(scratch / "run/resolv.conf", "nameserver 127.0.0.53\n")
+        replace(OUTSIDE / "run/resolv.conf", "nameserver 127.0.0.53\n")
         for name in "ab":
             replace(scratch / f"etc-{name}/nsswitch.conf", "hosts: files dns\n")
         cluster.whole()
@@ -138,14 +139,14 @@ def s3_is_reached_after_the_hosts_file_and_the_ca_are_replaced(scratch: pathlib.
     server = s3_server.serve(scratch / "s3", tls=(certs / "elsewhere.pem", certs / "elsewhere.key"))
     keys = server.store.keys
     replace(scratch / "secrets/keys", f"aws_access_key_id = {keys['id']}\naws_secret_access_key = {keys['secret']}\n")
-    replace(scratch / "bundles/ca.pem", (certs / "other.crt").read_text())
-    relink(scratch / "secrets/ca.pem", scratch / "bundles/ca.pem")
+    replace(OUTSIDE / "bundles/ca.pem", (certs / "other.crt").read_text())
+    relink(scratch / "secrets/ca.pem", OUTSIDE / "bundles/ca.pem")
     broker = Broker(scratch / "data", before=own_etc(scratch / "etc", ""), blob_backend="s3", blob_s3_bucket='"bucket"',
                     blob_s3_region=f'"{s3_server.REGION}"', blob_s3_endpoint=f'"https://elsewhere.example:{server.server_address[1]}"',
                     blob_s3_credentials=f'"{scratch}/secrets/keys"', blob_s3_ca=f'"{scratch}/secrets/ca.pem"')
     replace(scratch / "etc/hosts", "127.0.0.1 elsewhere.example\n")
     contains(broker.run("blob", "put", __file__, status=None).stderr, "certificate")
-    replace(scratch / "bundles/ca.pem", (certs / "ca.pem").read_text())
+    replace(OUTSIDE / "bundles/ca.pem", (certs / "ca.pem").read_text())
     broker.run("blob", "put", __file__)
     equal(len(server.store.objects), 1, "objects")
 
@@ -176,6 +177,8 @@ def a_cluster_on_one_machine_listens_on_loopback_only(scratch: pathlib.Path) -> 
 
 if os.environ.get("HILLOCK_OWN_NET") == str(os.getpid()):
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    outside = tempfile.TemporaryDirectory(prefix="hillock_e2e_")
+    OUTSIDE = pathlib.Path(outside.name)  # for the targets of links: a broker may read the directory of its settings
     main([a_cluster_forms_once_the_hosts_files_are_replaced, a_cluster_forms_once_the_name_server_is_another,
           without_its_lookup_process_a_node_warns_and_uses_the_files_of_its_start,
           s3_is_reached_after_the_hosts_file_and_the_ca_are_replaced,

@@ -91,7 +91,7 @@ def symbols(build: pathlib.Path) -> None:
         elif words[-2] == "U":
             wanted.append((where, source, words[-1]))
     for where, source, symbol in wanted:
-        if symbol in defined:
+        if symbol in defined and symbol not in ("getaddrinfo", "freeaddrinfo"):  # of the C library; hillockd wraps them (lookup.h)
             judge(where, source, defined.get(f"{source[0]}/{symbol}", defined[symbol]), symbol)
 
 
