@@ -32,7 +32,8 @@ static void serve(struct machine *m, bool serves)
 	m->serves = serves;
 	m->serves_ns = scene_now(sc);
 	sc->restarts += m->cluster->formed;
-	sc->jumped_ms += m->cluster->skew_ms + m->cluster->jumps_ms;
+	if (serves)
+		time_taken_over(m);
 	sc->leader = serves ? m->number : sc->leader == m->number ? LEADER_NONE : sc->leader;
 	sc->marks[MARK_TAKEOVER] += serves && m->cluster->formed;
 	m->cluster->formed = true;
@@ -116,6 +117,7 @@ static void process(void *ctx)
 	};
 	char text[256];
 	chaos_before_start(m);
+	time_started(m);
 	if (node_open(&config, &m->node, text) != ERR_OK)
 		on_fatal(m, text, 0);
 	struct node *n = m->node;
@@ -124,9 +126,12 @@ static void process(void *ctx)
 			node_stop(n);
 		m->stops = false;
 		node_turn(n);
-		scene_turned(m->cluster->scene, m->number, m->shard);
+		uint64_t busy_ns = scene_turned(m->cluster->scene, m->number, m->shard, m->serves);
+		if (busy_ns > 0)
+			sim_freeze(m->cluster->scene->world, m->number, busy_ns);
 		serve(m, m->shard && m->shard->leads);
 		check_turn(m);
+		time_turned(m);
 	}
 	m->node = NULL;
 	node_close(n);

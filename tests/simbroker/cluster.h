@@ -4,6 +4,7 @@
 #pragma once
 
 #include "broker/cluster/node_impl.h"
+#include "cluster_time.h"
 #include "link.h"
 
 enum { MACHINES_MAX = 5, ELECTION_MS = 200, LEADER_NONE = -1 };
@@ -33,8 +34,8 @@ struct cluster {
 	void *ctx;
 	bool says;              /* the lines of the brokers are printed */
 	bool formed, healed, rotten;
-	uint64_t keep_bytes, skew_ms;
-	uint64_t jumps_ms;      /* of the wall clock: one that is in no record counts when the next leader begins */
+	uint64_t keep_bytes;
+	struct cluster_time time;
 
 	/* cluster_chaos.c */
 	int frail;              /* it, and with five the next, may lose what is on their disks */

@@ -81,13 +81,6 @@ static void freeze_in_turn(struct cluster *x, int node)
 	sim_freeze_at_write(x->scene->world, node, SIM_MS * (ELECTION_MS / 2 + below(x, 4 * (uint64_t)ELECTION_MS)));
 }
 
-static void skew(struct cluster *x)
-{
-	int node = any_node(x);
-	x->skew_ms = 16000;
-	sim_wall_skew(x->scene->world, node, (int64_t)below(x, x->skew_ms) - 8000);
-}
-
 static void disk_speed(const struct cluster *x, int node, uint64_t most_ns)
 {
 	const struct sim_latency quick = { 20 * SIM_US, 60 * SIM_US }, slow = { 20 * SIM_US, most_ns };
@@ -189,7 +182,7 @@ static void operator_frame(void *owner, const struct msg *m, const struct frame 
 /* ---- all of it ---- */
 
 static void (*const harms[])(struct cluster *x) = {
-	part, part, reset, black_out, stop, skew, slow_down, wipe, lose_file, rot, transfer, checkpoint, shuffle,
+	part, part, reset, black_out, stop, time_skew, time_wrong, slow_down, wipe, lose_file, rot, transfer, checkpoint, shuffle,
 };
 
 static void harm(void *ctx)

@@ -16,6 +16,7 @@ enum { REMEMBERED_MS = 2000000000 }; /* longer than any jump of the clock: what 
 
 static const struct workload *const workloads[] = {
 	&workload_life, &workload_directory, &workload_events, &workload_refusals, &workload_timed, &workload_blobs, &workload_removals,
+	&workload_backlog,
 };
 
 struct dice {                   /* what the seed meant */
@@ -181,7 +182,7 @@ static void node_run(struct run *r, uint64_t until_ns)
 						break;
 				}
 				shard_turn(r->shard);
-				scene_turned(&r->scene, 0, r->shard);
+				r->pause_ns += scene_turned(&r->scene, 0, r->shard, true);
 				if (is_over(r, r->shard))
 					return;
 			}
@@ -306,8 +307,7 @@ static void jump(void *ctx)
 	most = is_cluster(r) ? MIN_OF(most, 300000) : most; /* schedules make up for it, on every node */
 	int64_t ms = (int64_t)sim_rand_below(r->world, (uint64_t)most * 2) - most;
 	sim_wall_jump(r->world, ms);
-	*(is_cluster(r) ? &r->scene.jumped_ms : &r->jumps_ms) += (uint64_t)(ms < 0 ? -ms : ms);
-	r->cluster.jumps_ms += (uint64_t)(ms < 0 ? -ms : ms);
+	*(is_cluster(r) ? &r->cluster.time.jumps_ms : &r->jumps_ms) += (uint64_t)(ms < 0 ? -ms : ms);
 	scene_mark(&r->scene, MARK_WALL_JUMPED);
 	sim_after(r->world, SIM_MS * (100 + sim_rand_below(r->world, 600)), jump, r);
 }
@@ -407,6 +407,7 @@ static void roll(struct run *r, uint64_t seed)
 			    : workloads[i] == &workload_timed  ? seed % 3 == 2
 			    : workloads[i] == &workload_blobs  ? seed % 4 < 2
 			    : workloads[i] == &workload_removals ? seed % 5 >= 3
+			    : workloads[i] == &workload_backlog ? seed % 8 == 3 && is_cluster(r)
 							       : chance(r, 50);
 	int len = snprintf(r->result->options, sizeof r->result->options,
 		       "producers %u workers %u credit %u crash %u%s cut %u stall %u pause %u freeze %u fail %u*%u "

@@ -1,7 +1,7 @@
 /* tests/simbroker/scene.c: see scene.h. */
 #include "scene.h"
 
-#include "broker/session/shard.h"
+#include "broker/session/session.h"
 
 #include <stdarg.h>
 
@@ -22,11 +22,22 @@ void scene_violate(struct scene *sc, const char *fmt, ...)
 	va_end(args);
 }
 
-void scene_turned(struct scene *sc, int node, struct shard *shard)
+static uint64_t charge(struct scene *sc, int node, uint64_t looks, bool served)
+{
+	enum { LOOK_NS = 30, PAID_FROM_NS = 200000 }; /* smaller amounts add up, so that most turns need no event */
+	uint64_t done = looks >= sc->looks[node] ? looks - sc->looks[node] : looks; /* else it is another shard */
+	uint64_t ns = sc->owed_ns[node] + done * LOOK_NS * (served ? 1 : MAX_OF(sc->takeover_scale, 1u));
+	sc->looks[node] = looks;
+	sc->owed_ns[node] = ns < PAID_FROM_NS ? ns : 0;
+	return ns - sc->owed_ns[node];
+}
+
+uint64_t scene_turned(struct scene *sc, int node, struct shard *shard, bool served)
 {
 	struct log_stats stats = { .segments_reused = 0 };
 	if (shard)
 		log_get_stats(shard_log(shard), &stats);
 	sc->marks[MARK_FILE_REUSED] += stats.segments_reused > sc->reused[node];
 	sc->reused[node] = stats.segments_reused;
+	return charge(sc, node, shard ? shard->counters.looks_total : 0, served);
 }

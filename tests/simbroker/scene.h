@@ -84,6 +84,8 @@
 	/* from here on: of a cluster */                                                     \
 	M(TAKEOVER, "changes of leader")                                                     \
 	M(RECOVERED, "clusters recovered from a follower that was behind")                   \
+	M(WRONG_CLOCK_LEADS, "leaders whose clock is off by hours or days")                  \
+	M(BACKLOG, "large backlogs")                                                         \
 	M(DEPOSED, "leaders that have become followers")                                     \
 	M(PARTITION, "partitions")                                                           \
 	M(BLACKOUT, "power cuts of all nodes")                                               \
@@ -129,7 +131,9 @@ struct scene {
 	uint64_t restarts;          /* of the broker so far */
 	uint64_t jumped_ms;         /* jumps of the wall clock, either way, that starts may have taken for time that passed; nobody else does */
 	uint64_t marks[MARK_COUNT];
-	uint64_t reused[8]; /* by node, as last seen */
+	uint64_t reused[8], looks[8]; /* by node, as last seen */
+	uint64_t owed_ns[8];        /* by node: time for its work that has not passed yet */
+	uint64_t takeover_scale;    /* work of a node that does not serve takes so many times longer; 0: it does not */
 	char violation[400];        /* the first one */
 };
 
@@ -148,7 +152,9 @@ struct workload {
 	const char *(*waits)(void *state); /* for what, in words */
 };
 extern const struct workload workload_life, workload_directory, workload_events, workload_refusals, workload_timed, workload_blobs,
-	workload_removals;
+	workload_removals, workload_backlog;
 
 struct shard;
-void scene_turned(struct scene *sc, int node, struct shard *shard); /* marks what the broker does by itself */
+/* After each turn: marks what the broker does by itself. Returns how long the node must now stand still for the work that it has counted
+ * (broker/session/tenant.h). `served`: it served clients when the turn began. */
+uint64_t scene_turned(struct scene *sc, int node, struct shard *shard, bool served);
