@@ -77,7 +77,7 @@ enum err shard_open_with(const struct shard_config *config, const struct feature
 struct blob;
 struct shard_cluster {
 	const struct log_group *group;
-	frame_handler *admit;                        /* sees each frame first. ERR_OK: its handler gets it */
+	frame_handler *admit;                        /* sees each frame first; `msg` only of HELLO and REQUEST. ERR_OK: it is handled */
 	struct span (*nodes)(const struct conn *c);  /* for WELCOME, ERROR and GOODBYE; good until the next call */
 	enum err (*request)(struct conn *c, const struct msg_request *m, uint32_t correlation); /* VERB_CLUSTER_...; permitted already */
 	void (*figures)(struct shard *s, struct figures *out);

@@ -115,8 +115,12 @@ enum err route_frame(struct conn *c, const struct frame *frame, char text[128])
 			       frame_kind_name(frame->kind));
 		return ERR_UNKNOWN_KIND;
 	}
-	enum err e = msg_decode(frame, &s->msg, text);
-	if (e == ERR_OK && s->config.cluster)
+	/* Decoding checks the whole payload, and a cluster may have a frame wait for many turns. */
+	bool admit_first = s->config.cluster && frame->kind != FRAME_HELLO && frame->kind != FRAME_REQUEST && c->traffic->retries > 0;
+	enum err e = admit_first ? s->config.cluster->admit(&r) : ERR_OK;
+	if (e == ERR_OK)
+		e = msg_decode(frame, &s->msg, text);
+	if (e == ERR_OK && s->config.cluster && !admit_first)
 		e = s->config.cluster->admit(&r);
 	if (e == ERR_OK)
 		return c->closing ? ERR_OK : s->handlers[frame->kind](&r);
