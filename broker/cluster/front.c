@@ -47,6 +47,9 @@ static const char *own_trouble(const struct node *n)
 
 const char *node_unready(const struct node *n)
 {
+	char conflict[CONFLICT_TEXT];
+	if (!n->standing.leader && node_conflicts(n, conflict))
+		return "this node's blob_backend or S3 location differs from that of other nodes: its log names the setting";
 	if (!n->shard)
 		return "this node has no store yet: it waits for the others, or copies theirs";
 	if (n->founding.claimed_by[0])

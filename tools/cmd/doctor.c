@@ -237,7 +237,8 @@ static void take_node(const struct hlk_node_row *node, void *ctx)
 	if (strcmp(node->role, "leader") == 0)
 		(void)snprintf(seen->leader, sizeof seen->leader, "%s", node->name);
 	if (strcmp(node->state, "up") != 0)
-		(void)snprintf(seen->odd, sizeof seen->odd, "; %.63s is %.20s", node->name, node->state);
+		(void)snprintf(seen->odd, sizeof seen->odd, "; %.63s is %.20s%s", node->name, node->state,
+				strcmp(node->state, "incompatible") == 0 ? " (its log names the setting that differs)" : "");
 	else if (!seen->odd[0] && (node->clock_ms > SKEW_MS || node->clock_ms < -SKEW_MS))
 		(void)snprintf(seen->odd, sizeof seen->odd, "; the clock of %.63s is %+.0f s from the leader's", node->name,
 				(double)node->clock_ms / 1e3);

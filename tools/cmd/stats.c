@@ -101,7 +101,8 @@ const struct command node_reload_command = {
 	"node", "reload", "", 0, 0, "makes the broker read its certificates and settings again",
 	"As SIGHUP does, with an answer. No connection is dropped: new ones get the new certificates. Where those are no good the\n"
 	"broker says why and keeps the ones it has. Of the settings limits and what new queues get are taken over; it says which others\n"
-	"wait for a restart, and fails where the next start would refuse them. Of a cluster it is the node that answers first.",
+	"wait for a restart, and fails where the next start would refuse them. Of a cluster it is the node that answers first.\n"
+	"A node of a cluster also reads cluster_key again, and ends the links that were opened with a key that is no longer in it.",
 	"hillock node reload\tbehind a renewal of the certificate, or a change of the settings", NULL, node_reload,
 };
 static int checkpoint_run(struct cli *cli)
