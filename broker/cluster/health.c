@@ -107,12 +107,25 @@ static void probe(struct node *n)
 		probed(&x->probe.op, x->probe.file);
 }
 
+static bool needs_leader(const struct node *n)
+{
+	const struct raft_members *members = log_members(n->log);
+	uint64_t heard[RAFT_MEMBERS_MAX] = { 0 };
+	for (uint32_t i = 0; i < members->count; i++) {
+		uint64_t id = members->at[i].id;
+		const struct node_link *l = link_to(n, id);
+		heard[i] = id != n->standing.leader && (id == n->state.id || (l && !is_older(n, l->heard_ms, SILENT_ELECTIONS)));
+	}
+	return members_agree(members, heard) == 0;
+}
+
 void health_tick(struct node *n)
 {
 	if (!n->log)
 		return;
 	const struct raft_members *members = log_members(n->log);
 	probe(n);
+	n->health.needs_leader = needs_leader(n);
 	for (uint32_t i = 0; i < members->count && n->standing.leads; i++)
 		if (members->at[i].id != n->state.id)
 			check_follower(n, members->at[i].id);
@@ -123,7 +136,8 @@ uint32_t health_flags(const struct node *n, uint32_t flags)
 	const struct health *x = &n->health;
 	if (x->probe.failed || (x->probe.busy && is_older(n, x->probe.sent_ms, LATE_ELECTIONS)))
 		flags = (flags & ~(uint32_t)NODE_WHOLE) | NODE_STALLED; /* version 0.2.0 shows that as "mending" */
-	return flags | NODE_TRACKS_BLOBS | (n->log && n->standing.leader == 0 ? NODE_NO_LEADER : 0);
+	return flags | NODE_TRACKS_BLOBS | (x->needs_leader ? NODE_NEEDS_LEADER : 0) |
+	       (n->log && n->standing.leader == 0 ? NODE_NO_LEADER : 0);
 }
 
 void health_close(struct node *n)

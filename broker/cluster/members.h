@@ -33,6 +33,7 @@ struct acks {
 
 struct health {
 	struct acks acks[RAFT_MEMBERS_MAX];
+	bool needs_leader; /* NODE_NEEDS_LEADER */
 	struct { struct io_op op; uint64_t sent_ms, bytes; int file; bool open, busy, failed; } probe;
 };
 

@@ -100,6 +100,18 @@ static uint32_t voters_up(const struct node_report *report)
 	return up;
 }
 
+/* Followers that all reach the leader may still not reach each other. Then the leader must not stop. */
+static bool has_successor(const struct node *n, const struct node_report *report)
+{
+	for (const struct node_row *r = report->rows; r < report->rows + report->count; r++) {
+		const struct node_link *l = link_named(n, r->name);
+		uint32_t flags = l ? l->state.flags : n->state.flags;
+		if (r->counts && strcmp(r->role, "leader") != 0 && !(flags & NODE_NEEDS_LEADER))
+			return true;
+	}
+	return false;
+}
+
 static void own_report(const struct node *n, struct node_report *out)
 {
 	memset(out, 0, sizeof *out);
@@ -110,7 +122,8 @@ static void own_report(const struct node *n, struct node_report *out)
 	for (uint32_t i = 0; i < log_members(n->log)->count; i++)
 		out->voters += log_members(n->log)->at[i].votes;
 	uint32_t up = voters_up(out);
-	out->may_lose = n->removed || n->standing.changing || !has_leader(out) ? 0 : up - MIN_OF(up, out->voters / 2 + 1);
+	bool stable = !n->removed && !n->standing.changing && has_leader(out) && has_successor(n, out);
+	out->may_lose = !stable ? 0 : up - MIN_OF(up, out->voters / 2 + 1);
 }
 
 /* Made here as the leader, or received from the leader. Otherwise it has no rows. */

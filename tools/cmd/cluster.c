@@ -33,11 +33,12 @@ static int look(struct cli *cli, struct seen *seen)
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "cluster show");
 }
 
-/* A node that is down or has no vote does not count towards the majority, so stopping it changes nothing. */
+/* A node that is absent or has no vote does not count towards the majority, so stopping it changes nothing. */
 static bool may_stop(const struct seen *seen, const json_t *row)
 {
 	const char *role = json_string_value(json_object_get(row, "role")), *state = json_string_value(json_object_get(row, "state"));
-	return seen->leader[0] && (seen->may_lose > 0 || strcmp(role, "standby") == 0 || strcmp(state, "down") == 0);
+	bool absent = strcmp(state, "down") == 0 || strcmp(state, "foreign") == 0 || strcmp(state, "incompatible") == 0;
+	return seen->leader[0] && (seen->may_lose > 0 || strcmp(role, "standby") == 0 || absent);
 }
 
 static void print(struct cli *cli, const struct seen *seen)

@@ -32,6 +32,7 @@ enum node_flag {
 	NODE_NO_LEADER = 2048,  /* it has a log, and follows no leader */
 	NODE_KNOWS_STORE = 4096, /* it is empty, and has seen a node with a store */
 	NODE_LIST_SHORT = 8192, /* it is first in its setting `cluster`, which omits a voter */
+	NODE_NEEDS_LEADER = 16384, /* without the leader it would hear no majority of the voters */
 };
 
 /* Texts are cut to size, and what is not printable in them is '?'. */
