@@ -245,9 +245,14 @@ static void begin(struct node *n, struct pull *p, struct job *j)
 {
 	bool known = blob_of(n, j->file.number) != NULL;
 	if (known || (j->asker && !j->ended)) {
+		bool there = !j->damaged && is_there(n, &j->file);
+		/* The last of a follower's disk is for its log, which brings the records that remove blobs. */
+		if (!there && !n->shard->leads && log_own_room(n->log) != LOG_ROOM_OK) {
+			rest(n, j);
+			return;
+		}
 		chain_append(&n->copies.running, &j->node);
-		pull_begin(p, &(struct pull_order){ .file = j->file, .from = known ? 0 : j->asker, .there = !j->damaged && is_there(n, &j->file),
-						    .ctx = j }, pulled);
+		pull_begin(p, &(struct pull_order){ .file = j->file, .from = known ? 0 : j->asker, .there = there, .ctx = j }, pulled);
 	} else if (n->io->v->pinned(n->io)) {
 		rest(n, j);
 	} else if (!n->copies.busy) {

@@ -272,7 +272,8 @@ static void advise(struct node *n)
 	for (uint32_t i = 0; i < members->count; i++) {
 		const struct node_link *l = link_to(n, members->at[i].id);
 		for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++)
-			advice.applied[i] = p->last.id == members->at[i].id ? p->last.index : advice.applied[i];
+			if (p->last.id == members->at[i].id && !(p->last.flags & NODE_STUCK)) /* a full disk needs a snapshot, not more entries */
+				advice.applied[i] = p->last.index;
 		roomy[i] = l ? !(l->state.flags & NODE_SHORT) : members->at[i].id == n->state.id;
 		shorts += l && !roomy[i];
 		clocks += l != NULL;

@@ -7,7 +7,8 @@
 
 #include "node_impl.h"
 
-enum { PAUSE_MAX_ELECTIONS = 30 };
+/* PAUSE_FULL_ELECTIONS is longer than the others keep their segments for a node that copies. */
+enum { PAUSE_MAX_ELECTIONS = 30, PAUSE_FULL_ELECTIONS = 15 };
 
 static void pull_file(struct node *n, const struct install_file *file, uint64_t from,
 		      void (*done)(struct node *n, const struct pull_order *order, enum err e))
@@ -64,6 +65,23 @@ static bool is_beyond_repair(const struct node *n, uint32_t segment)
 	return times >= 2;
 }
 
+/* False: this try has ended. */
+static bool plan(struct node *n, const struct install_check *checkpoint)
+{
+	struct snapshot *x = &n->snapshot;
+	install_plan(n->io, n->log, checkpoint, &x->plan);
+	int res = install_fit(n->io, n->log, &x->plan);
+	if (res == 0)
+		return true;
+	if (x->pause_ms < (uint64_t)PAUSE_FULL_ELECTIONS * n->config.election_ms)
+		node_note(n, SHARD_WARN, "snapshot", "cannot copy the tasks that the cluster holds now: %s; trying again until they fit", strerror(-res));
+	(void)install_clear(n->io);
+	end_try(n);
+	x->pause_ms = (uint64_t)PAUSE_FULL_ELECTIONS * n->config.election_ms;
+	x->retry_ms = n->now_ms + x->pause_ms;
+	return false;
+}
+
 static void pulled(struct node *n, const struct pull_order *order, enum err e)
 {
 	struct buf *files = &n->snapshot.plan.files;
@@ -74,8 +92,8 @@ static void pulled(struct node *n, const struct pull_order *order, enum err e)
 		try_later(n, e);
 		return;
 	}
-	if (next.kind == INSTALL_CHECKPOINT)
-		install_plan(n->io, n->log, &order->check, &n->snapshot.plan);
+	if (next.kind == INSTALL_CHECKPOINT && !plan(n, &order->check))
+		return;
 	if (files->len == 0) {
 		commit(n);
 		return;
@@ -101,6 +119,7 @@ void snapshot_offered(void *ctx, uint64_t from)
 		return;
 	if (n->snapshot.pause_ms <= 10)
 		node_note(n, SHARD_INFO, "snapshot", "copying what this node lacks, as of the checkpoint of %s", l->peer.name);
+	install_make_room(n->log);
 	n->snapshot.active = true;
 	n->state.store = l->state.store;
 	n->state.incarnation = l->state.incarnation;

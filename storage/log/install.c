@@ -107,8 +107,10 @@ void install_plan(struct io *io, struct log *log, const struct install_check *ch
 	*out = (struct install_plan){ .index = c.index, .term = c.term };
 	for (const struct checkpoint_segment *named = c.segments; named < c.segments + c.segment_count; named++) {
 		const struct segment *own = log && named->number < log->member->replayed_from ? segments_find(&log->segments, named->number) : NULL;
-		if (own ? own->ending == END_NOT : has_sealed(io, checkpoint->store, named))
+		if (own ? own->ending == END_NOT : has_sealed(io, checkpoint->store, named)) {
+			out->kept_bytes += named->bytes;
 			continue;
+		}
 		for (enum install_kind kind = INSTALL_SEGMENT; kind <= INSTALL_INDEX; kind++) {
 			const struct install_file file = { kind, named->number, named->bytes, kind == INSTALL_SEGMENT && named->lost_words > 0 };
 			install_name(kind, named->number, true, name);
@@ -117,6 +119,43 @@ void install_plan(struct io *io, struct log *log, const struct install_check *ch
 		}
 	}
 	checkpoint_free(&c);
+}
+
+void install_make_room(struct log *log)
+{
+	if (log && log->member->stuck_ms != 0)
+		reserve_give_all(log);
+}
+
+int install_fit(struct io *io, struct log *log, struct install_plan *plan)
+{
+	struct install_file *files = (struct install_file *)(void *)plan->files.data;
+	size_t count = plan->files.len / sizeof *files, left = 0;
+	struct log_stats stats;
+	uint64_t needed = 0;
+	for (size_t i = 0; i < count; i++)
+		needed += files[i].kind == INSTALL_SEGMENT ? files[i].bytes : 0;
+	int64_t free_bytes = log && needed > 0 ? io->v->free_bytes(io) : -1;
+	if (free_bytes < 0 || needed + needed / 8 <= (uint64_t)free_bytes)
+		return 0;
+	log_get_stats(log, &stats);
+	uint64_t room = (uint64_t)free_bytes + stats.segment_bytes_on_disk + log->reserve_bytes;
+	if (plan->kept_bytes + needed + log->config.segment_bytes + reserve_wanted(log) > room)
+		return -ENOSPC;
+	for (size_t i = 0; i < count; i++) {
+		char name[INSTALL_NAME];
+		if (files[i].kind != INSTALL_SEGMENT || files[i].lossy) {
+			files[left++] = files[i];
+			continue;
+		}
+		/* An empty copy, because our own file of this number may end in entries that were never committed. */
+		install_name(INSTALL_SEGMENT, files[i].number, true, name);
+		int res = io_replace_file(io, name, span_of(NULL, 0));
+		if (res < 0)
+			return res;
+	}
+	plan->files.len = left * sizeof *files;
+	return 0;
 }
 
 int install_commit(struct io *io, struct log *log, const struct install_plan *plan, const struct log_origin *as, const char *name)

@@ -31,10 +31,16 @@ bool install_check(struct install_check *c, struct span bytes, bool last) MUST_C
 
 struct install_plan {
 	uint64_t index, term;
+	uint64_t kept_bytes; /* of the log's segments that the checkpoint still needs */
 	struct buf files; /* struct install_file: what is neither in the log nor copied already */
 };
 /* Of a checkpoint that has passed. `log` may be NULL, here and below: there is none. */
 void install_plan(struct io *io, struct log *log, const struct install_check *checkpoint, struct install_plan *out);
+/* Makes a plan fit a disk that is full of segments which the checkpoint no longer needs: it then fetches only the indexes, and the
+ * missing segments are repaired after the commit has deleted the old ones. 0, or -errno; -ENOSPC if they would not fit even then. */
+int install_fit(struct io *io, struct log *log, struct install_plan *plan) MUST_CHECK;
+/* Gives the reserve to the small files of a snapshot, if the log has stopped for lack of space. */
+void install_make_room(struct log *log);
 /* From here on the log is over. 0 or -errno. Not so with -EALREADY: it has caught up; and -EBUSY: somebody copies it. */
 int install_commit(struct io *io, struct log *log, const struct install_plan *plan, const struct log_origin *as,
 		const char *name) MUST_CHECK;

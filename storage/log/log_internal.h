@@ -280,6 +280,7 @@ uint64_t reserve_wanted(const struct log *log);
 void reserve_find(struct log *log);                 /* at the start */
 void reserve_fill(struct log *log);                 /* as far as there is room */
 bool reserve_give(struct log *log, uint64_t bytes); /* so much is free now; false: there is less in all */
+void reserve_give_all(struct log *log);
 
 /* identity.c */
 struct vote {

@@ -6,10 +6,10 @@
  * Data flow: no room for a file of the log -> RESERVE gives back what it needs -> checkpoint -> discard -> once a second: whole again.
  *
  * 1. It is never read, and may be missing, or of any size.
- * 2. Nothing but a checkpoint, and what has to be written before one, gets room from it. */
+ * 2. Nothing but a checkpoint, ours or another member's, and what has to be written before one, gets room from it. */
 #include <errno.h>
 
-#include "log_internal.h"
+#include "member.h"
 
 enum { RESERVE_LEAST = 1 << 20 }; /* the small files, and what the file system needs for itself */
 static const char file_name[] = "reserve";
@@ -54,6 +54,8 @@ void reserve_fill(struct log *log)
 	uint64_t wanted = reserve_wanted(log), missing = wanted - MIN_OF(wanted, log->reserve_bytes);
 	uint64_t more = MIN_OF(missing, s->free_bytes / DISK_BLOCK * DISK_BLOCK);
 
+	if (log->member && log->member->stuck_ms != 0) /* see install_make_room */
+		return;
 	/* The next segment comes first, where there is room for it. A small piece is not worth a try each time. */
 	if (missing == 0 || (s->next == NEXT_NONE && s->free_bytes >= log->config.segment_bytes) || more < MIN_OF(missing, least(log)))
 		return;
@@ -65,6 +67,12 @@ void reserve_fill(struct log *log)
 	if (res == 0)
 		log->reserve_bytes += more;
 	segments_sample(s, s->sampled_ms, true);
+}
+
+void reserve_give_all(struct log *log)
+{
+	if (log->reserve_bytes > 0 && log->config.io->v->unlink(log->config.io, file_name) == 0)
+		log->reserve_bytes = 0;
 }
 
 bool reserve_give(struct log *log, uint64_t bytes)
