@@ -20,6 +20,7 @@ struct machine {
 	bool stops, serves;
 	uint64_t serves_ns;     /* since when */
 	bool wipes, loses_file; /* before its next start */
+	uint64_t rotted_ms;     /* when its disk was last damaged; 0: never */
 
 	/* cluster_check.c */
 	uint64_t id, term, voted_for, checked, durable;
@@ -33,7 +34,7 @@ struct cluster {
 	struct shard_config (*settings)(void *ctx, struct io *io);
 	void *ctx;
 	bool says;              /* the lines of the brokers are printed */
-	bool formed, healed, rotten;
+	bool formed, healed;
 	uint64_t keep_bytes;
 	struct cluster_time time;
 

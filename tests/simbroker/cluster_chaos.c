@@ -1,5 +1,5 @@
-/* tests/simbroker/cluster_chaos.c: partitions, power cuts everywhere, damage and loss on a minority, clocks, and an operator. */
-#include "cluster.h"
+/* tests/simbroker/cluster_chaos.c: partitions, power cuts everywhere, damage anywhere, loss on a minority, clocks, and an operator. */
+#include "cluster_damage.h"
 #include "storage/log/member.h"
 
 static uint64_t below(const struct cluster *x, uint64_t bound) { return sim_rand_below(x->scene->world, bound); }
@@ -133,30 +133,6 @@ void chaos_before_start(struct machine *m)
 	(void)m->io->v->unlink(m->io, which == 0 ? "vote" : which == 1 ? "checkpoint" : name);
 }
 
-/* Not in the last entries: nobody can tell that from a write that was torn before it was acknowledged. */
-static void rot(struct cluster *x)
-{
-	struct machine *m = &x->machines[x->frail];
-	struct log *log = m->shard && x->formed ? m->shard->log : NULL;
-	char name[SEGMENT_NAME_MAX];
-	if (!log || log->apply_next < log->cache.first + 2)
-		return;
-	const struct batch_head *safe = &cache_at(log, log->apply_next - 2)->head;
-	const struct segment *s = below(x, 2) ? segments_find(&log->segments, safe->segment) : &log->segments.at[below(x, log->segments.count)];
-	uint64_t blocks = !s || s->number > safe->segment ? 0 : (s->number == safe->segment ? safe->offset : s->bytes) / DISK_BLOCK;
-	if (blocks == 0)
-		return;
-	uint64_t at = below(x, blocks) * DISK_BLOCK;
-	segment_name(name, s->number, "log");
-	x->rotten = true;
-	if (below(x, 3) == 0)
-		(void)sim_spoil(x->scene->world, m->number, name, at, 512);
-	else
-		(void)sim_flip(x->scene->world, m->number, name, at + below(x, 400), 0x10);
-	if (below(x, 2) == 0)
-		cluster_crash(x, m->number, a_pattern(x));
-}
-
 /* ---- the operator ---- */
 
 static void ask(struct cluster *x, enum verb verb, int node)
@@ -182,7 +158,8 @@ static void operator_frame(void *owner, const struct msg *m, const struct frame 
 /* ---- all of it ---- */
 
 static void (*const harms[])(struct cluster *x) = {
-	part, part, reset, black_out, stop, time_skew, time_wrong, slow_down, wipe, lose_file, rot, transfer, checkpoint, shuffle,
+	part, part, reset, black_out, stop, time_skew, time_wrong, slow_down, wipe, lose_file, damage_rot, damage_fail_reads,
+	transfer, checkpoint, shuffle,
 };
 
 static void harm(void *ctx)
@@ -191,6 +168,10 @@ static void harm(void *ctx)
 	uint64_t which = below(x, COUNT_OF(harms));
 	if (!x->healed && x->harms >> which & 1)
 		harms[which](x);
+	if (x->healed)
+		damage_scrub_now(x);
+	else if (x->harms >> 30 == 3) /* in a quarter of the seeds, all disks are bad */
+		damage_rot(x);
 	for (int i = 0; x->healed && i < x->count; i++)
 		if (x->machines[i].node && x->machines[i].node->removed)
 			ask(x, VERB_CLUSTER_ADD, i);

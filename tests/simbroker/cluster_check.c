@@ -3,7 +3,7 @@
  * K1 an entry is the same wherever it is applied   K2 one leader a term; terms and votes never go back   K3 equal index, equal state
  * K4 what a leader applies, entry or blob, is durable on a majority   K6 in the end all have all   K7 no two nodes hand out tasks */
 #include "broker/state/blob_index.h"
-#include "cluster.h"
+#include "cluster_damage.h"
 #include "storage/log/member.h"
 #include "wire/base/crc32c.h"
 
@@ -161,21 +161,25 @@ bool check_whole(const struct cluster *x)
 		if (!m->shard || !m->node || m->stops || m->node->stopping || !(m->node->state.flags & NODE_WHOLE) || m->term != leader->term ||
 		    m->node->copies.by_number.count > 0 || m->checked + 8 < leader->checked || !members_vote(log_members(leader->shard->log), m->id))
 			return false;
+	for (const struct machine *m = x->machines; m < x->machines + x->count && x->healed; m++)
+		if (!damage_is_scrubbed(m))
+			return false;
 	return (int)log_members(leader->shard->log)->count == x->count;
 }
 
+/* Each live segment, and all that is applied of those that are not sealed. */
 static void check_segments(const struct machine *m, struct map64 *sums)
 {
-	const struct log *log = m->shard->log;
+	struct log *log = m->shard->log;
 	for (const struct segment *s = log->segments.at; s < log->segments.at + log->segments.count; s++) {
 		struct buf bytes = { NULL, 0, 0 };
 		char name[SEGMENT_NAME_MAX];
 		segment_name(name, s->number, "log");
-		struct install_check check = { .file = { INSTALL_SEGMENT, s->number, s->bytes, false }, .store = log->store };
-		bool rots = m->cluster->rotten && m->number == m->cluster->frail; /* where nobody has read since */
-		if (s->number < log->applied_segment && tasks_segment_live(m->shard->tasks, s->number) &&
-		    (sim_peek_platter(m->cluster->scene->world, m->number, name, &bytes) != 0 || bytes.len < s->bytes ||
-		     (!rots && !(install_check(&check, span_of(bytes.data, s->bytes), true) && is_same(sums, s->number, check.hash)))))
+		bool sealed = s->number < log->applied_segment;
+		struct install_check check = { .file = { INSTALL_SEGMENT, s->number, damage_applied_bytes(log, s), false }, .store = log->store };
+		if (check.file.bytes > 0 && (!sealed || tasks_segment_live(m->shard->tasks, s->number)) &&
+		    (sim_peek_platter(m->cluster->scene->world, m->number, name, &bytes) != 0 || bytes.len < check.file.bytes ||
+		     !install_check(&check, span_of(bytes.data, check.file.bytes), true) || (sealed && !is_same(sums, s->number, check.hash))))
 			scene_violate(m->cluster->scene, "K6: %s lacks %s, or has other bytes in it", m->name, name);
 		buf_free(&check.rest);
 		buf_free(&bytes);

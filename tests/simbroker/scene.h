@@ -92,8 +92,8 @@
 	M(TRUNCATED, "logs that were cut back")                                              \
 	M(SNAPSHOT, "snapshots")                                                             \
 	M(WIPED, "disks replaced")                                                           \
-	M(DOUBT, "damaged ends that were fetched again")                                     \
-	M(SEGMENT_MENDED, "sealed segments that were fetched again")                         \
+	M(DOUBT, "starts that had to wait for a repair")                                     \
+	M(SEGMENT_MENDED, "segments repaired while their node ran")                          \
 	M(REJOINED, "damaged stores that have joined anew")                                  \
 	M(MEMBER_REMOVED, "nodes removed")
 
