@@ -59,8 +59,8 @@ bool sim_node_due(struct sim *w, int node);
 void sim_spawn(struct sim *w, int node, void (*main)(void *ctx), void *ctx);
 int sim_run_one(struct sim *w);
 void sim_freeze(struct sim *w, int node, uint64_t ns); /* its process does nothing for so long */
-/* The same, beginning inside a turn: when the process next submits a write. */
-void sim_freeze_at_write(struct sim *w, int node, uint64_t ns);
+/* The same, called by the process itself in the middle of a turn. False: it is inside a reap, and goes on. */
+bool sim_freeze_here(struct sim *w, int node, uint64_t ns);
 /* A freeze during which the timeout of its wait does not run. Its clock does, as CLOCK_BOOTTIME. */
 void sim_suspend(struct sim *w, int node, uint64_t ns);
 /* Called whenever this node begins a send to a client, with the node's context of that connection. */

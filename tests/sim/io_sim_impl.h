@@ -87,7 +87,7 @@ struct sim_node {
 	struct sim_proc *proc;    /* the running or crashed one */
 	struct sim_disk *disk;
 	struct sim_fiber *fiber;
-	uint64_t frozen_ns, freeze_at_write_ns;
+	uint64_t frozen_ns;
 	struct { void (*fn)(void *ctx, void *conn); void *ctx; } send_watch;
 	int64_t skew_ms;
 	uint64_t rate, drained_ns; /* of what it sends: bytes a second, and when its queue will be empty */

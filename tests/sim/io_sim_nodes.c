@@ -50,18 +50,6 @@ static void fiber_main(unsigned high, unsigned low)
 	go(&f->own, &f->driver);
 }
 
-static void submit_and_freeze(struct io *io, struct io_op *op)
-{
-	struct sim_proc *p = sim_proc_of(io);
-	struct sim_node *n = &p->w->nodes[p->node];
-	sim_disk_submit(io, op);
-	if (n->freeze_at_write_ns == 0 || op->kind != IO_WRITE || p->reaping || p->dead)
-		return;
-	sim_freeze(p->w, p->node, n->freeze_at_write_ns);
-	p->deadline_ns = p->w->now;
-	sim_fiber_wait(p);
-}
-
 void sim_spawn(struct sim *w, int node, void (*main)(void *ctx), void *ctx)
 {
 	struct sim_node *n = &w->nodes[node];
@@ -77,7 +65,6 @@ void sim_spawn(struct sim *w, int node, void (*main)(void *ctx), void *ctx)
 	f->own.context.uc_link = NULL;
 	makecontext(&f->own.context, (void (*)(void))fiber_main, 2, (unsigned)((uintptr_t)f >> 32), (unsigned)(uintptr_t)f);
 	n->frozen_ns = 0;
-	n->proc->vtable.submit = submit_and_freeze;
 	w->stepped = true;
 }
 
@@ -103,11 +90,19 @@ int sim_run_one(struct sim *w)
 void sim_freeze(struct sim *w, int node, uint64_t ns)
 {
 	w->nodes[node].frozen_ns = w->now + ns;
-	w->nodes[node].freeze_at_write_ns = 0;
 	sim_after(w, ns, NULL, NULL);
 }
 
-void sim_freeze_at_write(struct sim *w, int node, uint64_t ns) { w->nodes[node].freeze_at_write_ns = ns; }
+bool sim_freeze_here(struct sim *w, int node, uint64_t ns)
+{
+	struct sim_proc *p = w->nodes[node].proc;
+	if (p->reaping || p->dead)
+		return false;
+	sim_freeze(w, node, ns);
+	p->deadline_ns = w->now;
+	sim_fiber_wait(p);
+	return true;
+}
 
 void sim_suspend(struct sim *w, int node, uint64_t ns)
 {

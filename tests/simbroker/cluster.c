@@ -162,7 +162,7 @@ void cluster_open(struct cluster *x)
 	x->frail = (int)sim_rand_below(x->scene->world, (uint64_t)x->count);
 	for (int i = 0; i < x->count; i++) {
 		x->machines[i] = (struct machine){ .cluster = x, .number = i, .name = { labels[i][0] } };
-		sim_watch_sends(x->scene->world, i, check_send, &x->machines[i]);
+		sim_watch_sends(x->scene->world, i, chaos_on_send, &x->machines[i]);
 		start(&x->machines[i]);
 	}
 }

@@ -19,6 +19,7 @@ struct machine {
 	struct shard *shard;
 	bool stops, serves;
 	uint64_t serves_ns;     /* since when */
+	uint64_t freeze_ms;     /* between two sends of one turn */
 	bool wipes, loses_file; /* before its next start */
 	uint64_t rotted_ms;     /* when its disk was last damaged; 0: never */
 
@@ -55,11 +56,12 @@ const char *cluster_label(int node);
 
 void chaos_begin(struct cluster *x);
 void chaos_before_start(struct machine *m);
+void chaos_on_send(void *machine, void *conn);
 void chaos_heal(struct cluster *x);
 static inline bool is_frail(const struct cluster *x, int node) { return (node - x->frail + x->count) % x->count < x->count / 2; }
 
 void check_start(struct machine *m);
 void check_turn(struct machine *m);
-void check_send(void *machine, void *conn);
+void check_send(const struct machine *m, const struct conn *c);
 bool check_whole(const struct cluster *x); /* all run, vote and have everything */
 void check_disks(struct cluster *x);

@@ -64,10 +64,12 @@ static void black_out(struct cluster *x)
 
 static void stop(struct cluster *x) { x->machines[cluster_any(x)].stops = true; }
 
+static uint64_t a_long_pause_ms(const struct cluster *x) { return ELECTION_MS / 2 + below(x, 4 * (uint64_t)ELECTION_MS); }
+
 /* When the machine wakes up, its clients reach it before the other nodes do. */
 static void suspend(struct cluster *x, int node)
 {
-	uint64_t ms = ELECTION_MS / 2 + below(x, 4 * (uint64_t)ELECTION_MS);
+	uint64_t ms = a_long_pause_ms(x);
 	sim_suspend(x->scene->world, node, SIM_MS * ms);
 	for (int other = 0; other < x->count; other++) {
 		sim_sever(x->scene->world, node, other, other != node);
@@ -76,9 +78,15 @@ static void suspend(struct cluster *x, int node)
 	sim_after(x->scene->world, SIM_MS * (ms + below(x, ELECTION_MS)), join_all, x);
 }
 
-static void freeze_in_turn(struct cluster *x, int node)
+static void freeze_in_turn(struct cluster *x, int node) { x->machines[node].freeze_ms = a_long_pause_ms(x); }
+
+/* The send that has begun cannot be stopped. The process freezes here if others are to follow in this turn. */
+void chaos_on_send(void *machine, void *conn)
 {
-	sim_freeze_at_write(x->scene->world, node, SIM_MS * (ELECTION_MS / 2 + below(x, 4 * (uint64_t)ELECTION_MS)));
+	struct machine *m = machine;
+	check_send(m, conn);
+	if (m->freeze_ms > 0 && m->serves && !m->cluster->healed && m->shard->conns.dirty)
+		m->freeze_ms = sim_freeze_here(m->cluster->scene->world, m->number, SIM_MS * m->freeze_ms) ? 0 : m->freeze_ms;
 }
 
 static void disk_speed(const struct cluster *x, int node, uint64_t most_ns)
@@ -183,14 +191,16 @@ static void strain_lease(void *ctx)
 {
 	static void (*const strains[])(struct cluster *x, int node) = { reject, suspend, freeze_in_turn };
 	struct cluster *x = ctx;
-	bool whole = check_whole(x);
+	bool ready = x->scene->leader != LEADER_NONE;
 	if (x->healed)
 		return;
-	if (whole) {
+	for (int i = 0; i < x->count; i++)
+		ready = ready && x->machines[i].shard;
+	if (ready) {
 		int node = below(x, 8) == 0 ? any_node(x) : x->scene->leader;
 		strains[below(x, COUNT_OF(strains))](x, node);
 	}
-	sim_after(x->scene->world, SIM_MS * (whole ? 600 + below(x, 1000) : 1 + below(x, 100)), strain_lease, x);
+	sim_after(x->scene->world, SIM_MS * (ready ? 600 + below(x, 1000) : 1 + below(x, 100)), strain_lease, x);
 }
 
 void chaos_begin(struct cluster *x)
@@ -201,7 +211,7 @@ void chaos_begin(struct cluster *x)
 	link_open(&x->operator, x->scene, "cluster-operator", x);
 	sim_after(x->scene->world, SIM_MS * below(x, 100), harm, x);
 	if (below(x, 2) == 0)
-		sim_after(x->scene->world, SIM_MS * below(x, 1500), strain_lease, x);
+		sim_after(x->scene->world, SIM_MS * below(x, 500), strain_lease, x);
 }
 
 void chaos_heal(struct cluster *x)

@@ -37,10 +37,8 @@ static void check_promises(struct machine *m, const struct log *log)
 }
 
 /* K7 as clients see it: by the world's time, and whatever the node believes. */
-void check_send(void *machine, void *conn)
+void check_send(const struct machine *m, const struct conn *c)
 {
-	const struct machine *m = machine;
-	const struct conn *c = conn;
 	const struct cluster *x = m->cluster;
 	if (!m->serves || m->shard->stop.stage != STOP_NOT || !c->session || c->session->features & FEATURE_THIS_NODE)
 		return;
