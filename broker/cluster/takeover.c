@@ -69,7 +69,8 @@ void takeover_prepare(struct node *n)
 	struct shard *s = n->shard;
 	if (n->now_ms >= n->tick_ms)
 		set_time(n);
-	n->more = tasks_prepare(s->tasks, s->clock.wall_ms, &s->counters.looks_total) || n->more;
+	uint64_t time_ms = n->time.term ? s->clock.wall_ms : 0; /* a guess may be far ahead */
+	n->more = tasks_prepare(s->tasks, time_ms, &s->counters.looks_total) || n->more;
 }
 
 bool takeover_step(struct node *n)

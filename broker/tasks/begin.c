@@ -1,11 +1,11 @@
 /* broker/tasks/begin.c: builds the volatile views (lanes, timers, counters, lists of dead letters) from the durable state. See begin.h.
  *
- * One pass over the tasks in the order of their numbers does it, in steps. A follower prepares the objects that only wait for a time, so
- * the pass reads them and writes nothing. Writing is what costs: after the fork for a checkpoint, every first write to a page is a fault.
+ * One pass over the tasks in the order of their numbers does it, in steps. Visiting an object costs cache misses, and page faults after the
+ * fork for a checkpoint. So a follower prepares the tasks that only wait, and marks them: the pass reads the mark instead of the object.
  *
  * Invariants
- *  1. Before the first step, an open task is in state SCHEDULED or in place FRESH only if it was prepared. Its timer is set then.
- *  2. A prepared task is in no list and in no counter. A record that settles it takes the preparation back first (task_unprepare).
+ *  1. A marked task has its state, its place and its timer, and is in no list and no counter.
+ *  2. A record that changes an open task removes the mark first (task_unprepare).
  *  3. Every open task and every dead letter is live in its segment, so the pass meets all of them. */
 #include "begin.h"
 
@@ -13,7 +13,33 @@
 #include "lease.h"
 #include "life.h"
 
-enum { STEP_LOOKS = 4096 };
+enum { STEP_LOOKS = 4096, MARKS_A_WORD = 32 };
+enum mark { MARK_NONE, MARK_DELAYED, MARK_FRESH }; /* two bits for each task */
+
+static uint64_t mark_key(uint64_t task) { return task / MARKS_A_WORD + 1; }
+static uint32_t mark_shift(uint64_t task) { return (uint32_t)(task % MARKS_A_WORD) * 2; }
+
+static void mark_set(struct tasks *t, uint64_t task, enum mark mark)
+{
+	struct map64_slot *slot = map64_find(&t->begin.marks, mark_key(task));
+	uint64_t word = ((slot ? slot->value : 0) & ~(3ull << mark_shift(task))) | (uint64_t)mark << mark_shift(task);
+	if (slot && word == 0)
+		map64_remove(&t->begin.marks, slot);
+	else if (slot)
+		slot->value = word;
+	else if (word != 0)
+		map64_add(&t->begin.marks, mark_key(task), word, &t->memory);
+}
+
+/* For the pass, in which no mark changes. */
+static enum mark mark_of(struct beginning *b, uint64_t task)
+{
+	if (b->last_marks.key != mark_key(task)) {
+		const struct map64_slot *slot = map64_find(&b->marks, mark_key(task));
+		b->last_marks = (struct map64_slot){ mark_key(task), slot ? slot->value : 0 };
+	}
+	return (enum mark)(b->last_marks.value >> mark_shift(task) & 3);
+}
 
 static bool has_object(const struct task_segment *s, uint32_t index)
 {
@@ -57,16 +83,22 @@ void task_unprepare(struct tasks *t, struct hot *h)
 	h->state = TASK_READY;
 	h->place = PLACE_NONE;
 	heap_set(t, &t->timers, h, NEVER);
+	mark_set(t, h->task, MARK_NONE);
 }
 
 void task_prepare(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
-	if (h->ready_ms > now_ms && !h->blocked && !h->cancelling)
+	bool waits = !h->blocked && !h->cancelling && !(h->life && h->life->lease);
+	if (waits && h->ready_ms > now_ms && hot_order(t, h) == 0) {
 		set_waiting(t, h, TASK_SCHEDULED, PLACE_NONE);
-	else if (is_fresh(h, now_ms))
+		mark_set(t, h->task, MARK_DELAYED);
+	} else if (waits && is_fresh(h, now_ms)) {
 		set_waiting(t, h, TASK_READY, PLACE_FRESH);
-	else
+		mark_set(t, h->task, MARK_FRESH);
+		t->begin.fresh_ms = MAX_OF(t->begin.fresh_ms, h->ready_ms);
+	} else {
 		task_unprepare(t, h);
+	}
 }
 
 bool tasks_prepare(struct tasks *t, uint64_t now_ms, uint64_t *looks)
@@ -75,6 +107,7 @@ bool tasks_prepare(struct tasks *t, uint64_t now_ms, uint64_t *looks)
 	if (t->begun)
 		return false;
 	t->begin.prepares = true;
+	now_ms = MAX_OF(now_ms, t->time_ms);
 	for (; done < STEP_LOOKS && t->timers.count > 0 && t->timers.items[0].due <= now_ms; done += 4) {
 		struct hot *h = t->timers.items[0].hot;
 		if (h->state == TASK_SCHEDULED && h->ready_ms <= now_ms)
@@ -118,7 +151,7 @@ static void hold_orders(struct tasks *t)
 }
 
 /* Puts an object in its place. Returns true if it is fresh: the caller adds its number to a range. */
-static bool begin_hot(struct tasks *t, struct queue *q, struct hot *h, uint64_t now_ms)
+static bool begin_hot(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
 	if (h->final != TASK_UNKNOWN) {
 		owner_closed(t, owner_of(t, h->task), class_queue(h->class));
@@ -131,14 +164,8 @@ static bool begin_hot(struct tasks *t, struct queue *q, struct hot *h, uint64_t 
 		return false;
 	}
 	if (is_fresh(h, now_ms)) {
-		if (h->place != PLACE_FRESH)
-			set_waiting(t, h, TASK_READY, PLACE_FRESH);
+		set_waiting(t, h, TASK_READY, PLACE_FRESH);
 		return true;
-	}
-	if (h->state == TASK_SCHEDULED && h->ready_ms > now_ms && !h->cancelling) {
-		q->scheduled++;
-		(void)order_claim(t, h);
-		return false;
 	}
 	h->place = PLACE_NONE;
 	view_enter(t, h, now_ms, false);
@@ -148,7 +175,16 @@ static bool begin_hot(struct tasks *t, struct queue *q, struct hot *h, uint64_t 
 
 static bool begin_task(struct tasks *t, struct queue *q, const struct task_segment *s, uint32_t index, uint64_t now_ms)
 {
-	return has_object(s, index) ? begin_hot(t, q, hot_find(t, s->base + index), now_ms) : segment_is_live(s, index);
+	if (!has_object(s, index))
+		return segment_is_live(s, index);
+	enum mark mark = mark_of(&t->begin, s->base + index);
+	if (mark == MARK_DELAYED) { /* if its delay has just ended, its timer is due */
+		q->scheduled++;
+		return false;
+	}
+	if (mark == MARK_FRESH && t->begin.fresh_ms <= now_ms) /* else the follower's time was ahead */
+		return true;
+	return begin_hot(t, hot_find(t, s->base + index), now_ms);
 }
 
 /* Tasks with a lane class or an ordering key: each finds its lane, or waits for its turn. */
@@ -205,9 +241,13 @@ bool tasks_begin_step(struct tasks *t, uint64_t now_ms, uint64_t *looks)
 {
 	struct heap *dead = &t->begin.dead;
 	uint32_t done = 0, from, end;
-	if (!t->begun)
+	if (!t->begun) {
+		if (t->begin.prepares) /* delays that have just ended; if there are more, tasks_tick ends them while clients are served */
+			(void)tasks_prepare(t, now_ms, looks);
 		hold_orders(t);
-	t->begun = true;
+		t->begun = true;
+		return false;
+	}
 	for (struct task_segment *s; done < STEP_LOOKS && (s = next_tasks(t, &t->begin.next, STEP_LOOKS - done, &from, &end));) {
 		begin_tasks(t, s, from, end, now_ms);
 		done += end - from;
@@ -221,6 +261,12 @@ bool tasks_begin_step(struct tasks *t, uint64_t now_ms, uint64_t *looks)
 	return done < STEP_LOOKS;
 }
 
+void beginning_free(struct tasks *t)
+{
+	heap_free(t, &t->begin.dead);
+	map64_free(&t->begin.marks, &t->memory);
+}
+
 void tasks_set_epoch(struct tasks *t, uint32_t epoch)
 {
 	ENSURE(!t->begin.done);
@@ -232,7 +278,7 @@ void tasks_begin(struct tasks *t, uint64_t now_ms)
 	ENSURE(!t->begin.done);
 	for (uint64_t looks = 0; !tasks_begin_step(t, now_ms, &looks);)
 		;
-	heap_free(t, &t->begin.dead);
+	beginning_free(t);
 	t->begin = (struct beginning){ .done = true };
 	t->cancelled_total = t->dead_total = 0;
 	leases_begin(t);

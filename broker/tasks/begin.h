@@ -7,7 +7,7 @@
 
 #include "tasks.h"
 
-/* Sets the timers of delayed and expiring tasks ahead of a takeover. This only saves time: the views are the same without it.
+/* Sets the timers of delayed and expiring tasks ahead of a takeover. This only saves time.
  * Returns true if more work is waiting. Does nothing after the first tasks_begin_step. */
 bool tasks_prepare(struct tasks *t, uint64_t now_ms, uint64_t *looks);
 /* Builds the next part of the views. Returns true once only tasks_begin is left. No record may be applied between the steps. */

@@ -48,7 +48,7 @@ void tasks_free(struct tasks *t)
 	ENSURE(t->holders == 0);
 	retained_free(t);
 	hots_free(t);
-	heap_free(t, &t->begin.dead);
+	beginning_free(t);
 	leases_free(t);
 	orders_free(t);
 	task_segments_free(t);

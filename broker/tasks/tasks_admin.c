@@ -178,6 +178,8 @@ static bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms)
 		if (h->ready_ms <= now_ms || h->blocked)
 			return false;
 		h->ready_ms = 0;
+		if (!t->begun)
+			task_unprepare(t, h);
 		if (t->begun && h->state == TASK_SCHEDULED && !h->settling) {
 			view_leave(t, h);
 			view_enter(t, h, now_ms, false);

@@ -332,6 +332,9 @@ struct salvage {                        /* loss.c: a start that accepts loss */
 
 struct beginning {                      /* begin.c */
 	uint64_t prepared, next;        /* tasks below these numbers were seen by tasks_prepare, and by tasks_begin_step */
+	struct map64 marks;             /* of prepared tasks, a word for each 32 numbers */
+	struct map64_slot last_marks;   /* the word that was read last */
+	uint64_t fresh_ms;              /* the latest end of a delay among the tasks that are marked as fresh */
 	struct heap dead;               /* dead letters that are not in their lists yet */
 	bool prepares, done;            /* tasks_prepare was called; tasks_begin was */
 };
@@ -448,7 +451,9 @@ static inline void age_started(struct tasks *t, struct hot *h, uint64_t at_ms)
 	histogram_add(&t->times.wait, &histogram_long_ms, wait_ms);
 }
 
-/* begin.c: open tasks of a follower */
+/* begin.c */
+void beginning_free(struct tasks *t);
+/* Of open tasks, before the first tasks_begin_step. */
 void task_prepare(struct tasks *t, struct hot *h, uint64_t now_ms);
 void task_unprepare(struct tasks *t, struct hot *h);
 

@@ -19,6 +19,8 @@ bool task_open(struct tasks *t, uint64_t task, uint32_t *class, struct hot **h)
 	*h = hot_find(t, task);
 	if (!s || !segment_is_live(s, index) || (*h && (*h)->final != TASK_UNKNOWN))
 		return false;
+	if (!t->begun && *h) /* the caller is about to change it */
+		task_unprepare(t, *h);
 	*class = segment_class(s, index);
 	return true;
 }
