@@ -6,6 +6,7 @@ enum {
 	BACKLOG_MIN = 1 << 20,   /* of uncommitted bytes: always allowed */
 	BACKLOG_WINDOWS = 8,     /* a window is at least an eighth of an election timeout of traffic */
 	SMALL_FRAME = 16 << 10,
+	TINY_FRAME = 1 << 10,    /* a submission of this size never waits if its connection has no other under way */
 };
 
 /* ---- Raft's messages ---- */
@@ -117,8 +118,9 @@ enum err dispatch_admit(struct node *n, const struct request *r)
 		return ERR_OK;
 	uint64_t limit = backlog_limit(n);
 	bool mine = reserved && d->next.slot == r->c->io.slot && d->next.generation == r->c->io.generation;
-	bool small = f->meta.len + f->payload.len <= SMALL_FRAME && backlog.pending < limit / 4;
-	if (small || (bytes < limit && (mine || !reserved))) {
+	size_t size = f->meta.len + f->payload.len;
+	bool tiny = size <= TINY_FRAME && f->kind == FRAME_SUBMIT && r->c->traffic->unanswered == 0;
+	if (tiny || (size <= SMALL_FRAME && backlog.pending < limit / 4) || (bytes < limit && (mine || !reserved))) {
 		d->until_turn = mine ? 0 : d->until_turn;
 		return ERR_OK;
 	}

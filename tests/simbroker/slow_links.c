@@ -27,6 +27,7 @@ struct slow {
 	uint8_t digest[SHA256_BYTES];
 	struct machine *leader; /* NULL: not watched yet */
 	uint64_t term;
+	uint64_t index;         /* that all nodes are to reach */
 };
 
 static struct shard_config settings(void *ctx, struct io *io)
@@ -157,7 +158,14 @@ static void await(struct slow *x, bool (*done)(const struct slow *x), uint64_t b
 	}
 }
 
-static bool is_whole(const struct slow *x) { return check_whole(&x->cluster); }
+static bool is_whole(const struct slow *x)
+{
+	for (int i = 0; i < x->cluster.count; i++)
+		if (x->cluster.machines[i].checked < x->index)
+			return false;
+	return check_whole(&x->cluster);
+}
+
 static bool is_welcome(const struct slow *x) { return x->ticker.link.welcome && x->bulk[0].link.welcome && x->bulk[1].link.welcome; }
 static bool is_answered(const struct slow *x) { return x->bulk[0].heard_ns == 0 && x->bulk[1].heard_ns == 0; }
 
@@ -176,6 +184,7 @@ static void burst(struct slow *x, uint64_t bytes)
 		submit(&x->bulk[i % 2], x->task_bytes);
 	}
 	await(x, is_answered, bytes * (uint64_t)(x->cluster.count - 1), "the burst");
+	x->index = x->leader->checked;
 }
 
 static void upload(struct slow *x)
