@@ -68,7 +68,7 @@ def results_wait_out_every_outage_and_are_computed_once(scratch: pathlib.Path) -
             wait_until(lambda: len(runs.read_text()) == len(tasks), "all to run")
             time.sleep(6)  # the outage lasts longer than the tasks may take
             store.fault = {}
-            equal(({site.outcome(task) for task in tasks}, len(runs.read_text())), ({"done"}, len(tasks)), f"states and runs after {outage}")
+            equal(({site.outcome(task) for task in tasks}, len(runs.read_text())), ({"done"}, len(tasks)), f"states, runs after {outage}")
 
 
 def an_rxon_worker_gets_its_task_when_the_payload_can_be_read(scratch: pathlib.Path) -> None:

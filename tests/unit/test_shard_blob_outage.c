@@ -129,6 +129,24 @@ static void a_worker_that_retries_the_read_until_its_time_limit_uses_no_attempt(
 	stage_free(x);
 }
 
+/* A chunk that goes from file to socket cannot be refused once its frame has begun. */
+static void a_read_error_in_a_large_blob_costs_one_connection_only(void **unused)
+{
+	(void)unused;
+	struct stage *x = stage_new(2 * (size_t)CHUNK, REDELIVERY_SAFE);
+	struct client other;
+	assert_int_equal(sim_spoil(x->w.sim, 0, x->file, 0, 1), 0);
+	struct task_ref ref = take(x);
+	client_open(&other, &x->w, 2);
+	send_get(&other, 1, &x->content, 0, 0, UINT64_MAX);
+	idle(x, 1);
+	assert_int_equal(fetch(&x->worker, 9, &x->content, 0), ERR_UNAVAILABLE);
+	settle(x, ref, REPORT_FAIL);
+	assert_int_equal(view_of(x, take(x)).failed, 0);
+	client_free(&other);
+	stage_free(x);
+}
+
 static void a_never_again_task_waits_for_its_payload_beyond_its_time_limit(void **unused)
 {
 	(void)unused;
@@ -191,6 +209,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(an_hour_of_read_errors_uses_no_attempt_and_few_deliveries),
 		cmocka_unit_test(a_worker_that_retries_the_read_until_its_time_limit_uses_no_attempt),
+		cmocka_unit_test(a_read_error_in_a_large_blob_costs_one_connection_only),
 		cmocka_unit_test(a_never_again_task_waits_for_its_payload_beyond_its_time_limit),
 		cmocka_unit_test(a_lost_payload_fails_its_task_at_the_second_read_and_recovers_when_it_is_back),
 		cmocka_unit_test(a_result_that_the_disk_refuses_uses_no_attempt),
