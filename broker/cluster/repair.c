@@ -158,6 +158,7 @@ static void fail(struct node *n, const char *what, int64_t res)
 static void begin_scan(struct node *n)
 {
 	struct repair *x = &n->repair;
+	/* Failed reads are retried without a pause: if the error would have passed, a batch is only replaced by the same bytes. */
 	x->scan = (struct scan){ .io = n->io, .store = n->state.store, .segment = x->job.segment, .at = x->job.offset, .prev = x->job.prev,
 				 .end = is_replay(x) ? segment_bytes_max : x->job.end };
 	x->stage = REPAIR_SCAN;
@@ -203,8 +204,10 @@ static void pass(struct repair *x, uint64_t bytes, uint64_t hash)
 	x->gap.prev = hash;
 	new_round(x);
 	x->stage = x->gap.from < x->gap.to ? REPAIR_CHOOSE : REPAIR_SCAN;
-	if (x->stage == REPAIR_SCAN)
-		scan_seek(&x->scan, x->gap.from, hash);
+	if (x->stage == REPAIR_SCAN) { /* what the scan has read ahead lies behind what was written */
+		x->scan.at = x->gap.from;
+		x->scan.prev = hash;
+	}
 }
 
 /* A replay stops at the first gap. Where that has no end, the segment may be complete, and the damage at the start of the next one. */

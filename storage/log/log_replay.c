@@ -9,7 +9,8 @@
 #include "recover.h"
 #include "storage/io/io_patient.h"
 
-enum { PATIENT_BLOCKS = 32 }; /* after so many bad blocks, the others get one try each */
+/* After so many bad blocks, the others get one more try each. A member gives up nothing for a block that it cannot read. */
+enum { PATIENT_BLOCKS = 32, PATIENT_BLOCKS_MEMBER = 1 };
 
 /* ---- window ---- */
 
@@ -55,8 +56,8 @@ void window_free(struct window *w)
 static int read_tolerant(struct window *w, uint64_t offset, size_t len)
 {
 	for (size_t done = 0; done < len; done += DISK_BLOCK) {
-		int64_t res = w->unreadable < PATIENT_BLOCKS ? io_read_patiently(w->io, w->file, w->data + done, DISK_BLOCK, offset + done)
-							     : io_do(w->io, IO_READ, w->file, w->data + done, DISK_BLOCK, offset + done);
+		int64_t res = w->unreadable < w->patient_blocks ? io_read_patiently(w->io, w->file, w->data + done, DISK_BLOCK, offset + done)
+								: io_do(w->io, IO_READ, w->file, w->data + done, DISK_BLOCK, offset + done);
 		if (res == DISK_BLOCK)
 			continue;
 		if (res < 0 && res != -EIO)
@@ -100,7 +101,8 @@ int window_get(struct window *w, uint64_t offset, size_t len, struct span *out)
 
 void recovery_begin(struct recovery *r)
 {
-	r->window = (struct window){ .file = -1, .io = r->io, .tolerant = r->log && r->log->config.accept_loss };
+	r->window = (struct window){ .file = -1, .io = r->io, .tolerant = r->log && r->log->config.accept_loss,
+				     .patient_blocks = PATIENT_BLOCKS };
 }
 
 void recovery_end(struct recovery *r)
@@ -518,6 +520,8 @@ enum err recovery_replay(struct recovery *r)
 	struct log *log = r->log;
 
 	r->first_replayed = log->applied_segment;
+	if (log->member)
+		r->window.patient_blocks = PATIENT_BLOCKS_MEMBER;
 	r->expect = (struct batch_expect){
 		.store = log->store, .prev = log->hash, .index = log->index, .term = log->term, .segment = log->applied_segment,
 	};

@@ -26,6 +26,7 @@ struct window {
 	uint64_t offset;     /* of data[0] */
 	bool tolerant;       /* unreadable blocks read as bytes that are no batch, instead of as an error */
 	uint32_t unreadable;
+	uint32_t patient_blocks; /* until so many are unreadable, a read that fails is retried after pauses */
 };
 /* Opens a segment file. 0 or -errno. */
 int window_open(struct window *w, struct io *io, uint32_t number) MUST_CHECK;

@@ -8,7 +8,6 @@
 enum {
 	WINDOW_BYTES = 256 << 10,
 	READ_TRIES = 4,     /* the first is for the whole window, the others for one block */
-	RETRY_MS = 25,      /* doubles with each failure */
 };
 
 int scan_open(struct scan *s)
@@ -35,13 +34,6 @@ void scan_close(struct scan *s)
 		s->io->v->close(s->io, s->file);
 	free(s->data);
 	*s = (struct scan){ .file = -1 };
-}
-
-void scan_seek(struct scan *s, uint64_t at, uint64_t prev)
-{
-	s->at = at;
-	s->prev = prev;
-	s->len = s->filled = 0;
 }
 
 /* ---- the window ---- */
@@ -76,7 +68,7 @@ static void take_result(struct scan *s, uint64_t now_ms)
 	s->read_errors++;
 	s->narrow = true;
 	if (++s->failures < READ_TRIES)
-		s->not_before_ms = now_ms + ((uint64_t)RETRY_MS << s->failures);
+		s->not_before_ms = now_ms + ((uint64_t)s->retry_ms << (s->failures - 1));
 	else /* until a read succeeds again, each block gets one try */
 		fill(s, DISK_BLOCK, SCAN_UNREAD);
 }

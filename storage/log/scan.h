@@ -18,13 +18,14 @@ struct scan_gap {
 };
 
 struct scan {
-	/* Set these before scan_open. */
+	/* Set these before scan_open. After a gap, `at` and `prev` may be moved ahead. */
 	struct io *io;
 	uint64_t store;
 	uint32_t segment;
 	uint64_t at, end; /* the next batch, and where to stop */
 	uint64_t prev;    /* hash of the batch in front of `at`; 0: not known */
 	uint64_t rate;    /* bytes per second; 0: no limit */
+	uint32_t retry_ms; /* the pause after a failed read; it doubles with each failure */
 
 	struct scan_gap gap;
 	bool searching;   /* for the header that ends the gap */
@@ -59,7 +60,5 @@ static inline struct span scan_damaged(const struct scan *s)
 {
 	return span_of(s->data + (s->gap.from - s->offset), s->gap.to - s->gap.from);
 }
-/* After SCAN_GAP: goes on at this batch boundary, and forgets what was read ahead. */
-void scan_seek(struct scan *s, uint64_t at, uint64_t prev);
 /* Reaps until no read is in flight. */
 void scan_close(struct scan *s);

@@ -7,7 +7,7 @@
 
 #include "member.h"
 
-enum { FIRST_PASS_MS = 2000, REST_MIN_MS = 10000, REST_FACTOR = 9 };
+enum { FIRST_PASS_MS = 2000, REST_MIN_MS = 10000, REST_FACTOR = 9, RETRY_MS = 50 };
 
 void log_scrub(struct log *log, uint64_t rate)
 {
@@ -63,7 +63,7 @@ static void next_segment(struct log *log, uint64_t now_ms)
 	}
 	x->segment = s->number;
 	x->scan = (struct scan){ .io = log->config.io, .store = log->store, .segment = s->number, .end = damage_applied_bytes(log, s),
-				 .rate = x->rate };
+				 .rate = x->rate, .retry_ms = RETRY_MS };
 	int res = scan_open(&x->scan);
 	x->scanning = res == 0;
 	x->read_errors += res < 0;
