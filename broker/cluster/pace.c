@@ -41,10 +41,11 @@ void pace_drop(struct pace *p, enum lane_kind lane)
 
 bool pace_delivered(const struct pace *p, enum lane_kind lane) { return pace_queued(p, lane) == 0 && p->acked >= p->lanes[lane].end; }
 
-/* At the start of each period all congested links of a node hold back together. The queue drains, and they see the true round trip. */
-static uint64_t window_now(const struct pace *p, uint64_t now_us)
+/* At the start of each period all congested links of a node hold back together. The queue drains, and they see the true round trip.
+ * The window then grows again step by step: sent at once, it would all land in the queue. */
+static bool holds_back(const struct pace *p, uint64_t now_us)
 {
-	return p->congested && now_us % (PERIOD_ELECTIONS * p->election_us) < p->election_us / 2 ? WINDOW_MIN : p->window;
+	return p->congested && now_us % (PERIOD_ELECTIONS * p->election_us) < p->election_us / 2;
 }
 
 static void send_piece(struct pace *p, enum lane_kind lane, size_t len, uint64_t now_us, struct buf *out)
@@ -66,10 +67,12 @@ void pace_send(struct pace *p, uint64_t now_us, struct buf *out)
 {
 	if (now_us > p->used_us + 2 * p->election_us) /* the path may have become slower since the last large message */
 		p->window = MIN_OF(p->window, (uint64_t)WINDOW_FIRST);
+	if (holds_back(p, now_us))
+		p->window = WINDOW_MIN;
 	while (pace_queued(p, LANE_ENTRIES) + pace_queued(p, LANE_FILES) > 0) {
 		enum lane_kind lane = (enum lane_kind)(pace_queued(p, (enum lane_kind)p->turn) > 0 ? p->turn : 1 - p->turn);
-		uint64_t window = window_now(p, now_us), room = window - MIN_OF(window, p->sent - p->acked);
-		uint64_t most = MIN_OF(MAX_OF(window / 8, (uint64_t)ACK_BYTES), (uint64_t)PIECE_MAX);
+		uint64_t room = p->window - MIN_OF(p->window, p->sent - p->acked);
+		uint64_t most = MIN_OF(MAX_OF(p->window / 8, (uint64_t)ACK_BYTES), (uint64_t)PIECE_MAX);
 		if (room < MIN_OF(pace_queued(p, lane), (size_t)ACK_BYTES))
 			return;
 		send_piece(p, lane, MIN_OF((uint64_t)pace_queued(p, lane), MIN_OF(room, most) / 8 * 8), now_us, out);

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "blob_impl.h"
+#include "blob_patient.h"
 
 struct transfer *blob_new(struct hlk *c, bool up, hlk_blob_fn *fn, void *ctx)
 {
@@ -322,6 +323,8 @@ static uint64_t notices_of(const struct hlk *c, uint32_t transfer)
 		sum += (transfer ? t->id == transfer : t->spilled && !t->patient) ? t->notices : 0;
 	return sum;
 }
+
+uint64_t blob_spill_notices(const struct hlk *c) { return notices_of(c, 0); }
 
 int blob_wait_step(struct hlk *c, uint32_t transfer, int64_t *deadline, int64_t timeout_ms)
 {

@@ -12,8 +12,9 @@ import shutil
 import subprocess
 import sys
 
-from broker import equal, main
+from broker import equal, main, wait_until
 from cluster import Cluster
+from gateway import Gateway
 
 sys.path.insert(0, str(pathlib.Path(__file__).parents[2] / "clientlib/python"))
 import hillock.blocking  # noqa: E402
@@ -76,6 +77,17 @@ def python_waits_while_a_blob_moves_between_nodes(scratch: pathlib.Path) -> None
     equal(out.getvalue() == content, True, "the blob is what was uploaded")
 
 
+def payloads_that_become_blobs_wait_behind_large_ones(scratch: pathlib.Path) -> None:
+    """A follower copies four blobs at a time, so the small ones are last."""
+    cluster = slow_cluster(scratch)
+    gateway = Gateway(cluster.urls(), "--timeout", "2s")
+    large = [gateway.begin("POST", "/v1/blobs", os.urandom(BLOB_BYTES // 4)) for _ in range(4)]
+    wait_until(lambda: len(list((scratch / cluster.leader() / "blobs").glob("??/" + "?" * 20 + "*"))) == 4, "the leader has the large blobs")
+    task = gateway.begin("POST", "/v1/submit/t.Large", os.urandom(900_000))
+    cluster.run("publish", "t.Event", "-", "--lines", "--timeout", "2s", lines="x" * 900_000 + "\n")
+    equal([request.getresponse().status for request in (task, *large)], [202, 200, 200, 200, 200], "the gateway's answers")
+
+
 if not (shutil.which("tc") and ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0 and
         sh("ip link set lo up mtu 1500; tc qdisc add dev lo root handle 1: htb\n"
            "tc class add dev lo parent 1: classid 1:1 htb rate 1gbit quantum 1514\n"
@@ -83,4 +95,4 @@ if not (shutil.which("tc") and ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0 and
     print("skipped: it needs root, network namespaces and tc")
     sys.exit(77)
 main([a_burst_and_a_node_that_catches_up_depose_no_leader, the_command_waits_while_a_blob_moves_between_nodes,
-      python_waits_while_a_blob_moves_between_nodes])
+      python_waits_while_a_blob_moves_between_nodes, payloads_that_become_blobs_wait_behind_large_ones])

@@ -53,6 +53,13 @@ static void reset(struct cluster *x)
 	sim_reset_links(x->scene->world, from, any_node(x));
 }
 
+/* Slow enough that faults meet entries and files of which only some pieces have arrived. */
+static void narrow(struct cluster *x)
+{
+	int node = cluster_any(x);
+	sim_node_rate(x->scene->world, node, below(x, 3) == 0 ? 0 : (1u << 20) + below(x, 4 << 20));
+}
+
 /* ---- machines ---- */
 
 static void black_out(struct cluster *x)
@@ -167,7 +174,7 @@ static void operator_frame(void *owner, const struct msg *m, const struct frame 
 
 static void (*const harms[])(struct cluster *x) = {
 	part, part, reset, black_out, stop, time_skew, time_wrong, slow_down, wipe, lose_file, damage_rot, damage_fail_reads,
-	transfer, checkpoint, shuffle,
+	transfer, checkpoint, shuffle, narrow,
 };
 
 static void harm(void *ctx)
@@ -221,5 +228,6 @@ void chaos_heal(struct cluster *x)
 	for (int i = 0; i < x->count; i++) {
 		disk_speed(x, i, 60 * SIM_US);
 		sim_freeze(x->scene->world, i, 0);
+		sim_node_rate(x->scene->world, i, 0);
 	}
 }

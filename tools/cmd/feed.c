@@ -14,6 +14,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "clientlib/client/blob_patient.h"
+
 enum {
 	OPEN_MAX = 4096,
 	BYTES_MAX = 64 << 20,     /* of lines without an answer */
@@ -275,7 +277,9 @@ int feed_run(struct feed *f)
 		(void)hlk_flush(f->cli->client);
 	f->answered_ns = clock_ns();
 	while (!f->given_up && (f->stopped ? f->unanswered : f->open) > 0) {
+		uint64_t notices = blob_spill_notices(f->cli->client);
 		(void)turn(f, false, 100);
+		f->answered_ns = blob_spill_notices(f->cli->client) != notices ? clock_ns() : f->answered_ns;
 		if (f->impatient && !f->given_up && clock_ns() - f->answered_ns > (uint64_t)f->cli->timeout_ms * 1000000)
 			give_up(f);
 	}

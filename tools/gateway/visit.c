@@ -3,6 +3,7 @@
 
 #include <ctype.h>
 
+#include "clientlib/client/blob_patient.h"
 #include "guard.h"
 #include "wire/base/limits.h"
 
@@ -61,6 +62,10 @@ static void on_tick(struct gateway *g, struct timer *t)
 	timer_set(g, t, MIN_OF(TICK_MS, g->cli->timeout_ms));
 	if (hlk_connected(v->hlk))
 		v->connected_ms = g->now_ms;
+	uint64_t notices = blob_spill_notices(v->hlk);
+	if (v->due_ms && notices != v->notices) /* its payload, or one ahead of it, is being copied between nodes */
+		visit_expect(v);
+	v->notices = notices;
 	bool late = v->due_ms && g->now_ms >= v->due_ms;
 	if (!hlk_connected(v->hlk) && (late || g->now_ms - v->connected_ms > g->cli->timeout_ms))
 		v->fail(v, HLK_UNAVAILABLE, "the broker is away");

@@ -25,6 +25,7 @@ struct visit {
 	void (*send)(struct visit *v, const struct hlk_payload *payload);
 	struct timer tick;
 	int64_t connected_ms, written_ms;
+	uint64_t notices;  /* blob_spill_notices, as of the last tick */
 	uint64_t moved; /* bytes of a blob that went up, or whose credit is owed */
 	uint32_t holds, transfer;
 	bool alone, stalled, events;
