@@ -38,6 +38,8 @@ static enum err open_store(struct node *n, bool create, char text[256])
 	enum err e = n->config.open(n->config.ctx, &n->cluster, create, &n->shard, text);
 	n->shard = e == ERR_OK ? n->shard : NULL;
 	n->log = n->shard ? n->shard->log : NULL;
+	if (n->shard)
+		takeover_opened(n->shard);
 	look(n);
 	struct log_origin origin = { n->log ? log_store(n->log) : 0, n->standing.incarnation, n->standing.id };
 	if (!n->log && log_origin(n->io, &origin, text) != ERR_OK)

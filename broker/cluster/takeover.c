@@ -64,6 +64,12 @@ static void set_time(struct node *n)
 	s->clock.wall_ms = MAX_OF(time_ms, stats.time_ms);
 }
 
+void takeover_opened(struct shard *s)
+{
+	for (uint64_t looks = 0; tasks_prepare(s->tasks, 0, &looks);)
+		;
+}
+
 void takeover_prepare(struct node *n)
 {
 	struct shard *s = n->shard;
