@@ -1,7 +1,7 @@
 /* fuzz/fuzz_link.c: any bytes on a link between nodes, in pieces: of a stranger, or of a node that has proved the key.
  *
  * Properties: no stranger's link opens, and the owner hears nothing of it; a message that is written again reads the same. */
-#include "broker/cluster/link.h"
+#include "broker/links/link.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

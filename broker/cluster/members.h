@@ -2,7 +2,7 @@
  * Included by node_impl.h. docs/adr/0029 has the reasons. */
 #pragma once
 
-#include "link.h"
+#include "broker/links/link.h"
 
 struct node;
 

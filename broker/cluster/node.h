@@ -5,7 +5,7 @@
  * Its owner turns, stops and closes it as it would a shard. Listeners, links and the lock outlive the shards. */
 #pragma once
 
-#include "address.h"
+#include "broker/links/address.h"
 #include "broker/session/shard.h"
 #include "wire/msg/node.h"
 

@@ -4,7 +4,7 @@
 #include "broker/session/feature.h"
 #include "conflict.h"
 #include "dispatch.h"
-#include "link.h"
+#include "broker/links/link.h"
 #include "members.h"
 #include "node.h"
 #include "repair.h"

@@ -3,7 +3,7 @@
  * Only a copy that gets further than it has been counts. One that fails and starts again keeps no client waiting. */
 #pragma once
 
-#include "link.h"
+#include "broker/links/link.h"
 
 enum { PROGRESS_COPIES = 128 };
 

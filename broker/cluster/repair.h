@@ -5,7 +5,7 @@
  * It works with an open log and with one that does not open, and it needs no leader. */
 #pragma once
 
-#include "link.h"
+#include "broker/links/link.h"
 #include "storage/log/damage.h"
 
 struct node;

@@ -1,7 +1,7 @@
 /* broker/daemon/certs.c: the contract stands in certs.h. Key files are zeroed in memory once they were read. */
 #include "certs.h"
 
-#include "broker/cluster/keys.h"
+#include "broker/links/keys.h"
 #include "host.h"
 
 enum { FILE_BYTES_MAX = 16 << 20, FILES = 5, KEY_FILE_BYTES_MAX = KEYS_MAX * (64 << 10) };

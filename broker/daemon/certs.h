@@ -10,6 +10,6 @@ enum err certs_load(const struct config *c, struct tls_ctx **out, char text[256]
 enum err certs_load_for(const struct config *c, const char *alpn, struct tls_ctx **out, char text[256]) MUST_CHECK;
 /* The same for links between nodes: who is dialled shows its certificate, and who dials checks it. */
 enum err certs_load_links(const struct config *c, struct tls_ctx **accepts, struct tls_ctx **dials, char text[256]) MUST_CHECK;
-/* Reads and checks the file cluster_key (broker/cluster/keys.h). Adds a warning to `c` if other users can read it. */
+/* Reads and checks the file cluster_key (broker/links/keys.h). Adds a warning to `c` if other users can read it. */
 enum err certs_load_key(struct config *c, struct buf *out, char text[256]) MUST_CHECK;
 void certs_free_key(struct buf *key);

@@ -1,7 +1,7 @@
 /* broker/daemon/config_cluster.c: do the settings of a cluster fit each other? */
 #include <stdarg.h>
 
-#include "broker/cluster/address.h"
+#include "broker/links/address.h"
 #include "broker/session/feature.h"
 #include "config_impl.h"
 

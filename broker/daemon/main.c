@@ -8,7 +8,7 @@
  * storage that failed (3). */
 #include "args.h"
 #include "backend.h"
-#include "broker/cluster/keys.h"
+#include "broker/links/keys.h"
 #include "certs.h"
 #include "config_look.h"
 #include "config_parts.h"
@@ -18,7 +18,7 @@
 #include "offline.h"
 #include "own_name.h"
 #include "sandbox.h"
-#include "broker/cluster/link.h"
+#include "broker/links/link.h"
 #include "broker/web/series.h"
 #include "broker/web/web.h"
 #include "storage/io/io_uring_beacon.h"

@@ -3,7 +3,7 @@
 
 #include <strings.h>
 
-#include "broker/cluster/address.h"
+#include "broker/links/address.h"
 
 /* Without the brackets of an IPv6 address. */
 static void host_of(const char *url, char out[NODE_URL])

@@ -6,7 +6,7 @@
  *    one that the record belongs to; records that nobody waits for (APPLIED_INTERNAL) take nothing from it.
  * 2. Answers of one turn and connection travel together: they are collected as plain items and become a frame at the flush.
  * 3. Nothing that promises durability is collected before its record was applied. */
-#include "broker/tasks/tasks_record.h"
+#include "broker/records/tasks_record.h"
 #include "session.h"
 #include "sysevent.h"
 

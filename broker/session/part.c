@@ -12,7 +12,7 @@
 #include "broker/state/blocks.h"
 #include "broker/state/types.h"
 #include "broker/tasks/loss.h"
-#include "broker/tasks/tasks_record.h"
+#include "broker/records/tasks_record.h"
 #include "broker/tasks/topics.h"
 
 enum { PARTS_MAGIC = 0x504b4c48, PARTS_VERSION = 1 }; /* "HLKP" */

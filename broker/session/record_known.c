@@ -10,7 +10,7 @@
 #include "broker/state/access.h"
 #include "broker/state/blob_index.h"
 #include "broker/schedule/schedule.h"
-#include "broker/tasks/topics_record.h"
+#include "broker/records/topics_record.h"
 
 struct kind {
 	uint16_t kind;

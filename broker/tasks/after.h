@@ -39,7 +39,7 @@ struct group {
 	struct group *name_next; /* (v) another one whose name has this hash */
 	struct chain_node in_order, cancelling; /* (v) */
 	uint64_t members_end;    /* (v) behind its last member */
-	uint64_t due_ms;         /* (v) its key and its place in the heap of group_expiry.c; place 0: not in it */
+	uint64_t due_ms;         /* (v) its key and its place in tasks.group_expiry; place 0: not in it */
 	uint32_t due_place;
 	uint32_t ranges;         /* (v) how many name it */
 	uint64_t cursor;         /* (v) of the walk that cancels it: the next member */
@@ -111,10 +111,6 @@ bool groups_get(struct tasks *t, struct reader *r);
 void groups_free(struct tasks *t);
 bool groups_busy(const struct tasks *t);             /* groups_tick has something to do */
 void groups_tick(struct tasks *t, struct log *log, uint64_t now_ms);
-
-/* ---- group_expiry.c ---- */
-void group_expiry_set(struct tasks *t, struct group *g, uint64_t due_ms); /* only ever moves it forward in the order */
-struct group *group_expiry_take(struct tasks *t, uint64_t now_ms);       /* one whose key has been reached, or NULL */
 
 /* ---- tasks_after.c: of a submission ---- */
 /* Its part of the record, with what is settled by now left out. Refusals, with a text, are for new items only. */

@@ -89,6 +89,58 @@ struct group *group_of(const struct tasks *t, uint64_t task)
 	return i < t->range_count && t->ranges[i].first <= task ? group_by_number(t, t->ranges[i].group) : NULL;
 }
 
+/* ---- a binary heap by due_ms, which is never later than the time at which a group is forgotten, but may be earlier ---- */
+
+static struct group **expiry_slots(const struct tasks *t) { return (struct group **)(void *)t->group_expiry.data; }
+static uint32_t expiry_count(const struct tasks *t) { return (uint32_t)(t->group_expiry.len / sizeof(struct group *)); }
+
+static void expiry_put(struct tasks *t, uint32_t place, struct group *g)
+{
+	expiry_slots(t)[place - 1] = g;
+	g->due_place = place;
+}
+
+/* Finds the group's place, beginning at this free one. Places count from 1. */
+static void expiry_sift(struct tasks *t, uint32_t place, struct group *g)
+{
+	for (; place > 1 && g->due_ms < expiry_slots(t)[place / 2 - 1]->due_ms; place /= 2)
+		expiry_put(t, place, expiry_slots(t)[place / 2 - 1]);
+	for (uint32_t child = 2 * place; child <= expiry_count(t); place = child, child *= 2) {
+		child += child < expiry_count(t) && expiry_slots(t)[child]->due_ms < expiry_slots(t)[child - 1]->due_ms;
+		if (expiry_slots(t)[child - 1]->due_ms >= g->due_ms)
+			break;
+		expiry_put(t, place, expiry_slots(t)[child - 1]);
+	}
+	expiry_put(t, place, g);
+}
+
+/* Only ever makes its key earlier. */
+static void group_expiry_set(struct tasks *t, struct group *g, uint64_t due_ms)
+{
+	if (due_ms == NEVER || (g->due_place != 0 && due_ms >= g->due_ms))
+		return;
+	if (g->due_place == 0) {
+		(void)buf_extend(&t->group_expiry, sizeof(struct group *));
+		g->due_place = expiry_count(t);
+	}
+	g->due_ms = due_ms;
+	expiry_sift(t, g->due_place, g);
+	t->next_group_ms = expiry_slots(t)[0]->due_ms;
+}
+
+static struct group *group_expiry_take(struct tasks *t, uint64_t now_ms)
+{
+	if (t->next_group_ms > now_ms)
+		return NULL;
+	struct group *first = expiry_slots(t)[0], *last = expiry_slots(t)[expiry_count(t) - 1];
+	t->group_expiry.len -= sizeof(struct group *);
+	if (last != first)
+		expiry_sift(t, 1, last);
+	first->due_place = 0;
+	t->next_group_ms = expiry_count(t) > 0 ? expiry_slots(t)[0]->due_ms : NEVER;
+	return first;
+}
+
 /* ---- coming and going ---- */
 
 static struct group *group_new(struct tasks *t, struct span name)

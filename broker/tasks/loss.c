@@ -9,7 +9,7 @@
 #include "after.h"
 #include "broker/state/vnet.h"
 #include "storage/log/rewind.h"
-#include "topics_record.h"
+#include "broker/records/topics_record.h"
 
 enum { LOSSES_VERSION = 1, ASIDE_MAX = 256 };
 enum { TASKS_SKIPPED_MIN = 1000000000 }; /* ids that lie this far apart may have a skip between them */

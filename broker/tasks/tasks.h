@@ -16,7 +16,7 @@
  * Not thread-safe; one shard owns it. */
 #pragma once
 
-#include "broker/state/records.h"
+#include "broker/records/payloads.h"
 
 struct tasks;
 struct holder; /* who may hold leases: one per session */
@@ -325,27 +325,6 @@ void tasks_heartbeat(struct tasks *t, uint64_t first_task, uint32_t count, uint6
 /* Right behind tasks_lease: the holder must be heard of each of these tasks within so many ms, started or not, each time. A task that was
  * not begun goes back at once; a begun one has failed (TIMEOUT), or is LOST where it is handed out once. */
 void tasks_renewed_by_task(struct tasks *t, uint64_t first_task, uint32_t count, uint64_t lease_ms, uint64_t now_ms);
-
-/* A view of the payloads in a record that has some. */
-struct submit_record { struct span head; const uint32_t *sizes; uint32_t count; struct span payload; uint64_t submitted_ms;
-			uint32_t queues; struct span submitter; };
-enum err submit_record_open(const struct log_record *record, struct submit_record *out) MUST_CHECK;
-/* The same for one that was opened before, without a look at each of its items. */
-enum err submit_record_reopen(const struct log_record *record, struct submit_record *out) MUST_CHECK;
-/* The item that a task's place among those of its record stands for: several queues may share the items of a record. */
-static inline uint32_t submit_record_item(const struct submit_record *r, uint32_t place)
-{
-	return r->queues > 1 ? place % r->count : place;
-}
-/* The payload of the task at that place. False: the record has none for it. */
-bool submit_record_payload(const struct submit_record *r, uint32_t place, struct span *out) MUST_CHECK;
-/* Payload bytes before item `index` (sums sizes; cheap for in-order walks: keep the running offset yourself). */
-uint64_t submit_record_offset(const struct submit_record *r, uint32_t index);
-/* The result bytes of a settled task inside its REC_SETTLE record; *kind (may be NULL): what they are. */
-struct span settle_record_result(const struct log_record *record, uint64_t task, uint8_t *kind);
-/* The same for one who asks for many: the search begins where the last one has ended. Begins as zeros. */
-struct result_place { uint64_t addr; size_t offset; uint32_t item; };
-struct span settle_record_next(const struct log_record *record, uint64_t task, uint8_t *kind, struct result_place *at);
 
 /* The earliest moment tasks_tick has something to do (wall ms), or UINT64_MAX. */
 uint64_t tasks_next_ms(const struct tasks *t);

@@ -27,7 +27,7 @@
 #include "loss.h"
 #include "owner.h"
 #include "tasks.h"
-#include "tasks_record.h"
+#include "broker/records/tasks_record.h"
 
 enum {
 	OPTIONS_BITS = 10,
@@ -412,7 +412,7 @@ struct tasks {
 	struct map64 groups, group_names, callbacks; /* number -> struct group; hash of name, callback -> number */
 	uint64_t group_numbers, next_group_ms;
 	struct chain group_order, groups_cancelling; /* (v) all by number; those whose members are being cancelled */
-	struct buf group_expiry;                     /* (v) group_expiry.c */
+	struct buf group_expiry;                     /* (v) struct group *: a heap */
 	struct member_range *ranges;
 	uint32_t range_count, range_cap, range_gone; /* gone: of forgotten groups */
 	/* (v) */

@@ -14,7 +14,7 @@
  *  5. What else is needed of a segment is pinned (pins.c). */
 #include "broker/state/blob_index.h"
 #include "tasks_impl.h"
-#include "topics_record.h"
+#include "broker/records/topics_record.h"
 
 static uint32_t words(uint32_t bits) { return (bits + 63) / 64; }
 static bool bit_get(const uint64_t *bits, uint32_t i) { return bits[i / 64] >> (i % 64) & 1; }

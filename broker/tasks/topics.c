@@ -7,7 +7,7 @@
 #include "broker/state/blob_index.h"
 #include "tasks_impl.h"
 #include "topics.h"
-#include "topics_record.h"
+#include "broker/records/topics_record.h"
 
 struct topics {
 	struct match tasks, events;

@@ -9,7 +9,7 @@
 #include "broker/state/blob_index.h"
 #include "tasks_impl.h"
 #include "topics.h"
-#include "topics_record.h"
+#include "broker/records/topics_record.h"
 
 enum { EVENT_PRIORITY = 4 };
 

@@ -14,7 +14,7 @@
 #include "broker/state/hash.h"
 #include "tasks_impl.h"
 #include "topics.h"
-#include "topics_record.h"
+#include "broker/records/topics_record.h"
 
 enum { TAKEN_PAGES = 16384, TAKEN_PAGES_OF = 32, TAKEN_IDS = 1024, TAKEN_BUCKETS = 16384 };
 

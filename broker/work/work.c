@@ -4,8 +4,8 @@
 #include "block.h"
 #include "broker/session/feature.h"
 #include "broker/session/sysevent.h"
-#include "broker/tasks/tasks_record.h"
-#include "broker/tasks/tasks_record.h"
+#include "broker/records/tasks_record.h"
+#include "broker/records/tasks_record.h"
 #include "work.h"
 
 /* ---- what the task machine says ---- */

@@ -14,7 +14,7 @@ import tidy
 FOLDERS: dict[str, tuple[set[str], list[list[str]]]] = {
     "wire": (set(), [["base"], ["msg", "schema", "tls"]]),
     "storage": ({"wire"}, [["io"], ["raft", "blob"], ["log"]]),
-    "broker": ({"storage", "wire"}, [["state"], ["tasks"], ["schedule"], ["session"], ["directory", "guests"],
+    "broker": ({"storage", "wire"}, [["state"], ["records"], ["tasks"], ["schedule"], ["session"], ["directory", "guests", "links"],
                                      ["work", "calls", "events", "blobs"], ["admin", "web"], ["cluster"], ["daemon"]]),
     "clientlib": ({"wire"}, [["mock"], ["client"]]),
     "tools": ({"clientlib", "wire"}, [["cmd"], ["bench", "gateway"]]),

@@ -4,7 +4,7 @@
 #include "state_world.h"
 
 #include "broker/tasks/loss.h"
-#include "broker/tasks/topics_record.h"
+#include "broker/records/topics_record.h"
 
 static inline bool all_readable(void *ctx, uint64_t addr)
 {

@@ -5,7 +5,7 @@
 #include "broker/session/session.h"
 #include "broker/tasks/life.h"
 #include "broker/tasks/topics.h"
-#include "broker/tasks/topics_record.h"
+#include "broker/records/topics_record.h"
 
 enum { HOARDERS = 10, ENTRIES = 200 };
 

@@ -1,7 +1,7 @@
 /* tests/unit/test_tasks.c: the rules of the task machine, one by one. */
 #include "tasks_world.h"
 
-#include "broker/tasks/tasks_record.h"
+#include "broker/records/tasks_record.h"
 
 static void test_a_task_goes_from_submit_to_done(void **state)
 {

@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-#include "broker/tasks/tasks_record.h"
+#include "broker/records/tasks_record.h"
 
 /* Round after round, until one finds nothing. */
 static void compact_all(struct world *w)

@@ -3,7 +3,7 @@
 #include "tasks_world.h"
 
 #include "broker/tasks/loss.h"
-#include "broker/tasks/tasks_record.h"
+#include "broker/records/tasks_record.h"
 
 struct gap {
 	uint16_t kind;    /* the first record of this kind is lost */

@@ -1,7 +1,7 @@
 /* tests/unit/test_tasks_memory.c: what a waiting task costs in memory, by count of bytes, never by time. */
 #include "tasks_world.h"
 
-#include "broker/tasks/tasks_record.h"
+#include "broker/records/tasks_record.h"
 
 /* Applies `records` records of `count` tasks each to a bare machine, with a segment change every `per_segment` records. */
 static double bytes_per_task(uint32_t records, uint32_t count, uint32_t queues, uint32_t priorities)

@@ -1,5 +1,5 @@
 /* tests/unit/test_tasks_once.c: what was submitted before: producers at their limit, idempotency keys, and what comes after a duplicate. */
-#include "broker/tasks/tasks_record.h"
+#include "broker/records/tasks_record.h"
 #include "tasks_world.h"
 
 /* What became of one submission, by its record or without one. */

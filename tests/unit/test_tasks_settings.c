@@ -1,5 +1,5 @@
 /* tests/unit/test_tasks_settings.c: REC_QUEUE of every version: what an older or a newer broker wrote is read. */
-#include "broker/tasks/tasks_record.h"
+#include "broker/records/tasks_record.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,11 +1,11 @@
-/* broker/tasks/topics_record.c: see topics_record.h. Owns nothing; every view borrows the record.
+/* broker/records/topics_record.c: see topics_record.h. Owns nothing; every view borrows the record.
  *
  * Invariants
  *  1. Readers trust no length: a body that does not fit is ERR_DAMAGED, never a read outside.
  *  2. Writers fill every byte they were given, padding included. */
 #include "topics_record.h"
 
-#include "topics.h"
+#include "wire/base/pattern.h"
 
 static struct span read_padded(struct reader *r, size_t len)
 {

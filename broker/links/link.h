@@ -1,4 +1,4 @@
-/* broker/cluster/link.h: connections between nodes: TLS, the proof of the key, messages both ways.
+/* broker/links/link.h: connections between nodes: TLS, the proof of the key, messages both ways.
  *
  *   dialler: HELLO ->  <- HELLO   PROOF ->  <- PROOF   then anything
  *

@@ -1,4 +1,4 @@
-/* broker/cluster/keys.h: the keys in the file that cluster_key names.
+/* broker/links/keys.h: the keys in the file that cluster_key names.
  *
  * The whole file is one key, whatever its bytes, unless KEYS_SEPARATOR divides it into several. A node proves the first key when it dials,
  * and accepts all of them. A byte order mark before a key, and blanks and line ends after it, are not part of it. */

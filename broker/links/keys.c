@@ -1,4 +1,4 @@
-/* broker/cluster/keys.c: see keys.h. */
+/* broker/links/keys.c: see keys.h. */
 #include "keys.h"
 
 static struct span after(struct span s, size_t len) { return span_sub(s, len, s.len - len); }

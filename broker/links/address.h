@@ -1,4 +1,4 @@
-/* broker/cluster/address.h: "NAME=URL": a node and where the others dial it, in the settings and among the members in the log. */
+/* broker/links/address.h: "NAME=URL": a node and where the others dial it, in the settings and among the members in the log. */
 #pragma once
 
 #include "storage/raft/members.h"

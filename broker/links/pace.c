@@ -1,4 +1,4 @@
-/* broker/cluster/pace.c: see pace.h. */
+/* broker/links/pace.c: see pace.h. */
 #include "pace.h"
 
 enum {

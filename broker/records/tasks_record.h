@@ -1,4 +1,4 @@
-/* broker/tasks/tasks_record.h: the bodies of the task machine's records on disk, version 1; REC_QUEUE and REC_LEASE have version 2.
+/* broker/records/tasks_record.h: the bodies of the task machine's records on disk, version 1; REC_QUEUE and REC_LEASE have version 2.
  *
  *   propose -> TASKS_RECORD (build) -> log ... commit -> TASKS_RECORD (read) -> apply
  *
@@ -26,7 +26,7 @@
  *                between first and below that stay, or the dead letters that go */
 #pragma once
 
-#include "tasks.h"
+#include "payloads.h"
 
 /* What an idempotency key is known by: see keys.c. */
 struct key_name { uint64_t at[2]; };

@@ -1,4 +1,4 @@
-/* broker/tasks/tasks_record.c: record bodies to structs and back. Owns nothing; every view borrows the record.
+/* broker/records/tasks_record.c: record bodies to structs and back. Owns nothing; every view borrows the record.
  *
  * Invariants
  *  1. Readers trust no length: a body that does not fit is ERR_DAMAGED, never a read outside.

@@ -1,4 +1,4 @@
-/* broker/cluster/address.c: see address.h. */
+/* broker/links/address.c: see address.h. */
 #include "address.h"
 
 #define WORD "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"

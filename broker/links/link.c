@@ -1,4 +1,4 @@
-/* broker/cluster/link.c: see link.h.
+/* broker/links/link.c: see link.h.
  *
  * 1. Who dials proves the key first, so a stranger gets nothing that was made with it.
  * 2. Until then a link has little time and few bytes, and a new stranger costs the oldest its place.

@@ -1,4 +1,4 @@
-/* broker/cluster/pace.h: sends large messages in pieces, no faster than the network carries them. docs/adr/0028 has the reasons.
+/* broker/links/pace.h: sends large messages in pieces, no faster than the network carries them. docs/adr/0028 has the reasons.
  *
  *   message -> lane -> PIECE, PIECE ... as far as the window allows;   ACK -> round-trip time -> window
  *

@@ -1,4 +1,4 @@
-/* broker/tasks/topics_record.h: the bodies of the records of topics and events on disk. The rules of tasks_record.h hold.
+/* broker/records/topics_record.h: the bodies of the records of topics and events on disk. The rules of tasks_record.h hold.
  *
  *   REC_TOPIC   rec_topic | vnet | pattern
  *   REC_EVENT   rec_event | u64 number of the first task (from version 2 on) | u16 queues[queue_count] | u32 sizes[count] | head |
@@ -9,6 +9,12 @@
 #pragma once
 
 #include "tasks_record.h"
+
+enum topic_kind {
+	TOPIC_TASKS = 1,  /* a queue is bound to types: tasks of them that name no queue go there */
+	TOPIC_EVENTS = 2, /* a durable subscription: the queue gets each event that matches */
+};
+enum { TOPIC_FEEDS_MAX = 1024 };
 
 enum { REC_RETAIN_BLOB = 2, REC_EVENT_NUMBERED = 2 /* versions */, EVENT_BLOB = 1 /* the flag: each payload names a blob */ };
 enum rec_topic_op { TOPIC_OP_ADD = 1, TOPIC_OP_REMOVE = 2 };
