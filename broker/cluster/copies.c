@@ -209,11 +209,20 @@ static void rest(struct node *n, struct job *j)
 	chain_append(&n->copies.resting, &j->node);
 }
 
+/* That every other voter lacks a blob proves nothing while this node has an old list of the voters. */
+static bool knows_voters(const struct node *n)
+{
+	const struct node_link *leader = link_with(n, NODE_LEADS);
+	return n->standing.leads || (leader && n->standing.index >= leader->state.index);
+}
+
 static void pulled(struct node *n, const struct pull_order *order, enum err e)
 {
 	struct job *j = order->ctx;
 	struct blob *b = blob_of(n, j->file.number);
 	struct node_link *asker = link_to(n, j->asker);
+	if (e == ERR_NOT_FOUND && !order->from && !knows_voters(n))
+		e = ERR_UNAVAILABLE;
 	if (!b && n->shard->leads && j->file.number >> 32 < n->shard->epoch) /* of an earlier leader, and too late for the sweep */
 		j->ended = true;
 	else if (e == ERR_OK && asker)
