@@ -85,6 +85,8 @@ static enum err open_shard(void *ctx, const struct shard_cluster *cluster, bool 
 	config.note = on_note;
 	config.fatal = on_fatal;
 	config.cache_bytes = scene_one_in(m->cluster->scene, 2) ? config.cache_bytes : 128 << 10;
+	if (create && m->cluster->formed)
+		scene_violate(m->cluster->scene, "K8: %s creates a second store", m->name);
 	enum err e = shard_open(&config, &m->shard, text);
 	if (e == ERR_DAMAGED && cluster->group->damage->segment == 0 && !is_frail(m->cluster, m->number))
 		scene_violate(m->cluster->scene, "C8: %s has lost its store: %s", m->name, text);
@@ -110,7 +112,7 @@ static void process(void *ctx)
 	static const char *const urls[] = { "tcp://127.0.0.1:4333" };
 	struct machine *m = ctx;
 	const struct node_config config = {
-		.io = m->io, .name = m->name, .release = "sim", .nodes = labels, .node_count = (uint32_t)m->cluster->count, .link_listen = "",
+		.io = m->io, .name = m->name, .release = "sim", .nodes = labels, .node_count = (uint32_t)m->listed, .link_listen = "",
 		.listen = urls, .listen_count = 1, .ports_out = &m->port, .advertise = "", .key = span_str("sixteen bytes of key"),
 		.election_ms = ELECTION_MS, .keep_bytes = m->cluster->keep_bytes, .local_blobs = true,
 		.ctx = m, .open = open_shard, .close = close_shard, .note = on_note, .fatal = on_fatal,
@@ -131,6 +133,7 @@ static void process(void *ctx)
 			sim_freeze(m->cluster->scene->world, m->number, busy_ns);
 		serve(m, m->shard && m->shard->leads);
 		check_turn(m);
+		members_turn(m);
 		time_turned(m);
 	}
 	m->node = NULL;
@@ -159,12 +162,14 @@ void cluster_open(struct cluster *x)
 	x->scene->nodes = x->count;
 	x->scene->leader = LEADER_NONE;
 	x->keep_bytes = scene_one_in(x->scene, 2) ? 0 : 64 << 20;
-	x->frail = (int)sim_rand_below(x->scene->world, (uint64_t)x->count);
+	x->frail = x->seed % 16 == 1 ? 0 : (int)sim_rand_below(x->scene->world, (uint64_t)x->count); /* 0: the node that lists only itself */
+	members_plan(x);
 	for (int i = 0; i < x->count; i++) {
-		x->machines[i] = (struct machine){ .cluster = x, .number = i, .name = { labels[i][0] } };
+		x->machines[i] = (struct machine){ .cluster = x, .number = i, .name = { labels[i][0] }, .listed = members_listed(x, i) };
 		sim_watch_sends(x->scene->world, i, chaos_on_send, &x->machines[i]);
 		start(&x->machines[i]);
 	}
+	members_found(x);
 }
 
 int cluster_any(struct cluster *x)

@@ -1,6 +1,7 @@
 /* tests/simbroker/cluster.h: three or five brokers in the place of one. The clients and their checkers are the same.
  *
- * cluster.c runs the processes, cluster_chaos.c adds what only a cluster can suffer, cluster_check.c looks inside: K1 to K7. */
+ * cluster.c runs the processes, cluster_chaos.c adds what only a cluster can suffer, cluster_check.c looks inside: K1 to K7.
+ * cluster_members.c lets the cluster grow and shrink, and checks K8 and K9. */
 #pragma once
 
 #include "broker/cluster/node_impl.h"
@@ -14,6 +15,7 @@ struct machine {
 	int number;
 	char name[2];
 	uint16_t port;
+	int listed;             /* its setting `cluster` has so many of the machines, from the first on */
 	struct io *io;          /* NULL: no process */
 	struct node *node;
 	struct shard *shard;
@@ -24,7 +26,7 @@ struct machine {
 	uint64_t rotted_ms;     /* when its disk was last damaged; 0: never */
 
 	/* cluster_check.c */
-	uint64_t id, term, voted_for, checked, durable;
+	uint64_t id, term, voted_for, checked;
 	uint32_t unsealed;
 };
 
@@ -35,6 +37,9 @@ struct cluster {
 	struct shard_config (*settings)(void *ctx, struct io *io);
 	void *ctx;
 	bool says;              /* the lines of the brokers are printed */
+	uint64_t seed;
+	bool grows, shrinks;    /* it begins as one node; the operator removes any node */
+	uint64_t resize_ns;     /* from then on */
 	bool formed, healed;
 	uint64_t keep_bytes;
 	struct cluster_time time;
@@ -46,7 +51,9 @@ struct cluster {
 	struct link operator;
 
 	/* cluster_check.c */
-	struct map64 hashes, states, leaders, blobs;
+	struct map64 hashes, states, leaders, synced;
+	struct map64 disks;     /* member id -> its struct sim_disk, also after that was replaced */
+	uint64_t applied;       /* the highest index on any node */
 };
 
 void cluster_open(struct cluster *x); /* scene, count, settings and ctx are set */
@@ -59,6 +66,14 @@ void chaos_before_start(struct machine *m);
 void chaos_on_send(void *machine, void *conn);
 void chaos_heal(struct cluster *x);
 static inline bool is_frail(const struct cluster *x, int node) { return (node - x->frail + x->count) % x->count < x->count / 2; }
+
+void members_plan(struct cluster *x);
+int members_listed(struct cluster *x, int node);
+void members_found(struct cluster *x); /* runs until the store is due, or with `grows` or `shrinks` until it is served */
+void members_slow_copies(struct cluster *x);
+void members_turn(struct machine *m);
+int members_missing(struct cluster *x); /* a machine that the leader does not list; -1: none */
+void members_drill(struct cluster *x);
 
 void check_start(struct machine *m);
 void check_turn(struct machine *m);

@@ -114,6 +114,8 @@ static void slow_down(struct cluster *x)
 /* The second of five suffers only where all are well: a cluster that is replacing the first has four voters. */
 static bool may_suffer(const struct cluster *x, const struct machine *m)
 {
+	if (x->grows || x->shrinks) /* one or two voters survive no loss */
+		return !x->shrinks && check_whole(x);
 	return x->formed && (m->number == x->frail || check_whole(x));
 }
 
@@ -163,7 +165,22 @@ static void checkpoint(struct cluster *x) { ask(x, VERB_CHECKPOINT, 0); }
 static void shuffle(struct cluster *x)
 {
 	int node = a_frail(x)->number;
-	ask(x, below(x, 2) ? VERB_CLUSTER_ADD : VERB_CLUSTER_REMOVE, node);
+	if (!x->grows)
+		ask(x, below(x, 2) ? VERB_CLUSTER_ADD : VERB_CLUSTER_REMOVE, node);
+}
+
+static void resize(void *ctx)
+{
+	struct cluster *x = ctx;
+	bool resizes = !x->healed && (x->grows || x->shrinks), due = resizes && scene_now(x->scene) >= x->resize_ns;
+	int missing = members_missing(x);
+	if (resizes)
+		members_slow_copies(x);
+	if (due && x->shrinks && below(x, 3) > 0)
+		ask(x, VERB_CLUSTER_REMOVE, any_node(x));
+	else if ((due || x->healed) && missing >= 0)
+		ask(x, VERB_CLUSTER_ADD, missing);
+	sim_after(x->scene->world, SIM_MS * (1 + below(x, 2 * (uint64_t)ELECTION_MS)), resize, x);
 }
 
 static void operator_up(void *owner, bool resumed) { (void)owner, (void)resumed; }
@@ -187,9 +204,6 @@ static void harm(void *ctx)
 		damage_scrub_now(x);
 	else if (x->harms >> 30 == 3) /* in a quarter of the seeds, all disks are bad */
 		damage_rot(x);
-	for (int i = 0; x->healed && i < x->count; i++)
-		if (x->machines[i].node && x->machines[i].node->removed)
-			ask(x, VERB_CLUSTER_ADD, i);
 	sim_after(x->scene->world, SIM_MS * (1 + below(x, 2 * (uint64_t)x->harm_every_ms)), harm, x);
 }
 
@@ -217,6 +231,7 @@ void chaos_begin(struct cluster *x)
 	x->operator = (struct link){ .up = operator_up, .down = operator_down, .frame = operator_frame };
 	link_open(&x->operator, x->scene, "cluster-operator", x);
 	sim_after(x->scene->world, SIM_MS * below(x, 100), harm, x);
+	sim_after(x->scene->world, 0, resize, x);
 	if (below(x, 2) == 0)
 		sim_after(x->scene->world, SIM_MS * below(x, 500), strain_lease, x);
 }

@@ -1,10 +1,12 @@
 /* tests/simbroker/cluster_check.c: what must hold inside a cluster, looked at behind every turn of every node. K5 is the ledger's.
  *
  * K1 an entry is the same wherever it is applied   K2 one leader a term; terms and votes never go back   K3 equal index, equal state
- * K4 what a leader applies, entry or blob, is durable on a majority   K6 in the end all have all   K7 no two nodes hand out tasks */
+ * K4 what a leader applies is durable on a majority, and every blob stays so
+ * K6 in the end all have all   K7 no two nodes hand out tasks */
 #include "broker/state/blob_index.h"
 #include "cluster_damage.h"
 #include "storage/log/member.h"
+#include "tests/sim/io_sim_disk.h"
 #include "wire/base/crc32c.h"
 
 enum { STATE_EVERY = 64, BLOBS_SEEN = 256 };
@@ -56,27 +58,33 @@ static void check_state(struct machine *m, const struct log *log)
 	buf_free(&bytes);
 }
 
-static bool has_blob(const struct machine *m, const struct blob *b)
+/* A disk that was replaced since counts with what it had then. */
+static bool member_has_blob(const struct cluster *x, uint64_t id, const struct blob *b)
 {
+	struct sim_disk *disk = ids_get(&x->disks, id);
 	struct blob_key key = { .number = b->number };
-	struct buf bytes = { NULL, 0, 0 };
 	char name[BLOB_LOCAL_NAME];
 	memcpy(key.digest, b->digest, sizeof key.digest);
 	blob_local_name(&key, name);
-	bool has = sim_peek_platter(m->cluster->scene->world, m->number, name, &bytes) == 0 && bytes.len == b->size;
-	buf_free(&bytes);
-	return has;
+	const struct name *found = disk ? sim_name_find(&disk->durable, name) : NULL;
+	return found && found->inode->platter_size == b->size;
 }
 
-/* Of an entry, or of a blob. A disk that is gone may have had it. */
-static bool on_majority(const struct machine *leader, uint64_t index, const struct blob *b)
+static bool entry_on_majority(const struct cluster *x, const struct raft_members *members, uint64_t index)
 {
-	const struct raft_members *members = log_members(leader->shard->log);
-	uint64_t has[RAFT_MEMBERS_MAX] = { 0 };
+	uint64_t durable[RAFT_MEMBERS_MAX] = { 0 };
 	for (uint32_t i = 0; i < members->count; i++) {
-		const struct machine *m = &leader->cluster->machines[members->at[i].label[0] - 'a'];
-		has[i] = m->id != members->at[i].id || !m->shard || (b ? has_blob(m, b) : m->durable >= index);
+		const struct map64_slot *slot = map64_find(&x->synced, members->at[i].id);
+		durable[i] = slot ? slot->value : 0;
 	}
+	return members_agree(members, durable) >= index;
+}
+
+static bool blob_on_majority(const struct cluster *x, const struct raft_members *members, const struct blob *b)
+{
+	uint64_t has[RAFT_MEMBERS_MAX] = { 0 };
+	for (uint32_t i = 0; i < members->count; i++)
+		has[i] = member_has_blob(x, members->at[i].id, b);
 	return members_agree(members, has) > 0;
 }
 
@@ -86,17 +94,34 @@ static uint32_t blobs_of(const struct machine *m, struct blob *out[BLOBS_SEEN])
 	return blobs_list(tasks_blobs(m->shard->tasks), 0, BLOBS_SEEN, out, &next);
 }
 
+/* While a change is under way, an entry was committed by the old or by the new voters. A blob must survive either outcome. */
 static void check_majority(struct machine *m, const struct log *log)
 {
 	struct cluster *x = m->cluster;
 	struct blob *blobs[BLOBS_SEEN];
-	bool settled = log->member->members_index + 4 < log->applied_index; /* else other members have counted */
-	if (settled && !on_majority(m, log->applied_index, NULL))
+	struct raft_members applied;
+	const struct raft_members *latest = log_members(log);
+	ENSURE(members_decode(buf_span(&log->members), &applied));
+	if (!entry_on_majority(x, &applied, log->applied_index) && !entry_on_majority(x, latest, log->applied_index))
 		scene_violate(x->scene, "K4: %s has applied entry %llu, which no majority has synced", m->name, (unsigned long long)log->applied_index);
+	if (log->applied_index < x->applied) /* a later leader may have removed blobs */
+		return;
 	for (uint32_t i = blobs_of(m, blobs); i-- > 0;)
-		if (is_same(&x->blobs, blobs[i]->number, log->applied_index) && blobs[i]->number >> 32 == m->shard->epoch && settled &&
-		    !on_majority(m, 0, blobs[i]))
-			scene_violate(x->scene, "K4: blob %llx is stored, and no majority has it", (unsigned long long)blobs[i]->number);
+		if (!blob_on_majority(x, &applied, blobs[i]) || !blob_on_majority(x, latest, blobs[i]))
+			scene_violate(x->scene, "K4: blob %llx is stored, and no majority of the voters has it", (unsigned long long)blobs[i]->number);
+}
+
+/* Remembers, by member id, the disk and the last entry that has been durable on it. */
+static void note_disk(struct machine *m, const struct log *log)
+{
+	struct cluster *x = m->cluster;
+	if (!ids_get(&x->disks, m->id)) {
+		ids_put(&x->disks, m->id, x->scene->world->nodes[m->number].disk);
+		map64_add(&x->synced, m->id, 0, NULL);
+	}
+	struct map64_slot *synced = map64_find(&x->synced, m->id);
+	synced->value = MAX_OF(synced->value, log->index - (log->cache.next - log->write_next));
+	x->applied = MAX_OF(x->applied, log->applied_index);
 }
 
 void check_start(struct machine *m)
@@ -135,7 +160,7 @@ void check_turn(struct machine *m)
 		return;
 	check_promises(m, log);
 	check_seal(m, log);
-	m->durable = MAX_OF(m->durable, log->index - (log->cache.next - log->write_next));
+	note_disk(m, log);
 	if (m->checked == log->applied_index)
 		return;
 	m->checked = log->applied_index;
@@ -192,7 +217,7 @@ void check_disks(struct cluster *x)
 		check_state(m, m->shard->log);
 		check_segments(m, &sums);
 		for (uint32_t i = blobs_of(m, blobs); i-- > 0;)
-			if (!has_blob(m, blobs[i]))
+			if (!member_has_blob(x, m->id, blobs[i]))
 				scene_violate(x->scene, "K6: %s lacks blob %llx", m->name, (unsigned long long)blobs[i]->number);
 	}
 	map64_free(&sums, NULL);

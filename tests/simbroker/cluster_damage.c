@@ -71,7 +71,8 @@ static void rot_node(struct machine *m)
 void damage_rot(struct cluster *x)
 {
 	uint64_t nodes = below(x, 2) ? UINT64_MAX : sim_rand(x->scene->world), then = below(x, 4);
-	for (int i = 0; i < x->count && x->formed; i++) {
+	bool resizes = x->grows || x->shrinks; /* then the keeper of a batch may be no member */
+	for (int i = 0; i < x->count && x->formed && !resizes; i++) {
 		if (!(nodes >> i & 1))
 			continue;
 		rot_node(&x->machines[i]);

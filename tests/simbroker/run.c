@@ -625,6 +625,7 @@ void sim_run_seed(const struct sim_options *options, struct sim_result *result)
 	r->world = sim_new(options->seed);
 	r->scene = (struct scene){ .world = r->world, .ledger = ledger_new(options->seed) };
 	r->cluster = (struct cluster){ .scene = &r->scene, .count = options->nodes, .settings = settings, .ctx = r, .says = options->says };
+	r->cluster.seed = options->seed;
 	roll(r, options->seed);
 	if (options->trace) {
 		(void)printf("%s\n", result->options);
@@ -641,6 +642,10 @@ void sim_run_seed(const struct sim_options *options, struct sim_result *result)
 	node_run(r, sim_now_ns(r->world) + options->chaos_ms * SIM_MS);
 	if (!result->violation[0])
 		settle_down(r);
+	if (is_cluster(r) && !result->violation[0]) {
+		members_drill(&r->cluster);
+		(void)is_over(r, NULL);
+	}
 	struct ledger_counts counts;
 	ledger_counts(r->scene.ledger, &counts);
 	memcpy(result->marks, r->scene.marks, sizeof result->marks);
