@@ -125,6 +125,7 @@ static void finish(struct node *n)
 	struct repair *x = &n->repair;
 	bool done = n->log ? !x->incomplete : x->batches > 0;
 	release(n);
+	x->sweep.due = !n->log && !done && !x->sweep.running && x->sweep.answered > 0;
 	if (x->batches > 0)
 		node_note(n, SHARD_WARN, "repair", "repaired %llu batches of segment %08x with copies from other nodes",
 			  (unsigned long long)x->batches, x->job.segment);
@@ -136,10 +137,14 @@ static void finish(struct node *n)
 	if (n->log)
 		damage_end(n->log, x->job.segment, done);
 	else
-		n->reopen = done || !x->confirmed;
+		n->reopen = !x->sweep.running && (done || !x->confirmed);
 	/* An attempt may read a whole segment, so the pause grows with its duration. */
 	uint64_t took_ms = n->now_ms - x->began_ms, pause_ms = MIN_OF(4 * took_ms, 10 * (uint64_t)n->config.election_ms);
 	x->retry_ms = done ? 0 : n->now_ms + MAX_OF(pause_ms, n->config.election_ms / 2);
+	if (x->sweep.running) {
+		x->retry_ms = 0;
+		return;
+	}
 	x->warn_ms = done ? 0 : x->warn_ms;
 	if (done || n->reopen)
 		return;
@@ -170,15 +175,40 @@ static void begin_scan(struct node *n)
 	}
 }
 
+struct next_file { uint32_t behind, number; };
+
+static void each_file(void *ctx, const char *name)
+{
+	struct next_file *next = ctx;
+	uint32_t number = segment_number(name, "log");
+	if (number > next->behind && (next->number == 0 || number < next->number))
+		next->number = number;
+}
+
+/* The job of a node without a log: the place where its start has failed, or the next file of the sweep. */
+static void choose_job(struct node *n)
+{
+	struct repair *x = &n->repair;
+	struct next_file next = { .behind = x->sweep.segment };
+	x->job = x->found;
+	if (x->sweep.due && x->snapshot_from == 0)
+		(void)n->io->v->list(n->io, "", each_file, &next);
+	x->sweep.running = next.number != 0;
+	if (!x->sweep.running)
+		return;
+	x->sweep.segment = next.number;
+	x->job = (struct log_damage){ .segment = next.number, .last = x->found.last };
+}
+
 void repair_tick(struct node *n)
 {
 	struct repair *x = &n->repair;
 	if (x->stage != REPAIR_IDLE || n->now_ms < x->retry_ms || n->reopen)
 		return;
-	if (!n->log)
-		x->job = x->found;
-	if (n->log ? n->standing.hurt == 0 || !damage_begin(n->log, n->standing.hurt, &x->job) : x->job.segment == 0 || n->snapshot.active)
+	if (n->log ? n->standing.hurt == 0 || !damage_begin(n->log, n->standing.hurt, &x->job) : x->found.segment == 0 || n->snapshot.active)
 		return;
+	if (!n->log)
+		choose_job(n);
 	x->file = -1;
 	x->batches = x->lost_bytes = x->snapshot_from = 0;
 	x->incomplete = x->wants_checkpoint = x->confirmed = false;
@@ -192,6 +222,7 @@ void repair_cancel(struct node *n)
 	if (x->stage != REPAIR_IDLE)
 		release(n);
 	x->found = (struct log_damage){ 0 };
+	memset(&x->sweep, 0, sizeof x->sweep);
 	x->snapshot_from = 0;
 }
 
@@ -215,7 +246,15 @@ static void end_replay(struct node *n)
 {
 	struct repair *x = &n->repair;
 	bool open_ended = x->gap.to == x->scan.end;
-	if (x->batches > 0 || !open_ended || x->job.segment != x->found.segment) {
+	if (x->sweep.running && !open_ended) {
+		pass(x, x->gap.to - x->gap.from, x->gap.hash);
+		return;
+	}
+	if (!x->sweep.running && x->round.asked_count > x->sweep.answered) {
+		x->sweep.answered = x->round.asked_count;
+		x->sweep.segment = 0;
+	}
+	if (x->sweep.running || x->batches > 0 || !open_ended || x->job.segment != x->found.segment) {
 		finish(n);
 		return;
 	}

@@ -54,6 +54,12 @@ struct repair {
 	bool incomplete;         /* a gap is left that a later attempt may repair */
 	bool wants_checkpoint;   /* it would help if the leader sealed the segment and wrote a checkpoint */
 	uint64_t snapshot_from;  /* a node that lacks the batch, and whose checkpoint makes it unnecessary; 0: none */
+	/* While the log does not open, attempts alternate with a sweep over its other files, so that a recovery loses as little as it can. */
+	struct {
+		bool due, running;
+		uint32_t segment;  /* the last one that it has looked at */
+		uint32_t answered; /* how many nodes answered when it began; more make it begin again */
+	} sweep;
 	uint64_t began_ms, retry_ms, checkpoint_ms, warn_ms;
 	uint64_t batches_total;
 };

@@ -68,10 +68,14 @@ def without_an_intact_copy_the_files_stay_as_they_are(scratch: pathlib.Path) -> 
     for name in "abc":
         flip(cluster, name, "a1")
     before = {path: path.read_bytes() for path in scratch.glob("?/seg-*.log")}
+    flip(cluster, "a", "a2")  # behind the batch that is lost
     cluster.start().says("a", "no node that answers has an intact copy")
+    cluster.says("a", "repaired 1 batches")
     cluster.end("abc")
     equal({path: path.read_bytes() for path in scratch.glob("?/seg-*.log")} == before, True, "the segments are unchanged")
     contains(offline("recover", scratch / "a").stdout, "needs --accept-loss")
+    equal([intact(cluster, "a", word) for word in words], [True, False, True, True], "what is intact")
 
 
-main([every_node_is_damaged_and_no_task_is_lost, without_an_intact_copy_the_files_stay_as_they_are])
+if __name__ == "__main__":
+    main([every_node_is_damaged_and_no_task_is_lost, without_an_intact_copy_the_files_stay_as_they_are])
