@@ -82,7 +82,8 @@ def payloads_that_become_blobs_wait_behind_large_ones(scratch: pathlib.Path) -> 
     cluster = slow_cluster(scratch)
     gateway = Gateway(cluster.urls(), "--timeout", "2s")
     large = [gateway.begin("POST", "/v1/blobs", os.urandom(BLOB_BYTES // 4)) for _ in range(4)]
-    wait_until(lambda: len(list((scratch / cluster.leader() / "blobs").glob("??/" + "?" * 20 + "*"))) == 4, "the leader has the large blobs")
+    blobs = scratch / cluster.leader() / "blobs"
+    wait_until(lambda: len(list(blobs.glob("[0-9a-f][0-9a-f]/*"))) == 4, "the leader has the large blobs")
     task = gateway.begin("POST", "/v1/submit/t.Large", os.urandom(900_000))
     cluster.run("publish", "t.Event", "-", "--lines", "--timeout", "2s", lines="x" * 900_000 + "\n")
     equal([request.getresponse().status for request in (task, *large)], [202, 200, 200, 200, 200], "the gateway's answers")

@@ -36,7 +36,7 @@ static struct shard_config settings(void *ctx, struct io *io)
 	(void)ctx;
 	return (struct shard_config){
 		.io = io, .listen = urls, .listen_count = 1, .conns_max = 100, .heartbeat_ms = 2 * ELECTION_MS, .patience_ms = 15000,
-		.segment_bytes = 2 * LIMIT_BATCH_BYTES, .batch_bytes = LIMIT_BATCH_BYTES, .cache_bytes = 4 * LIMIT_BATCH_BYTES,
+		.segment_bytes = 2ull * LIMIT_BATCH_BYTES, .batch_bytes = LIMIT_BATCH_BYTES, .cache_bytes = 4ull * LIMIT_BATCH_BYTES,
 		.reserve_segments = 1, .blob_grace_ms = 3600000,
 		.tasks = { .queues_max = 10, .producers_max = 10, .keys_max = 10, .recent_max = 10, .producer_idle_ms = 3600000,
 			   .key_window_ms = 3600000, .auto_create = true, .defaults = { .max_attempts = 4, .lease_ms = 30000 } },
@@ -264,7 +264,7 @@ static void draw(struct slow *x, uint64_t seed, enum load kind, struct sim_resul
 	x->rate = (sim_rand_below(w, 4) == 0 ? 30 + sim_rand_below(w, 71) : 30) * 1000000 / 8;
 	x->task_bytes = sizes[sim_rand_below(w, COUNT_OF(sizes))];
 	/* What is ahead of it: the backlog that a leader always allows, one task, and as much again. */
-	x->confirm_ms = 500 + 2 * (MIB + x->task_bytes) * (uint64_t)(x->cluster.count - 1) * 1000 / x->rate;
+	x->confirm_ms = 500 + 2ull * (MIB + x->task_bytes) * (uint64_t)(x->cluster.count - 1) * 1000 / x->rate;
 	sim_link_default(w, (struct sim_link){ delay_us * SIM_US, (delay_us + 40) * SIM_US, 0, SOCKET_BYTES, NULL });
 	for (uint64_t word; x->content.len < (kind == LOAD_BLOB ? 3 * x->rate / 2 : x->rate);) {
 		word = sim_rand(w);

@@ -6,8 +6,8 @@
 #include <cmocka.h>
 
 #include "broker/cluster/conflict.h"
-#include "broker/cluster/keys.h"
-#include "broker/cluster/pace.h"
+#include "broker/links/keys.h"
+#include "broker/links/pace.h"
 
 enum { ELECTION_MS = 500, STEP_US = 1000, ACKS_MAX = 4096 };
 
