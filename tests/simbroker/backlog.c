@@ -8,19 +8,21 @@ enum { FRAME = 1000, FRAMES = 32, SCALE = 300, DAY_MS = 24 * 3600000 };
 
 struct backlog {
 	struct link link;
-	uint64_t producer, frames; /* frames that were answered */
+	uint64_t producer, frames, stored; /* frames that were answered, and those that were accepted */
 };
 
-static void submit(struct backlog *b)
+/* It goes on after healing until all is stored. */
+static void submit(void *ctx)
 {
 	static const uint32_t sizes[FRAME];
+	struct backlog *b = ctx;
 	const uint64_t seq = 1 + b->frames * FRAME;
 	struct buf head = { NULL, 0, 0 };
 	struct msg m = { .kind = FRAME_SUBMIT };
-	if (b->frames == FRAMES || b->link.scene->stop_submitting)
+	if (b->stored == FRAMES || !b->link.welcome)
 		return;
-	task_head_encode(&head, &(struct task_head){ .type = span_str("sim.v1.Backlog"), .delay_ms = b->frames == 0 ? DAY_MS : 0,
-						     .expires_ms = b->frames == 1 ? DAY_MS : 0 });
+	task_head_encode(&head, &(struct task_head){ .type = span_str("sim.v1.Backlog"), .delay_ms = b->stored == 0 ? DAY_MS : 0,
+						     .expires_ms = b->stored == 1 ? DAY_MS : 0 });
 	m.submit = (struct msg_submit){ .producer = b->producer, .first_seq = seq, .resolved_below = seq, .head = buf_span(&head),
 					.sizes = { sizes, FRAME } };
 	link_send(&b->link, &m, NULL, 0);
@@ -33,9 +35,11 @@ static void frame(void *owner, const struct msg *m, const struct frame *f)
 	(void)f;
 	if (m->kind != FRAME_CONFIRMS || m->confirms.runs[0].first_seq != 1 + b->frames * FRAME)
 		return;
-	if (++b->frames == FRAMES)
+	bool stored = m->confirms.runs[0].code == ERR_OK;
+	b->frames++;
+	if (stored && ++b->stored == FRAMES)
 		scene_mark(b->link.scene, MARK_BACKLOG);
-	submit(b);
+	sim_after(b->link.scene->world, stored ? 0 : 50 * SIM_MS, submit, b);
 }
 
 static void up(void *owner, bool resumed)
@@ -61,8 +65,13 @@ static void *backlog_open(struct scene *scene)
 
 static bool backlog_idle(void *state)
 {
-	(void)state;
-	return true;
+	return ((const struct backlog *)state)->stored == FRAMES;
 }
 
-const struct workload workload_backlog = { "backlog", backlog_open, backlog_idle, NULL };
+static const char *backlog_waits(void *state)
+{
+	(void)state;
+	return "for confirms";
+}
+
+const struct workload workload_backlog = { "backlog", backlog_open, backlog_idle, backlog_waits };

@@ -571,7 +571,7 @@ static void kill_once_more(struct run *r)
 static void settle_down(struct run *r)
 {
 	heal(r);
-	if (r->states[LIFE])
+	if (r->states[LIFE] || r->scene.takeover_scale)
 		kill_once_more(r);
 	uint64_t backlog = r->states[TIMED] ? r->scene.jumped_ms / 20000 : 0; /* of schedules that make up for the hours of a jump */
 	for (uint64_t step = 0; step < 600 + backlog && !clients_idle(r) && !r->result->violation[0]; step++)
