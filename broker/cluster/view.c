@@ -145,9 +145,7 @@ static void report_of(const struct node *n, struct node_report *out)
 	first_hand_report(n, out);
 	for (const struct peer *p = n->peers; p < n->peers + n->peer_count && out->count == 0 && !n->removed; p++) {
 		const struct node_link *l = link_named(n, p->address.name);
-		/* While this node follows a leader that it no longer hears, the report of a peer is as likely to be out of date. */
-		if (l && n->now_ms < l->heard_ms + n->config.election_ms && l->state.term >= n->standing.term && n->standing.leader == 0 &&
-		    !(l->state.flags & NODE_NO_LEADER))
+		if (l && n->now_ms < l->heard_ms + n->config.election_ms && l->state.term >= n->standing.term && !(l->state.flags & NODE_NO_LEADER))
 			*out = l->state.report;
 	}
 	if (out->count == 0)

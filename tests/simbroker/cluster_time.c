@@ -23,6 +23,8 @@ void time_wrong(struct cluster *x)
 	struct sim *w = x->scene->world;
 	int node = (x->frail + (int)sim_rand_below(w, (uint64_t)x->count / 2)) % x->count;
 	int64_t hours = 1 + (int64_t)sim_rand_below(w, scene_one_in(x->scene, 2) ? 5 : 24 * 30);
+	if (x->grows || x->shrinks) /* among one or two members the right clocks are no majority */
+		return;
 	x->time.wrong = true;
 	set_skew(x, node, hours * (scene_one_in(x->scene, 2) ? HOUR_MS : -HOUR_MS));
 }

@@ -264,7 +264,7 @@ static void draw(struct slow *x, uint64_t seed, enum load kind, struct sim_resul
 	x->rate = (sim_rand_below(w, 4) == 0 ? 30 + sim_rand_below(w, 71) : 30) * 1000000 / 8;
 	x->task_bytes = sizes[sim_rand_below(w, COUNT_OF(sizes))];
 	/* What is ahead of it: the backlog that a leader always allows, one task, and as much again. */
-	x->confirm_ms = 500 + 2ull * (MIB + x->task_bytes) * (uint64_t)(x->cluster.count - 1) * 1000 / x->rate;
+	x->confirm_ms = 500 + 2 * (uint64_t)(MIB + x->task_bytes) * (uint64_t)(x->cluster.count - 1) * 1000 / x->rate;
 	sim_link_default(w, (struct sim_link){ delay_us * SIM_US, (delay_us + 40) * SIM_US, 0, SOCKET_BYTES, NULL });
 	for (uint64_t word; x->content.len < (kind == LOAD_BLOB ? 3 * x->rate / 2 : x->rate);) {
 		word = sim_rand(w);
