@@ -2,12 +2,13 @@
 #include "keys.h"
 
 static struct span after(struct span s, size_t len) { return span_sub(s, len, s.len - len); }
+static bool is_blank(uint8_t c) { return c == ' ' || c == '\t' || c == '\r'; }
 
 static struct span trimmed(struct span key)
 {
 	if (key.len >= 3 && memcmp(key.data, "\xef\xbb\xbf", 3) == 0)
 		key = after(key, 3);
-	while (key.len > 0 && memchr(" \t\r\n", key.data[key.len - 1], 4))
+	while (key.len > 0 && (is_blank(key.data[key.len - 1]) || key.data[key.len - 1] == '\n'))
 		key.len--;
 	return key;
 }
@@ -15,7 +16,7 @@ static struct span trimmed(struct span key)
 /* A key may begin with blanks or line ends, so only the separator's own line is skipped. */
 static struct span after_line(struct span s)
 {
-	while (s.len > 0 && memchr(" \t\r", s.data[0], 3))
+	while (s.len > 0 && is_blank(s.data[0]))
 		s = after(s, 1);
 	return after(s, s.len > 0 && s.data[0] == '\n');
 }
