@@ -43,6 +43,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses new tasks, as its disk is full."
+      - alert: HillockLogDamaged
+        expr: hillock_log_damaged_segments > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The log of {{ $labels.instance }} has damage that has not been repaired."
       - alert: HillockSlowSyncs
         expr: histogram_quantile(0.99, rate(hillock_log_sync_seconds_bucket[5m])) > 0.1
         for: 10m

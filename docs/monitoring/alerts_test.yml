@@ -99,6 +99,17 @@ tests:
             exp_annotations: {summary: "a refuses new tasks, as its disk is full."}
   - interval: 1m
     input_series:
+      - {series: 'hillock_log_damaged_segments{instance="a"}', values: 0 1x60}
+      - {series: 'hillock_log_damaged_segments{instance="b"}', values: 0 1 0x60}
+    alert_rule_test:
+      - {alertname: HillockLogDamaged, eval_time: 2m}
+      - alertname: HillockLogDamaged
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations: {summary: "The log of a has damage that has not been repaired."}
+  - interval: 1m
+    input_series:
       - {series: 'hillock_log_sync_seconds_bucket{instance="a",le="0.1"}', values: 0+90x60}
       - {series: 'hillock_log_sync_seconds_bucket{instance="a",le="0.5"}', values: 0+100x60}
       - {series: 'hillock_log_sync_seconds_bucket{instance="a",le="+Inf"}', values: 0+100x60}
