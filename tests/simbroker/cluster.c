@@ -1,6 +1,5 @@
 /* tests/simbroker/cluster.c: the processes of a cluster: they start, end in order or crash, and are started again. */
 #include "cluster.h"
-#include "storage/log/scrub.h"
 
 static const char *const labels[MACHINES_MAX] = {
 	"a=tcp://127.0.0.1:50", "b=tcp://127.0.0.1:51", "c=tcp://127.0.0.1:52", "d=tcp://127.0.0.1:53", "e=tcp://127.0.0.1:54",
@@ -90,10 +89,8 @@ static enum err open_shard(void *ctx, const struct shard_cluster *cluster, bool 
 	enum err e = shard_open(&config, &m->shard, text);
 	if (e == ERR_DAMAGED && cluster->group->damage->segment == 0 && !is_frail(m->cluster, m->number))
 		scene_violate(m->cluster->scene, "C8: %s has lost its store: %s", m->name, text);
-	if (e == ERR_OK) {
-		log_scrub(m->shard->log, 64 << 20);
+	if (e == ERR_OK)
 		check_start(m);
-	}
 	*out = m->shard;
 	return e;
 }

@@ -9,6 +9,7 @@
 
 #include "cluster.h"
 #include "realm.h"
+#include "storage/log/scrub.h"
 #include "tenant.h"
 
 enum { PRODUCERS_MAX = 3, WORKERS_MAX = 5, LIFE = 0, TIMED = 4, BLOBS = 5 /* their places among the workloads */, LONG_MS = 2500 };
@@ -88,7 +89,7 @@ static struct shard_config settings(void *ctx, struct io *io)
 		.io = io, .node = "sim", .listen = urls, .listen_count = 1,
 		.blob_grace_ms = 1500, .conns_max = 100, .heartbeat_ms = 500, .grace_ms = 1500, .stop_retry_ms = 50,
 		.segment_bytes = r->dice.segment_bytes, .batch_bytes = r->dice.batch_bytes,
-		.cache_bytes = 2 * r->dice.segment_bytes, .reserve_segments = 1, .create = true,
+		.cache_bytes = 2 * r->dice.segment_bytes, .reserve_segments = 1, .create = true, .scrub_rate = 64 << 20,
 		.image_above = r->scene.restarts % 2, /* every second process makes all checkpoints of pictures */
 		.tasks = { .queues_max = 100, .producers_max = 1000, .keys_max = 10000, .recent_max = r->io ? 100000 : 30000,
 			   .producer_idle_ms = REMEMBERED_MS, .key_window_ms = REMEMBERED_MS, .cancel_grace_ms = 500, .auto_create = true,
@@ -272,7 +273,7 @@ static void stall(void *ctx)
 static void fail_io(void *ctx)
 {
 	static const int errors[] = { 5 /* EIO */, 28 /* ENOSPC */, 122 /* EDQUOT */ };
-	static const enum sim_call calls[] = { SIM_WRITE, SIM_SYNC, SIM_ALLOCATE, SIM_RENAME, SIM_SYNC_DIR, SIM_SEND, SIM_OPEN };
+	static const enum sim_call calls[] = { SIM_WRITE, SIM_SYNC, SIM_ALLOCATE, SIM_RENAME, SIM_SYNC_DIR, SIM_SEND, SIM_OPEN, SIM_READ };
 	struct run *r = ctx;
 	if (r->healing)
 		return;
@@ -611,6 +612,8 @@ static void settle_down(struct run *r)
 		violation(r, "C9: 120 s after healing not every open task could be asked about");
 	if (is_cluster(r))
 		await_whole(r);
+	if (r->shard && log_scrub_stats(r->shard->log).damaged_segments > 0)
+		violation(r, "C8: the scrubber has found damage on a disk that has none");
 	check_files(r);
 	ledger_final(r->scene.ledger);
 	if (ledger_violation(r->scene.ledger))
