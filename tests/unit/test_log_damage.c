@@ -202,6 +202,33 @@ static void test_a_snapshot_leaves_the_entries_behind_it(void **state)
 	buf_free(&plan.files);
 }
 
+static void test_a_snapshot_fetches_each_segment_that_is_not_sealed_here_and_no_other(void **state)
+{
+	struct world *w = *state;
+	struct install_check checkpoint = { 0 };
+	struct install_plan plan;
+	char name[SEGMENT_NAME_MAX];
+
+	open_log(w);
+	for (int i = 0; i < 3; i++) {
+		put_singly(w, 2);
+		log_checkpoint_now(w->m.log);
+		model_settle_down(&w->m);
+	}
+	checkpoint.store = log_store(w->m.log);
+	stop(w);
+	struct io *io = w->m.config.io;
+	assert_int_equal(sim_peek(w->sim, 0, "checkpoint", &checkpoint.rest), 0);
+	for (uint32_t gone = 0; gone <= 3; gone++) {
+		segment_name(name, gone, gone % 2 ? "idx" : "log");
+		assert_int_equal(io->v->unlink(io, name), gone > 0 ? 0 : -ENOENT);
+		install_plan(io, NULL, &checkpoint, &plan);
+		assert_int_equal(plan.files.len / sizeof(struct install_file), 2 * gone);
+		buf_free(&plan.files);
+	}
+	buf_free(&checkpoint.rest);
+}
+
 /* ---- copies ---- */
 
 /* Appends the next batch of a log. `time_ms` tells two batches apart. */
@@ -252,6 +279,7 @@ int main(void)
 		TEST(test_a_member_says_where_it_is_damaged_and_changes_no_byte),
 		TEST(test_a_last_batch_that_a_member_cannot_read_is_not_cut_as_torn),
 		TEST(test_a_snapshot_leaves_the_entries_behind_it),
+		TEST(test_a_snapshot_fetches_each_segment_that_is_not_sealed_here_and_no_other),
 		TEST(test_a_copy_counts_only_if_it_is_proven_to_be_the_same_entry),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
