@@ -52,7 +52,8 @@ class Waiting:
 
     def __init__(self, cluster: Clocks):
         self.cluster = cluster
-        self.delayed, self.expiring, self.keyed = cluster.submit("--delay", "1h"), cluster.submit("--expires", "1h"), cluster.submit("--key", "k")
+        self.delayed, self.expiring = cluster.submit("--delay", "1h"), cluster.submit("--expires", "1h")
+        self.keyed = cluster.submit("--key", "k")
         cluster.run("schedule", "add", "once", "--type", "once.v1.T", "--at", int(time.time()) + HOUR_S)
 
     def still_wait(self) -> None:
@@ -101,7 +102,8 @@ def an_outage_of_all_nodes_counts_as_long_as_the_majority_says(scratch: pathlib.
 
 
 def the_time_of_an_old_leader_with_a_wrong_clock_continues(scratch: pathlib.Path) -> None:
-    release = subprocess.run([pathlib.Path(__file__).parent.parent / "compat/release.sh", "fafac3c"], capture_output=True, text=True, check=False)
+    script = pathlib.Path(__file__).parent.parent / "compat/release.sh"
+    release = subprocess.run([str(script), "fafac3c"], capture_output=True, text=True, check=False)
     if release.returncode != 0:
         raise Skip(release.stderr)
     cluster = Clocks(scratch, a=-50)

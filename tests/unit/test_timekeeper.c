@@ -8,9 +8,9 @@
 
 #include "broker/cluster/timekeeper.h"
 
-#define HOUR 3600000ll
+#define HOUR 3600000LL
 #define DAY (24 * HOUR)
-#define DATE 1800000000000ll /* the right date at NOW */
+#define DATE 1800000000000LL /* the right date at NOW */
 #define SILENT INT64_MIN
 enum { NOW = 1000000, FRESH = 2000 };
 

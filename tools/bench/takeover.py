@@ -29,9 +29,9 @@ class Cluster:
         (scratch / "conf").write_text(f'cluster = {{{members}}}\ncluster_key = "{scratch}/key"\n')
 
     def start(self, name: str) -> None:
+        options = ["--config", str(self.scratch / "conf"), "--node", name, "--data", str(self.scratch / name), "--listen", self.urls[name]]
         with open(self.scratch / f"{name}.log", "ab") as log:
-            self.nodes[name] = subprocess.Popen([str(self.build / "hillockd"), "--config", str(self.scratch / "conf"), "--node", name, "--data",
-                                                 str(self.scratch / name), "--listen", self.urls[name]], stdout=log, stderr=log)
+            self.nodes[name] = subprocess.Popen([str(self.build / "hillockd"), *options], stdout=log, stderr=log)
 
     def kill(self, name: str) -> subprocess.Popen[bytes]:
         self.nodes[name].kill()
