@@ -132,7 +132,7 @@ def nodes_of_the_last_release_supply_the_copies(scratch: pathlib.Path) -> None:
         flip(cluster, "c", word, shift)
     identity = (scratch / "c/identity").read_text()
     keeps_its_number(cluster.start("c"), "c", identity)
-    wait_until(lambda: intact(cluster, "c", *WORDS, "x0") and "whole again" in cluster.said("c"), "c is repaired")
+    wait_until(lambda: intact(cluster, "c", *WORDS, "x0") and "with copies from other nodes" in cluster.said("c"), "c is repaired")
 
 
 main([a_segment_that_the_others_have_deleted_is_covered_by_a_snapshot, damage_in_entries_that_were_never_committed_costs_nothing,
