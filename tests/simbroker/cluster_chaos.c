@@ -161,6 +161,8 @@ static void ask(struct cluster *x, enum verb verb, int node)
 }
 
 static void transfer(struct cluster *x) { ask(x, VERB_CLUSTER_TRANSFER, any_node(x)); }
+/* A node with a wrong clock seldom stands for election by itself. */
+static void wrong_clock(struct cluster *x) { ask(x, VERB_CLUSTER_TRANSFER, time_wrong(x)); }
 static void checkpoint(struct cluster *x) { ask(x, VERB_CHECKPOINT, 0); }
 static void shuffle(struct cluster *x)
 {
@@ -190,7 +192,7 @@ static void operator_frame(void *owner, const struct msg *m, const struct frame 
 /* ---- all of it ---- */
 
 static void (*const harms[])(struct cluster *x) = {
-	part, part, reset, black_out, stop, time_skew, time_wrong, slow_down, wipe, lose_file, damage_rot, damage_fail_reads,
+	part, part, reset, black_out, stop, time_skew, wrong_clock, slow_down, wipe, lose_file, damage_rot, damage_fail_reads,
 	transfer, checkpoint, shuffle, narrow,
 };
 

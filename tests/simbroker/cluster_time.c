@@ -18,15 +18,16 @@ void time_skew(struct cluster *x)
 	set_skew(x, node, (int64_t)sim_rand_below(w, 2 * (uint64_t)SKEW_MS) - SKEW_MS);
 }
 
-void time_wrong(struct cluster *x)
+int time_wrong(struct cluster *x)
 {
 	struct sim *w = x->scene->world;
 	int node = (x->frail + (int)sim_rand_below(w, (uint64_t)x->count / 2)) % x->count;
 	int64_t hours = 1 + (int64_t)sim_rand_below(w, scene_one_in(x->scene, 2) ? 5 : 24 * 30);
 	if (x->grows || x->shrinks) /* among one or two members the right clocks are no majority */
-		return;
+		return node;
 	x->time.wrong = true;
 	set_skew(x, node, hours * (scene_one_in(x->scene, 2) ? HOUR_MS : -HOUR_MS));
+	return node;
 }
 
 void time_started(struct machine *m)

@@ -21,7 +21,7 @@ struct cluster_time {
 };
 
 void time_skew(struct cluster *x);   /* a harm */
-void time_wrong(struct cluster *x);  /* another */
+int time_wrong(struct cluster *x);   /* another; returns the node */
 void time_started(struct machine *m);
 void time_taken_over(struct machine *m);
 void time_turned(struct machine *m);
