@@ -169,6 +169,15 @@ static bool is_whole(const struct slow *x)
 static bool is_welcome(const struct slow *x) { return x->ticker.link.welcome && x->bulk[0].link.welcome && x->bulk[1].link.welcome; }
 static bool is_answered(const struct slow *x) { return x->bulk[0].heard_ns == 0 && x->bulk[1].heard_ns == 0; }
 
+static bool all_but_one_have_it(const struct slow *x)
+{
+	int behind = 0;
+	for (const struct machine *m = x->cluster.machines; m < x->cluster.machines + x->cluster.count; m++)
+		behind += m->checked < x->index || !m->node || m->node->copies.by_number.count > 0;
+	return behind <= 1;
+}
+
+/* Not during a transfer: one window, sized for an unlimited rate, would outlast the lease. */
 static void slow_down(struct slow *x)
 {
 	for (int i = 0; i < x->cluster.count; i++)
@@ -230,6 +239,7 @@ static void catch_up(struct slow *x, uint64_t bytes, bool wiped)
 	set_apart(x, away, true);
 	upload(x);
 	burst(x, bytes);
+	await(x, all_but_one_have_it, 0, "copying at full speed");
 	x->cluster.machines[away].wipes = wiped;
 	cluster_crash(&x->cluster, away, SIM_KILL);
 	slow_down(x);
