@@ -65,8 +65,8 @@ def name_server(address: str) -> Iterator[None]:
 class Named(Cluster):
     """The nodes know each other as a.test, b.test and c.test. The test reaches them by address."""
 
-    def __init__(self, scratch: pathlib.Path, names: str = "abc", **settings: str):
-        super().__init__(scratch, names, cluster_plain="true", open="true", **settings)
+    def __init__(self, scratch: pathlib.Path):
+        super().__init__(scratch, cluster_plain="true", open="true")
 
     def address(self, name: str) -> str:
         return super().address(name).replace(self.hosts[name], f"{name}.test")
@@ -104,31 +104,31 @@ def a_cluster_forms_once_the_hosts_files_are_replaced(scratch: pathlib.Path) -> 
 
 
 def a_cluster_forms_once_the_name_server_is_another(scratch: pathlib.Path) -> None:
-    cluster = Named(scratch, "ab")
+    cluster = Named(scratch)
     replace(OUTSIDE / "run/resolv.conf", "nameserver 127.0.0.52\n")
-    for name in "ab":
+    for name in "abc":
         cluster.before[name] = own_etc(scratch / f"etc-{name}", f"{HOST} {name}.test\n")
         relink(scratch / f"etc-{name}/resolv.conf", OUTSIDE / "run/resolv.conf")
         cluster.start(name).says(name, "ready: ")
     with name_server("127.0.0.53"):
         replace(OUTSIDE / "run/resolv.conf", "nameserver 127.0.0.53\n")
-        for name in "ab":
+        for name in "abc":
             replace(scratch / f"etc-{name}/nsswitch.conf", "hosts: files dns\n")
         cluster.whole()
 
 
 def without_its_lookup_process_a_node_warns_and_uses_the_files_of_its_start(scratch: pathlib.Path) -> None:
-    cluster = Named(scratch, "ab")
+    cluster = Named(scratch)
     wait_until(lambda: not lookup_processes(), "those of earlier tests are gone")
-    for name in "ab":
-        cluster.before[name] = own_etc(scratch / f"etc-{name}", f"{HOST} a.test b.test\n")
+    for name in "abc":
+        cluster.before[name] = own_etc(scratch / f"etc-{name}", f"{HOST} a.test b.test c.test\n")
     cluster.start("a").says("a", "ready: ")
     for pid in lookup_processes():
         with contextlib.suppress(ProcessLookupError):
             if os.getpgid(pid) == cluster.nodes["a"].process.pid:
                 os.kill(pid, signal.SIGKILL)
     cluster.says("a", "warn main no_lookup")
-    cluster.start("b").whole()
+    cluster.start("bc").whole()
 
 
 def s3_is_reached_after_the_hosts_file_and_the_ca_are_replaced(scratch: pathlib.Path) -> None:
