@@ -98,8 +98,8 @@ class Process:
         self.process.wait(WAIT_S)
 
     def output(self):
-        self.out.seek(0)
-        return self.out.read().decode(errors="replace")
+        """The child shares the file's position, so a seek here would make it overwrite its own output."""
+        return os.pread(self.out.fileno(), os.fstat(self.out.fileno()).st_size, 0).decode(errors="replace")
 
 
 class Broker(Process):
