@@ -279,7 +279,8 @@ int feed_run(struct feed *f)
 	while (!f->given_up && (f->stopped ? f->unanswered : f->open) > 0) {
 		uint64_t notices = blob_spill_notices(f->cli->client);
 		(void)turn(f, false, 100);
-		f->answered_ns = blob_spill_notices(f->cli->client) != notices ? clock_ns() : f->answered_ns;
+		if (!f->given_up && blob_spill_notices(f->cli->client) != notices)
+			f->answered_ns = clock_ns();
 		if (f->impatient && !f->given_up && clock_ns() - f->answered_ns > (uint64_t)f->cli->timeout_ms * 1000000)
 			give_up(f);
 	}
