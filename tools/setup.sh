@@ -25,7 +25,7 @@ packages_build="$packages_runtime gcc g++ libc6-dev make cmake ninja-build pkg-c
 # AES-GCM for TLS, some 50 times faster; looked for at run time.
 [ "$(dpkg --print-architecture 2>/dev/null || true)" != amd64 ] || packages_build="$packages_build libipsec-mb-dev"
 packages_test="$packages_build ca-certificates ccache openssl gnutls-bin libcmocka-dev python3 procps util-linux file patch systemd git debootstrap
-	iproute2 faketime clang-tidy shellcheck flake8 mypy python3-pip python3-pydantic python3-flatbuffers libraft-dev
+	iproute2 nftables faketime clang-tidy shellcheck flake8 mypy python3-pip python3-pydantic python3-flatbuffers libraft-dev
 	chromium chromium-headless-shell chromium-driver promtool eslint npm"
 
 usage() {

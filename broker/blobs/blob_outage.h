@@ -21,6 +21,7 @@ struct blob_outage {
 	uint64_t aged_ms;          /* when failure marks were last aged */
 };
 
+/* True if the session has a lease. It may be NULL. */
 bool session_holds_tasks(const struct session *session);
 
 /* A transfer begins. */

@@ -30,6 +30,7 @@ struct pace {
 	bool congested;               /* the latest round trip included a queue */
 };
 
+/* Starts pacing a new link; its handshake has measured the first round trip. */
 void pace_begin(struct pace *p, uint32_t election_ms, uint64_t now_us, uint64_t round_trip_us);
 void pace_free(struct pace *p);
 
