@@ -23,9 +23,12 @@ struct hlk_node_row {
 	const char *release;
 	uint64_t lag, disk_free;   /* entries of the log; bytes */
 	int64_t clock_ms;          /* how far it is ahead of the node that answers */
+	const char *detail;        /* what is wrong with it, such as the setting that differs; "" = nothing to add to state */
+	uint64_t certificate_expires_ms; /* of its TLS certificate chain, since 1970; 0 = it has none, or that is not known */
+	int64_t may_stop;          /* 1: you can stop this node now; 0: you cannot; -1: not reported (a broker of 0.2.0) */
 };
 typedef void hlk_node_fn(const struct hlk_node_row *row, void *ctx); /* borrowed until return */
-/* *may_lose (may be NULL): so many more nodes may fail before the cluster stops. */
+/* *may_lose (may be NULL): so many more nodes may fail before the cluster stops. 0 while a voter's certificate is expired. */
 HLK_API int hlk_cluster_show(struct hlk *c, uint32_t *may_lose, hlk_node_fn *each, void *ctx);
 /* A node of this name may join from now on. It gets its vote once it has copied everything. */
 HLK_API int hlk_cluster_add(struct hlk *c, const char *name, const char *address);

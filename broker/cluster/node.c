@@ -151,6 +151,7 @@ static void tick(struct node *n)
 	if (n->standing.leads)
 		roster_tick(n);
 	announce_tick(n);
+	certificate_tick(n);
 	view_tick(n);
 }
 

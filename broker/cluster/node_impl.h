@@ -2,6 +2,7 @@
 #pragma once
 
 #include "broker/session/feature.h"
+#include "certificate.h"
 #include "conflict.h"
 #include "dispatch.h"
 #include "broker/links/link.h"
@@ -145,6 +146,7 @@ struct node {
 	struct copies copies;
 	struct timekeeper time;
 	bool told_clock;               /* the operator was told that this node's wall clock is ignored */
+	uint64_t certificate_note_ms;  /* the certificate's expiry is not logged again before this time */
 	struct vote_plan plan;
 	struct founding founding;
 	struct health health;

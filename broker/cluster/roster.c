@@ -4,6 +4,8 @@
  *
  * 1. A vote is given or taken only when every blob is on a majority of the resulting voters (spread.c).
  * 2. Nothing is remembered here: each step follows from the members in the log and from who is there, so any leader goes on with it. */
+#include <strings.h>
+
 #include "full_disk.h"
 
 enum { CHANGE_ELECTIONS = 6, PLAN_ELECTIONS = 20, WHY_BYTES = 256 };
@@ -109,7 +111,27 @@ static enum err say(const char **text, enum err e, const char *why)
 	return e;
 }
 
-static enum err add(struct node *n, const char *name, struct span url, const char **text)
+/* Is the host and port of `url` in this list of tcp:// and tls:// URLs, with commas? */
+static bool lists_endpoint(const char *urls, const char *url)
+{
+	const char *endpoint = strstr(url, "://");
+	const size_t len = strlen(endpoint);
+	for (const char *at = strstr(urls, "://"); at; at = strstr(at + 1, "://"))
+		if (strncasecmp(at, endpoint, len) == 0 && (at[len] == ',' || at[len] == '\0'))
+			return true;
+	return false;
+}
+
+/* The member that nodes or clients reach at this URL, or NULL. */
+static const char *member_at(const struct node *n, const char *url)
+{
+	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++)
+		if (roster_named(n, p->address.name) && (lists_endpoint(p->address.url, url) || lists_endpoint(p->last.urls, url)))
+			return p->address.name;
+	return lists_endpoint(n->self.url, url) || lists_endpoint(n->state.urls, url) ? n->self.name : NULL;
+}
+
+static enum err add(struct node *n, const char *name, struct span url, const char **text, char why[WHY_BYTES])
 {
 	const struct raft_member *named = roster_named(n, name);
 	struct node_address address;
@@ -124,6 +146,11 @@ static enum err add(struct node *n, const char *name, struct span url, const cha
 	address_label(&address, label);
 	if (named)
 		return strcmp(named->label, label) == 0 ? ERR_OK : say(text, ERR_EXISTS, "there is a node of this name, with another address");
+	const char *owner = member_at(n, address.url);
+	if (owner) {
+		(void)snprintf(why, WHY_BYTES, "member %.63s already uses this host and port: each node needs its own", owner);
+		return say(text, ERR_EXISTS, why);
+	}
 	if (log_members(n->log)->count >= NODES_MAX)
 		return say(text, ERR_TOO_BIG, "a cluster has at most 9 nodes");
 	n->io->v->random(n->io, &id, sizeof id);
@@ -163,7 +190,7 @@ static enum err add_or_drop(struct node *n, const struct conn *c, const struct m
 		n->change.conn = c->io;
 		n->change.until_ms = now_ms + (uint64_t)CHANGE_ELECTIONS * n->config.election_ms;
 	}
-	enum err e = m->verb == VERB_CLUSTER_ADD ? add(n, name, m->text, text) : drop(n, name, begun, text);
+	enum err e = m->verb == VERB_CLUSTER_ADD ? add(n, name, m->text, text, why) : drop(n, name, begun, text);
 	if (e == ERR_AGAIN && now_ms >= n->change.until_ms && !log_standing(n->log).changing)
 		e = say(text, ERR_WRONG_STATE, why_not(n, why));
 	if (e != ERR_AGAIN)

@@ -79,6 +79,8 @@ static void add_row(const struct node *n, const struct peer *p, struct node_repo
 	(void)snprintf(r->state, sizeof r->state, "%s", here ? state_of(n, node, health) : absent_state(n, p));
 	r->lag = health == FOLLOWER_UP && node->flags & NODE_HAS_LOG ? node->lag : n->standing.index - MIN_OF(n->standing.index, node->index);
 	r->counts = voter && health == FOLLOWER_UP && (node->flags & (NODE_WHOLE | NODE_STUCK)) == NODE_WHOLE;
+	r->certificate = node->certificate;
+	r->may_stop = !here || !voter || (health == FOLLOWER_SILENT && !leads); /* decide_stops has the last word */
 	out->short_lists += here && node->flags & NODE_LIST_SHORT;
 }
 
@@ -112,6 +114,22 @@ static bool has_successor(const struct node *n, const struct node_report *report
 	return false;
 }
 
+/* A node may stop if it takes no part in the majority, or if the other voters that count are a majority. A node whose certificate has
+ * expired may not, because it could not come back. Clients of 0.2.0 see only may_lose, so that is 0 then. */
+static void decide_stops(const struct node *n, struct node_report *report)
+{
+	const uint32_t up = voters_up(report), majority = report->voters / 2 + 1;
+	const bool led = has_leader(report), settled = led && !n->removed && !n->standing.changing, successor = has_successor(n, report);
+	report->may_lose = settled && successor ? up - MIN_OF(up, majority) : 0;
+	for (struct node_row *r = report->rows; r < report->rows + report->count; r++) {
+		bool needed = r->counts || strcmp(r->role, "leader") == 0;
+		bool spare = settled && up >= majority + r->counts && (successor || !needed);
+		if (r->certificate.expired && !r->may_stop)
+			report->may_lose = 0;
+		r->may_stop = led && (r->may_stop || spare) && !r->certificate.expired;
+	}
+}
+
 static void own_report(const struct node *n, struct node_report *out)
 {
 	memset(out, 0, sizeof *out);
@@ -121,9 +139,7 @@ static void own_report(const struct node *n, struct node_report *out)
 	qsort(out->rows, out->count, sizeof *out->rows, by_name);
 	for (uint32_t i = 0; i < log_members(n->log)->count; i++)
 		out->voters += log_members(n->log)->at[i].votes;
-	uint32_t up = voters_up(out);
-	bool stable = !n->removed && !n->standing.changing && has_leader(out) && has_successor(n, out);
-	out->may_lose = !stable ? 0 : up - MIN_OF(up, out->voters / 2 + 1);
+	decide_stops(n, out);
 }
 
 /* Made here as the leader, or received from the leader. Otherwise it has no rows. */
@@ -152,6 +168,15 @@ static void report_of(const struct node *n, struct node_report *out)
 		own_report(n, out);
 }
 
+/* `p` is NULL for this node. */
+static const char *detail_of(const struct node *n, const struct peer *p, const struct node_row *r, char text[CONFLICT_TEXT])
+{
+	_Static_assert((int)CERTIFICATE_TEXT <= (int)CONFLICT_TEXT, "either text fits");
+	if (strcmp(r->state, "incompatible") == 0)
+		return (p ? peer_conflicts(n, p, text) : node_conflicts(n, text)) ? text : "its log names the setting that differs";
+	return certificate_warning(n, r->certificate, text) ? text : "";
+}
+
 static void encode_row(const struct conn *c, const struct node_row *r, struct buf *out)
 {
 	const struct node *n = node_of(c->s);
@@ -159,10 +184,11 @@ static void encode_row(const struct conn *c, const struct node_row *r, struct bu
 	const struct node_link *l = link_named(n, r->name);
 	bool self = strcmp(r->name, n->self.name) == 0;
 	const struct node_state *node = self ? &n->state : l ? &l->state : p ? &p->last : NULL;
+	char detail[CONFLICT_TEXT];
 	const struct member_info info = {
 		span_str(r->name), span_str(r->role), span_str(r->state), front_url(node ? node->urls : "", c),
 		span_str(self ? n->self.url : p ? p->address.url : ""), span_str(node ? node->release : ""), r->lag, node ? node->disk_free : 0,
-		l ? l->clock_ms : 0,
+		l ? l->clock_ms : 0, span_str(detail_of(n, p, r, detail)), r->certificate.expires_ms, (int8_t)r->may_stop,
 	};
 	member_info_encode(out, &info);
 }
@@ -230,7 +256,7 @@ static bool differ(const struct node_report *a, const struct node_report *b)
 	bool same = a->count == b->count && a->may_lose == b->may_lose;
 	for (uint32_t i = 0; i < a->count && same; i++)
 		same = a->rows[i].counts == b->rows[i].counts && strcmp(a->rows[i].role, b->rows[i].role) == 0 &&
-		       strcmp(a->rows[i].state, b->rows[i].state) == 0;
+		       strcmp(a->rows[i].state, b->rows[i].state) == 0 && a->rows[i].may_stop == b->rows[i].may_stop;
 	return !same;
 }
 

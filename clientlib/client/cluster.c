@@ -38,7 +38,8 @@ static void node_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 		const struct hlk_node_row row = {
 			.name = (const char *)x.name.data, .role = (const char *)x.role.data, .state = (const char *)x.state.data,
 			.url = (const char *)x.url.data, .address = (const char *)x.address.data, .release = (const char *)x.release.data,
-			.lag = x.lag, .disk_free = x.disk_free, .clock_ms = x.clock_ms,
+			.lag = x.lag, .disk_free = x.disk_free, .clock_ms = x.clock_ms, .detail = x.detail.len ? (const char *)x.detail.data : "",
+			.certificate_expires_ms = x.certificate_expires_ms, .may_stop = x.may_stop,
 		};
 		rows->each(&row, rows->ctx);
 	}

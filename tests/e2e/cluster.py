@@ -111,9 +111,12 @@ class Cluster:
     def followers(self) -> str:
         return self.names.replace(self.whole(), "")
 
-    def lead(self, name: str) -> None:
-        """On a busy machine another node may win."""
-        wait_until(lambda: self.call(["cluster", "transfer", name]).returncode == 0, f"{name} leads")
+    def lead(self, name: str) -> str:
+        """Returns what the transfer prints. On a busy machine another node may win."""
+        def transferred() -> str:
+            done = self.call(["cluster", "transfer", name])
+            return done.stdout if done.returncode == 0 else ""
+        return str(wait_until(transferred, f"{name} leads"))
 
     def fill(self, kind: str, count: int, size: int = 20) -> None:
         self.run("submit", kind, "--lines", lines="".join(f"{number:0{size}}\n" for number in range(count)))

@@ -45,6 +45,7 @@ def comes_back(cluster, add_backlog):
         add_backlog()
         cluster.fill("t.Stays", 25, 40000)
     wait_until(lambda: cluster.rows("a")["c"]["state"] == "full", "c is full")
+    wait_until(lambda: cluster.rows("a")["c"]["may_stop"], "c may stop")
     cluster.run("queue", "purge", "t.Backlog", "--yes")
     wait_until(lambda: cluster.call(["blob", "gc"]) and cluster.rows("a")["c"]["state"] == "up", "c is up", wait_s=90)
     cluster.lead("c")

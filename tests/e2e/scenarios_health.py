@@ -53,6 +53,8 @@ def stats_and_show_answer_for_the_node_that_is_asked(scratch: pathlib.Path) -> N
     leader = cluster.leader()
     equal([cluster.ask("stats", at=at)["cluster_leads"] for at in (first, leader, first + leader)], [0, 1, 1], "cluster_leads")
     wait_until(lambda: [row["may_stop"] for row in cluster.rows(last).values()] == [True] * 3, "any node may stop")
+    equal(cluster.lead(last).count(" up "), 3, "nodes that a transfer prints as up")
+    cluster.lead(leader)
     cluster.end(first)
     for at in (leader, last):
         wait_until(lambda: [name for name, row in cluster.rows(at).items() if row["may_stop"]] == [first], "only the stopped node may stop")
@@ -73,6 +75,7 @@ def votes_wait_for_the_blobs(scratch: pathlib.Path) -> None:
     cluster.block_blobs("c", True)
     cluster.start("c").says("c", "cannot write blobs/")
     wait_until(lambda: cluster.rows("b")["c"]["state"] == "mending", "c lacks the blob")
+    wait_until(lambda: [name for name, row in cluster.rows("b").items() if row["may_stop"]] == ["c"], "only c, which does not count, may stop")
     equal(cluster.readyz("c"), (503, "this node lacks blobs or log entries, and is copying them\n"), "c")
     cluster.block_blobs("d", True)
     cluster.run("cluster", "add", "d", cluster.address("d"))

@@ -80,6 +80,8 @@ def a_node_with_another_blob_backend_is_kept_out(scratch: pathlib.Path) -> None:
     cluster.says("c", 'blob_backend is "none" on c and "local" on')
     for name in "abc":
         wait_until(lambda at=name: cluster.rows(at).get("c", {}).get("state") == "incompatible", f"{name} calls c incompatible")
+        contains(cluster.rows(name)["c"]["detail"], "blob_backend is")
+    contains(cluster.run("cluster", "show", at="a", status=3), 'node c: blob_backend is "local" on a and "none" on c')
     cluster.fill("t.Kept", 1)
     if cluster.call(["cluster", "transfer", "c"]).returncode == 0 or cluster.call(["cluster", "show"]).returncode == 0:
         raise AssertionError("c counts as a healthy follower")

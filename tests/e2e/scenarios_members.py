@@ -65,6 +65,8 @@ def one_node_becomes_three_then_five_then_three_others(scratch: pathlib.Path) ->
     equal(cluster.rows(cluster.leader())["e"]["role"], "standby", "one that is not there")
     contains(cluster.run("cluster", "transfer", "e", status=5), "no follower that is up")
     contains(cluster.run("cluster", "add", "e", cluster.url("e"), status=5), "another address")
+    for url in (cluster.address("a"), cluster.address("e"), cluster.address("b").replace("tcp", "tls"), cluster.url("c")):
+        contains(cluster.run("cluster", "add", "f", url, status=5), "already uses this host and port")
     contains(cluster.run("cluster", "add", "f", "nowhere", status=1), "want tls://")
     cluster.start("e").whole()
     cluster.lead("d")

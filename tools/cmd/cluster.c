@@ -1,22 +1,31 @@
 /* tools/cmd/cluster.c: `hillock cluster show`, `add`, `rm` and `transfer`. */
 #include "commands.h"
 
+#include <time.h>
+
 enum { LOOK_MS = 20, TRANSFER_LOOKS = 250 };
 
-struct seen { json_t *rows; uint32_t may_lose; bool removed; char leader[64]; };
+struct seen { json_t *rows; uint32_t may_lose, up; bool removed, expired; char leader[64]; };
+
+static void count_up(const struct hlk_node_row *row, void *ctx) { *(uint32_t *)ctx += strcmp(row->state, "up") == 0; }
 
 static void take_row(const struct hlk_node_row *row, void *ctx)
 {
 	struct seen *seen = ctx;
 	const char *const texts[][2] = { { "name", row->name }, { "role", row->role }, { "state", row->state }, { "url", row->url },
-					 { "address", row->address }, { "release", row->release } };
+					 { "address", row->address }, { "release", row->release }, { "detail", row->detail } };
 	json_t *object = json_object();
 	for (size_t i = 0; i < COUNT_OF(texts); i++)
 		output_set_bytes(object, texts[i][0], texts[i][1], strlen(texts[i][1]));
 	cli_set(object, "lag", cli_integer(row->lag));
 	cli_set(object, "disk_free_bytes", cli_integer(row->disk_free));
 	cli_set(object, "clock_ms", json_integer(row->clock_ms));
+	cli_set(object, "certificate_expires_ms", row->certificate_expires_ms ? cli_integer(row->certificate_expires_ms) : json_null());
+	if (row->may_stop >= 0)
+		cli_set(object, "may_stop", json_boolean(row->may_stop));
+	count_up(row, &seen->up);
 	ENSURE(json_array_append_new(seen->rows, object) == 0);
+	seen->expired = seen->expired || (row->certificate_expires_ms != 0 && row->certificate_expires_ms / 1000 <= (uint64_t)time(NULL));
 	seen->removed = seen->removed || strcmp(row->state, "removed") == 0;
 	if (strcmp(row->role, "leader") == 0)
 		(void)snprintf(seen->leader, sizeof seen->leader, "%s", row->name);
@@ -33,9 +42,11 @@ static int look(struct cli *cli, struct seen *seen)
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "cluster show");
 }
 
-/* A node that is absent or has no vote does not count towards the majority, so stopping it changes nothing. */
+/* The broker decides. For one of 0.2.0: a node that is absent or has no vote does not count, so stopping it changes nothing. */
 static bool may_stop(const struct seen *seen, const json_t *row)
 {
+	if (json_object_get(row, "may_stop"))
+		return json_is_true(json_object_get(row, "may_stop"));
 	const char *role = json_string_value(json_object_get(row, "role")), *state = json_string_value(json_object_get(row, "state"));
 	bool absent = strcmp(state, "down") == 0 || strcmp(state, "foreign") == 0 || strcmp(state, "incompatible") == 0;
 	return seen->leader[0] && (seen->may_lose > 0 || strcmp(role, "standby") == 0 || absent);
@@ -63,6 +74,12 @@ static void print(struct cli *cli, const struct seen *seen)
 	}
 	output_end(&cli->out);
 	(void)fflush(stdout);
+	for (size_t i = 0; i < json_array_size(seen->rows) && cli->out.format == OUTPUT_TABLE; i++) {
+		const json_t *row = json_array_get(seen->rows, i);
+		const char *detail = json_string_value(json_object_get(row, "detail"));
+		if (detail && detail[0])
+			cli_say("node %s: %s", json_string_value(json_object_get(row, "name")), detail);
+	}
 }
 
 static int show_run(struct cli *cli)
@@ -81,8 +98,9 @@ static int show_run(struct cli *cli)
 	json_decref(seen.rows);
 	if (code != CLI_OK || (seen.leader[0] && seen.may_lose > 0))
 		return code;
-	cli_say("%s", seen.leader[0] ? "do not stop another node: one more loss would stop the cluster"
-				     : "do not stop another node: there is no leader, as far as this node sees, and electing one takes a majority");
+	cli_say("%s", seen.leader[0] && seen.expired ? "do not stop another node: a node with an expired certificate could not rejoin"
+		      : seen.leader[0] ? "do not stop another node: one more loss would stop the cluster"
+				       : "do not stop another node: there is no leader, as far as this node sees, and electing one takes a majority");
 	return CLI_PARTIAL;
 }
 
@@ -97,21 +115,25 @@ static int change_run(struct cli *cli)
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "cluster %s %s", cli->command->verb, name);
 }
 
-/* The node that was asked first is asked again, for credentials may hold there alone, as on a unix socket. */
+/* The node that was asked first is asked again, for credentials may hold there alone, as on a unix socket.
+ * A new leader calls a node down until that node has answered it, so this also waits until as many nodes are up as before. */
 static int transfer_run(struct cli *cli)
 {
 	struct seen seen = { 0 };
 	char heir[sizeof seen.leader];
+	uint32_t up_before = 0;
 	int code = cli_connect_vnet(cli, NULL, "");
 	if (code != CLI_OK)
 		return code;
-	code = hlk_cluster_transfer(cli->client, cli->args.plain_count > 0 ? cli->args.plain[0] : NULL, heir, sizeof heir);
+	code = hlk_cluster_show(cli->client, NULL, count_up, &up_before);
+	if (code == HLK_OK)
+		code = hlk_cluster_transfer(cli->client, cli->args.plain_count > 0 ? cli->args.plain[0] : NULL, heir, sizeof heir);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "cluster transfer");
 	hlk_close(cli->client, 0);
 	cli->client = NULL;
 	cli->connect.this_node = true;
-	for (int i = 0; (code = look(cli, &seen)) == CLI_OK && strcmp(seen.leader, heir) != 0 && i < TRANSFER_LOOKS; i++)
+	for (int i = 0; (code = look(cli, &seen)) == CLI_OK && (strcmp(seen.leader, heir) != 0 || seen.up < up_before) && i < TRANSFER_LOOKS; i++)
 		(void)hlk_run(cli->client, LOOK_MS);
 	if (code == CLI_OK)
 		print(cli, &seen);
@@ -126,7 +148,8 @@ const struct command cluster_show_command = {
 	"cluster", "show", "", 0, 0, "lists the nodes of the cluster: who leads, who is there, who is behind",
 	"Any node answers with the leader's view, or with its own if there is no leader. LAG counts log entries, DISK is free space, CLOCK\n"
 	"is relative to the node that answers. MAY-STOP (may_stop in JSON) says whether you can stop that one node now; may_lose in JSON\n"
-	"says how many voters may fail. Exit 0: another node may stop. Exit 3: there is no leader, or one more loss would stop the cluster.",
+	"says how many voters may fail. Exit 0: another node may stop. Exit 3: there is no leader, one more loss would stop the cluster,\n"
+	"or a voter's certificate has expired. Lines below the table (detail in JSON) name expiring certificates and settings that differ.",
 	"hillock cluster show\tbefore a node is stopped\nhillock cluster show -o json\tfor a script", NULL, show_run,
 };
 

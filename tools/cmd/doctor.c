@@ -170,9 +170,19 @@ static void look_credentials(struct doctor *d)
 		row(d, "credentials", "fail", "%s", hlk_error_text(code));
 }
 
+static double days_until(double seconds) { return (seconds - (double)time(NULL)) / 86400; }
+
+static const char *expiry_state(double days) { return days < 1 ? "fail" : days < (double)EXPIRY_DAYS ? "warn" : "ok"; }
+
 static void look_tls(struct doctor *d)
 {
 	const double *until = figure(d, "tls_certificate_expires_seconds");
+	const double days = until && *until > 0 ? days_until(*until) : (double)INFINITY;
+	if (days < (double)EXPIRY_DAYS && !demands_tls(d->cli)) {
+		row(d, "tls", expiry_state(days), "not used by this connection, but the broker's certificate %s %.1f days%s: renew it and reload",
+		    days > 0 ? "expires in" : "expired", fabs(days), days > 0 ? "" : " ago");
+		return;
+	}
 	if (finds(d->cli) && !demands_tls(d->cli)) {
 		row(d, "tls", "warn", "not demanded: anybody on the local network can answer as the broker");
 		return;
@@ -187,9 +197,7 @@ static void look_tls(struct doctor *d)
 		row(d, "tls", "ok", "the chain is good; when it ends only an administrator may ask");
 		return;
 	}
-	double days = (*until - (double)time(NULL)) / 86400;
-	row(d, "tls", days < 1 ? "fail" : days < (double)EXPIRY_DAYS ? "warn" : "ok", "the chain is good; the certificate ends in %.1f days",
-	    days);
+	row(d, "tls", expiry_state(days), "the chain is good; the certificate ends in %.1f days", days);
 }
 
 /* docs/threat-model.md has the list. What a distribution has mended in an old version cannot be seen from here. */
@@ -227,7 +235,35 @@ static void look_disk(struct doctor *d)
 	    *full > 0 ? ": no new tasks are taken" : "");
 }
 
-struct nodes_seen { uint32_t count; char leader[64], release[64], odd[160]; };
+struct nodes_seen {
+	uint32_t count, certificates, expired;
+	uint64_t expires_ms; /* the earliest, which is that of node `expires_first` */
+	char leader[64], release[64], odd[400], expires_first[64];
+};
+
+static void take_certificate(struct nodes_seen *seen, const struct hlk_node_row *node)
+{
+	if (node->certificate_expires_ms == 0)
+		return;
+	seen->expired += days_until((double)node->certificate_expires_ms / 1e3) <= 0;
+	if (seen->certificates++ > 0 && node->certificate_expires_ms >= seen->expires_ms)
+		return;
+	seen->expires_ms = node->certificate_expires_ms;
+	(void)snprintf(seen->expires_first, sizeof seen->expires_first, "%s", node->name);
+}
+
+static void look_certificates(struct doctor *d, const struct nodes_seen *seen)
+{
+	const double days = days_until((double)seen->expires_ms / 1e3);
+	char unknown[64] = "";
+	if (seen->certificates < seen->count)
+		(void)snprintf(unknown, sizeof unknown, "; unknown for %u of the nodes", seen->count - seen->certificates);
+	if (seen->expired > 0)
+		row(d, "certificates", "fail", "expired on %u of the nodes, first on %s: renew and reload before you restart a node%s", seen->expired,
+		    seen->expires_first, unknown);
+	else if (seen->certificates > 0)
+		row(d, "certificates", expiry_state(days), "the first to expire is that of node %s, in %.1f days%s", seen->expires_first, days, unknown);
+}
 
 static void take_node(const struct hlk_node_row *node, void *ctx)
 {
@@ -236,9 +272,10 @@ static void take_node(const struct hlk_node_row *node, void *ctx)
 		(void)snprintf(seen->release, sizeof seen->release, "%s", node->release);
 	if (strcmp(node->role, "leader") == 0)
 		(void)snprintf(seen->leader, sizeof seen->leader, "%s", node->name);
+	take_certificate(seen, node);
 	if (strcmp(node->state, "up") != 0)
-		(void)snprintf(seen->odd, sizeof seen->odd, "; %.63s is %.20s%s", node->name, node->state,
-				strcmp(node->state, "incompatible") == 0 ? " (its log names the setting that differs)" : "");
+		(void)snprintf(seen->odd, sizeof seen->odd, "; %.63s is %.20s%s%.300s", node->name, node->state, node->detail[0] ? ": " : "",
+				node->detail);
 	else if (!seen->odd[0] && (node->clock_ms > SKEW_MS || node->clock_ms < -SKEW_MS))
 		(void)snprintf(seen->odd, sizeof seen->odd, "; the clock of %.63s is %+.0f s from the leader's", node->name,
 				(double)node->clock_ms / 1e3);
@@ -256,6 +293,7 @@ static void look_cluster(struct doctor *d)
 		return;
 	row(d, "cluster", may_lose == 0 ? "fail" : seen.odd[0] ? "warn" : "ok", "%s leads %u nodes, of which %u more may be lost%s", seen.leader,
 	    seen.count, may_lose, seen.odd);
+	look_certificates(d, &seen);
 	const double *incomplete = figure(d, "cluster_incomplete_lists");
 	if (incomplete && *incomplete > 0)
 		row(d, "members", "warn", "on %.0f of the nodes the setting cluster omits a member (see list_incomplete in their logs): list all "

@@ -43,6 +43,8 @@ static void read_report(const hw::NodeState *m, struct node_report *out)
 		copy_text(row->state(), out->rows[i].state);
 		out->rows[i].lag = row->lag();
 		out->rows[i].counts = row->counts();
+		out->rows[i].may_stop = row->may_stop();
+		out->rows[i].certificate = { row->certificate_expires_ms(), row->certificate_expired() };
 	}
 }
 
@@ -64,6 +66,7 @@ static enum err read(const hw::NodeState *m, struct node_state *out, char *)
 	out->flags = m->flags();
 	out->format = m->format();
 	out->blobs_index = m->blobs_index();
+	out->certificate = { m->certificate_expires_ms(), m->certificate_expired() };
 	read_report(m, &out->report);
 	copy_text(m->release(), out->release);
 	copy_text(m->urls(), out->urls);
@@ -134,12 +137,14 @@ static void write(builder &b, const struct node_state *m)
 	for (uint32_t i = 0; i < m->report.count; i++) {
 		const struct node_row *r = &m->report.rows[i];
 		const text_at texts[] = { put_text(b, span_str(r->name)), put_text(b, span_str(r->role)), put_text(b, span_str(r->state)) };
-		rows[i] = hw::CreateNodeRow(b, texts[0], texts[1], texts[2], r->lag, r->counts);
+		rows[i] = hw::CreateNodeRow(b, texts[0], texts[1], texts[2], r->lag, r->counts, r->may_stop, r->certificate.expires_ms,
+					    r->certificate.expired);
 	}
 	auto report = b.CreateVector(rows, m->report.count);
 	b.Finish(hw::CreateNodeState(b, m->id, m->store, m->incarnation, m->term, m->index, m->lag, m->disk_free, m->wall_ms, m->blobs_decided,
 				     m->flags, m->format, release, urls, m->checkpoint, m->sum, settings, m->blobs_index, report,
-				     m->report.voters, m->report.may_lose, m->report.short_lists, m->time_ms, m->time_term));
+				     m->report.voters, m->report.may_lose, m->report.short_lists, m->time_ms, m->time_term,
+				     m->certificate.expires_ms, m->certificate.expired));
 }
 
 static void write(builder &b, const struct node_raft *m)
@@ -186,7 +191,7 @@ extern "C" void node_encode(struct buf *out, const struct node_msg *m)
 static enum err read(const hw::MemberInfo *m, struct member_info *out, char *)
 {
 	*out = { text_of(m->name()), text_of(m->role()), text_of(m->state()), text_of(m->url()), text_of(m->address()), text_of(m->release()),
-		 m->lag(), m->disk_free(), m->clock_ms() };
+		 m->lag(), m->disk_free(), m->clock_ms(), text_of(m->detail()), m->certificate_expires_ms(), m->may_stop() };
 	return ERR_OK;
 }
 
@@ -200,7 +205,8 @@ extern "C" void member_info_encode(struct buf *out, const struct member_info *m)
 	heap memory;
 	builder b(256, &memory);
 	const text_at texts[] = { put_name(b, m->name), put_name(b, m->role), put_name(b, m->state), put_name(b, m->url), put_name(b, m->address),
-				  put_name(b, m->release) };
-	b.Finish(hw::CreateMemberInfo(b, texts[0], texts[1], texts[2], texts[3], texts[4], texts[5], m->lag, m->disk_free, m->clock_ms));
+				  put_name(b, m->release), put_text(b, m->detail) };
+	b.Finish(hw::CreateMemberInfo(b, texts[0], texts[1], texts[2], texts[3], texts[4], texts[5], m->lag, m->disk_free, m->clock_ms,
+				      texts[6], m->certificate_expires_ms, m->may_stop));
 	buf_append(out, b.GetBufferPointer(), b.GetSize());
 }

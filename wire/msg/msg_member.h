@@ -4,7 +4,14 @@
 #include "wire/base/err.h"
 #include "wire/base/span.h"
 
-struct member_info { struct span name, role, state, url, address, release; uint64_t lag, disk_free; int64_t clock_ms; };
+struct member_info {
+	struct span name, role, state, url, address, release;
+	uint64_t lag, disk_free;
+	int64_t clock_ms;
+	struct span detail;
+	uint64_t certificate_expires_ms;
+	int8_t may_stop;
+};
 
 void member_info_encode(struct buf *out, const struct member_info *m);
 /* Borrows; each text ends in a zero byte. */

@@ -43,9 +43,17 @@ struct node_greeting {
 	uint8_t secret[SHA256_BYTES];
 	char text[NODE_TEXT];
 };
+/* A node's TLS certificate chain. expires_ms 0: it has none, or does not report it. `expired` is by that node's own clock. */
+struct node_certificate { uint64_t expires_ms; bool expired; };
 /* The leader's view of the members. */
 enum { NODE_ROWS = 10 };
-struct node_row { char name[64], role[12], state[16]; bool counts; /* towards a majority, now */ uint64_t lag; };
+struct node_row {
+	char name[64], role[12], state[16];
+	bool counts; /* towards a majority, now */
+	bool may_stop;
+	uint64_t lag;
+	struct node_certificate certificate;
+};
 struct node_report { uint32_t count /* 0: there is none */, voters, may_lose, short_lists; struct node_row rows[NODE_ROWS]; };
 
 struct node_state {
@@ -53,6 +61,7 @@ struct node_state {
 	uint32_t flags, format, sum;
 	char release[NODE_RELEASE], urls[NODE_URLS], settings[NODE_SETTINGS];
 	uint64_t blobs_index;
+	struct node_certificate certificate;
 	struct node_report report;
 };
 struct node_raft { uint8_t kind; bool yes; uint64_t from, to, term, place_index, place_term, commit, round, sent_ms; };

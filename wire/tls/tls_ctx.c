@@ -52,9 +52,51 @@ static WOLFSSL_X509 *first_certificate(struct span pem)
 	return wolfSSL_X509_load_certificate_buffer(pem.data, (int)pem.len, WOLFSSL_FILETYPE_PEM);
 }
 
-static enum err check_dates(struct span chain, uint64_t *expires, char text[256])
+static uint64_t expiry_of(WOLFSSL_X509 *x509)
 {
 	struct tm end;
+	return wolfSSL_ASN1_TIME_to_tm(wolfSSL_X509_get_notAfter(x509), &end) == WOLFSSL_SUCCESS ? (uint64_t)timegm(&end) : 0;
+}
+
+/* The certificate in `pem` that is named as the issuer of `x509`; of several, the one that expires last. NULL: there is none. */
+static WOLFSSL_X509 *find_issuer(struct span pem, WOLFSSL_X509 *x509)
+{
+	static const char begin[] = "-----BEGIN CERTIFICATE-----";
+	WOLFSSL_X509 *best = NULL;
+	for (const uint8_t *at; pem.len > 0 && (at = memmem(pem.data, pem.len, begin, sizeof begin - 1)) != NULL;) {
+		const struct span rest = span_of(at, pem.len - (size_t)(at - pem.data));
+		WOLFSSL_X509 *other = first_certificate(rest);
+		bool better = other && wolfSSL_X509_NAME_cmp(wolfSSL_X509_get_subject_name(other), wolfSSL_X509_get_issuer_name(x509)) == 0 &&
+			      (!best || expiry_of(other) > expiry_of(best));
+		wolfSSL_X509_free(better ? best : other);
+		best = better ? other : best;
+		pem = span_sub(rest, 1, rest.len - 1);
+	}
+	return best;
+}
+
+/* The earliest expiry on the path from our certificate, through the CAs in its file, to the first CA that we trust. */
+static uint64_t path_expiry(const struct tls_settings *k)
+{
+	enum { DEPTH_MAX = 8 };
+	WOLFSSL_X509 *x509 = first_certificate(k->chain);
+	uint64_t earliest = x509 ? expiry_of(x509) : 0;
+	bool trusted = false;
+	for (int depth = 0; x509 && !trusted && depth < DEPTH_MAX; depth++) {
+		WOLFSSL_X509 *issuer = k->server ? find_issuer(k->ca, x509) : NULL;
+		trusted = issuer != NULL;
+		issuer = trusted ? issuer : find_issuer(k->chain, x509);
+		wolfSSL_X509_free(x509);
+		x509 = issuer;
+		if (x509 && expiry_of(x509) != 0)
+			earliest = MIN_OF(earliest, expiry_of(x509));
+	}
+	wolfSSL_X509_free(x509);
+	return earliest;
+}
+
+static enum err check_dates(struct span chain, char text[256])
+{
 	WOLFSSL_X509 *x509 = first_certificate(chain);
 	if (!x509)
 		return tls_bad(text, "certificate: not a PEM certificate", 0);
@@ -62,8 +104,6 @@ static enum err check_dates(struct span chain, uint64_t *expires, char text[256]
 	enum err e = ERR_OK;
 	if (got != 0)
 		e = tls_bad(text, got == ASN_AFTER_DATE_E ? "certificate: it has expired" : "certificate: it is not valid yet", 0);
-	bool dated = wolfSSL_ASN1_TIME_to_tm(wolfSSL_X509_get_notAfter(x509), &end) == WOLFSSL_SUCCESS;
-	*expires = dated ? (uint64_t)timegm(&end) : 0;
 	wolfSSL_X509_free(x509);
 	return e;
 }
@@ -73,7 +113,7 @@ static enum err load_own(struct tls_ctx *ctx, const struct tls_settings *k, char
 	int got = wolfSSL_CTX_use_certificate_chain_buffer(ctx->wolf, k->chain.data, (long)k->chain.len);
 	if (got != WOLFSSL_SUCCESS)
 		return tls_bad(text, "certificate", got);
-	enum err e = check_dates(k->chain, &ctx->expires, text);
+	enum err e = check_dates(k->chain, text);
 	if (e != ERR_OK)
 		return e;
 	got = wolfSSL_CTX_use_PrivateKey_buffer(ctx->wolf, k->key.data, (long)k->key.len, WOLFSSL_FILETYPE_PEM);
@@ -208,6 +248,7 @@ static enum err fill(struct tls_ctx *ctx, const struct tls_settings *k, char tex
 		e = staple(ctx, k, text);
 	if (e != ERR_OK)
 		return e;
+	ctx->expires = k->chain.len > 0 ? path_expiry(k) : 0;
 	wolfSSL_CTX_set_verify(wolf, verify_mode(k), k->server && k->verify == TLS_VERIFY_NONE ? NULL : tls_trust_verify);
 	ctx->verify = k->server ? k->verify : TLS_VERIFY_REQUIRED;
 	if (!k->server)

@@ -7,6 +7,7 @@ import { number, size, span } from './words.js';
 export const clusterTrouble = nodes => [
   ...nodes.some(node => node.role === 'leader') ? [] : ['There is no leader: that takes a majority.'],
   ...nodes.filter(node => node.state !== 'up').map(node => `Node ${node.name} is ${node.state}.`),
+  ...nodes.filter(node => node.detail).map(node => `Node ${node.name}: ${node.detail}.`),
   ...nodes.some(node => node.may_lose === 0) ? ['Do not stop another node.'] : [],
 ].join(' ');
 
