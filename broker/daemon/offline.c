@@ -59,20 +59,29 @@ static void say_last(const struct log_check *check, FILE *out)
 		      (unsigned long long)check->last.index, (unsigned long long)check->last.time_ms);
 }
 
-enum err offline_recover(struct io *io, FILE *out)
+enum err offline_recover(struct io *io, const struct tasks_config *config, bool read_blobs, bool accept_loss, FILE *out)
 {
 	struct rehearsal x = { .out = out };
 	struct log_check check;
 	char text[256];
-	enum err e = log_check_dir(io, &check, on_note, &x);
+	state_open(&x.state, config);
+	enum err e = rehearse(&x, io, &check);
+	enum err blobs = check.replayed ? offline_blobs(io, tasks_blobs(x.state.tasks), read_blobs, out) : ERR_OK;
+	state_free(&x.state);
 	if (!check.replayed)
 		return e == ERR_OK ? ERR_NOT_FOUND : e;
 	say_last(&check, out);
+	if (blobs != ERR_OK && !accept_loss) {
+		(void)fputs("DAMAGED: this directory lacks the blobs listed above, and was not recovered. Blob files are the same on all nodes: copy "
+			    "them from the other nodes' directories to the same paths here, and run recover again. If no node has them, add "
+			    "--accept-loss: tasks that need them will fail\n", out);
+		return blobs;
+	}
 	e = log_make_alone(io, text);
-	(void)fprintf(out, "%s\n", e != ERR_OK ? text : "this directory goes on alone: what only other nodes had is lost. They join it again with "
-		      "empty directories");
+	(void)fprintf(out, "%s\n", e != ERR_OK ? text : "this directory goes on alone: what only other nodes had is lost. Move their directories "
+		      "aside, and start them empty");
 	if (e == ERR_OK && check.would_lose_confirmed)
-		(void)fputs("it is damaged: its first start needs --accept-loss\n", out);
+		(void)fputs("it is damaged: its first start needs --accept-loss. Check first whether another node's directory is intact\n", out);
 	return e;
 }
 

@@ -12,5 +12,6 @@ enum err offline_blobs(struct io *io, struct blobs *blobs, bool read, FILE *out)
 /* Writes one line for each record of the log, in order. */
 enum err offline_dump(struct io *io, FILE *out) MUST_CHECK;
 
-/* Takes the directory out of its cluster, and says where its log ends. */
-enum err offline_recover(struct io *io, FILE *out) MUST_CHECK;
+/* Takes the directory out of its cluster, and says where its log ends. If it lacks blobs, they are named, and without accept_loss
+ * the result is ERR_DAMAGED and nothing is changed. */
+enum err offline_recover(struct io *io, const struct tasks_config *config, bool read_blobs, bool accept_loss, FILE *out) MUST_CHECK;

@@ -30,7 +30,7 @@ no() { # no NAME COMMAND...: damages $D/data by the command
 	"$@"
 	rm -rf "$D/backup"
 	touch "$D/data/lock"
-	"$HILLOCK" backup "$D/data" "$D/backup" >/dev/null # whole as a backup, of what is not
+	"$HILLOCK" backup "$D/data" "$D/backup" >/dev/null || [ $? = 3 ] # whole as a backup, of what is not
 	tar -C "$D/backup" -cJf "$D/fixture/damaged/data.tar.xz" .
 	cp "$FOLDER/expected.json" "$D/fixture/damaged/"
 	if said=$("$here/store.sh" "$BUILD" "$D/fixture/damaged" 2>&1); then

@@ -42,6 +42,12 @@ struct site {
 	struct rewind_clients *clients;
 };
 
+static const struct tasks_config tasks_config = {
+	.queues_max = 10, .producers_max = 10, .keys_max = 10, .recent_max = 10000, .producer_idle_ms = 3600000,
+	.key_window_ms = 3600000, .cancel_grace_ms = 500, .auto_create = true,
+	.defaults = { .max_attempts = 100, .lease_ms = 2000, .backoff_min_ms = 5, .backoff_max_ms = 50, .retention_ms = 3600000 },
+};
+
 /* ---- processes ---- */
 
 static void on_note(void *ctx, enum shard_level level, const char *module, const char *event, const char *text)
@@ -80,9 +86,7 @@ static enum err open_shard(void *ctx, const struct shard_cluster *cluster, bool 
 		.io = h->io, .node = h->name, .listen = urls, .listen_count = 1, .cluster = cluster, .create = create, .open = true,
 		.conns_max = 100, .heartbeat_ms = 500, .grace_ms = 500, .segment_bytes = 256 << 10, .batch_bytes = 64 << 10,
 		.cache_bytes = 512 << 10, .reserve_segments = 1, .ctx = h, .note = on_note, .fatal = on_fatal,
-		.tasks = { .queues_max = 10, .producers_max = 10, .keys_max = 10, .recent_max = 10000, .producer_idle_ms = 3600000,
-			   .key_window_ms = 3600000, .cancel_grace_ms = 500, .auto_create = true,
-			   .defaults = { .max_attempts = 100, .lease_ms = 2000, .backoff_min_ms = 5, .backoff_max_ms = 50, .retention_ms = 3600000 } },
+		.tasks = tasks_config,
 	};
 	enum err e = shard_open(&config, out, text);
 	h->shard = e == ERR_OK ? *out : NULL;
@@ -124,7 +128,7 @@ static void run_recover(struct host *h)
 {
 	char said[1024] = "";
 	FILE *out = fmemopen(said, sizeof said - 1, "w");
-	enum err e = offline_recover(h->io, out);
+	enum err e = offline_recover(h->io, &tasks_config, false, false, out);
 	(void)fclose(out);
 	if (e != ERR_OK)
 		on_fatal(h, said, 0);

@@ -9,6 +9,7 @@
  *  3. Indexes are listed before segments: for each of them the next segment is there, too. A segment without one may still be written to.
  *  4. Segments go from the newest to the oldest: whatever is in one, all before it is read later.
  *  5. Blobs come behind the log that names them, and the identity last: its format is known to whoever knows the records.
+ *  6. The copy is checked, because a node can lack blobs or have damage that it has yet to repair.
  * At rest the broker's own lock is held. The manifest comes last and ends with the number of files: without it, it is no backup. */
 #include "copy.h"
 
@@ -20,9 +21,10 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "copy_check.h"
 #include "wire/base/pin.h"
 
-enum { DEPTH_MAX = 8 };
+enum { DEPTH_MAX = 8, LATE_BLOB_LOOKS = 100, LOOK_US = 50000 };
 
 /* ---- which files, in which order ---- */
 
@@ -176,10 +178,43 @@ static bool mark_member(struct copying *c)
 	return (file && fclose(file) == 0 && fprintf(c->manifest, "%s 0 %s\n", of_nothing, BACKUP_MARK) > 0) || copy_failed(path, "write");
 }
 
-static bool backup_all(struct copying *c, const char *target)
+/* A healthy follower can have the record of a blob a moment before its bytes. Waits 5 s in all for such files, and copies them. */
+static bool backup_late_blobs(struct copying *c, const struct buf *absent)
+{
+	char from[PATH_MAX], to[PATH_MAX], dir[PATH_MAX];
+	int looks = LATE_BLOB_LOOKS;
+	for (size_t at = 0; at < absent->len; at += strlen((const char *)absent->data + at) + 1) {
+		const char *name = (const char *)absent->data + at, *slash = strrchr(name, '/');
+		if (!slash || !copy_join(from, c->from, name))
+			return false;
+		for (; access(from, F_OK) != 0 && looks > 0; looks--)
+			(void)usleep(LOOK_US);
+		if (access(from, F_OK) != 0)
+			continue;
+		(void)snprintf(dir, sizeof dir, "%.*s", (int)(slash - name), name);
+		if (!copy_join(from, c->from, dir) || !copy_join(to, c->to, dir) || !copy_dir(c, from, to) || !backup_file(c, name, false) ||
+		    !copy_sync_dir(to) || !copy_join(to, c->to, "blobs") || !copy_sync_dir(to))
+			return false;
+	}
+	return true;
+}
+
+static bool backup_check(struct copying *c, struct copy_check *check)
+{
+	char lock[PATH_MAX];
+	uint64_t files = c->files;
+	copy_check(c->to, check);
+	if (c->live && !backup_late_blobs(c, &check->absent))
+		return false;
+	if (c->files > files)
+		copy_check(c->to, check);
+	return copy_join(lock, c->to, "lock") && (unlink(lock) == 0 || errno == ENOENT || copy_failed(lock, "remove"));
+}
+
+static bool backup_all(struct copying *c, const char *target, struct copy_check *check)
 {
 	if (!copy_dir(c, c->from, c->to) || !backup_kind(c, "", KIND_OTHER) || !backup_log(c) || !backup_dirs(c, "", 0) ||
-	    !mark_member(c) || !backup_kind(c, "", KIND_IDENTITY) || !copy_sync_dir(c->to))
+	    !mark_member(c) || !backup_kind(c, "", KIND_IDENTITY) || !backup_check(c, check) || !copy_sync_dir(c->to))
 		return false;
 	bool good = fprintf(c->manifest, "end %llu\n", (unsigned long long)c->files) > 0 && fflush(c->manifest) == 0 &&
 		    fsync(fileno(c->manifest)) == 0;
@@ -240,6 +275,7 @@ static int backup_run(struct cli *cli)
 	const char *dir = cli->args.plain[0], *target = cli->args.plain[1];
 	char data[PATH_MAX], manifest[PATH_MAX];
 	struct copying c = { .from = dir, .to = data };
+	struct copy_check check = { .checked = false };
 	int code;
 	if (!copy_join(data, target, "data") || !copy_join(manifest, target, "manifest"))
 		return CLI_USAGE;
@@ -253,13 +289,19 @@ static int backup_run(struct cli *cli)
 	c.manifest = good ? fopen(manifest, "wxe") : NULL;
 	if (good && !c.manifest)
 		good = copy_failed(manifest, "open");
-	good = good && backup_all(&c, target);
+	good = good && backup_all(&c, target, &check);
+	buf_free(&check.absent);
 	copy_end(&c);
 	if (c.manifest)
 		(void)fclose(c.manifest);
 	(void)close(lock);
 	if (!good)
 		return CLI_PARTIAL;
+	copy_check_say(data, &check);
+	if (check.damaged) {
+		cli_say("%s is not a good backup: back up another node, or this one again when it is ready", target);
+		return CLI_PARTIAL;
+	}
 	copy_result(cli, &c);
 	return CLI_OK;
 }
@@ -269,6 +311,7 @@ const struct command backup_command = {
 	"TARGET is made, or is an empty directory. It gets the files, synced, and a manifest with the digest of each;\n"
 	"without that it is no backup. Everything confirmed before the command began is in it. While it runs a broker goes on as\n"
 	"ever, but removes nothing from its disk; an end of the command, also an untimely one, ends that.\n"
+	"The copy is checked with hillockd fsck. If it lacks blobs or its log is damaged, it is kept, and the exit status is 3.\n"
 	"Blobs in a bucket are not in the directory: back the bucket up, too.",
 	"hillock backup /var/lib/hillock /backup/$(date +%F)\tevery night\n"
 	"hillock fsck /backup/2026-11-28/data\twhat is in it", NULL, backup_run,

@@ -8,6 +8,10 @@
  * 3. Owner, group and mode of each file and directory are kept as far as who runs this may do that. */
 #include "copy.h"
 
+#include <unistd.h>
+
+#include "copy_check.h"
+
 static bool dirs_of(struct copying *c, const char *name)
 {
 	char from[PATH_MAX], to[PATH_MAX], dir[PATH_MAX];
@@ -69,6 +73,28 @@ static bool restore_all(struct copying *c, bool *whole)
 	return good && copy_sync_dir(c->to) && restore_one(c, identity, identity_size, "identity") && copy_sync_dir(c->to);
 }
 
+/* The manifest lists only files, but an empty directory "blobs" is what tells fsck that the blobs are not in a bucket. */
+static bool restore_blobs_dir(struct copying *c)
+{
+	char path[PATH_MAX];
+	return copy_join(path, c->from, "blobs") && (access(path, F_OK) != 0 || dirs_of(c, "blobs/"));
+}
+
+/* A broker refuses to start on a damaged log, but it starts without blobs. So only missing blobs change the exit status. */
+static int restore_check(const char *dir)
+{
+	struct copy_check check = { .checked = false };
+	char path[PATH_MAX];
+	struct stat identity;
+	copy_check(dir, &check);
+	buf_free(&check.absent);
+	copy_check_say(dir, &check);
+	if (geteuid() == 0 && copy_join(path, dir, "identity") && stat(path, &identity) == 0 && copy_join(path, dir, "lock") &&
+	    access(path, F_OK) == 0 && lchown(path, identity.st_uid, identity.st_gid) != 0)
+		(void)copy_failed(path, "chown");
+	return check.blobs > 0 ? CLI_PARTIAL : CLI_OK;
+}
+
 static int restore_run(struct cli *cli)
 {
 	const char *backup = cli->args.plain[0], *dir = cli->args.plain[1];
@@ -88,19 +114,20 @@ static int restore_run(struct cli *cli)
 	if (stat(dir, &there) == 0 && there.st_uid != 0)
 		c.owner = &there; /* the user of the service may have another number than where the backup was made */
 	copy_begin(&c);
-	bool good = copy_dir(&c, data, dir) && restore_all(&c, &whole);
+	bool good = copy_dir(&c, data, dir) && restore_blobs_dir(&c) && restore_all(&c, &whole);
 	copy_end(&c);
 	(void)fclose(c.manifest);
 	if (!good)
 		return CLI_REFUSED;
 	copy_result(cli, &c);
-	return CLI_OK;
+	return restore_check(dir);
 }
 
 const struct command restore_command = {
 	"restore", NULL, "BACKUP DATA-DIR", 2, 2, "makes a data directory out of a backup, and compares every file",
 	"DATA-DIR is made, or is empty. Files get the owners and modes that they had; run by root, those of a DATA-DIR that is there and not\n"
 	"root's get its owner. A file that is damaged ends it (exit status 5), and the broker refuses what is there.\n"
+	"A backup that lacks blobs is restored as it is, with exit status 3.\n"
 	"Two brokers must never run on two copies of one directory: they would hand out the same tasks.",
 	"hillock restore /backup/2026-11-28 /var/lib/hillock\tafter the disk was lost", NULL, restore_run,
 };
