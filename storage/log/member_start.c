@@ -5,6 +5,7 @@
  * 3. Members change without their consent only by a checkpoint, and the store is alone meanwhile. It gets a new incarnation behind that. */
 #include <errno.h>
 
+#include "incarnation.h"
 #include "install.h"
 #include "recover.h"
 #include "rewind.h"
@@ -124,8 +125,9 @@ enum err recovery_regroup(struct recovery *r)
 	if (!log->config.group)
 		return ERR_OK;
 	log->identity.member = LOG_FOUNDER;
-	r->io->v->random(r->io, &log->identity.incarnation, sizeof log->identity.incarnation);
-	log->identity.incarnation |= 1;
+	uint64_t random;
+	r->io->v->random(r->io, &random, sizeof random);
+	log->identity.incarnation = incarnation_next(log->identity.incarnation, random);
 	(void)snprintf(log->identity.name, sizeof log->identity.name, "%s", log->config.node_name);
 	e = identity_write(r->io, &log->identity, r->text);
 	if (e != ERR_OK)
