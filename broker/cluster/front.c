@@ -50,6 +50,8 @@ const char *node_unready(const struct node *n)
 	char conflict[CONFLICT_TEXT];
 	if (!n->standing.leader && node_conflicts(n, conflict))
 		return "this node's blob_backend or S3 location differs from that of other nodes: its log names the setting";
+	if (n->upkeep.retry_ms != 0)
+		return "the disk of this node is too full to open its store";
 	if (!n->shard)
 		return "this node has no store yet: it waits for the others, or copies theirs";
 	if (n->founding.claimed_by[0])

@@ -1,12 +1,14 @@
 /* broker/cluster/node.c: a node opens, turns, takes over, hands over, and opens its store again. Read node_turn_until first.
  *
  * 1. Links are read before the log looks at the time: a node that stood still hears its leader before it doubts it.
- * 2. A node without a log that opens has a new number, and so has promised nothing, unless that log can be repaired.
+ * 2. A node without a log that opens has a new number, and so has promised nothing, unless that log can be repaired, lacks
+ *    only space, or has left its promises in "vote" (upkeep.h).
  * 3. A shard is closed only when the io has no connection of it any more. */
 #include <errno.h>
 #include <stdarg.h>
 
 #include "node_impl.h"
+#include "storage/log/watch.h"
 
 void node_note(const struct node *n, enum shard_level level, const char *event, const char *format, ...)
 {
@@ -32,8 +34,26 @@ static void must(struct node *n, enum err e, const char *text)
 
 /* ---- the store ---- */
 
+static enum err claim(const struct node_config *k, char text[256])
+{
+	int res = k->io->v->lock(k->io, "lock");
+	if (res < 0) {
+		(void)snprintf(text, 256, "cannot lock the data directory: %s", res == -EWOULDBLOCK ? "another process uses it" : strerror(-res));
+		return res == -EWOULDBLOCK ? ERR_LOCKED : res == -ENOSPC ? ERR_DISK_FULL : ERR_IO;
+	}
+	struct log_origin origin;
+	if (log_origin(k->io, &origin, text) != ERR_OK)
+		return ERR_IO;
+	if (origin.store == 0 || origin.incarnation != 0 || label_is_of(k->nodes[0], k->name))
+		return ERR_OK;
+	(void)snprintf(text, 256, "%s has a store of its own, and only the first node in cluster may bring one: name it first on all nodes, or "
+		       "empty its data directory", k->name);
+	return ERR_FOREIGN;
+}
+
 static enum err open_store(struct node *n, bool create, char text[256])
 {
+	uint64_t began_ms = io_now_ns(n->io) / 1000000;
 	n->group.damage = &n->repair.found;
 	enum err e = n->config.open(n->config.ctx, &n->cluster, create, &n->shard, text);
 	n->shard = e == ERR_OK ? n->shard : NULL;
@@ -44,8 +64,17 @@ static enum err open_store(struct node *n, bool create, char text[256])
 	struct log_origin origin = { n->log ? log_store(n->log) : 0, n->standing.incarnation, n->standing.id };
 	if (!n->log && log_origin(n->io, &origin, text) != ERR_OK)
 		return ERR_IO;
-	bool repairs = n->repair.found.segment != 0;
-	if (repairs)
+	bool full = e == ERR_DISK_FULL && !create;
+	n->upkeep.refills = n->upkeep.promised && e == ERR_DAMAGED && origin.member == n->state.id;
+	n->upkeep.promised = n->upkeep.promised && full;
+	n->upkeep.told_full = n->upkeep.told_full && full;
+	n->upkeep.retry_ms = 0;
+	if (n->upkeep.refills || (full && n->state.id != 0))
+		origin = (struct log_origin){ n->state.store, n->state.incarnation, n->state.id };
+	bool repairs = n->repair.found.segment != 0 || n->upkeep.refills || (full && origin.member != 0);
+	if (full)
+		upkeep_wait_for_space(n, text, n->now_ms - began_ms);
+	else if (repairs)
 		node_note(n, SHARD_WARN, "damaged", "%s: this node asks the others for intact copies", text);
 	else if (e == ERR_DAMAGED && origin.member != 0)
 		node_note(n, SHARD_ERROR, "damaged", "%s: this node joins anew, and copies all from the others; without them see hillockd recover", text);
@@ -91,8 +120,16 @@ static void reopen(struct node *n)
 	char text[256];
 	if (n->shard && n->shard->leads)
 		node_note(n, n->handover.stage ? SHARD_INFO : SHARD_WARN, "deposed", "this node leads no more");
+	bool full = n->log && log_ended_full(n->log);
+	upkeep_check(n);
 	close_store(n);
-	must(n, open_store(n, false, text), text);
+	if (n->upkeep.promised && n->io->v->size_of(n->io, "lock") == -ENOENT)
+		must(n, claim(&n->config, text), text);
+	look(n);
+	if (full)
+		upkeep_wait_for_space(n, "the disk has no room for the file \"vote\"", 0);
+	else
+		must(n, open_store(n, false, text), text);
 }
 
 /* ---- leading ---- */
@@ -142,7 +179,7 @@ static void tick(struct node *n)
 	n->tick_ms = n->now_ms + n->config.election_ms / LOG_BEATS;
 	peers_tick(n);
 	founding_tick(n);
-	if (n->state.store == 0 && founding_allowed(n))
+	if (n->state.store == 0 && n->upkeep.retry_ms == 0 && founding_allowed(n))
 		must(n, open_store(n, true, text), text);
 	snapshot_tick(n);
 	repair_tick(n);
@@ -153,6 +190,7 @@ static void tick(struct node *n)
 	announce_tick(n);
 	certificate_tick(n);
 	view_tick(n);
+	upkeep_tick(n);
 }
 
 void node_turn_until(struct node *n, uint64_t until_ns)
@@ -232,23 +270,6 @@ static enum err listen_all(struct node *n, char text[256])
 	return e;
 }
 
-static enum err claim(const struct node_config *k, char text[256])
-{
-	int res = k->io->v->lock(k->io, "lock");
-	if (res < 0) {
-		(void)snprintf(text, 256, "cannot lock the data directory: %s", res == -EWOULDBLOCK ? "another process uses it" : strerror(-res));
-		return res == -EWOULDBLOCK ? ERR_LOCKED : res == -ENOSPC ? ERR_DISK_FULL : ERR_IO;
-	}
-	struct log_origin origin;
-	if (log_origin(k->io, &origin, text) != ERR_OK)
-		return ERR_IO;
-	if (origin.store == 0 || origin.incarnation != 0 || label_is_of(k->nodes[0], k->name))
-		return ERR_OK;
-	(void)snprintf(text, 256, "%s has a store of its own, and only the first node in cluster may bring one: name it first on all nodes, or "
-		       "empty its data directory", k->name);
-	return ERR_FOREIGN;
-}
-
 static enum err admit(const struct request *r)
 {
 	enum err e = front_admit(r);
@@ -294,6 +315,7 @@ uint32_t node_set_key(struct node *n, struct span key) { return links_set_key(&n
 void node_close(struct node *n)
 {
 	n->io->v->stop_listening(n->io);
+	upkeep_check(n);
 	close_store(n);
 	health_close(n);
 	gives_close(n);

@@ -13,6 +13,7 @@
 #include "storage/log/install.h"
 #include "takeover.h"
 #include "timekeeper.h"
+#include "upkeep.h"
 
 enum { PEERS_MAX = RAFT_MEMBERS_MAX + NODES_MAX };
 
@@ -150,6 +151,7 @@ struct node {
 	struct vote_plan plan;
 	struct founding founding;
 	struct health health;
+	struct upkeep upkeep;
 	struct announced announced;
 	struct buf urls;               /* of front_nodes */
 };

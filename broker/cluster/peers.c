@@ -93,7 +93,7 @@ static uint32_t own_flags(const struct node *n)
 	const struct log_standing *x = &n->standing;
 	uint32_t pulls = n->snapshot.active ? NODE_PULLS : 0;
 	if (!n->log)
-		return pulls;
+		return pulls | (n->upkeep.retry_ms != 0 ? NODE_STUCK : 0);
 	bool whole = !x->doubt && !x->hurt && !pulls && copies_complete(n);
 	return pulls | NODE_HAS_LOG | (x->leads ? NODE_LEADS : 0) | (whole ? NODE_WHOLE : 0) | (x->stuck ? NODE_STUCK : 0) |
 	       (x->leads && n->shard->leads && n->handover.stage == HANDOVER_NOT ? NODE_SERVES : 0) |

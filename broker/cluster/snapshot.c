@@ -42,6 +42,11 @@ static void try_later(struct node *n, enum err e)
 static void commit(struct node *n)
 {
 	const struct log_origin as = { n->state.store, n->state.incarnation, n->state.id };
+	if (n->upkeep.refills && n->io->v->size_of(n->io, "identity") == -ENOENT) { /* deleted again: the number cannot be kept */
+		n->reopen = true;
+		try_later(n, ERR_IO);
+		return;
+	}
 	int res = install_commit(n->io, n->log, &n->snapshot.plan, &as, n->self.name);
 	n->reopen = res != -EALREADY && res != -EBUSY;
 	n->snapshots_total += res == 0;
@@ -130,9 +135,11 @@ void snapshot_offered(void *ctx, uint64_t from)
 void snapshot_tick(struct node *n)
 {
 	const struct repair *repair = &n->repair;
-	if (n->log || repair->stage != REPAIR_IDLE)
+	if (n->log || repair->stage != REPAIR_IDLE || n->upkeep.retry_ms != 0)
 		return;
 	const struct node_link *leader = repair->found.segment != 0 ? NULL : link_with(n, NODE_LEADS | NODE_COUNTS_YOU);
+	if (!leader && n->upkeep.refills && repair->found.segment == 0) /* without this member there may be no leader */
+		leader = link_with(n, NODE_HAS_LOG);
 	if (repair->snapshot_from != 0)
 		snapshot_offered(n, repair->snapshot_from);
 	else if (leader && leader->state.checkpoint >= repair->found.index)

@@ -49,7 +49,7 @@ static const char *state_of(const struct node *n, const struct node_state *node,
 		return "foreign";
 	if (node->flags & NODE_STALLED)
 		return "stalled";
-	if (votes && health == FOLLOWER_SILENT)
+	if (votes && health == FOLLOWER_SILENT && (node->flags & (NODE_HAS_LOG | NODE_STUCK)) != NODE_STUCK) /* else it waits for space */
 		return "down";
 	if (node->flags & (NODE_SHORT | NODE_STUCK))
 		return "full";

@@ -124,6 +124,14 @@ int host_look_dir(const char *dir)
 	return faccessat(AT_FDCWD, dir, R_OK | W_OK | X_OK, AT_EACCESS) == 0 ? 0 : errno;
 }
 
+bool host_which_dir(const char *dir, struct host_dir *out)
+{
+	struct stat st;
+	bool found = stat(dir, &st) == 0;
+	*out = found ? (struct host_dir){ st.st_dev, st.st_ino } : (struct host_dir){ 0, 0 };
+	return found || errno == ENOENT || errno == ENOTDIR;
+}
+
 uint64_t host_disk_bytes(const char *dir)
 {
 	struct statvfs st;

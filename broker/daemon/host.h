@@ -35,6 +35,9 @@ bool host_real_dir(const char *path, char out[LIMIT_TEXT_BYTES]);
 
 /* Can files be made and read in `dir`? 0, or why not: an errno. */
 int host_look_dir(const char *dir);
+/* Which directory this path names now. Zeros: none. False: the system cannot say. */
+struct host_dir { uint64_t device, inode; };
+bool host_which_dir(const char *dir, struct host_dir *out);
 /* Size of the whole file system of `dir`; 0 = not known. */
 uint64_t host_disk_bytes(const char *dir);
 

@@ -12,6 +12,7 @@
 #include "certs.h"
 #include "config_look.h"
 #include "config_parts.h"
+#include "data_watch.h"
 #include "host.h"
 #include "log_lines.h"
 #include "lookup.h"
@@ -447,6 +448,7 @@ static void run_turns(struct process *p)
 	char text[SHARD_RELOAD_TEXT];
 	bool stopping = false;
 	sig_atomic_t hangups = 0;
+	struct data_watch watch = data_watch_of(p->config->data);
 	while (p->node ? !node_stopped(p->node) : !shard_stopped(p->shard)) {
 		if (signals.stop && !stopping) {
 			stopping = true;
@@ -458,12 +460,14 @@ static void run_turns(struct process *p)
 			hangups = signals.hangups;
 			(void)reload(p, text); /* has been told */
 		}
+		if (data_watch_lost(&watch, p->io, p->node ? NULL : p->shard, text))
+			shard_fatal(p, text, ENOENT);
 		share_sockets(p);
 		io_beacon_set(p->beacon, stopping ? 0 : p->found_as);
 		if (p->node)
 			node_turn_until(p->node, web_next_ns(p->web));
 		else
-			shard_turn_until(p->shard, web_next_ns(p->web));
+			shard_turn_until(p->shard, MIN_OF(web_next_ns(p->web), watch.next_ns));
 		web_run(p->web, p->shard, stopping ? "the broker is stopping" : p->node ? node_unready(p->node) : NULL);
 	}
 }

@@ -132,6 +132,8 @@ int io_replace_file(struct io *io, const char *name, struct span bytes)
 	int len = snprintf(tmp, sizeof tmp, "%s.tmp", name);
 	ENSURE(len > 0 && (size_t)len < sizeof tmp);
 	int err = write_new(io, tmp, bytes);
+	if (err == -ENOSPC || err == -EDQUOT) /* the part that was written would take the last free space */
+		(void)io->v->unlink(io, tmp);
 	if (err == 0)
 		err = io->v->rename(io, tmp, name);
 	if (err == 0)

@@ -4,7 +4,8 @@
  * Invariants:
  *  1. Names are names below one directory descriptor (io_name_ok); no other path leaves these files.
  *  2. A file with ops in flight is not closed.
- *  3. Connections cannot take the last descriptors: some are held back for files, and taken back when files close. */
+ *  3. Connections cannot take the last descriptors: some are held back for files, and taken back when files close.
+ *  4. The size of an IO_DSYNC file that has lost its last name is -ESTALE: writes to it are not durable any more. */
 #include "io_uring_impl.h"
 
 #include <dirent.h>
@@ -100,7 +101,10 @@ void uring_close(struct io *io, int file)
 int64_t uring_size(struct io *io, int file)
 {
 	struct stat st;
-	return fstat(uring_file_get(uring_of(io), file)->fd, &st) == 0 ? (int64_t)st.st_size : -errno;
+	const struct uring_file *f = uring_file_get(uring_of(io), file);
+	if (fstat(f->fd, &st) != 0)
+		return -errno;
+	return f->synced && st.st_nlink == 0 ? -ESTALE : (int64_t)st.st_size;
 }
 
 int uring_allocate(struct io *io, int file, uint64_t bytes)

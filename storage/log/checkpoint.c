@@ -182,6 +182,8 @@ void checkpoint_finished(void *ctx, struct replace_job *job, bool done)
 {
 	struct log *log = (struct log *)ctx;
 
+	if (job->kind != JOB_INDEX)
+		watch_forget(log, job->kind == JOB_IDENTITY ? WATCHED_IDENTITY : WATCHED_CHECKPOINT);
 	if (job->kind == JOB_IDENTITY) {
 		log->identity.format = (uint32_t)job->number;
 		log->format_rises = false;

@@ -147,9 +147,14 @@ int vote_write(struct io *io, uint64_t store, const struct vote *vote)
 
 int vote_keep(struct log *log, const struct vote *vote)
 {
+	watch_forget(log, WATCHED_VOTE);
 	int res = vote_write(log->config.io, log->store, vote);
-
-	return errno_is_full(res) && reserve_give(log, DISK_BLOCK) ? vote_write(log->config.io, log->store, vote) : res;
+	if (errno_is_full(res) && reserve_give_some(log, DISK_BLOCK))
+		res = vote_write(log->config.io, log->store, vote);
+	if (!errno_is_full(res))
+		return res;
+	reach_remove(log); /* the last block that can be spared; the old vote gives one back */
+	return vote_write(log->config.io, log->store, vote);
 }
 
 enum err vote_read(struct io *io, uint64_t store, struct vote *out, char text[256])

@@ -343,7 +343,7 @@ static void on_promise(void *ctx, const struct raft_promise *promise)
 		.addr = log_addr(log->segments.active, log->segments.end),
 	};
 
-	int res = vote_write(log->config.io, log->store, &vote);
+	int res = vote_keep(log, &vote);
 	if (res < 0)
 		log_fail(log, "write the file \"vote\"", res);
 }
@@ -476,6 +476,15 @@ static void look_for_dead(struct log *log)
 	log->checkpoint_wanted = dead_bytes(log) >= least;
 }
 
+/* A member survives files that another program has deleted: see watch.h. */
+static void file_failed(struct log *log, const char *what, int res)
+{
+	if (res == -ENOENT && log->member && !log->opening)
+		member_end(log, res);
+	else
+		log_fail(log, what, res);
+}
+
 /* Files: prepare the next segment, zero it, write indexes and checkpoints. */
 static void drive_files(struct log *log)
 {
@@ -492,10 +501,10 @@ static void drive_files(struct log *log)
 	}
 	int res = segments_drive(s);
 	if (res < 0)
-		log_fail(log, "fill a segment with zeros", res);
+		file_failed(log, "fill a segment with zeros", res);
 	res = replace_drive(&log->replace);
 	if (res < 0)
-		log_fail(log, "write an index or a checkpoint", res);
+		file_failed(log, "write an index or a checkpoint", res);
 	if (second)
 		reserve_fill(log);
 	if (second && log->discard.held)
@@ -638,6 +647,8 @@ void log_close(struct log *log)
 	while (log->imaging)
 		(void)io_reap(io, io_now_ns(io) + 1000000000ull);
 	scrub_close(log);
+	for (enum watched which = WATCHED_IDENTITY; which < WATCHED_FILES; which++)
+		watch_forget(log, which);
 	buf_free(&log->lost);
 	member_free(log);
 	log->replace.busy = false;

@@ -120,6 +120,10 @@ struct log_scrubber {
 	uint64_t bytes, passes, read_errors;
 };
 
+/* ---- watch.c ---- */
+
+enum watched { WATCHED_IDENTITY, WATCHED_VOTE, WATCHED_CHECKPOINT, WATCHED_FILES };
+
 /* ---- the log ---- */
 
 struct open_batch {
@@ -175,6 +179,7 @@ struct log {
 	bool imaging, closing;
 
 	struct reach reach;
+	struct { int file; bool open; } watched[WATCHED_FILES];
 	struct discard discard;
 	struct log_scrubber scrub;
 	struct log_damage damage;    /* of a member: why its start fails */
@@ -262,6 +267,10 @@ void scrub_close(struct log *log);
 /* reach.c */
 struct reach_note reach_read(struct io *io, uint64_t store); /* zeros: it says nothing */
 void reach_drive(struct log *log);
+void reach_remove(struct log *log); /* the next applied entry creates the file again */
+
+/* watch.c */
+void watch_forget(struct log *log, enum watched which); /* the log replaces this file itself */
 
 /* discard.c */
 void discard_begin(struct log *log); /* those that were dead when the checkpoint was taken */
@@ -281,6 +290,8 @@ void reserve_find(struct log *log);                 /* at the start */
 void reserve_fill(struct log *log);                 /* as far as there is room */
 bool reserve_give(struct log *log, uint64_t bytes); /* so much is free now; false: there is less in all */
 void reserve_give_all(struct log *log);
+bool reserve_give_some(struct log *log, uint64_t bytes); /* as reserve_give, or else all that is left. False: there was nothing */
+int reserve_replace_file(struct log *log, const char *name, struct span bytes) MUST_CHECK; /* io_replace_file, on a full disk too */
 
 /* identity.c */
 struct vote {

@@ -219,7 +219,10 @@ static enum err identify(struct recovery *r)
 		return say(r, err_of_res(res), "cannot lock the data directory: %s", strerror(-res));
 	/* What the last process saw of the directory may not be durable. */
 	enum err e = sync_dir(r);
+	reserve_find(log);
 	if (e == ERR_OK && log->config.group)
+		e = install_finish(r->io, r->text);
+	if (e == ERR_DISK_FULL && log->config.group && reserve_give_some(log, DISK_BLOCK))
 		e = install_finish(r->io, r->text);
 	if (e == ERR_OK)
 		e = recovery_list(r);
@@ -228,8 +231,9 @@ static enum err identify(struct recovery *r)
 	e = identity_read(r->io, log->config.format, &identity, r->text);
 	if (e == ERR_NOT_FOUND) {
 		if (r->found_count > 0 || r->other_files)
-			return say(r, ERR_DAMAGED, "the data directory has segments or a checkpoint but no file \"identity\": "
-				   "restore it from a backup");
+			return say(r, ERR_DAMAGED, "the data directory has segments or a checkpoint but no file \"identity\": %s",
+				   log->config.group ? "if the other nodes have a leader, empty it and this node joins again; otherwise "
+						       "restore it from a backup" : "restore it from a backup");
 		if (!log->config.create)
 			return say(r, ERR_NOT_FOUND, "there is no store in the data directory (no file \"identity\")");
 		return create_store(r, &identity);
@@ -421,16 +425,21 @@ static enum err cut_tail(struct recovery *r)
 }
 
 /* A start writes a copy of the last batch, a small file or two, and what the segment lacks: also on a disk that was filled meanwhile. */
-static void make_room(const struct recovery *r, uint64_t has)
+static void make_room(struct recovery *r, uint64_t has)
 {
 	struct log *log = r->log;
 	uint64_t copy = MAX_OF((uint64_t)log->batch_max, (uint64_t)r->last.len);
 	uint64_t needs = copy + log->batch_max + log->config.segment_bytes - MIN_OF(has, log->config.segment_bytes);
 
 	segments_sample(&log->segments, io_wall_ms(log->config.io), true);
-	reserve_find(log);
-	if (log->segments.free_bytes < needs)
-		(void)reserve_give(log, needs);
+	if (log->segments.free_bytes >= needs || reserve_give(log, needs))
+		return;
+	/* The segment that was allocated ahead holds no confirmed entry, and cut_tail would remove it. */
+	struct found *next = r->lost || r->vote.cut != 0 ? NULL : recovery_find(r, log->segments.active + 1);
+	if (next && remove_segment(r, &(struct found){ .number = next->number, .log = true }) == ERR_OK)
+		segments_sample(&log->segments, io_wall_ms(log->config.io), true);
+	if (log->segments.free_bytes < needs && (has < log->config.segment_bytes || !log->member))
+		(void)reserve_give_some(log, needs);
 }
 
 /* ---- lead ---- */

@@ -42,7 +42,7 @@ enum err recovery_reindex(struct recovery *r, const struct checkpoint_segment *n
 	if (e != ERR_OK || r->readonly)
 		return e;
 	segment_name(name, named->number, "idx");
-	int res = io_replace_file(r->io, name, buf_span(index));
+	int res = reserve_replace_file(log, name, buf_span(index));
 	if (res < 0) {
 		(void)snprintf(r->text, 256, "%s, and cannot be made anew from its segment: %s", why, strerror(-res));
 		return err_of_res(res);

@@ -270,7 +270,7 @@ enum err recovery_seal(struct recovery *r, struct found *f)
 	index_end(&now, log->store, f->number, segments_find(&log->segments, f->number)->bytes);
 	int res = io_read_file(r->io, name, SIZE_MAX, &before);
 	if (res < 0 || !span_eq(buf_span(&now), buf_span(&before)))
-		res = io_replace_file(r->io, name, buf_span(&now));
+		res = reserve_replace_file(log, name, buf_span(&now));
 	f->idx = true;
 	buf_free(&now);
 	buf_free(&before);

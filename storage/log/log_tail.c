@@ -10,7 +10,8 @@
  *
  * 1. The copy is there from before the first byte is written again until the last one is durable, and not while the log leads.
  * 2. A copy holds a whole batch that a start has read as good, so putting it back never changes what was confirmed.
- * 3. Every step can fail or be the last: the next start does all of it again. */
+ * 3. Every step can fail or be the last: the next start does all of it again.
+ * 4. If the disk has no room for the copy, only the batches that no file proves durable are written again, without a copy. */
 #include <errno.h>
 
 #include "wire/base/crc32c.h"
@@ -57,7 +58,7 @@ static enum err remove_copy(struct recovery *r)
 	int res = r->io->v->unlink(r->io, file_name);
 	if (res == 0)
 		res = r->io->v->sync_dir(r->io);
-	if (res == 0)
+	if (res == 0 || res == -ENOENT)
 		return ERR_OK;
 	(void)snprintf(r->text, 256, "cannot remove \"%s\": %s", file_name, strerror(-res));
 	return err_of_res(res);
@@ -118,6 +119,17 @@ static struct span intact_end(struct span blocks)
 	return span_sub(blocks, from, blocks.len - from);
 }
 
+/* Of these intact batches, the bytes of those at the front that are known to be durable. A mark has the index of the entry before it. */
+static size_t proven_bytes(const struct recovery *r, struct span batches)
+{
+	struct batch_head head;
+	size_t at = 0;
+	while (at < batches.len && batch_head_decode(span_sub(batches, at, batches.len - at), &head) && head.type != BATCH_MARK &&
+	       head.index <= recovery_confirmed(r))
+		at += batch_disk_bytes(head.body_len);
+	return at;
+}
+
 enum err tail_keep(struct recovery *r)
 {
 	const struct batch_place *last = &r->last;
@@ -138,7 +150,12 @@ enum err tail_keep(struct recovery *r)
 	buf_append(&copy, &head, sizeof head);
 	buf_append(&copy, batch.data, batch.len);
 	res = io_replace_file(r->io, file_name, buf_span(&copy));
-	int64_t written = res < 0 ? 0 : write_batch(r, last->segment, offset, span_sub(buf_span(&copy), sizeof head, batch.len));
+	batch = span_sub(buf_span(&copy), sizeof head, batch.len);
+	size_t skip = errno_is_full(res) ? proven_bytes(r, batch) : 0;
+	res = errno_is_full(res) ? 0 : res;
+	int64_t written = 0;
+	if (res == 0 && skip < batch.len)
+		written = write_batch(r, last->segment, offset + skip, span_sub(batch, skip, batch.len - skip));
 	buf_free(&copy);
 	if (res < 0)
 		return failed(r, res, "keep a copy of", last->segment);

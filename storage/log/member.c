@@ -13,10 +13,18 @@ enum { STUCK_MS = 1000, SHY_ELECTIONS = 4 };
 static bool is_leader(const struct log *log) { return raft_node_leader(log->raft) == log->identity.member; }
 static bool is_over(const struct log *log) { return log->member->over || (log->member->led && !is_leader(log)); }
 
+void member_end(struct log *log, int res)
+{
+	log->member->over = true;
+	log->failed = res;
+}
+
 static void keep_vote(struct log *log)
 {
 	int res = vote_keep(log, &log->member->vote);
-	if (res < 0)
+	if (errno_is_full(res) && !log->opening)
+		member_end(log, res);
+	else if (res < 0)
 		log_fail(log, "write the file \"vote\"", res);
 }
 

@@ -52,6 +52,7 @@ void member_free(struct log *log);
 bool member_follows(struct log *log, uint64_t index); /* Raft writes: true where the entry is another's, and taken care of */
 void member_stored(struct log *log, uint64_t entries);
 bool member_may_submit(const struct log *log);
+void member_end(struct log *log, int res); /* it is over because of this -errno, and sends nothing more */
 bool member_drive(struct log *log);                   /* false: it is over */
 uint64_t member_next_ms(const struct log *log);
 

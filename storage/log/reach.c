@@ -51,6 +51,19 @@ uint64_t log_next_ms(const struct log *log)
 	return MIN_OF(MIN_OF(own, group), MIN_OF(scrub, log->refetch_ms));
 }
 
+void reach_remove(struct log *log)
+{
+	struct reach *x = &log->reach;
+	struct io *io = log->config.io;
+
+	while (x->busy)
+		(void)io_reap(io, UINT64_MAX);
+	if (x->file >= 0)
+		io->v->close(io, x->file);
+	x->file = -1;
+	(void)io->v->unlink(io, file_name);
+}
+
 void reach_drive(struct log *log)
 {
 	struct reach *x = &log->reach;

@@ -6,7 +6,7 @@
  * Data flow: no room for a file of the log -> RESERVE gives back what it needs -> checkpoint -> discard -> once a second: whole again.
  *
  * 1. It is never read, and may be missing, or of any size.
- * 2. Nothing but a checkpoint, ours or another member's, and what has to be written before one, gets room from it. */
+ * 2. Nothing but a start, a checkpoint, ours or another member's, and what has to be written before one, gets room from it. */
 #include <errno.h>
 
 #include "member.h"
@@ -98,4 +98,20 @@ bool reserve_give(struct log *log, uint64_t bytes)
 	log->reserve_bytes = left;
 	segments_sample(s, s->sampled_ms, true);
 	return true;
+}
+
+bool reserve_give_some(struct log *log, uint64_t bytes)
+{
+	if (log->reserve_bytes == 0)
+		return false;
+	if (!reserve_give(log, bytes))
+		reserve_give_all(log);
+	return true;
+}
+
+int reserve_replace_file(struct log *log, const char *name, struct span bytes)
+{
+	int res = io_replace_file(log->config.io, name, bytes);
+
+	return errno_is_full(res) && reserve_give_some(log, bytes.len) ? io_replace_file(log->config.io, name, bytes) : res;
 }

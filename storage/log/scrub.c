@@ -5,6 +5,8 @@
  * 3. After a pass it rests nine times as long as the pass took, so on average it reads a tenth of its rate. */
 #include "scrub.h"
 
+#include <errno.h>
+
 #include "member.h"
 
 enum { FIRST_PASS_MS = 2000, REST_MIN_MS = 10000, REST_FACTOR = 9, RETRY_MS = 50 };
@@ -69,6 +71,8 @@ static void next_segment(struct log *log, uint64_t now_ms)
 	x->read_errors += res < 0;
 	if (res < 0)
 		log_note(log, "scrub: cannot open segment %08x: %s", s->number, strerror(-res));
+	if (res == -ENOENT)
+		(void)damage_suspect(log, segments_find(&log->segments, s->number));
 }
 
 static void found(struct log *log, struct segment *segment, const struct scan_gap *gap)
