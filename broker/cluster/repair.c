@@ -467,7 +467,8 @@ static void scan_on(struct node *n)
 		finish(n);
 	} else if (step == SCAN_GAP) {
 		x->gap = x->scan.gap;
-		x->confirmed = x->confirmed || (x->found.unreadable ? x->gap.unreadable : !is_replay(x) || x->gap.from == x->job.offset);
+		bool same_place = x->job.segment == x->found.segment && x->gap.from == x->job.offset; /* else the sweep has repaired it */
+		x->confirmed = x->confirmed || (x->found.unreadable ? x->gap.unreadable : !is_replay(x) || same_place);
 		choose(n);
 	}
 }
