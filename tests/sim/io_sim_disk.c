@@ -304,6 +304,7 @@ static void take_snapshot(struct sim_flight *f, struct sim_disk *d)
 	size_t cap = 0;
 	f->stamp = d->stamp;
 	f->new_size = n->size;
+	f->old_platter_size = n->platter_size;
 	for (size_t i = 0; i < n->page_count; i++) {
 		struct page *p = n->pages[i];
 		if (!p || !p->dirty)
@@ -339,10 +340,12 @@ static void sync_effect(struct sim_flight *f)
 				s->page->dirty &= (uint8_t)~bit;
 		}
 	}
+	/* A synchronous write may have made a larger size durable meanwhile. */
+	uint64_t grown = f->inode->platter_size > f->old_platter_size ? f->inode->platter_size : 0;
 	if (f->fault)
 		f->inode->size_lost = f->inode->size != f->inode->platter_size;
 	else if (!f->inode->size_lost)
-		f->inode->platter_size = MIN_OF(f->new_size, f->inode->size);
+		f->inode->platter_size = MIN_OF(MAX_OF(f->new_size, grown), f->inode->size);
 	f->res = f->fault;
 }
 

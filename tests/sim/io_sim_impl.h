@@ -28,7 +28,7 @@ struct sim_flight {
 	struct sim_snapshot *snapshots; /* of a sync: what was dirty when it was submitted */
 	size_t snapshot_count;
 	uint64_t stamp;
-	uint64_t new_size;
+	uint64_t new_size, old_platter_size;
 	uint64_t dir_stamp;             /* of a sync of a directory: the last change before it */
 };
 
