@@ -53,8 +53,6 @@ def stats_and_show_answer_for_the_node_that_is_asked(scratch: pathlib.Path) -> N
     leader = cluster.leader()
     equal([cluster.ask("stats", at=at)["cluster_leads"] for at in (first, leader, first + leader)], [0, 1, 1], "cluster_leads")
     wait_until(lambda: [row["may_stop"] for row in cluster.rows(last).values()] == [True] * 3, "any node may stop")
-    equal(cluster.lead(last).count(" up "), 3, "nodes that a transfer prints as up")
-    cluster.lead(leader)
     cluster.end(first)
     for at in (leader, last):
         wait_until(lambda: [name for name, row in cluster.rows(at).items() if row["may_stop"]] == [first], "only the stopped node may stop")
@@ -64,6 +62,13 @@ def stats_and_show_answer_for_the_node_that_is_asked(scratch: pathlib.Path) -> N
     for at in (last, ""):
         wait_until(lambda: cluster.ask("stats", at=at)["cluster_has_leader"] == 0, "the last node answers")
     equal((cluster.ask("stats", at=last)["cluster_may_lose"], cluster.readyz(last)[0]), (0, 503), "the last node")
+
+
+def a_transfer_prints_the_old_leader_as_up(scratch: pathlib.Path) -> None:
+    cluster = Cluster(scratch).start()
+    cluster.fill("t.Backlog", 20000)  # the old leader loads these before it answers the new one
+    for _ in range(4):
+        equal(cluster.lead(cluster.followers()[-1]).count(" up "), 3, "nodes that are up")
 
 
 def votes_wait_for_the_blobs(scratch: pathlib.Path) -> None:
@@ -114,4 +119,5 @@ def clients_outlive_the_nodes_that_they_first_knew(scratch: pathlib.Path) -> Non
     gateway.stop()
 
 
-main([stats_and_show_answer_for_the_node_that_is_asked, votes_wait_for_the_blobs, clients_outlive_the_nodes_that_they_first_knew])
+main([stats_and_show_answer_for_the_node_that_is_asked, votes_wait_for_the_blobs,
+      a_transfer_prints_the_old_leader_as_up, clients_outlive_the_nodes_that_they_first_knew])
