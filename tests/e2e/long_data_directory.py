@@ -95,12 +95,26 @@ def a_follower_without_room_to_open_its_log_waits(scratch):
         cluster = led_by_a(scratch)
         cluster.fill("t.Kept", 100)
         cluster.end("c")
-        cluster.lead("b")
         (disk / "reach").unlink()
         os.truncate(active_segment(disk), 2 << 20)  # the start has to allocate the rest
         use_up_the_spare_files(disk)
         cluster.start("c").says("c", "tries again until you free some space")
         wait_until(lambda: state_of(cluster, "c") == "full", "c is full")
+        (disk / "filler").unlink()
+        cluster.whole()
+
+
+def a_follower_without_room_for_its_vote_waits(scratch):
+    with small_disk(scratch / "c") as disk:
+        cluster = led_by_a(scratch)
+        cluster.end("c")
+        (disk / "reach").unlink()
+        use_up_the_spare_files(disk)
+        cluster.start("c")
+        wait_until(lambda: state_of(cluster, "c") == "full", "c is full")
+        cluster.lead("b")
+        cluster.says("c", "no room for the file")
+        cluster.fill("t.Kept", 10)
         (disk / "filler").unlink()
         cluster.whole()
 
@@ -181,7 +195,8 @@ def a_member_without_an_identity_is_told_to_join_again(scratch):
 
 if "HILLOCK_OWN_MOUNTS" not in os.environ and subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode == 0:
     os.execvpe("unshare", ["unshare", "--mount", sys.executable, *sys.argv], {**os.environ, "HILLOCK_OWN_MOUNTS": "1"})
-main([a_follower_restarts_on_a_full_disk, a_follower_without_room_to_open_its_log_waits, a_single_node_starts_without_a_free_byte_or_a_reserve,
+main([a_follower_restarts_on_a_full_disk, a_follower_without_room_to_open_its_log_waits, a_follower_without_room_for_its_vote_waits,
+      a_single_node_starts_without_a_free_byte_or_a_reserve,
       two_emptied_followers_get_everything_back, a_leader_that_loses_any_file_comes_back,
       a_member_whose_directory_is_moved_exits_and_joins_again, a_single_node_that_loses_a_file_stops,
       a_member_without_an_identity_is_told_to_join_again])
