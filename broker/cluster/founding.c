@@ -99,5 +99,5 @@ bool founding_allowed(struct node *n)
 /* The only member leads at once. After a restart it gives the members of another store time to connect first. */
 bool founding_lets_serve(const struct node *n)
 {
-	return !n->founding.claimed_by[0] && (log_members(n->log)->count > 1 || has_waited(n, WAIT_MANY));
+	return !n->founding.claimed_by[0] && !lineage_is_stale(n) && (log_members(n->log)->count > 1 || has_waited(n, WAIT_MANY));
 }

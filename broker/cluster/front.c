@@ -8,6 +8,10 @@
 enum { HELLO_WAITS_MS = 2000, LAG_ENTRIES = 100 /* still ready, under a leader of version 0.2.0, which sends no report */ };
 
 static const char second_store[] = "this node has created a second store although it is a member of an existing cluster: see its log";
+static const char stale[] = "this node is stale: its data is from before a recovery of another node, so it serves no clients. See its log";
+
+/* Why this node refuses all clients, whoever leads; NULL if it does not. */
+static const char *barred(const struct node *n) { return n->founding.claimed_by[0] ? second_store : lineage_is_stale(n) ? stale : NULL; }
 
 struct span front_url(const char *urls, const struct conn *c)
 {
@@ -54,8 +58,8 @@ const char *node_unready(const struct node *n)
 		return "the disk of this node is too full to open its store";
 	if (!n->shard)
 		return "this node has no store yet: it waits for the others, or copies theirs";
-	if (n->founding.claimed_by[0])
-		return second_store;
+	if (barred(n))
+		return barred(n);
 	if (n->removed)
 		return "this node is no member of the cluster";
 	if (n->handover.stage != HANDOVER_NOT)
@@ -109,12 +113,12 @@ static enum err hello(const struct request *r)
 	}
 	const struct node_link *leader = leader_of(n);
 	bool early = s->clock.now_ms + s->config.handshake_ms < c->traffic->deadline_ms + hello_waits_ms(n);
-	if (!leader && early && !n->founding.claimed_by[0] && (c->traffic->retries > 0 || s->counters.conns <= s->config.handshakes_max / 2))
+	if (!leader && early && !barred(n) && (c->traffic->retries > 0 || s->counters.conns <= s->config.handshakes_max / 2))
 		return ERR_AGAIN;
 	char text[400];
 	struct span url = front_url(leader ? leader->state.urls : "", c);
-	if (n->founding.claimed_by[0])
-		(void)snprintf(text, sizeof text, "%s: %s", n->self.name, second_store);
+	if (barred(n))
+		(void)snprintf(text, sizeof text, "%s: %s", n->self.name, barred(n));
 	else if (leader)
 		(void)snprintf(text, sizeof text, "%s does not lead, %s does: %.*s", n->self.name, leader->peer.name, (int)url.len,
 				(const char *)url.data);

@@ -179,13 +179,14 @@ static void tick(struct node *n)
 	n->tick_ms = n->now_ms + n->config.election_ms / LOG_BEATS;
 	peers_tick(n);
 	founding_tick(n);
+	lineage_tick(n);
 	if (n->state.store == 0 && n->upkeep.retry_ms == 0 && founding_allowed(n))
 		must(n, open_store(n, true, text), text);
 	snapshot_tick(n);
 	repair_tick(n);
 	health_tick(n);
 	spread_tick(n);
-	if (n->standing.leads)
+	if (n->standing.leads && !lineage_is_stale(n))
 		roster_tick(n);
 	announce_tick(n);
 	certificate_tick(n);

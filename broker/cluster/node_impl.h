@@ -6,6 +6,7 @@
 #include "conflict.h"
 #include "dispatch.h"
 #include "broker/links/link.h"
+#include "lineage.h"
 #include "members.h"
 #include "node.h"
 #include "repair.h"
@@ -150,6 +151,7 @@ struct node {
 	uint64_t certificate_note_ms;  /* the certificate's expiry is not logged again before this time */
 	struct vote_plan plan;
 	struct founding founding;
+	struct lineage lineage;
 	struct health health;
 	struct upkeep upkeep;
 	struct announced announced;

@@ -80,6 +80,8 @@ static void on_raft(struct node *n, struct node_link *l, const struct node_raft 
 {
 	const struct raft_message message = { (enum raft_kind)m->kind, m->yes, m->from, m->to, m->term, { m->place_index, m->place_term },
 					      m->commit, m->round, m->sent_ms, { .bytes = batch } };
+	if (lineage_is_stale(n))
+		return;
 	if (n->log && m->from == l->state.id)
 		health_acked(n, m);
 	if (n->log && l->state.store != 0 && m->from == l->state.id && !log_receive(n->log, &message))
@@ -146,14 +148,14 @@ static void on_state(struct node *n, struct node_link *l, const struct node_stat
 	l->conflicts = conflict_between(n->self.name, n->state.settings, l->peer.name, state->settings, conflict);
 	l->clock_ms = (int64_t)(state->wall_ms - io_wall_ms(n->io));
 	takeover_hear(n, state);
+	lineage_hear(n, l);
 	if (news)
 		n->tick_ms = 0;
 	if (!p)
 		return;
 	p->last = *state;
 	if (is_foreign(n, state)) {
-		trouble(n, p, SHARD_ERROR, state->store != n->state.store ? "it has another store: empty the data directory of one of the two"
-			: "one of the two is from before a recovery or a restore: empty its data directory");
+		trouble(n, p, SHARD_ERROR, lineage_advice(n, state));
 		return;
 	}
 	if (l->conflicts) {

@@ -81,6 +81,7 @@ static void add_row(const struct node *n, const struct peer *p, struct node_repo
 	r->counts = voter && health == FOLLOWER_UP && (node->flags & (NODE_WHOLE | NODE_STUCK)) == NODE_WHOLE;
 	r->certificate = node->certificate;
 	r->may_stop = !here || !voter || (health == FOLLOWER_SILENT && !leads); /* decide_stops has the last word */
+	lineage_mark_row(n, node, r);
 	out->short_lists += here && node->flags & NODE_LIST_SHORT;
 }
 
@@ -126,7 +127,7 @@ static void decide_stops(const struct node *n, struct node_report *report)
 		bool spare = settled && up >= majority + r->counts && (successor || !needed);
 		if (r->certificate.expired && !r->may_stop)
 			report->may_lose = 0;
-		r->may_stop = led && (r->may_stop || spare) && !r->certificate.expired;
+		r->may_stop = (led && (r->may_stop || spare) && !r->certificate.expired) || strcmp(r->role, "stale") == 0;
 	}
 }
 
@@ -158,6 +159,10 @@ void view_share(struct node *n) { first_hand_report(n, &n->state.report); }
 
 static void report_of(const struct node *n, struct node_report *out)
 {
+	if (lineage_is_stale(n)) {
+		own_report(n, out);
+		return;
+	}
 	first_hand_report(n, out);
 	for (const struct peer *p = n->peers; p < n->peers + n->peer_count && out->count == 0 && !n->removed; p++) {
 		const struct node_link *l = link_named(n, p->address.name);

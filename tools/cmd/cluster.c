@@ -1,13 +1,26 @@
 /* tools/cmd/cluster.c: `hillock cluster show`, `add`, `rm` and `transfer`. */
+#include "cluster.h"
+
 #include "commands.h"
 
 #include <time.h>
 
 enum { LOOK_MS = 20, TRANSFER_LOOKS = 250 };
 
-struct seen { json_t *rows; uint32_t may_lose, up; bool removed, expired; char leader[64]; };
+struct seen { json_t *rows; uint32_t may_lose, up; bool removed, expired; const char *advice; char leader[64]; };
 
 static void count_up(const struct hlk_node_row *row, void *ctx) { *(uint32_t *)ctx += strcmp(row->state, "up") == 0; }
+
+const char *cluster_split_advice(const struct hlk_node_row *row)
+{
+	if (strcmp(row->state, "diverged") == 0)
+		return "the nodes have diverged through a recovery or a restore, and cannot tell which side is the later one. Both may confirm "
+		       "tasks: stop one side now, and keep its data directories";
+	if (strcmp(row->role, "stale") == 0)
+		return "stale nodes have data from before a recovery. Stop them, move their data directories aside, and start them empty. If the "
+		       "recovery was a mistake, stop the recovered node instead";
+	return NULL;
+}
 
 static void take_row(const struct hlk_node_row *row, void *ctx)
 {
@@ -26,6 +39,7 @@ static void take_row(const struct hlk_node_row *row, void *ctx)
 	count_up(row, &seen->up);
 	ENSURE(json_array_append_new(seen->rows, object) == 0);
 	seen->expired = seen->expired || (row->certificate_expires_ms != 0 && row->certificate_expires_ms / 1000 <= (uint64_t)time(NULL));
+	seen->advice = seen->advice ? seen->advice : cluster_split_advice(row);
 	seen->removed = seen->removed || strcmp(row->state, "removed") == 0;
 	if (strcmp(row->role, "leader") == 0)
 		(void)snprintf(seen->leader, sizeof seen->leader, "%s", row->name);
@@ -96,6 +110,10 @@ static int show_run(struct cli *cli)
 	if (code == CLI_OK)
 		print(cli, &seen);
 	json_decref(seen.rows);
+	if (code == CLI_OK && seen.advice) {
+		cli_say("%s", seen.advice);
+		return seen.leader[0] && seen.may_lose > 0 ? CLI_OK : CLI_PARTIAL;
+	}
 	if (code != CLI_OK || (seen.leader[0] && seen.may_lose > 0))
 		return code;
 	cli_say("%s", seen.leader[0] && seen.expired ? "do not stop another node: a node with an expired certificate could not rejoin"

@@ -11,6 +11,7 @@
 #include <math.h>
 #include <time.h>
 
+#include "cluster.h"
 #include "served.h"
 
 enum { FIGURES_MAX = 224, SKEW_MS = 5000, EXPIRY_DAYS = 14, DAMAGE_DAYS = 30, NEAR_PERCENT = 90, LAG_ENTRIES = 5000 };
@@ -239,6 +240,8 @@ struct nodes_seen {
 	uint32_t count, certificates, expired;
 	uint64_t expires_ms; /* the earliest, which is that of node `expires_first` */
 	char leader[64], release[64], odd[400], expires_first[64];
+	const char *advice;  /* about the nodes in `split`, which a recovery has separated */
+	char split[256];
 };
 
 static void take_certificate(struct nodes_seen *seen, const struct hlk_node_row *node)
@@ -268,6 +271,13 @@ static void look_certificates(struct doctor *d, const struct nodes_seen *seen)
 static void take_node(const struct hlk_node_row *node, void *ctx)
 {
 	struct nodes_seen *seen = ctx;
+	const char *advice = cluster_split_advice(node);
+	size_t used = strlen(seen->split);
+	if (advice) {
+		seen->advice = advice;
+		(void)snprintf(seen->split + used, sizeof seen->split - used, "%s%.63s is %s", used ? ", " : "", node->name,
+			       strcmp(node->role, "stale") == 0 ? node->role : node->state);
+	}
 	if (seen->count++ == 0)
 		(void)snprintf(seen->release, sizeof seen->release, "%s", node->release);
 	if (strcmp(node->role, "leader") == 0)
@@ -294,6 +304,8 @@ static void look_cluster(struct doctor *d)
 	row(d, "cluster", may_lose == 0 ? "fail" : seen.odd[0] ? "warn" : "ok", "%s leads %u nodes, of which %u more may be lost%s", seen.leader,
 	    seen.count, may_lose, seen.odd);
 	look_certificates(d, &seen);
+	if (seen.advice)
+		row(d, "recovery", "fail", "%s: %s", seen.split, seen.advice);
 	const double *incomplete = figure(d, "cluster_incomplete_lists");
 	if (incomplete && *incomplete > 0)
 		row(d, "members", "warn", "on %.0f of the nodes the setting cluster omits a member (see list_incomplete in their logs): list all "

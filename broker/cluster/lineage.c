@@ -1,0 +1,86 @@
+/* broker/cluster/lineage.c: see lineage.h. */
+#include "lineage.h"
+
+#include "node_impl.h"
+#include "storage/log/incarnation.h"
+
+enum { STALE_ELECTIONS = 10 }; /* outlasts a quick restart of the recovered node */
+
+enum lineage_relation lineage_of(const struct node *n, const struct node_state *other)
+{
+	const struct node_state *own = &n->state;
+	if (own->store == 0 || other->store != own->store || other->incarnation == own->incarnation)
+		return LINEAGE_NONE;
+	bool earlier = incarnation_follows(own->incarnation, n->standing.term, other->incarnation, other->term);
+	bool later = incarnation_follows(other->incarnation, other->term, own->incarnation, n->standing.term);
+	return earlier == later ? LINEAGE_UNKNOWN : earlier ? LINEAGE_EARLIER : LINEAGE_LATER;
+}
+
+const char *lineage_advice(const struct node *n, const struct node_state *other)
+{
+	switch (lineage_of(n, other)) {
+	case LINEAGE_EARLIER:
+		return "it is stale: its data is from before a recovery, and this node has the recovered store. Stop it, move its data directory "
+		       "aside, and start it empty. If the recovery was a mistake, stop this node instead";
+	case LINEAGE_LATER:
+		return "it has the recovered store, and this node's data is from before a recovery";
+	case LINEAGE_UNKNOWN:
+		return "the two nodes have diverged through a recovery or a restore, and cannot tell which is the later one. Both may have "
+		       "confirmed tasks that the other lacks. Stop one side now, and keep its data directories";
+	case LINEAGE_NONE:
+		break;
+	}
+	return "it has another store: stop the node that has the wrong one, move its data directory aside, and start it empty";
+}
+
+bool lineage_is_stale(const struct node *n) { return n->lineage.recovered[0] != 0; }
+
+void lineage_hear(struct node *n, const struct node_link *l)
+{
+	struct lineage *x = &n->lineage;
+	if (lineage_of(n, &l->state) != LINEAGE_LATER) {
+		if (strcmp(x->recovered, l->peer.name) == 0) /* it was emptied; other recovered nodes have time to be heard */
+			x->until_ms = MIN_OF(x->until_ms, n->now_ms + n->config.election_ms);
+		return;
+	}
+	if (!lineage_is_stale(n)) {
+		n->reopen = n->reopen || n->standing.leads;
+		node_note(n, SHARD_ERROR, "stale", "this node is stale: %s was recovered from this cluster's data. This node keeps its data, and "
+			  "serves no clients while it hears %s. To join %s, stop this node, move its data directory aside, and start it empty. If the "
+			  "recovery was a mistake, stop %s instead: this node then resumes by itself", l->peer.name, l->peer.name, l->peer.name,
+			  l->peer.name);
+	}
+	memcpy(x->recovered, l->peer.name, sizeof x->recovered);
+	x->until_ms = n->now_ms + (uint64_t)STALE_ELECTIONS * n->config.election_ms;
+}
+
+void lineage_tick(struct node *n)
+{
+	if (!lineage_is_stale(n) || n->now_ms < n->lineage.until_ms)
+		return;
+	node_note(n, SHARD_WARN, "resumed", "the recovered store of %s is no longer heard, so this node resumes with its own data",
+		  n->lineage.recovered);
+	n->lineage.recovered[0] = 0;
+}
+
+static bool is_connected(const struct node *n, const char *name)
+{
+	for (const struct node_link *l = n->links.first; l; l = l->next)
+		if (l->stage == LINK_OPEN && !l->gone && strcmp(l->peer.name, name) == 0)
+			return true;
+	return false;
+}
+
+void lineage_mark_row(const struct node *n, const struct node_state *node, struct node_row *row)
+{
+	enum lineage_relation relation = lineage_of(n, node);
+	bool same = node->store == n->state.store && node->incarnation == n->state.incarnation;
+	bool stale = relation == LINEAGE_EARLIER || (same && lineage_is_stale(n));
+	if (!stale && relation == LINEAGE_NONE)
+		return;
+	if (stale)
+		(void)snprintf(row->role, sizeof row->role, "stale");
+	const char *state = stale ? "foreign" : !is_connected(n, row->name) ? "down" : relation == LINEAGE_LATER ? "recovered" : "diverged";
+	(void)snprintf(row->state, sizeof row->state, "%s", state);
+	row->counts = false;
+}
