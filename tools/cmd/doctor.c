@@ -180,8 +180,10 @@ static void look_tls(struct doctor *d)
 	const double *until = figure(d, "tls_certificate_expires_seconds");
 	const double days = until && *until > 0 ? days_until(*until) : (double)INFINITY;
 	if (days < (double)EXPIRY_DAYS && !demands_tls(d->cli)) {
-		row(d, "tls", expiry_state(days), "not used by this connection, but the broker's certificate %s %.1f days%s: renew it and reload",
-		    days > 0 ? "expires in" : "expired", fabs(days), days > 0 ? "" : " ago");
+		char when[48] = "has expired";
+		if (days > 0)
+			(void)snprintf(when, sizeof when, "expires in %.1f days", days);
+		row(d, "tls", expiry_state(days), "not used by this connection, but the broker's certificate %s: renew it and reload", when);
 		return;
 	}
 	if (finds(d->cli) && !demands_tls(d->cli)) {
