@@ -12,7 +12,6 @@
 #include "certs.h"
 #include "config_look.h"
 #include "config_parts.h"
-#include "data_watch.h"
 #include "host.h"
 #include "log_lines.h"
 #include "lookup.h"
@@ -20,11 +19,13 @@
 #include "own_name.h"
 #include "sandbox.h"
 #include "broker/links/link.h"
+#include "broker/session/session.h"
 #include "broker/web/series.h"
 #include "broker/web/web.h"
 #include "storage/io/io_uring_beacon.h"
 #include "storage/log/group.h"
 #include "storage/log/rewind.h"
+#include "storage/log/watch.h"
 #include "storage/io/io_uring_listen.h"
 
 #include <errno.h>
@@ -149,7 +150,7 @@ struct process {
 	bool shared;         /* everybody may connect to the unix sockets */
 };
 
-static void shard_note(void *ctx, enum shard_level level, const char *module, const char *event, const char *text)
+static void note_from_shard(void *ctx, enum shard_level level, const char *module, const char *event, const char *text)
 {
 	_Static_assert((int)SHARD_ERROR == (int)NOTE_ERROR && (int)SHARD_DEBUG == (int)NOTE_DEBUG, "same levels");
 	note_line(&((struct process *)ctx)->note, (enum note_level)level, module, event, text);
@@ -350,7 +351,7 @@ static enum err open_shard(void *ctx, const struct shard_cluster *cluster, bool 
 	k.create = create;
 	k.accept_loss = p->args->accept_loss;
 	k.ctx = p;
-	k.note = shard_note;
+	k.note = note_from_shard;
 	k.fatal = shard_fatal;
 	k.process_stats = shard_cost;
 	k.reload = reload;
@@ -383,7 +384,7 @@ static enum err open_node(struct process *p, char text[256])
 	k.ctx = p;
 	k.open = open_shard;
 	k.close = close_shard;
-	k.note = shard_note;
+	k.note = note_from_shard;
 	k.fatal = shard_fatal;
 	e = e != ERR_OK ? e : node_open(&k, &p->node, text);
 	e = e != ERR_OK ? e : backend_open(p->config, p->io, &p->blobs, text); /* its faults show now, not at a takeover */
@@ -442,13 +443,30 @@ static void stop(struct process *p)
 		shard_stop(p->shard);
 }
 
+/* Ends the process if the next start would not find the store that it writes to. A cluster node checks its own files (upkeep.h). */
+static void check_data(struct process *p, struct host_dir at_start)
+{
+	struct host_dir now;
+	char text[400], file[256];
+	if (host_which_dir(p->config->data, &now) && (now.device != at_start.device || now.inode != at_start.inode))
+		(void)snprintf(text, sizeof text, "the data directory %.120s was deleted, moved or replaced while the broker ran; %s",
+			       p->config->data, p->node ? "start this node again" : "put it back, or restore a backup");
+	else if (!p->node && log_files_lost(p->shard->log, file))
+		(void)snprintf(text, sizeof text, "%s; nothing more is confirmed. Run hillockd fsck, or restore a backup", file);
+	else
+		return;
+	shard_fatal(p, text, ENOENT);
+}
+
 static void run_turns(struct process *p)
 {
 	struct note *note = &p->note;
 	char text[SHARD_RELOAD_TEXT];
 	bool stopping = false;
 	sig_atomic_t hangups = 0;
-	struct data_watch watch = data_watch_of(p->config->data);
+	struct host_dir dir;
+	uint64_t check_ns = 0;
+	(void)host_which_dir(p->config->data, &dir);
 	while (p->node ? !node_stopped(p->node) : !shard_stopped(p->shard)) {
 		if (signals.stop && !stopping) {
 			stopping = true;
@@ -460,14 +478,16 @@ static void run_turns(struct process *p)
 			hangups = signals.hangups;
 			(void)reload(p, text); /* has been told */
 		}
-		if (data_watch_lost(&watch, p->io, p->node ? NULL : p->shard, text))
-			shard_fatal(p, text, ENOENT);
+		if (io_now_ns(p->io) >= check_ns) {
+			check_data(p, dir);
+			check_ns = io_now_ns(p->io) + LOG_WATCH_MS * 1000000ull;
+		}
 		share_sockets(p);
 		io_beacon_set(p->beacon, stopping ? 0 : p->found_as);
 		if (p->node)
 			node_turn_until(p->node, web_next_ns(p->web));
 		else
-			shard_turn_until(p->shard, MIN_OF(web_next_ns(p->web), watch.next_ns));
+			shard_turn_until(p->shard, MIN_OF(web_next_ns(p->web), check_ns));
 		web_run(p->web, p->shard, stopping ? "the broker is stopping" : p->node ? node_unready(p->node) : NULL);
 	}
 }

@@ -193,7 +193,8 @@ def a_member_without_an_identity_is_told_to_join_again(scratch):
     contains(cluster.said("c"), "empty it and this node joins again")
 
 
-if "HILLOCK_OWN_MOUNTS" not in os.environ and subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode == 0:
+CAN_MOUNT = subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode == 0
+if CAN_MOUNT and "HILLOCK_OWN_MOUNTS" not in os.environ:
     os.execvpe("unshare", ["unshare", "--mount", sys.executable, *sys.argv], {**os.environ, "HILLOCK_OWN_MOUNTS": "1"})
 main([a_follower_restarts_on_a_full_disk, a_follower_without_room_to_open_its_log_waits, a_follower_without_room_for_its_vote_waits,
       a_single_node_starts_without_a_free_byte_or_a_reserve,
