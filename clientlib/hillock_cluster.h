@@ -17,8 +17,8 @@ HLK_API int hlk_node_reload_text(struct hlk *c, char *text, size_t size);
  * A broker that is alone answers HLK_WRONG_STATE. */
 struct hlk_node_row {
 	const char *name;
-	const char *role;          /* leader, follower, standby (it has no vote yet) */
-	const char *state;         /* up, joining, mending, stalled, full, down, incompatible, foreign, removed */
+	const char *role;          /* leader, follower, standby (it has no vote yet), stale (from before a recovery) */
+	const char *state;         /* up, joining, mending, stalled, full, down, incompatible, foreign, recovered, diverged, removed */
 	const char *url, *address; /* for clients ("" = not known); for other nodes */
 	const char *release;
 	uint64_t lag, disk_free;   /* entries of the log; bytes */

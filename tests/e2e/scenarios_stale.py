@@ -3,13 +3,27 @@
 
 Usage: scenarios_stale.py BUILD_DIR [TEST...]"""
 
+import http.client
 import pathlib
 import shutil
 
-from broker import contains, equal, main, offline, wait_until
-from cluster import Cluster
+from broker import WAIT_S, contains, equal, main, offline, wait_until
+from cluster import HOST, Cluster
 
 FAST = {"cluster_election": "200ms"}
+
+
+class Probed(Cluster):
+    """Node b also answers /readyz."""
+
+    def command(self, name: str, **settings: str) -> list[object]:
+        return [*super().command(name, **settings), *(["--listen", f"http://{HOST}:{self.port + 15}"] if name == "b" else [])]
+
+    def readyz(self) -> str:
+        link = http.client.HTTPConnection(HOST, self.port + 15, timeout=WAIT_S)
+        link.request("GET", "/readyz")
+        with link.getresponse() as answer:
+            return f"{answer.status} {answer.read().decode()}"
 
 
 def recover(cluster: Cluster, name: str) -> None:
@@ -20,8 +34,8 @@ def seen(cluster: Cluster, at: str) -> list[str]:
     return [row["role"] if row["role"] == "stale" else row["state"] for row in cluster.rows(at).values()]
 
 
-def stopped_cluster(scratch: pathlib.Path) -> Cluster:
-    cluster = Cluster(scratch, "abc", "tcp", **FAST).start()
+def stopped_cluster(scratch: pathlib.Path) -> Probed:
+    cluster = Probed(scratch, "abc", "tcp", **FAST).start()
     cluster.lead("a")
     cluster.fill("t.Old", 10)
     cluster.end("abc")
@@ -39,6 +53,7 @@ def the_side_from_before_a_recovery_stops_serving(scratch: pathlib.Path) -> None
     for name in "bc":
         wait_until(lambda: seen(cluster, name) == ["recovered", "stale", "stale"], f"{name} knows that it is stale")
         cluster.says(name, "this node is stale")
+    contains(cluster.readyz(), "503 this node is stale")
     contains(cluster.run("cluster", "show", at="b", status=3), "from before a recovery")
     contains(cluster.run("--timeout", "1s", "doctor", at="bc", status=4), "this node is stale")
     contains(cluster.run("doctor", at="a", status=3), "b is stale, c is stale")
@@ -52,8 +67,8 @@ def the_side_from_before_a_recovery_stops_serving(scratch: pathlib.Path) -> None
 
 
 def a_recovery_by_mistake_ends_when_that_node_stops(scratch: pathlib.Path) -> None:
-    cluster = stopped_cluster(scratch).start("bc")
-    cluster.fill("t.Real", 5)
+    cluster = stopped_cluster(scratch)
+    cluster.start("bc").fill("t.Real", 5)
     recover(cluster, "a")
     for way_out in ("stop", "empty"):
         cluster.start("a")
