@@ -1,6 +1,8 @@
-/* broker/cluster/lineage.c: see lineage.h. */
-#include "lineage.h"
-
+/* broker/cluster/lineage.c: nodes of one store that a recovery has separated. See docs/adr/0025.
+ *
+ * 1. A node that hears a node recovered from its own history is stale: it serves no client and takes no Raft message. Its files stay.
+ * 2. That state is not durable. It ends when the recovered node is emptied or has gone, because the recovery may have been a mistake.
+ * 3. If neither side is known to come from the other, both go on, and both say so. */
 #include "node_impl.h"
 #include "storage/log/incarnation.h"
 

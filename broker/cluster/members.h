@@ -1,5 +1,5 @@
-/* broker/cluster/members.h: the state and functions of founding.c, health.c, announce.c and of a planned change of voters (spread.c).
- * Included by node_impl.h. docs/adr/0029 has the reasons. */
+/* broker/cluster/members.h: the state and functions of founding.c, lineage.c, health.c, announce.c and of a planned change of voters
+ * (spread.c). Included by node_impl.h. docs/adr/0029 has the reasons. */
 #pragma once
 
 #include "broker/links/link.h"
@@ -19,6 +19,29 @@ void founding_tick(struct node *n);
 bool founding_allowed(struct node *n);            /* may this empty node create a store now? */
 bool founding_lets_serve(const struct node *n);
 uint32_t founding_flags(const struct node *n);
+
+/* ---- lineage.c ---- */
+
+enum lineage_relation {
+	LINEAGE_NONE,     /* the same incarnation, another store, or no store */
+	LINEAGE_EARLIER,  /* the other node is from before a recovery */
+	LINEAGE_LATER,    /* this node is */
+	LINEAGE_UNKNOWN,
+};
+
+struct lineage {
+	char recovered[NODE_NAME]; /* the node that makes this one stale; "" = none */
+	uint64_t until_ms;
+};
+
+enum lineage_relation lineage_of(const struct node *n, const struct node_state *other);
+/* What to tell the operator about a node with another store or incarnation. */
+const char *lineage_advice(const struct node *n, const struct node_state *other);
+void lineage_hear(struct node *n, const struct node_link *l);
+void lineage_tick(struct node *n);
+bool lineage_is_stale(const struct node *n);
+/* Corrects the role and state in the row of `node`, which may be this node. */
+void lineage_mark_row(const struct node *n, const struct node_state *node, struct node_row *row);
 
 /* ---- health.c ---- */
 

@@ -6,7 +6,6 @@
 #include "conflict.h"
 #include "dispatch.h"
 #include "broker/links/link.h"
-#include "lineage.h"
 #include "members.h"
 #include "node.h"
 #include "repair.h"

@@ -34,8 +34,8 @@ void copy_check(const char *dir, struct copy_check *out)
 {
 	int ends[2], status = -1;
 	char line[1024];
-	buf_free(&out->absent);
-	*out = (struct copy_check){ .checked = false };
+	out->checked = out->damaged = false;
+	out->blobs = out->absent.len = 0;
 	if (pipe2(ends, O_CLOEXEC) != 0)
 		return;
 	pid_t child = fork();
