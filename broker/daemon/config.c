@@ -185,8 +185,9 @@ const struct config_key config_keys[] = {
 	  "A store keeps its blobs where they are: a change needs them copied first." },
 	{ "blob_s3_endpoint", CONFIG_STRING, AT(blob_s3_endpoint), 0, 0, 0, "",
 	  "http://HOST[:PORT] or https://HOST[:PORT] of the S3 service; empty: that of AWS for the region." },
-	{ "blob_s3_endpoint_per_node", CONFIG_BOOL, AT(blob_s3_endpoint_per_node), 0, 1, 0, NULL,
-	  "Set this if the nodes of a cluster reach one S3 service at different endpoints. Otherwise such nodes are incompatible." },
+	{ "blob_s3_endpoint_compare", CONFIG_BOOL, AT(blob_s3_endpoint_compare), 0, 1, 0, NULL,
+	  "Treat nodes of a cluster with another blob_s3_endpoint as incompatible. Leave it off if they "
+	  "reach one service at different addresses." },
 	{ "blob_s3_region", CONFIG_STRING, AT(blob_s3_region), 0, 0, 0, "us-east-1",
 	  "The region that requests are signed for." },
 	{ "blob_s3_bucket", CONFIG_STRING, AT(blob_s3_bucket), 0, 0, 0, "",

@@ -62,7 +62,7 @@ struct config {
 
 	/* blobs */
 	uint64_t blob_backend;  /* enum config_blobs */
-	uint64_t blob_s3_endpoint_per_node; /* bool */
+	uint64_t blob_s3_endpoint_compare; /* bool */
 	uint64_t blob_s3_style; /* bool: the bucket is in the host's name */
 	char *blob_s3_endpoint, *blob_s3_region, *blob_s3_bucket, *blob_s3_prefix, *blob_s3_credentials, *blob_s3_ca; /* "" = none */
 	uint64_t blob_threshold_bytes, blob_max_bytes, blob_store_max_bytes, blob_principal_max_bytes, blob_memory_bytes, blob_grace_ms;

@@ -109,7 +109,7 @@ static void shared_settings(const struct config *c, char out[NODE_SETTINGS])
 	conflict_setting(out, NODE_SETTINGS, "blob_s3_bucket", c->blob_s3_bucket);
 	conflict_setting(out, NODE_SETTINGS, "blob_s3_prefix", c->blob_s3_prefix);
 	plain_endpoint(c->blob_s3_endpoint, endpoint);
-	if (!c->blob_s3_endpoint_per_node)
+	if (c->blob_s3_endpoint_compare)
 		conflict_setting(out, NODE_SETTINGS, "blob_s3_endpoint", endpoint);
 }
 

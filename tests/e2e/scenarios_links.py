@@ -91,14 +91,15 @@ def a_node_with_another_blob_backend_is_kept_out(scratch: pathlib.Path) -> None:
 
 def nodes_compare_where_their_s3_objects_are(scratch: pathlib.Path) -> None:
     (scratch / "s3").write_text("aws_access_key_id = test\naws_secret_access_key = test\n")
-    cluster = Cluster(scratch, blob_backend="s3", blob_s3_credentials=f'"{scratch}/s3"', blob_s3_bucket="one")
+    cluster = Cluster(scratch, blob_backend="s3", blob_s3_credentials=f'"{scratch}/s3"', blob_s3_bucket="one",
+                      blob_s3_endpoint_compare="true")
     here, there = f"http://{cluster.hosts['a']}:{cluster.port + 8}", f"http://{cluster.hosts['a']}:{cluster.port + 9}"
     cluster.settings["blob_s3_endpoint"] = f'"{here}"'
     cluster.start("a")  # c stays away, so no store is made and S3 is never asked
     for key, value in (("bucket", "two"), ("prefix", "x" * 200 + "/"), ("endpoint", there)):
         cluster.start("b", **{f"blob_s3_{key}": f'"{value}"'}).says("a", f"incompatible settings: blob_s3_{key} is")
         cluster.end("b")
-    for settings in ({"blob_s3_endpoint": f'"{here}/"'}, {"blob_s3_endpoint": f'"{there}"', "blob_s3_endpoint_per_node": "true"}):
+    for settings in ({"blob_s3_endpoint": f'"{here}/"'}, {"blob_s3_endpoint": f'"{there}"', "blob_s3_endpoint_compare": "false"}):
         (scratch / "b.log").unlink()
         cluster.start("b", **settings).says("b", "(2 of 3 are here)")
         cluster.end("b")
