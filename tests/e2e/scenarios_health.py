@@ -80,7 +80,8 @@ def votes_wait_for_the_blobs(scratch: pathlib.Path) -> None:
     cluster.block_blobs("c", True)
     cluster.start("c").says("c", "cannot write blobs/")
     wait_until(lambda: cluster.rows("b")["c"]["state"] == "mending", "c lacks the blob")
-    wait_until(lambda: [name for name, row in cluster.rows("b").items() if row["may_stop"]] == ["c"], "only c, which does not count, may stop")
+    wait_until(lambda: [name for name, row in cluster.rows("b").items() if row["may_stop"]] == ["c"],
+               "only c, which does not count, may stop")
     equal(cluster.readyz("c"), (503, "this node lacks blobs or log entries, and is copying them\n"), "c")
     cluster.block_blobs("d", True)
     cluster.run("cluster", "add", "d", cluster.address("d"))
