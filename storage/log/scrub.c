@@ -55,12 +55,13 @@ static void next_segment(struct log *log, uint64_t now_ms)
 		x->began_ms = now_ms;
 		x->last = log->segments.active;
 	}
-	while (s < end && (s->number <= x->segment || !is_due(s)))
-		s++;
+	for (; s < end && (s->number <= x->segment || !is_due(s)); s++)
+		if (s->number > x->segment && s->ending == END_NOT && s->hurt)
+			x->began_ms = 0; /* its repair may have begun before newer damage, so this pass is incomplete and is repeated soon */
 	if (s == end || s->number > x->last) {
 		x->segment = 0;
 		x->passes++;
-		x->next_ms = now_ms + MAX_OF((uint64_t)REST_MIN_MS, REST_FACTOR * (now_ms - x->began_ms));
+		x->next_ms = now_ms + MAX_OF((uint64_t)REST_MIN_MS, x->began_ms ? REST_FACTOR * (now_ms - x->began_ms) : 0);
 		return;
 	}
 	x->segment = s->number;
