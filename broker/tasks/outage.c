@@ -102,8 +102,13 @@ void tasks_excuse_failures(struct holder *holder, struct log *log, const struct 
 		view_timer(t, h);
 	}
 	uint32_t count = (uint32_t)(t->scratch_items.len / sizeof(struct rec_settle_item));
-	if (count == 0)
+	const struct rec_settle_item *items = (const void *)t->scratch_items.data;
+	if (count == 0 || settle_propose_texts(log, APPLIED_INTERNAL, items, count, span_of(NULL, 0), ""))
 		return;
-	bool appended = settle_propose_texts(log, APPLIED_INTERNAL, (const void *)t->scratch_items.data, count, span_of(NULL, 0), "");
-	ENSURE(appended); /* the caller has made sure of room for all items of the report */
+	/* The disk is full. The report finds no room either, so it is refused and the worker repeats it. */
+	for (uint32_t i = 0; i < count; i++) {
+		struct hot *h = hot_find(t, items[i].task);
+		h->settling = false;
+		view_timer(t, h);
+	}
 }
