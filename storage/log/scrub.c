@@ -2,7 +2,8 @@
  *
  * 1. One read is in flight at most, and the loop never waits for it.
  * 2. Only applied batches are checked: they never change.
- * 3. After a pass it rests nine times as long as the pass took, so on average it reads a tenth of its rate. */
+ * 3. After a pass it rests nine times as long as the pass took, so on average it reads a tenth of its rate. A pass that had to
+ *    leave something out (began_ms is then 0) is repeated after REST_MIN_MS. */
 #include "scrub.h"
 
 #include <errno.h>
@@ -57,7 +58,7 @@ static void next_segment(struct log *log, uint64_t now_ms)
 	}
 	for (; s < end && (s->number <= x->segment || !is_due(s)); s++)
 		if (s->number > x->segment && s->ending == END_NOT && s->hurt)
-			x->began_ms = 0; /* its repair may have begun before newer damage, so this pass is incomplete and is repeated soon */
+			x->began_ms = 0; /* its repair may have begun before newer damage */
 	if (s == end || s->number > x->last) {
 		x->segment = 0;
 		x->passes++;
@@ -70,8 +71,10 @@ static void next_segment(struct log *log, uint64_t now_ms)
 	int res = scan_open(&x->scan);
 	x->scanning = res == 0;
 	x->read_errors += res < 0;
-	if (res < 0)
+	if (res < 0) {
 		log_note(log, "scrub: cannot open segment %08x: %s", s->number, strerror(-res));
+		x->began_ms = 0;
+	}
 	if (res == -ENOENT)
 		(void)damage_suspect(log, segments_find(&log->segments, s->number));
 }
@@ -84,6 +87,7 @@ static void found(struct log *log, struct segment *segment, const struct scan_ga
 	if (gap->unreadable) {
 		log_note(log, "scrub: cannot read segment %08x at offset %llu; the next pass tries again", segment->number,
 			 (unsigned long long)gap->from);
+		log->scrub.began_ms = 0;
 		return;
 	}
 	log_note(log, "scrub: segment %08x is damaged at offset %llu (%llu bytes); restore it from a backup, or tasks stored there become "

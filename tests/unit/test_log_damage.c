@@ -124,6 +124,24 @@ static void test_the_scrubber_keeps_to_its_rate_and_takes_no_read_error_for_dama
 	assert_int_equal(log_scrub_stats(w->m.log).damaged_segments, 0);
 }
 
+/* A complete pass would be followed by a rest of nine times its six seconds. */
+static void test_the_scrubber_returns_soon_to_a_segment_that_it_could_not_open(void **state)
+{
+	struct world *w = *state;
+
+	open_cold(w);
+	put_singly(w, 100);
+	assert_int_equal(sim_flip(w->sim, 0, FIRST, log_addr_offset(w->m.items[4].addr) + 60, 1), 0);
+	log_scrub(w->m.log, 100 * DISK_BLOCK / 6);
+	run_for(w, 1500);
+	sim_fail_kind(w->sim, SIM_OPEN, 0, EMFILE, false);
+	run_for(w, 9000);
+	assert_int_equal(log_scrub_stats(w->m.log).read_errors, 1);
+	assert_int_equal(log_scrub_stats(w->m.log).damaged_segments, 0);
+	run_for(w, 15000);
+	assert_int_equal(log_scrub_stats(w->m.log).damaged_segments, 1);
+}
+
 /* ---- a member ---- */
 
 struct member_world { struct log_group group; struct log_damage damage; char name[SEGMENT_NAME_MAX]; };
@@ -276,6 +294,7 @@ int main(void)
 		TEST(test_a_start_outlasts_read_errors_that_pass),
 		TEST(test_the_scrubber_reports_damage_once_and_a_restart_costs_only_that),
 		TEST(test_the_scrubber_keeps_to_its_rate_and_takes_no_read_error_for_damage),
+		TEST(test_the_scrubber_returns_soon_to_a_segment_that_it_could_not_open),
 		TEST(test_a_member_says_where_it_is_damaged_and_changes_no_byte),
 		TEST(test_a_last_batch_that_a_member_cannot_read_is_not_cut_as_torn),
 		TEST(test_a_snapshot_leaves_the_entries_behind_it),
