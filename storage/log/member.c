@@ -31,8 +31,11 @@ static void keep_vote(struct log *log)
 static void on_promise(void *ctx, const struct raft_promise *promise)
 {
 	struct log *log = ctx;
+	struct vote written = log->member->vote;
 	log->member->vote = (struct vote){ .term = promise->term, .voted_for = promise->voted_for, .doubt = promise->doubt };
 	keep_vote(log);
+	if (log->failed != 0)
+		log->member->vote = written; /* on_send sends nothing more, so the new promise was never made */
 }
 
 static void on_send(void *ctx, const struct raft_message *m)
@@ -125,7 +128,8 @@ bool member_follows(struct log *log, uint64_t index)
 	struct member *m = log->member;
 	struct segments *s = &log->segments;
 	if (is_leader(log)) {
-		m->led = m->vote.term;
+		if (log->failed == 0)
+			m->led = m->vote.term;
 		return false;
 	}
 	if (index <= log->index) {
