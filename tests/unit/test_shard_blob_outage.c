@@ -4,6 +4,10 @@
 
 #include <errno.h>
 
+#include "broker/session/session.h"
+#include "broker/tasks/lease.h"
+#include "broker/tasks/outage.h"
+
 enum { EXECUTION_MS = 3000 };
 
 struct stage {
@@ -204,6 +208,25 @@ static void a_result_that_the_disk_refuses_uses_no_attempt(void **unused)
 	stage_free(x);
 }
 
+static void a_failure_that_finds_no_room_in_the_log_is_excused_when_it_is_repeated(void **unused)
+{
+	(void)unused;
+	struct stage *x = stage_new(1000, REDELIVERY_SAFE);
+	struct shard *s = x->w.shard;
+	assert_int_equal(sim_spoil(x->w.sim, 0, x->file, 0, 1), 0);
+	struct report_item fail = { .ref = take(x), .verb = REPORT_FAIL };
+	assert_int_equal(fetch(&x->worker, 9, &x->content, 0), ERR_UNAVAILABLE);
+	const struct rec_settle_item none = { 0 };
+	while (settle_propose_texts(s->log, APPLIED_INTERNAL, &none, 0, span_of(NULL, 0), ""))
+		;
+	const struct hot *h = hot_find(shard_tasks(s), fail.ref.task);
+	tasks_excuse_failures(h->holder, s->log, &(struct msg_report){ .items = &fail, .count = 1 }, s->clock.wall_ms);
+	assert_false(h->settling);
+	settle(x, fail.ref, REPORT_FAIL);
+	assert_int_equal(view_of(x, take(x)).failed, 0);
+	stage_free(x);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -213,6 +236,7 @@ int main(void)
 		cmocka_unit_test(a_never_again_task_waits_for_its_payload_beyond_its_time_limit),
 		cmocka_unit_test(a_lost_payload_fails_its_task_at_the_second_read_and_recovers_when_it_is_back),
 		cmocka_unit_test(a_result_that_the_disk_refuses_uses_no_attempt),
+		cmocka_unit_test(a_failure_that_finds_no_room_in_the_log_is_excused_when_it_is_repeated),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
