@@ -11,7 +11,7 @@
 /* In election timeouts. Members reconnect twice per timeout. One or two empty disks are a likely accident, so they wait much longer. */
 enum { FEW_NODES = 2, WAIT_FEW = 10, WAIT_MANY = 1 };
 
-static bool is_listed(const struct node *n, const char *name)
+bool founding_lists(const struct node *n, const char *name)
 {
 	for (uint32_t i = 0; i < n->config.node_count; i++)
 		if (label_is_of(n->config.nodes[i], name))
@@ -29,7 +29,7 @@ static bool has_waited(const struct node *n, uint32_t elections)
 static void check_link(struct node *n, const struct node_link *l)
 {
 	struct founding *x = &n->founding;
-	if (!n->log && l->state.store != 0 && !x->store_at[0] && !is_listed(n, l->peer.name)) {
+	if (!n->log && l->state.store != 0 && !x->store_at[0] && !founding_lists(n, l->peer.name)) {
 		memcpy(x->store_at, l->peer.name, sizeof x->store_at);
 		node_note(n, SHARD_INFO, "waiting", "%s already has a store, so this node joins that cluster and creates none", x->store_at);
 	}
@@ -48,7 +48,7 @@ static void check_list(struct node *n)
 	const char *omitted = NULL;
 	for (const struct peer *p = n->peers; p < n->peers + n->peer_count && is_first(n); p++) {
 		const struct raft_member *member = roster_named(n, p->address.name);
-		if (member && member->votes && !is_listed(n, p->address.name))
+		if (member && member->votes && !founding_lists(n, p->address.name))
 			omitted = p->address.name;
 	}
 	if (omitted && !n->founding.list_short)

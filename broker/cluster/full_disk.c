@@ -25,11 +25,7 @@ bool full_disk_hands_over(struct node *n, bool look_now)
 	is_short = is_short || (uint64_t)free_bytes < (config->reserve_segments - 1) * config->segment_bytes;
 	if (free_bytes < 0 || !is_short || !others_have_room(n, (uint64_t)free_bytes))
 		return false;
-	uint64_t heir = n->shard->leads && n->handover.stage == HANDOVER_NOT ? roster_heir(n, "") : 0;
-	if (heir != 0) {
-		n->handover.stage = HANDOVER_WANTED;
-		n->handover.heir = heir;
+	if (roster_hand_over(n, "") == ERR_OK)
 		node_note(n, SHARD_WARN, "disk", "this disk is filling up, and those of the others are not: another node is to lead");
-	}
 	return true;
 }

@@ -17,6 +17,7 @@ struct founding {
 };
 void founding_tick(struct node *n);
 bool founding_allowed(struct node *n);            /* may this empty node create a store now? */
+bool founding_lists(const struct node *n, const char *name); /* the setting `cluster` names this node */
 bool founding_lets_serve(const struct node *n);
 uint32_t founding_flags(const struct node *n);
 

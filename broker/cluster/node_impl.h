@@ -175,6 +175,8 @@ void peers_tell(struct node *n);
 /* roster.c */
 const struct raft_member *roster_named(const struct node *n, const char *name); /* a voter, if one of that name is */
 bool roster_may_serve(const struct node *n);
+bool roster_may_vote(const struct node *n, const char *name); /* also true while this node has no log to tell */
+enum err roster_hand_over(struct node *n, const char *name);  /* begins a planned change of leader; "": to any node */
 uint64_t roster_heir(const struct node *n, const char *name); /* "": any. 0: it cannot lead now */
 void roster_tick(struct node *n);
 enum err roster_request(struct conn *c, const struct msg_request *m, uint32_t correlation);

@@ -234,14 +234,6 @@ static void dial(struct node *n, struct peer *p)
 		p->dial_ms = n->now_ms + n->config.election_ms / 2;
 }
 
-static bool is_founder(const struct node *n, const char *name)
-{
-	for (uint32_t i = 0; i < n->config.node_count; i++)
-		if (label_is_of(n->config.nodes[i], name))
-			return true;
-	return false;
-}
-
 static void add_peers(struct node *n, const struct raft_members *members)
 {
 	for (const struct raft_member *m = members->at; m < members->at + members->count; m++) {
@@ -258,7 +250,7 @@ static void add_peers(struct node *n, const struct raft_members *members)
 void peers_list(struct node *n)
 {
 	for (uint32_t i = n->peer_count; i-- > 0;)
-		if (!is_founder(n, n->peers[i].address.name) && !roster_named(n, n->peers[i].address.name))
+		if (!founding_lists(n, n->peers[i].address.name) && !roster_named(n, n->peers[i].address.name))
 			n->peers[i] = n->peers[--n->peer_count];
 	add_peers(n, &n->group.founders);
 	if (n->log)

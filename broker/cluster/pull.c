@@ -82,12 +82,6 @@ static bool may_ask(const struct pull *p, const struct node_link *l)
 	return l->bulk && link_counts(p->node, l) && p->tried_count < PEERS_MAX && (!p->order.from || p->order.from == l->state.id);
 }
 
-static bool is_voter(const struct node *n, const char *name)
-{
-	const struct raft_member *named = roster_named(n, name);
-	return !n->log || (named && named->votes);
-}
-
 static void choose(struct pull *p)
 {
 	struct node *n = p->node;
@@ -98,7 +92,7 @@ static void choose(struct pull *p)
 		if (may_ask(p, l) && (!p->source || p->source->state.flags & NODE_LEADS))
 			p->source = l;
 	for (uint32_t i = 0; i < n->peer_count; i++)
-		others += is_voter(n, n->peers[i].address.name);
+		others += roster_may_vote(n, n->peers[i].address.name);
 	if (!p->source) {
 		finish(p, p->refusals >= (p->order.from ? 1 : others) ? ERR_NOT_FOUND : ERR_UNAVAILABLE);
 		return;
@@ -158,7 +152,7 @@ void pulls_data(struct node *n, struct node_link *l, const struct node_msg *m)
 			link_say(l, &word);
 			node_note(n, SHARD_WARN, "copy", "%s is damaged on %s", p->name, l->peer.name);
 		}
-		p->refusals += (m->file.code == ERR_OK || m->file.code == ERR_NOT_FOUND) && (p->order.from || is_voter(n, l->peer.name));
+		p->refusals += (m->file.code == ERR_OK || m->file.code == ERR_NOT_FOUND) && (p->order.from || roster_may_vote(n, l->peer.name));
 		p->stage = PULL_CHOOSE;
 	}
 }

@@ -75,12 +75,6 @@ static bool may_ask(const struct node *n, const struct node_link *l)
 	return l->bulk && link_counts(n, l) && round->asked_count < REPAIR_SOURCES_MAX;
 }
 
-static bool is_voter(const struct node *n, const char *name)
-{
-	const struct raft_member *named = roster_named(n, name);
-	return !n->log || (named && named->votes);
-}
-
 static void new_round(struct repair *x)
 {
 	buf_free(&x->round.damaged);
@@ -274,7 +268,7 @@ static void give_up(struct node *n)
 		return;
 	}
 	for (uint32_t i = 0; i < n->peer_count; i++)
-		voters += is_voter(n, n->peers[i].address.name);
+		voters += roster_may_vote(n, n->peers[i].address.name);
 	uint64_t left = x->gap.to - x->gap.from, bytes = x->round.skip == 0 || x->gap.hash != 0 ? left : MIN_OF(x->round.skip, left);
 	bool lost = x->round.refusals >= voters;
 	if (lost && n->log)
@@ -308,7 +302,7 @@ static void refused(struct node *n, bool certain)
 {
 	struct repair *x = &n->repair;
 	const struct node_link *l = x->source.link;
-	x->round.refusals += certain && is_voter(n, l->peer.name);
+	x->round.refusals += certain && roster_may_vote(n, l->peer.name);
 	x->stage = REPAIR_CHOOSE;
 	if (n->log)
 		return;

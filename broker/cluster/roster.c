@@ -20,6 +20,12 @@ const struct raft_member *roster_named(const struct node *n, const char *name)
 	return found;
 }
 
+bool roster_may_vote(const struct node *n, const char *name)
+{
+	const struct raft_member *named = roster_named(n, name);
+	return !n->log || (named && named->votes);
+}
+
 /* The first confirm of a new store is one of the whole cluster. A store that has served before does not wait. */
 bool roster_may_serve(const struct node *n)
 {
@@ -82,7 +88,7 @@ static void settle(struct node *n, const char *name, const struct node_state *no
 		(void)change(n, RAFT_PROMOTE, node->id, "");
 }
 
-static enum err hand_over(struct node *n, const char *name)
+enum err roster_hand_over(struct node *n, const char *name)
 {
 	uint64_t heir = n->shard->leads && n->handover.stage == HANDOVER_NOT ? roster_heir(n, name) : 0;
 	if (heir == 0)
@@ -204,7 +210,7 @@ static enum err transfer(struct node *n, const char *name, const char **text)
 		return say(text, ERR_NOT_FOUND, "there is no node of this name");
 	if (strcmp(name, n->self.name) == 0)
 		return say(text, ERR_OK, n->self.name);
-	if (hand_over(n, name) != ERR_OK)
+	if (roster_hand_over(n, name) != ERR_OK)
 		return say(text, ERR_WRONG_STATE, name[0] ? "it is no follower that is up and has everything" : "no follower is up and has everything");
 	return say(text, ERR_OK, link_to(n, n->handover.heir)->peer.name);
 }
