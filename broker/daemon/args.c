@@ -138,6 +138,7 @@ static enum err take(struct args *args, int argc, char **argv, const char **aske
 	*args = (struct args){ .argc = argc, .argv = argv };
 	*asked = NULL;
 	config_init(&args->config);
+	args->config.home = host_home();
 	enum err e = read_config_file(argc, argv, &args->config, text);
 	while (e == ERR_OK && (option = getopt_long(argc, argv, "h", options, NULL)) != -1) {
 		if (option == 'h' || option == OPT_VERSION) {

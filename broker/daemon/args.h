@@ -1,7 +1,7 @@
 /* broker/daemon/args.h: the command line of hillockd. */
 #pragma once
 
-#include "config.h"
+#include "broker/settings/config.h"
 
 /* An interface: scripts and docs/operations.md rely on it. */
 enum exit_code {

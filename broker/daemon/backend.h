@@ -2,7 +2,7 @@
  * of a task. */
 #pragma once
 
-#include "config.h"
+#include "broker/settings/config.h"
 #include "sandbox.h"
 
 #include "storage/blob/blob.h"

@@ -2,7 +2,7 @@
  * and at each reload; nothing here runs in the path of a task. */
 #pragma once
 
-#include "config.h"
+#include "broker/settings/config.h"
 
 /* ERR_OK with *out NULL where no certificate is configured. ERR_IO, ERR_INVALID_INPUT: text says which file, and why. Reading and
  * checking takes some milliseconds, and the loop stands still for them. */

@@ -4,7 +4,7 @@
 
 #include "backend.h"
 #include "certs.h"
-#include "config_impl.h"
+#include "broker/settings/config_table.h"
 #include "host.h"
 #include "sandbox.h"
 

@@ -2,7 +2,7 @@
  * nothing. */
 #pragma once
 
-#include "config.h"
+#include "broker/settings/config.h"
 
 /* Looks at certificates, keys, lists, credentials, the data directory and those of sockets. Started by root, the process first becomes for
  * good the user that the broker will run as: `user`, or else whose the data directory is.

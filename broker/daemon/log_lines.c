@@ -10,8 +10,6 @@
 
 #include <time.h>
 
-const char *const note_level_names[NOTE_LEVELS + 1] = { "error", "warn", "info", "debug", NULL };
-
 struct line {
 	char data[NOTE_LINE_BYTES];
 	size_t len;

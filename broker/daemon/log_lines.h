@@ -9,11 +9,8 @@
  * One thread owns a note. It has no clock and no file of its own: both come in note_config. */
 #pragma once
 
+#include "broker/settings/log_level.h"
 #include "wire/base/span.h"
-
-enum note_level { NOTE_ERROR, NOTE_WARN, NOTE_INFO, NOTE_DEBUG, NOTE_LEVELS };
-/* "error", "warn", "info", "debug", NULL. */
-extern const char *const note_level_names[NOTE_LEVELS + 1];
 
 enum { NOTE_LINE_BYTES = 1024, NOTE_TEXT_BYTES = 256, NOTE_SITES = 128, NOTE_BURST = 20, NOTE_INTERVAL_MS = 10000 };
 

@@ -11,7 +11,7 @@
 #include "broker/links/keys.h"
 #include "certs.h"
 #include "config_look.h"
-#include "config_parts.h"
+#include "broker/settings/config_parts.h"
 #include "host.h"
 #include "log_lines.h"
 #include "lookup.h"

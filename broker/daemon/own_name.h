@@ -4,7 +4,7 @@
  * on that name cannot be reached from the other machines, which know the name by another address. */
 #pragma once
 
-#include "config.h"
+#include "broker/settings/config.h"
 
 enum own_name_address {
 	ADDRESS_LOOPBACK = 1,

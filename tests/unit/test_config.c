@@ -1,6 +1,6 @@
-/* broker/daemon/config.c and config_value.c: what a config file may say, and what is refused with which words. */
-#include "broker/daemon/config.h"
-#include "broker/daemon/config_value.h"
+/* broker/settings/config.c and config_value.c: what a config file may say, and what is refused with which words. */
+#include "broker/settings/config.h"
+#include "broker/settings/config_value.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -241,7 +241,7 @@ static void home_is_where_a_shell_would_find_it(void **state)
 {
 	struct fixture *f = *state;
 	struct config *c = &f->config;
-	assert_int_equal(setenv("HOME", "/home/ann", 1), 0);
+	c->home = "/home/ann";
 	assert_int_equal(read_text(f, "data = ~/hillock\nlisten = unix://~/socket\nnode = ~/a\ntls_ca = /x/~/y\n"), ERR_OK);
 	assert_string_equal(c->data, "/home/ann/hillock");
 	assert_string_equal(c->listen[0], "unix:///home/ann/socket");

@@ -1,4 +1,4 @@
-/* broker/daemon/config_file.c: reads a settings file as people, editors and other systems write it.
+/* broker/settings/config_file.c: reads a settings file as people, editors and other systems write it.
  *
  *   bytes -> UTF-8 with plain line ends -> without comments -> one form for each line -> libconfuse -> struct config
  *
@@ -6,7 +6,7 @@
  * 2. What libconfuse takes by itself is given to it as it is, but for comments. Only what is one `key = value` on its line, with no quotes,
  *    is written again: `key: value`, blanks in the value, other letter case, a list in [].
  * 3. What can be read in two ways is an error or a warning, never a guess in silence. */
-#include "config_impl.h"
+#include "config_table.h"
 
 #include "wire/base/nearest.h"
 

@@ -1,4 +1,4 @@
-/* broker/daemon/config.h: everything an operator may set, in one struct, filled from defaults, then a file, then the
+/* broker/settings/config.h: everything an operator may set, in one struct, filled from defaults, then a file, then the
  * command line. One table in config.c describes every key; it parses, checks and prints the manual.
  *
  * A mistake is a start error that names the file and the line; nothing is ever silently corrected. */
@@ -76,6 +76,7 @@ struct config {
 	uint32_t lines[CONFIG_KEYS_MAX];
 	struct buf warnings; /* lines of text, from config_read and config_settle: what is taken, but not as it was meant */
 	const char *file; /* borrowed from config_read; NULL = none was read */
+	const char *home; /* borrowed: what ~/ in a path stands for; NULL = unknown */
 };
 
 /* Fills *c with the defaults of the table. Free with config_free. */

@@ -1,4 +1,4 @@
-/* broker/daemon/config_value.c: the text forms of config values.
+/* broker/settings/config_value.c: the text forms of config values.
  *
  * Numbers are written as everywhere: wire/base/units.h.
  *
@@ -6,9 +6,11 @@
 #include "config_value.h"
 
 #include "wire/base/units.h"
-#include "log_lines.h"
+#include "log_level.h"
 
 #include <strings.h>
+
+const char *const note_level_names[NOTE_LEVELS + 1] = { "error", "warn", "info", "debug", NULL };
 
 static const char *const truths[] = { "false", "true", NULL };
 static const char *const other_truths[] = { "no", "yes", "off", "on", "0", "1" };

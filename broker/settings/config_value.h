@@ -1,4 +1,4 @@
-/* broker/daemon/config_value.h: the text forms of config values: "30s", "64MiB", "true". Pure functions. */
+/* broker/settings/config_value.h: the text forms of config values: "30s", "64MiB", "true". Pure functions. */
 #pragma once
 
 #include "wire/base/err.h"

@@ -1,9 +1,9 @@
-/* broker/daemon/config_cluster.c: do the settings of a cluster fit each other? */
+/* broker/settings/config_cluster.c: do the settings of a cluster fit each other? */
 #include <stdarg.h>
 
 #include "broker/links/address.h"
 #include "broker/session/feature.h"
-#include "config_impl.h"
+#include "config_table.h"
 
 PRINTF_LIKE(4, 5)
 static enum err refuse(const struct config *c, const char *key, char text[CONFIG_TEXT], const char *format, ...)

@@ -1,4 +1,4 @@
-/* broker/daemon/config_parts.c: see config_parts.h. */
+/* broker/settings/config_parts.c: see config_parts.h. */
 #include "config_parts.h"
 
 #include "broker/cluster/conflict.h"

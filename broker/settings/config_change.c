@@ -1,7 +1,7 @@
-/* broker/daemon/config_change.c: settings that were read again: what a running broker takes over, and what waits for its next start.
+/* broker/settings/config_change.c: settings that were read again: what a running broker takes over, and what waits for its next start.
  *
  * 1. Taken over is what shard_set_limits knows, and log_level; everything else is as of the start, also certificates' paths. */
-#include "config_impl.h"
+#include "config_table.h"
 
 static const char *const live[] = {
 	"log_level", "access_token", "principal_sessions_max", "principal_entries_max", "principal_subscriptions_max", "principal_bytes_rate",

@@ -1,4 +1,4 @@
-/* broker/daemon/config.c: the one table of settings: filled with defaults, set one by one, printed.
+/* broker/settings/config.c: the one table of settings: filled with defaults, set one by one, printed.
  *
  * In the flow: before it. main.c reads the configuration once and hands plain numbers to the shard.
  *
@@ -6,11 +6,10 @@
  *  1. Every key is one row of `config_keys`: its name, type, bounds, default and manual text cannot drift apart.
  *  2. A value outside its row's bounds never gets into struct config; relations between keys are in config_check.
  *  3. What config_print writes, config_read reads back to the same struct (a test holds it to that). */
-#include "config_impl.h"
+#include "config_table.h"
 
 #include "broker/session/defaults.h"
-#include "host.h"
-#include "log_lines.h"
+#include "log_level.h"
 #include "storage/io/io.h"
 
 #define DAY (24 * HOUR)
@@ -282,9 +281,9 @@ bool config_url_ok(const char *url)
 }
 
 /* ~/ as a shell would read it, which has not seen a file, nor the middle of a word. */
-static const char *expand_home(const char *value, char room[LIMIT_TEXT_BYTES + 1])
+static const char *expand_home(const char *home, const char *value, char room[LIMIT_TEXT_BYTES + 1])
 {
-	const char *at = strncmp(value, "unix://", 7) == 0 ? value + 7 : value, *home = host_home();
+	const char *at = strncmp(value, "unix://", 7) == 0 ? value + 7 : value;
 	if (at[0] != '~' || (at[1] != '/' && at[1] != '\0') || !home)
 		return value;
 	int len = snprintf(room, LIMIT_TEXT_BYTES + 1, "%.*s%s%s", (int)(at - value), value, home, at + 1);
@@ -295,7 +294,7 @@ static enum err set_text(struct config *c, const struct config_key *k, const cha
 {
 	char room[LIMIT_TEXT_BYTES + 1];
 	if (k->type == CONFIG_LIST || k->max == CONFIG_PATH)
-		value = expand_home(value, room);
+		value = expand_home(c->home, value, room);
 	bool empty_ok = k->type == CONFIG_STRING && !k->def_text[0];
 	if ((!value[0] && !empty_ok) || strlen(value) > LIMIT_TEXT_BYTES) {
 		(void)snprintf(text, 256, "must be 1 to %d bytes long", (int)LIMIT_TEXT_BYTES);

@@ -1,10 +1,10 @@
-/* broker/daemon/config_check.c: what concerns more than one setting.
+/* broker/settings/config_check.c: what concerns more than one setting.
  *
  * 1. Settings that cannot both hold are an error that names both. A default is no opinion: it gives way to what was set.
  * 2. Settings that the broker could start with, but that would leave something without effect for ever, are changed to what comes nearest,
  *    and a warning says so (config_settle). What started once starts always. */
 #include "broker/session/defaults.h"
-#include "config_impl.h"
+#include "config_table.h"
 #include "storage/io/io.h"
 #include "wire/base/beacon.h"
 

@@ -1,4 +1,4 @@
-/* broker/daemon/config_impl.h: the rows of the table of settings, for the files config*.c alone. */
+/* broker/settings/config_table.h: the rows of the table of settings, for code that works on every setting. */
 #pragma once
 
 #include "config.h"

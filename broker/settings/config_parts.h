@@ -1,4 +1,4 @@
-/* broker/daemon/config_parts.h: the settings as each part of the broker takes them. */
+/* broker/settings/config_parts.h: the settings as each part of the broker takes them. */
 #pragma once
 
 #include "broker/cluster/node.h"
