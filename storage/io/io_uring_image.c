@@ -7,6 +7,7 @@
  *  2. Only a picture that is whole, by the size that comes first and by the end that comes last, is one.
  *  3. The child goes when we go, at the latest after IMAGE_SECONDS. */
 #include "io_uring_impl.h"
+#include "wire/base/libc.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -62,9 +63,10 @@ __attribute__((noreturn)) static void be_child(const struct io_image *image, int
 	struct buf bytes = { NULL, 0, 0 };
 	sigset_t others;
 	(void)prctl(PR_SET_PDEATHSIG, SIGKILL);
-	if (getppid() != parent || dup2(fd, STDERR_FILENO + 1) < 0 || close_range(STDERR_FILENO + 2, ~0u, 0) != 0 ||
-	    close_range(STDIN_FILENO, STDOUT_FILENO, 0) != 0)
+	if (getppid() != parent || dup2(fd, STDERR_FILENO + 1) < 0 || !close_from(STDERR_FILENO + 2))
 		_exit(1);
+	(void)close(STDIN_FILENO);
+	(void)close(STDOUT_FILENO);
 	/* What is sent to all of a service's processes is for the one that serves. */
 	(void)sigfillset(&others);
 	(void)sigdelset(&others, SIGALRM);

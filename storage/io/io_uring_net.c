@@ -20,6 +20,7 @@
 #include <netinet/in.h>
 #include <sys/mman.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
 
@@ -357,12 +358,24 @@ void uring_close_conn(struct io *io, struct io_conn id, bool abort)
 	nudge(u, id.slot, c);
 }
 
+/* A peer outside our PID namespace has pid 0, and its uid is still valid. But in a user namespace, the kernel reports every user that
+ * has no mapping as the overflow uid, which then identifies no user. */
+static bool names_a_user(const struct ucred *peer)
+{
+	enum { OVERFLOW_UID = 65534 };
+	const ino_t initial_user_namespace = 0xeffffffd;
+	struct stat own;
+	if (peer->pid != 0 || peer->uid != OVERFLOW_UID)
+		return peer->uid != (uid_t)-1; /* -1: not a unix socket */
+	return stat("/proc/self/ns/user", &own) == 0 && own.st_ino == initial_user_namespace;
+}
+
 int64_t uring_peer_uid(struct io *io, struct io_conn id)
 {
 	struct uring_conn *c = conn_get(uring_of(io), id);
 	struct ucred peer = { .uid = 0 };
 	socklen_t len = sizeof peer;
-	bool known = c && getsockopt(c->fd, SOL_SOCKET, SO_PEERCRED, &peer, &len) == 0 && len == sizeof peer && peer.pid != 0;
+	bool known = c && getsockopt(c->fd, SOL_SOCKET, SO_PEERCRED, &peer, &len) == 0 && len == sizeof peer && names_a_user(&peer);
 	return known ? (int64_t)peer.uid : -1;
 }
 
