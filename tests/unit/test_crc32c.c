@@ -71,6 +71,18 @@ static void test_the_path_without_the_instruction_gives_the_same(void **state)
 		assert_int_equal(~update_table(~0u, bytes, len), crc32c_by_bits(0, bytes, len));
 }
 
+static void test_amd64_and_arm64_use_the_instruction(void **state)
+{
+	(void)state;
+#if defined(__x86_64__) || defined(__aarch64__)
+	if (!HAS_CRC)
+		skip();
+	assert_int_equal(~update_words(~0u, (const uint8_t *)"123456789", 9), 0xe3069283u);
+#else
+	skip();
+#endif
+}
+
 static void test_pieces_continue_one_another(void **state)
 {
 	(void)state;
@@ -115,6 +127,7 @@ int main(void)
 		cmocka_unit_test(test_published_vectors_match),
 		cmocka_unit_test(test_every_length_matches_the_definition),
 		cmocka_unit_test(test_the_path_without_the_instruction_gives_the_same),
+		cmocka_unit_test(test_amd64_and_arm64_use_the_instruction),
 		cmocka_unit_test(test_pieces_continue_one_another),
 		cmocka_unit_test(test_the_sum_of_a_whole_comes_from_those_of_its_parts_and_back),
 		cmocka_unit_test(test_zeros_at_the_end_are_taken_off_a_sum),

@@ -9,62 +9,107 @@
 
 /* One table entry is the sum of the entries of its bits, so the compiler can build the table. */
 #define BIT(n, i, value) (((n) >> (i)) & 1u ? (value) : 0u)
-#define T1(n)                                                                                         \
-	(BIT(n, 0, 0xf26b8303u) ^ BIT(n, 1, 0xe13b70f7u) ^ BIT(n, 2, 0xc79a971fu) ^ BIT(n, 3, 0x8ad958cfu) ^ \
-	 BIT(n, 4, 0x105ec76fu) ^ BIT(n, 5, 0x20bd8edeu) ^ BIT(n, 6, 0x417b1dbcu) ^ BIT(n, 7, 0x82f63b78u))
-#define T4(n) T1(n), T1((n) + 1u), T1((n) + 2u), T1((n) + 3u)
-#define T16(n) T4(n), T4((n) + 4u), T4((n) + 8u), T4((n) + 12u)
-#define T64(n) T16(n), T16((n) + 16u), T16((n) + 32u), T16((n) + 48u)
-static const uint32_t table[256] = { T64(0u), T64(64u), T64(128u), T64(192u) };
-
-static uint32_t update_table(uint32_t state, const uint8_t *at, size_t len)
-{
-	for (size_t i = 0; i < len; i++)
-		state = (state >> 8) ^ table[(state ^ at[i]) & 0xff];
-	return state;
-}
-
-#ifdef __x86_64__
-#include <nmmintrin.h>
-#include <wmmintrin.h>
+#define T1(n, a, b, c, d, e, f, g, h) \
+	(BIT(n, 0, a) ^ BIT(n, 1, b) ^ BIT(n, 2, c) ^ BIT(n, 3, d) ^ BIT(n, 4, e) ^ BIT(n, 5, f) ^ BIT(n, 6, g) ^ BIT(n, 7, h))
+#define T4(n, ...) T1(n, __VA_ARGS__), T1((n) + 1u, __VA_ARGS__), T1((n) + 2u, __VA_ARGS__), T1((n) + 3u, __VA_ARGS__)
+#define T16(n, ...) T4(n, __VA_ARGS__), T4((n) + 4u, __VA_ARGS__), T4((n) + 8u, __VA_ARGS__), T4((n) + 12u, __VA_ARGS__)
+#define T64(n, ...) T16(n, __VA_ARGS__), T16((n) + 16u, __VA_ARGS__), T16((n) + 32u, __VA_ARGS__), T16((n) + 48u, __VA_ARGS__)
+#define TABLE(...) { T64(0u, __VA_ARGS__), T64(64u, __VA_ARGS__), T64(128u, __VA_ARGS__), T64(192u, __VA_ARGS__) }
+/* tables[k][n] is the register after the byte n and k zero bytes. */
+static const uint32_t tables[8][256] = {
+	TABLE(0xf26b8303U, 0xe13b70f7U, 0xc79a971fU, 0x8ad958cfU, 0x105ec76fU, 0x20bd8edeU, 0x417b1dbcU, 0x82f63b78U),
+	TABLE(0x13a29877U, 0x274530eeU, 0x4e8a61dcU, 0x9d14c3b8U, 0x3fc5f181U, 0x7f8be302U, 0xff17c604U, 0xfbc3faf9U),
+	TABLE(0xa541927eU, 0x4f6f520dU, 0x9edea41aU, 0x38513ec5U, 0x70a27d8aU, 0xe144fb14U, 0xc76580d9U, 0x8b277743U),
+	TABLE(0xdd45aab8U, 0xbf672381U, 0x7b2231f3U, 0xf64463e6U, 0xe964b13dU, 0xd725148bU, 0xaba65fe7U, 0x52a0c93fU),
+	TABLE(0x38116facU, 0x7022df58U, 0xe045beb0U, 0xc5670b91U, 0x8f2261d3U, 0x1ba8b557U, 0x37516aaeU, 0x6ea2d55cU),
+	TABLE(0xef306b19U, 0xdb8ca0c3U, 0xb2f53777U, 0x6006181fU, 0xc00c303eU, 0x85f4168dU, 0x0e045bebU, 0x1c08b7d6U),
+	TABLE(0x68032cc8U, 0xd0065990U, 0xa5e0c5d1U, 0x4e2dfd53U, 0x9c5bfaa6U, 0x3d5b83bdU, 0x7ab7077aU, 0xf56e0ef4U),
+	TABLE(0x493c7d27U, 0x9278fa4eU, 0x211d826dU, 0x423b04daU, 0x847609b4U, 0x0d006599U, 0x1a00cb32U, 0x34019664U),
+};
 
 static inline uint64_t load_u64(const uint8_t *at)
 {
 	uint64_t v;
+	_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the first byte is the lowest");
 	memcpy(&v, at, sizeof v);
 	return v;
 }
 
-__attribute__((target("sse4.2"))) static uint32_t update_sse42(uint32_t state, const uint8_t *at, size_t len)
+/* Slice-by-8, for processors without the instruction. */
+static uint32_t update_table(uint32_t state, const uint8_t *at, size_t len)
+{
+	for (; len >= 8; at += 8, len -= 8) {
+		uint64_t v = load_u64(at) ^ state;
+		state = tables[7][v & 0xff] ^ tables[6][v >> 8 & 0xff] ^ tables[5][v >> 16 & 0xff] ^ tables[4][v >> 24 & 0xff] ^
+			tables[3][v >> 32 & 0xff] ^ tables[2][v >> 40 & 0xff] ^ tables[1][v >> 48 & 0xff] ^ tables[0][v >> 56];
+	}
+	for (; len > 0; at++, len--)
+		state = (state >> 8) ^ tables[0][(state ^ *at) & 0xff];
+	return state;
+}
+
+/* Each architecture supplies two instructions, and a test for each that runs on every processor. */
+#if defined(__x86_64__)
+#include <nmmintrin.h>
+#include <wmmintrin.h>
+
+#define WITH_CRC __attribute__((target("sse4.2")))
+#define WITH_MULTIPLY __attribute__((target("sse4.2,pclmul")))
+#define HAS_CRC __builtin_cpu_supports("sse4.2")
+#define HAS_MULTIPLY __builtin_cpu_supports("pclmul")
+#define CRC_U8(state, byte) _mm_crc32_u8(state, byte)
+#define CRC_U64(state, word) _mm_crc32_u64(state, word)
+#define MULTIPLY(a, b) ((uint64_t)_mm_cvtsi128_si64(_mm_clmulepi64_si128(_mm_cvtsi64_si128((int64_t)(a)), _mm_cvtsi64_si128(b), 0)))
+#elif defined(__aarch64__)
+#include <arm_neon.h>
+#include <sys/auxv.h>
+
+#ifdef __clang__ /* before version 16, its arm_acle.h needs -march for the whole file */
+#define WITH_CRC __attribute__((target("crc")))
+#define WITH_MULTIPLY __attribute__((target("crc,aes")))
+#define CRC_U8(state, byte) __builtin_arm_crc32cb(state, byte)
+#define CRC_U64(state, word) ((uint64_t)__builtin_arm_crc32cd((uint32_t)(state), word))
+#else
+#include <arm_acle.h>
+
+#define WITH_CRC __attribute__((target("+crc")))
+#define WITH_MULTIPLY __attribute__((target("+crc+crypto")))
+#define CRC_U8(state, byte) __crc32cb(state, byte)
+#define CRC_U64(state, word) ((uint64_t)__crc32cd((uint32_t)(state), word))
+#endif
+#define HAS_CRC ((getauxval(AT_HWCAP) & HWCAP_CRC32) != 0)
+#define HAS_MULTIPLY ((getauxval(AT_HWCAP) & HWCAP_PMULL) != 0)
+#define MULTIPLY(a, b) ((uint64_t)vmull_p64((poly64_t)(a), (poly64_t)(b)))
+#endif
+
+#ifdef WITH_CRC
+WITH_CRC static uint32_t update_words(uint32_t state, const uint8_t *at, size_t len)
 {
 	uint64_t wide = state;
 	for (; len >= 8; at += 8, len -= 8)
-		wide = _mm_crc32_u64(wide, load_u64(at));
+		wide = CRC_U64(wide, load_u64(at));
 	state = (uint32_t)wide;
 	for (; len > 0; at++, len--)
-		state = _mm_crc32_u8(state, *at);
+		state = CRC_U8(state, *at);
 	return state;
 }
 
 /* The register after it has passed over the zero bytes that `power` stands for. */
-__attribute__((target("sse4.2,pclmul"))) static uint64_t moved(uint64_t state, uint32_t power)
+WITH_MULTIPLY static uint64_t moved(uint64_t state, uint32_t power)
 {
-	__m128i product = _mm_clmulepi64_si128(_mm_cvtsi64_si128((int64_t)state), _mm_cvtsi64_si128(power), 0);
-	return _mm_crc32_u64(0, (uint64_t)_mm_cvtsi128_si64(product));
+	return CRC_U64(0, MULTIPLY(state, power));
 }
 
 /* Whole blocks of three lanes of `lane` bytes; power1 and power2 move over one and two lanes. */
-__attribute__((target("sse4.2,pclmul"))) static uint32_t update_lanes(uint32_t state, const uint8_t *at,
-								      size_t blocks, size_t lane,
-								      uint32_t power1, uint32_t power2)
+WITH_MULTIPLY static uint32_t update_lanes(uint32_t state, const uint8_t *at, size_t blocks, size_t lane, uint32_t power1, uint32_t power2)
 {
 	uint64_t a = state;
 	for (; blocks > 0; blocks--, at += 3 * lane) {
 		uint64_t b = 0, c = 0;
 		for (size_t i = 0; i < lane; i += 8) {
-			a = _mm_crc32_u64(a, load_u64(at + i));
-			b = _mm_crc32_u64(b, load_u64(at + lane + i));
-			c = _mm_crc32_u64(c, load_u64(at + 2 * lane + i));
+			a = CRC_U64(a, load_u64(at + i));
+			b = CRC_U64(b, load_u64(at + lane + i));
+			c = CRC_U64(c, load_u64(at + 2 * lane + i));
 		}
 		a = moved(a, power2) ^ moved(b, power1) ^ c;
 	}
@@ -75,9 +120,9 @@ enum { LANE_LONG = 1024, LANE_SHORT = 128 };
 
 static uint32_t update(uint32_t state, const uint8_t *at, size_t len)
 {
-	if (!__builtin_cpu_supports("sse4.2"))
+	if (!HAS_CRC)
 		return update_table(state, at, len);
-	if (len >= (size_t)3 * LANE_SHORT && __builtin_cpu_supports("pclmul")) {
+	if (len >= (size_t)3 * LANE_SHORT && HAS_MULTIPLY) {
 		size_t blocks = len / ((size_t)3 * LANE_LONG), done = blocks * 3 * LANE_LONG;
 		state = update_lanes(state, at, blocks, LANE_LONG, 0x170076fa, 0xa51b6135);
 		at += done;
@@ -88,7 +133,7 @@ static uint32_t update(uint32_t state, const uint8_t *at, size_t len)
 		at += done;
 		len -= done;
 	}
-	return update_sse42(state, at, len);
+	return update_words(state, at, len);
 }
 #else
 static uint32_t update(uint32_t state, const uint8_t *at, size_t len)
