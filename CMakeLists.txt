@@ -46,6 +46,8 @@ if(HILLOCK_FUZZ)
   add_compile_options(-fsanitize=fuzzer-no-link)
 endif()
 add_link_options(-Wl,-z,relro,-z,now)
+# musl gives a thread 128 KiB of stack unless the program or a library asks for more here; glibc ignores it.
+add_link_options(-Wl,-z,stack-size=8388608)
 add_compile_definitions(_GNU_SOURCE HILLOCK_VERSION="${PROJECT_VERSION}")
 # Calls that make C dangerous do not compile.
 add_compile_options("$<$<COMPILE_LANGUAGE:C>:SHELL:-include ${PROJECT_SOURCE_DIR}/wire/base/banned.h>")

@@ -5,8 +5,11 @@ target_compile_options(hillock_objects PRIVATE -fvisibility=hidden)
 # The archive holds one object that defines only hlk_*: the names inside are not for the programs of others to collide with.
 # C++ groups are dissolved first, so that another copy of the same template cannot take the place of a part of ours.
 # Both tools are those of binutils, whatever the compiler: LLVM's linker of before version 19 does not know the option.
-find_program(GNU_LD NAMES ld.bfd REQUIRED NO_CACHE)
-find_program(GNU_OBJCOPY NAMES objcopy REQUIRED NO_CACHE)
+if(CMAKE_CROSSCOMPILING)
+  set(binutils_prefix ${CMAKE_LIBRARY_ARCHITECTURE}-)
+endif()
+find_program(GNU_LD NAMES ${binutils_prefix}ld.bfd ld.bfd REQUIRED NO_CACHE)
+find_program(GNU_OBJCOPY NAMES ${binutils_prefix}objcopy objcopy REQUIRED NO_CACHE)
 set(whole ${CMAKE_CURRENT_BINARY_DIR}/hillock_whole.o)
 add_custom_command(OUTPUT ${whole}
   COMMAND ${GNU_LD} -r --force-group-allocation -o ${whole} ${client_objects}

@@ -1,5 +1,6 @@
 pkg_check_modules(URING REQUIRED liburing)
-find_library(URING_STATIC liburing.a REQUIRED)
+# The static library where there is one, which saves a dependency at run time; else the shared one.
+find_library(URING_LIBRARY NAMES liburing.a uring HINTS ${URING_LIBRARY_DIRS} REQUIRED)
 file(GLOB sources CONFIGURE_DEPENDS */*.c)
 pkg_check_modules(EXPAT REQUIRED expat)
 # Blobs in S3 need libcurl; without it blob_s3_open says so.
@@ -17,4 +18,4 @@ endif()
 set(HILLOCK_HAS_S3 ${CURL_FOUND} CACHE INTERNAL "")
 add_library(hillock_storage STATIC ${sources})
 target_include_directories(hillock_storage SYSTEM PRIVATE ${CURL_INCLUDE_DIRS})
-target_link_libraries(hillock_storage PUBLIC ${URING_STATIC} ${CURL_LINK_LIBRARIES} ${EXPAT_LINK_LIBRARIES} Threads::Threads)
+target_link_libraries(hillock_storage PUBLIC ${URING_LIBRARY} ${CURL_LINK_LIBRARIES} ${EXPAT_LINK_LIBRARIES} Threads::Threads)

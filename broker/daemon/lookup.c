@@ -18,6 +18,7 @@
 
 #include "own_name.h"
 #include "sandbox.h"
+#include "wire/base/libc.h"
 
 enum { ADDRESSES_MAX = 64, RUNNING_MAX = 32, LOOKUP_SECONDS = 60, CHANNEL_FD = 3 };
 
@@ -108,7 +109,7 @@ __attribute__((noreturn)) static void serve(int channel)
 	sigset_t blocked;
 	int null = open("/dev/null", O_RDWR), running = 0;
 	if (null < 0 || dup2(null, STDIN_FILENO) < 0 || dup2(null, STDOUT_FILENO) < 0 || dup2(null, STDERR_FILENO) < 0 ||
-	    dup2(channel, CHANNEL_FD) < 0 || close_range(CHANNEL_FD + 1, ~0U, 0) != 0)
+	    dup2(channel, CHANNEL_FD) < 0 || !close_from(CHANNEL_FD + 1))
 		_exit(1);
 	(void)prctl(PR_SET_NAME, "hillock-lookup");
 	/* A supervisor signals all processes of the service, and the broker still dials while it stops. */
@@ -165,7 +166,7 @@ static bool send_question(struct question *q, int reply)
 	const struct msghdr message = { .msg_iov = &part, .msg_iovlen = 1, .msg_control = &space, .msg_controllen = sizeof space };
 	space.header = (struct cmsghdr){ .cmsg_len = CMSG_LEN(sizeof reply), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS };
 	memcpy(space.bytes + CMSG_LEN(0), &reply, sizeof reply);
-	if (TEMP_FAILURE_RETRY(sendmsg(lookup.channel, &message, MSG_NOSIGNAL)) >= 0)
+	if (RETRY_EINTR(sendmsg(lookup.channel, &message, MSG_NOSIGNAL)) >= 0)
 		return true;
 	if ((errno == EPIPE || errno == ECONNRESET) && !atomic_flag_test_and_set(&lookup.reported))
 		lookup.lost();
@@ -179,7 +180,7 @@ static bool ask_process(struct question *q, struct answer *out)
 		return false;
 	bool sent = send_question(q, ends[1]);
 	(void)close(ends[1]);
-	bool answered = sent && TEMP_FAILURE_RETRY(read(ends[0], out, sizeof *out)) == (ssize_t)sizeof *out;
+	bool answered = sent && RETRY_EINTR(read(ends[0], out, sizeof *out)) == (ssize_t)sizeof *out;
 	(void)close(ends[0]);
 	return answered && out->count <= ADDRESSES_MAX && (out->code != 0 || out->count > 0);
 }

@@ -79,11 +79,11 @@ bool job_keep_step(struct job *job, uint64_t now_ns)
 	if (!job->answered && job->stop == JOB_RUNS && job->result.len > 0 && !read_answer(job))
 		job_end(job, JOB_GARBLED, now_ns, 0);
 	if (job->answered) {
-		job->status = W_EXITCODE(job->answer, 0);
+		job->status = job->answer << 8; /* as waitpid reports an exit code */
 		if (job->result.len > 0)
 			set_text(job, buf_span(&job->result));
 	} else if (job->exited && (job->status == 0 || job->stop == JOB_GARBLED)) {
-		job->status = W_EXITCODE(STATUS_AGAIN, 0);
+		job->status = STATUS_AGAIN << 8;
 		set_text(job, span_str(job->stop == JOB_GARBLED ? "the program must read the payload, then print STATUS SIZE, a line end and SIZE bytes"
 								: "the program has ended without an answer"));
 	}

@@ -3,6 +3,8 @@
  * Each has NAME.log and NAME.pid in the command's directory. It ends with this process, however that ends. */
 #pragma once
 
+#include <sys/types.h>
+
 #include "copy.h"
 
 enum { LOOK_MS = 50 };

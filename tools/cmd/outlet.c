@@ -8,6 +8,13 @@
 #include <limits.h>
 #include <unistd.h>
 
+static FILE *diverted; /* between outlet_begin and outlet_end */
+
+FILE *outlet_stream(void)
+{
+	return diverted ? diverted : stdout;
+}
+
 void outlet_guard(void)
 {
 	for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++)
@@ -26,9 +33,9 @@ static ssize_t take(void *ctx, const char *data, size_t size)
 void outlet_begin(struct outlet *o)
 {
 	(void)fflush(stdout);
-	*o = (struct outlet){ .before = stdout, .stream = fopencookie(o, "w", (cookie_io_functions_t){ .write = take }) };
-	ENSURE(o->stream != NULL);
-	stdout = o->stream;
+	*o = (struct outlet){ .error = 0 };
+	diverted = fopencookie(o, "w", (cookie_io_functions_t){ .write = take });
+	ENSURE(diverted != NULL);
 }
 
 struct pollfd outlet_poll(const struct outlet *o)
@@ -63,8 +70,8 @@ void outlet_write(struct outlet *o)
 
 void outlet_end(struct outlet *o)
 {
-	(void)fclose(o->stream); /* what it has buffered goes to `waiting` */
-	stdout = o->before;
+	(void)fclose(diverted); /* what it has buffered goes to `waiting` */
+	diverted = NULL;
 	for (; outlet_waiting(o) > 0; outlet_write(o)) {
 		struct pollfd fd = outlet_poll(o);
 		(void)poll(&fd, 1, -1);

@@ -6,7 +6,6 @@
 #include "wire/base/span.h"
 
 struct outlet {
-	FILE *before, *stream;
 	struct buf waiting; /* printed, and not taken yet */
 	size_t from;
 	int error;          /* errno of the write that failed; what is printed after it is dropped */
@@ -15,7 +14,9 @@ struct outlet {
 /* At the start of a program: a standard descriptor that is closed would become the next file or connection, and get what is printed. This
  * way it answers that it is closed. */
 void outlet_guard(void);
-/* Between these two all that is printed to stdout goes through `o`. The end waits until everything is taken. */
+/* Where to print results: stdout, or the open outlet. (A program cannot assign to stdout under musl.) */
+FILE *outlet_stream(void);
+/* Between these two all that is printed to outlet_stream() goes through `o`. The end waits until everything is taken. */
 void outlet_begin(struct outlet *o);
 void outlet_end(struct outlet *o);
 /* What to poll, for room where something waits, and in any case for a reader that has left. Where it has an event: outlet_write. */

@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <stdarg.h>
 
+#include "outlet.h"
 #include "served.h"
 
 void output_init(struct output *out, enum output_format format)
@@ -26,14 +27,14 @@ static void put_text(const char *text, const char *indent)
 		uint32_t c = char_read(text + i, len - i, &bytes);
 		if (!char_is_control(c))
 			continue;
-		(void)fwrite(text + from, 1, i - from, stdout);
+		(void)fwrite(text + from, 1, i - from, outlet_stream());
 		if (c == '\n')
-			(void)printf("\n%s", indent);
+			(void)fprintf(outlet_stream(), "\n%s", indent);
 		else
-			(void)printf("\\u%04x", c);
+			(void)fprintf(outlet_stream(), "\\u%04x", c);
 		from = i + bytes;
 	}
-	(void)fwrite(text + from, 1, len - from, stdout);
+	(void)fwrite(text + from, 1, len - from, outlet_stream());
 }
 
 static void put_json(const json_t *value, size_t flags, const char *indent)
@@ -46,7 +47,7 @@ static void put_json(const json_t *value, size_t flags, const char *indent)
 
 static void flush(struct output *out)
 {
-	if (fflush(stdout) != 0 && out->error == 0) /* someone may be reading along */
+	if (fflush(outlet_stream()) != 0 && out->error == 0) /* someone may be reading along */
 		out->error = errno;
 }
 
@@ -76,11 +77,11 @@ void output_row(struct output *out, json_t *row)
 	if (out->format == OUTPUT_TABLE) {
 		table_row(&out->table, row);
 	} else {
-		(void)fputs(out->rows == 1 ? "[\n  " : ",\n  ", stdout);
+		(void)fputs(out->rows == 1 ? "[\n  " : ",\n  ", outlet_stream());
 		put_json(row, JSON_INDENT(2), "  ");
 	}
 	json_decref(row);
-	if (ferror(stdout))
+	if (ferror(outlet_stream()))
 		flush(out);
 }
 
@@ -98,7 +99,7 @@ void output_end(struct output *out)
 	if (out->format == OUTPUT_TABLE)
 		table_end(&out->table);
 	else if (out->format == OUTPUT_JSON && !served)
-		(void)fputs(out->rows > 0 ? "\n]\n" : "[]\n", stdout);
+		(void)fputs(out->rows > 0 ? "\n]\n" : "[]\n", outlet_stream());
 }
 
 void output_note(struct output *out, const char *format, ...)
@@ -106,8 +107,8 @@ void output_note(struct output *out, const char *format, ...)
 	va_list list;
 	ENSURE(out->format == OUTPUT_TABLE);
 	va_start(list, format);
-	(void)vprintf(format, list);
-	(void)putchar('\n');
+	(void)vfprintf(outlet_stream(), format, list);
+	(void)fputc('\n', outlet_stream());
 	va_end(list);
 }
 
@@ -121,7 +122,7 @@ void output_one(struct output *out, const struct column *columns, uint32_t count
 		table_one(&out->table, columns, count, object);
 	} else {
 		put_json(object, out->format == OUTPUT_JSON ? JSON_INDENT(2) : JSON_COMPACT, "");
-		(void)putchar('\n');
+		(void)fputc('\n', outlet_stream());
 	}
 	json_decref(object);
 }
@@ -129,7 +130,7 @@ void output_one(struct output *out, const struct column *columns, uint32_t count
 void output_line(struct output *out, json_t *object)
 {
 	put_json(object, JSON_COMPACT, "");
-	(void)putchar('\n');
+	(void)fputc('\n', outlet_stream());
 	flush(out);
 	json_decref(object);
 }
@@ -179,7 +180,7 @@ bool output_finish(struct output *out)
 		table_drop(&out->table);
 	out->open = false;
 	flush(out);
-	if (out->error == 0 && !ferror(stdout))
+	if (out->error == 0 && !ferror(outlet_stream()))
 		return true;
 	if (out->error != EPIPE)
 		(void)fprintf(stderr, "hillock: the output could not be written: %s\n", strerror(out->error ? out->error : EIO));

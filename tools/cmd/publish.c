@@ -221,23 +221,23 @@ struct subscribing {
 static void print_event(const struct subscribing *run, const struct hlk_event *e)
 {
 	if (run->cli->out.format == OUTPUT_TABLE) {
-		(void)printf("%s%s%s%s  ", e->type, e->key[0] ? " " : "", e->key, e->retained ? " (retained)" : "");
+		(void)fprintf(outlet_stream(), "%s%s%s%s  ", e->type, e->key[0] ? " " : "", e->key, e->retained ? " (retained)" : "");
 		if (e->kind == HLK_INLINE) {
-			(void)fwrite(e->payload, 1, e->size, stdout);
+			(void)fwrite(e->payload, 1, e->size, outlet_stream());
 		} else {
 			json_t *object = json_object();
 			input_describe(run->cli->client, object, "payload", e->kind, e->payload, e->size);
-			(void)json_dumpf(json_object_get(object, "payload"), stdout, 0);
+			(void)json_dumpf(json_object_get(object, "payload"), outlet_stream(), 0);
 			json_decref(object);
 		}
-		(void)putchar('\n');
+		(void)fputc('\n', outlet_stream());
 	} else {
 		json_t *object = message_event_json(run->cli->client, e);
-		(void)json_dumpf(object, stdout, JSON_COMPACT | JSON_ENSURE_ASCII);
-		(void)putchar('\n');
+		(void)json_dumpf(object, outlet_stream(), JSON_COMPACT | JSON_ENSURE_ASCII);
+		(void)fputc('\n', outlet_stream());
 		json_decref(object);
 	}
-	(void)fflush(stdout); /* somebody may be waiting for this very line */
+	(void)fflush(outlet_stream()); /* somebody may be waiting for this very line */
 }
 
 static void on_event(struct hlk *c, const struct hlk_event *e, void *ctx)

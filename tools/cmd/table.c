@@ -6,6 +6,7 @@
  * 3. Widths are those of the screen: a character of Chinese takes two columns, an accent none. */
 #include "table.h"
 
+#include "outlet.h"
 #include "wire/base/units.h"
 
 #include <locale.h>
@@ -192,12 +193,12 @@ static void put_cell(const struct table *t, const struct column *column, const s
 	bool right = column->kind == COLUMN_NUMBER || column->kind == COLUMN_DECIMAL;
 	const char *colour = t->colour && column->kind == COLUMN_STATE ? state_colour(cell) : NULL;
 	if (right)
-		(void)printf("%*s", (int)pad, "");
-	(void)fputs(colour ? colour : "", stdout);
-	(void)fwrite(cell->data, 1, cell->len, stdout);
-	(void)fputs(colour ? "\033[0m" : "", stdout);
+		(void)fprintf(outlet_stream(), "%*s", (int)pad, "");
+	(void)fputs(colour ? colour : "", outlet_stream());
+	(void)fwrite(cell->data, 1, cell->len, outlet_stream());
+	(void)fputs(colour ? "\033[0m" : "", outlet_stream());
 	if (!last)
-		(void)printf("%*s  ", right ? 0 : (int)pad, "");
+		(void)fprintf(outlet_stream(), "%*s  ", right ? 0 : (int)pad, "");
 }
 
 /* ---- blocks ---- */
@@ -235,14 +236,14 @@ static void fit(struct table *t)
 
 static void print_titles(struct table *t)
 {
-	(void)fputs(t->colour ? "\033[1m" : "", stdout);
+	(void)fputs(t->colour ? "\033[1m" : "", outlet_stream());
 	for (uint32_t c = 0; c < t->column_count; c++) {
 		struct buf title = { 0 };
 		append_text(&title, t->columns[c].title, strlen(t->columns[c].title));
 		put_cell(t, &t->columns[c], &title, t->widths[c], c + 1 == t->column_count);
 		buf_free(&title);
 	}
-	(void)fputs(t->colour ? "\033[0m\n" : "\n", stdout);
+	(void)fputs(t->colour ? "\033[0m\n" : "\n", outlet_stream());
 	t->titled = true;
 }
 
@@ -265,7 +266,7 @@ static void print_block(struct table *t)
 		put_cell(t, column, &t->cells[i], width, (i + 1) % columns == 0);
 		buf_free(&t->cells[i]);
 		if ((i + 1) % columns == 0)
-			(void)putchar('\n');
+			(void)fputc('\n', outlet_stream());
 	}
 	t->row_count = 0;
 }
@@ -325,9 +326,9 @@ void table_one(const struct table *t, const struct column *columns, uint32_t cou
 		if (!value || json_is_null(value))
 			continue;
 		struct buf cell = cell_of(&columns[i], object);
-		(void)printf("%-*s  ", (int)width, columns[i].title);
+		(void)fprintf(outlet_stream(), "%-*s  ", (int)width, columns[i].title);
 		put_cell(t, &columns[i], &cell, 0, true);
-		(void)putchar('\n');
+		(void)fputc('\n', outlet_stream());
 		buf_free(&cell);
 	}
 }

@@ -12,6 +12,7 @@
 
 #include "clients.h"
 #include "guard.h"
+#include "wire/base/libc.h"
 #include "wire/base/map64.h"
 
 enum { DESKS = 4, LINE_OF_ONE = 1024, LINE_OF_ALL = 8192, RESTING_MAX = 64, REST_MS = 15000 };
@@ -51,7 +52,7 @@ static void pass(int fd, void *errand) { ENSURE(write(fd, &errand, sizeof errand
 static struct errand *take(int fd)
 {
 	void *errand;
-	return TEMP_FAILURE_RETRY(read(fd, &errand, sizeof errand)) == sizeof errand ? errand : NULL;
+	return RETRY_EINTR(read(fd, &errand, sizeof errand)) == sizeof errand ? errand : NULL;
 }
 
 static void *desk(void *ctx)
