@@ -71,6 +71,21 @@ def pages_of_other_sites_get_nothing(scratch: Path) -> None:
     gateway.stop()
 
 
+def any_host_name_is_accepted_only_with_a_token(scratch: Path) -> None:
+    broker = Broker(scratch / "data")
+    gateway = Gateway(broker.url, "--host", "*", "--host", "hillock.example")
+    unlisted = {"Host": "other.example:8080", "Origin": "http://other.example:8080"}
+    equal(gateway.ask("GET", WHO, headers={"Host": "hillock.example"}).json["open"], True, "a listed name")
+    for method, path in ("GET", WHO), ("GET", "/v1/queues"), ("POST", "/v1/submit/t.Work"):
+        contains(refusal(gateway, 403, unlisted, path, method), "the broker is open")
+    token = broker.ask("principal", "add", "ops", "--admin", "--with-token")["secret"]
+    equal(gateway.ask("GET", WHO, token=token, headers=unlisted).json["principal"], "ops", "with a token")
+    refusal(gateway, 401, unlisted)
+    contains(refusal(gateway, 403, unlisted | {"Origin": "http://third.example"}), "--allow-origin")
+    refusal(gateway, 400, {"Host": "localhost@other.example"})
+    gateway.stop()
+
+
 def the_gateway_lends_nobody_its_rights(scratch: Path) -> None:
     """Its user is an administrator on this socket, and it has the token of one."""
     unix, file = f"unix://{scratch}/socket", scratch / "token"
@@ -231,7 +246,8 @@ def https_carries_large_bodies_and_streams(scratch: Path) -> None:
 
 def wrong_options_are_named(scratch: Path) -> None:
     for flags in (("--host", "http://a"), ("--allow-origin", "*"), ("--allow-origin", "https://a/"), ("--trust-proxy", "10.0.0.0/33"),
-                  ("--listen", "https://127.0.0.1:0"), ("--listen", "http://127.0.0.1"), ("--https-cert", "x")):
+                  ("--listen", "https://127.0.0.1:0"), ("--listen", "http://127.0.0.1"), ("--https-cert", "x"),
+                  ("--host", "*", "--open")):
         process = Process([HILLOCK, "gateway", "--server", f"unix://{scratch}/none", "--listen", "http://127.0.0.1:0", *flags])
         equal(process.end(), 1, process.text)
         contains(process.text, flags[0])
@@ -240,4 +256,5 @@ def wrong_options_are_named(scratch: Path) -> None:
 if __name__ == "__main__":
     main([pages_of_other_sites_get_nothing, the_gateway_lends_nobody_its_rights, an_open_broker_is_for_this_machine,
           who_guesses_waits_and_nobody_else, a_cookie_is_good_until_logout_or_revocation,
-          certificates_log_in_and_are_read_anew, https_carries_large_bodies_and_streams, wrong_options_are_named])
+          certificates_log_in_and_are_read_anew, https_carries_large_bodies_and_streams, wrong_options_are_named,
+          any_host_name_is_accepted_only_with_a_token])

@@ -4,7 +4,8 @@
 
 static const struct option options[] = {
 	{ "listen", OPTION_LIST, 0, "URL", "http://127.0.0.1:4336", 0, 0, "where to answer: http://HOST:PORT or https://HOST:PORT; repeatable" },
-	{ "host", OPTION_LIST, 0, "NAME", NULL, 0, 0, "a name under which callers know the gateway, beside those of --listen; repeatable" },
+	{ "host", OPTION_LIST, 0, "NAME", NULL, 0, 0,
+	  "a name under which callers know the gateway, beside those of --listen; repeatable; '*': any name, while the broker is closed" },
 	{ "allow-origin", OPTION_LIST, 0, "ORIGIN", NULL, 0, 0, "pages of this site may ask, as https://app.example.com; repeatable" },
 	{ "trust-proxy", OPTION_LIST, 0, "ADDRESS[/BITS]", NULL, 0, 0, "whose X-Forwarded-For is believed; repeatable" },
 	{ "open", OPTION_FLAG, 0, NULL, NULL, 0, 0, "let other machines use a broker without principals: they may do everything" },

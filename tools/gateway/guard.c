@@ -77,6 +77,10 @@ static bool host_is_ours(struct request *r, const char *text)
 		return true;
 	if (text ? ip_read(host, &ip) && (x->beyond_loopback || ip_is_loopback(&ip)) : r->peer->old)
 		return true;
+	if (x->any_host && host.len > 0) {
+		r->far = true; /* a page that points its own name here (DNS rebinding) has no token, and must not reach an open broker */
+		return true;
+	}
 	if (host.len == 0)
 		request_refuse(r, 0, HLK_MALFORMED, "Host: expected NAME or NAME:PORT");
 	else
@@ -245,10 +249,14 @@ static int guard_open(struct gateway *g)
 	const char *texts[ARGS_LIST];
 	sources_open(g);
 	x->open = args_given(args, "open");
-	x->host_count = args_list(args, "host", texts);
-	for (uint32_t i = 0; i < x->host_count; i++)
-		if ((x->hosts[i] = host_of(span_str(texts[i]))).len == 0)
-			return cli_usage(g->cli, "--host %.80s: expected a name, as hillock.example.com", texts[i]);
+	for (uint32_t i = 0, count = args_list(args, "host", texts); i < count; i++) {
+		if (strcmp(texts[i], "*") == 0)
+			x->any_host = true;
+		else if ((x->hosts[x->host_count++] = host_of(span_str(texts[i]))).len == 0)
+			return cli_usage(g->cli, "--host %.80s: expected a name, as hillock.example.com, or *", texts[i]);
+	}
+	if (x->any_host && x->open)
+		return cli_usage(g->cli, "--host '*' with --open would let any web page use the broker: list the names instead");
 	x->hosts[x->host_count++] = span_str("localhost");
 	x->origin_count = args_list(args, "allow-origin", x->origins);
 	for (uint32_t i = 0; i < x->origin_count; i++)

@@ -11,6 +11,7 @@ struct guard {
 	uint32_t origin_count, host_count, proxy_count;
 	char machine[256];
 	bool open, beyond_loopback;
+	bool any_host; /* --host '*' */
 	struct sources sources;
 };
 
