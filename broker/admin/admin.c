@@ -700,6 +700,11 @@ static enum err ask_access(struct ask *a)
 	return admin_access(a->c, a->m, a->correlation);
 }
 
+static enum err ask_vnet(struct ask *a)
+{
+	return admin_vnet(a->c, a->m, a->correlation);
+}
+
 static enum err ask_blob(struct ask *a)
 {
 	return admin_blob(a->c, a->m, a->correlation);
@@ -717,7 +722,7 @@ static enum err (*const verbs[])(struct ask *a) = {
 	[VERB_TASK_RETRY] = each_task, [VERB_TASK_PEEK] = ask_task_peek, [VERB_TASK_FIND] = ask_task_list,
 	[VERB_QUEUE_LIST] = ask_queue_list, [VERB_QUEUE_SHOW] = ask_queue_show,
 	[VERB_QUEUE_CREATE] = ask_queue_create, [VERB_QUEUE_SET] = ask_queue_set,
-	[VERB_QUEUE_WEIGH] = ask_queue_weigh,
+	[VERB_QUEUE_WEIGH] = ask_queue_weigh, [VERB_VNET_LIST] = ask_vnet, [VERB_VNET_SHOW] = ask_vnet,
 	[VERB_QUEUE_PURGE] = ask_purge, [VERB_QUEUE_PAUSE] = ask_queue_pause,
 	[VERB_QUEUE_RESUME] = ask_queue_resume, [VERB_QUEUE_PEEK] = ask_queue_peek,
 	[VERB_QUEUE_REMOVE] = ask_queue_remove,

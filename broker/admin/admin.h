@@ -12,6 +12,7 @@ enum err admin_redrive(struct conn *c, const struct msg_request *m, uint32_t cor
 enum err admin_type(struct conn *c, const struct msg_request *m, uint32_t correlation); /* VERB_TYPE_... */
 enum err admin_worker(struct conn *c, const struct msg_request *m, uint32_t correlation); /* drain, stop, kick, show */
 enum err admin_access(struct conn *c, const struct msg_request *m, uint32_t correlation); /* principals, tokens, rules */
+enum err admin_vnet(struct conn *c, const struct msg_request *m, uint32_t correlation); /* VERB_VNET_... */
 
 /* What was asked for and goes on by itself. */
 struct upkeep {

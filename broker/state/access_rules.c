@@ -2,18 +2,6 @@
  * tests/unit/test_access.c says the same in other words. */
 #include "access_impl.h"
 
-/* How specific a pattern is: a name beats every prefix, a longer prefix a shorter one. */
-static uint64_t weight(struct span pattern)
-{
-	return pattern.data[pattern.len - 1] == '*' ? pattern.len : LIMIT_NAME_BYTES + 1;
-}
-
-static uint64_t rule_weight(const struct access_info *r)
-{
-	uint64_t few = ACCESS_VERBS - (uint64_t)__builtin_popcount(r->verbs);
-	return weight(r->name) << 40 | weight(r->target) << 24 | weight(r->vnet) << 8 | few;
-}
-
 static bool applies(const struct access_info *r, struct span name, enum access_verb verb, struct span vnet)
 {
 	return (r->verbs >> verb & 1) != 0 && access_pattern_matches(r->name, name) && access_pattern_matches(r->vnet, vnet);
@@ -35,7 +23,7 @@ static void decide(const struct access *a, const struct who *who, enum access_ve
 		const struct access_info *r = &a->rules.at[i]->info;
 		if (!(who->guest ? applies_to_guest : applies)(r, name, verb, vnet) || !access_pattern_matches(r->target, target))
 			continue;
-		uint64_t w = rule_weight(r);
+		uint64_t w = access_rule_weight(r);
 		if (!best || w > best_weight || (w == best_weight && r->deny)) {
 			best = r;
 			best_weight = w;

@@ -1,16 +1,15 @@
-/* clientlib/client/many.c: one deed for many tasks at once. In the flow: call -> REQUESTs -> broker -> REPLYs -> the caller hears of each.
+/* clientlib/client/many.c: pipelined requests. In the flow: call -> REQUESTs -> broker -> REPLYs -> the caller hears of each.
  *
  * 1. The requests of a window travel together, so that the broker syncs its disk once for all of them; answers come in any order.
  * 2. As with every change (admin.c) none is sent again when the connection breaks: the caller is told that it may have been done. */
+#include "many.h"
+
 #include "client.h"
 
-enum { WINDOW = 2048 };
-
 struct many {
-	const uint64_t *tasks;
 	uint32_t first, count, left; /* correlations of the window under way, and how many are not answered */
-	bool answered[WINDOW], broken;
-	hlk_deed_fn *each;
+	bool answered[MANY_WINDOW], broken;
+	many_reply_fn *each;
 	void *ctx;
 };
 
@@ -19,11 +18,9 @@ static void tell(struct many *x, uint32_t i, int code, struct span text, const s
 	char why[MAP_ERROR_TEXT] = "";
 	if (code != HLK_OK)
 		(void)snprintf(why, sizeof why, "%.*s", (int)MIN_OF(text.len, 400u), text.len ? (const char *)text.data : "");
-	const struct hlk_deed_row row = { .task = x->tasks[i], .code = code, .text = code != HLK_OK && !why[0] ? hlk_error_text(code) : why,
-					  .count = m ? m->count : 0, .asked = m ? m->asked : 0 };
 	x->answered[i] = true;
 	x->left--;
-	x->each(&row, x->ctx);
+	x->each(i, code, code != HLK_OK && !why[0] ? hlk_error_text(code) : why, m, x->ctx);
 }
 
 bool many_take(struct hlk *c, uint32_t correlation, int code, struct span text, const struct msg_reply *m)
@@ -43,21 +40,27 @@ void many_down(struct hlk *c)
 		c->many->broken = true;
 }
 
-static int window(struct hlk *c, struct many *x, struct msg *msg)
+int many_ask(struct hlk *c, const struct msg_request *requests, uint32_t count, many_reply_fn *each, void *ctx)
 {
+	struct many window = { .count = count, .each = each, .ctx = ctx }, *x = &window;
+	ENSURE(count <= MANY_WINDOW);
 	int64_t deadline = client_deadline(c, c->timeout_ms);
 	int code = hlk_ready_wait(c, c->timeout_ms);
 	if (code != HLK_OK)
 		return code;
-	if (c->correlation > UINT32_MAX - WINDOW)
+	if (c->correlation > UINT32_MAX - MANY_WINDOW)
 		c->correlation = 0; /* they count on without a gap */
 	x->first = c->correlation + 1;
 	x->left = x->count;
 	c->many = x;
+	struct msg *msg = calloc(1, sizeof *msg); /* large */
+	ENSURE(msg != NULL);
+	msg->kind = FRAME_REQUEST;
 	for (uint32_t i = 0; i < x->count; i++) {
-		msg->request.tasks = (struct u64s){ &x->tasks[i], 1 };
+		msg->request = requests[i];
 		session_send(c, msg, client_correlation(c));
 	}
+	free(msg);
 	while (x->left > 0 && !x->broken && code == HLK_OK)
 		code = client_wait(c, deadline);
 	const char *why = x->broken ? "the connection broke before the answer: it may or may not have been done"
@@ -67,6 +70,16 @@ static int window(struct hlk *c, struct many *x, struct msg *msg)
 			tell(x, i, x->broken ? HLK_NETWORK : code, span_str(why), NULL);
 	c->many = NULL;
 	return x->broken ? error_set(c, HLK_NETWORK, "%s", why) : code;
+}
+
+struct deeds { const uint64_t *tasks; hlk_deed_fn *each; void *ctx; };
+
+static void deed_row(uint32_t index, int code, const char *text, const struct msg_reply *m, void *ctx)
+{
+	const struct deeds *deeds = ctx;
+	const struct hlk_deed_row row = { .task = deeds->tasks[index], .code = code, .text = text, .count = m ? m->count : 0,
+					  .asked = m ? m->asked : 0 };
+	deeds->each(&row, deeds->ctx);
 }
 
 int hlk_tasks_do(struct hlk *c, enum hlk_deed deed, const uint64_t *tasks, size_t count, const char *reason, hlk_deed_fn *each, void *ctx)
@@ -82,17 +95,15 @@ int hlk_tasks_do(struct hlk *c, enum hlk_deed deed, const uint64_t *tasks, size_
 		return code;
 	if ((unsigned)deed >= COUNT_OF(verbs) || text.len > LIMIT_TEXT_BYTES)
 		return error_set(c, HLK_INVALID_INPUT, "tasks: a deed of the list, and a reason of at most %d bytes", LIMIT_TEXT_BYTES);
-	struct msg *msg = calloc(1, sizeof *msg); /* both are large */
-	struct many *x = calloc(1, sizeof *x);
-	ENSURE(msg != NULL && x != NULL);
-	msg->kind = FRAME_REQUEST;
-	msg->request = (struct msg_request){ .verb = verbs[deed], .text = text, .tree = deed == HLK_DEED_CANCEL_TREE, .limit = 100,
-					     .settings = QUEUE_SETTINGS_UNSET };
-	for (size_t done = 0; done < count && code == HLK_OK; done += x->count) {
-		*x = (struct many){ .tasks = tasks + done, .count = (uint32_t)MIN_OF(count - done, (size_t)WINDOW), .each = each, .ctx = ctx };
-		code = window(c, x, msg);
+	struct msg_request *requests = calloc(MIN_OF(count, (size_t)MANY_WINDOW) + 1, sizeof *requests);
+	ENSURE(requests != NULL);
+	for (size_t done = 0; done < count && code == HLK_OK; done += MANY_WINDOW) {
+		uint32_t window = (uint32_t)MIN_OF(count - done, (size_t)MANY_WINDOW);
+		for (uint32_t i = 0; i < window; i++)
+			requests[i] = (struct msg_request){ .verb = verbs[deed], .tasks = { &tasks[done + i], 1 }, .text = text, .limit = 100,
+							    .tree = deed == HLK_DEED_CANCEL_TREE, .settings = QUEUE_SETTINGS_UNSET };
+		code = many_ask(c, requests, window, deed_row, &(struct deeds){ tasks + done, each, ctx });
 	}
-	free(msg);
-	free(x);
+	free(requests);
 	return code;
 }

@@ -56,3 +56,15 @@ bool access_pattern_matches(struct span p, struct span text)
 		return text.len >= p.len - 1 && (p.len == 1 || memcmp(p.data, text.data, p.len - 1) == 0);
 	return span_eq(p, text);
 }
+
+/* How specific a pattern is: a name beats every prefix, a longer prefix a shorter one. */
+static uint64_t weight(struct span pattern)
+{
+	return pattern.data[pattern.len - 1] == '*' ? pattern.len : LIMIT_NAME_BYTES + 1;
+}
+
+uint64_t access_rule_weight(const struct access_info *r)
+{
+	uint64_t few = ACCESS_VERBS - (uint64_t)__builtin_popcount(r->verbs);
+	return weight(r->name) << 40 | weight(r->target) << 24 | weight(r->vnet) << 8 | few;
+}

@@ -55,3 +55,5 @@ enum err access_info_decode(struct span bytes, struct access_info *out, char tex
 /* A pattern is a text that stands for itself, or, with a * at its end, for everything that begins so. */
 bool access_pattern_ok(struct span pattern);
 bool access_pattern_matches(struct span pattern, struct span text);
+/* Of the rules that match a request, the one with the highest weight decides. Among equals, deny wins. */
+uint64_t access_rule_weight(const struct access_info *r);

@@ -1,0 +1,93 @@
+/* broker/admin/admin_vnet.c: the verbs that `hillock export` and `hillock apply` need to read a broker completely. In the flow:
+ * frame -> ROUTE -> admin -> REPLY.
+ *
+ * 1. A vnet has no record of its own: it exists as the prefix of the names of queues and schedules.
+ * 2. Only an administrator learns whether a hidden object exists. For other principals the answer depends on the rules alone. */
+#include "admin.h"
+#include "broker/session/permit.h"
+
+enum { NAMES_PER_REPLY = 1000 };
+
+static void reply(struct conn *c, uint32_t correlation, const struct msg_reply *r)
+{
+	c->s->answer.kind = FRAME_REPLY;
+	c->s->answer.reply = *r;
+	msg_encode(conn_out(c), &c->s->answer, correlation, NULL, 0);
+	conn_touch(c);
+}
+
+/* Queues and schedules are numbered in one sequence, the queues first. */
+static uint64_t name_count(const struct shard *s)
+{
+	return (uint64_t)tasks_queue_count(s->tasks) + schedules_count(s->state.schedules);
+}
+
+/* With its vnet. Empty for a queue that was removed. */
+static struct span name_at(struct shard *s, uint64_t index)
+{
+	uint32_t queues = tasks_queue_count(s->tasks);
+	struct queue_info queue;
+	struct schedule_info schedule;
+	shard_looks(s, 1);
+	if (index < queues) {
+		tasks_queue_info(s->tasks, (uint32_t)index + 1, &queue);
+		return queue.name;
+	}
+	schedules_info(s->state.schedules, (uint32_t)(index - queues), &schedule);
+	return schedule.name;
+}
+
+/* A vnet can be listed more than once. */
+static void list(struct conn *c, uint64_t cursor, uint32_t correlation)
+{
+	struct span vnets[NAMES_PER_REPLY];
+	uint64_t total = name_count(c->s), at = MIN_OF(cursor, total);
+	uint32_t count = 0;
+	for (; at < total && count < NAMES_PER_REPLY; at++) {
+		struct span name = name_at(c->s, at);
+		if (name.len > 0 && (count == 0 || !span_eq(vnets[count - 1], vnet_of(name))))
+			vnets[count++] = vnet_of(name);
+	}
+	struct stat_item *items = zalloc(sizeof *items * MAX_OF(count, 1u));
+	for (uint32_t i = 0; i < count; i++)
+		items[i].name = vnets[i];
+	reply(c, correlation, &(struct msg_reply){ .count = count, .next = at < total ? at : 0, .stats = items, .stat_count = count });
+	free(items);
+}
+
+static bool sees_everything(const struct session *session)
+{
+	struct shard *s = session->shard;
+	struct type_info type;
+	if ((session->always >> ACCESS_SEE & 1) != 0)
+		return true;
+	if (!permit_quiet(session, ACCESS_ADMIN, span_str("*")))
+		return false;
+	for (uint64_t i = 0; i < name_count(s); i++) {
+		struct span name = name_at(s, i);
+		if (name.len > 0 && span_eq(vnet_of(name), span_str(session->vnet)) && !permit_sees(session, vnet_short(name)))
+			return false;
+	}
+	for (uint32_t i = 0; i < types_count(s->state.types); i++) {
+		types_info(s->state.types, i, &type);
+		if (!permit_sees(session, type.name))
+			return false;
+	}
+	return true;
+}
+
+static void show(struct conn *c, uint32_t correlation)
+{
+	const struct queue_info defaults = { .name = span_str(c->session->vnet),
+					     .settings = queue_settings_over(QUEUE_SETTINGS_BASE, c->s->config.tasks.defaults) };
+	reply(c, correlation, &(struct msg_reply){ .count = sees_everything(c->session), .queues = &defaults, .queue_count = 1 });
+}
+
+enum err admin_vnet(struct conn *c, const struct msg_request *m, uint32_t correlation)
+{
+	if (m->verb == VERB_VNET_LIST)
+		list(c, m->cursor, correlation);
+	else
+		show(c, correlation);
+	return ERR_OK;
+}
