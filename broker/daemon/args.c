@@ -1,11 +1,13 @@
-/* broker/daemon/args.c: the command line of hillockd: defaults, then the file that --config names, then the other options.
+/* broker/daemon/args.c: the command line of hillockd, and the order in which settings apply: defaults, the file, the environment, options.
  *
  * In the flow: before it. A mistake is said in one line on standard error and ends the start with EXIT_USAGE. */
 #include "args.h"
 
+#include "broker/settings/config_override.h"
+#include "broker/settings/config_variables.h"
 #include "host.h"
 
-#include <getopt.h>
+#include <unistd.h>
 
 static const char usage_text[] =
 	"hillockd, the broker of Hillock: keeps confirmed tasks on disk and pushes them to workers that dialled in.\n"
@@ -15,7 +17,7 @@ static const char usage_text[] =
 	"       hillockd dump DIR         list the records of its log\n"
 	"       hillockd recover DIR      the majority of its cluster is lost for good: this directory goes on alone\n"
 	"\n"
-	"  --config FILE      settings (see --print-config); the options below win over it. -/PATH: where there is that file\n"
+	"  --config FILE      settings file; default: HILLOCKD_CONFIG. -/PATH: read /PATH only if it exists\n"
 	"  --data DIR         data directory; made where it does not exist\n"
 	"  --listen URL       tcp://HOST:PORT (port 0 = any) or unix://PATH; for metrics and health http://HOST:PORT; may be repeated\n"
 	"  --node NAME        name of this node\n"
@@ -24,12 +26,30 @@ static const char usage_text[] =
 	"                     with recover: go on although blobs are missing\n"
 	"  --blobs            fsck and recover read every blob and compare it with its digest\n"
 	"  --check-config     check the settings and exit\n"
-	"  --print-config     print all settings, explained, as a config file\n"
+	"  --print-config     print all settings, explained, as a config file, and where each was set\n"
 	"  --print-metrics    print what /metrics and 'hillock stats' tell, explained\n"
 	"  --version, --help\n"
 	"\n"
 	"example: hillockd --data ./data --listen tcp://127.0.0.1:4333\n"
-	"exit:    0 stopped by a signal, 1 usage or configuration, 2 data directory refused, 3 storage failed\n";
+	"exit:    0 stopped by a signal, 1 usage or configuration, 2 data directory refused, 3 storage failed\n"
+	"\n"
+	"Every setting is an option and a variable: queue_lease is --queue-lease 2m, and HILLOCKD_QUEUE_LEASE=2m. An option overrides\n"
+	"the variable, which overrides the file. Separate the items of a list with commas. --print-config explains the settings:\n";
+
+static void print_usage(void)
+{
+	enum { WIDTH = 120 };
+	int column = WIDTH;
+	(void)fputs(usage_text, stdout);
+	for (uint32_t i = 0; i < config_key_count; i++) {
+		char name[CONFIG_NAME_BYTES];
+		config_option_name(&config_keys[i], name);
+		if (column + (int)strlen(name) >= WIDTH)
+			column = printf("\n ");
+		column += printf(" %s", name);
+	}
+	(void)puts("");
+}
 
 /* Words for a mistake on the command line; always EXIT_USAGE. They quote what was given, which may be anything. */
 static int usage_error(char *what)
@@ -41,43 +61,137 @@ static int usage_error(char *what)
 	return EXIT_USAGE;
 }
 
-enum option_id { OPT_CONFIG = 256, OPT_DATA, OPT_LISTEN, OPT_NODE, OPT_LOG_LEVEL, OPT_ACCEPT_LOSS, OPT_CHECK, OPT_PRINT, OPT_METRICS,
-	      OPT_VERSION, OPT_BLOBS };
-
-static const struct option options[] = {
-	{ "config", required_argument, NULL, OPT_CONFIG },
-	{ "data", required_argument, NULL, OPT_DATA },
-	{ "listen", required_argument, NULL, OPT_LISTEN },
-	{ "node", required_argument, NULL, OPT_NODE },
-	{ "log-level", required_argument, NULL, OPT_LOG_LEVEL },
-	{ "accept-loss", no_argument, NULL, OPT_ACCEPT_LOSS },
-	{ "blobs", no_argument, NULL, OPT_BLOBS },
-	{ "check-config", no_argument, NULL, OPT_CHECK },
-	{ "print-config", no_argument, NULL, OPT_PRINT },
-	{ "print-metrics", no_argument, NULL, OPT_METRICS },
-	{ "version", no_argument, NULL, OPT_VERSION },
-	{ "help", no_argument, NULL, 'h' },
-	{ NULL, 0, NULL, 0 },
-};
-
 void args_free(struct args *args)
 {
 	config_free(&args->config);
 }
 
-/* The file is read before the other options are applied, so that those win wherever it stands among them. */
-static enum err read_config_file(int argc, char **argv, struct config *c, char text[CONFIG_TEXT])
+/* ---- one option ---- */
+
+enum option_id { OPT_SETTING, OPT_CONFIG, OPT_ACCEPT_LOSS, OPT_BLOBS, OPT_CHECK, OPT_PRINT, OPT_METRICS, OPT_VERSION, OPT_HELP };
+
+/* These may be abbreviated, as in version 0.2.0. Other settings may not, so that a new setting never makes an abbreviation ambiguous. */
+static const struct { const char *name; enum option_id id; } fixed_options[] = {
+	{ "config", OPT_CONFIG }, { "data", OPT_SETTING }, { "listen", OPT_SETTING }, { "node", OPT_SETTING }, { "log_level", OPT_SETTING },
+	{ "accept_loss", OPT_ACCEPT_LOSS }, { "blobs", OPT_BLOBS }, { "check_config", OPT_CHECK }, { "print_config", OPT_PRINT },
+	{ "print_metrics", OPT_METRICS }, { "version", OPT_VERSION }, { "help", OPT_HELP },
+};
+
+struct option {
+	enum option_id id;
+	const struct config_key *key; /* of OPT_SETTING */
+	const char *value;
+};
+
+static bool is_command(const char *word)
 {
-	const char *path = NULL;
-	int option;
-	opterr = 0;
-	optind = 1;
-	while ((option = getopt_long(argc, argv, "h", options, NULL)) != -1) {
-		if (option == OPT_CONFIG)
-			path = optarg;
+	return strcmp(word, "fsck") == 0 || strcmp(word, "dump") == 0 || strcmp(word, "recover") == 0;
+}
+
+/* `word` is "--NAME" or "--NAME=VALUE". An error never quotes the value, which may be a secret. */
+static enum err find_option(const char *word, struct option *out, char text[CONFIG_TEXT])
+{
+	char name[CONFIG_NAME_BYTES], hint[CONFIG_NAME_BYTES];
+	int len = (int)strcspn(word, "="), matches = 0;
+	(void)snprintf(name, sizeof name, "%.*s", word[1] == '-' ? len - 2 : 0, word + 2);
+	for (char *at = name; (at = strchr(at, '-')) != NULL;)
+		*at = '_';
+	*out = (struct option){ .id = OPT_SETTING, .key = config_key_find(name) };
+	if (out->key)
+		return ERR_OK;
+	for (size_t i = 0; i < COUNT_OF(fixed_options) && name[0]; i++) {
+		if (strncmp(fixed_options[i].name, name, strlen(name)) != 0)
+			continue;
+		*out = (struct option){ .id = fixed_options[i].id, .key = config_key_find(fixed_options[i].name) };
+		matches++;
 	}
-	opterr = 1;
-	optind = 1;
+	if (matches == 1)
+		return ERR_OK;
+	const struct config_key *near = matches == 0 && name[0] ? config_key_nearest(name) : NULL;
+	if (near)
+		config_option_name(near, hint);
+	(void)snprintf(text, CONFIG_TEXT, "%s option '%.*s'; %s%s%s", matches ? "ambiguous" : "unknown", MIN_OF(len, 100), word,
+		       near ? "did you mean " : "see hillockd --help", near ? hint : "", near ? "?" : "");
+	return ERR_INVALID_INPUT;
+}
+
+/* Reads the option at argv[*index], and its value. Leaves *index at the last word that it used. */
+static enum err read_option(const struct args *args, int *index, struct option *out, char text[CONFIG_TEXT])
+{
+	const char *word = args->argv[*index], *sign = strchr(word, '='), *next = *index + 1 < args->argc ? args->argv[*index + 1] : NULL;
+	if (find_option(strcmp(word, "-h") == 0 ? "--help" : word, out, text) != ERR_OK)
+		return ERR_INVALID_INPUT;
+	bool has_value = out->id == OPT_SETTING || out->id == OPT_CONFIG;
+	if (sign)
+		out->value = sign + 1;
+	else if (out->key && out->key->type == CONFIG_BOOL && (!next || next[0] == '-' || is_command(next)))
+		out->value = "true";
+	else if (has_value && next)
+		out->value = args->argv[++*index];
+	if (has_value == (out->value != NULL))
+		return ERR_OK;
+	(void)snprintf(text, CONFIG_TEXT, "%.*s %s; see hillockd --help", (int)strcspn(word, "="), word,
+		       has_value ? "needs a value" : "takes no value");
+	return ERR_INVALID_INPUT;
+}
+
+/* ---- the command line ---- */
+
+struct command_line {
+	const char *file;
+	struct buf settings; /* struct option, in the order given */
+	int words;           /* that are not options */
+	bool help, version;
+};
+
+static void note_option(struct args *args, struct command_line *line, const struct option *option)
+{
+	switch (option->id) {
+	case OPT_SETTING: buf_append(&line->settings, option, sizeof *option); break;
+	case OPT_CONFIG: line->file = option->value; break;
+	case OPT_ACCEPT_LOSS: args->accept_loss = true; break;
+	case OPT_BLOBS: args->blobs = true; break;
+	case OPT_CHECK: args->check_config = true; break;
+	case OPT_PRINT: args->print_config = true; break;
+	case OPT_METRICS: args->print_metrics = true; break;
+	case OPT_VERSION: line->version = true; break;
+	case OPT_HELP: line->help = true; break;
+	}
+}
+
+static enum err read_command_line(struct args *args, struct command_line *line, char text[CONFIG_TEXT])
+{
+	bool options_ended = false;
+	for (int i = 1; i < args->argc && !line->help && !line->version; i++) {
+		const char *word = args->argv[i];
+		struct option option;
+		if (options_ended || word[0] != '-' || !word[1])
+			*(line->words++ == 0 ? &args->command : &args->dir) = word;
+		else if (strcmp(word, "--") == 0)
+			options_ended = true;
+		else if (read_option(args, &i, &option, text) == ERR_OK)
+			note_option(args, line, &option);
+		else
+			return ERR_INVALID_INPUT;
+	}
+	if (!args->command || line->help || line->version)
+		return ERR_OK;
+	if (!is_command(args->command))
+		(void)snprintf(text, CONFIG_TEXT, "unknown command '%.100s'; see hillockd --help", args->command);
+	else if (line->words != 2)
+		(void)snprintf(text, CONFIG_TEXT, "%s takes one data directory", args->command);
+	else
+		return ERR_OK;
+	return ERR_INVALID_INPUT;
+}
+
+/* ---- the settings ---- */
+
+static enum err read_config_file(const char *path, struct config *c, char text[CONFIG_TEXT])
+{
+	const char *variable = config_getenv(c, span_str("HILLOCKD_CONFIG"));
+	bool from_variable = !path && variable && variable[0];
+	path = from_variable ? variable : path;
 	bool optional = path && strncmp(path, "-/", 2) == 0;
 	path = optional ? path + 1 : path;
 	if (!path || (optional && host_is_missing(path)))
@@ -88,87 +202,57 @@ static enum err read_config_file(int argc, char **argv, struct config *c, char t
 	if (e == ERR_OK)
 		e = config_read(c, path, buf_span(&content), text);
 	else
-		(void)snprintf(text, CONFIG_TEXT, "%s", why);
+		(void)snprintf(text, CONFIG_TEXT, "%s%s", from_variable ? "HILLOCKD_CONFIG: " : "", why);
 	buf_free(&content);
 	return e;
 }
 
-static enum err apply_option(struct args *args, int option, uint32_t *listens, char text[CONFIG_TEXT])
+static enum err read_settings(const struct command_line *line, struct config *c, char text[CONFIG_TEXT])
 {
-	switch (option) {
-	case OPT_DATA: return config_set(&args->config, "data", optarg, true, text);
-	case OPT_LISTEN: return config_set(&args->config, "listen", optarg, (*listens)++ == 0, text);
-	case OPT_NODE: return config_set(&args->config, "node", optarg, true, text);
-	case OPT_LOG_LEVEL: return config_set(&args->config, "log_level", optarg, true, text);
-	case OPT_ACCEPT_LOSS: args->accept_loss = true; return ERR_OK;
-	case OPT_BLOBS: args->blobs = true; return ERR_OK;
-	case OPT_CHECK: args->check_config = true; return ERR_OK;
-	case OPT_METRICS: args->print_metrics = true; return ERR_OK;
-	case OPT_PRINT: args->print_config = true; return ERR_OK;
-	case OPT_CONFIG: return ERR_OK; /* read already */
-	default: break;
-	}
-	(void)snprintf(text, CONFIG_TEXT, "see hillockd --help");
-	return ERR_INVALID_INPUT;
+	const struct option *options = (const struct option *)(const void *)line->settings.data;
+	enum err e = read_config_file(line->file, c, text);
+	if (e == ERR_OK)
+		e = config_read_environment(c, text);
+	for (size_t i = 0; i < line->settings.len / sizeof *options && e == ERR_OK; i++)
+		e = config_set(c, options[i].key->name, options[i].value, *config_line(c, options[i].key) != CONFIG_LINE_COMMAND, text);
+	if (e == ERR_OK)
+		e = config_check_variables(c, text);
+	return e == ERR_OK ? config_check(c, text) : e;
 }
 
-/* What is left behind the options: a command and its directory, or nothing. */
-static enum err take_command(struct args *args, int argc, char **argv, char text[CONFIG_TEXT])
+static enum err take(struct args *args, int argc, char **argv, struct command_line *line, char text[CONFIG_TEXT])
 {
-	if (optind == argc)
-		return ERR_OK;
-	args->command = argv[optind];
-	if (strcmp(args->command, "fsck") != 0 && strcmp(args->command, "dump") != 0 && strcmp(args->command, "recover") != 0) {
-		(void)snprintf(text, CONFIG_TEXT, "unknown command '%.100s'; see hillockd --help", args->command);
-		return ERR_INVALID_INPUT;
-	}
-	if (argc - optind != 2) {
-		(void)snprintf(text, CONFIG_TEXT, "%s takes one data directory", args->command);
-		return ERR_INVALID_INPUT;
-	}
-	args->dir = argv[optind + 1];
-	return ERR_OK;
-}
-
-/* *asked: what to print instead of all else, or NULL. */
-static enum err take(struct args *args, int argc, char **argv, const char **asked, char text[CONFIG_TEXT])
-{
-	uint32_t listens = 0;
-	int option;
 	*args = (struct args){ .argc = argc, .argv = argv };
-	*asked = NULL;
+	*line = (struct command_line){ .file = NULL };
 	config_init(&args->config);
 	args->config.home = host_home();
-	enum err e = read_config_file(argc, argv, &args->config, text);
-	while (e == ERR_OK && (option = getopt_long(argc, argv, "h", options, NULL)) != -1) {
-		if (option == 'h' || option == OPT_VERSION) {
-			*asked = option == 'h' ? usage_text : "hillockd " HILLOCK_VERSION "\n";
-			return ERR_OK;
-		}
-		e = apply_option(args, option, &listens, text);
-	}
-	if (e == ERR_OK)
-		e = take_command(args, argc, argv, text);
-	return e == ERR_OK ? config_check(&args->config, text) : e;
+	args->config.environment = environ;
+	enum err e = read_command_line(args, line, text);
+	if (e == ERR_OK && !line->help && !line->version)
+		e = read_settings(line, &args->config, text);
+	buf_free(&line->settings);
+	return e;
 }
 
 bool args_parse(struct args *args, int argc, char **argv, int *code)
 {
 	char text[CONFIG_TEXT];
-	const char *asked;
-	if (take(args, argc, argv, &asked, text) != ERR_OK) {
-		*code = usage_error(text);
-		return false;
-	}
-	if (!asked)
-		return true;
-	(void)fputs(asked, stdout);
-	*code = EXIT_GOOD;
-	return false;
+	struct command_line line;
+	enum err e = take(args, argc, argv, &line, text);
+	/* A start and --check-config report the warnings themselves. Before an error they may explain it. */
+	const struct buf *warnings = &args->config.warnings;
+	if (warnings->len > 0 && (e != ERR_OK || args->command || args->print_config))
+		(void)fprintf(stderr, "%.*s", (int)warnings->len, (const char *)warnings->data);
+	*code = e == ERR_OK ? EXIT_GOOD : usage_error(text);
+	if (line.help)
+		print_usage();
+	if (line.version)
+		(void)puts("hillockd " HILLOCK_VERSION);
+	return e == ERR_OK && !line.help && !line.version;
 }
 
 enum err args_again(const struct args *now, struct args *out, char text[CONFIG_TEXT])
 {
-	const char *asked;
-	return take(out, now->argc, now->argv, &asked, text);
+	struct command_line line;
+	return take(out, now->argc, now->argv, &line, text);
 }

@@ -19,7 +19,7 @@ struct args {
 	char **argv; /* borrowed */
 };
 
-/* Reads the command line and the config file it names. True: go on. False: everything is said; exit with *code. Free with
+/* Reads the command line, the config file it names, and the environment. True: go on. False: everything is said; exit with *code. Free with
  * args_free in both cases. */
 bool args_parse(struct args *args, int argc, char **argv, int *code) MUST_CHECK;
 void args_free(struct args *args);

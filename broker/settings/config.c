@@ -6,7 +6,7 @@
  *  1. Every key is one row of `config_keys`: its name, type, bounds, default and manual text cannot drift apart.
  *  2. A value outside its row's bounds never gets into struct config; relations between keys are in config_check.
  *  3. What config_print writes, config_read reads back to the same struct (a test holds it to that). */
-#include "config_table.h"
+#include "config_override.h"
 
 #include "broker/session/defaults.h"
 #include "log_level.h"
@@ -19,7 +19,7 @@
 const struct config_key config_keys[] = {
 	{ "node", CONFIG_STRING, AT(node), 0, 0, 0, "hillock",
 	  "Name of this node. Written into a new data directory; clients see it." },
-	{ "data", CONFIG_STRING, AT(data), 0, CONFIG_PATH, 0, "/var/lib/hillock",
+	{ "data", CONFIG_STRING, AT(data), CONFIG_LOCATION, CONFIG_PATH, 0, "/var/lib/hillock",
 	  "Data directory. Made (mode 0700) where it does not exist; one process at a time may use it." },
 	{ "listen", CONFIG_LIST, LIST_AT(listen), 0, 0, 0, "tcp://127.0.0.1:4333",
 	  "Where clients dial: tcp://HOST:PORT, tcp://[V6]:PORT (port 0 = any), the same with tls://, and unix://PATH.\n"
@@ -182,16 +182,16 @@ const struct config_key config_keys[] = {
 	{ "blob_backend", CONFIG_BLOBS, AT(blob_backend), 0, CONFIG_BLOBS_NONE, CONFIG_BLOBS_LOCAL, NULL,
 	  "Where the bytes of blobs are: local (blobs/ in the data directory), s3 (a bucket, see below), or none (there are no blobs).\n"
 	  "A store keeps its blobs where they are: a change needs them copied first." },
-	{ "blob_s3_endpoint", CONFIG_STRING, AT(blob_s3_endpoint), 0, 0, 0, "",
+	{ "blob_s3_endpoint", CONFIG_STRING, AT(blob_s3_endpoint), CONFIG_LOCATION, 0, 0, "",
 	  "http://HOST[:PORT] or https://HOST[:PORT] of the S3 service; empty: that of AWS for the region." },
 	{ "blob_s3_endpoint_compare", CONFIG_BOOL, AT(blob_s3_endpoint_compare), 0, 1, 0, NULL,
 	  "Treat nodes of a cluster with another blob_s3_endpoint as incompatible. Leave it off if they "
 	  "reach one service at different addresses." },
 	{ "blob_s3_region", CONFIG_STRING, AT(blob_s3_region), 0, 0, 0, "us-east-1",
 	  "The region that requests are signed for." },
-	{ "blob_s3_bucket", CONFIG_STRING, AT(blob_s3_bucket), 0, 0, 0, "",
+	{ "blob_s3_bucket", CONFIG_STRING, AT(blob_s3_bucket), CONFIG_LOCATION, 0, 0, "",
 	  "The bucket. It is not made: it must be there." },
-	{ "blob_s3_prefix", CONFIG_STRING, AT(blob_s3_prefix), 0, 0, 0, "",
+	{ "blob_s3_prefix", CONFIG_STRING, AT(blob_s3_prefix), CONFIG_LOCATION, 0, 0, "",
 	  "Before every key; empty, or ends with a slash. Behind it comes the number of the store, so that brokers may share a bucket." },
 	{ "blob_s3_style", CONFIG_STYLE, AT(blob_s3_style), 0, 1, 0, NULL,
 	  "path: https://HOST/BUCKET/KEY; host: https://BUCKET.HOST/KEY." },
@@ -362,24 +362,8 @@ void config_free(struct config *c)
 			free(*config_string(c, &config_keys[index]));
 	}
 	buf_free(&c->warnings);
+	buf_free(&c->variables);
 	*c = (struct config){ .node = NULL };
-}
-
-enum err config_set(struct config *c, const char *key, const char *value, bool replace, char text[CONFIG_TEXT])
-{
-	char why[256];
-	const struct config_key *k = config_key_find(key);
-	ENSURE(k != NULL);
-	if (k->type == CONFIG_LIST && replace)
-		config_list_clear(c, k);
-	if (c->file && *config_line(c, k) != 0 && k->max == CONFIG_PATH && strcmp(*config_string(c, k), value) != 0)
-		config_warn(c, "%s:%u: %s = %s does not count: the command line says %s", c->file, *config_line(c, k), k->name,
-			    *config_string(c, k), value);
-	enum err e = config_take(c, k, value, why);
-	*config_line(c, k) = CONFIG_LINE_COMMAND;
-	if (e != ERR_OK)
-		(void)snprintf(text, CONFIG_TEXT, "%s: %s", key, why);
-	return e;
 }
 
 /* ---- the manual ---- */
@@ -404,6 +388,13 @@ static void print_quoted(const char *text, FILE *out)
 	(void)fputc('"', out);
 }
 
+static void print_origin(const struct config *c, const struct config_key *k, FILE *out)
+{
+	char origin[CONFIG_TEXT];
+	if (config_origin(c, k, origin))
+		(void)fprintf(out, "# Set by %.*s.\n", (int)strcspn(origin, "\r\n"), origin);
+}
+
 void config_print(struct config *c, FILE *out)
 {
 	(void)fprintf(out, "# hillockd.conf: every setting of hillockd.\n"
@@ -412,6 +403,7 @@ void config_print(struct config *c, FILE *out)
 		const struct config_key *k = &config_keys[index];
 		(void)fputc('\n', out);
 		print_doc(k->doc, out);
+		print_origin(c, k, out);
 		if (config_is_number(k)) {
 			char min[32], max[32], now[32];
 			config_value_format(k->type, k->min, min);

@@ -1,4 +1,4 @@
-/* broker/settings/config.h: everything an operator may set, in one struct, filled from defaults, then a file, then the
+/* broker/settings/config.h: everything an operator may set, in one struct, filled from defaults, then a file, the environment and the
  * command line. One table in config.c describes every key; it parses, checks and prints the manual.
  *
  * A mistake is a start error that names the file and the line; nothing is ever silently corrected. */
@@ -12,6 +12,7 @@
 enum { CONFIG_LISTEN_MAX = 16, CONFIG_KEYS_MAX = 128, CONFIG_TEXT = 512 };
 
 #define CONFIG_LINE_COMMAND UINT32_MAX
+#define CONFIG_LINE_ENVIRONMENT (UINT32_MAX - 1)
 
 enum config_blobs { CONFIG_BLOBS_LOCAL, CONFIG_BLOBS_S3, CONFIG_BLOBS_NONE };
 
@@ -72,11 +73,13 @@ struct config {
 	uint64_t segment_bytes, batch_bytes, cache_bytes, reserve_segments, scrub_rate;
 	uint64_t recv_buffers, recv_buffer_bytes, spin_us, stop_timeout_ms;
 
-	/* The line of the file where each key of the table was set; 0 = nowhere, CONFIG_LINE_COMMAND = on the command line. */
+	/* The line of the file where each key of the table was set; 0 = nowhere, or CONFIG_LINE_COMMAND, or CONFIG_LINE_ENVIRONMENT. */
 	uint32_t lines[CONFIG_KEYS_MAX];
 	struct buf warnings; /* lines of text, from config_read and config_settle: what is taken, but not as it was meant */
 	const char *file; /* borrowed from config_read; NULL = none was read */
 	const char *home; /* borrowed: what ~/ in a path stands for; NULL = unknown */
+	char *const *environment; /* borrowed: that of the process, which libconfuse reads too; NULL = empty */
+	struct buf variables;     /* each ${VAR} of the file: config_variables.c */
 };
 
 /* Fills *c with the defaults of the table. Free with config_free. */
@@ -89,7 +92,7 @@ enum { CONFIG_FILE_BYTES_MAX = 1 << 20 };
  * or bad syntax; text is "FILE:LINE: what". Keeps `file`, the name for these texts, borrowed in c->file. */
 enum err config_read(struct config *c, const char *file, struct span content, char text[CONFIG_TEXT]) MUST_CHECK;
 
-/* Sets one key from the command line. For `listen` the first call replaces what was there when `replace` is true. */
+/* Sets one key from the command line. The value of a list may have several items; with `replace` they replace those that it has. */
 enum err config_set(struct config *c, const char *key, const char *value, bool replace, char text[CONFIG_TEXT]) MUST_CHECK;
 
 /* What the process takes before anybody has come: its buffers for receiving, batches under way, code. */

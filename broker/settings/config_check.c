@@ -4,7 +4,7 @@
  * 2. Settings that the broker could start with, but that would leave something without effect for ever, are changed to what comes nearest,
  *    and a warning says so (config_settle). What started once starts always. */
 #include "broker/session/defaults.h"
-#include "config_table.h"
+#include "config_override.h"
 #include "storage/io/io.h"
 #include "wire/base/beacon.h"
 
@@ -22,20 +22,17 @@ void config_warn(struct config *c, const char *format, ...)
 	int len = vsnprintf(line, CONFIG_TEXT, format, args);
 	va_end(args);
 	len = MIN_OF(len, CONFIG_TEXT - 1);
+	for (int i = 0; i < len; i++) /* a value must not begin a line of its own */
+		line[i] = (uint8_t)line[i] < ' ' ? '?' : line[i];
 	line[len] = '\n';
 	buf_append(&c->warnings, line, (size_t)len + 1);
 }
 
-static bool in_file(const struct config *c, const struct config_key *k)
-{
-	uint32_t line = c->lines[k - config_keys];
-	return c->file && line != 0 && line != CONFIG_LINE_COMMAND;
-}
-
 void config_place(const struct config *c, const struct config_key *k, const char *what, char text[CONFIG_TEXT])
 {
-	if (in_file(c, k))
-		(void)snprintf(text, CONFIG_TEXT, "%s:%u: %s: %s", c->file, c->lines[k - config_keys], k->name, what);
+	char origin[CONFIG_TEXT];
+	if (config_origin(c, k, origin))
+		(void)snprintf(text, CONFIG_TEXT, "%.300s: %s: %s", origin, k->name, what);
 	else
 		(void)snprintf(text, CONFIG_TEXT, "%s%s%s: %s", c->file ? c->file : "", c->file ? ": " : "", k->name, what);
 }
@@ -48,14 +45,11 @@ struct said { char text[200]; };
 static const char *said(struct config *c, const char *name, struct said *out)
 {
 	const struct config_key *k = config_key_find(name);
-	char value[32], where[128] = "default";
+	char value[32], where[CONFIG_TEXT];
 	ENSURE(k != NULL && config_is_number(k));
 	config_value_format(k->type, *config_number(c, k), value);
-	if (in_file(c, k))
-		(void)snprintf(where, sizeof where, "%.100s:%u", c->file, *config_line(c, k));
-	else if (*config_line(c, k) == CONFIG_LINE_COMMAND)
-		(void)snprintf(where, sizeof where, "command line");
-	(void)snprintf(out->text, sizeof out->text, "%s = %s (%s)", name, value, where);
+	(void)config_origin(c, k, where);
+	(void)snprintf(out->text, sizeof out->text, "%s = %s (%.120s)", name, value, where);
 	return out->text;
 }
 

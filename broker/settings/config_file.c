@@ -6,9 +6,7 @@
  * 2. What libconfuse takes by itself is given to it as it is, but for comments. Only what is one `key = value` on its line, with no quotes,
  *    is written again: `key: value`, blanks in the value, other letter case, a list in [].
  * 3. What can be read in two ways is an error or a warning, never a guess in silence. */
-#include "config_table.h"
-
-#include "wire/base/nearest.h"
+#include "config_variables.h"
 
 #include <ctype.h>
 #include <confuse.h>
@@ -328,14 +326,12 @@ static void name_nearest(char text[CONFIG_TEXT], const char *what)
 		return;
 	for (size_t i = 0; i < sizeof word; i++)
 		name[i] = word[i] == '-' ? '_' : (char)tolower((uint8_t)word[i]);
-	struct nearest near = { .word = name };
-	for (uint32_t i = 0; i < config_key_count; i++)
-		nearest_try(&near, config_keys[i].name, config_keys[i].name);
+	const struct config_key *near = config_key_nearest(name);
 	size_t len = strlen(text);
 	if (word[0] == '[')
 		(void)snprintf(text + len, CONFIG_TEXT - len, ": this file has no sections; leave the line out");
-	else if (near.best)
-		(void)snprintf(text + len, CONFIG_TEXT - len, "; did you mean %s?", near.best);
+	else if (near)
+		(void)snprintf(text + len, CONFIG_TEXT - len, "; did you mean %s?", near->name);
 	else
 		(void)snprintf(text + len, CONFIG_TEXT - len, "; hillockd --print-config has them all");
 }
@@ -382,6 +378,7 @@ static enum err take_values(struct config *c, cfg_t *cfg, char text[CONFIG_TEXT]
 		for (unsigned i = 0; i < count && e == ERR_OK; i++)
 			e = config_take(c, k, cfg_getnstr(cfg, k->name, i), why);
 		if (e != ERR_OK) {
+			config_variables_explain(c, k, why);
 			config_place(c, k, why, text);
 			return e;
 		}
@@ -423,6 +420,7 @@ static enum err read_text(struct config *c, char *content, char text[CONFIG_TEXT
 	opts[index] = (cfg_opt_t)CFG_END();
 	struct writer w = { .config = c };
 	put_lines(&w, content);
+	config_variables_find(c, (const char *)w.out.data);
 	enum err e = parse(c, opts, (const char *)w.out.data, text);
 	buf_free(&w.out);
 	return e;

@@ -5,6 +5,7 @@
 #include "config_value.h"
 
 enum { CONFIG_PATH = 1 }; /* max of a string that names a file or directory: ~/ is the home directory */
+enum { CONFIG_LOCATION = 1 }; /* min of a string that says where the store or its blobs are: see config_variables.h */
 
 struct config_key {
 	const char *name;
@@ -18,6 +19,7 @@ extern const struct config_key config_keys[];
 extern const uint32_t config_key_count;
 
 const struct config_key *config_key_find(const char *name); /* NULL = there is none */
+const struct config_key *config_key_nearest(const char *word); /* for a misspelled name; NULL = none is similar */
 /* Sets one value. ERR_INVALID_INPUT: why is without the key's name. */
 enum err config_take(struct config *c, const struct config_key *k, const char *value, char why[256]) MUST_CHECK;
 void config_list_clear(struct config *c, const struct config_key *k);
@@ -44,7 +46,7 @@ static inline uint32_t *config_line(struct config *c, const struct config_key *k
 	return &c->lines[k - config_keys];
 }
 
-/* "FILE:LINE: KEY: what", or what is known of it. */
+/* "FILE:LINE: KEY: what", or with the variable or the option in place of FILE:LINE. */
 void config_place(const struct config *c, const struct config_key *k, const char *what, char text[CONFIG_TEXT]);
 
 /* config_cluster.c: its part of config_check. */

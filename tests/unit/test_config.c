@@ -285,7 +285,7 @@ static void the_command_line_wins_and_its_first_listen_replaces(void **state)
 	assert_int_equal(config_set(c, "data", "/d", false, f->text), ERR_OK);
 	assert_string_equal(c->data, "/d");
 	assert_int_equal(config_set(c, "log_level", "loud", false, f->text), ERR_INVALID_INPUT);
-	assert_string_equal(f->text, "log_level: 'loud' is not error, warn, info or debug");
+	assert_string_equal(f->text, "--log-level: log_level: 'loud' is not error, warn, info or debug");
 }
 
 static void the_printed_manual_reads_back_to_the_same_settings(void **state)
@@ -294,6 +294,7 @@ static void the_printed_manual_reads_back_to_the_same_settings(void **state)
 	struct config *c = &f->config;
 	assert_int_equal(config_set(c, "node", "a \"b\" \\ $x", false, f->text), ERR_OK);
 	assert_int_equal(config_set(c, "heartbeat", "1500ms", false, f->text), ERR_OK);
+	memset(c->lines, 0, sizeof c->lines); /* only the comments on where a value was set may differ */
 	char *first = NULL, *second = NULL;
 	size_t first_len, second_len;
 	FILE *out = open_memstream(&first, &first_len);
@@ -303,6 +304,7 @@ static void the_printed_manual_reads_back_to_the_same_settings(void **state)
 	config_free(c);
 	config_init(c);
 	assert_int_equal(read_text(f, first), ERR_OK);
+	memset(c->lines, 0, sizeof c->lines);
 	out = open_memstream(&second, &second_len);
 	assert_non_null(out);
 	config_print(c, out);
