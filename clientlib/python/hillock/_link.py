@@ -13,7 +13,7 @@ import urllib.parse
 from collections.abc import Callable
 from typing import Any, cast
 
-from . import _beacon, _wire
+from . import _beacon, _tls, _wire
 from ._loop import Inbox, resolve
 from ._wire import Table
 from .errors import Error, InvalidInput, Network, Timeout, error_of
@@ -42,25 +42,6 @@ def address_of(url: str) -> tuple[str, str, int]:
     if url.startswith(("unix:///", "mock://")) or _beacon.URL.fullmatch(url):
         return url[:4], url[7:], 0
     raise InvalidInput(f"url {url!r}: want tcp://HOST[:PORT], tls://HOST[:PORT], unix:///PATH, find://[NAME] or mock://")
-
-
-def tls_of_environment() -> ssl.SSLContext:
-    ca, cert, key, crl, ocsp = (os.environ.get(f"HILLOCK_TLS_{name}") or None for name in ("CA", "CERT", "KEY", "CRL", "OCSP_REQUIRED"))
-    if ocsp:
-        raise error_of("Unsupported", "HILLOCK_TLS_OCSP_REQUIRED: Python's ssl does not look at OCSP answers")
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.hostname_checks_common_name = False
-    try:
-        context.load_verify_locations(ca) if ca else context.load_default_certs()
-        if cert:
-            context.load_cert_chain(cert, key)
-        if crl:
-            context.load_verify_locations(crl)
-            context.verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF
-    except OSError as error:
-        raise InvalidInput(f"HILLOCK_TLS_*: one of {[name for name in (ca, cert, key, crl) if name]} is no good: {error}") from None
-    return context
 
 
 class Part:
@@ -114,7 +95,7 @@ class Link:
     def __init__(self, urls: str, hello: Table, token: Callable[[], str], tls: ssl.SSLContext | None, timeout: float) -> None:
         self.loop, self.timeout, self.token = asyncio.get_running_loop(), timeout, token
         self.given = [url.strip() for url in urls.split(",")]
-        self.tls = tls or (tls_of_environment() if "tls" in [address_of(url)[0] for url in self.given] else None)
+        self.tls = tls or (_tls.FromEnvironment() if "tls" in [address_of(url)[0] for url in self.given] else None)
         self.finders = {url: _beacon.Finder(match[1]) for url in self.given if (match := _beacon.URL.fullmatch(url))}
         self.hello = {**hello, "versions": [1], "features": FEATURES, "session": os.urandom(16)}
         self.parts: list[Part] = []
@@ -226,7 +207,9 @@ class Link:
             await self.loop.create_unix_connection(lambda: connection, host)
         elif scheme == "tls":
             name = finder.verify if finder else os.environ.get("HILLOCK_TLS_SERVER_NAME") or host
-            await self.loop.create_connection(lambda: connection, host, port, ssl=self.tls or tls_of_environment(), server_hostname=name)
+            tls = self.tls or _tls.FromEnvironment()
+            context = tls.context() if isinstance(tls, _tls.FromEnvironment) else tls
+            await self.loop.create_connection(lambda: connection, host, port, ssl=context, server_hostname=name)
         else:
             await self.loop.create_connection(lambda: connection, host, port)
 
