@@ -8,7 +8,7 @@
 #include "host.h"
 #include "sandbox.h"
 
-#include "storage/io/io.h"
+#include "storage/io/io_os.h"
 
 #include <errno.h>
 
@@ -74,7 +74,7 @@ static enum err look_tls(struct config *c, char text[CONFIG_TEXT])
 
 static enum err look_s3(struct config *c, char text[CONFIG_TEXT])
 {
-	const struct io_uring_config nothing = { .dir = "/", .conns_max = 1, .recv_buffers = 16, .recv_buffer_bytes = 1024 };
+	const struct io_os_config nothing = { .dir = "/", .conns_max = 1, .recv_buffers = 16, .recv_buffer_bytes = 1024 };
 	struct buf file = { NULL, 0, 0 };
 	struct blob_backend *backend;
 	struct io *io;
@@ -84,7 +84,7 @@ static enum err look_s3(struct config *c, char text[CONFIG_TEXT])
 	if (c->blob_s3_ca[0] && host_read_file(c->blob_s3_ca, 16 << 20, &file, why) != ERR_OK)
 		return refuse(c, "blob_s3_ca", why, text);
 	buf_free(&file);
-	if (io_uring_open(&nothing, &io, why) != 0)
+	if (io_os_open(&nothing, &io, why) != 0)
 		return refuse(c, "blob_backend", why, text);
 	enum err e = backend_open(c, io, &backend, why);
 	if (e == ERR_OK)

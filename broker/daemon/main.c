@@ -22,11 +22,11 @@
 #include "broker/session/session.h"
 #include "broker/web/series.h"
 #include "broker/web/web.h"
-#include "storage/io/io_uring_beacon.h"
+#include "storage/io/io_os_beacon.h"
 #include "storage/log/group.h"
 #include "storage/log/rewind.h"
 #include "storage/log/watch.h"
-#include "storage/io/io_uring_listen.h"
+#include "storage/io/io_os.h"
 
 #include <errno.h>
 #include <signal.h>
@@ -112,14 +112,16 @@ static void note_out(void *ctx, const char *line, size_t len)
 static int run_offline(const struct args *args)
 {
 	char text[256];
-	struct io_uring_config config = { .dir = args->dir, .conns_max = 1, .recv_buffers = 16, .recv_buffer_bytes = 1024 };
+	struct io_os_config config = { .dir = args->dir, .conns_max = 1, .recv_buffers = 16, .recv_buffer_bytes = 1024 };
 	struct io *io;
 	char owner[256];
 	bool recovers = strcmp(args->command, "recover") == 0, foreign = recovers && sandbox_is_root() && sandbox_owner(args->dir, owner);
-	if (io_uring_open(&config, &io, text) != 0 || (foreign && sandbox_become_user(owner, args->dir, text) != ERR_OK)) {
+	if (io_os_open(&config, &io, text) != 0 || (foreign && sandbox_become_user(owner, args->dir, text) != ERR_OK)) {
 		(void)fprintf(stderr, "hillockd: %s\n", text);
 		return EXIT_DATA;
 	}
+	if (io->backend.fallback_errno)
+		(void)fprintf(stderr, "hillockd: using %s: %s\n", io->backend.name, io->backend.reason);
 	(void)host_stamp_read(args->dir); /* a backup must still count as one when it has the file "lock" */
 	const struct tasks_config tasks = tasks_config_of(&args->config);
 	enum err e = recovers ? offline_recover(io, &tasks, args->blobs, args->accept_loss, stdout) :
@@ -672,18 +674,19 @@ static int run_broker(struct args *args)
 	int code = prepare(c, &process);
 	if (code != EXIT_GOOD)
 		return code;
-	struct io_uring_config io_config = { .dir = c->data,
-					     .conns_max = (uint32_t)c->conns_max + web_conns(c) + (c->cluster_count > 0 ? LINKS_MAX : 0),
-					     .recv_buffers = (uint32_t)c->recv_buffers,
-					     .recv_buffer_bytes = (uint32_t)c->recv_buffer_bytes,
-					     .spin_us = (uint32_t)c->spin_us };
-	int res = io_uring_open(&io_config, &io, text);
+	struct io_os_config io_config = { .dir = c->data,
+					  .conns_max = (uint32_t)c->conns_max + web_conns(c) + (c->cluster_count > 0 ? LINKS_MAX : 0),
+					  .recv_buffers = (uint32_t)c->recv_buffers,
+					  .recv_buffer_bytes = (uint32_t)c->recv_buffer_bytes,
+					  .spin_us = (uint32_t)c->spin_us };
+	int res = io_os_open(&io_config, &io, text);
 	if (res != 0) {
 		NOTE(note, NOTE_ERROR, "main", "refused", NOTE_STR("text", text));
 		return exit_of(res == -ENOMEM || res == -ENFILE ? ERR_MEMORY : ERR_IO);
 	}
+	NOTE(note, NOTE_INFO, "io", "backend", NOTE_STR("name", io->backend.name), NOTE_STR("reason", io->backend.reason));
 	process.io = io;
-	io_uring_widen_listeners(io, listens_everywhere, &process);
+	io_os_widen_listeners(io, listens_everywhere, &process);
 	tls_heap_limit(c->tls_memory_max_bytes);
 	if (certs_load(c, &process.tls, text) != ERR_OK) {
 		NOTE(note, NOTE_ERROR, "tls", "refused", NOTE_STR("text", text));
@@ -701,9 +704,10 @@ static int run_broker(struct args *args)
 		close_all(&process);
 		return e == ERR_LOCKED && signals.stop ? EXIT_GOOD : exit_of(e);
 	}
-	e = confine(c, note) && (process.node || start_blobs(&process)) ? start_beacon(&process) : ERR_INVALID_INPUT;
+	const bool confined = confine(c, note);
+	io_os_confined(io);
+	e = confined && (process.node || start_blobs(&process)) ? start_beacon(&process) : ERR_INVALID_INPUT;
 	if (e == ERR_OK) {
-		io_uring_allow_writer(io);
 		share_sockets(&process);
 		say_ready(c, process.ports);
 	} else {

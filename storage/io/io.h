@@ -1,6 +1,6 @@
 /* storage/io/io.h: the only door to the world: disk, network, time and randomness.
  *
- * Two implementations: storage/io/io_uring.c (one ring per shard) and tests/sim/io_sim.c (virtual time, faults,
+ * Two implementations: storage/io/io_os.h (io_uring or epoll) and tests/sim/io_sim.c (virtual time, faults,
  * one seed). Nothing else in storage/ or broker/ may call the kernel. One thread owns an io; nothing here
  * is thread-safe.
  *
@@ -184,10 +184,19 @@ struct io_vtable {
 	void (*free)(struct io *io); /* no operation, work or dial may be in flight */
 };
 
+/* Which back end runs, and why. All zero in the simulator. */
+struct io_choice {
+	const char *name;   /* "io_uring" or "epoll" */
+	const char *reason; /* for a log line */
+	bool forced;        /* by the setting io_backend */
+	int fallback_errno; /* why io_uring could not be set up; 0 if it was, or if it was not tried */
+};
+
 struct io {
 	const struct io_vtable *v;
 	const struct io_net_events *net, *links, *web;
 	void *net_owner, *links_owner, *web_owner;
+	struct io_choice backend;
 };
 
 /* Convenience spellings, so that callers read io_now_ns(io). */
@@ -197,20 +206,6 @@ static inline void io_work(struct io *io, struct io_work *work) { io->v->work(io
 static inline void io_image(struct io *io, struct io_image *image) { io->v->image(io, image); }
 static inline uint64_t io_now_ns(struct io *io) { return io->v->now_ns(io); }
 static inline uint64_t io_wall_ms(struct io *io) { return io->v->wall_ms(io); }
-
-struct io_uring_config {
-	const char *dir;            /* data directory; created by the caller */
-	uint32_t conns_max;         /* slots for connections */
-	uint32_t recv_buffers;      /* provided buffers, a power of two */
-	uint32_t recv_buffer_bytes;
-	uint32_t spin_us;           /* how long reap polls for the next message before it sleeps; 0 = never */
-};
-
-/* Opens the real thing on a ring of its own. 0 and *out, or -errno and a message in text (256 bytes). */
-int io_uring_open(const struct io_uring_config *config, struct io **out, char text[256]) MUST_CHECK;
-/* From now on a thread writes to IO_DSYNC files while the ring is slow at it (docs/adr/0016). Call it once the process is confined, for a
- * thread has the sandbox that was there when it began. */
-void io_uring_allow_writer(struct io *io);
 
 /* ---- blocking helpers for start and stop (storage/io/io_sync.c), built on the calls above ---- */
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """One door to the world: storage/ and broker/ reach disk, network, time and randomness only through struct io.
 
-Exempt are the door itself (storage/io/io_uring*.c), the frame of the process (broker/daemon/main.c, broker/daemon/host.c,
+Exempt are the door itself (storage/io/io_os*, io_uring*, io_epoll*), the frame of the process (broker/daemon/main.c, broker/daemon/host.c,
 broker/daemon/sandbox.c, broker/daemon/lookup.c), what only gets memory (storage/io/pages.c), and what runs on a thread of its own outside
 of any io: the client of S3."""
 
@@ -9,7 +9,8 @@ import fnmatch
 
 import tidy
 
-EXEMPT = ("storage/io/io_uring*.c", "storage/io/io_uring*.h", "broker/daemon/main.c", "broker/daemon/host.c", "broker/daemon/sandbox.c",
+EXEMPT = ("storage/io/io_os*", "storage/io/io_uring*", "storage/io/io_epoll*",
+          "broker/daemon/main.c", "broker/daemon/host.c", "broker/daemon/sandbox.c",
           "broker/daemon/lookup.c",
           "storage/io/pages.c", "storage/blob/blob_s3.c", "storage/blob/blob_s3_try.c", "storage/blob/blob_s3_http.c")
 CALLS = (

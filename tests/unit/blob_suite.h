@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "storage/blob/blob.h"
+#include "storage/io/io_os.h"
 #include "wire/base/sha256.h"
 #include "wire/base/limits.h"
 
@@ -409,20 +410,6 @@ static void test_a_backend_can_be_freed_with_everything_under_way(void **state)
 	(void)io_reap(world->io, 0);
 	for (int i = 0; i < 4; i++)
 		assert_false(jobs[i].done);
-}
-
-/* Is there a ring here? Else says why not: the program is skipped (77). */
-static inline bool blob_suite_has_ring(void)
-{
-	char text[256];
-	struct io *io = NULL;
-	struct io_uring_config config = { .dir = "/tmp", .conns_max = 1, .recv_buffers = 2, .recv_buffer_bytes = 512 };
-	if (io_uring_open(&config, &io, text) != 0) {
-		(void)fprintf(stderr, "skipped: %s\n", text);
-		return false;
-	}
-	io->v->free(io);
-	return true;
 }
 
 #define BLOB_SUITE(setup, teardown)                                                                                   \

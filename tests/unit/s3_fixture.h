@@ -41,9 +41,9 @@ static struct blob_world *world_of(const struct blob_s3_config *config)
 {
 	char text[256] = "";
 	struct blob_world *world = calloc(1, sizeof *world);
-	struct io_uring_config io = { .dir = dir, .conns_max = 2, .recv_buffers = 16, .recv_buffer_bytes = 1024 };
+	struct io_os_config io = { .dir = dir, .conns_max = 2, .recv_buffers = 16, .recv_buffer_bytes = 1024 };
 	assert_non_null(world);
-	assert_int_equal(io_uring_open(&io, &world->io, text), 0);
+	assert_int_equal(io_os_open(&io, &world->io, text), 0);
 	world->part = PART;
 	world->number = 7ull << 32;
 	if (config)

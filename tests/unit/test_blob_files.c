@@ -1,5 +1,5 @@
-/* tests/unit/test_blob_files.c: the suite of every backend (blob_suite.h) over files on the real ring. What files do when things go wrong
- * is in test_blob_local.c. Exit 77 (skipped) where io_uring is not available. */
+/* tests/unit/test_blob_files.c: the suite of every backend (blob_suite.h) over files on the real io. What files do when things go wrong
+ * is in test_blob_local.c. */
 #include "blob_suite.h"
 
 #include <ftw.h>
@@ -11,11 +11,11 @@ static int setup(void **state)
 {
 	char text[256] = "";
 	struct blob_world *world = calloc(1, sizeof *world);
-	struct io_uring_config io = { .dir = dir, .conns_max = 2, .recv_buffers = 16, .recv_buffer_bytes = 1024 };
+	struct io_os_config io = { .dir = dir, .conns_max = 2, .recv_buffers = 16, .recv_buffer_bytes = 1024 };
 	assert_non_null(world);
 	(void)snprintf(dir, sizeof dir, "/tmp/hillock-blobs-XXXXXX");
 	assert_non_null(mkdtemp(dir));
-	assert_int_equal(io_uring_open(&io, &world->io, text), 0);
+	assert_int_equal(io_os_open(&io, &world->io, text), 0);
 	if (blob_local_open(world->io, &world->b, text) != 0)
 		fail_msg("%s", text);
 	world->part = 512 << 10;
@@ -42,8 +42,6 @@ static int teardown(void **state)
 
 int main(void)
 {
-	if (!blob_suite_has_ring())
-		return 77;
 	const struct CMUnitTest tests[] = { BLOB_SUITE(setup, teardown) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,5 @@
-/* tests/unit/test_blob_local_disk.c: blobs as files on real file systems: large ones, and one that is full.
- * Exit 77 (skipped) where io_uring is not available. */
-#include "io_uring_world.h"
+/* tests/unit/test_blob_local_disk.c: blobs as files on real file systems: large ones, and one that is full. */
+#include "io_os_world.h"
 
 #include <sched.h>
 #include <sys/mount.h>
@@ -146,10 +145,10 @@ static void small_disk(const char *dir)
 	struct blob_backend *b = NULL;
 	char text[256];
 	static uint8_t piece[PIECE];
-	struct io_uring_config config = { .dir = dir, .conns_max = 1, .recv_buffers = 2, .recv_buffer_bytes = 512 };
+	struct io_os_config config = { .dir = dir, .backend = backend, .conns_max = 1, .recv_buffers = 2, .recv_buffer_bytes = 512 };
 	if (!mount_small(dir))
 		_exit(SKIPPED);
-	HOLDS(io_uring_open(&config, &io, text) == 0);
+	HOLDS(io_os_open(&config, &io, text) == 0);
 	HOLDS(blob_local_open(io, &b, text) == 0);
 	uint64_t room = b->v->room(b);
 	HOLDS(room > 0 && room <= 4 << 20);
@@ -204,9 +203,9 @@ static void lying_disk(const char *dir)
 	if (system(text) != 0)
 		_exit(SKIPPED);
 	(void)snprintf(text, sizeof text, "%s/lying", dir);
-	struct io_uring_config config = { .dir = text, .conns_max = 1, .recv_buffers = 2, .recv_buffer_bytes = 512 };
+	struct io_os_config config = { .dir = text, .backend = backend, .conns_max = 1, .recv_buffers = 2, .recv_buffer_bytes = 512 };
 	char why[256];
-	HOLDS(io_uring_open(&config, &io, why) == 0);
+	HOLDS(io_os_open(&config, &io, why) == 0);
 	HOLDS(blob_local_open(io, &b, why) == 0);
 	struct blob_writer *w = b->v->create(b, 1, UINT64_MAX, NULL);
 	enum err e = ERR_OK;
@@ -249,13 +248,11 @@ static void test_a_full_disk_refuses_a_blob_and_gets_its_room_back(void **state)
 
 int main(void)
 {
-	if (!available())
-		return 77;
 	const struct CMUnitTest tests[] = {
 		DISK(test_large_blobs_come_back_as_they_were_and_go),
 		MEMORY(test_large_blobs_come_back_as_they_were_and_go),
 		cmocka_unit_test(test_a_full_disk_refuses_a_blob_and_gets_its_room_back),
 		cmocka_unit_test(test_bytes_that_the_system_lost_behind_our_back_are_no_blob),
 	};
-	return cmocka_run_group_tests(tests, NULL, NULL);
+	return RUN_ON_BOTH(tests);
 }

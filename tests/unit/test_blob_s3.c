@@ -1,5 +1,4 @@
-/* tests/unit/test_blob_s3.c: blobs in S3, against a strict server of our own (tests/e2e/s3_server.py) and everything it can do wrong.
- * Exit 77 (skipped) where io_uring is not available. */
+/* tests/unit/test_blob_s3.c: blobs in S3, against a strict server of our own (tests/e2e/s3_server.py) and everything it can do wrong. */
 #include "s3_fixture.h"
 
 #include "broker/daemon/backend.h"
@@ -728,8 +727,6 @@ static void test_behind_the_sandbox_it_reaches_s3_and_reads_its_files(void **sta
 
 int main(void)
 {
-	if (!blob_suite_has_ring())
-		return 77;
 	const struct CMUnitTest tests[] = {
 		BLOB_SUITE(setup, teardown),
 		WITH(test_every_fault_has_its_code_and_its_text),

@@ -1,7 +1,7 @@
 /* tests/unit/test_io_suspend.c: the clock of the real io counts the time that the machine was suspended. A leader's lease depends on that.
  *
  * This program has its own clock_gettime, which does to the clocks what a suspend does. */
-#include "storage/io/io_uring_impl.h"
+#include "storage/io/io_os_impl.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -24,9 +24,9 @@ int clock_gettime(clockid_t, struct timespec *) __attribute__((alias("clock_with
 static void the_clock_runs_while_the_machine_is_suspended(void **state)
 {
 	(void)state;
-	uint64_t before_ns = uring_now();
+	uint64_t before_ns = os_now();
 	suspended_s += 3600;
-	assert_true(uring_now() - before_ns >= 3600 * 1000000000ull);
+	assert_true(os_now() - before_ns >= 3600 * 1000000000ull);
 }
 
 int main(void)

@@ -120,8 +120,8 @@ static int ring_confined(void)
 	char text[256], path[128];
 	struct io *io = NULL;
 	const struct sandbox_path paths[] = { { dir, SANDBOX_WRITE } };
-	const struct io_uring_config config = { .dir = dir, .conns_max = 1, .recv_buffers = 2, .recv_buffer_bytes = 512 };
-	if (sandbox_landlock_version() < 1 || io_uring_open(&config, &io, text) != 0)
+	const struct io_os_config config = { .dir = dir, .backend = IO_BACKEND_URING, .recv_buffers = 2, .recv_buffer_bytes = 512 };
+	if (sandbox_landlock_version() < 1 || io_os_open(&config, &io, text) != 0)
 		return NO_LANDLOCK;
 	(void)snprintf(path, sizeof path, "%s-outside", dir);
 	int fd = open(path, O_WRONLY | O_CREAT, 0600);
@@ -135,13 +135,13 @@ static int ring_confined(void)
 	HOLDS(io->v->rename(io, "ring/f", "ring/up/f") == 0 && io->v->rename(io, "ring/up/f", "ring/f") == 0);
 	HOLDS(io_do(io, IO_SYNC_DIR, -1, (void *)(uintptr_t)"ring", 0, 0) == 0);
 	HOLDS(io_do(io, IO_UNLINK, -1, (void *)(uintptr_t)"ring/f", 0, 0) == 0);
-	struct io_uring_sqe *sqe = uring_sqe(uring_of(io)); /* behind the back of the files that own the ring */
+	struct io_uring_sqe *sqe = uring_sqe(uring_of(os_of(io))); /* behind the back of the files that own the ring */
 	struct io_uring_cqe *cqe = NULL;
 	io_uring_prep_unlinkat(sqe, AT_FDCWD, path, 0);
-	io_uring_sqe_set_data64(sqe, URING_TAG_OTHER);
-	HOLDS(io_uring_submit_and_wait(&uring_of(io)->ring, 1) >= 0);
-	HOLDS(io_uring_peek_cqe(&uring_of(io)->ring, &cqe) == 0 && cqe->user_data == URING_TAG_OTHER && cqe->res == -EACCES);
-	io_uring_cqe_seen(&uring_of(io)->ring, cqe);
+	io_uring_sqe_set_data64(sqe, OS_TAG_OTHER);
+	HOLDS(io_uring_submit_and_wait(&uring_of(os_of(io))->ring, 1) >= 0);
+	HOLDS(io_uring_peek_cqe(&uring_of(os_of(io))->ring, &cqe) == 0 && cqe->user_data == OS_TAG_OTHER && cqe->res == -EACCES);
+	io_uring_cqe_seen(&uring_of(os_of(io))->ring, cqe);
 	io->v->free(io);
 	return 0;
 }

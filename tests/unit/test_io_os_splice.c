@@ -1,6 +1,5 @@
-/* tests/unit/test_io_uring_splice.c: files to sockets, and the helper thread, of the real door to the world.
- * Exit 77 (skipped) where io_uring is not available. */
-#include "io_uring_world.h"
+/* tests/unit/test_io_os_splice.c: files to sockets, and the helper thread, of the real door to the world. */
+#include "io_os_world.h"
 
 enum { FILE_BYTES = (5 << 20) + 123 };
 
@@ -208,9 +207,9 @@ static void test_a_loop_is_freed_with_files_on_their_way(void **state)
 			(void)io_reap(s->io, io_now_ns(s->io) + SECOND / 100);
 	}
 	char text[256];
-	struct io_uring_config config = { .dir = s->dir, .conns_max = 1, .recv_buffers = 2, .recv_buffer_bytes = 512 };
+	struct io_os_config config = { .dir = s->dir, .backend = backend, .conns_max = 1, .recv_buffers = 2, .recv_buffer_bytes = 512 };
 	s->io->v->free(s->io);
-	assert_int_equal(io_uring_open(&config, &s->io, text), 0); /* for the teardown */
+	assert_int_equal(io_os_open(&config, &s->io, text), 0); /* for the teardown */
 	for (unsigned i = 0; i < COUNT_OF(fds); i++)
 		(void)close(fds[i]);
 }
@@ -307,8 +306,6 @@ static void test_work_runs_in_order_on_one_other_thread_and_is_done_in_the_loop(
 
 int main(void)
 {
-	if (!available())
-		return 77;
 	struct rlimit files;
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
 		files.rlim_cur = MIN_OF(files.rlim_max, (rlim_t)1024);
@@ -329,5 +326,5 @@ int main(void)
 		DISK(test_without_descriptors_a_file_does_not_begin_and_none_is_lost_in_the_long_run),
 		DISK(test_work_runs_in_order_on_one_other_thread_and_is_done_in_the_loop),
 	};
-	return cmocka_run_group_tests(tests, NULL, NULL);
+	return RUN_ON_BOTH(tests);
 }

@@ -1,7 +1,7 @@
-/* tests/unit/io_uring_world.h: an echo server on the io_uring world in a temporary directory, for test_io_uring*.c. */
+/* tests/unit/io_os_world.h: an echo server on the real io in a temporary directory, for test_io_os*.c. */
 #pragma once
 
-#include "storage/io/io.h"
+#include "storage/io/io_os.h"
 #include "wire/base/limits.h"
 
 #include <arpa/inet.h>
@@ -23,6 +23,8 @@
 #include <cmocka.h>
 
 enum { CONNS = 1200, SECOND = 1000000000 };
+
+static enum io_backend backend; /* the one under test */
 
 struct echo_conn {
 	struct io_conn id;
@@ -125,9 +127,9 @@ static struct server *server_open(const char *base, uint32_t conns_max, uint32_t
 	(void)snprintf(s->dir, sizeof s->dir, "%s/hillock-io-XXXXXX", base);
 	assert_non_null(mkdtemp(s->dir));
 	char text[256];
-	struct io_uring_config config = { .dir = s->dir, .conns_max = conns_max, .recv_buffers = 64,
+	struct io_os_config config = { .dir = s->dir, .backend = backend, .conns_max = conns_max, .recv_buffers = 64,
 					  .recv_buffer_bytes = 4096, .spin_us = spin_us };
-	assert_int_equal(io_uring_open(&config, &s->io, text), 0);
+	assert_int_equal(io_os_open(&config, &s->io, text), 0);
 	s->io->net = &events;
 	s->io->net_owner = s;
 	return s;
@@ -180,13 +182,13 @@ static int teardown(void **state)
 	return 0;
 }
 
-/* False, with the reason on stderr, where io_uring is not available: the test exits 77 then. */
-static bool available(void)
+/* False, with the reason on stderr, where this machine does not allow io_uring. */
+static inline bool has_io_uring(void)
 {
 	struct io *io = NULL;
 	char text[256];
-	struct io_uring_config config = { .dir = "/tmp", .conns_max = 1, .recv_buffers = 2, .recv_buffer_bytes = 512 };
-	int err = io_uring_open(&config, &io, text);
+	struct io_os_config config = { .dir = "/tmp", .backend = IO_BACKEND_URING, .recv_buffers = 2, .recv_buffer_bytes = 512 };
+	int err = io_os_open(&config, &io, text);
 	if (err) {
 		(void)fprintf(stderr, "skipped: %s\n", text);
 		return false;
@@ -194,6 +196,9 @@ static bool available(void)
 	io->v->free(io);
 	return true;
 }
+
+#define RUN_ON(which, tests) (backend = (which), cmocka_run_group_tests_name(#which, tests, NULL, NULL))
+#define RUN_ON_BOTH(tests) (RUN_ON(IO_BACKEND_EPOLL, tests) || (has_io_uring() && RUN_ON(IO_BACKEND_URING, tests)))
 
 #define DISK(test) cmocka_unit_test_setup_teardown(test, setup_tmp, teardown)
 #define MEMORY(test) { #test " (tmpfs)", test, setup_shm, teardown, NULL }

@@ -1,5 +1,5 @@
-/* storage/io/io_uring_dial.c: dialling another broker. Each dial has a thread: names can take long, and the ring may not connect. */
-#include "io_uring_impl.h"
+/* storage/io/io_os_dial.c: dialling another broker. Each dial has a thread: names can take long, and the loop may not wait. */
+#include "io_os_impl.h"
 
 #include <errno.h>
 #include <netdb.h>
@@ -8,8 +8,8 @@
 
 struct dial {
 	struct io_work work;
-	struct uring *u;
-	struct uring_worker *worker;
+	struct os *os;
+	struct os_worker *worker;
 	void *ctx;
 	int fd; /* or -errno */
 	char address[];
@@ -37,7 +37,7 @@ static void run(void *ctx)
 {
 	struct dial *d = ctx;
 	struct addrinfo *found = NULL;
-	d->fd = uring_resolve(d->address, 0, &found);
+	d->fd = os_resolve(d->address, 0, &found);
 	if (d->fd < 0)
 		return;
 	d->fd = -ECONNREFUSED; /* only where every address says so */
@@ -51,18 +51,18 @@ static void run(void *ctx)
 static void done(void *ctx)
 {
 	struct dial *d = ctx;
-	uring_worker_free(d->worker);
-	uring_conn_dialled(d->u, d->fd, d->ctx);
+	os_worker_free(d->worker);
+	os_conn_dialled(d->os, d->fd, d->ctx);
 	free(d);
 }
 
-void uring_dial(struct io *io, const char *url, void *ctx)
+void os_dial(struct io *io, const char *url, void *ctx)
 {
 	const char *address = url + strnlen(url, strlen("tcp://"));
 	struct dial *d = malloc(sizeof *d + strlen(address) + 1);
 	ENSURE(d != NULL);
-	*d = (struct dial){ .work = { .run = run, .done = done, .ctx = d }, .u = uring_of(io), .ctx = ctx };
+	*d = (struct dial){ .work = { .run = run, .done = done, .ctx = d }, .os = os_of(io), .ctx = ctx };
 	memcpy(d->address, address, strlen(address) + 1);
-	d->worker = uring_worker_new(d->u);
-	uring_worker_give(d->worker, &d->work);
+	d->worker = os_worker_new(d->os);
+	os_worker_give(d->worker, &d->work);
 }

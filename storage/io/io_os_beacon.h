@@ -1,4 +1,4 @@
-/* storage/io/io_uring_beacon.h: tells who asks on a local network where an io of io_uring_open listens for clients. */
+/* storage/io/io_os_beacon.h: tells who asks on a local network where an io of io_os_open listens for clients. */
 #pragma once
 
 #include "io.h"

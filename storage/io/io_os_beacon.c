@@ -1,16 +1,16 @@
-/* storage/io/io_uring_beacon.c: the answering side of find://. In the flow: beside the loop, which no datagram wakes.
+/* storage/io/io_os_beacon.c: the answering side of find://. In the flow: beside the loop, which no datagram wakes.
  *
  * 1. A question gets at most one answer, which is no larger. Nothing is remembered of it.
  * 2. Only who is in a network that a listener serves gets one. The socket is bound to the group: nothing routed arrives there.
  * 3. The thread rests behind each datagram, so a flood overflows the socket and takes no core. */
-#include "io_uring_beacon.h"
+#include "io_os_beacon.h"
 
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <unistd.h>
 
-#include "io_uring_impl.h"
+#include "io_os_impl.h"
 #include "wire/base/beacon.h"
 #include "wire/base/networks.h"
 
@@ -22,13 +22,13 @@ struct io_beacon {
 	_Atomic bool closing;
 	_Atomic uint64_t broker;
 	struct beacon answer; /* what all have in common */
-	struct uring_door doors[DOORS_MAX];
+	struct os_door doors[DOORS_MAX];
 	size_t door_count;
 };
 
 static uint16_t port_at(const struct io_beacon *b, in_addr_t own, bool tls)
 {
-	for (const struct uring_door *d = b->doors; d < b->doors + b->door_count; d++)
+	for (const struct os_door *d = b->doors; d < b->doors + b->door_count; d++)
 		if (d->tls == tls && (d->address == INADDR_ANY || d->address == own))
 			return d->port;
 	return 0;
@@ -92,7 +92,7 @@ static int start(struct io_beacon *b)
 	if (b->fd < 0)
 		return -errno;
 	(void)setsockopt(b->fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-	int res = bind(b->fd, (const struct sockaddr *)&group, sizeof group) == 0 ? uring_thread(&b->thread, serve, b) : -errno;
+	int res = bind(b->fd, (const struct sockaddr *)&group, sizeof group) == 0 ? os_thread(&b->thread, serve, b) : -errno;
 	if (res != 0)
 		(void)close(b->fd);
 	return res;
@@ -104,7 +104,7 @@ int io_beacon_open(struct io *io, const char *name, struct io_beacon **out)
 	ENSURE(b != NULL && beacon_name_ok(name));
 	b->answer.kind = BEACON_ANSWER;
 	(void)snprintf(b->answer.name, BEACON_NAME, "%s", name);
-	b->door_count = uring_doors(uring_of(io), b->doors, DOORS_MAX);
+	b->door_count = os_doors(os_of(io), b->doors, DOORS_MAX);
 	int res = b->door_count > 0 ? start(b) : -EAFNOSUPPORT;
 	if (res == 0)
 		*out = b;

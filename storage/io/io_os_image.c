@@ -1,12 +1,12 @@
-/* storage/io/io_uring_image.c: pictures of memory in the io_uring world: a second process that sees it as it was.
+/* storage/io/io_os_image.c: pictures of memory in the real io: a second process that sees it as it was.
  *
- * Place in the data flow: beside the loop. fork -> the child makes the bytes and pours them into a pipe -> the ring reads them from there.
+ * Place in the data flow: beside the loop. fork -> the child makes the bytes and pours them into a pipe -> the loop reads them from there.
  *
  * Invariants:
  *  1. The child has one descriptor and standard error: it holds no lock, no connection and no file of ours, whatever becomes of us.
  *  2. Only a picture that is whole, by the size that comes first and by the end that comes last, is one.
  *  3. The child goes when we go, at the latest after IMAGE_SECONDS. */
-#include "io_uring_impl.h"
+#include "io_os_impl.h"
 #include "wire/base/libc.h"
 
 #include <errno.h>
@@ -19,8 +19,8 @@
 
 enum { PIPE_BYTES = 1 << 20, PIECE_BYTES = 256 << 10, IMAGE_SECONDS = 900, HUGE_FROM = 32 << 20 };
 
-struct uring_image {
-	struct uring *u;
+struct os_image {
+	struct os *os;
 	struct io_image *image;
 	struct io_op op;
 	struct io_post post;
@@ -81,10 +81,10 @@ __attribute__((noreturn)) static void be_child(const struct io_image *image, int
 
 /* ---- the loop ---- */
 
-static void over(struct uring_image *x, int res)
+static void over(struct os_image *x, int res)
 {
 	struct io_image *image = x->image;
-	uring_close(&x->u->io, x->file); /* a child that still pours gets an error */
+	os_close(&x->os->io, x->file); /* a child that still pours gets an error */
 	if (res != 0) {
 		(void)kill(x->child, SIGKILL);
 		buf_free(&image->bytes);
@@ -96,11 +96,11 @@ static void over(struct uring_image *x, int res)
 	image->done(image->ctx);
 }
 
-static void read_on(struct uring_image *x);
+static void read_on(struct os_image *x);
 
 static void was_read(struct io_op *op, int64_t res)
 {
-	struct uring_image *x = op->ctx;
+	struct os_image *x = op->ctx;
 	if (res < 0 || (res == 0 && (!x->headed || x->got < x->size))) {
 		over(x, res < 0 ? (int)res : -ECHILD);
 		return;
@@ -130,26 +130,26 @@ static void was_read(struct io_op *op, int64_t res)
 }
 
 /* One byte more than there should be is asked for: so the end is seen. */
-static void read_on(struct uring_image *x)
+static void read_on(struct os_image *x)
 {
 	uint8_t *to = x->headed ? x->image->bytes.data : (uint8_t *)&x->size;
 	size_t room = x->headed ? x->size + 1 : sizeof x->size;
 	ENSURE(x->got < room);
 	x->op = (struct io_op){ .kind = IO_READ, .file = x->file, .data = to + x->got, .len = MIN_OF(room - x->got, (size_t)PIECE_BYTES),
 				.done = was_read, .ctx = x };
-	uring_submit(&x->u->io, &x->op);
+	io_submit(&x->os->io, &x->op);
 }
 
 /* No second process is to be had: slower, but it goes on. */
 static void made_here(struct io_post *post)
 {
-	struct uring_image *x = CONTAINER_OF(post, struct uring_image, post);
+	struct os_image *x = CONTAINER_OF(post, struct os_image, post);
 	struct io_image *image = x->image;
 	free(x);
 	image->done(image->ctx);
 }
 
-static int begin(struct uring_image *x)
+static int begin(struct os_image *x)
 {
 	int ends[2];
 	if (pipe2(ends, O_CLOEXEC) != 0)
@@ -164,15 +164,15 @@ static int begin(struct uring_image *x)
 	if (err)
 		(void)close(ends[0]);
 	else
-		x->file = uring_file_new(x->u, ends[0]);
+		x->file = os_file_new(x->os, ends[0]);
 	return err;
 }
 
-void uring_image(struct io *io, struct io_image *image)
+void os_image(struct io *io, struct io_image *image)
 {
-	struct uring_image *x = calloc(1, sizeof *x);
+	struct os_image *x = calloc(1, sizeof *x);
 	ENSURE(x != NULL);
-	*x = (struct uring_image){ .u = uring_of(io), .image = image };
+	*x = (struct os_image){ .os = os_of(io), .image = image };
 	image->bytes = (struct buf){ NULL, 0, 0 };
 	image->res = 0;
 	image->work.impl = x;
@@ -186,9 +186,9 @@ void uring_image(struct io *io, struct io_image *image)
 	io->v->post(io, &x->post);
 }
 
-void uring_image_cancel(struct io *io, struct io_image *image)
+void os_image_cancel(struct io *io, struct io_image *image)
 {
-	const struct uring_image *x = image->work.impl;
+	const struct os_image *x = image->work.impl;
 	(void)io;
 	if (image->held == 0)
 		(void)kill(x->child, SIGKILL); /* its pipe closes, which completes the read */

@@ -1,12 +1,11 @@
-/* storage/io/io_uring_listen.c: listeners of the io_uring world: urls, sockets, accepting.
+/* storage/io/io_os_listen.c: listeners of the real io: urls, sockets, accepting.
  *
  * Invariants:
  *  1. A listener keeps accepting for as long as it is not stopped. Out of descriptors it turns the caller away with
  *     the spare one, so that nobody waits in the backlog for nothing, and rests for a moment.
- *  2. Its memory and descriptor live until nothing of it is in the ring.
+ *  2. Its memory and descriptor live until the back end has no request for it.
  *  3. The path of a unix socket is removed only where nobody answers on it, or where it is still our own. */
-#include "io_uring_listen.h"
-#include "io_uring_impl.h"
+#include "io_os_impl.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -19,18 +18,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-enum { BACKLOG = 4096, RETRY_NS = 100 * 1000 * 1000, IN_USE_WAIT_MS = 2000, IN_USE_LOOK_MS = 10 };
-
-struct uring_listener {
-	struct uring_listener *next;
-	int fd;
-	bool accepting, resting, stopping;
-	enum uring_owner owner;
-	enum io_peer kind;
-	struct sockaddr_un path; /* local: to be removed at the stop */
-	dev_t device;
-	ino_t inode;
-};
+enum { BACKLOG = 4096, IN_USE_WAIT_MS = 2000, IN_USE_LOOK_MS = 10 };
 
 /* ---- urls and sockets ---- */
 
@@ -58,7 +46,7 @@ static int tcp_socket(const struct addrinfo *a, uint16_t *port_out)
 	return fd;
 }
 
-int uring_resolve(const char *address, int flags, struct addrinfo **out)
+int os_resolve(const char *address, int flags, struct addrinfo **out)
 {
 	char host[256];
 	const char *colon = strrchr(address, ':');
@@ -84,7 +72,7 @@ int uring_resolve(const char *address, int flags, struct addrinfo **out)
 static int tcp_listen(const char *address, uint16_t *port_out)
 {
 	struct addrinfo *found = NULL;
-	int res = uring_resolve(address, AI_PASSIVE, &found);
+	int res = os_resolve(address, AI_PASSIVE, &found);
 	if (res < 0)
 		return res;
 	int fd = -EADDRNOTAVAIL;
@@ -108,7 +96,7 @@ static void remove_stale(const struct sockaddr_un *path)
 	(void)close(fd);
 }
 
-static int unix_listen(const char *path, struct uring_listener *l)
+static int unix_listen(const char *path, struct os_listener *l)
 {
 	size_t len = strlen(path);
 	if (len == 0 || len >= sizeof l->path.sun_path)
@@ -132,14 +120,14 @@ static int unix_listen(const char *path, struct uring_listener *l)
 	return fd;
 }
 
-static void remove_own(const struct uring_listener *l)
+static void remove_own(const struct os_listener *l)
 {
 	struct stat st;
 	if (lstat(l->path.sun_path, &st) == 0 && st.st_dev == l->device && st.st_ino == l->inode)
 		(void)unlink(l->path.sun_path);
 }
 
-void uring_peer_name(int fd, bool local, char *out, size_t cap)
+void os_peer_name(int fd, bool local, char *out, size_t cap)
 {
 	struct sockaddr_storage a;
 	socklen_t len = sizeof a;
@@ -160,30 +148,24 @@ void uring_peer_name(int fd, bool local, char *out, size_t cap)
 
 /* ---- accepting ---- */
 
-static void accept_arm(struct uring *u, struct uring_listener *l)
+static void accept_arm(struct os *os, struct os_listener *l)
 {
-	struct io_uring_sqe *sqe = uring_sqe(u);
-	/* Blocking descriptors: the ring itself waits for them; O_NONBLOCK would make it give up with EAGAIN. */
-	io_uring_prep_multishot_accept(sqe, l->fd, NULL, NULL, SOCK_CLOEXEC);
-	io_uring_sqe_set_data64(sqe, uring_data(l, URING_TAG_ACCEPT));
+	os->driver->accept(os, l);
 	l->accepting = true;
 }
 
-static void rest(struct uring *u, struct uring_listener *l)
+static void rest(struct os *os, struct os_listener *l)
 {
-	static const struct __kernel_timespec pause = { .tv_nsec = RETRY_NS };
-	struct io_uring_sqe *sqe = uring_sqe(u);
-	io_uring_prep_timeout(sqe, (struct __kernel_timespec *)(uintptr_t)&pause, 0, 0);
-	io_uring_sqe_set_data64(sqe, uring_data(l, URING_TAG_RETRY));
+	os->driver->timer(os, os_tag(l, OS_TAG_RETRY));
 	l->resting = true;
 }
 
 /* Takes waiting callers out of the backlog and hangs up: better than silence. */
-static void turn_away(struct uring *u, struct uring_listener *l)
+static void turn_away(struct os *os, struct os_listener *l)
 {
-	if (u->spare_fd < 0)
+	if (os->spare_fd < 0)
 		return;
-	(void)close(u->spare_fd);
+	(void)close(os->spare_fd);
 	struct pollfd waiting = { .fd = l->fd, .events = POLLIN };
 	for (int i = 0; i < 64 && poll(&waiting, 1, 0) == 1; i++) {
 		int fd = accept4(l->fd, NULL, NULL, SOCK_CLOEXEC);
@@ -191,14 +173,14 @@ static void turn_away(struct uring *u, struct uring_listener *l)
 			break;
 		(void)close(fd);
 	}
-	u->spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
+	os->spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
 }
 
-static void listener_over(struct uring *u, struct uring_listener *l)
+static void listener_over(struct os *os, struct os_listener *l)
 {
 	if (!l->stopping || l->accepting || l->resting)
 		return;
-	struct uring_listener **at = &u->listeners;
+	struct os_listener **at = &os->listeners;
 	while (*at != l)
 		at = &(*at)->next;
 	*at = l->next;
@@ -211,9 +193,9 @@ static bool out_of_resources(int32_t res)
 	return res == -EMFILE || res == -ENFILE || res == -ENOMEM || res == -ENOBUFS;
 }
 
-void uring_on_accept(struct uring *u, struct uring_listener *l, int32_t res, uint32_t flags)
+void os_on_accept(struct os *os, struct os_listener *l, int32_t res, bool more)
 {
-	if (!(flags & IORING_CQE_F_MORE))
+	if (!more)
 		l->accepting = false;
 	if (res >= 0 && l->stopping) {
 		(void)close(res);
@@ -221,30 +203,30 @@ void uring_on_accept(struct uring *u, struct uring_listener *l, int32_t res, uin
 		int on = 1;
 		if (l->kind != IO_PEER_LOCAL)
 			(void)setsockopt(res, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-		uring_conn_new(u, res, l->kind, l->owner);
+		os_conn_new(os, res, l->kind, l->owner);
 	} else if (out_of_resources(res) && !l->stopping) {
-		turn_away(u, l);
+		turn_away(os, l);
 		if (!l->resting)
-			rest(u, l);
+			rest(os, l);
 	}
 	if (!l->accepting && !l->resting && !l->stopping)
-		accept_arm(u, l);
-	listener_over(u, l);
+		accept_arm(os, l);
+	listener_over(os, l);
 }
 
-void uring_on_retry(struct uring *u, struct uring_listener *l)
+void os_on_retry(struct os *os, struct os_listener *l)
 {
 	l->resting = false;
 	if (!l->accepting && !l->stopping)
-		accept_arm(u, l);
-	listener_over(u, l);
+		accept_arm(os, l);
+	listener_over(os, l);
 }
 
 /* The kernel closes the listeners of a ring only some time after its process has ended. So an address in use may be that of the
  * broker before, and is waited for. This blocks, but only a start. */
-static int listen_when_free(const char *url, struct uring_listener *l, uint16_t *port_out)
+static int listen_when_free(const char *url, struct os_listener *l, uint16_t *port_out)
 {
-	bool tcp = l->owner == URING_WEB || strncmp(url, "tcp://", 6) == 0 || strncmp(url, "tls://", 6) == 0;
+	bool tcp = l->owner == OS_WEB || strncmp(url, "tcp://", 6) == 0 || strncmp(url, "tls://", 6) == 0;
 	if (!tcp && strncmp(url, "unix://", 7) != 0)
 		return -EINVAL;
 	for (int waited_ms = 0;; waited_ms += IN_USE_LOOK_MS) {
@@ -255,9 +237,9 @@ static int listen_when_free(const char *url, struct uring_listener *l, uint16_t 
 	}
 }
 
-static int listen_on(struct uring *u, const char *url, enum uring_owner owner, uint16_t *port_out)
+static int listen_on(struct os *os, const char *url, enum os_owner owner, uint16_t *port_out)
 {
-	struct uring_listener *l = calloc(1, sizeof *l);
+	struct os_listener *l = calloc(1, sizeof *l);
 	ENSURE(l != NULL);
 	if (port_out)
 		*port_out = 0;
@@ -270,75 +252,70 @@ static int listen_on(struct uring *u, const char *url, enum uring_owner owner, u
 	if (url[1] == 'l' || url[4] == 's')
 		l->kind = IO_PEER_TLS;
 	l->fd = fd;
-	l->next = u->listeners;
-	u->listeners = l;
-	if (u->spare_fd < 0)
-		u->spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
-	accept_arm(u, l);
+	l->next = os->listeners;
+	os->listeners = l;
+	if (os->spare_fd < 0)
+		os->spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
+	accept_arm(os, l);
 	return 0;
 }
 
 /* On the address of the URL, or on its port of all addresses where the owner of the io wants that. */
-static int listen_for(struct uring *u, const char *url, enum uring_owner owner, uint16_t *port_out)
+static int listen_for(struct os *os, const char *url, enum os_owner owner, uint16_t *port_out)
 {
 	char wide[64];
 	uint16_t port = 0;
-	ENSURE(u->io.net != NULL);
-	if (!u->everywhere || strncmp(url, "unix://", 7) == 0 || !u->everywhere(u->everywhere_ctx, url))
-		return listen_on(u, url, owner, port_out);
+	ENSURE(os->io.net != NULL);
+	if (!os->everywhere || strncmp(url, "unix://", 7) == 0 || !os->everywhere(os->everywhere_ctx, url))
+		return listen_on(os, url, owner, port_out);
 	int scheme = (int)strcspn(url, ":");
 	(void)snprintf(wide, sizeof wide, "%.*s://0.0.0.0%s", scheme, url, strrchr(url, ':'));
-	int res = listen_on(u, wide, owner, &port);
+	int res = listen_on(os, wide, owner, &port);
 	if (port_out)
 		*port_out = port;
 	if (res < 0)
 		return res;
 	(void)snprintf(wide, sizeof wide, "%.*s://[::]:%u", scheme, url, port);
-	res = listen_on(u, wide, owner, NULL);
+	res = listen_on(os, wide, owner, NULL);
 	return res == -EAFNOSUPPORT || res == -EADDRNOTAVAIL ? 0 : res; /* a machine without IPv6 */
 }
 
-void io_uring_widen_listeners(struct io *io, bool (*everywhere)(void *ctx, const char *url), void *ctx)
+void io_os_widen_listeners(struct io *io, bool (*everywhere)(void *ctx, const char *url), void *ctx)
 {
-	uring_of(io)->everywhere = everywhere;
-	uring_of(io)->everywhere_ctx = ctx;
+	os_of(io)->everywhere = everywhere;
+	os_of(io)->everywhere_ctx = ctx;
 }
 
-int uring_listen(struct io *io, const char *url, uint16_t *port_out)
+int os_listen(struct io *io, const char *url, uint16_t *port_out)
 {
-	return listen_for(uring_of(io), url, io->web && io_url_is_web(url) ? URING_WEB : URING_NET, port_out);
+	return listen_for(os_of(io), url, io->web && io_url_is_web(url) ? OS_WEB : OS_NET, port_out);
 }
 
-int uring_listen_links(struct io *io, const char *url)
+int os_listen_links(struct io *io, const char *url)
 {
-	return listen_for(uring_of(io), url, URING_LINKS, NULL);
+	return listen_for(os_of(io), url, OS_LINKS, NULL);
 }
 
-size_t uring_doors(const struct uring *u, struct uring_door *out, size_t max)
+size_t os_doors(const struct os *os, struct os_door *out, size_t max)
 {
 	size_t count = 0;
-	for (const struct uring_listener *l = u->listeners; l && count < max; l = l->next) {
+	for (const struct os_listener *l = os->listeners; l && count < max; l = l->next) {
 		struct sockaddr_in a = { 0 };
-		if (l->owner == URING_NET && getsockname(l->fd, (struct sockaddr *)&a, &(socklen_t){ sizeof a }) == 0 && a.sin_family == AF_INET)
-			out[count++] = (struct uring_door){ a.sin_addr.s_addr, ntohs(a.sin_port), l->kind == IO_PEER_TLS };
+		if (l->owner == OS_NET && getsockname(l->fd, (struct sockaddr *)&a, &(socklen_t){ sizeof a }) == 0 && a.sin_family == AF_INET)
+			out[count++] = (struct os_door){ a.sin_addr.s_addr, ntohs(a.sin_port), l->kind == IO_PEER_TLS };
 	}
 	return count;
 }
 
-void uring_stop_listening(struct io *io)
+void os_stop_listening(struct io *io)
 {
-	struct uring *u = uring_of(io);
-	for (struct uring_listener *l = u->listeners; l; l = l->next) {
-		if (l->stopping || (l->owner == URING_WEB && !u->freeing))
+	struct os *os = os_of(io);
+	for (struct os_listener *l = os->listeners; l; l = l->next) {
+		if (l->stopping || (l->owner == OS_WEB && !os->freeing))
 			continue;
 		l->stopping = true;
 		if (l->kind == IO_PEER_LOCAL)
 			remove_own(l);
-		struct io_uring_sqe *sqe = uring_sqe(u);
-		if (l->accepting)
-			io_uring_prep_cancel64(sqe, uring_data(l, URING_TAG_ACCEPT), 0);
-		else
-			io_uring_prep_timeout_remove(sqe, uring_data(l, URING_TAG_RETRY), 0);
-		io_uring_sqe_set_data64(sqe, URING_TAG_OTHER);
+		os->driver->stop_accepting(os, l);
 	}
 }

@@ -1,5 +1,5 @@
-/* tests/unit/test_io_uring_image.c: pictures of memory by a second process, and what comes when there is none. */
-#include "io_uring_world.h"
+/* tests/unit/test_io_os_image.c: pictures of memory by a second process, and what comes when there is none. */
+#include "io_os_world.h"
 
 #include <sys/mman.h>
 #include <sys/syscall.h>
@@ -174,9 +174,7 @@ int main(void)
 		DISK(test_connections_and_files_go_on_meanwhile),
 	};
 
-	if (!available())
-		return 77;
 	view.child = mmap(NULL, sizeof *view.child, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 	assert_true(view.child != MAP_FAILED);
-	return cmocka_run_group_tests(tests, NULL, NULL);
+	return RUN_ON_BOTH(tests);
 }

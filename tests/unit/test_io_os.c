@@ -1,7 +1,6 @@
-/* tests/unit/test_io_uring.c: the real door to the world, against the real kernel: waiting,
- * connections over loopback and unix sockets with plain blocking sockets in threads on the other side.
- * Exit 77 (skipped) where io_uring is not available. */
-#include "io_uring_world.h"
+/* tests/unit/test_io_os.c: the real door to the world, against the real kernel: waiting,
+ * connections over loopback and unix sockets with plain blocking sockets in threads on the other side. */
+#include "io_os_world.h"
 
 #include "storage/io/io_uring_impl.h"
 
@@ -19,11 +18,11 @@ static int32_t raw_result(struct uring *u, void (*prepare)(struct io_uring_sqe *
 	struct io_uring_sqe *sqe = uring_sqe(u);
 	struct io_uring_cqe *cqe = NULL;
 	prepare(sqe);
-	io_uring_sqe_set_data64(sqe, URING_TAG_OTHER);
+	io_uring_sqe_set_data64(sqe, OS_TAG_OTHER);
 	for (;;) {
 		assert_true(io_uring_submit_and_wait(&u->ring, 1) >= 0);
 		assert_int_equal(io_uring_peek_cqe(&u->ring, &cqe), 0);
-		bool ours = cqe->user_data == URING_TAG_OTHER;
+		bool ours = cqe->user_data == OS_TAG_OTHER;
 		int32_t res = cqe->res;
 		io_uring_cqe_seen(&u->ring, cqe);
 		if (ours)
@@ -66,7 +65,7 @@ static void prepare_nop(struct io_uring_sqe *sqe)
 static void test_the_ring_refuses_to_open_connect_or_register_anything(void **state)
 {
 	struct server *s = *state;
-	struct uring *u = uring_of(s->io);
+	struct uring *u = uring_of(os_of(s->io));
 	int fd = 0;
 	assert_int_equal(raw_result(u, prepare_nop), 0);
 	assert_int_equal(raw_result(u, prepare_open), -EACCES);
@@ -565,7 +564,7 @@ static void test_behind_a_slow_synced_write_a_thread_has_the_next_ones_for_a_whi
 	struct io *io = ((struct server *)*state)->io;
 	int file = io->v->open(io, "log", IO_CREATE | IO_DSYNC), read_only = io->v->open(io, "log", IO_READONLY | IO_DSYNC);
 	char byte = 'x';
-	io_uring_allow_writer(io);
+	io_os_confined(io);
 	for (int64_t i = 0; i < 10; i++) {
 		int64_t res = 0;
 		bool by_thread = i != 0 && i != 9;
@@ -616,7 +615,7 @@ static bool a_write_shows(bool hurried, uint64_t ns, bool sleeps)
 	bool shown = false;
 	for (int i = 0; i < 50 && !shown; i++) {
 		struct server *s = server_open("/tmp", 1, 10000);
-		io_uring_allow_writer(s->io);
+		io_os_confined(s->io);
 		shown = (sleeps_for_a_write(s, hurried, ns) > 0) == sleeps;
 		server_free(s);
 	}
@@ -633,15 +632,12 @@ static void test_the_loop_polls_for_a_hurried_write_but_not_for_ever(void **stat
 
 int main(void)
 {
-	if (!available())
-		return 77;
 	struct rlimit files;
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
 		files.rlim_cur = MIN_OF(files.rlim_max, (rlim_t)4096);
 		(void)setrlimit(RLIMIT_NOFILE, &files);
 	}
 	const struct CMUnitTest tests[] = {
-		DISK(test_the_ring_refuses_to_open_connect_or_register_anything),
 		DISK(test_tcp_bytes_come_back),
 		MEMORY(test_tcp_bytes_come_back),
 		DISK(test_unix_bytes_come_back_and_the_path_goes_away_at_the_stop),
@@ -661,11 +657,14 @@ int main(void)
 		DISK(test_a_wake_from_a_signal_ends_the_wait),
 		DISK(test_a_wake_from_another_thread_is_not_lost),
 		DISK(test_what_another_thread_posts_is_run_once_and_in_order),
-		DISK(test_behind_a_slow_synced_write_a_thread_has_the_next_ones_for_a_while),
 		cmocka_unit_test(test_the_loop_polls_for_a_hurried_write_but_not_for_ever),
 		DISK(test_a_deadline_ends_the_wait_and_not_before),
 		MEMORY(test_an_idle_loop_does_not_spin),
 		DISK(test_time_and_randomness_look_right),
 	};
-	return cmocka_run_group_tests(tests, NULL, NULL);
+	const struct CMUnitTest ring_tests[] = {
+		DISK(test_the_ring_refuses_to_open_connect_or_register_anything),
+		DISK(test_behind_a_slow_synced_write_a_thread_has_the_next_ones_for_a_while),
+	};
+	return RUN_ON_BOTH(tests) || (has_io_uring() && RUN_ON(IO_BACKEND_URING, ring_tests));
 }

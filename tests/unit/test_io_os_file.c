@@ -1,6 +1,5 @@
-/* tests/unit/test_io_uring_file.c: the files of the real door to the world, on disk and on tmpfs.
- * Exit 77 (skipped) where io_uring is not available. */
-#include "io_uring_world.h"
+/* tests/unit/test_io_os_file.c: the files of the real door to the world, on disk and on tmpfs. */
+#include "io_os_world.h"
 
 /* ---- files ---- */
 
@@ -93,9 +92,9 @@ static void test_a_locked_directory_is_locked_for_the_second(void **state)
 	assert_int_equal(s->io->v->lock(s->io, "lock"), 0);
 	struct io *other = NULL;
 	char text[256];
-	struct io_uring_config config = { .dir = s->dir, .conns_max = 1, .recv_buffers = 2,
+	struct io_os_config config = { .dir = s->dir, .backend = backend, .conns_max = 1, .recv_buffers = 2,
 					  .recv_buffer_bytes = 512 };
-	assert_int_equal(io_uring_open(&config, &other, text), 0);
+	assert_int_equal(io_os_open(&config, &other, text), 0);
 	assert_int_equal(other->v->lock(other, "lock"), -EWOULDBLOCK);
 	s->io->v->free(s->io);
 	assert_int_equal(other->v->lock(other, "lock"), 0);
@@ -107,14 +106,14 @@ static void test_a_directory_stays_locked_while_a_write_of_its_last_user_may_lan
 {
 	struct server *s = *state;
 	char text[256];
-	const struct io_uring_config config = { .dir = s->dir, .conns_max = 1, .recv_buffers = 2, .recv_buffer_bytes = 512 };
+	const struct io_os_config config = { .dir = s->dir, .backend = backend, .conns_max = 1, .recv_buffers = 2, .recv_buffer_bytes = 512 };
 	int next = dup(STDERR_FILENO); /* the lowest free descriptor */
 	assert_int_equal(close(next), 0);
 	assert_true(s->io->v->open(s->io, "segment", IO_CREATE | IO_DIRECT | IO_DSYNC) >= 0);
 	int kept = dup(next);
 	assert_true(kept >= 0);
 	s->io->v->free(s->io);
-	assert_int_equal(io_uring_open(&config, &s->io, text), 0);
+	assert_int_equal(io_os_open(&config, &s->io, text), 0);
 	assert_int_equal(s->io->v->lock(s->io, "lock"), -EWOULDBLOCK);
 	assert_int_equal(close(kept), 0);
 	assert_int_equal(s->io->v->lock(s->io, "lock"), 0);
@@ -125,13 +124,13 @@ static void test_a_missing_directory_is_named(void **state)
 	(void)state;
 	struct io *io = NULL;
 	char text[256];
-	struct io_uring_config config = { .dir = "/nowhere/at/all", .conns_max = 1, .recv_buffers = 2,
+	struct io_os_config config = { .dir = "/nowhere/at/all", .backend = backend, .conns_max = 1, .recv_buffers = 2,
 					  .recv_buffer_bytes = 512 };
-	assert_int_equal(io_uring_open(&config, &io, text), -ENOENT);
+	assert_int_equal(io_os_open(&config, &io, text), -ENOENT);
 	assert_non_null(strstr(text, "/nowhere/at/all"));
 	config.dir = "/tmp";
 	config.recv_buffers = 3; /* not a power of two */
-	assert_int_equal(io_uring_open(&config, &io, text), -EINVAL);
+	assert_int_equal(io_os_open(&config, &io, text), -EINVAL);
 	assert_non_null(strstr(text, "receive buffers"));
 }
 
@@ -263,8 +262,6 @@ static void test_each_short_text_is_a_name_or_not_as_the_rule_says(void **state)
 
 int main(void)
 {
-	if (!available())
-		return 77;
 	const struct CMUnitTest tests[] = {
 		DISK(test_a_written_block_reads_back),
 		MEMORY(test_a_written_block_reads_back),
@@ -281,5 +278,5 @@ int main(void)
 		cmocka_unit_test(test_a_missing_directory_is_named),
 		DISK(test_more_operations_than_the_ring_holds_all_complete_once),
 	};
-	return cmocka_run_group_tests(tests, NULL, NULL);
+	return RUN_ON_BOTH(tests);
 }
