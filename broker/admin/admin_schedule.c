@@ -175,7 +175,7 @@ enum err admin_schedule(struct conn *c, const struct msg_request *m, uint32_t co
 uint64_t schedule_due_ms(const struct shard *s)
 {
 	uint64_t due = schedules_next_ms(s->state.schedules);
-	if (due == UINT64_MAX || s->stop.stage != STOP_NOT || tasks_queue_leaving(s->tasks, 0))
+	if (due == UINT64_MAX || s->stop.stage != STOP_NOT || tasks_queue_leaving(s->tasks, 0) || s->memory.level == MEMORY_FULL)
 		return UINT64_MAX;
 	return MAX_OF(due <= s->clock.date_ms ? s->clock.now_ms : s->clock.now_ms + (due - s->clock.date_ms), s->upkeep->schedules_retry_ms);
 }

@@ -5,6 +5,7 @@
 #include "broker/events/event_route.h"
 #include "broker/tasks/topics.h"
 #include "broker/session/feature.h"
+#include "broker/session/memory.h"
 #include "broker/state/blob_index.h"
 
 enum { OVERDUE_MS = 1000, TIME_BYTES = 4096 };
@@ -28,11 +29,23 @@ static uint64_t search_of(const struct conn *c, const struct msg_request *m)
 	}
 }
 
+/* Principals, tokens and rules are not among these: they are few, and an operator may need one to make room. */
+static bool adds_state(enum verb verb)
+{
+	return verb == VERB_QUEUE_CREATE || verb == VERB_QUEUE_BIND || verb == VERB_SUBSCRIPTION_ADD || verb == VERB_TYPE_REGISTER ||
+	       verb == VERB_SCHEDULE_ADD || verb == VERB_SCHEDULE_SET || verb == VERB_SCHEDULE_RUN || verb == VERB_BLOB_PIN;
+}
+
 static enum err on_request(const struct request *r)
 {
 	struct shard *s = r->c->s;
 	size_t before = r->c->traffic->out.len;
 	s->counters.requests_total += r->c->traffic->retries == 0;
+	const char *full = adds_state((enum verb)r->msg->request.verb) ? memory_refusal(s) : NULL;
+	if (full) {
+		admin_reply(r->c, r->frame->correlation, ERR_RESOURCE_EXHAUSTED, full, 0);
+		return ERR_OK;
+	}
 	if (!log_has_room(s, 64 << 10) || tasks_queue_leaving(s->tasks, 0))
 		return ERR_AGAIN;
 	hold_urgent(s);

@@ -9,6 +9,7 @@
  * 3. It is freed when the backend and the helper thread are done with it. */
 #include "blob_upload.h"
 #include "broker/guests/guest_blobs.h"
+#include "broker/session/memory.h"
 
 #include <stdarg.h>
 
@@ -427,8 +428,12 @@ static bool put_refused(struct conn *c, const struct msg_blob_put *m)
 	char text[256];
 	blobs_get_stats(tasks_blobs(s->tasks), &stats);
 	uint64_t coming = upload_bytes_coming(d), room = d->backend->v->room(d->backend);
+	bool may_be_result = c->session->holder && tasks_holder_leases(c->session->holder) > 0;
+	const char *full = may_be_result ? NULL : memory_refusal(s);
 	if (s->stop.stage != STOP_NOT)
 		refuse(c, m->upload, ERR_UNAVAILABLE, k->stop_retry_ms, "the broker is stopping");
+	else if (full)
+		refuse(c, m->upload, ERR_RESOURCE_EXHAUSTED, BLOB_RETRY_MS, "%s", full);
 	else if (d->location == LOCATION_WRONG)
 		refuse(c, m->upload, ERR_UNAVAILABLE, BLOB_RETRY_MS, "%s", LOCATION_WRONG_TEXT);
 	else if (size > k->blob_max)

@@ -10,7 +10,8 @@ static enum err on_bind(const struct request *r)
 	char why[256];
 	if (!permit(r->c->session, ACCESS_CALL, r->msg->bind.service, why))
 		return request_refuse(r, ERR_PERMISSION, why);
-	return binding_bind(r->c, &r->msg->bind, r->text);
+	const char *full = memory_refusal(r->c->s);
+	return full ? request_refuse(r, ERR_RESOURCE_EXHAUSTED, full) : binding_bind(r->c, &r->msg->bind, r->text);
 }
 
 static enum err on_unbind(const struct request *r)

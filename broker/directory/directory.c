@@ -2,6 +2,7 @@
  * invariants stand in directory.h. */
 #include "directory.h"
 #include "broker/session/feature.h"
+#include "broker/session/memory.h"
 #include "broker/session/permit.h"
 #include "broker/session/quota.h"
 #include "broker/session/sysevent.h"
@@ -385,10 +386,11 @@ enum err directory_serve(struct session *session, const struct msg_serve *m, uin
 		return code;
 	if (!usage_may_serve(session, m->count, text))
 		return ERR_RESOURCE_EXHAUSTED;
-	if (d->bytes + bytes > BYTES_MAX)
+	uint64_t bytes_max = memory_bound(s, BYTES_MAX, 8); /* workers are admitted even when memory is full, so they have a fixed share */
+	if (d->bytes + bytes > bytes_max)
 		changes_forget(d); /* what was must not keep out what is */
-	if (m->count > session->entry_count + tenant_room(session->tenant, STOCK_ENTRIES, ENTRIES_MAX) ||
-	    bytes > tenant_room(session->tenant, STOCK_ENTRY_BYTES, BYTES_MAX)) {
+	if (m->count > session->entry_count + tenant_room(session->tenant, STOCK_ENTRIES, memory_bound(s, ENTRIES_MAX, 4096)) ||
+	    bytes > tenant_room(session->tenant, STOCK_ENTRY_BYTES, bytes_max)) {
 		(void)snprintf(text, 128, "SERVE.entries: the directory is full (%u entries, %zu bytes), or this principal has its part",
 			       d->entry_count, d->bytes);
 		return ERR_RESOURCE_EXHAUSTED;

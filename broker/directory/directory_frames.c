@@ -1,7 +1,10 @@
 /* broker/directory/directory_frames.c: the directory as a feature: its frames, and sessions that come and go. */
 #include "broker/session/feature.h"
+#include "broker/session/memory.h"
 #include "broker/session/permit.h"
 #include "directory.h"
+
+enum { FEW_WATCHES = 256 }; /* these are allowed when memory is full, so that an operator can still look at the directory */
 
 static enum err on_watch(const struct request *r)
 {
@@ -9,7 +12,8 @@ static enum err on_watch(const struct request *r)
 	const struct msg_watch *m = &r->msg->watch;
 	if (m->service.len > 0 && !permit(r->c->session, ACCESS_SEE, m->service, why))
 		return request_refuse(r, ERR_PERMISSION, why);
-	return directory_watch(r->c, &r->msg->watch, r->text);
+	const char *full = r->c->s->tenants.used[STOCK_WATCHES] >= FEW_WATCHES ? memory_refusal(r->c->s) : NULL;
+	return full ? request_refuse(r, ERR_RESOURCE_EXHAUSTED, full) : directory_watch(r->c, &r->msg->watch, r->text);
 }
 
 static enum err on_unwatch(const struct request *r)

@@ -6,6 +6,8 @@
 #include "event_route.h"
 #include "event_system.h"
 
+enum { FEW_SUBSCRIPTIONS = 256 }; /* these are allowed when memory is full, so that an operator can still watch events */
+
 static enum err on_subscribe(const struct request *r)
 {
 	const struct msg_subscribe *m = &r->msg->subscribe;
@@ -14,6 +16,9 @@ static enum err on_subscribe(const struct request *r)
 		return request_refuse(r, ERR_PERMISSION, why); /* they tell of every vnet */
 	if (!permit_pattern(r->c->session, ACCESS_SUBSCRIBE, m->pattern, m->descendants, why))
 		return request_refuse(r, ERR_PERMISSION, why);
+	const char *full = r->c->s->tenants.used[STOCK_SUBSCRIPTIONS] >= FEW_SUBSCRIPTIONS ? memory_refusal(r->c->s) : NULL;
+	if (full)
+		return request_refuse(r, ERR_RESOURCE_EXHAUSTED, full);
 	return event_subscribe(r->c, &r->msg->subscribe, r->frame->correlation, r->text);
 }
 

@@ -348,6 +348,11 @@ bool schedules_fit(const struct schedules *s, uint64_t whose, struct span name, 
 	       portion_fits(&s->byte_portions, whose, bytes - MIN_OF(bytes, old ? old->spec.len : 0), s->bytes, SCHEDULES_BYTES_MAX);
 }
 
+uint64_t schedules_bytes(const struct schedules *s)
+{
+	return s->bytes;
+}
+
 uint32_t schedules_count(const struct schedules *s)
 {
 	return s->count;

@@ -1,23 +1,60 @@
 /* broker/session/memory.c: the contract, and what happens at which level, stand in memory.h. */
 #include "memory.h"
 
+#include <errno.h>
+
 #include "audit.h"
 #include "feature.h"
+#include "part.h"
 #include "sysevent.h"
 
 enum { PAUSE_MS = 1000, RETRY_MS = 50, SURVEY_MS = 100, CONN_BYTES = 1280, SESSION_BYTES = 1280, PENDING_BYTES = sizeof(struct pending) };
+enum {
+	TIGHT_MS = 3000,  /* if slowing down has not helped for so long, new work is refused */
+	SAMPLE_MS = 20,   /* between two measurements by the system */
+	TRIM_MS = 5000,   /* between two trims of the heap while memory is tight and nothing else calls for one */
+	TASK_BYTES = 400, /* the most that applying one new task usually adds: its object, timer and share of a checkpoint */
+};
 
-uint64_t memory_used(const struct shard *s)
+static uint64_t tracked(const struct shard *s)
 {
 	struct tls_heap_stats tls = { .used = 0 };
 	if (s->tls.ctx)
 		tls_heap_get(&tls);
-	uint64_t used = s->config.memory_base + s->conns.buffer_bytes + s->conns.spare_in.cap + tasks_memory(s->tasks) +
+	uint64_t used = s->config.memory_base + s->conns.buffer_bytes + s->conns.spare_in.cap + parts_memory(&s->state) +
 			log_memory(s->log) + tls.used + (uint64_t)s->pendings.cap * PENDING_BYTES + s->counters.conns * (sizeof(struct conn) + CONN_BYTES) +
-			s->counters.sessions * (sizeof(struct session) + SESSION_BYTES);
+			s->counters.sessions * (sizeof(struct session) + SESSION_BYTES) + s->tenants.used[STOCK_CALL_BYTES];
 	for (const struct feature *const *f = s->features; *f; f++)
 		used += (*f)->memory ? (*f)->memory(s) : 0;
 	return used;
+}
+
+uint64_t memory_used(const struct shard *s)
+{
+	return tracked(s) + s->memory.untracked;
+}
+
+static uint64_t measured_beyond(const struct shard *s, uint64_t sum, bool trim)
+{
+	uint64_t measured = s->config.process_memory(s->config.ctx, trim);
+	return measured - MIN_OF(measured, sum);
+}
+
+/* Trimming walks the whole heap, so it is done only where free pages may be what keeps work out. */
+static void sample(struct shard *s, uint64_t sum)
+{
+	struct memory *m = &s->memory;
+	uint64_t cap = s->config.memory_cap, now_ms = s->clock.now_ms;
+	if (!s->config.process_memory || now_ms < m->sample_ms)
+		return;
+	m->sample_ms = now_ms + SAMPLE_MS;
+	m->untracked = measured_beyond(s, sum, false);
+	m->trimmed_untracked = MIN_OF(m->trimmed_untracked, m->untracked);
+	bool grown = m->untracked > m->trimmed_untracked + cap / 32, stuck = m->level >= MEMORY_TIGHT && now_ms >= m->trim_ms;
+	if (m->untracked == 0 || sum + m->untracked < cap - cap / 4 || !(grown || stuck))
+		return;
+	m->trimmed_untracked = m->untracked = measured_beyond(s, sum, true);
+	m->trim_ms = now_ms + TRIM_MS;
 }
 
 static const char *const names[] = { "fine", "short", "tight", "full" };
@@ -31,8 +68,12 @@ static void enter(struct shard *s, enum memory_level level)
 {
 	enum memory_level was = s->memory.level;
 	s->memory.level = level;
+	if (was < MEMORY_TIGHT)
+		s->memory.tight_ms = s->clock.now_ms;
 	shard_note(s, level > was ? SHARD_WARN : SHARD_INFO, "memory", "level", "level=%s used=%llu cap=%llu", names[level],
 		   (unsigned long long)s->memory.used, (unsigned long long)s->config.memory_cap);
+	if (s->idle)
+		return;
 	sys_event(s, "limit.memory", "\"level\":\"%s\",\"used\":%llu,\"cap\":%llu", names[level], (unsigned long long)s->memory.used,
 		  (unsigned long long)s->config.memory_cap);
 	if (level == MEMORY_FULL)
@@ -41,12 +82,16 @@ static void enter(struct shard *s, enum memory_level level)
 
 void memory_look(struct shard *s)
 {
-	uint64_t cap = s->config.memory_cap, used;
+	uint64_t cap = s->config.memory_cap;
 	if (cap == 0)
 		return;
-	s->memory.used = used = memory_used(s);
+	uint64_t used = tracked(s);
+	sample(s, used);
+	s->memory.used = used += s->memory.untracked;
 	s->memory.peak = MAX_OF(s->memory.peak, used);
-	const enum memory_level up = level_of(used, cap), down = level_of(used + cap / 64, cap); /* a level is left a little below it */
+	enum memory_level up = level_of(used, cap), down = level_of(used + cap / 64, cap); /* a level is left a little below it */
+	if (down >= MEMORY_TIGHT && s->memory.level >= MEMORY_TIGHT && s->clock.now_ms - s->memory.tight_ms >= TIGHT_MS)
+		up = down = MEMORY_FULL;
 	if (up > s->memory.level || down < s->memory.level)
 		enter(s, up > s->memory.level ? up : down);
 	bool small = s->memory.level >= MEMORY_SHORT || (s->memory.small && used > cap / 2);
@@ -78,14 +123,31 @@ static bool has_its_portion(struct shard *s, const struct session *session)
 	return mine >= cap / 64 && portion_room(session->tenant->key, mine, s->memory.used, cap - cap / 8) == 0;
 }
 
+/* Tasks take their memory when they are applied, and one batch can hold hundreds of thousands. */
+static bool may_be_full_soon(const struct shard *s)
+{
+	uint64_t coming = tasks_unapplied(s->tasks) * TASK_BYTES;
+	return coming > 0 && level_of(s->memory.used + coming, s->config.memory_cap) == MEMORY_FULL && log_has_unapplied(s->log);
+}
+
+const char *memory_refusal(struct shard *s)
+{
+	if (s->memory.level < MEMORY_FULL)
+		return NULL;
+	s->counters.memory_refused_total++;
+	return s->config.memory_limit ? "the broker is at its memory_cap: finish or purge tasks, or raise the memory limit of its container"
+				      : "the broker is at its memory_cap: only what settles tasks is taken";
+}
+
 enum err memory_gate(struct conn *c, const char **text)
 {
 	struct shard *s = c->s;
 	uint64_t held = c->traffic->held_ms;
+	if (s->config.memory_cap > 0 && s->memory.level < MEMORY_FULL && may_be_full_soon(s))
+		return ERR_AGAIN;
 	traffic_of(c)->held_ms = 0;
 	if (s->memory.level == MEMORY_FULL) {
-		s->counters.memory_refused_total++;
-		*text = "the broker is at its memory_cap: only what settles tasks is taken";
+		*text = memory_refusal(s);
 		return ERR_RESOURCE_EXHAUSTED;
 	}
 	if (s->memory.level >= MEMORY_SHORT && has_its_portion(s, c->session)) {
@@ -113,4 +175,47 @@ bool memory_may_retry(struct shard *s)
 		return false;
 	s->memory.retry_ms = s->clock.now_ms + RETRY_MS;
 	return true;
+}
+
+bool memory_allows_fork(const struct shard *s, uint64_t state_bytes)
+{
+	uint64_t limit = s->config.memory_limit;
+	return limit == 0 || !s->log || memory_used(s) + state_bytes <= limit - limit / 8;
+}
+
+/* ---- opening a store ---- */
+
+static void too_large(const struct shard *s)
+{
+	char text[300];
+	(void)snprintf(text, sizeof text, "the store needs more memory than the container's limit of %llu MiB; nothing is lost. Raise the "
+		       "limit, then finish or purge tasks before you lower it again. To try anyway, set memory_cap above the limit",
+		       (unsigned long long)(s->config.memory_limit >> 20));
+	s->config.fatal(s->config.ctx, text, ENOMEM);
+}
+
+void memory_check_opening(void *shard)
+{
+	enum { STEP_BYTES = 1 << 20 };
+	struct shard *s = shard;
+	uint64_t state = parts_memory(&s->state), needed = s->config.memory_base + state;
+	if (s->config.open_memory_max == 0 || state < s->memory.state_checked + STEP_BYTES)
+		return;
+	if (s->config.process_memory) /* it sees the checkpoint that is being read, but not yet the latest growth */
+		needed = MAX_OF(needed, s->config.process_memory(s->config.ctx, false) + state - s->memory.state_checked);
+	s->memory.state_checked = state;
+	if (needed > s->config.open_memory_max)
+		too_large(s);
+}
+
+void memory_begin_opening(struct shard *s)
+{
+	if (s->config.open_memory_max == 0)
+		return;
+	if (s->config.process_memory) /* a node that opens its store again has just freed the previous state */
+		(void)s->config.process_memory(s->config.ctx, true);
+	int64_t checkpoint = s->io->v->size_of(s->io, "checkpoint");
+	if (checkpoint > 0 && 2 * (uint64_t)checkpoint > s->config.open_memory_max) /* the file, and at least as much for its content */
+		too_large(s);
+	tasks_on_growth(s->tasks, memory_check_opening, s);
 }

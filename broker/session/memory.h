@@ -2,15 +2,16 @@
  *
  *   each turn -> sum of the parts -> level;   SUBMIT, PUBLISH, CALL -> MEMORY gate -> now, later, or RESOURCE_EXHAUSTED
  *
- * The sum is of what can grow: buffers of connections, the machine of tasks and what a checkpoint of it needs, the cache of the log,
- * events, updates, TLS, the directory, connections and sessions; and a base for what does not. It is what was asked for, not what the
- * system counts: the allocator's own share is in the margin between the last level and the cap.
+ * The sum is of what can grow: buffers of connections, the durable state and what a checkpoint of it needs, the cache of the log,
+ * events, calls, updates, TLS, the directory, connections and sessions; and a base for what does not. If the system measures more than
+ * that sum, the measurement counts. So fragmentation, and growth that no part reports, also lead to a refusal.
  *
  *   SHORT  3/4 of the cap      caches give back: the log keeps an eighth of cache_bytes, until half of the cap is free
  *                              new work of a tenant that has its portion is refused
  *   TIGHT  7/8                 connections that bring new work are read again after PAUSE_MS for each frame of it
- *   FULL   15/16               new work is refused; settling, questions, credit and logins go on
- *   over the cap               the connection that holds most of the buffers is closed
+ *   FULL   15/16, or TIGHT     new work, definitions and subscriptions are refused, and schedules wait; settling, questions, credit
+ *          for TIGHT_MS        and logins go on
+ *   over the cap               the connection that holds most of the buffers is closed; deliveries slow down (broker/work/throttle.h)
  *
  * 1. Nothing that makes things smaller is ever refused or paused because of memory, but where it stands behind new work on the same
  *    connection: then it waits for PAUSE_MS at most.
@@ -23,7 +24,21 @@ uint64_t memory_used(const struct shard *s);
 void memory_look(struct shard *s); /* once a turn */
 /* May this connection bring new work? ERR_OK, ERR_AGAIN (pause it), ERR_RESOURCE_EXHAUSTED with text. */
 enum err memory_gate(struct conn *c, const char **text) MUST_CHECK;
+/* For other requests that add state: the text to refuse one with (RESOURCE_EXHAUSTED), or NULL if there is room. */
+const char *memory_refusal(struct shard *s);
+/* `max`, or fewer under a cap: one for each `cap_each` bytes of it. */
+static inline uint64_t memory_bound(const struct shard *s, uint64_t max, uint64_t cap_each)
+{
+	return s->config.memory_cap ? MIN_OF(max, s->config.memory_cap / cap_each) : max;
+}
 /* A paused frame is looked at anew now and then only: each time it is copied. */
 bool memory_may_retry(struct shard *s);
 /* When paused connections are to be tried again (monotonic); UINT64_MAX = whenever there is a turn. */
 uint64_t memory_retry_ms(const struct shard *s);
+/* Does the container have room for a forked checkpoint, even if every page of the state changes meanwhile and is copied? */
+bool memory_allows_fork(const struct shard *s, uint64_t state_bytes);
+
+/* While the store opens, these call config.fatal before it outgrows open_memory_max, where the system would kill the process without a
+ * message. The first registers the second with tasks_on_growth; call the second after each replayed record, too. */
+void memory_begin_opening(struct shard *s);
+void memory_check_opening(void *shard);

@@ -195,14 +195,26 @@ void parts_checkpoint(const struct state *x, struct buf *out)
 	memcpy(out->data + start + sizeof head, entries, head.count * sizeof *entries);
 }
 
-uint64_t parts_checkpoint_size(const struct state *x)
+/* All but the tasks. Each of these takes about as many bytes in memory as in a checkpoint. */
+static uint64_t other_parts_bytes(const struct state *x)
 {
-	enum { OTHERS = 1 << 18 }; /* types, schedules, blocks, redrives, access: few and small */
 	struct topics_stats topics;
 	struct blobs_stats blobs;
 	topics_get_stats(tasks_topics(x->tasks), &topics);
 	blobs_get_stats(tasks_blobs(x->tasks), &blobs);
-	return tasks_checkpoint_size(x->tasks) + topics.retained_bytes + blobs.memory + identities_bytes(x->identities) + OTHERS;
+	return topics.retained_bytes + blobs.memory + identities_bytes(x->identities) + types_schema_bytes(x->types) +
+	       schedules_bytes(x->schedules);
+}
+
+uint64_t parts_checkpoint_size(const struct state *x)
+{
+	enum { OTHERS = 1 << 18 }; /* names of types, blocks, redrives, access: few and small */
+	return tasks_checkpoint_size(x->tasks) + other_parts_bytes(x) + OTHERS;
+}
+
+uint64_t parts_memory(const struct state *x)
+{
+	return tasks_memory(x->tasks) + 2 * other_parts_bytes(x);
 }
 
 static enum err damaged(char text[256], const char *what)

@@ -30,6 +30,8 @@ void parts_apply(struct state *x, const struct log_entry *entry, const struct lo
 void parts_checkpoint(const struct state *x, struct buf *out);
 /* How large a checkpoint would be now, rather more than less. */
 uint64_t parts_checkpoint_size(const struct state *x);
+/* Memory that the state takes, plus what a checkpoint of it would take. Constant time. */
+uint64_t parts_memory(const struct state *x);
 enum err parts_restore(struct state *x, struct span checkpoint, char text[256]) MUST_CHECK;
 
 /* record_known.c, for log_config. ERR_OK, or ERR_FOREIGN and a text: a later version has written it. ctx is not used. */

@@ -329,6 +329,10 @@ struct memory { /* memory.h */
 	bool small; /* the cache of the log is */
 	struct map64 by_vnet;
 	uint64_t survey_ms; /* until when that is good */
+	uint64_t tight_ms;  /* when the level last reached MEMORY_TIGHT */
+	uint64_t untracked, sample_ms;       /* bytes that the system measured beyond our own sum; when to measure again */
+	uint64_t trimmed_untracked, trim_ms; /* `untracked` after the heap was last trimmed; when to trim it again */
+	uint64_t state_checked;              /* while the store opens: size of the state at the last check against the limit */
 };
 
 enum { ERR_CODES_MAX = 128 };

@@ -88,7 +88,9 @@ static void on_apply(void *ctx, const struct log_entry *entry, const struct log_
 {
 	struct shard *s = shard_of(ctx);
 	parts_apply(&s->state, entry, record, live, &s->applied);
-	if (!live && s->live)
+	if (!s->live)
+		memory_check_opening(s);
+	else if (!live)
 		followed(s, record);
 	if (!live || !s->live)
 		return;
@@ -106,6 +108,13 @@ static void on_salvaged(void *ctx, log_readable *readable, void *readable_ctx)
 		tasks_salvaged(s->tasks, readable, readable_ctx, dates_resume(schedules_dates(s->state.schedules), 1, s->clock.date_ms));
 	losses_print(&cost, text);
 	shard_note(s, SHARD_ERROR, "log", "loss", "%s: what lost entries did is undone; tasks set aside are dead letters of class DAMAGED", text);
+}
+
+/* 0 has the log make the checkpoint in the loop, without a second process. */
+static uint64_t on_checkpoint_size(void *ctx)
+{
+	uint64_t bytes = parts_checkpoint_size(ctx);
+	return memory_allows_fork(shard_of(ctx), bytes) ? bytes : 0;
 }
 
 static void on_fetched(void *ctx, uint64_t addr)
@@ -225,6 +234,8 @@ static enum err open_log(struct shard *s, char text[256])
 		.note = on_log_note,
 	};
 	state_attach(&s->state, &config);
+	config.checkpoint_size = on_checkpoint_size;
+	memory_begin_opening(s);
 	enum err e = log_open(&config, &s->log, text);
 	if (e == ERR_OK)
 		log_scrub(s->log, k->scrub_rate);
@@ -429,6 +440,7 @@ enum err shard_open_with(const struct shard_config *config, const struct feature
 		shard_set_tls(s, config->tls);
 	if (e == ERR_OK && !config->cluster)
 		e = shard_lead(s, text);
+	tasks_on_growth(s->tasks, NULL, NULL);
 	if (e == ERR_OK && !config->cluster)
 		e = listen_all(s, text);
 	if (e != ERR_OK) {
@@ -560,6 +572,7 @@ static void follow(struct shard *s)
 	if (s->permits_due)
 		permits_run(s);
 	s->more = conn_tls_run(s);
+	memory_look(s);
 	if (!s->leads) {
 		conn_retry_paused(s);
 		tenants_run(s);

@@ -37,6 +37,8 @@ struct shard_config {
 	uint32_t sessions_max;        /* live ones and those in grace (2 * conns_max) */
 	uint64_t memory_max;          /* bytes in buffers of all connections (1 GiB) */
 	uint64_t memory_cap, memory_base; /* of the process, see memory.h (0 = none); what it takes that the shard does not see */
+	uint64_t memory_limit;        /* of the container; 0 = none */
+	uint64_t open_memory_max;     /* a store that needs more memory is not opened: `fatal` is called. 0 = no limit */
 	uint64_t out_buffer_soft;     /* no new deliveries to a connection with more behind what is being sent (1 MiB) */
 	uint64_t out_buffer_max;      /* a slow reader is disconnected above this (64 MiB) */
 	uint32_t handshake_ms;        /* (LIMIT_HANDSHAKE_MS) */
@@ -104,6 +106,8 @@ struct shard_config {
 	/* What this process has cost so far, for process_cpu_seconds_total and process_resident_bytes of shard_stats. May be NULL:
 	 * then they are left out. */
 	void (*process_stats)(void *ctx, double *cpu_seconds, double *resident_bytes);
+	/* Bytes that the system charges to this process and cannot reclaim. With `trim`, free heap pages are returned first. May be NULL. */
+	uint64_t (*process_memory)(void *ctx, bool trim);
 };
 
 /* Opens the store (blocks for recovery), then listens. ERR_* of log_open; ERR_UNAVAILABLE when an url cannot be listened on;

@@ -263,6 +263,11 @@ void types_drop_alias(struct types *t, struct type *type, struct span alias)
 
 /* ---- looking ---- */
 
+uint64_t types_schema_bytes(const struct types *t)
+{
+	return t->schema_bytes;
+}
+
 uint32_t types_count(const struct types *t)
 {
 	return t->type_count;

@@ -73,6 +73,7 @@ enum err types_restore(struct types *t, struct span section, char text[256]) MUS
 /* ---- looking ---- */
 
 uint32_t types_count(const struct types *t);
+uint64_t types_schema_bytes(const struct types *t); /* of all schemas together */
 /* By name; borrowed until the generation changes. Without the schema's bytes. */
 void types_info(const struct types *t, uint32_t index, struct type_info *out);
 bool types_show(const struct types *t, struct span name, struct type_info *out); /* with them */

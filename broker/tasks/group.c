@@ -296,15 +296,16 @@ static bool groups_room(const struct tasks *t, const struct submit_view *v)
 enum err group_portion(const struct tasks *t, const struct submit_view *v, char text[256])
 {
 	struct span name = v->group.len > 0 && !group_find(t, v->group) ? v->group : v->after_group;
+	uint32_t ranges_max = (uint32_t)within_budget(t, MEMBER_RANGES_MAX, 512), groups_max = (uint32_t)within_budget(t, GROUPS_MAX, 4096);
 	if (v->group.len > 0 &&
-	    !portion_fits(&t->range_portions, tasks_tenant(t, vnet_of(v->group)), 1, t->range_count - t->range_gone, MEMBER_RANGES_MAX)) {
-		(void)snprintf(text, 256, "this vnet has its part of the %u stretches of members that there can be", MEMBER_RANGES_MAX);
+	    !portion_fits(&t->range_portions, tasks_tenant(t, vnet_of(v->group)), 1, t->range_count - t->range_gone, ranges_max)) {
+		(void)snprintf(text, 256, "this vnet has its part of the %u stretches of members that there can be", ranges_max);
 		return ERR_RESOURCE_EXHAUSTED;
 	}
 	if (name.len == 0 || group_find(t, name) ||
-	    portion_fits(&t->group_portions, tasks_tenant(t, vnet_of(name)), 1, t->groups.count, GROUPS_MAX))
+	    portion_fits(&t->group_portions, tasks_tenant(t, vnet_of(name)), 1, t->groups.count, groups_max))
 		return ERR_OK;
-	(void)snprintf(text, 256, "this vnet has its part of the %u groups that there can be", GROUPS_MAX);
+	(void)snprintf(text, 256, "this vnet has its part of the %u groups that there can be", groups_max);
 	return ERR_RESOURCE_EXHAUSTED;
 }
 

@@ -154,6 +154,7 @@ static size_t note_text(char *out, size_t room, struct span text)
 void history_add(struct tasks *t, struct hot *h, const struct settlement *s)
 {
 	struct life *l = life_of(t, h);
+	t->queues[class_queue(h->class) - 1]->failures++;
 	if (l->note_count < LIMIT_HISTORY) {
 		l->notes = mem_resize(t, l->notes, l->note_count * sizeof *l->notes, (l->note_count + 1) * sizeof *l->notes);
 		l->note_count++;
@@ -251,7 +252,7 @@ enum err yield_take(struct tasks *t, struct hot *h, const struct report_item *i,
 		return ERR_AGAIN;
 	if (number >= LIMIT_YIELDS)
 		return ERR_TOO_BIG;
-	if (!portion_fits(&t->yield_portions, tasks_tenant(t, vnet_of_task(t, h)), 1, t->yields_kept, YIELDS_KEPT_MAX))
+	if (!portion_fits(&t->yield_portions, tasks_tenant(t, vnet_of_task(t, h)), 1, t->yields_kept, within_budget(t, YIELDS_KEPT_MAX, 256)))
 		return ERR_RESOURCE_EXHAUSTED;
 	const struct yield_source source = { offset, h, { h->task, number, i->size, h->acquired, h->epoch },
 					     report_payload_kind(i->flags) };

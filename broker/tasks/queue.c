@@ -368,6 +368,12 @@ uint32_t tasks_queue_find(const struct tasks *t, struct span name)
 	return id && !t->queues[id - 1]->proposed_create ? id : 0;
 }
 
+struct queue_load tasks_queue_load(const struct tasks *t, uint32_t queue)
+{
+	const struct queue *q = t->queues[queue - 1];
+	return (struct queue_load){ q->leased, q->done, q->failures };
+}
+
 void tasks_queue_info(const struct tasks *t, uint32_t queue, struct queue_info *out)
 {
 	ENSURE(queue > 0 && queue <= t->queue_count);

@@ -48,9 +48,17 @@ struct hot_page_slab {
 };
 _Static_assert(sizeof(struct hot_page_slab) == PAGE_SLAB_BYTES, "a page finds its slab by its address");
 
+void tasks_on_growth(struct tasks *t, void (*grows)(void *ctx), void *ctx)
+{
+	t->grows = grows;
+	t->grows_ctx = ctx;
+}
+
 void *mem_resize(struct tasks *t, void *old, size_t old_size, size_t new_size)
 {
 	t->memory = t->memory - old_size + new_size;
+	if (t->grows && new_size > old_size)
+		t->grows(t->grows_ctx);
 	if (new_size == 0) {
 		free(old);
 		return NULL;
@@ -191,6 +199,8 @@ static void slab_add(struct tasks *t)
 	struct hot_slab *slab = aligned_alloc(64, sizeof *slab);
 	ENSURE(slab != NULL);
 	t->memory += sizeof *slab;
+	if (t->grows)
+		t->grows(t->grows_ctx);
 	slab->free = NULL;
 	slab->used = 0;
 	for (uint32_t i = SLAB_HOTS; i-- > 0;) {

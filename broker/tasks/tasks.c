@@ -415,12 +415,22 @@ void tasks_get_stats(const struct tasks *t, struct tasks_stats *out)
 			    t->scratch_texts.cap + t->found.cap;
 }
 
-enum { CHECKPOINT_BYTES = 96 }; /* of an object, without its history; all else is small beside them */
+/* In a checkpoint: a task object without its history; a key, producer, group or waiting task, on average; a small table entry. */
+enum { CHECKPOINT_BYTES = 96, CHECKPOINT_ITEM_BYTES = 56, CHECKPOINT_ENTRY_BYTES = 24 };
 
 uint64_t tasks_memory(const struct tasks *t)
 {
+	uint64_t items = t->keys.end - t->keys.first + t->producers.count + t->groups.count + t->waits.count;
+	uint64_t entries = (uint64_t)t->edge_count + t->range_count + t->moved.count;
+	uint64_t checkpoint = (uint64_t)t->hots.count * CHECKPOINT_BYTES + t->notes_kept * sizeof(struct attempt_note) +
+			      items * CHECKPOINT_ITEM_BYTES + entries * CHECKPOINT_ENTRY_BYTES;
 	return t->memory + t->scratch_items.cap + t->scratch_sources.cap + t->scratch_yields.cap + t->scratch_texts.cap + t->found.cap +
-	       (uint64_t)t->hots.count * CHECKPOINT_BYTES + t->notes_kept * sizeof(struct attempt_note);
+	       checkpoint;
+}
+
+uint64_t tasks_unapplied(const struct tasks *t)
+{
+	return tasks_next_number(t) - t->next_task;
 }
 
 uint64_t tasks_memory_of_scope(const struct tasks *t, uint64_t scope)

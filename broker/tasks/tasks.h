@@ -49,6 +49,7 @@ struct tasks_config {
 	uint64_t key_window_ms;    /* idempotency keys */
 	uint64_t cancel_grace_ms;  /* a silent worker is overruled after this */
 	uint64_t limbo_ms;         /* after a restart: how long the holders of noted leases are waited for */
+	uint64_t memory_budget;    /* lowers the fixed limits on groups, yields and last values to fit so many bytes; 0 = it does not */
 	bool auto_create;          /* a submit to an unknown queue makes it */
 	struct queue_settings defaults;
 	uint32_t epoch;            /* of the leases this process gives; where the log has yet to say it: tasks_set_epoch */
@@ -154,6 +155,10 @@ uint64_t tasks_owner_tasks(const struct tasks *t, struct span principal, uint32_
 bool tasks_owned_by(struct tasks *t, uint64_t task, struct span principal);
 /* What the machine takes of memory, and what a checkpoint of it would take besides. */
 uint64_t tasks_memory(const struct tasks *t);
+/* Calls `grows` whenever a table or the pool of task objects has grown, before the new memory is touched. NULL ends that. */
+void tasks_on_growth(struct tasks *t, void (*grows)(void *ctx), void *ctx);
+/* Tasks that were proposed and are not applied yet. */
+uint64_t tasks_unapplied(const struct tasks *t);
 /* Estimates of who holds how much of it: for keys and producers; for all else, added to portions (portion.h). */
 struct map64;
 uint64_t tasks_memory_of_scope(const struct tasks *t, uint64_t scope);
@@ -395,6 +400,9 @@ bool tasks_queue_room(const struct tasks *t, uint32_t queue, uint32_t count); /*
 /* PATTERN=WEIGHT lines. */
 void tasks_queue_weights(const struct tasks *t, uint32_t queue, struct buf *out);
 void tasks_queue_info(const struct tasks *t, uint32_t queue, struct queue_info *out);
+/* Tasks leased now; tasks done so far; failed attempts that this process has recorded. */
+struct queue_load { uint64_t leased, done, failures; };
+struct queue_load tasks_queue_load(const struct tasks *t, uint32_t queue);
 /* Tasks of a queue (0 = of all) in one state (TASK_UNKNOWN = any, those settled and kept included), from `cursor` (0 = start)
  * on, by number. Returns how many; *next 0 = no more. Bounded work. */
 uint32_t tasks_list(struct tasks *t, uint32_t queue, enum task_state state, uint64_t cursor, uint32_t limit, uint64_t *out,

@@ -247,6 +247,7 @@ struct queue {
 	uint64_t kept;                  /* final ones that are not dead letters and still have an object */
 	/* (v) */
 	uint64_t ready, leased, scheduled, dead, proposed;
+	uint64_t failures;              /* attempts that were added to the history of a task */
 	struct queue_waits waits;
 	struct age_mark dated;          /* the task of the checkpoint whose record was read last */
 	struct lane_slot *slots;
@@ -354,6 +355,8 @@ struct tasks {
 	bool begun;               /* (v) views are kept up */
 	struct beginning begin;   /* (v) */
 	uint64_t memory;          /* (v) */
+	void (*grows)(void *ctx); /* (v) see tasks_on_growth */
+	void *grows_ctx;
 	uint64_t random;          /* (v) */
 	uint64_t proposed_task;   /* (v) behind the numbers that records on their way take */
 	struct salvage salvage;   /* (v) */
@@ -436,6 +439,12 @@ struct tasks {
 	struct task_times times;
 	struct ages ages;
 };
+
+/* `max`, or fewer if there is a memory budget: one for each `budget_each` bytes of it. Only for proposals, since nodes may differ. */
+static inline uint64_t within_budget(const struct tasks *t, uint64_t max, uint64_t budget_each)
+{
+	return t->config.memory_budget ? MIN_OF(max, t->config.memory_budget / budget_each) : max;
+}
 
 /* age.c */
 void age_mark(struct tasks *t); /* time has gone on */

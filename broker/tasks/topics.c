@@ -477,7 +477,7 @@ bool topics_retained_room(const struct tasks *t, struct span vnet, const struct 
 	const struct retained *old = value_find(p, value_hash(p, vnet, head->type, head->key), vnet, head->type, head->key);
 	uint64_t whose = tasks_tenant(t, vnet), more = bytes - MIN_OF(bytes, old ? value_bytes(old) : 0);
 	return portion_fits(&p->value_portions, whose, !old, p->retained_count, RETAINED_VALUES_MAX) &&
-	       portion_fits(&p->byte_portions, whose, more, p->retained_bytes, RETAINED_BYTES_MAX);
+	       portion_fits(&p->byte_portions, whose, more, p->retained_bytes, within_budget(t, RETAINED_BYTES_MAX, 16));
 }
 
 bool topics_propose_retain(struct tasks *t, struct log *log, struct span vnet, const struct event_head *head, struct span frame,

@@ -440,6 +440,8 @@ static bool park(struct shard *s, struct outlet *o, struct ready_run *run, enum 
 
 void deliver_retry(struct shard *s)
 {
+	for (struct chain_node *n; (n = s->work->throttles.held.first) != NULL; chain_leave(n))
+		make_runnable(s, CONTAINER_OF(n, struct outlet, throttle.held));
 	if (s->work->outlets_broken == 0 || s->clock.now_ms < s->work->broken_retry_ms)
 		return;
 	for (uint32_t i = 0; i < s->work->outlet_cap; i++) {
@@ -484,8 +486,10 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	struct submit_record r;
 	if (o->parked || o->broken_task || !o->filled)
 		return false;
-	const uint32_t portion = o->linked > 1 ? o->portion : (uint32_t)DELIVER_TASKS_MAX;
-	if (!outlet_peek(s, o, MIN_OF(portion, outlet_credit_max(o)), &run))
+	uint32_t portion = o->linked > 1 ? o->portion : (uint32_t)DELIVER_TASKS_MAX;
+	if (s->config.memory_cap > 0)
+		portion = throttle_allow(s, &s->work->throttles, &o->throttle, o->queue, portion);
+	if (portion == 0 || !outlet_peek(s, o, MIN_OF(portion, outlet_credit_max(o)), &run))
 		return false;
 	enum err e = log_fetch(s->log, run.addr, &record);
 	if (e == ERR_OK)

@@ -131,7 +131,8 @@ static uint64_t work_next_ms(const struct shard *s)
 {
 	if (s->work->runnable && s->stop.stage == STOP_NOT)
 		return 0;
-	return s->work->outlets_broken > 0 ? s->work->broken_retry_ms : UINT64_MAX;
+	uint64_t throttled_ms = s->work->throttles.held.first ? s->clock.now_ms + THROTTLE_RETRY_MS : UINT64_MAX;
+	return MIN_OF(throttled_ms, s->work->outlets_broken > 0 ? s->work->broken_retry_ms : UINT64_MAX);
 }
 
 static bool work_run(struct shard *s)

@@ -5,6 +5,7 @@
 #pragma once
 
 #include "broker/directory/directory.h"
+#include "throttle.h"
 
 struct outlet; /* outlet.h */
 struct entry_kind;
@@ -34,6 +35,7 @@ struct work {
 	uint32_t outlet_cap, outlets_broken;
 	uint64_t broken_retry_ms;    /* when the held queues are tried again */
 	struct outlet *runnable, **runnable_tail;
+	struct throttles throttles;
 	struct outlet *parked;       /* wait for a read */
 	struct outlet *asking;       /* have pairs of group and slot that were not asked for yet */
 	uint32_t asks_left;
