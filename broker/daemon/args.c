@@ -2,6 +2,7 @@
  *
  * In the flow: before it. A mistake is said in one line on standard error and ends the start with EXIT_USAGE. */
 #include "args.h"
+#include "backend.h"
 
 #include "broker/settings/config_override.h"
 #include "broker/settings/config_variables.h"
@@ -207,6 +208,14 @@ static enum err read_config_file(const char *path, struct config *c, char text[C
 	return e;
 }
 
+/* A data directory that does not exist yet will be made in its parent. */
+static uint64_t volume_bytes(const char *data)
+{
+	char parent[LIMIT_TEXT_BYTES];
+	backend_dir_of(data, parent);
+	return host_disk_bytes(host_is_missing(data) ? parent : data);
+}
+
 static enum err read_settings(const struct command_line *line, struct config *c, char text[CONFIG_TEXT])
 {
 	const struct option *options = (const struct option *)(const void *)line->settings.data;
@@ -217,16 +226,19 @@ static enum err read_settings(const struct command_line *line, struct config *c,
 		e = config_set(c, options[i].key->name, options[i].value, *config_line(c, options[i].key) != CONFIG_LINE_COMMAND, text);
 	if (e == ERR_OK)
 		e = config_check_variables(c, text);
+	c->volume_bytes = volume_bytes(c->data);
 	return e == ERR_OK ? config_check(c, text) : e;
 }
 
-static enum err take(struct args *args, int argc, char **argv, struct command_line *line, char text[CONFIG_TEXT])
+static enum err take(struct args *args, int argc, char **argv, const struct container *container, struct command_line *line,
+		     char text[CONFIG_TEXT])
 {
 	*args = (struct args){ .argc = argc, .argv = argv };
 	*line = (struct command_line){ .file = NULL };
 	config_init(&args->config);
 	args->config.home = host_home();
 	args->config.environment = environ;
+	args->config.container = *container;
 	enum err e = read_command_line(args, line, text);
 	if (e == ERR_OK && !line->help && !line->version)
 		e = read_settings(line, &args->config, text);
@@ -238,7 +250,9 @@ bool args_parse(struct args *args, int argc, char **argv, int *code)
 {
 	char text[CONFIG_TEXT];
 	struct command_line line;
-	enum err e = take(args, argc, argv, &line, text);
+	struct container container;
+	container_read("", &container);
+	enum err e = take(args, argc, argv, &container, &line, text);
 	/* A start and --check-config report the warnings themselves. Before an error they may explain it. */
 	const struct buf *warnings = &args->config.warnings;
 	if (warnings->len > 0 && (e != ERR_OK || args->command || args->print_config))
@@ -254,5 +268,5 @@ bool args_parse(struct args *args, int argc, char **argv, int *code)
 enum err args_again(const struct args *now, struct args *out, char text[CONFIG_TEXT])
 {
 	struct command_line line;
-	return take(out, now->argc, now->argv, &line, text);
+	return take(out, now->argc, now->argv, &now->config.container, &line, text); /* the sandbox hides the cgroup */
 }

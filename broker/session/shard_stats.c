@@ -37,6 +37,7 @@ static void put_shard(struct shard *s, struct figures *o)
 	figure(o, "memory_used_bytes", (double)memory_used(s));
 	figure(o, "memory_peak_bytes", (double)s->memory.peak);
 	figure(o, "memory_cap_bytes", (double)s->config.memory_cap);
+	figure(o, "memory_limit_bytes", (double)s->config.memory_limit);
 	figure(o, "memory_level", s->memory.level);
 	PUT("", c, memory_paused_total);
 	PUT("", c, memory_refused_total);
@@ -155,6 +156,7 @@ static void put_log(struct shard *s, struct figures *o)
 	figure(o, "log_scrub_passes_total", (double)scrub.passes);
 	figure(o, "log_scrub_read_errors_total", (double)scrub.read_errors);
 	PUT("log_", scrub, damaged_segments);
+	figure(o, "log_segment_size_bytes", (double)s->config.segment_bytes);
 	figure(o, "log_full", log_room(s->log) == LOG_ROOM_OK ? 0 : 1);
 }
 

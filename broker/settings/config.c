@@ -140,7 +140,8 @@ const struct config_key config_keys[] = {
 
 	{ "memory_cap", CONFIG_SIZE, AT(memory_cap_bytes), 0, 1024 * GIB, 0, NULL,
 	  "Memory of the whole process. From three quarters of it caches shrink, from seven eighths new work is read more slowly,\n"
-	  "near it new work is refused with RESOURCE_EXHAUSTED while tasks are settled. 0 = no cap." },
+	  "near it new work is refused with RESOURCE_EXHAUSTED while tasks are settled. 0 = no cap.\n"
+	  "If you do not set it and the container (cgroup) has a memory limit, it is half of that. Defaults of buffers shrink to fit it." },
 
 	{ "queues_max", CONFIG_INT, AT(queues_max), 1, 60000, 10000, NULL,
 	  "Queues; slots of removed ones are used again only when all others are taken." },
@@ -218,7 +219,7 @@ const struct config_key config_keys[] = {
 	  "The same, of one session." },
 
 	{ "segment_size", CONFIG_SIZE, AT(segment_bytes), LIMIT_SEGMENT_BYTES_MIN, 4 * GIB, DEFAULT_SEGMENT_BYTES, NULL,
-	  "Size of one file of the log; a multiple of 4KiB, at least twice batch_size." },
+	  "Size of one file of the log; a multiple of 4KiB, at least twice batch_size. The default shrinks on a volume below 3GiB." },
 	{ "batch_size", CONFIG_SIZE, AT(batch_bytes), 64 * KIB, LIMIT_BATCH_BYTES, LIMIT_BATCH_BYTES, NULL,
 	  "Most bytes that one turn of the loop writes and syncs at once." },
 	{ "cache_size", CONFIG_SIZE, AT(cache_bytes), 1 * MIB, 1024 * GIB, DEFAULT_CACHE_BYTES, NULL,
@@ -395,6 +396,16 @@ static void print_origin(const struct config *c, const struct config_key *k, FIL
 		(void)fprintf(out, "# Set by %.*s.\n", (int)strcspn(origin, "\r\n"), origin);
 }
 
+static void print_fit(const struct config *c, const struct config_key *k, FILE *out)
+{
+	char reason[CONFIG_FIT_TEXT], usual[32];
+	if (c->fitted[k - config_keys] == FIT_NONE)
+		return;
+	config_fit_reason(c, (enum config_fit)c->fitted[k - config_keys], reason);
+	config_value_format(k->type, k->def, usual);
+	(void)fprintf(out, "# Instead of the default %s, derived from %s.\n", usual, reason);
+}
+
 void config_print(struct config *c, FILE *out)
 {
 	(void)fprintf(out, "# hillockd.conf: every setting of hillockd.\n"
@@ -409,7 +420,9 @@ void config_print(struct config *c, FILE *out)
 			config_value_format(k->type, k->min, min);
 			config_value_format(k->type, k->max, max);
 			config_value_format(k->type, *config_number(c, k), now);
-			(void)fprintf(out, "# From %s to %s.\n%s = %s\n", min, max, k->name, now);
+			(void)fprintf(out, "# From %s to %s.\n", min, max);
+			print_fit(c, k, out);
+			(void)fprintf(out, "%s = %s\n", k->name, now);
 		} else if (k->type == CONFIG_STRING) {
 			(void)fprintf(out, "%s = ", k->name);
 			print_quoted(*config_string(c, k), out);

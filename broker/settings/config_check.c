@@ -96,11 +96,6 @@ static enum err against(struct config *c, const char *key, const char *other, co
 	return relation(c, key, all, text);
 }
 
-uint64_t config_memory_base(const struct config *c)
-{
-	return c->recv_buffers * c->recv_buffer_bytes + 2 * c->batch_bytes + 16 * MIB;
-}
-
 static void defaults_give_way(struct config *c)
 {
 	if (c->segment_bytes < 2 * c->batch_bytes && is_default(c, "batch_size"))
@@ -189,6 +184,7 @@ static enum err check_tls(const struct config *c, char text[CONFIG_TEXT])
 enum err config_check(struct config *c, char text[CONFIG_TEXT])
 {
 	defaults_give_way(c);
+	config_fit(c);
 	if (strlen(c->node) > LIMIT_NAME_BYTES)
 		return relation(c, "node", "at most 255 bytes", text);
 	if (!node_ok(c->node))
@@ -218,7 +214,7 @@ enum err config_check(struct config *c, char text[CONFIG_TEXT])
 		return relation(c, "recv_buffers", "must be a power of two", text);
 	if (c->memory_cap_bytes > 0 && c->memory_cap_bytes < 2 * config_memory_base(c)) {
 		char what[200], least[32];
-		(void)snprintf(what, sizeof what, "must be at least twice recv_buffers * recv_buffer_size + 2 * batch_size + 16MiB, which is %s",
+		(void)snprintf(what, sizeof what, "must be at least %s: twice the memory for code, recv_buffers and two of batch_size",
 			       as_size(2 * config_memory_base(c), least));
 		return relation(c, "memory_cap", what, text);
 	}
@@ -347,5 +343,6 @@ void config_settle(struct config *c)
 	settle_blobs(c);
 	settle_out(c);
 	settle_cache(c);
+	config_warn_unfit(c);
 	tell_idle(c);
 }

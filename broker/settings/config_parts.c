@@ -14,6 +14,7 @@ struct tasks_config tasks_config_of(const struct config *c)
 		.producer_idle_ms = c->producer_idle_ms,
 		.key_window_ms = c->key_window_ms,
 		.cancel_grace_ms = c->cancel_grace_ms,
+		.memory_budget = c->container.memory_bytes ? config_memory_budget(c) : 0,
 		.auto_create = c->auto_create != 0,
 		.defaults = {
 			.length_max = (int64_t)c->queue_length_max,
@@ -29,6 +30,7 @@ struct tasks_config tasks_config_of(const struct config *c)
 
 struct shard_config shard_config_of(const struct config *c)
 {
+	const uint64_t kill_bytes = c->container.memory_kill_bytes;
 	return (struct shard_config){
 		.node = c->node,
 		.broker = "hillockd " HILLOCK_VERSION,
@@ -40,6 +42,8 @@ struct shard_config shard_config_of(const struct config *c)
 		.memory_max = c->buffers_max_bytes,
 		.memory_cap = c->memory_cap_bytes,
 		.memory_base = config_memory_base(c),
+		.memory_limit = c->container.memory_bytes,
+		.open_memory_max = c->memory_cap_bytes > kill_bytes ? 0 : kill_bytes - kill_bytes / 16,
 		.out_buffer_soft = c->conn_out_soft_bytes,
 		.out_buffer_max = c->conn_out_max_bytes,
 		.principal_sessions_max = (uint32_t)c->principal_sessions_max,

@@ -51,3 +51,9 @@ void config_place(const struct config *c, const struct config_key *k, const char
 
 /* config_cluster.c: its part of config_check. */
 enum err config_check_cluster(struct config *c, char text[CONFIG_TEXT]) MUST_CHECK;
+
+/* config_fit.c: its parts of config_check and config_settle, and a phrase such as "the data volume of 1GiB". */
+enum { CONFIG_FIT_TEXT = 80 };
+void config_fit(struct config *c);
+void config_warn_unfit(struct config *c);
+void config_fit_reason(const struct config *c, enum config_fit why, char out[CONFIG_FIT_TEXT]);

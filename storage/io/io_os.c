@@ -142,6 +142,7 @@ int io_os_open(const struct io_os_config *config, struct io **out, char text[256
 		return err;
 	}
 	os->spin_us = config->spin_us;
+	os->socket_bytes = (int)config->socket_bytes;
 	os->dir_fd = dir_fd;
 	os->wake_fd = wake_fd;
 	os->spare_fd = -1;

@@ -16,6 +16,7 @@ struct io_os_config {
 	uint32_t recv_buffers;      /* a power of two. epoll has one buffer, and uses this number to bound the reads of one reap */
 	uint32_t recv_buffer_bytes;
 	uint32_t spin_us;           /* how long reap polls for the next message before it sleeps; 0 = never */
+	uint32_t socket_bytes;      /* bounds what the kernel buffers for each accepted TCP client, in each direction; 0 = it decides */
 };
 
 /* Returns 0 and sets *out, or returns -errno with a message in `text`. io.backend describes the choice. */

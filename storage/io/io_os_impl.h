@@ -94,6 +94,7 @@ struct os {
 	/* reaping */
 	uint32_t callbacks;       /* ran since the current reap began */
 	uint32_t spin_us;
+	int socket_bytes;
 	uint32_t batch_average;   /* completions per reap, in eighths, moving */
 	struct spin spin;
 	uint64_t useful_ns;       /* when something last completed */

@@ -233,7 +233,8 @@ static void look_disk(struct doctor *d)
 		row(d, "disk", "skip", "only an administrator may ask");
 		return;
 	}
-	bool few = *left < (double)(1ull << 30) || *left < *used / 10;
+	const double *segment = figure(d, "log_segment_size_bytes"); /* smaller on a small volume */
+	bool few = *left < fmin(1 << 30, segment ? 16 * *segment : INFINITY) || *left < *used / 10;
 	row(d, "disk", *full > 0 ? "fail" : few ? "warn" : "ok", "%.1f GB are free, the log takes %.1f GB%s", *left / 1e9, *used / 1e9,
 	    *full > 0 ? ": no new tasks are taken" : "");
 }
@@ -334,8 +335,15 @@ static void look_memory(struct doctor *d)
 {
 	static const char *const states[] = { "ok", "warn", "warn", "fail" };
 	const double *level = figure(d, "memory_level"), *cap = figure(d, "memory_cap_bytes"), *used = figure(d, "memory_used_bytes");
+	const double *limit = figure(d, "memory_limit_bytes");
 	if (!level || !cap || !used)
 		row(d, "memory", "skip", "only an administrator may ask");
+	else if (limit && *limit > 0 && (*cap <= 0 || *cap > *limit * 3 / 4))
+		row(d, "memory", *level >= 3 ? "fail" : "warn", "%.0f MB are in use; memory_cap is off or too large for the container's limit of "
+		    "%.0f MB, so the broker can be killed", *used / 1e6, *limit / 1e6);
+	else if (limit && *limit > 0)
+		row(d, "memory", states[MIN_OF((uint32_t)*level, 3u)], "%.0f MB of a memory_cap of %.0f MB are in use; the container's limit is "
+		    "%.0f MB", *used / 1e6, *cap / 1e6, *limit / 1e6);
 	else if (*cap <= 0)
 		row(d, "memory", "ok", "%.0f MB are in use, there is no memory_cap", *used / 1e6);
 	else

@@ -1,0 +1,165 @@
+/* broker/settings/config_fit.c: lowers defaults to fit the container's memory limit and CPU quota, memory_cap, and the data volume.
+ *
+ * 1. A value that the operator has set is never changed here. If it cannot fit, there is a warning.
+ * 2. Defaults only shrink, and stay within the bounds and relations of their settings. So what config_print writes can be read back.
+ * 3. Nothing that is derived here is compared between the nodes of a cluster.
+ *
+ * memory_cap is half of the limit. The other half is for pages that are copied while a checkpoint is forked, for the kernel, for other
+ * processes in the container, and for tasks that grow after they were accepted. */
+#include "broker/session/defaults.h"
+#include "config_table.h"
+
+#define BATCH_LEAST ((uint64_t)LIMIT_PAYLOAD_BYTES + LIMIT_META_BYTES) /* holds the largest payload */
+
+/* Each default is at most the budget divided by `divisor`. */
+struct share { const char *name; uint64_t divisor; };
+
+static const struct share buffers[] = {
+	{ "cache_size", 8 }, { "buffers_max", 4 }, { "tls_memory_max", 4 }, { "blob_memory", 16 },
+};
+/* What stays for hours after its task is done must not be able to fill the cap alone. With its part of a checkpoint, a result takes
+ * 320 bytes, a key 130, a producer 200 and a recent task 80. A connection takes 3 KiB here, and more than that in the kernel. */
+static const struct share counts[] = {
+	{ "retained_max", 1024 }, { "keys_max", 512 }, { "producers_max", 2048 }, { "recent_max", 4096 }, { "watches_max", 512 },
+	{ "conns_max", 32 * KIB },
+};
+
+static bool is_set(struct config *c, const char *name)
+{
+	return *config_line(c, config_key_find(name)) != 0;
+}
+
+static void derive(struct config *c, const char *name, uint64_t value, enum config_fit why)
+{
+	const struct config_key *k = config_key_find(name);
+	*config_number(c, k) = value;
+	c->fitted[k - config_keys] = (uint8_t)why;
+}
+
+static void shrink(struct config *c, const char *name, uint64_t most, enum config_fit why)
+{
+	const struct config_key *k = config_key_find(name);
+	most = MAX_OF(k->type == CONFIG_SIZE ? most / MIB * MIB : most, k->min);
+	if (!is_set(c, name) && most < *config_number(c, k))
+		derive(c, name, most, why);
+}
+
+static uint64_t power_of_two_below(uint64_t value)
+{
+	return value ? 1ull << (63 - __builtin_clzll(value)) : 0;
+}
+
+static const char *size_text(uint64_t bytes, char out[32])
+{
+	config_value_format(CONFIG_SIZE, bytes, out);
+	return out;
+}
+
+uint64_t config_memory_budget(const struct config *c)
+{
+	uint64_t half = c->container.memory_bytes ? MAX_OF(c->container.memory_bytes / 2 / MIB, 1u) * MIB : 0;
+	return half && c->memory_cap_bytes ? MIN_OF(half, c->memory_cap_bytes) : MAX_OF(half, c->memory_cap_bytes);
+}
+
+uint64_t config_memory_base(const struct config *c)
+{
+	uint64_t budget = config_memory_budget(c), code = budget ? MIN_OF(MAX_OF(budget / 8, 6 * MIB), 16 * MIB) : 16 * MIB;
+	return c->recv_buffers * c->recv_buffer_bytes + 2 * c->batch_bytes + code;
+}
+
+/* Left to itself the kernel buffers megabytes for each slow reader. Above this limit that is less harm than a small window. */
+uint32_t config_socket_bytes(const struct config *c)
+{
+	return c->container.memory_bytes < GIB ? (uint32_t)(c->container.memory_bytes / 1024) : 0;
+}
+
+static void fit_memory(struct config *c)
+{
+	const uint64_t budget = config_memory_budget(c);
+	const enum config_fit why = budget == c->memory_cap_bytes ? FIT_CAP : FIT_MEMORY;
+	if (budget == 0)
+		return;
+	for (size_t i = 0; i < COUNT_OF(buffers); i++)
+		shrink(c, buffers[i].name, budget / buffers[i].divisor, why);
+	shrink(c, "batch_size", MAX_OF(budget / 32, BATCH_LEAST), why);
+	shrink(c, "recv_buffers", power_of_two_below(budget / 32 / c->recv_buffer_bytes), why);
+	shrink(c, "conn_out_max", MAX_OF(MAX_OF(budget / 8, 2 * BATCH_LEAST), align_up(c->conn_out_soft_bytes, MIB)), why);
+	if (c->container.memory_bytes == 0)
+		return;
+	for (size_t i = 0; i < COUNT_OF(counts); i++)
+		shrink(c, counts[i].name, budget / counts[i].divisor, why);
+	shrink(c, "sessions_max", 2 * c->conns_max, why);
+	if (!is_set(c, "memory_cap"))
+		derive(c, "memory_cap", MIN_OF(MAX_OF(budget, align_up(2 * config_memory_base(c), MIB)), 1024 * GIB), FIT_MEMORY);
+}
+
+/* The log keeps up to five segments free or allocated ahead: a tenth of the volume at most. */
+static void fit_volume(struct config *c)
+{
+	if (c->volume_bytes == 0)
+		return;
+	uint64_t least = is_set(c, "batch_size") ? align_up(2 * c->batch_bytes, MIB) : 2 * BATCH_LEAST;
+	shrink(c, "segment_size", MAX_OF(power_of_two_below(c->volume_bytes / 48), least), FIT_VOLUME);
+	if (!is_set(c, "segment_size"))
+		shrink(c, "batch_size", c->segment_bytes / 2, FIT_VOLUME);
+	if (c->cluster_count > 0)
+		shrink(c, "cluster_keep", c->volume_bytes / 4, FIT_VOLUME);
+}
+
+void config_fit(struct config *c)
+{
+	fit_volume(c);
+	fit_memory(c);
+	if (c->container.cpu_permille > 0 && c->container.cpu_permille < 1000) /* polling would use up the quota */
+		shrink(c, "spin", 0, FIT_CPU);
+}
+
+void config_warn_unfit(struct config *c)
+{
+	char limit_text[32], text[32];
+	const uint64_t limit = c->container.memory_bytes, cap = c->memory_cap_bytes;
+	if (limit == 0)
+		return;
+	(void)size_text(limit, limit_text);
+	if (cap == 0)
+		config_warn(c, "memory_cap = 0 turns the cap off, so the broker can be killed at the container's memory limit of %s; remove the "
+			    "setting to derive a cap from the limit", limit_text);
+	else if (cap > limit - limit / 4)
+		config_warn(c, "memory_cap = %s does not fit the container's memory limit of %s, so the broker can be killed; %s",
+			    size_text(cap, text), limit_text,
+			    is_set(c, "memory_cap") ? "half of the limit is safe" : "raise the limit, or lower batch_size and recv_buffers");
+	for (size_t i = 0; i < COUNT_OF(buffers); i++) {
+		uint64_t bytes = *config_number(c, config_key_find(buffers[i].name));
+		if (is_set(c, buffers[i].name) && bytes > limit / 2)
+			config_warn(c, "%s = %s does not fit the container's memory limit of %s; remove the setting to derive it from the limit",
+				    buffers[i].name, size_text(bytes, text), limit_text);
+	}
+}
+
+void config_fit_reason(const struct config *c, enum config_fit why, char out[CONFIG_FIT_TEXT])
+{
+	char size[32];
+	if (why == FIT_CPU)
+		(void)snprintf(out, CONFIG_FIT_TEXT, "the container's CPU quota of %g", (double)c->container.cpu_permille / 1000);
+	else if (why == FIT_VOLUME)
+		(void)snprintf(out, CONFIG_FIT_TEXT, "the data volume of %s", size_text(c->volume_bytes / MIB * MIB, size));
+	else if (why == FIT_CAP)
+		(void)snprintf(out, CONFIG_FIT_TEXT, "memory_cap = %s", size_text(c->memory_cap_bytes, size));
+	else
+		(void)snprintf(out, CONFIG_FIT_TEXT, "the container's memory limit of %s", size_text(c->container.memory_bytes, size));
+}
+
+bool config_fit_summary(struct config *c, enum config_fit why, char out[CONFIG_TEXT])
+{
+	char reason[CONFIG_FIT_TEXT], value[32];
+	config_fit_reason(c, why, reason);
+	const int head = snprintf(out, CONFIG_TEXT, "derived from %s:", reason);
+	int len = head;
+	for (uint32_t i = 0; i < config_key_count && len < CONFIG_TEXT; i++) {
+		if (c->fitted[i] != why)
+			continue;
+		config_value_format(config_keys[i].type, *config_number(c, &config_keys[i]), value);
+		len += snprintf(out + len, (size_t)(CONFIG_TEXT - len), " %s=%s", config_keys[i].name, value);
+	}
+	return len > head;
+}
