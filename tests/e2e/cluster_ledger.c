@@ -1,6 +1,6 @@
 /* tests/e2e/cluster_ledger.c: steady load on a cluster, and the ledger of its clients; cluster_faults.py does the harm.
  *
- *	cluster_ledger URL [TYPE]
+ *	[HILLOCK_TOKEN_FILE=FILE] [HILLOCK_TLS_CA=FILE] cluster_ledger URL [TYPE]
  *
  * For each byte on standard input it waits for the confirm of a new task, and prints the longest pause between confirms since the last
  * time, in ms. At the end of the input it drains and judges: nothing confirmed is lost, doubled or refused, nothing is settled twice, and
@@ -146,9 +146,10 @@ int main(int argc, char **argv)
 	run.fates = calloc(SERIALS_MAX, sizeof *run.fates);
 	run.serial_of = calloc(SERIALS_MAX, sizeof *run.serial_of);
 	ENSURE(argc >= 2 && head && run.fates && run.serial_of);
-	const struct hlk_options first = { .url = argv[1] };
+	const struct hlk_options first = { .url = argv[1], .token_file = getenv("HILLOCK_TOKEN_FILE"), .tls_ca = getenv("HILLOCK_TLS_CA") };
 	ENSURE(hlk_open(&first, &producer, NULL) == HLK_OK);
-	const struct hlk_options second = { .url = argv[1], .state = on_state, .beside = producer };
+	const struct hlk_options second = { .url = first.url, .token_file = first.token_file, .tls_ca = first.tls_ca, .state = on_state,
+					    .beside = producer };
 	const struct hlk_serve_options serve = { .type = type, .credit = CREDIT, .task = on_task };
 	ENSURE(hlk_open(&second, &worker, NULL) == HLK_OK && hlk_serve(worker, &serve, NULL) == HLK_OK);
 	hlk_on_settled(worker, on_settled, NULL);
