@@ -18,7 +18,7 @@ static void message(struct node_link *l, const struct node_msg *m)
 	char text[128];
 	size_t used;
 	ENSURE(l->was_open);
-	if (m->kind < NODE_HELLO || m->kind > NODE_TAKEN)
+	if (m->kind < NODE_HELLO || (m->kind > NODE_TAKEN && m->kind != NODE_RELAY))
 		return;
 	node_encode(&once, m);
 	ENSURE(node_decode(buf_span(&once), once.len, &again, &used, text) == ERR_OK && used == once.len);

@@ -244,7 +244,7 @@ static inline bool hello_equal(const struct msg_hello *a, const struct msg_hello
 	       a->features == b->features && memcmp(a->session, b->session, sizeof a->session) == 0 &&
 	       span_eq(a->client, b->client) && span_eq(a->token, b->token) && a->resume == b->resume &&
 	       span_eq(a->vnet, b->vnet) && span_eq(a->identity, b->identity) && a->force == b->force &&
-	       span_eq(a->release, b->release);
+	       span_eq(a->release, b->release) && span_eq(a->url, b->url);
 }
 
 static inline bool events_equal(const struct msg_events *a, const struct msg_events *b)
@@ -338,7 +338,7 @@ static inline bool msg_equal(const struct msg *a, const struct msg *b)
 	case FRAME_ERROR:
 		return a->error.code == b->error.code && span_eq(a->error.text, b->error.text) &&
 		       a->error.kind == b->error.kind && a->error.fatal == b->error.fatal &&
-		       a->error.retry_after_ms == b->error.retry_after_ms;
+		       a->error.retry_after_ms == b->error.retry_after_ms && a->error.store == b->error.store;
 	case FRAME_PING:
 	case FRAME_PONG: return a->ping.echo == b->ping.echo;
 	case FRAME_GOODBYE:

@@ -1,11 +1,13 @@
-/* broker/cluster/front.c: clients at a node: who is served, who waits, and who is sent where.
+/* broker/cluster/front.c: clients at a node: who is served, who waits, who is relayed, and who is sent where.
  *
  * 1. Only a leader that is sure of it hears more than questions about the node itself.
- * 2. A client is sent only to a node that has just said that it serves. Until there is one, its HELLO waits. */
+ * 2. A client is relayed or sent only to a node that has just said that it serves. Until there is one, its HELLO waits.
+ * 3. A connection is relayed at most once. */
 #include "broker/session/admission.h"
 #include "full_disk.h"
 
 enum { HELLO_WAITS_MS = 2000, LAG_ENTRIES = 100 /* still ready, under a leader of version 0.2.0, which sends no report */ };
+enum { RETRY_MS = 20, RELAY_SILENT_ELECTIONS = 2 };
 
 static const char second_store[] = "this node has created a second store although it is a member of an existing cluster: see its log";
 static const char stale[] = "this node is stale: its data is from before a recovery of another node, so it serves no clients. See its log";
@@ -15,7 +17,7 @@ static const char *barred(const struct node *n) { return n->founding.claimed_by[
 
 struct span front_url(const char *urls, const struct conn *c)
 {
-	bool tls = c && c->tls;
+	bool tls = c && door_origin(c).tls;
 	for (const char *at = urls; *at; at += *at == ',') {
 		if (url_is_tls(at) == tls)
 			return span_of(at, strcspn(at, ","));
@@ -100,32 +102,110 @@ static uint32_t hello_waits_ms(const struct node *n)
 	return 2 * here > n->peer_count + 1 ? HELLO_WAITS_MS : HELLO_WAITS_MS / 10;
 }
 
+static bool advertises(const char *urls, struct span url)
+{
+	for (const char *at = urls; *at; at += *at == ',') {
+		if (span_eq(span_of(at, strcspn(at, ",")), url))
+			return true;
+		at += strcspn(at, ",");
+	}
+	return false;
+}
+
+/* A client that has dialled an advertised address probably reaches the leader's too. If not, it comes back without HELLO.url. */
+static bool goes_direct(const struct node *n, const struct request *r, const struct node_link *leader)
+{
+	struct span dialled = r->msg->hello.url, url = front_url(leader->state.urls, r->c);
+	return dialled.len > 0 && url.len > 0 && advertises(n->state.urls, dialled) && !advertises(leader->state.urls, dialled);
+}
+
+static bool may_relay(const struct node *n, const struct conn *c, const struct node_link *leader)
+{
+	return (!leader || leader->state.flags & NODE_RELAYS) && !n->config.redirects && !conn_relayed_in(c) && !barred(n) && !n->removed;
+}
+
+/* The leader sends entries on the bulk link that it has dialled, so the other one is preferred. NULL: there is none now. */
+static struct node_link *relay_link(const struct node *n, const struct node_link *leader)
+{
+	struct node_link *best = NULL;
+	for (struct node_link *l = n->links.first; l; l = l->next)
+		if (l->bulk && l->paced && l->state.id == leader->state.id && link_counts(n, l) &&
+		    n->now_ms < l->heard_ms + n->config.election_ms && (!best || l->dialled))
+			best = l;
+	return best;
+}
+
+/* A leader that is running ends its relayed connections itself when it steps down. One that is frozen or cut off cannot. */
+void front_turn(struct node *n)
+{
+	const struct node_link *leader = leader_of(n);
+	if (leader || (n->shard && !n->shard->idle)) {
+		memcpy(n->last_leader.name, leader ? leader->peer.name : n->self.name, NODE_NAME);
+		n->last_leader.seen_ms = leader ? leader->heard_ms : n->now_ms;
+	}
+	if (n->relay.conns_out == 0)
+		return;
+	for (struct node_link *l = n->links.first; l; l = l->next) {
+		bool silent = n->now_ms >= l->heard_ms + (uint64_t)RELAY_SILENT_ELECTIONS * n->config.election_ms;
+		if (l->relay.outgoing > 0 && (silent || n->shard->leads || (leader && leader->state.id != l->state.id)))
+			relay_end_outgoing(&n->relay, l);
+	}
+	if (n->shard->conns.buffer_bytes > n->shard->config.memory_max + n->shard->config.memory_max / 8)
+		conn_shed(n->shard);
+}
+
+void front_probed(struct node *n, const struct node_link *l)
+{
+	if (!probe_ended(&n->probe, l, n->state.store, n->now_ms))
+		return;
+	probe_filter(&n->probe, n->config.advertise, n->state.urls);
+	n->state_ms = 0;
+	if (n->probe.result == PROBE_OTHER)
+		node_note(n, SHARD_WARN, "advertise", "%s in cluster_advertise leads to another service or broker, so clients are not told of it",
+			  n->probe.target.url);
+}
+
+static void explain(const struct node *n, const struct conn *c, const struct node_link *leader, char *text, size_t size)
+{
+	struct span url = front_url(leader ? leader->state.urls : "", c);
+	if (barred(n))
+		(void)snprintf(text, size, "%s: %s", n->self.name, barred(n));
+	else if (leader)
+		(void)snprintf(text, size, "%s does not lead, %s does%s%.*s", n->self.name, leader->peer.name, url.len ? ": " : "", (int)url.len,
+			       (const char *)url.data);
+	else if (n->last_leader.name[0])
+		(void)snprintf(text, size, "%s knows of no leader: the last known leader was %s, %llu s ago; see hillock cluster show", n->self.name,
+			       n->last_leader.name, (unsigned long long)(n->now_ms - MIN_OF(n->now_ms, n->last_leader.seen_ms)) / 1000);
+	else
+		(void)snprintf(text, size, "%s knows of no leader, and has seen none since it started; see hillock cluster show", n->self.name);
+}
+
 static enum err hello(const struct request *r)
 {
 	struct conn *c = r->c;
 	const struct shard *s = c->s;
-	const struct node *n = node_of(s);
+	struct node *n = node_of(s);
 	if (!s->idle || r->msg->hello.features & FEATURE_THIS_NODE) {
-		if (shard_is_open(s) && !s->config.open && !door_is_near(c))
+		if (shard_is_open(s) && !door_origin(c).open)
 			return request_refuse(r, s->idle ? ERR_UNAVAILABLE : ERR_PERMISSION,
-					      "there is no principal yet: add one on the machine of the leader, or set open");
+					      "there is no principal yet: add one on the machine of a node, or set open");
 		return ERR_OK;
 	}
 	const struct node_link *leader = leader_of(n);
+	bool able = may_relay(n, c, leader), relays = able && leader && !s->leads && !goes_direct(n, r, leader);
+	struct node_link *via = relays ? relay_link(n, leader) : NULL;
+	if (via && relay_begin(&n->relay, c, r->frame, via))
+		return ERR_OK;
 	bool early = s->clock.now_ms + s->config.handshake_ms < c->traffic->deadline_ms + hello_waits_ms(n);
-	if (!leader && early && !barred(n) && (c->traffic->retries > 0 || s->counters.conns <= s->config.handshakes_max / 2))
+	bool has_room = c->traffic->retries > 0 || s->counters.conns - n->relay.conns_out <= s->config.handshakes_max / 2;
+	if ((!leader || relays) && early && !barred(n) && has_room)
 		return ERR_AGAIN;
 	char text[400];
-	struct span url = front_url(leader ? leader->state.urls : "", c);
-	if (barred(n))
-		(void)snprintf(text, sizeof text, "%s: %s", n->self.name, barred(n));
-	else if (leader)
-		(void)snprintf(text, sizeof text, "%s does not lead, %s does: %.*s", n->self.name, leader->peer.name, (int)url.len,
-				(const char *)url.data);
-	else
-		(void)snprintf(text, sizeof text, "%s knows of no leader: see hillock cluster show", n->self.name);
-	conn_refuse(c, &(struct msg_error){ .code = ERR_UNAVAILABLE, .text = span_str(text), .kind = FRAME_HELLO, .fatal = true,
-					    .nodes = front_nodes(c) }, r->frame->correlation);
+	explain(n, c, leader, text, sizeof text);
+	struct span nodes = conn_relayed_in(c) ? span_of(NULL, 0) : front_nodes(c);
+	conn_refuse(c, &(struct msg_error){ .code = ERR_UNAVAILABLE, .text = span_str(text), .kind = FRAME_HELLO, .fatal = true, .nodes = nodes,
+					    .retry_after_ms = nodes.len ? 0 : RETRY_MS, .store = able && !relays ? n->state.store : 0 },
+		    r->frame->correlation);
 	return ERR_OK;
 }
 
@@ -133,8 +213,15 @@ enum err front_admit(const struct request *r)
 {
 	const struct shard *s = r->c->s;
 	uint16_t kind = r->frame->kind, verb = kind == FRAME_REQUEST ? r->msg->request.verb : VERB_NONE;
+	if (kind == NODE_HELLO) {
+		probe_answer(conn_out(r->c), node_of(s)->state.store);
+		conn_close(r->c);
+		return ERR_OK;
+	}
 	if (kind == FRAME_HELLO)
 		return hello(r);
+	if (verb == VERB_NODE_RELOAD && conn_relayed_in(r->c))
+		return request_refuse(r, ERR_WRONG_STATE, "this session is relayed to the leader: use hillock node reload of version 0.2.0 or later");
 	if (kind == FRAME_PING || kind == FRAME_PONG || kind == FRAME_GOODBYE || verb == VERB_CLUSTER_SHOW || verb == VERB_STATS ||
 	    verb == VERB_NODE_RELOAD)
 		return ERR_OK;

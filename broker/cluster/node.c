@@ -97,6 +97,8 @@ static void close_store(struct node *n)
 	pulls_cancel(n);
 	snapshot_forget(n);
 	repair_cancel(n);
+	relay_end_all(&n->relay);
+	links_write(&n->links); /* loading the store again may take seconds */
 	while (s && s->conns.first) {
 		s->stop.stage = STOP_DONE;
 		for (struct conn *c = s->conns.first; c; c = c->next)
@@ -178,6 +180,8 @@ static void tick(struct node *n)
 	char text[256];
 	n->tick_ms = n->now_ms + n->config.election_ms / LOG_BEATS;
 	peers_tick(n);
+	if (n->shard)
+		probe_tick(&n->probe, &n->links, n->now_ms);
 	founding_tick(n);
 	lineage_tick(n);
 	if (n->state.store == 0 && n->upkeep.retry_ms == 0 && founding_allowed(n))
@@ -201,6 +205,7 @@ void node_turn_until(struct node *n, uint64_t until_ns)
 	n->more = false;
 	look(n);
 	links_read(&n->links);
+	front_turn(n);
 	if (n->shard) {
 		n->shard->clock.stale = true;
 		shard_work(n->shard);
@@ -220,6 +225,7 @@ void node_turn_until(struct node *n, uint64_t until_ns)
 	pulls_run(n);
 	repair_run(n);
 	gives_run(n);
+	n->more = relay_run(&n->relay) || n->more;
 	links_write(&n->links);
 	if (n->stopping)
 		n->stopped = n->handover.stage == HANDOVER_NOT || n->reopen || n->standing.over;
@@ -259,14 +265,15 @@ static enum err listen_all(struct node *n, char text[256])
 {
 	const struct node_config *k = &n->config;
 	enum err e = shard_listen(n->io, k->link_listen[0] ? k->link_listen : n->self.url, NULL, text);
-	(void)snprintf(n->state.urls, NODE_URLS, "%s", k->advertise);
+	probe_open(&n->probe, k->redirects ? "" : k->advertise);
+	probe_filter(&n->probe, strcmp(k->advertise, "none") == 0 ? "" : k->advertise, n->state.urls);
 	for (uint32_t i = 0; i < k->listen_count && e == ERR_OK; i++) {
 		if (io_url_is_web(k->listen[i]))
 			continue;
 		e = shard_listen(n->io, k->listen[i], &k->ports_out[i], text);
 		advertise(n, k->listen[i], k->ports_out[i]);
 	}
-	if (e == ERR_OK && !n->state.urls[0])
+	if (e == ERR_OK && !n->state.urls[0] && !k->advertise[0])
 		node_note(n, SHARD_WARN, "no_url", "clients of other machines cannot be sent to this node: see listen and cluster_advertise");
 	return e;
 }
@@ -286,11 +293,12 @@ enum err node_open(const struct node_config *config, struct node **out, char tex
 	n->config = *config;
 	n->io = config->io;
 	n->cluster = (struct shard_cluster){ &n->group, admit, front_nodes, roster_request, view_figures, copies_followed,
-					     config->local_blobs ? spread_done : NULL, copies_here, copies_hurt, takeover_date };
+					     config->local_blobs ? spread_done : NULL, copies_here, copies_hurt, takeover_date, &n->relay.port };
 	n->time.fresh_ms = 4 * config->election_ms;
 	n->state.format = LOG_FORMAT;
 	(void)snprintf(n->state.release, sizeof n->state.release, "%s", config->release);
 	peers_open(n);
+	relay_open(&n->relay, &n->links);
 	read_nodes(n);
 	pulls_open(n);
 	e = open_store(n, false, text);
@@ -321,6 +329,7 @@ void node_close(struct node *n)
 	health_close(n);
 	gives_close(n);
 	links_close(&n->links);
+	relay_close(&n->relay);
 	buf_free(&n->urls);
 	free(n);
 }

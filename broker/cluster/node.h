@@ -21,13 +21,14 @@ struct node_config {
 	const char *const *listen;    /* for clients */
 	uint32_t listen_count;
 	uint16_t *ports_out;          /* room for listen_count */
-	const char *advertise;        /* URLs for clients, with commas; "": those that it listens on */
+	const char *advertise;        /* URLs for clients, with commas; "": those that it listens on; "none" */
 	struct span key;              /* keys.h */
 	char settings[NODE_SETTINGS]; /* conflict.h */
 	uint32_t election_ms;
 	uint64_t keep_bytes;
 	bool plain;                   /* links without TLS may leave this machine */
 	bool local_blobs;
+	bool redirects;               /* it takes no part in relaying: clients are sent to the leader */
 
 	void *ctx;
 	/* shard_open with these two in its settings; and shard_close. */

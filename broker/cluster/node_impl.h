@@ -5,7 +5,8 @@
 #include "certificate.h"
 #include "conflict.h"
 #include "dispatch.h"
-#include "broker/links/link.h"
+#include "broker/links/probe.h"
+#include "broker/relay/relay.h"
 #include "members.h"
 #include "node.h"
 #include "repair.h"
@@ -135,6 +136,8 @@ struct node {
 	uint64_t told_leader, snapshots_total, pulled_bytes_total;
 
 	struct links links;
+	struct relay relay;
+	struct probe probe;
 	struct dispatch dispatch;
 	struct progress progress;
 	struct peer peers[PEERS_MAX];
@@ -155,6 +158,7 @@ struct node {
 	struct upkeep upkeep;
 	struct announced announced;
 	struct buf urls;               /* of front_nodes */
+	struct { char name[NODE_NAME]; uint64_t seen_ms; } last_leader; /* for errors; "": none since this node started */
 };
 
 /* node.c */
@@ -183,6 +187,8 @@ enum err roster_request(struct conn *c, const struct msg_request *m, uint32_t co
 
 /* front.c */
 enum err front_admit(const struct request *r);
+void front_probed(struct node *n, const struct node_link *l); /* the link of a probe has ended */
+void front_turn(struct node *n); /* after links_read */
 struct span front_nodes(const struct conn *c);
 struct span front_url(const char *urls, const struct conn *c);
 

@@ -107,7 +107,7 @@ static void say_state(struct node_link *l)
 	const struct node *n = owner_of(l);
 	struct node_msg m = { .kind = NODE_STATE, .state = n->state };
 	takeover_tell(n, &m.state);
-	m.state.flags |= NODE_SERVES_RANGES;
+	m.state.flags |= NODE_SERVES_RANGES | (n->config.redirects ? 0 : NODE_RELAYS);
 	if (roster_named(n, l->peer.name))
 		m.state.flags |= NODE_NAMES_YOU | (members_find(log_members(n->log), l->state.id) >= 0 ? NODE_COUNTS_YOU : 0);
 	link_say(l, &m);
@@ -183,6 +183,8 @@ static void on_message(struct node_link *l, const struct node_msg *m)
 		return;
 	else if (m->kind == NODE_RAFT)
 		on_raft(n, l, &m->raft, m->bytes);
+	else if (m->kind == NODE_RELAY)
+		relay_hear(&n->relay, l, m);
 	else if (m->kind == NODE_GET)
 		give_asked(n, l, &m->file);
 	else if (m->kind == NODE_DATA && m->file.ticket == n->repair.source.ticket)
@@ -201,9 +203,12 @@ static void on_ended(struct node_link *l)
 {
 	struct node *n = owner_of(l);
 	struct peer *p = l->dialled && !l->bulk ? peer_named(n, l->peer.name) : NULL;
+	if (link_is_probe(l))
+		front_probed(n, l);
 	pulls_link_ended(n, l);
 	repair_link_ended(n, l);
 	gives_link_ended(n, l);
+	relay_link_ended(&n->relay, l);
 	if (n->log && !l->bulk && l->state.id != 0 && !is_foreign(n, &l->state))
 		log_gone(n->log, l->state.id);
 	if (!l->dialled && l->why[0])

@@ -236,6 +236,7 @@ void view_figures(struct shard *s, struct figures *out)
 	figure(out, "cluster_blobs_waiting", n->copies.by_number.count);
 	figure(out, "cluster_snapshots_total", (double)n->snapshots_total);
 	figure(out, "cluster_pulled_bytes_total", (double)n->pulled_bytes_total);
+	relay_figures(&n->relay, out);
 }
 
 static void tell_members(struct node *n, const struct node_report *report)

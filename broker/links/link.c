@@ -36,7 +36,7 @@ static void end(struct node_link *l, const char *lead, const char *why)
 
 static bool takes_more(struct node_link *l)
 {
-	if (l->out.len + pace_queued(&l->pace, LANE_ENTRIES) + pace_queued(&l->pace, LANE_FILES) > QUEUED_BYTES)
+	if (l->out.len + pace_queued_all(&l->pace) > QUEUED_BYTES)
 		cut(l);
 	return l->stage != LINK_ENDING;
 }
@@ -419,7 +419,7 @@ static void write_link(struct node_link *l)
 	if (l->stage == LINK_OPEN && l->ack.sent_us != 0)
 		node_encode(&l->out, &(struct node_msg){ .kind = NODE_ACK, .piece = l->ack });
 	l->ack.sent_us = 0;
-	if (l->stage == LINK_OPEN && pace_queued(&l->pace, LANE_ENTRIES) + pace_queued(&l->pace, LANE_FILES) > 0)
+	if (l->stage == LINK_OPEN && pace_queued_all(&l->pace) > 0)
 		pace_send(&l->pace, now_us(l->all), &l->out);
 	if (l->tls && l->out.len > 0 && tls_phase(l->tls) == TLS_OPEN) {
 		if (!tls_write(l->tls, buf_span(&l->out)))

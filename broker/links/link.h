@@ -9,6 +9,8 @@
 #include "address.h"
 #include "pace.h"
 #include "storage/io/io.h"
+#include "wire/base/chain.h"
+#include "wire/base/map64.h"
 #include "wire/msg/node.h"
 #include "wire/tls/tls.h"
 
@@ -43,6 +45,7 @@ struct node_link {
 	int64_t clock_ms;
 	bool starved, conflicts;
 	struct { uint64_t term, round, beat_ms; } raft; /* of the queued entries; the time of the latest heartbeat */
+	struct { struct map64 by_id; struct chain ready; uint32_t outgoing; } relay; /* the clients' connections that it carries */
 };
 
 struct links {

@@ -39,6 +39,11 @@ void pace_drop(struct pace *p, enum lane_kind lane)
 	x->queue.len = x->at = 0;
 }
 
+size_t pace_queued_all(const struct pace *p)
+{
+	return pace_queued(p, LANE_ENTRIES) + pace_queued(p, LANE_FILES) + pace_queued(p, LANE_RELAY);
+}
+
 bool pace_delivered(const struct pace *p, enum lane_kind lane) { return pace_queued(p, lane) == 0 && p->acked >= p->lanes[lane].end; }
 
 /* At the start of each period all congested links of a node hold back together. The queue drains, and they see the true round trip.
@@ -69,14 +74,16 @@ void pace_send(struct pace *p, uint64_t now_us, struct buf *out)
 		p->window = MIN_OF(p->window, (uint64_t)WINDOW_FIRST);
 	if (holds_back(p, now_us))
 		p->window = WINDOW_MIN;
-	while (pace_queued(p, LANE_ENTRIES) + pace_queued(p, LANE_FILES) > 0) {
-		enum lane_kind lane = (enum lane_kind)(pace_queued(p, (enum lane_kind)p->turn) > 0 ? p->turn : 1 - p->turn);
+	while (pace_queued_all(p) > 0) {
+		enum lane_kind lane = (enum lane_kind)p->turn;
+		while (pace_queued(p, lane) == 0)
+			lane = (enum lane_kind)((lane + 1) % LANES);
 		uint64_t room = p->window - MIN_OF(p->window, p->sent - p->acked);
 		uint64_t most = MIN_OF(MAX_OF(p->window / 8, (uint64_t)ACK_BYTES), (uint64_t)PIECE_MAX);
 		if (room < MIN_OF(pace_queued(p, lane), (size_t)ACK_BYTES))
 			return;
 		send_piece(p, lane, MIN_OF((uint64_t)pace_queued(p, lane), MIN_OF(room, most) / 8 * 8), now_us, out);
-		p->turn = 1 - lane;
+		p->turn = (lane + 1) % LANES;
 	}
 }
 

@@ -10,7 +10,7 @@
 
 #include "wire/msg/node.h"
 
-enum lane_kind { LANE_ENTRIES, LANE_FILES, LANES };
+enum lane_kind { LANE_ENTRIES, LANE_FILES, LANE_RELAY, LANES };
 
 struct lane {
 	struct buf queue;
@@ -37,6 +37,7 @@ void pace_free(struct pace *p);
 void pace_queue(struct pace *p, enum lane_kind lane, const struct node_msg *m);
 void pace_drop(struct pace *p, enum lane_kind lane); /* all that has not been sent, including the rest of a message */
 static inline size_t pace_queued(const struct pace *p, enum lane_kind lane) { return p->lanes[lane].queue.len - p->lanes[lane].at; }
+size_t pace_queued_all(const struct pace *p);
 bool pace_delivered(const struct pace *p, enum lane_kind lane); /* the peer has acknowledged all of it */
 
 void pace_send(struct pace *p, uint64_t now_us, struct buf *out); /* appends the pieces that the window allows */

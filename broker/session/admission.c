@@ -7,7 +7,8 @@
 
 #include "audit.h"
 #include "broker/state/hash.h"
-#include "session.h"
+#include "conn_tls.h"
+#include "feature.h"
 #include "sysevent.h"
 
 #include <arpa/inet.h>
@@ -62,6 +63,9 @@ static uint64_t key_of(const struct door *d, const char *peer, bool local)
 	struct span name = span_of(peer, colon ? (size_t)(colon - peer) : strlen(peer));
 	if (local)
 		name = span_str("unix");
+	const char *node = strchr(peer, '@'); /* the loopback address and the unix socket of another node are sources of their own */
+	if (node)
+		return bytes_hash(name, bytes_hash(span_str(node), d->seed)) | 1;
 	if (name.len > 2 && name.data[0] == '[' && name.len < sizeof host) {
 		memcpy(host, name.data + 1, name.len - 2);
 		host[name.len - 2] = '\0';
@@ -191,6 +195,20 @@ void door_left(struct conn *c)
 	}
 }
 
+/* ---- who is there ---- */
+
+struct origin door_origin(const struct conn *c)
+{
+	const struct shard *s = c->s;
+	if (conn_relayed_in(c))
+		return s->config.cluster->relay->origin(c);
+	int64_t uid = c->local ? s->io->v->peer_uid(s->io, c->io) : -1;
+	bool near = c->local || strncmp(c->peer, "127.", 4) == 0 || strncmp(c->peer, "[::1]", 5) == 0;
+	bool admin = s->config.admin_uid >= 0 && uid >= 0 && (uid == 0 || uid == s->config.admin_uid);
+	return (struct origin){ .certificate = conn_tls_principal(c), .uid = uid, .tls = c->tls != NULL, .near = near, .admin = admin,
+				.gateway = admin || (uid > 0 && uid == s->config.gateway_uid), .open = near || s->config.open };
+}
+
 /* ---- gateways ---- */
 
 bool door_forwarded(struct conn *c, struct span peer, bool believed)
@@ -218,7 +236,7 @@ const char *door_peer(const struct conn *c)
 
 static bool is_near_gateway(const struct conn *c)
 {
-	return door_is_near(c) && map64_find(&c->s->door->forwarded, (uintptr_t)c);
+	return door_origin(c).near && map64_find(&c->s->door->forwarded, (uintptr_t)c);
 }
 
 /* ---- wrong credentials ---- */
@@ -232,11 +250,6 @@ static void fade(const struct shard *s, struct source *x)
 	x->failed_ms += faded * (uint64_t)s->config.login_penalty_max_ms;
 }
 
-bool door_is_near(const struct conn *c)
-{
-	return c->local || strncmp(c->peer, "127.", 4) == 0 || strncmp(c->peer, "[::1]", 5) == 0;
-}
-
 static bool names_a_peer(struct shard *s, const struct frame *frame)
 {
 	char text[128];
@@ -248,7 +261,7 @@ bool door_may_login(const struct conn *c, const struct frame *hello, uint32_t *r
 	struct shard *s = c->s;
 	const struct source *x = source_of(c);
 	*retry_ms = 0;
-	if (c->local || s->clock.now_ms >= x->closed_until_ms || (door_is_near(c) && names_a_peer(s, hello)))
+	if (c->local || s->clock.now_ms >= x->closed_until_ms || (door_origin(c).near && names_a_peer(s, hello)))
 		return true;
 	*retry_ms = (uint32_t)MIN_OF(x->closed_until_ms - s->clock.now_ms, UINT32_MAX);
 	s->counters.logins_held_total++;

@@ -33,7 +33,15 @@ void door_passed(struct conn *c);
 /* It is gone. */
 void door_left(struct conn *c);
 
-bool door_is_near(const struct conn *c); /* of this machine */
+/* What the node that accepted a connection knows about its client, by that node's listeners and settings. */
+struct origin {
+	struct span certificate; /* the name in its verified certificate; borrowed from the connection */
+	int64_t uid;             /* on a unix socket; -1: unknown */
+	bool tls, near;          /* near: it runs on that node's machine */
+	bool admin, gateway;     /* its user administers the broker; is believed when it names a HELLO.peer */
+	bool open;               /* it may connect while there is no principal */
+};
+struct origin door_origin(const struct conn *c);
 /* May it try to log in? False: too many wrong credentials came from its source; not before *retry_ms have passed. */
 bool door_may_login(const struct conn *c, const struct frame *hello, uint32_t *retry_ms);
 /* Its credentials were wrong. Those of a gateway on this machine close no source: it knows whose they were, and holds that one back. */

@@ -20,6 +20,9 @@ enum { CLOSE_MS = 3000, KEEP_BYTES = 1024,
        SPARE_BYTES = 512 << 10, /* the largest memory for frames that is kept */
        SPARE_LEAST = 8 << 10 }; /* and given to one of which so much has come at once */
 
+static struct io *io_of(const struct conn *c) { return conn_relayed_in(c) ? &c->s->config.cluster->relay->io : c->s->io; }
+static void set_paused(struct conn *c, bool paused) { io_of(c)->v->pause(io_of(c), c->io, paused); }
+
 void conn_touch(struct conn *c)
 {
 	if (c->dirty || c->gone || !c->s->live) /* not live: all connections are being freed, and what ends may have something to tell */
@@ -66,6 +69,8 @@ void conn_close(struct conn *c)
 		return;
 	c->closing = true;
 	traffic_of(c)->deadline_ms = c->s->clock.now_ms + CLOSE_MS;
+	if (conn_relayed_out(c))
+		c->s->config.cluster->relay->ended(c);
 	buf_free(&traffic_of(c)->in);
 	unpause(c);
 	session_detach(c);
@@ -84,7 +89,7 @@ void conn_abort(struct conn *c, const char *why)
 	unpause(c);
 	session_lost(c->session, "%s", why);
 	session_detach(c);
-	c->s->io->v->close_conn(c->s->io, c->io, true);
+	io_of(c)->v->close_conn(io_of(c), c->io, true);
 }
 
 void conn_refuse(struct conn *c, const struct msg_error *error, uint32_t correlation)
@@ -129,6 +134,11 @@ static void conn_timer(struct shard *s, struct timer *t)
 			timer_set(s, t, c->traffic->deadline_ms);
 		return;
 	}
+	if (conn_relayed_out(c)) { /* the leader watches its deadlines */
+		traffic_shrink(c);
+		timer_set(s, t, now + beat);
+		return;
+	}
 	if (!c->session) {
 		if (now < c->traffic->deadline_ms) {
 			timer_set(s, t, c->traffic->deadline_ms);
@@ -143,7 +153,7 @@ static void conn_timer(struct shard *s, struct timer *t)
 		c->in_ms = now;
 		traffic_of(c)->frame_ms = c->traffic->frame_ms ? now : 0;
 		if (!c->paused)
-			s->io->v->pause(s->io, c->io, false);
+			set_paused(c, false);
 	}
 	bool read = !c->paused && !c->slowed;
 	if (c->traffic->frame_ms && read && now - c->traffic->frame_ms >= s->config.frame_ms) {
@@ -197,7 +207,7 @@ enum { FRAME_LOOKS = 6, REFUSAL_LOOKS = 32 };
 static void pause_reading(struct conn *c)
 {
 	c->paused = true;
-	c->s->io->v->pause(c->s->io, c->io, true);
+	set_paused(c, true);
 }
 
 static void retry(struct conn *c);
@@ -354,6 +364,11 @@ static void feed(struct conn *c, struct span bytes)
 {
 	struct traffic *tr = traffic_of(c);
 	while (bytes.len > 0 && !c->closing && !c->gone) {
+		if (conn_relayed_out(c)) {
+			keep(c, bytes);
+			c->s->config.cluster->relay->moved(c);
+			return;
+		}
 		if (c->paused) {
 			keep(c, bytes);
 			return;
@@ -401,7 +416,7 @@ static void slow_down(struct conn *c, uint64_t ms)
 		return;
 	c->slowed = true;
 	s->counters.conns_slowed_total++;
-	s->io->v->pause(s->io, c->io, true);
+	set_paused(c, true);
 }
 
 void conn_lift(struct conn *c)
@@ -434,7 +449,7 @@ static void on_received(void *owner, void *ctx, struct span bytes)
 void conn_plain(struct conn *c, struct span bytes)
 {
 	struct shard *s = c->s;
-	if (!c->session) {
+	if (!c->session && !conn_relayed_out(c)) {
 		if (bytes.len > LIMIT_HANDSHAKE_BYTES - c->traffic->handshake_bytes) {
 			s->counters.handshakes_failed_total++;
 			conn_error(c, ERR_TOO_BIG, "more bytes than a handshake may have", 0, 0, true);
@@ -467,7 +482,7 @@ static void retry(struct conn *c)
 	}
 	conn_account(c);
 	if (!c->paused && !c->slowed && !c->gone && !c->closing)
-		s->io->v->pause(s->io, c->io, false);
+		set_paused(c, false);
 }
 
 void conn_retry_paused(struct shard *s)
@@ -528,7 +543,7 @@ static void send_next(struct conn *c)
 	c->send_busy = true;
 	c->out_ms = s->clock.now_ms;
 	s->counters.bytes_out_total += tr->sending.len;
-	s->io->v->send(s->io, c->io, buf_span(&tr->sending));
+	io_of(c)->v->send(io_of(c), c->io, buf_span(&tr->sending));
 	if (c->starved && conn_waiting(c) <= conn_soft(c))
 		conn_unblock(c);
 }
@@ -551,7 +566,7 @@ static void conn_flush(struct conn *c)
 	send_next(c);
 	if (!c->send_busy && c->closing && !c->close_started) {
 		c->close_started = true;
-		s->io->v->close_conn(s->io, c->io, false);
+		io_of(c)->v->close_conn(io_of(c), c->io, false);
 	}
 }
 
@@ -597,6 +612,8 @@ static void on_sent(void *owner, void *ctx, int res)
 			conn_unblock(c);
 		if (c->session)
 			FEATURES_CALL(s, sent, c);
+		else if (conn_relayed_out(c))
+			s->config.cluster->relay->moved(c);
 		if (conn_queued(c) > 0 || c->traffic->file || c->closing)
 			conn_touch(c);
 	}
@@ -653,6 +670,8 @@ static void on_closed(void *owner, void *ctx, int res)
 	if (c->tls)
 		conn_tls_closed(c, res);
 	door_left(c);
+	if (conn_relayed_out(c))
+		s->config.cluster->relay->ended(c);
 	if (c->paused)
 		route_last_words(c);
 	unpause(c);

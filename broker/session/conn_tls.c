@@ -8,6 +8,7 @@
  * 4. How the end came is told apart: close_notify is an end, an end of stream without it may have cut something off. */
 #include "conn_tls.h"
 
+#include "feature.h"
 #include "permit.h"
 
 enum { RECHECKS_A_TURN = 16 };
@@ -98,6 +99,8 @@ static bool recheck(struct conn *c)
 	shard_note(s, SHARD_INFO, "tls", "distrusted", "peer=%s name=%s text=%s", c->peer, t->principal ? t->principal : "", text);
 	if (c->session)
 		permit_end(c->session, why);
+	else if (conn_relayed_out(c))
+		s->config.cluster->relay->distrusted(c, why);
 	else
 		conn_error(c, ERR_PERMISSION, why, 0, 0, true);
 	return true;

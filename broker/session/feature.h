@@ -75,6 +75,17 @@ enum err shard_open_with(const struct shard_config *config, const struct feature
  *
  * The shard opens as a follower: it applies, and no feature has begun. It leads once; after that its node closes it. */
 struct blob;
+/* All that a shard knows of the relay (broker/relay/relay.h). */
+struct relay_port {
+	/* Of connections that are relayed to this node. */
+	struct io io;                                  /* send, pause and close_conn only */
+	struct origin (*origin)(const struct conn *c); /* admission.h */
+	/* Of connections that this node relays to the leader. They never have a session here. */
+	bool (*carries)(const struct conn *c);         /* `c` is one of them */
+	void (*moved)(struct conn *c);                 /* bytes were added to traffic.in, or have left traffic.sending */
+	void (*ended)(struct conn *c);                 /* nothing more will be read; the relay may take traffic.in */
+	void (*distrusted)(struct conn *c, const char *why); /* its certificate is no longer accepted */
+};
 struct shard_cluster {
 	const struct log_group *group;
 	frame_handler *admit;                        /* sees each frame first; `msg` only of HELLO and REQUEST. ERR_OK: it is handled */
@@ -87,7 +98,16 @@ struct shard_cluster {
 	enum err (*blob_here)(struct shard *s, const struct blob *b); /* ERR_AGAIN: it is coming; ERR_UNAVAILABLE: not now */
 	void (*blob_hurt)(struct shard *s, const struct blob *b);
 	uint64_t (*date)(struct shard *s, uint64_t wall_ms); /* the date by the majority of the clocks; wall_ms is this node's */
+	struct relay_port *relay;
 };
+/* A connection that a follower relays to this node has no socket. Its io.slot has this bit. */
+#define CONN_SLOT_RELAYED 0x80000000u
+static inline bool conn_relayed_in(const struct conn *c) { return (c->io.slot & CONN_SLOT_RELAYED) != 0; }
+static inline bool conn_relayed_out(const struct conn *c)
+{
+	return !c->session && c->s->config.cluster && c->s->config.cluster->relay->carries(c);
+}
+
 static inline bool shard_copies_blobs(const struct shard *s) { return s->config.cluster && s->config.cluster->blob_spread; }
 
 /* In a cluster, the node has set clock.wall_ms before. */

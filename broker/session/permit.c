@@ -5,7 +5,6 @@
 #include "permit.h"
 
 #include "audit.h"
-#include "conn_tls.h"
 #include "admission.h"
 #include "feature.h"
 #include "sysevent.h"
@@ -71,11 +70,10 @@ enum err permit_guest_submit(const struct session *session, const struct task_he
 enum err permit_login(struct conn *c, const struct msg_hello *m, struct who *out, struct span *vnet, char text[128])
 {
 	struct shard *s = c->s;
-	int64_t uid = c->local ? s->io->v->peer_uid(s->io, c->io) : -1;
-	struct credentials with = { .token = m->token, .certificate = conn_tls_principal(c), .uid = uid,
-				    .admin = s->config.admin_uid >= 0 && uid >= 0 && (uid == 0 || uid == s->config.admin_uid) };
+	const struct origin from = door_origin(c);
+	struct credentials with = { .token = m->token, .certificate = from.certificate, .uid = from.uid, .admin = from.admin };
 	if (m->peer.len > 0) {
-		if (!door_forwarded(c, m->peer, with.admin || (uid > 0 && uid == s->config.gateway_uid))) {
+		if (!door_forwarded(c, m->peer, from.gateway)) {
 			(void)snprintf(text, 128, "HELLO.peer: address_conns_max is reached for this address");
 			return ERR_RESOURCE_EXHAUSTED;
 		}

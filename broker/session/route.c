@@ -7,6 +7,7 @@
  * 3. Refusals name the field; items that are refused alone are answered alone, the rest of the frame goes on. */
 #include "feature.h"
 #include "permit.h"
+#include "wire/msg/node.h"
 
 enum err request_refuse(const struct request *r, enum err code, const char *text)
 {
@@ -106,6 +107,8 @@ enum err route_frame(struct conn *c, const struct frame *frame, char text[128])
 {
 	struct shard *s = c->s;
 	const struct request r = { .c = c, .frame = frame, .msg = &s->msg, .text = text };
+	if (!c->session && frame->kind == NODE_HELLO && s->config.cluster)
+		return s->config.cluster->admit(&r);
 	if (!c->session && frame->kind != FRAME_HELLO)
 		return request_refuse(&r, ERR_NOT_READY, "the first frame of a connection must be HELLO");
 	if (c->session && frame->kind == FRAME_HELLO)
@@ -123,7 +126,7 @@ enum err route_frame(struct conn *c, const struct frame *frame, char text[128])
 	if (e == ERR_OK && s->config.cluster && !admit_first)
 		e = s->config.cluster->admit(&r);
 	if (e == ERR_OK)
-		return c->closing ? ERR_OK : s->handlers[frame->kind](&r);
+		return c->closing || conn_relayed_out(c) ? ERR_OK : s->handlers[frame->kind](&r);
 	if (frame->kind != FRAME_REQUEST || e == ERR_MALFORMED || e == ERR_AGAIN)
 		return e;
 	admin_reply(c, frame->correlation, e, text, 0); /* each REQUEST gets a REPLY */

@@ -5,23 +5,26 @@ from cluster import Cluster
 from rules import Client, Table, World, code, pick, rule, same, specs
 
 
-def greet(w: World, cluster: Cluster, name: str, features: int = 15) -> tuple[Client, Table]:
+def greet(w: World, cluster: Cluster, name: str, features: int = 15, url: str = "") -> tuple[Client, Table]:
     c = Client(int(cluster.url(name).rsplit(":", 1)[1]), hello=False, host=cluster.hosts[name])
     w.clients.append(c)
-    c.send("HELLO", versions=[1], features=features, session=c.session)
+    c.send("HELLO", versions=[1], features=features, session=c.session, url=url)
     return c, c.expect("WELCOME", "ERROR")
 
 
 @rule("17.1 17.2 17.3")
-def the_leader_serves_and_the_others_say_where_it_is(w: World, alone: Client) -> None:
+def the_leader_serves_and_the_others_relay_or_say_where_it_is(w: World, alone: Client) -> None:
     same(bool(alone.welcome["nodes"]), False)
     cluster = Cluster(w.data.parent, cluster_election="2s").start()
     cluster.lead("b")
     cluster.whole()
     c, welcome = greet(w, cluster, "b")
     same(pick(welcome, "nodes heartbeat_ms"), (cluster.urls("bac"), 4000))
-    refusal = greet(w, cluster, "a")[1]
+    for dialled in ("", "tcp://balancer.example:4333"):
+        same(pick(greet(w, cluster, "a", url=dialled)[1], "node nodes"), ("b", cluster.urls("bac")))
+    refusal = greet(w, cluster, "a", url=cluster.url("a"))[1]
     same((code(refusal), bool(refusal["fatal"]), refusal["nodes"]), ("UNAVAILABLE", True, cluster.urls("bca")))
+    same(refusal["store"], welcome["store"])
     asker = greet(w, cluster, "a", 31)[0]
     reply = asker.do("ClusterShow")
     same((reply["count"], [row["role"] for row in specs(reply, "MemberInfo")]), (1, ["follower", "leader", "follower"]))

@@ -104,6 +104,27 @@ static void close_shard(void *ctx, struct shard *shard)
 	shard_close(shard);
 }
 
+/* A send to a relayed client passes no socket of this node, and gets the same checks and faults. */
+static void send_relayed(struct io *io, struct io_conn conn, struct span bytes)
+{
+	struct machine *m = CONTAINER_OF((uintptr_t)io->v, struct machine, relay_calls);
+	struct conn *c = m->shard->conns.first;
+	while (c->io.slot != conn.slot || c->io.generation != conn.generation)
+		c = c->next;
+	scene_mark(m->cluster->scene, MARK_RELAYED);
+	chaos_on_send(m, c);
+	m->relay_send(io, conn, bytes);
+}
+
+static void watch_relay(struct machine *m)
+{
+	struct io *io = &m->node->relay.port.io;
+	m->relay_calls = *io->v;
+	m->relay_send = io->v->send;
+	m->relay_calls.send = send_relayed;
+	io->v = &m->relay_calls;
+}
+
 static void process(void *ctx)
 {
 	static const char *const urls[] = { "tcp://127.0.0.1:4333" };
@@ -120,6 +141,7 @@ static void process(void *ctx)
 	if (node_open(&config, &m->node, text) != ERR_OK)
 		on_fatal(m, text, 0);
 	struct node *n = m->node;
+	watch_relay(m);
 	while (!node_stopped(n)) {
 		if (m->stops)
 			node_stop(n);
@@ -157,6 +179,7 @@ static void start(void *ctx)
 void cluster_open(struct cluster *x)
 {
 	x->scene->nodes = x->count;
+	x->scene->binds = true;
 	x->scene->leader = LEADER_NONE;
 	x->keep_bytes = scene_one_in(x->scene, 2) ? 0 : 64 << 20;
 	x->frail = x->seed % 16 == 1 ? 0 : (int)sim_rand_below(x->scene->world, (uint64_t)x->count); /* 0: the node that lists only itself */

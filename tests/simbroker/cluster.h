@@ -1,6 +1,6 @@
 /* tests/simbroker/cluster.h: three or five brokers in the place of one. The clients and their checkers are the same.
  *
- * cluster.c runs the processes, cluster_chaos.c adds what only a cluster can suffer, cluster_check.c looks inside: K1 to K7.
+ * cluster.c runs the processes, cluster_chaos.c adds what only a cluster can suffer, cluster_check.c looks inside: K1 to K7, and K10.
  * cluster_members.c lets the cluster grow and shrink, and checks K8 and K9. */
 #pragma once
 
@@ -19,6 +19,8 @@ struct machine {
 	struct io *io;          /* NULL: no process */
 	struct node *node;
 	struct shard *shard;
+	struct io_vtable relay_calls; /* the relay's, with a `send` that is watched */
+	void (*relay_send)(struct io *io, struct io_conn conn, struct span bytes);
 	bool stops, serves;
 	uint64_t serves_ns;     /* since when */
 	uint64_t freeze_ms;     /* between two sends of one turn */

@@ -231,7 +231,7 @@ void chaos_begin(struct cluster *x)
 	x->harms = (uint32_t)sim_rand(x->scene->world);
 	x->harm_every_ms = 30 + (uint32_t)below(x, 300);
 	x->operator = (struct link){ .up = operator_up, .down = operator_down, .frame = operator_frame };
-	link_open(&x->operator, x->scene, "cluster-operator", x);
+	link_open_at(&x->operator, x->scene, "cluster-operator", x, -1); /* it must be able to add any node again */
 	sim_after(x->scene->world, SIM_MS * below(x, 100), harm, x);
 	sim_after(x->scene->world, 0, resize, x);
 	if (below(x, 2) == 0)

@@ -2,14 +2,14 @@
  *
  * K1 an entry is the same wherever it is applied   K2 one leader a term; terms and votes never go back   K3 equal index, equal state
  * K4 what a leader applies is durable on a majority, and every blob stays so
- * K6 in the end all have all   K7 no two nodes hand out tasks */
+ * K6 in the end all have all   K7 no two nodes hand out tasks   K10 a follower holds little for a relayed client */
 #include "broker/state/blob_index.h"
 #include "cluster_damage.h"
 #include "storage/log/member.h"
 #include "tests/sim/io_sim_disk.h"
 #include "wire/base/crc32c.h"
 
-enum { STATE_EVERY = 64, BLOBS_SEEN = 256 };
+enum { STATE_EVERY = 64, BLOBS_SEEN = 256, RELAYED_BYTES = 512 << 10 };
 
 /* Remembers the first value of each key. */
 static bool is_same(struct map64 *seen, uint64_t key, uint64_t value)
@@ -153,6 +153,13 @@ static void check_seal(struct machine *m, struct log *log)
 	m->unsealed = log->applied_segment;
 }
 
+static void check_relayed(const struct machine *m)
+{
+	for (const struct conn *c = m->shard->conns.first; c; c = c->next)
+		if (conn_relayed_out(c) && conn_queued(c) > RELAYED_BYTES)
+			scene_violate(m->cluster->scene, "K10: %s holds %zu bytes for a relayed client", m->name, conn_queued(c));
+}
+
 void check_turn(struct machine *m)
 {
 	struct log *log = m->shard ? m->shard->log : NULL;
@@ -160,6 +167,7 @@ void check_turn(struct machine *m)
 		return;
 	check_promises(m, log);
 	check_seal(m, log);
+	check_relayed(m);
 	note_disk(m, log);
 	if (m->checked == log->applied_index)
 		return;

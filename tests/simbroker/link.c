@@ -110,7 +110,8 @@ static void link_dial(void *ctx)
 	l->heard_ns = sim_now_ns(l->scene->world);
 	struct scene *sc = l->scene;
 	bool astray = sc->nodes > 0 && (sc->leader < 0 || (!sc->healed_ns && scene_one_in(sc, 4)));
-	l->peer = sim_dial(sc->world, astray ? (int)sim_rand_below(sc->world, (uint64_t)sc->nodes) : sc->leader, &events, l);
+	int node = l->home >= 0 ? l->home : astray ? (int)sim_rand_below(sc->world, (uint64_t)sc->nodes) : sc->leader;
+	l->peer = sim_dial(sc->world, node, &events, l);
 }
 
 /* Silence for longer than three heartbeats is a lost peer, on both sides. */
@@ -138,6 +139,13 @@ void link_new_session(struct link *l)
 
 void link_open(struct link *l, struct scene *scene, const char *name, void *owner)
 {
+	bool bound = scene->binds && scene_one_in(scene, 3);
+	link_open_at(l, scene, name, owner, bound ? (int)sim_rand_below(scene->world, (uint64_t)scene->nodes) : -1);
+}
+
+void link_open_at(struct link *l, struct scene *scene, const char *name, void *owner, int home)
+{
+	l->home = home;
 	l->scene = scene;
 	l->owner = owner;
 	l->name = name;

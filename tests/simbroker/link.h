@@ -21,10 +21,12 @@ struct link {
 	uint64_t heard_ns;
 	const char *name, *vnet;    /* vnet NULL: the default one */
 	const char *token;          /* NULL: the scene's */
+	int home;                   /* in a cluster: the only node that it reaches, as through a load balancer; -1: it reaches all */
 	bool fed; /* its tasks are made from events, and so of no principal */
 };
 
 void link_open(struct link *l, struct scene *scene, const char *name, void *owner);
+void link_open_at(struct link *l, struct scene *scene, const char *name, void *owner, int home);
 void link_new_session(struct link *l);
 void link_send(struct link *l, const struct msg *m, const struct span *payload, uint32_t payload_count);
 void link_send_as(struct link *l, const struct msg *m, uint32_t correlation, const struct span *payload, uint32_t payload_count);

@@ -87,6 +87,7 @@
 	M(WRONG_CLOCK_LEADS, "leaders whose clock is off by hours or days")                  \
 	M(BACKLOG, "large backlogs")                                                         \
 	M(DEPOSED, "leaders that have become followers")                                     \
+	M(RELAYED, "sends to relayed clients")                                               \
 	M(PARTITION, "partitions")                                                           \
 	M(BLACKOUT, "power cuts of all nodes")                                               \
 	M(TRUNCATED, "logs that were cut back")                                              \
@@ -117,6 +118,7 @@ struct scene {
 	struct mood mood;
 	struct link *links;         /* of all clients */
 	int nodes, leader;          /* of a cluster; 0: the broker is alone. leader < 0: there is none */
+	bool binds;                 /* a third of the clients reach one node only */
 	bool stop_submitting;
 	const char *token;          /* what clients show that have none of their own; NULL: the broker is open */
 	bool greedy;                /* the first producer submits far more than the others */

@@ -23,6 +23,7 @@ struct slow {
 	uint64_t rate;        /* bytes a second that a node can send */
 	uint64_t confirm_ms;  /* limit for a small task */
 	uint32_t task_bytes;
+	bool relayed;         /* the bulk clients reach a follower only */
 	struct buf content;
 	uint8_t digest[SHA256_BYTES];
 	struct machine *leader; /* NULL: not watched yet */
@@ -111,10 +112,10 @@ static void on_down(void *owner)
 	scene_violate(&c->run->scene, "L4: %s has lost its connection", c->link.name);
 }
 
-static void client_open(struct slow *x, struct client *c, const char *name, uint64_t id)
+static void client_open(struct slow *x, struct client *c, const char *name, uint64_t id, int home)
 {
 	*c = (struct client){ .link = { .up = on_up, .down = on_down, .frame = on_frame }, .run = x, .id = id };
-	link_open(&c->link, &x->scene, name, c);
+	link_open_at(&c->link, &x->scene, name, c, home);
 }
 
 static void tick(void *ctx)
@@ -272,6 +273,7 @@ static void draw(struct slow *x, uint64_t seed, enum load kind, struct sim_resul
 	struct sha256 hash;
 	uint64_t delay_us = seed % 3 == 0 ? 1000 + sim_rand_below(w, 4000) : 20;
 	x->rate = (sim_rand_below(w, 4) == 0 ? 30 + sim_rand_below(w, 71) : 30) * 1000000 / 8;
+	x->relayed = sim_rand_below(w, 2) == 0;
 	x->task_bytes = sizes[sim_rand_below(w, COUNT_OF(sizes))];
 	/* What is ahead of it: the backlog that a leader always allows, one task, and as much again. */
 	x->confirm_ms = 500 + 2 * (uint64_t)(MIB + x->task_bytes) * (uint64_t)(x->cluster.count - 1) * 1000 / x->rate;
@@ -283,8 +285,9 @@ static void draw(struct slow *x, uint64_t seed, enum load kind, struct sim_resul
 	sha256_begin(&hash);
 	sha256_add(&hash, buf_span(&x->content));
 	sha256_end(&hash, x->digest);
-	(void)snprintf(result->options, sizeof result->options, "with --slow-links: %s, %llu Mbit/s, delay %llu us, tasks of %u bytes",
-		       names[kind], (unsigned long long)x->rate * 8 / 1000000, (unsigned long long)delay_us, x->task_bytes);
+	(void)snprintf(result->options, sizeof result->options, "with --slow-links: %s, %llu Mbit/s, delay %llu us, tasks of %u bytes%s",
+		       names[kind], (unsigned long long)x->rate * 8 / 1000000, (unsigned long long)delay_us, x->task_bytes,
+		       x->relayed ? ", relayed" : "");
 }
 
 void slow_links_run(const struct sim_options *options, struct sim_result *result)
@@ -299,9 +302,10 @@ void slow_links_run(const struct sim_options *options, struct sim_result *result
 		sim_trace_to(x->scene.world, stdout);
 	cluster_open(&x->cluster);
 	await(x, is_whole, 0, "forming");
-	client_open(x, &x->ticker, "ticker", 1);
-	client_open(x, &x->bulk[0], "first bulk client", 2);
-	client_open(x, &x->bulk[1], "second bulk client", 3);
+	client_open(x, &x->ticker, "ticker", 1, -1);
+	int home = x->relayed ? (x->scene.leader + 2) % x->cluster.count : -1; /* not the node that catches up */
+	client_open(x, &x->bulk[0], "first bulk client", 2, home);
+	client_open(x, &x->bulk[1], "second bulk client", 3, home);
 	await(x, is_welcome, 0, "connecting");
 	if (!x->scene.violation[0]) {
 		x->leader = &x->cluster.machines[x->scene.leader];

@@ -20,6 +20,7 @@ static enum err read(const hw::Hello *m, struct msg_hello *out, char text[128])
 	out->force = m->force();
 	out->release = text_of(m->release());
 	out->peer = text_of(m->peer());
+	out->url = text_of(m->url());
 	return ERR_OK;
 }
 
@@ -50,6 +51,7 @@ static enum err read(const hw::Welcome *m, struct msg_welcome *out, char *)
 static enum err read(const hw::Error *m, struct msg_error *out, char *)
 {
 	out->item = m->item();
+	out->store = m->store();
 	out->code = m->code();
 	out->text = text_of(m->text());
 	out->kind = m->kind();
@@ -98,8 +100,10 @@ static void write(builder &b, const struct msg_hello *m)
 	auto vnet = put_text(b, m->vnet);
 	auto identity = put_text(b, m->identity);
 	auto release = put_text(b, m->release);
+	auto peer = put_text(b, m->peer);
+	auto url = put_text(b, m->url);
 	b.Finish(hw::CreateHello(b, versions, m->features, session, client, token, m->resume, vnet, identity,
-				 m->force, release, put_text(b, m->peer)));
+				 m->force, release, peer, url));
 }
 
 static void write(builder &b, const struct msg_welcome *m)
@@ -117,7 +121,7 @@ static void write(builder &b, const struct msg_error *m)
 {
 	auto text = put_text(b, m->text);
 	auto nodes = put_text(b, m->nodes);
-	b.Finish(hw::CreateError(b, m->code, text, m->kind, m->fatal, m->retry_after_ms, m->item, nodes));
+	b.Finish(hw::CreateError(b, m->code, text, m->kind, m->fatal, m->retry_after_ms, m->item, nodes, m->store));
 }
 
 static void write(builder &b, const struct msg_ping *m)

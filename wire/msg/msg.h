@@ -88,7 +88,7 @@ struct msg_hello {
 	uint64_t features; uint8_t session[16]; struct span client, token; bool resume;
 	struct span vnet;
 	struct span identity; bool force;
-	struct span release, peer;
+	struct span release, peer, url;
 };
 /* Can it be a HELLO.peer? At most 127 bytes of visible ASCII, without quotes and backslashes: it goes into logs as it is. */
 bool peer_is_plain(struct span peer);
@@ -100,7 +100,10 @@ struct msg_welcome {
 	uint64_t store;
 	struct span nodes, principal; bool open;
 };
-struct msg_error { uint16_t code; struct span text; uint16_t kind; bool fatal; uint32_t retry_after_ms, item; struct span nodes; };
+struct msg_error {
+	uint16_t code; struct span text; uint16_t kind; bool fatal; uint32_t retry_after_ms, item;
+	struct span nodes; uint64_t store;
+};
 struct msg_ping { uint64_t echo; };
 struct msg_goodbye { uint16_t code; struct span text; uint32_t retry_after_ms; struct span nodes; };
 
