@@ -103,6 +103,10 @@ struct link {
 	uint32_t goodbye_ms;             /* the broker asked us to wait this long (plus one) before we come back */
 	uint32_t node, attempts, round;  /* attempts since the last success; rounds over all nodes */
 	uint32_t sent_to, sent_by;       /* nodes, from 1: the one that a refusal names; where the round goes on if that fails */
+	bool stays;                      /* until the next WELCOME it asks to be relayed, not redirected */
+	bool trial;                      /* it follows a redirect of a node that would relay it otherwise */
+	uint32_t refused_by;             /* the node, from 1, whose UNAVAILABLE is `refusal` */
+	char *refusal;                   /* it says more than a failure to reach another node does; NULL: there is none */
 	struct addrinfo *addresses, *address;
 };
 
@@ -446,6 +450,8 @@ struct hlk {
 	struct node *nodes;
 	uint32_t node_count, nodes_given, backoff_min_ms, backoff_max_ms;
 	bool this_node, clustered;
+	bool indirect;                   /* the cluster names none of the given URLs: they may be a load balancer or a forwarded port */
+	uint64_t nodes_store;            /* the store that learned URLs must lead to; 0: unknown */
 	void (*state)(struct hlk *c, bool connected, const char *detail, void *ctx);
 	void *state_ctx;
 	struct loop *loop;
@@ -535,7 +541,9 @@ static inline void beat_release(struct hlk *c)
 
 /* ---- net.c ---- */
 bool net_beat(struct hlk *c, int64_t now_ms); /* from the thread of beat.c. False: more is to be sent soon */
-void nodes_learn(struct hlk *c, struct span urls, bool welcome); /* nodes.c, as the next two */
+void nodes_learn(struct hlk *c, struct span urls, bool welcome); /* nodes.c, as the next four */
+void nodes_refused(struct hlk *c, const struct msg_error *m); /* learns from a fatal ERROR, and decides whether to follow it */
+uint32_t nodes_next(const struct hlk *c); /* the node to try after the current one; node_count: the round is over */
 void nodes_free(struct hlk *c);
 int net_parse_urls(struct hlk *c, const char *urls, struct hlk_error *error);
 void net_free(struct hlk *c);

@@ -19,12 +19,16 @@
 
 #include "client.h"
 
-enum { HASTY_DIAL_MS = 1000, HASTY_HELLO_MS = 2500, CLUSTER_BACKOFF_MS = 1000 };
+enum { HASTY_DIAL_MS = 1000, HASTY_HELLO_MS = 2500, TRIAL_DIAL_MS = 250, TRIAL_HELLO_MS = 500, CLUSTER_BACKOFF_MS = 1000 };
 
 /* Where there are others, a node gets little time at first. */
-static bool is_hasty(const struct hlk *c) { return c->node_count > 1 && c->link.round < (c->clustered ? 3 : 1); }
-static int dial_ms(const struct hlk *c) { return is_hasty(c) ? HASTY_DIAL_MS : CONNECT_TIMEOUT_MS; }
-static int hello_ms(const struct hlk *c) { return is_hasty(c) ? HASTY_HELLO_MS : LIMIT_HANDSHAKE_MS; }
+static bool is_hasty(const struct hlk *c)
+{
+	return (c->node_count > 1 && c->link.round < (c->clustered ? 3 : 1)) || (c->indirect && c->link.node >= c->nodes_given);
+}
+
+static int dial_ms(const struct hlk *c) { return c->link.trial ? TRIAL_DIAL_MS : is_hasty(c) ? HASTY_DIAL_MS : CONNECT_TIMEOUT_MS; }
+static int hello_ms(const struct hlk *c) { return c->link.trial ? TRIAL_HELLO_MS : is_hasty(c) ? HASTY_HELLO_MS : LIMIT_HANDSHAKE_MS; }
 
 /* ---- failing and coming back ---- */
 
@@ -85,7 +89,9 @@ static void plan_attempt(struct hlk *c)
 	forget_addresses(l);
 	l->node = l->sent_by ? l->sent_by - 1 : l->node;
 	l->sent_by = 0;
-	if (++l->node < c->node_count)
+	l->node = l->trial ? l->node : nodes_next(c);
+	l->trial = false;
+	if (l->node < c->node_count)
 		return;
 	l->node = 0;
 	uint64_t bound = c->backoff_min_ms;
@@ -98,29 +104,43 @@ static void plan_attempt(struct hlk *c)
 	l->due_ms += (int64_t)(1 + client_random(c) % bound);
 }
 
+/* A node that has answered "there is no leader" explains more than the nodes that did not answer after it. */
+static void note_failure(struct hlk *c, bool was_ready)
+{
+	struct link *l = &c->link;
+	const struct find *found = c->nodes[l->node].find;
+	char at[32] = "", text[MAP_ERROR_TEXT];
+	if (found && found->host[0])
+		(void)snprintf(at, sizeof at, " at %s:%s", found->host, found->port);
+	(void)snprintf(text, sizeof text, "%s %s%s: %.400s", was_ready ? "connection to" : "connect to", c->nodes[l->node].url, at, l->fail_text);
+	bool adds = l->refused_by != 0 && l->refused_by != l->node + 1 && l->fail_code == HLK_NETWORK;
+	l->attempts++;
+	c->session.last_code = l->fail_code;
+	(void)snprintf(c->session.last_text, sizeof c->session.last_text, "%.250s%s%.*s (%u attempt%s)", adds ? l->refusal : "", adds ? "; " : "",
+		       adds ? 230 : 480, text, l->attempts, l->attempts == 1 ? "" : "s");
+	if (adds)
+		return;
+	free(l->refusal);
+	l->refusal = !was_ready && l->fail_code == HLK_UNAVAILABLE ? strdup(text) : NULL;
+	l->refused_by = l->refusal ? l->node + 1 : 0;
+}
+
 /* The connection, or the attempt at one, is over. */
 static void take_down(struct hlk *c)
 {
 	struct link *l = &c->link;
 	bool was_ready = l->state == LINK_READY;
-	const char *url = c->nodes[l->node].url;
-	const struct find *found = c->nodes[l->node].find;
-	char at[32] = "";
-	if (found && found->host[0])
-		(void)snprintf(at, sizeof at, " at %s:%s", found->host, found->port);
-	bool referred = !was_ready && l->sent_to && !l->sent_by; /* no news for the program */
-	l->attempts++;
-	c->session.last_code = l->fail_code;
-	(void)snprintf(c->session.last_text, sizeof c->session.last_text, "%s %s%s: %.400s (%u attempt%s)",
-		       was_ready ? "connection to" : "connect to", url, at, l->fail_text, l->attempts,
-		       l->attempts == 1 ? "" : "s");
+	bool referred = !was_ready && ((l->sent_to && !l->sent_by) || l->trial); /* no news for the program */
+	note_failure(c, was_ready);
 	drop_socket(c);
 	if (was_ready) {
 		forget_addresses(l); /* begin again with the first address of this node */
 		l->state = LINK_WAITING;
 		l->due_ms = c->now_ms + (int64_t)(client_random(c) % c->backoff_min_ms);
 		l->round = l->sent_by = 0;
-		if (c->clustered) /* or with another, which knows whether this one still leads */
+		if (c->indirect)
+			l->node = l->node < c->nodes_given ? (l->node + 1) % c->nodes_given : 0;
+		else if (c->clustered) /* or with another, which knows whether this one still leads */
 			l->node = l->sent_to ? l->sent_to - 1 : (l->node + 1) % c->node_count;
 	} else {
 		plan_attempt(c);
@@ -567,6 +587,7 @@ void net_free(struct hlk *c)
 	drop_socket(c);
 	forget_addresses(&c->link);
 	net_tls_free(c);
+	free(c->link.refusal);
 	buf_free(&c->link.in);
 	buf_free(&c->link.out);
 	nodes_free(c);

@@ -2,7 +2,9 @@
  *
  * 1. A broker names only TCP and TLS addresses, and what was heard over TLS leads only to TLS: credentials go no weaker way.
  * 2. What the program has given stays, in front. Others go when there are many and WELCOME lacks them: a leader may not know all.
- * 3. A broker that was found names nobody: the next leader is found the same way, and held to the same name. */
+ * 3. A broker that was found names nobody: the next leader is found the same way, and held to the same name.
+ * 4. If the cluster does not name a given URL, its addresses may be of no use from here. The given URLs are then tried first, and again
+ *    after each learned one. */
 #include <sys/un.h>
 
 #include "client.h"
@@ -159,6 +161,7 @@ static uint32_t learn(struct hlk *c, struct span url)
 void nodes_learn(struct hlk *c, struct span urls, bool welcome)
 {
 	uint64_t named = 0;
+	bool names_given = false;
 	c->clustered = urls.len > 0 || (c->clustered && !welcome);
 	if (c->nodes[c->link.node].find)
 		return;
@@ -169,11 +172,34 @@ void nodes_learn(struct hlk *c, struct span urls, bool welcome)
 		if (count == 0 && !welcome && place != c->link.node + 1)
 			c->link.sent_to = place;
 		named |= place > c->nodes_given ? 1ull << (place - 1 - c->nodes_given) : 0;
+		names_given = names_given || (place > 0 && place <= c->nodes_given);
+		c->indirect = !names_given;
 		at = end + 1;
 	}
 	for (uint32_t i = c->node_count; welcome && c->node_count - c->nodes_given > LEARNED_MAX / 4 && i-- > c->nodes_given;)
 		if (!(named >> (i - c->nodes_given) & 1) && i != c->link.node)
 			node_remove(c, i);
+}
+
+void nodes_refused(struct hlk *c, const struct msg_error *m)
+{
+	struct link *l = &c->link;
+	nodes_learn(c, m->nodes, false);
+	if (m->nodes.len > 0 && l->node < c->nodes_given)
+		c->nodes_store = m->store;
+	if (m->store == 0 || l->sent_to == 0 || l->sent_by)
+		return;
+	l->trial = !l->stays && !c->indirect;
+	l->stays = true;
+	l->sent_to = c->indirect ? 0 : l->sent_to;
+}
+
+uint32_t nodes_next(const struct hlk *c)
+{
+	uint32_t next = c->link.node + 1, learned = c->node_count - c->nodes_given;
+	if (!c->indirect || next < c->nodes_given)
+		return next;
+	return next == c->nodes_given && c->link.round > 0 && learned > 0 ? next + (c->link.round - 1) % learned : c->node_count;
 }
 
 uint32_t hlk_cluster_urls(const struct hlk *c, char *urls, size_t size)
@@ -183,8 +209,9 @@ uint32_t hlk_cluster_urls(const struct hlk *c, char *urls, size_t size)
 	(void)snprintf(urls, size, "%s", "");
 	if (!c->clustered || c->nodes[c->link.node].find)
 		return 0;
-	for (uint32_t i = 0; i < c->node_count; i++) {
-		const char *url = c->nodes[(c->link.node + i) % c->node_count].url;
+	uint32_t usable = c->indirect && c->link.node < c->nodes_given ? c->nodes_given : c->node_count;
+	for (uint32_t i = 0; i < usable; i++) {
+		const char *url = c->nodes[(c->link.node + i) % usable].url;
 		if (len + strlen(url) + 2 <= size)
 			len += (size_t)snprintf(urls + len, size - len, "%s%s", count++ ? "," : "", url);
 	}

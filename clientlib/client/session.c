@@ -29,6 +29,12 @@ void session_say_hello(struct hlk *c)
 	msg.hello.resume = c->session.known;
 	msg.hello.identity = span_str(c->identity);
 	msg.hello.peer = span_str(c->peer);
+	const struct node *to = &c->nodes[c->link.node];
+	char url[320] = "";
+	if (!c->link.stays && !to->find && (to->kind == NODE_TCP || to->kind == NODE_TLS))
+		(void)snprintf(url, sizeof url, "%.6s%s%s%s:%s", to->url, strchr(to->host, ':') ? "[" : "", to->host,
+			       strchr(to->host, ':') ? "]" : "", to->port);
+	msg.hello.url = span_str(url);
 	msg.hello.release = span_str("libhillock " HILLOCK_VERSION);
 	msg.hello.force = c->force && !c->session.known; /* once: it does not fight for the place */
 	session_send(c, &msg, 0);
@@ -50,6 +56,12 @@ static void welcome(struct hlk *c, const struct msg_welcome *m)
 	if (c->peer && !(m->features & FEATURE_PEER)) {
 		s->refused_code = HLK_UNSUPPORTED;
 		net_fail(c, HLK_UNSUPPORTED, "this broker is too old for a gateway: it would give callers the rights of the gateway itself");
+		return;
+	}
+	if (c->link.node < c->nodes_given) {
+		c->nodes_store = m->store;
+	} else if (c->nodes_store != 0 && m->store != c->nodes_store) {
+		net_fail(c, HLK_NETWORK, "the cluster advertises this address, but another broker answers there");
 		return;
 	}
 	if (s->store != 0 && m->store != s->store)
@@ -79,7 +91,8 @@ static void welcome(struct hlk *c, const struct msg_welcome *m)
 	s->blob_max = m->blob_max;
 	c->producer.window_now = m->window_max ? MIN_OF(m->window_max, c->producer.window) : c->producer.window;
 	c->link.state = LINK_READY;
-	c->link.attempts = c->link.round = 0;
+	c->link.attempts = c->link.round = c->link.refused_by = 0;
+	c->link.stays = c->link.trial = false;
 	bool resumed = m->resumed;
 	blob_up(c, resumed);
 	producer_up(c);
@@ -104,8 +117,10 @@ static void refused(struct hlk *c, uint32_t correlation, const struct msg_error 
 	struct span text = m->text.len ? m->text : span_str(err_text(m->code));
 	if (m->fatal || c->link.state != LINK_READY) {
 		char why[300] = "";
-		nodes_learn(c, m->nodes, false);
-		if (ends_all_attempts(m->code))
+		bool trial = c->link.trial; /* it may come from another broker: the node that has named this one is asked again */
+		if (!trial)
+			nodes_refused(c, m);
+		if (ends_all_attempts(m->code) && !trial)
 			c->session.refused_code = m->code;
 		if (c->link.state != LINK_READY && m->code == ERR_PERMISSION)
 			credentials_explain(c, why, sizeof why);

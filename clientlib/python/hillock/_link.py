@@ -44,6 +44,14 @@ def address_of(url: str) -> tuple[str, str, int]:
     raise InvalidInput(f"url {url!r}: want tcp://HOST[:PORT], tls://HOST[:PORT], unix:///PATH, find://[NAME] or mock://")
 
 
+def as_advertised(url: str) -> str:
+    """A TCP or TLS URL in the form in which a node names itself; otherwise empty."""
+    if not url.startswith(("tcp://", "tls://")):
+        return ""
+    scheme, host, port = address_of(url)
+    return f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}"
+
+
 class Part:
     """A conversation of the session. Its on_KIND gets the frames of that kind, its refused_KIND the errors about them."""
 
@@ -107,6 +115,11 @@ class Link:
         self.over: Error | None = None
         self.waiting: set[Inbox] = set()
         self.learned: list[str] = []
+        self.learned_store = 0  # the store that learned URLs must lead to; 0: unknown
+        self.redirect = ""  # of the latest attempt: "optional" from a node that relays, "required" from another
+        self.trial = False  # it follows an optional redirect
+        self.stays = False  # until the next WELCOME it asks to be relayed
+        self.refusal = ("", "")  # a node's URL and its UNAVAILABLE, which says more than a failure to reach another node does
         self.out: list[bytes] = []
         self.url, self.leader, self.trouble, self.flushing = "", "", f"{urls} has not answered", False
         self.tokens = (token(), token())  # as given, and as renewed
@@ -158,9 +171,19 @@ class Link:
             answered(refusal(m) if m["code"] else m)
 
     def take(self, connection: Connection, kind: str, m: Table) -> None:
+        if not self.connection and self.url not in self.given and kind == "Welcome" and self.learned_store not in (0, m["store"]):
+            connection.fail(Network("the cluster advertises this address, but another broker answers there"))
+            return
+        if self.trial and kind == "Error":  # it may come from another broker, so it ends only this attempt
+            connection.fail(Network(m["text"]))
+            return
         if m.get("nodes") and self.url not in self.finders:  # credentials go no weaker way
             self.learned = [url for url in m["nodes"].split(",")[:32] if url.startswith(("tls://", "tcp://")[:1 + (self.url[:3] != "tls")])]
             self.leader = "".join(self.learned[:kind != "Welcome"])
+            if kind == "Error":
+                self.redirect = "optional" if m["store"] else "required"
+            if not self.connection and self.url in self.given:
+                self.learned_store = m.get("store", 0)
         if kind == "Welcome" and not self.connection:
             self.welcomed(connection, m)
         elif kind == "Goodbye" or (kind == "Error" and (m["fatal"] or not self.connection)):
@@ -176,7 +199,7 @@ class Link:
 
     def welcomed(self, connection: Connection, m: Table) -> None:
         moved = self.welcome.get("store", m["store"]) != m["store"]
-        self.welcome, self.connection = m, connection
+        self.welcome, self.connection, self.trial, self.stays, self.refusal = m, connection, False, False, ("", "")
         self.out.clear()
         log.info("connected to %s", self.url)
         for part in self.parts:
@@ -219,7 +242,8 @@ class Link:
         try:
             token = self.token()
             self.tokens = self.tokens if token == self.tokens[0] else (token, token)
-            hello = _wire.frame("Hello", {**self.hello, "token": self.tokens[1], "resume": bool(self.welcome)})
+            url = "" if self.stays else as_advertised(self.url)
+            hello = _wire.frame("Hello", {**self.hello, "token": self.tokens[1], "resume": bool(self.welcome), "url": url})
             await asyncio.wait_for(self.dial(connection), patience)
         except (OSError, ValueError, NotImplementedError, Error, asyncio.TimeoutError) as error:
             if isinstance(error, Error) and self.given == [self.url] and self.finders:
@@ -229,7 +253,7 @@ class Link:
         try:
             connection.transport.write(hello)
             while not connection.ended.done() and not self.over:
-                pause = self.welcome["heartbeat_ms"] / 2000 if self.connection else (patience + 2) / 6
+                pause = self.welcome["heartbeat_ms"] / 2000 if self.connection else 0.1 if self.trial else (patience + 2) / 6
                 await asyncio.wait([connection.ended], timeout=pause)
                 connection.silent += 1
                 self.send("Ping", {})
@@ -239,12 +263,30 @@ class Link:
         finally:
             connection.transport.abort()
 
+    def indirect(self) -> bool:
+        """True if the cluster names none of the given URLs. They may be a load balancer, and the cluster's own of no use from here."""
+        return bool(self.learned) and not any(as_advertised(url) in self.learned or url in self.learned for url in self.given)
+
+    def next_round(self, rounds: int, was_up: bool) -> list[str]:
+        if self.indirect() and self.redirect != "required":
+            fallback = [self.learned[(rounds - 1) % len(self.learned)]] if rounds else []
+            return sorted(self.given, key=lambda url: was_up and url == self.url) + fallback
+        return sorted(dict.fromkeys(self.given + self.learned), key=lambda url: (url != self.leader, was_up and url == self.url))
+
+    def describe(self, why: Error) -> str:
+        trouble = f"{self.url}: {why}"
+        if isinstance(why, Network) and self.refusal[0] not in ("", self.url):
+            return f"{self.refusal[1]}; {trouble}"
+        self.refusal = (self.url, trouble) if why.name == "UNAVAILABLE" and not self.connection else ("", "")
+        return trouble
+
     async def run(self) -> None:
         rounds, left = 0, list(self.given)
         while not self.over:
-            self.url = left.pop(0)
-            why = await self.converse(1 if rounds < 3 and len(self.given + self.learned) > 1 else 5)
-            trouble, was_up = f"{self.url}: {why}", self.connection is not None
+            self.url, self.redirect = left.pop(0), ""
+            hasty = (rounds < 3 and len(self.given + self.learned) > 1) or (self.url not in self.given and self.indirect())
+            why = await self.converse(0.3 if self.trial else 1 if hasty else 5)
+            trouble, was_up, self.trial = self.describe(why), self.connection is not None, False
             if not self.over and (was_up or (rounds == 3 and trouble != self.trouble)):
                 log.warning("%s; dialling again", trouble)
             self.trouble = trouble
@@ -253,12 +295,15 @@ class Link:
             self.down(self.over or Network(trouble))
             if was_up:
                 rounds, left = 0, []
-            elif self.leader in left:
+            elif self.redirect == "optional" and self.leader not in ("", as_advertised(self.url)) and not self.stays:
+                self.stays, self.trial = True, not self.indirect()
+                left[:0] = [self.leader, self.url] if self.trial else []
+            elif self.redirect and self.leader in left:
                 left.sort(key=lambda url: url != self.leader)
             if not left:
-                left = sorted(dict.fromkeys(self.given + self.learned), key=lambda url: (url != self.leader, was_up and url == self.url))
-                await asyncio.sleep(min(why.retry_after, 60) + random.uniform(0, min(0.05 * 2 ** rounds, 1 if self.learned else 5)))
-                rounds = min(rounds + 1, 10)
+                left = self.next_round(rounds, was_up)
+                await asyncio.sleep(min(why.retry_after, 60) + random.uniform(0, min(0.05 * 2 ** min(rounds, 10), 1 if self.learned else 5)))
+                rounds += 1
 
     def down(self, error: Error) -> None:
         self.connection = None
