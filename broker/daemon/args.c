@@ -4,6 +4,7 @@
 #include "args.h"
 #include "backend.h"
 
+#include "admin_token.h"
 #include "broker/settings/config_override.h"
 #include "broker/settings/config_variables.h"
 #include "host.h"
@@ -253,6 +254,8 @@ bool args_parse(struct args *args, int argc, char **argv, int *code)
 	struct container container;
 	container_read("", &container);
 	enum err e = take(args, argc, argv, &container, &line, text);
+	if (e == ERR_OK && !line.help && !line.version && !args->command && !args->print_config && !args->print_metrics)
+		e = admin_token_load(&args->config, text);
 	/* A start and --check-config report the warnings themselves. Before an error they may explain it. */
 	const struct buf *warnings = &args->config.warnings;
 	if (warnings->len > 0 && (e != ERR_OK || args->command || args->print_config))

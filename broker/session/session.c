@@ -305,6 +305,23 @@ static char *names_new(const struct msg_hello *m)
 	return names;
 }
 
+/* An anonymous login, which is possible only while the store has no principal. ERR_AGAIN: it waits for the first one (first_admin.c). */
+static enum err admit_anonymous(const struct conn *c, const struct msg_hello *m, char text[128])
+{
+	const struct shard *s = c->s;
+	if (s->config.admin_token) {
+		(void)snprintf(text, 128, "the first administrator is being created; try again");
+		/* A gateway's login has been counted for its caller's address by now, so it cannot be repeated on this connection. */
+		return s->idle || m->peer.len > 0 ? ERR_UNAVAILABLE : ERR_AGAIN;
+	}
+	if (s->config.open || !(s->config.exposed || s->config.cluster) || door_is_near(c))
+		return ERR_OK;
+	/* The C library shows the first 100 bytes. A follower may only not have received the principals yet. */
+	(void)snprintf(text, 128, "there is no principal yet: set admin_token_file, or use 'hillock principal add' on the %s host",
+		       s->config.cluster ? "leader's" : "broker's");
+	return s->idle ? ERR_UNAVAILABLE : ERR_PERMISSION;
+}
+
 enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t correlation, char text[128])
 {
 	struct shard *s = c->s;
@@ -318,6 +335,8 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 	struct who who;
 	struct span vnet;
 	enum err e = permit_login(c, m, &who, &vnet, text);
+	if (e == ERR_OK && who.kind == WHO_OPEN)
+		e = admit_anonymous(c, m, text);
 	if (e != ERR_OK)
 		return e;
 	struct session *session = session_find(s, m->session);

@@ -353,11 +353,6 @@ static enum err listen_all(struct shard *s, char text[256])
 			(void)snprintf(text, 256, "cannot listen on %.180s without a certificate", s->config.listen[i]);
 			return ERR_INVALID_INPUT;
 		}
-		if (access_is_open(s->state.access) && !s->config.open && !url_is_local(s->config.listen[i])) {
-			(void)snprintf(text, 256, "%.100s is not this machine alone, and there is no principal yet: whoever gets there could do "
-				       "everything; add one first, or set open", s->config.listen[i]);
-			return ERR_INVALID_INPUT;
-		}
 		enum err e = shard_listen(s->io, s->config.listen[i], &port, text);
 		if (e != ERR_OK)
 			return e;
@@ -365,9 +360,6 @@ static enum err listen_all(struct shard *s, char text[256])
 			s->config.ports_out[i] = port;
 	}
 	s->config.listen = NULL;
-	if (access_is_open(s->state.access))
-		shard_note(s, SHARD_WARN, "access", "open", "there is no principal: whoever reaches a listener may do everything; close it with "
-			   "'hillock principal add NAME --admin'");
 	return ERR_OK;
 }
 

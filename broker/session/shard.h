@@ -67,7 +67,9 @@ struct shard_config {
 	int64_t admin_uid;            /* this user administers the broker over unix sockets, like root; -1: neither does */
 	uint32_t gateway_uid;         /* this user, too, is believed whose connection it passes on over a unix socket; 0 = nobody */
 	uint32_t metrics_queues;      /* so many queues have series of their own */
-	bool open;                    /* listen everywhere though there is no principal: whoever gets there may do everything */
+	bool open;                    /* while there is no principal, clients on other machines may do everything too */
+	bool exposed;                 /* filled in: a listener for clients is neither on loopback nor a unix socket */
+	const char *admin_token;      /* a store without principals gets an administrator with this token; NULL = none */
 	uint64_t access_token_ms;     /* how long an access token is good (1 h) */
 
 	/* log_config's values; io, node_name, ctx and callbacks are filled in by the shard */

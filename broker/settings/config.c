@@ -23,7 +23,7 @@ const struct config_key config_keys[] = {
 	  "Data directory. Made (mode 0700) where it does not exist; one process at a time may use it." },
 	{ "listen", CONFIG_LIST, LIST_AT(listen), 0, 0, 0, "tcp://127.0.0.1:4333",
 	  "Where clients dial: tcp://HOST:PORT, tcp://[V6]:PORT (port 0 = any), the same with tls://, and unix://PATH.\n"
-	  "While there is no principal everybody who gets here may do everything: then only loopback and unix sockets are taken.\n"
+	  "While there is no principal, clients on this machine may do everything, and clients on other machines are refused.\n"
 	  "http://HOST:PORT and https://HOST:PORT answer /metrics, /healthz and /readyz, and may be any address." },
 	{ "metrics_queues", CONFIG_INT, AT(metrics_queues), 0, 65535, 1000, NULL,
 	  "So many queues, the first by number, have series of their own in /metrics." },
@@ -58,7 +58,11 @@ const struct config_key config_keys[] = {
 	{ "tls_memory_max", CONFIG_SIZE, AT(tls_memory_max_bytes), 16 * MIB, 1024 * GIB, GIB, NULL,
 	  "Memory of all TLS sessions together; those in their handshake get seven eighths of it." },
 	{ "open", CONFIG_BOOL, AT(open), 0, 1, 0, NULL,
-	  "Listen on any address though there is no principal yet. Whoever reaches it may do everything." },
+	  "While there is no principal, admit clients on other machines too. Every client may then do everything." },
+	{ "admin_token_file", CONFIG_STRING, AT(admin_token_file), 0, CONFIG_PATH, 0, "",
+	  "File with the first administrator's token: 16 to 512 random characters, such as the output of 'openssl rand -hex 32'.\n"
+	  "A store without principals gets the principal admin with this token, before any client is admitted. A store that has\n"
+	  "principals is not changed. Give all nodes of a cluster the same file. Empty: no principal is created." },
 	{ "local_admin", CONFIG_BOOL, AT(local_admin), 0, 1, 1, NULL,
 	  "root and the broker's own user, over a unix socket, administer the broker without further credentials." },
 	{ "gateway_user", CONFIG_STRING, AT(gateway_user), 0, 0, 0, "",

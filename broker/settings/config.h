@@ -10,7 +10,7 @@
 #include "wire/base/span.h"
 #include "wire/tls/tls.h"
 
-enum { CONFIG_LISTEN_MAX = 16, CONFIG_KEYS_MAX = 128, CONFIG_TEXT = 512 };
+enum { CONFIG_LISTEN_MAX = 16, CONFIG_KEYS_MAX = 128, CONFIG_TEXT = 512, CONFIG_TOKEN_BYTES = 513 };
 
 #define CONFIG_LINE_COMMAND UINT32_MAX
 #define CONFIG_LINE_ENVIRONMENT (UINT32_MAX - 1)
@@ -39,7 +39,8 @@ struct config {
 	uint64_t sandbox, core_dumps; /* bool */
 	uint64_t open, local_admin; /* bool */
 	uint64_t access_token_ms, metrics_queues;
-	char *gateway_user;
+	char *gateway_user, *admin_token_file;
+	char admin_token[CONFIG_TOKEN_BYTES]; /* no setting: the token in that file, once it was read; "" = none */
 
 	/* the cluster */
 	char *cluster[CONFIG_LISTEN_MAX];

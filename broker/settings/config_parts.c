@@ -71,6 +71,7 @@ struct shard_config shard_config_of(const struct config *c)
 		.watches_max = (uint32_t)c->watches_max,
 		.stop_ms = (uint32_t)c->stop_timeout_ms,
 		.open = c->open != 0,
+		.admin_token = c->admin_token[0] ? c->admin_token : NULL,
 		.access_token_ms = c->access_token_ms,
 		.segment_bytes = c->segment_bytes,
 		.cache_bytes = c->cache_bytes,

@@ -88,6 +88,8 @@ enum err access_propose_behind(struct log *log, enum access_op op, const struct 
 /* A token of 56 random bytes (number, salt, secret of 32 bytes, in this order): what the log keeps of it, and its text. */
 enum { TOKEN_RANDOM = 8 + 16 + 32 };
 void access_token_new(const uint8_t random[TOKEN_RANDOM], uint64_t *number, uint8_t salt[16], uint8_t hash[32], char text[TOKEN_TEXT]);
+/* The same for a token that the operator supplies: an hlk1_ token, or a long enough text (wire/base/token.h). False: it is neither. */
+bool access_token_import(struct span text, const uint8_t salt[16], uint64_t *number, uint8_t hash[32]);
 bool access_has_key(const struct access *a); /* to sign access tokens; made with the first principal */
 
 /* One committed REC_ACCESS. Fills origin, affected, code of *out. */

@@ -5,10 +5,12 @@
  * 2. Secrets are compared in constant time, and what was read of them is wiped.
  *
  * hlk1_NUMBER_SECRET: a token, 16 and 64 hexadecimal digits. hla1_BODY_SIGNATURE: an access token; its body is {number of the token it was
- * made from, end, nonce, name of the principal} in hexadecimal, its signature HMAC-SHA-256 of the body. */
+ * made from, end, nonce, name of the principal} in hexadecimal, its signature HMAC-SHA-256 of the body. Any other text is
+ * taken for the token of admin_token_file: its number and its secret are hashes of the text. */
 #include "access_impl.h"
 
 #include "wire/base/sha256.h"
+#include "wire/base/token.h"
 
 static const char digits[] = "0123456789abcdef";
 
@@ -59,6 +61,56 @@ void access_token_new(const uint8_t random[TOKEN_RANDOM], uint64_t *number, uint
 	(void)put_hex(text + len, random + 24, 32);
 }
 
+static bool begins(struct span text, const char *with)
+{
+	return text.len >= strlen(with) && memcmp(text.data, with, strlen(with)) == 0;
+}
+
+/* Stores keep the results, so this must never change. */
+static bool derive_token(struct span text, uint8_t number[8], uint8_t secret[32])
+{
+	struct sha256 s;
+	uint8_t digest[SHA256_BYTES], mac[SHA256_BYTES];
+	size_t count = 0;
+	sha256_begin(&s);
+	for (size_t i = 0; i < text.len; i++) {
+		if (memchr(TOKEN_SPACE, text.data[i], sizeof TOKEN_SPACE - 1))
+			continue;
+		sha256_add(&s, span_sub(text, i, 1));
+		count++;
+	}
+	sha256_end(&s, digest);
+	hmac_sha256(span_of(digest, sizeof digest), span_str("hillock token secret"), secret);
+	hmac_sha256(span_of(digest, sizeof digest), span_str("hillock token number"), mac);
+	memcpy(number, mac, 8);
+	number[7] |= 1; /* never 0 */
+	explicit_bzero(digest, sizeof digest);
+	explicit_bzero(&s, sizeof s);
+	return count >= TOKEN_PLAIN_MIN;
+}
+
+/* Returns the number of the token, or 0 if the text is no token. */
+static uint64_t read_token(struct span text, uint8_t secret[32])
+{
+	uint8_t number[8];
+	bool formed = !begins(text, "hlk1_") ? derive_token(text, number, secret) :
+		      text.len == 5 + 16 + 1 + 64 && text.data[21] == '_' && get_hex(span_sub(text, 5, 16), number, 8) &&
+		      get_hex(span_sub(text, 22, 64), secret, 32);
+	uint64_t id = 0;
+	for (int i = 0; formed && i < 8; i++)
+		id = id << 8 | number[i];
+	return id;
+}
+
+bool access_token_import(struct span text, const uint8_t salt[16], uint64_t *number, uint8_t hash[32])
+{
+	uint8_t secret[32] = { 0 };
+	*number = read_token(text, secret);
+	hash_secret(salt, secret, hash);
+	explicit_bzero(secret, sizeof secret);
+	return *number != 0;
+}
+
 /* ---- what is good ---- */
 
 static bool named(struct who *out, struct span name)
@@ -83,17 +135,13 @@ static bool token_good(const struct access_info *token, uint64_t wall_ms)
 static bool by_token(const struct access *a, struct span text, uint64_t wall_ms, struct who *out)
 {
 	static const uint8_t nobody[32] = { 0 };
-	uint8_t number[8], secret[32] = { 0 }, hash[32];
-	bool formed = text.len == 5 + 16 + 1 + 64 && text.data[21] == '_' && get_hex(span_sub(text, 5, 16), number, 8) &&
-		      get_hex(span_sub(text, 22, 64), secret, 32);
-	uint64_t id = 0;
-	for (int i = 0; formed && i < 8; i++)
-		id = id << 8 | number[i];
+	uint8_t secret[32] = { 0 }, hash[32];
+	uint64_t id = read_token(text, secret);
 	const struct access_item *t = access_token_numbered(a, id);
 	hash_secret(t ? t->info.salt.data : nobody, secret, hash);
 	bool same = bytes_same(hash, t ? t->info.hash.data : nobody, sizeof hash);
 	explicit_bzero(secret, sizeof secret);
-	if (!formed || !t || !same || !token_good(&t->info, wall_ms) || !principal_good(a, t->info.name))
+	if (!t || !same || !token_good(&t->info, wall_ms) || !principal_good(a, t->info.name))
 		return false;
 	out->token = id;
 	return named(out, t->info.name);
@@ -185,18 +233,12 @@ static bool by_uid(const struct access *a, int64_t uid, struct who *out)
 	return false;
 }
 
-static bool begins(struct span text, const char *with)
-{
-	return text.len >= strlen(with) && memcmp(text.data, with, strlen(with)) == 0;
-}
-
 enum err access_login(const struct access *a, const struct credentials *c, uint64_t wall_ms, struct who *out)
 {
 	*out = (struct who){ .kind = WHO_OPEN };
 	bool good = true;
 	if (c->token.len > 0 && !access_is_open(a)) {
-		good = begins(c->token, "hla1_") ? by_access_token(a, c->token, wall_ms, out)
-						 : begins(c->token, "hlk1_") && by_token(a, c->token, wall_ms, out);
+		good = begins(c->token, "hla1_") ? by_access_token(a, c->token, wall_ms, out) : by_token(a, c->token, wall_ms, out);
 	} else if (c->certificate.len > 0 && by_certificate(a, c->certificate, out)) {
 		;
 	} else if (c->admin) {

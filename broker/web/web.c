@@ -79,10 +79,13 @@ static bool admit(struct web *w, struct visit *v, const struct web_request *r, s
 	return false;
 }
 
-/* A follower without principals may only not have heard of them yet. */
+/* Without principals every caller would pass. A follower may only not have heard of them yet. */
 static bool can_judge(const struct shard *s, const char *peer)
 {
-	return s && (s->leads || s->config.open || !shard_is_open(s) || strncmp(peer, "127.", 4) == 0 || strncmp(peer, "[::1]", 5) == 0);
+	if (!s || !shard_is_open(s))
+		return s != NULL;
+	bool near = strncmp(peer, "127.", 4) == 0 || strncmp(peer, "[::1]", 5) == 0;
+	return !s->config.admin_token && (near || s->config.open || (s->config.cluster ? s->leads : !s->config.exposed));
 }
 
 static void answer_metrics(struct web *w, struct visit *v, const struct web_request *r, struct shard *s, bool ready)

@@ -5,6 +5,8 @@
  * 2. What cannot be renewed is kept: the broker says when it is over. */
 #include "client.h"
 
+#include "wire/base/token.h"
+
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -92,7 +94,9 @@ static bool formed(const char *token)
 static void explain_token(const struct hlk *c, const char *from, char *out, size_t size)
 {
 	enum { NUMBER_AT = 5, NUMBER_BYTES = 16 };
-	if (!formed(c->token))
+	if (!formed(c->token) && strncmp(c->token, "hlk1_", 5) != 0 && strlen(c->token) >= TOKEN_PLAIN_MIN)
+		(void)snprintf(out, size, "the token of %s was revoked, or is not the one that admin_token_file had at the broker's first start", from);
+	else if (!formed(c->token))
 		(void)snprintf(out, size, "%s holds no whole token: those begin with hlk1_ or hla1_", from);
 	else if (strncmp(c->token, "hla1_", 5) == 0)
 		(void)snprintf(out, size, "the access token of %s has ended, or what it was made from has: make a new one", from);

@@ -74,10 +74,7 @@ def results_of_a_removed_queue_stay_with_its_tenant(scratch):
     contains(realm.as_("ann", "task", "wait", done), "secret")
 
 
-def an_open_broker_listens_on_loopback_only(scratch):
-    done = offline("--data", scratch / "data", "--listen", "tcp://*:0")
-    equal(done.returncode, 1, "exit")
-    contains(done.stderr, "no principal")
+def an_open_broker_warns_that_it_is_open(scratch):
     broker = Broker(scratch / "data", log_level="warn")
     contains(broker.text, "there is no principal")
     equal(broker.end(signal.SIGTERM), 0, "exit")
@@ -260,7 +257,7 @@ def a_secret_is_nowhere_but_in_the_answer(scratch):
         equal(part.decode() in realm.broker.text, False, f"{name} in the event lines")
 
 
-main([an_open_broker_listens_on_loopback_only, the_first_principal_closes_the_broker_at_once, the_users_of_a_unix_socket_are_known,
+main([an_open_broker_warns_that_it_is_open, the_first_principal_closes_the_broker_at_once, the_users_of_a_unix_socket_are_known,
       a_worker_with_a_token_works_in_its_own_vnet,
       vlm_v26_wrong_and_right_credentials, a_token_is_rotated_with_overlap_and_revoked,
       rekuest_10_an_unauthorised_app_is_refused_everything, limits_of_a_principal_survive_kill_9_and_are_told, vlm_v24_a_third_party_removes_no_entry, all_of_it_survives_kill_9,

@@ -5,6 +5,7 @@
 #include <ctype.h>
 
 #include "wire/base/address.h"
+#include "wire/base/token.h"
 
 struct span host_of(struct span text)
 {
@@ -118,5 +119,5 @@ uint64_t token_end_ms(const char *token)
 
 const char *token_shown(const char *token)
 {
-	return token && (strstr(token, "hlk1_") || strstr(token, "hla1_")) ? token : "-";
+	return token && (strstr(token, "hlk1_") || strstr(token, "hla1_") || strlen(token) >= TOKEN_PLAIN_MIN) ? token : "-";
 }
