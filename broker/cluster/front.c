@@ -185,12 +185,8 @@ static enum err hello(const struct request *r)
 	struct conn *c = r->c;
 	const struct shard *s = c->s;
 	struct node *n = node_of(s);
-	if (!s->idle || r->msg->hello.features & FEATURE_THIS_NODE) {
-		if (shard_is_open(s) && !door_origin(c).open)
-			return request_refuse(r, s->idle ? ERR_UNAVAILABLE : ERR_PERMISSION,
-					      "there is no principal yet: add one on the machine of a node, or set open");
+	if (!s->idle || r->msg->hello.features & FEATURE_THIS_NODE)
 		return ERR_OK;
-	}
 	const struct node_link *leader = leader_of(n);
 	bool able = may_relay(n, c, leader), relays = able && leader && !s->leads && !goes_direct(n, r, leader);
 	struct node_link *via = relays ? relay_link(n, leader) : NULL;

@@ -314,11 +314,10 @@ static enum err admit_anonymous(const struct conn *c, const struct msg_hello *m,
 		/* A gateway's login has been counted for its caller's address by now, so it cannot be repeated on this connection. */
 		return s->idle || m->peer.len > 0 ? ERR_UNAVAILABLE : ERR_AGAIN;
 	}
-	if (s->config.open || !(s->config.exposed || s->config.cluster) || door_is_near(c))
+	if (!(s->config.exposed || s->config.cluster) || door_origin(c).open)
 		return ERR_OK;
 	/* The C library shows the first 100 bytes. A follower may only not have received the principals yet. */
-	(void)snprintf(text, 128, "there is no principal yet: set admin_token_file, or use 'hillock principal add' on the %s host",
-		       s->config.cluster ? "leader's" : "broker's");
+	(void)snprintf(text, 128, "there is no principal yet: set admin_token_file, or use 'hillock principal add' on the broker's host");
 	return s->idle ? ERR_UNAVAILABLE : ERR_PERMISSION;
 }
 
