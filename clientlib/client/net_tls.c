@@ -6,16 +6,17 @@
  * 3. The broker's ticket shortens the next handshake with the same node, once, and only where all that a full one would go by is the same:
  *    else a CA that was taken out of its file, or a new certificate of ours, would not count before the ticket has expired.
  * 4. An end of the stream without close_notify is no end that the broker has said: it is told as a cut. */
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "client.h"
+#include "wire/base/system_ca.h"
 
 enum { FILE_BYTES_MAX = 16 << 20, PART_BYTES = 16 * TLS_RECORD_BYTES, FILE_TRIES = 4 };
 
-static const char system_ca[] = "/etc/ssl/certs/ca-certificates.crt";
 static const char *const file_names[CLIENT_TLS_FILES] = { "tls_ca", "tls_cert", "tls_key", "tls_crl" };
 
 bool net_tls_demanded(const struct hlk *c)
@@ -78,13 +79,6 @@ static void file_fail(struct hlk *c, int code, const char *text)
 	net_fail(c, code, "%s", text);
 }
 
-static const char *hint(const char *path, int error)
-{
-	if (path == system_ca && error == ENOENT)
-		return " (this system trusts nobody: install ca-certificates, or name who may vouch for the broker by tls_ca)";
-	return error == EACCES ? " (let the user read it who runs this)" : "";
-}
-
 /* NULL, or what is wrong with it. */
 static const char *read_file(const char *path, struct buf *out)
 {
@@ -104,14 +98,51 @@ static const char *read_file(const char *path, struct buf *out)
 	return got == 0 ? NULL : got > 0 ? "too big" : strerror(error);
 }
 
+/* Appends the certificates of a directory, sorted so that the same files give the same bytes. Other files are skipped. */
+static void read_ca_dir(const char *dir, struct buf *out)
+{
+	struct dirent **entries = NULL;
+	int count = scandir(dir, &entries, NULL, alphasort);
+	for (int i = 0; i < count; i++) {
+		char path[PATH_MAX];
+		size_t before = out->len;
+		bool good = snprintf(path, sizeof path, "%s/%s", dir, entries[i]->d_name) < (int)sizeof path && !read_file(path, out) &&
+			    !tls_pem_fault(TLS_PEM_CERTIFICATE, span_of(out->data + before, out->len - before));
+		if (good)
+			buf_append(out, "\n", 1);
+		else
+			out->len = before;
+		free(entries[i]);
+	}
+	free(entries);
+}
+
+static bool load_system_ca(struct hlk *c, struct buf *out)
+{
+	const struct system_ca found = system_ca_find();
+	char text[400], dir[PATH_MAX];
+	const char *wrong = found.file ? read_file(found.file, out) : NULL;
+	if (out->len > 0)
+		buf_append(out, "\n", 1);
+	for (const char *dirs = found.dirs; !wrong && system_ca_next_dir(&dirs, dir);)
+		read_ca_dir(dir, out);
+	if (!wrong && !tls_pem_fault(TLS_PEM_CERTIFICATE, buf_span(out)))
+		return true;
+	(void)snprintf(text, sizeof text,
+		       "the system's CAs, %.120s: %s (install ca-certificates, check SSL_CERT_FILE and SSL_CERT_DIR, or set tls_ca)",
+		       found.file ? found.file : found.dirs, wrong ? wrong : "no certificate is in it");
+	file_fail(c, HLK_INVALID_INPUT, text);
+	return false;
+}
+
 static bool load_file(struct hlk *c, enum client_tls_file which, struct buf *out)
 {
 	static const enum tls_pem kinds[CLIENT_TLS_FILES] = { TLS_PEM_CERTIFICATE, TLS_PEM_CERTIFICATE, TLS_PEM_KEY, TLS_PEM_CRL };
-	const char *path = c->tls_files[which] ? c->tls_files[which] : which == CLIENT_TLS_CA ? system_ca : NULL;
+	const char *path = c->tls_files[which];
 	char text[400];
 	if (!path)
-		return true;
-	const char *wrong = read_file(path, out), *more = wrong ? hint(path, errno) : "";
+		return which != CLIENT_TLS_CA || load_system_ca(c, out);
+	const char *wrong = read_file(path, out), *more = wrong && errno == EACCES ? " (let the user read it who runs this)" : "";
 	if (!wrong)
 		wrong = tls_pem_fault(kinds[which], buf_span(out));
 	if (!wrong)

@@ -4,6 +4,7 @@
  * 1. Every try is a handle of its own; nothing of the one before is in it. Connections are shared by the multi handle.
  * 2. An answer that is not good (2xx) never gets to the sink. */
 #include "blob_s3_impl.h"
+#include "wire/base/system_ca.h"
 
 #include <time.h>
 
@@ -235,6 +236,11 @@ static void set_rules(struct s3_req *r)
 	if (s3->c.ca_file) {
 		(void)curl_easy_setopt(e, CURLOPT_CAINFO, s3->c.ca_file);
 		(void)curl_easy_setopt(e, CURLOPT_CAPATH, NULL);
+	} else { /* libcurl knows only the path of the system that built it, and ignores SSL_CERT_FILE and SSL_CERT_DIR */
+		const struct system_ca found = system_ca_find();
+		(void)curl_easy_setopt(e, CURLOPT_CAINFO, found.file);
+		if (found.dirs)
+			(void)curl_easy_setopt(e, CURLOPT_CAPATH, found.dirs);
 	}
 	(void)curl_easy_setopt(e, CURLOPT_HEADERFUNCTION, on_header);
 	(void)curl_easy_setopt(e, CURLOPT_HEADERDATA, r);
