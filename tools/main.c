@@ -14,6 +14,7 @@
 #include "cmd/contexts.h"
 #include "cmd/find.h"
 #include "cmd/outlet.h"
+#include "cmd/say.h"
 #include "gateway/gateway.h"
 
 const struct option cli_global_options[] = {
@@ -101,6 +102,8 @@ static int run(struct cli *cli, int argc, char **argv, char **all)
 	struct args *args = &cli->args;
 	args->tables[0] = cli_global_options;
 	args->tables[1] = command->options;
+	if ((command == &gateway_command || command == &up_command) && !say_choose_format(command->noun, argc, argv))
+		return CLI_USAGE;
 	if (!args_parse(args, argc, argv))
 		return cli_usage(cli, "%s", args->error);
 	if (args->plain_count < command->plain_min)

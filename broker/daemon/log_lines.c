@@ -8,7 +8,7 @@
  *  3. What was held back is never forgotten: it is added to the next line of the same event. */
 #include "log_lines.h"
 
-#include <time.h>
+#include "wire/base/log_json.h"
 
 struct line {
 	char data[NOTE_LINE_BYTES];
@@ -33,19 +33,6 @@ static void line_u64(struct line *l, uint64_t value)
 	char digits[24];
 	(void)snprintf(digits, sizeof digits, "%llu", (unsigned long long)value);
 	line_str(l, digits);
-}
-
-static void line_time(struct line *l, uint64_t wall_ms)
-{
-	time_t seconds = (time_t)(wall_ms / 1000);
-	struct tm tm;
-	char text[48];
-	if (!gmtime_r(&seconds, &tm))
-		memset(&tm, 0, sizeof tm);
-	size_t len = strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", &tm);
-	line_put(l, text, len);
-	(void)snprintf(text, sizeof text, ".%03uZ", (unsigned)(wall_ms % 1000));
-	line_str(l, text);
 }
 
 static bool plain(uint8_t c)
@@ -139,24 +126,98 @@ void note_init(struct note *n, const struct note_config *config)
 	*n = (struct note){ .config = *config };
 }
 
+/* What every line begins with, and the number of earlier lines that it has to report as held back. */
+struct head {
+	enum note_level level;
+	const char *module, *event;
+	uint64_t now_ms, held_back;
+};
+
 /* False where the line is dropped: level or budget. */
-static bool line_begin(struct line *l, struct note *n, enum note_level level, const char *module, const char *event,
-		       uint64_t *held_back)
+static bool admit(struct note *n, struct head *h)
 {
-	if (!n || level > n->config.level)
+	if (!n || h->level > n->config.level)
 		return false;
-	ENSURE(level < NOTE_LEVELS);
-	uint64_t now_ms = n->config.wall_ms(n->config.ctx);
-	if (!site_allows(site_of(n, module, event), now_ms, held_back))
-		return false;
-	line_time(l, now_ms);
-	line_str(l, " ");
-	line_str(l, note_level_names[level]);
-	line_str(l, " ");
-	line_str(l, module);
-	line_str(l, " ");
-	line_str(l, event);
+	ENSURE(h->level < NOTE_LEVELS);
+	h->now_ms = n->config.wall_ms(n->config.ctx);
+	return site_allows(site_of(n, h->module, h->event), h->now_ms, &h->held_back);
+}
+
+/* The field "text" is the message. Without one, the module and the event are. */
+static void write_json(struct note *n, const struct head *h, const struct note_field *fields, size_t count)
+{
+	struct log_json l;
+	char title[128];
+	(void)snprintf(title, sizeof title, "%s %s", h->module, h->event);
+	struct span message = span_str(title);
+	for (size_t i = 0; i < count; i++)
+		if (strcmp(fields[i].key, "text") == 0)
+			message = fields[i].text;
+	log_json_begin(&l, h->now_ms, note_level_names[h->level], h->module, h->event, message);
+	if (h->held_back > 0)
+		log_json_number(&l, span_str("held_back"), h->held_back);
+	for (size_t i = 0; i < count; i++) {
+		if (fields[i].type == NOTE_IS_NUMBER)
+			log_json_number(&l, span_str(fields[i].key), fields[i].number);
+		else if (strcmp(fields[i].key, "text") != 0)
+			log_json_text(&l, span_str(fields[i].key), fields[i].text);
+	}
+	log_json_end(&l);
+	n->config.write(n->config.ctx, l.data, l.len);
+}
+
+enum { FIELDS_MAX = 12, KEY_BYTES = 24 };
+
+struct parsed {
+	struct note_field fields[FIELDS_MAX];
+	char keys[FIELDS_MAX][KEY_BYTES];
+	size_t count;
+};
+
+static bool is_one_of(const char *key, const char *const *keys)
+{
+	while (*keys && strcmp(*keys, key) != 0)
+		keys++;
+	return *keys != NULL;
+}
+
+/* Splits "key=value key=value". Returns false if the text has any other form, or a key twice. */
+static bool parse_fields(const char *text, struct parsed *out)
+{
+	/* These hold free text, which may come from a peer. They take the rest of the line, so that it cannot add a field. */
+	static const char *const free_text[] = { "text", "why", "error", "pattern", NULL };
+	/* These are strings even if they consist of digits. */
+	static const char *const names[] = { "client", "name", "node", "queue", "blob", NULL };
+	for (out->count = 0; *text; out->count++) {
+		size_t key_len = strspn(text, "abcdefghijklmnopqrstuvwxyz_");
+		if (key_len == 0 || key_len >= KEY_BYTES || text[key_len] != '=' || out->count == FIELDS_MAX)
+			return false;
+		char *key = out->keys[out->count];
+		(void)snprintf(key, KEY_BYTES, "%.*s", (int)key_len, text);
+		for (size_t i = 0; i < out->count; i++)
+			if (strcmp(out->keys[i], key) == 0)
+				return false;
+		const char *value = text + key_len + 1;
+		bool rest = is_one_of(key, free_text);
+		size_t len = strcspn(value, rest ? "" : " ");
+		bool number = !rest && !is_one_of(key, names) && len > 0 && len < 20 && strspn(value, "0123456789") == len;
+		out->fields[out->count] = number ? NOTE_U64(key, strtoull(value, NULL, 10)) : NOTE_SPAN(key, span_of(value, len));
+		text = value + len + (value[len] == ' ');
+	}
 	return true;
+}
+
+static void line_begin(struct line *l, const struct head *h)
+{
+	char time[LOG_TIME_BYTES];
+	log_time(h->now_ms, time);
+	line_str(l, time);
+	line_str(l, " ");
+	line_str(l, note_level_names[h->level]);
+	line_str(l, " ");
+	line_str(l, h->module);
+	line_str(l, " ");
+	line_str(l, h->event);
 }
 
 static void line_end(struct line *l, struct note *n, uint64_t held_back)
@@ -173,9 +234,14 @@ void note_event(struct note *n, enum note_level level, const char *module, const
 		const struct note_field *fields, size_t field_count)
 {
 	struct line l = { .len = 0 };
-	uint64_t held_back;
-	if (!line_begin(&l, n, level, module, event, &held_back))
+	struct head h = { .level = level, .module = module, .event = event };
+	if (!admit(n, &h))
 		return;
+	if (n->config.json) {
+		write_json(n, &h, fields, field_count);
+		return;
+	}
+	line_begin(&l, &h);
 	for (size_t i = 0; i < field_count; i++) {
 		char text[2 * NOTE_TEXT_BYTES];
 		line_str(&l, " ");
@@ -186,18 +252,27 @@ void note_event(struct note *n, enum note_level level, const char *module, const
 		else
 			line_put(&l, text, note_escape(fields[i].text, text, sizeof text));
 	}
-	line_end(&l, n, held_back);
+	line_end(&l, n, h.held_back);
 }
 
 void note_line(struct note *n, enum note_level level, const char *module, const char *event, const char *text)
 {
 	struct line l = { .len = 0 };
-	uint64_t held_back;
-	if (!line_begin(&l, n, level, module, event, &held_back))
+	struct head h = { .level = level, .module = module, .event = event };
+	if (!admit(n, &h))
 		return;
+	if (n->config.json) {
+		struct parsed parsed;
+		if (parse_fields(text ? text : "", &parsed))
+			write_json(n, &h, parsed.fields, parsed.count);
+		else
+			write_json(n, &h, &NOTE_STR("text", text), 1);
+		return;
+	}
+	line_begin(&l, &h);
 	if (text && text[0] != '\0')
 		line_str(&l, " ");
 	for (; text && *text; text++)
 		line_put(&l, (uint8_t)*text < 0x20 || *text == 0x7f ? "?" : text, 1);
-	line_end(&l, n, held_back);
+	line_end(&l, n, h.held_back);
 }

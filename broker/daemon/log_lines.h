@@ -16,6 +16,7 @@ enum { NOTE_LINE_BYTES = 1024, NOTE_TEXT_BYTES = 256, NOTE_SITES = 128, NOTE_BUR
 
 struct note_config {
 	enum note_level level; /* lines above it are dropped */
+	bool json;             /* lines in the form of wire/base/log_json.h */
 	void *ctx;
 	/* Milliseconds since 1970. */
 	uint64_t (*wall_ms)(void *ctx);

@@ -6,6 +6,7 @@
 #include <stdarg.h>
 
 #include "session.h"
+#include "wire/base/log_json.h"
 
 bool sys_event_wanted(const struct shard *s, const char *type)
 {
@@ -29,15 +30,17 @@ void sys_event(struct shard *s, const char *type, const char *format, ...)
 const char *sys_quote(struct sys_text *out, struct span text)
 {
 	size_t at = 0;
-	for (size_t i = 0; i < text.len && at + 7 < sizeof out->at; i++) {
-		uint8_t c = text.data[i];
+	for (size_t i = 0; i < text.len && at + 7 < sizeof out->at;) {
+		size_t from = i;
+		uint32_t c = utf8_next(text, &i);
 		if (c == '"' || c == '\\') {
 			out->at[at++] = '\\';
 			out->at[at++] = (char)c;
-		} else if (c < 0x20) {
+		} else if (c < 0x20 || c == UTF8_REPLACEMENT) {
 			at += (size_t)snprintf(out->at + at, 7, "\\u%04x", c);
 		} else {
-			out->at[at++] = (char)c;
+			memcpy(out->at + at, text.data + from, i - from);
+			at += i - from;
 		}
 	}
 	out->at[at] = '\0';

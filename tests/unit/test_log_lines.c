@@ -34,7 +34,7 @@ static int set_up(void **state)
 	struct world *w = calloc(1, sizeof *w);
 	assert_non_null(w);
 	w->now_ms = 1795243200123;
-	struct note_config config = { NOTE_INFO, w, world_now, world_write };
+	struct note_config config = { .level = NOTE_INFO, .ctx = w, .wall_ms = world_now, .write = world_write };
 	note_init(&w->note, &config);
 	*state = w;
 	return 0;

@@ -12,26 +12,16 @@
 #include <unistd.h>
 
 #include "progress.h"
+#include "say.h"
 #include "served.h"
 
 _Thread_local struct served *served;
-
-PRINTF_LIKE(1, 0) static void say(const char *format, va_list list)
-{
-	if (!served) {
-		(void)fputs("hillock: ", stderr);
-		(void)vfprintf(stderr, format, list);
-		(void)fputc('\n', stderr);
-	} else if (!served->said[0]) {
-		(void)vsnprintf(served->said, sizeof served->said, format, list);
-	}
-}
 
 void cli_say(const char *format, ...)
 {
 	va_list list;
 	va_start(list, format);
-	say(format, list);
+	say_list(SAY_INFO, format, list);
 	va_end(list);
 }
 
@@ -41,9 +31,9 @@ int cli_usage(const struct cli *cli, const char *format, ...)
 	va_list list;
 	va_start(list, format);
 	served_fails(HLK_INVALID_INPUT);
-	say(format, list);
+	say_list(SAY_ERROR, format, list);
 	va_end(list);
-	if (served)
+	if (served || say_is_json())
 		return CLI_USAGE;
 	if (command)
 		(void)fprintf(stderr, "usage and examples: hillock %s%s%s --help\n", command->noun,
@@ -92,7 +82,7 @@ int cli_failed(struct cli *cli, int code, const char *format, ...)
 	served_fails(code);
 	if (served && described)
 		cli_say("%s", error->text);
-	cli_say("%s: %s (%s)", what, described ? error->text : hlk_error_text(code), hlk_error_name(code));
+	say_at(SAY_ERROR, "%s: %s (%s)", what, described ? error->text : hlk_error_text(code), hlk_error_name(code));
 	bool limit = code == HLK_RESOURCE_EXHAUSTED || code == HLK_QUEUE_FULL || code == HLK_DISK_FULL;
 	if (limit && hlk_retry_after_ms(cli->client) > 0)
 		cli_say("the broker asks to wait %u ms before another try", hlk_retry_after_ms(cli->client));
