@@ -4,9 +4,9 @@
  *    reads to find a host. */
 #include "backend.h"
 
-#include "host.h"
 #include "lookup.h"
 #include "storage/log/segment.h"
+#include "wire/base/system_ca.h"
 
 static const char *text_or_null(const char *text)
 {
@@ -51,12 +51,12 @@ void backend_dir_of(const char *path, char out[LIMIT_TEXT_BYTES])
 	(void)snprintf(out, LIMIT_TEXT_BYTES, "%.*s", slash ? (int)len : 1, slash ? path : ".");
 }
 
-uint32_t backend_paths(const struct config *c, char dirs[BACKEND_DIRS][LIMIT_TEXT_BYTES], struct sandbox_path out[BACKEND_PATHS])
+uint32_t backend_paths(const struct config *c, struct sandbox_path out[BACKEND_PATHS])
 {
 	static const char *const resolver[] = { LOOKUP_FILES };
 	static const char *const trusted[] = { "/etc/ssl", "/usr/share/ca-certificates", "/usr/local/share/ca-certificates" };
 	uint32_t count = 0;
-	_Static_assert(COUNT_OF(resolver) + COUNT_OF(trusted) + BACKEND_DIRS <= BACKEND_PATHS, "room for all");
+	_Static_assert(COUNT_OF(resolver) + COUNT_OF(trusted) + 3 <= BACKEND_PATHS, "room for all");
 	if (c->blob_backend != CONFIG_BLOBS_S3 && c->cluster_count == 0) /* nodes look names up, too */
 		return 0;
 	for (size_t i = 0; i < COUNT_OF(resolver); i++)
@@ -65,14 +65,12 @@ uint32_t backend_paths(const struct config *c, char dirs[BACKEND_DIRS][LIMIT_TEX
 		return count;
 	for (size_t i = 0; i < COUNT_OF(trusted); i++)
 		out[count++] = (struct sandbox_path){ trusted[i], SANDBOX_READ };
-	const char *files[2] = { c->blob_s3_credentials, c->blob_s3_ca };
-	for (size_t i = 0; i < COUNT_OF(files); i++) {
-		if (!files[i][0])
-			continue;
-		backend_dir_of(files[i], dirs[2 * i]);
-		out[count++] = (struct sandbox_path){ dirs[2 * i], SANDBOX_READ };
-		if (host_real_dir(files[i], dirs[2 * i + 1])) /* the file may be a link */
-			out[count++] = (struct sandbox_path){ dirs[2 * i + 1], SANDBOX_READ };
-	}
+	const struct system_ca ca = c->blob_s3_ca[0] ? (struct system_ca){ .file = c->blob_s3_ca } : system_ca_find();
+	if (c->blob_s3_credentials[0])
+		out[count++] = (struct sandbox_path){ c->blob_s3_credentials, SANDBOX_REPLACEABLE };
+	if (ca.file)
+		out[count++] = (struct sandbox_path){ ca.file, SANDBOX_REPLACEABLE };
+	if (ca.dirs)
+		out[count++] = (struct sandbox_path){ ca.dirs, SANDBOX_CA_DIRS };
 	return count;
 }

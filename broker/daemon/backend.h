@@ -13,8 +13,8 @@ enum err backend_open(const struct config *c, struct io *io, struct blob_backend
 /* Lets it go to work, behind the sandbox: its thread inherits that. ERR_OK, or ERR_IO with text. */
 enum err backend_start(const struct config *c, struct blob_backend *b, uint64_t store, char text[256]) MUST_CHECK;
 
-enum { BACKEND_PATHS = 20, BACKEND_DIRS = 4 };
-/* What it needs of the file system once it is at work; how many. `dirs` keeps names made here. */
-uint32_t backend_paths(const struct config *c, char dirs[BACKEND_DIRS][LIMIT_TEXT_BYTES], struct sandbox_path out[BACKEND_PATHS]);
+enum { BACKEND_PATHS = 20 };
+/* What it needs of the file system once it is at work; how many. */
+uint32_t backend_paths(const struct config *c, struct sandbox_path out[BACKEND_PATHS]);
 /* The directory that a path is in. */
 void backend_dir_of(const char *path, char out[LIMIT_TEXT_BYTES]);

@@ -3,13 +3,14 @@
 
 #include "broker/links/keys.h"
 #include "host.h"
+#include "lookup.h"
 
-enum { FILE_BYTES_MAX = 16 << 20, FILES = 5, KEY_FILE_BYTES_MAX = KEYS_MAX * (64 << 10) };
+enum { FILES = 5, KEY_FILE_BYTES_MAX = KEYS_MAX * (64 << 10) };
 
 static enum err load(const char *path, uint32_t which, struct buf *out, char text[256])
 {
 	static const enum tls_pem kinds[] = { TLS_PEM_CERTIFICATE, TLS_PEM_KEY, TLS_PEM_CERTIFICATE, TLS_PEM_CRL }; /* the answer is DER */
-	enum err e = host_read_file(path, FILE_BYTES_MAX, out, text);
+	enum err e = lookup_read_file(path, LOOKUP_FILE_BYTES_MAX, out, text);
 	const char *wrong = e == ERR_OK && which < COUNT_OF(kinds) ? tls_pem_fault(kinds[which], buf_span(out)) : NULL;
 	if (wrong)
 		(void)snprintf(text, 256, "%.100s: %s", path, wrong);
@@ -84,7 +85,7 @@ static enum err check_keys(const char *path, struct span file, char text[256])
 enum err certs_load_key(struct config *c, struct buf *out, char text[256])
 {
 	char why[256];
-	if (host_read_file(c->cluster_key, KEY_FILE_BYTES_MAX, out, why) != ERR_OK) {
+	if (lookup_read_file(c->cluster_key, KEY_FILE_BYTES_MAX, out, why) != ERR_OK) {
 		(void)snprintf(text, 256, "cluster_key: %.240s", why);
 		return ERR_INVALID_INPUT;
 	}

@@ -11,10 +11,15 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/syscall.h>
 #include <sys/time.h>
 #include <sys/un.h>
+#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
+#ifndef STATX_BTIME /* musl before 1.2.5 */
+#include <linux/stat.h>
+#endif
 
 void host_standard_streams(void)
 {
@@ -47,7 +52,7 @@ enum { STAMP_BYTES = 48 };
 static void stamp_of(int file, char out[STAMP_BYTES])
 {
 	struct statx st;
-	bool known = statx(file, "", AT_EMPTY_PATH, STATX_BTIME, &st) == 0 && st.stx_mask & STATX_BTIME;
+	bool known = syscall(SYS_statx, file, "", AT_EMPTY_PATH, STATX_BTIME, &st) == 0 && st.stx_mask & STATX_BTIME;
 	(void)snprintf(out, STAMP_BYTES, "created %lld.%09u\n", known ? (long long)st.stx_btime.tv_sec : 0, known ? st.stx_btime.tv_nsec : 0);
 }
 
@@ -104,14 +109,6 @@ bool host_others_read(const char *path)
 {
 	struct stat st;
 	return stat(path, &st) == 0 && (st.st_mode & (S_IRGRP | S_IROTH)) != 0;
-}
-
-bool host_real_dir(const char *path, char out[LIMIT_TEXT_BYTES])
-{
-	char *real = realpath(path, NULL), *slash = real ? strrchr(real, '/') : NULL;
-	int len = slash ? snprintf(out, LIMIT_TEXT_BYTES, "%.*s", (int)MAX_OF(slash - real, 1), real) : 0;
-	free(real);
-	return len > 0 && len < LIMIT_TEXT_BYTES;
 }
 
 int host_look_dir(const char *dir)
@@ -214,6 +211,29 @@ const char *host_home(void)
 {
 	const char *home = getenv("HOME");
 	return home && home[0] == '/' ? home : NULL;
+}
+
+const char *host_variable(const char *name)
+{
+	const char *value = getenv(name);
+	return value && value[0] ? value : NULL;
+}
+
+void host_name(char out[HOST_NAME_BYTES])
+{
+	if (gethostname(out, HOST_NAME_BYTES) != 0)
+		out[0] = '\0';
+}
+
+void host_sleep_ms(uint32_t ms)
+{
+	(void)nanosleep(&(struct timespec){ .tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000L }, NULL);
+}
+
+void host_reap_orphans(void)
+{
+	while (getpid() == 1 && waitpid(-1, NULL, WNOHANG) > 0)
+		continue;
 }
 
 bool host_supervised(void)

@@ -30,9 +30,6 @@ bool host_is_missing(const char *path);
 /* May the file's group, or all users, read it? False also where there is no such file. */
 bool host_others_read(const char *path);
 
-/* The directory of the file that `path` leads to by links. False: there is none. */
-bool host_real_dir(const char *path, char out[LIMIT_TEXT_BYTES]);
-
 /* Can files be made and read in `dir`? 0, or why not: an errno. */
 int host_look_dir(const char *dir);
 /* Which directory this path names now. Zeros: none. False: the system cannot say. */
@@ -53,7 +50,18 @@ void host_notify(const char *state);
 /* The home directory of who started it; NULL = not known. */
 const char *host_home(void);
 
-/* Is there one, which starts the process again? */
+/* The value of an environment variable; NULL if it is unset or empty. */
+const char *host_variable(const char *name);
+
+enum { HOST_NAME_BYTES = 256 };
+void host_name(char out[HOST_NAME_BYTES]); /* of this machine; "" = not known */
+
+void host_sleep_ms(uint32_t ms); /* only at startup, before there is a loop */
+
+/* Process 1 inherits the orphans of its container, such as those of a probe, and must collect them. Elsewhere this does nothing. */
+void host_reap_orphans(void);
+
+/* Is there a supervisor, which starts the process again? */
 bool host_supervised(void);
 
 /* Lets everybody connect to the unix socket `path`. False, errno says why: it stays as it is. */

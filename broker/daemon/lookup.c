@@ -9,6 +9,7 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <netdb.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <sys/prctl.h>
@@ -16,13 +17,16 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "host.h"
 #include "own_name.h"
 #include "sandbox.h"
 #include "wire/base/libc.h"
 
 enum { ADDRESSES_MAX = 64, RUNNING_MAX = 32, LOOKUP_SECONDS = 60, CHANNEL_FD = 3 };
+enum { FILE_WAIT_MS = 1000, PINS_MAX = CONFIG_LISTEN_MAX + 1 };
 
 struct question {
+	uint32_t file; /* 0: a name is looked up; else 1 + the index of a file in lookup.files */
 	int flags, family, type, protocol;
 	bool has_host, has_service;
 	char host[NI_MAXHOST], service[NI_MAXSERV];
@@ -37,12 +41,17 @@ struct answer {
 };
 _Static_assert(sizeof(struct answer) <= PIPE_BUF, "an answer is written and read in one piece");
 
+struct file_answer { enum err code; size_t len; char text[256]; }; /* the content follows */
+
 union descriptor_space { struct cmsghdr header; char bytes[CMSG_SPACE(sizeof(int))]; };
 
-/* getaddrinfo has no context argument. `channel` and `lost` are set before the second thread starts. */
+/* getaddrinfo has no context argument. All but `reported` is set before the second thread starts. */
 static struct {
 	int channel; /* -1: there is no lookup process */
 	void (*lost)(void);
+	const char *files[LOOKUP_KEY_FILES];
+	struct { char host[NODE_URL], address[LOOKUP_ADDRESS_BYTES]; } pins[PINS_MAX];
+	uint32_t pin_count;
 	atomic_flag reported;
 } lookup = { .channel = -1, .reported = ATOMIC_FLAG_INIT };
 
@@ -70,6 +79,19 @@ static void ask_libc(const struct question *q, struct answer *out)
 
 /* ---- the lookup process ---- */
 
+__attribute__((noreturn)) static void send_file(uint32_t index, int reply)
+{
+	struct buf content = { NULL, 0, 0 };
+	struct file_answer answer = { .code = ERR_OK };
+	if (index >= LOOKUP_KEY_FILES)
+		_exit(1);
+	answer.code = host_read_file(lookup.files[index], LOOKUP_FILE_BYTES_MAX, &content, answer.text);
+	answer.len = answer.code == ERR_OK ? content.len : 0;
+	bool sent = write(reply, &answer, sizeof answer) == (ssize_t)sizeof answer &&
+		    write(reply, content.data, answer.len) == (ssize_t)answer.len;
+	_exit(sent ? 0 : 1);
+}
+
 __attribute__((noreturn)) static void answer_one(struct question *q, int reply)
 {
 	static const char *const files[] = { LOOKUP_FILES };
@@ -78,6 +100,8 @@ __attribute__((noreturn)) static void answer_one(struct question *q, int reply)
 	char text[256];
 	(void)close(CHANNEL_FD);
 	(void)alarm(LOOKUP_SECONDS);
+	if (q->file != 0)
+		send_file(q->file - 1, reply);
 	for (size_t i = 0; i < COUNT_OF(files); i++)
 		paths[i] = (struct sandbox_path){ files[i], SANDBOX_READ };
 	enum err e = sandbox_confine(paths, COUNT_OF(paths), true, text);
@@ -131,9 +155,10 @@ __attribute__((noreturn)) static void serve(int channel)
 	_exit(0);
 }
 
-int lookup_start(void (*lost)(void))
+int lookup_start(const char *const key_files[LOOKUP_KEY_FILES], void (*lost)(void))
 {
 	int ends[2], status = 0;
+	memcpy(lookup.files, key_files, sizeof lookup.files);
 	if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0)
 		return -errno;
 	/* Two forks, so that the only child of a broker remains the one that writes a checkpoint. */
@@ -173,16 +198,60 @@ static bool send_question(struct question *q, int reply)
 	return false;
 }
 
-static bool ask_process(struct question *q, struct answer *out)
+/* Returns the descriptor on which the answer arrives, or -1. */
+static int begin_question(struct question *q)
 {
 	int ends[2];
 	if (lookup.channel < 0 || pipe2(ends, O_CLOEXEC) != 0)
-		return false;
+		return -1;
 	bool sent = send_question(q, ends[1]);
 	(void)close(ends[1]);
-	bool answered = sent && RETRY_EINTR(read(ends[0], out, sizeof *out)) == (ssize_t)sizeof *out;
-	(void)close(ends[0]);
+	if (!sent)
+		(void)close(ends[0]);
+	return sent ? ends[0] : -1;
+}
+
+static bool ask_process(struct question *q, struct answer *out)
+{
+	int fd = begin_question(q);
+	if (fd < 0)
+		return false;
+	bool answered = RETRY_EINTR(read(fd, out, sizeof *out)) == (ssize_t)sizeof *out;
+	(void)close(fd);
 	return answered && out->count <= ADDRESSES_MAX && (out->code != 0 || out->count > 0);
+}
+
+static bool read_in_time(int fd, void *out, size_t len)
+{
+	for (size_t done = 0; done < len;) {
+		bool ready = RETRY_EINTR(poll(&(struct pollfd){ .fd = fd, .events = POLLIN }, 1, FILE_WAIT_MS)) == 1;
+		ssize_t got = ready ? read(fd, (char *)out + done, len - done) : -1;
+		if (got <= 0)
+			return false;
+		done += (size_t)got;
+	}
+	return true;
+}
+
+enum err lookup_read_file(const char *path, size_t max, struct buf *out, char text[256])
+{
+	struct question q = { .file = 0 };
+	struct file_answer answer;
+	enum err e = host_read_file(path, max, out, text);
+	for (uint32_t i = 0; i < LOOKUP_KEY_FILES; i++)
+		q.file = lookup.files[i] && strcmp(lookup.files[i], path) == 0 ? i + 1 : q.file;
+	int fd = e != ERR_OK && q.file != 0 ? begin_question(&q) : -1;
+	if (fd < 0)
+		return e;
+	out->len = 0;
+	if (read_in_time(fd, &answer, sizeof answer) && answer.len <= max) {
+		if (answer.code != ERR_OK)
+			(void)snprintf(text, 256, "%.255s", answer.text);
+		else if (answer.len == 0 || read_in_time(fd, buf_extend(out, answer.len), answer.len))
+			e = ERR_OK;
+	}
+	(void)close(fd);
+	return e;
 }
 
 /* Numeric addresses need no file, so they never leave the process. */
@@ -195,12 +264,27 @@ static void ask(struct question *q, struct answer *out)
 		ask_libc(q, out);
 }
 
+static const char *pinned(const char *host)
+{
+	for (uint32_t i = 0; i < lookup.pin_count; i++)
+		if (strcmp(lookup.pins[i].host, host) == 0)
+			return lookup.pins[i].address;
+	return NULL;
+}
+
+static socklen_t size_of(const union socket_address *a)
+{
+	return a->any.sa_family == AF_INET6 ? sizeof a->v6 : sizeof a->v4;
+}
+
 /* As that of the C library, but without canonical names, and with at most ADDRESSES_MAX addresses. */
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *req, struct addrinfo **pai)
 {
 	const struct addrinfo hints = req ? *req : (struct addrinfo){ .ai_family = AF_UNSPEC };
-	struct question q = { hints.ai_flags, hints.ai_family, hints.ai_socktype, hints.ai_protocol, name != NULL, service != NULL, "", "" };
+	struct question q = { 0, hints.ai_flags, hints.ai_family, hints.ai_socktype, hints.ai_protocol, name != NULL, service != NULL, "", "" };
 	struct answer answer;
+	if (name && hints.ai_flags & AI_PASSIVE && pinned(name))
+		name = pinned(name);
 	if ((name && snprintf(q.host, sizeof q.host, "%s", name) >= (int)sizeof q.host) ||
 	    (service && snprintf(q.service, sizeof q.service, "%s", service) >= (int)sizeof q.service))
 		return EAI_NONAME;
@@ -216,7 +300,7 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *re
 		list[i].address = answer.at[i].address;
 		int family = list[i].address.any.sa_family;
 		list[i].info = (struct addrinfo){ .ai_family = family, .ai_socktype = answer.at[i].type, .ai_protocol = answer.at[i].protocol,
-						  .ai_addrlen = family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in),
+						  .ai_addrlen = size_of(&list[i].address),
 						  .ai_addr = &list[i].address.any, .ai_next = i + 1 < answer.count ? &list[i + 1].info : NULL };
 	}
 	*pai = &list[0].info;
@@ -238,13 +322,47 @@ static unsigned kind_of(const union socket_address *a)
 	return address == 0x7f000101 ? ADDRESS_LOOPBACK | ADDRESS_INSTALLER : ADDRESS_LOOPBACK;
 }
 
-unsigned lookup_address_kinds(const char *host)
+static void ask_addresses(const char *host, struct answer *out)
 {
 	struct question q = { .family = AF_UNSPEC, .type = SOCK_STREAM, .has_host = true };
+	(void)snprintf(q.host, sizeof q.host, "%s", host);
+	ask(&q, out);
+}
+
+static bool is_local(const union socket_address *a)
+{
+	int fd = socket(a->any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	if (fd < 0)
+		return errno != EAFNOSUPPORT;
+	bool local = bind(fd, &a->any, size_of(a)) == 0 || errno != EADDRNOTAVAIL; /* the listener reports any other error */
+	(void)close(fd);
+	return local;
+}
+
+bool lookup_pin_local(const char *host, char found[LOOKUP_ADDRESS_BYTES])
+{
+	struct answer answer;
+	found[0] = '\0';
+	if (pinned(host))
+		return true;
+	ask_addresses(host, &answer);
+	for (uint32_t i = 0; i < answer.count; i++) {
+		const union socket_address *a = &answer.at[i].address;
+		if (getnameinfo(&a->any, size_of(a), found, LOOKUP_ADDRESS_BYTES, NULL, 0, NI_NUMERICHOST) != 0 || !is_local(a))
+			continue;
+		ENSURE(lookup.pin_count < PINS_MAX);
+		(void)snprintf(lookup.pins[lookup.pin_count].host, NODE_URL, "%s", host);
+		memcpy(lookup.pins[lookup.pin_count++].address, found, LOOKUP_ADDRESS_BYTES);
+		return true;
+	}
+	return false;
+}
+
+unsigned lookup_address_kinds(const char *host)
+{
 	struct answer answer;
 	unsigned kinds = 0;
-	(void)snprintf(q.host, sizeof q.host, "%s", host);
-	ask(&q, &answer);
+	ask_addresses(host, &answer);
 	for (uint32_t i = 0; i < answer.count; i++)
 		kinds |= kind_of(&answer.at[i].address);
 	return kinds;

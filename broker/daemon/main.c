@@ -12,10 +12,12 @@
 #include "certs.h"
 #include "config_look.h"
 #include "broker/settings/config_parts.h"
+#include "early_log.h"
 #include "host.h"
 #include "log_lines.h"
 #include "lookup.h"
 #include "offline.h"
+#include "own_address.h"
 #include "own_name.h"
 #include "sandbox.h"
 #include "broker/links/link.h"
@@ -27,6 +29,7 @@
 #include "storage/log/rewind.h"
 #include "storage/log/watch.h"
 #include "storage/io/io_os.h"
+#include "wire/base/file_watch.h"
 
 #include <errno.h>
 #include <signal.h>
@@ -45,13 +48,27 @@ static struct {
 	volatile sig_atomic_t stop_seconds; /* written by the loop: when a stop ends at the latest */
 } signals;
 
+/* For a broker that has opened nothing yet. */
+static void on_early_stop(int number)
+{
+	(void)number;
+	_exit(EXIT_GOOD);
+}
+
+static void on_fatal_signal(int number) { _exit(128 + number); }
+
+/* The kernel drops a signal for process 1 unless it has a handler. */
+static void signals_end_at_once(void)
+{
+	(void)signal(SIGTERM, getpid() == 1 ? on_fatal_signal : SIG_DFL);
+	(void)signal(SIGINT, getpid() == 1 ? on_fatal_signal : SIG_DFL);
+}
+
 /* The loop has not finished the stop in time: it is making a checkpoint itself, or its disk hangs. Everything confirmed is durable. */
 static void on_stop_overdue(int number)
 {
-	static const char line[] = "hillockd: stop_timeout has passed; exiting without waiting for the disk\n";
 	(void)number;
-	ssize_t written = write(STDERR_FILENO, line, sizeof line - 1);
-	(void)written;
+	early_log(NOTE_WARN, "stop_overdue", "stop_timeout has passed; exiting without waiting for the disk");
 	_exit(EXIT_GOOD);
 }
 
@@ -65,9 +82,7 @@ static void on_stop(int number)
 {
 	(void)number;
 	int saved = errno;
-	/* The next one is not asked to wait: its default action ends the process at once. */
-	(void)signal(SIGTERM, SIG_DFL);
-	(void)signal(SIGINT, SIG_DFL);
+	signals_end_at_once(); /* the next one does not wait */
 	(void)signal(SIGALRM, on_stop_overdue);
 	(void)alarm((unsigned)signals.stop_seconds);
 	signals.stop = 1;
@@ -95,18 +110,6 @@ static void signals_install(struct io *io)
 	ENSURE(sigaction(SIGPIPE, &action, NULL) == 0);
 }
 
-static uint64_t note_now(void *ctx)
-{
-	(void)ctx;
-	return host_wall_ms();
-}
-
-static void note_out(void *ctx, const char *line, size_t len)
-{
-	(void)ctx;
-	host_say(line, len);
-}
-
 /* ---- the commands that need no broker ---- */
 
 static int run_offline(const struct args *args)
@@ -117,7 +120,7 @@ static int run_offline(const struct args *args)
 	char owner[256];
 	bool recovers = strcmp(args->command, "recover") == 0, foreign = recovers && sandbox_is_root() && sandbox_owner(args->dir, owner);
 	if (io_os_open(&config, &io, text) != 0 || (foreign && sandbox_become_user(owner, args->dir, text) != ERR_OK)) {
-		(void)fprintf(stderr, "hillockd: %s\n", text);
+		early_log(NOTE_ERROR, "refused", text);
 		return EXIT_DATA;
 	}
 	if (io->backend.fallback_errno)
@@ -142,6 +145,7 @@ struct process {
 	struct web *web;
 	uint32_t gateway_uid;
 	struct tls_ctx *tls;
+	struct file_watch tls_files;
 	struct buf key;      /* of the cluster */
 	uint16_t ports[CONFIG_LISTEN_MAX];
 	struct io *io;
@@ -203,10 +207,11 @@ static enum err open_web(struct process *p, char text[256])
 	return e;
 }
 
-/* Certificates and whom to trust. What is no good changes nothing. */
-static enum err reload_tls(struct process *p, char text[256])
+/* Certificates and whom to trust. What is no good changes nothing. `quiet`: a failure has been logged already. */
+static enum err reload_tls(struct process *p, bool quiet, char text[256])
 {
 	struct tls_ctx *tls;
+	file_watch_loading(&p->tls_files);
 	(void)snprintf(text, 256, "no certificate is configured: there is nothing to reload");
 	enum err e = certs_load(p->config, &tls, text);
 	if (tls && p->node)
@@ -221,9 +226,11 @@ static enum err reload_tls(struct process *p, char text[256])
 		(void)snprintf(text, 256, "certificates were read again; connections stay, but for those whose certificates are not trusted any more");
 	}
 	tls_ctx_unref(tls);
+	if (e != ERR_OK)
+		file_watch_failed(&p->tls_files);
 	if (e == ERR_OK)
 		NOTE(&p->note, NOTE_INFO, "tls", "reloaded", NOTE_STR("text", text));
-	else
+	else if (!quiet)
 		NOTE(&p->note, NOTE_ERROR, "tls", "kept", NOTE_STR("why", text), NOTE_STR("text", "the certificates of before stay in use"));
 	return e;
 }
@@ -304,7 +311,7 @@ static enum err reload(void *ctx, char text[SHARD_RELOAD_TEXT])
 {
 	struct process *p = ctx;
 	char tls[256], key[256], settings[CONFIG_TEXT];
-	enum err e = reload_tls(p, tls), k = p->node ? reload_key(p, key) : ERR_OK, s = reload_settings(p, settings);
+	enum err e = reload_tls(p, false, tls), k = p->node ? reload_key(p, key) : ERR_OK, s = reload_settings(p, settings);
 	const char *failure = e != ERR_OK ? tls : key;
 	e = e != ERR_OK ? e : k;
 	if (e == ERR_OK)
@@ -415,12 +422,10 @@ static void say_ready(const struct config *c, const uint16_t *ports)
 {
 	for (uint32_t i = 0; i < c->listen_count; i++) {
 		const char *url = c->listen[i], *colon = strrchr(url, ':');
-		char line[LIMIT_TEXT_BYTES + 64];
-		int len = ports[i] != 0 && colon
-				  ? snprintf(line, sizeof line, "ready: listening on %.*s:%u\n", (int)(colon - url), url, ports[i])
-				  : snprintf(line, sizeof line, "ready: listening on %s\n", url);
-		ENSURE(len > 0 && len < (int)sizeof line);
-		host_say(line, (size_t)len);
+		char bound[LIMIT_TEXT_BYTES + 8];
+		if (ports[i] != 0 && colon)
+			(void)snprintf(bound, sizeof bound, "%.*s:%u", (int)(colon - url), url, ports[i]);
+		early_log_ready(ports[i] != 0 && colon ? bound : url);
 	}
 	host_notify("READY=1");
 }
@@ -482,12 +487,16 @@ static void run_turns(struct process *p)
 		}
 		if (io_now_ns(p->io) >= check_ns) {
 			check_data(p, dir);
+			host_reap_orphans();
+			enum file_news news = p->tls ? file_watch_look(&p->tls_files) : FILES_SAME;
+			if (news != FILES_SAME)
+				(void)reload_tls(p, news == FILES_RETRY, text);
 			check_ns = io_now_ns(p->io) + LOG_WATCH_MS * 1000000ull;
 		}
 		share_sockets(p);
 		io_beacon_set(p->beacon, stopping ? 0 : p->found_as);
 		if (p->node)
-			node_turn_until(p->node, web_next_ns(p->web));
+			node_turn_until(p->node, MIN_OF(web_next_ns(p->web), check_ns));
 		else
 			shard_turn_until(p->shard, MIN_OF(web_next_ns(p->web), check_ns));
 		web_run(p->web, p->shard, stopping ? "the broker is stopping" : p->node ? node_unready(p->node) : NULL);
@@ -507,9 +516,10 @@ static int exit_of(enum err e)
 static void note_lookup_lost(void)
 {
 	struct note note;
-	note_init(&note, &(struct note_config){ .level = NOTE_WARN, .wall_ms = note_now, .write = note_out });
+	early_log_open_note(&note, NOTE_WARN);
 	NOTE(&note, NOTE_WARN, "main", "no_lookup",
-	     NOTE_STR("text", "the process hillock-lookup is not running; restart the broker after you replace /etc/hosts or /etc/resolv.conf"));
+	     NOTE_STR("text", "the process hillock-lookup is not running; restart the broker after you replace /etc/hosts, /etc/resolv.conf "
+				      "or the directory of a certificate"));
 }
 
 static bool listens_everywhere(void *ctx, const char *url)
@@ -550,8 +560,13 @@ static int prepare(const struct config *c, struct process *p)
 		NOTE(&p->note, NOTE_WARN, "main", "root", NOTE_STR("text", "running as root; set user, or start it as a user of its own"));
 	if (!c->core_dumps) /* behind the change of user, which undoes it */
 		sandbox_no_dumps();
-	if (c->sandbox && (c->cluster_count > 0 || c->blob_backend == CONFIG_BLOBS_S3) && lookup_start(note_lookup_lost) != 0)
+	const char *const key_files[LOOKUP_KEY_FILES] = { c->tls_cert, c->tls_key, c->tls_ca, c->tls_crl, c->tls_ocsp, c->cluster_key };
+	bool looks_up = c->cluster_count > 0 || c->blob_backend == CONFIG_BLOBS_S3 || c->tls_cert[0];
+	if (c->sandbox && looks_up && lookup_start(key_files, note_lookup_lost) != 0)
 		note_lookup_lost();
+	own_address_wait(c, &p->note);
+	memcpy(p->tls_files.paths, key_files, sizeof p->tls_files.paths); /* all but the cluster key */
+	file_watch_loading(&p->tls_files);
 	return EXIT_GOOD;
 }
 
@@ -560,9 +575,9 @@ static bool confine(const struct config *c, struct note *note)
 {
 	const char *const files[] = { c->tls_cert, c->tls_key, c->tls_ca, c->tls_crl, c->tls_ocsp, c->file ? c->file : "",
 				      c->cluster_count > 0 ? c->cluster_key : "" };
-	struct sandbox_path paths[4 + 2 * COUNT_OF(files) + CONFIG_LISTEN_MAX + BACKEND_PATHS] = { { c->data, SANDBOX_WRITE },
+	struct sandbox_path paths[4 + COUNT_OF(files) + CONFIG_LISTEN_MAX + BACKEND_PATHS] = { { c->data, SANDBOX_WRITE },
 												  { "/dev/null", SANDBOX_READ } };
-	char dirs[2 * COUNT_OF(files) + CONFIG_LISTEN_MAX][LIMIT_TEXT_BYTES], blob_dirs[BACKEND_DIRS][LIMIT_TEXT_BYTES], text[256];
+	char dirs[CONFIG_LISTEN_MAX][LIMIT_TEXT_BYTES], text[256];
 	uint32_t count = 2;
 	if (!c->sandbox) {
 		NOTE(note, NOTE_WARN, "main", "no_sandbox", NOTE_STR("text", "switched off in the configuration"));
@@ -571,16 +586,9 @@ static bool confine(const struct config *c, struct note *note)
 #ifdef HILLOCK_SANITIZED /* the sanitizers look for leaks through it */
 	paths[count++] = (struct sandbox_path){ "/proc", SANDBOX_READ };
 #endif
-	/* Their directories, also where links lead to: what a reload reads is another file of the same name. */
-	for (uint32_t i = 0; i < COUNT_OF(files); i++) {
-		char *dir = dirs[CONFIG_LISTEN_MAX + 2 * i], *real = dirs[CONFIG_LISTEN_MAX + 2 * i + 1];
-		if (!files[i][0])
-			continue;
-		backend_dir_of(files[i], dir);
-		paths[count++] = (struct sandbox_path){ dir, SANDBOX_READ };
-		if (host_real_dir(files[i], real))
-			paths[count++] = (struct sandbox_path){ real, SANDBOX_READ };
-	}
+	for (uint32_t i = 0; i < COUNT_OF(files); i++)
+		if (files[i][0])
+			paths[count++] = (struct sandbox_path){ files[i], SANDBOX_REPLACEABLE };
 	if (c->tls_cert[0]) /* wolfSSL reads random bytes there */
 		paths[count++] = (struct sandbox_path){ "/dev/urandom", SANDBOX_READ };
 	for (uint32_t i = 0; i < c->listen_count; i++) {
@@ -589,7 +597,7 @@ static bool confine(const struct config *c, struct note *note)
 		backend_dir_of(c->listen[i] + strlen("unix://"), dirs[i]);
 		paths[count++] = (struct sandbox_path){ dirs[i], SANDBOX_SOCKETS };
 	}
-	count += backend_paths(c, blob_dirs, paths + count);
+	count += backend_paths(c, paths + count);
 	enum err e = sandbox_confine(paths, count, c->blob_backend == CONFIG_BLOBS_S3 || c->cluster_count > 0, text);
 	if (e == ERR_OK)
 		return true;
@@ -666,8 +674,10 @@ static int run_broker(struct args *args)
 	struct process process = { .statm = -1, .args = args, .config = c };
 	struct io *io;
 	struct note *note = &process.note;
-	struct note_config note_config = { .level = (enum note_level)c->log_level, .wall_ms = note_now, .write = note_out };
-	note_init(note, &note_config);
+	(void)signal(SIGTERM, on_early_stop);
+	(void)signal(SIGINT, on_early_stop);
+	(void)signal(SIGHUP, SIG_IGN);
+	early_log_open_note(note, (enum note_level)c->log_level);
 	config_settle(c);
 	config_look_disk(c);
 	note_warnings(note, c);
@@ -725,9 +735,9 @@ static int check_config(struct config *c)
 	char text[CONFIG_TEXT];
 	config_settle(c);
 	enum err e = config_look(c, text);
-	(void)fprintf(stderr, "%.*s", (int)c->warnings.len, (const char *)c->warnings.data);
+	early_log_warnings(buf_span(&c->warnings));
 	if (e != ERR_OK)
-		(void)fprintf(stderr, "hillockd: %s\n", text);
+		early_log(NOTE_ERROR, "refused", text);
 	else
 		(void)puts("the settings are valid");
 	return e == ERR_OK ? EXIT_GOOD : EXIT_USAGE;
@@ -738,6 +748,8 @@ int main(int argc, char **argv)
 	struct args args;
 	int code = EXIT_GOOD;
 	host_standard_streams();
+	if (getpid() == 1)
+		signals_end_at_once();
 	if (!args_parse(&args, argc, argv, &code)) {
 		args_free(&args);
 		return code;

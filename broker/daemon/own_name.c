@@ -3,8 +3,6 @@
 
 #include <strings.h>
 
-#include "broker/links/address.h"
-
 /* Without the brackets of an IPv6 address. */
 static void host_of(const char *url, char out[NODE_URL])
 {
@@ -18,6 +16,14 @@ static bool is_machine_name(const char *host)
 	const char *dot = strrchr(host, '.');
 	bool numeric = strchr(host, ':') || host[strspn(host, "0123456789.*")] == '\0';
 	return !numeric && strcasecmp(dot ? dot + 1 : host, "localhost") != 0 && strncasecmp(host, "localhost.", strlen("localhost.")) != 0;
+}
+
+bool own_name_in(const char *url, char host[NODE_URL])
+{
+	if (!strstr(url, "://") || strncmp(url, "unix://", strlen("unix://")) == 0)
+		return false;
+	host_of(url, host);
+	return is_machine_name(host);
 }
 
 /* Fills `out` with the host of member `i`. Returns true if that member is this node. */

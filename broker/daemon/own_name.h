@@ -4,6 +4,7 @@
  * on that name cannot be reached from the other machines, which know the name by another address. */
 #pragma once
 
+#include "broker/links/address.h"
 #include "broker/settings/config.h"
 
 enum own_name_address {
@@ -21,3 +22,6 @@ enum own_name_choice {
 /* `url` is that of a TCP listener. `kinds` looks a host up, and returns a set of enum own_name_address, or 0. A numeric address and
  * `localhost` are always used as given. */
 enum own_name_choice own_name_choose(const struct config *c, const char *url, unsigned (*kinds)(const char *host));
+
+/* Copies the host of a listener's URL. Returns true if that is a name to look up: no numeric address, `localhost` or unix socket. */
+bool own_name_in(const char *url, char host[NODE_URL]);

@@ -4,6 +4,7 @@
  * kernel does not know is left out of what is asked of it. */
 #include "sandbox.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
@@ -14,6 +15,8 @@
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
+
+#include "wire/base/system_ca.h"
 
 /* From include/uapi/linux/landlock.h of Linux 6.12. */
 enum { LANDLOCK_VERSION_QUERY = 1, LANDLOCK_PATH = 1 };
@@ -54,8 +57,10 @@ static enum err refuse(char text[256], const char *what, const char *whose)
 bool sandbox_owner(const char *dir, char name[256])
 {
 	struct stat st;
-	const struct passwd *who = stat(dir, &st) == 0 && st.st_uid != 0 ? getpwuid(st.st_uid) : NULL;
-	return who && snprintf(name, 256, "%s", who->pw_name) < 256;
+	if (stat(dir, &st) != 0 || st.st_uid == 0)
+		return false;
+	const struct passwd *who = getpwuid(st.st_uid);
+	return (who ? snprintf(name, 256, "%s", who->pw_name) : snprintf(name, 256, "%u", (unsigned)st.st_uid)) < 256;
 }
 
 bool sandbox_uid(const char *user, uint32_t *uid)
@@ -70,25 +75,26 @@ bool sandbox_uid(const char *user, uint32_t *uid)
 
 enum err sandbox_become_user(const char *user, const char *dir, char text[256])
 {
-	errno = 0;
-	const struct passwd *who = getpwnam(user);
-	if (!who) {
+	uint32_t uid;
+	if (!sandbox_uid(user, &uid)) {
 		(void)snprintf(text, 256, "user: there is no user %.150s", user);
 		return ERR_INVALID_INPUT;
 	}
-	if (geteuid() == who->pw_uid)
+	if (geteuid() == uid)
 		return ERR_OK;
 	if (geteuid() != 0) {
 		(void)snprintf(text, 256, "user: only root can become %.150s", user);
 		return ERR_INVALID_INPUT;
 	}
+	const struct passwd *named = getpwnam(user), *who = named ? named : getpwuid(uid);
+	gid_t gid = who ? who->pw_gid : uid;
 	struct stat st;
-	if (stat(dir, &st) == 0 && st.st_uid == 0 && chown(dir, who->pw_uid, who->pw_gid) != 0)
+	if (stat(dir, &st) == 0 && st.st_uid == 0 && chown(dir, uid, gid) != 0)
 		return refuse(text, "cannot give the data directory to", user);
-	if (initgroups(user, who->pw_gid) != 0 || setresgid(who->pw_gid, who->pw_gid, who->pw_gid) != 0 ||
-	    setresuid(who->pw_uid, who->pw_uid, who->pw_uid) != 0)
+	if ((who ? initgroups(named ? user : who->pw_name, gid) : setgroups(0, NULL)) != 0 || setresgid(gid, gid, gid) != 0 ||
+	    setresuid(uid, uid, uid) != 0)
 		return refuse(text, "cannot become", user);
-	ENSURE(setuid(0) != 0 || who->pw_uid == 0); /* there is no way back */
+	ENSURE(setuid(0) != 0 || uid == 0); /* there is no way back */
 	return ERR_OK;
 }
 
@@ -126,6 +132,40 @@ static enum err allow(int ruleset, const struct landlock_rules *rules, const str
 	return e;
 }
 
+static enum err allow_dir_of(int ruleset, const struct landlock_rules *rules, const char *file, char text[256])
+{
+	char dir[PATH_MAX];
+	const char *slash = strrchr(file, '/');
+	(void)snprintf(dir, sizeof dir, "%.*s", slash ? (int)MAX_OF(slash - file, 1) : 1, slash ? file : ".");
+	return allow(ruleset, rules, &(struct sandbox_path){ dir, SANDBOX_READ }, text);
+}
+
+/* A rule refers to an inode, so one for the file itself would not cover its replacement. */
+static enum err allow_replaceable(int ruleset, const struct landlock_rules *rules, const char *file, char text[256])
+{
+	char real[PATH_MAX];
+	enum err e = allow_dir_of(ruleset, rules, file, text);
+	return e == ERR_OK && realpath(file, real) ? allow_dir_of(ruleset, rules, real, text) : e;
+}
+
+static enum err allow_ca_dirs(int ruleset, const struct landlock_rules *rules, const char *dirs, char text[256])
+{
+	char dir[PATH_MAX], file[PATH_MAX];
+	struct stat st;
+	enum err e = ERR_OK;
+	while (e == ERR_OK && system_ca_next_dir(&dirs, dir)) {
+		DIR *list = opendir(dir);
+		if (!list)
+			continue;
+		e = allow(ruleset, rules, &(struct sandbox_path){ dir, SANDBOX_READ }, text);
+		for (const struct dirent *entry; e == ERR_OK && (entry = readdir(list));)
+			if (snprintf(file, sizeof file, "%s/%s", dir, entry->d_name) < (int)sizeof file && stat(file, &st) == 0 && S_ISREG(st.st_mode))
+				e = allow_replaceable(ruleset, rules, file, text);
+		(void)closedir(list);
+	}
+	return e;
+}
+
 enum err sandbox_confine(const struct sandbox_path *paths, uint32_t count, bool dial, char text[256])
 {
 	int version = sandbox_landlock_version();
@@ -141,7 +181,9 @@ enum err sandbox_confine(const struct sandbox_path *paths, uint32_t count, bool 
 		return refuse(text, "sandbox:", "a set of rules");
 	enum err e = ERR_OK;
 	for (uint32_t i = 0; i < count && e == ERR_OK; i++)
-		e = allow(ruleset, &rules, &paths[i], text);
+		e = paths[i].access == SANDBOX_REPLACEABLE ? allow_replaceable(ruleset, &rules, paths[i].path, text) :
+		    paths[i].access == SANDBOX_CA_DIRS ? allow_ca_dirs(ruleset, &rules, paths[i].path, text) :
+		    allow(ruleset, &rules, &paths[i], text);
 	if (e == ERR_OK && prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0)
 		e = refuse(text, "sandbox:", "no new privileges");
 	if (e == ERR_OK && syscall(SYS_landlock_restrict_self, ruleset, 0) != 0)

@@ -12,14 +12,15 @@ void sandbox_no_dumps(void);
 /* Is the process root, that is: could it give that up? */
 bool sandbox_is_root(void);
 
-/* The name of the user to whom the directory `dir` belongs. False: it is root, nobody known, or there is no directory. */
+/* The name of the user to whom the directory `dir` belongs, or its uid if it has none. False: it is root, or there is no directory. */
 bool sandbox_owner(const char *dir, char name[256]);
 
 /* The user of this name or number. False: there is none. */
 bool sandbox_uid(const char *user, uint32_t *uid);
 
-/* Becomes the user of this name for good, with its groups and without any capability; the directory `dir` is given to it where it is
- * root's. ERR_INVALID_INPUT with text: no such user, or we are not root and somebody else; ERR_IO: the system refused. */
+/* Becomes the user of this name or number for good, with its groups and without any capability. A uid that has no passwd entry gets
+ * the group of the same number. The directory `dir` is given to the user where it is root's.
+ * ERR_INVALID_INPUT with text: no such user, or we are not root and somebody else; ERR_IO: the system refused. */
 enum err sandbox_become_user(const char *user, const char *dir, char text[256]) MUST_CHECK;
 
 /* The version of Landlock that this kernel has: 1 files, 4 TCP, 6 signals as well; 0 = none. */
@@ -29,6 +30,8 @@ enum sandbox_access {
 	SANDBOX_READ,      /* a file, or a directory with all below it: read */
 	SANDBOX_WRITE,     /* a directory: files in it are made, read, written, renamed and removed, and directories made */
 	SANDBOX_SOCKETS,   /* a directory: unix sockets in it are removed */
+	SANDBOX_REPLACEABLE, /* a file that may be replaced: read its directory, and the one that links lead to */
+	SANDBOX_CA_DIRS,   /* directories, separated by ':': each file in them is SANDBOX_REPLACEABLE */
 };
 struct sandbox_path { const char *path; enum sandbox_access access; };
 

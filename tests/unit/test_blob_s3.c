@@ -676,7 +676,7 @@ static enum err wait_quietly(struct blob_world *world, struct waited *w)
 /* A broker's start in small: from settings to a blob, by a host's name, with credentials that change behind the sandbox. 0 = all held. */
 static int confined(void)
 {
-	char text[256] = "", ports[64], set[CONFIG_TEXT], dirs[BACKEND_DIRS][LIMIT_TEXT_BYTES];
+	char text[256] = "", ports[64], set[CONFIG_TEXT];
 	struct config c;
 	struct sandbox_path paths[BACKEND_PATHS + 1] = { { dir, SANDBOX_WRITE } };
 	struct waited j;
@@ -688,7 +688,7 @@ static int confined(void)
 	for (size_t i = 0; i < COUNT_OF(settings); i++)
 		HOLDS(config_set(&c, settings[i][0], settings[i][1], true, set) == ERR_OK);
 	HOLDS(backend_open(&c, world->io, &world->b, text) == ERR_OK);
-	uint32_t count = 1 + backend_paths(&c, dirs, paths + 1);
+	uint32_t count = 1 + backend_paths(&c, paths + 1);
 	enum err e = sandbox_confine(paths, count, true, text);
 	if (e == ERR_UNSUPPORTED)
 		return NO_LANDLOCK;

@@ -9,7 +9,7 @@ static const struct option options[] = {
 	{ "allow-origin", OPTION_LIST, 0, "ORIGIN", NULL, 0, 0, "pages of this site may ask, as https://app.example.com; repeatable" },
 	{ "trust-proxy", OPTION_LIST, 0, "ADDRESS[/BITS]", NULL, 0, 0, "whose X-Forwarded-For is believed; repeatable" },
 	{ "open", OPTION_FLAG, 0, NULL, NULL, 0, 0, "let other machines use a broker without principals: they may do everything" },
-	{ "https-cert", OPTION_TEXT, 0, "FILE", NULL, 0, 0, "https://: PEM file with the certificate; SIGHUP reads these files anew" },
+	{ "https-cert", OPTION_TEXT, 0, "FILE", NULL, 0, 0, "https://: PEM file with the certificate; these files are reloaded when they change" },
 	{ "https-key", OPTION_TEXT, 0, "FILE", NULL, 0, 0, "https://: PEM file with its key" },
 	{ "https-client-ca", OPTION_TEXT, 0, "FILE", NULL, 0, 0, "https://: PEM file with who vouches for those who log in by certificate" },
 	{ "https-crl", OPTION_TEXT, 0, "FILE", NULL, 0, 0, "https://: PEM file with their revocation lists" },
@@ -19,6 +19,8 @@ static const struct option options[] = {
 	{ "patience", OPTION_DURATION, 0, "D", "10s", 100, 3600000, "how long a sender may take for a head, and for each 16 KiB of a body" },
 	{ "worker-silence", OPTION_DURATION, 0, "D", "2m", 100, 86400000,
 	  "an RXON worker that is not heard for so long is gone, and its tasks go back" },
+	{ "log-format", OPTION_CHOICE, 0, "text|json", NULL, 0, 0,
+	  "json: one JSON object per line on standard error; default: HILLOCK_LOG_FORMAT, else HILLOCKD_LOG_FORMAT, else text" },
 	{ 0 },
 };
 

@@ -12,6 +12,7 @@
 
 #include "clients.h"
 #include "guard.h"
+#include "tools/cmd/say.h"
 #include "wire/base/libc.h"
 #include "wire/base/map64.h"
 
@@ -254,7 +255,7 @@ static int desks_open(struct gateway *g)
 		x->started++;
 	if (x->started == DESKS)
 		return CLI_OK;
-	cli_say("the system gives no more threads");
+	say_at(SAY_ERROR, "the system gives no more threads");
 	return CLI_UNAVAILABLE;
 }
 

@@ -8,16 +8,17 @@
 #include <unistd.h>
 
 #include "guard.h"
+#include "tools/cmd/say.h"
 #include "tunnel.h"
 
-enum { ACCEPTS = 16, REST_MS = 100, DRAIN_MS = 5000, DRAIN_LOOK_MS = 10 };
+enum { ACCEPTS = 16, REST_MS = 100, DRAIN_MS = 5000, DRAIN_LOOK_MS = 10, RENEWAL_LOOK_MS = 1000 };
 
 struct listener { struct watch watch; struct timer rest; bool https; };
 struct listeners {
 	struct listener at[ARGS_LIST];
 	uint32_t count;
 	struct tunnels tunnels;
-	struct timer drain;
+	struct timer drain, renewal;
 	int64_t until_ms; /* of a stop */
 	bool late;
 };
@@ -52,13 +53,38 @@ static void on_knock(struct gateway *g, struct watch *w, uint32_t events)
 	}
 }
 
+/* `quiet`: a failure has been logged already. */
+static void reload_certificates(struct gateway *g, bool quiet)
+{
+	char why[TUNNELS_WHY];
+	if (tunnels_load(g, &g->listeners->tunnels, why))
+		say_at(SAY_INFO, "the certificates were read anew");
+	else if (!quiet)
+		say_at(SAY_ERROR, "%s; the old certificates stay", why);
+}
+
+static void on_renewal_look(struct gateway *g, struct timer *t)
+{
+	enum file_news news = file_watch_look(&g->listeners->tunnels.files);
+	if (news != FILES_SAME)
+		reload_certificates(g, news == FILES_RETRY);
+	timer_set(g, t, RENEWAL_LOOK_MS);
+}
+
 static int need_certificate(struct gateway *g, const char *url)
 {
+	char why[TUNNELS_WHY];
 	if (!tls_built())
 		return cli_usage(g->cli, "--listen %.80s: this program was built without TLS", url);
 	if (!args_text(&g->cli->args, "https-cert") || !args_text(&g->cli->args, "https-key"))
 		return cli_usage(g->cli, "--listen %.80s needs --https-cert and --https-key", url);
-	return g->listeners->tunnels.ctx || tunnels_load(g, &g->listeners->tunnels) ? CLI_OK : CLI_USAGE;
+	if (!g->listeners->tunnels.ctx && !tunnels_load(g, &g->listeners->tunnels, why)) {
+		say_at(SAY_ERROR, "%s", why);
+		return CLI_USAGE;
+	}
+	g->listeners->renewal.due = on_renewal_look;
+	timer_set(g, &g->listeners->renewal, RENEWAL_LOOK_MS);
+	return CLI_OK;
 }
 
 static int listen_at(struct gateway *g, const char *url)
@@ -91,7 +117,7 @@ static int listen_at(struct gateway *g, const char *url)
 	if (good)
 		cli_say("the gateway listens on %.*s%u", (int)(colon + 1 - url), url, ntohs(own.v4.sin_port));
 	else
-		cli_say("cannot listen on %s: %m", url);
+		say_at(SAY_ERROR, "cannot listen on %s: %m", url);
 	struct in6_addr ip = ip_of(&own);
 	guard_listens(g, name, &ip);
 	freeaddrinfo(found);
@@ -138,7 +164,7 @@ void listeners_signalled(struct gateway *g, struct watch *w, uint32_t events)
 	if (read(w->fd, &info, sizeof info) != sizeof info)
 		return;
 	if (info.ssi_signo == SIGHUP && x->tunnels.ctx) {
-		cli_say(tunnels_load(g, &x->tunnels) ? "the certificates were read anew" : "the old certificates stay");
+		reload_certificates(g, false);
 		return;
 	}
 	stop_listening(g);
@@ -151,6 +177,7 @@ static void listeners_close(struct gateway *g)
 {
 	stop_listening(g);
 	timer_stop(g, &g->listeners->drain);
+	timer_stop(g, &g->listeners->renewal);
 	tunnels_close(&g->listeners->tunnels);
 	free(g->listeners);
 }

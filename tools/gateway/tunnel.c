@@ -147,7 +147,7 @@ bool tunnel_name(const struct tunnel *t, char out[TLS_NAME_BYTES + 1])
 
 /* ---- all of them ---- */
 
-static bool read_pem(const struct gateway *g, const char *option, enum tls_pem kind, struct buf *out)
+static bool read_pem(const struct gateway *g, const char *option, enum tls_pem kind, struct buf *out, char why[TUNNELS_WHY])
 {
 	const char *path = args_text(&g->cli->args, option);
 	if (!path)
@@ -161,29 +161,35 @@ static bool read_pem(const struct gateway *g, const char *option, enum tls_pem k
 	}
 	const char *fault = got != 0 ? strerror(got < 0 ? errno : EFBIG) : tls_pem_fault(kind, buf_span(out));
 	if (fault)
-		cli_say("--%s %s: %s", option, path, fault);
+		(void)snprintf(why, TUNNELS_WHY, "--%s %.250s: %s", option, path, fault);
 	if (fd >= 0)
 		(void)close(fd);
 	return !fault;
 }
 
-bool tunnels_load(struct gateway *g, struct tunnels *x)
+bool tunnels_load(struct gateway *g, struct tunnels *x, char why[TUNNELS_WHY])
 {
+	static const char *const options[] = { "https-cert", "https-key", "https-client-ca", "https-crl" };
 	struct buf chain = { 0 }, key = { 0 }, ca = { 0 }, crl = { 0 };
 	struct tls_ctx *ctx = NULL;
 	char text[256];
-	bool good = read_pem(g, "https-cert", TLS_PEM_CERTIFICATE, &chain) && read_pem(g, "https-key", TLS_PEM_KEY, &key) &&
-		    read_pem(g, "https-client-ca", TLS_PEM_CERTIFICATE, &ca) && read_pem(g, "https-crl", TLS_PEM_CRL, &crl);
+	for (size_t i = 0; i < COUNT_OF(options); i++)
+		x->files.paths[i] = args_text(&g->cli->args, options[i]);
+	file_watch_loading(&x->files);
+	bool good = read_pem(g, options[0], TLS_PEM_CERTIFICATE, &chain, why) && read_pem(g, options[1], TLS_PEM_KEY, &key, why) &&
+		    read_pem(g, options[2], TLS_PEM_CERTIFICATE, &ca, why) && read_pem(g, options[3], TLS_PEM_CRL, &crl, why);
 	const struct tls_settings settings = { .server = true, .verify = ca.len ? TLS_VERIFY_OPTIONAL : TLS_VERIFY_NONE, .alpn = "http/1.1",
 					       .chain = buf_span(&chain), .key = buf_span(&key), .ca = buf_span(&ca), .crl = buf_span(&crl) };
 	if (good && tls_ctx_new(&settings, &ctx, text) != ERR_OK)
-		cli_say("https: %s", text);
+		(void)snprintf(why, TUNNELS_WHY, "https: %s", text);
 	secret_free(&key);
 	buf_free(&chain);
 	buf_free(&ca);
 	buf_free(&crl);
-	if (!ctx)
+	if (!ctx) {
+		file_watch_failed(&x->files);
 		return false;
+	}
 	tls_ctx_unref(x->ctx);
 	x->ctx = ctx;
 	for (struct chain_node *n = x->all.first, *next; n && settings.verify != TLS_VERIFY_NONE; n = next) {

@@ -2,12 +2,15 @@
 #pragma once
 
 #include "peer.h"
+#include "wire/base/file_watch.h"
 #include "wire/tls/tls.h"
 
-struct tunnels { struct tls_ctx *ctx; struct chain all; };
+enum { TUNNELS_WHY = 512 };
 
-/* Reads the files, also anew: connections with a certificate that is trusted no more end. False, after a message: all is as before. */
-bool tunnels_load(struct gateway *g, struct tunnels *x);
+struct tunnels { struct tls_ctx *ctx; struct chain all; struct file_watch files; };
+
+/* Reads the files, also anew: connections with a certificate that is trusted no more end. False, with the reason: all is as before. */
+bool tunnels_load(struct gateway *g, struct tunnels *x, char why[TUNNELS_WHY]);
 bool tunnels_owe(const struct tunnels *x); /* bytes that the kernel does not have yet */
 void tunnels_close(struct tunnels *x);
 

@@ -8,6 +8,19 @@ static bool has(struct span text, const char *what)
 	return text.len > 0 && memmem(text.data, text.len, what, strlen(what)) != NULL;
 }
 
+/* A file that is still being written may already hold the first certificates of a chain or bundle, and those would load. */
+static bool is_cut_short(struct span text)
+{
+	for (size_t at = text.len; at-- > 0;) {
+		if (text.data[at] != '-' || (at > 0 && text.data[at - 1] != '\n'))
+			continue;
+		size_t len = MIN_OF(text.len - at, strlen("-----BEGIN"));
+		if (memcmp(text.data + at, "-----BEGIN", len) == 0)
+			return !has(span_of(text.data + at, text.len - at), "-----END");
+	}
+	return false;
+}
+
 static const char *other_text(struct span text)
 {
 	static const struct { const char *mark, *text; } others[] = {
@@ -42,7 +55,7 @@ const char *tls_pem_fault(enum tls_pem kind, struct span text)
 	if (kind == TLS_PEM_KEY && (has(text, "BEGIN ENCRYPTED PRIVATE KEY") || has(text, "Proc-Type: 4,ENCRYPTED")))
 		return "it has a passphrase, which nobody is asked for: \"openssl pkey -in FILE -out NEW\" takes it off";
 	if (has(text, wanted[kind].mark) && !has(text, "BEGIN OPENSSH PRIVATE KEY"))
-		return NULL;
+		return is_cut_short(text) ? "it ends in the middle of a PEM block" : NULL;
 	if (text.data[0] == DER_SEQUENCE)
 		return wanted[kind].der;
 	if (text.len > 1 && (text.data[0] == 0 || text.data[1] == 0 || text.data[0] == 0xff))
