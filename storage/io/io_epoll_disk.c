@@ -40,8 +40,14 @@ static ssize_t transfer(const struct io_op *op, int fd)
 static int write_back(const struct io_op *op, int fd)
 {
 	const unsigned flags = SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
-	const int res = sync_file_range(fd, (off_t)op->offset, (off_t)MIN_OF(op->len, (size_t)OS_TRANSFER_MAX), flags);
-	return res != 0 && (errno == ENOSYS || errno == EPERM) ? fdatasync(fd) : res; /* some sandboxes do not have the call */
+	if (sync_file_range(fd, (off_t)op->offset, (off_t)MIN_OF(op->len, (size_t)OS_TRANSFER_MAX), flags) == 0)
+		return 0;
+	/* Some sandboxes do not have the call. If it exists, the error is the disk's, and a second sync would hide it. */
+	const int err = errno;
+	if (sync_file_range(-1, 0, 0, 0) != 0 && errno != EBADF)
+		return fdatasync(fd);
+	errno = err;
+	return -1;
 }
 
 static void run_op(void *ctx)

@@ -158,6 +158,37 @@ static void test_the_ring_is_confined_as_the_process_is(void **state)
 	assert_int_equal(status, 0);
 }
 
+/* The sandbox leaves out the io's own directory, so only a disk thread from before it could still remove a file there. */
+static int disk_threads_confined(void)
+{
+	char text[256], before[] = "before", after[] = "after";
+	struct io *io = NULL;
+	const struct sandbox_path paths[] = { { "/dev/null", SANDBOX_READ } };
+	const struct io_os_config config = { .dir = dir, .backend = IO_BACKEND_EPOLL, .recv_buffers = 2, .recv_buffer_bytes = 512 };
+	if (sandbox_landlock_version() < 1)
+		return NO_LANDLOCK;
+	HOLDS(io_os_open(&config, &io, text) == 0);
+	HOLDS(io->v->open(io, before, IO_CREATE) >= 0 && io->v->open(io, after, IO_CREATE) >= 0);
+	HOLDS(io_do(io, IO_UNLINK, -1, before, 0, 0) == 0);
+	HOLDS(sandbox_confine(paths, 1, false, text) == ERR_OK);
+	io_os_confined(io);
+	HOLDS(io_do(io, IO_UNLINK, -1, after, 0, 0) == -EACCES);
+	io->v->free(io);
+	return 0;
+}
+
+static void test_disk_threads_from_before_the_sandbox_are_replaced(void **state)
+{
+	(void)state;
+	int status = in_child(disk_threads_confined);
+	char path[128];
+	if (status == NO_LANDLOCK)
+		skip();
+	(void)snprintf(path, sizeof path, "%s/after", dir);
+	assert_int_equal(status, 0);
+	assert_int_equal(unlink(path), 0);
+}
+
 static void test_only_the_data_directory_is_left_of_the_file_system(void **state)
 {
 	(void)state;
@@ -228,6 +259,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_only_the_data_directory_is_left_of_the_file_system),
 		cmocka_unit_test(test_the_ring_is_confined_as_the_process_is),
+		cmocka_unit_test(test_disk_threads_from_before_the_sandbox_are_replaced),
 		cmocka_unit_test(test_no_address_can_be_bound_or_dialled),
 		cmocka_unit_test(test_who_needs_to_dial_may_dial_and_not_listen),
 		cmocka_unit_test(test_the_process_leaves_no_core_file),

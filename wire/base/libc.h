@@ -18,7 +18,8 @@
 	})
 
 /* Closes all descriptors from `first` up. Safe after a fork. Without close_range (before Linux 5.9, or under a seccomp filter) it
- * closes each number below the limit of open files. Returns false if descriptors may still be open. */
+ * closes each number below the limit of open files. Containers may set that limit to a billion, so it stops after a million unused
+ * numbers in a row. Returns false if descriptors may still be open. */
 static inline bool close_from(int first)
 {
 	struct rlimit files;
@@ -26,7 +27,7 @@ static inline bool close_from(int first)
 		return true;
 	if (getrlimit(RLIMIT_NOFILE, &files) != 0)
 		return false;
-	for (rlim_t fd = (rlim_t)first; fd < files.rlim_cur; fd++)
-		(void)close((int)fd);
+	for (rlim_t fd = (rlim_t)first, unused = 0; fd < files.rlim_cur && unused < 1 << 20; fd++)
+		unused = close((int)fd) != 0 && errno == EBADF ? unused + 1 : 0;
 	return true;
 }
