@@ -115,7 +115,8 @@ static void signals_install(struct io *io)
 static int run_offline(const struct args *args)
 {
 	char text[256];
-	struct io_os_config config = { .dir = args->dir, .conns_max = 1, .recv_buffers = 16, .recv_buffer_bytes = 1024 };
+	struct io_os_config config = { .dir = args->dir, .backend = (enum io_backend)args->config.io_backend, .conns_max = 1,
+				       .recv_buffers = 16, .recv_buffer_bytes = 1024 };
 	struct io *io;
 	char owner[256];
 	bool recovers = strcmp(args->command, "recover") == 0, foreign = recovers && sandbox_is_root() && sandbox_owner(args->dir, owner);
@@ -684,7 +685,7 @@ static int run_broker(struct args *args)
 	int code = prepare(c, &process);
 	if (code != EXIT_GOOD)
 		return code;
-	struct io_os_config io_config = { .dir = c->data,
+	struct io_os_config io_config = { .dir = c->data, .backend = (enum io_backend)c->io_backend,
 					  .conns_max = (uint32_t)c->conns_max + web_conns(c) + (c->cluster_count > 0 ? LINKS_MAX : 0),
 					  .recv_buffers = (uint32_t)c->recv_buffers,
 					  .recv_buffer_bytes = (uint32_t)c->recv_buffer_bytes,

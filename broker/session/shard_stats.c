@@ -25,6 +25,16 @@ static void put_tls(struct figures *o, const struct shard *s)
 	figure(o, "tls_memory_refused_total", (double)heap.refused_total);
 }
 
+static void put_io(struct figures *o, const struct io_choice *backend)
+{
+	if (!backend->name) /* the simulator */
+		return;
+	figure(o, "io_backend_io_uring", strcmp(backend->name, "io_uring") == 0);
+	figure(o, "io_backend_epoll", strcmp(backend->name, "epoll") == 0);
+	figure(o, "io_backend_forced", backend->forced);
+	figure(o, "io_uring_errno", backend->fallback_errno);
+}
+
 static void put_shard(struct shard *s, struct figures *o)
 {
 	struct shard_counters c;
@@ -166,6 +176,7 @@ uint32_t shard_stats(struct shard *s, struct shard_stat *out, uint32_t max)
 	put_shard(s, &o);
 	put_tasks(s, &o);
 	put_log(s, &o);
+	put_io(&o, &s->io->backend);
 	figure(&o, "tenants", s->tenants.by_key.count);
 	figure(&o, "tenant_looks_total", (double)s->counters.looks_total);
 	figure(&o, "tenant_waits_total", (double)s->counters.tenant_waits_total);

@@ -10,7 +10,7 @@
 
 #include "broker/session/defaults.h"
 #include "log_level.h"
-#include "storage/io/io.h"
+#include "storage/io/io_os.h"
 
 #define DAY (24 * HOUR)
 #define AT(field) { offsetof(struct config, field), 0 }
@@ -233,6 +233,9 @@ const struct config_key config_keys[] = {
 	  "After each pass the scrubber rests nine times as long as the pass took, and at least 10 seconds." },
 	{ "reserve_segments", CONFIG_INT, AT(reserve_segments), 1, 1024, DEFAULT_RESERVE_SEGMENTS, NULL,
 	  "Segments kept free for settling tasks when the disk fills up; new tasks are refused before that." },
+	{ "io_backend", CONFIG_IO, AT(io_backend), 0, IO_BACKEND_EPOLL, IO_BACKEND_AUTO, NULL,
+	  "How the broker does I/O: io_uring, epoll (with a few disk threads), or auto. Both back ends are equally durable.\n"
+	  "auto uses io_uring, and epoll if io_uring cannot be set up, as in most containers. With io_uring the start fails instead." },
 	{ "recv_buffers", CONFIG_INT, AT(recv_buffers), 16, 32768, 1024, NULL,
 	  "Buffers shared by all connections for receiving; a power of two." },
 	{ "recv_buffer_size", CONFIG_SIZE, AT(recv_buffer_bytes), 1 * KIB, 1 * MIB, 16 * KIB, NULL,

@@ -76,6 +76,7 @@ struct config {
 
 	/* storage and the loop */
 	uint64_t segment_bytes, batch_bytes, cache_bytes, reserve_segments, scrub_rate;
+	uint64_t io_backend; /* enum io_backend */
 	uint64_t recv_buffers, recv_buffer_bytes, spin_us, stop_timeout_ms;
 
 	/* The line of the file where each key of the table was set; 0 = nowhere, or CONFIG_LINE_COMMAND, or CONFIG_LINE_ENVIRONMENT. */

@@ -239,6 +239,17 @@ static void look_disk(struct doctor *d)
 	    *full > 0 ? ": no new tasks are taken" : "");
 }
 
+static void look_io(struct doctor *d)
+{
+	const double *epoll = figure(d, "io_backend_epoll"), *forced = figure(d, "io_backend_forced"), *error = figure(d, "io_uring_errno");
+	if (!epoll || !forced || !error)
+		row(d, "io", "skip", "%s", d->stats_code == HLK_OK ? "this broker does not report its back end" : "only an administrator may ask");
+	else if (*error >= 1 && *error < 4096)
+		row(d, "io", "ok", "epoll, because io_uring is not available: %s (the broker's log has details)", strerror((int)*error));
+	else
+		row(d, "io", "ok", "%s%s", *epoll > 0 ? "epoll" : "io_uring", *forced > 0 ? ", set by io_backend" : "");
+}
+
 struct nodes_seen {
 	uint32_t count, certificates, expired;
 	uint64_t expires_ms; /* the earliest, which is that of node `expires_first` */
@@ -413,6 +424,7 @@ static int doctor_run(struct cli *cli)
 		look_credentials(d);
 		look_clock(d);
 		look_disk(d);
+		look_io(d);
 		look_cluster(d);
 		look_damage(d);
 		look_memory(d);
