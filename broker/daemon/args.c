@@ -7,6 +7,7 @@
 #include "admin_token.h"
 #include "broker/settings/config_override.h"
 #include "broker/settings/config_variables.h"
+#include "early_log.h"
 #include "host.h"
 
 #include <unistd.h>
@@ -59,7 +60,7 @@ static int usage_error(char *what)
 	for (char *c = what; *c; c++)
 		if ((uint8_t)*c < 0x20 || *c == 0x7f)
 			*c = '?';
-	(void)fprintf(stderr, "hillockd: %s\n", what);
+	early_log(NOTE_ERROR, "refused", what);
 	return EXIT_USAGE;
 }
 
@@ -256,10 +257,13 @@ bool args_parse(struct args *args, int argc, char **argv, int *code)
 	enum err e = take(args, argc, argv, &container, &line, text);
 	if (e == ERR_OK && !line.help && !line.version && !args->command && !args->print_config && !args->print_metrics)
 		e = admin_token_load(&args->config, text);
+	early_log_set_format(args->config.log_json);
+	if (e != ERR_OK)
+		early_log_guess_format(argc, argv);
 	/* A start and --check-config report the warnings themselves. Before an error they may explain it. */
 	const struct buf *warnings = &args->config.warnings;
 	if (warnings->len > 0 && (e != ERR_OK || args->command || args->print_config))
-		(void)fprintf(stderr, "%.*s", (int)warnings->len, (const char *)warnings->data);
+		early_log_warnings(buf_span(warnings));
 	*code = e == ERR_OK ? EXIT_GOOD : usage_error(text);
 	if (line.help)
 		print_usage();

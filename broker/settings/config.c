@@ -32,9 +32,11 @@ const struct config_key config_keys[] = {
 	  "It answers on UDP port 4333, in the local IPv4 networks that listen serves. With TLS, take a name of the certificate." },
 	{ "log_level", CONFIG_LEVEL, AT(log_level), 0, NOTE_LEVELS - 1, NOTE_INFO, NULL,
 	  "Lines above this level are not written to standard error." },
+	{ "log_format", CONFIG_LOG_FORMAT, AT(log_json), 0, 1, 0, NULL,
+	  "text, or json: every line on standard error is then a JSON object with time, level, module, event, message and fields." },
 
 	{ "user", CONFIG_STRING, AT(user), 0, 0, 0, "",
-	  "Started as root, become this user once the data directory is made; empty: stay who we are." },
+	  "Started as root, become this user (a name or a uid) once the data directory is made; empty: stay who we are." },
 	{ "sandbox", CONFIG_BOOL, AT(sandbox), 0, 1, 1, NULL,
 	  "Give up, once ready, all of the file system but the data directory, and binding and dialling addresses (Landlock)." },
 	{ "core_dumps", CONFIG_BOOL, AT(core_dumps), 0, 1, 0, NULL,
@@ -42,7 +44,7 @@ const struct config_key config_keys[] = {
 
 	{ "tls_cert", CONFIG_STRING, AT(tls_cert), 0, CONFIG_PATH, 0, "",
 	  "For tls:// and https://: a PEM file with this node's certificate and behind it those that lead to its CA.\n"
-	  "This and the four files below are read again on SIGHUP and by 'hillock node reload'." },
+	  "This and the four files below are reloaded within 3 seconds of a change, and by SIGHUP or 'hillock node reload'." },
 	{ "tls_key", CONFIG_STRING, AT(tls_key), 0, CONFIG_PATH, 0, "",
 	  "The private key of tls_cert, PEM, without a passphrase." },
 	{ "tls_ca", CONFIG_STRING, AT(tls_ca), 0, CONFIG_PATH, 0, "",

@@ -36,6 +36,7 @@ struct config {
 	uint64_t tls_verify; /* enum tls_verify */
 	uint64_t tls_memory_max_bytes;
 	uint64_t log_level; /* enum note_level */
+	uint64_t log_json;  /* bool: log_format */
 	uint64_t sandbox, core_dumps; /* bool */
 	uint64_t open, local_admin; /* bool */
 	uint64_t access_token_ms, metrics_queues;
