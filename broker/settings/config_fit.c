@@ -63,7 +63,7 @@ uint64_t config_memory_budget(const struct config *c)
 
 uint64_t config_memory_base(const struct config *c)
 {
-	uint64_t budget = config_memory_budget(c), code = budget ? MIN_OF(MAX_OF(budget / 8, 6 * MIB), 16 * MIB) : 16 * MIB;
+	uint64_t code = c->memory_cap_bytes ? MIN_OF(MAX_OF(c->memory_cap_bytes / 8, 6 * MIB), 16 * MIB) : 16 * MIB;
 	return c->recv_buffers * c->recv_buffer_bytes + 2 * c->batch_bytes + code;
 }
 
@@ -89,8 +89,11 @@ static void fit_memory(struct config *c)
 	for (size_t i = 0; i < COUNT_OF(counts); i++)
 		shrink(c, counts[i].name, budget / counts[i].divisor, why);
 	shrink(c, "sessions_max", 2 * c->conns_max, why);
-	if (!is_set(c, "memory_cap"))
-		derive(c, "memory_cap", MIN_OF(MAX_OF(budget, align_up(2 * config_memory_base(c), MIB)), 1024 * GIB), FIT_MEMORY);
+	if (is_set(c, "memory_cap"))
+		return;
+	derive(c, "memory_cap", MIN_OF(budget, 1024 * GIB), FIT_MEMORY);
+	while (c->memory_cap_bytes < 2 * config_memory_base(c)) /* a tiny limit, or large buffers that were set: config_warn_unfit */
+		c->memory_cap_bytes = align_up(2 * config_memory_base(c), MIB);
 }
 
 /* The log keeps up to five segments free or allocated ahead: a tenth of the volume at most. */

@@ -1,7 +1,11 @@
 /* The whole memory of the broker against its cap: new work waits, then is refused; what settles goes on; and it comes back. */
 #include "shard_world.h"
 
+#include <sys/wait.h>
+#include <unistd.h>
+
 #include "broker/session/memory.h"
+#include "broker/session/part.h"
 
 enum { CAP = 8 << 20, PER_FRAME = 500 };
 
@@ -116,6 +120,204 @@ static void the_cache_gives_back_first(void **state)
 	world_close(&w);
 }
 
+static uint16_t submit_one(struct client *c, uint64_t *seq)
+{
+	client_submit(c, (struct submit_args){ .type = "q", .producer = 9, .first_seq = (*seq)++, .count = 1 });
+	return client_expect(c, FRAME_CONFIRMS)->confirms.runs[0].code;
+}
+
+static void tasks_on_their_way_to_the_log_count(void **state)
+{
+	enum { FRAMES = 40, EACH = 1500 };
+	struct world w;
+	struct client c;
+	(void)state;
+	open_capped(&w);
+	client_open(&c, &w, 1);
+	for (uint64_t i = 0; i < FRAMES; i++) /* more than twice the cap, in one batch */
+		client_submit(&c, (struct submit_args){ .type = "q", .producer = 9, .first_seq = 1 + i * EACH, .count = EACH, .delay_ms = 3600000 });
+	world_run(&w, 10 * SIM_S);
+	assert_int_equal(w.shard->memory.level, MEMORY_FULL);
+	assert_true(w.shard->memory.peak < CAP + CAP / 16);
+	client_free(&c);
+	world_close(&w);
+}
+
+static void small_frames_are_refused_when_slowing_them_has_not_helped(void **state)
+{
+	struct world w;
+	struct client c;
+	uint64_t seq = 1;
+	uint32_t retry_ms = 0, slowed = 0;
+	(void)state;
+	open_capped(&w);
+	client_open(&c, &w, 1);
+	while (w.shard->memory.level < MEMORY_TIGHT)
+		assert_int_equal(fill(&c, &seq, 1, &retry_ms), ERR_OK);
+	while (submit_one(&c, &seq) == ERR_OK)
+		assert_true(++slowed < 5);
+	assert_int_equal(client_ask(&c, (struct msg_request){ .verb = VERB_QUEUE_CREATE, .name = span_str("new") })->code, ERR_RESOURCE_EXHAUSTED);
+	client_free(&c);
+	world_close(&w);
+}
+
+static void fill_plain(struct client *c, const char *type, uint32_t frames)
+{
+	for (uint64_t i = 0; i < frames; i++) {
+		client_submit(c, (struct submit_args){ .type = type, .producer = 5, .first_seq = 1 + i * 10000, .count = 10000 });
+		assert_int_equal(client_expect(c, FRAME_CONFIRMS)->confirms.runs[0].code, ERR_OK);
+	}
+}
+
+/* Answers each delivery with `verb` for so many seconds. Returns how many tasks came. REPORT_NONE answers nothing. */
+static uint32_t work_for(struct client *c, enum report_verb verb, uint32_t seconds)
+{
+	static struct report_item items[LIMIT_FRAME_ITEMS];
+	uint32_t total = 0;
+	for (uint64_t end = io_now_ns(c->w->io) + seconds * SIM_S; io_now_ns(c->w->io) < end;) {
+		shard_turn_until(c->w->shard, MIN_OF(end, io_now_ns(c->w->io) + 10 * SIM_MS));
+		while (client_poll(c)) {
+			const struct msg_deliver *d = &c->msg.deliver;
+			uint32_t count = c->msg.kind == FRAME_DELIVER ? d->count : 0;
+			total += count;
+			if (count == 0 || verb == REPORT_NONE)
+				continue;
+			for (uint32_t i = 0; i < count; i++)
+				items[i] = (struct report_item){ .ref = { d->items[i].task, d->items[i].attempt, d->epoch }, .verb = (uint8_t)verb,
+								 .class_code = verb == REPORT_FAIL ? ERR_PERMANENT : 0 };
+			client_send(c, &(struct msg){ .kind = FRAME_REPORT, .report = { .items = items, .count = count } }, 0, span_of(NULL, 0));
+			client_credit(c, count);
+		}
+	}
+	return total;
+}
+
+static void a_failing_worker_is_slowed_and_a_repaired_one_drains_the_backlog(void **state)
+{
+	struct world w;
+	struct client c;
+	(void)state;
+	world_init(&w);
+	w.config.memory_cap = CAP;
+	w.config.cache_bytes = w.config.batch_bytes = 256 << 10; /* the cache keeps two batches, whatever its size */
+	w.config.tasks.defaults.retention_ms = 0;
+	w.config.heartbeat_ms = 600000;
+	world_open(&w);
+	client_open(&c, &w, 1);
+	fill_plain(&c, "work", 4); /* as dead letters: 30 MB */
+	client_serve(&c, "work", 40000);
+	uint32_t failed = work_for(&c, REPORT_FAIL, 120);
+	assert_in_range(w.shard->memory.peak, CAP, CAP + CAP / 4);
+	assert_int_equal(work_for(&c, REPORT_COMPLETE, 60), 40000 - failed);
+	client_free(&c);
+	world_close(&w);
+}
+
+static void a_worker_cannot_prefetch_more_than_fits(void **state)
+{
+	struct world w;
+	struct client c;
+	(void)state;
+	open_capped(&w);
+	client_open(&c, &w, 1);
+	fill_plain(&c, "work", 6);
+	client_serve(&c, "work", 60000);
+	assert_in_range(work_for(&c, REPORT_NONE, 1), 1000, 10000);
+	assert_int_equal(w.shard->memory.level, MEMORY_FINE);
+	client_free(&c);
+	world_close(&w);
+}
+
+static uint64_t measured_bytes, free_heap_bytes;
+
+static uint64_t measure(void *ctx, bool trim)
+{
+	(void)ctx;
+	free_heap_bytes = trim ? 0 : free_heap_bytes;
+	return measured_bytes + free_heap_bytes;
+}
+
+static void what_the_system_measures_counts_but_free_heap_pages_do_not(void **state)
+{
+	struct world w;
+	struct client c;
+	uint64_t seq = 1;
+	(void)state;
+	open_capped(&w);
+	w.shard->config.process_memory = measure;
+	client_open(&c, &w, 1);
+	free_heap_bytes = CAP;
+	world_run(&w, 2 * SIM_S);
+	assert_int_equal(submit_one(&c, &seq), ERR_OK);
+	measured_bytes = CAP;
+	world_run(&w, 2 * SIM_S);
+	assert_int_equal(submit_one(&c, &seq), ERR_RESOURCE_EXHAUSTED);
+	measured_bytes = 0;
+	world_run(&w, 2 * SIM_S);
+	assert_int_equal(submit_one(&c, &seq), ERR_OK);
+	client_free(&c);
+	world_close(&w);
+}
+
+static void a_checkpoint_is_not_forked_if_copied_pages_might_not_fit(void **state)
+{
+	struct world w;
+	(void)state;
+	open_capped(&w);
+	assert_true(memory_allows_fork(w.shard, CAP));
+	w.shard->config.memory_limit = CAP;
+	assert_true(memory_allows_fork(w.shard, CAP / 2));
+	assert_false(memory_allows_fork(w.shard, CAP));
+	world_close(&w);
+}
+
+static void exit_if_too_large(void *ctx, const char *what, int errno_value)
+{
+	(void)ctx;
+	(void)errno_value;
+	_exit(strstr(what, "needs more memory than the container's limit") ? 3 : 1);
+}
+
+/* In a process of its own, because a refusal does not return. */
+static int open_within(struct world *w, uint64_t bytes)
+{
+	int status;
+	pid_t child = fork();
+	if (child == 0) {
+		char text[256];
+		w->config.open_memory_max = bytes;
+		w->config.fatal = exit_if_too_large;
+		w->config.listen_count = 0;
+		w->config.io = sim_node_io(w->sim, 0);
+		_exit(shard_open(&w->config, &w->shard, text) == ERR_OK ? 0 : 2);
+	}
+	assert_int_equal(waitpid(child, &status, 0), child);
+	return WIFEXITED(status) ? WEXITSTATUS(status) : -1;
+}
+
+static void a_store_that_cannot_fit_is_refused_with_the_reason(void **state)
+{
+	(void)state;
+	for (int checkpointed = 0; checkpointed < 2; checkpointed++) {
+		struct world w;
+		struct client c;
+		uint64_t seq = 1;
+		uint32_t retry_ms = 0;
+		open_capped(&w);
+		client_open(&c, &w, 1);
+		assert_int_equal(fill(&c, &seq, 30, &retry_ms), ERR_OK);
+		if (checkpointed)
+			assert_int_equal(client_ask(&c, (struct msg_request){ .verb = VERB_CHECKPOINT })->code, ERR_OK);
+		client_free(&c);
+		world_run(&w, 5 * SIM_S);
+		shard_close(w.shard);
+		w.io->v->free(w.io);
+		assert_int_equal(open_within(&w, 3 << 20), 3);
+		assert_int_equal(open_within(&w, CAP), 0);
+		sim_free(w.sim);
+	}
+}
+
 static void expect_bare(const struct session *session)
 {
 	assert_null(session->errands->session);
@@ -189,6 +391,13 @@ int main(void)
 		cmocka_unit_test(near_the_cap_new_work_is_slowed_then_refused_while_settling_goes_on),
 		cmocka_unit_test(a_client_that_settles_behind_its_own_new_work_waits_but_is_not_stuck),
 		cmocka_unit_test(the_cache_gives_back_first),
+		cmocka_unit_test(tasks_on_their_way_to_the_log_count),
+		cmocka_unit_test(small_frames_are_refused_when_slowing_them_has_not_helped),
+		cmocka_unit_test(a_failing_worker_is_slowed_and_a_repaired_one_drains_the_backlog),
+		cmocka_unit_test(a_worker_cannot_prefetch_more_than_fits),
+		cmocka_unit_test(what_the_system_measures_counts_but_free_heap_pages_do_not),
+		cmocka_unit_test(a_checkpoint_is_not_forked_if_copied_pages_might_not_fit),
+		cmocka_unit_test(a_store_that_cannot_fit_is_refused_with_the_reason),
 		cmocka_unit_test(a_worker_that_waits_has_nothing_of_what_it_does_not_use),
 		cmocka_unit_test(the_usual_recent_tasks_alone_need_no_second_process),
 	};

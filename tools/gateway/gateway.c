@@ -8,6 +8,7 @@
 
 #include "peer.h"
 #include "tools/cmd/progress.h"
+#include "wire/base/container.h"
 
 enum { ROUNDS = 4 /* of timers that set each other, before descriptors are looked at again */, LONG_MS = 2000, GRID_MS = 60 };
 
@@ -78,6 +79,12 @@ static void turn(struct gateway *g)
 	run_timers(g);
 }
 
+uint64_t gateway_option(const struct gateway *g, const char *name, uint64_t limit_each)
+{
+	uint64_t value = args_number(&g->cli->args, name);
+	return args_given(&g->cli->args, name) ? value : gateway_bound(g, value, limit_each);
+}
+
 int gateway_run(struct cli *cli)
 {
 	struct gateway g = { .cli = cli, .epoll = epoll_create1(EPOLL_CLOEXEC), .now_ms = (int64_t)(clock_ns() / 1000000) };
@@ -85,8 +92,11 @@ int gateway_run(struct cli *cli)
 		(void)signal(SIGHUP, SIG_DFL); /* it ends nothing then, and is heard under nohup, too */
 	struct watch stop = { .ready = listeners_signalled, .fd = cli_stop_fd() };
 	struct rlimit files;
+	struct container container;
+	container_read("", &container);
+	g.memory_limit = container.memory_bytes;
 	g.patience_ms = (int64_t)args_number(&cli->args, "patience");
-	g.body_max = args_number(&cli->args, "body-max");
+	g.body_max = gateway_option(&g, "body-max", 16);
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0)
 		(void)setrlimit(RLIMIT_NOFILE, &(struct rlimit){ files.rlim_max, files.rlim_max });
 	ENSURE(watch_set(&g, &stop, EPOLLIN));

@@ -15,6 +15,7 @@ struct gateway {
 	int64_t now_ms;  /* of this turn; monotonic */
 	int64_t patience_ms;
 	uint64_t body_max;
+	uint64_t memory_limit; /* of the container; 0 = none */
 	int epoll;
 	bool stopping;
 	struct alarms timers;
@@ -30,6 +31,14 @@ struct gateway {
 	struct rxon *rxon;
 	struct meters *meters;
 };
+
+/* `usual`, or less in a small container: one for each `limit_each` bytes of its memory limit. A broker beside us may take most of that. */
+static inline uint64_t gateway_bound(const struct gateway *g, uint64_t usual, uint64_t limit_each)
+{
+	return g->memory_limit ? MIN_OF(usual, MAX_OF(g->memory_limit / limit_each, 32u)) : usual;
+}
+/* The value of an option. Its default is bounded in the same way. */
+uint64_t gateway_option(const struct gateway *g, const char *name, uint64_t limit_each);
 
 /* Parts are opened in the order of their table, and closed in the other one. Also one that failed is closed. */
 struct part {

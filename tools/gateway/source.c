@@ -112,8 +112,8 @@ void sources_open(struct gateway *g)
 	struct rlimit files;
 	ENSURE(getrandom(&x->seed, sizeof x->seed, 0) == sizeof x->seed && getrlimit(RLIMIT_NOFILE, &files) == 0);
 	uint64_t spare = MIN_OF(SPARE + files.rlim_cur / 128 /* of libmicrohttpd */, files.rlim_cur / 2);
-	x->bytes_max = MAX_OF(args_number(&g->cli->args, "bodies-max"), 2 * g->body_max);
-	x->sockets_max = MIN_OF(args_number(&g->cli->args, "sockets-max"), files.rlim_cur - spare);
+	x->bytes_max = MAX_OF(gateway_option(g, "bodies-max", 8), 2 * g->body_max);
+	x->sockets_max = MIN_OF(gateway_option(g, "sockets-max", 128 << 10), files.rlim_cur - spare);
 }
 
 void sources_close(struct gateway *g)

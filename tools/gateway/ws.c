@@ -83,7 +83,7 @@ static void run(struct gateway *g, struct timer *t)
 	if (!ws->handle)
 		return;
 	ws->reads = 0;
-	bool good = wslay_event_recv(ws->wslay) == 0 && wslay_event_send(ws->wslay) == 0 && ws_backlog(ws) <= BACKLOG_MAX;
+	bool good = wslay_event_recv(ws->wslay) == 0 && wslay_event_send(ws->wslay) == 0 && ws_backlog(ws) <= gateway_bound(g, BACKLOG_MAX, 32);
 	uint32_t events = (wslay_event_want_read(ws->wslay) ? EPOLLIN : 0u) | (wslay_event_want_write(ws->wslay) ? EPOLLOUT : 0u);
 	if (!good || !events || !watch_set(g, &ws->peer->watch, events))
 		ws_drop(ws);
