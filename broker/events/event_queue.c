@@ -114,6 +114,8 @@ static void send_slice(struct subscription *x, struct batch *b, uint32_t first, 
 		append_part(b->events, conn_out(c), b, first, count);
 	frame_set_correlation(conn_out(c), at, x->id);
 	conn_touch(c);
+	if (c->s->config.memory_cap > 0)
+		conn_account(c); /* for conns_are_pressed */
 	x->delivered += count;
 	if (!x->unlimited)
 		x->credit -= count;
@@ -128,7 +130,7 @@ static uint64_t sendable(const struct subscription *x)
 	struct conn *c = session ? session->conn : NULL;
 	if (!c || c->closing || c->gone)
 		return 0;
-	if (conn_behind(c)) {
+	if (conn_behind(c) || conns_are_pressed(c->s)) {
 		c->starved = true;
 		return 0;
 	}

@@ -444,6 +444,8 @@ static void on_received(void *owner, void *ctx, struct span bytes)
 	if (c->session && !c->closing)
 		slow_down(c, usage_received(c->session, bytes.len, (uint32_t)(s->counters.frames_in_total - frames)));
 	traffic_rest(c);
+	if (s->conns.buffer_bytes > s->config.memory_max + s->config.memory_max / 2) /* one turn can bring input for thousands */
+		conn_shed(s);
 }
 
 void conn_plain(struct conn *c, struct span bytes)
@@ -502,7 +504,7 @@ void conn_await_room(struct conn *c, struct chore *chore)
 	chore_sleep(chore, &traffic_of(c)->until_room);
 }
 
-static void conn_unblock(struct conn *c)
+void conn_unblock(struct conn *c)
 {
 	c->starved = false;
 	chores_wake(&traffic_of(c)->until_room);

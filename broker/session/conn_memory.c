@@ -1,10 +1,12 @@
 /* broker/session/conn_memory.c: what the buffers of connections hold, how much more one is given, and who goes when memory is short.
  *
  * 1. Few connections may each be out_buffer_soft behind. A crowd may not: what is for it waits where it is, once for all of it.
- * 2. One with nothing queued always takes a frame, so a send of its own ends each wait. */
+ * 2. One with nothing queued always takes a frame, so a send of its own ends each wait.
+ * 3. Except under a memory_cap: there tasks and events wait while all buffers together are near memory_max, so that a crowd of good
+ *    readers is not disconnected. If no buffer empties for PRESSED_MS, the connections that hold most are closed. */
 #include "conn_tls.h"
 
-enum { CROWDED_BYTES = 16 << 10 };
+enum { CROWDED_BYTES = 16 << 10, PRESSED_MS = 2000 };
 
 const struct traffic traffic_none;
 
@@ -112,25 +114,62 @@ size_t conn_soft(struct conn *c)
 	return conn_is_crowded(c) ? MIN_OF(soft, (size_t)CROWDED_BYTES) : soft;
 }
 
-bool conn_full(struct conn *c)
-{
-	return conn_waiting(c) > conn_soft(c) || conn_queued(c) > c->s->config.out_buffer_max / 2;
-}
-
 static uint64_t weight(const struct conn *c)
 {
 	return c->traffic->accounted + (c->tenant ? c->tenant->held[STOCK_BUFFER_BYTES] : 0);
 }
 
-/* Memory is short: the largest connection of the tenant that holds most has to go. */
-void conn_shed(struct shard *s)
+/* The largest connection of the tenant that holds most. */
+static struct conn *heaviest(const struct shard *s)
 {
 	struct conn *largest = NULL;
 	for (struct conn *c = s->conns.first; c; c = c->next)
 		if (!c->close_started && (!largest || weight(c) > weight(largest)))
 			largest = c;
-	if (largest) {
-		s->counters.conns_slow_total++;
-		conn_abort(largest, "memory_max is reached and this connection holds most");
-	}
+	return largest;
+}
+
+static void shed(struct conn *c)
+{
+	c->s->counters.conns_slow_total++;
+	conn_abort(c, "memory_max is reached and this connection holds most");
+}
+
+void conn_shed(struct shard *s)
+{
+	struct conn *c = heaviest(s);
+	if (c)
+		shed(c);
+}
+
+static bool near_max(const struct shard *s)
+{
+	return s->conns.buffer_bytes > s->config.memory_max / 4 * 3;
+}
+
+bool conns_are_pressed(struct shard *s)
+{
+	if (s->config.memory_cap == 0 || !near_max(s))
+		return false;
+	if (s->conns.pressed_ms == 0)
+		s->conns.pressed_ms = s->clock.now_ms | 1;
+	return true;
+}
+
+void conns_relieve(struct shard *s)
+{
+	if (s->conns.pressed_ms == 0 || (near_max(s) && s->clock.now_ms < s->conns.pressed_ms + PRESSED_MS))
+		return;
+	uint64_t left = s->conns.buffer_bytes; /* what a closed connection is sending is freed only later */
+	for (struct conn *c; left > s->config.memory_max / 4 * 3 && (c = heaviest(s)) != NULL; shed(c))
+		left -= MIN_OF(left, (uint64_t)c->traffic->accounted);
+	s->conns.pressed_ms = 0;
+	for (struct conn *c = s->conns.first; c; c = c->next)
+		if (c->starved && !c->closing && conn_waiting(c) <= conn_soft(c))
+			conn_unblock(c);
+}
+
+bool conn_full(struct conn *c)
+{
+	return conn_waiting(c) > conn_soft(c) || conn_queued(c) > c->s->config.out_buffer_max / 2 || conns_are_pressed(c->s);
 }

@@ -101,6 +101,8 @@ void memory_look(struct shard *s)
 	}
 	if (used > cap && s->conns.buffer_bytes > cap / 8)
 		conn_shed(s);
+	if (!s->idle)
+		conns_relieve(s);
 }
 
 static uint64_t held_by(struct shard *s, const struct session *session)

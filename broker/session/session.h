@@ -161,6 +161,10 @@ void conn_await_room(struct conn *c, struct chore *chore);
 /* Gives paused connections another try. */
 void conn_retry_paused(struct shard *s);
 void conn_shed(struct shard *s); /* memory_max */
+void conn_unblock(struct conn *c); /* it was starved, and takes more again */
+/* Under a memory_cap all buffers together may be too full even for one frame to each connection. True: set c->starved and wait. */
+bool conns_are_pressed(struct shard *s);
+void conns_relieve(struct shard *s); /* once a turn: ends that wait */
 void conns_disown(struct io *io); /* nobody hears of them */
 void conns_free(struct shard *s);
 
@@ -349,6 +353,7 @@ struct conns {
 	struct conn *first, *dirty;
 	struct chain paused, gone; /* gone: closed, and something still refers to them */
 	uint64_t buffer_bytes;
+	uint64_t pressed_ms;      /* when conns_are_pressed first had something wait; 0 = nothing waits */
 	struct buf spare_in;      /* memory of the last frame that came in pieces (conn.c) */
 };
 

@@ -539,6 +539,8 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	x->session->counts.delivered += count;
 	credit_set(s, x, x->credit - count);
 	conn_touch(c);
+	if (s->config.memory_cap > 0)
+		conn_account(c); /* for conns_are_pressed */
 	hold_delivered(c);
 	s->counters.delivered_total += count;
 	s->counters.deliver_frames_total++;

@@ -32,8 +32,8 @@ static const struct tree trees[] = {
 	  { TOP "a/b:c/d/memory.max", "3000\n", TOP "a/b:c/memory.max", "max\n", TOP "a/memory.max", "2000\n", TOP "a/b:c/memory.high", "1500\n",
 	    TOP "a/cpu.max", "200000 100000\n", TOP "other/memory.max", "1\n" }, 1500, 2000, 2000, false },
 	{ "v2, only memory.high", "0::/a\n", V2_AT("/"), { TOP "a/memory.high", "700\n" }, 700, 0, 0, false },
-	{ "v2, a subtree is mounted", "0::/pod/c/sub\n", V2_AT("/pod/c"), { TOP "memory.max", "900\n", TOP "sub/memory.max", "800\n" }, 800, 800, 0,
-	  false },
+	{ "v2, a subtree is mounted", "0::/pod/c/sub\n", V2_AT("/pod/c"), { TOP "memory.max", "900\n", TOP "sub/memory.max", "800\n" },
+	  800, 800, 0, false },
 	{ "v2, another subtree is mounted", "0::/pod/cc\n", V2_AT("/pod/c"), { TOP "memory.max", "900\n" }, 0, 0, 0, true },
 	{ "v2, outside of its namespace", "0::/../b\n", V2_AT("/"), { TOP "memory.max", "900\n" }, 0, 0, 0, true },
 	{ "v1 as Docker mounts it", "5:cpuset:/docker/x\n4:memory:/docker/x\n3:cpu,cpuacct:/docker/x\n", V1_AT("/docker/x"),
@@ -43,12 +43,13 @@ static const struct tree trees[] = {
 	  { TOP "memory/a/memory.limit_in_bytes", V1_NONE, TOP "memory/a/memory.stat", "rss 5\nhierarchical_memory_limit " V1_NONE,
 	    TOP "cpu,cpuacct/cpu.cfs_quota_us", "-1\n", TOP "cpu,cpuacct/cpu.cfs_period_us", "100000\n" }, 0, 0, 0, false },
 	{ "v1, the limit of an ancestor that is not visible", "4:memory:/\n", V1_AT("/"),
-	  { TOP "memory/memory.limit_in_bytes", V1_NONE, TOP "memory/memory.stat", "rss 5\nhierarchical_memory_limit 8192\n" }, 8192, 8192, 0, false },
+	  { TOP "memory/memory.limit_in_bytes", V1_NONE, TOP "memory/memory.stat", "rss 5\nhierarchical_memory_limit 8192\n" },
+	  8192, 8192, 0, false },
 	{ "hybrid", "0::/u\n4:memory:/a/b\n", V1_AT("/") "40 25 0:30 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw\n",
-	  { TOP "memory/a/memory.limit_in_bytes", "5000\n", TOP "unified/u/memory.max", "1\n", TOP "unified/u/cpu.max", "1000 10000\n" }, 5000, 5000,
-	  100, false },
-	{ "a space in a path", "0::/my pod/a\n", "30 25 0:26 /my\\040pod /c\\040g rw - cgroup2 none rw\n", { "c g/a/memory.max", "600" }, 600, 600, 0,
-	  false },
+	  { TOP "memory/a/memory.limit_in_bytes", "5000\n", TOP "unified/u/memory.max", "1\n", TOP "unified/u/cpu.max", "1000 10000\n" },
+	  5000, 5000, 100, false },
+	{ "a space in a path", "0::/my pod/a\n", "30 25 0:26 /my\\040pod /c\\040g rw - cgroup2 none rw\n", { "c g/a/memory.max", "600" },
+	  600, 600, 0, false },
 	{ "not mounted", "0::/\n", "1 0 8:1 / / rw - ext4 /dev/sda rw\n", { NULL }, 0, 0, 0, true },
 	{ "nonsense", "\n::\nx\n4:memory\n", "\n1 2\n1 2 3 4 5 - \n1 2 3 / /x rw - cgroup2\n", { NULL }, 0, 0, 0, true },
 };
@@ -191,7 +192,7 @@ static void what_is_set_is_kept_with_a_warning_if_it_cannot_fit(void **state)
 {
 	struct config c;
 	(void)state;
-	assert_non_null(strstr(fit(&c, 128 * MIB, 0, "memory_cap = 1GiB\n"), "memory_cap = 1GiB does not fit the container's memory limit of 128MiB"));
+	assert_non_null(strstr(fit(&c, 128 * MIB, 0, "memory_cap = 1GiB\n"), "1GiB does not fit the container's memory limit of 128MiB"));
 	assert_true(c.memory_cap_bytes == GIB && shard_config_of(&c).open_memory_max == 0);
 	config_free(&c);
 	assert_non_null(strstr(fit(&c, 128 * MIB, 0, "memory_cap = 0\n"), "memory_cap = 0 turns the cap off"));

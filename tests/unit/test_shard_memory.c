@@ -228,6 +228,37 @@ static void a_worker_cannot_prefetch_more_than_fits(void **state)
 	world_close(&w);
 }
 
+static void a_crowd_of_workers_waits_for_buffers_and_is_not_disconnected(void **state)
+{
+	enum { WORKERS = 40 };
+	static struct client workers[WORKERS];
+	struct world w;
+	struct client producer;
+	(void)state;
+	world_init(&w);
+	w.config.memory_cap = 64 << 20;
+	w.config.memory_max = 1 << 20;
+	w.config.heartbeat_ms = 600000;
+	world_open(&w);
+	client_open(&producer, &w, 1);
+	assert_int_equal(client_ask(&producer, (struct msg_request){ .verb = VERB_QUEUE_CREATE, .name = span_str("work") })->code, ERR_OK);
+	assert_int_equal(client_ask(&producer, (struct msg_request){ .verb = VERB_QUEUE_PAUSE, .name = span_str("work") })->code, ERR_OK);
+	for (uint8_t i = 0; i < WORKERS; i++) {
+		client_submit(&producer, (struct submit_args){ .type = "work", .producer = 5, .first_seq = 1u + i, .count = 1, .size = 100000 });
+		(void)client_expect(&producer, FRAME_CONFIRMS);
+		client_open(&workers[i], &w, (uint8_t)(2 + i));
+		client_serve(&workers[i], "work", 1);
+	}
+	(void)client_ask(&producer, (struct msg_request){ .verb = VERB_QUEUE_RESUME, .name = span_str("work") });
+	world_run(&w, SIM_S);
+	assert_int_equal(w.shard->counters.delivered_total, WORKERS);
+	assert_int_equal(w.shard->counters.conns_slow_total, 0);
+	for (uint32_t i = 0; i < WORKERS; i++)
+		client_free(&workers[i]);
+	client_free(&producer);
+	world_close(&w);
+}
+
 static uint64_t measured_bytes, free_heap_bytes;
 
 static uint64_t measure(void *ctx, bool trim)
@@ -395,6 +426,7 @@ int main(void)
 		cmocka_unit_test(small_frames_are_refused_when_slowing_them_has_not_helped),
 		cmocka_unit_test(a_failing_worker_is_slowed_and_a_repaired_one_drains_the_backlog),
 		cmocka_unit_test(a_worker_cannot_prefetch_more_than_fits),
+		cmocka_unit_test(a_crowd_of_workers_waits_for_buffers_and_is_not_disconnected),
 		cmocka_unit_test(what_the_system_measures_counts_but_free_heap_pages_do_not),
 		cmocka_unit_test(a_checkpoint_is_not_forked_if_copied_pages_might_not_fit),
 		cmocka_unit_test(a_store_that_cannot_fit_is_refused_with_the_reason),
