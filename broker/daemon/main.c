@@ -139,6 +139,7 @@ static int run_offline(const struct args *args)
 struct process {
 	struct note note;
 	int statm;        /* from host_open_statm */
+	struct container_meter meter;
 	struct args *args;
 	struct config *config;
 	struct shard *shard; /* NULL until it is open; in a cluster also in between */
@@ -250,6 +251,16 @@ static void note_warnings(struct note *note, struct config *c)
 	c->warnings.len = 0;
 }
 
+static void note_limits(struct note *note, struct config *c)
+{
+	char line[CONFIG_TEXT];
+	if (c->container.memory_unknown && c->memory_cap_bytes == 0)
+		NOTE(note, NOTE_INFO, "main", "limits", NOTE_STR("text", "the memory cgroup is not visible; if it has a limit, set memory_cap to half"));
+	for (int why = FIT_NONE + 1; why < FITS; why++)
+		if (config_fit_summary(c, (enum config_fit)why, line))
+			note_line(note, NOTE_INFO, "main", "limits", line);
+}
+
 /* Would another start take the settings, and the certificates that they name? ERR_OK with text "": just as this one. */
 static enum err reload_settings(struct process *p, char text[CONFIG_TEXT])
 {
@@ -348,6 +359,11 @@ static void shard_cost(void *ctx, double *cpu_seconds, double *resident_bytes)
 	*resident_bytes = (double)cost.resident_bytes;
 }
 
+static uint64_t shard_memory(void *ctx, bool trim)
+{
+	return container_meter_read(&((const struct process *)ctx)->meter, trim);
+}
+
 static enum err open_shard(void *ctx, const struct shard_cluster *cluster, bool create, struct shard **out, char text[256])
 {
 	struct process *p = ctx;
@@ -364,6 +380,7 @@ static enum err open_shard(void *ctx, const struct shard_cluster *cluster, bool 
 	k.note = note_from_shard;
 	k.fatal = shard_fatal;
 	k.process_stats = shard_cost;
+	k.process_memory = shard_memory;
 	k.reload = reload;
 	k.blobs_open = open_blobs;
 	enum err e = shard_open(&k, &p->shard, text);
@@ -553,6 +570,7 @@ static int prepare(const struct config *c, struct process *p)
 	if (!sandbox_uid(c->gateway_user[0] ? c->gateway_user : "hillock-gateway", &p->gateway_uid) && c->gateway_user[0])
 		NOTE(&p->note, NOTE_WARN, "main", "settings", NOTE_STR("gateway_user", c->gateway_user), NOTE_STR("text", "there is no such user"));
 	p->statm = host_open_statm();
+	p->meter = container_meter_open("", &c->container);
 	if (c->user[0] && sandbox_become_user(c->user, c->data, text) != ERR_OK) {
 		NOTE(&p->note, NOTE_ERROR, "main", "refused", NOTE_STR("text", text));
 		return EXIT_USAGE;
@@ -681,6 +699,7 @@ static int run_broker(struct args *args)
 	early_log_open_note(note, (enum note_level)c->log_level);
 	config_settle(c);
 	config_look_disk(c);
+	note_limits(note, c);
 	note_warnings(note, c);
 	int code = prepare(c, &process);
 	if (code != EXIT_GOOD)
@@ -689,6 +708,7 @@ static int run_broker(struct args *args)
 					  .conns_max = (uint32_t)c->conns_max + web_conns(c) + (c->cluster_count > 0 ? LINKS_MAX : 0),
 					  .recv_buffers = (uint32_t)c->recv_buffers,
 					  .recv_buffer_bytes = (uint32_t)c->recv_buffer_bytes,
+					  .socket_bytes = config_socket_bytes(c),
 					  .spin_us = (uint32_t)c->spin_us };
 	int res = io_os_open(&io_config, &io, text);
 	if (res != 0) {
