@@ -229,7 +229,18 @@ static enum err read_settings(const struct command_line *line, struct config *c,
 	if (e == ERR_OK)
 		e = config_check_variables(c, text);
 	c->volume_bytes = volume_bytes(c->data);
-	return e == ERR_OK ? config_check(c, text) : e;
+	return e;
+}
+
+/* An offline command may see only half of the broker's settings: in a container it inherits the variables, but not the options. It
+ * neither listens nor joins a cluster, so settings that do not fit each other are no reason to refuse it. */
+static enum err check_settings(struct args *args, char text[CONFIG_TEXT])
+{
+	enum err e = config_check(&args->config, text);
+	if (e == ERR_OK || !args->command)
+		return e;
+	config_warn(&args->config, "%s (%s continues)", text, args->command);
+	return ERR_OK;
 }
 
 static enum err take(struct args *args, int argc, char **argv, const struct container *container, struct command_line *line,
@@ -244,6 +255,8 @@ static enum err take(struct args *args, int argc, char **argv, const struct cont
 	enum err e = read_command_line(args, line, text);
 	if (e == ERR_OK && !line->help && !line->version)
 		e = read_settings(line, &args->config, text);
+	if (e == ERR_OK && !line->help && !line->version)
+		e = check_settings(args, text);
 	buf_free(&line->settings);
 	return e;
 }

@@ -175,6 +175,14 @@ static void errors_name_the_source_of_a_value(void **state)
 	is_refused(f, "", WORDS("HILLOCKD_DATA="), NONE, "HILLOCKD_DATA is empty");
 }
 
+static void an_offline_command_runs_with_the_variables_of_a_node_but_without_its_options(void **state)
+{
+	struct fixture *f = *state;
+	is_refused(f, "", WORDS("HILLOCKD_CLUSTER=a=tcp://127.0.0.1:1"), NONE, "none of them is this node");
+	assert_int_equal(load(f, "", WORDS("HILLOCKD_CLUSTER=a=tcp://127.0.0.1:1"), WORDS("fsck", "dir")), ERR_OK);
+	check_text(f, "(fsck continues)");
+}
+
 static void unknown_names_get_a_hint_and_their_values_are_not_shown(void **state)
 {
 	struct fixture *f = *state;
@@ -253,6 +261,7 @@ int main(void)
 		TEST(lists_are_split_between_urls_but_not_inside_paths),
 		TEST(released_options_keep_their_abbreviations_and_order),
 		TEST(errors_name_the_source_of_a_value),
+		TEST(an_offline_command_runs_with_the_variables_of_a_node_but_without_its_options),
 		TEST(unknown_names_get_a_hint_and_their_values_are_not_shown),
 		TEST(variables_of_kubernetes_and_systemd_are_ignored),
 		TEST(a_variable_that_the_file_uses_is_not_a_setting),
