@@ -55,6 +55,7 @@ const struct command *const cli_commands[] = {
 	&cluster_try_command, &cluster_show_command, &cluster_add_command, &cluster_rm_command, &cluster_transfer_command,
 	&bench_task_command, &bench_submit_command, &bench_drain_command,
 	&bench_disk_command, &bench_publish_command, &bench_call_command, &bench_schema_command, &bench_blob_command,
+	&export_command, &apply_command,
 	&fsck_command, &backup_command, &restore_command, &publish_command, &subscribe_command, &events_command,
 	&subscription_add_command, &subscription_ls_command, &subscription_rm_command,
 	&type_register_command, &type_ls_command, &type_show_command, &type_check_command,

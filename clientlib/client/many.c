@@ -63,12 +63,15 @@ int many_ask(struct hlk *c, const struct msg_request *requests, uint32_t count, 
 	free(msg);
 	while (x->left > 0 && !x->broken && code == HLK_OK)
 		code = client_wait(c, deadline);
+	bool complete = x->left == 0; /* the last request may have ended the session */
 	const char *why = x->broken ? "the connection broke before the answer: it may or may not have been done"
 				    : "no answer in time: it may or may not have been done";
 	for (uint32_t i = 0; i < x->count; i++)
 		if (!x->answered[i])
 			tell(x, i, x->broken ? HLK_NETWORK : code, span_str(why), NULL);
 	c->many = NULL;
+	if (complete)
+		return HLK_OK;
 	return x->broken ? error_set(c, HLK_NETWORK, "%s", why) : code;
 }
 

@@ -63,6 +63,7 @@ RUNS = {
     "blob put": (["{file}"], {0, 5}), "blob get": (["{digest}"], {0, 5}), "blob ls": ([], {0, 5}), "blob show": (["{digest}"], {0, 5}),
     "blob pin": (["{digest}", "kept"], {0, 5}), "blob unpin": (["{digest}", "kept"], {0, 5}), "blob gc": ([], {0, 5}),
     "blob scrub": ([], {0, 5}), "blob rm": (["{digest}", "--yes"], {0, 2, 3, 5}),
+    "export": ([], {0}), "apply": (["-f", "{definitions}"], {0}),
     "doctor": ([], {0, 3}),
 }
 
@@ -111,6 +112,7 @@ def every_command_of_the_help_works_with_a_token_and_is_refused_without(scratch)
     equal(closed.run("work", ["w.v1.A", "--exec", "cat", "--count", "1"]).returncode, 0, "one is done")
     file = scratch / "file"
     file.write_text("x")
+    (scratch / "definitions.json").write_text('{"queues": [{"name": "applied"}]}')
     digest = hashlib.sha256(b"x").hexdigest()
     wrong = []
     for command in RUNS:
@@ -120,7 +122,7 @@ def every_command_of_the_help_works_with_a_token_and_is_refused_without(scratch)
             number = json.loads(closed.run("token add", ["ops", "-o", "json"]).stdout)["token"]
             token = number
         places = {"{task}": fresh("idle.v1.A"), "{done}": done, "{url}": closed.broker.url, "{file}": str(file), "{token}": token,
-                  "{address}": "hillock/1/1", "{digest}": digest}
+                  "{address}": "hillock/1/1", "{digest}": digest, "{definitions}": str(scratch / "definitions.json")}
         arguments = [places.get(a, a) for a in arguments]
         without = closed.run(command, arguments, token=False) if exits is not None else None
         if without is not None and command != "doctor":

@@ -17,7 +17,7 @@ FOLDERS: dict[str, tuple[set[str], list[list[str]]]] = {
     "broker": ({"storage", "wire"}, [["state"], ["records"], ["tasks"], ["schedule"], ["session"], ["directory", "guests", "links"],
                                      ["work", "calls", "events", "blobs", "relay"], ["admin", "web"], ["cluster"], ["settings"], ["daemon"]]),
     "clientlib": ({"wire"}, [["mock"], ["client"]]),
-    "tools": ({"clientlib", "wire"}, [["cmd"], ["bench", "gateway"]]),
+    "tools": ({"clientlib", "wire"}, [["cmd"], ["bench", "definitions", "gateway"]]),
 }
 FILES_MAX = {"broker/tasks": 52}
 FILES_MAX_OTHER = 35  # of broker/: what a reader can hold in mind

@@ -135,7 +135,7 @@ void output_line(struct output *out, json_t *object)
 	json_decref(object);
 }
 
-static json_t *base64_of(const uint8_t *data, size_t size)
+json_t *output_base64(const uint8_t *data, size_t size)
 {
 	static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 	struct buf text = { 0 };
@@ -162,7 +162,7 @@ void output_set_bytes(json_t *object, const char *key, const void *data, size_t 
 	json_t *value = json_stringn(size > 0 ? data : "", size);
 	if (!value) {
 		char flag[64];
-		value = base64_of(data, size);
+		value = output_base64(data, size);
 		(void)snprintf(flag, sizeof flag, "%s_base64", key);
 		ENSURE(json_object_set_new(object, flag, json_true()) == 0);
 	}

@@ -40,6 +40,8 @@ void output_one(struct output *out, const struct column *columns, uint32_t count
 /* One JSON object on a line of its own, whatever -o says, at once: of streams. Takes the object. */
 void output_line(struct output *out, json_t *object);
 
+/* The bytes in base64, as a JSON string. */
+json_t *output_base64(const uint8_t *data, size_t size);
 /* Sets object[key] to the bytes as a string; where they are not UTF-8, in base64 with object[key "_base64"] = true. */
 void output_set_bytes(json_t *object, const char *key, const void *data, size_t size);
 

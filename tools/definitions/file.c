@@ -1,0 +1,267 @@
+/* tools/definitions/file.c: see file.h. */
+#include "file.h"
+
+#include <errno.h>
+
+#include "check.h"
+#include "tools/cmd/cli.h"
+#include "wire/base/nearest.h"
+#include "wire/schema/schema.h"
+
+enum { FILE_VERSION = 1, FILE_BYTES_MAX = 256 << 20, LINE_COLUMNS = 140 };
+
+/* ---- bytes to JSON ---- */
+
+static bool read_bytes_of(const char *path, struct buf *out, struct problems *problems)
+{
+	FILE *input = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
+	size_t got = 1;
+	if (!input)
+		return problem(problems, "%s", strerror(errno));
+	while (got > 0 && out->len <= FILE_BYTES_MAX) {
+		buf_reserve(out, 64 << 10);
+		got = fread(out->data + out->len, 1, 64 << 10, input);
+		out->len += got;
+	}
+	bool good = !ferror(input) || problem(problems, "%s", strerror(errno));
+	if (input != stdin)
+		(void)fclose(input);
+	return good && (out->len <= FILE_BYTES_MAX || problem(problems, "the file is larger than %d MiB", FILE_BYTES_MAX >> 20));
+}
+
+/* Windows PowerShell redirects output as UTF-16. JSON has an escape for each of its code units, so the parser does the decoding. */
+static void convert_utf16(struct buf *text)
+{
+	const uint8_t *in = text->data;
+	struct buf ascii = { NULL, 0, 0 };
+	char escape[8];
+	if (text->len < 2 || text->len % 2 != 0)
+		return;
+	bool little = in[0] == 0xff ? in[1] == 0xfe : in[0] != 0 && in[1] == 0, big = in[0] == 0xfe ? in[1] == 0xff : in[0] == 0 && in[1] != 0;
+	if (!little && !big)
+		return;
+	for (size_t i = 0; i < text->len; i += 2) {
+		unsigned unit = (unsigned)in[i + little] << 8 | in[i + big];
+		if (unit < 128)
+			*buf_extend(&ascii, 1) = (uint8_t)unit;
+		else if (i > 0 || unit != 0xfeff)
+			buf_append(&ascii, escape, (size_t)snprintf(escape, sizeof escape, "\\u%04x", unit));
+	}
+	buf_free(text);
+	*text = ascii;
+}
+
+static json_t *parse(struct span text, struct problems *problems)
+{
+	json_error_t error;
+	size_t first = 0;
+	while (first < text.len && memchr(" \t\r\n", text.data[first], 4))
+		first++;
+	if (first == text.len) {
+		(void)problem(problems, "the file is empty; expected a JSON object, as hillock export writes it");
+		return NULL;
+	}
+	if (text.data[first] != '{') {
+		(void)problem(problems, "expected a JSON object in UTF-8, as hillock export writes it. YAML and comments are not supported; "
+					"convert YAML with yq -o json");
+		return NULL;
+	}
+	json_t *root = json_loadb((const char *)text.data, text.len, JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL, &error);
+	enum json_error_code code = root ? json_error_unknown : json_error_code(&error);
+	if (!root)
+		(void)problem(problems, "line %d, column %d: not valid JSON: %s%s", error.line, error.column, error.text,
+			      code == json_error_premature_end_of_input ? "; is the file truncated?" :
+			      code == json_error_invalid_utf8 ? "; save the file as UTF-8" : "");
+	return root;
+}
+
+/* ---- JSON to definitions ---- */
+
+static json_t *read_one(enum def_kind kind, const json_t *object, const char *vnet, struct problems *problems)
+{
+	struct def def;
+	json_t *canonical = NULL;
+	if (!json_is_object(object)) {
+		(void)problem(problems, "expected an object, got %s", text_quote(object).text);
+		return NULL;
+	}
+	def_init(&def, kind);
+	if (vnet)
+		def.vnet = span_str(vnet);
+	bool good = def_read(&def, object, problems) && def_check(&def, problems);
+	if (good && vnet && !span_eq(def.vnet, span_str(vnet)))
+		good = problem(problems, "vnet: this run is limited to vnet %s", text_quote_bytes(span_str(vnet)).text);
+	if (good)
+		canonical = def_write(&def);
+	ENSURE(canonical || !good); /* it was JSON before */
+	def_free(&def);
+	return canonical;
+}
+
+static void read_section(enum def_kind kind, const json_t *list, struct defs *out, struct problems *problems)
+{
+	const char *section = def_section(kind);
+	if (!json_is_array(list)) {
+		(void)problem(problems, "%s: expected a list of objects, got %s", section, text_quote(list).text);
+		return;
+	}
+	if (out->vnet && !def_in_vnet(kind)) {
+		if (json_array_size(list) > 0)
+			(void)problem(problems, "%s belong to the whole broker, but this run is limited to vnet %s by the file, --vnet, "
+				      "HILLOCK_VNET or the context", section, text_quote_bytes(span_str(out->vnet)).text);
+		return;
+	}
+	json_t *indexes = json_object();
+	out->of[kind] = json_object();
+	for (size_t i = 0; i < json_array_size(list); i++) {
+		const json_t *object = json_array_get(list, i), *name = json_object_get(object, "name");
+		(void)snprintf(problems->place, sizeof problems->place, "%s[%zu]%s%s", section, i, name ? " " : "", name ? text_quote(name).text : "");
+		json_t *canonical = read_one(kind, object, out->vnet, problems);
+		if (!canonical)
+			continue;
+		struct def_key key = def_key(kind, canonical);
+		const json_t *earlier = json_object_get(indexes, key.text);
+		if (earlier)
+			(void)problem(problems, "duplicate of %s[%lld]: %s", section, json_integer_value(earlier), def_label(kind, canonical).text);
+		cli_set(indexes, key.text, cli_integer(i));
+		cli_set(out->of[kind], key.text, canonical);
+	}
+	problems->place[0] = '\0';
+	json_decref(indexes);
+}
+
+static void check_section_name(const char *name, struct problems *problems)
+{
+	struct nearest nearest = { .word = name };
+	if (strcmp(name, "version") == 0 || strcmp(name, "vnet") == 0)
+		return;
+	for (enum def_kind kind = 0; kind < DEF_KINDS; kind++) {
+		if (strcmp(name, def_section(kind)) == 0)
+			return;
+		nearest_try(&nearest, def_section(kind), def_section(kind));
+	}
+	struct quoted quoted = text_quote_bytes(span_str(name));
+	if (nearest.best)
+		(void)problem(problems, "unknown section %s; did you mean \"%s\"?", quoted.text, nearest.best);
+	else
+		(void)problem(problems, "unknown section %s; expected types, queues, bindings, subscriptions, schedules, principals, rules or blocks",
+			      quoted.text);
+}
+
+/* null counts as absent. */
+static json_t *member(const json_t *root, const char *name)
+{
+	json_t *value = json_object_get(root, name);
+	return json_is_null(value) ? NULL : value;
+}
+
+static bool read_header(const json_t *root, json_t *memory, struct defs *out, struct problems *problems)
+{
+	const json_t *version = member(root, "version"), *named = member(root, "vnet");
+	struct span vnet;
+	if (version && json_number_value(version) != FILE_VERSION)
+		return problem(problems, "version: this hillock reads version %d, got %s", FILE_VERSION, text_quote(version).text);
+	if (!named)
+		return true;
+	if (!text_from_json(named, memory, &vnet) || !def_vnet_ok(vnet))
+		return problem(problems, "vnet: expected a name without / and *, got %s", text_quote(named).text);
+	if (out->vnet && !span_eq(vnet, span_str(out->vnet)))
+		return problem(problems, "the file is for vnet %s, but --vnet, HILLOCK_VNET or the context selects %s", text_quote(named).text,
+			       text_quote_bytes(span_str(out->vnet)).text);
+	out->vnet = (const char *)text_keep(memory, vnet).data;
+	return true;
+}
+
+bool file_read(const char *path, const char *vnet, json_t *memory, struct defs *out, struct problems *problems)
+{
+	struct buf text = { NULL, 0, 0 };
+	json_t *root = NULL;
+	*out = (struct defs){ .vnet = vnet };
+	if (read_bytes_of(path, &text, problems)) {
+		convert_utf16(&text);
+		root = parse(schema_without_bom(buf_span(&text)), problems);
+	}
+	buf_free(&text);
+	if (root && read_header(root, memory, out, problems)) {
+		for (void *at = json_object_iter(root); at; at = json_object_iter_next(root, at))
+			check_section_name(json_object_iter_key(at), problems);
+		for (enum def_kind kind = 0; kind < DEF_KINDS; kind++)
+			if (member(root, def_section(kind)))
+				read_section(kind, member(root, def_section(kind)), out, problems);
+	}
+	json_decref(root);
+	return problems->count == 0;
+}
+
+/* ---- writing ---- */
+
+static void put(struct buf *out, const char *text)
+{
+	buf_append(out, text, strlen(text));
+}
+
+/* One line for each definition, so that a diff shows which one changed. A long one gets a line for each field. */
+static void write_one(const json_t *object, struct buf *out)
+{
+	struct buf text = { NULL, 0, 0 };
+	text_dump(&text, object, 0);
+	if (text.len + strlen("    ,") > LINE_COLUMNS) {
+		text.len = 0;
+		text_dump(&text, object, JSON_INDENT(2));
+	}
+	put(out, "    ");
+	for (size_t i = 0; i < text.len; i++) {
+		buf_append(out, &text.data[i], 1);
+		if (text.data[i] == '\n')
+			put(out, "    ");
+	}
+	buf_free(&text);
+}
+
+static void write_section(const char *name, const json_t *list, struct buf *out)
+{
+	put(out, ",\n  \"");
+	put(out, name);
+	put(out, "\": [");
+	for (size_t i = 0; i < json_array_size(list); i++) {
+		put(out, i > 0 ? ",\n" : "\n");
+		write_one(json_array_get(list, i), out);
+	}
+	put(out, json_array_size(list) > 0 ? "\n  ]" : "]");
+}
+
+static json_t *sorted_list(const struct defs *defs, enum def_kind kind)
+{
+	json_t *list = json_array();
+	const char **keys = defs_sorted(defs->of[kind]);
+	for (const char **key = keys; *key; key++) {
+		json_t *object = json_copy(json_object_get(defs->of[kind], *key));
+		if (defs->vnet)
+			(void)json_object_del(object, "vnet");
+		(void)json_array_append_new(list, object);
+	}
+	free(keys);
+	return list;
+}
+
+void file_write(const struct defs *defs, bool one_line, struct buf *out)
+{
+	json_t *root = json_pack("{siss*}", "version", FILE_VERSION, "vnet", defs->vnet);
+	ENSURE(root != NULL);
+	if (!one_line) {
+		text_dump(out, root, JSON_INDENT(2));
+		out->len -= strlen("\n}");
+	}
+	for (enum def_kind kind = 0; kind < DEF_KINDS; kind++) {
+		if (!defs->of[kind])
+			continue;
+		json_t *list = sorted_list(defs, kind);
+		if (!one_line)
+			write_section(def_section(kind), list, out);
+		cli_set(root, def_section(kind), list);
+	}
+	if (one_line)
+		text_dump(out, root, JSON_COMPACT);
+	put(out, one_line ? "\n" : "\n}\n");
+	json_decref(root);
+}
