@@ -82,7 +82,10 @@ const struct config_key config_keys[] = {
 	{ "cluster_listen", CONFIG_STRING, AT(cluster_listen), 0, 0, 0, "",
 	  "Where other nodes dial: tls://HOST:PORT; empty: the address of this node in cluster." },
 	{ "cluster_advertise", CONFIG_STRING, AT(cluster_advertise), 0, 0, 0, "",
-	  "The URLs under which clients reach this node, with commas between them; empty: those of listen." },
+	  "The URLs under which clients reach this node, with commas between them; empty: those of listen.\n"
+	  "none: clients are told no address of this node. Set that on all nodes if clients reach them only through a load balancer." },
+	{ "cluster_relay", CONFIG_BOOL, AT(cluster_relay), 0, 1, 1, NULL,
+	  "A follower relays its clients to the leader. false: it redirects them, and they must be able to reach every node." },
 	{ "cluster_election", CONFIG_MS, AT(cluster_election_ms), 100, MINUTE, 500, NULL,
 	  "A leader that is silent for one to two times this is replaced. It must be the same on all nodes." },
 	{ "cluster_keep", CONFIG_SIZE, AT(cluster_keep_bytes), 0, 64 * GIB, GIB, NULL,

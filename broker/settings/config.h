@@ -47,7 +47,7 @@ struct config {
 	char *cluster[CONFIG_LISTEN_MAX];
 	uint32_t cluster_count; /* 0: it is alone */
 	char *cluster_key, *cluster_listen, *cluster_advertise;
-	uint64_t cluster_election_ms, cluster_keep_bytes, cluster_plain;
+	uint64_t cluster_election_ms, cluster_keep_bytes, cluster_plain, cluster_relay;
 
 	/* sessions */
 	uint64_t principal_sessions_max, principal_entries_max, principal_subscriptions_max;

@@ -48,6 +48,8 @@ static enum err check_nodes(const struct config *c, char text[CONFIG_TEXT])
 
 static enum err check_advertised(const struct config *c, char text[CONFIG_TEXT])
 {
+	if (strcmp(c->cluster_advertise, "none") == 0)
+		return c->cluster_relay ? ERR_OK : refuse(c, "cluster_advertise", text, "none needs cluster_relay: a redirect has to name an address");
 	for (const char *at = c->cluster_advertise; *at; at += *at == ',') {
 		struct node_address address;
 		char named[2 * NODE_URL];

@@ -132,6 +132,7 @@ struct node_config node_config_of(const struct config *c)
 		.election_ms = (uint32_t)c->cluster_election_ms,
 		.keep_bytes = c->cluster_keep_bytes,
 		.plain = c->cluster_plain != 0,
+		.redirects = c->cluster_relay == 0,
 		.local_blobs = c->blob_backend == CONFIG_BLOBS_LOCAL,
 	};
 	shared_settings(c, k.settings);
