@@ -38,6 +38,7 @@ HLK_API int hlk_cluster_remove(struct hlk *c, const char *name);
 HLK_API int hlk_cluster_transfer(struct hlk *c, const char *name, char *text, size_t size);
 /* Writes the URLs of a cluster that this client was given or has learned, with commas, the current one first. Pass them as the url of a
  * new client, so that it finds the cluster after the first nodes were replaced. Does not block. URLs that do not fit are left out.
+ * While it is connected through a given URL that the cluster does not name, such as a load balancer, only the given URLs are written.
  * Returns how many were written: 0 for a single broker, before the first connection, and with find://. */
 HLK_API uint32_t hlk_cluster_urls(const struct hlk *c, char *urls, size_t size);
 

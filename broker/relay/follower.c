@@ -6,7 +6,7 @@
 #include "relay_impl.h"
 
 enum {
-	WAITING_MAX = 256 << 10,  /* a client is not read while more than this waits for the leader */
+	WAITING_MAX = 256 << 10,  /* a client is not read while more than this waits for the leader; less when memory is short */
 	OPEN_BACKLOG = 4 << 20,   /* no connection is opened while more than this is in the lane */
 };
 
@@ -29,8 +29,8 @@ static struct span waiting(const struct outgoing *o)
 static void throttle(struct outgoing *o)
 {
 	struct conn *c = o->base.conn;
-	bool full = o->distrusted || waiting(o).len > (conn_is_crowded(c) ? 0 : WAITING_MAX);
-	if (full != o->base.paused)
+	bool full = o->distrusted || waiting(o).len > MIN_OF(conn_soft(c) / 4, (size_t)WAITING_MAX);
+	if (full || o->base.paused)
 		c->s->io->v->pause(c->s->io, c->io, full);
 	o->base.paused = full;
 }

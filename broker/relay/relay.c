@@ -60,10 +60,10 @@ size_t relayed_send(struct relayed *x, struct span bytes)
 	return len;
 }
 
-/* The window grows with use, so that many idle connections have little credit between them. */
+/* The window grows with use, so that many idle connections have little credit between them. It shrinks when memory is short. */
 void relayed_grant(struct relayed *x, size_t held)
 {
-	uint64_t most = conn_is_crowded(x->conn) ? RELAY_WINDOW_MIN : RELAY_WINDOW_MAX;
+	uint64_t most = MIN_OF(MAX_OF(conn_soft(x->conn) / 2, (size_t)RELAY_WINDOW_MIN), (size_t)RELAY_WINDOW_MAX);
 	uint64_t window = MIN_OF(RELAY_WINDOW_MIN + x->received, most), limit = x->received + window - MIN_OF(window, (uint64_t)held);
 	if (limit < x->granted + window / 4)
 		return;
