@@ -58,6 +58,16 @@ class Ledger:
         equal(self.process.returncode, 0, "the ledger")
 
 
+def released_ledger(scratch: pathlib.Path, prefix: pathlib.Path) -> pathlib.Path:
+    """Builds cluster_ledger with the library of the release."""
+    library = next(prefix.rglob("libhillock.so"))
+    (scratch / "include").mkdir()
+    (scratch / "include/clientlib").symlink_to(prefix / "include")
+    subprocess.run(["cc", "-D_GNU_SOURCE", f"-I{scratch}/include", f"-I{ROOT}", "-include", "stdio.h", "-include", "stdlib.h",
+                    ROOT / "tests/e2e/cluster_ledger.c", library, f"-Wl,-rpath,{library.parent}", "-o", scratch / "ledger"], check=True)
+    return scratch / "ledger"
+
+
 class Uploads(threading.Thread):
     """Submits tasks whose payloads are blobs, with each command in turn. No worker takes them before the end."""
 
@@ -97,14 +107,9 @@ class Upgrade:
 
     def __init__(self, scratch: pathlib.Path):
         prefix = release()
-        library = next(prefix.rglob("libhillock.so"))
-        (scratch / "include").mkdir()
-        (scratch / "include/clientlib").symlink_to(prefix / "include")
-        subprocess.run(["cc", "-D_GNU_SOURCE", f"-I{scratch}/include", f"-I{ROOT}", "-include", "stdio.h", "-include", "stdlib.h",
-                        ROOT / "tests/e2e/cluster_ledger.c", library, f"-Wl,-rpath,{library.parent}", "-o", scratch / "ledger"], check=True)
         self.cluster = Mixed(scratch, prefix)
         self.cluster.start().whole()
-        self.ledgers = [Ledger(scratch / "ledger", self.cluster.url("b"), "t.Old"),
+        self.ledgers = [Ledger(released_ledger(scratch, prefix), self.cluster.url("b"), "t.Old"),
                         Ledger(BUILD / "tests/cluster_ledger", self.cluster.url("c"), "t.New")]
         self.uploads = Uploads(self.cluster)
 
@@ -193,5 +198,6 @@ def a_node_goes_back_while_another_still_runs_the_release(scratch: pathlib.Path)
             x.lead(name)
 
 
-main([followers_first_and_the_leader_last, a_new_leader_serves_old_followers_and_nodes_fail_meanwhile,
-      a_node_goes_back_while_another_still_runs_the_release])
+if __name__ == "__main__":
+    main([followers_first_and_the_leader_last, a_new_leader_serves_old_followers_and_nodes_fail_meanwhile,
+          a_node_goes_back_while_another_still_runs_the_release])

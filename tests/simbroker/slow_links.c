@@ -23,6 +23,7 @@ struct slow {
 	uint64_t rate;        /* bytes a second that a node can send */
 	uint64_t confirm_ms;  /* limit for a small task */
 	uint32_t task_bytes;
+	bool stored;          /* the blob is */
 	bool relayed;         /* the bulk clients reach a follower only */
 	struct buf content;
 	uint8_t digest[SHA256_BYTES];
@@ -139,7 +140,8 @@ static void watch(struct slow *x, int turned)
 		scene_violate(&x->scene, "L1: %s has lost its %s, and nothing has failed", x->leader->name, s && s->leads ? "lease" : "lead");
 	if (waited_ms(&x->ticker) > x->confirm_ms)
 		scene_violate(&x->scene, "L2: a small task has waited for its confirm for %llu ms", (unsigned long long)waited_ms(&x->ticker));
-	if (x->bulk[0].submitted == 0 && waited_ms(&x->bulk[0]) > SILENCE_MS)
+	uint64_t sending_ms = x->relayed && !x->stored ? x->content.len * 1000 / x->rate : 0; /* its own upload takes the slow link, too */
+	if (x->bulk[0].submitted == 0 && waited_ms(&x->bulk[0]) > SILENCE_MS + sending_ms)
 		scene_violate(&x->scene, "L3: a client has heard nothing of its blob for %d ms", SILENCE_MS);
 	for (const struct client *c = x->bulk; c < x->bulk + COUNT_OF(x->bulk); c++)
 		if (waited_ms(c) > 2 * x->confirm_ms)
@@ -203,7 +205,8 @@ static void upload(struct slow *x)
 	m.blob_put = (struct msg_blob_put){ .upload = 1, .size = x->content.len };
 	x->bulk[0].heard_ns = scene_now(&x->scene);
 	link_send(&x->bulk[0].link, &m, NULL, 0);
-	await(x, is_answered, x->content.len * (uint64_t)(x->cluster.count - 1), "the upload");
+	await(x, is_answered, x->content.len * (uint64_t)(x->cluster.count - 1) + (x->relayed ? x->content.len : 0), "the upload");
+	x->stored = true;
 }
 
 static void read_from_another_node(struct slow *x)
@@ -219,10 +222,11 @@ static void read_from_another_node(struct slow *x)
 	blob_local_name(&key, name);
 	ENSURE(x->leader->io->v->unlink(x->leader->io, name) == 0);
 	struct msg m = { .kind = FRAME_BLOB_GET };
-	m.blob_get = (struct msg_blob_get){ .read = 1, .length = 1000, .credit = UINT64_MAX, .digest = span_of(x->digest, SHA256_BYTES) };
+	m.blob_get = (struct msg_blob_get){ .read = 1, .length = x->relayed ? x->content.len : 1000, .credit = UINT64_MAX,
+					    .digest = span_of(x->digest, SHA256_BYTES) };
 	x->bulk[0].heard_ns = scene_now(&x->scene);
 	link_send(&x->bulk[0].link, &m, NULL, 0);
-	await(x, is_answered, x->content.len, "the read");
+	await(x, is_answered, x->content.len * (x->relayed ? 2 : 1), "the read");
 }
 
 static void set_apart(struct slow *x, int node, bool on)
