@@ -8,6 +8,7 @@
 #
 # Works on Debian 12 and 13, as root or through sudo, without standard input. When everything is there it only
 # looks (dpkg-query) and ends at once. Without root and sudo it prints what an administrator has to install.
+# On a system without apt it lists what is needed, and exits 1.
 # No mirror is named here: the machine's own apt sources decide.
 #
 # The tests build the first release, which needs libraft 0.22.1. Debian 12 has that in its backports. They are added from the
@@ -25,7 +26,7 @@ packages_build="$packages_runtime gcc g++ libc6-dev make cmake ninja-build pkg-c
 # AES-GCM for TLS, some 50 times faster; looked for at run time.
 [ "$(dpkg --print-architecture 2>/dev/null || true)" != amd64 ] || packages_build="$packages_build libipsec-mb-dev"
 packages_test="$packages_build ca-certificates ccache openssl gnutls-bin libcmocka-dev python3 procps util-linux file patch systemd git debootstrap
-	iproute2 nftables faketime clang-tidy shellcheck flake8 mypy python3-pip python3-pydantic python3-flatbuffers libraft-dev
+	musl-dev iproute2 nftables faketime clang-tidy shellcheck flake8 mypy python3-pip python3-pydantic python3-flatbuffers libraft-dev
 	chromium chromium-headless-shell chromium-driver promtool eslint npm"
 
 usage() {
@@ -166,6 +167,33 @@ ask_administrator() {
 	exit 1
 }
 
+# list_needs SET: for other distributions, by the projects' own names, because package names differ.
+list_needs() {
+	say "this system has no apt, so install these yourself."
+	if [ "$1" = runtime ]; then
+		printf '\nShared libraries:\n'
+	else
+		printf '%s\n' "" "Tools:" "  gcc and g++ (or clang), binutils, CMake 3.25 or later, Ninja, pkg-config, flatc (FlatBuffers 2 or later)" \
+			"Libraries with their headers (packages that end in -dev or -devel):" "  FlatBuffers, xxHash, the Linux kernel's headers"
+	fi
+	printf '%s\n' "  liburing 2.3 or later (static or shared), libConfuse, Jansson, PCRE2, Expat" \
+		"  for TLS: wolfSSL 5.5.4 or later, configured with --enable-distro or --enable-all (or build with -DHILLOCK_TLS=OFF)" \
+		"  for blobs in S3: libcurl 7.85 or later (optional)" "  for the gateway and console: libmicrohttpd, wslay, Nettle (optional)" \
+		"  for faster TLS on amd64: intel-ipsec-mb (optional)"
+	case $1 in
+	test) printf '%s\n' "For the tests, by their Debian names:" "  $(printf '%s' "${packages_test#"$packages_build" }" | tr -s '\n\t' '  ') clang" ;;
+	package) printf '%s\n' "The Debian packages can only be built on Debian." ;;
+	esac
+}
+
+case ${1:-build} in
+runtime | build | test | package)
+	if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
+		list_needs "${1:-build}" >&2
+		exit 1
+	fi
+	;;
+esac
 case ${1:-build} in
 runtime) wanted="$packages_runtime $(wolfssl_runtime) $(t64 libcurl4 libmicrohttpd12 libnettle8) $(ipsec_runtime)" ;;
 build) wanted=$packages_build ;;
@@ -174,7 +202,6 @@ package) wanted="$packages_build build-essential debhelper dh-python python3" ;;
 -h | --help) usage 0 ;;
 *) usage 1 >&2 ;;
 esac
-command -v dpkg-query >/dev/null || die "this is not a Debian system; install by hand: $packages_build"
 
 updated=
 need_clang=

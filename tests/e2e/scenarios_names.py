@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Name lookup in a sandboxed broker: files of /etc that are replaced, and a machine whose own name is loopback.
+"""Name lookup in a sandboxed broker: files of /etc that are replaced, and an own name that is loopback or not known yet.
 
 Usage: scenarios_names.py BUILD_DIR [TEST...]. Runs in a network namespace of its own, and gives each broker its own /etc. Needs root."""
 
@@ -175,6 +175,38 @@ def a_cluster_on_one_machine_listens_on_loopback_only(scratch: pathlib.Path) -> 
     equal(mine, {HOST, "127.0.1.1"}, "addresses")
 
 
+def a_node_waits_for_its_name_and_is_found_at_its_new_address(scratch: pathlib.Path) -> None:
+    """As when a pod is replaced: the name first has no address, then that of the previous pod, then the new one."""
+    def publish(address: str) -> None:
+        for name in "abc":
+            replace(scratch / f"etc-{name}/hosts", f"{HOST} a.test b.test\n" + (f"{address} c.test\n" if address else ""))
+    cluster = Named(scratch)
+    cluster.before = {name: own_etc(scratch / f"etc-{name}", "") for name in "abc"}
+    subprocess.run(["ip", "addr", "add", "192.0.2.7/32", "dev", "lo"], check=True)
+    publish("192.0.2.7")
+    cluster.start().whole()
+    cluster.end("c")
+    subprocess.run(["ip", "addr", "del", "192.0.2.7/32", "dev", "lo"], check=True)
+    subprocess.run(["ip", "addr", "add", "192.0.2.8/32", "dev", "lo"], check=True)
+    publish("")
+    cluster.start("c").says("c", "warn main own_name name=c.test resolves_to=nothing")
+    publish("192.0.2.7")
+    cluster.says("c", "warn main own_name name=c.test resolves_to=192.0.2.7")
+    publish("192.0.2.8")
+    cluster.whole()
+
+
+def a_signal_ends_the_wait_of_process_1_and_a_mistyped_name_is_an_error(scratch: pathlib.Path) -> None:
+    command = [*own_etc(scratch / "etc", ""), HILLOCKD, "--data", scratch / "data", "--node", "pod-0", "--open", "--listen"]
+    waiting = Process(["unshare", "--pid", "--fork", "--kill-child", *command, "tcp://pod-0.test:0"])
+    waiting.wait_for("own_name name=pod-0.test")
+    os.kill(int(pathlib.Path(f"/proc/{waiting.process.pid}/task/{waiting.process.pid}/children").read_text()), signal.SIGTERM)
+    equal(waiting.end(), 0, "exit code")
+    mistyped = Process([*command, "tcp://other.test:0"])
+    equal(mistyped.end(), 1, "exit code")
+    contains(mistyped.text, "cannot listen on tcp://other.test:0")
+
+
 if os.environ.get("HILLOCK_OWN_NET") == str(os.getpid()):
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     outside = tempfile.TemporaryDirectory(prefix="hillock_e2e_")
@@ -182,7 +214,8 @@ if os.environ.get("HILLOCK_OWN_NET") == str(os.getpid()):
     main([a_cluster_forms_once_the_hosts_files_are_replaced, a_cluster_forms_once_the_name_server_is_another,
           without_its_lookup_process_a_node_warns_and_uses_the_files_of_its_start,
           s3_is_reached_after_the_hosts_file_and_the_ca_are_replaced,
-          a_cluster_forms_where_each_machine_knows_its_own_name_as_loopback, a_cluster_on_one_machine_listens_on_loopback_only])
+          a_cluster_forms_where_each_machine_knows_its_own_name_as_loopback, a_cluster_on_one_machine_listens_on_loopback_only,
+          a_node_waits_for_its_name_and_is_found_at_its_new_address, a_signal_ends_the_wait_of_process_1_and_a_mistyped_name_is_an_error])
 if not shutil.which("ip") or subprocess.run(["unshare", "--net", "--mount", "true"], capture_output=True, check=False).returncode != 0:
     print("skipped: no network and mount namespaces can be made")
     sys.exit(77)

@@ -49,4 +49,10 @@ with tempfile.TemporaryDirectory(prefix="hillock_setup_") as scratch:
         sys.exit("tests need cmocka")
     if "promtool" not in said or re.search(r"apt-get install .*prometheus", said):
         sys.exit(f"tests need promtool, and no server:\n{said}")
+    for name in ("apt-get", "apt-cache", "dpkg", "dpkg-query"):  # first a system that has only dpkg, at last one that has neither
+        (folder / name).unlink()
+        for kind, part in (("runtime", "Shared libraries"), ("build", "CMake 3.25"), ("test", "cmocka")):
+            said = setup(folder, kind)
+            if part not in said or "liburing" not in said or "not found" in said or ("cmocka" in said) != (kind == "test"):
+                sys.exit(f"without {name}, what '{kind}' needs is not listed:\n{said}")
 print("ok: setup.sh says what an administrator has to install")
