@@ -116,7 +116,9 @@ set_tests_properties(user_build setup PROPERTIES LABELS install)
 if(NOT HILLOCK_SANITIZE)
   add_test(NAME install COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/install/test_install.py ${PROJECT_BINARY_DIR})
   add_test(NAME embedded COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/install/test_embedded.py ${PROJECT_BINARY_DIR})
-  set_tests_properties(install embedded PROPERTIES LABELS install)
+  add_test(NAME musl COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/install/test_musl.py ${PROJECT_BINARY_DIR})
+  set_tests_properties(install embedded musl PROPERTIES LABELS install)
+  set_tests_properties(musl PROPERTIES SKIP_RETURN_CODE 77)
 endif()
 
 # Data, programs and scripts of earlier releases. The first run of old programs builds their release.
