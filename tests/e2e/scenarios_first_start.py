@@ -17,7 +17,8 @@ PYTHON = pathlib.Path(__file__).resolve().parents[2] / "clientlib/python"
 
 
 def run(*args: object, **variables: str) -> "subprocess.CompletedProcess[str]":
-    return subprocess.run([str(word) for word in args], env=os.environ | variables, capture_output=True, text=True, timeout=WAIT_S, check=False)
+    return subprocess.run([str(word) for word in args], env=os.environ | variables, capture_output=True, text=True,
+                          timeout=WAIT_S, check=False)
 
 
 def secret_volume(scratch: pathlib.Path, content: bytes) -> pathlib.Path:
@@ -45,7 +46,8 @@ def every_client_logs_in_with_the_file_of_the_broker(scratch: pathlib.Path) -> N
     equal(gateway.ask("GET", "/v1/login", token=token).json, {"principal": "admin", "open": False}, "through the gateway")
     gateway.ask("GET", "/v1/queues", token=token[1:], status=401)
     gateway.ask("POST", "/v1/login", {"token": token})
-    scrape = urllib.request.Request(broker.wait_for(r"listening on (http://\S+)\n")[1] + "/metrics", headers={"Authorization": f"Bearer {token}"})
+    scrape = urllib.request.Request(broker.wait_for(r"listening on (http://\S+)\n")[1] + "/metrics",
+                                    headers={"Authorization": f"Bearer {token}"})
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(scrape, timeout=WAIT_S) as answer:
         contains(answer.read().decode(), "a.v1.B")
     gateway.stop()
@@ -68,7 +70,8 @@ def a_broker_on_all_addresses_without_a_principal_refuses_other_addresses(scratc
     done = run(*submit, "tcp://192.0.2.1")
     equal(done.returncode, 5, "from another address")
     contains(done.stderr, "set admin_token_file, or use 'hillock principal add' on the broker's host")
-    scrape = "import http.client, sys; c = http.client.HTTPConnection(sys.argv[1]); c.request('GET', '/metrics'); print(c.getresponse().read())"
+    scrape = "import http.client, sys; c = http.client.HTTPConnection(sys.argv[1]); " \
+             "c.request('GET', '/metrics'); print(c.getresponse().read())"
     for host, shown in ("127.0.0.1", True), ("192.0.2.1", False):
         answer = run(*inside, sys.executable, "-c", scrape, f"{host}:4337").stdout
         equal(("hillock_" in answer, "a.v1.B" in answer), (True, shown), f"metrics for {host}")
@@ -108,7 +111,8 @@ def a_reload_keeps_variables_and_options_above_the_file(scratch: pathlib.Path) -
     conf = scratch / "conf"
     conf.write_text("segment_size = 4MiB\nqueue_max_attempts = 1\n")
     broker = Process([HILLOCKD, "--listen=tcp://127.0.0.1:0", "--queue-length-max", "9"],
-                     env=os.environ | {"HILLOCKD_CONFIG": str(conf), "HILLOCKD_DATA": str(scratch / "data"), "HILLOCKD_QUEUE_MAX_ATTEMPTS": "17"})
+                     env=os.environ | {"HILLOCKD_CONFIG": str(conf), "HILLOCKD_DATA": str(scratch / "data"),
+                                       "HILLOCKD_QUEUE_MAX_ATTEMPTS": "17"})
     hillock = HILLOCK, "-s", broker.wait_for(r"listening on (tcp://\S+)\n")[1]
     conf.write_text("segment_size = 4MiB\nqueue_max_attempts = 2\nqueue_length_max = 2\nqueue_lease = 7s\n")
     broker.process.send_signal(signal.SIGHUP)
