@@ -108,7 +108,10 @@ bool host_is_missing(const char *path)
 bool host_others_read(const char *path)
 {
 	struct stat st;
-	return stat(path, &st) == 0 && (st.st_mode & (S_IRGRP | S_IROTH)) != 0;
+	if (stat(path, &st) != 0)
+		return false;
+	bool needs_group = st.st_uid == 0 && geteuid() != 0;
+	return (st.st_mode & (needs_group ? S_IROTH : S_IRGRP | S_IROTH)) != 0;
 }
 
 int host_look_dir(const char *dir)

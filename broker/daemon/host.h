@@ -27,7 +27,8 @@ void host_stamp_write(const char *dir);
 /* Is there nothing of this name, as opposed to something that cannot be looked at? */
 bool host_is_missing(const char *path);
 
-/* May the file's group, or all users, read it? False also where there is no such file. */
+/* May the file's group, or all users, read it? False also where there is no such file. The group does not count if root owns the file
+ * and we are another user: we then read it through that group. Kubernetes mounts Secrets this way. */
 bool host_others_read(const char *path);
 
 /* Can files be made and read in `dir`? 0, or why not: an errno. */

@@ -3,11 +3,13 @@
 
 Usage: scenarios_links.py BUILD_DIR [TEST...]"""
 
+import os
 import pathlib
+import pwd
 import re
 import signal
 
-from broker import contains, equal, main, offline, wait_until
+from broker import Skip, contains, equal, main, offline, wait_until
 from cluster import Cluster
 
 OLD, NEW = b"  two lines of one key,\nwith \xff blanks before it\n", b"the key that replaces it"
@@ -71,6 +73,18 @@ def a_key_file_that_others_can_read_gets_a_warning(scratch: pathlib.Path) -> Non
     cluster.start().says("a", "chmod 600")
 
 
+def a_key_file_of_root_may_be_read_through_its_group(scratch: pathlib.Path) -> None:
+    if os.geteuid() != 0:
+        raise Skip("this needs root")
+    cluster, user = Cluster(scratch, "a"), pwd.getpwnam("nobody")
+    os.chown(scratch, user.pw_uid, user.pw_gid)
+    os.chown(scratch / "key", 0, user.pw_gid)
+    for mode, warns in ((0o440, False), (0o444, True)):
+        (scratch / "key").chmod(mode)
+        done = offline(*cluster.command("a")[1:], "--user", user.pw_name, "--check-config")
+        equal((done.returncode, "chmod 600" in done.stderr), (0, warns), f"the check with mode {mode:o}: {done.stderr}")
+
+
 def a_node_with_another_blob_backend_is_kept_out(scratch: pathlib.Path) -> None:
     cluster = Cluster(scratch).start()
     cluster.whole()
@@ -106,4 +120,5 @@ def nodes_compare_where_their_s3_objects_are(scratch: pathlib.Path) -> None:
 
 
 main([the_key_is_rotated_while_the_cluster_serves, a_key_file_that_others_can_read_gets_a_warning,
+      a_key_file_of_root_may_be_read_through_its_group,
       a_node_with_another_blob_backend_is_kept_out, nodes_compare_where_their_s3_objects_are])
