@@ -169,7 +169,7 @@ static inline void sample_session_message(uint16_t kind, struct msg *m)
 			.store = 0x1234567890abcdefu,
 		};
 	else if (kind == FRAME_ERROR)
-		m->error = (struct msg_error){ ERR_MALFORMED, span_str("SUBMIT.sizes: empty"), FRAME_SUBMIT, true, 0, 0, { NULL, 0 } };
+		m->error = (struct msg_error){ ERR_MALFORMED, span_str("SUBMIT.sizes: empty"), FRAME_SUBMIT, true, 0, 0, { NULL, 0 }, 0 };
 	else if (kind == FRAME_GOODBYE)
 		m->goodbye = (struct msg_goodbye){ ERR_UNAVAILABLE, span_str("restarting"), 1500, { NULL, 0 } };
 	else
