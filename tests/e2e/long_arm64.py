@@ -71,8 +71,8 @@ def build() -> None:
 
 
 def the_unit_tests_pass(_: pathlib.Path) -> None:
-    done = subprocess.run(["ctest", "--test-dir", OUT, "-j", JOBS, "-L", "unit", "-R", os.environ.get("ARM64_TESTS", "."), "--output-on-failure",
-                           "--no-tests=error", "--timeout", "900"], check=False)
+    done = subprocess.run(["ctest", "--test-dir", OUT, "-j", JOBS, "-L", "unit", "-R", os.environ.get("ARM64_TESTS", "."),
+                           "--output-on-failure", "--no-tests=error", "--timeout", "900"], check=False)
     equal(done.returncode, 0, "ctest")
 
 

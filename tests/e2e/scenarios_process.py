@@ -75,7 +75,8 @@ def up_and_both_of_its_servers_log_json(scratch: pathlib.Path) -> None:
     os.kill(int((scratch / "gateway.pid").read_text()), signal.SIGKILL)
     up.wait_for("is back")
     equal(up.end(signal.SIGTERM), 0, "exit code")
-    for text, module in ((up.text, "up"), ((scratch / "gateway.log").read_text(), "gateway"), ((scratch / "broker.log").read_text(), "main")):
+    logs = {"up": up.text, "gateway": (scratch / "gateway.log").read_text(), "main": (scratch / "broker.log").read_text()}
+    for module, text in logs.items():
         equal(lines_of(text)[-1]["module"], module, "the module")
 
 

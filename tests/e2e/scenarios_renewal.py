@@ -109,8 +109,8 @@ def an_incomplete_renewal_is_logged_once_and_changes_nothing(scratch: pathlib.Pa
         live = scratch / name / "live"
         by_rename(live, OLD)
         if gateway:
-            server = Process([HILLOCK, "gateway", "--listen", "https://127.0.0.1:0", "--https-cert", live / "crt", "--https-key", live / "key",
-                              "--server", f"unix://{scratch}/none"])
+            server = Process([HILLOCK, "gateway", "--listen", "https://127.0.0.1:0", "--https-cert", live / "crt",
+                              "--https-key", live / "key", "--server", f"unix://{scratch}/none"])
             port = int(server.wait_for(r"listens on https://127\.0\.0\.1:(\d+)\n").group(1))
         else:
             server, port = start_broker(live.parent, live)
@@ -188,7 +188,8 @@ def clients_find_the_cas_of_each_system(scratch: pathlib.Path) -> None:
         for command in ([str(HILLOCK), "--server", url, "stats"], [sys.executable, "-c", program]):
             done = subprocess.run(before + command, env=environment, capture_output=True, text=True, check=False)
             equal((done.returncode, done.stderr), (0, ""), f"{command[0]} with {before[-1]}")
-    done = subprocess.run([HILLOCK, "--server", url, "stats"], env={"SSL_CERT_FILE": "/none.pem"}, capture_output=True, text=True, check=False)
+    done = subprocess.run([HILLOCK, "--server", url, "stats"], env={"SSL_CERT_FILE": "/none.pem"},
+                          capture_output=True, text=True, check=False)
     contains(done.stderr, "/none.pem: No such file")
 
 
