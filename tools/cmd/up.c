@@ -1,7 +1,8 @@
 /* tools/cmd/up.c: `hillock up`: a broker and its gateway on loopback, until Ctrl-C.
  *
- * One that ends is started again, on the ports that it had. One that does not start ends the command. */
-#include "local.h"
+ * One that ends is started again, on the ports that it had. One that does not start ends the command.
+ * With --container, up_container.c takes over once the directory is locked. */
+#include "up_container.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -17,6 +18,10 @@ static const struct option options[] = {
 	[BROKER] = { "port", OPTION_COUNT, 0, "N", "4333", 0, 65535, "of the broker; 0: any" },
 	[GATEWAY] = { "http-port", OPTION_COUNT, 0, "N", "4336", 0, 65535, "of the console and the HTTP API" },
 	[METRICS] = { "metrics-port", OPTION_COUNT, 0, "N", "4337", 0, 65535, "of the broker's /metrics" },
+	{ "container", OPTION_FLAG, 0, NULL, NULL, 0, 0,
+	  "run as a container's main process: listen on all addresses, require a token, log to standard error, exit if a server exits" },
+	{ "log-format", OPTION_CHOICE, 0, "text|json", NULL, 0, 0,
+	  "json: one JSON object per log line; default: HILLOCK_LOG_FORMAT, else HILLOCKD_LOG_FORMAT, else text" },
 	{ 0 },
 };
 
@@ -40,6 +45,8 @@ static int open_dir(struct up *u, const struct cli *cli)
 		path = path_of(home, ".local/share/hillock", "/");
 	else
 		return (void)cli_usage(cli, "HOME is not set: name a directory"), -1;
+	if (args_given(&cli->args, "container") && !up_can_use(path.text, R_OK | W_OK | X_OK))
+		return -1;
 	bool made = true;
 	for (char *slash = path.text; made && (slash = strchr(slash + 1, '/')); *slash = '/') {
 		*slash = '\0';
@@ -78,14 +85,15 @@ static bool read_log(struct up *u, int which, off_t from, bool show)
 		return false;
 	(void)fseeko(log, from, SEEK_SET);
 	for (char line[1024]; fgets(line, sizeof line, log);) {
-		const char *url = strrchr(line, ' ');
+		const char *before = which == BROKER ? "ready: listening on " : " listens on ", *url = strstr(line, before);
 		if (show)
-			(void)fprintf(stderr, "  %s", line);
-		if (!url || !strchr(url, '\n') || !strstr(line, which == BROKER ? "ready: listening on " : " listens on "))
+			(void)fprintf(stderr, "%s%s", say_is_json() ? "" : "  ", line);
+		if (!url || !strchr(url, '\n'))
 			continue;
-		bool http = strncmp(url, " http://", 8) == 0;
-		if (http || strncmp(url, " tcp://", 7) == 0)
-			(void)sscanf(url, "%31s", u->urls[which == BROKER && http ? METRICS : which]);
+		url += strlen(before);
+		bool http = strncmp(url, "http://", 7) == 0;
+		if (http || strncmp(url, "tcp://", 6) == 0)
+			(void)sscanf(url, "%31[^\" \n]", u->urls[which == BROKER && http ? METRICS : which]);
 		ready = ready || http;
 	}
 	(void)fclose(log);
@@ -194,7 +202,13 @@ static int up_run(struct cli *cli)
 		return CLI_USAGE;
 	struct path told = path_of(u.dir, "gateway", ".url");
 	char url[128];
-	if (flock(dir, LOCK_EX | LOCK_NB) == 0) {
+	bool locked = flock(dir, LOCK_EX | LOCK_NB) == 0;
+	if (args_given(&cli->args, "container")) {
+		if (locked)
+			code = up_container_run(cli, u.dir);
+		else
+			say_at(SAY_ERROR, "%s is in use: is another container running on this volume?", u.dir);
+	} else if (locked) {
 		run(&u, cli);
 		code = goes_on(u.stop, 0) ? CLI_UNAVAILABLE : CLI_OK;
 		(void)unlink(told.text);
@@ -210,7 +224,9 @@ const struct command up_command = {
 	"up", NULL, "[DIR]", 0, 1, "runs a broker, its HTTP API and the console on this machine, until Ctrl-C",
 	"All listens on loopback. Where a default port is taken, a free one is used. A server that dies is started again.\n"
 	"DIR is $XDG_DATA_HOME/hillock, else ~/.local/share/hillock. It gets data/, and NAME.log and NAME.pid of broker and gateway.\n"
-	"The next run goes on with its tasks. The broker reads DIR/hillockd.conf, if there is one, but not its listen and data.",
+	"The next run goes on with its tasks. The broker reads DIR/hillockd.conf, if there is one, but not its listen and data.\n"
+	"With --container, the first start writes an administrator's token to DIR/admin.token, unless admin_token_file is set.\n"
+	"All settings apply then, from that file or HILLOCKD_* variables. HILLOCK_GATEWAY_OPTIONS adds options for the gateway.",
 	"hillock up\tprints what to open and what to try\n"
 	"hillock up /tmp/test --port 0 --http-port 0 --metrics-port 0 -o json\tfor a test: a line with the addresses says that it is ready",
 	options, up_run,

@@ -21,7 +21,7 @@ _hillock()
 	esac
 	case "$noun $verb" in
 	' ') words="up submit work task queue dlq call serve bind bridge gateway directory worker stats top checkpoint node cluster bench export apply fsck backup restore publish subscribe events subscription type schedule group principal token acl identity blob context doctor $globals --version" ;;
-	'up ') words="$globals --port --http-port --metrics-port" ;;
+	'up ') words="$globals --port --http-port --metrics-port --container --log-format" ;;
 	'submit ') words="$globals --queue --payload --file --lines --key --priority --delay --expires --execution --require --order-key --hot --sticky --max-attempts --retention --header --fingerprint --wait --updates --parent --never-again --again --heartbeat --close --worker --fail-fast --after --chain --group --after-group --group-size --callback --on-failure --dry-run" ;;
 	'work ') words="$globals --queue --exec --keep --concurrency --prefetch --name --count --limit --grace --heartbeat --param --cost --hot --identity --force --quiet --payload-file --result-file --reference-type" ;;
 	'task ') words="ls show wait cancel retry why watch interrupt pause resume step tree" ;;
