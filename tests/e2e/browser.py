@@ -19,7 +19,7 @@ CHROMIUM = shutil.which("chromium-headless-shell") or shutil.which("chromium")  
 TAB, ENTER, ESCAPE = "\t", "\r", "\x1b"
 FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
          "--disable-sync", "--disable-extensions", "--disable-dev-shm-usage", "--no-proxy-server", "--disable-features=MediaRouter",
-         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--disable-smooth-scrolling"]
+         "--disable-smooth-scrolling"]
 
 
 def axe_source() -> str:
@@ -35,7 +35,9 @@ def axe_source() -> str:
 
 
 class Browser(Process):
-    def __init__(self, scratch: pathlib.Path) -> None:
+    def __init__(self, scratch: pathlib.Path, names: tuple[str, ...] = ()) -> None:
+        """names: host names that lead to 127.0.0.1."""
+        rules = "--host-resolver-rules=" + "".join(f"MAP {name} 127.0.0.1, " for name in names) + "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
         if os.environ.get("HILLOCK_SANITIZE"):
             raise Skip("sanitizers do not see into the browser")
         if not (CHROMIUM and shutil.which("chromedriver")):
@@ -50,7 +52,7 @@ class Browser(Process):
         self.session = "/session"
         self.session += "/" + self.send("", capabilities={"alwaysMatch": {
             "browserName": "chrome-headless-shell" if CHROMIUM.endswith("shell") else "chrome",
-            "goog:chromeOptions": {"binary": CHROMIUM, "args": FLAGS + ["--no-sandbox"] * (os.geteuid() == 0)},
+            "goog:chromeOptions": {"binary": CHROMIUM, "args": FLAGS + [rules] + ["--no-sandbox"] * (os.geteuid() == 0)},
             "goog:loggingPrefs": {"browser": "ALL"}, "timeouts": {"script": 3000 * WAIT_S}}})["sessionId"]
         self.resize(1280, 800)
 

@@ -42,7 +42,8 @@ USER 10001:10001
 VOLUME /var/lib/hillock
 # Broker, gateway with console, and the broker's metrics.
 EXPOSE 4333 4336 4337
-HEALTHCHECK --interval=5s --timeout=4s --start-period=5m CMD ["curl", "-fsS", "--noproxy", "*", "http://127.0.0.1:4337/readyz"]
+HEALTHCHECK --interval=5s --timeout=4s --start-period=5m \
+  CMD ["curl", "-fsS", "--max-time", "3", "--noproxy", "*", "http://127.0.0.1:4337/readyz"]
 CMD ["hillock", "up", "--container", "/var/lib/hillock"]
 
 FROM runtime
