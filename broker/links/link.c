@@ -11,6 +11,7 @@
 #include "keys.h"
 
 enum {
+	KEPT_BYTES = 256 << 10, SHRINK_MS = 1000, /* an empty buffer that is larger is freed within this time */
 	SILENT_ELECTIONS = 4, STRANGER_BYTES = 64 << 10, LAST_WORDS_MS = 100,
 	MESSAGE_BYTES = LIMIT_BATCH_BYTES + (64 << 10), QUEUED_BYTES = 8 * MESSAGE_BYTES,
 };
@@ -400,6 +401,27 @@ static void free_gone(struct links *all)
 	}
 }
 
+static void shrink_buffer(struct buf *b)
+{
+	if (b->len == 0 && b->cap > KEPT_BYTES)
+		buf_free(b);
+}
+
+/* A burst leaves tens of megabytes in these, which would count against memory_cap for as long as the link lives. */
+static void shrink(struct node_link *l)
+{
+	struct buf *const buffers[] = { &l->in, &l->reading, &l->out, &l->sending };
+	for (size_t i = 0; i < COUNT_OF(buffers); i++)
+		shrink_buffer(buffers[i]);
+	for (uint32_t i = 0; i < LANES; i++) {
+		struct lane *lane = &l->pace.lanes[i];
+		if (lane->at == lane->queue.len)
+			lane->at = lane->queue.len = 0;
+		shrink_buffer(&lane->queue);
+		shrink_buffer(&l->arriving[i].bytes);
+	}
+}
+
 void links_read(struct links *all)
 {
 	uint64_t now = now_ms(all), patience = (uint64_t)SILENT_ELECTIONS * all->election_ms;
@@ -409,7 +431,10 @@ void links_read(struct links *all)
 			read_messages(l);
 		if (l->connected && now > (l->stage == LINK_OPEN ? l->heard_ms : l->since_ms) + patience)
 			cut(l);
+		if (now >= all->shrink_ms)
+			shrink(l);
 	}
+	all->shrink_ms = now >= all->shrink_ms ? now + SHRINK_MS : all->shrink_ms;
 	free_gone(all);
 }
 

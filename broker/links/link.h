@@ -59,6 +59,7 @@ struct links {
 	void (*ended)(struct node_link *l); /* it is freed behind this */
 
 	struct node_link *first;         /* the newest */
+	uint64_t shrink_ms;              /* when large buffers that are empty are freed next */
 	bool more;                       /* there is something to be read */
 	bool closed;                     /* to new ones */
 };

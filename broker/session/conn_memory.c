@@ -2,8 +2,8 @@
  *
  * 1. Few connections may each be out_buffer_soft behind. A crowd may not: what is for it waits where it is, once for all of it.
  * 2. One with nothing queued always takes a frame, so a send of its own ends each wait.
- * 3. Except under a memory_cap: there tasks and events wait while all buffers together are near memory_max, so that a crowd of good
- *    readers is not disconnected. If no buffer empties for PRESSED_MS, the connections that hold most are closed. */
+ * 3. Except under a memory_cap: there tasks and events wait while all output together takes half of memory_max, so that a crowd of
+ *    good readers is not disconnected. If no buffer empties for PRESSED_MS, the connections that hold most are closed. */
 #include "conn_tls.h"
 
 enum { CROWDED_BYTES = 16 << 10, PRESSED_MS = 2000 };
@@ -83,8 +83,10 @@ void conn_account(struct conn *c)
 		now += sizeof *tr->calls + tr->calls->answers.cap + tr->calls->bytes.cap + tr->calls->cancels.cap;
 	if (tr->cache)
 		now += sizeof *tr->cache + tr->cache->bytes.cap;
-	if (now == tr->accounted)
+	if (now == tr->accounted && tr->in.cap == tr->accounted_in)
 		return;
+	c->s->conns.input_bytes += tr->in.cap - tr->accounted_in;
+	traffic_of(c)->accounted_in = (uint32_t)tr->in.cap;
 	c->s->conns.buffer_bytes += now - tr->accounted;
 	if (c->tenant)
 		tenant_take(c->tenant, STOCK_BUFFER_BYTES, now - tr->accounted);
@@ -142,14 +144,16 @@ void conn_shed(struct shard *s)
 		shed(c);
 }
 
-static bool near_max(const struct shard *s)
+/* Input is left out, so that producers cannot keep workers from draining. */
+static uint64_t output_excess(const struct shard *s)
 {
-	return s->conns.buffer_bytes > s->config.memory_max / 4 * 3;
+	uint64_t output = s->conns.buffer_bytes - s->conns.input_bytes;
+	return output - MIN_OF(output, s->config.memory_max / 2);
 }
 
 bool conns_are_pressed(struct shard *s)
 {
-	if (s->config.memory_cap == 0 || !near_max(s))
+	if (s->config.memory_cap == 0 || output_excess(s) == 0)
 		return false;
 	if (s->conns.pressed_ms == 0)
 		s->conns.pressed_ms = s->clock.now_ms | 1;
@@ -158,10 +162,10 @@ bool conns_are_pressed(struct shard *s)
 
 void conns_relieve(struct shard *s)
 {
-	if (s->conns.pressed_ms == 0 || (near_max(s) && s->clock.now_ms < s->conns.pressed_ms + PRESSED_MS))
+	if (s->conns.pressed_ms == 0 || (output_excess(s) > 0 && s->clock.now_ms < s->conns.pressed_ms + PRESSED_MS))
 		return;
-	uint64_t left = s->conns.buffer_bytes; /* what a closed connection is sending is freed only later */
-	for (struct conn *c; left > s->config.memory_max / 4 * 3 && (c = heaviest(s)) != NULL; shed(c))
+	uint64_t left = output_excess(s); /* what a closed connection is sending is freed only later */
+	for (struct conn *c; left > 0 && (c = heaviest(s)) != NULL; shed(c))
 		left -= MIN_OF(left, (uint64_t)c->traffic->accounted);
 	s->conns.pressed_ms = 0;
 	for (struct conn *c = s->conns.first; c; c = c->next)

@@ -77,6 +77,7 @@ struct traffic {
 	} *calls;
 	struct conn_file *file;  /* conn_file.h; NULL = all that goes out is in memory */
 	struct chain until_room; /* chores that wait until it takes more */
+	uint32_t accounted_in;   /* the part of `accounted` that is input */
 	size_t accounted;        /* bytes counted in shard.buffer_bytes */
 	uint64_t frame_ms;       /* when the partial frame was begun; 0 = none */
 	uint64_t held_ms;        /* since when its frame of new work waits for memory; 0 = it does not */
@@ -162,7 +163,7 @@ void conn_await_room(struct conn *c, struct chore *chore);
 void conn_retry_paused(struct shard *s);
 void conn_shed(struct shard *s); /* memory_max */
 void conn_unblock(struct conn *c); /* it was starved, and takes more again */
-/* Under a memory_cap all buffers together may be too full even for one frame to each connection. True: set c->starved and wait. */
+/* Under a memory_cap there may be no room even for one frame to each connection. True: set c->starved and wait. */
 bool conns_are_pressed(struct shard *s);
 void conns_relieve(struct shard *s); /* once a turn: ends that wait */
 void conns_disown(struct io *io); /* nobody hears of them */
@@ -352,7 +353,7 @@ struct clock { uint64_t now_ns, now_ms, wall_ms, date_ms; bool stale; };
 struct conns {
 	struct conn *first, *dirty;
 	struct chain paused, gone; /* gone: closed, and something still refers to them */
-	uint64_t buffer_bytes;
+	uint64_t buffer_bytes, input_bytes; /* of all buffers; of those for input alone */
 	uint64_t pressed_ms;      /* when conns_are_pressed first had something wait; 0 = nothing waits */
 	struct buf spare_in;      /* memory of the last frame that came in pieces (conn.c) */
 };

@@ -15,7 +15,7 @@
 struct share { const char *name; uint64_t divisor; };
 
 static const struct share buffers[] = {
-	{ "cache_size", 8 }, { "buffers_max", 4 }, { "tls_memory_max", 4 }, { "blob_memory", 16 },
+	{ "cache_size", 8 }, { "buffers_max", 3 }, { "tls_memory_max", 4 }, { "blob_memory", 16 },
 };
 /* What stays for hours after its task is done must not be able to fill the cap alone. With its part of a checkpoint, a result takes
  * 320 bytes, a key 130, a producer 200 and a recent task 80. A connection takes 3 KiB here, and more than that in the kernel. */

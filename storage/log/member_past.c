@@ -182,7 +182,9 @@ bool member_read(void *ctx, uint64_t to, uint64_t index, struct raft_entry *out)
 	const struct log_group *group = log->config.group;
 	struct batch_head head;
 	uint64_t back = log->index - index + 1;
-	if (!group->takes(group->ctx, to) || bytes_between(log->member, raft_node_match(log->raft, to), index - 1) >= MEMBER_FLIGHT_BYTES)
+	/* Both nodes buffer what is in flight several times, so it shrinks with the batch, as it does in a small container. */
+	uint64_t flight_max = MIN_OF((uint64_t)MEMBER_FLIGHT_BYTES, MAX_OF((uint64_t)log->config.batch_bytes, MEMBER_FLIGHT_BYTES / 4u));
+	if (!group->takes(group->ctx, to) || bytes_between(log->member, raft_node_match(log->raft, to), index - 1) >= flight_max)
 		return false;
 	const uint8_t *batch = back <= log->cache.next - log->cache.first ? cache_at(log, log->cache.next - back)->data :
 			from_disk(log, to, index);
