@@ -4,6 +4,7 @@
 #include "event_log.h"
 
 #include "event_route.h"
+#include "broker/session/memory.h"
 #include "broker/tasks/topics.h"
 
 void event_feeds_refresh(struct event_peer *p)
@@ -143,6 +144,15 @@ bool event_propose_again(struct event_peer *peer, const struct msg_publish *m, s
 	return true;
 }
 
+/* Tasks that expire have an object each, and one frame of events can make a million. */
+static bool fed_tasks_fit(const struct shard *s, const struct event_peer *p, uint32_t events)
+{
+	uint64_t objects = 0;
+	for (uint32_t i = 0; s->config.memory_cap > 0 && i < p->feed_count; i++)
+		objects += tasks_queue_settings(s->tasks, p->feeds[i])->expires_ms > 0 ? events : 0;
+	return objects <= LIMIT_FRAME_ITEMS || memory_holds_tasks(s, objects);
+}
+
 enum err event_log_refusal(struct shard *s, const struct event_peer *p, const struct msg_publish *m, struct span payload,
 			   const char **text)
 {
@@ -156,6 +166,10 @@ enum err event_log_refusal(struct shard *s, const struct event_peer *p, const st
 	if ((uint64_t)p->feed_count * m->sizes.count > TOPIC_TASKS_MAX) {
 		*text = "more than 1048576 tasks at once in the queues that the events feed: publish fewer in one frame";
 		return ERR_TOO_BIG;
+	}
+	if (!fed_tasks_fit(s, p, m->sizes.count)) {
+		*text = "the tasks that these events would make do not fit into memory_cap: publish fewer in one frame";
+		return ERR_RESOURCE_EXHAUSTED;
 	}
 	if (log_room(s->log) != LOG_ROOM_OK) {
 		*text = "the disk is filling up: only results are taken";

@@ -125,11 +125,16 @@ static bool has_its_portion(struct shard *s, const struct session *session)
 	return mine >= cap / 64 && portion_room(session->tenant->key, mine, s->memory.used, cap - cap / 8) == 0;
 }
 
+bool memory_holds_tasks(const struct shard *s, uint64_t count)
+{
+	return level_of(s->memory.used + count * TASK_BYTES, s->config.memory_cap) < MEMORY_FULL;
+}
+
 /* Tasks take their memory when they are applied, and one batch can hold hundreds of thousands. */
 static bool may_be_full_soon(const struct shard *s)
 {
-	uint64_t coming = tasks_unapplied(s->tasks) * TASK_BYTES;
-	return coming > 0 && level_of(s->memory.used + coming, s->config.memory_cap) == MEMORY_FULL && log_has_unapplied(s->log);
+	uint64_t coming = tasks_unapplied(s->tasks);
+	return coming > 0 && !memory_holds_tasks(s, coming) && log_has_unapplied(s->log);
 }
 
 const char *memory_refusal(struct shard *s)

@@ -26,6 +26,8 @@ void memory_look(struct shard *s); /* once a turn */
 enum err memory_gate(struct conn *c, const char **text) MUST_CHECK;
 /* For other requests that add state: the text to refuse one with (RESOURCE_EXHAUSTED), or NULL if there is room. */
 const char *memory_refusal(struct shard *s);
+/* Under a cap: is there room for so many more tasks with an object each? */
+bool memory_holds_tasks(const struct shard *s, uint64_t count);
 /* `max`, or fewer under a cap: one for each `cap_each` bytes of it. */
 static inline uint64_t memory_bound(const struct shard *s, uint64_t max, uint64_t cap_each)
 {
