@@ -88,8 +88,10 @@ static int restrict_ring(struct uring *u)
 	/* Newer kernels restrict registrations only if a rule mentions them. This rule allows nothing but a query. */
 	rules[COUNT_OF(used_ops) + 1].opcode = IORING_RESTRICTION_REGISTER_OP;
 	rules[COUNT_OF(used_ops) + 1].register_op = IORING_REGISTER_PROBE;
-	const int err = io_uring_register_restrictions(&u->ring, rules, COUNT_OF(rules));
-	return err ? err : io_uring_enable_rings(&u->ring);
+	/* The shared library of liburing 2.3 does not export the wrappers for these two calls. */
+	const unsigned fd = (unsigned)u->ring.ring_fd;
+	const int err = io_uring_register(fd, IORING_REGISTER_RESTRICTIONS, rules, COUNT_OF(rules));
+	return err ? err : io_uring_register(fd, IORING_REGISTER_ENABLE_RINGS, NULL, 0);
 }
 
 /* A filter may allow io_uring_setup and still refuse io_uring_enter. */
