@@ -167,7 +167,7 @@ def damage_in_a_sealed_segment_is_found(scratch):
     equal(any(place - BLOCK <= offset <= place for offset in offsets(checked.stdout)), True, checked.stdout)
     damaged = next(task for task, payload in confirmed.items() if payload.startswith(b"00000010"))
     # A start reads indexes, not payloads: the damage is met when the task is to be handed out.
-    broker = Broker(data, **SMALL)
+    broker = Broker(data, scrub_rate=0, **SMALL)  # after 2 s the scrubber would report it, too
     with Connection(broker.port) as me:
         equal(drain(me, 79), {task: payload for task, payload in confirmed.items() if task != damaged}, "all others")
         place_named = broker.wait_for(r"error deliver damaged queue=t.Fill task=(\d+) segment=(\d+) offset=(\d+) code=DAMAGED")

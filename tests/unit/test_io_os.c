@@ -586,7 +586,7 @@ static void test_behind_a_slow_synced_write_a_thread_has_the_next_ones_for_a_whi
 /* How often the loop sleeps until a write has ended that cannot end for so long: the file is a pipe that is full. */
 static long sleeps_for_a_write(struct server *s, bool hurried, uint64_t ns)
 {
-	char path[128], block[4096] = { 0 };
+	char path[128], block[4096] = { 0 }, byte = 0;
 	struct rusage before, after;
 	int64_t res = 0;
 	(void)snprintf(path, sizeof path, "%s/pipe", s->dir);
@@ -594,7 +594,7 @@ static long sleeps_for_a_write(struct server *s, bool hurried, uint64_t ns)
 	const int fd = open(path, O_RDWR | O_NONBLOCK), file = s->io->v->open(s->io, "pipe", IO_DSYNC);
 	while (write(fd, block, sizeof block) > 0)
 		;
-	struct io_op op = { .kind = IO_WRITE, .file = file, .data = block, .len = 1, .done = note_result, .ctx = &res, .hurried = hurried };
+	struct io_op op = { .kind = IO_WRITE, .file = file, .data = &byte, .len = 1, .done = note_result, .ctx = &res, .hurried = hurried };
 	const uint64_t until = io_now_ns(s->io) + ns;
 	io_submit(s->io, &op);
 	(void)io_reap(s->io, 0);
