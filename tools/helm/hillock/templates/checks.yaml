@@ -1,0 +1,43 @@
+{{/* Refuses what values.schema.json cannot see: values that contradict each other or the installed release. It creates no object. */}}
+{{- $name := include "hillock.fullname" . }}
+{{- $replicas := int .Values.replicas | toString }}
+
+{{- $recorded := list }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $recorded = append $recorded (first .spec.volumeClaimTemplates) }}
+{{- end }}
+{{- range until 5 }}
+{{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .) }}
+{{- $recorded = append $recorded . }}
+{{- end }}
+{{- end }}
+{{- range $recorded }}
+{{- $was := dig "metadata" "labels" "hillock/replicas" $replicas . }}
+{{- if ne $was $replicas }}
+{{- fail (printf "replicas is %s, but the volumes of %s were set up for %s. Set replicas=%s, or follow \"Change the number of nodes\" in docs/kubernetes.md" $replicas $name $was $was) }}
+{{- end }}
+{{- end }}
+
+{{- if and .Values.ingress.enabled (not .Values.gateway.enabled) }}
+{{- fail "ingress.enabled needs gateway.enabled: the Ingress leads to the gateway" }}
+{{- end }}
+{{- if and .Values.ingress.enabled (not .Values.ingress.host) }}
+{{- fail "ingress.enabled needs ingress.host" }}
+{{- end }}
+{{- if and .Values.podMonitor.enabled (not .Values.podMonitor.tokenSecret) }}
+{{- fail "podMonitor.enabled needs podMonitor.tokenSecret, because /metrics requires a token. See \"Monitor\" in docs/kubernetes.md" }}
+{{- end }}
+{{- if and .Values.tls.existingSecret (or .Values.tls.extraNames .Values.tls.extraAddresses) }}
+{{- fail "tls.extraNames and tls.extraAddresses apply only to the generated certificate: add them to the one in tls.existingSecret" }}
+{{- end }}
+{{- if and (eq (toString .Values.settings.tls_verify) "required") (or .Values.gateway.enabled .Values.definitions) }}
+{{- fail "settings.tls_verify=required would lock out the gateway and the definitions Job, which log in with tokens: use optional" }}
+{{- end }}
+{{- if and (eq (toString .Values.settings.cluster_relay) "false") (eq (toString .Values.settings.cluster_advertise) "none") }}
+{{- fail "with settings.cluster_relay=false, clients must learn the pods' names: set settings.cluster_advertise to \"\"" }}
+{{- end }}
+{{- range $key := list "node" "data" "listen" "user" "cluster" "cluster_listen" "cluster_key" "tls_cert" "tls_key" "tls_ca" "admin_token_file" }}
+{{- if hasKey $.Values.settings $key }}
+{{- fail (printf "settings.%s cannot be changed: the chart sets it" $key) }}
+{{- end }}
+{{- end }}

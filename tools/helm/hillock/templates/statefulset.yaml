@@ -1,0 +1,143 @@
+{{/* The brokers and their disruption budget. Settings are variables of the pod, so that a change starts a rolling update. */}}
+{{- $name := include "hillock.fullname" . }}
+{{- $replicas := int .Values.replicas }}
+{{- $selector := include "hillock.selector" (list . "broker") | fromYaml }}
+{{- $address := .Values.listenAddress }}
+
+{{- $settings := dict "data" "/var/lib/hillock/data" "admin_token_file" "/etc/hillock/admin/token" }}
+{{- $_ := set $settings "listen" (printf "tls://%s:4334,http://%s:4337,unix:///run/hillock/socket" $address $address) }}
+{{- $_ = merge $settings (dict "tls_cert" "/etc/hillock/tls/tls.crt" "tls_key" "/etc/hillock/tls/tls.key" "tls_ca" "/etc/hillock/tls/ca.crt") }}
+{{- if gt $replicas 1 }}
+{{- $members := list }}
+{{- range until $replicas }}
+{{- $members = append $members (printf "%s-%d=tls://%s-%d.%s:4335" $name . $name . (include "hillock.host" (list $ "-nodes"))) }}
+{{- end }}
+{{- $_ = merge $settings (dict "cluster" (join "," $members) "cluster_listen" (printf "tls://%s:4335" $address)) }}
+{{- $_ = set $settings "cluster_key" "/etc/hillock/cluster/key" }}
+{{- end }}
+{{- range $key, $value := .Values.settings }}
+{{- if and (not (kindIs "invalid" $value)) (or (gt $replicas 1) (not (hasPrefix "cluster_" $key))) }}
+{{- $_ = set $settings $key $value }}
+{{- end }}
+{{- end }}
+
+{{- $term := dict "topologyKey" .Values.antiAffinityTopologyKey "labelSelector" (dict "matchLabels" $selector) }}
+{{- $soft := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term)) }}
+{{- $hard := dict "requiredDuringSchedulingIgnoredDuringExecution" (list $term) }}
+{{- $affinity := deepCopy .Values.affinity }}
+{{- if and (ne .Values.antiAffinity "none") (not $affinity.podAntiAffinity) }}
+{{- $_ = set $affinity "podAntiAffinity" (eq .Values.antiAffinity "hard" | ternary $hard $soft) }}
+{{- end }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{- include "hillock.metadata" (list . "broker" "") | nindent 2 }}
+spec:
+  replicas: {{ $replicas }}
+  serviceName: {{ $name }}-nodes
+  # No node is ready without a quorum, so they must start together.
+  podManagementPolicy: Parallel
+  minReadySeconds: {{ int .Values.minReadySeconds }}
+  updateStrategy: {type: RollingUpdate}
+  selector:
+    matchLabels: {{- toYaml $selector | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "hillock.labels" (list . "broker" .Values.podLabels) | nindent 8 }}
+      {{- include "hillock.present" (list 6 (dict "annotations" .Values.podAnnotations)) }}
+    spec:
+      {{- include "hillock.pod" . | nindent 6 }}
+      {{- include "hillock.present" (list 6 (dict "affinity" $affinity)) }}
+      {{- include "hillock.present" (list 6 (pick .Values "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName")) }}
+      terminationGracePeriodSeconds: {{ .Values.maintenance | ternary 1 (int .Values.terminationGracePeriodSeconds) }}
+      containers:
+        - name: hillockd
+          {{- include "hillock.container" . | nindent 10 }}
+          {{- if .Values.maintenance }}
+          command: [sleep, infinity]
+          {{- else }}
+          command: [hillockd]
+          {{- range $probe, $path := dict "startupProbe" "/healthz" "livenessProbe" "/healthz" "readinessProbe" "/readyz" }}
+          {{ $probe }}:
+            httpGet: {path: {{ $path }}, port: metrics}
+            {{- get $.Values $probe | toYaml | nindent 12 }}
+          {{- end }}
+          {{- end }}
+          env:
+            - {name: HILLOCK_URL, value: "unix:///run/hillock/socket"}
+            - name: HILLOCKD_NODE
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- range $key, $value := $settings }}
+            - name: HILLOCKD_{{ upper $key }}
+              value: {{ include "hillock.literal" $value }}
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- include "hillock.present" (list 10 (dict "envFrom" .Values.extraEnvFrom "resources" .Values.resources)) }}
+          ports:
+            - {name: tls, containerPort: 4334}
+            - {name: cluster, containerPort: 4335}
+            - {name: metrics, containerPort: 4337}
+          # No subPath: Kubernetes would not update such a mount when a certificate is renewed.
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/hillock}
+            - {name: run, mountPath: /run/hillock}
+            - {name: tls, mountPath: /etc/hillock/tls, readOnly: true}
+            - {name: admin, mountPath: /etc/hillock/admin, readOnly: true}
+            {{- if gt $replicas 1 }}
+            - {name: cluster, mountPath: /etc/hillock/cluster, readOnly: true}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - {name: run, emptyDir: {medium: Memory, sizeLimit: 1Mi}}
+        - name: tls
+          secret:
+            secretName: {{ include "hillock.tlsSecret" . | quote }}
+            defaultMode: 288 # 0440
+            items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}, {key: ca.crt, path: ca.crt}]
+        - name: admin
+          secret:
+            secretName: {{ include "hillock.tokenSecret" . | quote }}
+            defaultMode: 288
+            items: [{key: {{ quote .Values.adminToken.key }}, path: token}]
+        {{- if gt $replicas 1 }}
+        - name: cluster
+          secret:
+            secretName: {{ include "hillock.keySecret" . | quote }}
+            defaultMode: 288
+            items: [{key: {{ quote .Values.clusterKey.key }}, path: key}]
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+  # Kubernetes refuses any change below, so nothing here may depend on a version. The label hillock/replicas uses that rule:
+  # it stops a change of `replicas` even where the chart cannot look at the cluster.
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+        labels:
+          {{- toYaml $selector | nindent 10 }}
+          hillock/replicas: {{ quote $replicas }}
+        {{- include "hillock.present" (list 8 (pick .Values.persistence "annotations")) }}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ eq . "-" | ternary "" . | quote }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ quote .Values.persistence.size }}
+{{- if and .Values.podDisruptionBudget.enabled (gt $replicas 1) }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {{- include "hillock.metadata" (list . "broker" "") | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- toYaml $selector | nindent 6 }}
+{{- end }}

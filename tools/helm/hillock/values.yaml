@@ -1,0 +1,203 @@
+# Values of the Hillock chart. docs/kubernetes.md has the procedures that go with them.
+
+image:
+  # No image is published: build it from tools/container/Dockerfile and push it to your registry.
+  # The default is a local name, so that Kubernetes never pulls somebody else's "hillock" from Docker Hub.
+  repository: localhost/hillock
+  # Default: the chart's appVersion.
+  tag: ""
+  # "sha256:...". If set, it replaces the tag.
+  digest: ""
+  pullPolicy: IfNotPresent
+# For example [{name: registry-login}].
+imagePullSecrets: []
+
+# Broker nodes: 1, 3 or 5. To change it on an installed release, see "Change the number of nodes" in docs/kubernetes.md.
+replicas: 3
+
+# Settings of hillockd, as `hillockd --print-config` lists them. A change restarts the nodes one at a time.
+# A single node does not get those that begin with cluster_.
+settings:
+  # The gateway's callers share its address, so a few wrong tokens must not delay all logins.
+  login_failures_max: 1000
+  # Clients use only the address that you give them. With "", they also learn the pods' names.
+  cluster_advertise: none
+
+# Queues, types, schedules, principals, rules and so on, in the format of `hillock export`.
+# A Job applies them after each install, upgrade and rollback.
+definitions: {}
+#  queues:
+#    - {name: mail, max_attempts: 3, retention: 1d}
+#  principals:
+#    - {name: web, vnets: [default]}
+
+# The Job that runs `hillock apply`. It uses the brokers' nodeSelector and tolerations.
+apply:
+  # Remove objects that `definitions` does not list, in the sections that it has.
+  prune: false
+  # How long the Job may take, including its wait for the cluster. Helm's own --timeout is 5 minutes by default.
+  timeoutSeconds: 600
+  podAnnotations: {}
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
+    limits: {memory: 256Mi}
+
+# Secrets that you do not name are generated once, and kept through upgrades and `helm uninstall`.
+# With Argo CD or `helm template`, name all three: these tools cannot read what was generated before.
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it.
+  existingSecret: ""
+  # More DNS names and addresses for the generated certificate, such as those of a load balancer.
+  extraNames: []
+  extraAddresses: []
+clusterKey:
+  # A Secret with at least 16 random bytes under `key`. One node needs none.
+  existingSecret: ""
+  key: cluster.key
+adminToken:
+  # A Secret with 16 to 512 printable characters under `key`. The first start makes them the token of the principal "admin".
+  existingSecret: ""
+  key: token
+
+# One volume for each node. Kubernetes does not let an upgrade change these three.
+persistence:
+  size: 8Gi
+  # "": the default class. "-": no class, for volumes that you create yourself.
+  storageClass: ""
+  annotations: {}
+
+# The Service for clients.
+service:
+  type: ClusterIP
+  port: 4334
+  # For NodePort and LoadBalancer. 0: Kubernetes chooses.
+  nodePort: 0
+  # "Local" keeps the addresses of clients outside the cluster, for the audit log and the limits per address.
+  externalTrafficPolicy: ""
+  loadBalancerSourceRanges: []
+  annotations: {}
+
+# The DNS domain of the Kubernetes cluster.
+clusterDomain: cluster.local
+# The address that brokers and gateways listen on. Use "[::]" if your pods' primary addresses are IPv6.
+listenAddress: 0.0.0.0
+
+# The broker sizes its caches and memory_cap from the memory limit. The smallest tested limit is 128Mi.
+# Avoid a CPU limit: a throttled leader misses heartbeats.
+resources:
+  requests: {cpu: 250m, memory: 512Mi}
+  limits: {memory: 512Mi}
+
+# "soft" spreads the brokers over machines where it can. "hard" never puts two on one machine. "none" sets no rule.
+antiAffinity: soft
+antiAffinityTopologyKey: kubernetes.io/hostname
+# A podAntiAffinity in here replaces that of antiAffinity.
+affinity: {}
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# Lets a drain evict only one broker at a time. It is not created for one node.
+podDisruptionBudget:
+  enabled: true
+
+# /healthz answers once the log has been read, with or without a quorum. Reading it has no useful time limit, so this waits for 23 days.
+startupProbe: {periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 1000000}
+# Restarts a broker that has not answered /healthz for 10 minutes.
+livenessProbe: {periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 60}
+# /readyz: the node has caught up, and the leader counts on it. A rolling update waits for this.
+readinessProbe: {periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 3}
+# How long a restarted node must be ready before a rolling update stops the next one.
+minReadySeconds: 5
+# Keep this at least 5 seconds above the setting stop_timeout (default 5s).
+terminationGracePeriodSeconds: 30
+
+# Run `sleep` in place of the brokers, so that you can run hillockd fsck, hillockd recover or hillock restore on the volumes.
+maintenance: false
+
+# For all pods. These pass the "restricted" Pod Security level. Where the platform assigns ids, set the three ids to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+
+# For all pods. Hillock does not use the Kubernetes API, so no token is mounted.
+serviceAccount:
+  create: true
+  # Default: the chart's full name if `create` is true, otherwise "default".
+  name: ""
+  annotations: {}
+
+# The HTTP API, RXON workers and the console.
+gateway:
+  enabled: true
+  # Console logins and RXON sessions live in one pod's memory. With more than one, each caller must stay with its pod.
+  replicas: 1
+  # More names under which callers reach it. Those of its Service and of the Ingress are already allowed.
+  hosts: []
+  # Addresses or networks whose X-Forwarded-For is trusted, such as those of your ingress controller.
+  trustProxy: []
+  # A Secret with tls.crt and tls.key. If set, the gateway serves https instead of http.
+  tlsSecret: ""
+  # More options of `hillock gateway`.
+  extraArgs: []
+  service:
+    type: ClusterIP
+    port: 4336
+    nodePort: 0
+    externalTrafficPolicy: ""
+    loadBalancerSourceRanges: []
+    annotations: {}
+  resources:
+    requests: {cpu: 50m, memory: 128Mi}
+    limits: {memory: 256Mi}
+  affinity: {}
+  nodeSelector: {}
+  tolerations: []
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podLabels: {}
+  podAnnotations: {}
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
+# An Ingress for the gateway. The broker's own protocol is not HTTP: expose it with service.type.
+ingress:
+  enabled: false
+  className: ""
+  host: ""
+  # A Secret with the certificate for `host`. Without TLS, tokens cross the network in clear text.
+  tlsSecret: ""
+  annotations: {}
+
+# PodMonitors of the Prometheus Operator, for the brokers and the gateway.
+podMonitor:
+  enabled: false
+  # Required: a Secret with the token of a principal that may see the metrics.
+  tokenSecret: ""
+  tokenKey: token
+  interval: 30s
+  # The labels that your Prometheus selects, such as {release: kube-prometheus-stack}.
+  labels: {}
+
+# Labels for all objects.
+commonLabels: {}
+# Replaces "hillock", or the whole prefix, in the names of objects. Do not change these after the install.
+nameOverride: ""
+fullnameOverride: ""
