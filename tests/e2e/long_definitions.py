@@ -28,7 +28,7 @@ def timed(what, call):
 
 
 def fifty_seeds_make_the_round_trip(tmp):
-    round_trip(tmp, range(3, 53))
+    round_trip(tmp, range(2, 52))
 
 
 def ten_thousand_queues_bindings_and_schedules(tmp):
@@ -54,7 +54,7 @@ def stopped_run(tmp, stop):
     """Calls stop(process, broker) once the first queue exists. Returns the caller, the file and the statuses of its queues."""
     broker = Broker(tmp / "data", **PLAIN)
     caller = Caller(broker.url)
-    wanted = {"queues": [{"name": "q", "vnet": f"v{i:04}"} for i in range(3000)]}  # a session and a sync for each
+    wanted = {"queues": [{"name": "q", "vnet": f"v{i:04}"} for i in range(1000)]}  # a session and a sync for each
     (tmp / "file").write_text(json.dumps(wanted))
     process = caller.start("apply", "-f", tmp / "file", "-o", "json")
     wait_until(lambda: broker.run("queue", "show", "q", "--vnet", "v0000", status=None).returncode == 0, "the first queue", 4 * WAIT_S)

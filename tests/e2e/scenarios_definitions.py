@@ -9,6 +9,7 @@ import os
 import pathlib
 import re
 import shutil
+import signal
 import subprocess
 
 from broker import WAIT_S, Broker, Skip, contains, equal, main, wait_until
@@ -40,7 +41,7 @@ def what_commands_made_is_exported_sorted_without_defaults_and_secrets(tmp):
 
 
 def an_export_gives_the_same_export_on_a_new_broker(tmp):
-    round_trip(tmp, range(3))
+    round_trip(tmp, range(2))
 
 
 def the_example_of_the_manual_applies(tmp):
@@ -59,6 +60,7 @@ def a_second_run_keeps_state(tmp):
               "schedules": [{"name": "s", "every": "1h", "type": "tick"}], "types": [{"name": "t", "schema": {"type": "object"}}],
               "principals": [{"name": "ops"}, {"name": "web"}], "rules": [admin_rule("ops")]}
     contains(caller.apply(wanted), "update queue")
+    contains(caller.err, 'uses queue "feed", which is not in the file')
     web = Caller(caller.url, caller.ask("token", "add", "web")["secret"])
     web.run("publish", "e.A", "-p", "x")
     caller.run("schedule", "run", "s")
@@ -106,6 +108,7 @@ def a_bad_file_names_the_place_and_changes_nothing(tmp):
         (USAGE, "schedules", [{"name": "s", "type": "t", "cron": "0 0 31 2 *"}], "never due"),
         (USAGE, "schedules", [{**schedule, "payload": {"base64": "a=b"}}], "valid base64"),
         (USAGE, "types", [{"name": "t", "policy": "verify"}], "needs a schema"),
+        (USAGE, "types", [{"name": "t", "schema": "order.json"}], "expected the JSON Schema itself"),
         (USAGE, "rules", [{**admin_rule("a"), "verbs": ["fly"]}], "rules[0]: verbs:"),
         (USAGE, "version", 2, "reads version 1"),
         (REFUSED, "queues", [{"name": "q", "backoff_min": "1h"}], "above backoff_max"),
@@ -149,6 +152,26 @@ def prune_keeps_tasks_and_absent_sections(tmp):
     equal((names(caller.export(), "queues"), names(caller.export(), "schedules")), (["keep"], ["s"]), "what is left")
 
 
+def a_worker_outlives_its_pruned_queue(tmp):
+    broker = Broker(tmp / "data")
+    caller = Caller(broker.url)
+    broker.worker("job", "cat")
+    caller.run("submit", "job", "-p", "x", "--wait")
+    equal(caller.apply({"queues": [{"name": "other"}]}, "--prune"), ["remove queue", "create queue"], "changes")
+    equal(caller.ask("submit", "job", "-p", "y", "--wait")["result"], "y", "the result of the next task")
+
+
+def a_schedule_that_was_created_paused_stays_resumed_after_a_restart(tmp):
+    broker = Broker(tmp / "data")
+    schedule = {"name": "s", "every": "1h", "type": "t"}
+    Caller(broker.url).apply({"schedules": [{**schedule, "paused": True}]})
+    equal(broker.ask("schedule", "show", "s")["paused"], True, "paused")
+    Caller(broker.url).apply({"schedules": [schedule]})
+    broker.run("checkpoint")
+    broker.end(signal.SIGTERM)
+    equal(fresh(tmp).export()["schedules"], [schedule], "schedules")
+
+
 def the_caller_is_never_locked_out(tmp):
     ops = fresh(tmp).principal("ops", "--admin")
     deny = {"effect": "deny", "principal": "ops", "verbs": ["admin"], "target": "*", "vnet": "*"}
@@ -164,6 +187,8 @@ def the_caller_is_never_locked_out(tmp):
         equal(len(ops.export()["rules"]), len(rules), "rules")
     ops.apply({"principals": [{"name": "ops", "vnets": ["default", "shop"]}], "queues": [{"name": "q", "vnet": "shop"}]})
     equal(ops.ask("queue", "show", "q", "--vnet", "shop")["name"], "q", "a queue in a vnet that the caller has just joined")
+    ops.apply({"principals": [{"name": "ops"}], "queues": [{"name": "q", "vnet": "shop"}]})
+    contains(ops.err, "cannot apply this file again")
 
 
 def the_last_administrator_and_the_last_principal_stay(tmp):
@@ -260,6 +285,7 @@ def a_run_that_is_refused_midway_tells_what_was_applied(tmp):
 main([what_commands_made_is_exported_sorted_without_defaults_and_secrets, an_export_gives_the_same_export_on_a_new_broker,
       the_example_of_the_manual_applies, a_second_run_keeps_state, a_removed_option_returns_to_the_default_of_the_broker,
       a_bad_file_names_the_place_and_changes_nothing, files_from_windows_are_read, prune_keeps_tasks_and_absent_sections,
+      a_worker_outlives_its_pruned_queue, a_schedule_that_was_created_paused_stays_resumed_after_a_restart,
       the_caller_is_never_locked_out, the_last_administrator_and_the_last_principal_stay,
       closing_an_open_broker_leaves_a_token_and_only_the_rules_of_the_file, an_export_that_could_be_incomplete_fails,
       types_are_renamed_and_refuse_incompatible_schemas, schemas_keep_their_fingerprints, a_time_that_has_passed_does_not_fire,

@@ -120,6 +120,9 @@ static bool check_type(struct def *def, struct problems *problems)
 	if (type->schema.len == 0)
 		return (type->policy == TYPE_OPEN && type->root.len == 0) ||
 		       problem(problems, "%s needs a schema", type->root.len ? "root" : "this policy");
+	if (!schema_is_json(type->schema) && !memchr(type->schema.data, 0, type->schema.len))
+		return problem(problems, "schema: expected the JSON Schema itself, or {\"base64\": \"...\"} with the bytes of a .bfbs file, got %s",
+			       text_quote_bytes(type->schema).text);
 	if (!compiled_init(&schema, type, why))
 		return problem(problems, "schema: %s", why);
 	const char *flaw = schema.json ? json_schema_flaw(schema.json) : NULL;

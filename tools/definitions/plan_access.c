@@ -134,6 +134,21 @@ static void protect_caller(struct plan *plan)
 	buf_free(&rules);
 }
 
+/* The next run has to read these vnets, which only a member can. */
+static void note_foreign_vnet(struct plan *plan, const char *name)
+{
+	const json_t *principal = principal_named(plan->final.of[DEF_PRINCIPAL], name);
+	const char *key;
+	json_t *object;
+	for (enum def_kind kind = DEF_QUEUE; principal && def_in_vnet(kind); kind++)
+		json_object_foreach(plan->wanted->of[kind], key, object)
+			if (!principal_has_vnet(principal, def_vnet(kind, object))) {
+				plan_note(plan, "principal \"%s\" will not be a member of vnet %s, so it cannot apply this file again. Give it "
+					  "\"vnets\": [\"*\"]", name, text_quote_bytes(span_str(def_vnet(kind, object))).text);
+				return;
+			}
+}
+
 static void note_unusable(struct plan *plan)
 {
 	const char *key;
@@ -172,6 +187,7 @@ void access_check_final(struct plan *plan)
 		plan->first_admin = remote->caller[0] ? NULL : admin;
 		plan_note(plan, "this broker is open. The file's principals turn authentication on, and anonymous clients are disconnected");
 	}
+	note_foreign_vnet(plan, plan->first_admin ? plan->first_admin : remote->caller);
 	note_unusable(plan);
 }
 

@@ -152,6 +152,16 @@ void queue_steps(struct plan *plan, const struct def *before, const struct def *
 		(void)plan_add(plan, STEP_QUEUE_DETAILS, after->paused ? VERB_QUEUE_PAUSE : VERB_QUEUE_RESUME, after->name);
 }
 
+/* The broker creates such a queue with its defaults, so a misspelled name would go unnoticed. */
+static void note_undefined_queue(struct plan *plan, struct span queue)
+{
+	const struct change *change = plan_change(plan, plan_change_count(plan) - 1);
+	const char *vnet = def_vnet(change->kind, change->after);
+	if (queue.len > 0 && !json_object_get(plan->final.of[DEF_QUEUE], def_queue_key(vnet, (const char *)queue.data).text))
+		plan_note(plan, "%s uses queue %s, which is not in the file or on the broker. It gets the default options",
+			  def_label(change->kind, change->after).text, text_quote_bytes(queue).text);
+}
+
 void route_steps(struct plan *plan, const struct def *before, const struct def *after)
 {
 	const struct def *route = after ? after : before;
@@ -160,8 +170,10 @@ void route_steps(struct plan *plan, const struct def *before, const struct def *
 	if (before)
 		plan_add(plan, after ? STEP_BINDING_MOVE : STEP_ROUTE_REMOVE, binding ? VERB_QUEUE_UNBIND : VERB_SUBSCRIPTION_REMOVE,
 			 before->queue)->request.text = pattern;
-	if (after)
-		plan_add(plan, STEP_ROUTE_ADD, binding ? VERB_QUEUE_BIND : VERB_SUBSCRIPTION_ADD, after->queue)->request.text = pattern;
+	if (!after)
+		return;
+	plan_add(plan, STEP_ROUTE_ADD, binding ? VERB_QUEUE_BIND : VERB_SUBSCRIPTION_ADD, after->queue)->request.text = pattern;
+	note_undefined_queue(plan, after->queue);
 }
 
 /* The broker keeps the next time of a schedule whose times stay the same, and ignores a spec that changes nothing. */
@@ -175,6 +187,7 @@ void schedule_steps(struct plan *plan, const struct def *before, const struct de
 	if (before && before->paused != after->paused)
 		(void)plan_add(plan, after->paused ? STEP_SCHEDULE_STOP : STEP_SCHEDULE_RESUME,
 			       after->paused ? VERB_SCHEDULE_PAUSE : VERB_SCHEDULE_RESUME, after->name);
+	note_undefined_queue(plan, after->task.queue);
 	struct schedule_info info = after->schedule;
 	task_head_encode(&head, &after->task);
 	info.head = buf_span(&head);
