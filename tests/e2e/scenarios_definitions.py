@@ -233,6 +233,17 @@ def an_export_that_could_be_incomplete_fails(tmp):
     contains(ops.run("export", status=REFUSED), "incomplete")
 
 
+def a_principal_that_sees_only_its_own_queues_applies_them(tmp):
+    ops = fresh(tmp, queue_lease="2m").principal("ops", "--admin")
+    web = ops.principal("web")
+    ops.run("acl", "add", "deny", "web", "*", "*")
+    ops.run("acl", "add", "allow", "web", "see,control", "web.*")
+    equal(web.apply({"queues": [{"name": "web.mail"}]}), ["create queue"], "changes")
+    equal(ops.ask("queue", "show", "web.mail")["settings"]["lease_ms"], 120000, "the broker's default")
+    contains(web.apply({"queues": [{"name": "other"}]}, status=REFUSED), "may not see other")
+    contains(web.run("export", "--vnet", "default", status=REFUSED), "may not see *")
+
+
 def types_are_renamed_and_refuse_incompatible_schemas(tmp):
     caller = fresh(tmp)
     schema = {"type": "object", "properties": {"n": {"type": "integer", "maximum": 5}}}
@@ -288,5 +299,6 @@ main([what_commands_made_is_exported_sorted_without_defaults_and_secrets, an_exp
       a_worker_outlives_its_pruned_queue, a_schedule_that_was_created_paused_stays_resumed_after_a_restart,
       the_caller_is_never_locked_out, the_last_administrator_and_the_last_principal_stay,
       closing_an_open_broker_leaves_a_token_and_only_the_rules_of_the_file, an_export_that_could_be_incomplete_fails,
+      a_principal_that_sees_only_its_own_queues_applies_them,
       types_are_renamed_and_refuse_incompatible_schemas, schemas_keep_their_fingerprints, a_time_that_has_passed_does_not_fire,
       a_run_that_is_refused_midway_tells_what_was_applied])

@@ -16,7 +16,7 @@ struct reading {
 	json_t *names;  /* an array, filled by a list and then shown */
 	json_t *vnets;  /* name -> true if it may hold objects, false if only the file names it */
 	uint64_t next;
-	bool sees_everything;
+	bool sees_everything, lacks_defaults;
 	int code;       /* the first error */
 	char text[512];
 };
@@ -224,6 +224,7 @@ static void on_reply(uint32_t index, int code, const char *text, const struct ms
 			(void)text_keep(r->names, queue.name);
 		} else {
 			r->snapshot->defaults = queue_settings_over(QUEUE_SETTINGS_BASE, queue.settings);
+			r->lacks_defaults = false;
 			r->sees_everything = reply->count == 1;
 		}
 	}
@@ -258,6 +259,12 @@ static void list(struct reading *r, enum verb verb)
 		r->next = 0;
 		ask(r, &page, 1);
 	} while (r->next != 0);
+}
+
+/* The caller must be allowed to see `name`. */
+static void show_vnet(struct reading *r, const char *name)
+{
+	ask(r, &(struct msg_request){ .verb = VERB_VNET_SHOW, .name = span_str(name), .settings = QUEUE_SETTINGS_UNSET }, 1);
 }
 
 static void list_and_show(struct reading *r, enum verb list_verb, enum verb show_verb)
@@ -328,7 +335,7 @@ static void require_full_view(struct reading *r)
 	if (r->snapshot->old_broker)
 		r->sees_everything = !rules_may_hide(r);
 	else
-		list(r, VERB_VNET_SHOW);
+		show_vnet(r, "*");
 	(void)snprintf(text, sizeof text, "a rule denies principal %s the verb see, so the result could be incomplete", r->remote->caller);
 	if (!r->sees_everything)
 		fail(r, HLK_PERMISSION, text);
@@ -384,6 +391,18 @@ static void find_vnets(struct reading *r, const struct defs *wanted, bool comple
 	json_decref(named);
 }
 
+/* A caller that may see only some queues gets the defaults by naming one of them. */
+static void read_defaults(struct reading *r, const struct defs *wanted)
+{
+	const char *key;
+	json_t *queue;
+	if (!r->lacks_defaults)
+		return;
+	json_object_foreach(wanted->of[DEF_QUEUE], key, queue)
+		if (r->lacks_defaults && strcmp(def_vnet(DEF_QUEUE, queue), r->vnet) == 0)
+			show_vnet(r, def_text(queue, "name"));
+}
+
 static int read_vnet(struct reading *r, const struct defs *wanted, bool complete)
 {
 	const char *caller = r->remote->caller;
@@ -396,6 +415,7 @@ static int read_vnet(struct reading *r, const struct defs *wanted, bool complete
 		return code;
 	if (complete)
 		require_full_view(r);
+	read_defaults(r, wanted);
 	list_and_show(r, VERB_QUEUE_LIST, VERB_QUEUE_SHOW);
 	list(r, VERB_TOPIC_LIST);
 	list_and_show(r, VERB_SCHEDULE_LIST, VERB_SCHEDULE_SHOW);
@@ -405,11 +425,11 @@ static int read_vnet(struct reading *r, const struct defs *wanted, bool complete
 
 static int read_broker(struct reading *r, const struct defs *wanted, bool complete)
 {
-	list(r, VERB_VNET_SHOW);
-	if (r->code == HLK_UNSUPPORTED) {
-		r->snapshot->old_broker = true;
+	show_vnet(r, "*");
+	r->snapshot->old_broker = r->code == HLK_UNSUPPORTED;
+	r->lacks_defaults = r->code == HLK_PERMISSION;
+	if (r->snapshot->old_broker || r->lacks_defaults)
 		r->code = HLK_OK;
-	}
 	if (wanted->of[DEF_PRINCIPAL] || wanted->of[DEF_RULE])
 		read_access(r);
 	if (wanted->of[DEF_BLOCK]) {
