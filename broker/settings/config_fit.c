@@ -84,6 +84,8 @@ static void fit_memory(struct config *c)
 	shrink(c, "batch_size", MAX_OF(budget / 32, BATCH_LEAST), why);
 	shrink(c, "recv_buffers", power_of_two_below(budget / 32 / c->recv_buffer_bytes), why);
 	shrink(c, "conn_out_max", MAX_OF(MAX_OF(budget / 8, 2 * BATCH_LEAST), align_up(c->conn_out_soft_bytes, MIB)), why);
+	if (budget < 64 * MIB) /* its usual table takes 5 MiB */
+		shrink(c, "recent_max", budget / 4096, why);
 	if (c->container.memory_bytes == 0)
 		return;
 	for (size_t i = 0; i < COUNT_OF(counts); i++)

@@ -92,7 +92,8 @@ def main(prefix, work):
 
     daemon = prefix / "sbin/hillockd"
     example = (prefix / "share/doc/hillock/hillockd.conf").read_text()
-    check(run(daemon, "--print-config") == example, "the example configuration is what hillockd --print-config says")
+    defaults = re.sub(r"# Instead of the default (\S+), derived from .*\n(\w+) = .*", r"\2 = \1", run(daemon, "--print-config"))
+    check(defaults == example, "the example configuration is what hillockd --print-config says")
     run(daemon, "--config", prefix / "share/doc/hillock/hillockd.conf", "--check-config")
     check(True, "hillockd accepts it")
     check(run(daemon, "--version") == "hillockd 0.3.0\n", "hillockd --version")
