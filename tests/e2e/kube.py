@@ -82,7 +82,7 @@ class Release:
 
     def hillock(self, pod: str, *args: object) -> Any:
         """The JSON answer of a command on a broker's admin socket."""
-        return json.loads(self.kubectl("exec", pod, "--", "hillock", *args, "--timeout", "60s", "-o", "json"))
+        return json.loads(self.kubectl("exec", pod, "--", "hillock", *args, "--timeout", "60s", "-o", "json") or "null")
 
     def leader(self) -> str:
         """The leader if all members are up, otherwise ""."""
@@ -137,7 +137,7 @@ class Client:
         return run(*self.command(*args), **more)
 
     def hillock(self, *args: object) -> Any:
-        return json.loads(self.run("hillock", *args, "--timeout", "60s", "-o", "json"))
+        return json.loads(self.run("hillock", *args, "--timeout", "60s", "-o", "json") or "null")
 
 
 @contextlib.contextmanager

@@ -63,7 +63,8 @@ def the_broker_accepts_the_rendered_settings_and_secrets(scratch: pathlib.Path) 
                 file.write_bytes(base64.b64decode(objects["Secret", volume["secret"]["secretName"]]["data"][item["key"]]))
                 file.chmod(0o600)
         paths["data"].mkdir(parents=True)
-        env = {name: re.sub(r"/(etc|run|var/lib)/hillock", rf"{scratch}/{replicas}\g<0>", value) for name, value in environment(objects).items()}
+        env = {name: re.sub(r"/(etc|run|var/lib)/hillock", rf"{scratch}/{replicas}\g<0>", value)
+               for name, value in environment(objects).items()}
         equal([env[f"HILLOCKD_{key}"] for key in ("KEYS_MAX", "AUTO_CREATE", "QUEUE_MAX_ATTEMPTS")], ["2000000", "false", "0"], "settings")
         done = subprocess.run([HILLOCKD, "--check-config"], env=env, capture_output=True, text=True, check=False)
         equal((done.returncode, done.stderr), (0, ""), f"the check with {replicas} nodes")

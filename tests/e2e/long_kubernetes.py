@@ -288,6 +288,7 @@ def a_node_without_a_quorum_waits_and_can_be_recovered(scratch: pathlib.Path) ->
         equal(kept(client), 5, "tasks after the recovery")
 
 
-main([default_values_give_a_working_closed_cluster, no_confirmed_task_is_lost_with_the_default_back_end, no_confirmed_task_is_lost_with_epoll,
-      secrets_and_tasks_outlive_upgrades_and_a_reinstall, definitions_are_applied_to_one_node_with_a_long_name_and_existing_secrets,
-      the_number_of_nodes_changes_as_the_manual_says, a_node_without_a_quorum_waits_and_can_be_recovered])
+main([default_values_give_a_working_closed_cluster, no_confirmed_task_is_lost_with_the_default_back_end,
+      no_confirmed_task_is_lost_with_epoll, secrets_and_tasks_outlive_upgrades_and_a_reinstall,
+      definitions_are_applied_to_one_node_with_a_long_name_and_existing_secrets, the_number_of_nodes_changes_as_the_manual_says,
+      a_node_without_a_quorum_waits_and_can_be_recovered])

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """What the documents must not leave out: every error code, every promise with a test that exists, links that lead somewhere."""
 
+import json
 import re
 import runpy
 
@@ -42,6 +43,12 @@ if (docs / "man/hillock.3").read_text() != runpy.run_path(str(docs / "man/make_h
 looked_at += 1
 if (docs / "man/hillockd.8").read_text() != runpy.run_path(str(docs / "man/make_hillockd_8.py"))["page"]():
     findings.append("docs/man/hillockd.8 is older than tools/hillockd.conf: run python3 docs/man/make_hillockd_8.py")
+
+# The Helm chart refuses settings that its schema does not list.
+schema = json.loads((tidy.ROOT / "tools/helm/hillock/values.schema.json").read_text())
+listed = set(re.findall(r"\w+", " ".join(schema["properties"]["settings"]["patternProperties"])))
+for setting in sorted(listed ^ set(re.findall(r"^(\w+) =", (tidy.ROOT / "tools/hillockd.conf").read_text(), re.M))):
+    findings.append(f"tools/helm/hillock/values.schema.json and tools/hillockd.conf differ in the setting {setting}")
 
 # Relative links.
 for page in [tidy.ROOT / "README.md", *sorted(docs.rglob("*.md"))]:
