@@ -177,7 +177,8 @@ def archive(build: pathlib.Path, name: str, path: pathlib.Path) -> pathlib.Path:
         image["rootfs"]["diff_ids"].append(f"sha256:{hashlib.sha256(layer).hexdigest()}")
         image["history"].append({"created": image["created"], "created_by": "tests/e2e/image.py"})
         add(files, "config.json", json.dumps(image).encode())
-        add(files, "manifest.json", json.dumps([{"Config": "config.json", "RepoTags": [name], "Layers": [*layers, "programs.tar"]}]).encode())
+        manifest = {"Config": "config.json", "RepoTags": [name], "Layers": [*layers, "programs.tar"]}
+        add(files, "manifest.json", json.dumps([manifest]).encode())
     return path
 
 

@@ -107,7 +107,7 @@ def it_runs_locked_down_under_any_uid_and_keeps_its_state(scratch: pathlib.Path)
     # Podman gives a new volume to the container's user. Docker copies owner and mode from the image, and so does this.
     as_docker = scratch / "as docker"
     as_docker.mkdir()
-    mode, uid, gid = run("podman", "run", "--rm", "--image-volume=ignore", "hillock", "stat", "-c", "%a %u %g", HOME).split()
+    mode, uid, gid = image.output("podman", "run", "--rm", "--image-volume=ignore", "hillock", "stat", "-c", "%a %u %g", HOME).split()
     os.chown(as_docker, int(uid), int(gid))
     as_docker.chmod(int(mode, 8))
     for volume, user, uid in (("named", (), "10001"), (as_docker, ("--user", "1000650000:0"), "1000650000"),
@@ -127,11 +127,13 @@ def it_runs_locked_down_under_any_uid_and_keeps_its_state(scratch: pathlib.Path)
 
 
 def a_volume_that_it_cannot_write_is_a_clear_error(scratch: pathlib.Path) -> None:
-    for mode, suffix, cause in (0o755, "", "uid 10001 cannot write to"), (0o700, "", "uid 10001 cannot write to"), (0o777, ":ro", "read-only"):
+    denied = f"uid 10001 cannot write to {HOME}"
+    for mode, suffix, cause in (0o755, "", denied), (0o700, "", denied), (0o777, ":ro", "read-only"):
         scratch.chmod(mode)
         contains(run("podman", "run", "--rm", "-v", f"{scratch}:{HOME}{suffix}", "hillock", status=1), cause)
     Container("-v", f"{scratch}:{HOME}").ready().stop()
-    contains(run("podman", "run", "--rm", "--user", "4242", "-v", f"{scratch}:{HOME}", "hillock", status=1), f"4242 cannot write to {HOME}/data")
+    contains(run("podman", "run", "--rm", "--user", "4242", "-v", f"{scratch}:{HOME}", "hillock", status=1),
+             f"4242 cannot write to {HOME}/data")
 
 
 def clients_on_the_host_need_the_token(scratch: pathlib.Path) -> None:
@@ -152,13 +154,27 @@ def clients_on_the_host_need_the_token(scratch: pathlib.Path) -> None:
     equal(worker.end(signal.SIGINT), 0, worker.text)
 
 
+def example_with(word: str) -> str:
+    return next(text for text in re.findall(r"```sh\n(.*?)```", (image.TOP / "docs/containers.md").read_text(), re.S) if word in text)
+
+
+def the_example_without_a_gateway_works(scratch: pathlib.Path) -> None:
+    (scratch / "token").write_text("the-token-of-a-lone-broker\n")
+    run("sh", "-c", example_with("hillockd --data"), cwd=scratch)
+    run(HILLOCK, "stats", "--token-file", scratch / "token", "--timeout", f"{SLOW_S}s")
+    run("podman", "exec", "hillock", "hillock", "stats")
+    run("podman", "healthcheck", "run", "hillock")
+    run("podman", "stop", "hillock")
+    equal(image.output("podman", "wait", "hillock").strip(), "0", "the exit code")
+
+
 def the_tls_example_works(scratch: pathlib.Path) -> None:
     (scratch / "tls").mkdir()
     cert, key = scratch / "tls/node.pem", scratch / "tls/node.key"
     run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=localhost",
         "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE", "-keyout", key, "-out", cert)
     os.chown(key, 10001, 10001)
-    run("sh", "-c", re.search(r"```sh\n(.*?)```", (image.TOP / "docs/containers.md").read_text(), re.S)[1], cwd=scratch)
+    run("sh", "-c", example_with("--https-cert"), cwd=scratch)
     slowly(lambda: "https://127.0.0.1:4336" in run("podman", "logs", "hillock"), "the greeting")
     token = run("podman", "exec", "hillock", "cat", f"{HOME}/admin.token").strip()
     run("podman", "kill", "-s", "HUP", "hillock")
@@ -238,23 +254,25 @@ def the_compose_file_runs_a_broker_and_a_worker(scratch: pathlib.Path) -> None:
             return up.process.poll() is not None
         slowly(check_health, "the end of docker-compose up")
         equal(up.end(), 0, up.text)
-        contains(run(*compose, "exec", "-T", "broker", "hillock", "submit", "demo.v1.Upper", "--payload", "hello", "--wait", env=env), "HELLO")
-        principals = json.loads(run("podman", "exec", "hillock-broker-1", "hillock", "token", "ls", "-o", "json"))
-        equal(sorted(row["principal"] for row in principals), ["admin", "worker"], f"tokens in round {task}")
+        contains(run(*compose, "exec", "-T", "broker", "hillock", "submit", "demo.v1.Upper", "--payload", "hello", "--wait", env=env),
+                 "HELLO")
+        tokens = json.loads(run("podman", "exec", "hillock-broker-1", "hillock", "token", "ls", "-o", "json"))
+        equal(sorted(row["principal"] for row in tokens), ["admin", "worker"], f"tokens in round {task}")
         run(*compose, "down", env=env)
 
 
 def the_readme_builds_the_image_from_source(scratch: pathlib.Path) -> None:
     """On a debootstrap root under the name of the default base image, and from the files that git knows. Only apt uses the network."""
     names = run("git", "ls-files", cwd=image.TOP).splitlines()
-    recipe = [name for name in names if name.endswith(("CMakeLists.txt", ".cmake", "CMakePresets.json", "setup.sh", "Dockerfile", ".dockerignore"))]
+    recipe = [name for name in names if re.search(r"CMake|\.cmake$|setup\.sh$|Dockerfile$|\.dockerignore$", name)]
     state, passed = hashlib.sha256(b"".join((image.TOP / name).read_bytes() for name in recipe)).hexdigest(), image.CACHE / "build.passed"
     if passed.exists() and passed.read_text() == state and not os.environ.get("CHECK_ALL"):
         raise Skip("it has passed with these build files; CHECK_ALL=1 repeats it")
     base, suite = re.search(r"ARG BASE=(.*:(\w+)-slim)", image.DOCKERFILE.read_text()).groups()
     outside = int(os.environ["OUTER_NETWORK_FD"])
     online = functools.partial(run, "nsenter", f"--net=/proc/self/fd/{outside}", pass_fds=[outside], timeout=None)
-    run("podman", "import", online(sys.executable, "-c", f"import image; print(image.base({suite!r}))", cwd=image.TOP / "tests/e2e").strip(), base)
+    root = online(sys.executable, "-c", f"import image; print(image.base({suite!r}))", cwd=image.TOP / "tests/e2e").strip()
+    run("podman", "import", root, base)
     for name in names:
         (scratch / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(image.TOP / name, scratch / name, follow_symlinks=False)
@@ -289,7 +307,8 @@ def inside(folder: pathlib.Path) -> None:
     run("podman", "load", "-i", folder / "image.tar")
     main([with_cleanup(test) for test in (
         the_readme_commands_work, it_runs_locked_down_under_any_uid_and_keeps_its_state, a_volume_that_it_cannot_write_is_a_clear_error,
-        clients_on_the_host_need_the_token, the_tls_example_works, the_console_works_under_any_name_and_port,
+        clients_on_the_host_need_the_token, the_example_without_a_gateway_works, the_tls_example_works,
+        the_console_works_under_any_name_and_port,
         process_1_reaps_stops_and_reports, it_refuses_work_rather_than_exceed_128_mib, the_image_has_what_the_programs_need,
         the_compose_file_runs_a_broker_and_a_worker, the_readme_builds_the_image_from_source)])
 

@@ -93,7 +93,7 @@ def one_setting_makes_every_line_json(scratch: pathlib.Path) -> None:
     up.wait_for(r"exec \w+ cat ")
     equal((up.end(signal.SIGTERM), up.output()), (0, ""), up.text)
     equal({json.loads(line)["module"] for line in up.text.splitlines()} >= {"up", "gateway", "main"}, True, up.text)
-    plain = Process([HILLOCK, "up", scratch, "--port", "0", "--http-port", "0", "--metrics-port", "0", "--log-format", "json", "-o", "json"])
+    plain = Process([HILLOCK, "up", scratch, "--port", "0", "--http-port", "0", "--metrics-port", "0", "--log-format=json", "-o", "json"])
     wait_until(plain.output, "the greeting without --container")
     assert re.fullmatch(r"tcp://127\.0\.0\.1:[1-9]\d*", json.loads(plain.output())["broker"]), plain.output()
     equal(plain.end(signal.SIGTERM), 0, plain.text)
