@@ -55,7 +55,7 @@ static json_t *parse(struct span text, struct problems *problems)
 {
 	json_error_t error;
 	size_t first = 0;
-	while (first < text.len && memchr(" \t\r\n", text.data[first], 4))
+	while (first < text.len && text.data[first] && strchr(" \t\r\n", text.data[first]))
 		first++;
 	if (first == text.len) {
 		(void)problem(problems, "the file is empty; expected a JSON object, as hillock export writes it");
