@@ -608,6 +608,8 @@ static void on_sent(void *owner, void *ctx, int res)
 	if (res == 0) {
 		if (c->traffic->sending.cap <= KEEP_BYTES || conn_is_crowded(c))
 			buf_free(&traffic_of(c)->sending);
+		if (s->config.memory_cap > 0 && c->tls && conn_is_crowded(c))
+			conn_tls_shrink(c);
 		if (!c->closing && conn_waiting(c) >= EARLY_BYTES)
 			send_next(c); /* the socket is not to run dry before the end of the turn */
 		if (c->starved && conn_waiting(c) <= conn_soft(c))

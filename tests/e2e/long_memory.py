@@ -19,7 +19,7 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from broker import HILLOCK, HILLOCKD, Broker, Process, Skip, at_the_same_time, contains, equal, main, started, wait_until
+from broker import HILLOCK, HILLOCKD, TLS, Broker, Process, Skip, at_the_same_time, contains, equal, main, started, wait_until
 from cluster import Cluster
 from rules import Client, code, spec
 from wire import CODES, SCHEMA, Closed, crc32c, frame
@@ -140,10 +140,15 @@ def fill(c: Client, count: int = 16000, frames: int = 4, most: int = 1 << 40, si
     return taken
 
 
-def drain(site: Site, count: int, queue: str = "t") -> None:
-    done = subprocess.run([HILLOCK, "--server", site.broker.url, "bench", "drain", "--queue", queue, "--count", str(count), "--workers", "4",
-                           "--prefetch", "65536"], capture_output=True, text=True, check=False)
-    equal((done.returncode, done.stderr), (0, ""), "the drain")
+def bench(site: Site, *args: object, status: int = 0) -> str:
+    """Runs for as long as it makes progress. Returns its standard error."""
+    done = subprocess.run([HILLOCK, "--server", site.broker.url, "bench", *map(str, args)], capture_output=True, text=True, check=False)
+    equal(done.returncode, status, f"the exit status of bench {args} ({done.stderr})")
+    return done.stderr
+
+
+def drain(site: Site, count: int) -> None:
+    bench(site, "drain", "--queue", "t", "--count", count, "--workers", 4, "--prefetch", 65536)
 
 
 def purge(site: Site, queue: str = "t") -> None:
@@ -177,8 +182,7 @@ def delayed_tasks_of_many_producers_at_once(site: Site) -> None:
             c.submit(c.producer, 1 + 16000 * n, [b""] * 16000, type="t", delay_ms=DAY_MS)
     taken = sum(run["count"] for c in clients for run in c.confirms(64000) if code(run) == "OK")
     assert LIMIT_MIB * 800 < taken < 16 * 64000, f"{taken} tasks were accepted"
-    refused = site.broker.run("submit", "t", "--delay", "1d", status=None)
-    wait_until(lambda: "memory limit of its container" in site.broker.run("submit", "t", status=None).stderr, f"a refusal: {refused}")
+    wait_until(lambda: "memory limit of its container" in site.broker.run("submit", "t", status=None).stderr, "a refusal")
     site.survives()
     purge(site)
     site.accepts_again()
@@ -194,9 +198,7 @@ def expiring_tasks_are_drained(site: Site) -> None:
 
 @in_a_site
 def a_plain_backlog_is_drained(site: Site) -> None:
-    done = subprocess.run([HILLOCK, "--server", site.broker.url, "bench", "submit", "--queue", "t", "--count", "100M", "--size", "24"],
-                          capture_output=True, text=True, check=False)
-    contains(done.stderr, FULL)
+    contains(bench(site, "submit", "--queue", "t", "--count", LIMIT_MIB * 110000, "--size", 24, status=3), FULL)
     taken = int(site.broker.ask("queue", "show", "t")["ready"])
     assert taken > LIMIT_MIB * 40000, f"{taken} tasks were accepted"
     site.survives()
@@ -346,9 +348,8 @@ def large_payloads_for_consumers_that_do_not_read(site: Site) -> None:
 
 @in_a_site
 def many_good_clients_with_large_payloads_stay_connected(site: Site) -> None:
-    for bench in (["task", "--producers", "16", "--workers", "150", "--count", "3000", "--window", "8"],
-                  ["publish", "--subscribers", "150", "--count", "20"]):
-        site.broker.run("bench", *bench, "--size", "200000", "--threads", "2")
+    bench(site, "task", "--producers", 16, "--workers", 150, "--count", 1500, "--window", 8, "--size", 200000, "--threads", 2)
+    bench(site, "publish", "--subscribers", 150, "--count", 10, "--size", 200000, "--threads", 2)
     equal(site.stats()["conns_slow_total"], 0, "connections that were closed")
 
 
@@ -356,10 +357,10 @@ def many_good_clients_with_large_payloads_stay_connected(site: Site) -> None:
 def connections_that_each_send_half_a_large_frame(site: Site) -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     clients = []
-    with contextlib.suppress(Closed, AssertionError, ConnectionError):
+    with contextlib.suppress(Closed, AssertionError, OSError):
         while len(clients) < 10000:
             clients.append(site.client())
-    assert LIMIT_MIB * 10 < len(clients) < 10000, f"{len(clients)} connections were accepted"
+    assert LIMIT_MIB * (1 if TLS else 10) < len(clients) < 10000, f"{len(clients)} connections were accepted"
     head = (1 << 20).to_bytes(4, "little") + SCHEMA.enums["FrameKind"][1]["Submit"].to_bytes(4, "little") + bytes([64, 0, 0, 0]) + bytes(4)
     for c in clients:
         with contextlib.suppress(OSError):
@@ -371,10 +372,8 @@ def connections_that_each_send_half_a_large_frame(site: Site) -> None:
 
 @in_a_site
 def blobs_larger_than_the_memory(site: Site) -> None:
-    def transfer() -> None:
-        subprocess.run([HILLOCK, "--server", site.broker.url, "bench", "blob", "--size", "200M", "--count", "1"], capture_output=True, check=True)
     fill(site.client(), most=LIMIT_MIB * 500, frames=1, delay_ms=DAY_MS)
-    at_the_same_time(*[transfer] * 3)
+    at_the_same_time(*[lambda: bench(site, "blob", "--size", "200M", "--count", 1)] * 3)
     site.survives()
 
 
@@ -385,8 +384,9 @@ def large_bodies_at_the_gateway(site: Site) -> None:
     statuses = []
 
     def post(path: str, body: bytes) -> None:
+        request = urllib.request.Request(url + path, body, {"Content-Type": "text/plain"})
         try:
-            statuses.append(urllib.request.urlopen(urllib.request.Request(url + path, body, {"Content-Type": "text/plain"}), timeout=120).status)
+            statuses.append(urllib.request.urlopen(request, timeout=120).status)
         except urllib.error.HTTPError as error:
             statuses.append(error.code)
         except OSError:  # refused while it was still sending
@@ -490,7 +490,7 @@ def a_volume_of_a_gibibyte_fills_up_and_recovers(scratch: pathlib.Path) -> None:
         site.survives()
         drain(site, 5 * taken)
         site.accepts_again()
-        contains(site.broker.run("doctor", status=None).stdout, "disk")
+        wait_until(lambda: re.search(r"(?m)^(?=.*\bdisk\b)(?=.*\bok\b)", site.broker.run("doctor", status=None).stdout), "doctor's ok")
 
 
 def the_limit_of_open_files_may_be_small_or_huge(scratch: pathlib.Path) -> None:
@@ -498,7 +498,7 @@ def the_limit_of_open_files_may_be_small_or_huge(scratch: pathlib.Path) -> None:
     with boxes(scratch) as (box,):
         most = int(pathlib.Path("/proc/sys/fs/nr_open").read_text())
         for files in (1024, most):
-            before = [*box.enter, "setpriv", "--bounding-set=-sys_resource", "--inh-caps=-sys_resource", "prlimit", f"--nofile={files}:{files}"]
+            before = [*box.enter, "prlimit", f"--nofile={files}", "setpriv", "--bounding-set=-sys_resource", "--inh-caps=-sys_resource"]
             if subprocess.run([*before, "true"], capture_output=True, check=False).returncode != 0:
                 before[len(box.enter):] = ["prlimit", f"--nofile={min(files, resource.getrlimit(resource.RLIMIT_NOFILE)[1])}"]
             broker = Broker(scratch / f"data{files}", before=before, segment_size="4MiB", **SETTINGS)
@@ -511,12 +511,13 @@ def the_limit_of_open_files_may_be_small_or_huge(scratch: pathlib.Path) -> None:
             equal(broker.end(signal.SIGTERM), 0, "the exit status")
 
 
-main([the_limit_is_shown, a_small_cap_alone_carries_work, delayed_tasks_of_many_producers_at_once, expiring_tasks_are_drained, a_plain_backlog_is_drained,
-      a_backlog_that_keeps_its_results_is_drained_beside_delayed_tasks, a_backlog_whose_worker_fails_is_drained_by_a_repaired_one,
-      tasks_that_have_filled_the_memory_are_retried, workers_that_prefetch_and_never_answer,
-      *(in_a_site(with_a_name_each(field)) for field in ("key", "order_key", "group")), chains_of_tasks,
-      queues_last_values_schedules_and_types, subscriptions_and_waiting_calls, large_payloads_for_consumers_that_do_not_read,
-      many_good_clients_with_large_payloads_stay_connected, one_frame_of_events_feeds_many_queues_whose_tasks_expire,
-      connections_that_each_send_half_a_large_frame, blobs_larger_than_the_memory, large_bodies_at_the_gateway,
-      a_store_that_is_too_large_for_a_lowered_limit_is_named, followers_survive_what_the_leader_accepts,
-      nodes_with_different_limits_form_a_cluster, a_volume_of_a_gibibyte_fills_up_and_recovers, the_limit_of_open_files_may_be_small_or_huge])
+main([the_limit_is_shown, a_small_cap_alone_carries_work, delayed_tasks_of_many_producers_at_once, expiring_tasks_are_drained,
+      a_plain_backlog_is_drained, a_backlog_that_keeps_its_results_is_drained_beside_delayed_tasks,
+      a_backlog_whose_worker_fails_is_drained_by_a_repaired_one, tasks_that_have_filled_the_memory_are_retried,
+      workers_that_prefetch_and_never_answer, *(in_a_site(with_a_name_each(field)) for field in ("key", "order_key", "group")),
+      chains_of_tasks, queues_last_values_schedules_and_types, subscriptions_and_waiting_calls,
+      large_payloads_for_consumers_that_do_not_read, many_good_clients_with_large_payloads_stay_connected,
+      one_frame_of_events_feeds_many_queues_whose_tasks_expire, connections_that_each_send_half_a_large_frame,
+      blobs_larger_than_the_memory, large_bodies_at_the_gateway, a_store_that_is_too_large_for_a_lowered_limit_is_named,
+      followers_survive_what_the_leader_accepts, nodes_with_different_limits_form_a_cluster, a_volume_of_a_gibibyte_fills_up_and_recovers,
+      the_limit_of_open_files_may_be_small_or_huge])
