@@ -167,7 +167,7 @@ static bool expand(const Aes *aes, struct gcm_key_data *key)
 	return true;
 }
 
-static int encrypt(wc_CryptoInfo *info)
+static int gcm_encrypt(wc_CryptoInfo *info)
 {
 	_Alignas(64) struct gcm_key_data key; /* the header says so to some compilers only */
 	struct gcm_context_data context;
@@ -182,7 +182,7 @@ static int encrypt(wc_CryptoInfo *info)
 	return 0;
 }
 
-static int decrypt(wc_CryptoInfo *info)
+static int gcm_decrypt(wc_CryptoInfo *info)
 {
 	_Alignas(64) struct gcm_key_data key; /* the header says so to some compilers only */
 	struct gcm_context_data context;
@@ -207,7 +207,7 @@ static int serve(int device, wc_CryptoInfo *info, void *ctx)
 	(void)ctx;
 	if (info->algo_type != WC_ALGO_TYPE_CIPHER || info->cipher.type != WC_CIPHER_AES_GCM)
 		return CRYPTOCB_UNAVAILABLE;
-	return info->cipher.enc ? encrypt(info) : decrypt(info);
+	return info->cipher.enc ? gcm_encrypt(info) : gcm_decrypt(info);
 }
 
 /* A function of the library; ISO C knows no way from an object's address to a function's. */
