@@ -69,6 +69,16 @@ def evict(x: Release, pod: str, status: int = 0) -> str:
                      given=json.dumps(eviction).encode(), status=status)
 
 
+def own_certificate(x: Release, *names: str) -> None:
+    """The Secret own-tls, as cert-manager makes it: RSA keys, and no common name."""
+    new = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "30"]
+    for args in (["-subj", "/CN=test CA", "-keyout", "ca.key", "-out", "ca.crt"],
+                 ["-subj", "/", "-keyout", "tls.key", "-out", "tls.crt", "-CA", "ca.crt", "-CAkey", "ca.key", "-addext",
+                  "basicConstraints=CA:FALSE", "-addext", "subjectAltName=critical," + ",".join(f"DNS:{name}" for name in names)]):
+        subprocess.run([*new, *args], cwd=x.scratch, check=True, capture_output=True)
+    x.kubectl("create", "secret", "generic", "own-tls", *(f"--from-file={x.scratch / file}" for file in ("tls.crt", "tls.key", "ca.crt")))
+
+
 def default_values_give_a_working_closed_cluster(scratch: pathlib.Path) -> None:
     with release(scratch) as x:
         del x.values["resources"]
@@ -193,14 +203,8 @@ def definitions_are_applied_to_one_node_with_a_long_name_and_existing_secrets(sc
     with release(scratch, "1." + "long-" * 10 + "x") as x:
         rendered = run("helm", "-n", x.namespace, "template", x.release, CHART, "-s", "templates/services.yaml")
         name = re.findall(r'^  name: "(.*)"', rendered, re.M)[0]
-        host = f"{name}.{x.namespace}.svc.cluster.local"
-        new = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "30"]
-        for args in (["-subj", "/CN=test CA", "-keyout", "ca.key", "-out", "ca.crt"],
-                     ["-subj", "/O=test", "-keyout", "tls.key", "-out", "tls.crt", "-CA", "ca.crt", "-CAkey", "ca.key", "-addext",
-                      "basicConstraints=CA:FALSE", "-addext", f"subjectAltName=DNS:{host},DNS:{name},DNS:{name}-gateway"]):
-            subprocess.run([*new, *args], cwd=scratch, check=True, capture_output=True)
+        own_certificate(x, f"{name}.{x.namespace}.svc.cluster.local", name, f"{name}-gateway")
         token = os.urandom(24).hex()
-        x.kubectl("create", "secret", "generic", "own-tls", *(f"--from-file={scratch / file}" for file in ("tls.crt", "tls.key", "ca.crt")))
         x.kubectl("create", "secret", "generic", "own-token", f"--from-literal=password={token}\n")
         mail = {"name": "mail", "max_attempts": 3, "length_max": 10000000}
         schedule = {"name": "yearly", "cron": "0 0 1 1 *", "timezone": "Europe/Berlin", "type": "t.Year", "payload": "{{ $(HOME) }}: <\"'"}
@@ -230,6 +234,32 @@ def definitions_are_applied_to_one_node_with_a_long_name_and_existing_secrets(sc
         x.kubectl("delete", "pod", pod)
         x.whole()
         equal(kept(client), 1, "tasks after a restart")
+
+
+def rendered_manifests_work_with_own_secrets_and_a_backup_is_restored(scratch: pathlib.Path) -> None:
+    with release(scratch) as x:
+        own_certificate(x, f"*.hillock-nodes.{x.namespace}.svc.cluster.local", "hillock")
+        x.kubectl("create", "secret", "generic", "own", *(f"--from-literal={key}={os.urandom(32).hex()}" for key in ("token", "cluster.key")))
+        x.values |= {"tls": {"existingSecret": "own-tls"}, "clusterKey": {"existingSecret": "own"}, "adminToken": {"existingSecret": "own"},
+                     "gateway": {"enabled": False}}
+        manifests = run("helm", "-n", x.namespace, "template", x.release, CHART, "-f", "-", given=json.dumps(x.values).encode()).encode()
+        x.kubectl("apply", "-f", "-", given=manifests)
+        leader, client = x.whole(), Client(x)
+        fill(client)
+        printed = x.kubectl("exec", "hillock-0", "--", "hillock", "principal", "add", "my-app", "--with-token")
+        client.run("sh", "-c", "cat >/tmp/app && hillock submit t.Kept --payload x --token-file /tmp/app", given=printed.encode())
+
+        x.kubectl("exec", leader, "--", "hillock", "backup", DATA, "/var/lib/hillock/backup")
+        backup = call("kubectl", "-n", x.namespace, "exec", leader, "--", "tar", "-C", "/var/lib/hillock", "-cz", "backup").stdout
+        x.kubectl("delete", "-f", "-", given=manifests)
+        x.kubectl("delete", "pvc,secret,job", "-l", "app.kubernetes.io/instance=hillock,app.kubernetes.io/name=hillock")
+        x.helm("install", replicas=1, maintenance=True)
+        eventually(x.rolled_out, "the pod is in maintenance")
+        x.kubectl("exec", "-i", "hillock-0", "--", "tar", "-C", "/var/lib/hillock", "-xz", given=backup)
+        x.kubectl("exec", "hillock-0", "--", "hillock", "restore", "/var/lib/hillock/backup", DATA)
+        x.helm("upgrade", maintenance=False)
+        x.whole()
+        equal(kept(Client(x)), 6, "tasks on one node, from the backup of three")
 
 
 def resize(x: Release, replicas: int) -> None:
@@ -291,4 +321,4 @@ def a_node_without_a_quorum_waits_and_can_be_recovered(scratch: pathlib.Path) ->
 main([default_values_give_a_working_closed_cluster, no_confirmed_task_is_lost_with_the_default_back_end,
       no_confirmed_task_is_lost_with_epoll, secrets_and_tasks_outlive_upgrades_and_a_reinstall,
       definitions_are_applied_to_one_node_with_a_long_name_and_existing_secrets, the_number_of_nodes_changes_as_the_manual_says,
-      a_node_without_a_quorum_waits_and_can_be_recovered])
+      rendered_manifests_work_with_own_secrets_and_a_backup_is_restored, a_node_without_a_quorum_waits_and_can_be_recovered])
