@@ -230,7 +230,9 @@ static enum err test(struct ask_access *a)
 	struct span vnet = a->spec.vnet.len ? a->spec.vnet : span_str("default");
 	const struct question q = { a->s, &who, verb == ACCESS_USE ? ACCESS_SUBMIT : (enum access_verb)verb, vnet, true };
 	access_decide_name(access, a->m->name, q.verb, judged, vnet, &v);
-	bool foreign = v.why != VERDICT_OPEN && v.why != VERDICT_NOBODY && !access_has_vnet(access, &who, vnet);
+	/* A scrape needs no login to the vnet (broker/web/scrape.c). The gateway asks this question for its own /metrics. */
+	bool scrapes = verb == ACCESS_SEE && span_eq(judged, span_str("hillock.metrics")) && span_eq(vnet, span_str("default"));
+	bool foreign = !scrapes && v.why != VERDICT_OPEN && v.why != VERDICT_NOBODY && !access_has_vnet(access, &who, vnet);
 	who.guest = foreign && access_invites(access, &who, q.verb, judged, vnet);
 	if (v.allowed && foreign && !who.guest) {
 		out.deny = true;

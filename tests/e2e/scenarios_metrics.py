@@ -95,6 +95,9 @@ def a_closed_broker_shows_what_the_token_may_see(scratch: pathlib.Path) -> None:
               for name, vnet in (("prometheus", "monitoring"), ("member", "default"), ("tenant", "lab"))}
     broker.run("acl", "add", "allow", "prometheus", "see", "*", "--vnet", "*")
     equal([get(broker, "/metrics", token)[0] for token in ("", "wrong", tokens["tenant"])], [401, 401, 403], "refusals")
+    for name, answer in (("prometheus", "yes"), ("tenant", "no")):  # the gateway asks this before it answers its own /metrics
+        done = broker.run("acl", "test", name, "see", "hillock.metrics", "--vnet", "default", status=None)
+        contains(done.stdout, f"allowed  {answer}")
     equal([get(broker, path)[0] for path in ("/healthz", "/readyz")], [200, 200], "probes")
     for name, queues in (("prometheus", {"plain", "secret"}), ("member", {"plain"})):
         equal(set(re.findall(r'queue="(\w+)"', " ".join(scrape(broker, tokens[name])))), queues, name)
