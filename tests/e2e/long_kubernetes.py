@@ -107,9 +107,12 @@ def default_values_give_a_working_closed_cluster(scratch: pathlib.Path) -> None:
 
         def status_of(path: str, *args: str) -> str:
             return client.run("curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", *args, f"http://{path}")
-        bearer, metrics = ("-H", f"Authorization: Bearer {token}"), f"{x.pods()[follower]['status']['podIP']}:4337/metrics"
+        bearer = ("-H", f"Authorization: Bearer {token}")
         equal([status_of("hillock-gateway:4336/v1/submit/t.Kept", "-d", "x", *more) for more in ((), bearer)], ["401", "202"], "submit")
-        equal([status_of(metrics, *more) for more in ((), bearer)], ["401", "200"], "metrics")
+        scraper = x.hillock(follower, "principal", "add", "prometheus", "--vnets", "monitoring", "--with-token")["secret"]
+        x.hillock(follower, "acl", "add", "allow", "prometheus", "see", "*", "--vnet", "*")
+        for metrics in (f"{x.pods()[follower]['status']['podIP']}:4337/metrics", "hillock-gateway:4336/metrics"):
+            equal([status_of(metrics, *more) for more in ((), ("-H", f"Authorization: Bearer {scraper}"))], ["401", "200"], metrics)
         equal(status_of("hillock-gateway:4336/"), "200", "the console")
         equal(kept(client), 7, "tasks")
 
@@ -239,7 +242,8 @@ def definitions_are_applied_to_one_node_with_a_long_name_and_existing_secrets(sc
 def rendered_manifests_work_with_own_secrets_and_a_backup_is_restored(scratch: pathlib.Path) -> None:
     with release(scratch) as x:
         own_certificate(x, f"*.hillock-nodes.{x.namespace}.svc.cluster.local", "hillock")
-        x.kubectl("create", "secret", "generic", "own", *(f"--from-literal={key}={os.urandom(32).hex()}" for key in ("token", "cluster.key")))
+        x.kubectl("create", "secret", "generic", "own",
+                  *(f"--from-literal={key}={os.urandom(32).hex()}" for key in ("token", "cluster.key")))
         x.values |= {"tls": {"existingSecret": "own-tls"}, "clusterKey": {"existingSecret": "own"}, "adminToken": {"existingSecret": "own"},
                      "gateway": {"enabled": False}}
         manifests = run("helm", "-n", x.namespace, "template", x.release, CHART, "-f", "-", given=json.dumps(x.values).encode()).encode()
