@@ -277,8 +277,8 @@ def the_readme_builds_the_image_from_source(scratch: pathlib.Path) -> None:
         (scratch / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(image.TOP / name, scratch / name, follow_symlinks=False)
     run("podman", "rmi", "hillock")
-    # The compiler runs in a cgroup of its own, where nice alone has no effect.
-    build = readme_commands()[0].replace("docker build", "docker build --network host --cpu-shares 128")
+    # The compiler runs in a cgroup of its own, where nice has no effect. 440 is the weight of four processes at nice 10.
+    build = readme_commands()[0].replace("docker build", "docker build --network host --cpu-shares 440")
     online("nice", "-n", "15", "sh", "-c", build, cwd=scratch)
     the_readme_commands_work(scratch)
     run("podman", "healthcheck", "run", "hillock")
