@@ -224,9 +224,11 @@ static void read_from_another_node(struct slow *x)
 	struct msg m = { .kind = FRAME_BLOB_GET };
 	m.blob_get = (struct msg_blob_get){ .read = 1, .length = x->relayed ? x->content.len : 1000, .credit = UINT64_MAX,
 					    .digest = span_of(x->digest, SHA256_BYTES) };
-	x->bulk[0].heard_ns = scene_now(&x->scene);
-	link_send(&x->bulk[0].link, &m, NULL, 0);
-	await(x, is_answered, x->content.len * (x->relayed ? 2 : 1), "the read");
+	for (int i = 0; i < (x->relayed ? 2 : 1); i++) { /* unpaced, the credit of two readers would outlast the lease */
+		x->bulk[i].heard_ns = scene_now(&x->scene);
+		link_send(&x->bulk[i].link, &m, NULL, 0);
+	}
+	await(x, is_answered, x->content.len * (x->relayed ? 3 : 1), "the read");
 }
 
 static void set_apart(struct slow *x, int node, bool on)
