@@ -302,7 +302,8 @@ class Link:
                 left.sort(key=lambda url: url != self.leader)
             if not left:
                 left = self.next_round(rounds, was_up)
-                await asyncio.sleep(min(why.retry_after, 60) + random.uniform(0, min(0.05 * 2 ** min(rounds, 10), 1 if self.learned else 5)))
+                longest = min(0.05 * 2 ** min(rounds, 10), 1 if self.learned else 5)
+                await asyncio.sleep(min(why.retry_after, 60) + random.uniform(0, longest))
                 rounds += 1
 
     def down(self, error: Error) -> None:
