@@ -34,8 +34,10 @@ def secret_volume(scratch: pathlib.Path, content: bytes) -> pathlib.Path:
 def every_client_logs_in_with_the_file_of_the_broker(scratch: pathlib.Path) -> None:
     lines = base64.encodebytes(os.urandom(64))
     file, token = secret_volume(scratch, lines.replace(b"\n", b"\r\n")), lines.decode().replace("\n", "")
-    broker = Broker(scratch / "data", flags=("--admin-token-file", file, "--listen", "http://127.0.0.1:0"))
+    broker = Broker(scratch / "data", flags=("--admin-token-file", file, "--listen", "http://127.0.0.1:0",
+                                             "--listen", f"unix://{scratch}/socket"))
     broker.run("stats", status=5)
+    contains(run(HILLOCK, "-s", f"unix://{scratch}/socket", "doctor").stdout, "you are the local administrator")
     equal([row["name"] for row in broker.ask("principal", "ls", "--token-file", file)], ["admin"], "principals")
     equal(run(HILLOCK, "-s", broker.url, "submit", "a.v1.B", "--vnet", "lab", HILLOCK_TOKEN=token).returncode, 0, "from a variable")
     contains(run(HILLOCK, "-s", broker.url, "stats", HILLOCK_TOKEN=token[1:]).stderr, "is not the one that admin_token_file had")

@@ -165,8 +165,10 @@ static void look_credentials(struct doctor *d)
 	int code = hlk_access_token(d->cli->client, 10000, take_token, d);
 	if (code == HLK_OK)
 		row(d, "credentials", "ok", "we are principal %s", d->principal);
+	else if (code == HLK_WRONG_STATE && !hlk_broker_open(d->cli->client) && strcmp(hlk_principal(d->cli->client), "local") == 0)
+		row(d, "credentials", "ok", "you are the local administrator, on the broker's unix socket");
 	else if (code == HLK_WRONG_STATE)
-		row(d, "credentials", "warn", "we are nobody in particular: the broker is open, or this is its own machine");
+		row(d, "credentials", "warn", "you are not logged in: the broker is open, or you are on its own machine");
 	else
 		row(d, "credentials", "fail", "%s", hlk_error_text(code));
 }
