@@ -648,6 +648,7 @@ static void test_over_tls_whoever_is_not_trusted_gets_nothing(void **state)
 	server_start(&tls, TEXT_OF(524288), "1000", true);
 	(void)snprintf(url, sizeof url, "https://localhost:%u", tls.port);
 	c.endpoint = url;
+	c.connect_ms = 120000; /* it includes parsing the CAs of the system, which is slow under emulation */
 	world->b->v->free(world->b);
 	attach(world, &c);
 	struct blob_key key = key_of(++world->number, 10);
