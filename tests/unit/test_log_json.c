@@ -1,12 +1,15 @@
 /* The JSON log (wire/base/log_json.c, broker/daemon/log_lines.c): jansson must read every line, and find the text that went in. */
-#include "broker/daemon/log_lines.h"
+#include "broker/daemon/early_log.h"
 #include "broker/session/sysevent.h"
 #include "wire/base/log_json.h"
 
 #include <jansson.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <sys/resource.h>
+#include <sys/wait.h>
 #include <time.h>
+#include <unistd.h>
 #include <cmocka.h>
 
 struct world { struct note note; uint64_t now_ms; json_t *last; };
@@ -124,6 +127,27 @@ static void any_bytes_of_any_length_give_valid_json_also_in_the_audit_log(void *
 	}
 }
 
+static void a_failed_invariant_is_a_line_of_json(void **state)
+{
+	struct world *w = *state;
+	char line[LOG_JSON_BYTES];
+	int ends[2], status;
+	assert_int_equal(pipe(ends), 0);
+	pid_t child = fork();
+	if (child == 0) {
+		early_log_set_format(true);
+		if (setrlimit(RLIMIT_CORE, &(struct rlimit){ 0, 0 }) == 0 && dup2(ends[1], STDERR_FILENO) >= 0)
+			ENSURE(strlen("\"") == 0);
+		_exit(0);
+	}
+	assert_true(close(ends[1]) == 0 && waitpid(child, &status, 0) == child && WIFSIGNALED(status));
+	FILE *said = fdopen(ends[0], "r");
+	assert_true(said && fgets(line, sizeof line, said) && fclose(said) == 0);
+	world_write(w, line, strlen(line));
+	assert_string_equal(member(w, "level"), "error");
+	assert_non_null(strstr(member(w, "message"), "invariant broken: strlen("));
+}
+
 static void dates_are_those_of_the_c_library(void **state)
 {
 	(void)state;
@@ -144,6 +168,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(lines_that_were_held_back_are_counted, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(valid_text_survives_and_invalid_bytes_are_replaced, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(any_bytes_of_any_length_give_valid_json_also_in_the_audit_log, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(a_failed_invariant_is_a_line_of_json, set_up, tear_down),
 		cmocka_unit_test(dates_are_those_of_the_c_library),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -19,10 +19,16 @@
  * Never use it on bytes that came from a peer or a disk. */
 #define ENSURE(cond) (__builtin_expect(!!(cond), 1) ? (void)0 : ensure_failed(#cond, __FILE__, __LINE__))
 
+/* A program whose log is not plain text defines this to write the line itself. It returns true if it has. */
+__attribute__((weak, visibility("hidden"))) bool hillock_ensure_report(const char *text);
+
 __attribute__((noreturn, cold, unused)) static void ensure_failed(const char *cond,
 								   const char *file, int line)
 {
-	(void)fprintf(stderr, "hillock: invariant broken: %s (%s:%d)\n", cond, file, line);
+	char text[1024];
+	(void)snprintf(text, sizeof text, "invariant broken: %.600s (%.380s:%d)", cond, file, line);
+	if (!hillock_ensure_report || !hillock_ensure_report(text))
+		(void)fprintf(stderr, "hillock: %s\n", text);
 	abort();
 }
 

@@ -29,6 +29,3 @@ void log_json_text(struct log_json *l, struct span key, struct span value);
 void log_json_number(struct log_json *l, struct span key, uint64_t value);
 /* Closes the object and adds the newline. The line is l->data, with l->len bytes. */
 void log_json_end(struct log_json *l);
-
-/* Writes a failed invariant to the log if that is JSON, and returns true if it has. Each program defines it. */
-bool hillock_ensure_report(const char *text);
