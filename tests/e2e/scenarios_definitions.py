@@ -110,6 +110,7 @@ def a_bad_file_names_the_place_and_changes_nothing(tmp):
         (USAGE, "types", [{"name": "t", "policy": "verify"}], "needs a schema"),
         (USAGE, "types", [{"name": "t", "schema": "order.json"}], "expected the JSON Schema itself"),
         (USAGE, "rules", [{**admin_rule("a"), "verbs": ["fly"]}], "rules[0]: verbs:"),
+        (USAGE, "principals", [{"name": "web", "vnets": []}], "needs at least one vnet"),
         (USAGE, "version", 2, "reads version 1"),
         (REFUSED, "queues", [{"name": "q", "backoff_min": "1h"}], "above backoff_max"),
         (REFUSED, "bindings", [{"pattern": "a.*", "queue": "nope"}], 'binding "a.*": queue: "nope" is not in the file'),
@@ -201,6 +202,11 @@ def the_last_administrator_and_the_last_principal_stay(tmp):
     contains(local.refuses({"principals": [], "rules": [admin_rule("ops")]}, "--prune"), "open to everyone")
     equal(local.apply({"principals": [{"name": "new", "uids": [os.getuid() + 1]}], "rules": [admin_rule("new")]}, "--prune"),
           ["create principal", "remove principal", "remove principal", "create rule", "remove rule"], "changes")
+    ops = {"principals": [{"name": "ops"}], "rules": [admin_rule("ops")]}
+    for changes in (["create principal", "create rule"], []):
+        equal(local.apply(ops, "--prune"), changes, "changes while only the old administrator has credentials")
+    local.ask("token", "add", "ops")
+    equal(local.apply(ops, "--prune"), ["remove principal", "remove rule"], "changes once the new one has a token")
 
 
 def closing_an_open_broker_leaves_a_token_and_only_the_rules_of_the_file(tmp):

@@ -89,6 +89,8 @@ static json_t *read_one(enum def_kind kind, const json_t *object, const char *vn
 	if (vnet)
 		def.vnet = span_str(vnet);
 	bool good = def_read(&def, object, problems) && def_check(&def, problems);
+	if (good && json_is_array(json_object_get(object, "vnets")) && def.access.vnet_count == 0)
+		good = problem(problems, "vnets: a principal needs at least one vnet. To keep it out of all, set \"disabled\": true");
 	if (good && vnet && !span_eq(def.vnet, span_str(vnet)))
 		good = problem(problems, "vnet: this run is limited to vnet %s", text_quote_bytes(span_str(vnet)).text);
 	if (good)

@@ -2,7 +2,7 @@
  *
  * 1. The caller is an administrator after every step. The rule that allows it before, and the one that allows it afterwards, both exist
  *    while any rule that denies is added or removed.
- * 2. A broker that has an enabled administrator keeps one.
+ * 2. A broker that has an enabled administrator keeps one, and --prune keeps one that has credentials.
  * 3. The first principal ends all anonymous sessions. An anonymous caller therefore creates an administrator with a token, in one
  *    request, and continues as that principal. */
 #include "plan_impl.h"
@@ -56,14 +56,22 @@ static bool is_admin(const struct buf *rules, const json_t *principal)
 	return !json_object_get(principal, "disabled") && allowed_by(rules, def_text(principal, "name"), default_vnet(principal));
 }
 
-/* The name of the first one, or NULL. */
-static const char *find_admin(const struct defs *defs)
+static bool has_credentials(const json_t *principal, const json_t *token_holders)
+{
+	return json_object_get(principal, "certificates") || json_object_get(principal, "uids") ||
+	       json_object_get(token_holders, def_name_key(def_text(principal, "name")).text);
+}
+
+/* The name of the first one, or NULL. With `token_holders`, only one that has credentials counts. */
+static const char *find_admin(const struct defs *defs, const json_t *token_holders)
 {
 	struct buf rules = admin_rules(defs->of[DEF_RULE]);
 	const char **keys = defs_sorted(defs->of[DEF_PRINCIPAL]), *name = NULL;
-	for (const char **key = keys; *key && !name; key++)
-		if (is_admin(&rules, json_object_get(defs->of[DEF_PRINCIPAL], *key)))
-			name = def_text(json_object_get(defs->of[DEF_PRINCIPAL], *key), "name");
+	for (const char **key = keys; *key && !name; key++) {
+		const json_t *principal = json_object_get(defs->of[DEF_PRINCIPAL], *key);
+		if (is_admin(&rules, principal) && (!token_holders || has_credentials(principal, token_holders)))
+			name = def_text(principal, "name");
+	}
 	free(keys);
 	buf_free(&rules);
 	return name;
@@ -103,34 +111,49 @@ static bool keeps_login(const struct hlk_options *login, const json_t *before_ob
 	return keeps;
 }
 
-static void keep_for_caller(struct plan *plan, enum def_kind kind, const char *key)
+static void keep_unlisted(struct plan *plan, enum def_kind kind, const char *key)
 {
 	json_t *object = key ? json_object_get(plan->snapshot->defs.of[kind], key) : NULL;
 	if (!object || json_object_get(plan->final.of[kind], key))
 		return;
 	cli_set(plan->final.of[kind], key, json_incref(object));
-	plan_note(plan, "%s is not in the file, but is kept because you would be locked out without it", def_label(kind, object).text);
+	plan_note(plan, "%s is not in the file, but is kept because %s without it", def_label(kind, object).text,
+		  remote_is_principal(plan->remote) ? "you would be locked out" : "no administrator could log in over the network");
+}
+
+/* Exempts an existing administrator, and the rule that makes it one, from --prune. */
+static void keep_admin(struct plan *plan, const char *name)
+{
+	const char *vnet = default_vnet(principal_named(plan->snapshot->defs.of[DEF_PRINCIPAL], name));
+	struct buf old_rules = admin_rules(plan->snapshot->defs.of[DEF_RULE]), rules = admin_rules(plan->final.of[DEF_RULE]);
+	keep_unlisted(plan, DEF_PRINCIPAL, def_name_key(name).text);
+	if (!allowed_by(&rules, name, vnet))
+		keep_unlisted(plan, DEF_RULE, allowed_by(&old_rules, name, vnet));
+	buf_free(&old_rules);
+	buf_free(&rules);
+}
+
+/* The local administrator cannot be locked out, but the console and every remote operator can. */
+static void protect_remote_admin(struct plan *plan)
+{
+	const char *name = find_admin(&plan->snapshot->defs, plan->snapshot->token_holders);
+	if (name && !find_admin(&plan->final, plan->snapshot->token_holders))
+		keep_admin(plan, name);
 }
 
 static void protect_caller(struct plan *plan)
 {
 	const char *name = plan->remote->caller;
-	keep_for_caller(plan, DEF_PRINCIPAL, def_name_key(name).text);
+	keep_admin(plan, name);
 	const json_t *before = principal_named(plan->snapshot->defs.of[DEF_PRINCIPAL], name);
 	const json_t *after = principal_named(plan->final.of[DEF_PRINCIPAL], name);
-	struct buf old_rules = admin_rules(plan->snapshot->defs.of[DEF_RULE]), rules = admin_rules(plan->final.of[DEF_RULE]);
-	if (!allowed_by(&rules, name, default_vnet(before))) {
-		keep_for_caller(plan, DEF_RULE, allowed_by(&old_rules, name, default_vnet(before)));
-		buf_free(&rules);
-		rules = admin_rules(plan->final.of[DEF_RULE]);
-	}
+	struct buf rules = admin_rules(plan->final.of[DEF_RULE]);
 	const char *reason = json_object_get(after, "disabled") ? "it disables this principal" :
 			     !is_admin(&rules, after) || !allowed_by(&rules, name, default_vnet(before)) ? "its rules do not allow it admin" :
 			     !keeps_login(&plan->remote->cli->connect, before, after) ? "it removes a certificate name or uid that you log in with" :
 			     NULL;
 	if (reason)
 		(void)problem(plan_about(plan, DEF_PRINCIPAL, after), "the file would lock you out: %s. Apply it as another administrator", reason);
-	buf_free(&old_rules);
 	buf_free(&rules);
 }
 
@@ -173,12 +196,14 @@ void access_check_final(struct plan *plan)
 		return;
 	if (remote_is_principal(remote))
 		protect_caller(plan);
+	else
+		protect_remote_admin(plan);
 	struct problems *problems = plan_about(plan, DEF_PRINCIPAL, NULL);
 	bool has_principals = json_object_size(plan->final.of[DEF_PRINCIPAL]) > 0;
-	const char *admin = find_admin(&plan->final);
+	const char *admin = find_admin(&plan->final, NULL);
 	if (!remote->open && !has_principals)
 		(void)problem(problems, "--prune would remove every principal, and a broker without principals is open to everyone");
-	else if (!admin && !remote_is_principal(remote) && find_admin(&plan->snapshot->defs))
+	else if (!admin && !remote_is_principal(remote) && find_admin(&plan->snapshot->defs, NULL))
 		(void)problem(problems, "the file would remove the last administrator");
 	else if (!admin && has_principals && !remote->caller[0])
 		(void)problem(problems, "the first principal turns authentication on, but the file has no administrator. Add a rule such as "

@@ -158,6 +158,13 @@ static enum err take_access(struct reading *r, struct span spec, char why[128])
 	enum err e = access_info_decode(spec, &access, why);
 	if (e != ERR_OK)
 		return e;
+	if (r->verb == VERB_TOKEN_LIST) {
+		char name[PRINCIPAL_BYTES + 1];
+		(void)snprintf(name, sizeof name, "%.*s", (int)access.name.len, (const char *)access.name.data);
+		if (access.expires_ms == 0 || access.expires_ms / 1000 > (uint64_t)time(NULL))
+			cli_set(r->snapshot->token_holders, def_name_key(name).text, json_true());
+		return ERR_OK;
+	}
 	def_init(&def, r->verb == VERB_RULE_LIST ? DEF_RULE : DEF_PRINCIPAL);
 	def.access = access;
 	def.vnet = r->verb == VERB_RULE_LIST ? access.vnet : def.vnet;
@@ -308,6 +315,8 @@ static void read_access(struct reading *r)
 	begin(r, DEF_RULE);
 	list(r, VERB_PRINCIPAL_LIST);
 	list(r, VERB_RULE_LIST);
+	if (!remote_is_principal(r->remote) && !r->remote->open)
+		list(r, VERB_TOKEN_LIST);
 }
 
 /* For a broker that cannot answer it: is there any rule that denies the caller `see`? */
@@ -451,7 +460,7 @@ int snapshot_read(struct snapshot *out, struct remote *remote, const struct defs
 {
 	struct reading r = { .snapshot = out, .remote = remote, .names = json_array(), .vnets = json_object() };
 	*out = (struct snapshot){ .defs.vnet = wanted->vnet, .defaults = stock_queue_settings(), .tasks = json_object(),
-				  .old_fingerprints = json_object() };
+				  .old_fingerprints = json_object(), .token_holders = json_object() };
 	int code = read_broker(&r, wanted, complete);
 	const char **vnets = defs_sorted(r.vnets);
 	for (size_t i = 0; vnets[i] && code == CLI_OK; i++) {
@@ -469,4 +478,5 @@ void snapshot_free(struct snapshot *snapshot)
 	defs_free(&snapshot->defs);
 	json_decref(snapshot->tasks);
 	json_decref(snapshot->old_fingerprints);
+	json_decref(snapshot->token_holders);
 }
