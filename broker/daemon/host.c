@@ -31,9 +31,20 @@ void host_standard_streams(void)
 		(void)close(fd);
 }
 
+static bool has_file(const char *dir, const char *name)
+{
+	char path[LIMIT_TEXT_BYTES + 16];
+	(void)snprintf(path, sizeof path, "%s/%s", dir, name);
+	return access(path, F_OK) == 0;
+}
+
 enum err host_make_dir(const char *dir, char text[256])
 {
 	struct stat st;
+	if (has_file(dir, "data/identity") && !has_file(dir, "identity")) { /* the layout of `hillock up` and of the container image */
+		(void)snprintf(text, 256, "data directory %.80s has no store, but its subdirectory data has one: use --data %.80s/data", dir, dir);
+		return ERR_INVALID_INPUT;
+	}
 	if (mkdir(dir, 0700) == 0)
 		return ERR_OK;
 	int why = errno;

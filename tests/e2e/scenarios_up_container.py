@@ -13,7 +13,7 @@ import subprocess
 import urllib.error
 import urllib.request
 
-from broker import HILLOCK, WAIT_S, Process, contains, equal, main, wait_until
+from broker import HILLOCK, HILLOCKD, WAIT_S, Process, contains, equal, main, wait_until
 
 LOOPBACK = {"HILLOCKD_LISTEN": "tcp://127.0.0.1:0", "HILLOCK_GATEWAY_OPTIONS": "--listen  http://127.0.0.1:0"}
 
@@ -134,8 +134,19 @@ def a_start_that_fails_names_the_cause(scratch: pathlib.Path) -> None:
     second = Up(scratch)
     equal((second.end(), first.end(signal.SIGTERM)), (5, 0), "two on one directory")
     contains(second.text, "another container")
+    bare = Process([HILLOCKD, "--data", scratch, "--listen", "tcp://127.0.0.1:0"])
+    equal((bare.end(), (scratch / "identity").exists()), (1, False), "hillockd on the directory above the store")
+    contains(bare.text, f"use --data {scratch}/data")
+
+
+def a_setting_in_the_file_counts_also_with_its_default_value(scratch: pathlib.Path) -> None:
+    (scratch / "hillockd.conf").write_text('listen = {"tcp://127.0.0.1:4333"}\n')
+    up = Up(scratch, "--port", "0", HILLOCKD_LISTEN="")
+    equal(up.end(), 1, up.text)
+    contains(up.text, "--port conflicts with the setting listen")
 
 
 main([the_first_start_makes_a_token_that_later_starts_keep, settings_from_file_and_variables_apply,
       one_setting_makes_every_line_json, a_cluster_node_makes_no_token_and_is_not_called_open,
-      it_exits_with_an_error_when_a_server_exits, a_start_that_fails_names_the_cause])
+      it_exits_with_an_error_when_a_server_exits, a_start_that_fails_names_the_cause,
+      a_setting_in_the_file_counts_also_with_its_default_value])

@@ -52,7 +52,10 @@ static int open_dir(struct up *u, const struct cli *cli)
 		*slash = '\0';
 		made = mkdir(path.text, 0700) == 0 || errno == EEXIST;
 	}
-	if (made && access(path_of(path.text, "identity", "").text, F_OK) == 0)
+	bool is_store = made && access(path_of(path.text, "identity", "").text, F_OK) == 0;
+	if (is_store && access(path_of(path.text, "data/identity", "").text, F_OK) == 0)
+		return (void)cli_usage(cli, "%s holds two stores, one directly and one in data/: move the files of the first elsewhere", path.text), -1;
+	if (is_store)
 		return (void)cli_usage(cli, "%s is the data of a broker: that belongs in DIR/data", path.text), -1;
 	int fd = made && realpath(path.text, u->dir) ? open(u->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
 	if (fd < 0)

@@ -10,9 +10,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define DEFAULT_DATA "/var/lib/hillock"
-#define DEFAULT_LISTEN "tcp://127.0.0.1:4333"
-
 PRINTF_LIKE(2, 3) static void add(struct up_words *words, const char *format, ...)
 {
 	va_list list;
@@ -90,10 +87,21 @@ static struct path first_string(const char *settings, const char *name)
 
 static bool starts(const char *text, const char *start) { return strncmp(text, start, strlen(start)) == 0; }
 
-static bool is_set(const char *variable)
+/* Has the user given this setting, even with its default value? Then the line above it names the variable or the file. */
+static bool is_chosen(const char *settings, const char *name)
 {
-	const char *value = getenv(variable);
-	return value && value[0];
+	const char *value = setting(settings, name);
+	const char *end = *value ? memrchr(settings, '\n', (size_t)(value - settings)) : NULL;
+	const char *above = end ? memrchr(settings, '\n', (size_t)(end - settings)) : NULL;
+	return above && starts(above, "\n# Set by ");
+}
+
+/* Would a listener on 127.0.0.1 with this port conflict with `url`? */
+static bool covers_loopback(const char *url, unsigned port)
+{
+	const char *host = strstr(url, "://"), *colon = strrchr(url, ':');
+	return port != 0 && host && strtoul(colon + 1, NULL, 10) == port &&
+	       (starts(host, "://0.0.0.0:") || starts(host, "://127.0.0.1:") || starts(host, "://localhost:"));
 }
 
 static void listen_at(struct up_plan *plan, const char *url)
@@ -107,7 +115,7 @@ static void listen_at(struct up_plan *plan, const char *url)
 static bool plan_listen(struct up_plan *plan, const struct args *args, const char *settings)
 {
 	const char *at = setting(settings, "listen");
-	bool chosen = is_set("HILLOCKD_LISTEN") || !starts(at, "{\"" DEFAULT_LISTEN "\"}"), has_socket = false, has_metrics = false;
+	bool chosen = is_chosen(settings, "listen"), has_socket = false, has_metrics = false;
 	unsigned metrics_port = (unsigned)args_number(args, "metrics-port");
 	struct path url;
 	if (chosen && args_given(args, "port"))
@@ -117,10 +125,9 @@ static bool plan_listen(struct up_plan *plan, const struct args *args, const cha
 		listen_at(plan, url.text);
 	}
 	while (chosen && next_string(&at, &url)) {
-		const char *port = strrchr(url.text, ':');
 		listen_at(plan, url.text);
 		has_socket |= strcmp(url.text, plan->socket_url.text) == 0;
-		has_metrics |= metrics_port != 0 && port && strtoul(port + 1, NULL, 10) == metrics_port;
+		has_metrics |= covers_loopback(url.text, metrics_port);
 	}
 	(void)unsetenv("HILLOCKD_LISTEN"); /* the options now include it, and the broker would warn that they override it */
 	if (!has_socket)
@@ -181,7 +188,7 @@ static bool plan_servers(struct up_plan *plan, const struct args *args, const ch
 	char json[] = "--log-format=json";
 	if (starts(setting(settings, "log_format"), "json")) /* it may come from the settings file */
 		ENSURE(say_choose_format("up", 1, (char *const[]){ json }));
-	if (!is_set("HILLOCKD_DATA") && strcmp(data.text, DEFAULT_DATA) == 0) {
+	if (!is_chosen(settings, "data")) {
 		data = path_of(dir, "data", "");
 		add(&plan->broker, "--data=%s", data.text);
 	} else if (strcmp(data.text, dir) == 0) {
@@ -203,7 +210,8 @@ bool up_plan_make(struct up_plan *plan, const struct args *args, const char *dir
 	struct buf settings = { 0 };
 	plan->socket_url = path_of("unix:/", dir, "/socket");
 	add(&plan->broker, "hillockd");
-	if (!is_set("HILLOCKD_CONFIG"))
+	const char *file = getenv("HILLOCKD_CONFIG");
+	if (!file || !file[0])
 		add(&plan->broker, "--config=-%s/hillockd.conf", dir);
 	bool good = print_config(&plan->broker, &settings) && plan_servers(plan, args, dir, (const char *)settings.data);
 	buf_free(&settings);

@@ -37,6 +37,7 @@ LABEL org.opencontainers.image.title="Hillock" \
       org.opencontainers.image.version="0.3.0" \
       org.opencontainers.image.licenses="Apache-2.0 AND GPL-2.0-or-later"
 ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
+    HILLOCKD_CONFIG=-/var/lib/hillock/hillockd.conf \
     HILLOCK_URL=unix:///var/lib/hillock/socket
 USER 10001:10001
 VOLUME /var/lib/hillock

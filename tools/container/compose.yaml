@@ -32,7 +32,7 @@ services:
       timeout: 4s
       start_period: 5m
 
-  # Creates the principal "worker" through the admin socket, and saves a token for it. Later runs change nothing.
+  # Creates the principal "worker" through the admin socket, and saves a token for it. Later runs replace it only if it is refused.
   worker-token:
     <<: *hillock
     depends_on:
@@ -49,7 +49,8 @@ services:
       - |
         umask 077
         hillock principal show worker >/dev/null 2>&1 || hillock principal add worker
-        test -s /var/lib/hillock/worker.token || hillock token add worker >/var/lib/hillock/worker.token
+        file=/var/lib/hillock/worker.token
+        test -s $$file && hillock queue ls --token-file $$file >/dev/null 2>&1 || hillock token add worker >$$file
 
   worker:
     <<: *hillock
