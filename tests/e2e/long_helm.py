@@ -144,7 +144,7 @@ def values_that_cannot_work_are_refused(scratch: pathlib.Path) -> None:
                          (EVERYTHING | {"gateway": {"enabled": False}}, "gateway.enabled"),
                          ({"tls": {"existingSecret": "a", "extraNames": ["b"]}}, "extraNames"),
                          ({"tls": {"extraNames": ["192.0.2.7"]}}, "extraNames"), ({"settings": {"tls_verify": "required"}}, "lock out"),
-                         ({"settings": {"cluster_relay": False}}, "cluster_advertise")):
+                         ({"service": {"nodePort": 30334}}, "service.type"), ({"settings": {"cluster_relay": False}}, "cluster_advertise")):
         done = helm("template", "hillock", CHART, values=values)
         equal(done.returncode, 1, f"the exit code with {values}")
         contains(done.stderr, word)

@@ -18,6 +18,11 @@
 {{- end }}
 {{- end }}
 
+{{- range $key, $service := dict "service" .Values.service "gateway.service" .Values.gateway.service }}
+{{- if and $service.nodePort (eq $service.type "ClusterIP") }}
+{{- fail (printf "%s.nodePort needs %s.type NodePort or LoadBalancer" $key $key) }}
+{{- end }}
+{{- end }}
 {{- if and .Values.ingress.enabled (not .Values.gateway.enabled) }}
 {{- fail "ingress.enabled needs gateway.enabled: the Ingress leads to the gateway" }}
 {{- end }}

@@ -82,6 +82,7 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/hillock}
             - {name: run, mountPath: /run/hillock}
+            - {name: tmp, mountPath: /tmp}
             - {name: tls, mountPath: /etc/hillock/tls, readOnly: true}
             - {name: admin, mountPath: /etc/hillock/admin, readOnly: true}
             {{- if gt $replicas 1 }}
@@ -92,6 +93,7 @@ spec:
             {{- end }}
       volumes:
         - {name: run, emptyDir: {medium: Memory, sizeLimit: 1Mi}}
+        - {name: tmp, emptyDir: {}}
         - name: tls
           secret:
             secretName: {{ include "hillock.tlsSecret" . | quote }}
