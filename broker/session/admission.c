@@ -10,10 +10,11 @@
 #include "conn_tls.h"
 #include "feature.h"
 #include "sysevent.h"
+#include "wire/base/token.h"
 
 #include <arpa/inet.h>
 
-enum { SOURCES = 1 << 14, WINDOW = 8, PENALTY_FIRST_MS = 500 };
+enum { SOURCES = 1 << 14, WINDOW = 8, PENALTY_FIRST_MS = 500, LONG_TOKEN = 32 };
 
 struct source {
 	uint64_t key;          /* 0 = free */
@@ -250,10 +251,35 @@ static void fade(const struct shard *s, struct source *x)
 	x->failed_ms += faded * (uint64_t)s->config.login_penalty_max_ms;
 }
 
-static bool names_a_peer(struct shard *s, const struct frame *frame)
+/* Every generated token is. One from admin_token_file may not be, and white space in it does not count. */
+static bool is_long(struct span token)
+{
+	size_t count = 0;
+	for (size_t i = 0; i < token.len; i++)
+		count += !memchr(TOKEN_SPACE, token.data[i], sizeof TOKEN_SPACE - 1);
+	return count >= LONG_TOKEN;
+}
+
+/* The penalty slows down guessing. A certificate or a long token cannot be guessed at any speed. */
+static bool has_strong_credentials(const struct conn *c, const struct msg_hello *m)
+{
+	struct credentials with = { .token = m->token, .uid = -1 };
+	struct who who;
+	if (m->token.len == 0 && m->peer.len == 0)
+		with.certificate = door_origin(c).certificate;
+	else if (!is_long(m->token))
+		return false;
+	return access_login(c->s->state.access, &with, c->s->clock.wall_ms, &who) == ERR_OK && who.kind == WHO_PRINCIPAL;
+}
+
+/* Clients behind one load balancer share an address, and a gateway on this machine is judged by the address of each caller. */
+static bool is_exempt(const struct conn *c, const struct frame *frame)
 {
 	char text[128];
-	return frame->kind == FRAME_HELLO && msg_decode(frame, &s->answer, text) == ERR_OK && s->answer.hello.peer.len > 0;
+	struct msg *m = &c->s->answer;
+	if (frame->kind != FRAME_HELLO || msg_decode(frame, m, text) != ERR_OK)
+		return false;
+	return (m->hello.peer.len > 0 && door_origin(c).near) || has_strong_credentials(c, &m->hello);
 }
 
 bool door_may_login(const struct conn *c, const struct frame *hello, uint32_t *retry_ms)
@@ -261,7 +287,7 @@ bool door_may_login(const struct conn *c, const struct frame *hello, uint32_t *r
 	struct shard *s = c->s;
 	const struct source *x = source_of(c);
 	*retry_ms = 0;
-	if (c->local || s->clock.now_ms >= x->closed_until_ms || (door_origin(c).near && names_a_peer(s, hello)))
+	if (c->local || s->clock.now_ms >= x->closed_until_ms || is_exempt(c, hello))
 		return true;
 	*retry_ms = (uint32_t)MIN_OF(x->closed_until_ms - s->clock.now_ms, UINT32_MAX);
 	s->counters.logins_held_total++;

@@ -119,8 +119,11 @@ def the_leader_sees_the_certificate_user_and_address_of_a_relayed_client(scratch
     worker.wait_for("this client is not trusted any more")
 
     wait_until(lambda: login(cluster, first, "127.0.0.8", token="wrong") == "RESOURCE_EXHAUSTED" and
-               login(cluster, second, "127.0.0.8", token=token) == "RESOURCE_EXHAUSTED", "the address is held back at every node")
-    equal(login(cluster, first, "127.0.0.9", token=token), "later", "another address at the same follower")
+               login(cluster, second, "127.0.0.8", token="wrong") == "RESOURCE_EXHAUSTED", "the address is held back at every node")
+    equal(login(cluster, first, "127.0.0.9", token="wrong"), "PERMISSION", "another address at the same follower")
+    forged = token[:-1] + ("1" if token[-1] == "0" else "0")
+    wait_until(lambda: [login(cluster, first, "127.0.0.8", token=t) for t in (forged, token, forged)] ==
+               ["RESOURCE_EXHAUSTED", "later", "RESOURCE_EXHAUSTED"], "a valid token passes while its address is held back")
     cluster.end("abc", signal.SIGTERM)
 
 
