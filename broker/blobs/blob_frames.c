@@ -56,6 +56,7 @@ static void blobs_figures(struct shard *s, struct figures *o)
 {
 	put_blobs(o, s);
 	put_backend(s, o);
+	blob_health_figures(s->blobs, o);
 }
 
 static void blobs_welcome(const struct shard *s, struct msg_welcome *m)

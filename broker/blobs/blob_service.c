@@ -10,6 +10,7 @@ static void tick(struct shard *s, struct timer *t)
 	struct blob_desk *d = s->blobs;
 	uploads_tick(d);
 	outage_tick(d);
+	blob_health_tick(d);
 	d->due = true;
 	timer_set(s, t, s->clock.now_ms + TICK_MS);
 }

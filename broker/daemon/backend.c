@@ -5,6 +5,7 @@
 #include "backend.h"
 
 #include "lookup.h"
+#include "storage/blob/blob_s3_health.h"
 #include "storage/log/segment.h"
 #include "wire/base/system_ca.h"
 
@@ -42,6 +43,43 @@ enum err backend_start(const struct config *c, struct blob_backend *b, uint64_t 
 	if (c->blob_backend != CONFIG_BLOBS_S3)
 		return ERR_OK;
 	return blob_s3_start(b, store, text) == 0 ? ERR_OK : ERR_IO;
+}
+
+static void check_ended(struct backend_check *check, enum err code, const char *text)
+{
+	check->done = true;
+	if (code == ERR_OK)
+		NOTE(check->note, NOTE_INFO, "blobs", "s3_checked", NOTE_STR("text", "this node can list the bucket"));
+	else
+		NOTE(check->note, NOTE_WARN, "blobs", "s3_check_failed", NOTE_STR("code", err_name(code)), NOTE_STR("text", text));
+}
+
+static void check_listed(struct blob_job *job, enum err code)
+{
+	check_ended(job->ctx, code, job->text);
+}
+
+void backend_check_start(struct backend_check *check, const struct config *c, struct io *io, struct note *note)
+{
+	char text[256];
+	if (c->blob_backend != CONFIG_BLOBS_S3 || c->cluster_count == 0)
+		return;
+	*check = (struct backend_check){ .job = { .done = check_listed, .ctx = check }, .note = note };
+	enum err e = backend_open(c, io, &check->backend, text);
+	if (e == ERR_OK)
+		e = backend_start(c, check->backend, 0, text); /* a new node does not know its store's number yet */
+	if (e == ERR_OK)
+		blob_s3_probe(check->backend, &check->job);
+	else
+		check_ended(check, e, text);
+}
+
+void backend_check_free(struct backend_check *check, bool cancel)
+{
+	if (!check->backend || !(check->done || cancel))
+		return;
+	check->backend->v->free(check->backend);
+	check->backend = NULL;
 }
 
 void backend_dir_of(const char *path, char out[LIMIT_TEXT_BYTES])

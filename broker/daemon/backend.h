@@ -3,6 +3,7 @@
 #pragma once
 
 #include "broker/settings/config.h"
+#include "log_lines.h"
 #include "sandbox.h"
 
 #include "storage/blob/blob.h"
@@ -12,6 +13,18 @@
 enum err backend_open(const struct config *c, struct io *io, struct blob_backend **out, char text[256]) MUST_CHECK;
 /* Lets it go to work, behind the sandbox: its thread inherits that. ERR_OK, or ERR_IO with text. */
 enum err backend_start(const struct config *c, struct blob_backend *b, uint64_t store, char text[256]) MUST_CHECK;
+
+/* A cluster node uses S3 only while it leads. So that wrong settings show before a takeover, it lists the bucket once at startup. */
+struct backend_check {
+	struct blob_backend *backend; /* NULL = no check is running */
+	struct blob_job job;
+	struct note *note;
+	bool done;
+};
+/* Starts the check if the backend is S3, and logs its result later. Call it behind the sandbox. */
+void backend_check_start(struct backend_check *check, const struct config *c, struct io *io, struct note *note);
+/* Frees a check that is done, or with `cancel` any check. Do not call it from inside io_reap. */
+void backend_check_free(struct backend_check *check, bool cancel);
 
 enum { BACKEND_PATHS = 20 };
 /* What it needs of the file system once it is at work; how many. */

@@ -152,6 +152,7 @@ struct process {
 	uint16_t ports[CONFIG_LISTEN_MAX];
 	struct io *io;
 	struct blob_backend *blobs; /* NULL = none */
+	struct backend_check s3_check;
 	uint64_t store;      /* number of the store */
 	struct io_beacon *beacon; /* NULL = it does not announce itself */
 	uint64_t found_as;   /* what the beacon answers with; 0 while it does not lead */
@@ -424,6 +425,7 @@ static void close_all(struct process *p)
 	if (p->node)
 		node_close(p->node);
 	close_shard(p, p->shard);
+	backend_check_free(&p->s3_check, true);
 	io_beacon_close(p->beacon);
 	tls_ctx_unref(p->tls);
 	certs_free_key(&p->key);
@@ -506,6 +508,7 @@ static void run_turns(struct process *p)
 		if (io_now_ns(p->io) >= check_ns) {
 			check_data(p, dir);
 			host_reap_orphans();
+			backend_check_free(&p->s3_check, false);
 			enum file_news news = p->tls ? file_watch_look(&p->tls_files) : FILES_SAME;
 			if (news != FILES_SAME)
 				(void)reload_tls(p, news == FILES_RETRY, text);
@@ -741,6 +744,7 @@ static int run_broker(struct args *args)
 	if (e == ERR_OK) {
 		share_sockets(&process);
 		say_ready(c, process.ports);
+		backend_check_start(&process.s3_check, c, io, note);
 	} else {
 		code = exit_of(e);
 		stop(&process);

@@ -67,6 +67,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} has less than 14 days left."
+      - alert: HillockBlobStoreFailing
+        expr: >-
+          hillock_blob_s3_reads_failing_since_seconds + hillock_blob_s3_writes_failing_since_seconds
+          + hillock_blob_s3_listings_failing_since_seconds + hillock_blob_s3_objects_missing > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The S3 blob store of {{ $labels.instance }} is failing. See hillock doctor and the broker's log."
       - alert: HillockClusterAtRisk
         expr: hillock_cluster_may_lose == 0 and hillock_cluster_leads == 1
         for: 5m

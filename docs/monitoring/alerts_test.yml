@@ -161,3 +161,20 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations: {summary: "The cluster that a leads stops if one more node fails. See hillock cluster show."}
+  - interval: 1m
+    input_series:
+      - {series: 'hillock_blob_s3_reads_failing_since_seconds{instance="a"}', values: 0x60}
+      - {series: 'hillock_blob_s3_writes_failing_since_seconds{instance="a"}', values: 0 60x60}
+      - {series: 'hillock_blob_s3_listings_failing_since_seconds{instance="a"}', values: 0x60}
+      - {series: 'hillock_blob_s3_objects_missing{instance="a"}', values: 0x60}
+      - {series: 'hillock_blob_s3_reads_failing_since_seconds{instance="b"}', values: 0x60}
+      - {series: 'hillock_blob_s3_writes_failing_since_seconds{instance="b"}', values: 0x60}
+      - {series: 'hillock_blob_s3_listings_failing_since_seconds{instance="b"}', values: 0x60}
+      - {series: 'hillock_blob_s3_objects_missing{instance="b"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: HillockBlobStoreFailing, eval_time: 2m}
+      - alertname: HillockBlobStoreFailing
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations: {summary: "The S3 blob store of a is failing. See hillock doctor and the broker's log."}

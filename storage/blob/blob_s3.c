@@ -144,6 +144,7 @@ static void carry_out(struct s3 *s3, struct s3_task *t)
 	case S3_READ: s3_on_read(s3, t); break;
 	case S3_CLOSE: s3_on_close(s3, t); break;
 	case S3_REMOVE:
+	case S3_PROBE:
 	case S3_LIST:
 	case S3_LIST_MORE: s3_on_list(s3, t); break;
 	}
@@ -291,6 +292,11 @@ static void list_blobs(struct blob_backend *b, struct blob_job *job, void (*each
 	hand_over(CONTAINER_OF(b, struct s3, b), t);
 }
 
+void blob_s3_probe(struct blob_backend *b, struct blob_job *job)
+{
+	hand_over(CONTAINER_OF(b, struct s3, b), task_new(S3_PROBE, job));
+}
+
 static enum err presign(struct blob_backend *b, const struct blob_key *key, bool put, uint32_t seconds, char *out, size_t room)
 {
 	struct s3 *s3 = CONTAINER_OF(b, struct s3, b);
@@ -342,6 +348,14 @@ static void stats(struct blob_backend *b, struct blob_backend_stats *out)
 	const struct s3 *s3 = CONTAINER_OF(b, struct s3, b);
 	*out = (struct blob_backend_stats){ figure(&s3->requests), figure(&s3->retries), figure(&s3->failed), figure(&s3->sent),
 					    figure(&s3->received), figure(&s3->memory) };
+}
+
+void blob_s3_health(struct blob_backend *b, struct s3_health *out)
+{
+	struct s3 *s3 = CONTAINER_OF(b, struct s3, b);
+	(void)pthread_mutex_lock(&s3->lock);
+	*out = s3->health;
+	(void)pthread_mutex_unlock(&s3->lock);
 }
 
 bool blob_s3_writes_fail(struct blob_backend *b)

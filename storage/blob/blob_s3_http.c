@@ -245,7 +245,13 @@ static void over(struct s3_req *r, CURLcode res, bool stalled)
 		return;
 	}
 	bool again = (v.again && r->tries + 1 < r->s3->c.tries) || is_waited_out(r, v.code);
-	if (again && (!r->again || r->again(r))) {
+	bool wanted = !again || !r->again || r->again(r); /* false: an idle stream was cut */
+	if (wanted) {
+		(void)pthread_mutex_lock(&r->s3->lock);
+		s3_health_record(r, v.code, again);
+		(void)pthread_mutex_unlock(&r->s3->lock);
+	}
+	if (again && wanted) {
 		uint64_t pause = backoff_ns(r);
 		r->tries++;
 		r->keys_renewed = false;

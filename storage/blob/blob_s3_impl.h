@@ -15,6 +15,7 @@
 #include <stdatomic.h>
 
 #include "wire/base/sha256.h"
+#include "blob_s3_health.h"
 #include "blob_s3_outage.h"
 #include "blob_s3_sign.h"
 
@@ -30,6 +31,7 @@ struct s3_req;
 
 enum s3_verb {
 	S3_CREATE, S3_WRITE, S3_FINISH, S3_FORGET, S3_ABANDON, S3_OPEN, S3_READ, S3_CLOSE, S3_REMOVE, S3_LIST, S3_LIST_MORE, S3_CHECK,
+	S3_PROBE,
 };
 
 struct s3_found { uint64_t number, size; };
@@ -65,6 +67,13 @@ struct s3_task *s3_tasks_take(struct s3_tasks *list); /* NULL: empty */
 /* How the io calls back. Outlives the backend where a post is under way when that is freed. */
 struct s3_door { struct io_post post; struct s3 *s3; };
 
+/* What decides when a failing kind of request has recovered. */
+struct s3_failure {
+	bool moved_data;        /* a PUT or GET has failed, so a successful POST or HEAD proves nothing */
+	bool listed_since;      /* listings have worked meanwhile, so this is not an outage of the whole store */
+	uint64_t refused_bytes; /* a body of this size got HTTP 413, so a smaller one proves nothing */
+};
+
 struct s3 {
 	struct blob_backend b; /* first */
 
@@ -82,6 +91,7 @@ struct s3 {
 	struct s3_tasks todo, done;
 	bool posted, stop;
 	struct s3_keys keys;
+	struct s3_health health;
 	CURLM *multi;            /* its wake-up is called from both */
 
 	_Atomic uint64_t requests, retries, failed, sent, received, memory; /* figures */
@@ -92,6 +102,7 @@ struct s3 {
 	struct s3_req *waiting, **waiting_end, *active;
 	uint32_t active_count;
 	uint64_t jitter;
+	struct s3_failure failures[S3_KINDS];
 	struct blob_writer *writers, *room_first, *room_last;
 	struct blob_reader *readers;
 	struct s3_lister *listers;
@@ -164,6 +175,9 @@ bool s3_number_of(const struct s3 *s3, const char *key, uint64_t *number);
 /* Appends NAME=VALUE, encoded, to the query. */
 void s3_query(struct s3_req *r, const char *name, const char *value);
 void s3_target(const struct s3 *s3, bool of_bucket, uint64_t number, struct buf *path); /* the path of an URL, encoded */
+
+/* Records how a try has ended (blob_s3_health.c). Hold the lock. The request is in no list, and `tries` excludes this try. */
+void s3_health_record(const struct s3_req *r, enum err code, bool retried);
 
 /* One try (blob_s3_try.c): into `active`, and out of it. */
 void s3_try_begin(struct s3_req *r);

@@ -305,7 +305,7 @@ static void object_listed(struct s3_lister *l)
 	if (l->any_key) {
 		l->task->got = l->seen; /* blob_s3_store_is_empty */
 		s3_req_text(r, "the bucket has no such object%s", l->seen ? "" : ", nor any other of this store");
-		end(l, ERR_NOT_FOUND, r->text);
+		end(l, l->task->verb == S3_PROBE ? ERR_OK : ERR_NOT_FOUND, r->text);
 		return;
 	}
 	if (!l->seen) {
@@ -361,7 +361,8 @@ void s3_on_list(struct s3 *s3, struct s3_task *t)
 	if (t->verb == S3_LIST_MORE) {
 		l->task = t;
 		next_page(l);
-	} else if (t->verb == S3_LIST) {
+	} else if (t->verb == S3_LIST || t->verb == S3_PROBE) {
+		l->one = l->any_key = t->verb == S3_PROBE;
 		ask(l);
 	} else {
 		l->one = true;

@@ -1,4 +1,5 @@
 /* storage/blob/blob_s3_none.c: a build without libcurl: there is no S3, and whoever asks for it is told. */
+#include "blob_s3_health.h"
 #include "blob_s3_outage.h"
 
 #include <errno.h>
@@ -33,4 +34,15 @@ bool blob_s3_writers_wait(struct blob_backend *b)
 {
 	(void)b;
 	return false;
+}
+
+void blob_s3_health(struct blob_backend *b, struct s3_health *out)
+{
+	(void)b;
+	*out = (struct s3_health){ .successes = 0 };
+}
+
+void blob_s3_probe(struct blob_backend *b, struct blob_job *job)
+{
+	(void)b, (void)job;
 }

@@ -9,7 +9,9 @@ import os
 import pathlib
 import random
 import re
+import signal
 import subprocess
+import time
 
 import s3_server
 from broker import Broker, BUILD, HILLOCK, HILLOCKD, Process, Skip, WAIT_S, contains, equal, main, wait_until
@@ -191,7 +193,83 @@ def the_place_of_a_blob_is_its_key_in_the_bucket(scratch: pathlib.Path) -> None:
     equal([client.expect("BLOB_DATA")["place"]], [f"s3://bucket/{key}" for key in bucket.store.objects], "its place")
 
 
+def blob_store_row(broker: Broker) -> tuple[str, str, int]:
+    """The state and detail of doctor's row, and its exit status."""
+    done = broker.run("doctor", "-o", "json", status=None)
+    row = next((row for row in json.loads(done.stdout) if row["check"] == "blob store"), None)
+    equal(row is not None, True, "doctor has a row for the blob store")
+    return row["state"], row["detail"], done.returncode
+
+
+def a_result_that_a_proxy_refuses_is_reported_until_it_is_stored(scratch: pathlib.Path) -> None:
+    bucket = Bucket(scratch)
+    broker = Broker(scratch / "data", **{**bucket.settings, "blob_grace": "1h"})
+    digest = content(scratch / "small", 1000)
+    content(scratch / "big", MIB)
+    broker.run("blob", "put", scratch / "small")
+    equal(blob_store_row(broker)[0], "ok", "a working store")
+    bucket.fault(mode="proxy", status=413, method="PUT")
+    broker.worker("t.Big", f"cat {scratch}/big")
+    task = broker.ask("submit", "t.Big", "--payload", "x", "--retention", "1h")["id"]
+    broker.wait_for(f"warn blobs s3_failing requests=writes .*bytes={MIB} .*HTTP 413")
+    broker.run("blob", "get", digest, "-f", scratch / "out")
+    state, detail, status = blob_store_row(broker)
+    equal((state, "writes" in detail, "reads" in detail, status), ("fail", True, False, 3), f"doctor after a successful read: {detail}")
+    stats = broker.ask("stats")
+    equal(0 <= stats["time_seconds"] - stats["blob_s3_writes_failing_since_seconds"] < WAIT_S, True, "since when writes fail")
+    bucket.fault()
+    equal(broker.ask("task", "wait", task, "--file", scratch / "out")["state"], "done", "the task")
+    broker.wait_for("info blobs s3_recovered requests=writes")
+    equal((blob_store_row(broker)[0], broker.text.count("s3_failing")), ("ok", 1), "doctor, and the number of warnings")
+
+
+def a_small_write_does_not_hide_that_large_ones_are_refused(scratch: pathlib.Path) -> None:
+    bucket = Bucket(scratch)
+    broker = Broker(scratch / "data", **bucket.settings)
+    content(scratch / "small", 1000)
+    content(scratch / "big", MIB)
+    bucket.fault(mode="proxy", status=413, method="PUT", body="<Error><Code>TooLarge</Code></Error>")
+    broker.run("blob", "put", scratch / "big", status=None)
+    bucket.fault()
+    for name, state in ("small", "fail"), ("big", "ok"):
+        broker.run("blob", "put", scratch / name)
+        equal(blob_store_row(broker)[0], state, f"doctor after a {name} write")
+
+
+def an_idle_broker_notices_the_end_of_an_outage(scratch: pathlib.Path) -> None:
+    bucket = Bucket(scratch)
+    broker = Broker(scratch / "data", **bucket.settings)
+    broker.wait_for("info blobs swept")
+    content(scratch / "in", 1000)
+    bucket.fault(mode="403")
+    broker.run("blob", "put", scratch / "in", status=None)
+    broker.wait_for("s3_failing requests=listings .*AccessDenied")
+    equal(blob_store_row(broker)[0], "fail", "doctor")
+    bucket.fault()
+    broker.wait_for("s3_recovered requests=writes")
+    equal(blob_store_row(broker)[0], "ok", "doctor, without another write")
+
+
+def a_follower_with_a_wrong_secret_warns_at_startup(scratch: pathlib.Path) -> None:
+    bucket = Bucket(scratch)
+    (scratch / "wrong").write_text(f"aws_access_key_id = {bucket.store.keys['id']}\naws_secret_access_key = mistyped\n")
+    cluster = Cluster(scratch, **bucket.settings).start("a").start("b", blob_s3_credentials=f'"{scratch}/wrong"')
+    cluster.says("a", "info blobs s3_checked")
+    cluster.says("b", "warn blobs s3_check_failed")
+    equal(("SignatureDoesNotMatch" in cluster.said("b"), "mistyped" in cluster.said("b")), (True, False), "the cause, and no secret")
+    cluster.end("ab", signal.SIGTERM)
+
+
+def task_why_shows_a_delay_as_a_date(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    task = broker.ask("submit", "t.Later", "--payload", "x", "--delay", "1h")["id"]
+    row = next(row for row in broker.ask("task", "why", task) if row["reason"] == "delayed")
+    contains(row["sentence"], time.strftime("until %F %T", time.localtime(row["at_ms"] // 1000)))
+
+
 main([a_wrong_region_and_too_much_for_one_url_are_named, the_nodes_of_a_cluster_share_the_bucket,
       a_file_goes_in_as_a_task_and_comes_out_as_a_result, a_file_much_larger_than_memory_goes_the_same_way,
       uploads_cut_off_by_kill_9_leave_nothing_in_the_bucket, an_outage_slows_blobs_and_nothing_else,
-      the_place_of_a_blob_is_its_key_in_the_bucket])
+      the_place_of_a_blob_is_its_key_in_the_bucket, a_result_that_a_proxy_refuses_is_reported_until_it_is_stored,
+      a_small_write_does_not_hide_that_large_ones_are_refused, an_idle_broker_notices_the_end_of_an_outage,
+      a_follower_with_a_wrong_secret_warns_at_startup, task_why_shows_a_delay_as_a_date])

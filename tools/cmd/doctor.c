@@ -241,6 +241,48 @@ static void look_disk(struct doctor *d)
 	    *full > 0 ? ": no new tasks are taken" : "");
 }
 
+/* Seconds since this kind of request to S3 started failing; negative if it is not failing. */
+static double s3_failing_for(const struct doctor *d, const char *kind, double now)
+{
+	char name[64];
+	(void)snprintf(name, sizeof name, "blob_s3_%s_failing_since_seconds", kind);
+	const double *since = figure(d, name);
+	return since && *since > 0 ? fmax(0, now - *since) : -1;
+}
+
+static void look_blob_store(struct doctor *d)
+{
+	enum { SILENT_WARN_S = 45, SILENT_FAIL_S = 90 }; /* the broker probes every 30 s */
+	static const char *const kinds[] = { "writes", "reads", "listings", "deletes" };
+	const double *now = figure(d, "time_seconds"), *success = figure(d, "blob_s3_last_success_seconds");
+	const double *missing = figure(d, "blob_s3_objects_missing");
+	if (d->stats_code == HLK_OK && !figure(d, "blob_s3_requests_total"))
+		return;
+	if (!now || !success || !missing) {
+		row(d, "blob store", "skip", "%s", d->stats_code == HLK_OK ? "this broker does not report on S3" : "only an administrator may ask");
+		return;
+	}
+	char failing[256] = "";
+	bool serious = *missing > 0; /* failing deletes only waste space */
+	for (size_t i = 0; i < COUNT_OF(kinds); i++) {
+		const double seconds = s3_failing_for(d, kinds[i], *now);
+		const size_t used = strlen(failing);
+		if (seconds < 0)
+			continue;
+		(void)snprintf(failing + used, sizeof failing - used, "%s%s for %.0f s", used ? ", " : "", kinds[i], seconds);
+		serious = serious || strcmp(kinds[i], "deletes") != 0;
+	}
+	const double silent = fmax(0, *now - *success);
+	if (failing[0])
+		row(d, "blob store", serious ? "fail" : "warn", "S3 requests are failing: %s; s3_failing in the broker's log has the cause", failing);
+	else if (*missing > 0)
+		row(d, "blob store", "fail", "the existing blobs were not found in S3; check blob_s3_endpoint, blob_s3_bucket and blob_s3_prefix");
+	else if (*success <= 0)
+		row(d, "blob store", "warn", "S3 has not answered yet");
+	else
+		row(d, "blob store", silent > SILENT_FAIL_S ? "fail" : silent > SILENT_WARN_S ? "warn" : "ok", "S3 last answered %.0f s ago", silent);
+}
+
 static void look_io(struct doctor *d)
 {
 	const double *epoll = figure(d, "io_backend_epoll"), *forced = figure(d, "io_backend_forced"), *error = figure(d, "io_uring_errno");
@@ -426,6 +468,7 @@ static int doctor_run(struct cli *cli)
 		look_credentials(d);
 		look_clock(d);
 		look_disk(d);
+		look_blob_store(d);
 		look_io(d);
 		look_cluster(d);
 		look_damage(d);

@@ -1,6 +1,8 @@
 /* tools/cmd/why.c: `hillock task why`: what keeps a task from being worked on. */
 #include "commands.h"
 
+#include <time.h>
+
 static json_t *row_json(const struct hlk_why_row *row)
 {
 	json_t *object = json_object();
@@ -22,6 +24,16 @@ static json_t *row_json(const struct hlk_why_row *row)
 	if (row->at_ms)
 		cli_set(object, "at_ms", cli_integer(row->at_ms));
 	return object;
+}
+
+/* In local time, as `task show` prints it. */
+static void explain_time(const char *word, uint64_t ms, char out[1024])
+{
+	const time_t seconds = (time_t)(ms / 1000);
+	struct tm parts;
+	char date[64];
+	if (localtime_r(&seconds, &parts) && strftime(date, sizeof date, "%F %T", &parts) > 0)
+		(void)snprintf(out, 1024, "%s %s.%03u", word, date, (unsigned)(ms % 1000));
 }
 
 /* One sentence for people. */
@@ -56,7 +68,7 @@ static void explain(const struct hlk_why_row *row, char out[1024])
 	else if (strcmp(row->reason, "unreadable") == 0)
 		(void)snprintf(out, 1024, "task %llu in front cannot be read from the disk", (unsigned long long)row->task);
 	else if (strcmp(row->reason, "delayed") == 0 || strcmp(row->reason, "expires") == 0)
-		(void)snprintf(out, 1024, "at %llu ms since 1970", (unsigned long long)row->at_ms);
+		explain_time(strcmp(row->reason, "delayed") == 0 ? "until" : "at", row->at_ms, out);
 }
 
 static void why_row(const struct hlk_why_row *row, void *ctx)
