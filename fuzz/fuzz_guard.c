@@ -2,6 +2,8 @@
  *
  * Properties: a host holds nothing that parts a URL; an address is printed as it is read; nothing that a caller writes in front of its
  * proxy's word changes who it is; the broker is never shown a token that is trimmed to nothing. */
+#include <ctype.h>
+
 #include "text.h"
 #include "tools/gateway/guard_text.h"
 
@@ -37,7 +39,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	ENSURE(!net_read(text, &net) || (net.bits <= 128 && nets_have(&net, 1, &net.ip)));
 	ENSURE(!origin_host(text) || !strchr(origin_host(text), '/'));
 	ENSURE(token_fault(bytes) || strlen(text) == size);
-	ENSURE(strpbrk(token_shown(text), "-h") && (token_end_ms(text) == UINT64_MAX || token_shown(text) == text));
+	const char *visible = token_shown(text);
+	while (*visible && !isgraph((uint8_t)*visible))
+		visible++;
+	ENSURE(*visible && (token_end_ms(text) == UINT64_MAX || token_shown(text) == text));
 	as_forwarded(bytes);
 	free(text);
 	return 0;

@@ -119,5 +119,8 @@ uint64_t token_end_ms(const char *token)
 
 const char *token_shown(const char *token)
 {
-	return token && (strstr(token, "hlk1_") || strstr(token, "hla1_") || strlen(token) >= TOKEN_PLAIN_MIN) ? token : "-";
+	size_t visible = 0;
+	for (const char *c = token; c && *c; c++)
+		visible += isgraph((uint8_t)*c) != 0;
+	return token && (strstr(token, "hlk1_") || strstr(token, "hla1_") || visible >= TOKEN_PLAIN_MIN) ? token : "-";
 }
