@@ -67,7 +67,7 @@ struct realm *realm_new(struct scene *scene)
 	r->link.up = up;
 	r->link.down = down;
 	r->link.frame = frame;
-	link_open(&r->link, scene, "realm", r);
+	link_open_at(&r->link, scene, "realm", r, -1); /* it runs before a growing cluster has added its other nodes */
 	return r;
 }
 
