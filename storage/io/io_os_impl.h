@@ -176,6 +176,7 @@ struct os_driver {
 	void (*stop_accepting)(struct os *os, struct os_listener *l);            /* cancels the accept or the timer of `l` */
 };
 
+/* The two back ends. Each returns a constant table. */
 const struct os_driver *uring_driver(void);
 const struct os_driver *epoll_driver(void);
 
