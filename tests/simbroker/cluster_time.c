@@ -42,11 +42,14 @@ static int64_t doubt_ms(const struct cluster_time *t)
 	return (int64_t)t->jumps_ms + (t->skewed ? 2 * SKEW_MS : 0) + (t->jumps_ms || t->skewed || t->wrong ? LATE_MS : 0);
 }
 
-/* It has heard a leader, or each node that can have voted for it had. */
+/* It has heard a leader, or each node that can have voted for it had. The only voter leads without hearing anybody, like a single node. */
 static bool could_know(const struct machine *m)
 {
 	const struct cluster_time *t = &m->cluster->time;
-	bool others = true;
+	const struct raft_members *members = log_members(m->shard->log);
+	bool others = false;
+	for (uint32_t i = 0; i < members->count; i++)
+		others = others || (members->at[i].votes && members->at[i].id != m->node->state.id);
 	for (int i = 0; i < m->cluster->count; i++)
 		others = others && (i == m->number || (t->told_ns[i] && t->told_ns[i] < t->started_ns[m->number]));
 	return t->told_ns[m->number] || others;
