@@ -152,14 +152,19 @@ HARMS = [lambda data: (data / "identity").unlink(), lambda data: (data / "vote")
          lambda data: active_segment(data).unlink(), lambda data: replace(active_segment(data)), empty]
 
 
+def losses_noticed(cluster, name):
+    """A read that misses a segment before the periodic check does gets it repaired in place."""
+    return cluster.said(name).count("files_lost") + cluster.said(name).count("is whole again")
+
+
 def a_leader_that_loses_any_file_comes_back(scratch):
     cluster = led_by_a(scratch)
     for done, harm in enumerate(HARMS):
         cluster.fill("t.Kept", 10)
         name = cluster.whole()
-        noticed = cluster.said(name).count("files_lost")
+        noticed = losses_noticed(cluster, name)
         harm(scratch / name)
-        wait_until(lambda name=name, before=noticed: cluster.said(name).count("files_lost") > before, f"{name} notices harm {done}")
+        wait_until(lambda name=name, before=noticed: losses_noticed(cluster, name) > before, f"{name} notices harm {done}")
         cluster.whole()
         cluster.end(name)
         cluster.start(name).whole()
