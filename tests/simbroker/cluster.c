@@ -181,7 +181,7 @@ void cluster_open(struct cluster *x)
 	x->scene->nodes = x->count;
 	x->scene->binds = true;
 	x->scene->leader = LEADER_NONE;
-	x->keep_bytes = scene_one_in(x->scene, 2) ? 0 : 64 << 20;
+	x->keep_bytes = scene_one_in(x->scene, 2) ? x->keep_bytes : 64 << 20; /* 0, unless the caller has set it */
 	x->frail = x->seed % 16 == 1 ? 0 : (int)sim_rand_below(x->scene->world, (uint64_t)x->count); /* 0: the node that lists only itself */
 	members_plan(x);
 	for (int i = 0; i < x->count; i++) {

@@ -306,6 +306,8 @@ void slow_links_run(const struct sim_options *options, struct sim_result *result
 	draw(x, options->seed, kind, result);
 	if (options->trace)
 		sim_trace_to(x->scene.world, stdout);
+	if (x->relayed) /* with cluster_keep = 0 a follower that lags needs a snapshot, and installing that disconnects its clients */
+		x->cluster.keep_bytes = 64 << 20;
 	cluster_open(&x->cluster);
 	await(x, is_whole, 0, "forming");
 	client_open(x, &x->ticker, "ticker", 1, -1);
