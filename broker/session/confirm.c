@@ -10,8 +10,9 @@
 #include "audit.h"
 #include "session.h"
 #include "sysevent.h"
+#include "wire/msg/late_ack.h"
 
-enum { ANSWER_ITEMS_MAX = 4096, UNCHANGED_MAX = 1 << 16 };
+enum { ANSWER_ITEMS_MAX = 4096, UNCHANGED_MAX = 1 << 16, LATE_ACKS_MAX = 16 };
 
 void confirm_push(struct shard *s, const struct pending *p)
 {
@@ -208,6 +209,8 @@ static void encode_reported(struct conn *c)
 	}
 	msg_encode_reported(conn_out(c), &m);
 	traffic_of(c)->reported.len = 0;
+	traffic_of(c)->acks_due_ms = 0;
+	conn_touch(c);
 }
 
 static void count_reported(struct session *session, const struct reported_item *items, uint32_t count)
@@ -235,6 +238,35 @@ void confirm_reported(struct conn *c, const struct reported_item *items, uint32_
 		done += part;
 	}
 	conn_touch(c);
+}
+
+static bool may_wait(const struct pending *p, const struct reported_item *items, uint32_t count)
+{
+	const struct conn *c = p->conn;
+	const uint64_t proposed_ms = p->proposed_ns / 1000000;
+	const bool pinged_since = (uint32_t)(c->pinged_ms - proposed_ms) <= c->s->clock.now_ms - proposed_ms;
+	if (c->closing || pinged_since || c->s->stop.stage != STOP_NOT || c->traffic->reported.len / sizeof *items + count > LATE_ACKS_MAX)
+		return false;
+	for (uint32_t i = 0; i < count; i++)
+		if (items[i].code != ERR_OK)
+			return false;
+	return count > 0;
+}
+
+void confirm_reported_late(const struct pending *p, const struct reported_item *items, uint32_t count)
+{
+	struct conn *c = p->conn;
+	if (!may_wait(p, items, count)) {
+		confirm_reported(c, items, count);
+		return;
+	}
+	struct traffic *tr = traffic_of(c);
+	count_reported(c->session, items, count);
+	buf_append(&tr->reported, items, count * sizeof *items);
+	if (tr->acks_due_ms != 0)
+		return;
+	tr->acks_due_ms = c->s->clock.now_ms + LATE_ACK_MS - WHEEL_TICK_MS; /* a timer may fire one tick late */
+	timer_sooner(c->s, &c->timer, tr->acks_due_ms);
 }
 
 static void encode_signals(struct conn *c)

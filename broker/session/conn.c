@@ -176,6 +176,10 @@ static void conn_timer(struct shard *s, struct timer *t)
 	if (c->in_ms + 1000 < now)
 		traffic_shrink(c);
 	uint64_t next = now + beat;
+	if (c->traffic->acks_due_ms > now)
+		next = MIN_OF(next, c->traffic->acks_due_ms);
+	else if (c->traffic->acks_due_ms != 0)
+		conn_touch(c);
 	if (c->traffic->frame_ms)
 		next = MIN_OF(next, c->traffic->frame_ms + s->config.frame_ms);
 	if (c->slowed)

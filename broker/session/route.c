@@ -36,6 +36,7 @@ static enum err on_hello(const struct request *r)
 static enum err on_ping(const struct request *r)
 {
 	struct msg *m = &r->c->s->answer;
+	r->c->pinged_ms = (uint32_t)r->c->s->clock.now_ms;
 	m->kind = FRAME_PONG;
 	m->ping.echo = r->msg->ping.echo;
 	msg_encode(conn_out(r->c), m, r->frame->correlation, NULL, 0);

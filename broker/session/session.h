@@ -61,6 +61,7 @@ struct traffic {
 	struct chain_node at_door; /* admission.c: among those without a session */
 	uint64_t deadline_ms;    /* of the handshake, or of the close */
 	uint64_t slow_until_ms;
+	uint64_t acks_due_ms;    /* when delayed acknowledgements in `reported` are sent at the latest; 0 = none are delayed */
 	uint64_t confirm_producer;
 	size_t in_need;
 	uint32_t handshake_bytes;
@@ -103,6 +104,7 @@ struct conn {
 	uint32_t refs;           /* proposals that name it */
 	uint32_t source;         /* admission.c: where it comes from */
 	uint32_t asked;          /* hold.c: when it got a confirm or a task that it has not answered yet; wraps; 0 = it has */
+	uint32_t pinged_ms;      /* when its last PING arrived; wraps */
 	uint16_t gap;            /* how long that usually takes; 0 = not known */
 	bool awaited : 1;        /* a write waits for that answer */
 	uint8_t ahead : 4;       /* counts down from a submit that came before the one in front was confirmed */
@@ -295,6 +297,8 @@ void confirm_runs(struct conn *c, uint64_t producer, const struct confirm_run *r
 /* One that is refused at a limit: there is no room before `wait_ms` have passed. */
 void confirm_refused(struct conn *c, uint64_t producer, const struct confirm_run *run, const char *text, uint64_t wait_ms);
 void confirm_reported(struct conn *c, const struct reported_item *items, uint32_t count);
+/* The same for a report whose client is not waiting: the items are sent with the next frame, or after LATE_ACK_MS. */
+void confirm_reported_late(const struct pending *p, const struct reported_item *items, uint32_t count);
 void confirm_applied(struct shard *s, const struct log_record *record, const struct applied *applied);
 void confirm_encode(struct conn *c); /* answer queues -> frames */
 /* REPLY, at once; and when the records of a change were applied. */

@@ -519,6 +519,7 @@ void shard_stop(struct shard *s)
 	for (struct conn *c = s->conns.first; c; c = c->next) {
 		if (c->closing)
 			continue;
+		confirm_encode(c);
 		s->answer.kind = FRAME_GOODBYE;
 		s->answer.goodbye = (struct msg_goodbye){ .code = ERR_UNAVAILABLE, .text = span_str("the broker is stopping"),
 						       .retry_after_ms = s->config.stop_retry_ms };

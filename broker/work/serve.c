@@ -7,6 +7,7 @@
 #include "broker/session/permit.h"
 #include "broker/tasks/flow/flow.h"
 #include "broker/tasks/outage.h"
+#include "wire/msg/late_ack.h"
 #include "work.h"
 
 /* Returns which entry is refused, from 1; 0 = none. */
@@ -83,6 +84,20 @@ static void report_applied(struct shard *s, struct pending *p, const struct appl
 {
 	(void)s;
 	confirm_reported(p->conn, applied->reported, applied->reported_count);
+}
+
+static void report_applied_late(struct shard *s, struct pending *p, const struct applied *applied)
+{
+	(void)s;
+	confirm_reported_late(p, applied->reported, applied->reported_count);
+}
+
+static bool allows_late_ack(const struct msg_report *m)
+{
+	for (uint32_t i = 0; i < m->count; i++)
+		if (m->items[i].verb != REPORT_START && (m->items[i].verb != REPORT_COMPLETE || !(m->items[i].flags & REPORT_FLAG_LATE_ACK)))
+			return false;
+	return true;
 }
 
 /* A result or yield that names a blob which this session may not use must be refused like one that names no blob. Returns the payload,
@@ -162,6 +177,7 @@ enum err on_report(const struct request *r)
 	if (tasks_holder_through(holder))
 		hold_answered(c);
 	if (records > 0)
-		confirm_push(s, &(struct pending){ .applied = report_applied, .origin = APPLIED_REPORT, .records = records, .conn = c });
+		confirm_push(s, &(struct pending){ .applied = allows_late_ack(m) ? report_applied_late : report_applied,
+						   .origin = APPLIED_REPORT, .records = records, .conn = c });
 	return ERR_OK;
 }

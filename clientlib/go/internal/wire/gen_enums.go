@@ -211,6 +211,7 @@ const (
 	ReportFlagBlob      = 2
 	ReportFlagReference = 4
 	ReportFlagPauseKey  = 8
+	ReportFlagLateAck   = 16
 )
 
 const (

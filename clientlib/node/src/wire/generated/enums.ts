@@ -105,6 +105,7 @@ export const ReportFlag = {
   Blob: 2,
   Reference: 4,
   PauseKey: 8,
+  LateAck: 16,
 } as const;
 export type ReportFlag = (typeof ReportFlag)[keyof typeof ReportFlag];
 
