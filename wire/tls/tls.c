@@ -67,8 +67,10 @@ struct tls *tls_new(struct tls_ctx *ctx, const char *server_name)
 	t->ctx = tls_ctx_ref(ctx);
 	t->forgotten.size = ctx->ocsp.len;
 	t->hello_seen = !ctx->server; /* of a client until it has a ticket */
+	tls_ctx_lock(ctx);
 	t->wolf = wolfSSL_new(ctx->wolf);
 	bool good = t->wolf && prepare(t, server_name);
+	tls_ctx_unlock(ctx);
 	tls_heap_leave();
 	if (good)
 		return t;
@@ -80,9 +82,11 @@ void tls_free(struct tls *t)
 {
 	if (!t)
 		return;
+	tls_ctx_lock(t->ctx);
 	if (t->wolf)
 		wolfSSL_free(t->wolf);
 	tls_heap_forgotten(&t->forgotten, buf_span(&t->ctx->ocsp));
+	tls_ctx_unlock(t->ctx);
 	tls_peer_unref(t->peer);
 	tls_peer_unref(t->ticket_peer);
 	tls_ctx_unref(t->ctx);
@@ -131,8 +135,12 @@ static void opened(struct tls *t)
 		tls_fail(t, NO_PEER_CERT);
 }
 
+/* wolfSSL keeps the request for a stapled response in the context, so such handshakes take turns. */
 static void handshake(struct tls *t)
 {
+	const bool staples = t->ctx->ocsp.len > 0;
+	if (staples)
+		tls_ctx_lock(t->ctx);
 	tls_heap_enter();
 	tls_heap_watch(t->forgotten.size > 0 && !t->hello_seen ? &t->forgotten : NULL);
 	int got = t->ctx->server ? wolfSSL_accept(t->wolf) : wolfSSL_connect(t->wolf);
@@ -142,6 +150,8 @@ static void handshake(struct tls *t)
 		tls_fail(t, wolfSSL_get_error(t->wolf, got));
 	tls_heap_watch(NULL);
 	tls_heap_leave();
+	if (staples)
+		tls_ctx_unlock(t->ctx);
 }
 
 size_t tls_read(struct tls *t, void *out, size_t room)

@@ -26,12 +26,25 @@ static const char *suites(void)
 }
 
 /* One that trusts nobody and shows nothing. NULL: wolfSSL lacks memory, or a suite or group of ours. */
+void tls_ctx_lock(const struct tls_ctx *ctx)
+{
+	ENSURE(!ctx->server || pthread_mutex_lock((pthread_mutex_t *)(uintptr_t)&ctx->lock) == 0);
+}
+
+void tls_ctx_unlock(const struct tls_ctx *ctx)
+{
+	ENSURE(!ctx->server || pthread_mutex_unlock((pthread_mutex_t *)(uintptr_t)&ctx->lock) == 0);
+}
+
 static struct tls_ctx *context(bool server)
 {
 	int groups[] = { WOLFSSL_ECC_X25519, WOLFSSL_ECC_SECP256R1 };
 	struct tls_ctx *ctx = calloc(1, sizeof *ctx);
 	ENSURE(ctx != NULL);
 	atomic_init(&ctx->refs, 1);
+	pthread_mutexattr_t recursive;
+	ENSURE(pthread_mutexattr_init(&recursive) == 0 && pthread_mutexattr_settype(&recursive, PTHREAD_MUTEX_RECURSIVE) == 0);
+	ENSURE(pthread_mutex_init(&ctx->lock, &recursive) == 0 && pthread_mutexattr_destroy(&recursive) == 0);
 	ctx->server = server;
 	WOLFSSL_CTX *wolf = ctx->wolf = wolfSSL_CTX_new(server ? wolfTLSv1_3_server_method() : wolfTLSv1_3_client_method());
 	if (wolf && wolfSSL_CTX_set_cipher_list(wolf, suites()) == WOLFSSL_SUCCESS &&
@@ -293,6 +306,7 @@ void tls_ctx_unref(struct tls_ctx *ctx)
 		wolfSSL_CTX_free(ctx->wolf);
 	buf_free(&ctx->ocsp);
 	buf_free(&ctx->alone);
+	ENSURE(pthread_mutex_destroy(&ctx->lock) == 0);
 	free(ctx);
 }
 

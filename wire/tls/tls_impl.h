@@ -3,6 +3,7 @@
 
 #include "tls.h"
 
+#include <pthread.h>
 #include <stdatomic.h>
 #include <wolfssl/options.h>
 #include <wolfssl/ssl.h>
@@ -13,7 +14,7 @@ enum { TLS_PEERS = 4096, TLS_PEER_KEPT_BYTES = 8192, TLS_TICKET_KEYS = 2, TLS_PE
 
 /* A chain of certificates that a client has shown, as bytes: each with its size (u32) before it, the client's own first. */
 struct tls_peer {
-	uint32_t refs;
+	_Atomic uint32_t refs;
 	uint8_t id[TLS_PEER_ID_BYTES]; /* SHA-256 of the chain */
 	uint8_t kind;                  /* enum tls_name_kind */
 	char name[TLS_NAME_BYTES + 1];
@@ -35,7 +36,8 @@ struct tls_ctx {
 	struct buf ocsp;
 	struct buf alone;        /* tls_anchors.c: certificates that vouch for themselves alone: each with its size (u32) before it */
 	uint64_t expires;        /* seconds since 1970 */
-	/* Of servers; one thread at a time. */
+	/* Of servers. */
+	pthread_mutex_t lock;    /* recursive; guards the members below, and all of a handshake that may staple */
 	WOLFSSL_CTX *judge;      /* the same trust and revocations, for second looks; NULL: clients show no certificates */
 	struct tls_peer **peers; /* TLS_PEERS by the first bytes of their id: those that tickets may name; none is larger
 				  * than TLS_PEER_KEPT_BYTES */
@@ -98,7 +100,10 @@ void tls_peer_unref(struct tls_peer *peer);
 /* 0: a handshake with these certificates would be taken now. Else wolfSSL's error. */
 int tls_judge(const struct tls_ctx *ctx, const struct tls_peer *peer);
 
-/* tls_ctx.c: ERR_INVALID_INPUT with text; `code` is wolfSSL's, or 0. */
+/* tls_ctx.c: these do nothing for a client. */
+void tls_ctx_lock(const struct tls_ctx *ctx);
+void tls_ctx_unlock(const struct tls_ctx *ctx);
+/* ERR_INVALID_INPUT with text; `code` is wolfSSL's, or 0. */
 enum err tls_bad(char text[256], const char *what, int code) MUST_CHECK;
 
 /* tls_anchors.c. Those that vouch for themselves alone are added to `alone`. */

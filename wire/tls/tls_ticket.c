@@ -95,7 +95,10 @@ static int on_ticket(WOLFSSL *wolf, unsigned char name[WOLFSSL_TICKET_NAME_SZ], 
 {
 	struct tls *t = wolfSSL_GetIOReadCtx(wolf);
 	(void)arg;
-	return sealing ? seal(t, name, iv, mac, at, size, out) : unseal(t, name, iv, mac, at, size, out);
+	tls_ctx_lock(t->ctx);
+	int result = sealing ? seal(t, name, iv, mac, at, size, out) : unseal(t, name, iv, mac, at, size, out);
+	tls_ctx_unlock(t->ctx);
+	return result;
 }
 
 bool tls_tickets_begin(struct tls_ctx *ctx)

@@ -135,12 +135,14 @@ static bool refused(int good, const WOLFSSL_X509_STORE_CTX *store)
 static int judge_client(struct tls *t, const WOLFSSL_X509_STORE_CTX *store)
 {
 	tls_peer_unref(t->peer);
+	tls_ctx_lock(t->ctx);
 	t->peer = peer_of(t->ctx, store);
-	if (!t->peer)
-		return MEMORY_E;
-	t->peer->refs++;
-	drop_key(t->ctx, store->current_cert);
-	return 0;
+	if (t->peer) {
+		t->peer->refs++;
+		drop_key(t->ctx, store->current_cert);
+	}
+	tls_ctx_unlock(t->ctx);
+	return t->peer ? 0 : MEMORY_E;
 }
 
 /* Of an issuer that was shown: wolfSSL looks at the purposes of the last certificate alone. */
@@ -205,7 +207,11 @@ int tls_judge(const struct tls_ctx *ctx, const struct tls_peer *peer)
 
 enum err tls_recheck(const struct tls *t, const struct tls_ctx *ctx, char text[128])
 {
-	int got = t->peer ? tls_judge(ctx, t->peer) : 0;
+	if (!t->peer)
+		return ERR_OK;
+	tls_ctx_lock(ctx);
+	int got = tls_judge(ctx, t->peer);
+	tls_ctx_unlock(ctx);
 	const char *reason = tls_reason(got);
 	if (got == 0 || got == ASN_AFTER_DATE_E || got == ASN_BEFORE_DATE_E || got == CRL_MISSING || got == CRL_CERT_DATE_ERR ||
 	    got == MEMORY_E)
