@@ -296,6 +296,8 @@ void host_get_cost(int statm, struct host_cost *out)
 	struct rusage usage;
 	if (getrusage(RUSAGE_SELF, &usage) == 0)
 		out->cpu_seconds = seconds_of(usage.ru_utime) + seconds_of(usage.ru_stime);
+	if (getrusage(RUSAGE_THREAD, &usage) == 0)
+		out->thread_seconds = seconds_of(usage.ru_utime) + seconds_of(usage.ru_stime);
 	char text[128];
 	unsigned long long pages;
 	ssize_t len = statm < 0 ? -1 : pread(statm, text, sizeof text - 1, 0);

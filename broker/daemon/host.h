@@ -79,6 +79,7 @@ int host_open_statm(void);
 
 struct host_cost {
 	double cpu_seconds;      /* user and system, this process */
+	double thread_seconds;   /* the same, of the calling thread */
 	uint64_t resident_bytes; /* 0 = not known */
 };
 void host_get_cost(int statm, struct host_cost *out); /* statm: from host_open_statm */

@@ -15,13 +15,13 @@
 #include "broker/settings/config_parts.h"
 #include "early_log.h"
 #include "host.h"
+#include "io_setup.h"
 #include "log_lines.h"
 #include "lookup.h"
 #include "offline.h"
 #include "own_address.h"
 #include "own_name.h"
 #include "sandbox.h"
-#include "broker/links/link.h"
 #include "broker/session/session.h"
 #include "broker/web/series.h"
 #include "broker/web/web.h"
@@ -354,11 +354,12 @@ static void close_blobs(struct process *p)
 	p->blobs = NULL;
 }
 
-static void shard_cost(void *ctx, double *cpu_seconds, double *resident_bytes)
+static void shard_cost(void *ctx, double *cpu_seconds, double *main_thread_seconds, double *resident_bytes)
 {
 	struct host_cost cost;
 	host_get_cost(((const struct process *)ctx)->statm, &cost);
 	*cpu_seconds = cost.cpu_seconds;
+	*main_thread_seconds = cost.thread_seconds;
 	*resident_bytes = (double)cost.resident_bytes;
 }
 
@@ -567,8 +568,9 @@ static int prepare(const struct config *c, struct process *p)
 		NOTE(&p->note, NOTE_ERROR, "main", "refused", NOTE_STR("text", text));
 		return exit_of(e);
 	}
-	uint64_t files = host_raise_files(c->conns_max + web_conns(c) + FILES_BESIDE_CONNS);
-	if (files < c->conns_max + web_conns(c) + FILES_BESIDE_CONNS)
+	const uint64_t wanted = c->conns_max + web_conns(c) + FILES_BESIDE_CONNS + (uint64_t)config_io_threads(c) * IO_THREAD_FILES;
+	const uint64_t files = host_raise_files(wanted);
+	if (files < wanted)
 		NOTE(&p->note, NOTE_WARN, "main", "few_files", NOTE_U64("limit", files), NOTE_U64("conns_max", c->conns_max));
 	if (!sandbox_uid(c->gateway_user[0] ? c->gateway_user : "hillock-gateway", &p->gateway_uid) && c->gateway_user[0])
 		NOTE(&p->note, NOTE_WARN, "main", "settings", NOTE_STR("gateway_user", c->gateway_user), NOTE_STR("text", "user not found"));
@@ -708,13 +710,7 @@ static int run_broker(struct args *args)
 	int code = prepare(c, &process);
 	if (code != EXIT_GOOD)
 		return code;
-	struct io_os_config io_config = { .dir = c->data, .backend = (enum io_backend)c->io_backend,
-					  .conns_max = (uint32_t)c->conns_max + web_conns(c) + (c->cluster_count > 0 ? LINKS_MAX : 0),
-					  .recv_buffers = (uint32_t)c->recv_buffers,
-					  .recv_buffer_bytes = (uint32_t)c->recv_buffer_bytes,
-					  .socket_bytes = config_socket_bytes(c),
-					  .spin_us = (uint32_t)c->spin_us };
-	int res = io_os_open(&io_config, &io, text);
+	int res = io_setup_open(c, web_conns(c), &io, text);
 	if (res != 0) {
 		NOTE(note, NOTE_ERROR, "main", "refused", NOTE_STR("text", text));
 		return exit_of(res == -ENOMEM || res == -ENFILE ? ERR_MEMORY : ERR_IO);
@@ -742,6 +738,7 @@ static int run_broker(struct args *args)
 	const bool confined = confine(c, note);
 	io_os_confined(io);
 	e = confined && (process.node || start_blobs(&process)) ? start_beacon(&process) : ERR_INVALID_INPUT;
+	e = e != ERR_OK ? e : io_setup_threads(c, io, note);
 	if (e == ERR_OK) {
 		share_sockets(&process);
 		say_ready(c, process.ports);

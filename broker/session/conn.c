@@ -443,7 +443,7 @@ static void on_received(void *owner, void *ctx, struct span bytes)
 	uint64_t frames = s->counters.frames_in_total;
 	c->in_ms = s->clock.now_ms;
 	s->counters.bytes_in_total += bytes.len;
-	if (c->tls)
+	if (c->encrypts)
 		conn_tls_received(c, bytes);
 	else
 		conn_plain(c, bytes);
@@ -533,7 +533,7 @@ static void send_next(struct conn *c)
 		s->idle = true;
 		return;
 	}
-	if (c->tls) {
+	if (c->encrypts) {
 		conn_tls_fill(c);
 		if (c->close_started) /* it broke */
 			return;

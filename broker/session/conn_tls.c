@@ -5,14 +5,15 @@
  *    records. What was wrapped must be sent; a part of PART_BYTES, or a little more, at a time.
  * 3. When certificates are read again, every session's are judged by the new ones: some of them each turn. A handshake that began before is
  *    judged when it is done.
- * 4. How the end came is told apart: close_notify is an end, an end of stream without it may have cut something off. */
+ * 4. How the end came is told apart: close_notify is an end, an end of stream without it may have cut something off.
+ * 5. With I/O threads the io runs the session, and this file only handles its events. */
 #include "conn_tls.h"
 
 #include "feature.h"
 #include "permit.h"
 
 enum { RECHECKS_A_TURN = 16 };
-enum { PART_BYTES = 64 * TLS_RECORD_BYTES, HANDSHAKE_BYTES = 64 << 10 };
+enum { PART_BYTES = 64 * TLS_RECORD_BYTES };
 
 struct conn_tls {
 	struct tls *tls;        /* NULL: nothing has come yet */
@@ -21,13 +22,17 @@ struct conn_tls {
 	struct buf plain;       /* is being wrapped */
 	size_t plain_from, handshake_bytes;
 	uint32_t reloads;       /* of shard.tls_reloads: by which certificates it was judged */
-	bool open;
+	struct tls *open;       /* the session, ours or the io's, once its handshake is done */
 };
+
+static io_tls_fn on_tls;
 
 void conn_tls_begin(struct conn *c)
 {
+	struct io *io = c->s->io;
 	c->tls = zalloc(sizeof *c->tls);
-	c->tls->ctx = tls_ctx_ref(c->s->tls.ctx);
+	c->encrypts = !io->v->offload_tls || !io->v->offload_tls(io, c->io, c->s->tls.ctx, on_tls);
+	c->tls->ctx = c->encrypts ? tls_ctx_ref(c->s->tls.ctx) : NULL;
 	c->tls->reloads = c->s->tls.reloads;
 }
 
@@ -35,7 +40,7 @@ static void free_session(struct conn_tls *t)
 {
 	tls_free(t->tls);
 	tls_ctx_unref(t->ctx);
-	t->tls = NULL;
+	t->tls = t->open = NULL;
 	t->ctx = NULL;
 	buf_free(&t->plain);
 	t->plain_from = 0;
@@ -49,6 +54,7 @@ void conn_tls_free(struct conn *c)
 	free(c->tls->principal);
 	free(c->tls);
 	c->tls = NULL;
+	c->encrypts = false;
 }
 
 struct span conn_tls_principal(const struct conn *c)
@@ -59,12 +65,14 @@ struct span conn_tls_principal(const struct conn *c)
 size_t conn_tls_queued(const struct conn *c)
 {
 	const struct conn_tls *t = c->tls;
-	return t ? t->plain.len - t->plain_from + (t->tls ? tls_out(t->tls)->len : 0) : 0;
+	return c->encrypts ? t->plain.len - t->plain_from + (t->tls ? tls_out(t->tls)->len : 0) : 0;
 }
 
 size_t conn_tls_memory(const struct conn *c)
 {
 	const struct conn_tls *t = c->tls;
+	if (t && !c->encrypts)
+		return MIN_OF(c->traffic->out.len + c->traffic->sending.len, (size_t)IO_TLS_SEND_BYTES);
 	return t ? t->plain.cap + (t->tls ? tls_out(t->tls)->cap : 0) : 0;
 }
 
@@ -92,7 +100,7 @@ static bool recheck(struct conn *c)
 	if (!t || !t->open || t->reloads == s->tls.reloads || c->closing || c->gone)
 		return false;
 	t->reloads = s->tls.reloads;
-	if (tls_recheck(t->tls, s->tls.ctx, text) == ERR_OK)
+	if (tls_recheck(t->open, s->tls.ctx, text) == ERR_OK)
 		return true;
 	s->counters.tls_distrusted_total++;
 	(void)snprintf(why, sizeof why, "TLS: this client is no longer trusted: %s", text);
@@ -131,30 +139,57 @@ void conn_tls_gone(struct conn *c)
 
 /* ---- in ---- */
 
-static void opened(struct conn *c)
+static void opened(struct conn *c, struct tls *session, bool resumed)
 {
 	char name[TLS_NAME_BYTES + 1];
 	struct shard *s = c->s;
-	c->tls->open = true;
+	c->tls->open = session;
 	s->counters.tls_handshakes_total++;
-	s->counters.tls_resumed_total += tls_resumed(c->tls->tls) ? 1 : 0;
-	if (tls_peer_name(c->tls->tls, name) != TLS_NAME_NONE) {
+	s->counters.tls_resumed_total += resumed ? 1 : 0;
+	if (tls_peer_name(session, name) != TLS_NAME_NONE) {
 		c->tls->principal = strdup(name);
 		ENSURE(c->tls->principal != NULL);
 	}
 	(void)recheck(c);
 }
 
-static void failed(struct conn *c)
+static void failed(struct conn *c, enum err code, const char *text)
 {
 	struct shard *s = c->s;
-	const struct tls *t = c->tls->tls;
 	if (!c->tls->open)
 		s->counters.tls_failed_total++;
 	if (!c->session)
 		s->counters.handshakes_failed_total++;
-	shard_note(s, SHARD_INFO, "tls", "failed", "peer=%s code=%s text=%s", c->peer, err_name(tls_failure(t)), tls_failure_text(t));
+	shard_note(s, SHARD_INFO, "tls", "failed", "peer=%s code=%s text=%s", c->peer, err_name(code), text);
 	conn_close(c); /* the alert is still sent */
+}
+
+static void truncated(struct conn *c)
+{
+	c->s->counters.tls_truncated_total++;
+	shard_note(c->s, SHARD_INFO, "tls", "truncated", "peer=%s text=the stream ended without close_notify", c->peer);
+}
+
+static void on_tls(void *conn_ctx, enum io_tls_event event, const struct io_tls_info *info)
+{
+	struct conn *c = conn_ctx;
+	shard_time(c->s);
+	if (c->closing)
+		return;
+	switch (event) {
+	case IO_TLS_OPENED:
+		opened(c, info->session, info->resumed);
+		break;
+	case IO_TLS_FAILED:
+		failed(c, info->failure, info->failure_text);
+		break;
+	case IO_TLS_ENDED:
+		conn_close(c);
+		break;
+	case IO_TLS_TRUNCATED:
+		truncated(c);
+		break;
+	}
 }
 
 static bool session_made(struct conn *c)
@@ -181,7 +216,7 @@ void conn_tls_received(struct conn *c, struct span bytes)
 	if (!session_made(c))
 		return;
 	t->handshake_bytes += t->open ? 0 : bytes.len;
-	if (t->handshake_bytes > HANDSHAKE_BYTES) {
+	if (t->handshake_bytes > IO_TLS_HANDSHAKE_BYTES) {
 		s->counters.tls_failed_total++;
 		s->counters.handshakes_failed_total++;
 		conn_abort(c, "the TLS handshake is too large");
@@ -194,7 +229,7 @@ void conn_tls_received(struct conn *c, struct span bytes)
 		uint8_t *into = conn_room(c, &room);
 		got = tls_read(t->tls, into ? into : s->tls.room, room);
 		if (!t->open && tls_phase(t->tls) >= TLS_OPEN && tls_phase(t->tls) != TLS_FAILED)
-			opened(c);
+			opened(c, t->tls, tls_resumed(t->tls));
 		if (got > 0 && into && !c->closing)
 			conn_room_used(c, got);
 		else if (got > 0 && !c->closing)
@@ -204,7 +239,7 @@ void conn_tls_received(struct conn *c, struct span bytes)
 	if (c->closing || c->gone)
 		return;
 	if (tls_phase(t->tls) == TLS_FAILED)
-		failed(c);
+		failed(c, tls_failure(t->tls), tls_failure_text(t->tls));
 	else if (tls_phase(t->tls) == TLS_ENDED)
 		conn_close(c);
 	else if (tls_out(t->tls)->len > 0)
@@ -214,10 +249,8 @@ void conn_tls_received(struct conn *c, struct span bytes)
 void conn_tls_closed(struct conn *c, int res)
 {
 	struct conn_tls *t = c->tls;
-	if (res == 0 && !c->closing && t->tls && tls_truncated(t->tls)) {
-		c->s->counters.tls_truncated_total++;
-		shard_note(c->s, SHARD_INFO, "tls", "truncated", "peer=%s text=the stream ended without close_notify", c->peer);
-	}
+	if (res == 0 && !c->closing && t->tls && tls_truncated(t->tls))
+		truncated(c);
 	free_session(t);
 }
 

@@ -110,6 +110,7 @@ struct conn {
 	uint8_t ahead : 4;       /* counts down from a submit that came before the one in front was confirmed */
 	bool dirty : 1, closing : 1, gone : 1, send_busy : 1, paused : 1;
 	bool close_started : 1, starved : 1, local : 1;
+	bool encrypts : 1;       /* it has TLS, and no I/O thread runs it */
 	bool slowed : 1;         /* not read until slow_until_ms, for its principal is over its rate */
 	char peer[];             /* its address, for people */
 };

@@ -112,7 +112,7 @@ struct shard_config {
 	enum err (*reload)(void *ctx, char text[SHARD_RELOAD_TEXT]);
 	/* What this process has cost so far, for process_cpu_seconds_total and process_resident_bytes of shard_stats. May be NULL:
 	 * then they are left out. */
-	void (*process_stats)(void *ctx, double *cpu_seconds, double *resident_bytes);
+	void (*process_stats)(void *ctx, double *cpu_seconds, double *main_thread_seconds, double *resident_bytes);
 	/* Bytes that the system charges to this process and cannot reclaim. With `trim`, free heap pages are returned first. May be NULL. */
 	uint64_t (*process_memory)(void *ctx, bool trim);
 };

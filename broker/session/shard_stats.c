@@ -32,6 +32,7 @@ static void put_io(struct figures *o, const struct io_choice *backend)
 	figure(o, "io_backend_io_uring", strcmp(backend->name, "io_uring") == 0);
 	figure(o, "io_backend_epoll", strcmp(backend->name, "epoll") == 0);
 	figure(o, "io_backend_forced", backend->forced);
+	figure(o, "io_threads", backend->threads);
 	figure(o, "io_uring_errno", backend->fallback_errno);
 }
 
@@ -185,8 +186,9 @@ uint32_t shard_stats(struct shard *s, struct shard_stat *out, uint32_t max)
 	if (s->config.cluster)
 		s->config.cluster->figures(s, &o);
 	if (s->config.process_stats) {
-		double cpu_seconds = 0, resident_bytes = 0;
-		s->config.process_stats(s->config.ctx, &cpu_seconds, &resident_bytes);
+		double cpu_seconds = 0, main_thread_seconds = 0, resident_bytes = 0;
+		s->config.process_stats(s->config.ctx, &cpu_seconds, &main_thread_seconds, &resident_bytes);
+		figure(&o, "main_thread_cpu_seconds_total", main_thread_seconds);
 		figure(&o, "process_cpu_seconds_total", cpu_seconds);
 		figure(&o, "process_resident_bytes", resident_bytes);
 	}

@@ -108,6 +108,11 @@ static enum err set_text(struct config *c, const struct config_key *k, const cha
 	return ERR_OK;
 }
 
+static bool in_range(const struct config_key *k, uint64_t number)
+{
+	return (number >= k->min && number <= k->max) || (k->type == CONFIG_INT_OR_AUTO && number == CONFIG_AUTO);
+}
+
 enum err config_take(struct config *c, const struct config_key *k, const char *value, char text[256])
 {
 	if (!config_is_number(k))
@@ -116,7 +121,7 @@ enum err config_take(struct config *c, const struct config_key *k, const char *v
 	enum err e = config_value_parse(k->type, value, &number, text);
 	if (e != ERR_OK)
 		return e;
-	if (number < k->min || number > k->max) {
+	if (!in_range(k, number)) {
 		char min[32], max[32];
 		config_value_format(k->type, k->min, min);
 		config_value_format(k->type, k->max, max);
@@ -134,7 +139,7 @@ void config_init(struct config *c)
 		const struct config_key *k = &config_keys[index];
 		char text[256];
 		if (config_is_number(k)) {
-			ENSURE(k->def >= k->min && k->def <= k->max);
+			ENSURE(in_range(k, k->def));
 			*config_number(c, k) = k->def;
 		} else if (k->type != CONFIG_LIST || k->def_text[0]) {
 			ENSURE(set_text(c, k, k->def_text, text) == ERR_OK);

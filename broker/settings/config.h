@@ -78,6 +78,9 @@ uint32_t config_socket_bytes(const struct config *c);
 bool config_fit_summary(struct config *c, enum config_fit why, char out[CONFIG_TEXT]);
 /* What the process takes before anybody has come: its buffers for receiving, batches under way, code. */
 uint64_t config_memory_base(const struct config *c);
+/* The number of I/O threads, with auto resolved, and the memory that they add to config_memory_base. */
+uint32_t config_io_threads(const struct config *c);
+uint64_t config_io_threads_memory(const struct config *c);
 
 /* Checks what concerns more than one key; a default gives way to what was set. Call it after the last change. */
 enum err config_check(struct config *c, char text[CONFIG_TEXT]) MUST_CHECK;

@@ -221,6 +221,8 @@ enum err config_check(struct config *c, char text[CONFIG_TEXT])
 			       as_size(2 * config_memory_base(c), least));
 		return relation(c, "memory_cap", what, text);
 	}
+	if (c->memory_cap_bytes > 0 && config_io_threads_memory(c) > c->memory_cap_bytes / 4)
+		return relation(c, "io_threads", "would use more than a quarter of memory_cap; lower it or recv_buffers, or set it to auto", text);
 	if (c->queue_backoff_max_ms < c->queue_backoff_min_ms)
 		return against(c, "queue_backoff_max", "queue_backoff_min", "must be at least", text);
 	return ERR_OK;

@@ -8,6 +8,7 @@
  * processes in the container, and for tasks that grow after they were accepted. */
 #include "broker/session/defaults.h"
 #include "config_table.h"
+#include "storage/io/io_os.h"
 
 #define BATCH_LEAST ((uint64_t)LIMIT_PAYLOAD_BYTES + LIMIT_META_BYTES) /* holds the largest payload */
 
@@ -65,6 +66,27 @@ uint64_t config_memory_base(const struct config *c)
 {
 	uint64_t code = c->memory_cap_bytes ? MIN_OF(MAX_OF(c->memory_cap_bytes / 8, 6 * MIB), 16 * MIB) : 16 * MIB;
 	return c->recv_buffers * c->recv_buffer_bytes + 2 * c->batch_bytes + code;
+}
+
+uint32_t config_io_threads(const struct config *c)
+{
+	enum { AUTO_MAX = 8 };
+	const uint64_t quota = c->container.cpu_permille, budget = config_memory_budget(c);
+	const uint64_t cores = quota ? MIN_OF(quota / 1000, (uint64_t)c->container.cpus) : c->container.cpus;
+	if (c->io_threads != CONFIG_AUTO)
+		return (uint32_t)c->io_threads;
+	uint64_t count = cores > 2 ? MIN_OF(cores - 1, (uint64_t)AUTO_MAX) : 0;
+	if (budget > 0)
+		count = c->recv_buffers * c->recv_buffer_bytes > budget / 8 ? 0 : MIN_OF(count, budget / (128 * MIB));
+	if (c->tls_cert[0]) /* wolfSSL keeps tables of elliptic curves for each thread */
+		count = MIN_OF(count, c->tls_memory_max_bytes / (32 * MIB));
+	return (uint32_t)count;
+}
+
+uint64_t config_io_threads_memory(const struct config *c)
+{
+	const uint64_t count = config_io_threads(c);
+	return count > 0 ? c->recv_buffers * c->recv_buffer_bytes + count * IO_THREAD_BYTES : 0;
 }
 
 /* Left to itself the kernel buffers megabytes for each slow reader. Above this limit that is less harm than a small window. */

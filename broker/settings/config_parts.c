@@ -11,7 +11,7 @@ struct shard_config shard_config_of(const struct config *c)
 		.broker = "hillockd " HILLOCK_VERSION,
 		.listen = (const char *const *)c->listen,
 		.listen_count = c->listen_count,
-		.memory_base = config_memory_base(c),
+		.memory_base = config_memory_base(c) + config_io_threads_memory(c),
 		.memory_limit = c->container.memory_bytes,
 		.open_memory_max = c->memory_cap_bytes > kill_bytes ? 0 : kill_bytes - kill_bytes / 16,
 		.heartbeat_ms = (uint32_t)(c->cluster_count > 0 ? MIN_OF(c->heartbeat_ms, 2 * c->cluster_election_ms) : c->heartbeat_ms),

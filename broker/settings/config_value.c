@@ -37,6 +37,7 @@ static const char *const *words_of(enum config_type type)
 	case CONFIG_IO: return io_names;
 	case CONFIG_STYLE: return style_names;
 	case CONFIG_INT:
+	case CONFIG_INT_OR_AUTO:
 	case CONFIG_SIZE:
 	case CONFIG_MS:
 	case CONFIG_US:
@@ -50,6 +51,13 @@ enum err config_value_parse(enum config_type type, const char *from, uint64_t *o
 {
 	const char *const *words = words_of(type);
 	char why[UNITS_WHY];
+	if (type == CONFIG_INT_OR_AUTO) {
+		*out = CONFIG_AUTO;
+		if (strcasecmp(from, "auto") == 0 || (units_parse(UNIT_COUNT, from, out, why) && *out != CONFIG_AUTO))
+			return ERR_OK;
+		(void)snprintf(text, 256, "'%.80s' is not a whole number or auto", from);
+		return ERR_INVALID_INPUT;
+	}
 	if (!words) {
 		bool good = units_parse(unit_of(type), from, out, why);
 		if (!good)
@@ -78,5 +86,8 @@ void config_value_format(enum config_type type, uint64_t value, char out[32])
 		(void)snprintf(out, 32, "%s", words[value]);
 		return;
 	}
-	units_format(unit_of(type), value, out);
+	if (type == CONFIG_INT_OR_AUTO && value == CONFIG_AUTO)
+		(void)snprintf(out, 32, "auto");
+	else
+		units_format(unit_of(type), value, out);
 }

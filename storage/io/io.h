@@ -12,6 +12,7 @@
  * io_reap() is the only place that waits. Callbacks run inside it; they may submit and close, never reap. */
 #pragma once
 
+#include "wire/base/err.h"
 #include "wire/base/span.h"
 
 struct io;
@@ -84,7 +85,7 @@ struct io_conn {
 	uint32_t slot, generation;
 };
 
-/* What came in on which listener: its url's scheme. TLS is the owner's work: to the io it is TCP. */
+/* What came in on which listener: its url's scheme. TLS is the owner's work, unless offload_tls takes it. */
 enum io_peer { IO_PEER_TCP, IO_PEER_LOCAL, IO_PEER_TLS };
 
 static inline bool io_url_is_web(const char *url) { return strncmp(url, "http://", 7) == 0 || strncmp(url, "https://", 8) == 0; }
@@ -105,6 +106,29 @@ struct io_net_events {
 	/* A dial has got through. Of one that has not there is `closed` alone. */
 	void (*connected)(void *owner, void *conn_ctx, struct io_conn conn);
 };
+
+/* ---- TLS on an I/O thread ---- */
+
+struct tls;
+struct tls_ctx;
+
+enum {
+	IO_TLS_HANDSHAKE_BYTES = 64 << 10, /* the most that a client may send in its handshake */
+	IO_TLS_SEND_BYTES = 128 << 10,     /* the most of a send that the io holds in encrypted form */
+};
+enum io_tls_event {
+	IO_TLS_OPENED,
+	IO_TLS_FAILED,    /* the owner must close the connection */
+	IO_TLS_ENDED,     /* close_notify has arrived: the same */
+	IO_TLS_TRUNCATED, /* the stream has ended without it; `closed` follows */
+};
+struct io_tls_info {
+	struct tls *session; /* IO_TLS_OPENED: only for tls_peer_name and tls_recheck, until `closed` */
+	bool resumed;        /* IO_TLS_OPENED */
+	enum err failure;    /* IO_TLS_FAILED */
+	char *failure_text;  /* IO_TLS_FAILED */
+};
+typedef void io_tls_fn(void *conn_ctx, enum io_tls_event event, const struct io_tls_info *info);
 
 /* ---- names ---- */
 
@@ -169,6 +193,9 @@ struct io_vtable {
 	void (*pause)(struct io *io, struct io_conn conn, bool paused);
 	/* Starts the close; `closed` follows. abort = drop unsent bytes and reset. */
 	void (*close_conn)(struct io *io, struct io_conn conn, bool abort);
+	/* May be NULL. Call it first thing in an `accepted` that takes the connection. If it returns true, the io runs the server's side of
+	 * TLS: sent and received bytes are plain, `received` has no bytes for a part of a record, and `on_tls` is called inside reap. */
+	bool (*offload_tls)(struct io *io, struct io_conn conn, struct tls_ctx *ctx, io_tls_fn *on_tls);
 	/* The user on the other side of a unix socket, -1 where that is not known. */
 	int64_t (*peer_uid)(struct io *io, struct io_conn conn);
 	/* Queues computation for the helper thread, which is made at the first call. */
@@ -190,6 +217,7 @@ struct io_choice {
 	const char *reason; /* for a log line */
 	bool forced;        /* by the setting io_backend */
 	int fallback_errno; /* why io_uring could not be set up; 0 if it was, or if it was not tried */
+	uint32_t threads;   /* I/O threads */
 };
 
 struct io {

@@ -139,7 +139,7 @@ void epoll_submit(struct io *io, struct io_op *op)
 
 void epoll_splice(struct epoll_io *e, uint32_t slot, struct os_conn *c)
 {
-	const int fd = os_file_get(&e->os, c->pour->file)->fd;
+	const int fd = c->pour->fd;
 	job_start(e, LANE_READ, (struct disk_job){ .tag = os_conn_tag(slot, c, OS_TAG_SEND), .pour = c->pour, .fd = fd, .socket = c->fd });
 }
 

@@ -105,14 +105,14 @@ static int open_backend(const struct io_os_config *config, int wake_fd, struct o
 	}
 	if (err) {
 		(void)snprintf(text, 256, "%s is not available: %.180s%s", driver->name, cause,
-			       config->backend == IO_BACKEND_URING ? "; set io_backend to auto or epoll" : "");
+			       config->backend == IO_BACKEND_URING && config->dir ? "; set io_backend to auto or epoll" : "");
 		return err;
 	}
 	struct os *os = *out;
 	os->driver = driver;
 	os->vtable = vtable_with(driver);
 	memcpy(os->reason, reason, strlen(reason) + 1);
-	os->io = (struct io){ .v = &os->vtable, .backend = { driver->name, os->reason, config->backend != IO_BACKEND_AUTO, fallback_errno } };
+	os->io = (struct io){ .v = &os->vtable, .backend = { driver->name, os->reason, config->backend != IO_BACKEND_AUTO, fallback_errno, 0 } };
 	return 0;
 }
 
@@ -120,14 +120,14 @@ int io_os_open(const struct io_os_config *config, struct io **out, char text[256
 {
 	const uint32_t buffers = config->recv_buffers;
 	struct os *os = NULL;
-	ENSURE(config->dir != NULL && out != NULL);
+	ENSURE(out != NULL);
 	text[0] = '\0';
 	if (buffers == 0 || buffers > 32768 || (buffers & (buffers - 1)) != 0 || config->recv_buffer_bytes == 0) {
 		(void)snprintf(text, 256, "invalid receive buffers: %u of %u bytes", buffers, config->recv_buffer_bytes);
 		return -EINVAL;
 	}
-	const int dir_fd = open(config->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (dir_fd < 0) {
+	const int dir_fd = config->dir ? open(config->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+	if (config->dir && dir_fd < 0) {
 		const int err = -errno;
 		(void)snprintf(text, 256, "data directory %s: %s", config->dir, strerror(-err));
 		return err;
@@ -138,16 +138,19 @@ int io_os_open(const struct io_os_config *config, struct io **out, char text[256
 			(void)snprintf(text, 256, "eventfd: %s", strerror(-err));
 		else
 			(void)close(wake_fd);
-		(void)close(dir_fd);
+		if (dir_fd >= 0)
+			(void)close(dir_fd);
 		return err;
 	}
+	os->config = *config;
 	os->spin_us = config->spin_us;
 	os->socket_bytes = (int)config->socket_bytes;
 	os->dir_fd = dir_fd;
 	os->wake_fd = wake_fd;
 	os->spare_fd = -1;
 	os_net_init(os, config->conns_max);
-	os_reserve_fill(os);
+	if (config->dir)
+		os_reserve_fill(os);
 	*out = &os->io;
 	return 0;
 }

@@ -10,7 +10,7 @@ enum io_backend {
 };
 
 struct io_os_config {
-	const char *dir;            /* data directory; created by the caller */
+	const char *dir;            /* data directory; created by the caller. NULL: for an I/O thread, which has only sockets */
 	enum io_backend backend;
 	uint32_t conns_max;         /* slots for connections */
 	uint32_t recv_buffers;      /* a power of two. epoll has one buffer, and uses this number to bound the reads of one reap */
@@ -25,6 +25,13 @@ int io_os_open(const struct io_os_config *config, struct io **out, char text[256
 /* Call once, right after the process has entered its sandbox. Landlock confines only threads that start later, so this replaces the
  * disk threads that already run. With io_uring it allows the thread for slow synced writes (docs/adr/0016). */
 void io_os_confined(struct io *io);
+
+enum { IO_THREAD_FILES = 2, IO_THREAD_BYTES = 2 << 20 }; /* what each I/O thread needs, apart from its share of the receive buffers */
+
+/* Starts `count` I/O threads (docs/adr/0071), which serve the connections of io.net that are accepted from now on. The caller's thread
+ * still serves up to `local_max` connections without TLS, and runs all callbacks. Call it at most once, inside the sandbox.
+ * Returns how many threads run. If that is less than `count`, `text` has the cause. */
+uint32_t io_os_start_threads(struct io *io, uint32_t count, uint32_t local_max, char text[256]) MUST_CHECK;
 
 /* From now on `everywhere` is asked about the URL of each new TCP listener. If it returns true, the io listens on that port of all IPv4
  * and IPv6 addresses instead of the address of the URL's host. */

@@ -54,7 +54,7 @@ void os_reserve_fill(struct os *os)
 int os_open_below(struct os *os, const char *name, int how)
 {
 	int fd = openat(os->dir_fd, name, how, 0640);
-	if (fd < 0 && (errno == EMFILE || errno == ENFILE) && os->reserve_count > 0) {
+	while (fd < 0 && (errno == EMFILE || errno == ENFILE) && os->reserve_count > 0) { /* another thread may take one first */
 		(void)close(os->reserve[--os->reserve_count]);
 		fd = openat(os->dir_fd, name, how, 0640);
 	}
@@ -211,5 +211,6 @@ void os_files_free(struct os *os)
 	free(os->locks);
 	while (os->reserve_count > 0)
 		(void)close(os->reserve[--os->reserve_count]);
-	(void)close(os->dir_fd);
+	if (os->dir_fd >= 0)
+		(void)close(os->dir_fd);
 }

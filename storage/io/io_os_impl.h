@@ -27,7 +27,8 @@ struct os_pour {
 	struct os_pour *next;     /* in the list of those that are kept */
 	int in, out;              /* of the pipe */
 	unsigned room;
-	int file;
+	const struct os *maker;   /* only this io frees it; an I/O thread borrows it */
+	int file, fd;
 	enum os_pour_step step;
 	uint64_t offset, left;    /* what is not in the pipe yet */
 	unsigned filled;
@@ -46,6 +47,8 @@ enum os_conn_flag {
 	CONN_CANCELLED = 512, /* the cancellation is on its way */
 	CONN_LINK = 1024,
 	CONN_WEB = 2048,
+	CONN_REMOTE = 4096,   /* an I/O thread serves it */
+	CONN_KEPT = 8192,     /* it is one of the few that stay with the owner of the I/O threads */
 };
 
 struct os_conn {
@@ -56,8 +59,12 @@ struct os_conn {
 	uint32_t next, prev;      /* free list, or the list of draining ones */
 	uint32_t linger_ms;       /* when draining began; wraps, only differences count */
 	uint32_t watched;         /* epoll only: the events that fd is registered for */
+	uint32_t thread;          /* CONN_REMOTE: its index */
 	void *ctx;
-	const uint8_t *send_at;
+	union {
+		const uint8_t *send_at;
+		struct thread_conn *remote;
+	};
 	size_t send_left;
 	struct os_pour *pour;     /* the send is one of a file */
 };
@@ -128,6 +135,10 @@ struct os {
 	uint32_t linger_first, linger_last; /* connections that wait for the peer's end, oldest first */
 	bool linger_armed;
 	bool freeing;             /* no callbacks any more */
+
+	/* I/O threads (io_os_threads.c) */
+	struct os_threads *threads; /* NULL: there are none */
+	struct io_os_config config;
 
 	/* listeners (io_os_listen.c) */
 	struct os_listener *listeners;
@@ -203,6 +214,15 @@ static inline struct os_conn *os_slot_at(struct os *os, uint32_t slot)
 	return &os->chunks[slot / OS_CHUNK_CONNS][slot % OS_CHUNK_CONNS];
 }
 
+/* The connection an owner's id names, or NULL where it is gone. */
+static inline struct os_conn *os_conn_get(struct os *os, struct io_conn id)
+{
+	if (id.slot >= os->conns_made)
+		return NULL;
+	struct os_conn *c = os_slot_at(os, id.slot);
+	return (c->flags & CONN_OPEN) && c->generation == id.generation ? c : NULL;
+}
+
 /* io_os.c */
 uint64_t os_now(void);
 
@@ -247,7 +267,8 @@ void os_image(struct io *io, struct io_image *image);
 void os_image_cancel(struct io *io, struct io_image *image);
 
 /* io_os_splice.c */
-int os_pour_new(struct os *os, int fd, int file, uint64_t offset, uint64_t len, struct os_pour **out); /* 0 or -errno */
+void os_pour_prepare_socket(int fd);
+int os_pour_new(struct os *os, int file, uint64_t offset, uint64_t len, struct os_pour **out); /* 0 or -errno */
 /* Takes the result of the current step. 1 = start the next step; 0 = all is sent; else -errno. */
 int os_pour_step(struct os_pour *p, int32_t res);
 void os_pour_free(struct os *os, struct os_pour *p);
@@ -257,6 +278,8 @@ void os_pours_free(struct os *os);
 void os_net_init(struct os *os, uint32_t conns_max);
 void os_net_free(struct os *os); /* drops what is still connected and waits until the back end has let go */
 void os_conn_new(struct os *os, int fd, enum io_peer kind, enum os_owner owner);
+bool os_conn_adopt(struct os *os, int fd, uint16_t flags, void *ctx, struct io_conn *out); /* false: no slot is free, and `fd` is closed */
+void os_slot_give(struct os *os, uint32_t slot);
 void os_conn_dialled(struct os *os, int fd, void *ctx); /* fd: or -errno */
 /* `res` bytes at `bytes`, 0 for the end of the stream, or -errno. `more`: the receive goes on. */
 void os_on_receive(struct os *os, uint64_t tag, const uint8_t *bytes, int32_t res, bool more);
@@ -265,9 +288,16 @@ void os_on_nudge(struct os *os, uint64_t tag);
 void os_on_linger(struct os *os);
 void os_send(struct io *io, struct io_conn conn, struct span bytes);
 int os_send_file(struct io *io, struct io_conn id, int file, uint64_t offset, uint64_t len);
+void os_send_pour(struct os *os, struct io_conn id, struct os_pour *pour); /* the connection is open */
 void os_pause(struct io *io, struct io_conn conn, bool paused);
 void os_close_conn(struct io *io, struct io_conn conn, bool abort);
 int64_t os_peer_uid(struct io *io, struct io_conn id);
+
+/* io_os_threads.c */
+void os_threads_place(struct os *os, struct io_conn id, enum io_peer kind); /* before `accepted`: sets CONN_REMOTE or CONN_KEPT */
+void os_threads_hand_over(struct os *os, struct os_conn *c);                /* after it: the thread gets the socket */
+void os_threads_release(struct os *os, struct os_conn *c);                  /* its slot is being freed */
+void os_threads_stop(struct os *os);                                        /* drops their connections, without callbacks */
 
 /* io_os_dial.c */
 void os_dial(struct io *io, const char *url, void *ctx);

@@ -23,15 +23,6 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-/* The connection an owner's id names, or NULL where it is gone. */
-static struct os_conn *conn_get(struct os *os, struct io_conn id)
-{
-	if (id.slot >= os->conns_made)
-		return NULL;
-	struct os_conn *c = os_slot_at(os, id.slot);
-	return (c->flags & CONN_OPEN) && c->generation == id.generation ? c : NULL;
-}
-
 static const struct io_net_events *events_of(const struct os *os, uint16_t flags)
 {
 	return flags & CONN_LINK ? os->io.links : flags & CONN_WEB ? os->io.web : os->io.net;
@@ -74,10 +65,12 @@ static uint32_t slot_take(struct os *os)
 	return slot;
 }
 
-static void slot_give(struct os *os, uint32_t slot)
+void os_slot_give(struct os *os, uint32_t slot)
 {
 	struct os_conn *c = os_slot_at(os, slot);
 	ENSURE(c->flags & CONN_OPEN && os->conns_open > 0);
+	if (os->threads && c->flags & (CONN_REMOTE | CONN_KEPT))
+		os_threads_release(os, c);
 	uint32_t generation = c->generation + 1;
 	*c = (struct os_conn){ .fd = -1, .generation = generation, .next = os->conn_free };
 	os->conn_free = slot;
@@ -177,7 +170,7 @@ static void finish(struct os *os, uint32_t slot, struct os_conn *c)
 	int res = c->close_res;
 	uint16_t flags = c->flags;
 	(void)close(c->fd);
-	slot_give(os, slot);
+	os_slot_give(os, slot);
 	if (!os->freeing) {
 		os->callbacks++;
 		events_of(os, flags)->closed(owner_of(os, flags), ctx, res);
@@ -229,7 +222,7 @@ void os_on_linger(struct os *os)
 void os_close_conn(struct io *io, struct io_conn id, bool abort)
 {
 	struct os *os = os_of(io);
-	struct os_conn *c = conn_get(os, id);
+	struct os_conn *c = os_conn_get(os, id);
 	if (!c)
 		return;
 	if (abort) { /* the close will reset instead of ending the stream */
@@ -254,7 +247,7 @@ static bool names_a_user(const struct ucred *peer)
 
 int64_t os_peer_uid(struct io *io, struct io_conn id)
 {
-	struct os_conn *c = conn_get(os_of(io), id);
+	struct os_conn *c = os_conn_get(os_of(io), id);
 	struct ucred peer = { .uid = 0 };
 	socklen_t len = sizeof peer;
 	bool known = c && getsockopt(c->fd, SOL_SOCKET, SO_PEERCRED, &peer, &len) == 0 && len == sizeof peer && names_a_user(&peer);
@@ -263,21 +256,29 @@ int64_t os_peer_uid(struct io *io, struct io_conn id)
 
 /* ---- the owner's calls ---- */
 
-void os_conn_dialled(struct os *os, int fd, void *ctx)
+bool os_conn_adopt(struct os *os, int fd, uint16_t flags, void *ctx, struct io_conn *out)
 {
-	uint32_t slot = fd < 0 ? OS_NONE : slot_take(os);
+	uint32_t slot = slot_take(os);
 	if (slot == OS_NONE) {
-		if (fd >= 0)
-			(void)close(fd);
-		os->io.links->closed(os->io.links_owner, ctx, fd < 0 ? fd : -EMFILE);
-		return;
+		(void)close(fd);
+		return false;
 	}
 	struct os_conn *c = os_slot_at(os, slot);
 	c->fd = fd;
-	c->flags = CONN_OPEN | CONN_LINK;
+	c->flags = CONN_OPEN | flags;
 	c->ctx = ctx;
 	recv_arm(os, slot, c);
-	os->io.links->connected(os->io.links_owner, ctx, (struct io_conn){ slot, c->generation });
+	*out = (struct io_conn){ slot, c->generation };
+	return true;
+}
+
+void os_conn_dialled(struct os *os, int fd, void *ctx)
+{
+	struct io_conn id;
+	if (fd >= 0 && os_conn_adopt(os, fd, CONN_LINK, ctx, &id))
+		os->io.links->connected(os->io.links_owner, ctx, id);
+	else
+		os->io.links->closed(os->io.links_owner, ctx, fd < 0 ? fd : -EMFILE);
 }
 
 void os_conn_new(struct os *os, int fd, enum io_peer kind, enum os_owner owner)
@@ -293,14 +294,18 @@ void os_conn_new(struct os *os, int fd, enum io_peer kind, enum os_owner owner)
 	c->fd = fd;
 	c->flags = CONN_OPEN | (owner == OS_LINKS ? CONN_LINK : owner == OS_WEB ? CONN_WEB : 0);
 	struct io_conn id = { slot, c->generation };
+	if (os->threads && owner == OS_NET)
+		os_threads_place(os, id, kind);
 	os->callbacks++;
 	c->ctx = events_of(os, c->flags)->accepted(owner_of(os, c->flags), id, name, kind);
 	if (!c->ctx) {
 		(void)close(fd);
-		slot_give(os, slot);
+		os_slot_give(os, slot);
 		return;
 	}
-	if (!(c->flags & (CONN_PAUSED | CONN_CLOSING)))
+	if (c->flags & CONN_REMOTE)
+		os_threads_hand_over(os, c);
+	else if (!(c->flags & (CONN_PAUSED | CONN_CLOSING)))
 		recv_arm(os, slot, c);
 }
 
@@ -314,7 +319,7 @@ static void send_nothing(struct os *os, uint32_t slot, struct os_conn *c)
 void os_send(struct io *io, struct io_conn id, struct span bytes)
 {
 	struct os *os = os_of(io);
-	struct os_conn *c = conn_get(os, id);
+	struct os_conn *c = os_conn_get(os, id);
 	if (!c)
 		return;
 	ENSURE(!(c->flags & CONN_SEND)); /* one at a time */
@@ -327,29 +332,37 @@ void os_send(struct io *io, struct io_conn id, struct span bytes)
 	send_nothing(os, id.slot, c);
 }
 
+void os_send_pour(struct os *os, struct io_conn id, struct os_pour *pour)
+{
+	struct os_conn *c = os_slot_at(os, id.slot);
+	ENSURE(!(c->flags & CONN_SEND)); /* one at a time */
+	if (c->flags & (CONN_CLOSING | CONN_CANCELLED)) {
+		os_pour_free(os, pour);
+		c->send_left = 1; /* never mind how much: it is not sent */
+		send_nothing(os, id.slot, c);
+		return;
+	}
+	os_pour_prepare_socket(c->fd);
+	c->pour = pour;
+	pour_arm(os, id.slot, c);
+}
+
 int os_send_file(struct io *io, struct io_conn id, int file, uint64_t offset, uint64_t len)
 {
 	struct os *os = os_of(io);
-	struct os_conn *c = conn_get(os, id);
-	if (!c)
+	struct os_pour *pour = NULL;
+	if (!os_conn_get(os, id))
 		return 0;
-	ENSURE(!(c->flags & CONN_SEND)); /* one at a time */
-	if (c->flags & (CONN_CLOSING | CONN_CANCELLED)) {
-		c->send_left = 1; /* never mind how much: it is not sent */
-		send_nothing(os, id.slot, c);
-		return 0;
-	}
-	int err = os_pour_new(os, c->fd, file, offset, len, &c->pour);
-	if (err)
-		return err;
-	pour_arm(os, id.slot, c);
-	return 0;
+	int err = os_pour_new(os, file, offset, len, &pour);
+	if (err == 0)
+		os_send_pour(os, id, pour);
+	return err;
 }
 
 void os_pause(struct io *io, struct io_conn id, bool paused)
 {
 	struct os *os = os_of(io);
-	struct os_conn *c = conn_get(os, id);
+	struct os_conn *c = os_conn_get(os, id);
 	if (!c || paused == ((c->flags & CONN_PAUSED) != 0))
 		return;
 	c->flags = (uint16_t)(c->flags ^ CONN_PAUSED);
@@ -471,6 +484,7 @@ void os_on_nudge(struct os *os, uint64_t tag)
 void os_net_free(struct os *os)
 {
 	os->freeing = true;
+	os_threads_stop(os);
 	os_stop_listening(&os->io);
 	for (uint32_t slot = 0; slot < os->conns_made; slot++) {
 		struct os_conn *c = os_slot_at(os, slot);

@@ -43,7 +43,13 @@ static void pipe_free(struct os_pour *p)
 	free(p);
 }
 
-int os_pour_new(struct os *os, int fd, int file, uint64_t offset, uint64_t len, struct os_pour **out)
+void os_pour_prepare_socket(int fd)
+{
+	struct timeval slow = { .tv_usec = SLOW_US }; /* only a splice of the ring looks at it: other sends never wait */
+	(void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &slow, sizeof slow);
+}
+
+int os_pour_new(struct os *os, int file, uint64_t offset, uint64_t len, struct os_pour **out)
 {
 	ENSURE(len > 0);
 	struct os_pour *p = os->pours;
@@ -59,8 +65,8 @@ int os_pour_new(struct os *os, int fd, int file, uint64_t offset, uint64_t len, 
 			return err;
 		}
 	}
-	struct timeval slow = { .tv_usec = SLOW_US }; /* only a splice of the ring looks at it: other sends never wait */
-	(void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &slow, sizeof slow);
+	p->maker = os;
+	p->fd = os_file_get(os, file)->fd;
 	p->file = file;
 	p->step = POUR_FILL;
 	p->offset = offset;
@@ -104,6 +110,8 @@ int os_pour_step(struct os_pour *p, int32_t res)
 
 void os_pour_free(struct os *os, struct os_pour *p)
 {
+	if (p->maker != os)
+		return;
 	struct os_file *f = os_file_get(os, p->file);
 	ENSURE(f->in_flight > 0);
 	f->in_flight--;

@@ -107,7 +107,7 @@ void uring_pour(struct os *os, uint32_t slot, struct os_conn *c)
 	struct io_uring_sqe *sqe = uring_sqe(uring_of(os));
 	const struct os_pour *p = c->pour;
 	if (p->step == POUR_FILL)
-		io_uring_prep_splice(sqe, os_file_get(os, p->file)->fd, (int64_t)p->offset, p->in, -1,
+		io_uring_prep_splice(sqe, p->fd, (int64_t)p->offset, p->in, -1,
 				     (unsigned)MIN_OF((uint64_t)p->room, p->left), 0);
 	else if (p->step == POUR_DRAIN)
 		io_uring_prep_splice(sqe, p->out, -1, c->fd, -1, p->filled, p->left > 0 ? SPLICE_F_MORE : 0);

@@ -132,7 +132,7 @@ int uring_setup(struct uring *u, const struct io_os_config *config, char text[25
 	struct io_uring_params params = { .flags = IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN | IORING_SETUP_SUBMIT_ALL |
 						   IORING_SETUP_CQSIZE | IORING_SETUP_R_DISABLED,
 					  .cq_entries = CQ_ENTRIES };
-	if (seccomp_kills()) {
+	if (config->dir && seccomp_kills()) { /* an I/O thread opens a ring only if its owner has one */
 		(void)snprintf(text, 256, "a seccomp filter kills processes that use it");
 		return -EPERM;
 	}

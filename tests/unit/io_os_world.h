@@ -25,6 +25,7 @@
 enum { CONNS = 1200, SECOND = 1000000000 };
 
 static enum io_backend backend; /* the one under test */
+static uint32_t io_threads;
 
 struct echo_conn {
 	struct io_conn id;
@@ -132,6 +133,7 @@ static struct server *server_open(const char *base, uint32_t conns_max, uint32_t
 	assert_int_equal(io_os_open(&config, &s->io, text), 0);
 	s->io->net = &events;
 	s->io->net_owner = s;
+	assert_int_equal(io_os_start_threads(s->io, io_threads, 0, text), io_threads);
 	return s;
 }
 
@@ -199,6 +201,7 @@ static inline bool has_io_uring(void)
 
 #define RUN_ON(which, tests) (backend = (which), cmocka_run_group_tests_name(#which, tests, NULL, NULL))
 #define RUN_ON_BOTH(tests) (RUN_ON(IO_BACKEND_EPOLL, tests) || (has_io_uring() && RUN_ON(IO_BACKEND_URING, tests)))
+#define RUN_WITH_THREADS(tests) (io_threads = 2, RUN_ON_BOTH(tests))
 
 #define DISK(test) cmocka_unit_test_setup_teardown(test, setup_tmp, teardown)
 #define MEMORY(test) { #test " (tmpfs)", test, setup_shm, teardown, NULL }

@@ -666,5 +666,5 @@ int main(void)
 		DISK(test_the_ring_refuses_to_open_connect_or_register_anything),
 		DISK(test_behind_a_slow_synced_write_a_thread_has_the_next_ones_for_a_while),
 	};
-	return RUN_ON_BOTH(tests) || (has_io_uring() && RUN_ON(IO_BACKEND_URING, ring_tests));
+	return RUN_ON_BOTH(tests) || (has_io_uring() && RUN_ON(IO_BACKEND_URING, ring_tests)) || RUN_WITH_THREADS(tests);
 }

@@ -326,5 +326,5 @@ int main(void)
 		DISK(test_without_descriptors_a_file_does_not_begin_and_none_is_lost_in_the_long_run),
 		DISK(test_work_runs_in_order_on_one_other_thread_and_is_done_in_the_loop),
 	};
-	return RUN_ON_BOTH(tests);
+	return RUN_ON_BOTH(tests) || RUN_WITH_THREADS(tests);
 }

@@ -7,7 +7,8 @@ import subprocess
 from . import tables
 from .tables import BrokerSetting, read, with_part
 
-UNITS = {"INT": "number", "SIZE": "size", "MS": "duration", "US": "duration", "TEXT": "text", "LIST": "list", "BOOL": "true or false"}
+UNITS = {"INT": "number", "SIZE": "size", "MS": "duration", "US": "duration", "TEXT": "text", "LIST": "list", "BOOL": "true or false",
+         "INT_OR_AUTO": "auto or number"}
 HEAD = """\
 # Broker settings
 
@@ -67,7 +68,7 @@ def row(setting: BrokerSetting, conf: str) -> str:
     low, high, default = re.findall(rf"(?m)(?:^# From (\S+) to (\S+)\.\n)?^{setting.name} = (.*)$", conf)[0]
     default = default.strip('{}"')
     values = UNITS.get(setting.type, "word")
-    values += f", {low} to {high}" if values in ("number", "size", "duration") else ""
+    values += f", {low} to {high}" if values in ("number", "auto or number", "size", "duration") else ""
     cells = f"`{setting.name}`", f"`{default}`" if default else "empty", values, "yes" * setting.reloads, markdown(setting.doc)
     return f"| {' | '.join(cells)} |\n"
 

@@ -7,6 +7,7 @@
 
 #include <fcntl.h>
 #include <malloc.h>
+#include <sched.h>
 #include <unistd.h>
 
 enum { PATH_BYTES = 4096 };
@@ -172,6 +173,9 @@ void container_read(const char *root, struct container *out)
 	*out = (struct container){ .memory_bytes = 0 };
 	out->memory_unknown = !read_controller(root, "memory", read_memory, out);
 	(void)read_controller(root, "cpu", read_cpu, out);
+	cpu_set_t allowed[8]; /* 8,192 processors */
+	if (!root[0] && sched_getaffinity(0, sizeof allowed, allowed) == 0)
+		out->cpus = (uint32_t)CPU_COUNT_S(sizeof allowed, allowed);
 }
 
 /* ---- the meter ---- */

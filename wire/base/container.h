@@ -8,6 +8,7 @@ struct container {
 	uint64_t memory_bytes;      /* the process is killed or throttled above this (memory.max, memory.high); 0 = no limit */
 	uint64_t memory_kill_bytes; /* it is killed above this; 0 = no limit */
 	uint64_t cpu_permille;      /* 1000 = one processor; 0 = no quota */
+	uint32_t cpus;              /* processors that the process may run on; 0 = not known */
 	bool memory_unknown;        /* the memory cgroup is not visible in this file system, so there may be a limit all the same */
 	char memory_stat[512];      /* path of memory.stat where socket buffers count against the limit (version 2), else "" */
 };

@@ -12,7 +12,8 @@
  * 2. A session that failed stays failed; its reason is a code and a text; the alert for the peer is in tls_out.
  * 3. Running out of memory inside is a failure of that session, never the end of the process.
  *
- * One thread at a time uses a session. Once it is open, any thread may also call tls_peer_name and tls_recheck. Threads may share contexts. */
+ * One thread at a time uses a session. Once it is open, any thread may also call tls_peer_name and tls_recheck.
+ * Threads may share contexts. */
 #pragma once
 
 #include "wire/base/err.h"
