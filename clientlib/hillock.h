@@ -439,6 +439,10 @@ HLK_API int hlk_fail_batch(struct hlk *c, struct hlk_task *const *tasks, size_t 
 /* Told when a settling report is durable at the broker (code HLK_OK) or was refused (HLK_STALE_LEASE, HLK_LATE_RESULT ...). */
 typedef void hlk_settled_fn(struct hlk *c, uint64_t task, uint32_t attempt, int code, void *ctx);
 HLK_API void hlk_on_settled(struct hlk *c, hlk_settled_fn *fn, void *ctx);
+/* Lets the broker send the acknowledgement of hlk_complete together with the next task, which saves a packet. The hlk_on_settled callback
+ * then comes up to about 500 ms later. The result is durable and visible just as soon, and refusals are not delayed. Passing false requests
+ * the outstanding acknowledgements at once. Default: false. A client without that callback always allows the delay. */
+HLK_API void hlk_allow_late_acks(struct hlk *c, bool allow);
 
 /* A whole worker from one function: serves options->type or queue until hlk_stop, `count` tasks (0 = no limit) or a final error, and
  * finishes the running task before it returns. Tasks that wait behind a slow handler are returned to the queue after hlk_stop.

@@ -302,10 +302,12 @@ int64_t client_next_due(struct hlk *c)
 		due = MIN_OF(due, c->worker.again_ms);
 	if (c->worker.limits_due_ms)
 		due = MIN_OF(due, c->worker.limits_due_ms);
+	if (c->worker.timing.held_until_ms || c->worker.item_count > 0)
+		due = MIN_OF(due, c->worker.timing.held_until_ms);
 	if (c->guest.due_ms)
 		due = MIN_OF(due, c->guest.due_ms);
 	bool written = c->producer.none_frames > 0 && c->producer.held_count == 0 && net_ready(c) && c->link.out.len == 0 && !net_full(c);
-	bool collected = c->touched || c->producer.head || c->worker.item_count > 0 || c->events.topic;
+	bool collected = c->touched || c->producer.head || c->events.topic;
 	return c->due || written || collected || c->worker.dropped_count > 0 ? 0 : due;
 }
 
@@ -318,7 +320,7 @@ void client_flush(struct hlk *c)
 	c->flushing = true;
 	c->touched = false;
 	producer_flush(c);
-	report_flush(c);
+	report_flush_due(c);
 	entries_flush(c);
 	results_flush(c);
 	subscribe_flush(c);

@@ -28,7 +28,6 @@
 #define HLK_PLAIN
 #include "alarm.h"
 #include "wire/base/chain.h"
-#include "wire/msg/later.h"
 #include "clientlib/hillock.h"
 #include "batch.h"
 #include "outcome.h"
@@ -36,6 +35,7 @@
 #include "refusal.h"
 #include "handlers.h"
 #include "loop.h"
+#include "report_timing.h"
 #include "resolve.h"
 #include "time_limit.h"
 
@@ -246,6 +246,7 @@ struct entry {
 /* A DELIVER frame, kept while one of its tasks lives. */
 struct delivery {
 	uint32_t refs;
+	bool single_attempt;             /* its tasks have max_attempts 1 */
 	struct span head;
 	struct span after;               /* u64 each */
 	struct hlk_header headers[LIMIT_HEADERS];
@@ -280,7 +281,7 @@ struct report_key { struct task_ref ref; uint32_t number; uint8_t verb; bool don
 struct report_frame {
 	struct report_frame *next;
 	uint32_t count, undone, correlation;
-	bool resent;
+	bool resent, late;               /* late: it has REPORT_FLAG_LATE_ACK */
 	int64_t again_ms;                /* 0, or when to say it again */
 	struct buf bytes;
 	struct report_key keys[];
@@ -317,6 +318,7 @@ struct worker {
 	int64_t limits_due_ms;           /* when time_limit.c scans the tasks next; 0: never */
 	struct dropped *dropped;         /* settled although lost: told at the next step */
 	uint32_t dropped_count, dropped_cap;
+	struct report_timing timing;
 	hlk_settled_fn *settled;
 	void *settled_ctx;
 	_Atomic bool stop;
@@ -573,6 +575,7 @@ void session_say_hello(struct hlk *c);
 void session_frame(struct hlk *c, const struct frame *frame);
 void session_handled(struct hlk *c, const struct frame *frame); /* one that came after WELCOME, whatever the connection is now */
 void session_down(struct hlk *c);      /* the connection is gone */
+void session_echo(struct hlk *c, enum frame_kind kind, uint64_t echo); /* PING or PONG */
 void session_heartbeat(struct hlk *c);
 int64_t session_next_due(const struct hlk *c);
 void session_send(struct hlk *c, const struct msg *msg, uint32_t correlation);

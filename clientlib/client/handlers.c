@@ -119,6 +119,7 @@ void handlers_step_under(struct hlk *c)
 			buf_append(&l->in, h->read.data + l->in_from, h->read.len - l->in_from);
 		l->in_from = 0;
 	}
+	l->empty_ms = 0;
 	c->in_step = loop->under = true;
 	client_step(c);
 	if (h->notices.len > 0 && shared_is_owner(&loop->shared))

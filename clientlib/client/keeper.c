@@ -13,7 +13,7 @@
 
 enum {
 	TICK_MS = 5,
-	IDLE_TICKS = 40, /* then it parks */
+	IDLE_TICKS = 4,  /* then it parks */
 	PACE_MS = 1,     /* between two of its turns, so that a handler that submits in a loop still fills its batches */
 };
 
@@ -55,17 +55,17 @@ static void *keep(void *arg)
 	struct loop *l = arg;
 	struct keeper *k = &l->shared.keeper;
 	per_thread()->library = true;
-	for (uint32_t seen = atomic_load(&k->phase), still = 0; !atomic_load(&k->ending);) {
-		nap(TICK_MS);
+	while (!atomic_load(&k->ending)) {
 		uint32_t phase = atomic_load(&k->phase);
-		still = phase == seen ? still + 1 : 0;
-		seen = phase;
-		if (still > 0 && phase % 2 == 1) {
+		int64_t age_ms = client_clock_ms() - atomic_load(&k->turn_ms);
+		bool in_turn = phase % 2 == 1;
+		if (in_turn && age_ms > TICK_MS) {
 			serve(l, phase);
-		} else if (still >= IDLE_TICKS) {
+			nap(PACE_MS);
+		} else if (age_ms > (int64_t)IDLE_TICKS * TICK_MS) {
 			park(&l->shared);
-			seen = atomic_load(&k->phase);
-			still = 0;
+		} else {
+			nap(in_turn ? TICK_MS + 1 - age_ms : TICK_MS);
 		}
 	}
 	buf_free(&per_thread()->reference);

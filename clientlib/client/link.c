@@ -42,7 +42,28 @@ int64_t link_heard_ms(const struct hlk *c) { return c->paused ? client_clock_ms(
 
 void link_ping(struct hlk *c)
 {
-	const struct msg ping = { .kind = FRAME_PING, .ping = { .echo = (uint64_t)c->now_ms } };
-	session_send(c, &ping, 0);
+	session_echo(c, FRAME_PING, (uint64_t)c->now_ms);
 	client_touch(c);
+}
+
+void link_stay(struct hlk *c) { c->link.stays = true; }
+
+bool link_redirected(const struct hlk *c) { return c->link.node >= c->nodes_given; }
+
+int link_registered(struct hlk *c)
+{
+	const struct worker *w = &c->worker;
+	if (hlk_refused(c) != HLK_OK)
+		return c->error.code;
+	if (w->serve_code)
+		return error_set(c, w->serve_code, "%s", w->serve_text);
+	bool unanswered = w->serve_correlation && (c->session.features & FEATURE_SERVED);
+	return !net_ready(c) || w->serve_dirty || unanswered ? HLK_AGAIN : HLK_OK;
+}
+
+int link_before_poll(struct hlk *c)
+{
+	loop_flush(c);
+	c->loop->woken = false; /* the timer is armed for whatever is still due */
+	return c->loop->epoll_fd;
 }

@@ -1,7 +1,8 @@
 /* clientlib/client/link.h: for a program with many clients of one broker: sharing which node answers, and noticing a silent one before the
- * heartbeat does. Private; the gateway uses it. */
+ * heartbeat does. Private; the gateway and the command use it. */
 #pragma once
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -16,3 +17,12 @@ void link_follow(struct hlk *c, const char *urls);
 /* Of a connected client: when it last received bytes, on the monotonic clock. While reading is paused, that is now. */
 int64_t link_heard_ms(const struct hlk *c);
 void link_ping(struct hlk *c);
+
+/* Before the first connection: asks a follower to relay this client instead of redirecting it to the leader. */
+void link_stay(struct hlk *c);
+bool link_redirected(const struct hlk *c); /* is it connected to a node that its URLs do not name? */
+/* hlk_serve_wait without the wait: HLK_AGAIN until the client has a session and the broker has answered its registrations. */
+int link_registered(struct hlk *c);
+/* Use it in place of hlk_flush and hlk_fd, directly before each poll. The library then needs no system call to wake that poll.
+ * Held reports stay held: see report_timing.h. */
+int link_before_poll(struct hlk *c);

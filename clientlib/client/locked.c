@@ -75,6 +75,7 @@ LOCKED(int, hlk_pause_key, (struct hlk_task *task, int64_t pause_ms), (task, pau
 LOCKED(int, hlk_fail_batch, (struct hlk *c, struct hlk_task *const *tasks, size_t count, int class_code,
 		uint32_t app_code, const char *text), (c, tasks, count, class_code, app_code, text), c, returned)
 LOCKED_VOID(hlk_on_settled, (struct hlk *c, hlk_settled_fn *fn, void *ctx), (c, fn, ctx), c)
+LOCKED_VOID(hlk_allow_late_acks, (struct hlk *c, bool allow), (c, allow), c)
 LOCKED(bool, hlk_stop_asked, (const struct hlk *c), (c), c, HLK_OK)
 LOCKED_VOID(hlk_topic_free, (struct hlk_topic *topic), (topic), topic ? topic->client : NULL)
 LOCKED(int, hlk_topic_wanted, (const struct hlk_topic *topic), (topic), topic ? topic->client : NULL, returned)

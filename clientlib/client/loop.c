@@ -3,9 +3,10 @@
  *   hlk_process: each client that is due -> client_step -> when is it due again? -> arm the timer
  *
  * 1. One descriptor, an epoll set with sockets, timer and wake-up inside, stands for everything that can become due.
- * 2. The timer is armed for the earliest deadline; what is due without a deadline arms it for now. For several clients it is
- *    never moved to later: each frame puts a heartbeat off, and one needless turn costs less.
- * 3. A client that is not due costs nothing, and keeps no buffer to read into. */
+ * 2. The timer is armed for the earliest deadline; what is due without a deadline arms it for now. It is never moved to
+ *    later: each frame puts a heartbeat off, and one needless turn costs less.
+ * 3. A client that is not due costs nothing, and keeps no buffer to read into.
+ * 4. A socket is read only if epoll has reported it, and the wake-up is written only if another poll or thread can be waiting. */
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/epoll.h>
@@ -114,7 +115,7 @@ void loop_leave(struct hlk *c)
 
 int hlk_fd(struct hlk *c)
 {
-	if (!c->loop->polled && c->producer.unresolved > 0)
+	if (!c->loop->polled && (c->producer.unresolved > 0 || c->loop->woken))
 		hlk_wake(c);
 	c->loop->polled = true;
 	return c->loop->epoll_fd;
@@ -141,14 +142,15 @@ void client_touch(struct hlk *c)
 	if ((l->in_step && !keeper) || l->woken)
 		return;
 	l->woken = true;
-	hlk_wake(c);
+	if (l->polled || l->shared.on)
+		hlk_wake(c);
 }
 
 static void arm(struct loop *l)
 {
 	int64_t due = alarms_next(&l->due);
 	struct itimerspec spec = { .it_value = { 0 } };
-	if (due == l->armed_ms || (l->clients > 1 && l->armed_ms > 0 && due > l->armed_ms))
+	if (due == l->armed_ms || (l->armed_ms > 0 && due > l->armed_ms))
 		return;
 	l->armed_ms = due;
 	if (due != INT64_MAX)
@@ -163,31 +165,46 @@ void loop_plan(struct hlk *c)
 		arm(c->loop);
 }
 
+void loop_flush(struct hlk *c)
+{
+	client_flush(c);
+	loop_plan(c);
+}
+
 int hlk_flush(struct hlk *c)
 {
 	if (client_inherited(c))
 		return fork_error(c);
-	client_flush(c);
-	loop_plan(c);
+	c->worker.timing.held_until_ms = 0;
+	loop_flush(c);
 	return HLK_OK;
+}
+
+/* Would epoll report it if this client had something to read? */
+static bool input_is_watched(const struct hlk *c)
+{
+	const struct link *link = &c->link;
+	return !c->due && !c->mock && !link->deaf && (!link->tls || (!link->tls_room && tls_phase(link->tls) == TLS_OPEN));
 }
 
 /* Waits for events, and puts the clients that are due into l->now. */
 static void collect(struct loop *l, struct hlk *first, int timeout_ms)
 {
 	struct epoll_event events[1024] __attribute__((uninitialized));
+	const bool woken = l->woken;
 	uint32_t depth = timeout_ms != 0 ? shared_release(&l->shared) : 0;
-	int count = epoll_wait(l->epoll_fd, events, COUNT_OF(events), timeout_ms);
+	int count = epoll_wait(l->epoll_fd, events, COUNT_OF(events), woken ? 0 : timeout_ms);
 	shared_retake(&l->shared, depth);
 	int64_t begun_ms = client_now(first);
-	bool all_seen = count >= 0 && count < (int)COUNT_OF(events) && l->clients > 1;
+	bool all_seen = count >= 0 && count < (int)COUNT_OF(events);
 	l->woken = false;
 	if (l->armed_ms <= begun_ms)
 		l->armed_ms = -1; /* has fired: whatever comes next is armed anew, which silences it */
+	first->link.empty_ms = all_seen && input_is_watched(first) ? begun_ms : 0;
 	chain_append(&l->now, &first->stepping);
 	for (struct alarm *a; (a = alarms_take(&l->due, begun_ms));) {
 		struct hlk *one = CONTAINER_OF(a, struct hlk, alarm);
-		one->link.empty_ms = all_seen && !one->due && !one->mock && !one->link.tls ? begun_ms : 0;
+		one->link.empty_ms = all_seen && input_is_watched(one) ? begun_ms : 0;
 		chain_append(&l->now, &one->stepping);
 	}
 	for (int i = 0; i < count; i++) {
@@ -219,11 +236,9 @@ void loop_turn_under(struct loop *l, struct hlk *also, int timeout_ms)
 	collect(l, l->current, timeout_ms);
 	if (also)
 		chain_append(&l->now, &also->stepping);
-	for (struct hlk *one; (one = next_client(l));) {
-		one->link.empty_ms = 0;
+	for (struct hlk *one; (one = next_client(l));)
 		if (!one->flushing)
 			handlers_step_under(one);
-	}
 	turn_end(l);
 }
 
@@ -234,8 +249,10 @@ static int turn(struct hlk *c, int timeout_ms)
 		fork_first_turn(l);
 	collect(l, c, timeout_ms);
 	l->in_step = true;
-	if (l->shared.on)
+	if (l->shared.on) {
+		atomic_store(&l->shared.keeper.turn_ms, c->now_ms);
 		atomic_fetch_add(&l->shared.keeper.phase, 1);
+	}
 	for (struct hlk *one; (one = l->current = next_client(l));) {
 		one->in_step = true;
 		client_step(one);
@@ -273,6 +290,6 @@ int hlk_run(struct hlk *c, int timeout_ms)
 	if (loop_in_callback(c->loop))
 		return error_set(c, HLK_WRONG_STATE, "hlk_run cannot be called from a callback");
 	(void)client_now(c);
-	(void)hlk_flush(c);
+	loop_flush(c);
 	return turn(c, timeout_ms);
 }

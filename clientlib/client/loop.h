@@ -35,6 +35,7 @@ void loop_leave(struct hlk *c);
 bool loop_dial_begin(struct hlk *c);   /* false: too many do; it is due again when it is its turn */
 void loop_dial_end(struct hlk *c);
 void loop_plan(struct hlk *c);         /* when it is due may have changed */
+void loop_flush(struct hlk *c);        /* hlk_flush, except for reports that are held */
 void loop_turn_under(struct loop *l, struct hlk *also, int timeout_ms); /* steps those that are due, and `also`, under a callback */
 
 static inline bool loop_in_callback(const struct loop *l) { return l->in_step || !shared_is_owner(&l->shared); }

@@ -75,7 +75,7 @@ static void *run(void *arg)
 		else
 			run_task(p);
 		p->busy--;
-		client_touch(c); /* its credit is free, and the owner may be waiting for the last handler */
+		report_release(c); /* its credit is free, and the owner may be waiting for the last handler */
 	}
 	if (s->on)
 		shared_unlock(s);

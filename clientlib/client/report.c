@@ -7,6 +7,7 @@
  * 3. A full broker (a retryable refusal) refuses nothing for good: the frame is sent again a little later. */
 #include "blob_impl.h"
 #include "key_pause.h"
+#include "wire/msg/late_ack.h"
 
 /* These are answered, and kept until they are: settling verbs and yields. */
 static bool is_kept(uint8_t verb)
@@ -43,11 +44,31 @@ static struct report_frame *keep_frame(struct worker *w)
 	return f;
 }
 
+/* Returns whether there is a Complete among the items. */
+static bool mark_late(struct worker *w)
+{
+	bool any = false;
+	for (uint32_t i = 0; i < w->item_count; i++) {
+		if (w->items[i].verb == REPORT_COMPLETE) {
+			w->items[i].flags |= REPORT_FLAG_LATE_ACK;
+			any = true;
+		}
+	}
+	return any;
+}
+
+static void queue_report(struct hlk *c, const struct buf *bytes, bool late)
+{
+	c->worker.timing.late_sent |= late;
+	net_queue(c, buf_span(bytes));
+}
+
 void report_flush(struct hlk *c)
 {
 	struct worker *w = &c->worker;
 	if (w->item_count == 0)
 		return;
+	bool late = !report_acks_awaited(c) && !c->mock && mark_late(w);
 	const struct msg_report m = { .items = w->items, .count = w->item_count };
 	const struct span payload = buf_span(&w->payload);
 	struct buf bytes = { 0 };
@@ -57,28 +78,32 @@ void report_flush(struct hlk *c)
 	struct report_frame *f = w->item_kept ? keep_frame(w) : NULL;
 	w->item_count = w->item_kept = 0;
 	w->payload.len = 0;
+	w->timing.held_until_ms = 0;
 	if (net_ready(c) && !w->returning) {
 		producer_ahead(c);
-		net_queue(c, buf_span(&bytes));
+		queue_report(c, &bytes, late);
 	}
 	if (!f) {
 		buf_free(&bytes); /* starts that find no connection are said again by worker_up */
 		return;
 	}
 	f->bytes = bytes;
+	f->late = late;
 	f->correlation = correlation;
 	w->kept_bytes += bytes.len;
 }
 
 /* A place for the next item, which the caller fills at once. */
-static struct report_item *item_new(struct hlk *c, uint8_t verb, struct span data)
+static struct report_item *item_new(struct hlk *c, uint8_t verb, struct span data, bool may_wait)
 {
 	struct worker *w = &c->worker;
 	size_t batch_max = MIN_OF((size_t)BATCH_BYTES, (size_t)c->session.frame_payload_max);
 	if (w->item_count == BATCH_TASKS || (w->item_count > 0 && w->payload.len + data.len > batch_max))
 		report_flush(c);
-	if (w->item_count == 0)
-		client_touch(c);
+	if (may_wait && w->item_count == 0)
+		report_hold(c);
+	else if (!may_wait && (w->item_count == 0 || w->timing.held_until_ms))
+		report_release(c);
 	w->items = array_room(w->items, &w->item_cap, w->item_count, sizeof *w->items);
 	buf_append(&w->payload, data.data, data.len);
 	w->item_kept += is_kept(verb);
@@ -87,7 +112,7 @@ static struct report_item *item_new(struct hlk *c, uint8_t verb, struct span dat
 
 void report_put(struct hlk *c, const struct task_ref *ref, const struct report_item *item, struct span data)
 {
-	struct report_item *to = item_new(c, item->verb, data);
+	struct report_item *to = item_new(c, item->verb, data, false);
 	*to = *item;
 	to->ref = *ref;
 	to->size = (uint32_t)data.len;
@@ -108,13 +133,13 @@ void report_add(struct hlk_task *task, const struct report_item *item, struct sp
 }
 
 /* What nearly every task says, built where it stays: a copy of what was just written has to wait for that. */
-static void add_plain(struct hlk_task *task, uint8_t verb, struct span data)
+static void add_plain(struct hlk_task *task, uint8_t verb, struct span data, bool may_wait)
 {
 	if (task->client->worker.spills) {
 		report_add(task, &(struct report_item){ .verb = verb }, data);
 		return;
 	}
-	struct report_item *to = item_new(task->client, verb, data);
+	struct report_item *to = item_new(task->client, verb, data, may_wait);
 	*to = (struct report_item){ .ref = ref_of(task), .size = (uint32_t)data.len, .verb = verb };
 }
 
@@ -125,7 +150,7 @@ void report_up(struct hlk *c)
 	for (struct report_frame *f = c->worker.first; f; f = f->next) {
 		f->again_ms = 0;
 		f->resent = true;
-		net_queue(c, buf_span(&f->bytes));
+		queue_report(c, &f->bytes, f->late);
 	}
 	c->worker.again_ms = 0;
 }
@@ -165,22 +190,32 @@ static int settle(struct hlk_task *task, const struct report_item *item, struct 
 	else if (report_parts_wait(c))
 		settle_later(task, item, data);
 	else if (item->verb == REPORT_COMPLETE && !item->flags)
-		add_plain(task, REPORT_COMPLETE, data);
+		add_plain(task, REPORT_COMPLETE, data, c->worker.timing.held_until_ms && task->users > 0); /* its credit follows */
 	else
 		report_add(task, item, data);
 	task_free(task);
 	return HLK_OK;
 }
 
-int hlk_start(struct hlk_task *task)
+static void start(struct hlk_task *task, bool may_wait)
 {
 	if (task->started || task->lost)
-		return HLK_OK;
+		return;
 	task->started = true;
 	if (task->info.execution_ms > 0)
 		time_limit_start(task);
-	add_plain(task, REPORT_START, (struct span){ NULL, 0 });
+	add_plain(task, REPORT_START, (struct span){ NULL, 0 }, may_wait);
+}
+
+int hlk_start(struct hlk_task *task)
+{
+	start(task, false);
 	return HLK_OK;
+}
+
+void report_start_held(struct hlk_task *task)
+{
+	start(task, !task->client->mock && !report_start_is_urgent(task, true));
 }
 
 int hlk_extend(struct hlk_task *task, uint32_t lease_ms)
@@ -263,6 +298,10 @@ static int yield(struct hlk_task *task, uint8_t flags, struct span data)
 	while (!task->lost && (w->undone + w->item_kept + w->spill_count >= YIELDS_UNDONE_MAX ||
 			       w->kept_bytes + w->payload.len + w->spilled_bytes > YIELD_BYTES_MAX)) {
 		uint64_t id = task->info.id;
+		if (w->timing.late_sent) {
+			report_request_acks(c);
+			client_touch(c);
+		}
 		if (!handler_wait(c, &wait))
 			return error_set(c, HLK_AGAIN, "cannot yield yet: too many items are unacknowledged");
 		if (!task->client || task->info.id != id)
@@ -418,12 +457,6 @@ int hlk_confirm_cancel(struct hlk_task *task)
 	return settle(task, &item, (struct span){ NULL, 0 });
 }
 
-void hlk_on_settled(struct hlk *c, hlk_settled_fn *fn, void *ctx)
-{
-	c->worker.settled = fn;
-	c->worker.settled_ctx = ctx;
-}
-
 /* ---- answers ---- */
 
 static struct report_key *search(struct worker *w, struct report_frame *from, uint32_t key,
@@ -466,6 +499,7 @@ static void drop_frame(struct worker *w, struct report_frame *gone)
 	}
 	*at = gone->next;
 	w->kept_bytes -= gone->bytes.len;
+	w->timing.late_sent &= w->first != NULL;
 	if (w->last == gone)
 		w->last = before;
 	w->cursor = gone->next;
@@ -587,7 +621,7 @@ void report_timers(struct hlk *c)
 	for (struct report_frame *f = w->first; f; f = f->next) {
 		if (f->again_ms && f->again_ms <= c->now_ms && net_ready(c)) {
 			f->again_ms = 0;
-			net_queue(c, buf_span(&f->bytes));
+			queue_report(c, &f->bytes, f->late);
 		} else if (f->again_ms && (!w->again_ms || f->again_ms < w->again_ms)) {
 			w->again_ms = f->again_ms > c->now_ms ? f->again_ms : 0; /* overdue without a connection: report_up */
 		}

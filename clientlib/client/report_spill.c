@@ -6,6 +6,7 @@
  * 3. So does what would end a task while parts of tasks (submissions with a parent) go up: they are refused once it is over.
  * 4. A result that cannot be stored fails the attempt, with the reason: the task does not hang. A full broker is asked again. */
 #include "blob_impl.h"
+#include "wire/msg/late_ack.h"
 
 struct spilled_report {
 	struct spilled_report *next;
@@ -194,6 +195,7 @@ static bool spill_one(struct hlk *c, const struct report_frame *f, const struct 
 		struct hlk_task *task = ids_get(&c->worker.tasks, key->ref.task);
 		if (task)
 			task->entry->above = (uint32_t)MAX_OF(data.len, (size_t)2) - 1;
+		item.flags &= (uint8_t)~REPORT_FLAG_LATE_ACK; /* report_flush decides again */
 		report_spill(c, &key->ref, NULL, &item, data);
 	}
 	free(msg);

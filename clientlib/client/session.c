@@ -201,7 +201,7 @@ static void goodbye(struct hlk *c, const struct msg_goodbye *m)
 	c->link.goodbye_ms = 1 + MIN_OF(m->retry_after_ms, 60000u);
 }
 
-static void send_echo(struct hlk *c, enum frame_kind kind, uint64_t echo)
+void session_echo(struct hlk *c, enum frame_kind kind, uint64_t echo)
 {
 	struct msg msg __attribute__((uninitialized));
 	msg.kind = kind;
@@ -212,7 +212,7 @@ static void send_echo(struct hlk *c, enum frame_kind kind, uint64_t echo)
 static void ready_frame(struct hlk *c, const struct frame *frame, const struct msg *m)
 {
 	switch (m->kind) {
-	case FRAME_PING: send_echo(c, FRAME_PONG, m->ping.echo); return;
+	case FRAME_PING: session_echo(c, FRAME_PONG, m->ping.echo); return;
 	case FRAME_PONG: return;
 	case FRAME_WELCOME: nodes_learn(c, m->welcome.nodes, true); return; /* the members have changed */
 	case FRAME_CONFIRMS: producer_confirms(c, &m->confirms); return;
@@ -350,7 +350,7 @@ void session_heartbeat(struct hlk *c)
 		return;
 	}
 	if (c->now_ms >= ping_due(c) && c->link.out.len == c->link.out_sent)
-		send_echo(c, FRAME_PING, (uint64_t)c->now_ms);
+		session_echo(c, FRAME_PING, (uint64_t)c->now_ms);
 }
 
 int64_t session_next_due(const struct hlk *c)

@@ -25,6 +25,7 @@ struct keeper {
 	bool serving;                    /* it polls the loop's descriptor: work that is put aside must wake it */
 	_Atomic bool ending;
 	_Atomic uint32_t phase;          /* counts the owner's turns twice: odd during a turn, even while it polls */
+	_Atomic int64_t turn_ms;         /* when the owner's last turn began */
 };
 
 struct shared {

@@ -101,6 +101,7 @@
 #pragma redefine_extname hlk_pause_key whole_hlk_pause_key
 #pragma redefine_extname hlk_fail_batch whole_hlk_fail_batch
 #pragma redefine_extname hlk_on_settled whole_hlk_on_settled
+#pragma redefine_extname hlk_allow_late_acks whole_hlk_allow_late_acks
 #pragma redefine_extname hlk_stop_asked whole_hlk_stop_asked
 #pragma redefine_extname hlk_topic_free whole_hlk_topic_free
 #pragma redefine_extname hlk_topic_wanted whole_hlk_topic_wanted

@@ -7,6 +7,7 @@
  * 4. A task that is lost stays valid until its handler settles it; that settles nothing at the broker.
  * 5. A handler that returned within 200 us is trusted to be fast: the start of the next task then travels with other
  *    reports. Otherwise the start is on its way before the handler runs, so that a crash there counts as an attempt.
+ *    That is also so for the tasks that report_start_is_urgent selects.
  *    Where the keeper bounds the delay of a start, the quickest handlers are timed in groups: the clock is a tenth of their cost. */
 #include <time.h>
 
@@ -138,6 +139,7 @@ static struct hlk_task_info info_of(const struct msg_deliver *m, const struct ta
 		d->headers[i] = (struct hlk_header){ text_of(head->headers[i].name), text_of(head->headers[i].value) };
 	d->head = m->head;
 	d->after = head->after;
+	d->single_attempt = head->max_attempts == 1;
 	const char *type = text_of(head->type);
 	const char *own = head->queue.len ? text_of(head->queue) : type;
 	return (struct hlk_task_info){
@@ -211,9 +213,12 @@ void worker_queue(struct hlk *c, struct hlk_task *task)
 static int64_t call_handler(struct hlk *c, struct hlk_task *task, int64_t before_us)
 {
 	struct entry *e = task->entry;
-	if (!e->manual_start)
+	bool quick = e->fast && (e->manual_start || !report_start_is_urgent(task, c->loop->shared.on));
+	if (!e->manual_start && quick && e->threads)
+		report_start_held(task);
+	else if (!e->manual_start)
 		(void)hlk_start(task);
-	if (!e->fast) {
+	if (!quick) {
 		(void)client_now(c);
 		client_flush(c);
 		before_us = worker_clock_us();

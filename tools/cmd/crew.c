@@ -12,6 +12,7 @@
 #include <sys/signalfd.h>
 #include <unistd.h>
 
+#include "clientlib/client/link.h"
 #include "progress.h"
 
 enum { CREW_FDS = 4, ANSWER_MS = 1000, ERRORS_BYTES = 1 << 20 };
@@ -181,7 +182,7 @@ int64_t crew_wait(struct crew *crew, struct hlk *client)
 		thaw(crew, client);
 	if (crew->stop_ns && !crew->over)
 		wait_ms = MIN_OF(wait_ms, crew->grace_ms - MIN_OF(crew->grace_ms, (now - crew->stop_ns) / MS));
-	crew->fds[0] = (struct pollfd){ hlk_fd(client), POLLIN, 0 };
+	crew->fds[0] = (struct pollfd){ link_before_poll(client), POLLIN, 0 };
 	crew->fds[1] = (struct pollfd){ crew->stops, POLLIN, 0 };
 	crew->fds[2] = (struct pollfd){ crew->guard.news, POLLIN, 0 };
 	crew->fds[3] = (struct pollfd){ outlet_waiting(&crew->errors) > 0 ? STDERR_FILENO : -1, POLLOUT, 0 };

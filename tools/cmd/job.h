@@ -60,6 +60,7 @@ struct job {
 	uint64_t told_ns;         /* when the broker last heard of it that the program is alive; 0: never */
 	enum job_stop stop;
 	uint64_t limit_ns, kill_ns, killed_ns; /* when to stop, when to kill; when it was killed; 0: never */
+	uint64_t begun_ns;        /* when the program got its task; only hillock work sets it */
 	uint64_t ended_ns;        /* when the command had ended and its output was read */
 	bool exited, gone;        /* the command; all of its group */
 	int status;               /* of waitpid */

@@ -9,6 +9,7 @@
  * 2. With --count, no more than that many tasks are settled; what comes beyond is released at once.
  * 3. After the first signal nothing new is started; after the grace, or the second one, nothing is left running. */
 #include "clientlib/client/key_pause.h"
+#include "clientlib/client/report_timing.h"
 #include "commands.h"
 
 #include <sys/wait.h>
@@ -59,6 +60,7 @@ struct work {
 	uint32_t running, entry, credit;
 	uint64_t count, settled, failed;
 	bool stopping, quiet, heartbeat, away;
+	bool quick; /* the last task ended so soon that its Start could have left with its result */
 	char why[256]; /* it is away */
 	struct refused refused;
 	int exit_code;
@@ -230,7 +232,10 @@ static void job_begin(struct work *work, struct job *job, struct hlk_task *task)
 	if (job_start(job, task)) {
 		uint32_t count;
 		struct hlk_task *const *tasks = job_tasks(job, &count);
-		for (uint32_t i = 0; i < count; i++)
+		job->begun_ns = clock_ns();
+		if (work->quick)
+			report_start_held(task);
+		for (uint32_t i = 0; i < count && !work->quick; i++)
 			(void)hlk_start(tasks[i]);
 		return;
 	}
@@ -388,6 +393,7 @@ static void result_went(struct hlk *c, const struct hlk_blob_done *done, void *c
 static void job_ended(struct work *work, struct job *job)
 {
 	bool good = job->stop == JOB_RUNS && WIFEXITED(job->status) && WEXITSTATUS(job->status) == 0;
+	work->quick = !work->crew.batch && clock_ns() - job->begun_ns < REPORT_HOLD_MS * 1000000ull;
 	if (work->crew.keeps && job_keep_retry(job, clock_ns()))
 		return;
 	if (work->crew.batch) {
@@ -443,9 +449,10 @@ static void work_loop(struct work *work)
 			stop_begin(work);
 		jobs_start(work);
 		tell_signs(work);
-		(void)hlk_flush(work->client);
-		if (work->stopping && work->running == 0)
+		if (work->stopping && work->running == 0) {
+			(void)hlk_flush(work->client);
 			return;
+		}
 		int64_t kill_after_ms = crew_wait(crew, work->client);
 		for (uint32_t i = 0; i < crew->count; i++)
 			if (crew->jobs[i].task && job_running(&crew->jobs[i]) && crew_step(crew, &crew->jobs[i]))
