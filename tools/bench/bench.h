@@ -1,4 +1,4 @@
-/* tools/bench/bench.h: the load engine behind `hillock bench task|submit|drain`.
+/* tools/bench/bench.h: the load engine behind `hillock bench task|fleet|submit|drain`.
  *
  * Actors produce, work, or both; each has one client. They are spread over threads; a thread polls its actors' clients and never
  * spins. What a task carries (which run, which number, when it was due) lets every task be checked and timed without a
@@ -11,7 +11,7 @@
 #include "clientlib/hillock.h"
 #include "hist.h"
 
-enum { BENCH_HEADER = 24, BENCH_THREADS = 256, BENCH_NAME = 320 };
+enum { BENCH_HEADER = 24, BENCH_THREADS = 256, BENCH_NAME = 320, BENCH_ERROR = 512 };
 
 struct bench_plan {
 	const char *queue;
@@ -29,15 +29,22 @@ struct bench_plan {
 	uint32_t entries;                     /* of each worker, spread over the lanes by a parameter; 0 = one, without */
 	bool alike;                           /* the same kinds, but they require nothing */
 	bool foreign;                         /* tasks of other runs and programs are settled and counted too */
+	bool spread;                          /* each connection uses one URL of connect.url, and stays with that node */
+	bool late_acks;                       /* workers use hlk_allow_late_acks until the last task is completed */
+	double (*broker_cpu)(void *ctx);      /* the broker's CPU seconds so far; below 0 if unknown */
+	void *ctx;
 };
 
 struct bench_result {
 	uint64_t confirmed, refused, settled, duplicates, redelivered, corrupt, foreign, disorder, missing;
 	double seconds, client_cpu_s;
+	double broker_cpu_s;                  /* without connecting and closing; below 0 if unknown */
 	enum hlk_confirm level;               /* the weakest confirm that came */
 	struct hist confirm, e2e, settle;     /* nanoseconds: due to confirm, due to settled, received to settled */
+	struct hist deliver;                  /* nanoseconds: due to received */
+	uint32_t reconnects;
 	bool interrupted, stalled;
-	char error[256];                      /* of the last refusal */
+	char error[BENCH_ERROR];              /* of the last refusal */
 };
 
 const char *bench_queue(const struct bench_plan *plan, uint32_t kind, char room[BENCH_NAME]);

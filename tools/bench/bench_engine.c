@@ -5,21 +5,23 @@
  * Invariants:
  * 1. A task counts as settled once: its bit in `seen` goes from 0 to 1. A second time is a duplicate, and reported.
  * 2. The clock stops at the last confirm or settle, not when the threads have noticed.
- * 3. An actor is written only by its thread, until that has been joined; others read only its four counters. */
-#include "bench.h"
+ * 3. A lane and its actors belong to one thread, until that has been joined. It adds its counts to the totals after each turn.
+ * 4. A turn costs nothing for an actor that has nothing to do. */
+#include "bench_connect.h"
 
 #include <errno.h>
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
-#include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/resource.h>
 #include <sys/signalfd.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "clientlib/client/alarm.h"
+#include "clientlib/client/link.h"
 #include "tools/cmd/progress.h"
 
 enum { FILL_MAX = 4096, PATTERN = 64, IDLE_MS = 50, FLIGHT_EMPTY = 0, CLOCK_SHARE = 8 };
@@ -45,29 +47,35 @@ struct pending {
 
 struct actor {
 	struct bench *bench;
+	struct lane *lane;
 	struct hlk *client;
-	bool produces, works;
+	uint32_t entry;      /* what it works on */
 	uint64_t next, step; /* the next index to submit; the distance to the one after */
-	struct hlk_head **heads; /* one for each kind of tasks */
-	uint32_t head_count;
-	uint8_t *payload;
+	struct alarm fill;   /* in lane.fills, unless it waits for a confirm or has submitted everything */
 	struct pending *pendings, *free_pending;
 	struct flights flights;
-	uint32_t entry, credit; /* what it works on, and how much of that may be under way to it */
-	uint64_t now_ns;
-	uint32_t now_uses; /* since the last step */
+};
+
+/* In the order in which they are published: a thread that sees all tasks RESOLVED also sees how many were CONFIRMED. */
+enum counter { CONFIRMED, RESOLVED, COMPLETED, SETTLED, COUNTERS };
+
+/* A thread. It has the actors first, first + lane_count, and so on, whose clients share one event loop. */
+struct lane {
+	struct bench *bench;
+	uint32_t first;
+	pthread_t thread;
+	struct alarms fills; /* when its producers submit next, in nanoseconds */
+	uint8_t *payload;
+	uint32_t credit;     /* of each worker of a drain */
+	bool late_acks;
+	const struct actor *now_actor; /* for which now_ns was read in this turn */
+	uint64_t now_ns, last_ns;
+	uint32_t now_uses;
+	uint64_t counts[COUNTERS]; /* not yet in bench.totals */
 	uint64_t order_run, order_index, refused, duplicates, redelivered, corrupt, foreign, disorder;
 	enum hlk_confirm level;
 	char error[256];
-	struct hist confirm, e2e, settle;
-	_Atomic uint64_t confirmed, resolved, settled, last_ns; /* one writer, many readers */
-};
-
-struct lane {
-	struct bench *bench;
-	struct actor **actors;
-	uint32_t count;
-	pthread_t thread;
+	struct hist confirm, deliver, e2e, settle;
 };
 
 struct bench {
@@ -75,14 +83,18 @@ struct bench {
 	uint64_t run, start_ns;
 	uint8_t *pattern;
 	_Atomic uint64_t *seen;
-	_Atomic uint64_t taken; /* without producers: tasks accepted for settling */
-	_Atomic bool stop;
+	struct hlk_head **heads; /* one for each kind of tasks */
+	uint32_t head_count;
+	_Atomic bool stop, all_completed;
+	struct bench_clients clients;
 	struct actor *actors;
 	uint32_t actor_count;
 	struct lane *lanes;
 	uint32_t lane_count;
 	_Atomic uint32_t lanes_running;
 	int finished; /* an eventfd: the last lane is through */
+	_Atomic uint64_t taken; /* without producers: tasks accepted for settling */
+	_Atomic uint64_t totals[COUNTERS];
 };
 
 /* The head of every payload; the rest is a slice of the pattern that depends on the index. */
@@ -91,22 +103,25 @@ struct bench_header {
 };
 _Static_assert(sizeof(struct bench_header) == BENCH_HEADER, "what --size must hold at least");
 
-static void counter_add(_Atomic uint64_t *counter)
-{
-	atomic_store_explicit(counter, atomic_load_explicit(counter, memory_order_relaxed) + 1, memory_order_relaxed);
-}
-
 /* The time, at most CLOCK_SHARE callbacks old: a look at the clock costs more than the rest of a callback. */
 static uint64_t now_of(struct actor *actor)
 {
-	if (actor->now_uses++ % CLOCK_SHARE == 0)
-		actor->now_ns = clock_ns();
-	return actor->now_ns;
+	struct lane *lane = actor->lane;
+	if (lane->now_actor != actor)
+		lane->now_uses = 0;
+	lane->now_actor = actor;
+	if (lane->now_uses++ % CLOCK_SHARE == 0)
+		lane->now_ns = clock_ns();
+	return lane->now_ns;
 }
 
-static uint64_t counter_get(const _Atomic uint64_t *counter)
+/* Sets a flag that every lane must act on. */
+static void announce(struct bench *b, _Atomic bool *flag)
 {
-	return atomic_load_explicit(counter, memory_order_relaxed);
+	if (atomic_exchange(flag, true))
+		return;
+	for (uint32_t i = 0; i < b->lane_count; i++)
+		hlk_wake(b->actors[i].client);
 }
 
 /* ---------------------------------------------------------------- flights */
@@ -176,31 +191,40 @@ static uint64_t due_of(const struct bench *b, uint64_t index)
 	return b->start_ns + index / rate * 1000000000 + index % rate * 1000000000 / rate;
 }
 
+static void producer_run(struct actor *actor);
+
 static void confirmed(struct hlk *c, const struct hlk_confirmed *confirmed, void *ctx)
 {
 	struct pending *pending = ctx;
 	struct actor *actor = pending->actor;
+	struct lane *lane = actor->lane;
 	uint64_t now = now_of(actor);
 	(void)c;
 	if (confirmed->code == HLK_OK) {
-		hist_record(&actor->confirm, now - MIN_OF(now, pending->due_ns));
-		actor->level = MAX_OF(actor->level, confirmed->level);
-		counter_add(&actor->confirmed);
+		hist_record(&lane->confirm, now - MIN_OF(now, pending->due_ns));
+		lane->level = MAX_OF(lane->level, confirmed->level);
+		lane->counts[CONFIRMED]++;
 	} else {
-		actor->refused++;
-		(void)snprintf(actor->error, sizeof actor->error, "%s: %s", hlk_error_name(confirmed->code),
+		lane->refused++;
+		(void)snprintf(lane->error, sizeof lane->error, "%s: %s", hlk_error_name(confirmed->code),
 			       confirmed->text && confirmed->text[0] ? confirmed->text : hlk_error_text(confirmed->code));
 	}
 	pending->next_free = actor->free_pending;
 	actor->free_pending = pending;
-	atomic_store_explicit(&actor->last_ns, now, memory_order_relaxed);
-	counter_add(&actor->resolved);
+	lane->last_ns = now;
+	lane->counts[RESOLVED]++;
+	if (actor->fill.place)
+		return;
+	if (actor->bench->plan->window == 1 && confirmed->code == HLK_OK && !actor->bench->stop)
+		producer_run(actor); /* there is no batch to wait for */
+	else
+		alarm_set(&lane->fills, &actor->fill, 0);
 }
 
-/* actor.payload is room for a header and the pattern: the header lies over what is in front of the slice, for a moment. */
+/* lane.payload is room for a header and the pattern: the header lies over what is in front of the slice, for a moment. */
 static int submit_one(struct actor *actor, struct hlk_head *head, struct bench_header header, struct pending *pending)
 {
-	uint8_t *payload = actor->payload + header.index % PATTERN, covered[sizeof header];
+	uint8_t *payload = actor->lane->payload + header.index % PATTERN, covered[sizeof header];
 	memcpy(covered, payload, sizeof covered);
 	memcpy(payload, &header, sizeof header);
 	int code = hlk_submit(actor->client, head, payload, actor->bench->plan->size, confirmed, pending);
@@ -221,12 +245,12 @@ static uint64_t producer_fill(struct actor *actor)
 		if (due > now || n == FILL_MAX)
 			return MAX_OF(due, now);
 		*pending = (struct pending){ .actor = actor, .due_ns = due, .next_free = pending->next_free };
-		struct hlk_head *head = actor->heads[actor->next / actor->step / MAX_OF(b->plan->stretch, 1u) % actor->head_count];
+		struct hlk_head *head = b->heads[actor->next / actor->step / MAX_OF(b->plan->stretch, 1u) % b->head_count];
 		int code = submit_one(actor, head, (struct bench_header){ b->run, actor->next, due }, pending);
 		if (code != HLK_OK) {
 			if (code != HLK_AGAIN) {
-				(void)snprintf(actor->error, sizeof actor->error, "submit: %s", hlk_error_name(code));
-				b->stop = true;
+				(void)snprintf(actor->lane->error, sizeof actor->lane->error, "submit: %s", hlk_error_name(code));
+				announce(b, &b->stop);
 			}
 			return 0;
 		}
@@ -234,6 +258,13 @@ static uint64_t producer_fill(struct actor *actor)
 		actor->next += actor->step;
 	}
 	return 0;
+}
+
+static void producer_run(struct actor *actor)
+{
+	uint64_t due_ns = producer_fill(actor);
+	if (due_ns != 0)
+		alarm_set(&actor->lane->fills, &actor->fill, (int64_t)due_ns);
 }
 
 /* ---------------------------------------------------------------- working */
@@ -245,29 +276,31 @@ static bool payload_intact(const struct bench *b, const struct bench_header *hea
 		      info->size - sizeof *header) == 0;
 }
 
-static void order_check(struct actor *actor, const struct bench_header *header, uint32_t attempt)
+static void order_check(struct lane *lane, const struct bench_header *header, uint32_t attempt)
 {
-	if (header->run == actor->order_run && header->index <= actor->order_index && attempt <= 1)
-		actor->disorder++;
-	actor->order_run = header->run;
-	actor->order_index = header->index;
+	if (header->run == lane->order_run && header->index <= lane->order_index && attempt <= 1)
+		lane->disorder++;
+	lane->order_run = header->run;
+	lane->order_index = header->index;
 }
 
 /* A worker of --count has credit only while something is left to take: what it is sent beyond that it would give back, and
  * would be sent again. */
-static void credit_follow(struct actor *actor)
+static void credit_follow(struct lane *lane)
 {
-	struct bench *b = actor->bench;
-	uint32_t credit = atomic_load(&b->taken) < b->plan->count ? b->plan->prefetch : 0;
-	if (!b->plan->foreign || !actor->works || credit == actor->credit)
+	struct bench *b = lane->bench;
+	uint32_t credit = atomic_load(&b->taken) < b->plan->count && !b->stop ? b->plan->prefetch : 0;
+	if (!b->plan->foreign || credit == lane->credit)
 		return;
-	actor->credit = credit;
-	(void)hlk_serve_credit(actor->client, actor->entry, credit);
+	lane->credit = credit;
+	for (uint32_t i = lane->first; i < b->actor_count; i += b->lane_count)
+		(void)hlk_serve_credit(b->actors[i].client, b->actors[i].entry, credit);
 }
 
 static void task_arrived(struct hlk *c, struct hlk_task *task, void *ctx)
 {
 	struct actor *actor = ctx;
+	struct lane *lane = actor->lane;
 	struct bench *b = actor->bench;
 	const struct hlk_task_info *info = hlk_task_info(task);
 	struct bench_header header = { 0 };
@@ -276,11 +309,11 @@ static void task_arrived(struct hlk *c, struct hlk_task *task, void *ctx)
 		memcpy(&header, info->payload, sizeof header);
 	bool ours = header.run == b->run;
 	if (ours && !payload_intact(b, &header, info))
-		actor->corrupt++;
-	actor->foreign += !ours;
-	actor->redelivered += info->attempt > 1;
+		lane->corrupt++;
+	lane->foreign += !ours;
+	lane->redelivered += info->attempt > 1;
 	if (b->plan->foreign && b->plan->workers == 1)
-		order_check(actor, &header, info->attempt);
+		order_check(lane, &header, info->attempt);
 	if (!ours && !b->plan->foreign) {
 		(void)hlk_release(task, 1000); /* somebody else's: not ours to settle */
 		return;
@@ -288,16 +321,18 @@ static void task_arrived(struct hlk *c, struct hlk_task *task, void *ctx)
 	if (b->plan->foreign && atomic_fetch_add(&b->taken, 1) >= b->plan->count) {
 		atomic_fetch_sub(&b->taken, 1);
 		(void)hlk_release(task, -1); /* fetched beyond --count: back to where it was, at once */
-		credit_follow(actor);
+		credit_follow(lane);
 		return;
 	}
 	flight_add(&actor->flights, (struct flight){ info->id, header.due_ns, now_of(actor), header.index, ours });
 	(void)hlk_complete(task, NULL, 0);
+	lane->counts[COMPLETED]++;
 }
 
 static void settled(struct hlk *c, uint64_t task, uint32_t attempt, int code, void *ctx)
 {
 	struct actor *actor = ctx;
+	struct lane *lane = actor->lane;
 	struct bench *b = actor->bench;
 	struct flight *flight = flight_find(&actor->flights, task);
 	(void)c;
@@ -309,13 +344,15 @@ static void settled(struct hlk *c, uint64_t task, uint32_t attempt, int code, vo
 		uint64_t bit = (uint64_t)1 << (flight->index & 63);
 		bool checked = b->seen && flight->ours && flight->index < b->plan->count;
 		if (checked && (atomic_fetch_or_explicit(&b->seen[flight->index / 64], bit, memory_order_relaxed) & bit)) {
-			actor->duplicates++;
+			lane->duplicates++;
 		} else {
-			if (flight->ours)
-				hist_record(&actor->e2e, now - MIN_OF(now, flight->due_ns));
-			hist_record(&actor->settle, now - flight->received_ns);
-			counter_add(&actor->settled);
-			atomic_store_explicit(&actor->last_ns, now, memory_order_relaxed);
+			if (flight->ours) {
+				hist_record(&lane->deliver, flight->received_ns - MIN_OF(flight->received_ns, flight->due_ns));
+				hist_record(&lane->e2e, now - MIN_OF(now, flight->due_ns));
+			}
+			hist_record(&lane->settle, now - flight->received_ns);
+			lane->counts[SETTLED]++;
+			lane->last_ns = now;
 		}
 	} else {
 		atomic_fetch_sub(&b->taken, 1); /* it will come again, to us or to another */
@@ -325,62 +362,73 @@ static void settled(struct hlk *c, uint64_t task, uint32_t attempt, int code, vo
 
 /* ---------------------------------------------------------------- lanes */
 
-static void finish_check(struct bench *b)
+static void finish_check(struct lane *lane)
 {
+	struct bench *b = lane->bench;
 	const struct bench_plan *plan = b->plan;
-	uint64_t resolved = 0, confirmed_sum = 0, settled_sum = 0;
-	for (uint32_t i = 0; i < b->actor_count; i++) {
-		resolved += counter_get(&b->actors[i].resolved);
-		confirmed_sum += counter_get(&b->actors[i].confirmed);
-		settled_sum += counter_get(&b->actors[i].settled);
+	for (int i = 0; i < COUNTERS; i++) {
+		if (lane->counts[i] > 0)
+			atomic_fetch_add(&b->totals[i], lane->counts[i]);
+		lane->counts[i] = 0;
 	}
-	bool sent = plan->producers == 0 ? settled_sum >= plan->count : resolved >= plan->count;
-	if (sent && (plan->producers == 0 || plan->workers == 0 || settled_sum >= confirmed_sum))
-		b->stop = true;
+	if (plan->producers > 0 && b->totals[RESOLVED] < plan->count)
+		return;
+	uint64_t tasks = plan->producers > 0 ? b->totals[CONFIRMED] : plan->count;
+	if (plan->workers == 0 || b->totals[SETTLED] >= tasks)
+		announce(b, &b->stop);
+	else if (plan->late_acks && b->totals[COMPLETED] >= tasks)
+		announce(b, &b->all_completed);
+}
+
+/* No further task will carry the outstanding acknowledgements, and the clock runs until they have arrived. */
+static void lane_request_acks(struct lane *lane)
+{
+	struct bench *b = lane->bench;
+	lane->late_acks = false;
+	for (uint32_t i = lane->first; i < b->actor_count; i += b->lane_count)
+		hlk_allow_late_acks(b->actors[i].client, false);
+}
+
+static void lane_fill(struct lane *lane)
+{
+	if (lane->fills.count == 0)
+		return;
+	int64_t before_ns = (int64_t)clock_ns() - 1; /* a producer that is due again at once waits for the next turn */
+	for (struct alarm *due; (due = alarms_take(&lane->fills, before_ns));) {
+		struct actor *actor = CONTAINER_OF(due, struct actor, fill);
+		producer_run(actor);
+		(void)link_before_poll(actor->client);
+	}
 }
 
 /* Until a client has something to do, or a task is due. */
-static void lane_wait(int epoll_fd, uint64_t due_ns)
+static void lane_wait(struct lane *lane)
 {
-	struct epoll_event events[64];
-	uint64_t now = clock_ns(), wait_ns = IDLE_MS * 1000000ull;
-	if (due_ns != 0)
-		wait_ns = MIN_OF(wait_ns, due_ns > now ? due_ns - now : 0);
-	struct timespec timeout = { (time_t)(wait_ns / 1000000000), (long)(wait_ns % 1000000000) };
-	if (due_ns != 0 && ppoll(&(struct pollfd){ epoll_fd, POLLIN, 0 }, 1, &timeout, NULL) <= 0) /* epoll counts in milliseconds */
+	struct hlk *client = lane->bench->actors[lane->first].client;
+	lane->now_actor = NULL;
+	if (lane->fills.count == 0) {
+		(void)hlk_run(client, lane->bench->plan->foreign ? IDLE_MS : HLK_FOREVER); /* a change of bench.taken wakes no lane */
 		return;
-	int count = epoll_wait(epoll_fd, events, COUNT_OF(events), due_ns ? 0 : IDLE_MS);
-	for (int i = 0; i < count; i++) {
-		struct actor *actor = events[i].data.ptr;
-		actor->now_uses = 0;
-		(void)hlk_process(actor->client);
 	}
+	int64_t left_ns = alarms_next(&lane->fills) - (int64_t)clock_ns();
+	struct timespec timeout = { left_ns / 1000000000, left_ns % 1000000000 }; /* epoll counts in milliseconds */
+	if (left_ns <= 0 || ppoll(&(struct pollfd){ link_before_poll(client), POLLIN, 0 }, 1, &timeout, NULL) > 0)
+		(void)hlk_process(client);
 }
 
 static void *lane_run(void *ctx)
 {
 	struct lane *lane = ctx;
 	struct bench *b = lane->bench;
-	int epoll_fd = epoll_create1(EPOLL_CLOEXEC);
-	for (uint32_t i = 0; i < lane->count; i++) {
-		struct epoll_event event = { .events = EPOLLIN, .data.ptr = lane->actors[i] };
-		ENSURE(epoll_ctl(epoll_fd, EPOLL_CTL_ADD, hlk_fd(lane->actors[i]->client), &event) == 0);
+	while (!b->stop) {
+		if (lane->late_acks && b->all_completed)
+			lane_request_acks(lane);
+		credit_follow(lane);
+		lane_fill(lane);
+		lane_wait(lane);
+		finish_check(lane);
 	}
-	while (!atomic_load_explicit(&b->stop, memory_order_relaxed)) {
-		uint64_t due = 0;
-		for (uint32_t i = 0; i < lane->count; i++) {
-			struct actor *actor = lane->actors[i];
-			if (actor->produces) {
-				uint64_t next = producer_fill(actor);
-				due = next && (due == 0 || next < due) ? next : due;
-			}
-			credit_follow(actor);
-			(void)hlk_flush(actor->client); /* of a worker: what was declared before the first turn */
-		}
-		lane_wait(epoll_fd, due);
-		finish_check(b);
-	}
-	(void)close(epoll_fd);
+	credit_follow(lane);
 	if (atomic_fetch_sub(&b->lanes_running, 1) == 1) {
 		uint64_t one = 1;
 		ENSURE(write(b->finished, &one, sizeof one) == (ssize_t)sizeof one);
@@ -399,24 +447,27 @@ const char *bench_queue(const struct bench_plan *plan, uint32_t kind, char room[
 }
 
 /* A head for each kind: with a requirement that only entries of its lane meet, or only different. */
-static int heads_make(struct actor *actor, struct hlk_error *error)
+static int heads_make(struct bench *b, struct bench_result *result)
 {
-	const struct bench_plan *plan = actor->bench->plan;
+	const struct bench_plan *plan = b->plan;
+	struct hlk_error error;
 	struct hlk_submit_options submit = { .type = "bench.v1.Task", .confirm = plan->confirm };
 	char text[64], key[16], queue[BENCH_NAME];
-	actor->head_count = MAX_OF(plan->lanes + plan->queues + plan->flow_keys, 1u);
-	actor->heads = calloc(actor->head_count, sizeof(struct hlk_head *));
-	ENSURE(actor->heads != NULL);
-	for (uint32_t i = 0; i < actor->head_count; i++) {
+	b->head_count = MAX_OF(plan->lanes + plan->queues + plan->flow_keys, 1u);
+	b->heads = calloc(b->head_count, sizeof(struct hlk_head *));
+	ENSURE(b->heads != NULL);
+	for (uint32_t i = 0; i < b->head_count; i++) {
 		(void)snprintf(text, sizeof text, "lane == %u", plan->first_lane + i);
 		(void)snprintf(key, sizeof key, "key%u", i);
 		submit.flow_key = plan->flow_keys ? key : NULL;
 		submit.queue = bench_queue(plan, i, queue);
 		submit.correlation = plan->lanes && plan->alike ? text : NULL;
 		submit.requirements = plan->lanes && !plan->alike ? text : NULL;
-		actor->heads[i] = hlk_head_new(&submit, error);
-		if (!actor->heads[i])
-			return error->code;
+		b->heads[i] = hlk_head_new(&submit, &error);
+		if (!b->heads[i]) {
+			(void)snprintf(result->error, sizeof result->error, "%.200s (%s)", error.text, hlk_error_name(error.code));
+			return error.code;
+		}
 	}
 	return HLK_OK;
 }
@@ -428,7 +479,7 @@ static int entries_make(struct actor *actor)
 	struct hlk_serve_options serve = { .task = task_arrived, .ctx = actor };
 	char params[64], queue[BENCH_NAME];
 	int code = HLK_OK;
-	actor->credit = serve.credit = MAX_OF(plan->prefetch / count, 1u);
+	serve.credit = MAX_OF(plan->prefetch / count, 1u);
 	for (uint32_t i = first; i < first + count && code == HLK_OK; i++) {
 		(void)snprintf(params, sizeof params, "lane=%u, number=%u", i % MAX_OF(plan->lanes, 1u), i);
 		serve.queue = bench_queue(plan, i, queue);
@@ -438,50 +489,29 @@ static int entries_make(struct actor *actor)
 	return code;
 }
 
-static int actor_open(struct actor *actor, struct bench_result *result)
+static int actor_prepare(uint32_t index, struct hlk *client, void *ctx)
 {
-	const struct bench_plan *plan = actor->bench->plan;
-	struct hlk_options options = plan->connect;
-	options.name = "hillock bench";
-	options.window = plan->window;
-	struct hlk_error error = { 0 };
-	int code = hlk_open(&options, &actor->client, &error);
-	if (code == HLK_OK && (code = hlk_ready_wait(actor->client, plan->timeout_ms)) != HLK_OK)
-		error = *hlk_last_error(actor->client);
-	if (code == HLK_OK && actor->produces) {
-		actor->payload = calloc(1, plan->size + PATTERN);
+	struct bench *b = ctx;
+	const struct bench_plan *plan = b->plan;
+	struct actor *actor = &b->actors[index];
+	struct lane *lane = &b->lanes[index % b->lane_count];
+	*actor = (struct actor){ .bench = b, .lane = lane, .client = client, .next = index, .step = plan->producers };
+	if (index < plan->producers) {
 		actor->pendings = calloc(plan->window, sizeof *actor->pendings);
-		ENSURE(actor->payload != NULL && actor->pendings != NULL);
-		memcpy(actor->payload + BENCH_HEADER, actor->bench->pattern, plan->size + PATTERN - BENCH_HEADER);
+		ENSURE(actor->pendings != NULL);
 		for (uint32_t i = 0; i < plan->window; i++) {
 			actor->pendings[i].next_free = actor->free_pending;
 			actor->free_pending = &actor->pendings[i];
 		}
-		code = heads_make(actor, &error);
+		alarm_set(&lane->fills, &actor->fill, 0);
 	}
-	if (code == HLK_OK && actor->works) {
-		flights_init(&actor->flights, 1024);
-		hlk_on_settled(actor->client, settled, actor);
-		code = entries_make(actor);
-		if (code != HLK_OK)
-			error = *hlk_last_error(actor->client);
-	}
-	if (code != HLK_OK)
-		(void)snprintf(result->error, sizeof result->error, "%.200s (%s)", error.text, hlk_error_name(code));
-	return code;
-}
-
-static void actor_close(struct actor *actor)
-{
-	if (actor->client)
-		hlk_close(actor->client, 2000);
-	for (uint32_t i = 0; i < actor->head_count; i++)
-		if (actor->heads[i])
-			hlk_head_free(actor->heads[i]);
-	free(actor->heads);
-	free(actor->payload);
-	free(actor->pendings);
-	free(actor->flights.slots);
+	if (plan->shared ? index >= plan->workers : index < plan->producers)
+		return HLK_OK;
+	flights_init(&actor->flights, plan->prefetch > 1 ? 1024 : 4);
+	hlk_on_settled(client, settled, actor);
+	hlk_allow_late_acks(client, plan->late_acks);
+	int code = entries_make(actor);
+	return code == HLK_OK && plan->foreign ? hlk_serve_credit(client, actor->entry, 0) : code; /* until the clock runs */
 }
 
 static uint64_t mix(uint64_t x)
@@ -508,14 +538,6 @@ static void bench_init(struct bench *b, const struct bench_plan *plan)
 		b->seen = calloc(plan->count / 64 + 1, sizeof *b->seen);
 		ENSURE(b->seen != NULL);
 	}
-	for (uint32_t i = 0; i < b->actor_count; i++) {
-		struct actor *actor = &b->actors[i];
-		actor->bench = b;
-		actor->produces = i < plan->producers;
-		actor->works = plan->shared ? i < plan->workers : i >= plan->producers;
-		actor->next = i;
-		actor->step = plan->producers;
-	}
 }
 
 static void lanes_make(struct bench *b)
@@ -525,23 +547,36 @@ static void lanes_make(struct bench *b)
 	b->lanes = calloc(b->lane_count, sizeof *b->lanes);
 	ENSURE(b->lanes != NULL);
 	for (uint32_t i = 0; i < b->lane_count; i++) {
-		b->lanes[i].bench = b;
-		b->lanes[i].actors = calloc(b->actor_count, sizeof(struct actor *));
-		ENSURE(b->lanes[i].actors != NULL);
-	}
-	for (uint32_t i = 0; i < b->actor_count; i++) {
-		struct lane *lane = &b->lanes[i % b->lane_count];
-		lane->actors[lane->count++] = &b->actors[i];
+		struct lane *lane = &b->lanes[i];
+		lane->bench = b;
+		lane->first = i;
+		lane->late_acks = b->plan->late_acks;
+		if (i >= b->plan->producers)
+			continue;
+		lane->payload = calloc(1, b->plan->size + PATTERN);
+		ENSURE(lane->payload != NULL);
+		memcpy(lane->payload + BENCH_HEADER, b->pattern, b->plan->size + PATTERN - BENCH_HEADER);
 	}
 }
 
-/* Sums what moves; the watcher's measure of progress. */
-static uint64_t progress_of(const struct bench *b, bool settles)
+static void bench_free(struct bench *b)
 {
-	uint64_t sum = 0;
-	for (uint32_t i = 0; i < b->actor_count; i++)
-		sum += settles ? counter_get(&b->actors[i].settled) : counter_get(&b->actors[i].resolved);
-	return sum;
+	for (uint32_t i = 0; i < b->actor_count; i++) {
+		free(b->actors[i].pendings);
+		free(b->actors[i].flights.slots);
+	}
+	for (uint32_t i = 0; i < b->lane_count; i++) {
+		free(b->lanes[i].payload);
+		free(b->lanes[i].fills.at);
+	}
+	for (uint32_t i = 0; i < b->head_count; i++)
+		hlk_head_free(b->heads[i]);
+	(void)close(b->finished);
+	free(b->heads);
+	free(b->lanes);
+	free(b->actors);
+	free(b->pattern);
+	free(b->seen);
 }
 
 /* The main thread while the lanes run: the progress bar, signals, and a run in which nothing moves any more. */
@@ -553,8 +588,8 @@ static void watch(struct bench *b, int signals, struct bench_result *result)
 	progress_begin(&bar, b->plan->workers > 0 ? "settled" : "confirmed", b->plan->count);
 	while (!fds[0].revents) {
 		(void)poll(fds, 2, 200);
-		uint64_t now = clock_ns(), done = progress_of(b, b->plan->workers > 0);
-		uint64_t moving = progress_of(b, true) + progress_of(b, false);
+		uint64_t now = clock_ns(), done = b->totals[b->plan->workers > 0 ? SETTLED : RESOLVED];
+		uint64_t moving = b->totals[RESOLVED] + b->totals[COMPLETED] + b->totals[SETTLED];
 		progress_step(&bar, done);
 		if (moving != before)
 			moved_ns = now;
@@ -562,7 +597,7 @@ static void watch(struct bench *b, int signals, struct bench_result *result)
 		result->interrupted |= fds[1].revents != 0;
 		result->stalled |= now - moved_ns > (uint64_t)b->plan->stall_ms * 1000000;
 		if (result->interrupted || result->stalled)
-			b->stop = true;
+			announce(b, &b->stop);
 	}
 	progress_end(&bar);
 }
@@ -578,23 +613,25 @@ static double cpu_seconds(void)
 static void collect(const struct bench *b, struct bench_result *result)
 {
 	uint64_t last = b->start_ns;
-	for (uint32_t i = 0; i < b->actor_count; i++) {
-		const struct actor *actor = &b->actors[i];
-		result->confirmed += counter_get(&actor->confirmed);
-		result->settled += counter_get(&actor->settled);
-		result->refused += actor->refused;
-		result->duplicates += actor->duplicates;
-		result->redelivered += actor->redelivered;
-		result->corrupt += actor->corrupt;
-		result->foreign += actor->foreign;
-		result->disorder += actor->disorder;
-		result->level = MAX_OF(result->level, actor->level);
-		hist_merge(&result->confirm, &actor->confirm);
-		hist_merge(&result->e2e, &actor->e2e);
-		hist_merge(&result->settle, &actor->settle);
-		last = MAX_OF(last, counter_get(&actor->last_ns));
-		if (actor->error[0])
-			(void)snprintf(result->error, sizeof result->error, "%s", actor->error);
+	result->confirmed = b->totals[CONFIRMED];
+	result->settled = b->totals[SETTLED];
+	result->reconnects = b->clients.sessions - b->actor_count;
+	for (uint32_t i = 0; i < b->lane_count; i++) {
+		const struct lane *lane = &b->lanes[i];
+		result->refused += lane->refused;
+		result->duplicates += lane->duplicates;
+		result->redelivered += lane->redelivered;
+		result->corrupt += lane->corrupt;
+		result->foreign += lane->foreign;
+		result->disorder += lane->disorder;
+		result->level = MAX_OF(result->level, lane->level);
+		hist_merge(&result->confirm, &lane->confirm);
+		hist_merge(&result->deliver, &lane->deliver);
+		hist_merge(&result->e2e, &lane->e2e);
+		hist_merge(&result->settle, &lane->settle);
+		last = MAX_OF(last, lane->last_ns);
+		if (lane->error[0])
+			(void)snprintf(result->error, sizeof result->error, "%s", lane->error);
 	}
 	if (b->seen)
 		result->missing = result->confirmed - MIN_OF(result->confirmed, result->settled);
@@ -604,39 +641,36 @@ static void collect(const struct bench *b, struct bench_result *result)
 int bench_run(const struct bench_plan *plan, struct bench_result *result)
 {
 	struct bench b;
-	int code = HLK_OK;
 	sigset_t set;
 	ENSURE(plan->size >= BENCH_HEADER && plan->count > 0);
 	bench_init(&b, plan);
-	for (uint32_t i = 0; i < b.actor_count && code == HLK_OK; i++)
-		code = actor_open(&b.actors[i], result);
+	lanes_make(&b);
+	b.clients = (struct bench_clients){ .plan = plan, .count = b.actor_count, .loops = b.lane_count, .prepare = actor_prepare, .ctx = &b };
+	int code = heads_make(&b, result);
+	if (code == HLK_OK)
+		code = bench_connect(&b.clients, result->error);
 	if (code == HLK_OK) {
+		double broker_before = plan->broker_cpu(plan->ctx);
 		(void)sigemptyset(&set);
 		(void)sigaddset(&set, SIGINT);
 		(void)sigaddset(&set, SIGTERM);
 		(void)pthread_sigmask(SIG_BLOCK, &set, NULL); /* before the threads, which inherit it */
 		int signals = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
-		lanes_make(&b);
 		b.lanes_running = b.lane_count;
 		result->client_cpu_s = -cpu_seconds();
 		b.start_ns = clock_ns();
 		for (uint32_t i = 0; i < b.lane_count; i++)
 			ENSURE(pthread_create(&b.lanes[i].thread, NULL, lane_run, &b.lanes[i]) == 0);
 		watch(&b, signals, result);
-		for (uint32_t i = 0; i < b.lane_count; i++) {
+		for (uint32_t i = 0; i < b.lane_count; i++)
 			(void)pthread_join(b.lanes[i].thread, NULL);
-			free(b.lanes[i].actors);
-		}
 		result->client_cpu_s += cpu_seconds();
+		/* A broker that was restarted meanwhile counts from 0 again. */
+		result->broker_cpu_s = broker_before < 0 ? -1 : plan->broker_cpu(plan->ctx) - broker_before;
 		(void)close(signals);
 		collect(&b, result);
-		free(b.lanes);
 	}
-	for (uint32_t i = 0; i < b.actor_count; i++)
-		actor_close(&b.actors[i]);
-	(void)close(b.finished);
-	free(b.actors);
-	free(b.pattern);
-	free(b.seen);
+	bench_disconnect(&b.clients);
+	bench_free(&b);
 	return code;
 }

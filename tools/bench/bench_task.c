@@ -1,4 +1,4 @@
-/* tools/bench/bench_task.c: `hillock bench task|submit|drain`: what to run, and what came out.
+/* tools/bench/bench_task.c: `hillock bench task|fleet|submit|drain`: what to run, and what came out.
  *
  * The result says what it meant: `durable` is what the confirms promised, `missing`, `duplicates` and `corrupt` must be 0,
  * and a run that was cut short or refused exits with 3 and says so, instead of printing a rate nobody can trust. */
@@ -11,10 +11,17 @@
 #include "wire/base/limits.h"
 #include "bench.h"
 
+#define OPTION_PAYLOAD { "size", OPTION_SIZE, 0, "BYTES", "128", BENCH_HEADER, LIMIT_PAYLOAD_BYTES, "Size of each payload" }
+#define OPTION_RATE { "rate", OPTION_COUNT, 0, "R", "0", 0, 0, "Tasks per second, on a fixed schedule. 0 means no limit" }
+#define OPTION_STALL { "stall", OPTION_DURATION, 0, "D", "60s", 100, 86400000, "Give up after this long without progress" }
+#define OPTION_THREADS(fallback)                                                                             \
+	{ "threads", OPTION_COUNT, 0, "N", fallback, 0, BENCH_THREADS, "Number of client threads. 0 means one per producer and worker" }
+#define OPTION_OWN_QUEUE                                                                                     \
+	{ "queue", OPTION_TEXT, 'q', "QUEUE", NULL, 0, 0, "Queue to use. Default: a temporary queue that is removed afterwards" }
 #define OPTIONS_LOAD                                                                                         \
-	{ "size", OPTION_SIZE, 0, "BYTES", "128", BENCH_HEADER, LIMIT_PAYLOAD_BYTES, "Size of each payload" },    \
+	OPTION_PAYLOAD,                                                                                      \
 	{ "window", OPTION_COUNT, 0, "N", "8192", 1, LIMIT_PRODUCER_WINDOW, "Number of unconfirmed tasks per producer" }, \
-	{ "rate", OPTION_COUNT, 0, "R", "0", 0, 0, "Tasks per second, on a fixed schedule. 0 means no limit" },    \
+	OPTION_RATE,                                                                                         \
 	{ "confirm", OPTION_CHOICE, 0, "durable|accepted|none", "durable", 0, 0, "When the broker confirms a task" }
 #define OPTIONS_LANES                                                                                        \
 	{ "lanes", OPTION_COUNT, 0, "N", "0", 0, 10000, "Number of task kinds (lanes), each with its own requirement. 0 means no requirements" }, \
@@ -23,9 +30,7 @@
 	{ "stretch", OPTION_COUNT, 0, "N", "64", 1, 0, "Number of consecutive tasks of one kind. With --flow-keys, the default is 1" }
 #define OPTION_PREFETCH                                                                                      \
 	{ "prefetch", OPTION_COUNT, 0, "N", "8192", 1, LIMIT_ENTRY_CREDIT, "Number of tasks in flight to each worker" }
-#define OPTIONS_RUN                                                                                          \
-	{ "threads", OPTION_COUNT, 0, "N", "0", 0, BENCH_THREADS, "Number of client threads. 0 means one per producer and worker" }, \
-	{ "stall", OPTION_DURATION, 0, "D", "60s", 100, 86400000, "Give up after this long without progress" }
+#define OPTIONS_RUN OPTION_THREADS("0"), OPTION_STALL
 
 static const struct option task_options[] = {
 	{ "producers", OPTION_COUNT, 'P', "N", "1", 1, 10000, "Number of producer connections" },
@@ -38,10 +43,26 @@ static const struct option task_options[] = {
 	  "Use this many queues, one for each task kind, instead of lanes. 0 means one queue for all" },
 	{ "entries", OPTION_COUNT, 0, "N", "0", 0, LIMIT_SESSION_ENTRIES, "Number of registrations per worker, spread over the lanes or queues" },
 	{ "alike", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Use the same task kinds without requirements, to show the cost of matching" },
-	{ "queue", OPTION_TEXT, 'q', "QUEUE", NULL, 0, 0, "Queue to use. Default: a temporary queue that is removed afterwards" },
+	OPTION_OWN_QUEUE,
+	{ "acks", OPTION_CHOICE, 0, "auto|late|prompt", "auto", 0, 0,
+	  "When completions are acknowledged, as in bench fleet. auto means late for several workers with --prefetch 1 and no --rate" },
 	{ "shared", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Let a producer and a worker share one connection" },
 	{ "disk", OPTION_TEXT, 0, "DIR", NULL, 0, 0, "Also measure a synced 4 KiB append in this directory (disk_append_us)" },
 	OPTIONS_RUN,
+	{ 0 },
+};
+static const struct option fleet_options[] = {
+	{ "producers", OPTION_COUNT, 'P', "N", "16", 1, 500000, "Number of producer connections" },
+	{ "workers", OPTION_COUNT, 'W', "N", "64", 1, 500000, "Number of worker connections" },
+	{ "count", OPTION_COUNT, 'n', "N", "100k", 1, 1ull << 34, "Total number of tasks" },
+	OPTION_PAYLOAD,
+	OPTION_RATE,
+	OPTION_OWN_QUEUE,
+	{ "acks", OPTION_CHOICE, 0, "late|prompt", "late", 0, 0, "Whether the acknowledgement of a completion may wait for the next task" },
+	{ "spread", OPTION_FLAG, 0, NULL, NULL, 0, 0,
+	  "Divide the connections among the URLs of --server. Connections to a follower stay there and are relayed" },
+	OPTION_THREADS("1"),
+	OPTION_STALL,
 	{ 0 },
 };
 static const struct option submit_options[] = {
@@ -72,6 +93,8 @@ static const struct column task_fields[] = {
 	{ "confirm_us.p99", "        p99 us", COLUMN_DECIMAL },
 	{ "confirm_us.p999", "        p99.9 us", COLUMN_DECIMAL },
 	{ "confirm_us.max", "        max us", COLUMN_DECIMAL },
+	{ "deliver_us.p50", "deliver p50 us", COLUMN_DECIMAL },
+	{ "deliver_us.p99", "        p99 us", COLUMN_DECIMAL },
 	{ "e2e_us.p50", "end to end p50 us", COLUMN_DECIMAL },
 	{ "e2e_us.p99", "        p99 us", COLUMN_DECIMAL },
 	{ "e2e_us.p999", "        p99.9 us", COLUMN_DECIMAL },
@@ -83,6 +106,7 @@ static const struct column task_fields[] = {
 	{ "broker_cpu_s_per_million", "broker CPU s per million", COLUMN_DECIMAL },
 	{ "client_cpu_s_per_million", "client CPU s per million", COLUMN_DECIMAL },
 	{ "durable", "confirm level", COLUMN_TEXT },
+	{ "acks", "acknowledgements", COLUMN_TEXT },
 	{ "order", "order", COLUMN_TEXT },
 	{ "checked", "checked", COLUMN_TEXT },
 };
@@ -94,8 +118,9 @@ static void cpu_stat(const char *name, double value, void *ctx)
 }
 
 /* CPU seconds of the broker so far; below 0 where it does not say. */
-static double broker_cpu(struct cli *cli)
+static double broker_cpu(void *ctx)
 {
+	struct cli *cli = ctx;
 	double seconds = -1;
 	return hlk_stats(cli->client, cpu_stat, &seconds) == HLK_OK ? seconds : -1;
 }
@@ -160,10 +185,14 @@ static json_t *result_json(const struct bench_plan *plan, const struct bench_res
 	cli_set(object, "tasks_per_s", json_integer(r->seconds > 0 ? (json_int_t)((double)tasks / r->seconds) : 0));
 	if (plan->producers > 0)
 		cli_set(object, "confirm_us", quantiles(&r->confirm));
-	if (plan->producers > 0 && plan->workers > 0)
+	if (plan->producers > 0 && plan->workers > 0) {
+		cli_set(object, "deliver_us", quantiles(&r->deliver));
 		cli_set(object, "e2e_us", quantiles(&r->e2e));
-	if (plan->workers > 0)
+	}
+	if (plan->workers > 0) {
 		cli_set(object, "settle_us", quantiles(&r->settle));
+		cli_set(object, "acks", json_string(plan->late_acks ? "late" : "prompt"));
+	}
 	cli_set(object, "broker_cpu_s_per_million", cpu_s >= 0 ? json_real(cpu_s / millions) : json_null());
 	cli_set(object, "client_cpu_s_per_million", json_real(r->client_cpu_s / millions));
 	cli_set(object, "durable", json_string(level_name(r->level)));
@@ -175,6 +204,7 @@ static json_t *result_json(const struct bench_plan *plan, const struct bench_res
 	cli_set(object, "missing", cli_integer(r->missing));
 	cli_set(object, "duplicates", cli_integer(r->duplicates));
 	cli_set(object, "redelivered", cli_integer(r->redelivered));
+	cli_set(object, "reconnects", cli_integer(r->reconnects));
 	cli_set(object, "corrupt", cli_integer(r->corrupt));
 	cli_set(object, "disorder", cli_integer(r->disorder));
 	(void)snprintf(checked, sizeof checked, "%s: missing %llu, settled twice %llu, corrupt %llu, refused %llu",
@@ -199,22 +229,18 @@ static void disk_add(struct cli *cli, const char *dir, json_t *object)
 	free(hist);
 }
 
-/* Runs the plan between two looks at the broker's CPU time and prints what came out. */
+/* Runs the plan and prints what came out. */
 static int bench_go(struct cli *cli, struct bench_plan *plan, const char *disk)
 {
 	struct bench_result *result = calloc(1, sizeof *result);
 	ENSURE(result != NULL);
-	double cpu_before = broker_cpu(cli);
 	int code = bench_run(plan, result);
-	double cpu_after = broker_cpu(cli);
 	if (code != HLK_OK) {
 		cli_say("the benchmark could not start: %s", result->error);
 		free(result);
 		return cli_exit_of(code);
 	}
-	/* A broker that was restarted meanwhile counts from 0 again. */
-	bool cpu_known = cpu_before >= 0 && cpu_after >= cpu_before;
-	json_t *object = result_json(plan, result, cpu_known ? cpu_after - cpu_before : -1);
+	json_t *object = result_json(plan, result, result->broker_cpu_s);
 	if (disk)
 		disk_add(cli, disk, object);
 	output_one(&cli->out, task_fields, COUNT_OF(task_fields), object);
@@ -222,6 +248,8 @@ static int bench_go(struct cli *cli, struct bench_plan *plan, const char *disk)
 		cli_say("interrupted: the results cover only the work done so far");
 	if (result->stalled)
 		cli_say("gave up after %d s without progress", plan->stall_ms / 1000);
+	if (plan->spread && result->reconnects > 0)
+		cli_say("%u connections were lost and opened again, possibly to another node", result->reconnects);
 	if (result->error[0])
 		cli_say("%llu tasks were refused; the last: %s", (unsigned long long)result->refused, result->error);
 	bool good = result_good(plan, result);
@@ -234,6 +262,8 @@ static struct bench_plan plan_common(struct cli *cli)
 	const struct args *args = &cli->args;
 	return (struct bench_plan){
 		.connect = cli->connect,
+		.broker_cpu = broker_cpu,
+		.ctx = cli,
 		.timeout_ms = cli->timeout_ms,
 		.threads = (uint32_t)args_number(args, "threads"),
 		.stall_ms = (int)args_number(args, "stall"),
@@ -268,32 +298,19 @@ static int limits_set(struct cli *cli, const char *queue)
 		{ "key_rate_period_ms", DAY_MS }, { "key_rate_burst", 1000000000 }, { "fair", FAIR_BY_KEY },
 	};
 	const struct hlk_queue_settings settings = HLK_QUEUE_UNCHANGED;
-	if (!args_number(&cli->args, "limits"))
-		return CLI_OK;
 	int code = hlk_queue_create(cli->client, queue, &settings);
 	if (code == HLK_OK || code == HLK_EXISTS)
 		code = hlk_queue_configure(cli->client, queue, limits, COUNT_OF(limits));
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "setting the limits of queue %s", queue);
 }
 
-static int bench_task(struct cli *cli)
+/* Runs producers and workers, in temporary queues unless the plan names one. */
+static int bench_in_queues(struct cli *cli, struct bench_plan plan, bool limits, const char *disk)
 {
-	const struct args *args = &cli->args;
-	struct bench_plan plan = plan_common(cli);
 	struct hlk_queue_settings settings = HLK_QUEUE_UNCHANGED;
 	char own[64], name[BENCH_NAME];
 	bool mock = strncmp(cli->url, "mock:", 5) == 0; /* every mock client is a broker of its own */
-	plan_load(args, &plan);
-	plan.workers = (uint32_t)args_number(args, "workers");
-	plan.prefetch = (uint32_t)args_number(args, "prefetch");
-	plan.shared = args_number(args, "shared") || mock;
-	plan.entries = (uint32_t)args_number(args, "entries");
-	plan.alike = args_number(args, "alike");
-	plan.queues = (uint32_t)args_number(args, "queues");
-	if (plan.queues > 0 && (plan.lanes > 0 || plan.queues > plan.workers * MAX_OF(plan.entries, 1u)))
-		return cli_usage(cli, "--queues cannot be combined with --lanes, and needs a registration for each queue; see --workers and --entries");
-	if (plan.flow_keys > 0 && plan.lanes + plan.queues > 0)
-		return cli_usage(cli, "--flow-keys cannot be combined with --lanes or --queues");
+	plan.shared = plan.shared || mock;
 	if (mock && (plan.producers != 1 || plan.workers != 1))
 		return cli_usage(cli, "mock:// has one producer and one worker");
 	int code = cli_connect(cli);
@@ -308,21 +325,42 @@ static int bench_task(struct cli *cli)
 	for (uint32_t i = 0; i < queues; i++)
 		if ((code = hlk_queue_create(cli->client, bench_queue(&plan, i, name), &settings)) != HLK_OK)
 			return cli_failed(cli, code, "making queue %s", bench_queue(&plan, i, name));
-	for (uint32_t i = 0; i < MAX_OF(plan.queues, 1u) && code == CLI_OK; i++)
+	for (uint32_t i = 0; i < MAX_OF(plan.queues, 1u) && limits && code == CLI_OK; i++)
 		code = limits_set(cli, bench_queue(&plan, i, name));
 	if (code == CLI_OK)
-		code = bench_go(cli, &plan, args_text(args, "disk"));
-	for (uint32_t i = 0; i < queues && code == CLI_OK && !mock; i++)
+		code = bench_go(cli, &plan, disk);
+	for (uint32_t i = 0; i < queues && code != CLI_PARTIAL && hlk_connected(cli->client) && !mock; i++)
 		if (hlk_queue_remove(cli->client, bench_queue(&plan, i, name)) != HLK_OK)
 			cli_say("queue %s was not removed, because it is not empty", bench_queue(&plan, i, name));
 	return code;
 }
 
+static int bench_task(struct cli *cli)
+{
+	const struct args *args = &cli->args;
+	struct bench_plan plan = plan_common(cli);
+	const char *acks = args_text(args, "acks");
+	plan_load(args, &plan);
+	plan.workers = (uint32_t)args_number(args, "workers");
+	plan.prefetch = (uint32_t)args_number(args, "prefetch");
+	plan.shared = args_number(args, "shared");
+	plan.late_acks = strcmp(acks, "auto") == 0 ? plan.workers > 1 && plan.prefetch == 1 && plan.rate == 0 : strcmp(acks, "late") == 0;
+	plan.entries = (uint32_t)args_number(args, "entries");
+	plan.alike = args_number(args, "alike");
+	plan.queues = (uint32_t)args_number(args, "queues");
+	if (plan.queues > 0 && (plan.lanes > 0 || plan.queues > plan.workers * MAX_OF(plan.entries, 1u)))
+		return cli_usage(cli, "--queues cannot be combined with --lanes, and needs a registration for each queue; see --workers and --entries");
+	if (plan.flow_keys > 0 && plan.lanes + plan.queues > 0)
+		return cli_usage(cli, "--flow-keys cannot be combined with --lanes or --queues");
+	return bench_in_queues(cli, plan, args_number(args, "limits"), args_text(args, "disk"));
+}
+
 const struct command bench_task_command = {
 	"bench", "task", "", 0, 0, "Measure tasks end to end: submit, sync, confirm, deliver, start and complete",
-	"confirm_us is the time from when a task is due until it is confirmed. e2e_us is the time until its completion is acknowledged "
-	"as durable. With --rate, a task is due by the schedule, so a stall counts against every task that it delays. Without --rate, a "
-	"task is due when the window has space for it.\n"
+	"confirm_us is the time from when a task is due until it is confirmed, and deliver_us until a worker receives it. e2e_us is the time "
+	"until the worker learns that its completion is durable. With late acknowledgements (--acks), that includes the wait for the "
+	"worker's next task. With --rate, a task is due by the schedule, so a stall counts against every task that it delays. Without "
+	"--rate, a task is due when the window has space for it.\n"
 	"The command verifies that every task is completed exactly once, with its payload intact. Exit code 3 means that the run was "
 	"incomplete or failed this check.",
 	"hillock bench task --producers 1 --workers 1 --size 128 --count 1M\tMeasure throughput\n"
@@ -334,6 +372,34 @@ const struct command bench_task_command = {
 	task_options, bench_task,
 };
 
+static int bench_fleet(struct cli *cli)
+{
+	const struct args *args = &cli->args;
+	struct bench_plan plan = plan_common(cli);
+	plan.producers = (uint32_t)args_number(args, "producers");
+	plan.workers = (uint32_t)args_number(args, "workers");
+	plan.size = (uint32_t)args_number(args, "size");
+	plan.rate = args_number(args, "rate");
+	plan.spread = args_number(args, "spread");
+	plan.late_acks = strcmp(args_text(args, "acks"), "late") == 0;
+	return bench_in_queues(cli, plan, false, NULL);
+}
+
+const struct command bench_fleet_command = {
+	"bench", "fleet", "", 0, 0, "Measure many connections with one task in flight on each",
+	"Each producer waits for the durable confirm of a task before it submits the next, and each worker takes one task at a time. The "
+	"clock starts when all workers are registered, and stops when every completion is acknowledged. The output and the checks are those "
+	"of bench task.\n"
+	"By default, the acknowledgement of a completion travels with the worker's next task, as it does for most workers. e2e_us and "
+	"settle_us then include that wait, which is up to about 500 ms. confirm_us and deliver_us do not.\n"
+	"A connection needs one file descriptor. By default, a broker accepts 16,384 connections (conns_max and address_conns_max). The "
+	"command gives up if no further connection succeeds within --timeout.",
+	"hillock bench fleet --producers 100 --workers 1000\tMeasure throughput\n"
+	"hillock bench fleet --rate 5k --acks prompt -o json | jq .e2e_us\tMeasure latency under a steady load\n"
+	"hillock bench fleet --server tcp://n2,tcp://n3 --spread\tConnect through two followers of a cluster",
+	fleet_options, bench_fleet,
+};
+
 static int bench_submit(struct cli *cli)
 {
 	struct bench_plan plan = plan_common(cli);
@@ -342,7 +408,7 @@ static int bench_submit(struct cli *cli)
 	if (plan.flow_keys > 0 && plan.lanes > 0)
 		return cli_usage(cli, "--flow-keys cannot be combined with --lanes");
 	int code = cli_connect(cli);
-	if (code == CLI_OK)
+	if (code == CLI_OK && args_number(&cli->args, "limits"))
 		code = limits_set(cli, plan.queue);
 	return code == CLI_OK ? bench_go(cli, &plan, NULL) : code;
 }
