@@ -206,6 +206,7 @@ static void tick(struct node *n)
 void node_turn_until(struct node *n, uint64_t until_ns)
 {
 	until_ns = n->more || n->links.more ? 0 : MIN_OF(until_ns, n->tick_ms * 1000000);
+	until_ns = MIN_OF(until_ns, n->relay.due_ns);
 	(void)io_reap(n->io, n->shard ? shard_rest(n->shard, until_ns) : until_ns);
 	n->more = false;
 	refresh(n);

@@ -45,7 +45,7 @@ struct node_link {
 	int64_t clock_ms;
 	bool starved, conflicts;
 	struct { uint64_t term, round, beat_ms; } raft; /* of the queued entries; the time of the latest heartbeat */
-	struct { struct map64 by_id; struct chain ready; uint32_t outgoing; } relay; /* the clients' connections that it carries */
+	struct { struct relay_link *state; uint32_t outgoing; } relay; /* the clients' connections that it carries */
 };
 
 struct links {

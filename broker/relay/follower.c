@@ -10,6 +10,8 @@ enum {
 	OPEN_BACKLOG = 4 << 20,   /* no connection is opened while more than this is in the lane */
 };
 
+_Static_assert((int)LIMIT_HANDSHAKE_BYTES <= (int)RELAY_WINDOW_MIN, "the first credit covers HELLO");
+
 struct outgoing {
 	struct relayed base;
 	struct buf tail; /* traffic.in of a client that has gone */
@@ -44,17 +46,33 @@ static void finish(struct outgoing *o, bool quietly)
 		conn_close(c);
 	}
 	r->conns_out--;
-	o->base.link->relay.outgoing--;
+	r->subscribers_out -= o->base.subscriber;
+	o->base.via->link->relay.outgoing--;
 	r->tail_bytes -= o->tail.cap;
 	buf_free(&o->tail);
 	relayed_free(&o->base, quietly);
+}
+
+static void send_piece(struct outgoing *o)
+{
+	struct relayed *x = &o->base;
+	const struct span bytes = waiting(o);
+	size_t len = MIN_OF(bytes.len, relayed_allowed(x));
+	if (len == 0)
+		return;
+	relayed_say(x, (struct relay_item){ .op = RELAY_DATA, .bytes = span_sub(bytes, 0, len) });
+	o->at += len;
+	if (len < bytes.len)
+		relayed_wake(x);
 }
 
 static bool step(struct relayed *x)
 {
 	struct outgoing *o = outgoing_of(x);
 	struct conn *c = x->conn;
-	o->at += relayed_send(x, waiting(o));
+	if (c && !c->closing)
+		relayed_grant(x, conn_queued(c));
+	send_piece(o);
 	if (!c && waiting(o).len == 0)
 		finish(o, false);
 	if (!c || c->closing)
@@ -66,25 +84,35 @@ static bool step(struct relayed *x)
 	}
 	if (in->len == 0 && conn_is_crowded(c))
 		traffic_shrink(c);
-	relayed_grant(x, conn_queued(c));
+	relayed_send_credit(x);
 	throttle(o);
 	return false;
 }
 
-static void hear(struct relayed *x, const struct node_msg *m)
+static void hear(struct relayed *x, const struct relay_item *item)
 {
 	struct conn *c = x->conn;
-	if (m->relay.op == RELAY_END) {
+	if (item->op == RELAY_END) {
 		finish(outgoing_of(x), true);
-	} else if (c && !c->closing && m->bytes.len > 0) {
-		buf_append(conn_out(c), m->bytes.data, m->bytes.len);
-		conn_touch(c);
+		return;
 	}
+	if (waiting(outgoing_of(x)).len > 0)
+		relayed_wake(x);
+	if (!c || c->closing || relay_item_carries(item) == 0)
+		return;
+	if (item->op != RELAY_DATA && !x->subscriber) {
+		x->subscriber = true;
+		x->relay->subscribers_out++;
+	}
+	buf_append(conn_out(c), item->bytes.data, item->bytes.len);
+	if (item->op == RELAY_REPEAT)
+		buf_append(conn_out(c), x->via->cached.data + item->with.range.offset, item->with.range.len);
+	conn_touch(c);
 }
 
 static void stop(struct relayed *x)
 {
-	(void)relayed_send(x, waiting(outgoing_of(x)));
+	send_piece(outgoing_of(x));
 	finish(outgoing_of(x), false);
 }
 
@@ -120,7 +148,7 @@ static void on_ended(struct conn *c)
 static void on_distrusted(struct conn *c, const char *why)
 {
 	struct relayed *x = relayed_of(relay_of(c), c->io);
-	relayed_say(x, (struct node_relay){ .op = RELAY_DISTRUST }, span_str(why));
+	relayed_say(x, (struct relay_item){ .op = RELAY_DISTRUST, .bytes = span_str(why) });
 	outgoing_of(x)->distrusted = true;
 	throttle(outgoing_of(x));
 }
@@ -135,12 +163,18 @@ void follower_open(struct relay_port *port)
 
 /* ---- the beginning ---- */
 
-static struct node_relay vouch_for(const struct conn *c)
+static void vouch_for(struct relayed *x)
 {
+	const struct conn *c = x->conn;
 	const struct origin o = door_origin(c);
-	return (struct node_relay){ .op = RELAY_OPEN, .peer = span_str(c->peer), .certificate = o.certificate, .uid = o.uid,
-				    .flags = (c->local ? RELAY_UNIX : 0u) | (o.tls ? RELAY_TLS : 0u) | (o.near ? RELAY_NEAR : 0u) |
-					     (o.admin ? RELAY_ADMIN : 0u) | (o.gateway ? RELAY_GATEWAY : 0u) | (o.open ? RELAY_UNGUARDED : 0u) };
+	uint32_t flags = (c->local ? RELAY_UNIX : 0u) | (o.tls ? RELAY_TLS : 0u) | (o.near ? RELAY_NEAR : 0u) | (o.admin ? RELAY_ADMIN : 0u) |
+			 (o.gateway ? RELAY_GATEWAY : 0u) | (o.open ? RELAY_UNGUARDED : 0u);
+	const struct relay_client client = { o.uid, flags, (uint32_t)strlen(c->peer) };
+	struct buf names = { NULL, 0, 0 };
+	buf_append(&names, c->peer, client.peer_len);
+	buf_append(&names, o.certificate.data, o.certificate.len);
+	relayed_say(x, (struct relay_item){ .op = RELAY_OPEN, .with.client = client, .bytes = buf_span(&names) });
+	buf_free(&names);
 }
 
 bool relay_begin(struct relay *r, struct conn *c, const struct frame *hello, struct node_link *to)
@@ -149,7 +183,7 @@ bool relay_begin(struct relay *r, struct conn *c, const struct frame *hello, str
 	if (pace_queued(&to->pace, LANE_RELAY) > OPEN_BACKLOG)
 		return false;
 	struct outgoing *o = zalloc(sizeof *o);
-	o->base = (struct relayed){ .relay = r, .end = &end, .link = to, .conn = c,
+	o->base = (struct relayed){ .relay = r, .end = &end, .via = relay_link_of(r, to), .conn = c,
 				    .id = 2 * ++r->last_id + to->dialled }; /* the two ends of a link never choose the same */
 	relayed_add(&o->base, c->io);
 	r->conns_out++;
@@ -161,8 +195,8 @@ bool relay_begin(struct relay *r, struct conn *c, const struct frame *hello, str
 	buf_append(&first, hello->meta.data, hello->meta.len);
 	frame_meta_done(&first, begin);
 	frame_end(&first, begin);
-	relayed_say(&o->base, vouch_for(c), buf_span(&first));
-	o->base.sent = first.len;
+	vouch_for(&o->base);
+	relayed_say(&o->base, (struct relay_item){ .op = RELAY_DATA, .bytes = buf_span(&first) });
 	buf_free(&first);
 	return true;
 }

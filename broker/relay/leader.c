@@ -1,7 +1,7 @@
 /* broker/relay/leader.c: the leader's end of a relayed connection: it behaves as a socket does behind `struct io` (storage/io/io.h).
  *
  * 1. Bytes go to the shard as they arrive. A paused connection gets no new credit.
- * 2. `sent` comes when all bytes of a send are in the link's lane, and `closed` comes last, exactly once.
+ * 2. `sent` comes when all bytes of a send are in a batch, and `closed` comes last, exactly once.
  * 3. As with a socket, a paused connection learns that its client has gone only when it reads again or sends. */
 #include "broker/session/admission.h"
 #include "broker/session/permit.h"
@@ -11,11 +11,11 @@
 
 struct incoming {
 	struct relayed base;
+	bool send_busy, client_gone;
+	bool closing, aborting;      /* by the shard */
+	struct cache_cursor sending; /* what is left of the shard's send */
 	struct io_conn io;
 	struct origin origin;
-	struct span sending;       /* what is left of the shard's send */
-	bool send_busy, client_gone;
-	bool closing, aborting;    /* by the shard */
 	char certificate[];
 };
 
@@ -37,14 +37,29 @@ static void finish(struct incoming *in)
 		io->net->closed(io->net_owner, in->base.conn, 0);
 	relayed_forget_conn(r, in->io);
 	r->conns_in--;
+	struct relay_link *via = in->base.via;
+	if (in->base.subscriber && --via->subscribers == 0) {
+		cache_clear(&via->cache);
+		relay_item_write(&via->batch, &(struct relay_item){ .op = RELAY_FORGET });
+	}
 	relayed_free(&in->base, in->client_gone);
 }
 
 static void send_piece(struct incoming *in)
 {
-	size_t len = in->sending.len > 0 ? relayed_send(&in->base, in->sending) : 0;
-	if (len > 0)
-		in->sending = span_sub(in->sending, len, in->sending.len - len);
+	struct relayed *x = &in->base;
+	struct relay_item item;
+	size_t allowed = relayed_allowed(x);
+	while (in->sending.rest.len > 0 && cache_next(&x->via->cache, &in->sending, allowed, &item)) {
+		allowed -= relay_item_carries(&item);
+		relayed_say(x, item);
+		if (item.op != RELAY_DATA && !x->subscriber) {
+			x->subscriber = true;
+			x->via->subscribers++;
+		}
+	}
+	if (in->sending.rest.len > 0 && relayed_allowed(x) > allowed)
+		relayed_wake(x);
 }
 
 static bool step(struct relayed *x)
@@ -56,8 +71,11 @@ static bool step(struct relayed *x)
 		finish(in);
 		return true;
 	}
+	if (!x->paused && x->granted < x->received + x->window - x->window / 8)
+		relayed_grant(x, 0);
 	send_piece(in);
-	if (in->send_busy && in->sending.len == 0) {
+	relayed_send_credit(x);
+	if (in->send_busy && in->sending.rest.len == 0) {
 		in->send_busy = false;
 		work = x->conn->starved;
 		io->net->sent(io->net_owner, x->conn, 0);
@@ -65,8 +83,6 @@ static bool step(struct relayed *x)
 		if (in->closing)
 			relayed_wake(x);
 	}
-	if (!x->paused)
-		relayed_grant(x, 0);
 	return work;
 }
 
@@ -80,18 +96,20 @@ static void distrust(struct conn *c, struct span reason)
 		conn_error(c, ERR_PERMISSION, why, 0, 0, true);
 }
 
-static void hear(struct relayed *x, const struct node_msg *m)
+static void hear(struct relayed *x, const struct relay_item *item)
 {
 	struct incoming *in = incoming_of(x);
 	const struct io *io = x->relay->links->io;
-	if (m->relay.op == RELAY_END) {
+	if (in->send_busy || relayed_runs_low(x)) /* otherwise new credit goes out with the next reply */
+		relayed_wake(x);
+	if (item->op == RELAY_END) {
 		in->client_gone = true;
 		if (!x->paused) /* at once: the client may already be resuming its session */
 			finish(in);
-	} else if (m->relay.op == RELAY_DISTRUST) {
-		distrust(x->conn, m->bytes);
-	} else if (m->bytes.len > 0 && !in->closing) {
-		io->net->received(io->net_owner, x->conn, m->bytes);
+	} else if (item->op == RELAY_DISTRUST) {
+		distrust(x->conn, item->bytes);
+	} else if (item->bytes.len > 0 && !in->closing) {
+		io->net->received(io->net_owner, x->conn, item->bytes);
 	}
 }
 
@@ -110,7 +128,7 @@ static void conn_send(struct io *io, struct io_conn conn, struct span bytes)
 		return;
 	ENSURE(!in->send_busy);
 	in->send_busy = true;
-	in->sending = bytes;
+	in->sending.rest = bytes;
 	relayed_wake(&in->base);
 }
 
@@ -148,38 +166,47 @@ void leader_open(struct relay_port *port)
 
 /* ---- the beginning ---- */
 
-/* A loopback address or a unix socket means something else on each machine, so it gets the name of its node: "127.0.0.1:40112@b". */
-static void name_peer(const struct node_link *l, const struct node_relay *m, char *out, size_t size)
+static uint32_t cache_size(const struct shard *s)
 {
-	bool elsewhere = m->flags & RELAY_NEAR && !url_is_local(l->peer.url);
-	(void)snprintf(out, size, "%.*s%s%s", (int)m->peer.len, (const char *)m->peer.data, elsewhere ? "@" : "", elsewhere ? l->peer.name : "");
+	uint32_t size = RELAY_CACHE_BYTES;
+	while (size > s->config.memory_max / 8 && size > RELAY_PIECE_BYTES)
+		size /= 2;
+	return size;
 }
 
-void leader_accept(struct relay *r, struct node_link *l, const struct node_msg *m)
+/* A loopback address or a unix socket means something else on each machine, so it gets the name of its node: "127.0.0.1:40112@b". */
+static void name_peer(const struct node_link *l, struct span peer, uint32_t flags, char *out, size_t size)
+{
+	bool elsewhere = flags & RELAY_NEAR && !url_is_local(l->peer.url);
+	(void)snprintf(out, size, "%.*s%s%s", (int)peer.len, (const char *)peer.data, elsewhere ? "@" : "", elsewhere ? l->peer.name : "");
+}
+
+const char *leader_accept(struct relay *r, struct relay_link *via, const struct relay_item *item)
 {
 	static const struct relayed_end end = { false, step, hear, stop };
-	const struct node_relay *open = &m->relay;
+	const struct relay_client *open = &item->with.client;
+	const struct span address = span_sub(item->bytes, 0, open->peer_len);
+	const struct span certificate = span_sub(item->bytes, address.len, item->bytes.len - address.len);
 	const struct io *io = r->links->io;
 	char peer[128 + NODE_NAME];
-	if (open->peer.len == 0 || !peer_is_plain(open->peer) || open->certificate.len > TLS_NAME_BYTES) {
-		link_refuse(l, "RELAY: the client's address or certificate name is invalid");
-		return;
-	}
-	struct incoming *in = zalloc(sizeof *in + open->certificate.len);
+	if (address.len == 0 || !peer_is_plain(address) || certificate.len > TLS_NAME_BYTES)
+		return "the client's address or certificate name is invalid";
+	struct incoming *in = zalloc(sizeof *in + certificate.len);
 	uint64_t number = ++r->last_id;
-	if (open->certificate.len > 0)
-		memcpy(in->certificate, open->certificate.data, open->certificate.len);
+	if (certificate.len > 0)
+		memcpy(in->certificate, certificate.data, certificate.len);
 	in->io = (struct io_conn){ CONN_SLOT_RELAYED | (uint32_t)(number >> 32), (uint32_t)number };
-	in->origin = (struct origin){ .certificate = span_of(in->certificate, open->certificate.len), .uid = open->uid,
+	in->origin = (struct origin){ .certificate = span_of(in->certificate, certificate.len), .uid = open->uid,
 				      .tls = open->flags & RELAY_TLS, .near = open->flags & RELAY_NEAR, .admin = open->flags & RELAY_ADMIN,
 				      .gateway = open->flags & RELAY_GATEWAY, .open = open->flags & RELAY_UNGUARDED };
-	in->base = (struct relayed){ .relay = r, .end = &end, .link = l, .id = open->stream, .received = m->bytes.len };
+	in->base = (struct relayed){ .relay = r, .end = &end, .via = via, .id = item->stream };
 	relayed_add(&in->base, in->io);
 	r->conns_in++;
-	name_peer(l, open, peer, sizeof peer);
+	name_peer(via->link, address, open->flags, peer, sizeof peer);
 	in->base.conn = io->net->accepted(io->net_owner, in->io, peer, open->flags & RELAY_UNIX ? IO_PEER_LOCAL : IO_PEER_TCP);
-	if (in->base.conn)
-		hear(&in->base, m);
-	else
+	if (!in->base.conn)
 		finish(in);
+	else if (via->subscribers == 0)
+		via->cache.size = cache_size(in->base.conn->s);
+	return NULL;
 }

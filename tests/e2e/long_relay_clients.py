@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
-"""Clients that reach only a follower: slow sides, a leader that falls silent, and moving to the leader.
+"""Clients that reach only a follower: slow sides, a leader that falls silent, thousands that reconnect, and moving to the leader.
 
 Usage: long_relay_clients.py BUILD_DIR [TEST...]"""
 
+import contextlib
 import os
 import pathlib
 import signal
@@ -10,17 +11,13 @@ import socket
 import subprocess
 import threading
 
-from broker import HILLOCK, Broker, Skip, contains, equal, main, wait_until
+from broker import BUILD, HILLOCK, Broker, Skip, contains, equal, main, wait_until
 from cluster import Cluster
 from gateway import Gateway
 from package import hillock
 from rules import code
-from scenarios_relay import STEADY, client, port
+from scenarios_relay import STEADY, client, port, stat
 from wire import Closed
-
-
-def stat(cluster: Cluster, name: str, figure: str) -> int:
-    return int(cluster.ask("stats", figure, at=name)[figure])
 
 
 def a_follower_serves_and_holds_little_for_a_slow_side(scratch: pathlib.Path) -> None:
@@ -72,6 +69,29 @@ def a_silent_leader_ends_relayed_connections_and_is_named_in_errors(scratch: pat
         raise AssertionError("Python has no error")
     except hillock.Error as error:
         contains(str(error), words)
+
+
+def thousands_of_relayed_workers_return_after_each_change_of_leader(scratch: pathlib.Path) -> None:
+    cluster = Cluster(scratch, cluster_advertise='"none"', **STEADY).start()
+    first, second = cluster.followers()
+
+    def all_are_registered() -> None:
+        leader = cluster.leader()
+        wait_until(lambda: stat(cluster, leader, "entries") == 6000, f"all workers are registered at {leader}")
+        wait_until(lambda: stat(cluster, first, "relay_conns_out") == (0 if leader == first else 6000), "one connection for each")
+
+    with contextlib.ExitStack() as stack:
+        for _ in range(3):  # each ends when its standard input is closed
+            workers = stack.enter_context(subprocess.Popen([BUILD / "tests/idle_workers", cluster.url(first), "2000"],
+                                                           stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+            equal(workers.stdout and workers.stdout.readline(), "ready 2000\n", "the output of the workers")
+        all_are_registered()
+        cluster.lead(second)
+        equal(cluster.whole(), second, "the leader, while all workers reconnect")
+        all_are_registered()
+        cluster.end(second)
+        wait_until(lambda: cluster.leader() != second, "another leader")
+        all_are_registered()
 
 
 class Forwarder(threading.Thread):
@@ -140,4 +160,5 @@ def a_client_moves_to_the_leader_only_where_that_address_leads_to_it(scratch: pa
 if __name__ == "__main__":
     main([a_follower_serves_and_holds_little_for_a_slow_side,
           a_silent_leader_ends_relayed_connections_and_is_named_in_errors,
+          thousands_of_relayed_workers_return_after_each_change_of_leader,
           a_client_moves_to_the_leader_only_where_that_address_leads_to_it])

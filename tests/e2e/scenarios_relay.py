@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Clients that reach only a follower: whom the leader takes them for. The slower tests are in long_relay_clients.py.
+"""Clients that reach only a follower: whom the leader takes them for, and how events reach them.
+The slower tests are in long_relay_clients.py.
 
 Usage: scenarios_relay.py BUILD_DIR [TEST...]"""
 
@@ -13,8 +14,8 @@ import subprocess
 
 from broker import BUILD, HILLOCK, Process, Skip, contains, equal, main, wait_until
 from cluster import Cluster
-from rules import Client, code
-from wire import Closed
+from rules import Client, code, spec
+from wire import Closed, crc32c
 
 CERTS = BUILD / "tests/certs"
 STEADY = {"cluster_election": "1s"}  # the leader stays on a loaded machine
@@ -26,6 +27,10 @@ def port(cluster: Cluster, name: str) -> int:
 
 def client(cluster: Cluster, name: str, **hello: object) -> Client:
     return Client(port(cluster, name), host=cluster.hosts[name], **hello)
+
+
+def stat(cluster: Cluster, name: str, figure: str) -> int:
+    return int(cluster.ask("stats", figure, at=name)[figure])
 
 
 class Guarded(Cluster):
@@ -94,5 +99,32 @@ def the_leader_sees_the_certificate_user_and_address_of_a_relayed_client(scratch
     cluster.end("abc", signal.SIGTERM)
 
 
+def an_event_crosses_to_a_follower_once(scratch: pathlib.Path) -> None:
+    events = [os.urandom(size) for size in (5001, 70_000, 3, 0, 20_000, 9999)]
+    payload = b"".join(events)
+    cluster = Cluster(scratch, cluster_advertise='"none"', **STEADY).start()
+    leader = cluster.whole()
+    follower = cluster.names.replace(leader, "")[0]
+    subscribers = [client(cluster, follower) for _ in range(100)]
+    for n, c in enumerate(subscribers):
+        equal(code(c.subscribe(("news.Item", "news.*")[n % 2], n + 1, credit=1 + n % 7)), "OK", "the subscription")
+    with client(cluster, follower, vnet="other") as outsider, client(cluster, leader) as publisher:
+        equal(code(outsider.subscribe("news.*")), "OK", "the subscription in another namespace")
+        before = stat(cluster, follower, "relay_link_bytes_total")
+        publisher.send("PUBLISH", payload, head=spec("EventHead", type="news.Item"), sizes=[len(event) for event in events],
+                       crc=crc32c(payload), number=1, id_hi=1, id_lo=1)
+        for n, c in enumerate(subscribers):
+            with c:
+                equal(c.event() == b"".join(events[:1 + n % 7]), True, f"subscriber {n} gets what its credit allows")
+                if rest := events[1 + n % 7:]:
+                    c.send("EVENT_CREDIT", items=[{"entry": n + 1, "credit": len(rest)}])
+                    equal(c.event() == b"".join(rest), True, f"subscriber {n} gets the other events")
+        crossed = stat(cluster, follower, "relay_link_bytes_total") - before
+        print(f"{crossed} bytes on the link for 100 times {len(payload)}")
+        equal(crossed // len(payload), 1, "copies of the events on the link")
+        outsider.none("EVENTS")
+    cluster.end("abc", signal.SIGTERM)
+
+
 if __name__ == "__main__":
-    main([the_leader_sees_the_certificate_user_and_address_of_a_relayed_client])
+    main([the_leader_sees_the_certificate_user_and_address_of_a_relayed_client, an_event_crosses_to_a_follower_once])

@@ -147,7 +147,9 @@ static void process(void *ctx)
 		if (m->stops)
 			node_stop(n);
 		m->stops = false;
+		uint64_t repeated = n->relay.repeated_bytes_total;
 		node_turn(n);
+		m->cluster->scene->marks[MARK_RELAY_REPEATED] += m->serves ? 0 : n->relay.repeated_bytes_total - repeated;
 		uint64_t busy_ns = scene_turned(m->cluster->scene, m->number, m->shard, m->serves);
 		if (busy_ns > 0)
 			sim_freeze(m->cluster->scene->world, m->number, busy_ns);

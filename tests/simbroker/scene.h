@@ -93,6 +93,7 @@
 	M(BACKLOG, "large backlogs")                                                         \
 	M(DEPOSED, "leaders that have become followers")                                     \
 	M(RELAYED, "sends to relayed clients")                                               \
+	M(RELAY_REPEATED, "bytes of events from a follower's cache")                         \
 	M(PARTITION, "partitions")                                                           \
 	M(BLACKOUT, "power cuts of all nodes")                                               \
 	M(TRUNCATED, "logs that were cut back")                                              \

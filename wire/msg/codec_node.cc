@@ -93,12 +93,6 @@ static enum err read(const hw::NodePiece *m, struct node_piece *out, char *)
 	return ERR_OK;
 }
 
-static enum err read(const hw::NodeRelay *m, struct node_relay *out, char *)
-{
-	*out = { m->stream(), m->limit(), m->op(), m->flags(), m->uid(), text_of(m->peer()), text_of(m->certificate()) };
-	return ERR_OK;
-}
-
 extern "C" enum err node_decode(struct span in, size_t max, struct node_msg *out, size_t *size, char text[128])
 {
 	struct frame f = {};
@@ -124,8 +118,6 @@ extern "C" enum err node_decode(struct span in, size_t max, struct node_msg *out
 		return verify_and_read<hw::NodeRaft>(f.meta, "NodeRaft", &out->raft, text, read);
 	if (f.kind == NODE_PIECE || f.kind == NODE_ACK)
 		return verify_and_read<hw::NodePiece>(f.meta, "NodePiece", &out->piece, text, read);
-	if (f.kind == NODE_RELAY)
-		return verify_and_read<hw::NodeRelay>(f.meta, "NodeRelay", &out->relay, text, read);
 	return f.kind <= NODE_TAKEN ? verify_and_read<hw::NodeFile>(f.meta, "NodeFile", &out->file, text, read) : ERR_OK;
 }
 
@@ -171,13 +163,6 @@ static void write(builder &b, const struct node_piece *m)
 	b.Finish(hw::CreateNodePiece(b, m->lane, m->restart, m->total, m->flight, m->sent_us));
 }
 
-static void write(builder &b, const struct node_relay *m)
-{
-	auto peer = put_text(b, m->peer);
-	auto certificate = put_text(b, m->certificate);
-	b.Finish(hw::CreateNodeRelay(b, m->stream, m->op, m->limit, peer, certificate, m->uid, m->flags));
-}
-
 extern "C" void node_encode(struct buf *out, const struct node_msg *m)
 {
 	const uint64_t zeros = 0;
@@ -192,7 +177,7 @@ extern "C" void node_encode(struct buf *out, const struct node_msg *m)
 	else if (m->kind == NODE_PIECE || m->kind == NODE_ACK)
 		write(b, &m->piece);
 	else if (m->kind == NODE_RELAY)
-		write(b, &m->relay);
+		b.Finish(hw::CreateNodeRelay(b));
 	else
 		write(b, &m->file);
 	size_t begin = frame_begin(out, m->kind, static_cast<uint32_t>(m->bytes.len));

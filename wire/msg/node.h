@@ -70,24 +70,6 @@ struct node_raft { uint8_t kind; bool yes; uint64_t from, to, term, place_index,
 struct node_file { uint64_t ticket, number, offset, size; uint8_t kind, digest[SHA256_BYTES]; uint16_t code; };
 struct node_piece { uint8_t lane; bool restart; uint64_t total, flight, sent_us; };
 
-enum relay_op {
-	RELAY_DATA,     /* without bytes it only gives credit */
-	RELAY_OPEN,     /* from the follower; the bytes are the client's HELLO */
-	RELAY_END,      /* the sender has forgotten the stream */
-	RELAY_DISTRUST, /* from the follower: the client's certificate is revoked; the bytes are the reason */
-};
-/* What the follower knows of the client, by its own listeners and settings. */
-enum relay_flag {
-	RELAY_UNIX = 1,
-	RELAY_TLS = 2,
-	RELAY_NEAR = 4,       /* it runs on the follower's machine */
-	RELAY_ADMIN = 8,      /* its user administers the broker over the unix socket */
-	RELAY_GATEWAY = 16,   /* its user may name a HELLO.peer */
-	RELAY_UNGUARDED = 32, /* it may connect while there is no principal */
-};
-/* The spans borrow from the decoded bytes. */
-struct node_relay { uint64_t stream, limit; uint8_t op; uint32_t flags; int64_t uid; struct span peer, certificate; };
-
 struct node_msg {
 	uint16_t kind; /* enum node_frame; a later version may have more */
 	struct span bytes;
@@ -97,7 +79,6 @@ struct node_msg {
 		struct node_raft raft;
 		struct node_file file;
 		struct node_piece piece;
-		struct node_relay relay;
 	};
 };
 
