@@ -14,7 +14,6 @@
  * 4. What was promised to the caller lives in these structs, never in the connection: losing it loses nothing. */
 #pragma once
 
-#include <pthread.h>
 #include <stdatomic.h>
 
 #include "clientlib/client/zone.h"

@@ -2,7 +2,7 @@
  *
  * 1. It takes the same steps as an event loop: it connects, resumes, sends, receives and renews the token. It calls no callback of the
  *    program; those wait in notices.c.
- * 2. Quick callbacks cost it nothing: it looks at one counter each tick, without the lock, and steps in only when the owner has not polled
+ * 2. Quick callbacks cost it nothing: it looks at two counters each tick, without the lock, and steps in only when the owner has not polled
  *    for a whole tick. While the owner is idle it sleeps without ticks.
  * 3. It takes no signals. */
 #include <errno.h>

@@ -48,6 +48,8 @@ void link_ping(struct hlk *c)
 
 void link_stay(struct hlk *c) { c->link.stays = true; }
 
+void link_share_tls(struct hlk *c) { c->loop->shares_tls = true; }
+
 bool link_redirected(const struct hlk *c) { return c->link.node >= c->nodes_given; }
 
 int link_registered(struct hlk *c)

@@ -20,6 +20,8 @@ void link_ping(struct hlk *c);
 
 /* Before the first connection: asks a follower to relay this client instead of redirecting it to the leader. */
 void link_stay(struct hlk *c);
+/* All clients beside this one have the same TLS options. They then share one context, and its files are read only once. */
+void link_share_tls(struct hlk *c);
 bool link_redirected(const struct hlk *c); /* is it connected to a node that its URLs do not name? */
 /* hlk_serve_wait without the wait: HLK_AGAIN until the client has a session and the broker has answered its registrations. */
 int link_registered(struct hlk *c);

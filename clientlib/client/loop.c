@@ -108,6 +108,7 @@ void loop_leave(struct hlk *c)
 			(void)close(fds[i]);
 	buf_free(&l->spare_in);
 	free(l->spare_tls);
+	tls_ctx_unref(l->tls_ctx);
 	free(l->due.at);
 	shared_free(&l->shared);
 	free(l);

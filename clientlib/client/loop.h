@@ -6,6 +6,7 @@
 #include "alarm.h"
 #include "shared.h"
 #include "wire/base/chain.h"
+#include "wire/base/sha256.h"
 
 /* What clients that are beside each other have in common. */
 struct loop {
@@ -19,6 +20,9 @@ struct loop {
 	bool in_step, woken, polled;     /* polled: the program has asked for the descriptor */
 	struct buf spare_in;             /* lent to whoever reads */
 	uint8_t *spare_tls;
+	bool shares_tls;                 /* see link_share_tls */
+	struct tls_ctx *tls_ctx;         /* the shared context; NULL: none yet */
+	uint8_t tls_id[SHA256_BYTES];    /* the hash of the settings that it was made from */
 	struct chain now;                /* clients that this turn has not stepped yet */
 	struct hlk *current;             /* the one whose step the owner is in */
 	bool running, under;             /* a handler is running; a step is taken under a callback */

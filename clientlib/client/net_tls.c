@@ -202,6 +202,17 @@ static struct tls_ctx *make_context(struct hlk *c, uint8_t id[SHA256_BYTES])
 	return ctx;
 }
 
+static struct tls_ctx *get_context(struct hlk *c, uint8_t id[SHA256_BYTES])
+{
+	struct loop *l = c->loop;
+	if (!l->shares_tls)
+		return make_context(c, id);
+	if (!l->tls_ctx)
+		l->tls_ctx = make_context(c, l->tls_id);
+	memcpy(id, l->tls_id, SHA256_BYTES);
+	return l->tls_ctx ? tls_ctx_ref(l->tls_ctx) : NULL;
+}
+
 /* ---- the session ---- */
 
 /* Marks what TLS says. With the last of all nodes a client that never had a session knows that waiting does not help. */
@@ -235,7 +246,7 @@ void net_tls_begin(struct hlk *c)
 	struct link *l = &c->link;
 	struct node *node = &c->nodes[l->node];
 	uint8_t id[SHA256_BYTES];
-	struct tls_ctx *ctx = make_context(c, id);
+	struct tls_ctx *ctx = get_context(c, id);
 	if (!ctx)
 		return;
 	l->tls = tls_new(ctx, c->tls_server_name ? c->tls_server_name : node->host);

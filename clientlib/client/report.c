@@ -197,7 +197,7 @@ static int settle(struct hlk_task *task, const struct report_item *item, struct 
 	return HLK_OK;
 }
 
-static void start(struct hlk_task *task, bool may_wait)
+static inline void start(struct hlk_task *task, bool may_wait)
 {
 	if (task->started || task->lost)
 		return;

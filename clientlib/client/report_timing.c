@@ -1,11 +1,6 @@
 /* clientlib/client/report_timing.c: see report_timing.h. */
 #include "client.h"
 
-bool report_start_is_urgent(const struct hlk_task *task, bool bounded)
-{
-	return task->info.attempt > 1 || task->delivery->single_attempt || (task->info.execution_ms > 0 && !bounded);
-}
-
 void report_hold(struct hlk *c)
 {
 	c->worker.timing.held_until_ms = client_now(c) + REPORT_HOLD_MS;

@@ -1,4 +1,4 @@
-/* clientlib/client/report_timing.h: lets a worker's reports and their acknowledgements share packets with other frames. Private; see ADR 70.
+/* clientlib/client/report_timing.h: lets a worker's reports and acknowledgements share packets with other frames. Private; see ADR 70.
  *
  * 1. A batch of reports is held for at most REPORT_HOLD_MS, and only while each of its items may wait. Any other item releases it.
  * 2. A Complete asks for a late acknowledgement only if nothing waits for it. If something begins to wait, the next flush sends a PING. */
@@ -19,7 +19,7 @@ struct report_timing {
 };
 
 /* Must the Start of this task be written before its work begins, however quick the previous task was? `bounded`: the caller makes sure
- * that a deferred Start leaves within milliseconds. */
+ * that a deferred Start leaves within milliseconds. Defined in worker.c. */
 bool report_start_is_urgent(const struct hlk_task *task, bool bounded);
 /* hlk_start for a task that probably ends within REPORT_HOLD_MS. The loop must keep running meanwhile. Defined in report.c. */
 void report_start_held(struct hlk_task *task);

@@ -210,6 +210,11 @@ void worker_queue(struct hlk *c, struct hlk_task *task)
 		chain_append(&c->handlers.tasks, &task->waiting);
 }
 
+bool report_start_is_urgent(const struct hlk_task *task, bool bounded)
+{
+	return task->info.attempt > 1 || task->delivery->single_attempt || (task->info.execution_ms > 0 && !bounded);
+}
+
 static int64_t call_handler(struct hlk *c, struct hlk_task *task, int64_t before_us)
 {
 	struct entry *e = task->entry;

@@ -96,6 +96,7 @@ static int open_next(struct opening *o)
 	struct hlk *client = clients->at[index];
 	o->pending[o->pending_count++] = client;
 	o->opened++;
+	link_share_tls(client);
 	if (plan->spread)
 		link_stay(client);
 	code = clients->prepare(index, client, clients->ctx);

@@ -24,7 +24,7 @@
 #include "clientlib/client/link.h"
 #include "tools/cmd/progress.h"
 
-enum { FILL_MAX = 4096, PATTERN = 64, IDLE_MS = 50, FLIGHT_EMPTY = 0, CLOCK_SHARE = 8 };
+enum { FILL_MAX = 4096, PATTERN = 64, IDLE_MS = 50, FLIGHT_EMPTY = 0, CLOCK_SHARE = 8, CACHE_LINES = 128 };
 
 /* What we remember of a task between its arrival and the broker's word that it is settled. */
 struct flight {
@@ -46,7 +46,7 @@ struct pending {
 };
 
 struct actor {
-	struct bench *bench;
+	_Alignas(CACHE_LINES) struct bench *bench; /* neighbours belong to different threads */
 	struct lane *lane;
 	struct hlk *client;
 	uint32_t entry;      /* what it works on */
@@ -245,8 +245,8 @@ static uint64_t producer_fill(struct actor *actor)
 		if (due > now || n == FILL_MAX)
 			return MAX_OF(due, now);
 		*pending = (struct pending){ .actor = actor, .due_ns = due, .next_free = pending->next_free };
-		struct hlk_head *head = b->heads[actor->next / actor->step / MAX_OF(b->plan->stretch, 1u) % b->head_count];
-		int code = submit_one(actor, head, (struct bench_header){ b->run, actor->next, due }, pending);
+		uint64_t kind = b->head_count > 1 ? actor->next / actor->step / MAX_OF(b->plan->stretch, 1u) % b->head_count : 0;
+		int code = submit_one(actor, b->heads[kind], (struct bench_header){ b->run, actor->next, due }, pending);
 		if (code != HLK_OK) {
 			if (code != HLK_AGAIN) {
 				(void)snprintf(actor->lane->error, sizeof actor->lane->error, "submit: %s", hlk_error_name(code));
@@ -528,10 +528,11 @@ static void bench_init(struct bench *b, const struct bench_plan *plan)
 	*b = (struct bench){ .plan = plan };
 	b->run = mix((uint64_t)wall.tv_sec * 1000000000 + (uint64_t)wall.tv_nsec + ((uint64_t)getpid() << 48)) | 1;
 	b->actor_count = plan->shared ? MAX_OF(plan->producers, plan->workers) : plan->producers + plan->workers;
-	b->actors = calloc(b->actor_count, sizeof *b->actors);
+	b->actors = aligned_alloc(CACHE_LINES, b->actor_count * sizeof *b->actors);
 	b->pattern = malloc(plan->size + PATTERN);
 	b->finished = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	ENSURE(b->actors != NULL && b->pattern != NULL && b->finished >= 0);
+	memset(b->actors, 0, b->actor_count * sizeof *b->actors);
 	for (size_t i = 0; i < plan->size + PATTERN; i++)
 		b->pattern[i] = (uint8_t)mix(i + 1);
 	if (plan->producers > 0 && plan->workers > 0) {
