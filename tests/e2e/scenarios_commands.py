@@ -49,6 +49,7 @@ RUNS = {
     "cluster show": ([], {5}), "cluster add": (["d", "tcp://127.0.0.1:1"], {5}), "cluster rm": (["d"], {5}), "cluster transfer": ([], {5}),
     "stats": ([], {0}), "checkpoint": ([], {0}), "node reload": ([], {0, 5, 1}),
     "bench task": (["--count", "100"], {0}), "bench submit": (["--count", "100"], {0}), "bench drain": (["--count", "100"], {0}),
+    "bench fleet": (["--count", "100", "-P", "2", "-W", "3"], {0}),
     "bench blob": (["--count", "1", "--size", "100k"], {0, 5}), "bench publish": (["--count", "100"], {0}), "bench call": (["--count", "100"], {0}),
     "publish": (["e.v1.X", "--payload", "x"], {0}), "subscribe": (["e.*"], None), "events": ([], None),
     "subscription add": (["fed", "e.*"], {0}), "subscription ls": ([], {0}), "subscription rm": (["fed"], {0}),
