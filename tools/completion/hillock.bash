@@ -96,8 +96,9 @@ _hillock()
 	'cluster add') words="$globals" ;;
 	'cluster rm') words="$globals" ;;
 	'cluster transfer') words="$globals" ;;
-	'bench ') words="task submit drain disk publish call schema blob" ;;
-	'bench task') words="$globals --producers --workers --count --size --window --rate --confirm --prefetch --lanes --flow-keys --limits --stretch --queues --entries --alike --queue --shared --disk --threads --stall" ;;
+	'bench ') words="task fleet submit drain disk publish call schema blob" ;;
+	'bench task') words="$globals --producers --workers --count --size --window --rate --confirm --prefetch --lanes --flow-keys --limits --stretch --queues --entries --alike --queue --acks --shared --disk --threads --stall" ;;
+	'bench fleet') words="$globals --producers --workers --count --size --rate --queue --acks --spread --threads --stall" ;;
 	'bench submit') words="$globals --producers --count --size --window --rate --confirm --lanes --flow-keys --limits --stretch --first-lane --queue --threads --stall" ;;
 	'bench drain') words="$globals --workers --count --prefetch --queue --threads --stall" ;;
 	'bench disk') words="$globals --dir --count --size" ;;
