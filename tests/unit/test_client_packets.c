@@ -124,15 +124,15 @@ static uint32_t packets(const struct scene *s)
 	return info.tcpi_data_segs_in;
 }
 
-static void run_until_one_packet(struct scene *s, const char *what)
+static void run_until_one_packet(struct scene *s, const char *what, int in_a_row)
 {
-	for (int64_t until = now_ms() + PATIENCE_MS;;) {
+	const int64_t until = now_ms() + 3LL * PATIENCE_MS;
+	for (int streak = 0; streak < in_a_row;) {
 		assert_true(now_ms() < until);
 		(void)run_task(s, "quick");
 		uint32_t before = packets(s);
 		(void)run_task(s, what);
-		if (packets(s) == before + 1)
-			return;
+		streak = packets(s) == before + 1 ? streak + 1 : 0;
 	}
 }
 
@@ -142,7 +142,7 @@ static void start_complete_and_credit_share_a_packet(void **state)
 	for (int mode = EVENT_LOOP; mode <= POOL; mode++) {
 		struct scene s;
 		begin(&s, (enum mode)mode);
-		run_until_one_packet(&s, "nap");
+		run_until_one_packet(&s, "nap", 8); /* once could be luck: the sending thread may have been late */
 		end(&s);
 	}
 }
@@ -153,14 +153,14 @@ static void deferred_reports_leave_while_the_handler_blocks(void **state)
 	for (int mode = WORKER_RUN; mode <= POOL; mode++) {
 		struct scene s;
 		begin(&s, (enum mode)mode);
-		run_until_one_packet(&s, "quick");
+		run_until_one_packet(&s, "quick", 1);
 		deliver(s.broker, 1, ++s.task, "block");
 		assert_int_equal(next_report(&s).verb, REPORT_START);
 		assert_int_equal(sem_post(&s.unblock), 0);
 		(void)expect_complete(&s);
 		expect(&s, FRAME_CREDIT);
 
-		run_until_one_packet(&s, "quick");
+		run_until_one_packet(&s, "quick", 1);
 		deliver(s.broker, 1, ++s.task, "linger");
 		(void)expect_complete(&s);
 		assert_int_equal(sem_post(&s.unblock), 0);
@@ -179,7 +179,7 @@ static void a_start_that_must_count_is_written_before_the_handler_runs(void **st
 		struct scene s;
 		struct buf head = { 0 };
 		begin(&s, EVENT_LOOP);
-		run_until_one_packet(&s, "quick");
+		run_until_one_packet(&s, "quick", 1);
 		task_head_encode(&head, &(struct task_head){ .type = span_str("t.X"), .max_attempts = cases[i].max_attempts,
 							     .execution_ms = cases[i].execution_ms });
 		const struct deliver_item item = { ++s.task, cases[i].attempt, 4 };
