@@ -20,6 +20,7 @@ enum {
 	WEIGHT_LONGER = 4, WEIGHT_SHORTER = 32,
 	AHEAD_SUBMITS = 15, /* so many in a row, each after the confirm of the one before: it waits for them */
 	HEAD_START_TASKS = 100, /* fewer are delivered too soon to be worth a system call */
+	HEAD_START_PRODUCERS = 3, /* their tasks usually go to as many workers, each with a send of its own */
 };
 _Static_assert(HOLD_FACTOR * WRITE_MAX_NS / TICK_NS <= UINT16_MAX, "conn.gap");
 
@@ -55,6 +56,7 @@ void hold_confirmed(struct conn *c, uint32_t tasks)
 	if (hold->began_ns != s->clock.now_ns)
 		*hold = (struct hold){ .began_ns = s->clock.now_ns, .urgent = hold->urgent };
 	hold->tasks += tasks;
+	hold->producers += c->asked == 0;
 	hold->alone = hold->tasks == 1;
 	expect(c, c->ahead == AHEAD_SUBMITS ? write_ns(s) : write_ns(s) * 3 / 2);
 	hold->in_step = hold->in_step || (c->awaited && c->ahead == 0);
@@ -113,11 +115,12 @@ void hold_or_flush(struct shard *s)
  * write begins, not at the end of the turn. Behind a few it is first seen who gets them. */
 void hold_head_start(struct shard *s)
 {
-	if (s->hold.tasks == 0 || s->hold.tasks >= HEAD_START_TASKS)
+	const bool many = s->hold.tasks >= HEAD_START_TASKS || s->hold.producers >= HEAD_START_PRODUCERS;
+	if (s->hold.tasks == 0 || many)
 		hold_or_flush(s);
-	if (s->hold.tasks >= HEAD_START_TASKS) {
+	if (many) {
 		conn_flush_confirms(s);
 		s->io->v->push(s->io);
 	}
-	s->hold.tasks = 0;
+	s->hold.tasks = s->hold.producers = 0;
 }

@@ -317,6 +317,7 @@ struct hold {
 	uint64_t longest_ns;   /* how long the next batch waits from then on, at most */
 	uint64_t until_ns;     /* a batch is held until then; 0 = none is */
 	uint64_t tasks;        /* confirmed in this turn */
+	uint32_t producers;    /* connections that got those confirms, and had answered their last ones */
 	uint32_t awaited;      /* connections whose answers it waits for */
 	bool in_step;          /* among them is a producer that waits for each confirm */
 	bool alone;            /* that turn has confirmed one task */
