@@ -13,6 +13,8 @@
 
 enum { BENCH_HEADER = 24, BENCH_THREADS = 256, BENCH_NAME = 320, BENCH_ERROR = 512 };
 
+struct broker_cpu { double all_s, main_thread_s; }; /* below 0 if unknown */
+
 struct bench_plan {
 	const char *queue;
 	struct hlk_options connect; /* as cli.connect */
@@ -31,14 +33,14 @@ struct bench_plan {
 	bool foreign;                         /* tasks of other runs and programs are settled and counted too */
 	bool spread;                          /* each connection uses one URL of connect.url, and stays with that node */
 	bool late_acks;                       /* workers use hlk_allow_late_acks until the last task is completed */
-	double (*broker_cpu)(void *ctx);      /* the broker's CPU seconds so far; below 0 if unknown */
+	struct broker_cpu (*broker_cpu)(void *ctx); /* since the broker started */
 	void *ctx;
 };
 
 struct bench_result {
 	uint64_t confirmed, refused, settled, duplicates, redelivered, corrupt, foreign, disorder, missing;
 	double seconds, client_cpu_s;
-	double broker_cpu_s;                  /* without connecting and closing; below 0 if unknown */
+	struct broker_cpu broker_cpu;         /* without connecting and closing */
 	enum hlk_confirm level;               /* the weakest confirm that came */
 	struct hist confirm, e2e, settle;     /* nanoseconds: due to confirm, due to settled, received to settled */
 	struct hist deliver;                  /* nanoseconds: due to received */

@@ -651,7 +651,7 @@ int bench_run(const struct bench_plan *plan, struct bench_result *result)
 	if (code == HLK_OK)
 		code = bench_connect(&b.clients, result->error);
 	if (code == HLK_OK) {
-		double broker_before = plan->broker_cpu(plan->ctx);
+		const struct broker_cpu before = plan->broker_cpu(plan->ctx);
 		(void)sigemptyset(&set);
 		(void)sigaddset(&set, SIGINT);
 		(void)sigaddset(&set, SIGTERM);
@@ -667,7 +667,9 @@ int bench_run(const struct bench_plan *plan, struct bench_result *result)
 			(void)pthread_join(b.lanes[i].thread, NULL);
 		result->client_cpu_s += cpu_seconds();
 		/* A broker that was restarted meanwhile counts from 0 again. */
-		result->broker_cpu_s = broker_before < 0 ? -1 : plan->broker_cpu(plan->ctx) - broker_before;
+		const struct broker_cpu after = plan->broker_cpu(plan->ctx);
+		result->broker_cpu.all_s = before.all_s < 0 ? -1 : after.all_s - before.all_s;
+		result->broker_cpu.main_thread_s = before.main_thread_s < 0 ? -1 : after.main_thread_s - before.main_thread_s;
 		(void)close(signals);
 		collect(&b, result);
 	}

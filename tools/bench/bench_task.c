@@ -104,6 +104,7 @@ static const struct column task_fields[] = {
 	{ "disk_append_us.p50", "disk append p50 us", COLUMN_DECIMAL },
 	{ "disk_append_us.p99", "        p99 us", COLUMN_DECIMAL },
 	{ "broker_cpu_s_per_million", "broker CPU s per million", COLUMN_DECIMAL },
+	{ "broker_main_thread_cpu_s_per_million", "  on its main thread", COLUMN_DECIMAL },
 	{ "client_cpu_s_per_million", "client CPU s per million", COLUMN_DECIMAL },
 	{ "durable", "confirm level", COLUMN_TEXT },
 	{ "acks", "acknowledgements", COLUMN_TEXT },
@@ -113,16 +114,19 @@ static const struct column task_fields[] = {
 
 static void cpu_stat(const char *name, double value, void *ctx)
 {
+	struct broker_cpu *cpu = ctx;
 	if (strcmp(name, "process_cpu_seconds_total") == 0)
-		*(double *)ctx = value;
+		cpu->all_s = value;
+	else if (strcmp(name, "main_thread_cpu_seconds_total") == 0)
+		cpu->main_thread_s = value;
 }
 
 /* CPU seconds of the broker so far; below 0 where it does not say. */
-static double broker_cpu(void *ctx)
+static struct broker_cpu broker_cpu(void *ctx)
 {
 	struct cli *cli = ctx;
-	double seconds = -1;
-	return hlk_stats(cli->client, cpu_stat, &seconds) == HLK_OK ? seconds : -1;
+	struct broker_cpu cpu = { -1, -1 };
+	return hlk_stats(cli->client, cpu_stat, &cpu) == HLK_OK ? cpu : (struct broker_cpu){ -1, -1 };
 }
 
 static void ready_count(const struct hlk_queue_row *row, void *ctx)
@@ -174,7 +178,7 @@ static bool result_good(const struct bench_plan *plan, const struct bench_result
 	       !r->interrupted && !r->stalled;
 }
 
-static json_t *result_json(const struct bench_plan *plan, const struct bench_result *r, double cpu_s)
+static json_t *result_json(const struct bench_plan *plan, const struct bench_result *r)
 {
 	json_t *object = json_object();
 	uint64_t tasks = plan->workers > 0 ? r->settled : r->confirmed;
@@ -193,7 +197,9 @@ static json_t *result_json(const struct bench_plan *plan, const struct bench_res
 		cli_set(object, "settle_us", quantiles(&r->settle));
 		cli_set(object, "acks", json_string(plan->late_acks ? "late" : "prompt"));
 	}
-	cli_set(object, "broker_cpu_s_per_million", cpu_s >= 0 ? json_real(cpu_s / millions) : json_null());
+	const struct broker_cpu cpu = r->broker_cpu;
+	cli_set(object, "broker_cpu_s_per_million", cpu.all_s >= 0 ? json_real(cpu.all_s / millions) : json_null());
+	cli_set(object, "broker_main_thread_cpu_s_per_million", cpu.main_thread_s >= 0 ? json_real(cpu.main_thread_s / millions) : json_null());
 	cli_set(object, "client_cpu_s_per_million", json_real(r->client_cpu_s / millions));
 	cli_set(object, "durable", json_string(level_name(r->level)));
 	if (plan->foreign)
@@ -240,7 +246,7 @@ static int bench_go(struct cli *cli, struct bench_plan *plan, const char *disk)
 		free(result);
 		return cli_exit_of(code);
 	}
-	json_t *object = result_json(plan, result, result->broker_cpu_s);
+	json_t *object = result_json(plan, result);
 	if (disk)
 		disk_add(cli, disk, object);
 	output_one(&cli->out, task_fields, COUNT_OF(task_fields), object);
