@@ -1,5 +1,6 @@
 /* broker/relay/relay.c: the table of relayed connections, their credit, and their turns on a link. See relay.h. */
 #include "relay_impl.h"
+#include "wire/base/prefetch.h"
 
 enum {
 	BATCH_BYTES = 64 << 10, /* a batch of this size is complete */
@@ -184,28 +185,19 @@ static const char *hear_item(struct relay *r, struct relay_link *via, const stru
 	return NULL;
 }
 
-static void prefetch(const void *object, size_t size)
-{
-	for (size_t at = 0; object && at < size; at += 64)
-		__builtin_prefetch((const char *)object + at);
-}
-
-/* With thousands of connections, few are in the processor's cache. Loading one level of a group at a time lets the misses overlap. */
 static void prefetch_connections(const struct relay_link *via, const struct relay_item *items, size_t count)
 {
 	const struct relayed *found[GROUP_ITEMS];
+	void *conns[GROUP_ITEMS];
+	uint32_t open = 0;
 	for (size_t i = 0; i < count; i++) {
 		found[i] = items[i].stream ? ids_get(&via->by_id, items[i].stream) : NULL;
 		prefetch(found[i], sizeof(struct relayed));
 	}
 	for (size_t i = 0; i < count; i++)
-		prefetch(found[i] ? found[i]->conn : NULL, sizeof(struct conn));
-	for (size_t i = 0; i < count; i++) {
-		if (found[i] && found[i]->conn) {
-			prefetch(found[i]->conn->traffic, sizeof(struct traffic));
-			prefetch(found[i]->conn->session, sizeof(struct session));
-		}
-	}
+		if (found[i] && found[i]->conn)
+			conns[open++] = found[i]->conn;
+	conns_prefetch(conns, open);
 }
 
 void relay_hear(struct relay *r, struct node_link *l, const struct node_msg *m)

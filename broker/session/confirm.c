@@ -10,6 +10,7 @@
 #include "audit.h"
 #include "session.h"
 #include "sysevent.h"
+#include "wire/base/prefetch.h"
 #include "wire/msg/late_ack.h"
 
 enum { ANSWER_ITEMS_MAX = 4096, UNCHANGED_MAX = 1 << 16, LATE_ACKS_MAX = 16 };
@@ -307,6 +308,26 @@ static void tell_queue(struct shard *s, const struct log_record *record, const s
 	sys_event(s, names[v.fixed.op], "\"queue\":\"%s\"", sys_quote(&name, v.name));
 }
 
+static const struct conn *conn_ahead(const struct pendings *all, uint32_t distance)
+{
+	return all->at[(all->head + distance) & (all->cap - 1)].conn;
+}
+
+/* Each connection comes one level of pointers closer with each call. */
+static void prefetch_ahead(const struct pendings *all)
+{
+	if (all->count < 3)
+		return;
+	const struct conn *first = conn_ahead(all, 0), *second = conn_ahead(all, 1);
+	prefetch(conn_ahead(all, 2), sizeof(struct conn));
+	if (second) {
+		prefetch(second->traffic, sizeof(struct traffic));
+		prefetch(second->session, offsetof(struct session, who));
+	}
+	if (first)
+		prefetch(first->traffic->reported.data ? first->traffic->reported.data : first->traffic->confirms.data, 1);
+}
+
 static void pending_pop(struct shard *s)
 {
 	struct pending *p = &s->pendings.at[s->pendings.head];
@@ -314,6 +335,7 @@ static void pending_pop(struct shard *s)
 	pending_wipe(p);
 	s->pendings.head = (s->pendings.head + 1) & (s->pendings.cap - 1);
 	s->pendings.count--;
+	prefetch_ahead(&s->pendings);
 	if (c)
 		conn_unref(c);
 }

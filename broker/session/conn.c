@@ -710,6 +710,7 @@ void conn_init(struct shard *s)
 {
 	s->io->net = &conn_events;
 	s->io->net_owner = s;
+	s->io->net_prefetch = conns_prefetch;
 }
 
 /* After the end: connections that are still known to the io have no owner any more. */
@@ -744,6 +745,7 @@ void conns_disown(struct io *io)
 {
 	io->net = &dead_events;
 	io->net_owner = NULL;
+	io->net_prefetch = NULL;
 }
 
 void conns_free(struct shard *s)

@@ -5,6 +5,7 @@
  * 3. Except under a memory_cap: there tasks and events wait while all output together takes half of memory_max, so that a crowd of
  *    good readers is not disconnected. If no buffer empties for PRESSED_MS, the connections that hold most are closed. */
 #include "conn_tls.h"
+#include "wire/base/prefetch.h"
 
 enum { CROWDED_BYTES = 16 << 10, PRESSED_MS = 2000 };
 
@@ -73,6 +74,33 @@ void traffic_free(struct conn *c)
 	buffers_free(c, true);
 	chain_leave(&traffic_of(c)->again.node);
 	free(traffic_of(c));
+}
+
+/* One level of pointers at a time. */
+void conns_prefetch(void *const *conns, uint32_t count)
+{
+	for (uint32_t i = 0; i < count; i++)
+		prefetch(conns[i], sizeof(struct conn));
+	for (uint32_t i = 0; i < count; i++) {
+		const struct conn *c = conns[i];
+		prefetch(c->traffic, sizeof *c->traffic);
+		prefetch(c->session, sizeof *c->session);
+	}
+	for (uint32_t i = 0; i < count; i++) {
+		const struct conn *c = conns[i];
+		if (!c->session)
+			continue;
+		prefetch(c->session->errands, sizeof(struct errands));
+		if (c->send_busy) {
+			prefetch(c->traffic->sending.data, 1);
+		} else if (c->session->holder) {
+			prefetch(c->session->holder, 64);
+			prefetch(c->session->consumers, 128);
+		} else if (c->traffic->cache) {
+			prefetch(c->traffic->cache, 256);
+			prefetch(&c->traffic->cache->bytes, 40);
+		}
+	}
 }
 
 void conn_account(struct conn *c)

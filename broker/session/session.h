@@ -133,6 +133,7 @@ static inline struct traffic *traffic_of(struct conn *c)
 }
 static inline struct buf *conn_out(struct conn *c) { return &traffic_of(c)->out; } /* frames that are to be sent */
 
+void conns_prefetch(void *const *conns, uint32_t count); /* for io.net_prefetch */
 void conn_init(struct shard *s);
 /* Something was put into conn_out or an answer queue: it is sent at the end of the turn. */
 void conn_touch(struct conn *c);

@@ -125,10 +125,10 @@ static void blocks_expire(struct shard *s)
 /* Told at once; sessions are looked at once in the turn. */
 static void block_applied(struct shard *s, const struct log_record *record, const struct applied *applied)
 {
-	struct sys_text pattern, reason;
-	struct block_change change;
 	if (record->kind != REC_BLOCK || applied->code != ERR_OK)
 		return;
+	struct sys_text pattern, reason;
+	struct block_change change;
 	blocks_record(record, &change);
 	const struct block_change *changed = &change;
 	const struct block_info *i = &changed->info;

@@ -16,6 +16,7 @@
 #include "broker/tasks/loss.h"
 #include "broker/typeindex/type_index.h"
 #include "restricted.h"
+#include "wire/base/prefetch.h"
 #include "wire/msg/head_again.h"
 
 enum { FRAMES_PER_TURN = 2048, BYTES_PER_TURN = 32 << 20, BROKEN_RETRY_MS = 1000, NO_ROOM_RETRY_MS = 10 };
@@ -509,6 +510,19 @@ static uint32_t yields_of(struct shard *s, const struct ready_run *run, uint32_t
 	return any ? count : 0;
 }
 
+/* The workers behind `x` in its bucket usually get the next tasks. Each comes one level of pointers closer with each call. */
+static void prefetch_next(const struct consumer *x)
+{
+	if (!x->next || !x->next->next || !x->next->next->next)
+		return;
+	const struct consumer *first = x->next, *second = first->next, *third = second->next;
+	prefetch(third->next, sizeof *x);
+	prefetch(third->session, offsetof(struct session, who));
+	prefetch(second->session->conn, sizeof(struct conn));
+	prefetch(second->session->holder, 64);
+	prefetch(first->session->conn->traffic, sizeof(struct traffic));
+}
+
 /* One frame. False: nothing can be handed out from this queue now. */
 static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 {
@@ -536,6 +550,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	struct consumer *x = o->batchers ? batch_choose(s, o, r.head, &run) : deliver_choose(s, o, &run);
 	struct conn *c = x->session->conn;
 	ENSURE(c != NULL && x->credit > 0);
+	prefetch_next(x);
 	if (conn_full(c)) {
 		link_consumer(s, x); /* takes it out until the output has drained */
 		return true;

@@ -224,6 +224,8 @@ struct io {
 	const struct io_vtable *v;
 	const struct io_net_events *net, *links, *web;
 	void *net_owner, *links_owner, *web_owner;
+	/* May be NULL. A hint that callbacks of `net` follow for these open connections, so that the owner can load them into the cache. */
+	void (*net_prefetch)(void *const *conn_ctx, uint32_t count);
 	struct io_choice backend;
 };
 

@@ -7,7 +7,7 @@
 
 #include <errno.h>
 
-enum { STALL_NS = 200 * 1000 * 1000, RECV_BUFFERS_MIN = 16 };
+enum { STALL_NS = 200 * 1000 * 1000, RECV_BUFFERS_MIN = 16, GROUP_EVENTS = 16 };
 
 struct os_threads {
 	uint32_t count;
@@ -203,21 +203,44 @@ static void dispatch(struct os *os, const struct event *e, struct os_conn *c)
 	}
 }
 
+static void dispatch_group(struct os *os, const struct event *const *events, uint32_t count)
+{
+	void *contexts[GROUP_EVENTS];
+	uint32_t open = 0;
+	for (uint32_t i = 0; i < count; i++) {
+		const struct os_conn *c = os_conn_get(os, events[i]->id);
+		if (c)
+			contexts[open++] = c->ctx;
+	}
+	if (os->io.net_prefetch)
+		os->io.net_prefetch(contexts, open);
+	for (uint32_t i = 0; i < count; i++) {
+		struct os_conn *c = os_conn_get(os, events[i]->id);
+		if (c)
+			dispatch(os, events[i], c);
+	}
+}
+
 static uint32_t take_events(struct os *os, struct io_thread *t)
 {
 	const struct span batch = mailbox_take(&t->events);
-	uint32_t count = 0;
-	for (size_t at = 0; at < batch.len; count++) {
-		const struct event *e = (const void *)(batch.data + at);
-		at += sizeof *e + (e->kind == EVENT_RECEIVED ? align_up((size_t)e->value, 8) : 0);
-		struct os_conn *c = os_conn_get(os, e->id);
-		if (e->kind == EVENT_POLLED)
-			t->polling = false;
-		else if (c)
-			dispatch(os, e, c);
+	const struct event *group[GROUP_EVENTS];
+	uint32_t total = 0;
+	for (size_t at = 0; at < batch.len;) {
+		uint32_t count = 0;
+		while (at < batch.len && count < GROUP_EVENTS) {
+			const struct event *e = (const void *)(batch.data + at);
+			at += sizeof *e + (e->kind == EVENT_RECEIVED ? align_up((size_t)e->value, 8) : 0);
+			if (e->kind == EVENT_POLLED)
+				t->polling = false;
+			else
+				group[count++] = e;
+		}
+		dispatch_group(os, group, count);
+		total += count;
 	}
-	os->batch_average += count;
-	return count;
+	os->batch_average += total;
+	return total;
 }
 
 static uint32_t exchange(struct os *os, uint64_t deadline_ns)
