@@ -332,6 +332,38 @@ func TestRefusedReportsAndExcessTasks(t *testing.T) {
 	succeeds(t, w.Stop(ctx))
 }
 
+func TestAcknowledgementsMayBeLateUntilTheWorkerStops(t *testing.T) {
+	url, accepted := peer(t)
+	c, _ := peerClient(t, url)
+	ctx, p, w, proceed := testContext(t), welcome(t, accepted, 1), NewWorker(c, WorkerOptions{}), make(chan Raw, 1)
+	Define[Raw, Raw]("a").Handle(w, func(context.Context, *Job, Raw) (Raw, error) { return <-proceed, nil }, HandlerOptions{Concurrency: 1})
+	succeeds(t, w.start(ctx))
+	deliver := wire.Deliver{Entry: nextOfKind[*wire.Serve](t, p).Entries[0].ID, Head: wire.Marshal(&wire.TaskHead{Type: "a"})}
+	start := func(task uint64) {
+		deliver.Items = []wire.DeliverItem{{Task: task, Attempt: 1}}
+		got(p.Write(frame(wire.FrameKindDeliver, &deliver)))(t)
+		same(t, nextOfKind[*wire.Report](t, p).Items[0].Verb, wire.ReportVerbStart)
+	}
+	var acks wire.Reported
+	complete := func() (flags uint8) {
+		proceed <- nil
+		item := nextOfKind[*wire.Report](t, p).Items[0]
+		acks.Items = append(acks.Items, wire.ReportedItem{Ref: item.Ref, Verb: wire.ReportVerbComplete})
+		return item.Flags
+	}
+	start(1)
+	same(t, complete(), wire.ReportFlagLateAck)
+	start(2)
+	stopped := make(chan error, 1)
+	go func() { stopped <- w.Stop(ctx) }()
+	nextOfKind[*wire.Serve](t, p)
+	got(p.Write(frame(wire.FrameKindPing, &wire.Ping{})))(t) // its PONG would precede a PING that is only a heartbeat
+	same(t, got(p.frames.Next())(t).Kind, wire.FrameKindPing)
+	same(t, complete(), 0)
+	got(p.Write(frame(wire.FrameKindReported, &acks)))(t)
+	succeeds(t, receive(t, stopped))
+}
+
 func TestARedirectLeadsToTheLeader(t *testing.T) {
 	follower, atFollower := peer(t)
 	leader, atLeader := peer(t)

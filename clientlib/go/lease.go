@@ -2,6 +2,7 @@
 //
 //  1. After a WELCOME, the SERVE that lists the held leases precedes all reports. Only one SERVE is unanswered at a time.
 //  2. An outcome or a yielded item is kept, and sent again after each reconnect, until the broker has acknowledged it.
+//  3. Only a worker that is leaving waits for acknowledgements. Until then, the first copy of each Complete has the flag LateAck.
 
 package hillock
 
@@ -44,6 +45,7 @@ type leases struct {
 	changed  bool            // a SERVE is due
 	declared []*registration // those in the unanswered SERVE; nil if there is none
 	claiming bool            // the broker has not yet accepted the list of held leases
+	pingDue  bool            // a PING must follow the queued reports, to end the delay of their acknowledgements
 
 	reports     []wire.ReportItem
 	reportData  [][]byte
@@ -185,6 +187,10 @@ func (l *leases) flush() {
 	sendInFrames(l.reports, l.reportData, func(items []wire.ReportItem, data [][]byte) {
 		c.send(wire.FrameKindReport, 0, &wire.Report{Items: items}, data...)
 	})
+	if l.pingDue {
+		l.pingDue = false
+		c.send(wire.FrameKindPing, 0, &wire.Ping{})
+	}
 	clear(l.reportData)
 	l.reports, l.reportData, l.reportBytes, l.progressed, l.answers, l.answerData = l.reports[:0], l.reportData[:0], 0, nil, nil, nil
 	var credit []wire.CreditItem
@@ -452,6 +458,9 @@ func (l *leases) settle(job *Job, r report) {
 	if job.outcome = completed; r.ReportItem != completed.ReportItem || len(r.data) > 0 {
 		kept := r
 		job.outcome = &kept
+	}
+	if r.Verb == wire.ReportVerbComplete && !job.from.handler.w.leaving {
+		r.Flags |= wire.ReportFlagLateAck
 	}
 	l.queue(job, r)
 }

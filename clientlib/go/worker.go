@@ -193,6 +193,7 @@ func (w *Worker) leave(err *Error) {
 		w.leaving = true
 		close(w.left)
 		l := w.c.leases
+		l.pingDue = l.pingDue || w.leases > 0
 		l.declare()
 		l.each(w, func(job *Job) {
 			if job.waiting {
