@@ -94,6 +94,11 @@ export class Link {
     return this.welcome !== undefined && (this.welcome.features & wire.Feature.Flow) !== 0n;
   }
 
+  /** True if something is waiting for the next flush. */
+  get flushDue(): boolean {
+    return this.#dueFlush !== undefined;
+  }
+
   add(part: Part): void {
     this.#parts.push(part);
   }
@@ -134,8 +139,11 @@ export class Link {
     if (!this.#dueFlush) this.#dueFlush = setImmediate(() => this.flush());
   }
 
-  /** Passes everything to the thread now. `written` is called when it has left the process, or when the connection has ended. */
-  flush(written?: () => void): void {
+  /**
+   * Passes everything to the thread now. `written` is called when it has left the process, or when the connection has ended.
+   * With `canWait`, the thread holds it briefly for its next write.
+   */
+  flush(written?: () => void, canWait = false): void {
     clearImmediate(this.#dueFlush);
     this.#dueFlush = undefined;
     if (!this.connected) return written?.();
@@ -151,7 +159,7 @@ export class Link {
       at += frame.length;
     }
     this.#out = [];
-    const message: ToThread = { type: "send", connection: this.#connection, data, acknowledge: written !== undefined };
+    const message: ToThread = { type: "send", connection: this.#connection, data, acknowledge: written !== undefined, canWait };
     this.#port.postMessage(message, data.length > 4096 ? [data.buffer] : []);
   }
 

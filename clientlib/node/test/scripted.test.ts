@@ -6,7 +6,7 @@ import { test, type TestContext } from "node:test";
 import type { HillockError, SubmitManyError } from "../src/index.js";
 import { parseAddress, parseNodes } from "../src/thread/address.js";
 import * as wire from "../src/wire/index.js";
-import { clientFor, type TestClient } from "./clients.js";
+import { clientFor, latch, type TestClient } from "./clients.js";
 import { until } from "./support.js";
 
 const { encodeFrame, ErrorCode, FrameKind } = wire;
@@ -86,6 +86,55 @@ test("submitMany reports the outcome of each task when the client is closed half
     assert.deepEqual(outcomes, ["task", true, false]);
     return error.code === "CLOSED" && error.outcomeUnknown;
   });
+});
+
+test("a quick worker lets Starts and acknowledgements wait, until it closes", async (t) => {
+  const reports: wire.ReportItem[] = [];
+  let pings = 0;
+  let deliver!: (task: bigint, attempt: number, once: boolean) => void;
+  let connection!: Socket;
+  const client = clientFor(t, { url: await peer(t, (frame, socket) => {
+    if (frame.kind === FrameKind.Hello) (connection = socket).write(welcome({ heartbeatMs: 600_000 }));
+    if (frame.kind === FrameKind.Report) reports.push(...frame.message.items);
+    if (frame.kind === FrameKind.Ping) pings++;
+    if (frame.kind !== FrameKind.Serve) return;
+    socket.write(encodeFrame(FrameKind.Reply, {}, [], frame.correlation));
+    const fields = { entry: frame.message.entries[0]?.id, head: wire.encode(wire.TaskHead, { type: "a" }) };
+    deliver = (task, attempt, once) => {
+      socket.write(encodeFrame(FrameKind.Deliver, { ...fields, once, items: [{ task, attempt, size: 2 }] }, [Buffer.from("{}")]));
+    };
+  }) });
+  const gate = latch();
+  const worker = await client.work("a", (_, { id }) => (id === "5" ? gate : undefined));
+  // With a clock that moves every 30 s, a handler is quick on a loaded machine too.
+  const [origin, began] = [performance.now(), Date.now()];
+  t.mock.method(performance, "now", () => origin + Math.floor((Date.now() - began) / 30_000) * 30_000);
+  const flushes = t.mock.method(client.session, "flush").mock;
+  const held: boolean[] = [];
+  for (const task of [1, 2, 3, 4, 5]) {
+    flushes.resetCalls();
+    deliver(BigInt(task), task === 3 ? 2 : 1, task === 4);
+    await until("the task is reported", () => reports.length === Math.min(2 * task, 9));
+    held.push(flushes.calls.some((call) => call.arguments[1]));
+  }
+  t.mock.restoreAll();
+  assert.deepEqual([held, pings], [[false, true, false, false, true], 0]);
+
+  const closed = worker.close();
+  await until("it asks for the acknowledgements", () => pings);
+  gate.open();
+  await until("the last task is reported", () => reports.length === 10);
+  const completes = (): wire.ReportItem[] => reports.filter(({ verb }) => verb === wire.ReportVerb.Complete);
+  assert.deepEqual(completes().map(({ flags }) => flags === wire.ReportFlag.LateAck), [true, true, true, true, false]);
+
+  reports.length = 0;
+  connection.destroy();
+  await until("the reports are repeated", () => reports.length === 10);
+  assert.deepEqual(completes().map(({ flags }) => flags), [0, 0, 0, 0, 0]);
+  const items = completes().map(({ ref, verb }) => ({ ref, verb, code: ErrorCode.LateResult, state: 0, number: 0 }));
+  connection.write(encodeFrame(FrameKind.Reported, { items }));
+  await closed;
+  assert.deepEqual(client.lines.filter((line) => !line.includes("connect")), []);
 });
 
 test("a silent broker is left, and the session is resumed", async (t) => {

@@ -12,6 +12,7 @@ const { ErrorCode, FrameKind } = wire;
 /** The time in which a broker must answer is counted in this many ticks, so that a suspended process does not blame the broker. */
 const TICKS = 6;
 const HANDSHAKE_BYTES_MAX = 1 << 20;
+const HOLD_MS = 2;
 
 export interface Ending extends Failure {
   /** The nodes of the cluster, from a redirect or a GOODBYE. */
@@ -54,6 +55,8 @@ export class Connection {
   readonly #socket: net.Socket;
   readonly #reader = new wire.FrameReader();
   readonly #early: Buffer[] = [];
+  readonly #held: Uint8Array[] = [];
+  #holdTimer: NodeJS.Timeout | undefined;
   #silentTicks = 0;
   #timer: NodeJS.Timeout;
   #why: Ending | undefined;
@@ -84,7 +87,14 @@ export class Connection {
       this.#socket.cork(); // the frames of all waiting messages share one system call
       setImmediate(() => this.#socket.uncork());
     }
+    clearTimeout(this.#holdTimer);
+    for (const earlier of this.#held.splice(0)) this.#socket.write(earlier);
     this.#socket.write(data, written);
+  }
+
+  /** Sends the data with the next write, or after HOLD_MS. */
+  writeSoon(data: Uint8Array): void {
+    if (this.#held.push(data) === 1) this.#holdTimer = setTimeout(() => this.write(Buffer.concat(this.#held.splice(0))), HOLD_MS);
   }
 
   fail(why: Ending): void {

@@ -150,7 +150,8 @@ class Session {
     switch (message.type) {
       case "send": {
         const written = message.acknowledge ? () => this.#post({ type: "written", connection: message.connection }) : undefined;
-        if (current) this.#connection?.write(message.data, written);
+        if (current && message.canWait && !written) this.#connection?.writeSoon(message.data);
+        else if (current) this.#connection?.write(message.data, written);
         break;
       }
       case "drop":

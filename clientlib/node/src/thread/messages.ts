@@ -31,7 +31,7 @@ export interface Failure {
 
 /** `connection` counts the connections. A message for a connection that has ended is dropped. */
 export type ToThread =
-  | { type: "send"; connection: number; data: Uint8Array; acknowledge: boolean }
+  | { type: "send"; connection: number; data: Uint8Array; acknowledge: boolean; canWait: boolean }
   | { type: "drop"; connection: number; why: Failure }
   | { type: "registrations"; entries: wire.EntryInit[] }
   | { type: "retry" }

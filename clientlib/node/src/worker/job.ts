@@ -109,7 +109,7 @@ export class Job {
     if (this.started) this.leases.report(reportOf(this.ref, ReportVerb.Start));
     const left = this.#limit?.extended ? Math.ceil(this.#limit.end - performance.now()) : 0;
     if (left > 0) this.#reportExtension(left);
-    if (this.unacknowledged) this.leases.report(this.unacknowledged);
+    if (this.unacknowledged) this.leases.repeat(this.unacknowledged);
   }
 
   // Outcomes
@@ -117,7 +117,7 @@ export class Job {
   complete({ kind, bytes }: Payload): void {
     if (this.isCall) return this.#answer(bytes, { payload: kind });
     const report = reportOf(this.ref, ReportVerb.Complete, bytes);
-    report.flags = kind << 1;
+    report.flags = (kind << 1) | (this.worker.closing ? 0 : ReportFlag.LateAck);
     this.#settle(report);
   }
 

@@ -40,6 +40,7 @@ export class Leases {
   #answers: (wire.AnswerItem & { bytes: Uint8Array })[] = [];
   #periodEnds = 0;
   #flushes = 0;
+  #pingDue = false;
 
   constructor(readonly link: Link, private readonly drain: () => void) {
     link.on(FrameKind.Reported, ({ message }) => this.#reported(message));
@@ -54,6 +55,17 @@ export class Leases {
   report(report: Report): void {
     if (!this.link.connected) return;
     this.#reports.push(report);
+    this.link.touch();
+  }
+
+  /** Sends a report again. By now, a closing worker may be waiting for its acknowledgement. */
+  repeat(report: Report): void {
+    this.report({ ...report, flags: report.flags & ~wire.ReportFlag.LateAck });
+  }
+
+  /** Makes the broker acknowledge all reports so far without delay. */
+  requestAcknowledgements(): void {
+    this.#pingDue = true;
     this.link.touch();
   }
 
@@ -94,6 +106,8 @@ export class Leases {
   flush(): void {
     for (const report of this.#reports) if (report.verb === ReportVerb.Progress) this.jobs.get(leaseKey(report.ref))?.progressSent();
     inFrames(this.#reports.splice(0), (items, payloads) => this.link.send(FrameKind.Report, { items }, payloads));
+    if (this.#pingDue) this.link.send(FrameKind.Ping, {});
+    this.#pingDue = false;
   }
 
   flushAnswers(): void {
@@ -112,7 +126,7 @@ export class Leases {
       if (isVoid(code)) {
         job?.lose(errorOf(code, "the broker has ended the lease"));
       } else if (job && matches && isTemporary(code)) {
-        setTimeout(() => job.unacknowledged === report && this.report(report), Math.min(retryAfterMs || 100, 60_000)).unref();
+        setTimeout(() => job.unacknowledged === report && this.repeat(report), Math.min(retryAfterMs || 100, 60_000)).unref();
       } else if (job && matches) {
         job.acknowledged(report, code ? errorOf(code, text) : undefined);
       }

@@ -2,6 +2,7 @@
 //
 // The Start of a task reaches the connection thread before its handler runs, so a handler that blocks the event loop cannot hold it
 // back. If the task has been delivered before, the Start has also left the process, so a task that crashes workers uses up its attempts.
+// If the last handler returned quickly, the thread holds the Start of an ordinary task briefly, so that it shares a packet with the result.
 
 import { AsyncResource } from "node:async_hooks";
 import { running } from "../context.js";
@@ -61,6 +62,8 @@ export class LocalWorker {
   #error: HillockError | undefined;
   #calls = 0;
   #quick = false;
+  /** The last handler took less than QUICK_MS, including what it awaited. */
+  #returnedQuickly = false;
   #pumpDue = false;
   #batchTimer: NodeJS.Timeout | undefined;
   #starting: { resolve(): void; reject(error: unknown): void } | undefined;
@@ -222,10 +225,12 @@ export class LocalWorker {
     if (groups.length === 0) return;
     this.#freeSlots -= groups.length;
     let careful = false;
+    let startsCanWait = this.#returnedQuickly && !link.flushDue && "single" in this.handlers;
     for (const jobs of groups) {
       for (const job of jobs) {
         job.start();
         careful ||= job.ref.attempt > 1 || job.delivery.maxAttempts === 1;
+        startsCanWait &&= !this.isOnce(job) && this.attemptLimit(job) !== 1;
       }
     }
     const runAll = (): void => {
@@ -237,7 +242,7 @@ export class LocalWorker {
     if (careful) {
       void new Promise<void>((resolve) => link.flush(resolve)).then(runAll);
     } else {
-      link.flush();
+      link.flush(undefined, startsCanWait);
       runAll();
     }
   }
@@ -245,7 +250,9 @@ export class LocalWorker {
   #run(jobs: Job[]): void {
     let timer: NodeJS.Timeout | undefined;
     let holdsSlot = true;
+    const began = performance.now();
     const freeSlot = (): void => {
+      this.#returnedQuickly = performance.now() - began < QUICK_MS;
       clearTimeout(timer);
       if (holdsSlot) this.#freeSlots++;
       holdsSlot = false;
@@ -290,6 +297,7 @@ export class LocalWorker {
       this.closing = true;
       this.#starting?.reject(errorOf(ErrorCode.Closed, "the worker was closed before the broker accepted it"));
       this.registry.declare();
+      if (this.#jobs.size > 0) this.registry.leases.requestAcknowledgements();
       for (const job of this.#jobs) if (!job.started) job.release();
       this.#checkClosed();
     }
