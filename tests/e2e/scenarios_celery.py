@@ -3,10 +3,12 @@
 
 Usage: scenarios_celery.py BUILD_DIR [TEST...]"""
 
+import importlib
 import subprocess
 import sys
+from unittest import mock
 
-from broker import equal, main
+from broker import Broker, equal, main
 from celery_site import WAIT_S, Reader, Site, celery, eventually, kombu, raises, tasks
 
 
@@ -52,9 +54,27 @@ def the_broker_holds_etas_and_orders_by_priority(scratch):
         equal(site.app.control.purge(), 3, "purged messages")
 
 
+def the_broker_may_answer_an_ack_late_until_the_connection_closes(scratch):
+    wire, leases = (importlib.import_module(f"hillock.{name}") for name in ("_wire", "celery._leases"))
+
+    def sent(kind):
+        return [call.args[1] for call in frame.call_args_list if call.args[0] == kind]
+
+    def answer_at_pong(self, _):
+        self.unanswered.clear()
+    with mock.patch.multiple(leases.Leases, create=True, on_reported=lambda *_: None, on_pong=answer_at_pong), \
+            mock.patch.object(wire, "frame", wraps=wire.frame) as frame:
+        with Site(scratch, Broker(scratch / "data", heartbeat="1h")) as site, site.connection() as connection:
+            tasks.echo.delay("a")
+            Reader(connection, kombu.Queue("celery"), prefetch=1).read(1)[0].ack()
+            eventually(lambda: site.queue()["done_total"] == 1, "the ack is stored")
+            equal((sent("Report")[-1]["items"][-1][7], sent("Ping")), (wire.ENUMS["ReportFlag"]["LateAck"], []), "its flags, and PINGs")
+        assert sent("Ping"), "closing did not ask for the answer"
+
+
 def importing_hillock_does_not_import_celery(_):
     subprocess.run([sys.executable, "-c", "import sys, hillock; assert not {'celery', 'kombu'} & set(sys.modules)"], check=True)
 
 
 main([an_application_runs_and_survives_kill_9_of_broker_and_worker, the_broker_holds_etas_and_orders_by_priority,
-      importing_hillock_does_not_import_celery])
+      the_broker_may_answer_an_ack_late_until_the_connection_closes, importing_hillock_does_not_import_celery])

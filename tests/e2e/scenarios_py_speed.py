@@ -64,6 +64,29 @@ def quick_tasks_run_in_batches_without_a_prefetch(scratch: pathlib.Path) -> None
             equal(start.call_count, 100, "hand-overs with prefetch=0")
 
 
+def a_single_quick_task_is_one_report_whose_acknowledgement_may_be_late(scratch: pathlib.Path) -> None:
+    broker, gate = Broker(scratch / "data", heartbeat="1h"), threading.Event()
+    start, complete = (wire.ENUMS["ReportVerb"]["Start"], 0), (wire.ENUMS["ReportVerb"]["Complete"], wire.ENUMS["ReportFlag"]["LateAck"])
+    with app_on(broker.url) as app, mock.patch.object(wire, "frame", wraps=wire.frame) as frame:
+        def sent() -> list[Any]:
+            calls = [call.args for call in frame.call_args_list if call.args[0] in ("Report", "Ping")]
+            return [kind if kind == "Ping" else values["items"][0][6:8] for kind, values, *_ in calls]
+        step = app.register(lambda slow: slow and gate.wait(WAIT_S), name="step", prefetch=0)
+        with app:
+            step.map([False] * 20)
+            for options in ({}, {"max_attempts": 1}, {"never_again": True}, {"execution": 60}):
+                frame.reset_mock()
+                with mock.patch.object(threads, "TICK", 1000):
+                    step.options(**options).submit(False).result(WAIT_S)
+                equal(sent(), [start, complete] if options else [complete], f"the reports with {options}")
+            frame.reset_mock()
+            step.submit(True)
+            wait_until(lambda: sent() == [start], "a slow task has reported its start")
+            threading.Thread(target=lambda: (wait_until(lambda: "Ping" in sent(), "the stop has begun"), gate.set())).start()
+            app.grace = WAIT_S
+        equal(sent(), [start, "Ping", complete, "Ping"], "the frames of a stop")
+
+
 def a_slow_task_in_a_batch_holds_up_nothing(scratch: pathlib.Path) -> None:
     """Its Start and the results before it are sent, a cancelled task behind it never runs, and a stop gives back the rest."""
     broker, ran, gate = Broker(scratch / "data"), [], threading.Event()
@@ -295,7 +318,7 @@ def map_takes_blobs_and_withdraws_what_is_not_confirmed(scratch: pathlib.Path) -
 
 main([the_checksum_of_long_data_is_folded, quick_tasks_run_in_batches_without_a_prefetch, a_slow_task_in_a_batch_holds_up_nothing,
       a_task_in_a_batch_starts_before_it_extends_or_waits, an_automatic_prefetch_goes_back_behind_a_slow_task,
-      a_task_that_crashes_its_worker_in_a_batch_is_charged_alone,
+      a_task_that_crashes_its_worker_in_a_batch_is_charged_alone, a_single_quick_task_is_one_report_whose_acknowledgement_may_be_late,
       coroutines_beside_one_that_crashes_are_charged_once_at_most,
       a_stuck_thread_is_logged_and_gives_up_its_slot, tasks_that_wait_for_their_own_function_do_not_deadlock,
       a_call_of_another_function_keeps_the_slot,

@@ -124,6 +124,9 @@ class Threads:
             if job._lost:
                 self.came_back(job)
             self.worker.returned(job, out, error)
+        if self.ticking and not self.busy:
+            self.ticking.cancel()
+            self.ticking = None
 
     def tick(self) -> None:
         self.collect()

@@ -1,9 +1,10 @@
 """The side that serves: entries, leases, reports, answers. Sections 7 and 12.
 
 1. Behind a WELCOME the SERVE that names what is held goes before any report. One SERVE is on its way at a time.
-2. A report that settles or yields is kept until it is answered.
-3. The Start of a task is written before its handler runs, so that a crash in it counts as an attempt. The exception is a plain task in a
-   backlog of a function that has been quick: its Start is sent only if it runs for a few milliseconds. A task is plain only on its first
+2. A report that settles or yields is kept until it is answered. The broker may delay its answer to a Complete. Only `withdraw` waits for
+   that answer, so while it does, a PING follows the reports.
+3. The Start of a task is written before its handler runs, so that a crash in it counts as an attempt. The exception is a plain task of a
+   function that has been quick: its Start is sent only if it runs for a few milliseconds. A task is plain only on its first
    delivery, so one that crashes its worker goes uncounted at most once."""
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from .errors import Cancelled, Error, Internal, InvalidInput, Permanent, Timeout
 VERBS = _wire.ENUMS["ReportVerb"]
 COMPLETE = VERBS["Complete"]
 PAUSE_KEY = _wire.ENUMS["ReportFlag"]["PauseKey"]
+LATE_ACK = _wire.ENUMS["ReportFlag"]["LateAck"]
 KEPT = ("Complete", "Fail", "Reject", "Release", "Cancelled", "Yield")
 Report = tuple[tuple[int, ...], bytes]
 head_of = functools.lru_cache(256)(_wire.decode)
@@ -47,6 +49,8 @@ class Worker(Part):
         self.kept: dict[tuple[Ref, int, int], Report] = {}
         self.serving: list[Entry] | None = None
         self.dirty = self.claims = False
+        self.withdrawals = 0  # calls of `withdraw` that are waiting
+        self.reported_since_ping = False
         self.limits, self.prefetch, self.lending = TimeLimits(self), Prefetch(self), Lending(self)
         self.failures = Failures(self)
 
@@ -69,11 +73,15 @@ class Worker(Part):
             if self.dequeue(job):
                 self.turn_away(job)
         mine = {ref for ref, job in self.jobs.items() if job._entry is entry} | {ref for ref, _, _ in self.kept}
-        while mine and self.link.loop.time() < until and not self.link.over:
-            if entry.declared["id"] in self.entries and all(attempt for _, attempt, _ in mine):
-                self.drop(entry, None)
-            await asyncio.sleep(0.005)
-            mine &= self.jobs.keys() | {ref for ref, _, _ in self.kept}
+        self.withdrawals += 1
+        try:
+            while mine and self.link.loop.time() < until and not self.link.over:
+                if entry.declared["id"] in self.entries and all(attempt for _, attempt, _ in mine):
+                    self.drop(entry, None)
+                await asyncio.sleep(0.005)
+                mine &= self.jobs.keys() | {ref for ref, _, _ in self.kept}
+        finally:
+            self.withdrawals -= 1
         for job in [job for job in self.jobs.values() if job._entry is entry]:
             if job._running or (job._begun and is_async(entry.handler)):
                 abandon_coroutine(job)
@@ -152,6 +160,7 @@ class Worker(Part):
             self.link.send("Credit", {"items": [(entry.declared["id"], entry.freed) for entry in freed]})
             for entry in freed:
                 entry.freed = 0
+        self.reported_since_ping |= bool(self.reports)
         if 0 < len(self.reports) <= FRAME_ITEMS:
             items, payloads = zip(*self.reports)
             if sum(map(len, payloads)) <= FRAME_BYTES:
@@ -165,6 +174,9 @@ class Worker(Part):
                 self.link.send("Report", {"items": items}, b"".join(payloads))
                 first, size = end, 0
         self.reports.clear()
+        if self.withdrawals and self.reported_since_ping:
+            self.reported_since_ping = False
+            self.link.send("Ping", {})
 
     # ---- what is said of jobs
 
@@ -287,7 +299,7 @@ class Worker(Part):
                 self.turn_away(job)
                 continue
             job._slot, entry.free = True, entry.free - 1
-            if not (job._plain and entry.waiting and entry.defers_start and entry.may_batch()):
+            if not (job._plain and entry.defers_start and entry.may_batch()):
                 self.started(job)
             self.load_and_run(job)
 
@@ -432,7 +444,7 @@ class Worker(Part):
         if error is None and not job._lost:
             kind, data = result or (0, b"")
             if job.task:
-                report = self.kept[job._ref, COMPLETE, 0] = (*job._ref, len(data), 0, 0, COMPLETE, kind << 1, 0), data
+                report = self.kept[job._ref, COMPLETE, 0] = (*job._ref, len(data), 0, 0, COMPLETE, kind << 1 | LATE_ACK, 0), data
                 if self.link.connection:  # what `report` does, for the commonest case
                     self.reports.append(report)
             else:

@@ -3,7 +3,7 @@
 It takes the place of the client's own worker, which ties a lease to a running handler. Everything here runs on the client's loop.
 
 1. After a WELCOME, the SERVE that lists the leases goes before any report. One SERVE is in flight at a time.
-2. A report that ends a lease is repeated until the broker has answered it.
+2. A report that ends a lease is repeated until the broker has answered it. Only `finish` waits for the answers.
 3. Every delivery is reported as started, because only started leases survive a crash of the broker.
 4. If the broker redelivers a task that this session still holds or has acknowledged, Celery does not get it a second time."""
 
@@ -25,6 +25,7 @@ from ..errors import Error, Permanent, Transient
 
 VERBS = _wire.ENUMS["ReportVerb"]
 CLASSES = {"Reject": Permanent.code, "Fail": Transient.code}
+FLAGS = {"Complete": _wire.ENUMS["ReportFlag"]["LateAck"]}
 CREDIT_MAX = 65536
 ACKNOWLEDGED_MAX = 65536
 FETCH_S = 1  # how long `fetch` waits for a ready message that another consumer may take first
@@ -74,7 +75,7 @@ class Leases(Part):
         self.reports: list[tuple[Ref, str, bytes]] = []
         self.downloads: set[asyncio.Task[None]] = set()
         self.serving: list[int] | None = None
-        self.changed = self.must_list = False
+        self.changed = self.must_list = self.finishing = False
         self.failure: Error | None = None  # the broker has ended a registration that it had accepted
 
     # ---- registrations
@@ -182,9 +183,11 @@ class Leases(Part):
             self.serve()
         for at in range(0, len(self.reports), FRAME_ITEMS):
             reports = self.reports[at:at + FRAME_ITEMS]
-            items = [(*ref, len(text), 0, 0, VERBS[verb], 0, CLASSES.get(verb, 0)) for ref, verb, text in reports]
+            items = [(*ref, len(text), 0, 0, VERBS[verb], FLAGS.get(verb, 0), CLASSES.get(verb, 0)) for ref, verb, text in reports]
             self.link.send("Report", {"items": items}, b"".join(text for _, _, text in reports))
         self.reports.clear()
+        if self.finishing and self.unanswered:
+            self.link.send("Ping", {})  # ends the delay of late acknowledgements
         for number, one in self.registrations.items() if not self.changed else ():
             if (more := one.prefetch.room() - one.prefetch.credit) > 0:
                 one.prefetch.credit += more
@@ -278,6 +281,8 @@ class Leases(Part):
 
     async def finish(self, timeout: float) -> None:
         """Requeues what is not acknowledged, and waits until the broker has stored all acknowledgements."""
+        self.finishing = True
+        self.link.touch()
         for number in list(self.registrations):
             self.cancel(number)
         for lease in list(self.leases.values()):
