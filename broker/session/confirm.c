@@ -13,7 +13,7 @@
 #include "wire/base/prefetch.h"
 #include "wire/msg/late_ack.h"
 
-enum { ANSWER_ITEMS_MAX = 4096, UNCHANGED_MAX = 1 << 16, LATE_ACKS_MAX = 16 };
+enum { ANSWER_ITEMS_MAX = 4096, UNCHANGED_MAX = 1 << 16, LATE_ACKS_MAX = 16, LATE_ACK_GAPS = 3 };
 
 void confirm_push(struct shard *s, const struct pending *p)
 {
@@ -254,10 +254,16 @@ static bool may_wait(const struct pending *p, const struct reported_item *items,
 	return count > 0;
 }
 
+/* The wait follows the worker's pace. A longer one would save nothing, and if the broker died meanwhile, a worker that then closes would
+ * wait for it in vain. */
 void confirm_reported_late(const struct pending *p, const struct reported_item *items, uint32_t count)
 {
 	struct conn *c = p->conn;
-	if (!may_wait(p, items, count)) {
+	const uint64_t now_ms = c->s->clock.now_ms, gap_ms = (uint32_t)(now_ms - c->completed_ms);
+	const uint64_t longest_ms = LATE_ACK_MS - WHEEL_TICK_MS; /* a timer may fire one tick late */
+	const bool frequent = c->completed_ms != 0 && gap_ms < longest_ms;
+	c->completed_ms = (uint32_t)now_ms;
+	if (!frequent || !may_wait(p, items, count)) {
 		confirm_reported(c, items, count);
 		return;
 	}
@@ -266,7 +272,7 @@ void confirm_reported_late(const struct pending *p, const struct reported_item *
 	buf_append(&tr->reported, items, count * sizeof *items);
 	if (tr->acks_due_ms != 0)
 		return;
-	tr->acks_due_ms = c->s->clock.now_ms + LATE_ACK_MS - WHEEL_TICK_MS; /* a timer may fire one tick late */
+	tr->acks_due_ms = now_ms + MIN_OF(LATE_ACK_GAPS * (gap_ms + 1), longest_ms);
 	timer_sooner(c->s, &c->timer, tr->acks_due_ms);
 }
 

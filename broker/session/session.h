@@ -105,6 +105,7 @@ struct conn {
 	uint32_t source;         /* admission.c: where it comes from */
 	uint32_t asked;          /* hold.c: when it got a confirm or a task that it has not answered yet; wraps; 0 = it has */
 	uint32_t pinged_ms;      /* when its last PING arrived; wraps */
+	uint32_t completed_ms;   /* when its last report with LateAck was applied; wraps */
 	uint16_t gap;            /* how long that usually takes; 0 = not known */
 	bool awaited : 1;        /* a write waits for that answer */
 	uint8_t ahead : 4;       /* counts down from a submit that came before the one in front was confirmed */
@@ -299,7 +300,7 @@ void confirm_runs(struct conn *c, uint64_t producer, const struct confirm_run *r
 /* One that is refused at a limit: there is no room before `wait_ms` have passed. */
 void confirm_refused(struct conn *c, uint64_t producer, const struct confirm_run *run, const char *text, uint64_t wait_ms);
 void confirm_reported(struct conn *c, const struct reported_item *items, uint32_t count);
-/* The same for a report whose client is not waiting: the items are sent with the next frame, or after LATE_ACK_MS. */
+/* The same for a report whose client is not waiting: the items are sent with the next frame, or after at most LATE_ACK_MS. */
 void confirm_reported_late(const struct pending *p, const struct reported_item *items, uint32_t count);
 void confirm_applied(struct shard *s, const struct log_record *record, const struct applied *applied);
 void confirm_encode(struct conn *c); /* answer queues -> frames */

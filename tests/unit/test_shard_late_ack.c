@@ -9,17 +9,6 @@ struct scene {
 	uint64_t seq;
 };
 
-static int open_scene(void **state)
-{
-	struct scene *s = *state = calloc(1, sizeof *s);
-	world_init(&s->w);
-	world_open(&s->w);
-	client_open(&s->producer, &s->w, 1);
-	client_open(&s->worker, &s->w, 2);
-	client_serve(&s->worker, "job", 100);
-	return 0;
-}
-
 static int close_scene(void **state)
 {
 	struct scene *s = *state;
@@ -57,6 +46,22 @@ static uint32_t acks_within(struct scene *s, uint64_t ms)
 
 static void ping(struct scene *s) { client_send(&s->worker, &(struct msg){ .kind = FRAME_PING }, 0, span_of(NULL, 0)); }
 
+/* The worker has completed its first task 300 ms ago. */
+static int open_scene(void **state)
+{
+	struct scene *s = *state = calloc(1, sizeof *s);
+	world_init(&s->w);
+	world_open(&s->w);
+	client_open(&s->producer, &s->w, 1);
+	client_open(&s->worker, &s->w, 2);
+	client_serve(&s->worker, "job", 100);
+	complete(s, deliver(s));
+	(void)client_expect(&s->producer, FRAME_RESULTS);
+	assert_int_equal(acks_within(s, 20), 1);
+	world_run(&s->w, 280 * SIM_MS);
+	return 0;
+}
+
 static void it_arrives_with_the_next_task_and_the_result_does_not_wait(void **state)
 {
 	struct scene *s = *state;
@@ -75,6 +80,18 @@ static void without_another_frame_it_arrives_in_time(void **state)
 	assert_int_equal(acks_within(s, 300), 0);
 	complete(s, second);
 	assert_int_equal(acks_within(s, LATE_ACK_MS - 300 + 20), 2);
+}
+
+static void the_delay_follows_the_pace_of_the_worker(void **state)
+{
+	struct scene *s = *state;
+	const struct task_ref rare = deliver(s), quick = deliver(s);
+	world_run(&s->w, LATE_ACK_MS * SIM_MS);
+	complete(s, rare);
+	assert_int_equal(acks_within(s, 20), 1);
+	complete(s, quick);
+	assert_int_equal(acks_within(s, 20), 0);
+	assert_int_equal(acks_within(s, 130), 1);
 }
 
 static void a_ping_ends_the_delay_of_earlier_reports_only(void **state)
@@ -131,6 +148,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(it_arrives_with_the_next_task_and_the_result_does_not_wait),
 		TEST(without_another_frame_it_arrives_in_time),
+		TEST(the_delay_follows_the_pace_of_the_worker),
 		TEST(a_ping_ends_the_delay_of_earlier_reports_only),
 		TEST(other_reports_and_refusals_are_answered_at_once),
 		TEST(at_most_sixteen_are_delayed),
