@@ -276,6 +276,16 @@ elseif(NOT HILLOCK_TLS AND NOT HILLOCK_CLIENT_TLS)
   add_test(NAME e2e_without_tls COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/e2e/without_tls.py ${PROJECT_BINARY_DIR})
   set_tests_properties(e2e_without_tls PROPERTIES LABELS e2e)
 endif()
+# ThreadSanitizer runs the broker with I/O threads. The command that drives it is that of the release preset.
+set_property(TEST e2e_scenarios_io_threads APPEND PROPERTY LABELS threads)
+add_dependencies(thread_tests hillockd)
+# The tests of faults and hostile clients run with I/O threads at two of four commits, and so on both back ends in turns.
+set(HILLOCK_IO_THREADS "" CACHE STRING "io_threads of the brokers in the fault tests; empty: the default")
+foreach(name kill9 e2e_cluster_faults e2e_blobs_kill9 e2e_attack e2e_hostile e2e_scenarios_tls e2e_workers_tls e2e_scenarios_relay)
+  if(TEST ${name} AND NOT HILLOCK_IO_THREADS STREQUAL "")
+    set_property(TEST ${name} APPEND PROPERTY ENVIRONMENT HILLOCKD_IO_THREADS=${HILLOCK_IO_THREADS})
+  endif()
+endforeach()
 # Every second end-to-end test runs its brokers on epoll, and the others on the default. tools/check.sh swaps the halves at each commit.
 set(HILLOCK_EPOLL_TURN "" CACHE STRING "0 or 1: which half of the end-to-end tests runs on epoll; empty: none")
 if(NOT HILLOCK_EPOLL_TURN STREQUAL "")

@@ -9,7 +9,7 @@
 # status 0 only when nothing failed.
 # CHECK_SEEDS, CHECK_KILLS and CHECK_FUZZ_SECONDS make the long stages longer, CHECK_ALL=1 runs what the commit suite takes in turns
 # by the number of commits (a fifth of the planted bugs; a build without TLS, and one inside another project; two thirds of the scenarios under
-# sanitizers; one of two fresh machines; one of two I/O back ends) or in steps (faults of the log under sanitizers).
+# sanitizers; one of two fresh machines; one of two I/O back ends; I/O threads) or in steps (faults of the log under sanitizers).
 # docs/testing.md says how to repeat one failure.
 set -u
 cd "$(dirname "$0")/.." || exit 1
@@ -34,6 +34,8 @@ turn=$(git rev-list --count HEAD 2>/dev/null || echo 0)
 its_turn() { [ -n "$all" ] || [ $((turn % $2)) = "$1" ]; }
 epoll_turn=
 [ -n "$all" ] || epoll_turn=$((turn % 2))
+io_threads=
+[ -n "$all" ] || io_threads=$((turn / 2 % 2 * 2))
 jobs=$(nproc)
 logs=$PWD/build/check
 rm -rf "$logs"
@@ -97,7 +99,7 @@ build() {
 		options+=(-DCMAKE_C_COMPILER=clang -DCMAKE_CXX_COMPILER=clang++)
 	fi
 	[ "$preset" = release ] || options+=(-DCMAKE_EXE_LINKER_FLAGS=-fuse-ld=lld) # several times quicker with the sanitizers' libraries
-	cmake --preset "$preset" -DHILLOCK_TESTS=ON -DHILLOCK_EPOLL_TURN="$epoll_turn" "${options[@]}" || return 1
+	cmake --preset "$preset" -DHILLOCK_TESTS=ON -DHILLOCK_EPOLL_TURN="$epoll_turn" -DHILLOCK_IO_THREADS="$io_threads" "${options[@]}" || return 1
 	if [ $# -gt 0 ]; then
 		cmake --build "build/$preset" --parallel "$jobs" --target "$@"
 	else
@@ -207,6 +209,7 @@ its_turn 1 3 || later='^embedded$'
 build_ahead fuzz
 stage test-gcc tests test-gcc release -E "$later"
 [ -z "$all" ] || HILLOCKD_IO_BACKEND=epoll stage test-epoll tests test-epoll release -L e2e
+[ -z "$all" ] || HILLOCKD_IO_THREADS=2 stage test-io-threads tests test-io-threads release -L e2e
 if its_turn 0 3 && stage build-without-tls build_without_tls; then
 	stage test-without-tls python3 tests/e2e/without_tls.py build/without-tls
 fi
@@ -231,7 +234,7 @@ stage simulation-3 simulate simulation-3 $(((seeds + 1) / 2)) --nodes 3 --ms 200
 stage simulation-5 simulate simulation-5 $(((seeds + 5) / 6)) --nodes 5 --ms 2000
 stage planted-bugs planted
 [ -z "$all" ] || stage grown-structs tests/compat/grown.sh
-kill9=(tests/e2e/in_tempdir.sh build/release/tests/kill9 build/release/hillockd @DIR@ --runs "$kills")
+kill9=(env HILLOCKD_IO_THREADS="${io_threads:-2}" tests/e2e/in_tempdir.sh build/release/tests/kill9 build/release/hillockd @DIR@ --runs "$kills")
 if its_turn 0 2; then stage kill-9 "${kill9[@]}"; fi
 if its_turn 1 2; then stage kill-9-epoll env HILLOCKD_IO_BACKEND=epoll "${kill9[@]}"; fi
 finish

@@ -203,6 +203,25 @@ static void what_is_set_is_kept_with_a_warning_if_it_cannot_fit(void **state)
 	config_free(&c);
 }
 
+static void io_threads_follow_the_cores_the_quota_and_the_memory(void **state)
+{
+	static const struct { uint32_t cpus, permille; uint64_t limit; const char *settings; uint32_t threads; } rows[] = {
+		{ 0, 0, 0, "", 0 }, { 1, 0, 0, "", 0 }, { 2, 0, 0, "", 0 }, { 3, 0, 0, "", 2 }, { 4, 0, 0, "io_threads = auto\n", 3 },
+		{ 96, 0, 0, "", 8 }, { 96, 500, 0, "", 0 }, { 96, 2900, 0, "", 0 }, { 96, 4000, 0, "", 3 }, { 2, 8000, 0, "", 0 },
+		{ 96, 0, 128 * MIB, "", 0 }, { 96, 0, GIB, "", 4 }, { 96, 0, 0, "memory_cap = 256MiB\nrecv_buffers = 4096\n", 0 },
+		{ 1, 500, 0, "io_threads = 5\n", 5 }, { 96, 0, 0, "io_threads = 0\n", 0 },
+	};
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(rows); i++) {
+		struct config c;
+		(void)fit(&c, rows[i].limit, 0, rows[i].settings);
+		c.container.cpus = rows[i].cpus;
+		c.container.cpu_permille = rows[i].permille;
+		assert_int_equal(config_io_threads(&c), rows[i].threads);
+		config_free(&c);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -212,6 +231,7 @@ int main(void)
 		cmocka_unit_test(a_small_cap_alone_starts_and_changes_no_count),
 		cmocka_unit_test(what_is_derived_is_valid_and_can_be_read_back),
 		cmocka_unit_test(a_container_and_a_volume_size_the_defaults),
+		cmocka_unit_test(io_threads_follow_the_cores_the_quota_and_the_memory),
 		cmocka_unit_test(what_is_set_is_kept_with_a_warning_if_it_cannot_fit),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -365,6 +365,16 @@ static void test_large_transfers_with_slow_readers_arrive_complete_and_in_order(
 	}
 }
 
+/* Returns when the earlier calls for the last connection have taken effect: a send is not started before them. */
+static void settle(struct server *s)
+{
+	s->last->sending = true;
+	s->io->v->send(s->io, s->last->id, span_of(NULL, 0));
+	UNTIL(s, !s->last->sending);
+	for (int i = 0; i < 3; i++)
+		(void)io_reap(s->io, 0);
+}
+
 static void test_a_paused_connection_receives_nothing_until_it_goes_on(void **state)
 {
 	struct server *s = *state;
@@ -373,8 +383,7 @@ static void test_a_paused_connection_receives_nothing_until_it_goes_on(void **st
 	assert_int_equal(send(fd, "1", 1, 0), 1);
 	UNTIL(s, s->received == 1);
 	s->io->v->pause(s->io, s->last->id, true);
-	for (int i = 0; i < 3; i++)
-		(void)io_reap(s->io, 0); /* the cancellation takes effect */
+	settle(s);
 	assert_int_equal(send(fd, "23", 2, 0), 2);
 	turn(s);
 	assert_int_equal(s->received, 1);
@@ -630,6 +639,83 @@ static void test_the_loop_polls_for_a_hurried_write_but_not_for_ever(void **stat
 	assert_true(a_write_shows(true, SECOND / 10, true));
 }
 
+/* ---- I/O threads ---- */
+
+static void pause_at_once(void *owner, void *ctx, struct span bytes)
+{
+	struct server *s = owner;
+	s->received += bytes.len;
+	s->io->v->pause(s->io, ((struct echo_conn *)ctx)->id, true);
+}
+
+/* The owner may still hold frames of it, which would be lost. */
+static void test_an_end_that_a_thread_has_read_ahead_waits_for_a_paused_connection(void **state)
+{
+	static const struct io_net_events pausing = { on_accepted, pause_at_once, on_sent, on_closed, NULL };
+	struct server *s = *state;
+	s->io->net = &pausing;
+	int fd = dial(s);
+	assert_int_equal(send(fd, "1", 1, 0), 1);
+	assert_int_equal(shutdown(fd, SHUT_WR), 0);
+	UNTIL(s, s->received == 1);
+	settle(s);
+	assert_int_equal(s->closed, 0);
+	s->io->v->pause(s->io, s->last->id, false);
+	UNTIL(s, s->closed == 1);
+	(void)close(fd);
+}
+
+/* Sends until the socket has taken nothing for a while. */
+static size_t flood(int fd)
+{
+	static const uint8_t block[64 << 10];
+	const struct timeval patience = { .tv_usec = 50 * 1000 };
+	size_t total = 0;
+	assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience), 0);
+	for (ssize_t n; (n = send(fd, block, sizeof block, 0)) > 0; total += (size_t)n)
+		assert_true(total < 256 << 20);
+	return total;
+}
+
+static void test_a_thread_stops_reading_while_its_owner_is_behind_and_can_still_be_stopped(void **state)
+{
+	struct server *s = *state;
+	s->silent = true;
+	int fd = dial(s);
+	UNTIL(s, s->accepted == 1);
+	const size_t total = flood(fd);
+	UNTIL(s, s->received == total);
+	assert_true(flood(fd) > 0);
+	(void)close(fd);
+}
+
+static void test_the_owner_keeps_a_few_connections_and_spreads_the_others(void **state)
+{
+	const uint32_t threads = io_threads;
+	char text[256];
+	int fds[5];
+	unsigned on_thread[2] = { 0, 0 };
+	(void)state;
+	io_threads = 0;
+	struct server *s = server_open("/tmp", CONNS, 0);
+	io_threads = threads;
+	assert_int_equal(io_os_start_threads(s->io, 2, 1, text), 2);
+	for (size_t i = 0; i < COUNT_OF(fds); i++) {
+		echo_once(s, fds[i] = dial(s), "x");
+		const struct os_conn *c = os_conn_get(os_of(s->io), s->last->id);
+		assert_int_equal(c->flags & (CONN_KEPT | CONN_REMOTE), i == 0 ? CONN_KEPT : CONN_REMOTE);
+		on_thread[c->thread] += i > 0;
+	}
+	assert_int_equal(on_thread[0], on_thread[1]);
+	(void)close(fds[0]);
+	UNTIL(s, s->closed == 1);
+	echo_once(s, fds[0] = dial(s), "x");
+	assert_true(os_conn_get(os_of(s->io), s->last->id)->flags & CONN_KEPT);
+	server_free(s);
+	for (size_t i = 0; i < COUNT_OF(fds); i++)
+		(void)close(fds[i]);
+}
+
 int main(void)
 {
 	struct rlimit files;
@@ -666,5 +752,11 @@ int main(void)
 		DISK(test_the_ring_refuses_to_open_connect_or_register_anything),
 		DISK(test_behind_a_slow_synced_write_a_thread_has_the_next_ones_for_a_while),
 	};
-	return RUN_ON_BOTH(tests) || (has_io_uring() && RUN_ON(IO_BACKEND_URING, ring_tests)) || RUN_WITH_THREADS(tests);
+	const struct CMUnitTest thread_tests[] = {
+		DISK(test_an_end_that_a_thread_has_read_ahead_waits_for_a_paused_connection),
+		DISK(test_a_thread_stops_reading_while_its_owner_is_behind_and_can_still_be_stopped),
+		cmocka_unit_test(test_the_owner_keeps_a_few_connections_and_spreads_the_others),
+	};
+	return RUN_ON_BOTH(tests) || (has_io_uring() && RUN_ON(IO_BACKEND_URING, ring_tests)) || RUN_WITH_THREADS(tests) ||
+	       RUN_WITH_THREADS(thread_tests);
 }

@@ -22,6 +22,7 @@ static int close_scene(void **state)
 static struct task_ref deliver(struct scene *s)
 {
 	client_submit(&s->producer, (struct submit_args){ .type = "job", .producer = 1, .first_seq = ++s->seq, .count = 1, .want_result = true });
+	world_run(&s->w, 10 * SIM_MS); /* client_expect would sleep until the broker's next timer */
 	(void)client_expect(&s->producer, FRAME_CONFIRMS);
 	const struct msg_deliver *m = &client_expect(&s->worker, FRAME_DELIVER)->deliver;
 	return (struct task_ref){ m->items[0].task, m->items[0].attempt, m->epoch };
@@ -56,8 +57,8 @@ static int open_scene(void **state)
 	client_open(&s->worker, &s->w, 2);
 	client_serve(&s->worker, "job", 100);
 	complete(s, deliver(s));
-	(void)client_expect(&s->producer, FRAME_RESULTS);
 	assert_int_equal(acks_within(s, 20), 1);
+	(void)client_expect(&s->producer, FRAME_RESULTS);
 	world_run(&s->w, 280 * SIM_MS);
 	return 0;
 }
@@ -66,8 +67,8 @@ static void it_arrives_with_the_next_task_and_the_result_does_not_wait(void **st
 {
 	struct scene *s = *state;
 	complete(s, deliver(s));
-	(void)client_expect(&s->producer, FRAME_RESULTS);
 	assert_int_equal(acks_within(s, 100), 0);
+	assert_true(client_poll(&s->producer) && s->producer.msg.kind == FRAME_RESULTS);
 	(void)deliver(s);
 	assert_int_equal(acks_within(s, 1), 1);
 }
@@ -126,6 +127,9 @@ static void at_most_sixteen_are_delayed(void **state)
 	struct task_ref refs[17];
 	for (size_t i = 0; i < COUNT_OF(refs); i++)
 		refs[i] = deliver(s);
+	complete(s, deliver(s));
+	ping(s);
+	assert_int_equal(acks_within(s, 300), 1);
 	for (size_t i = 0; i < COUNT_OF(refs); i++)
 		complete(s, refs[i]);
 	assert_int_equal(acks_within(s, 50), 17);
