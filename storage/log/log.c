@@ -65,7 +65,7 @@ static bool begin_pending(struct log *log, size_t size)
 	size_t least = batch_disk_bytes(record_bytes(size));
 	uint64_t left = space_left(log);
 	/* Rather start the next segment than make batches small at the end of this one. */
-	uint64_t comfortable = MIN_OF((uint64_t)log->batch_max, log->config.segment_bytes / 8);
+	uint64_t comfortable = MIN_OF((uint64_t)log->batch_max, log->config.segment_bytes / SEGMENT_TAIL_PARTS);
 
 	if (log->member && !log->member->led)
 		return false;
@@ -462,17 +462,21 @@ static uint64_t dead_bytes(const struct log *log)
 }
 
 /* A checkpoint comes with a full segment. Where that takes long, what could be deleted does not wait for it: at once where the disk is
- * filling up, else where it gives back more than it costs. */
+ * filling up, else where it gives back more than it costs. A log that is being written keeps a few dead segments until the active one is
+ * full: sealing that early would stall the writes while its blocks are freed, and leave a file that is too short to reuse. */
 static void look_for_dead(struct log *log)
 {
 	const struct segments *s = &log->segments;
 	bool low = log_room(log) != LOG_ROOM_OK, slow = log_now_ms(log) - log->sealed_ms >= LOG_SLOW_MS;
+	bool filling = log->stats.bytes_written - log->written_at_look >= log->config.segment_bytes / LOG_FILLING_S;
 
+	log->written_at_look = log->stats.bytes_written;
 	if (log->checkpoint_busy || log->checkpoint_wanted || (!low && !slow) ||
 	    (log->member && (!log->member->led || log->checkpoint_forced)) ||
 	    (s->next == NEXT_NONE && log->reserve_bytes < log->config.segment_bytes))
 		return;
-	uint64_t least = low ? 1 : MAX_OF(log->config.segment_bytes / 4, 2 * log->checkpoint_bytes);
+	uint64_t tolerated = filling ? log->config.segment_bytes * LOG_DEAD_SEGMENTS : log->config.segment_bytes / 4;
+	uint64_t least = low ? 1 : MAX_OF(tolerated, 2 * log->checkpoint_bytes);
 	log->checkpoint_wanted = dead_bytes(log) >= least;
 }
 

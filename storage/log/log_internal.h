@@ -12,6 +12,8 @@ enum {
 	LOG_WAITERS_MAX = 1024,      /* addresses waiting for one read */
 	LOG_MARK_MS = 100,           /* an idle log says that its last batch is safe after this long */
 	LOG_SLOW_MS = 3000,          /* a log that has not filled a segment for so long is not waited for */
+	LOG_FILLING_S = 64,          /* unless it fills one in this many seconds, at the rate of the last second, */
+	LOG_DEAD_SEGMENTS = 2,       /* and less than this many segments' worth of bytes is dead */
 	LOG_NODE_ID = 1,             /* of the group of one */
 };
 
@@ -194,6 +196,7 @@ struct log {
 	uint64_t reclaimable_bytes;  /* see log_set_reclaimable */
 	uint64_t index_bytes;        /* of the newest index */
 	uint64_t sealed_ms;          /* when the last segment was */
+	uint64_t written_at_look;    /* stats.bytes_written at the last look for dead segments, which is once a second */
 
 	bool segments_due;           /* a second has passed: look after the files */
 	bool opening;                /* failures are returned by log_open instead of being fatal */

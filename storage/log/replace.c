@@ -13,7 +13,7 @@
 #include "wire/base/limits.h"
 #include "segment.h"
 
-enum { REPLACE_WRITE_BYTES = 1 << 20, REPLACE_RETRY_MS = 1000 };
+enum { REPLACE_PIECE_MIN = 64 << 10, REPLACE_PIECE_MAX = 1 << 20, REPLACE_PIECES = 64, REPLACE_RETRY_MS = 1000 };
 
 void replace_init(struct replace *r, struct io *io, void *ctx,
 		  void (*finished)(void *ctx, struct replace_job *job, bool done))
@@ -63,13 +63,19 @@ static void completed(struct io_op *op, int64_t res)
 	r->completed = true;
 }
 
+/* A write of the log waits for the piece in progress, so pieces are small. Each takes a turn, so they grow with the file. */
+static size_t piece_bytes(const struct replace_job *job)
+{
+	return MIN_OF(MAX_OF(align_up(job->size / REPLACE_PIECES, DISK_BLOCK), (size_t)REPLACE_PIECE_MIN), (size_t)REPLACE_PIECE_MAX);
+}
+
 static void submit(struct replace *r, enum io_op_kind kind)
 {
 	struct replace_job *job = r->first;
 
 	r->op = (struct io_op){ .kind = kind, .file = r->file, .done = completed, .ctx = r };
 	if (kind == IO_WRITE) {
-		size_t len = MIN_OF(job->size - r->written, (size_t)REPLACE_WRITE_BYTES);
+		size_t len = MIN_OF(job->size - r->written, piece_bytes(job));
 		r->op.len = align_up(len, DISK_BLOCK);
 		if (!r->piece) /* the first is the largest */
 			r->piece = aligned_alloc(DISK_BLOCK, r->op.len);
@@ -82,7 +88,7 @@ static void submit(struct replace *r, enum io_op_kind kind)
 		memset(r->piece + len, 0, r->op.len - len);
 		r->op.offset = r->written;
 	} else if (kind == IO_READ) {
-		r->op.len = align_up(MIN_OF(job->size - r->verified, (size_t)REPLACE_WRITE_BYTES), DISK_BLOCK);
+		r->op.len = align_up(MIN_OF(job->size - r->verified, piece_bytes(job)), DISK_BLOCK);
 		r->op.data = r->piece;
 		r->op.offset = r->verified;
 	}

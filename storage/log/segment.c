@@ -7,7 +7,9 @@
  *    has been: in front of `end` by SEGMENT_ZERO_GAP, so that a small batch does not have to wait for them. A large one that
  *    does is written before the next of them.
  * 3. Zeros never reach a sealed segment: it is sealed after they are back (segments_zeroing), or they would make it grow.
- * 4. A file with a read in flight is not closed. */
+ * 4. A file with a read in flight is not closed.
+ * 5. Zeros are paced by the batches, because a synced write also waits for all zeros that the disk has accepted before it. Each byte
+ *    of a batch allows SEGMENT_ZERO_RATIO bytes of zeros, and at most one piece is saved up (docs/adr/0073). */
 #include "segment.h"
 
 #include <errno.h>
@@ -281,6 +283,7 @@ void segments_wrote(struct segments *s, uint64_t len)
 {
 	s->end += len;
 	s->batch_waits = false;
+	s->zero_debt -= MIN_OF(s->zero_debt, len * SEGMENT_ZERO_RATIO);
 	s->batch_mean = (s->batch_mean * (SEGMENT_ZERO_WEIGHT - 1) + len) / SEGMENT_ZERO_WEIGHT;
 }
 
@@ -324,14 +327,36 @@ static void zero_completed(struct io_op *op, int64_t res)
 	s->zero_done = true;
 }
 
+/* Where the zeros end. Small batches never reach the rest of the file, and sealing would stall the loop to free its written blocks. */
+static uint64_t zero_limit(const struct segments *s)
+{
+	uint64_t size = s->config->segment_bytes, unused = MIN_OF((uint64_t)s->config->batch_bytes, size / SEGMENT_TAIL_PARTS);
+
+	return MIN_OF(size, (size - unused + SEGMENT_ZERO_GAP) / DISK_BLOCK * DISK_BLOCK);
+}
+
+static void zeros_grow(struct segments *s, size_t len)
+{
+	free(s->zeros);
+	s->zeros = (uint8_t *)aligned_alloc(DISK_BLOCK, len);
+	ENSURE(s->zeros != NULL);
+	memset(s->zeros, 0, len);
+	s->zeros_len = len;
+}
+
 static void zero_submit(struct segments *s)
 {
-	bool write = s->zero_end < s->config->segment_bytes;
-	uint64_t left = write ? s->config->segment_bytes - s->zero_end : 0;
+	bool write = s->zero_end < zero_limit(s);
+	uint64_t left = write ? zero_limit(s) - s->zero_end : 0;
+	uint64_t piece = align_up(MAX_OF(s->batch_mean, (uint64_t)DISK_BLOCK) * SEGMENT_ZERO_PIECE, DISK_BLOCK);
+	size_t len = (size_t)MIN_OF(left, MIN_OF(piece, (uint64_t)SEGMENT_ZERO_BYTES));
 
+	if (len > s->zeros_len)
+		zeros_grow(s, len);
+	s->zero_debt = len;
 	s->zero_op = (struct io_op){
 		.kind = write ? IO_WRITE : IO_SYNC, .file = s->zero_file, .data = write ? s->zeros : NULL,
-		.len = (size_t)MIN_OF(left, (uint64_t)SEGMENT_ZERO_BYTES), .offset = write ? s->zero_end : 0,
+		.len = len, .offset = write ? s->zero_end : 0,
 		.done = zero_completed, .ctx = s,
 	};
 	s->zero_busy = true;
@@ -344,6 +369,7 @@ static void zero_stop(struct segments *s)
 	close_file(s, &s->zero_file);
 	free(s->zeros);
 	s->zeros = NULL;
+	s->zeros_len = 0;
 	s->zero_done = false;
 }
 
@@ -356,9 +382,6 @@ static int zero_start(struct segments *s, uint32_t number, uint64_t from)
 	if (file < 0)
 		return file;
 	s->zero_file = file;
-	s->zeros = (uint8_t *)aligned_alloc(DISK_BLOCK, SEGMENT_ZERO_BYTES);
-	ENSURE(s->zeros != NULL);
-	memset(s->zeros, 0, SEGMENT_ZERO_BYTES);
 	s->zero_segment = number;
 	s->zero_end = from;
 	zero_submit(s);
@@ -407,22 +430,32 @@ static int zero_continue(struct segments *s)
 	return 0;
 }
 
+/* A piece is complete, and the next one has to wait for more batches. Errors, the final sync and a full segment do not wait. */
+static bool zero_paused(const struct segments *s)
+{
+	return s->zero_debt > 0 && s->zero_result == (int64_t)s->zero_op.len && s->zero_segment >= s->active &&
+	       s->zero_end + s->zero_op.len < zero_limit(s);
+}
+
 bool segments_due(const struct segments *s)
 {
 	bool next = s->next == NEXT_ALLOCATED && s->end >= s->config->segment_bytes / 2;
-	return s->zero_done || (s->zero_file < 0 && zeros_pay(s) && (s->end >= s->zero_at || next));
+
+	if (s->zero_done)
+		return !zero_paused(s);
+	return s->zero_file < 0 && zeros_pay(s) && (s->end >= s->zero_at || next);
 }
 
 int segments_drive(struct segments *s)
 {
-	if (s->zero_done)
-		return zero_continue(s);
 	if (!segments_due(s))
 		return 0;
+	if (s->zero_done)
+		return zero_continue(s);
 	if (s->end >= s->zero_at) {
 		uint64_t from = s->end + SEGMENT_ZERO_GAP;
 		s->zero_at = UINT64_MAX;
-		return from < s->config->segment_bytes ? zero_start(s, s->active, from) : 0;
+		return from < zero_limit(s) ? zero_start(s, s->active, from) : 0;
 	}
 	s->next = NEXT_ZEROING;
 	return zero_start(s, s->active + 1, s->zero_segment > s->active ? s->zero_end : 0); /* on from where it was given up */

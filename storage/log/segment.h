@@ -11,7 +11,10 @@
 #include "log.h"
 
 enum { SEGMENT_NAME_MAX = 24, SEGMENT_READERS_MAX = 64, SEGMENT_ZERO_BYTES = 1 << 20,
+       SEGMENT_TAIL_PARTS = 8, /* a segment is full when less than one part in so many is left, and less than the largest batch */
        SEGMENT_ZERO_GAP = 64 << 10,
+       SEGMENT_ZERO_RATIO = 3, /* bytes of zeros for each byte of a batch: enough to finish the next segment before it is needed */
+       SEGMENT_ZERO_PIECE = 16, /* one write of zeros is as large as this many average batches, up to SEGMENT_ZERO_BYTES */
        SEGMENT_ZERO_BATCHES = 64, /* no zeros where, on average, fewer batches fill a segment */
        SEGMENT_ZERO_MEAN = 128 << 10, /* nor where they are larger: the bytes cost more then than the journal does */
        SEGMENT_ZERO_WEIGHT = 8 }; /* a batch counts one part in so many in that average */
@@ -57,7 +60,9 @@ struct segments {
 	int zero_file;
 	uint32_t zero_segment;
 	uint64_t zero_end;
+	uint64_t zero_debt;  /* bytes of the last piece that batches have not yet allowed; the next piece waits for 0 */
 	uint8_t *zeros;
+	size_t zeros_len;
 	int64_t zero_result;
 	bool zero_busy, zero_done;
 	uint64_t zero_at;    /* the rest of the active one is to be zeroed when `end` gets here; UINT64_MAX: it is, or will be */

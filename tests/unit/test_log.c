@@ -447,7 +447,8 @@ static void test_what_is_left_of_a_segment_is_zeroed_when_it_takes_writes_after_
 			model_turn(&w->m, 1000000);
 		log_get_stats(w->m.log, &after);
 		assert_int_equal(sim_calls_of(w->sim, SIM_WRITE) - writes, after.batches - before.batches + 1);
-		assert_int_equal(sim_calls_of(w->sim, SIM_SYNC), syncs + 1);
+		assert_int_equal(w->m.log->segments.zero_segment, w->m.log->segments.active);
+		assert_int_equal(sim_calls_of(w->sim, SIM_SYNC), syncs); /* the other pieces and their sync wait for more batches */
 		check_items(w, 0, w->m.count);
 		stop(w);
 	}
