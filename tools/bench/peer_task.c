@@ -57,6 +57,13 @@ static int by_size(const void *a, const void *b)
 	return (*(const uint64_t *)a > *(const uint64_t *)b) - (*(const uint64_t *)a < *(const uint64_t *)b);
 }
 
+/* The nearest rank in the sorted times, as in hist_quantile. */
+static double quantile_us(uint64_t percent)
+{
+	const uint64_t rank = (plan.count * percent + 99) / 100;
+	return (double)took_ns[rank - 1] / 1000;
+}
+
 int main(int argc, char **argv)
 {
 	pthread_t worker;
@@ -76,5 +83,5 @@ int main(int argc, char **argv)
 	peer_close();
 	free(payload);
 	qsort(took_ns, plan.count, sizeof *took_ns, by_size);
-	return printf("%.0f %.0f\n", rate, (double)took_ns[plan.count / 2] / 1000) < 0;
+	return printf("%.0f %.0f %.0f\n", rate, quantile_us(50), quantile_us(99)) < 0;
 }

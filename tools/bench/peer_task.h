@@ -1,6 +1,6 @@
 /* tools/bench/peer_task.h: the work of `hillock bench task` on another broker. peer_task.c and one file for that broker make a program:
  *
- *	PROGRAM PORT KIND COUNT WINDOW SIZE RATE        prints tasks a second, and the median from due to settled in us
+ *	PROGRAM PORT KIND COUNT WINDOW SIZE RATE        prints tasks a second, and the median and p99 from due to settled in us
  *
  * One producer with WINDOW tasks unconfirmed, one worker with as many under way, each in a thread. RATE 0: as fast as it goes. */
 #pragma once

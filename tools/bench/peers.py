@@ -1,113 +1,250 @@
-"""The turns of peers.sh, their table and their picture. Usage: peers.py LIST OUT-DIR"""
+"""Runs the cases of peers.sh, and writes their tables and their picture. Usage: peers.py PEER-LIST NOTES OUT-DIR, or peers.py --check"""
 
 import collections
 import json
 import os
 import pathlib
 import random
+import re
+import resource
 import statistics
 import subprocess
 import sys
 import time
 from typing import NamedTuple
 
-ROUNDS, SECONDS = int(os.environ.get("ROUNDS", 5)), float(os.environ.get("RUN_SECONDS", 1))
-MOODS = ("quiet", "beside a neighbour")
+QUIET, BUSY = "quiet", "beside a neighbour"
+PASSES = {"no": [QUIET], "yes": [QUIET, BUSY], "only": [BUSY]}
+RATE, CPU, SEGMENTS, MEDIAN, P99 = "tasks/s", "broker CPU µs per task", "TCP segments per task", "median µs", "p99 µs"
+DECIMALS = {CPU: 1, SEGMENTS: 2}
+OURS = "Hillock"
 
 
 class Peer(NamedTuple):
     name: str
     pid: str
-    program: str
+    program: str  # the hillock command, or the prefix of the peer's drivers
     port: str
     kind: str
+
+    @property
+    def durable(self) -> bool:
+        return "not durable" not in self.name
+
+    def cpu_seconds(self) -> float:
+        return time.clock_gettime(~int(self.pid) << 3 | 2)  # as clock_getcpuclockid
 
 
 class Case(NamedTuple):
     title: str
-    size: int
-    window: int
+    metrics: tuple[str, ...]
+    size: int = 128
+    window: int = 256
     rate: int = 0
+    producers: int = 1
+    workers: int = 1
+    drawn: bool = False
 
 
-CASES = [Case("128 B, window 1", 128, 1), Case("128 B, window 256", 128, 256), Case("128 B, window 1,024", 128, 1024),
-         Case("1 KiB, window 256", 1024, 256), Case("16 KiB, window 256", 16384, 256),
-         Case("median us at 1,000/s", 128, 256, 1000), Case("median us at 5,000/s", 128, 256, 5000)]
-CPU = {CASES[1]: "broker CPU s for a million, window 256", CASES[2]: "the same, window 1,024"}
-Figures = dict[tuple[str, str, str], float]  # by mood, peer and title
+class Settings(NamedTuple):
+    cases: list[Case]
+    passes: list[str]
+    rounds: int
+    seconds: float
 
 
-def run(peer: Peer, case: Case, count: int) -> tuple[float, float, float]:
-    """Tasks a second, the median from due to settled, and the broker's CPU for a million."""
-    clock, ours = ~int(peer.pid) << 3 | 2, peer.program.endswith("hillock")  # as clock_getcpuclockid
-    words = f"{peer.port} {peer.kind} {count} {case.window} {case.size} {case.rate}"
-    if ours:
-        words = (f"bench task -s tcp://127.0.0.1:{peer.port} --count {count} --window {case.window} --prefetch {case.window} "
-                 f"--size {case.size} --rate {case.rate} -o json")
-    os.sync()  # what the one before has left to the kernel
-    before = time.clock_gettime(clock)
-    said = subprocess.run([peer.program, *words.split()], stdout=subprocess.PIPE, check=True, timeout=300).stdout
-    rate, median = (json.loads(said)["tasks_per_s"], json.loads(said)["e2e_us"]["p50"]) if ours else said.split()
-    return float(rate), float(median), (time.clock_gettime(clock) - before) / count * 1e6
+PIPELINED = [Case("128 B, window 1", (RATE,), window=1, drawn=True), Case("128 B, window 256", (RATE, CPU), drawn=True),
+             Case("128 B, window 1,024", (RATE, CPU), window=1024), Case("1 KiB, window 256", (RATE,), size=1024),
+             Case("16 KiB, window 256", (RATE,), size=16384, drawn=True)]
+STEADY = [Case(f"steady {rate:,}/s", (MEDIAN, P99), rate=rate) for rate in (1000, 5000)]
+FLEETS = [Case(f"fleet {producers:,} x {workers:,}", (RATE, CPU, SEGMENTS), producers=producers, workers=workers, drawn=True)
+          for producers, workers in ((16, 64), (100, 1000), (1000, 5000))]
+TABLES = {
+    "One producer and one worker, pipelined. Valkey and Redis use a stream.": PIPELINED,
+    "Latency from the scheduled submit until the broker has answered the worker's acknowledgement. JetStream and RabbitMQ send no answer, "
+    "so their time ends at the delivery.": STEADY,
+    "Producers x workers, each with its own connection and one task in flight. Valkey and Redis use LPUSH and BLMOVE. TCP segments are "
+    "counted for the whole network namespace.": FLEETS,
+}
+Sample = dict[str, float]  # by metric
+Figures = dict[tuple[str, Case, str], dict[Peer, float]]  # by pass, case and metric
 
 
-def measure(peers: list[Peer], mood: str) -> Figures:
-    runs = collections.defaultdict(list)
-    for case in CASES:
-        print(f"{mood}: {case.title}", file=sys.stderr)
-        rates = {peer: run(peer, case, 100 if case.rate else 100 + case.window)[0] for peer in peers}
-        for peer in (one for _ in range(ROUNDS) for one in random.sample(peers, len(peers))):  # who runs before whom shows in the rates
-            rates[peer], median, cpu = run(peer, case, max(100, int(rates[peer] * SECONDS)))
-            runs[mood, peer.name, case.title].append(median if case.rate else rates[peer])
-            if case in CPU:
-                runs[mood, peer.name, CPU[case]].append(cpu)
-    return {key: statistics.median(values) for key, values in runs.items()}
+def setting(name: str, default: str, pattern: str, expected: str) -> str:
+    value = os.environ.get(name) or default
+    if not re.fullmatch(pattern, value):
+        sys.exit(f"{name}={value}: expected {expected}")
+    return value
 
 
-def table(names: list[str], figures: Figures) -> str:
-    titles = [case.title for case in CASES] + list(CPU.values())
-    rows = [["tasks/s", *titles], ["---"] + ["---:"] * len(titles)]
-    for mood in MOODS:
-        rows.append([f"**{mood}**"] + [""] * len(titles))
-        rows += [[name] + [f"{figures[mood, name, title]:,.{2 * (title in CPU.values())}f}" for title in titles]
-                 for name in names]
-        rows.append([f"{names[0]} / {names[1]}"] + [f"**{figures[mood, names[0], t] / figures[mood, names[1], t]:.2f}**" for t in titles])
+def read_settings() -> Settings:
+    known, pattern = PIPELINED + STEADY + FLEETS, os.environ.get("CASES", "")
+    try:
+        cases = [case for case in known if re.search(pattern, case.title)]
+    except re.error as error:
+        sys.exit(f"CASES={pattern}: {error}")
+    if not cases:
+        sys.exit(f"CASES={pattern} matches none of: {'; '.join(case.title for case in known)}")
+    descriptors = max(case.producers + case.workers for case in cases) + 500
+    if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < descriptors:
+        sys.exit(f"these cases need {descriptors} file descriptors; raise ulimit -Hn, or select smaller fleets with CASES")
+    return Settings(cases, PASSES[setting("NEIGHBOUR", "yes", "|".join(PASSES), "yes, no or only")],
+                    int(setting("ROUNDS", "5", r"[1-9]\d*", "a positive integer")),
+                    float(setting("RUN_SECONDS", "1", r"(?=.*[1-9])\d*\.?\d+", "a positive number")))
+
+
+def output_of(program: str, arguments: str) -> bytes:
+    return subprocess.run([program, *arguments.split()], stdout=subprocess.PIPE, check=True, timeout=300).stdout
+
+
+def segments_sent() -> int:
+    names, values = (line.split() for line in pathlib.Path("/proc/net/snmp").read_text().splitlines() if line.startswith("Tcp:"))
+    return int(values[names.index("OutSegs")])
+
+
+def run_pair(peer: Peer, case: Case, count: int) -> Sample:
+    before = peer.cpu_seconds()
+    if peer.name == OURS:
+        result = json.loads(output_of(peer.program, f"bench task -s tcp://127.0.0.1:{peer.port} -n {count} --window {case.window} "
+                                                    f"--prefetch {case.window} --size {case.size} --rate {case.rate} -o json"))
+        rate, median, p99 = result["tasks_per_s"], result["e2e_us"]["p50"], result["e2e_us"]["p99"]
+    else:
+        arguments = f"{peer.port} {peer.kind} {count} {case.window} {case.size} {case.rate}"
+        rate, median, p99 = map(float, output_of(f"{peer.program}_task", arguments).split())
+    return {RATE: rate, MEDIAN: median, P99: p99, CPU: (peer.cpu_seconds() - before) / count * 1e6}
+
+
+def run_fleet(peer: Peer, case: Case, count: int) -> Sample:
+    """The drivers read the broker's CPU time themselves, to leave out the cost of connecting."""
+    if peer.name == OURS:
+        arguments = f"bench fleet -s tcp://127.0.0.1:{peer.port} -P {case.producers} -W {case.workers} -n {count} -o json"
+        result = json.loads(output_of(peer.program, arguments))
+        return {RATE: result["tasks_per_s"], CPU: result["broker_cpu_s_per_million"]}
+    rate, cpu = output_of(f"{peer.program}_fleet", f"{peer.port} {peer.kind} {count} {case.producers} {case.workers} {peer.pid}").split()
+    return {RATE: float(rate), CPU: float(cpu)}
+
+
+def wait_until_idle(peer: Peer) -> None:
+    """Waits up to 20 s for the broker to clean up after a run, which would slow the next broker down."""
+    for _ in range(400):
+        before = peer.cpu_seconds()
+        time.sleep(0.05)
+        if peer.cpu_seconds() - before < 0.005:
+            return
+
+
+class Series:
+    """The runs of one case on one peer. The first is a short warm-up, and each run's rate sets the length of the next."""
+
+    def __init__(self, peer: Peer, case: Case) -> None:
+        self.peer, self.case = peer, case
+        self.samples: list[Sample] = []
+        self.warm_up_count = max(500, case.workers) if case in FLEETS else 100 if case.rate else 100 + case.window
+        self.warm_up_segments = 0
+
+    def run(self, seconds: float) -> None:
+        count = max(4 * self.warm_up_count, int(self.samples[-1][RATE] * seconds)) if self.samples else self.warm_up_count
+        os.sync()  # the dirty pages of the previous run
+        before = segments_sent()
+        sample = (run_fleet if self.case in FLEETS else run_pair)(self.peer, self.case, count)
+        wait_until_idle(self.peer)
+        segments = segments_sent() - before
+        if self.samples:  # connecting and closing cost the same in the warm-up, so the difference leaves them out
+            sample[SEGMENTS] = (segments - self.warm_up_segments) / (count - self.warm_up_count)
+        else:
+            self.warm_up_segments = segments
+        self.samples.append(sample)
+        if self.case.rate and self.peer.name == OURS:
+            time.sleep(4)  # an idle Hillock deletes dead segments within this time, which would stall the disk in the next peer's run
+
+
+def measure(peers: list[Peer], settings: Settings, load: str, figures: Figures, failures: list[str]) -> None:
+    for case in settings.cases:
+        print(f"{load}: {case.title}", file=sys.stderr)
+        running = [Series(peer, case) for peer in peers
+                   if case not in FLEETS or peer.name == OURS or os.path.exists(f"{peer.program}_fleet")]
+        for _ in range(1 + settings.rounds):
+            for series in random.sample(running, len(running)):  # the order affects the rates
+                try:
+                    series.run(settings.seconds)
+                except (subprocess.SubprocessError, OSError) as error:
+                    failures.append(f"- {series.peer.name}: FAILED in {case.title}, {load}: {error}\n")
+                    running.remove(series)
+        for series in running:
+            for metric in case.metrics:
+                values = [sample[metric] for sample in series.samples[1:]]
+                print(f"  {series.peer.name}, {metric}:", *(cell(value, metric) for value in values), file=sys.stderr)
+                figures[load, case, metric][series.peer] = statistics.median(values)
+
+
+def cell(value: float | None, metric: str) -> str:
+    return "-" if value is None else f"{value:,.{DECIMALS.get(metric, 0)}f}"
+
+
+def ratio(column: dict[Peer, float], metric: str, ours: Peer, others: list[Peer]) -> str:
+    """Our figure divided by the best of the others."""
+    values = [column[peer] for peer in others if column.get(peer)]
+    return f"**{column[ours] / (max(values) if metric == RATE else min(values)):.2f}**" if values and ours in column else "-"
+
+
+def table(peers: list[Peer], cases: list[Case], load: str, figures: Figures) -> str:
+    columns = [(case, metric) for case in cases for metric in case.metrics]
+    rows = [[f"Broker ({load})", *(f"{case.title}: {metric}" for case, metric in columns)], ["---"] + ["---:"] * len(columns)]
+    rows += [[peer.name, *(cell(figures[load, case, metric].get(peer), metric) for case, metric in columns)] for peer in peers]
+    references = {peer.name: [peer] for peer in peers[1:2]}
+    durable = [peer for peer in peers[1:] if peer.durable]
+    if len(durable) > 1:
+        references["the best durable peer"] = durable
+    rows += [[f"{OURS} / {name}", *(ratio(figures[load, case, metric], metric, peers[0], others) for case, metric in columns)]
+             for name, others in references.items()]
     return "".join(f"| {' | '.join(row)} |\n" for row in rows)
 
 
-def picture(names: list[str], figures: Figures) -> str:
+def picture(peers: list[Peer], settings: Settings, figures: Figures) -> str:
     parts, y = [], 6
-    for case in CASES[0], CASES[1], CASES[4]:
-        most = max(figures[mood, name, case.title] for mood in MOODS for name in names)
+    for case in (case for case in settings.cases if case.drawn):
+        columns = {210 + 340 * i: figures[load, case, RATE] for i, load in enumerate(settings.passes)}
+        most = max((rate for column in columns.values() for rate in column.values()), default=1)
         y += 24
-        parts += [f'<text x="{210 + 340 * i}" y="{y}" font-weight="bold">{case.title}, {mood}</text>' for i, mood in enumerate(MOODS)]
-        for name in names:
+        parts += [f'<text x="{x}" y="{y}" font-weight="bold">{case.title}, {load}</text>' for x, load in zip(columns, settings.passes)]
+        for peer in (peer for peer in peers if all(peer in column for column in columns.values())):
             y += 19
-            colour = "#1a7f4b" if name == names[0] else "#c4c9cf" if "not durable" in name else "#57606a"
-            parts.append(f'<text x="200" y="{y}" text-anchor="end">{name}</text>')
-            for i, rate in enumerate(figures[mood, name, case.title] for mood in MOODS):
-                x, width = 210 + 340 * i, max(1, round(250 * rate / most))
+            colour = "#1a7f4b" if peer.name == OURS else "#57606a" if peer.durable else "#c4c9cf"
+            parts.append(f'<text x="200" y="{y}" text-anchor="end">{peer.name}</text>')
+            for x, column in columns.items():
+                width = max(1, round(250 * column[peer] / most))
                 parts.append(f'<rect x="{x}" y="{y - 11}" width="{width}" height="14" fill="{colour}"/>'
-                             f'<text x="{x + width + 5}" y="{y}">{rate:,.0f}/s</text>')
+                             f'<text x="{x + width + 5}" y="{y}">{column[peer]:,.0f}/s</text>')
         y += 14
-    return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" width="900" height="{y}" font-family="sans-serif" font-size="12">',
+    width = 220 + 340 * len(settings.passes)
+    return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{y}" font-family="sans-serif" font-size="12">',
                       '<title>Tasks a second</title><rect width="100%" height="100%" fill="white"/>', *parts, "</svg>\n"])
 
 
-def main() -> None:
-    peers = [Peer(*line.split("\t")) for line in pathlib.Path(sys.argv[1]).read_text().splitlines()]
-    peers[2:] = [peer for peer in peers[2:] if os.environ.get("ONLY", "") in peer.name]
-    figures = measure(peers, MOODS[0])
-    neighbours = [subprocess.Popen(["nice", "-n", "19", "sh", "-c", "while :; do :; done"]) for _ in os.sched_getaffinity(0)]
-    try:
-        figures |= measure(peers, MOODS[1])
-    finally:
-        for neighbour in neighbours:
-            neighbour.kill()
-    names, out = [peer.name for peer in peers], pathlib.Path(sys.argv[2])
-    (out / "peers.svg").write_text(picture(names, figures))
-    (out / "peers.md").write_text(table(names, figures))
-    print(table(names, figures), end="")
+def main() -> int:
+    settings = read_settings()
+    if sys.argv[1:] == ["--check"]:
+        return 0
+    peer_list, notes, out = map(pathlib.Path, sys.argv[1:])
+    peers = [Peer(*line.split("\t")) for line in peer_list.read_text().splitlines()]
+    figures: Figures = collections.defaultdict(dict)
+    failures: list[str] = []
+    for load in settings.passes:
+        cores = len(os.sched_getaffinity(0)) if load == BUSY else 0
+        neighbours = [subprocess.Popen(["nice", "-n", "19", "sh", "-c", "while :; do :; done"]) for _ in range(cores)]
+        try:
+            measure(peers, settings, load, figures, failures)
+        finally:
+            for neighbour in neighbours:
+                neighbour.kill()
+    parts = [f"Runs for each median: {settings.rounds}\n", notes.read_text() + "".join(failures)]
+    for caption, group in TABLES.items():
+        if cases := [case for case in group if case in settings.cases]:
+            parts += [f"{caption}\n", *(table(peers, cases, load, figures) for load in settings.passes)]
+    (out / "peers.svg").write_text(picture(peers, settings, figures))
+    (out / "peers.md").write_text("\n".join(parts))
+    print("\n".join(parts), end="")
+    return 1 if failures else 0
 
 
-main()
+sys.exit(main())

@@ -1,44 +1,108 @@
 #!/bin/bash
-# tools/bench/peers.sh [BUILD-DIR [OUT-DIR]]: one node of Hillock beside Redis Streams, NATS JetStream, RabbitMQ and beanstalkd, each at its
-# durable setting and its default, quiet and beside a neighbour that computes. Writes peers.md and peers.svg into OUT-DIR (BUILD-DIR).
+# tools/bench/peers.sh [BUILD-DIR [OUT-DIR]]: compares one node of Hillock with Valkey, Redis, NATS JetStream, RabbitMQ and beanstalkd, each
+# at its durable setting and at its default. Writes peers.md and peers.svg into OUT-DIR (default: BUILD-DIR). A full run takes over an hour.
 #
-# ROUNDS (5) turns of about RUN_SECONDS (1) each: a quarter of an hour. ONLY=Redis leaves out those without that word in their name.
+#   CASES        regular expression for the cases to run, such as 'fleet|5,000/s'. Default: all
+#   ONLY         regular expression for the peers to run, such as 'Valkey' or 'always|quorum'. Default: all
+#   NEIGHBOUR    yes (default): repeat the cases beside an endless loop on each core. no: omit that pass. only: run only that pass
+#   ROUNDS       runs for each median. Default: 5
+#   RUN_SECONDS  approximate length of a run. Default: 1
+#
+# The servers are found on PATH, or at the absolute paths in VALKEY_SERVER, REDIS_SERVER, NATS_SERVER, RABBITMQ_SERVER and BEANSTALKD. Their
+# drivers need libhiredis-dev, libnats-dev and librabbitmq-dev. A peer is skipped if its server or library is missing.
 set -euo pipefail
 build=$(cd "${1:-$(dirname "$0")/../../build/release}" && pwd)
 out=$(cd "${2:-$build}" && pwd)
 # shellcheck source=tools/bench/peer_servers.sh
 . "$(dirname "$0")/peer_servers.sh"
-needs python3 redis-server libhiredis-dev nats-server libnats-dev rabbitmq-server librabbitmq-dev beanstalkd
-driver redis -lhiredis
-driver jetstream -lnats
-driver rabbit -lrabbitmq
-driver beanstalk
-mkdir redis redis-default beanstalk
+ulimit -n "$(ulimit -Hn)"
+python3 "${here:?}/peers.py" --check
 
-# peer NAME PID DRIVER PORT KIND: the first is ours, the second the measure
-peer() { (IFS=$'\t' && echo "$*") >>peers; }
+note() { echo "- $*" | tee -a notes >&2; }
+version() { grep -oE '[0-9]+(\.[0-9]+)+' | sed -n 1p; }
+
+# peer NAME VERSION PID DRIVER PORT KIND: adds a running broker to the comparison
+peer() {
+	note "$1: version $2"
+	(IFS=$'\t' && echo "$1"$'\t'"${*:3}") >>peers
+}
+
+# usable NAME SERVER DRIVER [LIBRARY]: succeeds if the peer is selected and installed, and builds its drivers
+usable() {
+	[[ $1 =~ ${ONLY:-.} ]] || return 1
+	if ! command -v "$2" >/dev/null; then
+		note "$1: skipped, because $2 was not found"
+		return 1
+	elif [ $# = 4 ] && ! cc -x c -o probe - "-l$4" <<<'int main(void) { return 0; }' 2>/dev/null; then
+		note "$1: skipped, because lib$4-dev is not installed"
+		return 1
+	fi
+	[ -x "$3_task" ] && return
+	driver "$3" ${4:+"-l$4"} || exit
+	[ ! -f "$here/$3_fleet.c" ] || compile "$3" fleet ${4:+"-l$4"} || exit
+}
+
+# start_redis NAME SERVER PORT [OPTION...]
+start_redis() {
+	usable "$1" "$2" redis hiredis || return 0
+	if [[ $1 = Redis* && $(realpath "$(command -v "$2")") = */valkey-server ]]; then
+		note "$1: skipped, because $2 is a link to Valkey; set REDIS_SERVER"
+		return
+	fi
+	mkdir "$3"
+	"$2" --bind 127.0.0.1 --port "$3" --dir "$3" "${@:4}" >"$3.log" &
+	await 'Ready to accept' "$3.log"
+	peer "$1" "$("$2" --version | version)" $! ./redis "$3" -
+}
+
+# start_nats NAME PORT SETTING
+start_nats() {
+	local server=${NATS_SERVER:-nats-server}
+	usable "$1" "$server" jetstream nats || return 0
+	echo "jetstream { store_dir: \"$PWD/$2\", $3 }" >"$2.conf"
+	if ! "$server" -t -c "$2.conf" >/dev/null 2>&1; then
+		note "$1: skipped, because it needs NATS 2.10 or later"
+		return
+	fi
+	"$server" -c "$2.conf" -a 127.0.0.1 -p "$2" 2>"$2.log" &
+	await 'Server is ready' "$2.log"
+	peer "$1" "$("$server" -v | version)" $! ./jetstream "$2" 1
+}
+
+# start_beanstalk NAME PORT [OPTION...]
+start_beanstalk() {
+	local server=${BEANSTALKD:-beanstalkd}
+	usable "$1" "$server" beanstalk || return 0
+	mkdir "$2"
+	"$server" -l 127.0.0.1 -p "$2" "${@:3}" &
+	peer "$1" "$("$server" -v | version)" $! ./beanstalk "$2" -
+}
+
+# start_rabbit NAME QUEUE-TYPE: both types share one node
+start_rabbit() {
+	usable "$1" "${rabbit_server:?}" rabbit rabbitmq || return 0
+	[ -f rabbit1.pid ] || rabbit 1
+	peer "$1" "$(grep -o 'Starting RabbitMQ .*' rabbit1.log | version)" "$(cat rabbit1.pid)" ./rabbit 26301 "$2"
+}
 
 "$build/hillockd" --data hillock --listen tcp://127.0.0.1:26001 2>hillock.log &
-peer Hillock $! "$build/hillock" 26001 -
-redis-server --bind 127.0.0.1 --port 26002 --dir redis --save '' --appendonly yes --appendfsync always --auto-aof-rewrite-percentage 0 >redis.log &
-peer 'Redis Streams, fsync always' $! ./redis_task 26002 -
-echo 'jetstream { store_dir: "nats", sync_interval: always }' >nats.conf
-if nats-server -t -c nats.conf >/dev/null 2>&1; then # since version 2.10
-	nats-server -c nats.conf -a 127.0.0.1 -p 26003 2>nats.log &
-	peer 'JetStream, sync always' $! ./jetstream_task 26003 1
-fi
-beanstalkd -l 127.0.0.1 -p 26004 -b beanstalk -f 0 &
-peer 'beanstalkd, -f 0' $! ./beanstalk_task 26004 -
-rabbit 1
-peer 'RabbitMQ, quorum queue' "$(cat rabbit1.pid)" ./rabbit_task 26301 quorum
+await 'ready: listening' hillock.log
+peer Hillock "$("$build/hillockd" --version | version)" $! "$build/hillock" 26001 -
 
-peer 'RabbitMQ, not durable' "$(cat rabbit1.pid)" ./rabbit_task 26301 classic
-redis-server --bind 127.0.0.1 --port 26005 --dir redis-default >redis-default.log &
-peer 'Redis Streams, not durable' $! ./redis_task 26005 -
-beanstalkd -l 127.0.0.1 -p 26006 &
-peer 'beanstalkd, not durable' $! ./beanstalk_task 26006 -
-nats-server -js -sd nats-default -a 127.0.0.1 -p 26007 2>nats-default.log &
-peer 'JetStream, not durable' $! ./jetstream_task 26007 1
-await 'Server is ready' nats-default.log
-await 'Ready to accept' redis-default.log
-python3 "${here:?}/peers.py" peers "$out"
+always=(--save '' --appendonly yes --appendfsync always --auto-aof-rewrite-percentage 0)
+start_redis 'Valkey, fsync always' "${VALKEY_SERVER:-valkey-server}" 26008 "${always[@]}"
+start_redis 'Redis, fsync always' "${REDIS_SERVER:-redis-server}" 26002 "${always[@]}"
+start_nats 'JetStream, sync always' 26003 'sync_interval: always'
+start_beanstalk 'beanstalkd, fsync always' 26004 -b 26004 -f 0
+start_rabbit 'RabbitMQ, quorum queue' quorum
+
+start_redis 'Valkey, not durable' "${VALKEY_SERVER:-valkey-server}" 26009
+start_redis 'Redis, not durable' "${REDIS_SERVER:-redis-server}" 26005
+start_nats 'JetStream, not durable' 26007 ''
+start_beanstalk 'beanstalkd, not durable' 26006
+start_rabbit 'RabbitMQ, not durable' classic
+if [ "$(wc -l <notes)" = 1 ] && ! [[ Hillock =~ $ONLY ]]; then
+	echo "ONLY=$ONLY matches no peer; try Valkey, Redis, JetStream, RabbitMQ, beanstalkd or Hillock" >&2
+	exit 1
+fi
+python3 "$here/peers.py" peers notes "$out"
