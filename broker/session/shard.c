@@ -147,7 +147,7 @@ static void on_replaying(void *ctx, struct log *log)
 static bool on_checkpoint_ready(void *ctx, uint64_t index)
 {
 	struct shard *s = shard_of(ctx);
-	return !s->history || !s->live || history_covers(s->history, index);
+	return !s->history || history_covers(s->history, index);
 }
 
 static void on_fetched(void *ctx, uint64_t addr)

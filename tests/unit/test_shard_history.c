@@ -331,6 +331,27 @@ static void no_crash_loses_or_repeats_a_task(void **state)
 	realm_free(r);
 }
 
+/* Each start writes one entry. If that begins a new segment, the start takes a checkpoint before the history has run. */
+static void a_checkpoint_during_a_start_waits_for_the_history(void **state)
+{
+	struct realm *r = realm_new(DAY_MS);
+	(void)state;
+	succeed(r, 10, 0);
+	while (log_segments(r->w.shard->log).active == 1) {
+		crash(r, SIM_KILL);
+		world_open(&r->w);
+	}
+	for (int turn = 0; turn < 100; turn++) { /* the log gets ahead of the history */
+		(void)io_reap(r->w.io, io_now_ns(r->w.io) + SIM_MS);
+		log_drive(r->w.shard->log);
+	}
+	connect_again(r);
+	assert_int_equal(FIND(r, .header = span_str("parity=1")), 5);
+	world_run(&r->w, SIM_S);
+	assert_int_equal(r->w.io->v->size_of(r->w.io, "seg-00000001.log"), -ENOENT);
+	realm_free(r);
+}
+
 /* The log is idle while the fault is set, so the call that fails is one of the history. */
 static void a_failed_call_leaves_a_reported_gap_and_a_running_broker(void **state)
 {
@@ -653,6 +674,7 @@ int main(void)
 		cmocka_unit_test(a_dropped_dead_letter_cannot_be_moved),
 		cmocka_unit_test(a_task_that_a_move_pushes_out_of_memory_enters_the_history),
 		cmocka_unit_test(no_crash_loses_or_repeats_a_task),
+		cmocka_unit_test(a_checkpoint_during_a_start_waits_for_the_history),
 		cmocka_unit_test(a_failed_call_leaves_a_reported_gap_and_a_running_broker),
 		cmocka_unit_test(damage_costs_its_rows_and_is_reported),
 		cmocka_unit_test(the_oldest_part_goes_at_the_size_limit_but_not_during_a_backup),
