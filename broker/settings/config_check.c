@@ -223,6 +223,8 @@ enum err config_check(struct config *c, char text[CONFIG_TEXT])
 	}
 	if (c->memory_cap_bytes > 0 && config_io_threads_memory(c) > c->memory_cap_bytes / 4)
 		return relation(c, "io_threads", "would use more than a quarter of memory_cap; lower it or recv_buffers, or set it to auto", text);
+	if (c->tls_cert[0] && config_io_threads(c) > c->tls_memory_max_bytes / (4 * MIB))
+		return relation(c, "io_threads", "needs 4MiB of tls_memory_max for each thread; raise that, or use fewer threads", text);
 	if (c->queue_backoff_max_ms < c->queue_backoff_min_ms)
 		return against(c, "queue_backoff_max", "queue_backoff_min", "must be at least", text);
 	return ERR_OK;

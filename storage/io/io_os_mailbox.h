@@ -25,7 +25,9 @@ struct mailbox {
 	char apart_from_next[CACHE_LINE];
 };
 
+/* `m` must be zeroed. */
 void mailbox_open(struct mailbox *m);
+/* Frees its buffers, once neither thread uses it. */
 void mailbox_close(struct mailbox *m);
 
 /* Writer: passes `filling` on. First blocks while the reader is behind and would have more than `limit` bytes to take. */

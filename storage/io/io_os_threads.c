@@ -314,7 +314,7 @@ static struct io_thread *thread_start(const struct io_os_config *config, char te
 		return t;
 	if (err == 0) {
 		ENSURE(pthread_join(t->id, NULL) == 0);
-		memcpy(text, t->error_text, sizeof t->error_text);
+		(void)snprintf(text, 256, "%s", t->error == -EMFILE ? "too many open files; raise ulimit -n, or lower io_threads" : t->error_text);
 	} else {
 		(void)snprintf(text, 256, "cannot create a thread: %s; check the limit on processes", strerror(-err));
 	}

@@ -50,7 +50,8 @@ def the_setting_works_or_is_refused(scratch):
     broker = Broker(scratch / "data", before=("taskset", "-c", ",".join(map(str, sorted(os.sched_getaffinity(0))[:2]))))
     equal((broker.ask("stats")["io_threads"], threads_of(broker)), (0, []), "the default on two cores")
     for settings, text in (({"io_threads": "many"}, "not a whole number or auto"), ({"io_threads": 65}, "64"),
-                           ({"io_threads": 64, "memory_cap": "128MiB"}, "a quarter of memory_cap")):
+                           ({"io_threads": 64, "memory_cap": "128MiB"}, "a quarter of memory_cap"),
+                           ({"io_threads": 5, "tls_memory_max": "16MiB", "tls_cert": "a", "tls_key": "b"}, "4MiB of tls_memory_max")):
         status, said = refused_start(scratch / "other", **settings)
         equal(status != 0, True, settings)
         contains(said, text)

@@ -47,7 +47,8 @@ def a_program_stays_while_it_keeps_the_rules(scratch: pathlib.Path) -> None:
         c.cancel(task)
         with raises("CANCELLED"):
             next(updates)
-        os.kill(int(run("say 0 $$")), signal.SIGKILL)
+        os.kill(idle := int(run("say 0 $$")), signal.SIGKILL)
+        wait_until(lambda: not os.path.exists(f"/proc/{idle}/exe"), "it has died")  # until then, its pending read can take the next task
         last = int(run("say 0 $$"))
     worker.end(signal.SIGKILL)
     wait_until(lambda: not os.path.exists(f"/proc/{last}/exe"), "it has ended with its worker")

@@ -53,6 +53,7 @@ def the_checksum_of_long_data_is_folded(scratch: pathlib.Path) -> None:
     assert len(spy.call_args.args[0]) < 128
 
 
+@mock.patch.object(entries, "EXTRA_CHECK", WAIT_S)  # a worker that is short of CPU time gives its prefetch back, and those tasks run singly
 def quick_tasks_run_in_batches_without_a_prefetch(scratch: pathlib.Path) -> None:
     with app_on(Broker(scratch / "data").url) as app:
         automatic, none = app.register(lambda x: x, name="automatic"), app.register(lambda x: x, name="none", prefetch=0)

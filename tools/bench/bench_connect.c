@@ -53,7 +53,7 @@ static int failed(const struct opening *o, int code, const char *cause)
 	else
 		(void)snprintf(o->error, BENCH_ERROR, "only %u of %u connections are ready: %.300s (%s)%s", ready, o->clients->count, cause,
 			       hlk_error_name(code),
-			       code == HLK_NETWORK ? "; check the broker's conns_max, address_conns_max, address_rate and limit on open files" : "");
+			       code == HLK_NETWORK ? "; check the broker's conns_max, address_conns_max, address_rate, tls_memory_max and ulimit -n" : "");
 	return code;
 }
 
