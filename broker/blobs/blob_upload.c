@@ -605,7 +605,8 @@ static void keep(struct upload *u, struct span bytes)
 		*u->last = tail;
 		u->last = &tail->next;
 		u->tail = tail;
-		u->to_hash = u->to_hash ? u->to_hash : tail;
+		if (!u->to_hash) /* otherwise the helper thread may be reading it */
+			u->to_hash = tail;
 		u->to_write = u->to_write ? u->to_write : tail;
 		d->memory += room;
 	}
