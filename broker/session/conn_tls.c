@@ -20,7 +20,7 @@ struct conn_tls {
 	struct tls_ctx *ctx;    /* of the time when the connection was made; NULL once tls has it */
 	char *principal;        /* whom the certificate of the client names; NULL = nobody */
 	struct buf plain;       /* is being wrapped */
-	size_t plain_from, handshake_bytes;
+	size_t plain_from;
 	uint32_t reloads;       /* of shard.tls_reloads: by which certificates it was judged */
 	struct tls *open;       /* the session, ours or the io's, once its handshake is done */
 };
@@ -203,9 +203,7 @@ static bool session_made(struct conn *c)
 		t->ctx = NULL;
 		return true;
 	}
-	c->s->counters.tls_failed_total++;
-	c->s->counters.handshakes_failed_total++;
-	conn_abort(c, "no memory is left for TLS (tls_memory_max)");
+	failed(c, ERR_RESOURCE_EXHAUSTED, "no memory is left for TLS (tls_memory_max)");
 	return false;
 }
 
@@ -215,13 +213,6 @@ void conn_tls_received(struct conn *c, struct span bytes)
 	struct conn_tls *t = c->tls;
 	if (!session_made(c))
 		return;
-	t->handshake_bytes += t->open ? 0 : bytes.len;
-	if (t->handshake_bytes > IO_TLS_HANDSHAKE_BYTES) {
-		s->counters.tls_failed_total++;
-		s->counters.handshakes_failed_total++;
-		conn_abort(c, "the TLS handshake is too large");
-		return;
-	}
 	tls_feed(t->tls, bytes);
 	size_t got;
 	do {

@@ -112,10 +112,7 @@ struct io_net_events {
 struct tls;
 struct tls_ctx;
 
-enum {
-	IO_TLS_HANDSHAKE_BYTES = 64 << 10, /* the most that a client may send in its handshake */
-	IO_TLS_SEND_BYTES = 128 << 10,     /* the most of a send that the io holds in encrypted form */
-};
+enum { IO_TLS_SEND_BYTES = 128 << 10 }; /* the most of a send that the io holds in encrypted form */
 enum io_tls_event {
 	IO_TLS_OPENED,
 	IO_TLS_FAILED,    /* the owner must close the connection */

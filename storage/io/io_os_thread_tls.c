@@ -60,14 +60,11 @@ void thread_tls_received(struct thread_conn *c, struct span bytes)
 	if (!t->open) { /* a handshake takes milliseconds, so what is ready does not wait for it */
 		c->thread->io->v->push(c->thread->io);
 		mailbox_publish(&c->thread->events, EVENTS_MAX);
-		t->handshake_bytes += bytes.len;
 	}
 	if (!t->session)
 		t->session = tls_new(c->tls_ctx, NULL);
 	if (!t->session)
 		fail(c, ERR_RESOURCE_EXHAUSTED, "no memory is left for TLS (tls_memory_max)");
-	else if (t->handshake_bytes > IO_TLS_HANDSHAKE_BYTES)
-		fail(c, ERR_TOO_BIG, "the TLS handshake is too large");
 	else
 		decrypt(c, bytes);
 	thread_tls_report_end(c);

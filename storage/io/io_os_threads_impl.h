@@ -75,7 +75,6 @@ struct thread_conn {
 		struct tls *session;     /* NULL until the first bytes arrive */
 		struct span plain;       /* the part of the owner's send that is not encrypted yet */
 		struct buf sending;
-		size_t handshake_bytes;
 		bool open, broken, owes_sent, closing;
 	} *tls;
 };

@@ -218,6 +218,27 @@ static void what_is_no_tls_is_said_to_be_none(void **state)
 	tls_ctx_unref(b);
 }
 
+static void a_server_refuses_a_handshake_of_more_than_64_kib(void **state)
+{
+	(void)state;
+	const uint8_t start_of_hello[] = { 22, 3, 3, 0, 4, 1, 0, 0x40, 0 }, one_more_byte[] = { 22, 3, 3, 0, 1, 0 };
+	struct tls_ctx *ctx = context(true, &plain_server);
+	struct tls *t = tls_new(ctx, NULL);
+	size_t sent = 0;
+	uint8_t room[1];
+	while (tls_phase(t) == TLS_HANDSHAKE && sent < 80000) {
+		const struct span record = sent == 0 ? span_of(start_of_hello, sizeof start_of_hello) : span_of(one_more_byte, sizeof one_more_byte);
+		tls_feed(t, record);
+		assert_int_equal(tls_read(t, room, sizeof room), 0);
+		sent += record.len;
+	}
+	assert_in_range(sent, 65537, 65536 + sizeof one_more_byte);
+	assert_int_equal(tls_failure(t), ERR_TOO_BIG);
+	assert_string_equal(tls_failure_text(t), "its handshake is too large");
+	tls_free(t);
+	tls_ctx_unref(ctx);
+}
+
 /* ---- no memory ---- */
 
 static long allocations, fail_at; /* of the side that is short of memory; 0: none of them fails */
@@ -333,6 +354,7 @@ int main(void)
 		cmocka_unit_test(a_handshake_in_single_bytes_is_a_handshake),
 		cmocka_unit_test(a_flight_cut_anywhere_waits_and_one_changed_anywhere_ends_the_session),
 		cmocka_unit_test(what_is_no_tls_is_said_to_be_none),
+		cmocka_unit_test(a_server_refuses_a_handshake_of_more_than_64_kib),
 		cmocka_unit_test(every_allocation_that_fails_costs_that_handshake_and_nothing_else),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -81,7 +81,7 @@ void tls_end(struct tls *t);
 bool tls_truncated(const struct tls *t);
 
 /* Of a session that failed: ERR_SECURITY (a certificate is no good), ERR_PERMISSION (the peer wants one, or refused ours),
- * ERR_RESOURCE_EXHAUSTED (memory), ERR_MALFORMED (no TLS, or not ours), ERR_VERSION (nothing in common). */
+ * ERR_RESOURCE_EXHAUSTED (memory), ERR_MALFORMED (no TLS, or not ours), ERR_VERSION (nothing in common), ERR_TOO_BIG (its handshake). */
 enum err tls_failure(const struct tls *t);
 const char *tls_failure_text(const struct tls *t);
 

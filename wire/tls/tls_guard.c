@@ -2,10 +2,12 @@
  *
  * 1. An encrypted record has a byte at least, which says what kind it is, and its tag (CVE-2024-0901).
  * 2. The names in the ALPN list of a client's hello end where the list does (CVE-2026-3547).
- * 3. A client's hello has one key share for a group, and few (CVE-2025-11936). */
+ * 3. A client's hello has one key share for a group, and few (CVE-2025-11936).
+ * 4. A client sends at most HANDSHAKE_MAX bytes in its handshake. */
 #include "tls_impl.h"
 
 enum { HANDSHAKE = 22, APPLICATION_DATA = 23, TAG_BYTES = 16, HELLO = 1, HELLO_MAX = 1 << 15, ALPN = 16, KEY_SHARE = 51, SHARES_MAX = 16 };
+enum { HANDSHAKE_MAX = 64 << 10 };
 
 /* These take from the front of `in`. Where it is too short, they leave it empty and *good false. */
 static struct span bytes(struct span *in, size_t count, bool *good)
@@ -75,6 +77,10 @@ static bool messages_good(struct buf *kept, struct span more)
 int tls_guard(struct tls *t, struct span in)
 {
 	struct tls_records *r = &t->records;
+	if (t->phase == TLS_HANDSHAKE && t->ctx->server)
+		t->handshake_bytes += in.len;
+	if (t->handshake_bytes > HANDSHAKE_MAX)
+		return HANDSHAKE_SIZE_ERROR;
 	while (in.len > 0) {
 		size_t part = MIN_OF(in.len, r->left > 0 ? r->left : sizeof r->header - r->have);
 		if (r->left > 0) {

@@ -60,6 +60,7 @@ struct tls {
 	struct tls_ctx *ctx;
 	struct span in;      /* not yet taken */
 	struct tls_records records;
+	size_t handshake_bytes; /* server: received before the session was open */
 	struct buf out;
 	enum tls_phase phase;
 	enum err failure;

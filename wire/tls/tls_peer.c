@@ -160,6 +160,7 @@ static const struct reason reasons[] = {
 	{ UNKNOWN_RECORD_TYPE, ERR_MALFORMED, "it does not speak TLS" },
 	{ SANITY_CIPHER_E, ERR_MALFORMED, "it sent an empty record" },
 	{ SANITY_MSG_E, ERR_MALFORMED, "its handshake is malformed" },
+	{ HANDSHAKE_SIZE_ERROR, ERR_TOO_BIG, "its handshake is too large" },
 	{ MEMORY_E, ERR_RESOURCE_EXHAUSTED, "no memory is left for TLS" },
 	{ MEMORY_ERROR, ERR_RESOURCE_EXHAUSTED, "no memory is left for TLS" },
 };
