@@ -76,7 +76,7 @@ void traffic_free(struct conn *c)
 	free(traffic_of(c));
 }
 
-/* One level of pointers at a time. */
+/* One level of pointers at a time. Of a large or opaque struct, only the first lines are loaded. */
 void conns_prefetch(void *const *conns, uint32_t count)
 {
 	for (uint32_t i = 0; i < count; i++)
@@ -94,11 +94,11 @@ void conns_prefetch(void *const *conns, uint32_t count)
 		if (c->send_busy) {
 			prefetch(c->traffic->sending.data, 1);
 		} else if (c->session->holder) {
-			prefetch(c->session->holder, 64);
-			prefetch(c->session->consumers, 128);
+			prefetch(c->session->holder, CACHE_LINE);
+			prefetch(c->session->consumers, 2ul * CACHE_LINE);
 		} else if (c->traffic->cache) {
-			prefetch(c->traffic->cache, 256);
-			prefetch(&c->traffic->cache->bytes, 40);
+			prefetch(c->traffic->cache, 4ul * CACHE_LINE);
+			prefetch(&c->traffic->cache->bytes, sizeof(struct head_cache) - offsetof(struct head_cache, bytes));
 		}
 	}
 }

@@ -103,9 +103,9 @@ struct conn {
 	struct conn_tls *tls;    /* conn_tls.h; NULL = the bytes are plain */
 	uint32_t refs;           /* proposals that name it */
 	uint32_t source;         /* admission.c: where it comes from */
-	uint32_t asked;          /* hold.c: when it got a confirm or a task that it has not answered yet; wraps; 0 = it has */
 	uint32_t pinged_ms;      /* when its last PING arrived; wraps */
 	uint32_t completed_ms;   /* when its last report with LateAck was applied; wraps */
+	uint32_t asked;          /* hold.c: when it got a confirm or a task that it has not answered yet; wraps; 0 = it has */
 	uint16_t gap;            /* how long that usually takes; 0 = not known */
 	bool awaited : 1;        /* a write waits for that answer */
 	uint8_t ahead : 4;       /* counts down from a submit that came before the one in front was confirmed */

@@ -519,7 +519,7 @@ static void prefetch_next(const struct consumer *x)
 	prefetch(third->next, sizeof *x);
 	prefetch(third->session, offsetof(struct session, who));
 	prefetch(second->session->conn, sizeof(struct conn));
-	prefetch(second->session->holder, 64);
+	prefetch(second->session->holder, CACHE_LINE);
 	prefetch(first->session->conn->traffic, sizeof(struct traffic));
 }
 

@@ -146,7 +146,7 @@ static int wait_for_events(struct epoll_io *e, uint64_t deadline_ns)
 	if (now < os->write_spin_until_ns) {
 		count = spin(e, MIN_OF(os->write_spin_until_ns, deadline_ns));
 	} else if (os_spin_wanted(os, now)) {
-		count = spin(e, MIN_OF(now + (uint64_t)os->spin_us * 1000, deadline_ns));
+		count = spin(e, MIN_OF(now + (uint64_t)os->config.spin_us * 1000, deadline_ns));
 		spin_note(&os->spin, count > 0);
 	} else {
 		return sleep_until(e, now, deadline_ns);

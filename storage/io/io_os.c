@@ -116,7 +116,7 @@ static int open_backend(const struct io_os_config *config, int wake_fd, struct o
 	return 0;
 }
 
-int io_os_open(const struct io_os_config *config, struct io **out, char text[256])
+int os_open_sockets(const struct io_os_config *config, struct io **out, char text[256])
 {
 	const uint32_t buffers = config->recv_buffers;
 	struct os *os = NULL;
@@ -126,32 +126,37 @@ int io_os_open(const struct io_os_config *config, struct io **out, char text[256
 		(void)snprintf(text, 256, "invalid receive buffers: %u of %u bytes", buffers, config->recv_buffer_bytes);
 		return -EINVAL;
 	}
-	const int dir_fd = config->dir ? open(config->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
-	if (config->dir && dir_fd < 0) {
-		const int err = -errno;
-		(void)snprintf(text, 256, "data directory %s: %s", config->dir, strerror(-err));
-		return err;
-	}
 	const int wake_fd = eventfd(0, EFD_CLOEXEC), err = wake_fd < 0 ? -errno : open_backend(config, wake_fd, &os, text);
 	if (err) {
 		if (wake_fd < 0)
 			(void)snprintf(text, 256, "eventfd: %s", strerror(-err));
 		else
 			(void)close(wake_fd);
-		if (dir_fd >= 0)
-			(void)close(dir_fd);
 		return err;
 	}
 	os->config = *config;
-	os->spin_us = config->spin_us;
-	os->socket_bytes = (int)config->socket_bytes;
-	os->dir_fd = dir_fd;
 	os->wake_fd = wake_fd;
-	os->spare_fd = -1;
+	os->dir_fd = os->spare_fd = -1;
 	os_net_init(os, config->conns_max);
-	if (config->dir)
-		os_reserve_fill(os);
 	*out = &os->io;
+	return 0;
+}
+
+int io_os_open(const struct io_os_config *config, struct io **out, char text[256])
+{
+	const int dir_fd = open(config->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (dir_fd < 0) {
+		const int err = -errno;
+		(void)snprintf(text, 256, "data directory %s: %s", config->dir, strerror(-err));
+		return err;
+	}
+	const int err = os_open_sockets(config, out, text);
+	if (err) {
+		(void)close(dir_fd);
+		return err;
+	}
+	os_of(*out)->dir_fd = dir_fd;
+	os_reserve_fill(os_of(*out));
 	return 0;
 }
 

@@ -10,7 +10,7 @@ enum io_backend {
 };
 
 struct io_os_config {
-	const char *dir;            /* data directory; created by the caller. NULL: for an I/O thread, which has only sockets */
+	const char *dir;            /* data directory; created by the caller. NULL only in the copy of an I/O thread */
 	enum io_backend backend;
 	uint32_t conns_max;         /* slots for connections */
 	uint32_t recv_buffers;      /* a power of two. epoll has one buffer, and uses this number to bound the reads of one reap */

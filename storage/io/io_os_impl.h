@@ -98,11 +98,10 @@ enum {
 struct os {
 	struct io io; /* first: the vtable's `io` is cast back */
 	const struct os_driver *driver;
+	struct io_os_config config;
 
 	/* reaping */
 	uint32_t callbacks;       /* ran since the current reap began */
-	uint32_t spin_us;
-	int socket_bytes;
 	uint32_t batch_average;   /* completions per reap, in eighths, moving */
 	struct spin spin;
 	uint64_t useful_ns;       /* when something last completed */
@@ -138,7 +137,6 @@ struct os {
 
 	/* I/O threads (io_os_threads.c) */
 	struct os_threads *threads; /* NULL: there are none */
-	struct io_os_config config;
 
 	/* listeners (io_os_listen.c) */
 	struct os_listener *listeners;
@@ -225,6 +223,7 @@ static inline struct os_conn *os_conn_get(struct os *os, struct io_conn id)
 
 /* io_os.c */
 uint64_t os_now(void);
+int os_open_sockets(const struct io_os_config *config, struct io **out, char text[256]); /* io_os_open without files */
 
 /* io_os_file.c */
 struct os_file *os_file_get(struct os *os, int file);

@@ -203,9 +203,9 @@ void os_on_accept(struct os *os, struct os_listener *l, int32_t res, bool more)
 		int on = 1;
 		if (l->kind != IO_PEER_LOCAL)
 			(void)setsockopt(res, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-		if (l->kind != IO_PEER_LOCAL && l->owner == OS_NET && os->socket_bytes > 0) {
-			(void)setsockopt(res, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &os->socket_bytes, sizeof os->socket_bytes);
-			(void)setsockopt(res, SOL_SOCKET, SO_RCVBUF, &os->socket_bytes, sizeof os->socket_bytes);
+		if (l->kind != IO_PEER_LOCAL && l->owner == OS_NET && os->config.socket_bytes > 0) {
+			(void)setsockopt(res, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &os->config.socket_bytes, sizeof os->config.socket_bytes);
+			(void)setsockopt(res, SOL_SOCKET, SO_RCVBUF, &os->config.socket_bytes, sizeof os->config.socket_bytes);
 		}
 		os_conn_new(os, res, l->kind, l->owner);
 	} else if (out_of_resources(res) && !l->stopping) {

@@ -22,7 +22,7 @@ enum {
 
 static inline bool os_spin_wanted(struct os *os, uint64_t now)
 {
-	if (os->spin_us == 0 || os->batch_average > SPIN_BATCH_MAX)
+	if (os->config.spin_us == 0 || os->batch_average > SPIN_BATCH_MAX)
 		return false;
 	/* Not for the disk: the worker that finishes a write is often queued on this very CPU, and would have to wait until the spin is over
 	 * (measured: the 99th percentile of a synced write goes from 70 us to spin_us; giving way with sched_yield makes it 4 ms, a whole
@@ -37,7 +37,7 @@ static inline uint32_t os_reaped(struct os *os, uint32_t handled)
 {
 	if (handled > 0) {
 		os->batch_average = os->batch_average - os->batch_average / 8 + handled;
-		if (os->spin_us > 0)
+		if (os->config.spin_us > 0)
 			os->useful_ns = os_now();
 	}
 	os->callbacks += io_posts_run(&os->posts);
@@ -47,8 +47,8 @@ static inline uint32_t os_reaped(struct os *os, uint32_t handled)
 /* Saves the loop a wake-up if the disk is quick and the write finishes on another CPU. Otherwise it does not help, and is given up. */
 static inline void os_spin_for_write(struct os *os, const struct io_op *op, uint64_t began_ns)
 {
-	if (op->hurried && os->spin_us > 0 && spin_worth(&os->write_spin, WRITE_PROBE_EVERY))
-		os->write_spin_until_ns = began_ns + os->spin_us * 1000ull * WRITE_SPINS;
+	if (op->hurried && os->config.spin_us > 0 && spin_worth(&os->write_spin, WRITE_PROBE_EVERY))
+		os->write_spin_until_ns = began_ns + os->config.spin_us * 1000ull * WRITE_SPINS;
 }
 
 static inline void os_synced_write_ended(struct os *os, uint64_t now)

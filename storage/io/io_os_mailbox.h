@@ -9,8 +9,7 @@
 #include <pthread.h>
 
 #include "io.h"
-
-enum { CACHE_LINE = 64 };
+#include "wire/base/prefetch.h"
 
 struct mailbox {
 	struct buf filling; /* the writer's */

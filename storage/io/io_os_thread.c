@@ -190,7 +190,7 @@ void *thread_run(void *thread)
 	static const struct io_net_events events = { .received = on_received, .sent = on_sent, .closed = on_closed };
 	struct io_thread *t = thread;
 	(void)prctl(PR_SET_NAME, "hillock-io");
-	t->error = io_os_open(&t->config, &t->io, t->error_text);
+	t->error = os_open_sockets(&t->config, &t->io, t->error_text);
 	ENSURE(sem_post(&t->started) == 0);
 	if (t->error)
 		return NULL;

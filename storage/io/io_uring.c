@@ -144,7 +144,7 @@ static uint32_t reap(struct io *io, uint64_t deadline_ns)
 			handled = spin(u, MIN_OF(u->os.write_spin_until_ns, deadline_ns));
 			now = os_now();
 		} else if (now < deadline_ns && os_spin_wanted(&u->os, now)) {
-			handled = spin(u, MIN_OF(now + (uint64_t)u->os.spin_us * 1000, deadline_ns));
+			handled = spin(u, MIN_OF(now + (uint64_t)u->os.config.spin_us * 1000, deadline_ns));
 			spin_note(&u->os.spin, handled > 0);
 			now = os_now();
 		}

@@ -6,11 +6,13 @@
 
 #include "base.h"
 
+enum { CACHE_LINE = 64 };
+
 /* Any address is allowed, also NULL. */
 __attribute__((always_inline)) static inline void prefetch(const void *at, size_t bytes)
 {
 #pragma GCC unroll 8
-	for (size_t i = 0; i < bytes; i += 64)
+	for (size_t i = 0; i < bytes; i += CACHE_LINE)
 		__builtin_prefetch((const void *)((uintptr_t)at + i));
 	__builtin_prefetch((const void *)((uintptr_t)at + bytes - 1));
 	__asm__ volatile(""); /* GCC removes the calls of a function that only prefetches */
