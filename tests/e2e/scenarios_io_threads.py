@@ -19,6 +19,7 @@ CERTS = BUILD / "tests" / "certs"
 os.environ.pop("HILLOCKD_IO_THREADS", None)  # these tests choose for themselves
 if os.environ.get("HILLOCK_SANITIZE") == "thread":
     harness.HILLOCK = BUILD.parent / "release" / "hillock"
+SANDBOX = "false" if os.environ.get("HILLOCK_SANITIZE") == "thread" else "true"  # inside it, a report has no function names
 
 
 def stop(broker):
@@ -36,7 +37,7 @@ def with_tls(scratch):
         raise Skip("built without TLS")
     broker = Broker(scratch / "data", flags=("--listen", "tls://127.0.0.1:0"), io_threads=3, heartbeat="1m", stop_timeout="30s",
                     tls_cert=f'"{CERTS}/server.pem"', tls_key=f'"{CERTS}/server.key"', tls_ca=f'"{CERTS}/cas.pem"', tls_verify="optional",
-                    log_level="error")
+                    log_level="error", sandbox=SANDBOX)
     return broker, int(broker.wait_for(r"tls://127\.0\.0\.1:(\d+)\n").group(1))
 
 
