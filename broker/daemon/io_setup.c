@@ -13,7 +13,8 @@ int io_setup_open(const struct config *c, uint32_t web_conns, struct io **out, c
 	const struct io_os_config config = {
 		.dir = c->data,
 		.backend = (enum io_backend)c->io_backend,
-		.conns_max = (uint32_t)c->conns_max + web_conns + (c->cluster_count > 0 ? LINKS_MAX : 0),
+		/* One more, so that the broker sees and counts a client beyond conns_max. */
+		.conns_max = (uint32_t)c->conns_max + 1 + web_conns + (c->cluster_count > 0 ? LINKS_MAX : 0),
 		.recv_buffers = (uint32_t)c->recv_buffers,
 		.recv_buffer_bytes = (uint32_t)c->recv_buffer_bytes,
 		.socket_bytes = config_socket_bytes(c),

@@ -43,6 +43,7 @@ static void put_shard(struct shard *s, struct figures *o)
 	PUT("", c, conns);
 	PUT("", c, conns_total);
 	PUT("", c, conns_refused_total);
+	figure(o, "conns_no_descriptor_total", (double)s->io->no_descriptor_total);
 	PUT("", c, conns_slowed_total);
 	PUT("", c, principal_limits_total);
 	figure(o, "memory_used_bytes", (double)memory_used(s));

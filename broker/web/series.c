@@ -25,6 +25,7 @@ const struct series series_table[] = {
 	STAT_AS(STORE, "conns_silent_total", "connections_closed_total", NULL, LABEL(reason, silent)),
 	STAT_AS(STORE, "conns_garbage_total", "connections_closed_total", NULL, LABEL(reason, garbage)),
 	STAT_AS(STORE, "conns_refused_total", "connections_closed_total", NULL, LABEL(reason, conns_max)),
+	STAT_AS(STORE, "conns_no_descriptor_total", "connections_closed_total", NULL, LABEL(reason, descriptors)),
 	STAT_AS(STORE, "door_crowded_total", "connections_closed_total", NULL, LABEL(reason, address_conns_max)),
 	STAT_AS(STORE, "door_hasty_total", "connections_closed_total", NULL, LABEL(reason, address_rate)),
 	STAT_AS(STORE, "door_evicted_total", "connections_closed_total", NULL, LABEL(reason, handshakes_max)),

@@ -224,6 +224,7 @@ struct io {
 	/* May be NULL. A hint that callbacks of `net` follow for these open connections, so that the owner can load them into the cache. */
 	void (*net_prefetch)(void *const *conn_ctx, uint32_t count);
 	struct io_choice backend;
+	uint64_t no_descriptor_total; /* connections that were closed without `accepted`, because no file descriptor was free */
 };
 
 /* Convenience spellings, so that callers read io_now_ns(io). */

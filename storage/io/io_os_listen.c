@@ -172,6 +172,7 @@ static void turn_away(struct os *os, struct os_listener *l)
 		if (fd < 0)
 			break;
 		(void)close(fd);
+		os->io.no_descriptor_total++;
 	}
 	os->spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
 }

@@ -3,6 +3,7 @@
 
 import http.client
 import json
+import os
 import pathlib
 import re
 import shutil
@@ -13,6 +14,7 @@ import subprocess
 
 from broker import BUILD, WAIT_S, Broker, Process, Skip, contains, equal, main, offline, wait_until
 from cluster import Cluster
+from wire import Closed, Connection
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs/monitoring"
@@ -173,6 +175,26 @@ def rules_board_and_page_fit_the_table(scratch: pathlib.Path) -> None:
         contains((ROOT / "tools/gateway/meter.c").read_text(), name.removeprefix("hillock_gateway_").removesuffix("_bucket"))
 
 
+def every_connection_that_is_closed_at_a_limit_is_counted(scratch):
+    few_files = ["prlimit", "--nofile=128"]
+    if os.getuid() == 0:  # root could raise the limit
+        few_files += ["setpriv", "--bounding-set=-sys_resource", "--inh-caps=-sys_resource"]
+    for figure, options in (("conns_refused_total", {"conns_max": 20}), ("conns_no_descriptor_total", {"before": few_files})):
+        broker = Broker(scratch / figure, heartbeat="1m", **options)
+        clients, closed = [], 0
+        while closed < 3:
+            try:
+                clients.append(Connection(broker.port))
+            except (Closed, ConnectionError):
+                closed += 1
+        for client in clients:
+            client.socket.shutdown(socket.SHUT_WR)
+            while client.socket.recv(4096):
+                pass
+            client.close()
+        equal(broker.ask("stats").get(figure), closed, figure)
+
+
 main([series_tell_what_has_happened, odd_requests_get_clear_answers, a_closed_broker_shows_what_the_token_may_see,
       https_follows_the_settings_of_tls_and_a_reload, every_node_answers_and_the_leader_has_the_whole_table,
-      rules_board_and_page_fit_the_table])
+      rules_board_and_page_fit_the_table, every_connection_that_is_closed_at_a_limit_is_counted])
