@@ -7,13 +7,14 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import signal
 import socket
 import subprocess
 import urllib.error
 import urllib.request
 
-from broker import HILLOCK, HILLOCKD, WAIT_S, Process, contains, equal, main, wait_until
+from broker import HILLOCK, HILLOCKD, WAIT_S, Process, Skip, contains, equal, main, wait_until
 
 LOOPBACK = {"HILLOCKD_LISTEN": "tcp://127.0.0.1:0", "HILLOCK_GATEWAY_OPTIONS": "--listen  http://127.0.0.1:0"}
 
@@ -99,6 +100,18 @@ def one_setting_makes_every_line_json(scratch: pathlib.Path) -> None:
     equal(plain.end(signal.SIGTERM), 0, plain.text)
 
 
+def no_signal_follows_the_sigterm_of_a_server(scratch: pathlib.Path) -> None:
+    """A SIGCONT that arrives during LeakSanitizer's check makes the exit hang."""
+    if not shutil.which("strace") or os.environ.get("HILLOCK_SANITIZE"):
+        raise Skip("needs strace and a build without sanitizers")
+    traced = Process(["strace", "-e", "trace=kill", "-o", scratch / "calls", HILLOCK, "up", "--container", scratch / "home",
+                      "--metrics-port", "0"], env=os.environ | LOOPBACK)
+    wait_until(traced.output, "its greeting")
+    os.kill(int(pathlib.Path(f"/proc/{traced.process.pid}/task/{traced.process.pid}/children").read_text()), signal.SIGTERM)
+    equal(traced.end(), 0, traced.text)
+    equal(re.findall(r"kill\(\d+, (SIG\w+)", (scratch / "calls").read_text()), ["SIGCONT", "SIGTERM"] * 2, "the signals")
+
+
 def a_cluster_node_makes_no_token_and_is_not_called_open(scratch: pathlib.Path) -> None:
     (scratch / "key").write_text("0123456789abcdef" * 4)
     (scratch / "key").chmod(0o600)
@@ -149,4 +162,4 @@ def a_setting_in_the_file_counts_also_with_its_default_value(scratch: pathlib.Pa
 main([the_first_start_makes_a_token_that_later_starts_keep, settings_from_file_and_variables_apply,
       one_setting_makes_every_line_json, a_cluster_node_makes_no_token_and_is_not_called_open,
       it_exits_with_an_error_when_a_server_exits, a_start_that_fails_names_the_cause,
-      a_setting_in_the_file_counts_also_with_its_default_value])
+      a_setting_in_the_file_counts_also_with_its_default_value, no_signal_follows_the_sigterm_of_a_server])

@@ -92,7 +92,7 @@ void locals_stop(struct local *l, size_t count)
 {
 	for (size_t i = 0; i < count; i++)
 		if (l[i].pid > 0)
-			(void)kill(l[i].pid, SIGTERM), (void)kill(l[i].pid, SIGCONT);
+			(void)kill(l[i].pid, SIGCONT), (void)kill(l[i].pid, SIGTERM); /* for the order, see stop in up_container.c */
 	for (size_t i = 0; i < count; i++)
 		(void)reap(&l[i], 0);
 }

@@ -60,11 +60,12 @@ static void send_signal(const struct server *server, int number)
 		(void)kill(server->pid, number);
 }
 
+/* SIGCONT goes first. Sent later, it could discard the SIGSTOP that LeakSanitizer waits for when the server exits. */
 static void stop(struct server *server)
 {
 	server->stopping = true;
-	send_signal(server, SIGTERM);
 	send_signal(server, SIGCONT);
+	send_signal(server, SIGTERM);
 }
 
 static void begin_stop(struct supervisor *s, int code)
