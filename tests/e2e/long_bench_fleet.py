@@ -8,8 +8,9 @@ import os
 import pathlib
 import resource
 import shutil
+import signal
 
-from broker import BUILD, HILLOCK, Broker, Process, Skip, contains, equal, main
+from broker import BUILD, HILLOCK, Broker, Process, Skip, contains, equal, main, wait_until
 from cluster import Cluster
 
 CERTS = BUILD / "tests/certs"
@@ -70,7 +71,26 @@ def spreading_is_refused_if_followers_do_not_relay(scratch: pathlib.Path) -> Non
     contains(refused.stderr, "--spread needs a cluster with cluster_relay = true")
 
 
+def a_task_is_missing_only_if_the_broker_does_not_have_it(scratch: pathlib.Path) -> None:
+    for event, cause in (("kill", "the broker is unreachable"), ("interrupt", "the run was interrupted"),
+                         ("nothing", "they are still queued"), ("purge", "")):
+        broker = Broker(scratch / event)
+        broker.run("queue", "create", "q")
+        broker.run("queue", "pause", "q")
+        fleet = Process([HILLOCK, "--server", broker.url, "bench", "fleet", "-P", 1, "-W", 2, "-n", 10, "-q", "q", "--stall", "5s",
+                         "--timeout", "3s", "-o", "json"])
+        wait_until(lambda broker=broker: broker.ask("queue", "show", "q")["ready"] == 10, "the tasks are queued")
+        if event == "kill":
+            broker.kill_group()
+        elif event == "purge":
+            broker.run("queue", "purge", "q", "--yes")
+        equal(fleet.end(signal.SIGINT if event == "interrupt" else None), 3, fleet.text)
+        done = json.loads(fleet.output())
+        equal((done["missing"], done.get("unknown")), (0, done["confirmed"]) if cause else (10, 0), event)
+        contains(fleet.text, cause)
+
+
 if __name__ == "__main__":
     main([fifteen_thousand_connections_fit_in_256_mib, a_task_costs_two_reads_and_two_writes,
           a_rate_limit_slows_the_start_and_a_connection_limit_is_named, a_fleet_runs_over_tls, spread_connections_stay_with_the_followers,
-          spreading_is_refused_if_followers_do_not_relay])
+          spreading_is_refused_if_followers_do_not_relay, a_task_is_missing_only_if_the_broker_does_not_have_it])

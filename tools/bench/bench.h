@@ -34,11 +34,16 @@ struct bench_plan {
 	bool spread;                          /* each connection uses one URL of connect.url, and stays with that node */
 	bool late_acks;                       /* workers use hlk_allow_late_acks until the last task is completed */
 	struct broker_cpu (*broker_cpu)(void *ctx); /* since the broker started */
+	/* Counts the unfinished tasks in the plan's queues. Returns NULL, or the reason why it could not. */
+	const char *(*count_queued)(const struct bench_plan *plan, uint64_t *count);
 	void *ctx;
 };
 
 struct bench_result {
-	uint64_t confirmed, refused, settled, duplicates, redelivered, corrupt, foreign, disorder, missing;
+	uint64_t confirmed, refused, settled, duplicates, redelivered, corrupt, foreign, disorder;
+	uint64_t missing;                     /* confirmed, but neither completed by our workers nor still queued */
+	uint64_t unknown;                     /* the other confirmed tasks that were not settled */
+	const char *unknown_cause;
 	double seconds, client_cpu_s;
 	struct broker_cpu broker_cpu;         /* without connecting and closing */
 	enum hlk_confirm level;               /* the weakest confirm that came */

@@ -611,6 +611,18 @@ static double cpu_seconds(void)
 	       (double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6;
 }
 
+/* A task is missing only if the broker's own count shows that. A completed task may be counted twice, so `missing` is a lower bound. */
+static void classify_unsettled(const struct bench *b, struct bench_result *result)
+{
+	uint64_t queued = 0, completed = b->totals[COMPLETED];
+	result->unknown_cause = result->interrupted ? "the run was interrupted" : b->plan->count_queued(b->plan, &queued);
+	if (!result->unknown_cause) {
+		result->missing = result->confirmed - MIN_OF(result->confirmed, completed + queued);
+		result->unknown_cause = "they are still queued, or their completion was not acknowledged";
+	}
+	result->unknown = result->confirmed - result->settled - result->missing;
+}
+
 static void collect(const struct bench *b, struct bench_result *result)
 {
 	uint64_t last = b->start_ns;
@@ -634,8 +646,8 @@ static void collect(const struct bench *b, struct bench_result *result)
 		if (lane->error[0])
 			(void)snprintf(result->error, sizeof result->error, "%s", lane->error);
 	}
-	if (b->seen)
-		result->missing = result->confirmed - MIN_OF(result->confirmed, result->settled);
+	if (b->seen && result->settled < result->confirmed)
+		classify_unsettled(b, result);
 	result->seconds = (double)(last - b->start_ns) / 1e9;
 }
 

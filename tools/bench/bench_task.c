@@ -134,6 +134,23 @@ static void ready_count(const struct hlk_queue_row *row, void *ctx)
 	*(uint64_t *)ctx = row->ready;
 }
 
+static void add_queued(const struct hlk_queue_row *row, void *ctx)
+{
+	*(uint64_t *)ctx += row->ready + row->leased + row->scheduled + row->dead;
+}
+
+static const char *count_queued(const struct bench_plan *plan, uint64_t *count)
+{
+	const struct cli *cli = plan->ctx;
+	char name[BENCH_NAME];
+	for (uint32_t i = 0; i < MAX_OF(plan->queues, 1u); i++) {
+		int code = hlk_queue_show(cli->client, bench_queue(plan, i, name), add_queued, count);
+		if (code != HLK_OK && code != HLK_NOT_FOUND)
+			return hlk_connected(cli->client) ? "the broker did not report the length of the queue" : "the broker is unreachable";
+	}
+	return NULL;
+}
+
 static json_t *quantiles(const struct hist *hist)
 {
 	json_t *object = json_object();
@@ -174,7 +191,7 @@ static void plan_set(json_t *object, const struct bench_plan *plan)
 static bool result_good(const struct bench_plan *plan, const struct bench_result *r)
 {
 	uint64_t done = plan->producers > 0 ? r->confirmed : r->settled;
-	return done == plan->count && r->missing + r->duplicates + r->corrupt + r->disorder + r->refused == 0 &&
+	return done == plan->count && r->missing + r->unknown + r->duplicates + r->corrupt + r->disorder + r->refused == 0 &&
 	       !r->interrupted && !r->stalled;
 }
 
@@ -208,6 +225,7 @@ static json_t *result_json(const struct bench_plan *plan, const struct bench_res
 	cli_set(object, "confirmed", cli_integer(r->confirmed));
 	cli_set(object, "refused", cli_integer(r->refused));
 	cli_set(object, "missing", cli_integer(r->missing));
+	cli_set(object, "unknown", cli_integer(r->unknown));
 	cli_set(object, "duplicates", cli_integer(r->duplicates));
 	cli_set(object, "redelivered", cli_integer(r->redelivered));
 	cli_set(object, "reconnects", cli_integer(r->reconnects));
@@ -216,6 +234,8 @@ static json_t *result_json(const struct bench_plan *plan, const struct bench_res
 	(void)snprintf(checked, sizeof checked, "%s: missing %llu, settled twice %llu, corrupt %llu, refused %llu",
 		       result_good(plan, r) ? "good" : "BAD", (unsigned long long)r->missing,
 		       (unsigned long long)r->duplicates, (unsigned long long)r->corrupt, (unsigned long long)r->refused);
+	if (r->unknown > 0)
+		(void)snprintf(checked + strlen(checked), sizeof checked - strlen(checked), ", unknown %llu", (unsigned long long)r->unknown);
 	cli_set(object, "checked", json_string(checked));
 	return object;
 }
@@ -254,6 +274,8 @@ static int bench_go(struct cli *cli, struct bench_plan *plan, const char *disk)
 		cli_say("interrupted: the results cover only the work done so far");
 	if (result->stalled)
 		cli_say("gave up after %d s without progress", plan->stall_ms / 1000);
+	if (result->unknown > 0)
+		cli_say("the outcome of %llu confirmed tasks is unknown: %s", (unsigned long long)result->unknown, result->unknown_cause);
 	if (plan->spread && result->reconnects > 0)
 		cli_say("%u connections were lost and opened again, possibly to another node", result->reconnects);
 	if (result->error[0])
@@ -269,6 +291,7 @@ static struct bench_plan plan_common(struct cli *cli)
 	return (struct bench_plan){
 		.connect = cli->connect,
 		.broker_cpu = broker_cpu,
+		.count_queued = count_queued,
 		.ctx = cli,
 		.timeout_ms = cli->timeout_ms,
 		.threads = (uint32_t)args_number(args, "threads"),
@@ -368,7 +391,8 @@ const struct command bench_task_command = {
 	"worker's next task. With --rate, a task is due by the schedule, so a stall counts against every task that it delays. Without "
 	"--rate, a task is due when the window has space for it.\n"
 	"The command verifies that every task is completed exactly once, with its payload intact. Exit code 3 means that the run was "
-	"incomplete or failed this check.",
+	"incomplete or failed this check. A confirmed task counts as missing if no worker of the run completed it and its queue no longer "
+	"holds it. Other unfinished tasks count as unknown, for example if the broker has stopped.",
 	"hillock bench task --producers 1 --workers 1 --size 128 --count 1M\tMeasure throughput\n"
 	"hillock bench task --window 1 --count 2000 --disk /var/lib/hillock\tCompare the latency of one confirm with that of the disk\n"
 	"hillock bench task --lanes 100 --entries 250 --workers 4\t"
