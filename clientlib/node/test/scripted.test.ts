@@ -137,6 +137,24 @@ test("a quick worker lets Starts and acknowledgements wait, until it closes", as
   assert.deepEqual(client.lines.filter((line) => !line.includes("connect")), []);
 });
 
+test("a closing worker stops waiting for an acknowledgement, and logs that", async (t) => {
+  for (const options of [{}, { grace: 1 }]) {
+    let completed = false;
+    const client = clientFor(t, { timeout: 1, url: await peer(t, (frame, socket) => {
+      if (frame.kind === FrameKind.Hello) socket.write(welcome());
+      if (frame.kind === FrameKind.Report) completed ||= frame.message.items.some(({ verb }) => verb === wire.ReportVerb.Complete);
+      if (frame.kind !== FrameKind.Serve || completed) return;
+      socket.write(encodeFrame(FrameKind.Reply, {}, [], frame.correlation));
+      const fields = { entry: frame.message.entries[0]?.id, head: wire.encode(wire.TaskHead, { type: "a" }) };
+      socket.write(encodeFrame(FrameKind.Deliver, { ...fields, items: [{ task: 1n, attempt: 1, size: 2 }] }, [Buffer.from("{}")]));
+    }) });
+    const worker = await client.work("a", () => undefined, { timeout: 60_000 });
+    await until("the task is reported", () => completed);
+    await worker.close(options);
+    assert.match(client.lines.join("\n"), /has not acknowledged 1 of its outcomes/);
+  }
+});
+
 test("a silent broker is left, and the session is resumed", async (t) => {
   const hellos: wire.Hello[] = [];
   clientFor(t, { url: await peer(t, (frame, socket) => {

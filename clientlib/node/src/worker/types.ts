@@ -68,6 +68,7 @@ export interface Worker extends AsyncDisposable {
   readonly closed: Promise<void>;
   /**
    * Takes no more tasks, gives back those that have not started, and waits for running ones. By default, `grace` has no limit.
+   * In that case, the broker gets the client's `timeout` to acknowledge the outcomes. If it does not, a warning is logged.
    * Inside one of this worker's handlers, it only starts the stop and does not wait.
    */
   close(options?: CloseOptions): Promise<void>;

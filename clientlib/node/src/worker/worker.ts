@@ -61,6 +61,9 @@ export class LocalWorker {
   #freeSlots: number;
   #error: HillockError | undefined;
   #calls = 0;
+  /** The jobs that have no outcome yet. The others wait for the broker's acknowledgement. */
+  #unsettled = 0;
+  #closeIsBounded = false;
   #quick = false;
   /** The last handler took less than QUICK_MS, including what it awaited. */
   #returnedQuickly = false;
@@ -142,6 +145,7 @@ export class LocalWorker {
 
   accept(job: Job): void {
     this.#jobs.add(job);
+    this.#unsettled++;
     if (job.isCall) this.#calls++;
     else job.creditor.room--;
     // A task that comes again may have crashed its batch, so it runs alone.
@@ -156,6 +160,8 @@ export class LocalWorker {
     this.lending.forget(job);
     if (job.isCall) this.#calls--;
     else job.creditor.#addCredit(1);
+    this.#unsettled--;
+    if (this.closing) this.#limitAcknowledgementWait();
   }
 
   forget(job: Job): void {
@@ -293,6 +299,7 @@ export class LocalWorker {
 
   /** Resolves when the worker has stopped, whatever the reason. */
   close(grace: number): Promise<void> {
+    this.#closeIsBounded ||= grace !== Infinity;
     if (!this.closing) {
       this.closing = true;
       this.#starting?.reject(errorOf(ErrorCode.Closed, "the worker was closed before the broker accepted it"));
@@ -301,11 +308,29 @@ export class LocalWorker {
       for (const job of this.#jobs) if (!job.started) job.release();
       this.#checkClosed();
     }
-    if (this.#finish) this.#graceTimers.push(startTimer(grace, () => this.#abandonJobs()));
+    if (this.#finish) this.#graceTimers.push(startTimer(grace, () => this.#abandonJobs(grace)));
+    this.#limitAcknowledgementWait();
     return this.closed.catch(() => undefined);
   }
 
-  #abandonJobs(): void {
+  /** Without a grace period, handlers may take any time, but the broker then gets only the client's timeout. */
+  #limitAcknowledgementWait(): void {
+    if (this.#closeIsBounded || this.#unsettled > 0 || !this.#finish) return;
+    this.#closeIsBounded = true;
+    this.#graceTimers.push(startTimer(this.registry.link.timeout, () => {
+      this.#logUnacknowledged();
+      this.#end();
+    }));
+  }
+
+  #logUnacknowledged(): void {
+    const count = this.#jobs.size - this.#unsettled;
+    const text = `the broker has not acknowledged ${count} of its outcomes; those tasks may run again`;
+    if (count > 0) this.registry.link.log.warn(`the worker of ${this.definition.name} has stopped, but ${text}`);
+  }
+
+  #abandonJobs(grace: number): void {
+    if (grace > 0 || !this.registry.link.connected) this.#logUnacknowledged();
     const reason = errorOf(ErrorCode.Closed, "the worker was closed");
     for (const job of this.#jobs) {
       if (job.settled) continue;
