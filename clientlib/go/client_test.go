@@ -11,6 +11,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"errors"
 	"log/slog"
 	"math/big"
 	mathrand "math/rand"
@@ -362,6 +363,35 @@ func TestAcknowledgementsMayBeLateUntilTheWorkerStops(t *testing.T) {
 	same(t, complete(), 0)
 	got(p.Write(frame(wire.FrameKindReported, &acks)))(t)
 	succeeds(t, receive(t, stopped))
+}
+
+func TestAStopWithoutADeadlineGivesUpOnAnAcknowledgement(t *testing.T) {
+	for _, drained := range []bool{false, true} {
+		url, accepted := peer(t)
+		c, _ := peerClient(t, url)
+		p, w, stopped := welcome(t, accepted, 1), NewWorker(c, WorkerOptions{GracePeriod: time.Millisecond}), make(chan error, 1)
+		w.stopTimeout = time.Millisecond
+		Define[Raw, Raw]("a").Handle(w, func(context.Context, *Job, Raw) (Raw, error) { return nil, nil }, HandlerOptions{Concurrency: 1})
+		if drained {
+			go func() { stopped <- w.Run(context.Background()) }()
+		} else {
+			succeeds(t, w.start(testContext(t)))
+		}
+		deliver := wire.Deliver{Entry: nextOfKind[*wire.Serve](t, p).Entries[0].ID, Head: wire.Marshal(&wire.TaskHead{Type: "a"})}
+		deliver.Items = []wire.DeliverItem{{Task: 1, Attempt: 1}}
+		got(p.Write(frame(wire.FrameKindDeliver, &deliver)))(t)
+		nextOfKind[*wire.Report](t, p)
+		if drained {
+			got(p.Write(frame(wire.FrameKindSignals, &wire.Signals{Items: []wire.SignalItem{{Signal: wire.SignalDrain}}})))(t)
+		} else {
+			c.mu.Lock()
+			c.config.Timeout = time.Millisecond
+			c.mu.Unlock()
+			go func() { stopped <- w.Stop(context.Background()) }()
+		}
+		same(t, errors.Is(receive(t, stopped), ErrTimeout), true)
+		_ = p.Close()
+	}
 }
 
 func TestARedirectLeadsToTheLeader(t *testing.T) {

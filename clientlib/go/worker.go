@@ -70,7 +70,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	}
 	w.c.mu.Lock()
 	w.leave(nil)
-	for !w.idle() && ctx.Err() == nil && w.err == nil && !w.cancelled {
+	for w.goroutines > 0 && ctx.Err() == nil && w.err == nil && !w.cancelled {
 		w.c.nextChange(ctx)
 	}
 	w.c.mu.Unlock()
@@ -126,6 +126,9 @@ func (w *Worker) Done() <-chan struct{} { return w.left }
 // When ctx ends, it cancels their contexts. A task whose handler then returns an error goes back to its queue without losing an
 // attempt. After 5 more seconds, Stop returns the remaining tasks to their queue too, and returns an error.
 //
+// If ctx has no deadline, the broker gets the client's Timeout and those 5 seconds to acknowledge the outcomes, counted from the end
+// of the last handler. If it does not, Stop returns ErrTimeout, and those tasks may run again.
+//
 // A handler cannot wait for its own worker. With a handler's context, Stop only begins the stop, and returns ErrWrongState.
 func (w *Worker) Stop(ctx context.Context) error {
 	job := JobFrom(ctx)
@@ -162,6 +165,11 @@ func (w *Worker) stop(ctx context.Context) error {
 }
 
 func (w *Worker) waitForIdle(ctx context.Context) bool {
+	for w.goroutines > 0 && ctx.Err() == nil {
+		w.c.nextChange(ctx)
+	}
+	ctx, cancel := w.c.withTimeout(ctx) // the rest depends on the broker
+	defer cancel()
 	for !w.idle() && ctx.Err() == nil {
 		w.c.nextChange(ctx)
 	}
