@@ -88,6 +88,20 @@ def a_single_quick_task_is_one_report_whose_acknowledgement_may_be_late(scratch:
         equal(sent(), [start, "Ping", complete, "Ping"], "the frames of a stop")
 
 
+def a_stop_logs_the_outcomes_that_are_not_acknowledged(scratch: pathlib.Path) -> None:
+    broker, gate = Broker(scratch / "data"), threading.Event()
+    with app_on(broker.url) as app, mock.patch.object(logging.getLogger("hillock"), "warning") as warning:
+        step = app.register(lambda: gate.wait(WAIT_S), name="step")
+        with app:
+            task = step.submit()
+            worker = step._shared.wait(lambda client: asyncio.sleep(0, client._worker))
+            wait_until(lambda: row(broker, task)["state"] == "started", "the task runs")
+            broker.kill_group()
+            gate.set()
+            wait_until(lambda: worker.kept, "the task has its result")
+        contains(str([call.args[0] % call.args[1:] for call in warning.call_args_list]), "has not acknowledged 1 of")
+
+
 def a_slow_task_in_a_batch_holds_up_nothing(scratch: pathlib.Path) -> None:
     """Its Start and the results before it are sent, a cancelled task behind it never runs, and a stop gives back the rest."""
     broker, ran, gate = Broker(scratch / "data"), [], threading.Event()
@@ -320,7 +334,7 @@ def map_takes_blobs_and_withdraws_what_is_not_confirmed(scratch: pathlib.Path) -
 main([the_checksum_of_long_data_is_folded, quick_tasks_run_in_batches_without_a_prefetch, a_slow_task_in_a_batch_holds_up_nothing,
       a_task_in_a_batch_starts_before_it_extends_or_waits, an_automatic_prefetch_goes_back_behind_a_slow_task,
       a_task_that_crashes_its_worker_in_a_batch_is_charged_alone, a_single_quick_task_is_one_report_whose_acknowledgement_may_be_late,
-      coroutines_beside_one_that_crashes_are_charged_once_at_most,
+      coroutines_beside_one_that_crashes_are_charged_once_at_most, a_stop_logs_the_outcomes_that_are_not_acknowledged,
       a_stuck_thread_is_logged_and_gives_up_its_slot, tasks_that_wait_for_their_own_function_do_not_deadlock,
       a_call_of_another_function_keeps_the_slot,
       a_slot_is_lent_for_another_worker_only_after_a_stall, map_takes_blobs_and_withdraws_what_is_not_confirmed])

@@ -82,6 +82,9 @@ class Worker(Part):
                 mine &= self.jobs.keys() | {ref for ref, _, _ in self.kept}
         finally:
             self.withdrawals -= 1
+        if (unacknowledged := mine - self.jobs.keys()) and (grace > 0 or not self.link.connection):
+            log.warning("the worker of %s has stopped, but the broker has not acknowledged %d of this client's outcomes; "
+                        "those tasks may run again", entry.declared["service"], len(unacknowledged))
         for job in [job for job in self.jobs.values() if job._entry is entry]:
             if job._running or (job._begun and is_async(entry.handler)):
                 abandon_coroutine(job)
