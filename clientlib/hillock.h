@@ -446,6 +446,8 @@ HLK_API void hlk_allow_late_acks(struct hlk *c, bool allow);
 
 /* A whole worker from one function: serves options->type or queue until hlk_stop, `count` tasks (0 = no limit) or a final error, and
  * finishes the running task before it returns. Tasks that wait behind a slow handler are returned to the queue after hlk_stop.
+ * It then waits up to the client's timeout for the broker to acknowledge the results. A result that is not acknowledged does not change
+ * the return value, and its task may run again. Use hlk_on_settled to learn which results the broker has stored.
  *
  * A handler may block as long as it likes. After 5 to 10 ms a library thread takes over the session of this client and of the clients
  * beside it: it reconnects, renews the token, sends results, progress and submissions, and receives signals. Callbacks wait until the
