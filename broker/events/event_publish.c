@@ -69,7 +69,7 @@ static struct subscription *publish_fan_out(struct events *e, struct publish *p)
 			if (!wants(r->at[i], p))
 				continue;
 			p->receivers++;
-			p->rejected += subscription_push(r->at[i], p->batch, p->done, count);
+			p->rejected += subscription_push(r->at[i], p->batch, p->done, count, r->at[i]->overflow == OVERFLOW_BLOCK);
 		}
 		p->done += count;
 	}

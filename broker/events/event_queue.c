@@ -5,6 +5,7 @@
  * 1. matched = delivered + dropped + queued, at any time.
  * 2. Events leave in the order in which they came: nothing goes to the connection past a queue that is not empty.
  * 3. A queue is bounded in events and in bytes; one event is taken by an empty queue whatever its size, while its tenant has room.
+ *    With Block, an empty queue may take one whole batch.
  * 4. The bytes of a batch live while a slice names it, and are shared by all of them. */
 #include "event_queue.h"
 
@@ -248,7 +249,7 @@ uint32_t subscription_room(const struct subscription *x, const struct batch *b)
 	return (uint32_t)MIN_OF(direct + MIN_OF(UINT64_MAX - direct, queue), (uint64_t)UINT32_MAX);
 }
 
-uint32_t subscription_push(struct subscription *x, struct batch *b, uint32_t first, uint32_t count)
+uint32_t subscription_push(struct subscription *x, struct batch *b, uint32_t first, uint32_t count, bool promised)
 {
 	size_t each = bytes_each(b);
 	x->matched += count;
@@ -271,8 +272,8 @@ uint32_t subscription_push(struct subscription *x, struct batch *b, uint32_t fir
 		drop(x, front(x)->count);
 		pop(x, front(x)->count);
 	}
-	bool room = x->overflow == OVERFLOW_BLOCK || queues_have_room(x->peer); /* Block was asked before, and loses nothing */
-	uint32_t fits = room ? MIN_OF(room_for(x, each), count) : 0, lost = count - fits;
+	bool room = x->overflow == OVERFLOW_BLOCK || queues_have_room(x->peer);
+	uint32_t fits = promised ? count : room ? MIN_OF(room_for(x, each), count) : 0, lost = count - fits;
 	if (lost > 0)
 		drop(x, lost);
 	if (x->overflow == OVERFLOW_DROP_OLDEST)

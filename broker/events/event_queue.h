@@ -8,8 +8,9 @@ struct batch *batch_new(struct events *e, const struct msg_events *m, const stru
 void batch_unref(struct batch *b);
 /* How many more events a subscription with Block takes now. */
 uint32_t subscription_room(const struct subscription *x, const struct batch *b);
-/* Hands over `count` events of the batch; what does not fit is dropped as its policy says. Returns how many it rejected. */
-uint32_t subscription_push(struct subscription *x, struct batch *b, uint32_t first, uint32_t count);
+/* Hands over `count` events of the batch; what does not fit is dropped as its policy says. Returns how many it rejected.
+ * `promised`: subscription_room has allowed them. They are then kept, even if other subscriptions have filled the connection since. */
+uint32_t subscription_push(struct subscription *x, struct batch *b, uint32_t first, uint32_t count, bool promised);
 /* The same beyond all bounds: retained values. */
 void subscription_push_retained(struct subscription *x, struct batch *b);
 /* A frame that was made before. */

@@ -43,7 +43,7 @@ static void publish(struct shard *s, const char *type, struct span payload)
 	struct batch *b = encode(s->events, span_of(r->text + r->vnet_size, r->type_size), payload);
 	for (uint32_t i = 0; i < r->count; i++)
 		if (r->at[i]->fingerprint == 0)
-			(void)subscription_push(r->at[i], b, 0, 1);
+			(void)subscription_push(r->at[i], b, 0, 1, false);
 	batch_unref(b);
 }
 

@@ -248,6 +248,30 @@ static void block_holds_the_confirm_and_nobody_else(void **state)
 	client_free(&c);
 }
 
+/* Each subscription has room when it is asked. The events of the first then fill the connection that they share. */
+static void block_drops_nothing_when_a_connection_fills_up_during_one_publish(void **state)
+{
+	struct client a, b;
+	struct world *w = *state;
+	world_close(w);
+	world_init(w);
+	w->config.out_buffer_soft = 1024;
+	world_open(w);
+	client_open(&a, w, 1);
+	client_open(&b, w, 2);
+	for (uint32_t id = 1; id <= 3; id++)
+		subscribe(&a, (struct msg_subscribe){ .subscription = id, .pattern = span_str("t"), .queue_max = 8, .unlimited = true,
+						      .overflow = OVERFLOW_BLOCK });
+	publish(&b, (struct pub){ .type = "t", .number = 1, .count = 200 });
+	publish(&b, (struct pub){ .type = "t", .number = 2, .count = 200 });
+	const struct got got = drain(&a);
+	assert_int_equal(got.events, 1200);
+	assert_false(got.counted);
+	assert_int_equal(drain(&b).published, 2);
+	client_free(&a);
+	client_free(&b);
+}
+
 static void a_blocked_publisher_goes_on_when_the_subscriber_ends(void **state)
 {
 	struct client a, b;
@@ -568,6 +592,7 @@ int main(void)
 		TEST(the_answer_to_a_repeat_does_not_overtake_what_it_repeats),
 		TEST(a_crowd_of_subscribers_shares_the_buffers_and_loses_nothing),
 		TEST(last_values_for_many_subscriptions_stay_within_memory),
+		TEST(block_drops_nothing_when_a_connection_fills_up_during_one_publish),
 		TEST(one_id_in_two_vnets_is_two_events),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
