@@ -591,7 +591,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	if (s->config.memory_cap > 0)
 		conn_account(c); /* for conns_are_pressed */
 	hold_delivered(c);
-	s->counters.delivered_total += count;
+	s->counters.delivered_total += terms.never ? 0 : count; /* once.c counts those when it sends them */
 	s->counters.deliver_frames_total++;
 	*sent_bytes += bytes;
 	return true;
