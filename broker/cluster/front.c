@@ -121,7 +121,8 @@ static bool goes_direct(const struct node *n, const struct request *r, const str
 
 static bool may_relay(const struct node *n, const struct conn *c, const struct node_link *leader)
 {
-	return (!leader || leader->state.flags & NODE_RELAYS) && !n->config.redirects && !conn_relayed_in(c) && !barred(n) && !n->removed;
+	return (!leader || leader->state.flags & NODE_RELAYS) && !n->config.redirects && !conn_relayed_in(c) && !barred(n) && !n->removed &&
+	       !n->stopping;
 }
 
 /* The leader sends entries on the bulk link that it opened, so the other one is preferred. NULL: there is none now. */

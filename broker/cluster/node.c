@@ -169,11 +169,26 @@ static void run_transfer(struct node *n)
 
 void node_stop(struct node *n)
 {
+	if (!n->stopping && n->relay.conns_out > 0) {
+		n->drain_until_ms = io_now_ns(n->io) / 1000000 + n->shard->config.stop_ms;
+		n->io->v->stop_listening(n->io);
+		relay_drain(&n->relay);
+	}
 	n->stopping = n->more = true;
 	if (n->shard && n->shard->leads && n->transfer.stage == TRANSFER_NONE) {
 		n->transfer.stage = TRANSFER_WANTED;
 		n->transfer.target = roster_transfer_target(n, "");
 	}
+}
+
+static bool is_draining(const struct node *n)
+{
+	if (n->now_ms >= n->drain_until_ms || !n->shard)
+		return false;
+	bool busy = n->relay.conns_out > 0;
+	for (const struct conn *c = n->shard->conns.first; c && !busy; c = c->next)
+		busy = c->closing && !c->gone;
+	return busy;
 }
 
 bool node_stopped(const struct node *n) { return n->stopped; }
@@ -234,7 +249,7 @@ void node_turn_until(struct node *n, uint64_t until_ns)
 	n->more = relay_run(&n->relay) || n->more;
 	links_write(&n->links);
 	if (n->stopping)
-		n->stopped = n->transfer.stage == TRANSFER_NONE || n->reopen || n->standing.over;
+		n->stopped = (n->transfer.stage == TRANSFER_NONE && !is_draining(n)) || n->reopen || n->standing.over;
 	else if (n->reopen || n->standing.over)
 		reopen(n);
 	ENSURE(n->log == (n->shard ? n->shard->log : NULL));

@@ -47,6 +47,6 @@ void node_turn_until(struct node *n, uint64_t until_ns);
 static inline void node_turn(struct node *n) { node_turn_until(n, UINT64_MAX); }
 /* Returns a static text that explains why this node is not ready for clients, or NULL if it is ready. */
 const char *node_unready(const struct node *n);
-void node_stop(struct node *n); /* A leader first transfers the leadership. */
+void node_stop(struct node *n); /* A leader first transfers the leadership, and a follower drains its relayed clients. */
 bool node_stopped(const struct node *n);
 void node_close(struct node *n);

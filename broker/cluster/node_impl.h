@@ -149,6 +149,7 @@ struct node {
 	bool more;                     /* There is work left, so the next turn must not wait for I/O. */
 	bool reopen;                   /* The store is closed and opened again at the end of this turn. */
 	bool stopping, stopped;        /* node_stop was called, and has finished. `stopped` implies `stopping`. */
+	uint64_t drain_until_ms;       /* A follower that is stopping waits until then for its relayed clients; 0 if it had none. */
 	bool clock_off;                /* This wall clock disagrees with most others, so the node campaigns only as a last resort. */
 	bool removed;                  /* The last leader that it heard from does not list it as a member. */
 	/* The leadership transfer: its stage, the transfer target (0: any voter), and the deadline of that stage. */

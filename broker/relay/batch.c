@@ -27,7 +27,7 @@ static const char *check(const struct relay_item *item)
 	const struct relay_range *range = &item->with.range;
 	if ((item->stream == 0) != (item->op == RELAY_FORGET))
 		return "an item has an invalid stream number";
-	if (item->bytes.len > (item->op == RELAY_END || item->op == RELAY_FORGET ? 0u : RELAY_PIECE_BYTES))
+	if (item->bytes.len > (item->op == RELAY_END || item->op == RELAY_FORGET || item->op == RELAY_CLOSE ? 0u : RELAY_PIECE_BYTES))
 		return "an item is too long";
 	if (item->op == RELAY_OPEN && item->with.client.peer_len > item->bytes.len)
 		return "the client's address is longer than its item";

@@ -106,6 +106,9 @@ static void hear(struct relayed *x, const struct relay_item *item)
 		in->client_gone = true;
 		if (!x->paused) /* at once: the client may already be resuming its session */
 			finish(in);
+	} else if (item->op == RELAY_CLOSE) {
+		shard_time(x->conn->s);
+		conn_close(x->conn);
 	} else if (item->op == RELAY_DISTRUST) {
 		distrust(x->conn, item->bytes);
 	} else if (item->bytes.len > 0 && !in->closing) {

@@ -173,7 +173,7 @@ static const char *hear_item(struct relay *r, struct relay_link *via, const stru
 		return "a range is outside the event cache";
 	if (!x) /* this end has closed it, and the item was already under way */
 		return NULL;
-	if (x->end->outgoing ? item->op == RELAY_DISTRUST : item->op == RELAY_STORE || item->op == RELAY_REPEAT)
+	if (x->end->outgoing ? item->op == RELAY_DISTRUST || item->op == RELAY_CLOSE : item->op == RELAY_STORE || item->op == RELAY_REPEAT)
 		return "an item comes from the wrong end of its stream";
 	x->received += relay_item_carries(item);
 	if (x->end->outgoing && x->received > x->granted) /* a follower may exceed it, with the last bytes of a client that has closed */
@@ -237,6 +237,15 @@ static void stop_on(struct relay *r, const struct node_link *l, bool outgoing_on
 	}
 	for (struct chain_node *at = r->used.first; at; at = at->next)
 		send_batch(r, CONTAINER_OF(at, struct relay_link, listed));
+}
+
+void relay_drain(struct relay *r)
+{
+	for (struct chain_node *at = r->all.first; at; at = at->next) {
+		struct relayed *x = CONTAINER_OF(at, struct relayed, listed);
+		if (x->end->outgoing && x->conn) /* a client that has gone may have left its last reports */
+			relayed_say(x, (struct relay_item){ .op = RELAY_CLOSE });
+	}
 }
 
 void relay_end_outgoing(struct relay *r, struct node_link *l) { stop_on(r, l, true); }

@@ -39,6 +39,8 @@ void relay_hear(struct relay *r, struct node_link *l, const struct node_msg *m);
 /* Moves what credit and links allow. Call it once per turn, before links_write. Returns true if another turn is needed. */
 bool relay_run(struct relay *r);
 
+/* Asks the leader to close the connections of this node's clients, so that they still get everything that it has sent. */
+void relay_drain(struct relay *r);
 /* Closes the connections of this node's clients that are relayed over `l`. */
 void relay_end_outgoing(struct relay *r, struct node_link *l);
 /* Ends all connections on `l`, which is about to be freed. */

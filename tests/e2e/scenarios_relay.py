@@ -12,7 +12,7 @@ import signal
 import socket
 import subprocess
 
-from broker import BUILD, HILLOCK, Process, Skip, contains, equal, main, wait_until
+from broker import BUILD, HILLOCK, WAIT_S, Process, Skip, contains, equal, main, wait_until
 from cluster import Cluster
 from rules import Client, code, spec
 from wire import Closed, crc32c
@@ -126,5 +126,27 @@ def an_event_crosses_to_a_follower_once(scratch: pathlib.Path) -> None:
     cluster.end("abc", signal.SIGTERM)
 
 
+def a_follower_that_stops_passes_on_what_the_leader_has_delivered(scratch: pathlib.Path) -> None:
+    """An at-most-once task that does not reach its worker ends as lost."""
+    payload = os.urandom(40_000)  # more than the first credit of a relayed connection
+    cluster = Cluster(scratch, cluster_advertise='"none"', stop_timeout="1h", **STEADY).start()
+    leader = cluster.whole()
+    name = cluster.names.replace(leader, "")[0]
+    follower = cluster.nodes[name]
+    with client(cluster, name) as worker, client(cluster, leader) as producer:
+        worker.work("t.Once")
+        follower.process.send_signal(signal.SIGSTOP)
+        producer.put("t.Once", payload=payload, redelivery=1)
+        wait_until(lambda: producer.round_trip()["delivered_total"] == 1, "the leader has sent the task")
+        follower.process.send_signal(signal.SIGTERM)
+        follower.process.send_signal(signal.SIGCONT)
+        equal(worker.task()["payload"] == payload, True, "the task arrives")
+        equal(producer.round_trip()["delivered_total"], 1, "it is counted once")
+        while worker.socket.recv(4096):
+            pass
+    equal(follower.process.wait(WAIT_S), 0, "the follower does not wait for stop_timeout")
+
+
 if __name__ == "__main__":
-    main([the_leader_sees_the_certificate_user_and_address_of_a_relayed_client, an_event_crosses_to_a_follower_once])
+    main([the_leader_sees_the_certificate_user_and_address_of_a_relayed_client, an_event_crosses_to_a_follower_once,
+          a_follower_that_stops_passes_on_what_the_leader_has_delivered])

@@ -183,6 +183,7 @@ static void invalid_batches_end_the_link(void **state)
 		{ true, { .stream = 5, .op = RELAY_OPEN, .with.client.peer_len = 1 }, 0, "longer than its item" },
 		{ true, { 3, 0, RELAY_STORE, { { 0, 8 } }, { zeros, 8 } }, 0, "wrong end" },
 		{ false, { .stream = 3, .op = RELAY_DISTRUST }, 0, "wrong end" },
+		{ false, { .stream = 3, .op = RELAY_CLOSE }, 0, "wrong end" },
 		{ false, { 3, 0, RELAY_STORE, { { 0, 9 } }, { zeros, 8 } }, 0, "invalid range" },
 		{ false, { 3, 0, RELAY_STORE, { { 1, 8 } }, { zeros, 8 } }, 0, "outside the event cache" },
 		{ false, { 3, 0, RELAY_REPEAT, { { 0, 1 } }, { zeros, 0 } }, 0, "outside the event cache" },
