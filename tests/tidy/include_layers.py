@@ -78,10 +78,11 @@ def symbols(build: pathlib.Path) -> None:
     objects: dict[str, tuple[str, tuple[str, str]]] = {}
     for folder in FOLDERS:
         for path in sorted((build / folder).rglob("*.o")):
-            parts = path.relative_to(build / folder).parts
-            if parts[0] != "CMakeFiles" or len(parts) != 4 or parts[2] == "examples" or not (tidy.ROOT / folder / parts[2] / path.stem).exists():
-                continue
-            objects[str(path)] = f"{folder}/{parts[2]}/{path.stem}", (folder, parts[2])
+            # FOLDER/CMakeFiles/TARGET.dir/ROOM/.../NAME.c.o. A build directory may still hold the objects of deleted sources.
+            parts = path.relative_to(build / folder).with_suffix("").parts
+            source_file = pathlib.PurePath(folder, *parts[2:])
+            if parts[0] == "CMakeFiles" and len(parts) >= 4 and parts[2] != "examples" and (tidy.ROOT / source_file).exists():
+                objects[str(path)] = str(source_file), room_of(source_file)
     listed = subprocess.run(["nm", "-A", *objects], capture_output=True, text=True, check=True).stdout
     for line in listed.splitlines():
         name, rest = line.split(":", 1)
