@@ -1,5 +1,5 @@
 find_library(JANSSON jansson REQUIRED)
-file(GLOB sources CONFIGURE_DEPENDS cmd/*.c definitions/*.c bench/bench_*.c bench/hist.c)
+file(GLOB sources CONFIGURE_DEPENDS cmd/*.c cmd/*/*.c definitions/*.c bench/bench_*.c bench/hist.c)
 add_library(hillock_commands OBJECT ${sources})
 target_link_libraries(hillock_commands PUBLIC hillock_json_schema Threads::Threads ${CLIENT_TLS_LIBRARIES} ${JANSSON} m)
 # Of objects, not of the archive: the commands also use what wire/ keeps inside.

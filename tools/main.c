@@ -13,8 +13,8 @@
 #include "cmd/commands.h"
 #include "cmd/contexts.h"
 #include "cmd/find.h"
-#include "cmd/outlet.h"
-#include "cmd/say.h"
+#include "tools/cmd/output/outlet.h"
+#include "tools/cmd/output/say.h"
 #include "gateway/gateway.h"
 
 const struct option cli_global_options[] = {

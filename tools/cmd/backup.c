@@ -11,7 +11,7 @@
  *  5. Blobs come behind the log that names them, and the identity last: its format is known to whoever knows the records.
  *  6. The copy is checked, because a node can lack blobs or have damage that it has yet to repair.
  * At rest the broker's own lock is held. The manifest comes last and ends with the number of files: without it, it is no backup. */
-#include "copy.h"
+#include "tools/cmd/backup/copy.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -21,7 +21,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "copy_check.h"
+#include "tools/cmd/backup/copy_check.h"
 #include "wire/base/pin.h"
 
 enum { DEPTH_MAX = 8, LATE_BLOB_LOOKS = 100, LOOK_US = 50000 };

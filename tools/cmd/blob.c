@@ -6,7 +6,7 @@
 
 #include "input.h"
 #include "progress.h"
-#include "rows.h"
+#include "tools/cmd/output/rows.h"
 #include "served.h"
 
 static int digest_read(const struct cli *cli, uint32_t index, uint8_t out[HLK_DIGEST_BYTES])

@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "progress.h"
-#include "say.h"
+#include "tools/cmd/output/say.h"
 #include "served.h"
 
 _Thread_local struct served *served;

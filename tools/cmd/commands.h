@@ -2,7 +2,7 @@
 #pragma once
 
 #include "cli.h"
-#include "queue_flow.h"
+#include "tools/cmd/queue/queue_flow.h"
 
 #define COMMAND(name, noun, word, ...) extern const struct command noun##_##word##_command; /* verb_commands.c */
 #include "wire/msg/verbs.def"

@@ -1,9 +1,9 @@
 /* tools/cmd/dlq.c: `hillock dlq`: the dead letters of the queues: look, put back, drop. */
 #include "commands.h"
-#include "filter.h"
-#include "rows.h"
+#include "tools/cmd/task/filter.h"
+#include "tools/cmd/output/rows.h"
 #include "served.h"
-#include "task_edit.h"
+#include "tools/cmd/task/task_edit.h"
 
 static const struct option ls_options[] = {
 	FILTER_OPTIONS,

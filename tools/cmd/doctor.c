@@ -12,9 +12,9 @@
 #include <time.h>
 
 #include "cluster.h"
-#include "doctor_queues.h"
+#include "tools/cmd/queue/doctor_queues.h"
 #include "served.h"
-#include "suspended.h"
+#include "tools/cmd/work/suspended.h"
 
 enum { FIGURES_MAX = 512, SKEW_MS = 5000, EXPIRY_DAYS = 14, DAMAGE_DAYS = 30, LAG_ENTRIES = 5000 };
 

@@ -3,7 +3,7 @@
 
 #include "cli.h"
 #include "lines.h"
-#include "outlet.h"
+#include "tools/cmd/output/outlet.h"
 #include "progress.h"
 #include "refused.h"
 

@@ -2,7 +2,7 @@
  *
  * Data flow: hlk_group_list, hlk_group_show, hlk_group_members -> rows -> output. */
 #include "commands.h"
-#include "rows.h"
+#include "tools/cmd/output/rows.h"
 
 static json_t *group_json(const struct hlk_group_row *row)
 {

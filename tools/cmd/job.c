@@ -15,7 +15,7 @@
 #include <unistd.h>
 
 #include "wire/base/limits.h"
-#include "crew.h"
+#include "tools/cmd/work/crew.h"
 #include "progress.h"
 
 enum { JOB_READS = 256, JOB_LOOK_MS = 50, JOB_STRUCK_MS = 500 };

@@ -12,9 +12,9 @@
 
 #include "clientlib/hillock.h"
 #include "wire/base/span.h"
-#include "guard.h"
-#include "job_batch.h"
-#include "job_events.h"
+#include "tools/cmd/work/guard.h"
+#include "tools/cmd/work/job_batch.h"
+#include "tools/cmd/work/job_events.h"
 #include "job_files.h"
 
 enum { JOB_PIPES = GUARD_FDS, JOB_READ_BYTES = 4096, JOB_RESULT_BYTES = 64 << 20, JOB_TAIL = 1024, JOB_KILL_AFTER_MS = 5000 };

@@ -9,7 +9,7 @@
 #include <errno.h>
 #include <stdarg.h>
 
-#include "outlet.h"
+#include "tools/cmd/output/outlet.h"
 #include "served.h"
 
 void output_init(struct output *out, enum output_format format)

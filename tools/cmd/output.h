@@ -9,7 +9,7 @@
 #include <jansson.h>
 
 #include "wire/base/base.h"
-#include "table.h"
+#include "tools/cmd/output/table.h"
 
 /* With OUTPUT_RAW the command writes a payload itself, and no rows are printed. OUTPUT_ID prints only the "id" of a single object. */
 enum output_format { OUTPUT_TABLE, OUTPUT_JSON, OUTPUT_JSONL, OUTPUT_RAW, OUTPUT_ID };

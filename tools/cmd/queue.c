@@ -1,11 +1,11 @@
 /* tools/cmd/queue.c: `hillock queue`: look at queues, make and change them, stop and empty them. */
 #include "clientlib/client/admin_private.h"
 #include "commands.h"
-#include "queue_flow.h"
-#include "queue_settings.h"
-#include "rows.h"
+#include "tools/cmd/queue/queue_flow.h"
+#include "tools/cmd/queue/queue_settings.h"
+#include "tools/cmd/output/rows.h"
 #include "served.h"
-#include "suspended.h"
+#include "tools/cmd/work/suspended.h"
 
 /* PATTERN=WEIGHT lines, as a list. */
 static json_t *weights_json(const char *lines)

@@ -1,9 +1,9 @@
 /* tools/cmd/redrive.c: redrives that run inside the broker: `hillock dlq redrive --rate`, `dlq jobs`, `dlq stop`. */
 #include "commands.h"
-#include "filter.h"
+#include "tools/cmd/task/filter.h"
 #include "progress.h"
 #include "served.h"
-#include "suspended.h"
+#include "tools/cmd/work/suspended.h"
 
 #include <unistd.h>
 

@@ -5,8 +5,8 @@
 #include "clientlib/client/zone.h"
 #include "input.h"
 #include "served.h"
-#include "suspended.h"
-#include "task_options.h"
+#include "tools/cmd/work/suspended.h"
+#include "tools/cmd/task/task_options.h"
 #include "when.h"
 
 static json_t *schedule_json(const struct hlk_schedule_row *row)

@@ -6,7 +6,7 @@
  * 2. After a signal the entry is withdrawn; what runs is finished, after the grace or a second signal it is ended. */
 #include "commands.h"
 
-#include "crew.h"
+#include "tools/cmd/work/crew.h"
 #include "progress.h"
 #include "refused.h"
 

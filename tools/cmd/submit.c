@@ -10,7 +10,7 @@
 #include "wire/base/limits.h"
 #include "wire/base/span.h"
 #include "feed.h"
-#include "inherit.h"
+#include "tools/cmd/work/inherit.h"
 #include "input.h"
 #include "message.h"
 

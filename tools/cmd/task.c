@@ -3,13 +3,13 @@
  * Also owns how a task looks in every listing (queue peek and dlq use the same row). */
 #include "commands.h"
 
-#include "filter.h"
+#include "tools/cmd/task/filter.h"
 #include "input.h"
 #include "moment.h"
-#include "rows.h"
+#include "tools/cmd/output/rows.h"
 #include "served.h"
-#include "task_edit.h"
-#include "task_options.h"
+#include "tools/cmd/task/task_edit.h"
+#include "tools/cmd/task/task_options.h"
 #include "wire/msg/failure_text.h"
 
 /* Of the beginning of something longer: up to where its last character begins. */

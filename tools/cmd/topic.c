@@ -1,7 +1,7 @@
 /* tools/cmd/topic.c: `hillock queue bind | unbind` and `hillock subscription add | ls | rm`: which types go to which queue. */
 #include "commands.h"
 #include "served.h"
-#include "suspended.h"
+#include "tools/cmd/work/suspended.h"
 
 static void topic_row(const struct hlk_topic_row *row, void *ctx)
 {

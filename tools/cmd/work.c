@@ -14,7 +14,7 @@
 
 #include <sys/wait.h>
 
-#include "crew.h"
+#include "tools/cmd/work/crew.h"
 #include "progress.h"
 #include "refused.h"
 #include "wire/base/limits.h"

@@ -9,7 +9,7 @@
 #include "execute.h"
 #include "file.h"
 #include "report.h"
-#include "tools/cmd/outlet.h"
+#include "tools/cmd/output/outlet.h"
 
 /* CLI_OK or CLI_USAGE. *vnet is NULL for the whole broker. */
 static int selected_vnet(const struct cli *cli, const char **vnet)

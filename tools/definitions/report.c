@@ -1,7 +1,7 @@
 /* tools/definitions/report.c: see report.h. Values are printed as ASCII JSON, so no name can control the terminal. */
 #include "report.h"
 
-#include "tools/cmd/outlet.h"
+#include "tools/cmd/output/outlet.h"
 
 enum action { ACTION_CREATE, ACTION_UPDATE, ACTION_REMOVE, ACTIONS };
 enum status { STATUS_PLANNED, STATUS_APPLIED, STATUS_PARTLY, STATUS_FAILED, STATUS_UNKNOWN, STATUS_NOT_APPLIED, STATUSES };

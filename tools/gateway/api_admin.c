@@ -3,7 +3,7 @@
  * A command that is named here must keep to tools/cmd/served.h, and `takes` names no option that is a file. */
 #include "desk.h"
 #include "tools/cmd/commands.h"
-#include "tools/cmd/filter.h"
+#include "tools/cmd/task/filter.h"
 #include "wire/base/queue_settings.h"
 
 #define OWN(...) .options = (const struct option[]){ __VA_ARGS__, { 0 } }

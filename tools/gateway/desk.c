@@ -14,7 +14,7 @@
 #include "clientlib/client/link.h"
 #include "clients.h"
 #include "guard.h"
-#include "tools/cmd/say.h"
+#include "tools/cmd/output/say.h"
 #include "wire/base/libc.h"
 #include "wire/base/map64.h"
 

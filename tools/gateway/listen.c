@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "guard.h"
-#include "tools/cmd/say.h"
+#include "tools/cmd/output/say.h"
 #include "tunnel.h"
 
 enum { ACCEPTS = 16, REST_MS = 100, DRAIN_MS = 5000, DRAIN_LOOK_MS = 10, RENEWAL_LOOK_MS = 1000 };

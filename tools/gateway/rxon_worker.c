@@ -6,7 +6,7 @@
  *    time between. A registration misses all: the worker may have started anew. */
 #include "guard.h"
 #include "rxon.h"
-#include "tools/cmd/say.h"
+#include "tools/cmd/output/say.h"
 
 static int64_t doubt_ms(const struct rxon_worker *w) { return w->g->rxon->silence_ms / 6; }
 

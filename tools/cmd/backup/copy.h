@@ -1,0 +1,35 @@
+/* tools/cmd/backup/copy.h: files copied with their digests, owners and modes, for `hillock backup` and `hillock restore`. */
+#pragma once
+
+#include <limits.h>
+#include <sys/stat.h>
+
+#include "wire/base/sha256.h"
+#include "tools/cmd/commands.h"
+#include "tools/cmd/progress.h"
+
+struct copying {
+	const char *from, *to;
+	FILE *manifest;              /* backup: written; restore: read */
+	uint8_t *room;
+	uint64_t files, bytes;
+	const struct stat *owner;    /* restore: of a directory that was there, who gets all of it; NULL: whose it was */
+	bool disowned;               /* it was said that owners cannot be kept */
+	bool live;                   /* a broker uses `from` meanwhile: what is gone was not needed */
+	struct progress progress;
+};
+
+void copy_begin(struct copying *c);
+void copy_end(struct copying *c);
+/* False after a message about `path` and errno. */
+bool copy_failed(const char *path, const char *what);
+/* DIR/NAME. False after a message. */
+bool copy_join(char out[PATH_MAX], const char *dir, const char *name);
+/* A directory's names are durable only when it is synced, too. */
+bool copy_sync_dir(const char *path);
+/* Makes `to` as `from` is; one that is there already stays as it is. */
+bool copy_dir(struct copying *c, const char *from, const char *to);
+/* One file, synced. With c->live *size is UINT64_MAX where it was gone. `grows`: a segment that the broker is writing to. */
+bool copy_file(struct copying *c, const char *name, bool grows, uint8_t digest[SHA256_BYTES], uint64_t *size);
+bool copy_is_empty(const char *path);
+void copy_result(struct cli *cli, const struct copying *c);

@@ -1,0 +1,366 @@
+/* tools/cmd/task/task_edit.c: `hillock task move`, `task rerun`, `task erase`, `dlq rm`, and `dlq purge` with filters.
+ *
+ * Data flow: arguments or filters -> ids -> confirmation -> the broker, a page at a time -> counts.
+ *
+ * The broker gets only ids. So a command changes exactly the tasks that it has counted, whichever release the broker is.
+ * Only an erasure in a cluster also sends its filters, for the tasks that the leader's history lacks. */
+#include "task_edit.h"
+
+#include "clientlib/client/erase_rest.h"
+#include "tools/cmd/commands.h"
+#include "filter.h"
+#include "tools/cmd/input.h"
+#include "tools/cmd/served.h"
+
+enum { REFUSALS_SHOWN = 10 };
+
+#define CONFIRM_OPTIONS                                                                                  \
+	{ "yes", OPTION_FLAG, 'y', NULL, NULL, 0, 0, "Do not ask for confirmation" },                    \
+	{ "dry-run", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Print what would be done, and change nothing" }
+
+struct edit {
+	struct cli *cli;
+	const char *verb, *key; /* "move", "moved" */
+	const char *target;     /* of a move */
+	enum hlk_deed deed;     /* of the others */
+	struct buf ids;         /* uint64_t */
+	struct hlk_task_filter filter;
+	bool sends_filter;      /* so that other nodes erase what only they have */
+	bool clustered;         /* and there are known to be other nodes */
+	uint64_t done, refused, new_task;
+	int code;               /* of the first refusal */
+	char text[256];
+};
+
+static uint64_t *ids_of(const struct edit *x) { return (uint64_t *)(void *)x->ids.data; }
+static size_t count_of(const struct edit *x) { return x->ids.len / sizeof(uint64_t); }
+
+/* ---- which tasks ---- */
+
+bool task_filter_given(const struct cli *cli)
+{
+	static const struct option filters[] = { FILTER_OPTIONS };
+	for (size_t i = 0; i < COUNT_OF(filters); i++)
+		if (args_given(&cli->args, filters[i].name))
+			return true;
+	return false;
+}
+
+static int by_number(const void *a, const void *b)
+{
+	const uint64_t *x = a, *y = b;
+	return *x < *y ? -1 : *x > *y;
+}
+
+/* Ascending and without repeats, so that moved tasks keep their order. */
+static void ids_sort(struct edit *x)
+{
+	uint64_t *ids = ids_of(x);
+	size_t kept = 0;
+	if (!ids)
+		return;
+	qsort(ids, count_of(x), sizeof *ids, by_number);
+	for (size_t i = 0; i < count_of(x); i++)
+		if (kept == 0 || ids[kept - 1] != ids[i])
+			ids[kept++] = ids[i];
+	x->ids.len = kept * sizeof *ids;
+}
+
+static int select_named(struct edit *x)
+{
+	struct args *args = &x->cli->args;
+	int code = cli_spread(x->cli, "id", &args->plain, &args->plain_count);
+	for (uint32_t i = 0; i < args->plain_count && code == CLI_OK; i++) {
+		uint64_t task = 0;
+		code = cli_task_id(x->cli, i, &task);
+		buf_append(&x->ids, &task, sizeof task);
+	}
+	ids_sort(x);
+	return code == CLI_OK ? cli_connect(x->cli) : code;
+}
+
+static void select_row(const struct hlk_task_row *row, void *ctx)
+{
+	struct edit *x = ctx;
+	bool moved = row->replaced_by && !row->type[0];
+	bool wanted = x->deed == HLK_DEED_ERASE ? !row->erased && !moved : !row->archived && !(x->target && strcmp(row->queue, x->target) == 0);
+	if (wanted)
+		buf_append(&x->ids, &row->task, sizeof row->task);
+}
+
+/* `states` ends with NULL, and "" is any state. A task that changes its state meanwhile is found if it moves to a later one. */
+static int select_matching(struct edit *x, const char *queue, const char *const *states)
+{
+	struct hlk_task_filter filter = { .queue = queue };
+	int code = filter_read(x->cli, &filter);
+	if (code != CLI_OK || (code = cli_connect(x->cli)) != CLI_OK)
+		return code;
+	x->filter = filter; /* with the times that an age such as 2h meant for the search */
+	for (; *states && code == HLK_OK; states++) {
+		uint64_t cursor = 0;
+		filter.state = *states;
+		do
+			code = hlk_task_find(x->cli->client, &filter, 1000, &cursor, select_row, x);
+		while (code == HLK_OK && cursor != 0);
+	}
+	ids_sort(x);
+	return code == HLK_OK ? CLI_OK : cli_failed(x->cli, code, "tasks%s%s", queue ? " of queue " : "", queue ? queue : "");
+}
+
+/* For a command that takes either ids, or --queue, --state and the filters. */
+static int select_tasks(struct edit *x, const char *const *states)
+{
+	const struct args *args = &x->cli->args;
+	const char *queue = args_text(args, "queue"), *const state[] = { args_text(args, "state"), NULL };
+	if ((args->plain_count > 0) == (queue || state[0] || task_filter_given(x->cli)))
+		return cli_usage(x->cli, "select the tasks either by their ids, or with --queue, --state and the filters");
+	return args->plain_count > 0 ? select_named(x) : select_matching(x, queue, state[0] ? state : states);
+}
+
+/* ---- the change ---- */
+
+static void edit_row(const struct hlk_deed_row *row, void *ctx)
+{
+	struct edit *x = ctx;
+	char task[32];
+	x->done += row->code == HLK_OK;
+	x->new_task = row->new_task;
+	if (row->code == HLK_OK)
+		return;
+	if (x->refused++ == 0) {
+		x->code = row->code;
+		(void)snprintf(x->text, sizeof x->text, "%s", row->text);
+	}
+	(void)snprintf(task, sizeof task, "task %llu", (unsigned long long)row->task);
+	if (x->refused <= REFUSALS_SHOWN && !served)
+		cli_report(row->task ? task : "", row->text, row->code);
+}
+
+static int print_counts(const struct edit *x)
+{
+	const struct column fields[] = { { x->key, x->key, COLUMN_NUMBER }, { "refused", "refused", COLUMN_NUMBER },
+					 { "id", "new id", COLUMN_NUMBER } };
+	if (served && x->refused > 0 && x->done == 0) {
+		served_fails(x->code);
+		cli_report("", x->text, x->code);
+	}
+	if (x->refused > REFUSALS_SHOWN && !served)
+		cli_say("%llu more tasks were refused", (unsigned long long)x->refused - REFUSALS_SHOWN);
+	json_t *object = json_object();
+	cli_set(object, x->key, cli_integer(x->done));
+	cli_set(object, "refused", cli_integer(x->refused));
+	if (count_of(x) == 1 && x->new_task)
+		cli_set(object, "id", cli_integer(x->new_task));
+	output_one(&x->cli->out, fields, COUNT_OF(fields), object);
+	return x->refused == 0 ? CLI_OK : x->done > 0 ? CLI_PARTIAL : cli_exit_of(x->code);
+}
+
+/* A lack of permission counts as one refusal, so that the counts are still printed. */
+static int send_filter(struct edit *x)
+{
+	int code = erase_rest(x->cli->client, &x->filter);
+	if (code != HLK_PERMISSION)
+		return code;
+	edit_row(&(struct hlk_deed_row){ .code = code, .text = hlk_last_error(x->cli->client)->text }, x);
+	return HLK_OK;
+}
+
+static int edit_send(struct edit *x)
+{
+	struct hlk *c = x->cli->client;
+	int code = x->target ? hlk_tasks_move(c, ids_of(x), count_of(x), x->target, edit_row, x)
+			     : hlk_tasks_do(c, x->deed, ids_of(x), count_of(x), NULL, edit_row, x);
+	if (code == HLK_OK && x->sends_filter)
+		code = send_filter(x);
+	if (code == HLK_OK)
+		return print_counts(x);
+	if (x->done > 0)
+		cli_say("%llu of %zu tasks were %s before this error", (unsigned long long)x->done, count_of(x), x->key);
+	return cli_failed(x->cli, code, "%s", x->verb);
+}
+
+/* Goes on after the selection, whose exit code is `code`. `doing` begins the question, or is NULL if there is none. */
+static int edit_run(struct edit *x, int code, const char *doing, const char *noun)
+{
+	bool dry = args_number(&x->cli->args, "dry-run");
+	const char *plural = count_of(x) == 1 ? "" : "s";
+	const char *rest = x->clustered ? ", and any older matches that only other nodes have" : "";
+	if (code == CLI_OK && dry) {
+		cli_say("would %s %zu %s%s%s", x->verb, count_of(x), noun, plural, rest);
+		served_would(count_of(x));
+	}
+	if (code == CLI_OK && !dry && doing && (count_of(x) > 0 || x->clustered))
+		code = cli_sure(x->cli, "%s %zu %s%s%s%s", doing, count_of(x), noun, plural, rest, x->clustered ? "," : "");
+	if (code == CLI_OK && !dry)
+		code = edit_send(x);
+	buf_free(&x->ids);
+	return code;
+}
+
+/* ---- move ---- */
+
+static const struct option move_options[] = {
+	{ "target", OPTION_TEXT, 0, "QUEUE", NULL, 0, 0, "Queue to move the tasks to" },
+	{ "queue", OPTION_TEXT, 'q', "QUEUE", NULL, 0, 0, "Select the tasks of this queue" },
+	{ "state", OPTION_CHOICE, 0, "scheduled|ready|dead", NULL, 0, 0, "Select only tasks in this state. Default: all three" },
+	FILTER_OPTIONS,
+	CONFIRM_OPTIONS,
+	{ 0 },
+};
+
+static int task_move(struct cli *cli)
+{
+	struct edit x = { .cli = cli, .verb = "move", .key = "moved", .target = args_text(&cli->args, "target") };
+	const char *queue = args_text(&cli->args, "queue");
+	if (!x.target)
+		return cli_usage(cli, "--target is missing; name the queue to move the tasks to");
+	if (queue && strcmp(queue, x.target) == 0)
+		return cli_usage(cli, "--queue and --target name the same queue");
+	bool named = cli->args.plain_count > 0;
+	int code = select_tasks(&x, (const char *const[]){ "scheduled", "ready", "dead", NULL });
+	return edit_run(&x, code, named ? NULL : "Giving a new queue and a new id to", "task");
+}
+
+const struct command task_move_command = {
+	"task", "move", "[ID...|-]", 0, ARGS_PLAIN, "Move waiting, delayed and dead tasks to another queue",
+	"Select the tasks by their ids, or with --queue, --state and the filters. A moved task gets a new id, and keeps its payload, "
+	"options, submitter and remaining delay. Clients that wait for the old id get the result of the new one. A dead letter stays a "
+	"dead letter. After a crash, each task is in exactly one of the two queues.\n"
+	"A task is refused while it is running, is part of a group, waits for other tasks, or has other tasks waiting for it. The target "
+	"queue is created as a submission would create it.",
+	"hillock task move 4711 --target images\tMove one task, and print its new id\n"
+	"hillock task move -q imgaes --target images --yes\tMove a whole queue\n"
+	"hillock task move -q mail --state dead --code DEPENDENCY --target mail.parked --dry-run\tCount what would be moved",
+	move_options, task_move,
+};
+
+/* ---- rerun ---- */
+
+static const struct option rerun_options[] = { RERUN_OPTIONS, { 0 } };
+
+static int rerun_corrected(struct edit *x, const char *text, const char *file)
+{
+	struct cli *cli = x->cli;
+	struct input in = { .payload = { .kind = HLK_INLINE, .data = served ? served->body.data : NULL, .size = served ? served->body.len : 0 } };
+	bool body = in.payload.size > 0;
+	if (body + (text != NULL) + (file != NULL) > 1)
+		return cli_usage(cli, "give the corrected payload only once");
+	if (cli->args.plain_count > 1 || strcmp(cli->args.plain[0], "-") == 0)
+		return cli_usage(cli, "a corrected payload is for one task; give one id");
+	int code = body ? CLI_OK : input_read(cli, text, file, &in);
+	if (code == CLI_OK)
+		code = select_named(x);
+	if (code == CLI_OK && !body)
+		code = input_send(cli, &in);
+	if (code == CLI_OK) {
+		code = hlk_task_rerun(cli->client, ids_of(x)[0], &in.payload, &x->new_task);
+		x->done = 1;
+		code = code == HLK_OK ? print_counts(x) : cli_failed(cli, code, "task %llu", (unsigned long long)ids_of(x)[0]);
+	}
+	input_free(&in);
+	return code;
+}
+
+int task_rerun(struct cli *cli)
+{
+	struct edit x = { .cli = cli, .verb = "rerun", .key = "rerun", .deed = HLK_DEED_RERUN };
+	const char *text = args_text(&cli->args, "payload"), *file = args_text(&cli->args, "file");
+	bool corrected = text || file || (served && served->body.len > 0);
+	int code = corrected ? rerun_corrected(&x, text, file) : select_named(&x);
+	if (code == CLI_OK && !corrected)
+		code = edit_send(&x);
+	buf_free(&x.ids);
+	return code;
+}
+
+const struct command task_rerun_command = {
+	"task", "rerun", "ID...|-", 1, ARGS_PLAIN, "Run a finished task again as a new task, with the same or a corrected payload",
+	"It works for every task whose submission is still stored, including tasks that are done or only in the history. The new task has "
+	"the same type, queue, options and headers. It starts without a delay and without waiting for other tasks. Its idempotency key does "
+	"not make it a duplicate. The payload is validated against the current schema of its type.\n"
+	"The new task replaces a dead letter in one step, so a later redrive cannot run the old payload. With a corrected payload it also "
+	"replaces a waiting task, and keeps its remaining delay.",
+	"hillock task rerun 4711\tRun it again, and print the new id\n"
+	"hillock task rerun 4711 --payload '{\"to\":\"ann@example.org\"}'\tReplace a dead letter with a corrected task",
+	rerun_options, task_rerun,
+};
+
+/* ---- erase ---- */
+
+static const struct option erase_options[] = {
+	{ "queue", OPTION_TEXT, 'q', "QUEUE", NULL, 0, 0, "Select only tasks of this queue" },
+	{ "state", OPTION_CHOICE, 0, "scheduled|ready|leased|started|done|failed|cancelled|expired|lost|dead", NULL, 0, 0,
+	  "Select only tasks in this state" },
+	FILTER_OPTIONS,
+	CONFIRM_OPTIONS,
+	{ 0 },
+};
+
+static int task_erase(struct cli *cli)
+{
+	/* A search for any state omits the finished tasks whose results are not kept. */
+	static const char *const states[] = { "", "done", "failed", "cancelled", "expired", "lost", NULL };
+	struct edit x = { .cli = cli, .verb = "erase", .key = "erased", .deed = HLK_DEED_ERASE };
+	int code = select_tasks(&x, states);
+	x.filter.state = args_text(&cli->args, "state");
+	if (code == CLI_OK && cli->args.plain_count == 0) {
+		x.clustered = erase_has_rest(cli->client);
+		x.sends_filter = x.clustered || count_of(&x) > 0 || served || args_number(&cli->args, "yes"); /* only if it is confirmed */
+	}
+	return edit_run(&x, code, "Erasing the data of", "task");
+}
+
+const struct command task_erase_command = {
+	"task", "erase", "[ID...|-]", 0, ARGS_PLAIN, "Erase the data of tasks, so that no API returns it",
+	"Select the tasks by their ids, or with --queue, --state and the filters. The command erases the payload, result, yields, error "
+	"texts, headers and keys, and removes the blobs that only these tasks use. A task that has not finished is cancelled. If it is "
+	"running, its worker loses the lease.\n"
+	"The bytes stay in the broker's files until those are deleted. Run hillock compact to delete them now. Backups are not changed.",
+	"hillock task erase 4711 --yes\tErase one task\n"
+	"hillock task erase --header customer=17 --dry-run\tCount the tasks of one customer\n"
+	"hillock task erase --key order-17 --yes && hillock compact\tErase a task, and remove its bytes from the disk",
+	erase_options, task_erase,
+};
+
+/* ---- dead letters ---- */
+
+static const struct option rm_options[] = { CONFIRM_OPTIONS, { 0 } };
+
+static int dlq_rm(struct cli *cli)
+{
+	struct edit x = { .cli = cli, .verb = "drop", .key = "removed", .deed = HLK_DEED_DLQ_REMOVE };
+	return edit_run(&x, select_named(&x), "Deleting", "dead letter");
+}
+
+int dlq_purge_matching(struct cli *cli, const char *queue)
+{
+	struct edit x = { .cli = cli, .verb = "drop", .key = "purged", .deed = HLK_DEED_DLQ_REMOVE };
+	return edit_run(&x, select_matching(&x, queue, (const char *const[]){ "dead", NULL }), "Deleting", "dead letter");
+}
+
+const struct command dlq_rm_command = {
+	"dlq", "rm", "ID...|-", 1, ARGS_PLAIN, "Delete single dead letters permanently",
+	"To select dead letters with filters, use hillock dlq purge.",
+	"hillock dlq rm 4711 4712 --yes\tDelete two dead letters without a prompt", rm_options, dlq_rm,
+};
+
+/* ---- the disk ---- */
+
+static int compact_run(struct cli *cli)
+{
+	int code = cli_connect(cli);
+	if (code != CLI_OK)
+		return code;
+	if (!served)
+		hlk_set_timeout(cli->client, cli_left_ms(cli, HLK_FOREVER));
+	code = hlk_compact(cli->client);
+	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "compact");
+}
+
+const struct command compact_command = {
+	"compact", NULL, "", 0, 0, "Rewrite the log, so that the bytes of erased tasks leave the disk",
+	"The broker copies what it still needs into new log files, writes a checkpoint, and deletes the old files. It keeps working "
+	"meanwhile. It needs free disk space for a second copy of all waiting tasks, dead letters and stored results. There is no time limit "
+	"unless you give --timeout.",
+	"hillock compact\tRun it after hillock task erase", NULL, compact_run,
+};

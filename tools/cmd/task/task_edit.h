@@ -1,0 +1,15 @@
+/* tools/cmd/task/task_edit.h: what other commands use of task_edit.c. */
+#pragma once
+
+#include "tools/cmd/cli.h"
+
+#define RERUN_OPTIONS                                                                                               \
+	{ "payload", OPTION_ANY, 'p', "TEXT", NULL, 0, 0, "Run one task with this payload instead of its own" },    \
+	{ "file", OPTION_TEXT, 'f', "FILE", NULL, 0, 0, "Read that payload from this file. Use - for standard input" }
+
+/* `hillock task rerun`, for a command that has RERUN_OPTIONS. An exit code. */
+int task_rerun(struct cli *cli);
+/* True if one of FILTER_OPTIONS is given. */
+bool task_filter_given(const struct cli *cli);
+/* `hillock dlq purge` with filters. An exit code. */
+int dlq_purge_matching(struct cli *cli, const char *queue);

@@ -1,0 +1,22 @@
+/* tools/cmd/task/task_options.h: how `task show` and `schedule show` print the options that a task is submitted with. */
+#pragma once
+
+#include "tools/cmd/cli.h"
+
+/* Adds a field for each option that is set. Type, queue, key, priority, max_attempts, parent and groups are left to the caller.
+ * `options` may be NULL. */
+void task_options_set(json_t *object, const struct hlk_submit_options *options);
+
+/* The rows of a table for these fields. */
+#define TASK_OPTION_FIELDS                                                                                              \
+	{ "headers", "headers", COLUMN_TEXT }, { "trace", "trace", COLUMN_TEXT }, { "correlation", "correlation", COLUMN_TEXT }, \
+	{ "requirements", "requirements", COLUMN_TEXT }, { "order_key", "ordering key", COLUMN_TEXT },                  \
+	{ "flow_key", "flow key", COLUMN_TEXT }, { "cost", "cost", COLUMN_NUMBER }, { "dedup", "deduplication", COLUMN_TEXT }, \
+	{ "dedup_key", "deduplication key", COLUMN_TEXT }, { "debounce_max_ms", "debounce limit", COLUMN_DURATION },    \
+	{ "hot", "hot", COLUMN_TEXT }, { "sticky", "sticky key", COLUMN_TEXT }, { "delay_ms", "delay", COLUMN_DURATION }, \
+	{ "expires_after_ms", "expires after", COLUMN_DURATION }, { "execution_ms", "attempt timeout", COLUMN_DURATION }, \
+	{ "close_ms", "total timeout", COLUMN_DURATION }, { "heartbeat_ms", "heartbeat", COLUMN_DURATION },             \
+	{ "retention_ms", "retention", COLUMN_DURATION }, { "redelivery", "redelivery", COLUMN_TEXT },                  \
+	{ "fingerprint", "fingerprint", COLUMN_TEXT }, { "after", "comes after", COLUMN_TEXT },                         \
+	{ "on_failure", "on failure", COLUMN_TEXT }, { "group_size", "group size", COLUMN_NUMBER },                     \
+	{ "fail_fast", "fail fast", COLUMN_TEXT }
