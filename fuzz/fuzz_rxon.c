@@ -1,6 +1,6 @@
 /* fuzz/fuzz_rxon.c: any bytes as each body of RXON, and as a task's payload. What is made of them must be readable, and say the same. */
 #include "text.h"
-#include "tools/gateway/rxon_text.h"
+#include "tools/gateway/rxon/rxon_text.h"
 #include "wire/base/params.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

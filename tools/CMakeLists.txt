@@ -14,7 +14,7 @@ if(NOT (MICROHTTPD AND WSLAY AND NETTLE))
   message(WARNING "without the gateway: it needs libmicrohttpd, wslay and nettle; tools/setup.sh build brings them")
   return()
 endif()
-file(GLOB sources CONFIGURE_DEPENDS gateway/*.c)
+file(GLOB sources CONFIGURE_DEPENDS gateway/*.c gateway/*/*.c)
 file(GLOB console CONFIGURE_DEPENDS gateway/console/*.html gateway/console/*.css gateway/console/*.js gateway/console/*.svg)
 add_custom_command(OUTPUT console_files.inc DEPENDS ${console} gateway/console.cmake VERBATIM
   COMMAND ${CMAKE_COMMAND} "-DFILES=${console}" -DOUT=console_files.inc -P ${CMAKE_CURRENT_SOURCE_DIR}/gateway/console.cmake)

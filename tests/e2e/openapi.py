@@ -1,7 +1,7 @@
 """Checks the gateway's responses against its OpenAPI document. gateway.py and rxon_workers.py pass every response through here.
 
 The published schemas allow fields and values that a later release may add. These checks do not: a status, media type, field, value or
-X- header that the document lacks is a failure. Describe it in tools/gateway/openapi_fields.c or openapi_responses.c."""
+X- header that the document lacks is a failure. Describe it in tools/gateway/api/openapi_fields.c or openapi_responses.c."""
 
 import functools
 import http.client

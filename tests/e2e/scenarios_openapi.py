@@ -29,7 +29,7 @@ def the_document_is_complete_and_open(_: pathlib.Path) -> None:
     document = openapi.document()
     for method, path, one in openapi.operations():
         good = [response for status, response in one["responses"].items() if status < "300"]
-        assert good, f"{method} {path.pattern} has no row in tools/gateway/openapi_responses.c"
+        assert good, f"{method} {path.pattern} has no row in tools/gateway/api/openapi_responses.c"
         assert all(media["schema"] for response in good for media in response.get("content", {}).values()), one["operationId"]
     for node in nodes_of(document):
         assert openapi.resolved(node) is not None

@@ -4,7 +4,7 @@
 #include "meter_access.h"
 #include "peer.h"
 #include "route.h"
-#include "rxon.h"
+#include "tools/gateway/rxon/rxon.h"
 
 enum { TICKS = 4 /* checks per --timeout */, POLL_MS = 25000 /* of an RXON worker */, MARGIN_MS = 1000 };
 

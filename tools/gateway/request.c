@@ -9,7 +9,7 @@
 #include "meter.h"
 #include "peer.h"
 #include "route.h"
-#include "rxon.h"
+#include "tools/gateway/rxon/rxon.h"
 #include "tools/cmd/progress.h"
 
 enum { PROGRESS_BYTES = 16 << 10 /* so much of a body earns its sender new patience */, SMALL_BYTES = 64 << 10, FREE_BYTES = 4 << 10 };

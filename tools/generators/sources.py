@@ -32,7 +32,7 @@ def openapi_fields() -> str:
         kind = "=" + ",".join([*setting.words, "unknown"]) if setting.words else "integer"
         head, description = f'\t{{ "{setting.name}", "{kind}",', f"{json.dumps(meaning(setting))} }},"
         lines += [f"{head} {description}"] if len(head + description) < 132 else [head, f"\t  {description}"]
-    return with_part(read("tools/gateway/openapi_fields.c"), "queue settings", lines)
+    return with_part(read("tools/gateway/api/openapi_fields.c"), "queue settings", lines)
 
 
 def console() -> str:
@@ -63,6 +63,6 @@ def helm_schema() -> str:
 
 
 def files() -> dict[str, str]:
-    return {"wire/schema/hillock.fbs": schema(), "tools/gateway/openapi_fields.c": openapi_fields(),
+    return {"wire/schema/hillock.fbs": schema(), "tools/gateway/api/openapi_fields.c": openapi_fields(),
             "tools/gateway/console/queues.js": console(), "clientlib/python/hillock/_queue_defaults.py": python_defaults(),
             "broker/session/shard.c": reloaded_settings(), "tools/helm/hillock/values.schema.json": helm_schema()}

@@ -1,4 +1,4 @@
-/* tools/gateway/rxon_read.c: what workers say. A field of the wrong kind counts as left out, unless work depends on it. */
+/* tools/gateway/rxon/rxon_read.c: what workers say. A field of the wrong kind counts as left out, unless work depends on it. */
 #include <ctype.h>
 #include <math.h>
 

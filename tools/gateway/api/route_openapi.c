@@ -1,10 +1,10 @@
-/* tools/gateway/route_openapi.c: the OpenAPI document, made of the tables of routes and those of openapi.h. */
+/* tools/gateway/api/route_openapi.c: the OpenAPI document, made of the tables of routes and those of openapi.h. */
 #include <ctype.h>
 
-#include "desk.h"
+#include "tools/gateway/desk.h"
 #include "openapi.h"
-#include "public_url.h"
-#include "visit.h"
+#include "tools/gateway/public_url.h"
+#include "tools/gateway/visit.h"
 
 enum { ROUTE_NAME_BYTES = 160 };
 

@@ -1,4 +1,4 @@
-/* tools/gateway/rxon_write.c: tasks, as workers get them. b3 wants every field; b14 wants no null, and times as whole numbers. */
+/* tools/gateway/rxon/rxon_write.c: tasks, as workers get them. b3 wants every field; b14 wants no null, and times as whole numbers. */
 #include <nettle/base64.h>
 #include <time.h>
 

@@ -1,4 +1,4 @@
-/* tools/gateway/rxon.h: workers of RXON, each a session with the broker. docs/guides/rxon.md is the manual.
+/* tools/gateway/rxon/rxon.h: workers of RXON, each a session with the broker. docs/guides/rxon.md is the manual.
  *
  *   request -> talk -> its worker -> jobs
  *
@@ -8,7 +8,7 @@
 #pragma once
 
 #include "clientlib/client/deputy.h"
-#include "clients.h"
+#include "tools/gateway/clients.h"
 #include "rxon_text.h"
 #include "wire/base/map64.h"
 

@@ -1,4 +1,4 @@
-/* tools/gateway/rxon_text.h: the bodies of RXON, read and written, in both dialects.
+/* tools/gateway/rxon/rxon_text.h: the bodies of RXON, read and written, in both dialects.
  *
  * Payloads and results pass as the text that they are: no number is rounded, no key moves. */
 #pragma once

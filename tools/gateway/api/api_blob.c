@@ -1,8 +1,8 @@
-/* tools/gateway/api_blob.c: bytes of any size, from a body to the broker and from the broker into an answer.
+/* tools/gateway/api/api_blob.c: bytes of any size, from a body to the broker and from the broker into an answer.
  *
  * 1. About WINDOW_BYTES of each are in memory: the faster side waits for the slower one.
  * 2. The last byte of a download leaves when the digest has been checked: an answer that is whole is right. */
-#include "visit.h"
+#include "tools/gateway/visit.h"
 #include "tools/cmd/input.h"
 
 enum { WINDOW_BYTES = 1 << 20 };

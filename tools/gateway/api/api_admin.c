@@ -1,7 +1,7 @@
-/* tools/gateway/api_admin.c: the routes of the administration. docs/reference/http-admin.md is their manual.
+/* tools/gateway/api/api_admin.c: the routes of the administration. docs/reference/http-admin.md is their manual.
  *
  * A command that is named here must keep to tools/cmd/served.h, and `takes` names no option that is a file. */
-#include "desk.h"
+#include "tools/gateway/desk.h"
 #include "tools/cmd/commands.h"
 #include "tools/cmd/task/filter.h"
 #include "wire/base/queue_settings.h"

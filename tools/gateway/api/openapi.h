@@ -1,4 +1,4 @@
-/* tools/gateway/openapi.h: the tables that describe responses in the OpenAPI document. route_openapi.c joins them with the routes.
+/* tools/gateway/api/openapi.h: the tables that describe responses in the OpenAPI document. route_openapi.c joins them with the routes.
  *
  * A type is written as text:
  *   string, boolean, number, integer, binary, any

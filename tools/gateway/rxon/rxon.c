@@ -1,10 +1,10 @@
-/* tools/gateway/rxon.c: the routes of RXON, and what their requests have in common: who asks, in which dialect, with which body. */
+/* tools/gateway/rxon/rxon.c: the routes of RXON, and what their requests have in common: who asks, in which dialect, with which body. */
 #include "rxon.h"
 
 #include <nettle/sha2.h>
 #include <time.h>
 
-#include "route.h"
+#include "tools/gateway/route.h"
 
 static const char worker_token[] = "X-Worker-Token";
 

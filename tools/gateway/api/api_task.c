@@ -1,14 +1,14 @@
-/* tools/gateway/api_task.c: one task: submit it, wait for it, follow it, fetch its result.
+/* tools/gateway/api/api_task.c: one task: submit it, wait for it, follow it, fetch its result.
  *
  * 1. No 200 or 202 before the confirm; after it the caller gets the id, also where broker or gateway end its wait.
  * 2. Tasks are submitted with want_result, for which the broker keeps a result where the queue would not. */
 #include "api_task.h"
 
-#include "desk.h"
-#include "lines_type.h"
+#include "tools/gateway/desk.h"
+#include "tools/gateway/lines_type.h"
 #include "tools/cmd/commands.h"
 #include "tools/cmd/message.h"
-#include "tracestate.h"
+#include "tools/gateway/tracestate.h"
 
 struct following {
 	struct visit v;

@@ -1,12 +1,12 @@
-/* tools/gateway/api_task_lines.c: a task for each line of a body of any length.
+/* tools/gateway/api/api_task_lines.c: a task for each line of a body of any length.
  *
  * 1. Lines are submitted as they come, and the body is read as fast as they are confirmed. A line that was cut off is no task.
  * 2. 200 and 202 say that every line is confirmed. Every other answer says which are.
  * 3. A line whose key belongs to a task with another payload is refused, and ends the request. It never gets that task's result. */
 #include "api_task.h"
 
-#include "desk.h"
-#include "lines_type.h"
+#include "tools/gateway/desk.h"
+#include "tools/gateway/lines_type.h"
 #include "tools/cmd/lines.h"
 
 enum { FLIGHT_BYTES = 4 << 20, ROWS_MAX = 100000, REFUSALS_MAX = 1000, LOOKUPS_MAX = 1000 };

@@ -1,7 +1,7 @@
-/* tools/gateway/api_task.h: what the routes of tasks share. */
+/* tools/gateway/api/api_task.h: what the routes of tasks share. */
 #pragma once
 
-#include "visit.h"
+#include "tools/gateway/visit.h"
 
 /* By query and headers. line: of many tasks, from 1; else 0. chained: after the task before. NULL: the request has its answer. */
 struct hlk_head *submit_head(struct visit *v, uint64_t line, bool chained);

@@ -1,8 +1,8 @@
-/* tools/gateway/rxon_socket.c: progress and events from workers, commands to them.
+/* tools/gateway/rxon/rxon_socket.c: progress and events from workers, commands to them.
  *
  * A socket of b3 names no worker. It gets the commands for all workers of its token that have no socket of their own. */
 #include "rxon.h"
-#include "ws.h"
+#include "tools/gateway/ws.h"
 
 void job_command(const struct job *j, const char *command)
 {

@@ -1,4 +1,4 @@
-/* tools/gateway/openapi_schema.c: turns the types and fields of openapi.h into the schemas of OpenAPI 3.0. */
+/* tools/gateway/api/openapi_schema.c: turns the types and fields of openapi.h into the schemas of OpenAPI 3.0. */
 #include "openapi.h"
 
 #include <ctype.h>

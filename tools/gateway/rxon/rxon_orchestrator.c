@@ -1,8 +1,9 @@
-/* tools/gateway/rxon_orchestrator.c: the routes by which clients of an RXON orchestrator submit, read and cancel. A job is one task. */
+/* tools/gateway/rxon/rxon_orchestrator.c: the routes by which clients of an RXON orchestrator submit, read and cancel. A job is one
+ * task. */
 #include "rxon.h"
 
 #include "clientlib/client/outcome.h"
-#include "tracestate.h"
+#include "tools/gateway/tracestate.h"
 
 enum { RETENTION_MS = 86400000 };
 

@@ -1,4 +1,4 @@
-/* tools/gateway/rxon_params.c: turns the resources in a worker's registration into the parameters that `--require` matches.
+/* tools/gateway/rxon/rxon_params.c: turns the resources in a worker's registration into the parameters that `--require` matches.
  *
  * The first value of a name counts. A value that cannot become a parameter is named in a warning. */
 #include <ctype.h>

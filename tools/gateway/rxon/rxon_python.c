@@ -1,4 +1,4 @@
-/* tools/gateway/rxon_python.c: parses a result as Python programs write it. See rxon_text.h.
+/* tools/gateway/rxon/rxon_python.c: parses a result as Python programs write it. See rxon_text.h.
  *
  * A worker cannot repair a result that is refused, and its task would run again without a cause. */
 #include "rxon_text.h"

@@ -1,4 +1,4 @@
-/* tools/gateway/rxon_poll.c: a poll, from its credit to the arrival of its task.
+/* tools/gateway/rxon/rxon_poll.c: a poll, from its credit to the arrival of its task.
  *
  * 1. Each poll is one credit. That of one that has run out stays for a moment, as the next is on its way.
  * 2. A task has begun when the worker's machine has acknowledged all of it. Where the connection ends before, nothing has happened.
@@ -7,8 +7,8 @@
 #include <linux/tcp.h>
 #include <poll.h>
 
-#include "peer.h"
-#include "public_url.h"
+#include "tools/gateway/peer.h"
+#include "tools/gateway/public_url.h"
 #include "rxon.h"
 
 enum { HOLD_MIN_MS = 50, HOLD_MS = 25000, LINGER_MS = 2000, ARRIVAL_MS = 50 /* an acknowledgement is delayed by up to 40 */ };

@@ -1,4 +1,4 @@
-/* tools/gateway/openapi_fields.c: the named schemas of the OpenAPI document. openapi.h explains the rows. */
+/* tools/gateway/api/openapi_fields.c: the named schemas of the OpenAPI document. openapi.h explains the rows. */
 #include "openapi.h"
 
 #define STATE "=scheduled,ready,leased,started,done,failed,dead,cancelled,expired,lost,unknown"

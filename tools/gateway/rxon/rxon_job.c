@@ -1,4 +1,4 @@
-/* tools/gateway/rxon_job.c: the leases of a worker, and what the broker says of them. */
+/* tools/gateway/rxon/rxon_job.c: the leases of a worker, and what the broker says of them. */
 #include <unistd.h>
 
 #include "rxon.h"

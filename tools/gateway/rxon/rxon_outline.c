@@ -1,4 +1,4 @@
-/* tools/gateway/rxon_outline.c: reads the top level of a JSON object that is too large to keep. See rxon_text.h. */
+/* tools/gateway/rxon/rxon_outline.c: reads the top level of a JSON object that is too large to keep. See rxon_text.h. */
 #include <ctype.h>
 
 #include "rxon_text.h"

@@ -1,4 +1,4 @@
-/* tools/gateway/rxon_result.c: a result, from the worker's word to the broker's.
+/* tools/gateway/rxon/rxon_result.c: a result, from the worker's word to the broker's.
  *
  * 1. It is answered when the broker has settled it, however long that takes.
  * 2. A repeat gets the first answer: from memory; else from the broker, which knows a repeat; else by how the task has ended. */

@@ -1,10 +1,10 @@
-/* tools/gateway/rxon_worker.c: a worker from its first request to its end: session, entries, registration, heartbeats.
+/* tools/gateway/rxon/rxon_worker.c: a worker from its first request to its end: session, entries, registration, heartbeats.
  *
  * 1. Any request opens the session, which may still have leases from the gateway before. They are left alone until the worker has had
  *    time to name them.
  * 2. A heartbeat may be older than a task, and a result may be on its way. So a task is given up only when it is missed twice, with
  *    time between. A registration misses all: the worker may have started anew. */
-#include "guard.h"
+#include "tools/gateway/guard.h"
 #include "rxon.h"
 #include "tools/cmd/output/say.h"
 

@@ -1,8 +1,8 @@
-/* tools/gateway/api_live.c: what is not stored: events and calls. */
-#include "visit.h"
+/* tools/gateway/api/api_live.c: what is not stored: events and calls. */
+#include "tools/gateway/visit.h"
 #include "tools/cmd/commands.h"
 #include "tools/cmd/message.h"
-#include "tracestate.h"
+#include "tools/gateway/tracestate.h"
 
 /* ---- publish ---- */
 

@@ -1,9 +1,9 @@
-/* tools/gateway/openapi_responses.c: the responses of each route, and its headers and JSON body. openapi.h explains the rows.
+/* tools/gateway/api/openapi_responses.c: the responses of each route, and its headers and JSON body. openapi.h explains the rows.
  *
  * route_openapi.c adds the common errors, and the headers of lists. */
 #include "openapi.h"
 
-#include "visit.h"
+#include "tools/gateway/visit.h"
 
 #define STREAM " failure:Error heartbeat:StreamHeartbeat gap:StreamGap"
 #define SUBMIT "POST /v1/submit/{type}"
