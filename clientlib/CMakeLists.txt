@@ -1,4 +1,4 @@
-file(GLOB sources CONFIGURE_DEPENDS client/*.c mock/*.c)
+file(GLOB sources CONFIGURE_DEPENDS client/*.c client/*/*.c mock/*.c)
 add_library(hillock_objects OBJECT ${sources})
 target_compile_options(hillock_objects PRIVATE -fvisibility=hidden)
 

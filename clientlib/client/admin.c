@@ -3,9 +3,9 @@
  * 1. One request at a time, answered by its correlation; the rows borrow the frame, so they are handed out while it is read.
  * 2. A question whose connection broke is asked again within its deadline. A change is not: whether it was made cannot be
  *    known, and the caller is told so. */
-#include "admin_private.h"
+#include "clientlib/client/admin/admin_private.h"
 #include "client.h"
-#include "erase_rest.h"
+#include "clientlib/client/admin/erase_rest.h"
 #include "flow_options.h"
 #include "head_options.h"
 

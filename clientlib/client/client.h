@@ -28,15 +28,15 @@
 #include "alarm.h"
 #include "wire/base/chain.h"
 #include "clientlib/hillock.h"
-#include "batch.h"
+#include "clientlib/client/worker/batch.h"
 #include "outcome.h"
 #include "fork.h"
 #include "refusal.h"
-#include "handlers.h"
+#include "clientlib/client/worker/handlers.h"
 #include "loop.h"
-#include "report_timing.h"
+#include "clientlib/client/worker/report_timing.h"
 #include "resolve.h"
-#include "time_limit.h"
+#include "clientlib/client/worker/time_limit.h"
 
 enum {
 	CONNECT_TIMEOUT_MS = 5000,

@@ -6,7 +6,7 @@
  * 2. The lease of a report that is kept may be gone when it arrives; the broker's answer decides.
  * 3. A full broker (a retryable refusal) refuses nothing for good: the frame is sent again a little later. */
 #include "blob_impl.h"
-#include "key_pause.h"
+#include "clientlib/client/admin/key_pause.h"
 #include "wire/msg/late_ack.h"
 
 /* These are answered, and kept until they are: settling verbs and yields. */

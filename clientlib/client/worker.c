@@ -12,7 +12,7 @@
 #include <time.h>
 
 #include "client.h"
-#include "key_pause.h"
+#include "clientlib/client/admin/key_pause.h"
 
 enum { TIMED_GROUP = 8 };
 

@@ -1,5 +1,5 @@
 /* tools/cmd/queue.c: `hillock queue`: look at queues, make and change them, stop and empty them. */
-#include "clientlib/client/admin_private.h"
+#include "clientlib/client/admin/admin_private.h"
 #include "commands.h"
 #include "tools/cmd/queue/queue_flow.h"
 #include "tools/cmd/queue/queue_settings.h"

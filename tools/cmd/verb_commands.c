@@ -1,5 +1,5 @@
 /* tools/cmd/verb_commands.c: the commands that are made from the COMMAND rows of wire/msg/verbs.def. */
-#include "clientlib/client/admin_private.h"
+#include "clientlib/client/admin/admin_private.h"
 #include "commands.h"
 
 static int send_verb(struct cli *cli, enum verb verb, const char *noun, const char *what)

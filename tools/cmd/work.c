@@ -8,8 +8,8 @@
  * 1. taken == settled + waiting + running: a task is never dropped without a settling verb.
  * 2. With --count, no more than that many tasks are settled; what comes beyond is released at once.
  * 3. After the first signal nothing new is started; after the grace, or the second one, nothing is left running. */
-#include "clientlib/client/key_pause.h"
-#include "clientlib/client/report_timing.h"
+#include "clientlib/client/admin/key_pause.h"
+#include "clientlib/client/worker/report_timing.h"
 #include "commands.h"
 
 #include <sys/wait.h>

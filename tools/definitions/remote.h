@@ -1,7 +1,7 @@
 /* tools/definitions/remote.h: the connection to the broker. A session belongs to one vnet, so it is reopened for each vnet. */
 #pragma once
 
-#include "clientlib/client/many.h"
+#include "clientlib/client/admin/many.h"
 #include "tools/cmd/cli.h"
 
 /* Requests that are sent together. The broker syncs its log once for all of them. */

@@ -5,7 +5,7 @@
 #include <inttypes.h>
 #include <stdarg.h>
 
-#include "clientlib/client/many.h"
+#include "clientlib/client/admin/many.h"
 
 enum {
 	WORST_MAX = 10, NEAR_PERCENT = 90,

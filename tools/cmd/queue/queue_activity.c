@@ -1,5 +1,5 @@
 /* tools/cmd/queue/queue_activity.c: `hillock queue activity`: rates, failures and waiting times of the last hour or day. */
-#include "clientlib/client/many.h"
+#include "clientlib/client/admin/many.h"
 #include "tools/cmd/commands.h"
 #include "tools/cmd/served.h"
 

@@ -6,7 +6,7 @@
  * Only an erasure in a cluster also sends its filters, for the tasks that the leader's history lacks. */
 #include "task_edit.h"
 
-#include "clientlib/client/erase_rest.h"
+#include "clientlib/client/admin/erase_rest.h"
 #include "tools/cmd/commands.h"
 #include "filter.h"
 #include "tools/cmd/input.h"

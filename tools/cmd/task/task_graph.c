@@ -1,7 +1,7 @@
 /* tools/cmd/task/task_graph.c: `hillock task graph`: the tasks that a task comes after, and those that come after it.
  *
  * A task names only its predecessors. Its successors are found among the ids that follow it, because a chain is submitted at once. */
-#include "clientlib/client/many.h"
+#include "clientlib/client/admin/many.h"
 #include "tools/cmd/commands.h"
 #include "tools/cmd/served.h"
 #include "wire/base/crc32c.h"

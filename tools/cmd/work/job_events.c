@@ -7,7 +7,7 @@
  * 3. A last line without a newline is a yield only if the program succeeded. Otherwise it may be cut, and a retry would skip the item.
  * 4. One step does a bounded amount of work, so a program that floods the pipe does not delay the session. */
 #include "clientlib/client/has_flow.h"
-#include "clientlib/client/report_backlog.h"
+#include "clientlib/client/worker/report_backlog.h"
 #include "wire/base/limits.h"
 #include "wire/base/units.h"
 #include "crew.h"

@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "clientlib/client/many.h"
+#include "clientlib/client/admin/many.h"
 #include "tools/cmd/commands.h"
 #include "tools/cmd/served.h"
 

@@ -1,8 +1,8 @@
-/* clientlib/client/signals.c: what the broker says about tasks that this session holds. In the flow: SIGNALS -> the signal callback.
+/* clientlib/client/worker/signals.c: what the broker says about tasks that this session holds. In the flow: SIGNALS -> the signal callback.
  *
  * 1. A signal changes the task's state at once. Its callback waits while another handler runs.
  * 2. A blocking handler receives the signals of its own task inside the calls that it makes about that task. */
-#include "client.h"
+#include "clientlib/client/client.h"
 
 enum { SIGNAL_BITS = 4, SIGNAL_MASK = (1 << SIGNAL_BITS) - 1, SIGNALS_KEPT = 64 / SIGNAL_BITS };
 

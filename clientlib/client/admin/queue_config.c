@@ -1,6 +1,6 @@
-/* clientlib/client/queue_config.c: sets and reads any queue setting by its name in wire/base/queue_settings.h. */
+/* clientlib/client/admin/queue_config.c: sets and reads any queue setting by its name in wire/base/queue_settings.h. */
 #include "admin_private.h"
-#include "client.h"
+#include "clientlib/client/client.h"
 
 #include "wire/base/nearest.h"
 

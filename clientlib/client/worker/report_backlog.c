@@ -1,7 +1,7 @@
-/* clientlib/client/report_backlog.c: see report_backlog.h. */
+/* clientlib/client/worker/report_backlog.c: see report_backlog.h. */
 #include "report_backlog.h"
 
-#include "client.h"
+#include "clientlib/client/client.h"
 
 enum { BACKLOG_BYTES = 4 << 20, BACKLOG_BEHIND_UPLOADS = 1024 };
 

@@ -1,7 +1,7 @@
-/* clientlib/client/key_pause.c: see key_pause.h.
+/* clientlib/client/admin/key_pause.c: see key_pause.h.
  *
  * A pause is remembered only until the broker has acknowledged it. Later deliveries respect it, or follow a `queue resume`. */
-#include "blob_impl.h"
+#include "clientlib/client/blob_impl.h"
 
 #include "key_pause.h"
 

@@ -1,4 +1,4 @@
-/* clientlib/client/batch.h: collects the tasks of a registration that has a batch handler. Private; included by client.h. */
+/* clientlib/client/worker/batch.h: collects the tasks of a registration that has a batch handler. Private; included by client.h. */
 #pragma once
 
 #include "clientlib/hillock.h"

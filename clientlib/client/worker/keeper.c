@@ -1,4 +1,5 @@
-/* clientlib/client/keeper.c: the thread that runs the sessions of a loop while its owner is in a callback that takes long. See shared.h.
+/* clientlib/client/worker/keeper.c: the thread that runs the sessions of a loop while its owner is in a callback that takes long. See
+ * shared.h.
  *
  * 1. It takes the same steps as an event loop: it connects, resumes, sends, receives and renews the token. It calls no callback of the
  *    program; those wait in notices.c.
@@ -9,7 +10,7 @@
 #include <poll.h>
 #include <time.h>
 
-#include "client.h"
+#include "clientlib/client/client.h"
 
 enum {
 	TICK_MS = 5,

@@ -1,7 +1,7 @@
-/* clientlib/client/inherit.c: what a child task takes from the task whose handler submits it. */
-#include "client.h"
+/* clientlib/client/worker/inherit.c: what a child task takes from the task whose handler submits it. */
+#include "clientlib/client/client.h"
 
-#include "has_flow.h"
+#include "clientlib/client/has_flow.h"
 #include "wire/base/parent_proof.h"
 
 void hlk_task_inherit(const struct hlk_task *task, struct hlk_submit_options *options, bool priority)

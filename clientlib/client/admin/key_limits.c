@@ -1,8 +1,8 @@
-/* clientlib/client/key_limits.c: exceptions to a queue's per-key limits, and the state of its flow keys.
+/* clientlib/client/admin/key_limits.c: exceptions to a queue's per-key limits, and the state of its flow keys.
  *
  * On the wire -1 inherits a value and 0 removes a limit. The public struct has them the other way round, so that a field that a program
  * leaves out is inherited. */
-#include "client.h"
+#include "clientlib/client/client.h"
 
 #include "wire/msg/msg_flow.h"
 

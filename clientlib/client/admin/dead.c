@@ -1,5 +1,6 @@
-/* clientlib/client/dead.c: dead letters, counted by queue, type, class and text. In the flow: pages of hlk_task_find -> DEAD -> rows. */
-#include "client.h"
+/* clientlib/client/admin/dead.c: dead letters, counted by queue, type, class and text. In the flow: pages of hlk_task_find -> DEAD ->
+ * rows. */
+#include "clientlib/client/client.h"
 
 struct tally {
 	struct map64 places; /* hash of what a row counts -> its place */

@@ -1,4 +1,4 @@
-/* clientlib/client/erase_rest.h: completes an erasure by filter in a cluster, for the command. Private. */
+/* clientlib/client/admin/erase_rest.h: completes an erasure by filter in a cluster, for the command. Private. */
 #pragma once
 
 #include "wire/base/base.h"

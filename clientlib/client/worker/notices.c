@@ -1,8 +1,8 @@
-/* clientlib/client/notices.c: callbacks that cannot run where their cause is found, and wait in order. See handlers.h.
+/* clientlib/client/worker/notices.c: callbacks that cannot run where their cause is found, and wait in order. See handlers.h.
  *
  * In a shared loop the cause may be found by another thread than the owner, or in the middle of a step. The callback then runs at the
  * owner's next safe point, with the lock released. */
-#include "client.h"
+#include "clientlib/client/client.h"
 
 struct notice { notice_fn *fn; uint32_t size, data_size; };
 

@@ -1,4 +1,4 @@
-/* clientlib/client/many.h: pipelined administrative requests, for the library and the command. Private. */
+/* clientlib/client/admin/many.h: pipelined administrative requests, for the library and the command. Private. */
 #pragma once
 
 #include "wire/msg/msg.h"

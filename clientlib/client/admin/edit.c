@@ -1,5 +1,5 @@
-/* clientlib/client/edit.c: moves, reruns, erases and drops tasks. In the flow: call -> REQUEST with ids -> broker -> REPLY with a row for
- * each of the first of them -> the next REQUEST with the rest. */
+/* clientlib/client/admin/edit.c: moves, reruns, erases and drops tasks. In the flow: call -> REQUEST with ids -> broker -> REPLY with a row
+ * for each of the first of them -> the next REQUEST with the rest. */
 #include "edit.h"
 
 enum { PAGE_TASKS = 1000, INLINE_BYTES_MAX = LIMIT_META_BYTES - 4096 };

@@ -1,12 +1,12 @@
-/* clientlib/client/handlers.c: callbacks that may take long and say much: those of tasks, calls, events, results and answers. In the flow:
- * link.in -> session -> HANDLERS -> the program -> hlk_submit, hlk_yield ... is full -> HANDLERS -> a step inside the step.
+/* clientlib/client/worker/handlers.c: callbacks that may take long and say much: those of tasks, calls, events, results and answers. In the
+ * flow: link.in -> session -> HANDLERS -> the program -> hlk_submit, hlk_yield ... is full -> HANDLERS -> a step inside the step.
  *
  * 1. A handler runs where the library is in the middle of nothing, so the client can take a whole step under it: read confirms, upload,
  *    dial again. That is how a handler gets room to say more, and how the keeper keeps the session alive.
  * 2. Such a step starts no handler and gives no signal. What is for them waits here, in order. */
 #include <poll.h>
 
-#include "client.h"
+#include "clientlib/client/client.h"
 
 enum { BACKLOG_BYTES = 64 << 20, WAIT_MS = 10 };
 

@@ -1,4 +1,5 @@
-/* clientlib/client/report_timing.h: lets a worker's reports and acknowledgements share packets with other frames. Private; see ADR 70.
+/* clientlib/client/worker/report_timing.h: lets a worker's reports and acknowledgements share packets with other frames. Private; see ADR
+ * 70.
  *
  * 1. A batch of reports is held for at most REPORT_HOLD_MS, and only while each of its items may wait. Any other item releases it.
  * 2. A Complete asks for a late acknowledgement only if nothing waits for it. If something begins to wait, the next flush sends a PING. */

@@ -1,5 +1,5 @@
-/* clientlib/client/demand.c: reads the scaling signal of a queue. docs/protocol.md describes the reply of QueueDemand. */
-#include "client.h"
+/* clientlib/client/admin/demand.c: reads the scaling signal of a queue. docs/protocol.md describes the reply of QueueDemand. */
+#include "clientlib/client/client.h"
 
 struct reading { struct hlk_demand *total; hlk_demand_fn *each; void *ctx; };
 

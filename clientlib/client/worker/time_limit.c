@@ -1,9 +1,9 @@
-/* clientlib/client/time_limit.c: see time_limit.h. In the flow: hlk_start, hlk_extend -> TIME LIMIT -> signals.c, report.c.
+/* clientlib/client/worker/time_limit.c: see time_limit.h. In the flow: hlk_start, hlk_extend -> TIME LIMIT -> signals.c, report.c.
  *
  * 1. A reachable broker acts first: the library fails the attempt only MARGIN_MS after the limit.
  * 2. "deadline-soon" comes before that, because a program may answer it with hlk_extend.
  * 3. A task without a limit costs nothing. The others share one timer, and the held tasks are scanned at most every SCAN_MS. */
-#include "client.h"
+#include "clientlib/client/client.h"
 
 enum { MARGIN_MS = 1000, SCAN_MS = 100, WARNING_MAX_MS = 5000 };
 

@@ -1,11 +1,11 @@
-/* clientlib/client/entry.c: what this session is responsible for, and its credit. In the flow: hlk_serve -> ENTRY -> SERVE, CREDIT.
+/* clientlib/client/worker/entry.c: what this session is responsible for, and its credit. In the flow: hlk_serve -> ENTRY -> SERVE, CREDIT.
  *
  * 1. `granted` is what the broker may still send, `held` what is in work; granted + held is kept at the limit by CREDIT frames, one per
  *    step for all entries.
  * 2. SERVE says the room of this moment and how many tasks have come, so the broker knows what is on its way.
  * 3. A refusal costs what is refused. That entry goes back to its description of before, or is left out; the set is said again.
  * 4. An entry that is gone is freed once no task or call names it. */
-#include "client.h"
+#include "clientlib/client/client.h"
 
 #include "wire/base/predicate.h"
 

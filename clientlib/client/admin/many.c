@@ -1,12 +1,12 @@
-/* clientlib/client/many.c: pipelined requests. In the flow: call -> REQUESTs -> broker -> REPLYs -> the caller hears of each.
+/* clientlib/client/admin/many.c: pipelined requests. In the flow: call -> REQUESTs -> broker -> REPLYs -> the caller hears of each.
  *
  * 1. The requests of a window travel together, so that the broker syncs its disk once for all of them; answers come in any order.
  * 2. As with every change (admin.c) none is sent again when the connection breaks: the caller is told that it may have been done. */
 #include "many.h"
 
-#include "client.h"
+#include "clientlib/client/client.h"
 #include "edit.h"
-#include "flow_options.h"
+#include "clientlib/client/flow_options.h"
 
 struct many {
 	uint32_t first, count, left; /* correlations of the window under way, and how many are not answered */

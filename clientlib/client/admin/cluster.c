@@ -1,5 +1,5 @@
-/* clientlib/client/cluster.c: nodes and clusters. In the flow: application -> REQUEST -> broker/cluster/ -> rows. */
-#include "client.h"
+/* clientlib/client/admin/cluster.c: nodes and clusters. In the flow: application -> REQUEST -> broker/cluster/ -> rows. */
+#include "clientlib/client/client.h"
 
 int hlk_node_reload(struct hlk *c)
 {

@@ -1,5 +1,5 @@
-/* clientlib/client/report_timing.c: see report_timing.h. */
-#include "client.h"
+/* clientlib/client/worker/report_timing.c: see report_timing.h. */
+#include "clientlib/client/client.h"
 
 void report_hold(struct hlk *c)
 {

@@ -1,11 +1,11 @@
-/* clientlib/client/batch.c: see batch.h. In the flow: DELIVER -> worker.c -> BATCH -> the batch handler.
+/* clientlib/client/worker/batch.c: see batch.h. In the flow: DELIVER -> worker.c -> BATCH -> the batch handler.
  *
  * 1. A batch has one type and one flow key. A redelivered task is a batch of its own, so that one bad task cannot fail others twice.
  * 2. A task in a waiting batch is not started and is unknown to the program. So its attempt timeout does not run, and fetch.c answers its
  *    signals.
  * 3. A batch that is due keeps growing until a handler is free for it.
  * 4. A batch is freed with its last task. */
-#include "client.h"
+#include "clientlib/client/client.h"
 
 struct batch {
 	struct batcher *batcher;

@@ -1,9 +1,9 @@
-/* clientlib/client/pool.c: the threads that run the task handler of hlk_worker_run_pool. See shared.h.
+/* clientlib/client/worker/pool.c: the threads that run the task handler of hlk_worker_run_pool. See shared.h.
  *
  * 1. A thread takes the next waiting task without sleeping in between, so a batch of quick tasks costs one wake-up. Only one thread is
  *    being woken at a time; it wakes the next if tasks are still waiting.
  * 2. The threads have the signal mask of the caller, so that programs which a handler starts receive their signals. */
-#include "client.h"
+#include "clientlib/client/client.h"
 
 struct pool {
 	struct hlk *client;

@@ -1,4 +1,5 @@
-/* clientlib/client/report_backlog.h: flow control for progress and log lines, which are not acknowledged. Private; the tools use it. */
+/* clientlib/client/worker/report_backlog.h: flow control for progress and log lines, which are not acknowledged. Private; the tools use
+ * it. */
 #pragma once
 
 #include <stdbool.h>

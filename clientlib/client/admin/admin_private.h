@@ -1,5 +1,5 @@
-/* clientlib/client/admin_private.h: lets the command use every queue setting and verb of the tables, including those for which the public
- * API has no field or function. Private. */
+/* clientlib/client/admin/admin_private.h: lets the command use every queue setting and verb of the tables, including those for which the
+ * public API has no field or function. Private. */
 #pragma once
 
 #include "wire/msg/msg.h"

@@ -1,4 +1,4 @@
-/* clientlib/client/time_limit.h: the worker's own clock for the execution limit of a task. It stops a job when the broker cannot. */
+/* clientlib/client/worker/time_limit.h: the worker's own clock for the execution limit of a task. It stops a job when the broker cannot. */
 #pragma once
 
 #include <stdbool.h>

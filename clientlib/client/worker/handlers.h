@@ -1,4 +1,4 @@
-/* clientlib/client/handlers.h: when and where the program's callbacks run. Private; included by client.h.
+/* clientlib/client/worker/handlers.h: when and where the program's callbacks run. Private; included by client.h.
  *
  * Handlers are the callbacks of tasks, signals, calls, events, results and answers. They never run under each other. The other callbacks
  * (confirms, acknowledgements, changes of state) may run under a handler, but only on the owner's thread: see shared.h. */

@@ -1,4 +1,4 @@
-/* clientlib/client/key_pause.h: keeps the tasks that a worker has prefetched from starting while their flow key is paused. */
+/* clientlib/client/admin/key_pause.h: keeps the tasks that a worker has prefetched from starting while their flow key is paused. */
 #pragma once
 
 #include <stdbool.h>
