@@ -1,7 +1,7 @@
 /* fuzz/fuzz_relay.c: any batch for either end of the relay, and any output of a shard through the event cache. The first byte chooses.
  *
  * Properties: a batch never gives a client more than its credit, and a client reads exactly the bytes that the shard has sent. */
-#include "tests/unit/relay_rig.h"
+#include "tests/unit/broker/relay_rig.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -38,7 +38,7 @@ set(slower 1) # so many times fewer seeds
 if(HILLOCK_SANITIZE)
   set(slower 4)
 endif()
-file(GLOB unit_tests CONFIGURE_DEPENDS unit/test_*.c)
+file(GLOB_RECURSE unit_tests CONFIGURE_DEPENDS unit/test_*.c)
 foreach(test ${unit_tests})
   get_filename_component(name ${test} NAME_WE)
   # A program has the client library or the broker in it: their inner names are their own and may be the same.
@@ -92,8 +92,8 @@ foreach(test ${unit_tests})
 endforeach()
 file(GLOB public_headers ${PROJECT_SOURCE_DIR}/clientlib/hillock*.h)
 add_custom_command(OUTPUT every_call.inc
-  COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/unit/every_call.py ${PROJECT_SOURCE_DIR}/clientlib every_call.inc
-  DEPENDS unit/every_call.py ${public_headers})
+  COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/unit/client/every_call.py ${PROJECT_SOURCE_DIR}/clientlib every_call.inc
+  DEPENDS unit/client/every_call.py ${public_headers})
 target_sources(test_client_live_every PRIVATE every_call.inc)
 target_include_directories(test_client_live_every SYSTEM PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 # What ThreadSanitizer looks at: the library that foreign programs use from several threads, and helper threads.

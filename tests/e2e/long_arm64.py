@@ -61,7 +61,7 @@ def build() -> None:
     packages = {"PKG_CONFIG_LIBDIR": f"{libraries}/pkgconfig", "PKG_CONFIG_SYSROOT_DIR": str(ROOT)}
     os.environ.update(packages)
     subprocess.run(["cmake", "-S", SOURCE, "-B", OUT, "-G", "Ninja", *(f"-D{key}={value}" for key, value in settings.items())], check=True)
-    tests = [path.stem for path in SOURCE.glob("tests/unit/test_*.c") if re.search(os.environ.get("ARM64_TESTS", ""), path.stem)]
+    tests = [path.stem for path in SOURCE.glob("tests/unit/**/test_*.c") if re.search(os.environ.get("ARM64_TESTS", ""), path.stem)]
     subprocess.run(["ninja", "-C", OUT, "-j", JOBS, "-k", "0", "hillockd", "hillock", "sim_broker", *tests], check=True)
     for name in ("hillockd", "hillock", "hillock-gateway"):  # tests start these, and the kernel may not know to call qemu
         if (OUT / name).read_bytes()[:4] == b"\x7fELF":

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The history with real processes: the command's filters, kill -9, backup and fsck. tests/unit/test_shard_history.c has the faults.
+"""The history with real processes: the command's filters, kill -9, backup and fsck. tests/unit/broker/test_shard_history.c has the faults.
 
 Usage: scenarios_history.py BUILD_DIR [TEST...]"""
 

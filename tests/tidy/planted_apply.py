@@ -12,6 +12,6 @@ for path in patches:
     if done.returncode != 0:
         findings.append(f"{tidy.name(path)}: does not apply: {done.stdout.splitlines()[-1] if done.stdout else done.stderr}")
     program = path.read_text().partition("Caught-by: ")[2].split()[0]
-    if program != "sim_broker" and not any((tidy.ROOT / "tests" / name).exists() for name in (f"unit/{program}.c", f"e2e/{program}")):
+    if program != "sim_broker" and not any((tidy.ROOT / "tests").rglob(program if program.endswith(".py") else f"{program}.c")):
         findings.append(f"{tidy.name(path)}: there is no {program} that could catch it")
 tidy.report("planted bugs", findings, len(patches))

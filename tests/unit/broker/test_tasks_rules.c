@@ -1,0 +1,106 @@
+/* tests/unit/broker/test_tasks_rules.c: apply judges by the settings in the log: a start with others loses nothing. */
+#include "tests/unit/tasks_world.h"
+
+/* The next start has this configuration. */
+static void restart_with(struct world *w, const struct tasks_config *config)
+{
+	w->config = *config;
+	w->config.hooks.ctx = w;
+	world_restart(w);
+	tasks_set_defaults(w->t, config);
+	assert_true(tasks_propose_rules(w->t, LOG(w)));
+	world_flush(w);
+}
+
+static uint64_t submit_key(struct world *w, uint64_t producer, uint64_t seq, const char *key)
+{
+	return world_submit(w, &(struct order){ .queue = "q", .producer = producer, .seq = seq, .count = 1, .head.key = span_str(key) });
+}
+
+static void test_tasks_with_keys_outlive_a_start_with_room_for_fewer(void **state)
+{
+	(void)state;
+	struct world *w = world_new();
+	struct tasks_config config = w->config;
+	char key[16];
+	for (uint32_t i = 0; i < 12; i++) {
+		(void)snprintf(key, sizeof key, "order-%u", i);
+		assert_int_equal(submit_key(w, 1, i + 1, key), i + 1);
+	}
+	config.keys_max = 4;
+	restart_with(w, &config);
+	assert_int_equal(world_info(w, "q").ready, 12);
+	const struct order another = { .queue = "q", .producer = 50, .seq = 1, .count = 1, .head.key = span_str("order-50") };
+	assert_int_equal(world_propose(w, &another).runs[0].code, ERR_RESOURCE_EXHAUSTED);
+	assert_non_null(strstr(world_propose(w, &another).text, "keys_max or this"));
+	world_free(w);
+}
+
+static void test_a_longer_window_takes_back_no_task(void **state)
+{
+	(void)state;
+	struct world *w = world_new();
+	struct tasks_config config = w->config;
+	assert_int_equal(submit_key(w, 1, 1, "order-17"), 1);
+	w->now_ms += config.key_window_ms;
+	assert_int_equal(submit_key(w, 2, 1, "order-17"), 2);
+	config.key_window_ms *= 10;
+	restart_with(w, &config);
+	assert_int_equal(world_info(w, "q").ready, 2);
+	w->now_ms += config.key_window_ms - 1;
+	assert_int_equal(submit_key(w, 3, 1, "order-17"), 2);
+	world_free(w);
+}
+
+/* Neither of two that were proposed together knew of the other: apply must find it, whatever it knows of settings. */
+static void test_a_log_without_settings_still_finds_what_came_twice_at_once(void **state)
+{
+	(void)state;
+	struct world *w = world_new();
+	struct tasks_config config = w->config;
+	world_free(w);
+	w = world_new_silent(&config);
+	for (uint64_t producer = 1; producer <= 2; producer++)
+		world_propose(w, &(struct order){ .queue = "q", .producer = producer, .seq = 1, .count = 1, .head.key = span_str("k") });
+	world_flush(w);
+	assert_int_equal(w->runs[1].duplicate, 1);
+	w->now_ms += 10;
+	restart_with(w, &config);
+	assert_int_equal(world_info(w, "q").ready, 1);
+	world_free(w);
+}
+
+static void test_settings_are_in_the_log_once_and_outlive_a_checkpoint(void **state)
+{
+	(void)state;
+	struct world *w = world_new();
+	struct tasks_config config = w->config;
+	const uint32_t records = w->count;
+	restart_with(w, &config);
+	assert_int_equal(w->count, records); /* nothing new to say */
+	config.recent_max = 70;
+	restart_with(w, &config);
+	assert_int_equal(w->count, records + 1);
+	for (uint64_t seq = 1; seq <= 300; seq++)
+		world_submit(w, &(struct order){ .queue = "q", .seq = seq, .count = 1 });
+	assert_int_equal(world_purge(w, "q", false), 300);
+	world_seal(w);
+	world_checkpoint(w);
+	config.recent_max = 4000; /* a larger table takes over what the smaller one has */
+	restart_with(w, &config);
+	assert_int_equal(world_state(w, 300), TASK_CANCELLED);
+	assert_int_equal(world_state(w, 100), TASK_UNKNOWN);
+	world_restart(w);
+	world_free(w);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_tasks_with_keys_outlive_a_start_with_room_for_fewer),
+		cmocka_unit_test(test_a_longer_window_takes_back_no_task),
+		cmocka_unit_test(test_a_log_without_settings_still_finds_what_came_twice_at_once),
+		cmocka_unit_test(test_settings_are_in_the_log_once_and_outlive_a_checkpoint),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
