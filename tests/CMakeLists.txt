@@ -227,18 +227,19 @@ add_test(NAME cli COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/e2e/c
 set_tests_properties(cli PROPERTIES LABELS e2e)
 
 # Real processes on loopback: a client of its own in Python, the commands, the examples. Each program lists its tests.
-file(GLOB scenarios CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/e2e e2e/scenarios_*.py)
+set(run_e2e Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/e2e/run.py)
+file(GLOB_RECURSE scenarios CONFIGURE_DEPENDS e2e/scenarios_*.py)
 list(FILTER scenarios EXCLUDE REGEX "_(tls|blobs_s3)\\.py$") # where those can run is said below
 foreach(program workers.py hostile.py store.py examples.py edges.py blobs_kill9.py attack.py conformance.py cluster_faults.py ${scenarios})
   get_filename_component(name ${program} NAME_WE)
-  add_test(NAME e2e_${name} COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/e2e/${name}.py ${PROJECT_BINARY_DIR})
+  add_test(NAME e2e_${name} COMMAND ${run_e2e} ${name} ${PROJECT_BINARY_DIR})
   set_tests_properties(e2e_${name} PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT 300
     ENVIRONMENT "HILLOCK_SANITIZE=${HILLOCK_SANITIZE}")
 endforeach()
 # The build fails if a verb, a kind of frame or a route has no row in the permission property test.
-file(GLOB_RECURSE permission_inputs CONFIGURE_DEPENDS e2e/permissions_*.py ${PROJECT_SOURCE_DIR}/tools/gateway/*.c)
+file(GLOB_RECURSE permission_inputs CONFIGURE_DEPENDS e2e/permissions/permissions_*.py ${PROJECT_SOURCE_DIR}/tools/gateway/*.c)
 add_custom_command(OUTPUT permission_rows.stamp
-  COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/e2e/permissions_rows.py ${PROJECT_BINARY_DIR}
+  COMMAND ${run_e2e} permissions_rows ${PROJECT_BINARY_DIR}
   COMMAND ${CMAKE_COMMAND} -E touch permission_rows.stamp
   DEPENDS ${permission_inputs} ${PROJECT_SOURCE_DIR}/wire/schema/hillock.fbs)
 add_custom_target(permission_rows ALL DEPENDS permission_rows.stamp)
@@ -253,10 +254,10 @@ endif()
 add_test(NAME worker_table COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/workers/table.py ${table_arguments})
 set_tests_properties(worker_table PROPERTIES LABELS "e2e;threads" TIMEOUT 600 PROCESSORS 2) # it runs forty workers at a time
 # The long suite: `ctest -C Long -L long`, or tools/check.sh --long.
-file(GLOB long_tests CONFIGURE_DEPENDS e2e/long_*.py)
+file(GLOB long_tests CONFIGURE_DEPENDS e2e/long/long_*.py)
 foreach(program ${long_tests})
   get_filename_component(name ${program} NAME_WE)
-  add_test(NAME ${name} CONFIGURATIONS Long COMMAND Python3::Interpreter ${program} ${PROJECT_BINARY_DIR})
+  add_test(NAME ${name} CONFIGURATIONS Long COMMAND ${run_e2e} ${name} ${PROJECT_BINARY_DIR})
   set_tests_properties(${name} PROPERTIES LABELS long SKIP_RETURN_CODE 77 TIMEOUT 1800 RUN_SERIAL ON)
 endforeach()
 # The blob scenarios with their bytes in S3.

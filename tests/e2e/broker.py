@@ -19,6 +19,7 @@ import traceback
 WAIT_S = 30
 BUILD = pathlib.Path(sys.argv[1]).absolute()
 HILLOCKD, HILLOCK, EXAMPLES = BUILD / "hillockd", BUILD / "hillock", BUILD
+RUN = pathlib.Path(__file__).resolve().with_name("run.py")  # runs another test program by its name
 # Everything that tests wait for is short; what must not happen by itself is long.
 FAST = {"heartbeat": "1s", "session_grace": "200ms", "cancel_grace": "300ms", "queue_backoff_min": "1ms",
         "queue_backoff_max": "2ms", "queue_retention": "1h", "stop_timeout": "1s"}

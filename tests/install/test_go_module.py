@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Follows the Go library's README in a module outside the checkout: installs it by a local path and runs the example.
 
-Usage: test_go_module.py BUILD_DIR. tests/e2e/long_go_module.py has the installation from git, and the builds for other systems."""
+Usage: test_go_module.py BUILD_DIR. tests/e2e/long/long_go_module.py has the installation from git, and the builds for other systems."""
 
 import os
 import pathlib

@@ -50,7 +50,7 @@ for patch in "$here"/*.patch; do
 		failed=$((failed + 1))
 	else
 		binary=$(find "$build" -type f -name "$program" -perm -u+x | head -n 1)
-		case $program in *.py) binary=python3 arguments="src/tests/e2e/$program src/build/release $arguments" ;; esac
+		case $program in *.py) binary=python3 arguments="src/tests/e2e/run.py $program src/build/release $arguments" ;; esac
 		# shellcheck disable=SC2086
 		(cd "$work" && timeout 200 "$binary" $arguments) >"$work/$name.log" 2>&1 && status=0 || status=$?
 		if [ "$status" = 0 ] || [ "$status" = 124 ]; then # 124: out of time, which proves nothing

@@ -16,7 +16,7 @@ import tempfile
 import time
 from collections.abc import Generator
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "tests/e2e"))
+sys.path[:0] = (str(pathlib.Path(__file__).resolve().parents[2] / folder) for folder in ("tests/e2e", "tests/e2e/web"))
 from rxon_workers import Site, Worker  # type: ignore  # noqa: E402
 
 Script = Generator[bytes, bytes, None]  # gives requests, and gets the bodies of their answers

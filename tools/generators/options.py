@@ -1,4 +1,4 @@
-"""docs/reference/options.md. tests/e2e/scenarios_options.py checks each name and default against its interface."""
+"""docs/reference/options.md. tests/e2e/scenarios/scenarios_options.py checks each name and default against its interface."""
 
 import re
 from typing import NamedTuple

@@ -1,0 +1,393 @@
+"""Celery on Hillock: routing, pools, remote control, addresses, the result store, and chords under crashes.
+
+Usage: long_celery.py BUILD_DIR [TEST...]"""
+
+import os
+import signal
+import subprocess
+import sys
+import time
+import types
+from unittest import mock
+
+from broker import Broker, at_the_same_time, contains, equal, main
+from celery_site import WAIT_S, Reader, Site, celery, eventually, hillock, kombu, raises, tasks
+from cluster import Cluster
+from package import ROOT
+
+Exchange, Queue = kombu.Exchange, kombu.Queue
+Misconfigured = celery.exceptions.ImproperlyConfigured
+LONG_TIMEOUTS = {f"{part}_transport_options": {"timeout": 3600} for part in ("broker", "result_backend")}
+
+
+def exchanges_route_to_the_queues_of_other_connections(scratch):
+    topic, direct, fanout = Exchange("t", "topic"), Exchange("d", "direct"), Exchange("f/é", "fanout")
+    with Site(scratch) as site, site.connection() as sender, site.connection() as receiver:
+        publish = sender.Producer().publish
+        publish("unbound", exchange=topic, routing_key="a.b")
+        for auto_delete in (False, True):
+            def reader(name, *bindings):
+                queue = Queue(f"{name} {auto_delete}", bindings=[kombu.binding(*one) for one in bindings], auto_delete=auto_delete)
+                return Reader(receiver, queue)
+            one_word, overlapping = reader("star", (topic, "*.b")), reader("hash", (topic, "a.#"), (topic, "#.b"))
+            exact, everything = reader("exact", (direct, "k")), reader("all", (fanout, "ignored"))
+            with site.connection() as fresh:
+                for key in ("a", "x.y.b", "x.c", "a.b"):
+                    fresh.Producer().publish(key, exchange=topic, routing_key=key)
+                for key in ("other", "k"):
+                    fresh.Producer().publish(key, exchange=direct, routing_key=key)
+                fresh.Producer().publish("any", exchange=fanout, routing_key="any")
+            equal([one_word.bodies(1), sorted(overlapping.bodies(3)), exact.bodies(1), everything.bodies(1)],
+                  [["a.b"], ["a", "a.b", "x.y.b"], ["k"], ["any"]], f"messages with auto_delete={auto_delete}")
+            equal([one.has_more() for one in (one_word, overlapping, exact, everything)], [False] * 4, "extra messages")
+
+        def reaches_queue():
+            before = late.queue_declare(passive=True).message_count
+            publish("x", exchange=topic, routing_key="late")
+            return late.queue_declare(passive=True).message_count > before
+        late = Queue("late", topic, "late")(receiver)
+        late.declare()
+        eventually(reaches_queue, "a publisher that learns of a new binding")
+        equal(late.get(no_ack=True).payload, "x", "basic_get")
+        site.crash_broker()
+        eventually(lambda: all(one.transport.session.client._link.welcome["epoch"] > 1 for one in (sender, receiver)), "both reconnects")
+        equal(reaches_queue(), True, "the binding after a crash")
+        late.unbind_from(topic, "late")
+        eventually(lambda: not reaches_queue(), "a publisher that learns of a removed binding")
+        late.bind_to(topic, "late")
+        eventually(reaches_queue, "the renewed binding")
+        topic(sender).delete()
+        equal(reaches_queue(), False, "a binding of a deleted exchange")
+        late.delete()
+        with raises(kombu.exceptions.ChannelError, "no queue"):
+            late.queue_declare(passive=True)
+
+
+def queues_share_the_prefetch_limit_and_it_can_change(scratch):
+    with Site(scratch) as site, site.connection() as connection:
+        site.broker.run("submit", "a", "--payload", "not JSON")
+        for name in "ab" * 5:
+            connection.Producer().publish(name, routing_key=name)
+        reader = Reader(connection, Queue("a"), Queue("b"), prefetch=3)
+
+        def leased():
+            return site.queue("a")["leased"] + site.queue("b")["leased"]
+        held = reader.read(3)
+        eventually(lambda: site.queue("a")["dead"] == 1, "the dead letter of the foreign payload")
+        equal((reader.has_more(), leased()), (False, 3), "at the limit")
+        reader.consumer.qos(prefetch_count=5)
+        held += reader.read(2)
+        reader.consumer.qos(prefetch_count=1)
+        held[3].ack(multiple=True)
+        eventually(lambda: leased() == 1, "four acknowledgements")
+        equal(reader.has_more(), False, "a message above the lowered limit")
+        held[4].ack()
+        reader.read(1)
+
+
+def every_pool_runs_tasks_and_stops_without_losing_any(scratch):
+    with Site(scratch) as site:
+        for pool in ("prefork", "threads", "solo", "gevent"):
+            worker = site.worker("--pool", pool, "--without-mingle")
+            equal(celery.chord([tasks.note.s(n, pool) for n in range(30)])(tasks.echo.s()).get(WAIT_S), list(range(30)), pool)
+            equal(tasks.requeued.delay(f"again-{pool}").get(WAIT_S), True, f"the redelivered flag in {pool}")
+            equal(worker.end(signal.SIGTERM), 0, worker.text)
+            equal(site.runs(pool), 30, f"runs in {pool}")
+        eventually(lambda: site.queue()["leased"] == 0, "the end of all leases")
+
+
+def revoke_events_broadcasts_and_mingle_work(scratch):
+    with Site(scratch, worker_send_task_events=True) as site, site.connection() as connection:
+        events = Reader(connection, site.app.events.Receiver(connection, routing_key="task.#").queue)
+        site.worker(name="a")
+        first = tasks.echo.apply_async(["routed"], exchange="logs", routing_key="app.x", queue="logs")
+        equal(first.get(WAIT_S), "routed", "a task through a topic exchange")
+        seen = set()
+        while "task-succeeded" not in seen:
+            body, = events.bodies(1)
+            seen |= {event["type"] for event in (body if isinstance(body, list) else [body]) if event["uuid"] == first.id}
+
+        running = tasks.hold.delay("never")
+        eventually(lambda: running.state == "HOLDING", "the start")
+        running.revoke(terminate=True)
+        with raises(celery.exceptions.TaskRevokedError):
+            running.get(WAIT_S)
+        site.app.control.revoke("delayed", destination=["a@test"], reply=True, timeout=WAIT_S)
+        tasks.note.apply_async([1, "revoked"], task_id="delayed", countdown=0.2)
+        expired = tasks.note.apply_async([1, "revoked"], countdown=3600, expires=-1)
+        eventually(lambda: expired.state == "REVOKED" and not any(site.queue()[name] for name in ("scheduled", "ready", "leased")), "both")
+        equal(site.runs("revoked"), 0, "runs of a revoked and an expired task")
+
+        second = site.worker("--loglevel", "info", name="b")
+        eventually(lambda: site.app.control.ping(["b@test"]) and (scratch / "b.log").read_text().count(" ready."), "the second worker")
+        contains((scratch / "b.log").read_text(), "mingle: searching for neighbors")
+        tasks.note.apply_async([1, "broadcast"], queue="everybody")
+        eventually(lambda: site.runs("broadcast") == 2, "a run in each worker")
+        site.app.control.shutdown(destination=["b@test"])
+        equal(second.end(), 0, second.text)
+
+
+def the_rpc_backend_works_too(scratch):
+    with Site(scratch, result_backend="rpc://") as site:
+        site.worker()
+        eventually(tasks.echo.delay(2).ready, "a polled result")
+        equal(tasks.echo.delay(1).get(WAIT_S), 1, "a result")
+
+
+def results_are_replaced_forgotten_and_expire(scratch):
+    with Site(scratch) as site:
+        backend, result = site.app.backend, site.app.AsyncResult
+        equal((result("t").state, site.queue("celery.results")["scheduled"]), ("PENDING", 0), "an unknown task, and what its lookup stored")
+        with raises(celery.exceptions.TimeoutError):
+            result("t").get(0.05)
+
+        def write():
+            for step in range(25):
+                site.app.backend.store_result("t", step, "STEP")
+                equal(result("t", app=site.app).state, "STEP", "the state during concurrent writes")
+        at_the_same_time(write, write, write)
+        equal((result("t").info, site.queue("celery.results")["scheduled"]), (24, 2), "the last value, and the records that hold it")
+        for size in (5000, 65400, 70_000, 3_000_000):
+            backend.store_result(f"large{size}", "x" * size, "SUCCESS")
+            equal(len(result(f"large{size}").get(WAIT_S)), size, "a large result")
+        backend.store_result("large5000", None, "STARTED")
+        equal(result("large5000").state, "SUCCESS", "a success after a later state")
+        site.app.GroupResult("g", [result("t")]).save()
+        site.crash_broker()
+        equal(site.app.GroupResult.restore("g").results[0].info, 24, "a saved group after a crash")
+        backend.mark_as_revoked("cancelled")
+        with raises(celery.exceptions.TaskRevokedError):
+            result("cancelled").get(WAIT_S)
+        result("t").forget()
+        equal(result("t").state, "PENDING", "a forgotten task")
+        backend.expires = 0.05
+        backend.store_result("brief", 1, "SUCCESS")
+        eventually(lambda: result("brief").state == "PENDING", "the expiry")
+
+
+def a_wait_is_woken_by_events_and_outlasts_a_crash(scratch):
+    with Site(scratch) as site, mock.patch("hillock.celery._store.REREAD_S", 3600):
+        site.app.backend.store_result("t", None, "STARTED")
+        seen = []
+
+        def write():
+            for count, (state, value) in enumerate((("SMALL", 1), ("LARGE", "x" * 10_000), ("SUCCESS", 3)), 1):
+                eventually(lambda: len(seen) == count, f"state {count}")
+                if state == "SUCCESS":
+                    site.crash_broker()
+                site.app.backend.store_result("t", value, state)
+        at_the_same_time(write, lambda: site.app.AsyncResult("t").get(WAIT_S, on_message=lambda meta: seen.append(meta["status"])))
+        equal(seen, ["STARTED", "SMALL", "LARGE", "SUCCESS"], "the states")
+
+
+def large_messages_groups_and_chords_work(scratch):
+    with Site(scratch) as site:
+        site.worker()
+        equal(celery.chord([tasks.echo.s("x" * 2_000_000)] * 2)(tasks.echo.s()).get(WAIT_S), ["x" * 2_000_000] * 2, "large parts")
+        equal(celery.group(tasks.echo.s(n) for n in range(300))().get(2 * WAIT_S), list(range(300)), "a group")
+        equal(celery.chord(tasks.echo.s(n) for n in range(1200))(tasks.echo.s()).get(4 * WAIT_S), list(range(1200)), "a chord")
+        equal(sorted(celery.chord([tasks.grow.s()])(tasks.echo.s()).get(WAIT_S)), ["added", "grown"], "add_to_chord")
+        failed = celery.chord([tasks.echo.s(1), tasks.fail.s()])(tasks.echo.s())
+        with raises(KeyError, "no such order"):
+            failed.get(WAIT_S)
+        equal(type(failed.get(WAIT_S, propagate=False)), celery.exceptions.ChordError, "the callback's outcome")
+
+
+def concurrent_and_repeated_parts_send_one_callback(scratch):
+    with Site(scratch) as site:
+        def part(chord, index):
+            request = types.SimpleNamespace(id=f"part{index}", group=chord, group_index=index, chord=tasks.echo.s().set(task_id=chord))
+            return lambda: site.app.backend.on_chord_part_return(request, "SUCCESS", index)
+        tasks.echo.delay("creates the queue")
+        for number in range(1, 21):
+            site.app.backend.set_chord_size(f"c{number}", 4)
+            at_the_same_time(*(part(f"c{number}", index) for index in (0, 0, 1, 1, 1)))
+            equal(site.queue()["ready"], number, "callbacks after five reports of two parts")
+            at_the_same_time(*(part(f"c{number}", index) for index in (2, 3, 2, 3, 0)))
+            equal(site.queue()["ready"], number + 1, "callbacks after all parts")
+        site.app.backend.set_chord_size("c1", 4)
+        at_the_same_time(*(part("c1", index) for index in range(4)))
+        equal(site.queue()["ready"], 22, "callbacks after a chord's id was used again")
+
+
+def a_chord_survives_kill_9_around_its_callback(scratch):
+    with Site(scratch) as site:
+        for moment in ("before-send", "after-send"):
+            (scratch / moment).touch()
+            result = celery.chord([tasks.note.s(n, "part") for n in range(3)])(tasks.note.s(moment).set(queue="callbacks"))
+            equal(site.worker().end(), -signal.SIGKILL, "the end of the first worker")
+            worker = site.worker()
+            eventually(lambda: not any(site.queue()[name] for name in ("scheduled", "ready", "leased")), "the repeated part")
+            site.app.control.add_consumer("callbacks", destination=["w@test"], reply=True, timeout=WAIT_S)
+            equal(result.get(WAIT_S), [0, 1, 2], f"the result after a kill {moment}")
+            equal(worker.end(signal.SIGTERM), 0, worker.text)
+        equal(site.queue("callbacks")["submitted_total"], 2, "callbacks of two chords")
+
+
+def a_forked_child_has_its_own_session(scratch):
+    with Site(scratch) as site, site.connection() as connection:
+        producer = connection.Producer()
+        producer.publish("parent", routing_key="q")
+        site.app.backend.store_result("before", 1, "SUCCESS")
+        reader = Reader(connection, Queue("q"))
+        held, = reader.read(1)
+        if not (child := os.fork()):
+            status = 1
+            try:
+                producer.publish("child", routing_key="q")
+                site.app.backend.store_result("child", site.app.AsyncResult("before").get(WAIT_S) + 1, "SUCCESS")
+                connection.close()
+                status = 0
+            finally:
+                os._exit(status)
+        equal(os.waitpid(child, 0)[1], 0, "the child's status")
+        equal((reader.bodies(1), site.app.AsyncResult("child").get(WAIT_S)), (["child"], 2), "what the child has sent")
+        held.ack()
+        eventually(lambda: site.queue("q")["done_total"] == 1, "the parent's acknowledgement")
+
+
+def urls_select_tls_tokens_namespaces_and_sockets(scratch):
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=test",
+                    "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", "key", "-out", "cert"],
+                   cwd=scratch, check=True, capture_output=True)
+    broker = Broker(scratch / "data", flags=["--listen", f"unix://{scratch}/s", "--listen", "tls://127.0.0.1:0"],
+                    tls_cert=f'"{scratch}/cert"', tls_key=f'"{scratch}/key"', heartbeat="20s")
+    secure, plain = (broker.wait_for(scheme + r"://(127\.0\.0\.1:\d+)").group(1) for scheme in ("tls", "tcp"))
+    broker.url = f"unix://{scratch}/s"
+    with Site(scratch, broker, f"hillock+{broker.url}") as site:
+        worker = site.worker()
+        equal(tasks.echo.delay(1).get(WAIT_S), 1, "a result over a unix socket")
+        worker.kill_group()
+        with raises(hillock.Permission, 'belong to the principal "local"'):
+            tasks.make_app(result_backend=f"hillock://{plain}").AsyncResult("any").state
+        with mock.patch.dict(os.environ, HILLOCK_URL=f"tcp://{plain}"), kombu.Connection("hillock://", connect_timeout=WAIT_S) as default:
+            equal(Queue("celery")(default).queue_declare(passive=True).queue, "celery", "the broker of HILLOCK_URL")
+    shop, other = (broker.ask("principal", "add", name, "--namespaces", "lab", "--with-token")["secret"] for name in ("shop", "other"))
+    with Site(scratch, broker, f"hillocks://:{shop}@{secure}/lab?ssl_ca_certs={scratch}/cert") as site:
+        worker = site.worker()
+        result = tasks.echo.delay(2)
+        equal(result.get(WAIT_S), 2, "a result over TLS")
+        equal(broker.ask("--namespace", "lab", "queue", "show", "celery")["submitted_total"], 1, "tasks in the namespace")
+        inspect = site.app.control.inspect(["w@test"], timeout=WAIT_S)
+        shown = [inspect.stats(), inspect.conf(), inspect.report(), site.app.backend.as_uri(), worker.output()]
+        equal((all(shown[:4]), shop in repr(shown)), (True, False), "replies, and the token in them")
+        with raises(hillock.Permission, 'belong to the principal "shop"'):
+            tasks.make_app(result_backend=f"hillock://:{other}@{plain}/lab").AsyncResult(result.id).get(WAIT_S)
+        with raises(hillock.Permission):
+            kombu.Connection(f"hillock://:wrong@{plain}", connect_timeout=WAIT_S).transport.establish_connection()
+        with raises(hillock.Permission, "certificate"):
+            kombu.Connection(f"hillock://:{shop}@{secure}", ssl=True, connect_timeout=WAIT_S).transport.establish_connection()
+        for url, options, words in ((f"hillock://{shop}@{plain}", {}, "place of the password"),
+                                    (f"hillocks://{secure}?ssl_cert_reqs=CERT_NONE", {}, "always verifies"),
+                                    (f"hillock+{broker.url}", {"ssl": True}, "does not select TLS"),
+                                    (f"hillock://{plain}", {"transport_options": {"global_keyprefix": "a"}}, "use a namespace")):
+            with raises(Misconfigured, words):
+                kombu.Connection(url, **options).connect()
+        with raises(Misconfigured, "no option db"):
+            tasks.make_app(result_backend=f"hillock://{plain}?db=1").backend
+
+
+def a_cluster_loses_no_task_with_its_leader(scratch):
+    cluster = Cluster(scratch).start()
+    leader = cluster.whole()
+    with Site(scratch, cluster, ";".join(cluster.url(name).replace("tcp", "hillock") + "/" for name in cluster.names),
+              result_backend_always_retry=True) as site:
+        site.worker()
+        result = celery.chord([tasks.hold.s("gate"), *(tasks.note.s(n, "part") for n in range(20))])(tasks.echo.s())
+        eventually(lambda: site.runs("gate") and site.runs("part"), "the first parts")
+        cluster.end(leader)
+        (scratch / "gate").touch()
+        equal(result.get(2 * WAIT_S)[1:], list(range(20)), "the chord")
+
+
+def callers_keep_their_own_time_limits_while_the_broker_is_down(scratch):
+    with Site(scratch, **LONG_TIMEOUTS) as site, site.connection() as connection:
+        result = tasks.echo.apply_async([1], connection=connection)
+        equal(result.state, "PENDING", "the state")
+        session, chained = connection.transport.session, site.app.AsyncResult("child", parent=result)
+        site.broker.kill_group()
+        eventually(lambda: not session.client._link.connection, "the end of the connection")
+        session.timeout = 0.2  # as from broker_connection_timeout, which must be long for the first connection
+        with raises(kombu.exceptions.OperationalError, "not submitted"):
+            tasks.echo.apply_async([2], connection=connection, retry=False)
+        site.app.backend.always_retry = True
+        for wait in (result.get, site.app.GroupResult("g", [result]).get):
+            with raises(celery.exceptions.TimeoutError):
+                wait(timeout=0.2)
+        site.restart_broker()
+        equal(site.queue()["ready"], 1, "tasks after the outage")
+
+        def read_parent_in_an_outage():
+            site.broker.kill_group()
+            chained.parent.maybe_throw()
+        with raises(celery.exceptions.TimeoutError):
+            site.app.backend.wait_for(chained.id, timeout=2, interval=0.01, on_interval=read_parent_in_an_outage)
+
+
+def results_chains_and_chords_outlast_a_long_outage(scratch):
+    with Site(scratch) as site:
+        site.settings.update(result_backend_transport_options={"timeout": 2}, broker_connection_timeout=2, task_publish_retry=False)
+        site.worker("--concurrency", 3, "--without-mingle")
+        results = [tasks.gated.delay("gate"), (tasks.gated.s("gate") | tasks.echo.s())(),
+                   celery.chord([tasks.gated.s("gate")])(tasks.echo.s())]
+        eventually(lambda: site.runs("gate") == 3, "the starts")
+        site.broker.kill_group()
+        (scratch / "gate").touch()
+        eventually(lambda: (scratch / "w.log").read_text().count("trying again") >= 4, "several timeouts")
+        site.restart_broker()
+        equal([one.get(WAIT_S) for one in results], ["gate", "gate", ["gate"]], "the results")
+
+
+def workers_shut_down_while_the_broker_is_down(scratch):
+    with Site(scratch) as site:
+        site.settings.update(LONG_TIMEOUTS, result_backend_always_retry=True, worker_send_task_events=True)
+        workers = [site.worker("--pool", pool, "--queues", pool, "--without-mingle", name=pool) for pool in ("prefork", "solo", "gevent")]
+        for pool in ("prefork", "solo", "gevent"):
+            tasks.gated.apply_async(["gate"], queue=pool)
+        workers.append(site.worker(name="idle"))
+        cold = site.worker("--queues", "cold", "--without-mingle", name="cold")
+        tasks.gated.apply_async(["gate"], queue="cold")
+        equal(tasks.echo.delay(1).get(WAIT_S), 1, "a result of the idle worker")
+        eventually(lambda: site.runs("gate") == 4, "the starts")
+        site.broker.kill_group()
+        (scratch / "gate").touch()
+        time.sleep(3)  # so that a heartbeat usually falls into the outage
+        for worker in workers:
+            worker.process.terminate()
+        cold.process.send_signal(signal.SIGQUIT)
+        eventually(lambda: all(worker.process.poll() is not None for worker in (*workers, cold)), "the end of all workers")
+        equal([worker.end() for worker in workers], [0] * 4, "their exit statuses")
+
+
+def the_command_works_without_the_application(scratch):
+    with Site(scratch) as site:
+        site.worker()
+        equal(tasks.echo.delay(1).get(WAIT_S), 1, "a result")
+        contains(subprocess.check_output([sys.executable, "-m", "celery", "-A", "hillock.celery.app", "-b", site.url, "inspect", "ping",
+                                          "--destination", "w@test", "--timeout", str(WAIT_S)], text=True), "pong")
+
+
+def a_long_task_keeps_its_lease(scratch):
+    with Site(scratch, Broker(scratch / "data", queue_lease="1s", heartbeat="5s")) as site:
+        site.worker("--pool", "solo", "--without-mingle")
+        result = tasks.hold.delay("long")
+        eventually(lambda: site.runs("long"), "the start")
+        time.sleep(3)
+        equal(site.broker.ask("task", "ls", "--queue", "celery", "--header", f"celery-id={result.id}")[0]["state"], "started", "its state")
+        (scratch / "long").touch()
+        equal(result.get(WAIT_S), 1, "its runs")
+
+
+def the_wheel_has_the_transport_and_the_backend(scratch):
+    wheel = subprocess.check_output([sys.executable, ROOT / "clientlib/python/backend.py", scratch], text=True).split()[0]
+    subprocess.run([sys.executable, "-m", "zipfile", "-e", wheel, "site"], cwd=scratch, check=True)
+    subprocess.run([sys.executable, "-c", "import hillock.celery._backend"], cwd=scratch, env={"PYTHONPATH": "site"}, check=True)
+
+
+main([exchanges_route_to_the_queues_of_other_connections, queues_share_the_prefetch_limit_and_it_can_change,
+      every_pool_runs_tasks_and_stops_without_losing_any, revoke_events_broadcasts_and_mingle_work, the_rpc_backend_works_too,
+      results_are_replaced_forgotten_and_expire, a_wait_is_woken_by_events_and_outlasts_a_crash, large_messages_groups_and_chords_work,
+      concurrent_and_repeated_parts_send_one_callback, a_chord_survives_kill_9_around_its_callback, a_forked_child_has_its_own_session,
+      urls_select_tls_tokens_namespaces_and_sockets, a_cluster_loses_no_task_with_its_leader, a_long_task_keeps_its_lease,
+      callers_keep_their_own_time_limits_while_the_broker_is_down, results_chains_and_chords_outlast_a_long_outage,
+      workers_shut_down_while_the_broker_is_down, the_command_works_without_the_application, the_wheel_has_the_transport_and_the_backend])

@@ -1,0 +1,116 @@
+"""`hillock export` and `hillock apply` with many seeds, with large files, when interrupted, on a cluster, and against the last release.
+
+Usage: long_definitions.py BUILD_DIR [TEST...]. HILLOCK_RELEASE names an installed release; without it the first run builds one."""
+
+import json
+import os
+import signal
+import subprocess
+import time
+
+from broker import WAIT_S, Broker, Process, Skip, contains, equal, main, wait_until
+from cluster import Cluster
+from definitions import PARTIAL, PLAIN, REFUSED, ROOT, Caller, fresh, random_definitions, round_trip
+
+
+def many(count):
+    return {"queues": [{"name": f"q{i:05}", "lease": "5m"} for i in range(count)],
+            "bindings": [{"pattern": f"t{i:05}.*", "queue": f"q{i:05}"} for i in range(count)],
+            "schedules": [{"name": f"s{i:05}", "every": "1d", "type": f"t{i:05}.A", "payload": str(i)} for i in range(count)]}
+
+
+def timed(what, call):
+    begun = time.monotonic()
+    result = call()
+    print(f"        {what}: {time.monotonic() - begun:.2f} s")
+    return result
+
+
+def fifty_seeds_make_the_round_trip(tmp):
+    round_trip(tmp, range(2, 52))
+
+
+def ten_thousand_queues_bindings_and_schedules(tmp):
+    for count in (1000, 10000):
+        caller, wanted = fresh(tmp, f"data{count}"), many(count)
+        equal(len(timed(f"{count}: apply", lambda: caller.apply(wanted))), 3 * count, "changes")
+        exported = timed(f"{count}: export", caller.export)
+        equal({section: exported[section] for section in wanted} == wanted, True, "the export is the file")
+        equal(timed(f"{count}: apply again", lambda: caller.apply(wanted, "--prune")), [], "changes of a second run")
+        equal(len(timed(f"{count}: prune", lambda: caller.apply(many(1), "--prune"))), 3 * count - 3, "removals")
+
+
+def large_payloads_fill_many_batches_and_many_vnets_many_pages(tmp):
+    caller = fresh(tmp, segment_size="1MiB", batch_size="256KiB")
+    wanted = {"schedules": [{"name": f"s{i:03}", "every": "1d", "type": "t", "payload": "x" * 60000} for i in range(600)],
+              "queues": [{"name": "q", "vnet": f"v{i:04}"} for i in range(1100)]}
+    caller.apply(wanted)
+    exported = caller.export()
+    equal({section: exported[section] for section in wanted} == wanted, True, "the export is the file")
+
+
+def stopped_run(tmp, stop):
+    """Calls stop(process, broker) once the first queue exists. Returns the caller, the file and the statuses of its queues."""
+    broker = Broker(tmp / "data", **PLAIN)
+    caller = Caller(broker.url)
+    wanted = {"queues": [{"name": "q", "vnet": f"v{i:04}"} for i in range(1000)]}  # a session and a sync for each
+    (tmp / "file").write_text(json.dumps(wanted))
+    process = caller.start("apply", "-f", tmp / "file", "-o", "json")
+    wait_until(lambda: broker.run("queue", "show", "q", "--vnet", "v0000", status=None).returncode == 0, "the first queue", 4 * WAIT_S)
+    stop(process, broker)
+    out, err = process.communicate(timeout=WAIT_S)
+    equal(process.returncode, PARTIAL, f"exit code: {err}")
+    statuses = [change["status"] for change in json.loads(out)["changes"]]
+    equal(statuses[-1], "not applied", "the last change")
+    return caller, wanted, statuses
+
+
+def a_signal_stops_a_run_and_the_report_is_exact(tmp):
+    caller, wanted, statuses = stopped_run(tmp, lambda process, broker: process.send_signal(signal.SIGTERM))
+    equal(len(caller.export()["queues"]), statuses.count("applied"), "queues")
+    equal(len(caller.apply(wanted)), statuses.count("not applied"), "changes of the next run")
+
+
+def what_was_reported_as_applied_survives_a_crash(tmp):
+    _, _, statuses = stopped_run(tmp, lambda process, broker: broker.kill_group())
+    found = len(fresh(tmp).export()["queues"])
+    equal(0 <= found - statuses.count("applied") <= statuses.count("unknown"), True, f"{found} queues after {set(statuses)}")
+
+
+def a_cluster_is_applied_through_any_node(tmp):
+    cluster = Cluster(tmp, **PLAIN).start()
+    cluster.whole()
+    caller = Caller(cluster.url("a"))
+    caller.apply(random_definitions(1), "--timeout", "60s")
+    exports = {Caller(cluster.url(name), caller.token).run("export") for name in "abc"}
+    equal(len(exports), 1, "different exports")
+    equal(caller.apply(exports.pop().encode(), "--prune"), [], "changes")
+
+
+def the_last_release_gives_the_same_export(tmp):
+    prefix = os.environ.get("HILLOCK_RELEASE")
+    if not prefix:
+        commit = (ROOT / "tests/compat/releases").read_text().splitlines()[-1].split()[0]
+        built = subprocess.run([ROOT / "tests/compat/release.sh", commit], capture_output=True, text=True, check=False)
+        if built.returncode == 77:
+            raise Skip(built.stderr)
+        equal(built.returncode, 0, f"the build of {commit}: {built.stderr}")
+        prefix = built.stdout.strip()
+    process = Process([f"{prefix}/sbin/hillockd", "--data", tmp / "old", "--listen", "tcp://127.0.0.1:0"])
+    old, new = Caller(process.wait_for(r"(tcp://127\.0\.0\.1:\d+)\n").group(1)), fresh(tmp)
+    for seed in range(3):
+        wanted = random_definitions(seed)
+        wanted["principals"].append({"name": "tenant", "vnets": sorted({queue["vnet"] for queue in wanted["queues"]})})
+        for caller in (old, new):
+            caller.apply(wanted, "--prune")
+            equal(caller.apply(wanted, "--prune"), [], "changes of a second run")
+        equal(old.run("export"), new.run("export"), f"seed {seed}: the export")
+        contains(old.err, "cannot list its namespaces")
+    old.run("acl", "add", "deny", "ops", "see", "q*")
+    contains(old.run("export", status=REFUSED), "incomplete")
+
+
+main([fifty_seeds_make_the_round_trip, ten_thousand_queues_bindings_and_schedules,
+      large_payloads_fill_many_batches_and_many_vnets_many_pages,
+      a_signal_stops_a_run_and_the_report_is_exact, what_was_reported_as_applied_survives_a_crash, a_cluster_is_applied_through_any_node,
+      the_last_release_gives_the_same_export])

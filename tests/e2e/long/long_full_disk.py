@@ -1,0 +1,73 @@
+"""A cluster in which one node has a small file system of its own, which fills up.
+
+Usage: long_full_disk.py BUILD_DIR [TEST...]"""
+
+import os
+import pathlib
+import subprocess
+
+from broker import Skip, equal, main, wait_until
+from cluster import Cluster
+
+
+def with_small_disk(scratch, name, size):
+    """The cluster, and that node's data directory as seen from outside."""
+    if subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode != 0:
+        raise Skip("a mount namespace cannot be made here")
+    cluster = Cluster(scratch, segment_size="2MiB", batch_size="1MiB")
+    (scratch / name).mkdir()
+    cluster.before[name] = ["unshare", "--mount", "sh", "-c", f'mount -t tmpfs -o size={size} none "$0" && exec "$@"', str(scratch / name)]
+    cluster.start().whole()
+    cluster.lead("a")
+    wait_until(lambda: cluster.whole() == "a", "a leads")
+    return cluster, pathlib.Path(f"/proc/{cluster.nodes[name].process.pid}/root{scratch}/{name}")
+
+
+def a_leader_whose_tasks_fill_its_disk_refuses_none(scratch):
+    cluster, _ = with_small_disk(scratch, "a", "24m")
+    cluster.fill("t.Backlog", 4000, 10000)
+    equal(cluster.ready("t.Backlog"), 4000, "tasks")
+    equal(cluster.rows("b")["a"]["state"], "full", "the state of a")
+
+
+def a_leader_whose_disk_another_program_has_filled_refuses_no_blob(scratch):
+    cluster, disk = with_small_disk(scratch, "a", "24m")
+    (scratch / "large").write_bytes(os.urandom(3000000))
+    (disk / "filler").write_bytes(bytes(os.statvfs(disk).f_bavail * 4096 - 65536))
+    cluster.run("submit", "t.Large", "--file", scratch / "large")
+    equal(cluster.ready("t.Large"), 1, "tasks")
+
+
+def comes_back(cluster, add_backlog):
+    """Tasks that stay are spread over the backlog and behind it, so the node has segments to fetch as well as to delete."""
+    for _ in range(4):
+        add_backlog()
+        cluster.fill("t.Stays", 25, 40000)
+    wait_until(lambda: cluster.rows("a")["c"]["state"] == "full", "c is full")
+    wait_until(lambda: cluster.rows("a")["c"]["may_stop"], "c may stop")
+    cluster.run("queue", "purge", "t.Backlog", "--yes")
+    wait_until(lambda: cluster.call(["blob", "gc"]) and cluster.rows("a")["c"]["state"] == "up", "c is up", wait_s=90)
+    cluster.lead("c")
+    cluster.end("a")
+    sizes = cluster.scratch / "sizes"
+    cluster.beside("work", "t.Stays", "--exec", f"wc -c >>{sizes}")
+    wait_until(lambda: sizes.exists() and sizes.read_text().split() == ["40000"] * 100, "every task that stayed is done")
+
+
+def a_follower_that_a_backlog_has_filled_comes_back(scratch):
+    cluster, _ = with_small_disk(scratch, "c", "32m")
+    comes_back(cluster, lambda: cluster.fill("t.Backlog", 1500, 10000))
+
+
+def a_follower_that_blobs_have_filled_comes_back(scratch):
+    cluster, _ = with_small_disk(scratch, "c", "32m")
+
+    def add_blobs():
+        for _ in range(6):
+            (scratch / "large").write_bytes(os.urandom(2000000))
+            cluster.run("submit", "t.Backlog", "--file", scratch / "large")
+    comes_back(cluster, add_blobs)
+
+
+main([a_leader_whose_tasks_fill_its_disk_refuses_none, a_leader_whose_disk_another_program_has_filled_refuses_no_blob,
+      a_follower_that_a_backlog_has_filled_comes_back, a_follower_that_blobs_have_filled_comes_back])

@@ -1,0 +1,165 @@
+"""What the Helm chart renders and refuses, without a cluster. It needs helm and PyYAML.
+
+Usage: long_helm.py BUILD_DIR [TEST...]"""
+
+import base64
+import importlib
+import json
+import pathlib
+import re
+import shutil
+import subprocess
+from typing import Any
+
+from broker import HILLOCKD, Skip, contains, equal, main
+from kube import CHART
+
+EVERYTHING = {"definitions": {"queues": [{"name": "mail"}]}, "ingress": {"enabled": True, "host": "h.example", "tlsSecret": "web"},
+              "podMonitor": {"enabled": True, "tokenSecret": "prometheus"}}
+Objects = dict[tuple[str, str], Any]
+
+
+def helm(*args: object, values: Any) -> subprocess.CompletedProcess[str]:
+    if not shutil.which("helm"):
+        raise Skip("helm is not installed")
+    return subprocess.run(["helm", *map(str, args), "-f", "-"], input=json.dumps(values), capture_output=True, text=True, check=False)
+
+
+def render(release: str = "hillock", namespace: str = "default", **values: Any) -> Objects:
+    """The objects, by kind and name."""
+    try:
+        yaml = importlib.import_module("yaml")
+    except ImportError:
+        raise Skip("PyYAML is not installed") from None
+    done = helm("template", release, CHART, "-n", namespace, values=values)
+    equal(done.returncode, 0, f"helm template, which said {done.stderr}")
+    return {(one["kind"], one["metadata"]["name"]): one for one in yaml.safe_load_all(done.stdout) if one}
+
+
+def pod(objects: Objects, kind: str = "StatefulSet") -> Any:
+    return next(one for (its, _), one in objects.items() if its == kind)["spec"]["template"]
+
+
+def environment(objects: Objects) -> dict[str, str]:
+    return {one["name"]: one.get("value", "hillock-0") for one in pod(objects)["spec"]["containers"][0]["env"]}
+
+
+def an_ingress_path_sets_the_public_url(scratch: pathlib.Path) -> None:
+    ingress = {"enabled": True, "host": "h.example", "tlsSecret": "web"}
+    for values, path, urls in (({"ingress": ingress}, "/", []),
+                               ({"ingress": ingress | {"path": "/hillock/"}}, "/hillock", ["https://h.example/hillock"]),
+                               ({"ingress": ingress, "gateway": {"publicUrl": "https://h.example:8443"}}, "/", ["https://h.example:8443"])):
+        objects = render(**values)
+        args = pod(objects, "Deployment")["spec"]["containers"][0]["args"]
+        equal([arg.partition("=")[2] for arg in args if arg.startswith("--public-url=")], urls, f"the public URL with {values}")
+        equal(objects["Ingress", "hillock-gateway"]["spec"]["rules"][0]["http"]["paths"][0]["path"], path, "the path")
+
+
+def the_chart_passes_lint(scratch: pathlib.Path) -> None:
+    for values in ({}, EVERYTHING, {"replicas": 1, "gateway": {"enabled": False}}, {"replicas": 5, "maintenance": True}):
+        done = helm("lint", "--strict", CHART, values=values)
+        equal(done.returncode, 0, f"helm lint with {values}, which said {done.stdout}")
+
+
+def the_broker_accepts_the_rendered_settings_and_secrets(scratch: pathlib.Path) -> None:
+    for replicas in (1, 3, 5):
+        objects = render(replicas=replicas, settings={"keys_max": 2000000, "auto_create": False, "queue_max_attempts": 0})
+        spec = pod(objects)["spec"]
+        paths = {mount["name"]: scratch / str(replicas) / mount["mountPath"][1:] for mount in spec["containers"][0]["volumeMounts"]}
+        for volume in spec["volumes"]:
+            paths[volume["name"]].mkdir(parents=True)
+            for item in volume.get("secret", {}).get("items", []):
+                file = paths[volume["name"]] / item["path"]
+                file.write_bytes(base64.b64decode(objects["Secret", volume["secret"]["secretName"]]["data"][item["key"]]))
+                file.chmod(0o600)
+        paths["data"].mkdir(parents=True)
+        env = {name: re.sub(r"/(etc|run|var/lib)/hillock", rf"{scratch}/{replicas}\g<0>", value)
+               for name, value in environment(objects).items()}
+        equal([env[f"HILLOCKD_{key}"] for key in ("KEYS_MAX", "AUTO_CREATE", "QUEUE_MAX_ATTEMPTS")], ["2000000", "false", "0"], "settings")
+        done = subprocess.run([HILLOCKD, "--check-config"], env=env, capture_output=True, text=True, check=False)
+        equal((done.returncode, done.stderr), (0, ""), f"the check with {replicas} nodes")
+        (paths["tls"] / "tls.key").unlink()
+        contains(subprocess.run([HILLOCKD, "--check-config"], env=env, capture_output=True, text=True, check=False).stderr, "tls.key")
+
+
+def the_certificate_has_the_names_that_clients_use(scratch: pathlib.Path) -> None:
+    objects = render(namespace="shop", clusterDomain="k8s.example", tls={"extraNames": ["mq.example"], "extraAddresses": ["192.0.2.7"]})
+    equal("cluster.local" in str(objects), False, "the default domain is used")
+    for key, data in objects["Secret", "hillock-tls"]["data"].items():
+        (scratch / key).write_bytes(base64.b64decode(data))
+    members = re.findall(r"tls://([^:]+)", environment(objects)["HILLOCKD_CLUSTER"])
+    names = [*members, "hillock", "hillock.shop", "hillock.shop.svc", "hillock.shop.svc.k8s.example", "localhost", "mq.example"]
+    for check in [*(("-verify_hostname", name) for name in names), ("-verify_ip", "127.0.0.1"), ("-verify_ip", "192.0.2.7")]:
+        subprocess.run(["openssl", "verify", "-x509_strict", "-purpose", "sslserver", "-CAfile", "ca.crt", *check, "tls.crt"],
+                       cwd=scratch, check=True, stdout=subprocess.DEVNULL)
+
+
+def existing_secrets_make_the_output_repeatable(scratch: pathlib.Path) -> None:
+    values = EVERYTHING | {key: {"existingSecret": "mine"} for key in ("tls", "clusterKey", "adminToken")}
+    objects = render(**values)
+    equal(objects, render(**values), "a second rendering")
+    equal([name for kind, name in objects if kind == "Secret"], [], "generated Secrets")
+
+
+def any_release_name_gives_valid_and_distinct_names(scratch: pathlib.Path) -> None:
+    seen: set[tuple[str, str]] = set()
+    for release in ("a" * 53, "a" * 52 + "b", "a" * 41 + "-" + "c" * 11, "a.b", "a-b", "123", "true"):
+        objects = render(release, "456", **EVERYTHING)
+        equal(seen & set(objects), set(), "names that two releases share")
+        seen |= set(objects)
+        for (kind, name), one in objects.items():
+            valid = re.fullmatch("[a-z][-a-z0-9]*[a-z0-9]", name) and len(name) <= (52 if kind == "StatefulSet" else 63)
+            equal(bool(valid), True, f"{kind} {name} is valid")
+            equal((one["metadata"]["namespace"], one["metadata"]["labels"]["app.kubernetes.io/instance"]), ("456", release), name)
+
+
+def values_arrive_unchanged(scratch: pathlib.Path) -> None:
+    text = "a: \"b\" # {{ c }} $(HOME) 'd'\nsecond line"
+    notes, definitions = {"note": text}, {"queues": [{"name": text, "length_max": 10000000}], "rules": []}
+    shared = {"tolerations": [{"key": "k", "tolerationSeconds": 1000000}], "nodeSelector": {"disk": "true"}, "priorityClassName": "high"}
+    objects = render(settings={"blob_s3_prefix": text}, podAnnotations=notes, service={"annotations": notes}, definitions=definitions,
+                     podLabels={"team": "a", "app.kubernetes.io/component": "mine"}, persistence={"storageClass": "-"}, **shared,
+                     podSecurityContext={"runAsUser": 1000680000, "fsGroup": None}, gateway={"extraArgs": ["--sockets-max", 1000000]})
+    broker = pod(objects)
+    equal(environment(objects)["HILLOCKD_BLOB_S3_PREFIX"], text.replace("$", "$$"), "a setting")
+    equal([one["metadata"]["annotations"] for one in (broker, objects["Service", "hillock"])], [notes, notes], "annotations")
+    equal({key: broker["spec"][key] for key in shared}, shared, "scheduling")
+    equal([broker["metadata"]["labels"][key] for key in ("team", "app.kubernetes.io/component")], ["a", "broker"], "labels")
+    equal([repr(broker["spec"]["securityContext"].get(key)) for key in ("runAsUser", "fsGroup")], ["1000680000", "None"], "ids")
+    equal(pod(objects, "Deployment")["spec"]["containers"][0]["args"][-1], "1000000", "an option of the gateway")
+    equal(objects["StatefulSet", "hillock"]["spec"]["volumeClaimTemplates"][0]["spec"]["storageClassName"], "", "the storage class")
+    equal(json.loads(objects["ConfigMap", "hillock-definitions"]["data"]["definitions.json"], parse_float=str), definitions, "definitions")
+
+
+def selectors_pick_one_kind_of_pod(scratch: pathlib.Path) -> None:
+    objects = render(antiAffinity="hard", **EVERYTHING)
+    pods = {kind: pod(objects, kind) for kind in ("StatefulSet", "Deployment", "Job")}
+
+    def picked(selector: Any) -> list[str]:
+        return [kind for kind, one in pods.items() if selector.get("matchLabels", selector).items() <= one["metadata"]["labels"].items()]
+    for (kind, name), one in objects.items():
+        if kind in ("Service", "PodDisruptionBudget", "PodMonitor"):
+            equal(picked(one["spec"]["selector"]), ["Deployment" if name.endswith("gateway") else "StatefulSet"], f"{kind} {name}")
+    rule = pods["StatefulSet"]["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+    equal(picked(rule[0]["labelSelector"]), ["StatefulSet"], "anti-affinity")
+    equal([one["spec"]["enableServiceLinks"] for one in pods.values()], [False] * 3, "service links")
+
+
+def values_that_cannot_work_are_refused(scratch: pathlib.Path) -> None:
+    for values, word in (({"replicas": 2}, "replicas"), ({"replicas": 0}, "replicas"), ({"replicaCount": 3}, "replicaCount"),
+                         ({"gateway": {"enable": False}}, "enable"), ({"settings": {"memory_cpa": "1GiB"}}, "memory_cpa"),
+                         ({"settings": {"data": "/tmp"}}, "the chart sets it"), ({"definitions": {"queue": []}}, "queue"),
+                         ({"persistence": {"size": "8GB"}}, "size"), ({"image": {"repository": "r.example/hillock:1"}}, "repository"),
+                         ({"ingress": {"enabled": True}}, "ingress.host"), ({"podMonitor": {"enabled": True}}, "tokenSecret"),
+                         (EVERYTHING | {"gateway": {"enabled": False}}, "gateway.enabled"),
+                         ({"tls": {"existingSecret": "a", "extraNames": ["b"]}}, "extraNames"),
+                         ({"tls": {"extraNames": ["192.0.2.7"]}}, "extraNames"), ({"settings": {"tls_verify": "required"}}, "lock out"),
+                         ({"service": {"nodePort": 30334}}, "service.type"), ({"settings": {"cluster_relay": False}}, "cluster_advertise")):
+        done = helm("template", "hillock", CHART, values=values)
+        equal(done.returncode, 1, f"the exit code with {values}")
+        contains(done.stderr, word)
+
+
+main([the_chart_passes_lint, the_broker_accepts_the_rendered_settings_and_secrets, the_certificate_has_the_names_that_clients_use,
+      existing_secrets_make_the_output_repeatable, any_release_name_gives_valid_and_distinct_names, values_arrive_unchanged,
+      selectors_pick_one_kind_of_pod, values_that_cannot_work_are_refused, an_ingress_path_sets_the_public_url])

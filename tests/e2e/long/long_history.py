@@ -1,0 +1,96 @@
+"""The history of a cluster, over a failover and on a member that was rebuilt; and what a large history costs.
+
+Usage: long_history.py BUILD_DIR [TEST...]. HISTORY_TASKS sets the size of the large history; the default is a million. Times are
+printed, and never asserted."""
+
+import os
+import pathlib
+import signal
+import subprocess
+import time
+
+from broker import BUILD, Broker, equal, main, wait_until
+from cluster import Cluster
+from long_edit import files_with
+
+TASKS = int(os.environ.get("HISTORY_TASKS", "1000000"))
+SMALL = {"segment_size": "256KiB", "batch_size": "128KiB", "history": "1d", "queue_retention": "0", "cluster_keep": "0"}
+
+
+def rebuild_leader(cluster: Cluster) -> None:
+    """Node a leads again, with an empty disk and a snapshot of the others."""
+    def deleted() -> bool:
+        cluster.run("checkpoint")
+        cluster.run("submit", "other.Work", "-p", "x")  # the segment with the newest task always stays
+        return not any((cluster.scratch / name / "seg-00000001.log").exists() for name in "abc")
+    wait_until(deleted, "the first segment is deleted")
+    cluster.end("a")
+    wait_until(cluster.leader, "a new leader")
+    cluster.wipe("a")
+    cluster.start("a").whole()
+    cluster.lead("a")
+
+
+def every_member_has_the_history_and_a_new_one_says_what_it_lacks(scratch: pathlib.Path) -> None:
+    cluster = Cluster(scratch, "abc", "tcp", **SMALL).start()
+    cluster.lead("a")
+    cluster.run("submit", "shop.Bill", "-p", "x", "--key", "order-17")
+    cluster.run("work", "shop.Bill", "--exec", "cat", "--count", 1, "--name", "biller")
+    rebuild_leader(cluster)
+    answer = cluster.call(["task", "ls", "--key", "order-17", "-o", "jsonl"])
+    equal((answer.stdout, "the history reaches back to" in answer.stderr), ("", True), "the answer of the rebuilt member")
+    cluster.lead("b")
+    row, = cluster.ask("task", "ls", "--key", "order-17")
+    equal((row["worker"], row["started_ms"] > 0), ("biller", True), "the task after a failover")
+    assert cluster.ask("stats", at="a")["history_complete_from_seconds"] * 1000 >= row["settled_ms"]
+
+
+def an_erasure_reaches_tasks_that_only_the_followers_have(scratch: pathlib.Path) -> None:
+    cluster = Cluster(scratch, "abc", "tcp", **SMALL, recent_max="2").start()
+    cluster.lead("a")
+    tasks = {key: cluster.ask("submit", "shop.Bill", "-p", "x", "--key", key, "-H", f"customer={customer}")["id"]
+             for key, customer in (("by-id", "SECRET-1"), ("by-header", "SECRET-2"), ("stays", "other"))}
+    cluster.run("submit", "shop.Bill", "--lines", lines="x\n" * 64)  # these push the three out of memory
+    cluster.run("work", "shop.Bill", "--exec", "true", "--count", 67)
+    rebuild_leader(cluster)
+    equal(cluster.ask("task", "ls", "--header", "customer=SECRET-2"), [], "what the rebuilt leader finds")
+    equal(cluster.ask("task", "erase", tasks["by-id"], "-y"), {"erased": 1, "refused": 0}, "the counts")
+    cluster.run("task", "erase", "--header", "customer=SECRET-2", status=1)  # it wants a confirmation, although it has found nothing
+    equal(cluster.ask("task", "erase", "--header", "customer=SECRET-2", "-y"), {"erased": 0, "refused": 0}, "the counts")
+    for name in "bc":
+        cluster.lead(name)
+        equal([cluster.ask("task", "show", task).get("erased", False) for task in tasks.values()], [True, True, False], f"erased on {name}")
+    cluster.run("compact")
+    wait_until(lambda: not files_with(scratch, b"SECRET"), "the removal of the data on every node")
+
+
+def cpu_ms(broker: Broker) -> float:
+    """Of the thread that runs the event loop."""
+    return int(pathlib.Path(f"/proc/{broker.process.pid}/schedstat").read_text().split()[0]) / 1e6
+
+
+def a_large_history_takes_little_memory_and_few_reads(scratch: pathlib.Path) -> None:
+    settings = {"history": "1d", "queue_retention": "0", "key_window": "1s", "heartbeat": "30s", "stop_timeout": "30s"}
+    broker = Broker(scratch / "data", **settings)
+    empty = broker.memory()
+    subprocess.run([BUILD / "tests/history_load", broker.url, str(TASKS)], check=True, timeout=1200)
+    wait_until(lambda: broker.ask("stats")["history_tasks"] == TASKS, "all tasks are in the history")
+    broker.end(signal.SIGTERM)
+    broker = Broker(scratch / "data", **settings)
+    stats = broker.ask("stats")
+    print(f"{TASKS} tasks: {stats['history_bytes'] / TASKS:.0f} bytes each on disk, "
+          f"{stats['history_memory_bytes'] / TASKS:.1f} in the index; "
+          f"after a restart the whole process has grown by {(broker.memory() - empty) / TASKS:.1f}")
+    assert stats["history_memory_bytes"] <= 16 * TASKS
+    for options, rows, reads_max in ((["--key", "order-17"], 1, 30), (["--key", "absent"], 0, 30), (["--newest", "-n", "100"], 100, 3),
+                                     (["--header", "customer=c17"], (TASKS + 9983) // 10000, TASKS), (["--text", "absent"], 0, TASKS)):
+        before, cpu, began = broker.ask("stats"), cpu_ms(broker), time.monotonic()
+        equal(len(broker.ask("task", "ls", *options) or []), rows, f"rows of {options}")
+        ms, cpu, after = (time.monotonic() - began) * 1000, cpu_ms(broker) - cpu, broker.ask("stats")
+        reads, turns = (after[name] - before[name] for name in ("history_reads_total", "turns_total"))
+        print(f"{' '.join(options)}: {ms:.0f} ms with the command's start, {reads} reads, {cpu:.1f} ms of the loop in {turns} turns")
+        assert reads <= reads_max
+
+
+main([every_member_has_the_history_and_a_new_one_says_what_it_lacks, an_erasure_reaches_tasks_that_only_the_followers_have,
+      a_large_history_takes_little_memory_and_few_reads])

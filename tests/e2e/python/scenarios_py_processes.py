@@ -1,0 +1,104 @@
+"""`python -m hillock worker`: functions in child processes. long_py_processes.py has the cases that need more time.
+
+Usage: scenarios_py_processes.py BUILD_DIR [TEST...]"""
+
+import importlib
+import os
+import pathlib
+import signal
+
+from broker import WAIT_S, Broker, contains, equal, main, wait_until
+from package import hillock, raises
+from pooled import command, notes, remote, results, wait_until_gone, with_broker, worker
+
+
+@with_broker(cancel_grace="1m")
+def every_kind_of_function_runs_in_a_child_and_a_stop_drains(broker: Broker) -> None:
+    supervisor, data = worker("--processes", 2), os.urandom(1_200_000)
+    children = notes("starts")
+    equal((len(children), supervisor.process.pid in children), (2, False), "the start hooks")
+    equal(list(remote.count.stream(3)), [0, 1, 2], "an asynchronous generator")
+    with raises("INTERNAL", "SystemExit: gone"):
+        remote.coroutine.call("raise")
+    seen = remote.describe.call()
+    context = hillock.Context(None, None, (1, 1, 1), {"principal": ""}, {"payload": 0, "type": "", "trace": "", "headers": []}, b"")
+    equal(seen, [name for name in dir(context) if not name.startswith("_")], "the public names of a Context")
+
+    task = hillock.find("pool", "talk", returns=bytes).submit(data)
+    updates = task.updates(WAIT_S)
+    remote.step.submit(0).result(WAIT_S)  # the broker has seen the request for updates
+    pathlib.Path("watching").touch()
+    equal({update.kind for update in updates} >= {"log", "progress", "yield"}, True, "the updates")
+    equal(list(task.yields(WAIT_S)) == [data, b"1"], True, "a large item, and the saved payload")
+    supervisor.wait_for("shop: logged")
+    contains(supervisor.output(), "printed")
+
+    task = remote.polite.submit()
+    notes("polite", 1)
+    task.cancel()
+    with raises("CANCELLED"):
+        task.result(WAIT_S)
+
+    tasks = [remote.step.submit(number, "hold") for number in range(3)]
+    equal(sorted(notes("held", 2)), sorted(children), "the processes of a function with the default concurrency")
+    for pid in (-supervisor.process.pid, *children):  # as a terminal and a service manager do
+        os.kill(pid, signal.SIGINT if pid < 0 else signal.SIGTERM)
+    wait_until(lambda: not broker.ask("directory", "ls"), "the withdrawal")
+    pathlib.Path("go").touch()
+    equal((supervisor.end(), results(tasks[:2]), tasks[2].ready()), (0, [0, 1], False), "the drain")
+    equal(sorted(notes("stops")), sorted(children), "the stop hooks")
+
+
+@with_broker()
+def a_batch_neither_waits_behind_a_long_task_nor_suffers_from_a_crash(broker: Broker) -> None:
+    supervisor = worker("--processes", 2)
+    actions = {150: "hold", 250: "segfault"}
+    tasks = hillock.find("pool", "batched").options(max_attempts=2)
+    supervisor.process.send_signal(signal.SIGSTOP)  # so that it finds a backlog
+    tasks = [tasks.submit(number, actions.get(number, "ran")) for number in range(300)]
+    supervisor.process.send_signal(signal.SIGCONT)
+    others = [number for number in range(300) if number not in actions]
+    equal(results([tasks[number] for number in others]), others, "the results while one task is held")
+    with raises("INTERNAL", "killed by SIGSEGV"):
+        tasks[250].result(WAIT_S)
+    supervisor.wait_for(rf"task {tasks[250].id} .* killed by SIGSEGV")
+    equal((sorted(notes("ran")), notes("segfault"), len(notes("held"))), (others, [250, 250], 1), "the runs")
+    equal({broker.ask("task", "show", tasks[number].id)["failed"] for number in (249, 251)}, {0}, "the failures of its neighbours")
+
+
+@with_broker()
+def a_stuck_function_dies_at_its_time_limit_and_with_its_supervisor(_: Broker) -> None:
+    supervisor = worker("--processes", 1)
+    with raises("TIMEOUT"):
+        remote.stuck.options(execution=0.5, max_attempts=1).submit(True).result(WAIT_S)
+    wait_until_gone(notes("stuck", 2))
+    remote.stuck.submit()
+    pids = notes("stuck", 4)
+    supervisor.process.kill()
+    wait_until_gone(pids)
+
+
+@with_broker()
+def a_worker_that_cannot_start_says_why(_: Broker) -> None:
+    pathlib.Path("database is down").touch()
+    process = command("pooled_app:app", "--processes", 1)
+    equal((process.end(), len(notes("starts"))), (1, 1), process.text)
+    contains(process.text, "ConnectionError: no database")
+
+
+def the_default_size_follows_the_cpu_quota(scratch: pathlib.Path) -> None:
+    usable_cores, cores = importlib.import_module("hillock._resources").usable_cores, len(os.sched_getaffinity(0))
+    for number, (membership, files, want) in enumerate([
+            ("0::/a/b", {"a/b/cpu.max": "max 100000", "a/cpu.max": "50000 100000"}, 1),
+            ("0::/", {"cpu.max": "150000 100000"}, min(cores, 2)), ("0::/", {"cpu.max": "max 100000"}, cores),
+            ("3:cpu,cpuacct:/docker/1", {"cpu,cpuacct/cpu.cfs_quota_us": "100000", "cpu,cpuacct/cpu.cfs_period_us": "100000"}, 1),
+            ("3:cpu:/", {"cpu/cpu.cfs_quota_us": "-1", "cpu/cpu.cfs_period_us": "100000"}, cores)]):
+        for name, text in {**files, "membership": membership}.items():
+            (path := scratch / str(number) / name).parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(text + "\n")
+        equal(usable_cores(f"{scratch}/{number}/membership", f"{scratch}/{number}"), want, str(files))
+
+
+main([every_kind_of_function_runs_in_a_child_and_a_stop_drains, a_batch_neither_waits_behind_a_long_task_nor_suffers_from_a_crash,
+      a_stuck_function_dies_at_its_time_limit_and_with_its_supervisor, a_worker_that_cannot_start_says_why,
+      the_default_size_follows_the_cpu_quota])

@@ -1,0 +1,264 @@
+"""The client level of the Python package: against brokers that are cut off, killed, closed and full.
+
+Usage: scenarios_python.py BUILD_DIR [TEST...]"""
+
+import asyncio
+import collections
+import contextlib
+import io
+import os
+import pathlib
+import random
+import signal
+import subprocess
+import threading
+import time
+import tracemalloc
+from collections.abc import Iterator
+from typing import Any
+from unittest import mock
+
+import wire
+from broker import BUILD, WAIT_S, Broker, Skip, equal, main, wait_until
+from cluster import Cluster
+from package import ROOT, Wire, hillock, raises
+
+Client = hillock.blocking.Client
+
+
+def every_golden_frame_is_read_and_written_and_damage_is_an_error(_: pathlib.Path) -> None:
+    ours, dice = hillock._wire, random.Random(1)
+
+    def given(value: Any) -> Any:
+        if isinstance(value, dict):
+            return {name: given(item) for name, item in value.items() if item not in (None, (), [], "", b"")}
+        return [given(item) for item in value] if isinstance(value, list) else value
+    for name, table in wire.TABLES.items():
+        raw = bytes.fromhex((ROOT / f"tests/golden/{name}.hex").read_text())
+        (kind, m), = ours.frames(bytearray(raw))
+        correlation, payload = m.pop("correlation"), b"".join(m.pop("parts"))
+        again = ours.frame(kind, given(m), payload, correlation)
+        equal(given(wire.decode(wire.SCHEMA, table, again[16:])), given(wire.decode(wire.SCHEMA, table, raw[16:])), name)
+        for _ in range(200):
+            spoilt = bytearray(raw)
+            spoilt[dice.randrange(len(raw))] = dice.randrange(256)
+            with contextlib.suppress(ValueError):
+                list(ours.frames(spoilt))
+
+
+def over_cuts_each_task_is_taken_once_and_run_once(scratch: pathlib.Path) -> None:
+    line = Wire(Broker(scratch / "data", session_grace="1m", heartbeat="10s").port, 12_000)
+    runs: collections.Counter[bytes] = collections.Counter()
+
+    async def echo(job: Any) -> Any:
+        runs[job.payload] += 1
+        yield job.payload
+        yield b"end"
+
+    async def lane(client: Any, first: int) -> None:
+        for text in map(b"%d".__mod__, range(first, first + 30)):
+            updates = await client.updates(await client.submit("t.Echo", text), ["yield"], WAIT_S)
+            equal([update.data async for update in updates], [text, b"end"], "yields")
+
+    async def run() -> None:
+        async with hillock.Client(line.url) as producer, hillock.Client(line.url) as worker:
+            await worker.serve("t.Echo", echo, concurrency=3, prefetch=3)
+            await asyncio.gather(*(lane(producer, first) for first in range(0, 300, 30)))
+    asyncio.run(run())
+    equal((len(runs), set(runs.values()), line.connections > 10), (300, {1}, True), "tasks, runs of each, cuts")
+
+
+def long_work_and_subscriptions_outlive_kill_9_of_the_broker(scratch: pathlib.Path) -> None:
+    broker, go, runs = Broker(scratch / "data", session_grace="1m"), threading.Event(), []
+
+    def long(job: Any) -> bytes:
+        runs.append(job.attempt)
+        go.wait(WAIT_S)
+        return b"done"
+    with Client(broker.url) as c, c.subscribe("t.*") as events:
+        c.serve("t.Long", long, concurrency=2)
+        task = c.submit("t.Long")
+        wait_until(lambda: runs, "it has begun")
+        time.sleep(1.5)  # it comes of age
+        c.submit("t.Other")
+        broker.end(signal.SIGKILL)
+        go.set()
+        with raises("TIMEOUT", broker.url):
+            c.result(task, 0.3)
+        Broker(scratch / "data", port=broker.port, session_grace="1m")
+        equal((c.result(task, WAIT_S), runs), (b"done", [1]), "its result, and its runs")
+        equal((c.publish("t.News", "x"), next(events).payload), (1, b"x"), "an event")
+
+
+def another_store_gives_no_result_of_a_stranger(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "one")
+    with Client(broker.url) as c, raises("NOT_FOUND", "data was replaced"):
+        updates = c.updates(c.submit("t.X"), timeout=WAIT_S)
+        broker.end(signal.SIGKILL)
+        Broker(scratch / "two", port=broker.port)
+        next(updates)
+
+
+def it_follows_the_leader_from_one_url(scratch: pathlib.Path) -> None:
+    cluster = Cluster(scratch).start()
+    with Client(cluster.url(cluster.followers()[0])) as c:
+        c.serve("t.Upper", lambda job: job.payload.upper())
+        for number in (signal.SIGKILL, signal.SIGTERM, signal.SIGSTOP):
+            leader = cluster.whole()
+            cluster.nodes[leader].process.send_signal(number)
+            equal(c.result(c.submit("t.Upper", "x"), WAIT_S), b"X", "a result")
+            cluster.nodes.pop(leader).kill_group()
+            cluster.start(leader)
+
+
+def blobs_go_on_over_cuts_also_from_a_pipe(scratch: pathlib.Path) -> None:
+    broker, data = Broker(scratch / "data", session_grace="1m"), random.Random(1).randbytes(9 << 20)
+    line = Wire(broker.port, 3 << 20)
+    (scratch / "in").write_bytes(data)
+    with Client(line.url) as c, subprocess.Popen(["cat", scratch / "in"], stdout=subprocess.PIPE) as cat:
+        blob = c.put_blob(cat.stdout)
+        c.get_blob(blob, scratch / "out")
+        equal(((scratch / "out").read_bytes() == data, line.connections > 4), (True, True), "its bytes, and cuts")
+        c.serve("t.Back", lambda job: job.payload[::-1])
+        equal(c.result(c.submit("t.Back", blob), WAIT_S) == data[::-1], True, "a large result")
+        with raises("NOT_FOUND"):
+            c.get_blob("ab" * 32, scratch / "none")
+    equal([*scratch.glob("none"), *scratch.glob(".hillock*")], [], "what is left of a failure")
+
+    class Fatal(io.BytesIO):
+        def read(self, size: Any = -1) -> bytes:
+            if self.tell() == len(data) and broker.process.poll() is None:
+                broker.end(signal.SIGKILL)
+                Broker(scratch / "data", port=broker.port)
+            return super().read(size)
+    with Client(broker.url) as c:
+        equal(c.put_blob(Fatal(data)), blob, "an upload whose broker was killed")
+        c.get_blob(c.put_blob(b""), scratch / "empty")
+
+
+def a_file_goes_through_a_task_and_is_never_in_memory(scratch: pathlib.Path) -> None:
+    def copy(job: Any) -> pathlib.Path:
+        job.save(scratch / "work")
+        return scratch / "work"
+    (scratch / "in").write_bytes(data := random.Random(1).randbytes(1 << 20) * 48)
+    with Client(Broker(scratch / "data", heartbeat="10s").url) as c:
+        c.serve("t.Copy", copy, load=False)
+        small = io.BytesIO()
+        c.result(c.submit("t.Copy", b"small"), WAIT_S, into=small)
+        tracemalloc.start()
+        c.result(c.submit("t.Copy", scratch / "in"), WAIT_S, into=scratch / "out")
+        peak = tracemalloc.get_traced_memory()[1]
+        tracemalloc.stop()
+    equal((small.getvalue(), (scratch / "out").read_bytes() == data, peak < len(data) / 2), (b"small", True, True), f"with {peak} B")
+
+
+def a_reader_that_is_cancelled_in_a_download_gets_that_event_later(scratch: pathlib.Path) -> None:
+    async def run() -> None:
+        async with hillock.Client(Broker(scratch / "data", heartbeat="10s").url) as c:
+            events = await c.subscribe("t.X")
+            for size in (2 << 20, 1):
+                await c.publish("t.X", bytes(size))
+            reader = asyncio.ensure_future(events.__anext__())
+            await asyncio.sleep(0)
+            reader.cancel()
+            await asyncio.wait([reader])
+            equal(len((await events.__anext__()).payload), 2 << 20, "the first")
+    asyncio.run(run())
+
+
+def refusals_are_exceptions_and_cost_nothing_else(scratch: pathlib.Path) -> None:
+    with raises("INVALID_INPUT", "expected tcp://"):
+        Client("amqp://x")
+    with Client(Broker(scratch / "data").url) as c:
+        c.request("queue create", "t.Small", settings={"length_max": 1, "inline_max": 100})
+        first = c.submit("t.Small", bytes(1000), key="one")
+        equal(c.submit("t.Small", key="one"), first, "the same key")
+        with raises("QUEUE_FULL", "t.Small"):
+            c.submit("t.Small", timeout=2)
+        threading.Timer(0.1, c.cancel, [first]).start()
+        second = c.submit("t.Small")
+        for refused in (lambda: c.submit("t.X", priority=99), lambda: c.submit("t.X", require="a =="), lambda: c.directory(require="("),
+                        lambda: c.call("t.X", require="("), lambda: c.subscribe("a*b*"), lambda: c.request("no verb"),
+                        lambda: c.reserve("t.X", "("), lambda: c.serve("t.X", print, params={"hillock.x": 1})):
+            with raises("INVALID_INPUT"):
+                refused()
+        with contextlib.suppress(ValueError):
+            equal(c.submit("t.X", headers={"a": "x" * (2 << 20)}), None, "a head that no frame holds")
+        with raises("PERMISSION"):
+            c.publish("hillock.sys.x")
+        with raises("NOT_FOUND"):
+            c.result(99)
+        c.serve("t.Small", lambda job: "fine")
+        equal(c.result(second, WAIT_S), b"fine", "the one that has waited for room")
+        tasks = [c.submit("t.Many") for _ in range(120)]
+        equal([row["task"] for row in c.request("task list", "t.Many")["tasks"]], tasks, "all pages")
+    with raises("CLOSED"):
+        c.submit("t.X")
+
+
+def holders_are_found_reserved_and_asked(scratch: pathlib.Path) -> None:
+    url, params = Broker(scratch / "data").url, {"gpu": 'A "100", [x]', "gb": 80, "load": 0.5, "spot": True, "models": ["a]", "b"]}
+    with Client(url) as c, Client(url) as other, c.watch("t.Who") as changes, c.reserve("t.Who", "gb > 40") as kept:
+        equal((next(changes), next(kept)), ([], "waiting"), "at first")
+        c.serve("t.Who", lambda job: "big", params=params)
+        equal((next(changes)[0].params, next(kept)), (params, "active"), "with a holder")
+        other.serve("t.Who", lambda job: "small", params={"gb": 8})
+        equal([c.call(kept), c.call(c.directory("t.Who", {"gb": 8})[0]), c.call("t.Who", require={"gpu": params["gpu"]})],
+              [b"big", b"small", b"big"], "answers")
+        equal(sorted(c.stream("t.Who", all=True)), [b"big", b"small"], "of all")
+        other.serve("t.Much", lambda job: (bytes(10_000) for _ in range(120)))
+        equal(len(list(c.stream("t.Much"))), 120, "more parts than the first credit")
+        with c.subscribe("t.Tick") as events:
+            for number in range(600):
+                other.publish("t.Tick", str(number))
+            equal([int(next(events).payload) for _ in range(600)], list(range(600)), "more events than the first credit")
+
+
+def an_operator_pauses_a_generator_and_drains_its_worker(scratch: pathlib.Path) -> None:
+    def count(job: Any) -> Iterator[bytes]:
+        while True:
+            yield b"x"
+            time.sleep(0.02)
+    broker = Broker(scratch / "data")
+    with Client(broker.url, name="mine") as c:
+        entry, task = c.serve("t.Count", count), c.submit("t.Count")
+        updates = c.updates(task, timeout=WAIT_S)
+        for until, verb in ((b"x", "task pause"), (b"paused", "task step"), (b"paused", "task resume"), (b"x", "task cancel")):
+            next(update for update in updates if update.data == until)
+            c.request(verb, tasks=[task])
+        with raises("CANCELLED"):
+            list(updates)
+        broker.run("worker", "drain", "mine")
+        c.served(entry)
+
+
+def tokens_are_shown_and_renewed_and_certificates_checked(scratch: pathlib.Path) -> None:
+    certs = BUILD / "tests/certs"
+    if not (certs / "done").exists():
+        raise Skip("a build without TLS")
+    broker = Broker(scratch / "data", flags=["--listen", "tls://127.0.0.1:0", "--listen", f"unix://{scratch}/s"],
+                    tls_cert=certs / "server.pem", tls_key=certs / "server.key")
+    url = broker.wait_for(r"tls://127\.0\.0\.1:\d+").group(0)
+    with Client(f"unix://{scratch}/s") as c:
+        token = broker.ask("principal", "add", "ops", "--admin", "--with-token")["secret"]
+        c.submit("t.X")
+    for place, words in ((broker.url, "credentials"), (url, "certificate")):
+        with Client(place) as c, raises("PERMISSION", words):
+            c.submit("t.X")
+    with mock.patch.dict(os.environ, HILLOCK_TOKEN=token, HILLOCK_TLS_CA=str(certs / "ca.pem")), Client(url) as c:
+        with Client(url, token=c.request("access token", spec={"lifetime_ms": 3000})["specs"][0]["secret"]) as short:
+            def has_ended() -> bool:
+                try:
+                    short.request("queue list")
+                except hillock.Error as error:
+                    return "PERMISSION" in str(error)
+                return False
+            wait_until(has_ended, "the end of a token with a lifetime, although the client renews it")
+
+
+main([every_golden_frame_is_read_and_written_and_damage_is_an_error, over_cuts_each_task_is_taken_once_and_run_once,
+      long_work_and_subscriptions_outlive_kill_9_of_the_broker, another_store_gives_no_result_of_a_stranger,
+      it_follows_the_leader_from_one_url, blobs_go_on_over_cuts_also_from_a_pipe, refusals_are_exceptions_and_cost_nothing_else,
+      holders_are_found_reserved_and_asked, an_operator_pauses_a_generator_and_drains_its_worker,
+      tokens_are_shown_and_renewed_and_certificates_checked, a_file_goes_through_a_task_and_is_never_in_memory,
+      a_reader_that_is_cancelled_in_a_download_gets_that_event_later])

@@ -1,0 +1,22 @@
+"""scenarios_python_rules.py BUILD_DIR [TEST...]: each numbered rule of docs/protocol.md through the Python package.
+
+What a rule gives to a program is tried against a broker (package_uses.py). What it asks of a client is tried against a script that
+plays the broker (package_duties.py). A rule without a test fails the run."""
+
+import importlib
+import pathlib
+import re
+
+from broker import equal, main
+from rules import PAGE, TESTED, TESTS
+
+UNUSED = {"15.10", "16.7", "17.3"}  # the package asks for none: sessions of gateways, blobs by URL, sessions with a follower
+
+
+def every_rule_has_a_test(_: pathlib.Path) -> None:
+    equal(set(re.findall(r"^\((\d+\.\d+)\) ", PAGE, re.M)) ^ (TESTED | UNUSED), set(), "rules or tests without the other")
+
+
+for name in ("package_duties", "package_uses"):
+    importlib.import_module(name)
+main([every_rule_has_a_test, *TESTS])

@@ -1,0 +1,38 @@
+"""The Python package as pip installs it, without a network, runs the programs of its README outside the checkout.
+
+Usage: scenarios_wheel.py BUILD_DIR [TEST...]"""
+
+import importlib.util
+import os
+import pathlib
+import re
+import signal
+import subprocess
+import sys
+
+from broker import Broker, Process, Skip, contains, equal, main, offline
+
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+
+
+def the_pages_run_with_wheel_and_sdist(scratch: pathlib.Path) -> None:
+    if not importlib.util.find_spec("pip"):
+        raise Skip("this Python has no pip")
+    broker = Broker(scratch / "data")
+    built = subprocess.check_output([sys.executable, ROOT / "clientlib/python/backend.py", scratch], text=True).split()
+    page = (ROOT / "docs/guides/python/README.md").read_text()
+    programs = dict(re.findall(r'```python title="(.*?)"\n(.*?)```', page, re.S))
+    shown = re.findall(r"\$ python3 producer.py\n(.*?)```", page, re.S)[0]
+    equal(len(built), 2, "a wheel and an sdist")
+    for number, name in enumerate(built):
+        contains(offline("--version").stdout, re.findall(r"\d+\.\d+\.\d+", name)[0])
+        subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", "--no-index", "--no-cache-dir", "--no-compile",
+                        "--target", f"site{number}", name], cwd=scratch, check=True)
+        place = {"cwd": scratch, "env": {**os.environ, "PYTHONPATH": f"site{number}", "HILLOCK_URL": broker.url}}
+        worker = Process([sys.executable, "-c", programs["worker.py"]], **place)
+        worker.wait_for(" serves ")
+        user = Process([sys.executable, "-c", programs["producer.py"]], **place)
+        equal((user.end(), user.text, user.output(), worker.end(signal.SIGINT)), (0, "", shown, 0), name)
+
+
+main([the_pages_run_with_wheel_and_sdist])

@@ -1,0 +1,113 @@
+"""Copies of the directory of a broker that runs: whole, of one instant, and nobody is in their way.
+
+Usage: scenarios_backup.py BUILD_DIR [TEST...]"""
+
+import fcntl
+import os
+import pathlib
+import signal
+import subprocess
+
+from broker import Broker, HILLOCK, Process, WAIT_S, contains, equal, main, offline, wait_until
+
+SMALL = {"segment_size": "256KiB", "batch_size": "64KiB", "blob_grace": "1s"}
+EACH = 40
+
+
+def command(*args, **more):
+    return subprocess.run([str(HILLOCK), *map(str, args)], capture_output=True, text=True, timeout=WAIT_S, check=False, **more)
+
+
+def churn(broker):
+    """Tasks that come and go all the time: segments fill, are sealed, and die."""
+    return Process([HILLOCK, "--server", broker.url, "bench", "task", "--count", "100M", "--rate", "3000", "--size", "400"])
+
+
+def segments(broker):
+    return sorted(path.name for path in broker.data.glob("seg-*.log"))
+
+
+def submit(broker, lines):
+    done = command("--server", broker.url, "submit", "t.Kept", "--lines", input="".join(f"{line}\n" for line in lines))
+    equal(done.returncode, 0, done.stderr)
+
+
+def what_was_confirmed_before_is_in_a_copy_that_starts(scratch):
+    broker = Broker(scratch / "data", **SMALL)
+    load = churn(broker)
+    lines, big = [], scratch / "big"
+    for number in range(2):
+        new = [f"{number} {index}" for index in range(EACH)]
+        submit(broker, new)
+        lines += new
+        big.write_bytes(os.urandom(2 << 20))
+        broker.run("submit", "t.Big", "--file", big)
+        backup, restored, out = (scratch / f"{name}{number}" for name in ("backup", "restored", "out"))
+        done = command("backup", broker.data, backup)
+        equal(done.returncode, 0, done.stderr)
+        equal(command("restore", backup, restored).returncode, 0, "restore")
+        looked = offline("fsck", str(restored))
+        equal(looked.returncode, 0, looked.stdout + looked.stderr)
+        again = Broker(restored, **SMALL)
+        equal(again.worker("t.Kept", f"cat >>{out}; echo >>{out}", "--count", len(lines)).end(), 0, "its worker")
+        equal(sorted(out.read_text().splitlines()), sorted(lines), "payloads")
+        equal(again.worker("t.Big", "test $(wc -c) = 2097152", "--count", number + 1).end(), 0, "blobs are there")
+        equal(again.end(signal.SIGTERM), 0, again.text)
+    equal(load.process.poll(), None, "the load went on")
+    equal(broker.end(signal.SIGTERM), 0, broker.text)
+
+
+def nothing_is_removed_under_a_copy_and_its_end_is_the_end_of_that(scratch):
+    broker = Broker(scratch / "data", **SMALL)
+    big = scratch / "big"
+    big.write_bytes(os.urandom(64 << 20))  # long enough to be met
+    broker.run("blob", "put", big, "--pin", "this")
+    copy = Process([HILLOCK, "backup", broker.data, scratch / "backup"])
+    wait_until(lambda: (scratch / "backup" / "manifest").exists(), "the copy has begun")
+    copy.process.send_signal(signal.SIGSTOP)
+    before = set(segments(broker))
+    load = churn(broker)
+    broker.wait_for("the data directory is being copied")
+    wait_until(lambda: len(segments(broker)) > len(before) + 5, "segments that stay")
+    equal(before - set(segments(broker)), set(), "segments that are gone")
+    copy.kill_group()
+    broker.wait_for("the copy of the data directory is complete")
+    wait_until(lambda: before - set(segments(broker)), "they go")
+    load.kill_group()
+    done = command("restore", scratch / "backup", scratch / "restored")
+    equal(done.returncode, 5, "half a copy is none")
+
+
+def a_broker_that_does_not_look_for_copies_is_left_alone(scratch):
+    """As one of an earlier version: it holds the lock and says nothing else."""
+    broker = Broker(scratch / "data")
+    equal(broker.end(signal.SIGTERM), 0, broker.text)
+    with open(broker.data / "lock", "r+b") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        done = command("backup", broker.data, scratch / "backup")
+        equal(done.returncode, 5, "exit")
+        contains(done.stderr, "stop it first")
+    equal(command("backup", broker.data, scratch / "backup").returncode, 0, "of a directory at rest")
+
+
+def files_are_reused_but_not_those_that_have_a_second_name(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", **SMALL)
+    broker.run("bench", "submit", "--count", 200, "--size", 8000)
+    sealed = {scratch / index.stem: index.with_suffix(".log") for index in sorted(broker.data.glob("seg-*.idx"))}
+    for link, path in sealed.items():
+        os.link(path, link)
+    before = [link.read_bytes() for link in sealed]
+    broker.run("bench", "drain")
+    load = churn(broker)
+    wait_until(lambda: not any(path.exists() for path in sealed.values()), "they die")
+    wait_until(lambda: broker.run("stats", "-o", "json")["log_segments_reused_total"] > 3, "others are reused")
+    load.kill_group()
+    equal(len(before) > 1 and before == [link.read_bytes() for link in sealed], True, "the linked ones are as they were")
+
+
+main([
+    files_are_reused_but_not_those_that_have_a_second_name,
+    what_was_confirmed_before_is_in_a_copy_that_starts,
+    nothing_is_removed_under_a_copy_and_its_end_is_the_end_of_that,
+    a_broker_that_does_not_look_for_copies_is_left_alone,
+])

@@ -1,0 +1,67 @@
+"""What `hillock doctor` finds in queues. long_console_health.py has the slow tests, and the console's. Usage: BUILD_DIR [TEST...]"""
+
+import pathlib
+
+from broker import Broker, contains, equal, main, wait_until
+
+
+def problems(broker: Broker, *options: object) -> set[tuple[str, str, str]]:
+    rows = broker.ask("doctor", "--queues", *options)
+    return {(one["problem"], one["vnet"], one["queue"]) for row in rows for one in row.get("findings", [])}
+
+
+def submit(broker: Broker, queue: str, lines: list[str], *options: object) -> None:
+    path = broker.data.parent / "lines"
+    path.write_text("".join(f"{line}\n" for line in lines))
+    broker.run("submit", queue, "--lines", "-f", path, *options)
+
+
+def failures_count_by_their_recent_share(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    worker = broker.worker("mail", 'read code; exit "$code"', "--quiet")
+
+    def after(codes: str) -> set[tuple[str, str, str]]:
+        submit(broker, "mail", codes.split())
+        wait_until(lambda: not any(map(broker.ask("queue", "show", "mail").get, ("ready", "leased"))), "an empty queue")
+        return problems(broker)
+    equal(after("0 " * 12 + "65 " * 3), set(), "a fifth has failed")
+    equal(after("65"), {("failing", "default", "mail")}, "a quarter has failed, without dead letters")
+    equal(after("0 " * 4), set(), "it has recovered")
+    worker.kill_group()
+    broker.run("queue", "create", "retried", "--backoff-min", "1h", "--backoff-max", "1h")
+    submit(broker, "retried", ["x"])
+    broker.worker("retried", "exit 1", "--quiet")
+    submit(broker, "expired", ["x"], "--expires", "1ms")
+    wait_until(lambda: problems(broker) == {("failing", "default", "retried"), ("failing", "default", "expired")}, "retries and expiry")
+
+
+def stuck_tasks_are_found_in_every_vnet(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    worker = broker.worker("train", "cat", "-p", "gpu=1", "--quiet")
+    broker.run("submit", "train", "--require", "gpu == 1", "--wait")
+    equal({row["state"] for row in broker.ask("doctor", "--queues")}, {"ok"}, "an idle broker")
+    broker.run("submit", "train", "--require", "gpu > 1")
+    broker.run("submit", "held")
+    broker.run("queue", "pause", "held")
+    broker.run("submit", "far", "--vnet", "shop")
+    equal(problems(broker), {("unfit", "default", "train"), ("paused", "default", "held"), ("no_worker", "shop", "far")}, "findings")
+    contains(broker.run("doctor"), "far in namespace shop: no worker serves it")
+    worker.kill_group()
+
+
+def a_principal_is_told_what_was_not_checked(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    broker.run("submit", "secret")
+    broker.run("submit", "far", "--vnet", "shop")
+    admin, user = scratch / "admin", scratch / "user"
+    admin.write_text(broker.ask("principal", "add", "ops", "--admin", "--with-token")["secret"])
+    user.write_text(broker.ask("principal", "add", "bob", "--with-token", "--token-file", admin)["secret"])
+    broker.run("acl", "add", "deny", "bob", "see", "secret", "--token-file", admin)
+    equal(problems(broker, "--token-file", user), set(), "what bob may not see")
+    skipped = {row["check"] for row in broker.ask("doctor", "--token-file", user) if row["detail"].startswith("not checked: ")}
+    equal({"queues", "cluster", "disk"} - skipped, set(), "checks that bob cannot make")
+    equal(len(problems(broker, "--token-file", admin)), 2, "the administrator's findings")
+
+
+if __name__ == "__main__":
+    main([failures_count_by_their_recent_share, stuck_tasks_are_found_in_every_vnet, a_principal_is_told_what_was_not_checked])

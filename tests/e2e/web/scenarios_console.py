@@ -1,0 +1,41 @@
+"""The console's files, and one short visit with a browser. long_console.py and long_console_history.py try every page and action."""
+
+import pathlib
+import re
+
+from broker import contains, equal, main
+from console_page import MARKUP, Console
+from gateway import Gateway
+
+
+def in_a_browser(scratch: pathlib.Path) -> None:
+    with Console(scratch) as c:
+        task = c.submit("film", "-p", MARKUP, "--key", MARKUP)
+        c.go("")
+        c.sees("No worker serves film")
+        c.sees("Throughput", "figcaption")
+        c.go(f"tasks/{task}")
+        c.sees(MARKUP, ".facts")
+        c.sees(MARKUP, "code")
+        equal(c.texts("b"), [], "elements made of a user's text")
+        equal(c.log(), [], "the browser's log")
+    c.gateway.stop()
+
+
+def its_files(scratch: pathlib.Path) -> None:
+    gateway = Gateway(f"unix://{scratch}/no-broker")
+    page = gateway.ask("GET", "/")
+    for rule in ("default-src 'none'", "frame-ancestors 'none'", "require-trusted-types-for 'script'; trusted-types 'none'"):
+        contains(page.headers["Content-Security-Policy"], rule)
+    served = {name: gateway.ask("GET", f"/console/{name}").body for name in re.findall(r'"console/(.*?)"', page.body.decode())}
+    files = {file.name: file.read_bytes() for file in (pathlib.Path(__file__).resolve().parents[3] / "tools/gateway/console").iterdir()}
+    assert served | {"index.html": page.body} == files, "the page names each file, and each is served as it is"
+    assert sum(map(len, files.values())) <= 150_000
+    gateway.ask("GET", "/", status=304, headers={"If-None-Match": page.headers["ETag"]})
+    gateway.ask("GET", "/console/main.js", headers={"If-None-Match": page.headers["ETag"]})
+    gateway.ask("GET", "/console/..%2fconsole.c", status=404)
+    gateway.stop()
+
+
+if __name__ == "__main__":
+    main([its_files, in_a_browser])
