@@ -187,15 +187,30 @@ def scratch_directory():
         wait_until(removed, f"the removal of {directory.name}")
 
 
+def check_for_sanitizer_reports():
+    """Most tests kill their processes in the end and ignore the exit status, so a report would otherwise go unseen."""
+    for process in started:
+        stderr, text = process.process.stderr, getattr(process, "text", "")
+        if not stderr.closed and select.select([stderr], [], [], 0)[0]:
+            text += os.read(stderr.fileno(), 1 << 20).decode(errors="replace")
+        if report := re.search(r"(?s)(?:ERROR|WARNING): \w+Sanitizer.*|\S+:\d+:\d+: runtime error: .*", text):
+            raise AssertionError(f"{process.process.args} has a sanitizer's report:\n{report[0]}")
+
+
 def main(tests):
     """Runs the tests named on the command line, or all; exits 77 where everything was skipped."""
     chosen = [t for t in tests if not sys.argv[2:] or t.__name__ in sys.argv[2:]]
+    if unknown := set(sys.argv[2:]) - {t.__name__ for t in tests}:
+        sys.exit(f"there is no test named {', '.join(sorted(unknown))}")
+    if not chosen:
+        sys.exit("this program has no tests")
     failed = skipped = 0
     for test in chosen:
         begun = time.monotonic()
         with scratch_directory() as directory:
             try:
                 test(pathlib.Path(directory))
+                check_for_sanitizer_reports()
                 print(f"ok      {test.__name__} {time.monotonic() - begun:.2f}s", flush=True)
             except Skip as why:
                 skipped += 1
