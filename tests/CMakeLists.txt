@@ -1,3 +1,4 @@
+# Defines and labels the tests. tests/suite/parts.py says which of them each part of tools/check.sh runs.
 # tests/unit/test_NAME.c is one cmocka program each; it may include any folder. tests/sim holds the simulated world.
 find_library(CMOCKA cmocka REQUIRED)
 file(GLOB sim_sources CONFIGURE_DEPENDS sim/*.c)
@@ -102,13 +103,13 @@ add_custom_target(thread_tests DEPENDS ${thread_tests})
 # Style as a test: one script for each rule.
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 foreach(rule include_layers kernel_calls text_rules public_headers global_state docs_complete quoted_messages plain_words
-    error_codes frozen planted_apply lint)
+    error_codes frozen planted_apply)
   add_test(NAME tidy_${rule} COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/tidy/${rule}.py ${PROJECT_BINARY_DIR})
   set_tests_properties(tidy_${rule} PROPERTIES LABELS tidy)
 endforeach()
-set_tests_properties(tidy_lint PROPERTIES TIMEOUT 1800)
 add_test(NAME tidy_generated COMMAND Python3::Interpreter -B ${PROJECT_SOURCE_DIR}/tools/generate.py --check ${PROJECT_BINARY_DIR})
-set_tests_properties(tidy_generated PROPERTIES LABELS tidy)
+add_test(NAME suite_verdicts COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/suite/test_verdicts.py)
+set_tests_properties(tidy_generated suite_verdicts PROPERTIES LABELS tidy)
 
 # What a user builds asks for nothing that only tests need.
 add_test(NAME user_build COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/install/test_user_build.py ${PROJECT_SOURCE_DIR})
@@ -120,7 +121,8 @@ if(NOT HILLOCK_SANITIZE)
   add_test(NAME install COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/install/test_install.py ${PROJECT_BINARY_DIR})
   add_test(NAME embedded COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/install/test_embedded.py ${PROJECT_BINARY_DIR})
   add_test(NAME musl COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/install/test_musl.py ${PROJECT_BINARY_DIR})
-  set_tests_properties(install embedded musl PROPERTIES LABELS install)
+  set_tests_properties(install PROPERTIES LABELS install)
+  set_tests_properties(embedded musl PROPERTIES LABELS platforms TIMEOUT 1800)
   set_tests_properties(musl PROPERTIES SKIP_RETURN_CODE 77)
 endif()
 
@@ -136,6 +138,7 @@ if(NOT HILLOCK_SANITIZE)
     add_test(NAME ${check} COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/e2e/toolchains.py ${PROJECT_BINARY_DIR} ${check})
     set_tests_properties(${check} PROPERTIES LABELS languages TIMEOUT 900 COST 100)
   endforeach()
+  set_tests_properties(node_types node_lint go_format go_vet PROPERTIES LABELS "languages;tidy")
   foreach(program e2e/languages install/test_node_package install/test_go_module)
     get_filename_component(name ${program} NAME)
     add_test(NAME ${name} COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/${program}.py ${PROJECT_BINARY_DIR})
@@ -176,7 +179,7 @@ target_link_libraries(broker_cost PRIVATE sim hillock_broker)
 target_compile_definitions(broker_cost PRIVATE SCHEMAS="${schemas}")
 add_dependencies(broker_cost schemas)
 
-# Real processes, kill -9 (run by tools/check.sh with more runs).
+# Real processes, kill -9. The full suite repeats it with more runs.
 add_executable(kill9 e2e/kill9.c ${client_objects})
 target_link_libraries(kill9 PRIVATE Threads::Threads ${CLIENT_TLS_LIBRARIES})
 add_test(NAME kill9 COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/e2e/in_tempdir.sh $<TARGET_FILE:kill9> $<TARGET_FILE:hillockd> @DIR@ --runs 2)
@@ -253,12 +256,24 @@ if(HILLOCK_SANITIZE STREQUAL "thread") # the C columns, against the broker of th
 endif()
 add_test(NAME worker_table COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/workers/table.py ${table_arguments})
 set_tests_properties(worker_table PROPERTIES LABELS "e2e;threads" TIMEOUT 600 PROCESSORS 2) # it runs forty workers at a time
-# The long suite: `ctest -C Long -L long`, or tools/check.sh --long.
+# Long scenarios: `ctest -C Long -L long`, or `tools/check.sh long`. long_races is for the build with ThreadSanitizer, and only for it.
 file(GLOB long_tests CONFIGURE_DEPENDS e2e/long/long_*.py)
+if(HILLOCK_SANITIZE STREQUAL "thread")
+  set(long_tests long_races)
+else()
+  list(FILTER long_tests EXCLUDE REGEX "long_races")
+  list(APPEND long_tests power_cut testssl)
+endif()
 foreach(program ${long_tests})
   get_filename_component(name ${program} NAME_WE)
   add_test(NAME ${name} CONFIGURATIONS Long COMMAND ${run_e2e} ${name} ${PROJECT_BINARY_DIR})
-  set_tests_properties(${name} PROPERTIES LABELS long SKIP_RETURN_CODE 77 TIMEOUT 1800 RUN_SERIAL ON)
+  set_tests_properties(${name} PROPERTIES LABELS long SKIP_RETURN_CODE 77 TIMEOUT 3600)
+  if(name MATCHES "^long_(races|arm64|container|kubernetes|links|bench_fleet)$") # they need every core, or measure time
+    set_tests_properties(${name} PROPERTIES RUN_SERIAL ON COST 100)
+  endif()
+  if(name STREQUAL long_arm64)
+    set_tests_properties(${name} PROPERTIES LABELS "long;platforms")
+  endif()
 endforeach()
 # The blob scenarios with their bytes in S3.
 if(HILLOCK_HAS_S3)
@@ -280,28 +295,5 @@ endif()
 # ThreadSanitizer runs the broker with I/O threads. The command that drives it is that of the release preset.
 set_property(TEST e2e_scenarios_io_threads APPEND PROPERTY LABELS threads)
 add_dependencies(thread_tests hillockd)
-# The tests of faults and hostile clients run with I/O threads at two of four commits, and so on both back ends in turns.
-set(HILLOCK_IO_THREADS "" CACHE STRING "io_threads of the brokers in the fault tests; empty: the default")
-foreach(name kill9 e2e_cluster_faults e2e_blobs_kill9 e2e_attack e2e_hostile e2e_scenarios_tls e2e_workers_tls e2e_scenarios_relay)
-  if(TEST ${name} AND NOT HILLOCK_IO_THREADS STREQUAL "")
-    set_property(TEST ${name} APPEND PROPERTY ENVIRONMENT HILLOCKD_IO_THREADS=${HILLOCK_IO_THREADS})
-  endif()
-endforeach()
-# Every second end-to-end test runs its brokers on epoll, and the others on the default. tools/check.sh swaps the halves at each commit.
-set(HILLOCK_EPOLL_TURN "" CACHE STRING "0 or 1: which half of the end-to-end tests runs on epoll; empty: none")
-if(NOT HILLOCK_EPOLL_TURN STREQUAL "")
-  get_directory_property(all_tests TESTS)
-  set(on_epoll ${HILLOCK_EPOLL_TURN})
-  foreach(name ${all_tests})
-    get_test_property(${name} LABELS labels)
-    if("e2e" IN_LIST labels)
-      if(on_epoll)
-        set_property(TEST ${name} APPEND PROPERTY ENVIRONMENT HILLOCKD_IO_BACKEND=epoll)
-        set_property(TEST ${name} APPEND PROPERTY LABELS epoll)
-      endif()
-      math(EXPR on_epoll "1 - ${on_epoll}")
-    endif()
-  endforeach()
-endif()
 # The longest begin first, so that none of them runs alone at the end.
-set_tests_properties(e2e_scenarios_work tidy_lint test_log_faults PROPERTIES COST 100)
+set_tests_properties(e2e_scenarios_work test_log_faults PROPERTIES COST 100)

@@ -1,18 +1,15 @@
 #!/usr/bin/env python3
 """The C sources of the programs and the library compile against the headers of musl. Nothing is linked or run.
 
-Usage: test_musl.py BUILD_DIR. It needs Debian's musl-dev. Files that include only headers of the C standard are left out.
-Without CHECK_ALL=1 it takes the files that the last commit changed, and a third of the others in turn."""
+Usage: test_musl.py BUILD_DIR. It needs Debian's musl-dev. Files that include only headers of the C standard are left out."""
 
 import json
-import os
 import pathlib
 import re
 import shlex
 import subprocess
 import sys
 import tempfile
-import zlib
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
 TRIPLE = subprocess.check_output(["gcc", "-dumpmachine"], text=True).strip()
@@ -20,16 +17,6 @@ MUSL = pathlib.Path("/usr/include", TRIPLE.replace("-gnu", "-musl"))
 LIBRARIES = "linux asm asm-generic liburing* confuse.h jansson* pcre2.h xxh* wolfssl expat* microhttpd.h wslay nettle curl intel-ipsec-mb.h"
 SYSTEM_HEADER = re.compile(r"(?m)^#include <(?!(?:std\w+|string|errno|limits|inttypes|ctype|math|jansson)\.h>)")
 
-
-def git(*words: str) -> list[str]:
-    return subprocess.run(["git", "-C", str(SOURCE), *words], capture_output=True, text=True, check=False).stdout.split()
-
-
-def is_due(name: str) -> bool:
-    return bool(os.environ.get("CHECK_ALL")) or not TURN or name in CHANGED or (zlib.crc32(name.encode()) + int(TURN[0])) % 3 == 0
-
-
-TURN, CHANGED = git("rev-list", "--count", "HEAD"), git("diff", "--name-only", "HEAD~1")
 if not MUSL.is_dir() or "-gnu" not in TRIPLE:
     print("skipped: musl-dev is not installed")
     sys.exit(77)
@@ -38,8 +25,7 @@ for entry in json.loads(pathlib.Path(sys.argv[1], "compile_commands.json").read_
     path = pathlib.Path(entry["file"])
     if path.suffix != ".c" or not path.is_relative_to(SOURCE) or {"tests", "fuzz", "examples"} & set(path.relative_to(SOURCE).parts):
         continue
-    due = is_due(str(path.relative_to(SOURCE)))
-    if due and any(one.exists() and SYSTEM_HEADER.search(one.read_text()) for one in (path, path.with_suffix(".h"))):
+    if any(one.exists() and SYSTEM_HEADER.search(one.read_text()) for one in (path, path.with_suffix(".h"))):
         flags = tuple(word for word in shlex.split(entry["command"]) if word.startswith(("-D", "-I")) and "FORTIFY" not in word)
         groups.setdefault(flags, set()).add(str(path))
 with tempfile.TemporaryDirectory(prefix="hillock_musl_") as others:  # the headers of the libraries, without those of glibc

@@ -1,29 +1,32 @@
 #!/usr/bin/env python3
-"""The usual linters, on what came after they did: clang-tidy, shellcheck, eslint, flake8, and mypy on Python that is no test.
+"""Runs the usual linters: clang-tidy, shellcheck, eslint, flake8, and mypy on Python that is not a test.
 
-Usage: lint.py BUILD_DIR [FILE...]. before_lint.txt lists the files that are exempt; a file that moves takes its line along. A linter
-that is not installed is a finding, not a pass. Without FILE and CHECK_ALL, clang-tidy takes what the last commit and the working tree
-have changed, and a 24th of the rest in turns."""
+Usage: lint.py BUILD_DIR [--analyzer] [PATH...]
+
+A PATH is a file, a folder or a git pathspec. The files in before_lint.txt are exempt, and so are those of frozen releases. A linter that
+is not installed is a finding. The static analyzer takes seconds for each file, so it runs only with --analyzer, and then on its own."""
 
 import json
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
+import tempfile
 
 import tidy
 
 GCC_ONLY = ("-ftrivial-auto-var-init=zero",)
 build = pathlib.Path(sys.argv[1])
+analyzer = "--analyzer" in sys.argv
+paths = [word for word in sys.argv[2:] if word != "--analyzer"]
 exempt = set((tidy.ROOT / "tests/tidy/before_lint.txt").read_text().splitlines())
+frozen = {path.parent for path in tidy.ROOT.glob("tests/compat/*/frozen.sha256")}
 
-
-def git(*words: str) -> list[str]:
-    return subprocess.run(["git", *words], cwd=tidy.ROOT, capture_output=True, text=True, check=True).stdout.splitlines()
-
-
-files = [name for name in (sys.argv[2:] or git("ls-files")) if name not in exempt and (tidy.ROOT / name).is_file()]
+listed = subprocess.check_output(["git", "ls-files", "--cached", "--others", "--exclude-standard", "--error-unmatch", *paths],
+                                 cwd=tidy.ROOT, text=True).splitlines()
+files = [name for name in listed if name not in exempt and (tidy.ROOT / name).is_file() and not frozen & set((tidy.ROOT / name).parents)]
 findings: list[str] = []
 
 
@@ -44,41 +47,43 @@ def run(tool: str, arguments: list[str], names: list[str]) -> None:
         return
     done = subprocess.run([tool, *arguments, *names], cwd=tidy.ROOT, capture_output=True, text=True, check=False)
     if done.returncode != 0:
-        findings.extend(line for line in (done.stdout + done.stderr).splitlines() if line.strip())
+        lines = [line for line in (done.stdout + done.stderr).splitlines() if line.strip() and not re.search(r"warnings? generated", line)]
+        findings.extend(lines or [f"{tool} ended with status {done.returncode}"])
 
 
-def compiled(names: list[str]) -> list[str]:
-    """Those of the build, whose commands go to a file that clang-tidy understands."""
+def lint_c() -> None:
+    """A file that the build does not compile, such as the driver of another broker's benchmark, gets the usual flags."""
+    names = [name for name in files if name.endswith((".c", ".cc"))]
     commands = json.loads((build / "compile_commands.json").read_text())
     for command in commands:
         command["command"] = " ".join(word for word in command["command"].split(" ") if word not in GCC_ONLY)
-    (build / "lint").mkdir(exist_ok=True)
-    (build / "lint/compile_commands.json").write_text(json.dumps(commands))
-    built = {str(pathlib.Path(command["file"]).resolve()) for command in commands}
-    return [name for name in names if str((tidy.ROOT / name).resolve()) in built]
+    built = {pathlib.Path(command["file"]).resolve() for command in commands}
+    commands += [{"directory": str(tidy.ROOT), "file": name, "command": f"cc -D_GNU_SOURCE -I. -Iclientlib -c {name}"}
+                 for name in names if tidy.ROOT / name not in built]
+
+    with tempfile.TemporaryDirectory() as folder:
+        pathlib.Path(folder, "compile_commands.json").write_text(json.dumps(commands))
+        run("clang-tidy", ["-p", folder, "--quiet", *([] if analyzer else ["--checks=-clang-analyzer-*"])], names)
 
 
-def in_turn(names: list[str]) -> list[str]:
-    if sys.argv[2:] or os.environ.get("CHECK_ALL"):
-        return names
-    turn = int(git("rev-list", "--count", "HEAD")[0])
-    changed = git("diff", "--name-only", "HEAD~" if turn > 1 else "HEAD")
-    return [name for place, name in enumerate(names) if name in changed or (place + turn) % 24 == 0]
+def lint_python() -> None:
+    python = [name for name in files if name.endswith(".py")]
+    run("flake8", ["--max-line-length=140", "--extend-ignore=E101,W191"], python)
+    run("mypy", ["--strict", "--explicit-package-bases"],
+        [name for name in python if not name.startswith(("tests/", "clientlib/python/", "clientlib/examples/"))])
+    os.environ["MYPYPATH"] = f"{tidy.ROOT}/clientlib/python:{tidy.ROOT}/clientlib/examples/django_shop"
+    run("mypy", ["--strict", "--ignore-missing-imports", "--allow-subclassing-any", "--allow-untyped-decorators"],  # Django has no types
+        ["clientlib/examples/django_shop"] * any(name.startswith("clientlib/examples/") for name in python))
+    del os.environ["MYPYPATH"]
+    run("mypy", ["--strict", "--explicit-package-bases", "--python-version=3.9"],
+        ["clientlib/python"] * any(name.startswith("clientlib/python/") for name in python))
 
 
-python = [name for name in files if name.endswith(".py")]
-run("flake8", ["--max-line-length=140", "--extend-ignore=E101,W191"], python)
-run("mypy", ["--strict", "--explicit-package-bases"],
-    [name for name in python if not name.startswith(("tests/", "clientlib/python/", "clientlib/examples/"))])
-os.environ["MYPYPATH"] = f"{tidy.ROOT}/clientlib/python:{tidy.ROOT}/clientlib/examples/django_shop"
-run("mypy", ["--strict", "--ignore-missing-imports", "--allow-subclassing-any", "--allow-untyped-decorators"],  # Django has no types
-    ["clientlib/examples/django_shop"] * any(name.startswith("clientlib/examples/") for name in python))
-del os.environ["MYPYPATH"]
-run("mypy", ["--strict", "--explicit-package-bases", "--python-version=3.9"],
-    ["clientlib/python"] * any(name.startswith("clientlib/python/") for name in python))
-run("shellcheck", ["--severity=warning"], [name for name in files if is_shell(name)])
-os.environ.setdefault("NODE_PATH", "/usr/share/nodejs")  # a node that is not Debian's does not look there
-run("eslint", ["--no-eslintrc", "--config=tests/tidy/eslint.json", "--format=unix"],
-    [name for name in files if name.endswith(".js") and name.startswith("tools/")])
-run("clang-tidy", ["-p", str(build / "lint"), "--quiet"], in_turn(compiled([name for name in files if name.endswith((".c", ".cc"))])))
-tidy.report("linters", [line for line in findings if "warnings generated" not in line and "warning generated" not in line], len(files))
+lint_c()
+if not analyzer:
+    lint_python()
+    run("shellcheck", ["--severity=warning"], [name for name in files if is_shell(name)])
+    os.environ.setdefault("NODE_PATH", "/usr/share/nodejs")  # a node that is not Debian's does not look there
+    run("eslint", ["--no-eslintrc", "--config=tests/tidy/eslint.json", "--format=unix"],
+        [name for name in files if name.endswith(".js") and name.startswith("tools/")])
+tidy.report("linters", findings, len(listed))

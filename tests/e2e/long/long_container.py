@@ -1,12 +1,11 @@
 """The container image and the compose file under Podman, with its default seccomp profile. Needs root, podman, runc and debootstrap.
 
 The tests run in namespaces and a Podman storage of their own, and `docker` on their PATH is Podman. The image holds the programs of
-BUILD_DIR (image.py). Only the last test compiles, and only if the build files have changed since it passed, or with CHECK_ALL=1.
+BUILD_DIR (image.py). Only the last test compiles.
 
 Usage: long_container.py BUILD_DIR [TEST...]"""
 
 import functools
-import hashlib
 import json
 import os
 import pathlib
@@ -264,10 +263,6 @@ def the_compose_file_runs_a_broker_and_a_worker(scratch: pathlib.Path) -> None:
 def the_readme_builds_the_image_from_source(scratch: pathlib.Path) -> None:
     """On a debootstrap root under the name of the default base image, and from the files that git knows. Only apt uses the network."""
     names = run("git", "ls-files", cwd=image.TOP).splitlines()
-    recipe = [name for name in names if re.search(r"CMake|\.cmake$|setup\.sh$|Dockerfile$|\.dockerignore$", name)]
-    state, passed = hashlib.sha256(b"".join((image.TOP / name).read_bytes() for name in recipe)).hexdigest(), image.CACHE / "build.passed"
-    if passed.exists() and passed.read_text() == state and not os.environ.get("CHECK_ALL"):
-        raise Skip("it has passed with these build files; CHECK_ALL=1 repeats it")
     base, suite = re.search(r"ARG BASE=(.*:(\w+)-slim)", image.DOCKERFILE.read_text()).groups()
     outside = int(os.environ["OUTER_NETWORK_FD"])
     online = functools.partial(run, "nsenter", f"--net=/proc/self/fd/{outside}", pass_fds=[outside], timeout=None)
@@ -283,7 +278,6 @@ def the_readme_builds_the_image_from_source(scratch: pathlib.Path) -> None:
     the_readme_commands_work(scratch)
     run("podman", "healthcheck", "run", "hillock")
     the_image_has_what_the_programs_need(scratch)
-    passed.write_text(state)
 
 
 def with_cleanup(test: Callable[[pathlib.Path], None]) -> Callable[[pathlib.Path], None]:

@@ -1,30 +1,28 @@
-"""Runs other scenarios against a broker and a gateway that are built with ThreadSanitizer. Usage: long_races.py BUILD_DIR [TEST...]
+"""Runs other scenarios against a broker and a gateway that are built with ThreadSanitizer.
+
+Usage: long_races.py build/tsan [TEST...]. The other programs come from build/release. `tools/check.sh tsan` builds both.
 
 Most scenarios kill their broker, so its exit code would not show a race. The reports go to files instead."""
 
 import concurrent.futures
 import os
-import pathlib
+import re
 import shutil
 import subprocess
 import sys
 
 from broker import BUILD, RUN, equal, main
 
-SOURCE = pathlib.Path(__file__).resolve().parents[3]
+RELEASE = BUILD.with_name("release")
 SANITIZED = ("hillockd", "hillock-gateway")
 
 
 def sanitized_build(folder):
-    """Fills `folder` with links to BUILD_DIR, and with the sanitized programs. `hillock` is copied: it looks for them beside itself."""
-    compiler = [] if shutil.which("clang-14") else ["-DCMAKE_C_COMPILER=clang", "-DCMAKE_CXX_COMPILER=clang++"]
-    for words in (["--preset", "tsan", *compiler], ["--build", "build/tsan", "--target", *SANITIZED]):
-        done = subprocess.run(["cmake", *words], cwd=SOURCE, capture_output=True, text=True, check=False)
-        equal(done.returncode, 0, done.stdout + done.stderr)
+    """Fills `folder` with links to build/release, and with the sanitized programs. `hillock` is copied: it looks for them beside itself."""
     folder.mkdir()
-    for program in (BUILD / "hillock", *(SOURCE / "build/tsan" / name for name in SANITIZED)):
+    for program in (RELEASE / "hillock", *(BUILD / name for name in SANITIZED)):
         shutil.copy(program, folder)
-    for entry in BUILD.iterdir():
+    for entry in RELEASE.iterdir():
         if not (folder / entry.name).exists():
             (folder / entry.name).symlink_to(entry)
 
@@ -43,6 +41,7 @@ def check(scratch, *names):
     reports = sorted(scratch.glob("report.*"))
     equal(len(reports), 0, "".join(report.read_text() for report in reports[:2]))
     for done in runs:
+        print(*re.findall(r"(?m)^skipped.*", done.stdout), sep="\n")
         equal(done.returncode in (0, 77), True, done.stdout + done.stderr)
 
 

@@ -1,0 +1,158 @@
+"""Runs the parts of parts.py, and reports each failure and each skip. tools/check.sh starts it, and docs/testing.md describes it."""
+
+import argparse
+import collections
+import dataclasses
+import fcntl
+import hashlib
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import time
+
+from jobs import ROOT, Job, Outcome, run_jobs
+from parts import COMMIT, FULL, build, tracked
+
+LOGS = ROOT / "build/check"
+DEFAULTS = {
+    "ASAN_OPTIONS": "strict_string_checks=1:detect_stack_use_after_return=1:allocator_may_return_null=1",
+    "UBSAN_OPTIONS": "print_stacktrace=1",
+    "CCACHE_BASEDIR": str(ROOT), "CCACHE_NOHASHDIR": "1",  # a clone in another folder finds the same objects
+    "CMAKE_COLOR_DIAGNOSTICS": "OFF",
+}
+FAILURE_LINE = re.compile(r"FAILED|[eE]rror:|ERROR|runtime error")
+
+
+def tree_digest() -> str:
+    digest = hashlib.sha256()
+    for name in tracked():
+        if (ROOT / name).is_file():
+            digest.update(bytes(name) + (ROOT / name).read_bytes())
+    return digest.hexdigest()
+
+
+def show_failure(stage: str, job: Job, outcome: Outcome) -> None:
+    log = LOGS / stage / f"{job.name}.log"
+    lines = log.read_text(errors="replace").splitlines()
+    excerpt = [line for line in lines[:-20] if FAILURE_LINE.search(line)][:20] + lines[-20:]
+    settings = [f"{name}={value}" for name, value in job.environment.items() if value]
+    print(f"FAILED {stage}/{job.name}: {outcome.cause}; its log is {log.relative_to(ROOT)}",
+          f"  repeat: {subprocess.list2cmdline([*settings, *map(str, job.command)])}", *(f"  | {line[:300]}" for line in excerpt), sep="\n")
+
+
+class Run:
+    """A job that passes leaves a record beside its log. A resumed run takes the record instead of running the job."""
+
+    def __init__(self) -> None:
+        self.tree = tree_digest()
+        self.outcomes: dict[str, Outcome] = {}
+        self.built: dict[str, bool] = {}
+        self.resumed = self.from_other_tree = 0
+
+    def prepare(self, job: Job) -> bool:
+        """Runs a step that tests depend on, once in each run. It counts as a test only if it fails."""
+        if job.name not in self.built:
+            (LOGS / "build").mkdir(exist_ok=True)
+            [(_, outcome)] = run_jobs([job], 1, LOGS / "build")
+            self.built[job.name] = outcome.verdict == "passed"
+            print(f"{'build ' + job.name:18} {outcome.seconds:5.0f} s")
+            if not self.built[job.name]:
+                self.outcomes[f"build/{job.name}"] = dataclasses.replace(outcome, verdict="failed")
+                show_failure("build", job, outcome)
+        return self.built[job.name]
+
+    def part(self, name: str) -> None:
+        part, logs = FULL[name], LOGS / name
+        if not all(self.prepare(build(needed)) for needed in part.builds.split()):
+            self.outcomes[name] = Outcome("failed", 0, [], "its build failed")
+            return
+        logs.mkdir(exist_ok=True)
+        jobs = part.jobs()
+        if not jobs:
+            sys.exit(f"the part {name} has no tests")
+
+        records = {job.name: json.loads(path.read_text()) for job in jobs if (path := logs / f"{job.name}.passed").exists()}
+        outcomes = {job_name: Outcome(**record["outcome"]) for job_name, record in records.items()}
+        self.resumed += len(records)
+        self.from_other_tree += sum(record["tree"] != self.tree for record in records.values())
+
+        start = time.monotonic()
+        for job, outcome in run_jobs([job for job in jobs if job.name not in records], part.slots, logs):
+            outcomes[job.name] = outcome
+            if outcome.verdict == "passed":
+                (logs / f"{job.name}.passed").write_text(json.dumps({"tree": self.tree, "outcome": dataclasses.asdict(outcome)}))
+            elif outcome.verdict == "failed":
+                show_failure(name, job, outcome)
+        print(f"{name:18} {time.monotonic() - start:5.0f} s  {counts(outcomes)}")
+        self.outcomes |= {f"{name}/{job_name}": outcome for job_name, outcome in outcomes.items()}
+
+    def report(self, seconds: int) -> None:
+        for name, outcome in self.outcomes.items():
+            for skip in outcome.skips:
+                print(f"skipped {name}: {skip}")
+        for name, outcome in self.outcomes.items():
+            if outcome.verdict == "failed":
+                print(f"failed  {name}: {outcome.cause}")
+        if self.resumed:
+            print(f"{self.resumed} results are from earlier runs, and {self.from_other_tree} of those from before the tree last changed")
+        print(f"took {seconds // 60} min {seconds % 60} s; the logs are in build/check\n{counts(self.outcomes)}")
+
+
+def counts(outcomes: dict[str, Outcome]) -> str:
+    """Passed and failed programs, and skipped programs or cases."""
+    verdicts = collections.Counter(outcome.verdict for outcome in outcomes.values())
+    return f"{verdicts['passed']} passed, {verdicts['failed']} failed, {sum(len(outcome.skips) for outcome in outcomes.values())} skipped"
+
+
+def parse_arguments() -> argparse.Namespace:
+    table = [f"  {name:12}{'*' if name in COMMIT else ' '} {part.about}" for name, part in FULL.items()]
+    parser = argparse.ArgumentParser("tools/check.sh", description="Builds Hillock and tests it. By default it runs the commit suite.",
+                                     epilog="\n".join(["parts (* is in the commit suite):", *table]),
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("parts", nargs="*", metavar="PART", help="run only these parts")
+    parser.add_argument("--full", action="store_true", help="run all parts")
+    parser.add_argument("--resume", action="store_true", help="continue the last run: leave out the tests that have passed")
+    parser.add_argument("--quick", dest="short", action="append_const", const="unit", help="the same as the part unit")
+    parser.add_argument("--long", dest="short", action="append_const", const="long", help="the same as the part long")
+    arguments = parser.parse_intermixed_args()
+    arguments.parts = list(dict.fromkeys(arguments.parts + (arguments.short or []))) or list(FULL if arguments.full else COMMIT)
+    if unknown := [name for name in arguments.parts if name not in FULL]:
+        parser.error(f"unknown part {unknown[0]}; the parts are {', '.join(FULL)}")
+    return arguments
+
+
+def main() -> int:
+    arguments = parse_arguments()
+    for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
+        signal.signal(number, lambda *_: sys.exit("stopped; add --resume to continue"))
+    os.environ.update(DEFAULTS | os.environ)
+    LOGS.mkdir(parents=True, exist_ok=True)
+    try:
+        fcntl.flock(os.open(LOGS, os.O_RDONLY), fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        sys.exit("another tools/check.sh is running in this checkout")
+
+    # Not a job, because sudo may have to ask for a password on the terminal.
+    start = time.monotonic()
+    if subprocess.call([ROOT / "tools/setup.sh", "test" if set(arguments.parts) <= set(COMMIT) else "full"]) != 0:
+        return 1
+
+    if not arguments.resume:
+        for name in arguments.parts:
+            shutil.rmtree(LOGS / name, ignore_errors=True)
+    run = Run()
+    for name in arguments.parts:
+        run.part(name)
+    run.report(int(time.monotonic() - start))
+
+    verdicts = {outcome.verdict for outcome in run.outcomes.values()}
+    return int("failed" in verdicts or "passed" not in verdicts)
+
+
+if __name__ == "__main__":
+    sys.stdout.reconfigure(line_buffering=True)
+    sys.exit(main())
