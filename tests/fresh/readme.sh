@@ -60,7 +60,7 @@ run_block() {
 	shift 2
 	case $info in
 	*' title="'*) info=${info#*\"} && printf '%s\n' "$@" >"${info%\"}" ;;
-	sh) for command; do run "$place.$count" "$command"; done ;;
+	sh) for command; do [[ $command == ./tools/check.sh* ]] || run "$place.$count" "$command"; done ;; # this test is a part of that one
 	console)
 		while [ $# -gt 0 ]; do
 			command=${1#\$ } shown=
