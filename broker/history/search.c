@@ -6,6 +6,7 @@
 #include <errno.h>
 
 #include "history_impl.h"
+#include "wire/base/heap.h"
 #include "wire/msg/filter.h"
 
 enum { SUMMARIES_PER_STEP = 2048, READS_MAX = 512, FOUND_BYTES_MAX = 4 << 20, LOOKS_PER_ROW = 16 };
@@ -92,6 +93,13 @@ void history_search_free(struct history_search *x)
 
 /* ---- the chunks ---- */
 
+static bool ranks_before(const void *a, const void *b)
+{
+	return ((const struct chunk_place *)a)->rank < ((const struct chunk_place *)b)->rank;
+}
+
+static const struct heap_kind by_rank = { .item_size = sizeof(struct chunk_place), .arity = 2, .before = ranks_before };
+
 static struct chunk_place *heap_of(const struct history_search *x, size_t *count)
 {
 	*count = x->heap.len / sizeof(struct chunk_place);
@@ -110,28 +118,18 @@ static void collect(struct history_search *x, uint64_t *looks)
 	struct chunk_place *heap = heap_of(x, &count);
 	for (size_t added = before; added < count; added++) {
 		const struct chunk_place place = heap[added];
-		size_t i = added;
-		for (; i > 0 && heap[(i - 1) / 2].rank > place.rank; i = (i - 1) / 2)
-			heap[i] = heap[(i - 1) / 2];
-		heap[i] = place;
+		heap_sift(&by_rank, heap, added + 1, added, &place);
 	}
 	*looks += 4 * (uint64_t)seen;
 }
 
 static void heap_pop(struct history_search *x)
 {
-	size_t count, i = 0;
+	size_t count;
 	struct chunk_place *heap = heap_of(x, &count);
 	x->at = heap[0];
+	heap_remove(&by_rank, heap, count, 0);
 	x->heap.len -= sizeof *heap;
-	const struct chunk_place place = heap[--count];
-	for (size_t child; (child = 2 * i + 1) < count; i = child) {
-		child += child + 1 < count && heap[child + 1].rank < heap[child].rank;
-		if (heap[child].rank >= place.rank)
-			break;
-		heap[i] = heap[child];
-	}
-	heap[i] = place;
 }
 
 static void chunk_read(struct transfer *t, int res)

@@ -8,39 +8,22 @@
 #include "schedule_impl.h"
 
 #include "broker/state/types.h"
+#include "wire/base/heap.h"
 
 /* ---- the heap ---- */
 
-static bool before(const struct schedule *x, const struct schedule *y)
+static bool before(const void *a, const void *b)
 {
+	const struct schedule *x = *(struct schedule *const *)a, *y = *(struct schedule *const *)b;
 	if (x->info.next_ms != y->info.next_ms)
 		return x->info.next_ms < y->info.next_ms;
 	return strcmp(x->name, y->name) < 0;
 }
 
-static void put(struct schedules *s, uint32_t place, struct schedule *x)
-{
-	s->due[place - 1] = x;
-	x->due_place = place;
-}
-
-static void sift(struct schedules *s, uint32_t place, struct schedule *x)
-{
-	for (; place > 1 && before(x, s->due[place / 2 - 1]); place /= 2)
-		put(s, place, s->due[place / 2 - 1]);
-	for (;;) {
-		uint32_t child = place * 2;
-		if (child > s->due_count)
-			break;
-		if (child < s->due_count && before(s->due[child], s->due[child - 1]))
-			child++;
-		if (!before(s->due[child - 1], x))
-			break;
-		put(s, place, s->due[child - 1]);
-		place = child;
-	}
-	put(s, place, x);
-}
+static const struct heap_kind by_due_time = {
+	.item_size = sizeof(struct schedule *), .arity = 2, .before = before, .tracked = true,
+	.position_offset = offsetof(struct schedule, due_place),
+};
 
 void schedule_forget(struct schedules *s, struct schedule *x)
 {
@@ -48,10 +31,7 @@ void schedule_forget(struct schedules *s, struct schedule *x)
 	if (place == 0)
 		return;
 	ENSURE(place <= s->due_count && s->due[place - 1] == x);
-	struct schedule *last = s->due[--s->due_count];
-	x->due_place = 0;
-	if (last != x)
-		sift(s, place, last);
+	heap_remove(&by_due_time, s->due, s->due_count--, place - 1);
 }
 
 void schedule_settle(struct schedules *s, struct schedule *x)
@@ -68,7 +48,7 @@ void schedule_settle(struct schedules *s, struct schedule *x)
 		}
 		x->due_place = ++s->due_count;
 	}
-	sift(s, x->due_place, x);
+	heap_sift(&by_due_time, s->due, s->due_count, x->due_place - 1, &x);
 }
 
 /* ---- times ---- */

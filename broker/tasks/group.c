@@ -11,6 +11,7 @@
  *  3. A closed group has at most `size` members, and those that come behind the callback wait for nothing.
  *  4. next_group_ms is not behind the first moment at which a group is forgotten. */
 #include "after.h"
+#include "wire/base/heap.h"
 
 static uint64_t name_hash(const struct tasks *t, struct span name)
 {
@@ -94,25 +95,15 @@ struct group *group_of(const struct tasks *t, uint64_t task)
 static struct group **expiry_slots(const struct tasks *t) { return (struct group **)(void *)t->group_expiry.data; }
 static uint32_t expiry_count(const struct tasks *t) { return (uint32_t)(t->group_expiry.len / sizeof(struct group *)); }
 
-static void expiry_put(struct tasks *t, uint32_t place, struct group *g)
+static bool expires_before(const void *a, const void *b)
 {
-	expiry_slots(t)[place - 1] = g;
-	g->due_place = place;
+	return (*(struct group *const *)a)->due_ms < (*(struct group *const *)b)->due_ms;
 }
 
-/* Finds the group's place, beginning at this free one. Places count from 1. */
-static void expiry_sift(struct tasks *t, uint32_t place, struct group *g)
-{
-	for (; place > 1 && g->due_ms < expiry_slots(t)[place / 2 - 1]->due_ms; place /= 2)
-		expiry_put(t, place, expiry_slots(t)[place / 2 - 1]);
-	for (uint32_t child = 2 * place; child <= expiry_count(t); place = child, child *= 2) {
-		child += child < expiry_count(t) && expiry_slots(t)[child]->due_ms < expiry_slots(t)[child - 1]->due_ms;
-		if (expiry_slots(t)[child - 1]->due_ms >= g->due_ms)
-			break;
-		expiry_put(t, place, expiry_slots(t)[child - 1]);
-	}
-	expiry_put(t, place, g);
-}
+static const struct heap_kind by_expiry = {
+	.item_size = sizeof(struct group *), .arity = 2, .before = expires_before, .tracked = true,
+	.position_offset = offsetof(struct group, due_place),
+};
 
 /* Only ever makes its key earlier. */
 static void group_expiry_set(struct tasks *t, struct group *g, uint64_t due_ms)
@@ -124,7 +115,7 @@ static void group_expiry_set(struct tasks *t, struct group *g, uint64_t due_ms)
 		g->due_place = expiry_count(t);
 	}
 	g->due_ms = due_ms;
-	expiry_sift(t, g->due_place, g);
+	heap_sift(&by_expiry, expiry_slots(t), expiry_count(t), g->due_place - 1, &g);
 	t->next_group_ms = expiry_slots(t)[0]->due_ms;
 }
 
@@ -132,11 +123,9 @@ static struct group *group_expiry_take(struct tasks *t, uint64_t now_ms)
 {
 	if (t->next_group_ms > now_ms)
 		return NULL;
-	struct group *first = expiry_slots(t)[0], *last = expiry_slots(t)[expiry_count(t) - 1];
+	struct group *first = expiry_slots(t)[0];
+	heap_remove(&by_expiry, expiry_slots(t), expiry_count(t), 0);
 	t->group_expiry.len -= sizeof(struct group *);
-	if (last != first)
-		expiry_sift(t, 1, last);
-	first->due_place = 0;
 	t->next_group_ms = expiry_count(t) > 0 ? expiry_slots(t)[0]->due_ms : NEVER;
 	return first;
 }

@@ -8,6 +8,7 @@
  *  4. A slab of objects, or pages, that are all free is given back, but for one of each: memory follows what is there.
  *  5. Nothing on disk follows the order of the pages: hots_sorted orders by number. */
 #include "life.h"
+#include "wire/base/heap.h"
 
 enum { SLAB_HOTS = 256, HOT_PAGE = 8, SLAB_PAGES = 63, PAGE_SLAB_BYTES = 4096 };
 _Static_assert(SLAB_HOTS <= UINT8_MAX + 1, "place_in_slab");
@@ -384,90 +385,43 @@ void hots_free(struct tasks *t)
 
 /* ---- heaps: by due time, then by number, so that equal times have one order ---- */
 
-static uint32_t *index_of(const struct heap *heap, struct hot *h)
-{
-	return (void *)((char *)h + offsetof(struct hot, heap_index) + heap->index_at);
-}
-
 void heap_free(struct tasks *t, struct heap *heap)
 {
 	(void)mem_resize(t, heap->items, heap->cap * sizeof *heap->items, 0);
 }
 
-static bool heap_before(const struct heap_item *a, const struct heap_item *b)
+static bool heap_before(const void *x, const void *y)
 {
+	const struct heap_item *a = x, *b = y;
 	return a->due != b->due ? a->due < b->due : a->hot->task < b->hot->task;
-}
-
-static void heap_put(struct heap *heap, uint32_t i, struct heap_item item)
-{
-	heap->items[i] = item;
-	*index_of(heap, item.hot) = i + 1;
-}
-
-static void heap_up(struct heap *heap, uint32_t i, struct heap_item item)
-{
-	while (i > 0 && heap_before(&item, &heap->items[(i - 1) / 2])) {
-		heap_put(heap, i, heap->items[(i - 1) / 2]);
-		i = (i - 1) / 2;
-	}
-	heap_put(heap, i, item);
-}
-
-static void heap_down(struct heap *heap, uint32_t i, struct heap_item item)
-{
-	for (;;) {
-		uint32_t child = 2 * i + 1;
-		if (child >= heap->count)
-			break;
-		if (child + 1 < heap->count && heap_before(&heap->items[child + 1], &heap->items[child]))
-			child++;
-		if (!heap_before(&heap->items[child], &item))
-			break;
-		heap_put(heap, i, heap->items[child]);
-		i = child;
-	}
-	heap_put(heap, i, item);
-}
-
-static void heap_settle(struct heap *heap, uint32_t i, struct heap_item item)
-{
-	if (i > 0 && heap_before(&item, &heap->items[(i - 1) / 2]))
-		heap_up(heap, i, item);
-	else
-		heap_down(heap, i, item);
-}
-
-static void heap_remove(struct heap *heap, struct hot *h)
-{
-	uint32_t i = *index_of(heap, h) - 1;
-	ENSURE(i < heap->count && heap->items[i].hot == h);
-	*index_of(heap, h) = 0;
-	struct heap_item last = heap->items[--heap->count];
-	if (last.hot != h)
-		heap_settle(heap, i, last);
 }
 
 void heap_set(struct tasks *t, struct heap *heap, struct hot *h, uint64_t due)
 {
+	size_t position_offset = offsetof(struct hot, heap_index) + heap->index_at;
+	uint32_t position = heap->count > 0 ? *(uint32_t *)(void *)((char *)h + position_offset) : 0;
+	if (due == NEVER && position == 0)
+		return;
+	ENSURE(position == 0 || (position <= heap->count && heap->items[position - 1].hot == h));
+
+	const struct heap_kind kind = {
+		.item_size = sizeof *heap->items, .arity = 2, .before = heap_before, .tracked = true,
+		.owner_offset = offsetof(struct heap_item, hot), .position_offset = position_offset,
+	};
 	if (due == NEVER) {
-		if (heap->count > 0 && *index_of(heap, h))
-			heap_remove(heap, h);
+		heap_remove(&kind, heap->items, heap->count--, position - 1);
 		return;
 	}
-	struct heap_item item = { due, h };
-	if (*index_of(heap, h)) {
-		ENSURE(heap->items[*index_of(heap, h) - 1].hot == h);
-		heap_settle(heap, *index_of(heap, h) - 1, item);
-		return;
+
+	if (position == 0) {
+		if (heap->count == heap->cap) {
+			uint32_t cap = heap->cap ? heap->cap * 2 : 64;
+			heap->items = mem_resize(t, heap->items, heap->cap * sizeof *heap->items, cap * sizeof *heap->items);
+			heap->cap = cap;
+		}
+		position = ++heap->count;
 	}
-	if (heap->count == heap->cap) {
-		uint32_t cap = heap->cap ? heap->cap * 2 : 64;
-		heap->items = mem_resize(t, heap->items, heap->cap * sizeof *heap->items, cap * sizeof *heap->items);
-		heap->cap = cap;
-	}
-	heap->count++;
-	heap_up(heap, heap->count - 1, item);
+	heap_sift(&kind, heap->items, heap->count, position - 1, &(struct heap_item){ due, h });
 }
 
 static int by_task(const void *a, const void *b)

@@ -12,13 +12,13 @@ void alarm_set(struct alarms *all, struct alarm *a, int64_t at_ms); /* INT64_MAX
 
 static inline int64_t alarms_next(const struct alarms *all)
 {
-	return all->count > 0 ? all->at[1].at_ms : INT64_MAX;
+	return all->count > 0 ? all->at[0].at_ms : INT64_MAX;
 }
 
 /* Takes out the earliest one, if it is due. */
 static inline struct alarm *alarms_take(struct alarms *all, int64_t now_ms)
 {
-	struct alarm *a = alarms_next(all) <= now_ms ? all->at[1].alarm : NULL;
+	struct alarm *a = alarms_next(all) <= now_ms ? all->at[0].alarm : NULL;
 	if (a)
 		alarm_set(all, a, INT64_MAX);
 	return a;
