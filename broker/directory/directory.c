@@ -13,8 +13,6 @@ struct directory *directory_new(struct shard *s)
 {
 	struct directory *d = zalloc(sizeof *d);
 	d->s = s;
-	d->hash_size = 256;
-	d->hash = zalloc(sizeof(struct dir_service *) * d->hash_size);
 	return d;
 }
 
@@ -116,42 +114,27 @@ enum err directory_where(struct shard *s, struct span text_form, struct span *ou
 
 /* ---- services ---- */
 
-static struct dir_service **service_slot(struct directory *d, struct span vnet, struct span name)
+static struct dir_service *service_find(const struct directory *d, uint64_t hash, struct span vnet, struct span name)
 {
-	struct dir_service **at = &d->hash[bytes_hash(name, bytes_hash(vnet, d->s->sessions.hash_seed)) & (d->hash_size - 1)];
-	while (*at && !(span_eq((*at)->name, name) && span_eq((*at)->vnet, vnet)))
-		at = &(*at)->next;
-	return at;
-}
-
-static void services_grow(struct directory *d)
-{
-	struct dir_service **old = d->hash;
-	uint32_t size = d->hash_size;
-	d->hash_size *= 2;
-	d->hash = zalloc(sizeof(struct dir_service *) * d->hash_size);
-	for (uint32_t i = 0; i < size; i++) {
-		while (old[i]) {
-			struct dir_service *service = old[i];
-			old[i] = service->next;
-			service->next = NULL;
-			*service_slot(d, service->vnet, service->name) = service;
-		}
+	for (struct hash_node *at = NULL; (at = hash_table_find(&d->services, hash, at)) != NULL;) {
+		struct dir_service *service = CONTAINER_OF(at, struct dir_service, in_table);
+		if (span_eq(service->name, name) && span_eq(service->vnet, vnet))
+			return service;
 	}
-	free(old);
+	return NULL;
 }
 
 struct dir_service *directory_service_get(struct shard *s, struct span vnet, struct span name)
 {
 	struct directory *d = s->directory;
-	struct dir_service **slot = service_slot(d, vnet, name), *service = *slot;
+	uint64_t hash = bytes_hash(name, bytes_hash(vnet, s->sessions.hash_seed));
+	struct dir_service *service = service_find(d, hash, vnet, name);
 	if (!service) {
-		*slot = service = zalloc(sizeof *service + vnet.len + name.len);
+		service = zalloc(sizeof *service + vnet.len + name.len);
 		uint8_t *at = service->bytes;
 		service->vnet = put_bytes(&at, vnet);
 		service->name = put_bytes(&at, name);
-		if (++d->service_count > d->hash_size)
-			services_grow(d);
+		hash_table_add(&d->services, &service->in_table, hash);
 	}
 	service->refs++;
 	return service;
@@ -162,8 +145,7 @@ void directory_service_drop(struct shard *s, struct dir_service *service)
 	struct directory *d = s->directory;
 	if (--service->refs > 0)
 		return;
-	*service_slot(d, service->vnet, service->name) = service->next;
-	d->service_count--;
+	hash_table_remove(&d->services, &service->in_table);
 	free(service);
 }
 
@@ -485,17 +467,17 @@ void directory_end(struct session *session)
 void directory_free(struct directory *d)
 {
 	changes_forget(d);
-	ENSURE(d->entry_count == 0 && d->bytes == 0 && d->service_count == 0); /* no entry outlives its session */
+	ENSURE(d->entry_count == 0 && d->bytes == 0 && d->services.count == 0); /* no entry outlives its session */
 	map64_free(&d->sessions, &d->map_memory);
 	buf_free(&d->packed);
 	buf_free(&d->where_text);
 	buf_free(&d->where);
-	free(d->hash);
+	hash_table_free(&d->services);
 	free(d);
 }
 
 uint64_t directory_memory(const struct directory *d)
 {
 	return d->bytes + d->map_memory + d->entry_count * (sizeof(struct dir_entry) + sizeof(struct dir_seat)) +
-	       d->service_count * sizeof(struct dir_service);
+	       d->services.count * sizeof(struct dir_service);
 }

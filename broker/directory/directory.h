@@ -12,6 +12,7 @@
  * 4. Revisions grow by one with each change; a watch is told from where to where, so it can see a gap. */
 #pragma once
 
+#include "wire/base/hash_table.h"
 #include "wire/base/map64.h"
 #include "wire/base/predicate.h"
 #include "broker/session/session.h"
@@ -30,7 +31,7 @@ static inline const struct span *line_hot(const struct dir_line *line) { return 
 
 /* A service as one vnet sees it: nothing of other vnets is ever looked at. The one with the empty name has all entries of its vnet. */
 struct dir_service {
-	struct dir_service *next;            /* hash chain */
+	struct hash_node in_table;
 	struct chain places;                 /* in the order in which they came */
 	struct chain recent;                 /* the same; who has changed goes to the end */
 	struct chain room;                   /* those below their capacity; who was chosen goes to the end */
@@ -72,8 +73,8 @@ struct dir_change { struct dir_line *before, *after; bool away; };
 
 struct directory {
 	struct shard *s;
-	struct dir_service **hash;
-	uint32_t hash_size, service_count, entry_count;
+	struct hash_table services;
+	uint32_t entry_count;
 	size_t bytes;                        /* of all lines, those in the ring included */
 	uint64_t counter, map_memory;
 	struct map64 sessions;               /* number -> struct session */

@@ -1,23 +1,24 @@
 /* broker/events/event_seen.c: see event_seen.h. In the flow: publish -> SEEN -> match.
  *
  * 1. Runs of one hi lie in one chain of the hash table; none overlap, and neighbours that touch are joined.
- * 2. Memory is fixed from the start: a new run takes the place of an old one. */
+ * 2. Memory is bounded: a new run takes the place of an old one. */
 #include "event_seen.h"
 
 #include "broker/state/portion.h"
+#include "wire/base/hash_table.h"
 
 struct run {
 	uint64_t hi, from, to;      /* from <= id < to */
 	uint64_t whose;
-	uint32_t next;              /* in the bucket: 1 + index, 0 = end */
+	struct hash_node in_table;
 	uint32_t older, newer;      /* by touch: 1 + index */
 };
 struct seen {
 	uint64_t seed;
 	struct map64 portions;
 	uint32_t used, oldest, newest;
-	uint32_t free, free_count;  /* by next */
-	uint32_t buckets[SEEN_RUNS];
+	uint32_t free;              /* by newer */
+	struct hash_table by_hi;
 	struct run runs[SEEN_RUNS];
 };
 
@@ -32,18 +33,18 @@ struct seen *seen_new(uint64_t seed)
 void seen_free(struct seen *w)
 {
 	map64_free(&w->portions, NULL);
+	hash_table_free(&w->by_hi);
 	free(w);
 }
 
 uint32_t seen_count(const struct seen *w)
 {
-	return w->used - w->free_count;
+	return w->by_hi.count;
 }
 
-static uint32_t *bucket_of(struct seen *w, uint64_t hi)
+static uint64_t hash_of(const struct seen *w, uint64_t hi)
 {
-	uint64_t h = (hi ^ w->seed) * 0x9e3779b97f4a7c15u;
-	return &w->buckets[(h >> 40) & (SEEN_RUNS - 1)];
+	return (hi ^ w->seed) * 0x9e3779b97f4a7c15u >> 40;
 }
 
 static void age_unlink(struct seen *w, uint32_t id)
@@ -65,10 +66,7 @@ static void age_push(struct seen *w, uint32_t id)
 static void run_drop(struct seen *w, uint32_t id)
 {
 	struct run *r = &w->runs[id - 1];
-	uint32_t *at = bucket_of(w, r->hi);
-	while (*at != id)
-		at = &w->runs[*at - 1].next;
-	*at = r->next;
+	hash_table_remove(&w->by_hi, &r->in_table);
 	portion_give(&w->portions, r->whose, 1);
 	age_unlink(w, id);
 }
@@ -77,8 +75,8 @@ uint32_t seen_look(struct seen *w, uint64_t hi, uint64_t lo, uint32_t count, boo
 {
 	uint64_t end = lo + count;
 	*seen = false;
-	for (uint32_t id = *bucket_of(w, hi); id; id = w->runs[id - 1].next) {
-		const struct run *r = &w->runs[id - 1];
+	for (struct hash_node *at = NULL; (at = hash_table_find(&w->by_hi, hash_of(w, hi), at)) != NULL;) {
+		const struct run *r = CONTAINER_OF(at, struct run, in_table);
 		if (r->hi != hi)
 			continue;
 		if (lo >= r->from && lo < r->to) {
@@ -95,8 +93,7 @@ static uint32_t run_take(struct seen *w)
 {
 	uint32_t id = w->free;
 	if (id) {
-		w->free = w->runs[id - 1].next;
-		w->free_count--;
+		w->free = w->runs[id - 1].newer;
 		return id;
 	}
 	if (w->used < SEEN_RUNS)
@@ -112,10 +109,11 @@ static uint32_t run_take(struct seen *w)
 void seen_add(struct seen *w, uint64_t tenant, uint64_t hi, uint64_t lo, uint32_t count)
 {
 	uint32_t before = 0, behind = 0, of = 0, last = 0;
-	for (uint32_t id = *bucket_of(w, hi); id; id = w->runs[id - 1].next) {
-		const struct run *r = &w->runs[id - 1];
+	for (struct hash_node *at = NULL; (at = hash_table_find(&w->by_hi, hash_of(w, hi), at)) != NULL;) {
+		const struct run *r = CONTAINER_OF(at, struct run, in_table);
 		if (r->hi != hi)
 			continue;
+		uint32_t id = (uint32_t)(r - w->runs) + 1;
 		of++;
 		last = id; /* the chain is newest first: this one was made earliest */
 		if (r->to == lo)
@@ -129,9 +127,8 @@ void seen_add(struct seen *w, uint64_t tenant, uint64_t hi, uint64_t lo, uint32_
 		if (behind) { /* the gap between the two is filled */
 			r->to = w->runs[behind - 1].to;
 			run_drop(w, behind);
-			w->runs[behind - 1].next = w->free;
+			w->runs[behind - 1].newer = w->free;
 			w->free = behind;
-			w->free_count++;
 		}
 		age_unlink(w, before);
 		age_push(w, before);
@@ -139,9 +136,9 @@ void seen_add(struct seen *w, uint64_t tenant, uint64_t hi, uint64_t lo, uint32_
 	}
 	if (of >= SEEN_RUNS_OF)
 		run_drop(w, last);
-	uint32_t id = of >= SEEN_RUNS_OF ? last : run_take(w), *bucket = bucket_of(w, hi);
-	w->runs[id - 1] = (struct run){ .hi = hi, .from = lo, .to = lo + count, .whose = tenant | 1, .next = *bucket };
+	uint32_t id = of >= SEEN_RUNS_OF ? last : run_take(w);
+	w->runs[id - 1] = (struct run){ .hi = hi, .from = lo, .to = lo + count, .whose = tenant | 1 };
 	portion_take(&w->portions, tenant | 1, 1, NULL);
-	*bucket = id;
+	hash_table_add(&w->by_hi, &w->runs[id - 1].in_table, hash_of(w, hi));
 	age_push(w, id);
 }

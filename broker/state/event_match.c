@@ -7,9 +7,8 @@
 enum node_kind { NODE_TYPE, NODE_NAMESPACE, NODE_DESCENDANTS };
 
 struct match_node {
-	struct match_node *next;
+	struct hash_node in_table;
 	struct match_item *first, **last;
-	uint64_t hash;
 	uint32_t vnet_size, name_size, count;
 	uint8_t kind;
 	uint8_t text[]; /* vnet, name */
@@ -38,41 +37,22 @@ static uint64_t hash_of(const struct match *m, enum node_kind kind, struct span 
 
 static struct match_node *node_find(const struct match *m, enum node_kind kind, struct span vnet, struct span name)
 {
-	if (m->node_count == 0)
+	if (m->nodes.count == 0)
 		return NULL;
 	uint64_t hash = hash_of(m, kind, vnet, name);
-	struct match_node *n = m->buckets[hash & (m->bucket_count - 1)];
-	while (n && (n->hash != hash || n->kind != kind || !span_eq(span_of(n->text, n->vnet_size), vnet) ||
-		     !span_eq(span_of(n->text + n->vnet_size, n->name_size), name)))
-		n = n->next;
-	return n;
-}
-
-static void grow(struct match *m)
-{
-	uint32_t old_count = m->bucket_count;
-	struct match_node **old = m->buckets;
-	m->bucket_count = old_count ? old_count * 2 : 64;
-	m->buckets = calloc(m->bucket_count, sizeof(struct match_node *));
-	ENSURE(m->buckets != NULL);
-	for (uint32_t i = 0; i < old_count; i++) {
-		while (old[i]) {
-			struct match_node *n = old[i];
-			old[i] = n->next;
-			n->next = m->buckets[n->hash & (m->bucket_count - 1)];
-			m->buckets[n->hash & (m->bucket_count - 1)] = n;
-		}
+	for (struct hash_node *at = NULL; (at = hash_table_find(&m->nodes, hash, at)) != NULL;) {
+		struct match_node *n = CONTAINER_OF(at, struct match_node, in_table);
+		if (n->kind == kind && span_eq(span_of(n->text, n->vnet_size), vnet) &&
+		    span_eq(span_of(n->text + n->vnet_size, n->name_size), name))
+			return n;
 	}
-	free(old);
+	return NULL;
 }
 
 static struct match_node *node_new(struct match *m, enum node_kind kind, struct span vnet, struct span name)
 {
-	if (m->node_count >= m->bucket_count)
-		grow(m);
 	struct match_node *n = calloc(1, sizeof *n + vnet.len + name.len);
 	ENSURE(n != NULL);
-	n->hash = hash_of(m, kind, vnet, name);
 	n->kind = (uint8_t)kind;
 	n->vnet_size = (uint32_t)vnet.len;
 	n->name_size = (uint32_t)name.len;
@@ -81,9 +61,7 @@ static struct match_node *node_new(struct match *m, enum node_kind kind, struct 
 	if (name.len > 0)
 		memcpy(n->text + vnet.len, name.data, name.len);
 	n->last = &n->first;
-	n->next = m->buckets[n->hash & (m->bucket_count - 1)];
-	m->buckets[n->hash & (m->bucket_count - 1)] = n;
-	m->node_count++;
+	hash_table_add(&m->nodes, &n->in_table, hash_of(m, kind, vnet, name));
 	return n;
 }
 
@@ -124,11 +102,7 @@ void match_remove(struct match *m, struct match_item *item)
 	m->item_count--;
 	if (n->first)
 		return;
-	struct match_node **at = &m->buckets[n->hash & (m->bucket_count - 1)];
-	while (*at != n)
-		at = &(*at)->next;
-	*at = n->next;
-	m->node_count--;
+	hash_table_remove(&m->nodes, &n->in_table);
 	free(n);
 }
 
@@ -143,7 +117,7 @@ static bool tell(const struct match *m, enum node_kind kind, struct span vnet, s
 
 void match_each(const struct match *m, struct span vnet, struct span type, match_fn *each, void *ctx)
 {
-	if (m->node_count == 0 || !tell(m, NODE_TYPE, vnet, type, each, ctx))
+	if (m->nodes.count == 0 || !tell(m, NODE_TYPE, vnet, type, each, ctx))
 		return;
 	for (size_t len = type.len; len-- > 0;)
 		if ((type.data[len] == '.' || len == 0) &&
@@ -194,8 +168,6 @@ bool match_item_matches(const struct match *m, const struct match_item *item, st
 
 void match_free(struct match *m)
 {
-	ENSURE(m->item_count == 0 && m->node_count == 0);
-	free(m->buckets);
-	m->buckets = NULL;
-	m->bucket_count = 0;
+	ENSURE(m->item_count == 0 && m->nodes.count == 0);
+	hash_table_free(&m->nodes);
 }

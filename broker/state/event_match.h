@@ -5,6 +5,7 @@
  * Owned by one thread; keeps copies of names, and borrows items until match_remove. */
 #pragma once
 
+#include "wire/base/hash_table.h"
 #include "wire/base/pattern.h"
 
 struct match_node;
@@ -14,8 +15,8 @@ struct match_item { /* embed it in what subscribes */
 	uint64_t order;                  /* matches are told in the order in which items were added */
 };
 struct match {
-	struct match_node **buckets;
-	uint32_t bucket_count, node_count, item_count;
+	struct hash_table nodes;
+	uint32_t item_count;
 	uint64_t seed, next_order;
 	/* The declared parent of a type, or an empty span. NULL: no type has one. */
 	struct span (*parent)(void *ctx, struct span type);

@@ -21,8 +21,7 @@ struct topics {
 	struct map64 by_number;
 	struct prefix_index patterns, value_types;
 	struct retained *retained, **retained_last;
-	struct retained **buckets;
-	uint32_t bucket_count, retained_count;
+	struct hash_table values;
 	uint64_t retained_bytes;
 	struct map64 of_queue; /* -> its newest struct topic */
 	struct map64 topic_portions, value_portions, byte_portions;
@@ -41,9 +40,6 @@ struct topics *topics_new(uint64_t seed)
 	p->last = &p->first;
 	p->retained_last = &p->retained;
 	p->generation = p->rules_revision = 1;
-	p->bucket_count = 1024;
-	p->buckets = calloc(p->bucket_count, sizeof(struct retained *));
-	ENSURE(p->buckets != NULL);
 	return p;
 }
 
@@ -280,7 +276,7 @@ const struct prefix_link *topics_retained_below(const struct topics *p, struct s
 
 void topics_get_stats(const struct topics *p, struct topics_stats *out)
 {
-	*out = (struct topics_stats){ p->counts[TOPIC_TASKS], p->counts[TOPIC_EVENTS], p->retained_count, p->retained_bytes,
+	*out = (struct topics_stats){ p->counts[TOPIC_TASKS], p->counts[TOPIC_EVENTS], p->values.count, p->retained_bytes,
 				      p->owned * sizeof(struct object_owner) };
 }
 
@@ -470,11 +466,13 @@ static uint64_t value_hash(const struct topics *p, struct span vnet, struct span
 
 static struct retained *value_find(const struct topics *p, uint64_t hash, struct span vnet, struct span type, struct span key)
 {
-	struct retained *r = p->buckets[hash & (p->bucket_count - 1)];
-	while (r && (r->hash != hash || !span_eq(retained_vnet(r), vnet) || !span_eq(retained_type(r), type) ||
-		     !span_eq(span_of(r->bytes + r->frame_size + r->vnet_size + r->type_size, r->key_size), key)))
-		r = r->hash_next;
-	return r;
+	for (struct hash_node *at = NULL; (at = hash_table_find(&p->values, hash, at)) != NULL;) {
+		struct retained *r = CONTAINER_OF(at, struct retained, in_table);
+		if (span_eq(retained_vnet(r), vnet) && span_eq(retained_type(r), type) &&
+		    span_eq(span_of(r->bytes + r->frame_size + r->vnet_size + r->type_size, r->key_size), key))
+			return r;
+	}
+	return NULL;
 }
 
 static size_t value_bytes(const struct retained *r)
@@ -484,10 +482,7 @@ static size_t value_bytes(const struct retained *r)
 
 static void value_drop(struct topics *p, struct retained *r)
 {
-	struct retained **at = &p->buckets[r->hash & (p->bucket_count - 1)];
-	while (*at != r)
-		at = &(*at)->hash_next;
-	*at = r->hash_next;
+	hash_table_remove(&p->values, &r->in_table);
 	*r->link = r->next;
 	if (r->next)
 		r->next->link = r->link;
@@ -496,21 +491,8 @@ static void value_drop(struct topics *p, struct retained *r)
 	portion_give(&p->value_portions, portion_vnet(retained_vnet(r)), 1);
 	portion_give(&p->byte_portions, portion_vnet(retained_vnet(r)), value_bytes(r));
 	prefix_remove(&p->value_types, r->prefixes);
-	p->retained_count--;
 	p->retained_bytes -= value_bytes(r);
 	free(r);
-}
-
-static void values_grow(struct topics *p)
-{
-	free(p->buckets);
-	p->bucket_count *= 4;
-	p->buckets = calloc(p->bucket_count, sizeof(struct retained *));
-	ENSURE(p->buckets != NULL);
-	for (struct retained *r = p->retained; r; r = r->next) {
-		r->hash_next = p->buckets[r->hash & (p->bucket_count - 1)];
-		p->buckets[r->hash & (p->bucket_count - 1)] = r;
-	}
 }
 
 /* `blob`: what it names, NULL = nothing. */
@@ -532,11 +514,9 @@ static void value_set(struct tasks *t, const struct retain_view *v, struct blob 
 		value_drop(p, old);
 	if (v->frame.len == 0)
 		return;
-	if (p->retained_count >= p->bucket_count)
-		values_grow(p);
 	struct retained *r = calloc(1, sizeof *r + v->frame.len + v->vnet.len + v->type.len + v->key.len);
 	ENSURE(r != NULL);
-	*r = (struct retained){ .hash = hash, .fingerprint = v->fixed.fingerprint, .vnet_size = (uint8_t)v->vnet.len,
+	*r = (struct retained){ .fingerprint = v->fixed.fingerprint, .vnet_size = (uint8_t)v->vnet.len,
 				.type_size = (uint8_t)v->type.len, .key_size = (uint8_t)v->key.len,
 				.frame_size = (uint32_t)v->frame.len, .blob = blob };
 	uint8_t *at = r->bytes;
@@ -550,11 +530,9 @@ static void value_set(struct tasks *t, const struct retain_view *v, struct blob 
 	r->link = p->retained_last;
 	*p->retained_last = r;
 	p->retained_last = &r->next;
-	r->hash_next = p->buckets[hash & (p->bucket_count - 1)];
-	p->buckets[hash & (p->bucket_count - 1)] = r;
+	hash_table_add(&p->values, &r->in_table, hash);
 	portion_take(&p->value_portions, portion_vnet(v->vnet), 1, NULL);
 	portion_take(&p->byte_portions, portion_vnet(v->vnet), value_bytes(r), NULL);
-	p->retained_count++;
 	p->retained_bytes += value_bytes(r);
 }
 
@@ -563,7 +541,7 @@ bool topics_retained_room(const struct tasks *t, struct span vnet, const struct 
 	const struct topics *p = t->topics;
 	const struct retained *old = value_find(p, value_hash(p, vnet, head->type, head->key), vnet, head->type, head->key);
 	uint64_t whose = tasks_tenant(t, vnet), more = bytes - MIN_OF(bytes, old ? value_bytes(old) : 0);
-	return portion_fits(&p->value_portions, whose, !old, p->retained_count, RETAINED_VALUES_MAX) &&
+	return portion_fits(&p->value_portions, whose, !old, p->values.count, RETAINED_VALUES_MAX) &&
 	       portion_fits(&p->byte_portions, whose, more, p->retained_bytes, within_budget(t, RETAINED_BYTES_MAX, 16));
 }
 
@@ -624,7 +602,7 @@ static struct span get_padded(struct reader *r, size_t len)
 
 void topics_put(const struct topics *p, struct buf *out)
 {
-	const uint32_t counts[2] = { p->counts[TOPIC_TASKS] + p->counts[TOPIC_EVENTS], p->retained_count };
+	const uint32_t counts[2] = { p->counts[TOPIC_TASKS] + p->counts[TOPIC_EVENTS], p->values.count };
 	buf_append(out, counts, sizeof counts);
 	for (const struct topic *x = p->first; x; x = x->next) {
 		const struct checkpoint_topic c = { x->queue, x->kind, x->vnet_size, x->pattern_size, 0 };
@@ -745,7 +723,7 @@ void topics_free(struct topics *p)
 	map64_free(&p->byte_portions, NULL);
 	match_free(&p->tasks);
 	match_free(&p->events);
-	free(p->buckets);
+	hash_table_free(&p->values);
 	free(p);
 }
 
@@ -753,6 +731,6 @@ void topics_limit_uses(const struct tasks *t, struct limit_uses *out)
 {
 	const struct topics *p = t->topics;
 	limit_note(out, USE_topics, p->counts[TOPIC_TASKS] + p->counts[TOPIC_EVENTS], TOPICS_MAX, tenants_most(t, &p->topic_portions));
-	limit_note(out, USE_last_values, p->retained_count, RETAINED_VALUES_MAX, tenants_most(t, &p->value_portions));
+	limit_note(out, USE_last_values, p->values.count, RETAINED_VALUES_MAX, tenants_most(t, &p->value_portions));
 	limit_note(out, USE_last_value_bytes, p->retained_bytes, within_budget(t, RETAINED_BYTES_MAX, 16), tenants_most(t, &p->byte_portions));
 }

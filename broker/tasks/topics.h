@@ -10,6 +10,7 @@
 #include "broker/state/event_match.h"
 #include "broker/state/prefix_index.h"
 #include "tasks.h"
+#include "wire/base/hash_table.h"
 
 enum { TOPICS_MAX = 65536, TOPIC_TASKS_MAX = 1 << 20, RETAINED_VALUES_MAX = 65536, RETAINED_BYTES_MAX = 64 << 20 };
 
@@ -32,9 +33,9 @@ struct topic {
 
 /* The last value of (vnet, type, key), as the EVENTS frame that a subscriber gets. */
 struct retained {
-	struct retained *next, *hash_next, **link;
+	struct retained *next, **link;
 	struct prefix_link *prefixes;
-	uint64_t hash;
+	struct hash_node in_table;
 	uint64_t fingerprint;
 	uint8_t vnet_size, type_size, key_size;
 	uint32_t frame_size;

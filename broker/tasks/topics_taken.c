@@ -15,22 +15,24 @@
 #include "tasks_impl.h"
 #include "topics.h"
 #include "broker/records/topics_record.h"
+#include "wire/base/hash_table.h"
 
-enum { TAKEN_PAGES = 16384, TAKEN_PAGES_OF = 32, TAKEN_IDS = 1024, TAKEN_BUCKETS = 16384 };
+enum { TAKEN_PAGES = 16384, TAKEN_PAGES_OF = 32, TAKEN_IDS = 1024 };
 
 struct page { /* in a checkpoint: the first four */
 	uint64_t vnet, hi, number;         /* ids from number * TAKEN_IDS on */
 	uint64_t bits[TAKEN_IDS / 64];
-	uint32_t next, older, newer, pad;  /* in its bucket; by the last addition; 1 + index, 0 = end */
+	struct hash_node in_table;
+	uint32_t older, newer;             /* by the last addition; 1 + index, 0 = end */
 };
-enum { PAGE_STORED = offsetof(struct page, next) };
+enum { PAGE_STORED = offsetof(struct page, in_table) };
 _Static_assert(PAGE_STORED == 152, "on disk");
 
 struct taken {
 	uint64_t seed;                  /* of the table: clients choose their ids */
 	struct map64 portions;
-	uint32_t count, oldest, newest;
-	uint32_t buckets[TAKEN_BUCKETS];
+	uint32_t oldest, newest;
+	struct hash_table table;
 	struct page pages[TAKEN_PAGES]; /* memory that is not used is not there */
 };
 
@@ -42,17 +44,18 @@ static uint64_t vnet_hash(struct span vnet)
 	return bytes_hash_keyed(vnet, &open, 0);
 }
 
-static uint32_t *bucket_of(struct taken *w, uint64_t vnet, uint64_t hi, uint64_t number)
+static uint64_t page_hash(const struct taken *w, uint64_t vnet, uint64_t hi, uint64_t number)
 {
 	const uint64_t key[3] = { vnet, hi, number % TAKEN_PAGES_OF };
-	return &w->buckets[bytes_hash(span_of(key, sizeof key), w->seed) % TAKEN_BUCKETS];
+	return bytes_hash(span_of(key, sizeof key), w->seed);
 }
 
 /* The page with this number, or the one whose place it would take. */
 static struct page *page_find(struct taken *w, uint64_t vnet, uint64_t hi, uint64_t number)
 {
-	for (uint32_t id = *bucket_of(w, vnet, hi, number); id; id = w->pages[id - 1].next) {
-		struct page *p = &w->pages[id - 1];
+	uint64_t hash = page_hash(w, vnet, hi, number);
+	for (struct hash_node *at = NULL; (at = hash_table_find(&w->table, hash, at)) != NULL;) {
+		struct page *p = CONTAINER_OF(at, struct page, in_table);
 		if (p->hi == hi && p->vnet == vnet && p->number % TAKEN_PAGES_OF == number % TAKEN_PAGES_OF)
 			return p;
 	}
@@ -76,26 +79,21 @@ static void age_push(struct taken *w, struct page *p)
 
 static struct page *page_new(struct taken *w, uint64_t vnet, uint64_t hi, uint64_t number)
 {
-	bool full = w->count == TAKEN_PAGES;
+	bool full = w->table.count == TAKEN_PAGES;
 	while (full && portion_spared(&w->portions, w->pages[w->oldest - 1].vnet | 1, TAKEN_PAGES)) {
 		struct page *spared = &w->pages[w->oldest - 1];
 		age_unlink(w, spared);
 		age_push(w, spared);
 	}
-	uint32_t id = full ? w->oldest : ++w->count;
-	struct page *p = &w->pages[id - 1];
+	struct page *p = &w->pages[full ? w->oldest - 1 : w->table.count];
 	if (full) {
-		uint32_t *at = bucket_of(w, p->vnet, p->hi, p->number);
-		while (*at != id)
-			at = &w->pages[*at - 1].next;
-		*at = p->next;
+		hash_table_remove(&w->table, &p->in_table);
 		age_unlink(w, p);
 		portion_give(&w->portions, p->vnet | 1, 1);
 	}
 	portion_take(&w->portions, vnet | 1, 1, NULL);
-	uint32_t *bucket = bucket_of(w, vnet, hi, number);
-	*p = (struct page){ .vnet = vnet, .hi = hi, .number = number, .next = *bucket };
-	*bucket = id;
+	*p = (struct page){ .vnet = vnet, .hi = hi, .number = number };
+	hash_table_add(&w->table, &p->in_table, page_hash(w, vnet, hi, number));
 	age_push(w, p);
 	return p;
 }
@@ -112,8 +110,11 @@ static struct taken *taken_of(struct tasks *t)
 
 void taken_free(struct tasks *t)
 {
-	if (t->taken)
-		map64_free(&t->taken->portions, NULL);
+	if (!t->taken)
+		return;
+
+	map64_free(&t->taken->portions, NULL);
+	hash_table_free(&t->taken->table);
 	free(t->taken);
 }
 
@@ -184,7 +185,7 @@ void apply_taken(struct tasks *t, const struct log_record *record, struct applie
 void topics_taken_put(const struct tasks *t, struct buf *out)
 {
 	const struct taken *w = t->taken;
-	const uint32_t head[2] = { w ? w->count : 0, 0 };
+	const uint32_t head[2] = { w ? w->table.count : 0, 0 };
 	buf_append(out, head, sizeof head);
 	for (uint32_t id = w ? w->oldest : 0; id; id = w->pages[id - 1].newer)
 		buf_append(out, &w->pages[id - 1], PAGE_STORED);

@@ -156,7 +156,7 @@ static void ten_thousand_patterns_cost_no_more_than_ten(void **state)
 		(void)snprintf(want, sizeof want, "ns%d.v1.T ns%d.*", i, i);
 		expect(&m, "", name, want);
 	}
-	assert_true(m.bucket_count >= MANY); /* so that a look meets few others */
+	assert_true(m.nodes.bucket_count >= MANY); /* so that a look meets few others */
 	for (int i = 0; i < MANY; i++)
 		match_remove(&m, &e[i].item);
 	match_free(&m);
