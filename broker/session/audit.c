@@ -12,7 +12,7 @@
 #include "admission.h"
 #include "session.h"
 #include "sysevent.h"
-#include "wire/base/log_json.h"
+#include "wire/base/json_escape.h"
 
 enum { TEXT_BYTES = 512, DETAIL_NAME_BYTES = 64, RETRY_MS = 10000 };
 #define NO_COUNT UINT64_MAX
@@ -174,14 +174,9 @@ static void put_string(struct buf *out, struct span text)
 	size_t at = 0;
 	buf_append(out, "\"", 1);
 	while (at < text.len && at < TEXT_BYTES && !token_begins(text, at)) {
-		size_t from = at;
-		uint32_t c = utf8_next(text, &at);
-		if (c == '"' || c == '\\')
-			put(out, "\\%c", (char)c);
-		else if (c < 0x20 || (c >= 0x7f && c < 0xa0) || c == 0x2028 || c == 0x2029 || c == UTF8_REPLACEMENT)
-			put(out, "\\u%04x", c);
-		else
-			buf_append(out, text.data + from, at - from);
+		char scratch[JSON_ESCAPE_BYTES];
+		struct span escaped = json_escape_next(text, &at, JSON_KEEP_UTF8, scratch);
+		buf_append(out, escaped.data, escaped.len);
 	}
 	put(out, "%s\"", at < text.len ? "..." : "");
 }

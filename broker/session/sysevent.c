@@ -6,7 +6,7 @@
 #include <stdarg.h>
 
 #include "session.h"
-#include "wire/base/log_json.h"
+#include "wire/base/json_escape.h"
 
 bool sys_event_wanted(const struct shard *s, const char *type)
 {
@@ -31,17 +31,10 @@ const char *sys_quote(struct sys_text *out, struct span text)
 {
 	size_t at = 0;
 	for (size_t i = 0; i < text.len && at + 7 < sizeof out->at;) {
-		size_t from = i;
-		uint32_t c = utf8_next(text, &i);
-		if (c == '"' || c == '\\') {
-			out->at[at++] = '\\';
-			out->at[at++] = (char)c;
-		} else if (c < 0x20 || c == UTF8_REPLACEMENT) {
-			at += (size_t)snprintf(out->at + at, 7, "\\u%04x", c);
-		} else {
-			memcpy(out->at + at, text.data + from, i - from);
-			at += i - from;
-		}
+		char scratch[JSON_ESCAPE_BYTES];
+		struct span escaped = json_escape_next(text, &i, JSON_KEEP_UTF8, scratch);
+		memcpy(out->at + at, escaped.data, escaped.len);
+		at += escaped.len;
 	}
 	out->at[at] = '\0';
 	return out->at;

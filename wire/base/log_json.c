@@ -1,6 +1,8 @@
 /* wire/base/log_json.c: see log_json.h. */
 #include "log_json.h"
 
+#include "json_escape.h"
+
 /* Strings end SPARE_BYTES before the buffer does, which leaves space for all punctuation and one number. */
 enum { SPARE_BYTES = 128, KEY_BYTES = 64 };
 
@@ -21,53 +23,26 @@ void log_time(uint64_t wall_ms, char out[LOG_TIME_BYTES])
 		       ms / 3600000 % 24, ms / 60000 % 60, ms / 1000 % 60, ms % 1000);
 }
 
-static void put(struct log_json *l, const char *text)
+static void put_span(struct log_json *l, struct span text)
 {
-	size_t len = MIN_OF(strlen(text), sizeof l->data - l->len);
-	memcpy(l->data + l->len, text, len);
+	size_t len = MIN_OF(text.len, sizeof l->data - l->len);
+	memcpy(l->data + l->len, text.data, len);
 	l->len += len;
 }
 
-uint32_t utf8_next(struct span text, size_t *at)
+static void put(struct log_json *l, const char *text)
 {
-	static const uint32_t lowest[] = { 0, 0x80, 0x800, 0x10000 };
-	uint32_t c = text.data[(*at)++];
-	if (c < 0x80)
-		return c;
-	size_t more = c >= 0xf0 ? 3 : c >= 0xe0 ? 2 : 1;
-	if (c < 0xc0 || c >= 0xf8 || more > text.len - *at)
-		return UTF8_REPLACEMENT;
-	c &= 0x3fU >> more;
-	for (size_t i = 0; i < more; i++) {
-		if ((text.data[*at + i] & 0xc0) != 0x80)
-			return UTF8_REPLACEMENT;
-		c = c << 6 | (text.data[*at + i] & 0x3fU);
-	}
-	if (c < lowest[more] || c > 0x10ffff || (c >= 0xd800 && c <= 0xdfff))
-		return UTF8_REPLACEMENT;
-	*at += more;
-	return c;
-}
-
-static void put_character(struct log_json *l, uint32_t c)
-{
-	char text[24] = { (char)c };
-	if (c == '"' || c == '\\')
-		(void)snprintf(text, sizeof text, "\\%c", (int)c);
-	else if (c > 0xffff)
-		(void)snprintf(text, sizeof text, "\\u%04x\\u%04x", 0xd800 + ((c - 0x10000) >> 10), 0xdc00 + (c & 0x3ff));
-	else if (c < 0x20 || c >= 0x7f)
-		(void)snprintf(text, sizeof text, "\\u%04x", c);
-	put(l, text);
+	put_span(l, span_of(text, strlen(text)));
 }
 
 /* Takes at most about `most` bytes of the line. */
 static void put_string(struct log_json *l, struct span text, size_t most)
 {
+	char scratch[JSON_ESCAPE_BYTES];
 	size_t at = 0, end = MIN_OF(l->len + most, sizeof l->data - SPARE_BYTES);
 	put(l, "\"");
 	while (at < text.len && l->len < end)
-		put_character(l, utf8_next(text, &at));
+		put_span(l, json_escape_next(text, &at, JSON_TO_ASCII, scratch));
 	put(l, at < text.len ? "...\"" : "\"");
 }
 

@@ -10,7 +10,7 @@
 
 #include "span.h"
 
-enum { LOG_JSON_BYTES = 4096, LOG_TIME_BYTES = 32, UTF8_REPLACEMENT = 0xfffd };
+enum { LOG_JSON_BYTES = 4096, LOG_TIME_BYTES = 32 };
 
 struct log_json {
 	size_t len;
@@ -19,9 +19,6 @@ struct log_json {
 
 /* Writes milliseconds since 1970 as "2026-11-21T06:40:00.123Z". */
 void log_time(uint64_t wall_ms, char out[LOG_TIME_BYTES]);
-
-/* Decodes the character at `*at`, and advances. A byte that does not begin a valid sequence is one UTF8_REPLACEMENT. */
-uint32_t utf8_next(struct span text, size_t *at);
 
 void log_json_begin(struct log_json *l, uint64_t wall_ms, const char *level, const char *module, const char *event, struct span message);
 /* These add a member to "fields", if there is space for it. */

@@ -3,6 +3,7 @@
 #include <time.h>
 
 #include "rxon_text.h"
+#include "wire/base/json_escape.h"
 
 void rxon_put(struct buf *out, const char *text) { buf_append(out, text, strlen(text)); }
 
@@ -28,17 +29,13 @@ static bool is_text(struct span bytes)
 
 void rxon_put_string(struct buf *out, struct span text)
 {
-	bool good = is_text(text);
+	enum json_escape_mode mode = is_text(text) ? JSON_KEEP_UTF8 : JSON_FROM_LATIN1;
+
 	rxon_put(out, "\"");
-	for (size_t i = 0; i < text.len; i++) {
-		char code[8] = "\\u00";
-		uint8_t c = text.data[i];
-		if (c >= ' ' && c != '"' && c != '\\' && (good || c < 128)) {
-			buf_append(out, &c, 1);
-			continue;
-		}
-		hex_print(&c, 1, code + 4);
-		rxon_put(out, code);
+	for (size_t at = 0; at < text.len;) {
+		char scratch[JSON_ESCAPE_BYTES];
+		struct span escaped = json_escape_next(text, &at, mode, scratch);
+		buf_append(out, escaped.data, escaped.len);
 	}
 	rxon_put(out, "\"");
 }
