@@ -73,16 +73,6 @@ void segments_free(struct segments *s)
 	*s = (struct segments){ .next_file = -1, .zero_file = -1 };
 }
 
-bool segments_in_flight(const struct segments *s)
-{
-	if (s->zero_busy)
-		return true;
-	for (uint32_t i = 0; i < s->count; i++)
-		if (s->at[i].reads > 0)
-			return true;
-	return false;
-}
-
 struct segment *segments_add(struct segments *s, uint32_t number, uint64_t bytes, uint64_t file_bytes)
 {
 	ENSURE(number > 0);

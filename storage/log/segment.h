@@ -82,7 +82,6 @@ uint32_t segment_number(const char *name, const char *ext);
 void segments_init(struct segments *s, const struct log_config *config);
 /* Closes all files. Nothing may be in flight. */
 void segments_free(struct segments *s);
-bool segments_in_flight(const struct segments *s);
 
 /* Numbers only grow. */
 struct segment *segments_add(struct segments *s, uint32_t number, uint64_t bytes, uint64_t file_bytes);

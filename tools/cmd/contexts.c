@@ -16,9 +16,6 @@ static const struct { const char *option, *variable; } keys[CONTEXT_KEYS] = {
 	[CONTEXT_TLS_SERVER_NAME] = { "tls-server-name", "HILLOCK_TLS_SERVER_NAME" },
 };
 
-const char *context_option(enum context_key key) { return keys[key].option; }
-const char *context_variable(enum context_key key) { return keys[key].variable; }
-
 static const char *set_variable(const char *name)
 {
 	const char *value = getenv(name);

@@ -26,9 +26,6 @@ struct contexts {
 	struct context *at;
 	uint32_t count;
 };
-/* The name of the option, and of the variable of the environment, that says the same. */
-const char *context_option(enum context_key key);
-const char *context_variable(enum context_key key);
 
 /* Reads the file; one that is not there is empty. False after a message that names the line. Free in every case. */
 bool contexts_read(struct contexts *c) MUST_CHECK;
