@@ -8,6 +8,7 @@
  * 3. A removal that failed is tried again later; over a restart the sweep finds it.
  * 4. Nothing is removed, and no blob is called missing, until the location is confirmed (blob_location.h). */
 #include "blob_service.h"
+#include "wire/base/backoff.h"
 
 enum { COLLECTS_PER_TURN = 64, REMOVAL_RETRY_MS = 30000, SWEEP_RETRY_MS = 30000, MISSING_PER_TURN = 1024,
        SWEEP_ROUNDS = 16, LOCATION_RETRY_MS = 5000 };
@@ -143,7 +144,7 @@ static void swept(struct blob_job *job, enum err code)
 		shard_note(d->s, SHARD_WARN, "blobs", "sweep", "code=%s text=%s", err_name(code), job->text);
 	d->sweep_wanted = true;
 	uint64_t longest_ms = d->location == LOCATION_WRONG ? LOCATION_RETRY_MS : SWEEP_RETRY_MS; /* uploads wait for the former */
-	d->sweep_pause_ms = valid ? 0 : MIN_OF(2 * d->sweep_pause_ms + BLOB_RETRY_MS, longest_ms);
+	d->sweep_pause_ms = valid ? 0 : backoff_double(d->sweep_pause_ms + BLOB_RETRY_MS / 2, 1, longest_ms);
 	d->sweep_ms = d->s->clock.now_ms + d->sweep_pause_ms;
 }
 

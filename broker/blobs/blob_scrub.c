@@ -5,6 +5,7 @@
  * 1. One chunk of memory, one chunk a turn: nobody waits for a scrub.
  * 2. A damaged blob is scrubbed again at growing intervals, until it is intact or has been read to its end with the wrong digest. */
 #include "blob_service.h"
+#include "wire/base/backoff.h"
 
 enum { SCRUB_NUMBERS_MAX = BLOBS_MAX, RECHECK_MIN_MS = 2000, RECHECK_MAX_MS = 30000 };
 
@@ -60,7 +61,7 @@ static void recheck_all(struct blob_desk *d)
 		}
 	}
 	map64_free(&all, NULL);
-	x->recheck_pause_ms = MIN_OF(2 * x->recheck_pause_ms, (uint64_t)RECHECK_MAX_MS);
+	x->recheck_pause_ms = backoff_double(x->recheck_pause_ms, 1, RECHECK_MAX_MS);
 	x->recheck_ms = d->s->clock.now_ms + x->recheck_pause_ms;
 }
 

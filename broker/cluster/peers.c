@@ -7,6 +7,7 @@
 #include "broker/activity/activity.h"
 #include "broker/blobs/blob_service.h"
 #include "node_impl.h"
+#include "wire/base/backoff.h"
 
 enum { PULL_LINGERS = 10 /* in election timeouts: time for the other node to open its snapshot */ };
 enum { ACTIVITY_QUEUED_MAX = 4 << 20 }; /* a link with more bytes waiting gets no figures for the charts */
@@ -241,7 +242,7 @@ static void on_ended(struct node_link *l)
 	if (l->why[0] || !l->was_open)
 		trouble(n, p, l->why[0] ? SHARD_ERROR : SHARD_INFO, l->why[0] ? l->why : cause);
 	p->dial_ms = n->now_ms + p->pause_ms;
-	p->pause_ms = MIN_OF(2 * p->pause_ms + 2, n->config.election_ms / 2);
+	p->pause_ms = backoff_double(p->pause_ms + 1, 1, n->config.election_ms / 2); /* from 0: 2, 6, 14 ms, ... */
 	n->tick_ms = MIN_OF(n->tick_ms, p->dial_ms);
 }
 

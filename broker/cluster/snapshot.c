@@ -6,6 +6,7 @@
 #include <errno.h>
 
 #include "node_impl.h"
+#include "wire/base/backoff.h"
 
 /* PAUSE_FULL_ELECTIONS is longer than the others keep their segments for a node that copies. */
 enum { PAUSE_MAX_ELECTIONS = 30, PAUSE_FULL_ELECTIONS = 15 };
@@ -35,7 +36,7 @@ static void try_later(struct node *n, enum err e)
 	struct snapshot *x = &n->snapshot;
 	uint64_t most = (uint64_t)(e == ERR_UNAVAILABLE ? 1 : PAUSE_MAX_ELECTIONS) * n->config.election_ms;
 	end_try(n);
-	x->pause_ms = MIN_OF(2 * x->pause_ms + 10, most);
+	x->pause_ms = backoff_double(x->pause_ms + 5, 1, most); /* from 0: 10, 30, 70 ms, ... */
 	x->retry_ms = n->now_ms + x->pause_ms;
 }
 

@@ -10,6 +10,7 @@
 #include "conn_tls.h"
 #include "feature.h"
 #include "sysevent.h"
+#include "wire/base/backoff.h"
 #include "wire/base/token.h"
 
 #include <arpa/inet.h>
@@ -310,8 +311,8 @@ void door_login_failed(struct conn *c)
 	x->failed_ms = s->clock.now_ms;
 	if (x->failures <= s->config.login_failures_max)
 		return;
-	uint32_t doublings = MIN_OF(x->failures - s->config.login_failures_max - 1, 20u);
-	uint64_t penalty = MIN_OF((uint64_t)PENALTY_FIRST_MS << doublings, (uint64_t)s->config.login_penalty_max_ms);
+	uint32_t doublings = x->failures - s->config.login_failures_max - 1;
+	uint64_t penalty = backoff_double(PENALTY_FIRST_MS, doublings, s->config.login_penalty_max_ms);
 	x->closed_until_ms = s->clock.now_ms + penalty;
 	tell(s, x, c->peer, "login_failures_max");
 }

@@ -4,6 +4,7 @@
 #include "broker/state/blob_marks.h"
 #include "lease.h"
 #include "life.h"
+#include "wire/base/backoff.h"
 
 /* UPLOAD_EXCUSE_MS: how long after a refused upload a Fail is excused. UPLOAD_RETRY_MS: the longest that clients wait between tries. */
 enum { DELAY_MIN_MS = 1000, DELAY_MAX_MS = 15000, UPLOAD_EXCUSE_MS = 5000, UPLOAD_RETRY_MS = 2000 };
@@ -72,7 +73,7 @@ static bool is_excused(const struct holder *holder, const struct hot *h, uint64_
 static uint64_t delay_of(const struct hot *h)
 {
 	uint32_t uncounted = h->acquired - MIN_OF(h->acquired, h->failed + 1);
-	return MIN_OF((uint64_t)DELAY_MIN_MS << MIN_OF(uncounted, 16U), (uint64_t)DELAY_MAX_MS);
+	return backoff_double(DELAY_MIN_MS, uncounted, DELAY_MAX_MS);
 }
 
 bool outcome_of_outage(const struct hot *h, uint64_t now_ms, struct rec_settle_item *item)

@@ -11,6 +11,7 @@
 #include "life.h"
 
 #include "broker/state/blob_index.h"
+#include "wire/base/backoff.h"
 #include "wire/base/failure_class.h"
 
 struct holder *tasks_holder_new(struct tasks *t, void *ctx)
@@ -63,10 +64,7 @@ static uint64_t random_next(struct tasks *t)
 /* backoff_min doubled for every failure so far, up to backoff_max, the upper half of it random. */
 static uint64_t backoff(struct tasks *t, const struct queue *q, uint32_t failed)
 {
-	uint64_t wait = (uint64_t)q->settings.backoff_min_ms, max = (uint64_t)q->settings.backoff_max_ms;
-	for (uint32_t i = 1; i < failed && wait < max; i++)
-		wait *= 2;
-	wait = MIN_OF(wait, max);
+	uint64_t wait = backoff_double((uint64_t)q->settings.backoff_min_ms, failed - 1, (uint64_t)q->settings.backoff_max_ms);
 	return wait - random_next(t) % (wait / 2 + 1);
 }
 

@@ -2,6 +2,7 @@
 #include "throttle.h"
 
 #include "broker/session/session.h"
+#include "wire/base/backoff.h"
 
 enum {
 	FAILURE_BYTES = 1024, /* a task's object and first failed attempt, in memory and in a checkpoint */
@@ -13,7 +14,7 @@ enum {
 static uint64_t pause_ms(const struct shard *s, const struct throttles *all)
 {
 	uint64_t cap = s->config.memory_cap, added = MIN_OF(s->memory.used - cap, all->failures * FAILURE_BYTES);
-	return MIN_OF((uint64_t)PAUSE_MIN_MS << MIN_OF(added * 128 / cap, 16u), (uint64_t)PAUSE_MAX_MS);
+	return backoff_double(PAUSE_MIN_MS, added * 128 / cap, PAUSE_MAX_MS);
 }
 
 static uint64_t leases_allowed(struct shard *s, struct throttles *all, struct throttle *x, uint32_t queue, struct queue_load load)

@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "client.h"
+#include "wire/base/backoff.h"
 
 enum { HASTY_DIAL_MS = 1000, HASTY_HELLO_MS = 2500, TRIAL_DIAL_MS = 250, TRIAL_HELLO_MS = 500, CLUSTER_BACKOFF_MS = 1000 };
 enum { FIRST_HELLO_MS = 1000, PATIENT_ROUND = 16 };
@@ -109,10 +110,7 @@ static void plan_attempt(struct hlk *c)
 	if (l->node < c->node_count)
 		return;
 	l->node = 0;
-	uint64_t bound = c->backoff_min_ms;
-	for (uint32_t i = 0; i < l->round && bound < c->backoff_max_ms; i++)
-		bound *= 2;
-	bound = MIN_OF(bound, (uint64_t)c->backoff_max_ms);
+	uint64_t bound = backoff_double(c->backoff_min_ms, l->round, c->backoff_max_ms);
 	if (c->clustered)
 		bound = MIN_OF(bound, MAX_OF(c->backoff_min_ms, (uint64_t)CLUSTER_BACKOFF_MS));
 	l->round++;

@@ -2,6 +2,7 @@
 #include <sys/stat.h>
 
 #include "client.h"
+#include "wire/base/backoff.h"
 
 enum { LOOK_MS = 500, PAUSE_FACTOR_MAX = 64 };
 
@@ -49,7 +50,7 @@ static void lift(struct hlk *c)
 /* With the default backoff_max_ms: 5 to 10 s, 20 to 40 s, 80 to 160 s, and from then on 160 to 320 s. */
 static int64_t pause_ms(struct hlk *c)
 {
-	uint64_t factor = MIN_OF(2u << 2 * MIN_OF(c->refusal.pauses, 3u), (uint32_t)PAUSE_FACTOR_MAX);
+	uint64_t factor = backoff_double(2, 2 * (uint64_t)c->refusal.pauses, PAUSE_FACTOR_MAX);
 	uint64_t half = factor * c->backoff_max_ms / 2;
 	return (int64_t)(half + client_random(c) % half);
 }

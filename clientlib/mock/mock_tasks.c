@@ -2,6 +2,7 @@
  * without its disk and without its jitter. See mock_impl.h. */
 #include "mock_impl.h"
 
+#include "wire/base/backoff.h"
 #include "wire/base/failure_class.h"
 
 enum { MOCK_RETENTION_MS = 3600000 }; /* unlike a broker's default; released programs rely on it */
@@ -239,9 +240,7 @@ static uint64_t backoff(const struct mock_task *t)
 {
 	const struct queue_settings *s = &t->queue->settings;
 	uint64_t ms = (uint64_t)MAX_OF(s->backoff_min_ms, 0), max = (uint64_t)MAX_OF(s->backoff_max_ms, 0);
-	for (uint32_t i = 1; i < t->failed && ms < max; i++)
-		ms *= 2;
-	return MIN_OF(ms, max);
+	return backoff_double(ms, MAX_OF(t->failed, 1u) - 1, max);
 }
 
 void mock_task_failed(struct mock *m, struct mock_task *t, enum err code, int64_t delay_ms, struct span text)

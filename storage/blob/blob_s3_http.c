@@ -8,6 +8,7 @@
 #include <time.h>
 
 #include "xml.h"
+#include "wire/base/backoff.h"
 
 enum { BACKOFF_MAX_MS = 5000, POLL_MAX_MS = 10000, FAILING_AFTER_MS = 500 };
 #define MS 1000000ull
@@ -219,7 +220,7 @@ static struct verdict judge(struct s3_req *r, CURLcode res, bool stalled)
 static uint64_t backoff_ns(struct s3_req *r)
 {
 	struct s3 *s3 = r->s3;
-	uint64_t ms = MIN_OF((uint64_t)s3->c.retry_ms << MIN_OF(r->tries, 16u), (uint64_t)BACKOFF_MAX_MS);
+	uint64_t ms = backoff_double(s3->c.retry_ms, r->tries, BACKOFF_MAX_MS);
 	s3->jitter = s3->jitter * 6364136223846793005u + 1442695040888963407u;
 	ms = ms / 2 + (s3->jitter >> 33) % (ms / 2 + 1);
 	return MAX_OF(ms, r->retry_after_ms) * MS;

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "segment.h"
+#include "wire/base/backoff.h"
 
 enum {
 	WINDOW_BYTES = 256 << 10,
@@ -68,7 +69,7 @@ static void take_result(struct scan *s, uint64_t now_ms)
 	s->read_errors++;
 	s->narrow = true;
 	if (++s->failures < READ_TRIES)
-		s->not_before_ms = now_ms + ((uint64_t)s->retry_ms << (s->failures - 1));
+		s->not_before_ms = now_ms + backoff_double(s->retry_ms, s->failures - 1, UINT32_MAX);
 	else /* until a read succeeds again, each block gets one try */
 		fill(s, DISK_BLOCK, SCAN_UNREAD);
 }

@@ -4,6 +4,7 @@
 
 #include "guard.h"
 #include "peer.h"
+#include "wire/base/backoff.h"
 #include "wire/base/sha256.h"
 
 enum {
@@ -118,8 +119,10 @@ void source_failed(struct source *s, const char *token)
 	s->failures -= (uint32_t)MIN_OF((s->g->now_ms - s->failed_ms) / PENALTY_MAX_MS, (int64_t)s->failures);
 	s->failures = MIN_OF(s->failures + 1, FAILURES_FREE + 8u);
 	s->failed_ms = s->g->now_ms;
-	if (s->failures > FAILURES_FREE)
-		s->closed_until_ms = s->failed_ms + MIN_OF(PENALTY_FIRST_MS << (s->failures - FAILURES_FREE - 1), PENALTY_MAX_MS);
+	if (s->failures > FAILURES_FREE) {
+		uint64_t penalty_ms = backoff_double(PENALTY_FIRST_MS, s->failures - FAILURES_FREE - 1, PENALTY_MAX_MS);
+		s->closed_until_ms = s->failed_ms + (int64_t)penalty_ms;
+	}
 }
 
 void sources_open(struct gateway *g)

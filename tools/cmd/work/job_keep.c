@@ -14,9 +14,10 @@
 
 #include "crew.h"
 #include "tools/cmd/progress.h"
+#include "wire/base/backoff.h"
 
 enum { LINE_BYTES = JOB_ANSWER_LINE, STATUS_AGAIN = 75 };
-enum { FREE_STARTS = 2, START_DELAY_MS = 50, START_DOUBLINGS = 4 }; /* delays of 50 to 800 ms */
+enum { FREE_STARTS = 2, START_DELAY_MS = 50, START_DELAY_MAX_MS = 800 };
 
 static void set_text(struct job *job, struct span text)
 {
@@ -144,7 +145,7 @@ bool job_keep_retry(struct job *job, uint64_t now_ns)
 	if (job->stop != JOB_RUNS && job->stop != JOB_GARBLED && !slow_exit)
 		return false;
 	if (!job->reused) {
-		slot->start_ns = now_ns + (START_DELAY_MS * 1000000ULL << MIN_OF(slot->failed_starts, (uint32_t)START_DOUBLINGS));
+		slot->start_ns = now_ns + backoff_double(START_DELAY_MS, slot->failed_starts, START_DELAY_MAX_MS) * 1000000;
 		if (++slot->failed_starts > FREE_STARTS)
 			return false;
 	}
