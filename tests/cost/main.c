@@ -1,6 +1,7 @@
 /* tests/cost/main.c: what a task costs the broker, and what checks and matching add to it.
  *
- *   broker_cost CASE [TASKS]      cases: plain, verify, lanes, closed, single, rules; TASKS of each variant and round (6400)
+ *   broker_cost CASE [TASKS]      cases: plain, verify, lanes, closed, single, rules, serial, heaps
+ *                                 TASKS of each variant and round (6400)
  *
  * A whole broker in the simulated world, one seed, so that every run does the same. Time is counted only while the broker runs,
  * on the thread's own CPU clock: what the clients do in their callbacks is not in it, what the simulator does for it is. Two
@@ -44,6 +45,8 @@ struct variant {
 	const char *name;
 	const char *type;
 	bool kinds, requirements; /* LANES kinds of tasks, told apart by a requirement or only different */
+	bool flow_keys;           /* each kind has its own */
+	uint64_t delay_ms;
 };
 
 struct world {
@@ -57,6 +60,7 @@ struct world {
 	uint8_t payload[PAYLOAD];
 	uint64_t next_seq, unconfirmed, to_send, settled;
 	uint32_t frame;         /* tasks in each SUBMIT */
+	bool serial;            /* a task is submitted only when the one before it is done */
 	char token[TOKEN_TEXT]; /* of the principal that was added last; "" on an open broker */
 	struct msg msg;
 	bool reply;
@@ -102,6 +106,8 @@ static void send_msg(struct client *c, const struct msg *m, const struct span *p
 static void submit(struct world *w)
 {
 	while (w->to_send >= w->frame && w->unconfirmed + w->frame <= WINDOW) {
+		if (w->serial && w->settled + 1 < w->next_seq)
+			return;
 		uint32_t sizes[FRAME];
 		uint8_t bytes[FRAME * PAYLOAD];
 		for (size_t i = 0; i < w->frame; i++) {
@@ -184,6 +190,7 @@ static void on_frame(struct client *c, const struct msg *m)
 		for (uint32_t i = 0; i < m->reported.count; i++)
 			ENSURE(m->reported.items[i].code == ERR_OK);
 		w->settled += m->reported.count;
+		submit(w);
 		return;
 	case FRAME_GOODBYE: /* the first principal ends the session that has none */
 		ENSURE(c == &w->producer && w->next_seq == 1);
@@ -317,7 +324,9 @@ static void heads_make(struct world *w, const struct variant *v)
 	for (uint32_t i = 0; i < LANES; i++) {
 		char text[32];
 		(void)snprintf(text, sizeof text, "lane == %u", i);
-		struct task_head h = { .type = span_str(v->type), .priority = 4 };
+		struct task_head h = { .type = span_str(v->type), .priority = 4, .delay_ms = v->delay_ms };
+		if (v->flow_keys)
+			h.flow_key = span_str(text);
 		if (v->kinds)
 			*(v->requirements ? &h.requirements : &h.correlation) = span_str(text);
 		w->heads[i].len = 0;
@@ -356,7 +365,7 @@ static void note(void *ctx, enum shard_level level, const char *module, const ch
 		(void)fprintf(stderr, "%s %s %s\n", module, event, text);
 }
 
-static void world_open(struct world *w, bool closed, bool rules)
+static void world_open(struct world *w, bool closed, bool rules, bool fair_keys)
 {
 	static const char *const urls[] = { "tcp://127.0.0.1:7000" };
 	char text[256];
@@ -368,7 +377,8 @@ static void world_open(struct world *w, bool closed, bool rules)
 		.history_max = 4ull << 30, .failure_history_ms = 7 * 24 * 3600000ull,
 		.tasks = { .queues_max = 1000, .producers_max = 1000, .keys_max = 1000, .recent_max = 65536, .producer_idle_ms = 3600000,
 			   .key_window_ms = 3600000, .cancel_grace_ms = 5000, .auto_create = true,
-			   .defaults = { .max_attempts = 3, .lease_ms = 30000, .backoff_min_ms = 100, .backoff_max_ms = 10000 } },
+			   .defaults = { .max_attempts = 3, .lease_ms = 30000, .backoff_min_ms = 100, .backoff_max_ms = 10000,
+					 .fair = fair_keys ? FAIR_KEY : 0 } },
 	};
 	if (shard_open(&config, &w->shard, text) != ERR_OK) {
 		(void)fprintf(stderr, "%s\n", text);
@@ -400,7 +410,7 @@ static void world_close(struct world *w)
 static const struct cost_case {
 	const char *name;
 	struct variant a, b;
-	bool entries, closed, single, rules;
+	bool entries, closed, single, rules, serial;
 } cases[] = {
 	{ "plain",
 	  { .name = "all tasks alike", .type = "cost.v1.Plain" },
@@ -417,6 +427,10 @@ static const struct cost_case {
 	  .closed = true, .single = true },
 	{ "rules", { .name = "a principal that is denied another type", .type = "cost.v1.Plain" }, { .name = "again", .type = "cost.v1.Plain" },
 	  .closed = true, .rules = true },
+	{ "serial", { .name = "one task at a time", .type = "cost.v1.Plain" }, { .name = "again", .type = "cost.v1.Plain" },
+	  .single = true, .serial = true },
+	{ "heaps", { .name = "100 flow keys, fair by key", .type = "cost.v1.Plain", .kinds = true, .flow_keys = true },
+	  { .name = "delayed by 50 ms", .type = "cost.v1.Plain", .delay_ms = 50 }, .entries = false },
 };
 
 int main(int argc, char **argv)
@@ -429,13 +443,14 @@ int main(int argc, char **argv)
 	uint64_t tasks = argc >= 3 ? strtoull(argv[2], NULL, 10) / FRAME * FRAME : 6400;
 	const char *only = argc >= 4 ? argv[3] : "AB";
 	if (!k || tasks == 0) {
-		(void)fprintf(stderr, "broker_cost plain|verify|lanes|closed|single|rules [TASKS [A|B]]\n");
+		(void)fprintf(stderr, "broker_cost plain|verify|lanes|closed|single|rules|serial|heaps [TASKS [A|B]]\n");
 		return 1;
 	}
 	struct world *w = calloc(1, sizeof *w);
 	ENSURE(w != NULL);
 	w->frame = k->single ? 1 : FRAME;
-	world_open(w, k->closed, k->rules);
+	w->serial = k->serial;
+	world_open(w, k->closed, k->rules, k->a.flow_keys);
 	struct buf payload = file_read(SCHEMAS "/job_300.bin");
 	ENSURE(payload.len == PAYLOAD);
 	memcpy(w->payload, payload.data, PAYLOAD);
