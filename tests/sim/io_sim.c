@@ -12,6 +12,8 @@
 
 #include <inttypes.h>
 
+#include "wire/base/heap.h"
+
 static uint64_t mix(uint64_t x)
 {
 	x ^= x >> 30;
@@ -55,17 +57,13 @@ void sim_note(struct sim *w, int node, const char *what, uint64_t a, uint64_t b)
 
 /* ---- events ---- */
 
-static bool before(const struct sim_event *a, const struct sim_event *b)
+static bool before(const void *x, const void *y)
 {
+	const struct sim_event *a = x, *b = y;
 	return a->at != b->at ? a->at < b->at : a->seq < b->seq;
 }
 
-static void swap_events(struct sim_event *a, struct sim_event *b)
-{
-	struct sim_event t = *a;
-	*a = *b;
-	*b = t;
-}
+static const struct heap_kind by_time = { .item_size = sizeof(struct sim_event), .arity = 2, .before = before };
 
 void sim_at(struct sim *w, uint64_t at, void (*fn)(struct sim *w, void *ctx), void *ctx)
 {
@@ -74,26 +72,17 @@ void sim_at(struct sim *w, uint64_t at, void (*fn)(struct sim *w, void *ctx), vo
 		w->heap = realloc(w->heap, size_mul(w->heap_cap, sizeof *w->heap));
 		ENSURE(w->heap != NULL);
 	}
-	size_t i = w->heap_count++;
-	w->heap[i] = (struct sim_event){ .at = MAX_OF(at, w->now), .seq = w->seq++, .fn = fn, .ctx = ctx };
-	for (; i > 0 && before(&w->heap[i], &w->heap[(i - 1) / 2]); i = (i - 1) / 2)
-		swap_events(&w->heap[i], &w->heap[(i - 1) / 2]);
+	const struct sim_event event = { .at = MAX_OF(at, w->now), .seq = w->seq++, .fn = fn, .ctx = ctx };
+	size_t hole = w->heap_count++;
+	heap_sift(&by_time, w->heap, w->heap_count, hole, &event);
 }
 
 static struct sim_event pop(struct sim *w)
 {
 	ENSURE(w->heap_count > 0);
 	struct sim_event top = w->heap[0];
-	w->heap[0] = w->heap[--w->heap_count];
-	for (size_t i = 0;;) {
-		size_t child = 2 * i + 1;
-		if (child + 1 < w->heap_count && before(&w->heap[child + 1], &w->heap[child]))
-			child++;
-		if (child >= w->heap_count || !before(&w->heap[child], &w->heap[i]))
-			return top;
-		swap_events(&w->heap[i], &w->heap[child]);
-		i = child;
-	}
+	heap_remove(&by_time, w->heap, w->heap_count--, 0);
+	return top;
 }
 
 static void run_event(struct sim *w)
