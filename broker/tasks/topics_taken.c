@@ -15,6 +15,7 @@
 #include "tasks_impl.h"
 #include "topics.h"
 #include "broker/records/topics_record.h"
+#include "wire/base/chain.h"
 #include "wire/base/hash_table.h"
 
 enum { TAKEN_PAGES = 16384, TAKEN_PAGES_OF = 32, TAKEN_IDS = 1024 };
@@ -23,7 +24,7 @@ struct page { /* in a checkpoint: the first four */
 	uint64_t vnet, hi, number;         /* ids from number * TAKEN_IDS on */
 	uint64_t bits[TAKEN_IDS / 64];
 	struct hash_node in_table;
-	uint32_t older, newer;             /* by the last addition; 1 + index, 0 = end */
+	struct chain_node in_age;
 };
 enum { PAGE_STORED = offsetof(struct page, in_table) };
 _Static_assert(PAGE_STORED == 152, "on disk");
@@ -31,7 +32,7 @@ _Static_assert(PAGE_STORED == 152, "on disk");
 struct taken {
 	uint64_t seed;                  /* of the table: clients choose their ids */
 	struct map64 portions;
-	uint32_t oldest, newest;
+	struct chain by_age;            /* by the last addition, oldest first */
 	struct hash_table table;
 	struct page pages[TAKEN_PAGES]; /* memory that is not used is not there */
 };
@@ -62,39 +63,23 @@ static struct page *page_find(struct taken *w, uint64_t vnet, uint64_t hi, uint6
 	return NULL;
 }
 
-static void age_unlink(struct taken *w, const struct page *p)
-{
-	*(p->older ? &w->pages[p->older - 1].newer : &w->oldest) = p->newer;
-	*(p->newer ? &w->pages[p->newer - 1].older : &w->newest) = p->older;
-}
-
-static void age_push(struct taken *w, struct page *p)
-{
-	uint32_t id = (uint32_t)(p - w->pages) + 1;
-	p->older = w->newest;
-	p->newer = 0;
-	*(w->newest ? &w->pages[w->newest - 1].newer : &w->oldest) = id;
-	w->newest = id;
-}
-
 static struct page *page_new(struct taken *w, uint64_t vnet, uint64_t hi, uint64_t number)
 {
 	bool full = w->table.count == TAKEN_PAGES;
-	while (full && portion_spared(&w->portions, w->pages[w->oldest - 1].vnet | 1, TAKEN_PAGES)) {
-		struct page *spared = &w->pages[w->oldest - 1];
-		age_unlink(w, spared);
-		age_push(w, spared);
+	struct page *p = full ? CONTAINER_OF(w->by_age.first, struct page, in_age) : &w->pages[w->table.count];
+	while (full && portion_spared(&w->portions, p->vnet | 1, TAKEN_PAGES)) {
+		chain_append(&w->by_age, &p->in_age);
+		p = CONTAINER_OF(w->by_age.first, struct page, in_age);
 	}
-	struct page *p = &w->pages[full ? w->oldest - 1 : w->table.count];
 	if (full) {
 		hash_table_remove(&w->table, &p->in_table);
-		age_unlink(w, p);
+		chain_leave(&p->in_age);
 		portion_give(&w->portions, p->vnet | 1, 1);
 	}
 	portion_take(&w->portions, vnet | 1, 1, NULL);
 	*p = (struct page){ .vnet = vnet, .hi = hi, .number = number };
 	hash_table_add(&w->table, &p->in_table, page_hash(w, vnet, hi, number));
-	age_push(w, p);
+	chain_append(&w->by_age, &p->in_age);
 	return p;
 }
 
@@ -127,8 +112,7 @@ static void add(struct taken *w, uint64_t vnet, struct event_id id, uint32_t cou
 			p = page_find(w, vnet, id.hi, number);
 			if (!p)
 				p = page_new(w, vnet, id.hi, number);
-			age_unlink(w, p);
-			age_push(w, p);
+			chain_append(&w->by_age, &p->in_age);
 		}
 		if (p->number != number) {
 			p->number = number;
@@ -187,8 +171,8 @@ void topics_taken_put(const struct tasks *t, struct buf *out)
 	const struct taken *w = t->taken;
 	const uint32_t head[2] = { w ? w->table.count : 0, 0 };
 	buf_append(out, head, sizeof head);
-	for (uint32_t id = w ? w->oldest : 0; id; id = w->pages[id - 1].newer)
-		buf_append(out, &w->pages[id - 1], PAGE_STORED);
+	for (struct chain_node *at = w ? w->by_age.first : NULL; at; at = at->next)
+		buf_append(out, CONTAINER_OF(at, struct page, in_age), PAGE_STORED);
 }
 
 bool topics_taken_any(const struct tasks *t)
