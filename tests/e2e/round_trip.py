@@ -160,7 +160,7 @@ def a_value_arrives_as_it_was_sent(pair: Any) -> None:
         except hillock.InvalidInput as error:
             assert "two keys of a dict are both" in error.text, f"{value!r} for {hint}: {error}"
             return
-        payload, options = hillock._notes.with_header(payload, function.service, {"headers": {}})
+        payload, options = hillock._values._notes.with_header(payload, function.service, {"headers": {}})
         back = function._value(function._bare_handler()(types.SimpleNamespace(payload=payload, **options)))
         if hint is Any or "Returned(" not in repr(value):  # a return hint hides the fields that a subclass adds
             assert state(back) == state(value), f"{value!r} returned as {back!r} for {hint}"
@@ -172,7 +172,7 @@ def passed(value: Any, hint: Any) -> tuple[Any, bytes]:
     def echo(x: hint) -> None:
         pass
     function = hillock.App("app", "mock://").register(echo)
-    payload = hillock._notes.with_trailer(hillock.find("app", "echo", url="mock://")._payload((value,), {}))
+    payload = hillock._values._notes.with_trailer(hillock.find("app", "echo", url="mock://")._payload((value,), {}))
     function._payload((value,), {})
     return function._arguments(types.SimpleNamespace(payload=payload, headers={}))[0][0], spelled(payload)
 

@@ -14,7 +14,7 @@ from typing import Any
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE.parents[1]), str(HERE.parents[1] / "clientlib/python")]
-from hillock import _wire  # noqa: E402
+from hillock._net import _wire  # noqa: E402
 from tools.generators.codecs_schema import SIZES, Field, Schema, payload_sizes  # noqa: E402
 
 SCHEMA = Schema((HERE.parents[1] / "wire/schema/hillock.fbs").read_text())

@@ -13,7 +13,7 @@ from columns import Column
 from package import hillock
 from row import Proxy, Row, wait_for
 
-STATES = {number: name.lower() for name, number in hillock._wire.ENUMS["TaskState"].items()}
+STATES = {number: name.lower() for name, number in hillock._net._wire.ENUMS["TaskState"].items()}
 FINAL = ("done", "failed", "dead", "cancelled", "expired", "lost")
 SANITIZER_REPORT = re.compile(r"Sanitizer|runtime error:")
 

@@ -1,5 +1,8 @@
 """Hillock for Python: write a function, and it can be called from anywhere."""
 
+# A pickle names the module of each class and function in it. Modules that define something a user can pickle therefore stay in this
+# folder. The sub-packages, apart from celery, hold the rest.
+
 from . import blocking
 from ._batching import Batching
 from ._blobs import Blob

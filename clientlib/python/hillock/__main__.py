@@ -86,7 +86,7 @@ def main() -> int:
     options = vars(_parser().parse_args())
     if os.name != "posix":
         sys.exit("hillock: child processes need Linux, macOS or another POSIX system; use app.run() here")
-    from . import _reload, _supervisor  # they import modules that only POSIX has
+    from ._processes import _reload, _supervisor  # they import modules that only POSIX has
     return _reload.Reloader(options).run() if options.pop("reload") else _supervisor.main(options)
 
 

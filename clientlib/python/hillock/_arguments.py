@@ -11,17 +11,17 @@ from collections.abc import Callable, Sequence
 from inspect import Parameter
 from typing import Any
 
-from ._decode import Reader, Unverifiable
-from ._decorators import POSITIONAL, may_change_arguments, parameter_lists
-from ._encode import Form, Writer
-from ._hints import Unknown, is_ambiguous, limits_of, name_of, parts_of, read_hints
-from ._inputs import Inputs, mapped
+from ._functions._decorators import POSITIONAL, may_change_arguments, parameter_lists
+from ._functions._inputs import Inputs, mapped
 from ._job import Context
-from ._native import Test, is_native, native_json, native_test, passes
-from ._notes import HEADER, SIMPLE, Noted, noted, to_json, typed, with_header, with_trailer
-from ._records import is_record
-from ._results import result_payload
 from ._structures import Step, has_methods, shrinker
+from ._values._decode import Reader, Unverifiable
+from ._values._encode import Form, Writer
+from ._values._hints import Unknown, is_ambiguous, limits_of, name_of, parts_of, read_hints
+from ._values._native import Test, is_native, native_json, native_test, passes
+from ._values._notes import HEADER, SIMPLE, Noted, noted, to_json, typed, with_header, with_trailer
+from ._values._records import is_record
+from ._values._results import result_payload
 from .errors import InvalidInput
 from .values import FOREIGN, JSON, READER, Codec, checked, decoded, encoded, same_codec
 

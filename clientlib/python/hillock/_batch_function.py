@@ -9,12 +9,12 @@ from collections.abc import Callable
 from typing import Any
 
 from ._arguments import Arguments, Binding, Signature
-from ._awaiting import awaiting
-from ._batch_handlers import check_kind, failing_alone, outcomes, pending, results
-from ._hints import LISTS, NONE, UNIONS, Unknown, limits_of, read_hints
 from ._job import Context, Handler
-from ._notes import STEP_HEADER
 from ._shared import Shared
+from ._values._awaiting import awaiting
+from ._values._hints import LISTS, NONE, UNIONS, Unknown, limits_of, read_hints
+from ._values._notes import STEP_HEADER
+from ._worker._batch_handlers import check_kind, failing_alone, outcomes, pending, results
 from .function import Function
 from .values import Codec
 

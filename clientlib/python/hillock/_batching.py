@@ -15,13 +15,13 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ._failure import Failed, Failure, failure_of
 from ._job import Context
-from ._link import log
+from ._net._link import log
 from ._units import Seconds, milliseconds
 from .errors import Error
 
 if TYPE_CHECKING:
-    from ._entry import Entry
-    from ._work import Worker
+    from ._worker._entry import Entry
+    from ._worker._work import Worker
 
 SIZE_MAX = 65536
 CLEARED_MAX = 65536  # tasks that a worker remembers as fit for another batch

@@ -10,10 +10,10 @@ import os
 import struct
 from typing import IO, Union
 
-from ._link import Link, Part, refusal
 from ._loop import Inbox
+from ._net._link import Link, Part, refusal
+from ._net._wire import Table
 from ._sink import is_stream, open_stream, replacing
-from ._wire import Table
 from .errors import Error, Network, Transient, error_of
 
 INLINE, BLOB = 0, 1

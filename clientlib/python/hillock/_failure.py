@@ -17,8 +17,8 @@ from collections.abc import Callable
 from types import FrameType
 from typing import NamedTuple
 
-from ._link import ms
-from ._wire import ENUMS
+from ._net._link import ms
+from ._net._wire import ENUMS
 from .errors import DETAILS, Error, Internal, RateLimited, Retry
 
 TEXT_MAX = 4096  # bytes that the broker keeps of an error

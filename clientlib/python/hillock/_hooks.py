@@ -14,8 +14,8 @@ from typing import Any, TypeVar, cast
 from . import _django
 from ._failure import Failed
 from ._job import Context, Handler
-from ._link import log
 from ._loop import Loop, block
+from ._net._link import log
 from ._waits import RUNNING
 from .errors import Retry, TimeLimitExceeded
 

@@ -13,17 +13,17 @@ from typing import TYPE_CHECKING, Any
 
 from ._blobs import BLOB, Blob, File
 from ._failure import Failed, failure_of
-from ._link import ms
 from ._loop import Inbox, Loop, block, hop, tell
-from ._waits import RUNNING
+from ._net._link import ms
+from ._net._wire import ENUMS, Table
 from ._units import Seconds
-from ._wire import ENUMS, Table
+from ._waits import RUNNING
 from .errors import Cancelled
 
 if TYPE_CHECKING:
-    from ._entry import Entry
-    from ._retry import History
-    from ._work import Worker
+    from ._worker._entry import Entry
+    from ._worker._retry import History
+    from ._worker._work import Worker
 
 Ref = tuple[int, int, int]  # task, attempt, epoch; of a call: its number and zeros
 LATEST_CANCEL = ENUMS["Dedup"]["LatestCancel"]

@@ -12,10 +12,10 @@ import secrets
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from ._link import Link, Part, refusal
 from ._loop import End, Inbox
+from ._net._link import Link, Part, refusal
+from ._net._wire import NAMES, Table, decode
 from ._waits import OutcomeInbox, note_use
-from ._wire import NAMES, Table, decode
 from .errors import Error, Network, error_of, remote_error, with_outcome
 
 # By kind of request, for the text of a timeout: its items, and its acknowledgement.

@@ -7,8 +7,8 @@ import collections
 from collections.abc import Callable, Coroutine
 from typing import Any, Generic, cast
 
-from ._awaiting import awaiting
-from ._background import Loop, T, background, block, hop, park_loops, runs_on, tell
+from ._loops._background import Loop, T, background, block, hop, park_loops, runs_on, tell
+from ._values._awaiting import awaiting
 from .errors import Error, Timeout
 
 __all__ = ["End", "Inbox", "Loop", "Stream", "T", "background", "block", "hop", "park_loops", "resolve", "runs_on", "tell"]

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import Union
 
 from ._failure import Failure, class_name
-from ._link import ms
+from ._net._link import ms
 from ._units import Seconds
 from .errors import Transient
 

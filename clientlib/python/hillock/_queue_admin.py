@@ -9,14 +9,14 @@ import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from ._flow import FAIR, require_flow
 from ._live import params_text
+from ._net._wire import Table
+from ._producer._flow import FAIR, require_flow
 from ._units import Seconds, milliseconds, moment
-from ._wire import Table
 from .errors import Error, NotFound
 
 if TYPE_CHECKING:
-    from ._link import Link
+    from ._net._link import Link
     from .remote import Remote
 
 UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "min": 60_000, "s": 1000}

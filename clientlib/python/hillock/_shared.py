@@ -10,11 +10,11 @@ import sys
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from ._aliases import with_released_names
-from ._green import patched
+from ._functions._aliases import with_released_names
+from ._functions._options import OF_CLIENTS, refuse_unknown
 from ._loop import T, background, block, hop, park_loops
-from ._options import OF_CLIENTS, refuse_unknown
-from ._outbox import send_and_close
+from ._loops._green import patched
+from ._producer._outbox import send_and_close
 from ._waits import RUNNING
 from .client import Client
 

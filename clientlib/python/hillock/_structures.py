@@ -9,7 +9,7 @@ import operator
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
-from ._hints import descendants
+from ._values._hints import descendants
 
 T = TypeVar("T")
 Step = Callable[[Any], Any]

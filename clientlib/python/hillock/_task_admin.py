@@ -8,10 +8,10 @@ import time
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Union
 
+from ._net._wire import ENUMS, Table
 from ._queue_admin import QueueAdmin
 from ._task_records import Reason, ScheduleRecord, SearchResult, TaskRecord, reason, schedule_record, task_record
 from ._units import TaskId, When, milliseconds, moment, task_id, task_ids
-from ._wire import ENUMS, Table
 from .errors import Error, before_sending, error_of
 
 if TYPE_CHECKING:

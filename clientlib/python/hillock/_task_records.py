@@ -7,9 +7,9 @@ import datetime
 from typing import Any
 
 from ._blobs import BLOB, Blob
-from ._flow import DEDUP
+from ._net._wire import DEFAULTS, ENUMS, NAMES, Table, decode
+from ._producer._flow import DEDUP
 from ._units import moment
-from ._wire import DEFAULTS, ENUMS, NAMES, Table, decode
 from .errors import DETAILS, error_of
 
 REASONS = ("unknown settled leased paused delayed order unreadable no_entry requirement no_credit away in_line expires after group share "

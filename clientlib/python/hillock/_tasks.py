@@ -11,13 +11,13 @@ import threading
 from collections.abc import Callable
 from typing import cast
 
-from ._flow import flow_option_in, has_flow, too_old
-from ._green import Queue
-from ._link import PASSING, Link, Part, refusal
 from ._loop import Inbox
-from ._own_loop import inbox_for
+from ._loops._green import Queue
+from ._loops._own_loop import inbox_for
+from ._net._link import PASSING, Link, Part, refusal
+from ._net._wire import NAMES, Table
+from ._producer._flow import flow_option_in, has_flow, too_old
 from ._waits import OutcomeInbox, note_use
-from ._wire import NAMES, Table
 from .errors import Error, NotFound, Timeout, before_sending, error_of, remote_error, with_outcome
 
 FRAME_ITEMS, FRAME_BYTES = 1024, 256 << 10

@@ -1,4 +1,4 @@
-"""Tells the running job what it submits or calls, and when it waits for the outcome, so that it can lend its slot (see _entry.py).
+"""Tells the running job what it submits or calls, and when it waits for the outcome, so that it can lend its slot (_worker/_entry.py).
 
 The job is in a context variable. asyncio copies the context to the loop that does the waiting, also from another thread."""
 
@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator
 from typing import Any, Protocol
 
 from ._loop import Inbox, Loop, tell
-from ._wire import decode
+from ._net._wire import decode
 from .errors import Cancelled
 
 

@@ -10,20 +10,22 @@ import sys
 from collections.abc import Callable, Mapping
 from typing import Any, cast, overload
 
-from . import _declared, _descriptions, _django, _methods, _pickling, _register, _running  # noqa: F401 (_pickling hooks into pickle)
+from . import _django, _methods, _pickling  # noqa: F401 (_pickling hooks into pickle)
 from ._batch_function import BatchFunction
 from ._batching import Batching
-from ._entry import AUTOMATIC
+from ._functions import _declared, _descriptions, _register
+from ._functions._periodic import Declaration, Declared, Periodic, timing
 from ._hooks import AnyHook, Hooks, add_task_to_log_records
 from ._job import Handler
-from ._link import log
 from ._loop import Loop, background, block, hop, runs_on
-from ._own_loop import COROUTINES
-from ._periodic import Declaration, Declared, Periodic, timing
+from ._loops._own_loop import COROUTINES
+from ._net._link import log
 from ._policy import Classes, RetryPolicy
 from ._shared import Shared
 from ._units import Seconds, seconds
-from ._work import Entry
+from ._worker import _running
+from ._worker._entry import AUTOMATIC
+from ._worker._work import Entry
 from .client import Client
 from .errors import Closed, Error
 from .function import Function as Function

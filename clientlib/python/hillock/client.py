@@ -13,29 +13,29 @@ import sys
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, Union
 
-from . import _local, _wire
-from ._aliases import either
-from ._batch_handlers import of_contexts
 from ._batching import Batcher, Batching
 from ._blobs import BLOB, Blob, Blobs, File, Payload
-from ._cron import with_plain_cron
-from ._entry import AUTOMATIC
-from ._flow import flow_field_in, flow_fields, require_flow
-from ._inherit import inherit, with_trace
+from ._functions._aliases import either
+from ._functions._cron import with_plain_cron
+from ._functions._zones import with_zone
 from ._job import Context
-from ._link import Link, log, ms
 from ._live import EVENT_CREDIT, Event, Holder, Live, params_text
 from ._loop import End, Inbox, Loop, Stream
-from ._order import Order
+from ._net import _local, _wire
+from ._net._link import Link, log, ms
+from ._net._wire import Table
 from ._policy import RetryPolicy
-from ._state import state_of, time_for_result
+from ._producer._flow import flow_field_in, flow_fields, require_flow
+from ._producer._inherit import inherit, with_trace
+from ._producer._order import Order
+from ._producer._state import state_of, time_for_result
 from ._task_admin import TaskAdmin
 from ._tasks import Producer, Results, Update
 from ._tracing import traced
 from ._units import Seconds, TaskId, When, milliseconds, seconds, task_id, task_ids
-from ._wire import Table
-from ._work import Entry, Worker
-from ._zones import with_zone
+from ._worker._batch_handlers import of_contexts
+from ._worker._entry import AUTOMATIC
+from ._worker._work import Entry, Worker
 from .errors import Closed, Error, InvalidInput, NotDelivered, Timeout, before_sending, with_outcome
 
 VERSION = "0.3.0"

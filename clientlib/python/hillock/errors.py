@@ -8,7 +8,7 @@ import re
 import time
 from collections.abc import Iterator
 
-from ._wire import ENUMS, NAMES
+from ._net._wire import ENUMS, NAMES
 
 ENDINGS = {"dead": "is a dead letter", "cancelled": "was cancelled", "expired": "expired", "lost": "was lost"}  # by final state
 DETAILS = "\n\nException class: "  # in the text of a failure, this separates the message from the class and the traceback

@@ -9,13 +9,13 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, overload
 
-from . import _notes
-from ._awaiting import awaiting
-from ._link import log
 from ._live import Event
 from ._loop import Stream, T
-from ._outbox import Message, Outbox, outboxes
+from ._net._link import log
+from ._producer._outbox import Message, Outbox, outboxes
 from ._shared import Shared
+from ._values import _notes
+from ._values._awaiting import awaiting
 from .client import Client
 from .errors import Error
 from .values import FOREIGN, JSON, Codec, checked, decoded, encoded, marked, same_codec

@@ -8,14 +8,14 @@ import inspect
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import TYPE_CHECKING, Any, cast, overload
 
-from . import _inputs
 from ._arguments import Arguments, Signature
-from ._awaiting import awaiting
-from ._generic import F, Generic, P, R
+from ._functions import _inputs
+from ._functions._generic import F, Generic, P, R
 from ._job import Context, Handler
-from ._notes import STEP_HEADER
-from ._provision import Callback, Provision
 from ._shared import Shared
+from ._values._awaiting import awaiting
+from ._values._notes import STEP_HEADER
+from ._worker._provision import Callback, Provision
 from .remote import Remote
 from .values import Codec
 

@@ -6,20 +6,20 @@ import re
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Generator, Iterable
 from typing import TYPE_CHECKING, Any, overload
 
-from . import _descriptions, _options
 from . import _django
 from ._arguments import Contract
-from ._awaiting import awaiting
-from ._batch import run_all
-from ._derived import EARLIER_RESULT, derivable, derived
-from ._flow import DEDUP
-from ._generic import Generic, Items, P, R
-from ._inherit import inherit
-from ._lazy_map import Window, async_lazy_map, lazy_map
+from ._functions import _descriptions, _options
+from ._functions._derived import EARLIER_RESULT, derivable, derived
+from ._functions._generic import Generic, Items, P, R
 from ._loop import Stream, T, runs_on
-from ._notes import HEADER, STEP_HEADER, Typed, with_header
+from ._producer._batch import run_all
+from ._producer._flow import DEDUP
+from ._producer._inherit import inherit
+from ._producer._lazy_map import Window, async_lazy_map, lazy_map
 from ._shared import Shared
 from ._units import TaskId, task_id
+from ._values._awaiting import awaiting
+from ._values._notes import HEADER, STEP_HEADER, Typed, with_header
 from .client import Client, Target, task_head
 from .errors import Error, NotFound
 from .events import apublish, asubscribe, publish, subscribe  # noqa: F401 (programs may import them from here)

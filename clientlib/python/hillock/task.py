@@ -10,14 +10,14 @@ import weakref
 from collections.abc import Generator, Sequence
 from typing import TYPE_CHECKING, Any
 
-from ._awaiting import awaiting
-from ._generic import Generic, Items, R
+from ._functions._generic import Generic, Items, R
 from ._loop import Stream, T
-from ._notes import with_trailer
-from ._state import has_outcome
+from ._producer._state import has_outcome
 from ._task_records import Reason, TaskRecord
 from ._tasks import Update, is_id
 from ._units import Seconds
+from ._values._awaiting import awaiting
+from ._values._notes import with_trailer
 from .client import Client
 from .errors import Error
 

@@ -6,11 +6,11 @@ import importlib
 import pickle
 from typing import Any, Protocol
 
-from ._decode import ExpandFailed, Reader
-from ._encode import Writer
-from ._hints import hints_of as hints_of, limits_of as limits_of, name_of as name_of  # noqa: F401 (programs may import them from here)
-from ._notes import SIMPLE, from_json, noted, to_json, typed
 from ._structures import Shrunk as Shrunk, structure as structure  # noqa: F401
+from ._values._decode import ExpandFailed, Reader
+from ._values._encode import Writer
+from ._values._hints import hints_of as hints_of, limits_of as limits_of, name_of as name_of  # noqa: F401 (programs may import them)
+from ._values._notes import SIMPLE, from_json, noted, to_json, typed
 from .errors import InvalidInput
 
 READER, FOREIGN = Reader(), Reader(foreign=True)

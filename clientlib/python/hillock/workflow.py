@@ -9,13 +9,13 @@ import secrets
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
-from ._awaiting import awaiting
-from ._inputs import HEADER, Shape, group_prefix, leaves, mapped, results_of, with_inputs
-from ._notes import STEP_HEADER, with_header
-from ._options import of_item
+from ._functions._inputs import HEADER, Shape, group_prefix, leaves, mapped, results_of, with_inputs
+from ._functions._options import of_item
+from ._functions._snapshot import snapshot
 from ._shared import Shared
-from ._snapshot import snapshot
 from ._units import Seconds, seconds, task_ids
+from ._values._awaiting import awaiting
+from ._values._notes import STEP_HEADER, with_header
 from .client import Client
 from .errors import Error, NotFound, before_sending
 from .task import Task, first_failure

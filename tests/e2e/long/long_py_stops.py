@@ -58,7 +58,7 @@ if __name__ == "__main__":
 @with_broker()
 def the_programs_own_work_goes_on_after_a_stop(_: Broker) -> None:
     program = stopped("""
-hillock._leftovers.LINGER = 0
+hillock._worker._leftovers.LINGER = 0
 @app.register
 def f(): cf.ThreadPoolExecutor(1).submit(hang).result()
 def work(name): time.sleep(0.4); print(name)

@@ -54,7 +54,7 @@ def the_broker_holds_etas_and_orders_by_priority(scratch):
 
 
 def the_broker_may_answer_an_ack_late_until_the_connection_closes(scratch):
-    wire, leases = (importlib.import_module(f"hillock.{name}") for name in ("_wire", "celery._leases"))
+    wire, leases = (importlib.import_module(f"hillock.{name}") for name in ("_net._wire", "celery._leases"))
 
     def sent(kind):
         return [call.args[1] for call in frame.call_args_list if call.args[0] == kind]

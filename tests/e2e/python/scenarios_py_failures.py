@@ -170,7 +170,7 @@ def the_traceback_reaches_the_caller_and_the_command_but_no_list(scratch: pathli
         equal([attempt["text"] for attempt in shown["attempts"]], ["KeyError: 'id'"] * 2, "its attempts")
         for command in (["dlq", "ls"], ["dlq", "ls", "--counts"], ["task", "why", task.id]):
             equal([line.endswith("KeyError: 'id'") for line in broker.run(*command).splitlines()[1:]], [True], str(command))
-        with mock.patch("hillock._link.FEATURES", 15), hillock.blocking.Client() as released:
+        with mock.patch("hillock._net._link.FEATURES", 15), hillock.blocking.Client() as released:
             for error in error_of(released.result, task.id), error_of(released.call, deep.service, b'{"depth": 1}'):
                 equal((error.text.endswith("KeyError: 'id'"), error.traceback), (True, ""), "for a client that has not asked")
         equal(error_of(refuse.call, long := "x" * 4000).text, long, "the text of a deliberate error")

@@ -30,7 +30,7 @@ def an_older_broker_gets_no_new_option(site):
             raise hillock.RateLimited(0.001)
         return work.submit(0).id if depth else 0
     site.client.directory()  # it is connected before the mock turns into an older broker
-    older = mock.patch.object(importlib.import_module("hillock._mock").Session, "on_hello", hello)
+    older = mock.patch.object(importlib.import_module("hillock._mock._broker").Session, "on_hello", hello)
     with older, hillock.blocking.Client(site.url) as client:
         site.serve()
         equal(client.show(work.submit(1).result(WAIT_S)).parent, 0, "the parent of a child")

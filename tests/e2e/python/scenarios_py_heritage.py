@@ -310,8 +310,8 @@ def a_subscription_does_not_wait_for_the_next_dial_and_a_close_sends_the_rest(sc
 def events_that_no_broker_got_are_logged(_: pathlib.Path) -> None:
     with no_broker():
         process = program(os.environ["HILLOCK_URL"], """
-            import dataclasses, hillock, hillock._outbox
-            hillock._outbox.MOST_EVENTS, Tick = 2, dataclasses.make_dataclass("Tick", ["n"])
+            import dataclasses, hillock, hillock._producer._outbox
+            hillock._producer._outbox.MOST_EVENTS, Tick = 2, dataclasses.make_dataclass("Tick", ["n"])
             with hillock.subscribe(Tick) as ticks:
                 for n in (1, 2, 3, object()):
                     hillock.publish(Tick(n))

@@ -97,7 +97,7 @@ def urls(scratch: pathlib.Path) -> list[str]:
 
 
 def each_option_works_or_is_refused_alike_on_each_path(scratch: pathlib.Path) -> None:
-    equal(set(ROWS), hillock._options.OF_TASKS | hillock._options.OF_CALLS, "the options that have a row")
+    equal(set(ROWS), hillock._functions._options.OF_TASKS | hillock._functions._options.OF_CALLS, "the options that have a row")
     for url in urls(scratch):
         app = hillock.App("app", url, grace=SOON)
         functions = {one.__name__: app.register(one) for one in (echo, hang, flaky)}
@@ -236,7 +236,7 @@ def a_schedule_fires_in_its_zone(scratch: pathlib.Path) -> None:
         client.request("schedule add", "c", spec={"cron": "0 9-9/2 * * fri-sun", "head": {"type": "t"}})
         equal(client.request("schedule show", "c")["specs"][0]["cron"], "0 9-9 * * fri-7",
               "a range of one value, and one that ends on Sunday")
-    equal(hillock._zones.changes("Europe/Berlin", 1767225600)[:2], [(0, 3600), (1774746000, 7200)], "29 March 2026, 01:00 UTC")
+    equal(hillock._functions._zones.changes("Europe/Berlin", 1767225600)[:2], [(0, 3600), (1774746000, 7200)], "29 March 2026, 01:00 UTC")
 
 
 def a_program_finds_hillock_up_and_reads_saved_tokens(scratch: pathlib.Path) -> None:
@@ -245,12 +245,12 @@ def a_program_finds_hillock_up_and_reads_saved_tokens(scratch: pathlib.Path) -> 
         unused.bind(("127.0.0.1", 0))
         Process([HILLOCK, "up", "--port", "0", "--http-port", "0", "--metrics-port", "0"])
         wait_until((scratch / "hillock/gateway.url").exists, "it is up")
-        url = hillock._local._running()[0]
-        with mock.patch.object(hillock._local, "DEFAULT_URL", f"tcp://127.0.0.1:{unused.getsockname()[1]}"), Client() as client:
+        url = hillock._net._local._running()[0]
+        with mock.patch.object(hillock._net._local, "DEFAULT_URL", f"tcp://127.0.0.1:{unused.getsockname()[1]}"), Client() as client:
             equal(client.submit("t"), 1, "on another port")
         added = Process([HILLOCK, "--server", url, "principal", "add", "ops", "--admin", "--with-token", "-o", "json"])
         equal(added.process.wait(WAIT_S), 0, "principal add")
-        with mock.patch.object(hillock._local, "DEFAULT_URL", url), Client() as client:
+        with mock.patch.object(hillock._net._local, "DEFAULT_URL", url), Client() as client:
             equal(client.submit("t"), 2, "closed, on the default port")
         with raises("PERMISSION"), Client(url) as client:
             client.submit("t")

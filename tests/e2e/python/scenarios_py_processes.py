@@ -87,7 +87,7 @@ def a_worker_that_cannot_start_says_why(_: Broker) -> None:
 
 
 def the_default_size_follows_the_cpu_quota(scratch: pathlib.Path) -> None:
-    usable_cores, cores = importlib.import_module("hillock._resources").usable_cores, len(os.sched_getaffinity(0))
+    usable_cores, cores = importlib.import_module("hillock._processes._resources").usable_cores, len(os.sched_getaffinity(0))
     for number, (membership, files, want) in enumerate([
             ("0::/a/b", {"a/b/cpu.max": "max 100000", "a/cpu.max": "50000 100000"}, 1),
             ("0::/", {"cpu.max": "150000 100000"}, min(cores, 2)), ("0::/", {"cpu.max": "max 100000"}, cores),

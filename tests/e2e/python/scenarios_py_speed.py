@@ -17,7 +17,7 @@ from unittest import mock
 from broker import WAIT_S, Broker, contains, equal, main, wait_until
 from package import hillock, program, raises
 
-entries, threads, wire = (importlib.import_module(f"hillock.{name}") for name in ("_entry", "_threads", "_wire"))
+entries, threads, wire = (importlib.import_module(f"hillock.{name}") for name in ("_worker._entry", "_worker._threads", "_net._wire"))
 
 
 @contextlib.contextmanager
@@ -166,7 +166,7 @@ def a_task_that_crashes_its_worker_in_a_batch_is_charged_alone(scratch: pathlib.
     broker = Broker(scratch / "data", session_grace="100ms")
     source = f"""
         import os, hillock
-        hillock._entry.QUICK = 0.5
+        hillock._worker._entry.QUICK = 0.5
         app = hillock.App("app")
         @app.register(prefetch=100)
         def step(poison: bool) -> None:

@@ -75,7 +75,7 @@ def run(python: str, scratch: pathlib.Path, source: str) -> str:
 
 
 def receive(function: Any, payload: bytes) -> Any:
-    payload, options = hillock._notes.with_header(payload, function.service, {"headers": {}})
+    payload, options = hillock._values._notes.with_header(payload, function.service, {"headers": {}})
     return function._arguments(types.SimpleNamespace(payload=payload, **options))[0][0]
 
 
@@ -143,7 +143,7 @@ def other_readers_get_the_json_alone(scratch: pathlib.Path) -> None:
         for returns in (Any, dict, dict[str, list]):
             equal(find("app", "same", url=url, returns=returns).call(value), plain, f"find() with {returns}")
         equal(refund.call(Charge(1)), Refund(1), "a class of the same shape and module")
-        _, passed_on = hillock._notes.with_header(look._payload((value,), {}), look.service, {})
+        _, passed_on = hillock._values._notes.with_header(look._payload((value,), {}), look.service, {})
         equal(raw.call("app.same", b'{"x":1}', **passed_on), b"1", "the header of another function")
     hillock.close()
 
@@ -154,7 +154,7 @@ def notes_leave_the_json_as_it_was_and_stay_small(_: pathlib.Path) -> None:
     equal(json.loads(same._payload((), {"x": {1: (MOMENT, b"a")}})),
           {"x": {"1": ["2030-10-27T02:30:00+01:00", {"$bytes": "YQ=="}]}}, "others")
     payload = find("app", "same")._payload(([MOMENT] * 5000,), {})
-    equal(len(hillock._notes.with_trailer(payload)) < 1.05 * len(payload), True, "the size of the notes")
+    equal(len(hillock._values._notes.with_trailer(payload)) < 1.05 * len(payload), True, "the size of the notes")
     for cache in (bytes(100_000), [str(number) * 20 for number in range(100)]):
         (price := Price(5)).cache = cache
         sent = same._payload((price,), {})
@@ -187,7 +187,7 @@ def another_program_may_have_other_classes(_: pathlib.Path) -> None:
         kind = dataclasses.make_dataclass(name, fields, **more)
         kind.__module__ = "elsewhere"
         payload = find("app", "f")._payload((kind(*values),), {})
-        del hillock._records.sent_here["elsewhere", name]
+        del hillock._values._records.sent_here["elsewhere", name]
         return payload
     app, cents = hillock.App("app"), [("cents", int)]
     charge, either, price = echo(app, "charge", Charge), echo(app, "either", Union[Charge, Refund]), echo(app, "price", Price)
@@ -196,7 +196,7 @@ def another_program_may_have_other_classes(_: pathlib.Path) -> None:
     equal(receive(echo(app, "same"), sent("Bill", cents, 1)), {"cents": 1}, "an unknown class without a hint")
     equal(receive(price, sent("Price", cents, 5)).cents, 500, "only the receiver's class converts")
     equal(receive(price, sent("Price", cents, 5, namespace={"__post_init__": Price.__post_init__})).cents, 500, "both classes convert")
-    trailed = hillock._notes.with_trailer(find("app", "f")._payload((), {"x": [(1,), 2]}))
+    trailed = hillock._values._notes.with_trailer(find("app", "f")._payload((), {"x": [(1,), 2]}))
     for function, payload, words in ((either, sent("Bill", cents, 1), "fields match several"),
                                      (charge, sent("Fee", [], "1", bases=(Charge,)), "want"),
                                      (charge, sent("Charge", [*cents, ("more", int)], 1, 2), "more"),

@@ -27,7 +27,7 @@ Client = hillock.blocking.Client
 
 
 def every_golden_frame_is_read_and_written_and_damage_is_an_error(_: pathlib.Path) -> None:
-    ours, dice = hillock._wire, random.Random(1)
+    ours, dice = hillock._net._wire, random.Random(1)
 
     def given(value: Any) -> Any:
         if isinstance(value, dict):

@@ -63,7 +63,7 @@ def the_header_and_the_python_mock_agree_with_a_broker_on_retries(scratch: pathl
     real = how_each_class_ends(broker_with_defaults(scratch).url)
     equal(how_each_class_ends("mock://"), real, "mock://")
     header = (ROOT / "clientlib/hillock.h").read_text()
-    ends = {"Retried": ("dead", hillock._mock.MAX_ATTEMPTS), "Failed at once": ("failed", 1), "Dead-lettered at once": ("dead", 1)}
+    ends = {"Retried": ("dead", hillock._mock._broker.MAX_ATTEMPTS), "Failed at once": ("failed", 1), "Dead-lettered at once": ("dead", 1)}
     told = {name: end for words, end in ends.items() for name in re.findall(words + r": ([A-Z_, ]+)\.", header)[0].split(", ")}
     equal(told, real, "hillock.h")
 

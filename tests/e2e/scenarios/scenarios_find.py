@@ -201,7 +201,7 @@ def only_a_whole_question_to_the_group_is_answered_and_with_no_more_bytes(scratc
     for _ in range(5000):
         damaged = bytearray(answer)
         damaged[dice.randrange(30)] = dice.randrange(256)
-        read = hillock._beacon.read(bytes(damaged[:dice.randrange(999)]), "", echo)
+        read = hillock._net._beacon.read(bytes(damaged[:dice.randrange(999)]), "", echo)
         equal(not read or (read.name.isascii() and read.name.isprintable()), True, f"harmless: {read}")
 
 

@@ -19,9 +19,9 @@ from celery.utils.log import get_logger
 from kombu.utils.encoding import bytes_to_str, ensure_bytes
 from kombu.utils.url import maybe_sanitize_url
 
-from .._link import PASSING
 from .._loop import T, background, block, tell
-from .._wire import Table
+from .._net._link import PASSING
+from .._net._wire import Table
 from ..client import Client
 from ..errors import Error, Network, Timeout
 from ._address import address, split_url

@@ -15,9 +15,9 @@ import secrets
 from collections.abc import AsyncIterator, Callable
 from typing import NamedTuple
 
-from .._link import log
 from .._live import Event
 from .._loop import Stream
+from .._net._link import log
 from ..client import Client
 from ..errors import Error
 from ._address import digest, safe_name

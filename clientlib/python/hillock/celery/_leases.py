@@ -14,13 +14,13 @@ import collections
 import dataclasses
 from collections.abc import Callable
 
-from .. import _wire
 from .._blobs import Blobs
 from .._job import Ref, clip
-from .._link import PASSING, Part, log, refusal
 from .._loop import Inbox
+from .._net import _wire
+from .._net._link import PASSING, Part, log, refusal
+from .._net._wire import Table
 from .._tasks import FRAME_ITEMS
-from .._wire import Table
 from ..errors import Error, Permanent, Transient
 
 VERBS = _wire.ENUMS["ReportVerb"]

@@ -19,8 +19,8 @@ from typing import Any
 
 from celery import exceptions
 
-from .._link import Link, Part
 from .._loop import T, resolve
+from .._net._link import Link, Part
 from ..errors import Error, Timeout
 
 GRACE_S = 5

@@ -15,8 +15,8 @@ from typing import Any
 from kombu.exceptions import OperationalError
 
 from .. import _shared
-from .._green import new_queue
 from .._loop import T, background, block, tell
+from .._loops._green import new_queue
 from ..client import Client
 from ..errors import before_sending, with_outcome
 from ._exchanges import Exchanges

@@ -16,11 +16,11 @@ import weakref
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, NamedTuple
 
-from .. import _wire
 from .._blobs import Payload
 from .._live import Event
 from .._loop import Inbox, Stream, T
-from .._wire import Table
+from .._net import _wire
+from .._net._wire import Table
 from ..client import Client
 from ..errors import Error, Network, NotFound, Permission, Timeout
 from ._address import digest

@@ -25,9 +25,9 @@ from kombu.exceptions import ChannelError, OperationalError
 from kombu.transport import virtual
 from kombu.utils.json import dumps, loads
 
-from .._link import log
 from .._loop import block
-from .._wire import Table
+from .._net._link import log
+from .._net._wire import Table
 from ..client import VERSION
 from ..errors import Closed, Error, Network, NotFound, Timeout
 from ._address import address, digest, safe_name, split_url

@@ -1,0 +1,1 @@
+"""Registered functions: their options, descriptions, workflow inputs and schedules."""

@@ -1,0 +1,1 @@
+"""The connection to a broker: frames, TLS, discovery and the session."""

@@ -1,0 +1,383 @@
+"""One session over any number of connections: dialling, signs of life, the leader of a cluster, requests. Sections 3, 9, 15 and 17."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import logging
+import os
+import random
+import re
+import ssl
+import urllib.parse
+from collections.abc import Callable
+from typing import Any, cast
+
+from .._loop import Inbox, resolve, runs_on
+from .._units import Seconds, milliseconds
+from ..errors import Error, InvalidInput, Network, Timeout, before_sending, error_of, with_outcome
+from . import _beacon, _local, _tls, _wire
+from ._refusal import Refusal
+from ._wire import Table
+
+log = logging.getLogger("hillock")
+# 64: a repeated Welcome names the new members of a cluster; 128: reservation notices; 256: tracebacks; 512: flow control
+FEATURES = 15 | 64 | 128 | 256 | 512
+PASSING = ("AGAIN", "QUEUE_FULL", "DISK_FULL", "RESOURCE_EXHAUSTED", "UNAVAILABLE", "INTEGRITY_MISMATCH")
+
+
+def ms(seconds: Seconds) -> int:
+    """Never 0 for more than nothing: that means "no limit" in most places."""
+    return milliseconds("a time", seconds)
+
+
+def refusal(m: Table) -> Error:
+    return error_of(m["code"], m["text"], m.get("retry_after_ms", 0))
+
+
+def address_of(url: str) -> tuple[str, str, int]:
+    with contextlib.suppress(ValueError):
+        parts = urllib.parse.urlsplit(url)
+        if parts.scheme in ("tcp", "tls") and parts.hostname and parts.path in ("", "/"):
+            return parts.scheme, parts.hostname, parts.port or (4333 if parts.scheme == "tcp" else 4334)
+    if url.startswith(("unix:///", "mock://")) or _beacon.URL.fullmatch(url):
+        return url[:4], url[7:], 0
+    shown = "...@" + url.rpartition("@")[2] if "@" in url else url  # a password can stand before the @
+    raise InvalidInput(f"invalid URL {shown!r}: expected tcp://HOST[:PORT], tls://HOST[:PORT], unix:///PATH, find://[NAME] or mock://")
+
+
+def as_advertised(url: str) -> str:
+    """A TCP or TLS URL in the form in which a node names itself; otherwise empty."""
+    if not url.startswith(("tcp://", "tls://")):
+        return ""
+    scheme, host, port = address_of(url)
+    return f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}"
+
+
+class Part:
+    """A conversation of the session. Its on_KIND gets the frames of that kind, its refused_KIND the errors about them."""
+
+    def __init__(self, link: Link) -> None:
+        self.link = link
+        link.parts.append(self)
+        link.handlers.update({name: getattr(self, name) for name in dir(self) if name.startswith(("on_", "refused_"))})
+
+    def up(self, moved: bool) -> None:
+        """Behind each WELCOME; `moved`: of another store."""
+
+    def down(self, error: Error) -> None:
+        """The connection has ended; for good, where the link is over."""
+
+    def stands(self) -> bool:
+        """True if it serves or subscribes to something, which a final refusal would end."""
+        return False
+
+    def flush(self) -> None:
+        """Sends what this turn of the loop has collected."""
+
+
+class Connection(asyncio.Protocol):
+    def __init__(self, link: Link) -> None:
+        self.link, self.buffer = link, bytearray()
+        self.ended: asyncio.Future[None] = link.loop.create_future()
+        self.why: Error | None = None
+        self.refused = False  # the broker has refused the credentials
+        self.silent = 0  # looks, not seconds: a loop that stood still has not listened
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast(asyncio.Transport, transport)
+
+    def data_received(self, data: bytes) -> None:
+        self.buffer += data
+        self.silent = 0
+        try:
+            for kind, m in _wire.frames(self.buffer):
+                if not self.transport.is_closing():
+                    self.link.take(self, kind, m)
+        except ValueError as error:
+            self.fail(error_of("Malformed", str(error)))
+
+    def fail(self, why: Error) -> None:
+        self.why = self.why or why
+        self.transport.abort()
+
+    def connection_lost(self, error: Exception | None) -> None:
+        if not self.why and self.link.evicted and isinstance(error, ssl.SSLError) and "ALERT" in str(error):  # a revoked certificate
+            self.why, self.refused = error_of("Permission", str(error)), True
+        self.why = self.why or Network(str(error or "the broker has closed the connection"))
+        resolve(self.ended)
+
+
+class Link:
+    def __init__(self, urls: str, hello: Table, token: Callable[[], str], tls: ssl.SSLContext | None, timeout: float) -> None:
+        self.loop, self.timeout, self.token = asyncio.get_running_loop(), timeout, token
+        self.searches, urls = not urls, urls or _local.DEFAULT_URL  # until its first session, it may turn to `hillock up`
+        self.given = [url.strip() for url in urls.split(",")]
+        self.tls = tls or (_tls.FromEnvironment() if "tls" in [address_of(url)[0] for url in self.given] else None)
+        self.finders = {url: _beacon.Finder(match[1]) for url in self.given if (match := _beacon.URL.fullmatch(url))}
+        self.session = os.urandom(16)
+        self.hello = {**hello, "versions": [1], "features": FEATURES, "session": self.session}
+        self.parts: list[Part] = []
+        self.handlers: dict[str, Callable[..., None]] = {"on_reply": self.on_reply, "refused_request": self.on_reply}
+        self.requests: dict[int, Callable[[Any], None]] = {}
+        self.numbers = itertools.count(1)
+        self.welcome: Table = {}
+        self.connection: Connection | None = None  # from WELCOME on
+        self.over: Error | None = None
+        self.refused = Refusal(token, self.tls)  # where that is why it is over, a later call can start it again
+        self.evicted = False  # the broker has ended the last session because of its credentials
+        self.waiting: dict[Inbox, None] = {}  # in the order in which they came
+        self.learned: list[str] = []
+        self.learned_store = 0  # the store that learned URLs must lead to; 0: unknown
+        self.redirect = ""  # of the latest attempt: "optional" from a node that relays, "required" from another
+        self.trial = False  # it follows an optional redirect
+        self.stays = False  # until the next WELCOME it asks to be relayed
+        self.refusal = ("", "")  # a node's URL and its UNAVAILABLE, which says more than a failure to reach another node does
+        self.out: list[bytes] = []
+        self.url, self.leader, self.trouble, self.flushing = "", "", f"{urls} has not answered", False
+        self.tokens = (token(), token())  # as given, and as renewed
+        self.pause: asyncio.Future[None] | None = None  # between two rounds of dialling; resolving it starts the next one
+        self.renewal: asyncio.Task[None] | None = None
+        self.task = self.loop.create_task(self.run())
+
+    def revive(self) -> None:
+        """Dials again after a refused login, if the credentials have changed or the pause is over."""
+        if self.refused.stands and runs_on(self.loop) and self.refused.lift():
+            self.over, self.task = None, self.loop.create_task(self.run())
+
+    def late(self, what: str) -> Error:
+        return Timeout(f"timed out waiting for {what}" + ("" if self.connection else f": {self.trouble}"))
+
+    def inbox(self, what: str, sent: bool = False, kind: type[Inbox] = Inbox) -> Inbox:
+        """`sent`: it is for the answer to a request that has left, so a timeout has an unknown outcome."""
+        self.revive()
+        if self.over:
+            raise self.over
+        return kind(lambda: with_outcome(self.late(what), True) if sent else self.late(what))
+
+    async def ready(self, timeout: float | None) -> None:
+        while not self.connection or self.over:
+            box = self.inbox("a connection")
+            self.waiting[box] = None
+            try:
+                await box.get(timeout)
+            finally:
+                del self.waiting[box]
+
+    def send(self, kind: str, values: Table, payload: bytes = b"", correlation: int = 0) -> None:
+        """Without a connection it is dropped: each part says again what counts."""
+        if self.connection:
+            self.out.append(_wire.frame(kind, values, payload, correlation))
+            self.touch()
+
+    def touch(self) -> None:
+        if not self.flushing:
+            self.flushing = True
+            self.loop.call_soon(self.flush)
+
+    def flush(self) -> None:
+        if self.connection:
+            for part in self.parts:
+                part.flush()
+            if not self.connection.transport.is_closing():
+                self.connection.transport.write(b"".join(self.out))
+        self.out.clear()
+        self.flushing = False
+
+    async def request(self, verb: str, fields: Table, timeout: float) -> Table:
+        with before_sending():
+            await self.ready(timeout)
+        box, number = self.inbox("the reply to " + re.sub(r"\B(?=[A-Z])", " ", verb).lower(), sent=True), next(self.numbers)
+        self.send("Request", {"verb": _wire.ENUMS["Verb"][verb], **fields}, correlation=number)
+        self.requests[number] = lambda m: box.put(m if self.connection else with_outcome(m, True))
+        return cast(Table, await box.get(timeout))
+
+    def on_reply(self, m: Table) -> None:
+        if answered := self.requests.pop(m["correlation"], None):
+            answered(refusal(m) if m["code"] else m)
+
+    def take(self, connection: Connection, kind: str, m: Table) -> None:
+        if not self.connection and self.url not in self.given and kind == "Welcome" and self.learned_store not in (0, m["store"]):
+            connection.fail(Network("the cluster advertises this address, but another broker answers there"))
+            return
+        if self.trial and kind == "Error":  # it may come from another broker, so it ends only this attempt
+            connection.fail(Network(m["text"]))
+            return
+        if m.get("nodes") and self.url not in self.finders:  # credentials go no weaker way
+            self.learned = [url for url in m["nodes"].split(",")[:32] if url.startswith(("tls://", "tcp://")[:1 + (self.url[:3] != "tls")])]
+            self.leader = "".join(self.learned[:kind != "Welcome"])
+            if kind == "Error":
+                self.redirect = "optional" if m["store"] else "required"
+            if not self.connection and self.url in self.given:
+                self.learned_store = m.get("store", 0)
+        if kind == "Welcome" and not self.connection:
+            self.welcomed(connection, m)
+        elif kind == "Goodbye" or (kind == "Error" and (m["fatal"] or not self.connection)):
+            if kind == "Error" and not self.connection:
+                if refusal(m).name == "RESOURCE_EXHAUSTED" and m["item"] == 1:  # the address is penalized, and the token is invalid
+                    m = {**m, "code": _wire.ENUMS["ErrorCode"]["Permission"], "text": f"the token is not accepted; {m['text']}"}
+                connection.refused = refusal(m).name in ("PERMISSION", "VERSION")
+            connection.fail(refusal(m))
+        elif kind == "Ping":
+            self.send("Pong", {"echo": m["echo"]}, correlation=m["correlation"])
+        else:
+            name = "refused_" + _wire.NAMES["FrameKind"].get(m["kind"], "") if kind == "Error" else "on_" + kind
+            if handler := self.handlers.get(name.lower()):
+                handler(m)
+            elif kind == "Error":
+                log.warning("%s", refusal(m))
+
+    def welcomed(self, connection: Connection, m: Table) -> None:
+        moved = self.welcome.get("store", m["store"]) != m["store"]
+        self.welcome, self.connection, self.trial, self.stays, self.refusal = m, connection, False, False, ("", "")
+        self.refused.count = 0
+        self.out.clear()
+        log.info("connected to %s", self.url)
+        for part in self.parts:
+            part.up(moved)
+        for box in self.waiting:
+            box.put(None)
+        if self.tokens[1].startswith("hla1_"):
+            self.renewal = self.loop.create_task(self.renew())
+        self.touch()
+
+    async def renew(self) -> None:
+        while True:
+            pause = 1.0
+            with contextlib.suppress(Error):
+                reply = await self.request("AccessToken", {"spec": _wire.encode("AccessInfo", {})}, self.timeout)
+                info = _wire.decode("AccessInfo", reply["specs"][0]["bytes"])
+                self.tokens, pause = (self.tokens[0], info["secret"]), max(info["lifetime_ms"] / 2000, 0.1)
+            await asyncio.sleep(pause)
+
+    async def dial(self, connection: Connection) -> None:
+        scheme, host, port = address_of(self.url)
+        if finder := self.finders.get(self.url):
+            scheme, host, port = await finder.address(bool(self.tokens[1] or self.tls), bool(self.welcome))
+        if scheme == "mock":
+            from .._mock._broker import dial
+            await self.loop.create_connection(lambda: connection, sock=await dial(host))
+        elif scheme == "unix":
+            await self.loop.create_unix_connection(lambda: connection, host)
+        elif scheme == "tls":
+            name = finder.verify if finder else os.environ.get("HILLOCK_TLS_SERVER_NAME") or host
+            tls = self.tls or _tls.FromEnvironment()
+            context = tls.context() if isinstance(tls, _tls.FromEnvironment) else tls
+            await self.loop.create_connection(lambda: connection, host, port, ssl=context, server_hostname=name)
+        else:
+            await self.loop.create_connection(lambda: connection, host, port)
+
+    async def converse(self, connection: Connection, patience: float, welcome_s: float) -> Error:
+        """One connection, to its end. It gets `patience` seconds to connect, and `welcome_s` more for the broker's first answer."""
+        try:
+            token = self.refused.attempt(self.token())
+            self.tokens = self.tokens if token == self.tokens[0] else (token, token)
+            url = "" if self.stays else as_advertised(self.url)
+            hello = _wire.frame("Hello", {**self.hello, "token": self.tokens[1], "resume": bool(self.welcome), "url": url})
+            await asyncio.wait_for(self.dial(connection), patience)
+        except (OSError, ValueError, NotImplementedError, Error, asyncio.TimeoutError) as error:
+            if isinstance(error, Error) and self.given == [self.url] and self.finders:
+                self.over = self.over or (None if self.welcome or isinstance(error, Network) else error)
+                return error
+            return error_of("Permission" if isinstance(error, ssl.SSLCertVerificationError) else "Network", str(error) or "no answer")
+        try:
+            connection.transport.write(hello)
+            while not connection.ended.done() and not self.over:
+                pause = self.welcome["heartbeat_ms"] / 2000 if self.connection else welcome_s / 7
+                await asyncio.wait([connection.ended], timeout=pause)
+                connection.silent += 1
+                self.send("Ping", {})
+                if connection.silent > 6:
+                    connection.fail(Network("the broker was silent for three heartbeat intervals"))
+            return connection.why or Network()
+        finally:
+            connection.transport.abort()
+
+    def indirect(self) -> bool:
+        """True if the cluster names none of the given URLs. They may be a load balancer, and the cluster's own of no use from here."""
+        return bool(self.learned) and not any(as_advertised(url) in self.learned or url in self.learned for url in self.given)
+
+    def next_round(self, rounds: int, was_up: bool) -> list[str]:
+        if self.indirect() and self.redirect != "required":
+            fallback = [self.learned[(rounds - 1) % len(self.learned)]] if rounds else []
+            return sorted(self.given, key=lambda url: was_up and url == self.url) + fallback
+        return sorted(dict.fromkeys(self.given + self.learned), key=lambda url: (url != self.leader, was_up and url == self.url))
+
+    def describe(self, why: Error) -> str:
+        trouble = f"{self.url}: {why.text}"
+        if isinstance(why, Network) and self.refusal[0] not in ("", self.url):
+            return f"{self.refusal[1]}; {trouble}"
+        self.refusal = (self.url, trouble) if why.name == "UNAVAILABLE" and not self.connection else ("", "")
+        return trouble
+
+    def limits(self, rounds: int) -> tuple[float, float]:
+        """For `converse`. The waits for silent nodes add up, so they are short in the first round, and while another member answers."""
+        if self.trial:
+            return 0.3, 0.7
+        several = len(self.given + self.learned) > 1
+        if rounds == 0 and several and self.url != self.leader and not self.indirect():
+            return 1, 1
+        other_answers = bool(self.learned) and self.refusal[0] not in ("", self.url) and self.url != self.leader and rounds % 16 != 0
+        hasty = (rounds < 3 and several) or other_answers or (self.url not in self.given and self.indirect())
+        return (1, 3.5) if hasty else (5, 8)
+
+    async def run(self) -> None:
+        rounds, left = 0, list(self.given)
+        while not self.over:
+            self.url, self.redirect = left.pop(0), ""
+            why = await self.converse(connection := Connection(self), *self.limits(rounds))
+            if self.searches and not self.welcome and not self.over:
+                if other := _local.instead_of(self.url, connection.refused, bool(self.tokens[1])):
+                    self.given, left = [other], [other]
+                    continue
+                self.given = [_local.DEFAULT_URL]
+            trouble, was_up, self.trial = self.describe(why), self.connection is not None, False
+            if not self.over and (was_up or (rounds == 3 and trouble != self.trouble)):
+                log.warning("%s; reconnecting", trouble)
+            self.trouble = trouble
+            self.evicted = why.name == "PERMISSION" if was_up else self.evicted
+            if connection.refused:
+                if not await self.refused.replaced(any(part.stands() for part in self.parts)) and not self.over:
+                    self.over = self.refused.begin(why)
+            elif why.name in ("DISPLACED", "VERSION") or (why.name == "PERMISSION" and not self.welcome):
+                self.over = self.over or why
+            self.down(self.over or Network(trouble))
+            if self.over:
+                return
+            if was_up:
+                rounds, left = 0, []
+            elif self.redirect == "optional" and self.leader not in ("", as_advertised(self.url)) and not self.stays:
+                self.stays, self.trial = True, not self.indirect()
+                left[:0] = [self.leader, self.url] if self.trial else []
+            elif self.redirect and self.leader in left:
+                left.sort(key=lambda url: url != self.leader)
+            if not left:
+                left = self.next_round(rounds, was_up)
+                longest = min(0.05 * 2 ** min(rounds, 10), 1 if self.learned else 5)
+                await asyncio.sleep(min(why.retry_after, 60))
+                self.pause = self.loop.create_future()
+                await asyncio.wait([self.pause], timeout=random.uniform(0, longest))
+                self.pause = None
+                rounds += 1
+
+    def down(self, error: Error) -> None:
+        self.connection = None
+        if self.renewal:
+            self.renewal.cancel()
+        while self.requests:
+            self.requests.popitem()[1](error)
+        for part in self.parts:
+            part.down(error)
+        for box in self.waiting if self.over else ():
+            box.put(error)
+
+    async def close(self, why: Error) -> None:
+        self.flush()
+        connection, self.over, self.refused.stands = self.connection, self.over or why, False
+        self.down(self.over)
+        if connection and not connection.transport.is_closing():
+            connection.transport.write(_wire.frame("Goodbye", {}))
+            await asyncio.wait([connection.ended], timeout=1)
+        self.task.cancel()
+        await asyncio.wait([self.task])

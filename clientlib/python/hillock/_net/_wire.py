@@ -1,0 +1,242 @@
+"""Frames and their FlatBuffers, by the schema file. A table is a dict, a struct a flat tuple. docs/protocol.md, section 1."""
+
+from __future__ import annotations
+
+import functools
+import importlib
+import itertools
+import pathlib
+import pkgutil
+import re
+import struct
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+
+Table = dict[str, Any]
+HEADER, U32, I32 = struct.Struct("<IHHII"), struct.Struct("<I"), struct.Struct("<i")
+FRAME_MAX = 5 << 20
+SCALARS = {"bool": "?", "ubyte": "B", "ushort": "H", "uint": "I", "ulong": "Q", "int": "i", "long": "q", "double": "d"}
+ENUMS: dict[str, dict[str, int]] = {}
+STRUCTS: dict[str, struct.Struct] = {}
+FIELDS: dict[str, dict[str, str]] = {}
+DEFAULTS: dict[str, Table] = {}
+
+
+def _schema() -> str:
+    try:
+        return (pkgutil.get_data("hillock", "hillock.fbs") or b"").decode()
+    except OSError:  # a checkout: the build puts it into the package
+        return (pathlib.Path(__file__).resolve().parents[4] / "wire/schema/hillock.fbs").read_text("utf-8")
+
+
+def _layout(kinds: Iterable[str]) -> struct.Struct:
+    form, widest = "<", 1
+    for letter in "".join(SCALARS.get(kind) or STRUCTS[kind].format[1:] for kind in kinds):
+        size = struct.calcsize("<" + letter)
+        form, widest = form + "x" * (-struct.calcsize(form) % size) + letter, max(widest, size)
+    return struct.Struct(form + "x" * (-struct.calcsize(form) % widest))
+
+
+def _learn(text: str) -> None:
+    for name, base, body in re.findall(r"enum (\w+) : (\w+) \{([^}]*)", text):
+        SCALARS[name], ENUMS[name], number = SCALARS[base], {}, -1
+        for label, given in re.findall(r"(\w+)(?: = (\d+))?", body):
+            ENUMS[name][label] = number = int(given or number + 1)
+    for what, name, body in re.findall(r"(table|struct) (\w+) \{([^}]*)", text):
+        fields = re.findall(r"(\w+):([\w\[\]]+)(?: = (-?\d+))?", body)
+        if what == "struct":
+            STRUCTS[name] = _layout(kind for _, kind, _ in fields)
+            continue
+        empty = {"string": "", "[ubyte]": b"", "bool": False}
+        FIELDS[name] = {field: kind for field, kind, _ in fields}
+        DEFAULTS[name] = {field: empty.get(kind, int(given or 0) if kind in SCALARS else ()) for field, kind, given in fields}
+
+
+_learn(re.sub(r"//.*|\(.*?\)", "", _schema()))
+FIELDS["Pong"], DEFAULTS["Pong"] = FIELDS["Ping"], DEFAULTS["Ping"]
+KINDS = ENUMS["FrameKind"]
+NAMES = {enum: {number: label for label, number in labels.items()} for enum, labels in ENUMS.items()}
+
+
+def _crc_of_byte(value: int) -> int:
+    for _ in range(8):
+        value = value >> 1 ^ 0x82F63B78 * (value & 1)
+    return value
+
+
+def _crc_by_bytes(data: bytes, table: tuple[int, ...] = tuple(map(_crc_of_byte, range(256)))) -> int:
+    value = 0xFFFFFFFF
+    for byte in data:
+        value = value >> 8 ^ table[value & 255 ^ byte]
+    return value ^ 0xFFFFFFFF
+
+
+def _fold_blocks(data: bytes) -> bytes:
+    """Shorter data with the same CRC. It is the fold of `_crc32c` with whole blocks as places, which needs no shifts."""
+    size = 1 << (len(data) // 600).bit_length() - 1
+    end = len(data) - len(data) % size
+    blocks = [int.from_bytes(data[at:at + size], "little") for at in range(0, end, size)]
+    blocks[0] ^= 0xFFFFFFFF
+    for at in range(len(blocks) - 209):
+        lead = blocks[at]
+        for distance in (65, 155, 170, 195, 209):
+            blocks[at + distance] ^= lead
+    blocks[-209] ^= 0xFFFFFFFF
+    return b"".join([block.to_bytes(size, "little") for block in blocks[-209:]]) + data[end:]
+
+
+def _crc32c(data: bytes) -> int:
+    """CRC-32C. Long data is first folded into 52 bytes with the same remainder, by shifts of one big integer.
+
+    x^209 + x^144 + x^54 + x^39 + x^14 + 1 is a multiple of the CRC's polynomial, and so is each square of it. So a leading bit can be
+    replaced by five bits that are 65, 155, 170, 195 and 209 places later, or any power of two times as far."""
+    if len(data) < 128:
+        return _crc_by_bytes(data)
+    while len(data) > 100_000:
+        data = _fold_blocks(data)
+    rest, bits = int.from_bytes(data, "little") ^ 0xFFFFFFFF, 8 * len(data)  # the lowest bit comes first and has the highest degree
+    while bits > 416:
+        scale = 1 << (bits // 274).bit_length() - 1
+        cut = 65 * scale
+        lead = rest & (1 << cut) - 1
+        rest = rest >> cut ^ lead ^ (lead ^ lead << 15 * scale ^ lead << 40 * scale ^ lead << 54 * scale) << 90 * scale
+        bits -= cut
+    padding = -bits % 8  # leading zeros change nothing, as the initial value is undone here
+    return _crc_by_bytes((rest << padding ^ 0xFFFFFFFF).to_bytes((bits + padding) // 8, "little"))
+
+
+try:
+    crc32c: Callable[[bytes], int] = importlib.import_module("crc32c").crc32c
+except ImportError:
+    crc32c = _crc32c
+
+
+@functools.lru_cache(1024)
+def _shape(name: str, given: tuple[str, ...]) -> tuple[bytes, struct.Struct, list[tuple[int, int, str]]]:
+    """Of a table with these fields: its vtable, its inline part, and where that points to others."""
+    form, places, children = "<i", dict.fromkeys(FIELDS[name], 0), []
+    for number, field in enumerate(given):
+        if field not in places:
+            raise TypeError(f"unknown field {field!r}")
+        letter = SCALARS.get(FIELDS[name][field], "I")
+        form += "x" * (-struct.calcsize(form) % struct.calcsize("<" + letter))
+        places[field] = struct.calcsize(form)
+        form += letter
+        if FIELDS[name][field] not in SCALARS:
+            children.append((number, places[field], FIELDS[name][field]))
+    return struct.pack(f"<{len(places) + 2}H", 4 + 2 * len(places), struct.calcsize(form), *places.values()), struct.Struct(form), children
+
+
+def _write(out: bytearray, pointer: int, kind: str, value: Any) -> None:
+    """Appends it, and lets the offset at `pointer` lead there."""
+    if kind in FIELDS:
+        vtable, inline, children = _shape(kind, tuple(value))
+        out += bytes(-(len(out) + len(vtable)) % 8) + vtable
+        start, values, flat = len(out), list(value.values()), list(value.values())
+        for number, _, _ in children:
+            flat[number] = 0
+        out += inline.pack(len(vtable), *flat)
+        for number, place, inner in children:
+            _write(out, start + place, inner, values[number])
+    else:
+        value, inner = str.encode(value) if kind == "string" else value, kind[1:-1]
+        out += bytes(-(len(out) + 4) % 8) + U32.pack(len(value))
+        start = len(out) - 4
+        if kind in ("string", "[ubyte]"):
+            out += value + b"\0"
+        elif inner in SCALARS:
+            out += struct.pack(f"<{len(value)}{SCALARS[inner]}", *value)
+        elif inner in STRUCTS:
+            out += b"".join(itertools.starmap(STRUCTS[inner].pack, value))
+        elif isinstance(value, str):
+            raise TypeError(f"expected a list, got {value!r}")
+        else:
+            out += bytes(4 * len(value))
+            for number, item in enumerate(value):
+                _write(out, start + 4 + 4 * number, inner, item)
+    U32.pack_into(out, pointer, start - pointer)
+
+
+def option_name(field: str) -> str:
+    """The name under which a user gives a field of the protocol."""
+    return {"requirements": "require", "where": "require", "redelivery": "at_most_once", "on_failure": "after_failure"}.get(field, field)
+
+
+def encode(name: str, values: Table) -> bytes:
+    out = bytearray(4)
+    try:
+        _write(out, 0, name, values)
+    except (struct.error, TypeError) as error:
+        for field in values if len(values) > 1 else ():  # which one it is
+            encode(name, {field: values[field]})
+        raise ValueError(f"invalid {option_name(next(iter(values)))}: {error}") from None
+    if len(out) > (most := 64 << 10 if name in ("TaskHead", "EventHead", "Entry") else 1 << 20):  # it would cost the connection
+        raise ValueError(f"the options and headers are too large: they have {len(out)} bytes, and the limit is {most}")
+    return bytes(out + bytes(-len(out) % 8))
+
+
+@functools.lru_cache(1024)
+def _present(name: str, vtable: bytes) -> list[tuple[str, int, str, Any]]:
+    return [(field, place, kind, kind in SCALARS and struct.Struct("<" + SCALARS[kind]).unpack_from)
+            for (field, kind), (place,) in zip(FIELDS[name].items(), struct.iter_unpack("<H", vtable)) if place]
+
+
+def _read(raw: bytes, pointer: int, kind: str) -> Any:
+    at = pointer + U32.unpack_from(raw, pointer)[0]
+    if kind in FIELDS:
+        vtable, values = at - I32.unpack_from(raw, at)[0], DEFAULTS[kind].copy()
+        for field, place, inner, scalar in _present(kind, raw[vtable + 4:vtable + raw[vtable] + 256 * raw[vtable + 1]]):
+            values[field] = scalar(raw, at + place)[0] if scalar else _read(raw, at + place, inner)
+        return values
+    count, inner, at = U32.unpack_from(raw, at)[0], kind[1:-1], at + 4
+    if at + count > len(raw):
+        raise IndexError(f"{kind} runs past the end")
+    if kind in ("string", "[ubyte]"):
+        return raw[at:at + count].decode(errors="replace") if kind == "string" else raw[at:at + count]
+    if inner in SCALARS:
+        return struct.unpack_from(f"<{count}{SCALARS[inner]}", raw, at)
+    if inner in STRUCTS:
+        if (end := at + STRUCTS[inner].size * count) > len(raw):
+            raise IndexError(f"{kind} runs past the end")
+        return list(STRUCTS[inner].iter_unpack(raw[at:end]))
+    return [_read(raw, at + 4 * number, inner) for number in range(count)]
+
+
+def decode(name: str, raw: bytes) -> Table:
+    try:
+        values: Table = _read(raw, 0, name)
+    except (struct.error, IndexError) as error:
+        raise ValueError(f"malformed {name} message: {error}") from None
+    return values
+
+
+def frame(kind: str, values: Table, payload: bytes = b"", correlation: int = 0) -> bytes:
+    meta, padding = encode(kind, {**values, "crc": crc32c(payload)} if "crc" in FIELDS[kind] else values), bytes(-len(payload) % 8)
+    header = HEADER.pack(len(meta) + len(payload) + len(padding), KINDS[kind], 0, len(meta), correlation & 0xFFFFFFFF)
+    return b"".join((header, meta, payload, padding))
+
+
+SIZE_IN_ITEM = {"Results": 1, "Updates": 2, "Deliver": 2, "Report": 3, "Invoke": 1, "Answer": 3}
+
+
+def frames(buffer: bytearray) -> Iterator[tuple[str, Table]]:
+    """Takes the whole frames off its front. Each table gets `correlation`, and in `parts` its payloads."""
+    while len(buffer) >= HEADER.size:
+        size, number, _, meta, correlation = HEADER.unpack_from(buffer)
+        if not meta <= size <= FRAME_MAX or (size | meta) % 8:
+            raise ValueError("the server does not speak Hillock's protocol; check the host and port")
+        if len(buffer) < HEADER.size + size:
+            return
+        raw, kind = bytes(buffer[HEADER.size:HEADER.size + size]), NAMES["FrameKind"].get(number)
+        del buffer[:HEADER.size + size]
+        if kind is None:
+            continue
+        m, at = decode(kind, raw[:meta]), meta
+        m["correlation"], m["parts"] = correlation, []
+        sizes = [item[SIZE_IN_ITEM[kind]] for item in m["items"]] if kind in SIZE_IN_ITEM else m.get("sizes", ())
+        for length in [m["size"]] if kind in ("BlobData", "BlobChunk") else sizes:
+            m["parts"].append(raw[at:at + length])
+            at += length
+        if at > size or ("crc" in m and crc32c(raw[meta:at]) != m["crc"]):
+            raise ValueError(f"the payload of a {kind} is damaged")
+        yield kind, m

@@ -1,0 +1,1 @@
+"""`python -m hillock worker`: a supervisor and its child processes."""

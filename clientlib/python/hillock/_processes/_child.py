@@ -1,0 +1,289 @@
+"""The supervisor's side of one child process: the jobs that it has, its reports, and what its death means for those jobs.
+
+1. A child is exclusive (its jobs run one after another, in one slot) or shared (they run together), until it has no job again.
+2. An offer is settled after SETTLE seconds: unstarted jobs are taken back, and Start is reported for those that run.
+3. A crash counts against a task only if no other job was running in the process. Otherwise all are put back, and each runs alone next."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import operator
+import os
+from collections.abc import Coroutine
+from typing import TYPE_CHECKING, Any
+
+from .._failure import Failed, Failure
+from .._job import Context
+from .._loop import tell
+from .._loops._green import spawn
+from .._net._link import log
+from .._worker._leftovers import log_outlasted
+from ..errors import Cancelled, Error, Internal
+from ._pipes import FIELDS, Sender, Tickets, take_messages
+from ._resources import resident_bytes
+from ._spawn import Spawned, describe_exit
+
+if TYPE_CHECKING:
+    from .._worker._entry import Entry
+    from ._pool import Pool
+
+SETTLE = 0.004  # seconds
+LOST_GRACE = 1.0  # seconds for a task that is past its time limit, or has lost its lease, to return by itself
+RETURN_GRACE = 0.1  # seconds for a job that is cancelled at the end of the grace period to return, before the stop hooks run beside it
+EXIT_MIN = 1.5  # seconds that a child gets for its stop hooks, even if the grace period is over
+fields_of = operator.attrgetter(*FIELDS)
+
+
+def _name(job: Context) -> str:
+    return f"task {job.task} ({job.type})" if job.task else f"a call of {job.type}"
+
+
+class Child:
+    def __init__(self, pool: Pool) -> None:
+        self.pool, self.loop, self.buffer = pool, pool.loop, bytearray()
+        self.jobs: dict[int, Context] = {}  # by ticket, oldest first
+        self.ready = self.retiring = self.shared = self.killed = self.quitting = False
+        self.offered = 0  # jobs of the offer that is not settled yet
+        self.accepting = True  # shared: it has read the last offer, so its loop is not blocked
+        self.last_ticket = self.finished = 0
+        self.idle_since, self.problem = self.loop.time(), ""
+        self.settling: asyncio.TimerHandle | None = None
+        self.deadlines: dict[int, asyncio.TimerHandle] = {}  # by ticket, or 0 for its exit: when it is killed
+        self.answers: set[asyncio.Task[None]] = set()
+        with contextlib.ExitStack() as self.pipes, contextlib.ExitStack() as theirs:
+            self.tickets = self.pipes.enter_context(contextlib.closing(Tickets()))
+            self.orders, self.control = senders = [self.pipes.enter_context(contextlib.closing(Sender(self.loop, theirs))) for _ in "oc"]
+            self.reports, writer = os.pipe()
+            self.pipes.callback(os.close, self.reports)
+            theirs.callback(os.close, writer)
+            ends = [*(sender.theirs for sender in senders), writer, self.tickets.reader]
+            inherited = [*ends, pool.options["reload_pipe"]] if "reload_pipe" in pool.options else ends
+            self.process = Spawned("_executor", [pool.options, pool.services, ends], inherited)
+            self.pipes.callback(self.process.kill_all)
+            spawn(lambda: tell(self.loop, self.exited, self.process.wait()), "hillock child")
+            self.pipes = self.pipes.pop_all()
+        os.set_blocking(self.reports, False)
+        self.loop.add_reader(self.reports, self.read)
+
+    @property
+    def usable(self) -> bool:
+        return self.ready and not self.retiring
+
+    def capacity(self) -> int:
+        """How many more jobs it may get before it is replaced."""
+        return int(self.pool.options["max_tasks"] or 1 << 62) - self.finished - len(self.jobs)
+
+    # ---- offers
+
+    def offer(self, jobs: list[Context], shared: bool) -> None:
+        tickets = range(self.last_ticket + 1, self.last_ticket + 1 + len(jobs))
+        self.last_ticket, self.offered, self.shared, self.accepting = tickets[-1], len(jobs), shared, not shared
+        self.jobs.update(zip(tickets, jobs))
+        self.tickets.issue(tickets)
+        self.orders.send(shared, [(ticket, job._entry.declared["service"], fields_of(job), [*map(fields_of, job.batch)])
+                                  for ticket, job in zip(tickets, jobs)])
+        if self.settling:
+            self.settling.cancel()
+        self.settling = self.loop.call_later(SETTLE, self.review)
+
+    def review(self) -> None:
+        """A child that has not begun keeps the offer, which may be large, unless its loop is busy and another process is free."""
+        self.settling = None
+        if self.offered and self.tickets.unclaimed() == self.offered and not (len(self.jobs) > self.offered and self.pool.has_spare()):
+            self.settling = self.loop.call_later(SETTLE, self.review)
+        else:
+            self.settle()
+
+    def settle(self) -> None:
+        if not self.offered:
+            return
+        first, self.offered = self.last_ticket - self.offered + 1, 0
+        unstarted = [self.jobs.pop(ticket) for ticket in self.tickets.revoke()]
+        started = [self.jobs[ticket] for ticket in range(first, self.last_ticket + 1) if ticket in self.jobs]
+        for job in started if self.shared else started[-1:]:
+            job._worker.started(job)
+        self.pool.take_back(unstarted)
+
+    # ---- reports
+
+    def read(self) -> bool:
+        """True if there may be more."""
+        try:
+            data = os.read(self.reports, 1 << 16)
+        except BlockingIOError:
+            return False
+        if not data:
+            self.loop.remove_reader(self.reports)
+        self.buffer += data
+        finished = self.finished
+        for verb, *arguments in take_messages(self.buffer):
+            getattr(self, f"on_{verb}")(*arguments)
+        if self.finished != finished:
+            self.idle_since = self.loop.time()
+            self.pool.touch()
+        return bool(data)
+
+    def on_ready(self) -> None:
+        self.ready, self.idle_since = True, self.loop.time()
+        self.pool.touch()
+
+    def on_broken(self, problem: str) -> None:
+        self.problem = problem
+
+    def on_accepted(self) -> None:
+        self.settle()
+        self.accepting = True
+        self.pool.touch()
+
+    def on_done(self, ticket: int, took: float, out: Any, failure: Failure | None) -> None:
+        job, self.finished = self.jobs.pop(ticket), self.finished + 1
+        if self.deadlines and ticket in self.deadlines:
+            self.deadlines.pop(ticket).cancel()
+        if not self.shared and job._slot and self.jobs:
+            job._slot, next(iter(self.jobs.values()))._slot = False, True
+        if self.pool.options["max_memory"] and not self.retiring and (self.shared or not self.jobs):
+            self.check_memory()
+        job._took = took
+        job._worker.returned(job, out, None if failure is None else Failed(failure))
+
+    def running(self, ticket: int) -> Context | None:
+        """None if the job has ended: a thread that it has left behind may still use its Context."""
+        if job := self.jobs.get(ticket):
+            job._worker.started(job)
+        return job
+
+    def on_say(self, ticket: int, verb: str, text: str, more: dict[str, int], place: int | None) -> None:
+        if job := self.running(ticket):
+            (job if place is None else job.batch[place])._say(verb, text, **more)
+
+    def on_extend(self, ticket: int, seconds: float, place: int | None) -> None:
+        if job := self.running(ticket):
+            (job if place is None else job.batch[place]).extend(seconds)
+
+    def on_uses(self, ticket: int, service: str) -> None:
+        if job := self.jobs.get(ticket):
+            job._uses(service)
+
+    def on_wait(self, ticket: int, callee: str) -> None:
+        if job := self.running(ticket):
+            if not self.shared:
+                self.settle()
+            job._wait_begins(callee)
+            self.pool.touch()
+
+    def on_resume(self, ticket: int, number: int, wait: tuple[str, bool]) -> None:
+        job = self.jobs.get(ticket)
+        self.answer(number, job._wait_ends(*wait) if job else asyncio.sleep(0))
+
+    def on_item(self, ticket: int, number: int, item: bytes) -> None:
+        job = self.running(ticket)
+        self.answer(number, job._worker.emit(job, item) if job else asyncio.sleep(0))
+
+    def answer(self, number: int, work: Coroutine[Any, Any, None]) -> None:
+        def done(task: asyncio.Task[None]) -> None:
+            self.answers.discard(task)
+            error = Cancelled("the function was stopped") if task.cancelled() else task.exception()
+            code, text = (error.code, error.text) if isinstance(error, Error) else (Internal.code if error else 0, str(error))
+            self.control.send("answer", number, code, text)
+        self.answers.add(task := self.loop.create_task(work))
+        task.add_done_callback(done)
+
+    # ---- stopping
+
+    def stop(self, job: Context) -> None:
+        """Tells the job to stop, if this child has it, and kills the process if it does not."""
+        ticket = next((ticket for ticket, one in self.jobs.items() if one is job), 0)
+        if ticket > self.last_ticket - self.offered:
+            self.settle()
+        if ticket in self.jobs:
+            self.control.send("cancel", ticket, job._overdue)
+            if job._lost and job.task:
+                self.kill_after(LOST_GRACE, ticket, f"{_name(job)} is still running past its time limit or the end of its lease")
+            else:
+                self.kill_after(self.pool.options["cancel_grace"], ticket, f"{_name(job)} is still running after it was cancelled")
+
+    def stop_member(self, member: Context, batch: Context) -> None:
+        for ticket in [ticket for ticket, job in self.jobs.items() if job is batch]:
+            self.control.send("cancel_member", ticket, batch.batch.index(member))
+
+    def give_up(self, entry: Entry) -> None:
+        """The entry's grace period is over, and its jobs have been cancelled."""
+        for ticket in [ticket for ticket, job in self.jobs.items() if job._entry is entry and ticket in self.deadlines]:
+            self.deadlines[ticket].cancel()
+            self.deadlines[ticket] = self.loop.call_later(RETURN_GRACE, self.quit, self.jobs[ticket])
+
+    def quit(self, job: Context) -> None:
+        """Has the stop hooks run although the job does not return."""
+        if self.killed:
+            return
+        log_outlasted(job, f"process {self.process.pid} runs its stop hooks, and is then killed")
+        if not self.quitting:
+            self.quitting = True
+            self.settle()
+            self.control.send("quit")
+            if earlier := self.deadlines.pop(0, None):
+                earlier.cancel()
+            self.dismiss(EXIT_MIN)
+
+    def on_stopped(self) -> None:
+        """Its stop hooks have run. The job gets a moment more, as it may be cleaning up."""
+        self.kill_after(LOST_GRACE / 2, 0, "")
+
+    def kill_after(self, seconds: float, ticket: int, why: str) -> None:
+        if earlier := self.deadlines.get(ticket):
+            if earlier.when() <= self.loop.time() + seconds:
+                return
+            earlier.cancel()
+        self.deadlines[ticket] = self.loop.call_later(seconds, self.kill, why)
+
+    def kill(self, why: str = "") -> None:
+        if why and not self.killed:
+            log.warning("%s: killing process %d", why, self.process.pid)
+        self.killed = self.retiring = True
+        self.settle()
+        self.process.kill_all()
+        self.pool.touch()
+
+    def check_memory(self) -> None:
+        if (size := resident_bytes(self.process.pid)) > self.pool.options["max_memory"]:
+            log.info("process %d uses %d MiB, which is over --max-memory; replacing it", self.process.pid, size >> 20)
+            self.retiring = True
+
+    def dismiss(self, grace: float) -> None:
+        """Once its main thread has no job, it runs its stop hooks and exits."""
+        self.retiring = True
+        self.orders.close()
+        self.kill_after(grace, 0, f"a child process has not exited after {grace:.3g} s (a slow stop hook, or code that holds the GIL)")
+
+    def exited(self, status: int) -> None:
+        self.killed |= self.quitting
+        expected, self.retiring = self.killed or 0 in self.deadlines, True
+        self.process.kill_all()
+        while self.read():
+            pass
+        self.settle()
+        self.loop.remove_reader(self.reports)
+        self.pipes.close()
+        for timer in self.deadlines.values():
+            timer.cancel()
+        for task in self.answers:
+            task.cancel()
+        jobs, self.jobs = list(self.jobs.values()), {}
+        fate = f"process {self.process.pid} {describe_exit(status)}"
+        if not self.ready and not expected:
+            self.problem = "a child process could not start:" + (f"\n{self.problem}" if self.problem else f" {fate}")
+        elif not jobs and not expected:
+            self.problem = f"the idle child {fate}"
+        elif len(jobs) > 1 and not self.killed:
+            log.error("%s while it was running %d jobs. Each task is put back and runs alone next time", fate, len(jobs))
+        self.pool.left(self)
+        for job in jobs:
+            guilty = len(jobs) == 1 and not self.killed
+            if job.task and self.shared and not job.cancelled:
+                self.pool.suspect(job.task)
+            text = ("its child " + fate if guilty else "its child process was killed because another job in it was stuck" if self.killed
+                    else f"its child {fate} while it was running {len(jobs)} jobs")
+            job._worker.started(job)
+            failure = Failure(Internal.code, text, put_back=not (guilty or job._once or not job.task))
+            job._worker.returned(job, None, Cancelled("the function was stopped") if self.killed and job.cancelled else Failed(failure))

@@ -1,0 +1,334 @@
+"""The program of a child process: it imports the apps and runs the jobs that the supervisor sends. _pipes.py has the protocol.
+
+1. The jobs of an exclusive batch run one after another in the main thread. Those of a shared batch run together on the loop.
+2. A result is written before the next ticket is claimed, so a crash loses no finished job."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import faulthandler
+import functools
+import inspect
+import itertools
+import os
+import queue
+import signal
+import sys
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from .._blobs import File
+from .._failure import failure_of
+from .._job import Context, Handler, clip, is_async
+from .._loop import background, block, resolve, tell
+from .._loops._green import native_queue, spawn
+from .._loops._own_loop import COROUTINES
+from .._net._link import ms
+from .._sink import is_stream, open_stream, replacing
+from .._tracing import traced
+from .._units import Seconds
+from .._waits import RUNNING, interrupt_waits
+from .._worker._leftovers import abandon_everything
+from ..app import App
+from ..errors import Cancelled, error_of
+from . import _targets
+from ._pipes import FIELDS, claim_ticket, frame, read_messages
+from ._reload import Reporter
+
+PROGRESS_PERIOD = 0.05  # seconds between two reports of a job's progress
+LOOP_BLOCKED = 0.25  # seconds without a turn, after which the stop hooks get another loop
+SUPERVISORS_OWN = "identity", "force"  # options of a client: a second session with them would displace the first
+STOP_SIGNALS = signal.SIGINT, signal.SIGTERM
+
+
+class ChildContext(Context):
+    """A Context whose worker is at the other end of a pipe. Messages are written at once, because the caller may keep the GIL next."""
+
+    _progress_at = 0.0
+    _task: asyncio.Task[None] | None = None  # only keeps it alive. A task that is cancelled before its first step would report nothing
+
+    def __init__(self, executor: Executor, ticket: int, fields: tuple[Any, ...], members: Sequence[tuple[Any, ...]] = (),
+                 place: int | None = None) -> None:
+        """`place`: its position, if it is a member of a batch."""
+        vars(self).update(zip(FIELDS, fields))
+        self._executor, self._ticket, self._place = executor, ticket, place
+        if members:
+            self.batch = [ChildContext(executor, ticket, member, (), place) for place, member in enumerate(members)]
+
+    @property
+    def _session(self) -> bytes:
+        return bytes(vars(self)["_session"])
+
+    def progress(self, done: float, text: str = "") -> None:
+        self.check()
+        self._progress = text, round(min(max(done, 0), 1) * 1e6)
+        if time.monotonic() >= self._progress_at:
+            self._say_progress()
+        elif not self._progress_due:
+            self._progress_due = True
+            tell(self._executor.loop, self._executor.loop.call_later, PROGRESS_PERIOD, self._say_progress)
+
+    def _say_progress(self) -> None:
+        self._progress_at = time.monotonic() + PROGRESS_PERIOD
+        super()._say_progress()
+
+    def extend(self, seconds: Seconds) -> None:
+        self._executor.send("extend", self._ticket, ms(seconds) / 1000, self._place)
+
+    def save(self, sink: File) -> None:
+        if not isinstance(sink, (str, os.PathLike)):
+            sink.write(self.payload)
+        elif is_stream(sink):
+            with open_stream(sink) as file:
+                self.save(file)
+        else:
+            with replacing(sink) as file:
+                self.save(file)
+
+    async def asave(self, sink: File) -> None:
+        await asyncio.to_thread(self.save, sink)
+
+    def _say(self, verb: str, text: str, **more: int) -> None:
+        self._executor.send("say", self._ticket, verb, clip(text).decode(), more, self._place)
+
+    def _uses(self, service: str) -> None:
+        if service not in (used := vars(self).setdefault("_used", set())):
+            used.add(service)
+            self._executor.send("uses", self._ticket, service)
+
+    def _wait_begins(self, callee: str) -> None:
+        self._executor.send("wait", self._ticket, callee)
+
+    async def _wait_ends(self, callee: str, at_once: bool) -> None:
+        if at_once:
+            self._executor.send("resume", self._ticket, 0, (callee, True))
+        else:
+            await self._executor.ask("resume", self._ticket, (callee, False))
+
+
+class Executor:
+    def __init__(self, orders: int, control: int, reports: int, tickets: int) -> None:
+        self.orders, self.control, self.reports, self.tickets = orders, control, reports, tickets
+        self.lock, self.forked = threading.Lock(), False
+        self.apps: list[App] = []
+        self.stopping = threading.Lock()
+        self.ticket = 0  # claimed, but its batch has not been read yet
+        self.jobs: dict[int, ChildContext] = {}
+        self.questions: dict[int, asyncio.Future[None]] = {}
+        self.numbers = itertools.count(1)
+        self.handlers: dict[str, Handler] = {}
+        self.provisions: dict[str, Any] = {}
+
+    @property
+    def loop(self) -> asyncio.AbstractEventLoop:
+        return background(COROUTINES)
+
+    # ---- messages
+
+    def send(self, *message: Any) -> None:
+        if not self.forked:
+            data = frame(message)
+            with self.lock:
+                sent = os.write(self.reports, data)
+                while sent < len(data):
+                    sent += os.write(self.reports, memoryview(data)[sent:])
+
+    async def ask(self, verb: str, ticket: int, argument: object) -> None:
+        if not self.forked:
+            answer = self.questions[(number := next(self.numbers))] = asyncio.get_running_loop().create_future()
+            self.send(verb, ticket, number, argument)
+            await answer
+
+    def listen(self) -> None:
+        for verb, *arguments in read_messages(open(self.control, "rb", closefd=False)):
+            getattr(self, f"on_{verb}")(*arguments)
+
+    def on_answer(self, number: int, code: int, text: str) -> None:
+        if answer := self.questions.pop(number, None):
+            tell(answer.get_loop(), resolve, answer, error_of(code, text) if code else None)
+
+    def on_cancel(self, ticket: int, overdue: bool) -> None:
+        if (job := self.jobs.get(ticket)) and not job.cancelled:
+            job._overdue, job.cancelled = overdue, True
+            if job._cancel_running and not job._running:
+                interrupt_waits(job)
+            self.loop.call_soon_threadsafe(lambda: job and job._running and job._running.cancel())
+
+    def on_cancel_member(self, ticket: int, place: int) -> None:
+        if job := self.jobs.get(ticket):
+            job.batch[place].cancelled = True
+
+    def on_quit(self) -> None:
+        def stop() -> None:
+            turned = native_queue()
+            self.loop.call_soon_threadsafe(turned.put, None)
+            try:
+                turned.get(timeout=LOOP_BLOCKED)
+            except queue.Empty:
+                self.stop(background("hillock stop"))
+            else:
+                self.stop(self.loop)
+            self.send("stopped")
+        spawn(stop, "hillock stop")
+
+    def on_reserve(self, service: str, reserved: bool) -> None:
+        self.provisions[service].reserve(reserved)
+
+    # ---- jobs
+
+    def claimed(self, batch: list[tuple[int, str, tuple[Any, ...], Any]]) -> Iterator[tuple[Handler, ChildContext]]:
+        """The jobs that the supervisor has not taken back. A job can be cancelled from the moment its ticket is claimed."""
+        for ticket, service, fields, members in batch:
+            job = self.jobs[ticket] = ChildContext(self, ticket, fields, members)
+            self.ticket = self.ticket or claim_ticket(self.tickets)
+            if self.ticket != ticket:
+                del self.jobs[ticket]
+                return
+            self.ticket = 0
+            yield self.handlers[service], job
+
+    def finish(self, job: ChildContext, began: float, out: Any, error: BaseException | None) -> None:
+        if self.forked:  # the function has called os.fork, and this copy has returned from it too
+            code = error.code if isinstance(error, SystemExit) else error
+            os._exit(code if isinstance(code, int) else code is not None)
+        if not self.jobs.pop(job._ticket, None):  # a signal handler has raised while the main thread waited for its coroutine
+            return
+        if job._progress_due:
+            job._say_progress()
+        self.send("done", job._ticket, time.perf_counter() - began, out, None if error is None else failure_of(error))
+
+    def run(self, handler: Handler, job: ChildContext) -> None:
+        began, running = time.perf_counter(), RUNNING.set(job)
+        try:
+            job.check()
+            if type(out := handler(job)) is bytes:
+                pass
+            elif inspect.isgenerator(out):
+                with contextlib.closing(out):
+                    for item in out:
+                        block(background(), self.ask("item", job._ticket, item))
+                out = b""
+            elif inspect.iscoroutine(out) or inspect.isasyncgen(out):
+                return block(self.loop, self.arun(lambda _: out, job))
+        except BaseException as error:
+            return self.finish(job, began, None, error)
+        finally:
+            RUNNING.reset(running)
+        self.finish(job, began, out, None)
+
+    async def arun(self, handler: Handler, job: ChildContext) -> None:
+        began, job._running, result = time.perf_counter(), asyncio.current_task(), b""
+        RUNNING.set(job)
+        try:
+            job.check()
+            if inspect.isasyncgen(out := handler(job)):
+                try:
+                    async for item in out:
+                        await self.ask("item", job._ticket, item)
+                finally:
+                    await out.aclose()
+            else:
+                result = await out
+        except BaseException as error:
+            stopped = job.cancelled and isinstance(error, asyncio.CancelledError)
+            return self.finish(job, began, None, Cancelled("the function was stopped") if stopped else error)
+        finally:
+            job._running = job._task = None
+        self.finish(job, began, result, None)
+
+    async def share(self, batch: list[Any]) -> None:
+        for handler, job in self.claimed(batch):
+            if is_async(handler):
+                job._task = self.loop.create_task(self.arun(handler, job))
+            else:
+                try:
+                    spawn(functools.partial(self.run, handler, job), job.type)
+                except RuntimeError as error:
+                    self.finish(job, 0, None, error)
+            await asyncio.sleep(0)  # if it blocks the loop, the supervisor can still give the rest to another process
+        self.send("accepted")
+
+    def work(self) -> None:
+        for shared, batch in read_messages(open(self.orders, "rb", closefd=False)):
+            if shared:
+                block(self.loop, self.share(batch))
+            else:
+                for handler, job in self.claimed(batch):
+                    self.run(handler, job)
+
+    # ---- the process
+
+    def isolate(self) -> None:
+        """Only the supervisor stops this process, even if a service manager signals every process of the worker. Processes that a
+        function starts get the usual reaction to signals, and none of the pipes."""
+        handlers = {number: signal.signal(number, self.ignore) for number in STOP_SIGNALS}
+        forking = threading.local()
+
+        def before_fork() -> None:  # a signal for the new process waits until that has its handlers
+            forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+
+        def unblock() -> None:
+            signal.pthread_sigmask(signal.SIG_SETMASK, forking.mask)
+
+        def in_copy() -> None:
+            for number, handler in handlers.items():
+                if signal.getsignal(number) == self.ignore:
+                    signal.signal(number, handler)
+            self.forked = True
+            RUNNING.set(None)
+            unblock()
+        for pipe in (self.orders, self.control, self.reports, self.tickets):
+            os.set_inheritable(pipe, False)
+        os.register_at_fork(before=before_fork, after_in_parent=unblock, after_in_child=in_copy)
+        faulthandler.enable(2)
+
+    def ignore(self, *_: object) -> None:
+        """Unlike SIG_IGN, a handler is not inherited by programs."""
+
+    def start(self, apps: list[App], services: list[str]) -> None:
+        self.apps = apps
+        for app in apps:
+            app._shared.options = {name: value for name, value in app._shared.options.items() if name not in SUPERVISORS_OWN}
+            for function, _ in app._functions.values():
+                self.handlers[function.service] = app._handler(function)
+                if function._provision:
+                    self.provisions[function.service] = function._provision
+                    function._provision.start(self.loop)
+        if missing := [service for service in services if service not in self.handlers]:
+            raise _targets.StartError(f"the function {missing[0]} does not exist any more; restart the worker after you change its code")
+        for app in apps:
+            block(self.loop, app._hooks.start())
+        self.handlers = {service: traced(handler) for service, handler in self.handlers.items()}  # a start hook may set up tracing
+        spawn(self.listen, "hillock control")
+
+    def stop(self, loop: asyncio.AbstractEventLoop) -> None:
+        """If two threads call it, the second waits for the first and finds nothing left to do."""
+        with self.stopping:
+            for provision in self.provisions.values():
+                block(loop, provision.stop(max(app.grace for app in self.apps)))
+            for app in reversed(self.apps):
+                block(loop, app._hooks.stop())
+
+
+def main(options: dict[str, Any], services: list[str], pipes: list[int]) -> int:
+    executor = Executor(*pipes)
+    executor.isolate()
+    if "reload_pipe" in options:
+        Reporter(options["reload_pipe"]).follow()
+    try:
+        apps = _targets.load(options["targets"])
+        _targets.set_up_output(options["log_level"])
+        executor.start(apps, services)
+    except BaseException as error:
+        executor.send("broken", _targets.explain(error))
+        executor.stop(executor.loop)
+        sys.stdout.flush()
+        os._exit(1)  # without waiting for threads of the application
+    executor.send("ready")
+    executor.work()
+    executor.stop(executor.loop)
+    abandon_everything()
+    return 0

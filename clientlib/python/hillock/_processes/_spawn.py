@@ -1,0 +1,90 @@
+"""Starts a Python process that cannot outlive this one, and kills it together with the processes that it has started.
+
+1. The process is a new interpreter, not a fork: it inherits no connection, lock or thread.
+2. It leads a session of its own, so a signal to this process group does not reach it.
+3. It holds the read end of a pipe, the lifeline. When the write end closes, however this process has ended, Linux sends SIGKILL to its
+   whole process group. That needs neither the GIL nor a helper process. On other systems a thread does it."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import glob
+import importlib.util
+import os
+import signal
+import sys
+import threading
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    import subprocess
+else:  # a copy of its own: gevent's replacement works only in the main thread, and disables the original
+    subprocess = importlib.util.module_from_spec(importlib.util.find_spec("subprocess"))
+    subprocess.__loader__.exec_module(subprocess)
+
+SET_SIGNAL: int | None = getattr(fcntl, "F_SETSIG", None)
+# With -c there is no main module that `multiprocessing` would import again.
+BOOTSTRAP = ("import sys; sys.path[:] = {path!r}; from hillock._processes import _spawn, {module}; "
+             "_spawn.hold({lifeline}); sys.exit({module}.main(*{args!r}))")
+
+
+def hold(lifeline: int) -> None:
+    """Runs first in the new process."""
+    def watch() -> None:
+        os.read(lifeline, 1)
+        os.killpg(0, signal.SIGKILL)
+    os.set_inheritable(lifeline, False)
+    if SET_SIGNAL is None:
+        threading.Thread(target=watch, name="hillock lifeline", daemon=True).start()
+
+
+def _descendants(pid: int) -> list[int]:
+    found = [pid]
+    for parent in found:
+        for path in glob.glob(f"/proc/{parent}/task/*/children"):
+            with contextlib.suppress(OSError), open(path, "rb") as file:
+                found += map(int, file.read().split())
+    return found[1:]
+
+
+def describe_exit(status: int) -> str:
+    """For a return code of `subprocess`."""
+    if status >= 0:
+        return f"exited with status {status}"
+    try:
+        name = signal.Signals(-status).name
+    except ValueError:
+        name = f"signal {-status}"
+    return f"was killed by {name}" + " (out of memory?)" * (name == "SIGKILL")
+
+
+class Spawned(subprocess.Popen):  # type: ignore[type-arg]
+    """Runs `main(*args)` of a module of this folder. `args` are literals, and the process inherits the descriptors `fds`."""
+
+    def __init__(self, module: str, args: Sequence[object], fds: Sequence[int]) -> None:
+        theirs, ours = os.pipe()
+        self.lifeline = open(ours, "wb", buffering=0)
+        try:
+            flags = getattr(subprocess, "_args_from_interpreter_flags")() + ["-u"] * getattr(sys.__stdout__, "write_through", False)
+            code = BOOTSTRAP.format(path=list(map(str, sys.path)), module=module, lifeline=theirs, args=tuple(args))
+            super().__init__([sys.executable, *flags, "-c", code], stdin=subprocess.DEVNULL, pass_fds=[theirs, *fds],
+                             start_new_session=True)
+            if SET_SIGNAL is not None:
+                fcntl.fcntl(theirs, fcntl.F_SETOWN, -self.pid)
+                fcntl.fcntl(theirs, SET_SIGNAL, signal.SIGKILL)
+                fcntl.fcntl(theirs, fcntl.F_SETFL, os.O_ASYNC)
+        except BaseException:
+            self.lifeline.close()
+            raise
+        finally:
+            os.close(theirs)
+
+    def kill_all(self) -> None:
+        """Kills its process group. While it lives, descendants that have left the group are found and killed too."""
+        if not self.lifeline.closed:
+            for pid in (*(_descendants(self.pid) if self.returncode is None else ()), -self.pid):
+                with contextlib.suppress(ProcessLookupError, PermissionError):
+                    os.kill(pid, signal.SIGKILL)
+            self.lifeline.close()

@@ -1,0 +1,1 @@
+"""The side that submits: many tasks at once, ordering, flow control options, and events that wait for a broker."""

@@ -1,0 +1,1 @@
+"""Python values as payloads: encoding, decoding, and checks against type hints."""

@@ -1,0 +1,374 @@
+"""Turns a decoded payload into the value that its type notes describe and its hint admits."""
+
+from __future__ import annotations
+
+import collections
+import collections.abc
+import contextlib
+import copy
+import dataclasses
+import datetime
+import decimal
+import enum
+import functools
+import pathlib
+import re
+import reprlib
+import sys
+import typing
+import uuid
+import zoneinfo
+from typing import Any
+
+from .._structures import Shrunk, expander
+from ..errors import InvalidInput
+from . import _records
+from ._awaiting import finished
+from ._constraints import check_fields
+from ._encode import BASES, FACTORIES, MANY
+from ._hints import DICTS, LISTS, NONE, UNIONS, Unknown, filled, hints_of, name_of
+from ._notes import SIMPLE, Noted, from_text
+
+_DATES, _TEXTS = (datetime.date, datetime.time), (uuid.UUID, decimal.Decimal, pathlib.PurePath)
+_SCALARS: dict[str, Any] = {kind.__name__: kind for kind in (
+    datetime.datetime, datetime.date, datetime.time, datetime.timedelta, decimal.Decimal, uuid.UUID, pathlib.Path, pathlib.PurePosixPath,
+    pathlib.PureWindowsPath, bytearray)}
+_CONTAINERS: dict[str, Any] = {kind.__name__: kind for kind in (*MANY, range, *DICTS.values())}
+_FAULTS = (TypeError, ValueError, ArithmeticError, IndexError)  # of a value or a note that is malformed
+
+
+def _raw(value: Any) -> Any:
+    return value.raw if isinstance(value, Noted) else value
+
+
+def _are_simple(values: Any, hint: Any) -> bool:
+    """Whether all of them are JSON scalars that the hint takes as they are."""
+    kinds = set(map(type, values))
+    return kinds <= SIMPLE and (hint is Any or all(kind is hint for kind in kinds))
+
+
+def _refusal(value: Any, hint: Any, path: str, why: object = "") -> InvalidInput:
+    shown = reprlib.repr(_raw(value))
+    if isinstance(value, Noted) and (value.sent or value.tag in _SCALARS):
+        shown = f"{value.sent.name.rpartition('.')[2] if value.sent else value.tag:.60} {shown}"
+    return InvalidInput(f"{path}: want {name_of(hint)}, got {shown}: {why}".removesuffix(": "))
+
+
+def _scalar(value: Noted) -> Any:
+    kind, raw, details = _SCALARS[value.tag], value.raw, value.details
+    if kind is datetime.timedelta:
+        return kind(*details) if details else kind(seconds=raw)
+    if not isinstance(raw, bytes if kind is bytearray else str):
+        raise ValueError("its type note does not match the value")
+    if not issubclass(kind, _DATES):
+        return kind(raw)
+    moment: Any = kind.fromisoformat(raw)
+    if not details:
+        return moment
+    try:
+        zone = zoneinfo.ZoneInfo(details[0]) if details[0] else moment.tzinfo
+    except (KeyError, OSError):
+        if details[0] != "UTC":
+            raise ValueError(f"the time zone {details[0]!r:.60} is unknown on this machine; install tzdata") from None
+        zone = datetime.timezone.utc
+    zoned = moment.replace(tzinfo=zone, fold=details[1])
+    if kind is datetime.datetime and zoned.utcoffset() != moment.utcoffset():  # the zone's rules differ here: keep the instant
+        return moment.astimezone(zoned.tzinfo)
+    return zoned
+
+
+@dataclasses.dataclass(frozen=True)
+class Reader:
+    strict: bool = False  # converts nothing: used to choose the member of a union
+    trial: bool = False  # the sender's check of its own payload: structures are not expanded
+    foreign: bool = False  # the hint is the caller's own wish, not the function's: where it says Any, values keep their JSON form
+
+    @functools.cached_property
+    def exactly(self) -> Reader:
+        return dataclasses.replace(self, strict=True)
+
+    @functools.cached_property
+    def of_fields(self) -> Reader:
+        return Reader(trial=self.trial)
+
+    def check(self, value: Any, hint: Any, path: str) -> Any:
+        """The value as the hint wants it. Raises InvalidInput, whose text begins with `path`."""
+        if type(value) is hint and hint not in (list, dict) or (hint is Any and type(value) in SIMPLE):
+            return value
+        kind = typing.get_origin(hint) or hint
+        if kind in UNIONS:
+            return self._one_of(value, hint, path)
+        if hasattr(hint, "__supertype__"):
+            return self.check(value, hint.__supertype__, path)
+        if type(kind).__name__ == "TypeAliasType":
+            return self.check(value, filled(kind.__value__, hint), path)
+        if kind is typing.Final or isinstance(hint, dataclasses.InitVar):
+            return self.check(value, getattr(hint, "type", None) or (*typing.get_args(hint), Any)[0], path)
+        if hint is Any or isinstance(hint, (typing.TypeVar, Unknown)):
+            kind, value = object, _raw(value) if self.foreign else value
+        elif hint is object and self.foreign:
+            return self.of_fields.check(value, hint, path)
+        if isinstance(value, Shrunk):
+            if not (expand := expander(value.name, kind)):
+                raise InvalidInput(f"{path}: want {name_of(hint)}, got the structure {value.name!r}; see hillock.structure")
+            if self.trial:
+                raise Unverifiable
+            return _expanded(expand, self.of_fields.check(value.value, Any, path))
+        try:
+            return self._noted(value, kind, hint, path) if isinstance(value, Noted) else self._plain(value, None, kind, hint, path)
+        except _FAULTS as error:
+            raise _refusal(value, hint, path, error) from None
+
+    def _one_of(self, value: Any, union: Any, path: str) -> Any:
+        hints = typing.get_args(union)
+        others = [hint for hint in hints if hint is not NONE]
+        if value is not None and len(others) == 1:
+            return self.check(value, others[0], path)
+        if self.strict or type(value) not in (list, dict):  # without notes, a list or dict may stand for anything
+            for hint in hints:
+                with contextlib.suppress(InvalidInput):
+                    return self.exactly.check(value, hint, path)
+        found = []
+        for hint in () if self.strict else sorted(hints, key=lambda hint: hint is not (float if type(value) is int else type(value))):
+            with contextlib.suppress(InvalidInput):
+                found.append(self.check(value, hint, path))
+                if not (isinstance(value, Noted) and value.tag == "record"):
+                    break
+        if len(found) > 1 and sum(_records.is_record(type(one)) for one in found) > 1:
+            raise _refusal(value, union, path, "the value is an instance of none of these classes, and its fields match several")
+        if not found:
+            raise _refusal(value, union, path)
+        return found[0]
+
+    def _noted(self, value: Noted, kind: Any, hint: Any, path: str) -> Any:
+        if kind is typing.Literal:
+            for one in typing.get_args(hint):
+                with contextlib.suppress(InvalidInput):
+                    if type(own := self.exactly.check(value, type(one), path)) is type(one) and own == one:
+                        return one
+        elif value.sent:
+            if isinstance(kind, type) and (own := self._class_of(value, kind)):
+                with contextlib.suppress(NeedsHint):
+                    return self._object(value, own, kind, hint, path)
+            if self.strict and kind is not object:
+                raise ValueError()
+            return self.check(value.plain, hint, path)
+        elif value.tag in _SCALARS and isinstance(kind, type) and kind not in LISTS and not hasattr(kind, "__total__"):
+            if issubclass(_SCALARS[value.tag], kind):
+                return _scalar(value)
+        elif value.tag in _CONTAINERS:
+            return self._plain(value.plain, value, kind, hint, path)
+        if self.strict and kind is not object:
+            raise ValueError()
+        return self._plain(value.raw, None, kind, hint, path)  # this includes the tags of later versions
+
+    def _class_of(self, value: Noted, kind: type) -> Any:
+        """The class to restore, or None if the hint is to convert the JSON form."""
+        assert value.sent
+        if value.tag == "subclass" and kind.__module__ in ("builtins", "collections.abc"):
+            return None
+        own = _records.matching(value.sent, tuple if kind in LISTS and issubclass(tuple, kind) else kind, not self.strict)
+        if own and {"enum": isinstance(own, enum.EnumMeta), "namedtuple": issubclass(own, tuple) and hasattr(own, "_fields"),
+                    "secret": own.__module__.startswith("pydantic") and hasattr(own, "get_secret_value"),
+                    "record": _records.is_record(own), "subclass": issubclass(own, BASES)}[value.tag]:
+            return own
+        has_classes = _records.is_record(kind) or isinstance(kind, enum.EnumMeta) or hasattr(kind, "_fields")
+        if has_classes and not self.foreign and not self.strict and kind.__name__ in value.sent.bases:
+            raise ValueError(f"this subclass is not defined in this process; import the module {value.sent.module:.80} in the receiver")
+        return None
+
+    def _object(self, value: Noted, own: Any, kind: Any, hint: Any, path: str) -> Any:
+        if value.tag == "enum":
+            named = own.__members__.get(value.details[0])
+            return named if named is not None else own(self.check(value.plain, Any, path))
+        if value.tag == "secret":
+            return own(self.check(value.plain, Any, path))
+        if value.tag == "subclass":
+            base = next(base for base in BASES if issubclass(own, base))
+            made = base.__new__(own, content := self.of_fields.check(value.plain, base, path))
+            if base in (dict, list, set):
+                base.__init__(made, content)
+            return made
+        value.outcomes, key = value.outcomes or {}, (own, typing.get_args(hint))
+        if key not in value.outcomes:  # unions try a value more than once, and would take exponential time in nested ones
+            try:
+                build = self.of_fields._record if value.tag == "record" else self.of_fields._named_tuple
+                value.outcomes[key] = build(value, own, kind, hint, path), None
+            except InvalidInput as error:
+                value.outcomes[key] = None, error
+        made, failure = value.outcomes[key]
+        if failure:
+            raise failure
+        return made
+
+    def _named_tuple(self, value: Noted, own: Any, kind: Any, hint: Any, path: str) -> Any:
+        if len(items := getattr(value.plain, "plain", ())) != len(own._fields):
+            raise ValueError(f"{own.__name__} has {len(own._fields)} fields in this process")
+        if kind in LISTS:
+            return tuple.__new__(own, self.check(value.plain, hint, path))
+        return tuple.__new__(own, [self.check(item, filled(hints_of(own).get(name, Any), hint), f"{path}.{name}")
+                                   for name, item in zip(own._fields, items)])
+
+    def _as_sent(self, value: Any, hint: Any, path: str) -> Any:
+        """A field that the sender's constructor has checked, and perhaps given another type."""
+        try:
+            return self.exactly.check(value, hint, path)
+        except InvalidInput:
+            pass
+        unknown = isinstance(value, Noted) and value.sent and value.tag != "subclass" and not _records.loaded(value.sent)
+        return self.check(value, hint if unknown else Any, path)
+
+    def _record(self, value: Noted, own: Any, kind: Any, hint: Any, path: str) -> Any:
+        assert value.sent
+        (sent, _, unset, lost), model, fields = value.details[:4], _records.pydantic_version(own), _records.fields_of(own)
+        same, expected = value.sent.layout == _records.describe(own).layout, kind is not object or own in _records.sent_here.values()
+        if not model and not (isinstance(value.raw, dict) and value.raw.keys() <= sent.keys()):
+            raise ValueError("its type note does not match the value")
+        if not expected and hasattr(own, "__del__"):
+            raise NeedsHint
+
+        def constructed() -> Any:
+            if not expected:
+                raise NeedsHint
+            if model and isinstance(value.raw, dict):
+                absent = {_records.key_of(own, name) for name in unset}
+                return self._instance({key: item for key, item in value.raw.items() if key not in absent}, None, own, hint, path)
+            return self._instance(value.raw, None, own, hint, path) if model else own(**{
+                name: copy.copy(state[name]) if type(state[name]) in (list, dict, set) else state[name] for name in value.raw})
+        if model and not same and not value.sent.converts:
+            return constructed()
+        read = self._as_sent if same and (model or value.sent.converts) else self.check
+        state = {name: (read if name in fields and (model or name in value.raw) else self._as_sent)(
+            item, filled(_records.hint_of(own, name), hint), f"{path}.{name}") for name, item in sent.items()}
+        if model:
+            check_fields(own, state, unset)
+        elif not same:
+            if not value.sent.converts:
+                return constructed()
+            if odd := value.raw.keys() - fields.keys():
+                raise ValueError(f"{own.__name__} has no field {min(odd)!r} in this process")
+        if not model and own.__new__ is not object.__new__:
+            lost = lost or [("__new__", None)]
+        try:
+            for name, key in lost:  # a field of a class that only pydantic knows, such as a URL, needs no constructor of the model
+                state[name] = _validated(_records.hint_of(own, name), value.raw[key], model)
+        except Exception:
+            return _records.restored(own, state, unset, constructed())
+        return _records.restored(own, state, unset)
+
+    def _key(self, key: Any, text: str, hint: Any, path: str) -> Any:
+        for form in (key, text) if not self.strict and key is not text else (key,):
+            with contextlib.suppress(InvalidInput):
+                return self.check(form, hint, path)
+        with contextlib.suppress(ValueError, TypeError):  # JSON has made text of it
+            key = key if self.strict else from_text(text)
+        return self.check(key, hint, f"{path}, a key")
+
+    def _plain(self, value: Any, noted: Noted | None, kind: Any, hint: Any, path: str) -> Any:
+        """`noted`: the note of the list or dict `value`."""
+        own, inner = _CONTAINERS[noted.tag] if noted else type(value), typing.get_args(hint)
+        if kind is object or (noted and kind in (collections.abc.Hashable, collections.abc.Sized) and issubclass(own, kind)):
+            if not noted and own not in (list, dict):
+                return value
+            kind, inner = own, ()
+        if (kind in LISTS or kind is range) and isinstance(value, MANY):
+            return self._many(value, noted, own, kind, inner, path)
+        if kind in DICTS and isinstance(value, dict):
+            return self._mapping(value, noted, own, kind, inner, path)
+        if kind is typing.Literal:
+            for one in inner:
+                if any(value == form and type(value) is type(form) for form in (one, one if self.strict else getattr(one, "value", one))):
+                    return one
+        elif isinstance(kind, type) and kind not in LISTS:
+            return self._instance(value, noted, kind, hint, path)
+        raise ValueError()
+
+    def _many(self, value: Any, noted: Noted | None, own: Any, kind: Any, inner: tuple[Any, ...], path: str) -> Any:
+        fixed = kind is tuple and inner and inner[-1] is not ... and inner != ((),)
+        if (self.strict and not issubclass(own, kind)) or (fixed and len(inner) != len(value)):
+            raise ValueError()
+        member = inner[0] if inner else Any
+        if fixed or not _are_simple(value, member):
+            value = [self.check(item, inner[place] if fixed else member, f"{path}[{place}]") for place, item in enumerate(value)]
+        if not noted or not issubclass(own, kind):
+            return LISTS[kind](value)
+        if own is range and len(range(*noted.details)) != len(value):
+            raise ValueError("its type note does not match the value")
+        return range(*noted.details) if own is range else own(value, *noted.details)
+
+    def _mapping(self, value: Any, noted: Noted | None, own: Any, kind: Any, inner: tuple[Any, ...], path: str) -> Any:
+        if self.strict and not issubclass(own, kind):
+            raise ValueError()
+        keys, items = (*inner, Any, Any)[:2]
+        if self.foreign and keys in (str, Any) and kind is dict:
+            noted = None
+        sent = noted and noted.details and noted.details[0] or value
+        if sent is value and keys in (str, Any) and _are_simple(value, str) and _are_simple(value.values(), items):
+            made = dict(value)
+        else:
+            made = {self._key(key, text, keys, path): self.check(item, items, f"{path}[{text!r:.40}]")
+                    for key, (text, item) in zip(sent, value.items())}
+        if len(made) < len(value):
+            raise ValueError("two of its keys are equal after conversion")
+        maker = own if noted and issubclass(own, kind) else DICTS[kind]
+        if maker is collections.defaultdict:
+            return maker(FACTORIES.get(noted.details[1]) if noted and own is maker else None, made)
+        return made if maker is dict else maker(made)
+
+    def _instance(self, value: Any, noted: Noted | None, kind: Any, hint: Any, path: str) -> Any:
+        typed_dict = hasattr(kind, "__total__")
+        if not typed_dict and not noted and isinstance(value, kind) and not isinstance(value, bool):
+            return value
+        if self.strict and not typed_dict:
+            raise ValueError()
+        if hasattr(kind, "_fields") and isinstance(value, list) and len(value) == len(kind._fields):  # a NamedTuple
+            value = dict(zip(kind._fields, value))
+        if isinstance(value, dict) and any(hasattr(kind, sign) for sign in ("__dataclass_fields__", "_fields", "__total__")):
+            if missing := sorted(getattr(kind, "__required_keys__", set()) - value.keys()):
+                raise ValueError(f"{missing[0]!r} is missing")
+            hints = hints_of(kind)
+            return kind(**{name: self.check(item, filled(hints.get(name, Any), hint), f"{path}.{name}") for name, item in value.items()})
+        if noted:
+            return self._instance(noted.raw, None, kind, hint, path)
+        if (kind, type(value)) in ((float, int), (bytearray, bytes)) or isinstance(kind, enum.EnumMeta):
+            return typing.cast(Any, kind)(tuple(value) if isinstance(value, list) else value)
+        if isinstance(value, str) and issubclass(kind, _DATES + _TEXTS):
+            return kind.fromisoformat(re.sub("Z$", "+00:00", value)) if issubclass(kind, _DATES) else kind(value)
+        if kind is datetime.timedelta and type(value) in (int, float):
+            return datetime.timedelta(seconds=value)
+        if (numpy := sys.modules.get("numpy")) and issubclass(kind, numpy.generic) and type(kind(0).item()) is type(value):
+            return kind(value)
+        if hasattr(kind, "model_validate"):  # not strictly: JSON has no dates or tuples
+            arbitrary = kind.model_config.get("arbitrary_types_allowed")
+            return kind.model_validate(self.check(value, Any, path) if arbitrary else value, strict=False)
+        if hasattr(kind, "parse_obj"):
+            return kind.parse_obj(value)
+        if hasattr(kind, "__get_pydantic_core_schema__") or hasattr(kind, "__get_validators__"):
+            return _validated(kind, value, 2 if hasattr(kind, "__get_pydantic_core_schema__") else 1)
+        raise ValueError()
+
+
+class NeedsHint(Exception):
+    """Restoring the object would run code of a class that no hint names, so it arrives in its JSON form."""
+
+
+class Unverifiable(BaseException):
+    """Ends the sender's check of an argument at its first structure, which only the receiver expands."""
+
+
+class ExpandFailed(BaseException):
+    """Carries an exception of `expand` past the reader, which would take it for a value that does not fit. The task may be retried."""
+
+
+def _expanded(expand: Any, key: Any) -> Any:
+    try:
+        return finished(expand, key)
+    except _FAULTS as error:
+        raise ExpandFailed(error) from None
+
+
+def _validated(hint: Any, value: Any, version: int) -> Any:
+    pydantic = sys.modules["pydantic"]
+    if version == 2:
+        return pydantic.TypeAdapter(hint).validate_python(value)
+    return sys.modules.get("pydantic.v1", pydantic).parse_obj_as(hint, value)

@@ -1,0 +1,115 @@
+"""Runs the coroutines of an entry on the application's loop, when that is not the link's. Jobs and results cross in batches.
+
+A crash counts against every task that has started. So retried tasks start one at a time, each after the one before has reached its first
+wait or its end: otherwise a task that crashes the process would take the same neighbours with it on each attempt."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import contextlib
+import time
+from typing import TYPE_CHECKING, Any
+
+from .._job import Context, on_loop
+from .._loop import tell
+from ..errors import Cancelled
+
+if TYPE_CHECKING:
+    from ._entry import Entry
+    from ._work import Worker
+
+
+class Coroutines:
+    def __init__(self, worker: Worker, entry: Entry) -> None:
+        self.worker, self.entry, self.loop = worker, entry, worker.link.loop
+        self.held: set[Context] = set()
+        self.new: list[Context] = []
+        self.done: collections.deque[tuple[Context, Any, BaseException | None]] = collections.deque()
+        self.tasks: dict[Context, asyncio.Task[None]] = {}
+        self.woken = False
+        self.retried: Context | None = None  # the one that is starting
+
+    # ---- on the application's loop
+
+    def launch(self, jobs: list[Context]) -> None:
+        for job in jobs:
+            self.tasks[job] = self.entry.loop.create_task(self.run(job))
+            if job.attempt > 1:
+                self.entry.loop.call_soon(tell, self.loop, self.launched, job)  # behind its first step
+
+    async def run(self, job: Context) -> None:
+        began = time.perf_counter()
+        try:
+            job.check()
+            out = await on_loop(self.entry.handler(job), job)
+            job._took = time.perf_counter() - began
+            self.done.append((job, out, None))
+        except asyncio.CancelledError:
+            self.done.append((job, None, Cancelled("the function was stopped")))
+        except (KeyboardInterrupt, GeneratorExit):
+            raise
+        except BaseException as error:
+            self.done.append((job, None, error))
+        self.tasks.pop(job, None)
+        if not self.woken:
+            self.woken = True
+            self.entry.loop.call_soon(self.wake)  # behind the other jobs of this turn
+
+    def wake(self) -> None:
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            self.loop.call_soon_threadsafe(self.collect)
+
+    def cancel(self, job: Context) -> None:
+        if task := self.tasks.get(job):
+            task.add_done_callback(lambda _: self.tasks.pop(job, None))  # `run` may never begin
+            task.cancel()
+
+    # ---- on the link's loop
+
+    def has_room(self) -> bool:
+        """The Worker starts the first waiting job whenever this returns true."""
+        if (job := self.entry.waiting[0]).attempt > 1:
+            if self.retried and not self.retried._done:
+                return False
+            self.retried = job
+        return True
+
+    def launched(self, job: Context) -> None:
+        self.collect()
+        if self.retried is job:
+            self.retried = None
+            self.worker.begin(self.entry)
+
+    def start(self, job: Context) -> None:
+        if not self.new:
+            self.loop.call_soon(self.send)
+        self.new.append(job)
+        self.held.add(job)
+
+    def send(self) -> None:
+        jobs, self.new = self.new, []
+        try:
+            self.entry.loop.call_soon_threadsafe(self.launch, jobs)
+        except RuntimeError as error:  # the loop is closed
+            for job in jobs:
+                self.settle(job, None, error)
+
+    def collect(self) -> None:
+        self.woken = False
+        while self.done:
+            self.settle(*self.done.popleft())
+
+    def settle(self, job: Context, out: Any, error: BaseException | None) -> None:
+        if job in self.held:
+            self.held.remove(job)
+            self.worker.returned(job, out, error)
+
+    def stop(self, job: Context) -> None:
+        """The slot is free at once, also if the coroutine blocks its loop or ignores the cancellation."""
+        if job in self.held:
+            tell(self.entry.loop, self.cancel, job)
+            self.settle(job, None, Cancelled("the function was stopped"))
+
+    def close(self) -> None:
+        pass

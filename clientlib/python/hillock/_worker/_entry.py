@@ -1,0 +1,263 @@
+"""One served function: its slots, the jobs that wait for one, and the credit that it gives the broker. Only the link's loop uses it,
+except that threads take jobs from `waiting` and read the fields that say whether they may.
+
+1. A job that computes holds one of `concurrency` slots. A job that waits for another task may lend its slot, and gets one back before
+   any new job starts.
+2. `room - freed` is the credit that the broker has or has just spent. Both can be negative after a lent slot was taken back."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import functools
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Protocol
+
+from .._job import Context, Handler, is_async
+from .._loop import Inbox, Loop, resolve, runs_on
+from .._net._link import log
+from .._net._wire import Table
+from ._coroutines import Coroutines
+from ._threads import Threads
+
+if TYPE_CHECKING:
+    from .._batching import Batcher
+    from .._policy import RetryPolicy
+    from ._work import Worker
+
+QUICK = 0.001  # seconds in the function up to which a job counts as quick
+TRUSTED, SCORE_MAX = 16, 64  # a quick job adds 1 to the score of its entry, a slow one halves it
+EXTRA_MAX, EXTRA_CHECK = 512, 0.1  # the automatic prefetch: its largest size, and the seconds between checks that it is still of use
+STALL = 10.0  # seconds after which a job that waits for tasks lends its slot although no cycle of waits is known
+STALL_UNLIMITED = 1.0  # the same for any wait, where the concurrency is no limit that the application relies on
+RESUME_MAX = 30.0  # seconds that a job waits to get a slot back
+
+
+class _Automatic(int):
+    pass
+
+
+AUTOMATIC: int = _Automatic(0)  # the default `prefetch` of a registered function: 0, and more while its tasks are quick
+
+
+class Runner(Protocol):
+    """Runs the jobs of an entry outside the loop. It calls Worker.returned once for each job that it was given or has taken."""
+
+    def has_room(self) -> bool:
+        """False if a job could not start now although the entry has a free slot. Call Worker.begin when that changes."""
+
+    def start(self, job: Context) -> None:
+        """The job has a slot. If its Start has not been sent, the runner calls Worker.started when the job turns out to be slow."""
+
+    def stop(self, job: Context) -> None:
+        """The job was cancelled, or it is lost: its lease has ended, or its time limit has passed."""
+
+    def close(self) -> None:
+        """The entry was withdrawn."""
+
+
+class Entry:
+    """One thing that a client serves."""
+
+    def __init__(self, declared: Table, handler: Handler, concurrency: int, window: int, loop: Loop, news: Inbox) -> None:
+        self.declared, self.handler, self.free, self.room, self.loop = declared, handler, concurrency, window, loop
+        self.concurrency = concurrency
+        self.excludes: bool = getattr(handler, "excludes", True)  # False: its concurrency is only the size of the process pool
+        self.make_runner: Callable[[Worker, Entry], Runner] | None = getattr(handler, "runner", None)
+        if not self.make_runner and not (is_async(handler) and runs_on(loop)):
+            self.make_runner = Coroutines if is_async(handler) else Threads
+        self.runner: Runner | None = None  # made for the first job; coroutines on the link's loop have none
+        self.defers_start = self.make_runner not in (None, Coroutines)
+        self.waiting: collections.deque[Context] = collections.deque()
+        self.news = news  # that it is taken, then that it has ended; or why not
+        self.received = self.freed = 0
+        self.taken = self.leaving = False
+        self.load = True
+        self.retry: RetryPolicy | None = None
+        self.batcher: Batcher | None = None
+        self.serves_for = ""  # of a queue's entry: the function that has asked for the queue
+        self.score = self.finished = 0
+        self.automatic, self.extra = False, 0  # whether the prefetch adapts to the function, and its present size
+        self.extra_check: asyncio.TimerHandle | None = None
+        self.uses: set[str] = set()  # the types and queues that its jobs have submitted to or called
+        self.blocked: dict[Context, None] = {}  # jobs that wait for another task and still hold their slot
+        self.lent = self.lent_by_calls = 0
+        self.resuming: collections.deque[tuple[Context, asyncio.Future[None]]] = collections.deque()
+        self.stall: asyncio.TimerHandle | None = None
+
+    def add_credit(self, count: int) -> None:
+        self.room, self.freed = self.room + count, self.freed + count
+
+    def unstarted(self) -> list[Context]:
+        """The jobs that wait for a slot or for a batch."""
+        return [*self.waiting, *(self.batcher.waiting if self.batcher else ())]
+
+    def count(self, took: float) -> None:
+        self.finished += 1
+        if took > QUICK:
+            self.score //= 2
+        elif self.score < SCORE_MAX:
+            self.score += 1
+
+    def may_batch(self) -> bool:
+        """True if a slot can go on to the next plain job without a Start for it and without a turn of the loop."""
+        return self.score >= TRUSTED and self.free >= 0 and not self.resuming and not self.leaving
+
+
+class Prefetch:
+    """The automatic prefetch. It grows while a quick function uses up its credit, and is given back as soon as the function is slow."""
+
+    def __init__(self, worker: Worker) -> None:
+        self.worker, self.loop = worker, worker.link.loop
+
+    def delivered(self, entry: Entry, plain: bool) -> None:
+        if plain and entry.room <= entry.freed and entry.score == SCORE_MAX and entry.extra < EXTRA_MAX:
+            more = min(max(entry.extra, 1), EXTRA_MAX - entry.extra)
+            entry.extra += more
+            entry.add_credit(more)
+            self.worker.link.touch()
+        if not entry.extra_check and (entry.extra or entry.room < 0):
+            entry.finished, entry.extra_check = 0, self.loop.call_later(EXTRA_CHECK, self.check, entry)
+
+    def check(self, entry: Entry) -> None:
+        finished, entry.finished, entry.extra_check = entry.finished, 0, None
+        if finished > len(entry.waiting) and entry.score >= TRUSTED:
+            if entry.extra or entry.waiting:
+                entry.extra_check = self.loop.call_later(EXTRA_CHECK, self.check, entry)
+            return
+        entry.add_credit(-entry.extra)
+        entry.extra = 0
+        self.worker.declare()
+        for job in list(entry.waiting):
+            if job.task and self.worker.dequeue(job):
+                del self.worker.jobs[job._ref]
+                entry.add_credit(1)
+                self.worker.report(job._ref, "Release")
+
+
+class Lending:
+    """Keeps jobs that wait for other tasks from blocking the tasks they wait for.
+
+    Lending admits one more task, which breaks the exclusion of `concurrency` and can drain a whole queue into the worker. So a slot is
+    lent at once only if the wait leads back to the entry, directly or through other entries of this worker. A cycle through another
+    process is invisible. One of calls ends by their timeout; for tasks, a slot is lent when all have been blocked for a long time."""
+
+    def __init__(self, worker: Worker) -> None:
+        self.worker, self.loop = worker, worker.link.loop
+
+    def in_cycle(self, entry: Entry, callee: str) -> bool:
+        """A wait for tasks does not know their types, so it stands for all that the entry uses."""
+        reached, others = {callee} if callee else set(entry.uses), list(self.worker.entries.values())
+        while found := [other for other in others if other.declared["service"] in reached]:
+            if entry in found:
+                return True
+            others = [other for other in others if other not in found]
+            reached.update(*(other.uses for other in found))
+        return False
+
+    def uses(self, entry: Entry, service: str) -> None:
+        if service not in entry.uses and len(entry.uses) < 1024:
+            entry.uses.add(service)
+            for other in list(self.worker.entries.values()):
+                self.review(other)
+
+    def begins(self, job: Context, callee: str) -> None:
+        job._waits = {**job._waits, callee: job._waits.get(callee, 0) + 1}
+        if job._slot and self.worker.pin(job):
+            self.worker.started(job)
+            job._entry.blocked[job] = None
+            self.review(job._entry, job)
+
+    def review(self, entry: Entry, only: Context | None = None) -> None:
+        in_cycle = functools.cache(functools.partial(self.in_cycle, entry))
+        for job in [only] if only else list(entry.blocked):
+            if job in entry.blocked and any(in_cycle(callee) for callee in job._waits):
+                self.lend(job)
+        self.watch(entry)
+
+    def stalling(self, entry: Entry) -> Context | None:
+        """If all slots are blocked, the job that would lend its slot."""
+        if len(entry.blocked) < entry.concurrency:
+            return None
+        return next((job for job in reversed(entry.blocked) if "" in job._waits or not entry.excludes), None)
+
+    def watch(self, entry: Entry) -> None:
+        if not entry.stall and self.stalling(entry):
+            entry.stall = self.loop.call_later((STALL if entry.excludes else STALL_UNLIMITED) * (1 + entry.lent / 4), self.stalled, entry)
+
+    def stalled(self, entry: Entry) -> None:
+        entry.stall = None
+        if job := self.stalling(entry):
+            if entry.excludes and not entry.lent:
+                log.warning("%s: all its slots (concurrency=%d) have waited for other tasks for %g s. Those may need this function, so "
+                            "it takes one more task or call during the wait. To avoid this, use a chain or a group instead of waiting",
+                            job.type, entry.concurrency, STALL)
+            self.lend(job)
+
+    def lend(self, job: Context) -> None:
+        del (entry := job._entry).blocked[job]
+        job._slot, job._lent = False, True
+        entry.free, entry.lent = entry.free + 1, entry.lent + 1
+        entry.add_credit(1)
+        if not job.task:  # the broker limits the calls in progress to the declared capacity
+            entry.lent_by_calls += 1
+            self.worker.declare()
+        self.worker.link.touch()
+        self.worker.begin(entry)
+
+    async def ends(self, job: Context, callee: str) -> None:
+        if not self.count_down(job, callee):
+            return
+        entry = job._entry
+        if entry.free <= 0:
+            entry.resuming.append((job, turn := self.loop.create_future()))
+            timer = self.loop.call_later(RESUME_MAX, resolve, turn)
+            try:
+                await turn
+                if job._lent:  # the job in the slot may need a lock that this one holds
+                    log.warning("%s: task %d has waited %d s for a slot after its own wait ended; it continues beyond the concurrency",
+                                job.type, job.task, RESUME_MAX)
+            finally:
+                timer.cancel()
+                self.take_back(job)
+        self.take_back(job)
+
+    def ends_at_once(self, job: Context, callee: str) -> None:
+        if self.count_down(job, callee):
+            self.take_back(job)
+
+    def count_down(self, job: Context, callee: str) -> bool:
+        """Counts the end of one wait. Returns true if it was the job's last, and the job needs a slot."""
+        entry = job._entry
+        job._waits = {name: left for name, count in job._waits.items() if (left := count - (name == callee))}
+        if not job._waits:
+            entry.blocked.pop(job, None)
+        if entry.stall:
+            entry.stall.cancel()
+            entry.stall = None
+            self.watch(entry)
+        return job._lent and not job._waits
+
+    def take_back(self, job: Context) -> None:
+        if job._lent:
+            entry, job._slot, job._lent = job._entry, True, False
+            entry.free, entry.lent = entry.free - 1, entry.lent - 1
+            entry.add_credit(-1)
+            entry.lent_by_calls -= not job.task
+            if not job.task or entry.room > entry.freed < 0:  # the broker still counts on the lent slot
+                self.worker.declare()
+            if job._waits:
+                entry.blocked[job] = None
+                self.loop.call_soon(self.review, entry)
+
+    def resume(self, entry: Entry) -> None:
+        while entry.free > 0 and entry.resuming:
+            job, turn = entry.resuming.popleft()
+            self.take_back(job)
+            resolve(turn)
+
+    def forget(self, job: Context) -> None:
+        """The job has ended or was abandoned, possibly with a wait still open."""
+        job._entry.blocked.pop(job, None)
+        self.take_back(job)
+        job._entry.blocked.pop(job, None)

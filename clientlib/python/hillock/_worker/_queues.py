@@ -1,0 +1,77 @@
+"""Serves the queue that `register(queue=...)` names, beside the queue of the function's own type.
+
+Several functions can share a queue, and the broker hands any of its tasks to any of its entries. So the entry of a queue runs nothing:
+it passes each task to the entry of the task's function, where it takes a slot like any other.
+
+1. A task uses the credit of the entry that it came through. The function's entry gets that credit back when the task ends, and the
+   router moves it to the queue's entry before the worker sends any credit."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from .._net._link import Part, log
+from .._net._wire import Table
+
+if TYPE_CHECKING:
+    from .._job import Context
+    from ..client import Client
+    from ._work import Entry, Worker
+
+FOREIGN_DELAY_MS = 1000  # before a task that this worker has no function for is delivered again
+DESCRIPTION = ("function", "signature", "doc", "types", "codec")  # parameters that would make a queue look like a function
+
+
+class Router(Part):
+    def __init__(self, worker: Worker) -> None:
+        super().__init__(worker.link)
+        self.link.parts.insert(0, self.link.parts.pop())
+        self.worker = worker
+        self.passed: dict[Context, Entry] = {}  # the jobs that have come through a queue's entry
+        self.lent: dict[Entry, int] = {}  # extra credit, for those of them that wait for another task
+        self.foreign: set[str] = set()
+
+    def __call__(self, m: Table, head: Table) -> None:
+        worker, count = self.worker, len(m["items"])
+        source, refs = worker.entries[m["entry"]], [(task, attempt, m["epoch"]) for task, attempt, _ in m["items"]]
+        source.received, source.room = source.received + count, source.room - count
+        target = next((entry for entry in worker.entries.values()
+                       if entry.declared["service"] == head["type"] and not entry.declared["by_queue"] and not entry.leaving), None)
+        if target:
+            target.received, target.room = target.received - count, target.room + count
+            worker.on_deliver({**m, "entry": target.declared["id"]})
+        elif head["type"] not in self.foreign and len(self.foreign) < 1024:
+            self.foreign.add(head["type"])
+            log.warning("queue %s has tasks of type %s, which this worker does not serve; it puts them back", m["queue"], head["type"])
+        for ref in refs:
+            if job := worker.jobs.get(ref):
+                self.passed[job] = source
+                continue
+            source.add_credit(1)
+            if target:
+                target.add_credit(-1)
+            else:
+                worker.report(ref, "Release", delay_ms=FOREIGN_DELAY_MS)
+
+    def flush(self) -> None:
+        lent = dict.fromkeys(self.lent, 0)
+        for job, source in list(self.passed.items()):
+            if job._vacated or not (job._lost or job._ref in self.worker.jobs):
+                del self.passed[job]
+                job._entry.add_credit(-1)
+                source.add_credit(1)
+            elif job._lent:
+                lent[source] = lent.get(source, 0) + 1
+        for source, count in lent.items():
+            source.add_credit(count - self.lent.get(source, 0))
+        self.lent = {source: count for source, count in lent.items() if count}
+
+
+async def serve_queue(client: Client, queue: str, entry: Entry, how: dict[str, Any]) -> Entry:
+    router = next((part for part in client._link.parts if isinstance(part, Router)), None) or Router(client._worker)
+    params = {name: value for name, value in how["params"].items() if name not in DESCRIPTION}
+    client._worker.intakes[queue, True] = router
+    how = {**how, "params": params}
+    served = await client.serve(queue, entry.handler, by_queue=True, **how)
+    served.automatic, served.serves_for = False, entry.declared["service"]
+    return served

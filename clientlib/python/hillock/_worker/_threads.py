@@ -1,0 +1,176 @@
+"""Runs the plain functions of an entry in threads.
+
+1. A thread whose job was quick takes the next plain job itself. The loop collects their results in batches, at least every TICK.
+2. A thread does not go on by itself after a job that the loop has pinned, as it does to send its Start. So the result of a started job
+   has left before the next job runs in that thread, and a crash there is not counted against it.
+3. A thread that still runs a lost job after STUCK seconds is abandoned: its slot goes to a new thread."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import contextlib
+import sys
+import threading
+import time
+import traceback
+import types
+from typing import TYPE_CHECKING, Any
+
+from .._failure import Failed, failure_of
+from .._job import Context, Handler
+from .._loop import block
+from .._loops._green import for_functions
+from .._net._link import log
+from .._waits import RUNNING, interrupt_waits
+from ._leftovers import abandon_thread
+
+if TYPE_CHECKING:
+    from ._entry import Entry
+    from ._work import Worker
+
+TICK = 0.002  # seconds
+STUCK = 1.0  # seconds
+ABANDONED_MAX = 32  # threads of one entry, or its concurrency if that is larger
+
+
+def run_handler(handler: Handler, job: Context) -> Any:
+    try:
+        job.check()
+        if not isinstance(out := handler(job), types.GeneratorType):
+            return out
+        with contextlib.closing(out):
+            for item in out:
+                block(job._worker.link.loop, job._worker.emit(job, item))
+    except BaseException as error:  # unwrapped, some would end the loop, never reach it, or be false
+        raise Failed(failure_of(error), error) from None
+
+
+class Threads:
+    """Daemon threads: unlike those of concurrent.futures, one that hangs does not keep the process from ending."""
+
+    def __init__(self, worker: Worker, entry: Entry) -> None:
+        self.worker, self.entry, self.loop = worker, entry, worker.link.loop
+        self.orders, self.spawn = for_functions(self.loop)
+        self.done: collections.deque[tuple[Context, Any, BaseException | None]] = collections.deque()
+        self.running: dict[int, tuple[Context, float]] = {}  # by thread: its job, and since when
+        self.idle = self.busy = 0
+        self.woken = self.closed = False
+        self.ticking: asyncio.TimerHandle | None = None
+        self.abandoned: set[Context] = set()
+        self.stuck: dict[Context, None] = {}  # beyond the limit of abandoned threads: they keep their slots
+
+    # ---- in the threads
+
+    def work(self) -> None:
+        while self.work_off(self.orders.get()):
+            if not self.woken:
+                self.woken = True
+                with contextlib.suppress(RuntimeError):  # the loop is closed
+                    self.loop.call_soon_threadsafe(self.collect)
+
+    def work_off(self, job: Context | None) -> bool:
+        if not job:
+            return False
+        entry, me, clock, began = self.entry, threading.get_ident(), time.perf_counter, time.perf_counter()
+        while job:
+            self.running[me] = job, began
+            RUNNING.set(job)
+            try:
+                result: tuple[Context, Any, BaseException | None] = job, run_handler(entry.handler, job), None
+            except BaseException as error:
+                result = job, None, error
+            job._done = True  # before _pinned is read; Worker.pin does the two in the opposite order
+            ended = clock()
+            job._took, began = ended - began, ended
+            if following := None if job._pinned or type(result[1]) is not bytes else self.worker.take_one(entry):
+                job._slot, following._slot, job._chained = False, True, True
+            else:
+                del self.running[me]
+                RUNNING.set(None)
+            self.done.append(result)
+            job = following
+        del result  # an exception in it refers to this frame
+        return True
+
+    # ---- on the loop
+
+    def has_room(self) -> bool:
+        return True
+
+    def start(self, job: Context) -> None:
+        if self.idle:
+            self.idle -= 1
+        else:
+            try:
+                self.spawn(self.work, job.type)
+            except RuntimeError as error:
+                return self.worker.returned(job, None, error)
+        self.busy += 1
+        self.orders.put(job)
+        if not job._pinned and not self.ticking:
+            self.ticking = self.loop.call_later(TICK, self.tick)
+
+    def collect(self) -> None:
+        self.woken = False
+        for _ in range(len(self.done)):
+            job, out, error = self.done.popleft()
+            if not job._chained:
+                self.busy -= 1
+                if self.closed or self.idle > self.entry.concurrency:
+                    self.orders.put(None)
+                else:
+                    self.idle += 1
+            if job._lost:
+                self.came_back(job)
+            self.worker.returned(job, out, error)
+        if self.ticking and not self.busy:
+            self.ticking.cancel()
+            self.ticking = None
+
+    def tick(self) -> None:
+        self.collect()
+        now, pinned = time.perf_counter(), 0
+        for job, began in self.running.copy().values():
+            if now - began > TICK / 2:
+                self.worker.started(job)
+            pinned += job._pinned and not job._done
+        self.ticking = self.loop.call_later(TICK, self.tick) if self.busy > pinned or self.done else None
+
+    def stop(self, job: Context) -> None:
+        if job._cancel_running:
+            interrupt_waits(job)
+        if job._lost and self.worker.pin(job) and not self.closed:
+            self.loop.call_later(STUCK, self.abandon, job)
+
+    def abandon(self, job: Context) -> None:
+        if job._done or self.closed:
+            return
+        frames = sys._current_frames()
+        stack = "".join(line for thread, (held, _) in self.running.copy().items() if held is job and thread in frames
+                        for line in traceback.format_stack(frames[thread])).rstrip()
+        what = f"{job.type}: " + (f"task {job.task}" if job.task else "a call") + " is past its time limit or has lost its lease"
+        if len(self.abandoned) < max(ABANDONED_MAX, self.entry.concurrency):
+            log.warning("%s, but its thread is still running. A new thread takes its slot. It is stuck here:\n%s", what, stack)
+            self.abandoned.add(job)
+            self.worker.vacate(job)
+        else:
+            log.error("%s, but its thread is still running. It keeps its slot, because %d threads are abandoned already; restart "
+                      "the worker, or run it with --processes. It is stuck here:\n%s", what, len(self.abandoned), stack)
+            self.stuck[job] = None
+
+    def came_back(self, job: Context) -> None:
+        self.stuck.pop(job, None)
+        if job in self.abandoned:
+            self.abandoned.remove(job)
+            if self.stuck:
+                self.abandon(self.stuck.popitem()[0])
+
+    def close(self) -> None:
+        self.closed = True
+        for thread, (job, _) in self.running.copy().items():
+            if not job._done:
+                abandon_thread(thread, job)
+        while self.idle:
+            self.idle -= 1
+            self.orders.put(None)

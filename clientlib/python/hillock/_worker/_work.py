@@ -1,0 +1,516 @@
+"""The side that serves: entries, leases, reports, answers. Sections 7 and 12.
+
+1. Behind a WELCOME the SERVE that names what is held goes before any report. One SERVE is on its way at a time.
+2. A report that settles or yields is kept until it is answered. The broker may delay its answer to a Complete. Only `withdraw` waits for
+   that answer, so while it does, a PING follows the reports.
+3. The Start of a task is written before its handler runs, so that a crash in it counts as an attempt. The exception is a plain task of a
+   function that has been quick: its Start is sent only if it runs for a few milliseconds. A task is plain only on its first
+   delivery, so one that crashes its worker goes uncounted at most once."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from .._blobs import Blobs, Payload
+from .._failure import Failed, Failure
+from .._job import Context, Handler, Ref, carry_out, clip, is_async
+from .._net import _wire
+from .._net._link import PASSING, Part, log, refusal
+from .._net._wire import Table
+from .._tasks import FRAME_BYTES, FRAME_ITEMS
+from ..errors import Cancelled, Error, Internal, InvalidInput, Permanent, Timeout, error_of
+from ._entry import Entry as Entry
+from ._entry import Lending, Prefetch, Runner
+from ._leftovers import abandon_coroutine
+from ._limits import TimeLimits
+from ._retry import Failures, log_failure
+
+VERBS = _wire.ENUMS["ReportVerb"]
+COMPLETE = VERBS["Complete"]
+PAUSE_KEY = _wire.ENUMS["ReportFlag"]["PauseKey"]
+LATE_ACK = _wire.ENUMS["ReportFlag"]["LateAck"]
+KEPT = ("Complete", "Fail", "Reject", "Release", "Cancelled", "Yield")
+Report = tuple[tuple[int, ...], bytes]
+head_of = functools.lru_cache(256)(_wire.decode)
+
+
+class Worker(Part):
+    def __init__(self, blobs: Blobs) -> None:
+        super().__init__(blobs.link)
+        self.blobs = blobs
+        self.entries: dict[int, Entry] = {}
+        self.jobs: dict[Ref, Context] = {}
+        # By service and by_queue: sees each delivery first, and returns the head to use, or None if it has dealt with the tasks.
+        self.intakes: dict[tuple[str, bool], Callable[[Table, Table], Table | None]] = {}
+        self.reports: list[Report] = []
+        self.kept: dict[tuple[Ref, int, int], Report] = {}
+        self.serving: list[Entry] | None = None
+        self.dirty = self.claims = False
+        self.withdrawals = 0  # calls of `withdraw` that are waiting
+        self.reported_since_ping = False
+        self.limits, self.prefetch, self.lending = TimeLimits(self), Prefetch(self), Lending(self)
+        self.failures = Failures(self)
+
+    # ---- entries
+
+    def declare(self) -> None:
+        self.dirty = True
+        self.link.touch()
+
+    def drop(self, entry: Entry, why: Error | None) -> None:
+        self.entries.pop(entry.declared["id"], None)
+        entry.news.put(why)
+        self.declare()
+
+    async def withdraw(self, entry: Entry, grace: float) -> None:
+        """What has not begun goes back; what has gets its time. The entry stays while it has calls, which would end with it."""
+        entry.leaving, until = True, self.link.loop.time() + grace
+        self.declare()
+        for job in entry.unstarted():
+            if self.dequeue(job):
+                self.turn_away(job)
+        mine = {ref for ref, job in self.jobs.items() if job._entry is entry} | {ref for ref, _, _ in self.kept}
+        self.withdrawals += 1
+        try:
+            while mine and self.link.loop.time() < until and not self.link.over:
+                if entry.declared["id"] in self.entries and all(attempt for _, attempt, _ in mine):
+                    self.drop(entry, None)
+                await asyncio.sleep(0.005)
+                mine &= self.jobs.keys() | {ref for ref, _, _ in self.kept}
+        finally:
+            self.withdrawals -= 1
+        if (unacknowledged := mine - self.jobs.keys()) and (grace > 0 or not self.link.connection):
+            log.warning("the worker of %s has stopped, but the broker has not acknowledged %d of this client's outcomes; "
+                        "those tasks may run again", entry.declared["service"], len(unacknowledged))
+        for job in [job for job in self.jobs.values() if job._entry is entry]:
+            if job._running or (job._begun and is_async(entry.handler)):
+                abandon_coroutine(job)
+            self.stop(job, lost=True)
+            if job._once:
+                self.report(job._ref, "Fail", b"its worker stopped, and an at-most-once task is not delivered again", code=Permanent.code)
+            elif job.task:
+                self.report(job._ref, "Release")
+        self.drop(entry, None)
+        if entry.runner:
+            entry.runner.close()
+
+    def up(self, moved: bool) -> None:
+        if moved:
+            self.kept.clear()
+            for job in list(self.jobs.values()):
+                self.stop(job, lost=True)
+        for entry in self.entries.values():
+            entry.received = 0
+        self.dirty = self.claims = bool(self.entries or self.jobs or self.kept or self.dirty)
+        self.reports = list(self.kept.values())
+        for job in self.jobs.values():
+            if job._begun and job.task:
+                self.report(job._ref, "Start")
+                self.limits.up(job)
+
+    def stands(self) -> bool:
+        return bool(self.entries)
+
+    def down(self, error: Error) -> None:
+        self.serving = None
+        for job in list(self.jobs.values()):
+            if self.link.over or not job.task:
+                self.stop(job, lost=True)
+        for entry in list(self.entries.values()) if self.link.over else ():
+            self.drop(entry, error)
+
+    def serve(self) -> None:
+        self.serving, self.dirty, number = list(self.entries.values()), False, next(self.link.numbers)
+        values: Table = {"entries": [{**e.declared, "credit": 0 if e.leaving else max(e.room, 0), "next": e.received + 1,
+                                      "capacity": e.declared["capacity"] + e.lent_by_calls}
+                                     for e in self.serving]}
+        if self.claims:
+            values["held"] = list({ref for ref in self.jobs if ref[1]} | {ref for ref, _, _ in self.kept})
+        self.link.requests[number] = self.served
+        self.link.send("Serve", values, correlation=number)
+
+    def served(self, reply: object) -> None:
+        if not isinstance(reply, Error):
+            for entry in self.serving or ():
+                if not entry.taken:
+                    entry.taken = True
+                    entry.news.put(None)
+            self.serving, self.claims = None, False
+            self.link.touch()
+
+    def refused_serve(self, m: Table) -> None:
+        error, entries = refusal(m), self.serving or []
+        if self.link.requests.pop(m["correlation"], None):
+            self.serving = None
+        new = [entry for entry in entries if not entry.taken]
+        if error.name == "BLOCKED" or (error.name in PASSING and not new):
+            log.warning("%s", error)
+            self.link.loop.call_later(3, self.declare)
+            return
+        for entry in entries[m["item"] - 1:m["item"]] or new or entries:
+            self.drop(entry, error)
+
+    def flush(self) -> None:
+        if self.dirty and self.serving is None:
+            self.serve()
+            for entry in self.entries.values():
+                entry.freed = min(entry.room, 0)
+        elif freed := [entry for entry in self.entries.values()  # below an eighth the broker has plenty
+                       if entry.freed > 0 and (8 * entry.freed >= entry.room or "batch" in entry.declared) and not entry.leaving]:
+            self.link.send("Credit", {"items": [(entry.declared["id"], entry.freed) for entry in freed]})
+            for entry in freed:
+                entry.freed = 0
+        self.reported_since_ping |= bool(self.reports)
+        if 0 < len(self.reports) <= FRAME_ITEMS:
+            items, payloads = zip(*self.reports)
+            if sum(map(len, payloads)) <= FRAME_BYTES:
+                self.link.send("Report", {"items": items}, b"".join(payloads))
+                self.reports.clear()
+        first = size = 0
+        for end, (_, data) in enumerate(self.reports, 1):
+            size += len(data)
+            if end in (len(self.reports), first + FRAME_ITEMS) or size + len(self.reports[end][1]) > FRAME_BYTES:
+                items, payloads = zip(*self.reports[first:end])
+                self.link.send("Report", {"items": items}, b"".join(payloads))
+                first, size = end, 0
+        self.reports.clear()
+        if self.withdrawals and self.reported_since_ping:
+            self.reported_since_ping = False
+            self.link.send("Ping", {})
+
+    # ---- what is said of jobs
+
+    def report(self, ref: Ref, verb: str, data: bytes = b"", number: int = 0, code: int = 0, kind: int = 0, delay_ms: int = 0,
+               pause_key: bool = False) -> None:
+        if verb in ("Extend", "Progress", "Log", "Yield") and (job := self.jobs.get(ref)):
+            self.started(job)  # if it was deferred; a later Start would undo an Extend
+        report = (*ref, len(data), number, delay_ms, VERBS[verb], (delay_ms > 0) | kind << 1 | pause_key * PAUSE_KEY, code), data
+        if verb in KEPT:
+            self.kept[ref, VERBS[verb], number if verb == "Yield" else 0] = report
+        if self.link.connection:
+            self.reports.append(report)
+            self.link.touch()
+
+    def report_again(self, key: tuple[Ref, int, int]) -> None:
+        if key in self.kept:
+            self.reports.append(self.kept[key])
+            self.link.touch()
+
+    def refused_report(self, m: Table) -> None:
+        if self.link.connection:  # the next one says all of them again
+            self.link.connection.fail(error_of(m["code"], m["text"], 1000))
+
+    def on_reported(self, m: Table) -> None:
+        for task, attempt, epoch, code, verb, _, number in m["items"]:
+            key, error = ((task, attempt, epoch), verb, number), error_of(code, m["text"]) if code else None
+            if not error and verb == COMPLETE:
+                self.kept.pop(key, None)
+                continue
+            if error and error.name in PASSING:
+                self.link.loop.call_later(max(m["retry_after_ms"] / 1000, 0.1), self.report_again, key)
+                continue
+            was_kept, job = self.kept.pop(key, None), self.jobs.get(key[0])
+            void = error and error.name in ("STALE_LEASE", "LATE_RESULT")
+            if job and void:
+                self.stop(job, lost=True)
+            elif job and was_kept:
+                job._news.put(error)
+            elif error and was_kept and not void and verb == COMPLETE:
+                log.error("task %d, attempt %d, failed: the broker has refused the result: %s", task, attempt, error)
+                self.report(key[0], "Fail", clip(f"the broker has refused the result: {error}"), code=Internal.code)
+
+    def answer(self, call: int, data: bytes, code: int = 0, app_code: int = 0, more: bool = False, kind: int = 0) -> None:
+        self.link.send("Answer", {"items": [(call, 0, 0, len(data), app_code, code, more, kind)]}, data)
+
+    async def emit(self, job: Context, item: Payload) -> None:
+        """One item of a generator. What earlier attempts have yielded is left out."""
+        number, job._yielded = job._yielded, job._yielded + 1
+        if not job._stream:
+            raise InvalidInput(f"{job.type} is a generator; use stream instead of call")
+        if number >= job._yielded_before:
+            kind, data = await self.pack(job, item)
+            while job._credit <= 0:
+                await job._news.get(None)
+            job.check()
+            if job.task:
+                self.report(job._ref, "Yield", data, number, kind=kind)
+            else:
+                job._credit -= len(data) + 32
+                self.answer(job._ref[0], data, more=True, kind=kind)
+        while (job._ref, VERBS["Yield"], number) in self.kept or job._news.items:
+            await job._news.get(None)
+        if job._pausing:
+            self.report(job._ref, "Paused")
+            await job._news.get(None)
+            self.report(job._ref, "Resumed")
+
+    # ---- jobs
+
+    def on_deliver(self, m: Table) -> None:
+        entry, head = self.entries.get(m["entry"]), head_of("TaskHead", m["head"])
+        if not entry or entry.leaving:
+            for task, attempt, _ in m["items"]:
+                self.report((task, attempt, m["epoch"]), "Release")
+            return
+        if self.intakes and (intake := self.intakes.get((entry.declared["service"], entry.declared["by_queue"]))):
+            if not (head := intake(m, head) or {}):
+                return
+        plain, epoch, yields = False, m["epoch"], iter(m["yields"])
+        most = entry.retry.max_attempts if entry.retry else 0
+        for (task, attempt, _), payload in zip(m["items"], m["parts"]):
+            ref = task, attempt, epoch
+            job = self.jobs[ref] = Context(self, entry, ref, m, head, payload)
+            job._yielded_before = next(yields, 0)
+            job._plain = plain = attempt == 1 and not (job._once or job._execution_ms or job.blob) and (head["max_attempts"] or most) != 1
+            entry.waiting.append(job)
+        entry.received, entry.room = entry.received + len(m["items"]), entry.room - len(m["items"])
+        if entry.automatic:
+            self.prefetch.delivered(entry, plain)
+        self.begin(entry)
+
+    def on_invoke(self, m: Table) -> None:
+        entry, head = self.entries.get(m["entry"]), head_of("EventHead", m["head"])
+        for (call, _, _), payload in zip(m["items"], m["parts"]):
+            if head["type"] == "hillock.Ping":
+                self.answer(call, payload)
+            elif not entry or entry.leaving:
+                self.answer(call, b"the worker is shutting down", _wire.ENUMS["ErrorCode"]["NotDelivered"])
+            else:
+                job = self.jobs[call, 0, 0] = Context(self, entry, (call, 0, 0), m, head, payload)
+                entry.waiting.appendleft(job)  # somebody waits for it
+                self.begin(entry)
+
+    def begin(self, entry: Entry) -> None:
+        if entry.resuming:
+            self.lending.resume(entry)
+        if entry.batcher:
+            entry.batcher.take_new()
+        self.start_waiting(entry)
+
+    def start_waiting(self, entry: Entry) -> None:
+        if entry.make_runner and not entry.runner:
+            entry.runner = entry.make_runner(self, entry)
+        while entry.free > 0 and entry.waiting and (not entry.runner or entry.runner.has_room()):
+            try:
+                job = entry.waiting.popleft()
+            except IndexError:  # a thread has taken it
+                return
+            if job.cancelled or entry.leaving:
+                self.turn_away(job)
+                continue
+            job._slot, entry.free = True, entry.free - 1
+            if not (job._plain and entry.defers_start and entry.may_batch()):
+                self.started(job)
+            self.load_and_run(job)
+
+    def load_and_run(self, job: Context) -> None:
+        if job.blob and job._entry.load:
+            self.follow(job, self.blobs.unpack(job.kind, job._raw, None), self.run)
+        else:
+            self.run(job, job.payload, None)
+
+    def pin(self, job: Context) -> bool:
+        """Keeps the job's thread from passing its slot to the next job. Returns false if the handler has returned already."""
+        job._pinned = True
+        return not job._done
+
+    def started(self, job: Context) -> None:
+        """Reports the Start of a job that has not returned yet, once."""
+        if not job._begun and self.pin(job) and not job._lost:
+            job._begun = True
+            if job.batch:
+                for member in job.batch:
+                    self.started(member)
+            elif job.task:
+                self.report(job._ref, "Start")
+            if job._execution_ms:
+                self.limits.start(job, job._execution_ms)
+
+    def take_one(self, entry: Entry) -> Context | None:
+        """The next job, if it may run without a Start in a slot that is in use already. For any thread."""
+        try:
+            if not (entry.waiting[0]._plain and entry.may_batch()):
+                return None
+            job = entry.waiting.popleft()
+        except IndexError:
+            return None
+        if job._plain:
+            return job
+        entry.waiting.appendleft(job)  # another thread came between the look and the pop
+        return None
+
+    def take(self, entry: Entry, most: int) -> list[Context]:
+        """Up to `most` jobs that a runner may run one after another in a slot that it has."""
+        jobs: list[Context] = []
+        while len(jobs) < most and (job := self.take_one(entry)):
+            jobs.append(job)
+        return jobs
+
+    def give_back(self, jobs: list[Context]) -> None:
+        """Returns taken jobs of one entry, which have not run, to the front of its line."""
+        for job in reversed(jobs):
+            if job.cancelled or job._entry.leaving:
+                self.turn_away(job)
+            else:
+                job._entry.waiting.appendleft(job)
+        if jobs:
+            self.begin(jobs[0]._entry)
+
+    def dequeue(self, job: Context) -> bool:
+        """Returns false if the job does not wait for a slot, for example because a thread has just taken it."""
+        try:
+            job._entry.waiting.remove(job)
+        except ValueError:
+            return bool(job._entry.batcher and job._entry.batcher.remove(job))
+        return True
+
+    def release(self, job: Context) -> None:
+        """Gives a task that has not started, or each task of such a batch, back to its queue."""
+        if job.batch:
+            return self.finish(job, None, Failed(Failure(Internal.code, "", delay_ms=1, put_back=True)))
+        del self.jobs[job._ref]
+        self.report(job._ref, "Release")
+        if job._entry.batcher:
+            job._entry.batcher.clear(job)
+        self.vacate(job)
+
+    def turn_away(self, job: Context) -> None:
+        job.cancelled = True
+        self.finish(job, None, Cancelled("the function was stopped"))
+
+    def follow(self, job: Context, work: Coroutine[Any, Any, Any], then: Callable[[Context, Any, BaseException | None], None]) -> None:
+        def done(task: asyncio.Task[Any]) -> None:
+            job._running, error = None, Cancelled("the function was stopped") if task.cancelled() else task.exception()
+            then(job, task.result() if error is None else None, error)
+        job._running = self.link.loop.create_task(work)
+        job._running.add_done_callback(done)
+
+    def run(self, job: Context, payload: bytes | None, error: BaseException | None) -> None:
+        job.payload, entry = payload or b"", job._entry
+        if error is not None or job.cancelled:
+            self.finish(job, None, Cancelled("the function was stopped") if error is None else error)
+        elif entry.retry and not job.batch and self.failures.must_admit(job):
+            self.follow(job, self.failures.admit(job), self.run)
+        elif entry.batcher and not job.batch:
+            entry.batcher.add(job)
+        elif entry.runner:
+            self.link.loop.call_soon(self.hand_over, entry.runner, job)  # after the flush of its Start, and of the reports before it
+        else:
+            self.follow(job, self.packed(job, entry.handler), self.finish)
+
+    def hand_over(self, runner: Runner, job: Context) -> None:
+        if job.cancelled:
+            self.turn_away(job)
+        else:
+            runner.start(job)
+
+    def returned(self, job: Context, out: Any, error: BaseException | None) -> None:
+        """The runner is done with the job. `out` may still be a coroutine to await, or a result to upload."""
+        job._entry.count(job._took if type(out) is bytes or error is not None else 1)
+        if error is not None or (type(out) is bytes and self.blobs.is_small(out)):
+            self.finish(job, (0, out), error)
+        else:
+            job._done = False
+            self.started(job)
+            self.follow(job, self.packed(job, lambda _: out), self.finish)
+
+    async def packed(self, job: Context, handler: Handler) -> tuple[int, bytes]:
+        result = await carry_out(handler(job), job, job._entry.loop)
+        if job.batch and job._entry.batcher:
+            await job._entry.batcher.pack(job, result)
+            return 0, b""
+        return await self.pack(job, b"" if result is None or job._lost else result)
+
+    async def pack(self, job: Context, result: Payload) -> tuple[int, bytes]:
+        """A task's result or item, for a report. While the blob store is full or failing, the upload is repeated."""
+        while True:
+            try:
+                return await self.blobs.pack(result, None)
+            except Error as error:
+                if not job.task or error.name not in ("UNAVAILABLE", "DISK_FULL", "RESOURCE_EXHAUSTED"):
+                    raise
+            await asyncio.sleep(1)
+
+    def finish(self, job: Context, result: tuple[int, bytes] | None, error: BaseException | None) -> None:
+        job._done = True
+        if job.batch and job._entry.batcher:
+            return job._entry.batcher.finish(job, error)
+        if error is not None:
+            if self.failures.must_count(job, error):
+                return self.follow(job, self.failures.count(job), lambda *_: self.finish(job, None, error))
+            self.failures.settle(job, error)
+        if not job._lost:
+            del self.jobs[job._ref]
+        if error is None and not job._lost:
+            kind, data = result or (0, b"")
+            if job.task:
+                report = self.kept[job._ref, COMPLETE, 0] = (*job._ref, len(data), 0, 0, COMPLETE, kind << 1 | LATE_ACK, 0), data
+                if self.link.connection:  # what `report` does, for the commonest case
+                    self.reports.append(report)
+            else:
+                self.answer(job._ref[0], data, kind=kind)
+        self.vacate(job)
+
+    def vacate(self, job: Context) -> None:
+        """Gives back the job's slot and its credit, once."""
+        if job._vacated:
+            return
+        entry, job._vacated = job._entry, True
+        if job._lent or job._waits:
+            self.lending.forget(job)
+        if job.batch and entry.batcher:
+            entry.batcher.in_batches -= len(job.batch)
+            for member in job.batch if job._lost else ():  # its thread was abandoned
+                self.vacate(member)
+        elif job.task:
+            entry.room, entry.freed = entry.room + 1, entry.freed + 1
+        self.link.touch()
+        if job._slot:
+            job._slot, entry.free = False, entry.free + 1
+            self.begin(entry)
+
+    def stop(self, job: Context, lost: bool = False) -> None:
+        if lost:
+            job._lost = True
+            if not job.batch:
+                del self.jobs[job._ref]
+        if not job.cancelled:
+            job.cancelled = True
+            job._news.put(Cancelled("the task or call was cancelled"))
+            if job._running:
+                job._running.cancel()
+            elif not job._slot and not job._lent and self.dequeue(job):
+                return self.turn_away(job)
+        if job._in_batch and job._entry.batcher:
+            job._entry.batcher.stopped(job, job._in_batch)
+        elif job._entry.runner and not job._running:
+            job._entry.runner.stop(job)
+
+    def on_signals(self, m: Table) -> None:
+        for task, attempt, epoch, number, code, _ in m["items"]:
+            job, signal = self.jobs.get((task, attempt, epoch)), _wire.NAMES["Signal"].get(number)
+            if signal in ("Drain", "Stop"):
+                for entry in self.entries.values():
+                    entry.news.put(None)
+            elif job and signal in ("Cancel", "Interrupt", "LeaseLost"):
+                if signal == "LeaseLost" and job._begun and not job.cancelled:
+                    job._overdue = code == Timeout.code
+                    log_failure(job, Failure(code, f"the broker has ended its lease ({error_of(code, '').name})"))
+                self.stop(job, lost=signal == "LeaseLost")
+            elif job and signal in ("Pause", "Resume", "Step"):
+                job._pausing = signal != "Resume"
+                if signal != "Pause":
+                    job._news.put(None)
+
+    def on_callcancel(self, m: Table) -> None:
+        for call in m["calls"]:
+            if job := self.jobs.get((call, 0, 0)):
+                self.stop(job, lost=True)
+
+    def on_callcredit(self, m: Table) -> None:
+        if job := self.jobs.get((m["call"], 0, 0)):
+            job._credit += m["bytes"]
+            job._news.put(None)
