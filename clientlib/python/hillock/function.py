@@ -36,6 +36,9 @@ class Function(Remote[P, R], Generic[P, R, F]):
         self._served = False
         vars(signature)["registered"] = self  # its copies with other options are pickled by its name
 
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        Function.__init__(self, state["_shared"], state["service"], state["_function"], state["_codec"], state["_options"])
+
     if TYPE_CHECKING:
         @property
         def __call__(self) -> F: ...  # type: ignore[override]

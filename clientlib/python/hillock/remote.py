@@ -51,6 +51,10 @@ class Remote(Generic[P, R]):
         self._of_calls = {name: options[name] for name in options.keys() & _options.OF_CALLS}
         self._derivers = derivable(self._of_tasks)
 
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """Loads a pickle of release 0.2.0, which holds the attributes of that release. Later releases pickle a call instead."""
+        Remote.__init__(self, state["_shared"], state["service"], state["_codec"], state["_returns"], state["_options"])
+
     def options(self, **options: Any) -> Remote[P, R]:
         """Returns a copy of the function with other options, such as `f.options(priority=9, delay=timedelta(minutes=5)).submit(x)`.
 
