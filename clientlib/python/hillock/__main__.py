@@ -7,6 +7,7 @@ import os
 import re
 import sys
 
+from ._units import parse_duration, parse_size
 from .client import VERSION
 
 DESCRIPTION = """\
@@ -46,15 +47,15 @@ def _count(text: str) -> int:
 
 
 def _seconds(text: str) -> float:
-    if not (match := re.fullmatch(r"([0-9]{1,9}(?:\.[0-9]+)?)(ms|s|m|h|)", text)):
+    if (milliseconds := parse_duration(text, default_unit="s")) is None:
         raise argparse.ArgumentTypeError(f"expected seconds, or a duration such as 500ms, 2m or 1h, got {text!r}")
-    return float(match[1]) * {"ms": 0.001, "m": 60, "h": 3600}.get(match[2], 1)
+    return float(milliseconds / 1000)
 
 
 def _size(text: str) -> int:
-    if not (match := re.fullmatch(r"([0-9]{1,15}(?:\.[0-9]+)?) ?([KMG])(?:I?B|I)?", text.upper())) or not float(match[1]):
+    if not (size := parse_size(text, default_unit="")):
         raise argparse.ArgumentTypeError(f"expected a size with a unit, such as 500M or 2G, got {text!r}")
-    return max(int(float(match[1]) * {"K": 1 << 10, "M": 1 << 20, "G": 1 << 30}[match[2]]), 1)
+    return max(int(size), 1)
 
 
 def _parser() -> argparse.ArgumentParser:

@@ -12,15 +12,14 @@ from typing import TYPE_CHECKING, Any
 from ._live import params_text
 from ._net._wire import Table
 from ._producer._flow import FAIR, require_flow
-from ._units import Seconds, milliseconds, moment
+from ._units import Seconds, milliseconds, moment, parse_duration
 from .errors import Error, NotFound
 
 if TYPE_CHECKING:
     from ._net._link import Link
     from .remote import Remote
 
-UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "min": 60_000, "s": 1000}
-OTHER_UNITS = {"m": "min", "sec": "s", "second": "s", "minute": "min", "hour": "h", "day": "d"}
+PRINTED_UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "min": 60_000, "s": 1000}
 HISTORY_PAYLOAD = ("failures", "all", "none")
 COUNT_MAX = 2**31 - 1
 
@@ -35,19 +34,19 @@ def _rate(option: str, text: object) -> Table:
     """The fields of the protocol for "100/s", "5/10s" or "off"."""
     if text in ("off", "0", 0):
         return {option: 0}
-    found = re.fullmatch(r"([0-9]{1,10})/([0-9]{0,9})([a-z]+)", text) if isinstance(text, str) else None
-    if not found or not (unit := UNITS_MS.get(OTHER_UNITS.get(found[3], found[3]))):
+    found = re.fullmatch(r"([0-9]{1,10})/(?:([a-z]+)|(.+))", text) if isinstance(text, str) else None
+    if not found or (period := parse_duration(found[3] or f"1{found[2]}")) is None:
         raise ValueError(f'{option} must be a number and a period, such as "100/s", "10/min" or "5/10s", or "off"; got {text!r}')
-    if not 1000 <= (period := int(found[2] or 1) * unit) <= UNITS_MS["d"]:
+    if not 1000 <= period <= 86_400_000:
         raise ValueError(f"the period of {option} must be from 1 second to 1 day, got {text!r}")
-    return {option: _count(option, int(found[1])), f"{option}_period_ms": period}
+    return {option: _count(option, int(found[1])), f"{option}_period_ms": round(period)}
 
 
 def _rate_text(fields: Table, name: str) -> str:
     if fields[name] <= 0:
         return "off"
     period = max(fields[f"{name}_period_ms"], 1000)
-    unit, size = next(((unit, size) for unit, size in UNITS_MS.items() if period % size == 0), ("ms", 1))
+    unit, size = next(((unit, size) for unit, size in PRINTED_UNITS_MS.items() if period % size == 0), ("ms", 1))
     return f"{fields[name]}/{period // size if period != size else ''}{unit}"
 
 

@@ -1,10 +1,12 @@
-"""The values that you may pass for a time or a task, and what they stand for."""
+"""The values that you may pass for a time, a size or a task, and what they stand for."""
 
 from __future__ import annotations
 
 import datetime
+import re
 import time
 from collections.abc import Iterable
+from fractions import Fraction
 from typing import TYPE_CHECKING, Any, Union, cast, overload
 
 if TYPE_CHECKING:
@@ -15,6 +17,38 @@ if TYPE_CHECKING:
 Seconds = Union[float, datetime.timedelta]
 When = Union[float, datetime.timedelta, datetime.datetime]  # seconds from now, or a point in time
 TaskId = Union[int, "Task"]
+
+# The notation of wire/base/units.c. A name of one letter is case-sensitive, because M is not a minute. Units go from large to small.
+DURATION_UNITS = {"w week weeks": 604_800_000, "d day days": 86_400_000, "h hr hrs hour hours": 3_600_000,
+                  "m min mins minute minutes": 60_000, "s sec secs second seconds": 1000, "ms msec millisecond milliseconds": 1}
+SIZE_UNITS = {"T t ti tb tib": 1 << 40, "G g gi gb gib": 1 << 30, "M m mi mb mib": 1 << 20, "K k ki kb kib": 1 << 10, "B byte bytes": 1}
+NUMBER = r"[0-9]+(?:\.[0-9]+)?"
+PART = rf"({NUMBER}) *([A-Za-z]+)"
+
+
+def _parse(text: str, pattern: str, units: dict[str, int], default_unit: str) -> Fraction | None:
+    if re.fullmatch(NUMBER, text):
+        text += default_unit
+    if not re.fullmatch(pattern, text):
+        return None
+    total, remaining = Fraction(), iter(units)  # each part needs a smaller unit than the part before it
+    for number, word in re.findall(PART, text):
+        name = word.lower() if len(word) > 1 else word
+        if not (unit := next((names for names in remaining if name in names.split()), None)):
+            return None
+        total += Fraction(number) * units[unit]
+    return total
+
+
+def parse_duration(text: str, default_unit: str = "") -> Fraction | None:
+    """The milliseconds of "250ms", "1.5h" or "1h 30min", or None if the text is invalid. Only 0 needs no unit."""
+    total = _parse(text, f"{PART}(?: *{PART})*", DURATION_UNITS, "s" if text == "0" else default_unit)
+    return total if total is not None and total < 1 << 64 else None
+
+
+def parse_size(text: str, default_unit: str = "B") -> Fraction | None:
+    """The bytes of "512", "1.5k" or "64 MiB", or None if the text is invalid. All units are powers of 1024."""
+    return _parse(text, PART, SIZE_UNITS, default_unit)
 
 
 @overload
