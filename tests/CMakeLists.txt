@@ -156,7 +156,7 @@ if(NOT HILLOCK_SANITIZE)
 endif()
 
 # hillockd as its operator meets it: arguments, exit codes, signals, the data directory.
-add_test(NAME daemon COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/e2e/daemon.py $<TARGET_FILE:hillockd>)
+add_test(NAME daemon COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/e2e/daemon.py ${PROJECT_BINARY_DIR})
 set_tests_properties(daemon PROPERTIES LABELS e2e)
 
 # The whole broker in the simulated world.

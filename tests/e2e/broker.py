@@ -46,7 +46,7 @@ def contains(text, part):
         raise AssertionError(f"{part!r} is not in:\n{text}")
 
 
-def wait_until(condition, what, wait_s=WAIT_S):
+def wait_until(condition, what, wait_s=WAIT_S, pause_s=0.01):
     """Polls until condition() is true; its value."""
     end = time.monotonic() + wait_s
     while True:
@@ -55,7 +55,7 @@ def wait_until(condition, what, wait_s=WAIT_S):
             return value
         if time.monotonic() > end:
             raise AssertionError(f"never came: {what}")
-        time.sleep(0.01)
+        time.sleep(pause_s)
 
 
 class Process:

@@ -13,6 +13,8 @@ import sys
 import tempfile
 import time
 
+from broker import wait_until
+
 HILLOCK, DAEMON, SOURCE = sys.argv[1], sys.argv[2], pathlib.Path(sys.argv[3])
 WAIT_S = 60
 OK, USAGE, NOT_FOUND, PARTIAL, UNAVAILABLE, REFUSED = range(6)
@@ -47,16 +49,6 @@ def has_keys(thing, keys):
     missing = set(keys.split()) - set(thing)
     if missing:
         raise AssertionError(f"keys {sorted(missing)} are missing in {thing}")
-
-
-def until(condition, what):
-    end = time.monotonic() + WAIT_S
-    while time.monotonic() < end:
-        value = condition()
-        if value:
-            return value
-        time.sleep(0.02)
-    raise AssertionError(f"never: {what}")
 
 
 class Worker:
@@ -315,7 +307,7 @@ def a_paused_queue_hands_nothing_out():
     hillock("queue", "pause", "l.v1.Pause")
     equal(data("queue", "show", "l.v1.Pause")["paused"], True)
     worker = Worker("l.v1.Pause", "--exec", "true", "--count", 1)
-    until(lambda: data("queue", "show", "l.v1.Pause")["workers"] == 1, "the worker is there")
+    wait_until(lambda: data("queue", "show", "l.v1.Pause")["workers"] == 1, "the worker is there")
     equal(data("queue", "show", "l.v1.Pause")["ready"], 1)
     hillock("queue", "resume", "l.v1.Pause")
     equal(worker.wait(), OK)
@@ -377,16 +369,16 @@ def a_child_over_its_limit_is_stopped():
 def cancelling_stops_the_child(scratch):
     worker = Worker("q.v1.Cancel", "--exec", f"touch {scratch}/runs; exec sleep 1000")
     task = data("submit", "q.v1.Cancel")["id"]
-    until((scratch / "runs").exists, "the child runs")
+    wait_until((scratch / "runs").exists, "the child runs")
     equal(data("task", "cancel", task), {"cancelled": 0, "refused": 0, "asked": 1})
-    until(lambda: data("queue", "show", "q.v1.Cancel")["cancelled_total"] == 1, "cancelled")
+    wait_until(lambda: data("queue", "show", "q.v1.Cancel")["cancelled_total"] == 1, "cancelled")
     equal(worker.end(), OK)
 
 
 def the_first_signal_finishes_the_second_gives_back(scratch):
     worker = Worker("r.v1.Stop", "--exec", f"touch {scratch}/one; while [ ! -e {scratch}/go ]; do sleep 0.05; done; echo ok")
     first = data("submit", "r.v1.Stop", "--retention", "1h")["id"]
-    until((scratch / "one").exists, "the child runs")
+    wait_until((scratch / "one").exists, "the child runs")
     worker.process.send_signal(signal.SIGTERM)
     second = data("submit", "r.v1.Stop")["id"]
     (scratch / "go").touch()
@@ -394,7 +386,7 @@ def the_first_signal_finishes_the_second_gives_back(scratch):
     equal(data("task", "wait", first, "--timeout", "10s")["state"], "done")
     equal(data("task", "show", second)["state"], "ready")
     worker = Worker("r.v1.Stop", "--exec", f"touch {scratch}/two; sleep 1000")
-    until((scratch / "two").exists, "the child runs")
+    wait_until((scratch / "two").exists, "the child runs")
     worker.process.send_signal(signal.SIGTERM)
     while "send the signal again to requeue them" not in worker.process.stderr.readline():
         equal(worker.process.poll(), None, "it waits for its child")
@@ -406,7 +398,7 @@ def the_first_signal_finishes_the_second_gives_back(scratch):
 
 def workers_and_statistics_are_listed():
     worker = Worker("s.v1.Ls", "--exec", "true", "--concurrency", 3)
-    until(lambda: [row for row in data("worker", "ls") if "s.v1.Ls" in row["entries"]], "the worker is listed")
+    wait_until(lambda: [row for row in data("worker", "ls") if "s.v1.Ls" in row["entries"]], "the worker is listed")
     row = [row for row in data("worker", "ls") if "s.v1.Ls" in row["entries"]][0]
     has_keys(row, "name address entries credit leased connected_ms")
     equal(row["credit"], 3)
@@ -481,12 +473,12 @@ def start_broker(scratch):
     def ready():
         equal(broker.poll(), None, "the broker ended: " + (scratch / "hillockd.log").read_text())
         return re.search(r"ready: listening on (tcp://\S+)", (scratch / "hillockd.log").read_text())
-    env["HILLOCK_URL"] = until(ready, "the broker is ready").group(1)
+    env["HILLOCK_URL"] = wait_until(ready, "the broker is ready").group(1)
     return broker
 
 
 TESTS = [value for name, value in list(globals().items()) if callable(value) and getattr(value, "__module__", "") == "__main__" and
-         name not in ("hillock", "data", "equal", "contains", "has_keys", "until", "Worker", "can_o_direct", "start_broker")]
+         name not in ("hillock", "data", "equal", "contains", "has_keys", "Worker", "can_o_direct", "start_broker")]
 
 
 def main():

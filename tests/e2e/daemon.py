@@ -1,37 +1,28 @@
 #!/usr/bin/env python3
 """hillockd as its operator meets it: arguments, configuration, exit codes, signals, and the data directory.
 
-Usage: daemon.py HILLOCKD. Every broker listens on port 0 of loopback and is stopped before the test ends."""
+Usage: daemon.py BUILD_DIR [TEST...]. Every broker listens on port 0 of loopback and is stopped before the test ends."""
 
 import fcntl
 import os
 import pathlib
 import pwd
 import re
-import select
 import shutil
 import signal
 import socket
 import subprocess
-import sys
-import tempfile
 import time
 
-DAEMON = sys.argv[1]
-WAIT_S = 60
+from broker import HILLOCKD as DAEMON, WAIT_S, Process, contains, equal, main
+
 OK, USAGE, DATA, STORAGE = 0, 1, 2, 3
 SUPERVISED = dict(os.environ, NOTIFY_SOCKET="/nonexistent/notify")
 UNIT = pathlib.Path(__file__).resolve().parents[2] / "tools/systemd/hillockd.service.in"
-started = []
 
 
 def run(*args, env=None):
     return subprocess.run([DAEMON, *map(str, args)], capture_output=True, text=True, timeout=WAIT_S, stdin=subprocess.DEVNULL, env=env)
-
-
-def equal(got, want, what):
-    if got != want:
-        raise AssertionError(f"{what}: got {got!r}, want {want!r}")
 
 
 def write(scratch, text, name="written.conf"):
@@ -40,43 +31,14 @@ def write(scratch, text, name="written.conf"):
     return scratch / name
 
 
-def contains(text, part):
-    if part not in text:
-        raise AssertionError(f"{part!r} is not in:\n{text}")
+def start(data, *args, env=None):
+    """hillockd with its default settings. Unlike a broker.Broker, it need not become ready."""
+    return Process([DAEMON, "--data", data, "--listen", "tcp://127.0.0.1:0", *args], env=env)
 
 
-class Broker:
-    """One hillockd whose standard error is read line by line."""
-
-    def __init__(self, data, *args, env=None):
-        self.process = subprocess.Popen([DAEMON, "--data", str(data), "--listen", "tcp://127.0.0.1:0", *map(str, args)],
-                                        stderr=subprocess.PIPE, stdin=subprocess.DEVNULL, env=env)
-        started.append(self.process)
-        self.text = ""
-
-    def wait_for(self, pattern):
-        """The match of a pattern in what it says, now or within WAIT_S."""
-        end = time.monotonic() + WAIT_S
-        while True:
-            match = re.search(pattern, self.text)
-            if match:
-                return match
-            ready, _, _ = select.select([self.process.stderr], [], [], max(0, end - time.monotonic()))
-            chunk = os.read(self.process.stderr.fileno(), 65536).decode() if ready else ""
-            if not chunk:
-                raise AssertionError(f"{pattern!r} never came; it said:\n{self.text}")
-            self.text += chunk
-
-    def port(self):
-        return int(self.wait_for(r"ready: listening on tcp://127\.0\.0\.1:(\d+)\n").group(1))
-
-    def stop(self, number=signal.SIGTERM):
-        self.process.send_signal(number)
-        return self.end()
-
-    def end(self):
-        self.text += self.process.stderr.read().decode()
-        return self.process.wait(WAIT_S)
+def ready(broker):
+    """Waits until it listens, and returns its port."""
+    return int(broker.wait_for(r"ready: listening on tcp://127\.0\.0\.1:(\d+)\n").group(1))
 
 
 def help_and_version_say_themselves(_):
@@ -181,8 +143,8 @@ def check_config_looks_at_what_the_settings_name(scratch):
 
 def a_reload_says_what_the_next_start_would_make_of_the_settings(scratch):
     path = write(scratch, "log_level = warn\n")
-    broker = Broker(scratch / "data", "--config", path)
-    broker.port()
+    broker = start(scratch / "data", "--config", path)
+    ready(broker)
     steps = (
         ("log_level = info\nconns_max = 100\n", "info main settings settings applied: 1; these need a restart: conns_max"),
         ("hartbeat = 1s\n", f"error main settings the next start will refuse the settings: {path}:1: no such option 'hartbeat'"),
@@ -193,74 +155,74 @@ def a_reload_says_what_the_next_start_would_make_of_the_settings(scratch):
         path.with_suffix(".new").rename(path)  # as an editor does
         broker.process.send_signal(signal.SIGHUP)
         broker.wait_for(re.escape(text))
-    equal(broker.stop(), OK, "exit code")
+    equal(broker.end(signal.SIGTERM), OK, "exit code")
 
 
 def it_starts_serves_and_stops_on_sigterm_with_0(scratch):
-    broker = Broker(scratch / "data")
-    with socket.create_connection(("127.0.0.1", broker.port()), WAIT_S):
+    broker = start(scratch / "data")
+    with socket.create_connection(("127.0.0.1", ready(broker)), WAIT_S):
         pass
     equal((scratch / "data").stat().st_mode & 0o777, 0o700, "mode of the data directory")
-    equal(broker.stop(), OK, "exit code")
-    again = Broker(scratch / "data")
-    again.port()
-    equal(again.stop(signal.SIGINT), OK, "exit code of SIGINT after a restart")
+    equal(broker.end(signal.SIGTERM), OK, "exit code")
+    again = start(scratch / "data")
+    ready(again)
+    equal(again.end(signal.SIGINT), OK, "exit code of SIGINT after a restart")
 
 
 def a_unix_socket_is_served_and_named(scratch):
     path = scratch / "h.sock"
-    broker = Broker(scratch / "data", "--listen", f"unix://{path}")
+    broker = start(scratch / "data", "--listen", f"unix://{path}")
     broker.wait_for(re.escape(f"ready: listening on unix://{path}\n"))
     with socket.socket(socket.AF_UNIX) as client:
         client.connect(str(path))
-    equal(broker.stop(), OK, "exit code")
+    equal(broker.end(signal.SIGTERM), OK, "exit code")
 
 
 def a_stop_does_not_wait_for_a_silent_connection(scratch):
-    broker = Broker(scratch / "data")
-    with socket.create_connection(("127.0.0.1", broker.port()), WAIT_S):
-        equal(broker.stop(), OK, "exit code")
+    broker = start(scratch / "data")
+    with socket.create_connection(("127.0.0.1", ready(broker)), WAIT_S):
+        equal(broker.end(signal.SIGTERM), OK, "exit code")
 
 
 def a_second_signal_ends_it_at_once_and_loses_nothing(scratch):
-    broker = Broker(scratch / "data")
-    with socket.create_connection(("127.0.0.1", broker.port()), WAIT_S):  # its end is waited for
+    broker = start(scratch / "data")
+    with socket.create_connection(("127.0.0.1", ready(broker)), WAIT_S):  # its end is waited for
         broker.process.send_signal(signal.SIGTERM)
         broker.wait_for("main stopping")
-        equal(broker.stop(signal.SIGINT), -signal.SIGINT, "ended by the second one")
-    again = Broker(scratch / "data")
-    again.port()
-    equal(again.stop(), OK, "the next life")
+        equal(broker.end(signal.SIGINT), -signal.SIGINT, "ended by the second one")
+    again = start(scratch / "data")
+    ready(again)
+    equal(again.end(signal.SIGTERM), OK, "the next life")
 
 
 def sighup_changes_nothing_and_is_noted(scratch):
-    broker = Broker(scratch / "data")
-    broker.port()
+    broker = start(scratch / "data")
+    ready(broker)
     broker.process.send_signal(signal.SIGHUP)
     broker.wait_for(r'info tls reloaded text="no certificate is configured')
-    equal(broker.stop(), OK, "exit code")
+    equal(broker.end(signal.SIGTERM), OK, "exit code")
 
 
 def a_directory_in_use_is_refused_with_2(scratch):
-    broker = Broker(scratch / "data")
-    broker.port()
+    broker = start(scratch / "data")
+    ready(broker)
     second = run("--data", scratch / "data", "--listen", "tcp://127.0.0.1:0")
     equal(second.returncode, DATA, "second broker")
     contains(second.stderr, "LOCKED")
     equal(run("fsck", scratch / "data").returncode, DATA, "fsck of a directory in use")
-    equal(broker.stop(), OK, "the first one is unharmed")
+    equal(broker.end(signal.SIGTERM), OK, "the first one is unharmed")
 
 
 def a_directory_that_becomes_free_meanwhile_is_taken(scratch):
-    broker = Broker(scratch / "data")
-    broker.port()
-    equal(broker.stop(), OK, "exit code")
+    broker = start(scratch / "data")
+    ready(broker)
+    equal(broker.end(signal.SIGTERM), OK, "exit code")
     with open(scratch / "data/lock", "rb") as lock:  # as a predecessor that is still stopping
         fcntl.flock(lock, fcntl.LOCK_EX)
-        broker = Broker(scratch / "data")
+        broker = start(scratch / "data")
         broker.wait_for("warn main waiting text=\"another process is using this data directory\"")
-    broker.port()
-    equal(broker.stop(), OK, "exit code")
+    ready(broker)
+    equal(broker.end(signal.SIGTERM), OK, "exit code")
 
 
 def what_can_pass_ends_in_a_status_that_the_unit_retries(scratch):
@@ -268,8 +230,8 @@ def what_can_pass_ends_in_a_status_that_the_unit_retries(scratch):
     given_up = set(map(int, re.search(r"(?m)^RestartPreventExitStatus=(.*)$", unit).group(1).split()))
     equal(given_up, {USAGE, DATA}, "what the unit gives up at")
     contains(unit, "\nStartLimitIntervalSec=0\n")
-    broker = Broker(scratch / "data")
-    port = broker.port()
+    broker = start(scratch / "data")
+    port = ready(broker)
     listen = f"tcp://127.0.0.1:{port}"
     equal(run("--data", scratch / "data", "--listen", "tcp://127.0.0.1:0", env=SUPERVISED).returncode, STORAGE, "directory in use")
     equal(run("--data", scratch / "other", "--listen", listen, env=SUPERVISED).returncode, STORAGE, "address in use")
@@ -277,7 +239,7 @@ def what_can_pass_ends_in_a_status_that_the_unit_retries(scratch):
               env=SUPERVISED).returncode, STORAGE, "an address that is not there yet")
     equal(run("--data", scratch / "other", "--listen", "unix:///nonexistent/socket", env=SUPERVISED).returncode, USAGE, "a path of nowhere")
     equal(run("--data", scratch / "no/such", env=SUPERVISED).returncode, DATA, "no directory can be made there")
-    equal(broker.stop(), OK, "the first one is unharmed")
+    equal(broker.end(signal.SIGTERM), OK, "the first one is unharmed")
 
 
 def a_full_disk_ends_the_first_start_with_3_and_no_later_one(scratch):
@@ -290,9 +252,9 @@ def a_full_disk_ends_the_first_start_with_3_and_no_later_one(scratch):
     try:
         for was in ("nothing", "a store"):
             if was == "a store":
-                broker = Broker(mounted / "data", "--config", small)
-                broker.port()
-                equal(broker.stop(signal.SIGKILL), -signal.SIGKILL, "killed")
+                broker = start(mounted / "data", "--config", small)
+                ready(broker)
+                equal(broker.end(signal.SIGKILL), -signal.SIGKILL, "killed")
             with open(mounted / "stranger", "wb", buffering=0) as stranger:
                 try:
                     while stranger.write(bytes(65536)):
@@ -303,13 +265,13 @@ def a_full_disk_ends_the_first_start_with_3_and_no_later_one(scratch):
                 done = run("--data", mounted / "data", "--listen", "tcp://127.0.0.1:0", "--config", small)
                 equal(done.returncode, STORAGE, f"start on a full disk: {done.stderr}")
             else:  # its reserve has the room that a start takes
-                broker = Broker(mounted / "data", "--config", small)
-                broker.port()
-                equal(broker.stop(), OK, "on a full disk, with a store on it")
+                broker = start(mounted / "data", "--config", small)
+                ready(broker)
+                equal(broker.end(signal.SIGTERM), OK, "on a full disk, with a store on it")
             (mounted / "stranger").unlink()
-        broker = Broker(mounted / "data", "--config", small)
-        broker.port()
-        equal(broker.stop(), OK, "with room again")
+        broker = start(mounted / "data", "--config", small)
+        ready(broker)
+        equal(broker.end(signal.SIGTERM), OK, "with room again")
     finally:
         subprocess.run(["umount", mounted], check=True)
 
@@ -325,9 +287,9 @@ def a_directory_with_other_files_is_refused_with_2(scratch):
 
 def a_damaged_identity_is_refused_with_2_and_never_made_anew(scratch):
     data = scratch / "data"
-    broker = Broker(data)
-    broker.port()
-    equal(broker.stop(), OK, "exit code")
+    broker = start(data)
+    ready(broker)
+    equal(broker.end(signal.SIGTERM), OK, "exit code")
     identity = data / "identity"
     if not identity.exists():
         raise AssertionError(f"no identity file among {sorted(os.listdir(data))}")
@@ -337,9 +299,9 @@ def a_damaged_identity_is_refused_with_2_and_never_made_anew(scratch):
     identity.unlink()
     equal(run("--data", data, "--listen", "tcp://127.0.0.1:0").returncode, DATA, "missing identity beside a log")
     identity.write_bytes(before)
-    back = Broker(data)
-    back.port()
-    equal(back.stop(), OK, "with its identity back")
+    back = start(data)
+    ready(back)
+    equal(back.end(signal.SIGTERM), OK, "with its identity back")
 
 
 def an_address_that_a_killed_broker_still_has_is_waited_for(scratch):
@@ -347,26 +309,26 @@ def an_address_that_a_killed_broker_still_has_is_waited_for(scratch):
     for family, address in (socket.AF_INET, ("127.0.0.1", 0)), (socket.AF_UNIX, str(scratch / "socket")):
         with socket.create_server(address, family=family) as left:
             url = f"unix://{address}" if family == socket.AF_UNIX else f"tcp://127.0.0.1:{left.getsockname()[1]}"
-            broker = Broker(scratch / "data", "--listen", url)
+            broker = start(scratch / "data", "--listen", url)
             broker.wait_for("leading in term")
             time.sleep(0.1)
         broker.wait_for(re.escape(f"ready: listening on {url}\n"))
-        equal(broker.stop(), OK, "exit code")
+        equal(broker.end(signal.SIGTERM), OK, "exit code")
 
 
 def an_address_in_use_exits_1(scratch):
-    broker = Broker(scratch / "a")
-    port = broker.port()
+    broker = start(scratch / "a")
+    port = ready(broker)
     second = run("--data", scratch / "b", "--listen", f"tcp://127.0.0.1:{port}")
     equal(second.returncode, USAGE, "address in use")
     contains(second.stderr, str(port))
-    equal(broker.stop(), OK, "exit code")
+    equal(broker.end(signal.SIGTERM), OK, "exit code")
 
 
 def fsck_and_dump_read_a_directory_at_rest(scratch):
-    broker = Broker(scratch / "data")
-    broker.port()
-    equal(broker.stop(), OK, "exit code")
+    broker = start(scratch / "data")
+    ready(broker)
+    equal(broker.end(signal.SIGTERM), OK, "exit code")
     checked = run("fsck", scratch / "data")
     equal(checked.returncode, OK, "fsck")
     contains(checked.stdout, "ok")
@@ -374,12 +336,12 @@ def fsck_and_dump_read_a_directory_at_rest(scratch):
 
 
 def a_broker_killed_with_9_starts_again(scratch):
-    broker = Broker(scratch / "data")
-    broker.port()
-    equal(broker.stop(signal.SIGKILL), -signal.SIGKILL, "exit code")
-    again = Broker(scratch / "data")
-    again.port()
-    equal(again.stop(), OK, "exit code")
+    broker = start(scratch / "data")
+    ready(broker)
+    equal(broker.end(signal.SIGKILL), -signal.SIGKILL, "exit code")
+    again = start(scratch / "data")
+    ready(again)
+    equal(again.end(signal.SIGTERM), OK, "exit code")
 
 
 def status_of(broker):
@@ -388,18 +350,18 @@ def status_of(broker):
 
 
 def once_ready_it_can_gain_no_rights_and_says_where_that_is_switched_off(scratch):
-    broker = Broker(scratch / "data", "--listen", f"unix://{scratch}/sock")
-    broker.port()
+    broker = start(scratch / "data", "--listen", f"unix://{scratch}/sock")
+    ready(broker)
     equal(status_of(broker)["NoNewPrivs"], ["1"], "no new privileges")
-    equal(broker.stop(), OK, "exit code")
+    equal(broker.end(signal.SIGTERM), OK, "exit code")
     equal((scratch / "sock").exists(), False, "the socket, which is not in the data directory, is removed all the same")
     path = scratch / "open.conf"
     path.write_text("sandbox = false\ncore_dumps = true\n")
-    broker = Broker(scratch / "data", "--config", path)
+    broker = start(scratch / "data", "--config", path)
     broker.wait_for("no_sandbox text=\"disabled in the configuration")
-    broker.port()
+    ready(broker)
     equal(status_of(broker)["NoNewPrivs"], ["0"], "not given up")
-    equal(broker.stop(), OK, "exit code")
+    equal(broker.end(signal.SIGTERM), OK, "exit code")
 
 
 def started_as_root_it_becomes_the_user_of_its_configuration(scratch):
@@ -413,20 +375,20 @@ def started_as_root_it_becomes_the_user_of_its_configuration(scratch):
     scratch.chmod(0o711)
     path.write_text("user = nobody\n")
     nobody = str(pwd.getpwnam("nobody").pw_uid)
-    broker = Broker(scratch / "data", "--config", path)
-    broker.port()
+    broker = start(scratch / "data", "--config", path)
+    ready(broker)
     status = status_of(broker)
     equal(status["Uid"], [nobody] * 4, "user")
     equal(status["CapEff"], ["0" * 16], "capabilities")
     equal((scratch / "data").stat().st_uid, int(nobody), "whose the data directory is")
-    equal(broker.stop(), OK, "exit code")
+    equal(broker.end(signal.SIGTERM), OK, "exit code")
 
 
 def where_blobs_are_is_said_and_what_cannot_be_is_refused(scratch):
-    broker = Broker(scratch / "data")
+    broker = start(scratch / "data")
     broker.wait_for(r"info blobs ready backend=local")
     equal((scratch / "data/blobs").is_dir(), True, "the directory of blobs")
-    equal(broker.stop(), OK, "exit code")
+    equal(broker.end(signal.SIGTERM), OK, "exit code")
     path, keys = scratch / "c.conf", scratch / "credentials"
     settings = f'blob_backend = s3\nblob_s3_bucket = bucket\nblob_s3_endpoint = "http://127.0.0.1:9"\nblob_s3_credentials = "{keys}"\n'
     for lines, text in (
@@ -444,14 +406,14 @@ def where_blobs_are_is_said_and_what_cannot_be_is_refused(scratch):
         contains(done.stderr, text)
     keys.write_text("aws_access_key_id=AK\naws_secret_access_key=never seen\n".replace(" ", "_"))
     path.write_text(settings)
-    broker = Broker(scratch / "data", "--config", path)
+    broker = start(scratch / "data", "--config", path)
     broker.wait_for(r"info blobs ready backend=s3")
-    equal(broker.stop(), OK, "exit code")
+    equal(broker.end(signal.SIGTERM), OK, "exit code")
     equal("never_seen" in broker.text, False, "the secret is in what it says")
     path.write_text("blob_backend = none\n")
-    broker = Broker(scratch / "data", "--config", path)
+    broker = start(scratch / "data", "--config", path)
     broker.wait_for(r"info blobs ready backend=none")
-    equal(broker.stop(), OK, "exit code")
+    equal(broker.end(signal.SIGTERM), OK, "exit code")
 
 
 def systemd_is_told_when_it_is_ready(scratch):
@@ -459,28 +421,11 @@ def systemd_is_told_when_it_is_ready(scratch):
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notify:
         notify.bind(str(path))
         notify.settimeout(WAIT_S)
-        broker = Broker(scratch / "data", env=dict(os.environ, NOTIFY_SOCKET=str(path)))
+        broker = start(scratch / "data", env=dict(os.environ, NOTIFY_SOCKET=str(path)))
         equal(notify.recv(100), b"READY=1", "first state")
-        equal(broker.stop(), OK, "exit code")
+        equal(broker.end(signal.SIGTERM), OK, "exit code")
         equal(notify.recv(100), b"STOPPING=1", "last state")
 
 
-TESTS = [value for value in list(globals().values()) if callable(value) and getattr(value, "__module__", "") == "__main__"
-         and value not in (run, equal, write, certificate, revocation_list, contains, status_of, Broker)]
-failures = 0
-for test in TESTS:
-    with tempfile.TemporaryDirectory(prefix="hillock_daemon_") as directory:
-        try:
-            test(pathlib.Path(directory))
-            print(f"ok      {test.__name__}")
-        except (AssertionError, OSError, subprocess.SubprocessError) as error:
-            failures += 1
-            print(f"FAILED  {test.__name__}: {error}")
-        finally:
-            for process in started:
-                if process.poll() is None:
-                    process.kill()
-                process.wait()
-            started.clear()
-print(f"{len(TESTS) - failures} passed, {failures} failed")
-sys.exit(1 if failures else 0)
+main([value for value in list(globals().values()) if callable(value) and getattr(value, "__module__", "") == "__main__"
+      and value not in (run, write, start, ready, certificate, revocation_list, status_of)])

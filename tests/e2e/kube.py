@@ -2,23 +2,24 @@
 
 import base64
 import contextlib
+import functools
 import json
 import os
 import pathlib
 import secrets
 import shlex
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
-from broker import Skip, equal
+from broker import Skip, equal, wait_until
 
 CHART = pathlib.Path(__file__).resolve().parents[2] / "tools/helm/hillock"
 IMAGE = os.environ.get("HILLOCK_KUBE_IMAGE", "")
 PREFIX = shlex.split(os.environ.get("HILLOCK_KUBE_PREFIX", ""))
 WAIT_S = 300
 BROKERS = "app.kubernetes.io/component=broker"
+eventually = functools.partial(wait_until, wait_s=WAIT_S, pause_s=1)  # at a pace that an API server tolerates
 
 
 def call(*args: object, given: bytes = b"") -> subprocess.CompletedProcess[bytes]:
@@ -31,16 +32,6 @@ def run(*args: object, given: bytes = b"", status: int = 0) -> str:
     said = (done.stdout + done.stderr).decode(errors="replace")
     equal(done.returncode, status, f"the exit code of {shlex.join(map(str, args))}, which said:\n{said}")
     return said if status else done.stdout.decode()
-
-
-def eventually(condition: Callable[[], Any], what: str) -> Any:
-    """Like wait_until, at a pace that an API server tolerates."""
-    end = time.monotonic() + WAIT_S
-    while not (value := condition()):
-        if time.monotonic() > end:
-            raise AssertionError(f"never came: {what}")
-        time.sleep(1)
-    return value
 
 
 def is_ready(pod: Any) -> bool:

@@ -3,7 +3,7 @@
 
 Example: tests/e2e/run.py scenarios_cluster build/release a_schedule_fires_once_whoever_leads
 
-The programs import each other by their plain names, so this puts all of their folders on the module path."""
+The programs import each other by their plain names, so this puts all of their folders and tests/workers on the module path."""
 
 import pathlib
 import runpy
@@ -18,6 +18,6 @@ name = pathlib.Path(sys.argv[1]).stem
 program = next((path for folder in FOLDERS if (path := folder / f"{name}.py").exists()), None)
 if program is None:
     sys.exit(f"run.py: there is no {name}.py in {HERE} or its folders")
-sys.path[:1] = map(str, FOLDERS)
+sys.path[:1] = map(str, [*FOLDERS, HERE.parent / "workers"])
 del sys.argv[0]
 runpy.run_path(str(program), run_name="__main__")

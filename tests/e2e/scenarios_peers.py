@@ -8,6 +8,7 @@ import signal
 import threading
 
 from broker import BUILD, Broker, Process, at_the_same_time, equal, main, wait_until
+from scenarios_life import reconnect
 from wire import CODES, Closed, Connection
 
 SCHEMAS = BUILD / "tests" / "schemas"
@@ -17,20 +18,6 @@ def restarted(broker, scratch):
     """The broker is killed and is there again at the same port."""
     broker.end(signal.SIGKILL)
     return Broker(scratch / "data", port=broker.port)
-
-
-def resumed(port, session, **hello):
-    """The same session on a new connection, once the broker has noticed the end of the old one."""
-    def attempt():
-        connection = Connection(port, session=session, hello=False)
-        connection.send("HELLO", versions=[1], session=session, resume=True, **hello)
-        answer = connection.expect("WELCOME", "ERROR")
-        if answer.kind == "WELCOME":
-            connection.welcome = answer
-            return connection
-        connection.close()
-        return None
-    return wait_until(attempt, "a resumed session")
 
 
 def rekuest_01_call_by_signature_from_another_app(scratch):
@@ -68,7 +55,7 @@ def rekuest_06_a_blip_keeps_the_work_and_a_restart_gives_it_back_at_once(scratch
         worker.report("Start", ref)
         worker.round_trip()
         worker.close()
-        worker = resumed(broker.port, worker.session, client="press", identity="press 4")
+        worker = reconnect(broker.port, worker.session, client="press", identity="press 4")
         equal(worker.welcome["resumed"], True, "the blip")
         worker.send("SERVE", entries=[{"id": 1, "service": "print.v1.Page", "credit": 0}], held=[ref])
         equal(worker.settle("Complete", ref, b"ok"), ("OK", "Done"), "what it went on with")

@@ -13,26 +13,22 @@ import ssl
 import subprocess
 import threading
 
-from broker import BUILD, HILLOCK, HILLOCKD, FAST, Process, WAIT_S, contains, equal, main, wait_until
+from broker import BUILD, HILLOCK, HILLOCKD, Broker as PlainBroker, Process, WAIT_S, contains, equal, main, wait_until
 
 CERTS = (BUILD / "tests" / "certs").resolve()
 CA = CERTS / "ca.pem"
 TOOLS = pathlib.Path(__file__).resolve().parents[2] / "tools"
 
 
-class Broker(Process):
+class Broker(PlainBroker):
     """hillockd with a TLS listener and a plain one, its certificate a copy that a test may change."""
 
     def __init__(self, scratch, cert="server", **settings):
         self.cert, self.key = scratch / "node.pem", scratch / "node.key"
         self.use(cert)
-        config = scratch / "tls.conf"
-        values = {**FAST, "tls_cert": f'"{self.cert}"', "tls_key": f'"{self.key}"', "listen": '{"tls://127.0.0.1:0", "tcp://127.0.0.1:0"}',
-                  **settings}
-        config.write_text("".join(f"{key} = {value}\n" for key, value in values.items()))
-        super().__init__([HILLOCKD, "--data", scratch / "data", "--config", config])
-        self.port = int(self.wait_for(r"ready: listening on tls://127\.0\.0\.1:(\d+)\n").group(1))
-        self.plain = int(self.wait_for(r"ready: listening on tcp://127\.0\.0\.1:(\d+)\n").group(1))
+        super().__init__(scratch / "data", flags=["--listen", "tls://127.0.0.1:0"],
+                         **{"tls_cert": f'"{self.cert}"', "tls_key": f'"{self.key}"', **settings})
+        self.plain, self.port = self.port, int(self.wait_for(r"ready: listening on tls://127\.0\.0\.1:(\d+)\n").group(1))
 
     def use(self, cert):
         shutil.copy(CERTS / f"{cert}.pem", self.cert)

@@ -11,7 +11,7 @@ from typing import Any
 from broker import Process, equal
 from columns import Column
 from package import hillock
-from row import Proxy, Row, wait_for
+from row import ProxyProcess, Row, wait_for
 
 STATES = {number: name.lower() for name, number in hillock._net._wire.ENUMS["TaskState"].items()}
 FINAL = ("done", "failed", "dead", "cancelled", "expired", "lost")
@@ -77,8 +77,8 @@ class Cell:
 
     # ---- steps
 
-    def use_proxy(self) -> Proxy:
-        proxy = Proxy(self.url)
+    def use_proxy(self) -> ProxyProcess:
+        proxy = ProxyProcess(self.url)
         self.url = proxy.url
         return proxy
 

@@ -1,7 +1,7 @@
-"""Carries TCP connections to a broker, and breaks those that exist on request. New connections always work.
+"""Carries TCP connections to a broker, and breaks them on request. Tests import Proxy, or run it as a program.
 
-Usage: proxy.py HOST PORT. SIGUSR1 cuts the connections. SIGUSR2 drops all their bytes from then on, and tells neither side when the other
-one closes. It is a process of its own because heartbeats must not wait for the interpreter lock of a busy test."""
+Usage: proxy.py HOST PORT. SIGUSR1 calls `cut`, and SIGUSR2 calls `silence`. The worker table needs the program, because heartbeats must
+not wait for the interpreter lock of a busy test."""
 
 import contextlib
 import itertools
@@ -10,42 +10,76 @@ import socket
 import sys
 import threading
 
-sockets: list[socket.socket] = []
-muted: set[socket.socket] = set()
 
+class Proxy:
+    """Listens on `host`, and forwards to `port` there. A test may change these attributes at any time:
 
-def carry(source: socket.socket, sink: socket.socket) -> None:
-    with contextlib.suppress(OSError):
-        while data := source.recv(65536):
-            if source not in muted:
-                sink.sendall(data)
-    if source not in muted:
+    to: the address to which new connections go.
+    down: refuse new connections.
+    mute: once a client has sent these bytes, the answers on its connection are dropped.
+    cut_after: cut each connection after this many bytes in one direction."""
+
+    def __init__(self, port: int, host: str = "127.0.0.1", mute: bytes = b"", cut_after: int = sys.maxsize) -> None:
+        self.to, self.down, self.mute, self.cut_after = (host, port), False, mute, cut_after
+        self.connections = self.refused = 0
+        self.sockets: list[socket.socket] = []
+        self.silent: set[socket.socket] = set()
+        self.listener = socket.create_server((host, 0))
+        self.url = "tcp://%s:%d" % self.listener.getsockname()
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self) -> None:
+        while True:
+            client, muted = self.listener.accept()[0], threading.Event()
+            try:
+                if self.down:
+                    raise ConnectionRefusedError
+                broker = socket.create_connection(self.to)
+            except OSError:
+                self.refused += 1
+                client.close()
+                continue
+            self.connections += 1
+            self.sockets += [client, broker]
+            for source, sink in (client, broker), (broker, client):
+                source.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                threading.Thread(target=self.carry, args=(source, sink, muted, sink is broker), daemon=True).start()
+
+    def carry(self, source: socket.socket, sink: socket.socket, muted: threading.Event, to_broker: bool) -> None:
+        left = self.cut_after
         with contextlib.suppress(OSError):
-            sink.shutdown(socket.SHUT_RDWR)
+            while left > 0 and (data := source.recv(min(left, 65536))):
+                left -= len(data)
+                if to_broker and self.mute and self.mute in data:
+                    muted.set()
+                if source not in self.silent and (to_broker or not muted.is_set()):
+                    sink.sendall(data)
+        if source not in self.silent:
+            self.cut(source, sink)
 
+    def cut(self, *ends: socket.socket) -> None:
+        """Ends the connections that exist, or only the given sockets."""
+        for end in ends or list(self.sockets):
+            with contextlib.suppress(OSError):
+                end.shutdown(socket.SHUT_RDWR)
 
-def accept(listener: socket.socket) -> None:
-    while True:
-        ends = listener.accept()[0], socket.create_connection((sys.argv[1], int(sys.argv[2])))
-        sockets.extend(ends)
-        for way in (ends, ends[::-1]):
-            threading.Thread(target=carry, args=way, daemon=True).start()
+    def silence(self) -> None:
+        """Drops all bytes of the connections that exist, and tells neither side when the other one closes."""
+        self.silent.update(self.sockets)
+
+    def restore(self) -> None:
+        self.down, self.mute = False, b""
 
 
 def main() -> None:
-    requests = {signal.SIGUSR1, signal.SIGUSR2}
-    signal.pthread_sigmask(signal.SIG_BLOCK, requests)
-    listener = socket.create_server(("127.0.0.1", 0))
-    threading.Thread(target=accept, args=(listener,), daemon=True).start()
-    print(f"port {listener.getsockname()[1]}.", file=sys.stderr, flush=True)
+    actions = {signal.SIGUSR1: Proxy.cut, signal.SIGUSR2: Proxy.silence}
+    signal.pthread_sigmask(signal.SIG_BLOCK, actions)
+    proxy = Proxy(int(sys.argv[2]), sys.argv[1])
+    print(f"listening on {proxy.url}", file=sys.stderr, flush=True)
     for count in itertools.count(1):
-        if signal.sigwait(requests) == signal.SIGUSR2:
-            muted.update(sockets)
-        else:
-            for end in list(sockets):
-                with contextlib.suppress(OSError):
-                    end.shutdown(socket.SHUT_RDWR)
+        actions[signal.sigwait(actions)](proxy)
         print(f"done {count}.", file=sys.stderr, flush=True)
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -1,29 +1,19 @@
 """One row of the worker table: a broker or cluster that the row's cells share, each from a thread of its own."""
 
+import functools
 import pathlib
 import signal
 import sys
 import threading
-import time
 from collections.abc import Callable
 from typing import Any
 
-from broker import FAST, WAIT_S, Process
+from broker import FAST, Process, wait_until
 from cluster import Cluster
 from package import hillock
 
 ACCESS_TOKEN_S = 10  # the shortest lifetime that the broker can be set to
-
-
-def wait_for(condition: Callable[[], Any], what: str) -> Any:
-    """Like broker.wait_until, but it polls slowly enough for a hundred cells to wait at once."""
-    begun = time.monotonic()
-    while not (value := condition()):
-        waited = time.monotonic() - begun
-        if waited > WAIT_S:
-            raise AssertionError(f"timed out waiting until {what}")
-        time.sleep(min(0.1 + waited / 4, 0.5))
-    return value
+wait_for = functools.partial(wait_until, pause_s=0.25)  # slowly enough for a hundred cells to wait at once
 
 
 class Row:
@@ -93,12 +83,12 @@ class Row:
         wait_for(logged, "the leases are in the log")
 
 
-class Proxy(Process):
+class ProxyProcess(Process):
     """Runs proxy.py in front of a broker."""
 
     def __init__(self, url: str) -> None:
         super().__init__([sys.executable, "-IS", pathlib.Path(__file__).with_name("proxy.py"), *url.removeprefix("tcp://").split(":")])
-        self.url, self.requests = "tcp://127.0.0.1:" + self.wait_for(r"port (\d+)\.")[1], 0
+        self.url, self.requests = self.wait_for(r"listening on (\S+)\n")[1], 0
 
     def request(self, number: int) -> None:
         self.requests += 1
@@ -108,5 +98,5 @@ class Proxy(Process):
     def cut(self) -> None:
         self.request(signal.SIGUSR1)
 
-    def mute(self) -> None:
+    def silence(self) -> None:
         self.request(signal.SIGUSR2)

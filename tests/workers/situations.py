@@ -92,7 +92,7 @@ def silent_connection(cell: Cell) -> None:
     proxy = cell.use_proxy()
     cell.start_jobs()
     before = cell.connections()
-    proxy.mute()
+    proxy.silence()
     cell.outlast_grace()
     cell.wait_for_connections(other_than=before)
     cell.finish_jobs()

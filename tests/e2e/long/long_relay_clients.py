@@ -8,12 +8,12 @@ import pathlib
 import signal
 import socket
 import subprocess
-import threading
 
 from broker import BUILD, HILLOCK, Broker, Skip, contains, equal, main, wait_until
 from cluster import Cluster
 from gateway import Gateway
 from package import hillock
+from proxy import Proxy
 from rules import code
 from scenarios_relay import STEADY, client, port, stat
 from wire import Closed
@@ -93,41 +93,10 @@ def thousands_of_relayed_workers_return_after_each_change_of_leader(scratch: pat
         all_are_registered()
 
 
-class Forwarder(threading.Thread):
-    """A port that leads to `to`, which a test may change."""
-
-    def __init__(self, host: str, to: tuple[str, int]):
-        super().__init__(daemon=True)
-        self.listener, self.to = socket.create_server((host, 0)), to
-        self.url = "tcp://%s:%d" % self.listener.getsockname()
-        self.start()
-
-    def run(self) -> None:
-        while True:
-            near = self.listener.accept()[0]
-            try:
-                far = socket.create_connection(self.to)
-            except OSError:
-                near.close()
-                continue
-            for ends in ((near, far), (far, near)):
-                threading.Thread(target=self.copy, args=ends, daemon=True).start()
-
-    @staticmethod
-    def copy(source: socket.socket, sink: socket.socket) -> None:
-        with source:
-            try:
-                while data := source.recv(65536):
-                    sink.sendall(data)
-                sink.shutdown(socket.SHUT_WR)
-            except OSError:
-                pass
-
-
 def a_client_moves_to_the_leader_only_where_that_address_leads_to_it(scratch: pathlib.Path) -> None:
     other = Broker(scratch / "other")
     cluster = Cluster(scratch, **STEADY)
-    fronts = {name: Forwarder(cluster.hosts[name], (cluster.hosts[name], port(cluster, name))) for name in cluster.names}
+    fronts = {name: Proxy(port(cluster, name), cluster.hosts[name]) for name in cluster.names}
     for name, front in fronts.items():
         cluster.start(name, cluster_advertise=f'"{front.url}"')
     leader = cluster.whole()

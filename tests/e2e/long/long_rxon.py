@@ -8,8 +8,8 @@ import struct
 
 from broker import equal, main
 from gateway import Gateway
+from proxy import Proxy
 from rxon_workers import Site, Worker
-from scenarios_outcomes import Proxy
 
 
 def a_repeat_is_not_called_ignored_while_the_broker_is_silent(scratch: pathlib.Path) -> None:

@@ -1,6 +1,7 @@
 """What the tests of hillock.celery share. Importing it restarts the test program in an interpreter that has Celery."""
 
 import contextlib
+import functools
 import importlib
 import importlib.util
 import json
@@ -18,10 +19,7 @@ if not importlib.util.find_spec("celery"):
 WAIT_S = 60
 celery, kombu, tasks = map(importlib.import_module, ("celery", "kombu", "celery_app"))
 hillock = importlib.import_module("hillock")
-
-
-def eventually(condition, what):
-    return wait_until(condition, what, WAIT_S)
+eventually = functools.partial(wait_until, wait_s=WAIT_S)
 
 
 @contextlib.contextmanager

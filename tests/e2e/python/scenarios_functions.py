@@ -21,7 +21,8 @@ from typing import Any, Generic, Literal, NamedTuple, Optional, TypedDict, TypeV
 from unittest import mock
 
 from broker import WAIT_S, Broker, Skip, contains, equal, main, wait_until
-from package import Wire, hillock, program, raises
+from package import hillock, program, raises
+from proxy import Proxy
 
 find, Context = hillock.find, hillock.Context
 Colour = enum.Enum("Colour", {"RED": "red", "BLUE": "blue"})
@@ -250,7 +251,7 @@ def results_in_order_take_few_questions(app: Any) -> None:
 
 def a_submit_that_has_returned_is_there_once_after_cuts_and_kill_9(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data")
-    function = find("app", "f", url=Wire(broker.port, 3000).url)
+    function = find("app", "f", url=Proxy(broker.port, cut_after=3000).url)
     with hillock.blocking.Client(broker.url) as c:
         c.request("queue create", "app.f", settings={"inline_max": 100})
     tasks = [function.submit("x" * size).id for size in range(90)]

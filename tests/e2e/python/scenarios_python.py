@@ -21,7 +21,8 @@ from unittest import mock
 import wire
 from broker import BUILD, WAIT_S, Broker, Skip, equal, main, wait_until
 from cluster import Cluster
-from package import ROOT, Wire, hillock, raises
+from package import ROOT, hillock, raises
+from proxy import Proxy
 
 Client = hillock.blocking.Client
 
@@ -47,7 +48,7 @@ def every_golden_frame_is_read_and_written_and_damage_is_an_error(_: pathlib.Pat
 
 
 def over_cuts_each_task_is_taken_once_and_run_once(scratch: pathlib.Path) -> None:
-    line = Wire(Broker(scratch / "data", session_grace="1m", heartbeat="10s").port, 12_000)
+    line = Proxy(Broker(scratch / "data", session_grace="1m", heartbeat="10s").port, cut_after=12_000)
     runs: collections.Counter[bytes] = collections.Counter()
 
     async def echo(job: Any) -> Any:
@@ -113,7 +114,7 @@ def it_follows_the_leader_from_one_url(scratch: pathlib.Path) -> None:
 
 def blobs_go_on_over_cuts_also_from_a_pipe(scratch: pathlib.Path) -> None:
     broker, data = Broker(scratch / "data", session_grace="1m"), random.Random(1).randbytes(9 << 20)
-    line = Wire(broker.port, 3 << 20)
+    line = Proxy(broker.port, cut_after=3 << 20)
     (scratch / "in").write_bytes(data)
     with Client(line.url) as c, subprocess.Popen(["cat", scratch / "in"], stdout=subprocess.PIPE) as cat:
         blob = c.put_blob(cat.stdout)

@@ -7,7 +7,6 @@ import concurrent.futures
 import contextlib
 import json
 import pathlib
-import socket
 import subprocess
 import threading
 from collections.abc import Callable
@@ -16,50 +15,14 @@ from typing import Any
 from broker import HILLOCK, WAIT_S, Broker, contains, equal, main, wait_until
 from gateway import Gateway
 from package import hillock
+from proxy import Proxy
 
 
-class Proxy:
-    """Forwards to a broker. Once a connection has carried the bytes `mute`, its answers are dropped. `cut` ends all connections,
-    and refuses new ones until `restore`."""
-
-    def __init__(self, port: int) -> None:
-        self.listener, self.port = socket.create_server(("127.0.0.1", 0)), port
-        self.url = f"tcp://127.0.0.1:{self.listener.getsockname()[1]}"
-        self.mute, self.down, self.refused = b"t.Muted", False, 0
-        self.sockets: list[socket.socket] = []
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self) -> None:
-        while True:
-            client = self.listener.accept()[0]
-            if self.down:
-                self.refused += 1
-                client.close()
-                continue
-            broker, muted = socket.create_connection(("127.0.0.1", self.port)), threading.Event()
-            self.sockets += [client, broker]
-            for way in ((client, broker, muted, True), (broker, client, muted, False)):
-                threading.Thread(target=self.carry, args=way, daemon=True).start()
-
-    def carry(self, source: socket.socket, sink: socket.socket, muted: threading.Event, to_broker: bool) -> None:
-        with contextlib.suppress(OSError):
-            while data := source.recv(65536):
-                if to_broker and self.mute and self.mute in data:
-                    muted.set()
-                if to_broker or not muted.is_set():
-                    sink.sendall(data)
-            sink.shutdown(socket.SHUT_RDWR)
-
-    def cut(self) -> None:
-        """Returns when a client has noticed it."""
-        self.down, before = True, self.refused
-        while self.sockets:
-            with contextlib.suppress(OSError):
-                self.sockets.pop().shutdown(socket.SHUT_RDWR)
-        wait_until(lambda: self.refused > before, "the client dials again")
-
-    def restore(self) -> None:
-        self.down, self.mute = False, b""
+def cut(proxy: Proxy) -> None:
+    """Ends all connections, and refuses new ones until `restore`. Returns when a client has noticed it."""
+    proxy.down, before = True, proxy.refused
+    proxy.cut()
+    wait_until(lambda: proxy.refused > before, "the client dials again")
 
 
 def tasks(broker: Broker) -> list[str]:
@@ -78,7 +41,7 @@ def fails(unknown: bool, work: Callable[[], Any]) -> None:
 
 def python_tells_the_outcome_and_sends_nothing_later(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data", heartbeat="60s")
-    proxy = Proxy(broker.port)
+    proxy = Proxy(broker.port, mute=b"t.Muted")
     with hillock.blocking.Client(proxy.url) as c:
         def requests(kind: str) -> list[Callable[[], Any]]:
             return [lambda: c.submit(kind, key="k", timeout=0.1), lambda: c.publish(kind, b"x", timeout=0.1),
@@ -87,7 +50,7 @@ def python_tells_the_outcome_and_sends_nothing_later(scratch: pathlib.Path) -> N
         for request in requests("t.Muted"):
             fails(True, request)
         wait_until(lambda: "t.Muted" in tasks(broker), "it has arrived")
-        proxy.cut()
+        cut(proxy)
         for request in [*requests("t.Never"), lambda: c.call("t.Never", timeout=0.1)]:
             fails(False, request)
         proxy.restore()
@@ -97,12 +60,12 @@ def python_tells_the_outcome_and_sends_nothing_later(scratch: pathlib.Path) -> N
 
 def python_does_not_trust_a_refusal_after_a_cut(scratch: pathlib.Path) -> None:
     broker, empty = Broker(scratch / "data", heartbeat="60s"), Broker(scratch / "empty")
-    proxy = Proxy(broker.port)
+    proxy = Proxy(broker.port, mute=b"t.Muted")
     with hillock.blocking.Client(proxy.url) as c, concurrent.futures.ThreadPoolExecutor(1) as pool:
         sent = pool.submit(c.submit, "t.Muted", after=[c.submit("t.First")])
         wait_until(lambda: "t.Muted" in tasks(broker), "it has arrived")
-        proxy.cut()
-        proxy.port = empty.port  # which refuses it: there is no task to come after
+        cut(proxy)
+        proxy.to = "127.0.0.1", empty.port  # which refuses it: there is no task to come after
         proxy.restore()
         fails(True, sent.result)
         fails(False, lambda: c.submit("t.Never", after=[1]))
@@ -110,7 +73,7 @@ def python_does_not_trust_a_refusal_after_a_cut(scratch: pathlib.Path) -> None:
 
 def python_functions_withdraw_on_timeout_and_cancellation(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data", heartbeat="60s")
-    proxy = Proxy(broker.port)
+    proxy = Proxy(broker.port, mute=b"t.Muted")
 
     def function(name: str, timeout: float) -> Any:
         return hillock.find(*name.split("."), url=proxy.url).options(timeout=timeout)
@@ -122,7 +85,7 @@ def python_functions_withdraw_on_timeout_and_cancellation(scratch: pathlib.Path)
     fails(True, function("t.Muted", 0.1).submit)
     fails(True, lambda: function("t.Map", 0.1).map([1, 2]))
     wait_until(lambda: len(tasks(broker)) == 4, "they have arrived")
-    proxy.cut()
+    cut(proxy)
     fails(False, function("t.Never", 0.1).submit)
     fails(False, lambda: function("t.Never", 0.1).map([1, 2]))
     with contextlib.suppress(asyncio.TimeoutError):
@@ -135,7 +98,7 @@ def python_functions_withdraw_on_timeout_and_cancellation(scratch: pathlib.Path)
 
 def the_command_tells_the_outcome(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data", heartbeat="60s")
-    proxy = Proxy(broker.port)
+    proxy = Proxy(broker.port, mute=b"t.Muted")
 
     def run(*args: str) -> "subprocess.CompletedProcess[str]":
         return subprocess.run([HILLOCK, "--server", proxy.url, *args, "--timeout", "3s", "-o", "json"], input="a\nb\n", text=True,
@@ -158,14 +121,14 @@ def the_command_tells_the_outcome(scratch: pathlib.Path) -> None:
     assert lines.stdin
     print("sent", file=lines.stdin, flush=True)
     wait_until(lambda: len(tasks(broker)) == 2, "the first line has arrived")
-    proxy.cut()
+    cut(proxy)
     rows = [json.loads(row) for row in lines.communicate("not sent\n", timeout=WAIT_S)[0].splitlines()]
     equal((lines.returncode, [row["line"] for row in rows if row.get("in_doubt")]), (4, [1]), f"{rows}")
 
 
 def the_gateway_sends_nothing_after_its_error(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data", heartbeat="60s")
-    proxy = Proxy(broker.port)
+    proxy = Proxy(broker.port, mute=b"t.Muted")
     gateway = Gateway(proxy.url, "--timeout", "3s")
     wait_until(lambda: gateway.ask("POST", "/v1/submit/t.First?key=k", status=None).status == 202, "a client")
 
@@ -183,7 +146,7 @@ def the_gateway_sends_nothing_after_its_error(scratch: pathlib.Path) -> None:
     late = [reading("/v1/submit/t.Never"), reading("/v1/publish/t.Never"), reading("/v1/submit/t.Left")]
     sent = gateway.begin("POST", "/v1/submit/t.Muted")
     wait_until(lambda: "t.Muted" in tasks(broker), "it has arrived")
-    proxy.cut()
+    cut(proxy)
     for caller in late:
         caller.sock.sendall(b"x")
     late.pop().close()
