@@ -4,6 +4,7 @@
 Usage: blobs_kill9.py BUILD_DIR [TEST...]. HILLOCK_E2E_LONG=1: two hundred kills instead of six.
 HILLOCK_E2E_SEED=N repeats the sizes and moments of a run; what happens between processes is another matter."""
 
+import functools
 import hashlib
 import os
 import random
@@ -11,7 +12,7 @@ import subprocess
 import threading
 import time
 
-from broker import Broker, HILLOCK, WAIT_S, Process, equal, main, offline, wait_until
+from broker import Broker, HILLOCK, WAIT_S, Process, at_the_same_time, equal, main, offline, wait_until
 
 KILLS = 200 if os.environ.get("HILLOCK_E2E_LONG") else 6
 SEED = int(os.environ.get("HILLOCK_E2E_SEED", "0")) or random.randrange(1, 1 << 30)
@@ -82,17 +83,18 @@ def storm(broker, scratch, dice, threads=3):
         own = random.Random(seed)
         while not clients[number].over:
             one_step(clients[number], scratch / f"source{number}", own)
-    workers = [threading.Thread(target=work, args=(i, dice.randrange(1 << 30))) for i in range(threads)]
     echo = Process([HILLOCK, "--server", broker.url, "work", "t.Echo", "--exec", "cat", "--concurrency", 2])
-    for worker in workers:
-        worker.start()
-    time.sleep(dice.uniform(0.05, 0.8))
-    broker.kill_group()
-    for client in clients:
-        client.end()
-    echo.kill_group()
-    for worker in workers:
-        worker.join()
+
+    def kill():
+        time.sleep(dice.uniform(0.05, 0.8))
+        try:
+            broker.kill_group()
+        finally:
+            for client in clients:
+                client.end()
+        echo.kill_group()
+    workers = [functools.partial(work, i, dice.randrange(1 << 30)) for i in range(threads)]
+    at_the_same_time(kill, *workers)
 
 
 def what_it_has_is_whole(broker):

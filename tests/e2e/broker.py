@@ -3,6 +3,7 @@
 A test program calls main(tests). Every process it starts listens on loopback alone and is gone when its test ends."""
 
 import contextlib
+import functools
 import json
 import os
 import pathlib
@@ -34,6 +35,19 @@ started = []
 
 class Skip(Exception):
     """What the test needs is not there."""
+
+
+@functools.cache
+def skip_part(name, why):
+    """Reports once that a test goes on without one of its checks. To skip a whole test, raise Skip."""
+    print(f"skipped {name}: {why}", flush=True)
+
+
+def memory_is_measured():
+    if os.environ.get("HILLOCK_SANITIZE"):
+        skip_part("memory_limits", "a sanitizer keeps freed memory")
+        return False
+    return True
 
 
 def equal(got, want, what):
@@ -133,7 +147,7 @@ class Broker(Process):
 
     def memory(self):
         """Resident bytes. 0 under a sanitizer, which keeps what was freed: there memory is not looked at."""
-        if os.environ.get("HILLOCK_SANITIZE"):
+        if not memory_is_measured():
             return 0
         status = pathlib.Path(f"/proc/{self.process.pid}/status").read_text()
         return int(re.search(r"VmRSS:\s+(\d+) kB", status).group(1)) * 1024

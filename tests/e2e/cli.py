@@ -13,7 +13,7 @@ import sys
 import tempfile
 import time
 
-from broker import wait_until
+from broker import skip_part, wait_until
 
 HILLOCK, DAEMON, SOURCE = sys.argv[1], sys.argv[2], pathlib.Path(sys.argv[3])
 WAIT_S = 60
@@ -139,10 +139,12 @@ def no_broker_is_exit_4_with_advice():
 
 def bench_disk_prints_what_the_disk_does(scratch):
     done = data("bench", "disk", "--dir", scratch, "--count", 20, "--size", "1M") if can_o_direct(scratch) else None
-    if done:
+    if done is not None:
         has_keys(done, "append_direct_us append_direct_zeroed_us append_fdatasync_us append_fdatasync_zeroed_us sequential_mb_per_s")
         equal(0 < done["append_direct_us"]["p50"] <= done["append_direct_us"]["max"], True, "quantiles")
         equal(list(pathlib.Path(scratch).glob("hillock-bench*")), [], "nothing is left")
+    else:
+        skip_part("bench_disk", "the file system of the scratch directory lacks O_DIRECT")
     contains(hillock("bench", "disk", "--dir", scratch / "nowhere", want=REFUSED).stderr, "No such file")
 
 
@@ -483,6 +485,7 @@ TESTS = [value for name, value in list(globals().items()) if callable(value) and
 
 def main():
     failed, names = 0, sys.argv[4:]
+    equal(set(names) - {test.__name__ for test in TESTS}, set(), "names that are not tests")
     with tempfile.TemporaryDirectory(prefix="hillock-cli-") as base:
         base = pathlib.Path(base)
         broker = start_broker(base)

@@ -14,7 +14,7 @@ import socket
 import subprocess
 import time
 
-from broker import HILLOCKD as DAEMON, WAIT_S, Process, contains, equal, main
+from broker import HILLOCKD as DAEMON, WAIT_S, Process, Skip, contains, equal, main, skip_part
 
 OK, USAGE, DATA, STORAGE = 0, 1, 2, 3
 SUPERVISED = dict(os.environ, NOTIFY_SOCKET="/nonexistent/notify")
@@ -113,7 +113,7 @@ def check_config_looks_at_what_the_settings_name(scratch):
         equal((done.returncode, done.stdout), (status, "" if status else "the settings are valid\n"), f"{settings}: {done.stderr}")
         contains(done.stderr, text)
     if "without TLS" in run("--config", write(scratch, f"tls_cert = {scratch}/one.pem\ntls_key = x"), "--check-config").stderr:
-        return
+        raise Skip("built without TLS")
     check(OK, "")
     check(OK, "expires in", tls_cert=scratch / "two.pem", tls_key=scratch / "two.key")
     check(USAGE, "written.conf:4: tls_key: private key: it does not match the certificate", tls_key=scratch / "two.key")
@@ -138,6 +138,8 @@ def check_config_looks_at_what_the_settings_name(scratch):
         done = subprocess.run([daemon, "--config", path, "--check-config"], capture_output=True, text=True, user="nobody", check=False)
         equal(done.returncode, OK, f"a look by somebody else: {done.stderr}")
         contains(done.stderr, "user: only root can check file access as root")
+    else:
+        skip_part("config_check_as_another_user", "it needs root")
     equal((scratch / "data").exists(), False, "a check makes nothing")
 
 
@@ -246,8 +248,7 @@ def a_full_disk_ends_the_first_start_with_3_and_no_later_one(scratch):
     mounted = scratch / "disk"
     mounted.mkdir()
     if os.geteuid() != 0 or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=40m", "tmpfs", mounted], check=False).returncode != 0:
-        print("skipped: a small file system cannot be mounted here")
-        return
+        raise Skip("a small file system cannot be mounted here")
     small = write(scratch, "segment_size = 1MiB\nbatch_size = 512KiB\n")
     try:
         for was in ("nothing", "a store"):
@@ -371,7 +372,7 @@ def started_as_root_it_becomes_the_user_of_its_configuration(scratch):
     equal(done.returncode, USAGE, "unknown user")
     contains(done.stderr, r'user: \"no-such-user-here\" not found')
     if os.geteuid() != 0:
-        return
+        raise Skip("it needs root")
     scratch.chmod(0o711)
     path.write_text("user = nobody\n")
     nobody = str(pwd.getpwnam("nobody").pw_uid)
@@ -401,7 +402,7 @@ def where_blobs_are_is_said_and_what_cannot_be_is_refused(scratch):
         path.write_text(lines)
         done = run("--config", path, "--data", scratch / "data", "--listen", "tcp://127.0.0.1:0")
         if "no S3" in done.stderr and "no S3" not in text:
-            return  # a build without it says so
+            raise Skip("built without S3")
         equal(done.returncode, USAGE, lines)
         contains(done.stderr, text)
     keys.write_text("aws_access_key_id=AK\naws_secret_access_key=never seen\n".replace(" ", "_"))

@@ -14,7 +14,7 @@ import subprocess
 import time
 
 import s3_server
-from broker import Broker, BUILD, HILLOCK, HILLOCKD, Process, Skip, WAIT_S, contains, equal, main, wait_until
+from broker import Broker, BUILD, HILLOCK, HILLOCKD, Process, Skip, WAIT_S, contains, equal, main, memory_is_measured, wait_until
 from cluster import Cluster
 from wire import Connection
 
@@ -112,7 +112,7 @@ def a_file_much_larger_than_memory_goes_the_same_way(scratch):
     subprocess.run([str(HILLOCK), "--server", broker.url, "--timeout", "1h", "task", "wait", str(json.loads(done.stdout)["id"]), "--file",
                     str(scratch / "out")], capture_output=True, timeout=3600, check=True)
     equal(digest_of(scratch / "out"), digest, f"{mebibytes} MiB that came out")
-    if not os.environ.get("HILLOCK_SANITIZE"):
+    if memory_is_measured():
         equal(peak(broker) - idle < 64 * MIB, True, f"{(peak(broker) - idle) / MIB:.0f} MiB above what it takes idle")
 
 

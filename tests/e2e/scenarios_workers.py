@@ -6,9 +6,8 @@ Usage: scenarios_workers.py BUILD_DIR [TEST...]. Names begin with the number of 
 
 import signal
 import subprocess
-import threading
 
-from broker import BUILD, HILLOCK, Broker, Process, contains, equal, main, started, wait_until
+from broker import BUILD, HILLOCK, Broker, Process, at_the_same_time, contains, equal, main, started, wait_until
 from wire import CODES, Connection
 
 ADD_ONE = "math.v1.AddOne"
@@ -48,17 +47,11 @@ def vlm_v04_two_peers_send_to_each_other_at_the_same_moment(scratch):
         peers = (left, right)
         for peer in peers:
             peer.declare({"id": 1, "service": f"peer.v1.{'left' if peer is left else 'right'}"})
-        gate = threading.Barrier(2)
 
         def send(me, other):
-            gate.wait()
             for number in range(1, 51):
                 me.call(number, str(number).encode(), session=other.welcome["address"], entry=1)
-        threads = [threading.Thread(target=send, args=pair) for pair in ((left, right), (right, left))]
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
+        at_the_same_time(lambda: send(left, right), lambda: send(right, left))
         for peer in peers:
             seen = []
             while len(seen) < 50:

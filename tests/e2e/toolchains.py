@@ -17,6 +17,7 @@ import re
 import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -112,6 +113,26 @@ def make_go_project(folder: pathlib.Path) -> None:
         go("build", "./...")
 
 
+def skip_lines(skipped: list[tuple[str, str]]) -> str:
+    """One line for each name and reason, as broker.main prints them."""
+    return "".join(f"\nskipped {name.replace(' ', '_')}: {reason or 'no reason given'}" for name, reason in skipped)
+
+
+def go_tests(folder: pathlib.Path, env: dict[str, str]) -> str:
+    output = run(["go", "test", "-v", "-race", "-count=1", "-vet=off", "./..."], folder, env)
+    last_messages = dict(re.findall(r"(?m)^=== \w+ +(\S+)\n(?: +\S+\.go:\d+: ?(.*)\n)+", output))
+    skipped = [(name, last_messages.get(name, "")) for name in re.findall(r"(?m)^ *--- SKIP: (\S+)", output)]
+    return "\n".join(re.findall(r"(?m)^ok .*", output)) + skip_lines(skipped)
+
+
+def node_tests(folder: pathlib.Path, files: list[str], env: dict[str, str]) -> str:
+    """A test marked as todo counts as skipped, because its failure is ignored."""
+    with tempfile.NamedTemporaryFile("r") as tap:
+        output = run(["node", "--test", "--test-reporter=spec", "--test-reporter-destination=stdout", "--test-reporter=tap",
+                      f"--test-reporter-destination={tap.name}", *files], folder, env)
+        return output + skip_lines(re.findall(r"(?m)^ *(?:not )?ok \d+ - (.*) # (?:SKIP|TODO) ?(.*)", tap.read()))
+
+
 def check(build: pathlib.Path, name: str) -> str:
     programs = {"HILLOCK_BUILD_DIR": str(build), "HILLOCKD": str(build / "hillockd")}
     if name.startswith("go_"):
@@ -123,7 +144,7 @@ def check(build: pathlib.Path, name: str) -> str:
         if name == "go_vet":
             return go("vet", "./...")
         if name == "go_tests":
-            return run(["go", "test", "-race", "-count=1", "-vet=off", "./..."], GO, env)
+            return go_tests(GO, env)
     elif name == "node_types":
         if '"strict": true' not in run(["node_modules/.bin/tsc", "--showConfig"], node_package()):
             raise AssertionError("tsconfig.json must turn on strict")
@@ -132,7 +153,7 @@ def check(build: pathlib.Path, name: str) -> str:
         return run(["npm", "run", "lint"], node_package())
     elif name == "node_tests":
         tests = [f"build/test/{source.stem}.js" for source in sorted((NODE / "test").glob("*.test.ts"))]
-        return run(["node", "--test", "--test-reporter=spec", *tests], node_package(), programs)
+        return node_tests(node_package(), tests, programs)
     sys.exit(__doc__)
 
 

@@ -138,6 +138,8 @@ def main(prefix, work):
         for name in ("hillockd.service", "hillock-gateway.service"):
             run("systemd-analyze", "security", "--offline=true", "--threshold=20", "--no-pager", prefix / "lib/systemd/system" / name)
             check(True, f"systemd-analyze security: the exposure of {name} is 2.0 at most")
+    else:
+        print("skipped systemd_exposure: systemd-analyze is not installed")
 
 
 with tempfile.TemporaryDirectory(prefix="hillock_install_") as scratch:

@@ -124,5 +124,7 @@ int main(void)
 		cmocka_unit_test(test_random_pieces_of_long_input_give_the_same_on_every_path),
 		cmocka_unit_test(test_what_was_read_is_forgotten),
 	};
+	if (!sha256_x86_has())
+		print_message("skipped sha256_x86: this processor lacks the SHA instructions\n");
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -337,9 +337,12 @@ static void the_fast_aes_is_found(void **state)
 {
 	(void)state;
 #if __has_include(<intel-ipsec-mb.h>)
-	if (__builtin_cpu_supports("aes") && __builtin_cpu_supports("pclmul") && !getenv("HILLOCK_NO_IPSEC_MB"))
+	if (__builtin_cpu_supports("aes") && __builtin_cpu_supports("pclmul") && !getenv("HILLOCK_NO_IPSEC_MB")) {
 		assert_non_null(strstr(tls_engine(), "AES-GCM by libipsec-mb"));
+		return;
+	}
 #endif
+	skip();
 }
 
 int main(void)

@@ -53,7 +53,9 @@ def a_burst_and_a_node_that_catches_up_depose_no_leader(scratch: pathlib.Path) -
 
 
 def lose_blobs(cluster: Cluster) -> None:
-    for path in (cluster.scratch / cluster.whole() / "blobs").glob("??/*"):
+    blobs = list((cluster.scratch / cluster.whole() / "blobs").glob("??/*"))
+    assert blobs, "the leader has no blob to lose"
+    for path in blobs:
         path.unlink()
 
 

@@ -18,7 +18,7 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from broker import HILLOCK, HILLOCKD, TLS, Broker, Process, Skip, at_the_same_time, contains, equal, main, started, wait_until
+from broker import HILLOCK, HILLOCKD, TLS, Broker, Process, Skip, at_the_same_time, contains, equal, main, skip_part, started, wait_until
 from cluster import Cluster
 from rules import Client, code, spec
 from wire import CODES, SCHEMA, Closed, crc32c, frame
@@ -499,6 +499,7 @@ def the_limit_of_open_files_may_be_small_or_huge(scratch: pathlib.Path) -> None:
         for files in (1024, most):
             before = [*box.enter, "prlimit", f"--nofile={files}", "setpriv", "--bounding-set=-sys_resource", "--inh-caps=-sys_resource"]
             if subprocess.run([*before, "true"], capture_output=True, check=False).returncode != 0:
+                skip_part(f"file_limit_{files}", "prlimit or setpriv is refused, so the present hard limit applies")
                 before[len(box.enter):] = ["prlimit", f"--nofile={min(files, resource.getrlimit(resource.RLIMIT_NOFILE)[1])}"]
             broker = Broker(scratch / f"data{files}", before=before, segment_size="4MiB", **SETTINGS)
             with Client(broker.port) as c:

@@ -14,7 +14,7 @@ import sys
 import threading
 import urllib.request
 
-from broker import WAIT_S, Broker, Process, Skip, contains, equal, main
+from broker import WAIT_S, Broker, Process, Skip, contains, equal, main, skip_part
 from package import ROOT, hillock, python_with
 
 WEB = """
@@ -132,6 +132,8 @@ def type_checkers_see_call_sites_in_an_editable_install(scratch: pathlib.Path) -
         if shutil.which(checker):
             out = subprocess.run([checker, flag, python, "use.py"], cwd=scratch, env=env, stdout=subprocess.PIPE, text=True).stdout
             equal({int(line) for line in re.findall(r"use\.py:(\d+)[:\d -]*error", out)} ^ wrong, set(), out)
+        else:
+            skip_part(f"call_sites_in_{checker}", "it is not installed")
 
 
 main([gunicorn_serves_requests_side_by_side_under_gevent, cells_of_ipython_define_functions_again,

@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 from unittest import mock
 
-from broker import WAIT_S, Broker, contains, equal, main, wait_until
+from broker import WAIT_S, Broker, contains, equal, main, skip_part, wait_until
 from package import hillock, program, raises
 
 find, Context = hillock.find, hillock.Context
@@ -120,6 +120,8 @@ ODD: dict[str, Callable[[], object]] = {
     "Transient": lambda: hillock.Transient({"no": "text"}, retry_after=float("nan"), app_code="x")}
 if sys.version_info >= (3, 11):
     ODD["ExceptionGroup"] = lambda: ExceptionGroup("many", [Unprintable()] + [KeyError(n) for n in range(1000)])  # noqa: F821
+else:
+    skip_part("exception_groups", "they need Python 3.11")
 
 
 @both

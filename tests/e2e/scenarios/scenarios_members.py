@@ -144,7 +144,9 @@ def a_damaged_result_is_waited_for(scratch: pathlib.Path) -> None:
     cluster.run("checkpoint")
     cluster.says("a", "checkpoint at entry")
     cluster.end("a")
-    for path in scratch.glob("a/seg-*.log"):
+    segments = [path for path in scratch.glob("a/seg-*.log") if b"A FINE RESULT" in path.read_bytes()]
+    assert segments, "no segment has the result, so nothing would be damaged"
+    for path in segments:
         path.write_bytes(path.read_bytes().replace(b"A FINE RESULT", b"A FOUL RESULT"))
     cluster.start("a").lead("a")
     contains(cluster.run("task", "wait", 1), "A FINE RESULT")

@@ -8,7 +8,7 @@ import re
 import shutil
 import subprocess
 
-from broker import Broker, HILLOCK, Process, WAIT_S, at_the_same_time, contains, equal, main, offline, wait_until
+from broker import Broker, HILLOCK, Process, WAIT_S, at_the_same_time, contains, equal, main, offline, skip_part, wait_until
 
 USAGE, NOT_FOUND, UNAVAILABLE, REFUSED = 1, 2, 4, 5
 
@@ -77,6 +77,7 @@ def a_deploy_may_say_its_schedules_each_time(tmp: pathlib.Path) -> None:
     broker = Broker(tmp / "data")
     nightly = ["schedule", "add", "nightly", "--cron", "30 2 * * *", "--timezone", "Europe/Berlin", "--type", "report.v1.Build"]
     if not pathlib.Path("/usr/share/zoneinfo/Europe/Berlin").exists():
+        skip_part("schedule_in_a_time_zone", "tzdata is not installed")
         nightly[5:7] = []
     first = broker.ask(*nightly)
     broker.run("schedule", "run", "nightly")

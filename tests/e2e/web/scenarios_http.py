@@ -12,7 +12,7 @@ import signal
 from collections.abc import Iterator
 from typing import Any
 
-from broker import Broker, contains, equal, main, wait_until
+from broker import Broker, contains, equal, main, memory_is_measured, wait_until
 from cluster import Cluster
 from gateway import Gateway
 from wire import CODES, Connection
@@ -53,7 +53,8 @@ def in_little_memory(gateway: Gateway) -> Iterator[None]:
         return int(re.findall(r"VmHWM:\s+(\d+)", pathlib.Path(f"/proc/{gateway.process.pid}/status").read_text())[0]) << 10
     before = peak()
     yield
-    equal(peak() - before < 12 * MIB or bool(os.environ.get("HILLOCK_SANITIZE")), True, f"it grew by {peak() - before} bytes")
+    if memory_is_measured():
+        equal(peak() - before < 12 * MIB, True, f"it grew by {peak() - before} bytes")
 
 
 def a_task_has_its_options_and_keeps_its_result(scratch: pathlib.Path) -> None:
