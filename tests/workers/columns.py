@@ -25,9 +25,9 @@ class Column:
         return f"table.{self.name}"
 
 
-def build_go(scratch: pathlib.Path) -> list[object]:
+def build_go(style: str, scratch: pathlib.Path) -> list[object]:
     toolchains.go("build", "-o", scratch / "go_worker", "./internal/tableworker")
-    return [scratch / "go_worker"]
+    return [scratch / "go_worker", style]
 
 
 def build_node(style: str, _: pathlib.Path) -> list[object]:
@@ -43,11 +43,15 @@ def columns(hillock: pathlib.Path, c_worker: pathlib.Path) -> list[Column]:
         Column("c_pool", [c_worker, "pool"], jobs=("", "")),
         Column("c_loop", [c_worker, "loop"]),
         Column("c_beside", [c_worker, "beside"], jobs=("", ".beside"), submits=10),
+        Column("c_batch", [c_worker, "batch"], jobs=("", "")),
         Column("exec", [*work, "--name", "table.exec", "--exec", job]),
         Column("keep", [*work, "--name", "table.keep", "--keep", "--exec", f"{job} keep"]),
         Column("python", [sys.executable, HERE / "worker.py", "threads"]),
         Column("processes", [sys.executable, HERE / "worker.py", "processes"]),
-        Column("go", [], jobs=("", ""), build=build_go),
+        Column("py_batch", [sys.executable, HERE / "worker.py", "batch"], jobs=("", "")),
+        Column("go", [], jobs=("", ""), build=functools.partial(build_go, "single")),
+        Column("go_batch", [], jobs=("", ""), build=functools.partial(build_go, "batch")),
         Column("node", [], jobs=("", ""), build=functools.partial(build_node, "async")),
         Column("node_sync", [], build=functools.partial(build_node, "blocking")),
+        Column("node_batch", [], jobs=("", ""), build=functools.partial(build_node, "batch")),
     ]

@@ -1,6 +1,6 @@
-/* tests/workers/worker.c: the four C columns of the worker table. README.md has the contract.
+/* tests/workers/worker.c: the five C columns of the worker table. README.md has the contract.
  *
- * Usage: table_worker blocking|pool|loop|beside QUEUE
+ * Usage: table_worker blocking|pool|loop|beside|batch QUEUE
  *
  * beside: a blocking worker with a second client on its loop. The second client holds a task of QUEUE.beside, and the handler submits
  * more than a window of tasks through it. Every column aborts if a callback runs on a thread that hillock.h does not allow. */
@@ -17,7 +17,7 @@
 
 #include "clientlib/hillock.h"
 
-enum { STEP_MS = 100, CLOSE_MS = 10000, POOL_THREADS = 3, LOOP_JOBS = 2, BESIDE_WINDOW = 4, BESIDE_SUBMITS = 10 };
+enum { STEP_MS = 100, CLOSE_MS = 10000, POOL_THREADS = 3, LOOP_JOBS = 2, BESIDE_WINDOW = 4, BESIDE_SUBMITS = 10, BATCH_WAIT_MS = 1000 };
 
 struct job {
 	struct hlk_task *task; /* NULL once it is settled */
@@ -30,7 +30,7 @@ struct worker {
 	pthread_t main_thread;
 	struct hlk *beside;
 	struct hlk_head *head;      /* of the tasks that are submitted through `beside` */
-	struct job held[LOOP_JOBS]; /* jobs whose callback has returned: those of the event loop, or of `beside` */
+	struct job held[LOOP_JOBS]; /* the jobs of the event loop, of `beside`, or of a batch */
 };
 
 /* For the signal handler. */
@@ -131,6 +131,19 @@ static void on_task_pool(struct hlk *c, struct hlk_task *task, void *ctx)
 		(void)poll(NULL, 0, STEP_MS);
 }
 
+static void on_batch(struct hlk *c, struct hlk_task *const *tasks, size_t count, void *ctx)
+{
+	struct worker *w = ctx;
+	(void)c;
+	require_main_thread(w);
+	require(count <= LOOP_JOBS, "a batch has at most batch_size tasks");
+
+	for (size_t i = 0; i < count; i++)
+		job_start(&w->held[i], tasks[i]);
+	while (held_step(w))
+		(void)poll(NULL, 0, STEP_MS);
+}
+
 static void on_task_hold(struct hlk *c, struct hlk_task *task, void *ctx)
 {
 	struct worker *w = ctx;
@@ -215,10 +228,16 @@ static int run(struct worker *w, const char *kind, const struct hlk_options *opt
 		serve.credit = POOL_THREADS;
 		return hlk_worker_run_pool(client, &serve, POOL_THREADS, 0);
 	}
-	if (strcmp(kind, "beside") == 0)
+	if (strcmp(kind, "batch") == 0) {
+		serve.task = NULL;
+		serve.batch = on_batch;
+		serve.batch_size = LOOP_JOBS;
+		serve.batch_wait_ms = BATCH_WAIT_MS;
+	} else if (strcmp(kind, "beside") == 0) {
 		open_beside(w, *options);
-	else
-		require(strcmp(kind, "blocking") == 0, "the kind is blocking, pool, loop or beside");
+	} else {
+		require(strcmp(kind, "blocking") == 0, "the kind is blocking, pool, loop, beside or batch");
+	}
 	return hlk_worker_run(client, &serve, 0);
 }
 

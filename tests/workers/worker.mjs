@@ -1,6 +1,6 @@
 // The Node columns of the worker table. README.md has the contract.
 //
-// Usage: worker.mjs async|blocking QUEUE. A blocking job never returns to the event loop.
+// Usage: worker.mjs async|blocking|batch QUEUE. A blocking job never returns to the event loop.
 
 import { appendFileSync, existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -32,5 +32,9 @@ const client = new Client({ name: queue });
 // A drained worker waits for its SIGTERM, because Node dies of a signal that arrives while it exits.
 const alive = setInterval(() => undefined, 1e6);
 process.on("SIGTERM", () => void client.close({ grace: Infinity }).then(() => clearInterval(alive)));
-const worker = await client.work(defineTask(queue, { codec: text }), job, { concurrency: style === "blocking" ? 1 : 2, timeout: Infinity });
+const task = defineTask(queue, { codec: text });
+const batch = (payloads, contexts) => Promise.all(payloads.map((payload, i) => job(payload, contexts[i]).catch((error) => error)));
+const worker = style === "batch"
+  ? await client.workBatch(task, batch, { size: 2, wait: 1000, timeout: Infinity })
+  : await client.work(task, job, { concurrency: style === "blocking" ? 1 : 2, timeout: Infinity });
 await worker.closed;

@@ -1,7 +1,8 @@
-"""The Python columns of the worker table: an App whose function runs in threads, or in child processes. README.md has the contract.
+"""The Python columns of the worker table: an App whose function runs in threads, in child processes or in batches.
 
-Usage: worker.py threads|processes QUEUE"""
+Usage: worker.py threads|processes|batch QUEUE. README.md has the contract."""
 
+import concurrent.futures
 import os
 import pathlib
 import signal
@@ -32,7 +33,6 @@ sys.argv[0] = queue  # the default name of the client
 app = App(app_name, grace=3600)
 
 
-@app.register(name=function_name, concurrency=2, codec=Text())
 def job(payload: str, ctx: Context) -> str:
     mode, folder = payload.split(" ", 1)
     with open(f"{folder}/journal", "a", buffering=1) as journal:
@@ -50,6 +50,17 @@ def job(payload: str, ctx: Context) -> str:
         journal.write(f"finish {ctx.attempt}\n")
     return str(ctx.attempt)
 
+
+def batch(payload: list[str], ctx: list[Context]) -> list[str | BaseException]:
+    with concurrent.futures.ThreadPoolExecutor(len(payload)) as threads:
+        runs = [threads.submit(job, *arguments) for arguments in zip(payload, ctx)]
+    return [run.exception() or run.result() for run in runs]
+
+
+if sys.argv[1:2] == ["batch"]:  # a child process has no arguments
+    app.batch(2, wait=1, name=function_name, codec=Text())(batch)
+else:
+    app.register(job, name=function_name, concurrency=2, codec=Text())
 
 if __name__ == "__main__":
     signal.signal(signal.SIGTERM, signal.SIG_IGN)  # for the time after run(), which also returns when the worker is drained

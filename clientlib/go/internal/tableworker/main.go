@@ -1,6 +1,6 @@
-// The Go column of the worker table. tests/workers/README.md has the contract.
+// The Go columns of the worker table. tests/workers/README.md has the contract.
 //
-// Usage: tableworker QUEUE
+// Usage: tableworker single|batch QUEUE
 package main
 
 import (
@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -43,6 +44,20 @@ func work(ctx context.Context, job *hillock.Job, input hillock.Raw) (hillock.Raw
 	}
 }
 
+func workBatch(ctx context.Context, batch []hillock.BatchItem[hillock.Raw, hillock.Raw]) error {
+	var jobs sync.WaitGroup
+	for i := range batch {
+		item := &batch[i]
+		jobs.Add(1)
+		go func() {
+			defer jobs.Done()
+			item.Output, item.Err = work(ctx, item.Job, item.Input)
+		}()
+	}
+	jobs.Wait()
+	return nil
+}
+
 func main() {
 	ctx, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM) // never stopped, so a late SIGTERM cannot end the process
 	queue := os.Args[len(os.Args)-1]
@@ -51,7 +66,13 @@ func main() {
 		log.Fatal(err)
 	}
 	worker := hillock.NewWorker(client, hillock.WorkerOptions{GracePeriod: time.Hour})
-	hillock.Define[hillock.Raw, hillock.Raw](queue).Handle(worker, work, hillock.HandlerOptions{Concurrency: 2})
+	task := hillock.Define[hillock.Raw, hillock.Raw](queue)
+	if os.Args[1] == "batch" {
+		oneAtATime := hillock.HandlerOptions{Concurrency: 1}
+		task.HandleBatch(worker, workBatch, hillock.BatchOptions{Size: 2, Wait: time.Second, HandlerOptions: oneAtATime})
+	} else {
+		task.Handle(worker, work, hillock.HandlerOptions{Concurrency: 2})
+	}
 	err = worker.Run(ctx)
 	client.Close()
 	if err != nil {
