@@ -9,7 +9,7 @@ import signal
 import subprocess
 import sys
 
-from broker import Broker, Skip, contains, equal, main, wait_until
+from broker import RUN, Broker, Skip, contains, equal, main, wait_until
 from cluster import Cluster
 
 STORAGE_FAILED = 3
@@ -199,7 +199,7 @@ def a_member_without_an_identity_is_told_to_join_again(scratch):
 
 CAN_MOUNT = subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode == 0
 if CAN_MOUNT and "HILLOCK_OWN_MOUNTS" not in os.environ:
-    os.execvpe("unshare", ["unshare", "--mount", sys.executable, *sys.argv], {**os.environ, "HILLOCK_OWN_MOUNTS": "1"})
+    os.execvpe("unshare", ["unshare", "--mount", sys.executable, RUN, *sys.argv], {**os.environ, "HILLOCK_OWN_MOUNTS": "1"})
 main([a_follower_restarts_on_a_full_disk, a_follower_without_room_to_open_its_log_waits, a_follower_without_room_for_its_vote_waits,
       a_single_node_starts_without_a_free_byte_or_a_reserve,
       two_emptied_followers_get_everything_back, a_leader_that_loses_any_file_comes_back,

@@ -10,11 +10,11 @@ import pathlib
 import socket
 import sys
 
-from broker import Broker, Process, contains, wait_until
+from broker import RUN, Broker, Process, contains, wait_until
 from package import python_with
 
 if not importlib.util.find_spec("celery"):
-    os.execv(python_with("celery"), [python_with("celery"), *sys.argv])
+    os.execv(python_with("celery"), [python_with("celery"), RUN, *sys.argv])
 
 WAIT_S = 60
 celery, kombu, tasks = map(importlib.import_module, ("celery", "kombu", "celery_app"))

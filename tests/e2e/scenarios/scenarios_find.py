@@ -19,7 +19,7 @@ import threading
 from collections.abc import Iterator
 from unittest import mock
 
-from broker import BUILD, HILLOCK, HILLOCKD, WAIT_S, Broker, Process, Skip, contains, equal, main, offline, refused_start, wait_until
+from broker import BUILD, HILLOCK, HILLOCKD, RUN, WAIT_S, Broker, Process, Skip, contains, equal, main, offline, refused_start, wait_until
 from cluster import Cluster
 from package import hillock, raises
 
@@ -225,4 +225,4 @@ TRIAL = [*UNSHARE, "ip", "link", "add", "type", "veth"]
 if not shutil.which("unshare") or subprocess.run(TRIAL, capture_output=True, check=False).returncode:
     print("skipped: no network namespace with a veth can be made, and multicast is not to leave the test")
     sys.exit(77)
-os.execvpe("unshare", [*UNSHARE, sys.executable, *sys.argv], os.environ | {"HILLOCK_OWN_NET": str(os.getpid())})
+os.execvpe("unshare", [*UNSHARE, sys.executable, RUN, *sys.argv], os.environ | {"HILLOCK_OWN_NET": str(os.getpid())})

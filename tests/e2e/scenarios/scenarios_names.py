@@ -15,7 +15,7 @@ import threading
 from collections.abc import Iterator
 
 import s3_server
-from broker import BUILD, HILLOCKD, Broker, Process, Skip, contains, equal, main, wait_until
+from broker import BUILD, HILLOCKD, RUN, Broker, Process, Skip, contains, equal, main, wait_until
 from cluster import HOST, Cluster
 
 os.environ["no_proxy"] = "*"
@@ -218,4 +218,4 @@ if os.environ.get("HILLOCK_OWN_NET") == str(os.getpid()):
 if not shutil.which("ip") or subprocess.run(["unshare", "--net", "--mount", "true"], capture_output=True, check=False).returncode != 0:
     print("skipped: no network and mount namespaces can be made")
     sys.exit(77)
-os.execvpe("unshare", ["unshare", "--net", sys.executable, *sys.argv], os.environ | {"HILLOCK_OWN_NET": str(os.getpid())})
+os.execvpe("unshare", ["unshare", "--net", sys.executable, RUN, *sys.argv], os.environ | {"HILLOCK_OWN_NET": str(os.getpid())})
