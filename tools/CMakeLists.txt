@@ -7,6 +7,17 @@ add_executable(hillock main.c ${client_objects})
 target_link_libraries(hillock PRIVATE hillock_commands)
 set_target_properties(hillock PROPERTIES LINKER_LANGUAGE C RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
+if(CMAKE_CROSSCOMPILING)
+  message(STATUS "without the man page and the shell completion of hillock, because a cross build cannot run it: "
+    "`hillock manual` and `hillock completion SHELL` print them on the target machine")
+else()
+  add_custom_command(TARGET hillock POST_BUILD BYPRODUCTS hillock.1 hillock.bash _hillock hillock.fish VERBATIM
+    COMMAND hillock manual > hillock.1
+    COMMAND hillock completion bash > hillock.bash
+    COMMAND hillock completion zsh > _hillock
+    COMMAND hillock completion fish > hillock.fish)
+endif()
+
 find_library(MICROHTTPD microhttpd)
 find_library(WSLAY wslay)
 find_library(NETTLE nettle)

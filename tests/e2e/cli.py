@@ -16,6 +16,7 @@ import time
 from broker import skip_part, wait_until
 
 HILLOCK, DAEMON, SOURCE = sys.argv[1], sys.argv[2], pathlib.Path(sys.argv[3])
+PRINTED = pathlib.Path(HILLOCK).parent / "tools"  # where the build writes the man page and the completion scripts
 WAIT_S = 60
 OK, USAGE, NOT_FOUND, PARTIAL, UNAVAILABLE, REFUSED = range(6)
 children = []
@@ -88,14 +89,14 @@ def help_teaches_on_every_level():
     contains(hillock("--version").stdout, "hillock 0.3.0")
 
 
-def committed_manual_and_completion_are_what_the_command_prints():
-    equal(hillock("manual").stdout, (SOURCE / "docs/man/hillock.1").read_text(), "docs/man/hillock.1: hillock manual")
+def manual_and_completion_are_what_the_command_prints():
+    equal(hillock("manual").stdout, (PRINTED / "hillock.1").read_text(), "hillock.1: hillock manual")
     equal(hillock("manual", "markdown").stdout, (SOURCE / "docs/reference/command.md").read_text(), "command.md: hillock manual markdown")
-    equal(hillock("completion").stdout, (SOURCE / "tools/completion/hillock.bash").read_text(), "hillock completion")
+    equal(hillock("completion").stdout, (PRINTED / "hillock.bash").read_text(), "hillock completion")
 
 
 def completion_completes():
-    script = f'. "{SOURCE}/tools/completion/hillock.bash"; COMP_WORDS=("${{@}}"); COMP_CWORD=$(($# - 1)); _hillock; ' \
+    script = f'. "{PRINTED}/hillock.bash"; COMP_WORDS=("${{@}}"); COMP_CWORD=$(($# - 1)); _hillock; ' \
              'printf "%s\\n" "${COMPREPLY[@]}"'
 
     def complete(*words):

@@ -25,6 +25,7 @@ EXPECTED = (
     r"include/hillock_schedules\.h",
     r"bin/hillock-gateway", r"lib/systemd/system/hillock-gateway\.service", r"share/doc/hillock/monitoring/.*\.json",
     r"share/doc/hillock/LICENSE", r"share/man/man1/hillock\.1", r"share/man/man8/hillockd\.8", r"share/man/man3/.*\.3",
+    r"share/bash-completion/completions/hillock", r"share/zsh/site-functions/_hillock", r"share/fish/vendor_completions\.d/hillock\.fish",
 )
 
 

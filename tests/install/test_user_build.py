@@ -33,4 +33,11 @@ with tempfile.TemporaryDirectory(prefix="hillock_user_build_") as build:
     others = [line for line in commands if re.search(rf"(?i){FOR_TESTS}|\b(tests|fuzz|examples)/", line)]
     if others:
         sys.exit(f"a user's build also runs {len(others)} commands for tests, as: {others[0]}")
+with tempfile.TemporaryDirectory(prefix="hillock_cross_build_") as build:
+    # Naming the system makes it a cross build, even with this machine's compiler.
+    if "without the man page and the shell completion" not in run("cmake", "--preset", "release", "-B", build, "-DCMAKE_SYSTEM_NAME=Linux"):
+        sys.exit("a cross build does not report what it leaves out")
+    steps = run("ninja", "-C", build, "-t", "commands") + (pathlib.Path(build) / "cmake_install.cmake").read_text()
+    if printed := re.findall(r"\bhillock\.(?:1|bash|fish)\b", steps):
+        sys.exit(f"a cross build needs files that only a running hillock can make: {printed}")
 print(f"ok: {len(commands)} steps, none for tests")

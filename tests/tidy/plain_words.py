@@ -61,8 +61,8 @@ assert jargon_in("It is handed\nout to a holder.") and not jargon_in("Pass `vnet
 build = pathlib.Path(sys.argv[1]).resolve()
 texts = {tidy.name(page): pages.without_fences(page) for page in pages.ALL if page.parent.name != "adr" and page.name != "glossary.md"}
 # The manual page has a section for each command.
-names = re.findall(r"(?m)^\.SS hillock((?: [a-z][a-z\\-]*(?= |$))+)", (tidy.ROOT / "docs/man/hillock.1").read_text())
-assert len(names) > 100, "the commands were not found in docs/man/hillock.1"
+names = re.findall(r"(?m)^\.SS hillock((?: [a-z][a-z\\-]*(?= |$))+)", (build / "tools/hillock.1").read_text())
+assert len(names) > 100, "the commands were not found in hillock.1"
 commands = [("hillockd",), ("hillock",), *(("hillock", *name.replace("\\", "").split()) for name in names)]
 with concurrent.futures.ThreadPoolExecutor(2) as pool:
     texts |= {f"{' '.join(command)} --help": text for command, text in zip(commands, pool.map(help_of, commands))}

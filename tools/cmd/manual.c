@@ -1,7 +1,6 @@
 /* tools/cmd/manual.c: the manual page and the shell completion, made from the same table as help and parsing.
  *
- * `hillock manual` and `hillock completion SHELL` print what is committed as docs/man/hillock.1 and
- * in tools/completion; a test compares, so that none can drift. */
+ * The build runs `hillock manual` and `hillock completion SHELL` to make the files that are installed (tools/CMakeLists.txt). */
 #include "help.h"
 #include "subjects.h"
 

@@ -84,8 +84,6 @@ def reference(conf: str) -> str:
 
 
 def files(build: pathlib.Path) -> dict[str, str]:
-    conf, hillock = settings_file(build), build / "hillock"
-    scripts = {"hillock.bash": "bash", "_hillock": "zsh", "hillock.fish": "fish"}
+    conf = settings_file(build)
     return {"tools/hillockd.conf": conf, "docs/man/hillockd.8": manual_page(conf), "docs/reference/settings.md": reference(conf),
-            "docs/man/hillock.1": output(hillock, "manual"), "docs/reference/command.md": output(hillock, "manual", "markdown"),
-            **{f"tools/completion/{name}": output(hillock, "completion", shell) for name, shell in scripts.items()}}
+            "docs/reference/command.md": output(build / "hillock", "manual", "markdown")}

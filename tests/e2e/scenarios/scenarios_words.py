@@ -143,7 +143,7 @@ SCRIPTS = {"bash": "hillock.bash", "zsh": "_hillock", "fish": "hillock.fish"}
 
 def every_shell_completes_commands_options_and_names(tmp: pathlib.Path) -> None:
     broker = Broker(tmp / "data")
-    scripts = pathlib.Path(__file__).parents[3] / "tools/completion"
+    scripts = HILLOCK.parent / "tools"
     for queue in ("mail.v1.Send", "mail.v1.Sort", "post"):
         broker.run("queue", "create", queue)
     broker.run("schedule", "add", "nightly", "--cron", "@daily", "--type", "post")
