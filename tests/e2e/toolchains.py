@@ -35,6 +35,20 @@ def run(arguments: list[object], folder: pathlib.Path, env: dict[str, str] | Non
     return done.stdout
 
 
+def commit_working_tree(folder: pathlib.Path) -> pathlib.Path:
+    """Makes the folder a git repository whose only commit is a copy of the working tree, including uncommitted changes."""
+    for name in run(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"], ROOT).split("\0"):
+        if (ROOT / name).is_file():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, folder / name)
+    run(["git", "init", "-q"], folder)
+    for setting in {"user.name": "Test", "user.email": "test@localhost", "commit.gpgsign": "false", "gc.auto": "0"}.items():
+        run(["git", "config", *setting], folder)
+    run(["git", "add", "--force", "."], folder)
+    run(["git", "commit", "-qm", "Copy the working tree"], folder)
+    return folder
+
+
 def version(program: str | None, option: str) -> tuple[int, ...]:
     match = program and re.search(r"(\d+)\.(\d+)", run([program, option], ROOT))
     return (int(match[1]), int(match[2])) if match else ()

@@ -11,11 +11,10 @@ import subprocess
 import sys
 
 from broker import Broker, Process, Skip, contains, equal, main, offline
+from toolchains import ROOT, commit_working_tree
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
 
-
-def the_pages_run_with_wheel_and_sdist(scratch: pathlib.Path) -> None:
+def the_pages_run_with_wheel_sdist_and_git_url(scratch: pathlib.Path) -> None:
     if not importlib.util.find_spec("pip"):
         raise Skip("this Python has no pip")
     broker = Broker(scratch / "data")
@@ -24,8 +23,9 @@ def the_pages_run_with_wheel_and_sdist(scratch: pathlib.Path) -> None:
     programs = dict(re.findall(r'```python title="(.*?)"\n(.*?)```', page, re.S))
     shown = re.findall(r"\$ python3 producer.py\n(.*?)```", page, re.S)[0]
     equal(len(built), 2, "a wheel and an sdist")
-    for number, name in enumerate(built):
+    for name in built:
         contains(offline("--version").stdout, re.findall(r"\d+\.\d+\.\d+", name)[0])
+    for number, name in enumerate([*built, f"git+{commit_working_tree(scratch / 'clone').as_uri()}"]):
         subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", "--no-index", "--no-cache-dir", "--no-compile",
                         "--target", f"site{number}", name], cwd=scratch, check=True)
         place = {"cwd": scratch, "env": {**os.environ, "PYTHONPATH": f"site{number}", "HILLOCK_URL": broker.url}}
@@ -35,4 +35,4 @@ def the_pages_run_with_wheel_and_sdist(scratch: pathlib.Path) -> None:
         equal((user.end(), user.text, user.output(), worker.end(signal.SIGINT)), (0, "", shown, 0), name)
 
 
-main([the_pages_run_with_wheel_and_sdist])
+main([the_pages_run_with_wheel_sdist_and_git_url])
