@@ -1,11 +1,12 @@
 #!/bin/sh
-# tools/setup.sh [runtime|build|test|full|package]: installs the Debian packages that are missing, and nothing else.
+# tools/setup.sh [runtime|build|test|full|package|release]: installs the Debian packages that are missing, and nothing else.
 #
 #   runtime  what an installed hillockd, hillock and hillock-gateway need
 #   build    what compiles them (the default)
 #   test     what ./tools/check.sh needs on top of that
 #   full     what ./tools/check.sh --full needs on top of that
 #   package  what tools/debian/build.sh needs
+#   release  what tools/release.sh needs
 #
 # Works on Debian 12 and 13, as root or through sudo, without standard input. When everything is there it only
 # looks (dpkg-query) and ends at once. Without root and sudo it prints what an administrator has to install.
@@ -31,11 +32,12 @@ packages_test="$packages_build ca-certificates ccache openssl gnutls-bin libcmoc
 	musl-dev iproute2 nftables faketime clang-tidy shellcheck flake8 mypy python3-pip python3-pydantic python3-flatbuffers libraft-dev
 	python3-hypothesis python3-jsonschema python3-numpy python3-gevent python3-django python3-celery gunicorn
 	chromium chromium-headless-shell chromium-driver promtool eslint npm golang-go nginx-light haproxy libhiredis-dev librabbitmq-dev libnats-dev"
+packages_package="$packages_build build-essential debhelper dh-python python3"
 packages_full="$packages_test strace btrfs-progs testssl.sh podman runc docker-compose python3-yaml python3-ipython qemu-user"
 [ "$(dpkg --print-architecture 2>/dev/null || true)" != amd64 ] || packages_full="$packages_full g++-aarch64-linux-gnu"
 
 usage() {
-	sed -n '2,8s/^# \{0,1\}//p' "$0"
+	sed -n '2,9s/^# \{0,1\}//p' "$0"
 	exit "$1"
 }
 
@@ -199,12 +201,12 @@ list_needs() {
 		"  for faster TLS on amd64: intel-ipsec-mb (optional)"
 	case $1 in
 	test | full) printf '%s\n' "For the tests, by their Debian names:" "  $(printf '%s' "${packages_test#"$packages_build" }" | tr -s '\n\t' '  ') clang" ;;
-	package) printf '%s\n' "The Debian packages can only be built on Debian." ;;
+	package | release) printf '%s\n' "The Debian packages can only be built on Debian." ;;
 	esac
 }
 
 case ${1:-build} in
-runtime | build | test | full | package)
+runtime | build | test | full | package | release)
 	if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
 		list_needs "${1:-build}" >&2
 		exit 1
@@ -216,7 +218,8 @@ runtime) wanted="$packages_runtime $(wolfssl_runtime) $(t64 libcurl4 libmicrohtt
 build) wanted=$packages_build ;;
 test) wanted=$packages_test ;;
 full) wanted=$packages_full ;;
-package) wanted="$packages_build build-essential debhelper dh-python python3" ;;
+package) wanted=$packages_package ;;
+release) wanted="$packages_package ca-certificates npm" ;;
 -h | --help) usage 0 ;;
 *) usage 1 >&2 ;;
 esac
