@@ -17,6 +17,7 @@ from broker import skip_part, wait_until
 
 HILLOCK, DAEMON, SOURCE = sys.argv[1], sys.argv[2], pathlib.Path(sys.argv[3])
 PRINTED = pathlib.Path(HILLOCK).parent / "tools"  # where the build writes the man page and the completion scripts
+VERSION = re.findall(r"project\(hillock VERSION ([\d.]+)", (SOURCE / "CMakeLists.txt").read_text())[0]
 WAIT_S = 60
 OK, USAGE, NOT_FOUND, PARTIAL, UNAVAILABLE, REFUSED = range(6)
 children = []
@@ -86,7 +87,7 @@ def help_teaches_on_every_level():
         contains(page, f"usage: hillock {command}", "examples:", "hillock " + command)
     contains(hillock("queue", "--help").stdout, "purge QUEUE", "resume QUEUE")
     contains(hillock("help", "task", "show").stdout, "usage: hillock task show ID")
-    contains(hillock("--version").stdout, "hillock 0.3.0")
+    contains(hillock("--version").stdout, f"hillock {VERSION} (libhillock {VERSION})")
 
 
 def manual_and_completion_are_what_the_command_prints():

@@ -18,7 +18,9 @@ from broker import HILLOCKD as DAEMON, WAIT_S, Process, Skip, contains, equal, m
 
 OK, USAGE, DATA, STORAGE = 0, 1, 2, 3
 SUPERVISED = dict(os.environ, NOTIFY_SOCKET="/nonexistent/notify")
-UNIT = pathlib.Path(__file__).resolve().parents[2] / "tools/systemd/hillockd.service.in"
+SOURCE = pathlib.Path(__file__).resolve().parents[2]
+UNIT = SOURCE / "tools/systemd/hillockd.service.in"
+VERSION = re.findall(r"project\(hillock VERSION ([\d.]+)", (SOURCE / "CMakeLists.txt").read_text())[0]
 
 
 def run(*args, env=None):
@@ -42,7 +44,7 @@ def ready(broker):
 
 
 def help_and_version_say_themselves(_):
-    equal(run("--version").stdout, "hillockd 0.3.0\n", "version")
+    equal(run("--version").stdout, f"hillockd {VERSION}\n", "version")
     help_text = run("--help")
     equal(help_text.returncode, OK, "help")
     contains(help_text.stdout, "example: hillockd --data")

@@ -15,6 +15,7 @@ import tempfile
 
 BUILD = pathlib.Path(sys.argv[1]).resolve()
 HERE = pathlib.Path(__file__).resolve().parent
+VERSION = re.findall(r"project\(hillock VERSION ([\d.]+)", (HERE.parents[1] / "CMakeLists.txt").read_text())[0]
 EXPECTED = (
     r"bin/hillock", r"sbin/hillockd", r"include/hillock\.h", r"include/hillock_access\.h", r"include/hillock_blob\.h",
     r"include/hillock_types\.h", r"include/hillock_tasks\.h", r"include/hillock_cluster\.h", r"include/hillock_admin\.h",
@@ -93,8 +94,8 @@ def main(prefix, work):
     shared = work / "shared"
     run("cc", "-Wall", "-Wextra", "-Werror", "-std=c11", HERE / "consumer.c", "-o", shared, *flags)
     no_cxx(shared)
-    run(shared, env=dict(os.environ, LD_LIBRARY_PATH=str(library.parent)))
-    check(True, "a program of plain C runs against the shared library (pkg-config)")
+    printed = run(shared, env=dict(os.environ, LD_LIBRARY_PATH=str(library.parent)))
+    check(VERSION in printed.split(), "a program of plain C runs against the shared library (pkg-config)")
     static = work / "static"
     flags = run("pkg-config", "--static", "--cflags", "--libs", "hillock", env=env).split()
     run("cc", "-std=c11", "-static", HERE / "consumer.c", "-o", static, *flags)
@@ -118,7 +119,7 @@ def main(prefix, work):
     check(defaults == example, "the example configuration is what hillockd --print-config says")
     run(daemon, "--config", prefix / "share/doc/hillock/hillockd.conf", "--check-config")
     check(True, "hillockd accepts it")
-    check(run(daemon, "--version") == "hillockd 0.3.0\n", "hillockd --version")
+    check(run(daemon, "--version") == f"hillockd {VERSION}\n", "hillockd --version")
     unit = (prefix / "lib/systemd/system/hillockd.service").read_text()
     check(f"\nExecStart={daemon} " in unit, "the unit starts the installed program")
     with subprocess.Popen([prefix / "bin/hillock", "up", work / "up", "--port=0", "--http-port=0", "--metrics-port=0"],

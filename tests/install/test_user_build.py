@@ -11,6 +11,7 @@ import sys
 import tempfile
 
 SOURCE = pathlib.Path(sys.argv[1]).resolve()
+VERSION = re.findall(r"project\(hillock VERSION ([\d.]+)", (SOURCE / "CMakeLists.txt").read_text())[0]
 FOR_TESTS = r"cmocka|python3|openssl|make_certs"
 
 
@@ -28,7 +29,7 @@ with tempfile.TemporaryDirectory(prefix="hillock_user_build_") as build:
         sys.exit(f"a user's build looks for what only tests need: {looked_for}")
     commands = run("ninja", "-C", build, "-t", "commands").splitlines()
     made = {match.group(1) for line in commands if (match := re.search(r" -o (\S+)", line))}
-    if not {"hillock", "hillockd", "clientlib/libhillock.so.0.3.0"} <= made:
+    if not {"hillock", "hillockd", f"clientlib/libhillock.so.{VERSION}"} <= made:
         sys.exit(f"a user's build lacks programs or the library: {sorted(made)[-20:]}")
     others = [line for line in commands if re.search(rf"(?i){FOR_TESTS}|\b(tests|fuzz|examples)/", line)]
     if others:

@@ -10,7 +10,7 @@ import { Credentials, PEM_NAMES, type CredentialSettings } from "./thread/creden
 import type { Settings } from "./thread/messages.js";
 import { ErrorCode } from "./wire/index.js";
 
-const RELEASE = "hillock for Node 0.3.0";
+const RELEASE = "hillock for Node 0.4.0";
 const NAMES = ["url", "token", "tokenFile", "namespace", "name", "identity", "force", "tls", "timeout", "logger", "hooks"];
 
 /** Receives the library's log lines. `console` fits this interface. */

@@ -38,7 +38,7 @@ from ._worker._entry import AUTOMATIC
 from ._worker._work import Entry, Worker
 from .errors import Closed, Error, InvalidInput, NotDelivered, Timeout, before_sending, with_outcome
 
-VERSION = "0.3.0"
+VERSION = "0.4.0"
 Where = Union[str, Mapping[str, object]]  # a predicate, or parameters that must be equal
 TIMES = "delay expires execution heartbeat close retention".split()
 AS_THEY_ARE = "queue key order_key max_attempts fail_fast group after_group group_size hot sticky trace fingerprint".split()
