@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # freeze.sh COMMIT: records the stores and names of a release in its folder, from a build of that commit. Run it once, after you have added
-# the release to `releases` and written the folder's programs and steps.py. See docs/reference/compatibility.md.
+# the release to `releases` and written the folder's programs and steps.py. See docs/releasing.md.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 FOLDER=$here/${1:?the commit of the release}
@@ -28,5 +28,9 @@ for program in "$FOLDER"/*.c; do
 	[ "${program##*/}" = released.c ] || cc -I"$PREFIX/include" "$program" -L"$LD_LIBRARY_PATH" -lhillock -o "$T/$(basename "$program" .c)"
 done
 python3 "$here/surface.py" record "$FOLDER" "$PREFIX" "$PREFIX" "$PREFIX/python" "$T"
+HILLOCK_URL=unix://$T/s python3 "$here/libraries.py" record "$FOLDER" record "$1"
+cp "$FOLDER/pickles.py" "$T" # a pickled traceback has the program's path, which should not be that of your checkout
+HILLOCK_URL=unix://$T/s PYTHONPATH=$PREFIX/python "$("$here/python.sh")" "$T/pickles.py" --record
+mv "$T/released.pickles" "$FOLDER"
 "$here/make_store.sh" "$PREFIX" "$FOLDER"
 "$here/make_store.sh" "$PREFIX" "$FOLDER" cluster

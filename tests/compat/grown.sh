@@ -1,11 +1,10 @@
 #!/usr/bin/env bash
 # grown.sh [DIR]: would programs of earlier releases go on if every public struct got one more field? Builds this tree with such fields in DIR
-# (default: a new one, which is removed), and runs all programs with it. Outside the commit suite (CHECK_ALL=1): it builds a whole Hillock.
+# (default: a new one, which is removed), and runs all programs with it. It builds a whole Hillock, so it is in the full suite.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 T=${1:-$(mktemp -d /tmp/hillock_grown.XXXXXX)}
 [ $# -gt 0 ] || trap 'rm -rf "$T"' EXIT
-for release in tests/compat/*/; do tests/compat/release.sh "$(basename "$release")" >/dev/null; done
 mkdir -p "$T/tree"
 git ls-files -z --cached --others --exclude-standard | tar --null --ignore-failed-read -T - -c | tar -x -C "$T/tree"
 python3 - "$T/tree" <<-'END'
@@ -28,5 +27,5 @@ cmake -S "$T/tree" -B "$T/build" -G Ninja -DCMAKE_BUILD_TYPE=None -DCMAKE_C_FLAG
 	-DHILLOCK_TLS=OFF -DHILLOCK_CLIENT_TLS=OFF "${launcher[@]}" >"$T/log"
 cmake --build "$T/build" --target hillock_shared hillock_static hillock hillockd >>"$T/log" || { tail -20 "$T/log" >&2; exit 1; }
 "$T/tree/tests/compat/programs.sh" "$T/build"
-# Its headers are others, so old binaries are not taken for tried.
-"$T/tree/tests/compat/programs.sh" "$T/build" old
+# The copy has no history, so git takes the releases from this clone.
+GIT_DIR=$(git rev-parse --absolute-git-dir) "$T/tree/tests/compat/programs.sh" "$T/build" old

@@ -16,7 +16,7 @@ HILLOCKD=$PREFIX/sbin/hillockd HILLOCK=$PREFIX/bin/hillock
 T=$(mktemp -d /tmp/hillock_compat.XXXXXX)
 LONG=36500d TEN=3650d
 broker='' jobs=()
-export HILLOCK HILLOCK_URL=unix://$T/s HILLOCK_CONFIG=$T/no-contexts NO_COLOR=1
+export HILLOCK HILLOCK_URL=unix://$T/s HILLOCK_CONFIG=$T/no-contexts NO_COLOR=1 PYTHONDONTWRITEBYTECODE=1
 unset HILLOCK_TOKEN HILLOCK_TOKEN_FILE HILLOCK_VNET HILLOCK_CONTEXT
 end() { # end PID...: as a machine that goes away
 	kill -9 "$@" 2>/dev/null || true
@@ -176,7 +176,7 @@ everything() {
 	holds "$p.held"
 	id=$(submit "$p.once" --payload 'in work then, and handed out once' --never-again --retention $LONG)
 	holds "$p.once"
-	h queue create "$p.purged"
+	h queue create "$p.purged" --failure-history $TEN
 	h submit "$p.purged" - --lines <"$T/lines"
 	h queue purge "$p.purged" --yes
 	id=$(submit "$p.purged" --payload 'a letter that is dropped')
@@ -286,6 +286,7 @@ everything() {
 	h worker block "$p.good"
 	h worker unblock "$p.good"
 	format_2 "$p"
+	format_3 "$p"
 }
 
 # Records of format 2 that the rest does not write by itself.
@@ -307,6 +308,120 @@ format_2() {
 		HILLOCK_TOKEN_FILE=$T/team.token work "$p.claimed" 1 cat --identity "$p.$n"
 	done
 	h identity free "$p.freed"
+}
+
+# The records of format 3, and the history. store.py adds REC_KEYS.
+format_3() {
+	flow_control "$1"
+	deduplication "$1"
+	copies_and_history "$1"
+	owners_and_types "$1"
+}
+
+flow_control() {
+	local p=$1
+	h queue create "$p.flow" --fair key --concurrency 50 --key-concurrency 2 --rate 10000/s --rate-burst 20000 --key-rate 1/d --key-rate-burst 3
+	h queue limit "$p.flow" 'big-*' --rate 100/min --burst 7 --concurrency 5 --weight 3
+	h queue limit "$p.flow" removed --weight 2
+	h queue unlimit "$p.flow" removed
+
+	# This task spends its key's tokens for 13 years, so no worker may get the next one.
+	id=$(submit "$p.flow" --payload 'expensive' --flow-key spent --cost 5000 --retention $LONG)
+	work "$p.flow" 1 cat
+	submit "$p.flow" --payload 'held by the rate of its key' --flow-key spent >>"$T/held"
+	waits "$p.flow" 'with an exception' --flow-key big-1 --cost 2
+	waits "$p.flow" 'without a flow key'
+
+	# The worker pauses one key for a day, and finishes the task of another.
+	h queue create "$p.throttled" --key-concurrency 1
+	waits "$p.throttled" 'paused' --flow-key paused
+	id=$(submit "$p.throttled" --payload 'passes' --flow-key other --retention $LONG)
+	work "$p.throttled" 1 '[ "$(cat)" = passes ] || { echo "pause-key 1d" >&3; exit 1; }'
+
+	# The first run submits a child. The second repeats its key, and so adopts it.
+	id=$(submit "$p.parent" --payload 'parent' --flow-key family --retention $LONG)
+	id=$(submit "$p.parent" --payload 'adopter' --flow-key family --retention $LONG)
+	work "$p.parent" 2 "'$HILLOCK' submit $p.child --payload child --key $p.child -o id"
+	echo "default $p.child $(printf child | sum)" >>"$T/due"
+}
+
+# repeats QUEUE PAYLOAD OPTION...: as `waits`. store.py submits it again, and must get this task or its replacement.
+repeats() {
+	waits "$@"
+	echo "$id $*" >>"$T/repeats"
+}
+deduplication() {
+	local p=$1
+	h queue create "$p.window" --dedup-window $TEN
+	repeats "$p.window" first --key "$p.window"
+	repeats "$p.dedup" unique --unique acme
+	h submit "$p.dedup" --payload 'a duplicate' --unique acme
+	id=$(submit "$p.dedup" --payload 'replaced' --latest home --retention $LONG)
+	repeats "$p.dedup" latest --latest home
+	repeats "$p.dedup" cancelling --latest build --cancel-running
+
+	# This task is delayed for years. The repeat replaces it with one that starts at once.
+	id=$(submit "$p.dedup" --payload 'replaced' --debounce doc --delay $TEN --debounce-max $TEN --retention $LONG)
+	waits "$p.dedup" debounced --debounce doc --delay $TEN --debounce-max $TEN
+	echo "$id $p.dedup debounced --debounce doc --delay 1ms" >>"$T/repeats"
+
+	h schedule add "$p.unique" --at 4102444800 --type "$p.flow" --payload 'scheduled' --unique nightly --flow-key big-2 --cost 3
+	echo "default $p.flow $(printf scheduled | sum)" >>"$T/due"
+}
+
+copies_and_history() {
+	local p=$1 payload
+	h queue create "$p.history" --history $TEN --failure-history $TEN --history-payload all
+	id=$(submit "$p.history" --payload 'rerun' --header kept=yes --key "$p.history" --flow-key acme)
+	work "$p.history" 1 'tr a-z A-Z'
+	local finished=$id
+	id=$(submit "$p.history" --payload 'dropped' --header kept=yes)
+	work "$p.history" 1 'echo "no such customer" >&2; exit 100'
+	h dlq rm "$id" --yes
+
+	# Erased by id, and by a filter.
+	id=$(submit "$p.history" --payload 'erased by its id' --header kept=yes --retention $LONG)
+	work "$p.history" 1 cat
+	h task erase "$id" --yes
+	id=$(submit "$p.history" --payload 'erased by a filter' --header "customer=$p")
+	work "$p.history" 1 cat
+	id=$(submit "$p.history" --payload 'erased while it waited' --header "customer=$p")
+	h task erase --header "customer=$p" --yes
+
+	# The five kinds of copy.
+	id=$(submit "$p.history" --payload 'a dead letter that was moved' --retention $LONG)
+	work "$p.history" 1 'exit 100'
+	h task move "$id" --target "$p.target"
+	id=$(submit "$p.history" --payload 'a dead letter' --retention $LONG)
+	work "$p.history" 1 'exit 100'
+	h task rerun "$id" --payload 'revived'
+	h task rerun "$finished"
+	id=$(submit "$p.history" --payload 'wrong' --retention $LONG)
+	h task rerun "$id" --payload 'corrected'
+	for payload in revived rerun corrected; do echo "default $p.history $(printf $payload | sum)"; done >>"$T/due"
+	id=$(submit "$p.history" --payload 'moved' --priority 9 --header a=b --retention $LONG)
+	h task move "$id" --target "$p.target"
+	echo "default $p.target $(printf moved | sum)" >>"$T/due"
+}
+
+owners_and_types() {
+	local p=$1 clerk=$T/$1.clerk.token
+	(umask 077 && "$HILLOCK" principal add "$p.clerk" --with-token -o json 2>/dev/null | field secret >"$clerk")
+	h acl add allow "$p.clerk" see,control,submit,serve,subscribe "$p.*"
+	h queue create "$p.office"
+	h --token-file "$clerk" queue bind "$p.office" "$p.letter.*"
+	h --token-file "$clerk" subscription add "$p.inbox" "$p.news.*"
+	waits "$p.office" 'redriven by its owner'
+	work "$p.office" 1 'exit 100'
+	h --token-file "$clerk" dlq redrive "$p.office" --rate 1000
+
+	# Two types in one queue. A line of `views` has a token, a task, and the exit status of `task show`.
+	h acl add deny "$p.clerk" see,serve,control "$p.hr.*"
+	id=$(submit "$p.hr.Dismiss" --queue "$p.office" --payload 'denied')
+	echo "$p.clerk $id 2" >>"$T/views"
+	id=$(submit "$p.letter.Send" --payload 'allowed')
+	echo "$p.clerk $id 0" >>"$T/views"
+	printf "default $p.office %s\n" "$(printf denied | sum)" "$(printf allowed | sum)" >>"$T/due"
 }
 
 # One task is damaged, and the operator accepts its loss. Its neighbours stay.
@@ -331,6 +446,13 @@ checkpoint() {
 	h checkpoint
 	until [ "$("$HILLOCK" stats log_checkpoint_bytes -o json | grep -c ': 0$')" = 0 ]; do sleep 0.01; done
 	sleep 0.3
+}
+has_records() { # has_records DATA KIND...: fails unless the log has a record of each kind
+	local kind
+	"$HILLOCKD" dump "$1" >"$T/dump"
+	for kind in "${@:2}"; do
+		grep -q " kind=$kind " "$T/dump" || { echo "the log of $1 has no record of kind $kind" >&2; exit 1; }
+	done
 }
 pack() { tar --sort=name --owner=0 --group=0 --numeric-owner --mtime=@0 --sparse -cf - "$@" | xz -9e; }
 
@@ -382,6 +504,7 @@ three_nodes() {
 	lead c 3
 	term third
 	format_2 cluster
+	format_3 cluster
 	h cluster add d "$host:20003"
 	h cluster rm d
 	lead fixture 3
@@ -392,6 +515,7 @@ three_nodes() {
 	end "${jobs[@]}"
 	jobs=()
 	rm -f "$T"/nodes/*/audit.log
+	has_records "$T/nodes/b" type_index 'flow exception' 'flow levels' erase
 	pack -C "$T/nodes" . >"$FOLDER/cluster.tar.xz"
 	ls -l "$FOLDER"/cluster.{tar.xz,json}
 }
@@ -411,7 +535,7 @@ bulk() {
 more=$T/more
 cc -std=gnu11 -Wall -Wextra -I"$PREFIX/include" make_store.c "$(find "$PREFIX" -name libhillock.so | head -1)" -Wl,-rpath,"$(dirname "$(find "$PREFIX" -name libhillock.so | head -1)")" -o "$more"
 
-touch "$T"/{due,ids,keys,orders,retained}
+touch "$T"/{due,ids,keys,orders,retained,held,repeats,views}
 basename "$FOLDER" >"$T/release"
 if [ "${3:-}" = cluster ]; then
 	three_nodes
@@ -449,6 +573,7 @@ jobs=()
 rm "$T/data/audit.log" # names processes and users of this machine
 python3 store.py tear "$T/data"
 "$HILLOCKD" fsck "$T/data"
+has_records "$T/data" keys 'flow exception' 'flow levels' erase
 sleep 2
 
 # What is there now is what must be there ever after. The broker that tells it gets a copy.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What a stored fixture has in it, and whether a broker still sees it all. For make_store.sh and store.sh.
 
-  store.py tear DATA              leaves the beginning of a batch behind the last one, as a power cut does in the middle of a write
+  store.py tear DATA              appends a REC_KEYS, and then the beginning of a batch, as a power cut leaves it
   store.py look WORK > JSON       what the broker at HILLOCK_URL shows, and, from make_store.sh's WORK, what has to come out of queues
   store.py check EXPECTED OUT     compares that, reads blobs, uses tokens and keys, works off all that waits; files go to OUT
 
@@ -17,6 +17,8 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
+
+from newer import HEADER, batches, crc32c
 
 HILLOCK = os.environ["HILLOCK"]
 VNETS = ("default", "lab")
@@ -84,9 +86,12 @@ def task(number: int, vnet: str) -> Row:
 def look_at(vnet: str, ids: list[int]) -> Row:
     rows = still(ask("task", "ls", "--all", vnet=vnet))
     groups = [row["name"] for row in stable(ask("group", "ls", vnet=vnet), "name")]
-    queues = stable(still(ask("queue", "ls", vnet=vnet)), "name")
+    queues = [stable(ask("queue", "show", row["name"], vnet=vnet)) for row in stable(still(ask("queue", "ls", vnet=vnet)), "name")]
     return {
-        "queues": [stable(ask("queue", "show", row["name"], vnet=vnet)) for row in queues],
+        "queues": queues,
+        "flow_keys": {row["name"]: stable(ask("queue", "keys", row["name"], vnet=vnet), "key")
+                      for row in queues if row["settings"]["key_concurrency"]},
+        "search": sorted(row["id"] for row in ask("task", "ls", "--header", "kept=yes", vnet=vnet)),
         "tasks": [task(number, vnet) for number in sorted({row["id"] for row in rows} | set(ids))],
         "dead": stable(still(ask("dlq", "ls", "--limit", 1000, vnet=vnet)), "id"),
         "groups": [stable(ask("group", "show", name, vnet=vnet))
@@ -158,13 +163,37 @@ def wait_until(condition: Callable[[], object], what: str) -> None:
         time.sleep(0.1)
 
 
+def is_a_day_old(expected: Row) -> bool:
+    return ask("stats", "time_seconds")["time_seconds"] * 1000 - expected["made_ms"] > 86400000
+
+
+def without_history(state: Row) -> Row:
+    """A node that joins a cluster copies no history, which has the archived tasks and the details of other finished ones."""
+    def remaining(row: Row) -> Row:
+        if row.get("archived"):
+            return {"id": row["id"]}
+        if row.get("settled_ms") and row["state"] != "dead":
+            return {key: row[key] for key in row.keys() & {"id", "state", "queue", "code", "settled_ms", "result", "stream", "replaced_by"}}
+        return row
+
+    return {key: value for key, value in state.items() if key != "search"} | {"tasks": list(map(remaining, state["tasks"]))}
+
+
 def check_state(expected: Row) -> None:
     """Some of it comes to rest only after the start: leases of a worker that does not come back."""
+    state = dict(expected["state"])
+    if os.environ["HOW"] == "grown" and "search" in state["default"]:  # a store with a history
+        state["default"] = without_history(state["default"])
+    if is_a_day_old(expected):  # the longest pause of a flow key
+        for rows in state["default"].get("flow_keys", {}).values():
+            for row in rows:
+                if row["held"] == "key_pause":
+                    row.update(held="", paused_until_ms=0)
     end = time.monotonic() + 20
     counts = {vnet: len(expected["state"][vnet]["retained"]) for vnet in VNETS}
     while True:
         last = time.monotonic() > end  # a look may take longer than that
-        found = list(differences(expected["state"], look(expected["ids"], counts)))
+        found = list(differences(state, look(expected["ids"], counts)))
         if not found:
             return
         if last:
@@ -190,18 +219,28 @@ def check_credentials(expected: Row, out: pathlib.Path) -> None:
         path.write_text(secret)
         path.chmod(0o600)
         hillock("--server", os.environ["HILLOCK_TCP"], "--token-file", path, "queue", "ls", want=status)
+        for number, shown in (view[1:] for view in expected.get("views", []) if view[0] == name):
+            hillock("--server", os.environ["HILLOCK_TCP"], "--token-file", path, "task", "show", number, want=int(shown))
         path.unlink()
 
 
 def check_keys(expected: Row) -> str:
     """An idempotency key stands for its task for the window that the store was made with, which is a day."""
-    if ask("stats", "time_seconds")["time_seconds"] * 1000 - expected["made_ms"] > 86400000:
+    if is_a_day_old(expected):
         return "keys too old to ask"
     for name, queue, number in expected["keys"]:
         row = ask("submit", queue, "--key", name, "--payload", "again")
         if row["id"] != number or not row["duplicate"]:
             raise SystemExit(f"key {name} stands for task {row['id']}, not for {number}")
     return f"{len(expected['keys'])} keys"
+
+
+def check_repeats(expected: Row) -> None:
+    """A key with a long window, or of a unique, debounced or latest-wins task, still stands for its task."""
+    for number, queue, payload, *options in expected.get("repeats", []):
+        row = ask("submit", queue, "--payload", payload, *options)
+        if row["id"] not in (int(number), ask("task", "show", number).get("replaced_by")):
+            raise SystemExit(f"{queue}: {' '.join(options)} made task {row['id']}, which is not task {number} or its replacement")
 
 
 WORK = 'd=$(sha256sum | cut -c1-64); [ "$HILLOCK_PAYLOAD_KIND" != reference ] || d=$(printf reference | sha256sum | cut -c1-64); ' \
@@ -217,7 +256,7 @@ def drain(expected: Row, out: pathlib.Path) -> int:
         for row in expected["state"][vnet]["schedules"]:
             hillock("schedule", "run", row["name"], vnet=vnet)
         for row in expected["state"][vnet]["queues"]:
-            if row["paused"]:
+            if row["paused"] or row["name"].endswith(".throttled"):
                 hillock("queue", "resume", row["name"], vnet=vnet)
     try:
         for vnet, queue in sorted({tuple(line.split()[:2]) for line in due}):
@@ -245,6 +284,8 @@ def drain(expected: Row, out: pathlib.Path) -> int:
     for vnet, queue, *payloads in map(str.split, expected["orders"]):
         if [line.split()[2] for line in order if line.split()[:2] == [vnet, queue] and line.split()[2] in payloads] != payloads:
             raise SystemExit(f"{queue}: its tasks came in another order")
+    for number in expected.get("held", []):  # a limit has kept them from the workers
+        hillock("task", "cancel", number)
     return len(due)
 
 
@@ -254,6 +295,7 @@ def check(expected_path: str, to: str) -> None:
     check_state(expected)
     check_credentials(expected, out)
     keys = check_keys(expected)
+    check_repeats(expected)
     blobs = check_blobs(expected, out)
     drained = drain(expected, out)
     state = expected["state"]
@@ -268,48 +310,47 @@ def check(expected_path: str, to: str) -> None:
 def expect(notes: str) -> Row:
     """From make_store.sh's notes: what it was told, not what the broker shows now."""
     work = pathlib.Path(notes)
-    lines = {name: (work / name).read_text().splitlines() for name in ("due", "ids", "keys", "orders", "retained")}
+    lines = {name: (work / name).read_text().splitlines()
+             for name in ("due", "ids", "keys", "orders", "retained", "held", "repeats", "views")}
     ids = {vnet: sorted(int(line.split()[1]) for line in lines["ids"] if line.split()[0] == vnet) for vnet in VNETS}
     counts = {vnet: sum(line == vnet for line in lines["retained"]) for vnet in VNETS}
     return {
         "release": (work / "release").read_text().strip(), "made_ms": int(time.time() * 1000), "ids": ids, "due": lines["due"],
-        "orders": lines["orders"],
+        "orders": lines["orders"], "held": lines["held"],
+        "repeats": [line.split() for line in lines["repeats"]], "views": [line.split() for line in lines["views"]],
         "keys": [[name, queue, int(number)] for name, queue, number in map(str.split, lines["keys"])],
         "secrets": {path.stem: [path.read_text().strip(), 5 if path.stem.endswith(".off") else 0] for path in sorted(work.glob("*.token"))},
         "state": look(ids, counts),
     }
 
 
-def crc32c(data: bytes) -> int:
-    crc = 0xffffffff
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ (0x82f63b78 if crc & 1 else 0)
-    return crc ^ 0xffffffff
+def append_batch(data: str, body: bytes, size: int, body_crc: int, records: int) -> None:
+    """Writes one block after the last batch of the log: a valid header with these fields, and `body`."""
+    path, head = last_batch(data)
+    head[6], head[13] = end_of(head), head[5] << 32 | head[11] or 1
+    head[2], head[5], head[7], head[10], head[11], head[14] = 1, 0, head[7] + 1, size, body_crc, records
+    head[5] = crc32c(HEADER.pack(*head))
+    with open(path, "r+b") as log:
+        log.seek(head[6])
+        log.write((HEADER.pack(*head) + body).ljust(4096, b"\0"))
 
 
-# docs/diskformat.md, "Batch header": magic, format, type, store, segment, crc, offset, index, term, time, body length, body crc,
-# synced_end, prev, records
-HEADER = struct.Struct("<IHHQIIQQQQIIQQI44x")
+def last_batch(data: str) -> tuple[pathlib.Path, list[int]]:
+    return [(path, head) for path in sorted(pathlib.Path(data).glob("seg-*.log")) for _, head in batches(path.read_bytes())][-1]
+
+
+def end_of(head: list[int]) -> int:
+    return head[6] + (HEADER.size + head[10] + 4095) // 4096 * 4096
 
 
 def tear(data: str) -> None:
-    """Behind the last batch comes the head of one more, whole and in its place, and not what it was to have."""
-    last = None
-    for path in sorted(pathlib.Path(data).glob("seg-*.log")):
-        log, offset = path.read_bytes(), 0
-        while offset + HEADER.size <= len(log) and log[offset:offset + 4] == b"HLKB":
-            head = list(HEADER.unpack_from(log, offset))
-            last, offset = (path, head), offset + (HEADER.size + head[10] + 4095) // 4096 * 4096
-            end = offset
-    path, head = last
-    prev = head[5] << 32 | head[11] or 1
-    head[2], head[5], head[6], head[7], head[10], head[11], head[13], head[14] = 1, 0, end, head[7] + 1, 20000, 0x5eed, prev, 3
-    head[5] = crc32c(HEADER.pack(*head))
-    with open(path, "r+b") as log:
-        log.seek(end)
-        log.write(HEADER.pack(*head) + b"\x5a" * (4096 - HEADER.size))
+    """A broker writes REC_KEYS only with over a million keys, which would take 20 MB. So it is made here, by docs/diskformat.md."""
+    head = last_batch(data)[1]
+    place = struct.pack("<Q", head[4] << 32 | (end_of(head) + HEADER.size) // 8)
+    start, body = struct.pack("<IHH", 8, 73, 0), struct.pack("<Q", 1)
+    record = start + struct.pack("<II", crc32c(place + start + body), 0)
+    append_batch(data, record + body, len(record + body), crc32c(record), 1)
+    append_batch(data, b"\x5a" * (4096 - HEADER.size), 20000, 0x5eed, 3)
 
 
 if __name__ == "__main__":

@@ -3,9 +3,9 @@
 # these folders), compares all that can be seen with expected.json, reads the blobs, uses tokens and idempotency keys, works off what waits
 # and compares the payloads; then stops the broker, starts it once more on what it has written itself, and looks whether everything is done.
 #
-# A store is opened in two ways (HOW): `alone`, and `grown` into a cluster, where a node that has copied it answers. Without CHECK_ALL=1 or
-# a FOLDER, the two take turns by the number of commits. `cluster` opens cluster.tar.xz, the directories of three nodes, at other addresses
-# than they had; the node that was behind answers.
+# Each store is opened in every way, side by side. HOW=WAY with one FOLDER selects one. `alone` opens it on one node. `grown` makes it a
+# cluster, where a node that has copied it answers. `cluster` opens cluster.tar.xz, the directories of three nodes, at other addresses than
+# they had; the node that was behind answers.
 #
 # The brokers' wall clock (libfaketime) starts an hour after the store was made, so that the result does not depend on today's date.
 # LATER=400d makes that 400 days.
@@ -17,23 +17,26 @@ here=$(cd "$(dirname "$0")" && pwd)
 BUILD=$(realpath "${1:?the build to try}")
 shift
 if [ -z "${HOW:-}" ]; then
-	ways=(alone grown) all=${CHECK_ALL:-${1:-}}
-	turn=$(git -C "$here" rev-list --count HEAD 2>/dev/null || echo 0)
-	[ $# -gt 0 ] || set -- "$here"/*/
-	for folder; do
-		turn=$((turn + 1))
-		HOW=${ways[turn % 2]} "$0" "$BUILD" "$folder"
-		[ -z "$all" ] || HOW=${ways[(turn + 1) % 2]} "$0" "$BUILD" "$folder"
-		[ ! -e "$folder/cluster.tar.xz" ] || HOW=cluster "$0" "$BUILD" "$folder"
+	[ $# -gt 0 ] || set -- "$here"/*/data.tar.xz
+	runs=() status=0
+	for folder in "${@%/data.tar.xz}"; do
+		for way in alone grown cluster; do
+			[ $way != cluster ] || [ -e "$folder/cluster.tar.xz" ] || continue
+			HOW=$way "$0" "$BUILD" "$folder" &
+			runs+=($!)
+		done
 	done
-	exit
+	for run in "${runs[@]}"; do wait "$run" || status=1; done
+	exit $status
 fi
 FIXTURE=${1%/} HILLOCKD=$BUILD/hillockd HILLOCK=$BUILD/hillock
 T=$(mktemp -d /tmp/hillock_compat.XXXXXX)
 broker='' own=(--data "$T/data") expected=$FIXTURE/expected.json days=${LATER:-0d}
 [ "$HOW" != cluster ] || expected=$FIXTURE/cluster.json
+faketime=$(echo /usr/lib/*/faketime/libfaketimeMT.so.1)
+[ -e "$faketime" ] || { echo 'libfaketime is not installed: run tools/setup.sh test' >&2; rmdir "$T"; exit 1; }
 offset=$(printf '%+d' $(($(jq .made_ms "$expected") / 1000 + 3600 + ${days%d} * 86400 - EPOCHSECONDS)))
-hillockd=(env LD_PRELOAD="$(echo /usr/lib/*/faketime/libfaketimeMT.so.1)" FAKETIME="$offset" DONT_FAKE_MONOTONIC=1 "$HILLOCKD")
+hillockd=(env LD_PRELOAD="$faketime" FAKETIME="$offset" DONT_FAKE_MONOTONIC=1 "$HILLOCKD")
 export HILLOCK HILLOCK_URL=unix://$T/s HILLOCK_CONFIG=$T/no-contexts NO_COLOR=1 PYTHONDONTWRITEBYTECODE=1
 unset HILLOCK_TOKEN HILLOCK_TOKEN_FILE HILLOCK_VNET HILLOCK_CONTEXT HILLOCK_TCP
 finish() {

@@ -32,6 +32,8 @@ WORDS = {"state", "code", "role", "status", "update", "duplicate", "retryable", 
 HEADERS = ("Location", "Retry-After", "Set-Cookie", "X-Next-Cursor", "X-Total-Count", "X-Task-State", "X-Task-Code")
 # A default that was changed on purpose, and the fact that replaces it. With 30 s, Docker killed a worker before its tasks went back.
 CHANGED = {("App.__init__", "keyword grace=30"): "keyword grace=8"}
+# The classes whose constructors are public.
+MADE_BY_USERS = {"App", "Batching", "Blob", "Client", "Codec", "Error", "Namespace", "RateLimited", "Retry", "RetryPolicy"}
 HOST = f"127.{64 + (os.getpid() >> 16)}.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
 
 
@@ -194,7 +196,7 @@ def python_names(site: Site, name: str, thing: Any) -> None:
         site.note("python", name, *(f"is {one.__name__}" for one in thing.__mro__[1:] if one in own or issubclass(one, Exception)))
         if dataclasses.is_dataclass(thing):
             site.note("python", name, *(f"field {one.name}" for one in dataclasses.fields(thing)))
-        made_by_users = thing.__name__ in ("App", "Client", "Codec")
+        made_by_users = thing.__name__ in MADE_BY_USERS
         for member in {key for one in own for key in vars(one) if not key.startswith("_") or (key == "__init__" and made_by_users)}:
             if not inspect.isclass(getattr(thing, member)):
                 python_names(site, f"{name}.{member}", getattr(thing, member))
