@@ -5,11 +5,11 @@ Usage: long_clocks.py BUILD_DIR [TEST...]"""
 import glob
 import pathlib
 import signal
-import subprocess
 import time
 
 from broker import HILLOCKD, Skip, equal, main, wait_until
 from cluster import Cluster
+from long_upgrade import release
 
 HOUR_S = 3600
 
@@ -101,12 +101,8 @@ def an_outage_of_all_nodes_counts_as_long_as_the_majority_says(scratch: pathlib.
 
 
 def the_time_of_an_old_leader_with_a_wrong_clock_continues(scratch: pathlib.Path) -> None:
-    script = pathlib.Path(__file__).parents[2] / "compat/release.sh"
-    release = subprocess.run([str(script), "fafac3c"], capture_output=True, text=True, check=False)
-    if release.returncode != 0:
-        raise Skip(release.stderr)
     cluster = Clocks(scratch, a=-50)
-    cluster.programs["a"] = next(pathlib.Path(release.stdout.strip()).glob("*bin/hillockd"))
+    cluster.programs["a"] = release("0.2.0") / "sbin/hillockd"
     cluster.start().whole()
     cluster.lead("b")
     waiting = Waiting(cluster)

@@ -1,16 +1,15 @@
-"""`hillock export` and `hillock apply` with many seeds, with large files, when interrupted, on a cluster, and against the last release.
+"""`hillock export` and `hillock apply` with many seeds, with large files, when interrupted, on a cluster, and against release 0.2.0.
 
-Usage: long_definitions.py BUILD_DIR [TEST...]. HILLOCK_RELEASE names an installed release; without it the first run builds one."""
+Usage: long_definitions.py BUILD_DIR [TEST...]. The first run builds the release (tests/compat/release.sh)."""
 
 import json
-import os
 import signal
-import subprocess
 import time
 
-from broker import WAIT_S, Broker, Process, Skip, contains, equal, main, wait_until
+from broker import WAIT_S, Broker, Process, contains, equal, main, wait_until
 from cluster import Cluster
-from definitions import PARTIAL, PLAIN, REFUSED, ROOT, Caller, fresh, random_definitions, round_trip
+from definitions import PARTIAL, PLAIN, REFUSED, Caller, fresh, random_definitions, round_trip
+from long_upgrade import release
 
 
 def many(count):
@@ -87,15 +86,8 @@ def a_cluster_is_applied_through_any_node(tmp):
     equal(caller.apply(exports.pop().encode(), "--prune"), [], "changes")
 
 
-def the_last_release_gives_the_same_export(tmp):
-    prefix = os.environ.get("HILLOCK_RELEASE")
-    if not prefix:
-        commit = (ROOT / "tests/compat/releases").read_text().splitlines()[-1].split()[0]
-        built = subprocess.run([ROOT / "tests/compat/release.sh", commit], capture_output=True, text=True, check=False)
-        if built.returncode == 77:
-            raise Skip(built.stderr)
-        equal(built.returncode, 0, f"the build of {commit}: {built.stderr}")
-        prefix = built.stdout.strip()
+def release_0_2_0_gives_the_same_export(tmp):
+    prefix = release("0.2.0")
     process = Process([f"{prefix}/sbin/hillockd", "--data", tmp / "old", "--listen", "tcp://127.0.0.1:0"])
     old, new = Caller(process.wait_for(r"(tcp://127\.0\.0\.1:\d+)\n").group(1)), fresh(tmp)
     for seed in range(3):
@@ -113,4 +105,4 @@ def the_last_release_gives_the_same_export(tmp):
 main([fifty_seeds_make_the_round_trip, ten_thousand_queues_bindings_and_schedules,
       large_payloads_fill_many_batches_and_many_vnets_many_pages,
       a_signal_stops_a_run_and_the_report_is_exact, what_was_reported_as_applied_survives_a_crash, a_cluster_is_applied_through_any_node,
-      the_last_release_gives_the_same_export])
+      release_0_2_0_gives_the_same_export])

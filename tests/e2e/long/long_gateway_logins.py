@@ -1,6 +1,6 @@
 """Logins of the console over time, over a change of leader, and during an upgrade; the proxy options of `hillock up`.
 
-Usage: long_gateway_logins.py BUILD_DIR [TEST...]. The first run builds the last release (tests/compat/release.sh)."""
+Usage: long_gateway_logins.py BUILD_DIR [TEST...]. The first run builds release 0.2.0 (tests/compat/release.sh)."""
 
 import glob
 import http.client
@@ -62,7 +62,7 @@ class Upgrade(Cluster):
     old = ""
 
     def command(self, name: str, **settings: str) -> list[object]:
-        return [release() / "sbin/hillockd" if word == HILLOCKD and name in self.old else word
+        return [release("0.2.0") / "sbin/hillockd" if word == HILLOCKD and name in self.old else word
                 for word in super().command(name, **settings)]
 
 

@@ -1,4 +1,4 @@
-"""Owners of subscriptions, bindings, schedules and redrives with real processes, and format 3 beside the last release.
+"""Owners of subscriptions, bindings, schedules and redrives with real processes, and format 3 beside release 0.2.0.
 
 Usage: long_owners.py BUILD_DIR [TEST...]. The first run builds the release (tests/compat/release.sh)."""
 
@@ -24,7 +24,7 @@ class Closed:
     """A cluster with the administrator ops and the principal ann. The nodes in `old` run the release."""
 
     def __init__(self, scratch: pathlib.Path, names: str, old: str):
-        self.cluster = Mixed(scratch, release())
+        self.cluster = Mixed(scratch, release("0.2.0"))
         self.cluster.names, self.cluster.old = names, set(old)
         self.cluster.start().whole()
         self.tokens = {"ops": self.cluster.ask("principal", "add", "ops", "--admin", "--with-token")["secret"]}

@@ -1,4 +1,4 @@
-"""A cluster behind haproxy, which sends each new connection to the next node. Clients of this build and of the last release work under
+"""A cluster behind haproxy, which sends each new connection to the next node. Clients of this build and of release 0.2.0 work under
 load while leaders and followers stop, die and freeze.
 
 Usage: long_relay.py BUILD_DIR [TEST...]. The first run builds the release (tests/compat/release.sh)."""
@@ -48,7 +48,7 @@ def python_client(package: pathlib.Path, url: str) -> "subprocess.Popen[str]":
 
 
 def survive_faults(scratch: pathlib.Path, advertised: str) -> None:
-    prefix = release()
+    prefix = release("0.2.0")  # its clients know nothing of relaying
     cluster = Cluster(scratch, cluster_advertise=f'"{advertised}"', queue_retention="0", queue_max_attempts="0")
     url = balance(cluster)
     cluster.start().whole()
@@ -142,7 +142,7 @@ def a_follower_that_stops_costs_no_attempt(scratch: pathlib.Path) -> None:
 
 
 def under_a_leader_of_the_release_a_follower_redirects(scratch: pathlib.Path) -> None:
-    cluster = Mixed(scratch, release())
+    cluster = Mixed(scratch, release("0.2.0"))
     cluster.old = {"a"}
     if cluster.start().whole() != "a":
         cluster.lead("a")

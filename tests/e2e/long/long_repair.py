@@ -1,18 +1,17 @@
-"""Damage that takes more than one fetched batch to repair, and repair from nodes of the last release.
+"""Damage that takes more than one fetched batch to repair, and repair from nodes of release 0.2.0.
 
 Usage: long_repair.py BUILD_DIR [TEST...]. The first run builds the release (tests/compat/release.sh)."""
 
 import pathlib
 import signal
-import subprocess
 
-from broker import HILLOCKD, Skip, contains, equal, main, wait_until
+from broker import HILLOCKD, contains, equal, main, wait_until
 from cluster import Cluster
+from long_upgrade import release
 from scenarios_repair import flip, intact, submit
 
 SMALL = {"segment_size": "256KiB", "batch_size": "128KiB"}
 WORDS = ["w0", "w1", "w2", "w3", "w4"]
-ROOT = pathlib.Path(__file__).resolve().parents[3]
 
 
 def filled(cluster: Cluster, words: list[str], names: str = "abc") -> Cluster:
@@ -109,15 +108,11 @@ def a_batch_that_is_intact_nowhere_costs_only_its_task(scratch: pathlib.Path) ->
     wait_until(lambda: cluster.ask("queue", "show", "t.Kept")["dead"] == 1, "one dead letter")
 
 
-def nodes_of_the_last_release_supply_the_copies(scratch: pathlib.Path) -> None:
-    commit = (ROOT / "tests/compat/releases").read_text().splitlines()[-1].split()[0]
-    found = subprocess.run([ROOT / "tests/compat/release.sh", commit], capture_output=True, text=True, check=False)
-    if found.returncode != 0:
-        raise Skip(found.stderr)
+def nodes_of_release_0_2_0_supply_the_copies(scratch: pathlib.Path) -> None:
+    old = release("0.2.0") / "sbin/hillockd"
 
     class Mixed(Cluster):
         def command(self, name: str, **settings: str) -> list[object]:
-            old = pathlib.Path(found.stdout.strip()) / "sbin/hillockd"
             return [old if word == HILLOCKD and name != "c" else word for word in super().command(name, **settings)]
 
     cluster = filled(Mixed(scratch).start(), ["w0"])
@@ -136,4 +131,4 @@ def nodes_of_the_last_release_supply_the_copies(scratch: pathlib.Path) -> None:
 
 main([a_segment_that_the_others_have_deleted_is_covered_by_a_snapshot, damage_in_entries_that_were_never_committed_costs_nothing,
       missing_segments_are_fetched_without_a_leader, a_node_joins_while_the_others_are_damaged,
-      a_batch_that_is_intact_nowhere_costs_only_its_task, nodes_of_the_last_release_supply_the_copies])
+      a_batch_that_is_intact_nowhere_costs_only_its_task, nodes_of_release_0_2_0_supply_the_copies])

@@ -1,6 +1,6 @@
-"""A rolling upgrade under load, from the last release to this build: three real nodes, clients of both versions, and their ledgers.
+"""A rolling upgrade under load, from a release to this build: three real nodes, clients of both versions, and their ledgers.
 
-Usage: long_upgrade.py BUILD_DIR [TEST...]. The first run builds the release (tests/compat/release.sh)."""
+Usage: long_upgrade.py BUILD_DIR [TEST...]. The first run builds the releases (tests/compat/release.sh)."""
 
 import hashlib
 import os
@@ -11,6 +11,7 @@ import signal
 import subprocess
 import sys
 import threading
+from collections.abc import Callable
 from typing import Any
 
 from broker import BUILD, HILLOCK, HILLOCKD, WAIT_S, Skip, equal, main, wait_until
@@ -18,14 +19,15 @@ from cluster import Cluster
 from package import hillock
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
-COMMIT = (ROOT / "tests/compat/releases").read_text().splitlines()[-1].split()[0]
+COMMITS = {version: commit for commit, version in map(str.split, (ROOT / "tests/compat/releases").read_text().splitlines())}
 
 
-def release() -> pathlib.Path:
-    found = subprocess.run([ROOT / "tests/compat/release.sh", COMMIT], capture_output=True, text=True, check=False)
+def release(version: str) -> pathlib.Path:
+    """Builds that release if necessary, and returns where it is installed."""
+    found = subprocess.run([ROOT / "tests/compat/release.sh", COMMITS[version]], capture_output=True, text=True, check=False)
     if found.returncode == 77:
         raise Skip(found.stderr)
-    equal(found.returncode, 0, f"the build of {COMMIT}: {found.stderr}")
+    equal(found.returncode, 0, f"the build of {version}: {found.stderr}")
     return pathlib.Path(found.stdout.strip())
 
 
@@ -106,8 +108,8 @@ class Uploads(threading.Thread):
 class Upgrade:
     """Starts three nodes of the release, and the load. After each step all nodes are up, and all clients get confirms."""
 
-    def __init__(self, scratch: pathlib.Path):
-        prefix = release()
+    def __init__(self, scratch: pathlib.Path, version: str):
+        prefix = release(version)
         self.cluster = Mixed(scratch, prefix)
         self.cluster.start().whole()
         self.ledgers = [Ledger(released_ledger(scratch, prefix), self.cluster.url("b"), "t.Old"),
@@ -163,17 +165,17 @@ class Upgrade:
         self.settled(f"transfer to {name}")
 
 
-def followers_first_and_the_leader_last(scratch: pathlib.Path) -> None:
+def followers_first_and_the_leader_last(scratch: pathlib.Path, version: str) -> None:
     """As docs/operate/cluster.md says. The old leader serves new followers, and hands over to one."""
-    with Upgrade(scratch) as x:
+    with Upgrade(scratch, version) as x:
         x.lead("a")
         for name in "bca":
             x.restart(name, old=False)
         x.restart(x.cluster.whole(), old=False, number=signal.SIGKILL)
 
 
-def a_new_leader_serves_old_followers_and_nodes_fail_meanwhile(scratch: pathlib.Path) -> None:
-    with Upgrade(scratch) as x:
+def a_new_leader_serves_old_followers_and_nodes_fail_meanwhile(scratch: pathlib.Path, version: str) -> None:
+    with Upgrade(scratch, version) as x:
         x.lead("a")
         x.restart("a", old=False)
         x.lead("a")
@@ -188,8 +190,8 @@ def a_new_leader_serves_old_followers_and_nodes_fail_meanwhile(scratch: pathlib.
         x.restart("b", old=False)
 
 
-def a_node_goes_back_while_another_still_runs_the_release(scratch: pathlib.Path) -> None:
-    with Upgrade(scratch) as x:
+def a_node_goes_back_while_another_still_runs_the_release(scratch: pathlib.Path, version: str) -> None:
+    with Upgrade(scratch, version) as x:
         for name in "ab":
             x.restart(name, old=False)
             x.lead(name)
@@ -200,10 +202,10 @@ def a_node_goes_back_while_another_still_runs_the_release(scratch: pathlib.Path)
 
 
 class Inputs:
-    """Results that only a waiting follower or callback keeps, in a cluster where node a runs the release."""
+    """Results that only a waiting follower or callback keeps, in a cluster where node a runs 0.2.0, which deletes them."""
 
     def __init__(self, scratch: pathlib.Path):
-        self.cluster = Mixed(scratch, release())
+        self.cluster = Mixed(scratch, release("0.2.0"))
         self.cluster.old = {"a"}
         self.cluster.settings["blob_grace"] = "1s"
         self.cluster.start().whole()
@@ -303,7 +305,16 @@ def an_old_node_follows_a_leader_that_moves_inputs_and_copies_its_checkpoint(scr
     x.end()
 
 
+def from_release(version: str, upgrade: Callable[[pathlib.Path, str], None]) -> Callable[[pathlib.Path], None]:
+    def test(scratch: pathlib.Path) -> None:
+        upgrade(scratch, version)
+    test.__name__ = f"{upgrade.__name__}_from_{version}"
+    return test
+
+
 if __name__ == "__main__":
-    main([followers_first_and_the_leader_last, a_new_leader_serves_old_followers_and_nodes_fail_meanwhile,
-          a_node_goes_back_while_another_still_runs_the_release, an_old_leader_deletes_what_the_inputs_of_a_new_follower_name,
+    upgrades = (followers_first_and_the_leader_last, a_new_leader_serves_old_followers_and_nodes_fail_meanwhile,
+                a_node_goes_back_while_another_still_runs_the_release)
+    main([*(from_release(version, upgrade) for version in COMMITS if version != "0.1.0" for upgrade in upgrades),  # 0.1.0 has no cluster
+          an_old_leader_deletes_what_the_inputs_of_a_new_follower_name,
           an_old_node_follows_a_leader_that_moves_inputs_and_copies_its_checkpoint])

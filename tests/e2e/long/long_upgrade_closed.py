@@ -1,4 +1,4 @@
-"""Upgrading a closed installation from the last release: rules on types, mixed queues, redrives, kept results, and going back.
+"""Upgrading a closed installation from release 0.2.0: rules on types, mixed queues, redrives, kept results, and going back.
 
 Usage: long_upgrade_closed.py BUILD_DIR [TEST...]. The first run builds the release (tests/compat/release.sh)."""
 
@@ -17,7 +17,7 @@ class Closed:
     """Three nodes of the release, with an administrator and the principal ann, who uses the command of the release."""
 
     def __init__(self, scratch: pathlib.Path):
-        self.cluster = Mixed(scratch, release())
+        self.cluster = Mixed(scratch, release("0.2.0"))
         self.cluster.settings.update(queue_retention="1h", queue_max_attempts="1")
         self.cluster.start().whole()
         self.cluster.options = ["--token-file", self.principal("root", "--admin")]
