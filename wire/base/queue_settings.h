@@ -1,4 +1,4 @@
-/* wire/base/queue_settings.h: the table of queue settings. docs/architecture.md has the recipe for a new one.
+/* wire/base/queue_settings.h: the table of queue settings. docs/recipes.md has the recipe for a new one.
  *
  * The codec, the log, the checkpoint, the range checks, the C mock, the command, `hillock apply` and the gateway are compiled from it.
  * tools/generate.py writes the schema's table, the Python defaults, the console's form, the OpenAPI fields and the reference.
