@@ -103,7 +103,7 @@ add_custom_target(thread_tests DEPENDS ${thread_tests})
 # Style as a test: one script for each rule.
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 foreach(rule include_layers kernel_calls text_rules public_headers global_state docs_complete quoted_messages plain_words
-    error_codes frozen planted_apply)
+    error_codes frozen planted_apply versions)
   add_test(NAME tidy_${rule} COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/tidy/${rule}.py ${PROJECT_BINARY_DIR})
   set_tests_properties(tidy_${rule} PROPERTIES LABELS tidy)
 endforeach()
@@ -296,4 +296,4 @@ endif()
 set_property(TEST e2e_scenarios_io_threads APPEND PROPERTY LABELS threads)
 add_dependencies(thread_tests hillockd)
 # The longest begin first, so that none of them runs alone at the end.
-set_tests_properties(e2e_scenarios_work test_log_faults PROPERTIES COST 100)
+set_tests_properties(e2e_scenarios_work worker_table test_log_faults PROPERTIES COST 100)
