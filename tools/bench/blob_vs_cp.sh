@@ -5,6 +5,7 @@
 # each figure is a median. Said are: both directions at once against cp (at least 60 % is asked); how much memory the broker had above idle
 # meanwhile (less than 64 MiB is asked); the rate and p99 of small tasks alone and beside an upload (80 % and twice are asked).
 set -eu
+export HILLOCKD_HISTORY=${HILLOCKD_HISTORY:-1d} # as "hillock up" sets it
 build=$(cd "${1:?usage: blob_vs_cp.sh BUILD-DIR DIR}" && pwd)
 base=$(cd "${2:?usage: blob_vs_cp.sh BUILD-DIR DIR}" && pwd)
 size=${SIZE:-4G}

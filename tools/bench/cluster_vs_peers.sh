@@ -1,7 +1,7 @@
 #!/bin/bash
 # tools/bench/cluster_vs_peers.sh BUILD-DIR: tasks of 128 B a second through three nodes on this machine: Hillock, NATS JetStream (R3) and a
 # quorum queue of RabbitMQ, and Hillock alone, in turns. One producer, one worker, WINDOW (8192) tasks under way; medians of ROUNDS (5).
-# Then how long a confirm of Hillock takes, with three nodes and with one.
+# Then how long a confirm of Hillock takes, with three nodes and with one. Hillock runs COUNT (3M) tasks in each round.
 set -euo pipefail
 build=$(cd "${1:?usage: cluster_vs_peers.sh BUILD-DIR}" && pwd)
 rounds=${ROUNDS:-5} window=${WINDOW:-8192}
@@ -40,7 +40,7 @@ rabbits() {
 
 # hillock URL NODES
 hillock() {
-	"$build/hillock" --server "$1" bench task --count 3M --window "$window" --prefetch "$window" -o json >run.json
+	"$build/hillock" --server "$1" bench task --count "${COUNT:-3M}" --window "$window" --prefetch "$window" -o json >run.json
 	jq .tasks_per_s run.json >>"Hillock, $2.rate"
 	jq '.confirm_us.p99 | round' run.json >>"p99 under that load.$2"
 	"$build/hillock" --server "$1" bench task --count 3000 --window 1 --prefetch 1 -o json |

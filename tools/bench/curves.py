@@ -19,6 +19,7 @@ from typing import Any, Iterator
 
 ROUNDS, URL = int(os.environ.get("ROUNDS", 3)), "tcp://127.0.0.1:26010"
 BUILD = pathlib.Path(sys.argv[1]) if len(sys.argv) > 1 else sys.exit(__doc__)
+os.environ.setdefault("HILLOCKD_HISTORY", "1d")  # as `hillock up` sets it
 FLIGHT = 8000  # tasks under way, of all producers together
 KINDS = "--workers 40 --entries 250 --prefetch 16000"
 

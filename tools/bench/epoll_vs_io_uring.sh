@@ -4,6 +4,7 @@
 # One producer with WINDOW (256) unconfirmed tasks, one worker, COUNT (500000) tasks of 128 bytes, loopback. Each figure is the median of
 # ROUNDS (5). The data directories are made in TMPDIR (/tmp), so that decides which disk is measured.
 set -euo pipefail
+export HILLOCKD_HISTORY=${HILLOCKD_HISTORY:-1d} # as "hillock up" sets it
 build=$(cd "${1:?usage: epoll_vs_io_uring.sh BUILD-DIR}" && pwd)
 rounds=${ROUNDS:-5}
 window=${WINDOW:-256}

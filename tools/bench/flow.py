@@ -9,6 +9,7 @@ shares  the shares of worker time of two tenants with tasks of 2 s and 20 ms (ta
 import argparse
 import contextlib
 import json
+import os
 import pathlib
 import shlex
 import statistics
@@ -147,6 +148,7 @@ def main() -> None:
     parser.add_argument("--runs", type=int, default=3, help="how often to measure the rate (default: 3)")
     parser.add_argument("--smaller", type=int, default=1, help="divide the sizes by this, to try the script (default: 1)")
     options = parser.parse_args()
+    os.environ.setdefault("HILLOCKD_HISTORY", "1d")  # as `hillock up` sets it
     for name in options.parts:
         parts[name](options)
 

@@ -20,6 +20,7 @@ SHAPE = ["--size", "128", "--window", "8192", "--prefetch", "8192"]
 
 
 def main(count: int = 2_000_000, rounds: int = 5) -> None:
+    os.environ.setdefault("HILLOCKD_HISTORY", "1d")  # as `hillock up` sets it
     sys.path.insert(0, str(HERE.parents[1] / "tests/e2e"))
     broker, toolchains = map(importlib.import_module, ("broker", "toolchains"))
 

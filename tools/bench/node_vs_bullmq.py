@@ -5,6 +5,7 @@ SECONDS is the time for which each round submits tasks (default 3). node_vs_bull
 servers is below TMPDIR. Needs redis-server, and installs BullMQ from npm into a temporary directory."""
 
 import importlib
+import os
 import pathlib
 import shutil
 import subprocess
@@ -22,6 +23,7 @@ if __name__ == "__main__":
         sys.exit(__doc__)
     if not shutil.which("redis-server"):
         sys.exit("redis-server is missing: apt-get install redis-server")
+    os.environ.setdefault("HILLOCKD_HISTORY", "1d")  # as `hillock up` sets it
     with tempfile.TemporaryDirectory() as name:
         folder = pathlib.Path(name)
         (folder / "package.json").write_text("{}\n")

@@ -5,6 +5,7 @@ dir=$(mktemp -d)
 trap 'jobs -p | xargs -r kill; wait; rm -rf "$dir"' EXIT
 cd "$dir" || exit
 export PATH=$PATH:/usr/sbin ERL_EPMD_ADDRESS=127.0.0.1 ERL_EPMD_PORT=26300
+export HILLOCKD_HISTORY=${HILLOCKD_HISTORY:-1d} # as "hillock up" sets it
 rabbit_server=${RABBITMQ_SERVER:-$(command -v rabbitmq-server || echo rabbitmq-server)}
 # Debian's wrapper would switch to the user and the directories of the system's service.
 [ ! "$rabbit_server" -ef /usr/sbin/rabbitmq-server ] || rabbit_server=/usr/lib/rabbitmq/bin/rabbitmq-server

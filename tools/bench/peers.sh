@@ -7,6 +7,7 @@
 #   NEIGHBOUR    yes (default): repeat the cases beside an endless loop on each core. no: omit that pass. only: run only that pass
 #   ROUNDS       runs for each median. Default: 5
 #   RUN_SECONDS  approximate length of a run. Default: 1
+#   HILLOCKD_HISTORY  how long Hillock keeps finished tasks. Default: 1d. 0 turns the history off
 #
 # The servers are found on PATH, or at the absolute paths in VALKEY_SERVER, REDIS_SERVER, NATS_SERVER, RABBITMQ_SERVER and BEANSTALKD. Their
 # drivers need libhiredis-dev, libnats-dev and librabbitmq-dev. A peer is skipped if its server or library is missing.
@@ -87,7 +88,7 @@ start_rabbit() {
 
 "$build/hillockd" --data hillock --listen tcp://127.0.0.1:26001 2>hillock.log &
 await 'ready: listening' hillock.log
-peer Hillock "$("$build/hillockd" --version | version)" $! "$build/hillock" 26001 -
+peer Hillock "$("$build/hillockd" --version | version), history = $HILLOCKD_HISTORY" $! "$build/hillock" 26001 -
 
 always=(--save '' --appendonly yes --appendfsync always --auto-aof-rewrite-percentage 0)
 start_redis 'Valkey, fsync always' "${VALKEY_SERVER:-valkey-server}" 26008 "${always[@]}"

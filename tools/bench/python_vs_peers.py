@@ -88,6 +88,7 @@ def compare(build: str) -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # the servers are in sessions of their own, and must be ended here
     with contextlib.ExitStack() as stack:
         data, pids = stack.enter_context(tempfile.TemporaryDirectory()), {}
+        os.environ.setdefault("HILLOCKD_HISTORY", "1d")  # as `hillock up` sets it
         os.environ["PYTHONPATH"] = os.pathsep.join([sys.path[0], str(pathlib.Path(__file__).resolve().parent)])
         for command in ([f"{build}/hillockd", "--data", f"{data}/hillock", "--listen", HILLOCK],
                         ["redis-server", "--bind", "127.0.0.1", "--port", "26402", "--dir", data, "--appendonly", "yes",
@@ -105,11 +106,9 @@ def compare(build: str) -> None:
             count, way = WAYS[name]
             costs[name] = cpu_each(lambda: way(count), count, lambda: cpu_of_tree(pids[name]))
     rates = {name: statistics.median(turn[name] for turn in turns) for name in WAYS}
-    theirs_best = max(rates["Celery, `group`"], rates["Celery, `delay` in a loop"])
-    print("| | a second | times Celery | one alone, ms |\n|---|---|---|---|")
+    print("| | tasks/s | one alone, ms |\n|---|---|---|")
     for name, rate in rates.items():
-        peer = rates[PREFORK] if name in (POOL, PREFORK) else theirs_best
-        print(f"| {name} | {rate:,.0f} | {rate / peer:.1f} | {single[name] * 1000:.2f} |")
+        print(f"| {name} | {rate:,.0f} | {single[name] * 1000:.2f} |")
     print("\n| CPU time, us | producer | worker |\n|---|---|---|")
     for name, cost in costs.items():
         print(f"| {name} | {cost} |")

@@ -5,6 +5,7 @@
 #   fleet    CPU time of the leader's process per task, with PRODUCERS (100) and WORKERS (1000) that have one task each, in runs of
 #            FLEET_COUNT (40000) tasks. The time includes opening and closing the connections.
 set -euo pipefail
+export HILLOCKD_HISTORY=${HILLOCKD_HISTORY:-1d} # as "hillock up" sets it
 build=$(cd "${1:?usage: relay_vs_direct.sh BUILD-DIR [windows|fleet]}" && pwd)
 part=${2:-}
 [[ $part =~ ^(windows|fleet|)$ ]] || { echo "unknown part \"$part\"; use windows or fleet" >&2; exit 2; }

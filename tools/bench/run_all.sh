@@ -7,8 +7,9 @@
 # result of the command with "part", "run" and the load average before it in front, so that a noisy run can be told from a quiet one.
 # RUNS (default 5), BACKLOG (10000000), RESTART ("1000000 10000000"), IDLE (10000), BENCH_PORT (4791) and NICE (0) may be set.
 set -euo pipefail
+export HILLOCKD_HISTORY=${HILLOCKD_HISTORY:-1d} # as "hillock up" sets it
 
-[ $# -ge 2 ] || { sed -n "2,12s/^# \{0,1\}//p" "$0"; exit 1; }
+[ $# -ge 2 ] || { sed -n "2,8s/^# \{0,1\}//p" "$0"; exit 1; }
 build=$(realpath "$1") root=$(realpath "$2")
 shift 2
 parts=${*:-disk task latency backlog restart idle}

@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
 """How long a cluster with a large backlog confirms nothing after its leader is killed.
 
-Starts three nodes with default settings on loopback and submits the backlog. Each round kills the leader with SIGKILL, measures the time
+Starts three nodes on loopback and submits the backlog. Each round kills the leader with SIGKILL, measures the time
 to the next confirm, restarts the killed node, and checks that the new leader is still in office when that node has caught up.
 10 million tasks need about 3 GB of memory for each node, and up to 2 GB more for each while they write a checkpoint."""
 
 import argparse
 import json
+import os
 import pathlib
 import statistics
 import subprocess
@@ -96,6 +97,7 @@ def main() -> int:
     parser.add_argument("--watch", type=float, default=5, help="seconds to watch the new leader after the killed node is back (5)")
     parser.add_argument("--port", type=int, default=26030, help="the first of the ports to use (26030)")
     args = parser.parse_args()
+    os.environ.setdefault("HILLOCKD_HISTORY", "1d")  # as `hillock up` sets it
     with tempfile.TemporaryDirectory(prefix="hillock-takeover-") as scratch:
         cluster = Cluster(args.build.resolve(), pathlib.Path(scratch), args.port)
         try:
