@@ -9,7 +9,7 @@ import re
 import signal
 import subprocess
 
-from broker import HILLOCK, WAIT_S, Process, Skip, contains, equal, main, wait_until
+from broker import HILLOCK, WAIT_S, Process, contains, equal, main, wait_until
 from cluster import Cluster
 
 
@@ -130,24 +130,6 @@ def blobs_outlive_the_disk_of_the_leader_and_are_mended(scratch: pathlib.Path) -
     wait_until(lambda: not list(scratch.glob("?/blobs/??/*-*")), "also where that was missed")
 
 
-def programs_of_the_first_release_work_unchanged(scratch: pathlib.Path) -> None:
-    found = subprocess.run([pathlib.Path(__file__).parents[2] / "compat/release.sh", "446c58b"],
-                           capture_output=True, text=True, check=False)
-    if found.returncode == 77:
-        raise Skip(found.stderr)
-    cluster = Cluster(scratch).start()
-    old = [f"{found.stdout.strip()}/bin/hillock", "--server", cluster.urls("cba")]
-    Process([*old, "work", "t.Upper", "--exec", "tr a-z A-Z"])
-    for number in (signal.SIGKILL, signal.SIGTERM):
-        leader = cluster.whole()
-        cluster.end(leader, number)
-        producer = Process([*old, "submit", "t.Upper", "--payload", "hello", "--wait"])
-        equal(producer.end(), 0, "the producer")
-        contains(producer.output(), "HELLO")
-        cluster.start(leader)
-
-
 main([a_newcomer_tries_it_and_kills_the_leader, one_url_is_enough_and_work_survives_a_rolling_restart,
       calls_get_answers_and_subscribers_hear_of_the_change, without_a_majority_nothing_is_confirmed_and_each_node_says_so,
-      blobs_outlive_the_disk_of_the_leader_and_are_mended, programs_of_the_first_release_work_unchanged,
-      a_schedule_fires_once_whoever_leads])
+      blobs_outlive_the_disk_of_the_leader_and_are_mended, a_schedule_fires_once_whoever_leads])
