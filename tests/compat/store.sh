@@ -98,7 +98,8 @@ if [ "$HOW" != alone ]; then
 	host=tcp://127.$((64 + ($$ >> 16))).$(($$ >> 8 & 255)).$(($$ & 255))
 	echo 'a key for tests, and long enough' >"$T/key"
 	printf '%s\n' "cluster = fixture=$host:20000, b=$host:20001, c=$host:20002" "cluster_key = $T/key" 'cluster_election = 2s' >>"$T/conf"
-	"${hillockd[@]}" --config "$T/conf" --data "$T/data" --listen "unix://$T/fixture" 2>"$T/fixture.log" &
+	# The first leader keeps the stored leases until b leads, however long b takes to join: a count of deliveries is not replicated.
+	"${hillockd[@]}" --config "$T/conf" --session-grace 10m --data "$T/data" --listen "unix://$T/fixture" 2>"$T/fixture.log" &
 	"${hillockd[@]}" --config "$T/conf" --node c --data "$T/data-c" --listen "unix://$T/c" 2>"$T/c.log" &
 	own=(--node b --data "$T/data-b")
 fi
