@@ -58,7 +58,8 @@ def lint_c() -> None:
     for command in commands:
         command["command"] = " ".join(word for word in command["command"].split(" ") if word not in GCC_ONLY)
     built = {pathlib.Path(command["file"]).resolve() for command in commands}
-    commands += [{"directory": str(tidy.ROOT), "file": name, "command": f"cc -D_GNU_SOURCE -I. -Iclientlib -c {name}"}
+    usual = ["cc", "-D_GNU_SOURCE", f"-I{tidy.ROOT}", f"-I{tidy.ROOT}/clientlib", "-c"]
+    commands += [{"directory": str(build.resolve()), "file": str(tidy.ROOT / name), "arguments": [*usual, str(tidy.ROOT / name)]}
                  for name in names if tidy.ROOT / name not in built]
 
     with tempfile.TemporaryDirectory() as folder:
