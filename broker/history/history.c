@@ -148,7 +148,7 @@ void history_lose(struct history *h, uint8_t stream, uint64_t settled_ms, uint64
 
 void history_lost_all(struct history *h)
 {
-	for (uint8_t stream = 0; stream < STREAMS; stream++)
+	for (uint8_t stream = 0; stream < (uint8_t)STREAMS; stream++)
 		history_lose(h, stream, dates_shown(h->config.dates, log_time_ms(h->log)), tasks_newest(h->config.tasks));
 }
 

@@ -21,11 +21,13 @@ struct heap_kind {
 	size_t owner_offset, position_offset;
 };
 
+/* The address of an item. */
 HEAP_INLINE void *heap_at(const struct heap_kind *kind, void *items, size_t index)
 {
 	return (char *)items + index * kind->item_size;
 }
 
+/* Tells the owner of an item where it is, if this kind of heap tracks positions. */
 HEAP_INLINE void heap_record_position(const struct heap_kind *kind, const void *item, size_t position)
 {
 	char *owner = NULL;
@@ -35,6 +37,7 @@ HEAP_INLINE void heap_record_position(const struct heap_kind *kind, const void *
 		*(uint32_t *)(void *)(owner + kind->position_offset) = (uint32_t)position;
 }
 
+/* Copies an item into a slot, and records its position. */
 HEAP_INLINE void heap_store(const struct heap_kind *kind, void *items, size_t index, const void *item)
 {
 	memcpy(heap_at(kind, items, index), item, kind->item_size);

@@ -203,7 +203,8 @@ enum err flow_propose_exception(struct tasks *t, struct log *log, struct span qu
 
 static void resize_list(struct tasks *t, struct flow_queue *fq, uint32_t count)
 {
-	fq->exceptions = mem_resize(t, fq->exceptions, fq->exception_count * sizeof *fq->exceptions, count * sizeof *fq->exceptions);
+	fq->exceptions = mem_resize(t, fq->exceptions, fq->exception_count * sizeof(struct exception *),
+				    count * sizeof(struct exception *));
 	t->flow->exceptions += (uint64_t)count - fq->exception_count;
 	fq->exception_count = count;
 }
@@ -213,7 +214,7 @@ static void remove_at(struct tasks *t, struct flow_queue *fq, uint32_t index)
 	struct exception *e = fq->exceptions[index];
 	fq->prefix_count -= is_prefix(pattern_of(e));
 	(void)mem_resize(t, e, sizeof *e + e->stored.pattern_size, 0);
-	memmove(&fq->exceptions[index], &fq->exceptions[index + 1], (fq->exception_count - index - 1) * sizeof *fq->exceptions);
+	memmove(&fq->exceptions[index], &fq->exceptions[index + 1], (fq->exception_count - index - 1) * sizeof(struct exception *));
 	resize_list(t, fq, fq->exception_count - 1);
 }
 
@@ -227,7 +228,7 @@ static bool change(struct tasks *t, const struct rec_flow_exception *stored, str
 	if (removes(stored) || !has_room(fq, pattern))
 		return removes(stored);
 	resize_list(t, fq, fq->exception_count + 1);
-	memmove(&fq->exceptions[index + 1], &fq->exceptions[index], (fq->exception_count - index - 1) * sizeof *fq->exceptions);
+	memmove(&fq->exceptions[index + 1], &fq->exceptions[index], (fq->exception_count - index - 1) * sizeof(struct exception *));
 	struct exception *e = fq->exceptions[index] = mem_resize(t, NULL, 0, sizeof *e + pattern.len);
 	e->stored = *stored;
 	memcpy(e->pattern, pattern.data, pattern.len);

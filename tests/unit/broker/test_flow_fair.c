@@ -79,7 +79,7 @@ TEST(keys_with_equal_tasks_are_served_in_the_order_of_the_log_despite_prefetch)
 	for (uint32_t taken = 0, done = 0; taken < TASKS; pass(100)) {
 		for (; taken < TASKS && taken - done < PREFETCH; taken++) {
 			held[taken] = take();
-			assert_in_range(held[taken] + 2 * KEYS, taken + 1, taken + 1 + 4 * KEYS);
+			assert_in_range(held[taken] + 2ULL * KEYS, taken + 1, taken + 1 + 4 * KEYS);
 		}
 		for (int i = 0; i < 13; i++, done++) {
 			world_report(w, worker, held[done], REPORT_START, 0);
@@ -91,39 +91,39 @@ TEST(keys_with_equal_tasks_are_served_in_the_order_of_the_log_despite_prefetch)
 TEST(slow_and_fast_tenants_get_the_same_worker_time)
 {
 	struct tenant tenants[] = { { .key = "slow", .task_ms = 2000 }, { .key = "fast", .task_ms = 20 } };
-	assert_in_range(SHARE(tenants, 8, 10 * SECOND), 45, 55);
+	assert_in_range(SHARE(tenants, 8, 10LL * SECOND), 45, 55);
 }
 
 TEST(that_also_holds_for_one_worker_and_tasks_without_a_key)
 {
 	struct tenant tenants[] = { { .task_ms = 2000 }, { .key = "fast", .task_ms = 20 } };
-	assert_in_range(SHARE(tenants, 1, 40 * SECOND), 45, 55);
+	assert_in_range(SHARE(tenants, 1, 40LL * SECOND), 45, 55);
 }
 
 TEST(and_for_different_requirements)
 {
 	struct tenant tenants[] = { { .key = "slow", .requirements = "a == 1", .task_ms = 2000 }, { .key = "fast", .task_ms = 20 } };
-	assert_in_range(SHARE(tenants, 4, 20 * SECOND), 45, 55);
+	assert_in_range(SHARE(tenants, 4, 20LL * SECOND), 45, 55);
 }
 
 TEST(a_key_does_not_shed_its_usage_between_two_tasks)
 {
 	struct tenant tenants[] = { { .key = "slow", .task_ms = 2000, .backlog = 1 }, { .key = "fast", .task_ms = 20 } };
-	assert_in_range(SHARE(tenants, 1, 40 * SECOND), 45, 55);
+	assert_in_range(SHARE(tenants, 1, 40LL * SECOND), 45, 55);
 }
 
 TEST(weights_divide_the_time)
 {
 	struct tenant tenants[] = { { .key = "gold", .task_ms = 50 }, { .key = "plain", .task_ms = 200 } };
 	assert_int_equal(except("go*", -1, -1, -1, 3), ERR_OK);
-	assert_in_range(SHARE(tenants, 4, 10 * SECOND), 72, 78);
+	assert_in_range(SHARE(tenants, 4, 10LL * SECOND), 72, 78);
 }
 
 TEST(a_principal_gains_nothing_by_inventing_keys)
 {
 	struct tenant tenants[] = { { "honest", "a", .task_ms = 20 }, { "greedy", "b", .task_ms = 500 }, { "greedy", "c", .task_ms = 500 },
 				    { "greedy", "d", .task_ms = 500 }, { "greedy", "e", "x == 1", .task_ms = 500 } };
-	assert_in_range(SHARE(tenants, 4, 10 * SECOND), 45, 55);
+	assert_in_range(SHARE(tenants, 4, 10LL * SECOND), 45, 55);
 }
 
 TEST(a_new_key_waits_for_one_task_of_a_large_backlog_and_priority_comes_first)
@@ -144,7 +144,7 @@ TEST(a_key_saves_up_no_time_while_a_limit_holds_it)
 {
 	SET(s.fair = FAIR_KEY);
 	uint64_t held = submit("held", 100), busy = submit("busy", 1000);
-	release_and_pause(take(), 10 * SECOND);
+	release_and_pause(take(), 10LL * SECOND);
 	uint32_t served = 0;
 	for (int i = 0; i < 220; i++) {
 		uint64_t task = take();

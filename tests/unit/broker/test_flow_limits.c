@@ -75,7 +75,7 @@ TEST(leases_that_survive_a_restart_keep_their_places)
 	crash();
 	assert_int_equal(key_state("a").running, 1);
 	assert_int_equal(take_all(), 1);
-	pass(5 * SECOND);
+	pass(5LL * SECOND);
 	assert_int_equal(take(), a);
 	assert_int_equal(take(), 0);
 }
@@ -122,12 +122,12 @@ TEST(a_rate_allows_its_burst_and_then_spaces_tasks_evenly)
 
 TEST(a_cost_above_the_burst_starts_at_a_full_bucket_and_leaves_a_debt)
 {
-	SET(s.key_rate = 10, s.key_rate_period_ms = 10 * SECOND);
+	SET(s.key_rate = 10, s.key_rate_period_ms = 10LL * SECOND);
 	(void)SUBMIT("a", 3, .cost = 4);
 	uint64_t large = SUBMIT("a", 1, .cost = 25);
 	(void)submit("a", 1);
 	assert_int_equal(take_all(), 2);
-	pass(2 * SECOND);
+	pass(2LL * SECOND);
 	assert_int_equal(take_all(), 1);
 	pass(10 * SECOND - 1);
 	assert_int_equal(take(), 0);
@@ -136,7 +136,7 @@ TEST(a_cost_above_the_burst_starts_at_a_full_bucket_and_leaves_a_debt)
 	pass(16 * SECOND - 1);
 	crash();
 	assert_int_equal(take(), 0);
-	pass(4 * SECOND);
+	pass(4LL * SECOND);
 	assert_int_equal(take_all(), 1);
 }
 
@@ -187,7 +187,7 @@ TEST(a_changed_rate_keeps_what_was_spent_up_to_the_new_burst)
 	assert_int_equal(take_all(), 30);
 	SET(s.key_rate = 2, s.key_rate_period_ms = MINUTE);
 	assert_int_equal(take_all(), 0);
-	pass(30 * SECOND);
+	pass(30LL * SECOND);
 	assert_int_equal(take_all(), 1);
 }
 
@@ -613,7 +613,7 @@ TEST(demand_counts_what_could_start_for_each_requirement)
 	assert_int_equal(take(), gpu);
 	cancel(gpu + 2);
 	assert_demand("[] 1+0 [gpu == 1] 6+1 ", UINT64_MAX);
-	SET(s.concurrency = 20, s.key_concurrency = 3, s.key_rate = 4, s.key_rate_period_ms = 4 * SECOND);
+	SET(s.concurrency = 20, s.key_concurrency = 3, s.key_rate = 4, s.key_rate_period_ms = 4LL * SECOND);
 	(void)SUBMIT("a", 100, .priority = 2);
 	assert_demand("[] 4+0 [gpu == 1] 6+1 ", 19);
 	for (int i = 0; i < 4; i++)

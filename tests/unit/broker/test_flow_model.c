@@ -32,7 +32,7 @@ static bool gate_admits(uint32_t index, int64_t cost)
 	for (uint64_t task = 1; g->concurrency > 0 && task <= newest; task++)
 		running += (index == 0 || tasks[task].key == index) && is_leased(task);
 	return g->paused_until_ms <= w->now_ms && (g->concurrency == 0 || running < g->concurrency) &&
-	       (g->rate == 0 || g->level >= MIN_OF(cost, g->rate) * SECOND);
+	       (g->rate == 0 || g->level >= (int64_t)MIN_OF(cost, g->rate) * SECOND);
 }
 
 static void check_rest(void)

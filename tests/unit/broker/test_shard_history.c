@@ -193,7 +193,7 @@ static void a_wait_gets_the_outcome_from_the_history(void **state)
 	client_open(&other, &r->w, 100);
 	send_await(&other, tasks, COUNT_OF(tasks));
 	send_await(&r->c, tasks, COUNT_OF(tasks));
-	for (size_t i = 0; i < 2 * COUNT_OF(expected);) {
+	for (size_t i = 0; i < 2 * (size_t)COUNT_OF(expected);) {
 		struct client *c = i < COUNT_OF(expected) ? &r->c : &other;
 		const struct msg_results *m = &client_expect(c, FRAME_RESULTS)->results;
 		for (size_t k = 0, at = 0; k < m->count; at += m->items[k++].size, i++) {

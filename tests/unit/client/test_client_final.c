@@ -96,7 +96,7 @@ static void test_every_wait_ends_with_the_refusal_that_arrives_during_it(void **
 	static const struct { enum err sent; uint32_t item; int code; } refusals[] = {
 		{ ERR_PERMISSION, 0, HLK_PERMISSION }, { ERR_VERSION, 0, ERR_VERSION }, { ERR_RESOURCE_EXHAUSTED, 1, HLK_PERMISSION } };
 	(void)state;
-	for (size_t i = 0; i < COUNT_OF(refusals) * WAITS; i++) {
+	for (size_t i = 0; i < (size_t)COUNT_OF(refusals) * WAITS; i++) {
 		struct broker *b = broker_tcp();
 		struct hlk *c = open_with(b, NULL, 60000);
 		struct log log = { .tasks = 0 };
