@@ -7,8 +7,9 @@ import pathlib
 import signal
 import subprocess
 
-from broker import BUILD, Process, Skip, contains, equal, main
+from broker import BUILD, Process, contains, equal, main
 from cluster import Cluster
+from long_upgrade import release
 
 STORE = pathlib.Path(__file__).resolve().parents[2] / "compat/store.sh"
 
@@ -18,11 +19,9 @@ def the_stores_compare_equal_years_later(_: pathlib.Path) -> None:
 
 
 def programs_of_the_first_release_work_unchanged(scratch: pathlib.Path) -> None:
-    found = subprocess.run([STORE.with_name("release.sh"), "446c58b"], capture_output=True, text=True, check=False)
-    if found.returncode == 77:
-        raise Skip(found.stderr)
+    prefix = release("0.1.0")
     cluster = Cluster(scratch).start()
-    old = [f"{found.stdout.strip()}/bin/hillock", "--server", cluster.urls("cba")]
+    old = [prefix / "bin/hillock", "--server", cluster.urls("cba")]
     Process([*old, "work", "t.Upper", "--exec", "tr a-z A-Z"])
     for number in (signal.SIGKILL, signal.SIGTERM):
         leader = cluster.whole()
