@@ -4,8 +4,10 @@
 Usage: lint.py BUILD_DIR [--analyzer] [PATH...]
 
 A PATH is a file, a folder or a git pathspec. The files in before_lint.txt are exempt, and so are those of frozen releases. A linter that
-is not installed is a finding. The static analyzer takes seconds for each file, so it runs only with --analyzer, and then on its own."""
+is not installed is a finding. The static analyzer takes seconds for each file, so it runs only with --analyzer, and then on its own.
+A C file that has passed is not checked again until it, its object file or the rules change."""
 
+import hashlib
 import json
 import os
 import pathlib
@@ -51,6 +53,19 @@ def run(tool: str, arguments: list[str], names: list[str]) -> None:
         findings.extend(lines or [f"{tool} ended with status {done.returncode}"])
 
 
+def pass_stamp(name: str, commands: list[dict[str, str]]) -> pathlib.Path | None:
+    """The file that records a pass. The build rewrites an object when a header or a flag changes, so its time stands for those."""
+    source = tidy.ROOT / name
+    objects = [pathlib.Path(command["directory"], output) for command in commands if command["file"] == str(source)
+               for output in re.findall(r" -o (\S+)", command.get("command", ""))]
+    inputs = [path for path in objects if path.exists()]
+    if not inputs:
+        return None
+    inputs += [source, tidy.ROOT / ".clang-tidy", pathlib.Path(__file__).resolve(), pathlib.Path(shutil.which("clang-tidy") or __file__)]
+    state = repr((analyzer, [(path, path.stat().st_mtime_ns) for path in inputs]))
+    return build / "linted" / hashlib.sha256(state.encode()).hexdigest()
+
+
 def lint_c() -> None:
     """A file that the build does not compile, such as the driver of another broker's benchmark, gets the usual flags."""
     names = [name for name in files if name.endswith((".c", ".cc"))]
@@ -62,9 +77,14 @@ def lint_c() -> None:
     commands += [{"directory": str(build.resolve()), "file": str(tidy.ROOT / name), "arguments": [*usual, str(tidy.ROOT / name)]}
                  for name in names if tidy.ROOT / name not in built]
 
+    stamps = {name: pass_stamp(name, commands) for name in names}
+    names = [name for name, stamp in stamps.items() if not (stamp and stamp.exists())]
     with tempfile.TemporaryDirectory() as folder:
         pathlib.Path(folder, "compile_commands.json").write_text(json.dumps(commands))
         run("clang-tidy", ["-p", folder, "--quiet", *([] if analyzer else ["--checks=-clang-analyzer-*"])], names)
+    for stamp in [] if findings else filter(None, stamps.values()):
+        stamp.parent.mkdir(exist_ok=True)
+        stamp.touch()
 
 
 def lint_python() -> None:
