@@ -27,14 +27,9 @@ changes=$(git status --porcelain)
 mkdir -p "$out" && [ -w "$out" ] || die "cannot write to the directory $out"
 [ -z "$(ls -A "$out")" ] || die "$out is not empty; empty it, or name another directory"
 
+tools/setup.sh release >&2
+python3 -B tests/tidy/versions.py >&2 || die "all files must state the same version"
 version=$(sed -n 's/^project(hillock VERSION \([0-9.]*\).*/\1/p' CMakeLists.txt)
-expect_line() { grep -qxF "$2" "$1" || die "CMakeLists.txt has version $version, but $1 lacks the line: $2"; }
-expect_line clientlib/python/hillock/client.py "VERSION = \"$version\""
-expect_line clientlib/node/package.json "  \"version\": \"$version\","
-expect_line tools/helm/hillock/Chart.yaml "version: $version"
-expect_line tools/helm/hillock/Chart.yaml "appVersion: \"$version\""
-
-tools/setup.sh release
 
 # The files reach OUT_DIR only at the end, so that a failed run leaves no partial release.
 work=$(mktemp -d)

@@ -92,7 +92,7 @@ def mistakes_are_refused_before_anything_is_built(scratch: pathlib.Path) -> None
     chart.write_text(chart.read_text().replace(f'appVersion: "{VERSION}"', 'appVersion: "0.0.1"'))
     contains(refusal(), "uncommitted changes; commit or remove them:\n M tools/helm/hillock/Chart.yaml")
     run(["git", "commit", "-qam", "Change the version of the image"], tree)
-    contains(refusal(), f'Chart.yaml lacks the line: appVersion: "{VERSION}"')
+    contains(refusal(), f"Chart.yaml has 0.0.1 and {VERSION}, but CMakeLists.txt has {VERSION}")
 
     shutil.rmtree(tree / ".git")
     contains(refusal(), "is not a git repository")
