@@ -103,6 +103,13 @@ def crashes() -> list[Job]:
     return [*tests("release", "sim"), *kill9, *under(EPOLL | THREADS, kill9, "_epoll_threads")]
 
 
+def sanitized() -> list[Job]:
+    """The scenarios with faults also run on epoll and with I/O threads, where buffers have other owners and lifetimes."""
+    faults = tests("asan", "e2e_conformance", *FAULT_SCENARIOS)
+    return [*tests("asan", "e2e", "sim", "test_log_faults", but=["e2e_conformance"]),
+            *under(EPOLL, faults, "_epoll"), *under(THREADS, faults, "_threads")]
+
+
 def simulation() -> list[Job]:
     def simulate(name: str, seeds: int, *options: object) -> Job:
         command = [RELEASE / "tests/sim_broker", "--seeds", f"1..{seeds}", "--jobs", min(CORES, 16), *options]
@@ -170,8 +177,7 @@ FULL = COMMIT | {
     "io-threads": Part("all scenarios with I/O threads, and those with faults also on epoll", "release",
                        lambda: under(THREADS, tests("release", "e2e") + under(EPOLL, tests("release", *FAULT_SCENARIOS), "_epoll")),
                        WAITING),
-    "asan": Part("all scenarios, the simulator and every log fault under ASan and UBSan", "asan",
-                 lambda: tests("asan", "e2e", "sim", "test_log_faults", but=["e2e_conformance"]), CORES + 1),
+    "asan": Part("all scenarios, the simulator and every log fault under ASan and UBSan", "asan", sanitized, CORES + 1),
     "tsan": Part("the client library, helper threads and I/O threads under TSan", "release tsan",
                  lambda: tests("tsan", "client", "threads", "long_races"), CORES + 1),
     "analyzer": Part("clang's static analyzer", "release", analyzer),

@@ -1,6 +1,6 @@
-"""`hillock export` and `hillock apply` with many seeds, with large files, when interrupted, on a cluster, and against release 0.2.0.
+"""`hillock export` and `hillock apply` with many seeds, with large files, when interrupted, on a cluster, and against earlier releases.
 
-Usage: long_definitions.py BUILD_DIR [TEST...]. The first run builds the release (tests/compat/release.sh)."""
+Usage: long_definitions.py BUILD_DIR [TEST...]. The first run builds the releases (tests/compat/release.sh)."""
 
 import json
 import signal
@@ -9,7 +9,7 @@ import time
 from broker import WAIT_S, Broker, Process, contains, equal, main, wait_until
 from cluster import Cluster
 from definitions import PARTIAL, PLAIN, REFUSED, Caller, fresh, random_definitions, round_trip
-from long_upgrade import release
+from long_upgrade import for_each_release, release
 
 
 def many(count):
@@ -86,8 +86,8 @@ def a_cluster_is_applied_through_any_node(tmp):
     equal(caller.apply(exports.pop().encode(), "--prune"), [], "changes")
 
 
-def release_0_2_0_gives_the_same_export(tmp):
-    prefix = release("0.2.0")
+def a_release_gives_the_same_export(tmp, version):
+    prefix = release(version)
     process = Process([f"{prefix}/sbin/hillockd", "--data", tmp / "old", "--listen", "tcp://127.0.0.1:0"])
     old, new = Caller(process.wait_for(r"(tcp://127\.0\.0\.1:\d+)\n").group(1)), fresh(tmp)
     for seed in range(3):
@@ -97,7 +97,7 @@ def release_0_2_0_gives_the_same_export(tmp):
             caller.apply(wanted, "--prune")
             equal(caller.apply(wanted, "--prune"), [], "changes of a second run")
         equal(old.run("export"), new.run("export"), f"seed {seed}: the export")
-        contains(old.err, "cannot list its namespaces")
+        equal("cannot list its namespaces" in old.err, version == "0.2.0", f"the warning about namespaces in {old.err!r}")
     old.run("acl", "add", "deny", "ops", "see", "q*")
     contains(old.run("export", status=REFUSED), "incomplete")
 
@@ -105,4 +105,4 @@ def release_0_2_0_gives_the_same_export(tmp):
 main([fifty_seeds_make_the_round_trip, ten_thousand_queues_bindings_and_schedules,
       large_payloads_fill_many_batches_and_many_vnets_many_pages,
       a_signal_stops_a_run_and_the_report_is_exact, what_was_reported_as_applied_survives_a_crash, a_cluster_is_applied_through_any_node,
-      release_0_2_0_gives_the_same_export])
+      *for_each_release(a_release_gives_the_same_export)])

@@ -1,13 +1,13 @@
-"""Damage that takes more than one fetched batch to repair, and repair from nodes of release 0.2.0.
+"""Damage that takes more than one fetched batch to repair, and repair from nodes of earlier releases.
 
-Usage: long_repair.py BUILD_DIR [TEST...]. The first run builds the release (tests/compat/release.sh)."""
+Usage: long_repair.py BUILD_DIR [TEST...]. The first run builds the releases (tests/compat/release.sh)."""
 
 import pathlib
 import signal
 
 from broker import HILLOCKD, contains, equal, main, wait_until
 from cluster import Cluster
-from long_upgrade import release
+from long_upgrade import for_each_release, release
 from scenarios_repair import flip, intact, submit
 
 SMALL = {"segment_size": "256KiB", "batch_size": "128KiB"}
@@ -108,8 +108,8 @@ def a_batch_that_is_intact_nowhere_costs_only_its_task(scratch: pathlib.Path) ->
     wait_until(lambda: cluster.ask("queue", "show", "t.Kept")["dead"] == 1, "one dead letter")
 
 
-def nodes_of_release_0_2_0_supply_the_copies(scratch: pathlib.Path) -> None:
-    old = release("0.2.0") / "sbin/hillockd"
+def released_nodes_supply_the_copies(scratch: pathlib.Path, version: str) -> None:
+    old = release(version) / "sbin/hillockd"
 
     class Mixed(Cluster):
         def command(self, name: str, **settings: str) -> list[object]:
@@ -131,4 +131,4 @@ def nodes_of_release_0_2_0_supply_the_copies(scratch: pathlib.Path) -> None:
 
 main([a_segment_that_the_others_have_deleted_is_covered_by_a_snapshot, damage_in_entries_that_were_never_committed_costs_nothing,
       missing_segments_are_fetched_without_a_leader, a_node_joins_while_the_others_are_damaged,
-      a_batch_that_is_intact_nowhere_costs_only_its_task, nodes_of_release_0_2_0_supply_the_copies])
+      a_batch_that_is_intact_nowhere_costs_only_its_task, *for_each_release(released_nodes_supply_the_copies)])

@@ -305,16 +305,18 @@ def an_old_node_follows_a_leader_that_moves_inputs_and_copies_its_checkpoint(scr
     x.end()
 
 
-def from_release(version: str, upgrade: Callable[[pathlib.Path, str], None]) -> Callable[[pathlib.Path], None]:
-    def test(scratch: pathlib.Path) -> None:
-        upgrade(scratch, version)
-    test.__name__ = f"{upgrade.__name__}_from_{version}"
-    return test
+def for_each_release(*checks: Callable[[pathlib.Path, str], None]) -> list[Callable[[pathlib.Path], None]]:
+    """One test for each check and release. It leaves out 0.1.0, which has no cluster and no principals."""
+    def named(check: Callable[[pathlib.Path, str], None], version: str) -> Callable[[pathlib.Path], None]:
+        def test(scratch: pathlib.Path) -> None:
+            check(scratch, version)
+        test.__name__ = f"{check.__name__}_{version}"
+        return test
+    return [named(check, version) for version in COMMITS if version != "0.1.0" for check in checks]
 
 
 if __name__ == "__main__":
-    upgrades = (followers_first_and_the_leader_last, a_new_leader_serves_old_followers_and_nodes_fail_meanwhile,
-                a_node_goes_back_while_another_still_runs_the_release)
-    main([*(from_release(version, upgrade) for version in COMMITS if version != "0.1.0" for upgrade in upgrades),  # 0.1.0 has no cluster
+    main([*for_each_release(followers_first_and_the_leader_last, a_new_leader_serves_old_followers_and_nodes_fail_meanwhile,
+                            a_node_goes_back_while_another_still_runs_the_release),
           an_old_leader_deletes_what_the_inputs_of_a_new_follower_name,
           an_old_node_follows_a_leader_that_moves_inputs_and_copies_its_checkpoint])
