@@ -299,4 +299,4 @@ endif()
 set_property(TEST e2e_scenarios_io_threads APPEND PROPERTY LABELS threads)
 add_dependencies(thread_tests hillockd)
 # The longest begin first, so that none of them runs alone at the end.
-set_tests_properties(e2e_scenarios_work worker_table test_log_faults PROPERTIES COST 100)
+set_tests_properties(e2e_scenarios_work worker_table test_log_faults test_io_os test_state_histories e2e_conformance PROPERTIES COST 100)

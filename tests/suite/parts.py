@@ -25,6 +25,8 @@ MAIN_SCENARIOS = """daemon cli manual install worker_table e2e_conformance e2e_w
     e2e_scenarios_functions e2e_scenarios_py_package e2e_scenarios_celery node_tests go_tests compat_store compat_programs""".split()
 FAULT_SCENARIOS = """kill9 e2e_cluster_faults e2e_blobs_kill9 e2e_attack e2e_hostile e2e_scenarios_tls e2e_workers_tls
     e2e_scenarios_relay""".split()
+# These measure growth or search large spaces. The commit suite runs them without sanitizers, and the full suite with them.
+LARGE_UNIT_TESTS = ["test_shard_growth", "test_shard_neighbours", "test_raft_search"]
 EPOLL, THREADS = {"HILLOCKD_IO_BACKEND": "epoll"}, {"HILLOCKD_IO_THREADS": "2"}
 
 # Variables that make the full suite longer.
@@ -106,7 +108,7 @@ def crashes() -> list[Job]:
 def sanitized() -> list[Job]:
     """The scenarios with faults also run on epoll and with I/O threads, where buffers have other owners and lifetimes."""
     faults = tests("asan", "e2e_conformance", *FAULT_SCENARIOS)
-    return [*tests("asan", "e2e", "sim", "test_log_faults", but=["e2e_conformance"]),
+    return [*tests("asan", "e2e", "sim", "test_log_faults", *LARGE_UNIT_TESTS, but=["e2e_conformance"]),
             *under(EPOLL, faults, "_epoll"), *under(THREADS, faults, "_threads")]
 
 
@@ -169,7 +171,8 @@ COMMIT = {
                  lambda: tests("release", *MAIN_SCENARIOS), WAITING),
     "crashes": Part("a few simulator seeds, and kill -9 on both I/O back ends", "release", crashes),
     "asan-unit": Part("unit tests, corpora and protocol conformance under ASan and UBSan", "asan",
-                      lambda: under({"LOG_FAULTS_STRIDE": "5"}, tests("asan", "unit", "corpus", "e2e_conformance")), CORES + 1),
+                      lambda: under({"LOG_FAULTS_STRIDE": "5"}, tests("asan", "unit", "corpus", "e2e_conformance", but=LARGE_UNIT_TESTS)),
+                      CORES + 1),
 }
 FULL = COMMIT | {
     "scenarios": Part("all other scenarios and installation tests", "release", remaining, WAITING),

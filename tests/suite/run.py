@@ -22,6 +22,7 @@ DEFAULTS = {
     "ASAN_OPTIONS": "strict_string_checks=1:detect_stack_use_after_return=1:allocator_may_return_null=1",
     "UBSAN_OPTIONS": "print_stacktrace=1",
     "CCACHE_BASEDIR": str(ROOT), "CCACHE_NOHASHDIR": "1",  # a clone in another folder finds the same objects
+    "CCACHE_DEPEND": "1",  # without this, ccache preprocesses each new file once more, which adds a fifth to a cold build
     "CMAKE_COLOR_DIAGNOSTICS": "OFF",
 }
 FAILURE_LINE = re.compile(r"FAILED|[eE]rror:|ERROR|runtime error")
