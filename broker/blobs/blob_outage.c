@@ -59,7 +59,8 @@ void outage_tick(struct blob_desk *d)
 	blob_marks_age(tasks_blobs(d->s->tasks));
 }
 
-void outage_session_waits(struct blob_desk *d, const struct session *session)
+/* Gives all tasks of the session the time since the last watch, once. */
+static void session_waits(struct blob_desk *d, const struct session *session)
 {
 	struct blob_outage *o = &d->outage;
 	if (!session_holds_tasks(session) || ids_get(&o->extended, (uintptr_t)session->holder))
@@ -114,7 +115,7 @@ bool outage_read_waits(struct blob_desk *d, const struct session *session, uint6
 	enum payload_use use = use_of(d, session, number);
 	if (use == PAYLOAD_OF_NO_TASK) { /* it is not known which task waits, so the ordinary latency of the store must not count */
 		if (waited_ms >= BLOB_RETRY_MS / 2)
-			outage_session_waits(d, session);
+			session_waits(d, session);
 		return false;
 	}
 	tasks_extend_deadlines(session->holder, blobs_by_number(tasks_blobs(d->s->tasks), number), MIN_OF(waited_ms, o->elapsed_ms),
@@ -144,6 +145,13 @@ enum err outage_classify(struct blob_desk *d, uint64_t number, enum err code, co
 }
 
 /* ---- uploads ---- */
+
+void outage_upload_waits(struct blob_desk *d, const struct session *session)
+{
+	session_waits(d, session);
+	if (session_holds_tasks(session))
+		tasks_upload_waits(session->holder, d->s->clock.wall_ms);
+}
 
 void outage_upload_failed(const struct session *session, enum err code)
 {

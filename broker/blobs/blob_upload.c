@@ -382,7 +382,7 @@ void uploads_watch(struct blob_desk *d)
 		if (u->over || !(d->location == LOCATION_CHECKING || (failing && (u->job_busy || u->credit == u->offset))))
 			continue;
 		u->active_ms = d->s->clock.now_ms;
-		outage_session_waits(d, u->session);
+		outage_upload_waits(d, u->session);
 	}
 }
 

@@ -188,7 +188,7 @@ static void on_signal(void *ctx, struct holder *holder, const struct signal_item
 			  (unsigned long long)item->ref.task, item->ref.attempt,
 			  sys_quote(&worker, span_str(session ? session->client : "")), err_name(item->code));
 	}
-	if (!c || c->closing)
+	if (!c || c->closing || (item->signal == SIGNAL_POSTPONED && !(session->features & FEATURE_LATER_VALUES)))
 		return;
 	buf_append(&traffic_of(c)->signals, item, sizeof *item);
 	conn_touch(c);

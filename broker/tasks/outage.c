@@ -45,16 +45,22 @@ void tasks_extend_deadlines(struct holder *holder, const struct blob *payload, u
 			postpone(&h->overrun_ms, ms);
 			lease_changed(t, h, now_ms);
 		}
+		if (h->state == TASK_STARTED) /* the worker has its own clock, and may know a limit that the broker does not */
+			task_signal_left(t, h, SIGNAL_POSTPONED, ERR_OK, ms);
 		view_timer(t, h);
 	}
 }
 
+void tasks_upload_waits(struct holder *holder, uint64_t now_ms)
+{
+	blob_mark_set(holder->tasks->blobs, BLOB_MARK_UPLOAD, holder->number, now_ms);
+}
+
 void tasks_upload_failed(struct holder *holder, uint64_t now_ms)
 {
-	struct blobs *x = holder->tasks->blobs;
-	uint64_t since = ms_between(blob_mark_time(x, BLOB_MARK_UPLOAD, holder->number), now_ms);
+	uint64_t since = ms_between(blob_mark_time(holder->tasks->blobs, BLOB_MARK_UPLOAD, holder->number), now_ms);
 	tasks_extend_deadlines(holder, NULL, since <= UPLOAD_EXCUSE_MS ? since : UPLOAD_RETRY_MS, now_ms);
-	blob_mark_set(x, BLOB_MARK_UPLOAD, holder->number, now_ms);
+	tasks_upload_waits(holder, now_ms);
 }
 
 static bool is_excused(const struct holder *holder, const struct hot *h, uint64_t now_ms)

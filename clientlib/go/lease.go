@@ -586,6 +586,8 @@ func (l *leases) onSignals(f wire.Frame) error {
 				l.c.warn("hillock: task stopped", job.logAttributes("error", err)...)
 			}
 			l.lose(job, err)
+		case item.Signal == wire.SignalPostponed && job.rare != nil && job.rare.limit != nil && !job.settled:
+			l.limitTime(job, time.Until(job.rare.limitAt)+fromMilliseconds(uint64(item.LeftMs)))
 		case item.Signal == wire.SignalPause:
 			job.more().pausing = true
 		case item.Signal == wire.SignalResume || item.Signal == wire.SignalStep:

@@ -52,6 +52,9 @@ class S3Site:
             return "" if state in ("scheduled", "ready", "leased", "started") else str(state)
         return str(wait_until(final, f"the end of task {task}", AFTER_OUTAGE_S))
 
+    def check_done(self, tasks: list[int], when: str) -> None:
+        equal([self.show(task) for task in tasks if self.outcome(task) != "done"], [], f"tasks that are not done {when}")
+
     def given_back(self, task: int) -> None:
         """Waits until the task has been delivered and has come back, with no attempt counted."""
         row = wait_until(lambda: (row := self.show(task))["acquired"] > 0 and row["state"] not in ("leased", "started") and row,

@@ -118,6 +118,8 @@ void worker_signals(struct hlk *c, const struct msg_signals *m)
 		struct hlk_task *task = task_by_ref(&c->worker, &item->ref);
 		if (item->signal == SIGNAL_LEASE_LOST)
 			worker_lost(c, &item->ref);
+		else if (task && item->signal == SIGNAL_POSTPONED)
+			time_limit_postpone(task, item->left_ms);
 		else if (task && !task->lost && signal_name(item->signal))
 			signal_task(c, task, item->signal);
 	}

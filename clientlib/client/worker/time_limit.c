@@ -49,6 +49,12 @@ void time_limit_extend(struct hlk_task *task, uint32_t ms)
 		set_end(task, ms, true);
 }
 
+void time_limit_postpone(struct hlk_task *task, uint32_t ms)
+{
+	if (is_timed(task))
+		task->limit.end_ms += ms;
+}
+
 void time_limit_up(struct hlk_task *task)
 {
 	if (!is_timed(task) || !task->limit.extended || task->client->worker.limits_due_ms == 0) /* 0: a mock */

@@ -17,4 +17,6 @@ struct time_limit {
 void time_limit_start(struct hlk_task *task);               /* only for a task with an execution limit */
 void time_limit_extend(struct hlk_task *task, uint32_t ms); /* the limit is now `ms` from now; 0: no change */
 void time_limit_up(struct hlk_task *task);                  /* after a reconnect: repeats an extension, which may have been lost */
+/* The broker has added `ms` to the limit. */
+void time_limit_postpone(struct hlk_task *task, uint32_t ms);
 void time_limit_timers(struct hlk *c);

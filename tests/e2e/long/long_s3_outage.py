@@ -1,8 +1,9 @@
 """Outages of S3, as real workers meet them: no task loses an attempt, and no blob is called damaged.
 
-Usage: long_s3_outage.py BUILD_DIR [TEST...]. The service is tests/e2e/s3_server.py, in this process.
+Usage: run.py long_s3_outage BUILD_DIR [TEST...]. The service is tests/e2e/s3_server.py, in this process.
 HILLOCK_OLD_COMMAND names a `hillock` of an earlier release, which then joins the workers."""
 
+import asyncio
 import os
 import pathlib
 import time
@@ -10,6 +11,7 @@ from typing import Any
 
 import s3_server
 from broker import HILLOCK, Process, equal, main, wait_until
+from columns import columns
 from package import hillock
 from rxon_workers import Site, Worker
 from s3_site import AFTER_OUTAGE_S, MIB, S3Site, check_wrong_locations
@@ -42,7 +44,7 @@ def payloads_wait_out_every_outage_and_small_tasks_go_on(scratch: pathlib.Path) 
                 site.given_back(task)
             equal([site.outcome(site.submit(kind, size=10)) for kind in kinds], ["done"] * len(kinds), f"small tasks during {outage}")
             store.fault = {}
-            equal({site.outcome(task) for task in [*tasks, once]}, {"done"}, f"the tasks after {outage}")
+            site.check_done([*tasks, once], f"after {outage}")
         equal(site.damaged(), [], f"damaged blobs after {outage}")
 
 
@@ -65,9 +67,42 @@ def results_wait_out_every_outage_and_are_computed_once(scratch: pathlib.Path) -
                     Process([command, "--server", site.broker.url, "work", kinds[-1], "--exec", *how])
             tasks = [site.submit(kind, "--execution", "5s", size=1) for kind in kinds]
             wait_until(lambda: len(runs.read_text()) == len(tasks), "all to run")
-            time.sleep(6)  # the outage lasts longer than the tasks may take
+            time.sleep(7)  # the outage lasts longer than the tasks may take
             store.fault = {}
-            equal(({site.outcome(task) for task in tasks}, len(runs.read_text())), ({"done"}, len(tasks)), f"states, runs after {outage}")
+            site.check_done(tasks, f"after {outage}")
+            equal(len(runs.read_text()), len(tasks), f"runs after {outage}")
+
+
+def a_worker_that_gives_up_on_its_result_loses_no_attempt(scratch: pathlib.Path) -> None:
+    """As the libraries of 0.3.0 do at the attempt timeout."""
+    site, store = start(scratch)
+    task, store.fault = site.submit("t.Impatient", size=1), {"mode": "503"}
+    with hillock.blocking.Client(site.broker.url) as client:
+        async def impatient(job: Any) -> bytes:
+            if job.attempt == 1:
+                await asyncio.wait_for(client._client.put_blob(os.urandom(MIB)), 3)
+            return b""
+        client.serve("t.Impatient", impatient)
+        site.check_done([task], "after the worker has given up")
+    equal(site.show(task)["acquired"], 2, "deliveries")
+
+
+def the_clock_of_every_library_waits_with_the_broker(scratch: pathlib.Path) -> None:
+    """An at-most-once task stays at its worker during an outage, and the worker measures the attempt timeout too."""
+    site, store = start(scratch)
+    (scratch / "finish.1").touch()
+    (scratch / "payload").write_text(f"{'silent' * 100_000} {scratch}")
+    workers = {f"table.{column.name}": column.build(scratch) if column.build else column.command
+               for column in columns(HILLOCK, HILLOCK) if column.name in ("python", "processes", "go", "node")}
+    workers["table.c"] = [HILLOCK, "work", "--exec", "wc -c"]
+    tasks = [site.broker.ask("submit", kind, "--file", scratch / "payload", "--never-again", "--execution", "3s")["id"] for kind in workers]
+    store.fault = {"mode": "503"}
+    for kind, command in workers.items():
+        Process([*command, kind], env=os.environ | {"HILLOCK_URL": site.broker.url})
+    wait_until(lambda: all(site.show(task)["acquired"] for task in tasks), "the deliveries")
+    time.sleep(5)  # the outage lasts longer than the tasks may take
+    store.fault = {}
+    site.check_done(tasks, "after the outage")
 
 
 def an_rxon_worker_gets_its_task_when_the_payload_can_be_read(scratch: pathlib.Path) -> None:
@@ -142,6 +177,7 @@ def paused_uploads_that_hold_all_memory_give_way(scratch: pathlib.Path) -> None:
 
 
 main([payloads_wait_out_every_outage_and_small_tasks_go_on, results_wait_out_every_outage_and_are_computed_once,
+      a_worker_that_gives_up_on_its_result_loses_no_attempt, the_clock_of_every_library_waits_with_the_broker,
       an_rxon_worker_gets_its_task_when_the_payload_can_be_read, a_wrong_bucket_or_prefix_damages_nothing,
       a_service_that_has_started_empty_damages_nothing, a_lost_object_is_damage_until_it_is_back,
       an_upload_that_is_abandoned_during_an_outage_is_removed_after_it, paused_uploads_that_hold_all_memory_give_way])

@@ -435,6 +435,7 @@ const (
 	SignalResume       Signal = 7
 	SignalStep         Signal = 8
 	SignalStop         Signal = 9
+	SignalPostponed    Signal = 10
 )
 
 var namesOfSignal = map[Signal]string{
@@ -448,6 +449,7 @@ var namesOfSignal = map[Signal]string{
 	SignalResume:       "RESUME",
 	SignalStep:         "STEP",
 	SignalStop:         "STOP",
+	SignalPostponed:    "POSTPONED",
 }
 
 func (v Signal) String() string { return enumName(namesOfSignal, v) }

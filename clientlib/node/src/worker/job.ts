@@ -218,6 +218,11 @@ export class Job {
     this.#limit = { end: performance.now() + limit, extended, cancelTimer: startTimer(limit + this.#margin, () => this.#exceedLimit()) };
   }
 
+  /** The broker has added this time to the limit, because the job has waited for the blob store. */
+  postponeLimit(ms: number): void {
+    if (this.#limit) this.#setLimit(this.#limit.end + ms - performance.now(), this.#limit.extended);
+  }
+
   #exceedLimit(): void {
     const reason = errorOf(ErrorCode.Timeout, "the attempt has exceeded its time limit");
     this.leases.link.log.error(`${this.description} failed: ${reason.message}`);

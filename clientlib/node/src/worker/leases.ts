@@ -133,11 +133,12 @@ export class Leases {
     }
   }
 
-  #signal({ ref, signal, code }: wire.SignalItem): void {
+  #signal({ ref, signal, code, leftMs }: wire.SignalItem): void {
     const job = this.jobs.get(leaseKey(ref));
     if (signal === Signal.Drain || signal === Signal.Stop) this.drain();
     else if (signal === Signal.Cancel || signal === Signal.Interrupt) job?.cancel();
     else if (signal === Signal.LeaseLost) job?.lose(errorOf(code || ErrorCode.StaleLease, "the broker has ended the lease"));
+    else if (signal === Signal.Postponed) job?.postponeLimit(leftMs);
     else if (signal === Signal.Pause || signal === Signal.Resume || signal === Signal.Step) job?.control(signal);
   }
 }

@@ -490,7 +490,7 @@ class Worker(Part):
             job._entry.runner.stop(job)
 
     def on_signals(self, m: Table) -> None:
-        for task, attempt, epoch, number, code, _ in m["items"]:
+        for task, attempt, epoch, number, code, left_ms in m["items"]:
             job, signal = self.jobs.get((task, attempt, epoch)), _wire.NAMES["Signal"].get(number)
             if signal in ("Drain", "Stop"):
                 for entry in self.entries.values():
@@ -500,6 +500,8 @@ class Worker(Part):
                     job._overdue = code == Timeout.code
                     log_failure(job, Failure(code, f"the broker has ended its lease ({error_of(code, '').name})"))
                 self.stop(job, lost=signal == "LeaseLost")
+            elif job and signal == "Postponed" and job._limit_at:
+                job._limit_at += left_ms / 1000
             elif job and signal in ("Pause", "Resume", "Step"):
                 job._pausing = signal != "Resume"
                 if signal != "Pause":

@@ -221,6 +221,7 @@ export const Signal = {
   Resume: 7,
   Step: 8,
   Stop: 9,
+  Postponed: 10,
 } as const;
 export type Signal = (typeof Signal)[keyof typeof Signal];
 
