@@ -37,9 +37,10 @@ static void put_text(const char *text, const char *indent)
 	(void)fwrite(text + from, 1, len - from, outlet_stream());
 }
 
+/* 13 digits keep the milliseconds of a date that is given in seconds. */
 static void put_json(const json_t *value, size_t flags, const char *indent)
 {
-	char *text = json_dumps(value, flags | JSON_REAL_PRECISION(9));
+	char *text = json_dumps(value, flags | JSON_REAL_PRECISION(13));
 	ENSURE(text != NULL);
 	put_text(text, indent);
 	free(text);

@@ -16,7 +16,7 @@ static int collect(const char *text, size_t size, void *ctx)
 
 static void dump(const json_t *value, struct buf *to)
 {
-	ENSURE(json_dump_callback(value, collect, to, JSON_COMPACT | JSON_REAL_PRECISION(9)) == 0);
+	ENSURE(json_dump_callback(value, collect, to, JSON_COMPACT | JSON_REAL_PRECISION(13)) == 0);
 }
 
 static struct arg_value own(const struct order *o, const char *name)

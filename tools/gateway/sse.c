@@ -81,7 +81,7 @@ void sse_begin(struct visit *v)
 
 void sse_send(struct visit *v, const char *name, int64_t id, json_t *data)
 {
-	char line[64], *text = json_dumps(data, JSON_COMPACT | JSON_ENSURE_ASCII | JSON_REAL_PRECISION(9));
+	char line[64], *text = json_dumps(data, JSON_COMPACT | JSON_ENSURE_ASCII | JSON_REAL_PRECISION(13));
 	ENSURE(text != NULL && v->alone);
 	sse_begin(v);
 	if (name && snprintf(line, sizeof line, "event: %s\n", name) > 0)

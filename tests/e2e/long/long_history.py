@@ -1,6 +1,6 @@
 """The history of a cluster, over a failover and on a member that was rebuilt; and what a large history costs.
 
-Usage: long_history.py BUILD_DIR [TEST...]. HISTORY_TASKS sets the size of the large history; the default is a million. Times are
+Usage: run.py long_history BUILD_DIR [TEST...]. HISTORY_TASKS sets the size of the large history; the default is a million. Times are
 printed, and never asserted."""
 
 import os
@@ -42,7 +42,9 @@ def every_member_has_the_history_and_a_new_one_says_what_it_lacks(scratch: pathl
     cluster.lead("b")
     row, = cluster.ask("task", "ls", "--key", "order-17")
     equal((row["worker"], row["started_ms"] > 0), ("biller", True), "the task after a failover")
-    assert cluster.ask("stats", at="a")["history_complete_from_seconds"] * 1000 >= row["settled_ms"]
+    since = cluster.ask("stats", at="a")["history_complete_from_seconds"]
+    assert row["settled_ms"] <= round(since * 1000) <= time.time() * 1000, since
+    equal(abs(int(cluster.run("stats", "history_complete", at="a").split()[-1]) - since) < 1, True, "the table has all digits")
 
 
 def an_erasure_reaches_tasks_that_only_the_followers_have(scratch: pathlib.Path) -> None:

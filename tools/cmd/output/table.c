@@ -146,7 +146,7 @@ static void cell_number(struct buf *cell, enum column_kind kind, const json_t *v
 	else if (json_is_integer(value))
 		n = snprintf(text, sizeof text, "%lld", (long long)json_integer_value(value));
 	else
-		n = snprintf(text, sizeof text, kind == COLUMN_DECIMAL ? "%.2f" : "%.6g", real);
+		n = snprintf(text, sizeof text, kind == COLUMN_DECIMAL ? "%.2f" : real >= 1e6 && real < 1e15 ? "%.0f" : "%.6g", real);
 	buf_append(cell, text, (size_t)n);
 }
 
