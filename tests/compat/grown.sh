@@ -15,7 +15,7 @@ python3 - "$T/tree" <<-'END'
 	for name in made["HEADERS"]:
 	    text = (folder / name).read_text()
 	    for struct in made["structs"](made["plain"](text)).keys() - made["FROZEN"]:
-	        text, count = re.subn(rf"(?ms)^(struct hlk_{struct} \{{.*?)\}};", r"\1 unsigned char trial[40]; };", text, count=1)
+	        text, count = re.subn(rf"(?ms)^(struct hlk_{struct} \{{.*?)\}};", r"\1 uint64_t trial[5]; };", text, count=1)
 	        grown += count
 	    (folder / name).write_text(text)
 	print(f"{grown} structs have a field more")

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """testssl.sh (Debian's package testssl.sh) against a broker whose certificates were made by the recipe of docs/operate/tls.md: it finds nothing
-above LOW. Takes two minutes, so it is not among the tests of a commit: run it by hand. Skipped where testssl is not installed.
+above LOW. Takes two minutes, so it is in the full suite. Skipped where testssl is not installed.
 
 Usage: testssl.py BUILD_DIR [TEST...]."""
 
@@ -41,7 +41,8 @@ def testssl_finds_nothing_above_low(scratch):
         if looked_at not in seen:
             raise AssertionError(f"it has not looked at {looked_at}:\n{done.stdout}{done.stderr}")
     equal(seen["TLS1_3"], "OK", "TLS 1.3")
-    equal([f"{f['id']} {f['severity']}: {f['finding']}" for f in findings if f["severity"] not in HARMLESS], [], "above LOW")
+    equal([f"{f['id']} {f['severity']}: {f['finding']}" for f in findings if f["severity"] not in HARMLESS
+           and f["id"] != "engine_problem"], [], "above LOW")  # that one is about the scanner's own openssl, which lacks GOST
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """Celery on Hillock: routing, pools, remote control, addresses, the result store, and chords under crashes.
 
-Usage: long_celery.py BUILD_DIR [TEST...]"""
+Usage: run.py long_celery BUILD_DIR [TEST...]"""
 
 import os
 import signal
@@ -115,7 +115,7 @@ def revoke_events_broadcasts_and_mingle_work(scratch):
         site.app.control.revoke("delayed", destination=["a@test"], reply=True, timeout=WAIT_S)
         tasks.note.apply_async([1, "revoked"], task_id="delayed", countdown=0.2)
         expired = tasks.note.apply_async([1, "revoked"], countdown=3600, expires=-1)
-        eventually(lambda: expired.state == "REVOKED" and not any(site.queue()[name] for name in ("scheduled", "ready", "leased")), "both")
+        eventually(lambda: expired.state == "REVOKED" and site.is_idle(), "both")
         equal(site.runs("revoked"), 0, "runs of a revoked and an expired task")
 
         second = site.worker("--loglevel", "info", name="b")
@@ -217,7 +217,7 @@ def a_chord_survives_kill_9_around_its_callback(scratch):
             result = celery.chord([tasks.note.s(n, "part") for n in range(3)])(tasks.note.s(moment).set(queue="callbacks"))
             equal(site.worker().end(), -signal.SIGKILL, "the end of the first worker")
             worker = site.worker()
-            eventually(lambda: not any(site.queue()[name] for name in ("scheduled", "ready", "leased")), "the repeated part")
+            eventually(site.is_idle, "the repeated part")
             site.app.control.add_consumer("callbacks", destination=["w@test"], reply=True, timeout=WAIT_S)
             equal(result.get(WAIT_S), [0, 1, 2], f"the result after a kill {moment}")
             equal(worker.end(signal.SIGTERM), 0, worker.text)

@@ -3,7 +3,7 @@
 The tests run in namespaces and a Podman storage of their own, and `docker` on their PATH is Podman. The image holds the programs of
 BUILD_DIR (image.py). Only the last test compiles.
 
-Usage: long_container.py BUILD_DIR [TEST...]"""
+Usage: run.py long_container BUILD_DIR [TEST...]"""
 
 import functools
 import json
@@ -238,8 +238,8 @@ def the_image_has_what_the_programs_need(scratch: pathlib.Path) -> None:
 
 
 def the_compose_file_runs_a_broker_and_a_worker(scratch: pathlib.Path) -> None:
-    if not shutil.which("docker-compose"):
-        raise Skip("docker-compose is not installed")
+    if not shutil.which("docker-compose") or run("docker-compose", "version", "--short").startswith("1."):
+        raise Skip("it needs docker-compose 2 or later, and Debian 12 has version 1")
     Process(["podman", "system", "service", "--time", "0", f"unix://{scratch}/podman.sock"])
     wait_until((scratch / "podman.sock").exists, "Podman's socket")
     env = os.environ | {"DOCKER_HOST": f"unix://{scratch}/podman.sock", "DOCKER_CONFIG": str(scratch)}

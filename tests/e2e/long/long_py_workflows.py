@@ -1,9 +1,10 @@
 """Workflows of the Python package over crashes, with blobs, principals and child processes, and at a size of 10,000.
 
-Usage: long_py_workflows.py BUILD_DIR [TEST...]"""
+Usage: run.py long_py_workflows BUILD_DIR [TEST...]"""
 
 import os
 import pathlib
+import shutil
 import signal
 import sys
 import time
@@ -147,11 +148,16 @@ def inputs_whose_submitter_is_forgotten_reach_only_their_own_workflow(scratch: p
         with maker:
             admin.result(member, WAIT_S)
 
-        def is_forgotten() -> bool:
+        def records_are_deleted() -> bool:
             churn()
             admin.request("checkpoint")
-            return not any(info["type"] for info in admin.request("task show", tasks=[chained.id - 1, gathered.id - 1, member])["tasks"])
-        wait_until(is_forgotten, "the broker forgets the submitters")
+            return not (broker.data / "seg-00000001.log").exists()
+        wait_until(records_are_deleted, "the first segment is deleted")
+        broker.end(signal.SIGTERM)
+        shutil.rmtree(broker.data / "history")  # as on a new member of a cluster
+        broker = Broker(broker.data, port=broker.port, segment_size="1MiB", batch_size="256KiB")
+        shown = admin.request("task show", tasks=[chained.id - 1, gathered.id - 1, member])["tasks"]
+        equal([info["type"] for info in shown], [""] * 3, "the types of the forgotten tasks")
     (scratch / "jobs.py").write_text("import hillock\napp = hillock.App('app')\napp.register(lambda x: x, name='echo')\n")
     worker = Process([sys.executable, "-m", "hillock", "worker", "jobs:app", "--processes", "1"], cwd=scratch,
                      env={**os.environ, "HILLOCK_URL": broker.url, "HILLOCK_TOKEN": root})

@@ -68,6 +68,10 @@ class Site:
     def queue(self, name="celery"):
         return self.broker.ask("queue", "show", name)
 
+    def is_idle(self):
+        queue = self.queue()  # one reading, or a task could move to a count that has been read
+        return not (queue["scheduled"] or queue["ready"] or queue["leased"])
+
     def connection(self):
         return kombu.Connection(self.url, connect_timeout=WAIT_S)
 
