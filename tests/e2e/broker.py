@@ -9,6 +9,7 @@ import os
 import pathlib
 import re
 import select
+import shutil
 import signal
 import subprocess
 import sys
@@ -41,6 +42,12 @@ class Skip(Exception):
 def skip_part(name, why):
     """Reports once that a test goes on without one of its checks. To skip a whole test, raise Skip."""
     print(f"skipped {name}: {why}", flush=True)
+
+
+def is_installed(program):
+    if not (found := shutil.which(program)):
+        skip_part(program, "it is not installed")
+    return bool(found)
 
 
 def memory_is_measured():

@@ -60,7 +60,15 @@ run_block() {
 	shift 2
 	case $info in
 	*' title="'*) info=${info#*\"} && printf '%s\n' "$@" >"${info%\"}" ;;
-	sh) for command; do [[ $command == ./tools/check.sh* ]] || run "$place.$count" "$command"; done ;; # this test is a part of that one
+	sh)
+		for command; do
+			if [[ $command == ./tools/check.sh* ]]; then
+				echo "skipped check.sh: it needs the npm registry, and this root has no network"
+			else
+				run "$place.$count" "$command"
+			fi
+		done
+		;;
 	console)
 		while [ $# -gt 0 ]; do
 			command=${1#\$ } shown=

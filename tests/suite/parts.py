@@ -91,13 +91,13 @@ def tracked(*patterns: str) -> list[pathlib.Path]:
 
 def linters() -> list[Job]:
     folders = sorted({path.parts[0] for path in tracked() if len(path.parts) > 1})
-    return [Job(f"lint_{folder}", [sys.executable, "tests/tidy/lint.py", RELEASE, folder], timeout=HOUR) for folder in folders]
+    return [Job(f"lint_{folder}", [sys.executable, "tests/tidy/lint.py", RELEASE, "--built", folder], timeout=HOUR) for folder in folders]
 
 
 def analyzer() -> list[Job]:
     folders = sorted({str(path.parent) for path in tracked("*.c", "*.cc")})
-    return [Job(folder.replace("/", "_"), [sys.executable, "tests/tidy/lint.py", RELEASE, "--analyzer", f":(glob){folder}/*"], timeout=HOUR)
-            for folder in folders]
+    command = [sys.executable, "tests/tidy/lint.py", RELEASE, "--built", "--analyzer"]
+    return [Job(folder.replace("/", "_"), [*command, f":(glob){folder}/*"], timeout=HOUR) for folder in folders]
 
 
 def crashes() -> list[Job]:
@@ -141,6 +141,12 @@ def fuzzers() -> list[Job]:
 def planted() -> list[Job]:
     return [Job(path.stem, [sys.executable, "tests/planted/run.py", "build/planted", path.stem], timeout=HOUR, slots=ALONE)
             for path in tracked("tests/planted/*.patch")]
+
+
+def long() -> list[Job]:
+    blobs = tests("release", "e2e_blobs_kill9", "e2e_scenarios_blobs", "e2e_scenarios_blobs_s3")
+    long_forms = [dataclasses.replace(job, timeout=HOUR) for job in under({"HILLOCK_E2E_LONG": "1"}, blobs)]
+    return long_forms + tests("release", "long", but=["platforms"])
 
 
 def platforms() -> list[Job]:
@@ -190,6 +196,5 @@ FULL = COMMIT | {
     "releases": Part("the binaries of each release against this build", "release", releases),
     "platforms": Part("without TLS, inside another project, musl and arm64", "release without-tls", platforms),
     "fresh": Part("the README and the tutorials on a new Debian 12 and 13", "", fresh),
-    "long": Part("long scenarios: upgrades, limits, containers, the release's files", "release",
-                 lambda: tests("release", "long", but=["platforms"]), CORES),
+    "long": Part("long scenarios: upgrades, limits, containers, the release's files", "release", long),
 }

@@ -8,6 +8,7 @@ import hashlib
 import json
 import os
 import re
+import shlex
 import shutil
 import signal
 import subprocess
@@ -42,7 +43,8 @@ def show_failure(stage: str, job: Job, outcome: Outcome) -> None:
     excerpt = [line for line in lines[:-20] if FAILURE_LINE.search(line)][:20] + lines[-20:]
     settings = [f"{name}={value}" for name, value in job.environment.items() if value]
     print(f"FAILED {stage}/{job.name}: {outcome.cause}; its log is {log.relative_to(ROOT)}",
-          f"  repeat: {subprocess.list2cmdline([*settings, *map(str, job.command)])}", *(f"  | {line[:300]}" for line in excerpt), sep="\n")
+          f"  repeat: {shlex.join(['env'] * bool(settings) + settings + list(map(str, job.command)))}",
+          *(f"  | {line[:300]}" for line in excerpt), sep="\n")
 
 
 class Run:

@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 """Runs the usual linters: clang-tidy, shellcheck, eslint, flake8, and mypy on Python that is not a test.
 
-Usage: lint.py BUILD_DIR [--analyzer] [PATH...]
+Usage: lint.py BUILD_DIR [--built] [--analyzer] [PATH...]
 
 A PATH is a file, a folder or a git pathspec. The files in before_lint.txt are exempt, and so are those of frozen releases. A linter that
 is not installed is a finding. The static analyzer takes seconds for each file, so it runs only with --analyzer, and then on its own.
-A C file that has passed is not checked again until it, its object file or the rules change."""
+--built says that the build is up to date. A C file that has passed is then left out until it, its object file or the rules change."""
 
 import hashlib
 import json
@@ -22,7 +22,7 @@ import tidy
 GCC_ONLY = ("-ftrivial-auto-var-init=zero",)
 build = pathlib.Path(sys.argv[1])
 analyzer = "--analyzer" in sys.argv
-paths = [word for word in sys.argv[2:] if word != "--analyzer"]
+paths = [word for word in sys.argv[2:] if word not in ("--analyzer", "--built")]
 exempt = set((tidy.ROOT / "tests/tidy/before_lint.txt").read_text().splitlines())
 frozen = {path.parent for path in tidy.ROOT.glob("tests/compat/*/frozen.sha256")}
 
@@ -59,7 +59,7 @@ def pass_stamp(name: str, commands: list[dict[str, str]]) -> pathlib.Path | None
     objects = [pathlib.Path(command["directory"], output) for command in commands if command["file"] == str(source)
                for output in re.findall(r" -o (\S+)", command.get("command", ""))]
     inputs = [path for path in objects if path.exists()]
-    if not inputs:
+    if not inputs or "--built" not in sys.argv:
         return None
     inputs += [source, tidy.ROOT / ".clang-tidy", pathlib.Path(__file__).resolve(), pathlib.Path(shutil.which("clang-tidy") or __file__)]
     state = repr((analyzer, [(path, path.stat().st_mtime_ns) for path in inputs]))

@@ -1,14 +1,13 @@
 """hillock work --keep: one program for many tasks, also one that breaks the rules.
 
-Usage: scenarios_keep.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_keep BUILD_DIR [TEST...]"""
 
 import json
 import os
 import pathlib
-import shutil
 import signal
 
-from broker import WAIT_S, Broker, equal, main, wait_until
+from broker import WAIT_S, Broker, equal, is_installed, main, wait_until
 from package import ROOT, hillock, raises
 
 # Its payload is what it does.
@@ -18,7 +17,7 @@ OBEYS = 'say() { printf "%s %s\\n%s" "$1" ${#2} "$2"; }; while read -r size abou
 def the_examples_take_payloads_of_any_size(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data")
     with hillock.blocking.Client(broker.url) as c:
-        for program, end in filter(lambda pair: shutil.which(pair[0]), (("sh", "sh"), ("node", "js"), ("ruby", "rb"))):
+        for program, end in filter(lambda pair: is_installed(pair[0]), (("sh", "sh"), ("node", "js"), ("ruby", "rb"))):
             worker = broker.worker(program, f"{program} '{ROOT}/clientlib/examples/kept_worker.{end}'", "--keep", "-c", 2)
             for payload in (b"a\n0 1\n\0b", b"", b"x" * 100_000, b"y" * (3 << 20), b"z"):
                 equal(c.result(c.submit(program, payload, max_attempts=1), WAIT_S) == payload.upper(), True, f"{program}, {len(payload)}")

@@ -1,14 +1,13 @@
 """What people type: other words for commands, typing mistakes, numbers and times in their notations, variables that were not set.
 
-Usage: scenarios_words.py BUILD_DIR [NAME...]"""
+Usage: run.py scenarios_words BUILD_DIR [NAME...]"""
 
 import os
 import pathlib
 import re
-import shutil
 import subprocess
 
-from broker import Broker, HILLOCK, Process, WAIT_S, at_the_same_time, contains, equal, main, offline, skip_part, wait_until
+from broker import Broker, HILLOCK, Process, WAIT_S, at_the_same_time, contains, equal, is_installed, main, offline, skip_part, wait_until
 
 USAGE, NOT_FOUND, UNAVAILABLE, REFUSED = 1, 2, 4, 5
 
@@ -149,7 +148,7 @@ def every_shell_completes_commands_options_and_names(tmp: pathlib.Path) -> None:
     broker.run("schedule", "add", "nightly", "--cron", "@daily", "--type", "post")
     env = {**os.environ, "PATH": f"{HILLOCK.parent.absolute()}:{os.environ['PATH']}", "HILLOCK_CONFIG": str(tmp / "contexts"),
            "HOME": str(tmp)}
-    for shell in filter(shutil.which, COMPLETE):
+    for shell in filter(is_installed, COMPLETE):
         equal(subprocess.run([str(HILLOCK), "completion", shell], capture_output=True, text=True, check=True).stdout,
               (scripts / SCRIPTS[shell]).read_text(), f"{SCRIPTS[shell]}: hillock completion {shell}")
 
