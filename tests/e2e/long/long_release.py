@@ -1,7 +1,7 @@
 """tools/release.sh builds the files of a release. Each of them installs outside the checkout and runs a task.
 
-Usage: long_release.py BUILD_DIR [TEST...]. It releases a copy of the working tree, so uncommitted changes are included. It needs the npm
-registry and Debian's mirror. The Debian packages are compiled from the source archive, so their tests cover the archive too."""
+Usage: run.py long_release BUILD_DIR [TEST...]. It releases a copy of the working tree, so uncommitted changes are included. It needs
+the npm registry and Debian's mirror. The Debian packages are compiled from the source archive, so their tests cover that too."""
 
 import functools
 import os
@@ -169,6 +169,14 @@ def npm_installs_from_a_git_url(scratch: pathlib.Path) -> None:
     install_with_npm_and_run_a_task(f"git+{clone().as_uri()}", scratch)
 
 
+def the_chart_has_the_files_that_the_kubernetes_tests_install(_: pathlib.Path) -> None:
+    with tarfile.open(released(f"hillock-chart-{VERSION}.tgz")) as archive:
+        packed = {member.name: archive.extractfile(member).read() for member in archive if member.isfile()}
+    folder = clone() / "tools/helm"
+    source = {str(path.relative_to(folder)): path.read_bytes() for path in folder.glob("hillock/**/*") if path.is_file()}
+    equal([name for name in packed | source if packed.get(name) != source.get(name)], [], "the files that differ")
+
+
 def helm_accepts_the_chart_and_it_names_the_image_of_this_version(scratch: pathlib.Path) -> None:
     if not shutil.which("helm"):
         raise Skip("helm is not installed")
@@ -181,4 +189,5 @@ def helm_accepts_the_chart_and_it_names_the_image_of_this_version(scratch: pathl
 with KEPT:
     main([mistakes_are_refused_before_anything_is_built, npm_installs_from_a_git_url, the_checksums_cover_every_file,
           the_source_archive_has_exactly_the_committed_files, the_wheel_and_the_sdist_run_a_task, the_npm_package_runs_a_task,
+          the_chart_has_the_files_that_the_kubernetes_tests_install,
           helm_accepts_the_chart_and_it_names_the_image_of_this_version, the_debian_packages_run_tasks_in_a_fresh_root])
