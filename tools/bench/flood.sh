@@ -10,6 +10,7 @@ rounds=${ROUNDS:-3}
 seconds=${SECONDS_EACH:-20}
 count=${COUNT:-1M}
 ulimit -n "$(ulimit -Hn)"
+export HILLOCKD_HISTORY=${HILLOCKD_HISTORY:-1d} # as "hillock up" sets it
 "$build/hillockd" --data "$dir/data" --listen tcp://127.0.0.1:46383 >"$dir/hillockd.log" 2>&1 &
 hillockd=$!
 flood=

@@ -19,6 +19,7 @@ from collections.abc import Generator
 sys.path[:0] = (str(pathlib.Path(__file__).resolve().parents[2] / folder) for folder in ("tests/e2e", "tests/e2e/web"))
 from rxon_workers import Site, Worker  # type: ignore  # noqa: E402
 
+os.environ.setdefault("HILLOCKD_HISTORY", "1d")  # as `hillock up` sets it
 Script = Generator[bytes, bytes, None]  # gives requests, and gets the bodies of their answers
 BUSY_WORKERS, BEAT_S, WATCH_S = 200, 15, 50
 
