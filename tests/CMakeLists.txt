@@ -196,7 +196,7 @@ target_link_libraries(cluster_ledger PRIVATE Threads::Threads ${CLIENT_TLS_LIBRA
 add_executable(idle_workers e2e/idle_workers.c ${client_objects})
 target_link_libraries(idle_workers PRIVATE Threads::Threads ${CLIENT_TLS_LIBRARIES})
 
-# Fills and searches the history for e2e/long_history.py and tools/bench/history.py.
+# Fills and searches the history for e2e/long/long_history.py and tools/bench/history.py.
 add_executable(history_load e2e/history_load.c ${client_objects})
 target_link_libraries(history_load PRIVATE Threads::Threads ${CLIENT_TLS_LIBRARIES})
 

@@ -1,6 +1,6 @@
 """The procedure in docs/operate/cluster.md that gives the nodes new addresses.
 
-Usage: long_addresses.py BUILD_DIR [TEST...]"""
+Usage: run.py long_addresses BUILD_DIR [TEST...]"""
 
 import pathlib
 import signal

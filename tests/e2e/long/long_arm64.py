@@ -1,6 +1,6 @@
 """Cross-compiles the programs and the unit tests for arm64, and runs them under qemu-user.
 
-Usage: long_arm64.py BUILD_DIR [TEST...]. It builds in BUILD_DIR/arm64, so a second run is incremental. It needs Debian's
+Usage: run.py long_arm64 BUILD_DIR [TEST...]. It builds in BUILD_DIR/arm64, so a second run is incremental. It needs Debian's
 g++-aarch64-linux-gnu and qemu-user. The arm64 libraries come from this machine's apt sources, and are unpacked into
 ~/.cache/hillock/arm64 without installing anything. ARM64_JOBS limits the parallel jobs; ARM64_TESTS selects tests by a pattern."""
 

@@ -1,6 +1,6 @@
 """The audit log names the real caller behind a gateway and behind a follower that relays.
 
-Usage: long_audit.py BUILD_DIR [TEST...]"""
+Usage: run.py long_audit BUILD_DIR [TEST...]"""
 
 import json
 import pathlib

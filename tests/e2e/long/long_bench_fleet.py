@@ -1,6 +1,6 @@
 """hillock bench fleet at full size, at the broker's limits, over TLS and through followers.
 
-Usage: long_bench_fleet.py BUILD_DIR [TEST...]"""
+Usage: run.py long_bench_fleet BUILD_DIR [TEST...]"""
 
 import json
 import os

@@ -1,6 +1,6 @@
 """Node certificates that expire while the cluster runs.
 
-Usage: long_certificates.py BUILD_DIR [TEST...]"""
+Usage: run.py long_certificates BUILD_DIR [TEST...]"""
 
 import json
 import pathlib

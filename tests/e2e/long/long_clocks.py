@@ -1,6 +1,6 @@
 """Clusters of real processes whose wall clocks are wrong, by libfaketime.
 
-Usage: long_clocks.py BUILD_DIR [TEST...]"""
+Usage: run.py long_clocks BUILD_DIR [TEST...]"""
 
 import glob
 import pathlib

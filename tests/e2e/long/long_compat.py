@@ -1,6 +1,6 @@
 """The stores of all releases, opened with a wall clock that is 900 days ahead, and the first release's command against a cluster.
 
-Usage: long_compat.py BUILD_DIR [TEST...]"""
+Usage: run.py long_compat BUILD_DIR [TEST...]"""
 
 import os
 import pathlib

@@ -1,6 +1,6 @@
 """The console's browser tests behind the manual's nginx: TLS, a sub-path, and two gateways that take turns.
 
-Usage: long_console_proxy.py BUILD_DIR [TEST...]"""
+Usage: run.py long_console_proxy BUILD_DIR [TEST...]"""
 
 import pathlib
 import re

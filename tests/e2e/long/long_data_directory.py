@@ -1,6 +1,6 @@
 """Another program interferes with the data directory: it fills the disk, or deletes and replaces files under a running broker.
 
-Usage: long_data_directory.py BUILD_DIR [TEST...]"""
+Usage: run.py long_data_directory BUILD_DIR [TEST...]"""
 
 import contextlib
 import os

@@ -1,6 +1,6 @@
 """`hillock export` and `hillock apply` with many seeds, with large files, when interrupted, on a cluster, and against earlier releases.
 
-Usage: long_definitions.py BUILD_DIR [TEST...]. The first run builds the releases (tests/compat/release.sh)."""
+Usage: run.py long_definitions BUILD_DIR [TEST...]. The first run builds the releases (tests/compat/release.sh)."""
 
 import json
 import signal

@@ -1,4 +1,6 @@
-"""Limits with real worker processes, through kill -9 of a worker, of the broker and of a leader. Usage: long_flow.py BUILD_DIR [TEST...]
+"""Limits with real worker processes, through kill -9 of a worker, of the broker and of a leader.
+
+Usage: run.py long_flow BUILD_DIR [TEST...]
 
 No test depends on how long anything takes. A job runs until the test releases it, and a rate is so low that it cannot refill."""
 

@@ -1,6 +1,6 @@
 """A cluster has grown from one node, whose setting `cluster` still lists only itself. Then that node loses its disk.
 
-Usage: long_founding.py BUILD_DIR [TEST...]"""
+Usage: run.py long_founding BUILD_DIR [TEST...]"""
 
 import pathlib
 import signal

@@ -1,6 +1,6 @@
 """A cluster in which one node has a small file system of its own, which fills up.
 
-Usage: long_full_disk.py BUILD_DIR [TEST...]"""
+Usage: run.py long_full_disk BUILD_DIR [TEST...]"""
 
 import os
 import pathlib

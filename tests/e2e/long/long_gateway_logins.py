@@ -1,6 +1,6 @@
 """Logins of the console over time, over a change of leader, and during an upgrade; the proxy options of `hillock up`.
 
-Usage: long_gateway_logins.py BUILD_DIR [TEST...]. The first run builds release 0.2.0 (tests/compat/release.sh)."""
+Usage: run.py long_gateway_logins BUILD_DIR [TEST...]. The first run builds release 0.2.0 (tests/compat/release.sh)."""
 
 import glob
 import http.client

@@ -1,6 +1,6 @@
 """Installs the Go library from a git URL as its README describes, and compiles a program with it for macOS and Windows.
 
-Usage: long_go_module.py BUILD_DIR. It is offline: git maps the README's host to a local repository, and may use no other protocol."""
+Usage: run.py long_go_module BUILD_DIR. It is offline: git maps the README's host to a local repository, and may use no other protocol."""
 
 import pathlib
 import shutil

@@ -1,6 +1,6 @@
 """What the Helm chart renders and refuses, without a cluster. It needs helm and PyYAML.
 
-Usage: long_helm.py BUILD_DIR [TEST...]"""
+Usage: run.py long_helm BUILD_DIR [TEST...]"""
 
 import base64
 import importlib

@@ -1,6 +1,6 @@
 """The Helm chart on a real Kubernetes cluster: the procedures of docs/operate/kubernetes.md, and faults under load.
 
-It needs KUBECONFIG and HILLOCK_KUBE_IMAGE; see docs/testing.md. Usage: long_kubernetes.py BUILD_DIR [TEST...]"""
+It needs KUBECONFIG and HILLOCK_KUBE_IMAGE; see docs/testing.md. Usage: run.py long_kubernetes BUILD_DIR [TEST...]"""
 
 import json
 import os

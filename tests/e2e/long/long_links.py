@@ -1,6 +1,6 @@
 """Real nodes with default settings whose links share 30 Mbit/s and a deep queue. It needs root, and runs in its own network namespace.
 
-Usage: long_links.py BUILD_DIR [TEST...]"""
+Usage: run.py long_links BUILD_DIR [TEST...]"""
 
 import ctypes
 import io

@@ -2,7 +2,7 @@
 
 The cgroups are made below that of this process. HILLOCK_TEST_MIB is their limit (default 128).
 
-Usage: long_memory.py BUILD_DIR [TEST...]"""
+Usage: run.py long_memory BUILD_DIR [TEST...]"""
 
 import contextlib
 import itertools

@@ -1,6 +1,6 @@
 """Owners of subscriptions, bindings, schedules and redrives with real processes, and format 3 beside release 0.2.0.
 
-Usage: long_owners.py BUILD_DIR [TEST...]. The first run builds the release (tests/compat/release.sh)."""
+Usage: run.py long_owners BUILD_DIR [TEST...]. The first run builds the release (tests/compat/release.sh)."""
 
 import json
 import pathlib

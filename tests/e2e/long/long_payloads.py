@@ -1,6 +1,6 @@
 """Large payloads of types with a schema: in a cluster, across a bridge, and in S3.
 
-Usage: long_payloads.py BUILD_DIR [TEST...]"""
+Usage: run.py long_payloads BUILD_DIR [TEST...]"""
 
 from broker import HILLOCK, Broker, Process, contains, equal, main
 from cluster import Cluster

@@ -1,6 +1,6 @@
 """Flow control, batches, child tasks and the history in Python, against a broker and in child processes.
 
-Usage: long_py_flow.py BUILD_DIR [TEST...]"""
+Usage: run.py long_py_flow BUILD_DIR [TEST...]"""
 
 import datetime
 import os

@@ -1,6 +1,6 @@
 """`python -m hillock worker`: the cases that start many processes or wait for a timeout.
 
-Usage: long_py_processes.py BUILD_DIR [TEST...]"""
+Usage: run.py long_py_processes BUILD_DIR [TEST...]"""
 
 import collections
 import os

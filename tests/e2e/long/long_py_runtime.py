@@ -1,6 +1,6 @@
 """The Python package with the programs that its users run it under: gunicorn with gevent, IPython, type checkers and pip.
 
-Usage: long_py_runtime.py BUILD_DIR [TEST...]"""
+Usage: run.py long_py_runtime BUILD_DIR [TEST...]"""
 
 import concurrent.futures
 import importlib.util

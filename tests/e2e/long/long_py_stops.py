@@ -1,6 +1,6 @@
 """The end of a worker's processes while functions, or threads that they have started, are still running.
 
-Usage: long_py_stops.py BUILD_DIR [TEST...]"""
+Usage: run.py long_py_stops BUILD_DIR [TEST...]"""
 
 import os
 import pathlib

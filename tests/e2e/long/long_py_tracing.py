@@ -1,6 +1,6 @@
 """Traces of Python tasks, with the real OpenTelemetry SDK, in threads, coroutines and child processes.
 
-Usage: long_py_tracing.py BUILD_DIR [TEST...]. Debian does not have the SDK, so run it with a Python that does, for example after
+Usage: run.py long_py_tracing BUILD_DIR [TEST...]. Debian does not have the SDK, so run it with a Python that does, for example after
 `micromamba create -p DIR -c conda-forge opentelemetry-sdk`."""
 
 import contextlib

@@ -1,6 +1,6 @@
 """The round-trip rule of the Python package on many generated hints and values.
 
-Usage: long_py_values.py BUILD_DIR"""
+Usage: run.py long_py_values BUILD_DIR"""
 
 import pathlib
 import subprocess

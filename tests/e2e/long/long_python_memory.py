@@ -1,6 +1,6 @@
 """The memory of a Python worker stays flat over a million tasks.
 
-Usage: long_python_memory.py BUILD_DIR [TEST...]"""
+Usage: run.py long_python_memory BUILD_DIR [TEST...]"""
 
 import pathlib
 

@@ -1,6 +1,6 @@
 """The slow checks of elections and leases: the exhaustive search with large bounds, and real nodes behind a firewall that rejects.
 
-Usage: long_raft.py BUILD_DIR [TEST...]"""
+Usage: run.py long_raft BUILD_DIR [TEST...]"""
 
 import os
 import pathlib

@@ -1,7 +1,7 @@
 """A cluster behind haproxy, which sends each new connection to the next node. Clients of this build and of release 0.2.0 work under
 load while leaders and followers stop, die and freeze.
 
-Usage: long_relay.py BUILD_DIR [TEST...]. The first run builds the release (tests/compat/release.sh)."""
+Usage: run.py long_relay BUILD_DIR [TEST...]. The first run builds the release (tests/compat/release.sh)."""
 
 import ctypes
 import json

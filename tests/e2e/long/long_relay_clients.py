@@ -1,6 +1,6 @@
 """Clients that reach only a follower: slow sides, a leader that falls silent, thousands that reconnect, and moving to the leader.
 
-Usage: long_relay_clients.py BUILD_DIR [TEST...]"""
+Usage: run.py long_relay_clients BUILD_DIR [TEST...]"""
 
 import contextlib
 import os

@@ -1,6 +1,6 @@
 """What happens to the rules of a principal that is removed.
 
-Usage: long_removed_principal.py BUILD_DIR [TEST...]"""
+Usage: run.py long_removed_principal BUILD_DIR [TEST...]"""
 
 import json
 import pathlib

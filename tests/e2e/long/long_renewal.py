@@ -1,6 +1,6 @@
 """Certificates that are renewed under running clusters, gateways and workers, or only in part; and the system's CAs.
 
-Usage: long_renewal.py BUILD_DIR [TEST...]"""
+Usage: run.py long_renewal BUILD_DIR [TEST...]"""
 
 import os
 import pathlib

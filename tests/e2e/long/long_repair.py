@@ -1,6 +1,6 @@
 """Damage that takes more than one fetched batch to repair, and repair from nodes of earlier releases.
 
-Usage: long_repair.py BUILD_DIR [TEST...]. The first run builds the releases (tests/compat/release.sh)."""
+Usage: run.py long_repair BUILD_DIR [TEST...]. The first run builds the releases (tests/compat/release.sh)."""
 
 import pathlib
 import signal

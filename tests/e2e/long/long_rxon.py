@@ -1,6 +1,6 @@
 """RXON scenarios that wait for one of the gateway's time limits.
 
-Usage: long_rxon.py BUILD_DIR [TEST...]"""
+Usage: run.py long_rxon BUILD_DIR [TEST...]"""
 
 import contextlib
 import pathlib

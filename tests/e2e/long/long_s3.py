@@ -1,6 +1,6 @@
 """Blobs in real S3 services: MinIO (`minio`) and SeaweedFS (`weed`), each on loopback. Exits 77 where neither is on PATH.
 
-Usage: long_s3.py BUILD_DIR [TEST...]"""
+Usage: run.py long_s3 BUILD_DIR [TEST...]"""
 
 import datetime
 import hashlib

@@ -1,6 +1,6 @@
 """A rolling upgrade under load, from a release to this build: three real nodes, clients of both versions, and their ledgers.
 
-Usage: long_upgrade.py BUILD_DIR [TEST...]. The first run builds the releases (tests/compat/release.sh)."""
+Usage: run.py long_upgrade BUILD_DIR [TEST...]. The first run builds the releases (tests/compat/release.sh)."""
 
 import hashlib
 import os

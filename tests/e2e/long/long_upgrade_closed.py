@@ -1,6 +1,6 @@
 """Upgrading a closed installation from release 0.2.0: rules on types, mixed queues, redrives, kept results, and going back.
 
-Usage: long_upgrade_closed.py BUILD_DIR [TEST...]. The first run builds the release (tests/compat/release.sh)."""
+Usage: run.py long_upgrade_closed BUILD_DIR [TEST...]. The first run builds the release (tests/compat/release.sh)."""
 
 import json
 import pathlib

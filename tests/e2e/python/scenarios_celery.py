@@ -1,6 +1,6 @@
 """Celery on Hillock: the essentials. long_celery.py has the rest.
 
-Usage: scenarios_celery.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_celery BUILD_DIR [TEST...]"""
 
 import importlib
 import subprocess

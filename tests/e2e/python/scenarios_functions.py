@@ -1,6 +1,6 @@
 """The function level of the Python package. What needs no second process runs against a broker and against mock://.
 
-Usage: scenarios_functions.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_functions BUILD_DIR [TEST...]"""
 
 import asyncio
 import dataclasses

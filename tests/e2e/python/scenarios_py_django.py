@@ -1,6 +1,6 @@
 """Django: the example project under gunicorn, from the installed wheel, and what a worker does with database connections.
 
-Usage: scenarios_py_django.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_py_django BUILD_DIR [TEST...]"""
 
 import json
 import os

@@ -1,6 +1,6 @@
 """Failures of Python functions: what is logged, what the broker keeps, what the caller gets, and what is retried.
 
-Usage: scenarios_py_failures.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_py_failures BUILD_DIR [TEST...]"""
 
 import asyncio
 import collections

@@ -1,6 +1,6 @@
 """Flow control, batches and child tasks in Python, against mock://. long_py_flow.py runs the same cases against a broker.
 
-Usage: scenarios_py_flow.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_py_flow BUILD_DIR [TEST...]"""
 
 import importlib
 from unittest import mock

@@ -1,6 +1,6 @@
 """Provisions, stored descriptions of functions, namespaces of events, and events without a broker, in the Python package.
 
-Usage: scenarios_py_heritage.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_py_heritage BUILD_DIR [TEST...]"""
 
 import asyncio
 import contextlib

@@ -1,6 +1,6 @@
 """Hooks around a Python worker and its tasks, and the task in log records.
 
-Usage: scenarios_py_hooks.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_py_hooks BUILD_DIR [TEST...]"""
 
 import asyncio
 import contextlib

@@ -1,6 +1,6 @@
 """Each option of the Python package works or is refused, against a broker and against mock://, and is documented.
 
-Usage: scenarios_py_options.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_py_options BUILD_DIR [TEST...]"""
 
 import asyncio
 import datetime

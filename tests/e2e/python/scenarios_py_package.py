@@ -1,6 +1,6 @@
 """The Python package loads the pickles of its releases, and reads durations and sizes as the C programs do.
 
-Usage: scenarios_py_package.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_py_package BUILD_DIR [TEST...]"""
 
 import importlib
 import pathlib
@@ -33,17 +33,18 @@ def double(x: int) -> int:
     return 2 * x
 
 
-def pickles_of_the_releases_work(_):
-    """Each release has pickled `double` as a registered function, the result of `find` for it, its first task, and an error."""
-    for release in "0.2.0", "0.3.0":
-        function, remote, task, error = pickle.loads((pathlib.Path(__file__).with_name("pickles") / f"{release}.pickle").read_bytes())
-        app = hillock.App("shop", url="mock://pickles")
-        app.register(double)
-        with app:
-            first = remote.submit(2)
-            equal((first.id, task.result(WAIT_S), function.submit(3).result(WAIT_S)), (1, 4, 6), release)
-        hillock.close()
-        equal((type(error), error.text), (hillock.Permanent, "no"), release)
+def pickles_of_release_0_2_work(_):
+    """It has pickled `double` as a registered function, the result of `find` for it, its first task, and an error.
+
+    The pickles of later releases are in tests/compat."""
+    function, remote, task, error = pickle.loads(pathlib.Path(__file__).with_name("0.2.0.pickle").read_bytes())
+    app = hillock.App("shop", url="mock://pickles")
+    app.register(double)
+    with app:
+        first = remote.submit(2)
+        equal((first.id, task.result(WAIT_S), function.submit(3).result(WAIT_S)), (1, 4, 6), "the results")
+    hillock.close()
+    equal((type(error), error.text), (hillock.Permanent, "no"), "the error")
 
 
 def c_examples(test):
@@ -75,5 +76,5 @@ def released_spellings_keep_their_values(_):
             equal(client.limits("q").rate, shown, text)
 
 
-main([released_names_load_and_are_still_written, pickles_of_the_releases_work, durations_and_sizes_are_read_as_in_c,
+main([released_names_load_and_are_still_written, pickles_of_release_0_2_work, durations_and_sizes_are_read_as_in_c,
       released_spellings_keep_their_values])

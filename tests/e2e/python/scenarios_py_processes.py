@@ -1,6 +1,6 @@
 """`python -m hillock worker`: functions in child processes. long_py_processes.py has the cases that need more time.
 
-Usage: scenarios_py_processes.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_py_processes BUILD_DIR [TEST...]"""
 
 import importlib
 import os

@@ -1,6 +1,6 @@
 """The Python package in the surroundings of its users: multiprocessing, gevent, notebooks, the interpreter's exit, pickle and classes.
 
-Usage: scenarios_py_runtime.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_py_runtime BUILD_DIR [TEST...]"""
 
 import asyncio
 import copy

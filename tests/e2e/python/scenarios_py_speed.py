@@ -1,6 +1,6 @@
 """The Python worker's batches and slots: what must stay exact when quick tasks run in batches, stuck threads, and tasks that wait.
 
-Usage: scenarios_py_speed.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_py_speed BUILD_DIR [TEST...]"""
 
 import asyncio
 import contextlib

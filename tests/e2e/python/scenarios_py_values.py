@@ -1,6 +1,6 @@
 """Values of the Python package: what was sent is what arrives. round_trip.py has the generated part.
 
-Usage: scenarios_py_values.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_py_values BUILD_DIR [TEST...]"""
 
 import asyncio
 import collections

@@ -1,6 +1,6 @@
 """Chains, groups, the lazy map and periodic tasks of the Python package, against a broker and against mock://.
 
-Usage: scenarios_py_workflows.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_py_workflows BUILD_DIR [TEST...]"""
 
 import asyncio
 import dataclasses

@@ -1,6 +1,6 @@
 """The client level of the Python package: against brokers that are cut off, killed, closed and full.
 
-Usage: scenarios_python.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_python BUILD_DIR [TEST...]"""
 
 import asyncio
 import collections

@@ -1,6 +1,6 @@
 """The Python package as pip installs it, without a network, runs the programs of its README outside the checkout.
 
-Usage: scenarios_wheel.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_wheel BUILD_DIR [TEST...]"""
 
 import importlib.util
 import os

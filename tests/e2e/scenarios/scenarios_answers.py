@@ -1,6 +1,6 @@
 """What the command answers: lists are whole, however long; what was only asked for is not called done; reasons can be read again.
 
-Usage: scenarios_answers.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_answers BUILD_DIR [TEST...]"""
 
 import fcntl
 import itertools

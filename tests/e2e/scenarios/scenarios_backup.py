@@ -1,6 +1,6 @@
 """Copies of the directory of a broker that runs: whole, of one instant, and nobody is in their way.
 
-Usage: scenarios_backup.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_backup BUILD_DIR [TEST...]"""
 
 import fcntl
 import os

@@ -1,6 +1,6 @@
 """hillock work --batch, pause-key on descriptor 3, and what a program's child tasks inherit.
 
-Usage: scenarios_batch.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_batch BUILD_DIR [TEST...]"""
 
 import signal
 

@@ -1,6 +1,6 @@
 """hillock bench fleet, and the frames of hillock work for quick tasks. The slower tests are in long_bench_fleet.py.
 
-Usage: scenarios_bench_fleet.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_bench_fleet BUILD_DIR [TEST...]"""
 
 import json
 import pathlib

@@ -1,6 +1,6 @@
 """Tasks over a bridge: Python functions are served below and submitted above.
 
-Usage: scenarios_bridge_tasks.py BUILD_DIR [TEST...]. HILLOCK_BRIDGE_KILLS sets the length of the storm."""
+Usage: run.py scenarios_bridge_tasks BUILD_DIR [TEST...]. HILLOCK_BRIDGE_KILLS sets the length of the storm."""
 
 import asyncio
 import functools

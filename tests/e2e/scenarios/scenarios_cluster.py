@@ -1,6 +1,6 @@
 """A cluster as its users meet it: leaders come and go, and work goes on.
 
-Usage: scenarios_cluster.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_cluster BUILD_DIR [TEST...]"""
 
 import json
 import os

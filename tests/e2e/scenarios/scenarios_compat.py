@@ -1,6 +1,6 @@
 """Later versions: what this one says to data, brokers and clients that know more than it does. Earlier ones: tests/compat.
 
-Usage: scenarios_compat.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_compat BUILD_DIR [TEST...]"""
 
 import ctypes
 import os

@@ -1,6 +1,6 @@
 """What a user is told whose credentials cannot be read, are missing, or belong to nobody; and those that are good whatever saved them.
 
-Usage: scenarios_credentials.py BUILD_DIR [TEST...]. The certificates are those of tests/tls/make_certs.sh, in BUILD_DIR/tests/certs."""
+Usage: run.py scenarios_credentials BUILD_DIR [TEST...]. The certificates are those of tests/tls/make_certs.sh, in BUILD_DIR/tests/certs."""
 
 import json
 import os

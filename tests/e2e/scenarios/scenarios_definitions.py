@@ -1,6 +1,6 @@
 """`hillock export` and `hillock apply` against real brokers.
 
-Usage: scenarios_definitions.py BUILD_DIR [NAME...]"""
+Usage: run.py scenarios_definitions BUILD_DIR [NAME...]"""
 
 import base64
 import json

@@ -1,6 +1,6 @@
 """One set of scenarios for mock:// and a real broker: a program sees the same of both.
 
-Usage: scenarios_doubles.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_doubles BUILD_DIR [TEST...]"""
 
 import difflib
 import pathlib

@@ -1,6 +1,6 @@
 """announce and find://, by the command and by the Python package. It all happens in network namespaces of its own.
 
-Usage: scenarios_find.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_find BUILD_DIR [TEST...]"""
 
 import contextlib
 import itertools

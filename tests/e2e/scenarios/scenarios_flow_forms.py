@@ -1,6 +1,6 @@
 """The forms in which the command, HTTP and apply take flow control. long_flow.py tests the limits with real workers.
 
-Usage: scenarios_flow_forms.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_flow_forms BUILD_DIR [TEST...]"""
 
 import json
 import re

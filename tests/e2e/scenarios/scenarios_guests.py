@@ -1,6 +1,6 @@
 """Whose a task is, and guests, as users meet them: by the command and by Python. rules_principal.py has the frames.
 
-Usage: scenarios_guests.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_guests BUILD_DIR [TEST...]"""
 
 import json
 import pathlib

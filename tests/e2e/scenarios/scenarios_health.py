@@ -1,6 +1,6 @@
 """What a cluster says about its health, and what clients and blobs need while its members change.
 
-Usage: scenarios_health.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_health BUILD_DIR [TEST...]"""
 
 import http.client
 import os

@@ -1,6 +1,6 @@
 """The history with real processes: the command's filters, kill -9, backup and fsck. tests/unit/broker/test_shard_history.c has the faults.
 
-Usage: scenarios_history.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_history BUILD_DIR [TEST...]"""
 
 import pathlib
 import signal

@@ -1,4 +1,4 @@
-"""Which I/O back end a real broker runs, and how it reports that. Usage: scenarios_io_backend.py BUILD_DIR [TEST...]"""
+"""Which I/O back end a real broker runs, and how it reports that. Usage: run.py scenarios_io_backend BUILD_DIR [TEST...]"""
 
 import errno
 import os

@@ -1,4 +1,4 @@
-"""A real broker with I/O threads. ThreadSanitizer runs this file too. Usage: scenarios_io_threads.py BUILD_DIR [TEST...]"""
+"""A real broker with I/O threads. ThreadSanitizer runs this file too. Usage: run.py scenarios_io_threads BUILD_DIR [TEST...]"""
 
 import copy
 import os

@@ -1,6 +1,6 @@
 """Input that comes slowly, from people's pipes and files: submit and publish with --lines, and what waits for a result.
 
-Usage: scenarios_lines.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_lines BUILD_DIR [TEST...]"""
 
 import contextlib
 import hashlib

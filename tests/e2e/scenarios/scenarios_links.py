@@ -1,6 +1,6 @@
 """What nodes check before they work together: the cluster key, which can be rotated, and the settings that must be equal.
 
-Usage: scenarios_links.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_links BUILD_DIR [TEST...]"""
 
 import os
 import pathlib

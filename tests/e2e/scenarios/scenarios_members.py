@@ -1,6 +1,6 @@
 """A cluster as its operator meets it: it is formed, grows, shrinks, loses disks and its majority, and is set up wrongly.
 
-Usage: scenarios_members.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_members BUILD_DIR [TEST...]"""
 
 import os
 import pathlib

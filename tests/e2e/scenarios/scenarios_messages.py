@@ -1,4 +1,4 @@
-"""The rules for the command's errors and help texts, over many everyday mistakes. Usage: scenarios_messages.py BUILD_DIR [TEST...]"""
+"""The rules for the command's errors and help texts, over many everyday mistakes. Usage: run.py scenarios_messages BUILD_DIR [TEST...]"""
 
 import re
 import shlex

@@ -1,4 +1,4 @@
-"""/metrics, /healthz and /readyz of real brokers, and the files of docs/monitoring. Usage: scenarios_metrics.py BUILD_DIR [TEST...]"""
+"""/metrics, /healthz and /readyz of real brokers, and the files of docs/monitoring. Usage: run.py scenarios_metrics BUILD_DIR [TEST...]"""
 
 import http.client
 import json

@@ -1,6 +1,6 @@
 """Name lookup in a sandboxed broker: files of /etc that are replaced, and an own name that is loopback or not known yet.
 
-Usage: scenarios_names.py BUILD_DIR [TEST...]. Runs in a network namespace of its own, and gives each broker its own /etc. Needs root."""
+Usage: run.py scenarios_names BUILD_DIR [TEST...]. Runs in its own network namespace, and gives each broker its own /etc. Needs root."""
 
 import contextlib
 import os

@@ -1,6 +1,6 @@
 """Follows the steps of pages in docs/operate word for word. Only ports, listening addresses and system paths are replaced.
 
-Usage: scenarios_operate_pages.py BUILD_DIR [TEST...]."""
+Usage: run.py scenarios_operate_pages BUILD_DIR [TEST...]."""
 
 import os
 import pathlib

@@ -1,6 +1,6 @@
 """What an operator does with a real broker and the command beside it: users of a socket, settings, copies of a data directory.
 
-Usage: scenarios_operator.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_operator BUILD_DIR [TEST...]"""
 
 import contextlib
 import os

@@ -1,6 +1,6 @@
 """Every name and queue default in docs/reference/options.md is true of the interface that the page names.
 
-Usage: scenarios_options.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_options BUILD_DIR [TEST...]"""
 
 import inspect
 import json

@@ -1,6 +1,6 @@
 """An error says "not submitted" or "outcome unknown", and nothing is sent after it: the Python package, the command and the gateway.
 
-Usage: scenarios_outcomes.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_outcomes BUILD_DIR [TEST...]"""
 
 import asyncio
 import concurrent.futures

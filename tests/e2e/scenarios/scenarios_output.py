@@ -1,4 +1,4 @@
-"""Aliases of options, -o raw, and the zones of printed times. Usage: scenarios_output.py BUILD_DIR [TEST...]"""
+"""Aliases of options, -o raw, and the zones of printed times. Usage: run.py scenarios_output BUILD_DIR [TEST...]"""
 
 import json
 import os

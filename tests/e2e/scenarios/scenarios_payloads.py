@@ -1,6 +1,6 @@
 """Large payloads of types with a schema, through each client; and results that are written to a file or to standard output.
 
-Usage: scenarios_payloads.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_payloads BUILD_DIR [TEST...]"""
 
 import json
 import os

@@ -1,6 +1,6 @@
 """The servers as processes of a container: JSON logs, process 1 of a PID namespace, and uids without a name.
 
-Usage: scenarios_process.py BUILD_DIR [TEST...]. The tests of namespaces and users need root."""
+Usage: run.py scenarios_process BUILD_DIR [TEST...]. The tests of namespaces and users need root."""
 
 import json
 import os

@@ -1,6 +1,6 @@
 """What passes between `hillock work` or `hillock serve` and a program: whole payloads, every yield, and the task's metadata.
 
-Usage: scenarios_programs.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_programs BUILD_DIR [TEST...]"""
 
 import contextlib
 import json

@@ -1,6 +1,6 @@
 """Backups and recoveries of a node that lacks data, and nodes from before a recovery that come back.
 
-Usage: scenarios_recovery.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_recovery BUILD_DIR [TEST...]"""
 
 import os
 import pathlib

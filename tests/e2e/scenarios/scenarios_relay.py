@@ -1,7 +1,7 @@
 """Clients that reach only a follower: whom the leader takes them for, and how events reach them.
 The slower tests are in long_relay_clients.py.
 
-Usage: scenarios_relay.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_relay BUILD_DIR [TEST...]"""
 
 import os
 import pathlib

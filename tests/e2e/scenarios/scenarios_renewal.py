@@ -1,6 +1,6 @@
 """Certificates that are renewed under a running broker, without a signal. The slower tests are in long_renewal.py.
 
-Usage: scenarios_renewal.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_renewal BUILD_DIR [TEST...]"""
 
 import functools
 import os

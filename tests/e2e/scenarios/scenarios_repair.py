@@ -1,6 +1,6 @@
 """Damage on the disks of all nodes of a cluster at once: it is repaired from the intact copies, or the files stay as they are.
 
-Usage: scenarios_repair.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_repair BUILD_DIR [TEST...]"""
 
 import contextlib
 import pathlib

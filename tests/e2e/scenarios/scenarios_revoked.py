@@ -1,6 +1,6 @@
 """Commands and Python clients whose token is revoked while they wait: they end with the cause, or go on with a replaced token file.
 
-Usage: scenarios_revoked.py BUILD_DIR [TEST...]."""
+Usage: run.py scenarios_revoked BUILD_DIR [TEST...]."""
 
 import concurrent.futures
 import json

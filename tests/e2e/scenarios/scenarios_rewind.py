@@ -1,6 +1,6 @@
 """History is rewound by a restore, a copy or a recovery: no id is issued twice, and every kind of client that waits gets an error.
 
-Usage: scenarios_rewind.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_rewind BUILD_DIR [TEST...]"""
 
 import os
 import pathlib

@@ -1,6 +1,6 @@
 """Nodes from before a recovery come back with their old directories.
 
-Usage: scenarios_stale.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_stale BUILD_DIR [TEST...]"""
 
 import http.client
 import pathlib

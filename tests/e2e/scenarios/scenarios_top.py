@@ -1,6 +1,6 @@
 """hillock top, in a pipe and on a terminal.
 
-Usage: scenarios_top.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_top BUILD_DIR [TEST...]"""
 
 import json
 import os

@@ -1,6 +1,6 @@
 """Types with a JSON Schema, and the comments of schemas.
 
-Usage: scenarios_types_json.py BUILD_DIR [NAME...]"""
+Usage: run.py scenarios_types_json BUILD_DIR [NAME...]"""
 
 import json
 import pathlib

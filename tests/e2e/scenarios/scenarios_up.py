@@ -1,6 +1,6 @@
 """hillock up, and what a gateway says about itself.
 
-Usage: scenarios_up.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_up BUILD_DIR [TEST...]"""
 
 import json
 import os

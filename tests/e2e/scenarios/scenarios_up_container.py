@@ -1,6 +1,6 @@
 """hillock up --container as an ordinary process on loopback. long_container.py runs it in the image.
 
-Usage: scenarios_up_container.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_up_container BUILD_DIR [TEST...]"""
 
 import json
 import os

@@ -1,7 +1,7 @@
 """`hillock work` and `hillock serve` in the hands of people: when programs begin, that none lives longer than its task, and what a stop of
 the service costs.
 
-Usage: scenarios_work.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_work BUILD_DIR [TEST...]"""
 
 import json
 import os

@@ -1,6 +1,6 @@
 """Who gets in at the gateway: hosts, origins, tokens, logins, https. Other machines are played by X-Forwarded-For.
 
-Usage: scenarios_gateway_guard.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_gateway_guard BUILD_DIR [TEST...]"""
 
 import http.client
 import json

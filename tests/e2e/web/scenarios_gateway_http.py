@@ -1,6 +1,6 @@
 """Connections of the gateway: odd and bad senders, bounds, and its stop.
 
-Usage: scenarios_gateway_http.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_gateway_http BUILD_DIR [TEST...]"""
 
 import http.client
 import os

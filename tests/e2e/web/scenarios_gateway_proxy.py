@@ -1,6 +1,6 @@
 """The gateway behind a proxy: its public URL, cookies and shared connections. long_console_proxy.py has the browser's part.
 
-Usage: scenarios_gateway_proxy.py BUILD_DIR [TEST...]"""
+Usage: run.py scenarios_gateway_proxy BUILD_DIR [TEST...]"""
 
 import http.client
 import json

@@ -1,6 +1,6 @@
 """RXON workers and orchestrator clients at the gateway, in both dialects. scenarios_rxon_faults.py has the cuts and kills.
 
-Usage: scenarios_rxon.py BUILD_DIR [TEST...]. HILLOCK_RXON_PYTHON names a Python that has the rxon package."""
+Usage: run.py scenarios_rxon BUILD_DIR [TEST...]. HILLOCK_RXON_PYTHON names a Python that has the rxon package."""
 
 import json
 import os

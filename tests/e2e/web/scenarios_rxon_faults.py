@@ -1,6 +1,6 @@
 """RXON under cuts and kill -9: no task is lost, none is settled twice, and no result that counts is called ignored.
 
-Usage: scenarios_rxon_faults.py BUILD_DIR [TEST...]. HILLOCK_RXON_KILLS says how long the storm is."""
+Usage: run.py scenarios_rxon_faults BUILD_DIR [TEST...]. HILLOCK_RXON_KILLS says how long the storm is."""
 
 import contextlib
 import http.client
