@@ -60,13 +60,13 @@ void outage_tick(struct blob_desk *d)
 }
 
 /* Gives all tasks of the session the time since the last watch, once. */
-static void session_waits(struct blob_desk *d, const struct session *session)
+static void session_waits(struct blob_desk *d, const struct session *session, enum store_wait wait)
 {
 	struct blob_outage *o = &d->outage;
 	if (!session_holds_tasks(session) || ids_get(&o->extended, (uintptr_t)session->holder))
 		return;
 	ids_put(&o->extended, (uintptr_t)session->holder, session->holder);
-	tasks_extend_deadlines(session->holder, NULL, o->elapsed_ms, d->s->clock.wall_ms);
+	tasks_extend_deadlines(session->holder, NULL, wait, o->elapsed_ms, d->s->clock.wall_ms);
 }
 
 /* ---- reads ---- */
@@ -115,11 +115,11 @@ bool outage_read_waits(struct blob_desk *d, const struct session *session, uint6
 	enum payload_use use = use_of(d, session, number);
 	if (use == PAYLOAD_OF_NO_TASK) { /* it is not known which task waits, so the ordinary latency of the store must not count */
 		if (waited_ms >= BLOB_RETRY_MS / 2)
-			session_waits(d, session);
+			session_waits(d, session, WAIT_FOR_READ);
 		return false;
 	}
-	tasks_extend_deadlines(session->holder, blobs_by_number(tasks_blobs(d->s->tasks), number), MIN_OF(waited_ms, o->elapsed_ms),
-			       d->s->clock.wall_ms);
+	tasks_extend_deadlines(session->holder, blobs_by_number(tasks_blobs(d->s->tasks), number), WAIT_FOR_READ,
+			       MIN_OF(waited_ms, o->elapsed_ms), d->s->clock.wall_ms);
 	uint64_t limit = MAX_OF((uint64_t)OVERDUE_MS * (has_data ? OVERDUE_FACTOR : 1), 2 * o->slowest_ms);
 	return use == PAYLOAD_OF_TASK && waited_ms >= limit && blob_backend_is_s3(d->backend);
 }
@@ -148,7 +148,7 @@ enum err outage_classify(struct blob_desk *d, uint64_t number, enum err code, co
 
 void outage_upload_waits(struct blob_desk *d, const struct session *session)
 {
-	session_waits(d, session);
+	session_waits(d, session, WAIT_FOR_UPLOAD);
 	if (session_holds_tasks(session))
 		tasks_upload_waits(session->holder, d->s->clock.wall_ms);
 }

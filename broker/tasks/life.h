@@ -52,6 +52,7 @@ struct life {
 	bool awaited, borrows;    /* of a child: see flow/parents.c */
 	uint64_t heartbeat_ms, beat_ms; /* once started: how often the holder must be heard of it, and by when */
 	uint64_t silence_ms, silent_ms; /* started or not: the same, where only the task renews its lease */
+	uint64_t postponed_ms;    /* when a wait for the blob store was last added to its deadlines */
 	uint32_t progress;        /* millionths */
 	uint8_t phase, progress_size;
 	uint8_t noted;            /* lease.h: is that right? */

@@ -29,7 +29,8 @@ static void postpone(uint64_t *deadline_ms, uint64_t ms)
 		*deadline_ms = ms_after(*deadline_ms, ms);
 }
 
-void tasks_extend_deadlines(struct holder *holder, const struct blob *payload, uint64_t ms, uint64_t now_ms)
+void tasks_extend_deadlines(struct holder *holder, const struct blob *payload, enum store_wait wait, uint64_t waited_ms,
+			    uint64_t now_ms)
 {
 	struct tasks *t = holder->tasks;
 	/* Backwards, because lease_changed moves a task to the end of the list. */
@@ -37,16 +38,19 @@ void tasks_extend_deadlines(struct holder *holder, const struct blob *payload, u
 		before = h->prev;
 		if (h->settling || (payload && blob_of_payload(t->blobs, h->task) != payload))
 			continue;
-		if (h->life) {
-			postpone(&h->life->beat_ms, ms);
-			postpone(&h->life->silent_ms, ms);
-		}
+		struct life *l = life_of(t, h);
+		const uint64_t ms = MIN_OF(waited_ms, ms_between(l->postponed_ms, now_ms)); /* waits that overlap count once */
+		if (ms == 0)
+			continue;
+		l->postponed_ms = now_ms;
+		postpone(&l->beat_ms, ms);
+		postpone(&l->silent_ms, ms);
 		if (h->overrun_ms) {
 			postpone(&h->overrun_ms, ms);
 			lease_changed(t, h, now_ms);
 		}
 		if (h->state == TASK_STARTED) /* the worker has its own clock, and may know a limit that the broker does not */
-			task_signal_left(t, h, SIGNAL_POSTPONED, ERR_OK, ms);
+			task_signal_left(t, h, SIGNAL_POSTPONED, (uint16_t)wait, ms);
 		view_timer(t, h);
 	}
 }
@@ -59,7 +63,7 @@ void tasks_upload_waits(struct holder *holder, uint64_t now_ms)
 void tasks_upload_failed(struct holder *holder, uint64_t now_ms)
 {
 	uint64_t since = ms_between(blob_mark_time(holder->tasks->blobs, BLOB_MARK_UPLOAD, holder->number), now_ms);
-	tasks_extend_deadlines(holder, NULL, since <= UPLOAD_EXCUSE_MS ? since : UPLOAD_RETRY_MS, now_ms);
+	tasks_extend_deadlines(holder, NULL, WAIT_FOR_UPLOAD, since <= UPLOAD_EXCUSE_MS ? since : UPLOAD_RETRY_MS, now_ms);
 	tasks_upload_waits(holder, now_ms);
 }
 

@@ -8,6 +8,7 @@
 #include "tasks.h"
 
 enum payload_use { PAYLOAD_OF_NO_TASK, PAYLOAD_OF_TASK, PAYLOAD_OF_NEVER_AGAIN_TASK };
+enum store_wait { WAIT_FOR_READ, WAIT_FOR_UPLOAD }; /* the `code` of the signal Postponed */
 
 struct blob;
 struct hot;
@@ -15,9 +16,10 @@ struct rec_settle_item;
 
 /* Whether this blob is the payload of a task that the holder has. Never-again tasks take precedence. */
 enum payload_use tasks_payload_use(const struct holder *holder, const struct blob *b);
-/* Adds `ms` to the execution, heartbeat and lease deadlines of the holder's tasks that have this payload (NULL: of all its tasks),
+/* Adds the wait to the execution, heartbeat and lease deadlines of the holder's tasks that have this payload (NULL: of all its tasks),
  * and tells the worker. */
-void tasks_extend_deadlines(struct holder *holder, const struct blob *payload, uint64_t ms, uint64_t now_ms);
+void tasks_extend_deadlines(struct holder *holder, const struct blob *payload, enum store_wait wait, uint64_t waited_ms,
+			    uint64_t now_ms);
 /* An upload of this holder waits for the store. */
 void tasks_upload_waits(struct holder *holder, uint64_t now_ms);
 /* The store could not take an upload of this holder. Its tasks get the time until its next try. */

@@ -49,6 +49,7 @@ type Job struct {
 
 	stopped atomic.Pointer[Error]
 	real    atomic.Pointer[realContext]
+	uploads atomic.Bool // it waits for its output or an item to be stored
 
 	// These belong to the goroutine that runs the handler.
 	output     []byte
@@ -316,6 +317,10 @@ func (j *Job) poke() {
 
 // pack uploads a large output or item. For a task, it keeps trying while the blob store is full or failing.
 func (j *Job) pack(p payload) (payload, error) {
+	if int64(len(p.data)) > j.client().inlineMax.Load() {
+		j.uploads.Store(true)
+		defer j.uploads.Store(false)
+	}
 	for {
 		packed, err := j.client().pack(j.Context(), p)
 		if err == nil || j.IsCall() || !asError(err, ErrInternal).Code.temporary() || !sleep(j.Context(), time.Second) {

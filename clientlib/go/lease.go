@@ -587,7 +587,10 @@ func (l *leases) onSignals(f wire.Frame) error {
 			}
 			l.lose(job, err)
 		case item.Signal == wire.SignalPostponed && job.rare != nil && job.rare.limit != nil && !job.settled:
-			l.limitTime(job, time.Until(job.rare.limitAt)+fromMilliseconds(uint64(item.LeftMs)))
+			// With a code, an upload waits. The tasks of a batch wait for each other's results.
+			if item.Code == 0 || job.uploads.Load() || job.rare.batch != nil {
+				l.limitTime(job, time.Until(job.rare.limitAt)+fromMilliseconds(uint64(item.LeftMs)))
+			}
 		case item.Signal == wire.SignalPause:
 			job.more().pausing = true
 		case item.Signal == wire.SignalResume || item.Signal == wire.SignalStep:

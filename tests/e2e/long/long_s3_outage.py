@@ -87,8 +87,29 @@ def a_worker_that_gives_up_on_its_result_loses_no_attempt(scratch: pathlib.Path)
     equal(site.show(task)["acquired"], 2, "deliveries")
 
 
+def each_task_is_given_only_its_own_wait(scratch: pathlib.Path) -> None:
+    """One worker waits to store a result and to read a payload. Meanwhile a third task overruns, and later the second."""
+    site, store = start(scratch)
+    limits = "--never-again", "--execution", "2s"
+    result, small, large = site.submit("t.Result", size=1), site.submit("t.Hang", *limits, size=1), site.submit("t.Hang", *limits)
+    store.fault, began = {"mode": "503"}, {}
+
+    async def hang(job: Any) -> None:
+        began[job.task] = time.time() * 1000
+        await asyncio.sleep(600)
+    with hillock.blocking.Client(site.broker.url) as client:
+        client.serve("t.Result", lambda _: os.urandom(MIB))
+        client.serve("t.Hang", hang, concurrency=2)
+        equal(site.outcome(small), "dead", "the task without blobs, during the outage")
+        time.sleep(8)
+        store.fault = {}
+        equal((site.outcome(result), site.outcome(large)), ("done", "dead"), "the other tasks")
+    ran_ms = site.show(large)["settled_ms"] - began[large]
+    assert ran_ms < 8000, f"the handler was given the outage once more: it ran for {ran_ms} ms"
+
+
 def the_clock_of_every_library_waits_with_the_broker(scratch: pathlib.Path) -> None:
-    """An at-most-once task stays at its worker during an outage, and the worker measures the attempt timeout too."""
+    """An at-most-once task stays at its worker while its payload cannot be read, and the worker measures the attempt timeout too."""
     site, store = start(scratch)
     (scratch / "finish.1").touch()
     (scratch / "payload").write_text(f"{'silent' * 100_000} {scratch}")
@@ -178,6 +199,7 @@ def paused_uploads_that_hold_all_memory_give_way(scratch: pathlib.Path) -> None:
 
 main([payloads_wait_out_every_outage_and_small_tasks_go_on, results_wait_out_every_outage_and_are_computed_once,
       a_worker_that_gives_up_on_its_result_loses_no_attempt, the_clock_of_every_library_waits_with_the_broker,
+      each_task_is_given_only_its_own_wait,
       an_rxon_worker_gets_its_task_when_the_payload_can_be_read, a_wrong_bucket_or_prefix_damages_nothing,
       a_service_that_has_started_empty_damages_nothing, a_lost_object_is_damage_until_it_is_back,
       an_upload_that_is_abandoned_during_an_outage_is_removed_after_it, paused_uploads_that_hold_all_memory_give_way])

@@ -55,6 +55,8 @@ export class Job {
   stopReason: HillockError | undefined;
   /** Its outcome or its current yield, until the broker answers. */
   unacknowledged: Report | undefined;
+  /** It waits for its result or a yield to be stored. */
+  uploads = false;
   /** Called if it is settled while its handler runs. */
   onAbandoned: (() => void) | undefined;
 
@@ -218,9 +220,9 @@ export class Job {
     this.#limit = { end: performance.now() + limit, extended, cancelTimer: startTimer(limit + this.#margin, () => this.#exceedLimit()) };
   }
 
-  /** The broker has added this time to the limit, because the job has waited for the blob store. */
-  postponeLimit(ms: number): void {
-    if (this.#limit) this.#setLimit(this.#limit.end + ms - performance.now(), this.#limit.extended);
+  /** The broker has added this time to the limit, because the blob store fails. It does not know which job an upload is for. */
+  postponeLimit(ms: number, forUpload: boolean): void {
+    if (this.#limit && (this.uploads || !forUpload)) this.#setLimit(this.#limit.end + ms - performance.now(), this.#limit.extended);
   }
 
   #exceedLimit(): void {

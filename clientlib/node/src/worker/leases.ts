@@ -138,7 +138,7 @@ export class Leases {
     if (signal === Signal.Drain || signal === Signal.Stop) this.drain();
     else if (signal === Signal.Cancel || signal === Signal.Interrupt) job?.cancel();
     else if (signal === Signal.LeaseLost) job?.lose(errorOf(code || ErrorCode.StaleLease, "the broker has ended the lease"));
-    else if (signal === Signal.Postponed) job?.postponeLimit(leftMs);
+    else if (signal === Signal.Postponed) job?.postponeLimit(leftMs, code !== 0);
     else if (signal === Signal.Pause || signal === Signal.Resume || signal === Signal.Step) job?.control(signal);
   }
 }

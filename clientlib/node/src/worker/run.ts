@@ -43,9 +43,12 @@ function inputOf(job: Job): unknown {
 
 /** While the blob store is full or failing, a task's upload is repeated, so that its work is not lost. */
 async function upload(job: Job, data: Uint8Array): Promise<Payload> {
+  job.uploads = true;
   for (const { signal } = job; ; await sleep(1000, undefined, { signal })) {
     try {
-      return { kind: PayloadKind.Blob, bytes: await job.worker.registry.blobs.store(data, { timeout: Infinity, signal }) };
+      const bytes = await job.worker.registry.blobs.store(data, { timeout: Infinity, signal });
+      job.uploads = false;
+      return { kind: PayloadKind.Blob, bytes };
     } catch (error) {
       if (job.isCall || !(error instanceof HillockError) || !isTemporary(codeNumber(error))) throw error;
     }

@@ -426,13 +426,17 @@ class Worker(Part):
 
     async def pack(self, job: Context, result: Payload) -> tuple[int, bytes]:
         """A task's result or item, for a report. While the blob store is full or failing, the upload is repeated."""
-        while True:
-            try:
-                return await self.blobs.pack(result, None)
-            except Error as error:
-                if not job.task or error.name not in ("UNAVAILABLE", "DISK_FULL", "RESOURCE_EXHAUSTED"):
-                    raise
-            await asyncio.sleep(1)
+        job._uploads = True
+        try:
+            while True:
+                try:
+                    return await self.blobs.pack(result, None)
+                except Error as error:
+                    if not job.task or error.name not in ("UNAVAILABLE", "DISK_FULL", "RESOURCE_EXHAUSTED"):
+                        raise
+                await asyncio.sleep(1)
+        finally:
+            job._uploads = False
 
     def finish(self, job: Context, result: tuple[int, bytes] | None, error: BaseException | None) -> None:
         job._done = True
@@ -500,8 +504,8 @@ class Worker(Part):
                     job._overdue = code == Timeout.code
                     log_failure(job, Failure(code, f"the broker has ended its lease ({error_of(code, '').name})"))
                 self.stop(job, lost=signal == "LeaseLost")
-            elif job and signal == "Postponed" and job._limit_at:
-                job._limit_at += left_ms / 1000
+            elif job and signal == "Postponed" and job._limit_at and (not code or job._uploads or job._in_batch):
+                job._limit_at += left_ms / 1000  # with a code, an upload waits
             elif job and signal in ("Pause", "Resume", "Step"):
                 job._pausing = signal != "Resume"
                 if signal != "Pause":
