@@ -10,6 +10,7 @@ from ._hooks import current_task
 from ._job import Context
 from ._live import Event, Holder
 from ._loop import Stream
+from ._net import _wire  # noqa: F401  # programs of 0.3.0 that write their own frames import it from here
 from ._policy import RetryPolicy
 from ._queue_admin import Demand, KeyLimit, KeyState, QueueLimits
 from ._shared import close
