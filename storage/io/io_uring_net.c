@@ -88,11 +88,16 @@ void uring_on_receive(struct uring *u, uint64_t tag, int32_t res, uint32_t flags
 	os_on_receive(&u->os, tag, NULL, res, flags & IORING_CQE_F_MORE);
 }
 
-void uring_stop_receiving(struct os *os, uint32_t slot, struct os_conn *c)
+static void cancel_request(struct os *os, uint64_t tag)
 {
 	struct io_uring_sqe *sqe = uring_sqe(uring_of(os));
-	io_uring_prep_cancel64(sqe, os_conn_tag(slot, c, OS_TAG_RECV), 0);
+	io_uring_prep_cancel64(sqe, tag, 0);
 	io_uring_sqe_set_data64(sqe, OS_TAG_OTHER);
+}
+
+void uring_stop_receiving(struct os *os, uint32_t slot, struct os_conn *c)
+{
+	cancel_request(os, os_conn_tag(slot, c, OS_TAG_RECV));
 }
 
 void uring_send(struct os *os, uint32_t slot, struct os_conn *c)
@@ -116,12 +121,13 @@ void uring_pour(struct os *os, uint32_t slot, struct os_conn *c)
 	io_uring_sqe_set_data64(sqe, os_conn_tag(slot, c, OS_TAG_SEND));
 }
 
+/* The kernel finds a request by its tag in a hash table. To cancel by descriptor, it would search the requests of all connections. */
 void uring_cancel(struct os *os, uint32_t slot, struct os_conn *c)
 {
-	struct io_uring_sqe *sqe = uring_sqe(uring_of(os));
-	(void)slot;
-	io_uring_prep_cancel_fd(sqe, c->fd, IORING_ASYNC_CANCEL_ALL);
-	io_uring_sqe_set_data64(sqe, OS_TAG_OTHER);
+	if (c->flags & CONN_RECV)
+		uring_stop_receiving(os, slot, c);
+	if (c->flags & CONN_SEND)
+		cancel_request(os, os_conn_tag(slot, c, OS_TAG_SEND));
 }
 
 /* ---- listeners ---- */
