@@ -8,7 +8,9 @@
  * 3. Whenever a client asks for an OCSP answer, wolfSSL 5.5.4 forgets what it has parsed of the server's certificate, and the copy of the
  *    answer: 6 KB for each stranger who asks. This heap sees both, and gives them back (tls_heap_watch).
  * 4. Keys are expanded for each record and zeroed behind it: a cache would have to know when wolfSSL forgets a key, and it does not say.
- *    That costs about 2 % of a record of 16 KiB. */
+ *    That costs about 2 % of a record of 16 KiB.
+ * 5. wolfSSL keeps a table of 256 points (0.8 MB) for each of the last 15 elliptic curve keys that a thread has used twice. Only the tables
+ *    of the curves and of a CA pay off. This heap counts the points, and the cache is emptied when it has more than POINTS_MAX. */
 #include "tls_impl.h"
 
 #include <pthread.h>
@@ -23,7 +25,7 @@
 #include <intel-ipsec-mb.h>
 #endif
 
-enum { DEVICE_ID = 0x484c4b, BLOCK_HEAD = 16, VERSION_THAT_FORGETS = 0x05005004 };
+enum { DEVICE_ID = 0x484c4b, BLOCK_HEAD = 16, VERSION_THAT_FORGETS = 0x05005004, POINTS_MAX = 4 * 256 + 128 };
 
 static struct {
 	pthread_once_t once;
@@ -38,12 +40,20 @@ static struct {
 #endif
 } library = { .once = PTHREAD_ONCE_INIT, .device = INVALID_DEVID };
 static _Thread_local unsigned handshakes;
+static _Thread_local int64_t points;
 static _Thread_local struct tls_forgotten *watched;
 
 /* ---- the heap ---- */
 
 void tls_heap_enter(void) { handshakes++; }
-void tls_heap_leave(void) { handshakes--; }
+
+void tls_heap_leave(void)
+{
+	if (--handshakes > 0 || points <= POINTS_MAX)
+		return;
+	tls_thread_end();
+	points = 0;
+}
 
 static bool heap_take(size_t size)
 {
@@ -84,6 +94,7 @@ static void *heap_malloc(size_t size)
 	}
 	void *at = block + BLOCK_HEAD;
 	*head_of(at) = (struct head){ .size = size + BLOCK_HEAD };
+	points += size == sizeof(ecc_point);
 	if (watched && size == watched->size && watched->hello < COUNT_OF(watched->copies) && !watched->copies[watched->hello]) {
 		watched->copies[watched->hello] = at; /* wolfSSL's own copy for later comes after it */
 		head_of(at)->known_by = &watched->copies[watched->hello];
@@ -104,6 +115,7 @@ static void heap_free(void *at)
 	}
 	if (head->known_by)
 		*head->known_by = NULL;
+	points -= head->size == sizeof(ecc_point) + BLOCK_HEAD;
 	atomic_fetch_sub(&library.used, head->size);
 	free(head);
 }
