@@ -27,6 +27,13 @@ struct conn_tls {
 
 static io_tls_fn on_tls;
 
+/* An I/O thread does this for its own connections. */
+static void ration_input(struct conn *c, bool in_handshake)
+{
+	if (c->encrypts && c->s->io->v->set_costly)
+		c->s->io->v->set_costly(c->s->io, c->io, in_handshake);
+}
+
 void conn_tls_begin(struct conn *c)
 {
 	struct io *io = c->s->io;
@@ -34,6 +41,7 @@ void conn_tls_begin(struct conn *c)
 	c->encrypts = !io->v->offload_tls || !io->v->offload_tls(io, c->io, c->s->tls.ctx, on_tls);
 	c->tls->ctx = c->encrypts ? tls_ctx_ref(c->s->tls.ctx) : NULL;
 	c->tls->reloads = c->s->tls.reloads;
+	ration_input(c, true);
 }
 
 static void free_session(struct conn_tls *t)
@@ -144,6 +152,7 @@ static void opened(struct conn *c, struct tls *session, bool resumed)
 	char name[TLS_NAME_BYTES + 1];
 	struct shard *s = c->s;
 	c->tls->open = session;
+	ration_input(c, false);
 	s->counters.tls_handshakes_total++;
 	s->counters.tls_resumed_total += resumed ? 1 : 0;
 	if (tls_peer_name(session, name) != TLS_NAME_NONE) {

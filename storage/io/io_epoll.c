@@ -46,7 +46,8 @@ static void deliver(struct os *os, uint64_t tag, int32_t res)
 		os_on_nudge(os, tag);
 		break;
 	case OS_TAG_OTHER:
-		os_on_linger(os);
+		if (tag == OS_LINGER_TIMER)
+			os_on_linger(os);
 		break;
 	case OS_TAG_WAKE:
 		break;

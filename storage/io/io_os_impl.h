@@ -11,6 +11,8 @@
 #include "io_os.h"
 #include "io_post.h"
 #include "spin.h"
+#include "wire/base/chain.h"
+#include "wire/base/map64.h"
 
 struct os_worker;
 
@@ -49,6 +51,8 @@ enum os_conn_flag {
 	CONN_WEB = 2048,
 	CONN_REMOTE = 4096,   /* an I/O thread serves it */
 	CONN_KEPT = 8192,     /* it is one of the few that stay with the owner of the I/O threads */
+	CONN_COSTLY = 16384,  /* its input is rationed */
+	CONN_WAITS = 32768,   /* io_os_costly.c has input of it */
 };
 
 struct os_conn {
@@ -59,7 +63,10 @@ struct os_conn {
 	uint32_t next, prev;      /* free list, or the list of draining ones */
 	uint32_t linger_ms;       /* when draining began; wraps, only differences count */
 	uint32_t watched;         /* epoll only: the events that fd is registered for */
-	uint32_t thread;          /* CONN_REMOTE: its index */
+	union {
+		uint32_t thread;  /* CONN_REMOTE: its index */
+		bool had_turn;    /* CONN_COSTLY: some of its input has been handled */
+	};
 	void *ctx;
 	union {
 		const uint8_t *send_at;
@@ -135,6 +142,9 @@ struct os {
 	bool linger_armed;
 	bool freeing;             /* no callbacks any more */
 
+	/* input that waits for its turn (io_os_costly.c) */
+	struct { struct chain begun, fresh; struct map64 by_tag; } costly;
+
 	/* I/O threads (io_os_threads.c) */
 	struct os_threads *threads; /* NULL: there are none */
 
@@ -157,7 +167,7 @@ enum os_tag {
 	OS_TAG_RECV,      /* slot and generation */
 	OS_TAG_SEND,
 	OS_TAG_NUDGE,     /* slot and generation: look at this connection again, from inside reap */
-	OS_TAG_OTHER,     /* cancellations (0) and the linger timer (8) */
+	OS_TAG_OTHER,     /* cancellations and wake-ups (0), and the linger timer (8) */
 };
 enum { OS_TAG_MASK = 7, OS_LINGER_TIMER = 8 | OS_TAG_OTHER };
 
@@ -282,6 +292,7 @@ void os_slot_give(struct os *os, uint32_t slot);
 void os_conn_dialled(struct os *os, int fd, void *ctx); /* fd: or -errno */
 /* `res` bytes at `bytes`, 0 for the end of the stream, or -errno. `more`: the receive goes on. */
 void os_on_receive(struct os *os, uint64_t tag, const uint8_t *bytes, int32_t res, bool more);
+void os_received(struct os *os, uint64_t tag, const uint8_t *bytes, int32_t res, bool more); /* the same, when it is its turn */
 void os_on_send(struct os *os, uint64_t tag, int32_t res);
 void os_on_nudge(struct os *os, uint64_t tag);
 void os_on_linger(struct os *os);
@@ -291,6 +302,12 @@ void os_send_pour(struct os *os, struct io_conn id, struct os_pour *pour); /* th
 void os_pause(struct io *io, struct io_conn conn, bool paused);
 void os_close_conn(struct io *io, struct io_conn conn, bool abort);
 int64_t os_peer_uid(struct io *io, struct io_conn id);
+
+/* io_os_costly.c. A tag is that of the connection's receive. */
+void os_set_costly(struct io *io, struct io_conn id, bool costly);
+void os_costly_receive(struct os *os, uint64_t tag, const uint8_t *bytes, int32_t res, bool more); /* keeps it for later */
+void os_costly_release(struct os *os, uint64_t tag); /* passes on what was kept, which may free the slot */
+void os_costly_run(struct os *os);                   /* at the end of a reap, if any input waits */
 
 /* io_os_threads.c */
 void os_threads_place(struct os *os, struct io_conn id, enum io_peer kind); /* before `accepted`: sets CONN_REMOTE or CONN_KEPT */

@@ -451,7 +451,7 @@ static inline struct os_conn *conn_of(struct os *os, uint64_t tag)
 	return c;
 }
 
-void os_on_receive(struct os *os, uint64_t tag, const uint8_t *bytes, int32_t res, bool more)
+void os_received(struct os *os, uint64_t tag, const uint8_t *bytes, int32_t res, bool more)
 {
 	struct os_conn *c = conn_of(os, tag);
 	if (!more)
@@ -466,6 +466,15 @@ void os_on_receive(struct os *os, uint64_t tag, const uint8_t *bytes, int32_t re
 		close_step(os, os_tag_slot(tag), c);
 }
 
+void os_on_receive(struct os *os, uint64_t tag, const uint8_t *bytes, int32_t res, bool more)
+{
+	const uint16_t flags = os_slot_at(os, os_tag_slot(tag))->flags;
+	if (flags & (CONN_COSTLY | CONN_WAITS) && (flags & CONN_WAITS || (res > 0 && !(flags & CONN_CLOSING))))
+		os_costly_receive(os, tag, bytes, res, more);
+	else
+		os_received(os, tag, bytes, res, more);
+}
+
 void os_on_send(struct os *os, uint64_t tag, int32_t res)
 {
 	struct os_conn *c = conn_of(os, tag);
@@ -477,6 +486,8 @@ void os_on_send(struct os *os, uint64_t tag, int32_t res)
 void os_on_nudge(struct os *os, uint64_t tag)
 {
 	struct os_conn *c = conn_of(os, tag);
+	if (c->flags & CONN_WAITS) /* it is closing, so this only drops the bytes. CONN_NUDGE keeps the slot */
+		os_costly_release(os, os_conn_tag(os_tag_slot(tag), c, OS_TAG_RECV));
 	c->flags = (uint16_t)(c->flags & ~CONN_NUDGE);
 	close_step(os, os_tag_slot(tag), c); /* only a close nudges */
 }
@@ -498,6 +509,7 @@ void os_net_free(struct os *os)
 	for (uint32_t i = 0; i * OS_CHUNK_CONNS < os->conns_made; i++)
 		free(os->chunks[i]);
 	free(os->chunks);
+	map64_free(&os->costly.by_tag, NULL);
 	if (os->spare_fd >= 0)
 		(void)close(os->spare_fd);
 }

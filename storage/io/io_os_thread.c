@@ -104,6 +104,8 @@ static void adopt(struct io_thread *t, struct thread_conn *c)
 	chain_append(&t->all, &c->listed);
 	if (!os_conn_adopt(os_of(t->io), c->fd, CONN_WEB, c, &c->socket))
 		on_closed(t, c, -EMFILE);
+	else if (c->tls)
+		os_set_costly(t->io, c->socket, true);
 }
 
 static void run_command(struct io_thread *t, const struct command *m)

@@ -38,6 +38,7 @@ static void decrypt(struct thread_conn *c, struct span bytes)
 		got = tls_read(t->session, c->thread->record, sizeof c->thread->record);
 		if (!t->open && can_write(t)) {
 			t->open = true;
+			os_set_costly(c->thread->io, c->socket, false);
 			t->info.session = t->session;
 			t->info.resumed = tls_resumed(t->session);
 			report(c, IO_TLS_OPENED);
