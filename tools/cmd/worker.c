@@ -103,6 +103,7 @@ static int worker_ls(struct cli *cli)
 		{ "name", "NAME", COLUMN_TEXT },       { "address", "ADDRESS", COLUMN_ID },
 		{ "entries", "SERVES", COLUMN_LONG },  { "credit", "CREDIT", COLUMN_NUMBER },
 		{ "leased", "LEASED", COLUMN_NUMBER }, { "connected_ms", "CONNECTED", COLUMN_TIME },
+		{ "state", "STATE", COLUMN_TEXT },
 	};
 	int code = cli_connect(cli);
 	if (code != CLI_OK)
