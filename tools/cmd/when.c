@@ -9,7 +9,8 @@
 
 #include "wire/base/cron.h"
 
-enum { YEAR_10000_S = 253402300800, TEXT_MAX = 160, NUMERIC_MAX = 2 * TEXT_MAX };
+#define YEAR_10000_S 253402300800
+enum { TEXT_MAX = 160, NUMERIC_MAX = 2 * TEXT_MAX };
 #define DIGITS "0123456789"
 
 PRINTF_LIKE(2, 3) static bool refuse(char why[256], const char *format, ...)

@@ -14,7 +14,8 @@
 #include "err.h"
 #include "span.h"
 
-enum { CRON_NEVER_S = INT64_MAX, CRON_TEXT = 256, CRON_CHANGE_S = 3 * 3600 };
+#define CRON_NEVER_S INT64_MAX
+enum { CRON_TEXT = 256, CRON_CHANGE_S = 3 * 3600 };
 
 struct cron {
 	uint64_t minutes;
