@@ -12,7 +12,7 @@ import shutil
 import subprocess
 import sys
 
-from broker import BUILD, equal, main
+from broker import BUILD, equal, main, skip_part
 
 SOURCE = pathlib.Path(__file__).resolve().parents[3]
 CACHE = pathlib.Path(os.environ.get("HILLOCK_CACHE") or f"{os.environ.get('XDG_CACHE_HOME') or pathlib.Path.home() / '.cache'}/hillock")
@@ -72,6 +72,9 @@ def build() -> None:
 def the_unit_tests_pass(_: pathlib.Path) -> None:
     done = subprocess.run(["ctest", "--test-dir", OUT, "-j", JOBS, "-L", "unit", "-R", os.environ.get("ARM64_TESTS", "."),
                            "--output-on-failure", "--no-tests=error", "--timeout", "900"], check=False)
+    log = (OUT / "Testing/Temporary/LastTest.log").read_text(errors="replace")
+    for case in sorted(set(re.findall(r"(?m)^\[  SKIPPED \] (\w+)$", log))):
+        skip_part(case, "it cannot run under qemu-user")
     equal(done.returncode, 0, "ctest")
 
 

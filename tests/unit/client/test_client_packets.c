@@ -124,6 +124,18 @@ static uint32_t packets(const struct scene *s)
 	return info.tcpi_data_segs_in;
 }
 
+/* qemu-user passes on only the first bytes of TCP_INFO. */
+static void needs_packet_counts(void)
+{
+	struct tcp_info info;
+	socklen_t size = sizeof info;
+	int fd = socket(AF_INET, SOCK_STREAM, 0);
+	assert_int_equal(getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &size), 0);
+	assert_int_equal(close(fd), 0);
+	if (size <= offsetof(struct tcp_info, tcpi_data_segs_in))
+		skip();
+}
+
 static void run_until_one_packet(struct scene *s, const char *what, int in_a_row)
 {
 	const int64_t until = now_ms() + 3LL * PATIENCE_MS;
@@ -139,6 +151,7 @@ static void run_until_one_packet(struct scene *s, const char *what, int in_a_row
 static void start_complete_and_credit_share_a_packet(void **state)
 {
 	(void)state;
+	needs_packet_counts();
 	for (int mode = EVENT_LOOP; mode <= POOL; mode++) {
 		struct scene s;
 		begin(&s, (enum mode)mode);
@@ -150,6 +163,7 @@ static void start_complete_and_credit_share_a_packet(void **state)
 static void deferred_reports_leave_while_the_handler_blocks(void **state)
 {
 	(void)state;
+	needs_packet_counts();
 	for (int mode = WORKER_RUN; mode <= POOL; mode++) {
 		struct scene s;
 		begin(&s, (enum mode)mode);
@@ -175,6 +189,7 @@ static void a_start_that_must_count_is_written_before_the_handler_runs(void **st
 		{ 2, 0, 0 }, { 1, 1, 0 }, { 1, 0, 600000 },
 	};
 	(void)state;
+	needs_packet_counts();
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		struct scene s;
 		struct buf head = { 0 };
