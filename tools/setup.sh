@@ -30,7 +30,7 @@ packages_build="$packages_runtime gcc g++ libc6-dev make cmake ninja-build pkg-c
 [ "$(dpkg --print-architecture 2>/dev/null || true)" != amd64 ] || packages_build="$packages_build libipsec-mb-dev"
 packages_test="$packages_build ca-certificates ccache openssl gnutls-bin libcmocka-dev python3 procps util-linux file patch systemd git debootstrap
 	musl-dev iproute2 nftables faketime clang-tidy shellcheck flake8 mypy python3-pip python3-pydantic python3-flatbuffers libraft-dev
-	python3-hypothesis python3-jsonschema python3-numpy python3-gevent python3-django python3-celery gunicorn
+	xz-utils python3-hypothesis python3-jsonschema python3-numpy python3-gevent python3-django python3-celery gunicorn
 	chromium chromium-headless-shell chromium-driver promtool eslint npm golang-go nginx-light haproxy libhiredis-dev librabbitmq-dev libnats-dev"
 packages_package="$packages_build build-essential debhelper dh-python python3"
 packages_full="$packages_test strace btrfs-progs testssl.sh podman runc docker-compose python3-yaml python3-ipython qemu-user

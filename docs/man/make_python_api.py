@@ -51,7 +51,8 @@ def exports() -> dict[str, Union[Function, ast.ClassDef]]:
     public = ast.literal_eval(assigned["__all__"])
     if missing := sorted({*public} - {*listed} - DESCRIBED_ELSEWHERE):
         sys.exit(f"docs/man/make_python_api.py: add {', '.join(missing)} to SECTIONS")
-    modules = {alias.name: one.module or "" for one in package if isinstance(one, ast.ImportFrom) for alias in one.names}
+    modules = {alias.name: one.module or "" for one in package if isinstance(one, ast.ImportFrom) for alias in one.names
+               if alias.name in public}
     modules["structure"] = "_structures"  # values.py only re-exports it
     parsed = {module: statements(module) for module in {*modules.values(), "blocking"} - {""}}
     return {name: one for name in listed for one in parsed[modules.get(name, "blocking")]

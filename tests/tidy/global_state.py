@@ -18,6 +18,7 @@ import tidy
 # libcurl calls getaddrinfo, which has no context either (broker/daemon/lookup.c).
 # A failed invariant is reported in the format of the log, from any file (broker/daemon/early_log.c).
 ALLOWED = {("wire", "tls_crypto.c", "library"), ("wire", "tls_crypto.c", "handshakes"), ("wire", "tls_crypto.c", "watched"),
+           ("wire", "tls_crypto.c", "points"),
            ("broker", "main.c", "signals"), ("wire", "crc32c.c", "crc_table"), ("clientlib", "shared.c", "own"),
            ("broker", "lookup.c", "lookup"), ("broker", "early_log.c", "json"), ("clientlib", "fork.c", "opened")}
 FOLDERS = ("wire", "storage", "broker", "clientlib")

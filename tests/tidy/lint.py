@@ -20,6 +20,8 @@ import tempfile
 import tidy
 
 GCC_ONLY = ("-ftrivial-auto-var-init=zero",)
+CLANG_ONLY = ("--extra-arg=-Wno-enum-enum-conversion", "--extra-arg=-Wno-enum-float-conversion")  # as in CMakeLists.txt
+PROGRESS = re.compile(r"(warning|error)s? generated|^\[\d+/\d+\] Processing file")
 build = pathlib.Path(sys.argv[1])
 analyzer = "--analyzer" in sys.argv
 paths = [word for word in sys.argv[2:] if word not in ("--analyzer", "--built")]
@@ -49,7 +51,7 @@ def run(tool: str, arguments: list[str], names: list[str]) -> None:
         return
     done = subprocess.run([tool, *arguments, *names], cwd=tidy.ROOT, capture_output=True, text=True, check=False)
     if done.returncode != 0:
-        lines = [line for line in (done.stdout + done.stderr).splitlines() if line.strip() and not re.search(r"warnings? generated", line)]
+        lines = [line for line in (done.stdout + done.stderr).splitlines() if line.strip() and not PROGRESS.search(line)]
         findings.extend(lines or [f"{tool} ended with status {done.returncode}"])
 
 
@@ -81,7 +83,7 @@ def lint_c() -> None:
     names = [name for name, stamp in stamps.items() if not (stamp and stamp.exists())]
     with tempfile.TemporaryDirectory() as folder:
         pathlib.Path(folder, "compile_commands.json").write_text(json.dumps(commands))
-        run("clang-tidy", ["-p", folder, "--quiet", *([] if analyzer else ["--checks=-clang-analyzer-*"])], names)
+        run("clang-tidy", ["-p", folder, "--quiet", *CLANG_ONLY, *([] if analyzer else ["--checks=-clang-analyzer-*"])], names)
     for stamp in [] if findings else filter(None, stamps.values()):
         stamp.parent.mkdir(exist_ok=True)
         stamp.touch()

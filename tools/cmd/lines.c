@@ -269,7 +269,7 @@ enum lines_got lines_next(struct lines *l, struct span *out)
 	}
 	if (l->wrong[0]) {
 		(void)snprintf(l->error, sizeof l->error, "%.200s, line %llu: %s", l->name,
-			       (unsigned long long)(l->number + l->empty + 1), l->wrong);
+			       (unsigned long long)l->number + l->empty + 1, l->wrong);
 		return LINES_BAD;
 	}
 	if (l->empty > 0 && l->paused) {

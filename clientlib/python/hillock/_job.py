@@ -155,7 +155,7 @@ class Context:
         else:
             await hop(self._worker.link.loop, self._worker.lending.ends(self, callee))
 
-    def _say(self, verb: str, text: str, **more: int) -> None:
+    def _say(self, verb: str, text: str, **more: Any) -> None:
         if self.task and not self._lost:
             tell(self._worker.link.loop, functools.partial(self._worker.report, self._ref, verb, clip(text), **more))
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 Seconds = Union[float, datetime.timedelta]
 When = Union[float, datetime.timedelta, datetime.datetime]  # seconds from now, or a point in time
-TaskId = Union[int, "Task"]
+TaskId = Union[int, "Task[Any]"]
 
 # The notation of wire/base/units.c. A name of one letter is case-sensitive, because M is not a minute. Units go from large to small.
 DURATION_UNITS = {"w week weeks": 604_800_000, "d day days": 86_400_000, "h hr hrs hour hours": 3_600_000,

@@ -38,7 +38,7 @@ def _wanted(derive: Callable[..., Any]) -> tuple[str, ...] | None:
 def _usual_spelling(contract: Contract, bound: inspect.BoundArguments) -> Arguments:
     """By position where possible, and without the defaults at the end. That is also how a caller who knows no names would write it."""
     given, last = dict(bound.arguments), True
-    for name, one in reversed(bound.signature.parameters.items()):
+    for name, one in reversed([*bound.signature.parameters.items()]):
         if type(one.default) in SIMPLE or isinstance(one.default, enum.Enum):
             value = given.setdefault(name, default := contract.converted(name, one.default))
             if last and type(value) is type(default) and repr(value) == repr(default):
