@@ -345,7 +345,7 @@ def ssl_client(broker, cert=None):
     return context.wrap_socket(socket.create_connection(("127.0.0.1", broker.port), WAIT_S), server_hostname="localhost")
 
 
-def handshakes_leave_at_most_4_mib_in_a_thread(scratch):
+def handshakes_leave_a_small_broker_its_memory(scratch):
     """wolfSSL builds a large table for a key that it has seen twice."""
     subprocess.run(["sh", "-ec", """new="openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
         $new -x509 -subj /CN=ca -addext keyUsage=critical,keyCertSign -keyout ca.key -out ca.pem
@@ -353,7 +353,7 @@ def handshakes_leave_at_most_4_mib_in_a_thread(scratch):
         for i in $(seq 10); do
             $new -subj /CN=$i -keyout $i.key | openssl x509 -req -CA ca.pem -CAkey ca.key -set_serial $i -extfile ext -out $i.pem
         done"""], cwd=scratch, check=True, capture_output=True)
-    broker = Broker(scratch, tls_ca=f'"{scratch}/ca.pem"', tls_verify="required", io_threads="0")
+    broker = Broker(scratch, tls_ca=f'"{scratch}/ca.pem"', tls_verify="required", io_threads="0", tls_memory_max="24MiB")
     for number in 2 * list(range(1, 11)):
         broker.hillock("--tls-cert", scratch / f"{number}.pem", "--tls-key", scratch / f"{number}.key", "queue", "ls")
     equal(max(broker.stat("tls_memory_bytes"), 4 << 20), 4 << 20, "the memory of TLS without a session")
@@ -494,7 +494,7 @@ if __name__ == "__main__":
           an_ocsp_answer_is_believed_if_it_is_good_and_demanded_if_it_is_required,
           the_ocsp_answer_is_fetched_renewed_and_replaced_by_a_good_one_alone,
           a_certificate_behind_a_link_is_renewed_and_the_doctor_names_the_library,
-          a_list_that_is_missing_is_not_fetched_from_where_a_certificate_says, handshakes_leave_at_most_4_mib_in_a_thread,
+          a_list_that_is_missing_is_not_fetched_from_where_a_certificate_says, handshakes_leave_a_small_broker_its_memory,
           a_server_that_is_not_what_it_should_be_is_refused_with_reason_and_alert,
           a_client_that_is_not_what_it_should_be_is_refused_with_reason_and_alert,
           a_copy_of_a_trusted_certificate_with_another_key_is_refused_on_both_sides, what_does_not_speak_the_same_is_told_so,
