@@ -3,8 +3,8 @@
  * The input of a costly connection waits here. Each reap serves all other connections first, and then these for BUDGET_NS.
  *
  * 1. Connections that have had a turn come first, so that work which has begun is finished.
- * 2. Of the others, the newest comes first. Under overload the oldest are about to time out or be evicted, so serving them in order would
- *    complete none.
+ * 2. Of the others, the newest and the oldest take turns. Under overload, the oldest of a crowd are about to be evicted, so serving only
+ *    them would complete none. Serving only the newest would starve a client from another address, which is not evicted.
  * 3. The end of a receive waits behind its bytes. CONN_RECV stays set until then, so the slot is not freed. */
 #include "io_os_impl.h"
 
@@ -66,20 +66,21 @@ void os_costly_release(struct os *os, uint64_t tag)
 	free(w);
 }
 
-static struct waiting *next_waiting(const struct os *os)
+static uint64_t next_tag(struct os *os)
 {
-	struct chain_node *node = os->costly.begun.first ? os->costly.begun.first : os->costly.fresh.last;
-	return node ? CONTAINER_OF(node, struct waiting, listed) : NULL;
+	struct chain_node *node = os->costly.begun.first;
+	if (!node) {
+		os->costly.takes_oldest = !os->costly.takes_oldest;
+		node = os->costly.takes_oldest ? os->costly.fresh.first : os->costly.fresh.last;
+	}
+	return CONTAINER_OF(node, struct waiting, listed)->tag;
 }
 
 void os_costly_run(struct os *os)
 {
-	const uint32_t callbacks = os->callbacks; /* not counted: a caller that reaps until all is quiet would wait for the whole queue */
 	const uint64_t end_ns = os_now() + BUDGET_NS;
-	do
-		os_costly_release(os, next_waiting(os)->tag);
-	while (next_waiting(os) && os_now() < end_ns);
-	os->callbacks = callbacks;
-	if (next_waiting(os))
+	for (bool in_budget = !os->costly.suspended; in_budget && os->costly.by_tag.count > 0; in_budget = os_now() < end_ns)
+		os_costly_release(os, next_tag(os));
+	if (os->costly.by_tag.count > 0)
 		os->driver->nop(os, OS_TAG_OTHER); /* so that the next reap does not sleep */
 }

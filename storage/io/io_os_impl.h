@@ -143,7 +143,7 @@ struct os {
 	bool freeing;             /* no callbacks any more */
 
 	/* input that waits for its turn (io_os_costly.c) */
-	struct { struct chain begun, fresh; struct map64 by_tag; } costly;
+	struct { struct chain begun, fresh; struct map64 by_tag; bool takes_oldest, suspended; } costly;
 
 	/* I/O threads (io_os_threads.c) */
 	struct os_threads *threads; /* NULL: there are none */

@@ -165,11 +165,13 @@ static void poll_all(struct io_thread *t)
 {
 	enum { SOCKETS_PER_REAP = 16 }; /* the fewest receive buffers */
 	const uint32_t most = 4 * os_of(t->io)->conns_open + SOCKETS_PER_REAP;
+	os_of(t->io)->costly.suspended = true; /* or this would wait for every handshake */
 	for (uint32_t total = 0, quiet = 0; total < most && quiet < 2;) {
 		const uint32_t count = io_reap(t->io, 0);
 		total += count;
 		quiet = count == 0 ? quiet + 1 : 0;
 	}
+	os_of(t->io)->costly.suspended = false;
 	add_event(t, (struct event){ .kind = EVENT_POLLED });
 }
 
