@@ -149,8 +149,6 @@ enum err outage_classify(struct blob_desk *d, uint64_t number, enum err code, co
 void outage_upload_waits(struct blob_desk *d, const struct session *session)
 {
 	session_waits(d, session, WAIT_FOR_UPLOAD);
-	if (session_holds_tasks(session))
-		tasks_upload_waits(session->holder, d->s->clock.wall_ms);
 }
 
 void outage_upload_failed(const struct session *session, enum err code)

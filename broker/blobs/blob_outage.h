@@ -34,7 +34,7 @@ void outage_read_succeeded(struct blob_desk *d, uint64_t took_ms);
 bool outage_read_failed(struct blob_desk *d, const struct session *session, uint64_t number, uint64_t took_ms);
 /* From the watch timer: the read has waited this long for the store. Returns true if it is overdue and is to be refused. */
 bool outage_read_waits(struct blob_desk *d, const struct session *session, uint64_t number, uint64_t waited_ms, bool has_data);
-/* From the watch timer: an upload has waited for the store since the last firing. The worker is excused if it gives up. */
+/* From the watch timer: an upload has waited for the store since the last firing. */
 void outage_upload_waits(struct blob_desk *d, const struct session *session);
 void outage_upload_failed(const struct session *session, enum err code);
 /* The backend has reported `code` for this blob. Marks it damaged if that is proven, and returns the code for the reader. */

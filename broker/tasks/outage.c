@@ -55,16 +55,12 @@ void tasks_extend_deadlines(struct holder *holder, const struct blob *payload, e
 	}
 }
 
-void tasks_upload_waits(struct holder *holder, uint64_t now_ms)
-{
-	blob_mark_set(holder->tasks->blobs, BLOB_MARK_UPLOAD, holder->number, now_ms);
-}
-
 void tasks_upload_failed(struct holder *holder, uint64_t now_ms)
 {
-	uint64_t since = ms_between(blob_mark_time(holder->tasks->blobs, BLOB_MARK_UPLOAD, holder->number), now_ms);
+	struct blobs *x = holder->tasks->blobs;
+	uint64_t since = ms_between(blob_mark_time(x, BLOB_MARK_UPLOAD, holder->number), now_ms);
 	tasks_extend_deadlines(holder, NULL, WAIT_FOR_UPLOAD, since <= UPLOAD_EXCUSE_MS ? since : UPLOAD_RETRY_MS, now_ms);
-	tasks_upload_waits(holder, now_ms);
+	blob_mark_set(x, BLOB_MARK_UPLOAD, holder->number, now_ms);
 }
 
 static bool is_excused(const struct holder *holder, const struct hot *h, uint64_t now_ms)

@@ -1,7 +1,7 @@
 /* broker/tasks/outage.h: keeps a failure of the blob store from being charged to a task. See docs/adr/0024-blob-outages.md.
  *
  * 1. A worker's Fail, or a timeout, counts as a delayed release if the store failed to deliver the task's payload during this lease, or
- *    has just refused or delayed an upload of that worker. A never-again task is not released, because it may have run.
+ *    has just refused an upload of that worker. A never-again task is not released, because it may have run.
  * 2. Only records that every release understands are written. */
 #pragma once
 
@@ -20,8 +20,6 @@ enum payload_use tasks_payload_use(const struct holder *holder, const struct blo
  * and tells the worker. */
 void tasks_extend_deadlines(struct holder *holder, const struct blob *payload, enum store_wait wait, uint64_t waited_ms,
 			    uint64_t now_ms);
-/* An upload of this holder waits for the store. */
-void tasks_upload_waits(struct holder *holder, uint64_t now_ms);
 /* The store could not take an upload of this holder. Its tasks get the time until its next try. */
 void tasks_upload_failed(struct holder *holder, uint64_t now_ms);
 /* For the task machine: true if the failure of this attempt is excused. *item is then its release. */

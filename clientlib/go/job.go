@@ -320,6 +320,8 @@ func (j *Job) pack(p payload) (payload, error) {
 	if int64(len(p.data)) > j.client().inlineMax.Load() {
 		j.uploads.Store(true)
 		defer j.uploads.Store(false)
+		j.client().leases.uploading.Add(1)
+		defer j.client().leases.uploading.Add(-1)
 	}
 	for {
 		packed, err := j.client().pack(j.Context(), p)

@@ -12,6 +12,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"hillock.invalid/hillock/internal/wire"
@@ -54,6 +55,8 @@ type leases struct {
 	answers     []wire.AnswerItem
 	answerData  [][]byte
 	foreign     string // the last type for which a shared queue had no handler here
+
+	uploading atomic.Int32 // jobs whose output or item is being stored
 }
 
 func newLeases(c *Client) *leases {
@@ -587,8 +590,8 @@ func (l *leases) onSignals(f wire.Frame) error {
 			}
 			l.lose(job, err)
 		case item.Signal == wire.SignalPostponed && job.rare != nil && job.rare.limit != nil && !job.settled:
-			// With a code, an upload waits. The tasks of a batch wait for each other's results.
-			if item.Code == 0 || job.uploads.Load() || job.rare.batch != nil {
+			// With a code, an upload waits, which may be another job's. The tasks of a batch wait for each other's results.
+			if item.Code == 0 || job.uploads.Load() || job.rare.batch != nil || l.uploading.Load() == 0 {
 				l.limitTime(job, time.Until(job.rare.limitAt)+fromMilliseconds(uint64(item.LeftMs)))
 			}
 		case item.Signal == wire.SignalPause:

@@ -62,7 +62,6 @@ class Context:
     _took = 1.0  # seconds in the handler
     _waits: dict[str, int] = {}  # its open waits by the type that it has called, or "" for tasks. It is replaced, never changed
     _limit_at, _extended = 0.0, False  # the end of its execution limit in loop time, once it has started; 0: none
-    _uploads = False  # it waits for a result or an item to be stored
     _progress = "", 0
     _history: History | None = None  # once the retry policy has asked for it
     _running: asyncio.Task[Any] | None = None  # not while a thread has it: that cannot be stopped

@@ -73,18 +73,14 @@ def results_wait_out_every_outage_and_are_computed_once(scratch: pathlib.Path) -
             equal(len(runs.read_text()), len(tasks), f"runs after {outage}")
 
 
-def a_worker_that_gives_up_on_its_result_loses_no_attempt(scratch: pathlib.Path) -> None:
-    """As the libraries of 0.3.0 do at the attempt timeout."""
+def a_handler_that_uploads_is_given_the_wait(scratch: pathlib.Path) -> None:
     site, store = start(scratch)
-    task, store.fault = site.submit("t.Impatient", size=1), {"mode": "503"}
+    task, store.fault = site.submit("t.Upload", "--execution", "3s", size=1), {"mode": "503"}
     with hillock.blocking.Client(site.broker.url) as client:
-        async def impatient(job: Any) -> bytes:
-            if job.attempt == 1:
-                await asyncio.wait_for(client._client.put_blob(os.urandom(MIB)), 3)
-            return b""
-        client.serve("t.Impatient", impatient)
-        site.check_done([task], "after the worker has given up")
-    equal(site.show(task)["acquired"], 2, "deliveries")
+        client.serve("t.Upload", lambda _: client.put_blob(os.urandom(MIB)).digest)
+        time.sleep(6)  # the outage lasts longer than the task may take
+        store.fault = {}
+        site.check_done([task], "after the outage")
 
 
 def each_task_is_given_only_its_own_wait(scratch: pathlib.Path) -> None:
@@ -198,7 +194,7 @@ def paused_uploads_that_hold_all_memory_give_way(scratch: pathlib.Path) -> None:
 
 
 main([payloads_wait_out_every_outage_and_small_tasks_go_on, results_wait_out_every_outage_and_are_computed_once,
-      a_worker_that_gives_up_on_its_result_loses_no_attempt, the_clock_of_every_library_waits_with_the_broker,
+      a_handler_that_uploads_is_given_the_wait, the_clock_of_every_library_waits_with_the_broker,
       each_task_is_given_only_its_own_wait,
       an_rxon_worker_gets_its_task_when_the_payload_can_be_read, a_wrong_bucket_or_prefix_damages_nothing,
       a_service_that_has_started_empty_damages_nothing, a_lost_object_is_damage_until_it_is_back,

@@ -55,8 +55,6 @@ export class Job {
   stopReason: HillockError | undefined;
   /** Its outcome or its current yield, until the broker answers. */
   unacknowledged: Report | undefined;
-  /** It waits for its result or a yield to be stored. */
-  uploads = false;
   /** Called if it is settled while its handler runs. */
   onAbandoned: (() => void) | undefined;
 
@@ -222,7 +220,9 @@ export class Job {
 
   /** The broker has added this time to the limit, because the blob store fails. It does not know which job an upload is for. */
   postponeLimit(ms: number, forUpload: boolean): void {
-    if (this.#limit && (this.uploads || !forUpload)) this.#setLimit(this.#limit.end + ms - performance.now(), this.#limit.extended);
+    const { uploading } = this.leases;
+    if (forUpload && uploading.size > 0 && !uploading.has(this)) return;
+    if (this.#limit) this.#setLimit(this.#limit.end + ms - performance.now(), this.#limit.extended);
   }
 
   #exceedLimit(): void {

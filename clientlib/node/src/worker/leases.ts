@@ -34,6 +34,8 @@ function inFrames<T extends { bytes: Uint8Array }>(items: T[], send: (items: T[]
 
 /** @internal */
 export class Leases {
+  /** The jobs whose result or yield is being stored. */
+  readonly uploading = new Set<Job>();
   /** By the key of their lease. A call has the attempt and the epoch 0. */
   readonly jobs = new Map<string, Job>();
   #reports: Report[] = [];

@@ -43,12 +43,9 @@ function inputOf(job: Job): unknown {
 
 /** While the blob store is full or failing, a task's upload is repeated, so that its work is not lost. */
 async function upload(job: Job, data: Uint8Array): Promise<Payload> {
-  job.uploads = true;
   for (const { signal } = job; ; await sleep(1000, undefined, { signal })) {
     try {
-      const bytes = await job.worker.registry.blobs.store(data, { timeout: Infinity, signal });
-      job.uploads = false;
-      return { kind: PayloadKind.Blob, bytes };
+      return { kind: PayloadKind.Blob, bytes: await job.worker.registry.blobs.store(data, { timeout: Infinity, signal }) };
     } catch (error) {
       if (job.isCall || !(error instanceof HillockError) || !isTemporary(codeNumber(error))) throw error;
     }
@@ -64,7 +61,9 @@ function pack(job: Job, value: unknown): Payload | Promise<Payload> {
     return asMismatch(error);
   }
   if (content instanceof BlobRef) return { kind: PayloadKind.Blob, bytes: content.toBytes() };
-  return content.length <= inlineMax(job.leases.link.welcome!) ? { kind: PayloadKind.Inline, bytes: content } : upload(job, content);
+  if (content.length <= inlineMax(job.leases.link.welcome!)) return { kind: PayloadKind.Inline, bytes: content };
+  job.leases.uploading.add(job);
+  return upload(job, content).finally(() => job.leases.uploading.delete(job));
 }
 
 function isGenerator(value: unknown): value is AsyncGenerator | Generator {

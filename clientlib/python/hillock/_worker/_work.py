@@ -47,6 +47,7 @@ class Worker(Part):
         self.intakes: dict[tuple[str, bool], Callable[[Table, Table], Table | None]] = {}
         self.reports: list[Report] = []
         self.kept: dict[tuple[Ref, int, int], Report] = {}
+        self.packing: set[Context] = set()  # jobs whose result or item is being stored
         self.serving: list[Entry] | None = None
         self.dirty = self.claims = False
         self.withdrawals = 0  # calls of `withdraw` that are waiting
@@ -426,7 +427,7 @@ class Worker(Part):
 
     async def pack(self, job: Context, result: Payload) -> tuple[int, bytes]:
         """A task's result or item, for a report. While the blob store is full or failing, the upload is repeated."""
-        job._uploads = True
+        self.packing.add(job)
         try:
             while True:
                 try:
@@ -436,7 +437,7 @@ class Worker(Part):
                         raise
                 await asyncio.sleep(1)
         finally:
-            job._uploads = False
+            self.packing.discard(job)
 
     def finish(self, job: Context, result: tuple[int, bytes] | None, error: BaseException | None) -> None:
         job._done = True
@@ -504,8 +505,9 @@ class Worker(Part):
                     job._overdue = code == Timeout.code
                     log_failure(job, Failure(code, f"the broker has ended its lease ({error_of(code, '').name})"))
                 self.stop(job, lost=signal == "LeaseLost")
-            elif job and signal == "Postponed" and job._limit_at and (not code or job._uploads or job._in_batch):
-                job._limit_at += left_ms / 1000  # with a code, an upload waits
+            elif job and signal == "Postponed" and job._limit_at:
+                if not code or job in self.packing or job._in_batch or not self.packing:  # else another job's upload waits
+                    job._limit_at += left_ms / 1000
             elif job and signal in ("Pause", "Resume", "Step"):
                 job._pausing = signal != "Resume"
                 if signal != "Pause":
