@@ -356,7 +356,8 @@ def handshakes_leave_a_small_broker_its_memory(scratch):
     broker = Broker(scratch, tls_ca=f'"{scratch}/ca.pem"', tls_verify="required", io_threads="0", tls_memory_max="24MiB")
     for number in 2 * list(range(1, 11)):
         broker.hillock("--tls-cert", scratch / f"{number}.pem", "--tls-key", scratch / f"{number}.key", "queue", "ls")
-    equal(max(broker.stat("tls_memory_bytes"), 4 << 20), 4 << 20, "the memory of TLS without a session")
+    most = (4 << 20) * max(int(os.environ.get("HILLOCKD_IO_THREADS", 0)), 1)  # 4 MiB for each thread that runs handshakes
+    equal(max(broker.stat("tls_memory_bytes"), most), most, "the memory of TLS without a session")
 
 
 def a_server_that_is_not_what_it_should_be_is_refused_with_reason_and_alert(scratch):

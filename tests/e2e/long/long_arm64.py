@@ -74,7 +74,7 @@ def the_unit_tests_pass(_: pathlib.Path) -> None:
                            "--output-on-failure", "--no-tests=error", "--timeout", "900"], check=False)
     log = (OUT / "Testing/Temporary/LastTest.log").read_text(errors="replace")
     for case in sorted(set(re.findall(r"(?m)^\[  SKIPPED \] (\w+)$", log))):
-        skip_part(case, "it cannot run under qemu-user")
+        skip_part(case, "it cannot run on emulated arm64")
     equal(done.returncode, 0, "ctest")
 
 
