@@ -9,9 +9,9 @@
  *    answer: 6 KB for each stranger who asks. This heap sees both, and gives them back (tls_heap_watch).
  * 4. Keys are expanded for each record and zeroed behind it: a cache would have to know when wolfSSL forgets a key, and it does not say.
  *    That costs about 2 % of a record of 16 KiB.
- * 5. wolfSSL keeps a table of 256 points (0.8 MB) for each of the last 15 elliptic curve keys that a thread has used twice. This heap counts
- *    the points, and empties a cache with more than POINTS_MAX. It does so only once a sixteenth of the heap is in use, because a P-256 key
- *    exchange takes three times as long while the cache refills. */
+ * 5. wolfSSL keeps a table of 256 points (0.8 MB) for each of the last 15 elliptic curve keys that a thread has used twice. This heap
+ *    counts the points, and empties a cache with more than POINTS_MAX. It does so only once a sixteenth of the heap is in use, because a
+ *    P-256 key exchange takes three times as long while the cache refills. */
 #include "tls_impl.h"
 
 #include <pthread.h>
