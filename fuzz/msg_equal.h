@@ -151,7 +151,7 @@ static inline bool names_equal(const struct span *a, uint32_t a_count, const str
 static inline bool entry_equal(const struct wire_entry *a, const struct wire_entry *b)
 {
 	return a->id == b->id && a->by_queue == b->by_queue && a->credit == b->credit && a->capacity == b->capacity &&
-	       a->cost == b->cost && a->pool == b->pool && a->next == b->next && a->batch == b->batch &&
+	       a->cost == b->cost && a->pool == b->pool && a->next == b->next && a->batch == b->batch && a->leaving == b->leaving &&
 	       span_eq(a->service, b->service) && span_eq(a->params, b->params) &&
 	       names_equal(a->vnets, a->vnet_count, b->vnets, b->vnet_count) &&
 	       names_equal(a->hot, a->hot_count, b->hot, b->hot_count);
@@ -159,7 +159,7 @@ static inline bool entry_equal(const struct wire_entry *a, const struct wire_ent
 
 static inline bool serve_equal(const struct msg_serve *a, const struct msg_serve *b)
 {
-	bool same = a->count == b->count;
+	bool same = a->count == b->count && a->complete == b->complete;
 	for (uint32_t i = 0; same && i < a->count; i++)
 		same = entry_equal(&a->entries[i], &b->entries[i]);
 	return same;
@@ -235,6 +235,7 @@ static inline bool submit_equal(const struct msg_submit *a, const struct msg_sub
 static inline bool deliver_equal(const struct msg_deliver *a, const struct msg_deliver *b)
 {
 	return a->entry == b->entry && a->epoch == b->epoch && a->lease_ms == b->lease_ms &&
+	       a->start_first == b->start_first && a->expires_ms == b->expires_ms &&
 	       span_eq(a->head, b->head) && span_eq(a->queue, b->queue) && span_eq(a->principal, b->principal) &&
 	       bytes_equal(a->items, a->count, b->items, b->count, sizeof *a->items) &&
 	       bytes_equal(a->yields, a->yield_count, b->yields, b->yield_count, sizeof *a->yields);
@@ -345,7 +346,9 @@ static inline bool msg_equal(const struct msg *a, const struct msg *b)
 	case FRAME_PONG: return a->ping.echo == b->ping.echo;
 	case FRAME_GOODBYE:
 		return a->goodbye.code == b->goodbye.code && span_eq(a->goodbye.text, b->goodbye.text) &&
-		       a->goodbye.retry_after_ms == b->goodbye.retry_after_ms;
+		       a->goodbye.retry_after_ms == b->goodbye.retry_after_ms && a->goodbye.stay == b->goodbye.stay &&
+		       bytes_equal(a->goodbye.held, a->goodbye.held_count, b->goodbye.held, b->goodbye.held_count, sizeof *a->goodbye.held);
+	case FRAME_MOVE: return a->move.stage == b->move.stage;
 	case FRAME_SUBMIT: return submit_equal(&a->submit, &b->submit);
 	case FRAME_CONFIRMS:
 		return a->confirms.producer == b->confirms.producer && span_eq(a->confirms.text, b->confirms.text) &&

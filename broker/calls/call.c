@@ -401,6 +401,14 @@ void calls_lost(struct shard *s, struct dir_entry *e, const char *why)
 		call_end(s, e->calls, ERR_NOT_DELIVERED, why);
 }
 
+bool calls_running(const struct session *caller, uint64_t last)
+{
+	const struct live_call *call = caller->errands->calls;
+	while (call && (call->number > last || (!call->holder && call->nobody)))
+		call = call->caller_next;
+	return call != NULL;
+}
+
 uint32_t calls_held(const struct session *session)
 {
 	uint32_t held = 0;

@@ -39,4 +39,5 @@ bool calls_holder(const struct dir_entry *e);
 void calls_rebound(struct binding *b);
 
 uint32_t calls_open(const struct calls *calls); /* in work or waiting */
+bool calls_running(const struct session *caller, uint64_t last); /* any of its calls up to that number has a worker, or will get one */
 uint32_t calls_held(const struct session *session); /* in work at its entries */

@@ -8,7 +8,7 @@ enum { CHOOSE_LOOK = 32 };
 bool call_can_take(const struct dir_entry *e)
 {
 	struct conn *c = e->session->conn;
-	if (!c || c->closing || e->session->draining || e->in_flight >= e->line->capacity)
+	if (!c || c->closing || e->session->draining || e->session->moving || e->leaving || e->in_flight >= e->line->capacity)
 		return false;
 	if (conn_queued(c) <= c->s->config.out_buffer_soft)
 		return true;
@@ -16,10 +16,13 @@ bool call_can_take(const struct dir_entry *e)
 	return false;
 }
 
-/* Would take it some day: it is here and not on its way out. */
+/* Would take it some day: it is here, or is moving to another node, and it is not on its way out. */
 bool calls_holder(const struct dir_entry *e)
 {
-	return e->session->conn && !e->session->conn->closing && !e->session->draining && !e->line->by_queue;
+	const struct session *session = e->session;
+	bool here = (session->conn && !session->conn->closing) ||
+		    (session->moving && session->shard->clock.now_ms < session->errands->move.until_ms);
+	return here && !session->draining && !e->leaving && !e->line->by_queue;
 }
 
 static bool fits(struct shard *s, const struct dir_place *p, struct span where)

@@ -186,6 +186,8 @@ static enum err hello(const struct request *r)
 	struct conn *c = r->c;
 	const struct shard *s = c->s;
 	struct node *n = node_of(s);
+	if (n->transfer.stage == TRANSFER_QUIET && !(r->msg->hello.features & FEATURE_THIS_NODE))
+		return ERR_AGAIN; /* it is sent to the next leader in a moment */
 	if (!s->idle || r->msg->hello.features & FEATURE_THIS_NODE)
 		return ERR_OK;
 	const struct node_link *leader = leader_of(n);
@@ -220,8 +222,8 @@ enum err front_admit(const struct request *r)
 		return hello(r);
 	if (verb == VERB_NODE_RELOAD && conn_relayed_in(r->c))
 		return request_refuse(r, ERR_WRONG_STATE, "a relayed session cannot reload a node; use a hillock command of version 0.2.0 or later");
-	if (kind == FRAME_PING || kind == FRAME_PONG || kind == FRAME_GOODBYE || verb == VERB_CLUSTER_SHOW || verb == VERB_STATS ||
-	    verb == VERB_NODE_RELOAD)
+	if (kind == FRAME_PING || kind == FRAME_PONG || kind == FRAME_GOODBYE || kind == FRAME_MOVE || verb == VERB_CLUSTER_SHOW ||
+	    verb == VERB_STATS || verb == VERB_NODE_RELOAD)
 		return ERR_OK;
 	if (r->c->session->features & FEATURE_THIS_NODE)
 		return request_refuse(r, ERR_WRONG_STATE, "a session with one specific node allows only cluster show, stats and node reload");

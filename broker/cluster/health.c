@@ -91,7 +91,9 @@ static void probed(struct io_op *op, int64_t res)
 static void probe(struct node *n)
 {
 	struct health *x = &n->health;
-	if (x->probe.busy || !is_older(n, x->probe.sent_ms, PROBE_ELECTIONS))
+	bool stands_still = n->standing.lag > 0 && n->standing.index == x->probe.index;
+	x->probe.index = n->standing.index;
+	if (x->probe.busy || !is_older(n, x->probe.sent_ms, stands_still ? 1 : PROBE_ELECTIONS))
 		return;
 	if (!x->probe.open)
 		x->probe.file = n->io->v->open(n->io, "probe", IO_DSYNC);
@@ -106,6 +108,8 @@ static void probe(struct node *n)
 	else
 		probed(&x->probe.op, x->probe.file);
 }
+
+bool health_disk_hangs(const struct node *n) { return n->health.probe.busy && is_older(n, n->health.probe.sent_ms, 1); }
 
 static bool needs_leader(const struct node *n)
 {

@@ -58,7 +58,7 @@ struct acks {
 struct health {
 	struct acks acks[RAFT_MEMBERS_MAX];
 	bool needs_leader; /* without the leader, this node hears from no majority (NODE_NEEDS_LEADER) */
-	struct { struct io_op op; uint64_t sent_ms, bytes; int file; bool open, busy, failed; } probe;
+	struct { struct io_op op; uint64_t sent_ms, bytes, index; int file; bool open, busy, failed; } probe;
 };
 
 enum follower_health { FOLLOWER_UP, FOLLOWER_BEHIND, FOLLOWER_STALLED, FOLLOWER_SILENT };
@@ -66,6 +66,7 @@ void health_acked(struct node *n, const struct node_raft *m);
 void health_tick(struct node *n);
 enum follower_health health_of(const struct node *n, uint64_t id); /* on a leader only */
 uint32_t health_flags(const struct node *n, uint32_t flags);       /* adds this node's own condition to the flags of its state */
+bool health_disk_hangs(const struct node *n);                      /* a write has taken an election timeout so far */
 void health_close(struct node *n);
 
 /* ---- announce.c ---- */

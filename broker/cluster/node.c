@@ -10,6 +10,8 @@
 #include "node_impl.h"
 #include "storage/log/watch.h"
 
+enum { HELLOS_MS = 1000 }; /* a transfer waits this long for the clients whose connections stay */
+
 void node_note(const struct node *n, enum shard_level level, const char *event, const char *format, ...)
 {
 	char line[768];
@@ -118,6 +120,7 @@ static void close_store(struct node *n)
 	spread_plan_end(n);
 	n->reopen = false;
 	memset(&n->transfer, 0, sizeof n->transfer);
+	n->moves.look_ms = n->state.subscriptions = 0;
 }
 
 static void reopen(struct node *n)
@@ -151,16 +154,20 @@ static void take_over(struct node *n)
 	n->serves_since_ms = n->now_ms;
 	announce_tick(n);
 	s->fresh_ms = served ? s->clock.now_ms + SHARD_FRESH_MS : 0;
+	moves_await(n);
 }
 
 static void run_transfer(struct node *n)
 {
-	if (n->transfer.stage == TRANSFER_WANTED) {
+	bool waits_for_hellos = n->relay.staying > 0 && n->now_ms + n->shard->config.stop_ms < n->transfer.until_ms + HELLOS_MS;
+	if (n->transfer.stage == TRANSFER_MOVED) {
 		n->transfer.stage = TRANSFER_DRAINING;
 		n->transfer.until_ms = n->now_ms + n->shard->config.stop_ms;
+		moves_end(n);
 		shard_stop(n->shard);
 		n->more = true;
-	} else if (n->transfer.stage == TRANSFER_DRAINING && (n->shard->stop.stage > STOP_DRAIN || n->now_ms >= n->transfer.until_ms)) {
+	} else if (n->transfer.stage == TRANSFER_DRAINING &&
+		   ((n->shard->stop.stage > STOP_DRAIN && !waits_for_hellos) || n->now_ms >= n->transfer.until_ms)) {
 		n->transfer.stage = TRANSFER_STARTED;
 		n->transfer.until_ms = n->now_ms + (log_transfer(n->log, n->transfer.target) == ERR_OK ? n->config.election_ms : 0);
 	}
@@ -222,6 +229,8 @@ void node_turn_until(struct node *n, uint64_t until_ns)
 {
 	until_ns = n->more || n->links.more ? 0 : MIN_OF(until_ns, n->tick_ms * 1000000);
 	until_ns = MIN_OF(until_ns, n->relay.due_ns);
+	if (n->moves.look_ms != 0)
+		until_ns = MIN_OF(until_ns, n->moves.look_ms * 1000000);
 	(void)io_reap(n->io, n->shard ? shard_rest(n->shard, until_ns) : until_ns);
 	n->more = false;
 	refresh(n);
@@ -238,6 +247,7 @@ void node_turn_until(struct node *n, uint64_t until_ns)
 		takeover_prepare(n);
 	if (n->now_ms >= n->tick_ms)
 		tick(n);
+	moves_run(n);
 	if (n->transfer.stage != TRANSFER_NONE)
 		run_transfer(n);
 	if (n->shard && n->config.local_blobs)
@@ -318,7 +328,7 @@ enum err node_open(const struct node_config *config, struct node **out, char tex
 	n->io = config->io;
 	n->cluster = (struct shard_cluster){ &n->group, admit, front_nodes, roster_request, view_metrics, copies_followed,
 					     config->local_blobs ? spread_done : NULL, copies_here, copies_damaged, takeover_date, &n->relay.port,
-					     peers_format };
+					     peers_format, move_alone };
 	n->time.fresh_ms = 4 * config->election_ms;
 	n->state.format = LOG_FORMAT_NEWEST;
 	(void)snprintf(n->state.release, sizeof n->state.release, "%s", config->release);

@@ -17,7 +17,7 @@
 #include "progress.h"
 #include "storage/log/install.h"
 #include "takeover.h"
-#include "timekeeper.h"
+#include "broker/clock/timekeeper.h"
 #include "upkeep.h"
 
 enum { PEERS_MAX = RAFT_MEMBERS_MAX + NODES_MAX };
@@ -129,8 +129,8 @@ void spreads_forget(struct node *n, uint64_t below);
 
 /* ---- the node ---- */
 
-/* A leader first drains its shard, and then starts Raft's leadership transfer. */
-enum transfer_stage { TRANSFER_NONE, TRANSFER_WANTED, TRANSFER_DRAINING, TRANSFER_STARTED };
+/* A leader prepares its clients in two stages (move.c), drains its shard, and then starts Raft's leadership transfer. */
+enum transfer_stage { TRANSFER_NONE, TRANSFER_WANTED, TRANSFER_CALLS, TRANSFER_QUIET, TRANSFER_MOVED, TRANSFER_DRAINING, TRANSFER_STARTED };
 
 struct node {
 	struct node_config config;
@@ -154,6 +154,10 @@ struct node {
 	bool removed;                  /* The last leader that it heard from does not list it as a member. */
 	/* The leadership transfer: its stage, the transfer target (0: any voter), and the deadline of that stage. */
 	struct { enum transfer_stage stage; uint64_t target, until_ms; } transfer;
+	struct {
+		uint64_t look_ms;          /* when the moving clients are looked at next; 0 if there are none */
+		uint64_t subscriptions, subscriptions_until_ms; /* that the last leader has sent away; for how long that is news */
+	} moves;
 	/* The one connection whose request to add or remove a member is in progress, and its deadline. 0: there is none. */
 	struct { struct io_conn conn; uint64_t until_ms; } change;
 	uint64_t serves_since_ms;      /* When this node last started to serve as the leader. */
@@ -207,6 +211,11 @@ void peers_send_state(struct node *n);
 const struct raft_member *roster_named(const struct node *n, const char *name); /* Of two members with that name, the voter. */
 bool roster_may_serve(const struct node *n);
 bool roster_may_vote(const struct node *n, const char *name); /* Also true while this node has no log. */
+void move_alone(struct conn *c);                                   /* shard_cluster.move */
+void moves_run(struct node *n);                                    /* Takes a transfer from TRANSFER_WANTED to TRANSFER_MOVED. */
+void moves_end(struct node *n);                                    /* Right before shard_stop. */
+void moves_expect(struct node *n, uint32_t subscriptions);         /* A leader has said that it sends so many away. */
+void moves_await(struct node *n);                                  /* This node has begun to lead. */
 enum err roster_begin_transfer(struct node *n, const char *name);  /* Starts a leadership transfer. "": to any voter. */
 uint64_t roster_transfer_target(const struct node *n, const char *name); /* Its id, or 0 if it cannot lead now. "": any voter. */
 void roster_tick(struct node *n);

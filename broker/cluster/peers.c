@@ -101,6 +101,8 @@ static void on_raft(struct node *n, struct node_link *l, const struct node_raft 
 	ENSURE(l->state.id != 0 && !l->conflicts && !is_foreign(n, &l->state));
 	if (lineage_is_stale(n))
 		return;
+	if (health_disk_hangs(n) && !n->standing.leads && (m->kind != RAFT_APPEND || m->term > n->standing.term))
+		return; /* a new term or vote is written in the loop, which would then stop relaying */
 	if (n->log && m->from == l->state.id)
 		health_acked(n, m);
 	if (n->log && l->state.store != 0 && m->from == l->state.id && !log_receive(n->log, &message))
@@ -117,7 +119,7 @@ static uint32_t own_flags(const struct node *n)
 		return pulls | (n->upkeep.retry_ms != 0 ? NODE_STUCK : 0);
 	bool complete = !x->lost_tail && !x->hurt && !pulls && copies_complete(n);
 	return pulls | NODE_HAS_LOG | (x->leads ? NODE_LEADS : 0) | (complete ? NODE_WHOLE : 0) | (x->stuck ? NODE_STUCK : 0) |
-	       (x->leads && n->shard->leads && n->transfer.stage == TRANSFER_NONE ? NODE_SERVES : 0) |
+	       (x->leads && n->shard->leads && n->transfer.stage < TRANSFER_DRAINING ? NODE_SERVES : 0) |
 	       (log_own_room(n->log) != LOG_ROOM_OK ? NODE_SHORT : 0);
 }
 
@@ -126,7 +128,7 @@ static void send_state(struct node_link *l)
 	const struct node *n = owner_of(l);
 	struct node_msg m = { .kind = NODE_STATE, .state = n->state };
 	takeover_fill_state(n, &m.state);
-	m.state.flags |= NODE_SERVES_RANGES | (n->config.redirects ? 0 : NODE_RELAYS);
+	m.state.flags |= NODE_SERVES_RANGES | NODE_TAKES_BACK | (n->config.redirects ? 0 : NODE_RELAYS);
 	if (roster_named(n, l->peer.name))
 		m.state.flags |= NODE_NAMES_YOU | (members_find(log_members(n->log), l->state.id) >= 0 ? NODE_COUNTS_YOU : 0);
 	link_say(l, &m);
@@ -187,6 +189,7 @@ static void on_state(struct node *n, struct node_link *l, const struct node_stat
 		trouble(n, p, SHARD_ERROR, "its version of hillockd cannot read the format of this cluster's store; upgrade that node");
 	else if (l->dialled)
 		p->trouble = p->pause_ms = 0;
+	moves_expect(n, state->subscriptions);
 	if (state->flags & NODE_PULLS)
 		n->pulled_ms = n->now_ms + (uint64_t)PULL_LINGERS * n->config.election_ms;
 	if (news && n->log)

@@ -159,7 +159,7 @@ static void begin_scan(struct node *n)
 {
 	struct repair *x = &n->repair;
 	/* Failed reads are retried without a pause: if the error would have passed, a batch is only replaced by the same bytes. */
-	x->scan = (struct scan){ .io = n->io, .store = n->state.store, .segment = x->job.segment, .at = x->job.offset, .prev = x->job.prev,
+	x->scan = (struct log_scan){ .io = n->io, .store = n->state.store, .segment = x->job.segment, .at = x->job.offset, .prev = x->job.prev,
 				 .end = is_replay(x) ? segment_bytes_max : x->job.end };
 	x->stage = REPAIR_SCAN;
 	n->more = true;

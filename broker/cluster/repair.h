@@ -36,7 +36,7 @@ struct repair {
 	struct log_damage found; /* the damage that made the last open fail; zeros if none */
 	struct log_damage job;   /* the part of one segment that this attempt scans */
 	enum repair_stage stage;
-	struct scan scan;
+	struct log_scan scan;
 	struct scan_gap gap;     /* the part of the current gap that is not repaired yet */
 	struct repair_round round;
 	struct repair_source source;

@@ -2,7 +2,7 @@
 #include "broker/session/feature.h"
 
 extern const struct feature blocks_feature, work_feature, blobs_feature, admin_feature, events_feature, calls_feature, directory_feature;
-extern const struct feature first_admin_feature, permit_feature, activity_feature, history_feature;
+extern const struct feature first_admin_feature, permit_feature, activity_feature, history_feature, move_feature;
 
 static const struct feature *const features[] = {
 	&blocks_feature,    /* who is kept out of work */
@@ -16,6 +16,7 @@ static const struct feature *const features[] = {
 	&first_admin_feature, /* the first principal, from admin_token_file */
 	&permit_feature,    /* what authorization keeps in memory */
 	&activity_feature,  /* rates and waiting times of the last day */
+	&move_feature,      /* clients of a node that hands over or stops */
 	NULL,
 };
 

@@ -67,6 +67,7 @@ struct dir_entry {
 	uint32_t last_chosen;                /* call.c: 1 + the last call of the frame in hand that goes to it */
 	uint32_t reservations;               /* binding.c: the bindings of which it is a leg */
 	uint32_t reserved_at;                /* binding.c: the directory's revision when the first of them took it */
+	bool leaving;                        /* Entry.leaving */
 };
 
 struct dir_change { struct dir_line *before, *after; bool away; };

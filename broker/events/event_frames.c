@@ -31,6 +31,9 @@ static enum err on_unsubscribe(const struct request *r)
 static enum err on_publish(const struct request *r)
 {
 	const char *text;
+	const struct shard *s = r->c->s;
+	if (s->clock.now_ms < s->subscriptions_due_ms && s->tenants.used[STOCK_SUBSCRIPTIONS] < s->subscriptions_due)
+		return ERR_AGAIN;
 	enum err e = memory_gate(r->c, &text);
 	if (e != ERR_OK)
 		return e == ERR_AGAIN ? e : request_refuse(r, e, text);

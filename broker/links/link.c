@@ -3,12 +3,11 @@
  * 1. Who dials proves the key first, so a stranger gets nothing that was made with it.
  * 2. Until then a link has little time and few bytes, and a new stranger costs the oldest its place.
  * 3. A link that is silent, or does not read, ends.
- * 4. Both proofs of a link use the dialler's first key. The link ends when that key is withdrawn. */
+ * 4. The first two proofs of a link use the dialler's first key. Then each side proves all its keys, and again when they change.
+ *    The link ends when the last key that the peer has proved is withdrawn, so a rotation in steps ends none. */
 #include "link.h"
 
 #include <stdarg.h>
-
-#include "keys.h"
 
 enum {
 	KEPT_BYTES = 256 << 10, SHRINK_MS = 1000, /* an empty buffer that is larger is freed within this time */
@@ -76,7 +75,7 @@ void link_refuse(struct node_link *l, const char *format, ...)
 static void say_hello(struct node_link *l)
 {
 	struct node_msg m = { .kind = NODE_HELLO, .greeting = { NODE_VERSION, NODE_VERSION, .bulk = l->bulk,
-			.election_ms = l->all->election_ms, .features = NODE_PACES } };
+			.election_ms = l->all->election_ms, .features = NODE_PACES | NODE_PROVES_ALL } };
 	l->all->io->v->random(l->all->io, m.greeting.secret, sizeof m.greeting.secret);
 	(void)snprintf(m.greeting.text, sizeof m.greeting.text, "%s", l->all->name);
 	link_say(l, &m);
@@ -121,12 +120,32 @@ static void say_proof(struct node_link *l, struct span key)
 	link_say(l, &m);
 }
 
+static void prove_all(struct node_link *l, const struct keys *keys)
+{
+	for (uint32_t i = 0; l->proves_all && i < keys->count; i++) {
+		struct node_msg m = { .kind = NODE_PROOF };
+		proof_of(l, keys->at[i], l->dialled, m.greeting.secret);
+		link_say(l, &m);
+	}
+}
+
+static bool has_proved(const struct node_link *l, struct span key)
+{
+	uint8_t proof[SHA256_BYTES];
+	bool proved = uses_key(l, key);
+	proof_of(l, key, !l->dialled, proof);
+	for (uint32_t i = 0; i < MIN_OF(l->proof_count, (uint32_t)KEYS_MAX); i++)
+		proved = proved || bytes_same(proof, l->proofs[i], sizeof proof);
+	return proved;
+}
+
 static void on_hello(struct node_link *l, const struct node_greeting *m, struct span frame)
 {
 	const struct links *all = l->all;
 	sha256_add(&l->greetings, frame);
 	l->stage = LINK_PROVING;
 	l->paced = m->features & NODE_PACES;
+	l->proves_all = m->features & NODE_PROVES_ALL;
 	l->greeted_us = now_us(all);
 	if (m->version_min > NODE_VERSION || m->version_max < NODE_VERSION) {
 		link_refuse(l, "%s uses node protocol %d, but %.63s supports %u to %u; upgrade the older node", all->name, NODE_VERSION, m->text,
@@ -166,6 +185,7 @@ static void on_proof(struct node_link *l, const struct node_greeting *m)
 	pace_begin(&l->pace, l->all->election_ms, now_us(l->all), now_us(l->all) - l->greeted_us);
 	l->stage = LINK_OPEN;
 	l->was_open = true;
+	prove_all(l, &keys);
 	l->all->opened(l);
 }
 
@@ -177,9 +197,11 @@ uint32_t links_set_key(struct links *all, struct span key)
 	for (struct node_link *l = all->first; l; l = l->next) {
 		bool stays = l->stage != LINK_OPEN; /* on_proof checks those that are not open yet */
 		for (uint32_t i = 0; i < keys.count && !stays; i++)
-			stays = uses_key(l, keys.at[i]);
+			stays = has_proved(l, keys.at[i]);
 		if (!stays)
 			cut(l);
+		if (l->stage == LINK_OPEN)
+			prove_all(l, &keys);
 		ended += !stays;
 	}
 	return ended;
@@ -340,6 +362,8 @@ static void take(struct node_link *l, const struct node_msg *m, struct span fram
 		on_piece(l, &m->piece, m->bytes);
 	else if (l->stage == LINK_OPEN && m->kind == NODE_ACK)
 		on_ack(l, &m->piece);
+	else if (l->stage == LINK_OPEN && m->kind == NODE_PROOF)
+		memcpy(l->proofs[l->proof_count++ % KEYS_MAX], m->greeting.secret, SHA256_BYTES);
 	else if (l->stage == LINK_OPEN)
 		l->all->message(l, m);
 	else if (l->stage == LINK_GREETING && m->kind == NODE_HELLO)

@@ -7,6 +7,7 @@
 #pragma once
 
 #include "address.h"
+#include "keys.h"
 #include "pace.h"
 #include "storage/io/io.h"
 #include "wire/base/chain.h"
@@ -36,7 +37,10 @@ struct node_link {
 	size_t need, taken;       /* of `in`, for the next message; all that a stranger has sent */
 	struct { struct buf bytes; size_t need; } arriving[LANES]; /* the incomplete message of each lane */
 	struct node_piece ack;    /* to be sent, if sent_us is not 0 */
-	uint8_t key_digest[SHA256_BYTES]; /* of the key in its proofs */
+	uint8_t key_digest[SHA256_BYTES]; /* of the key in its first proofs */
+	bool proves_all;                  /* the peer has announced NODE_PROVES_ALL */
+	uint32_t proof_count;
+	uint8_t proofs[KEYS_MAX][SHA256_BYTES]; /* the peer's latest ones, in a ring: of keys that this node may not have yet */
 	uint64_t since_ms, greeted_us;
 	bool connected, busy, closing, gone;
 
@@ -69,7 +73,7 @@ void links_read(struct links *all);
 void links_write(struct links *all);
 void links_close(struct links *all); /* reaps until they are gone; what is queued gets a moment */
 
-uint32_t links_set_key(struct links *all, struct span key); /* ends the links whose key is not in it, and returns their number */
+uint32_t links_set_key(struct links *all, struct span key); /* ends the links whose peer has proved none of its keys, and counts them */
 
 void links_dial(struct links *all, const struct node_address *to, bool bulk);
 void link_say(struct node_link *l, const struct node_msg *m);   /* DATA goes into LANE_FILES */

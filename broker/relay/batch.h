@@ -19,7 +19,8 @@ enum relay_op {
 	RELAY_STORE,    /* from the leader: like DATA, and the last range.len bytes also go into the cache */
 	RELAY_REPEAT,   /* from the leader: like DATA, and that range of the cache follows the bytes */
 	RELAY_FORGET,   /* from the leader, with stream 0: the cache is empty again */
-	RELAY_CLOSE,    /* from a follower that is stopping: the leader sends what it has queued for the client, and then END */
+	RELAY_CLOSE,    /* from a follower that is stopping: the leader lets the client's calls finish, sends what it has queued, and then END */
+	RELAY_AGAIN,    /* from a leader that hands over: like END, but the connection stays. The bytes are the client's next HELLO */
 	RELAY_OPS,
 };
 

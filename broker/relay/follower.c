@@ -37,20 +37,25 @@ static void throttle(struct outgoing *o)
 	o->base.paused = full;
 }
 
-static void finish(struct outgoing *o, bool quietly)
+static void release(struct outgoing *o, bool quietly)
 {
 	struct relay *r = o->base.relay;
-	struct conn *c = o->base.conn;
-	if (c) {
-		relayed_forget_conn(r, c->io);
-		conn_close(c);
-	}
+	if (o->base.conn)
+		relayed_forget_conn(r, o->base.conn->io);
 	r->conns_out--;
 	r->subscribers_out -= o->base.subscriber;
 	o->base.via->link->relay.outgoing--;
 	r->tail_bytes -= o->tail.cap;
 	buf_free(&o->tail);
 	relayed_free(&o->base, quietly);
+}
+
+static void finish(struct outgoing *o, bool quietly)
+{
+	struct conn *c = o->base.conn;
+	release(o, quietly);
+	if (c)
+		conn_close_slowly(c);
 }
 
 static void send_piece(struct outgoing *o)
@@ -92,7 +97,13 @@ static bool step(struct relayed *x)
 static void hear(struct relayed *x, const struct relay_item *item)
 {
 	struct conn *c = x->conn;
-	if (item->op == RELAY_END) {
+	if (item->op == RELAY_AGAIN && c && !c->closing && !outgoing_of(x)->distrusted) {
+		release(outgoing_of(x), true);
+		shard_time(c->s);
+		conn_greet_again(c, item->bytes);
+		return;
+	}
+	if (item->op == RELAY_END || item->op == RELAY_AGAIN) {
 		finish(outgoing_of(x), true);
 		return;
 	}

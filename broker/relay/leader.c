@@ -2,7 +2,8 @@
  *
  * 1. Bytes go to the shard as they arrive. A paused connection gets no new credit.
  * 2. `sent` comes when all bytes of a send are in a batch, and `closed` comes last, exactly once.
- * 3. As with a socket, a paused connection learns that its client has gone only when it reads again or sends. */
+ * 3. As with a socket, a paused connection learns that its client has gone only when it reads again or sends.
+ * 4. After relay_stay, the shard sees no more bytes. Frames are skipped up to the client's HELLO, which goes back to the follower. */
 #include "broker/session/admission.h"
 #include "broker/session/permit.h"
 #include "relay_impl.h"
@@ -13,6 +14,9 @@ struct incoming {
 	struct relayed base;
 	bool send_busy, client_gone;
 	bool closing, aborting;      /* by the shard */
+	bool stays;
+	struct buf rest;             /* if it stays: the client's bytes from the start of a frame, */
+	size_t skip;                 /* or how many are left of a large frame */
 	struct cache_cursor sending; /* what is left of the shard's send */
 	struct io_conn io;
 	struct origin origin;
@@ -34,8 +38,10 @@ static void finish(struct incoming *in)
 	if (in->send_busy)
 		io->net->sent(io->net_owner, in->base.conn, -ECONNRESET);
 	if (in->base.conn)
-		io->net->closed(io->net_owner, in->base.conn, 0);
+		io->net->closed(io->net_owner, in->base.conn, in->client_gone ? 0 : -ECONNABORTED);
 	relayed_forget_conn(r, in->io);
+	r->staying -= in->stays;
+	buf_free(&in->rest);
 	r->conns_in--;
 	struct relay_link *via = in->base.via;
 	if (in->base.subscriber && --via->subscribers == 0) {
@@ -67,7 +73,7 @@ static bool step(struct relayed *x)
 	struct incoming *in = incoming_of(x);
 	const struct io *io = x->relay->links->io;
 	bool work = false;
-	if (in->aborting || (in->client_gone && (in->send_busy || !x->paused)) || (in->closing && !in->send_busy)) {
+	if (in->aborting || (in->client_gone && (in->send_busy || !x->paused)) || (in->closing && !in->send_busy && !in->stays)) {
 		finish(in);
 		return true;
 	}
@@ -96,6 +102,42 @@ static void distrust(struct conn *c, struct span reason)
 		conn_error(c, ERR_PERMISSION, why, 0, 0, true);
 }
 
+static void find_hello(struct incoming *in, struct span bytes)
+{
+	size_t skipped = MIN_OF(in->skip, bytes.len), at = 0, used, need;
+	struct frame frame;
+	char text[128];
+	enum err e;
+	in->skip -= skipped;
+	buf_append(&in->rest, bytes.data + skipped, bytes.len - skipped);
+	while ((e = frame_decode(span_sub(buf_span(&in->rest), at, in->rest.len - at), LIMIT_FRAME_BYTES, &frame, &used, &need, text)) == ERR_OK &&
+	       (frame.kind != FRAME_HELLO || used > LIMIT_HANDSHAKE_BYTES))
+		at += used;
+	if (e == ERR_OK) {
+		relayed_say(&in->base, (struct relay_item){ .op = RELAY_AGAIN, .bytes = span_sub(buf_span(&in->rest), at, used) });
+		in->client_gone = true;
+	} else if (e == ERR_AGAIN && need > LIMIT_HANDSHAKE_BYTES) {
+		in->skip = need - (in->rest.len - at);
+		at = in->rest.len;
+	}
+	if (e == ERR_AGAIN)
+		buf_consume(&in->rest, at);
+	else
+		finish(in);
+}
+
+bool relay_stay(struct relay *r, struct conn *c)
+{
+	struct incoming *in = conn_relayed_in(c) ? find(&r->port.io, c->io) : NULL;
+	if (!in || !(in->base.via->link->state.flags & NODE_TAKES_BACK))
+		return false;
+	in->stays = true;
+	in->base.paused = false;
+	r->staying++;
+	buf_append(&in->rest, c->traffic->in.data, c->traffic->in.len);
+	return true;
+}
+
 static void hear(struct relayed *x, const struct relay_item *item)
 {
 	struct incoming *in = incoming_of(x);
@@ -108,9 +150,11 @@ static void hear(struct relayed *x, const struct relay_item *item)
 			finish(in);
 	} else if (item->op == RELAY_CLOSE) {
 		shard_time(x->conn->s);
-		conn_close(x->conn);
+		x->conn->s->config.cluster->move(x->conn);
 	} else if (item->op == RELAY_DISTRUST) {
 		distrust(x->conn, item->bytes);
+	} else if (item->bytes.len > 0 && in->stays) {
+		find_hello(in, item->bytes);
 	} else if (item->bytes.len > 0 && !in->closing) {
 		io->net->received(io->net_owner, x->conn, item->bytes);
 	}

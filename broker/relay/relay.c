@@ -173,7 +173,8 @@ static const char *hear_item(struct relay *r, struct relay_link *via, const stru
 		return "a range is outside the event cache";
 	if (!x) /* this end has closed it, and the item was already under way */
 		return NULL;
-	if (x->end->outgoing ? item->op == RELAY_DISTRUST || item->op == RELAY_CLOSE : item->op == RELAY_STORE || item->op == RELAY_REPEAT)
+	if (x->end->outgoing ? item->op == RELAY_DISTRUST || item->op == RELAY_CLOSE
+			     : item->op == RELAY_STORE || item->op == RELAY_REPEAT || item->op == RELAY_AGAIN)
 		return "an item comes from the wrong end of its stream";
 	x->received += relay_item_carries(item);
 	if (x->end->outgoing && x->received > x->granted) /* a follower may exceed it, with the last bytes of a client that has closed */

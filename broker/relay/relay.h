@@ -7,7 +7,7 @@
  *
  * 1. Only a link that has proved the cluster key carries a claim about who a client is.
  * 2. Each direction of each connection has credit, so a slow reader holds up neither the link nor more than one window of memory.
- * 3. A relayed connection ends with its link, and with the shard at either end.
+ * 3. A relayed connection ends with its link, and with the shard at either end. A leader that hands over can give it back first.
  * 4. Calls from a shard only mark work. Events reach a shard from relay_hear, relay_run and the functions that end connections. */
 #pragma once
 
@@ -23,6 +23,7 @@ struct relay {
 	struct map64 by_conn;   /* conn.io -> its relayed connection */
 	uint64_t last_id;
 	uint64_t tail_bytes;    /* left by clients that have closed, and not passed on yet */
+	uint64_t staying;       /* connections whose next HELLO this leader still waits for */
 	uint64_t subscribers_out; /* clients of this node that have received events */
 	uint64_t conns_in, conns_out, conns_total, bytes_total, link_bytes_total, batches_total, repeated_bytes_total;
 };
@@ -39,6 +40,9 @@ void relay_hear(struct relay *r, struct node_link *l, const struct node_msg *m);
 /* Moves what credit and links allow. Call it once per turn, before links_write. Returns true if another turn is needed. */
 bool relay_run(struct relay *r);
 
+/* At a leader that hands over, before it closes `c`: the client's next HELLO will go back to its follower, which keeps the connection.
+ * Returns false if `c` is not relayed, or if the follower cannot do that. */
+bool relay_stay(struct relay *r, struct conn *c);
 /* Asks the leader to close the connections of this node's clients, so that they still get everything that it has sent. */
 void relay_drain(struct relay *r);
 /* Closes the connections of this node's clients that are relayed over `l`. */

@@ -287,6 +287,10 @@ static void encode_signals(struct conn *c)
 		msg_encode(conn_out(c), &c->s->answer, 0, NULL, 0);
 		done += part;
 	}
+	while (count > 0 && (items[count - 1].signal != SIGNAL_CANCEL || items[count - 1].code != ERR_EXPIRED))
+		count--;
+	if (count > 0) /* the PONG shows that the client has read the recall */
+		conn_ping(c);
 	traffic_of(c)->signals.len = 0;
 }
 

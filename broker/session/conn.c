@@ -7,6 +7,8 @@
  *    it is given back when empty, to the shard, which keeps one.
  * 3. At most one send is in flight, of `sending`; new frames go to `out`. What is queued above out_buffer_max ends it.
  * 4. Every wait has an end: the handshake, a partial frame, silence and a close each have a deadline. */
+#include <errno.h>
+
 #include "audit.h"
 #include "conn_file.h"
 #include "conn_tls.h"
@@ -78,6 +80,14 @@ void conn_close(struct conn *c)
 	conn_touch(c);
 }
 
+void conn_close_slowly(struct conn *c)
+{
+	bool open = !c->closing && !c->gone;
+	conn_close(c);
+	if (open)
+		traffic_of(c)->deadline_ms = c->s->clock.now_ms + MAX_OF((uint64_t)CLOSE_MS, c->s->config.stop_ms);
+}
+
 void conn_abort(struct conn *c, const char *why)
 {
 	if (c->gone)
@@ -119,6 +129,15 @@ void conn_error(struct conn *c, enum err code, const char *text, uint16_t kind, 
 }
 
 /* ---- time ---- */
+
+void conn_ping(struct conn *c)
+{
+	struct shard *s = c->s;
+	s->answer.kind = FRAME_PING;
+	s->answer.ping.echo = c->out_ms = s->clock.now_ms;
+	msg_encode(conn_out(c), &s->answer, 0, NULL, 0);
+	conn_touch(c);
+}
 
 /* Says what is overdue, or PINGs a silent peer, and arms the timer for the next look. */
 static void conn_timer(struct shard *s, struct timer *t)
@@ -166,13 +185,8 @@ static void conn_timer(struct shard *s, struct timer *t)
 		conn_error(c, ERR_TIMEOUT, "missed three heartbeats", 0, 0, true);
 		return;
 	}
-	if (now - c->in_ms >= beat || now - c->out_ms >= beat) {
-		s->answer.kind = FRAME_PING;
-		s->answer.ping.echo = now;
-		msg_encode(conn_out(c), &s->answer, 0, NULL, 0);
-		c->out_ms = now;
-		conn_touch(c);
-	}
+	if (now - c->in_ms >= beat || now - c->out_ms >= beat)
+		conn_ping(c);
 	if (c->in_ms + 1000 < now)
 		traffic_shrink(c);
 	uint64_t next = now + beat;
@@ -468,6 +482,17 @@ void conn_plain(struct conn *c, struct span bytes)
 	feed(c, bytes);
 }
 
+void conn_greet_again(struct conn *c, struct span hello)
+{
+	struct traffic *tr = traffic_of(c);
+	tr->in.len = tr->frame_ms = tr->handshake_bytes = 0;
+	tr->retries = 1; /* it has its place among the handshakes already */
+	tr->deadline_ms = c->s->clock.now_ms + c->s->config.handshake_ms;
+	timer_set(c->s, &c->timer, tr->deadline_ms);
+	set_paused(c, false);
+	conn_plain(c, hello);
+}
+
 static void retry(struct conn *c)
 {
 	struct shard *s = c->s;
@@ -684,6 +709,8 @@ static void on_closed(void *owner, void *ctx, int res)
 		s->config.cluster->relay->ended(c);
 	if (c->paused)
 		route_last_words(c);
+	else if (c->session && c->session->holder && !c->slowed && res != -ETIMEDOUT && res != -ECONNABORTED)
+		tasks_holder_heard(c->session->holder, HEARD_WRITTEN);
 	unpause(c);
 	session_detach(c);
 	timer_clear(s, &c->timer);

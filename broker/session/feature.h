@@ -100,6 +100,7 @@ struct shard_cluster {
 	uint64_t (*date)(struct shard *s, uint64_t wall_ms); /* the date by the majority of the clocks; wall_ms is this node's */
 	struct relay_port *relay;
 	uint32_t (*format)(const struct shard *s);           /* the newest format of a store that every member has announced; 0: not known */
+	void (*move)(struct conn *c);                        /* the follower that relays `c` is stopping: close it soon, at a good moment */
 };
 /* A connection that a follower relays to this node has no socket. Its io.slot has this bit. */
 #define CONN_SLOT_RELAYED 0x80000000u

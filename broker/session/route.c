@@ -46,12 +46,19 @@ static enum err on_ping(const struct request *r)
 
 static enum err on_pong(const struct request *r)
 {
-	(void)r;
+	const struct shard *s = r->c->s;
+	uint64_t sent_ms = r->msg->ping.echo;
+	if (r->c->session->holder && sent_ms <= s->clock.now_ms)
+		tasks_holder_answered(r->c->session->holder, s->clock.wall_ms - (s->clock.now_ms - sent_ms));
 	return ERR_OK;
 }
 
-static void leave(struct session *session)
+static void leave(struct session *session, const struct msg_goodbye *m, enum holder_heard heard)
 {
+	if (session->holder && m->has_held)
+		tasks_holder_begun(session->shard->tasks, session->holder, m->held, m->held_count);
+	if (session->holder)
+		tasks_holder_heard(session->holder, heard);
 	session->goodbye = true;
 	session_lost(session, "it closed its session");
 	session_end(session->shard, session);
@@ -60,7 +67,7 @@ static void leave(struct session *session)
 static enum err on_goodbye(const struct request *r)
 {
 	confirm_encode(r->c);
-	leave(r->c->session);
+	leave(r->c->session, &r->msg->goodbye, HEARD_ALL);
 	conn_close(r->c);
 	return ERR_OK;
 }
@@ -72,8 +79,8 @@ void route_last_words(struct conn *c)
 	size_t used, need;
 	char text[128];
 	while (c->session && held.len > 0 && frame_decode(held, LIMIT_FRAME_BYTES, &frame, &used, &need, text) == ERR_OK) {
-		if (frame.kind == FRAME_GOODBYE)
-			leave(c->session);
+		if (frame.kind == FRAME_GOODBYE && msg_decode(&frame, &c->s->msg, text) == ERR_OK)
+			leave(c->session, &c->s->msg.goodbye, HEARD_SOME); /* the frames before it are dropped */
 		held = span_sub(held, used, held.len - used);
 	}
 }

@@ -386,6 +386,7 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 	}
 	session->who = who;
 	session->features = m->features;
+	session->draining = session->draining || m->features & FEATURE_DRAINED;
 	usage_join(session);
 	permit_begin(session);
 	identity_set(session, m->identity);
@@ -399,8 +400,10 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 	session->connected_wall_ms = s->clock.wall_ms;
 	c->session = session;
 	s->counters.sessions_resumed_total += resumed;
-	if (session->holder)
+	if (session->holder) {
 		tasks_holder_why(session->holder, "");
+		tasks_holder_heard(session->holder, HEARD_SOME);
+	}
 	welcome(c, resumed, forwarded, correlation);
 	timer_set(s, &c->timer, s->clock.now_ms + s->config.heartbeat_ms);
 	FEATURES_CALL(s, attached, session);

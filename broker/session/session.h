@@ -159,6 +159,11 @@ void conn_room_used(struct conn *c, size_t bytes);
 void conn_lift(struct conn *c);
 /* Orderly: what is queued is still sent. */
 void conn_close(struct conn *c);
+/* The same for a planned end: on a slow line, that may take as long as stop_ms. */
+void conn_close_slowly(struct conn *c);
+/* A connection that this node has relayed begins anew, with the HELLO that its leader has given back. */
+void conn_greet_again(struct conn *c, struct span hello);
+void conn_ping(struct conn *c);
 /* At once; nothing more is sent. */
 void conn_abort(struct conn *c, const char *why);
 void conn_unref(struct conn *c);
@@ -210,6 +215,11 @@ struct errands {
 	struct live_call *calls;   /* it waits for, newest first */
 	uint32_t call_count;
 	uint64_t call_last;        /* the highest number it has used */
+	struct session_move {      /* broker/cluster/move.c */
+		uint64_t told_ms, until_ms, echoed_ns;
+		uint64_t call_last;    /* its calls up to this number are waited for */
+		uint8_t told, echoed;  /* enum move_stage */
+	} move;
 };
 
 struct session {
@@ -238,6 +248,7 @@ struct session {
 	uint16_t consumer_count, entry_count;
 	bool works : 1;    /* it has said what it serves, or reported */
 	bool draining : 1; /* no new work for it */
+	bool moving : 1;   /* its client is about to connect to another node, and calls wait for it until move.until_ms */
 	bool goodbye : 1;  /* it ends because its client said so */
 };
 
@@ -397,6 +408,7 @@ struct shard {
 	bool leads;               /* its features have begun */
 	bool idle;                /* it does not lead, or is not sure of that any more: it hands out nothing */
 	uint64_t fresh_ms;        /* until then the clients of the last leader are on their way here */
+	uint64_t subscriptions_due, subscriptions_due_ms; /* after a planned change of leader, events wait for so many, until then */
 	struct clock clock;
 	struct wheel wheel;
 	struct { enum stop_stage stage; uint64_t at_ms; bool cut; } stop; /* cut: the time for it is over, connections were cut */

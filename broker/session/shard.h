@@ -42,7 +42,7 @@ struct shard_config {
 	uint64_t out_buffer_soft;     /* no new deliveries to a connection with more behind what is being sent (1 MiB) */
 	uint64_t out_buffer_max;      /* a slow reader is disconnected above this (64 MiB) */
 	uint32_t handshake_ms;        /* (LIMIT_HANDSHAKE_MS) */
-	uint32_t handshakes_max;      /* connections without a session; beyond, the oldest one goes (1024) */
+	uint32_t handshakes_max;      /* connections without a session; beyond, the oldest one goes (8192) */
 	uint32_t address_conns_max;   /* connections of one source, see admission.h (16384) */
 	uint32_t address_rate;        /* new connections a second of one source ... (1000) */
 	uint32_t address_burst;       /* ... after so many at once (20000) */

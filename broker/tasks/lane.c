@@ -17,6 +17,7 @@
 #include "flow/hooks.h"
 #include "lease.h"
 #include "life.h"
+#include "start/start.h"
 
 void view_ready_hook(struct tasks *t, uint32_t queue, uint32_t slot)
 {
@@ -47,7 +48,7 @@ void view_timer(struct tasks *t, struct hot *h)
 	bool held = h->state == TASK_LEASED || h->state == TASK_STARTED;
 	if (h->state == TASK_SCHEDULED)
 		due = h->blocked ? after_due(t, h) : h->ready_ms;
-	if (!held && h->expires_ms)
+	if (!held && task_expiry(h))
 		due = MIN_OF(due, h->expires_ms);
 	if (!held && h->life && h->life->close_ms)
 		due = MIN_OF(due, h->life->close_ms);
@@ -174,7 +175,7 @@ void view_enter(struct tasks *t, struct hot *h, uint64_t now_ms, bool front)
 	h->cancelling = h->cancelling || h->superseded;
 	h->overrun_ms = h->cancel_ms = 0;
 	h->seen_ms = 0;
-	h->warned = false;
+	h->warned = h->starts_first = false;
 	if (h->life)
 		life_attempt_over(h->life);
 	if (h->final == TASK_DEAD) {

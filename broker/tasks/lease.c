@@ -7,7 +7,7 @@
  *  1. A note is of one attempt and one session. It goes with the record that ends the attempt; where a task goes back without one, a note
  *     of that end follows within LOOK_MS.
  *  2. At a start a noted task is in limbo, and only who held it gets it, under the same token. Else a soft one goes back to the front of
- *     its lane and counts as nothing, one that is handed out once is LOST.
+ *     its lane as one that may have run (start.h), one that is handed out once is LOST.
  *     A planned stop notes every lease. If the very next epoch finds that the worker returns without such a task, the task never reached
  *     it, and goes back even if it is delivered at most once. A later epoch cannot know that: the one between may have revoked it.
  *  3. Among the tasks of a holder those whose note is right come first: who looks for the others begins at the end. */
@@ -15,6 +15,7 @@
 
 #include "flow/hooks.h"
 #include "life.h"
+#include "start/start.h"
 
 /* SEEN_MS: short work has been done by then.
  * HEARD_MS: whose time ran out while nobody could hear him has so long to say what he has. */
@@ -191,8 +192,30 @@ static void leases_look(struct tasks *t, struct log *log, uint64_t now_ms, uint3
 		due_in(t, now_ms + LOOK_MS);
 }
 
+static struct hot *in_limbo(const struct tasks *t, uint64_t task)
+{
+	struct hot *h = task ? hot_find(t, task) : NULL;
+	return h && h->place == PLACE_LIMBO && !h->settling ? h : NULL;
+}
+
+/* This epoch has left alone the leases whose workers have not returned yet, so what the last stop said of them still holds. */
+static void pass_on_hints(struct tasks *t)
+{
+	const struct waiting *all = (const void *)t->leases.limbo.data;
+	for (size_t i = 0; i < t->leases.limbo.len / sizeof *all; i++) {
+		const struct hot *h = in_limbo(t, all[i].task);
+		if (!h || !h->life->never || h->life->lease->note.stopped_epoch == 0 || h->life->lease->note.stopped_epoch + 1 != t->config.epoch)
+			continue;
+		struct rec_lease_note note = h->life->lease->note;
+		note.stopped_epoch = t->config.epoch;
+		buf_append(&t->leases.over, &note, sizeof note);
+	}
+}
+
 void tasks_hand_over(struct tasks *t, struct log *log, uint64_t now_ms)
 {
+	if (!t->leases.hands_over)
+		pass_on_hints(t);
 	t->leases.hands_over = true;
 	if (t->flow)
 		(void)flow_propose_levels(t, log);
@@ -238,10 +261,8 @@ bool tasks_commit_leave(struct tasks *t, uint64_t task, uint32_t attempt, const 
 static void return_unsent(struct tasks *t, struct hot *h)
 {
 	h->life->left = false;
-	view_take(t, h);
-	h->place = PLACE_ORPHAN;
-	hot_push_front(&t->orphans, h);
-	view_timer(t, h);
+	h->state = TASK_LEASED; /* in limbo it counts as started */
+	orphan_add(t, h);
 }
 
 void tasks_commit_undo(struct tasks *t, struct log *log, uint64_t task, uint32_t attempt, uint64_t now_ms)
@@ -384,12 +405,6 @@ void leases_begin(struct tasks *t)
 		qsort(limbo->data, limbo->len / sizeof(struct waiting), sizeof(struct waiting), by_session);
 }
 
-static struct hot *in_limbo(const struct tasks *t, uint64_t task)
-{
-	struct hot *h = task ? hot_find(t, task) : NULL;
-	return h && h->place == PLACE_LIMBO && !h->settling ? h : NULL;
-}
-
 /* Who waited for a session that has not come. From the back, so that the front of a lane is in the old order. */
 static void limbo_over(struct tasks *t, uint64_t now_ms)
 {
@@ -402,7 +417,7 @@ static void limbo_over(struct tasks *t, uint64_t now_ms)
 	for (uint32_t n = 0; n < LOOKS_MAX && count > 0; n++) {
 		struct hot *h = in_limbo(t, all[--count].task);
 		if (h && !h->life->never)
-			lease_give_back(t, h, now_ms);
+			give_back_unsure(t, h, now_ms);
 	}
 	limbo->len = count * sizeof *all;
 	if (count == 0)
@@ -462,7 +477,7 @@ static void limbo_release(struct tasks *t, const struct holder *holder, uint64_t
 			continue;
 		}
 		uint32_t stopped = h->life->lease->note.stopped_epoch;
-		if (stopped != 0 && stopped + 1 == t->config.epoch) {
+		if (stopped != 0 && stopped + 1 >= t->config.epoch) {
 			return_unsent(t, h);
 			continue;
 		}

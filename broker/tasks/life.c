@@ -11,6 +11,7 @@
 #include "outage.h"
 
 #include "lease.h"
+#include "start/start.h"
 
 #include "broker/state/blob_index.h"
 
@@ -35,7 +36,7 @@ void life_attempt_over(struct life *l)
 	l->progress = l->progress_size = 0;
 	l->never = l->left = false;
 	l->noted = NOTE_NONE;
-	l->heartbeat_ms = l->beat_ms = l->silence_ms = l->silent_ms = 0;
+	l->heartbeat_ms = l->beat_ms = l->silence_ms = l->silent_ms = l->recalled_ms = 0;
 }
 
 /* ---- families ---- */
@@ -579,12 +580,13 @@ static struct deadline deadline_of(const struct hot *h)
 		sooner(&d, h->overrun_ms, h->execution_ms);
 	if (l && h->state == TASK_STARTED && h->place != PLACE_LIMBO)
 		sooner(&d, l->beat_ms, l->heartbeat_ms);
-	if (l && h->place != PLACE_LIMBO)
+	bool recalled = l && l->recalled_ms && h->state == TASK_LEASED;
+	if (l && h->place != PLACE_LIMBO && !recalled)
 		sooner(&d, l->silent_ms, l->silence_ms);
 	if (l)
 		sooner(&d, l->close_ms, 4000);
 	if (h->state == TASK_LEASED)
-		sooner(&d, h->expires_ms, 0);
+		sooner(&d, recalled ? l->recall_due_ms : task_expiry(h), 0);
 	return d;
 }
 
@@ -600,7 +602,7 @@ static bool silence_over(struct tasks *t, struct hot *h, uint64_t now_ms, struct
 {
 	if (h->life->never) { /* the log knows of the lease; where it left, it may have been begun */
 		item->state = h->life->left ? TASK_LOST : TASK_READY;
-		item->code = h->life->left ? ERR_LOST : ERR_OK;
+		item->code = h->life->left ? ERR_LOST : release_code(h);
 		return true;
 	}
 	task_signal(t, h, SIGNAL_LEASE_LOST, ERR_TIMEOUT);
@@ -613,6 +615,8 @@ uint32_t held_text(const struct hot *h, const struct rec_settle_item *item, uint
 	const struct life *l = h->life;
 	const char *worker = h->holder ? said(h->holder->name) : "";
 	bool held = h->state == TASK_LEASED || h->state == TASK_STARTED;
+	if (item->verb == REPORT_FAIL && h->state != TASK_STARTED)
+		return (uint32_t)snprintf(out, END_TEXT_MAX, "it has expired, but may have started: a worker that held it was lost");
 	if (!held || (item->verb != REPORT_FAIL && item->state != TASK_LOST))
 		return 0;
 	if (h->place == PLACE_LIMBO)
@@ -644,11 +648,12 @@ bool held_over(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settl
 	} else if (h->place == PLACE_LIMBO) {
 		item->state = TASK_LOST;
 		item->code = ERR_LOST;
-	} else if (h->state == TASK_LEASED && (!h->expires_ms || h->expires_ms > now_ms)) {
+	} else if (h->state == TASK_LEASED && recall_waits(t, h, now_ms)) {
+		return false;
+	} else if (h->state == TASK_LEASED && !task_expired(h, now_ms)) {
 		return silence_over(t, h, now_ms, item);
 	} else if (h->state == TASK_LEASED) {
-		item->state = TASK_EXPIRED;
-		item->code = ERR_EXPIRED;
+		outcome_of_expiry(h, item);
 	} else if (!outcome_of_outage(h, now_ms, item)) {
 		outcome_of_failure(t, h, ERR_TIMEOUT, NEVER, now_ms, item);
 	}

@@ -53,7 +53,9 @@ struct life {
 	uint64_t heartbeat_ms, beat_ms; /* once started: how often the holder must be heard of it, and by when */
 	uint64_t silence_ms, silent_ms; /* started or not: the same, where only the task renews its lease */
 	uint64_t postponed_ms;    /* when a wait for the blob store was last added to its deadlines */
+	uint64_t recalled_ms, recall_due_ms; /* start.h: when its holder was asked to give it back, 0 = never; the next look at that */
 	uint32_t progress;        /* millionths */
+	bool recall_read;         /* the holder has answered a PING since then */
 	uint8_t phase, progress_size;
 	uint8_t noted;            /* lease.h: is that right? */
 	char progress_text[PROGRESS_TEXT_MAX];

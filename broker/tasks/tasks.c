@@ -162,7 +162,7 @@ static void show_hot(const struct tasks *t, const struct hot *h, struct task_vie
 {
 	out->state = h->final != TASK_UNKNOWN ? h->final : h->state;
 	out->ready_ms = h->ready_ms;
-	out->expires_ms = h->expires_ms;
+	out->expires_ms = task_expiry(h);
 	out->settled_ms = h->settled_ms;
 	out->leased_ms = h->leased_ms;
 	out->started_ms = h->started_after ? h->leased_ms + h->started_after - 1 : 0;

@@ -304,6 +304,15 @@ void tasks_holder_keeps(struct holder *holder);
 void tasks_hand_over(struct tasks *t, struct log *log, uint64_t now_ms);
 /* What its tasks say of it, should it be lost: "connection closed". The first word counts; "" takes it back. */
 void tasks_holder_why(struct holder *holder, const char *why);
+/* How much of what its client has sent is known to have arrived, should the session end now. */
+enum holder_heard {
+	HEARD_SOME,    /* the client may have gone on without being heard */
+	HEARD_WRITTEN, /* the client's side has closed the connection: all that it had written */
+	HEARD_ALL,     /* it has said GOODBYE */
+};
+void tasks_holder_heard(struct holder *holder, enum holder_heard heard);
+/* It has answered a PING that was sent at `asked_ms`, so it has read the signals before that. */
+void tasks_holder_answered(struct holder *holder, uint64_t asked_ms);
 bool tasks_wait_for_holders(const struct tasks *t); /* after a restart: somebody may have something to adopt */
 /* The session is back, and says what it holds. After a restart it takes over those leases that it had and that the log knows; what else
  * waited for it goes back to its queue, or is lost where it is handed out once. */
@@ -316,6 +325,8 @@ void tasks_holder_lost(struct tasks *t, struct log *log, struct holder *holder, 
  * tasks_holder_lost treats them; the holder lives on. Of names that are no lease (any more) it is told: SIGNAL_LEASE_LOST, STALE_LEASE. */
 void tasks_holder_keep(struct tasks *t, struct log *log, struct holder *holder, const struct task_ref *held, uint32_t count,
 		       uint64_t now_ms);
+/* Before tasks_holder_keep or tasks_holder_lost: the client has begun no task but these. Other at-most-once tasks return to their queue. */
+void tasks_holder_begun(struct tasks *t, struct holder *holder, const struct task_ref *held, uint32_t count);
 /* Its connection was gone and is back: what it was asked meanwhile is said again. */
 void tasks_holder_remind(struct tasks *t, struct holder *holder, uint64_t now_ms);
 
@@ -351,6 +362,10 @@ enum queue_selection tasks_queue_selection(const struct tasks *t, uint32_t queue
 struct span tasks_slot_requires(const struct tasks *t, uint32_t queue, uint32_t slot);
 /* Leases the first `count` of what tasks_peek just showed. */
 void tasks_lease(struct tasks *t, uint32_t queue, uint32_t count, struct holder *holder, uint64_t execution_ms, uint64_t now_ms);
+
+/* Right behind tasks_lease: what DELIVER says about the start of these tasks. `features` are those of the holder's client. */
+struct start_terms { bool first; uint32_t expires_ms; };
+struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint32_t count, uint64_t features, uint64_t now_ms);
 
 /* Right behind tasks_lease, for tasks that are never handed out again: their leases go to the log, and the tasks may leave when `committed`
  * has been called for them. False: no room in the log; ask tasks_commit_room before. */

@@ -234,6 +234,7 @@ static bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms)
 	h->final = TASK_UNKNOWN;
 	h->counted = (uint8_t)group_recalled(t, task, (enum counted)h->counted);
 	h->failed = 0;
+	h->unsure = false;
 	if (t->dedup)
 		exclusive_redriven(t, task);
 	if (h->life) { /* its time begins anew */

@@ -132,6 +132,8 @@ struct hot {
 	bool warned : 1;                /* (v) the holder knows that a deadline is near */
 	bool fixed : 1;                 /* options are only here (the table was full) */
 	bool superseded : 1;            /* a newer task of its key replaces it, once no worker has it: dedup/exclusive.h */
+	bool starts_first : 1;          /* (v) its holder reports the start before it runs: start.h */
+	bool unsure : 1;                /* (v) it may have run once without being counted */
 	/* durable */
 	uint64_t ready_ms, expires_ms;  /* 0 = at once, never */
 	uint64_t retention_ms, settled_ms;
@@ -163,6 +165,9 @@ struct hot {
 	};
 };
 _Static_assert(offsetof(struct hot, ready_ms) == 64 && sizeof(struct hot) == 192, "the first cache line is what it says");
+
+/* When the task expires; 0 = never. Its first start ends that: a record then leaves a failure or a code (release_code in start.h). */
+static inline uint64_t task_expiry(const struct hot *h) { return h->failed > 0 || h->code != ERR_OK ? 0 : h->expires_ms; }
 
 /* EARLIER: so it stood in a checkpoint that did not tell the others apart. RECALLED: called back after its whole group was cancelled. */
 enum counted { COUNTED_NOT, COUNTED_EARLIER, COUNTED, COUNTED_RECALLED };
@@ -307,6 +312,9 @@ struct holder {
 	uint32_t leases;
 	uint64_t key, old_key;          /* say which session it is, after a restart, too; old_key: in records of version 1 */
 	bool keeps;                     /* its client comes back with what it holds */
+	bool has_reported;              /* until then, no library defers a start */
+	uint8_t heard;                  /* enum holder_heard */
+	uint64_t asked_ms;              /* when the latest PING that it has answered was sent */
 	struct holder *before, *behind; /* of those: see struct leases */
 	char *name, *lost;              /* lost: why, should it end. NULL = nothing is said */
 	struct hot_list held;
@@ -774,5 +782,6 @@ void task_withhold(struct tasks *t, struct hot *h); /* it waits, and a record th
 /* tasks_propose_cancel, with who waits for the answer. */
 enum err task_cancel(struct tasks *t, struct log *log, uint64_t task, uint64_t now_ms, enum applied_origin origin,
 		     uint32_t *records, char text[256]) MUST_CHECK;
+void orphan_add(struct tasks *t, struct hot *h); /* its holder is gone, and orphans_propose says what becomes of it */
 /* worker, why: whose they were, and what became of it; "" = not known any more. */
 void orphans_propose(struct tasks *t, struct log *log, const char *worker, const char *why, uint64_t now_ms);

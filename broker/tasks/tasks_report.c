@@ -9,6 +9,7 @@
 #include "flow/hooks.h"
 #include "lease.h"
 #include "life.h"
+#include "start/start.h"
 
 #include "broker/state/blob_index.h"
 #include "wire/base/backoff.h"
@@ -80,8 +81,7 @@ void outcome_of_failure(struct tasks *t, const struct hot *h, uint16_t class_cod
 	}
 	bool never = h->life && h->life->never; /* a failed attempt is an attempt */
 	bool retry = failure_is_retried((enum err)class_code);
-	uint64_t max = h->max_attempts ? h->max_attempts : (uint64_t)q->settings.max_attempts;
-	if (!retry || never || (max > 0 && h->failed + 1 >= max)) {
+	if (!retry || never || is_last_attempt(t, h)) {
 		item->state = TASK_DEAD;
 		return;
 	}
@@ -169,6 +169,36 @@ static void report_start(struct tasks *t, struct hot *h, uint64_t now_ms)
 		view_timer(t, h);
 }
 
+static enum decision release(struct tasks *t, struct hot *h, bool pauses_key, uint64_t delay, uint64_t now_ms, struct rec_settle_item *item)
+{
+	bool paused = pauses_key && delay != NEVER && flow_pause(t, h, delay, now_ms), delayed = delay != NEVER && !paused;
+	bool ends_expiry = h->state == TASK_STARTED && task_expiry(h);
+	if (h->cancelling) {
+		item->state = TASK_CANCELLED;
+		item->code = ERR_CANCELLED;
+		return SETTLES;
+	}
+	if (delay == NEVER && !ends_expiry && !(h->life && h->life->never)) { /* nothing that the log has to know */
+		lease_give_back(t, h, now_ms);
+		return ANSWERED;
+	}
+	item->state = delayed ? TASK_SCHEDULED : TASK_READY;
+	item->code = release_code(h);
+	item->ready_ms = delayed ? now_ms + delay : 0;
+	return SETTLES;
+}
+
+/* A library of version 0.3.0 or older takes a recall for a cancellation, so it also stops a task that has just started. */
+static enum decision recall_confirmed(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
+{
+	if (h->state != TASK_STARTED)
+		return release(t, h, false, NEVER, now_ms, item);
+	outcome_of_failure(t, h, ERR_TIMEOUT, NEVER, now_ms, item);
+	item->verb = REPORT_CANCELLED; /* the acknowledgement repeats it */
+	h->unsure = true;
+	return SETTLES;
+}
+
 /* What a report of the rightful holder leads to. */
 static enum decision decide(struct tasks *t, struct hot *h, const struct report_item *i, uint64_t now_ms,
 			    struct span data, struct rec_settle_item *item, enum err *code)
@@ -219,24 +249,10 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 		item->state = TASK_DEAD;
 		item->code = is_outcome_class(i->class_code) ? i->class_code : ERR_PERMANENT;
 		return SETTLES;
-	case REPORT_RELEASE:
-		if (i->flags & REPORT_FLAG_PAUSE_KEY && delay != NEVER && flow_pause(t, h, delay, now_ms) && !h->cancelling) {
-			item->state = TASK_READY;
-			return SETTLES;
-		}
-		if (h->life && h->life->never && !h->cancelling && delay == NEVER) { /* the log knows of the lease */
-			item->state = TASK_READY;
-			return SETTLES;
-		}
-		if (h->cancelling || delay != NEVER) {
-			item->state = h->cancelling ? TASK_CANCELLED : TASK_SCHEDULED;
-			item->code = h->cancelling ? ERR_CANCELLED : ERR_OK;
-			item->ready_ms = h->cancelling ? 0 : now_ms + delay;
-			return SETTLES;
-		}
-		lease_give_back(t, h, now_ms);
-		return ANSWERED;
+	case REPORT_RELEASE: return release(t, h, i->flags & REPORT_FLAG_PAUSE_KEY, delay, now_ms, item);
 	case REPORT_CANCELLED:
+		if (!h->cancelling && h->life && h->life->recalled_ms)
+			return recall_confirmed(t, h, now_ms, item);
 		if (!h->cancelling) {
 			*code = ERR_WRONG_STATE;
 			return REFUSED;
@@ -381,6 +397,7 @@ uint32_t tasks_propose_report(struct tasks *t, struct log *log, struct holder *h
 {
 	ENSURE(t->begun && holder->tasks == t);
 	*refused_count = 0;
+	holder->has_reported = true;
 	t->peeked.count = 0;
 	t->scratch_items.len = t->scratch_sources.len = t->scratch_yields.len = 0;
 	uint64_t bytes = report_sort(t, holder, m, payload, now_ms, refused, refused_count);
@@ -407,6 +424,7 @@ void orphans_propose(struct tasks *t, struct log *log, const char *worker, const
 {
 	char text[256];
 	int size = snprintf(text, sizeof text, "its worker%s%.40s was lost%s%s", *worker ? " " : "", worker, *why ? ": " : "", why);
+	int unsure_size = size + snprintf(text + size, sizeof text - (size_t)size, "; the task may not have started");
 	t->scratch_items.len = t->scratch_texts.len = 0;
 	uint32_t count = 0;
 	for (const struct hot *h = t->orphans.first; h && count < TICK_ITEMS_MAX; h = h->next, count++) {
@@ -415,10 +433,11 @@ void orphans_propose(struct tasks *t, struct log *log, const char *worker, const
 		const struct life *l = h->life;
 		if (!h->cancelling && l && l->never) {
 			item.state = l->left ? TASK_LOST : TASK_READY; /* it never left: nobody can have begun */
-			item.code = l->left ? ERR_LOST : ERR_OK;
+			item.code = l->left ? ERR_LOST : release_code(h);
 		} else if (!h->cancelling)
 			outcome_of_failure(t, h, ERR_INTERNAL, NEVER, now_ms, &item);
-		item.size = item.verb == REPORT_FAIL || item.state == TASK_LOST ? (uint32_t)size : 0;
+		if (item.verb == REPORT_FAIL || item.state == TASK_LOST)
+			item.size = (uint32_t)(item.verb == REPORT_FAIL && h->state == TASK_LEASED ? unsure_size : size);
 		buf_append(&t->scratch_texts, text, item.size);
 		buf_append(&t->scratch_items, &item, sizeof item);
 	}
@@ -435,16 +454,23 @@ void orphans_propose(struct tasks *t, struct log *log, const char *worker, const
 	}
 }
 
-/* Takes a lease from its holder without being asked. */
-static void holder_drop(struct tasks *t, struct hot *h, uint64_t now_ms)
+void orphan_add(struct tasks *t, struct hot *h)
+{
+	view_take(t, h);
+	h->place = PLACE_ORPHAN;
+	hot_push_front(&t->orphans, h);
+	view_timer(t, h);
+}
+
+/* Takes a lease from its holder without being asked. `gone`: the holder cannot say what has become of it. */
+static void holder_drop(struct tasks *t, struct hot *h, bool gone, uint64_t now_ms)
 {
 	if (h->settling) {
 		view_take(t, h);
 	} else if (h->state == TASK_STARTED || h->cancelling || (h->life && h->life->never)) {
-		view_take(t, h);
-		h->place = PLACE_ORPHAN;
-		hot_push_front(&t->orphans, h);
-		view_timer(t, h);
+		orphan_add(t, h);
+	} else if (gone && may_have_started(h)) {
+		give_back_unsure(t, h, now_ms);
 	} else {
 		lease_give_back(t, h, now_ms);
 	}
@@ -456,7 +482,7 @@ void tasks_holder_lost(struct tasks *t, struct log *log, struct holder *holder, 
 	t->peeked.count = 0;
 	bool own = !t->orphans.first; /* older ones are not */
 	while (holder->held.last) /* from the back, so that the front of the lane is in the old order */
-		holder_drop(t, holder->held.last, now_ms);
+		holder_drop(t, holder->held.last, true, now_ms);
 	ENSURE(holder->leases == 0);
 	holder_gone(t, holder);
 	orphans_propose(t, log, said(own ? holder->name : NULL), said(own ? holder->lost : NULL), now_ms);
@@ -479,20 +505,46 @@ static void tell_void(const struct tasks *t, struct holder *holder, const struct
 	t->config.hooks.signal(t->config.hooks.ctx, holder, &item);
 }
 
+/* The leases in a client's list, by task. A client may still list an earlier lease of a task, so the latest one counts. */
+static struct map64 listed_leases(struct tasks *t, const struct task_ref *held, uint32_t count)
+{
+	struct map64 listed = { NULL, 0, 0 };
+	for (const struct task_ref *ref = held; count > 0; ref++, count--) {
+		struct map64_slot *slot = ref->task ? map64_find(&listed, ref->task) : NULL;
+		uint64_t token = (uint64_t)ref->epoch << 32 | ref->attempt;
+		if (slot)
+			slot->value = MAX_OF(slot->value, token);
+		else if (ref->task)
+			map64_add(&listed, ref->task, token, &t->memory);
+	}
+	return listed;
+}
+
+static bool is_listed(const struct map64 *listed, const struct hot *h)
+{
+	const struct map64_slot *slot = map64_find(listed, h->task);
+	return slot && slot->value == ((uint64_t)h->epoch << 32 | h->acquired);
+}
+
+void tasks_holder_begun(struct tasks *t, struct holder *holder, const struct task_ref *held, uint32_t count)
+{
+	struct map64 listed = listed_leases(t, held, count);
+	for (struct hot *h = holder->held.first; h; h = h->next)
+		if (h->state == TASK_LEASED && h->life && !is_listed(&listed, h))
+			h->life->left = false;
+	map64_free(&listed, &t->memory);
+}
+
 void tasks_holder_keep(struct tasks *t, struct log *log, struct holder *holder, const struct task_ref *held, uint32_t count,
 		       uint64_t now_ms)
 {
 	ENSURE(holder->tasks == t);
-	struct map64 attempts = { NULL, 0, 0 };
+	struct map64 attempts = listed_leases(t, held, count);
 	t->peeked.count = 0;
-	for (uint32_t i = 0; i < count; i++)
-		if (held[i].task != 0 && !map64_find(&attempts, held[i].task))
-			map64_add(&attempts, held[i].task, (uint64_t)held[i].epoch << 32 | held[i].attempt, &t->memory);
 	for (struct hot *h = holder->held.last, *before; h; h = before) {
 		before = h->prev;
-		const struct map64_slot *slot = map64_find(&attempts, h->task);
-		if (!h->settling && (!slot || slot->value != ((uint64_t)h->epoch << 32 | h->acquired)))
-			holder_drop(t, h, now_ms);
+		if (!h->settling && !is_listed(&attempts, h))
+			holder_drop(t, h, false, now_ms);
 		else if (!h->settling)
 			beat(t, h, now_ms);
 	}
@@ -514,6 +566,8 @@ void tasks_holder_remind(struct tasks *t, struct holder *holder, uint64_t now_ms
 					 h->cancel_ms - MIN_OF(h->cancel_ms, now_ms));
 		else if (phase == PHASE_PAUSING || phase == PHASE_RESUMING || phase == PHASE_STEPPING)
 			task_signal(t, h, phase == PHASE_PAUSING ? SIGNAL_PAUSE : phase == PHASE_STEPPING ? SIGNAL_STEP : SIGNAL_RESUME, ERR_OK);
+		if (h->state == TASK_LEASED && h->life && h->life->recalled_ms)
+			recall(t, h, now_ms);
 		if (h->warned) {
 			h->warned = false;
 			view_timer(t, h);

@@ -11,6 +11,7 @@
 #include "flow/hooks.h"
 #include "lease.h"
 #include "life.h"
+#include "start/start.h"
 
 static uint64_t timers_next_ms(const struct tasks *t)
 {
@@ -46,9 +47,8 @@ static bool due_item(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec
 		item->code = ERR_TIMEOUT;
 		return true;
 	}
-	if (h->expires_ms && h->expires_ms <= now_ms) {
-		item->state = TASK_EXPIRED;
-		item->code = ERR_EXPIRED;
+	if (task_expired(h, now_ms)) {
+		outcome_of_expiry(h, item);
 		return true;
 	}
 	if (h->blocked) {

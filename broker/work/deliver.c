@@ -560,7 +560,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	const struct span payload = span_sub(r.payload, o->last_offset, bytes);
 	const struct terms terms = terms_of(s, o);
 	bool whole = record.kind == REC_SUBMIT && bytes == r.payload.len && bytes >= LOG_SUMMED_MIN;
-	const struct msg_deliver m = {
+	struct msg_deliver m = {
 		.crc = whole ? log_tail_crc(&record, (uint32_t)bytes) : 0, .crc_known = whole,
 		.entry = x->entry, .epoch = s->epoch, .lease_ms = terms.lease_ms, .head = r.head, .principal = r.submitter,
 		.queue = vnet_short(span_of(o->name, o->name_len)), .items = s->work->items, .count = count,
@@ -570,8 +570,6 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		s->work->log_full = true;
 		return false; /* tried again in the next turn */
 	}
-	if (!terms.never)
-		msg_encode_deliver(conn_out(c), &m, &payload, 1);
 	tasks_lease(s->tasks, o->queue, count, session_holder(s, x->session), o->execution_ms, s->clock.wall_ms);
 	if (terms.heartbeat_ms)
 		tasks_heartbeat(s->tasks, run.first_task, count, terms.heartbeat_ms);
@@ -580,6 +578,11 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	if (terms.never) {
 		tasks_commit_leases(s->tasks, s->log, run.first_task, count);
 		once_hold(s, x, s->work->items, count);
+	} else {
+		const struct start_terms start = tasks_start_terms(s->tasks, run.first_task, count, x->session->features, s->clock.wall_ms);
+		m.start_first = start.first;
+		m.expires_ms = start.expires_ms;
+		msg_encode_deliver(conn_out(c), &m, &payload, 1);
 	}
 	if (o->batchers)
 		batch_sent(s, run.first_task, count);

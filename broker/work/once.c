@@ -6,11 +6,12 @@
  *
  * 1. A task leaves only when its lease is applied and still held by the session that it was leased to.
  * 2. A task that cannot be sent, because its connection is gone, the broker has said GOODBYE or a new rule denies it, returns to its
- *    queue at once. */
+ *    queue at once.
+ * 3. It never leaves on a later connection, where it could cross the SERVE in which the worker says that it has not got the task. */
 #include "broker/session/permit.h"
 #include "work.h"
 
-struct committed { uint64_t task; uint32_t attempt, entry; struct session_ref session; };
+struct committed { uint64_t task; uint32_t attempt, entry; struct session_ref session; struct io_conn conn; };
 
 void once_hold(struct shard *s, const struct consumer *x, const struct deliver_item *items, uint32_t count)
 {
@@ -26,7 +27,7 @@ void once_hold(struct shard *s, const struct consumer *x, const struct deliver_i
 	}
 	for (uint32_t i = 0; i < count; i++)
 		s->work->committed[(s->work->committed_head + s->work->committed_count++) & (s->work->committed_cap - 1)] =
-			(struct committed){ items[i].task, items[i].attempt, x->entry, x->session->ref };
+			(struct committed){ items[i].task, items[i].attempt, x->entry, x->session->ref, x->session->conn->io };
 }
 
 void once_committed(struct shard *s, uint32_t count)
@@ -47,7 +48,7 @@ static enum err leave(struct shard *s, const struct committed *x)
 	if (!session || !session->holder || !tasks_show(s->tasks, x->task, &view) || view.holder != session->holder)
 		return ERR_NOT_DELIVERED;
 	bool denied = (session->always >> ACCESS_SERVE & 1) == 0 && !permit_queue(session, ACCESS_SERVE, x->task, view.queue);
-	if (!c || c->closing || s->stop.stage != STOP_NOT || denied) {
+	if (!c || c->closing || memcmp(&c->io, &x->conn, sizeof x->conn) != 0 || s->stop.stage != STOP_NOT || denied) {
 		tasks_commit_undo(s->tasks, s->log, x->task, x->attempt, s->clock.wall_ms);
 		return ERR_NOT_DELIVERED;
 	}
@@ -66,7 +67,9 @@ static enum err leave(struct shard *s, const struct committed *x)
 	int64_t lease_ms = MIN_OF(queue.settings.lease_ms, (int64_t)UINT32_MAX);
 	const struct deliver_item item = { x->task, x->attempt, (uint32_t)payload.len };
 	uint32_t yields = tasks_yields_next(s->tasks, x->task);
+	const struct start_terms start = tasks_start_terms(s->tasks, x->task, 1, session->features, s->clock.wall_ms);
 	const struct msg_deliver m = {
+		.start_first = start.first, .expires_ms = start.expires_ms,
 		.entry = x->entry, .epoch = s->epoch, .lease_ms = lease_ms > 0 ? (uint32_t)lease_ms : s->config.lease_ms,
 		.head = r.head, .principal = r.submitter, .queue = vnet_short(queue.name), .once = true,
 		.items = &item, .count = 1, .yields = &yields, .yield_count = yields > 0,

@@ -33,6 +33,8 @@ static void hold(struct conn *c, const struct msg_serve *m)
 		return;
 	struct holder *holder = session_holder(s, c->session);
 	tasks_holder_adopt(s->tasks, holder, m->held, m->has_held ? m->held_count : 0, s->clock.wall_ms);
+	if (m->has_held && m->complete)
+		tasks_holder_begun(s->tasks, holder, m->held, m->held_count);
 	if (m->has_held)
 		tasks_holder_keep(s->tasks, s->log, holder, m->held, m->held_count, s->clock.wall_ms);
 	confirm_encode(c);

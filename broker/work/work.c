@@ -196,6 +196,8 @@ static void work_attached(struct session *session)
 	struct shard *s = session->shard;
 	if (session->holder)
 		tasks_holder_remind(s->tasks, session->holder, s->clock.wall_ms);
+	if (session->draining && (session->features & (FEATURE_MOVES | FEATURE_DRAINED)) == FEATURE_MOVES) /* it has missed the signal */
+		buf_append(&traffic_of(session->conn)->signals, &(struct signal_item){ .signal = SIGNAL_DRAIN }, sizeof(struct signal_item));
 	work_list(session);
 }
 

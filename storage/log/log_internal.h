@@ -120,7 +120,7 @@ struct log_scrubber {
 	uint64_t next_ms, began_ms;  /* of the next step; of this pass */
 	uint32_t segment, last;      /* the one it is at (0: between passes), and the last of this pass */
 	bool scanning;
-	struct scan scan;
+	struct log_scan scan;
 	uint64_t bytes, passes, read_errors;
 };
 

@@ -11,7 +11,7 @@ enum {
 	READ_TRIES = 4,     /* the first is for the whole window, the others for one block */
 };
 
-int scan_open(struct scan *s)
+int scan_open(struct log_scan *s)
 {
 	char name[SEGMENT_NAME_MAX];
 	segment_name(name, s->segment, "log");
@@ -27,33 +27,33 @@ int scan_open(struct scan *s)
 	return 0;
 }
 
-void scan_close(struct scan *s)
+void scan_close(struct log_scan *s)
 {
 	while (s->busy)
 		(void)io_reap(s->io, UINT64_MAX);
 	if (s->file >= 0)
 		s->io->v->close(s->io, s->file);
 	free(s->data);
-	*s = (struct scan){ .file = -1 };
+	*s = (struct log_scan){ .file = -1 };
 }
 
 /* ---- the window ---- */
 
 static void completed(struct io_op *op, int64_t res)
 {
-	struct scan *s = op->ctx;
+	struct log_scan *s = op->ctx;
 	s->result = res;
 	s->busy = false;
 	s->landed = true;
 }
 
-static void fill(struct scan *s, size_t len, uint8_t byte)
+static void fill(struct log_scan *s, size_t len, uint8_t byte)
 {
 	memset(s->data + s->filled, byte, len);
 	s->filled += len;
 }
 
-static void take_result(struct scan *s, uint64_t now_ms)
+static void take_result(struct log_scan *s, uint64_t now_ms)
 {
 	s->landed = false;
 	if (s->result >= 0) {
@@ -74,7 +74,7 @@ static void take_result(struct scan *s, uint64_t now_ms)
 		fill(s, DISK_BLOCK, SCAN_UNREAD);
 }
 
-static void read_more(struct scan *s)
+static void read_more(struct log_scan *s)
 {
 	if (s->offset + s->filled >= s->file_bytes) {
 		fill(s, s->len - s->filled, 0);
@@ -87,7 +87,7 @@ static void read_more(struct scan *s)
 }
 
 /* The `len` bytes at s->at. NULL: the window has moved there, and must be read first. */
-static const uint8_t *bytes_at(struct scan *s, size_t len)
+static const uint8_t *bytes_at(struct log_scan *s, size_t len)
 {
 	if (s->at >= s->offset && s->at + len <= s->offset + s->len)
 		return s->data + (s->at - s->offset);
@@ -114,7 +114,7 @@ bool scan_has_unread(struct span blocks)
 
 /* ---- batches ---- */
 
-static enum scan_step end_search(struct scan *s)
+static enum scan_step end_search(struct log_scan *s)
 {
 	s->searching = false;
 	s->gap.to = s->at;
@@ -122,7 +122,7 @@ static enum scan_step end_search(struct scan *s)
 	return SCAN_GAP;
 }
 
-static enum scan_step check_batch(struct scan *s, struct batch_head head)
+static enum scan_step check_batch(struct log_scan *s, struct batch_head head)
 {
 	size_t len = batch_disk_bytes(head.body_len);
 	const uint8_t *batch = bytes_at(s, len);
@@ -135,7 +135,7 @@ static enum scan_step check_batch(struct scan *s, struct batch_head head)
 }
 
 /* Looks at what is at s->at. SCAN_WAITS: there is nothing to report yet. */
-static enum scan_step advance(struct scan *s)
+static enum scan_step advance(struct log_scan *s)
 {
 	struct batch_head head;
 	if (s->searching && s->at >= s->file_bytes)
@@ -160,7 +160,7 @@ static enum scan_step advance(struct scan *s)
 	return SCAN_WAITS;
 }
 
-enum scan_step scan_step(struct scan *s, uint64_t now_ms)
+enum scan_step scan_step(struct log_scan *s, uint64_t now_ms)
 {
 	enum scan_step step = SCAN_WAITS;
 	while (step == SCAN_WAITS && !s->busy) {

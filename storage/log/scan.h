@@ -17,7 +17,7 @@ struct scan_gap {
 	bool unreadable;        /* reads have failed, so the bytes on the disk may be intact */
 };
 
-struct scan {
+struct log_scan {
 	/* Set these before scan_open. After a gap, `at` and `prev` may be moved ahead. */
 	struct io *io;
 	uint64_t store;
@@ -50,15 +50,15 @@ bool scan_has_unread(struct span blocks);
 enum scan_step { SCAN_WAITS, SCAN_GAP, SCAN_END };
 
 /* 0, or -errno if the file exists and cannot be opened. After 0, call scan_close. */
-int scan_open(struct scan *s) MUST_CHECK;
+int scan_open(struct log_scan *s) MUST_CHECK;
 /* Goes on until it has to wait, has found the next gap (s->gap), or has reached s->end. */
-enum scan_step scan_step(struct scan *s, uint64_t now_ms);
+enum scan_step scan_step(struct log_scan *s, uint64_t now_ms);
 /* When to call scan_step again after SCAN_WAITS; UINT64_MAX: after the next completion. */
-static inline uint64_t scan_next_ms(const struct scan *s) { return s->busy ? UINT64_MAX : s->not_before_ms; }
+static inline uint64_t scan_next_ms(const struct log_scan *s) { return s->busy ? UINT64_MAX : s->not_before_ms; }
 /* After SCAN_GAP with gap.hash set: the damaged batch as it was read. Valid until the next call. */
-static inline struct span scan_damaged(const struct scan *s)
+static inline struct span scan_damaged(const struct log_scan *s)
 {
 	return span_of(s->data + (s->gap.from - s->offset), s->gap.to - s->gap.from);
 }
 /* Reaps until no read is in flight. */
-void scan_close(struct scan *s);
+void scan_close(struct log_scan *s);

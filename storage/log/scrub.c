@@ -66,7 +66,7 @@ static void next_segment(struct log *log, uint64_t now_ms)
 		return;
 	}
 	x->segment = s->number;
-	x->scan = (struct scan){ .io = log->config.io, .store = log->store, .segment = s->number, .end = damage_applied_bytes(log, s),
+	x->scan = (struct log_scan){ .io = log->config.io, .store = log->store, .segment = s->number, .end = damage_applied_bytes(log, s),
 				 .rate = x->rate, .retry_ms = RETRY_MS };
 	int res = scan_open(&x->scan);
 	x->scanning = res == 0;

@@ -15,8 +15,8 @@ FOLDERS: dict[str, tuple[set[str], list[list[str]]]] = {
     "wire": (set(), [["base"], ["msg", "schema", "tls"]]),
     "storage": ({"wire"}, [["io"], ["raft", "blob"], ["log"]]),
     "broker": ({"storage", "wire"}, [["state"], ["records"], ["tasks"], ["schedule", "typeindex"], ["history"], ["session"], ["permit"],
-                                     ["directory", "links", "activity"], ["blobs"], ["work", "calls", "events", "relay"], ["admin", "web"],
-                                     ["cluster"], ["settings"], ["daemon"]]),
+                                     ["directory", "links", "clock", "activity"], ["blobs"], ["work", "calls", "events", "relay"],
+                                     ["admin", "web"], ["cluster"], ["settings"], ["daemon"]]),
     "clientlib": ({"wire"}, [["mock"], ["client"]]),
     "tools": ({"clientlib", "wire"}, [["cmd"], ["bench", "definitions", "gateway"]]),
 }

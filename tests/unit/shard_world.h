@@ -24,6 +24,8 @@ struct client {
 	struct buf frame_bytes; /* the frame that client_next gave last, 8-aligned */
 	struct frame frame;
 	struct msg msg;
+	uint64_t features; /* for its HELLO */
+	bool resume;
 };
 
 static inline void world_note(void *ctx, enum shard_level level, const char *module, const char *event, const char *text)
@@ -192,6 +194,8 @@ static inline void client_hello(struct client *c, uint8_t id)
 	m.hello.version_count = 1;
 	memset(m.hello.session, id, sizeof m.hello.session);
 	m.hello.client = span_str("test");
+	m.hello.features = c->features;
+	m.hello.resume = c->resume;
 	client_send(c, &m, 1, (struct span){ NULL, 0 });
 }
 

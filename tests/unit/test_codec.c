@@ -282,7 +282,7 @@ static void test_an_unknown_kind_is_refused_by_its_number(void **state)
 	(void)state;
 	struct wired *w = wired_new(FRAME_PING);
 	wire_up(w, 0);
-	static const uint16_t kinds[] = { 0, 7, 15, 50, 63, 111, UINT16_MAX };
+	static const uint16_t kinds[] = { 0, 8, 15, 50, 63, 111, UINT16_MAX };
 	for (size_t i = 0; i < COUNT_OF(kinds); i++) {
 		char wanted[64];
 		w->frame.kind = kinds[i];

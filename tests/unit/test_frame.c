@@ -177,7 +177,7 @@ static void test_kinds_have_names(void **state)
 	assert_string_equal(frame_kind_name(FRAME_SUBMIT), "SUBMIT");
 	assert_string_equal(frame_kind_name(FRAME_REPLY), "REPLY");
 	assert_string_equal(frame_kind_name(0), "UNKNOWN");
-	assert_string_equal(frame_kind_name(7), "UNKNOWN");
+	assert_string_equal(frame_kind_name(8), "UNKNOWN");
 	assert_string_equal(frame_kind_name(FRAME_REPLY + 1), "UNKNOWN");
 	assert_string_equal(frame_kind_name(UINT16_MAX), "UNKNOWN");
 }

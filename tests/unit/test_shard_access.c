@@ -104,6 +104,7 @@ static const struct { enum verb verb; enum row row; } verb_rows[] = {
 /* Where a test of each frame is: by name, so that whoever adds one has to look. */
 static const struct { enum frame_kind kind; const char *tested; } frame_rows[] = {
 	{ FRAME_HELLO, "nobody_gets_in_without_credentials" }, { FRAME_PING, "nothing to permit" }, { FRAME_PONG, "nothing to permit" },
+	{ FRAME_MOVE, "nothing to permit" },
 	{ FRAME_GOODBYE, "ends its own session" }, { FRAME_SUBMIT, "what_is_denied_is_refused" },
 	{ FRAME_AWAIT, "a_task_of_another_vnet" }, { FRAME_FORGET, "of its own waits" }, { FRAME_SERVE, "what_is_denied_is_refused" },
 	{ FRAME_CREDIT, "of its own entries" }, { FRAME_REPORT, "a_report_of_another" }, { FRAME_REQUEST, "the table of verbs" },

@@ -383,6 +383,7 @@ static void step_lose(struct model *m)
 {
 	int holder = (int)roll(m, HOLDERS);
 	model_lose(m, holder, false);
+	tasks_holder_heard(m->holders[holder], HEARD_ALL);
 	tasks_holder_lost(m->w->t, LOG(m->w), m->holders[holder], m->w->now_ms);
 	world_flush(m->w);
 	m->holders[holder] = tasks_holder_new(m->w->t, m);

@@ -120,6 +120,10 @@ static void test_a_task_that_is_handed_out_once_is_lost_unless_it_never_left(voi
 	struct holder *h = hold(w, 2, true);
 	assert_true(tasks_commit_leave(w->t, 1, 1, h));
 	world_tick(w, 1000 + LEASE_MS);
+	assert_int_equal(world_state(w, 1), TASK_LEASED); /* it is recalled first */
+	tasks_holder_answered(h, w->now_ms);
+	world_tick(w, w->now_ms + 100);
+	world_tick(w, w->now_ms + 500);
 	assert_int_equal(world_state(w, 1), TASK_LOST);
 	assert_int_equal(world_state(w, 2), TASK_READY);
 	tasks_holder_lost(w->t, LOG(w), h, w->now_ms);

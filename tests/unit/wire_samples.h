@@ -6,7 +6,7 @@
 #include "wire/msg/msg.h"
 
 #define SAMPLE_KINDS(X)                                                                                   \
-	X(HELLO) X(WELCOME) X(ERROR) X(PING) X(PONG) X(GOODBYE) X(SUBMIT) X(CONFIRMS) X(AWAIT) X(FORGET) \
+	X(HELLO) X(WELCOME) X(ERROR) X(PING) X(PONG) X(GOODBYE) X(MOVE) X(SUBMIT) X(CONFIRMS) X(AWAIT) X(FORGET) \
 	X(RESULTS) X(UPDATES) X(SERVE) X(CREDIT) X(DELIVER) X(REPORT) X(REPORTED) X(SIGNALS) X(REQUEST) X(REPLY) \
 	X(SUBSCRIBE) X(SUBSCRIBED) X(UNSUBSCRIBE) X(PUBLISH) X(PUBLISHED) X(EVENTS) X(EVENT_CREDIT) X(INTEREST) \
 	X(WATCH) X(UNWATCH) X(CHANGES) X(CALL) X(ANSWER) X(INVOKE) X(CALL_CANCEL) X(BIND) X(BINDING) X(UNBIND) X(CALL_CREDIT) \
@@ -178,7 +178,9 @@ static inline void sample_session_message(uint16_t kind, struct msg *m)
 	else if (kind == FRAME_ERROR)
 		m->error = (struct msg_error){ ERR_MALFORMED, span_str("SUBMIT.sizes: empty"), FRAME_SUBMIT, true, 0, 0, { NULL, 0 }, 0 };
 	else if (kind == FRAME_GOODBYE)
-		m->goodbye = (struct msg_goodbye){ ERR_UNAVAILABLE, span_str("restarting"), 1500, { NULL, 0 } };
+		m->goodbye = (struct msg_goodbye){ .code = ERR_UNAVAILABLE, .text = span_str("restarting"), .retry_after_ms = 1500 };
+	else if (kind == FRAME_MOVE)
+		m->move.stage = MOVE_CALLS;
 	else
 		m->ping = (struct msg_ping){ 0xfedcba9876543210u };
 }

@@ -44,6 +44,10 @@ struct deliver_meta {
 	TEMPLATE_HEAD(10, 0);
 	uint32_t entry, epoch, lease_ms, head, queue, items, crc, yields, once, principal;
 };
+struct deliver_start_meta { /* the same, with terms for the start */
+	TEMPLATE_HEAD(12, 4); /* its table is 8 bytes further on, so vectors are aligned in the same way */
+	uint32_t same[10], start_first, expires_ms;
+};
 struct checked_meta { /* UPDATES, REPORT */
 	TEMPLATE_HEAD(2, 0);
 	uint32_t items, crc;
@@ -80,6 +84,7 @@ NO_HOLES(confirms_wait_meta, 48);
 NO_HOLES(reported_wait_meta, 32);
 NO_HOLES(credit_meta, 20);
 NO_HOLES(deliver_meta, 72);
+NO_HOLES(deliver_start_meta, 88);
 NO_HOLES(checked_meta, 24);
 NO_HOLES(results_meta, 32);
 NO_HOLES(results_gone_meta, 36);
@@ -243,6 +248,21 @@ void msg_encode_credit(struct buf *out, const struct msg_credit *m)
 	finish_without_payload(&h);
 }
 
+/* Begins the frame with the longer template. The result's `meta` is moved so that the offsets of struct deliver_meta apply. */
+static struct hot begin_deliver_start(struct buf *out, const struct msg_deliver *m, const struct deliver_meta *plain, size_t more)
+{
+	struct deliver_start_meta t = {
+		CONSTANTS(deliver_start_meta, 12, [12] = FIELD(deliver_start_meta, start_first), FIELD(deliver_start_meta, expires_ms)),
+		.start_first = m->start_first,
+		.expires_ms = m->expires_ms,
+	};
+	memcpy(&t.vtable[2], &plain->vtable[2], sizeof plain->vtable - 4);
+	memcpy(t.same, (const uint8_t *)plain + offsetof(struct deliver_meta, entry), sizeof t.same);
+	struct hot h = hot_begin(out, FRAME_DELIVER, &t, sizeof t, more);
+	h.meta += TABLE(deliver_start_meta) - TABLE(deliver_meta);
+	return h;
+}
+
 void msg_encode_deliver(struct buf *out, const struct msg_deliver *m, const struct span *payload,
 			uint32_t payload_count)
 {
@@ -273,8 +293,9 @@ void msg_encode_deliver(struct buf *out, const struct msg_deliver *m, const stru
 		t.vtable[1] = FIELD(deliver_meta, principal);
 		t.vtable[11] = 0;
 	}
-	struct hot h = hot_begin(out, FRAME_DELIVER, &t, TABLE(deliver_meta) + t.vtable[1],
-				 m->head.len + m->queue.len + sizeof(struct deliver_item) * m->count + bytes);
+	size_t more = m->head.len + m->queue.len + sizeof(struct deliver_item) * m->count + bytes;
+	struct hot h = m->start_first || m->expires_ms ? begin_deliver_start(out, m, &t, more)
+						       : hot_begin(out, FRAME_DELIVER, &t, TABLE(deliver_meta) + t.vtable[1], more);
 	put_vector(&h, offsetof(struct deliver_meta, head), m->head.data, m->head.len, 1, 0);
 	put_vector(&h, offsetof(struct deliver_meta, items), m->items, m->count, sizeof(struct deliver_item), 0);
 	if (m->queue.len > 0)

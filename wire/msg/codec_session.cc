@@ -67,12 +67,24 @@ static enum err read(const hw::Ping *m, struct msg_ping *out, char *)
 	return ERR_OK;
 }
 
-static enum err read(const hw::Goodbye *m, struct msg_goodbye *out, char *)
+static enum err read(const hw::Goodbye *m, struct msg_goodbye *out, char text[128])
 {
 	out->code = m->code();
 	out->text = text_of(m->text());
 	out->retry_after_ms = m->retry_after_ms();
 	out->nodes = text_of(m->nodes());
+	out->stay = m->stay();
+	out->has_held = m->held() != nullptr;
+	if (!borrow(m->held(), &out->held, &out->held_count))
+		return misaligned("GOODBYE.held", text);
+	if (out->held_count > LIMIT_SERVE_HELD)
+		return msg_refuse(text, ERR_TOO_BIG, "GOODBYE.held: %u are over the limit of %u", out->held_count, (unsigned)LIMIT_SERVE_HELD);
+	return ERR_OK;
+}
+
+static enum err read(const hw::Move *m, struct msg_move *out, char *)
+{
+	out->stage = static_cast<uint8_t>(m->stage());
 	return ERR_OK;
 }
 
@@ -86,6 +98,7 @@ static enum err read_kind(uint16_t kind, struct span meta, struct msg *out, char
 	case FRAME_PING: // the two are one table
 	case FRAME_PONG: return verify_and_read<hw::Ping>(meta, name, &out->ping, text, read);
 	case FRAME_GOODBYE: return verify_and_read<hw::Goodbye>(meta, name, &out->goodbye, text, read);
+	case FRAME_MOVE: return verify_and_read<hw::Move>(meta, name, &out->move, text, read);
 	default: return unknown_kind(kind, text);
 	}
 }
@@ -133,7 +146,10 @@ static void write(builder &b, const struct msg_goodbye *m)
 {
 	auto text = put_text(b, m->text);
 	auto nodes = put_text(b, m->nodes);
-	b.Finish(hw::CreateGoodbye(b, m->code, text, m->retry_after_ms, nodes));
+	fb::Offset<fb::Vector<const hw::TaskRef *>> held;
+	if (m->has_held)
+		held = b.CreateVectorOfStructs(reinterpret_cast<const hw::TaskRef *>(m->held), m->held_count);
+	b.Finish(hw::CreateGoodbye(b, m->code, text, m->retry_after_ms, nodes, held, m->stay));
 }
 
 static void write_kind(builder &b, const struct msg *m)
@@ -145,6 +161,7 @@ static void write_kind(builder &b, const struct msg *m)
 	case FRAME_PING:
 	case FRAME_PONG: write(b, &m->ping); break;
 	case FRAME_GOODBYE: write(b, &m->goodbye); break;
+	case FRAME_MOVE: b.Finish(hw::CreateMove(b, static_cast<hw::MoveStage>(m->move.stage))); break;
 	default: ENSURE(false); break;
 	}
 }

@@ -131,6 +131,7 @@ static enum err read(const hw::Serve *m, struct msg_serve *out, char text[128])
 					  (unsigned)LIMIT_SERVE_TEXTS);
 	}
 	out->has_held = m->held() != nullptr;
+	out->complete = m->complete();
 	return borrow(m->held(), &out->held, &out->held_count) ? ERR_OK : misaligned("SERVE.held", text);
 }
 
@@ -150,6 +151,8 @@ static enum err read(const hw::Deliver *m, struct msg_deliver *out, char text[12
 	out->crc = m->crc();
 	out->crc_known = false; // to encode it again is to sum it up again
 	out->once = m->once();
+	out->start_first = m->start_first();
+	out->expires_ms = m->expires_ms();
 	out->principal = text_of(m->principal());
 	(void)borrow(m->yields(), &out->yields, &out->yield_count); // 4-aligned by the Verifier
 	return borrow(m->items(), &out->items, &out->count) ? ERR_OK : misaligned("DELIVER.items", text);
@@ -313,7 +316,7 @@ static void write(builder &b, const struct msg_serve *m)
 	fb::Offset<fb::Vector<const hw::TaskRef *>> held;
 	if (m->has_held)
 		held = b.CreateVectorOfStructs(reinterpret_cast<const hw::TaskRef *>(m->held), m->held_count);
-	b.Finish(hw::CreateServe(b, vector, held));
+	b.Finish(hw::CreateServe(b, vector, held, m->complete));
 }
 
 static void write(builder &b, const struct msg_signals *m)

@@ -19,6 +19,9 @@ enum {
 	FEATURE_RESERVED = 128,  /* BINDING with binding 0 tells a worker whether one of its entries is reserved */
 	FEATURE_DETAILS = 256,   /* of HELLO: results and answers keep the details of a failure (failure_text.h) */
 	FEATURE_FLOW = 512,      /* flow control, deduplication modes, batches and history */
+	FEATURE_START_FIRST = 1024, /* of HELLO: the client obeys DELIVER.start_first */
+	FEATURE_MOVES = 2048,    /* of HELLO: the client answers MOVE, obeys GOODBYE.stay, and sets FEATURE_DRAINED */
+	FEATURE_DRAINED = 4096,  /* of HELLO: an operator has drained this session */
 	FEATURES = FEATURE_LATER_VALUES | FEATURE_KEEPS | FEATURE_SERVED | FEATURE_CALL_CREDIT | FEATURE_FLOW,
 };
 enum { TASK_STATES_FIRST = TASK_DEAD + 1 }; /* how many version 0.1.0 knew */

@@ -202,6 +202,7 @@ void msg_encode(struct buf *out, const struct msg *msg, uint32_t correlation, co
 	case FRAME_PING:
 	case FRAME_PONG:
 	case FRAME_GOODBYE:
+	case FRAME_MOVE:
 	case FRAME_AWAIT:
 	case FRAME_FORGET:
 	case FRAME_SERVE:

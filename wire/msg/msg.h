@@ -94,7 +94,12 @@ struct msg_error {
 	struct span nodes; uint64_t store;
 };
 struct msg_ping { uint64_t echo; };
-struct msg_goodbye { uint16_t code; struct span text; uint32_t retry_after_ms; struct span nodes; };
+struct msg_goodbye {
+	uint16_t code; struct span text; uint32_t retry_after_ms; struct span nodes;
+	const struct task_ref *held; uint32_t held_count; bool has_held, stay;
+};
+enum move_stage { MOVE_NONE, MOVE_CALLS, MOVE_EVERYTHING };
+struct msg_move { uint8_t stage; };
 
 struct task_header { struct span name, value; };
 struct task_head {
@@ -131,11 +136,11 @@ struct msg_results {
 struct wire_entry {
 	uint32_t id; struct span service; bool by_queue; uint32_t credit, capacity, cost; struct span params;
 	const struct span *vnets, *hot; uint32_t vnet_count, hot_count; /* decoded: in msg_serve.texts, so not for copies of it */
-	uint64_t pool, next; uint32_t batch;
+	uint64_t pool, next; uint32_t batch; bool leaving;
 };
 struct msg_serve {
 	struct wire_entry entries[LIMIT_SESSION_ENTRIES]; uint32_t count;
-	const struct task_ref *held; uint32_t held_count; bool has_held;
+	const struct task_ref *held; uint32_t held_count; bool has_held, complete;
 	struct span texts[LIMIT_SERVE_TEXTS]; /* decoded vnets and hot */
 };
 /* ---- what becomes known of a task while it runs ---- */
@@ -154,6 +159,7 @@ struct msg_deliver {
 	const struct deliver_item *items; uint32_t count; uint32_t crc; bool crc_known; /* to encode: not summed up again */
 	const uint32_t *yields; uint32_t yield_count; /* none, or one for each item */
 	bool once; /* they are never handed out again */
+	bool start_first; uint32_t expires_ms;
 	struct span principal;
 };
 struct msg_report { const struct report_item *items; uint32_t count; uint32_t crc; };
@@ -226,7 +232,7 @@ struct msg {
 	enum frame_kind kind;
 	union {
 		struct msg_hello hello; struct msg_welcome welcome; struct msg_error error; struct msg_ping ping;
-		struct msg_goodbye goodbye; struct msg_submit submit; struct msg_confirms confirms;
+		struct msg_goodbye goodbye; struct msg_move move; struct msg_submit submit; struct msg_confirms confirms;
 		struct msg_tasks tasks; struct msg_results results; struct msg_serve serve; struct msg_credit credit;
 		struct msg_deliver deliver; struct msg_report report; struct msg_reported reported;
 		struct msg_signals signals; struct msg_request request; struct msg_reply reply; struct msg_updates updates;

@@ -382,6 +382,7 @@ static enum err plain_check(const struct msg *msg, char text[128])
 	case FRAME_REQUEST: return request_check(&msg->request, text);
 	case FRAME_REPLY: return check_length("REPLY.text", msg->reply.text, LIMIT_TEXT_BYTES, text);
 	case FRAME_PING:
+	case FRAME_MOVE:
 	case FRAME_PONG: return ERR_OK;
 	case FRAME_SUBMIT:
 	case FRAME_RESULTS:

@@ -14,7 +14,8 @@ enum node_frame {
 
 /* Bits in HELLO. Use one only where the peer has announced it. */
 enum node_feature {
-	NODE_PACES = 1, /* it understands PIECE and ACK */
+	NODE_PACES = 1,      /* it understands PIECE and ACK */
+	NODE_PROVES_ALL = 2, /* it takes PROOF on an open link */
 };
 
 enum node_flag {
@@ -35,6 +36,7 @@ enum node_flag {
 	NODE_LIST_SHORT = 8192, /* it is first in its setting `cluster`, which omits a voter */
 	NODE_NEEDS_LEADER = 16384, /* without the leader it would hear no majority of the voters */
 	NODE_RELAYS = 1 << 17,  /* it takes RELAY */
+	NODE_TAKES_BACK = 1 << 18, /* it takes RELAY_AGAIN */
 };
 
 /* Texts are cut to size, and what is not printable in them is '?'. */
@@ -60,7 +62,7 @@ struct node_report { uint32_t count /* 0: there is none */, voters, may_lose, sh
 
 struct node_state {
 	uint64_t id, store, incarnation, term, index, lag, disk_free, wall_ms, blobs_decided, checkpoint, time_ms, time_term;
-	uint32_t flags, format, sum;
+	uint32_t flags, format, sum, subscriptions;
 	char release[NODE_RELEASE], urls[NODE_URLS], settings[NODE_SETTINGS];
 	uint64_t blobs_index;
 	struct node_certificate certificate;

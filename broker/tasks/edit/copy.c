@@ -35,7 +35,7 @@ struct deadlines { uint64_t ready_ms, expires_ms, close_ms; };
 
 static struct deadlines deadlines_of(const struct hot *h)
 {
-	return h ? (struct deadlines){ h->ready_ms, h->expires_ms, h->life ? h->life->close_ms : 0 } : (struct deadlines){ 0 };
+	return h ? (struct deadlines){ h->ready_ms, task_expiry(h), h->life ? h->life->close_ms : 0 } : (struct deadlines){ 0 };
 }
 
 bool tasks_move_together(struct tasks *t, uint64_t first, uint64_t task)

@@ -36,3 +36,20 @@ def the_leader_serves_and_the_others_relay_or_say_where_it_is(w: World, alone: C
     later = greet(w, cluster, "c")[1]
     same((later["store"], later["epoch"] > welcome["epoch"]), (welcome["store"], True))
     cluster.end("abc")
+
+
+@rule("17.4")
+def a_relayed_client_that_moves_keeps_its_connection(w: World, _: Client) -> None:
+    cluster = Cluster(w.data.parent).start()
+    cluster.lead("b")
+    cluster.whole()
+    c = greet(w, cluster, "a", 15 | 2048)[0]
+    c.do("ClusterTransfer", "c")
+    for stage in 1, 2:
+        same(c.expect("MOVE")["stage"], stage)
+        c.send("MOVE", stage=stage)
+    same(bool(c.expect("GOODBYE")["stay"]), True)
+    c.send("PING", echo=1)
+    c.send("HELLO", versions=[1], features=15 | 2048, session=c.session, resume=True)
+    same(c.expect("WELCOME", "PONG", "ERROR")["node"], "c")
+    cluster.end("abc")

@@ -235,6 +235,20 @@ def a_lost_session_fails_what_it_had_begun(w: World, c: Client) -> None:
     same((c.outcome(tasks[2])[0], [c.show(task)["failed"] for task in tasks[:2]]), ("Lost", [0, 1]))
 
 
+@rule("7.13")
+def a_delivery_says_when_its_start_comes_first_and_a_recall_precedes_expiry(w: World, c: Client) -> None:
+    worker = w.client(features=15 | 1024).work()
+    c.put()
+    same(bool(worker.expect("DELIVER")["start_first"]), False)
+    task = c.put(expires_ms=300)
+    delivery = worker.expect("DELIVER")
+    same((bool(delivery["start_first"]), 0 < delivery["expires_ms"] <= 300), (True, True))
+    recall = worker.expect("SIGNALS")["items"][0]
+    same((recall["signal"], code(recall), c.state(task)), (1, "EXPIRED", "Leased"))
+    worker.settle("Release", recall["ref"])
+    same(c.outcome(task)[0], "Expired")
+
+
 @rule("8.2", watches_max=18, queue_retention="0s")
 def what_cannot_be_kept_is_said(w: World, c: Client) -> None:
     c.put("done")

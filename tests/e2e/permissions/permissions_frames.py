@@ -42,9 +42,9 @@ def hello_elsewhere(s: Step) -> str:
     return "OK"
 
 
-def ping(kind: str) -> Run:
+def harmless(kind: str, **fields: int) -> Run:
     def run(s: Step) -> str:
-        s.c.send(kind, echo=1)
+        s.c.send(kind, **fields)
         s.c.sync()
         return "OK"
     return run
@@ -288,8 +288,9 @@ FROM_THE_BROKER = """
 FRAMES: dict[str, list[Row]] = {
     **{kind: rows(not_from_a_client(kind)) for kind in FROM_THE_BROKER},
     "HELLO": rows(hello_with_the_identity, hello_with_the_session, hello_again, hello_elsewhere),
-    "PING": rows(ping("PING")),
-    "PONG": rows(ping("PONG")),
+    "PING": rows(harmless("PING", echo=1)),
+    "PONG": rows(harmless("PONG", echo=1)),
+    "MOVE": rows(harmless("MOVE", stage=1)),
     "GOODBYE": rows(goodbye),
     "REQUEST": [],  # see permissions_verbs.py
     "SUBMIT": rows(lambda s: submit(s, s.a.alias, queue=s.b.queue),

@@ -52,6 +52,7 @@ static inline void rig_node_open(struct rig_node *n, bool dialled, uint64_t memo
 	n->shard.io = n->links.io = &n->io;
 	n->shard.config = (struct shard_config){ .cluster = &n->cluster, .memory_max = memory_max, .out_buffer_soft = 1 << 20 };
 	n->cluster.relay = &n->relay.port;
+	n->cluster.move = conn_close;
 	n->link = (struct node_link){ .all = &n->links, .stage = LINK_OPEN, .paced = true, .dialled = dialled, .peer.url = "tcp://127.0.0.1:1" };
 	pace_begin(&n->link.pace, 500, 0, 100);
 	relay_open(&n->relay, &n->links);

@@ -70,14 +70,19 @@ static struct world *world_with_tasks(uint8_t redelivery, uint64_t execution_ms)
 	return w;
 }
 
+static void reopen_io(struct world *w)
+{
+	shard_close(w->shard);
+	w->io->v->free(w->io);
+	w->io = sim_restart(w->sim, 0);
+}
+
 static void stop(struct world *w)
 {
 	shard_stop(w->shard);
 	while (!shard_stopped(w->shard))
 		shard_turn_until(w->shard, UINT64_MAX);
-	shard_close(w->shard);
-	w->io->v->free(w->io);
-	w->io = sim_restart(w->sim, 0);
+	reopen_io(w);
 }
 
 static void expect_all(struct world *w, enum task_state state)
@@ -149,22 +154,32 @@ static void the_time_limit_of_a_prefetched_task_does_not_begin_with_the_restart(
 }
 
 /* The broker in between may have told the worker to drop a task that it was running. */
-static void after_a_second_restart_an_at_most_once_task_that_is_not_named_is_lost(void **state)
+static void restart_twice(bool crashes, enum task_state expected)
 {
 	struct world *w = world_with_tasks(REDELIVERY_NEVER, 0);
 	struct worker x = { 0 };
-	(void)state;
 	connect_worker(&x, w, TASKS);
 	world_run(w, 50 * SIM_MS);
 	stop(w);
 	client_free(&x.c);
 	world_open(w);
-	stop(w);
+	world_run(w, 50 * SIM_MS);
+	if (crashes)
+		reopen_io(w);
+	else
+		stop(w);
 	world_open(w);
 	connect_worker(&x, w, TASKS);
 	world_run(w, 200 * SIM_MS);
-	expect_all(w, TASK_LOST);
+	expect_all(w, expected);
 	finish(w, &x);
+}
+
+static void an_at_most_once_task_that_is_not_named_survives_two_planned_stops_but_no_crash(void **state)
+{
+	(void)state;
+	restart_twice(false, TASK_LEASED);
+	restart_twice(true, TASK_LOST);
 }
 
 int main(void)
@@ -172,7 +187,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(every_task_is_delivered_once_whenever_the_stop_comes),
 		cmocka_unit_test(the_time_limit_of_a_prefetched_task_does_not_begin_with_the_restart),
-		cmocka_unit_test(after_a_second_restart_an_at_most_once_task_that_is_not_named_is_lost),
+		cmocka_unit_test(an_at_most_once_task_that_is_not_named_survives_two_planned_stops_but_no_crash),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -176,12 +176,25 @@ static void test_a_lease_younger_than_a_second_is_given_out_again(void **state)
 	world_free(w);
 }
 
+static void test_a_task_whose_worker_does_not_come_back_has_used_its_only_attempt(void **state)
+{
+	(void)state;
+	struct world *w = new_world();
+	struct task_ref ref;
+	struct holder *h = begin(w, 1, 1, &ref, (struct task_head){ .max_attempts = 1 }, 0);
+	pass(w, 1500);
+	crash(w, &h, 1);
+	pass(w, LIMBO_MS + 100);
+	assert_int_equal(world_state(w, ref.task), TASK_DEAD);
+	world_free(w);
+}
+
 static void test_who_does_not_come_back_leaves_them_in_front_and_in_order_and_nothing_is_counted(void **state)
 {
 	(void)state;
 	struct world *w = new_world();
 	struct task_ref refs[5];
-	struct holder *h = begin(w, 1, 5, refs, (struct task_head){ .max_attempts = 1 }, 0);
+	struct holder *h = begin(w, 1, 5, refs, (struct task_head){ .max_attempts = 2 }, 0);
 	struct order later = { .queue = "q", .producer = 2, .seq = 1, .resolved_below = 1, .count = 3 };
 	(void)world_submit(w, &later);
 	pass(w, 1500);
@@ -463,6 +476,7 @@ int main(void)
 		cmocka_unit_test(test_many_that_last_are_one_record),
 		cmocka_unit_test(test_who_comes_back_goes_on_and_nobody_else),
 		cmocka_unit_test(test_a_lease_younger_than_a_second_is_given_out_again),
+		cmocka_unit_test(test_a_task_whose_worker_does_not_come_back_has_used_its_only_attempt),
 		cmocka_unit_test(test_who_does_not_come_back_leaves_them_in_front_and_in_order_and_nothing_is_counted),
 		cmocka_unit_test(test_who_comes_back_with_less_gives_the_rest_back_at_once),
 		cmocka_unit_test(test_what_was_given_back_is_in_nobodys_hands_after_a_restart),

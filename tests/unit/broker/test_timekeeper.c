@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "broker/cluster/timekeeper.h"
+#include "broker/clock/timekeeper.h"
 
 #define HOUR 3600000LL
 #define DAY (24 * HOUR)

@@ -11,6 +11,7 @@ const (
 	FrameKindPing        FrameKind = 4
 	FrameKindPong        FrameKind = 5
 	FrameKindGoodbye     FrameKind = 6
+	FrameKindMove        FrameKind = 7
 	FrameKindSubmit      FrameKind = 16
 	FrameKindConfirms    FrameKind = 17
 	FrameKindAwait       FrameKind = 18
@@ -60,6 +61,7 @@ var namesOfFrameKind = map[FrameKind]string{
 	FrameKindPing:        "PING",
 	FrameKindPong:        "PONG",
 	FrameKindGoodbye:     "GOODBYE",
+	FrameKindMove:        "MOVE",
 	FrameKindSubmit:      "SUBMIT",
 	FrameKindConfirms:    "CONFIRMS",
 	FrameKindAwait:       "AWAIT",
@@ -222,7 +224,26 @@ const (
 	FeatureThisNode    = 16
 	FeaturePeer        = 32
 	FeatureFlow        = 512
+	FeatureStartFirst  = 1024
+	FeatureMoves       = 2048
+	FeatureDrained     = 4096
 )
+
+type MoveStage uint8
+
+const (
+	MoveStageNone       MoveStage = 0
+	MoveStageCalls      MoveStage = 1
+	MoveStageEverything MoveStage = 2
+)
+
+var namesOfMoveStage = map[MoveStage]string{
+	MoveStageNone:       "NONE",
+	MoveStageCalls:      "CALLS",
+	MoveStageEverything: "EVERYTHING",
+}
+
+func (v MoveStage) String() string { return enumName(namesOfMoveStage, v) }
 
 type PayloadKind uint8
 

@@ -16,6 +16,8 @@ func newMessage(kind FrameKind) Table {
 		return new(Ping)
 	case FrameKindGoodbye:
 		return new(Goodbye)
+	case FrameKindMove:
+		return new(Move)
 	case FrameKindSubmit:
 		return new(Submit)
 	case FrameKindConfirms:

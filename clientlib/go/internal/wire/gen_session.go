@@ -106,16 +106,28 @@ func (m *Ping) visit(c *codec) {
 	integer(c, 0, &m.Echo, 8, 0)
 }
 
+type Move struct {
+	Stage MoveStage
+}
+
+func (m *Move) visit(c *codec) {
+	integer(c, 0, &m.Stage, 1, 0)
+}
+
 type Goodbye struct {
 	Code         ErrorCode
 	Text         string
 	RetryAfterMs uint32
 	Nodes        string
+	Held         []TaskRef
+	Stay         bool
 }
 
 func (m *Goodbye) visit(c *codec) {
 	text(c, 1, &m.Text, optional)
 	integer(c, 2, &m.RetryAfterMs, 4, 0)
 	text(c, 3, &m.Nodes, optional)
+	structs(c, 4, &m.Held, 16, optional)
 	integer(c, 0, &m.Code, 2, 0)
+	boolean(c, 5, &m.Stay)
 }

@@ -2,36 +2,6 @@
 
 package wire
 
-type Entry struct {
-	ID       uint32
-	Service  string
-	ByQueue  bool
-	Credit   uint32
-	Params   string
-	Vnets    []string
-	Capacity uint32
-	Cost     uint32
-	Hot      []string
-	Pool     uint64
-	Next     uint64
-	Batch    uint32
-}
-
-func (m *Entry) visit(c *codec) {
-	integer(c, 9, &m.Pool, 8, 0)
-	integer(c, 10, &m.Next, 8, 0)
-	integer(c, 0, &m.ID, 4, 0)
-	text(c, 1, &m.Service, required)
-	integer(c, 3, &m.Credit, 4, 0)
-	text(c, 4, &m.Params, optional)
-	texts(c, 5, &m.Vnets, optional)
-	integer(c, 6, &m.Capacity, 4, 0)
-	integer(c, 7, &m.Cost, 4, 0)
-	texts(c, 8, &m.Hot, optional)
-	integer(c, 11, &m.Batch, 4, 0)
-	boolean(c, 2, &m.ByQueue)
-}
-
 type TaskRef struct {
 	Task    uint64
 	Attempt uint32
@@ -48,6 +18,38 @@ func (m *TaskRef) put(b []byte) {
 	le.PutUint64(b[0:], m.Task)
 	le.PutUint32(b[8:], m.Attempt)
 	le.PutUint32(b[12:], m.Epoch)
+}
+
+type Entry struct {
+	ID       uint32
+	Service  string
+	ByQueue  bool
+	Credit   uint32
+	Params   string
+	Vnets    []string
+	Capacity uint32
+	Cost     uint32
+	Hot      []string
+	Pool     uint64
+	Next     uint64
+	Batch    uint32
+	Leaving  bool
+}
+
+func (m *Entry) visit(c *codec) {
+	integer(c, 9, &m.Pool, 8, 0)
+	integer(c, 10, &m.Next, 8, 0)
+	integer(c, 0, &m.ID, 4, 0)
+	text(c, 1, &m.Service, required)
+	integer(c, 3, &m.Credit, 4, 0)
+	text(c, 4, &m.Params, optional)
+	texts(c, 5, &m.Vnets, optional)
+	integer(c, 6, &m.Capacity, 4, 0)
+	integer(c, 7, &m.Cost, 4, 0)
+	texts(c, 8, &m.Hot, optional)
+	integer(c, 11, &m.Batch, 4, 0)
+	boolean(c, 2, &m.ByQueue)
+	boolean(c, 12, &m.Leaving)
 }
 
 type CreditItem struct {
@@ -81,16 +83,6 @@ func (m *DeliverItem) put(b []byte) {
 	le.PutUint64(b[0:], m.Task)
 	le.PutUint32(b[8:], m.Attempt)
 	le.PutUint32(b[12:], m.Size)
-}
-
-type Serve struct {
-	Entries []Entry
-	Held    []TaskRef
-}
-
-func (m *Serve) visit(c *codec) {
-	tables(c, 0, &m.Entries, required)
-	structs(c, 1, &m.Held, 16, optional)
 }
 
 type ReportItem struct {
@@ -168,6 +160,18 @@ func (m *SignalItem) put(b []byte) {
 	le.PutUint32(b[20:], m.LeftMs)
 }
 
+type Serve struct {
+	Entries  []Entry
+	Held     []TaskRef
+	Complete bool
+}
+
+func (m *Serve) visit(c *codec) {
+	tables(c, 0, &m.Entries, required)
+	structs(c, 1, &m.Held, 16, optional)
+	boolean(c, 2, &m.Complete)
+}
+
 type Credit struct {
 	Items []CreditItem
 }
@@ -177,16 +181,18 @@ func (m *Credit) visit(c *codec) {
 }
 
 type Deliver struct {
-	Entry     uint32
-	Epoch     uint32
-	LeaseMs   uint32
-	Head      []byte
-	Queue     string
-	Items     []DeliverItem
-	CRC       uint32
-	Yields    []uint32
-	Once      bool
-	Principal string
+	Entry      uint32
+	Epoch      uint32
+	LeaseMs    uint32
+	Head       []byte
+	Queue      string
+	Items      []DeliverItem
+	CRC        uint32
+	Yields     []uint32
+	Once       bool
+	Principal  string
+	StartFirst bool
+	ExpiresMs  uint32
 }
 
 func (m *Deliver) visit(c *codec) {
@@ -199,7 +205,9 @@ func (m *Deliver) visit(c *codec) {
 	integer(c, 6, &m.CRC, 4, 0)
 	integers(c, 7, &m.Yields, 4, optional)
 	text(c, 9, &m.Principal, optional)
+	integer(c, 11, &m.ExpiresMs, 4, 0)
 	boolean(c, 8, &m.Once)
+	boolean(c, 10, &m.StartFirst)
 }
 
 func (m *Deliver) payloadPart() (size uint64, crc *uint32) {

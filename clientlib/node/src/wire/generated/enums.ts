@@ -7,6 +7,7 @@ export const FrameKind = {
   Ping: 4,
   Pong: 5,
   Goodbye: 6,
+  Move: 7,
   Submit: 16,
   Confirms: 17,
   Await: 18,
@@ -117,8 +118,18 @@ export const Feature = {
   ThisNode: 16n,
   Peer: 32n,
   Flow: 512n,
+  StartFirst: 1024n,
+  Moves: 2048n,
+  Drained: 4096n,
 } as const;
 export type Feature = (typeof Feature)[keyof typeof Feature];
+
+export const MoveStage = {
+  None: 0,
+  Calls: 1,
+  Everything: 2,
+} as const;
+export type MoveStage = (typeof MoveStage)[keyof typeof MoveStage];
 
 export const PayloadKind = {
   Inline: 0,

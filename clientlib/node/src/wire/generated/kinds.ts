@@ -9,6 +9,7 @@ export interface Messages {
   4: t.Ping;
   5: t.Ping;
   6: t.Goodbye;
+  7: t.Move;
   16: t.Submit;
   17: t.Confirms;
   18: t.Await;
@@ -58,6 +59,7 @@ export interface MessageInits {
   4: t.PingInit;
   5: t.PingInit;
   6: t.GoodbyeInit;
+  7: t.MoveInit;
   16: t.SubmitInit;
   17: t.ConfirmsInit;
   18: t.AwaitInit;
@@ -107,6 +109,7 @@ export const layouts = new Map<number, MessageLayout>([
   [4, { table: t.Ping }],
   [5, { table: t.Ping }],
   [6, { table: t.Goodbye }],
+  [7, { table: t.Move }],
   [16, { table: t.Submit, sizes: "sizes" }],
   [17, { table: t.Confirms }],
   [18, { table: t.Await }],

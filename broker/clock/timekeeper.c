@@ -1,4 +1,4 @@
-/* broker/cluster/timekeeper.c: follows the log's time from leader to leader, and finds the date by majority. See timekeeper.h. */
+/* broker/clock/timekeeper.c: follows the log's time from leader to leader, and finds the date by majority. See timekeeper.h. */
 #include "timekeeper.h"
 
 enum { AGREE_MS = 100, APART_MS = 20 }; /* a report confirms another if it differs by no more, and has arrived at least so much later */

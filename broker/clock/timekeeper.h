@@ -1,4 +1,4 @@
-/* broker/cluster/timekeeper.h: the log's time and the date in a cluster, where no single wall clock is trusted. See docs/adr/0027.
+/* broker/clock/timekeeper.h: the log's time and the date in a cluster, where no single wall clock is trusted. See docs/adr/0027.
  *
  *   state of a peer -> timekeeper_hear -> the log's time, for a takeover;  the wall clocks of the voters -> the date, for every turn
  *

@@ -1,0 +1,99 @@
+/* broker/tasks/start/start.c: see start.h. */
+#include "start.h"
+
+#include "broker/tasks/lease.h"
+#include "broker/tasks/life.h"
+#include "wire/msg/later.h"
+
+/* ANSWER_MS: the time in which a library reports a task after it has read the recall. */
+enum { RECALL_LOOK_MS = 100, ANSWER_MS = 500 };
+
+/* 0 = no limit. */
+static uint64_t attempts_max(const struct tasks *t, const struct hot *h)
+{
+	return h->max_attempts ? h->max_attempts : (uint64_t)t->queues[class_queue(h->class) - 1]->settings.max_attempts;
+}
+
+bool is_last_attempt(const struct tasks *t, const struct hot *h)
+{
+	uint64_t max = attempts_max(t, h);
+	return max > 0 && (uint64_t)h->failed + h->unsure + 1 >= max;
+}
+
+void outcome_of_expiry(const struct hot *h, struct rec_settle_item *item)
+{
+	item->state = h->unsure ? TASK_DEAD : TASK_EXPIRED;
+	item->verb = h->unsure ? REPORT_FAIL : REPORT_NONE;
+	item->code = h->unsure ? ERR_INTERNAL : ERR_EXPIRED;
+}
+
+static bool is_ordered(struct tasks *t, const struct hot *h) { return class_extra(h->class) && hot_order(t, h) != 0; }
+
+/* With few attempts, a task cannot spare one for a crash that it had no part in. */
+static bool must_start_first(struct tasks *t, const struct hot *h)
+{
+	uint64_t max = attempts_max(t, h);
+	const struct life *l = h->life;
+	return (max > 0 && max < QUEUE_DEFAULT_max_attempts) || h->acquired > 1 || task_expiry(h) || is_ordered(t, h) ||
+	       (l && (l->heartbeat_ms || l->silence_ms));
+}
+
+struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint32_t count, uint64_t features, uint64_t now_ms)
+{
+	struct start_terms terms = { must_start_first(t, hot_find(t, first_task)), 0 }; /* the tasks of a run have one head and attempt */
+	for (uint32_t i = 0; terms.first && i < count; i++) {
+		struct hot *h = hot_find(t, first_task + i);
+		/* In these two cases, the libraries of version 0.3.0 do it by themselves. */
+		h->starts_first = features & FEATURE_START_FIRST || h->acquired > 1 || (features & FEATURE_FLOW && h->max_attempts == 1);
+		if (task_expiry(h))
+			terms.expires_ms = (uint32_t)MIN_OF(MAX_OF(ms_between(now_ms, h->expires_ms), 1u), (uint64_t)UINT32_MAX);
+	}
+	if (terms.expires_ms == UINT32_MAX)
+		terms.expires_ms = 0; /* too far off for the field; a recall still ends the wait */
+	return features & FEATURE_START_FIRST ? terms : (struct start_terms){ false, 0 };
+}
+
+/* ---- a holder that is lost ---- */
+
+void tasks_holder_heard(struct holder *holder, enum holder_heard heard) { holder->heard = (uint8_t)heard; }
+
+bool may_have_started(const struct hot *h)
+{
+	const struct holder *holder = h->holder;
+	return holder->heard == HEARD_SOME || (holder->heard == HEARD_WRITTEN && holder->has_reported && !h->starts_first);
+}
+
+void give_back_unsure(struct tasks *t, struct hot *h, uint64_t now_ms)
+{
+	if (is_last_attempt(t, h)) {
+		orphan_add(t, h);
+		return;
+	}
+	h->unsure = true;
+	lease_give_back(t, h, now_ms);
+}
+
+/* ---- a holder that is still there ---- */
+
+void tasks_holder_answered(struct holder *holder, uint64_t asked_ms) { holder->asked_ms = asked_ms; }
+
+void recall(struct tasks *t, struct hot *h, uint64_t now_ms)
+{
+	struct life *l = life_of(t, h);
+	l->recalled_ms = now_ms;
+	l->recall_read = false;
+	task_signal(t, h, SIGNAL_CANCEL, ERR_EXPIRED);
+}
+
+bool recall_waits(struct tasks *t, struct hot *h, uint64_t now_ms)
+{
+	struct life *l = life_of(t, h);
+	if (l->recalled_ms ? l->recall_read : !task_expiry(h) && !l->never && !is_last_attempt(t, h) && !is_ordered(t, h))
+		return false;
+	if (!l->recalled_ms)
+		recall(t, h, now_ms);
+	else
+		l->recall_read = h->holder->asked_ms >= l->recalled_ms;
+	l->recall_due_ms = now_ms + (l->recall_read ? ANSWER_MS : RECALL_LOOK_MS);
+	return true;
+}

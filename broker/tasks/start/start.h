@@ -1,0 +1,31 @@
+/* broker/tasks/start/start.h: what the broker may conclude from a start that was not reported. Private to the task machine.
+ *
+ * To save writes, a worker may report the start of a quick task late, or not at all. The limit on attempts, expiry and order hold anyway:
+ *
+ * 1. Where they depend on the start, DELIVER tells the worker to report it first (tasks_start_terms).
+ * 2. Where they depend on it, a task is taken from a worker only after the worker was asked to give it back (recall_waits).
+ * 3. If a lost worker may have started a task, that run uses one of the task's attempts, and the task cannot end as EXPIRED
+ *    (give_back_unsure). Only this leader knows that. */
+#pragma once
+
+#include "broker/tasks/tasks_impl.h"
+
+static inline bool task_expired(const struct hot *h, uint64_t now_ms) { return task_expiry(h) != 0 && task_expiry(h) <= now_ms; }
+/* The code of a record that puts a held task back without a failure. AGAIN marks a task with an expiry that has started. */
+static inline uint16_t release_code(const struct hot *h)
+{
+	return h->expires_ms && (h->state == TASK_STARTED || task_expiry(h) == 0) ? ERR_AGAIN : ERR_OK;
+}
+
+bool is_last_attempt(const struct tasks *t, const struct hot *h); /* a failure now would use up its attempts */
+void outcome_of_expiry(const struct hot *h, struct rec_settle_item *item); /* EXPIRED, or DEAD if it may have run */
+
+/* Of a LEASED task whose holder is lost. */
+bool may_have_started(const struct hot *h);
+/* The task goes back to its lane, or becomes an orphan if that was its last attempt. */
+void give_back_unsure(struct tasks *t, struct hot *h, uint64_t now_ms);
+
+/* Asks the holder of a LEASED task to give it back, unless it has started. */
+void recall(struct tasks *t, struct hot *h, uint64_t now_ms);
+/* A deadline of a LEASED task has passed. Returns true if it must stay with its holder for now; life.recall_due_ms says how long. */
+bool recall_waits(struct tasks *t, struct hot *h, uint64_t now_ms);

@@ -1,0 +1,258 @@
+/* tests/unit/broker/test_shard_start.c: the limit on attempts, expiry and at-most-once delivery hold although a start may be unreported. */
+#include "tests/unit/shard_world.h"
+
+#include "wire/msg/later.h"
+
+enum { GRACE_MS = 1000, CURRENT = FEATURE_START_FIRST | FEATURE_MOVES, RELEASED = 0 };
+
+static struct scene {
+	struct world w;
+	struct client producer, worker;
+	uint64_t seq;
+} scene, *const s = &scene;
+
+static void connect_worker(uint8_t id, uint64_t features, bool resume)
+{
+	client_dial(&s->worker, &s->w);
+	s->worker.features = features;
+	s->worker.resume = resume;
+	client_hello(&s->worker, id);
+	assert_int_equal(client_expect(&s->worker, FRAME_WELCOME)->welcome.resumed, resume);
+}
+
+/* The settings are the broker's defaults, of which a worker can know nothing. */
+static void open_scene(struct queue_settings settings, uint64_t features)
+{
+	memset(s, 0, sizeof *s);
+	world_init(&s->w);
+	s->w.config.grace_ms = GRACE_MS;
+	s->w.config.tasks.defaults.max_attempts = settings.max_attempts;
+	s->w.config.tasks.defaults.expires_ms = settings.expires_ms;
+	world_open(&s->w);
+	client_open(&s->producer, &s->w, 1);
+	if (settings.redelivery) {
+		struct msg_request create = { .verb = VERB_QUEUE_CREATE, .name = span_str("job"), .settings = QUEUE_SETTINGS_UNSET };
+		create.settings.redelivery = settings.redelivery;
+		assert_int_equal(client_ask(&s->producer, create)->code, ERR_OK);
+	}
+	connect_worker(2, features, false);
+	client_serve(&s->worker, "job", 100);
+}
+
+static int close_scene(void **state)
+{
+	(void)state;
+	client_free(&s->producer);
+	client_free(&s->worker);
+	world_close(&s->w);
+	return 0;
+}
+
+static struct task_ref delivered(void)
+{
+	const struct msg_deliver *m = &client_expect(&s->worker, FRAME_DELIVER)->deliver;
+	return (struct task_ref){ m->items[0].task, m->items[0].attempt, m->epoch };
+}
+
+static struct task_ref submit(const char *order_key)
+{
+	client_submit(&s->producer, (struct submit_args){ .type = "job", .producer = 1, .first_seq = ++s->seq, .count = 1, .want_result = true,
+							  .order_key = order_key });
+	world_run(&s->w, 10 * SIM_MS);
+	(void)client_expect(&s->producer, FRAME_CONFIRMS);
+	return delivered();
+}
+
+static void expect_end(struct task_ref ref, enum task_state state)
+{
+	const struct msg_results *m = &client_expect(&s->producer, FRAME_RESULTS)->results;
+	assert_int_equal(m->items[0].task, ref.task);
+	assert_int_equal(m->items[0].state, state);
+}
+
+static void finish(struct task_ref ref)
+{
+	client_report(&s->worker, ref, REPORT_COMPLETE, "");
+	assert_int_equal(client_expect(&s->worker, FRAME_REPORTED)->reported.items[0].code, ERR_OK);
+	expect_end(ref, TASK_DONE);
+}
+
+static void replace_worker(uint8_t id, uint64_t features)
+{
+	world_run(&s->w, 10 * SIM_MS);
+	sim_peer_shutdown(s->worker.peer);
+	world_run(&s->w, 2 * SIM_MS * GRACE_MS);
+	client_free(&s->worker);
+	connect_worker(id, features, false);
+	client_serve(&s->worker, "job", 100);
+}
+
+static void a_default_queue_lets_a_start_wait_unless_order_depends_on_it(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 5 }, CURRENT);
+	(void)submit(NULL);
+	assert_false(s->worker.msg.deliver.start_first);
+	(void)submit("key");
+	assert_true(s->worker.msg.deliver.start_first);
+}
+
+static void a_worker_that_reports_first_loses_no_attempt_of_a_prefetched_task(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 1 }, CURRENT);
+	finish(submit(NULL));
+	const struct task_ref ref = submit(NULL);
+	assert_true(s->worker.msg.deliver.start_first);
+	replace_worker(3, CURRENT);
+	assert_int_equal(delivered().task, ref.task);
+}
+
+static void a_released_worker_may_have_used_the_only_attempt(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 1 }, RELEASED);
+	finish(submit(NULL));
+	const struct task_ref ref = submit(NULL);
+	replace_worker(3, RELEASED);
+	expect_end(ref, TASK_DEAD);
+}
+
+static void an_unreported_run_counts_against_the_limit(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 5 }, CURRENT);
+	finish(submit(NULL));
+	const struct task_ref ref = submit(NULL);
+	replace_worker(3, CURRENT);
+	for (int run = 2; run <= 5; run++) {
+		client_report(&s->worker, delivered(), REPORT_FAIL, "");
+		(void)client_expect(&s->worker, FRAME_REPORTED);
+	}
+	expect_end(ref, TASK_DEAD);
+}
+
+static void a_task_that_may_have_run_is_not_called_expired(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 5, .expires_ms = 500 }, RELEASED);
+	finish(submit(NULL));
+	const struct task_ref ref = submit(NULL);
+	replace_worker(3, RELEASED);
+	expect_end(ref, TASK_DEAD);
+}
+
+static void expiry_ends_at_the_first_start(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 5, .expires_ms = 50 }, CURRENT);
+	client_report(&s->worker, submit(NULL), REPORT_FAIL, "");
+	assert_in_range(s->worker.msg.deliver.expires_ms, 1, 50);
+	(void)client_expect(&s->worker, FRAME_REPORTED);
+	const struct task_ref second = delivered();
+	assert_int_equal(s->worker.msg.deliver.expires_ms, 0);
+	world_run(&s->w, 2 * SIM_S);
+	finish(second);
+}
+
+static void a_held_task_expires_only_after_its_worker_has_read_the_recall(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 5, .expires_ms = 100 }, RELEASED);
+	const struct task_ref running = submit(NULL);
+	world_run(&s->w, 3 * SIM_S); /* a slow line */
+	const struct signal_item signal = client_expect(&s->worker, FRAME_SIGNALS)->signals.items[0];
+	assert_true(signal.signal == SIGNAL_CANCEL && signal.code == ERR_EXPIRED);
+	finish(running);
+
+	const struct task_ref waiting = submit(NULL);
+	assert_int_equal(client_expect(&s->worker, FRAME_SIGNALS)->signals.items[0].signal, SIGNAL_CANCEL);
+	assert_int_equal(client_expect(&s->worker, FRAME_SIGNALS)->signals.items[0].signal, SIGNAL_LEASE_LOST);
+	expect_end(waiting, TASK_EXPIRED);
+}
+
+static void a_goodbye_returns_the_at_most_once_tasks_that_it_does_not_list(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 5, .redelivery = QUEUE_NEVER_AGAIN }, CURRENT);
+	const struct task_ref begun = submit(NULL), in_transit = submit(NULL);
+	client_send(&s->worker, &(struct msg){ .kind = FRAME_GOODBYE, .goodbye = { .held = &begun, .held_count = 1, .has_held = true } }, 0,
+		    span_of(NULL, 0));
+	replace_worker(3, CURRENT);
+	expect_end(begun, TASK_LOST);
+	assert_int_equal(delivered().task, in_transit.task);
+}
+
+static void resume_without_leases(bool complete)
+{
+	struct msg *m = calloc(1, sizeof *m);
+	assert_non_null(m);
+	sim_peer_shutdown(s->worker.peer);
+	world_run(&s->w, 10 * SIM_MS);
+	client_free(&s->worker);
+	connect_worker(2, CURRENT, true);
+	m->kind = FRAME_SERVE;
+	m->serve.entries[m->serve.count++] = (struct wire_entry){ .id = 5, .service = span_str("job"), .credit = 1 };
+	m->serve.has_held = true;
+	m->serve.complete = complete;
+	client_send(&s->worker, m, 0, span_of(NULL, 0));
+	free(m);
+}
+
+static void only_a_complete_list_returns_an_at_most_once_task_after_a_reconnect(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 5, .redelivery = QUEUE_NEVER_AGAIN }, CURRENT);
+	const struct task_ref ref = submit(NULL);
+	resume_without_leases(true);
+	assert_int_equal(delivered().task, ref.task);
+	resume_without_leases(false);
+	expect_end(ref, TASK_LOST);
+}
+
+static void an_at_most_once_task_does_not_cross_the_list_of_a_new_connection(void **state)
+{
+	const struct sim_latency slow = { 100 * SIM_MS, 100 * SIM_MS };
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 5, .redelivery = QUEUE_NEVER_AGAIN }, CURRENT);
+	sim_disk_speed(s->w.sim, 0, (struct sim_disk_speed){ slow, slow, slow });
+	client_submit(&s->producer, (struct submit_args){ .type = "job", .producer = 1, .first_seq = 1, .count = 1 });
+	(void)client_expect(&s->producer, FRAME_CONFIRMS); /* its lease is being written now */
+	sim_peer_shutdown(s->worker.peer);
+	world_run(&s->w, 10 * SIM_MS);
+	client_free(&s->worker);
+	connect_worker(2, CURRENT, true);
+	world_run(&s->w, SIM_S);
+	assert_false(client_poll(&s->worker));
+}
+
+static void a_drained_worker_gets_no_task_in_a_new_session(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 5 }, CURRENT);
+	const struct task_ref ref = submit(NULL);
+	replace_worker(3, CURRENT | FEATURE_DRAINED);
+	world_run(&s->w, SIM_S);
+	assert_false(client_poll(&s->worker));
+	replace_worker(4, CURRENT);
+	assert_int_equal(delivered().task, ref.task);
+}
+
+int main(void)
+{
+#define TEST(name) cmocka_unit_test_teardown(name, close_scene)
+	const struct CMUnitTest tests[] = {
+		TEST(a_default_queue_lets_a_start_wait_unless_order_depends_on_it),
+		TEST(a_worker_that_reports_first_loses_no_attempt_of_a_prefetched_task),
+		TEST(a_released_worker_may_have_used_the_only_attempt),
+		TEST(an_unreported_run_counts_against_the_limit),
+		TEST(a_task_that_may_have_run_is_not_called_expired),
+		TEST(expiry_ends_at_the_first_start),
+		TEST(a_held_task_expires_only_after_its_worker_has_read_the_recall),
+		TEST(a_goodbye_returns_the_at_most_once_tasks_that_it_does_not_list),
+		TEST(only_a_complete_list_returns_an_at_most_once_task_after_a_reconnect),
+		TEST(an_at_most_once_task_does_not_cross_the_list_of_a_new_connection),
+		TEST(a_drained_worker_gets_no_task_in_a_new_session),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
