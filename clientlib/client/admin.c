@@ -8,6 +8,7 @@
 #include "clientlib/client/admin/erase_rest.h"
 #include "flow_options.h"
 #include "head_options.h"
+#include "move.h"
 
 struct call { struct msg msg; reply_fn *fn; void *arg; bool question; };
 
@@ -70,7 +71,7 @@ static int call_wait(struct hlk *c, struct call *call, const char *what)
 			code = flow_request_check(c, &call->msg.request);
 		if (code != HLK_OK)
 			break;
-		if (!a->sent && net_ready(c)) {
+		if (!a->sent && move_allows_requests(c)) {
 			session_send(c, &call->msg, a->correlation);
 			a->sent = was_sent = true;
 		}

@@ -7,6 +7,7 @@
  * 4. Numbers only grow, also over reconnects. A call whose payload goes up first is known to the program by a number of another kind
  *    (SPILLED) and gets its number when it is sent; other calls do not wait for it. */
 #include "blob_impl.h"
+#include "move.h"
 
 enum { LATE_MS = 100 }; /* the broker tells of the deadline, and knows why; we do where it does not */
 #define SPILLED (1ull << 63)
@@ -128,7 +129,7 @@ void caller_flush(struct hlk *c)
 	if (w->stale)
 		drop_over(c);
 	cancels_close(c);
-	if (w->unsent.len == 0 || !net_ready(c))
+	if (w->unsent.len == 0 || !move_allows_calls(c))
 		return;
 	net_queue(c, buf_span(&w->unsent));
 	w->unsent.len = w->waiting.len = 0;

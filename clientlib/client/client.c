@@ -8,7 +8,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "client.h"
+#include "move.h"
 
 int64_t client_clock_ms(void)
 {
@@ -84,7 +84,7 @@ static void set_options(struct hlk *c, const struct hlk_options *o)
 	c->caller.next = c->caller.sent_below = 1;
 	if (o->session) {
 		memcpy(c->session.id, o->session, sizeof c->session.id);
-		c->session.known = true;
+		c->session.known = c->worker.forgot = true; /* an earlier client may have begun tasks */
 	}
 }
 
@@ -219,7 +219,8 @@ int hlk_ready_wait(struct hlk *c, int timeout_ms)
 
 static bool closing_waits(const struct hlk *c)
 {
-	return c->producer.unresolved > 0 || c->events.unanswered > 0 || c->worker.undone > 0 || c->worker.item_count > 0 ||
+	return c->producer.unresolved > 0 || c->events.unanswered > 0 || (c->session.move != MOVE_NONE && c->events.first) ||
+	       ((c->worker.undone > 0 || c->worker.item_count > 0) && !c->worker.gave_up) ||
 	       c->worker.spills || c->holder.queued > 0 || c->holder.items.len > 0 || (net_ready(c) && net_full(c));
 }
 
@@ -255,6 +256,24 @@ static void close_parts(struct hlk *c)
 	shape_close(c);
 }
 
+/* A socket that is closed while tasks still arrive is reset, and the GOODBYE may be lost. So a worker lets the broker close first, unless
+ * that would hold up other clients of its loop. */
+static void say_goodbye(struct hlk *c, int timeout_ms)
+{
+	enum { LINGER_MS = 1000 };
+	struct msg bye = { .kind = FRAME_GOODBYE, .goodbye = { .text = span_str("closed") } };
+	bool works = c->worker.last_entry > 0 && !c->mock;
+	uint32_t count = 0;
+	struct task_ref *held = works && !c->worker.forgot ? worker_held(&c->worker, true, &count) : NULL;
+	if (held && count <= LIMIT_SERVE_HELD)
+		bye.goodbye = (struct msg_goodbye){ .text = bye.goodbye.text, .held = held, .held_count = count, .has_held = true };
+	session_send(c, &bye, 0);
+	free(held);
+	net_write(c);
+	if (works)
+		net_linger(c, c->loop->clients > 1 ? 0 : timeout_ms < 0 ? LINGER_MS : MIN_OF(timeout_ms, LINGER_MS));
+}
+
 void hlk_close(struct hlk *c, int timeout_ms)
 {
 	if (!c || client_inherited(c) || c->forked.unused) /* another thread of the parent may have been changing it: it is left alone */
@@ -269,11 +288,8 @@ void hlk_close(struct hlk *c, int timeout_ms)
 	c->in_step = c->loop->in_step = true;
 	handlers_close(c);
 	close_callbacks(c);
-	if (net_ready(c)) {
-		const struct msg bye = { .kind = FRAME_GOODBYE, .goodbye = { .text = span_str("closed") } };
-		session_send(c, &bye, 0);
-		net_write(c);
-	}
+	if (net_ready(c))
+		say_goodbye(c, timeout_ms);
 	net_close(c);
 	close_parts(c);
 	c->loop->in_step = false;

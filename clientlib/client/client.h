@@ -110,7 +110,7 @@ struct link {
 	uint32_t goodbye_ms;             /* the broker asked us to wait this long (plus one) before we come back */
 	uint32_t node, attempts, round;  /* attempts since the last success; rounds over all nodes */
 	uint32_t sent_to, sent_by;       /* nodes, from 1: the one that a refusal names; where the round goes on if that fails */
-	bool stays;                      /* until the next WELCOME it asks to be relayed, not redirected */
+	bool stays, kept;                /* until the next WELCOME it asks to be relayed; the broker's GOODBYE has kept the socket open */
 	bool trial;                      /* it follows a redirect of a node that would relay it otherwise */
 	uint32_t refused_by;             /* the node, from 1, whose UNAVAILABLE is `refusal` */
 	char *refusal;                   /* it says more than a failure to reach another node does; NULL: there is none */
@@ -130,7 +130,7 @@ struct session {
 	char *node, *broker, *principal;
 	char **retired;                  /* earlier values of the last two, which a running handler may have borrowed */
 	uint32_t retired_count, retired_cap;
-	bool open;
+	bool open, drained; uint8_t move; /* drained: by an operator. move: see move.h */
 	uint64_t address, store, features;
 };
 
@@ -226,7 +226,7 @@ struct entry {
 	int refused;                     /* why it is left out of SERVE; 0 = it is not */
 	bool stands;                     /* the broker has taken it */
 	char *service;
-	bool by_queue, manual_start, gone, fast;
+	bool by_queue, manual_start, gone, fast, leaving; /* leaving: it takes no new calls */
 	uint8_t untimed;                 /* handlers that may still run before the clock is read again */
 	bool bridged;                    /* it stands for one elsewhere: see bridge.c */
 	struct pool *threads;            /* that run `task`; NULL: the owner does */
@@ -245,7 +245,7 @@ struct entry {
 /* A DELIVER frame, kept while one of its tasks lives. */
 struct delivery {
 	uint32_t refs;
-	bool single_attempt;             /* its tasks have max_attempts 1 */
+	struct start_rules start;
 	struct span head;
 	struct span after;               /* u64 each */
 	struct hlk_header headers[LIMIT_HEADERS];
@@ -291,8 +291,8 @@ struct worker {
 	struct entry **entries;          /* by id */
 	uint32_t entry_count, last_entry;
 	bool serve_dirty, credit_dirty, held_due; /* held_due: the next SERVE says what we hold */
-	bool returning;                           /* reports wait for that, and for report_up */
-	bool any_gone, draining;
+	bool returning, unclaimed;                /* reports wait for that, and for report_up; a new session has not had its answer yet */
+	bool any_gone, draining, gave_up, forgot; /* gave_up: on acknowledgements. forgot: leases that the broker may still know */
 	struct chain batchers;           /* of the entries that have one */
 	struct entry *running;           /* that of hlk_worker_run */
 	uint32_t serve_correlation;      /* of the last one, until it is answered */
@@ -628,7 +628,7 @@ void entries_sweep(struct hlk *c);     /* frees those that are gone; not under a
 /* ---- worker.c ---- */
 void worker_up(struct hlk *c, bool resumed, bool keeps); /* keeps: the broker, restarted, knows who held what */
 void worker_moved(struct hlk *c);
-struct task_ref *worker_held(const struct worker *w, uint32_t *count); /* their tokens; the caller frees it */
+struct task_ref *worker_held(const struct worker *w, bool begun_only, uint32_t *count); /* their tokens; the caller frees it */
 void worker_deliver(struct hlk *c, const struct frame *frame);
 void worker_run_handlers(struct hlk *c);
 void worker_queue(struct hlk *c, struct hlk_task *task); /* for its handler */

@@ -11,17 +11,18 @@
 #include <errno.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdarg.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "client.h"
+#include "move.h"
 #include "wire/base/backoff.h"
 
 enum { HASTY_DIAL_MS = 1000, HASTY_HELLO_MS = 2500, TRIAL_DIAL_MS = 250, TRIAL_HELLO_MS = 500, CLUSTER_BACKOFF_MS = 1000 };
-enum { FIRST_HELLO_MS = 1000, PATIENT_ROUND = 16 };
+enum { FIRST_HELLO_MS = 1000, KEPT_HELLO_MS = 5000, PATIENT_ROUND = 16 };
 
 /* Where there are others, a node gets little time at first. That stays so while another member answers "no leader": the network is
  * not slow then, and silent members must not hide the next leader. A slow member still gets the full time in an occasional round. */
@@ -71,7 +72,7 @@ static void drop_socket(struct hlk *c)
 		(void)shutdown(fd, SHUT_WR);
 		(void)close(fd);
 	}
-	l->want_write = l->failed = l->deaf = false;
+	l->want_write = l->failed = l->deaf = l->kept = false;
 	l->out.len = l->in.len = 0;
 	l->out_sent = l->in_from = 0;
 	l->queued_total = l->sent_total = 0;
@@ -139,10 +140,29 @@ static void note_failure(struct hlk *c, bool was_ready)
 	l->refused_by = l->refusal ? l->node + 1 : 0;
 }
 
+/* The leader has changed behind the node that relays this connection. That node drops all frames before the next HELLO. */
+static void greet_again(struct hlk *c)
+{
+	struct link *l = &c->link;
+	note_failure(c, true);
+	l->kept = l->failed = false;
+	l->stays = true;
+	l->goodbye_ms = 0;
+	l->state = LINK_HELLO;
+	l->due_ms = c->now_ms + KEPT_HELLO_MS;
+	session_say_hello(c);
+	session_down(c);
+	notify_state(c, false, c->session.last_text);
+}
+
 /* The connection, or the attempt at one, is over. */
 static void take_down(struct hlk *c)
 {
 	struct link *l = &c->link;
+	if (l->kept) {
+		greet_again(c);
+		return;
+	}
 	bool was_ready = l->state == LINK_READY;
 	bool referred = !was_ready && ((l->sent_to && !l->sent_by) || l->trial); /* no news for the program */
 	note_failure(c, was_ready);
@@ -583,6 +603,21 @@ int64_t net_next_due(struct hlk *c)
 	if (c->link.state == LINK_WAITING && c->refusal.look_ms)
 		return MIN_OF(c->link.due_ms, c->refusal.look_ms);
 	return c->link.state == LINK_READY ? session_next_due(c) : c->link.due_ms;
+}
+
+void net_linger(struct hlk *c, int timeout_ms)
+{
+	struct link *l = &c->link;
+	uint8_t dropped[4096];
+	for (int64_t end_ms = client_now(c) + timeout_ms; send_out(c);) {
+		ssize_t got = recv(l->fd, dropped, sizeof dropped, MSG_DONTWAIT);
+		int64_t left_ms = end_ms - client_now(c);
+		if (got == 0 || (got < 0 && errno != EAGAIN && errno != EINTR) || left_ms < (got < 0))
+			return;
+		bool unsent = l->out_sent < l->out.len || net_tls_unsent(c);
+		if (got < 0)
+			(void)poll(&(struct pollfd){ l->fd, unsent ? POLLIN | POLLOUT : POLLIN, 0 }, 1, (int)left_ms);
+	}
 }
 
 void net_close(struct hlk *c)

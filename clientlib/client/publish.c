@@ -8,6 +8,7 @@
  *    asked), or the connection is gone.
  * 4. An event that is too big for a frame goes up first; it keeps its place, and what was published behind it waits. */
 #include "blob_impl.h"
+#include "move.h"
 
 enum { WINDOW_EVENTS = 16384, WINDOW_BYTES = 32 << 20, BATCH_EVENTS = 1024, DEPTH_MAX = 16, NUMBER_BITS = 20 };
 
@@ -231,7 +232,7 @@ void publish_flush(struct hlk *c)
 	struct events *e = &c->events;
 	if (e->topic)
 		batch_encode(c);
-	if (!net_ready(c))
+	if (!move_allows_requests(c))
 		return;
 	struct publish_frame **at = &e->first;
 	while (*at && !(*at)->held) {

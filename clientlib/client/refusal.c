@@ -59,7 +59,8 @@ static int64_t pause_ms(struct hlk *c)
 static void lose_tasks(struct hlk *c)
 {
 	uint32_t count = 0;
-	struct task_ref *held = worker_held(&c->worker, &count);
+	struct task_ref *held = worker_held(&c->worker, false, &count);
+	c->worker.forgot = true;
 	for (uint32_t i = 0; i < count; i++)
 		worker_lost(c, &held[i]);
 	free(held);

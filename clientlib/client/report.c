@@ -571,6 +571,7 @@ void report_reported(struct hlk *c, const struct msg_reported *m)
 				worker_lost(c, &item->ref);
 			continue;
 		}
+		c->worker.gave_up = false;
 		struct report_key *key = find_key(&c->worker, item);
 		if (!key)
 			continue; /* the answer to a repeat */

@@ -22,7 +22,8 @@ void session_say_hello(struct hlk *c)
 	struct msg msg = { .kind = FRAME_HELLO };
 	msg.hello.versions[0] = 1;
 	msg.hello.version_count = 1;
-	msg.hello.features = FEATURES | FEATURE_NODES | (c->this_node ? FEATURE_THIS_NODE : 0);
+	msg.hello.features = FEATURES | FEATURE_NODES | FEATURE_START_FIRST | FEATURE_MOVES | (c->this_node ? FEATURE_THIS_NODE : 0) |
+			     (c->session.drained ? FEATURE_DRAINED : 0);
 	memcpy(msg.hello.session, c->session.id, sizeof msg.hello.session);
 	msg.hello.client = span_str(c->name);
 	msg.hello.token = span_str(c->token);
@@ -97,6 +98,7 @@ static void welcome(struct hlk *c, const struct msg_welcome *m)
 	nodes_learn(c, m->nodes, true);
 	s->features = m->features;
 	s->known = true;
+	s->move = MOVE_NONE;
 	free(s->node);
 	s->node = strndup(m->node.len ? (const char *)m->node.data : "", m->node.len);
 	text_update(c, &s->broker, m->broker);
@@ -196,6 +198,7 @@ static void goodbye(struct hlk *c, const struct msg_goodbye *m)
 	net_fail(c, m->code ? m->code : HLK_UNAVAILABLE, "the broker closed the session: %.*s", (int)MIN_OF(m->text.len, 300u),
 		 m->text.len ? (const char *)m->text.data : "");
 	nodes_learn(c, m->nodes, false);
+	c->link.kept = m->stay && c->link.state == LINK_READY;
 	if (m->code == ERR_DISPLACED)
 		c->session.refused_code = m->code;
 	c->link.goodbye_ms = 1 + MIN_OF(m->retry_after_ms, 60000u);
@@ -214,6 +217,10 @@ static void ready_frame(struct hlk *c, const struct frame *frame, const struct m
 	switch (m->kind) {
 	case FRAME_PING: session_echo(c, FRAME_PONG, m->ping.echo); return;
 	case FRAME_PONG: return;
+	case FRAME_MOVE:
+		c->session.move = m->move.stage;
+		session_send(c, m, 0);
+		return;
 	case FRAME_WELCOME: nodes_learn(c, m->welcome.nodes, true); return; /* the members have changed */
 	case FRAME_CONFIRMS: producer_confirms(c, &m->confirms); return;
 	case FRAME_RESULTS: results_frame(c, &m->results, frame->payload); return;

@@ -107,17 +107,18 @@ static uint32_t held_count(const struct worker *w)
 	return count;
 }
 
-struct task_ref *worker_held(const struct worker *w, uint32_t *count)
+struct task_ref *worker_held(const struct worker *w, bool begun_only, uint32_t *count)
 {
 	uint32_t n = 0, cap = held_count(w) + 1;
 	struct task_ref *refs = calloc(cap, sizeof *refs);
 	ENSURE(refs != NULL);
 	for (const struct hlk_task *t = w->live; t; t = t->next)
-		if (!t->lost)
+		if (!t->lost && (t->known || !begun_only))
 			refs[n++] = (struct task_ref){ t->info.id, t->info.attempt, t->epoch };
 	for (const struct report_frame *f = w->first; f; f = f->next)
 		for (uint32_t i = 0; i < f->count; i++)
-			if (!f->keys[i].done && f->keys[i].verb != REPORT_YIELD) /* its task is here, or settled */
+			if (!f->keys[i].done && f->keys[i].verb != REPORT_YIELD /* its task is here, or settled */ &&
+			    !(begun_only && f->keys[i].verb == REPORT_RELEASE))
 				refs[n++] = f->keys[i].ref;
 	n += report_spill_refs(w, refs + n);
 	ENSURE(n < cap);
@@ -139,7 +140,7 @@ static struct hlk_task_info info_of(const struct msg_deliver *m, const struct ta
 		d->headers[i] = (struct hlk_header){ text_of(head->headers[i].name), text_of(head->headers[i].value) };
 	d->head = m->head;
 	d->after = head->after;
-	d->single_attempt = head->max_attempts == 1;
+	d->start = (struct start_rules){ m->start_first, head->max_attempts == 1, m->expires_ms ? client_clock_ms() + m->expires_ms : 0 };
 	const char *type = text_of(head->type);
 	const char *own = head->queue.len ? text_of(head->queue) : type;
 	return (struct hlk_task_info){
@@ -212,7 +213,17 @@ void worker_queue(struct hlk *c, struct hlk_task *task)
 
 bool report_start_is_urgent(const struct hlk_task *task, bool bounded)
 {
-	return task->info.attempt > 1 || task->delivery->single_attempt || (task->info.execution_ms > 0 && !bounded);
+	const struct start_rules *start = &task->delivery->start;
+	return task->info.attempt > 1 || start->first || start->single_attempt || (task->info.execution_ms > 0 && !bounded);
+}
+
+bool report_start_is_barred(const struct hlk_task *task)
+{
+	const struct start_rules *start = &task->delivery->start;
+	if (!start->first || task->started)
+		return false;
+	const struct hlk *c = task->client;
+	return (start->by_ms && client_clock_ms() >= start->by_ms) || (!task->info.never_again && (!net_ready(c) || c->worker.unclaimed));
 }
 
 static int64_t call_handler(struct hlk *c, struct hlk_task *task, int64_t before_us)
@@ -245,7 +256,7 @@ static int64_t call_handler(struct hlk *c, struct hlk_task *task, int64_t before
 int64_t worker_hand_over(struct hlk *c, struct hlk_task *task, int64_t before_us)
 {
 	struct credit *credit = task->entry->credit;
-	if (task->entry->gone || (credit->manual && credit->limit == 0)) {
+	if (task->entry->gone || (credit->manual && credit->limit == 0) || report_start_is_barred(task)) {
 		(void)hlk_release(task, -1);
 		return before_us;
 	}
@@ -370,6 +381,7 @@ static void lose_all(struct hlk *c, bool once_too)
 	struct task_ref *refs = calloc((size_t)count + 1, sizeof *refs);
 	ENSURE(refs != NULL);
 	left = count;
+	w->forgot = w->forgot || count > 0;
 	for (const struct hlk_task *t = w->live; t; t = t->next) /* newest first: fill from the end */
 		if (!t->lost && (once_too || !t->info.never_again))
 			refs[--left] = (struct task_ref){ t->info.id, t->info.attempt, t->epoch };
@@ -398,6 +410,7 @@ void worker_up(struct hlk *c, bool resumed, bool keeps)
 	if (!resumed && !(keeps && held_count(w) <= LIMIT_SERVE_HELD))
 		lose_all(c, false); /* but for tasks that are handed out once: every broker keeps those */
 	w->held_due = (resumed && w->last_entry > 0) || held_count(w) > 0;
+	w->unclaimed = !resumed && w->live && c->session.features & FEATURE_SERVED;
 	entries_up(c, resumed);
 	w->returning = false;
 	report_up(c);

@@ -1,6 +1,7 @@
 /* clientlib/client/worker_run.c: a whole worker from one function, and how it is told to finish. In the flow: hlk_worker_run -> worker.c ->
  * handler, until it is stopped: by its program, by its count, or by the operator. */
 #include "blob_impl.h"
+#include "worker/stopping.h"
 
 enum { THREADS_MAX = 4096 };
 
@@ -58,8 +59,8 @@ static int wait_once(struct hlk *c, const struct entry *e, int64_t deadline_ms)
 	return pool_busy(e->threads) ? hlk_run(c, HLK_FOREVER) : client_wait(c, deadline_ms);
 }
 
-/* No more tasks; what is in work is finished and acknowledged. The broker has the client's timeout for its part. A second hlk_stop
- * does not wait. */
+/* No more tasks; what is in work is finished and acknowledged. The broker has the client's timeout for its part, or IDLE_STOP_MS
+ * if nothing was in work. A second hlk_stop does not wait. */
 static void drain(struct hlk *c, struct entry *e)
 {
 	int64_t deadline = INT64_MAX;
@@ -70,13 +71,19 @@ static void drain(struct hlk *c, struct entry *e)
 		worker_wind_down(c);
 	if (e->credit->refs > 1) /* the others of its pool go on */
 		(void)hlk_unserve(c, e->id);
-	while (!atomic_load(&c->worker.stop) && (e->held > 0 || c->worker.spills || c->worker.undone > 0 || c->worker.item_count > 0)) {
-		if (in_work(&c->worker, e))
+	bool idle = !c->worker.spills && e->calls == 0 && (c->timeout_ms < 0 || c->timeout_ms > IDLE_STOP_MS);
+	while (!atomic_load(&c->worker.stop) && (!entry_leave(c, e->id) || (e->calls > 0 && !e->gone) || e->held > 0 || c->worker.spills ||
+						 c->worker.undone > 0 || c->worker.item_count > 0)) {
+		if (in_work(&c->worker, e)) {
 			deadline = INT64_MAX;
-		else if (deadline == INT64_MAX)
-			deadline = client_deadline(c, c->timeout_ms);
-		if (wait_once(c, e, deadline) != HLK_OK)
+			idle = false;
+		} else if (deadline == INT64_MAX) {
+			deadline = client_deadline(c, idle ? IDLE_STOP_MS : c->timeout_ms);
+		}
+		if (wait_once(c, e, deadline) != HLK_OK) {
+			c->worker.gave_up = idle;
 			break;
+		}
 	}
 	if (e->threads)
 		pool_end(e->threads);

@@ -272,7 +272,11 @@ func (p *calls) send(ctx context.Context, m *wire.Call, data []byte) (*openCall,
 	c := p.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.writable(ctx); err != nil {
+	// A broker that moves its clients waits for the calls that this one is serving, and those may need further calls.
+	held := func() bool {
+		return c.move > wire.MoveStageCalls || (c.move == wire.MoveStageCalls && len(c.leases.calls) == 0)
+	}
+	if err := c.writableUnless(ctx, held); err != nil {
 		return nil, err
 	}
 	if ctx.Err() != nil {

@@ -42,6 +42,7 @@ type Client struct {
 	warnings   chan func()
 
 	inlineMax atomic.Int64 // the largest payload that is sent without a blob; 0 before the first WELCOME
+	drained   atomic.Bool  // by an operator
 
 	mu        sync.Mutex
 	parts     []part
@@ -51,9 +52,10 @@ type Client struct {
 	number    uint32
 	welcome   wire.Welcome
 	connected bool
-	over      *Error        // why all operations fail: the client is closed or displaced, or its credentials are refused
-	trouble   string        // why there is no connection
-	changed   chan struct{} // closed by notify; nil while nothing waits
+	move      wire.MoveStage // of the broker's last MOVE on this connection
+	over      *Error         // why all operations fail: the client is closed or displaced, or its credentials are refused
+	trouble   string         // why there is no connection
+	changed   chan struct{}  // closed by notify; nil while nothing waits
 	outbox
 
 	producer *producer
@@ -281,10 +283,14 @@ func (c *Client) ready(ctx context.Context) *Error {
 }
 
 // writable is like ready, and also waits for room in the send buffer. An operation that times out leaves its frame there, so the buffer
-// would grow without limit while the broker does not read.
+// would grow without limit while the broker does not read. After a MOVE, it waits for the next connection.
 func (c *Client) writable(ctx context.Context) *Error {
+	return c.writableUnless(ctx, func() bool { return c.move >= wire.MoveStageEverything })
+}
+
+func (c *Client) writableUnless(ctx context.Context, held func() bool) *Error {
 	for {
-		if err := c.ready(ctx); err != nil || len(c.out) < 4*writeBytes {
+		if err := c.waitUntil(ctx, "a connection", func() bool { return c.connected && !held() }); err != nil || len(c.out) < 4*writeBytes {
 			return err
 		}
 		if c.awaitWrite(ctx); ctx.Err() != nil {

@@ -360,6 +360,7 @@ func TestAcknowledgementsMayBeLateUntilTheWorkerStops(t *testing.T) {
 	nextOfKind[*wire.Serve](t, p)
 	got(p.Write(frame(wire.FrameKindPing, &wire.Ping{})))(t) // its PONG would precede a PING that is only a heartbeat
 	same(t, got(p.frames.Next())(t).Kind, wire.FrameKindPing)
+	same(t, len(nextOfKind[*wire.Serve](t, p).Entries), 0) // it has left, and now withdraws
 	same(t, complete(), 0)
 	got(p.Write(frame(wire.FrameKindReported, &acks)))(t)
 	succeeds(t, receive(t, stopped))

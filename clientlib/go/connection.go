@@ -77,6 +77,7 @@ func (c *Client) flushParts() {
 func (c *Client) up(conn *connection, m *wire.Welcome) {
 	moved := c.inlineMax.Load() != 0 && c.welcome.Store != m.Store
 	c.conn, c.welcome, c.connected, c.out, c.woken = conn, *m, true, nil, false
+	c.move = wire.MoveStageNone
 	c.inlineMax.Store(int64(min(orDefault(m.BlobAbove, m.PayloadMax), m.PayloadMax)))
 	for _, p := range c.parts {
 		p.up(moved)
@@ -106,7 +107,7 @@ func (c *Client) sayGoodbye() {
 	conn := c.conn
 	if c.connected {
 		c.flushParts()
-		c.send(wire.FrameKindGoodbye, 0, &wire.Goodbye{})
+		c.send(wire.FrameKindGoodbye, 0, &wire.Goodbye{Held: c.leases.completeList()})
 		c.wake()
 	}
 	c.over = newError(ErrClosed, "the client is closed")
@@ -124,6 +125,7 @@ type connection struct {
 	end    context.CancelCauseFunc
 	frames *wire.Reader
 	silent atomic.Int32 // ticks of half a heartbeat since the last bytes arrived; a suspended process counts none
+	kept   atomic.Bool  // the broker's GOODBYE has asked for a new HELLO on the same socket
 }
 
 func newConnection(parent context.Context, socket net.Conn) *connection {
@@ -186,10 +188,16 @@ func (c *Client) dispatch(f wire.Frame, learn func(nodes string, leaderFirst boo
 		if f.Kind == wire.FrameKindPing && len(c.out) < writeBytes {
 			c.send(wire.FrameKindPong, f.Correlation, m)
 		}
+	case *wire.Move:
+		c.move = m.Stage
+		c.send(wire.FrameKindMove, 0, m)
 	case *wire.Welcome:
 		learn(m.Nodes, false)
 	case *wire.Goodbye:
 		learn(m.Nodes, true)
+		if m.Stay && c.conn.SetWriteDeadline(time.Now().Add(keptTimeout)) == nil {
+			c.conn.kept.Store(true)
+		}
 		return refusal(orDefault(m.Code, wire.ErrorCodeUnavailable), orDefault(m.Text, "the broker has ended the session"), m.RetryAfterMs)
 	case *wire.Error:
 		m.Code = orDefault(m.Code, wire.ErrorCodeMalformed)
@@ -236,6 +244,9 @@ func (c *Client) writeFrames(conn *connection) {
 			close(written)
 		}
 		if err != nil {
+			if conn.kept.Swap(false) { // a frame may be incomplete
+				conn.Close()
+			}
 			return // the reader fails too, after it has read the broker's reason for closing
 		}
 		if cap(buffer) > 4*writeBytes {
@@ -246,7 +257,11 @@ func (c *Client) writeFrames(conn *connection) {
 
 // sendHeartbeats also closes the socket when the connection ends, which interrupts the reader and the writer.
 func (c *Client) sendHeartbeats(conn *connection, heartbeat time.Duration) {
-	defer conn.Close()
+	defer func() {
+		if !conn.kept.Load() {
+			conn.Close()
+		}
+	}()
 	ticker := time.NewTicker(heartbeat / 2)
 	defer ticker.Stop()
 	for {

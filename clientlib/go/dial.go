@@ -19,9 +19,10 @@ const (
 	featureRepeatedWelcome = 1 << 6
 	featureFailureDetails  = 1 << 8
 	features               = wire.FeatureLaterValues | wire.FeatureKeeps | wire.FeatureServed | wire.FeatureCallCredit |
-		wire.FeatureFlow | featureRepeatedWelcome | featureFailureDetails
+		wire.FeatureFlow | wire.FeatureStartFirst | wire.FeatureMoves | featureRepeatedWelcome | featureFailureDetails
 
 	credentialsGrace = 10 * time.Second // how long a refused token or certificate file has to be replaced before operations fail
+	keptTimeout      = 5 * time.Second  // for the WELCOME of a new leader, on a connection that its follower has kept
 )
 
 // dialer belongs to one goroutine, which keeps the client connected.
@@ -265,8 +266,24 @@ func (d *dialer) connect(to endpoint, dialTimeout, welcomeTimeout time.Duration)
 		return d.failedHandshake(to, err)
 	}
 	defer socket.Close()
-	conn := newConnection(c.closing, socket)
-	defer conn.end(nil)
+	for {
+		conn := newConnection(c.closing, socket)
+		a := d.converse(conn, to, welcomeTimeout)
+		if conn.end(nil); !conn.kept.Load() || socket.SetWriteDeadline(time.Time{}) != nil {
+			return a
+		}
+		c.log.Debug("hillock: the leader is changing", "url", to.String())
+		c.mu.Lock()
+		c.conn, c.trouble = nil, to.String()+": "+a.err.Message
+		c.down(newError(ErrNetwork, "%s", c.trouble))
+		c.mu.Unlock()
+		d.relayed, welcomeTimeout = true, keptTimeout
+	}
+}
+
+// converse uses a socket from its HELLO to its end, or to a GOODBYE that keeps it open.
+func (d *dialer) converse(conn *connection, to endpoint, welcomeTimeout time.Duration) attempt {
+	c := d.c
 	welcome, a := d.handshake(conn, to, welcomeTimeout)
 	if welcome == nil {
 		return a
@@ -306,6 +323,9 @@ func (d *dialer) handshake(conn *connection, to endpoint, timeout time.Duration)
 	hello := wire.Hello{
 		Versions: []uint16{1}, Features: features, Session: d.c.session[:], Resume: d.hadSession, Token: d.renewed, Client: config.Name,
 		Vnet: config.Namespace, Identity: config.Identity, Force: config.Force, Release: "hillock for Go " + Version,
+	}
+	if d.c.drained.Load() {
+		hello.Features |= wire.FeatureDrained
 	}
 	if !d.relayed && to.scheme != "unix" {
 		hello.URL = to.String()

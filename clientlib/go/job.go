@@ -37,6 +37,8 @@ type delivery struct {
 	queue        string
 	principal    string
 	once         bool // at most once
+	startFirst   bool
+	startBy      time.Time // when the tasks expire, or zero
 	call         bool
 	stream       bool // a call that can be answered in parts
 }

@@ -46,6 +46,7 @@ type leases struct {
 	changed  bool            // a SERVE is due
 	declared []*registration // those in the unanswered SERVE; nil if there is none
 	claiming bool            // the broker has not yet accepted the list of held leases
+	forgot   bool            // leases were dropped that the broker may still know
 	pingDue  bool            // a PING must follow the queued reports, to end the delay of their acknowledgements
 
 	reports     []wire.ReportItem
@@ -127,6 +128,7 @@ func (l *leases) up(moved bool) {
 	for _, waitingOnly := range []bool{true, false} {
 		l.each(nil, func(job *Job) {
 			if moved || (l.tasks.count > heldMax && (job.waiting || !waitingOnly)) {
+				l.forgot = l.forgot || !moved
 				l.lose(job, newError(ErrStaleLease, "the lease was lost during a reconnect"))
 			}
 		})
@@ -158,7 +160,7 @@ func (l *leases) repeat(job *Job) {
 }
 
 func (l *leases) down(err *Error) {
-	l.changed = l.changed || l.declared != nil
+	l.changed, l.forgot = l.changed || l.declared != nil, l.forgot || l.c.over != nil
 	l.declared, l.reports, l.reportData, l.reportBytes, l.answers, l.answerData = nil, nil, nil, 0, nil, nil
 	l.each(nil, func(job *Job) {
 		if l.c.over != nil || job.IsCall() {
@@ -229,20 +231,19 @@ func (l *leases) sendServe() {
 		l.changed, l.claiming, l.registrations = false, false, nil
 		return
 	}
-	// A worker that is leaving stays registered while it has calls, which would otherwise end with its registration.
-	l.registrations = slices.DeleteFunc(l.registrations, func(r *registration) bool { return r.handler.w.leaving && r.handler.w.calls == 0 })
+	// A worker that is leaving stays registered while it has or may get calls, which would otherwise end with its registration.
+	l.registrations = slices.DeleteFunc(l.registrations, func(r *registration) bool {
+		return r.handler.w.leaving && r.handler.w.calls == 0 && (r.left || !r.accepted || r.entry.ByQueue)
+	})
 	l.changed, l.declared = false, append([]*registration{}, l.registrations...)
 	m := wire.Serve{Entries: []wire.Entry{}}
 	for _, r := range l.registrations {
-		r.granted = r.room()
+		r.granted, r.entry.Leaving = r.room(), r.handler.w.leaving
 		r.entry.Credit, r.entry.Next, r.entry.Capacity = uint32(r.granted), r.received+1, uint32(min(r.handler.window+r.lent, creditMax))
 		m.Entries = append(m.Entries, r.entry)
 	}
 	if l.claiming {
-		m.Held = make([]wire.TaskRef, 0, l.tasks.count)
-		for _, job := range l.tasks.all() {
-			m.Held = append(m.Held, job.ref)
-		}
+		m.Held, m.Complete = l.list(), !l.forgot
 	}
 	number := c.nextNumber()
 	c.requests[number] = func(reply *wire.Reply, _ *Error) {
@@ -256,8 +257,35 @@ func (l *leases) sendServe() {
 	c.send(wire.FrameKindServe, number, &m)
 }
 
+func (l *leases) list() []wire.TaskRef {
+	held := make([]wire.TaskRef, 0, l.tasks.count)
+	for _, job := range l.tasks.all() {
+		held = append(held, job.ref)
+	}
+	return held
+}
+
+// completeList returns nil unless it can list every lease whose task may have begun.
+func (l *leases) completeList() []wire.TaskRef {
+	if l.forgot || l.tasks.count > heldMax {
+		return nil
+	}
+	held := []wire.TaskRef{}
+	for _, job := range l.tasks.all() {
+		if job.outcome == nil || job.outcome.Verb != wire.ReportVerbRelease { // the broker may never read that report
+			held = append(held, job.ref)
+		}
+	}
+	return held
+}
+
 // answered follows the answer to a SERVE. claimed means that its list of held leases has taken effect.
 func (l *leases) answered(claimed bool) {
+	for _, r := range l.declared {
+		if r.entry.Leaving && !r.left {
+			r.left, l.changed = true, true
+		}
+	}
 	l.declared, l.claiming = nil, l.claiming && !claimed
 	for _, r := range l.registrations {
 		r.handler.dispatch()
@@ -310,7 +338,10 @@ func (l *leases) serving(name string) *registration {
 
 func (l *leases) onDeliver(f wire.Frame) error {
 	m := f.Message.(*wire.Deliver)
-	from := &delivery{leases: l, queue: m.Queue, principal: m.Principal, once: m.Once}
+	from := &delivery{leases: l, queue: m.Queue, principal: m.Principal, once: m.Once, startFirst: m.StartFirst}
+	if m.ExpiresMs > 0 {
+		from.startBy = time.Now().Add(fromMilliseconds(uint64(m.ExpiresMs)))
+	}
 	var giveBackAfter time.Duration
 	if r := l.find(func(r *registration) bool { return r.entry.ID == m.Entry }); r != nil {
 		if r.head == nil || !bytes.Equal(r.lastHead, m.Head) {
@@ -367,7 +398,10 @@ func (l *leases) onInvoke(f wire.Frame) error {
 	if err := wire.Unmarshal(m.Head, &h); err != nil {
 		return err
 	}
-	r := l.find(func(r *registration) bool { return r.entry.ID == m.Entry })
+	var r *registration
+	if i := slices.IndexFunc(l.registrations, func(r *registration) bool { return r.entry.ID == m.Entry && !r.left }); i >= 0 {
+		r = l.registrations[i]
+	}
 	if r != nil && h.Type != pingType && r.calls+len(m.Items) > r.tolerance() {
 		return errors.New("it has more calls than this worker has capacity for")
 	}
@@ -386,6 +420,7 @@ func (l *leases) onInvoke(f wire.Frame) error {
 			l.calls[item.Call] = job
 			r.calls++
 			r.handler.w.calls++
+			r.handler.w.idleUntil = time.Time{}
 			r.handler.enqueue(job)
 		}
 	}
@@ -577,10 +612,15 @@ func (l *leases) onSignals(f wire.Frame) error {
 	for _, item := range f.Message.(*wire.Signals).Items {
 		switch job := l.tasks.get(item.Ref); {
 		case item.Signal == wire.SignalDrain || item.Signal == wire.SignalStop:
+			l.c.drained.Store(true)
 			for _, w := range l.workers {
 				w.leave(nil)
 			}
 		case job == nil:
+		case item.Signal == wire.SignalCancel && item.Code == wire.ErrorCodeExpired: // the broker wants it back if it has not started
+			if job.waiting {
+				l.stopJob(job, errStopping)
+			}
 		case item.Signal == wire.SignalCancel || item.Signal == wire.SignalInterrupt:
 			l.stopJob(job, errJobCancelled)
 		case item.Signal == wire.SignalLeaseLost:

@@ -3,7 +3,8 @@
 //  1. A goroutine runs one job after another, and exits when none is ready. It starts the next goroutine only if more jobs are ready,
 //     so a backlog of quick jobs needs no goroutine for each.
 //  2. The Start of a task is written before its handler runs, so that a crash counts as an attempt. The exception is the first delivery
-//     of an ordinary task to a handler that has been quick: its Start is sent only if it runs for a few milliseconds.
+//     of an ordinary task to a handler that has been quick: its Start is sent only if it runs for a few milliseconds. The broker says
+//     which tasks are not ordinary.
 
 package hillock
 
@@ -184,11 +185,17 @@ func (h *handler) work() {
 func (h *handler) begin(job *Job) {
 	c, head := h.w.c, job.from.head
 	ordinary := job.ref.Attempt == 1 && job.from.members == nil && !job.from.once && head.ExecutionMs == 0 && h.timeLimit == 0 &&
-		head.MaxAttempts != 1 && h.maxAttempts != 1
+		head.MaxAttempts != 1 && h.maxAttempts != 1 && !job.from.startFirst
 	switch {
 	case job.IsCall():
 	case !ordinary || h.score < quickScore:
-		job.each(c.leases.announce)
+		job.each(func(task *Job) {
+			if by := task.from.startBy; !by.IsZero() && !time.Now().Before(by) {
+				task.stop(errStopping) // it has expired while it waited
+				c.leases.settle(task, task.interruption())
+			}
+			c.leases.announce(task)
+		})
 		c.awaitWrite(c.closing)
 	case !h.lateStart:
 		h.lateStart = true

@@ -26,6 +26,8 @@ type WorkerOptions struct {
 	Middleware []Middleware
 }
 
+const idleStop = 3500 * time.Millisecond
+
 // Worker serves tasks and calls. Add handlers with TaskType.Handle or TaskType.HandleBatch, and then call Run.
 // A worker runs once: to serve again after it has stopped, create a new one.
 type Worker struct {
@@ -46,6 +48,7 @@ type Worker struct {
 	abandoned     error // why it could not stop cleanly
 	leases, calls int   // tasks whose outcome is not acknowledged yet, and calls that are not answered yet
 	goroutines    int
+	idleUntil     time.Time     // if it was idle when it began to leave: the end of its wait for the broker
 	left          chan struct{} // closed when it stops taking tasks
 }
 
@@ -121,13 +124,14 @@ func (w *Worker) start(ctx context.Context) error {
 // failed. Stop then returns the reason for a failure.
 func (w *Worker) Done() <-chan struct{} { return w.left }
 
-// Stop stops taking tasks, returns prefetched tasks to their queue, and waits for the running handlers to finish.
+// Stop stops taking tasks, returns prefetched tasks to their queue, and waits for the running handlers and for its calls to finish.
 //
 // When ctx ends, it cancels their contexts. A task whose handler then returns an error goes back to its queue without losing an
 // attempt. After 5 more seconds, Stop returns the remaining tasks to their queue too, and returns an error.
 //
 // If ctx has no deadline, the broker gets the client's Timeout and those 5 seconds to acknowledge the outcomes, counted from the end
-// of the last handler. If it does not, Stop returns ErrTimeout, and those tasks may run again.
+// of the last handler. If it does not, Stop returns ErrTimeout, and those tasks may run again. A worker that runs no handler when
+// the stop begins waits at most 3.5 seconds for the broker.
 //
 // A handler cannot wait for its own worker. With a handler's context, Stop only begins the stop, and returns ErrWrongState.
 func (w *Worker) Stop(ctx context.Context) error {
@@ -170,7 +174,10 @@ func (w *Worker) waitForIdle(ctx context.Context) bool {
 	}
 	ctx, cancel := w.c.withTimeout(ctx) // the rest depends on the broker
 	defer cancel()
-	for !w.idle() && ctx.Err() == nil {
+	if !w.idleUntil.IsZero() {
+		defer w.c.after(time.Until(w.idleUntil), w.c.notify).Stop()
+	}
+	for !w.idle() && ctx.Err() == nil && (w.idleUntil.IsZero() || time.Now().Before(w.idleUntil)) {
 		w.c.nextChange(ctx)
 	}
 	return w.idle()
@@ -204,10 +211,13 @@ func (w *Worker) leave(err *Error) {
 		l.pingDue = l.pingDue || w.leases > 0
 		l.declare()
 		l.each(w, func(job *Job) {
-			if job.waiting {
+			if job.waiting && !job.IsCall() {
 				l.stopJob(job, errStopping)
 			}
 		})
+		if w.goroutines == 0 && w.calls == 0 {
+			w.idleUntil = time.Now().Add(idleStop)
+		}
 	}
 	w.c.notify()
 }
@@ -240,6 +250,7 @@ type registration struct {
 	handler  *handler
 	routes   bool // it serves the default queue of its handler's type, and passes each task to the handler of the task's type
 	accepted bool
+	left     bool   // the broker has answered a SERVE in which it is leaving, so no more calls arrive
 	received uint64 // tasks in this connection
 	granted  int    // credit that the broker has, or has used for tasks that are still in transit
 	held     int    // tasks that wait or run here

@@ -240,6 +240,7 @@ static void one_frame(struct mock *m, const struct frame *f)
 	case FRAME_PING:
 	case FRAME_PONG:
 	case FRAME_GOODBYE:
+	case FRAME_MOVE:
 	case FRAME_WELCOME:
 	case FRAME_ERROR:
 	case FRAME_CONFIRMS:

@@ -266,6 +266,7 @@ static void started(struct mock *m, struct mock_task *t)
 		return;
 	t->overrun_ms = t->execution_ms ? m->now_ms + t->execution_ms : 0;
 	t->started_ms = m->now_ms;
+	t->expires_ms = 0;
 	mock_task_state(m, t, TASK_STARTED);
 	mock_phase(m, t, PHASE_STARTED, ERR_OK);
 }

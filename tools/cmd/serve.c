@@ -3,7 +3,8 @@
  * Invariants:
  * 1. A call that arrived is answered: by its child, or because it was given up. The entry's capacity is the number of children,
  *    so the broker never sends more than there are slots.
- * 2. After a signal the entry is withdrawn; what runs is finished, after the grace or a second signal it is ended. */
+ * 2. After a signal the entry takes no new calls; what runs is finished, after the grace or a second signal it is ended. */
+#include "clientlib/client/worker/stopping.h"
 #include "commands.h"
 
 #include "tools/cmd/work/crew.h"
@@ -81,12 +82,11 @@ static int loop(struct serve *serve)
 	int code = CLI_OK;
 	for (;;) {
 		bool enough = serve->count > 0 && serve->answered >= serve->count;
-		if (!serve->stopping && (enough || serve->crew.stop_ns))
-			(void)hlk_unserve(c, serve->entry);
+		bool left = !(enough || serve->crew.stop_ns) || entry_leave(c, serve->entry);
 		/* Where the operator has asked no new call comes: those here are answered. */
 		serve->stopping = serve->stopping || enough || serve->crew.stop_ns || hlk_stop_asked(c) || code != CLI_OK;
 		(void)hlk_flush(c);
-		if (serve->stopping && serve->running == 0)
+		if (serve->stopping && serve->running == 0 && (left || code != CLI_OK || serve->crew.over))
 			return code;
 		step_jobs(serve, crew_wait(&serve->crew, c));
 		(void)hlk_process(c);

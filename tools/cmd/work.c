@@ -229,9 +229,22 @@ static void job_begin(struct work *work, struct job *job, struct hlk_task *task)
 {
 	if (clock_ns() < job->slot.start_ns)
 		return; /* jobs_start comes back to it */
+	uint32_t count;
+	struct hlk_task *const *tasks = job_tasks(job, &count);
+	bool urgent = false, barred = false;
+	for (uint32_t i = 0; i < count; i++) {
+		urgent = urgent || report_start_is_urgent(tasks[i], true);
+		barred = barred || report_start_is_barred(tasks[i]);
+	}
+	if (barred) {
+		slot_release(work, job, 0);
+		return;
+	}
+	for (uint32_t i = 0; i < count && urgent; i++)
+		(void)hlk_start(tasks[i]);
+	if (urgent)
+		(void)hlk_flush(work->client);
 	if (job_start(job, task)) {
-		uint32_t count;
-		struct hlk_task *const *tasks = job_tasks(job, &count);
 		job->begun_ns = clock_ns();
 		if (work->quick)
 			report_start_held(task);
@@ -309,14 +322,21 @@ static void jobs_restart(struct work *work)
 static void jobs_start(struct work *work)
 {
 	jobs_restart(work);
-	for (uint32_t i = 0; i < work->crew.count && work->waiting_count > 0 && !work->stopping; i++) {
+	for (uint32_t i = 0; i < work->crew.count && work->waiting_count > 0 && !work->stopping;) {
 		struct job *job = &work->crew.jobs[i];
-		if (job->task)
+		if (job->task) {
+			i++;
 			continue;
+		}
 		struct hlk_task *task = work->waiting[work->waiting_first];
 		work->waiting_first = (work->waiting_first + 1) % work->waiting_room;
 		work->waiting_count--;
+		if (report_start_is_barred(task)) {
+			(void)hlk_release(task, -1);
+			continue;
+		}
 		job_take(work, job, task);
+		i++;
 	}
 }
 

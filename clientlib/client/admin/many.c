@@ -7,6 +7,7 @@
 #include "clientlib/client/client.h"
 #include "edit.h"
 #include "clientlib/client/flow_options.h"
+#include "clientlib/client/move.h"
 
 struct many {
 	uint32_t first, count, left; /* correlations of the window under way, and how many are not answered */
@@ -48,6 +49,8 @@ int many_ask(struct hlk *c, const struct msg_request *requests, uint32_t count, 
 	ENSURE(count <= MANY_WINDOW);
 	int64_t deadline = client_deadline(c, c->timeout_ms);
 	int code = hlk_ready_wait(c, c->timeout_ms);
+	while (code == HLK_OK && !move_allows_requests(c))
+		code = client_wait(c, deadline);
 	for (uint32_t i = 0; i < count && code == HLK_OK; i++)
 		code = flow_request_check(c, &requests[i]);
 	if (code != HLK_OK)

@@ -200,11 +200,16 @@ void batch_run(struct hlk *c, struct entry *e)
 	struct batcher *b = e->batcher;
 	struct batch *batch = next_batch(b);
 	size_t count = batch->count;
-	if (e->gone) {
-		while (count-- > 0)
-			(void)hlk_release(first_task(batch), -1);
-		return;
+	for (struct chain_node *n = batch->tasks.first, *next; n; n = next) {
+		struct hlk_task *task = CONTAINER_OF(n, struct hlk_task, waiting);
+		next = n->next;
+		if (e->gone || report_start_is_barred(task)) {
+			count--;
+			(void)hlk_release(task, -1);
+		}
 	}
+	if (count == 0)
+		return;
 	struct hlk_task **tasks = calloc(count, sizeof(struct hlk_task *));
 	bool used = false;
 	ENSURE(tasks != NULL);

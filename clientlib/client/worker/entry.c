@@ -7,6 +7,7 @@
  * 4. An entry that is gone is freed once no task or call names it. */
 #include "clientlib/client/client.h"
 
+#include "stopping.h"
 #include "wire/base/predicate.h"
 
 static struct entry *entry_find(struct worker *w, uint32_t id)
@@ -180,7 +181,7 @@ static void send_serve(struct hlk *c)
 			msg->serve.entries[item - 1] = (struct wire_entry){
 				.id = e->id, .service = span_str(e->service), .by_queue = e->by_queue, .credit = entry_room(e),
 				.params = span_str(d->params), .capacity = d->capacity, .cost = d->cost, .pool = e->credit->pool,
-				.batch = batcher_size(e->batcher),
+				.batch = batcher_size(e->batcher), .leaving = e->leaving,
 				.next = e->received + 1, .vnets = spans_of(d->vnets, d->vnet_count, msg->serve.texts, &used),
 				.vnet_count = d->vnet_count, .hot = spans_of(d->hot, d->hot_count, msg->serve.texts, &used), .hot_count = d->hot_count };
 	}
@@ -190,9 +191,10 @@ static void send_serve(struct hlk *c)
 	struct task_ref *held = NULL;
 	if (w->held_due) {
 		report_flush(c); /* what is collected is a report that we hold, too */
-		held = worker_held(w, &msg->serve.held_count);
+		held = worker_held(w, false, &msg->serve.held_count);
 		msg->serve.held = held;
 		msg->serve.has_held = msg->serve.held_count <= LIMIT_SERVE_HELD && bytes + msg->serve.held_count * sizeof *held <= LIMIT_META_BYTES;
+		msg->serve.complete = !w->forgot;
 		if (!msg->serve.has_held)
 			msg->serve.held_count = 0; /* leases that were lost on the way then end with this session */
 	}
@@ -272,6 +274,7 @@ bool entries_taken(struct hlk *c, uint32_t correlation)
 	if (correlation == 0 || correlation != w->serve_correlation)
 		return false;
 	w->serve_correlation = 0;
+	w->unclaimed = false;
 	for (uint32_t i = 0; i < w->entry_count; i++) {
 		struct entry *e = w->entries[i];
 		e->stands = e->item > 0;
@@ -325,6 +328,7 @@ void entries_refused(struct hlk *c, uint32_t correlation, uint32_t item, int cod
 	if (!any && !last && !blocked)
 		return; /* a later SERVE says it better, or is refused as well */
 	w->serve_correlation = last ? 0 : w->serve_correlation;
+	w->unclaimed = false;
 	w->serve_dirty = w->serve_dirty || any;
 	w->serve_code = code;
 	(void)snprintf(w->serve_text, sizeof w->serve_text, "%.*s", (int)MIN_OF(text.len, 250u), (const char *)text.data);
@@ -512,6 +516,19 @@ int hlk_unserve(struct hlk *c, uint32_t entry)
 	entry_end(&c->worker, e);
 	client_touch(c);
 	return HLK_OK;
+}
+
+bool entry_leave(struct hlk *c, uint32_t entry)
+{
+	struct worker *w = &c->worker;
+	struct entry *e = entry_find(w, entry);
+	if (!e || e->gone || !e->call)
+		return true;
+	if (!e->leaving) {
+		e->leaving = w->serve_dirty = true;
+		client_touch(c);
+	}
+	return !net_ready(c) || !broker_answers(c) || (!w->serve_dirty && !w->serve_correlation);
 }
 
 static void take_count(struct hlk *c, const struct msg_reply *m, void *arg)

@@ -107,6 +107,7 @@ void worker_signals(struct hlk *c, const struct msg_signals *m)
 {
 	for (uint32_t i = 0; i < m->count; i++) {
 		const struct signal_item *item = &m->items[i];
+		c->session.drained = c->session.drained || item->signal == SIGNAL_DRAIN || item->signal == SIGNAL_STOP;
 		if (item->signal == SIGNAL_DRAIN) {
 			atomic_store(&c->worker.stop, true); /* hlk_worker_run finishes what it has */
 			notify_state(c, true, "draining: the broker sends no more tasks");
@@ -116,6 +117,8 @@ void worker_signals(struct hlk *c, const struct msg_signals *m)
 			notify_state(c, true, "an operator has asked this worker to stop");
 		}
 		struct hlk_task *task = task_by_ref(&c->worker, &item->ref);
+		if (task && task->started && item->signal == SIGNAL_CANCEL && item->code == ERR_EXPIRED)
+			continue; /* the broker only wanted it back if it had not started */
 		if (item->signal == SIGNAL_LEASE_LOST)
 			worker_lost(c, &item->ref);
 		else if (task && item->signal == SIGNAL_POSTPONED)

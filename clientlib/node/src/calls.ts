@@ -192,7 +192,7 @@ export class Calls {
     let payload;
     try {
       payload = await this.blobs.pack(data, { timeout, signal });
-      while (!link.connected) await link.ready({ timeout: left(deadline), signal });
+      while (!link.takesCalls) await link.ready({ timeout: left(deadline), signal }, false);
     } catch (error) {
       throw error instanceof HillockError && error !== signal?.reason ? withOutcome(error, false) : error;
     }

@@ -281,7 +281,7 @@ export class Events {
       },
       flush: () => {
         for (const publication of this.#waiting) {
-          if (this.#publications.size >= WINDOW || this.#sentBytes >= WINDOW_BYTES) break;
+          if (!link.takesRequests || this.#publications.size >= WINDOW || this.#sentBytes >= WINDOW_BYTES) break;
           this.#waiting.delete(publication);
           this.#publications.set(publication.number, publication);
           this.#sentBytes += publication.size;

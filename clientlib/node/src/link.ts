@@ -13,7 +13,8 @@ import { source } from "./thread/source.js";
 import { onAbort, startTimer } from "./timing.js";
 import * as wire from "./wire/index.js";
 
-const { ErrorCode, FrameKind } = wire;
+const { ErrorCode, FrameKind, MoveStage } = wire;
+const HELD_MAX = 32768;
 
 export interface WaitOptions {
   /** Milliseconds to wait. `Infinity` means no limit. */
@@ -30,6 +31,8 @@ export interface Part {
   down?(error: HillockError): void;
   /** Sends what this turn of the event loop has collected. */
   flush?(): void;
+  /** The leases whose tasks it has not given back, those with an unanswered report included. */
+  held?(): wire.TaskRef[];
 }
 
 interface Waiter<T> {
@@ -46,6 +49,12 @@ export class Link {
   connected = false;
   /** Why the client has stopped connecting. */
   ended: HillockError | undefined;
+  /** The stage of the broker's last MOVE, until the next WELCOME. What could fail with this connection waits for the next one. */
+  move: number = MoveStage.None;
+  /** The client has ended once, so it may have dropped leases that the broker still knows. */
+  forgetful = false;
+  /** True while a worker of this client has a call. */
+  servesCalls = (): boolean => false;
   readonly timeout: number;
   readonly log: Logger;
   /** The secret id of the session. */
@@ -97,6 +106,15 @@ export class Link {
   /** True if something is waiting for the next flush. */
   get flushDue(): boolean {
     return this.#dueFlush !== undefined;
+  }
+
+  get takesRequests(): boolean {
+    return this.connected && this.move < MoveStage.Everything;
+  }
+
+  /** A broker that moves its clients waits for the calls that this one is serving, and those may need further calls. */
+  get takesCalls(): boolean {
+    return this.takesRequests && (this.move === MoveStage.None || this.servesCalls());
   }
 
   add(part: Part): void {
@@ -232,10 +250,11 @@ export class Link {
     });
   }
 
-  ready(options: WaitOptions = {}): Promise<wire.Welcome> {
+  /** Resolves at once if `now` is true, and otherwise after the next WELCOME. */
+  ready(options: WaitOptions = {}, now = this.connected): Promise<wire.Welcome> {
     return this.wait<wire.Welcome>("a connection", options, (resolve, reject) => {
       const waiter = { resolve, reject };
-      if (this.connected && this.welcome) resolve(this.welcome);
+      if (now && this.welcome) resolve(this.welcome);
       else this.#awaitingConnection.add(waiter);
       return () => this.#awaitingConnection.delete(waiter);
     });
@@ -248,7 +267,7 @@ export class Link {
     let sent = false;
     let reply: Answer;
     try {
-      while (!this.connected) await this.ready(left());
+      while (!this.takesRequests) await this.ready(left(), false);
       reply = await this.wait<Answer>(what, left(), (resolve, reject) => {
         const correlation = this.ask(FrameKind.Request, request, { resolve, reject });
         sent = true;
@@ -264,7 +283,8 @@ export class Link {
   /** Ends the session and the thread. */
   async close(): Promise<void> {
     this.flush();
-    this.#post({ type: "close" });
+    const held = this.#parts.flatMap((part) => part.held?.() ?? []);
+    this.#post({ type: "close", held: this.forgetful || held.length > HELD_MAX ? undefined : held });
     this.#end(errorOf(ErrorCode.Closed, "the client is closed"));
     this.#thread.ref();
     await this.#stopped;
@@ -314,6 +334,9 @@ export class Link {
   #dispatch(frame: wire.Frame): void {
     if (frame.kind === FrameKind.Goodbye || (frame.kind === FrameKind.Error && frame.message.fatal)) {
       this.#reader = undefined; // the thread has stopped reading here, too
+    } else if (frame.kind === FrameKind.Move) {
+      this.move = frame.message.stage;
+      this.send(FrameKind.Move, frame.message);
     } else if (frame.kind === FrameKind.Reply) {
       this.#takeWaiter(frame.correlation)?.resolve(frame.message);
     } else if (frame.kind !== FrameKind.Error) {
@@ -337,6 +360,7 @@ export class Link {
   #up(connection: number, welcome: wire.Welcome, url: string): void {
     const storeChanged = (this.welcome ?? welcome).store !== welcome.store;
     [this.#connection, this.welcome, this.connected, this.#reader] = [connection, welcome, true, new wire.FrameReader()];
+    this.move = MoveStage.None;
     this.log.info(`connected to ${url}`);
     for (const part of this.#parts) part.up?.(storeChanged);
     for (const waiter of this.#awaitingConnection) waiter.resolve(welcome);
@@ -351,7 +375,7 @@ export class Link {
   }
 
   #end(error: HillockError, mayRetry = false): void {
-    this.ended = error;
+    [this.ended, this.forgetful] = [error, true];
     this.#down(error);
     for (const waiter of this.#awaitingConnection) waiter.reject(error);
     this.#mayRetry = mayRetry;

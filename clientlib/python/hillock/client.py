@@ -22,7 +22,7 @@ from ._job import Context
 from ._live import EVENT_CREDIT, Event, Holder, Live, params_text
 from ._loop import End, Inbox, Loop, Stream
 from ._net import _local, _wire
-from ._net._link import Link, log, ms
+from ._net._link import MOVE_CALLS, MOVE_EVERYTHING, Link, log, ms
 from ._net._wire import Table
 from ._policy import RetryPolicy
 from ._producer._flow import flow_field_in, flow_fields, require_flow
@@ -33,6 +33,7 @@ from ._task_admin import TaskAdmin
 from ._tasks import Producer, Results, Update
 from ._tracing import traced
 from ._units import Seconds, TaskId, When, milliseconds, seconds, task_id, task_ids
+from ._waits import RUNNING
 from ._worker._batch_handlers import of_contexts
 from ._worker._entry import AUTOMATIC
 from ._worker._work import Entry, Worker
@@ -332,12 +333,16 @@ class Client(TaskAdmin):
 
     # ---- calls
 
+    def _serves_a_call(self) -> bool:
+        """A broker that is about to move its clients waits for such a call, which may need another one."""
+        return getattr(RUNNING.get(), "task", None) == 0 or any(not attempt for _, attempt, _ in self._worker.jobs)
+
     async def _ask(self, to: Target, payload: Payload, require: Where, headers: Mapping[str, str], timeout: float,
                    trace: str, fingerprint: int, **values: object) -> tuple[int, Inbox]:
         until = self._link.loop.time() + timeout
         with before_sending():
             kind, data = await self._blobs.pack(payload, timeout)
-            await self._link.ready(timeout)
+            await self._link.ready(timeout, MOVE_EVERYTHING if self._link.move and self._serves_a_call() else MOVE_CALLS)
         whom: Table = ({"service": to, "where": _predicate(require)} if isinstance(to, str) else
                        {"binding": to.number} if isinstance(to, Reservation) else dict(zip(("session", "entry"), to.address)))
         trace, headers = with_trace(trace, headers)
@@ -445,6 +450,8 @@ class Client(TaskAdmin):
         timeout: seconds to wait for the broker (default: the client's timeout)."""
         with before_sending():
             kind, data = await self._blobs.pack(payload, self._time(timeout))
+            if self._link.move:
+                await self._link.ready(self._time(timeout))
             head = _head("EventHead", tuple(headers.items()), type=type, key=key, payload=kind, fingerprint=fingerprint)
             number, one = self._live.begin("Publish", "number", {
                 "id_hi": self._live.origin, "id_lo": next(self._live.events), "origin": self._live.origin, "retain": retain,

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "clientlib/client/link.h"
+#include "clientlib/client/worker/stopping.h"
 #include "tools/cmd/progress.h"
 
 enum { CREW_FDS = 4, ANSWER_MS = 1000, ERRORS_BYTES = 1 << 20 };
@@ -142,6 +143,11 @@ static void read_news(struct crew *crew)
 		guard_again(crew);
 }
 
+static uint64_t grace_of(const struct crew *crew)
+{
+	return crew->worked_late ? crew->grace_ms : MIN_OF(crew->grace_ms, (uint64_t)IDLE_STOP_MS);
+}
+
 /* Two say that it is urgent. SIGHUP is none of them: a terminal that closes, a shell in it and systemd send it beside another
  * signal. */
 static int64_t read_signals(struct crew *crew)
@@ -155,7 +161,9 @@ static int64_t read_signals(struct crew *crew)
 		crew->asked = crew->asked || term;
 		crew->stop_ns = crew->stop_ns ? crew->stop_ns : now;
 	}
-	bool late = crew->stop_ns && !crew->over && (now - crew->stop_ns) / MS >= crew->grace_ms;
+	for (uint32_t i = 0; i < crew->count && crew->stop_ns; i++)
+		crew->worked_late = crew->worked_late || crew->jobs[i].task || crew->jobs[i].call;
+	bool late = crew->stop_ns && !crew->over && (now - crew->stop_ns) / MS >= grace_of(crew);
 	crew->over = crew->over || again || late;
 	return again ? 0 : late ? CREW_KILL_AFTER_MS : -1;
 }
@@ -181,7 +189,7 @@ int64_t crew_wait(struct crew *crew, struct hlk *client)
 	if (crew->frozen)
 		thaw(crew, client);
 	if (crew->stop_ns && !crew->over)
-		wait_ms = MIN_OF(wait_ms, crew->grace_ms - MIN_OF(crew->grace_ms, (now - crew->stop_ns) / MS));
+		wait_ms = MIN_OF(wait_ms, grace_of(crew) - MIN_OF(grace_of(crew), (now - crew->stop_ns) / MS));
 	crew->fds[0] = (struct pollfd){ link_before_poll(client), POLLIN, 0 };
 	crew->fds[1] = (struct pollfd){ crew->stops, POLLIN, 0 };
 	crew->fds[2] = (struct pollfd){ crew->guard.news, POLLIN, 0 };
@@ -207,7 +215,8 @@ bool crew_step(struct crew *crew, struct job *job)
 
 int crew_goodbye_ms(const struct crew *crew, int timeout_ms)
 {
-	uint64_t end = crew->stop_ns / MS + crew->grace_ms + CREW_KILL_AFTER_MS + CREW_GOODBYE_MS, now = clock_ns() / MS;
+	uint64_t now = clock_ns() / MS;
+	uint64_t end = crew->stop_ns / MS + (crew->worked_late ? crew->grace_ms + CREW_KILL_AFTER_MS + CREW_GOODBYE_MS : IDLE_STOP_MS);
 	return crew->stop_ns == 0 ? timeout_ms : (int)MIN_OF((uint64_t)timeout_ms, end > now ? end - now : 0);
 }
 

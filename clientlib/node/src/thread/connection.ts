@@ -21,6 +21,8 @@ export interface Ending extends Failure {
   store?: bigint;
   /** The TLS handshake failed because of one side's certificate. */
   certificate?: boolean;
+  /** The socket, if the broker's GOODBYE has asked for a new HELLO on it. */
+  kept?: net.Socket;
 }
 
 export interface Listener {
@@ -60,24 +62,30 @@ export class Connection {
   #silentTicks = 0;
   #timer: NodeJS.Timeout;
   #why: Ending | undefined;
+  #end!: (ending: Ending) => void;
 
   /** @param timeout Milliseconds for connecting and for the broker's first answer. */
-  constructor(address: Address, credentials: Credentials, hello: Buffer, timeout: number, private readonly listener: Listener) {
-    const socket = (this.#socket = dial(address, credentials));
+  constructor(to: Address | net.Socket, credentials: Credentials, hello: Buffer, timeout: number, private readonly listener: Listener) {
+    const socket = (this.#socket = to instanceof net.Socket ? to : dial(to, credentials));
     this.#timer = setInterval(() => this.#tick(), timeout / TICKS);
-    socket.once(address.scheme === "tls" ? "secureConnect" : "connect", () => socket.write(hello));
-    socket.on("data", (chunk: Buffer) => this.#receive(chunk));
-    socket.on("error", (error: NodeJS.ErrnoException & { reason?: string }) => {
+    if (to instanceof net.Socket) socket.write(hello);
+    else socket.once(to.scheme === "tls" ? "secureConnect" : "connect", () => socket.write(hello));
+    const onData = (chunk: Buffer): void => this.#receive(chunk);
+    const onClose = (): void => this.#end(this.#why ?? { code: ErrorCode.Network, text: "the broker has closed the connection" });
+    const onError = (error: NodeJS.ErrnoException & { reason?: string }): void => {
       const untrusted = socket instanceof tls.TLSSocket && Boolean(socket.authorizationError);
       const certificate = untrusted || /ALERT_(CERTIFICATE|BAD_CERTIFICATE|UNKNOWN_CA|ACCESS_DENIED)/.test(error.code ?? "");
       const text = (untrusted ? error.message : (error.reason ?? error.message)) || (error.code ?? "the connection failed");
       this.fail({ code: certificate ? ErrorCode.Permission : ErrorCode.Network, text, certificate });
-    });
+    };
+    socket.on("data", onData).on("error", onError).once("close", onClose);
     this.ended = new Promise((resolve) => {
-      socket.once("close", () => {
+      this.#end = (ending) => {
         clearInterval(this.#timer);
-        resolve(this.#why ?? { code: ErrorCode.Network, text: "the broker has closed the connection" });
-      });
+        clearTimeout(this.#holdTimer);
+        if (ending.kept) socket.off("data", onData).off("error", onError).off("close", onClose);
+        resolve(ending);
+      };
     });
   }
 
@@ -103,8 +111,8 @@ export class Connection {
   }
 
   /** Ends the session. The broker gets a second to read what was sent. */
-  close(): void {
-    this.write(wire.encodeFrame(FrameKind.Goodbye, {}));
+  close(held: wire.TaskRef[] | undefined): void {
+    this.write(wire.encodeFrame(FrameKind.Goodbye, { held }));
     setTimeout(() => this.#socket.destroy(), this.welcomed ? 1000 : 0);
   }
 
@@ -144,7 +152,9 @@ export class Connection {
   }
 
   #take(frame: wire.Frame): void {
-    if (frame.kind === FrameKind.Goodbye) {
+    if (frame.kind === FrameKind.Goodbye && frame.message.stay && this.welcomed) {
+      this.#end({ code: ErrorCode.Unavailable, text: frame.message.text, kept: this.#socket });
+    } else if (frame.kind === FrameKind.Goodbye) {
       this.fail({ ...frame.message, code: frame.message.code || ErrorCode.Unavailable });
     } else if (frame.kind === FrameKind.Error && (frame.message.fatal || !this.welcomed)) {
       const { code, item, text } = frame.message;

@@ -14,12 +14,15 @@ import { HeldLeases } from "./held.js";
 import { Counter, THREAD_CORRELATIONS, type FromThread, type Settings, type ToThread } from "./messages.js";
 import { Nodes, type Attempt } from "./nodes.js";
 
-const { ErrorCode, Feature, FrameKind } = wire;
+const { ErrorCode, Feature, FrameKind, Signal } = wire;
 const MEMBER_UPDATES = 64n;
 const STACK_TRACES = 256n;
-const FEATURES = Feature.LaterValues | Feature.Keeps | Feature.Served | Feature.CallCredit | Feature.Flow | MEMBER_UPDATES | STACK_TRACES;
+const FEATURES = Feature.LaterValues | Feature.Keeps | Feature.Served | Feature.CallCredit | Feature.Flow | MEMBER_UPDATES | STACK_TRACES |
+  Feature.StartFirst | Feature.Moves;
 const CLAIM = THREAD_CORRELATIONS;
 const RENEWAL = THREAD_CORRELATIONS + 1;
+/** For the WELCOME of a new leader, on a connection that its follower has kept. */
+const KEPT_MS = 5000;
 const UNREAD_MAX = 16 << 20;
 /** How long a worker or subscriber waits for its token file or certificate to be replaced, after a refused login. */
 const REPLACEMENT_MS = 10_000;
@@ -35,6 +38,9 @@ class Session {
   #renewal: NodeJS.Timeout | undefined;
   #refusals = 0;
   #closing = false;
+  #features = FEATURES;
+  /** Leases were dropped that the broker may still know. */
+  #forgot = false;
   #retry: (() => void) | undefined;
 
   constructor(private readonly settings: Settings) {
@@ -55,7 +61,11 @@ class Session {
         continue;
       }
       const shown = this.#credentials.snapshot();
-      const [ending, welcomed] = await this.#converse(attempt);
+      let [ending, welcomed] = await this.#converse(attempt);
+      while (ending.kept && !this.#closing) {
+        this.#post({ type: "down", why: { code: ending.code, text: `${attempt.url}: ${ending.text}` }, warn: false });
+        [ending, welcomed] = await this.#converse(attempt, ending.kept);
+      }
       const why = { code: ending.code, text: `${attempt.url}: ${ending.text}` };
       const denied = ending.code === ErrorCode.Permission;
       this.#nodes.ended(attempt, ending, welcomed);
@@ -77,21 +87,22 @@ class Session {
     const until = performance.now() + Math.min(10_000 * 4 ** this.#refusals++, 320_000) * (0.5 + Math.random() / 2);
     while (!changed() && performance.now() < until) {
       this.#held.refs.clear();
+      this.#forgot = true;
       this.#post({ type: "ended", why, retry: true });
       await new Promise<void>((resolve) => (this.#retry = resolve));
     }
   }
 
-  /** One connection, to its end. Also returns whether it was welcomed. */
-  async #converse(attempt: Attempt): Promise<[Ending, boolean]> {
+  /** One connection, to its end. Also returns whether it was welcomed. `kept` is a socket that a GOODBYE has left open. */
+  async #converse(attempt: Attempt, kept?: Ending["kept"]): Promise<[Ending, boolean]> {
     const { counters, hello } = this.settings;
     try {
       const address = parseAddress(attempt.url);
       const token = this.#credentials.token();
-      const url = attempt.relayed || address.scheme === "unix" ? "" : address.url;
+      const url = kept || attempt.relayed || address.scheme === "unix" ? "" : address.url;
       const resume = this.#store !== undefined;
-      const frame = wire.encodeFrame(FrameKind.Hello, { ...hello, versions: [1], features: FEATURES, token, resume, url });
-      const connection = new Connection(address, this.#credentials, frame, this.#nodes.timeout(attempt), {
+      const frame = wire.encodeFrame(FrameKind.Hello, { ...hello, versions: [1], features: this.#features, token, resume, url });
+      const connection = new Connection(kept ?? address, this.#credentials, frame, kept ? KEPT_MS : this.#nodes.timeout(attempt), {
         welcome: (welcome) => this.#welcome(attempt, welcome, token),
         frame: (frame) => this.#observe(attempt, frame),
         data: (data) => {
@@ -119,7 +130,8 @@ class Session {
     if (this.#held.refs.size > 0) {
       // Without credit, so that no task arrives before the main thread has sent a SERVE of its own.
       const entries = this.#registrations.map((entry) => ({ ...entry, credit: 0, next: 1n }));
-      this.#connection?.write(wire.encodeFrame(FrameKind.Serve, { entries, held: [...this.#held.refs.values()] }, [], CLAIM));
+      const held = [...this.#held.refs.values()];
+      this.#connection?.write(wire.encodeFrame(FrameKind.Serve, { entries, held, complete: !this.#forgot }, [], CLAIM));
     }
     if (token.startsWith("hla1_")) this.#renewIn(0);
     this.#post({ type: "up", connection: ++this.#number, welcome, url: attempt.url });
@@ -137,6 +149,9 @@ class Session {
 
   #observe(attempt: Attempt, frame: wire.Frame): void {
     this.#held.observe(frame);
+    if (frame.kind === FrameKind.Signals && frame.message.items.some(({ signal }) => signal === Signal.Drain || signal === Signal.Stop)) {
+      this.#features |= Feature.Drained;
+    }
     if (frame.kind === FrameKind.Welcome) this.#nodes.membersChanged(attempt, frame.message.nodes);
     if (frame.kind === FrameKind.Reply && frame.correlation === RENEWAL && frame.message.specs[0]) {
       const { secret, lifetimeMs } = wire.decode(wire.AccessInfo, frame.message.specs[0].bytes);
@@ -165,7 +180,7 @@ class Session {
         break;
       case "close":
         this.#closing = true;
-        if (this.#connection) this.#connection.close();
+        if (this.#connection) this.#connection.close(message.held);
         else this.#post({ type: "closed" });
     }
   }

@@ -35,7 +35,7 @@ export type ToThread =
   | { type: "drop"; connection: number; why: Failure }
   | { type: "registrations"; entries: wire.EntryInit[] }
   | { type: "retry" }
-  | { type: "close" };
+  | { type: "close"; held: wire.TaskRef[] | undefined };
 
 export type FromThread =
   | { type: "up"; connection: number; welcome: wire.Welcome; url: string }

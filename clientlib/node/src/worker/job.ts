@@ -38,6 +38,10 @@ export interface Delivery {
   repeatable: boolean;
   maxAttempts: number;
   attemptTimeout: number;
+  /** The Start must have left the process before the handler runs. */
+  startFirst: boolean;
+  /** When the task expires, by `performance.now()`. */
+  startBy: number;
 }
 
 /** @internal */
@@ -138,6 +142,11 @@ export class Job {
   cancel(): void {
     this.#stop(errorOf(ErrorCode.Cancelled, `task ${this.ref.task} was cancelled`));
     if (!this.started) this.reportCancelled();
+  }
+
+  /** The broker wants the task back, unless it has started. */
+  recall(): void {
+    if (!this.started) this.release();
   }
 
   reportCancelled(): void {

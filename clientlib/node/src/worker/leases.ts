@@ -88,8 +88,8 @@ export class Leases {
     if (this.#flushes++ < FLUSHES_MAX) this.link.flush();
   }
 
-  held(): wire.TaskRef[] {
-    return [...this.jobs.values()].filter((job) => !job.isCall).map((job) => job.ref);
+  held(wanted: (job: Job) => boolean = () => true): wire.TaskRef[] {
+    return [...this.jobs.values()].filter((job) => !job.isCall && wanted(job)).map((job) => job.ref);
   }
 
   up(storeChanged: boolean): void {
@@ -138,6 +138,7 @@ export class Leases {
   #signal({ ref, signal, code, leftMs }: wire.SignalItem): void {
     const job = this.jobs.get(leaseKey(ref));
     if (signal === Signal.Drain || signal === Signal.Stop) this.drain();
+    else if (signal === Signal.Cancel && code === ErrorCode.Expired) job?.recall();
     else if (signal === Signal.Cancel || signal === Signal.Interrupt) job?.cancel();
     else if (signal === Signal.LeaseLost) job?.lose(errorOf(code || ErrorCode.StaleLease, "the broker has ended the lease"));
     else if (signal === Signal.Postponed) job?.postponeLimit(leftMs, code !== 0);

@@ -32,6 +32,7 @@ function deliveryOf(head: wire.EventHead, principal: string): Delivery {
   return {
     type: head.type, trace: head.trace, principal, headers: Object.freeze(headers), payloadKind: head.payload,
     queue: "", flowKey: "", priority: 0, stream: true, once: false, repeatable: false, maxAttempts: 0, attemptTimeout: 0,
+    startFirst: false, startBy: Infinity,
   };
 }
 
@@ -51,6 +52,7 @@ export class Registry implements Part {
   constructor(readonly link: Link, readonly blobs: Blobs, readonly hooks: Hooks) {
     this.leases = new Leases(link, () => void this.close(Infinity));
     link.add(this);
+    link.servesCalls = () => [...this.#workers].some((worker) => worker.hasCalls);
     link.on(FrameKind.Deliver, (frame) => this.#deliver(frame));
     link.on(FrameKind.Invoke, (frame) => this.#invoke(frame));
     link.onRefusal(FrameKind.Serve, (error) => this.#refused(error, []));
@@ -86,6 +88,15 @@ export class Registry implements Part {
     this.link.touch();
   }
 
+  /** True from a WELCOME until the broker has said which leases are lost. */
+  get claiming(): boolean {
+    return this.#claims;
+  }
+
+  held(): wire.TaskRef[] {
+    return this.leases.held((job) => job.unacknowledged?.verb !== wire.ReportVerb.Release);
+  }
+
   get runsCaller(): boolean {
     return [...this.#workers].some((worker) => worker.runsCaller);
   }
@@ -106,6 +117,7 @@ export class Registry implements Part {
     this.#serving = false;
     if (this.link.ended) for (const worker of this.#workers) worker.refuse(error);
     this.leases.down(error);
+    for (const worker of this.#workers) if (worker.closing) worker.noteLeft();
   }
 
   flush(): void {
@@ -126,16 +138,20 @@ export class Registry implements Part {
     const entries = sent.map(({ entry, worker, received }) => {
       worker.freed = Math.min(worker.room, 0);
       const credit = worker.closing ? 0 : Math.min(Math.max(worker.room, 0), CREDIT_MAX);
-      return { ...entry, capacity: entry.capacity + worker.lentByCalls, credit, next: BigInt(received + 1) };
+      return { ...entry, capacity: entry.capacity + worker.lentByCalls, credit, next: BigInt(received + 1), leaving: worker.closing };
     });
+    const leaving = sent.filter(({ worker }) => worker.closing);
     [this.#changed, this.#serving, this.#hasServed] = [false, true, true];
-    this.link.ask(FrameKind.Serve, { entries, held: this.#claims ? this.leases.held() : undefined }, {
+    const held = this.#claims ? this.leases.held() : undefined;
+    this.link.ask(FrameKind.Serve, { entries, held, complete: this.#claims && !this.link.forgetful }, {
       reject: () => undefined, // the next connection sends it again
       resolve: (answer) => {
         this.#serving = false;
         this.link.touch();
+        for (const { worker } of leaving) worker.noteLeft();
+        if (!("fatal" in answer) || answer.code === ErrorCode.Blocked) this.#claims = false;
+        for (const worker of this.#workers) worker.pump();
         if ("fatal" in answer) return this.#refused(answer, sent);
-        this.#claims = false;
         this.link.setRegistrations(entries);
         for (const { worker } of sent) worker.confirm();
       },
@@ -161,6 +177,7 @@ export class Registry implements Part {
       ...deliveryOf(head, message.principal), queue: message.queue || head.queue || head.type, flowKey: head.flowKey,
       priority: head.priority, once: message.once || head.redelivery === wire.Redelivery.Never,
       repeatable: head.redelivery === wire.Redelivery.Safe, maxAttempts: head.maxAttempts, attemptTimeout: head.executionMs,
+      startFirst: message.startFirst, startBy: message.expiresMs ? performance.now() + message.expiresMs : Infinity,
     };
     const registration = this.#registrations.get(message.entry);
     const creditor = registration?.worker;
@@ -190,7 +207,7 @@ export class Registry implements Part {
       const bytes = payload.subarray(at, (at += size));
       if (delivery.type === "hillock.Ping") {
         this.leases.answer(call, bytes, {});
-      } else if (!worker || worker.closing) {
+      } else if (!worker || worker.left) {
         this.leases.answer(call, clip("the worker is shutting down"), { code: ErrorCode.NotDelivered });
       } else {
         worker.accept(new Job(this.leases, worker, worker, { task: call, attempt: 0, epoch: 0 }, delivery, bytes, 0));

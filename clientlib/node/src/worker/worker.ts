@@ -1,7 +1,7 @@
 // One worker: its slots, its credit, the start of its jobs, and its graceful stop.
 //
 // The Start of a task reaches the connection thread before its handler runs, so a handler that blocks the event loop cannot hold it
-// back. If the task has been delivered before, the Start has also left the process, so a task that crashes workers uses up its attempts.
+// back. If the broker asks for that, or the task has been delivered before, the Start has also left the process, so that a crash counts.
 // If the last handler returned quickly, the thread holds the Start of an ordinary task briefly, so that it shares a packet with the result.
 
 import { AsyncResource } from "node:async_hooks";
@@ -25,6 +25,8 @@ const OPTIONS = [...WAIT_OPTIONS, "concurrency", "prefetch", "params", "byQueue"
 const ABANDON_MS = 10_000;
 /** Handlers that take longer than this before they first await start one per turn of the event loop, so that reports go in between. */
 const QUICK_MS = 1;
+/** A worker that is idle when it is closed waits this long for the broker. */
+const IDLE_STOP_MS = 3500;
 const HARMLESS_MAX = 10_000;
 
 function batchingOf({ size, wait = 50, maxBytes = Number.MAX_SAFE_INTEGER }: BatchOptions): Batching {
@@ -33,6 +35,13 @@ function batchingOf({ size, wait = 50, maxBytes = Number.MAX_SAFE_INTEGER }: Bat
     wait: milliseconds("wait", wait),
     maxBytes: integer("maxBytes", maxBytes, 1, Number.MAX_SAFE_INTEGER),
   };
+}
+
+/** Gives back the tasks that have expired while they waited, and returns the others. */
+function withoutExpired(jobs: Job[]): Job[] {
+  if (!jobs.some((job) => job.delivery.startFirst)) return jobs;
+  for (const job of jobs) if (job.delivery.startBy <= performance.now()) job.release();
+  return jobs.filter((job) => !job.settled);
 }
 
 /** @internal */
@@ -44,6 +53,8 @@ export class LocalWorker {
   /** The broker has accepted the registrations at least once. */
   accepted = false;
   closing = false;
+  /** It is closing, and no more calls can arrive. */
+  left = false;
   /** How many more tasks it can hold. */
   room: number;
   /** Credit that the broker has not been told of yet. */
@@ -64,6 +75,8 @@ export class LocalWorker {
   /** The jobs that have no outcome yet. The others wait for the broker's acknowledgement. */
   #unsettled = 0;
   #closeIsBounded = false;
+  #cancelIdleStop: (() => void) | undefined;
+  #hasStarted = false;
   #quick = false;
   /** The last handler took less than QUICK_MS, including what it awaited. */
   #returnedQuickly = false;
@@ -146,6 +159,7 @@ export class LocalWorker {
   accept(job: Job): void {
     this.#jobs.add(job);
     this.#unsettled++;
+    this.#cancelIdleStop?.();
     if (job.isCall) this.#calls++;
     else job.creditor.room--;
     // A task that comes again may have crashed its batch, so it runs alone.
@@ -223,19 +237,20 @@ export class LocalWorker {
   #startJobs(): void {
     this.#pumpDue = false;
     const { link } = this.registry;
-    if (!link.connected || this.#freeSlots <= 0) return; // without a connection, the leases may be gone
-    const groups = this.#backlog.take(this.#quick ? this.#freeSlots : 1, this.room <= 0);
+    if (!link.connected || this.registry.claiming || this.#freeSlots <= 0) return; // the leases may be gone
+    const groups = this.#backlog.take(this.#quick ? this.#freeSlots : 1, this.room <= 0).map(withoutExpired).filter((jobs) => jobs.length);
     const due = this.#backlog.nextDue;
     clearTimeout(this.#batchTimer);
     if (due !== undefined) this.#batchTimer = setTimeout(() => this.pump(), Math.min(Math.max(due - performance.now(), 1), 60_000)).unref();
     if (groups.length === 0) return;
     this.#freeSlots -= groups.length;
-    let careful = false;
+    let careful = !this.#hasStarted; // the broker assumes that a worker which has reported nothing has started nothing
+    this.#hasStarted = true;
     let startsCanWait = this.#returnedQuickly && !link.flushDue && "single" in this.handlers;
     for (const jobs of groups) {
       for (const job of jobs) {
         job.start();
-        careful ||= job.ref.attempt > 1 || job.delivery.maxAttempts === 1;
+        careful ||= job.delivery.startFirst || job.ref.attempt > 1 || job.delivery.maxAttempts === 1;
         startsCanWait &&= !this.isOnce(job) && this.attemptLimit(job) !== 1;
       }
     }
@@ -246,7 +261,8 @@ export class LocalWorker {
       if (this.#freeSlots > 0) this.pump();
     };
     if (careful) {
-      void new Promise<void>((resolve) => link.flush(resolve)).then(runAll);
+      // From an immediate, so that the loop handles a signal that arrives during a blocking handler before it grants more credit.
+      void new Promise<void>((resolve) => link.flush(() => setImmediate(resolve))).then(runAll);
     } else {
       link.flush(undefined, startsCanWait);
       runAll();
@@ -283,6 +299,15 @@ export class LocalWorker {
     return context !== undefined && [...this.#jobs].some((job) => !job.settled && job.scope === context);
   }
 
+  get hasCalls(): boolean {
+    return this.#calls > 0;
+  }
+
+  noteLeft(): void {
+    this.left = true;
+    this.#checkClosed();
+  }
+
   confirm(): void {
     this.accepted = true;
     this.#starting?.resolve();
@@ -294,6 +319,7 @@ export class LocalWorker {
     else if (!this.closing) this.registry.link.log.error(`the worker of ${this.definition.name} has stopped: ${error.message}`);
     this.#error ??= this.closing && error.code === "CLOSED" ? undefined : error;
     this.registry.withdraw(this);
+    this.left = true;
     void this.close(Infinity);
   }
 
@@ -305,9 +331,11 @@ export class LocalWorker {
       this.#starting?.reject(errorOf(ErrorCode.Closed, "the worker was closed before the broker accepted it"));
       this.registry.declare();
       if (this.#jobs.size > 0) this.registry.leases.requestAcknowledgements();
-      for (const job of this.#jobs) if (!job.started) job.release();
-      this.#checkClosed();
+      for (const job of this.#jobs) if (!job.started && !job.isCall) job.release();
+      this.left ||= !this.accepted || !this.registry.link.connected || this.options.byQueue === true;
+      if (this.#unsettled === 0) this.#graceTimers.push((this.#cancelIdleStop = startTimer(IDLE_STOP_MS, () => this.#giveUp())));
     }
+    this.#checkClosed();
     if (this.#finish) this.#graceTimers.push(startTimer(grace, () => this.#abandonJobs(grace)));
     this.#limitAcknowledgementWait();
     return this.closed.catch(() => undefined);
@@ -317,10 +345,12 @@ export class LocalWorker {
   #limitAcknowledgementWait(): void {
     if (this.#closeIsBounded || this.#unsettled > 0 || !this.#finish) return;
     this.#closeIsBounded = true;
-    this.#graceTimers.push(startTimer(this.registry.link.timeout, () => {
-      this.#logUnacknowledged();
-      this.#end();
-    }));
+    this.#graceTimers.push(startTimer(this.registry.link.timeout, () => this.#giveUp()));
+  }
+
+  #giveUp(): void {
+    this.#logUnacknowledged();
+    this.#end();
   }
 
   #logUnacknowledged(): void {
@@ -342,8 +372,9 @@ export class LocalWorker {
     this.registry.link.flush(() => this.#end());
   }
 
-  /** The registrations stay while calls run, because withdrawing them would end those calls. */
+  /** The registrations stay while calls run or may arrive, because withdrawing them would end those calls. */
   #checkClosed(): void {
+    if (!this.left) return;
     if (this.#calls === 0) this.registry.withdraw(this);
     if (this.#jobs.size === 0) this.#end();
   }

@@ -23,7 +23,9 @@ from ._wire import Table
 
 log = logging.getLogger("hillock")
 # 64: a repeated Welcome names the new members of a cluster; 128: reservation notices; 256: tracebacks; 512: flow control
-FEATURES = 15 | 64 | 128 | 256 | 512
+FEATURES = 15 | 64 | 128 | 256 | 512 | _wire.ENUMS["Feature"]["StartFirst"] | _wire.ENUMS["Feature"]["Moves"]
+MOVE_CALLS, MOVE_EVERYTHING = _wire.ENUMS["MoveStage"]["Calls"], _wire.ENUMS["MoveStage"]["Everything"]
+HELD_MAX = 32768  # leases that one frame can list
 PASSING = ("AGAIN", "QUEUE_FULL", "DISK_FULL", "RESOURCE_EXHAUSTED", "UNAVAILABLE", "INTEGRITY_MISMATCH")
 
 
@@ -73,6 +75,14 @@ class Part:
         """True if it serves or subscribes to something, which a final refusal would end."""
         return False
 
+    def held(self) -> list[tuple[int, int, int]]:
+        """Its leases, those with an unanswered report included."""
+        return []
+
+    def released(self) -> set[tuple[int, int, int]]:
+        """Those of them that it has given back. A GOODBYE leaves them out, because the broker may never read that report."""
+        return set()
+
     def flush(self) -> None:
         """Sends what this turn of the loop has collected."""
 
@@ -117,7 +127,7 @@ class Link:
         self.tls = tls or (_tls.FromEnvironment() if "tls" in [address_of(url)[0] for url in self.given] else None)
         self.finders = {url: _beacon.Finder(match[1]) for url in self.given if (match := _beacon.URL.fullmatch(url))}
         self.session = os.urandom(16)
-        self.hello = {**hello, "versions": [1], "features": FEATURES, "session": self.session}
+        self.hello: Table = {**hello, "versions": [1], "features": FEATURES, "session": self.session}
         self.parts: list[Part] = []
         self.handlers: dict[str, Callable[..., None]] = {"on_reply": self.on_reply, "refused_request": self.on_reply}
         self.requests: dict[int, Callable[[Any], None]] = {}
@@ -127,6 +137,8 @@ class Link:
         self.over: Error | None = None
         self.refused = Refusal(token, self.tls)  # where that is why it is over, a later call can start it again
         self.evicted = False  # the broker has ended the last session because of its credentials
+        self.forgetful = False  # it has been over, so it may have dropped leases that the broker still knows
+        self.move = 0  # the stage of the broker's last MOVE, until the next WELCOME
         self.waiting: dict[Inbox, None] = {}  # in the order in which they came
         self.learned: list[str] = []
         self.learned_store = 0  # the store that learned URLs must lead to; 0: unknown
@@ -156,8 +168,9 @@ class Link:
             raise self.over
         return kind(lambda: with_outcome(self.late(what), True) if sent else self.late(what))
 
-    async def ready(self, timeout: float | None) -> None:
-        while not self.connection or self.over:
+    async def ready(self, timeout: float | None, held_from: int = MOVE_EVERYTHING) -> None:
+        """`held_from`: the stage of a move from which the operation waits for the next connection, because it could fail with this one."""
+        while not self.connection or self.over or self.move >= held_from:
             box = self.inbox("a connection")
             self.waiting[box] = None
             try:
@@ -213,6 +226,14 @@ class Link:
                 self.learned_store = m.get("store", 0)
         if kind == "Welcome" and not self.connection:
             self.welcomed(connection, m)
+        elif kind == "Goodbye" and m["stay"] and self.connection:
+            log.info("%s", m["text"])
+            self.stays, self.trouble = True, f"{self.url}: {m['text']}"
+            self.down(Network(self.trouble))
+            connection.transport.write(self.greeting())
+        elif kind == "Move":
+            self.move = m["stage"]
+            self.send("Move", {"stage": self.move})
         elif kind == "Goodbye" or (kind == "Error" and (m["fatal"] or not self.connection)):
             if kind == "Error" and not self.connection:
                 if refusal(m).name == "RESOURCE_EXHAUSTED" and m["item"] == 1:  # the address is penalized, and the token is invalid
@@ -231,7 +252,7 @@ class Link:
     def welcomed(self, connection: Connection, m: Table) -> None:
         moved = self.welcome.get("store", m["store"]) != m["store"]
         self.welcome, self.connection, self.trial, self.stays, self.refusal = m, connection, False, False, ("", "")
-        self.refused.count = 0
+        self.refused.count = self.move = 0
         self.out.clear()
         log.info("connected to %s", self.url)
         for part in self.parts:
@@ -268,13 +289,16 @@ class Link:
         else:
             await self.loop.create_connection(lambda: connection, host, port)
 
+    def greeting(self) -> bytes:
+        url = "" if self.stays else as_advertised(self.url)
+        return _wire.frame("Hello", {**self.hello, "token": self.tokens[1], "resume": bool(self.welcome), "url": url})
+
     async def converse(self, connection: Connection, patience: float, welcome_s: float) -> Error:
         """One connection, to its end. It gets `patience` seconds to connect, and `welcome_s` more for the broker's first answer."""
         try:
             token = self.refused.attempt(self.token())
             self.tokens = self.tokens if token == self.tokens[0] else (token, token)
-            url = "" if self.stays else as_advertised(self.url)
-            hello = _wire.frame("Hello", {**self.hello, "token": self.tokens[1], "resume": bool(self.welcome), "url": url})
+            hello = self.greeting()
             await asyncio.wait_for(self.dial(connection), patience)
         except (OSError, ValueError, NotImplementedError, Error, asyncio.TimeoutError) as error:
             if isinstance(error, Error) and self.given == [self.url] and self.finders:
@@ -285,6 +309,7 @@ class Link:
             connection.transport.write(hello)
             while not connection.ended.done() and not self.over:
                 pause = self.welcome["heartbeat_ms"] / 2000 if self.connection else welcome_s / 7
+                welcome_s = max(welcome_s, 5) if self.connection else welcome_s  # for a second HELLO on this connection
                 await asyncio.wait([connection.ended], timeout=pause)
                 connection.silent += 1
                 self.send("Ping", {})
@@ -362,7 +387,7 @@ class Link:
                 rounds += 1
 
     def down(self, error: Error) -> None:
-        self.connection = None
+        self.connection, self.forgetful = None, self.forgetful or bool(self.over)
         if self.renewal:
             self.renewal.cancel()
         while self.requests:
@@ -374,10 +399,12 @@ class Link:
 
     async def close(self, why: Error) -> None:
         self.flush()
+        held = [ref for part in self.parts for ref in set(part.held()) - part.released()]
+        goodbye = {} if self.forgetful or len(held) > HELD_MAX else {"held": held}
         connection, self.over, self.refused.stands = self.connection, self.over or why, False
         self.down(self.over)
         if connection and not connection.transport.is_closing():
-            connection.transport.write(_wire.frame("Goodbye", {}))
+            connection.transport.write(_wire.frame("Goodbye", goodbye))
             await asyncio.wait([connection.ended], timeout=1)
         self.task.cancel()
         await asyncio.wait([self.task])

@@ -72,6 +72,7 @@ class Entry:
         self.news = news  # that it is taken, then that it has ended; or why not
         self.received = self.freed = 0
         self.taken = self.leaving = False
+        self.declared_leaving = self.left = False  # a SERVE has said that it is leaving; the broker has answered, so no call can come
         self.load = True
         self.retry: RetryPolicy | None = None
         self.batcher: Batcher | None = None

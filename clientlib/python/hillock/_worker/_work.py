@@ -5,13 +5,13 @@
    that answer, so while it does, a PING follows the reports.
 3. The Start of a task is written before its handler runs, so that a crash in it counts as an attempt. The exception is a plain task of a
    function that has been quick: its Start is sent only if it runs for a few milliseconds. A task is plain only on its first
-   delivery, so one that crashes its worker goes uncounted at most once."""
+   delivery, and only if the broker does not ask for its Start first."""
 
 from __future__ import annotations
 
 import asyncio
 import functools
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
 
 from .._blobs import Blobs, Payload
@@ -33,8 +33,18 @@ COMPLETE = VERBS["Complete"]
 PAUSE_KEY = _wire.ENUMS["ReportFlag"]["PauseKey"]
 LATE_ACK = _wire.ENUMS["ReportFlag"]["LateAck"]
 KEPT = ("Complete", "Fail", "Reject", "Release", "Cancelled", "Yield")
+EXPIRED = _wire.ENUMS["ErrorCode"]["Expired"]
+IDLE_STOP = 3.5  # seconds for which an idle worker that stops waits for the broker
 Report = tuple[tuple[int, ...], bytes]
 head_of = functools.lru_cache(256)(_wire.decode)
+
+
+def members(job: Context) -> Sequence[Context]:
+    return job.batch or (job,)
+
+
+def is_call(job: Context) -> bool:
+    return not job.task and not job.batch
 
 
 class Worker(Part):
@@ -67,20 +77,25 @@ class Worker(Part):
         self.declare()
 
     async def withdraw(self, entry: Entry, grace: float) -> None:
-        """What has not begun goes back; what has gets its time. The entry stays while it has calls, which would end with it."""
+        """Tasks that have not begun go back; the others and all calls get their time. The entry stays for its calls, which end with it."""
         entry.leaving, until = True, self.link.loop.time() + grace
         self.declare()
         for job in entry.unstarted():
-            if self.dequeue(job):
+            if not is_call(job) and self.dequeue(job):
                 self.turn_away(job)
-        mine = {ref for ref, job in self.jobs.items() if job._entry is entry} | {ref for ref, _, _ in self.kept}
+        mine, limit = {ref for ref, _, _ in self.kept}, min(until, self.link.loop.time() + IDLE_STOP)
         self.withdrawals += 1
         try:
-            while mine and self.link.loop.time() < until and not self.link.over:
-                if entry.declared["id"] in self.entries and all(attempt for _, attempt, _ in mine):
+            while self.link.loop.time() < limit and not self.link.over:
+                running = {ref for ref, job in self.jobs.items() if job._entry is entry}
+                mine, limit = running | mine & {ref for ref, _, _ in self.kept}, until if running else limit
+                expects_calls = entry.taken and not entry.left and not entry.declared["by_queue"] and self.link.connection
+                if entry.declared["id"] in self.entries and not expects_calls and all(attempt for _, attempt, _ in running):
                     self.drop(entry, None)
+                if not mine and entry.declared["id"] not in self.entries:
+                    break
                 await asyncio.sleep(0.005)
-                mine &= self.jobs.keys() | {ref for ref, _, _ in self.kept}
+            mine &= self.jobs.keys() | {ref for ref, _, _ in self.kept}
         finally:
             self.withdrawals -= 1
         if (unacknowledged := mine - self.jobs.keys()) and (grace > 0 or not self.link.connection):
@@ -115,6 +130,12 @@ class Worker(Part):
     def stands(self) -> bool:
         return bool(self.entries)
 
+    def held(self) -> list[Ref]:
+        return list({ref for ref in self.jobs if ref[1]} | {ref for ref, _, _ in self.kept})
+
+    def released(self) -> set[Ref]:
+        return {ref for ref, verb, _ in self.kept if verb == VERBS["Release"]}
+
     def down(self, error: Error) -> None:
         self.serving = None
         for job in list(self.jobs.values()):
@@ -126,27 +147,41 @@ class Worker(Part):
     def serve(self) -> None:
         self.serving, self.dirty, number = list(self.entries.values()), False, next(self.link.numbers)
         values: Table = {"entries": [{**e.declared, "credit": 0 if e.leaving else max(e.room, 0), "next": e.received + 1,
-                                      "capacity": e.declared["capacity"] + e.lent_by_calls}
+                                      "capacity": e.declared["capacity"] + e.lent_by_calls, "leaving": e.leaving}
                                      for e in self.serving]}
+        for entry in self.serving:
+            entry.declared_leaving = entry.leaving
         if self.claims:
-            values["held"] = list({ref for ref in self.jobs if ref[1]} | {ref for ref, _, _ in self.kept})
+            values.update(held=self.held(), complete=not self.link.forgetful)
         self.link.requests[number] = self.served
         self.link.send("Serve", values, correlation=number)
 
     def served(self, reply: object) -> None:
         if not isinstance(reply, Error):
             for entry in self.serving or ():
+                entry.left = entry.declared_leaving
                 if not entry.taken:
                     entry.taken = True
                     entry.news.put(None)
-            self.serving, self.claims = None, False
-            self.link.touch()
+            self.serving = None
+            self.claimed()
+
+    def claimed(self) -> None:
+        """The broker has said which leases are lost."""
+        claims, self.claims = self.claims, False
+        self.link.touch()
+        for entry in list(self.entries.values()) if claims else ():
+            self.begin(entry)
 
     def refused_serve(self, m: Table) -> None:
         error, entries = refusal(m), self.serving or []
         if self.link.requests.pop(m["correlation"], None):
             self.serving = None
         new = [entry for entry in entries if not entry.taken]
+        for entry in entries:
+            entry.left = entry.declared_leaving
+        if error.name == "BLOCKED":
+            self.claimed()
         if error.name == "BLOCKED" or (error.name in PASSING and not new):
             log.warning("%s", error)
             self.link.loop.call_later(3, self.declare)
@@ -260,12 +295,14 @@ class Worker(Part):
             if not (head := intake(m, head) or {}):
                 return
         plain, epoch, yields = False, m["epoch"], iter(m["yields"])
+        defers = not m["start_first"]
         most = entry.retry.max_attempts if entry.retry else 0
         for (task, attempt, _), payload in zip(m["items"], m["parts"]):
             ref = task, attempt, epoch
             job = self.jobs[ref] = Context(self, entry, ref, m, head, payload)
             job._yielded_before = next(yields, 0)
-            job._plain = plain = attempt == 1 and not (job._once or job._execution_ms or job.blob) and (head["max_attempts"] or most) != 1
+            job._plain = plain = (defers and attempt == 1 and not (job._once or job._execution_ms or job.blob)
+                                  and (head["max_attempts"] or most) != 1)
             entry.waiting.append(job)
         entry.received, entry.room = entry.received + len(m["items"]), entry.room - len(m["items"])
         if entry.automatic:
@@ -277,7 +314,7 @@ class Worker(Part):
         for (call, _, _), payload in zip(m["items"], m["parts"]):
             if head["type"] == "hillock.Ping":
                 self.answer(call, payload)
-            elif not entry or entry.leaving:
+            elif not entry or entry.left:
                 self.answer(call, b"the worker is shutting down", _wire.ENUMS["ErrorCode"]["NotDelivered"])
             else:
                 job = self.jobs[call, 0, 0] = Context(self, entry, (call, 0, 0), m, head, payload)
@@ -294,13 +331,20 @@ class Worker(Part):
     def start_waiting(self, entry: Entry) -> None:
         if entry.make_runner and not entry.runner:
             entry.runner = entry.make_runner(self, entry)
-        while entry.free > 0 and entry.waiting and (not entry.runner or entry.runner.has_room()):
+        while entry.free > 0 and entry.waiting:
             try:
+                if (self.claims or not self.link.connection) and any(one._start_first for one in members(entry.waiting[0])):
+                    return
+                if entry.runner and not entry.runner.has_room():
+                    return
                 job = entry.waiting.popleft()
             except IndexError:  # a thread has taken it
                 return
-            if job.cancelled or entry.leaving:
+            if job.cancelled or (entry.leaving and not is_call(job)):
                 self.turn_away(job)
+                continue
+            if not job._plain and any(0 < one._start_by <= self.link.loop.time() for one in members(job)):
+                self.release(job)
                 continue
             job._slot, entry.free = True, entry.free - 1
             if not (job._plain and entry.defers_start and entry.may_batch()):
@@ -373,6 +417,7 @@ class Worker(Part):
         if job.batch:
             return self.finish(job, None, Failed(Failure(Internal.code, "", delay_ms=1, put_back=True)))
         del self.jobs[job._ref]
+        job._done = True
         self.report(job._ref, "Release")
         if job._entry.batcher:
             job._entry.batcher.clear(job)
@@ -498,8 +543,14 @@ class Worker(Part):
         for task, attempt, epoch, number, code, left_ms in m["items"]:
             job, signal = self.jobs.get((task, attempt, epoch)), _wire.NAMES["Signal"].get(number)
             if signal in ("Drain", "Stop"):
+                self.link.hello["features"] |= _wire.ENUMS["Feature"]["Drained"]
                 for entry in self.entries.values():
                     entry.news.put(None)
+            elif job and signal == "Cancel" and code == EXPIRED:  # the broker wants it back if it has not started
+                if job._in_batch and not job._begun and self.dequeue(job._in_batch):
+                    self.release(job._in_batch)
+                elif not job._begun and self.dequeue(job):
+                    self.release(job)
             elif job and signal in ("Cancel", "Interrupt", "LeaseLost"):
                 if signal == "LeaseLost" and job._begun and not job.cancelled:
                     job._overdue = code == Timeout.code

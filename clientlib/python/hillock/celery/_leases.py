@@ -127,7 +127,7 @@ class Leases(Part):
                                       "credit": one.prefetch.credit, "next": one.received + 1}
                                      for number, one in self.registrations.items()]}
         if self.must_list:
-            values["held"] = [*(lease.ref for lease in self.leases.values() if lease.ref), *self.unanswered]
+            values.update(held=self.held(), complete=True)
         self.link.requests[correlation] = self.served
         self.link.send("Serve", values, correlation=correlation)
 
@@ -159,6 +159,9 @@ class Leases(Part):
 
     def stands(self) -> bool:
         return bool(self.registrations)
+
+    def held(self) -> list[Ref]:
+        return [*(lease.ref for lease in self.leases.values() if lease.ref), *self.unanswered]
 
     def up(self, moved: bool) -> None:
         if moved:  # the ids now mean other tasks
@@ -223,6 +226,7 @@ class Leases(Part):
 
     def on_deliver(self, m: Table) -> None:
         one, kind = self.registrations.get(m["entry"]), _wire.decode("TaskHead", m["head"])["payload"]
+        arrived: list[tuple[bytes, Lease]] = []
         for (task, attempt, _), data in zip(m["items"], m["parts"]):
             ref = task, attempt, m["epoch"]
             if one:
@@ -243,7 +247,11 @@ class Leases(Part):
                     self.downloads.add(download := self.link.loop.create_task(self.download(m["entry"], lease, kind, data)))
                     download.add_done_callback(self.downloads.discard)
                 else:
-                    one.feed.append((data, lease))
+                    arrived.append((data, lease))
+        if m["start_first"]:
+            self.link.flush()
+        if one:
+            one.feed.extend(arrived)
         self.wake()
 
     async def download(self, number: int, lease: Lease, kind: int, name: bytes) -> None:
