@@ -194,7 +194,8 @@ struct io_vtable {
 	 * TLS: sent and received bytes are plain, `received` has no bytes for a part of a record, and `on_tls` is called inside reap. */
 	bool (*offload_tls)(struct io *io, struct io_conn conn, struct tls_ctx *ctx, io_tls_fn *on_tls);
 	/* May be NULL. While a connection is costly, as during a TLS handshake, its input is passed on after that of all others, and each
-	 * reap spends only a few milliseconds on such connections. It may arrive in a paused connection. */
+	 * reap spends only a few milliseconds on such connections. It may arrive in a paused connection. The peer's close of a
+	 * connection that has been costly is rationed in the same way. */
 	void (*set_costly)(struct io *io, struct io_conn conn, bool costly);
 	/* The user on the other side of a unix socket, -1 where that is not known. */
 	int64_t (*peer_uid)(struct io *io, struct io_conn conn);

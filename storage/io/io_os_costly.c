@@ -5,7 +5,9 @@
  * 1. Connections that have had a turn come first, so that work which has begun is finished.
  * 2. Of the others, the newest and the oldest take turns. Under overload, the oldest of a crowd are about to be evicted, so serving only
  *    them would complete none. Serving only the newest would starve a client from another address, which is not evicted.
- * 3. The end of a receive waits behind its bytes. CONN_RECV stays set until then, so the slot is not freed. */
+ * 3. The end of a receive waits behind its bytes. CONN_RECV stays set until then, so the slot is not freed.
+ * 4. If a connection has ever had a turn, its close or reset by the peer waits here too. Freeing thousands of TLS sessions in one reap
+ *    would take most of an election timeout. */
 #include "io_os_impl.h"
 
 #include <errno.h>

@@ -65,7 +65,7 @@ struct os_conn {
 	uint32_t watched;         /* epoll only: the events that fd is registered for */
 	union {
 		uint32_t thread;  /* CONN_REMOTE: its index */
-		bool had_turn;    /* CONN_COSTLY: some of its input has been handled */
+		bool had_turn;    /* otherwise: it is or was CONN_COSTLY, and some of that input has been handled */
 	};
 	void *ctx;
 	union {
@@ -142,8 +142,8 @@ struct os {
 	bool linger_armed;
 	bool freeing;             /* no callbacks any more */
 
-	/* input that waits for its turn (io_os_costly.c) */
-	struct { struct chain begun, fresh; struct map64 by_tag; bool takes_oldest, suspended; } costly;
+	/* input that waits for its turn (io_os_costly.c); ran: the last reap had some */
+	struct { struct chain begun, fresh; struct map64 by_tag; bool takes_oldest, suspended, ran; } costly;
 
 	/* I/O threads (io_os_threads.c) */
 	struct os_threads *threads; /* NULL: there are none */

@@ -40,7 +40,8 @@ static inline uint32_t os_reaped(struct os *os, uint32_t handled)
 		if (os->config.spin_us > 0)
 			os->useful_ns = os_now();
 	}
-	if (os->costly.by_tag.count > 0)
+	os->costly.ran = os->costly.by_tag.count > 0;
+	if (os->costly.ran)
 		os_costly_run(os);
 	os->callbacks += io_posts_run(&os->posts);
 	return os->callbacks;

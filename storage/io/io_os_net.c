@@ -468,8 +468,9 @@ void os_received(struct os *os, uint64_t tag, const uint8_t *bytes, int32_t res,
 
 void os_on_receive(struct os *os, uint64_t tag, const uint8_t *bytes, int32_t res, bool more)
 {
-	const uint16_t flags = os_slot_at(os, os_tag_slot(tag))->flags;
-	if (flags & (CONN_COSTLY | CONN_WAITS) && (flags & CONN_WAITS || (res > 0 && !(flags & CONN_CLOSING))))
+	const struct os_conn *c = os_slot_at(os, os_tag_slot(tag));
+	const bool costly = res > 0 ? c->flags & CONN_COSTLY : c->had_turn && (res == 0 || res == -ECONNRESET);
+	if (c->flags & CONN_WAITS || (costly && !(c->flags & CONN_CLOSING)))
 		os_costly_receive(os, tag, bytes, res, more);
 	else
 		os_received(os, tag, bytes, res, more);

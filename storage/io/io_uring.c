@@ -104,11 +104,21 @@ static uint32_t drain(struct uring *u)
 	return ready;
 }
 
+/* Newer kernels post only a few dozen deferred completions for each call, oldest first. Input behind that of thousands of costly
+ * connections would then wait for hundreds of reaps, each of which spends its budget on them. */
+static void fetch_backlog(struct uring *u)
+{
+	for (uint32_t before = 0, ready; (ready = io_uring_cq_ready(&u->ring)) > before && ready < u->ring.cq.ring_entries / 2; before = ready)
+		(void)io_uring_get_events(&u->ring);
+}
+
 static uint32_t uring_poll(struct uring *u)
 {
 	int n = io_uring_submit_and_get_events(&u->ring);
 	/* EINTR: a signal. EAGAIN, EBUSY: the kernel is short of memory for requests; the next round tries again. */
 	ENSURE(n >= 0 || n == -EINTR || n == -EAGAIN || n == -EBUSY || n == -ETIME);
+	if (u->os.costly.ran)
+		fetch_backlog(u);
 	return drain(u);
 }
 

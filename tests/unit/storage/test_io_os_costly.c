@@ -103,6 +103,36 @@ static void a_closed_connection_does_not_wait_for_its_turn(void **state)
 	assert_int_equal(s->received, 1);
 }
 
+static void close_slowly(void *owner, void *ctx, int res)
+{
+	(void)usleep(COST_US);
+	on_closed(owner, ctx, res);
+}
+
+static void others_come_first_while_a_crowd_that_was_costly_leaves(void **state)
+{
+	enum { CROWD = 200 };
+	static const struct io_net_events slow = { on_accepted, note_received, on_sent, close_slowly, NULL };
+	struct server *s = listening(state);
+	int fds[CROWD];
+	s->io->net = &slow;
+	for (unsigned i = 0; i < CROWD; i++) {
+		const struct linger reset = { .l_onoff = (int)(i % 2) };
+		fds[i] = client(s, true);
+		assert_int_equal(setsockopt(fds[i], SOL_SOCKET, SO_LINGER, &reset, sizeof reset), 0);
+		say(fds[i], "hello");
+		UNTIL(s, served_count > i);
+		s->io->v->set_costly(s->io, s->last->id, false);
+	}
+	const int other = client(s, false);
+	for (unsigned i = 0; i < CROWD; i++)
+		(void)close(fds[i]);
+	say(other, "cheap");
+	UNTIL(s, s->conns[CROWD].received > 0);
+	assert_in_range(s->closed, 1, 2);
+	close_all(s, &other, 1);
+}
+
 static void much_input_arrives_whole_and_in_order(void **state)
 {
 	static char sent[100000], echoed[sizeof sent];
@@ -130,6 +160,7 @@ int main(void)
 		DISK(others_come_first_and_a_reap_serves_few),
 		DISK(a_connection_that_has_had_a_turn_goes_before_new_ones),
 		DISK(a_closed_connection_does_not_wait_for_its_turn),
+		DISK(others_come_first_while_a_crowd_that_was_costly_leaves),
 		MEMORY(much_input_arrives_whole_and_in_order),
 	};
 	return RUN_ON_BOTH(tests);
