@@ -259,6 +259,15 @@ if(HILLOCK_SANITIZE STREQUAL "thread") # the C columns, against the broker of th
 endif()
 add_test(NAME worker_table COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/workers/table.py ${table_arguments})
 set_tests_properties(worker_table PROPERTIES LABELS "e2e;threads" TIMEOUT 600 PROCESSORS 2) # it runs forty workers at a time
+# The delivery guarantees, judged from the journals of clients in four languages.
+add_executable(ledger_peer ledger/peer.c ${client_objects})
+target_link_libraries(ledger_peer PRIVATE Threads::Threads ${CLIENT_TLS_LIBRARIES})
+set(ledger Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/ledger/ledger.py ${PROJECT_BINARY_DIR})
+add_test(NAME ledger COMMAND ${ledger})
+add_test(NAME ledger_maintenance COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/ledger/maintenance.py ${PROJECT_BINARY_DIR})
+set_tests_properties(ledger ledger_maintenance PROPERTIES LABELS e2e TIMEOUT 600 PROCESSORS 2)
+add_test(NAME long_ledger CONFIGURATIONS Long COMMAND ${ledger} --seeds 40..87)
+set_tests_properties(long_ledger PROPERTIES LABELS long TIMEOUT 3600 PROCESSORS 2)
 # Long scenarios: `ctest -C Long -L long`, or `tools/check.sh long`. long_races is for the build with ThreadSanitizer, and only for it.
 file(GLOB long_tests CONFIGURE_DEPENDS e2e/long/long_*.py)
 if(HILLOCK_SANITIZE STREQUAL "thread")

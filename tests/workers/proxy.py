@@ -5,10 +5,38 @@ not wait for the interpreter lock of a busy test."""
 
 import contextlib
 import itertools
+import queue
 import signal
 import socket
 import sys
 import threading
+import time
+
+
+class DelayLine:
+    """Sends data after a delay. It ignores errors, so that data in the other direction still arrives after the sink has closed."""
+
+    def __init__(self, sink: socket.socket, delay: float) -> None:
+        self.sink, self.delay = sink, delay
+        self.waiting: queue.SimpleQueue[tuple[float, bytes]] = queue.SimpleQueue()
+        self.sender = threading.Thread(target=self.send_when_due, daemon=True)
+        self.sender.start()
+
+    def sendall(self, data: bytes) -> None:
+        self.waiting.put((time.monotonic() + self.delay, data))
+
+    def drain(self) -> None:
+        self.sendall(b"")
+        self.sender.join()
+
+    def send_when_due(self) -> None:
+        while True:
+            due, data = self.waiting.get()
+            time.sleep(max(0, due - time.monotonic()))
+            if not data:
+                return
+            with contextlib.suppress(OSError):
+                self.sink.sendall(data)
 
 
 class Proxy:
@@ -17,20 +45,25 @@ class Proxy:
     to: the address to which new connections go.
     down: refuse new connections.
     mute: once a client has sent these bytes, the answers on its connection are dropped.
-    cut_after: cut each connection after this many bytes in one direction."""
+    cut_after: cut each connection after this many bytes in one direction.
+    delay: the seconds that data and the end of a new connection take in each direction. It does not limit the throughput."""
 
-    def __init__(self, port: int, host: str = "127.0.0.1", mute: bytes = b"", cut_after: int = sys.maxsize) -> None:
-        self.to, self.down, self.mute, self.cut_after = (host, port), False, mute, cut_after
-        self.connections = self.refused = 0
+    def __init__(self, port: int, host: str = "127.0.0.1", mute: bytes = b"", cut_after: int = sys.maxsize, delay: float = 0) -> None:
+        self.to, self.down, self.mute, self.cut_after, self.delay = (host, port), False, mute, cut_after, delay
+        self.connections = self.closed = self.refused = 0
         self.sockets: list[socket.socket] = []
         self.silent: set[socket.socket] = set()
         self.listener = socket.create_server((host, 0))
         self.url = "tcp://%s:%d" % self.listener.getsockname()
-        threading.Thread(target=self.accept, daemon=True).start()
+        self.acceptor = threading.Thread(target=self.accept, daemon=True)
+        self.acceptor.start()
 
     def accept(self) -> None:
         while True:
-            client, muted = self.listener.accept()[0], threading.Event()
+            try:
+                client, muted = self.listener.accept()[0], threading.Event()
+            except OSError:  # after close
+                return
             try:
                 if self.down:
                     raise ConnectionRefusedError
@@ -46,14 +79,17 @@ class Proxy:
                 threading.Thread(target=self.carry, args=(source, sink, muted, sink is broker), daemon=True).start()
 
     def carry(self, source: socket.socket, sink: socket.socket, muted: threading.Event, to_broker: bool) -> None:
-        left = self.cut_after
+        left, line = self.cut_after, DelayLine(sink, self.delay) if self.delay else None
         with contextlib.suppress(OSError):
             while left > 0 and (data := source.recv(min(left, 65536))):
                 left -= len(data)
                 if to_broker and self.mute and self.mute in data:
                     muted.set()
                 if source not in self.silent and (to_broker or not muted.is_set()):
-                    sink.sendall(data)
+                    (line or sink).sendall(data)
+        if line:
+            line.drain()
+        self.closed += to_broker
         if source not in self.silent:
             self.cut(source, sink)
 
@@ -66,6 +102,13 @@ class Proxy:
     def silence(self) -> None:
         """Drops all bytes of the connections that exist, and tells neither side when the other one closes."""
         self.silent.update(self.sockets)
+
+    def close(self) -> None:
+        self.cut(self.listener)
+        self.acceptor.join()
+        self.cut()
+        for end in self.listener, *self.sockets:
+            end.close()
 
     def restore(self) -> None:
         self.down, self.mute = False, b""

@@ -1,0 +1,262 @@
+#!/usr/bin/env python3
+"""Checks the delivery guarantees against the workers' journals and the results that the producer gets.
+
+Each seed is one round: a new cluster, twelve queues under load, and a few operations in a drawn order. Three consecutive seeds cover all
+operations. For each queue the round draws a setting and where it is set, a library, a route and a latency. A seed fixes the draws, but
+not the timing."""
+
+import argparse
+import asyncio
+import collections
+import contextlib
+import dataclasses
+import functools
+import itertools
+import pathlib
+import random
+import shlex
+import signal
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+
+parser = argparse.ArgumentParser(description=__doc__)
+parser.add_argument("build", type=pathlib.Path, help="the build directory; it must be the first argument")
+# Among the default draws is a rare one: an ordering key and an expiry, for a slow task that blocks a Python worker.
+parser.add_argument("--seeds", default="37..39", metavar="A..B", help="default: %(default)s")
+parser.add_argument("--released", nargs=2, type=pathlib.Path, metavar=("CHECKOUT", "BUILD"),
+                    help="run the workers of another version: its sources, and a folder with its hillock and with tests/ledger_peer "
+                         "linked to its C library. They may lose at-most-once tasks, use all attempts, and leave dead letters "
+                         "that never ran")
+arguments = parser.parse_args()
+
+sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "workers")]
+import peers  # noqa: E402
+from broker import BUILD, WAIT_S, at_the_same_time, main, wait_until  # noqa: E402
+from deployment import Deployment  # noqa: E402
+from package import hillock  # noqa: E402
+
+# Each kind of round: its name, its operations, and the settings of which every library gets one besides a freely drawn one.
+ROUNDS = [("node_crashes", ["follower_crash", "leader_crash"], ["at_most_once"]),
+          ("planned_operations", ["worker_stop", "transfer", "follower_stop", "leader_stop", "key_rotation"], ["at_most_once"]),
+          ("worker_crash", ["worker_crash"], ["one_attempt", "two_attempts"])]
+SETTINGS = ("one_attempt", "two_attempts", "expiry", "order", "order_and_expiry", "at_most_once")
+DEFAULT_ATTEMPTS, ORDER_KEYS, OPEN_MAX = 5, 64, 300
+EXPIRY_MS, SLOW_MS = 1000, 1300  # a slow task, and the session of a crashed worker, both outlast the expiry
+
+
+@dataclasses.dataclass
+class Task:
+    number: int
+    payload: str
+    submitted: int
+    settled: int = 0
+    id: int = 0
+    state: str = "open"
+
+
+class Queue:
+    """One draw, with its workers and its tasks."""
+
+    def __init__(self, draw: random.Random, number: int, library: str, setting: str, broker_attempts: int) -> None:
+        self.library, self.once = library, setting == "at_most_once"
+        self.attempts = {"one_attempt": 1, "two_attempts": 2}.get(setting, DEFAULT_ATTEMPTS)
+        self.expires, self.ordered = "expiry" in setting, "order" in setting
+        has_default = self.expires or self.attempts == broker_attempts
+        self.place = "task" if setting == "order" else draw.choice(["task", "queue", "broker"][:2 + has_default])
+        self.relayed, self.latency_ms, self.burst_size = draw.random() < 0.7, draw.choice([0, 10, 25]), draw.randrange(100, 200)
+        self.name = f"q{number}.{library}.{setting}.on_{self.place}.{'relayed' if self.relayed else 'direct'}.ms{self.latency_ms}"
+        self.workers: list[peers.Peer] = []
+        self.former: list[peers.Peer] = []
+        self.tasks: list[Task] = []
+        self.open = 0
+
+    def settings(self) -> dict[str, int]:
+        """Of the queue. The broker has a limit on attempts and an expiry as its defaults, and only the drawn one is left to it."""
+        plain = {"max_attempts": DEFAULT_ATTEMPTS, "expires_ms": 0, "redelivery": 0}
+        drawn = {"max_attempts": self.attempts, "expires_ms": EXPIRY_MS * self.expires, "redelivery": int(self.once)}
+        return {"task": plain, "queue": drawn, "broker": {name: plain[name] for name in plain if plain[name] == drawn[name]}}[self.place]
+
+    def options(self, task: Task) -> dict[str, object]:
+        drawn = {"max_attempts": self.attempts % DEFAULT_ATTEMPTS, "expires": EXPIRY_MS / 1000 * self.expires, "never_again": self.once}
+        return {"order_key": str(task.number % ORDER_KEYS) if self.ordered else "", **(drawn if self.place == "task" else {})}
+
+
+class Round:
+    def __init__(self, seed: int, commands: peers.Commands, scratch: pathlib.Path) -> None:
+        self.draw, self.commands, self.scratch = random.Random(seed), commands, scratch
+        self.kind, operations, favoured = ROUNDS[seed % len(ROUNDS)]
+        self.operations, attempts = self.draw.sample(operations, len(operations)), self.draw.choice([1, 2])
+        self.spans: dict[str, tuple[int, int]] = {}  # when each operation began and ended
+        settings = self.draw.choices(favoured, k=len(peers.WORKERS)) + self.draw.sample(SETTINGS, len(peers.WORKERS))
+        self.queues = [Queue(self.draw, number, *pair, attempts) for number, pair in enumerate(zip(2 * peers.WORKERS, settings))]
+        times = {"worker_crash": {"session_grace": f"{SLOW_MS}ms"}, "node_crashes": {"cluster_election": "1s"}}.get(self.kind, {})
+        self.nodes = Deployment(scratch, self.draw.choice([0, 5, 10]), queue_max_attempts=str(attempts), queue_expires=f"{EXPIRY_MS}ms",
+                                **times)
+        self.operating = False
+        self.pending: list[asyncio.Task[None]] = []
+
+    # The producer, on the event loop.
+
+    async def outcome(self, task: Task) -> str:
+        try:
+            result = await self.client.result(task.id, 2 * WAIT_S)
+            return "done" if result == task.payload.encode() else f"done with the result {result!r}"
+        except hillock.Error as error:
+            return error.state or repr(error)
+
+    async def follow(self, queue: Queue, task: Task) -> None:
+        task.id = await self.client.submit(queue.name, task.payload, **queue.options(task))
+        task.state, task.settled = await self.outcome(task), time.monotonic_ns()
+        queue.open -= 1
+
+    def submit(self, queue: Queue, durations_ms: list[int]) -> None:
+        for ms in durations_ms:
+            queue.tasks.append(task := Task(len(queue.tasks), f"{len(queue.tasks)} {ms}", time.monotonic_ns()))
+            queue.open += 1
+            self.pending.append(self.loop.create_task(self.follow(queue, task)))
+
+    async def play(self) -> None:
+        self.loop = asyncio.get_running_loop()
+        async with hillock.Client(self.nodes.urls("cab")) as self.client:
+            await asyncio.gather(*(self.client.request("queue create", queue.name, settings=queue.settings()) for queue in self.queues))
+            operator = asyncio.ensure_future(asyncio.to_thread(self.operate))
+            for turn in itertools.takewhile(lambda _: not operator.done(), itertools.count()):
+                for queue in self.queues:  # a steady flow, so that at-most-once tasks are on their way at any moment
+                    if queue.open < OPEN_MAX and (queue.once and self.operating or turn % 8 == 0):
+                        self.submit(queue, [0] if queue.once else [0] * 4)
+                await asyncio.sleep(0.01)
+            await asyncio.gather(operator, *self.pending)
+            tasks = [task for queue in self.queues for task in queue.tasks]
+            for task, state in zip(tasks, await asyncio.gather(*map(self.outcome, tasks))):
+                if state != task.state:
+                    task.state += f", and later {state}"
+
+    # The operator, in a thread.
+
+    def start_worker(self, queue: Queue) -> peers.Peer:
+        urls = self.nodes.route("bca" if queue.relayed else "abc", queue.latency_ms)
+        return peers.Peer(self.commands[queue.library], queue.name, urls, self.scratch)
+
+    def replace(self, queue: Queue, worker: peers.Peer) -> None:
+        queue.former.append(worker)
+        queue.workers[queue.workers.index(worker)] = self.start_worker(queue)
+
+    def burst(self, queue: Queue, ms: int) -> None:
+        """One special task among many quick ones, where a worker may put off the report of its start."""
+        self.loop.call_soon_threadsafe(self.submit, queue, [0] * queue.burst_size + [ms] + [0] * 30)
+
+    def wait_for_work(self) -> None:
+        for worker, size in [(worker, worker.path.stat().st_size) for queue in self.queues for worker in queue.workers]:
+            worker.wait_for_work(size)
+
+    def stop_worker(self, queue: Queue) -> None:
+        for _ in range(3 if queue.once else 1):
+            queue.workers[0].wait_for_work(after=300)  # a few runs
+            queue.workers[0].stop()
+            self.replace(queue, queue.workers[0])
+
+    def crash_worker(self, queue: Queue) -> None:
+        """The fatal task can expire before it runs, and is then submitted again."""
+        ms = -2 if queue.attempts == 2 else -1
+
+        def is_over(first: int) -> bool:
+            for worker in queue.workers:
+                if worker.process.poll() == -signal.SIGKILL:
+                    self.replace(queue, worker)
+            return any(task.settled for task in queue.tasks[first:] if task.payload.endswith(f" {ms}"))
+
+        def has_crashed() -> bool:
+            first = len(queue.tasks)
+            self.burst(queue, ms)
+            wait_until(lambda: is_over(first), f"the end of the fatal task of {queue.name}", pause_s=0.05)
+            return bool(queue.former)
+        wait_until(has_crashed, f"a crash in {queue.name}")
+
+    def perform(self, operation: str) -> None:
+        nodes, (whom, _, what) = self.nodes, operation.partition("_")
+        if whom == "worker":
+            action = self.stop_worker if what == "stop" else self.crash_worker
+            at_the_same_time(*(functools.partial(action, queue) for queue in self.queues))
+        elif whom == "key":
+            nodes.rotate_key()
+        elif whom == "transfer":
+            nodes.lead(self.draw.choice(nodes.followers()))
+        else:  # relayed workers try b and then c
+            name = nodes.leader() if whom == "leader" else "bc"[nodes.leader() == "b"]
+            nodes.restart(name, signal.SIGTERM if what == "stop" else signal.SIGKILL)
+
+    def operate(self) -> None:
+        for queue in self.queues:
+            queue.workers = [self.start_worker(queue) for _ in range(1 + queue.ordered)]
+        self.wait_for_work()
+        for queue in self.queues:
+            if queue.expires and self.kind != "worker_crash":
+                self.burst(queue, SLOW_MS)
+        self.operating = True
+        for operation in self.operations:
+            began = time.monotonic_ns()
+            self.perform(operation)
+            self.wait_for_work()
+            self.spans[operation] = began, time.monotonic_ns()
+
+    # The verdict.
+
+    def operations_during(self, task: Task) -> list[str]:
+        return [operation for operation, (began, ended) in self.spans.items() if task.settled > began and task.submitted < ended]
+
+    def faults(self, queue: Queue) -> Iterator[tuple[str, Task]]:
+        runs, by_key = peers.runs_of(queue.workers + queue.former), collections.defaultdict(list)
+        for task in queue.tasks:
+            own, crashes = runs[task.payload], {name for name in self.operations_during(task) if name.endswith("_crash")}
+            may_die = arguments.released or crashes - {"follower_crash"}
+            allowed = {"done": True, "expired": queue.expires, "lost": queue.once and (arguments.released or crashes),
+                       "dead": may_die and (queue.expires or queue.attempts < DEFAULT_ATTEMPTS)}
+            if not allowed.get(task.state):
+                yield f"{task.state} after {len(own)} runs", task
+            if task.state == "done" and not any(run.ended for run in own):
+                yield "done, but no run has ended", task
+            if "leader_crash" in crashes and not queue.once:  # the new leader does not know of the latest starts
+                continue
+            if len(own) > (queue.attempts if (arguments.released or crashes) and not queue.once else 1):
+                yield f"ran {len(own)} times", task
+            if task.state == "expired" and own:
+                yield "ran, but is reported as expired", task
+            if queue.ordered:
+                by_key[task.number % ORDER_KEYS] += [(run, task) for run in sorted(own)]
+        for line in by_key.values():
+            for (earlier, _), (later, task) in itertools.pairwise(line):
+                if later.begun < earlier.until:
+                    yield "began before the previous run of its ordering key was over", task
+
+    def check(self) -> list[str]:
+        found = collections.defaultdict(list)
+        for queue in self.queues:
+            for fault, task in self.faults(queue):
+                found[f"{queue.name}: {fault}"].append(task)
+        return [f"{fault}: {len(tasks)} tasks, such as {tasks[0].payload!r} during {self.operations_during(tasks[0])}"
+                for fault, tasks in found.items()]
+
+
+def round_as_test(seed: int, commands: peers.Commands, program: list[str]) -> object:
+    def test(scratch: pathlib.Path) -> None:
+        try:
+            played = Round(seed, commands, scratch)
+            with contextlib.closing(played.nodes):
+                asyncio.run(played.play())
+            if faults := played.check():
+                raise AssertionError("\n  ".join([f"after {', '.join(played.operations)}:", *faults]))
+        except Exception:
+            print(f"repeat with: {shlex.join(program)} --seeds {seed}..{seed}", flush=True)
+            raise
+    test.__name__ = f"seed_{seed}_{ROUNDS[seed % len(ROUNDS)][0]}"
+    return test
+
+
+with tempfile.TemporaryDirectory(prefix="hillock_ledger_") as folder:
+    sources, programs = map(pathlib.Path.resolve, arguments.released or [peers.toolchains.ROOT, BUILD])
+    built, (first, last) = peers.build(pathlib.Path(folder), programs, sources), map(int, arguments.seeds.split(".."))
+    del sys.argv[2:]  # main takes them for names of tests
+    again = [*sys.argv, *(["--released", str(sources), str(programs)] if arguments.released else [])]
+    main([round_as_test(seed, built, again) for seed in range(first, last + 1)])

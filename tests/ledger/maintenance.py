@@ -1,0 +1,108 @@
+#!/usr/bin/env python3
+"""Planned operations fail no request, lose or repeat no task, and drop no event, for relayed clients of all libraries on a slow line.
+
+Usage: maintenance.py BUILD_DIR"""
+
+import asyncio
+import collections
+import contextlib
+import pathlib
+import sys
+from collections.abc import Iterator
+
+sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "workers")]
+import peers  # noqa: E402
+from broker import BUILD, WAIT_S, main, wait_until  # noqa: E402
+from deployment import Deployment  # noqa: E402
+from package import hillock  # noqa: E402
+
+LATENCY_MS = 50
+KINDS = ("submit", "call", "publish", "question")
+CLIENT_OF = {"c": "typescript", "c_pool": "c", "python": "c", "go": "python", "typescript": "go"}  # by the service, and its workers' kind
+
+
+class Load:
+    """Two workers and one client for each service. They are spread over both followers."""
+
+    def __init__(self, scratch: pathlib.Path) -> None:
+        self.scratch, self.commands, self.nodes = scratch, peers.build(scratch, BUILD), Deployment(scratch)
+        self.workers = [self.start(service, service, names) for service in CLIENT_OF for names in ("bca", "cba")]
+        wait_until(lambda: len(self.nodes.ask("directory", "ls")) == len(self.workers), "all workers are registered")
+        self.clients = [self.start(f"traffic_{language}", service, "cba" if service == "c_pool" else "bca")
+                        for service, language in CLIENT_OF.items()]
+        self.former: list[peers.Peer] = []
+        self.faults: dict[str, str] = {}  # with the step after which each was first seen
+        self.settle("the start")
+
+    def start(self, command: str, service: str, names: str) -> peers.Peer:
+        return peers.Peer(self.commands[command], service, self.nodes.route(names, LATENCY_MS), self.scratch)
+
+    def settle(self, step: str) -> None:
+        """Waits until each request that was under way has its answer, and each subscriber has later events. Records new faults."""
+        def counts(client: peers.Peer) -> collections.Counter[str]:
+            client.check_alive()
+            return collections.Counter(detail.split()[0] if event == "event" else event for _, event, detail in client.journal())
+
+        for client, before in [(client, counts(client)) for client in self.clients]:
+            for name in *KINDS, *CLIENT_OF:
+                wait_until(lambda: counts(client)[name] >= before[name] + 2, f"after {step}, {name} in {client.path.name}", pause_s=0.1)
+        for client in self.clients:
+            for fault in self.faults_of(client):
+                self.faults.setdefault(f"{CLIENT_OF[client.service]} client of {client.service}: {fault}", step)
+
+    def faults_of(self, client: peers.Peer) -> Iterator[str]:
+        yield from (f"failed {text}" for text in client.notes("failed"))
+        last: dict[str, int] = {}
+        for publisher, number in map(str.split, client.notes("event")):
+            if publisher in last and int(number) != last[publisher] + 1:
+                yield f"got event {number} after event {last[publisher]} from the client of {publisher}"
+            last[publisher] = int(number)
+
+    @contextlib.contextmanager
+    def change_of_leader(self, step: str) -> Iterator[None]:
+        """The node that follows both before and after it must keep its connections."""
+        lines, old = self.nodes.lines[LATENCY_MS], self.nodes.leader()
+        before = {name: line.closed for name, line in lines.items()}
+        yield
+        self.settle(step)
+        for name in set(lines) - {old, self.nodes.leader()}:
+            if closed := lines[name].closed - before[name]:
+                self.faults[f"{closed} connections to the follower {name} were closed"] = step
+
+    async def check_tasks(self) -> None:
+        async with hillock.Client(self.nodes.urls()) as producer:
+            for client in self.clients:
+                tasks = dict(map(str.split, client.notes("submit")))
+                results = await asyncio.gather(*(producer.result(int(task), WAIT_S) for task in tasks.values()), return_exceptions=True)
+                runs = peers.runs_of([worker for worker in self.workers + self.former if worker.service == client.service])
+                for number, result in zip(tasks, results):
+                    if result != f"{number} 5".encode() or len(runs[f"{number} 5"]) != 1:
+                        self.faults[f"task {number} of {client.service} ran {len(runs[f'{number} 5'])} times: {result!r}"] = "the end"
+
+
+def planned_operations_cost_the_clients_nothing(scratch: pathlib.Path) -> None:
+    load = Load(scratch)
+    nodes = load.nodes
+    for name in "ca":
+        with load.change_of_leader(f"the transfer to {name}"):
+            nodes.lead(name)
+    nodes.rotate_key()
+    load.settle("the key rotation")
+    for name in "bc":
+        nodes.restart(name)
+        load.settle(f"the restart of the follower {name}")
+    with load.change_of_leader("the restart of the leader"):
+        nodes.restart("a")
+    followers = nodes.followers()
+    for number, worker in enumerate(load.workers):
+        worker.stop()
+        load.former.append(worker)
+        load.workers[number] = load.start(worker.service, worker.service, followers + nodes.leader())
+        load.workers[number].wait_for_work()
+    load.settle("the restart of the workers")
+    asyncio.run(load.check_tasks())
+    if load.faults:
+        raise AssertionError("".join(f"\n  after {step}: {fault}" for fault, step in load.faults.items()))
+
+
+main([planned_operations_cost_the_clients_nothing])

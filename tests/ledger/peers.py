@@ -1,0 +1,101 @@
+"""Builds and runs the peer programs of the ledger tests, and reads their journals.
+
+peer.{c,py,go,mjs} are the same program, and use only the API of version 0.3.0. The arguments are a role and a service. A peer connects to
+HILLOCK_URL, and appends lines `NANOSECONDS EVENT DETAIL` to the file LEDGER_JOURNAL. The time is that of the monotonic clock.
+
+A worker serves tasks and calls with a prefetch of 200, and stops in the orderly way on SIGTERM. The payload is `NAME MS`, and is also the
+result. The handler notes `begun PAYLOAD`, blocks for MS milliseconds, and notes `ended PAYLOAD`. If MS is negative, it kills the worker
+in the first -MS attempts.
+
+The role `traffic` repeats four kinds of requests at the same time, and numbers each kind from 0. It notes `KIND NUMBER TASK_ID` for a
+success, and `failed TEXT` for an error. Only a submission has a task id; the others have 0.
+
+    submit     a task `NUMBER 5` for the service; odd numbers are at-most-once tasks
+    call       a call of the service
+    publish    an event `SERVICE NUMBER` of the type ledger.Event; each peer subscribes to that type, and notes `event PAYLOAD`
+    question   the list of queues"""
+
+import collections
+import compileall
+import dataclasses
+import os
+import pathlib
+import shlex
+import shutil
+import signal
+import sys
+import tempfile
+
+import toolchains
+from broker import Process, equal, wait_until
+
+HERE = pathlib.Path(__file__).resolve().parent
+WORKERS = ("c", "c_pool", "python", "go", "typescript", "keep")
+Commands = dict[str, list[object]]
+
+
+def build(scratch: pathlib.Path, programs: pathlib.Path, sources: pathlib.Path = toolchains.ROOT) -> Commands:
+    """The command of each worker, and of `traffic_LANGUAGE`, without the service. `programs` is a build directory, `sources` a checkout."""
+    for suffix in ".py", ".go", ".mjs":
+        shutil.copy(HERE / f"peer{suffix}", scratch)
+    shutil.copy(sources / "wire/schema/hillock.fbs", shutil.copytree(sources / "clientlib/python/hillock", scratch / "hillock"))
+    compileall.compile_dir(scratch / "hillock", quiet=1)
+    toolchains.NODE, toolchains.GO = sources / "clientlib/node", sources / "clientlib/go"
+    toolchains.make_node_project(scratch)
+    toolchains.make_go_project(scratch)
+    toolchains.go("build", "-ldflags=-w", "peer.go", folder=scratch)
+    c = programs / "tests/ledger_peer"
+    peers = {"c": [c], "python": [sys.executable, scratch / "peer.py"], "go": [scratch / "peer"],
+             "typescript": ["node", scratch / "peer.mjs"]}
+    keep = ["sh", "-c", 'exec "$0" work "$2" --quiet --concurrency 2 --prefetch 200 --grace 30s --keep --exec "exec $1 keep $$"',
+            programs / "hillock", shlex.quote(str(c))]
+    return {"c_pool": [c, "pool"], "keep": keep, **{name: [*peer, "work"] for name, peer in peers.items()},
+            **{f"traffic_{name}": [*peer, "traffic"] for name, peer in peers.items()}}
+
+
+class Peer(Process):
+    def __init__(self, command: list[object], service: str, urls: str, folder: pathlib.Path) -> None:
+        descriptor, path = tempfile.mkstemp(prefix=f"{service}.", dir=folder)
+        os.close(descriptor)
+        self.service, self.path = service, pathlib.Path(path)
+        super().__init__([*command, service], env=os.environ | {"HILLOCK_URL": urls, "LEDGER_JOURNAL": path})
+
+    def journal(self) -> list[tuple[int, str, str]]:
+        lines = (line.split(" ", 2) for line in self.path.read_text().split("\n")[:-1])
+        return [(int(time), event, detail) for time, event, detail in lines]
+
+    def notes(self, event: str) -> list[str]:
+        return [detail for _, noted, detail in self.journal() if noted == event]
+
+    def check_alive(self) -> None:
+        if self.process.poll() is not None:
+            raise AssertionError(f"a peer of {self.service} has exited with {self.end()}: {self.text[-2000:]}")
+
+    def wait_for_work(self, after: int = 0) -> None:
+        """Waits until the journal has more than `after` bytes."""
+        wait_until(lambda: self.check_alive() or self.path.stat().st_size > after, f"a worker of {self.service} gets work")
+
+    def stop(self) -> None:
+        equal(self.end(signal.SIGTERM), 0, f"the exit status of a worker of {self.service} that said {self.text!r}")
+
+
+@dataclasses.dataclass(order=True)
+class Run:
+    begun: int
+    until: int  # of a run that was cut short: the last sign of life of its worker
+    ended: bool = False
+
+
+def runs_of(workers: list[Peer]) -> dict[str, list[Run]]:
+    """The runs of each payload."""
+    runs = collections.defaultdict(list)
+    for journal in map(Peer.journal, workers):
+        running = collections.defaultdict(list)
+        for time, event, payload in journal:
+            if event == "begun":
+                running[payload].append(Run(time, journal[-1][0]))
+                runs[payload].append(running[payload][-1])
+            else:
+                run = running[payload].pop(0)
+                run.until, run.ended = time, True
+    return runs
