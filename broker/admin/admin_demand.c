@@ -1,9 +1,11 @@
 /* broker/admin/admin_demand.c: VERB_QUEUE_DEMAND, the scaling signal: the tasks of a queue that could start now, plus those running.
  *
  * 1. A queue that does not exist has a demand of 0, so that an autoscaler can start before the first task.
- * 2. The totals include tasks of types that the caller may not see, as the counts of `queue show` do. Their requirements are not listed. */
+ * 2. The totals include tasks of types that the caller may not see, as the counts of `queue show` do. Their requirements are not listed.
+ * 3. Calls of the type that has the queue's name count too, unless a requirement is selected. */
 #include "admin_demand.h"
 
+#include "broker/calls/call.h"
 #include "broker/permit/task_sieve.h"
 #include "broker/state/vnet.h"
 #include "broker/tasks/flow/flow.h"
@@ -19,6 +21,7 @@ struct count {
 	struct buf filter; /* a packed predicate, or packed parameters if m->has_payload */
 	bool may_list;
 	uint64_t startable, running, unlisted, looks;
+	struct call_counts calls;
 	struct buf rows, names;
 };
 
@@ -62,6 +65,7 @@ static void reply(struct conn *c, const struct count *x, uint64_t allowed, uint3
 	const struct row *rows = (const void *)x->rows.data;
 	size_t row_count = x->rows.len / sizeof *rows;
 	struct stat_item *items = zalloc((2 * row_count + 1) * sizeof *items);
+	uint64_t running = x->running + x->calls.running;
 	uint32_t count = 0;
 	for (size_t i = 0; i < row_count; i++) {
 		const struct row *r = &rows[i];
@@ -72,8 +76,8 @@ static void reply(struct conn *c, const struct count *x, uint64_t allowed, uint3
 	if (x->unlisted > 0)
 		items[count++] = (struct stat_item){ span_str("unlisted"), (double)x->unlisted };
 	c->s->answer.kind = FRAME_REPLY;
-	c->s->answer.reply = (struct msg_reply){ .count = MIN_OF(x->startable, allowed) + x->running, .asked = x->running, .stats = items,
-						 .stat_count = count };
+	c->s->answer.reply = (struct msg_reply){ .count = MIN_OF(x->startable, allowed) + x->calls.waiting + running, .asked = running,
+						 .stats = items, .stat_count = count };
 	msg_encode(conn_out(c), &c->s->answer, correlation, NULL, 0);
 	conn_touch(c);
 	free(items);
@@ -111,6 +115,8 @@ enum err admin_demand(struct conn *c, const struct msg_request *m, uint32_t corr
 	uint32_t queue = e == ERR_OK ? tasks_queue_find(s->tasks, m->name) : 0;
 	x.may_list = queue && sees_every_type(c->session, queue);
 	uint64_t allowed = queue ? flow_each_demand(s->tasks, queue, s->clock.wall_ms, add_requirement, &x) : 0;
+	if (e == ERR_OK && selects(&x, span_of(NULL, 0)))
+		x.calls = calls_of_type(s, m->name);
 	shard_looks(s, x.looks);
 	if (e == ERR_OK)
 		reply(c, &x, allowed, correlation);

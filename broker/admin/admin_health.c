@@ -92,19 +92,12 @@ static void add_delivery(struct page *p, const struct session *caller, uint32_t 
 		fact(p, "unreadable", 1);
 }
 
-static void add_startable(void *sum, const struct flow_demand *demand)
-{
-	*(uint64_t *)sum += demand->startable;
-}
-
 static void add_held(struct page *p, struct shard *s, uint32_t id)
 {
-	uint64_t startable = 0;
 	if (!flow_holds_backlog(s->tasks, id))
 		return;
-	uint64_t allowed = flow_each_demand(s->tasks, id, s->clock.wall_ms, add_startable, &startable);
+	fact(p, "held", flow_any_can_start(s->tasks, id, s->clock.wall_ms) ? 1 : 2);
 	p->matches += tasks_slot_count(s->tasks, id);
-	fact(p, "held", MIN_OF(startable, allowed) > 0 ? 1 : 2);
 }
 
 /* Leaves out a queue that is empty and has had no recent failure. */

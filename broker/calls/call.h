@@ -38,6 +38,9 @@ bool calls_holder(const struct dir_entry *e);
 /* The legs of the binding have changed. */
 void calls_rebound(struct binding *b);
 
+struct call_counts { uint64_t waiting, running; };
+/* Of the type that has this queue's full name. The cost grows with the type's registrations. */
+struct call_counts calls_of_type(struct shard *s, struct span queue);
 uint32_t calls_open(const struct calls *calls); /* in work or waiting */
 bool calls_running(const struct session *caller, uint64_t last); /* any of its calls up to that number has a worker, or will get one */
 uint32_t calls_held(const struct session *session); /* in work at its entries */

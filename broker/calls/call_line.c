@@ -7,6 +7,7 @@
  * 3. A pass over a line is made in pieces, each at the cost of the tenant whose call it begins with. */
 #include "call_line.h"
 
+#include "broker/state/vnet.h"
 #include "call_answer.h"
 #include "call_choose.h"
 #include "broker/permit/blob.h"
@@ -85,6 +86,7 @@ bool call_wait(struct live_call *call, struct dir_service *service, struct bindi
 	*line->tail = call;
 	line->tail = &call->next;
 	call->judged = service->changes;
+	line->count++;
 	line->busy += !call->nobody;
 	portion_take(&line->counts, whose(call), 1, NULL);
 	portion_take(&line->bytes, whose(call), bytes, NULL);
@@ -92,6 +94,19 @@ bool call_wait(struct live_call *call, struct dir_service *service, struct bindi
 	if (!chore_awake(&line->chore))
 		line_sleep(line);
 	return true;
+}
+
+struct call_counts calls_of_type(struct shard *s, struct span queue)
+{
+	struct call_counts counts = { 0, 0 };
+	if (calls_open(s->calls) == 0)
+		return counts;
+	struct dir_service *service = directory_service_get(s, vnet_of(queue), vnet_short(queue));
+	counts.waiting = service->line ? service->line->count : 0;
+	for (struct chain_node *n = service->places.first; n; n = n->next)
+		counts.running += CONTAINER_OF(n, struct dir_place, all)->entry->in_flight;
+	directory_service_drop(s, service);
+	return counts;
 }
 
 void call_line_left(struct shard *s, struct live_call *call)
@@ -102,6 +117,7 @@ void call_line_left(struct shard *s, struct live_call *call)
 	if (line->cursor == call)
 		line->cursor = call->next;
 	line->busy -= !call->nobody;
+	line->count--;
 	portion_give(&line->counts, whose(call), 1);
 	portion_give(&line->bytes, whose(call), call->kept.len);
 	tenant_give(call->caller->tenant, STOCK_CALL_BYTES, call->kept.len);

@@ -42,6 +42,7 @@ struct call_line {
 	struct live_call *cursor;          /* of a pass over it that is under way */
 	uint64_t stirs, changes;           /* of the service when that began */
 	uint64_t judged;                   /* all of its calls are judged as of so many changes, at least */
+	uint32_t count;
 	uint32_t busy;                     /* calls for which there is a holder */
 	bool serving;
 	struct map64 counts, bytes;        /* of each tenant */

@@ -175,7 +175,7 @@ void view_enter(struct tasks *t, struct hot *h, uint64_t now_ms, bool front)
 	h->cancelling = h->cancelling || h->superseded;
 	h->overrun_ms = h->cancel_ms = 0;
 	h->seen_ms = 0;
-	h->warned = h->starts_first = false;
+	h->warned = h->starts_first = h->borrows = h->has_lent = false;
 	if (h->life)
 		life_attempt_over(h->life);
 	if (h->final == TASK_DEAD) {
@@ -335,6 +335,11 @@ static bool peek_lane(struct tasks *t, struct lane *lane, uint32_t most, struct 
 void tasks_set_filter(struct tasks *t, struct peek_filter *filter)
 {
 	t->filter = filter;
+}
+
+void tasks_prefer_key_of(struct tasks *t, uint64_t task)
+{
+	t->preferred = task;
 }
 
 static bool filter_takes(const struct tasks *t, uint32_t slot, uint64_t task, uint64_t *bin)
@@ -580,6 +585,7 @@ void tasks_lease(struct tasks *t, uint32_t queue, uint32_t count, struct holder 
 	q->turn[t->peeked.priority] = t->peeked.slot + 1;
 	if (q->fair && q->settings.fair == FAIR_PRINCIPAL)
 		fair_charge(t, q, t->peeked.priority, t->peeked.slot, count);
+	flow_note_pace(q, t->peeked.slot, now_ms);
 	q->ready -= count;
 	q->leased += count;
 	if (q->flow || t->peeked.slot > 0)

@@ -354,6 +354,8 @@ struct peek_filter {
 	bool unfinished;      /* and then sets this and finds nothing */
 };
 void tasks_set_filter(struct tasks *t, struct peek_filter *filter); /* NULL removes it */
+/* While this is not 0, tasks_peek first shows the tasks that have the flow key and lane of this leased task, if their limits allow. */
+void tasks_prefer_key_of(struct tasks *t, uint64_t task);
 void tasks_rejoin_passed(struct tasks *t, uint32_t queue);          /* the bins have changed their meaning */
 uint32_t tasks_slot_count(const struct tasks *t, uint32_t queue);
 const struct queue_settings *tasks_queue_settings(const struct tasks *t, uint32_t queue); /* an id up to the count */

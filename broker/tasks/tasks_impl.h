@@ -134,6 +134,7 @@ struct hot {
 	bool superseded : 1;            /* a newer task of its key replaces it, once no worker has it: dedup/exclusive.h */
 	bool starts_first : 1;          /* (v) its holder reports the start before it runs: start.h */
 	bool unsure : 1;                /* (v) it may have run once without being counted */
+	bool borrows : 1, has_lent : 1; /* (v) in this attempt: flow/parents.c */
 	/* durable */
 	uint64_t ready_ms, expires_ms;  /* 0 = at once, never */
 	uint64_t retention_ms, settled_ms;
@@ -271,6 +272,7 @@ struct queue {
 	uint64_t ready, leased, scheduled, dead, proposed;
 	uint64_t failures;              /* attempts that were added to the history of a task */
 	struct queue_waits waits;
+	struct { uint64_t last_ms; uint32_t gap_ms, slot; } pace; /* of its deliveries: see flow/demand.c */
 	struct queue_outcomes outcomes; /* up to its last failure */
 	struct age_mark dated;          /* the task of the checkpoint whose record was read last */
 	struct lane_slot *slots;
@@ -446,7 +448,8 @@ struct tasks {
 	struct owners owners;
 	uint32_t holder_numbers, holders;
 	uint64_t stale_total, cancelled_total, dead_total;
-	struct { uint32_t queue, count, slot, priority; bool returned; uint64_t first; struct lane *lane; } peeked;
+	struct { uint32_t queue, count, slot, priority; bool returned, borrows, out_of_turn; uint64_t first; struct lane *lane; } peeked;
+	uint64_t preferred; /* see tasks_prefer_key_of */
 	struct peek_filter *filter;
 	struct { bool (*hook)(void *ctx, const struct arrived *a); void *ctx; } on_arrival;
 	struct reported_item *reported;
@@ -749,7 +752,7 @@ struct settlement {
 	struct span text, worker;      /* borrowed: what was said of it, and by whom */
 	uint64_t replaced_by;          /* the task that takes its place; 0 = none */
 	uint64_t keep_ms;              /* so long at least it can be retried by hand; 0 = it cannot */
-	bool live;
+	bool live, purged;
 	uint8_t kind;                  /* what the text is */
 	enum applied_origin origin;
 };

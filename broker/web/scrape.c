@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdarg.h>
 
+#include "broker/calls/call.h"
 #include "broker/state/vnet.h"
 #include "broker/work/work.h"
 #include "series.h"
@@ -185,7 +186,9 @@ static void take_demand(struct scrape *x, struct shard *s, uint32_t id, struct s
 	struct queue_demand demand;
 	struct buf text = { NULL, 0, 0 };
 	queue_demand_get(sees_requirements(x, s, id, name) ? x->of.demand_labels : NULL, s->tasks, id, s->clock.wall_ms, &demand);
-	queue->values[VALUE_DEMAND] = demand.total;
+	const struct call_counts calls = calls_of_type(s, name);
+	demand.listed[0].demand += calls.waiting + calls.running;
+	queue->values[VALUE_DEMAND] = demand.total + calls.waiting + calls.running;
 	queue->values[VALUE_UNLISTED_DEMAND] = demand.unlisted;
 	for (uint32_t i = 0; i < demand.count; i++) {
 		struct requirement_row row = { .demand = demand.listed[i].demand, .labels_at = x->labels.len };

@@ -2,7 +2,8 @@
  *
  * 1. A batch is open while it has fewer tasks than the worker's batch size, and the worker has not started the task it got last.
  * 2. Open batches are a cache of fixed size. An entry that is lost or stale makes a batch smaller, and never holds a task back.
- * 3. Workers run a redelivered task alone, so such a task joins no batch. */
+ * 3. Workers run a redelivered task alone, so such a task joins no batch.
+ * 4. The batch that got the last task is filled from that task's flow key before the next key has its turn. */
 #include "batch.h"
 
 #include "broker/permit/task_sieve.h"
@@ -13,11 +14,12 @@ enum { OPEN_BATCHES = 4096 };
 struct open_batch {
 	uint64_t hash, last_task;
 	struct session_ref session;
-	uint32_t entry, room; /* room: how many more tasks it takes */
+	uint32_t entry, slot, room; /* room: how many more tasks it takes */
 };
 
 struct batches {
 	struct open_batch *chosen; /* by the last batch_choose; NULL: its tasks join no batch */
+	uint32_t queue, turn_left; /* of those tasks, and how many more may go before other keys */
 	struct open_batch open[OPEN_BATCHES];
 };
 
@@ -47,6 +49,17 @@ static struct consumer *collector(struct shard *s, const struct outlet *o, const
 	return tasks_show(s->tasks, b->last_task, &last) && last.state == TASK_LEASED && last.holder == session->holder ? x : NULL;
 }
 
+uint64_t batch_preferred(struct shard *s, const struct outlet *o)
+{
+	struct batches *all = s->work->batches;
+	const struct open_batch *b = all && all->queue == o->queue && all->turn_left > 0 ? all->chosen : NULL;
+	if (b && b->last_task && collector(s, o, b, &(struct ready_run){ .slot = b->slot, .first_task = b->last_task }))
+		return b->last_task;
+	if (all)
+		all->turn_left = 0;
+	return 0;
+}
+
 struct consumer *batch_choose(struct shard *s, struct outlet *o, struct span head, struct ready_run *run)
 {
 	if (!s->work->batches)
@@ -62,8 +75,10 @@ struct consumer *batch_choose(struct shard *s, struct outlet *o, struct span hea
 		x = deliver_choose(s, o, run);
 		if (x->batch == 0)
 			return x;
-		*b = (struct open_batch){ .hash = hash, .session = x->session->ref, .entry = x->entry, .room = x->batch };
+		*b = (struct open_batch){ .hash = hash, .session = x->session->ref, .entry = x->entry, .slot = run->slot, .room = x->batch };
 	}
+	all->queue = o->queue;
+	all->turn_left = all->turn_left ? all->turn_left : b->room;
 	all->chosen = b;
 	run->count = MIN_OF(run->count, b->room);
 	return x;
@@ -76,4 +91,5 @@ void batch_sent(struct shard *s, uint64_t first_task, uint32_t count)
 		return;
 	b->last_task = first_task + count - 1;
 	b->room -= count;
+	s->work->batches->turn_left -= MIN_OF(s->work->batches->turn_left, count);
 }

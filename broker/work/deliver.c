@@ -435,7 +435,12 @@ static uint32_t measure(struct shard *s, const struct submit_record *r, const st
 static bool peek(struct shard *s, struct outlet *o, uint32_t most, struct ready_run *run, bool *unfinished)
 {
 	*unfinished = false;
-	return restricted_applies(s, o) ? restricted_peek(s, o, most, run, unfinished) : outlet_peek(s, o, most, run);
+	if (o->batchers)
+		tasks_prefer_key_of(s->tasks, batch_preferred(s, o));
+	bool found = restricted_applies(s, o) ? restricted_peek(s, o, most, run, unfinished) : outlet_peek(s, o, most, run);
+	if (o->batchers)
+		tasks_prefer_key_of(s->tasks, 0);
+	return found;
 }
 
 /* Its payloads are not to be had now. True: they never will be, and it is out of the way. */

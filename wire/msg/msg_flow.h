@@ -12,6 +12,7 @@ enum {
 	FLOW_PERIOD_MIN_MS = 1000, FLOW_PERIOD_MAX_MS = 86400000,
 	FLOW_PAUSE_MAX_MS = 86400000,
 };
+#define FLOW_UNTIL_RESUMED_MS 253402214400000ull /* 9999-12-31: the end of an operator's pause */
 
 /* In an exception, -1 inherits the value from the next less specific pattern, or from the queue. 0 is no limit, or the default burst. */
 struct flow_limit {

@@ -1,9 +1,10 @@
 /* broker/tasks/flow/demand.c: the scaling signal: how many tasks could start now, and how many run, for each requirement.
  *
- * It reads counters that the lanes keep. Where tasks have different costs, the count under a rate limit is an estimate. */
+ * It reads counters that the lanes keep. Where tasks have different costs, the count under a rate limit is an estimate.
+ * It is at least 1 while there is work: while tasks only wait for time to pass, and between tasks that keep coming. */
 #include "state.h"
 
-enum { BORROWING_KEYS_MAX = 64 };
+enum { GAPS_AWAITED = 3, GAP_MIN_MS = 100 };
 
 static uint64_t queue_allows(const struct queue *q, uint64_t now_ms)
 {
@@ -51,6 +52,19 @@ static uint64_t count_startable(struct tasks *t, const struct queue *q, struct f
 	return excess;
 }
 
+bool flow_any_can_start(struct tasks *t, uint32_t queue, uint64_t now_ms)
+{
+	const struct queue *q = t->queues[queue - 1];
+	uint32_t total = MAX_OF(q->slot_count, 1u), i = 0;
+	struct flow_demand *slots = calloc(total, sizeof *slots);
+	ENSURE(slots != NULL);
+	(void)count_startable(t, q, slots);
+	while (i < total && slots[i].startable == 0)
+		i++;
+	free(slots);
+	return i < total && queue_allows(q, now_ms) > 0;
+}
+
 static int by_predicate(const void *a, const void *b)
 {
 	const struct flow_demand *x = a, *y = b;
@@ -59,10 +73,28 @@ static int by_predicate(const void *a, const void *b)
 	return x->packed.len > 0 ? memcmp(x->packed.data, y->packed.data, x->packed.len) : 0;
 }
 
+/* Has the queue had tasks at a pace that makes the next one likely? */
+static bool expects_more(const struct queue *q, uint64_t now_ms)
+{
+	uint64_t wait_ms = MIN_OF((uint64_t)GAPS_AWAITED * MAX_OF(q->pace.gap_ms, (uint32_t)GAP_MIN_MS), (uint64_t)PACE_GAP_MAX_MS);
+	return q->pace.gap_ms > 0 && now_ms < q->pace.last_ms + wait_ms;
+}
+
+static void keep_one_worker(const struct queue *q, struct flow_demand *slots, uint32_t total, uint64_t now_ms)
+{
+	for (uint32_t i = 0; q->flow && i < q->flow->lanes.cap; i++) {
+		const struct flow_lane *lane = (const struct flow_lane *)(uintptr_t)q->flow->lanes.slots[i].value;
+		if (q->flow->lanes.slots[i].key != 0 && lane->held > 0)
+			slots[lane->slot].expected = true;
+	}
+	if (expects_more(q, now_ms) && q->pace.slot < total && (q->pace.slot == 0 || q->slots[q->pace.slot].class != 0))
+		slots[q->pace.slot].expected = true;
+}
+
 uint64_t flow_each_demand(struct tasks *t, uint32_t queue, uint64_t now_ms, void (*each)(void *ctx, const struct flow_demand *d), void *ctx)
 {
 	const struct queue *q = queue_at(t, queue);
-	if (!q || q->ready + q->leased == 0)
+	if (!q || (q->ready + q->leased == 0 && !expects_more(q, now_ms)))
 		return q ? queue_allows(q, now_ms) : UINT64_MAX;
 	uint32_t total = MAX_OF(q->slot_count, 1u), count = 0;
 	struct flow_demand *slots = calloc(total, sizeof *slots);
@@ -70,6 +102,7 @@ uint64_t flow_each_demand(struct tasks *t, uint32_t queue, uint64_t now_ms, void
 	uint64_t excess = count_startable(t, q, slots), sum = 0;
 	for (uint32_t i = 0; i < total; i++)
 		sum += slots[i].startable;
+	keep_one_worker(q, slots, total, now_ms);
 	slots[0].running = q->leased;
 	for (uint32_t i = 1; i < total; i++) {
 		const struct lane_class *c = &t->lane_classes[q->slots[i].class];
@@ -79,11 +112,12 @@ uint64_t flow_each_demand(struct tasks *t, uint32_t queue, uint64_t now_ms, void
 		slots[0].running -= q->slots[i].running;
 	}
 	for (uint32_t i = 0; i < total; i++)
-		if (slots[i].startable + slots[i].running > 0)
+		if (slots[i].startable + slots[i].running > 0 || slots[i].expected)
 			slots[count++] = slots[i];
 	qsort(slots, count, sizeof *slots, by_predicate); /* in a fair queue, each principal has its own slot for a requirement */
 	for (uint32_t i = 0; i < count; i++) {
 		if (i + 1 == count || by_predicate(&slots[i], &slots[i + 1]) != 0) {
+			slots[i].startable += slots[i].startable + slots[i].running == 0;
 			each(ctx, &slots[i]);
 			continue;
 		}
@@ -92,5 +126,6 @@ uint64_t flow_each_demand(struct tasks *t, uint32_t queue, uint64_t now_ms, void
 	}
 	free(slots);
 	uint64_t allowed = queue_allows(q, now_ms);
-	return excess > 0 ? MIN_OF(allowed, sum - excess) : allowed;
+	allowed = excess > 0 ? MIN_OF(allowed, sum - excess) : allowed;
+	return allowed + (allowed == 0 && !q->paused && q->leased == 0);
 }

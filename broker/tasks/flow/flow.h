@@ -17,6 +17,10 @@ bool flow_exception_at(const struct tasks *t, uint32_t queue, uint32_t index, st
 /* Would proposing this exception change nothing? */
 bool flow_has_exception(const struct tasks *t, uint32_t queue, const struct flow_limit *limit);
 
+/* Begins or ends an operator's pause of one key. It takes effect at once, and is durable when `records` have been applied. */
+enum err flow_propose_pause(struct tasks *t, struct log *log, struct span queue, struct span key, bool paused, uint32_t *records,
+			    char text[256]) MUST_CHECK;
+
 /* ---- what the limits do now. Names are borrowed until the next change. ---- */
 
 /* The limits and the state of one key, whether or not it has tasks. */
@@ -50,11 +54,14 @@ struct flow_demand {
 	struct span text, packed; /* the requirement; both are empty for tasks without one */
 	uint64_t startable;       /* ready tasks that neither an ordering key nor a limit of their flow key holds */
 	uint64_t running;         /* leased tasks */
+	bool expected;            /* tasks will start later. `startable` is then 1 if both would be 0 */
 };
 /* Calls `each` once for every distinct requirement that has such tasks. Returns how many tasks the queue's own pause and limits allow
  * to start now (UINT64_MAX: any number); cap any sum of `startable` with it. The cost depends on the lanes, not on tasks or keys. */
 uint64_t flow_each_demand(struct tasks *t, uint32_t queue, uint64_t now_ms, void (*each)(void *ctx, const struct flow_demand *d),
 			  void *ctx);
+
+bool flow_any_can_start(struct tasks *t, uint32_t queue, uint64_t now_ms); /* now, if there were a worker */
 
 /* ---- for delivery ---- */
 

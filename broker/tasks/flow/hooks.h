@@ -77,6 +77,19 @@ void flow_lease_restored(struct tasks *t, struct queue *q, struct hot *h, uint64
 void flow_lease_started(struct tasks *t, struct hot *h); /* does nothing unless it is counted, has started and goes on */
 void flow_lease_ended(struct tasks *t, struct queue *q, const struct hot *h);
 
+/* ---- demand.c ---- */
+
+enum { PACE_GAP_MAX_MS = 10000 };
+/* Keeps the longest recent gap between two deliveries. */
+static inline void flow_note_pace(struct queue *q, uint32_t slot, uint64_t now_ms)
+{
+	uint64_t gap_ms = now_ms - q->pace.last_ms;
+	if (gap_ms > 0)
+		q->pace.gap_ms = gap_ms > PACE_GAP_MAX_MS ? 0 : MAX_OF((uint32_t)gap_ms, q->pace.gap_ms - (q->pace.gap_ms + 7) / 8);
+	q->pace.last_ms = now_ms;
+	q->pace.slot = slot;
+}
+
 /* ---- parents.c ---- */
 
 void flow_child_finished(struct tasks *t, struct life *child); /* one that is awaited or has adopters */

@@ -227,6 +227,7 @@ static uint64_t update_lanes(struct tasks *t, struct flow_key *key, uint64_t now
 		if (open && kl != key->lanes)
 			alone = MIN_OF((uint32_t)MIN_OF(kl->lane.count, (uint64_t)whole_room), bucket_affords(&key->bucket, kl->cost, now_ms));
 		set_startable(kl, startable, alone);
+		key_lane_count(kl, open || kl->usage.running > 0, waits && !open && key->paused_until_ms < FLOW_UNTIL_RESUMED_MS);
 		room -= startable;
 		bucket_spend(&bucket, (uint64_t)startable * kl->cost, now_ms);
 		if (waits && !open)

@@ -5,16 +5,48 @@
 enum { KEEP_FROM_MS = 100, KEEP_MAX_MS = 10000 }; /* see key_lane.keep_ms */
 enum { MANY_KEYS = 256 };
 
-static void count_leases(struct tasks *t, struct flow_queue *fq, struct flow_lane *lane, struct key_lane *kl, uint32_t count,
-			 uint64_t at_ms)
+static void count_leases(struct tasks *t, struct flow_queue *fq, struct flow_lane *lane, struct key_lane *kl, struct starts starts,
+			 struct meter m)
 {
 	struct flow_account *account = flow_account_get(t, fq, lane->slot, lane->priority);
-	usage_start(&account->usage, flow_account_weight(fq, lane->slot), &fq->floors[lane->priority], count, at_ms);
-	usage_start(&lane->usage, 1, &account->floor, count, at_ms);
-	usage_start(kl ? &kl->usage : &lane->keyless, kl ? kl->key->weight : 1, &lane->floor, count, at_ms);
-	fq->all->running += count;
+	usage_start(&account->usage, flow_account_weight(fq, lane->slot), &fq->floors[lane->priority], starts, m);
+	usage_start(&lane->usage, 1, &account->floor, starts, m);
+	usage_start(kl ? &kl->usage : &lane->keyless, kl ? kl->key->weight : 1, &lane->floor, starts, m);
+	fq->all->running += starts.count;
 	if (kl)
-		kl->key->running += count;
+		kl->key->running += starts.count;
+}
+
+/* The key has been charged for its last task: see flow_lane.entry. */
+static void key_leaves(struct key_lane *kl, double charge)
+{
+	struct flow_lane *lane = kl->of;
+	lane->entry = MAX_OF(lane->entry, lane->floor) + charge / (double)(lane->active_weight + (lane->keyless.running > 0) + (kl->active_weight == 0));
+}
+
+static void charge_lead(struct flow_queue *fq, bool borrows, double charge)
+{
+	if (borrows)
+		fq->borrowers_lead += charge / MAX_OF(fq->borrowing_keys, 1u);
+	else if (fq->borrowers_lead > 0)
+		fq->borrowers_lead = MAX_OF(fq->borrowers_lead - charge / MAX_OF(fq->open_lanes, 1u), 0.0);
+}
+
+static uint32_t count_keys(const struct chain *keys)
+{
+	uint32_t count = 0;
+	for (const struct chain_node *n = keys->first; n && count < BORROWING_KEYS_MAX; n = n->next)
+		count++;
+	return count;
+}
+
+static void borrower_starts(struct tasks *t, struct flow_key *key, uint64_t task)
+{
+	struct flow_queue *fq = key->queue;
+	hot_find(t, task)->borrows = true;
+	fq->borrowing_keys = count_keys(&fq->borrowing_full) + count_keys(&fq->borrowing_free);
+	if (key->borrowing.in) /* to the back */
+		chain_append(key->borrowing.in, &key->borrowing);
 }
 
 static void spend(struct tasks *t, struct flow_key *key, uint64_t tokens)
@@ -45,12 +77,20 @@ void flow_leased(struct tasks *t, struct queue *q, uint32_t count, uint64_t now_
 	(void)flow_clock(t, now_ms);
 	if (!kl) /* it may be a side lane */
 		kl = key_lane_get(t, fq, slot, priority, first);
-	count_leases(t, fq, kl ? kl->of : flow_lane_get(t, fq, slot, priority), kl, count, now_ms);
+	if (fair_by_key(fq))
+		scarcity_observe(&fq->scarcity, &fq->all->bucket, q->ready > 0, now_ms);
+	const struct meter m = meter_of(fq, now_ms);
+	count_leases(t, fq, kl ? kl->of : flow_lane_get(t, fq, slot, priority), kl, (struct starts){ count, tokens, !t->peeked.out_of_turn }, m);
+	if (t->peeked.borrows)
+		borrower_starts(t, kl ? kl->key : fq->all, first);
+	charge_lead(fq, t->peeked.borrows, m.token_ms > 0 ? (double)tokens * m.token_ms : count);
 	spend(t, fq->all, tokens);
 	if (kl) {
 		note_leases(t, kl, first, count);
 		spend(t, kl->key, tokens);
 		key_lane_changed(t, kl, -(int64_t)count, 0);
+		if (m.token_ms > 0 && kl->lane.count == 0)
+			key_leaves(kl, (double)tokens * m.token_ms);
 		key_update(t, kl->key);
 		chain_append(&fq->recent, &kl->key->recent);
 	} else {
@@ -61,7 +101,7 @@ void flow_leased(struct tasks *t, struct queue *q, uint32_t count, uint64_t now_
 		parent_review(t, first + i);
 }
 
-static struct key_lane *lane_of_lease(struct tasks *t, struct flow_queue *fq, const struct hot *h)
+struct key_lane *lane_of_lease(struct tasks *t, struct flow_queue *fq, const struct hot *h)
 {
 	const struct recent_lease *noted = t->flow->leases ? &t->flow->leases[h->task % RECENT_LEASES] : NULL;
 	return noted && noted->task == h->task ? noted->lane : key_lane_get(t, fq, h->lease_mark & MARK_SLOT, class_priority(h->class), h->task);
@@ -97,7 +137,7 @@ void flow_lease_restored(struct tasks *t, struct queue *q, struct hot *h, uint64
 		t->flow->restored_ms = now_ms;
 	struct key_lane *kl = key_lane_get(t, q->flow, slot, priority, h->task);
 	h->lease_mark |= MARK_COUNTED;
-	count_leases(t, q->flow, flow_lane_get(t, q->flow, slot, priority), kl, 1, t->flow->restored_ms);
+	count_leases(t, q->flow, flow_lane_get(t, q->flow, slot, priority), kl, (struct starts){ 1, 0, true }, meter_of(q->flow, t->flow->restored_ms));
 	if (kl)
 		note_leases(t, kl, h->task, 1);
 	count_working(t, q->flow, h);
@@ -124,14 +164,19 @@ static struct key_lane *uncount_lease(struct tasks *t, struct flow_queue *fq, co
 	uint64_t started_ms = h->lease_mark & MARK_WORKING ? working_since(t, h) : NEVER;
 	struct key_lane *kl = lane_of_lease(t, fq, h);
 	struct flow_lane *lane = kl ? kl->of : flow_lane_get(t, fq, slot, priority);
-	usage_end(&flow_account_get(t, fq, slot, priority)->usage, flow_account_weight(fq, slot), started_ms, worked);
-	usage_end(&lane->usage, 1, started_ms, worked);
-	usage_end(kl ? &kl->usage : &lane->keyless, kl ? kl->key->weight : 1, started_ms, worked);
+	const struct meter m = meter_of(fq, t->flow->now_ms);
+	usage_end(&flow_account_get(t, fq, slot, priority)->usage, flow_account_weight(fq, slot), started_ms, worked, m);
+	usage_end(&lane->usage, 1, started_ms, worked, m);
+	usage_end(kl ? &kl->usage : &lane->keyless, kl ? kl->key->weight : 1, started_ms, worked, m);
+	if (m.token_ms == 0 && worked > 1 && !h->has_lent) /* its start was charged as the first millisecond */
+		charge_lead(fq, h->borrows, (double)(worked - 1));
 	fq->all->running--;
 	if (!kl)
 		return NULL;
 	struct flow_key *key = kl->key;
 	key->running--;
+	if (m.token_ms == 0 && kl->lane.count == 0 && kl->usage.running == 0)
+		key_leaves(kl, (double)worked);
 	if (fair_by_key(fq) && worked >= KEEP_FROM_MS)
 		kl->keep_ms = t->flow->now_ms + MIN_OF(worked, (uint64_t)KEEP_MAX_MS);
 	return kl;

@@ -1,4 +1,4 @@
-/* broker/tasks/flow/levels.c: the durable levels of rate limits, and the pauses that workers ask for.
+/* broker/tasks/flow/levels.c: the durable levels of rate limits, and the pauses of flow keys.
  *
  *   lease, pause -> level_changed -> REC_FLOW_LEVELS -> apply -> flow_queue.levels -> key_load
  *
@@ -107,6 +107,37 @@ bool flow_propose_levels(struct tasks *t, struct log *log)
 		if (!propose_record(t, log))
 			return false;
 	return true;
+}
+
+/* The log acknowledges no level, so a change of nothing follows it. That also keeps a queue that was made on first use. */
+enum err flow_propose_pause(struct tasks *t, struct log *log, struct span queue, struct span name, bool paused, uint32_t *records,
+			    char text[256])
+{
+	const struct queue_settings unchanged = QUEUE_SETTINGS_UNSET;
+	uint32_t id = tasks_queue_find(t, queue);
+	if (name.len == 0 || name.len > FLOW_KEY_BYTES) {
+		(void)snprintf(text, 256, "a flow key has 1 to %d bytes", FLOW_KEY_BYTES);
+		return ERR_INVALID_INPUT;
+	}
+	const struct submit_view admitted = { .fixed.queue = (uint16_t)id, .flow_key = paused ? name : span_of(NULL, 0) };
+	enum err e = queue_applied(t, id) ? flow_admit(t, &admitted, text) : ERR_OK;
+	if (e != ERR_OK)
+		return e;
+	if (queue_applied(t, id)) {
+		struct flow_queue *fq = flow_queue_get(t, id);
+		(void)flow_clock(t, t->time_ms);
+		struct flow_key *key = key_get(t, fq, name);
+		key_refresh(t, key);
+		key->paused_until_ms = paused ? FLOW_UNTIL_RESUMED_MS : 0;
+		fq->pauses_end_ms = MAX_OF(fq->pauses_end_ms, key->paused_until_ms);
+		level_changed(t, key);
+		key_update(t, key);
+		if (!flow_propose_levels(t, log)) {
+			(void)snprintf(text, 256, "the current log batch is full, so the change is not durable yet; try again");
+			return ERR_RESOURCE_EXHAUSTED;
+		}
+	}
+	return tasks_propose_queue(t, log, queue, &unchanged, false, records, text);
 }
 
 size_t flow_prepare_report(struct tasks *t, struct log *log, const struct msg_report *m)

@@ -3,6 +3,8 @@
  * A leased task is a *lender* while a client awaits one of its open children. The children of such parents are *borrowers*: they may start
  * while fewer tasks than the limit are leased and not lenders. Other tasks never use a lent place, or parents would fill the workers.
  * Any borrower may use any lender's place, which also breaks cycles across keys and queues. The deepest borrower goes first.
+ * With `fair = key`, the parents' waiting counts against their key, so its own turns could never come. Borrowers therefore have turns of
+ * their own, as if they were one more key each (flow_queue.borrowers_lead).
  *
  * A task *adopts* another if its submission was a duplicate of that task, or if that task replaced its child. The adopter lends its place
  * once a client begins to await the adopted task. A wait that began earlier is that of another submitter, and does not count.
@@ -63,6 +65,7 @@ void parent_review(struct tasks *t, uint64_t task)
 	if (lends == ((h->lease_mark & MARK_LENDS) != 0))
 		return;
 	h->lease_mark ^= MARK_LENDS;
+	h->has_lent = true;
 	fq->all->lenders += lends ? 1 : UINT32_MAX;
 	struct flow_key *key = key_get(t, fq, task_flow(t, task).key);
 	if (key != fq->all) {

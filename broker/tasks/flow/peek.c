@@ -1,14 +1,14 @@
 /* broker/tasks/flow/peek.c: tasks_peek for a queue with flow state.
  *
- * The order is: children that borrow a place (parents.c), then priority, the principal, the lane, and the key. The limits of the queue
- * itself are applied to whatever that yields. */
+ * The order is: children that borrow a place (parents.c), the key of an open batch, then priority, the principal, the lane, and the key.
+ * The limits of the queue itself are applied to whatever that yields. */
 #include "state.h"
 
 #include <float.h>
 
 enum {
 	REFRESHES_MAX = 16, /* values in a heap grow while tasks run; one peek brings so many up to date */
-	BORROWING_KEYS_MAX = 64, BORROWERS_MAX = 16, /* that one peek looks at */
+	BORROWERS_MAX = 16, /* of one key, that one peek looks at */
 };
 
 struct peek {
@@ -73,9 +73,9 @@ static void set_aside(const struct peek *p, struct flow_lane *lane, struct key_l
 }
 
 /* Returns false after it has changed something, so that the next try looks at another key lane. */
-static bool peek_key(const struct peek *p, struct flow_lane *lane, struct key_heap *heap, uint32_t most)
+static bool peek_key(const struct peek *p, struct key_lane *kl, uint32_t most)
 {
-	struct key_lane *kl = key_heap_top(heap);
+	struct flow_lane *lane = kl->of;
 	struct flow_key *key = kl->key;
 	if (key->version != p->fq->version) {
 		key_update(p->t, key);
@@ -121,7 +121,9 @@ static bool peek_lane(const struct peek *p, struct flow_lane *lane, struct lane 
 {
 	bool fair = fair_by_key(p->fq);
 	const struct flow_heap_item none = { NEVER, NEVER, NULL };
-	struct flow_heap_item keyless = { fair ? value_bits(usage_value(&lane->keyless, 1, p->now_ms)) : 0, lane_oldest(p->t, home, 0), NULL };
+	const struct meter m = meter_of(p->fq, p->now_ms);
+	struct flow_heap_item keyless = { fair ? value_bits(usage_value(&lane->keyless, 1, m)) : 0,
+					  lane_rank(p->t, home, lane_oldest(p->t, home, 0)), NULL };
 	keyless = keyless.tie == NEVER ? none : keyless;
 	prepare_heaps(p, lane);
 	while (!gave_up(p->t)) {
@@ -134,10 +136,10 @@ static bool peek_lane(const struct peek *p, struct flow_lane *lane, struct lane 
 			rival = MIN_OF(rival, key_heap_second(heap));
 		if (fair && rival != NEVER) {
 			const struct key_lane *kl = heap ? key_heap_top(heap) : NULL;
-			uint32_t lead = usage_lead(kl ? &kl->usage : &lane->keyless, kl ? kl->key->weight : 1, bits_value(rival), p->now_ms);
+			uint32_t lead = usage_lead(kl ? &kl->usage : &lane->keyless, kl ? kl->key->weight : 1, bits_value(rival), m);
 			count = MIN_OF(count, lead);
 		}
-		if (heap ? peek_key(p, lane, heap, count) : lane_peek(p->t, home, lane->slot, count, p->out))
+		if (heap ? peek_key(p, key_heap_top(heap), count) : lane_peek(p->t, home, lane->slot, count, p->out))
 			return true;
 		keyless = heap ? keyless : none;
 	}
@@ -160,9 +162,9 @@ struct choice {
 	uint32_t slot;
 };
 
-static void consider(struct choice *c, const struct usage *usage, double weight, uint32_t slot, uint64_t now_ms)
+static void consider(struct choice *c, const struct usage *usage, double weight, uint32_t slot, struct meter m)
 {
-	double value = usage_value(usage, weight, now_ms);
+	double value = usage_value(usage, weight, m);
 	if (!c->usage || (usage != c->usage && value < c->value))
 		*c = (struct choice){ usage, weight, value, c->usage ? c->value : DBL_MAX, slot };
 	else if (usage != c->usage)
@@ -179,16 +181,16 @@ static struct choice least_used(const struct peek *p, uint32_t priority, const u
 			uint32_t slot = w * 64 + (uint32_t)__builtin_ctzll(bits);
 			const struct usage *own = &flow_account_get(p->t, p->fq, slot, priority)->usage;
 			if (!account)
-				consider(&c, own, flow_account_weight(p->fq, slot), slot, p->now_ms);
+				consider(&c, own, flow_account_weight(p->fq, slot), slot, meter_of(p->fq, p->now_ms));
 			else if (own == account)
-				consider(&c, &flow_lane_get(p->t, p->fq, slot, priority)->usage, 1, slot, p->now_ms);
+				consider(&c, &flow_lane_get(p->t, p->fq, slot, priority)->usage, 1, slot, meter_of(p->fq, p->now_ms));
 		}
 	return c;
 }
 
-static uint32_t lead_of(const struct choice *c, uint64_t now_ms)
+static uint32_t lead_of(const struct choice *c, struct meter m)
 {
-	return c->rival < DBL_MAX ? usage_lead(c->usage, c->weight, c->rival, now_ms) : UINT32_MAX;
+	return c->rival < DBL_MAX ? usage_lead(c->usage, c->weight, c->rival, m) : UINT32_MAX;
 }
 
 static bool next_slot(const struct peek *p, uint32_t priority, const uint64_t *slots, uint32_t *slot, uint32_t *run)
@@ -201,7 +203,7 @@ static bool next_slot(const struct peek *p, uint32_t priority, const uint64_t *s
 		return false;
 	const struct choice lane = least_used(p, priority, slots, account.usage);
 	*slot = lane.slot;
-	*run = MIN_OF(lead_of(&account, p->now_ms), lead_of(&lane, p->now_ms));
+	*run = MIN_OF(lead_of(&account, meter_of(p->fq, p->now_ms)), lead_of(&lane, meter_of(p->fq, p->now_ms)));
 	return true;
 }
 
@@ -226,34 +228,55 @@ static bool peek_priority(const struct peek *p, uint32_t priority)
 	return false;
 }
 
-/* ---- children that borrow a place ---- */
+/* ---- out of turn ---- */
+
+static bool is_wanted(const struct peek *p, uint32_t slot)
+{
+	return slot / 64 < p->words && (!p->slots || p->slots[slot / 64] >> slot % 64 & 1);
+}
+
+static bool peek_preferred(const struct peek *p)
+{
+	const struct hot *h = hot_find(p->t, p->t->preferred);
+	if (!h || h->state != TASK_LEASED || class_queue(h->class) != p->fq->id || !(h->lease_mark & MARK_COUNTED))
+		return false;
+	struct key_lane *kl = lane_of_lease(p->t, p->fq, h);
+	uint32_t slot = h->lease_mark & MARK_SLOT, priority = class_priority(h->class);
+	if (p->fq->queue->lane_mask >> priority > 1 || !is_wanted(p, slot) || (kl && !kl->heap))
+		return false;
+	if (kl ? !peek_key(p, kl, p->most) : !lane_peek(p->t, p->fq->queue->slots[slot].lanes[priority], slot, p->most, p->out))
+		return false;
+	p->out->slot = slot;
+	p->t->peeked.priority = priority;
+	return p->t->peeked.out_of_turn = true;
+}
 
 static bool peek_borrower(const struct peek *p, struct flow_key *key, struct hot *h)
 {
 	struct tasks *t = p->t;
 	uint32_t slot = hot_slot(t, h);
 	uint64_t bin;
-	if (slot / 64 >= p->words || (p->slots && !(p->slots[slot / 64] >> slot % 64 & 1)) ||
-	    (t->filter && !t->filter->takes(t->filter->ctx, slot, h->task, &bin)) ||
+	if (!is_wanted(p, slot) || (t->filter && !t->filter->takes(t->filter->ctx, slot, h->task, &bin)) ||
 	    (key->size > 0 && bucket_affords(&key->bucket, task_flow(t, h->task).cost, p->now_ms) == 0))
 		return false;
 	*p->out = (struct ready_run){ .first_task = h->task, .count = 1, .attempt = h->acquired + 1, .slot = slot, .returned = true };
 	bool found = task_locate(t, h->task, &p->out->addr, &p->out->item);
 	ENSURE(found);
 	t->peeked.priority = class_priority(h->class);
-	t->peeked.returned = true;
+	t->peeked.returned = t->peeked.borrows = t->peeked.out_of_turn = true;
 	t->peeked.lane = lane_move_to_front(t, p->fq->queue, h);
 	return true;
 }
 
-static bool peek_borrowers(const struct peek *p, const struct chain *keys)
+/* `higher`: the priorities of other tasks that a borrower must not pass. */
+static bool peek_borrowers(const struct peek *p, const struct chain *keys, uint32_t higher)
 {
 	uint32_t left = BORROWING_KEYS_MAX;
 	for (struct chain_node *n = keys->first; n && left > 0; n = n->next, left--) {
 		struct flow_key *key = CONTAINER_OF(n, struct flow_key, borrowing);
 		for (uint32_t i = 0; key->version == p->fq->version && i < MIN_OF(key->borrowers.count, (uint32_t)BORROWERS_MAX); i++) {
 			struct hot *h = borrower_at(p->t, key, i);
-			if (h && peek_borrower(p, key, h))
+			if (h && higher >> class_priority(h->class) <= 1 && peek_borrower(p, key, h))
 				return true;
 		}
 	}
@@ -262,21 +285,42 @@ static bool peek_borrowers(const struct peek *p, const struct chain *keys)
 
 /* ---- the queue ---- */
 
-static bool peek_tasks(struct peek *p, uint32_t room)
+static bool peek_any_borrower(const struct peek *p, uint32_t room)
 {
-	struct flow_queue *fq = p->fq;
-	if (key_room(fq->all, fq->all->lenders) == 0)
-		return false;
-	if (peek_borrowers(p, &fq->borrowing_full) || (room == 0 && peek_borrowers(p, &fq->borrowing_free)))
+	const struct flow_queue *fq = p->fq;
+	return peek_borrowers(p, &fq->borrowing_full, 0) ||
+	       ((room == 0 || fair_by_key(fq)) && peek_borrowers(p, &fq->borrowing_free, room > 0 ? fq->queue->lane_mask : 0));
+}
+
+static bool peek_others(const struct peek *p)
+{
+	if (p->t->preferred && peek_preferred(p))
 		return true;
-	p->most = MIN_OF(p->most, room);
-	for (uint32_t mask = room > 0 ? fq->queue->lane_mask : 0; mask != 0 && !gave_up(p->t);) {
+	for (uint32_t mask = p->fq->queue->lane_mask; mask != 0 && !gave_up(p->t);) {
 		uint32_t priority = 31 - (uint32_t)__builtin_clz(mask);
 		if (peek_priority(p, priority))
 			return true;
 		mask &= ~(1u << priority);
 	}
 	return false;
+}
+
+static bool peek_tasks(struct peek *p, uint32_t room)
+{
+	struct flow_queue *fq = p->fq;
+	bool borrowers_first = !fair_by_key(fq) || fq->borrowers_lead == 0;
+	p->t->peeked.borrows = p->t->peeked.out_of_turn = false;
+	if (key_room(fq->all, fq->all->lenders) == 0)
+		return false;
+	if (borrowers_first && peek_any_borrower(p, room))
+		return true;
+	p->most = MIN_OF(p->most, room);
+	if (room > 0 && peek_others(p))
+		return true;
+	if (borrowers_first || gave_up(p->t) || !peek_any_borrower(p, room))
+		return false;
+	fq->borrowers_lead = 0; /* no other task has waited for them */
+	return true;
 }
 
 /* Cuts the run to what the queue's bucket can pay for. */

@@ -47,7 +47,7 @@ uint32_t bucket_affords(const struct rate_bucket *b, uint32_t cost, uint64_t now
 void bucket_spend(struct rate_bucket *b, uint64_t tokens, uint64_t now_ms);
 bool bucket_set_limit(struct rate_bucket *b, struct bucket_limit limit, uint64_t now_ms); /* true: a level that matters has changed */
 
-/* ---- usage.c: worker time, for `fair = key`. Whoever has the lowest value is served next. ---- */
+/* ---- usage.c: worker time or tokens, for `fair = key`. Whoever has the lowest value is served next. ---- */
 
 struct usage {
 	double used;          /* milliseconds of finished attempts, divided by the weight */
@@ -55,14 +55,28 @@ struct usage {
 	uint32_t running, working; /* leased tasks, and those of them that a worker has started */
 	float typical_ms;     /* a moving average of finished attempts; 0 = none has finished */
 };
-double usage_value(const struct usage *u, double weight, uint64_t now_ms);
+struct meter {
+	uint64_t now_ms;
+	double token_ms; /* what one token of the queue's rate limit is charged as; 0 while worker time is charged instead */
+};
+double usage_value(const struct usage *u, double weight, struct meter m);
 /* How many tasks may start before the value passes `rival`; at least 1. */
-uint32_t usage_lead(const struct usage *u, double weight, double rival, uint64_t now_ms);
+uint32_t usage_lead(const struct usage *u, double weight, double rival, struct meter m);
+struct starts { uint32_t count; uint64_t tokens; bool in_turn /* it had the lowest value */; };
 /* *floor is the virtual time of all that compete with `u`. Time that `u` did not use before it is not saved up. */
-void usage_start(struct usage *u, double weight, double *floor, uint32_t count, uint64_t now_ms);
+void usage_start(struct usage *u, double weight, double *floor, struct starts starts, struct meter m);
 void usage_work(struct usage *u, uint64_t started_ms); /* one of the running tasks has started */
 /* started_ms is what usage_work got, or NEVER if it was not called. worked_ms 0: the task never started. */
-void usage_end(struct usage *u, double weight, uint64_t started_ms, uint64_t worked_ms);
+void usage_end(struct usage *u, double weight, uint64_t started_ms, uint64_t worked_ms, struct meter m);
+
+/* Decides about once a second which of the two is scarce. */
+struct scarcity {
+	double token_ms;
+	uint64_t waiting_since_ms;   /* the last lease, if it left tasks waiting */
+	uint64_t waited_ms, full_ms; /* since the last decision: for how long tasks have waited, and the bucket was full meanwhile */
+	bool had_spare;              /* and whether it was more than half full at every lease */
+};
+void scarcity_observe(struct scarcity *x, const struct rate_bucket *bucket, bool others_wait, uint64_t now_ms); /* before each lease */
 
 /* Positive doubles sort like their bits. */
 static inline uint64_t value_bits(double value)
@@ -95,6 +109,11 @@ struct flow_lane {
 	struct key_heap open;
 	struct usage usage, keyless; /* of all its tasks, and of those without a key */
 	double floor;                /* among its keys */
+	/* Where a new key starts. A key that leaves takes its usage with it, so its last charge moves this on, divided among the active keys.
+	 * Otherwise an endless supply of new keys would keep the floor where it is, and starve every key with a backlog. */
+	double entry;
+	uint64_t active_weight;      /* of its key lanes that are open or have running tasks */
+	uint32_t held;               /* its key lanes whose tasks wait for a rate limit or a worker's pause */
 	uint64_t startable, alone;   /* the sums over its key lanes */
 	uint32_t slot;
 	uint8_t priority;
@@ -117,9 +136,12 @@ struct key_lane {
 	struct key_lane *next;  /* of the same key, by descending priority */
 	struct usage usage;
 	uint64_t front;         /* its oldest task */
+	uint64_t rank;          /* the same, or the oldest one that its next task has replaced */
 	uint64_t keep_ms;       /* until then it is kept without tasks, so that a key cannot shed its usage between two tasks */
 	uint32_t cost;          /* of the task that is next */
 	uint32_t position, startable;
+	uint16_t active_weight;      /* its parts of the sums in flow_lane */
+	bool held;
 	uint32_t alone;              /* `startable` if the key's other lanes used none of its limits, as when no worker takes their tasks */
 };
 
@@ -182,6 +204,10 @@ struct flow_queue {
 	uint64_t keyed_waiting, keyed_startable;
 	/* Keys with borrowers that their key would let start: at its limit, and below it. */
 	struct chain borrowing_full, borrowing_free;
+	/* With `fair = key`, borrowers take turns with all other tasks. This is how far they are ahead, in usage per key. */
+	double borrowers_lead;
+	uint32_t borrowing_keys, open_lanes; /* the first as of the last borrower's start */
+	struct scarcity scarcity;
 	/* The next task costs more than the queue's bucket has. Only higher priorities may pass it, or it could wait for ever. */
 	uint32_t saving_cost, saving_priority;
 	uint32_t last_cost;            /* of the task that entered last: an estimate for the scaling signal */
@@ -233,6 +259,7 @@ static inline void prefetch_slot(const struct map64 *map, uint64_t key)
 	if (map->count > 0)
 		__builtin_prefetch(&map->slots[map64_home(map, key)]);
 }
+static inline struct meter meter_of(const struct flow_queue *fq, uint64_t now_ms) { return (struct meter){ now_ms, fq->scarcity.token_ms }; }
 static inline bool fair_by_key(const struct flow_queue *fq) { return fq->queue->settings.fair == FAIR_KEY; }
 
 /* ---- keys.c ---- */
@@ -269,6 +296,8 @@ void key_lane_changed(struct tasks *t, struct key_lane *kl, int64_t change, uint
 void key_rejoin_passed(struct tasks *t, struct flow_key *key); /* key_update must follow */
 void key_lane_free(struct tasks *t, struct key_lane *kl);
 uint64_t lane_oldest(struct tasks *t, struct lane *lane, uint64_t gone); /* with its side lanes; NEVER if it is empty */
+uint64_t lane_rank(const struct tasks *t, const struct lane *lane, uint64_t oldest); /* see key_lane.rank */
+void key_lane_count(struct key_lane *kl, bool active, bool held);
 void flow_lanes_free(struct tasks *t, struct flow_queue *fq);
 
 /* ---- turns.c ---- */
@@ -277,8 +306,13 @@ void key_lane_place(struct tasks *t, struct key_lane *kl, struct key_heap *heap)
 struct key_lane *key_heap_top(const struct key_heap *heap);                       /* NULL if it is empty */
 uint64_t key_heap_second(const struct key_heap *heap);                            /* the value after that of the top, or NEVER */
 
+/* ---- leases.c ---- */
+
+struct key_lane *lane_of_lease(struct tasks *t, struct flow_queue *fq, const struct hot *h); /* of a counted lease; NULL without a key */
+
 /* ---- parents.c ---- */
 
+enum { BORROWING_KEYS_MAX = 64 }; /* that are looked at in one go */
 void parent_review(struct tasks *t, uint64_t task); /* it may have become a lender, or stopped being one */
 void parents_review_queue(struct tasks *t, const struct flow_queue *fq); /* the queue has just got its flow state */
 uint64_t parent_in_place(struct tasks *t, uint64_t task, const struct flow_key *key); /* its parent, if that keeps a place of `key` */

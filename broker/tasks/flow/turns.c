@@ -33,17 +33,18 @@ static void take_out(struct tasks *t, struct key_lane *kl)
 void key_lane_place(struct tasks *t, struct key_lane *kl, struct key_heap *heap)
 {
 	struct flow_queue *fq = kl->key->queue;
+	fq->open_lanes += (uint32_t)(heap != NULL) - (uint32_t)(kl->heap != NULL);
 	if (!heap) {
 		take_out(t, kl);
 		return;
 	}
 	bool opens = !kl->heap;
-	uint64_t value = fair_by_key(fq) ? value_bits(usage_value(&kl->usage, kl->key->weight, t->flow->now_ms)) : 0;
-	if (kl->heap == heap && kl->turn.value == value && kl->turn.tie == kl->front)
+	uint64_t value = fair_by_key(fq) ? value_bits(usage_value(&kl->usage, kl->key->weight, meter_of(fq, t->flow->now_ms))) : 0;
+	if (kl->heap == heap && kl->turn.value == value && kl->turn.tie == kl->rank)
 		return;
 	take_out(t, kl);
 	kl->heap = heap;
-	kl->turn = (struct flow_heap_item){ value, kl->front, &kl->position };
+	kl->turn = (struct flow_heap_item){ value, kl->rank, &kl->position };
 	if (heap->line.last && heap_item_before(&kl->turn, &lane_in_line(heap->line.last)->turn))
 		flow_heap_set(t, &heap->lanes, kl->turn);
 	else

@@ -1,6 +1,10 @@
 /* broker/tasks/flow/waiting.c: the lanes in which the tasks of each flow key wait. */
 #include "state.h"
 
+#include "broker/tasks/dedup/exclusive.h"
+
+enum { REPLACED_KEEP_MS = 1000 };
+
 static void *found_or_made(struct tasks *t, struct map64 *map, uint64_t id, size_t size)
 {
 	void *object = ids_get(map, id);
@@ -61,12 +65,22 @@ struct key_lane *key_lane_get(struct tasks *t, struct flow_queue *fq, uint32_t s
 			return *at;
 	struct key_lane *kl = key->own.key ? mem_resize(t, NULL, 0, sizeof *kl) : &key->own;
 	*kl = (struct key_lane){ .lane.keyed = true, .key = key, .of = flow_lane_get(t, fq, slot, priority), .next = *at, .front = NEVER };
-	kl->usage.used = kl->of->floor;
+	kl->usage.used = MAX_OF(kl->of->floor, kl->of->entry);
 	return *at = kl;
+}
+
+void key_lane_count(struct key_lane *kl, bool active, bool held)
+{
+	uint16_t weight = active ? kl->key->weight : 0;
+	kl->of->active_weight += (uint64_t)weight - kl->active_weight;
+	kl->active_weight = weight;
+	kl->of->held += (uint32_t)held - (uint32_t)kl->held;
+	kl->held = held;
 }
 
 void key_lane_free(struct tasks *t, struct key_lane *kl)
 {
+	key_lane_count(kl, false, false);
 	key_lane_place(t, kl, NULL);
 	kl->of->startable -= kl->startable;
 	kl->of->alone -= kl->alone;
@@ -98,11 +112,19 @@ uint64_t lane_oldest(struct tasks *t, struct lane *lane, uint64_t gone)
 	return oldest;
 }
 
+/* A replacement waits in the returned list, where keep_turn has put it first if it is the oldest. */
+uint64_t lane_rank(const struct tasks *t, const struct lane *lane, uint64_t oldest)
+{
+	const struct forward *f = t->dedup && lane->returned.first ? forward_to(t, lane->returned.first->task) : NULL;
+	return f ? MIN_OF(oldest, f->replaced[f->first]) : oldest;
+}
+
 /* What the lane holds decides whether it is empty. A wrong count could then only distort the scaling signal, not lose a task. */
 void key_lane_changed(struct tasks *t, struct key_lane *kl, int64_t change, uint64_t gone)
 {
 	uint64_t before = kl->lane.count;
 	kl->front = lane_oldest(t, &kl->lane, gone);
+	kl->rank = lane_rank(t, &kl->lane, kl->front);
 	kl->lane.count = kl->front == NEVER ? 0 : (uint64_t)MAX_OF((int64_t)before + change, 1);
 	kl->key->queue->keyed_waiting += kl->lane.count - before;
 	if (kl->front != NEVER)
@@ -143,6 +165,8 @@ void flow_left(struct tasks *t, struct queue *q, struct lane *lane, uint64_t tas
 	struct flow_queue *fq = q->flow;
 	struct key_lane *kl = key_lane_from(lane);
 	if (kl) {
+		if (t->dedup && fair_by_key(fq) && exclusive_is_replaceable(t, task)) /* the replacement inherits the key's turn */
+			kl->keep_ms = MAX_OF(kl->keep_ms, t->flow->now_ms + REPLACED_KEEP_MS);
 		key_lane_changed(t, kl, -1, task);
 		key_update(t, kl->key);
 	} else {
@@ -179,7 +203,7 @@ uint64_t flow_front(const struct queue *q, uint32_t slot, uint32_t priority)
 	uint64_t oldest = NEVER;
 	for (const struct key_heap *heap = lane ? &lane->open : NULL; heap; heap = heap->next) {
 		const struct key_lane *top = key_heap_top(heap);
-		oldest = top ? MIN_OF(oldest, top->turn.tie) : oldest;
+		oldest = top ? MIN_OF(oldest, top->front) : oldest;
 	}
 	return oldest == NEVER ? 0 : oldest;
 }
