@@ -65,6 +65,7 @@ struct hlk_task_row {
 	const struct hlk_submit_options *options; /* what it was submitted with; NULL = unknown. `worker` is part of `requirements` */
 	uint64_t replaced_by;                   /* the task that took its place; 0 = none */
 	bool erased, archived;                  /* its data was erased; this row comes from the history */
+	const char *vnet;                       /* its namespace; "" = that of the client */
 };
 struct hlk_worker_row {
 	const char *name, *address;

@@ -35,6 +35,8 @@ struct hlk_key_limit {
 HLK_FIT int hlk_queue_limit(struct hlk *c, const char *queue, const struct hlk_key_limit *limit);
 /* Removes an exception. Returns HLK_NOT_FOUND if none has exactly this pattern. */
 HLK_API int hlk_queue_unlimit(struct hlk *c, const char *queue, const char *pattern);
+/* Holds back the tasks of one flow key, or releases them. The pause is durable, and `hlk_queue_resume` ends it too. Needs version 0.4.0. */
+HLK_API int hlk_queue_pause_key(struct hlk *c, const char *queue, const char *flow_key, bool paused);
 typedef void hlk_key_limit_fn(const struct hlk_key_limit *limit, void *ctx); /* it is valid until the callback returns */
 /* Lists the exceptions of a queue. */
 HLK_API int hlk_queue_limits(struct hlk *c, const char *queue, hlk_key_limit_fn *each, void *ctx);

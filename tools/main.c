@@ -51,7 +51,7 @@ const struct command *cli_commands[] = {
 	&task_interrupt_command, &task_pause_command, &task_resume_command, &task_step_command,
 	&task_tree_command, &task_graph_command, &queue_ls_command, &queue_show_command, &queue_create_command,
 	&queue_set_command, &queue_peek_command, &queue_activity_command, &queue_purge_command,
-	&queue_limit_command, &queue_unlimit_command, &queue_keys_command, &queue_demand_command,
+	&queue_limit_command, &queue_unlimit_command, &queue_pause_key_command, &queue_resume_key_command, &queue_keys_command, &queue_demand_command,
 	&queue_rm_command, &queue_bind_command, &queue_unbind_command,
 	&dlq_ls_command, &dlq_show_command, &dlq_redrive_command, &dlq_purge_command, &dlq_rm_command,
 	&dlq_jobs_command, &dlq_stop_command,

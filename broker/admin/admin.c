@@ -113,6 +113,7 @@ static enum err fill_payload(struct ask *a, const struct task_view *v, bool bodi
 	if (task_head_decode(r.head, &head, text) == ERR_OK) {
 		out->type = head.type;
 		out->key = head.key;
+		out->after_group = head.after_group;
 		out->payload_kind = head.payload;
 		out->head = r.head;
 	}
@@ -158,7 +159,7 @@ static enum err fill_task(struct ask *a, uint64_t task, bool bodies, struct task
 		return ERR_NOT_FOUND;
 	out->state = (uint8_t)v.state;
 	out->priority = v.priority;
-	out->queue = vnet_short(tasks_queue_name(a->s->tasks, v.queue));
+	task_set_queue(a->c->session, tasks_queue_name(a->s->tasks, v.queue), out);
 	out->submitted_ms = v.submitted_ms;
 	out->ready_ms = v.ready_ms;
 	out->expires_ms = v.expires_ms;
@@ -190,8 +191,8 @@ static enum err fill_task(struct ask *a, uint64_t task, bool bodies, struct task
 	const struct session *worker = v.holder ? tasks_holder_ctx(v.holder) : NULL;
 	if (worker)
 		out->worker = span_str(worker->client);
-	task_hide_denied_names(a->c->session, out);
 	enum err e = fill_payload(a, &v, bodies, out);
+	task_hide_denied_names(a->c->session, out);
 	out->submitted_ms = shard_date(a->s, out->submitted_ms);
 	out->ready_ms = shard_date(a->s, out->ready_ms);
 	out->expires_ms = shard_date(a->s, out->expires_ms);
@@ -215,7 +216,7 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 {
 	struct task_info *infos = zalloc(size_mul(MAX_OF(count, 1u), sizeof *infos));
 	uint32_t found = 0;
-	bool filters = a->m->verb == VERB_TASK_FIND;
+	bool filters = a->m->verb == VERB_TASK_FIND, confined = a->c->session->confined && a->m->tasks.count == 0;
 	size_t bytes = 0;
 	enum err e = ERR_OK;
 	for (uint32_t i = 0; i < count; i++) {
@@ -225,7 +226,7 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 			break;
 		if (!task_search_fill(a->search, e == ERR_OK, &infos[found]) && e != ERR_OK)
 			continue;
-		bool fits = !filters || task_info_fits(&infos[found], a->m);
+		bool fits = (!filters || task_info_fits(&infos[found], a->m)) && !(confined && infos[found].vnet.len > 0);
 		if ((a->m->verb != VERB_TASK_SHOW && a->m->verb != VERB_TASK_PEEK) || !shows_head(a, infos[found].head))
 			infos[found].head = span_of(NULL, 0);
 		if (!shows_attempts(a))
@@ -318,6 +319,12 @@ static enum err list_state(struct ask *a, enum task_state state, bool bodies, bo
 
 static enum err ask_task_list(struct ask *a)
 {
+	if (a->m->unmatchable) {
+		uint64_t tasks[TASK_PAGE_MAX];
+		struct task_page page;
+		enum err e = task_search_unmatchable(a->c, a->m, tasks, &a->search, &page);
+		return e == ERR_OK ? reply_known(a, page.tasks, page.count, true, false, page.next) : e;
+	}
 	return list_state(a, (enum task_state)a->m->state, false, true);
 }
 
@@ -336,7 +343,7 @@ static enum err task_verb(struct ask *a, uint64_t task, uint32_t *records)
 {
 	struct shard *s = a->s;
 	*records = 0;
-	enum err e = permit_task(a->c->session, ACCESS_CONTROL, task, a->text);
+	enum err e = permit_task_change(a->c->session, task, a->text);
 	if (e != ERR_OK)
 		return e;
 	switch (a->m->verb) {
@@ -490,6 +497,11 @@ static enum err ask_queue_activity(struct ask *a)
 static enum err ask_queue_limit(struct ask *a)
 {
 	return admin_queue_limit(a->c, a->m, a->correlation);
+}
+
+static enum err ask_queue_pause_key(struct ask *a)
+{
+	return admin_queue_pause_key(a->c, a->m, a->correlation);
 }
 
 static enum err ask_queue_limits(struct ask *a)

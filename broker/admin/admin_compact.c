@@ -1,6 +1,7 @@
 /* broker/admin/admin_compact.c: rewrites the log on request, so that the bytes of erased and forgotten tasks leave the disk.
  *
- *   mark -> seal -> copy what is still needed -> mark -> checkpoint -> the old segments are deleted -> the history has erased -> REPLY
+ *   mark -> seal -> copy what is still needed -> mark -> checkpoint -> the old segments are deleted -> the history has erased
+ *        -> the other nodes have done the same, or are named in the REPLY
  *
  * 1. The first mark stops every member from reusing the segment files that it has at that moment.
  * 2. The segment after the last of those may be a reused file already, with old bytes beyond its end. The second mark makes sure that it
@@ -10,19 +11,22 @@
 
 #include "admin.h"
 #include "broker/history/history.h"
+#include "broker/session/feature.h"
 #include "broker/tasks/edit/edit.h"
 
-enum { LOOK_MS = 50, CHECKPOINT_AGAIN_MS = 5000, STALL_MS = 60000 };
+enum { LOOK_MS = 50, CHECKPOINT_AGAIN_MS = 5000, STALL_MS = 60000, NODES_MS = 30000 };
 
 struct compact_job {
 	struct conn *conn;
 	uint32_t correlation;
-	enum { STEP_MARK, STEP_SEAL, STEP_COPY, STEP_MARK_AGAIN, STEP_DELETE, STEP_HISTORY, STEP_DONE } step;
+	enum { STEP_MARK, STEP_SEAL, STEP_COPY, STEP_MARK_AGAIN, STEP_DELETE, STEP_HISTORY, STEP_NODES, STEP_DONE } step;
 	bool marking;            /* a mark is not applied yet */
 	uint32_t below;          /* the segments below this one are to go */
 	uint64_t left;           /* what the step has yet to do, in its own unit */
 	uint64_t progress_ms;    /* when that last became less */
 	uint64_t checkpoint_ms;  /* when to ask for a checkpoint (again) */
+	uint64_t chunks;         /* that the history has read for erasures; a checkpoint waits for those */
+	char nodes[256];         /* that may still have the data */
 	struct timer timer;
 };
 
@@ -81,6 +85,14 @@ static void copy(struct shard *s, struct compact_job *job)
 	note_left(s, job, held);
 }
 
+static void await_nodes(struct shard *s, struct compact_job *job)
+{
+	uint32_t left = s->config.cluster ? s->config.cluster->unpurged(s, job->below, job->nodes) : 0;
+	if (job->checkpoint_ms == 0) /* they have been asked for one already */
+		job->checkpoint_ms = s->clock.now_ms + CHECKPOINT_AGAIN_MS;
+	checkpoint_until(s, job, s->clock.now_ms < job->progress_ms + NODES_MS ? left : 0);
+}
+
 static void step(struct shard *s, struct compact_job *job)
 {
 	const struct log_segments at = log_segments(s->log);
@@ -91,6 +103,7 @@ static void step(struct shard *s, struct compact_job *job)
 	case STEP_COPY: copy(s, job); break;
 	case STEP_DELETE: checkpoint_until(s, job, (at.unsealed <= job->below) + job->below - MIN_OF(at.oldest, job->below)); break;
 	case STEP_HISTORY: note_left(s, job, history_erasing(s->history)); break;
+	case STEP_NODES: await_nodes(s, job); break;
 	case STEP_DONE: break;
 	}
 }
@@ -112,7 +125,7 @@ static void finish_stalled(struct shard *s, const struct compact_job *job)
 	else if (job->step == STEP_HISTORY)
 		finish(s, ERR_TIMEOUT, "the history has not overwritten the erased tasks yet; see the broker's log");
 	else
-		finish(s, ERR_TIMEOUT, "the old log files are not deleted yet: a backup is running, a node of the cluster is behind, or no "
+		finish(s, ERR_TIMEOUT, "the old log files are not deleted yet: a backup is running, a node is copying a snapshot, or no "
 				       "checkpoint can be written");
 }
 
@@ -123,10 +136,14 @@ static void look(struct shard *s, struct timer *timer)
 		finish(s, ERR_UNAVAILABLE, "the broker is stopping");
 		return;
 	}
+	if (job->chunks != history_chunks_erased(s->history)) {
+		job->chunks = history_chunks_erased(s->history);
+		job->progress_ms = s->clock.now_ms;
+	}
 	if (!job->marking && !s->idle)
 		step(s, job);
 	if (job->step == STEP_DONE)
-		finish(s, ERR_OK, "");
+		finish(s, ERR_OK, job->nodes);
 	else if (!job->marking && s->clock.now_ms >= job->progress_ms + STALL_MS)
 		finish_stalled(s, job);
 	else

@@ -81,7 +81,7 @@ static enum err fetch_row(struct edit *x, uint64_t task, struct history_row *out
 static enum err source_find(struct edit *x, struct outcome *o, struct source *out)
 {
 	struct history_row row;
-	enum err e = permit_task(x->c->session, ACCESS_CONTROL, o->task, o->text);
+	enum err e = permit_task_change(x->c->session, o->task, o->text);
 	out->archived = e == ERR_NOT_FOUND;
 	if (out->archived && (e = fetch_row(x, o->task, &row, o->text)) == ERR_OK) {
 		out->view = (struct task_view){ .state = (enum task_state)row.info.state, .root = row.info.root, .erased = row.info.erased };

@@ -1,4 +1,4 @@
-/* broker/admin/admin_flow.c: the verbs that set and list the exceptions to a queue's per-key limits. */
+/* broker/admin/admin_flow.c: the verbs for flow keys: their pauses, and the exceptions to a queue's per-key limits. */
 #include "admin_flow.h"
 
 #include "broker/permit/task_sieve.h"
@@ -14,6 +14,18 @@ enum err admin_queue_limit(struct conn *c, const struct msg_request *m, uint32_t
 	enum err e = flow_limit_decode(m->spec, &limit, text) == ERR_OK ? ERR_OK : ERR_INVALID_INPUT;
 	if (e == ERR_OK)
 		e = flow_propose_exception(c->s->tasks, c->s->log, m->name, &limit, &records, text);
+	if (e == ERR_OK)
+		admin_wait(c, correlation, records);
+	else
+		admin_reply(c, correlation, e, text, 0);
+	return ERR_OK;
+}
+
+enum err admin_queue_pause_key(struct conn *c, const struct msg_request *m, uint32_t correlation)
+{
+	char text[256] = "";
+	uint32_t records = 0;
+	enum err e = flow_propose_pause(c->s->tasks, c->s->log, m->name, m->flow_key, m->verb == VERB_QUEUE_PAUSE_KEY, &records, text);
 	if (e == ERR_OK)
 		admin_wait(c, correlation, records);
 	else
@@ -37,7 +49,8 @@ static void reply_rows(struct conn *c, uint32_t correlation, const struct flow_l
 	for (uint32_t i = 0; i < count; i++) {
 		struct flow_limit row = rows[i];
 		size_t start = bytes.len;
-		row.paused_until_ms = shard_date(c->s, row.paused_until_ms);
+		if (row.paused_until_ms < FLOW_UNTIL_RESUMED_MS)
+			row.paused_until_ms = shard_date(c->s, row.paused_until_ms);
 		flow_limit_encode(&bytes, &row);
 		specs[i].len = bytes.len - start;
 	}
@@ -100,6 +113,8 @@ void flow_hold_text(const struct flow_hold *h, uint64_t now_ms, char out[FLOW_HO
 		(void)snprintf(out, FLOW_HOLD_TEXT, "%s%s turns with other flow keys: weight %u, %llu running",
 			       h->key.len > 0 ? whose : "tasks without a flow key", h->key.len > 0 ? " takes" : " take", h->weight,
 			       (unsigned long long)h->running);
+	} else if (h->until_ms >= FLOW_UNTIL_RESUMED_MS) {
+		(void)snprintf(out, FLOW_HOLD_TEXT, "an operator has paused %s; queue resume-key ends the pause", whose);
 	} else {
 		(void)snprintf(out, FLOW_HOLD_TEXT, "a worker has paused %s for another %s; queue resume ends the pause", whose, left);
 	}

@@ -30,7 +30,7 @@ static enum err fell(struct shard *s, struct felling *x, uint64_t task, uint32_t
 	char text[256] = "";
 	uint64_t now_ms = s->clock.wall_ms;
 	*records = 0;
-	enum err e = permit_task(x->conn->session, ACCESS_CONTROL, task, text);
+	enum err e = permit_task_change(x->conn->session, task, text);
 	if (e == ERR_OK) {
 		tasks_set_reason(s->tasks, buf_span(&x->reason));
 		e = x->interrupt ? tasks_propose_interrupt(s->tasks, s->log, task, now_ms, records, text)

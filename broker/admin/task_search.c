@@ -40,12 +40,18 @@ void task_hide_denied_names(const struct session *session, struct task_info *inf
 			info->attempts[i].worker = span_of(NULL, 0);
 }
 
+void task_set_queue(const struct session *session, struct span queue, struct task_info *info)
+{
+	info->queue = vnet_short(queue);
+	info->vnet = queue.len == 0 || span_eq(vnet_of(queue), span_str(session->vnet)) ? span_of(NULL, 0) : vnet_of(queue);
+}
+
 /* The row as a reply shows it. */
 static struct task_info shown(const struct session *session, const struct history_row *row, enum history_bodies bodies)
 {
 	struct task_info info = row->info;
 	bool has_result = row->result_until_ms > session->shard->clock.wall_ms && (info.result.len > 0 || info.result_size == 0);
-	info.queue = vnet_short(row->queue);
+	task_set_queue(session, row->queue, &info);
 	info.archived = true;
 	info.gone = info.state == TASK_DONE && !has_result && !info.erased;
 	if (info.state != TASK_DONE && info.result.len > 0) {
@@ -107,7 +113,7 @@ static bool accepts(void *ctx, struct history_row *row)
 		return false;
 	if (m) {
 		const struct task_info info = shown(sieve->session, row, BODIES_NONE);
-		if (!task_info_fits(&info, m))
+		if (!task_info_fits(&info, m) || (sieve->session->confined && info.vnet.len > 0))
 			return false;
 	}
 	/* Only after a restore can a task be in the history and still be open. */
@@ -262,6 +268,7 @@ static uint64_t reach_ms(const struct task_search *x, uint32_t queue, enum task_
 	const struct shard *s = x->conn->s;
 	uint64_t span_ms = archive_span_ms(s->tasks, queue, state), now_ms = shard_date(s, s->clock.wall_ms);
 	uint64_t lost_ms = MAX_OF(history_complete_from(s->history, state), history_search_found(x->rows).unread_ms);
+	lost_ms = MAX_OF(lost_ms, history_kept_from(s->history, queue ? tasks_queue_name(s->tasks, queue) : span_of(NULL, 0), state));
 	return MAX_OF(MAX_OF(lost_ms, now_ms - MIN_OF(now_ms, span_ms)), 1u);
 }
 
@@ -316,6 +323,22 @@ enum err task_search_ids(struct conn *c, const uint64_t *tasks, uint32_t count, 
 	return history_search_found(x->rows).next ? ERR_TOO_BIG : ERR_OK;
 }
 
+enum err task_search_unmatchable(struct conn *c, const struct msg_request *m, uint64_t tasks[TASK_PAGE_MAX], struct task_search **out,
+				 struct task_page *page)
+{
+	struct shard *s = c->s;
+	const struct task_listing listing = {
+		.queue = m->name.len ? tasks_queue_find(s->tasks, m->name) : 0, .state = (enum task_state)m->state, .descending = true,
+		.unmatchable = true, .archived_from = s->history ? history_complete_from_task(s->history) : UINT64_MAX, .cursor = m->cursor,
+		.limit = PAGE_ROWS_MAX,
+	};
+	*page = (struct task_page){ .tasks = tasks };
+	if (listing.queue != 0 || m->name.len == 0)
+		page->count = tasks_listing(s->tasks, &listing, tasks, &page->next);
+	shard_looks(s, page->count);
+	return page->count > 0 && task_search_ids(c, tasks, page->count, BODIES_NONE, out) == ERR_AGAIN ? ERR_AGAIN : ERR_OK;
+}
+
 bool task_search_damaged(const struct task_search *x)
 {
 	return x && history_search_found(x->rows).unread_ms != 0;
@@ -328,6 +351,8 @@ enum err task_search_row(const struct task_search *x, uint64_t task, enum access
 			       task_search_damaged(x) ? ", but a part of the history cannot be read" : "");
 		return task_search_damaged(x) ? ERR_DAMAGED : ERR_NOT_FOUND;
 	}
+	if (verb == ACCESS_CONTROL && permit_is_outside(x->conn->session, row->queue, task, text))
+		return ERR_PERMISSION;
 	if (permit_history_row(x->conn->session, verb, row))
 		return ERR_OK;
 	(void)permit_refuse(x->conn->session, verb, "a task of queue", vnet_short(row->queue), text);
@@ -385,6 +410,7 @@ static void history_figures(struct shard *s, struct figures *out)
 	figure(out, "history_damaged_total", (double)h.damaged_total);
 	figure(out, "history_io_errors_total", (double)h.io_errors_total);
 	figure(out, "history_reads_total", (double)h.reads_total);
+	figure(out, "history_copied_bytes_total", (double)h.copied_bytes_total);
 }
 
 const struct feature history_feature = {

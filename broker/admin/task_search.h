@@ -37,3 +37,9 @@ void task_search_end(struct conn *c);
 
 /* Blanks the names of groups and workers that the session may not see. */
 void task_hide_denied_names(const struct session *session, struct task_info *info);
+
+/* A page of the tasks for REQUEST.unmatchable, in `tasks`. Those that the history has after all get their type from *out. */
+enum err task_search_unmatchable(struct conn *c, const struct msg_request *m, uint64_t tasks[TASK_PAGE_MAX], struct task_search **out,
+				 struct task_page *page) MUST_CHECK;
+/* Sets the queue and the namespace of a row from the queue's full name. */
+void task_set_queue(const struct session *session, struct span queue, struct task_info *info);

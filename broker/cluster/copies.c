@@ -305,7 +305,7 @@ void copies_run(struct node *n)
 		sweep(n);
 	while (x->resting.first && job_of(x->resting.first)->retry_ms <= n->now_ms)
 		chain_append(&x->later, x->resting.first);
-	for (uint32_t i = 1; i < PULLS; i++) {
+	for (uint32_t i = 1; i < PULL_HISTORY; i++) {
 		struct chain_node *next = x->urgent.first ? x->urgent.first : i > 1 ? x->later.last : NULL; /* the newest are read soonest */
 		if (next && n->pulls[i].stage == PULL_IDLE)
 			begin(n, &n->pulls[i], job_of(next));

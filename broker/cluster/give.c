@@ -5,6 +5,7 @@
  * 3. A range of a segment is served as it is on disk, even by a node whose log does not open. The receiver verifies it (repair.c). */
 #include <errno.h>
 
+#include "broker/history/copy.h"
 #include "broker/state/blob_index.h"
 #include "node_impl.h"
 
@@ -18,6 +19,7 @@ struct give {
 	struct io_op op;
 	int64_t result;
 	uint64_t asked_ms;
+	uint64_t version;       /* of a file of the history: history_clean_version when it was opened */
 	uint32_t failures;      /* of this read */
 	bool busy, done;
 };
@@ -47,12 +49,20 @@ static void completed(struct io_op *op, int64_t res)
 	g->done = g->owner->more = true;
 }
 
+static uint64_t history_version(const struct node *n, uint64_t index)
+{
+	return n->shard && n->shard->history ? history_clean_version(n->shard->history, index) : 0;
+}
+
 static enum err give_new(struct node *n, struct node_link *l, const struct node_file *m, struct give **out)
 {
 	char name[BLOB_LOCAL_NAME];
 	uint64_t sealed = 0;
-	if (m->kind > FILE_BLOB || (m->kind < FILE_BLOB && !n->log))
+	uint64_t version = m->kind == FILE_HISTORY ? history_version(n, m->size) : 0; /* its first request has a log entry in `size` */
+	if (m->kind > FILE_HISTORY || (m->kind < FILE_BLOB && !n->log))
 		return ERR_NOT_FOUND;
+	if (m->kind == FILE_HISTORY && version == 0)
+		return ERR_AGAIN;
 	enum err e = m->kind == INSTALL_SEGMENT || m->kind == INSTALL_INDEX ? install_sealed(n->log, (uint32_t)m->number, &sealed) : ERR_OK;
 	if (e != ERR_OK)
 		return e;
@@ -65,6 +75,7 @@ static enum err give_new(struct node *n, struct node_link *l, const struct node_
 		return file == -ENOENT ? ERR_NOT_FOUND : ERR_IO;
 	struct give *g = *out = zalloc(sizeof *g);
 	*g = (struct give){ .owner = n, .link = l, .file = *m, .op = { .file = file, .done = completed, .ctx = g } };
+	g->version = version;
 	g->file.size = m->kind == INSTALL_SEGMENT ? MIN_OF(sealed, (uint64_t)size) : (uint64_t)size;
 	g->op.data = malloc(MIN_OF(g->file.size + 1, (uint64_t)PULL_BYTES));
 	ENSURE(g->op.data != NULL);
@@ -134,7 +145,9 @@ void give_asked(struct node *n, struct node_link *l, const struct node_file *m)
 static void send_piece(struct give *g)
 {
 	size_t got = g->result > 0 ? (size_t)g->result : 0;
-	answer(g->link, &g->file, g->result < 0 ? ERR_IO : ERR_OK, span_of(g->op.data, got));
+	bool overwritten = g->file.kind == FILE_HISTORY && g->version != history_version(g->owner, 0);
+	got = overwritten ? 0 : got;
+	answer(g->link, &g->file, overwritten ? ERR_AGAIN : g->result < 0 ? ERR_IO : ERR_OK, span_of(g->op.data, got));
 	if (g->result == -EIO)
 		distrust(g->owner, &g->file);
 	if (got == 0 || g->file.kind == FILE_RANGE || g->file.offset + got == g->file.size)

@@ -111,6 +111,7 @@ static void close_store(struct node *n)
 				conn_abort(c, "this node has stopped serving");
 		(void)io_reap(n->io, io_now_ns(n->io) + 1000000);
 	}
+	history_copy_forget(n);
 	if (s)
 		n->config.close(n->config.ctx, s);
 	n->shard = NULL;
@@ -248,6 +249,7 @@ void node_turn_until(struct node *n, uint64_t until_ns)
 	if (n->now_ms >= n->tick_ms)
 		tick(n);
 	moves_run(n);
+	history_copy_run(n);
 	if (n->transfer.stage != TRANSFER_NONE)
 		run_transfer(n);
 	if (n->shard && n->config.local_blobs)
@@ -328,7 +330,7 @@ enum err node_open(const struct node_config *config, struct node **out, char tex
 	n->io = config->io;
 	n->cluster = (struct shard_cluster){ &n->group, admit, front_nodes, roster_request, view_metrics, copies_followed,
 					     config->local_blobs ? spread_done : NULL, copies_here, copies_damaged, takeover_date, &n->relay.port,
-					     peers_format, move_alone };
+					     peers_format, nodes_unpurged, move_alone };
 	n->time.fresh_ms = 4 * config->election_ms;
 	n->state.format = LOG_FORMAT_NEWEST;
 	(void)snprintf(n->state.release, sizeof n->state.release, "%s", config->release);

@@ -34,8 +34,8 @@ struct peer {
 
 /* ---- pull.c: copies one file from another node ---- */
 
-enum { FILE_BLOB = INSTALL_KINDS, FILE_RANGE /* of a segment: repair.h */ };
-enum { PULL_BYTES = 1 << 20, PULLS = 5 }; /* Pull 0 is for the log, the others are for blobs. */
+enum { FILE_BLOB = INSTALL_KINDS, FILE_RANGE /* of a segment: repair.h */, FILE_HISTORY, FILE_HISTORY_LIST };
+enum { PULL_BYTES = 1 << 20, PULL_HISTORY = 5, PULLS }; /* Pull 0 is for the log, and those in between are for blobs. */
 enum pull_stage { PULL_IDLE, PULL_CHOOSE, PULL_ASKED, PULL_WRITE, PULL_SYNC, PULL_SYNC_DIR };
 
 struct pull_order {
@@ -93,6 +93,22 @@ struct snapshot {
 void snapshot_needed(void *ctx, uint64_t from);
 void snapshot_tick(struct node *n);
 void snapshot_forget(struct node *n);
+
+/* ---- history_copy.c ---- */
+
+struct history_copy {
+	enum { COPY_IDLE, COPY_LISTING, COPY_FILES } stage;
+	uint64_t from, index;      /* The member that gives its history, as of this log entry. */
+	uint64_t ticket;           /* Of the request for its list of files. */
+	uint64_t asked_ms, due_ms; /* When the last file was asked for, and the earliest time for the next step. */
+	bool tidied;               /* Leftovers of an earlier process are deleted. */
+};
+void history_fill_state(struct node *n);
+void history_list_asked(struct node *n, struct node_link *l, const struct node_file *m);
+void history_list_arrived(struct node *n, const struct node_link *l, const struct node_msg *m);
+void history_copy_run(struct node *n);
+void history_copy_forget(struct node *n);
+uint32_t nodes_unpurged(const struct shard *s, uint32_t below, char names[256]); /* shard_cluster.unpurged */
 
 /* ---- copies.c, spread.c: blobs ---- */
 
@@ -176,6 +192,7 @@ struct node {
 	struct chain gives;            /* The files that other nodes are pulling (give.c). */
 	struct chain spreads;          /* On the leader: the new blobs that no majority has stored yet (spread.c). */
 	struct snapshot snapshot;
+	struct history_copy history;
 	struct repair repair;
 	struct copies copies;
 	struct timekeeper time;

@@ -128,7 +128,7 @@ static void send_state(struct node_link *l)
 	const struct node *n = owner_of(l);
 	struct node_msg m = { .kind = NODE_STATE, .state = n->state };
 	takeover_fill_state(n, &m.state);
-	m.state.flags |= NODE_SERVES_RANGES | NODE_TAKES_BACK | (n->config.redirects ? 0 : NODE_RELAYS);
+	m.state.flags |= NODE_SERVES_RANGES | NODE_TAKES_BACK | NODE_SERVES_HISTORY | (n->config.redirects ? 0 : NODE_RELAYS);
 	if (roster_named(n, l->peer.name))
 		m.state.flags |= NODE_NAMES_YOU | (members_find(log_members(n->log), l->state.id) >= 0 ? NODE_COUNTS_YOU : 0);
 	link_say(l, &m);
@@ -153,6 +153,7 @@ void peers_send_state(struct node *n)
 	n->state.disk_free = stats.disk_free_bytes;
 	n->state.blobs_decided = n->standing.leads && n->shard->blobs ? desk_decided(n->shard->blobs) : 0;
 	n->state.blobs_index = copies_index(n);
+	history_fill_state(n);
 	view_share(n);
 	spreads_forget(n, n->state.blobs_decided);
 	for (struct node_link *l = n->links.first; l; l = l->next)
@@ -209,6 +210,10 @@ static void on_message(struct node_link *l, const struct node_msg *m)
 		on_raft(n, l, &m->raft, m->bytes);
 	else if (m->kind == NODE_RELAY)
 		relay_hear(&n->relay, l, m);
+	else if (m->kind == NODE_GET && m->file.kind == FILE_HISTORY_LIST)
+		history_list_asked(n, l, &m->file);
+	else if (m->kind == NODE_DATA && m->file.kind == FILE_HISTORY_LIST)
+		history_list_arrived(n, l, m);
 	else if (m->kind == NODE_GET)
 		give_asked(n, l, &m->file);
 	else if (m->kind == NODE_DATA && m->file.ticket == n->repair.source.ticket)

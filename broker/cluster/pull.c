@@ -6,6 +6,7 @@
  * 2. All pieces come from one node. The leader is asked last. */
 #include <errno.h>
 
+#include "broker/history/copy.h"
 #include "node_impl.h"
 
 enum { REPLY_TIMEOUT_ELECTIONS = 40 };
@@ -16,6 +17,10 @@ void file_name(const struct node_file *file, bool copy, char out[BLOB_LOCAL_NAME
 	memcpy(key.digest, file->digest, sizeof key.digest);
 	if (file->kind == FILE_BLOB)
 		blob_local_name(&key, out);
+	else if (file->kind == FILE_HISTORY && copy)
+		(void)snprintf(out, BLOB_LOCAL_NAME, HISTORY_INCOMING);
+	else if (file->kind == FILE_HISTORY)
+		history_file_name((uint32_t)file->number, out);
 	else
 		install_name((enum install_kind)file->kind, (uint32_t)file->number, copy, out);
 }
@@ -115,6 +120,8 @@ static bool is_good(struct pull *p, const struct node_msg *m)
 	uint8_t digest[SHA256_BYTES];
 	if (end > m->file.size || (m->bytes.len == 0 && end < m->file.size))
 		return false;
+	if (p->order.file.kind == FILE_HISTORY) /* each row has its own checksum */
+		return true;
 	if (p->order.file.kind != FILE_BLOB)
 		return install_check(&p->order.check, m->bytes, end == m->file.size);
 	sha256_add(&p->hash, m->bytes);

@@ -3,6 +3,7 @@
  * Apply adds to the backlog without any I/O. An entry has the addresses of the task's records, which the writer reads from the log. */
 #include "broker/schedule/dates.h"
 #include "broker/state/portion.h"
+#include "broker/state/vnet.h"
 #include "broker/tasks/finished/finished.h"
 #include "broker/typeindex/type_index.h"
 #include "history_impl.h"
@@ -17,16 +18,36 @@ static size_t entry_bytes(const struct waiting *w)
 
 /* ---- from apply ---- */
 
+/* `hillock bench` names its temporary queues bench-PID-TIME. */
+static bool is_benchmark(struct span queue)
+{
+	const struct span name = vnet_short(queue), prefix = span_str("bench-");
+	size_t digits = 0, dashes = 0;
+	if (name.len < prefix.len || memcmp(name.data, prefix.data, prefix.len) != 0)
+		return false;
+	for (size_t i = prefix.len; i < name.len && name.data[i] != '.'; i++) {
+		digits += name.data[i] >= '0' && name.data[i] <= '9';
+		dashes += name.data[i] == '-';
+	}
+	return dashes == 1 && digits > 10;
+}
+
+static enum stream_kind stream_of(const struct finished *f)
+{
+	if (f->discarded || is_benchmark(f->info.queue))
+		return STREAM_SPARE;
+	return f->info.state != TASK_DONE ? STREAM_FAILURES : f->until_ms - f->info.settled_ms > LASTING_MS ? STREAM_LASTING : STREAM_SUCCESSES;
+}
+
 static void on_finished(void *ctx, struct finished *f)
 {
 	struct history *h = ctx;
 	const struct dates *dates = h->config.dates;
 	struct history_row row = { .info = f->info, .queue = f->info.queue, .until_ms = f->until_ms, .result_until_ms = f->result_until_ms };
-	bool lasts = f->until_ms - f->info.settled_ms > LASTING_MS;
 	struct waiting w = {
 		.index = log_applying(h->log), .task = f->info.task, .addr = f->addr, .result_addr = f->result_addr, .item = f->item,
 		.settled_ms = dates_shown(dates, f->info.settled_ms), .until_ms = f->until_ms, .keeps_payload = f->keeps_payload,
-		.stream = f->info.state != TASK_DONE ? STREAM_FAILURES : lasts ? STREAM_LASTING : STREAM_SUCCESSES,
+		.stream = (uint8_t)stream_of(f),
 	};
 	if (w.index <= h->m.through) /* a replay of what is on disk already */
 		return;
@@ -53,6 +74,22 @@ static void on_finished(void *ctx, struct finished *f)
 	h->added++;
 }
 
+static void note_erasure(struct history *h)
+{
+	h->added++;
+	h->erasure_index = MAX_OF(log_applying(h->log), log_applied(h->log));
+	h->copy.stale = h->copy.fetching;
+}
+
+void backlog_add_scrub(void *history)
+{
+	struct history *h = history;
+	const struct waiting w = { .index = log_applying(h->log), .stream = STREAMS };
+	buf_append(&h->backlog, &w, sizeof w);
+	h->scrubs++;
+	note_erasure(h);
+}
+
 void backlog_add_erasure(struct history *h, struct erased e, struct span filter)
 {
 	const struct waiting w = { .index = log_applying(h->log), .task = e.task, .vnet = e.vnet, .erasures = e.count - h->erasures_added,
@@ -61,7 +98,7 @@ void backlog_add_erasure(struct history *h, struct erased e, struct span filter)
 	buf_append(&h->backlog, &w, sizeof w);
 	buf_append(&h->backlog, filter.data, w.extra_bytes);
 	(void)buf_extend(&h->backlog, end - h->backlog.len);
-	h->added++;
+	note_erasure(h);
 	h->erasures_added = e.count;
 }
 
@@ -74,14 +111,19 @@ static void on_erased(void *ctx, struct erased e, struct span filter)
 
 void backlog_attach(struct history *h)
 {
-	archive_attach(h->config.tasks, (struct archive_hooks){ h, on_finished, on_erased });
+	archive_attach(h->config.tasks, (struct archive_hooks){ h, on_finished, on_erased, backlog_add_scrub, spans_raised });
 }
 
 /* ---- for the writer ---- */
 
+static uint64_t behind_bytes(const struct history *h)
+{
+	return h->config.memory_cap ? MIN_OF((uint64_t)BEHIND_BYTES, h->config.memory_cap / 32) : BEHIND_BYTES;
+}
+
 bool history_is_behind(const struct history *h)
 {
-	return h && h->backlog.len - h->backlog_at > BEHIND_BYTES;
+	return h && h->backlog.len - h->backlog_at > behind_bytes(h);
 }
 
 void history_limit_uses(const struct history *h, struct limit_uses *out)
@@ -89,7 +131,7 @@ void history_limit_uses(const struct history *h, struct limit_uses *out)
 	struct history_stats stats;
 	history_get_stats(h, &stats);
 	limit_note(out, USE_history, stats.bytes, stats.size_max, 0);
-	limit_note(out, USE_history_backlog, h->backlog.len - h->backlog_at, BEHIND_BYTES, 0);
+	limit_note(out, USE_history_backlog, h->backlog.len - h->backlog_at, behind_bytes(h), 0);
 }
 
 const struct waiting *backlog_first(const struct history *h)

@@ -2,7 +2,8 @@
  *
  * 1. A row keeps its size and id, so the next start can erase it again if a crash tears the write.
  * 2. A file that cannot be parsed, or that fails TRIES_MAX times, is deleted as a whole, because it may still have the data.
- * 3. A lack of descriptors or memory says nothing about the file, so the erasure waits for as long as it lasts. */
+ * 3. A lack of descriptors or memory says nothing about the file, so the erasure waits for as long as it lasts.
+ * 4. No search finds a row that has expired, so `hillock compact` has all of those overwritten. */
 #include <errno.h>
 
 #include "broker/state/vnet.h"
@@ -20,7 +21,7 @@ static int by_id(const void *a, const void *b)
 
 static bool is_by_id(const struct waiting *w)
 {
-	return is_erasure(w) && w->extra_bytes == 0 && w->task == ERASED_ID(w->task);
+	return is_erasure(w) && w->erasures > 0 && w->extra_bytes == 0 && w->task == ERASED_ID(w->task);
 }
 
 static void begin_by_filter(struct history *h, const struct waiting *w)
@@ -42,6 +43,11 @@ void erasure_begin(struct history *h)
 	struct erasure *x = &h->erasure;
 	const struct waiting *w = backlog_first(h);
 	x->selector = (struct selector){ .seed = h->m.store, .low = 1, .high = UINT64_MAX };
+	x->stage = w->erasures > 0 ? ERASURE_TASKS : ERASURE_EXPIRED;
+	if (x->stage == ERASURE_EXPIRED) {
+		backlog_pop(h);
+		return;
+	}
 	if (!is_by_id(w)) {
 		begin_by_filter(h, w);
 		return;
@@ -111,8 +117,18 @@ static bool filter_has_row(const struct row_filter *filter, struct history_row *
 	       (m->state == TASK_UNKNOWN || m->state == row->info.state) && task_info_fits(&row->info, m);
 }
 
-static bool is_wanted(const struct erasure *x, struct history_row *row)
+static bool has_expired(const struct history *h, struct history_file *f, const struct history_row *row)
 {
+	if (!row->info.erased && row->until_ms > h->time_ms)
+		f->until_low = MIN_OF(f->until_low, row->until_ms);
+	return !row->info.erased && row->until_ms <= h->time_ms;
+}
+
+static bool is_wanted(const struct history *h, struct history_file *f, struct history_row *row)
+{
+	const struct erasure *x = &h->erasure;
+	if (x->stage == ERASURE_EXPIRED)
+		return has_expired(h, f, row);
 	if (x->selector.ids)
 		return true;
 	return x->filter.vnet.len > 0 ? filter_has_row(&x->filter, row) : archive_vnet_hash(vnet_of(row->queue)) == x->vnet;
@@ -122,10 +138,10 @@ static bool is_wanted(const struct erasure *x, struct history_row *row)
 static bool erase_if_wanted(struct history *h, uint8_t *bytes, size_t size, uint64_t task)
 {
 	const struct erasure *x = &h->erasure;
-	const struct history_file *f = file_from(h, x->at.file);
+	struct history_file *f = file_from(h, x->at.file);
 	struct history_row row;
 	bool named = selector_has_id(&x->selector, task), readable = row_read(span_of(bytes, size), &row);
-	if (readable && (!named || !is_wanted(x, &row)))
+	if (readable && (!named || !is_wanted(h, f, &row)))
 		return false;
 	/* A damaged row could be that of any task. So could every row that a missed filter was for. Those rows are lost as a whole. */
 	if (!(named && x->selector.ids) && (!readable || (x->filter.vnet.len == 0 && x->filter.low < x->filter.high))) {
@@ -175,13 +191,14 @@ static void read_chunk(struct history *h)
 		return;
 	}
 	x->bytes.len = 0;
+	h->chunks_erased++;
 	transfer_start(&h->transfer, IO_READ, x->fd, buf_extend(&x->bytes, x->at.bytes), x->at.bytes, x->at.offset, chunk_read);
 }
 
 void erasure_step(struct history *h)
 {
 	struct erasure *x = &h->erasure;
-	const struct history_file *f;
+	struct history_file *f;
 	if (x->retry_ms != 0) {
 		read_chunk(h);
 		return;
@@ -189,6 +206,10 @@ void erasure_step(struct history *h)
 	for (uint32_t seen = 0; x->chunks.len == 0 && (f = file_from(h, x->next_file)) != NULL; x->next_file = f->e.number + 1) {
 		if (seen >= SUMMARIES_PER_STEP)
 			return;
+		if (x->stage == ERASURE_EXPIRED && f->until_low > h->time_ms)
+			continue;
+		if (x->stage == ERASURE_EXPIRED) /* has_expired finds the new one */
+			f->until_low = UINT64_MAX;
 		seen += file_select(h, f, &x->selector, false, &x->chunks);
 	}
 	if (x->chunks.len > 0) {
@@ -199,6 +220,7 @@ void erasure_step(struct history *h)
 		return;
 	}
 	h->m.erasures += x->count;
+	h->scrubs -= x->stage == ERASURE_EXPIRED;
 	h->changed = h->flushing = true;
 	erasure_free(h);
 }

@@ -65,6 +65,8 @@ struct history_file *file_add(struct history *h, const struct file_entry *e)
 	h->files = realloc(h->files, size_mul(h->file_count + 1, sizeof(struct history_file *)));
 	ENSURE(f != NULL && h->files != NULL);
 	f->e = *e;
+	f->e.stream = entry_stream(e);
+	f->until_low = e->closed && e->spread > 0 && e->spread < 64 ? e->until_ms - MIN_OF(e->until_ms, 1ull << e->spread) : 0;
 	return h->files[h->file_count++] = f;
 }
 
@@ -141,8 +143,12 @@ uint32_t file_select(const struct history *h, const struct history_file *f, cons
 
 void history_lose(struct history *h, uint8_t stream, uint64_t settled_ms, uint64_t task)
 {
-	h->m.complete_ms[stream] = MAX_OF(h->m.complete_ms[stream], settled_ms + 1);
+	if (stream < STREAMS_PROMISED) {
+		h->m.complete_ms[stream] = MAX_OF(h->m.complete_ms[stream], settled_ms + 1);
+		h->copy.complete_ms[stream] = MAX_OF(h->copy.complete_ms[stream], settled_ms + 1);
+	}
 	h->m.complete_task = MAX_OF(h->m.complete_task, task + 1);
+	h->copy.complete_task = MAX_OF(h->copy.complete_task, task + 1);
 	h->changed = true;
 }
 
@@ -173,7 +179,26 @@ bool history_is_empty(const struct history *h)
 
 bool history_erasing(const struct history *h)
 {
-	return h && (h->m.erasures < h->erasures_added || h->erased_whole);
+	return h && (h->m.erasures < h->erasures_added || h->scrubs > 0 || h->erased_whole || h->copy.stale);
+}
+
+uint64_t history_chunks_erased(const struct history *h)
+{
+	return h ? h->chunks_erased : 0;
+}
+
+void history_free_memory(struct history *h, uint64_t bytes)
+{
+	uint64_t goal = h->summary_memory - MIN_OF(h->summary_memory, bytes);
+	for (uint32_t i = 0; i < h->file_count && h->summary_memory > goal; i++) {
+		struct history_file *f = h->files[i];
+		if (!f->e.closed || f->bare)
+			continue;
+		h->summary_memory -= f->summaries.cap;
+		summaries_drop_filters(&f->summaries);
+		file_set_summaries(h, f);
+		f->bare = true;
+	}
 }
 
 void history_set_size_max(struct history *h, uint64_t bytes)
@@ -209,7 +234,7 @@ void history_free(struct history *h)
 	struct io *io = h->config.io;
 	while (h->transfers > 0)
 		(void)io_reap(io, io_now_ns(io) + 1000000000ull);
-	archive_attach(h->config.tasks, (struct archive_hooks){ NULL, NULL, NULL });
+	archive_attach(h->config.tasks, (struct archive_hooks){ .ctx = NULL });
 	erasure_free(h);
 	for (struct stream *s = h->streams; s < h->streams + STREAMS; s++)
 		stream_reset(h, s);
@@ -219,6 +244,8 @@ void history_free(struct history *h)
 	}
 	free(h->files);
 	buf_free(&h->doomed);
+	buf_free(&h->raises);
+	buf_free(&h->copy.list);
 	buf_free(&h->backlog);
 	buf_free(&h->commit.bytes);
 	free(h);

@@ -24,6 +24,8 @@ struct history_config {
 	struct type_index *types;
 	const struct dates *dates;
 	uint64_t size_max;     /* of all files */
+	uint64_t success_ms, failure_ms; /* the broker's settings `history` and `failure_history` */
+	uint64_t memory_cap;   /* of the broker; 0 = none */
 	uint64_t disk_margin;  /* files are deleted while the log has less spare room than this */
 	void *ctx;
 	void (*note)(void *ctx, const char *event, const char *text); /* a warning for the operator */
@@ -36,6 +38,9 @@ void history_start(struct history *h);
 /* Waits for the I/O that is under way. All searches must have been freed. `h` may be NULL. */
 void history_free(struct history *h);
 void history_set_size_max(struct history *h, uint64_t bytes);
+void history_set_spans(struct history *h, uint64_t success_ms, uint64_t failure_ms);
+/* Frees about so many bytes, by dropping the filters of the oldest files. Searches then read more of those files, and find the same. */
+void history_free_memory(struct history *h, uint64_t bytes);
 
 /* Does a bounded amount of work. `now_ms` is monotonic, and `time_ms` is log time. Returns true if there is more to do at once. */
 bool history_run(struct history *h, uint64_t now_ms, uint64_t time_ms);
@@ -47,18 +52,21 @@ bool history_covers(struct history *h, uint64_t index);
 bool history_is_behind(const struct history *h);
 /* Are erased tasks still to be overwritten on disk? `h` may be NULL. */
 bool history_erasing(const struct history *h);
+uint64_t history_chunks_erased(const struct history *h); /* grows while that makes progress. `h` may be NULL */
 /* Tasks that finished up to now may be missing, because the log itself has lost records. */
 void history_lost_all(struct history *h);
 
 bool history_is_empty(const struct history *h);
 /* No task in this state (TASK_UNKNOWN: any) was lost that finished at or after this date. */
 uint64_t history_complete_from(const struct history *h, enum task_state state);
-/* The same as an id: no task from this one on was lost. */
+/* Tasks of the queue (empty: of any) that finished before this date were kept for less time than the settings now say. */
+uint64_t history_kept_from(const struct history *h, struct span queue, enum task_state state);
+/* As history_complete_from, but an id: no task from this one on was lost. */
 uint64_t history_complete_from_task(const struct history *h);
 
 struct history_stats {
 	uint64_t tasks, bytes, files, memory_bytes, backlog, size_max;
-	uint64_t written_total, dropped_total, trimmed_files_total, damaged_total, io_errors_total, reads_total;
+	uint64_t written_total, dropped_total, trimmed_files_total, damaged_total, io_errors_total, reads_total, copied_bytes_total;
 };
 /* The totals count from the start of the process. */
 void history_get_stats(const struct history *h, struct history_stats *out);

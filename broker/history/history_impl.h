@@ -7,12 +7,14 @@
 #define HISTORY_DIR "history"
 enum { FILE_NAME_BYTES = 32, FILE_BYTES_MAX = 64 << 20 };
 
-/* Rows with different lifetimes go to different files, so that a flood of successes neither holds nor pushes out the others. */
-enum stream_kind { STREAM_SUCCESSES, STREAM_FAILURES, STREAM_LASTING, STREAMS };
+/* Rows with different lifetimes go to different files, so that a flood of successes neither holds nor pushes out the others.
+ * Spare rows are those of replaced, purged and benchmark tasks. They go first when space is short, and no search promises to find them. */
+enum stream_kind { STREAM_SUCCESSES, STREAM_FAILURES, STREAM_LASTING, STREAM_SPARE, STREAMS, STREAMS_PROMISED = STREAM_SPARE };
 
-struct file_entry { /* in the manifest as it is */
+struct file_entry { /* in the manifest as it is, except that a spare file is one of successes there, which version 0.3.0 can read */
 	uint32_t number;
-	uint8_t stream, closed, pad[2];
+	uint8_t stream, closed, spare;
+	uint8_t spread;                      /* of a closed file: no row expires more than 2^spread ms before until_ms; 0 = unknown */
 	uint32_t bytes;                      /* of the rows that are written */
 	uint32_t summary_bytes, summary_crc; /* the summaries follow the rows of a closed file; 0 = they do not */
 	uint32_t rows;
@@ -20,18 +22,22 @@ struct file_entry { /* in the manifest as it is */
 	uint64_t settled_high, task_high;    /* of its rows */
 };
 
-struct manifest { /* on disk, followed by the files */
+static inline uint8_t entry_stream(const struct file_entry *e) { return e->spare ? (uint8_t)STREAM_SPARE : e->stream; }
+
+struct manifest { /* on disk, followed by the files and by spans_put */
 	uint32_t magic, crc; /* crc: of all bytes after this field */
 	uint32_t version, file_count;
 	uint64_t store, sequence;
 	uint64_t through;    /* the last log entry whose tasks are all here */
 	uint64_t erasures;   /* how many are done, counted as in finished.h */
-	uint64_t complete_ms[STREAMS], complete_task;
+	uint64_t complete_ms[STREAMS_PROMISED], complete_task;
 };
 
 struct history_file {
 	struct file_entry e;
 	struct buf summaries; /* of its closed chunks */
+	uint64_t until_low;   /* no row that has data expires before this */
+	bool bare;            /* its summaries have lost their filters */
 };
 
 struct stream {
@@ -49,7 +55,7 @@ struct waiting {
 	uint64_t task;
 	union {
 		struct { uint64_t addr, result_addr; };
-		struct { uint64_t vnet, erasures; }; /* of an erasure: its namespace, and how many erasures it stands for */
+		struct { uint64_t vnet, erasures; }; /* of an erasure: its namespace, and how many it stands for; 0: expired rows */
 	};
 	uint64_t settled_ms, until_ms;
 	uint32_t item;
@@ -76,6 +82,7 @@ struct chunk_place {
 };
 
 struct erasure {
+	enum { ERASURE_NONE, ERASURE_TASKS, ERASURE_EXPIRED } stage;
 	uint64_t count;                /* of the erasures that are under way: several by id, or one by a filter */
 	uint64_t vnet;                 /* archive_vnet_hash, unless they are by id */
 	struct selector selector;
@@ -87,6 +94,14 @@ struct erasure {
 	int fd;
 	uint32_t failures;             /* of the chunk at hand */
 	uint64_t retry_ms;             /* the writer waits until then */
+};
+
+struct copy { /* copy.c */
+	struct buf list;               /* the giver's manifest */
+	uint32_t left;                 /* its files that are still to come */
+	uint32_t own_below;            /* the copy replaces this node's files below this number */
+	uint64_t complete_ms[STREAMS_PROMISED], complete_task; /* what will hold at the end */
+	bool fetching, stale;          /* a file is on its way; an erasure has overtaken it */
 };
 
 enum commit_stage { COMMIT_NONE, COMMIT_ROWS, COMMIT_NAMES, COMMIT_DIRECTORY, COMMIT_MANIFEST };
@@ -102,6 +117,10 @@ struct history {
 	struct history_stats stats;
 	uint64_t summary_memory;
 	uint64_t now_ms, time_ms;
+	uint64_t default_ms[2];    /* spans.c: the broker's settings for failures and successes, */
+	struct buf raises;         /* and when settings were raised */
+	struct copy copy;
+	struct { uint64_t index; uint32_t below; } sealed; /* files below this number take no more rows */
 
 	/* The backlog. The three counts only grow: entries that were added, that have left it, and whose effect a search can see. */
 	struct buf backlog;
@@ -109,7 +128,8 @@ struct history {
 	uint64_t added, taken, visible;
 	uint64_t awaited;          /* a search waits until `visible` has reached this */
 	uint64_t taken_index;      /* log entry of the last one that has left */
-	uint64_t erasures_added;
+	uint64_t erasures_added, erasure_index, chunks_erased;
+	uint32_t scrubs;           /* erasures of expired rows that are not done */
 	uint64_t stuck_ms;         /* since when the log cannot read the records of the first; 0 = it can */
 	uint64_t overdue;          /* until `taken` has reached this, no entry waits for a repair of the log */
 	struct { uint64_t addr, offset; uint32_t item; } payload_place;
@@ -155,6 +175,7 @@ void transfer_start(struct transfer *t, enum io_op_kind kind, int fd, void *data
 void backlog_attach(struct history *h);
 struct erased;
 void backlog_add_erasure(struct history *h, struct erased e, struct span filter); /* as archive_hooks.erased */
+void backlog_add_scrub(void *history);                                          /* as archive_hooks.compacted */
 const struct waiting *backlog_first(const struct history *h); /* NULL = it is empty */
 void backlog_pop(struct history *h);
 /* Appends the first entry's whole row. False: its records are being read. */
@@ -165,8 +186,16 @@ void stream_reset(struct history *h, struct stream *s); /* lets go of its file, 
 
 /* erase.c */
 void erasure_begin(struct history *h); /* takes the erasures at the front of the backlog */
-void erasure_step(struct history *h);  /* until erasure.count is 0 */
+void erasure_step(struct history *h);  /* until its stage is ERASURE_NONE */
 void erasure_free(struct history *h);
 
 /* load.c */
-void manifest_encode(const struct history *h, uint64_t through, struct buf *out);
+void manifest_encode(const struct history *h, uint64_t through, uint32_t files_below, struct buf *out);
+const struct manifest *manifest_open(const struct buf *bytes); /* NULL if it is damaged */
+static inline const struct file_entry *manifest_entries(const struct manifest *m) { return (const void *)(m + 1); }
+bool read_summaries(struct io *io, const struct file_entry *e, struct buf *out); /* blocks */
+
+/* spans.c */
+void spans_raised(void *history, struct span queue, bool success, uint64_t old_span_ms); /* as archive_hooks.raised */
+void spans_put(const struct history *h, uint64_t sequence, struct buf *out);
+void spans_read(struct history *h, struct span manifest, bool own); /* of a valid manifest */

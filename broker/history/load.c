@@ -20,38 +20,45 @@ static uint32_t manifest_crc(const uint8_t *bytes, uint32_t file_count)
 	return crc32c(0, span_of(bytes + skip, sizeof(struct manifest) + file_count * sizeof(struct file_entry) - skip));
 }
 
-void manifest_encode(const struct history *h, uint64_t through, struct buf *out)
+static struct file_entry stored_entry(const struct history_file *f)
+{
+	struct file_entry e = f->e;
+	e.stream = e.spare ? STREAM_SUCCESSES : e.stream;
+	e.spread = e.closed ? (uint8_t)(64 - __builtin_clzll((e.until_ms - MIN_OF(e.until_ms, f->until_low)) | 1)) : 0;
+	return e;
+}
+
+void manifest_encode(const struct history *h, uint64_t through, uint32_t files_below, struct buf *out)
 {
 	struct manifest m = h->m;
 	m.magic = MANIFEST_MAGIC;
 	m.version = MANIFEST_VERSION;
-	m.file_count = h->file_count;
+	m.file_count = 0;
 	m.sequence++;
 	m.through = through;
 	buf_append(out, &m, sizeof m);
-	for (uint32_t i = 0; i < h->file_count; i++)
-		buf_append(out, &h->files[i]->e, sizeof(struct file_entry));
+	for (; m.file_count < h->file_count && h->files[m.file_count]->e.number < files_below; m.file_count++) {
+		const struct file_entry e = stored_entry(h->files[m.file_count]);
+		buf_append(out, &e, sizeof e);
+	}
+	memcpy(out->data, &m, sizeof m);
 	m.crc = manifest_crc(out->data, m.file_count);
 	memcpy(out->data, &m, sizeof m);
+	spans_put(h, m.sequence, out);
 }
 
-static const struct file_entry *entries_of(const struct manifest *m)
-{
-	return (const void *)(m + 1);
-}
-
-static bool manifest_valid(const struct buf *bytes)
+const struct manifest *manifest_open(const struct buf *bytes)
 {
 	const struct manifest *m = (const void *)bytes->data;
 	if (bytes->len < sizeof *m || m->magic != MANIFEST_MAGIC || m->version != MANIFEST_VERSION ||
 	    m->file_count > (bytes->len - sizeof *m) / sizeof(struct file_entry) || m->crc != manifest_crc(bytes->data, m->file_count))
-		return false;
-	const struct file_entry *e = entries_of(m);
+		return NULL;
+	const struct file_entry *e = manifest_entries(m);
 	for (uint32_t i = 0; i < m->file_count; i++)
-		if (e[i].stream >= STREAMS || e[i].bytes > ROWS_BYTES_MAX || e[i].summary_bytes > ROWS_BYTES_MAX || e[i].number == UINT32_MAX ||
-		    (i > 0 && e[i].number <= e[i - 1].number))
-			return false;
-	return true;
+		if (e[i].stream >= STREAMS_PROMISED || e[i].bytes > ROWS_BYTES_MAX || e[i].summary_bytes > ROWS_BYTES_MAX || e[i].number == UINT32_MAX ||
+		    e[i].spare > 1 || (i > 0 && e[i].number <= e[i - 1].number))
+			return NULL;
+	return m;
 }
 
 /* The newest intact manifest, which is in *bytes. NULL if there is none. `store` 0 accepts that of any store. */
@@ -62,7 +69,7 @@ static const struct manifest *manifest_read(struct io *io, uint64_t store, struc
 		struct buf other = { NULL, 0, 0 };
 		char name[FILE_NAME_BYTES];
 		manifest_name(name, slot);
-		const struct manifest *m = io_read_file(io, name, MANIFEST_BYTES_MAX, &other) == 0 && manifest_valid(&other) ? (void *)other.data : NULL;
+		const struct manifest *m = io_read_file(io, name, MANIFEST_BYTES_MAX, &other) == 0 ? manifest_open(&other) : NULL;
 		if (m && (store == 0 || m->store == store) && (!newest || m->sequence > newest->sequence)) {
 			buf_free(bytes);
 			*bytes = other;
@@ -90,7 +97,7 @@ static int read_range(struct io *io, uint32_t number, uint32_t offset, uint32_t 
 	return res < 0 ? (int)res : 0;
 }
 
-static bool read_summaries(struct io *io, const struct file_entry *e, struct buf *out)
+bool read_summaries(struct io *io, const struct file_entry *e, struct buf *out)
 {
 	return e->summary_bytes > 0 && read_range(io, e->number, e->bytes, e->summary_bytes, out) == 0 &&
 	       crc32c(0, buf_span(out)) == e->summary_crc && summaries_valid(buf_span(out), e->bytes);
@@ -124,14 +131,14 @@ static bool summarize(struct history *h, struct history_file *f, struct open_chu
 static void load_file(struct history *h, const struct file_entry *e)
 {
 	struct history_file *f = file_add(h, e);
-	struct stream *s = &h->streams[e->stream];
+	struct stream *s = &h->streams[f->e.stream];
 	struct open_chunk chunk = { .summary = NULL };
 	char name[FILE_NAME_BYTES];
 	rows_name(name, e->number);
 	h->next_number = MAX_OF(h->next_number, e->number + 1);
 	if (!read_summaries(h->config.io, e, &f->summaries) && !summarize(h, f, &chunk)) {
 		bool deleted = h->config.io->v->size_of(h->config.io, name) == -ENOENT; /* as it is if a crash followed its deletion */
-		history_lose(h, e->stream, e->settled_high, e->task_high);
+		history_lose(h, f->e.stream, e->settled_high, e->task_high);
 		history_note(h, "damaged", "%s is %s; its unreadable tasks are missing from the history", name, deleted ? "missing" : "damaged");
 		h->stats.damaged_total += !deleted;
 	}
@@ -181,10 +188,16 @@ struct history *history_load(const struct history_config *config, struct log *lo
 	*h = (struct history){ .config = *config, .log = log, .m.store = log_store(log), .next_number = 1, .transfer.h = h };
 	h->exists = config->io->v->size_of(config->io, HISTORY_DIR) == -EISDIR;
 	const struct manifest *m = h->exists ? manifest_read(config->io, h->m.store, &bytes) : NULL;
-	if (m)
+	h->default_ms[0] = config->failure_ms;
+	h->default_ms[1] = config->success_ms;
+	if (m) {
 		h->m = *m;
+		spans_read(h, buf_span(&bytes), true);
+		h->changed = false;
+	}
+	history_set_spans(h, config->success_ms, config->failure_ms);
 	for (uint32_t i = 0; m && i < m->file_count; i++)
-		load_file(h, &entries_of(m)[i]);
+		load_file(h, &manifest_entries(m)[i]);
 	buf_free(&bytes);
 	if (h->exists)
 		(void)config->io->v->list(config->io, HISTORY_DIR, on_name, h);
@@ -194,6 +207,8 @@ struct history *history_load(const struct history_config *config, struct log *lo
 				     "between are missing", (unsigned long long)h->m.through, (unsigned long long)log_applied(log));
 		history_lost_all(h);
 		h->m.through = log_applied(log);
+		if (h->file_count > 0) /* it may have missed a `hillock compact` */
+			backlog_add_scrub(h);
 	}
 	h->covered = h->changed ? 0 : h->m.through;
 	catch_up_erasures(h);
@@ -213,7 +228,7 @@ bool history_check(struct io *io, struct history_check *out, void (*line)(void *
 	if (!m)
 		line(ctx, HISTORY_DIR " has no intact manifest; the next start rebuilds what the log still has");
 	for (uint32_t i = 0; m && i < m->file_count; i++) {
-		const struct file_entry *e = &entries_of(m)[i];
+		const struct file_entry *e = &manifest_entries(m)[i];
 		struct buf bytes = { NULL, 0, 0 };
 		struct history_row row;
 		char name[FILE_NAME_BYTES], text[128];

@@ -173,6 +173,19 @@ void chunk_free(struct open_chunk *c)
 	buf_free(&c->shared);
 }
 
+void summaries_drop_filters(struct buf *summaries)
+{
+	size_t len = 0;
+	for (size_t at = 0, size; at < summaries->len; at += size) {
+		size = summary_size((const void *)(summaries->data + at));
+		struct summary *s = memmove(summaries->data + len, summaries->data + at, sizeof *s);
+		s->key_bytes = s->term_bytes = FILTER_BYTES_MIN;
+		memset(s->filters, 0xff, 2 * (size_t)FILTER_BYTES_MIN);
+		len += summary_size(s);
+	}
+	summaries->len = len;
+}
+
 static bool is_filter_size(uint32_t bytes)
 {
 	return bytes >= FILTER_BYTES_MIN && (bytes & (bytes - 1)) == 0;

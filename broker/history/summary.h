@@ -34,6 +34,8 @@ bool chunk_is_full(const struct open_chunk *c);
 /* Shrinks the filters and appends the summary to `summaries`. Does nothing if there is no open chunk. */
 void chunk_close(struct open_chunk *c, struct buf *summaries);
 void chunk_free(struct open_chunk *c);
+/* Replaces the filters by the smallest ones, which let everything pass. */
+void summaries_drop_filters(struct buf *summaries);
 /* Are these the summaries of a file with so many bytes of rows? `summaries` is 8-aligned. */
 bool summaries_valid(struct span summaries, uint64_t bytes);
 

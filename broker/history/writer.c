@@ -72,7 +72,9 @@ static bool stream_open(struct history *h, struct stream *s)
 		failed(h, "create a file of the history", s->fd);
 		return false;
 	}
-	s->file = file_add(h, &(struct file_entry){ .number = number, .stream = (uint8_t)(s - h->streams), .created_ms = h->time_ms });
+	uint8_t stream = (uint8_t)(s - h->streams);
+	s->file = file_add(h, &(struct file_entry){ .number = number, .stream = stream, .spare = stream == STREAM_SPARE, .created_ms = h->time_ms });
+	s->file->until_low = UINT64_MAX;
 	h->exists = h->names_changed = true;
 	return true;
 }
@@ -111,6 +113,7 @@ static bool take_row(struct history *h, const struct waiting *w)
 	struct history_row row;
 	size_t start = s->out.len;
 	e->until_ms = MAX_OF(e->until_ms, w->until_ms);
+	s->file->until_low = MIN_OF(s->file->until_low, w->until_ms);
 	if (!backlog_build_row(h, &s->out))
 		return false;
 	const struct span bytes = span_sub(buf_span(&s->out), start, s->out.len - start);
@@ -172,7 +175,7 @@ static bool write_streams(struct history *h)
 			transfer_start(&h->transfer, IO_WRITE, s->fd, s->out.data, s->out.len, s->file->e.bytes, rows_written);
 			return true;
 		}
-	if (h->flushing && h->erasure.count == 0)
+	if (h->flushing && h->erasure.stage == ERASURE_NONE)
 		h->visible = h->taken;
 	h->flushing = false;
 	for (struct stream *s = h->streams; s < h->streams + STREAMS; s++)
@@ -256,7 +259,7 @@ static void commit_step(struct history *h)
 		commit_end(h, h->commit.fd);
 		return;
 	}
-	manifest_encode(h, h->commit.through, &h->commit.bytes);
+	manifest_encode(h, h->commit.through, UINT32_MAX, &h->commit.bytes);
 	h->changed = false;
 	transfer_start(&h->transfer, IO_WRITE, h->commit.fd, h->commit.bytes.data, h->commit.bytes.len, 0, manifest_written);
 }
@@ -337,15 +340,23 @@ static bool delete_step(struct history *h)
 	return h->transfer.busy;
 }
 
-/* Dooms the oldest file of the stream that takes the most space. Returns its size. */
+/* Spare rows go first, and then the stream that takes the most space. Copied files are older than their numbers say. */
+static bool goes_before(const struct file_entry *a, const struct file_entry *b, const uint64_t bytes[STREAMS])
+{
+	if (a->spare != b->spare)
+		return a->spare;
+	return a->stream != b->stream ? bytes[a->stream] > bytes[b->stream] : a->closed > b->closed || (a->closed && a->created_ms < b->created_ms);
+}
+
+/* Dooms one file, and returns its size. */
 static uint64_t trim(struct history *h, uint64_t bytes[STREAMS], const char *why)
 {
 	struct history_file *f = h->files[0];
 	for (uint32_t i = 1; i < h->file_count; i++)
-		if (bytes[h->files[i]->e.stream] > bytes[f->e.stream])
+		if (goes_before(&h->files[i]->e, &f->e, bytes))
 			f = h->files[i];
 	uint64_t size = (uint64_t)f->e.bytes + f->e.summary_bytes;
-	if (h->stats.trimmed_files_total++ == 0)
+	if (!f->e.spare && h->stats.trimmed_files_total++ == 0)
 		history_note(h, "trimmed", "%s, so the oldest tasks of the history are deleted before their time", why);
 	bytes[f->e.stream] -= size;
 	history_lose(h, f->e.stream, f->e.settled_high, f->e.task_high);
@@ -385,7 +396,7 @@ static bool take(struct history *h)
 	bool more = false;
 	for (;; rows--) {
 		const struct waiting *w = backlog_first(h);
-		unwritten = h->streams[0].out.len + h->streams[1].out.len + h->streams[2].out.len;
+		unwritten = h->streams[0].out.len + h->streams[1].out.len + h->streams[2].out.len + h->streams[3].out.len;
 		if (h->flushing || commit_if_due(h, w) || !w)
 			break;
 		if (is_erasure(w)) {
@@ -407,7 +418,7 @@ static bool advance(struct history *h)
 {
 	if (write_streams(h))
 		return true;
-	if (h->erasure.count > 0) {
+	if (h->erasure.stage != ERASURE_NONE) {
 		erasure_step(h);
 		return true;
 	}
@@ -415,6 +426,11 @@ static bool advance(struct history *h)
 		commit_step(h);
 		return true;
 	}
+	for (struct stream *s = h->streams; s < h->streams + STREAMS; s++)
+		if (s->file && s->file->e.number < h->sealed.below) {
+			stream_close(h, s);
+			return true;
+		}
 	if (h->now_ms >= h->tidy_ms)
 		tidy(h);
 	return delete_step(h);

@@ -56,6 +56,11 @@ static void pattern_args(struct shard *s, const struct msg_request *m)
 		audit_number(s, "weight", m->limit);
 }
 
+static void flow_key_args(struct shard *s, const struct msg_request *m)
+{
+	audit_text(s, "flow_key", m->flow_key);
+}
+
 static void limit_args(struct shard *s, const struct msg_request *m)
 {
 	struct flow_limit l;

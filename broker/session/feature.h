@@ -100,6 +100,8 @@ struct shard_cluster {
 	uint64_t (*date)(struct shard *s, uint64_t wall_ms); /* the date by the majority of the clocks; wall_ms is this node's */
 	struct relay_port *relay;
 	uint32_t (*format)(const struct shard *s);           /* the newest format of a store that every member has announced; 0: not known */
+	/* Lists the other members that may still have segments below this one, or erased rows. Returns how many of them are worth waiting for. */
+	uint32_t (*unpurged)(const struct shard *s, uint32_t below, char names[256]);
 	void (*move)(struct conn *c);                        /* the follower that relays `c` is stopping: close it soon, at a good moment */
 };
 /* A connection that a follower relays to this node has no socket. Its io.slot has this bit. */

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "audit.h"
+#include "broker/history/history.h"
 #include "feature.h"
 #include "part.h"
 #include "sysevent.h"
@@ -80,11 +81,21 @@ static void enter(struct shard *s, enum memory_level level)
 		audit(s, "", "", "limit", "reached", "memory_cap %llu", (unsigned long long)s->config.memory_cap);
 }
 
+/* The history's index gives way before anything else does. A small one is worth keeping until work would have to wait. */
+static void shrink_history(struct shard *s, uint64_t used)
+{
+	uint64_t cap = s->config.memory_cap, calm = cap / 8 * 5, kept = level_of(used, cap) < MEMORY_TIGHT ? cap / 64 : 0;
+	uint64_t held = s->history && used > calm ? history_memory(s->history) : 0;
+	if (held > kept)
+		history_free_memory(s->history, MIN_OF(held - kept, used - calm));
+}
+
 void memory_look(struct shard *s)
 {
 	uint64_t cap = s->config.memory_cap;
 	if (cap == 0)
 		return;
+	shrink_history(s, s->memory.used);
 	uint64_t used = tracked(s);
 	sample(s, used);
 	s->memory.used = used += s->memory.untracked;

@@ -304,6 +304,26 @@ enum err permit_task(const struct session *session, enum access_verb verb, uint6
 	return ERR_PERMISSION;
 }
 
+bool permit_is_outside(const struct session *session, struct span queue, uint64_t task, char text[256])
+{
+	const struct span vnet = vnet_of(queue);
+	if (!session->confined || queue.len == 0 || span_eq(vnet, span_str(session->vnet)))
+		return false;
+	(void)snprintf(text, 256, "task %llu is in namespace %.*s, not in %s", (unsigned long long)task, (int)MIN_OF(vnet.len, 64u),
+		       (const char *)vnet.data, session->vnet);
+	return true;
+}
+
+enum err permit_task_change(const struct session *session, uint64_t task, char text[256])
+{
+	struct tasks *tasks = session->shard->tasks;
+	struct task_view view;
+	enum err e = permit_task(session, ACCESS_CONTROL, task, text);
+	if (e != ERR_OK || !session->confined || !tasks_show(tasks, task, &view))
+		return e;
+	return permit_is_outside(session, tasks_queue_name(tasks, view.queue), task, text) ? ERR_PERMISSION : ERR_OK;
+}
+
 /* ---- rules have changed ---- */
 
 static uint64_t login_bit(uint64_t number)

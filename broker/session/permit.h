@@ -44,6 +44,10 @@ bool permit_finished_task(const struct session *session, enum access_verb verb, 
 			  struct span submitter);
 /* A task by its id; *queue may be NULL. ERR_NOT_FOUND for unknown and foreign ones alike, ERR_PERMISSION where it may be seen only. */
 enum err permit_task(const struct session *session, enum access_verb verb, uint64_t task, char text[256]) MUST_CHECK;
+/* Is this queue, by its full name, outside the namespace to which the session has limited itself? Then `text` says so for the task. */
+bool permit_is_outside(const struct session *session, struct span queue, uint64_t task, char text[256]);
+/* permit_task for a request that changes the task. */
+enum err permit_task_change(const struct session *session, uint64_t task, char text[256]) MUST_CHECK;
 
 /* True while rules restrict this session and the types of old tasks are still being read (type_index_pending). Until then those tasks
  * count as denied, so whatever asks about tasks should wait. permits_run follows when they are read. */

@@ -386,6 +386,7 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 	}
 	session->who = who;
 	session->features = m->features;
+	session->confined = m->vnet.len > 0;
 	session->draining = session->draining || m->features & FEATURE_DRAINED;
 	usage_join(session);
 	permit_begin(session);

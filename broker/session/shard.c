@@ -9,6 +9,7 @@
 #include <stdarg.h>
 
 #include "broker/history/history.h"
+#include "broker/tasks/edit/edit.h"
 #include "broker/state/blob_index.h"
 #include "broker/state/blocks.h"
 #include "broker/tasks/finished/finished.h"
@@ -97,6 +98,8 @@ static void on_apply(void *ctx, const struct log_entry *entry, const struct log_
 	parts_apply(&s->state, entry, record, live, &s->applied);
 	if (record->kind == REC_ERASE && s->live)
 		log_stop_reuse(s->log);
+	if (record->kind == REC_ERASE && s->live && tasks_is_erase_mark(record))
+		log_keep_nothing_before(s->log, record->addr);
 	if (!s->live)
 		memory_check_opening(s);
 	else if (!live)
@@ -139,7 +142,8 @@ static void on_replaying(void *ctx, struct log *log)
 	struct shard *s = shard_of(ctx);
 	const struct history_config config = { .io = s->io, .tasks = s->tasks, .types = s->state.type_index,
 					       .dates = schedules_dates(s->state.schedules), .size_max = s->config.history_max,
-					       .disk_margin = s->config.segment_bytes, .ctx = s, .note = on_history_note };
+					       .success_ms = s->config.history_ms, .failure_ms = s->config.failure_history_ms,
+					       .memory_cap = s->config.memory_cap, .disk_margin = s->config.segment_bytes, .ctx = s, .note = on_history_note };
 	archive_set_defaults(s->tasks, s->config.history_ms, s->config.failure_history_ms);
 	s->history = s->config.history_max > 0 ? history_load(&config, log) : NULL;
 }
@@ -372,8 +376,10 @@ void shard_set_limits(struct shard *s, const struct shard_config *k)
 	/* end generated */
 	tasks_set_defaults(s->tasks, &k->tasks);
 	archive_set_defaults(s->tasks, c->history_ms, c->failure_history_ms);
-	if (s->history)
+	if (s->history) {
 		history_set_size_max(s->history, c->history_max);
+		history_set_spans(s->history, c->history_ms, c->failure_history_ms);
+	}
 	s->permits_due = true; /* sessions keep the limits of their principals */
 }
 

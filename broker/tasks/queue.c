@@ -250,9 +250,10 @@ bool queue_create(struct tasks *t, const struct queue_view *v)
 	}
 	struct queue *q = t->queues[rec->queue - 1];
 	ENSURE(span_eq(span_of(q->name, q->name_size), v->name));
-	if (!q->known || !span_eq(former_of(q), v->name))
+	bool existed = q->known && span_eq(former_of(q), v->name);
+	if (!existed)
 		q->mixed_from = NEVER;
-	if (q->known && !span_eq(former_of(q), v->name))
+	if (q->known && !existed)
 		id_clear(t, rec->queue);
 	queue_former_set(t, rec->queue, span_of(NULL, 0));
 	q->known = true;
@@ -263,6 +264,8 @@ bool queue_create(struct tasks *t, const struct queue_view *v)
 	q->waits = (struct queue_waits){ 0, 0 };
 	q->settings = queue_settings_over(QUEUE_SETTINGS_BASE, v->settings);
 	flow_settings_changed(t, rec->queue);
+	if (existed) /* with settings that are forgotten */
+		archive_settings_changed(t, rec->queue, (struct archive_spans){ 0, 0 });
 	return true;
 }
 
@@ -329,8 +332,12 @@ void apply_queue(struct tasks *t, const struct log_record *record, bool live, st
 	switch ((enum rec_queue_op)rec.op) {
 	case QUEUE_OP_CREATE: out->affected = queue_create(t, &v); return;
 	case QUEUE_OP_SET:
-		if (q)
+		if (q) {
+			const struct archive_spans before = archive_spans_of(t, rec.queue);
 			queue_set(q, &v);
+			if (q->submitted > 0)
+				archive_settings_changed(t, rec.queue, before);
+		}
 		flow_settings_changed(t, rec.queue);
 		out->affected = q != NULL;
 		return;

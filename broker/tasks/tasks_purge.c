@@ -173,6 +173,7 @@ static void purge_task(struct tasks *t, struct purge *p, uint64_t task, uint32_t
 	if (h && t->begun)
 		task_signal(t, h, SIGNAL_LEASE_LOST, ERR_CANCELLED);
 	p->settlement.item = (struct rec_settle_item){ .task = task, .state = TASK_CANCELLED, .code = ERR_CANCELLED };
+	p->settlement.purged = true;
 	task_finish(t, task, h, class, &p->settlement);
 	p->affected++;
 }

@@ -157,6 +157,7 @@ const struct series series_table[] = {
 	STAT(STORE, "history_trimmed_files_total", "History files that were deleted early, for history_max or a full disk."),
 	STAT(STORE, "history_damaged_total", "Times that damage was found in the history, or in a log record that it needed."),
 	STAT(STORE, "history_io_errors_total", "Reads and writes of the history that failed."),
+	STAT(STORE, "history_copied_bytes_total", "Bytes of the history that this node has copied from other nodes."),
 	STAT(STORE, "history_reads_total", "Chunks of the history that searches have read."),
 	STAT(LEAD, "blobs", "Blobs in the store."),
 	STAT(LEAD, "blob_bytes", "Size of all blobs."),

@@ -222,6 +222,7 @@ static void task_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 			.result_total = t.result_size, .gone = t.gone, .principal = text_of(t.principal),
 			.leased_ms = t.leased_ms, .started_ms = t.started_ms,
 			.options = head_options_read(t.head, &sent), .replaced_by = t.replaced_by, .erased = t.erased, .archived = t.archived,
+			.vnet = text_of(t.vnet),
 		};
 		rows->each(&row, rows->ctx);
 	}
@@ -442,6 +443,18 @@ int hlk_task_find(struct hlk *c, const struct hlk_task_filter *filter, uint32_t 
 	r.cursor = cursor ? *cursor : 0;
 	r.newest_first = filter->newest_first;
 	struct task_rows rows = { each, ctx, cursor, filter->history_from_ms };
+	return code == HLK_OK ? admin_ask(c, &r, true, "task list", task_rows, &rows) : code;
+}
+
+int erase_find_unmatchable(struct hlk *c, const struct hlk_task_filter *filter, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)
+{
+	struct msg_request r;
+	int code = filter_request(c, &(struct hlk_task_filter){ .queue = filter->queue, .state = filter->state }, &r);
+	r.verb = VERB_TASK_FIND;
+	r.unmatchable = r.newest_first = true;
+	r.limit = 1000;
+	r.cursor = *cursor;
+	struct task_rows rows = { each, ctx, cursor, NULL };
 	return code == HLK_OK ? admin_ask(c, &r, true, "task list", task_rows, &rows) : code;
 }
 

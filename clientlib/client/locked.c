@@ -267,6 +267,8 @@ LOCKED(int, hlk_queue_get, (struct hlk *c, const char *queue, struct hlk_setting
 		settings, count), c, returned)
 LOCKED(int, hlk_queue_unlimit, (struct hlk *c, const char *queue, const char *pattern), (c, queue, pattern), c,
 		returned)
+LOCKED(int, hlk_queue_pause_key, (struct hlk *c, const char *queue, const char *flow_key, bool paused), (c, queue,
+		flow_key, paused), c, returned)
 LOCKED(int, hlk_queue_limits, (struct hlk *c, const char *queue, hlk_key_limit_fn *each, void *ctx), (c, queue, each,
 		ctx), c, returned)
 LOCKED(int, hlk_queue_keys, (struct hlk *c, const char *queue, const char *key, uint32_t limit, hlk_key_fn *each,

@@ -228,6 +228,7 @@
 #pragma redefine_extname hlk_queue_configure whole_hlk_queue_configure
 #pragma redefine_extname hlk_queue_get whole_hlk_queue_get
 #pragma redefine_extname hlk_queue_unlimit whole_hlk_queue_unlimit
+#pragma redefine_extname hlk_queue_pause_key whole_hlk_queue_pause_key
 #pragma redefine_extname hlk_queue_limits whole_hlk_queue_limits
 #pragma redefine_extname hlk_queue_keys whole_hlk_queue_keys
 #endif

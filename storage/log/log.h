@@ -200,6 +200,8 @@ struct log_segments { uint32_t oldest, unsealed, active; };
 struct log_segments log_segments(const struct log *log);
 /* The files of all present segments will be deleted when they are no longer needed, and not reused with their old bytes in them. */
 void log_stop_reuse(struct log *log);
+/* After a few seconds, the segments before this record's are no longer kept for members that are behind. Those then need a snapshot. */
+void log_keep_nothing_before(struct log *log, uint64_t addr);
 /* Bytes of memory that its cache and its batches take. */
 uint64_t log_memory(const struct log *log);
 /* From now on the cache may have so many bytes; what is above is let go in the next turns. */

@@ -42,6 +42,7 @@ struct member {
 	uint32_t hurt, repaired;   /* the segment to repair next, and that of the last attempt */
 	uint32_t unsent;           /* reads for other members that have failed in a row */
 	uint64_t tidy_ms;
+	struct { uint32_t segment; uint64_t from_ms; } unkept; /* see log_keep_nothing_before */
 	struct cursor cursors[RAFT_MEMBERS_MAX];
 };
 

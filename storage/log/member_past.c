@@ -5,7 +5,7 @@
  * 2. What comes from the disk is checked before it is sent. */
 #include "member.h"
 
-enum { CURSOR_BYTES = 1 << 20, TIDY_MS = 250, UNSENT_MAX = 20 };
+enum { CURSOR_BYTES = 1 << 20, TIDY_MS = 250, UNSENT_MAX = 20, CATCH_UP_MS = 3000 };
 
 static const struct entry_place *place_of(const struct member *m, uint64_t index)
 {
@@ -56,14 +56,23 @@ static void forget(struct log *log, uint64_t index)
 	discard_release(log, index == m->checkpoint ? m->replayed_from : segment_of(m, index + 1));
 }
 
-static void let_go(struct log *log)
+void log_keep_nothing_before(struct log *log, uint64_t addr)
+{
+	if (!log->member)
+		return;
+	log->member->unkept.segment = log_addr_segment(addr);
+	log->member->unkept.from_ms = io_now_ns(log->config.io) / 1000000 + CATCH_UP_MS;
+}
+
+static void let_go(struct log *log, uint64_t now_ms)
 {
 	const struct member *m = log->member;
 	bool room = log_own_room(log) == LOG_ROOM_OK;
 	uint64_t index = m->checkpoint;
 	for (uint32_t i = 0; i < RAFT_MEMBERS_MAX && room; i++) {
 		uint64_t has = m->advice.applied[i];
-		if (has >= m->base && has < index && bytes_between(m, has, m->checkpoint) <= log->config.group->keep_bytes)
+		if (has >= m->base && has < index && bytes_between(m, has, m->checkpoint) <= log->config.group->keep_bytes &&
+		    (now_ms < m->unkept.from_ms || segment_of(m, has + 1) >= m->unkept.segment))
 			index = has;
 	}
 	if (!room || !m->advice.pulled)
@@ -208,6 +217,6 @@ void member_past_drive(struct log *log, uint64_t now_ms)
 	if (now_ms < m->tidy_ms)
 		return;
 	m->tidy_ms = now_ms + TIDY_MS;
-	let_go(log);
+	let_go(log, now_ms);
 	damage_tidy(log);
 }

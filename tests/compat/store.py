@@ -134,7 +134,7 @@ def remembered(want: Row) -> Row:
 
     The history has such a task for a week after the fixture was made, if it ended after the fixture's last checkpoint."""
     known = {"max_attempts": 5, "reason": "exit status 100", "worker": f"worker of {want['queue']}"}  # as in make_store.sh
-    return {key: value for key, value in want.items() if key != "result_kept"} | known
+    return want | known
 
 
 def differences(want: Any, got: Any, where: str = "") -> Iterator[str]:

@@ -18,6 +18,8 @@
 	{ "threads", OPTION_COUNT, 0, "N", fallback, 0, BENCH_THREADS, "Number of client threads. 0 means one per producer and worker" }
 #define OPTION_OWN_QUEUE                                                                                     \
 	{ "queue", OPTION_TEXT, 'q', "QUEUE", NULL, 0, 0, "Queue to use. Default: a temporary queue that is removed afterwards" }
+#define OPTION_HISTORY                                                                                       \
+	{ "history", OPTION_DURATION, 0, "D", "0", 0, 0, "Keep the tasks in the history for this long, to measure what that costs" }
 #define OPTIONS_LOAD                                                                                         \
 	OPTION_PAYLOAD,                                                                                      \
 	{ "window", OPTION_COUNT, 0, "N", "8192", 1, LIMIT_PRODUCER_WINDOW, "Number of unconfirmed tasks per producer" }, \
@@ -44,6 +46,7 @@ static const struct option task_options[] = {
 	{ "entries", OPTION_COUNT, 0, "N", "0", 0, LIMIT_SESSION_ENTRIES, "Number of registrations per worker, spread over the lanes or queues" },
 	{ "alike", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Use the same task kinds without requirements, to show the cost of matching" },
 	OPTION_OWN_QUEUE,
+	OPTION_HISTORY,
 	{ "acks", OPTION_CHOICE, 0, "auto|late|prompt", "auto", 0, 0,
 	  "When completions are acknowledged, as in bench fleet. auto means late for several workers with --prefetch 1 and no --rate" },
 	{ "shared", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Let a producer and a worker share one connection" },
@@ -58,6 +61,7 @@ static const struct option fleet_options[] = {
 	OPTION_PAYLOAD,
 	OPTION_RATE,
 	OPTION_OWN_QUEUE,
+	OPTION_HISTORY,
 	{ "acks", OPTION_CHOICE, 0, "late|prompt", "late", 0, 0, "Whether the acknowledgement of a completion may wait for the next task" },
 	{ "spread", OPTION_FLAG, 0, NULL, NULL, 0, 0,
 	  "Divide the connections among the URLs of --server. Connections to a follower stay there and are relayed" },
@@ -333,6 +337,14 @@ static int limits_set(struct cli *cli, const char *queue)
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "setting the limits of queue %s", queue);
 }
 
+/* Without a duration, the history is turned off. A broker that refuses that has no history. */
+static int history_set(struct cli *cli, const char *queue, uint64_t ms)
+{
+	const struct hlk_setting settings[] = { { "history_ms", (int64_t)MAX_OF(ms, 1u) }, { "failure_history_ms", (int64_t)MAX_OF(ms, 1u) } };
+	int code = hlk_queue_configure(cli->client, queue, settings, COUNT_OF(settings));
+	return code == HLK_UNSUPPORTED && ms == 0 ? HLK_OK : code;
+}
+
 /* Runs producers and workers, in temporary queues unless the plan names one. */
 static int bench_in_queues(struct cli *cli, struct bench_plan plan, bool limits, const char *disk)
 {
@@ -342,18 +354,25 @@ static int bench_in_queues(struct cli *cli, struct bench_plan plan, bool limits,
 	plan.shared = plan.shared || mock;
 	if (mock && (plan.producers != 1 || plan.workers != 1))
 		return cli_usage(cli, "mock:// has one producer and one worker");
+	uint64_t history_ms = args_number(&cli->args, "history");
+	bool temporary = !plan.queue;
+	if (history_ms > 0 && (!temporary || mock))
+		return cli_usage(cli, "--history needs a real broker and a temporary queue, so leave out --queue");
 	int code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
-	bool temporary = !plan.queue;
 	if (temporary) {
-		(void)snprintf(own, sizeof own, "bench-%d-%lld", (int)getpid(), (long long)time(NULL));
+		(void)snprintf(own, sizeof own, "bench-%d-%lld", (int)getpid(), (long long)time(NULL)); /* the history knows this form */
 		plan.queue = own;
 	}
 	uint32_t queues = temporary ? MAX_OF(plan.queues, 1u) : 0;
-	for (uint32_t i = 0; i < queues; i++)
-		if ((code = hlk_queue_create(cli->client, bench_queue(&plan, i, name), &settings)) != HLK_OK)
+	for (uint32_t i = 0; i < queues; i++) {
+		code = hlk_queue_create(cli->client, bench_queue(&plan, i, name), &settings);
+		if (code == HLK_OK && !mock)
+			code = history_set(cli, bench_queue(&plan, i, name), history_ms);
+		if (code != HLK_OK)
 			return cli_failed(cli, code, "making queue %s", bench_queue(&plan, i, name));
+	}
 	for (uint32_t i = 0; i < MAX_OF(plan.queues, 1u) && limits && code == CLI_OK; i++)
 		code = limits_set(cli, bench_queue(&plan, i, name));
 	if (code == CLI_OK)
@@ -438,6 +457,8 @@ static int bench_submit(struct cli *cli)
 	if (plan.flow_keys > 0 && plan.lanes > 0)
 		return cli_usage(cli, "--flow-keys cannot be combined with --lanes");
 	int code = cli_connect(cli);
+	if (code == CLI_OK && !args_given(&cli->args, "queue") && hlk_queue_create(cli->client, plan.queue, NULL) == HLK_OK)
+		(void)history_set(cli, plan.queue, 0);
 	if (code == CLI_OK && args_number(&cli->args, "limits"))
 		code = limits_set(cli, plan.queue);
 	return code == CLI_OK ? bench_go(cli, &plan, NULL) : code;

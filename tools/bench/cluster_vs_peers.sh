@@ -40,10 +40,10 @@ rabbits() {
 
 # hillock URL NODES
 hillock() {
-	"$build/hillock" --server "$1" bench task --count "${COUNT:-3M}" --window "$window" --prefetch "$window" -o json >run.json
+	"$build/hillock" --server "$1" bench task --history "$HILLOCKD_HISTORY" --count "${COUNT:-3M}" --window "$window" --prefetch "$window" -o json >run.json
 	jq .tasks_per_s run.json >>"Hillock, $2.rate"
 	jq '.confirm_us.p99 | round' run.json >>"p99 under that load.$2"
-	"$build/hillock" --server "$1" bench task --count 3000 --window 1 --prefetch 1 -o json |
+	"$build/hillock" --server "$1" bench task --history "$HILLOCKD_HISTORY" --count 3000 --window 1 --prefetch 1 -o json |
 		jq '.confirm_us.p50 | round' >>"median, one at a time.$2"
 }
 

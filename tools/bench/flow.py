@@ -81,11 +81,11 @@ def report(part: str, **figures: object) -> None:
 def rate(options: argparse.Namespace) -> None:
     """Each task has another key than the one before it. Plain and keyed runs alternate, and the medians are compared."""
     keys, count = 100_000 // options.smaller, 2_000_000 // options.smaller
-    plain, keyed = [], []
+    plain, keyed, history = [], [], ("--history", os.environ["HILLOCKD_HISTORY"])
     for _ in range(options.runs):
         with new_broker(options) as broker:
-            plain.append(broker.call("bench", "task", "--count", count)["tasks_per_s"])
-            keyed.append(broker.call("bench", "task", "--count", count, "--flow-keys", keys, "--limits")["tasks_per_s"])
+            plain.append(broker.call("bench", "task", *history, "--count", count)["tasks_per_s"])
+            keyed.append(broker.call("bench", "task", *history, "--count", count, "--flow-keys", keys, "--limits")["tasks_per_s"])
     report("rate", keys=keys, plain_per_s=plain, keyed_per_s=keyed, ratio=round(statistics.median(keyed) / statistics.median(plain), 3))
 
 

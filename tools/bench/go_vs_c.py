@@ -30,7 +30,8 @@ def main(count: int = 2_000_000, rounds: int = 5) -> None:
         toolchains.make_go_project(folder)
         toolchains.go("build", "-o", "go_task", "go_task.go", folder=folder)
         clients: dict[str, list[object]] = {
-            "C": [broker.HILLOCK, "bench", "task", "-o", "json"], "Go, raw bytes, `SubmitAsync`": [folder / "go_task"],
+            "C": [broker.HILLOCK, "bench", "task", "--history", os.environ["HILLOCKD_HISTORY"], "-o", "json"],
+            "Go, raw bytes, `SubmitAsync`": [folder / "go_task"],
             "Go, raw bytes, `SubmitMany` of 256": [folder / "go_task", "--many", 256],
             "Go, a struct as JSON, `SubmitAsync`": [folder / "go_task", "--json"]}
         runs: dict[str, list[dict[str, float]]] = {name: [] for name in clients}

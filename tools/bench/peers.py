@@ -18,6 +18,7 @@ PASSES = {"no": [QUIET], "yes": [QUIET, BUSY], "only": [BUSY]}
 RATE, CPU, SEGMENTS, MEDIAN, P99 = "tasks/s", "broker CPU µs per task", "TCP segments per task", "median µs", "p99 µs"
 DECIMALS = {CPU: 1, SEGMENTS: 2}
 OURS = "Hillock"
+OUR_OPTIONS = f"--history {os.environ.get('HILLOCKD_HISTORY', '1d')} -o json"
 
 
 class Peer(NamedTuple):
@@ -107,7 +108,7 @@ def run_pair(peer: Peer, case: Case, count: int) -> Sample:
     before = peer.cpu_seconds()
     if peer.name == OURS:
         result = json.loads(output_of(peer.program, f"bench task -s tcp://127.0.0.1:{peer.port} -n {count} --window {case.window} "
-                                                    f"--prefetch {case.window} --size {case.size} --rate {case.rate} -o json"))
+                                                    f"--prefetch {case.window} --size {case.size} --rate {case.rate} {OUR_OPTIONS}"))
         rate, median, p99 = result["tasks_per_s"], result["e2e_us"]["p50"], result["e2e_us"]["p99"]
     else:
         arguments = f"{peer.port} {peer.kind} {count} {case.window} {case.size} {case.rate}"
@@ -118,7 +119,7 @@ def run_pair(peer: Peer, case: Case, count: int) -> Sample:
 def run_fleet(peer: Peer, case: Case, count: int) -> Sample:
     """The drivers read the broker's CPU time themselves, to leave out the cost of connecting."""
     if peer.name == OURS:
-        arguments = f"bench fleet -s tcp://127.0.0.1:{peer.port} -P {case.producers} -W {case.workers} -n {count} -o json"
+        arguments = f"bench fleet -s tcp://127.0.0.1:{peer.port} -P {case.producers} -W {case.workers} -n {count} {OUR_OPTIONS}"
         result = json.loads(output_of(peer.program, arguments))
         return {RATE: result["tasks_per_s"], CPU: result["broker_cpu_s_per_million"]}
     rate, cpu = output_of(f"{peer.program}_fleet", f"{peer.port} {peer.kind} {count} {case.producers} {case.workers} {peer.pid}").split()

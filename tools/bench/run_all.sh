@@ -68,7 +68,7 @@ part_task() {
 		while read -r name options; do
 			fresh; start
 			# shellcheck disable=SC2086
-			measure "task:$name" "$run" bench task $options
+			measure "task:$name" "$run" bench task --history "$HILLOCKD_HISTORY" $options
 			stop TERM
 		done <<- END
 			1x1:128 --producers 1 --workers 1 --size 128 --count 1000000
@@ -83,7 +83,7 @@ part_latency() {
 	local run
 	for run in $(seq "$runs"); do
 		fresh; start
-		measure latency:task "$run" bench task --window 1 --prefetch 1 --count 5000 --disk "$root"
+		measure latency:task "$run" bench task --history "$HILLOCKD_HISTORY" --window 1 --prefetch 1 --count 5000 --disk "$root"
 		measure latency:submit "$run" bench submit --window 1 --count 5000
 		stop TERM
 	done
@@ -131,13 +131,13 @@ part_idle() {
 	after=$(anon_kb)
 	say idle:memory 1 "{\"workers\": $count, \"bytes_each\": $(((after - before) * 1024 / count)), \"conns\": $(stat conns)}"
 	for run in $(seq "$runs"); do
-		measure idle:beside "$run" bench task --count 1000000
+		measure idle:beside "$run" bench task --history "$HILLOCKD_HISTORY" --count 1000000
 	done
 	local input=${WORKERS[1]}
 	exec {input}>&-
 	wait "$WORKERS_PID" || true
 	for run in $(seq "$runs"); do
-		measure idle:without "$run" bench task --count 1000000
+		measure idle:without "$run" bench task --history "$HILLOCKD_HISTORY" --count 1000000
 	done
 	stop TERM
 }

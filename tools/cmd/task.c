@@ -96,6 +96,8 @@ json_t *cli_task_json(struct cli *cli, const struct hlk_task_row *row)
 		output_set_bytes(object, "group", row->group, strlen(row->group));
 	if (row->after_group && row->after_group[0])
 		output_set_bytes(object, "after_group", row->after_group, strlen(row->after_group));
+	if (row->vnet && row->vnet[0])
+		cli_set(object, "namespace", json_string(row->vnet));
 	task_options_set(object, row->options);
 	if (row->replaced_by)
 		cli_set(object, "replaced_by", cli_integer(row->replaced_by));
@@ -120,7 +122,7 @@ json_t *cli_task_json(struct cli *cli, const struct hlk_task_row *row)
 	if (row->result_size > 0 || strcmp(row->state, "done") == 0)
 		input_describe(cli->client, object, "result", row->result_kind, row->result,
 			       whole_characters(row->result, row->result_size, row->result_total));
-	if (row->gone)
+	if (row->gone || (row->archived && !row->erased && strcmp(row->state, "done") != 0))
 		cli_set(object, "result_kept", json_false());
 	if (row->result_size < row->result_total && row->result_size > 0)
 		cli_set(object, "result_bytes", cli_integer(row->result_total)); /* here is only its beginning */
@@ -142,6 +144,7 @@ const uint32_t cli_task_column_count = COUNT_OF(cli_task_columns);
 const struct column cli_task_fields[] = {
 	{ "id", "id", COLUMN_NUMBER },
 	{ "state", "state", COLUMN_STATE },
+	{ "namespace", "namespace", COLUMN_TEXT },
 	{ "replaced_by", "replaced by", COLUMN_NUMBER },
 	{ "erased", "erased", COLUMN_TEXT },
 	{ "archived", "from history", COLUMN_TEXT },

@@ -35,6 +35,7 @@ static enum err read(const hw::Request *m, struct msg_request *out, char text[12
 	out->from_ms = m->from_ms();
 	out->to_ms = m->to_ms();
 	out->newest_first = m->newest_first();
+	out->unmatchable = m->unmatchable();
 	out->header = text_of(m->header());
 	out->worker = text_of(m->worker());
 	out->flow_key = text_of(m->flow_key());
@@ -133,6 +134,7 @@ extern "C" void msg_reply_task(const struct msg_reply *reply, uint32_t index, st
 	out->replaced_by = t->replaced_by();
 	out->erased = t->erased();
 	out->archived = t->archived();
+	out->vnet = text_of(t->vnet());
 	uint32_t count = t->attempts() ? t->attempts()->size() : 0;
 	out->attempt_count = MIN_OF(count, (uint32_t)COUNT_OF(out->attempts));
 	for (uint32_t i = 0; i < out->attempt_count; i++) {
@@ -266,7 +268,7 @@ static void write(builder &b, const struct msg_request *m)
 	b.Finish(hw::CreateRequest(b, static_cast<hw::Verb>(m->verb), name, tasks,
 				   static_cast<hw::TaskState>(m->state), m->cursor, m->limit, m->rate, settings,
 				   text, type, m->code, m->tree, spec, m->session, key, group, m->from_ms, m->to_ms,
-				   m->newest_first, header, worker, flow_key, target, payload, m->has_payload));
+				   m->newest_first, header, worker, flow_key, target, payload, m->has_payload, m->unmatchable));
 }
 
 static fb::Offset<hw::AttemptInfo> put(builder &b, const struct attempt_info *a)
@@ -291,6 +293,7 @@ static fb::Offset<hw::TaskInfo> put(builder &b, const struct task_info *t)
 	auto group = put_text(b, t->group);
 	auto after_group = put_text(b, t->after_group);
 	auto head = put_nested(b, t->head);
+	auto vnet = put_text(b, t->vnet);
 	return hw::CreateTaskInfo(b, t->task, static_cast<hw::TaskState>(t->state), type, queue, t->priority,
 				  t->submitted_ms, t->ready_ms, t->expires_ms, t->settled_ms, t->acquired, t->failed,
 				  t->max_attempts, t->size, t->code, t->app_code, reason, worker, result, payload,
@@ -298,7 +301,7 @@ static fb::Offset<hw::TaskInfo> put(builder &b, const struct task_info *t)
 				  t->yields, attempts, t->waits, t->waits_for, group, after_group,
 				  static_cast<hw::PayloadKind>(t->payload_kind), static_cast<hw::PayloadKind>(t->result_kind),
 				  t->result_size, t->gone, put_text(b, t->principal), t->leased_ms, t->started_ms, head,
-				  t->replaced_by, t->erased, t->archived);
+				  t->replaced_by, t->erased, t->archived, vnet);
 }
 
 static fb::Offset<hw::QueueInfo> put(builder &b, const struct queue_info *q)

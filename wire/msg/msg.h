@@ -172,7 +172,7 @@ struct msg_request {
 	struct span type; uint16_t code; bool tree; struct span spec;
 	uint64_t session;
 	struct span key, group; uint64_t from_ms, to_ms;
-	struct span header, worker, flow_key, target, payload; bool newest_first, has_payload;
+	struct span header, worker, flow_key, target, payload; bool newest_first, has_payload, unmatchable;
 };
 struct attempt_info { uint64_t time_ms; uint32_t attempt, app_code; uint16_t code; struct span worker, text; };
 struct task_info {
@@ -184,7 +184,7 @@ struct task_info {
 	uint32_t waits; uint64_t waits_for; struct span group, after_group;
 	uint8_t payload_kind, result_kind; /* enum payload_kind */
 	uint32_t result_size; bool gone;
-	struct span principal;
+	struct span principal, vnet;
 	uint64_t leased_ms, started_ms;
 	struct span head; uint64_t replaced_by; bool erased, archived; /* head: TaskHead bytes, not verified by the decoder */
 };

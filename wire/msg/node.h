@@ -37,6 +37,7 @@ enum node_flag {
 	NODE_NEEDS_LEADER = 16384, /* without the leader it would hear no majority of the voters */
 	NODE_RELAYS = 1 << 17,  /* it takes RELAY */
 	NODE_TAKES_BACK = 1 << 18, /* it takes RELAY_AGAIN */
+	NODE_SERVES_HISTORY = 1 << 19, /* it answers a GET for its history, and sends history_gap_ms and purged_below */
 };
 
 /* Texts are cut to size, and what is not printable in them is '?'. */
@@ -61,8 +62,8 @@ struct node_row {
 struct node_report { uint32_t count /* 0: there is none */, voters, may_lose, short_lists; struct node_row rows[NODE_ROWS]; };
 
 struct node_state {
-	uint64_t id, store, incarnation, term, index, lag, disk_free, wall_ms, blobs_decided, checkpoint, time_ms, time_term;
-	uint32_t flags, format, sum, subscriptions;
+	uint64_t id, store, incarnation, term, index, lag, disk_free, wall_ms, blobs_decided, checkpoint, time_ms, time_term, history_gap_ms;
+	uint32_t flags, format, sum, subscriptions, purged_below;
 	char release[NODE_RELEASE], urls[NODE_URLS], settings[NODE_SETTINGS];
 	uint64_t blobs_index;
 	struct node_certificate certificate;

@@ -43,6 +43,7 @@ enum err tasks_propose_erase_rows(struct log *log, struct span vnet, uint64_t lo
 				  char text[256]) MUST_CHECK;
 /* A REC_ERASE without a task. Like any other, it stops every member from reusing the segment files that it has. False: no room. */
 bool tasks_propose_erase_mark(struct log *log) MUST_CHECK;
+bool tasks_is_erase_mark(const struct log_record *record); /* of a REC_ERASE */
 
 /* How many payloads, results and yields are still needed of the segments below this one. */
 uint64_t tasks_held_below(const struct tasks *t, uint32_t segment);

@@ -49,6 +49,14 @@ bool tasks_propose_erase_mark(struct log *log)
 	return erase_append(log, 0, 0, span_of(NULL, 0));
 }
 
+bool tasks_is_erase_mark(const struct log_record *record)
+{
+	struct rec_erase rec;
+	struct reader r = { .rest = record->body };
+	read_into(&r, &rec, sizeof rec);
+	return !r.failed && rec.task == 0 && r.rest.len == 0;
+}
+
 enum err tasks_propose_erase_rows(struct log *log, struct span vnet, uint64_t low, uint64_t high, struct span filter, char text[256])
 {
 	ENSURE(filter.len > 0 && filter.len <= ERASE_FILTER_BYTES_MAX);
@@ -122,6 +130,8 @@ void apply_erase(struct tasks *t, const struct log_record *record, bool live, st
 		out->affected = 1;
 		return;
 	}
+	if (rec.task == 0 && t->archive.hooks.compacted)
+		t->archive.hooks.compacted(t->archive.hooks.ctx);
 	if (rec.task == 0 || task_in_doubt(t, rec.task) || task_wiped(t, rec.task) == WIPE_MOVED)
 		return;
 	if (task_open(t, rec.task, &class, &h)) {

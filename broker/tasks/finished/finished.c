@@ -29,6 +29,21 @@ uint64_t archive_span_ms(const struct tasks *t, uint32_t queue, enum task_state 
 	return success && failure ? MIN_OF(success, failure) : success + failure;
 }
 
+struct archive_spans archive_spans_of(const struct tasks *t, uint32_t queue)
+{
+	return (struct archive_spans){ archive_span_ms(t, queue, TASK_DONE), archive_span_ms(t, queue, TASK_FAILED) };
+}
+
+void archive_settings_changed(struct tasks *t, uint32_t queue, struct archive_spans before)
+{
+	const struct archive_hooks *hooks = &t->archive.hooks;
+	const struct archive_spans now = archive_spans_of(t, queue);
+	if (hooks->raised && now.success_ms > before.success_ms)
+		hooks->raised(hooks->ctx, tasks_queue_name(t, queue), true, before.success_ms);
+	if (hooks->raised && now.failure_ms > before.failure_ms)
+		hooks->raised(hooks->ctx, tasks_queue_name(t, queue), false, before.failure_ms);
+}
+
 bool tasks_has_payload(struct tasks *t, uint64_t task)
 {
 	uint32_t index;
@@ -48,10 +63,11 @@ bool archive_wants_success(const struct tasks *t, uint32_t class, const struct h
 	return t->archive.hooks.finished && (setting_ms(t, t->queues[class_queue(class) - 1], true) > 0 || retention_of(t, class, h) > 0);
 }
 
-/* `v` describes the task as final. */
-static void hand_over(struct tasks *t, uint64_t task, const struct task_view *v, uint64_t retention_ms, struct span worker,
-		      uint64_t replaced_by)
+/* `v` describes the task as final. `s` is NULL for a task that has ended earlier. */
+static void hand_over(struct tasks *t, uint64_t task, const struct task_view *v, uint64_t retention_ms, const struct settlement *s)
 {
+	const struct span worker = s ? s->worker : span_of(NULL, 0);
+	const uint64_t replaced_by = s ? s->replaced_by : 0;
 	const struct queue *q = t->queues[v->queue - 1];
 	bool success = v->state == TASK_DONE, all = q->settings.history_payload == HISTORY_PAYLOAD_ALL;
 	uint64_t until_ms = ms_after(v->settled_ms, MAX_OF(setting_ms(t, q, success), retention_ms));
@@ -66,6 +82,7 @@ static void hand_over(struct tasks *t, uint64_t task, const struct task_view *v,
 		.addr = v->addr, .item = v->item, .until_ms = until_ms,
 		.result_until_ms = !success ? 0 : all ? until_ms : retention_ms ? ms_after(v->settled_ms, retention_ms) : 0,
 		.keeps_payload = all || (!success && q->settings.history_payload == HISTORY_PAYLOAD_FAILURES),
+		.discarded = s && (s->replaced_by != 0 || s->purged),
 	};
 	f.result_addr = !success || f.result_until_ms ? v->result_addr : 0;
 	f.info.attempt_count = tasks_history(t, task, f.info.attempts);
@@ -90,7 +107,7 @@ void archive_finished(struct tasks *t, uint64_t task, const struct hot *h, uint3
 	v.result_addr = item->size ? s->result_addr : 0;
 	if (item->state == TASK_DONE && v.started_ms == 0)
 		v.started_ms = item->ready_ms; /* only the leader has seen the start */
-	hand_over(t, task, &v, retention_of(t, class, h), s->worker, s->replaced_by);
+	hand_over(t, task, &v, retention_of(t, class, h), s);
 }
 
 void archive_forgotten(struct tasks *t, const struct hot *h)
@@ -98,7 +115,7 @@ void archive_forgotten(struct tasks *t, const struct hot *h)
 	struct task_view v;
 	bool moved = t->archive.muted && h->final == TASK_DEAD; /* a move can also make other tasks be forgotten, but no dead letters */
 	if (t->archive.hooks.finished && !moved && tasks_has_payload(t, h->task) && tasks_show(t, h->task, &v))
-		hand_over(t, h->task, &v, retention_of(t, h->class, h), span_of(NULL, 0), 0);
+		hand_over(t, h->task, &v, retention_of(t, h->class, h), NULL);
 }
 
 /* ---- erasures ---- */

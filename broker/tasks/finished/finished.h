@@ -18,6 +18,7 @@ struct finished {
 	uint64_t until_ms;          /* the history keeps it until then, */
 	uint64_t result_until_ms;   /* and the result of a success until then; 0 = not at all */
 	bool keeps_payload;
+	bool discarded;             /* it was replaced or purged, which is no failure of its own */
 };
 
 enum history_payload { HISTORY_PAYLOAD_FAILURES, HISTORY_PAYLOAD_ALL, HISTORY_PAYLOAD_NONE };
@@ -36,6 +37,9 @@ struct archive_hooks {
 	void *ctx;
 	void (*finished)(void *ctx, struct finished *f); /* NULL: there is no history */
 	void (*erased)(void *ctx, struct erased e, struct span filter);
+	void (*compacted)(void *ctx); /* `hillock compact` runs: rows that have expired must leave the disk */
+	/* The queue now keeps its successes, or its other tasks, for longer than `old_span_ms`. */
+	void (*raised)(void *ctx, struct span queue, bool success, uint64_t old_span_ms);
 };
 
 struct archive {
@@ -65,6 +69,10 @@ void archive_forgotten(struct tasks *t, const struct hot *h);
 /* Removes the task's data from the history of every node. With a filter (struct row_filter), that selects the rows instead, and
  * `task` is only for a node that misses the record. */
 void archive_erase(struct tasks *t, uint64_t task, uint64_t vnet, struct span filter);
+struct archive_spans { uint64_t success_ms, failure_ms; };
+struct archive_spans archive_spans_of(const struct tasks *t, uint32_t queue);
+/* The settings of a queue that has had finished tasks have changed. */
+void archive_settings_changed(struct tasks *t, uint32_t queue, struct archive_spans before);
 uint64_t archive_vnet_hash(struct span vnet); /* 56 bits */
 
 /* ---- erasures, for a history that has missed some ---- */
@@ -84,6 +92,8 @@ struct task_listing {
 	/* The caller filters by the task head. That leaves out finished tasks whose record is gone, and those from the id `archived_from` on
 	 * that the history has. */
 	bool by_head;
+	/* Only finished tasks that still have a result or yields but no record, and of which the history may have no row. Needs `descending`. */
+	bool unmatchable;
 	uint64_t archived_from;
 	uint64_t cursor;        /* the first id to look at; 0 = from the start */
 	uint32_t limit;

@@ -51,8 +51,17 @@ static bool fits(const struct page *p, uint32_t queue, uint8_t state)
 	return (p->l->queue == 0 || p->l->queue == queue) && (p->l->state == TASK_UNKNOWN || p->l->state == state);
 }
 
+static bool is_unmatchable(const struct page *p, const struct hot *h)
+{
+	struct task_view v;
+	bool archived = h->final == TASK_DONE ? archive_wants_success(p->t, h->class, h) : archive_span_ms(p->t, class_queue(h->class), TASK_FAILED);
+	return (!archived || h->task < p->l->archived_from) && tasks_show(p->t, h->task, &v) && v.addr == 0 && (v.result_addr || v.yields);
+}
+
 static bool fits_object(const struct page *p, const struct hot *h)
 {
+	if (p->l->unmatchable && !is_unmatchable(p, h))
+		return false;
 	return fits(p, class_queue(h->class), h->final != TASK_UNKNOWN ? h->final : h->state);
 }
 
@@ -61,7 +70,7 @@ static bool fits_finished(const struct page *p, uint64_t task)
 {
 	const struct hot *h = hot_find(p->t, task);
 	const struct recent *r = &p->t->recent[task & p->t->recent_mask];
-	return h ? fits_object(p, h) : p->l->state != TASK_UNKNOWN && r->task == task && fits(p, r->queue, r->state);
+	return h ? fits_object(p, h) : p->l->state != TASK_UNKNOWN && !p->l->unmatchable && r->task == task && fits(p, r->queue, r->state);
 }
 
 static bool wants_finished(const struct task_listing *l)
@@ -174,7 +183,8 @@ uint32_t tasks_listing(struct tasks *t, const struct task_listing *l, uint64_t *
 		p.high = MIN_OF(p.high, l->cursor);
 	else if (l->cursor)
 		p.low = l->cursor;
-	walk_segments(&p);
+	if (!l->unmatchable)
+		walk_segments(&p);
 	if (!l->by_head && wants_finished(l))
 		walk_finished(&p);
 	*next = !p.cut ? 0 : l->descending ? p.low - 1 : p.high + 1;

@@ -1,6 +1,7 @@
 /* clientlib/client/admin/edit.c: moves, reruns, erases and drops tasks. In the flow: call -> REQUEST with ids -> broker -> REPLY with a row
  * for each of the first of them -> the next REQUEST with the rest. */
 #include "edit.h"
+#include "erase_rest.h"
 
 enum { PAGE_TASKS = 1000, INLINE_BYTES_MAX = LIMIT_META_BYTES - 4096 };
 
@@ -91,6 +92,17 @@ int hlk_task_rerun(struct hlk *c, uint64_t task, const struct hlk_payload *paylo
 	if (task_out)
 		*task_out = rerun.task;
 	return rerun.code == HLK_OK ? code : error_set(c, rerun.code, "%s", rerun.text);
+}
+
+static void take_nodes(struct hlk *c, const struct msg_reply *m, void *nodes)
+{
+	(void)c;
+	(void)snprintf(nodes, 256, "%.*s", (int)m->text.len, m->text.len ? (const char *)m->text.data : "");
+}
+
+int erase_compact(struct hlk *c, char nodes[256])
+{
+	return admin_ask(c, &(struct msg_request){ .verb = VERB_COMPACT }, false, "compact", take_nodes, nodes);
 }
 
 int hlk_compact(struct hlk *c)

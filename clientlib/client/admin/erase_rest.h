@@ -1,12 +1,14 @@
-/* clientlib/client/admin/erase_rest.h: completes an erasure by filter in a cluster, for the command. Private. */
+/* clientlib/client/admin/erase_rest.h: what an erasure cannot reach by a search on the leader, for the command. Private. */
 #pragma once
 
+#include "clientlib/hillock.h"
 #include "wire/base/base.h"
-
-struct hlk;
-struct hlk_task_filter;
 
 /* Is the client connected to a cluster? Its other nodes may have finished tasks that the leader's history lacks. */
 bool erase_has_rest(const struct hlk *c);
 /* Has each node erase those of these tasks that match. Their number is not known. */
 int erase_rest(struct hlk *c, const struct hlk_task_filter *filter) MUST_CHECK;
+/* One page of the finished tasks, in the filter's queue and state, that may have a result but no submission. Those that do have no type. */
+int erase_find_unmatchable(struct hlk *c, const struct hlk_task_filter *filter, uint64_t *cursor, hlk_task_row_fn *each, void *ctx) MUST_CHECK;
+/* As hlk_compact. `nodes` receives the names of the nodes that may still have the old files, separated by commas. */
+int erase_compact(struct hlk *c, char nodes[256]) MUST_CHECK;

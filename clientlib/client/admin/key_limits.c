@@ -61,6 +61,15 @@ int hlk_queue_unlimit(struct hlk *c, const char *queue, const char *pattern)
 	return send_limit(c, queue, &limit);
 }
 
+int hlk_queue_pause_key(struct hlk *c, const char *queue, const char *flow_key, bool paused)
+{
+	const struct msg_request request = { .verb = paused ? VERB_QUEUE_PAUSE_KEY : VERB_QUEUE_RESUME_KEY, .name = span_str(queue),
+					     .flow_key = span_str(flow_key) };
+	if (request.flow_key.len > FLOW_KEY_BYTES)
+		return error_set(c, HLK_TOO_BIG, "the flow key is longer than %d bytes", FLOW_KEY_BYTES);
+	return admin_ask(c, &request, false, paused ? "queue pause-key" : "queue resume-key", NULL, NULL);
+}
+
 struct rows { hlk_key_limit_fn *exception; hlk_key_fn *key; void *ctx; bool malformed; };
 
 static uint64_t positive(int32_t value)

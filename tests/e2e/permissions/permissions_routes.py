@@ -336,6 +336,8 @@ ROUTES: dict[str, list[Row]] = {
     "POST /v1/tasks/move": rows(by_filter("move?target={own.paused_queue}&queue={full}&type={a.alias}", "moved"), changes=True),
     "POST /v1/tasks/erase": rows(by_filter("erase?queue={full}&type={a.alias}", "erased"), changes=True),
     "POST /v1/queues/{name}/unlimit": rows(unlimit, changes=True),
+    "POST /v1/queues/{name}/pause-key": rows(line("POST /v1/queues/{a.queue}/pause-key?flow-key=acme"), changes=True),
+    "POST /v1/queues/{name}/resume-key": rows(line("POST /v1/queues/{a.queue}/resume-key?flow-key=acme"), changes=True),
     "POST /v1/blobs": lines("POST /v1/blobs", body=b"plain"),
     "POST /v1/publish/{type}": lines("POST /v1/publish/{a.event}?retain", body=b"{}"),
     "GET /v1/events": rows(stream("/v1/events?type={a.retained}&retained", until=b"data:"), stream("/v1/events?type={a.pattern}")),

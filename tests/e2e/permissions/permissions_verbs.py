@@ -184,6 +184,8 @@ CHANGES: dict[str, tuple[Arguments, ...]] = {
     "QueueSet": (named("queue", **SETTINGS),),
     "QueueWeigh": (named("queue", text="ops", limit=3),),
     "QueueLimit": (named("queue", FlowLimit={"pattern": "acme", "concurrency": 3}),),
+    "QueuePauseKey": (named("queue", flow_key="acme"),),
+    "QueueResumeKey": (named("queue", flow_key="acme"),),
     "QueuePurge": (queue,),
     "QueuePause": (named("queue"),),
     "QueueResume": (named("paused_queue"),),

@@ -1,4 +1,4 @@
-/* tools/cmd/queue/queue_flow.c: `hillock queue limit`, `unlimit`, `keys` and `demand`. */
+/* tools/cmd/queue/queue_flow.c: `hillock queue limit`, `unlimit`, `pause-key`, `resume-key`, `keys` and `demand`. */
 #include "queue_flow.h"
 
 #include "queue_settings.h"
@@ -117,6 +117,29 @@ const struct command queue_unlimit_command = {
 };
 
 /* ---- keys ---- */
+
+static int set_paused(struct cli *cli, bool paused)
+{
+	int code = cli_connect(cli);
+	if (code != CLI_OK)
+		return code;
+	code = hlk_queue_pause_key(cli->client, cli->args.plain[0], cli->args.plain[1], paused);
+	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "queue %s", cli->args.plain[0]);
+}
+
+static int pause_key_run(struct cli *cli) { return set_paused(cli, true); }
+static int resume_key_run(struct cli *cli) { return set_paused(cli, false); }
+
+const struct command queue_pause_key_command = {
+	"queue", "pause-key", "QUEUE KEY", 2, 2, "Stop delivering the tasks of one flow key, but keep accepting new ones",
+	"Tasks that workers have received still run. The pause lasts until queue resume-key or queue resume, also across restarts.",
+	"hillock queue pause-key hooks acme\tHold one customer's tasks while the others go on", NULL, pause_key_run,
+};
+
+const struct command queue_resume_key_command = {
+	"queue", "resume-key", "QUEUE KEY", 2, 2, "End the pause of one flow key, whether an operator or a worker began it", NULL,
+	"hillock queue resume-key hooks acme\tIts tasks can start immediately", NULL, resume_key_run,
+};
 
 static void key_row(const struct hlk_key_row *row, void *ctx)
 {

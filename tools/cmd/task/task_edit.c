@@ -27,6 +27,9 @@ struct edit {
 	struct hlk_task_filter filter;
 	bool sends_filter;      /* so that other nodes erase what only they have */
 	bool clustered;         /* and there are known to be other nodes */
+	struct buf vnets;       /* of the matches outside the client's namespace: names, each with its zero byte */
+	bool matches_own;       /* a match is in the client's namespace */
+	uint64_t unmatchable;   /* results that an erasure leaves, because its filters cannot be applied to them */
 	uint64_t done, refused, new_task;
 	int code;               /* of the first refusal */
 	char text[256];
@@ -79,13 +82,56 @@ static int select_named(struct edit *x)
 	return code == CLI_OK ? cli_connect(x->cli) : code;
 }
 
+static const char *next_vnet(const struct edit *x, const char *name)
+{
+	const char *next = name ? name + strlen(name) + 1 : (const char *)x->vnets.data;
+	return next && next < (const char *)x->vnets.data + x->vnets.len ? next : NULL;
+}
+
+static void select_task(struct edit *x, const struct hlk_task_row *row)
+{
+	const char *known = next_vnet(x, NULL);
+	while (known && strcmp(known, row->vnet) != 0)
+		known = next_vnet(x, known);
+	if (!known && row->vnet[0])
+		buf_append(&x->vnets, row->vnet, strlen(row->vnet) + 1);
+	x->matches_own = x->matches_own || !row->vnet[0];
+	buf_append(&x->ids, &row->task, sizeof row->task);
+}
+
 static void select_row(const struct hlk_task_row *row, void *ctx)
 {
 	struct edit *x = ctx;
 	bool moved = row->replaced_by && !row->type[0];
 	bool wanted = x->deed == HLK_DEED_ERASE ? !row->erased && !moved : !row->archived && !(x->target && strcmp(row->queue, x->target) == 0);
 	if (wanted)
-		buf_append(&x->ids, &row->task, sizeof row->task);
+		select_task(x, row);
+}
+
+static void select_unmatchable(const struct hlk_task_row *row, void *ctx)
+{
+	struct edit *x = ctx;
+	bool has_data = !row->gone && (row->result_total > 0 || row->yields > 0 || row->reason[0]);
+	if (row->type[0] || row->erased || row->replaced_by || !has_data)
+		return;
+	if (args_number(&x->cli->args, "unmatched"))
+		select_task(x, row);
+	else
+		x->unmatchable++;
+}
+
+static bool needs_submission(const struct hlk_task_filter *f)
+{
+	return f->type || f->key || f->group || f->header || f->flow_key || f->worker || f->from_ms || f->to_ms;
+}
+
+static int check_namespaces(const struct edit *x)
+{
+	const char *first = next_vnet(x, NULL);
+	if (!first || (!x->matches_own && !next_vnet(x, first)) || (x->deed == HLK_DEED_ERASE && args_number(&x->cli->args, "all-namespaces")))
+		return CLI_OK;
+	return cli_usage(x->cli, "tasks of several namespaces match, among them %s; choose one with --namespace%s", first,
+			 x->deed == HLK_DEED_ERASE ? ", or add --all-namespaces" : "");
 }
 
 /* `states` ends with NULL, and "" is any state. A task that changes its state meanwhile is found if it moves to a later one. */
@@ -103,8 +149,12 @@ static int select_matching(struct edit *x, const char *queue, const char *const 
 			code = hlk_task_find(x->cli->client, &filter, 1000, &cursor, select_row, x);
 		while (code == HLK_OK && cursor != 0);
 	}
+	for (uint64_t cursor = UINT64_MAX; x->deed == HLK_DEED_ERASE && needs_submission(&filter) && code == HLK_OK && cursor != 0;) {
+		filter.state = args_text(&x->cli->args, "state");
+		code = erase_find_unmatchable(x->cli->client, &filter, &cursor, select_unmatchable, x);
+	}
 	ids_sort(x);
-	return code == HLK_OK ? CLI_OK : cli_failed(x->cli, code, "tasks%s%s", queue ? " of queue " : "", queue ? queue : "");
+	return code == HLK_OK ? check_namespaces(x) : cli_failed(x->cli, code, "tasks%s%s", queue ? " of queue " : "", queue ? queue : "");
 }
 
 /* For a command that takes either ids, or --queue, --state and the filters. */
@@ -165,13 +215,40 @@ static int send_filter(struct edit *x)
 	return HLK_OK;
 }
 
+/* A filter applies to the namespace of the client that sends it. */
+static int send_filters(struct edit *x)
+{
+	struct hlk *own = x->cli->client;
+	int code = send_filter(x);
+	for (const char *vnet = next_vnet(x, NULL); vnet && x->clustered && code == HLK_OK; vnet = next_vnet(x, vnet)) {
+		if (cli_connect_vnet(x->cli, NULL, vnet) != CLI_OK) {
+			edit_row(&(struct hlk_deed_row){ .code = HLK_PERMISSION, .text = "other nodes may have older tasks in that namespace" }, x);
+			continue;
+		}
+		code = send_filter(x);
+		hlk_close(x->cli->client, 1000);
+	}
+	x->cli->client = own;
+	return code;
+}
+
+static void refuse_unmatchable(struct edit *x)
+{
+	char text[256];
+	(void)snprintf(text, sizeof text, "%llu finished tasks still have a result but no submission, so the filters cannot tell whether they "
+		       "match; add --unmatched to erase them too, or wait until their retention ends", (unsigned long long)x->unmatchable);
+	edit_row(&(struct hlk_deed_row){ .code = HLK_WRONG_STATE, .text = text }, x);
+}
+
 static int edit_send(struct edit *x)
 {
 	struct hlk *c = x->cli->client;
 	int code = x->target ? hlk_tasks_move(c, ids_of(x), count_of(x), x->target, edit_row, x)
 			     : hlk_tasks_do(c, x->deed, ids_of(x), count_of(x), NULL, edit_row, x);
 	if (code == HLK_OK && x->sends_filter)
-		code = send_filter(x);
+		code = send_filters(x);
+	if (code == HLK_OK && x->unmatchable > 0)
+		refuse_unmatchable(x);
 	if (code == HLK_OK)
 		return print_counts(x);
 	if (x->done > 0)
@@ -194,6 +271,7 @@ static int edit_run(struct edit *x, int code, const char *doing, const char *nou
 	if (code == CLI_OK && !dry)
 		code = edit_send(x);
 	buf_free(&x->ids);
+	buf_free(&x->vnets);
 	return code;
 }
 
@@ -292,6 +370,8 @@ static const struct option erase_options[] = {
 	{ "state", OPTION_CHOICE, 0, "scheduled|ready|leased|started|done|failed|cancelled|expired|lost|dead", NULL, 0, 0,
 	  "Select only tasks in this state" },
 	FILTER_OPTIONS,
+	{ "all-namespaces", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Allow the matches to be in several namespaces" },
+	{ "unmatched", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Also erase the stored results to which the filters can no longer be applied" },
 	CONFIRM_OPTIONS,
 	{ 0 },
 };
@@ -301,6 +381,8 @@ static int task_erase(struct cli *cli)
 	/* A search for any state omits the finished tasks whose results are not kept. */
 	static const char *const states[] = { "", "done", "failed", "cancelled", "expired", "lost", NULL };
 	struct edit x = { .cli = cli, .verb = "erase", .key = "erased", .deed = HLK_DEED_ERASE };
+	if (args_number(&cli->args, "all-namespaces") && cli->connect.vnet && cli->connect.vnet[0])
+		return cli_usage(cli, "--all-namespaces cannot be combined with a namespace, which is %s here", cli->connect.vnet);
 	int code = select_tasks(&x, states);
 	x.filter.state = args_text(&cli->args, "state");
 	if (code == CLI_OK && cli->args.plain_count == 0) {
@@ -353,14 +435,25 @@ static int compact_run(struct cli *cli)
 		return code;
 	if (!served)
 		hlk_set_timeout(cli->client, cli_left_ms(cli, HLK_FOREVER));
-	code = hlk_compact(cli->client);
-	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "compact");
+	char nodes[256] = "";
+	code = erase_compact(cli->client, nodes);
+	if (code != HLK_OK)
+		return cli_failed(cli, code, "compact");
+	if (!nodes[0])
+		return CLI_OK;
+	const struct column fields[] = { { "pending_nodes", "pending nodes", COLUMN_TEXT } };
+	json_t *object = json_object();
+	cli_set(object, "pending_nodes", json_string(nodes));
+	output_one(&cli->out, fields, COUNT_OF(fields), object);
+	if (!served)
+		cli_say("these nodes may still have erased data, until they have caught up: %s", nodes);
+	return CLI_OK;
 }
 
 const struct command compact_command = {
 	"compact", NULL, "", 0, 0, "Rewrite the log, so that the bytes of erased tasks leave the disk",
 	"The broker copies what it still needs into new log files, writes a checkpoint, and deletes the old files. It keeps working "
 	"meanwhile. It needs free disk space for a second copy of all waiting tasks, dead letters and stored results. There is no time limit "
-	"unless you give --timeout.",
+	"unless you give --timeout. In a cluster, it waits for the nodes that are up, and names those that may still have the old files.",
 	"hillock compact\tRun it after hillock task erase", NULL, compact_run,
 };

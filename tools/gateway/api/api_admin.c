@@ -28,6 +28,7 @@
 	"flow-key|cost|unique|debounce|delay|debounce-max|latest|cancel-running"
 #define PATTERN MUST("pattern", "PATTERN", "a type, PREFIX.* or *")
 #define KEY_PATTERN MUST("pattern", "PATTERN", "a flow key, or a prefix followed by *")
+#define FLOW_KEY MUST("flow-key", "KEY", "a flow key")
 #define RULE(verbs)                                                                                                     \
 	MUST("principal", "NAME", "who"), MUST(verbs, "VERB", "submit, serve, publish, subscribe, call, see, control, admin, use"), \
 	MUST("target", "NAME", "a type or a queue")
@@ -45,6 +46,8 @@ const struct route admin_routes[] = {
 	{ AS(POST, "queues/{name}/purge", queue_purge), .takes = "yes|dry-run" },
 	{ AS(POST, "queues/{name}/limit", queue_limit), .takes = "concurrency|rate|burst|weight", OWN(KEY_PATTERN) },
 	{ AS(POST, "queues/{name}/unlimit", queue_unlimit), OWN(KEY_PATTERN) },
+	{ AS(POST, "queues/{name}/pause-key", queue_pause_key), OWN(FLOW_KEY) },
+	{ AS(POST, "queues/{name}/resume-key", queue_resume_key), OWN(FLOW_KEY) },
 	{ AS(GET, "queues/{name}/keys", queue_keys), .takes = "flow-key|limit" },
 	{ AS(GET, "queues/{name}/demand", queue_demand), .takes = "require|worker-params" },
 	{ AS(POST, "queues/{name}/bind", queue_bind), OWN(PATTERN) },
@@ -64,7 +67,7 @@ const struct route admin_routes[] = {
 	{ AS(POST, "tasks/{id}/move", task_move), .takes = "target" },
 	{ AS(POST, "tasks/{id}/erase", task_erase), .takes = "yes" },
 	{ AS(POST, "tasks/move", task_move), .takes = "target|queue|state|yes|dry-run|" FILTER_NAMES },
-	{ AS(POST, "tasks/erase", task_erase), .takes = "queue|state|yes|dry-run|" FILTER_NAMES },
+	{ AS(POST, "tasks/erase", task_erase), .takes = "queue|state|yes|dry-run|all-namespaces|unmatched|" FILTER_NAMES },
 	{ AS(POST, "tasks/{id}/pause", task_pause) },
 	{ AS(POST, "tasks/{id}/resume", task_resume) },
 	{ AS(POST, "tasks/{id}/step", task_step) },

@@ -161,6 +161,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "group?", "text", "The group that it belongs to." },
 	{ "after_group?", "text", "The group that it waits for." },
 	{ "+", "TaskOptions", NULL },
+	{ "namespace?", "string", "Its namespace, if that is not the one of the request." },
 	{ "replaced_by?", "integer", "The task that took its place." },
 	{ "erased?", "boolean", "True if its data was erased." },
 	{ "archived?", "boolean", "True if this comes from the history." },

@@ -47,6 +47,8 @@ const struct openapi_response openapi_responses[] = {
 #include "wire/msg/verbs.def"
 	{ "POST /v1/queues/{name}/limit", .type = "KeyLimit" },
 	{ "POST /v1/queues/{name}/unlimit", .type = "Done" },
+	{ "POST /v1/queues/{name}/pause-key", .type = "Done" },
+	{ "POST /v1/queues/{name}/resume-key", .type = "Done" },
 	{ "GET /v1/queues/{name}/keys", .type = "[]FlowKey" },
 	{ "GET /v1/queues/{name}/demand", .type = "QueueDemand" },
 	{ "POST /v1/queues/{name}/bind", .type = "Done" },
@@ -145,7 +147,8 @@ const struct openapi_response openapi_responses[] = {
 	{ "GET /v1/stats", .type = "{}number", .description = "The broker's counters and gauges, by name." },
 	{ "GET /v1/doctor", .type = "[]Check" },
 	{ "POST /v1/checkpoint", .type = "Done" },
-	{ "POST /v1/compact", .type = "Done", .description = "The old log files are deleted." },
+	{ "POST /v1/compact", .type = "Done",
+	  .description = "The old log files are deleted. The field pending_nodes, if present, names the nodes that may still have them." },
 	{ "GET /v1/cluster", .type = "[]Node" },
 	{ "POST /v1/cluster/transfer", .type = "[]Node" },
 	{ "POST /v1/cluster/nodes/{name}", .type = "Done" },

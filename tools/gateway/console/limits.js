@@ -40,19 +40,31 @@ export function limitTable(settings) {
     column('Each flow key', 'key_')]), h('div.foot', dim(FAIR[settings.fair]))];
 }
 
-const HELD = { key_concurrency: 'its concurrency limit', key_rate: 'its rate limit', key_pause: 'a worker’s pause' };
+const HELD = { key_concurrency: 'its concurrency limit', key_rate: 'its rate limit', key_pause: 'a pause' };
+const UNTIL_RESUMED_MS = Date.UTC(9999, 0, 1);
+
+const pauseKey = (queue, text, key) => asks(text, {
+  title: key ? `Pause ${key}?` : 'Pause a flow key', verb: 'Pause', done: 'Paused.',
+  text: 'Its tasks wait until you resume it. Tasks that workers have received still run.',
+  fields: [!key && field('Flow key', 'flow-key', { required: true })],
+  run: values => ask('POST', ['queues', queue, 'pause-key'], { 'flow-key': key, ...values }),
+});
+
+const resumeKey = (queue, key) => asks('Resume', { title: `Resume ${key}?`, done: 'Resumed.',
+  run: () => ask('POST', ['queues', queue, 'resume-key'], { 'flow-key': key }) });
 
 export function busiestKeys(queue) {
   const keys = live(['queues', queue, 'keys'], { limit: 10 }).body;
   return keys?.length > 0 && card('Busiest flow keys', table('Busiest flow keys', keys, one => one.key, [
     ['Flow key', one => link(one.key, 'tasks', { queue, flow_key: one.key })],
     ['Held by', one => [one.held && h('span.badge.warn', HELD[one.held] ?? one.held),
-      one.paused_until_ms > 0 && h('small', 'It ends ', time(one.paused_until_ms))]],
+      one.paused_until_ms > 0 && one.paused_until_ms < UNTIL_RESUMED_MS && h('small', 'It ends ', time(one.paused_until_ms))]],
     ['Waiting', one => figure(one.waiting), 'number'],
     ['Running', one => one.concurrency ? `${number(one.running)} of ${number(one.concurrency)}` : figure(one.running), 'number'],
     ['Rate', one => one.rate ? rateText(one.rate, one.rate_period_ms) : dim('no limit'), 'number'],
     ['Weight', one => one.weight, 'number'],
-  ]));
+    ['Actions', one => one.paused_until_ms > 0 ? resumeKey(queue, one.key) : pauseKey(queue, 'Pause', one.key), 'actions'],
+  ]), pauseKey(queue, 'Pause a flow key'));
 }
 
 export const demand = name => card('Demand for workers', loaded(live(['queues', name, 'demand']), signal => [
@@ -62,5 +74,5 @@ export const demand = name => card('Demand for workers', loaded(live(['queues', 
     ['Could start', one => figure(one.startable), 'number'], ['Running', one => figure(one.running), 'number'],
   ]),
   h('div.foot', dim('An autoscaler can read this as ', h('a', { href: address(['queues', name, 'demand']) }, 'JSON'),
-    '. Tasks that a limit holds back do not count.')),
+    '. Tasks that a limit holds back count as one at most.')),
 ]));

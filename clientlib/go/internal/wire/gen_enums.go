@@ -609,6 +609,8 @@ const (
 	VerbQueueActivity      Verb = 154
 	VerbVnetList           Verb = 155
 	VerbVnetShow           Verb = 156
+	VerbQueuePauseKey      Verb = 157
+	VerbQueueResumeKey     Verb = 158
 	VerbBlobList           Verb = 160
 	VerbBlobShow           Verb = 161
 	VerbBlobPin            Verb = 162
@@ -714,6 +716,8 @@ var namesOfVerb = map[Verb]string{
 	VerbQueueActivity:      "QUEUE_ACTIVITY",
 	VerbVnetList:           "VNET_LIST",
 	VerbVnetShow:           "VNET_SHOW",
+	VerbQueuePauseKey:      "QUEUE_PAUSE_KEY",
+	VerbQueueResumeKey:     "QUEUE_RESUME_KEY",
 	VerbBlobList:           "BLOB_LIST",
 	VerbBlobShow:           "BLOB_SHOW",
 	VerbBlobPin:            "BLOB_PIN",

@@ -383,6 +383,7 @@ type Request struct {
 	Target      string
 	Payload     []byte
 	HasPayload  bool
+	Unmatchable bool
 }
 
 func NewRequest() (m Request) {
@@ -416,6 +417,7 @@ func (m *Request) visit(c *codec) {
 	boolean(c, 11, &m.Tree)
 	boolean(c, 18, &m.NewestFirst)
 	boolean(c, 24, &m.HasPayload)
+	boolean(c, 25, &m.Unmatchable)
 }
 
 type QueueInfo struct {
@@ -501,6 +503,7 @@ type TaskInfo struct {
 	ReplacedBy   uint64
 	Erased       bool
 	Archived     bool
+	Vnet         string
 }
 
 func (m *TaskInfo) visit(c *codec) {
@@ -537,6 +540,7 @@ func (m *TaskInfo) visit(c *codec) {
 	integer(c, 33, &m.ResultSize, 4, 0)
 	text(c, 35, &m.Principal, optional)
 	byteVector(c, 38, &m.Head, optional)
+	text(c, 42, &m.Vnet, optional)
 	integer(c, 13, &m.Code, 2, 0)
 	integer(c, 1, &m.State, 1, 0)
 	integer(c, 4, &m.Priority, 1, 0)

@@ -348,6 +348,8 @@ export const Verb = {
   QueueActivity: 154,
   VnetList: 155,
   VnetShow: 156,
+  QueuePauseKey: 157,
+  QueueResumeKey: 158,
   BlobList: 160,
   BlobShow: 161,
   BlobPin: 162,

@@ -341,6 +341,7 @@ export interface Request {
   target: string;
   payload: Uint8Array;
   hasPayload: boolean;
+  unmatchable: boolean;
 }
 export type RequestInit = fb.Init<Request, never, {
   settings: QueueSettingsInit;
@@ -371,6 +372,7 @@ export const Request = new fb.Table<Request, RequestInit>("Request", [
   fb.optional("target", fb.text),
   fb.optional("payload", fb.bytes),
   fb.scalar("hasPayload", fb.bool, false),
+  fb.scalar("unmatchable", fb.bool, false),
 ]);
 
 export interface QueueInfo {
@@ -458,6 +460,7 @@ export interface TaskInfo {
   replacedBy: bigint;
   erased: boolean;
   archived: boolean;
+  vnet: string;
 }
 export type TaskInfoInit = fb.Init<TaskInfo, never, {
   attempts: AttemptInfoInit[];
@@ -505,6 +508,7 @@ export const TaskInfo = new fb.Table<TaskInfo, TaskInfoInit>("TaskInfo", [
   fb.scalar("replacedBy", fb.u64, 0n),
   fb.scalar("erased", fb.bool, false),
   fb.scalar("archived", fb.bool, false),
+  fb.optional("vnet", fb.text),
 ]);
 
 export interface ScheduleInfo {

@@ -1,0 +1,159 @@
+/* broker/cluster/history_copy.c: copies the history from another node, if this one has a gap that the other lacks (broker/history/copy.h).
+ *
+ * It takes one file at a time, preferably from a follower, and rests for twice as long as each file took. */
+#include "broker/history/copy.h"
+#include "node_impl.h"
+
+enum { RETRY_MS = 100, SILENT_MS = 5000, AFTER_FAILURE_MS = 10000, REST_FACTOR = 2, REST_MAX_MS = 2000 };
+
+static struct history *history_of(const struct node *n) { return n->shard ? n->shard->history : NULL; }
+
+void history_fill_state(struct node *n)
+{
+	const struct history *h = history_of(n);
+	const struct log_segments at = n->log ? log_segments(n->log) : (struct log_segments){ 0, 1, 0 };
+	n->state.history_gap_ms = h ? history_gap_ms(h) : UINT64_MAX;
+	n->state.purged_below = history_erasing(h) ? 0 : MIN_OF(at.oldest, at.unsealed - 1);
+}
+
+uint32_t nodes_unpurged(const struct shard *s, uint32_t below, char names[256])
+{
+	const struct node *n = node_of(s);
+	uint32_t awaited = 0;
+	size_t len = 0;
+	names[0] = '\0';
+	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++) {
+		const struct node_link *l = link_named(n, p->address.name);
+		if (!roster_named(n, p->address.name) || p->last.purged_below >= below)
+			continue;
+		awaited += l && l->state.flags & NODE_SERVES_HISTORY && health_of(n, l->state.id) <= FOLLOWER_BEHIND;
+		if (len < 256)
+			len += (size_t)snprintf(names + len, 256 - len, "%s%s", len ? ", " : "", p->address.name);
+	}
+	return awaited;
+}
+
+/* ---- the giver ---- */
+
+void history_list_asked(struct node *n, struct node_link *l, const struct node_file *m)
+{
+	struct buf list = { NULL, 0, 0 };
+	struct node_msg answer = { .kind = NODE_DATA, .file = *m };
+	answer.file.code = history_of(n) && history_list(history_of(n), m->number, &list) ? ERR_OK : ERR_AGAIN;
+	answer.bytes = buf_span(&list);
+	link_say(l, &answer);
+	buf_free(&list);
+	n->more = true;
+}
+
+/* ---- the receiver ---- */
+
+void history_copy_forget(struct node *n)
+{
+	if (history_of(n))
+		history_copy_end(history_of(n));
+	n->history = (struct history_copy){ .stage = COPY_IDLE };
+}
+
+static void give_up(struct node *n)
+{
+	history_copy_forget(n);
+	n->history.due_ms = n->now_ms + AFTER_FAILURE_MS;
+	n->history.tidied = true;
+}
+
+static struct node_link *bulk_link(const struct node *n, uint64_t id)
+{
+	struct node_link *l = n->links.first;
+	while (l && !(l->bulk && l->state.id == id && link_counts(n, l)))
+		l = l->next;
+	return l;
+}
+
+/* The member whose history reaches furthest back, if that is further than this node's. 0 = none. */
+static uint64_t best_giver(const struct node *n)
+{
+	const struct node_state *best = NULL;
+	for (const struct node_link *l = n->links.first; l; l = l->next) {
+		const struct node_state *x = &l->state;
+		if (!l->bulk || !link_counts(n, l) || !(x->flags & NODE_SERVES_HISTORY) || x->history_gap_ms >= history_gap_ms(history_of(n)))
+			continue;
+		if (!best || x->history_gap_ms < best->history_gap_ms || (x->history_gap_ms == best->history_gap_ms && best->flags & NODE_LEADS))
+			best = x;
+	}
+	return best ? best->id : 0;
+}
+
+void history_list_arrived(struct node *n, const struct node_link *l, const struct node_msg *m)
+{
+	struct history_copy *x = &n->history;
+	if (x->stage != COPY_LISTING || m->file.ticket != x->ticket)
+		return;
+	x->due_ms = n->now_ms + (m->file.code == ERR_OK ? 0 : RETRY_MS);
+	if (m->file.code != ERR_OK)
+		return;
+	if (!history_copy_begin(history_of(n), m->bytes)) {
+		give_up(n);
+		return;
+	}
+	node_note(n, SHARD_DEBUG, "history", "copying the history from node %s", l->peer.name);
+	x->stage = COPY_FILES;
+}
+
+static void fetched(struct node *n, const struct pull_order *order, enum err e)
+{
+	struct history_copy *x = &n->history;
+	(void)order;
+	history_copy_fetched(history_of(n), e);
+	x->due_ms = n->now_ms + (e == ERR_OK ? MIN_OF(REST_FACTOR * (n->now_ms - x->asked_ms), (uint64_t)REST_MAX_MS) : RETRY_MS);
+	if (e == ERR_IO)
+		give_up(n);
+}
+
+static void fetch_next(struct node *n)
+{
+	struct history *h = history_of(n);
+	struct history_copy *x = &n->history;
+	uint32_t number = history_copy_next(h);
+	x->asked_ms = n->now_ms;
+	if (number == 0) {
+		x->stage = COPY_IDLE;
+		x->due_ms = n->now_ms + SILENT_MS;
+		n->more = true;
+		return;
+	}
+	const struct pull_order order = { .file = { .kind = FILE_HISTORY, .number = number, .size = history_erasure_index(h) }, .from = x->from };
+	pull_begin(&n->pulls[PULL_HISTORY], &order, fetched);
+	n->more = true;
+}
+
+void history_copy_run(struct node *n)
+{
+	struct history *h = history_of(n);
+	struct history_copy *x = &n->history;
+	if (!h || n->now_ms < x->due_ms || n->pulls[PULL_HISTORY].stage != PULL_IDLE)
+		return;
+	if (!x->tidied) { /* what an earlier process has left may have been erased since */
+		(void)n->io->v->unlink(n->io, HISTORY_INCOMING);
+		(void)n->io->v->unlink(n->io, n->pulls[PULL_HISTORY].part);
+		x->tidied = true;
+	}
+	x->due_ms = n->now_ms + RETRY_MS;
+	if (x->stage == COPY_IDLE && !n->snapshot.active && (x->from = best_giver(n)) != 0) {
+		x->index = log_applied(n->log);
+		x->stage = COPY_LISTING;
+	}
+	struct node_link *l = x->stage == COPY_IDLE ? NULL : bulk_link(n, x->from);
+	if (!l && x->stage != COPY_IDLE) {
+		give_up(n);
+	} else if (x->stage == COPY_LISTING && history_copy_prepare(h, x->index)) {
+		x->ticket = ++n->tickets;
+		x->due_ms = n->now_ms + SILENT_MS;
+		link_say(l, &(struct node_msg){ .kind = NODE_GET, .file = { .ticket = x->ticket, .kind = FILE_HISTORY_LIST, .number = x->index } });
+		n->more = true;
+	} else if (x->stage == COPY_FILES) {
+		x->due_ms = n->now_ms;
+		if (history_copy_may_finish(h))
+			fetch_next(n);
+	}
+}

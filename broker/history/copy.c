@@ -1,0 +1,154 @@
+/* broker/history/copy.c: see copy.h. */
+#include "copy.h"
+
+#include "broker/schedule/dates.h"
+#include "history_impl.h"
+
+uint64_t history_gap_ms(const struct history *h)
+{
+	return MIN_OF(MIN_OF(h->m.complete_ms[STREAM_SUCCESSES], h->m.complete_ms[STREAM_LASTING]), h->m.complete_ms[STREAM_FAILURES]);
+}
+
+uint64_t history_erasure_index(const struct history *h) { return h->erasure_index; }
+void history_file_name(uint32_t number, char name[32]) { rows_name(name, number); }
+
+uint64_t history_clean_version(const struct history *h, uint64_t index)
+{
+	return log_applied(h->log) >= index && !history_erasing(h) ? h->rewrites + 1 : 0;
+}
+
+/* True once the files below h->sealed.below have every row up to this entry, and are closed. */
+static bool seal(struct history *h, uint64_t index)
+{
+	const struct waiting *next = backlog_first(h);
+	if (index > h->sealed.index || h->sealed.below == 0) {
+		if (log_applied(h->log) < index || (next && next->index <= index))
+			return false;
+		h->sealed.index = index;
+		h->sealed.below = h->next_number;
+		h->resting = false;
+	}
+	for (const struct stream *s = h->streams; s < h->streams + STREAMS; s++)
+		if (s->file && s->file->e.number < h->sealed.below)
+			return false;
+	return true;
+}
+
+bool history_list(struct history *h, uint64_t index, struct buf *out)
+{
+	if (!seal(h, index))
+		return false;
+	manifest_encode(h, index, h->sealed.below, out);
+	return true;
+}
+
+/* ---- the receiver ---- */
+
+bool history_copy_prepare(struct history *h, uint64_t index)
+{
+	if (history_erasing(h) || !seal(h, index))
+		return false;
+	h->copy.own_below = h->sealed.below;
+	return true;
+}
+
+bool history_copy_begin(struct history *h, struct span list)
+{
+	struct copy *x = &h->copy;
+	x->list.len = 0;
+	buf_append(&x->list, list.data, list.len);
+	const struct manifest *m = manifest_open(&x->list);
+	if (!m || m->store != h->m.store || h->stats.trimmed_files_total > 0) {
+		history_copy_end(h);
+		return false;
+	}
+	x->left = m->file_count;
+	memcpy(x->complete_ms, m->complete_ms, sizeof x->complete_ms);
+	x->complete_task = m->complete_task;
+	spans_read(h, buf_span(&x->list), false);
+	return true;
+}
+
+static const struct file_entry *entry_at_hand(const struct copy *x)
+{
+	return manifest_entries((const void *)x->list.data) + x->left - 1;
+}
+
+static void finish(struct history *h)
+{
+	const struct copy *x = &h->copy;
+	for (uint32_t i = h->file_count; i-- > 0;) {
+		struct history_file *f = h->files[i];
+		bool covered = f->e.stream == STREAM_SPARE || x->complete_ms[f->e.stream] <= dates_shown(h->config.dates, f->e.created_ms);
+		if (f->e.number < x->own_below && covered)
+			file_doom(h, f);
+	}
+	for (uint32_t i = 0; i < STREAMS_PROMISED; i++)
+		h->m.complete_ms[i] = MIN_OF(h->m.complete_ms[i], x->complete_ms[i]);
+	h->m.complete_task = MIN_OF(h->m.complete_task, x->complete_task);
+	h->sealed.below = 0; /* the copied files have higher numbers */
+	h->changed = true;
+	h->resting = false;
+	h->tidy_ms = 0;
+	history_copy_end(h);
+}
+
+/* The newest files come first. One without summaries has failed, and its rows count as lost already. */
+uint32_t history_copy_next(struct history *h)
+{
+	struct copy *x = &h->copy;
+	while (x->left > 0 && (entry_at_hand(x)->summary_bytes == 0 || entry_at_hand(x)->until_ms <= h->time_ms))
+		x->left--;
+	if (x->left == 0) {
+		finish(h);
+		return 0;
+	}
+	x->fetching = true;
+	return entry_at_hand(x)->number;
+}
+
+bool history_copy_may_finish(const struct history *h) { return !h->transfer.busy && h->erasure.stage == ERASURE_NONE; }
+
+static bool adopt(struct history *h, struct file_entry e)
+{
+	struct io *io = h->config.io;
+	struct buf summaries = { NULL, 0, 0 };
+	char name[FILE_NAME_BYTES];
+	e.number = h->next_number++;
+	rows_name(name, e.number);
+	if (io->v->rename(io, HISTORY_INCOMING, name) < 0)
+		return false;
+	h->exists = h->names_changed = h->changed = true;
+	if (!read_summaries(io, &e, &summaries)) {
+		buf_free(&summaries);
+		buf_append(&h->doomed, &e.number, sizeof e.number);
+		return false;
+	}
+	struct history_file *f = file_add(h, &e);
+	f->summaries = summaries;
+	file_set_summaries(h, f);
+	h->stats.copied_bytes_total += (uint64_t)e.bytes + e.summary_bytes;
+	return true;
+}
+
+void history_copy_fetched(struct history *h, enum err e)
+{
+	struct copy *x = &h->copy;
+	const struct file_entry entry = *entry_at_hand(x);
+	bool stale = x->stale;
+	x->fetching = x->stale = h->resting = false;
+	h->tidy_ms = 0;
+	if (e == ERR_OK && stale)
+		(void)h->config.io->v->unlink(h->config.io, HISTORY_INCOMING);
+	if ((e != ERR_OK && e != ERR_NOT_FOUND) || stale)
+		return;
+	if ((e == ERR_NOT_FOUND || !adopt(h, entry)) && entry.until_ms > h->time_ms)
+		history_lose(h, entry_stream(&entry), entry.settled_high, entry.task_high);
+	x->left--;
+}
+
+void history_copy_end(struct history *h)
+{
+	buf_free(&h->copy.list);
+	h->copy = (struct copy){ .left = 0 };
+}

@@ -1,0 +1,103 @@
+/* broker/history/spans.c: since when the history has kept tasks for as long as the settings now say.
+ *
+ * Raising a setting brings back no task, so a search must not claim the longer reach yet. The dates follow the files in the manifest, where
+ * version 0.3.0 ignores them. */
+#include "broker/schedule/dates.h"
+#include "broker/state/hash.h"
+#include "history_impl.h"
+#include "wire/base/crc32c.h"
+
+enum { RAISES_MAX = 4096 }; /* more are merged into the one for all queues */
+
+struct raise { uint64_t queue /* a hash; 0 = all */, from_ms[2] /* of failures, and of successes */; };
+struct spans_head { uint32_t crc /* of all that follows */, count; uint64_t sequence, default_ms[2]; };
+
+static uint64_t queue_hash(struct span queue)
+{
+	return queue.len ? bytes_hash_keyed(queue, &(struct hash_key){ { 0, 0 } }, 0) | 1 : 0;
+}
+
+static struct raise *raise_find(const struct history *h, uint64_t queue)
+{
+	struct raise *all = (void *)h->raises.data;
+	for (size_t i = 0; i < h->raises.len / sizeof *all; i++)
+		if (all[i].queue == queue)
+			return &all[i];
+	return NULL;
+}
+
+static void raise_add(struct history *h, uint64_t queue, bool success, uint64_t from_ms)
+{
+	if (!raise_find(h, queue) && h->raises.len >= RAISES_MAX * sizeof(struct raise))
+		queue = 0;
+	if (!raise_find(h, queue))
+		buf_append(&h->raises, &(struct raise){ .queue = queue }, sizeof(struct raise));
+	struct raise *r = raise_find(h, queue);
+	r->from_ms[success] = MAX_OF(r->from_ms[success], from_ms);
+	h->changed = true;
+	h->resting = false;
+}
+
+void spans_raised(void *ctx, struct span queue, bool success, uint64_t old_span_ms)
+{
+	struct history *h = ctx;
+	uint64_t date_ms = dates_shown(h->config.dates, log_time_ms(h->log));
+	if (date_ms > old_span_ms)
+		raise_add(h, queue_hash(queue), success, date_ms - old_span_ms + 1);
+}
+
+void history_set_spans(struct history *h, uint64_t success_ms, uint64_t failure_ms)
+{
+	const uint64_t now[2] = { failure_ms, success_ms };
+	for (int success = 0; success < 2; success++) {
+		if (now[success] > h->default_ms[success])
+			spans_raised(h, span_of(NULL, 0), success, h->default_ms[success]);
+		h->changed = h->changed || (h->exists && now[success] != h->default_ms[success]);
+		h->default_ms[success] = now[success];
+	}
+}
+
+static uint64_t from_ms_of(const struct raise *r, enum task_state state)
+{
+	return !r ? 0 : state == TASK_UNKNOWN ? MAX_OF(r->from_ms[0], r->from_ms[1]) : r->from_ms[state == TASK_DONE];
+}
+
+uint64_t history_kept_from(const struct history *h, struct span queue, enum task_state state)
+{
+	return MAX_OF(from_ms_of(raise_find(h, 0), state), from_ms_of(raise_find(h, queue_hash(queue)), state));
+}
+
+/* ---- behind the manifest ---- */
+
+static uint32_t spans_crc(struct span bytes)
+{
+	return crc32c(0, span_sub(bytes, sizeof(uint32_t), bytes.len - sizeof(uint32_t)));
+}
+
+void spans_put(const struct history *h, uint64_t sequence, struct buf *out)
+{
+	const struct spans_head head = { 0, (uint32_t)(h->raises.len / sizeof(struct raise)), sequence, { h->default_ms[0], h->default_ms[1] } };
+	size_t start = out->len;
+	buf_append(out, &head, sizeof head);
+	buf_append(out, h->raises.data, h->raises.len);
+	uint32_t crc = spans_crc(span_sub(buf_span(out), start, out->len - start));
+	memcpy(out->data + start, &crc, sizeof crc);
+}
+
+void spans_read(struct history *h, struct span manifest, bool own)
+{
+	const struct manifest *m = (const void *)manifest.data;
+	struct reader r = { .rest = manifest };
+	struct spans_head head = { .count = 0 };
+	(void)read_bytes(&r, sizeof *m + m->file_count * sizeof(struct file_entry));
+	const uint8_t *start = r.rest.data;
+	read_into(&r, &head, sizeof head);
+	const struct span bytes = read_bytes(&r, (size_t)head.count * sizeof(struct raise));
+	if (r.failed || head.crc != spans_crc(span_of(start, sizeof head + bytes.len)) || head.sequence > m->sequence)
+		return;
+	for (const struct raise *x = (const void *)bytes.data; head.count > 0; head.count--, x++)
+		for (int success = 0; success < 2; success++)
+			raise_add(h, x->queue, success, x->from_ms[success]);
+	if (own)
+		memcpy(h->default_ms, head.default_ms, sizeof h->default_ms);
+}
