@@ -230,13 +230,14 @@ static struct dir_service *service_called(const struct asking *a)
 	return name.len ? directory_service_get(a->s, a->vnet, name) : NULL;
 }
 
-/* Behind a change of leader they are on their way here. A call waits half its time for them at most. */
+/* Behind a change of leader they are on their way here. A call waits half its time for them at most. One to all workers
+ * cannot know when they are complete. */
 static bool awaits_holders(const struct asking *a)
 {
 	const struct shard *s = a->s;
 	if (!shard_is_fresh(s) || !a->service || a->m->wait || s->clock.now_ms + SHARD_FRESH_MS >= s->fresh_ms + a->m->deadline_ms / 2)
 		return false;
-	for (struct chain_node *n = a->service->places.first; n; n = n->next)
+	for (struct chain_node *n = a->m->all ? NULL : a->service->places.first; n; n = n->next)
 		if (holder_at(a, n))
 			return false;
 	return true;
@@ -392,6 +393,16 @@ void calls_end_refused(struct shard *s, struct session *caller)
 			continue;
 		call_tell_holder(call);
 		call_end(s, call, ERR_PERMISSION, "this session no longer has permission to call the service");
+	}
+}
+
+void calls_return_waiting(struct session *caller)
+{
+	for (struct live_call *call = caller->errands->calls, *next; call; call = next) {
+		next = call->caller_next;
+		shard_looks(caller->shard, 4);
+		if (!call->holder)
+			call_end(caller->shard, call, ERR_UNAVAILABLE, "no worker has got the call, and the connection is moving to another node");
 	}
 }
 

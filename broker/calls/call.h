@@ -43,4 +43,5 @@ struct call_counts { uint64_t waiting, running; };
 struct call_counts calls_of_type(struct shard *s, struct span queue);
 uint32_t calls_open(const struct calls *calls); /* in work or waiting */
 bool calls_running(const struct session *caller, uint64_t last); /* any of its calls up to that number has a worker, or will get one */
+void calls_return_waiting(struct session *caller); /* ends those that no worker has got with UNAVAILABLE, so that it can send them again */
 uint32_t calls_held(const struct session *session); /* in work at its entries */

@@ -8,7 +8,9 @@ enum { CHOOSE_LOOK = 32 };
 bool call_can_take(const struct dir_entry *e)
 {
 	struct conn *c = e->session->conn;
-	if (!c || c->closing || e->session->draining || e->session->moving || e->leaving || e->in_flight >= e->line->capacity)
+	if (!c || c->closing || e->session->draining || e->leaving || e->in_flight >= e->line->capacity)
+		return false;
+	if (e->session->moving && !calls_running(e->session, e->session->errands->move.call_last)) /* else two could wait for each other */
 		return false;
 	if (conn_queued(c) <= c->s->config.out_buffer_soft)
 		return true;

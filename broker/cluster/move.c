@@ -127,6 +127,8 @@ void moves_run(struct node *n)
 		waits = waits || !ready || !together;
 		if (ready && c->session->moving && !together)
 			step_alone(c->session);
+		for (struct dir_entry *e = !ready && c->session->moving ? c->session->entries : NULL; e; e = e->session_next)
+			directory_room(e); /* it takes calls for as long as it waits for its own */
 	}
 	n->moves.look_ms = waits ? n->now_ms + LOOK_MS : 0;
 	if (together && (n->shard->idle || n->now_ms >= n->transfer.until_ms + ECHO_MS || (!waits && n->transfer.stage == TRANSFER_QUIET)))
@@ -171,6 +173,8 @@ static enum err on_move(const struct request *r)
 	if (r->msg->move.stage <= session->errands->move.told && r->msg->move.stage > session->errands->move.echoed) {
 		errands_of(session)->move.echoed = r->msg->move.stage;
 		errands_of(session)->move.echoed_ns = session->shard->clock.now_ns;
+		if (r->msg->move.stage == MOVE_EVERYTHING)
+			calls_return_waiting(session);
 	}
 	return ERR_OK;
 }

@@ -9,6 +9,7 @@
 enum {
 	RELAY_PIECE_BYTES = 64 << 10, /* the limit of an item's `bytes`, and of a repeated range */
 	RELAY_CACHE_BYTES = 8 << 20,  /* the limit of a link's event cache */
+	RELAY_END_WHOLE = 1,          /* as the `credit` of a follower's END: the client has closed, and all that it wrote was passed on */
 };
 
 enum relay_op {

@@ -17,6 +17,7 @@ struct outgoing {
 	struct buf tail; /* traffic.in of a client that has gone */
 	size_t at;       /* this much of traffic.in, or of the tail, has been sent */
 	bool distrusted; /* nothing more is passed on to the leader */
+	bool whole;      /* the client has closed the connection, and nothing that it wrote is dropped here */
 };
 
 static struct relay *relay_of(const struct conn *c) { return CONTAINER_OF(c->s->config.cluster->relay, struct relay, port); }
@@ -78,8 +79,10 @@ static bool step(struct relayed *x)
 	if (c && !c->closing)
 		relayed_grant(x, conn_queued(c));
 	send_piece(o);
-	if (!c && waiting(o).len == 0)
+	if (!c && waiting(o).len == 0) {
+		x->credit = o->whole ? RELAY_END_WHOLE : 0;
 		finish(o, false);
+	}
 	if (!c || c->closing)
 		return false;
 	struct buf *in = &traffic_of(c)->in;
@@ -124,6 +127,7 @@ static void hear(struct relayed *x, const struct relay_item *item)
 static void stop(struct relayed *x)
 {
 	send_piece(outgoing_of(x));
+	x->credit = 0;
 	finish(outgoing_of(x), false);
 }
 
@@ -139,12 +143,14 @@ static void on_moved(struct conn *c)
 }
 
 /* The tail needs no credit: the leader's limits apply to it, and waiting could keep it here for ever. */
-static void on_ended(struct conn *c)
+static void on_ended(struct conn *c, bool closed)
 {
 	struct relay *r = relay_of(c);
 	struct relayed *x = relayed_of(r, c->io);
 	struct outgoing *o = outgoing_of(x);
-	if (waiting(o).len > 0 && r->tail_bytes < c->s->config.memory_max / 8) {
+	bool has_room = r->tail_bytes < c->s->config.memory_max / 8;
+	o->whole = closed && !o->base.paused && !c->closing && (has_room || waiting(o).len == 0);
+	if (waiting(o).len > 0 && has_room) {
 		o->tail = c->traffic->in;
 		traffic_of(c)->in = (struct buf){ NULL, 0, 0 };
 		r->tail_bytes += o->tail.cap;

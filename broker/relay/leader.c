@@ -13,6 +13,7 @@
 struct incoming {
 	struct relayed base;
 	bool send_busy, client_gone;
+	bool cut; /* the follower has ended the stream, but the client may have written more */
 	bool closing, aborting;      /* by the shard */
 	bool stays;
 	struct buf rest;             /* if it stays: the client's bytes from the start of a frame, */
@@ -38,7 +39,7 @@ static void finish(struct incoming *in)
 	if (in->send_busy)
 		io->net->sent(io->net_owner, in->base.conn, -ECONNRESET);
 	if (in->base.conn)
-		io->net->closed(io->net_owner, in->base.conn, in->client_gone ? 0 : -ECONNABORTED);
+		io->net->closed(io->net_owner, in->base.conn, in->client_gone && !in->cut ? 0 : -ECONNABORTED);
 	relayed_forget_conn(r, in->io);
 	r->staying -= in->stays;
 	buf_free(&in->rest);
@@ -146,6 +147,7 @@ static void hear(struct relayed *x, const struct relay_item *item)
 		relayed_wake(x);
 	if (item->op == RELAY_END) {
 		in->client_gone = true;
+		in->cut = item->credit != RELAY_END_WHOLE;
 		if (!x->paused) /* at once: the client may already be resuming its session */
 			finish(in);
 	} else if (item->op == RELAY_CLOSE) {

@@ -72,7 +72,7 @@ void conn_close(struct conn *c)
 	c->closing = true;
 	traffic_of(c)->deadline_ms = c->s->clock.now_ms + CLOSE_MS;
 	if (conn_relayed_out(c))
-		c->s->config.cluster->relay->ended(c);
+		c->s->config.cluster->relay->ended(c, false);
 	buf_free(&traffic_of(c)->in);
 	unpause(c);
 	session_detach(c);
@@ -705,11 +705,12 @@ static void on_closed(void *owner, void *ctx, int res)
 	if (c->tls)
 		conn_tls_closed(c, res);
 	door_left(c);
+	bool closed = res != -ETIMEDOUT && res != -ECONNABORTED;
 	if (conn_relayed_out(c))
-		s->config.cluster->relay->ended(c);
+		s->config.cluster->relay->ended(c, closed);
 	if (c->paused)
 		route_last_words(c);
-	else if (c->session && c->session->holder && !c->slowed && res != -ETIMEDOUT && res != -ECONNABORTED)
+	else if (c->session && c->session->holder && !c->slowed && closed)
 		tasks_holder_heard(c->session->holder, HEARD_WRITTEN);
 	unpause(c);
 	session_detach(c);

@@ -83,7 +83,7 @@ struct relay_port {
 	/* Of connections that this node relays to the leader. They never have a session here. */
 	bool (*carries)(const struct conn *c);         /* `c` is one of them */
 	void (*moved)(struct conn *c);                 /* bytes were added to traffic.in, or have left traffic.sending */
-	void (*ended)(struct conn *c);                 /* nothing more will be read; the relay may take traffic.in */
+	void (*ended)(struct conn *c, bool closed);    /* nothing more will be read; the relay may take traffic.in. closed: by the client */
 	void (*distrusted)(struct conn *c, const char *why); /* its certificate is no longer accepted */
 };
 struct shard_cluster {

@@ -204,6 +204,8 @@ struct holder *session_holder(struct shard *s, struct session *session)
 		tasks_holder_known(session->holder, key, old_key ^ old_key >> 29, span_str(session->client));
 		if (session->features & FEATURE_KEEPS)
 			tasks_holder_keeps(session->holder);
+		if (session->resumes)
+			tasks_holder_resumes(session->holder);
 	}
 	return session->holder;
 }
@@ -381,6 +383,7 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 		session->vnet = span_eq(vnet, span_str(vnet_default)) ? vnet_default : strndup((const char *)vnet.data, vnet.len);
 		ENSURE(session->vnet != NULL);
 		session->tenant = tenant;
+		session->resumes = m->resume;
 		tenant_take(tenant, STOCK_SESSIONS, 1);
 		FEATURES_CALL(s, began, session);
 	}

@@ -250,6 +250,7 @@ struct session {
 	bool draining : 1; /* no new work for it */
 	bool moving : 1;   /* its client is about to connect to another node, and calls wait for it until move.until_ms */
 	bool confined : 1; /* its client has named the namespace, which then limits its searches and changes */
+	bool resumes : 1;  /* its client asked to resume a session when this one began */
 	bool goodbye : 1;  /* it ends because its client said so */
 };
 

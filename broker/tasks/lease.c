@@ -405,6 +405,19 @@ void leases_begin(struct tasks *t)
 		qsort(limbo->data, limbo->len / sizeof(struct waiting), sizeof(struct waiting), by_session);
 }
 
+/* For a soft lease that nobody has claimed. A stored start becomes a failed attempt where expiry or the limit on attempts depends on it. */
+static void limbo_give_back(struct tasks *t, struct hot *h, bool session_is_back, uint64_t now_ms)
+{
+	bool started = !h->life->lease->note.unstarted;
+	h->state = started ? TASK_STARTED : TASK_LEASED;
+	if (started && (task_expiry(h) || is_last_attempt(t, h)))
+		orphan_add(t, h);
+	else if (session_is_back)
+		lease_give_back(t, h, now_ms);
+	else
+		give_back_unsure(t, h, now_ms);
+}
+
 /* Who waited for a session that has not come. From the back, so that the front of a lane is in the old order. */
 static void limbo_over(struct tasks *t, uint64_t now_ms)
 {
@@ -417,7 +430,7 @@ static void limbo_over(struct tasks *t, uint64_t now_ms)
 	for (uint32_t n = 0; n < LOOKS_MAX && count > 0; n++) {
 		struct hot *h = in_limbo(t, all[--count].task);
 		if (h && !h->life->never)
-			give_back_unsure(t, h, now_ms);
+			limbo_give_back(t, h, false, now_ms);
 	}
 	limbo->len = count * sizeof *all;
 	if (count == 0)
@@ -473,7 +486,7 @@ static void limbo_release(struct tasks *t, const struct holder *holder, uint64_t
 		if (!h || !is_of(h, holder))
 			continue;
 		if (!h->life->never) {
-			lease_give_back(t, h, now_ms);
+			limbo_give_back(t, h, true, now_ms);
 			continue;
 		}
 		uint32_t stopped = h->life->lease->note.stopped_epoch;

@@ -2,7 +2,7 @@
  *
  * 1. Calls that are made one after the other with equal options travel in one CALL.
  * 2. Each call gets exactly one last answer: the broker's, or ours: TIMEOUT, NETWORK where the connection broke with the call under way,
- *    CLOSED. Nothing is asked twice.
+ *    CLOSED. Nothing is asked twice, except a call with `wait` that the broker has returned before a move.
  * 3. A call that could not be sent yet waits for the connection until its deadline; after that it is never sent.
  * 4. Numbers only grow, also over reconnects. A call whose payload goes up first is known to the program by a number of another kind
  *    (SPILLED) and gets its number when it is sent; other calls do not wait for it. */
@@ -22,6 +22,7 @@ struct pending_call {
 	uint32_t correlation;
 	struct pending_call *free;
 	struct spilled_call *spilled;    /* its payload goes up */
+	struct call_batch *again;        /* a copy of a call with `wait` */
 };
 struct spilled_call { struct pending_call *call; uint32_t transfer; struct call_batch batch; struct buf payload; };
 
@@ -58,6 +59,29 @@ static void batch_drop(struct call_batch *b)
 
 static struct pending_call *pending_find(struct caller *w, uint64_t number);
 
+static void keep_copies(struct caller *w, const struct call_batch *b)
+{
+	const uint32_t *sizes = (const uint32_t *)(const void *)b->sizes.data;
+	size_t at = 0;
+	for (uint32_t i = 0; i < b->count; at += sizes[i++]) {
+		struct pending_call *p = pending_find(w, b->first + i);
+		if (!p)
+			continue;
+		ENSURE((p->again = malloc(sizeof *p->again)) != NULL);
+		*p->again = (struct call_batch){ .service = copy(b->service), .where = copy(b->where), .stream = b->stream, .wait = true };
+		buf_append(&p->again->head, b->head.data, b->head.len);
+		buf_append(&p->again->sizes, &sizes[i], sizeof sizes[i]);
+		buf_append(&p->again->payload, span_sub(buf_span(&b->payload), at, sizes[i]).data, sizes[i]);
+	}
+}
+
+static void copy_free(struct call_batch *b)
+{
+	if (b)
+		batch_drop(b);
+	free(b);
+}
+
 static void frame_close(struct hlk *c, struct call_batch *b)
 {
 	struct caller *w = &c->caller;
@@ -74,6 +98,8 @@ static void frame_close(struct hlk *c, struct call_batch *b)
 	frame_set_correlation(&w->unsent, begin, b->number);
 	const struct call_frame frame = { b->first, w->unsent.len - begin, b->count };
 	buf_append(&w->waiting, &frame, sizeof frame);
+	if (b->wait)
+		keep_copies(w, b);
 	b->count = 0;
 	b->sizes.len = b->payload.len = 0;
 }
@@ -282,6 +308,7 @@ static void finish(struct hlk *c, struct pending_call *p, const struct hlk_answe
 	void *ctx = p->ctx;
 	if (!answer->more) {
 		spilled_free(c, p);
+		copy_free(p->again);
 		alarm_set(&w->deadlines, &p->alarm, INT64_MAX);
 		w->stale = w->stale || p->number >= w->sent_below; /* what would ask for it is not to leave any more */
 		map64_remove(&w->pending, map64_find(&w->pending, p->number));
@@ -386,6 +413,21 @@ void caller_timers(struct hlk *c, int64_t now_ms)
 	}
 }
 
+/* `b` has this one call, which gets the next number. */
+static void send_renumbered(struct hlk *c, struct pending_call *p, struct call_batch *b)
+{
+	struct caller *w = &c->caller;
+	batch_close(c); /* numbers grow */
+	map64_remove(&w->pending, map64_find(&w->pending, p->number));
+	b->first = p->number = w->next++;
+	b->number = p->correlation = client_correlation(c);
+	b->deadline_ms = (uint32_t)MAX_OF(p->deadline_ms - client_now(c), 1);
+	b->count = 1;
+	map64_add(&w->pending, p->number, (uint64_t)(uintptr_t)p, &w->map_memory);
+	frame_close(c, b);
+	client_touch(c);
+}
+
 void caller_answers(struct hlk *c, const struct msg_answer *m, struct span payload)
 {
 	size_t at = 0;
@@ -398,6 +440,13 @@ void caller_answers(struct hlk *c, const struct msg_answer *m, struct span paylo
 		at += item.size;
 		if (!p) {
 			c->caller.late++;
+			continue;
+		}
+		struct call_batch *again = item.code == ERR_UNAVAILABLE && !item.session ? p->again : NULL;
+		if (again) {
+			c->caller.renumbered_below = MAX_OF(c->caller.renumbered_below, p->number + 1);
+			send_renumbered(c, p, again);
+			copy_free(again);
 			continue;
 		}
 		if (item.session && (item.session != named.session || item.entry != named.entry)) {
@@ -438,6 +487,7 @@ void caller_close(struct hlk *c, bool tell)
 		if (w->pending.slots[i].key) {
 			struct pending_call *p = (struct pending_call *)(uintptr_t)w->pending.slots[i].value;
 			spilled_free(c, p);
+			copy_free(p->again);
 			free(p);
 		}
 	while (w->free) {
@@ -458,7 +508,7 @@ void caller_close(struct hlk *c, bool tell)
 static struct pending_call *told_find(struct caller *w, uint64_t told)
 {
 	struct pending_call *p = pending_find(w, told);
-	for (uint32_t i = 0; !p && (told & SPILLED) && i < w->pending.cap; i++) {
+	for (uint32_t i = 0; !p && (told & SPILLED || told < w->renumbered_below) && i < w->pending.cap; i++) {
 		struct pending_call *other = (struct pending_call *)(uintptr_t)w->pending.slots[i].value;
 		if (w->pending.slots[i].key && other->told == told)
 			p = other;
@@ -483,23 +533,14 @@ int hlk_call_cancel(struct hlk *c, uint64_t number)
 /* A CALL of this one: its payload is not inline. */
 static void send_alone(struct hlk *c, struct pending_call *p, struct call_batch *b, uint8_t kind, struct span payload)
 {
-	struct caller *w = &c->caller;
 	const uint32_t size = (uint32_t)payload.len;
 	struct buf head = { 0 };
-	batch_close(c); /* numbers grow */
 	spill_event_head(buf_span(&b->head), kind, &head);
 	buf_free(&b->head);
 	b->head = head;
 	buf_append(&b->sizes, &size, sizeof size);
 	buf_append(&b->payload, payload.data, payload.len);
-	map64_remove(&w->pending, map64_find(&w->pending, p->number));
-	b->first = p->number = w->next++;
-	b->number = p->correlation = client_correlation(c);
-	b->deadline_ms = (uint32_t)MAX_OF(p->deadline_ms - client_now(c), 1);
-	b->count = 1;
-	map64_add(&w->pending, p->number, (uint64_t)(uintptr_t)p, &w->map_memory);
-	frame_close(c, b);
-	client_touch(c);
+	send_renumbered(c, p, b);
 }
 
 struct failed_upload { uint64_t number; int code; };

@@ -110,6 +110,7 @@ struct link {
 	uint32_t goodbye_ms;             /* the broker asked us to wait this long (plus one) before we come back */
 	uint32_t node, attempts, round;  /* attempts since the last success; rounds over all nodes */
 	uint32_t sent_to, sent_by;       /* nodes, from 1: the one that a refusal names; where the round goes on if that fails */
+	uint32_t drops;                  /* of its socket */
 	bool stays, kept;                /* until the next WELCOME it asks to be relayed; the broker's GOODBYE has kept the socket open */
 	bool trial;                      /* it follows a redirect of a node that would relay it otherwise */
 	uint32_t refused_by;             /* the node, from 1, whose UNAVAILABLE is `refusal` */
@@ -292,6 +293,7 @@ struct worker {
 	uint32_t entry_count, last_entry;
 	bool serve_dirty, credit_dirty, held_due; /* held_due: the next SERVE says what we hold */
 	bool returning, unclaimed;                /* reports wait for that, and for report_up; a new session has not had its answer yet */
+	bool listed;                              /* this connection has carried the list of its leases */
 	bool any_gone, draining, gave_up, forgot; /* gave_up: on acknowledgements. forgot: leases that the broker may still know */
 	struct chain batchers;           /* of the entries that have one */
 	struct entry *running;           /* that of hlk_worker_run */
@@ -403,6 +405,7 @@ struct caller {
 	struct call_batch batch;
 	struct map64 pending;            /* number -> struct pending_call */
 	uint64_t map_memory, next, sent_below, cut_below, late;
+	uint64_t renumbered_below;       /* calls below this may have been sent again under another number */
 	uint64_t last_spilled;           /* numbers of those that go up first; see caller.c */
 	struct pending_call *free;
 	struct buf unsent, cancels, kept;

@@ -46,6 +46,7 @@ void link_ping(struct hlk *c)
 	client_touch(c);
 }
 
+uint32_t link_drops(const struct hlk *c) { return c->link.drops; }
 void link_stay(struct hlk *c) { c->link.stays = true; }
 
 void link_share_tls(struct hlk *c) { c->loop->shares_tls = true; }

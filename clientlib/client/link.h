@@ -18,6 +18,9 @@ void link_follow(struct hlk *c, const char *urls);
 int64_t link_heard_ms(const struct hlk *c);
 void link_ping(struct hlk *c);
 
+/* Changes when the connection is lost, but not when a follower keeps it through a change of leader. */
+uint32_t link_drops(const struct hlk *c);
+
 /* Before the first connection: asks a follower to relay this client instead of redirecting it to the leader. */
 void link_stay(struct hlk *c);
 /* All clients beside this one have the same TLS options. They then share one context, and its files are read only once. */

@@ -73,6 +73,7 @@ static void drop_socket(struct hlk *c)
 		(void)close(fd);
 	}
 	l->want_write = l->failed = l->deaf = l->kept = false;
+	l->drops++;
 	l->out.len = l->in.len = 0;
 	l->out_sent = l->in_from = 0;
 	l->queued_total = l->sent_total = 0;

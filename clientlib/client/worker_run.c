@@ -64,6 +64,7 @@ static int wait_once(struct hlk *c, const struct entry *e, int64_t deadline_ms)
 static void drain(struct hlk *c, struct entry *e)
 {
 	int64_t deadline = INT64_MAX;
+	bool has_results = c->worker.undone > 0; /* a handler may have returned since the stop was asked for */
 	atomic_store(&c->worker.stop, false);
 	c->worker.draining = c->worker.serve_dirty = true;
 	e->max = e->taken;
@@ -71,7 +72,7 @@ static void drain(struct hlk *c, struct entry *e)
 		worker_wind_down(c);
 	if (e->credit->refs > 1) /* the others of its pool go on */
 		(void)hlk_unserve(c, e->id);
-	bool idle = !c->worker.spills && e->calls == 0 && (c->timeout_ms < 0 || c->timeout_ms > IDLE_STOP_MS);
+	bool idle = !has_results && !c->worker.spills && e->calls == 0 && (c->timeout_ms < 0 || c->timeout_ms > IDLE_STOP_MS);
 	while (!atomic_load(&c->worker.stop) && (!entry_leave(c, e->id) || (e->calls > 0 && !e->gone) || e->held > 0 || c->worker.spills ||
 						 c->worker.undone > 0 || c->worker.item_count > 0)) {
 		if (in_work(&c->worker, e)) {

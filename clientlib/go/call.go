@@ -262,6 +262,12 @@ func (p *calls) run(ctx context.Context, m *wire.Call, data []byte, each func(co
 		if err != nil {
 			return err
 		}
+		if m.Wait && a.err != nil && a.err.Code == ErrUnavailable && a.from == (Address{}) { // returned before a move
+			if call, err = p.send(ctx, m, data); err != nil {
+				return err.withOutcome(false)
+			}
+			continue
+		}
 		if err := each(ctx, a); err != nil || !a.more {
 			return err
 		}

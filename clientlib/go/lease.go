@@ -286,6 +286,7 @@ func (l *leases) answered(claimed bool) {
 			r.left, l.changed = true, true
 		}
 	}
+	l.forgot = l.forgot && !(l.claiming && claimed) // the broker has taken back what the list left out
 	l.declared, l.claiming = nil, l.claiming && !claimed
 	for _, r := range l.registrations {
 		r.handler.dispatch()

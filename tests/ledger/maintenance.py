@@ -12,8 +12,9 @@ from collections.abc import Iterator
 
 sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "workers")]
 import peers  # noqa: E402
-from broker import BUILD, WAIT_S, main, wait_until  # noqa: E402
+from broker import BUILD, WAIT_S, contains, equal, main, wait_until  # noqa: E402
 from deployment import Deployment  # noqa: E402
+from gateway import Gateway  # noqa: E402
 from package import hillock  # noqa: E402
 
 LATENCY_MS = 50
@@ -105,4 +106,62 @@ def planned_operations_cost_the_clients_nothing(scratch: pathlib.Path) -> None:
         raise AssertionError("".join(f"\n  after {step}: {fault}" for fault, step in load.faults.items()))
 
 
-main([planned_operations_cost_the_clients_nothing])
+async def call_each_other(nodes: Deployment, follower: str) -> None:
+    async def answer(job: object) -> bytes:
+        return b""
+
+    async def call_until_stopped(client: hillock.Client, service: str, pause_s: float) -> None:
+        while not restart.done():
+            await client.call(service, timeout=WAIT_S)
+            await asyncio.sleep(pause_s)
+
+    urls = nodes.route(follower + nodes.leader(), LATENCY_MS)
+    async with hillock.Client(urls) as one, hillock.Client(urls) as other:
+        await one.serve("one", answer, concurrency=16)
+        await other.serve("other", answer, concurrency=16)
+        restart = asyncio.create_task(asyncio.to_thread(nodes.restart, follower))
+        await asyncio.gather(*(call_until_stopped(client, service, pause_ms / 1000)
+                               for client in (one, other) for service in ("one", "other") for pause_ms in (0, 13, 37)))
+
+
+def clients_of_a_stopping_follower_can_call_each_other(scratch: pathlib.Path) -> None:
+    nodes = Deployment(scratch)
+    for follower in nodes.followers():
+        asyncio.run(call_each_other(nodes, follower))
+
+
+async def wait_and_call_all(nodes: Deployment) -> None:
+    async def answer(job: object) -> bytes:
+        return b"here"
+
+    async with contextlib.AsyncExitStack() as stack:
+        caller, *workers = [await stack.enter_async_context(hillock.Client(nodes.route(names, latency_ms)))
+                            for names, latency_ms in (("cab", 0), ("abc", 0), ("bca", LATENCY_MS), ("cab", LATENCY_MS))]
+        for worker in workers:
+            await worker.serve("all", answer)
+        waiting = asyncio.create_task(caller.call("late", wait=True, timeout=WAIT_S))
+        command = asyncio.create_task(asyncio.to_thread(nodes.run, "call", "late", "-p", "x", "--wait", "--deadline", f"{WAIT_S}s"))
+        for name in "bca":
+            transfer = asyncio.create_task(asyncio.to_thread(nodes.lead, name))
+            while not transfer.done():
+                equal(len([part async for part in await caller.stream("all", all=True, timeout=WAIT_S)]), len(workers), "the answers")
+        await workers[0].serve("late", answer)
+        equal([await waiting, (await command).strip()], [b"here", "here"], "the answers to the calls that have waited")
+
+
+def a_change_of_leader_spares_waiting_calls_and_calls_to_all(scratch: pathlib.Path) -> None:
+    asyncio.run(wait_and_call_all(Deployment(scratch)))
+
+
+def the_gateways_event_stream_ends_only_with_its_connection(scratch: pathlib.Path) -> None:
+    nodes = Deployment(scratch)
+    stream = Gateway(nodes.url("c")).begin("GET", "/v1/events?type=news").getresponse()
+    nodes.lead("b")
+    nodes.run("publish", "news", "-p", "later")
+    contains(next(line for line in stream if line.startswith(b"data:")).decode(), "later")
+    nodes.restart("c")
+    contains(stream.read().decode(), "events may be missing")
+
+
+main([planned_operations_cost_the_clients_nothing, clients_of_a_stopping_follower_can_call_each_other,
+      a_change_of_leader_spares_waiting_calls_and_calls_to_all, the_gateways_event_stream_ends_only_with_its_connection])

@@ -43,8 +43,8 @@ struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint3
 	struct start_terms terms = { must_start_first(t, hot_find(t, first_task)), 0 }; /* the tasks of a run have one head and attempt */
 	for (uint32_t i = 0; terms.first && i < count; i++) {
 		struct hot *h = hot_find(t, first_task + i);
-		/* In these two cases, the libraries of version 0.3.0 do it by themselves. */
-		h->starts_first = features & FEATURE_START_FIRST || h->acquired > 1 || (features & FEATURE_FLOW && h->max_attempts == 1);
+		/* The libraries of version 0.3.0 do it for a redelivery, unless they are disconnected. A last attempt cannot rely on that. */
+		h->starts_first = features & FEATURE_START_FIRST || (h->acquired > 1 && !is_last_attempt(t, h));
 		if (task_expiry(h))
 			terms.expires_ms = (uint32_t)MIN_OF(MAX_OF(ms_between(now_ms, h->expires_ms), 1u), (uint64_t)UINT32_MAX);
 	}
@@ -57,6 +57,8 @@ struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint3
 
 void tasks_holder_heard(struct holder *holder, enum holder_heard heard) { holder->heard = (uint8_t)heard; }
 
+void tasks_holder_resumes(struct holder *holder) { holder->has_reported = true; }
+
 bool may_have_started(const struct hot *h)
 {
 	const struct holder *holder = h->holder;
@@ -65,7 +67,7 @@ bool may_have_started(const struct hot *h)
 
 void give_back_unsure(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
-	if (is_last_attempt(t, h)) {
+	if (h->unsure || is_last_attempt(t, h)) {
 		orphan_add(t, h);
 		return;
 	}

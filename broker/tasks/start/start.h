@@ -22,7 +22,7 @@ void outcome_of_expiry(const struct hot *h, struct rec_settle_item *item); /* EX
 
 /* Of a LEASED task whose holder is lost. */
 bool may_have_started(const struct hot *h);
-/* The task goes back to its lane, or becomes an orphan if that was its last attempt. */
+/* The task goes back to its lane, or becomes an orphan if that was its last attempt or its second such run. */
 void give_back_unsure(struct tasks *t, struct hot *h, uint64_t now_ms);
 
 /* Asks the holder of a LEASED task to give it back, unless it has started. */

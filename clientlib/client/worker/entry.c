@@ -195,6 +195,7 @@ static void send_serve(struct hlk *c)
 		msg->serve.held = held;
 		msg->serve.has_held = msg->serve.held_count <= LIMIT_SERVE_HELD && bytes + msg->serve.held_count * sizeof *held <= LIMIT_META_BYTES;
 		msg->serve.complete = !w->forgot;
+		w->listed = msg->serve.has_held;
 		if (!msg->serve.has_held)
 			msg->serve.held_count = 0; /* leases that were lost on the way then end with this session */
 	}
@@ -256,6 +257,7 @@ void entries_flush(struct hlk *c)
 void entries_up(struct hlk *c, bool resumed)
 {
 	struct worker *w = &c->worker;
+	w->listed = false;
 	for (uint32_t i = 0; i < w->entry_count; i++) {
 		w->entries[i]->received = 0;
 		w->entries[i]->stands = w->entries[i]->stands && resumed;
@@ -275,6 +277,7 @@ bool entries_taken(struct hlk *c, uint32_t correlation)
 		return false;
 	w->serve_correlation = 0;
 	w->unclaimed = false;
+	w->forgot = w->forgot && !w->listed; /* the broker has taken back what the list left out */
 	for (uint32_t i = 0; i < w->entry_count; i++) {
 		struct entry *e = w->entries[i];
 		e->stands = e->item > 0;

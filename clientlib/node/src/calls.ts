@@ -202,21 +202,32 @@ export class Calls {
       type: definition.name, payload: payload.kind, trace, headers: headerList(headers),
       fingerprint: options.fingerprint ?? defaults.fingerprint,
     });
-    const call = ++this.#last, correlation = link.nextNumber();
-    link.send(FrameKind.Call, {
-      ...target, first: call, wait, all: mode === "all", stream: mode === "stream", head, sizes: [payload.bytes.length],
-      deadlineMs: left(deadline),
-    }, [payload.bytes], correlation);
-    const answers = new Inbox<Answer>(link, `the answer of ${definition.name}`, bufferMax);
+    const { bytes } = payload;
+    let call = 0n, correlation = 0;
+    const send = (): Inbox<Answer> => {
+      this.#correlations.delete(correlation);
+      [call, correlation] = [++this.#last, link.nextNumber()];
+      link.send(FrameKind.Call, {
+        ...target, first: call, wait, all: mode === "all", stream: mode === "stream", head, sizes: [bytes.length],
+        deadlineMs: left(deadline),
+      }, [bytes], correlation);
+      const inbox = new Inbox<Answer>(link, `the answer of ${definition.name}`, bufferMax);
+      this.#open.set(call, inbox);
+      this.#correlations.set(correlation, call);
+      return inbox;
+    };
+    let answers = send();
     // A stream may be paused at a yield, where no wait would notice the signal.
     const removeListener = signal && onAbort(signal, () => this.#cancel(call, signal.reason));
-    this.#open.set(call, answers);
-    this.#correlations.set(correlation, call);
     return {
       next: async (): Promise<Answer> => {
         const waitEnds = answers.length ? undefined : running.getStore()?.waitsFor({ type: definition.name, isCall: true });
         try {
-          return (await answers.take({ signal, timeout: left(deadline) + DEADLINE_SLACK }))!;
+          for (; ; answers = send()) { // again if the broker has returned the call before a move
+            const answer = (await answers.take({ signal, timeout: left(deadline) + DEADLINE_SLACK }))!;
+            if (!wait || answer.item.code !== ErrorCode.Unavailable || answer.item.session) return answer;
+            while (!link.takesCalls) await link.ready({ timeout: left(deadline), signal }, false);
+          }
         } catch (error) {
           throw error instanceof HillockError && error.code === "TIMEOUT" && error !== signal?.reason ? withOutcome(error, true) : error;
         } finally {

@@ -100,12 +100,23 @@ class Standing:
         self.taken.put(error)
 
 
+@dataclasses.dataclass
+class Patient:
+    """A call that waits for a worker. The broker returns it before a move, and it is sent again on the next connection."""
+    number: int
+    values: Table
+    payload: bytes
+    until: float
+    returned: Inbox | None = None
+
+
 class Live(Part):
     def __init__(self, link: Link) -> None:
         super().__init__(link)
         self.origin = 1 + secrets.randbits(63)
         self.events, self.call_numbers = itertools.count(1), itertools.count(1)
         self.calls: dict[int, Inbox] = {}
+        self.patient: dict[int, Patient] = {}  # the calls with `wait`, by their first number
         self.standing: dict[int, Standing] = {}
         self.left: set[int] = set()  # subscriptions outlive a cut: these have ended, and the broker has not said so
         self.interest: dict[str, tuple[bool, float]] = {}  # whether others want a type, and until when that holds
@@ -135,6 +146,12 @@ class Live(Part):
             credit = {"credit": max(EVENT_CREDIT - len(one.box.items), 1)} if one.kind == "Subscribe" else {}
             self.link.send(one.kind, {**one.values, **credit}, one.payload, number)
             one.copies += 1
+        for call in self.patient.values():
+            if call.returned:
+                call.number = next(self.call_numbers)
+                self.calls[call.number], call.returned = call.returned, None
+                left = max(round((call.until - self.link.loop.time()) * 1000), 1)
+                self.link.send("Call", {**call.values, "first": call.number, "deadline_ms": left}, call.payload, call.number)
         for number in self.left:
             self.link.send("Unsubscribe", {"subscription": number})
 
@@ -148,6 +165,10 @@ class Live(Part):
             self.set_reserved(entry, False)
         while self.calls:
             self.calls.popitem()[1].put(with_outcome(error, True))
+        for call in self.patient.values() if self.link.over else ():
+            if call.returned:
+                call.returned.put(with_outcome(error, False))
+                call.returned = None
         while self.link.over and self.standing:
             self.standing.popitem()[1].fail(error)
 
@@ -165,19 +186,34 @@ class Live(Part):
         assert isinstance(box, OutcomeInbox)
         box.call = values["head"]
         note_use("EventHead", box.call)
-        self.link.send("Call", {"first": number, "sizes": [len(payload)], **values}, payload, number)
+        values = {"first": number, "sizes": [len(payload)], **values}
+        self.link.send("Call", values, payload, number)
         self.calls[number] = box
+        if values.get("wait"):
+            self.patient[number] = Patient(number, values, payload, self.link.loop.time() + values["deadline_ms"] / 1000)
         return number, box
 
     def hang_up(self, number: int) -> None:
+        if call := self.patient.pop(number, None):
+            number = call.number
+            if call.returned:
+                call.returned.put(End())
         if box := self.calls.pop(number, None):
             box.put(End())
             self.link.send("CallCancel", {"calls": [number]})
+
+    def keep_returned(self, number: int) -> bool:
+        call = self.patient.get(number) or next((call for call in self.patient.values() if call.number == number), None)
+        if call:
+            call.returned = self.calls.pop(number)
+        return call is not None
 
     def on_answer(self, m: Table) -> None:
         for (number, holder, _, _, app_code, code, more, kind), data in zip(m["items"], m["parts"]):
             if box := self.calls.get(number):
                 error = remote_error(code, data, app_code) if code else None
+                if error and error.name == "UNAVAILABLE" and not holder and self.keep_returned(number):
+                    continue
                 if error and (error.name == "TIMEOUT" or (error.name == "NOT_DELIVERED" and holder)):
                     error = with_outcome(error, True)
                 box.put((error, more, kind, data))

@@ -118,6 +118,38 @@ static void a_released_worker_may_have_used_the_only_attempt(void **state)
 	expect_end(ref, TASK_DEAD);
 }
 
+static void a_released_worker_may_have_reported_in_a_session_that_the_broker_has_forgotten(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 1 }, RELEASED);
+	client_free(&s->worker);
+	client_dial(&s->worker, &s->w);
+	s->worker.features = RELEASED;
+	s->worker.resume = true;
+	client_hello(&s->worker, 9);
+	assert_false(client_expect(&s->worker, FRAME_WELCOME)->welcome.resumed);
+	client_serve(&s->worker, "other", 1);
+	client_submit(&s->producer, (struct submit_args){ .type = "other", .producer = 1, .first_seq = 1, .count = 1, .want_result = true });
+	(void)client_expect(&s->producer, FRAME_CONFIRMS);
+	const struct task_ref ref = delivered();
+	replace_worker(3, RELEASED);
+	expect_end(ref, TASK_DEAD);
+}
+
+static void unreported_runs_alone_use_up_the_attempts(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 3 }, CURRENT);
+	const struct task_ref ref = submit(NULL);
+	for (uint8_t run = 1; run <= 3; run++) {
+		sim_peer_send(s->worker.peer, span_str("this is not a frame, so the broker closes the connection"));
+		replace_worker((uint8_t)(2 + run), CURRENT);
+		if (run < 3)
+			assert_int_equal(delivered().task, ref.task);
+	}
+	expect_end(ref, TASK_DEAD);
+}
+
 static void an_unreported_run_counts_against_the_limit(void **state)
 {
 	(void)state;
@@ -245,6 +277,8 @@ int main(void)
 		TEST(a_default_queue_lets_a_start_wait_unless_order_depends_on_it),
 		TEST(a_worker_that_reports_first_loses_no_attempt_of_a_prefetched_task),
 		TEST(a_released_worker_may_have_used_the_only_attempt),
+		TEST(a_released_worker_may_have_reported_in_a_session_that_the_broker_has_forgotten),
+		TEST(unreported_runs_alone_use_up_the_attempts),
 		TEST(an_unreported_run_counts_against_the_limit),
 		TEST(a_task_that_may_have_run_is_not_called_expired),
 		TEST(expiry_ends_at_the_first_start),

@@ -1,5 +1,6 @@
 /* tools/gateway/api/api_live.c: what is not stored: events and calls. */
 #include "tools/gateway/visit.h"
+#include "clientlib/client/link.h"
 #include "tools/cmd/commands.h"
 #include "tools/cmd/message.h"
 #include "tools/gateway/tracestate.h"
@@ -54,7 +55,7 @@ static void publish(struct request *r)
 
 /* ---- events ---- */
 
-struct listening { struct visit v; uint64_t left, dropped; uint32_t subscription; };
+struct listening { struct visit v; uint64_t left, dropped; uint32_t subscription, drops; };
 
 static void on_event(struct hlk *c, const struct hlk_event *event, void *ctx)
 {
@@ -70,6 +71,8 @@ static void on_subscription(struct hlk *c, uint32_t id, int code, const struct h
 {
 	struct listening *l = ctx;
 	(void)id;
+	if (!l->v.events)
+		l->drops = link_drops(c);
 	if (code != HLK_OK)
 		visit_refuse(&l->v, code, hlk_last_error(c)->text);
 	else if (counts->dropped > l->dropped)
@@ -83,7 +86,7 @@ static void on_subscription(struct hlk *c, uint32_t id, int code, const struct h
 static void on_connection(struct client *c)
 {
 	struct visit *v = c->ctx;
-	if (v->events && !hlk_connected(c->hlk))
+	if (v->events && (c->refused || link_drops(c->hlk) != ((struct listening *)v)->drops))
 		visit_refuse(v, c->refused ? c->refused : HLK_NETWORK, "the connection to the broker was lost: events may be missing");
 }
 

@@ -153,6 +153,7 @@ class Session {
       this.#features |= Feature.Drained;
     }
     if (frame.kind === FrameKind.Welcome) this.#nodes.membersChanged(attempt, frame.message.nodes);
+    if (frame.kind === FrameKind.Reply && frame.correlation === CLAIM) this.#forgot = false;
     if (frame.kind === FrameKind.Reply && frame.correlation === RENEWAL && frame.message.specs[0]) {
       const { secret, lifetimeMs } = wire.decode(wire.AccessInfo, frame.message.specs[0].bytes);
       this.#credentials.renew(secret);

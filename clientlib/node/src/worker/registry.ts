@@ -149,6 +149,7 @@ export class Registry implements Part {
         this.#serving = false;
         this.link.touch();
         for (const { worker } of leaving) worker.noteLeft();
+        if (held && !("fatal" in answer)) this.link.forgetful = false; // the broker has taken back what the list left out
         if (!("fatal" in answer) || answer.code === ErrorCode.Blocked) this.#claims = false;
         for (const worker of this.#workers) worker.pump();
         if ("fatal" in answer) return this.#refused(answer, sent);

@@ -169,6 +169,7 @@ class Worker(Part):
     def claimed(self) -> None:
         """The broker has said which leases are lost."""
         claims, self.claims = self.claims, False
+        self.link.forgetful = self.link.forgetful and not claims
         self.link.touch()
         for entry in list(self.entries.values()) if claims else ():
             self.begin(entry)
