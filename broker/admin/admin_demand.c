@@ -70,14 +70,14 @@ static void reply(struct conn *c, const struct count *x, uint64_t allowed, uint3
 	for (size_t i = 0; i < row_count; i++) {
 		const struct row *r = &rows[i];
 		items[count++] = (struct stat_item){ span_of(x->names.data + r->startable_at, r->running_at - r->startable_at),
-						     (double)MIN_OF(r->startable, allowed) };
+						     (double)flow_demand_cap(r->startable, r->running, allowed) };
 		items[count++] = (struct stat_item){ span_of(x->names.data + r->running_at, r->end - r->running_at), (double)r->running };
 	}
 	if (x->unlisted > 0)
 		items[count++] = (struct stat_item){ span_str("unlisted"), (double)x->unlisted };
 	c->s->answer.kind = FRAME_REPLY;
-	c->s->answer.reply = (struct msg_reply){ .count = MIN_OF(x->startable, allowed) + x->calls.waiting + running, .asked = running,
-						 .stats = items, .stat_count = count };
+	c->s->answer.reply = (struct msg_reply){ .count = flow_demand_cap(x->startable, x->running, allowed) + x->calls.waiting + running,
+						 .asked = running, .stats = items, .stat_count = count };
 	msg_encode(conn_out(c), &c->s->answer, correlation, NULL, 0);
 	conn_touch(c);
 	free(items);

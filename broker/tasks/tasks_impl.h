@@ -272,7 +272,7 @@ struct queue {
 	uint64_t ready, leased, scheduled, dead, proposed;
 	uint64_t failures;              /* attempts that were added to the history of a task */
 	struct queue_waits waits;
-	struct { uint64_t last_ms; uint32_t gap_ms, slot; } pace; /* of its deliveries: see flow/demand.c */
+	struct { uint64_t last_ms; uint32_t gap_ms, gaps, slot; } pace; /* of its deliveries: see flow/demand.c */
 	struct queue_outcomes outcomes; /* up to its last failure */
 	struct age_mark dated;          /* the task of the checkpoint whose record was read last */
 	struct lane_slot *slots;

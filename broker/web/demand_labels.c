@@ -110,7 +110,7 @@ static void place(struct counting *x, struct queue_labels *q, struct newcomer *n
 
 static uint64_t demand_of(struct share share, uint64_t allowed)
 {
-	return MIN_OF(share.startable, allowed) + share.running;
+	return flow_demand_cap(share.startable, share.running, allowed) + share.running;
 }
 
 void queue_demand_get(struct demand_labels *labels, struct tasks *tasks, uint32_t queue, uint64_t now_ms, struct queue_demand *out)

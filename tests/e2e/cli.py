@@ -104,7 +104,7 @@ def completion_completes():
         return subprocess.run(["bash", "-c", script, "bash", *words], capture_output=True, text=True, check=True,
                               timeout=WAIT_S).stdout.split()
     equal(complete("hillock", "que"), ["queue"])
-    equal(complete("hillock", "queue", "p"), ["peek", "purge", "pause"])
+    equal(complete("hillock", "queue", "p"), ["peek", "purge", "pause-key", "pause"])
     equal(complete("hillock", "-o", "json", "queue", "pu"), ["purge"])
     equal(complete("hillock", "bench", "task", "--pre"), ["--prefetch"])
     equal(complete("hillock", "submit", "x", "--li"), ["--lines"])

@@ -74,7 +74,7 @@ static const struct { enum verb verb; enum row row; } verb_rows[] = {
 	{ VERB_TASK_RESUME, ROW_ID }, { VERB_TASK_STEP, ROW_ID }, { VERB_DLQ_REDRIVE, ROW_ID },
 	{ VERB_TASK_MOVE, ROW_EDIT }, { VERB_TASK_RERUN, ROW_EDIT }, { VERB_TASK_ERASE, ROW_EDIT }, { VERB_DLQ_REMOVE, ROW_EDIT },
 	{ VERB_COMPACT, ROW_BROKER }, { VERB_QUEUE_ACTIVITY, ROW_NAME }, { VERB_QUEUE_LIMIT, ROW_NAME }, { VERB_QUEUE_LIMITS, ROW_NAME },
-	{ VERB_QUEUE_DEMAND, ROW_FIGURES },
+	{ VERB_QUEUE_DEMAND, ROW_FIGURES }, { VERB_QUEUE_PAUSE_KEY, ROW_NAME }, { VERB_QUEUE_RESUME_KEY, ROW_NAME },
 	{ VERB_QUEUE_SHOW, ROW_NAME }, { VERB_QUEUE_SET, ROW_NAME }, { VERB_QUEUE_PURGE, ROW_NAME }, { VERB_QUEUE_PAUSE, ROW_NAME },
 	{ VERB_QUEUE_RESUME, ROW_NAME }, { VERB_QUEUE_PEEK, ROW_NAME }, { VERB_QUEUE_REMOVE, ROW_NAME }, { VERB_DLQ_PURGE, ROW_NAME },
 	{ VERB_QUEUE_WEIGH, ROW_NAME }, { VERB_TASK_FIND, ROW_LIST }, { VERB_VNET_LIST, ROW_BROKER }, { VERB_VNET_SHOW, ROW_SELF },
@@ -199,11 +199,12 @@ static struct answer about(struct client *c, enum verb verb, const char *name, u
 	const struct flow_limit limit = { .pattern = span_str("k"), .concurrency = 1, .rate = -1, .rate_period_ms = -1, .rate_burst = -1,
 					  .weight = -1 };
 	const char *text = verb == VERB_QUEUE_DEMAND ? "" : verb == VERB_QUEUE_ACTIVITY ? "hour" : "q";
+	const char *key = verb == VERB_QUEUE_PAUSE_KEY || verb == VERB_QUEUE_RESUME_KEY ? "k" : "";
 	struct buf spec = { 0 };
 	if (verb == VERB_QUEUE_LIMIT)
 		flow_limit_encode(&spec, &limit);
 	struct msg_reply *r = client_ask(c, (struct msg_request){ .verb = (uint16_t)verb, .name = span_str(name), .tasks = one, .limit = 10,
-								  .text = span_str(text), .spec = buf_span(&spec) });
+								  .text = span_str(text), .spec = buf_span(&spec), .flow_key = span_str(key) });
 	buf_free(&spec);
 	uint64_t rows = verb == VERB_QUEUE_DEMAND ? r->count : r->task_count + r->queue_count + r->worker_count + r->topic_count + r->spec_count;
 	struct answer a = { .code = (enum err)r->code, .count = rows };

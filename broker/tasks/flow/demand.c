@@ -77,7 +77,7 @@ static int by_predicate(const void *a, const void *b)
 static bool expects_more(const struct queue *q, uint64_t now_ms)
 {
 	uint64_t wait_ms = MIN_OF((uint64_t)GAPS_AWAITED * MAX_OF(q->pace.gap_ms, (uint32_t)GAP_MIN_MS), (uint64_t)PACE_GAP_MAX_MS);
-	return q->pace.gap_ms > 0 && now_ms < q->pace.last_ms + wait_ms;
+	return q->pace.gaps == PACE_GAPS_MIN && now_ms < q->pace.last_ms + wait_ms;
 }
 
 static void keep_one_worker(const struct queue *q, struct flow_demand *slots, uint32_t total, uint64_t now_ms)
@@ -114,10 +114,12 @@ uint64_t flow_each_demand(struct tasks *t, uint32_t queue, uint64_t now_ms, void
 	for (uint32_t i = 0; i < total; i++)
 		if (slots[i].startable + slots[i].running > 0 || slots[i].expected)
 			slots[count++] = slots[i];
+	bool only_expected = false; /* the 1 of such requirements does not add up */
 	qsort(slots, count, sizeof *slots, by_predicate); /* in a fair queue, each principal has its own slot for a requirement */
 	for (uint32_t i = 0; i < count; i++) {
 		if (i + 1 == count || by_predicate(&slots[i], &slots[i + 1]) != 0) {
-			slots[i].startable += slots[i].startable + slots[i].running == 0;
+			only_expected = only_expected || slots[i].startable + slots[i].running == 0;
+			slots[i].startable = q->paused ? 0 : MAX_OF(slots[i].startable, (uint64_t)(slots[i].running == 0));
 			each(ctx, &slots[i]);
 			continue;
 		}
@@ -126,6 +128,5 @@ uint64_t flow_each_demand(struct tasks *t, uint32_t queue, uint64_t now_ms, void
 	}
 	free(slots);
 	uint64_t allowed = queue_allows(q, now_ms);
-	allowed = excess > 0 ? MIN_OF(allowed, sum - excess) : allowed;
-	return allowed + (allowed == 0 && !q->paused && q->leased == 0);
+	return excess > 0 || only_expected ? MIN_OF(allowed, sum - excess) : allowed;
 }

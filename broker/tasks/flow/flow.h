@@ -56,8 +56,13 @@ struct flow_demand {
 	uint64_t running;         /* leased tasks */
 	bool expected;            /* tasks will start later. `startable` is then 1 if both would be 0 */
 };
+/* Caps a sum of `startable`. Workers that run nothing still get 1, because they are needed as soon as the limit allows a start. */
+static inline uint64_t flow_demand_cap(uint64_t startable, uint64_t running, uint64_t allowed)
+{
+	return MIN_OF(startable, MAX_OF(allowed, (uint64_t)(running == 0)));
+}
 /* Calls `each` once for every distinct requirement that has such tasks. Returns how many tasks the queue's own pause and limits allow
- * to start now (UINT64_MAX: any number); cap any sum of `startable` with it. The cost depends on the lanes, not on tasks or keys. */
+ * to start now (UINT64_MAX: any number), for flow_demand_cap. The cost depends on the lanes, not on tasks or keys. */
 uint64_t flow_each_demand(struct tasks *t, uint32_t queue, uint64_t now_ms, void (*each)(void *ctx, const struct flow_demand *d),
 			  void *ctx);
 

@@ -79,13 +79,17 @@ void flow_lease_ended(struct tasks *t, struct queue *q, const struct hot *h);
 
 /* ---- demand.c ---- */
 
-enum { PACE_GAP_MAX_MS = 10000 };
-/* Keeps the longest recent gap between two deliveries. */
+enum { PACE_GAP_MAX_MS = 10000, PACE_GAPS_MIN = 3 };
+/* Keeps the longest recent gap between two deliveries, and counts the gaps up to the number that makes a pace. */
 static inline void flow_note_pace(struct queue *q, uint32_t slot, uint64_t now_ms)
 {
 	uint64_t gap_ms = now_ms - q->pace.last_ms;
-	if (gap_ms > 0)
-		q->pace.gap_ms = gap_ms > PACE_GAP_MAX_MS ? 0 : MAX_OF((uint32_t)gap_ms, q->pace.gap_ms - (q->pace.gap_ms + 7) / 8);
+	if (gap_ms > PACE_GAP_MAX_MS) {
+		q->pace.gap_ms = q->pace.gaps = 0;
+	} else if (gap_ms > 0) {
+		q->pace.gap_ms = MAX_OF((uint32_t)gap_ms, q->pace.gap_ms - (q->pace.gap_ms + 7) / 8);
+		q->pace.gaps += q->pace.gaps < PACE_GAPS_MIN;
+	}
 	q->pace.last_ms = now_ms;
 	q->pace.slot = slot;
 }

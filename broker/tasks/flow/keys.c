@@ -6,6 +6,7 @@
 enum {
 	RECOUNT_MS = 1000, /* while its bucket refills, a key's count of startable tasks is at most this old */
 	POLL_MS = 10,      /* the end of a lease that is older than the queue's flow state is noticed within this time */
+	NOTICE_MS = 10 * 60 * 1000, /* a key that is held for longer than this asks for no worker yet */
 	NAME_ROOM_MIN = 40, SPARES_MAX = 16384,
 };
 
@@ -211,7 +212,7 @@ static uint32_t highest_cost(const struct key_lane *from)
 static uint64_t update_lanes(struct tasks *t, struct flow_key *key, uint64_t now_ms)
 {
 	struct rate_bucket bucket = key->bucket; /* after the tasks that are counted as startable */
-	uint64_t due_ms = NEVER, tokens_ms = 0;
+	uint64_t due_ms = NEVER, notice_ms = NEVER, tokens_ms = 0;
 	uint32_t whole_room = key_room(key, 0), room = whole_room, priority = UINT32_MAX;
 	enum flow_gate closed = key->paused_until_ms > now_ms ? GATE_KEY_PAUSE : room == 0 ? GATE_KEY_CONCURRENCY : GATES, held = GATES;
 	for (struct key_lane *kl = key->lanes; kl; kl = kl->next) {
@@ -227,7 +228,10 @@ static uint64_t update_lanes(struct tasks *t, struct flow_key *key, uint64_t now
 		if (open && kl != key->lanes)
 			alone = MIN_OF((uint32_t)MIN_OF(kl->lane.count, (uint64_t)whole_room), bucket_affords(&key->bucket, kl->cost, now_ms));
 		set_startable(kl, startable, alone);
-		key_lane_count(kl, open || kl->usage.running > 0, waits && !open && key->paused_until_ms < FLOW_UNTIL_RESUMED_MS);
+		uint64_t opens_ms = MAX_OF(key->paused_until_ms, tokens_ms);
+		key_lane_count(kl, open || kl->usage.running > 0, waits && !open && opens_ms <= now_ms + NOTICE_MS);
+		if (waits && opens_ms > now_ms + NOTICE_MS)
+			notice_ms = MIN_OF(notice_ms, opens_ms - NOTICE_MS);
 		room -= startable;
 		bucket_spend(&bucket, (uint64_t)startable * kl->cost, now_ms);
 		if (waits && !open)
@@ -238,7 +242,7 @@ static uint64_t update_lanes(struct tasks *t, struct flow_key *key, uint64_t now
 			due_ms = MIN_OF(due_ms, now_ms + RECOUNT_MS);
 	}
 	set_held(key, held, now_ms);
-	return closed == GATE_KEY_PAUSE ? key->paused_until_ms : due_ms;
+	return MIN_OF(closed == GATE_KEY_PAUSE ? key->paused_until_ms : due_ms, notice_ms);
 }
 
 void key_update(struct tasks *t, struct flow_key *key)

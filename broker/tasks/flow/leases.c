@@ -4,6 +4,7 @@
 
 enum { KEEP_FROM_MS = 100, KEEP_MAX_MS = 10000 }; /* see key_lane.keep_ms */
 enum { MANY_KEYS = 256 };
+enum { OUTLIER_MS = 1000, OUTLIER_FACTOR = 4 }; /* new keys do not wait for the others to catch up with one unusually slow task */
 
 static void count_leases(struct tasks *t, struct flow_queue *fq, struct flow_lane *lane, struct key_lane *kl, struct starts starts,
 			 struct meter m)
@@ -17,11 +18,13 @@ static void count_leases(struct tasks *t, struct flow_queue *fq, struct flow_lan
 		kl->key->running += starts.count;
 }
 
-/* The key has been charged for its last task: see flow_lane.entry. */
+/* The key has been charged for its last task: see flow_lane.entry. The floor has moved on while the task ran, so the key's own usage is
+ * the limit. */
 static void key_leaves(struct key_lane *kl, double charge)
 {
 	struct flow_lane *lane = kl->of;
-	lane->entry = MAX_OF(lane->entry, lane->floor) + charge / (double)(lane->active_weight + (lane->keyless.running > 0) + (kl->active_weight == 0));
+	double share = charge / (double)(lane->active_weight + (lane->keyless.running > 0) + (kl->active_weight == 0));
+	lane->entry = MAX_OF(lane->entry, MIN_OF(MAX_OF(lane->entry, lane->floor) + share, kl->usage.used));
 }
 
 static void charge_lead(struct flow_queue *fq, bool borrows, double charge)
@@ -68,6 +71,18 @@ static void note_leases(struct tasks *t, struct key_lane *kl, uint64_t first, ui
 		f->leases[task % RECENT_LEASES] = (struct recent_lease){ task, kl };
 }
 
+/* Behind the key's other lanes of its priority: see share_limit. */
+static void move_to_back(struct key_lane *kl)
+{
+	struct key_lane **at = &kl->key->lanes;
+	while (*at != kl)
+		at = &(*at)->next;
+	for (*at = kl->next; *at && (*at)->of->priority == kl->of->priority;)
+		at = &(*at)->next;
+	kl->next = *at;
+	*at = kl;
+}
+
 void flow_leased(struct tasks *t, struct queue *q, uint32_t count, uint64_t now_ms)
 {
 	struct flow_queue *fq = q->flow;
@@ -87,6 +102,8 @@ void flow_leased(struct tasks *t, struct queue *q, uint32_t count, uint64_t now_
 	spend(t, fq->all, tokens);
 	if (kl) {
 		note_leases(t, kl, first, count);
+		if (kl->next && fair_by_key(fq))
+			move_to_back(kl);
 		spend(t, kl->key, tokens);
 		key_lane_changed(t, kl, -(int64_t)count, 0);
 		if (m.token_ms > 0 && kl->lane.count == 0)
@@ -165,6 +182,7 @@ static struct key_lane *uncount_lease(struct tasks *t, struct flow_queue *fq, co
 	struct key_lane *kl = lane_of_lease(t, fq, h);
 	struct flow_lane *lane = kl ? kl->of : flow_lane_get(t, fq, slot, priority);
 	const struct meter m = meter_of(fq, t->flow->now_ms);
+	double usual_ms = MAX_OF(OUTLIER_FACTOR * (double)lane->usage.typical_ms, (double)OUTLIER_MS);
 	usage_end(&flow_account_get(t, fq, slot, priority)->usage, flow_account_weight(fq, slot), started_ms, worked, m);
 	usage_end(&lane->usage, 1, started_ms, worked, m);
 	usage_end(kl ? &kl->usage : &lane->keyless, kl ? kl->key->weight : 1, started_ms, worked, m);
@@ -176,7 +194,7 @@ static struct key_lane *uncount_lease(struct tasks *t, struct flow_queue *fq, co
 	struct flow_key *key = kl->key;
 	key->running--;
 	if (m.token_ms == 0 && kl->lane.count == 0 && kl->usage.running == 0)
-		key_leaves(kl, (double)worked);
+		key_leaves(kl, MIN_OF((double)worked, usual_ms));
 	if (fair_by_key(fq) && worked >= KEEP_FROM_MS)
 		kl->keep_ms = t->flow->now_ms + MIN_OF(worked, (uint64_t)KEEP_MAX_MS);
 	return kl;

@@ -117,6 +117,25 @@ static struct key_heap *best_heap(struct flow_lane *lane, struct flow_heap_item 
 	return found;
 }
 
+static bool is_wanted(const struct peek *p, uint32_t slot)
+{
+	return slot / 64 < p->words && (!p->slots || p->slots[slot / 64] >> slot % 64 & 1);
+}
+
+/* A key's lanes take turns at the last place or token of its limit, in the order of key.lanes. Otherwise the principal or requirement
+ * that has no other work would get all of the limit. Returns the lane whose turn it is, and cuts *most. */
+static struct key_lane *share_limit(const struct peek *p, struct key_lane *kl, uint32_t *most)
+{
+	struct key_lane *first = NULL;
+	uint32_t waiting = 0;
+	for (struct key_lane *x = kl->key->lanes; x; x = x->next)
+		if (x == kl || (x->heap && !x->heap->refused && x->of->priority == kl->of->priority && is_wanted(p, x->of->slot)))
+			first = waiting++ == 0 ? x : first;
+	uint32_t room = waiting > 1 ? MIN_OF(key_room(kl->key, 0), bucket_affords(&kl->key->bucket, kl->cost, p->now_ms)) : UINT32_MAX;
+	*most = MIN_OF(*most, MAX_OF(room, 2u) - 1);
+	return room == 1 ? first : kl;
+}
+
 static bool peek_lane(const struct peek *p, struct flow_lane *lane, struct lane *home, uint32_t most)
 {
 	bool fair = fair_by_key(p->fq);
@@ -139,8 +158,12 @@ static bool peek_lane(const struct peek *p, struct flow_lane *lane, struct lane 
 			uint32_t lead = usage_lead(kl ? &kl->usage : &lane->keyless, kl ? kl->key->weight : 1, bits_value(rival), m);
 			count = MIN_OF(count, lead);
 		}
-		if (heap ? peek_key(p, key_heap_top(heap), count) : lane_peek(p->t, home, lane->slot, count, p->out))
+		struct key_lane *next = !heap ? NULL : fair ? share_limit(p, key_heap_top(heap), &count) : key_heap_top(heap);
+		if (next ? peek_key(p, next, count) : lane_peek(p->t, home, lane->slot, count, p->out)) {
+			p->out->slot = next ? next->of->slot : lane->slot;
+			p->t->peeked.out_of_turn = next && next->of != lane;
 			return true;
+		}
 		keyless = heap ? keyless : none;
 	}
 	return false;
@@ -215,7 +238,6 @@ static bool peek_priority(const struct peek *p, uint32_t priority)
 		struct flow_lane *lane = flow_lane_get(p->t, p->fq, slot, priority);
 		struct lane *home = q->slots[slot].lanes[priority];
 		if (peek_lane(p, lane, home, MIN_OF(p->most, run))) {
-			p->out->slot = slot;
 			p->t->peeked.priority = priority;
 			return true;
 		}
@@ -229,11 +251,6 @@ static bool peek_priority(const struct peek *p, uint32_t priority)
 }
 
 /* ---- out of turn ---- */
-
-static bool is_wanted(const struct peek *p, uint32_t slot)
-{
-	return slot / 64 < p->words && (!p->slots || p->slots[slot / 64] >> slot % 64 & 1);
-}
 
 static bool peek_preferred(const struct peek *p)
 {

@@ -6,7 +6,7 @@ import json
 import re
 from http.client import HTTPConnection
 
-from broker import WAIT_S, Broker, contains, equal, main
+from broker import WAIT_S, Broker, contains, equal, main, wait_until
 from gateway import Gateway
 
 LIMITS = {"concurrency": 50, "key_concurrency": 5, "rate": 100, "rate_period_ms": 1000, "key_rate": 10, "key_rate_period_ms": 60000,
@@ -93,6 +93,10 @@ def the_demand_is_what_could_start_and_never_a_guess(scratch):
     equal(scrape(broker)[h100], 2, "the series of a requirement")
     broker.run("queue", "set", "q", "--concurrency", 3)
     equal((demand(), scrape(broker)['hillock_queue_demand{vnet="default",queue="q"}']), (3, 3), "under a limit of the queue")
+    broker.run("queue", "set", "q", "--rate", "1/min")
+    broker.worker("q", "sleep 60")
+    wait_until(lambda: broker.ask("queue", "show", "q")["leased"] == 1, "the task without a requirement runs")
+    equal((demand(), demand(queries[1]), scrape(broker)[h100]), (1, 1, 1), "while other workers have used up the rate")
     broker.run("queue", "purge", "q", "--yes")
     equal(scrape(broker)[h100], 0, "the series of a requirement whose tasks are gone")
     gateway.ask("GET", "/v1/queues/q/demand?require=gpu==", status=400)

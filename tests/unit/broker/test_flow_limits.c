@@ -624,6 +624,16 @@ TEST(demand_counts_what_could_start_for_each_requirement)
 	assert_demand("[] 4+0 [gpu == 1] 6+1 ", 19);
 }
 
+TEST(a_key_that_is_held_for_long_asks_for_a_worker_in_good_time)
+{
+	SET(s.key_rate = 1, s.key_rate_period_ms = HOUR);
+	(void)SUBMIT("a", 2, .cost = 0);
+	finish(take());
+	assert_demand("", UINT64_MAX);
+	pass(HOUR - 600 * SECOND);
+	assert_demand("[] 1+0 ", 0);
+}
+
 TEST(a_key_counts_for_each_of_its_requirements_but_once_in_the_total)
 {
 	SET(s.key_concurrency = 2);
@@ -711,6 +721,7 @@ int main(void)
 		CASE(cycles_across_keys_and_queues_do_not_deadlock),
 		CASE(a_limit_that_is_set_while_a_parent_waits_does_not_deadlock),
 		CASE(demand_counts_what_could_start_for_each_requirement),
+		CASE(a_key_that_is_held_for_long_asks_for_a_worker_in_good_time),
 		CASE(a_key_counts_for_each_of_its_requirements_but_once_in_the_total),
 		CASE(a_filter_passes_over_each_refused_key_once),
 		CASE(a_new_filter_reaches_many_keys_over_several_turns_and_loses_no_task),
