@@ -207,7 +207,8 @@ static enum err fill_task(struct ask *a, uint64_t task, bool bodies, struct task
 static size_t info_bytes(const struct task_info *i)
 {
 	return 304 + i->head.len + i->type.len + i->queue.len + i->reason.len + i->worker.len + i->result.len + i->payload.len + i->key.len +
-	       i->principal.len + i->progress_text.len + i->group.len + i->after_group.len + i->attempt_count * sizeof(struct attempt_info) * 4;
+	       i->principal.len + i->vnet.len + i->progress_text.len + i->group.len + i->after_group.len +
+	       i->attempt_count * sizeof(struct attempt_info) * 4;
 }
 
 /* Those of `tasks` that exist; `next` is what the caller goes on from where all fit. `some`: none of them may be left. `place`: of the
@@ -226,7 +227,8 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 			break;
 		if (!task_search_fill(a->search, e == ERR_OK, &infos[found]) && e != ERR_OK)
 			continue;
-		bool fits = (!filters || task_info_fits(&infos[found], a->m)) && !(confined && infos[found].vnet.len > 0);
+		bool unknown = a->m->unmatchable && infos[found].type.len == 0;
+		bool fits = (!filters || unknown || task_info_fits(&infos[found], a->m)) && !(confined && infos[found].vnet.len > 0);
 		if ((a->m->verb != VERB_TASK_SHOW && a->m->verb != VERB_TASK_PEEK) || !shows_head(a, infos[found].head))
 			infos[found].head = span_of(NULL, 0);
 		if (!shows_attempts(a))

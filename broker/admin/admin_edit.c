@@ -302,7 +302,7 @@ static enum err erase(struct edit *x, struct outcome *o, struct source *src)
 /* Other nodes may have rows up to this id that the leader's history lacks; 0 = none. */
 static uint64_t others_know_up_to(const struct shard *s)
 {
-	uint64_t complete_from = s->history ? history_complete_from_task(s->history) : UINT64_MAX;
+	uint64_t complete_from = s->history ? history_lately_complete_from_task(s->history) : UINT64_MAX;
 	return s->config.cluster && complete_from > 0 ? MIN_OF(complete_from - 1, tasks_newest(s->tasks)) : 0;
 }
 

@@ -268,7 +268,7 @@ static uint64_t reach_ms(const struct task_search *x, uint32_t queue, enum task_
 	const struct shard *s = x->conn->s;
 	uint64_t span_ms = archive_span_ms(s->tasks, queue, state), now_ms = shard_date(s, s->clock.wall_ms);
 	uint64_t lost_ms = MAX_OF(history_complete_from(s->history, state), history_search_found(x->rows).unread_ms);
-	lost_ms = MAX_OF(lost_ms, history_kept_from(s->history, queue ? tasks_queue_name(s->tasks, queue) : span_of(NULL, 0), state));
+	lost_ms = MAX_OF(lost_ms, history_kept_from(s->history, queue ? tasks_queue_name(s->tasks, queue) : span_of(NULL, 0), state, now_ms));
 	return MAX_OF(MAX_OF(lost_ms, now_ms - MIN_OF(now_ms, span_ms)), 1u);
 }
 

@@ -142,11 +142,16 @@ void history_copy_run(struct node *n)
 	if (x->stage == COPY_IDLE && !n->snapshot.active && (x->from = best_giver(n)) != 0) {
 		x->index = log_applied(n->log);
 		x->stage = COPY_LISTING;
+		x->sealed = false;
+	}
+	if (x->stage == COPY_LISTING && !x->sealed && history_copy_prepare(h, x->index)) {
+		x->index = log_applied(n->log); /* the files that are replaced may have rows up to here */
+		x->sealed = true;
 	}
 	struct node_link *l = x->stage == COPY_IDLE ? NULL : bulk_link(n, x->from);
 	if (!l && x->stage != COPY_IDLE) {
 		give_up(n);
-	} else if (x->stage == COPY_LISTING && history_copy_prepare(h, x->index)) {
+	} else if (x->stage == COPY_LISTING && x->sealed) {
 		x->ticket = ++n->tickets;
 		x->due_ms = n->now_ms + SILENT_MS;
 		link_say(l, &(struct node_msg){ .kind = NODE_GET, .file = { .ticket = x->ticket, .kind = FILE_HISTORY_LIST, .number = x->index } });

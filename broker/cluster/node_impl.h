@@ -99,6 +99,7 @@ void snapshot_forget(struct node *n);
 struct history_copy {
 	enum { COPY_IDLE, COPY_LISTING, COPY_FILES } stage;
 	uint64_t from, index;      /* The member that gives its history, as of this log entry. */
+	bool sealed;               /* This node's own files up to that entry are closed. */
 	uint64_t ticket;           /* Of the request for its list of files. */
 	uint64_t asked_ms, due_ms; /* When the last file was asked for, and the earliest time for the next step. */
 	bool tidied;               /* Leftovers of an earlier process are deleted. */

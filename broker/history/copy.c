@@ -4,9 +4,16 @@
 #include "broker/schedule/dates.h"
 #include "history_impl.h"
 
+enum { LATELY_MS = 3600 * 1000 };
+
 uint64_t history_gap_ms(const struct history *h)
 {
 	return MIN_OF(MIN_OF(h->m.complete_ms[STREAM_SUCCESSES], h->m.complete_ms[STREAM_LASTING]), h->m.complete_ms[STREAM_FAILURES]);
+}
+
+uint64_t history_lately_complete_from_task(const struct history *h)
+{
+	return MAX_OF(h->m.complete_task, h->now_ms < h->copied.ended_ms + LATELY_MS ? h->copied.complete_task : 0);
 }
 
 uint64_t history_erasure_index(const struct history *h) { return h->erasure_index; }
@@ -46,7 +53,7 @@ bool history_list(struct history *h, uint64_t index, struct buf *out)
 
 bool history_copy_prepare(struct history *h, uint64_t index)
 {
-	if (history_erasing(h) || !seal(h, index))
+	if (h->stats.trimmed_files_total > 0 || history_erasing(h) || !seal(h, index))
 		return false;
 	h->copy.own_below = h->sealed.below;
 	return true;
@@ -58,7 +65,7 @@ bool history_copy_begin(struct history *h, struct span list)
 	x->list.len = 0;
 	buf_append(&x->list, list.data, list.len);
 	const struct manifest *m = manifest_open(&x->list);
-	if (!m || m->store != h->m.store || h->stats.trimmed_files_total > 0) {
+	if (!m || m->store != h->m.store) {
 		history_copy_end(h);
 		return false;
 	}
@@ -85,6 +92,9 @@ static void finish(struct history *h)
 	}
 	for (uint32_t i = 0; i < STREAMS_PROMISED; i++)
 		h->m.complete_ms[i] = MIN_OF(h->m.complete_ms[i], x->complete_ms[i]);
+	h->copied.complete_task = history_lately_complete_from_task(h);
+	h->copied.ended_ms = h->now_ms;
+	h->copied.count++;
 	h->m.complete_task = MIN_OF(h->m.complete_task, x->complete_task);
 	h->sealed.below = 0; /* the copied files have higher numbers */
 	h->changed = true;
@@ -93,12 +103,13 @@ static void finish(struct history *h)
 	history_copy_end(h);
 }
 
-/* The newest files come first. One without summaries has failed, and its rows count as lost already. */
+/* The newest files come first. One without summaries cannot be copied. */
 uint32_t history_copy_next(struct history *h)
 {
 	struct copy *x = &h->copy;
-	while (x->left > 0 && (entry_at_hand(x)->summary_bytes == 0 || entry_at_hand(x)->until_ms <= h->time_ms))
-		x->left--;
+	for (; x->left > 0 && (entry_at_hand(x)->summary_bytes == 0 || entry_at_hand(x)->until_ms <= h->time_ms); x->left--)
+		if (entry_at_hand(x)->until_ms > h->time_ms)
+			history_lose(h, entry_stream(entry_at_hand(x)), entry_at_hand(x)->settled_high, entry_at_hand(x)->task_high);
 	if (x->left == 0) {
 		finish(h);
 		return 0;

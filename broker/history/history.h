@@ -60,9 +60,11 @@ bool history_is_empty(const struct history *h);
 /* No task in this state (TASK_UNKNOWN: any) was lost that finished at or after this date. */
 uint64_t history_complete_from(const struct history *h, enum task_state state);
 /* Tasks of the queue (empty: of any) that finished before this date were kept for less time than the settings now say. */
-uint64_t history_kept_from(const struct history *h, struct span queue, enum task_state state);
+uint64_t history_kept_from(const struct history *h, struct span queue, enum task_state state, uint64_t now_ms);
 /* As history_complete_from, but an id: no task from this one on was lost. */
 uint64_t history_complete_from_task(const struct history *h);
+/* The highest value of that in the last hour, for a caller whose search may have come before the end of a copy. */
+uint64_t history_lately_complete_from_task(const struct history *h);
 
 struct history_stats {
 	uint64_t tasks, bytes, files, memory_bytes, backlog, size_max;

@@ -120,6 +120,7 @@ struct history {
 	uint64_t default_ms[2];    /* spans.c: the broker's settings for failures and successes, */
 	struct buf raises;         /* and when settings were raised */
 	struct copy copy;
+	struct { uint64_t count, ended_ms, complete_task; } copied; /* finished copies, and m.complete_task before the last one ended */
 	struct { uint64_t index; uint32_t below; } sealed; /* files below this number take no more rows */
 
 	/* The backlog. The three counts only grow: entries that were added, that have left it, and whose effect a search can see. */

@@ -30,6 +30,7 @@ struct history_search {
 	struct buf bytes;
 	int fd, res;
 	uint64_t rewrites;       /* of the history when the read began */
+	uint64_t copies;         /* that the history had finished when the chunks were collected */
 	struct found *found;     /* ascending by rank */
 	uint32_t count;
 	size_t found_bytes;
@@ -211,6 +212,8 @@ static void report_unread(struct history_search *x, const struct history_file *f
 {
 	struct history *h = x->h;
 	char name[FILE_NAME_BYTES];
+	if (f->e.stream >= STREAMS_PROMISED)
+		return;
 	x->unread_ms = MAX_OF(x->unread_ms, x->at.settled_high + 1);
 	if (x->res < 0 && x->res != -ENODATA && x->res != -ENOENT) {
 		h->stats.io_errors_total++;
@@ -263,6 +266,11 @@ enum history_step history_search_step(struct history_search *x, history_accept *
 	size_t count;
 	if (h->visible < x->ticket || x->transfer.busy || h->rewrites % 2 == 1)
 		return SEARCH_WAITS;
+	if (x->copies != h->copied.count) { /* other files have the rows now */
+		x->copies = h->copied.count;
+		x->heap.len = x->next_file = 0;
+		x->collected = false;
+	}
 	if (!x->collected) {
 		collect(x, looks);
 		if (!x->collected)

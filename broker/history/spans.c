@@ -9,7 +9,9 @@
 
 enum { RAISES_MAX = 4096 }; /* more are merged into the one for all queues */
 
-struct raise { uint64_t queue /* a hash; 0 = all */, from_ms[2] /* of failures, and of successes */; };
+/* Rows from before the date of a raise still expire after the old span. */
+struct change { uint64_t date_ms, old_span_ms; };
+struct raise { uint64_t queue /* a hash; 0 = all */; struct change of[2] /* failures, and successes */; };
 struct spans_head { uint32_t crc /* of all that follows */, count; uint64_t sequence, default_ms[2]; };
 
 static uint64_t queue_hash(struct span queue)
@@ -26,14 +28,26 @@ static struct raise *raise_find(const struct history *h, uint64_t queue)
 	return NULL;
 }
 
-static void raise_add(struct history *h, uint64_t queue, bool success, uint64_t from_ms)
+static uint64_t kept_from(struct change c, uint64_t now_ms)
+{
+	return c.date_ms ? MIN_OF(c.date_ms, now_ms - MIN_OF(now_ms, c.old_span_ms)) + 1 : 0;
+}
+
+/* One change that claims no more than either. */
+static struct change merged(struct change a, struct change b)
+{
+	uint64_t date_ms = MAX_OF(a.date_ms, b.date_ms), from_ms = MAX_OF(kept_from(a, date_ms), kept_from(b, date_ms));
+	return (struct change){ date_ms, date_ms + 1 - from_ms };
+}
+
+static void raise_add(struct history *h, uint64_t queue, bool success, struct change change)
 {
 	if (!raise_find(h, queue) && h->raises.len >= RAISES_MAX * sizeof(struct raise))
 		queue = 0;
 	if (!raise_find(h, queue))
 		buf_append(&h->raises, &(struct raise){ .queue = queue }, sizeof(struct raise));
 	struct raise *r = raise_find(h, queue);
-	r->from_ms[success] = MAX_OF(r->from_ms[success], from_ms);
+	r->of[success] = merged(r->of[success], change);
 	h->changed = true;
 	h->resting = false;
 }
@@ -41,9 +55,7 @@ static void raise_add(struct history *h, uint64_t queue, bool success, uint64_t 
 void spans_raised(void *ctx, struct span queue, bool success, uint64_t old_span_ms)
 {
 	struct history *h = ctx;
-	uint64_t date_ms = dates_shown(h->config.dates, log_time_ms(h->log));
-	if (date_ms > old_span_ms)
-		raise_add(h, queue_hash(queue), success, date_ms - old_span_ms + 1);
+	raise_add(h, queue_hash(queue), success, (struct change){ dates_shown(h->config.dates, log_time_ms(h->log)), old_span_ms });
 }
 
 void history_set_spans(struct history *h, uint64_t success_ms, uint64_t failure_ms)
@@ -57,14 +69,14 @@ void history_set_spans(struct history *h, uint64_t success_ms, uint64_t failure_
 	}
 }
 
-static uint64_t from_ms_of(const struct raise *r, enum task_state state)
+static uint64_t from_ms_of(const struct raise *r, enum task_state state, uint64_t now_ms)
 {
-	return !r ? 0 : state == TASK_UNKNOWN ? MAX_OF(r->from_ms[0], r->from_ms[1]) : r->from_ms[state == TASK_DONE];
+	return !r ? 0 : kept_from(state == TASK_UNKNOWN ? merged(r->of[0], r->of[1]) : r->of[state == TASK_DONE], now_ms);
 }
 
-uint64_t history_kept_from(const struct history *h, struct span queue, enum task_state state)
+uint64_t history_kept_from(const struct history *h, struct span queue, enum task_state state, uint64_t now_ms)
 {
-	return MAX_OF(from_ms_of(raise_find(h, 0), state), from_ms_of(raise_find(h, queue_hash(queue)), state));
+	return MAX_OF(from_ms_of(raise_find(h, 0), state, now_ms), from_ms_of(raise_find(h, queue_hash(queue)), state, now_ms));
 }
 
 /* ---- behind the manifest ---- */
@@ -97,7 +109,7 @@ void spans_read(struct history *h, struct span manifest, bool own)
 		return;
 	for (const struct raise *x = (const void *)bytes.data; head.count > 0; head.count--, x++)
 		for (int success = 0; success < 2; success++)
-			raise_add(h, x->queue, success, x->from_ms[success]);
+			raise_add(h, x->queue, success, x->of[success]);
 	if (own)
 		memcpy(h->default_ms, head.default_ms, sizeof h->default_ms);
 }

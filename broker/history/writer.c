@@ -366,7 +366,7 @@ static uint64_t trim(struct history *h, uint64_t bytes[STREAMS], const char *why
 
 static void tidy(struct history *h)
 {
-	uint64_t bytes[STREAMS] = { 0 }, total = 0, freed = 0;
+	uint64_t bytes[STREAMS] = { 0 }, total = 0, freed = 0, replaced = 0;
 	for (uint32_t i = h->file_count; i-- > 0;) {
 		struct history_file *f = h->files[i];
 		if (f->e.until_ms <= h->time_ms) {
@@ -375,8 +375,10 @@ static void tidy(struct history *h)
 		}
 		bytes[f->e.stream] += (uint64_t)f->e.bytes + f->e.summary_bytes;
 		total += (uint64_t)f->e.bytes + f->e.summary_bytes;
+		if (h->copy.list.len > 0 && f->e.number < h->copy.own_below) /* the copy's end deletes it */
+			replaced += (uint64_t)f->e.bytes + f->e.summary_bytes;
 	}
-	while (h->file_count > 0 && total > h->config.size_max)
+	while (h->file_count > 0 && total > replaced && total - replaced > h->config.size_max)
 		total -= trim(h, bytes, "history_max is reached");
 	uint64_t shortage = h->doomed.len == 0 ? log_shortage(h->log, h->config.disk_margin) : 0;
 	while (h->file_count > 0 && freed < shortage)

@@ -107,7 +107,8 @@ static int call_check(struct hlk *c, const struct msg_request *r, const char *wh
 #undef SETTING
 	if (r->name.len > LIMIT_NAME_BYTES)
 		return error_set(c, HLK_TOO_BIG, "the name for %s is longer than %d bytes", what, LIMIT_NAME_BYTES);
-	if (r->text.len + r->type.len + r->key.len + r->group.len + r->spec.len + r->tasks.count * sizeof *r->tasks.at > LIMIT_META_BYTES - 1024)
+	size_t filters = r->text.len + r->type.len + r->key.len + r->group.len + r->header.len + r->worker.len + r->flow_key.len;
+	if (filters + r->spec.len + r->target.len + r->payload.len + r->tasks.count * sizeof *r->tasks.at > LIMIT_META_BYTES - 1024)
 		return error_set(c, HLK_TOO_BIG, "the request for %s is larger than %d bytes", what, LIMIT_META_BYTES - 1024);
 	for (size_t i = 0; i < COUNT_OF(narrow); i++)
 		if (!narrow[i].fits)
@@ -449,7 +450,7 @@ int hlk_task_find(struct hlk *c, const struct hlk_task_filter *filter, uint32_t 
 int erase_find_unmatchable(struct hlk *c, const struct hlk_task_filter *filter, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)
 {
 	struct msg_request r;
-	int code = filter_request(c, &(struct hlk_task_filter){ .queue = filter->queue, .state = filter->state }, &r);
+	int code = filter_request(c, filter, &r);
 	r.verb = VERB_TASK_FIND;
 	r.unmatchable = r.newest_first = true;
 	r.limit = 1000;

@@ -180,7 +180,7 @@ int cli_stop_fd(void)
 	return fd;
 }
 
-static int open_ready(struct cli *cli, const struct hlk_options *options, struct hlk_error *error)
+int cli_open(struct cli *cli, const struct hlk_options *options, struct hlk_error *error)
 {
 	int code = hlk_open(options, &cli->client, error);
 	if (code != HLK_OK)
@@ -216,7 +216,7 @@ int cli_connect_vnet(struct cli *cli, const char *name, const char *vnet)
 	options.name = served ? options.name : name;
 	if (vnet)
 		options.vnet = vnet;
-	int code = open_ready(cli, &options, &error);
+	int code = cli_open(cli, &options, &error);
 	if (code == HLK_OK) {
 		if (usual)
 			served->kept = cli->client;

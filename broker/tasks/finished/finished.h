@@ -92,7 +92,7 @@ struct task_listing {
 	/* The caller filters by the task head. That leaves out finished tasks whose record is gone, and those from the id `archived_from` on
 	 * that the history has. */
 	bool by_head;
-	/* Only finished tasks that still have a result or yields but no record, and of which the history may have no row. Needs `descending`. */
+	/* Only finished tasks that still have a result or yields but no record. The history may have a row of them. Needs `descending`. */
 	bool unmatchable;
 	uint64_t archived_from;
 	uint64_t cursor;        /* the first id to look at; 0 = from the start */

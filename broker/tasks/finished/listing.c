@@ -51,11 +51,11 @@ static bool fits(const struct page *p, uint32_t queue, uint8_t state)
 	return (p->l->queue == 0 || p->l->queue == queue) && (p->l->state == TASK_UNKNOWN || p->l->state == state);
 }
 
+/* A result that is kept for a submitter that waits can outlast its row in the history. */
 static bool is_unmatchable(const struct page *p, const struct hot *h)
 {
 	struct task_view v;
-	bool archived = h->final == TASK_DONE ? archive_wants_success(p->t, h->class, h) : archive_span_ms(p->t, class_queue(h->class), TASK_FAILED);
-	return (!archived || h->task < p->l->archived_from) && tasks_show(p->t, h->task, &v) && v.addr == 0 && (v.result_addr || v.yields);
+	return tasks_show(p->t, h->task, &v) && (v.addr == 0 || h->retention_ms == RETENTION_DEFAULT_MS) && (v.result_addr || v.yields);
 }
 
 static bool fits_object(const struct page *p, const struct hot *h)

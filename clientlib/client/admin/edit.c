@@ -94,6 +94,38 @@ int hlk_task_rerun(struct hlk *c, uint64_t task, const struct hlk_payload *paylo
 	return rerun.code == HLK_OK ? code : error_set(c, rerun.code, "%s", rerun.text);
 }
 
+bool erase_knows_namespaces(const struct hlk *c)
+{
+	const char *version = c->session.broker ? strstr(c->session.broker, " 0.") : NULL;
+	return !version || strtoul(version + strlen(" 0."), NULL, 10) > 3;
+}
+
+struct namespaces { void (*each)(const char *name, void *ctx); void *ctx; uint64_t cursor; };
+
+static void take_namespaces(struct hlk *c, const struct msg_reply *m, void *arg)
+{
+	struct namespaces *x = arg;
+	char name[LIMIT_NAME_BYTES + 1];
+	(void)c;
+	x->cursor = m->next;
+	for (uint32_t i = 0; i < m->stat_count; i++) {
+		struct stat_item item;
+		msg_reply_stat(m, i, &item);
+		(void)snprintf(name, sizeof name, "%.*s", (int)item.name.len, item.name.len ? (const char *)item.name.data : "");
+		x->each(name, x->ctx);
+	}
+}
+
+int erase_each_namespace(struct hlk *c, void (*each)(const char *name, void *ctx), void *ctx)
+{
+	struct namespaces x = { each, ctx, 0 };
+	int code;
+	do
+		code = admin_ask(c, &(struct msg_request){ .verb = VERB_VNET_LIST, .cursor = x.cursor }, true, "namespace list", take_namespaces, &x);
+	while (code == HLK_OK && x.cursor != 0);
+	return code;
+}
+
 static void take_nodes(struct hlk *c, const struct msg_reply *m, void *nodes)
 {
 	(void)c;

@@ -1,6 +1,7 @@
 """A namespace limits searches and changes, erased bytes leave every node, and the history survives the replacement of every node."""
 
 import signal
+import time
 
 from broker import Broker, contains, equal, main, wait_until
 from cluster import Cluster
@@ -51,6 +52,16 @@ def a_namespace_that_is_given_limits_every_search_and_change(folder):
     equal(ask("task", "erase", "--header", "customer=17", "-y", "--all-namespaces")["erased"], 5, "the erased tasks of both")
 
 
+def all_namespaces_are_erased_or_the_command_is_refused(folder):
+    broker = Broker(folder / "data")
+    for vnet in "default", "lab":
+        broker.run("submit", "mail", "-H", "customer=17", "--namespace", vnet)
+    erase = "task", "erase", "--header", "customer=17", "-y", "--all-namespaces"
+    equal(broker.ask(*erase)["erased"], 2, "the erased tasks, without authentication")
+    (folder / "token").write_text(broker.ask("principal", "add", "app", "--namespaces", "default,lab", "--with-token")["secret"])
+    contains(broker.run(*erase, "--token-file", folder / "token", status=5).stderr, "--all-namespaces")
+
+
 def a_result_without_its_submission_is_not_passed_over_in_silence(folder):
     broker = Broker(folder / "data", queue_retention="0", segment_size="4MiB", batch_size="2MiB")
     broker.worker("export", f"echo {MARK}")
@@ -60,6 +71,20 @@ def a_result_without_its_submission_is_not_passed_over_in_silence(folder):
     equal(broker.ask("task", "erase", "--header", "customer=17", "-y", "--unmatched")["erased"], 1, "the erased tasks")
     broker.run("compact")
     equal(files_with(broker.data, MARK), [], "the files with the result")
+
+
+def a_result_that_outlasts_its_history_is_not_passed_over(folder):
+    broker = Broker(folder / "data", queue_retention="0", segment_size="4MiB", batch_size="2MiB")
+    broker.run("queue", "create", "export", "--history", "100ms")
+    broker.worker("export", f"echo {MARK}")
+    for log_is_rewritten in False, True:
+        broker.run("submit", "export", "-H", "customer=17", "--wait")
+        time.sleep(0.3)
+        if log_is_rewritten:
+            broker.run("compact")
+        broker.run("task", "erase", "--header", "customer=17", "-y", "--unmatched")
+        broker.run("compact")
+        equal(files_with(broker.data, MARK), [], "the files with the result")
 
 
 def marked_bytes_leave_every_node_or_the_node_is_named(folder):
@@ -133,6 +158,7 @@ def an_operator_pauses_one_key_across_a_restart(folder):
 
 
 if __name__ == "__main__":
-    main([a_namespace_that_is_given_limits_every_search_and_change, a_result_without_its_submission_is_not_passed_over_in_silence,
-          marked_bytes_leave_every_node_or_the_node_is_named, the_history_survives_the_replacement_of_every_node,
-          an_operator_pauses_one_key_across_a_restart])
+    main([a_namespace_that_is_given_limits_every_search_and_change, all_namespaces_are_erased_or_the_command_is_refused,
+          a_result_without_its_submission_is_not_passed_over_in_silence,
+          a_result_that_outlasts_its_history_is_not_passed_over, marked_bytes_leave_every_node_or_the_node_is_named,
+          the_history_survives_the_replacement_of_every_node, an_operator_pauses_one_key_across_a_restart])

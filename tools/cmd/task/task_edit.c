@@ -25,6 +25,9 @@ struct edit {
 	enum hlk_deed deed;     /* of the others */
 	struct buf ids;         /* uint64_t */
 	struct hlk_task_filter filter;
+	const char *const *states, *one_state[2]; /* that are searched */
+	bool everywhere;        /* --all-namespaces */
+	bool shut_out;          /* of one of `vnets` */
 	bool sends_filter;      /* so that other nodes erase what only they have */
 	bool clustered;         /* and there are known to be other nodes */
 	struct buf vnets;       /* of the matches outside the client's namespace: names, each with its zero byte */
@@ -88,13 +91,19 @@ static const char *next_vnet(const struct edit *x, const char *name)
 	return next && next < (const char *)x->vnets.data + x->vnets.len ? next : NULL;
 }
 
+static void add_vnet(const char *name, void *ctx)
+{
+	struct edit *x = ctx;
+	const char *known = next_vnet(x, NULL);
+	while (known && strcmp(known, name) != 0)
+		known = next_vnet(x, known);
+	if (!known && name[0])
+		buf_append(&x->vnets, name, strlen(name) + 1);
+}
+
 static void select_task(struct edit *x, const struct hlk_task_row *row)
 {
-	const char *known = next_vnet(x, NULL);
-	while (known && strcmp(known, row->vnet) != 0)
-		known = next_vnet(x, known);
-	if (!known && row->vnet[0])
-		buf_append(&x->vnets, row->vnet, strlen(row->vnet) + 1);
+	add_vnet(row->vnet, x);
 	x->matches_own = x->matches_own || !row->vnet[0];
 	buf_append(&x->ids, &row->task, sizeof row->task);
 }
@@ -112,9 +121,9 @@ static void select_unmatchable(const struct hlk_task_row *row, void *ctx)
 {
 	struct edit *x = ctx;
 	bool has_data = !row->gone && (row->result_total > 0 || row->yields > 0 || row->reason[0]);
-	if (row->type[0] || row->erased || row->replaced_by || !has_data)
+	if (row->erased || row->replaced_by || !has_data)
 		return;
-	if (args_number(&x->cli->args, "unmatched"))
+	if (row->type[0] || args_number(&x->cli->args, "unmatched"))
 		select_task(x, row);
 	else
 		x->unmatchable++;
@@ -128,32 +137,72 @@ static bool needs_submission(const struct hlk_task_filter *f)
 static int check_namespaces(const struct edit *x)
 {
 	const char *first = next_vnet(x, NULL);
-	if (!first || (!x->matches_own && !next_vnet(x, first)) || (x->deed == HLK_DEED_ERASE && args_number(&x->cli->args, "all-namespaces")))
+	if (!first || (!x->matches_own && !next_vnet(x, first)) || x->everywhere)
 		return CLI_OK;
 	return cli_usage(x->cli, "tasks of several namespaces match, among them %s; choose one with --namespace%s", first,
 			 x->deed == HLK_DEED_ERASE ? ", or add --all-namespaces" : "");
 }
 
-/* `states` ends with NULL, and "" is any state. A task that changes its state meanwhile is found if it moves to a later one. */
-static int select_matching(struct edit *x, const char *queue, const char *const *states)
+/* Adds the matches that the client finds. A task that changes its state meanwhile is found if it moves to a later one. */
+static int search(struct edit *x)
 {
-	struct hlk_task_filter filter = { .queue = queue };
-	int code = filter_read(x->cli, &filter);
-	if (code != CLI_OK || (code = cli_connect(x->cli)) != CLI_OK)
-		return code;
-	x->filter = filter; /* with the times that an age such as 2h meant for the search */
-	for (; *states && code == HLK_OK; states++) {
+	struct hlk_task_filter filter = x->filter;
+	int code = HLK_OK;
+	for (const char *const *state = x->states; *state && code == HLK_OK; state++) {
 		uint64_t cursor = 0;
-		filter.state = *states;
+		filter.state = *state;
 		do
 			code = hlk_task_find(x->cli->client, &filter, 1000, &cursor, select_row, x);
 		while (code == HLK_OK && cursor != 0);
 	}
-	for (uint64_t cursor = UINT64_MAX; x->deed == HLK_DEED_ERASE && needs_submission(&filter) && code == HLK_OK && cursor != 0;) {
-		filter.state = args_text(&x->cli->args, "state");
-		code = erase_find_unmatchable(x->cli->client, &filter, &cursor, select_unmatchable, x);
-	}
+	for (uint64_t cursor = UINT64_MAX; x->deed == HLK_DEED_ERASE && needs_submission(&filter) && code == HLK_OK && cursor != 0;)
+		code = erase_find_unmatchable(x->cli->client, &x->filter, &cursor, select_unmatchable, x);
 	ids_sort(x);
+	return code;
+}
+
+/* Takes the step with a client of each namespace in x->vnets that lets the caller in. */
+static int in_other_namespaces(struct edit *x, int (*step)(struct edit *x))
+{
+	struct hlk *own = x->cli->client;
+	int code = HLK_OK;
+	x->shut_out = false;
+	for (size_t at = 0; at < x->vnets.len && code == HLK_OK; at += strlen((const char *)x->vnets.data + at) + 1) {
+		struct hlk_options options = x->cli->connect;
+		struct hlk_error error = { 0 };
+		options.vnet = (const char *)x->vnets.data + at;
+		if ((code = cli_open(x->cli, &options, &error)) == HLK_PERMISSION) {
+			x->shut_out = true;
+			code = HLK_OK;
+			continue;
+		}
+		if (code == HLK_OK) {
+			hlk_set_timeout(x->cli->client, x->cli->timeout_ms);
+			code = step(x);
+			error = *hlk_last_error(x->cli->client);
+			hlk_close(x->cli->client, 1000);
+		}
+		if (code != HLK_OK)
+			cli_say("in namespace %s: %s", (const char *)x->vnets.data + at, error.text);
+	}
+	x->cli->client = own;
+	return code;
+}
+
+/* `states` ends with NULL, and "" is any state. */
+static int select_matching(struct edit *x, const char *queue, const char *const *states)
+{
+	x->filter = (struct hlk_task_filter){ .queue = queue, .state = args_text(&x->cli->args, "state") };
+	int code = filter_read(x->cli, &x->filter); /* it keeps the times that an age such as 2h meant for the search */
+	if (code != CLI_OK || (code = cli_connect(x->cli)) != CLI_OK)
+		return code;
+	if (!queue && x->cli->connect.vnet && x->cli->connect.vnet[0] && !erase_knows_namespaces(x->cli->client))
+		return cli_usage(x->cli, "%s searches all namespaces, so it needs --queue beside --namespace", hlk_broker(x->cli->client));
+	if (x->everywhere && (code = erase_each_namespace(x->cli->client, add_vnet, x)) != HLK_OK)
+		return cli_failed_at(x->cli, code, "--all-namespaces cannot list the namespaces");
+	x->states = states;
+	if ((code = search(x)) == HLK_OK && x->everywhere)
+		code = in_other_namespaces(x, search);
 	return code == HLK_OK ? check_namespaces(x) : cli_failed(x->cli, code, "tasks%s%s", queue ? " of queue " : "", queue ? queue : "");
 }
 
@@ -161,7 +210,8 @@ static int select_matching(struct edit *x, const char *queue, const char *const 
 static int select_tasks(struct edit *x, const char *const *states)
 {
 	const struct args *args = &x->cli->args;
-	const char *queue = args_text(args, "queue"), *const state[] = { args_text(args, "state"), NULL };
+	const char *queue = args_text(args, "queue"), *const *state = x->one_state;
+	x->one_state[0] = args_text(args, "state");
 	if ((args->plain_count > 0) == (queue || state[0] || task_filter_given(x->cli)))
 		return cli_usage(x->cli, "select the tasks either by their ids, or with --queue, --state and the filters");
 	return args->plain_count > 0 ? select_named(x) : select_matching(x, queue, state[0] ? state : states);
@@ -215,21 +265,29 @@ static int send_filter(struct edit *x)
 	return HLK_OK;
 }
 
-/* A filter applies to the namespace of the client that sends it. */
-static int send_filters(struct edit *x)
+static void refuse_if_shut_out(struct edit *x)
 {
-	struct hlk *own = x->cli->client;
-	int code = send_filter(x);
-	for (const char *vnet = next_vnet(x, NULL); vnet && x->clustered && code == HLK_OK; vnet = next_vnet(x, vnet)) {
-		if (cli_connect_vnet(x->cli, NULL, vnet) != CLI_OK) {
-			edit_row(&(struct hlk_deed_row){ .code = HLK_PERMISSION, .text = "other nodes may have older tasks in that namespace" }, x);
-			continue;
-		}
-		code = send_filter(x);
-		hlk_close(x->cli->client, 1000);
-	}
-	x->cli->client = own;
-	return code;
+	const char *text = "other nodes may have older tasks in a namespace of which you are not a member";
+	if (x->shut_out && x->clustered)
+		edit_row(&(struct hlk_deed_row){ .code = HLK_PERMISSION, .text = text }, x);
+}
+
+static int erase_matches(struct edit *x)
+{
+	x->ids.len = 0;
+	int code = search(x);
+	if (code == HLK_OK)
+		code = hlk_tasks_do(x->cli->client, x->deed, ids_of(x), count_of(x), NULL, edit_row, x);
+	return code == HLK_OK && x->sends_filter ? send_filter(x) : code;
+}
+
+/* Ids and filters apply to the namespace of the client that sends them. Only an administrator's own client reaches further. */
+static int erase_everywhere(struct edit *x)
+{
+	x->unmatchable = 0;
+	int code = in_other_namespaces(x, erase_matches);
+	refuse_if_shut_out(x);
+	return code == HLK_OK ? erase_matches(x) : code;
 }
 
 static void refuse_unmatchable(struct edit *x)
@@ -243,10 +301,13 @@ static void refuse_unmatchable(struct edit *x)
 static int edit_send(struct edit *x)
 {
 	struct hlk *c = x->cli->client;
-	int code = x->target ? hlk_tasks_move(c, ids_of(x), count_of(x), x->target, edit_row, x)
-			     : hlk_tasks_do(c, x->deed, ids_of(x), count_of(x), NULL, edit_row, x);
-	if (code == HLK_OK && x->sends_filter)
-		code = send_filters(x);
+	int code = x->everywhere ? erase_everywhere(x)
+		   : x->target   ? hlk_tasks_move(c, ids_of(x), count_of(x), x->target, edit_row, x)
+				 : hlk_tasks_do(c, x->deed, ids_of(x), count_of(x), NULL, edit_row, x);
+	if (code == HLK_OK && x->sends_filter && !x->everywhere)
+		code = send_filter(x);
+	if (code == HLK_OK && x->sends_filter && !x->everywhere && x->clustered && (code = in_other_namespaces(x, send_filter)) == HLK_OK)
+		refuse_if_shut_out(x);
 	if (code == HLK_OK && x->unmatchable > 0)
 		refuse_unmatchable(x);
 	if (code == HLK_OK)
@@ -383,8 +444,8 @@ static int task_erase(struct cli *cli)
 	struct edit x = { .cli = cli, .verb = "erase", .key = "erased", .deed = HLK_DEED_ERASE };
 	if (args_number(&cli->args, "all-namespaces") && cli->connect.vnet && cli->connect.vnet[0])
 		return cli_usage(cli, "--all-namespaces cannot be combined with a namespace, which is %s here", cli->connect.vnet);
+	x.everywhere = args_number(&cli->args, "all-namespaces") && cli->args.plain_count == 0;
 	int code = select_tasks(&x, states);
-	x.filter.state = args_text(&cli->args, "state");
 	if (code == CLI_OK && cli->args.plain_count == 0) {
 		x.clustered = erase_has_rest(cli->client);
 		x.sends_filter = x.clustered || count_of(&x) > 0 || served || args_number(&cli->args, "yes"); /* only if it is confirmed */
