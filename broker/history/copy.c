@@ -72,7 +72,7 @@ bool history_copy_begin(struct history *h, struct span list)
 	x->left = m->file_count;
 	memcpy(x->complete_ms, m->complete_ms, sizeof x->complete_ms);
 	x->complete_task = m->complete_task;
-	spans_read(h, buf_span(&x->list), false);
+	(void)spans_read(h, buf_span(&x->list), false);
 	return true;
 }
 

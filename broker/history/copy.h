@@ -1,10 +1,10 @@
 /* broker/history/copy.h: fills a gap in this node's history with the files of another node. broker/cluster/history_copy.c moves the bytes.
  *
- *   both nodes close their files at a log entry -> the other lists its files -> each is copied whole -> they replace this node's older files
+ *   both nodes close their files at a log entry -> the other lists them -> each is copied whole -> they replace this node's older files
  *
  * 1. A copied file is searched at once, but the gap is reported until the last one has arrived. After a crash, the copy starts again.
  * 2. Tasks that finish meanwhile go to new files. A few are then in two files, which a search tolerates.
- * 3. A file is given only by a node that has done every erasure that the receiver knows of. A later one makes the receiver drop the file. */
+ * 3. A file is given only by a node that has done every erasure that the receiver knows of. After a later one, the receiver drops it. */
 #pragma once
 
 #include "history.h"

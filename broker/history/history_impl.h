@@ -199,4 +199,4 @@ bool read_summaries(struct io *io, const struct file_entry *e, struct buf *out);
 /* spans.c */
 void spans_raised(void *history, struct span queue, bool success, uint64_t old_span_ms); /* as archive_hooks.raised */
 void spans_put(const struct history *h, uint64_t sequence, struct buf *out);
-void spans_read(struct history *h, struct span manifest, bool own); /* of a valid manifest */
+bool spans_read(struct history *h, struct span manifest, bool own); /* of a valid manifest. False: an older version has written it */

@@ -190,14 +190,18 @@ struct history *history_load(const struct history_config *config, struct log *lo
 	const struct manifest *m = h->exists ? manifest_read(config->io, h->m.store, &bytes) : NULL;
 	h->default_ms[0] = config->failure_ms;
 	h->default_ms[1] = config->success_ms;
+	bool knew_spares = false;
 	if (m) {
 		h->m = *m;
-		spans_read(h, buf_span(&bytes), true);
+		knew_spares = spans_read(h, buf_span(&bytes), true);
 		h->changed = false;
 	}
 	history_set_spans(h, config->success_ms, config->failure_ms);
-	for (uint32_t i = 0; m && i < m->file_count; i++)
-		load_file(h, &manifest_entries(m)[i]);
+	for (uint32_t i = 0; m && i < m->file_count; i++) {
+		struct file_entry e = manifest_entries(m)[i];
+		e.spare = e.spare && knew_spares; /* version 0.3.0 may have added successes to it */
+		load_file(h, &e);
+	}
 	buf_free(&bytes);
 	if (h->exists)
 		(void)config->io->v->list(config->io, HISTORY_DIR, on_name, h);

@@ -96,7 +96,7 @@ void spans_put(const struct history *h, uint64_t sequence, struct buf *out)
 	memcpy(out->data + start, &crc, sizeof crc);
 }
 
-void spans_read(struct history *h, struct span manifest, bool own)
+bool spans_read(struct history *h, struct span manifest, bool own)
 {
 	const struct manifest *m = (const void *)manifest.data;
 	struct reader r = { .rest = manifest };
@@ -106,10 +106,11 @@ void spans_read(struct history *h, struct span manifest, bool own)
 	read_into(&r, &head, sizeof head);
 	const struct span bytes = read_bytes(&r, (size_t)head.count * sizeof(struct raise));
 	if (r.failed || head.crc != spans_crc(span_of(start, sizeof head + bytes.len)) || head.sequence > m->sequence)
-		return;
+		return false;
 	for (const struct raise *x = (const void *)bytes.data; head.count > 0; head.count--, x++)
 		for (int success = 0; success < 2; success++)
 			raise_add(h, x->queue, success, x->of[success]);
 	if (own)
 		memcpy(h->default_ms, head.default_ms, sizeof h->default_ms);
+	return head.sequence == m->sequence;
 }

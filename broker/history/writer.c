@@ -73,7 +73,8 @@ static bool stream_open(struct history *h, struct stream *s)
 		return false;
 	}
 	uint8_t stream = (uint8_t)(s - h->streams);
-	s->file = file_add(h, &(struct file_entry){ .number = number, .stream = stream, .spare = stream == STREAM_SPARE, .created_ms = h->time_ms });
+	s->file = file_add(h, &(struct file_entry){ .number = number, .stream = stream, .spare = stream == STREAM_SPARE,
+						    .created_ms = h->time_ms });
 	s->file->until_low = UINT64_MAX;
 	h->exists = h->names_changed = true;
 	return true;
@@ -345,7 +346,9 @@ static bool goes_before(const struct file_entry *a, const struct file_entry *b, 
 {
 	if (a->spare != b->spare)
 		return a->spare;
-	return a->stream != b->stream ? bytes[a->stream] > bytes[b->stream] : a->closed > b->closed || (a->closed && a->created_ms < b->created_ms);
+	if (a->stream != b->stream)
+		return bytes[a->stream] > bytes[b->stream];
+	return a->closed > b->closed || (a->closed && a->created_ms < b->created_ms);
 }
 
 /* Dooms one file, and returns its size. */

@@ -59,7 +59,8 @@ def row(title: str, number: int, pid: int, *load: str, steady: str = "") -> None
 
 def shaped(title: str, number: int, shape: str) -> None:
     with broker() as pid:
-        row(title, number, pid, f"task --history {HISTORY} --count 1M --threads 2 {shape}", steady=f"--rate 5000 --count 5000 --threads 2 {shape}")
+        row(title, number, pid, f"task --history {HISTORY} --count 1M --threads 2 {shape}",
+            steady=f"--rate 5000 --count 5000 --threads 2 {shape}")
 
 
 def depth() -> None:
@@ -105,7 +106,8 @@ def checkpoints() -> None:
     for number in 10**3, 10**5, 10**6:
         with broker() as pid:
             hillock("submit bench.Later --delay 1d --lines", "x\n" * number)
-            row("delayed tasks, 80 MB/s beside", number, pid, f"task --history {HISTORY} --count 3M", steady="--rate 5000 --count 30000 --size 16k")
+            row("delayed tasks, 80 MB/s beside", number, pid, f"task --history {HISTORY} --count 3M",
+                steady="--rate 5000 --count 30000 --size 16k")
 
 
 AXES = {axis.__name__: axis for axis in (depth, queues, lanes, workers, pairs, connections, checkpoints)}

@@ -154,7 +154,8 @@ void flow_lease_restored(struct tasks *t, struct queue *q, struct hot *h, uint64
 		t->flow->restored_ms = now_ms;
 	struct key_lane *kl = key_lane_get(t, q->flow, slot, priority, h->task);
 	h->lease_mark |= MARK_COUNTED;
-	count_leases(t, q->flow, flow_lane_get(t, q->flow, slot, priority), kl, (struct starts){ 1, 0, true }, meter_of(q->flow, t->flow->restored_ms));
+	count_leases(t, q->flow, flow_lane_get(t, q->flow, slot, priority), kl, (struct starts){ 1, 0, true },
+		     meter_of(q->flow, t->flow->restored_ms));
 	if (kl)
 		note_leases(t, kl, h->task, 1);
 	count_working(t, q->flow, h);

@@ -259,7 +259,10 @@ static inline void prefetch_slot(const struct map64 *map, uint64_t key)
 	if (map->count > 0)
 		__builtin_prefetch(&map->slots[map64_home(map, key)]);
 }
-static inline struct meter meter_of(const struct flow_queue *fq, uint64_t now_ms) { return (struct meter){ now_ms, fq->scarcity.token_ms }; }
+static inline struct meter meter_of(const struct flow_queue *fq, uint64_t now_ms)
+{
+	return (struct meter){ now_ms, fq->scarcity.token_ms };
+}
 static inline bool fair_by_key(const struct flow_queue *fq) { return fq->queue->settings.fair == FAIR_KEY; }
 
 /* ---- keys.c ---- */

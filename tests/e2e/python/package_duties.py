@@ -335,3 +335,38 @@ def an_upload_keeps_to_its_credit_and_a_download_to_its_digest(b: Script, c: Any
     b.send("BLOB_DATA", b"abcdefgX", read=b.expect("BLOB_GET")["read"], size=8, end=True)
     same(got.exception().name, "INTEGRITY_MISMATCH")
     wait_until(lambda: b.expect("BLOB_MORE")["damaged"], "it says so")
+
+
+@duty("7.13")
+def a_waiting_task_goes_back_when_it_is_recalled_or_expires(b: Script, c: Any) -> None:
+    gate, ran = threading.Event(), []
+    taken, serve = begin(c.serve, "t", lambda job: ran.append(job.task) or gate.wait(WAIT_S) and b"", prefetch=2), b.served()
+    taken.result()
+    entry = serve["entries"][0]["id"]
+    running = b.deliver(entry, 1, start_first=True)
+    same(b.reported("Start")["task"], 1)
+    recalled, _ = b.deliver(entry, 2, start_first=True), b.deliver(entry, 3, start_first=True, expires_ms=1)
+    b.send("SIGNALS", items=[{**ref, "signal": SIGNALS["Cancel"], "code": CODES["EXPIRED"]} for ref in (running, recalled)])
+    b.sync()
+    gate.set()
+    ends: dict[int, str] = {}
+    while len(ends) < 3:
+        ends.update({one["task"]: VERBS[one["verb"]] for one in b.expect("REPORT")["items"] if VERBS[one["verb"]] != "Start"})
+    same((ends, ran), ({1: "Complete", 2: "Release", 3: "Release"}, [1]))
+
+
+@duty("17.4")
+def calls_wait_for_the_end_of_a_move(b: Script, c: Any) -> None:
+    waiting, first = begin(c.call, "t", "x", wait=True), b.expect("CALL")["first"]
+    for stage in (1, 2):
+        b.send("MOVE", stage=stage)
+        same(b.expect("MOVE")["stage"], stage)
+    held = begin(c.call, "t", "y")
+    b.item("ANSWER", b"", {"call": first, "code": CODES["UNAVAILABLE"]})
+    b.none("CALL")
+    b.send("GOODBYE", code=CODES["UNAVAILABLE"], stay=True)
+    b.expect("HELLO")
+    b.send("WELCOME", version=1, features=15, heartbeat_ms=60000, payload_max=1 << 20, store=1)
+    for answer in (b"again", b"held"):
+        b.item("ANSWER", answer, {"call": b.expect("CALL")["first"], "session": 1})
+    same((waiting.result(), held.result()), (b"again", b"held"))
