@@ -40,7 +40,8 @@ type delivery struct {
 	startFirst   bool
 	startBy      time.Time // when the tasks expire, or zero
 	call         bool
-	stream       bool // a call that can be answered in parts
+	stream       bool     // a call that can be answered in parts
+	test         *TestJob // set by NewTestJob
 }
 
 // Job is one attempt of a task, or one call. Its methods are safe for concurrent use, and have no effect once the attempt has ended.
@@ -52,6 +53,7 @@ type Job struct {
 	stopped atomic.Pointer[Error]
 	real    atomic.Pointer[realContext]
 	uploads atomic.Bool // it waits for its output or an item to be stored
+	ended   atomic.Bool // its handler has returned
 
 	// These belong to the goroutine that runs the handler.
 	output     []byte
@@ -92,6 +94,7 @@ type rareState struct {
 	steps      int
 	news       chan struct{}
 
+	hung   bool // it has outlasted its time limit, and has lost its slot for good
 	waits  int // open waits for other tasks, during which it lends its slot
 	lent   bool
 	inLine *list.Element // in lending.resuming
@@ -179,6 +182,9 @@ func (j *Job) each(do func(*Job)) {
 
 // tell runs do, with Client.mu held, for each task that can still be reported on.
 func (j *Job) tell(do func(l *leases, task *Job)) {
+	if j.detached() {
+		return
+	}
 	l := j.from.leases
 	l.c.mu.Lock()
 	defer l.c.mu.Unlock()
@@ -242,6 +248,9 @@ func (j *Job) Yield(ctx context.Context, item any) error {
 	p, err := encodeValue(item)
 	if err != nil {
 		return misfit("%s: invalid item: %s", j.Type(), asError(err, ErrInvalidInput).Message)
+	}
+	if j.detached() {
+		return j.from.test.yield(item)
 	}
 	l, c := j.from.leases, j.client()
 	c.mu.Lock()
@@ -357,7 +366,11 @@ func JobFrom(ctx context.Context) *Job {
 
 func (j *jobContext) context() context.Context {
 	if j.real.Load() == nil {
-		ctx, cancel := context.WithCancelCause(j.from.handler.w.values)
+		values := context.Background()
+		if j.from.handler != nil {
+			values = j.from.handler.w.values
+		}
+		ctx, cancel := context.WithCancelCause(values)
 		j.real.CompareAndSwap(nil, &realContext{ctx, cancel})
 	}
 	ctx := j.real.Load()
@@ -398,6 +411,9 @@ func (j *Job) stop(cause *Error) {
 		ctx.cancel(cause)
 	}
 	j.poke()
+	if cause.Code == ErrTimeout && !j.waiting && (j.rare == nil || j.rare.batch == nil) && j.from.handler != nil {
+		j.from.handler.watchForHang(j)
+	}
 	if j.rare != nil && j.rare.batch != nil {
 		batch := j.rare.batch
 		if batch.rare.stoppedMembers++; batch.rare.stoppedMembers == len(batch.from.members) {

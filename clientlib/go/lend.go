@@ -32,7 +32,7 @@ type openWait struct {
 // ends the wait, and takes a slot back if one was lent. Both are called without Client.mu.
 func lendSlot(ctx context.Context, awaited string, forTask bool) (resume func()) {
 	job := JobFrom(ctx)
-	if job == nil {
+	if job.detached() || job.ended.Load() {
 		return func() {}
 	}
 	h, c := job.from.handler, job.client()
@@ -49,7 +49,7 @@ func lendSlot(ctx context.Context, awaited string, forTask bool) (resume func())
 		if delete(h.waits, wait); ctx.Err() == nil {
 			h.answered++
 		}
-		if s.waits--; s.waits == 0 && s.lent {
+		if s.waits--; s.waits == 0 && s.lent && !s.hung {
 			h.awaitSlot(job)
 		}
 	}

@@ -277,7 +277,7 @@ type inheritance struct {
 
 func (c *Client) inheritanceOf(ctx context.Context) (from inheritance, err *Error) {
 	from.trace, from.traceState = c.traceOf(ctx)
-	if job := JobFrom(ctx); job != nil && !job.IsCall() {
+	if job := JobFrom(ctx); !job.detached() && !job.IsCall() && !job.ended.Load() {
 		if err := c.firstWelcome(ctx); err != nil {
 			return from, err
 		}

@@ -95,6 +95,7 @@ type handler struct {
 	batches   *batcher // the backlog of a batch handler, or nil
 	held      int      // jobs that wait or run
 	busy      int      // slots in use
+	hung      int      // goroutines that have lost theirs: see hang.go
 	running   map[*slot]struct{}
 	spawning  bool // a new goroutine has not taken its first job yet
 	score     int
@@ -252,7 +253,11 @@ func (h *handler) conclude(job *Job) {
 // finish reports the outcomes, and frees the slot.
 func (h *handler) finish(job *Job) {
 	c := h.w.c
+	if job.rare != nil && job.rare.hung {
+		h.hung--
+	}
 	job.each(func(task *Job) {
+		task.ended.Store(true)
 		c.leases.settle(task, task.finalReport())
 		if f := task.failure; f != nil && h.batches != nil && !f.suspect {
 			h.batches.acquit(task)
@@ -261,6 +266,7 @@ func (h *handler) finish(job *Job) {
 		h.vacate(task)
 	})
 	if job.failure != nil || job.from.members != nil {
+		job.ended.Store(true)
 		c.leases.pauseKey(job)
 	}
 	if job.rare != nil && job.rare.lent {

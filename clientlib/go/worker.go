@@ -37,6 +37,8 @@ type Worker struct {
 	stopTimeout time.Duration
 	// How long all slots of a handler wait for other tasks before it lends one.
 	stallAfter time.Duration
+	// How long a handler may go on after its time limit before it loses its slot.
+	hungAfter time.Duration
 
 	// Client.mu guards the rest.
 	values        context.Context // its values reach the handlers
@@ -55,7 +57,8 @@ type Worker struct {
 // NewWorker returns a worker that serves through the client's session.
 func NewWorker(c *Client, options WorkerOptions) *Worker {
 	options.GracePeriod, options.Middleware = orDefault(options.GracePeriod, 30*time.Second), slices.Clone(options.Middleware)
-	return &Worker{c: c, options: options, stopTimeout: 5 * time.Second, stallAfter: 10 * time.Second, left: make(chan struct{})}
+	return &Worker{c: c, options: options, stopTimeout: 5 * time.Second, stallAfter: 10 * time.Second, hungAfter: 5 * time.Second,
+		left: make(chan struct{})}
 }
 
 // Run serves until ctx ends, and then stops as Stop does, within WorkerOptions.GracePeriod. It also returns when an operator has
@@ -139,7 +142,7 @@ func (w *Worker) Stop(ctx context.Context) error {
 	w.c.mu.Lock()
 	defer w.c.mu.Unlock()
 	w.leave(nil)
-	if job != nil && job.from.handler.w == w && job.stopped.Load() != errJobEnded {
+	if !job.detached() && job.from.handler.w == w && job.stopped.Load() != errJobEnded {
 		return newError(ErrWrongState, "the worker is stopping, but its own handler cannot wait for that")
 	}
 	if w.abandoned != nil {
