@@ -141,6 +141,8 @@ struct hlk_options {
 	/* Of a gateway: the address of whom this client speaks for, "192.0.2.7:4711" or "[2001:db8::7]:4711". Its rights are those of its
 	 * token alone, none come from the socket, the user or the certificate. A broker that cannot promise that is HLK_UNSUPPORTED. */
 	const char *peer;
+	/* With a tls_ option and a token, hlk_open refuses a tcp:// URL, which would send the token in clear text. This allows it. */
+	bool allow_clear_token;
 };
 
 /* Makes a client and starts to connect; does not wait. 0, or HLK_INVALID_INPUT (text in *error) with *out NULL. */
@@ -336,7 +338,7 @@ typedef void hlk_call_fn(struct hlk *c, struct hlk_call *call, void *ctx);
 
 struct hlk_serve_options {
 	const char *type;      /* serve tasks of the queue named like this type ... */
-	const char *queue;     /* ... or of this queue: exactly one of the two */
+	const char *queue;     /* ... or of this queue. With both: only the tasks of that type in that queue, and no calls */
 	uint32_t credit;       /* tasks in work or on their way; default 1 */
 	bool manual_start;     /* you call hlk_start */
 	hlk_task_fn *task;     /* NULL: no tasks, calls only */

@@ -5,7 +5,7 @@
 #include "admin_health.h"
 
 #include "broker/permit/objects.h"
-#include "broker/permit/task_sieve.h"
+#include "broker/work/restricted.h"
 #include "broker/tasks/flow/flow.h"
 #include "broker/work/outlet.h"
 #include "wire/base/predicate.h"
@@ -61,7 +61,7 @@ static bool match_front(void *ctx, uint32_t slot, uint64_t task)
 		m->unknown = ++m->matches > MATCHES_PER_QUEUE;
 		if (m->unknown)
 			return false;
-		if (g && g->able > 0 && predicate_holds(requires, g->params) && (!g->sieve || task_sieve_passes(g->sieve, task))) {
+		if (g && g->able > 0 && predicate_holds(requires, g->params) && restricted_takes(m->s, m->o, g, task)) {
 			m->hint = index;
 			return true;
 		}

@@ -100,7 +100,7 @@ static void say_entries(struct why *w, uint32_t queue, struct span requires)
 	uint32_t seen = 0;
 	for (uint32_t i = 0; i < w->s->sessions.slot_count; i++)
 		for (const struct consumer *x = w->s->sessions.slots[i] ? w->s->sessions.slots[i]->consumers : NULL; x; x = x->session_next) {
-			if (x->queue != queue)
+			if (x->queue != queue || !type_set_takes(&x->group->types, w->s, queue, w->task))
 				continue;
 			seen++;
 			say_entry(w, x, requires);

@@ -49,7 +49,7 @@ static struct dir_line *line_new(struct directory *d, const struct session *sess
 	struct span client = span_str(session->client), own = span_str(session->vnet);
 	const struct span *vnets = e->vnet_count ? e->vnets : &own;
 	uint32_t vnet_count = e->vnet_count ? e->vnet_count : 1;
-	size_t bytes = sizeof(struct dir_line) + e->service.len + client.len + params.len + names_bytes(vnets, vnet_count) +
+	size_t bytes = sizeof(struct dir_line) + e->service.len + client.len + params.len + e->types.len + names_bytes(vnets, vnet_count) +
 		       names_bytes(e->hot, e->hot_count);
 	struct dir_line *line = zalloc(bytes);
 	*line = (struct dir_line){ .refs = 1, .id = e->id, .capacity = e->capacity ? e->capacity : ENTRY_CAPACITY, .cost = e->cost,
@@ -63,6 +63,7 @@ static struct dir_line *line_new(struct directory *d, const struct session *sess
 	line->service = put_bytes(&at, e->service);
 	line->client = put_bytes(&at, client);
 	line->params = put_bytes(&at, params);
+	line->types = put_bytes(&at, e->types);
 	d->bytes += bytes;
 	return line;
 }
@@ -79,7 +80,7 @@ static bool line_same(const struct dir_line *a, const struct dir_line *b)
 {
 	return a->capacity == b->capacity && a->cost == b->cost && a->by_queue == b->by_queue && a->vnet_count == b->vnet_count &&
 	       a->hot_count == b->hot_count && span_eq(a->service, b->service) && span_eq(a->client, b->client) &&
-	       span_eq(a->params, b->params) && names_same(a->vnets, b->vnets, a->vnet_count) &&
+	       span_eq(a->params, b->params) && span_eq(a->types, b->types) && names_same(a->vnets, b->vnets, a->vnet_count) &&
 	       names_same(line_hot(a), line_hot(b), a->hot_count);
 }
 

@@ -25,6 +25,7 @@ struct dir_line {
 	uint32_t bytes;
 	bool by_queue;
 	struct span service, client, params; /* params packed */
+	struct span types;                   /* as in the registration */
 	struct span vnets[];                 /* and behind them the hot names */
 };
 static inline const struct span *line_hot(const struct dir_line *line) { return line->vnets + line->vnet_count; }

@@ -44,14 +44,17 @@ bool type_rules_exist(struct type_index *x);
 
 /* The tasks were restored from a checkpoint. Their types are unknown until type_index_get or type_index_learn. */
 void type_index_restored(struct type_index *x);
-/* True while the rules need types that type_index_learn has yet to read. */
+/* A worker has named types. From then on the index is needed, as it is while type_rules_exist. */
+void type_index_want(struct type_index *x);
+bool type_index_is_needed(struct type_index *x);
+/* True while types are needed that type_index_learn has yet to read. */
 bool type_index_pending(struct type_index *x);
 /* Reads the next types from the log (uses log_fetch). Bounded work per call. */
 enum compacting type_index_learn(struct type_index *x, struct log *log);
 
 /* Checkpoints have the index from a REC_TYPE_INDEX on, which needs format 3. */
 bool type_index_is_stored(const struct type_index *x);
-bool type_index_wants_storing(struct type_index *x);          /* the rules need types, and that record is not proposed yet */
+bool type_index_wants_storing(struct type_index *x);          /* types are needed, and that record is not proposed yet */
 void type_index_propose(struct type_index *x, struct log *log); /* does nothing if the log has no room */
 void type_index_apply(struct type_index *x);
 void type_index_put(const struct type_index *x, struct buf *out);

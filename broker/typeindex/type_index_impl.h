@@ -40,7 +40,7 @@ struct type_index {
 	struct type_runs old, applied;
 	uint64_t old_below, learned_below;
 	uint32_t read_errors;
-	bool stored, proposed;
+	bool stored, proposed, wanted;
 
 	struct { uint64_t revision, generation, digest, version; bool exist; } rules; /* type_class.c */
 };

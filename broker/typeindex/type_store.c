@@ -23,9 +23,19 @@ void type_index_restored(struct type_index *x)
 			x->learned_below = 1;
 }
 
+void type_index_want(struct type_index *x)
+{
+	x->wanted = true;
+}
+
+bool type_index_is_needed(struct type_index *x)
+{
+	return x->wanted || type_rules_exist(x);
+}
+
 bool type_index_pending(struct type_index *x)
 {
-	return x->learned_below < x->old_below && type_rules_exist(x);
+	return x->learned_below < x->old_below && type_index_is_needed(x);
 }
 
 /* Sets *entry to the type of the record at `addr`, or to NULL if that is gone or damaged. Otherwise says when to try again. */
@@ -76,7 +86,7 @@ bool type_index_is_stored(const struct type_index *x)
 
 bool type_index_wants_storing(struct type_index *x)
 {
-	return !x->stored && !x->proposed && type_rules_exist(x);
+	return !x->stored && !x->proposed && type_index_is_needed(x);
 }
 
 void type_index_propose(struct type_index *x, struct log *log)

@@ -6,7 +6,6 @@
  * 4. The batch that got the last task is filled from that task's flow key before the next key has its turn. */
 #include "batch.h"
 
-#include "broker/permit/task_sieve.h"
 #include "restricted.h"
 
 enum { OPEN_BATCHES = 4096 };
@@ -44,7 +43,7 @@ static struct consumer *collector(struct shard *s, const struct outlet *o, const
 		x = x->session_next;
 	if (!x || !x->link || x->queue != o->queue || !(outlet_fits(o, run->slot)[x->group->index / 64] >> x->group->index % 64 & 1))
 		return NULL;
-	if (x->group->sieve && restricted_applies(s, o) && !task_sieve_passes(x->group->sieve, run->first_task))
+	if (restricted_applies(s, o) && !restricted_takes(s, o, x->group, run->first_task))
 		return NULL;
 	return tasks_show(s->tasks, b->last_task, &last) && last.state == TASK_LEASED && last.holder == session->holder ? x : NULL;
 }

@@ -39,6 +39,8 @@ static void make_runnable(struct shard *s, struct outlet *o)
 	s->work->runnable_tail = &o->next;
 }
 
+static bool needs_types(const struct consumer *x) { return x->group->sieve || x->group->types.text.len > 0; }
+
 /* Puts a bound entry to the end of the bucket of its credit, where it may be in one. */
 static void link_consumer(struct shard *s, struct consumer *x)
 {
@@ -47,7 +49,7 @@ static void link_consumer(struct shard *s, struct consumer *x)
 	struct conn *c = x->session->conn;
 	if (x->credit == 0 || !c || x->session->draining)
 		return;
-	if (x->group->sieve && tasks_mixed_from(s->tasks, x->queue) != UINT64_MAX && permit_types_pending(x->session))
+	if (needs_types(x) && tasks_mixed_from(s->tasks, x->queue) != UINT64_MAX && permit_types_pending(x->session))
 		return;
 	if (conn_full(c)) {
 		c->starved = true;
@@ -177,8 +179,15 @@ void deliver_drain(struct shard *s, struct session *session)
 	}
 }
 
-static bool may_serve_type(const struct session *session, struct span queue, struct span type)
+static bool may_serve_type(const struct consumer *x, struct span queue, struct span type)
 {
+	const struct session *session = x->session;
+	struct type_set types;
+	type_set_init(&types, session->shard, x->line->types);
+	bool named = type_set_has(&types, session->shard, type);
+	type_set_free(&types);
+	if (!named)
+		return false;
 	const struct question q = { session->shard, &session->who, ACCESS_SERVE, span_str(session->vnet), true };
 	return (session->always >> ACCESS_SERVE & 1) != 0 || !judge_type_denied(&q, vnet_short(queue), &(struct task_type){ type, type });
 }
@@ -187,12 +196,12 @@ bool deliver_could(struct shard *s, uint32_t queue, struct span name, struct spa
 {
 	shard_looks(s, requires.len ? deliver_workers(s, queue) : 0);
 	if (queue > 0)
-		return queue < s->work->outlet_cap && s->work->outlets[queue] && outlet_could(s->work->outlets[queue], requires, type);
+		return queue < s->work->outlet_cap && s->work->outlets[queue] && outlet_could(s, s->work->outlets[queue], requires, type);
 	for (struct chain_node *n = named(s, name)->first; n; n = n->next) {
 		const struct consumer *x = CONTAINER_OF(n, struct consumer, named);
 		struct vnet_name room;
 		if (span_eq(queue_name(s, x, &room), name) && x->able && predicate_holds(requires, x->line->params) &&
-		    may_serve_type(x->session, name, type))
+		    may_serve_type(x, name, type))
 			return true;
 	}
 	return false;
@@ -287,7 +296,7 @@ static void judge_types_again(struct shard *s, struct consumer *x)
 	if (!task_sieve_is_for(x->group->sieve, x->session, ACCESS_SERVE)) {
 		unbind_consumer(s, x);
 		bind_consumer(s, x);
-	} else if (x->group->sieve && restricted_applies(s, s->work->outlets[x->queue])) {
+	} else if (needs_types(x) && restricted_applies(s, s->work->outlets[x->queue])) {
 		link_consumer(s, x);
 	}
 }

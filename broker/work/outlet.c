@@ -167,6 +167,7 @@ static int by_value(const void *a, const void *b)
 static bool same_kind(const struct entry_kind *g, const struct likeness *k)
 {
 	return g->cost == k->line->cost && g->hot_count == k->line->hot_count && span_eq(g->params, k->line->params) &&
+	       span_eq(g->types.text, k->line->types) &&
 	       memcmp(g->hot, k->hot, g->hot_count * sizeof *g->hot) == 0 && task_sieve_is_for(g->sieve, k->session, ACCESS_SERVE);
 }
 
@@ -181,11 +182,32 @@ static struct entry_kind *group_find(const struct outlet *o, const struct consum
 	qsort(k->hot, line->hot_count, sizeof *k->hot, by_value);
 	k->hash = bytes_hash(span_of(k->hot, line->hot_count * sizeof *k->hot), bytes_hash(line->params, line->cost)) | 1;
 	k->session = x->session;
+	if (line->types.len > 0)
+		k->hash = bytes_hash(line->types, k->hash) | 1;
 	if (!task_sieve_is_for(NULL, x->session, ACCESS_SERVE))
 		k->hash = bytes_hash(span_str(x->session->who.name), k->hash) | 1;
 	while ((slot = map64_find(&o->group_names, k->hash)) && !same_kind(o->groups[slot->value], k))
 		k->hash += 2; /* odd stays odd: never 0 */
 	return slot ? o->groups[slot->value] : NULL;
+}
+
+/* Tasks that were passed over are sorted by the named types, so a new name sorts them again. Names stay when their group goes, because
+ * a worker that repeats its registration makes a new group each time. */
+static void name_types(struct shard *s, struct outlet *o, const struct entry_kind *g)
+{
+	bool changed = o->named.hashes.count > o->named_max;
+	if (changed) {
+		type_set_free(&o->named);
+		for (uint32_t i = 0; i < o->group_count; i++)
+			if (o->groups[i])
+				(void)type_set_merge(&o->named, &o->groups[i]->types);
+		o->named_max = 2 * o->named.hashes.count + NAMED_SPARE;
+	}
+	if (type_set_merge(&o->named, &g->types) || changed)
+		o->classes_version = 0;
+	type_index_want(s->state.type_index);
+	shard_looks(s, g->types.hashes.count);
+	o->typed++;
 }
 
 static struct entry_kind *group_new(struct shard *s, struct outlet *o, const struct consumer *x, const struct likeness *k)
@@ -209,6 +231,9 @@ static struct entry_kind *group_new(struct shard *s, struct outlet *o, const str
 	g->slots = zalloc(o->slot_words * sizeof *g->slots);
 	o->groups[g->index] = g;
 	o->group_marks[g->index] = params_marks(g->params);
+	type_set_init(&g->types, s, x->line->types);
+	if (g->types.text.len > 0)
+		name_types(s, o, g);
 	g->tenant = x->session->tenant;
 	tenant_take(g->tenant, STOCK_ENTRY_KINDS, 1);
 	shard_looks(s, (g->index - hole) / 16 + o->slot_count);
@@ -239,6 +264,8 @@ static void group_free(struct shard *s, struct outlet *o, struct entry_kind *g)
 	free((void *)(uintptr_t)g->params.data);
 	o->sieves -= g->sieve != NULL;
 	task_sieve_free(g->sieve);
+	o->typed -= g->types.text.len > 0;
+	type_set_free(&g->types);
 	free(g->hot);
 	free(g->slots);
 	free(g);
@@ -272,11 +299,12 @@ void outlet_able(struct consumer *x, bool able)
 	x->able = able;
 }
 
-bool outlet_could(const struct outlet *o, struct span requires, struct span type)
+bool outlet_could(const struct shard *s, const struct outlet *o, struct span requires, struct span type)
 {
 	for (uint32_t i = 0; i < o->group_count; i++) {
 		const struct entry_kind *g = o->groups[i];
-		if (g && g->able > 0 && predicate_holds(requires, g->params) && (!g->sieve || task_sieve_passes_type(g->sieve, type)))
+		if (g && g->able > 0 && predicate_holds(requires, g->params) && type_set_has(&g->types, s, type) &&
+		    (!g->sieve || task_sieve_passes_type(g->sieve, type)))
 			return true;
 	}
 	return false;
@@ -314,6 +342,7 @@ void outlet_free(struct shard *s, struct outlet *o)
 	for (uint32_t i = 0; i < o->group_count; i++)
 		if (o->groups[i])
 			group_free(s, o, o->groups[i]);
+	type_set_free(&o->named);
 	map64_free(&o->group_names, &o->memory);
 	free(o->groups);
 	free(o->levels);

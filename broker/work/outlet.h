@@ -1,6 +1,6 @@
 /* broker/work/outlet.h: a queue as delivery sees it: who can take what. Between deliver.c and outlet.c.
  *
- * Entries of a queue that are alike (same parameters, cost, hot set and type rules) form a group: what a task requires holds for all of
+ * Entries of a queue that are alike (same parameters, cost, hot set, types and type rules) form a group: what a task requires holds for all of
  * them or for none, so it is asked once for each (group, lane slot), when either comes to be, or as soon as a turn has time for
  * it: until then they do not fit. Bits tell the rest.
  *
@@ -9,12 +9,14 @@
  * group with credit fits a lane that holds tasks. Hungry groups are served first: each takes of the highest priority it fits. */
 #pragma once
 
+#include "type_set.h"
 #include "work.h"
 
 enum {
 	CREDIT_BUCKETS = 18,
 	ENTRY_KINDS_MAX = 1 << 15,    /* of all queues: with all the lanes there can be their bits take 150 MB; an entry of one more kind waits */
 	ASKS_PER_TURN = 1 << 14, /* does what a lane requires hold for a group: what is not asked in one turn is in the next */
+	NAMED_SPARE = 256,
 	MARKS_PER_ASK = 64,      /* so many answers that marks give count as one */
 };
 
@@ -30,6 +32,7 @@ struct entry_kind {
 	uint32_t cost, hot_count;
 	uint64_t *hot;          /* hashes of names */
 	struct task_sieve *sieve; /* of the principal whose entries these are, if rules restrict it; see restricted.h */
+	struct type_set types;
 	uint64_t *slots;        /* bit per lane slot: its tasks may come here */
 	struct chain_node hungry;
 	struct entry_kind *asking_next;
@@ -43,7 +46,9 @@ struct outlet {
 	uint32_t linked, portion;  /* those with credit; how many tasks one of them gets before it is another's turn */
 	struct entry_kind **groups;  /* by index; NULL = free */
 	uint32_t group_count, group_cap, group_words;
-	uint32_t sieves;        /* groups that have one */
+	uint32_t sieves, typed; /* groups that have a sieve, and those that name types */
+	struct type_set named;  /* at least the types of its groups */
+	uint32_t named_max;     /* above so many, those that no group has are dropped */
 	uint64_t classes_version; /* type_classes_version by which tasks were passed over */
 	uint32_t group_hole;    /* no index below it is free */
 	uint32_t slot_count, slot_words;
@@ -88,7 +93,7 @@ void outlet_unlink(struct outlet *o, struct consumer *x);
 /* The entry could take tasks, now or when it has done what it has; or could not any more. */
 void outlet_able(struct consumer *x, bool able);
 /* Is there an entry that could, and for which this packed predicate holds and this type is allowed? */
-bool outlet_could(const struct outlet *o, struct span requires, struct span type);
+bool outlet_could(const struct shard *s, const struct outlet *o, struct span requires, struct span type);
 /* Is there room for the group of an entry, or the group itself? */
 bool outlet_takes(const struct outlet *o, const struct consumer *x);
 /* Asks on, as far as the turn has time. True: there is more. */

@@ -1,4 +1,4 @@
-/* broker/work/restricted.c: matches tasks to workers by type, where rules restrict a worker. See restricted.h. */
+/* broker/work/restricted.c: matches tasks to workers by type. See restricted.h. */
 #include "restricted.h"
 
 #include "broker/permit/task_sieve.h"
@@ -9,9 +9,9 @@ enum { PASSES_PER_PEEK = 64, FORMAT_OF_INDEX = 3, RESULTS_PER_PAGE = 256, RESULT
 
 struct asking { struct shard *s; struct outlet *o; };
 
-static bool group_may(const struct entry_kind *g, uint64_t task)
+bool restricted_takes(struct shard *s, const struct outlet *o, const struct entry_kind *g, uint64_t task)
 {
-	return !g->sieve || task_sieve_passes(g->sieve, task);
+	return type_set_takes(&g->types, s, o->queue, task) && (!g->sieve || task_sieve_passes(g->sieve, task));
 }
 
 /* Refuses a task only because of its type: outlet_peek itself deals with a slot that no group fits. */
@@ -24,13 +24,15 @@ static bool takes(void *ctx, uint32_t slot, uint64_t task, uint64_t *bin)
 		const uint64_t *level = outlet_level(a->o, (uint32_t)__builtin_ctz(mask));
 		for (uint32_t w = 0; w < a->o->group_words; w++)
 			for (uint64_t bits = level[w] & fits[w]; bits; bits &= bits - 1) {
-				if (group_may(a->o->groups[w * 64 + (uint32_t)__builtin_ctzll(bits)], task))
+				if (restricted_takes(a->s, a->o, a->o->groups[w * 64 + (uint32_t)__builtin_ctzll(bits)], task))
 					return true;
 				any = true;
 			}
 	}
 	struct type_index *index = a->s->state.type_index;
 	*bin = any ? type_class(index, type_index_find(index, task)) : 0;
+	if (any && a->o->named.hashes.count > 0)
+		*bin += type_set_find(&a->o->named, a->s, a->o->queue, task);
 	return !any;
 }
 
@@ -63,7 +65,7 @@ struct consumer *restricted_choose(struct shard *s, struct outlet *o, const stru
 		for (uint64_t bits = fits[w]; bits; bits &= bits - 1) {
 			uint32_t bit = (uint32_t)__builtin_ctzll(bits);
 			const struct entry_kind *g = o->groups[w * 64 + bit];
-			may[w] |= (uint64_t)(g->filled && group_may(g, run->first_task)) << bit;
+			may[w] |= (uint64_t)(g->filled && restricted_takes(s, o, g, run->first_task)) << bit;
 		}
 	}
 	return outlet_choose_among(s, o, may);
@@ -98,9 +100,10 @@ bool restricted_due(struct shard *s)
 {
 	struct type_index *index = s->state.type_index;
 	struct work *w = s->work;
-	if (s->stop.stage != STOP_NOT || (!w->types_pending && !type_rules_exist(index)))
+	if (s->stop.stage != STOP_NOT || (!w->types_pending && !type_index_is_needed(index)))
 		return false;
-	if (type_index_wants_storing(index) && shard_may_write(s, FORMAT_OF_INDEX))
+	bool may_raise = type_rules_exist(index); /* a registration does not raise the store's format */
+	if (type_index_wants_storing(index) && (may_raise ? shard_may_write(s, FORMAT_OF_INDEX) : s->state.format >= FORMAT_OF_INDEX))
 		type_index_propose(index, s->log);
 	bool was_pending = w->types_pending;
 	if (type_index_pending(index)) {
@@ -108,7 +111,7 @@ bool restricted_due(struct shard *s)
 		w->types_reading = type_index_learn(index, s->log) == COMPACT_WAITS;
 	}
 	w->types_pending = type_index_pending(index);
-	if (was_pending && !w->types_pending)
+	if (was_pending && !w->types_pending && type_rules_exist(index))
 		note_unknown_types(s);
 	return was_pending && !w->types_pending;
 }

@@ -1,4 +1,5 @@
-/* broker/work/restricted.h: delivery from a queue with several task types, to workers that a rule denies some of them (ADR 50).
+/* broker/work/restricted.h: delivery from a queue with several task types, to workers that name some of them or that a rule denies
+ * some of them (ADR 50).
  *
  * The entries of a restricted principal form groups of their own (outlet.h), each with a task_sieve. While a mixed queue has such a group,
  * tasks that no entry with credit may take are passed over: they move aside once, and keep their place for the other workers. */
@@ -9,8 +10,11 @@
 /* Must the types of this queue's tasks be checked? False for nearly all queues. */
 static inline bool restricted_applies(const struct shard *s, const struct outlet *o)
 {
-	return o->sieves > 0 && tasks_mixed_from(s->tasks, o->queue) != UINT64_MAX;
+	return o->typed > 0 || (o->sieves > 0 && tasks_mixed_from(s->tasks, o->queue) != UINT64_MAX);
 }
+
+/* Do the group's types and rules let it take this task? */
+bool restricted_takes(struct shard *s, const struct outlet *o, const struct entry_kind *g, uint64_t task);
 
 /* As outlet_peek. If it returns false and sets *unfinished, it has used up its time and must be called again. */
 bool restricted_peek(struct shard *s, struct outlet *o, uint32_t most, struct ready_run *out, bool *unfinished);

@@ -26,6 +26,7 @@
 #include "sized_impl.h"
 #define HLK_PLAIN
 #include "alarm.h"
+#include "caller.h"
 #include "wire/base/chain.h"
 #include "clientlib/hillock.h"
 #include "clientlib/client/worker/batch.h"
@@ -226,7 +227,7 @@ struct entry {
 	uint32_t item, since;            /* its place in the last SERVE, from 1; the first SERVE that said it so, 0 = none yet */
 	int refused;                     /* why it is left out of SERVE; 0 = it is not */
 	bool stands;                     /* the broker has taken it */
-	char *service;
+	char *service, *only_type;       /* only_type: of a queue's tasks; NULL = all */
 	bool by_queue, manual_start, gone, fast, leaving; /* leaving: it takes no new calls */
 	uint8_t untimed;                 /* handlers that may still run before the clock is read again */
 	bool bridged;                    /* it stands for one elsewhere: see bridge.c */
@@ -392,28 +393,6 @@ struct admin {
 };
 
 struct pending_call;
-struct call_batch { /* calls that travel together */
-	char *service, *where, *type, *address, *trace, *correlation;
-	struct address to;
-	bool all, stream, wait, headers;
-	uint32_t binding, deadline_ms, count, number;
-	uint64_t fingerprint, first;
-	struct buf head, sizes, payload;
-	int64_t over_ms;                 /* when its calls time out */
-};
-struct caller {
-	struct call_batch batch;
-	struct map64 pending;            /* number -> struct pending_call */
-	uint64_t map_memory, next, sent_below, cut_below, late;
-	uint64_t renumbered_below;       /* calls below this may have been sent again under another number */
-	uint64_t last_spilled;           /* numbers of those that go up first; see caller.c */
-	struct pending_call *free;
-	struct buf unsent, cancels, kept;
-	struct buf waiting;              /* struct call_frame of each CALL in `unsent` */
-	bool stale;                      /* calls that were not sent are over: see drop_over */
-	uint32_t refused;                /* the CALL that is being refused as a whole */
-	struct alarms deadlines;
-};
 struct holder {
 	struct hlk_call *live, *free;
 	struct map64 numbers;            /* of this connection -> struct hlk_call */
@@ -451,6 +430,7 @@ struct mock;
 struct hlk {
 	struct hlk_error error;
 	char *name, *token, *token_file, *vnet, *identity, *peer;
+	bool shuns_tcp;                  /* it has a token and TLS options */
 	int token_errno;                 /* why token_file could not be read the last time; 0: it could */
 	uint64_t token_file_hash;        /* of the token that was last taken from token_file; 0: none */
 	struct refusal refusal;
@@ -651,15 +631,6 @@ void worker_deadline_soon(struct hlk *c, struct hlk_task *task);
 void signals_run(struct hlk *c);       /* those that wait */
 void signals_run_own(struct hlk_task *task); /* those of this task, if its handler is what calls */
 
-/* ---- caller.c ---- */
-void caller_flush(struct hlk *c);
-void caller_moved(struct hlk *c, const char *why);
-void caller_down(struct hlk *c);
-void caller_timers(struct hlk *c, int64_t now_ms);
-void caller_answers(struct hlk *c, const struct msg_answer *m, struct span payload);
-bool caller_refused(struct hlk *c, uint32_t correlation, int code, struct span text);
-void caller_close(struct hlk *c, bool tell);
-
 /* ---- holder.c ---- */
 void holder_flush(struct hlk *c);
 void holder_invoke(struct hlk *c, const struct frame *frame);
@@ -790,6 +761,7 @@ void admin_down(struct hlk *c);
 int admin_ask(struct hlk *c, const struct msg_request *request, bool question, const char *what, reply_fn *fn, void *arg);
 void admin_take_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *m);
 /* ---- renew.c ---- */
+bool broker_is_before_0_4(const struct hlk *c);
 void token_set(struct hlk *c, const char *text, size_t len); /* NULL: none */
 void token_take(struct hlk *c, const char *text); /* the token in it */
 bool token_read(struct hlk *c); /* from token_file, where there is one; true: it holds another token than before */

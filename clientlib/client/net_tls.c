@@ -58,6 +58,14 @@ int net_tls_options(struct hlk *c, const struct hlk_options *o, struct hlk_error
 	c->tls_server_name = o->tls_server_name ? strdup(o->tls_server_name) : NULL;
 	ENSURE(!o->tls_server_name || c->tls_server_name);
 	c->tls_ocsp_required = o->tls_ocsp_required;
+	bool wants_tls = o->tls_ca || o->tls_cert || o->tls_crl || o->tls_server_name || o->tls_ocsp_required;
+	c->shuns_tcp = wants_tls && ((o->token && o->token[0]) || o->token_file) && !o->allow_clear_token;
+	for (uint32_t i = 0; c->shuns_tcp && i < c->node_count; i++)
+		if (c->nodes[i].kind == NODE_TCP && !c->nodes[i].find) {
+			error_fill(error, HLK_INVALID_INPUT, "TLS options are set, but %.100s would send the token in clear text; use a tls:// URL",
+				   c->nodes[i].url);
+			return HLK_INVALID_INPUT;
+		}
 	return check_finds(c, error);
 }
 

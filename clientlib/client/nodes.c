@@ -150,7 +150,7 @@ static uint32_t learn(struct hlk *c, struct span url)
 	struct node *node = node_add(c, url);
 	uint32_t last = c->node_count - 1, same = 0;
 	bool good = url.len < URL_BYTES && parse_url(node, node->url) &&
-		    (node->kind == NODE_TLS ? tls_built() : node->kind == NODE_TCP && c->nodes[c->link.node].kind != NODE_TLS);
+		    (node->kind == NODE_TLS ? tls_built() : node->kind == NODE_TCP && c->nodes[c->link.node].kind != NODE_TLS && !c->shuns_tcp);
 	while (good && same < last &&
 	       (c->nodes[same].kind != node->kind || strcmp(c->nodes[same].host, node->host) != 0 || strcmp(c->nodes[same].port, node->port) != 0))
 		same++;

@@ -15,6 +15,12 @@ void session_send(struct hlk *c, const struct msg *msg, uint32_t correlation)
 	buf_free(&bytes);
 }
 
+bool broker_is_before_0_4(const struct hlk *c)
+{
+	const char *version = c->session.broker ? strstr(c->session.broker, " 0.") : NULL;
+	return version && strtoul(version + strlen(" 0."), NULL, 10) < 4;
+}
+
 void session_say_hello(struct hlk *c)
 {
 	fork_session(c);

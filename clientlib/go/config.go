@@ -47,7 +47,7 @@ type Config struct {
 	Force bool
 
 	// TLS configures tls:// connections. Default: built from HILLOCK_TLS_CA, HILLOCK_TLS_CERT, HILLOCK_TLS_KEY, HILLOCK_TLS_CRL and
-	// HILLOCK_TLS_SERVER_NAME. Their files are read again for each connection.
+	// HILLOCK_TLS_SERVER_NAME. Their files are read again for each connection. If you set TLS and have a token, a tcp:// URL is refused.
 	TLS *tls.Config
 
 	// Timeout limits an operation whose context has no deadline. It does not limit the wait for a task's result. Default: 30 s.

@@ -63,8 +63,17 @@ func newDialer(c *Client) (*dialer, error) {
 		}
 		d.given = append(d.given, to)
 	}
+	if i := slices.IndexFunc(d.given, func(e endpoint) bool { return e.scheme == "tcp" }); i >= 0 && d.shunsTCP() {
+		return nil, newError(ErrInvalidInput, "Config.TLS is set, but %s would send the token in clear text; use a tls:// URL", d.given[i])
+	} else if s := d.tls; i >= 0 && (s.given != nil || s.ca+s.cert+s.crl+s.serverName != "") {
+		c.config.Logger.Warn("hillock: TLS settings are given, but the connection is not encrypted; use a tls:// URL", "url", d.given[i].String())
+	}
 	_, err := c.config.readToken()
 	return d, err
+}
+
+func (d *dialer) shunsTCP() bool {
+	return d.c.config.TLS != nil && d.c.config.Token+d.c.config.TokenFile != ""
 }
 
 func (d *dialer) run() {
@@ -231,7 +240,7 @@ func (d *dialer) learn(from endpoint, nodes string, leaderFirst bool) {
 	}
 	d.learned, d.leader = nil, endpoint{}
 	for _, text := range strings.SplitN(nodes, ",", 32) {
-		if e, err := parseEndpoint(text); err == nil && (e.scheme == "tls" || (e.scheme == "tcp" && from.scheme != "tls")) {
+		if e, err := parseEndpoint(text); err == nil && (e.scheme == "tls" || (e.scheme == "tcp" && from.scheme != "tls" && !d.shunsTCP())) {
 			d.learned = append(d.learned, e)
 		}
 	}

@@ -20,6 +20,7 @@ import (
 
 const (
 	heldMax  = 32768          // leases that one SERVE can list
+	typesMax = 4096           // bytes of Entry.Types
 	pingType = "hillock.Ping" // a call that every client answers with its payload
 )
 
@@ -240,6 +241,7 @@ func (l *leases) sendServe() {
 	for _, r := range l.registrations {
 		r.granted, r.entry.Leaving = r.room(), r.handler.w.leaving
 		r.entry.Credit, r.entry.Next, r.entry.Capacity = uint32(r.granted), r.received+1, uint32(min(r.handler.window+r.lent, creditMax))
+		r.entry.Types = l.typesOf(r)
 		m.Entries = append(m.Entries, r.entry)
 	}
 	if l.claiming {
@@ -255,6 +257,27 @@ func (l *leases) sendServe() {
 		}
 	}
 	c.send(wire.FrameKindServe, number, &m)
+}
+
+// typesOf returns the types that a shared queue's registration takes. The first one for a queue also takes those of the handlers that
+// have another queue, because a submitter can choose any queue.
+func (l *leases) typesOf(r *registration) string {
+	if !r.routes {
+		return ""
+	}
+	sameQueue := func(other *registration) bool { return other.routes && other.entry.Service == r.entry.Service }
+	types := r.handler.name
+	if l.find(sameQueue) == r {
+		for _, own := range l.registrations {
+			if !own.entry.ByQueue && l.find(func(x *registration) bool { return x.handler == own.handler && sameQueue(x) }) == nil {
+				types += "\n" + own.entry.Service
+			}
+		}
+	}
+	if len(types) > typesMax {
+		return ""
+	}
+	return types
 }
 
 func (l *leases) list() []wire.TaskRef {

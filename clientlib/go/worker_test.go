@@ -4,6 +4,7 @@ package hillock
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"runtime"
@@ -196,6 +197,64 @@ func TestServing(t *testing.T) {
 		eventually(t, "three run and two wait", func() bool { return running.Load() == 3 && got(c.Queue(ctx, kind.Name()))(t).Leased == 5 })
 		close(gate)
 		same(t, got(Results(ctx, tasks))(t), sequence(20))
+	})
+
+	t.Run("a_shared_queue_delivers_by_type", func(t *testing.T) {
+		queue, gate := WithQueue("office"), make(chan struct{})
+		slow, quick, elsewhere := Define[int, int]("office.Slow", queue), Define[int, int]("office.Quick", queue), typeOf[int, int](t)
+		foreign := got(Define[int, int]("office.Foreign", queue).SubmitMany(ctx, c, sequence(50)))(t)
+		got(slow.SubmitMany(ctx, c, sequence(50)))(t)
+		w := NewWorker(c, WorkerOptions{})
+		quick.Handle(w, identity[int], HandlerOptions{Concurrency: 1})
+		slow.Handle(w, func(context.Context, *Job, int) (int, error) { <-gate; return 0, nil }, HandlerOptions{Concurrency: 1})
+		elsewhere.Handle(w, identity[int], HandlerOptions{})
+		startWorker(t, w)
+		defer close(gate)
+		same(t, got(Results(ctx, got(quick.SubmitMany(ctx, c, sequence(5)))(t)))(t), sequence(5))
+		same(t, got(got(elsewhere.Submit(ctx, c, 7, queue))(t).Result(ctx))(t), 7)
+		same(t, got(c.showTask(ctx, foreign[0].ID))(t).Acquired, 0)
+	})
+
+	t.Run("a_hung_handler_loses_its_slot", func(t *testing.T) {
+		kind, gate := typeOf[int, int](t), make(chan struct{})
+		w := NewWorker(c, WorkerOptions{})
+		w.hungAfter = time.Millisecond
+		kind.Handle(w, func(_ context.Context, _ *Job, n int) (int, error) {
+			if n == 0 {
+				<-gate
+			}
+			return n, nil
+		}, HandlerOptions{Concurrency: 1})
+		startWorker(t, w)
+		failsWith(t, failureOf(t, got(kind.Submit(ctx, c, 0, WithAttemptTimeout(50*time.Millisecond), WithMaxAttempts(1)))(t)), ErrTimeout)
+		same(t, got(got(kind.Submit(ctx, c, 1))(t).Result(ctx))(t), 1)
+		close(gate)
+		eventually(t, "its slot is gone", locked(c, func() bool { h := w.handlers[0]; return h.hung == 0 && h.busy == 0 && h.lentSlots == 0 }))
+	})
+
+	t.Run("a_flow_key_ends_with_its_handler", func(t *testing.T) {
+		kind, contexts := typeOf[int, string](t), make(chan context.Context, 2)
+		serveWith(t, c, kind, HandlerOptions{}, func(ctx context.Context, job *Job, _ int) (string, error) {
+			contexts <- context.WithoutCancel(ctx)
+			return job.FlowKey(), nil
+		})
+		same(t, got(got(kind.Submit(ctx, c, 0, WithFlowKey("acme")))(t).Result(ctx))(t), "acme")
+		same(t, got(got(kind.Submit(receive(t, contexts), c, 0))(t).Result(ctx))(t), "")
+	})
+
+	t.Run("a_token_is_not_sent_in_clear_text_if_tls_is_set", func(t *testing.T) {
+		_, err := Connect(ctx, Config{URL: "tcp://127.0.0.1:1", Token: "secret", TLS: &tls.Config{}})
+		failsWith(t, err, ErrInvalidInput)
+	})
+
+	t.Run("a_handler_runs_without_a_worker", func(t *testing.T) {
+		var items []any
+		job := NewTestJob(TestJob{Attempt: 3, Headers: map[string]string{"a": "b"}, Yield: func(x any) error { items = append(items, x); return nil }})
+		job.Progress(0.5, "")
+		JobFrom(ctx).Extend(time.Second)
+		succeeds(t, job.Yield(job.Context(), job.Header("a")))
+		same(t, []any{job.Attempt(), items, JobFrom(job.Context()) == job}, []any{3, []any{"b"}, true})
+		got(typeOf[int, int](t).Submit(job.Context(), c, 0))(t)
 	})
 
 	t.Run("a_slow_task_of_a_quick_handler_is_started", func(t *testing.T) {

@@ -26,13 +26,14 @@ static void entry_free(struct mock_entry *e)
 		free(e->texts[i]);
 	free(e->texts);
 	free(e->name);
+	free(e->type);
 	buf_free(&e->params);
 }
 
 static enum err entry_fill(struct mock_entry *e, const struct wire_entry *w, const char *identity, char text[128])
 {
 	*e = (struct mock_entry){ .id = w->id, .credit = w->credit, .pool = w->pool, .capacity = w->capacity ? w->capacity : 64, .cost = w->cost,
-				  .by_queue = w->by_queue, .name = mock_text(w->service), .vnet_count = w->vnet_count,
+				  .by_queue = w->by_queue, .name = mock_text(w->service), .type = mock_text(w->types), .vnet_count = w->vnet_count,
 				  .hot_count = w->hot_count };
 	uint32_t count = w->vnet_count + w->hot_count;
 	e->texts = count ? calloc(count, sizeof(char *)) : NULL;

@@ -63,7 +63,7 @@ struct mock_entry {
 	uint64_t pool, sent;
 	uint32_t id, credit, in_flight, capacity, cost; /* in_flight: calls */
 	bool by_queue;
-	char *name;
+	char *name, *type;               /* type: the only one that it takes, or empty */
 	struct buf params;               /* packed */
 	char **texts;                    /* its vnets, and then what it has hot */
 	uint32_t vnet_count, hot_count;

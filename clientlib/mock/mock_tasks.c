@@ -126,13 +126,15 @@ static void task_fill(struct mock *m, struct mock_task *t, const struct task_hea
 	mock_task_state(m, t, h->delay_ms ? TASK_SCHEDULED : TASK_READY);
 }
 
+static bool takes_type(const struct mock_entry *e, struct span type) { return !e->type[0] || span_eq(span_str(e->type), type); }
+
 /* Is there an entry for tasks of the queue that fits, with credit or with work that it has? */
-static bool could_take(const struct mock *m, const struct mock_queue *q, struct span requirements)
+static bool could_take(const struct mock *m, const struct mock_queue *q, struct span type, struct span requirements)
 {
 	bool works = q->count[TASK_LEASED] + q->count[TASK_STARTED] > 0;
 	for (uint32_t i = 0; i < m->entry_count; i++)
 		if (strcmp(m->entries[i].name, q->name) == 0 && (m->entries[i].credit > 0 || works) &&
-		    mock_entry_fits(&m->entries[i], requirements))
+		    takes_type(&m->entries[i], type) && mock_entry_fits(&m->entries[i], requirements))
 			return true;
 	return false;
 }
@@ -176,7 +178,7 @@ struct mock_task *mock_task_submit(struct mock *m, struct span head, struct span
 		*code = ERR_UNSUPPORTED;
 	if (*code == ERR_OK)
 		*code = predicate_parse(h.requirements, &requirements, text);
-	if (*code == ERR_OK && h.fail_fast && !could_take(m, q, buf_span(&requirements)))
+	if (*code == ERR_OK && h.fail_fast && !could_take(m, q, h.type, buf_span(&requirements)))
 		*code = ERR_NOT_DELIVERED;
 	if (*code != ERR_OK) {
 		buf_free(&requirements);
@@ -396,7 +398,7 @@ static struct mock_task *next_ready(const struct mock *m, const struct mock_queu
 {
 	for (int priority = LIMIT_PRIORITY; q && !q->paused && priority >= 0; priority--)
 		for (struct mock_task *t = q->ready[priority].first; t; t = t->next)
-			if (mock_entry_fits(e, buf_span(&t->requirements)) && mock_flow_allows(m, t) && !in_line(m, t))
+			if (takes_type(e, span_str(t->type)) && mock_entry_fits(e, buf_span(&t->requirements)) && mock_flow_allows(m, t) && !in_line(m, t))
 				return t;
 	return NULL;
 }

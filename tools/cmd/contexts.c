@@ -142,6 +142,20 @@ static const char *pick(const struct cli *cli, enum context_key key, const struc
 	return last && last->value[key][0] ? last->value[key] : NULL;
 }
 
+/* The library refuses TLS options of the command line with a token and a tcp:// URL. Other settings only get a warning. */
+static void check_unused_tls(struct cli *cli)
+{
+	struct hlk_options *o = &cli->connect;
+	bool has_token = (o->token && o->token[0]) || o->token_file;
+	o->allow_clear_token = true;
+	for (enum context_key key = CONTEXT_TLS_CA; key <= CONTEXT_TLS_SERVER_NAME; key++)
+		o->allow_clear_token = o->allow_clear_token && !args_text(&cli->args, keys[key].option);
+	bool has_tls = o->tls_ca || o->tls_cert || o->tls_crl || o->tls_server_name, refused = has_token && !o->allow_clear_token;
+	if (has_tls && !refused && strstr(cli->url, "tcp://") && strcmp(cli->command->noun, "context") != 0)
+		cli_say("warning: TLS settings are given, but a tcp:// URL is not encrypted%s; use tls://",
+			has_token ? " and sends the token in clear text" : "");
+}
+
 int context_apply(struct cli *cli, struct contexts *c)
 {
 	const char *named = args_text(&cli->args, "context"), *variable = set_variable("HILLOCK_CONTEXT");
@@ -168,6 +182,7 @@ int context_apply(struct cli *cli, struct contexts *c)
 	};
 	bool file_first = first && first->value[CONTEXT_TOKEN_FILE][0];
 	cli->connect.token = args_text(&cli->args, "token-file") || file_first ? NULL : token;
+	check_unused_tls(cli);
 	return CLI_OK;
 }
 

@@ -22,7 +22,7 @@
 enum { WORK_CONCURRENCY_MAX = 1024, WORK_WAITING_MAX = 65536, WORK_SIGN_MS = 200 };
 
 static const struct option options[] = {
-	{ "queue", OPTION_TEXT, 'q', "QUEUE", NULL, 0, 0, "Take tasks of any type from this queue" },
+	{ "queue", OPTION_TEXT, 'q', "QUEUE", NULL, 0, 0, "Take tasks from this queue: those of TYPE, or without it all" },
 	{ "exec", OPTION_TEXT, 'e', "CMD", NULL, 0, 0, "Command that /bin/sh runs for each task. It reads the payload and prints the result" },
 	{ "keep", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Keep the program running, and send it one task after another" },
 	{ "concurrency", OPTION_COUNT, 'c', "N", "1", 1, WORK_CONCURRENCY_MAX, "Number of tasks to run at the same time" },
@@ -514,7 +514,7 @@ static int work_open(struct work *work)
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "cannot connect to %s", cli->url);
 	cli_params(&cli->args, &params);
-	struct hlk_serve_options serve = { .type = queue ? NULL : cli->args.plain[0], .queue = queue,
+	struct hlk_serve_options serve = { .type = cli->args.plain_count ? cli->args.plain[0] : NULL, .queue = queue,
 					   .credit = work->credit, .manual_start = true, .task = task_arrived,
 					   .signal = task_signal, .ctx = work,
 					   .reference_type = args_text(&cli->args, "reference-type"), .params = (const char *)params.data,
@@ -553,7 +553,7 @@ static int batch_options_check(struct work *work, uint64_t held)
 static int work_run(struct cli *cli)
 {
 	const struct args *args = &cli->args;
-	if ((args->plain_count == 1) == (args_text(args, "queue") != NULL))
+	if (args->plain_count == 0 && !args_text(args, "queue"))
 		return cli_usage(cli, "name a TYPE or a --queue QUEUE to take tasks from");
 	struct work work = {
 		.cli = cli,

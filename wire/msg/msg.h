@@ -137,6 +137,7 @@ struct wire_entry {
 	uint32_t id; struct span service; bool by_queue; uint32_t credit, capacity, cost; struct span params;
 	const struct span *vnets, *hot; uint32_t vnet_count, hot_count; /* decoded: in msg_serve.texts, so not for copies of it */
 	uint64_t pool, next; uint32_t batch; bool leaving;
+	struct span types;
 };
 struct msg_serve {
 	struct wire_entry entries[LIMIT_SESSION_ENTRIES]; uint32_t count;

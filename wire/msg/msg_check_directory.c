@@ -22,6 +22,8 @@ static enum err names_check(const char *what, uint32_t index, const char *field,
 	return ERR_OK;
 }
 
+enum { ENTRY_TYPES_BYTES = 4096 };
+
 enum err msg_check_entry(const char *what, uint32_t index, const struct wire_entry *e, char text[128])
 {
 	if (e->service.len == 0 || e->service.len > LIMIT_NAME_BYTES)
@@ -36,6 +38,8 @@ enum err msg_check_entry(const char *what, uint32_t index, const struct wire_ent
 	if (e->params.len > LIMIT_PARAMS_TOLD)
 		return msg_refuse(text, ERR_TOO_BIG, "%s[%u].params: %zu bytes are over the limit of %u", what, index, e->params.len,
 				  (unsigned)LIMIT_PARAMS_TOLD);
+	if (e->types.len > (e->by_queue ? ENTRY_TYPES_BYTES : 0u))
+		return msg_refuse(text, ERR_INVALID_INPUT, "%s[%u].types: needs by_queue, and at most %d bytes", what, index, ENTRY_TYPES_BYTES);
 	CHECK(names_check(what, index, "vnets", e->vnets, e->vnet_count, text));
 	return names_check(what, index, "hot", e->hot, e->hot_count, text);
 }

@@ -96,8 +96,7 @@ int hlk_task_rerun(struct hlk *c, uint64_t task, const struct hlk_payload *paylo
 
 bool erase_knows_namespaces(const struct hlk *c)
 {
-	const char *version = c->session.broker ? strstr(c->session.broker, " 0.") : NULL;
-	return !version || strtoul(version + strlen(" 0."), NULL, 10) > 3;
+	return !broker_is_before_0_4(c);
 }
 
 struct namespaces { void (*each)(const char *name, void *ctx); void *ctx; uint64_t cursor; };

@@ -104,6 +104,7 @@ static void entry_free(struct entry *e)
 	free_names(e->call_types, e->call_type_count);
 	free(e->reference_type);
 	free(e->service);
+	free(e->only_type);
 	free(e);
 }
 
@@ -172,6 +173,10 @@ static void send_serve(struct hlk *c)
 			w->serve_code = e->refused = HLK_UNSUPPORTED;
 			(void)snprintf(w->serve_text, sizeof w->serve_text, "this broker does not support credit pools");
 		}
+		if (e->only_type && !e->gone && broker_is_before_0_4(c)) {
+			w->serve_code = e->refused = HLK_UNSUPPORTED;
+			(void)snprintf(w->serve_text, sizeof w->serve_text, "this broker cannot deliver only one type from a queue");
+		}
 		uint32_t item = e->gone || e->refused ? 0 : ++msg->serve.count;
 		e->stands = e->stands || (e->since && !broker_answers(c));
 		e->since = e->since && e->item == item ? e->since : w->serve_correlation;
@@ -181,7 +186,7 @@ static void send_serve(struct hlk *c)
 			msg->serve.entries[item - 1] = (struct wire_entry){
 				.id = e->id, .service = span_str(e->service), .by_queue = e->by_queue, .credit = entry_room(e),
 				.params = span_str(d->params), .capacity = d->capacity, .cost = d->cost, .pool = e->credit->pool,
-				.batch = batcher_size(e->batcher), .leaving = e->leaving,
+				.batch = batcher_size(e->batcher), .leaving = e->leaving, .types = span_str(e->only_type),
 				.next = e->received + 1, .vnets = spans_of(d->vnets, d->vnet_count, msg->serve.texts, &used),
 				.vnet_count = d->vnet_count, .hot = spans_of(d->hot, d->hot_count, msg->serve.texts, &used), .hot_count = d->hot_count };
 	}
@@ -384,9 +389,9 @@ static int serve_check(struct hlk *c, const struct hlk_serve_options *o)
 		if (!e->gone && takes_tasks(o) && o->pool && e->credit->pool == o->pool && e->credit->manual != o->manual_credit)
 			return error_set(c, HLK_INVALID_INPUT, "manual_credit must be set for all registrations of a pool, or for none");
 	}
-	if (type == queue || !(takes_tasks(o) || o->call))
-		return error_set(c, HLK_INVALID_INPUT, "a registration needs a handler and exactly one of a type and a queue");
-	if (strlen(type ? o->type : o->queue) > LIMIT_NAME_BYTES)
+	if (!(type || queue) || !(takes_tasks(o) || o->call))
+		return error_set(c, HLK_INVALID_INPUT, "a registration needs a handler, and a type or a queue");
+	if ((type && strlen(o->type) > LIMIT_NAME_BYTES) || (queue && strlen(o->queue) > LIMIT_NAME_BYTES))
 		return error_set(c, HLK_TOO_BIG, "the type or queue name is longer than %d bytes", LIMIT_NAME_BYTES);
 	if (o->credit > LIMIT_ENTRY_CREDIT)
 		return error_set(c, HLK_TOO_BIG, "credit %u exceeds the limit of %d", o->credit, LIMIT_ENTRY_CREDIT);
@@ -421,7 +426,7 @@ int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *
 		return code;
 	struct entry **entries = realloc(w->entries, (w->entry_count + 1) * sizeof(struct entry *));
 	struct entry *e = calloc(1, sizeof *e);
-	bool by_queue = !options->type || !*options->type;
+	bool by_queue = options->queue && *options->queue;
 	char *service = strdup(by_queue ? options->queue : options->type);
 	ENSURE(entries && e && service);
 	w->entries = entries;
@@ -434,6 +439,7 @@ int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *
 	if (options->batch)
 		batcher_new(c, e, options);
 	e->fetch = options->fetch;
+	e->only_type = by_queue && options->type && *options->type ? copy_name(options->type) : NULL;
 	e->reference_type = options->reference_type ? copy_name(options->reference_type) : NULL;
 	e->call_types = copy_names(options->call_types, options->call_type_count);
 	w->serve_dirty = true;

@@ -7,7 +7,9 @@ import json
 import os
 import pathlib
 import pty
+import select
 import signal
+import socket
 import subprocess
 import time
 
@@ -376,6 +378,29 @@ def calls_end_as_tasks_do(scratch: pathlib.Path) -> None:
         equal(server.end(), 0 if ending == signal.SIGTERM else -ending, "exit")
 
 
+def a_worker_takes_one_type_from_a_queue(scratch):
+    broker = Broker(scratch / "data")
+    other, mail = (broker.ask("submit", kind, "--queue", "office")["id"] for kind in ("report", "mail"))
+    broker.run("work", "mail", "--queue", "office", "--exec", "cat", "--count", 1)
+    equal([broker.ask("task", "show", task)["state"] for task in (other, mail)], ["ready", "done"], "the states")
+
+
+def tls_settings_never_send_a_token_in_clear_text_unnoticed(scratch):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setblocking(False)
+        command = [HILLOCK, "--server", f"tcp://127.0.0.1:{listener.getsockname()[1]}", "--timeout", "200ms"]
+
+        def run(*args, **variables):
+            return subprocess.run([*command, *args], env={**os.environ, "HILLOCK_TOKEN": "secret", **variables}, capture_output=True,
+                                  text=True, check=False)
+        for args in ("queue", "ls"), ("work", "mail", "--exec", "cat"), ("doctor",):
+            refused = run(*args, "--tls-server-name", "broker.example")
+            contains(refused.stdout + refused.stderr, "would send the token in clear text")
+        equal(select.select([listener], [], [], 0)[0], [], "the connections")
+        contains(run("queue", "ls", HILLOCK_TLS_SERVER_NAME="broker.example").stderr, "sends the token in clear text")
+        equal(select.select([listener], [], [], 0)[0], [listener], "the connections after the warning")
+
+
 main([
     a_worker_begins_at_once_with_what_waits,
     programs_end_with_a_worker_that_is_killed,
@@ -399,4 +424,6 @@ main([
     a_program_goes_on_over_restarts_of_the_broker,
     a_cancel_reaches_a_program_whose_worker_was_away,
     calls_end_as_tasks_do,
+    a_worker_takes_one_type_from_a_queue,
+    tls_settings_never_send_a_token_in_clear_text_unnoticed,
 ])

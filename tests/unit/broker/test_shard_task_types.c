@@ -609,6 +609,49 @@ static void types_are_read_from_the_log_when_the_first_rule_needs_them(void **st
 	assert_int_equal(ask_task(&r->ann, VERB_TASK_PEEK, hr), ERR_NOT_FOUND);
 }
 
+static void serve_types(struct client *c, const char *types, uint32_t credit)
+{
+	client_serve_as(c, (struct serve_args){ .service = "mixed", .types = types, .credit = credit });
+}
+
+static void a_worker_gets_only_the_types_that_it_names_and_that_rules_allow(void **state)
+{
+	struct realm *r = *state;
+	struct client other;
+	deny(r, "hr.*");
+	uint64_t own = submit(r, "mixed"), backlog = submit_head(r, mixed("new.Type"), 4000), hr = submit(r, "hr.Hire");
+	uint64_t pay = submit(r, "pay.Raise"), mail = submit(r, "mail.Send");
+	serve_types(&r->ann, "mail.Send\nhr.Hire", 10);
+	(void)expect_task(&r->ann, mail);
+	expect_rest(&r->ann);
+	assert_true(why_says(r, backlog, WHY_NO_ENTRY));
+	struct task_head hasty = mixed("new.Type");
+	hasty.fail_fast = true;
+	assert_int_equal(submit_as(r, &r->ops, hasty, 1, 8).code, ERR_NOT_DELIVERED);
+	enter(&other, r, r->ops_token);
+	serve_types(&other, "pay.Raise\nhr.Hire\nmixed", 10); /* their tasks were passed over together with the backlog */
+	(void)expect_task(&other, own);
+	(void)expect_task(&other, hr);
+	(void)expect_task(&other, pay);
+	expect_rest(&other);
+	client_serve(&other, "mixed", 1);
+	assert_int_equal(expect_task(&other, backlog).attempt, 1);
+	client_free(&other);
+}
+
+static void types_are_read_from_the_log_when_a_worker_names_one(void **state)
+{
+	struct realm *r = *state;
+	(void)submit_head(r, mixed("new.Type"), 4000);
+	uint64_t mail = submit(r, "mail.Send");
+	age_the_log(r);
+	restart(r);
+	serve_types(&r->ann, "mail.Send", 10);
+	(void)expect_task(&r->ann, mail);
+	expect_rest(&r->ann);
+	assert_int_equal(r->w.shard->state.format, 2);
+}
+
 static void a_result_of_unknown_type_is_hidden_from_restricted_principals(void **state)
 {
 	struct realm *r = *state;
@@ -765,6 +808,8 @@ int main(void)
 		TEST(random_tasks_reach_exactly_the_workers_that_may_have_them),
 		TEST(a_result_keeps_its_type_after_its_payload_is_gone),
 		TEST(types_are_read_from_the_log_when_the_first_rule_needs_them),
+		TEST(a_worker_gets_only_the_types_that_it_names_and_that_rules_allow),
+		TEST(types_are_read_from_the_log_when_a_worker_names_one),
 		TEST(a_result_of_unknown_type_is_hidden_from_restricted_principals),
 		TEST(what_a_node_knows_of_types_is_not_in_the_sum_of_its_state),
 		TEST(the_index_forgets_with_the_tasks),

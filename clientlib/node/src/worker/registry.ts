@@ -18,6 +18,7 @@ export const CREDIT_MAX = 65536;
 const SERVE_AGAIN_MS = 3000;
 /** The delay of a task in a shared queue for which this client has no handler. */
 const FOREIGN_DELAY_MS = 1000;
+const TYPES_MAX = 4096;
 
 /** @internal */
 export interface Registration {
@@ -135,10 +136,12 @@ export class Registry implements Part {
 
   #serve(): void {
     const sent = [...this.#registrations.values()];
-    const entries = sent.map(({ entry, worker, received }) => {
+    const types = typesOf(sent);
+    const entries = sent.map(({ entry, worker, received }, index) => {
       worker.freed = Math.min(worker.room, 0);
       const credit = worker.closing ? 0 : Math.min(Math.max(worker.room, 0), CREDIT_MAX);
-      return { ...entry, capacity: entry.capacity + worker.lentByCalls, credit, next: BigInt(received + 1), leaving: worker.closing };
+      const capacity = entry.capacity + worker.lentByCalls;
+      return { ...entry, capacity, credit, next: BigInt(received + 1), leaving: worker.closing, types: types[index] };
     });
     const leaving = sent.filter(({ worker }) => worker.closing);
     [this.#changed, this.#serving, this.#hasServed] = [false, true, true];
@@ -215,4 +218,20 @@ export class Registry implements Part {
       }
     }
   }
+}
+
+/**
+ * The task types that each registration takes, where it serves a shared queue. The first one for a queue also takes those of the workers
+ * that have another queue, because a submitter can choose any queue.
+ */
+function typesOf(all: Registration[]): (string | undefined)[] {
+  const open = all.filter(({ worker }) => !worker.closing);
+  return all.map((one) => {
+    const { entry, worker } = one;
+    if (one === worker.registrations[0]) return undefined;
+    const sharing = open.filter((other) => other !== other.worker.registrations[0] && other.entry.service === entry.service);
+    const others = one === sharing[0] ? open.filter((own) => !own.entry.byQueue && !sharing.some((x) => x.worker === own.worker)) : [];
+    const types = [worker.definition.name, ...others.map((own) => own.entry.service)].join("\n");
+    return Buffer.byteLength(types) <= TYPES_MAX ? types : undefined;
+  });
 }

@@ -1,7 +1,7 @@
 """Serves the queue that `register(queue=...)` names, beside the queue of the function's own type.
 
-Several functions can share a queue, and the broker hands any of its tasks to any of its entries. So the entry of a queue runs nothing:
-it passes each task to the entry of the task's function, where it takes a slot like any other.
+Several functions can share a queue. Each entry names its types, but a broker of version 0.3.0 ignores that. So the entry of a queue runs
+nothing: it passes each task to the entry of the task's function, where it takes a slot like any other.
 
 1. A task uses the credit of the entry that it came through. The function's entry gets that credit back when the task ends, and the
    router moves it to the queue's entry before the worker sends any credit."""
@@ -19,7 +19,13 @@ if TYPE_CHECKING:
     from ._work import Entry, Worker
 
 FOREIGN_DELAY_MS = 1000  # before a task that this worker has no function for is delivered again
+TYPES_MAX = 4096
 DESCRIPTION = ("function", "signature", "doc", "types", "codec")  # parameters that would make a queue look like a function
+
+
+class QueueName(str):
+    """Tells the new entry its function, which the first SERVE already needs."""
+    serves_for: str
 
 
 class Router(Part):
@@ -67,11 +73,27 @@ class Router(Part):
         self.lent = {source: count for source, count in lent.items() if count}
 
 
+def name_types(entries: list[Entry], declared: list[Table]) -> None:
+    """The first entry of a queue also takes the functions that have another queue, because a submitter can choose any queue."""
+    queues: dict[str, list[tuple[str, Table]]] = {}
+    for entry, table in zip(entries, declared):
+        if entry.serves_for:
+            queues.setdefault(table["service"], []).append((entry.serves_for, table))
+    for shared in queues.values():
+        own = {name for name, _ in shared}
+        others = [table["service"] for table in declared if not table["by_queue"] and table["service"] not in own]
+        for name, table in shared:
+            types, others = "\n".join([name, *others]), []
+            table["types"] = types if len(types.encode()) <= TYPES_MAX else ""
+
+
 async def serve_queue(client: Client, queue: str, entry: Entry, how: dict[str, Any]) -> Entry:
     router = next((part for part in client._link.parts if isinstance(part, Router)), None) or Router(client._worker)
     params = {name: value for name, value in how["params"].items() if name not in DESCRIPTION}
     client._worker.intakes[queue, True] = router
     how = {**how, "params": params}
-    served = await client.serve(queue, entry.handler, by_queue=True, **how)
-    served.automatic, served.serves_for = False, entry.declared["service"]
+    name = QueueName(queue)
+    name.serves_for = entry.declared["service"]
+    served = await client.serve(name, entry.handler, by_queue=True, **how)
+    served.automatic = False
     return served

@@ -26,6 +26,7 @@ from ._entry import Entry as Entry
 from ._entry import Lending, Prefetch, Runner
 from ._leftovers import abandon_coroutine
 from ._limits import TimeLimits
+from ._queues import name_types
 from ._retry import Failures, log_failure
 
 VERBS = _wire.ENUMS["ReportVerb"]
@@ -149,6 +150,7 @@ class Worker(Part):
         values: Table = {"entries": [{**e.declared, "credit": 0 if e.leaving else max(e.room, 0), "next": e.received + 1,
                                       "capacity": e.declared["capacity"] + e.lent_by_calls, "leaving": e.leaving}
                                      for e in self.serving]}
+        name_types(self.serving, values["entries"])
         for entry in self.serving:
             entry.declared_leaving = entry.leaving
         if self.claims:

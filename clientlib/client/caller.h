@@ -1,0 +1,40 @@
+/* clientlib/client/caller.h: a client's outgoing calls. See caller.c. */
+#pragma once
+
+#include "alarm.h"
+#include "wire/base/map64.h"
+#include "wire/base/address.h"
+#include "wire/msg/msg.h"
+
+struct hlk;
+
+struct call_batch { /* calls that travel together */
+	char *service, *where, *type, *address, *trace, *correlation;
+	struct address to;
+	bool all, stream, wait, headers;
+	uint32_t binding, deadline_ms, count, number;
+	uint64_t fingerprint, first;
+	struct buf head, sizes, payload;
+	int64_t over_ms;                 /* when its calls time out */
+};
+struct caller {
+	struct call_batch batch;
+	struct map64 pending;            /* number -> struct pending_call */
+	uint64_t map_memory, next, sent_below, cut_below, late;
+	uint64_t renumbered_below;       /* calls below this may have been sent again under another number */
+	uint64_t last_spilled;           /* numbers of those that go up first; see caller.c */
+	struct pending_call *free;
+	struct buf unsent, cancels, kept;
+	struct buf waiting;              /* struct call_frame of each CALL in `unsent` */
+	bool stale;                      /* calls that were not sent are over: see drop_over */
+	uint32_t refused;                /* the CALL that is being refused as a whole */
+	struct alarms deadlines;
+};
+
+void caller_flush(struct hlk *c);
+void caller_moved(struct hlk *c, const char *why);
+void caller_down(struct hlk *c);
+void caller_timers(struct hlk *c, int64_t now_ms);
+void caller_answers(struct hlk *c, const struct msg_answer *m, struct span payload);
+bool caller_refused(struct hlk *c, uint32_t correlation, int code, struct span text);
+void caller_close(struct hlk *c, bool tell);
