@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from inspect import Parameter
 from typing import Any
 
+from ._annotations import signature_of
 from ._functions._decorators import POSITIONAL, may_change_arguments, parameter_lists
 from ._functions._inputs import Inputs, mapped
 from ._job import Context
@@ -161,7 +162,7 @@ class Signature(Contract):
         inner = inspect.unwrap(outer)
         self._decorated = inner is not outer and not hasattr(function, "__signature__")
         self._function, self._inner = function, inner if inspect.isroutine(inner) or inspect.isclass(inner) else inner.__call__
-        self._parameters = list(inspect.signature(function).parameters.values())
+        self._parameters = list(signature_of(function).parameters.values())
         self._shapes: dict[tuple[Any, ...], tuple[Passing | None, list[tuple[int | str, Test]]]] = {}
         if codec.single and len(self._declared().signature.parameters) != 1:
             raise TypeError(f"{service}: the codec {codec.name} carries one argument")

@@ -8,6 +8,7 @@ import typing
 from collections.abc import Callable
 from typing import Any
 
+from ._annotations import signature_of
 from ._arguments import Arguments, Binding, Signature
 from ._job import Context, Handler
 from ._shared import Shared
@@ -47,7 +48,7 @@ class BatchFunction(Function[..., Any, Any]):
 
     def __init__(self, shared: Shared, service: str, function: Callable[..., Any], codec: Codec, options: dict[str, Any]) -> None:
         check_kind(service, function)
-        self._whole, hints = inspect.signature(function), read_hints(inspect.unwrap(function))
+        self._whole, hints = signature_of(function), read_hints(inspect.unwrap(function))
         self._batch_contexts = [name for name in self._whole.parameters if hints.get(name) is Context]
         for name, one in self._whole.parameters.items():
             hint = hints.get(name, Any)

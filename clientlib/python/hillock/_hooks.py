@@ -12,6 +12,7 @@ from collections.abc import AsyncGenerator, Callable, Generator
 from typing import Any, TypeVar, cast
 
 from . import _django
+from ._annotations import signature_of
 from ._failure import Failed
 from ._job import Context, Handler
 from ._loop import Loop, block
@@ -70,7 +71,7 @@ class Hooks:
 
     def add(self, hooks: list[Hook], hook: AnyHook, *arguments: str) -> AnyHook:
         try:
-            inspect.signature(hook).bind(*arguments)
+            signature_of(hook).bind(*arguments)
         except TypeError:
             raise TypeError(f"this hook must be a function that takes ({', '.join(arguments)}); got {hook!r}") from None
         except ValueError:  # a built-in function without a signature

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
+from ._annotations import annotations_of, signature_of
 from ._shared import Shared
 from .errors import InvalidInput
 from .function import Function
@@ -24,7 +25,7 @@ def make(shared: Shared, service: str, function: Any, *rest: Any) -> Function[..
     """A Method if the function was defined in a class and takes `self` or `cls`. Any other function is never bound."""
     plain = unwrapped(function)
     if inspect.isfunction(plain) and not isinstance(function, staticmethod):
-        scope, first = plain.__qualname__.rpartition(".")[0], next(iter(inspect.signature(plain).parameters), "")
+        scope, first = plain.__qualname__.rpartition(".")[0], next(iter(signature_of(plain).parameters), "")
         if isinstance(function, classmethod) or (scope and not scope.endswith("<locals>") and first in ("self", "cls")):
             return Method(shared, service, plain, isinstance(function, classmethod) or first == "cls", *rest)
     return Function(shared, service, plain, *rest)
@@ -46,9 +47,9 @@ class Method(Function[..., Any, Any]):
         def with_instance(instance: Any, /, *args: Any, **named: Any) -> Any:
             return function(checked(instance, self._class(), f"{service}, argument self"), *args, **named)
         if not of_class:
-            served: Any = function if "self" in function.__annotations__ else _like(function, with_instance)
+            served: Any = function if "self" in annotations_of(function) else _like(function, with_instance)
         else:
-            served, whole = _like(function, with_class), inspect.signature(function)
+            served, whole = _like(function, with_class), signature_of(function)
             served.__signature__ = whole.replace(parameters=list(whole.parameters.values())[1:])
         super().__init__(shared, service, served, *rest)
         self.__wrapped__, self._of_class = function, of_class
@@ -92,7 +93,7 @@ class Bound:
             return lambda **options: Bound(self.__func__, self.__self__, found(**options))
         if self.__func__._of_class or name.startswith("_") or not inspect.ismethod(found):
             return found
-        takes = inspect.signature(found).parameters
+        takes = signature_of(found).parameters
         if "columns" in takes:
             return functools.partial(found, itertools.repeat(self.__self__))
         return functools.partial(found, self.__self__) if "args" in takes else found

@@ -9,6 +9,7 @@ import operator
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
+from ._annotations import signature_of
 from ._values._hints import descendants
 
 T = TypeVar("T")
@@ -42,8 +43,8 @@ def has_methods(kind: type) -> bool:
     if not isinstance(inspect.getattr_static(kind, "expand", None), (classmethod, staticmethod)):
         return False
     try:
-        inspect.signature(getattr(kind, "shrink")).bind("self")
-        inspect.signature(getattr(kind, "expand")).bind("key")
+        signature_of(getattr(kind, "shrink")).bind("self")
+        signature_of(getattr(kind, "expand")).bind("key")
     except (AttributeError, TypeError, ValueError):
         return False
     _MET[kind.__name__] = kind

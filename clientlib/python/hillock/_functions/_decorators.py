@@ -11,13 +11,15 @@ from collections.abc import Iterator
 from inspect import Parameter
 from typing import Any
 
+from .._annotations import signature_of
+
 POSITIONAL, VARIADIC = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD), (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 
 
 def _forwards(wrapper: Any) -> tuple[bool, bool]:
     """Whether its source shows that it passes *args on as the first arguments; and whether it is just f(*args, **kwargs) throughout."""
     try:
-        names = [one.name for one in inspect.signature(wrapper, follow_wrapped=False).parameters.values()]
+        names = [one.name for one in signature_of(wrapper, follow_wrapped=False).parameters.values()]
         nodes = list(ast.walk(ast.parse(textwrap.dedent(inspect.getsource(wrapper.__code__)))))
         inner = [name for name, cell in zip(wrapper.__code__.co_freevars, wrapper.__closure__) if cell.cell_contents is wrapper.__wrapped__]
     except (AttributeError, OSError, TypeError, ValueError, SyntaxError):
@@ -44,7 +46,7 @@ def may_change_arguments(function: Any) -> bool:
 def parameter_lists(function: Any, inner: list[Parameter]) -> Iterator[tuple[list[Parameter], bool]]:
     """The parameter lists that the wrapper may have, the most likely first; and whether required parameters may be left out."""
     try:
-        outer = list(inspect.signature(function, follow_wrapped=False).parameters.values())
+        outer = list(signature_of(function, follow_wrapped=False).parameters.values())
     except ValueError:  # a wrapper in C, such as lru_cache
         outer = inner
     if outer is inner or not any(one.kind in VARIADIC for one in outer):

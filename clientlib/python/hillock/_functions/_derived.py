@@ -11,6 +11,7 @@ import uuid
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from .._annotations import signature_of
 from .._arguments import Arguments, Contract
 from .._producer._flow import DEDUP, digest_key
 from .._values._canonical import canonical
@@ -29,7 +30,7 @@ def derivable(options: dict[str, Any]) -> dict[str, Any]:
 def _wanted(derive: Callable[..., Any]) -> tuple[str, ...] | None:
     """The names of its parameters, or None if they cannot all be passed by name."""
     with contextlib.suppress(ValueError):  # a built-in function without a signature
-        parameters = inspect.signature(derive).parameters.values()
+        parameters = signature_of(derive).parameters.values()
         if all(one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY) for one in parameters):
             return tuple(one.name for one in parameters)
     return None

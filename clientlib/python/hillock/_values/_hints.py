@@ -15,6 +15,8 @@ import typing
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from .._annotations import annotations_of
+
 NONE = type(None)
 UNIONS = (typing.Union, getattr(types, "UnionType", typing.Union))
 DICTS: dict[Any, Any] = {dict: dict, collections.abc.Mapping: dict, collections.abc.MutableMapping: dict,
@@ -96,8 +98,7 @@ def read_hints(thing: Any, extras: bool = False) -> dict[str, Any]:
         if inspect.isclass(owner):
             local.update({name: one for name, one in vars(owner).items() if isinstance(one, type) and name not in space})
             local[owner.__name__] = owner
-        annotations = vars(owner).get("__annotations__") if inspect.isclass(owner) else getattr(owner, "__annotations__", None)
-        for name, annotation in annotations.items() if isinstance(annotations, dict) else ():
+        for name, annotation in annotations_of(owner).items():
             hints[name] = _evaluated(annotation, space, local, extras)
     return hints
 
