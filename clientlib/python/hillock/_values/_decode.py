@@ -54,15 +54,23 @@ def _refusal(value: Any, hint: Any, path: str, why: object = "") -> InvalidInput
     return InvalidInput(f"{path}: want {name_of(hint)}, got {shown}: {why}".removesuffix(": "))
 
 
-def _scalar(value: Noted) -> Any:
-    kind, raw, details = _SCALARS[value.tag], value.raw, value.details
+def _from_iso(kind: Any, text: str) -> Any:
+    if not hasattr(kind, "tz_localize"):
+        return kind.fromisoformat(text)
+    # The fromisoformat of pandas loses the offset and the nanoseconds. Its constructor keeps them, but also accepts text such as "now".
+    datetime.datetime.fromisoformat(text)
+    return kind(text)
+
+
+def _scalar(value: Noted, kind: Any) -> Any:
+    raw, details = value.raw, value.details
     if kind is datetime.timedelta:
         return kind(*details) if details else kind(seconds=raw)
     if not isinstance(raw, bytes if kind is bytearray else str):
         raise ValueError("its type note does not match the value")
     if not issubclass(kind, _DATES):
         return kind(raw)
-    moment: Any = kind.fromisoformat(raw)
+    moment = _from_iso(kind, raw)
     if not details:
         return moment
     try:
@@ -72,7 +80,7 @@ def _scalar(value: Noted) -> Any:
             raise ValueError(f"the time zone {details[0]!r:.60} is unknown on this machine; install tzdata") from None
         zone = datetime.timezone.utc
     zoned = moment.replace(tzinfo=zone, fold=details[1])
-    if kind is datetime.datetime and zoned.utcoffset() != moment.utcoffset():  # the zone's rules differ here: keep the instant
+    if value.tag == "datetime" and zoned.utcoffset() != moment.utcoffset():  # the zone's rules differ here: keep the instant
         return moment.astimezone(zoned.tzinfo)
     return zoned
 
@@ -155,7 +163,9 @@ class Reader:
             return self.check(value.plain, hint, path)
         elif value.tag in _SCALARS and isinstance(kind, type) and kind not in LISTS and not hasattr(kind, "__total__"):
             if issubclass(_SCALARS[value.tag], kind):
-                return _scalar(value)
+                return _scalar(value, _SCALARS[value.tag])
+            if value.tag in ("datetime", "time") and issubclass(kind, _SCALARS[value.tag]) and not self.strict:
+                return _scalar(value, kind)
         elif value.tag in _CONTAINERS:
             return self._plain(value.plain, value, kind, hint, path)
         if self.strict and kind is not object:
@@ -333,7 +343,7 @@ class Reader:
         if (kind, type(value)) in ((float, int), (bytearray, bytes)) or isinstance(kind, enum.EnumMeta):
             return typing.cast(Any, kind)(tuple(value) if isinstance(value, list) else value)
         if isinstance(value, str) and issubclass(kind, _DATES + _TEXTS):
-            return kind.fromisoformat(re.sub("Z$", "+00:00", value)) if issubclass(kind, _DATES) else kind(value)
+            return _from_iso(kind, re.sub("Z$", "+00:00", value)) if issubclass(kind, _DATES) else kind(value)
         if kind is datetime.timedelta and type(value) in (int, float):
             return datetime.timedelta(seconds=value)
         if (numpy := sys.modules.get("numpy")) and issubclass(kind, numpy.generic) and type(kind(0).item()) is type(value):

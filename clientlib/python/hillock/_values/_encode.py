@@ -39,14 +39,24 @@ def _moment(value: datetime.datetime | datetime.time, tag: str) -> Form:
     return value.isoformat(), [tag, zone, value.fold] if zone or value.fold else tag
 
 
+def _refuse_inexact(value: Any, nanoseconds: float) -> None:
+    """For subclasses of datetime and timedelta, such as those of pandas, with a value that their base class cannot hold."""
+    if nanoseconds != nanoseconds:  # all fields of NaT are NaN
+        raise InvalidInput(f"{value} cannot be encoded as JSON; send None for a missing time")
+    if nanoseconds % 1000:
+        raise InvalidInput(f'the {type(value).__name__} {value} would lose its nanoseconds; round it with .round("us"), or send it as text')
+
+
 def _standard(value: Any) -> Form | None:
     if isinstance(value, datetime.datetime):
+        _refuse_inexact(value, getattr(value, "nanosecond", 0))
         return _moment(value, "datetime")
     if isinstance(value, datetime.time):
         return _moment(value, "time")
     if isinstance(value, datetime.date):
         return value.isoformat(), "date"
     if isinstance(value, datetime.timedelta):  # a float keeps the microseconds of 270 years
+        _refuse_inexact(value, getattr(value, "nanoseconds", 0))
         exact = ["timedelta", value.days, value.seconds, value.microseconds]
         return value.total_seconds(), exact if abs(value.days) > 10000 else "timedelta"
     if isinstance(value, (bytes, bytearray, memoryview)):
