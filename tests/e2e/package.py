@@ -38,7 +38,7 @@ def python_with(*modules: str) -> str:
     for python in (sys.executable, "/usr/bin/python3"):
         if os.path.exists(python) and subprocess.run([python, "-c", check], check=False).returncode == 0:
             return python
-    raise AssertionError(f"no Python has {', '.join(modules)}: run tools/setup.sh test")
+    raise AssertionError(f"no Python has {', '.join(modules)}: run tools/setup.sh full")
 
 
 def program(url: str, source: str) -> Process:

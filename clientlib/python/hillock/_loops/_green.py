@@ -13,10 +13,11 @@ import select
 import selectors
 import sys
 import threading
-import time
 import types
 from collections.abc import Callable
 from typing import Any, Protocol
+
+from ._clock import monotonic
 
 
 class Queue(Protocol):
@@ -104,12 +105,12 @@ class GreenQueue:
             self.readers.pop()()
 
     def get(self, *, timeout: float | None = None) -> Any:
-        until = time.monotonic() + (threading.TIMEOUT_MAX if timeout is None else timeout)
+        until = monotonic() + (threading.TIMEOUT_MAX if timeout is None else timeout)
         while True:
             try:
                 item = self.items.popleft()
             except IndexError:
-                if (left := until - time.monotonic()) <= 0:
+                if (left := until - monotonic()) <= 0:
                     raise queue.Empty from None
                 self.wait(min(left, 3600))  # without a timer, gevent would take the wait for a deadlock
                 continue

@@ -13,11 +13,11 @@ import queue
 import socket
 import sys
 import threading
-import time
 import weakref
 from collections.abc import Callable
 from typing import Any
 
+from ._clock import monotonic
 from ._green import Queue, for_functions, native, native_queue, native_selector, new_queue, patched, spawn
 
 TURN_S = 0.002
@@ -35,6 +35,9 @@ class OwnLoop(asyncio.SelectorEventLoop):
         super().__init__(native_selector() if name == CONNECTIONS else None)
         self.name, self.pid, self.parked = name, os.getpid(), False
         self._helpers = self._open = 0  # the threads of run_in_executor, and the orders that they have not finished
+
+    def time(self) -> float:
+        return monotonic()
 
     def abandoned(self) -> bool:
         """True if its thread is gone: in a child of fork, and once the interpreter tears down its modules."""
@@ -135,12 +138,12 @@ class TurningQueue:
         self.items.put(item)
 
     def get(self, *, timeout: float | None = None) -> Any:
-        began = time.monotonic()
+        began = monotonic()
         while True:
             self.loop.turn()
             with contextlib.suppress(queue.Empty):
                 return self.items.get(timeout=0)
-            if timeout is not None and time.monotonic() - began >= timeout:
+            if timeout is not None and monotonic() - began >= timeout:
                 raise queue.Empty
 
 

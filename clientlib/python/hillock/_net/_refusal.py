@@ -6,9 +6,9 @@ import asyncio
 import logging
 import os
 import random
-import time
 from collections.abc import Callable
 
+from .._loops._clock import monotonic
 from ..errors import Error
 from ._tls import FromEnvironment
 
@@ -40,19 +40,19 @@ class Refusal:
     async def replaced(self, wait: bool) -> bool:
         """True if there are other credentials now. With `wait`, those in files get some time to be replaced."""
         wait = wait and bool(os.environ.get("HILLOCK_TOKEN_FILE") or (self.tls and self.tls.files[1]))
-        until = time.monotonic() + REPLACE_WITHIN * wait
+        until = monotonic() + REPLACE_WITHIN * wait
         if wait and not self.changed():
             log.warning("the broker refuses the credentials; waiting %g s for the token or certificate file to be replaced", REPLACE_WITHIN)
-        while not (changed := self.changed()) and time.monotonic() < until:
+        while not (changed := self.changed()) and monotonic() < until:
             await asyncio.sleep(0.2)
         return changed
 
     def begin(self, why: Error) -> Error:
-        self.stands, self.until = True, time.monotonic() + PAUSES[min(self.count, len(PAUSES) - 1)] * random.uniform(0.5, 1)
+        self.stands, self.until = True, monotonic() + PAUSES[min(self.count, len(PAUSES) - 1)] * random.uniform(0.5, 1)
         self.count += 1
         return why
 
     def lift(self) -> bool:
         """True if another login is worth trying."""
-        self.stands = time.monotonic() < self.until and not self.changed()
+        self.stands = monotonic() < self.until and not self.changed()
         return not self.stands

@@ -15,13 +15,13 @@ import queue
 import signal
 import sys
 import threading
-import time
 import traceback
 import types
 from collections.abc import Iterable
 from typing import Any
 
 from .._job import Context
+from .._loops._clock import monotonic
 from .._loops._green import native_queue, patched, spawn
 from .._net._link import log
 
@@ -71,7 +71,7 @@ class Leftovers:
                 and (one not in work or (work[one] and not work[one] & awaited))]
 
     def expect(self) -> None:
-        self.until = time.monotonic() + LINGER
+        self.until = monotonic() + LINGER
         if self.pid != os.getpid() and hasattr(signal, "pthread_kill") and not patched():
             self.pid, self.exiting, self.ended = os.getpid(), native_queue(), native_queue()
             with contextlib.suppress(RuntimeError):  # the main thread has ended already
@@ -83,7 +83,7 @@ class Leftovers:
         try:
             while self.exist():
                 self.quiet = 0 if self.programs_own() else self.quiet + 1
-                if self.quiet >= QUIET_LOOKS and time.monotonic() >= self.until:
+                if self.quiet >= QUIET_LOOKS and monotonic() >= self.until:
                     signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGURG)  # ignored by default
                 with contextlib.suppress(queue.Empty):
                     self.exiting.get(timeout=LOOK)

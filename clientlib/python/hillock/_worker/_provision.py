@@ -11,12 +11,12 @@ import contextlib
 import importlib
 import inspect
 import queue
-import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any, TypeVar
 
 from .._job import Context, Handler
 from .._loop import Loop, background, block, resolve, tell
+from .._loops._clock import monotonic
 from .._loops._green import Queue, for_functions, new_queue
 from .._net._link import log
 from ..errors import Internal
@@ -57,9 +57,9 @@ class Provision:
         with self._lock:
             self._stopping, self._reserved, self._keep_until = True, False, 0
             self._wake()
-        began = time.monotonic()
+        began = monotonic()
         while self._changes:
-            if time.monotonic() - began > (CANCEL_S if self._users else max(grace, FREE_S)):
+            if monotonic() - began > (CANCEL_S if self._users else max(grace, FREE_S)):
                 log.warning("%s: stopping before on_unprovide has finished: the function or a callback is still running", self.service)
                 return
             await asyncio.sleep(0.005)
@@ -99,7 +99,7 @@ class Provision:
     def _wait_until_unused(self, changes: Queue) -> None:
         while True:
             with self._lock:
-                left = 3600 if self._reserved or self._users else min(self._keep_until - time.monotonic(), 3600)
+                left = 3600 if self._reserved or self._users else min(self._keep_until - monotonic(), 3600)
                 if left <= 0:
                     self._loaded = False
                     return
@@ -127,7 +127,7 @@ class Provision:
             with self._lock:
                 self._users -= 1
                 if lingers and not self._stopping:
-                    self._keep_until = time.monotonic() + self.linger
+                    self._keep_until = monotonic() + self.linger
                 if not self._users and not self._reserved:
                     self._wake()
 
