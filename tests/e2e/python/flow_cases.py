@@ -292,6 +292,22 @@ def children_inherit_and_never_deadlock_on_a_limit(site):
     equal(len(set(results([parents.submit(2) for _ in range(20)]))), 20, "the grandchildren of many parents")
 
 
+def submitted_tasks_are_found_with_their_payloads(site):
+    client = site.client
+    first = client.submit("mail.Send", b"one", flow_key="a", headers={"to": "x"}, key="k")
+    second = client.submit("mail.Sent", b"two", queue="q", delay=NEVER, group="g")
+    third = client.submit("other.Type", bytes(70_000))
+    for filters, want in (({}, [third, second, first]), ({"type": "mail.Send"}, [first]), ({"type": "mail.*"}, [second, first]),
+                          ({"queue": "q"}, [second]), ({"state": "scheduled"}, [second]), ({"flow_key": "a"}, [first]),
+                          ({"header": "to=x"}, [first]), ({"header": "to=y"}, []), ({"key": "k"}, [first]), ({"group": "g"}, [second]),
+                          ({"code": "TIMEOUT"}, []), ({"error": "x"}, []), ({"until": NEVER}, []), ({"since": NEVER, "limit": 1}, [third])):
+        equal([task.id for task in client.search(**filters).tasks], want, str(filters))
+    rest = client.search(cursor=client.search(limit=2).cursor)
+    equal(([task.id for task in rest.tasks], rest.cursor), ([first], 0), "the second page")
+    equal((client.show(first).payload, client.show(first, data=True).payload), (None, b"one"), "the payload")
+    equal([client.show(task, data=True).truncated for task in (first, third)], [False, True], "which payloads are truncated")
+
+
 def a_parent_waits_for_a_task_that_another_submitted(site):
     @site.app.register(concurrency=2, flow_key="a")
     def work(how: dict[str, str]) -> int:
@@ -439,7 +455,8 @@ CASES = [keys_are_derived_on_every_path, a_full_key_is_passed_over_and_limits_ch
          one_bad_task_uses_no_attempt_of_the_others, batches_are_cancelled_and_stopped, the_client_level_serves_batches,
          a_derived_key_is_equal_for_equal_calls_only, a_replaced_task_is_ready_when_its_replacement_is,
          only_the_caller_checks_a_result_against_its_hint, a_parent_can_wait_for_a_workflow_within_its_limit,
-         cancelling_a_parent_ends_its_wait_for_children, a_parent_without_cancel_running_goes_on_waiting]
+         cancelling_a_parent_ends_its_wait_for_children, a_parent_without_cancel_running_goes_on_waiting,
+         submitted_tasks_are_found_with_their_payloads]
 
 
 def on(url_of, case):

@@ -14,7 +14,8 @@ def the_mock_refuses_what_it_lacks(site):
     for settings in {"fair": "key"}, {"dedup_window": 5}, {"history": 5}:
         with raises("UNSUPPORTED"):
             site.client.set_queue("q", **settings)
-    for action in site.client.search, lambda: site.client.demand("q"), lambda: site.client.set_key_limit("q", "a", weight=2):
+    for action in (lambda: site.client.search(worker="w"), lambda: site.client.demand("q"),
+                   lambda: site.client.set_key_limit("q", "a", weight=2)):
         with raises("UNSUPPORTED"):
             action()
 

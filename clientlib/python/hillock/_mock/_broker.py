@@ -16,6 +16,7 @@ import itertools
 import operator
 import re
 import socket
+import time
 from collections.abc import Callable
 from typing import Any, cast
 
@@ -24,7 +25,7 @@ from .._loop import background, hop
 from .._net._wire import ENUMS, KINDS, NAMES, Table, decode, frame, frames
 from .._queue_defaults import QUEUE_DEFAULTS
 from ..errors import Error, error_of
-from . import _rules
+from . import _rules, _search
 from ._dedup import Dedup
 from ._flows import Flows
 from ._limits import Limits, Scope
@@ -79,6 +80,7 @@ class Task:
     children: list[Task] = dataclasses.field(default_factory=list)
     adopters: list[Task] = dataclasses.field(default_factory=list)  # tasks that submitted a duplicate of it
     replaced_by: Task | None = None
+    submitted_ms: int = dataclasses.field(default_factory=lambda: int(time.time() * 1000))
 
     @property
     def scopes(self) -> list[Scope]:
@@ -99,7 +101,7 @@ class Task:
                 "attempts": self.failures[-8:], "head": self.raw_head, "queue": self.scopes[0][0], "priority": self.head["priority"],
                 "key": self.head["key"], "parent": self.parent.id if self.parent else 0, "code": self.outcome[1] if self.outcome else 0,
                 "reason": self.outcome[3].decode(errors="replace") if self.outcome and self.outcome[1] else "",
-                "replaced_by": self.replaced_by.id if self.replaced_by else 0}
+                "replaced_by": self.replaced_by.id if self.replaced_by else 0, "size": len(self.payload), "submitted_ms": self.submitted_ms}
 
     def end(self, outcome: tuple[int, int, int, bytes]) -> None:
         self.outcome, self.holder = outcome, None
@@ -323,8 +325,13 @@ class Session(asyncio.Protocol):
             self.broker.times.settings(m["name"])
             self.broker.limits.changed()
             return self.send("Reply", b"", m["correlation"], **self.broker.limits.request(verb, m))
-        if verb == "TaskShow":
-            if not (found := [self.broker.tasks[number].info() for number in m["tasks"] if number in self.broker.tasks]):
+        if verb == "TaskFind":
+            if m["worker"]:
+                raise lack("a search by worker")
+            return self.send("Reply", b"", m["correlation"], **_search.find(self.broker.tasks, m))
+        if verb in ("TaskShow", "TaskPeek"):
+            show = Task.info if verb == "TaskShow" else _search.peek
+            if not (found := [show(self.broker.tasks[number]) for number in m["tasks"] if number in self.broker.tasks]):
                 raise error_of("NotFound", f"task {', '.join(map(str, m['tasks']))} not found")
             return self.send("Reply", b"", m["correlation"], count=len(found), tasks=found)
         if verb != "TaskCancel":
