@@ -60,6 +60,7 @@ class Context:
     _start_first, _start_by = False, 0.0  # it starts only on a live connection; when it expires in loop time, or 0
     _slot = _lent = _vacated = False  # it holds a slot; it has lent it; it has given back its slot and its credit for good
     _done = _pinned = _chained = False  # its handler has returned; its slot must come back to the loop; its slot went on to the next job
+    _ended = False  # its handler has ended. Unlike _done, it stays false while a cancelled handler cleans up
     _took = 1.0  # seconds in the handler
     _waits: dict[str, int] = {}  # its open waits by the type that it has called, or "" for tasks. It is replaced, never changed
     _limit_at, _extended = 0.0, False  # the end of its execution limit in loop time, once it has started; 0: none
@@ -184,6 +185,7 @@ def _comes_from_outside(error: BaseException, job: Context) -> bool:
 
 async def on_loop(out: Any, job: Context) -> Any:
     RUNNING.set(job)
+    job._ended = False  # a plain function may have returned this coroutine
     try:
         if not inspect.isasyncgen(out):
             return await out
@@ -196,6 +198,8 @@ async def on_loop(out: Any, job: Context) -> Any:
         if _comes_from_outside(error, job):
             raise
         raise Failed(failure_of(error), error) from None
+    finally:
+        job._ended = True
 
 
 async def carry_out(out: Any, job: Context, loop: Loop) -> Any:

@@ -191,6 +191,7 @@ class Executor:
             yield self.handlers[service], job
 
     def finish(self, job: ChildContext, began: float, out: Any, error: BaseException | None) -> None:
+        job._ended = True
         if self.forked:  # the function has called os.fork, and this copy has returned from it too
             code = error.code if isinstance(error, SystemExit) else error
             os._exit(code if isinstance(code, int) else code is not None)

@@ -32,12 +32,18 @@ def inherited_names(inherit: bool | Collection[str]) -> frozenset[str]:
     return frozenset(names)
 
 
+def _running() -> Context | None:
+    """Timers and background coroutines keep a copy of the context in which they were started, even after its task has ended."""
+    job = cast("Context | None", RUNNING.get())
+    return job if job and not job._ended else None
+
+
 def with_trace(trace: str, headers: Mapping[str, str]) -> tuple[str, Mapping[str, str]]:
     """Without a trace of its own, a task or call continues the current span, or else the trace of the running task."""
     if trace:
         return trace, headers
     trace, state = _tracing.current()
-    if not trace and (job := cast("Context | None", RUNNING.get())):
+    if not trace and (job := _running()):
         trace, state = job.trace, job.headers.get(_tracing.STATE_HEADER, "")
     if trace and 0 < len(state) <= _tracing.STATE_MAX and len(headers) < HEADERS_MAX:
         return trace, {_tracing.STATE_HEADER: state, **headers}
@@ -52,7 +58,7 @@ def _parent_proof(session: bytes, task: int) -> int:
 
 def inherit(link: Link, options: Table) -> Table:
     """Returns the options of Client.submit with the inherited values, for `task_head`. If there are none, it returns `options` itself."""
-    job, names = cast("Context | None", RUNNING.get()), inherited_names(options.get("inherit", True))
+    job, names = _running(), inherited_names(options.get("inherit", True))
     if "trace" in names and not options.get("trace"):
         trace, headers = with_trace("", options.get("headers", {}))
         if trace:

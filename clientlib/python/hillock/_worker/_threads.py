@@ -80,7 +80,7 @@ class Threads:
                 result: tuple[Context, Any, BaseException | None] = job, run_handler(entry.handler, job), None
             except BaseException as error:
                 result = job, None, error
-            job._done = True  # before _pinned is read; Worker.pin does the two in the opposite order
+            job._ended = job._done = True  # before _pinned is read; Worker.pin does the two in the opposite order
             ended = clock()
             job._took, began = ended - began, ended
             if following := None if job._pinned or type(result[1]) is not bytes else self.worker.take_one(entry):
