@@ -91,7 +91,8 @@ class Client(TaskAdmin):
     name: the client's name in `hillock worker ls` (default: the name of the program).
     identity: a name that only one session can have at a time (default: none).
     force: take the identity from the session that has it (default False).
-    tls: an ssl.SSLContext for tls:// URLs (default: built from the HILLOCK_TLS_* variables).
+    tls: an ssl.SSLContext for tls:// URLs (default: built from the HILLOCK_TLS_* variables). With a token and a tcp:// URL it
+        raises InvalidInput, because the token would be sent in clear text.
     timeout: seconds that an operation waits for the broker, unless it has its own timeout (default 30)."""
 
     def __init__(self, url: str = "", *, token: str = "", vnet: str = "", name: str = "", identity: str = "", force: bool = False,

@@ -10,10 +10,12 @@ import os
 import pathlib
 import random
 import signal
+import ssl
 import subprocess
 import threading
 import time
 import tracemalloc
+import unittest
 from collections.abc import Iterator
 from typing import Any
 from unittest import mock
@@ -257,9 +259,27 @@ def tokens_are_shown_and_renewed_and_certificates_checked(scratch: pathlib.Path)
             wait_until(has_ended, "the end of a token with a lifetime, although the client renews it")
 
 
+def tls_settings_with_a_tcp_url_refuse_a_token_or_warn(scratch: pathlib.Path) -> None:
+    broker, context = Broker(scratch / "data"), ssl.create_default_context()
+    for url in broker.url, f"{broker.url.replace('tcp', 'tls')},{broker.url}":
+        with raises("INVALID_INPUT", "would send the token in clear text"):
+            Client(url, tls=context, token="secret")
+    with mock.patch.dict(os.environ, HILLOCK_TOKEN="secret"), raises("INVALID_INPUT", "clear text"):
+        Client(broker.url, tls=context)
+    with unittest.TestCase().assertLogs("hillock", "WARNING") as logs:
+        with Client(broker.url, tls=context) as c:
+            c.submit("t.X")
+        token = broker.ask("principal", "add", "ops", "--admin", "--with-token")["secret"]
+        with mock.patch.dict(os.environ, HILLOCK_TLS_CA="ca.pem"), Client(broker.url, token=token) as c:
+            c.submit("t.X")
+    equal([record.getMessage() for record in logs.records],
+          [f"the option tls is set, but {broker.url} is not encrypted; use a tls:// URL",
+           f"HILLOCK_TLS_CA is set, but {broker.url} is not encrypted and sends the token in clear text; use a tls:// URL"], "warnings")
+
+
 main([every_golden_frame_is_read_and_written_and_damage_is_an_error, over_cuts_each_task_is_taken_once_and_run_once,
       long_work_and_subscriptions_outlive_kill_9_of_the_broker, another_store_gives_no_result_of_a_stranger,
       it_follows_the_leader_from_one_url, blobs_go_on_over_cuts_also_from_a_pipe, refusals_are_exceptions_and_cost_nothing_else,
       holders_are_found_reserved_and_asked, an_operator_pauses_a_generator_and_drains_its_worker,
       tokens_are_shown_and_renewed_and_certificates_checked, a_file_goes_through_a_task_and_is_never_in_memory,
-      a_reader_that_is_cancelled_in_a_download_gets_that_event_later])
+      a_reader_that_is_cancelled_in_a_download_gets_that_event_later, tls_settings_with_a_tcp_url_refuse_a_token_or_warn])

@@ -149,9 +149,23 @@ class Link:
         self.out: list[bytes] = []
         self.url, self.leader, self.trouble, self.flushing = "", "", f"{urls} has not answered", False
         self.tokens = (token(), token())  # as given, and as renewed
+        self.tls_given, self.warned_of_tcp = tls is not None, False
+        for url in self.given if tls else ():
+            self.refuse_clear_token(url)
         self.pause: asyncio.Future[None] | None = None  # between two rounds of dialling; resolving it starts the next one
         self.renewal: asyncio.Task[None] | None = None
         self.task = self.loop.create_task(self.run())
+
+    def refuse_clear_token(self, url: str) -> None:
+        if self.tls_given and self.tokens[1] and address_of(url)[0] == "tcp":
+            raise InvalidInput(f"the option tls is set, but {url} would send the token in clear text; use a tls:// URL")
+
+    def warn_of_unused_tls(self) -> None:
+        setting = "the option tls" if self.tls_given else next(filter(os.environ.get, _tls.VARIABLES), "")
+        if setting and not self.warned_of_tcp:
+            self.warned_of_tcp = True
+            log.warning("%s is set, but %s is not encrypted%s; use a tls:// URL", setting, self.url,
+                        " and sends the token in clear text" if self.tokens[1] else "")
 
     def revive(self) -> None:
         """Dials again after a refused login, if the credentials have changed or the pause is over."""
@@ -287,6 +301,8 @@ class Link:
             context = tls.context() if isinstance(tls, _tls.FromEnvironment) else tls
             await self.loop.create_connection(lambda: connection, host, port, ssl=context, server_hostname=name)
         else:
+            self.refuse_clear_token(self.url)  # the token or the URL may be newer than the client
+            self.warn_of_unused_tls()
             await self.loop.create_connection(lambda: connection, host, port)
 
     def greeting(self) -> bytes:

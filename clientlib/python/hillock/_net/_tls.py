@@ -12,6 +12,7 @@ from ..errors import InvalidInput, error_of
 BUNDLES = ("/etc/ssl/certs/ca-certificates.crt", "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", "/etc/pki/tls/certs/ca-bundle.crt",
            "/etc/ssl/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem", "/var/lib/ca-certificates/ca-bundle.pem", "/etc/pki/tls/cert.pem",
            "/etc/ssl/cert.pem")
+VARIABLES = [f"HILLOCK_TLS_{name}" for name in ("CA", "CERT", "KEY", "CRL", "SERVER_NAME", "OCSP_REQUIRED")]
 
 
 def system_bundle() -> str | None:
