@@ -20,6 +20,7 @@ EPILOG = """\
 examples:
   python -m hillock worker shop.tasks:app
   python -m hillock worker shop.tasks:app mail:app --processes 8
+  python -m hillock worker shop.tasks:app --queues reports,exports
   python -m hillock worker shop.tasks:app --max-tasks 1000 --max-memory 500M
   python -m hillock worker shop.tasks:app --reload
 
@@ -46,6 +47,12 @@ def _count(text: str) -> int:
     return int(text)
 
 
+def _names(text: str) -> list[str]:
+    if not all(names := [name.strip() for name in text.split(",")]):
+        raise argparse.ArgumentTypeError(f"expected names separated by commas, got {text!r}")
+    return names
+
+
 def _seconds(text: str) -> float:
     if (milliseconds := parse_duration(text, default_unit="s")) is None:
         raise argparse.ArgumentTypeError(f"expected seconds, or a duration such as 500ms, 2m or 1h, got {text!r}")
@@ -67,6 +74,10 @@ def _parser() -> argparse.ArgumentParser:
     add = worker.add_argument
     add("targets", nargs="+", metavar="MODULE:APP",
         help="a module and the name of a hillock.App in it. You can leave out :APP if the module has only one")
+    add("-Q", "--queues", type=_names, action="extend", default=[], metavar="NAMES",
+        help="serve only the functions of these queues, separated by commas (default: all)")
+    add("--functions", type=_names, action="extend", default=[], metavar="NAMES",
+        help="serve only these functions, as NAME or APP.NAME and separated by commas, and those that --queues selects (default: all)")
     add("-p", "--processes", type=_count, metavar="N",
         help="plain functions that run at the same time, each in a process (default: the usable cores, within the cgroup's CPU quota)")
     add("--max-tasks", type=_count, default=0, metavar="N", help="replace a child process after N tasks and calls (default: never)")

@@ -15,6 +15,10 @@ def is_set_up() -> bool:
     return bool(apps and apps.apps.ready)
 
 
+def configures_logging() -> bool:
+    return is_set_up() and bool(sys.modules["django.conf"].settings.LOGGING)
+
+
 def set_up() -> None:
     """Loads the Django project that DJANGO_SETTINGS_MODULE names, unless the program has done so."""
     if os.environ.get("DJANGO_SETTINGS_MODULE") and not is_set_up() and importlib.util.find_spec("django"):

@@ -201,6 +201,8 @@ class App:
             await asyncio.to_thread(_django.discover)
         if not self._functions:
             raise ValueError(f"{self.name} has no functions; add one with @app.register")
+        if _django.configures_logging():  # by default, LOGGING disables the loggers of all modules that were imported before it
+            log.disabled = False
         await hop(loop or asyncio.get_running_loop(), self._hooks.start())
         try:
             for function, how in list(self._functions.values()):

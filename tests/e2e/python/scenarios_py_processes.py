@@ -86,6 +86,34 @@ def a_worker_that_cannot_start_says_why(_: Broker) -> None:
     contains(process.text, "ConnectionError: no database")
 
 
+CHOICE = """
+import hillock
+app, other = hillock.App("shop"), hillock.App("other")
+app.register(lambda: 1, name="report", queue="heavy")
+app.periodic(app.register(lambda: 2, name="mail"), every=3600)
+other.register(lambda: 3, name="ping")
+"""
+
+
+@with_broker()
+def a_worker_serves_only_the_chosen_queues_and_functions(broker: Broker) -> None:
+    pathlib.Path("jobs.py").write_text(CHOICE)
+    for choice, want in ((["--functions", "mail", "-Q", "other.ping"], ["other.ping", "shop.mail"]),
+                         (["-Q", "heavy"], ["heavy", "shop.report"])):
+        process = command("jobs:app", "jobs:other", "--processes", 1, *choice)
+        for app in {name.partition(".")[0] for name in want if "." in name}:
+            process.wait_for(f"{app} serves ")
+        with hillock.blocking.Client(broker.url) as client:
+            equal(sorted(holder.service for holder in client.directory()), want, f"what is served with {choice}")
+            client.schedule("shop.mail")  # it stays, even if this worker does not serve its function
+        hillock.find(*want[-1].split(".")).submit().result(WAIT_S)
+        equal(process.end(signal.SIGTERM), 0, process.text)
+    for choice, status, words in ((["-Q", "heavy,nope"], 1, "there is no queue 'nope'; choose from heavy, shop.mail, shop.report"),
+                                  (["--functions", "heavy"], 1, "there is no function 'heavy'"), (["-Q", ""], 2, "expected names")):
+        equal((process := command("jobs:app", *choice)).end(), status, process.text)
+        contains(process.text, words)
+
+
 def the_default_size_follows_the_cpu_quota(scratch: pathlib.Path) -> None:
     usable_cores, cores = importlib.import_module("hillock._processes._resources").usable_cores, len(os.sched_getaffinity(0))
     for number, (membership, files, want) in enumerate([
@@ -101,4 +129,4 @@ def the_default_size_follows_the_cpu_quota(scratch: pathlib.Path) -> None:
 
 main([every_kind_of_function_runs_in_a_child_and_a_stop_drains, a_batch_neither_waits_behind_a_long_task_nor_suffers_from_a_crash,
       a_stuck_function_dies_at_its_time_limit_and_with_its_supervisor, a_worker_that_cannot_start_says_why,
-      the_default_size_follows_the_cpu_quota])
+      a_worker_serves_only_the_chosen_queues_and_functions, the_default_size_follows_the_cpu_quota])

@@ -320,7 +320,7 @@ def main(options: dict[str, Any], services: list[str], pipes: list[int]) -> int:
     if "reload_pipe" in options:
         Reporter(options["reload_pipe"]).follow()
     try:
-        apps = _targets.load(options["targets"])
+        apps = _targets.load(options["targets"], options["queues"], options["functions"])
         _targets.set_up_output(options["log_level"])
         executor.start(apps, services)
     except BaseException as error:

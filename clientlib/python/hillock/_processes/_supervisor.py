@@ -100,7 +100,7 @@ def main(options: dict[str, Any]) -> int:
     reporter = Reporter(options["reload_pipe"]) if "reload_pipe" in options else None
     try:
         try:
-            apps = _targets.load(options["targets"])
+            apps = _targets.load(options["targets"], options["queues"], options["functions"])
         except (Exception, SystemExit) as error:
             if reporter:
                 reporter.report(error)

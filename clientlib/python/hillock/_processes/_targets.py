@@ -9,10 +9,15 @@ import sys
 import traceback
 
 from .. import _django
+from .._net._link import log
 from .._worker import _running
 from ..app import App
 
 LOG_FORMAT = "%(asctime)s %(levelname)s [%(process)d] %(name)s: %(message)s"
+
+
+class DefaultLevel(int):
+    """Marks the root logger's level as the default. The mark is gone once the application sets a level, even the same one."""
 
 
 class WithTask(logging.Formatter):
@@ -60,7 +65,29 @@ def _find(target: str) -> App:
     raise StartError(f"{target}: {problem}; " + (f"the module has {known}" if apps else "the module has no hillock.App"))
 
 
-def load(targets: list[str]) -> list[App]:
+def _select(apps: list[App], queues: list[str], functions: list[str]) -> list[App]:
+    """Removes the functions that neither list selects, and returns the apps that still have one.
+
+    Periodic tasks stay declared. Otherwise this worker would remove the schedules of the functions that other workers serve."""
+    by_queue, by_name = {}, {}
+    for app in apps:
+        for name, (function, _) in app._functions.items():
+            by_queue[function.service] = {function.service, function._options.get("queue") or function.service}
+            by_name[function.service] = {function.service, name}
+    chosen: set[str] = set()
+    for kind, wanted, names in (("queue", queues, by_queue), ("function", functions, by_name)):
+        if unknown := set(wanted).difference(*names.values()):
+            known = ", ".join(sorted(set().union(*names.values())))
+            raise StartError(f"--{kind}s: there is no {kind} {min(unknown)!r}; choose from {known}")
+        chosen.update(service for service in names if names[service].intersection(wanted))
+    for app in apps:
+        app._functions = {name: pair for name, pair in app._functions.items() if pair[0].service in chosen}
+    return [app for app in apps if app._functions]
+
+
+def load(targets: list[str], queues: list[str], functions: list[str]) -> list[App]:
+    if logging.root.level == logging.WARNING:
+        logging.root.setLevel(DefaultLevel(logging.WARNING))
     sys.argv[:] = [",".join(targets)[:60]]  # the default name of a client
     if os.getcwd() not in sys.path:
         sys.path.insert(0, os.getcwd())
@@ -81,14 +108,15 @@ def load(targets: list[str]) -> list[App]:
             if function.service in services:
                 raise StartError(f"two apps register the function {function.service}; rename one of them")
             services.add(function.service)
-    return apps
+    return _select(apps, queues, functions) if queues or functions else apps
 
 
 def set_up_output(level: str | None) -> None:
     """The handler is the last resort, so any logging configuration of the application replaces it, even a later one."""
     setattr(logging, "lastResort", handler := logging.StreamHandler())
     handler.setFormatter(WithTask(LOG_FORMAT))
-    if level or not logging.root.handlers:
+    log.disabled = False  # it is older than the application's configuration, so disable_existing_loggers has disabled it
+    if level or (isinstance(logging.root.level, DefaultLevel) and not logging.root.handlers and not _django.configures_logging()):
         logging.root.setLevel((level or "info").upper())
     if hasattr(sys.stdout, "reconfigure"):  # a killed process does not flush
         sys.stdout.reconfigure(line_buffering=True)
