@@ -100,10 +100,49 @@ def an_app_without_functions_discovers_them(scratch):
     equal(done.stdout, "4\n", done.stderr)
 
 
+LOGGED = """
+import logging, hillock
+app = hillock.App("shop")
+{setup}
+
+@app.register(max_attempts=1)
+def ship() -> None:
+    logging.getLogger("orders").info("a detail")
+    raise ValueError("too heavy")
+
+app.run()
+"""
+
+
+def the_logging_configuration_is_kept_and_failures_are_still_logged(scratch):
+    python, broker = python_with("django"), Broker(scratch / "data")
+    handlers = {"version": 1, "handlers": {"console": {"class": "logging.StreamHandler"}}}
+    everything = {**handlers, "root": {"handlers": ["console"], "level": "INFO"}}
+    command, script = ["-m", "hillock", "worker", "jobs", "--processes", 1], ["jobs.py"]
+    for args, config, setup, shows_info in ((command, everything, "", True), (script, everything, "import django; django.setup()", True),
+                                            (command, {**handlers, "loggers": {"orders": {"handlers": ["console"]}}}, "", False),
+                                            (command, {}, "logging.root.setLevel(logging.WARNING)", False), (command, {}, "", True)):
+        (scratch / "settings.py").write_text(f"SECRET_KEY = 'x'\nLOGGING = {config}")
+        (scratch / "jobs.py").write_text(LOGGED.format(setup=setup))
+        env = {**os.environ, "HILLOCK_URL": broker.url, "DJANGO_SETTINGS_MODULE": "settings"}
+        worker = Process([python, "-B", *args], cwd=scratch, env=env)
+        broker.ask("submit", "shop.ship", "-p", "{}")
+        worker.wait_for("ValueError: too heavy")
+        equal((worker.end(signal.SIGTERM), "a detail" in worker.text), (0, shows_info), f"{config} {setup}: {worker.text}")
+
+
+def the_example_passes_its_own_tests(scratch):
+    project = shutil.copytree(ROOT / "clientlib/examples/django_shop", scratch / "project")
+    done = subprocess.run([python_with("django", "pytest_django", "freezegun"), "-m", "pytest", "--quiet"], cwd=project,
+                          capture_output=True, text=True, timeout=10 * WAIT_S, check=False)
+    equal(done.returncode, 0, done.stdout + done.stderr)
+
+
 def submit_on_commit_without_django_says_so(_):
     source = "import hillock; hillock.find('shop', 'confirm', url='mock://').submit_on_commit(1)"
     contains(subprocess.run([sys.executable, "-c", source], capture_output=True, text=True, check=False).stderr, "needs Django")
 
 
 main([the_example_runs_under_gunicorn_from_the_wheel, each_task_gets_a_working_connection_and_an_empty_query_log,
-      an_app_without_functions_discovers_them, submit_on_commit_without_django_says_so])
+      an_app_without_functions_discovers_them, submit_on_commit_without_django_says_so,
+      the_logging_configuration_is_kept_and_failures_are_still_logged, the_example_passes_its_own_tests])

@@ -2,7 +2,7 @@
 
 import logging
 import math
-from datetime import timedelta
+from datetime import date, timedelta
 
 from shop.jobs import app
 
@@ -22,7 +22,7 @@ def confirm(order_id: int) -> None:
 @app.register
 def ship() -> int:
     """Ships all confirmed orders."""
-    return int(Order.objects.filter(state="confirmed").update(state="shipped"))
+    return int(Order.objects.filter(state="confirmed").update(state="shipped", shipped_on=date.today()))
 
 
 app.periodic(ship, every=timedelta(seconds=1))

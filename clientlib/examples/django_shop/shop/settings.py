@@ -7,7 +7,8 @@ ALLOWED_HOSTS = ["127.0.0.1", "localhost"]
 ROOT_URLCONF = "shop.urls"
 INSTALLED_APPS = ["orders"]
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": os.environ.get("SHOP_DATABASE", "shop.sqlite3"),
-                         "OPTIONS": {"timeout": 30}}}
+                         "OPTIONS": {"timeout": 30},
+                         "TEST": {"NAME": "test_shop.sqlite3"}}}  # in memory, a table that another thread has locked fails at once
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 USE_TZ = True
 LOGGING = {
