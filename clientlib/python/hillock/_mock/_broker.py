@@ -407,7 +407,7 @@ class Session(asyncio.Protocol):
             background().call_later(m["deadline_ms"] / 1000, self.broker.end_call, call, "Timeout")
             return
         call, holders = next(self.broker.numbers), self.broker.holders(admit(m)["service"], m["where"])
-        if not (holders := [(session, entry) for session, entry in holders if not entry["by_queue"]]):
+        if not (holders := [(session, entry) for session, entry in holders if not entry["by_queue"] and not entry["leaving"]]):
             raise error_of("NotDelivered", "no matching worker is connected")
         holder, entry = holders[call % len(holders)]
         self.broker.calls[call] = self, m["first"], holder
