@@ -378,6 +378,117 @@ def a_long_task_keeps_its_lease(scratch):
         equal(result.get(WAIT_S), 1, "its runs")
 
 
+def received(site, name):
+    """The number of tasks that a worker with the log level info has received."""
+    path = site.scratch / f"{name}.log"
+    return path.read_text().count("] received") if path.exists() else 0
+
+
+def rows(site, result, *args):
+    return site.broker.ask("task", "ls", "--header", f"celery-id={result.id}", *args)
+
+
+def prefetched_tasks_do_not_start_once_cancelled_or_expired(scratch):
+    with Site(scratch, worker_prefetch_multiplier=8) as site:
+        for pool in ("prefork", "threads", "solo", "gevent"):
+            site.broker.run("queue", "create", f"brief-{pool}", "--expires", "2s")
+            worker = site.worker("--pool", pool, "--concurrency", 1, "--queues", f"celery,brief-{pool}", "--loglevel", "info",
+                                 "--without-mingle", name=pool)
+            tasks.gated.delay(pool)
+            eventually(lambda: site.runs(pool), "the start")
+            cancelled = [tasks.gated.delay(pool), tasks.note.delay(1, pool)]
+            expired = tasks.note.apply_async([1, pool], expires=2)
+            tasks.note.apply_async([1, pool], queue=f"brief-{pool}")
+            eventually(lambda: site.queue()["leased"] >= 3 and site.queue(f"brief-{pool}")["leased"], "the prefetch")
+            for result in cancelled:
+                site.broker.run("task", "cancel", rows(site, result)[0]["id"])
+            time.sleep(2)
+            (scratch / pool).touch()
+            eventually(lambda: site.is_idle() and not site.queue(f"brief-{pool}")["leased"], "the end of the leases")
+            equal((tasks.echo.delay(1).get(WAIT_S), site.runs(pool), expired.state), (1, 1, "REVOKED"), f"the runs in {pool}")
+            equal([len(rows(site, result, "--state", "cancelled")) for result in cancelled], [1, 1], "cancelled tasks")
+            equal((worker.end(signal.SIGTERM), "Traceback" in worker.text), (0, False), worker.text)
+
+
+def a_paused_worker_starts_nothing_that_another_has_run(scratch):
+    with Site(scratch, Broker(scratch / "data", heartbeat="1s", session_grace="1s")) as site:
+        for pool in ("prefork", "threads"):
+            first = site.worker("--pool", pool, "--concurrency", 1, "--loglevel", "info", "--without-mingle", name=pool)
+            long = tasks.gated.delay(pool)
+            eventually(lambda: site.runs(pool), "the start")
+            results = [tasks.note.delay(n, f"{pool}{n}") for n in range(3)]
+            eventually(lambda: received(site, pool) == 4, "the prefetch")
+            time.sleep(1)
+            os.killpg(first.process.pid, signal.SIGSTOP)
+            (scratch / pool).touch()  # so that the worker has a free slot before it can notice its loss
+            second = site.worker()
+            equal([result.get(WAIT_S) for result in results], [0, 1, 2], "the results of the second worker")
+            eventually(site.is_idle, "its acknowledgements")
+            second.kill_group()
+            os.killpg(first.process.pid, signal.SIGCONT)
+            equal((long.get(WAIT_S), tasks.echo.delay(1).get(WAIT_S)), (pool, 1), "the results of the first worker")
+            equal([site.runs(f"{pool}{n}") for n in ("", 0, 1, 2)], [1] * 4, f"the runs in {pool}")
+            first.kill_group()
+
+
+def prefetched_tasks_wait_for_the_end_of_an_outage(scratch):
+    with Site(scratch, task_ignore_result=True) as site:
+        pools = ("prefork", "threads", "solo", "gevent")
+        for pool in pools:
+            site.worker("--pool", pool, "--concurrency", 1, "--queues", pool, "--without-mingle", name=pool)
+            tasks.gated.apply_async(["gate"], queue=pool)
+            tasks.note.apply_async([1, "next"], queue=pool)
+        eventually(lambda: site.runs("gate") == 4 and all(site.queue(pool)["ready"] == 0 for pool in pools), "the prefetch")
+        site.broker.kill_group()
+        time.sleep(1)
+        (scratch / "gate").touch()
+        time.sleep(1)
+        equal(site.runs("next"), 0, "starts during the outage")
+        site.restart_broker()
+        eventually(lambda: all(site.queue(pool)["done_total"] == 2 for pool in pools), "the end of all tasks")
+        equal((site.runs("gate"), site.runs("next")), (4, 4), "the runs")
+
+
+def the_broker_sees_tasks_run_and_fail(scratch):
+    with Site(scratch) as site:
+        for pool, late in (("prefork", False), ("prefork", True), ("threads", False), ("solo", False), ("gevent", False)):
+            name, site.settings["task_acks_late"] = f"{pool}-{late}", late
+            worker = site.worker("--pool", pool, "--without-mingle")
+            results = [tasks.fail.delay(), tasks.gated_failure.delay(name)]
+            eventually(lambda: site.runs(name), "the start")
+            time.sleep(0.5)
+            equal(site.broker.ask("queue", "demand", "celery")["running"] > 0, True, f"the demand in {name}")
+            (scratch / name).touch()
+            for result in results:
+                eventually(lambda: rows(site, result, "--state", "failed"), f"the failure in {name}")
+                task = rows(site, result, "--state", "failed")[0]["id"]
+                contains(site.broker.run("task", "show", task), "KeyError('no such order')")
+            site.broker.run("task", "retry", task)
+            eventually(lambda: site.runs(name) == 2 and site.is_idle(), "the operator's retry")
+            failed = site.queue()["failed_total"]
+            equal(tasks.retried.delay().get(WAIT_S), 2, "retries")
+            equal(worker.end(signal.SIGTERM), 0, worker.text)
+            equal((site.is_idle(), site.queue()["failed_total"], site.queue()["dead"]), (True, failed, 0), f"after retries in {name}")
+
+
+def a_lost_task_without_acks_late_fails_and_does_not_run_again(scratch):
+    with Site(scratch) as site:
+        worker = site.worker("--concurrency", 1, "--without-mingle")
+        limited = tasks.gated.apply_async(["never"], time_limit=1)
+        eventually(lambda: rows(site, limited, "--state", "failed"), "the failure by the time limit")
+        lost, prefetched = tasks.gated.delay("lost"), tasks.echo.delay(1)
+        eventually(lambda: site.runs("lost"), "the start")
+        time.sleep(1)
+        worker.kill_group()
+        (scratch / "lost").touch()
+        site.worker()
+        equal(prefetched.get(WAIT_S), 1, "the prefetched task")
+        eventually(lambda: rows(site, lost, "--state", "failed"), "the failure")
+        equal(site.runs("lost"), 1, "the runs")
+        site.broker.run("task", "retry", rows(site, lost, "--state", "failed")[0]["id"])
+        equal(lost.get(WAIT_S), "lost", "the result of the operator's retry")
+
+
 def the_wheel_has_the_transport_and_the_backend(scratch):
     wheel = subprocess.check_output([sys.executable, ROOT / "clientlib/python/backend.py", scratch], text=True).split()[0]
     subprocess.run([sys.executable, "-m", "zipfile", "-e", wheel, "site"], cwd=scratch, check=True)
@@ -390,4 +501,7 @@ main([exchanges_route_to_the_queues_of_other_connections, queues_share_the_prefe
       concurrent_and_repeated_parts_send_one_callback, a_chord_survives_kill_9_around_its_callback, a_forked_child_has_its_own_session,
       urls_select_tls_tokens_namespaces_and_sockets, a_cluster_loses_no_task_with_its_leader, a_long_task_keeps_its_lease,
       callers_keep_their_own_time_limits_while_the_broker_is_down, results_chains_and_chords_outlast_a_long_outage,
-      workers_shut_down_while_the_broker_is_down, the_command_works_without_the_application, the_wheel_has_the_transport_and_the_backend])
+      workers_shut_down_while_the_broker_is_down, the_command_works_without_the_application, the_wheel_has_the_transport_and_the_backend,
+      prefetched_tasks_do_not_start_once_cancelled_or_expired, a_paused_worker_starts_nothing_that_another_has_run,
+      prefetched_tasks_wait_for_the_end_of_an_outage, the_broker_sees_tasks_run_and_fail,
+      a_lost_task_without_acks_late_fails_and_does_not_run_again])

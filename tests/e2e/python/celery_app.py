@@ -68,6 +68,13 @@ def gated(name):
     return name
 
 
+@shared_task(name="gated_failure")
+def gated_failure(name):
+    record(name)
+    wait_for_file(name)
+    raise KeyError("no such order")
+
+
 @shared_task(name="retried", bind=True)
 def retried(self):
     if self.request.retries < 2:

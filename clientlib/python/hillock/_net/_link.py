@@ -328,7 +328,7 @@ class Link:
                 welcome_s = max(welcome_s, 5) if self.connection else welcome_s  # for a second HELLO on this connection
                 await asyncio.wait([connection.ended], timeout=pause)
                 connection.silent += 1
-                self.send("Ping", {})
+                self.send("Ping", {"echo": int(self.loop.time() * 1000)})
                 if connection.silent > 6:
                     connection.fail(Network("the broker was silent for three heartbeat intervals"))
             return connection.why or Network()

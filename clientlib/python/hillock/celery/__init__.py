@@ -19,6 +19,12 @@ TRANSPORT_ALIASES.update(hillock=f"{__name__}._transport:Transport", hillocks=f"
 BACKEND_ALIASES.update(hillock=f"{__name__}._backend:Backend", hillocks=f"{__name__}._backend:Backend")
 
 
+def _follow_requests(**_: object) -> None:
+    """The import is late because only a worker needs Celery's worker package."""
+    from ._requests import on_task_received
+    signals.task_received.connect(on_task_received)
+
+
 def _enable_worker_sync(**_: object) -> None:
     """Celery enables mingle, by which a new worker learns the revoked tasks, and gossip only for the transports that it lists."""
     from celery.worker.consumer import Gossip, Mingle
@@ -26,6 +32,7 @@ def _enable_worker_sync(**_: object) -> None:
         step.compatible_transports = {*step.compatible_transports, "hillock"}
 
 
+signals.worker_init.connect(_follow_requests)
 signals.worker_init.connect(_enable_worker_sync)
 signals.worker_init.connect(_outage.on_worker_init)
 signals.worker_ready.connect(_outage.on_worker_ready)

@@ -25,6 +25,7 @@ from kombu.exceptions import ChannelError, OperationalError
 from kombu.transport import virtual
 from kombu.utils.json import dumps, loads
 
+from .._job import clip
 from .._loop import block
 from .._net._link import log
 from .._net._wire import Table
@@ -229,8 +230,8 @@ class Channel(virtual.Channel):
                 data, lease = feed.popleft()
             except IndexError:
                 return None
-            if lease and not lease.ref:
-                self._settle(lease, "Release")
+            if lease and (obstacle := self.session.leases.obstacle(lease)):
+                self._settle(lease, *obstacle)
                 continue
             try:
                 raw = loads(data)
@@ -245,16 +246,17 @@ class Channel(virtual.Channel):
                 self._settle(lease, "Complete")
             else:
                 self.unacknowledged[tag] = feed, data, lease
+                message.hillock_lease = lease and (self.session, lease)
             return message
 
     def _settle(self, lease: Lease | None, verb: str, text: str = "") -> None:
         if lease and (session := self.transport.live_session()):
-            session.tell(session.leases.settle, lease, verb, text)
+            session.tell(session.leases.settle, lease, verb, clip(text))
 
     def basic_ack(self, delivery_tag: int, multiple: bool = False) -> None:
         for tag in [tag for tag in list(self.unacknowledged) if tag <= delivery_tag] if multiple else [delivery_tag]:
-            if held := self.unacknowledged.pop(tag, None):
-                self._settle(held[2], "Complete")
+            if (held := self.unacknowledged.pop(tag, None)) and held[2] and (session := self.transport.live_session()):
+                session.tell(session.leases.acknowledge, held[2])
 
     def basic_reject(self, delivery_tag: int, requeue: bool = False) -> None:
         if held := self.unacknowledged.pop(delivery_tag, None):

@@ -1,0 +1,114 @@
+"""Connects a worker's requests with their leases. Celery tells a transport neither when it starts a task nor how the task has ended.
+
+1. A request starts only while its lease is known to be valid. If that is unknown, as during an outage, it waits.
+2. The prefork and solo pools get a request when they can start it. The threads and gevent pools queue it, so they check it again."""
+
+# mypy: disable-error-code="import", allow-subclassing-any
+
+from __future__ import annotations
+
+import functools
+import time
+from typing import Any
+
+from celery import exceptions
+from celery.utils.log import get_logger
+from celery.utils.saferepr import saferepr
+from celery.worker import state
+
+from .._failure import Failure, class_name
+from ._leases import Lease
+from ._outage import POLL_S, stopping
+from ._session import Session
+
+logger = get_logger(__name__)
+TRACEBACK_MAX = 700  # characters, so that 4 bytes for each leave room for the message
+NOT_FAILURES = (exceptions.Retry, exceptions.Ignore, exceptions.Reject, exceptions.Terminated)
+
+
+def on_task_received(sender: Any, request: Any, **_: object) -> None:
+    """Extends the class of the request, which the application may have chosen."""
+    if held := getattr(request.message, "hillock_lease", None):
+        request.__class__ = _with_lease(request.__class__, sender)
+        request.hillock_session, request.hillock_lease = held
+        # Celery leaves the acknowledgement to its main loop, which may be busy or may never run again. Any thread can send it here.
+        request._on_ack = request.message.ack_log_error
+
+
+def _describe(info: Any) -> bytes:
+    """The error text for Celery's ExceptionInfo. It is empty if the exception only controls the task."""
+    error = info.exception
+    if type(error).__name__ == "ExceptionWithTraceback":  # older versions of billiard do not have this wrapper
+        error = error.exc
+    if isinstance(error, NOT_FAILURES):
+        return b""
+    traceback = info.traceback[-TRACEBACK_MAX:].encode(errors="replace").decode().replace("\0", "")
+    return Failure(0, saferepr(error), classes=(class_name(type(error)),), traceback=traceback).message()
+
+
+@functools.lru_cache(4096)
+def _with_lease(base: Any, consumer: Any) -> type:
+    pool_queues = consumer.pool.is_green or hasattr(consumer.pool, "executor")
+
+    class Request(base):
+        hillock_session: Session
+        hillock_lease: Lease
+
+        def execute_using_pool(self, pool: Any, **options: Any) -> Any:
+            if obstacle := self.hillock_session.leases.obstacle(self.hillock_lease):
+                if semaphore := consumer.controller.semaphore:
+                    consumer.call_soon(semaphore.release)  # releasing it now would recurse once for each prefetched task
+                self._give_up(*obstacle)
+            elif pool_queues or self.hillock_session.leases.confirmed():
+                return super().execute_using_pool(pool, **options)
+            else:
+                consumer.timer.call_after(POLL_S, consumer.controller._process_task, (self,))
+            return None
+
+        def on_accepted(self, pid: int, time_accepted: float) -> None:
+            if pool_queues and not self._may_start():
+                if consumer.pool.is_green:
+                    from greenlet import GreenletExit
+                    raise GreenletExit  # gevent prints any other exception
+                raise exceptions.TaskRevokedError(self.id)
+            self.hillock_lease.running = not self.task.acks_late
+            super().on_accepted(pid, time_accepted)
+
+        def on_success(self, failed__retval__runtime: Any, **options: Any) -> Any:
+            if not failed__retval__runtime[0]:  # otherwise Celery calls on_failure
+                self._end(b"")
+            return super().on_success(failed__retval__runtime, **options)
+
+        def on_failure(self, exc_info: Any, *args: Any, **options: Any) -> Any:
+            self._end(_describe(exc_info))
+            return super().on_failure(exc_info, *args, **options)
+
+        def on_timeout(self, soft: bool, timeout: float) -> Any:
+            if not soft:
+                self._end(f"TimeLimitExceeded({timeout})".encode())
+            return super().on_timeout(soft, timeout)
+
+        def _may_start(self) -> bool:
+            """Runs in the pool's thread or greenlet, which can wait."""
+            leases = self.hillock_session.leases
+            while not (obstacle := leases.obstacle(self.hillock_lease)) and not leases.confirmed():
+                if stopping():
+                    obstacle = "Release", "the worker is shutting down"
+                    break
+                time.sleep(POLL_S)
+            if obstacle:
+                self._give_up(*obstacle)
+            return not (obstacle or self.revoked())
+
+        def _give_up(self, verb: str, reason: str) -> None:
+            logger.info("Task %s[%s] is not started: %s", self.name, self.id, reason)
+            state.task_ready(self)
+            self.hillock_session.tell(self.hillock_session.leases.settle, self.hillock_lease, verb, reason.encode())
+            self.hillock_session.tell(self.hillock_session.wake)
+
+        def _end(self, failure: bytes) -> None:
+            lease = self.hillock_lease
+            lease.failure, lease.running = lease.failure or failure, False
+            if lease.marked:
+                self.hillock_session.tell(self.hillock_session.leases.conclude, lease)
+    return Request
