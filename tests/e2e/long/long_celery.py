@@ -8,6 +8,7 @@ import subprocess
 import sys
 import time
 import types
+import uuid
 from unittest import mock
 
 from broker import Broker, at_the_same_time, contains, equal, main
@@ -489,6 +490,51 @@ def a_lost_task_without_acks_late_fails_and_does_not_run_again(scratch):
         equal(lost.get(WAIT_S), "lost", "the result of the operator's retry")
 
 
+def workers_share_an_auto_delete_queue(scratch):
+    with Site(scratch) as site:
+        def send(name):
+            return [tasks.note.apply_async([1, name], queue=f"brief-{kind}") for kind in ("topic", "direct")]
+        results = send("early")
+        for name in "ab":
+            site.worker("--loglevel", "info", "--without-mingle", name=name)
+        eventually(lambda: len(site.app.control.ping(["a@test", "b@test"])) == 2, "both workers")
+        equal([result.get(WAIT_S) for result in results + send("late")], [1] * 4, "the results")
+        time.sleep(1)
+        equal((site.runs("early"), site.runs("late")), (2, 2), "the runs")
+
+
+def unread_rpc_results_expire_and_free_their_queues(scratch):
+    with Site(scratch, Broker(scratch / "data", heartbeat="20s", queues_max=8), result_backend="rpc://", result_expires=1) as site:
+        site.worker("--queues", "celery", "--without-mingle")
+        for number in range(12):
+            site.app.send_task("note", [1, "sent"], reply_to=str(uuid.uuid4()))
+        eventually(lambda: site.runs("sent") == 12 and site.is_idle(), "all tasks")
+        eventually(lambda: not any(queue["ready"] for queue in site.broker.ask("queue", "ls")), "the expiry of the results")
+        site.broker.run("submit", "another")
+
+
+def bindings_end_with_their_queue(scratch):
+    with Site(scratch) as site, site.connection() as connection:
+        for kind in ("topic", "direct", "fanout"):
+            exchange = Exchange(kind, kind)
+            old, served, unused = (Queue(f"{kind}-{name}", exchange, "k")(connection) for name in ("old", "served", "unused"))
+            old.declare()
+            connection.Producer().publish("first", exchange=exchange, routing_key="k")
+            unused.declare()
+            reader = Reader(connection, served)
+            old.purge()
+            for queue in (old, served):
+                site.broker.run("queue", "rm", queue.name, "--yes")
+            connection.Producer().publish("second", exchange=exchange, routing_key="k")
+            equal(old.name in [queue["name"] for queue in site.broker.ask("queue", "ls")], False, f"the removed queue of a {kind} exchange")
+            equal((reader.bodies(1), site.queue(unused.name)["ready"]), (["second"], 1), "the other queues")
+            site.broker.run("queue", "create", old.name)
+            connection.Producer().publish("third", exchange=exchange, routing_key="k")
+            old.declare()
+            connection.Producer().publish("fourth", exchange=exchange, routing_key="k")
+            equal(old.get(no_ack=True).payload, "fourth", "the first message of the queue that is bound again")
+
+
 def the_wheel_has_the_transport_and_the_backend(scratch):
     wheel = subprocess.check_output([sys.executable, ROOT / "clientlib/python/backend.py", scratch], text=True).split()[0]
     subprocess.run([sys.executable, "-m", "zipfile", "-e", wheel, "site"], cwd=scratch, check=True)
@@ -504,4 +550,5 @@ main([exchanges_route_to_the_queues_of_other_connections, queues_share_the_prefe
       workers_shut_down_while_the_broker_is_down, the_command_works_without_the_application, the_wheel_has_the_transport_and_the_backend,
       prefetched_tasks_do_not_start_once_cancelled_or_expired, a_paused_worker_starts_nothing_that_another_has_run,
       prefetched_tasks_wait_for_the_end_of_an_outage, the_broker_sees_tasks_run_and_fail,
-      a_lost_task_without_acks_late_fails_and_does_not_run_again])
+      a_lost_task_without_acks_late_fails_and_does_not_run_again, workers_share_an_auto_delete_queue,
+      unread_rpc_results_expire_and_free_their_queues, bindings_end_with_their_queue])

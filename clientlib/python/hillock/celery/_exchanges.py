@@ -1,7 +1,9 @@
 """AMQP's exchanges on a broker that has none. Everything here runs on the client's loop.
 
 The bindings of stored queues are retained events. Each publisher follows them, and submits a task to each queue that matches. It also
-publishes the message as an event, for temporary queues: those are subscriptions, and exist only in the process that declared them."""
+publishes the message as an event, for temporary queues: those are subscriptions, and exist only in the process that declared them.
+
+A binding ends with its queue. The broker does not know of bindings, so a publisher checks that the queue exists."""
 
 from __future__ import annotations
 
@@ -19,9 +21,10 @@ from .._live import Event
 from .._loop import Stream
 from .._net._link import log
 from ..client import Client
-from ..errors import Error
+from ..errors import Error, NotFound, Permission
 from ._address import digest, safe_name
 from ._leases import Feed
+from ._store import Store, each
 
 BINDINGS = "celery.binding"
 WAITING_MAX = 10_000  # messages in one temporary queue
@@ -38,6 +41,9 @@ class Binding(NamedTuple):
     kind: str  # direct, topic or fanout
     key: str
     queue: str
+    # The queue was created with the binding, so it can be missing only because it was removed. This travels as a header, because
+    # version 0.3.0 ignores a payload with more than four fields.
+    created: bool = False
 
     def matches(self, routing_key: str) -> bool:
         if self.kind == "topic":
@@ -84,17 +90,18 @@ class Exchanges:
 
     # ---- stored queues
 
-    def note(self, key: str, payload: bytes) -> None:
+    def note(self, key: str, payload: bytes, created: bool) -> None:
         """Other programs can publish this type too, so a payload that is no binding is ignored."""
         table = self.bindings.setdefault(key.partition("/")[0], {})
         table.pop(key, None)
         with contextlib.suppress(ValueError, TypeError):
-            table[key] = Binding(*map(str, json.loads(payload)))
+            exchange, kind, routing_key, queue = map(str, json.loads(payload))
+            table[key] = Binding(exchange, kind, routing_key, queue, created)
 
     async def follow(self, events: Stream[Event]) -> None:
         with events, contextlib.suppress(Error):
             async for event in events:
-                self.note(event.key, event.payload)
+                self.note(event.key, event.payload, "created" in event.headers)
         self.loaded_for = None
 
     async def load(self) -> None:
@@ -110,22 +117,55 @@ class Exchanges:
             await self.client.publish(BINDINGS, mark)
             self.bindings, events.timeout = {}, link.timeout
             while (event := await events.__anext__()).payload != mark:
-                self.note(event.key, event.payload)
+                self.note(event.key, event.payload, "created" in event.headers)
             events.timeout = None
             self.follower, self.loaded_for = link.loop.create_task(self.follow(events)), welcome
 
-    async def store(self, binding: Binding, payload: bytes) -> None:
-        await self.client.publish(BINDINGS, payload, key=binding.event_key(), retain=True)
-        self.note(binding.event_key(), payload)
+    async def store(self, binding: Binding, bound: bool) -> None:
+        payload = json.dumps(binding[:4]).encode() if bound else b""
+        await self.client.publish(BINDINGS, payload, key=binding.event_key(), retain=True,
+                                  headers={"created": "1"} if binding.created else {})
+        self.note(binding.event_key(), payload, binding.created)
+
+    async def create(self, queue: str) -> bool:
+        """Returns False if the broker refuses. The broker never removes a created queue by itself, as it may an unused one."""
+        try:
+            await Store(self.client).request("queue create", safe_name(queue), ("EXISTS",))
+        except Error as error:
+            if error.name not in ("PERMISSION", "RESOURCE_EXHAUSTED"):
+                raise
+            return False
+        return True
+
+    async def exists(self, queue: str) -> bool:
+        """A removed queue counts while a worker serves it, because the worker does not notice the removal and bind it again."""
+        try:
+            await Store(self.client).request("queue show", safe_name(queue))
+        except NotFound:
+            with contextlib.suppress(Permission):
+                return bool(await self.client.directory(safe_name(queue)))
+        except Permission:
+            pass
+        return True
+
+    async def is_current(self, binding: Binding) -> bool:
+        """Removes the binding if its queue was removed."""
+        if not binding.created or await self.exists(binding.queue):
+            return True
+        await self.store(binding, False)
+        if declared_again := await self.exists(binding.queue):
+            await self.store(binding, True)
+        return declared_again
 
     async def unbind_all(self, chosen: Callable[[Binding], bool]) -> None:
         await self.load()
         for binding in [one for table in self.bindings.values() for one in table.values() if chosen(one)]:
-            await self.store(binding, b"")
+            await self.store(binding, False)
 
     async def stored_queues(self, exchange: str, routing_key: str) -> set[str]:
         await self.load()
-        return {one.queue for one in self.bindings.get(digest(exchange), {}).values() if one.matches(routing_key)}
+        matching = [one for one in self.bindings.get(digest(exchange), {}).values() if one.matches(routing_key)]
+        return {one.queue for one, current in zip(matching, await each(self.is_current, matching)) if current}
 
     # ---- temporary queues
 
@@ -152,9 +192,11 @@ class Exchanges:
 
     # ---- both
 
-    async def bind(self, binding: Binding) -> None:
+    async def bind(self, binding: Binding, auto_delete: bool) -> None:
+        """The queues that Celery makes up, one for each name or worker, are not created: the broker may reclaim those."""
         if not (queue := self.temporary.get(binding.queue)):
-            await self.store(binding, json.dumps(binding).encode())
+            made_up = binding.kind == "direct" and (auto_delete or binding.key == binding.queue)
+            await self.store(binding._replace(created=not made_up and await self.create(binding.queue)), True)
         elif binding not in queue.readers:
             events = await self.client.subscribe(binding.event_pattern(), overflow="drop-oldest")
             queue.readers[binding] = self.client._link.loop.create_task(self.read(queue, binding, events))
@@ -162,7 +204,7 @@ class Exchanges:
 
     async def unbind(self, binding: Binding) -> None:
         if not (queue := self.temporary.get(binding.queue)):
-            await self.store(binding, b"")
+            await self.store(binding, False)
         elif reader := queue.readers.pop(binding, None):
             reader.cancel()
 

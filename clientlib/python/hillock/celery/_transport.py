@@ -11,6 +11,7 @@ import contextvars
 import dataclasses
 import datetime
 import itertools
+import re
 import socket
 import time
 import uuid
@@ -20,6 +21,7 @@ from typing import Any
 
 from amqp.protocol import queue_declare_ok_t
 from celery import current_app, current_task
+from celery.backends.rpc import RPCBackend
 from celery.exceptions import ImproperlyConfigured
 from kombu.exceptions import ChannelError, OperationalError
 from kombu.transport import virtual
@@ -40,6 +42,7 @@ from ._session import Session
 ATTEMPTS_MAX = 65535  # Celery has its own retries. Only a lost worker uses up an attempt, for its prefetched messages too
 NO_ACK_PREFETCH = 256
 DISPATCH_MAX = 64  # messages for one turn of Celery's event loop
+UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 # While this is set, a task that is sent again with the same id and the same value is stored only once.
 SEND_ONCE = contextvars.ContextVar("hillock_celery_send_once", default="")
 
@@ -51,6 +54,13 @@ def _delay(headers: Table) -> float:
         return max(min(one.replace(tzinfo=one.tzinfo or datetime.timezone.utc).timestamp() for one in moments) - time.time(), 0)
     except (KeyError, TypeError, ValueError):
         return 0
+
+
+def _reply_lifetime(queue: str) -> float:
+    """Seconds for which a result of the rpc:// backend is kept, or 0 for another queue. Only the client declares its reply queue."""
+    if UUID.fullmatch(queue) and isinstance(backend := current_app.backend, RPCBackend):
+        return float(backend.expires or 0)
+    return 0
 
 
 @dataclasses.dataclass(eq=False)
@@ -117,13 +127,19 @@ class Channel(virtual.Channel):
         return Binding(exchange, kind, "" if kind == "fanout" else routing_key or "", queue)
 
     def queue_bind(self, queue: str, exchange: str | None = None, routing_key: str = "", arguments: object = None, **_: Any) -> None:
-        """A short-lived queue becomes temporary, unless its exchange is durable and direct: Celery sends to such a queue by its name."""
         if not exchange:
             return
         binding, (exclusive, auto_delete) = self._binding(queue, exchange, routing_key), self.transport.declared.get(queue, (False, False))
-        if (exclusive or auto_delete) and not (binding.kind == "direct" and self.state.exchanges.get(exchange, {}).get("durable", True)):
+        if (exclusive or auto_delete) and not self._must_be_stored(binding, exclusive):
             self.session.exchanges.temporary.setdefault(queue, TemporaryQueue(auto_delete))
-        self.session.run(self.session.exchanges.bind(binding))
+        self.session.run(self.session.exchanges.bind(binding, auto_delete))
+
+    def _must_be_stored(self, binding: Binding, exclusive: bool) -> bool:
+        """For a short-lived queue. Celery sends to the queues of a direct exchange by name, and workers share a queue of tasks."""
+        has_tasks = binding.queue in current_app.amqp.queues
+        if binding.kind == "direct":
+            return has_tasks or bool(self.state.exchanges.get(binding.exchange, {}).get("durable", True))
+        return has_tasks and binding.kind == "topic" and not exclusive
 
     def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", arguments: object = None, **_: Any) -> None:
         self.session.run(self.session.exchanges.unbind(self._binding(queue, exchange, routing_key)))
@@ -173,6 +189,8 @@ class Channel(virtual.Channel):
         task_id = str(headers.get("id") or "")
         options: Table = {"priority": self._get_message_priority(message), "delay": _delay(headers), "retention": 0, "inherit": False,
                           "max_attempts": ATTEMPTS_MAX, "headers": {"celery-id": safe_name(task_id)} if task_id else {}}
+        if not (task_id or exchange):
+            options["total_timeout"] = _reply_lifetime(routing_key)
 
         async def submit(queue: str) -> None:
             await session.client.submit(safe_name(str(headers.get("task") or queue)), payload, queue=safe_name(queue),
