@@ -2,6 +2,7 @@
 
 Usage: run.py long_celery BUILD_DIR [TEST...]"""
 
+import importlib
 import os
 import signal
 import subprocess
@@ -523,6 +524,7 @@ def bindings_end_with_their_queue(scratch):
             unused.declare()
             reader = Reader(connection, served)
             old.purge()
+            site.broker.run("queue", "create", served.name)
             for queue in (old, served):
                 site.broker.run("queue", "rm", queue.name, "--yes")
             connection.Producer().publish("second", exchange=exchange, routing_key="k")
@@ -533,6 +535,66 @@ def bindings_end_with_their_queue(scratch):
             old.declare()
             connection.Producer().publish("fourth", exchange=exchange, routing_key="k")
             equal(old.get(no_ack=True).payload, "fourth", "the first message of the queue that is bound again")
+
+
+def syncs(site):
+    return site.broker.ask("stats")["log_syncs_total"]
+
+
+def an_update_takes_one_write_and_a_repeated_read_none(scratch):
+    with Site(scratch) as site:
+        def states(count):
+            return {site.app.AsyncResult("t").state for _ in range(count)}
+        for step in range(3):
+            site.app.backend.store_result("t", step, "STEP")
+        before = syncs(site)
+        for step in range(50):
+            site.app.backend.store_result("t", step, "STEP")
+        written = syncs(site)
+        assert written - before <= 105, f"{written - before} syncs for 50 updates"
+        equal(states(50), {"STEP"}, "the state")
+        assert syncs(site) - written <= 5, f"{syncs(site) - written} syncs for 50 reads"
+
+        def elsewhere(code):
+            program = f"import celery_app; backend = celery_app.make_app(result_backend={site.url!r}).backend; {code}"
+            subprocess.run([sys.executable, "-c", program], cwd=ROOT / "tests/e2e/python", check=True)
+        for count in (1, 2, 3):
+            elsewhere(f"[backend.store_result('t', n, 'OTHER{count}') for n in range({count})]")
+            equal(states(2), {f"OTHER{count}"}, "the state that another process has stored")
+        elsewhere("backend.forget('t'); backend.store_result('t', 1, 'SUCCESS')")
+        site.app.backend.store_result("t", 0, "STEP")
+        equal(states(1), {"SUCCESS"}, "a success that another process has stored")
+
+
+def erasing_a_task_by_its_id_erases_its_results(scratch):
+    with Site(scratch) as site:
+        site.worker()
+        secret = tasks.echo.s("main-street-4711").set(task_id="customer")
+        celery.chord([secret, tasks.hold.s("never")])(tasks.echo.s())
+        equal(site.app.AsyncResult("customer").get(WAIT_S), "main-street-4711", "the result")
+        eventually(lambda: site.runs("never") and site.queue()["done_total"] == 1, "the end of the first part")
+        site.broker.run("task", "erase", "--header", "celery-id=customer", "--yes")
+        site.app.backend._cache.clear()
+        equal(site.app.AsyncResult("customer").state, "PENDING", "the state")
+        records = site.broker.ask("task", "ls", "--queue", "celery.results", "--state", "scheduled")
+        equal([row for row in records if "main-street" in site.broker.run("task", "show", row["id"])], [], "records with the result")
+
+
+def the_states_of_revoked_tasks_are_stored_together(scratch):
+    """Celery stores these states from version 5.6 on. The command here does the same in any version."""
+    def revoke(_, task_id):
+        for one in task_id:
+            site.app.backend.mark_as_revoked(one)
+    commands, ids = importlib.import_module("celery.worker.control").Panel.data, [f"order-{n}" for n in range(300)]
+    with Site(scratch) as site, mock.patch.dict(commands, revoke=revoke), mock.patch("hillock.celery._outage._stop", [0.0]):
+        celery.signals.worker_init.send(None)
+        site.app.backend.store_result(ids[0], 1, "SUCCESS")
+        site.app.backend.store_result(ids[1], 1, "STARTED")
+        before = syncs(site)
+        for _ in range(2):
+            commands["revoke"](None, task_id=ids)
+        assert syncs(site) - before < 150, f"{syncs(site) - before} syncs for two workers and 300 ids"
+        equal([site.app.AsyncResult(one).state for one in ids], ["SUCCESS"] + ["REVOKED"] * 299, "the states")
 
 
 def the_wheel_has_the_transport_and_the_backend(scratch):
@@ -551,4 +613,6 @@ main([exchanges_route_to_the_queues_of_other_connections, queues_share_the_prefe
       prefetched_tasks_do_not_start_once_cancelled_or_expired, a_paused_worker_starts_nothing_that_another_has_run,
       prefetched_tasks_wait_for_the_end_of_an_outage, the_broker_sees_tasks_run_and_fail,
       a_lost_task_without_acks_late_fails_and_does_not_run_again, workers_share_an_auto_delete_queue,
-      unread_rpc_results_expire_and_free_their_queues, bindings_end_with_their_queue])
+      unread_rpc_results_expire_and_free_their_queues, bindings_end_with_their_queue,
+      an_update_takes_one_write_and_a_repeated_read_none, erasing_a_task_by_its_id_erases_its_results,
+      the_states_of_revoked_tasks_are_stored_together])

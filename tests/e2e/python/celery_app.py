@@ -21,8 +21,8 @@ def make_app(**settings):
     made.conf.update(broker_connection_timeout=60, broker_connection_retry_on_startup=True, result_chord_join_timeout=60,
                      broker_transport_options={"timeout": 60}, result_backend_transport_options={"timeout": 60},
                      task_queues=[Queue("celery"), Queue("logs", Exchange("logs", "topic"), "app.#"), Broadcast("everybody"),
-                                 *(Queue(f"brief-{kind}", Exchange(f"brief-{kind}", kind, durable=False), "a", auto_delete=True)
-                                   for kind in ("topic", "direct"))])
+                                  *(Queue(f"brief-{kind}", Exchange(f"brief-{kind}", kind, durable=False), "a", auto_delete=True)
+                                    for kind in ("topic", "direct"))])
     made.conf.update(settings)
     return made
 

@@ -19,10 +19,14 @@ TRANSPORT_ALIASES.update(hillock=f"{__name__}._transport:Transport", hillocks=f"
 BACKEND_ALIASES.update(hillock=f"{__name__}._backend:Backend", hillocks=f"{__name__}._backend:Backend")
 
 
-def _follow_requests(**_: object) -> None:
-    """The import is late because only a worker needs Celery's worker package."""
+def _extend_worker(**_: object) -> None:
+    """The imports are late because only a worker needs Celery's worker package."""
+    from celery.worker.control import Panel
+
+    from ._backend import storing_together
     from ._requests import on_task_received
     signals.task_received.connect(on_task_received)
+    Panel.data["revoke"] = storing_together(Panel.data["revoke"])
 
 
 def _enable_worker_sync(**_: object) -> None:
@@ -32,7 +36,7 @@ def _enable_worker_sync(**_: object) -> None:
         step.compatible_transports = {*step.compatible_transports, "hillock"}
 
 
-signals.worker_init.connect(_follow_requests)
+signals.worker_init.connect(_extend_worker)
 signals.worker_init.connect(_enable_worker_sync)
 signals.worker_init.connect(_outage.on_worker_init)
 signals.worker_ready.connect(_outage.on_worker_ready)

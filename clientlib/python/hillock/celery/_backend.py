@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import functools
 import math
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
@@ -27,12 +28,31 @@ from ..errors import Error, Network, Timeout
 from ._address import address, split_url
 from ._chords import Chord, Claim
 from ._outage import Unreachable, in_worker, stopping, unless_down
-from ._store import Store, Watch, each
+from ._store import Store, Watch, Write, each
 from ._transport import SEND_ONCE
 
 logger = get_logger(__name__)
 Callback = Callable[..., object]
 _DEADLINE = contextvars.ContextVar("hillock_celery_deadline", default=0.0)  # of the `get` that the current read belongs to, or 0
+_REVOKED: contextvars.ContextVar[list[tuple[Backend, Write]] | None] = contextvars.ContextVar("hillock_celery_revoked", default=None)
+
+
+def storing_together(revoke: Callable[..., T]) -> Callable[..., T]:
+    """Wraps the remote command `revoke`. Celery 5.6 stores one state after the other in it, while the worker does nothing else."""
+    @functools.wraps(revoke)
+    def command(*args: Any, **options: Any) -> T:
+        collected: list[tuple[Backend, Write]] = []
+        before = _REVOKED.set(collected)
+        try:
+            return revoke(*args, **options)
+        finally:
+            _REVOKED.reset(before)
+            for backend in {backend for backend, _ in collected}:
+                try:  # every worker stores the same states, and the first one suffices
+                    backend._write([write for owner, write in collected if owner is backend], (states.SUCCESS, states.REVOKED))
+                except Exception as error:
+                    logger.warning("cannot store the state of the revoked tasks: %s", error)
+    return command
 
 
 class Backend(KeyValueStoreBackend):
@@ -95,12 +115,23 @@ class Backend(KeyValueStoreBackend):
 
     def _store_result(self, task_id: str, result: object, state: str, traceback: str | None = None, request: Any = None,
                       **options: Any) -> object:
-        """Most tasks store one state. That needs no read first: only an earlier success must be kept from being overwritten."""
+        """As in Celery's own backends, a success is never overwritten."""
         meta = {**self._get_result_meta(result, state, traceback, request), "task_id": bytes_to_str(task_id)}
         key, value = bytes_to_str(self.get_key_for_task(task_id)), ensure_bytes(self.encode(meta))
-        if self._run(lambda store: store.write(key, 0, value, self.expires or 0)):
-            super()._store_result(task_id, result, state, traceback, request=request, **options)
+        write = Write(key, value, self.expires or 0, meta["task_id"])
+        if state == states.REVOKED and request is None and (collected := _REVOKED.get()) is not None:
+            collected.append((self, write))
+        else:
+            self._write([write], (states.SUCCESS,))
         return result
+
+    def _write(self, writes: list[Write], final_states: Collection[str]) -> None:
+        """Stores each state, unless its task already has one of the final states."""
+        def is_final(write: Write) -> bool:
+            return bool(write.found and write.found.newest and self.decode(write.found.newest.value)["status"] in final_states)
+        while writes:
+            stored = self._run(lambda store: each(store.attempt, writes))
+            writes = [write for write, done in zip(writes, stored) if not (done or is_final(write))]
 
     # ---- waiting
 

@@ -17,7 +17,7 @@ import time
 from ..client import Client
 from ..errors import Error
 from ._address import digest
-from ._store import Store, each
+from ._store import Store, each, headers_for
 
 OPEN_S = 7 * 86400  # how long the parts of an unfinished chord are kept
 FINISHED_S = 86400
@@ -65,7 +65,7 @@ class Chord:
             round, size, read_at = await self.number("round") or 0, 0, time.monotonic()
         group = self.group("chord", round)
         try:
-            await self.store.add(name + b"\n" + result, OPEN_S, group=group)
+            await self.store.add(name + b"\n" + result, OPEN_S, group=group, headers=headers_for(task_id))
         except Error as error:
             if error.name != "WRONG_STATE":
                 raise

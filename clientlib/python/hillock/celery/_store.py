@@ -4,13 +4,16 @@ A record is a delayed task. Its payload is the value, its total timeout is the e
 
 1. A key has two slots. Its value is the record with the higher task id.
 2. A write takes a free slot. If both are taken, it first cancels the older record, so a crash never leaves the key without its value.
-3. Each write is announced by an event. Events can be lost, so a watch also reads after a reconnect and at long intervals."""
+3. Each write is announced by an event. Events can be lost, so a watch also reads after a reconnect and at long intervals.
+4. Finding a record by its `unique` key syncs the broker's log, and reading it by its id does not. So a process remembers the ids that it
+   has seen. A record that still exists is still in its slot."""
 
 from __future__ import annotations
 
 import asyncio
 import collections
 import contextlib
+import dataclasses
 import secrets
 import weakref
 from collections.abc import Awaitable, Callable, Iterable
@@ -23,7 +26,7 @@ from .._net import _wire
 from .._net._wire import Table
 from ..client import Client
 from ..errors import Error, Network, NotFound, Permission, Timeout
-from ._address import digest
+from ._address import digest, safe_name
 
 QUEUE = "celery.results"
 NEVER_S = 100 * 365 * 86400
@@ -33,8 +36,10 @@ EVENT_VALUE_MAX = 4096
 CONCURRENT_MAX = 128
 SUBSCRIPTIONS_MAX = 16  # a watch of more keys subscribes to all keys
 REREAD_S = 5
+REMEMBER_MAX = 4096
 SCHEDULED = _wire.ENUMS["TaskState"]["Scheduled"]
 _checked: weakref.WeakKeyDictionary[Client, bool] = weakref.WeakKeyDictionary()  # True: the records are known to be this principal's
+_slots: collections.OrderedDict[tuple[Client, int, str], tuple[int, ...]] = collections.OrderedDict()  # by client, store and key
 
 
 class Record(NamedTuple):
@@ -42,9 +47,30 @@ class Record(NamedTuple):
     value: bytes
 
 
+class Slots(NamedTuple):
+    tasks: tuple[int, ...] = (0, 0)  # 0 for a free slot
+    newest: Record | None = None
+
+
+@dataclasses.dataclass
+class Write:
+    key: str
+    value: bytes
+    expires: float  # seconds, or 0 for never
+    task_id: str = ""  # of the Celery task that the value belongs to
+    found: Slots | None = None  # what the last attempt has read
+
+
+def headers_for(task_id: str) -> dict[str, str]:
+    """The header by which an operator finds, or erases, a Celery task's messages and records."""
+    return {"celery-id": safe_name(task_id)} if task_id else {}
+
+
 async def each(function: Callable[[Any], Awaitable[T]], items: Iterable[Any]) -> list[T]:
     """Like gather, with a bound on the requests in flight."""
     todo, results = list(items), []
+    if len(todo) == 1:
+        return [await function(todo[0])]
     for at in range(0, len(todo), CONCURRENT_MAX):
         results += await asyncio.gather(*map(function, todo[at:at + CONCURRENT_MAX]))
     return results
@@ -110,45 +136,80 @@ class Store:
     async def remove(self, task: int) -> None:
         await self.request("task cancel", unless=("NOT_FOUND", "WRONG_STATE"), tasks=[task])
 
-    async def occupy(self, slot: str, value: bytes, expires: float) -> tuple[int, bool]:
+    async def occupy(self, slot: str, value: bytes, expires: float, task_id: str = "") -> tuple[int, bool]:
         """Puts a record into the slot if that is free. Returns the id of the slot's record, and whether it is the new one."""
         writer = secrets.token_hex(8)
-        task = await self.add(value, expires, unique=slot, headers={"writer": writer})
+        task = await self.add(value, expires, unique=slot, headers={"writer": writer, **headers_for(task_id)})
         return task, writer.encode() in (await self.show(task)).get("head", b"")
 
     # ---- keys
 
-    async def versions(self, key: str) -> list[int]:
-        """The ids of the key's records, oldest first."""
-        return sorted(filter(None, await asyncio.gather(*(self.find(f"{digest(key)}/{slot}") for slot in (0, 1)))))
+    def cache_key(self, key: str) -> tuple[Client, int, str]:
+        """In another store, the same ids mean other tasks."""
+        return self.client, self.client._link.welcome["store"], key
+
+    def remember(self, key: str, tasks: Iterable[int]) -> None:
+        _slots.pop(name := self.cache_key(key), None)
+        if any(tasks := tuple(tasks)):
+            _slots[name] = tasks
+            if len(_slots) > REMEMBER_MAX:
+                _slots.popitem(last=False)
+
+    async def look(self, key: str) -> Slots:
+        """Takes one round trip and writes nothing if the slots have not changed since this process saw them."""
+        known, newest = _slots.get(self.cache_key(key), (0, 0)), None
+
+        async def in_slot(slot: int) -> int:
+            nonlocal newest
+            if (task := known[slot]) and task == max(known):
+                if newest := await self.read(task):
+                    return task
+            elif task and (await self.show(task)).get("state") == SCHEDULED:
+                return task
+            return await self.find(f"{digest(key)}/{slot}")
+        tasks = tuple(await asyncio.gather(in_slot(0), in_slot(1)))
+        self.remember(key, tasks)
+        if any(tasks) and not (newest and newest.task == max(tasks)):
+            newest = await self.read(max(tasks))
+        return Slots(tasks, newest)
 
     async def get(self, key: str) -> Record | None:
         missing = 0
-        while (tasks := await self.versions(key)) and tasks[-1] != missing:
-            if record := await self.read(tasks[-1]):
-                return record
-            missing = tasks[-1]
-        if tasks:
-            raise NotFound(f"cannot read the value of {key}, which is task {missing} in the queue {QUEUE}")
-        return None
+        while not (found := await self.look(key)).newest and any(found.tasks):
+            if max(found.tasks) == missing:
+                raise NotFound(f"cannot read the value of {key}, which is task {missing} in the queue {QUEUE}")
+            missing = max(found.tasks)
+        return found.newest
 
-    async def write(self, key: str, slot: int, value: bytes, expires: float) -> int:
-        """Returns 0 if the slot was free and now has the value. Otherwise returns the id of the record that is in it."""
-        task, created = await self.occupy(f"{digest(key)}/{slot}", value, expires)
-        if not created:
-            return task
-        with contextlib.suppress(Timeout):
-            await self.client.publish(_event_type(key), value if len(value) <= EVENT_VALUE_MAX else b"", key=str(task))
-        return 0
+    async def attempt(self, write: Write) -> bool:
+        """Returns True once the value is stored. Otherwise it updates `write.found`, and the caller decides whether to go on.
+
+        Most keys are written once, so a key that this process has not seen is assumed to be new."""
+        if write.found or self.cache_key(write.key) not in _slots:
+            tasks = list((write.found or Slots()).tasks)
+            slot = tasks.index(older := min(tasks))
+            occupy = self.occupy(f"{digest(write.key)}/{slot}", write.value, write.expires, write.task_id)
+            # The broker reads both in this order, and they share one sync.
+            tasks[slot], created = (await asyncio.gather(self.remove(older), occupy))[1] if older else await occupy
+            self.remember(write.key, tasks)
+            if created:
+                with contextlib.suppress(Timeout):
+                    await self.client.publish(_event_type(write.key), write.value if len(write.value) <= EVENT_VALUE_MAX else b"",
+                                              key=str(tasks[slot]))
+                return True
+        write.found = await self.look(write.key)
+        return False
 
     async def set(self, key: str, value: bytes, expires: float) -> None:
         """expires: seconds, or 0 for never."""
-        while (first := await self.write(key, 0, value, expires)) and (second := await self.write(key, 1, value, expires)):
-            await self.remove(min(first, second))
+        write = Write(key, value, expires)
+        while not await self.attempt(write):
+            pass
 
     async def delete(self, key: str) -> None:
-        for task in await self.versions(key):
-            await self.remove(task)
+        for task in sorted(await each(self.find, [f"{digest(key)}/{slot}" for slot in (0, 1)])):
+            if task:
+                await self.remove(task)
 
 
 def _event_type(key: str) -> str:

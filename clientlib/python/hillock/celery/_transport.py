@@ -38,6 +38,7 @@ from ._exchanges import Binding, TemporaryQueue
 from ._leases import CREDIT_MAX, Feed, Lease, Prefetch
 from ._outage import in_worker
 from ._session import Session
+from ._store import headers_for
 
 ATTEMPTS_MAX = 65535  # Celery has its own retries. Only a lost worker uses up an attempt, for its prefetched messages too
 NO_ACK_PREFETCH = 256
@@ -188,7 +189,7 @@ class Channel(virtual.Channel):
         session, payload, headers, once = self.session, dumps(message).encode(), message["headers"], SEND_ONCE.get()
         task_id = str(headers.get("id") or "")
         options: Table = {"priority": self._get_message_priority(message), "delay": _delay(headers), "retention": 0, "inherit": False,
-                          "max_attempts": ATTEMPTS_MAX, "headers": {"celery-id": safe_name(task_id)} if task_id else {}}
+                          "max_attempts": ATTEMPTS_MAX, "headers": headers_for(task_id)}
         if not (task_id or exchange):
             options["total_timeout"] = _reply_lifetime(routing_key)
 
