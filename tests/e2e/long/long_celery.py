@@ -430,6 +430,7 @@ def a_paused_worker_starts_nothing_that_another_has_run(scratch):
             os.killpg(first.process.pid, signal.SIGCONT)
             equal((long.get(WAIT_S), tasks.echo.delay(1).get(WAIT_S)), (pool, 1), "the results of the first worker")
             equal([site.runs(f"{pool}{n}") for n in ("", 0, 1, 2)], [1] * 4, f"the runs in {pool}")
+            eventually(site.is_idle, "its acknowledgements")
             first.kill_group()
 
 
@@ -471,6 +472,13 @@ def the_broker_sees_tasks_run_and_fail(scratch):
             equal(tasks.retried.delay().get(WAIT_S), 2, "retries")
             equal(worker.end(signal.SIGTERM), 0, worker.text)
             equal((site.is_idle(), site.queue()["failed_total"], site.queue()["dead"]), (True, failed, 0), f"after retries in {name}")
+
+
+def a_task_that_exits_its_thread_fails(scratch):
+    with Site(scratch) as site:
+        site.worker("--pool", "threads", "--without-mingle")
+        result = tasks.leave.delay()
+        eventually(lambda: rows(site, result, "--state", "failed"), "the failure")
 
 
 def a_lost_task_without_acks_late_fails_and_does_not_run_again(scratch):
@@ -615,4 +623,4 @@ main([exchanges_route_to_the_queues_of_other_connections, queues_share_the_prefe
       a_lost_task_without_acks_late_fails_and_does_not_run_again, workers_share_an_auto_delete_queue,
       unread_rpc_results_expire_and_free_their_queues, bindings_end_with_their_queue,
       an_update_takes_one_write_and_a_repeated_read_none, erasing_a_task_by_its_id_erases_its_results,
-      the_states_of_revoked_tasks_are_stored_together])
+      the_states_of_revoked_tasks_are_stored_together, a_task_that_exits_its_thread_fails])

@@ -55,6 +55,11 @@ def fail():
     raise KeyError("no such order")
 
 
+@shared_task(name="leave")
+def leave():
+    raise SystemExit(1)
+
+
 @shared_task(name="hold", bind=True, acks_late=True)
 def hold(self, name):
     runs = record(name)

@@ -75,7 +75,9 @@ def _with_lease(base: Any, consumer: Any) -> type:
             super().on_accepted(pid, time_accepted)
 
         def on_success(self, failed__retval__runtime: Any, **options: Any) -> Any:
-            if not failed__retval__runtime[0]:  # otherwise Celery calls on_failure
+            if not isinstance(failed__retval__runtime, tuple):  # a pool without processes reports a BaseException in this way
+                self._end(_describe(failed__retval__runtime))
+            elif not failed__retval__runtime[0]:  # otherwise Celery calls on_failure
                 self._end(b"")
             return super().on_success(failed__retval__runtime, **options)
 
