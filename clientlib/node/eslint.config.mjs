@@ -20,4 +20,14 @@ export default ts.config(
       "@typescript-eslint/no-unused-vars": ["error", { argsIgnorePattern: "^_", varsIgnorePattern: "^_" }],
     },
   },
+  {
+    // Fake timers replace these globals, so the main thread uses those of src/timing.ts.
+    files: ["src/**/*.ts"],
+    ignores: ["src/thread/**"],
+    rules: {
+      "no-restricted-globals": [
+        "error", "setTimeout", "clearTimeout", "setInterval", "setImmediate", "clearImmediate", "queueMicrotask", "performance",
+      ],
+    },
+  },
 );

@@ -6,7 +6,7 @@ import { errorOf, HillockError, invalid, refusal, remoteError, withOutcome } fro
 import { Inbox } from "./inbox.js";
 import type { Link, WaitOptions } from "./link.js";
 import { checkOptions, headerList, predicate, type SubmitOptions, timeoutOf } from "./options.js";
-import { onAbort } from "./timing.js";
+import { onAbort, performance } from "./timing.js";
 import { encoded } from "./values.js";
 import * as wire from "./wire/index.js";
 

@@ -158,7 +158,7 @@ class Subscriber implements Subscription {
   onSubscribed({ resumed, dropped }: wire.Subscribed): void {
     if (!resumed) this.#droppedBefore = this.dropped;
     this.#droppedNow = Number(dropped);
-    if (this.#active && this.options.onResubscribe) queueMicrotask(this.options.onResubscribe);
+    if (this.#active && this.options.onResubscribe) void Promise.resolve().then(this.options.onResubscribe);
     this.#active = true;
     this.#accepted.end();
   }

@@ -10,7 +10,7 @@ import { timeoutOf } from "./options.js";
 import { safeLogger, threadSettings, type ClientOptions, type Logger } from "./settings.js";
 import { Counter, THREAD_CORRELATIONS, type Failure, type FromThread, type Settings, type ToThread } from "./thread/messages.js";
 import { source } from "./thread/source.js";
-import { onAbort, startTimer } from "./timing.js";
+import { clearImmediate, onAbort, performance, requireRealTimers, setImmediate, startTimer } from "./timing.js";
 import * as wire from "./wire/index.js";
 
 const { ErrorCode, FrameKind, MoveStage } = wire;
@@ -83,6 +83,7 @@ export class Link {
   #receiving = false;
 
   constructor(options: ClientOptions) {
+    requireRealTimers();
     const settings = threadSettings(options);
     this.timeout = timeoutOf(options.timeout, 30_000);
     this.log = safeLogger(options.logger);

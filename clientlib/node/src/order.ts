@@ -7,7 +7,7 @@
 import { errorOf } from "./errors.js";
 import type { Link, WaitOptions } from "./link.js";
 import { FRAME_BYTES, FRAME_ITEMS } from "./producer.js";
-import { startTimer } from "./timing.js";
+import { performance, startTimer } from "./timing.js";
 import { ErrorCode } from "./wire/index.js";
 
 interface Turn {

@@ -7,6 +7,7 @@ import { randomBytes } from "node:crypto";
 import { errorOf, isTemporary, type HillockError } from "./errors.js";
 import type { Link, Part } from "./link.js";
 import { tooOld } from "./options.js";
+import { performance, setTimeout } from "./timing.js";
 import * as wire from "./wire/index.js";
 
 export const FRAME_ITEMS = 1024;

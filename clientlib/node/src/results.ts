@@ -4,6 +4,7 @@ import type { Payload } from "./definition.js";
 import { errorOf, remoteError, type HillockError } from "./errors.js";
 import type { Link, Part } from "./link.js";
 import { FRAME_ITEMS } from "./producer.js";
+import { setTimeout } from "./timing.js";
 import * as wire from "./wire/index.js";
 
 const { ErrorCode, FrameKind, UpdateKind } = wire;

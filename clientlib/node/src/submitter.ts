@@ -8,6 +8,7 @@ import type { Link, WaitOptions } from "./link.js";
 import { flowOptionIn, taskHead, timeoutOf, withDefaults, type SubmitOptions } from "./options.js";
 import { Order } from "./order.js";
 import { Producer, type Submission } from "./producer.js";
+import { performance } from "./timing.js";
 import * as wire from "./wire/index.js";
 
 const HEAD_MAX = 16 << 10;

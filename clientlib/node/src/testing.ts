@@ -5,6 +5,7 @@ import type { Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
+import { clearTimeout, setTimeout } from "./timing.js";
 
 /** Options of {@link startBroker}. */
 export interface BrokerOptions {

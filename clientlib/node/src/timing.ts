@@ -1,4 +1,33 @@
 // Timers and abort listeners that behave well with a blocked event loop, long delays, and thousands of waiting operations.
+//
+// The main thread takes its timers and its clock from here, so that the fake timers of a test do not stop the client.
+
+import { performance as realPerformance } from "node:perf_hooks";
+import timers from "node:timers";
+import { invalid } from "./errors.js";
+
+/** The fake timers of Vitest and Jest keep the function that they have replaced in their clock. */
+function real<Name extends keyof typeof timers>(name: Name): (typeof timers)[Name] {
+  const { clock } = timers[name] as { clock?: Record<string, (typeof timers)[Name]> };
+  return clock?.[`_${name}`] ?? timers[name];
+}
+
+function realTimers(): Pick<typeof timers, "setTimeout" | "clearTimeout" | "setImmediate" | "clearImmediate"> {
+  return {
+    setTimeout: real("setTimeout"), clearTimeout: real("clearTimeout"),
+    setImmediate: real("setImmediate"), clearImmediate: real("clearImmediate"),
+  };
+}
+
+export const performance = realPerformance;
+export let { setTimeout, clearTimeout, setImmediate, clearImmediate } = realTimers();
+
+/** The mock timers of node:test hide the real ones. If they were enabled when this module was loaded, they must be off by now. */
+export function requireRealTimers(): void {
+  const mocked = (): boolean => [setTimeout, setImmediate].some(({ name }) => /^bound #?(create|set)/.test(name));
+  if (mocked()) ({ setTimeout, clearTimeout, setImmediate, clearImmediate } = realTimers());
+  if (mocked()) throw invalid("hillock was loaded while the mock timers of node:test were enabled; import it before you enable them");
+}
 
 const DELAY_MAX = 2 ** 31 - 1;
 const STALL_MS = 1000;
@@ -41,4 +70,18 @@ export function onAbort(signal: AbortSignal, listener: () => void): () => void {
   return () => {
     if (all.delete(listener) && all.size === 0) signal.removeEventListener("abort", notify);
   };
+}
+
+/** Rejects with the signal's reason if that aborts first. */
+export async function sleep(delay: number, signal: AbortSignal): Promise<void> {
+  signal.throwIfAborted();
+  await new Promise<void>((resolve) => {
+    const wake = (): void => {
+      clearTimeout(timer);
+      removeListener();
+      resolve();
+    };
+    const [timer, removeListener] = [setTimeout(wake, delay), onAbort(signal, wake)];
+  });
+  signal.throwIfAborted();
 }

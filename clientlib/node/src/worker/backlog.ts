@@ -1,5 +1,6 @@
 // The jobs that wait in a worker for a free slot. For a batch handler, they are collected in groups with the same flow key.
 
+import { performance } from "../timing.js";
 import type { Job } from "./job.js";
 
 export interface Batching {

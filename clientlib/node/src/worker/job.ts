@@ -6,7 +6,7 @@ import { errorOf, type HillockError } from "../errors.js";
 import { milliseconds, UINT_MAX } from "../options.js";
 import { LOG_LEVELS } from "../task.js";
 import { leaseKey } from "../thread/held.js";
-import { startTimer } from "../timing.js";
+import { performance, startTimer } from "../timing.js";
 import * as wire from "../wire/index.js";
 import type { Group } from "./backlog.js";
 import { clip, Mismatch } from "./failure.js";

@@ -6,6 +6,7 @@ import { errorOf, isTemporary, type HillockError } from "../errors.js";
 import type { Link } from "../link.js";
 import { FRAME_BYTES, FRAME_ITEMS } from "../producer.js";
 import { isVoid, leaseKey } from "../thread/held.js";
+import { performance, setTimeout } from "../timing.js";
 import * as wire from "../wire/index.js";
 import type { Job } from "./job.js";
 

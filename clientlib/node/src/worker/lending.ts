@@ -4,6 +4,8 @@
 // directly or through other workers of the client. A cycle through another client is invisible. A cycle of calls ends at their timeout,
 // and for tasks, a slot is lent when all slots have waited for a long time.
 
+import { clearTimeout, setTimeout } from "../timing.js";
+
 const STALL_MS = 10_000;
 const EDGES_MAX = 4096;
 

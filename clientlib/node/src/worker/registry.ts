@@ -6,6 +6,7 @@ import type { Blobs } from "../blobs.js";
 import type { Hooks } from "../context.js";
 import { invalid, isTemporary, messageOf, refusal, type HillockError } from "../errors.js";
 import type { Link, Part } from "../link.js";
+import { clearTimeout, performance, setTimeout } from "../timing.js";
 import * as wire from "../wire/index.js";
 import { clip } from "./failure.js";
 import { Job, type Delivery } from "./job.js";

@@ -1,11 +1,11 @@
 // Runs a handler for one job or one batch: decodes the inputs, applies the hooks, and settles each job with its result or error.
 
-import { setTimeout as sleep } from "node:timers/promises";
 import { BlobRef } from "../blobs.js";
 import { running } from "../context.js";
 import { decodeInput, encodeOutput, unpack, type Payload } from "../definition.js";
 import { codeNumber, HillockError, isError, isTemporary, RetryLater } from "../errors.js";
 import { inlineMax } from "../submitter.js";
+import { sleep } from "../timing.js";
 import { PayloadKind } from "../wire/index.js";
 import { fail, Mismatch, rejectIfExhausted } from "./failure.js";
 import type { Job } from "./job.js";
@@ -43,7 +43,7 @@ function inputOf(job: Job): unknown {
 
 /** While the blob store is full or failing, a task's upload is repeated, so that its work is not lost. */
 async function upload(job: Job, data: Uint8Array): Promise<Payload> {
-  for (const { signal } = job; ; await sleep(1000, undefined, { signal })) {
+  for (const { signal } = job; ; await sleep(1000, signal)) {
     try {
       return { kind: PayloadKind.Blob, bytes: await job.worker.registry.blobs.store(data, { timeout: Infinity, signal }) };
     } catch (error) {

@@ -9,7 +9,7 @@ import { running } from "../context.js";
 import { definitionOf, type AnyDefinition } from "../definition.js";
 import { errorOf, invalid, type HillockError } from "../errors.js";
 import { checkOptions, integer, milliseconds, paramsText, timeoutOf, UINT_MAX, WAIT_OPTIONS } from "../options.js";
-import { startTimer } from "../timing.js";
+import { clearTimeout, performance, setImmediate, setTimeout, startTimer } from "../timing.js";
 import * as wire from "../wire/index.js";
 import { Backlog, type Batching } from "./backlog.js";
 import { clip } from "./failure.js";
