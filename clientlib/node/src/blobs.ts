@@ -1,6 +1,7 @@
 // Uploads and downloads of blobs, which continue after a lost connection. Section 16 of the protocol.
 import { createHash } from "node:crypto";
 import { Readable } from "node:stream";
+import { shareClass } from "./copies.js";
 import { errorOf, invalid, refusal } from "./errors.js";
 import { Inbox } from "./inbox.js";
 import type { Link, WaitOptions } from "./link.js";
@@ -48,6 +49,7 @@ export class BlobRef {
     return new BlobRef(copy.toString("hex", 0, 32), Number(copy.readBigUInt64LE(32)));
   }
 }
+shareClass(BlobRef, "BlobRef");
 
 /** A stream of bytes, such as a Node.js `Readable` or a web `ReadableStream`. Strings are encoded as UTF-8. */
 export type ByteStream = AsyncIterable<Uint8Array | string>;

@@ -1,5 +1,6 @@
 // Codecs turn the inputs, results and yields of a task into bytes and back.
 
+import { mark } from "./copies.js";
 import { parse, stringify } from "./json.js";
 
 /** Converts values to bytes and back. The sender and the receiver must use codecs of the same name. */
@@ -40,3 +41,7 @@ export const bytes: Codec<Uint8Array> = {
 
 /** Like `bytes`, but a payload that is stored as a blob arrives as a `BlobRef`, which you can read as a stream. */
 export const blob: Codec<Uint8Array> = { ...bytes };
+
+/** These tests also accept the codec of another copy of the package. */
+export const isJson = mark(json, "json");
+export const isBlob = mark(blob, "blob");

@@ -2,6 +2,7 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { createHmac } from "node:crypto";
+import { sharedByCopies } from "./copies.js";
 import { invalid } from "./errors.js";
 import { headerList, type Inherited, type TaskOptions } from "./options.js";
 import type * as wire from "./wire/index.js";
@@ -57,7 +58,7 @@ export interface Running extends Context {
   waitsFor(wait: Wait): (() => void) | undefined;
 }
 
-export const running = new AsyncLocalStorage<Running>();
+export const running = sharedByCopies("running", new AsyncLocalStorage<Running>());
 
 /** The context of the handler that runs this code, or undefined outside a handler. In a batch, it is that of the first task. */
 export function currentContext(): Context | undefined {

@@ -2,6 +2,7 @@
 
 import { Blobs, type BlobRef } from "./blobs.js";
 import type { Hooks } from "./context.js";
+import { shareClass } from "./copies.js";
 import { defineTask, definitionOf, type AnyDefinition, type Target, type TaskDefinition } from "./definition.js";
 import { errorOf, HillockError, invalid, messageOf, withOutcome } from "./errors.js";
 import { Link } from "./link.js";
@@ -36,6 +37,7 @@ export class SubmitManyError<Output = unknown, Yield = unknown> extends HillockE
     this.outcomeUnknown = reasons.some((reason) => !(reason instanceof HillockError) || reason.outcomeUnknown);
   }
 }
+shareClass(SubmitManyError, "SubmitManyError");
 
 /** The options of each task of `submitMany`. An idempotency key is the same when the call is repeated with the same inputs. */
 function optionsOfMany(options: SubmitOptions<never>): (input: unknown, index: number) => SubmitOptions<never> {

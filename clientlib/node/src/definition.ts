@@ -4,7 +4,7 @@
 // A missing input is the empty payload, which Python and Go take as no arguments.
 
 import { BlobRef, type Blobs } from "./blobs.js";
-import { blob, json, type Codec } from "./codec.js";
+import { isBlob, isJson, json, type Codec } from "./codec.js";
 import { errorOf, invalid, messageOf } from "./errors.js";
 import { stringify } from "./json.js";
 import type { WaitOptions } from "./link.js";
@@ -81,16 +81,19 @@ export function defineTask<Input = unknown, Output = unknown, Yield = unknown, P
   for (const schema of [input, output, yields]) {
     if (schema && typeof schema["~standard"]?.validate !== "function") throw invalid(`${name}: a schema must implement Standard Schema`);
   }
-  if (codec !== json) options.headers = { ...options.headers, codec: codec.name };
+  if (!isJson(codec)) options.headers = { ...options.headers, codec: codec.name };
   return { name, options, codec, args, input, output, yields };
 }
 
 export function definitionOf(target: AnyDefinition | string): AnyDefinition {
-  return typeof target === "object" && target?.codec ? target : defineTask(target as string);
+  if (typeof target !== "object" || !target?.codec) return defineTask(target as string);
+  // A definition from version 0.3.0 has no mark on its default codec. Any other codec has a header.
+  const { codec, options } = target;
+  return !isJson(codec) && codec.name === "json" && !options.headers?.codec ? { ...target, codec: json } : target;
 }
 
 export function codecHeaders({ codec }: AnyDefinition): Record<string, string> {
-  return codec === json ? {} : { codec: codec.name };
+  return isJson(codec) ? {} : { codec: codec.name };
 }
 
 /** Calls `next` at once unless the value is a promise. Most tasks then need no extra turn of the microtask queue. */
@@ -127,7 +130,7 @@ function isRecord(value: unknown): value is Record<string, unknown> {
 export function encodeInput(definition: AnyDefinition, input: unknown): Uint8Array | Promise<Uint8Array> {
   const what = `the input of ${definition.name}`;
   const data = converted(what, () => {
-    if (definition.codec !== json) return definition.codec.encode(input);
+    if (!isJson(definition.codec)) return definition.codec.encode(input);
     const text = stringify(input);
     return Buffer.from(text === "" || (text[0] === "{" && !text.startsWith('{"$bytes"')) ? text : `{"$args":[${text}]}`);
   });
@@ -151,7 +154,7 @@ export function decodeInput(definition: AnyDefinition, data: Uint8Array): unknow
   const what = `the input of ${definition.name}`;
   const input = converted(what, () => {
     const value = codec.decode(data);
-    return codec === json && isRecord(value) && "$args" in value ? withNames(definition, value) : value;
+    return isJson(codec) && isRecord(value) && "$args" in value ? withNames(definition, value) : value;
   });
   const isEmpty = input === undefined || (isRecord(input) && Object.keys(input).length === 0);
   if (!schema || !isEmpty) return validate(schema, input, what);
@@ -193,5 +196,5 @@ export function unpack(
 ): unknown {
   if (kind === PayloadKind.Inline) return decode(bytes);
   if (kind !== PayloadKind.Blob) throw errorOf(ErrorCode.Unsupported, "the payload is a reference to data outside the broker");
-  return codec === blob ? BlobRef.fromBytes(bytes) : blobs.load(bytes, options).then(decode);
+  return isBlob(codec) ? BlobRef.fromBytes(bytes) : blobs.load(bytes, options).then(decode);
 }

@@ -1,6 +1,7 @@
 // The errors of the library, and the ones that a handler throws to choose what happens to its task.
 
 import { inspect, types } from "node:util";
+import { shareClass, sharedByCopies } from "./copies.js";
 import * as wire from "./wire/index.js";
 
 type Snake<S extends string> = S extends `${infer First}${infer Rest}`
@@ -101,8 +102,15 @@ function headerDelay(header: string): number {
   return Number.isNaN(delay) ? 1000 : Math.min(Math.max(delay, 0), DAY);
 }
 
+shareClass(HillockError, "HillockError", (error) => typeof error.code === "string" && "appCode" in error && "outcomeUnknown" in error);
+shareClass(TransientError, "TransientError");
+shareClass(PermanentError, "PermanentError");
+shareClass(InvalidInputError, "InvalidInputError");
+shareClass(RetryLater, "RetryLater", ({ delay, message }) => typeof delay === "number" && message === `try again in ${delay} ms`);
+shareClass(RateLimited, "RateLimited", (error) => error instanceof RetryLater && error.name === "RateLimited");
+
 const CLASSES = new Map([["TRANSIENT", TransientError], ["PERMANENT", PermanentError], ["INVALID_INPUT", InvalidInputError]]);
-const fromLibrary = new WeakSet<Error>();
+const fromLibrary = sharedByCopies("fromLibrary", new WeakSet<Error>());
 
 /** Makes an error of the library. A handler that lets such an error escape does not pass its code on as its own. */
 export function errorOf(code: number, text: string, retryAfter = 0, appCode = 0): HillockError {

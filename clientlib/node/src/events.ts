@@ -1,7 +1,7 @@
 // Publishing events, and subscriptions that continue after a lost connection. Section 11 of the protocol.
 import { randomBytes } from "node:crypto";
 import { BlobRef, type Blobs } from "./blobs.js";
-import { type Codec, json } from "./codec.js";
+import { type Codec, isJson, json } from "./codec.js";
 import { type Hooks, withTrace } from "./context.js";
 import { type StandardSchema, unpack, validate } from "./definition.js";
 import { errorOf, HillockError, invalid, messageOf, refusal, withOutcome } from "./errors.js";
@@ -309,7 +309,7 @@ export class Events {
   async publish(definition: EventDefinition, data: unknown, options: PublishOptions): Promise<number> {
     const { name, codec, schema } = definition;
     checkOptions(`event ${name}`, options, PUBLISH_OPTIONS);
-    const traced = withTrace(this.hooks, options.trace, codec === json ? options.headers : { ...options.headers, codec: codec.name });
+    const traced = withTrace(this.hooks, options.trace, isJson(codec) ? options.headers : { ...options.headers, codec: codec.name });
     let payload;
     try {
       payload = data instanceof BlobRef ? data : codec.encode(data);
