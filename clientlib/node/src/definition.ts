@@ -9,20 +9,8 @@ import { errorOf, invalid, messageOf } from "./errors.js";
 import { stringify } from "./json.js";
 import type { WaitOptions } from "./link.js";
 import { checkOptions, TASK_OPTIONS, type TaskOptions } from "./options.js";
+import { checkAndEncode, checkReceived, isRecord, type Coder, type StandardSchema } from "./schema.js";
 import { ErrorCode, PayloadKind } from "./wire/index.js";
-
-type Validation<Output> =
-  | { readonly value: Output; readonly issues?: undefined }
-  | { readonly issues: readonly { readonly message: string; readonly path?: readonly unknown[] | undefined }[] };
-
-/** A schema of any library that implements Standard Schema, such as zod, valibot or ArkType. */
-export interface StandardSchema<Input = unknown, Output = Input> {
-  readonly "~standard": {
-    readonly version: 1;
-    readonly validate: (value: unknown) => Validation<Output> | Promise<Validation<Output>>;
-    readonly types?: { readonly input: Input; readonly output: Output } | undefined;
-  };
-}
 
 /** The schemas of a task, and the default options of its submissions. */
 export interface DefinitionOptions<Input, Output, Yield, Parsed, Returned, Yielded> extends TaskOptions<NoInfer<Input>> {
@@ -96,45 +84,12 @@ export function codecHeaders({ codec }: AnyDefinition): Record<string, string> {
   return isJson(codec) ? {} : { codec: codec.name };
 }
 
-/** Calls `next` at once unless the value is a promise. Most tasks then need no extra turn of the microtask queue. */
-export function andThen<T, U>(value: T | Promise<T>, next: (value: T) => U | Promise<U>): U | Promise<U> {
-  return value instanceof Promise ? value.then(next) : next(value);
-}
-
-function accepted(result: Validation<unknown>, what: string): unknown {
-  if (!result.issues) return result.value;
-  const issues = result.issues.slice(0, 5).map(({ path = [], message }) => {
-    const place = path.map((step) => String(typeof step === "object" ? (step as { key: PropertyKey }).key : (step as PropertyKey)));
-    return place.length > 0 ? `${place.join(".")}: ${message}` : message;
-  });
-  throw invalid(`${what}: ${issues.join("; ")}`);
-}
-
-/** Returns the schema's output, or a promise of it. */
-export function validate(schema: StandardSchema<unknown, unknown> | undefined, value: unknown, what: string): unknown {
-  return schema ? andThen(schema["~standard"].validate(value), (result) => accepted(result, what)) : value;
-}
-
-function converted<T>(what: string, convert: () => T): T {
+export function converted<T>(what: string, convert: () => T): T {
   try {
     return convert();
   } catch (error) {
     throw invalid(`${what}: ${messageOf(error)}`);
   }
-}
-
-function isRecord(value: unknown): value is Record<string, unknown> {
-  return typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Object.prototype;
-}
-
-export function encodeInput(definition: AnyDefinition, input: unknown): Uint8Array | Promise<Uint8Array> {
-  const what = `the input of ${definition.name}`;
-  const data = converted(what, () => {
-    if (!isJson(definition.codec)) return definition.codec.encode(input);
-    const text = stringify(input);
-    return Buffer.from(text === "" || (text[0] === "{" && !text.startsWith('{"$bytes"')) ? text : `{"$args":[${text}]}`);
-  });
-  return andThen(validate(definition.input, input, what), () => data);
 }
 
 function withNames({ args: names }: AnyDefinition, { $args: args, ...named }: Record<string, unknown>): unknown {
@@ -148,21 +103,36 @@ function withNames({ args: names }: AnyDefinition, { $args: args, ...named }: Re
   return { ...Object.fromEntries(args.map((value, at) => [names[at]!, value as unknown])), ...named };
 }
 
+function inputCoder(definition: AnyDefinition, what: string): Coder {
+  const { codec } = definition;
+  return {
+    encode: (input) => converted(what, () => {
+      if (!isJson(codec)) return codec.encode(input);
+      const text = stringify(input);
+      return Buffer.from(text === "" || (text[0] === "{" && !text.startsWith('{"$bytes"')) ? text : `{"$args":[${text}]}`);
+    }),
+    decode: (data) => converted(what, () => {
+      const value = codec.decode(data);
+      return isJson(codec) && isRecord(value) && "$args" in value ? withNames(definition, value) : value;
+    }),
+  };
+}
+
+/** No arguments at all arrive as undefined or, from Python and Go, as an empty object. A schema may know only one of them. */
+function otherEmptyInputs(input: unknown): unknown[] {
+  return input === undefined ? [{}] : isRecord(input) && Object.keys(input).length === 0 ? [undefined] : [];
+}
+
+/** With `fixDefaults`, the payload includes the schema's defaults. A schedule leaves them out, so that each of its tasks gets its own. */
+export function encodeInput(definition: AnyDefinition, input: unknown, fixDefaults = false): Uint8Array | Promise<Uint8Array> {
+  const what = `the input of ${definition.name}`;
+  return checkAndEncode(definition.input, inputCoder(definition, what), input, what, fixDefaults, otherEmptyInputs);
+}
+
 /** Returns what the handler gets, or a promise of it. */
 export function decodeInput(definition: AnyDefinition, data: Uint8Array): unknown {
-  const { codec, input: schema } = definition;
   const what = `the input of ${definition.name}`;
-  const input = converted(what, () => {
-    const value = codec.decode(data);
-    return isJson(codec) && isRecord(value) && "$args" in value ? withNames(definition, value) : value;
-  });
-  const isEmpty = input === undefined || (isRecord(input) && Object.keys(input).length === 0);
-  if (!schema || !isEmpty) return validate(schema, input, what);
-  // No arguments at all arrive as undefined or, from Python and Go, as an empty object. A schema may know only one of them.
-  return andThen(schema["~standard"].validate(input), (result) => {
-    if (!result.issues) return result.value;
-    return andThen(schema["~standard"].validate(input ? undefined : {}), (other) => accepted(other.issues ? result : other, what));
-  });
+  return checkReceived(definition.input, inputCoder(definition, what).decode(data), what, otherEmptyInputs);
 }
 
 /** A result or a yielded item. */
@@ -176,9 +146,7 @@ export function decodeOutput(definition: AnyDefinition, data: Uint8Array, which:
   const what = `${which === "output" ? "the result" : "an item"} of ${definition.name}`;
   const schema = definition[which];
   const value = converted(what, () => definition.codec.decode(data));
-  if (!schema || value !== null) return validate(schema, value, what);
-  // Python's None stands for undefined, too.
-  return andThen(schema["~standard"].validate(null), (result) => (result.issues ? validate(schema, undefined, what) : result.value));
+  return checkReceived(schema, value, what, () => (value === null ? [undefined] : [])); // Python's None stands for undefined, too
 }
 
 /** The bytes of a message, with their `PayloadKind`. */

@@ -3,11 +3,12 @@ import { randomBytes } from "node:crypto";
 import { BlobRef, type Blobs } from "./blobs.js";
 import { type Codec, isJson, json } from "./codec.js";
 import { type Hooks, withTrace } from "./context.js";
-import { type StandardSchema, unpack, validate } from "./definition.js";
-import { errorOf, HillockError, invalid, messageOf, refusal, withOutcome } from "./errors.js";
+import { converted, unpack } from "./definition.js";
+import { errorOf, HillockError, invalid, refusal, withOutcome } from "./errors.js";
 import { Inbox } from "./inbox.js";
 import type { Link, WaitOptions } from "./link.js";
 import { checkOptions, headerList, type SubmitOptions } from "./options.js";
+import { checkAndEncode, checkReceived, type Coder, type StandardSchema } from "./schema.js";
 import { onAbort } from "./timing.js";
 import { choice, count, encoded, headersOf } from "./values.js";
 import * as wire from "./wire/index.js";
@@ -206,7 +207,7 @@ class Subscriber implements Subscription {
       const event = { type, key, trace, retained, headers: headersOf(arrival.head) };
       try {
         const data = await unpack(this.blobs, codec, { kind, bytes: arrival.data }, { timeout: Infinity, signal: this.#stop.signal },
-          (bytes) => validate(schema, codec.decode(bytes), `event ${type}`));
+          (bytes) => checkReceived(schema, codec.decode(bytes), `event ${type}`));
         return { done: false, value: { ...event, data } };
       } catch (error) {
         if (this.#stop.signal.aborted) continue;
@@ -310,13 +311,12 @@ export class Events {
     const { name, codec, schema } = definition;
     checkOptions(`event ${name}`, options, PUBLISH_OPTIONS);
     const traced = withTrace(this.hooks, options.trace, isJson(codec) ? options.headers : { ...options.headers, codec: codec.name });
-    let payload;
-    try {
-      payload = data instanceof BlobRef ? data : codec.encode(data);
-    } catch (error) {
-      throw invalid(`event ${name}: ${messageOf(error)}`);
-    }
-    await validate(data instanceof BlobRef ? undefined : schema, data, `event ${name}`);
+    const what = `event ${name}`;
+    const coder: Coder = {
+      encode: (value) => converted(what, () => codec.encode(value)),
+      decode: (bytes) => converted(what, () => codec.decode(bytes)),
+    };
+    const payload = await (data instanceof BlobRef ? data : checkAndEncode(schema, coder, data, what));
     return this.send(name, payload, { ...options, ...traced });
   }
 

@@ -50,7 +50,7 @@ function reasonOf(error: unknown, signal: AbortSignal | undefined, offer: Submis
 /** Undefined if the input is a blob, is invalid, or has an asynchronous schema. `submit` deals with those. */
 function encodedNow(definition: AnyDefinition, input: unknown): Uint8Array | undefined {
   try {
-    const content = input instanceof BlobRef ? undefined : encodeInput(definition, input);
+    const content = input instanceof BlobRef ? undefined : encodeInput(definition, input, true);
     if (!(content instanceof Promise)) return content;
     content.catch(() => undefined);
   } catch {
@@ -100,7 +100,7 @@ export class Submitter {
     this.#unconfirmed++;
     try {
       let head = known ?? this.head(definition, input, options);
-      const content = input instanceof BlobRef ? input : encodeInput(definition, input);
+      const content = input instanceof BlobRef ? input : encodeInput(definition, input, true);
       if (content instanceof Promise) content.catch(() => undefined); // it is awaited later, unless an earlier step fails
       if (this.needsWelcome) {
         await this.link.ready({ timeout, signal });
