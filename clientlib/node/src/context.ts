@@ -54,6 +54,8 @@ export interface Hooks {
 export interface Running extends Context {
   /** The secret id of the session that holds the task. */
   readonly session: Uint8Array;
+  /** The task has its outcome. In a batch, all tasks have theirs. */
+  readonly ended: boolean;
   /** Announces a wait for a task or a call, and returns a function that ends it. */
   waitsFor(wait: Wait): (() => void) | undefined;
 }
@@ -65,32 +67,36 @@ export function currentContext(): Context | undefined {
   return running.getStore();
 }
 
+/** The task from which new work inherits, or null. A timer keeps the context in which it was started, even after that task has ended. */
+export function currentParent(): Running | null {
+  const context = running.getStore();
+  return context && !context.ended ? context : null;
+}
+
 const HEADERS_MAX = 64;
 const TRACE_STATE_MAX = 512;
 const INHERITED: readonly Inherited[] = ["trace", "parent", "flowKey"];
 
 /** Without a trace of its own, a task or call continues the current span, or else the trace of the running task. */
 export function withTrace(
-  hooks: Hooks, own: string | undefined, headers: Record<string, string> = {},
+  hooks: Hooks, own: string | undefined, headers: Record<string, string> = {}, job = currentParent(),
 ): { trace: string; headers: Record<string, string> } {
   if (own) return { trace: own, headers };
   const span = hooks.traceContext?.();
-  const job = running.getStore();
   const [trace = "", state] = span?.traceparent ? [span.traceparent, span.tracestate] : [job?.trace, job?.trace && job.headers.tracestate];
   const fits = state && state.length <= TRACE_STATE_MAX && Object.keys(headers).length < HEADERS_MAX;
   return { trace, headers: fits ? { tracestate: state, ...headers } : headers };
 }
 
 /** Adds the inherited values to a head. They never cause a refusal, so a broker without flow control gets only trace and priority. */
-export function inherit(head: wire.TaskHeadInit, options: TaskOptions<never>, hooks: Hooks, hasFlow: boolean): void {
+export function inherit(head: wire.TaskHeadInit, options: TaskOptions<never>, hooks: Hooks, hasFlow: boolean, job: Running | null): void {
   const { inherit: wanted = true } = options;
   const names = wanted === true ? INHERITED : wanted || [];
   if (names !== INHERITED && !(Array.isArray(names) && names.every((name: Inherited) => INHERITED.includes(name)))) {
     throw invalid('inherit must be true, false, or an array with some of "trace", "parent" and "flowKey"');
   }
-  const job = running.getStore();
   if ((job || hooks.traceContext) && names.includes("trace")) {
-    const { trace, headers } = withTrace(hooks, options.trace, options.headers);
+    const { trace, headers } = withTrace(hooks, options.trace, options.headers, job);
     if (trace) Object.assign(head, { trace, headers: headerList(headers) });
   }
   if (!job || job.isCall) return;

@@ -1,7 +1,7 @@
 // The part of a client that submits and serves tasks.
 
 import { Blobs, type BlobRef } from "./blobs.js";
-import type { Hooks } from "./context.js";
+import { currentParent, type Hooks, type Running } from "./context.js";
 import { shareClass } from "./copies.js";
 import { defineTask, definitionOf, type AnyDefinition, type Target, type TaskDefinition } from "./definition.js";
 import { errorOf, HillockError, invalid, messageOf, withOutcome } from "./errors.js";
@@ -110,7 +110,8 @@ export class TaskClient implements AsyncDisposable {
     const all = [...inputs];
     const options = withDefaults(definition, given);
     const optionsOf = optionsOfMany(options);
-    const head = all.length > 0 ? this.#sharedHead(definition, options) : undefined;
+    const parent = currentParent(); // now, because a handler that does not await this call may end before the last chunk
+    const head = all.length > 0 ? this.#sharedHead(definition, options, parent) : undefined;
     const results = new Array<PromiseSettledResult<Task<Output, Yield>>>(all.length);
     const failures: unknown[] = [];
     let next = 0;
@@ -118,7 +119,7 @@ export class TaskClient implements AsyncDisposable {
       while (next < all.length && failures.length === 0) {
         const first = next;
         const chunk = all.slice(first, (next += CHUNK_SIZE));
-        const outcomes = await this.#submitter.submitEach(definition, chunk, (at) => optionsOf(chunk[at], first + at), head);
+        const outcomes = await this.#submitter.submitEach(definition, chunk, (at) => optionsOf(chunk[at], first + at), head, parent);
         outcomes.forEach((outcome, at) => {
           if (typeof outcome !== "bigint") failures.push(outcome.reason);
           results[first + at] = typeof outcome === "bigint"
@@ -134,10 +135,11 @@ export class TaskClient implements AsyncDisposable {
   }
 
   /** The head of all tasks with these options, unless it depends on the input or on the time. */
-  #sharedHead(definition: AnyDefinition, options: SubmitOptions<never>): Head | undefined {
+  #sharedHead(definition: AnyDefinition, options: SubmitOptions<never>, parent: Running | null): Head | undefined {
     const varies = Object.values(options).some((value) => typeof value === "function" || value instanceof Date);
     const keyed = (options.key ?? options.unique ?? options.debounce ?? options.latest) !== undefined;
-    return varies || keyed || this.#submitter.needsWelcome ? undefined : this.#submitter.head(definition, undefined, options);
+    if (varies || keyed || this.#submitter.needsWelcome(parent)) return undefined;
+    return this.#submitter.head(definition, undefined, options, parent);
   }
 
   /** Returns the handle of an existing task, without asking the broker. Pass its definition to get its types, schemas and codec. */

@@ -1,7 +1,7 @@
 // Turns an input and its options into a submission: validation, inheritance, ordering, and blobs for large payloads.
 
 import { BlobRef, type Blobs } from "./blobs.js";
-import { inherit, running, type Hooks } from "./context.js";
+import { currentParent, inherit, type Hooks, type Running } from "./context.js";
 import { encodeInput, type AnyDefinition } from "./definition.js";
 import { HillockError, invalid, messageOf, withOutcome } from "./errors.js";
 import type { Link, WaitOptions } from "./link.js";
@@ -82,29 +82,31 @@ export class Submitter {
   }
 
   /** True if `head` would depend on the features of a broker that has not answered yet. */
-  get needsWelcome(): boolean {
-    return !this.link.welcome && running.getStore() !== undefined;
+  needsWelcome(parent: Running | null): boolean {
+    return !this.link.welcome && parent !== null;
   }
 
-  head(definition: AnyDefinition, input: unknown, options: SubmitOptions<never>): Head {
+  head(definition: AnyDefinition, input: unknown, options: SubmitOptions<never>, parent: Running | null): Head {
     const fields = taskHead(definition, input, options);
-    inherit(fields, withDefaults(definition, options), this.hooks, this.link.hasFlow);
+    inherit(fields, withDefaults(definition, options), this.hooks, this.link.hasFlow, parent);
     return { fields, bytes: encodeHead(fields) };
   }
 
   /** Returns the task's id. Pass `known` if several tasks have the same head. */
-  async submit(definition: AnyDefinition, input: unknown, options: SubmitOptions<never>, known?: Head): Promise<bigint> {
+  async submit(
+    definition: AnyDefinition, input: unknown, options: SubmitOptions<never>, known?: Head, parent = currentParent(),
+  ): Promise<bigint> {
     const { signal } = options;
     const timeout = timeoutOf(options.timeout, this.link.timeout);
     const progress: Progress = { deadline: performance.now() + timeout, signal };
     this.#unconfirmed++;
     try {
-      let head = known ?? this.head(definition, input, options);
+      let head = known ?? this.head(definition, input, options, parent);
       const content = input instanceof BlobRef ? input : encodeInput(definition, input, true);
       if (content instanceof Promise) content.catch(() => undefined); // it is awaited later, unless an earlier step fails
-      if (this.needsWelcome) {
+      if (this.needsWelcome(parent)) {
         await this.link.ready({ timeout, signal });
-        head = this.head(definition, input, options);
+        head = this.head(definition, input, options, parent);
       }
       const { orderKey } = head.fields;
       if (!orderKey) return await this.#send(head, content, progress);
@@ -124,6 +126,7 @@ export class Submitter {
   /** Submits a task for each input. With a `head` for all of them, the small ones share one wait, which is much cheaper. */
   async submitEach(
     definition: AnyDefinition, inputs: unknown[], optionsOf: (at: number) => SubmitOptions<never>, head: Head | undefined,
+    parent: Running | null,
   ): Promise<Outcome[]> {
     this.#unconfirmed++;
     try {
@@ -132,7 +135,7 @@ export class Submitter {
       const singles: Promise<unknown>[] = [];
       for (const [at, input] of inputs.entries()) {
         if (outcomes[at] !== undefined) continue;
-        const single = async (): Promise<bigint> => this.submit(definition, input, optionsOf(at), head);
+        const single = async (): Promise<bigint> => this.submit(definition, input, optionsOf(at), head, parent);
         singles.push(single().then((id) => (outcomes[at] = id), (reason: unknown) => (outcomes[at] = { reason })));
       }
       await Promise.all(singles);

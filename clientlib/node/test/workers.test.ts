@@ -236,6 +236,19 @@ test("a failure keeps its message, whether it is returned, a plain object, or fr
   for (const [at, [, message]] of handlers.entries()) await assert.rejects(run("messages", at, { maxAttempts: 1 }), { message });
 });
 
+test("a submission inherits from a task only if it begins before that task has ended", async (t) => {
+  const [ended, trace] = [latch(), `00-${"1".repeat(32)}-${"2".repeat(16)}-01`];
+  const submitted: Promise<Task | Task[]>[] = [];
+  await the.client.work("inherits", () => {
+    const connecting = clientFor(t, { url: the.broker.url });
+    submitted.push(connecting.submit("heir", 1), connecting.submitMany("heir", [1]), ended.then(() => the.client.submit("heir", 1)));
+  });
+  await run("inherits", 1, { flowKey: "acme", trace });
+  ended.open();
+  const heads = await Promise.all((await Promise.all(submitted)).flat().map((task) => the.client.headOf(task)));
+  assert.deepEqual(heads.map((head) => [head.flowKey, head.trace]), [["acme", trace], ["acme", trace], ["", ""]]);
+});
+
 test("a missing input lets the handler's default apply", async () => {
   await the.client.work("defaulted", (n: number = 10) => n);
   assert.deepEqual([await run("defaulted", undefined), await the.client.call("defaulted", undefined)], [10, 10]);

@@ -53,6 +53,8 @@ export class Job {
   started = false;
   /** The context in which its handler runs. In a batch, it is that of the first job. */
   scope: Running | undefined;
+  /** The jobs that share its call of the handler, itself included. */
+  batch: readonly Job[] = [];
   /** Its outcome is decided, so whatever its handler does from now on is ignored. */
   settled = false;
   /** Why its handler should stop. */
@@ -355,6 +357,10 @@ class JobContext implements Running {
 
   get session(): Uint8Array {
     return this.#job.leases.link.session;
+  }
+
+  get ended(): boolean {
+    return this.#job.settled && this.#job.batch.every((job) => job.settled);
   }
 
   // These are getters, so that a handler can destructure its context.

@@ -88,7 +88,10 @@ async function drain(job: Job, generator: AsyncGenerator | Generator): Promise<u
 function invoke(jobs: Job[], body: () => unknown): unknown {
   const { context, worker } = jobs[0]!;
   const { hooks, link } = worker.registry;
-  for (const job of jobs) job.scope = context;
+  for (const job of jobs) {
+    job.scope = context;
+    job.batch = jobs;
+  }
   if (!hooks.aroundHandler) return running.run(context, body);
   return running.run(context, async () => {
     let outcome: Promise<unknown> | undefined;
