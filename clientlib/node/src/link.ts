@@ -8,13 +8,16 @@ import { MessageChannel, receiveMessageOnPort, Worker, type MessagePort } from "
 import { errorOf, HillockError, invalid, messageOf, refusal, withOutcome } from "./errors.js";
 import { timeoutOf } from "./options.js";
 import { safeLogger, threadSettings, type ClientOptions, type Logger } from "./settings.js";
+import { Claims } from "./thread/claims.js";
 import { Counter, THREAD_CORRELATIONS, type Failure, type FromThread, type Settings, type ToThread } from "./thread/messages.js";
 import { source } from "./thread/source.js";
-import { clearImmediate, onAbort, performance, requireRealTimers, setImmediate, startTimer } from "./timing.js";
+import { clearImmediate, clearTimeout, onAbort, performance, requireRealTimers, setImmediate, setTimeout, startTimer } from "./timing.js";
 import * as wire from "./wire/index.js";
 
 const { ErrorCode, FrameKind, MoveStage } = wire;
 const HELD_MAX = 32768;
+/** The longest that `flushAndWait` blocks the event loop. */
+const WRITE_WAIT_MS = 100;
 
 export interface WaitOptions {
   /** Milliseconds to wait. `Infinity` means no limit. */
@@ -29,6 +32,8 @@ export interface Part {
   up?(storeChanged: boolean): void;
   /** The connection has ended. That is final if `link.ended` is set. */
   down?(error: HillockError): void;
+  /** The event loop was blocked, so the thread has withdrawn all credit and given back these tasks. */
+  stuck?(released: wire.TaskRef[]): void;
   /** Sends what this turn of the event loop has collected. */
   flush?(): void;
   /** The leases whose tasks it has not given back, those with an unanswered report included. */
@@ -59,10 +64,12 @@ export class Link {
   readonly log: Logger;
   /** The secret id of the session. */
   readonly session: Uint8Array;
+  readonly claims = new Claims();
 
   readonly #thread: Worker;
   readonly #port: MessagePort;
-  readonly #counters = new Int32Array(new SharedArrayBuffer(8));
+  readonly #counters = new Int32Array(new SharedArrayBuffer(4 * Object.keys(Counter).length));
+  readonly #pulseMs: number;
   readonly #parts: Part[] = [];
   readonly #handlers = new Map<number, (frame: never) => void>();
   readonly #refusals = new Map<number, (error: wire.Error, correlation: number) => void>();
@@ -75,6 +82,9 @@ export class Link {
   #connection = 0;
   #number = 0;
   #holds = 0;
+  /** The number of the last flush that asked for an acknowledgement. */
+  #writes = 0;
+  #pulse: NodeJS.Timeout | undefined;
   #trouble: string;
   #warned = "";
   #mayRetry = false;
@@ -87,10 +97,11 @@ export class Link {
     const settings = threadSettings(options);
     this.timeout = timeoutOf(options.timeout, 30_000);
     this.log = safeLogger(options.logger);
+    this.#pulseMs = settings.watch.pulse;
     this.session = settings.hello.session;
     this.#trouble = `${settings.urls.join(",")} has not answered`;
     const { port1, port2 } = new MessageChannel();
-    const workerData: Settings = { ...settings, counters: this.#counters, port: port2 };
+    const workerData: Settings = { ...settings, counters: this.#counters, claims: this.claims.ring, port: port2 };
     // The thread must not load the program's preloaded modules, so it gets neither its options nor NODE_OPTIONS.
     this.#thread = new Worker(source, { eval: true, workerData, transferList: [port2], execArgv: [], env: {} });
     this.#thread.on("error", (error) => this.#end(errorOf(ErrorCode.Internal, `the connection thread failed: ${messageOf(error)}`)));
@@ -178,8 +189,19 @@ export class Link {
       at += frame.length;
     }
     this.#out = [];
-    const message: ToThread = { type: "send", connection: this.#connection, data, acknowledge: written !== undefined, canWait };
+    const acknowledge = written && (this.#writes = (this.#writes + 1) | 0);
+    const message: ToThread = { type: "send", connection: this.#connection, data, acknowledge, canWait };
     this.#port.postMessage(message, data.length > 4096 ? [data.buffer] : []);
+  }
+
+  /** Flushes, and blocks until the frames have left the process. If that is slow, it returns a promise for the rest of the wait. */
+  flushAndWait(): Promise<void> | undefined {
+    const previous = this.#writes;
+    const written = new Promise<void>((resolve) => this.flush(resolve));
+    // This returns at once if the previous write is still pending. A notification may be left over from that write, hence the loop.
+    const end = performance.now() + WRITE_WAIT_MS;
+    while (this.connected && Atomics.wait(this.#counters, Counter.Written, previous, end - performance.now()) === "ok");
+    return Atomics.load(this.#counters, Counter.Written) === this.#writes ? undefined : written;
   }
 
   /** Handles what the thread has received, without waiting for the event loop. */
@@ -193,9 +215,18 @@ export class Link {
     this.#post({ type: "drop", connection: this.#connection, why });
   }
 
-  /** Gives the thread the registrations with which it claims the leases after a reconnect. */
-  setRegistrations(entries: wire.EntryInit[]): void {
-    this.#post({ type: "registrations", entries });
+  /** Gives the thread the registrations with which it claims the leases after a reconnect. From now on, it watches the event loop. */
+  setRegistrations(entries: wire.EntryInit[], pinned: number[]): void {
+    this.#post({ type: "registrations", entries, pinned });
+    this.#pulse ??= setTimeout(() => {
+      this.pulse();
+      this.#pulse?.refresh();
+    }, this.#pulseMs).unref();
+  }
+
+  /** Shows the thread that the event loop runs. */
+  pulse(): void {
+    Atomics.add(this.#counters, Counter.Pulse, 1);
   }
 
   /** Keeps the process alive until you call the returned function. */
@@ -287,6 +318,7 @@ export class Link {
     const held = this.#parts.flatMap((part) => part.held?.() ?? []);
     this.#post({ type: "close", held: this.forgetful || held.length > HELD_MAX ? undefined : held });
     this.#end(errorOf(ErrorCode.Closed, "the client is closed"));
+    clearTimeout(this.#pulse);
     this.#thread.ref();
     await this.#stopped;
   }
@@ -308,7 +340,8 @@ export class Link {
     this.#receiving = true;
     try {
       if (message.type === "data") this.#read(message.data);
-      else if (message.type === "up") this.#up(message.connection, message.welcome, message.url);
+      else if (message.type === "up") this.#up(message);
+      else if (message.type === "stuck") for (const part of this.#parts) part.stuck?.(message.released);
       else if (message.type === "written" && message.connection === this.#connection) this.#awaitingWrite.shift()?.();
       else if (message.type === "ended") this.#end(refusal(message.why), message.retry);
       else if (message.type === "down") {
@@ -358,7 +391,8 @@ export class Link {
     return waiter;
   }
 
-  #up(connection: number, welcome: wire.Welcome, url: string): void {
+  #up({ connection, welcome, url, lastTask }: FromThread & { type: "up" }): void {
+    this.claims.last = lastTask;
     const storeChanged = (this.welcome ?? welcome).store !== welcome.store;
     [this.#connection, this.welcome, this.connected, this.#reader] = [connection, welcome, true, new wire.FrameReader()];
     this.move = MoveStage.None;

@@ -4,14 +4,16 @@ import { randomBytes } from "node:crypto";
 import { basename, resolve } from "node:path";
 import type { Hooks } from "./context.js";
 import { errorOf, invalid } from "./errors.js";
-import { checkOptions } from "./options.js";
+import { checkOptions, integer, UINT_MAX } from "./options.js";
 import { parseAddress } from "./thread/address.js";
 import { Credentials, PEM_NAMES, type CredentialSettings } from "./thread/credentials.js";
 import type { Settings } from "./thread/messages.js";
 import { ErrorCode } from "./wire/index.js";
 
 const RELEASE = "hillock for Node 0.4.0";
-const NAMES = ["url", "token", "tokenFile", "namespace", "name", "identity", "force", "tls", "timeout", "logger", "hooks"];
+const NAMES = [
+  "url", "token", "tokenFile", "namespace", "name", "identity", "force", "tls", "timeout", "stuckTimeout", "killTimeout", "logger", "hooks",
+];
 
 /** Receives the library's log lines. `console` fits this interface. */
 export type Logger = Record<"debug" | "info" | "warn" | "error", (text: string, ...more: unknown[]) => void>;
@@ -48,6 +50,16 @@ export interface ClientOptions {
   tls?: TlsOptions | undefined;
   /** Milliseconds that an operation waits for the broker, unless it has its own timeout. Default 30,000. */
   timeout?: number | undefined;
+  /**
+   * Milliseconds for which the event loop may be blocked before this client's workers count as stuck. They then give back the tasks that
+   * they have not started, and take no more until the loop runs again. At least 100, or `Infinity`. Default 10,000.
+   */
+  stuckTimeout?: number | undefined;
+  /**
+   * Milliseconds for which the event loop may be blocked, while this client has a worker, before the process is killed with SIGKILL.
+   * At least 100. Default `Infinity`.
+   */
+  killTimeout?: number | undefined;
   /** Default: warnings and errors go to the console. */
   logger?: Logger | undefined;
   hooks?: Hooks | undefined;
@@ -80,7 +92,12 @@ function credentialsOf({ token, tokenFile, tls = {} }: ClientOptions, secure: bo
   return settings;
 }
 
-export function threadSettings(options: ClientOptions): Pick<Settings, "urls" | "hello" | "credentials"> {
+function watchOf({ stuckTimeout = 10_000, killTimeout = Infinity }: ClientOptions): Settings["watch"] {
+  for (const [name, value] of Object.entries({ stuckTimeout, killTimeout })) if (value !== Infinity) integer(name, value, 100, UINT_MAX);
+  return { pulse: Math.ceil(Math.min(stuckTimeout, killTimeout, 10_000) / 10), stuckTimeout, killTimeout };
+}
+
+export function threadSettings(options: ClientOptions): Pick<Settings, "urls" | "hello" | "credentials" | "watch"> {
   checkOptions("Client", options, NAMES);
   const list = String(options.url ?? "") || process.env.HILLOCK_URL || "tcp://127.0.0.1:4333";
   const addresses = list.split(",").map((url) => parseAddress(url.trim()));
@@ -96,6 +113,7 @@ export function threadSettings(options: ClientOptions): Pick<Settings, "urls" | 
   return {
     urls: addresses.map(({ url }) => url),
     hello: { session: randomBytes(16), client, vnet, identity, force: options.force ?? false, release: RELEASE },
+    watch: watchOf(options),
     credentials: credentialsOf(options, addresses.some(({ scheme }) => scheme === "tls")),
   };
 }

@@ -2,36 +2,57 @@
 //
 // 1. It reconnects, renews the access token, and claims the session's leases after each WELCOME.
 // 2. It passes the broker's bytes on unchanged. All other state of the session is in the main thread.
+// 3. While the main thread is stuck, it withdraws the workers' credit and gives back the tasks whose handlers have not been called.
 
+import { writeSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { workerData } from "node:worker_threads";
 import { messageOf } from "../errors.js";
 import * as wire from "../wire/index.js";
 import { parseAddress } from "./address.js";
+import { Claims } from "./claims.js";
 import { Connection, type Ending } from "./connection.js";
 import { Credentials } from "./credentials.js";
 import { HeldLeases } from "./held.js";
 import { Counter, THREAD_CORRELATIONS, type FromThread, type Settings, type ToThread } from "./messages.js";
 import { Nodes, type Attempt } from "./nodes.js";
 
-const { ErrorCode, Feature, FrameKind, Signal } = wire;
+const { ErrorCode, Feature, FrameKind, ReportVerb, Signal } = wire;
 const MEMBER_UPDATES = 64n;
 const STACK_TRACES = 256n;
 const FEATURES = Feature.LaterValues | Feature.Keeps | Feature.Served | Feature.CallCredit | Feature.Flow | MEMBER_UPDATES | STACK_TRACES |
   Feature.StartFirst | Feature.Moves;
 const CLAIM = THREAD_CORRELATIONS;
 const RENEWAL = THREAD_CORRELATIONS + 1;
+const WITHDRAWAL = THREAD_CORRELATIONS + 2;
 /** For the WELCOME of a new leader, on a connection that its follower has kept. */
 const KEPT_MS = 5000;
 const UNREAD_MAX = 16 << 20;
 /** How long a worker or subscriber waits for its token file or certificate to be replaced, after a refused login. */
 const REPLACEMENT_MS = 10_000;
+const RELEASES_IN_FRAME = 1024;
+
+/** Writes to standard error, because the client's logger runs in the blocked thread. */
+function warn(text: string): void {
+  try {
+    writeSync(2, `hillock: ${text}\n`);
+  } catch {
+    // There is nowhere left to report this.
+  }
+}
 
 class Session {
   readonly #nodes: Nodes;
   readonly #credentials: Credentials;
-  readonly #held = new HeldLeases();
+  readonly #claims: Claims;
+  readonly #held: HeldLeases;
   #registrations: wire.EntryInit[] = [];
+  #pinned: number[] = [];
+  #watch: NodeJS.Timeout | undefined;
+  #pulse = 0;
+  /** Counted in ticks of `#watch`, so that a suspended process is not taken for a blocked one. */
+  #blockedMs = 0;
+  #stuck = false;
   #connection: Connection | undefined;
   #number = 0;
   #store: bigint | undefined;
@@ -46,6 +67,8 @@ class Session {
   constructor(private readonly settings: Settings) {
     this.#nodes = new Nodes(settings.urls);
     this.#credentials = new Credentials(settings.credentials);
+    this.#claims = new Claims(settings.claims);
+    this.#held = new HeldLeases(this.#claims);
     settings.port.on("message", (message: ToThread) => this.#take(message));
   }
 
@@ -134,8 +157,37 @@ class Session {
       this.#connection?.write(wire.encodeFrame(FrameKind.Serve, { entries, held, complete: !this.#forgot }, [], CLAIM));
     }
     if (token.startsWith("hla1_")) this.#renewIn(0);
-    this.#post({ type: "up", connection: ++this.#number, welcome, url: attempt.url });
+    this.#post({ type: "up", connection: ++this.#number, welcome, url: attempt.url, lastTask: this.#claims.last });
     return true;
+  }
+
+  #checkPulse(): void {
+    const { counters, watch } = this.settings;
+    const pulse = Atomics.load(counters, Counter.Pulse);
+    const working = this.#registrations.length + this.#held.refs.size > 0;
+    this.#blockedMs = working && pulse === this.#pulse ? this.#blockedMs + watch.pulse : 0;
+    this.#pulse = pulse;
+    if (this.#blockedMs >= watch.stuckTimeout) this.#giveBack();
+    else this.#stuck = false;
+    if (this.#blockedMs < watch.killTimeout) return;
+    warn(`the event loop has been blocked for ${watch.killTimeout} ms (killTimeout), so the process is killed`);
+    process.kill(process.pid, "SIGKILL");
+  }
+
+  /** Runs at each tick while the main thread is stuck, because more tasks may have been on their way. */
+  #giveBack(): void {
+    const connection = this.#connection?.welcomed ? this.#connection : undefined;
+    const released = connection ? this.#held.takeUnstarted(this.#pinned) : [];
+    if (this.#stuck && released.length === 0) return;
+    if (!this.#stuck) {
+      warn(`the event loop has been blocked for ${this.settings.watch.stuckTimeout} ms; the workers take no tasks until it runs again`);
+    }
+    this.#stuck = true;
+    const entries = this.#registrations.map((entry) => ({ ...entry, credit: 0, next: 0n }));
+    connection?.write(wire.encodeFrame(FrameKind.Serve, { entries }, [], WITHDRAWAL));
+    const items = released.map((ref) => ({ ref, verb: ReportVerb.Release, size: 0, appCode: 0, delayMs: 0, flags: 0, class: 0 }));
+    while (items.length > 0) connection?.write(wire.encodeFrame(FrameKind.Report, { items: items.splice(0, RELEASES_IN_FRAME) }));
+    this.#post({ type: "stuck", released });
   }
 
   #renewIn(delay: number): void {
@@ -165,7 +217,12 @@ class Session {
     const current = "connection" in message && message.connection === this.#number && this.#connection?.welcomed;
     switch (message.type) {
       case "send": {
-        const written = message.acknowledge ? () => this.#post({ type: "written", connection: message.connection }) : undefined;
+        const { acknowledge, connection } = message;
+        const written = acknowledge === undefined ? undefined : (): void => {
+          Atomics.store(this.settings.counters, Counter.Written, acknowledge);
+          Atomics.notify(this.settings.counters, Counter.Written);
+          this.#post({ type: "written", connection });
+        };
         if (current && message.canWait && !written) this.#connection?.writeSoon(message.data);
         else if (current) this.#connection?.write(message.data, written);
         break;
@@ -174,13 +231,15 @@ class Session {
         if (current) this.#connection?.fail(message.why);
         break;
       case "registrations":
-        this.#registrations = message.entries;
+        [this.#registrations, this.#pinned] = [message.entries, message.pinned];
+        this.#watch ??= setInterval(() => this.#checkPulse(), this.settings.watch.pulse);
         break;
       case "retry":
         this.#retry?.();
         break;
       case "close":
         this.#closing = true;
+        clearInterval(this.#watch);
         if (this.#connection) this.#connection.close(message.held);
         else this.#post({ type: "closed" });
     }

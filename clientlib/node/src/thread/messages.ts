@@ -10,6 +10,10 @@ export const Counter = {
   Unread: 0,
   /** Workers and subscriptions, which a refused login would end. */
   Standing: 1,
+  /** The main thread increases it regularly once it has a worker, to show that its event loop runs. */
+  Pulse: 2,
+  /** The `acknowledge` number of the last message that has left the process. */
+  Written: 3,
 } as const;
 
 /** The correlations from this one on belong to the connection thread. */
@@ -20,6 +24,10 @@ export interface Settings {
   hello: Pick<wire.HelloInit, "session" | "client" | "vnet" | "identity" | "force" | "release">;
   credentials: CredentialSettings;
   counters: Int32Array;
+  /** The ring of `Claims`. */
+  claims: Int32Array<SharedArrayBuffer>;
+  /** Milliseconds: the interval of the pulse, and the client's options of these names. */
+  watch: { pulse: number; stuckTimeout: number; killTimeout: number };
   port: MessagePort;
 }
 
@@ -31,16 +39,19 @@ export interface Failure {
 
 /** `connection` counts the connections. A message for a connection that has ended is dropped. */
 export type ToThread =
-  | { type: "send"; connection: number; data: Uint8Array; acknowledge: boolean; canWait: boolean }
+  | { type: "send"; connection: number; data: Uint8Array; acknowledge: number | undefined; canWait: boolean }
   | { type: "drop"; connection: number; why: Failure }
-  | { type: "registrations"; entries: wire.EntryInit[] }
+  /** The thread never gives back a task of the registrations in `pinned`, unless the broker knows that it is at-most-once. */
+  | { type: "registrations"; entries: wire.EntryInit[]; pinned: number[] }
   | { type: "retry" }
   | { type: "close"; held: wire.TaskRef[] | undefined };
 
 export type FromThread =
-  | { type: "up"; connection: number; welcome: wire.Welcome; url: string }
+  | { type: "up"; connection: number; welcome: wire.Welcome; url: string; lastTask: number }
   | { type: "data"; data: Uint8Array }
   | { type: "written"; connection: number }
+  /** The event loop is blocked. The thread has withdrawn the credit and given back these tasks. */
+  | { type: "stuck"; released: wire.TaskRef[] }
   | { type: "down"; why: Failure; warn: boolean }
   /** The thread has stopped connecting. With `retry`, a later operation may ask it to try again. */
   | { type: "ended"; why: Failure; retry: boolean }

@@ -67,8 +67,11 @@ export class Backlog {
     this.#ready.delete(group);
   }
 
-  /** Removes up to `most` groups that can start. With `full`, no more tasks can arrive, so the oldest batch waits no longer. */
-  take(most: number, full: boolean): Job[][] {
+  /**
+   * Removes up to `most` groups that can start. With `full`, no more tasks can arrive, so the oldest batch waits no longer.
+   * A group with a job that `goesFirst` is never behind another group.
+   */
+  take(most: number, full: boolean, goesFirst: (job: Job) => boolean): Job[][] {
     for (const group of this.#filling.values()) {
       if (group.due > performance.now() && !(full && this.#ready.size === 0)) break;
       this.#seal(group);
@@ -77,9 +80,11 @@ export class Backlog {
     for (const line of [this.#calls, this.#ready]) {
       for (const group of line) {
         if (taken.length >= most) return taken;
+        const jobs = [...group.jobs];
+        if (taken.length > 0 && jobs.some(goesFirst)) return taken;
         line.delete(group);
-        for (const job of group.jobs) job.group = undefined;
-        taken.push([...group.jobs]);
+        for (const job of jobs) job.group = undefined;
+        taken.push(jobs);
       }
     }
     return taken;

@@ -38,6 +38,7 @@ export interface Delivery {
   repeatable: boolean;
   maxAttempts: number;
   attemptTimeout: number;
+  heartbeat: number;
   /** The Start must have left the process before the handler runs. */
   startFirst: boolean;
   /** When the task expires, by `performance.now()`. */
@@ -75,10 +76,13 @@ export class Job {
   #paused = false;
   #wake: (() => void) | undefined;
 
-  /** `worker` runs the job, and `creditor` has spent its credit on it. They differ only if several workers share a queue. */
+  /**
+   * `worker` runs the job, and `creditor` has spent its credit on it. They differ only if several workers share a queue.
+   * `number` identifies a task in `Claims`.
+   */
   constructor(
     readonly leases: Leases, readonly worker: LocalWorker, readonly creditor: LocalWorker, readonly ref: wire.TaskRef,
-    readonly delivery: Delivery, readonly bytes: Uint8Array, private readonly storedYields: number,
+    readonly delivery: Delivery, readonly bytes: Uint8Array, private readonly storedYields: number, private readonly number: number,
   ) {
     this.key = leaseKey(ref);
     this.isCall = ref.attempt === 0;
@@ -107,6 +111,19 @@ export class Job {
     this.leases.report(reportOf(this.ref, ReportVerb.Start));
     const limit = this.delivery.attemptTimeout || this.worker.attemptTimeout;
     if (limit) this.#setLimit(limit, false);
+  }
+
+  /** The last step before the handler is called. If the connection thread has given the task up, this settles the job. */
+  claim(): void {
+    if (!this.isCall && !this.leases.link.claims.run(this.number)) this.giveUp();
+  }
+
+  /** Gives back a task whose handler has not been called. Its input may be downloading. */
+  giveUp(): void {
+    if (this.settled) return;
+    this.worker.noteHarmless(this);
+    this.release();
+    this.abandon(errorOf(ErrorCode.StaleLease, "the task was given back"));
   }
 
   /** After a reconnect. */

@@ -6,7 +6,8 @@ import type { Blobs } from "../blobs.js";
 import type { Hooks } from "../context.js";
 import { invalid, isTemporary, messageOf, refusal, type HillockError } from "../errors.js";
 import type { Link, Part } from "../link.js";
-import { clearTimeout, performance, setTimeout } from "../timing.js";
+import { leaseKey } from "../thread/held.js";
+import { clearTimeout, performance, setImmediate, setTimeout } from "../timing.js";
 import * as wire from "../wire/index.js";
 import { clip } from "./failure.js";
 import { Job, type Delivery } from "./job.js";
@@ -34,7 +35,7 @@ function deliveryOf(head: wire.EventHead, principal: string): Delivery {
   return {
     type: head.type, trace: head.trace, principal, headers: Object.freeze(headers), payloadKind: head.payload,
     queue: "", flowKey: "", priority: 0, stream: true, once: false, repeatable: false, maxAttempts: 0, attemptTimeout: 0,
-    startFirst: false, startBy: Infinity,
+    heartbeat: 0, startFirst: false, startBy: Infinity,
   };
 }
 
@@ -49,6 +50,8 @@ export class Registry implements Part {
   #serving = false;
   #claims = false;
   #hasServed = false;
+  /** The thread has withdrawn the credit, and the event loop has not run since. A blocking handler's reports must not grant more. */
+  #stuck = false;
   #serveAgain: NodeJS.Timeout | undefined;
 
   constructor(readonly link: Link, readonly blobs: Blobs, readonly hooks: Hooks) {
@@ -122,13 +125,25 @@ export class Registry implements Part {
     for (const worker of this.#workers) if (worker.closing) worker.noteLeft();
   }
 
+  stuck(released: wire.TaskRef[]): void {
+    for (const ref of released) this.leases.jobs.get(leaseKey(ref))?.giveUp();
+    if (this.#stuck) return;
+    this.#stuck = true;
+    setImmediate(() => {
+      this.#stuck = false;
+      this.link.pulse();
+      this.link.log.warn("the event loop was blocked for longer than stuckTimeout; the workers take tasks again");
+      this.declare();
+    });
+  }
+
   flush(): void {
     this.leases.flushAnswers(); // first, because a SERVE that withdraws a registration ends its unanswered calls
     if (this.#changed && !this.#serving) this.#serve();
     this.leases.flush();
     const items = [];
     for (const worker of this.#workers) {
-      if (worker.freed <= 0 || worker.closing) continue;
+      if (worker.freed <= 0 || worker.closing || this.#stuck) continue;
       items.push({ entry: worker.registrations[0]!.entry.id, credit: worker.freed });
       worker.freed = 0;
     }
@@ -140,7 +155,7 @@ export class Registry implements Part {
     const types = typesOf(sent);
     const entries = sent.map(({ entry, worker, received }, index) => {
       worker.freed = Math.min(worker.room, 0);
-      const credit = worker.closing ? 0 : Math.min(Math.max(worker.room, 0), CREDIT_MAX);
+      const credit = worker.closing || this.#stuck ? 0 : Math.min(Math.max(worker.room, 0), CREDIT_MAX);
       const capacity = entry.capacity + worker.lentByCalls;
       return { ...entry, capacity, credit, next: BigInt(received + 1), leaving: worker.closing, types: types[index] };
     });
@@ -157,7 +172,8 @@ export class Registry implements Part {
         if (!("fatal" in answer) || answer.code === ErrorCode.Blocked) this.#claims = false;
         for (const worker of this.#workers) worker.pump();
         if ("fatal" in answer) return this.#refused(answer, sent);
-        this.link.setRegistrations(entries);
+        // A worker that enforces `atMostOnce` itself refuses a second delivery, so a task that was given back would be a dead letter.
+        this.link.setRegistrations(entries, sent.filter(({ worker }) => worker.definition.options.atMostOnce).map(({ entry }) => entry.id));
         for (const { worker } of sent) worker.confirm();
       },
     });
@@ -182,7 +198,8 @@ export class Registry implements Part {
       ...deliveryOf(head, message.principal), queue: message.queue || head.queue || head.type, flowKey: head.flowKey,
       priority: head.priority, once: message.once || head.redelivery === wire.Redelivery.Never,
       repeatable: head.redelivery === wire.Redelivery.Safe, maxAttempts: head.maxAttempts, attemptTimeout: head.executionMs,
-      startFirst: message.startFirst, startBy: message.expiresMs ? performance.now() + message.expiresMs : Infinity,
+      heartbeat: head.heartbeatMs, startFirst: message.startFirst,
+      startBy: message.expiresMs ? performance.now() + message.expiresMs : Infinity,
     };
     const registration = this.#registrations.get(message.entry);
     const creditor = registration?.worker;
@@ -192,11 +209,12 @@ export class Registry implements Part {
     let at = 0;
     message.items.forEach(({ task, attempt, size }, place) => {
       const ref = { task, attempt, epoch: message.epoch };
+      const number = ++this.link.claims.last;
       const bytes = payload.subarray(at, (at += size));
       if (attempt === 0) throw new Error("a task has the attempt 0");
       if (worker && creditor && !creditor.closing) {
         if (creditor.room <= -CREDIT_MAX) throw new Error("far more tasks arrived than the worker has credit for");
-        worker.accept(new Job(this.leases, worker, creditor, ref, delivery, bytes, message.yields[place] ?? 0));
+        worker.accept(new Job(this.leases, worker, creditor, ref, delivery, bytes, message.yields[place] ?? 0, number));
       } else {
         this.leases.giveBack(ref, creditor && !creditor.closing ? FOREIGN_DELAY_MS : 0);
         if (creditor) creditor.freed++;
@@ -215,7 +233,7 @@ export class Registry implements Part {
       } else if (!worker || worker.left) {
         this.leases.answer(call, clip("the worker is shutting down"), { code: ErrorCode.NotDelivered });
       } else {
-        worker.accept(new Job(this.leases, worker, worker, { task: call, attempt: 0, epoch: 0 }, delivery, bytes, 0));
+        worker.accept(new Job(this.leases, worker, worker, { task: call, attempt: 0, epoch: 0 }, delivery, bytes, 0, 0));
       }
     }
   }

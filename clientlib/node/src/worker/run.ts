@@ -122,6 +122,7 @@ async function runOne(job: Job, handler: Handler<unknown, unknown, unknown>): Pr
     if (mayBeExhausted(job)) await rejectIfExhausted(job);
     let input = inputOf(job);
     if (input instanceof Promise) input = await input;
+    job.claim();
     if (job.settled || job.stopReason) return job.reportCancelled();
     const result = await invoke([job], () => {
       const returned = handler(input, job.context);
@@ -156,7 +157,10 @@ async function runBatch(all: Job[], handler: BatchHandler<unknown, unknown>): Pr
       return conclude(job, { error });
     }
   }));
-  for (const job of all) if (job.stopReason) job.reportCancelled();
+  for (const job of all) {
+    job.claim();
+    if (job.stopReason) job.reportCancelled();
+  }
   const jobs = all.filter((job) => !job.settled);
   const inputs = decoded.filter((_, at) => !all[at]!.settled);
   if (jobs.length === 0) return;

@@ -3,6 +3,9 @@
 // The Start of a task reaches the connection thread before its handler runs, so a handler that blocks the event loop cannot hold it
 // back. If the broker asks for that, or the task has been delivered before, the Start has also left the process, so that a crash counts.
 // If the last handler returned quickly, the thread holds the Start of an ordinary task briefly, so that it shares a packet with the result.
+//
+// Quick handlers start together, so one that blocks or crashes affects those behind it, whose Starts are already sent. A task that could
+// time out or lose its last attempt that way is always the first of its turn.
 
 import { AsyncResource } from "node:async_hooks";
 import { running } from "../context.js";
@@ -44,6 +47,11 @@ function withoutExpired(jobs: Job[]): Job[] {
   return jobs.filter((job) => !job.settled);
 }
 
+/** True if the Start must have left the process before the handler runs. */
+function needsWrittenStart({ delivery, ref }: Job): boolean {
+  return delivery.startFirst || ref.attempt > 1 || delivery.maxAttempts === 1;
+}
+
 /** @internal */
 export class LocalWorker {
   readonly registrations: Registration[];
@@ -81,6 +89,8 @@ export class LocalWorker {
   /** The last handler took less than QUICK_MS, including what it awaited. */
   #returnedQuickly = false;
   #pumpDue = false;
+  /** A Start is slow to leave the process. No other job starts until its handler has been called. */
+  #awaitsWrite = false;
   #batchTimer: NodeJS.Timeout | undefined;
   #starting: { resolve(): void; reject(error: unknown): void } | undefined;
   #finish: ((error?: HillockError) => void) | undefined;
@@ -234,11 +244,22 @@ export class LocalWorker {
   /** Without its own scope, a handler could inherit the async context of another one, such as its tracing span. */
   readonly #startInOwnScope = AsyncResource.bind(() => this.#startJobs());
 
+  readonly #goesFirst = (job: Job): boolean => {
+    const { attemptTimeout, heartbeat } = job.delivery;
+    return !job.isCall && (attemptTimeout + heartbeat + this.attemptTimeout > 0 || needsWrittenStart(job) || this.#hasOneAttempt(job));
+  };
+
+  #hasOneAttempt(job: Job): boolean {
+    return this.isOnce(job) || this.attemptLimit(job) === 1;
+  }
+
   #startJobs(): void {
     this.#pumpDue = false;
     const { link } = this.registry;
     if (!link.connected || this.registry.claiming || this.#freeSlots <= 0) return; // the leases may be gone
-    const groups = this.#backlog.take(this.#quick ? this.#freeSlots : 1, this.room <= 0).map(withoutExpired).filter((jobs) => jobs.length);
+    if (this.#awaitsWrite) return;
+    const taken = this.#backlog.take(this.#quick ? this.#freeSlots : 1, this.room <= 0, this.#goesFirst);
+    const groups = taken.map(withoutExpired).filter((jobs) => jobs.length);
     const due = this.#backlog.nextDue;
     clearTimeout(this.#batchTimer);
     if (due !== undefined) this.#batchTimer = setTimeout(() => this.pump(), Math.min(Math.max(due - performance.now(), 1), 60_000)).unref();
@@ -250,23 +271,24 @@ export class LocalWorker {
     for (const jobs of groups) {
       for (const job of jobs) {
         job.start();
-        careful ||= job.delivery.startFirst || job.ref.attempt > 1 || job.delivery.maxAttempts === 1;
-        startsCanWait &&= !this.isOnce(job) && this.attemptLimit(job) !== 1;
+        careful ||= needsWrittenStart(job);
+        startsCanWait &&= !this.#hasOneAttempt(job);
       }
     }
     const runAll = (): void => {
+      this.#awaitsWrite = false;
       const before = performance.now();
       for (const jobs of groups) this.#run(jobs);
       this.#quick = performance.now() - before < QUICK_MS * groups.length;
       if (this.#freeSlots > 0) this.pump();
     };
-    if (careful) {
-      // From an immediate, so that the loop handles a signal that arrives during a blocking handler before it grants more credit.
-      void new Promise<void>((resolve) => link.flush(() => setImmediate(resolve))).then(runAll);
-    } else {
-      link.flush(undefined, startsCanWait);
-      runAll();
-    }
+    // The wait for the write blocks, because other code that ran meanwhile could block the event loop with the Start already sent.
+    const written = careful ? link.flushAndWait() : undefined;
+    if (!careful) link.flush(undefined, startsCanWait);
+    if (!written) return runAll();
+    this.#awaitsWrite = true;
+    // From an immediate, so that the loop handles a signal that arrives during a blocking handler before it grants more credit.
+    void written.then(() => setImmediate(runAll));
   }
 
   #run(jobs: Job[]): void {
