@@ -1,0 +1,10 @@
+// Runs the web server and the worker in one process.
+import { Client } from "hillock";
+import { createApp } from "./app.js";
+import { servePayments } from "./payments.js";
+
+const client = await Client.connect();
+await servePayments(client, async ({ reference }) => `receipt-${reference}`);
+const server = createApp(client).listen(Number(process.env.PORT ?? 3000), "127.0.0.1");
+
+process.once("SIGTERM", () => server.close(() => client.close({ grace: 30_000 })));
