@@ -10,6 +10,7 @@
 
 #include "broker/permit/task_sieve.h"
 #include "broker/tasks/flow/flow.h"
+#include "broker/typeindex/type_index.h"
 #include "wire/base/predicate.h"
 
 static bool bit_get(const uint64_t *bits, uint32_t i) { return bits[i / 64] >> (i % 64) & 1; }

@@ -2,6 +2,7 @@
 #include "type_set.h"
 
 #include "broker/state/hash.h"
+#include "broker/state/vnet.h"
 #include "broker/typeindex/type_index.h"
 
 static uint64_t hash_of(const struct shard *s, struct span name) { return bytes_hash(name, s->sessions.hash_seed) | 1; }

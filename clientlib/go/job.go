@@ -95,7 +95,7 @@ type rareState struct {
 	news       chan struct{}
 
 	hung   bool // it has outlasted its time limit, and has lost its slot for good
-	waits  int // open waits for other tasks, during which it lends its slot
+	waits  int  // open waits for other tasks, during which it lends its slot
 	lent   bool
 	inLine *list.Element // in lending.resuming
 	turn   chan struct{} // closed when it leaves that list

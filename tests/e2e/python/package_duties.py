@@ -344,14 +344,14 @@ def a_waiting_task_goes_back_when_it_is_recalled_or_expires(b: Script, c: Any) -
     taken.result()
     entry = serve["entries"][0]["id"]
     running = b.deliver(entry, 1, start_first=True)
-    same(b.reported("Start")["task"], 1)
+    same(b.reported("Start")["ref"], running)
     recalled, _ = b.deliver(entry, 2, start_first=True), b.deliver(entry, 3, start_first=True, expires_ms=1)
-    b.send("SIGNALS", items=[{**ref, "signal": SIGNALS["Cancel"], "code": CODES["EXPIRED"]} for ref in (running, recalled)])
+    b.send("SIGNALS", items=[{"ref": ref, "signal": SIGNALS["Cancel"], "code": CODES["EXPIRED"]} for ref in (running, recalled)])
     b.sync()
     gate.set()
     ends: dict[int, str] = {}
     while len(ends) < 3:
-        ends.update({one["task"]: VERBS[one["verb"]] for one in b.expect("REPORT")["items"] if VERBS[one["verb"]] != "Start"})
+        ends.update({one["ref"]["task"]: VERBS[one["verb"]] for one in b.expect("REPORT")["items"] if VERBS[one["verb"]] != "Start"})
     same((ends, ran), ({1: "Complete", 2: "Release", 3: "Release"}, [1]))
 
 

@@ -34,6 +34,7 @@ type Entry struct {
 	Next     uint64
 	Batch    uint32
 	Leaving  bool
+	Types    string
 }
 
 func (m *Entry) visit(c *codec) {
@@ -48,6 +49,7 @@ func (m *Entry) visit(c *codec) {
 	integer(c, 7, &m.Cost, 4, 0)
 	texts(c, 8, &m.Hot, optional)
 	integer(c, 11, &m.Batch, 4, 0)
+	text(c, 13, &m.Types, optional)
 	boolean(c, 2, &m.ByQueue)
 	boolean(c, 12, &m.Leaving)
 }

@@ -34,6 +34,7 @@ export interface Entry {
   next: bigint;
   batch: number;
   leaving: boolean;
+  types: string;
 }
 export type EntryInit = fb.Init<Entry, "service">;
 export const Entry = new fb.Table<Entry, EntryInit>("Entry", [
@@ -50,6 +51,7 @@ export const Entry = new fb.Table<Entry, EntryInit>("Entry", [
   fb.scalar("next", fb.u64, 0n),
   fb.scalar("batch", fb.u32, 0),
   fb.scalar("leaving", fb.bool, false),
+  fb.optional("types", fb.text),
 ]);
 
 export interface CreditItem {
