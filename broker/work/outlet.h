@@ -1,6 +1,6 @@
 /* broker/work/outlet.h: a queue as delivery sees it: who can take what. Between deliver.c and outlet.c.
  *
- * Entries of a queue that are alike (same parameters, cost, hot set, types and type rules) form a group: what a task requires holds for all of
+ * Entries of a queue that are alike (same parameters, cost, hot set, types and rules) form a group: what a task requires holds for all of
  * them or for none, so it is asked once for each (group, lane slot), when either comes to be, or as soon as a turn has time for
  * it: until then they do not fit. Bits tell the rest.
  *

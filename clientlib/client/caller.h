@@ -31,10 +31,10 @@ struct caller {
 	struct alarms deadlines;
 };
 
-void caller_flush(struct hlk *c);
-void caller_moved(struct hlk *c, const char *why);
-void caller_down(struct hlk *c);
-void caller_timers(struct hlk *c, int64_t now_ms);
-void caller_answers(struct hlk *c, const struct msg_answer *m, struct span payload);
-bool caller_refused(struct hlk *c, uint32_t correlation, int code, struct span text);
-void caller_close(struct hlk *c, bool tell);
+void caller_flush(struct hlk *c); /* sends the calls that may leave now */
+void caller_moved(struct hlk *c, const char *why); /* the store is another one: ends calls to an address */
+void caller_down(struct hlk *c); /* ends the calls that were sent */
+void caller_timers(struct hlk *c, int64_t now_ms); /* ends those whose deadline has passed */
+void caller_answers(struct hlk *c, const struct msg_answer *m, struct span payload); /* an ANSWER has arrived */
+bool caller_refused(struct hlk *c, uint32_t correlation, int code, struct span text); /* false: it was no CALL */
+void caller_close(struct hlk *c, bool tell); /* tell: ends the open calls; otherwise frees everything */

@@ -249,7 +249,8 @@ func TestServing(t *testing.T) {
 
 	t.Run("a_handler_runs_without_a_worker", func(t *testing.T) {
 		var items []any
-		job := NewTestJob(TestJob{Attempt: 3, Headers: map[string]string{"a": "b"}, Yield: func(x any) error { items = append(items, x); return nil }})
+		collect := func(item any) error { items = append(items, item); return nil }
+		job := NewTestJob(TestJob{Attempt: 3, Headers: map[string]string{"a": "b"}, Yield: collect})
 		job.Progress(0.5, "")
 		JobFrom(ctx).Extend(time.Second)
 		succeeds(t, job.Yield(job.Context(), job.Header("a")))

@@ -35,7 +35,8 @@ class Broker(PlainBroker):
         shutil.copy(CERTS / f"{cert}.key", self.key)
 
     def hillock(self, *args, server=None, ca=CA, status=0):
-        command = [HILLOCK, "--server", server or f"tls://localhost:{self.port}", *(["--tls-ca", ca] if ca else []), *args]
+        server = server or f"tls://localhost:{self.port}"
+        command = [HILLOCK, "--server", server, *(["--tls-ca", ca] if ca and not server.startswith("tcp://") else []), *args]
         done = subprocess.run([str(c) for c in command], capture_output=True, text=True, timeout=WAIT_S, stdin=subprocess.DEVNULL,
                               check=False)
         # The command prints this notice after two seconds, which a handshake can take on a busy machine.

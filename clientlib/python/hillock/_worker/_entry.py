@@ -76,7 +76,7 @@ class Entry:
         self.load = True
         self.retry: RetryPolicy | None = None
         self.batcher: Batcher | None = None
-        self.serves_for: str = getattr(declared["service"], "serves_for", "")  # of a queue's entry: the function that has asked for the queue
+        self.serves_for: str = getattr(declared["service"], "serves_for", "")  # the function that has asked for this queue
         self.score = self.finished = 0
         self.automatic, self.extra = False, 0  # whether the prefetch adapts to the function, and its present size
         self.extra_check: asyncio.TimerHandle | None = None
