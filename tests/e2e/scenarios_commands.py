@@ -35,6 +35,7 @@ RUNS = {
     "task move": (["{task}", "--target", "w.v1.A"], {0}), "task erase": (["{task}", "--yes"], {0}), "compact": ([], {0}),
     "queue activity": ([], {0}), "queue demand": (["w.v1.A"], {0}), "queue keys": (["w.v1.A"], {0}),
     "queue limit": (["w.v1.A", "acme", "--weight", "2"], {0}), "queue unlimit": (["w.v1.A", "acme"], {0}),
+    "queue pause-key": (["w.v1.A", "acme"], {0}), "queue resume-key": (["w.v1.A", "acme"], {0}),
     "dlq rm": (["{task}", "--yes"], {5}),
     "queue ls": ([], {0}), "queue show": (["w.v1.A"], {0}), "queue create": (["made"], {0}), "queue set": (["made", "--length-max", "7"], {0}),
     "queue peek": (["w.v1.A"], {0}), "queue purge": (["made", "--yes"], {0}), "queue pause": (["made"], {0}), "queue resume": (["made"], {0}),

@@ -348,6 +348,7 @@ def a_waiting_task_goes_back_when_it_is_recalled_or_expires(b: Script, c: Any) -
     recalled, _ = b.deliver(entry, 2, start_first=True), b.deliver(entry, 3, start_first=True, expires_ms=1)
     b.send("SIGNALS", items=[{"ref": ref, "signal": SIGNALS["Cancel"], "code": CODES["EXPIRED"]} for ref in (running, recalled)])
     b.sync()
+    time.sleep(0.002)  # the expiry began before the sync
     gate.set()
     ends: dict[int, str] = {}
     while len(ends) < 3:

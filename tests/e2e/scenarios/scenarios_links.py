@@ -43,14 +43,17 @@ def the_key_is_rotated_while_the_cluster_serves(scratch: pathlib.Path) -> None:
         for name in "abc":
             equal(reload(cluster, name, *keys), 0, "links that have ended")
             cluster.fill("t.Kept", 1)
-    if reload(cluster, "a", NEW) == 0:
-        raise AssertionError("the links that were proven with the old key go on")
+    equal(reload(cluster, "a", NEW), 0, "links that have ended, although their other ends have the new key")
     cluster.whole()
     for name in "bc":
         reload(cluster, name, NEW)
         cluster.fill("t.Kept", 1)
     equal(cluster.ready("t.Kept"), 8, "tasks")
     equal([name for name in "abc" if re.search("same cluster_key|readable by", cluster.said(name))], [], "nodes that have complained")
+    if reload(cluster, "a", bytes(reversed(NEW))) == 0:
+        raise AssertionError("links go on whose other ends have none of the node's keys")
+    reload(cluster, "a", NEW)
+    cluster.whole()
 
     leader = cluster.whole()
     install(cluster, leader, NEW, b"short")

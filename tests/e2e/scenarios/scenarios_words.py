@@ -160,7 +160,7 @@ def every_shell_completes_commands_options_and_names(tmp: pathlib.Path) -> None:
             equal(done.stderr, "", f"{shell}: what it says beside")
             return sorted(done.stdout.split())
         equal(complete("que"), ["queue"], shell)
-        equal(complete("queue", "p"), ["pause", "peek", "purge"], shell)
+        equal(complete("queue", "p"), ["pause", "pause-key", "peek", "purge"], shell)
         equal(complete("bench", "task", "--pre"), ["--prefetch"], shell)
         equal(complete("queue", "show", "mail"), ["mail.v1.Send", "mail.v1.Sort"], shell)
         equal(complete("submit", "x", "--queue", "p"), ["post"], shell)

@@ -92,7 +92,7 @@ def use_tasks(site: Site) -> None:
     gateway.ask("POST", "/v1/submit/a.X", b"3\n", 202, headers=LINES | {"Accept": LINES["Content-Type"]})
     gateway.ask("GET", "/v1/tasks/1/result", status=202)
     send(gateway, "POST queues/q/limit?pattern=k*&concurrency=1&rate=5/s&burst=2&weight=3, GET queues/q, GET queues/q/keys?flow-key=k,"
-         "POST queues/q/unlimit?pattern=k*, GET queues/q/demand")
+         "POST queues/q/unlimit?pattern=k*, POST queues/q/pause-key?flow-key=k, POST queues/q/resume-key?flow-key=k, GET queues/q/demand")
     send(gateway, "GET tasks, GET tasks/1, GET tasks/1/why, GET tasks/1/tree, GET queues/q/peek, GET groups, GET groups/g,"
          "GET groups/g?members, GET tasks/1/graph, GET activity, GET activity?queue=q&last=day, POST queues/q/purge?dry-run")
     worker = site.broker.worker("--queue=q", "echo bad >&2; exit 69")

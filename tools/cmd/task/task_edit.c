@@ -192,7 +192,7 @@ static int in_other_namespaces(struct edit *x, int (*step)(struct edit *x))
 /* `states` ends with NULL, and "" is any state. */
 static int select_matching(struct edit *x, const char *queue, const char *const *states)
 {
-	x->filter = (struct hlk_task_filter){ .queue = queue, .state = args_text(&x->cli->args, "state") };
+	x->filter = (struct hlk_task_filter){ .queue = queue, .state = x->one_state[0] };
 	int code = filter_read(x->cli, &x->filter); /* it keeps the times that an age such as 2h meant for the search */
 	if (code != CLI_OK || (code = cli_connect(x->cli)) != CLI_OK)
 		return code;
