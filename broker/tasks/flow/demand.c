@@ -80,6 +80,13 @@ static bool expects_more(const struct queue *q, uint64_t now_ms)
 	return q->pace.gaps == PACE_GAPS_MIN && now_ms < q->pace.last_ms + wait_ms;
 }
 
+static bool is_closed_for_long(const struct queue *q, uint64_t now_ms)
+{
+	const struct flow_key *all = q->flow ? q->flow->all : NULL;
+	uint32_t cost = all ? MAX_OF(q->flow->saving_cost, 1u) : 0;
+	return q->paused || (all && MAX_OF(all->paused_until_ms, bucket_ready_ms(&all->bucket, cost)) > now_ms + NOTICE_MS);
+}
+
 static void keep_one_worker(const struct queue *q, struct flow_demand *slots, uint32_t total, uint64_t now_ms)
 {
 	for (uint32_t i = 0; q->flow && i < q->flow->lanes.cap; i++) {
@@ -119,7 +126,7 @@ uint64_t flow_each_demand(struct tasks *t, uint32_t queue, uint64_t now_ms, void
 	for (uint32_t i = 0; i < count; i++) {
 		if (i + 1 == count || by_predicate(&slots[i], &slots[i + 1]) != 0) {
 			only_expected = only_expected || slots[i].startable + slots[i].running == 0;
-			slots[i].startable = q->paused ? 0 : MAX_OF(slots[i].startable, (uint64_t)(slots[i].running == 0));
+			slots[i].startable = is_closed_for_long(q, now_ms) ? 0 : MAX_OF(slots[i].startable, (uint64_t)(slots[i].running == 0));
 			each(ctx, &slots[i]);
 			continue;
 		}

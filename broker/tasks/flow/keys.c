@@ -6,7 +6,6 @@
 enum {
 	RECOUNT_MS = 1000, /* while its bucket refills, a key's count of startable tasks is at most this old */
 	POLL_MS = 10,      /* the end of a lease that is older than the queue's flow state is noticed within this time */
-	NOTICE_MS = 10 * 60 * 1000, /* a key that is held for longer than this asks for no worker yet */
 	NAME_ROOM_MIN = 40, SPARES_MAX = 16384,
 };
 

@@ -47,6 +47,8 @@ uint32_t bucket_affords(const struct rate_bucket *b, uint32_t cost, uint64_t now
 void bucket_spend(struct rate_bucket *b, uint64_t tokens, uint64_t now_ms);
 bool bucket_set_limit(struct rate_bucket *b, struct bucket_limit limit, uint64_t now_ms); /* true: a level that matters has changed */
 
+enum { NOTICE_MS = 10 * 60 * 1000 }; /* tasks that a limit or a pause holds for longer than this ask for no worker yet */
+
 /* ---- usage.c: worker time or tokens, for `fair = key`. Whoever has the lowest value is served next. ---- */
 
 struct usage {
