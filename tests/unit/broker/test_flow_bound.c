@@ -202,12 +202,30 @@ static void test_a_principal_with_other_work_gets_its_turn_at_a_limited_key(void
 	assert_in_range(ran, 19, 21);
 }
 
+static void test_the_children_of_waiting_parents_take_turns_with_other_keys(void **state)
+{
+	uint32_t children = 0;
+	(void)state;
+	SET(s.fair = FAIR_KEY, s.key_concurrency = 1);
+	uint64_t parent = add(PARENT, "family", (struct task_head){ .cost = 0 });
+	assert_int_equal(take(), parent);
+	world_report(w, worker, parent, REPORT_START, 0);
+	for (uint32_t i = 0; i < 40; i++) {
+		add_child(parent);
+		(void)add(1, backlog_keys[1], (struct task_head){ .cost = 0 });
+	}
+	for (uint32_t i = 0; i < 40; i++)
+		children += run.kinds[work_once()] == CHILD;
+	assert_in_range(children, 15, 25);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_no_key_gets_ahead_or_starves),
 		cmocka_unit_test_setup_teardown(test_a_new_key_does_not_wait_for_a_slow_task_that_has_ended, open_world, close_world),
 		cmocka_unit_test_setup_teardown(test_a_principal_with_other_work_gets_its_turn_at_a_limited_key, open_world, close_world),
+		cmocka_unit_test_setup_teardown(test_the_children_of_waiting_parents_take_turns_with_other_keys, open_world, close_world),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
