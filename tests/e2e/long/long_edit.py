@@ -2,7 +2,8 @@
 
 import signal
 
-from broker import Broker, contains, equal, main, wait_until
+import s3_server
+from broker import HILLOCKD, Broker, Skip, contains, equal, main, wait_until
 from cluster import Cluster
 from scenarios_edit import submit
 
@@ -78,6 +79,28 @@ def moves_and_erasures_survive_a_failover(folder):
     wait_until(lambda: not files_with(folder, b"SECRET"), "the removal of the data on every node")
 
 
+def erased_bytes_leave_s3_and_three_nodes(folder):
+    if b"libcurl.so" not in HILLOCKD.read_bytes():
+        raise Skip("a build without S3")
+    for name in "s3", "nodes":
+        (folder / name).mkdir()
+    server = s3_server.serve(folder / "s3")
+    (folder / "keys").write_text("aws_access_key_id = {id}\naws_secret_access_key = {secret}\n".format(**server.store.keys))
+    (folder / "large").write_text("MARKED" * 100000)
+    cluster = Cluster(folder / "nodes", history="1d", blob_backend="s3", blob_s3_bucket='"bucket"', blob_s3_region=f'"{s3_server.REGION}"',
+                      blob_s3_endpoint=f'"http://127.0.0.1:{server.server_address[1]}"', blob_s3_credentials=f'"{folder}/keys"').start()
+    cluster.whole()
+    cluster.run("queue", "create", "kept", "--history-payload", "all", "--retention", "1h")
+    for kind in "kept", "waits":
+        cluster.run("submit", kind, "--file", folder / "large", "-H", "customer=17", "-H", "note=MARKED")
+    cluster.run("work", "kept", "--exec", "cat; echo result", "--count", 1)
+    assert len(files_with(folder / "s3", b"MARKED")) >= 2
+    equal(cluster.ask("task", "erase", "--header", "customer=17", "-y"), {"erased": 2, "refused": 0}, "the counts")
+    equal(cluster.run("compact"), "", "the nodes that may still have data")
+    equal(files_with(folder / "nodes", b"MARKED"), [], "the nodes' files")
+    wait_until(lambda: not files_with(folder / "s3", b"MARKED"), "the objects' removal")
+
+
 if __name__ == "__main__":
     main([erased_data_leaves_the_api_and_the_disk, tasks_that_only_the_history_has_are_rerun_and_erased,
-          moves_and_erasures_survive_a_failover])
+          moves_and_erasures_survive_a_failover, erased_bytes_leave_s3_and_three_nodes])

@@ -18,16 +18,19 @@ SMALL = {"segment_size": "256KiB", "batch_size": "128KiB", "history": "1d", "que
 
 
 def rebuild_leader(cluster: Cluster) -> None:
-    """Node a leads again, with an empty disk and a snapshot of the others."""
+    """Node a leads again, with an empty disk and a snapshot of the others. Their history is too large for it to keep."""
     def deleted() -> bool:
         cluster.run("checkpoint")
         cluster.run("submit", "other.Work", "-p", "x")  # the segment with the newest task always stays
         return not any((cluster.scratch / name / "seg-00000001.log").exists() for name in "abc")
+    for verb in "submit", "drain":
+        cluster.run("bench", verb, "--queue", "filler", "--count", 12000)
     wait_until(deleted, "the first segment is deleted")
     cluster.end("a")
     wait_until(cluster.leader, "a new leader")
     cluster.wipe("a")
-    cluster.start("a").whole()
+    cluster.start("a", history_max="1MiB").whole()
+    wait_until(lambda: cluster.ask("stats", at="a")["history_trimmed_files_total"] > 0, "a has dropped the copy")
     cluster.lead("a")
 
 
@@ -94,5 +97,31 @@ def a_large_history_takes_little_memory_and_few_reads(scratch: pathlib.Path) -> 
         assert reads <= reads_max
 
 
+def a_large_history_is_copied_beside_the_clients(scratch: pathlib.Path) -> None:
+    def confirm_p99_us() -> float:
+        return cluster.ask("bench", "task", "--rate", 2000, "--count", 4000, at="a")["confirm_us"]["p99"]
+
+    def lacks() -> bool:
+        return cluster.ask("stats", at="c")["history_complete_from_seconds"] > 0
+
+    cluster = Cluster(scratch, history="1d", queue_retention="0", key_window="1s", heartbeat="30s", cluster_election="2s",
+                      cluster_keep="0").start()
+    cluster.whole()
+    cluster.lead("a")
+    cluster.end("c")
+    subprocess.run([BUILD / "tests/history_load", cluster.url("a"), str(TASKS)], check=True, timeout=1200)
+    cluster.run("compact", at="a")
+    cluster.wipe("c")
+    cluster.start("c").whole()
+    began, during = time.monotonic(), []
+    while lacks():
+        assert time.monotonic() < began + 600, "the copy has not ended"
+        during.append(confirm_p99_us())
+    took, after = time.monotonic() - began, [confirm_p99_us() for _ in range(5)]
+    print(f"{TASKS} rows were copied in {took:.0f} s; p99 of confirms in us, for each 2 s: {during} meanwhile, and {after} afterwards")
+    cluster.lead("c")
+    equal([len(cluster.ask("task", "ls", "--key", f"order-{number}")) for number in (1, TASKS // 2, TASKS - 1)], [1, 1, 1], "the rows on c")
+
+
 main([every_member_has_the_history_and_a_new_one_says_what_it_lacks, an_erasure_reaches_tasks_that_only_the_followers_have,
-      a_large_history_takes_little_memory_and_few_reads])
+      a_large_history_takes_little_memory_and_few_reads, a_large_history_is_copied_beside_the_clients])
