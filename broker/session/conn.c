@@ -695,6 +695,14 @@ static void *on_accepted(void *owner, struct io_conn io, const char *peer, enum 
 	return c;
 }
 
+/* Has everything arrived that the client wrote? A reset discards what its kernel had yet to send, but bytes wait there only while earlier
+ * ones are unacknowledged, so not for long after the last that arrived. */
+static bool ended_whole(const struct conn *c, int res)
+{
+	enum { ACKNOWLEDGED_MS = 500 };
+	return res == 0 || (res == -ECONNRESET && c->s->clock.now_ms >= c->in_ms + ACKNOWLEDGED_MS);
+}
+
 static void on_closed(void *owner, void *ctx, int res)
 {
 	struct shard *s = owner;
@@ -705,7 +713,7 @@ static void on_closed(void *owner, void *ctx, int res)
 	if (c->tls)
 		conn_tls_closed(c, res);
 	door_left(c);
-	bool closed = res != -ETIMEDOUT && res != -ECONNABORTED;
+	bool closed = ended_whole(c, res);
 	if (conn_relayed_out(c))
 		s->config.cluster->relay->ended(c, closed);
 	if (c->paused)

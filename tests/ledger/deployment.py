@@ -28,6 +28,7 @@ class Deployment(Cluster):
     def slow_line(self, url: str, latency_ms: int) -> Proxy:
         address = urllib.parse.urlsplit(url)
         self.proxies.append(proxy := Proxy(address.port, address.hostname, delay=latency_ms / 1000))
+        proxy.passes_resets = True
         return proxy
 
     def close(self) -> None:

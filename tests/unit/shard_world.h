@@ -215,6 +215,7 @@ struct submit_args {
 	bool want_result;
 	const char *key;
 	uint64_t delay_ms;
+	uint16_t max_attempts;
 	const char *requirements, *order_key, *hot, *sticky;
 };
 
@@ -222,7 +223,7 @@ static inline void client_submit(struct client *c, struct submit_args a)
 {
 	struct buf head = { NULL, 0, 0 }, payload = { NULL, 0, 0 };
 	struct task_head h = { .type = span_str(a.type), .priority = 4, .want_result = a.want_result, .key = span_str(a.key),
-			       .delay_ms = a.delay_ms, .requirements = span_str(a.requirements),
+			       .delay_ms = a.delay_ms, .max_attempts = a.max_attempts, .requirements = span_str(a.requirements),
 			       .order_key = span_str(a.order_key), .hot = span_str(a.hot), .sticky = span_str(a.sticky) };
 	task_head_encode(&head, &h);
 	uint32_t *sizes = calloc(a.count, sizeof *sizes);

@@ -4,6 +4,7 @@ Usage: proxy.py HOST PORT. SIGUSR1 calls `cut`, and SIGUSR2 calls `silence`. The
 not wait for the interpreter lock of a busy test."""
 
 import contextlib
+import ctypes
 import itertools
 import queue
 import signal
@@ -11,6 +12,11 @@ import socket
 import sys
 import threading
 import time
+
+
+def reset(end: socket.socket) -> None:
+    """Connecting to the family AF_UNSPEC resets a connection, even while another thread reads from it."""
+    ctypes.CDLL(None).connect(end.fileno(), bytes(16), 16)
 
 
 class DelayLine:
@@ -46,10 +52,12 @@ class Proxy:
     down: refuse new connections.
     mute: once a client has sent these bytes, the answers on its connection are dropped.
     cut_after: cut each connection after this many bytes in one direction.
-    delay: the seconds that data and the end of a new connection take in each direction. It does not limit the throughput."""
+    delay: the seconds that data and the end of a new connection take in each direction. It does not limit the throughput.
+    passes_resets: if a client resets its connection, reset the broker's too, as a slow line would. Otherwise it is closed."""
 
     def __init__(self, port: int, host: str = "127.0.0.1", mute: bytes = b"", cut_after: int = sys.maxsize, delay: float = 0) -> None:
         self.to, self.down, self.mute, self.cut_after, self.delay = (host, port), False, mute, cut_after, delay
+        self.passes_resets = False
         self.connections = self.closed = self.refused = 0
         self.sockets: list[socket.socket] = []
         self.silent: set[socket.socket] = set()
@@ -80,16 +88,21 @@ class Proxy:
 
     def carry(self, source: socket.socket, sink: socket.socket, muted: threading.Event, to_broker: bool) -> None:
         left, line = self.cut_after, DelayLine(sink, self.delay) if self.delay else None
-        with contextlib.suppress(OSError):
+        was_reset = False
+        try:
             while left > 0 and (data := source.recv(min(left, 65536))):
                 left -= len(data)
                 if to_broker and self.mute and self.mute in data:
                     muted.set()
                 if source not in self.silent and (to_broker or not muted.is_set()):
                     (line or sink).sendall(data)
+        except OSError as error:
+            was_reset = isinstance(error, ConnectionResetError)
         if line:
             line.drain()
         self.closed += to_broker
+        if was_reset and to_broker and self.passes_resets:
+            reset(sink)
         if source not in self.silent:
             self.cut(source, sink)
 

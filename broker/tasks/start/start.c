@@ -43,8 +43,8 @@ struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint3
 	struct start_terms terms = { must_start_first(t, hot_find(t, first_task)), 0 }; /* the tasks of a run have one head and attempt */
 	for (uint32_t i = 0; terms.first && i < count; i++) {
 		struct hot *h = hot_find(t, first_task + i);
-		/* The libraries of version 0.3.0 do it for a redelivery, unless they are disconnected. A last attempt cannot rely on that. */
-		h->starts_first = features & FEATURE_START_FIRST || (h->acquired > 1 && !is_last_attempt(t, h));
+		/* The libraries of version 0.3.0 do it unasked for a redelivery, and for a task whose own limit is one attempt. */
+		h->starts_first = features & FEATURE_START_FIRST || h->acquired > 1 || h->max_attempts == 1;
 		if (task_expiry(h))
 			terms.expires_ms = (uint32_t)MIN_OF(MAX_OF(ms_between(now_ms, h->expires_ms), 1u), (uint64_t)UINT32_MAX);
 	}

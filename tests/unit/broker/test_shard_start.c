@@ -108,6 +108,20 @@ static void a_worker_that_reports_first_loses_no_attempt_of_a_prefetched_task(vo
 	assert_int_equal(delivered().task, ref.task);
 }
 
+static void a_reset_can_discard_a_start_unless_the_connection_was_quiet(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 1 }, CURRENT);
+	const struct task_ref ref = submit(NULL);
+	world_run(&s->w, 600 * SIM_MS);
+	sim_peer_cut(s->worker.peer);
+	replace_worker(3, CURRENT);
+	assert_int_equal(delivered().task, ref.task);
+	sim_peer_cut(s->worker.peer);
+	replace_worker(4, CURRENT);
+	expect_end(ref, TASK_DEAD);
+}
+
 static void a_released_worker_may_have_used_the_only_attempt(void **state)
 {
 	(void)state;
@@ -116,6 +130,20 @@ static void a_released_worker_may_have_used_the_only_attempt(void **state)
 	const struct task_ref ref = submit(NULL);
 	replace_worker(3, RELEASED);
 	expect_end(ref, TASK_DEAD);
+}
+
+static void a_released_worker_loses_no_attempt_where_it_reports_first_by_itself(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 2 }, RELEASED);
+	client_report(&s->worker, submit(NULL), REPORT_FAIL, "");
+	(void)client_expect(&s->worker, FRAME_REPORTED);
+	const struct task_ref retried = delivered();
+	client_submit(&s->producer, (struct submit_args){ .type = "job", .producer = 1, .first_seq = 2, .count = 1, .max_attempts = 1 });
+	const struct task_ref single = delivered();
+	replace_worker(3, RELEASED);
+	assert_int_equal(delivered().task, retried.task);
+	assert_int_equal(delivered().task, single.task);
 }
 
 static void a_released_worker_may_have_reported_in_a_session_that_the_broker_has_forgotten(void **state)
@@ -276,7 +304,9 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(a_default_queue_lets_a_start_wait_unless_order_depends_on_it),
 		TEST(a_worker_that_reports_first_loses_no_attempt_of_a_prefetched_task),
+		TEST(a_reset_can_discard_a_start_unless_the_connection_was_quiet),
 		TEST(a_released_worker_may_have_used_the_only_attempt),
+		TEST(a_released_worker_loses_no_attempt_where_it_reports_first_by_itself),
 		TEST(a_released_worker_may_have_reported_in_a_session_that_the_broker_has_forgotten),
 		TEST(unreported_runs_alone_use_up_the_attempts),
 		TEST(an_unreported_run_counts_against_the_limit),
