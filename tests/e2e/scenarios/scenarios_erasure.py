@@ -1,9 +1,11 @@
 """A namespace limits searches and changes, erased bytes leave every node, and the history survives the replacement of every node."""
 
+import os
 import signal
+import subprocess
 import time
 
-from broker import Broker, contains, equal, main, wait_until
+from broker import HILLOCK, WAIT_S, Broker, contains, equal, main, wait_until
 from cluster import Cluster
 
 MARK = "MARKED"
@@ -60,6 +62,22 @@ def all_namespaces_are_erased_or_the_command_is_refused(folder):
     equal(broker.ask(*erase)["erased"], 2, "the erased tasks, without authentication")
     (folder / "token").write_text(broker.ask("principal", "add", "app", "--namespaces", "default,lab", "--with-token")["secret"])
     contains(broker.run(*erase, "--token-file", folder / "token", status=5).stderr, "--all-namespaces")
+
+
+def only_the_confirmed_tasks_of_all_namespaces_are_erased(folder):
+    broker = Broker(folder / "data")
+
+    def submit():
+        return [(vnet, broker.ask("submit", "mail", "-H", "customer=17", "--namespace", vnet)["id"]) for vnet in ("default", "lab")]
+    counted, (keyboard, terminal) = submit(), os.openpty()
+    erase = subprocess.Popen([HILLOCK, "task", "erase", "-q", "mail", "--all-namespaces", "--server", broker.url], stdin=terminal,
+                             stderr=subprocess.PIPE, stdout=subprocess.DEVNULL)
+    contains(erase.stderr.read1().decode(), "2 tasks cannot be undone")
+    later = submit()
+    os.write(keyboard, b"y\n")
+    equal(erase.wait(WAIT_S), 0, "the exit status")
+    states = [broker.ask("task", "show", task, "--namespace", vnet)["state"] for vnet, task in counted + later]
+    equal(states, ["cancelled", "cancelled", "ready", "ready"], "the states of the counted tasks and of the later ones")
 
 
 def a_result_without_its_submission_is_not_passed_over_in_silence(folder):
@@ -159,6 +177,6 @@ def an_operator_pauses_one_key_across_a_restart(folder):
 
 if __name__ == "__main__":
     main([a_namespace_that_is_given_limits_every_search_and_change, all_namespaces_are_erased_or_the_command_is_refused,
-          a_result_without_its_submission_is_not_passed_over_in_silence,
+          only_the_confirmed_tasks_of_all_namespaces_are_erased, a_result_without_its_submission_is_not_passed_over_in_silence,
           a_result_that_outlasts_its_history_is_not_passed_over, marked_bytes_leave_every_node_or_the_node_is_named,
           the_history_survives_the_replacement_of_every_node, an_operator_pauses_one_key_across_a_restart])

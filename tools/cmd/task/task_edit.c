@@ -24,6 +24,7 @@ struct edit {
 	const char *target;     /* of a move */
 	enum hlk_deed deed;     /* of the others */
 	struct buf ids;         /* uint64_t */
+	struct buf confirmed;   /* the ids of all namespaces, while `ids` has those of one */
 	struct hlk_task_filter filter;
 	const char *const *states, *one_state[2]; /* that are searched */
 	bool everywhere;        /* --all-namespaces */
@@ -272,10 +273,16 @@ static void refuse_if_shut_out(struct edit *x)
 		edit_row(&(struct hlk_deed_row){ .code = HLK_PERMISSION, .text = text }, x);
 }
 
+/* The search tells which of the confirmed tasks this client can reach. Tasks that have come since then stay. */
 static int erase_matches(struct edit *x)
 {
+	size_t kept = 0, confirmed = x->confirmed.len / sizeof(uint64_t);
 	x->ids.len = 0;
 	int code = search(x);
+	for (size_t i = 0; i < count_of(x) && confirmed > 0; i++)
+		if (bsearch(&ids_of(x)[i], x->confirmed.data, confirmed, sizeof(uint64_t), by_number))
+			ids_of(x)[kept++] = ids_of(x)[i];
+	x->ids.len = kept * sizeof(uint64_t);
 	if (code == HLK_OK)
 		code = hlk_tasks_do(x->cli->client, x->deed, ids_of(x), count_of(x), NULL, edit_row, x);
 	return code == HLK_OK && x->sends_filter ? send_filter(x) : code;
@@ -285,6 +292,7 @@ static int erase_matches(struct edit *x)
 static int erase_everywhere(struct edit *x)
 {
 	x->unmatchable = 0;
+	buf_append(&x->confirmed, x->ids.data, x->ids.len);
 	int code = in_other_namespaces(x, erase_matches);
 	refuse_if_shut_out(x);
 	return code == HLK_OK ? erase_matches(x) : code;
@@ -332,6 +340,7 @@ static int edit_run(struct edit *x, int code, const char *doing, const char *nou
 	if (code == CLI_OK && !dry)
 		code = edit_send(x);
 	buf_free(&x->ids);
+	buf_free(&x->confirmed);
 	buf_free(&x->vnets);
 	return code;
 }
