@@ -174,7 +174,9 @@ endif()
 add_test(NAME sim_broker COMMAND sim_broker --seeds ${sim_seeds} --twice 2)
 add_test(NAME sim_cluster COMMAND sim_broker --nodes 3 --seeds 1..4 --twice 1)
 add_test(NAME sim_slow_links COMMAND sim_broker --nodes 3 --slow-links --seeds 1..4)
-set_tests_properties(sim_broker sim_cluster sim_slow_links PROPERTIES LABELS sim TIMEOUT 900) # minutes with sanitizers on a busy machine
+add_test(NAME sim_fairness COMMAND sim_broker --fairness --seeds 1..12)
+# They take minutes with sanitizers on a busy machine.
+set_tests_properties(sim_broker sim_cluster sim_slow_links sim_fairness PROPERTIES LABELS sim TIMEOUT 900)
 
 # Not a test: what a task costs the broker, on the same world. docs/reference/benchmarks.md says how to read it.
 add_executable(broker_cost cost/main.c $<TARGET_OBJECTS:hillock_wire>)

@@ -2,8 +2,10 @@
  * to repeat what failed.
  *
  *	sim_broker [--seeds FIRST..LAST] [--seed N] [--trace] [--twice N] [--ms N] [--jobs N] [--stop] [--nodes 1|3|5] [--say] [--slow-links]
+ *		   [--fairness]
  *
  * --slow-links runs only the part of slow_links.h, for every seed. It needs 3 or 5 nodes.
+ * --fairness runs only the part of fairness.h, for every seed.
  * --stop ends at the first seed that fails.
  * --twice N runs the first N seeds two times and compares their trace hashes: the simulation must be deterministic. */
 #include <errno.h>
@@ -14,6 +16,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "fairness.h"
 #include "rewind.h"
 #include "slow_links.h"
 
@@ -45,12 +48,15 @@ static struct child start(const struct sim_options *options, uint64_t seed)
 		mine.seed = seed;
 		(void)setrlimit(RLIMIT_CPU, &(struct rlimit){ 120, 120 }); /* a broker that spins lets no simulated time pass */
 		memset(&result, 0, sizeof result);
-		if (!mine.slow_links)
+		bool all = !mine.slow_links && !mine.fairness;
+		if (all)
 			sim_run_seed(&mine, &result);
-		if (!mine.slow_links && seed % REWIND_EVERY == 0 && !result.violation[0])
+		if (all && seed % REWIND_EVERY == 0 && !result.violation[0])
 			sim_rewind_seed(&mine, &result);
-		if (mine.nodes > 1 && (mine.slow_links || seed % SLOW_LINKS_EVERY == 0) && !result.violation[0])
+		if (mine.nodes > 1 && (mine.slow_links || (all && seed % SLOW_LINKS_EVERY == 0)) && !result.violation[0])
 			slow_links_run(&mine, &result);
+		if ((mine.fairness || (all && seed % FAIRNESS_EVERY == 0)) && !result.violation[0])
+			fairness_run(&mine, &result);
 		ENSURE(write(ends[1], &result, sizeof result) == (ssize_t)sizeof result);
 		_exit(0);
 	}
@@ -107,6 +113,10 @@ static bool parse(int argc, char **argv, struct options *o)
 		}
 		if (strcmp(argv[i], "--slow-links") == 0) {
 			o->sim.slow_links = true;
+			continue;
+		}
+		if (strcmp(argv[i], "--fairness") == 0) {
+			o->sim.fairness = true;
 			continue;
 		}
 		if (strcmp(argv[i], "--stop") == 0) {
@@ -171,7 +181,7 @@ int main(int argc, char **argv)
 	struct options o = { .first = 1, .last = 100, .jobs = 1, .sim = { .nodes = 1 } };
 	if (!parse(argc, argv, &o)) {
 		(void)fprintf(stderr, "usage: sim_broker [--seeds A..B | --seed N] [--trace] [--twice N] [--ms N] [--jobs N] [--stop] "
-			      "[--nodes 1|3|5] [--say] [--slow-links]\n");
+			      "[--nodes 1|3|5] [--say] [--slow-links] [--fairness]\n");
 		return 1;
 	}
 	struct child children[JOBS_MAX];
@@ -186,7 +196,7 @@ int main(int argc, char **argv)
 		     "%llu connections cut\n", seeds, (unsigned long long)total.simulated_ms / 1000,
 		     (unsigned long long)total.confirmed, (unsigned long long)total.settled,
 		     (unsigned long long)total.crashes, (unsigned long long)total.stops, (unsigned long long)total.cuts);
-	if (o.sim.slow_links) {
+	if (o.sim.slow_links || o.sim.fairness) {
 		(void)printf("%llu passed, %llu failed\n", seeds - failed, failed);
 		return failed ? 1 : 0;
 	}

@@ -81,6 +81,7 @@
 	M(FLOW_PAUSED, "pauses of a flow key")                                               \
 	M(FLOW_UNIQUE, "submissions that returned a unique task")                            \
 	M(FLOW_PROBED, "queues that had all their slots after healing")                      \
+	M(FAIR_START, "starts that were held against the bounds of a fair queue")             \
 	M(RESTORED, "backups restored")                                                      \
 	M(RESTORED_AGAIN, "backups restored a second time")                                  \
 	M(REWIND_INTERRUPTED, "first starts after a rewind that crashed")                    \

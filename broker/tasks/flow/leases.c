@@ -6,13 +6,24 @@ enum { KEEP_FROM_MS = 100, KEEP_MAX_MS = 10000 }; /* see key_lane.keep_ms */
 enum { MANY_KEYS = 256 };
 enum { OUTLIER_MS = 1000, OUTLIER_FACTOR = 4 }; /* new keys do not wait for the others to catch up with one unusually slow task */
 
+static double virtual_time(const struct flow_lane *lane) { return MAX_OF(lane->floor, lane->entry); }
+
+/* The lane's keys have caught up with the borrowers as far as its virtual time has moved. Each lane counts by its part of the keys. */
+static void reduce_lead(struct flow_queue *fq, const struct flow_lane *lane, double before)
+{
+	if (fq->borrowers_lead > 0)
+		fq->borrowers_lead = MAX_OF(fq->borrowers_lead - (virtual_time(lane) - before) * (lane->open_lanes + 1) / (fq->open_lanes + 1), 0.0);
+}
+
 static void count_leases(struct tasks *t, struct flow_queue *fq, struct flow_lane *lane, struct key_lane *kl, struct starts starts,
 			 struct meter m)
 {
 	struct flow_account *account = flow_account_get(t, fq, lane->slot, lane->priority);
 	usage_start(&account->usage, flow_account_weight(fq, lane->slot), &fq->floors[lane->priority], starts, m);
 	usage_start(&lane->usage, 1, &account->floor, starts, m);
+	double before = virtual_time(lane);
 	usage_start(kl ? &kl->usage : &lane->keyless, kl ? kl->key->weight : 1, &lane->floor, starts, m);
+	reduce_lead(fq, lane, before);
 	fq->all->running += starts.count;
 	if (kl)
 		kl->key->running += starts.count;
@@ -24,16 +35,12 @@ static void key_leaves(struct key_lane *kl, double charge)
 {
 	struct flow_lane *lane = kl->of;
 	double share = charge / (double)(lane->active_weight + (lane->keyless.running > 0) + (kl->active_weight == 0));
-	lane->entry = MAX_OF(lane->entry, MIN_OF(MAX_OF(lane->entry, lane->floor) + share, kl->usage.used));
+	double before = virtual_time(lane);
+	lane->entry = MAX_OF(lane->entry, MIN_OF(before + share, kl->usage.used));
+	reduce_lead(kl->key->queue, lane, before);
 }
 
-static void charge_lead(struct flow_queue *fq, bool borrows, double charge)
-{
-	if (borrows)
-		fq->borrowers_lead += charge / MAX_OF(fq->borrowing_keys, 1u);
-	else if (fq->borrowers_lead > 0)
-		fq->borrowers_lead = MAX_OF(fq->borrowers_lead - charge / MAX_OF(fq->open_lanes, 1u), 0.0);
-}
+static void charge_borrowers(struct flow_queue *fq, double charge) { fq->borrowers_lead += charge / MAX_OF(fq->borrowing_keys, 1u); }
 
 static uint32_t count_keys(const struct chain *keys)
 {
@@ -43,10 +50,11 @@ static uint32_t count_keys(const struct chain *keys)
 	return count;
 }
 
-static void borrower_starts(struct tasks *t, struct flow_key *key, uint64_t task)
+static void borrowers_start(struct tasks *t, struct flow_key *key, uint64_t first, uint32_t count)
 {
 	struct flow_queue *fq = key->queue;
-	hot_find(t, task)->borrows = true;
+	for (uint64_t task = first; task < first + count; task++)
+		hot_find(t, task)->borrows = true;
 	fq->borrowing_keys = count_keys(&fq->borrowing_full) + count_keys(&fq->borrowing_free);
 	if (key->borrowing.in) /* to the back */
 		chain_append(key->borrowing.in, &key->borrowing);
@@ -96,9 +104,10 @@ void flow_leased(struct tasks *t, struct queue *q, uint32_t count, uint64_t now_
 		scarcity_observe(&fq->scarcity, &fq->all->bucket, q->ready > 0, now_ms);
 	const struct meter m = meter_of(fq, now_ms);
 	count_leases(t, fq, kl ? kl->of : flow_lane_get(t, fq, slot, priority), kl, (struct starts){ count, tokens, !t->peeked.out_of_turn }, m);
-	if (t->peeked.borrows)
-		borrower_starts(t, kl ? kl->key : fq->all, first);
-	charge_lead(fq, t->peeked.borrows, m.token_ms > 0 ? (double)tokens * m.token_ms : count);
+	if (t->peeked.borrows) {
+		borrowers_start(t, kl ? kl->key : fq->all, first, count);
+		charge_borrowers(fq, m.token_ms > 0 ? (double)tokens * m.token_ms : count);
+	}
 	spend(t, fq->all, tokens);
 	if (kl) {
 		note_leases(t, kl, first, count);
@@ -187,8 +196,8 @@ static struct key_lane *uncount_lease(struct tasks *t, struct flow_queue *fq, co
 	usage_end(&flow_account_get(t, fq, slot, priority)->usage, flow_account_weight(fq, slot), started_ms, worked, m);
 	usage_end(&lane->usage, 1, started_ms, worked, m);
 	usage_end(kl ? &kl->usage : &lane->keyless, kl ? kl->key->weight : 1, started_ms, worked, m);
-	if (m.token_ms == 0 && worked > 1 && !h->has_lent) /* its start was charged as the first millisecond */
-		charge_lead(fq, h->borrows, (double)(worked - 1));
+	if (m.token_ms == 0 && worked > 1 && h->borrows && !h->has_lent) /* its start was charged as the first millisecond */
+		charge_borrowers(fq, (double)(worked - 1));
 	fq->all->running--;
 	if (!kl)
 		return NULL;

@@ -1,6 +1,6 @@
 /* broker/tasks/flow/peek.c: tasks_peek for a queue with flow state.
  *
- * The order is: children that borrow a place (parents.c), the key of an open batch, then priority, the principal, the lane, and the key.
+ * The order is: the key of an open batch, children that borrow a place (parents.c), then priority, the principal, the lane, and the key.
  * The limits of the queue itself are applied to whatever that yields. */
 #include "state.h"
 
@@ -252,7 +252,8 @@ static bool peek_priority(const struct peek *p, uint32_t priority)
 
 /* ---- out of turn ---- */
 
-static bool peek_preferred(const struct peek *p)
+/* The rest of a batch is charged to whoever had the turn for its first task. */
+static bool peek_preferred(const struct peek *p, uint32_t most)
 {
 	const struct hot *h = hot_find(p->t, p->t->preferred);
 	if (!h || h->state != TASK_LEASED || class_queue(h->class) != p->fq->id || !(h->lease_mark & MARK_COUNTED))
@@ -261,10 +262,11 @@ static bool peek_preferred(const struct peek *p)
 	uint32_t slot = h->lease_mark & MARK_SLOT, priority = class_priority(h->class);
 	if (p->fq->queue->lane_mask >> priority > 1 || !is_wanted(p, slot) || (kl && !kl->heap))
 		return false;
-	if (kl ? !peek_key(p, kl, p->most) : !lane_peek(p->t, p->fq->queue->slots[slot].lanes[priority], slot, p->most, p->out))
+	if (kl ? !peek_key(p, kl, most) : !lane_peek(p->t, p->fq->queue->slots[slot].lanes[priority], slot, most, p->out))
 		return false;
 	p->out->slot = slot;
 	p->t->peeked.priority = priority;
+	p->t->peeked.borrows = h->borrows;
 	return p->t->peeked.out_of_turn = true;
 }
 
@@ -311,8 +313,6 @@ static bool peek_any_borrower(const struct peek *p, uint32_t room)
 
 static bool peek_others(const struct peek *p)
 {
-	if (p->t->preferred && peek_preferred(p))
-		return true;
 	for (uint32_t mask = p->fq->queue->lane_mask; mask != 0 && !gave_up(p->t);) {
 		uint32_t priority = 31 - (uint32_t)__builtin_clz(mask);
 		if (peek_priority(p, priority))
@@ -329,6 +329,8 @@ static bool peek_tasks(struct peek *p, uint32_t room)
 	p->t->peeked.borrows = p->t->peeked.out_of_turn = false;
 	if (key_room(fq->all, fq->all->lenders) == 0)
 		return false;
+	if (p->t->preferred && room > 0 && peek_preferred(p, MIN_OF(p->most, room)))
+		return true;
 	if (borrowers_first && peek_any_borrower(p, room))
 		return true;
 	p->most = MIN_OF(p->most, room);

@@ -34,6 +34,7 @@ void key_lane_place(struct tasks *t, struct key_lane *kl, struct key_heap *heap)
 {
 	struct flow_queue *fq = kl->key->queue;
 	fq->open_lanes += (uint32_t)(heap != NULL) - (uint32_t)(kl->heap != NULL);
+	kl->of->open_lanes += (uint32_t)(heap != NULL) - (uint32_t)(kl->heap != NULL);
 	if (!heap) {
 		take_out(t, kl);
 		return;
