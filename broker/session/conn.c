@@ -447,6 +447,8 @@ void conn_lift(struct conn *c)
 	timer_sooner(c->s, &c->timer, c->traffic->slow_until_ms);
 }
 
+enum { BURST_BYTES = 800 }; /* ten of the smallest reports, which fill an initial congestion window */
+
 static void on_received(void *owner, void *ctx, struct span bytes)
 {
 	struct shard *s = owner;
@@ -455,6 +457,7 @@ static void on_received(void *owner, void *ctx, struct span bytes)
 	if (c->closing)
 		return;
 	uint64_t frames = s->counters.frames_in_total;
+	c->bursts = bytes.len >= BURST_BYTES || (c->bursts && c->in_ms == s->clock.now_ms);
 	c->in_ms = s->clock.now_ms;
 	s->counters.bytes_in_total += bytes.len;
 	if (c->encrypts)
@@ -695,12 +698,12 @@ static void *on_accepted(void *owner, struct io_conn io, const char *peer, enum 
 	return c;
 }
 
-/* Has everything arrived that the client wrote? A reset discards what its kernel had yet to send, but bytes wait there only while earlier
- * ones are unacknowledged, so not for long after the last that arrived. */
+/* Has everything arrived that the client wrote? A reset discards what its kernel had yet to send, but bytes wait there only while a window
+ * of earlier ones is unacknowledged, which shows as a burst that has just arrived. */
 static bool ended_whole(const struct conn *c, int res)
 {
 	enum { ACKNOWLEDGED_MS = 500 };
-	return res == 0 || (res == -ECONNRESET && c->s->clock.now_ms >= c->in_ms + ACKNOWLEDGED_MS);
+	return res == 0 || (res == -ECONNRESET && (!c->bursts || c->s->clock.now_ms >= c->in_ms + ACKNOWLEDGED_MS));
 }
 
 static void on_closed(void *owner, void *ctx, int res)
@@ -747,41 +750,6 @@ void conn_init(struct shard *s)
 	s->io->net = &conn_events;
 	s->io->net_owner = s;
 	s->io->net_prefetch = conns_prefetch;
-}
-
-/* After the end: connections that are still known to the io have no owner any more. */
-static void *dead_accepted(void *owner, struct io_conn io, const char *peer, enum io_peer kind)
-{
-	(void)owner;
-	(void)io;
-	(void)peer;
-	(void)kind;
-	return NULL;
-}
-
-static void dead_received(void *owner, void *ctx, struct span bytes)
-{
-	(void)owner;
-	(void)ctx;
-	(void)bytes;
-}
-
-static void dead_sent(void *owner, void *ctx, int res)
-{
-	(void)owner;
-	(void)ctx;
-	(void)res;
-}
-
-static const struct io_net_events dead_events = {
-	.accepted = dead_accepted, .received = dead_received, .sent = dead_sent, .closed = dead_sent,
-};
-
-void conns_disown(struct io *io)
-{
-	io->net = &dead_events;
-	io->net_owner = NULL;
-	io->net_prefetch = NULL;
 }
 
 void conns_free(struct shard *s)

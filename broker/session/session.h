@@ -112,6 +112,7 @@ struct conn {
 	bool dirty : 1, closing : 1, gone : 1, send_busy : 1, paused : 1;
 	bool close_started : 1, starved : 1, local : 1;
 	bool encrypts : 1;       /* it has TLS, and no I/O thread runs it */
+	bool bursts : 1;         /* its last read was long */
 	bool slowed : 1;         /* not read until slow_until_ms, for its principal is over its rate */
 	char peer[];             /* its address, for people */
 };

@@ -108,17 +108,28 @@ static void a_worker_that_reports_first_loses_no_attempt_of_a_prefetched_task(vo
 	assert_int_equal(delivered().task, ref.task);
 }
 
-static void a_reset_can_discard_a_start_unless_the_connection_was_quiet(void **state)
+static void reset_after(uint32_t frames, uint64_t quiet_ms, uint8_t next_worker)
+{
+	struct buf bytes = { NULL, 0, 0 };
+	for (uint32_t i = 0; i < frames; i++)
+		msg_encode(&bytes, &(struct msg){ .kind = FRAME_PONG }, 0, NULL, 0);
+	sim_peer_send(s->worker.peer, buf_span(&bytes));
+	buf_free(&bytes);
+	world_run(&s->w, quiet_ms * SIM_MS);
+	sim_peer_cut(s->worker.peer);
+	replace_worker(next_worker, CURRENT);
+}
+
+static void a_reset_right_after_a_burst_can_discard_a_start(void **state)
 {
 	(void)state;
 	open_scene((struct queue_settings){ .max_attempts = 1 }, CURRENT);
 	const struct task_ref ref = submit(NULL);
-	world_run(&s->w, 600 * SIM_MS);
-	sim_peer_cut(s->worker.peer);
-	replace_worker(3, CURRENT);
+	reset_after(1, 10, 3);
 	assert_int_equal(delivered().task, ref.task);
-	sim_peer_cut(s->worker.peer);
-	replace_worker(4, CURRENT);
+	reset_after(100, 600, 4);
+	assert_int_equal(delivered().task, ref.task);
+	reset_after(100, 10, 5);
 	expect_end(ref, TASK_DEAD);
 }
 
@@ -304,7 +315,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(a_default_queue_lets_a_start_wait_unless_order_depends_on_it),
 		TEST(a_worker_that_reports_first_loses_no_attempt_of_a_prefetched_task),
-		TEST(a_reset_can_discard_a_start_unless_the_connection_was_quiet),
+		TEST(a_reset_right_after_a_burst_can_discard_a_start),
 		TEST(a_released_worker_may_have_used_the_only_attempt),
 		TEST(a_released_worker_loses_no_attempt_where_it_reports_first_by_itself),
 		TEST(a_released_worker_may_have_reported_in_a_session_that_the_broker_has_forgotten),
