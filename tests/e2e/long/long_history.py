@@ -3,6 +3,7 @@
 Usage: run.py long_history BUILD_DIR [TEST...]. HISTORY_TASKS sets the size of the large history; the default is a million. Times are
 printed, and never asserted."""
 
+import json
 import os
 import pathlib
 import signal
@@ -99,7 +100,9 @@ def a_large_history_takes_little_memory_and_few_reads(scratch: pathlib.Path) -> 
 
 def a_large_history_is_copied_beside_the_clients(scratch: pathlib.Path) -> None:
     def confirm_p99_us() -> float:
-        return cluster.ask("bench", "task", "--rate", 2000, "--count", 4000, at="a")["confirm_us"]["p99"]
+        """The run takes a little less time than the copy."""
+        bench = [BUILD / "hillock", "--server", cluster.url("a"), "bench", "task", "--rate", "2000", "--count", str(TASKS // 100)]
+        return json.loads(subprocess.check_output([*bench, "-o", "json"], timeout=600))["confirm_us"]["p99"]
 
     def lacks() -> bool:
         return cluster.ask("stats", at="c")["history_complete_from_seconds"] > 0
@@ -113,12 +116,11 @@ def a_large_history_is_copied_beside_the_clients(scratch: pathlib.Path) -> None:
     cluster.run("compact", at="a")
     cluster.wipe("c")
     cluster.start("c").whole()
-    began, during = time.monotonic(), []
-    while lacks():
-        assert time.monotonic() < began + 600, "the copy has not ended"
-        during.append(confirm_p99_us())
-    took, after = time.monotonic() - began, [confirm_p99_us() for _ in range(5)]
-    print(f"{TASKS} rows were copied in {took:.0f} s; p99 of confirms in us, for each 2 s: {during} meanwhile, and {after} afterwards")
+    began, during, covered = time.monotonic(), confirm_p99_us(), lacks()
+    wait_until(lambda: not lacks(), "the end of the copy", wait_s=600, pause_s=0.5)
+    took, after = time.monotonic() - began, confirm_p99_us()
+    print(f"{TASKS} rows were copied in {took:.0f} s{'' if covered else ' or less, before the benchmark ended'}; "
+          f"the p99 of confirms was {during / 1000:.1f} ms meanwhile, and {after / 1000:.1f} ms afterwards")
     cluster.lead("c")
     equal([len(cluster.ask("task", "ls", "--key", f"order-{number}")) for number in (1, TASKS // 2, TASKS - 1)], [1, 1, 1], "the rows on c")
 
