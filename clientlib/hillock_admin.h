@@ -73,6 +73,7 @@ struct hlk_worker_row {
 	size_t entry_count;
 	uint64_t credit, leased, connected_ms; /* connected_ms: since 1970 */
 	uint64_t session; bool away, draining; /* as in hlk_worker_show_row */
+	uint64_t stuck;                        /* 1: one of its handlers hangs */
 };
 
 typedef void hlk_queue_fn(const struct hlk_queue_row *row, void *ctx);   /* rows are valid until the callback returns */
@@ -171,8 +172,9 @@ struct hlk_worker_show_row {
 	const struct hlk_worker_lease_row *leases; size_t lease_count; /* the oldest 256 */
 	uint32_t entries_total, leased, calls; /* calls: in progress */
 	uint32_t calls_made;                   /* calls that it has made and that are not answered yet */
-	uint64_t delivered_total, completed_total, failed_total, returned_total, calls_total; /* since it connected; returned = */
-};                                                                                      /* released, rejected, cancelled */
+	uint64_t delivered_total, completed_total, failed_total, returned_total, calls_total; /* since it connected */
+	uint64_t stuck;                        /* 1: one of its handlers hangs */
+};
 typedef void hlk_worker_show_fn(const struct hlk_worker_show_row *row, void *ctx);      /* rows are valid until the callback returns */
 /* Shows every session with this client name, or the session with this number. */
 HLK_API int hlk_worker_show(struct hlk *c, const char *worker, hlk_worker_show_fn *each, void *ctx);

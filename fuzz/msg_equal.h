@@ -26,7 +26,8 @@ static inline bool head_equal(const struct task_head *a, const struct task_head 
 		    a->payload == b->payload &&
 		    a->fail_fast == b->fail_fast && span_eq(a->flow_key, b->flow_key) && a->cost == b->cost && a->dedup == b->dedup &&
 		    span_eq(a->dedup_key, b->dedup_key) && a->debounce_max_ms == b->debounce_max_ms &&
-		    a->parent_proof == b->parent_proof && a->inherited_parent == b->inherited_parent;
+		    a->parent_proof == b->parent_proof && a->inherited_parent == b->inherited_parent && a->replaces == b->replaces &&
+		    a->subject_task == b->subject_task && span_eq(a->subject_type, b->subject_type) && span_eq(a->subject_queue, b->subject_queue);
 	for (uint32_t i = 0; same && i < a->header_count; i++)
 		same = span_eq(a->headers[i].name, b->headers[i].name) &&
 		       span_eq(a->headers[i].value, b->headers[i].value);
@@ -76,7 +77,7 @@ static inline bool worker_info_equal(const struct worker_info *a, const struct w
 	bool same = span_eq(a->name, b->name) && span_eq(a->address, b->address) &&
 		    a->entry_count == b->entry_count && a->credit == b->credit && a->leased == b->leased &&
 		    a->connected_ms == b->connected_ms && a->session == b->session && span_eq(a->vnet, b->vnet) &&
-		    a->calls == b->calls && a->away == b->away && a->draining == b->draining;
+		    a->calls == b->calls && a->away == b->away && a->draining == b->draining && a->stuck == b->stuck;
 	for (uint32_t i = 0; same && i < a->entry_count; i++)
 		same = span_eq(a->entries[i], b->entries[i]);
 	return same;
@@ -152,6 +153,7 @@ static inline bool entry_equal(const struct wire_entry *a, const struct wire_ent
 {
 	return a->id == b->id && a->by_queue == b->by_queue && a->credit == b->credit && a->capacity == b->capacity &&
 	       a->cost == b->cost && a->pool == b->pool && a->next == b->next && a->batch == b->batch && a->leaving == b->leaving &&
+	       a->stuck == b->stuck &&
 	       span_eq(a->service, b->service) && span_eq(a->params, b->params) && span_eq(a->types, b->types) &&
 	       names_equal(a->vnets, a->vnet_count, b->vnets, b->vnet_count) &&
 	       names_equal(a->hot, a->hot_count, b->hot, b->hot_count);
@@ -260,7 +262,7 @@ static inline bool events_equal(const struct msg_events *a, const struct msg_eve
 static inline bool publish_equal(const struct msg_publish *a, const struct msg_publish *b)
 {
 	return a->number == b->number && a->id.hi == b->id.hi && a->id.lo == b->id.lo && a->origin == b->origin &&
-	       a->retain == b->retain && a->confirm == b->confirm && a->elsewhere == b->elsewhere &&
+	       a->retain == b->retain && a->confirm == b->confirm && a->elsewhere == b->elsewhere && a->confined == b->confined &&
 	       a->interest == b->interest && span_eq(a->head, b->head) &&
 	       bytes_equal(a->sizes.at, a->sizes.count, b->sizes.at, b->sizes.count, 4);
 }

@@ -177,7 +177,7 @@ static void event_draft(struct draft *d, struct guest *g, uint32_t kind)
 		m->unsubscribe.subscription = 1 + pick(3);
 	else if (kind == FRAME_PUBLISH)
 		m->publish = (struct msg_publish){ .number = ++g->number, .id = { 1, pick(256) }, .retain = seldom(), .confirm = pick(2),
-			.elsewhere = seldom(), .interest = seldom(), .head = event_head_of(&d->nested), .sizes = some_sizes(d) };
+			.elsewhere = seldom(), .interest = seldom(), .confined = seldom(), .head = event_head_of(&d->nested), .sizes = some_sizes(d) };
 	else if (kind == FRAME_INTEREST)
 		m->interest = (struct msg_interest){ .type = some_name(), .wanted = pick(2), .query = pick(2), .number = pick(8) };
 	else if (kind == FRAME_WATCH)

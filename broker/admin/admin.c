@@ -287,6 +287,34 @@ static uint32_t queue_named(struct ask *a)
 	return queue;
 }
 
+/* One row for each line of the text. A task that the caller may not see has only its id, which a duplicate submission would get too. */
+static enum err ask_task_unique(struct ask *a)
+{
+	enum { KEYS_MAX = 8 };
+	const struct session *session = a->c->session;
+	struct span keys = a->m->text;
+	struct task_head head = { .type = types_resolve(a->s->state.types, a->m->type), .dedup = DEDUP_UNIQUE, .scope = session->scope,
+				  .principal = span_str(session->scope ? session->who.name : NULL) };
+	struct task_info rows[KEYS_MAX];
+	uint32_t count = 0;
+	if (queue_named(a) == 0)
+		return ERR_OK;
+	for (size_t from = 0, to = 0; from < keys.len; from = ++to, count++) {
+		if (count == KEYS_MAX)
+			return fail(a, ERR_TOO_BIG, "a request can have at most 8 unique keys");
+		while (to < keys.len && keys.data[to] != '\n')
+			to++;
+		head.dedup_key = span_sub(keys, from, to - from);
+		if (fill_task(a, tasks_unique_holder(a->s->tasks, &head, a->m->name), true, &rows[count]) == ERR_AGAIN)
+			return ERR_AGAIN;
+		if (a->missing)
+			return fail(a, ERR_UNAVAILABLE, "the task cannot be read from the disk now; try again");
+		rows[count].head = span_of(NULL, 0);
+	}
+	reply(a, &(struct msg_reply){ .count = count, .tasks = rows, .task_count = count });
+	return ERR_OK;
+}
+
 /* The history can have tasks of a queue that has been removed. */
 static enum err list_with_history(struct ask *a)
 {
@@ -541,50 +569,6 @@ static enum err ask_stats(struct ask *a)
 	for (uint32_t i = 0; i < count; i++)
 		items[i] = (struct stat_item){ span_str(stats[i].name), stats[i].value };
 	reply(a, &(struct msg_reply){ .count = count, .stats = items, .stat_count = count });
-	return ERR_OK;
-}
-
-static void fill_worker(const struct session *session, struct worker_info *out)
-{
-	*out = (struct worker_info){
-		.name = span_str(session->client),
-		.address = span_str(session->conn ? door_peer(session->conn) : ""),
-		.leased = session->holder ? tasks_holder_leases(session->holder) : 0,
-		.connected_ms = shard_date(session->shard, session->connected_wall_ms),
-		.session = session->number,
-		.vnet = span_str(session->vnet),
-		.calls = calls_held(session),
-		.away = session->conn == NULL,
-		.draining = session->draining,
-	};
-	for (const struct consumer *x = session->consumers; x; x = x->session_next) {
-		out->credit += x->credit;
-		if (out->entry_count < COUNT_OF(out->entries))
-			out->entries[out->entry_count++] = x->line->service;
-	}
-}
-
-static enum err ask_worker_list(struct ask *a)
-{
-	struct shard *s = a->s;
-	uint32_t limit = a->m->limit ? MIN_OF(a->m->limit, (uint32_t)LIST_MAX) : LIST_MAX, count = 0;
-	uint32_t slot = (uint32_t)MIN_OF(a->m->cursor, (uint64_t)s->sessions.slot_count);
-	struct worker_info *infos = zalloc(sizeof *infos * limit);
-	size_t bytes = 0;
-	for (; slot < s->sessions.slot_count && count < limit && bytes < REPLY_BYTES; slot++) {
-		const struct session *session = s->sessions.slots[slot];
-		if (!session || !session->works || strcmp(session->vnet, a->c->session->vnet) != 0 ||
-		    !permit_worker(a->c->session, ACCESS_SEE, session))
-			continue;
-		fill_worker(session, &infos[count]);
-		bytes += 256 + infos[count].name.len + infos[count].vnet.len;
-		for (uint32_t i = 0; i < infos[count].entry_count; i++)
-			bytes += 16 + infos[count].entries[i].len;
-		count++;
-	}
-	reply(a, &(struct msg_reply){ .count = count, .next = slot < s->sessions.slot_count ? slot : 0, .workers = infos,
-				      .worker_count = count });
-	free(infos);
 	return ERR_OK;
 }
 

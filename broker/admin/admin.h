@@ -11,7 +11,7 @@ enum err admin_tree(struct conn *c, const struct msg_request *m, uint32_t correl
 enum err admin_redrive(struct conn *c, const struct msg_request *m, uint32_t correlation); /* VERB_REDRIVE_... */
 enum err admin_topic(struct conn *c, const struct msg_request *m, uint32_t correlation); /* bindings, durable subscriptions */
 enum err admin_type(struct conn *c, const struct msg_request *m, uint32_t correlation); /* VERB_TYPE_... */
-enum err admin_worker(struct conn *c, const struct msg_request *m, uint32_t correlation); /* drain, stop, kick, show */
+enum err admin_worker(struct conn *c, const struct msg_request *m, uint32_t correlation); /* list, show, drain, stop, kick */
 enum err admin_access(struct conn *c, const struct msg_request *m, uint32_t correlation); /* principals, tokens, rules */
 enum err admin_vnet(struct conn *c, const struct msg_request *m, uint32_t correlation); /* VERB_VNET_... */
 void admin_suspended(struct conn *c, uint32_t correlation);

@@ -19,6 +19,7 @@
 #include "task_search.h"
 #include "wire/base/name.h"
 
+enum { ABOUT_MAX = 32 }; /* their erasures fit into RECORD_EXTRA_BYTES */
 enum { EDIT_TASKS_MAX = 1000, EDITS_MAX = 16, RECORD_EXTRA_BYTES = 8192 /* of a record, besides head, payloads and error text */ };
 
 struct outcome {
@@ -358,6 +359,27 @@ static enum err erase_by_filter(struct conn *c, const struct msg_request *m, uin
 	return ERR_OK;
 }
 
+/* Also erases the tasks that have this one as their subject. `e` is the outcome so far. If the subject is no longer known, the caller needs
+ * the permission on each of them. */
+static enum err erase_about(struct edit *x, struct outcome *o, enum err e, bool known)
+{
+	uint64_t tasks[ABOUT_MAX + 1];
+	char why[256];
+	uint32_t count = e == ERR_OK || e == ERR_NOT_FOUND ? tasks_about(x->s->tasks, o->task, tasks, ABOUT_MAX + 1) : 0;
+	for (uint32_t i = 0; i < count; i++) {
+		struct task_view view;
+		uint32_t records = 0;
+		if (!tasks_show(x->s->tasks, tasks[i], &view) || (!known && permit_task_change(x->c->session, tasks[i], why) != ERR_OK))
+			continue;
+		struct span vnet = vnet_of(tasks_queue_name(x->s->tasks, view.queue));
+		if (i == ABOUT_MAX || tasks_propose_erase(x->s->tasks, x->s->log, tasks[i], vnet, NULL, &x->released, &records, why) != ERR_OK)
+			return refuse(o, ERR_RESOURCE_EXHAUSTED, "more tasks hold data of task %llu; erase it again", (unsigned long long)o->task);
+		o->records += records;
+		e = ERR_OK;
+	}
+	return e;
+}
+
 static enum err drop(struct edit *x, struct outcome *o)
 {
 	enum err e = tasks_propose_drop(x->s->tasks, x->s->log, o->task, o->text);
@@ -372,13 +394,13 @@ static enum err edit_one(struct edit *x, struct outcome *o)
 	struct source src;
 	enum err e = log_has_room(x->s, RECORD_EXTRA_BYTES) ? source_find(x, o, &src) : ERR_AGAIN;
 	if (e == ERR_NOT_FOUND && x->m->verb == VERB_TASK_ERASE)
-		return erase_unknown(x, o, e);
+		return erase_about(x, o, erase_unknown(x, o, e), false);
 	if (e != ERR_OK)
 		return e;
 	switch (x->m->verb) {
 	case VERB_TASK_MOVE: return move(x, o, &src);
 	case VERB_TASK_RERUN: return rerun(x, o, &src);
-	case VERB_TASK_ERASE: return erase(x, o, &src);
+	case VERB_TASK_ERASE: return erase_about(x, o, erase(x, o, &src), true);
 	default: return drop(x, o);
 	}
 }

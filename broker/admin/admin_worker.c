@@ -12,7 +12,7 @@
 
 #include "wire/base/params.h"
 
-enum { LEASES_SHOWN = 256, ENTRIES_BYTES = 512 << 10 };
+enum { LEASES_SHOWN = 256, ENTRIES_BYTES = 512 << 10, LIST_MAX = 1000, REPLY_BYTES = 768 << 10 };
 
 /* No new work for it; and it is told so, or that its program is to end. */
 static void drain(struct shard *s, struct session *session, enum signal_kind signal)
@@ -114,7 +114,7 @@ static void put_worker(const struct session *caller, const struct session *sessi
 		.name = span_str(session->client), .address = span_str(session->conn ? door_peer(session->conn) : ""),
 		.identity = span_str(session->identity), .release = span_str(session_release(session)), .vnet = span_str(session->vnet),
 		.session = session->number, .connected_ms = shard_date(s, session->connected_wall_ms), .away = session->conn == NULL,
-		.draining = session->draining, .blocked = block_fits(session), .entries_total = session->entry_count,
+		.draining = session->draining, .stuck = session->stuck, .blocked = block_fits(session), .entries_total = session->entry_count,
 		.leased = session->holder ? tasks_holder_leases(session->holder) : 0, .calls = calls_held(session),
 		.calls_made = session->errands->call_count, .delivered_total = counts->delivered, .completed_total = counts->completed,
 		.failed_total = counts->failed, .returned_total = counts->returned, .calls_total = counts->calls,
@@ -158,10 +158,60 @@ static enum err show(struct conn *c, const struct msg_request *m, uint32_t corre
 	return ERR_OK;
 }
 
+static void fill_worker(const struct session *session, struct worker_info *out)
+{
+	*out = (struct worker_info){
+		.name = span_str(session->client),
+		.address = span_str(session->conn ? door_peer(session->conn) : ""),
+		.leased = session->holder ? tasks_holder_leases(session->holder) : 0,
+		.connected_ms = shard_date(session->shard, session->connected_wall_ms),
+		.session = session->number,
+		.vnet = span_str(session->vnet),
+		.calls = calls_held(session),
+		.away = session->conn == NULL,
+		.draining = session->draining,
+		.stuck = session->stuck,
+	};
+	for (const struct consumer *x = session->consumers; x; x = x->session_next) {
+		out->credit += x->credit;
+		if (out->entry_count < COUNT_OF(out->entries))
+			out->entries[out->entry_count++] = x->line->service;
+	}
+}
+
+static enum err list(struct conn *c, const struct msg_request *m, uint32_t correlation)
+{
+	struct shard *s = c->s;
+	uint32_t limit = m->limit ? MIN_OF(m->limit, (uint32_t)LIST_MAX) : LIST_MAX, count = 0;
+	uint32_t slot = (uint32_t)MIN_OF(m->cursor, (uint64_t)s->sessions.slot_count);
+	struct worker_info *infos = zalloc(sizeof *infos * limit);
+	size_t bytes = 0;
+	for (; slot < s->sessions.slot_count && count < limit && bytes < REPLY_BYTES; slot++) {
+		const struct session *session = s->sessions.slots[slot];
+		if (!session || !session->works || strcmp(session->vnet, c->session->vnet) != 0 ||
+		    !permit_worker(c->session, ACCESS_SEE, session))
+			continue;
+		fill_worker(session, &infos[count]);
+		bytes += 256 + infos[count].name.len + infos[count].vnet.len;
+		for (uint32_t i = 0; i < infos[count].entry_count; i++)
+			bytes += 16 + infos[count].entries[i].len;
+		count++;
+	}
+	s->answer.kind = FRAME_REPLY;
+	s->answer.reply = (struct msg_reply){ .count = count, .next = slot < s->sessions.slot_count ? slot : 0, .workers = infos,
+					      .worker_count = count };
+	msg_encode(conn_out(c), &s->answer, correlation, NULL, 0);
+	conn_touch(c);
+	free(infos);
+	return ERR_OK;
+}
+
 enum err admin_worker(struct conn *c, const struct msg_request *m, uint32_t correlation)
 {
 	struct shard *s = c->s;
 	uint64_t count = 0;
+	if (m->verb == VERB_WORKER_LIST)
+		return list(c, m, correlation);
 	if (m->name.len == 0) {
 		admin_not_found(c, correlation, "worker", m->name);
 		return ERR_OK;

@@ -75,7 +75,8 @@ struct publish {
 	uint32_t done, receivers, rejected;
 	uint32_t queues;                  /* durable subscriptions that got it */
 	uint32_t records;                 /* still to be applied */
-	bool confirm, elsewhere;
+	uint64_t scope;                   /* of the publisher's session */
+	bool confirm, elsewhere, confined;
 	bool again;                       /* all of it has been here; batch is NULL */
 };
 

@@ -46,7 +46,7 @@ static void answer_done(struct event_peer *peer, const struct publish *p)
 static bool wants(const struct subscription *x, const struct publish *p)
 {
 	return (x->fingerprint == 0 || x->fingerprint == p->batch->fingerprint) &&
-	       subscription_wants(x, p->from, p->elsewhere);
+	       subscription_wants(x, p->from, p->elsewhere) && (!p->confined || (x->peer->session && x->peer->session->scope == p->scope));
 }
 
 /* Returns the subscription that holds it up; NULL: it is out. */
@@ -177,7 +177,7 @@ static void publish_stretch(struct event_peer *peer, const struct msg_publish *m
 {
 	struct events *e = peer->shard->events;
 	struct publish p = { .route = peer->route, .from = peer, .number = m->number, .confirm = m->confirm && last,
-			     .elsewhere = m->elsewhere };
+			     .elsewhere = m->elsewhere, .confined = m->confined, .scope = peer->session->scope };
 	bool wanted = route_wanted(e, p.route, peer, m->elsewhere);
 	size_t from = 0, bytes = 0;
 	for (uint32_t i = 0; i < first + count; i++)
@@ -315,6 +315,12 @@ enum err event_publish(struct conn *c, const struct msg_publish *m, struct span 
 	const char *why = "";
 	enum err code = refusal(s, p, head_of(p, m->head), &why);
 	event_feeds_refresh(p);
+	if (m->confined) /* it feeds no durable subscription, but the next event with this head may */
+		p->feeds_generation = p->feed_count = 0;
+	if (code == ERR_OK && m->confined && m->retain) {
+		code = ERR_INVALID_INPUT;
+		why = "a confined event cannot be retained";
+	}
 	if (code == ERR_OK && all_seen(p, m)) {
 		code = publish_again(p, m);
 		e->stats.duplicates += code == ERR_OK ? m->sizes.count : 0;

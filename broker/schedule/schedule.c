@@ -128,7 +128,8 @@ static bool is_tied(struct span bytes)
 	struct task_head head;
 	char why[128];
 	return task_head_decode(bytes, &head, why) == ERR_OK &&
-	       ((head.parent | head.inherited_parent) != 0 || head.after.len + head.after_back.len + head.group.len + head.after_group.len > 0);
+	       ((head.parent | head.inherited_parent | head.replaces | head.subject_task) != 0 ||
+		head.after.len + head.after_back.len + head.group.len + head.after_group.len > 0);
 }
 
 enum err schedule_make(struct span name, struct span spec, uint8_t version, uint64_t now_ms, struct schedule **out, char text[256])

@@ -249,6 +249,7 @@ struct session {
 	uint16_t consumer_count, entry_count;
 	bool works : 1;    /* it has said what it serves, or reported */
 	bool draining : 1; /* no new work for it */
+	bool stuck : 1;    /* its last SERVE said that a handler hangs */
 	bool moving : 1;   /* its client is about to connect to another node, and calls wait for it until move.until_ms */
 	bool confined : 1; /* its client has named the namespace, which then limits its searches and changes */
 	bool resumes : 1;  /* its client asked to resume a session when this one began */

@@ -115,6 +115,15 @@ void tasks_family(const struct tasks *t, uint64_t task, uint64_t enough, struct 
 	}
 }
 
+uint32_t tasks_about(const struct tasks *t, uint64_t subject, uint64_t *out, uint32_t most)
+{
+	uint32_t count = 0;
+	for (const struct life *l = subject ? ids_get(&t->children, subject) : NULL; l && count < most; l = l->younger)
+		if (l->inherited && l->root == 0)
+			out[count++] = l->task;
+	return count;
+}
+
 uint64_t tasks_child(const struct tasks *t, uint64_t parent, uint64_t after)
 {
 	const struct map64_slot *slot = map64_find(&t->children, parent);

@@ -44,7 +44,8 @@ struct life {
 	struct life *elder, *younger; /* of the same parent; younger: in the order of the list, newest first */
 	struct adopter *adopters; /* oldest first; see flow/parents.c */
 	uint8_t adopter_count;
-	bool inherited;           /* `parent` was not named by the submitter, so cancelling it does not reach this task */
+	bool inherited;           /* `parent` was not named by the submitter, so cancelling it does not reach this task.
+				   * Without a root, `parent` is the task's subject */
 	/* (v) */
 	uint64_t whose;           /* portion_vnet, once it has yields */
 	uint32_t yields_next;     /* accepted or in a record under way */

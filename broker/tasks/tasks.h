@@ -121,6 +121,7 @@ bool tasks_begin_step(struct tasks *t, uint64_t now_ms, uint64_t *looks);
 enum owner_limit { OWNER_LIMIT_NONE, OWNER_LIMIT_QUEUE, OWNER_LIMIT_STORED };
 struct submit_answer {
 	uint8_t limit;    /* enum owner_limit, where that is why the first refused run was refused */
+	bool replaced;    /* a REC_PURGE for TaskHead.replaces is in front of the records. Its origin is APPLIED_ADMIN */
 	/* Runs that need no record: refused, or accepted before (duplicates whose original is applied). */
 	struct confirm_run runs[APPLIED_RUNS_MAX];
 	uint32_t run_count;
@@ -139,6 +140,7 @@ struct submitter {
 	struct owner_limits limits;
 	bool guest;                /* it is their owner also without a limit */
 	uint64_t root;             /* of the tree that its parent is in, where its head names one: see tasks_parent */
+	uint64_t subject;          /* the subject_task of its head, if it may name that */
 	struct span type;          /* what the type in its head is an alias of, for its idempotency key; empty: that one */
 };
 /* A frame of equal tasks. Order of checks: queue (name rules, existence or creation), paused is fine, idempotency key, sequence
@@ -206,6 +208,8 @@ bool yield_record_next(const struct log_record *record, uint64_t task, uint32_t 
 enum err tasks_parent(struct tasks *t, uint64_t parent, const struct holder *holder, uint64_t *root, char text[256]) MUST_CHECK;
 /* The task and all below it that are known, parents first: their numbers (u64 each), all of them or at least `enough`. */
 void tasks_family(const struct tasks *t, uint64_t task, uint64_t enough, struct buf *out);
+/* The tasks that have this one as their subject, `most` at most. Returns how many. */
+uint32_t tasks_about(const struct tasks *t, uint64_t subject, uint64_t *out, uint32_t most);
 /* The child behind this one, newest first; `after` 0: the newest. 0: there is no other. Children with an inherited parent are skipped. */
 uint64_t tasks_child(const struct tasks *t, uint64_t parent, uint64_t after);
 

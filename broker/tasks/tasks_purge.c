@@ -13,6 +13,9 @@
 
 enum { PURGE_TASKS_MAX = 4096, PURGE_LOOKS_MAX = 1 << 18, PURGE_LETTERS_MAX = 4096, REC_PURGE_PART = 2 };
 
+/* Marks the record of purge_propose_task. Its task is withheld, so it need not hold up dependent submissions as purges_in_flight does. */
+enum { NAMES_NO_TASK = 0 };
+
 enum err tasks_purge_begin(const struct tasks *t, struct span name, bool dead, struct purge_work *out, char text[256])
 {
 	*out = (struct purge_work){ .queue = queue_lookup(t, name), .dead = dead, .from = 1, .below = t->next_task, .before_ms = t->time_ms };
@@ -100,6 +103,21 @@ bool purge_propose_letter(struct tasks *t, struct log *log, const struct hot *le
 	bool appended = append(log, &rec, 0, &t->scratch_items);
 	t->purges_in_flight += appended;
 	return appended;
+}
+
+bool purge_propose_task(struct tasks *t, struct log *log, uint64_t task)
+{
+	uint32_t class;
+	struct hot *h;
+	bool open = task_open(t, task, &class, &h);
+	ENSURE(open);
+	const struct rec_purge rec = { .version = REC_PURGE_PART, .queue = (uint16_t)class_queue(class), .count = 1, .below = task + 1 };
+	t->scratch_items.len = 0;
+	buf_append(&t->scratch_items, &(uint64_t){ NAMES_NO_TASK }, sizeof task);
+	if (!append(log, &rec, task, &t->scratch_items))
+		return false;
+	task_withhold(t, h ? h : hot_new(t, task, class));
+	return true;
 }
 
 /* Adds the next dead letters to the scratch. Returns true if there are more to look at. */
@@ -234,7 +252,7 @@ void apply_purge(struct tasks *t, const struct log_entry *entry, const struct lo
 	ENSURE(!r.failed && (p.rec.version == REC_VERSION || p.rec.version == REC_PURGE_PART));
 	p.settlement = (struct settlement){ .time_ms = entry->time_ms, .live = live, .origin = APPLIED_ADMIN };
 	out->origin = APPLIED_ADMIN;
-	if (live && t->purges_in_flight > 0)
+	if (live && t->purges_in_flight > 0 && (p.rec.count == 0 || p.named[0] != NAMES_NO_TASK))
 		t->purges_in_flight--;
 	if (!queue_applied(t, p.rec.queue))
 		return;

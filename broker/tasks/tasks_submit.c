@@ -38,6 +38,7 @@ struct submission {
 	uint8_t kind;               /* what the payloads are */
 	uint32_t done;              /* items answered or in records */
 	struct rec_once once;
+	uint64_t replaces;          /* the task that is purged if this one is proposed */
 };
 
 static void answer(struct submit_answer *out, struct submission *s, uint32_t count, enum err code, uint64_t original, uint8_t duplicate)
@@ -86,6 +87,8 @@ static struct key_entry submission_same(const struct tasks *t, const struct subm
  * lend its place to a duplicate, so it takes it only in a queue with flow control. */
 static uint64_t parent_in_format_3(const struct tasks *t, const struct submission *s, const struct task_head *head)
 {
+	if (s->from->subject)
+		return tasks_may_write(t, 3) ? s->from->subject : 0;
 	if (s->from->root == 0 || (head->parent && !t->queues[s->queue - 1]->flow) || !tasks_may_write(t, 3))
 		return 0;
 	return head->parent ? head->parent : head->inherited_parent;
@@ -107,7 +110,7 @@ static struct submit_view record_template(const struct tasks *t, const struct su
 	v.options.expires_ms = expires ? ms_after(s->now_ms, expires) : 0;
 	v.options.retention_ms = retention;
 	v.options.max_attempts = head->max_attempts;
-	if (head->parent | head->inherited_parent | head->close_ms) {
+	if (head->parent | head->inherited_parent | head->subject_task | head->close_ms) {
 		uint64_t linked = parent_in_format_3(t, s, head), parent = head->parent ? head->parent : linked;
 		v.fixed.version = linked ? REC_SUBMIT_FLOW : REC_SUBMIT_NUMBERED;
 		v.fixed.flags = (parent || head->close_ms ? SUBMIT_LIFE : 0) | (parent != head->parent ? SUBMIT_INHERITED : 0);
@@ -136,8 +139,10 @@ static uint64_t edges_of(const struct submit_view *v, uint32_t count)
 }
 
 /* One record for the next `count` items. False: no room in this batch. */
-static bool submit_append(struct tasks *t, struct log *log, struct submission *s, uint32_t count)
+static bool submit_append(struct tasks *t, struct log *log, struct submission *s, uint32_t count, struct submit_answer *out)
 {
+	if (s->replaces && !(out->replaced = purge_propose_task(t, log, s->replaces)))
+		return false;
 	struct submit_view *v = &s->record;
 	v->fixed.count = count;
 	v->fixed.first_seq = s->m->first_seq + s->done;
@@ -246,7 +251,7 @@ static void submit_new(struct tasks *t, struct log *log, struct submission *s, u
 		       (unsigned long long)max);
 	else if (log_room(log) != LOG_ROOM_OK)
 		refuse(out, s, count, ERR_DISK_FULL, "the broker's disk is too full to accept new tasks");
-	else if (out->run_count + out->records >= APPLIED_RUNS_MAX - 2 || !submit_append(t, log, s, fits))
+	else if (out->run_count + out->records >= APPLIED_RUNS_MAX - 2 || !submit_append(t, log, s, fits, out))
 		refuse(out, s, count, ERR_RESOURCE_EXHAUSTED, "the current log batch is full; try again");
 	else
 		out->records++;
@@ -370,6 +375,10 @@ static bool submit_exclusive(struct tasks *t, struct log *log, struct submission
 	exclusive_prepare(t, head, s->from->type.len ? s->from->type : head->type, s->payload, &s->record);
 	const struct exclusive *same = exclusive_holder(t, &s->record);
 	(void)producer_stretch(s->producer, s->m->first_seq, 1, &known, &task);
+	if (same && head->replaces == same->first && s->from != &nobody && exclusive_is_waiting(t, same)) {
+		s->replaces = same->first;
+		return false;
+	}
 	if (!same || known || refused || s->from == &nobody || s->m->first_seq < s->resolved_below ||
 	    !exclusive_needs_no_record(t, same->first, &s->record))
 		return false;
@@ -383,6 +392,7 @@ void tasks_propose_checked(struct tasks *t, struct log *log, const struct submit
 {
 	out->run_count = out->records = 0;
 	out->wait_ms = 0;
+	out->replaced = false;
 	out->limit = OWNER_LIMIT_NONE;
 	owner_submits(t, from ? from : &nobody);
 	out->text[0] = 0;

@@ -4,7 +4,9 @@
 #include "broker/state/hash.h"
 #include "broker/state/types.h"
 
-enum { SWEEP_FROM = 256, SWEEP_STEPS = 2, HEAD_TYPE = 0, HEAD_QUEUE = 2 /* fields of TaskHead, by their place in the schema */ };
+enum { SWEEP_FROM = 256, SWEEP_STEPS = 2 };
+/* Fields of TaskHead, by their place in the schema. */
+enum { HEAD_TYPE = 0, HEAD_QUEUE = 2, HEAD_SUBJECT_TYPE = 40, HEAD_SUBJECT_QUEUE = 41 };
 
 /* ---- heads ---- */
 
@@ -41,6 +43,9 @@ bool type_of_head(const struct type_index *x, struct span head, struct task_type
 	if (out->name.len == 0)
 		return false;
 	out->resolved = types_resolve(x->types, out->name);
+	struct span subject = head_string(head, HEAD_SUBJECT_TYPE), queue = head_string(head, HEAD_SUBJECT_QUEUE);
+	if (subject.len > 0 && span_eq(out->name, out->resolved)) /* the task's own type is judged through its queue */
+		*out = (struct task_type){ queue.len > 0 ? queue : subject, types_resolve(x->types, subject) };
 	return true;
 }
 
@@ -152,7 +157,7 @@ static bool on_arrival(void *ctx, const struct arrived *a)
 	struct type_index *x = ctx;
 	struct task_type type;
 	/* An alias leads to the queue of its type, so it can be in the queue of its own name only if the head names that queue. */
-	if (!a->mixed && span_eq(head_string(a->head, HEAD_TYPE), a->queue_name) &&
+	if (!a->mixed && span_eq(head_string(a->head, HEAD_TYPE), a->queue_name) && head_string(a->head, HEAD_SUBJECT_TYPE).len == 0 &&
 	    (head_string(a->head, HEAD_QUEUE).len == 0 || span_eq(types_resolve(x->types, a->queue_name), a->queue_name)))
 		return false;
 	if (!type_of_head(x, a->head, &type))

@@ -16,7 +16,8 @@ struct access;
 struct types;
 struct type_index;
 
-struct task_type { struct span name, resolved; }; /* `resolved` equals `name` unless that was an alias */
+/* `resolved` equals `name` unless that was an alias. For a task with a subject, they are the subject's queue and type. */
+struct task_type { struct span name, resolved; };
 
 /* Registers itself with `tasks`. Borrows the three parts. `seed` keys its hash table. */
 struct type_index *type_index_new(struct tasks *tasks, const struct types *types, const struct access *access, uint64_t seed);

@@ -66,6 +66,9 @@ enum err on_serve(const struct request *r)
 	uint64_t entries = m->count + session->entry_count; /* a large set cannot be taken in pieces, so it must be rare */
 	shard_looks(r->c->s, (32 + entries / 4) * entries + r->frame->meta.len / 4);
 	hold(r->c, m); /* whatever becomes of its entries */
+	session->stuck = false;
+	for (uint32_t i = 0; i < m->count; i++)
+		session->stuck = session->stuck || m->entries[i].stuck;
 	if (e == ERR_OK)
 		e = declare(session, m, &item, why);
 	if (e != ERR_OK)

@@ -287,6 +287,15 @@ static const struct submit_check *check_submit(struct conn *c, const struct msg_
 	return check;
 }
 
+/* A subject that the session may neither see nor serve is left out, like one that does not exist. */
+static uint64_t subject_of(const struct session *session, uint64_t task)
+{
+	struct task_view view;
+	struct tasks *tasks = session->shard->tasks;
+	bool known = tasks_show(tasks, task, &view) && span_eq(vnet_of(tasks_queue_name(tasks, view.queue)), span_str(session->vnet));
+	return known && (permit_queue(session, ACCESS_SEE, task, view.queue) || permit_queue(session, ACCESS_SERVE, task, view.queue)) ? task : 0;
+}
+
 static enum err refuse_all(struct conn *c, const struct msg_submit *m, enum err code, const char *text)
 {
 	const struct confirm_run run = { .first_seq = m->first_seq, .count = m->sizes.count, .code = (uint16_t)code };
@@ -321,7 +330,8 @@ static enum err submit(const struct request *r, const struct msg_submit *m, cons
 	const struct task_head *head = head_of(c, m->head);
 	if ((head->parent_proof | head->inherited_parent) && m == &r->msg->submit)
 		return submit_child(r);
-	if ((head->after.len + head->after_group.len + head->key.len > 0 || head->payload == PAYLOAD_BLOB) && permit_waits(c->session))
+	bool names_others = head->after.len + head->after_group.len + head->key.len > 0 || head->subject_task;
+	if ((names_others || head->payload == PAYLOAD_BLOB) && permit_waits(c->session))
 		return ERR_AGAIN; /* it may refer to an old task */
 	struct msg_submit own; /* copied only where it differs */
 	if (c->session->scope != 0) {
@@ -347,9 +357,13 @@ static enum err submit(const struct request *r, const struct msg_submit *m, cons
 	if (e == ERR_AGAIN)
 		return e;
 	usage_submits(c->session, &from);
+	if (head->subject_task)
+		from.subject = subject_of(c->session, head->subject_task);
 	const struct submit_check *refused = check_submit(c, m, r->frame->payload, holder, e, &check, &from.root, why);
 	tasks_propose_checked(s->tasks, s->log, &from, c->session->scope ? &own : m, head, r->frame->payload, s->clock.wall_ms, refused,
 			      &s->work->answer);
+	if (s->work->answer.replaced)
+		confirm_push(s, &(struct pending){ .origin = APPLIED_ADMIN, .records = 1 });
 	usage_submitted(c->session, (enum owner_limit)s->work->answer.limit);
 	s->counters.submits_total += m->sizes.count;
 	hold_submitted(c);

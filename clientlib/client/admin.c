@@ -242,7 +242,7 @@ static void worker_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 		for (uint32_t e = 0; e < w.entry_count; e++)
 			entries[e] = text_of(w.entries[e]);
 		const struct hlk_worker_row row = { text_of(w.name), text_of(w.address), entries, w.entry_count,
-						    w.credit, w.leased, w.connected_ms, w.session, w.away, w.draining };
+						    w.credit, w.leased, w.connected_ms, w.session, w.away, w.draining, w.stuck };
 		rows->each(&row, rows->ctx);
 	}
 }

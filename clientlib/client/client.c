@@ -318,6 +318,8 @@ int64_t client_next_due(struct hlk *c)
 		due = MIN_OF(due, c->worker.again_ms);
 	if (c->worker.limits_due_ms)
 		due = MIN_OF(due, c->worker.limits_due_ms);
+	if (c->worker.stuck_due_ms)
+		due = MIN_OF(due, c->worker.stuck_due_ms);
 	if (c->worker.timing.held_until_ms || c->worker.item_count > 0)
 		due = MIN_OF(due, c->worker.timing.held_until_ms);
 	if (c->guest.due_ms)
@@ -373,6 +375,7 @@ void client_step(struct hlk *c)
 	client_now(c);
 	net_timers(c);
 	time_limit_timers(c);
+	stuck_timers(c);
 	report_timers(c);
 	blob_step(c);
 	if (!c->loop->under)

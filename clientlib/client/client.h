@@ -37,6 +37,7 @@
 #include "loop.h"
 #include "clientlib/client/worker/report_timing.h"
 #include "resolve.h"
+#include "clientlib/client/worker/stuck.h"
 #include "clientlib/client/worker/time_limit.h"
 
 enum {
@@ -229,6 +230,8 @@ struct entry {
 	bool stands;                     /* the broker has taken it */
 	char *service, *only_type;       /* only_type: of a queue's tasks; NULL = all */
 	bool by_queue, manual_start, gone, fast, leaving; /* leaving: it takes no new calls */
+	bool stuck, halted;              /* see stuck.h */
+	uint64_t stuck_abort_ms;
 	uint8_t untimed;                 /* handlers that may still run before the clock is read again */
 	bool bridged;                    /* it stands for one elsewhere: see bridge.c */
 	struct pool *threads;            /* that run `task`; NULL: the owner does */
@@ -318,6 +321,7 @@ struct worker {
 	uint64_t kept_bytes;             /* of the frames that are kept */
 	int64_t again_ms;
 	int64_t limits_due_ms;           /* when time_limit.c scans the tasks next; 0: never */
+	int64_t stuck_due_ms;            /* the same for stuck.c */
 	struct dropped *dropped;         /* settled although lost: told at the next step */
 	uint32_t dropped_count, dropped_cap;
 	struct report_timing timing;
@@ -618,6 +622,7 @@ void worker_queue(struct hlk *c, struct hlk_task *task); /* for its handler */
 int64_t worker_clock_us(void);
 int64_t worker_hand_over(struct hlk *c, struct hlk_task *task, int64_t before_us); /* runs its handler; returns the time after it */
 void worker_wind_down(struct hlk *c);  /* worker_run.c: after a stop, takes no more tasks and returns those that have not started */
+void worker_give_back(struct hlk *c, const struct entry *e); /* releases the tasks that no handler has got */
 void worker_close(struct hlk *c);
 void task_free(struct hlk_task *task);
 void delivery_drop(struct delivery *d);

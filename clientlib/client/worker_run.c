@@ -44,7 +44,12 @@ void worker_wind_down(struct hlk *c)
 		w->serve_dirty = true;
 		client_touch(c);
 	}
-	for (struct hlk_task *task = e->credit->coming > 0 ? w->live : NULL, *next; task; task = next) {
+	worker_give_back(c, e);
+}
+
+void worker_give_back(struct hlk *c, const struct entry *e)
+{
+	for (struct hlk_task *task = e->credit->coming > 0 ? c->worker.live : NULL, *next; task; task = next) {
 		next = task->next;
 		if (task->entry == e && !task->known) {
 			blob_forget(c, task->fetch);

@@ -38,7 +38,7 @@ static void give_worker(const struct worker_show *w, const struct show_rows *row
 		.leases = leases, .lease_count = w->lease_count, .entries_total = w->entries_total, .leased = w->leased,
 		.calls = w->calls, .calls_made = w->calls_made, .delivered_total = w->delivered_total,
 		.completed_total = w->completed_total, .failed_total = w->failed_total, .returned_total = w->returned_total,
-		.calls_total = w->calls_total,
+		.calls_total = w->calls_total, .stuck = w->stuck,
 	};
 	rows->each(&row, rows->ctx);
 	free(entries);

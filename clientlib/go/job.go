@@ -94,7 +94,7 @@ type rareState struct {
 	steps      int
 	news       chan struct{}
 
-	hung   bool // it has outlasted its time limit, and has lost its slot for good
+	hung   bool // it has outlasted its attempt, and has lost its slot for good
 	waits  int  // open waits for other tasks, during which it lends its slot
 	lent   bool
 	inLine *list.Element // in lending.resuming

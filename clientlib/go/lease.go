@@ -241,7 +241,7 @@ func (l *leases) sendServe() {
 	for _, r := range l.registrations {
 		r.granted, r.entry.Leaving = r.room(), r.handler.w.leaving
 		r.entry.Credit, r.entry.Next, r.entry.Capacity = uint32(r.granted), r.received+1, uint32(min(r.handler.window+r.lent, creditMax))
-		r.entry.Types = l.typesOf(r)
+		r.entry.Types, r.entry.Stuck = l.typesOf(r), r.handler.hung > 0
 		m.Entries = append(m.Entries, r.entry)
 	}
 	if l.claiming {
@@ -546,6 +546,9 @@ func (l *leases) stopJob(job *Job, cause *Error) {
 // lose drops a job that can no longer be reported on.
 func (l *leases) lose(job *Job, cause *Error) {
 	job.stop(cause)
+	if h := job.from.handler; h != nil && !job.waiting && !job.ended.Load() {
+		h.watchForHang(job)
+	}
 	l.endAttempt(job)
 	l.forget(job)
 }

@@ -254,7 +254,9 @@ func (h *handler) conclude(job *Job) {
 func (h *handler) finish(job *Job) {
 	c := h.w.c
 	if job.rare != nil && job.rare.hung {
-		h.hung--
+		if h.hung--; h.hung == 0 {
+			c.leases.declare()
+		}
 	}
 	job.each(func(task *Job) {
 		task.ended.Store(true)

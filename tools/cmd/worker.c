@@ -19,7 +19,7 @@ static void worker_row(const struct hlk_worker_row *row, void *ctx)
 	cli_set(object, "leased", cli_integer(row->leased));
 	cli_set(object, "connected_ms", cli_integer(row->connected_ms));
 	cli_set(object, "session", json_sprintf("%llx", (unsigned long long)row->session));
-	cli_set(object, "state", json_string(row->draining ? "draining" : row->away ? "away" : "serving"));
+	cli_set(object, "state", json_string(row->draining ? "draining" : row->away ? "away" : row->stuck ? "stuck" : "serving"));
 	output_row(&((struct cli *)ctx)->out, object);
 }
 
@@ -238,7 +238,8 @@ static void show_row(const struct hlk_worker_show_row *row, void *ctx)
 	output_set_bytes(object, "release", row->release, strlen(row->release));
 	output_set_bytes(object, "vnet", row->vnet, strlen(row->vnet));
 	cli_set(object, "connected_ms", cli_integer(row->connected_ms));
-	cli_set(object, "state", json_string(row->blocked ? "blocked" : row->draining ? "draining" : row->away ? "away" : "serving"));
+	cli_set(object, "state", json_string(row->blocked ? "blocked" : row->draining ? "draining" : row->away ? "away"
+					     : row->stuck ? "stuck" : "serving"));
 	cli_set(object, "entries", entries_json(row));
 	cli_set(object, "entries_total", json_integer(row->entries_total));
 	cli_set(object, "leases", leases_json(row));

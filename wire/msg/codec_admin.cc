@@ -197,6 +197,7 @@ extern "C" void msg_reply_worker(const struct msg_reply *reply, uint32_t index, 
 	out->calls = w->calls();
 	out->away = w->away();
 	out->draining = w->draining();
+	out->stuck = w->stuck();
 }
 
 extern "C" void msg_reply_stat(const struct msg_reply *reply, uint32_t index, struct stat_item *out)
@@ -325,7 +326,7 @@ static fb::Offset<hw::WorkerInfo> put(builder &b, const struct worker_info *w)
 	auto entries = b.CreateVector(services, w->entry_count);
 	auto vnet = put_text(b, w->vnet);
 	return hw::CreateWorkerInfo(b, name, address, entries, w->credit, w->leased, w->connected_ms, w->session, vnet,
-				    w->calls, w->away, w->draining);
+				    w->calls, w->away, w->draining, w->stuck);
 }
 
 static fb::Offset<hw::Stat> put(builder &b, const struct stat_item *s)

@@ -54,6 +54,7 @@ static enum err read(const hw::Publish *m, struct msg_publish *out, char *)
 	out->retain = m->retain();
 	out->confirm = m->confirm();
 	out->elsewhere = m->elsewhere();
+	out->confined = m->confined();
 	out->interest = m->interest();
 	out->head = bytes_of(m->head());
 	(void)borrow(m->sizes(), &out->sizes.at, &out->sizes.count); // 4-aligned by the Verifier
@@ -159,7 +160,7 @@ static void write(builder &b, const struct msg_publish *m, uint32_t crc)
 	auto head = put_head(b, m->head);
 	auto sizes = b.CreateVector(m->sizes.at, m->sizes.count);
 	b.Finish(hw::CreatePublish(b, m->number, m->id.hi, m->id.lo, m->origin, m->retain, m->confirm, m->elsewhere,
-				   m->interest, head, sizes, crc));
+				   m->interest, head, sizes, crc, m->confined));
 }
 
 static void write(builder &b, const struct msg_published *m)

@@ -253,6 +253,10 @@ __attribute__((flatten, noinline)) static enum err read_head(const hw::TaskHead 
 	out->debounce_max_ms = m->debounce_max_ms();
 	out->parent_proof = m->parent_proof();
 	out->inherited_parent = m->inherited_parent();
+	out->replaces = m->replaces();
+	out->subject_task = m->subject_task();
+	out->subject_type = text_of(m->subject_type());
+	out->subject_queue = text_of(m->subject_queue());
 	out->vnet = out->principal = none();
 	out->scope = 0;
 	out->header_count = m->headers() ? m->headers()->size() : 0;
@@ -367,6 +371,8 @@ static void write(builder &b, const struct task_head *h)
 	auto after_group = put_text(b, h->after_group);
 	auto flow_key = put_text(b, h->flow_key);
 	auto dedup_key = put_text(b, h->dedup_key);
+	auto subject_type = put_text(b, h->subject_type);
+	auto subject_queue = put_text(b, h->subject_queue);
 	b.Finish(hw::CreateTaskHead(b, type, h->fingerprint, queue, h->priority, h->delay_ms, h->expires_ms,
 				    h->execution_ms, h->max_attempts, key, h->retention_ms, h->want_result, trace,
 				    correlation, headers, static_cast<hw::Redelivery>(h->redelivery), h->want_updates,
@@ -374,7 +380,7 @@ static void write(builder &b, const struct task_head *h)
 				    after_back, static_cast<hw::OnFailure>(h->on_failure), group, after_group, h->group_size,
 				    static_cast<hw::PayloadKind>(h->payload),
 				    h->fail_fast, flow_key, h->cost, static_cast<hw::Dedup>(h->dedup), dedup_key, h->debounce_max_ms,
-				    h->parent_proof, h->inherited_parent));
+				    h->parent_proof, h->inherited_parent, h->replaces, h->subject_task, subject_type, subject_queue));
 }
 
 extern "C" void codec_head_write(struct buf *out, const struct task_head *head)

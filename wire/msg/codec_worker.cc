@@ -38,6 +38,7 @@ static enum err read(const hw::WorkerShow *m, struct worker_show *out, char *)
 	out->connected_ms = m->connected_ms();
 	out->away = m->away();
 	out->draining = m->draining();
+	out->stuck = m->stuck();
 	out->blocked = m->blocked();
 	out->entries_total = m->entries_total();
 	out->leased = m->leased();
@@ -117,6 +118,7 @@ extern "C" void worker_show_encode(struct buf *out, const struct worker_show *s)
 	auto vnet = put_text(b, s->vnet);
 	b.Finish(hw::CreateWorkerShow(b, name, address, identity, release, vnet, s->session, s->connected_ms, s->away, s->draining,
 				      s->blocked, entries, s->entries_total, leases, s->leased, s->calls, s->calls_made,
-				      s->delivered_total, s->completed_total, s->failed_total, s->returned_total, s->calls_total));
+				      s->delivered_total, s->completed_total, s->failed_total, s->returned_total, s->calls_total,
+				      s->stuck));
 	buf_append(out, b.GetBufferPointer(), b.GetSize());
 }

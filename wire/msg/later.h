@@ -22,6 +22,7 @@ enum {
 	FEATURE_START_FIRST = 1024, /* of HELLO: the client obeys DELIVER.start_first */
 	FEATURE_MOVES = 2048,    /* of HELLO: the client answers MOVE, obeys GOODBYE.stay, and sets FEATURE_DRAINED */
 	FEATURE_DRAINED = 4096,  /* of HELLO: an operator has drained this session */
+	FEATURE_RECORDS = 8192,  /* TaskUnique, and the fields `replaces` and `subject_...` of TaskHead */
 	FEATURES = FEATURE_LATER_VALUES | FEATURE_KEEPS | FEATURE_SERVED | FEATURE_CALL_CREDIT | FEATURE_FLOW,
 };
 enum { TASK_STATES_FIRST = TASK_DEAD + 1 }; /* how many version 0.1.0 knew */

@@ -115,6 +115,7 @@ struct task_head {
 	bool fail_fast;
 	uint8_t dedup; uint32_t cost; struct span flow_key, dedup_key; uint64_t debounce_max_ms; /* dedup: enum dedup_mode */
 	uint64_t parent_proof, inherited_parent;
+	uint64_t replaces, subject_task; struct span subject_type, subject_queue;
 	struct span vnet; uint64_t scope; /* not sent: where the broker puts it, and whose keys they are; empty and 0: default, anybody's */
 	struct span principal;            /* not sent: who submits it */
 };
@@ -136,7 +137,7 @@ struct msg_results {
 struct wire_entry {
 	uint32_t id; struct span service; bool by_queue; uint32_t credit, capacity, cost; struct span params;
 	const struct span *vnets, *hot; uint32_t vnet_count, hot_count; /* decoded: in msg_serve.texts, so not for copies of it */
-	uint64_t pool, next; uint32_t batch; bool leaving;
+	uint64_t pool, next; uint32_t batch; bool leaving, stuck;
 	struct span types;
 };
 struct msg_serve {
@@ -202,7 +203,7 @@ struct queue_info {
 };
 struct worker_info {
 	struct span name, address; struct span entries[LIMIT_SESSION_ENTRIES]; uint32_t entry_count; uint64_t credit, leased, connected_ms;
-	uint64_t session; struct span vnet; uint32_t calls; bool away, draining;
+	uint64_t session; struct span vnet; uint32_t calls; bool away, draining, stuck;
 };
 enum { TOPIC_KIND_TASKS = 1, TOPIC_KIND_EVENTS = 2 };
 struct topic_info { uint8_t kind; struct span queue, pattern, vnet, owner, suspended; };

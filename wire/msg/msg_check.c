@@ -85,6 +85,19 @@ static enum err check_dedup(const struct task_head *h, char text[128])
 	return ERR_OK;
 }
 
+static enum err check_record(const struct task_head *h, char text[128])
+{
+	CHECK(check_length("subject's type", h->subject_type, LIMIT_NAME_BYTES, text));
+	CHECK(check_length("subject's queue", h->subject_queue, LIMIT_NAME_BYTES, text));
+	if (h->replaces && h->dedup != DEDUP_UNIQUE)
+		return msg_refuse(text, ERR_INVALID_INPUT, "replaces requires a unique key");
+	if (h->subject_task && (h->parent || h->inherited_parent))
+		return msg_refuse(text, ERR_INVALID_INPUT, "a task cannot have both a subject and a parent");
+	if (h->subject_type.len > 0 ? h->queue.len > 0 : h->subject_queue.len > 0)
+		return msg_refuse(text, ERR_INVALID_INPUT, "subject_queue requires subject_type, which cannot be combined with a queue");
+	return ERR_OK;
+}
+
 enum err task_head_check(const struct task_head *h, char text[128])
 {
 	CHECK(check_name("task type", h->type, text));
@@ -105,6 +118,8 @@ enum err task_head_check(const struct task_head *h, char text[128])
 	CHECK(check_after(h, text));
 	if (h->dedup || h->dedup_key.len || h->debounce_max_ms)
 		CHECK(check_dedup(h, text));
+	if (h->replaces | h->subject_task | h->subject_type.len | h->subject_queue.len)
+		CHECK(check_record(h, text));
 	if (h->priority > LIMIT_PRIORITY)
 		return msg_refuse(text, ERR_INVALID_INPUT, "priority: %u is over the limit of %u",
 				  (unsigned)h->priority, (unsigned)LIMIT_PRIORITY);

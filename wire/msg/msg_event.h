@@ -26,7 +26,7 @@ struct msg_unsubscribe { uint32_t subscription; };
 struct event_id { uint64_t hi, lo; };
 struct msg_publish {
 	uint64_t number, origin; struct event_id id;
-	bool retain, confirm, elsewhere, interest;
+	bool retain, confirm, elsewhere, interest, confined;
 	struct span head; /* EventHead bytes, verified: event_head_decode cannot fail on them */
 	struct u32s sizes; uint32_t crc;
 };

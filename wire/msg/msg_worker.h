@@ -14,7 +14,7 @@ struct worker_lease_info { uint64_t task; uint32_t attempt; struct span queue; b
 struct worker_show {
 	struct span name, address, identity, release, vnet;
 	uint64_t session, connected_ms;
-	bool away, draining, blocked;
+	bool away, draining, blocked, stuck;
 	uint32_t entries_total, leased, calls, calls_made;
 	uint64_t delivered_total, completed_total, failed_total, returned_total, calls_total;
 	/* Encoding: arrays owned by the caller. Decoding: counts only; read items with worker_show_*. */

@@ -11,6 +11,8 @@
 /* Do the task's other options fit its unique, debounce or latest key? If not, `text` has the reason. */
 bool exclusive_head_ok(const struct task_head *head, char text[256]);
 
+/* The open task that has the head's unique key, or 0. The head's type has its alias resolved, and `queue` includes the namespace. */
+uint64_t tasks_unique_holder(const struct tasks *t, const struct task_head *head, struct span queue);
 /* The task that replaced this one; 0 = none, or it is not remembered any more. */
 uint64_t tasks_replaced_by(const struct tasks *t, uint64_t task);
 /* The task whose result answers a wait for this one: its last replacement, or itself. When that task ends, the `settled` hook is also

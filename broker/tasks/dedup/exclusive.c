@@ -189,6 +189,12 @@ static uint64_t debounce_max_ms(const struct task_head *head)
 	return MAX_OF(MIN_OF(head->delay_ms, NEVER / 16) * DEBOUNCE_MAX_FACTOR, (uint64_t)DEBOUNCE_MAX_LEAST_MS);
 }
 
+bool exclusive_is_waiting(const struct tasks *t, const struct exclusive *k)
+{
+	const struct hot *h = hot_find(t, k->first);
+	return !h || (!is_held(h) && !h->settling && !h->cancelling);
+}
+
 void exclusive_prepare(struct tasks *t, const struct task_head *head, struct span type, struct span payload, struct submit_view *v)
 {
 	const struct queue *q = t->queues[v->fixed.queue - 1];
@@ -203,9 +209,14 @@ void exclusive_prepare(struct tasks *t, const struct task_head *head, struct spa
 	if (head->dedup != DEDUP_LATEST)
 		d->deadline_ms = ms_after(v->fixed.submitted_ms, head->dedup == DEDUP_DEBOUNCE ? debounce_max_ms(head) : t->config.cancel_grace_ms);
 	const struct exclusive *k = exclusive_find(t, d->name);
-	const struct hot *h = k ? hot_find(t, k->first) : NULL;
-	if (k && (!h || (!is_held(h) && !h->settling && !h->cancelling)))
+	if (k && exclusive_is_waiting(t, k))
 		d->withheld = k->first;
+}
+
+uint64_t tasks_unique_holder(const struct tasks *t, const struct task_head *head, struct span queue)
+{
+	const struct exclusive *k = exclusive_find(t, name_of(head, queue, head->type));
+	return k ? k->first : 0;
 }
 
 const struct exclusive *exclusive_holder(const struct tasks *t, const struct submit_view *v)

@@ -11,6 +11,7 @@ uint32_t submit_propose_copy(struct tasks *t, struct log *log, const struct task
 
 /* tasks_purge.c: proposes a REC_PURGE of one dead letter. False: no room. */
 struct hot;
+bool purge_propose_task(struct tasks *t, struct log *log, uint64_t task) MUST_CHECK; /* it waits, and is withheld from now on */
 bool purge_propose_letter(struct tasks *t, struct log *log, const struct hot *letter) MUST_CHECK;
 
 /* copy.c: in the apply of that record, before the copies arrive. Are the sources still as the proposal found them? */

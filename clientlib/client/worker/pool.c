@@ -103,6 +103,11 @@ bool pool_busy(const struct pool *p)
 	return p && p->busy > 0;
 }
 
+bool pool_full(const struct pool *p)
+{
+	return p->busy == p->count;
+}
+
 void pool_end(struct pool *p)
 {
 	struct hlk *c = p->client;

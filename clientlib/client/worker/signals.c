@@ -95,6 +95,7 @@ void worker_lost(struct hlk *c, const struct task_ref *ref)
 	if (!task || task->lost)
 		return;
 	task->lost = true;
+	stuck_watch(task);
 	signal_task(c, task, SIGNAL_LEASE_LOST);
 }
 

@@ -32,6 +32,7 @@ class Submission:
     alone: bool  # in its frame
     answer: Callable[[int | Error], None]
     until: float
+    duplicates: list[int] | None = None  # gets the task's id if the broker already had it
     sequence: int = 0
     frame: int = 0
     copies: int = 0  # how often it was sent and not refused; above 0, an error leaves the outcome unknown
@@ -59,11 +60,11 @@ class Producer(Part):
             if self.unsent:
                 self.link.touch()
 
-    async def submit(self, head: bytes, payload: bytes, alone: bool, timeout: float) -> int:
+    async def submit(self, head: bytes, payload: bytes, alone: bool, timeout: float, duplicates: list[int] | None = None) -> int:
         """After an error or a cancellation the submission is not sent again."""
         with before_sending():
             box = self.link.inbox("a confirm")
-        self.offer(one := Submission(head, payload, alone, box.put, self.link.loop.time() + timeout))
+        self.offer(one := Submission(head, payload, alone, box.put, self.link.loop.time() + timeout, duplicates))
         self.link.touch()
         try:
             with contextlib.suppress(Timeout):
@@ -73,10 +74,10 @@ class Producer(Part):
         finally:
             self.settle(one, 0)
 
-    def submit_from_thread(self, head: bytes, payload: bytes, alone: bool, timeout: float) -> int:
+    def submit_from_thread(self, head: bytes, payload: bytes, alone: bool, timeout: float, duplicates: list[int] | None = None) -> int:
         """The same in two turns of the loop: one sends, one reads the confirm."""
         box = inbox_for(self.link.loop)
-        one, outcome = Submission(head, payload, alone, box.put, self.link.loop.time() + timeout), None
+        one, outcome = Submission(head, payload, alone, box.put, self.link.loop.time() + timeout, duplicates), None
 
         def send() -> None:
             self.offer(one)
@@ -136,11 +137,13 @@ class Producer(Part):
                                       "sizes": [len(payload) for payload in payloads]}, b"".join(payloads), first)
 
     def on_confirms(self, m: Table) -> None:
-        for first, task, count, code, _, _ in m["runs"]:
+        for first, task, count, code, _, duplicate in m["runs"]:
             for sequence in range(max(first, self.lowest), min(first + count, self.next)):
                 if code:
                     self.refuse(sequence, error_of(code, m["text"], m["retry_after_ms"]))
                 elif one := self.open.get(sequence):
+                    if duplicate and one.duplicates is not None:
+                        one.duplicates.append(task)
                     self.settle(one, task + sequence - first)
 
     def refused_submit(self, m: Table) -> None:

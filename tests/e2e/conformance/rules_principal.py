@@ -3,7 +3,7 @@
 import signal
 from typing import Any
 
-from rules import Client, World, code, rule, same, spec, specs
+from rules import Client, World, code, pick, rule, same, spec, specs
 from wire import SCHEMA
 
 
@@ -119,3 +119,41 @@ def what_acts_later_is_suspended_with_its_owner(w: World, first: Client) -> None
     same([ops.publish(name)["receivers"] for name in ("crm.Secret", "crm.Note")], [0, 1])
     same([ops.do("SubscriptionAdd", "mine", text="crm.*")["count"] for _ in range(2)], [1, 0])
     same((ops.do("TopicList")["topics"][0]["owner"], ops.publish("crm.Secret")["receivers"]), ("ops", 1))
+
+
+@rule("5.12")
+def a_record_is_read_replaced_hidden_and_erased_with_its_subject(w: World, first: Client) -> None:
+    def held(reader: Client) -> list[tuple[int, bytes]]:
+        rows = reader.do("TaskUnique", "r", type="r", text="key\nfree")["tasks"]
+        return [(row["task"] or 0, row["payload"] or b"") for row in rows]
+    lab = Lab(w, first)
+    ann, ops = lab("ann"), lab("ops")
+    subject = ann.put("pay.Salary", queue="office")
+    record = {"type": "r", "dedup": 1, "dedup_key": "key", "delay_ms": 3600000, "subject_task": subject, "subject_type": "pay.Salary",
+              "subject_queue": "office"}
+    old = ann.offer(payload=b"1", **record)["first_task"]
+    new = ann.offer(payload=b"2", replaces=old, **record)["first_task"]
+    same(pick(ann.offer(payload=b"3", replaces=old, **record), "first_task duplicate"), (new, True))
+    ops.do("QueueSet", "r", settings={"inline_max": 1})
+    same(code(ann.offer(payload=b"too long", replaces=new, **record)), "SPILL")
+    for by in signal.SIGKILL, signal.SIGTERM:
+        w.restart(by)
+        same((held(lab("ann")), held(lab("ops"))), ([(new, b"2"), (0, b"")], [(0, b"")] * 2))
+        for target in "pay.*", "office":
+            lab.rule("ann", target, verbs=255, deny=True)
+            same((held(lab("ann"))[0], code(lab("ann").ask("TaskPeek", tasks=[new]))), ((new, b""), "NOT_FOUND"))
+            lab.rule("ann", target, "RuleRemove", verbs=255, deny=True)
+    lab("ops").do("TaskErase", tasks=[subject])
+    same(held(lab("ann"))[0], (0, b""))
+
+
+@rule("11.4")
+def a_confined_event_stays_with_its_principal(w: World, first: Client) -> None:
+    lab = Lab(w, first)
+    own, other, publisher = lab("ann"), lab("ops"), lab("ann")
+    other.do("SubscriptionAdd", "kept", text="e")
+    for subscriber in own, other:
+        subscriber.subscribe("e")
+    same([publisher.publish("e", confined=True)["receivers"], publisher.publish("e", b"open")["receivers"]], [1, 3])
+    same((own.event(), other.event()), (b"x", b"open"))
+    same(code(publisher.publish("e", confined=True, retain=True)), "INVALID_INPUT")

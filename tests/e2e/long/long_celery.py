@@ -148,7 +148,7 @@ def results_are_replaced_forgotten_and_expire(scratch):
                 site.app.backend.store_result("t", step, "STEP")
                 equal(result("t", app=site.app).state, "STEP", "the state during concurrent writes")
         at_the_same_time(write, write, write)
-        equal((result("t").info, site.queue("celery.results")["scheduled"]), (24, 2), "the last value, and the records that hold it")
+        equal((result("t").info, site.queue("celery.results")["scheduled"]), (24, 1), "the last value, and the records that hold it")
         for size in (5000, 65400, 70_000, 3_000_000):
             backend.store_result(f"large{size}", "x" * size, "SUCCESS")
             equal(len(result(f"large{size}").get(WAIT_S)), size, "a large result")
@@ -549,7 +549,7 @@ def syncs(site):
     return site.broker.ask("stats")["log_syncs_total"]
 
 
-def an_update_takes_one_write_and_a_repeated_read_none(scratch):
+def an_update_takes_one_write_and_a_read_none(scratch):
     with Site(scratch) as site:
         def states(count):
             return {site.app.AsyncResult("t").state for _ in range(count)}
@@ -559,8 +559,9 @@ def an_update_takes_one_write_and_a_repeated_read_none(scratch):
         for step in range(50):
             site.app.backend.store_result("t", step, "STEP")
         written = syncs(site)
-        assert written - before <= 105, f"{written - before} syncs for 50 updates"
+        assert written - before <= 55, f"{written - before} syncs for 50 updates"
         equal(states(50), {"STEP"}, "the state")
+        equal(site.app.AsyncResult("unknown").state, "PENDING", "another state")
         assert syncs(site) - written <= 5, f"{syncs(site) - written} syncs for 50 reads"
 
         def elsewhere(code):
@@ -574,18 +575,36 @@ def an_update_takes_one_write_and_a_repeated_read_none(scratch):
         equal(states(1), {"SUCCESS"}, "a success that another process has stored")
 
 
-def erasing_a_task_by_its_id_erases_its_results(scratch):
+def records_with(site, text, *login):
+    rows = site.broker.ask("task", "ls", "--queue", "celery.results", "--state", "scheduled", *login)
+    return [row["id"] for row in rows if text in site.broker.run("task", "show", row["id"], *login)]
+
+
+def erasing_a_task_erases_its_results(scratch):
+    with Site(scratch, Broker(scratch / "data", heartbeat="20s", history="1d")) as site:
+        site.worker()
+        parts = [tasks.echo.s(f"street-{name}").set(task_id=name) for name in ("header", "id", "type")]
+        celery.chord([*parts, tasks.hold.s("never")])(tasks.echo.s())
+        eventually(lambda: site.runs("never") and site.queue()["done_total"] == 3, "the end of the first parts")
+        site.crash_broker(history="1d")
+        by_id = site.broker.ask("task", "ls", "--header", "celery-id=id", "--queue", "celery", "--state", "done")[0]["id"]
+        for name, selection in ("header", ["--header", "celery-id=header"]), ("id", [by_id]), ("type", ["--type", "echo"]):
+            equal((site.app.AsyncResult(name).state, len(records_with(site, f"street-{name}"))), ("SUCCESS", 2), "the result and the part")
+            site.broker.run("task", "erase", *selection, "--yes")
+            site.app.backend._cache.clear()
+            equal((site.app.AsyncResult(name).state, records_with(site, f"street-{name}")), ("PENDING", []), f"erased by its {name}")
+
+
+def a_rule_on_a_task_or_its_queue_covers_its_results(scratch):
     with Site(scratch) as site:
         site.worker()
-        secret = tasks.echo.s("main-street-4711").set(task_id="customer")
-        celery.chord([secret, tasks.hold.s("never")])(tasks.echo.s())
-        equal(site.app.AsyncResult("customer").get(WAIT_S), "main-street-4711", "the result")
-        eventually(lambda: site.runs("never") and site.queue()["done_total"] == 1, "the end of the first part")
-        site.broker.run("task", "erase", "--header", "celery-id=customer", "--yes")
-        site.app.backend._cache.clear()
-        equal(site.app.AsyncResult("customer").state, "PENDING", "the state")
-        records = site.broker.ask("task", "ls", "--queue", "celery.results", "--state", "scheduled")
-        equal([row for row in records if "main-street" in site.broker.run("task", "show", row["id"])], [], "records with the result")
+        equal(tasks.echo.delay("salary").get(WAIT_S), "salary", "the result")
+        admin = scratch / "admin"
+        admin.write_text(site.broker.ask("principal", "add", "ops", "--admin", "--with-token")["secret"])
+        for name, denied in ("other", "fail"), ("type", "echo"), ("queue", "celery"):
+            (scratch / name).write_text(site.broker.ask("principal", "add", name, "--with-token", "--token-file", admin)["secret"])
+            site.broker.run("acl", "add", "deny", name, "*", denied, "--token-file", admin)
+            equal(len(records_with(site, "salary", "--token-file", scratch / name)), int(name == "other"), f"with {denied} denied")
 
 
 def the_states_of_revoked_tasks_are_stored_together(scratch):
@@ -622,5 +641,6 @@ main([exchanges_route_to_the_queues_of_other_connections, queues_share_the_prefe
       prefetched_tasks_wait_for_the_end_of_an_outage, the_broker_sees_tasks_run_and_fail,
       a_lost_task_without_acks_late_fails_and_does_not_run_again, workers_share_an_auto_delete_queue,
       unread_rpc_results_expire_and_free_their_queues, bindings_end_with_their_queue,
-      an_update_takes_one_write_and_a_repeated_read_none, erasing_a_task_by_its_id_erases_its_results,
+      an_update_takes_one_write_and_a_read_none, erasing_a_task_erases_its_results,
+      a_rule_on_a_task_or_its_queue_covers_its_results,
       the_states_of_revoked_tasks_are_stored_together, a_task_that_exits_its_thread_fails])

@@ -137,6 +137,7 @@ QUESTIONS: dict[str, tuple[Arguments, ...]] = {
     "TaskTree": (task("held"),),
     "TaskList": (nothing, queue),
     "TaskFind": (queue, lambda s: {"type": s.a.type}, lambda s: {"group": s.a.group}),
+    "TaskUnique": (lambda s: {**queue(s), "type": s.a.type},),
     "QueueList": (nothing,),
     "QueueShow": (queue,),
     "QueueDemand": (queue,),

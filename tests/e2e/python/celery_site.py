@@ -54,12 +54,12 @@ class Site:
                         "--logfile", f"{name}.log", *(args or ["--without-mingle"])], cwd=self.scratch,
                        env={**os.environ, "PYTHONPATH": path, "SITE_SETTINGS": json.dumps(self.settings), "C_FORCE_ROOT": "1"})
 
-    def crash_broker(self):
+    def crash_broker(self, **settings):
         self.broker.kill_group()
-        self.restart_broker()
+        self.restart_broker(**settings)
 
-    def restart_broker(self):
-        self.broker = Broker(self.broker.data, port=self.broker.port, heartbeat="20s")
+    def restart_broker(self, **settings):
+        self.broker = Broker(self.broker.data, port=self.broker.port, heartbeat="20s", **settings)
 
     def runs(self, name):
         path = self.scratch / "runs"

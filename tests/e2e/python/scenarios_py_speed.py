@@ -237,6 +237,35 @@ def a_stuck_thread_is_logged_and_gives_up_its_slot(scratch: pathlib.Path) -> Non
     logging.getLogger("hillock").removeHandler(handler)
 
 
+def a_worker_whose_threads_are_all_stuck_gives_up(scratch: pathlib.Path) -> None:
+    gate = threading.Event()
+    with app_on(Broker(scratch / "data").url) as app, mock.patch.multiple(threads, STUCK=0.01, ABANDONED_MAX=1, GIVE_UP=0.1):
+        hang = app.register(lambda: gate.wait(WAIT_S), name="hang", concurrency=1)
+        for _ in range(2):
+            hang.options(execution=0.05, max_attempts=1).submit()
+        with raises("TIMEOUT", "all its threads have been stuck"):
+            app.run()
+        gate.set()
+
+
+def a_blocked_event_loop_gives_back_the_tasks_that_it_has_not_begun(scratch: pathlib.Path) -> None:
+    gate, runs, broker = threading.Event(), [], Broker(scratch / "data")
+    with app_on(broker.url) as app:
+        @app.register(concurrency=4)
+        async def crunch(number: int) -> int:
+            runs.append(number)
+            return number if number or gate.wait(WAIT_S) else -1
+        with app:
+            first = crunch.submit(0)
+            wait_until(lambda: runs, "the loop is blocked")
+            others = [crunch.options(execution=1, max_attempts=1).submit(number) for number in range(1, 9)]
+            wait_until(lambda: [worker["state"] for worker in broker.ask("worker", "ls")] == ["stuck"], "the worker is stuck")
+            wait_until(lambda: broker.ask("queue", "ls")[0]["ready"] == 8, "the others are back in the queue")
+            gate.set()
+            equal([task.result(WAIT_S) for task in [first, *others]], list(range(9)), "the results")
+            equal((sorted(runs), broker.ask("worker", "ls")[0]["state"]), (list(range(9)), "serving"), "the runs, and the worker")
+
+
 def tasks_that_wait_for_their_own_function_do_not_deadlock(scratch: pathlib.Path) -> None:
     computing, peak = [], [0]
 
@@ -337,5 +366,6 @@ main([the_checksum_of_long_data_is_folded, quick_tasks_run_in_batches_without_a_
       a_task_that_crashes_its_worker_in_a_batch_is_charged_alone, a_single_quick_task_is_one_report_whose_acknowledgement_may_be_late,
       coroutines_beside_one_that_crashes_are_charged_once_at_most, a_stop_logs_the_outcomes_that_are_not_acknowledged,
       a_stuck_thread_is_logged_and_gives_up_its_slot, tasks_that_wait_for_their_own_function_do_not_deadlock,
-      a_call_of_another_function_keeps_the_slot,
+      a_call_of_another_function_keeps_the_slot, a_worker_whose_threads_are_all_stuck_gives_up,
+      a_blocked_event_loop_gives_back_the_tasks_that_it_has_not_begun,
       a_slot_is_lent_for_another_worker_only_after_a_stall, map_takes_blobs_and_withdraws_what_is_not_confirmed])

@@ -6,7 +6,7 @@ export const PAGE = 50;
 const TONES = {
   good: ['done', 'serving', 'served', 'up', 'allow', 'allowed', 'fits', 'active', 'live'],
   busy: ['started', 'leased', 'running', 'leader'],
-  warn: ['paused', 'draining', 'stopping', 'away', 'expired', 'late', 'warning', 'not checked'],
+  warn: ['paused', 'draining', 'stopping', 'away', 'stuck', 'expired', 'late', 'warning', 'not checked'],
   bad: ['failed', 'dead', 'lost', 'down', 'stalled', 'deny', 'denied', 'no worker', 'blocked', 'disabled', 'urgent', 'offline', 'fails',
     'suspended'],
 };

@@ -5,6 +5,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"log"
 	"os"
@@ -19,6 +20,8 @@ import (
 	"hillock.invalid/hillock"
 )
 
+var client *hillock.Client
+
 func work(ctx context.Context, job *hillock.Job, input hillock.Raw) (hillock.Raw, error) {
 	mode, folder, _ := strings.Cut(string(input), " ")
 	journal, err := os.OpenFile(filepath.Join(folder, "journal"), os.O_WRONLY|os.O_APPEND, 0)
@@ -31,6 +34,9 @@ func work(ctx context.Context, job *hillock.Job, input hillock.Raw) (hillock.Raw
 	for {
 		if _, err := os.Stat(filepath.Join(folder, "finish."+attempt)); err == nil {
 			fmt.Fprintln(journal, "finish", attempt)
+			if mode == "later" {
+				time.AfterFunc(time.Second, func() { submitLater(context.WithoutCancel(ctx), job.Type()) })
+			}
 			return hillock.Raw(attempt), nil
 		}
 		time.Sleep(100 * time.Millisecond)
@@ -41,6 +47,12 @@ func work(ctx context.Context, job *hillock.Job, input hillock.Raw) (hillock.Raw
 		if mode == "progress" {
 			job.Progress(0.5, "")
 		}
+	}
+}
+
+func submitLater(ctx context.Context, name string) {
+	if _, err := hillock.Define[int, int](name+".later").Submit(ctx, client, 0); err != nil {
+		log.Fatal(err)
 	}
 }
 
@@ -61,17 +73,22 @@ func workBatch(ctx context.Context, batch []hillock.BatchItem[hillock.Raw, hillo
 func main() {
 	ctx, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM) // never stopped, so a late SIGTERM cannot end the process
 	queue := os.Args[len(os.Args)-1]
-	client, err := hillock.NewClient(hillock.Config{Name: queue})
-	if err != nil {
+	config := hillock.Config{Name: queue}
+	if os.Getenv("TABLE_TLS_CA") != "" {
+		config.TLS = &tls.Config{}
+	}
+	var err error
+	if client, err = hillock.NewClient(config); err != nil {
 		log.Fatal(err)
 	}
 	worker := hillock.NewWorker(client, hillock.WorkerOptions{GracePeriod: time.Hour})
-	task := hillock.Define[hillock.Raw, hillock.Raw](queue)
+	task := hillock.Define[hillock.Raw, hillock.Raw](queue, hillock.WithQueue(os.Getenv("TABLE_SHARED_QUEUE")))
+	prefetch, _ := strconv.Atoi(os.Getenv("TABLE_PREFETCH"))
 	if os.Args[1] == "batch" {
-		oneAtATime := hillock.HandlerOptions{Concurrency: 1}
+		oneAtATime := hillock.HandlerOptions{Concurrency: 1, Prefetch: prefetch}
 		task.HandleBatch(worker, workBatch, hillock.BatchOptions{Size: 2, Wait: time.Second, HandlerOptions: oneAtATime})
 	} else {
-		task.Handle(worker, work, hillock.HandlerOptions{Concurrency: 2})
+		task.Handle(worker, work, hillock.HandlerOptions{Concurrency: 2, Prefetch: prefetch})
 	}
 	err = worker.Run(ctx)
 	client.Close()

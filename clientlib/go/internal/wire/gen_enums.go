@@ -227,6 +227,7 @@ const (
 	FeatureStartFirst  = 1024
 	FeatureMoves       = 2048
 	FeatureDrained     = 4096
+	FeatureRecords     = 8192
 )
 
 type MoveStage uint8
@@ -545,6 +546,7 @@ const (
 	VerbEntryRemove        Verb = 37
 	VerbTaskWhy            Verb = 40
 	VerbTaskFind           Verb = 41
+	VerbTaskUnique         Verb = 42
 	VerbTaskInterrupt      Verb = 45
 	VerbTaskPause          Verb = 46
 	VerbTaskResume         Verb = 47
@@ -652,6 +654,7 @@ var namesOfVerb = map[Verb]string{
 	VerbEntryRemove:        "ENTRY_REMOVE",
 	VerbTaskWhy:            "TASK_WHY",
 	VerbTaskFind:           "TASK_FIND",
+	VerbTaskUnique:         "TASK_UNIQUE",
 	VerbTaskInterrupt:      "TASK_INTERRUPT",
 	VerbTaskPause:          "TASK_PAUSE",
 	VerbTaskResume:         "TASK_RESUME",

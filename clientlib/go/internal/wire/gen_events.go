@@ -70,6 +70,7 @@ type Publish struct {
 	Head      []byte
 	Sizes     []uint32
 	CRC       uint32
+	Confined  bool
 }
 
 func (m *Publish) visit(c *codec) {
@@ -84,6 +85,7 @@ func (m *Publish) visit(c *codec) {
 	boolean(c, 5, &m.Confirm)
 	boolean(c, 6, &m.Elsewhere)
 	boolean(c, 7, &m.Interest)
+	boolean(c, 11, &m.Confined)
 }
 
 func (m *Publish) payloadPart() (size uint64, crc *uint32) {

@@ -117,6 +117,7 @@ type WorkerInfo struct {
 	Calls       uint32
 	Away        bool
 	Draining    bool
+	Stuck       bool
 }
 
 func (m *WorkerInfo) visit(c *codec) {
@@ -131,6 +132,7 @@ func (m *WorkerInfo) visit(c *codec) {
 	integer(c, 8, &m.Calls, 4, 0)
 	boolean(c, 9, &m.Away)
 	boolean(c, 10, &m.Draining)
+	boolean(c, 11, &m.Stuck)
 }
 
 type Stat struct {

@@ -203,6 +203,10 @@ type TaskHead struct {
 	DebounceMaxMs   uint64
 	ParentProof     uint64
 	InheritedParent uint64
+	Replaces        uint64
+	SubjectTask     uint64
+	SubjectType     string
+	SubjectQueue    string
 }
 
 func NewTaskHead() (m TaskHead) {
@@ -223,6 +227,8 @@ func (m *TaskHead) visit(c *codec) {
 	integer(c, 35, &m.DebounceMaxMs, 8, 0)
 	integer(c, 36, &m.ParentProof, 8, 0)
 	integer(c, 37, &m.InheritedParent, 8, 0)
+	integer(c, 38, &m.Replaces, 8, 0)
+	integer(c, 39, &m.SubjectTask, 8, 0)
 	text(c, 0, &m.Type, required)
 	text(c, 2, &m.Queue, optional)
 	text(c, 8, &m.Key, optional)
@@ -240,6 +246,8 @@ func (m *TaskHead) visit(c *codec) {
 	text(c, 31, &m.FlowKey, optional)
 	integer(c, 32, &m.Cost, 4, 0)
 	text(c, 34, &m.DedupKey, optional)
+	text(c, 40, &m.SubjectType, optional)
+	text(c, 41, &m.SubjectQueue, optional)
 	integer(c, 7, &m.MaxAttempts, 2, 0)
 	integer(c, 3, &m.Priority, 1, 4)
 	boolean(c, 10, &m.WantResult)

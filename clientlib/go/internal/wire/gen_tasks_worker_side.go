@@ -35,6 +35,7 @@ type Entry struct {
 	Batch    uint32
 	Leaving  bool
 	Types    string
+	Stuck    bool
 }
 
 func (m *Entry) visit(c *codec) {
@@ -52,6 +53,7 @@ func (m *Entry) visit(c *codec) {
 	text(c, 13, &m.Types, optional)
 	boolean(c, 2, &m.ByQueue)
 	boolean(c, 12, &m.Leaving)
+	boolean(c, 14, &m.Stuck)
 }
 
 type CreditItem struct {

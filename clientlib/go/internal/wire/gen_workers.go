@@ -68,6 +68,7 @@ type WorkerShow struct {
 	FailedTotal    uint64
 	ReturnedTotal  uint64
 	CallsTotal     uint64
+	Stuck          bool
 }
 
 func (m *WorkerShow) visit(c *codec) {
@@ -92,4 +93,5 @@ func (m *WorkerShow) visit(c *codec) {
 	boolean(c, 7, &m.Away)
 	boolean(c, 8, &m.Draining)
 	boolean(c, 9, &m.Blocked)
+	boolean(c, 21, &m.Stuck)
 }

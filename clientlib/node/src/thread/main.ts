@@ -183,7 +183,7 @@ class Session {
       warn(`the event loop has been blocked for ${this.settings.watch.stuckTimeout} ms; the workers take no tasks until it runs again`);
     }
     this.#stuck = true;
-    const entries = this.#registrations.map((entry) => ({ ...entry, credit: 0, next: 0n }));
+    const entries = this.#registrations.map((entry) => ({ ...entry, credit: 0, next: 0n, stuck: true }));
     connection?.write(wire.encodeFrame(FrameKind.Serve, { entries }, [], WITHDRAWAL));
     const items = released.map((ref) => ({ ref, verb: ReportVerb.Release, size: 0, appCode: 0, delayMs: 0, flags: 0, class: 0 }));
     while (items.length > 0) connection?.write(wire.encodeFrame(FrameKind.Report, { items: items.splice(0, RELEASES_IN_FRAME) }));

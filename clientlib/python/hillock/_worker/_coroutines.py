@@ -1,7 +1,10 @@
 """Runs the coroutines of an entry on the application's loop, when that is not the link's. Jobs and results cross in batches.
 
 A crash counts against every task that has started. So retried tasks start one at a time, each after the one before has reached its first
-wait or its end: otherwise a task that crashes the process would take the same neighbours with it on each attempt."""
+wait or its end: otherwise a task that crashes the process would take the same neighbours with it on each attempt.
+
+A job that the application's loop does not begin in time shows that the loop is blocked. The entry then gives back what has not begun, and
+is halted until the loop runs again."""
 
 from __future__ import annotations
 
@@ -13,11 +16,14 @@ from typing import TYPE_CHECKING, Any
 
 from .._job import Context, on_loop
 from .._loop import tell
+from .._net._link import log
 from ..errors import Cancelled
 
 if TYPE_CHECKING:
     from ._entry import Entry
     from ._work import Worker
+
+BLOCKED = 10.0  # seconds within which a job must begin, or half its time limit if that is less
 
 
 class Coroutines:
@@ -27,6 +33,8 @@ class Coroutines:
         self.new: list[Context] = []
         self.done: collections.deque[tuple[Context, Any, BaseException | None]] = collections.deque()
         self.tasks: dict[Context, asyncio.Task[None]] = {}
+        self.due: dict[Context, float] = {}  # when each job must have begun. The loop that pops a job decides what becomes of it
+        self.watch: asyncio.TimerHandle | None = None
         self.woken = False
         self.retried: Context | None = None  # the one that is starting
 
@@ -39,6 +47,9 @@ class Coroutines:
                 self.entry.loop.call_soon(tell, self.loop, self.launched, job)  # behind its first step
 
     async def run(self, job: Context) -> None:
+        if self.due.pop(job, None) is None:
+            self.tasks.pop(job, None)
+            return
         began = time.perf_counter()
         try:
             job.check()
@@ -69,6 +80,8 @@ class Coroutines:
 
     def has_room(self) -> bool:
         """The Worker starts the first waiting job whenever this returns true."""
+        if self.entry.halted:
+            return False
         if (job := self.entry.waiting[0]).attempt > 1:
             if self.retried and not self.retried._done:
                 return False
@@ -89,11 +102,42 @@ class Coroutines:
 
     def send(self) -> None:
         jobs, self.new = self.new, []
+        due = self.loop.time() + min(BLOCKED, *(job._execution_ms / 2000 or BLOCKED for job in jobs))
+        self.due.update(dict.fromkeys(jobs, due))
+        self.watch_from(due)
         try:
             self.entry.loop.call_soon_threadsafe(self.launch, jobs)
         except RuntimeError as error:  # the loop is closed
             for job in jobs:
                 self.settle(job, None, error)
+
+    def watch_from(self, due: float) -> None:
+        if self.watch and self.watch.when() > due:
+            self.watch.cancel()
+            self.watch = None
+        self.watch = self.watch or self.loop.call_at(due, self.check)
+
+    def check(self) -> None:
+        self.watch, due = None, min(self.due.copy().values(), default=None)
+        if due is not None and not self.entry.halted:
+            self.halt() if due <= self.loop.time() else self.watch_from(due)
+
+    def halt(self) -> None:
+        """It keeps at-most-once tasks, because the next worker might refuse them."""
+        log.warning("%s: the event loop is blocked, so the function takes no tasks until it runs again", self.entry.declared["service"])
+        self.set_halted(True)
+        for job in list(self.due):
+            if (job.task or job.batch) and not job._once and self.due.pop(job, None) is not None:
+                self.held.remove(job)
+                self.worker.release(job)
+        self.worker.release_waiting(self.entry)
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            self.entry.loop.call_soon_threadsafe(tell, self.loop, self.set_halted, False)
+
+    def set_halted(self, halted: bool) -> None:
+        self.entry.stuck = self.entry.halted = halted
+        self.worker.declare()
+        self.worker.begin(self.entry)
 
     def collect(self) -> None:
         self.woken = False
@@ -103,6 +147,7 @@ class Coroutines:
     def settle(self, job: Context, out: Any, error: BaseException | None) -> None:
         if job in self.held:
             self.held.remove(job)
+            self.due.pop(job, None)
             self.worker.returned(job, out, error)
 
     def stop(self, job: Context) -> None:
@@ -112,4 +157,5 @@ class Coroutines:
             self.settle(job, None, Cancelled("the function was stopped"))
 
     def close(self) -> None:
-        pass
+        if self.watch:
+            self.watch.cancel()

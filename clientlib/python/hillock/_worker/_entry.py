@@ -73,6 +73,7 @@ class Entry:
         self.received = self.freed = 0
         self.taken = self.leaving = False
         self.declared_leaving = self.left = False  # a SERVE has said that it is leaving; the broker has answered, so no call can come
+        self.stuck = self.halted = False  # a handler hangs; no task could start, so the entry takes none
         self.load = True
         self.retry: RetryPolicy | None = None
         self.batcher: Batcher | None = None

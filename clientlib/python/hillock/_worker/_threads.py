@@ -23,6 +23,7 @@ from .._loop import block
 from .._loops._green import for_functions
 from .._net._link import log
 from .._waits import RUNNING, interrupt_waits
+from ..errors import Timeout
 from ._leftovers import abandon_thread
 
 if TYPE_CHECKING:
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
 
 TICK = 0.002  # seconds
 STUCK = 1.0  # seconds
+GIVE_UP = 60.0  # seconds for which all slots may be stuck
 ABANDONED_MAX = 32  # threads of one entry, or its concurrency if that is larger
 
 
@@ -59,6 +61,7 @@ class Threads:
         self.ticking: asyncio.TimerHandle | None = None
         self.abandoned: set[Context] = set()
         self.stuck: dict[Context, None] = {}  # beyond the limit of abandoned threads: they keep their slots
+        self.giving_up: asyncio.TimerHandle | None = None
 
     # ---- in the threads
 
@@ -158,6 +161,20 @@ class Threads:
             log.error("%s, but its thread is still running. It keeps its slot, because %d threads are abandoned already; restart "
                       "the worker, or run it with --processes. It is stuck here:\n%s", what, len(self.abandoned), stack)
             self.stuck[job] = None
+        self.show_stuck()
+
+    def show_stuck(self) -> None:
+        entry, state = self.entry, (bool(self.abandoned), len(self.stuck) >= self.entry.concurrency)
+        if (entry.stuck, entry.halted) == state:
+            return
+        entry.stuck, entry.halted = state
+        self.worker.declare()
+        if self.giving_up:
+            self.giving_up.cancel()
+        if entry.halted:
+            self.worker.release_waiting(entry)
+            error = Timeout(f"{entry.declared['service']}: all its threads have been stuck for {GIVE_UP:g} s")
+            self.giving_up = self.loop.call_later(GIVE_UP, self.worker.drop, entry, error)
 
     def came_back(self, job: Context) -> None:
         self.stuck.pop(job, None)
@@ -165,6 +182,7 @@ class Threads:
             self.abandoned.remove(job)
             if self.stuck:
                 self.abandon(self.stuck.popitem()[0])
+        self.show_stuck()
 
     def close(self) -> None:
         self.closed = True

@@ -147,8 +147,8 @@ class Worker(Part):
 
     def serve(self) -> None:
         self.serving, self.dirty, number = list(self.entries.values()), False, next(self.link.numbers)
-        values: Table = {"entries": [{**e.declared, "credit": 0 if e.leaving else max(e.room, 0), "next": e.received + 1,
-                                      "capacity": e.declared["capacity"] + e.lent_by_calls, "leaving": e.leaving}
+        values: Table = {"entries": [{**e.declared, "credit": 0 if e.leaving or e.halted else max(e.room, 0), "next": e.received + 1,
+                                      "capacity": e.declared["capacity"] + e.lent_by_calls, "leaving": e.leaving, "stuck": e.stuck}
                                      for e in self.serving]}
         name_types(self.serving, values["entries"])
         for entry in self.serving:
@@ -198,7 +198,8 @@ class Worker(Part):
             for entry in self.entries.values():
                 entry.freed = min(entry.room, 0)
         elif freed := [entry for entry in self.entries.values()  # below an eighth the broker has plenty
-                       if entry.freed > 0 and (8 * entry.freed >= entry.room or "batch" in entry.declared) and not entry.leaving]:
+                       if entry.freed > 0 and (8 * entry.freed >= entry.room or "batch" in entry.declared)
+                       and not (entry.leaving or entry.halted)]:
             self.link.send("Credit", {"items": [(entry.declared["id"], entry.freed) for entry in freed]})
             for entry in freed:
                 entry.freed = 0
@@ -310,7 +311,12 @@ class Worker(Part):
         entry.received, entry.room = entry.received + len(m["items"]), entry.room - len(m["items"])
         if entry.automatic:
             self.prefetch.delivered(entry, plain)
-        self.begin(entry)
+        self.release_waiting(entry) if entry.halted else self.begin(entry)
+
+    def release_waiting(self, entry: Entry) -> None:
+        for job in entry.unstarted():
+            if not is_call(job) and self.dequeue(job):
+                self.release(job)
 
     def on_invoke(self, m: Table) -> None:
         entry, head = self.entries.get(m["entry"]), head_of("EventHead", m["head"])

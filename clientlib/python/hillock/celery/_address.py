@@ -26,6 +26,7 @@ def digest(*parts: object) -> str:
     return hashlib.sha256(json.dumps(parts).encode()).hexdigest()[:32]
 
 
+@functools.lru_cache(1024)
 def safe_name(name: str, longest: int = 255) -> str:
     """The name itself if the broker accepts it. Otherwise a readable part of it, with a hash that keeps different names apart."""
     if len(name) <= longest and re.fullmatch(r"[\w-][\w.-]*", name, re.ASCII):

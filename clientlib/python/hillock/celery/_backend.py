@@ -28,8 +28,8 @@ from ..errors import Error, Network, Timeout
 from ._address import address, split_url
 from ._chords import Chord, Claim
 from ._outage import Unreachable, in_worker, stopping, unless_down
-from ._store import Store, Watch, Write, each
-from ._transport import SEND_ONCE
+from ._store import Store, Subject, Watch, Write, each
+from ._transport import ORIGIN, SEND_ONCE
 
 logger = get_logger(__name__)
 Callback = Callable[..., object]
@@ -53,6 +53,14 @@ def storing_together(revoke: Callable[..., T]) -> Callable[..., T]:
                 except Exception as error:
                     logger.warning("cannot store the state of the revoked tasks: %s", error)
     return command
+
+
+def _subject(task_id: str, request: Any) -> Subject:
+    """A task can store the state of another one, and then passes its own request."""
+    if getattr(request, "id", None) != task_id:
+        return Subject(task_id)
+    properties = getattr(request, "properties", None) or {}
+    return Subject(task_id, str(getattr(request, "task", None) or ""), *properties.get(ORIGIN, ()))
 
 
 class Backend(KeyValueStoreBackend):
@@ -118,10 +126,10 @@ class Backend(KeyValueStoreBackend):
         """As in Celery's own backends, a success is never overwritten."""
         meta = {**self._get_result_meta(result, state, traceback, request), "task_id": bytes_to_str(task_id)}
         key, value = bytes_to_str(self.get_key_for_task(task_id)), ensure_bytes(self.encode(meta))
-        write = Write(key, value, self.expires or 0, meta["task_id"])
+        write = Write(key, value, self.expires or 0, _subject(meta["task_id"], request), interim=state not in states.READY_STATES)
         if state == states.REVOKED and request is None and (collected := _REVOKED.get()) is not None:
             collected.append((self, write))
-        else:
+        elif not (write.interim and (client := self._address.client()) and Store(client).replace_from_thread(write)):
             self._write([write], (states.SUCCESS,))
         return result
 
@@ -222,10 +230,10 @@ class Backend(KeyValueStoreBackend):
 
     def _count_part(self, request: Any, part: bytes) -> Claim | None:
         """A repeat does no harm, so result_backend_always_retry applies here too."""
-        retries = 0
+        retries, subject = 0, _subject(request.id, request)
         while True:
             try:
-                return self._on_chord(request.group, lambda chord: chord.finish_part(request.id, request.group_index, part))
+                return self._on_chord(request.group, lambda chord: chord.finish_part(subject, request.group_index, part))
             except Error as error:
                 if not (self.always_retry and self.exception_safe_to_retry(error) and retries < self.max_retries):
                     raise

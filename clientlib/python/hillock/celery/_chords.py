@@ -17,7 +17,7 @@ import time
 from ..client import Client
 from ..errors import Error
 from ._address import digest
-from ._store import Store, each, headers_for
+from ._store import UNIQUE, Store, Subject, each
 
 OPEN_S = 7 * 86400  # how long the parts of an unfinished chord are kept
 FINISHED_S = 86400
@@ -57,19 +57,19 @@ class Chord:
     async def grow(self) -> None:
         await self.store.add(b"", OPEN_S, group=self.group("added", await self.number("round") or 0))
 
-    async def finish_part(self, task_id: str, index: int | None, result: bytes) -> Claim | None:
+    async def finish_part(self, subject: Subject, index: int | None, result: bytes) -> Claim | None:
         """Returns a claim if the caller must now send the callback, and then call `close`."""
-        name = json.dumps([task_id, index]).encode()
+        name = json.dumps([subject.id, index]).encode()
         round, size, read_at = _recent.pop((self.store.client, self.key), (0, 0, float("-inf")))
         if not (remembered := time.monotonic() - read_at < REMEMBER_S):
             round, size, read_at = await self.number("round") or 0, 0, time.monotonic()
         group = self.group("chord", round)
         try:
-            await self.store.add(name + b"\n" + result, OPEN_S, group=group, headers=headers_for(task_id))
+            await self.store.add(name + b"\n" + result, OPEN_S, subject, group=group)
         except Error as error:
             if error.name != "WRONG_STATE":
                 raise
-            return await self.finish_part(task_id, index, result) if remembered else None  # another part has closed this round
+            return await self.finish_part(subject, index, result) if remembered else None  # another part has closed this round
         size, count = await asyncio.gather(self.size(size), self.count(group))
         if not size or count < size:
             _recent[self.store.client, self.key] = round, size, read_at
@@ -84,7 +84,7 @@ class Chord:
             parts.setdefault(*record.value.split(b"\n", 1))
         if len(parts) < size:
             return None
-        token, _ = await self.store.occupy(digest(self.key, round), name, FINISHED_S)
+        token, _ = await self.store.add(name, FINISHED_S, dedup=UNIQUE, dedup_key=digest(self.key, round))
         if not (holder := await self.store.read(token)) or holder.value != name:
             return None
         return Claim(round, token, [parts[name] for name in sorted(parts, key=_position)])
@@ -93,7 +93,7 @@ class Chord:
         await self.store.delete(f"{self.key}/size")
         await self.store.set(f"{self.key}/round", b"%d" % (claim.round + 1), FINISHED_S)
         for name in ("chord", "added"):
-            await self.store.request("group cancel", self.group(name, claim.round), ("NOT_FOUND", "WRONG_STATE"))
+            await self.store.request("group cancel", self.group(name, claim.round), ("NOT_FOUND", "WRONG_STATE", "PERMISSION"))
 
 
 def _position(name: bytes) -> float:

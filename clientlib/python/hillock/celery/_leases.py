@@ -53,6 +53,7 @@ class Lease:
     """`ref` is None after the broker has taken the task back."""
     task: int
     ref: Ref | None
+    queue: str
     prefetch: Prefetch
     redelivered: bool
     marks: int  # stored by earlier deliveries
@@ -327,7 +328,7 @@ class Leases(Part):
             elif not one:
                 self.report(ref, "Release")
             else:
-                lease = self.leases[task] = Lease(task, ref, one.prefetch, attempt > 1, marks, start_by)
+                lease = self.leases[task] = Lease(task, ref, one.queue, one.prefetch, attempt > 1, marks, start_by)
                 one.prefetch.held += 1
                 self.report(ref, "Start")
                 if kind:

@@ -3,10 +3,10 @@
 A record is a delayed task. Its payload is the value, its total timeout is the expiry, and its `unique` key finds it in constant time.
 
 1. A key has two slots. Its value is the record with the higher task id.
-2. A write takes a free slot. If both are taken, it first cancels the older record, so a crash never leaves the key without its value.
-3. Each write is announced by an event. Events can be lost, so a watch also reads after a reconnect and at long intervals.
-4. Finding a record by its `unique` key syncs the broker's log, and reading it by its id does not. So a process remembers the ids that it
-   has seen. A record that still exists is still in its slot."""
+2. A write names the newest record that it has seen, and replaces it in one step. If that is no longer there, the write stores nothing.
+3. A broker of version 0.3.0 cannot replace a record. There a write takes the other slot, so a crash never leaves the key without a value.
+4. Each write is announced by an event, which only the same principal gets, because rules on the task do not apply to events. Events can
+   be lost, so a watch also reads after a reconnect and at long intervals."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ import asyncio
 import collections
 import contextlib
 import dataclasses
-import secrets
+import functools
+import math
 import weakref
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, NamedTuple
 
-from .._blobs import Payload
 from .._live import Event
-from .._loop import Inbox, Stream, T
+from .._loop import Inbox, Stream, T, tell
 from .._net import _wire
 from .._net._wire import Table
 from ..client import Client
@@ -36,10 +36,13 @@ EVENT_VALUE_MAX = 4096
 CONCURRENT_MAX = 128
 SUBSCRIPTIONS_MAX = 16  # a watch of more keys subscribes to all keys
 REREAD_S = 5
+QUICK_S = 1  # after this, a write takes the way that can wait out an outage
 REMEMBER_MAX = 4096
 SCHEDULED = _wire.ENUMS["TaskState"]["Scheduled"]
+UNIQUE, RECORDS = _wire.ENUMS["Dedup"]["Unique"], _wire.ENUMS["Feature"]["Records"]
 _checked: weakref.WeakKeyDictionary[Client, bool] = weakref.WeakKeyDictionary()  # True: the records are known to be this principal's
-_slots: collections.OrderedDict[tuple[Client, int, str], tuple[int, ...]] = collections.OrderedDict()  # by client, store and key
+# The slots after this process's last write, if it expects to write again. By client, store and key: ids differ between stores.
+_written: collections.OrderedDict[tuple[Client, int, str], tuple[int, ...]] = collections.OrderedDict()
 
 
 class Record(NamedTuple):
@@ -52,12 +55,22 @@ class Slots(NamedTuple):
     newest: Record | None = None
 
 
+class Subject(NamedTuple):
+    """The Celery task that a record belongs to. Rules on its name or queue cover the record, and erasing it erases the record."""
+    id: str = ""
+    name: str = ""
+    queue: str = ""
+    store: int = 0  # of the broker that has delivered its message
+    task: int = 0  # the message's id there
+
+
 @dataclasses.dataclass
 class Write:
     key: str
     value: bytes
     expires: float  # seconds, or 0 for never
-    task_id: str = ""  # of the Celery task that the value belongs to
+    subject: Subject = Subject()
+    interim: bool = False  # another value will follow, so this process may replace it without reading it first
     found: Slots | None = None  # what the last attempt has read
 
 
@@ -101,7 +114,7 @@ class Store:
         oldest = (await self.request("task list", QUEUE, ("NOT_FOUND",), state=SCHEDULED, limit=16)).get("tasks", ())
         for row in await each(self.show, [row["task"] for row in oldest]):
             if row.get("head") and (slot := _wire.decode("TaskHead", row["head"])["dedup_key"]):
-                if await self.find(slot):
+                if (await self.holders(slot))[0]["task"]:
                     _checked[self.client] = True
                     return
                 if (await self.show(row["task"])).get("state") == SCHEDULED:
@@ -111,94 +124,134 @@ class Store:
 
     # ---- records
 
-    async def add(self, value: bytes, expires: float, **options: Any) -> int:
-        payload: Payload = value if len(value) <= PEEK_MAX else await self.client.put_blob(value)
-        return await self.client.submit(QUEUE, payload, delay=NEVER_S, total_timeout=expires, retention=0, inherit=False, **options)
+    def has_records(self) -> bool:
+        return bool(self.client._link.welcome["features"] & RECORDS)
 
-    async def find(self, slot: str) -> int:
-        """The id of the record in a slot, or 0. The broker checks for a duplicate before it checks the dependencies."""
+    def head_of(self, expires: float, subject: Subject, **fields: Any) -> Table:
+        head: Table = {"type": QUEUE, "delay_ms": NEVER_S * 1000, "close_ms": math.ceil(expires * 1000), **fields}
+        if subject.id:
+            head["headers"] = [{"name": name, "value": text} for name, text in headers_for(subject.id).items()]
+        if subject.name:
+            head.update(subject_type=safe_name(subject.name), subject_queue=subject.queue,
+                        subject_task=subject.task if subject.store == self.client._link.welcome["store"] else 0)
+        return head
+
+    async def add(self, value: bytes, expires: float, subject: Subject = Subject(), **fields: Any) -> tuple[int, bool]:
+        """`fields` are those of the task's head. Returns the task's id, and whether it is a duplicate."""
+        link, head = self.client._link, self.head_of(expires, subject, **fields)
+        spill = len(value) > PEEK_MAX
+        duplicates: list[int] = []
+        while True:
+            head["payload"], data = await self.client._blobs.pack(value, link.timeout, spill)
+            try:
+                task = await self.client._producer.submit(_wire.encode("TaskHead", head), data, True, link.timeout, duplicates)
+                return task, bool(duplicates)
+            except Error as error:
+                if spill or error.name != "SPILL":
+                    raise
+            spill = True
+
+    async def holders(self, *slots: str) -> list[Table]:
+        """A row for each slot. It has the record's id or 0, and from a broker of this version also its state and value."""
+        if self.has_records():
+            rows = (await self.request("TaskUnique", QUEUE, ("NOT_FOUND",), type=QUEUE, text="\n".join(slots))).get("tasks")
+            return list(rows or [{"task": 0}] * len(slots))
+        return [{"task": task} for task in await each(self.find_by_submitting, slots)]
+
+    async def find_by_submitting(self, slot: str) -> int:
+        """The broker checks for a duplicate before it checks the dependencies."""
         try:
             return await self.client.submit(QUEUE, unique=slot, after=NO_TASK, retention=0, inherit=False)
         except NotFound:
             return 0
 
-    async def read(self, task: int) -> Record | None:
-        """None if the record has expired or was removed."""
-        for row in (await self.request("task peek", unless=("NOT_FOUND",), tasks=[task])).get("tasks", ()):
-            if row["state"] == SCHEDULED:
-                with contextlib.suppress(NotFound):
-                    return Record(task, await self.client._blobs.unpack(row["payload_kind"], row["payload"], self.client._link.timeout))
+    async def record_of(self, row: Table) -> Record | None:
+        if row["state"] == SCHEDULED:
+            with contextlib.suppress(NotFound):
+                return Record(row["task"], await self.client._blobs.unpack(row["payload_kind"], row["payload"], self.client._link.timeout))
         return None
 
+    async def read(self, task: int) -> Record | None:
+        """None if the record has expired or was removed."""
+        rows = (await self.request("TaskPeek", unless=("NOT_FOUND",), tasks=[task])).get("tasks")
+        return await self.record_of(rows[0]) if rows else None
+
     async def show(self, task: int) -> Table:
-        return dict(*(await self.request("task show", unless=("NOT_FOUND",), tasks=[task])).get("tasks", ()))
+        return dict(*(await self.request("TaskShow", unless=("NOT_FOUND",), tasks=[task])).get("tasks", ()))
 
     async def remove(self, task: int) -> None:
-        await self.request("task cancel", unless=("NOT_FOUND", "WRONG_STATE"), tasks=[task])
-
-    async def occupy(self, slot: str, value: bytes, expires: float, task_id: str = "") -> tuple[int, bool]:
-        """Puts a record into the slot if that is free. Returns the id of the slot's record, and whether it is the new one."""
-        writer = secrets.token_hex(8)
-        task = await self.add(value, expires, unique=slot, headers={"writer": writer, **headers_for(task_id)})
-        return task, writer.encode() in (await self.show(task)).get("head", b"")
+        await self.request("TaskCancel", unless=("NOT_FOUND", "WRONG_STATE"), tasks=[task])
 
     # ---- keys
 
-    def cache_key(self, key: str) -> tuple[Client, int, str]:
-        """In another store, the same ids mean other tasks."""
-        return self.client, self.client._link.welcome["store"], key
-
-    def remember(self, key: str, tasks: Iterable[int]) -> None:
-        _slots.pop(name := self.cache_key(key), None)
-        if any(tasks := tuple(tasks)):
-            _slots[name] = tasks
-            if len(_slots) > REMEMBER_MAX:
-                _slots.popitem(last=False)
-
     async def look(self, key: str) -> Slots:
-        """Takes one round trip and writes nothing if the slots have not changed since this process saw them."""
-        known, newest = _slots.get(self.cache_key(key), (0, 0)), None
-
-        async def in_slot(slot: int) -> int:
-            nonlocal newest
-            if (task := known[slot]) and task == max(known):
-                if newest := await self.read(task):
-                    return task
-            elif task and (await self.show(task)).get("state") == SCHEDULED:
-                return task
-            return await self.find(f"{digest(key)}/{slot}")
-        tasks = tuple(await asyncio.gather(in_slot(0), in_slot(1)))
-        self.remember(key, tasks)
-        if any(tasks) and not (newest and newest.task == max(tasks)):
-            newest = await self.read(max(tasks))
-        return Slots(tasks, newest)
+        rows = await self.holders(*_slots_of(key))
+        newest = max(rows, key=lambda row: int(row["task"]))
+        record = None if not newest["task"] else await (self.record_of(newest) if "state" in newest else self.read(newest["task"]))
+        return Slots(tuple(row["task"] for row in rows), record)
 
     async def get(self, key: str) -> Record | None:
         missing = 0
         while not (found := await self.look(key)).newest and any(found.tasks):
             if max(found.tasks) == missing:
-                raise NotFound(f"cannot read the value of {key}, which is task {missing} in the queue {QUEUE}")
+                raise NotFound(f"cannot read the value of {key}, which is task {missing} in the queue {QUEUE}: a rule denies it, or its "
+                               "blob is gone")
             missing = max(found.tasks)
         return found.newest
 
     async def attempt(self, write: Write) -> bool:
         """Returns True once the value is stored. Otherwise it updates `write.found`, and the caller decides whether to go on.
 
-        Most keys are written once, so a key that this process has not seen is assumed to be new."""
-        if write.found or self.cache_key(write.key) not in _slots:
-            tasks = list((write.found or Slots()).tasks)
-            slot = tasks.index(older := min(tasks))
-            occupy = self.occupy(f"{digest(write.key)}/{slot}", write.value, write.expires, write.task_id)
-            # The broker reads both in this order, and they share one sync.
-            tasks[slot], created = (await asyncio.gather(self.remove(older), occupy))[1] if older else await occupy
-            self.remember(write.key, tasks)
-            if created:
-                with contextlib.suppress(Timeout):
-                    await self.client.publish(_event_type(write.key), write.value if len(write.value) <= EVENT_VALUE_MAX else b"",
-                                              key=str(tasks[slot]))
-                return True
-        write.found = await self.look(write.key)
-        return False
+        Most keys are written once, so a key that this process has not written is assumed to be new."""
+        name, replacing = (self.client, self.client._link.welcome["store"], write.key), self.has_records()
+        tasks = list(write.found.tasks if write.found else _written.pop(name, (0, 0)))
+        slot = tasks.index(old := max(tasks) if replacing else min(tasks))
+        if old and not replacing:
+            await self.remove(old)
+        tasks[slot], duplicate = await self.add(write.value, write.expires, write.subject, dedup=UNIQUE,
+                                                dedup_key=_slots_of(write.key)[slot], replaces=old if replacing else 0)
+        if duplicate:
+            write.found = await self.look(write.key)
+            if write.found.newest != (tasks[slot], write.value):  # otherwise it is this write, sent again after a reconnect
+                return False
+        self.stored(write, tasks, slot)
+        return True
+
+    def replace_from_thread(self, write: Write) -> bool:
+        """The same as `attempt` for an update of this process's own small value, in a third of the loop's turns. If it returns False,
+        the value may or may not be stored."""
+        link = self.client._link
+        if not (link.connection and self.has_records() and len(write.value) <= EVENT_VALUE_MAX):
+            return False
+        if not (tasks := list(_written.pop((self.client, link.welcome["store"], write.key), ()))):
+            return False
+        slot = tasks.index(old := max(tasks))
+        head = self.head_of(write.expires, write.subject, dedup=UNIQUE, dedup_key=_slots_of(write.key)[slot], replaces=old)
+        duplicates: list[int] = []
+        try:
+            tasks[slot] = self.client._producer.submit_from_thread(_wire.encode("TaskHead", head), write.value, True, QUICK_S, duplicates)
+        except Error:
+            return False
+        if not duplicates:
+            self.stored(write, tasks, slot)
+        return not duplicates
+
+    def stored(self, write: Write, tasks: list[int], slot: int) -> None:
+        """For any thread."""
+        if write.interim and self.has_records():
+            _written[self.client, self.client._link.welcome["store"], write.key] = tuple(tasks)
+            if len(_written) > REMEMBER_MAX:
+                _written.popitem(last=False)
+        tell(self.client._link.loop, self.announce, write, tasks[slot])
+
+    def announce(self, write: Write, task: int) -> None:
+        """Nothing waits for the event. That of a final state leaves before the writer goes on, because its process may be about to exit."""
+        link, live, value = self.client._link, self.client._live, write.value if len(write.value) <= EVENT_VALUE_MAX else b""
+        head = _wire.encode("EventHead", {"type": _event_type(write.key), "key": str(task)})
+        link.send("Publish", {"id_hi": live.origin, "id_lo": next(live.events), "origin": live.origin, "head": head, "sizes": [len(value)],
+                              "confined": True}, value)
+        if not write.interim:
+            link.flush()
 
     async def set(self, key: str, value: bytes, expires: float) -> None:
         """expires: seconds, or 0 for never."""
@@ -207,11 +260,17 @@ class Store:
             pass
 
     async def delete(self, key: str) -> None:
-        for task in sorted(await each(self.find, [f"{digest(key)}/{slot}" for slot in (0, 1)])):
+        for task in sorted(row["task"] for row in await self.holders(*_slots_of(key))):
             if task:
                 await self.remove(task)
 
 
+@functools.lru_cache(REMEMBER_MAX)
+def _slots_of(key: str) -> tuple[str, str]:
+    return f"{digest(key)}/0", f"{digest(key)}/1"
+
+
+@functools.lru_cache(REMEMBER_MAX)
 def _event_type(key: str) -> str:
     return f"celery.result.{digest(key)}"
 

@@ -43,6 +43,7 @@ from ._store import headers_for
 ATTEMPTS_MAX = 65535  # Celery has its own retries. Only a lost worker uses up an attempt, for its prefetched messages too
 NO_ACK_PREFETCH = 256
 DISPATCH_MAX = 64  # messages for one turn of Celery's event loop
+ORIGIN = "hillock_origin"  # a property of a received message: its queue, the broker's store, and its id there
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 # While this is set, a task that is sent again with the same id and the same value is stored only once.
 SEND_ONCE = contextvars.ContextVar("hillock_celery_send_once", default="")
@@ -256,6 +257,7 @@ class Channel(virtual.Channel):
                 raw = loads(data)
                 raw["properties"]["delivery_tag"] = tag = next(self.tags)
                 raw["properties"]["delivery_info"]["redelivered"] = bool(lease and lease.redelivered)
+                raw["properties"][ORIGIN] = (lease.queue, self.session.client._link.welcome["store"], lease.task) if lease else ()
                 message = self.Message(raw, channel=self)
             except Exception as error:  # the decoder also builds the types that an application has registered
                 log.error("discarded a message that is not in kombu's format: %r", error)

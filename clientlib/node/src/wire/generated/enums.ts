@@ -121,6 +121,7 @@ export const Feature = {
   StartFirst: 1024n,
   Moves: 2048n,
   Drained: 4096n,
+  Records: 8192n,
 } as const;
 export type Feature = (typeof Feature)[keyof typeof Feature];
 
@@ -284,6 +285,7 @@ export const Verb = {
   EntryRemove: 37,
   TaskWhy: 40,
   TaskFind: 41,
+  TaskUnique: 42,
   TaskInterrupt: 45,
   TaskPause: 46,
   TaskResume: 47,

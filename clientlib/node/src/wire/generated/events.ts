@@ -71,6 +71,7 @@ export interface Publish {
   head: Uint8Array;
   sizes: number[];
   crc: number;
+  confined: boolean;
 }
 export type PublishInit = fb.Init<Publish, "head" | "sizes">;
 export const Publish = new fb.Table<Publish, PublishInit>("Publish", [
@@ -85,6 +86,7 @@ export const Publish = new fb.Table<Publish, PublishInit>("Publish", [
   fb.required("head", fb.bytes),
   fb.required("sizes", fb.vector(fb.u32)),
   fb.scalar("crc", fb.u32, 0),
+  fb.scalar("confined", fb.bool, false),
 ]);
 
 export interface PublishedItem {

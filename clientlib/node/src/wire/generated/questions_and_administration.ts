@@ -87,6 +87,7 @@ export interface WorkerInfo {
   calls: number;
   away: boolean;
   draining: boolean;
+  stuck: boolean;
 }
 export type WorkerInfoInit = fb.Init<WorkerInfo, never>;
 export const WorkerInfo = new fb.Table<WorkerInfo, WorkerInfoInit>("WorkerInfo", [
@@ -101,6 +102,7 @@ export const WorkerInfo = new fb.Table<WorkerInfo, WorkerInfoInit>("WorkerInfo",
   fb.scalar("calls", fb.u32, 0),
   fb.scalar("away", fb.bool, false),
   fb.scalar("draining", fb.bool, false),
+  fb.scalar("stuck", fb.bool, false),
 ]);
 
 export interface Stat {

@@ -198,6 +198,10 @@ export interface TaskHead {
   debounceMaxMs: number;
   parentProof: bigint;
   inheritedParent: bigint;
+  replaces: bigint;
+  subjectTask: bigint;
+  subjectType: string;
+  subjectQueue: string;
 }
 export type TaskHeadInit = fb.Init<TaskHead, "type", {
   headers: HeaderInit[];
@@ -241,6 +245,10 @@ export const TaskHead = new fb.Table<TaskHead, TaskHeadInit>("TaskHead", [
   fb.scalar("debounceMaxMs", fb.u64Number, 0),
   fb.scalar("parentProof", fb.u64, 0n),
   fb.scalar("inheritedParent", fb.u64, 0n),
+  fb.scalar("replaces", fb.u64, 0n),
+  fb.scalar("subjectTask", fb.u64, 0n),
+  fb.optional("subjectType", fb.text),
+  fb.optional("subjectQueue", fb.text),
 ]);
 
 export interface Confirms {

@@ -35,6 +35,7 @@ export interface Entry {
   batch: number;
   leaving: boolean;
   types: string;
+  stuck: boolean;
 }
 export type EntryInit = fb.Init<Entry, "service">;
 export const Entry = new fb.Table<Entry, EntryInit>("Entry", [
@@ -52,6 +53,7 @@ export const Entry = new fb.Table<Entry, EntryInit>("Entry", [
   fb.scalar("batch", fb.u32, 0),
   fb.scalar("leaving", fb.bool, false),
   fb.optional("types", fb.text),
+  fb.scalar("stuck", fb.bool, false),
 ]);
 
 export interface CreditItem {

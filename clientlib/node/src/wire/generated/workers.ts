@@ -70,6 +70,7 @@ export interface WorkerShow {
   failedTotal: bigint;
   returnedTotal: bigint;
   callsTotal: bigint;
+  stuck: boolean;
 }
 export type WorkerShowInit = fb.Init<WorkerShow, never, {
   entries: WorkerEntryInit[];
@@ -97,4 +98,5 @@ export const WorkerShow = new fb.Table<WorkerShow, WorkerShowInit>("WorkerShow",
   fb.scalar("failedTotal", fb.u64, 0n),
   fb.scalar("returnedTotal", fb.u64, 0n),
   fb.scalar("callsTotal", fb.u64, 0n),
+  fb.scalar("stuck", fb.bool, false),
 ]);
