@@ -36,12 +36,12 @@ def is_alive(pid: str) -> bool:
 class Job:
     """A task and its journal. Its first attempt runs until `finish`, and later attempts finish at once."""
 
-    def __init__(self, row: Row, folder: pathlib.Path, queue: str, mode: str, **options: float) -> None:
+    def __init__(self, row: Row, folder: pathlib.Path, type: str, mode: str, **options: Any) -> None:
         self.row, self.folder = row, folder
         folder.mkdir()
         for name in ("journal", "finish.2", "finish.3", "finish.4", "finish.5"):
             (folder / name).touch()
-        self.task = row.client.submit(queue, f"{mode} {folder}", **options)
+        self.task = row.client.submit(type, f"{mode} {folder}", **options)
 
     def finish(self) -> None:
         (self.folder / "finish.1").touch()
@@ -74,6 +74,7 @@ class Cell:
         self.workers: list[Process] = []
         self.jobs: list[Job] = []
         self.spare: Job | None = None
+        self.variables: dict[str, str] = {}  # for the next worker
 
     # ---- steps
 
@@ -93,19 +94,22 @@ class Cell:
         token, log = (self.folder / f"{name}.{len(self.workers)}" for name in ("token", "log"))
         if not token.exists():
             self.write_token(len(self.workers))
-        self.workers.append(Process(["sh", "-c", 'exec "$@" >"$0" 2>&1', log, *self.column.command, self.column.queue],
-                                    env={**os.environ, "HILLOCK_URL": self.url, "HILLOCK_TOKEN_FILE": str(token)}))
+        command = [*self.column.command, *(self.column.flags(self.variables) if self.column.flags else ()), self.column.queue]
+        self.workers.append(Process(["sh", "-c", 'exec "$@" >"$0" 2>&1', log, *command],
+                                    env={**os.environ, **self.variables, "HILLOCK_URL": self.url, "HILLOCK_TOKEN_FILE": str(token)}))
         return self.workers[-1]
 
-    def submit_jobs(self, mode: str = "silent", **options: float) -> None:
-        self.jobs = [Job(self.row, self.folder / f"job.{number}", self.column.queue + suffix, mode, **options)
+    def submit_jobs(self, mode: str = "silent", **options: Any) -> None:
+        queue = self.variables.get("TABLE_SHARED_QUEUE", "")
+        self.jobs = [Job(self.row, self.folder / f"job.{number}", self.column.queue + suffix, mode, queue="" if suffix else queue,
+                         **options)
                      for number, suffix in enumerate(self.column.jobs)]
 
     def jobs_have_started(self) -> bool:
         """According to their journals, and to the broker."""
         return all(job.runs() and job.state() in ("started", *FINAL) for job in self.jobs)
 
-    def start_jobs(self, mode: str = "silent", **options: float) -> None:
+    def start_jobs(self, mode: str = "silent", **options: Any) -> None:
         """Starts a worker, and returns when it runs all the jobs of its column."""
         self.submit_jobs(mode, **options)
         self.start_worker()
@@ -129,6 +133,9 @@ class Cell:
     def connections(self) -> set[str]:
         """The addresses from which the worker's clients are connected."""
         return {row["address"] for row in self.row.ask("worker list")["workers"] if row["name"] == self.column.queue and not row["away"]}
+
+    def is_stuck(self) -> bool:
+        return any(row["stuck"] for row in self.row.ask("worker list")["workers"] if row["name"] == self.column.queue)
 
     def wait_for_connections(self, other_than: set[str] = set()) -> None:
         self.wait(lambda: len(self.connections() - other_than) == len(set(self.column.jobs)), "every client of the worker is connected")
@@ -156,13 +163,15 @@ class Cell:
 
     # ---- the verdict
 
-    def check(self, expected: Outcome) -> None:
+    def check(self, expected: Outcome | None) -> None:
         for job in self.jobs:
             self.wait(lambda: job.state() in FINAL, "the task is final")
             self.wait(lambda: "running" not in job.runs(), "every run of the job has ended")
         self.workers[-1].process.send_signal(signal.SIGTERM)
         equal(self.wait_for_exit(self.workers[-1]), 0, "the worker's exit status")
         for job in self.jobs:
+            if not expected:
+                break
             equal(job.outcome(), expected, "the outcome")
             if expected.state == "done":
                 equal(self.row.client.result(job.task, 30), b"%d" % expected.acquired, "the attempt whose result was accepted")

@@ -1,13 +1,19 @@
 """The rows of the worker table: what happens to a worker during a long job, and the outcome that the documents promise.
 
-Each function plays one cell. No situation knows which column it runs against."""
+Each function plays one cell. A situation knows only the traits of its column."""
 
 import dataclasses
+import select
 import signal
+import socket
+import ssl
+import time
 from collections.abc import Callable
 
 from broker import equal
-from cell import Cell, Outcome
+from cell import Cell, Job, Outcome
+from columns import Column
+from package import hillock
 from row import ACCESS_TOKEN_S
 
 # Longer than the libraries' longest pause between two connection attempts, which is 5 s.
@@ -18,17 +24,19 @@ UNDISTURBED = Outcome("done", ("finished",), acquired=1)
 @dataclasses.dataclass
 class Situation:
     play: Callable[[Cell], None]
-    expected: Outcome
+    expected: Outcome | None  # None: the situation checks the outcome itself
     nodes: str
     grace_s: int
+    applies: Callable[[Column], bool]
 
 
 SITUATIONS: dict[str, Situation] = {}
 
 
-def situation(expected: Outcome, nodes: str = "a", grace_s: int = GRACE_S) -> Callable[[Callable[[Cell], None]], None]:
+def situation(expected: Outcome | None, nodes: str = "a", grace_s: int = GRACE_S,
+              applies: Callable[[Column], bool] = lambda _: True) -> Callable[[Callable[[Cell], None]], None]:
     def add(play: Callable[[Cell], None]) -> None:
-        SITUATIONS[play.__name__] = Situation(play, expected, nodes, grace_s)
+        SITUATIONS[play.__name__] = Situation(play, expected, nodes, grace_s, applies)
     return add
 
 
@@ -207,3 +215,73 @@ def kill_9(cell: Cell) -> None:
     cell.outlast_grace()
     cell.workers[0].process.kill()
     cell.start_worker()
+
+
+@situation(UNDISTURBED)
+def clear_token(cell: Cell) -> None:
+    """A worker that asks for TLS sends no token to a tcp:// URL."""
+    url, cell.variables = cell.url, {"TABLE_TLS_CA": ssl.get_default_verify_paths().openssl_cafile}
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        cell.url = "tcp://%s:%d" % listener.getsockname()
+        cell.wait_for_exit(refused := cell.start_worker())
+        equal(select.select([listener], [], [], 0)[0], [], "connections")
+    equal((refused.process.returncode != 0, "a tls:// URL" in (cell.folder / "log.0").read_text()), (True, True), "status and reason")
+    cell.url, cell.variables = url, {}
+    cell.start_jobs()
+    cell.finish_jobs()
+
+
+@situation(UNDISTURBED)
+def shared_queue(cell: Cell) -> None:
+    """A backlog of a type that the worker does not serve neither holds up its own tasks nor is delivered to it."""
+    cell.variables = {"TABLE_SHARED_QUEUE": (queue := f"{cell.column.queue}.shared")}
+    foreign = [cell.row.client.submit("table.foreign", queue=queue) for _ in range(20)]
+    cell.start_jobs()
+    cell.finish_jobs()
+    equal({task["acquired"] for task in cell.row.ask("task show", tasks=foreign)["tasks"]}, {0}, "deliveries of the other type")
+
+
+@situation(None)
+def hung_handler(cell: Cell) -> None:
+    """A handler that ignores its time limit is ended, or its worker shows as stuck until it returns. The retry does not wait for it."""
+    def hang() -> bool:
+        return cell.column.blocks and any(job.runs()[0] == "running" for job in cell.jobs)
+    cell.variables = {"TABLE_PREFETCH": "2"}
+    cell.start_jobs(execution=3)
+    cell.wait(lambda: all(job.show()["failed"] for job in cell.jobs) and (not hang() or cell.is_stuck()), "the worker is stuck")
+    cell.start_worker()
+    cell.wait(lambda: {job.state() for job in cell.jobs} == {"done"}, "the retries are done")
+    equal({job.outcome().failed for job in cell.jobs}, {("TIMEOUT",)}, "the failed attempts")
+    cell.wait(lambda: len(cell.connections()) == 2 * len(set(cell.column.jobs)), "both workers are connected")
+    cell.finish_jobs()
+    cell.wait(lambda: not cell.is_stuck(), "the worker has recovered")
+
+
+@situation(UNDISTURBED, grace_s=20)
+def expired_prefetch(cell: Cell) -> None:
+    """A prefetched task that expires during an outage does not start when a slot comes free."""
+    cell.variables = {"TABLE_PREFETCH": "2"}
+    cell.start_jobs()
+    cell.row.once(lambda: None)  # so that all cells submit at the same time
+    late = Job(cell.row, cell.folder / "job.late", cell.column.queue, "silent", expires=4)
+    late.finish()
+    cell.wait(lambda: late.state() == "leased" or cell.column.name == "c_loop", "the task is prefetched")
+    cell.row.once(lambda: (cell.row.brokers.end("a", signal.SIGTERM), time.sleep(4)))
+    cell.finish_jobs()
+    cell.wait(lambda: all(job.runs() == ("finished",) for job in cell.jobs), "the jobs have finished without a broker")
+    cell.row.once(cell.row.brokers.start)
+    cell.wait(lambda: late.state() == "expired", "the task has expired")
+    equal(late.runs(), (), "its runs")
+
+
+@situation(UNDISTURBED, applies=lambda column: column.inherits)
+def late_submission(cell: Cell) -> None:
+    """A flow key ends with its task, also for a timer that the handler has left behind."""
+    def keys() -> list[str]:
+        rows = [row["task"] for row in cell.row.ask("task list")["tasks"] if row["queue"] == f"{cell.column.queue}.later"]
+        shown = cell.row.ask("task show", tasks=rows)["tasks"] if rows else []
+        return [hillock._net._wire.decode("TaskHead", row["head"])["flow_key"] for row in shown]
+    cell.start_jobs("later", flow_key="acme")
+    cell.finish_jobs()
+    cell.wait(lambda: len(keys()) == len(cell.jobs), "the timers have submitted")
+    equal(set(keys()), {""}, "their flow keys")

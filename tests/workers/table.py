@@ -70,7 +70,7 @@ def run_row(folder: pathlib.Path, chosen: list[Column]) -> dict[str, str]:
 
 
 def choose(known: list[Column]) -> dict[str, list[Column]]:
-    cells = {f"{name}/{column.name}": (name, column) for name in SITUATIONS for column in known}
+    cells = {f"{name}/{column.name}": (name, column) for name in SITUATIONS for column in known if SITUATIONS[name].applies(column)}
     wanted: set[str] = set()
     for pattern in arguments.cells or ["*"]:
         if not (found := fnmatch.filter(cells, pattern if "/" in pattern else f"{pattern}/*")):

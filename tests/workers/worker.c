@@ -185,7 +185,7 @@ static int run_loop(struct worker *w, struct hlk_serve_options *serve)
 	uint32_t entry;
 	struct pollfd readable = { .fd = hlk_fd(client), .events = POLLIN };
 	serve->task = on_task_hold;
-	serve->credit = LOOP_JOBS;
+	serve->credit = serve->credit ? 1 : LOOP_JOBS; /* it starts each task at once, so it cannot prefetch */
 	int code = hlk_serve(client, serve, &entry);
 	for (bool draining = false; held_step(w) || (code == HLK_OK && !draining);) {
 		if (terminated && !draining) {
@@ -220,18 +220,23 @@ static void open_beside(struct worker *w, struct hlk_options options)
 
 static int run(struct worker *w, const char *kind, const struct hlk_options *options)
 {
-	struct hlk_serve_options serve = { .type = options->name, .task = on_task_block, .signal = on_signal, .ctx = w };
+	const char *variable = getenv("TABLE_PREFETCH");
+	uint32_t prefetch = variable ? (uint32_t)strtoul(variable, NULL, 10) : 0;
+	struct hlk_serve_options serve = { .type = options->name, .queue = getenv("TABLE_SHARED_QUEUE"), .credit = prefetch ? 1 + prefetch : 0,
+					   .task = on_task_block, .signal = on_signal, .ctx = w };
 	if (strcmp(kind, "loop") == 0)
 		return run_loop(w, &serve);
 	if (strcmp(kind, "pool") == 0) {
+		uint32_t threads = prefetch ? LOOP_JOBS : POOL_THREADS;
 		serve.task = on_task_pool;
-		serve.credit = POOL_THREADS;
-		return hlk_worker_run_pool(client, &serve, POOL_THREADS, 0);
+		serve.credit = threads + prefetch;
+		return hlk_worker_run_pool(client, &serve, threads, 0);
 	}
 	if (strcmp(kind, "batch") == 0) {
 		serve.task = NULL;
 		serve.batch = on_batch;
 		serve.batch_size = LOOP_JOBS;
+		serve.credit = LOOP_JOBS + prefetch;
 		serve.batch_wait_ms = BATCH_WAIT_MS;
 	} else if (strcmp(kind, "beside") == 0) {
 		open_beside(w, *options);
@@ -247,8 +252,12 @@ int main(int argc, char **argv)
 	struct hlk *c;
 	require(argc == 3, "usage: table_worker KIND QUEUE");
 	const struct hlk_options options = { .url = getenv("HILLOCK_URL"), .token_file = getenv("HILLOCK_TOKEN_FILE"), .name = argv[2],
-					     .state = on_state, .ctx = &w };
-	require(hlk_open(&options, &c, NULL) == HLK_OK, "hlk_open");
+					     .tls_ca = getenv("TABLE_TLS_CA"), .state = on_state, .ctx = &w };
+	struct hlk_error error = { 0 };
+	if (hlk_open(&options, &c, &error) != HLK_OK) {
+		(void)fprintf(stderr, "table_worker: %s\n", error.text);
+		return 1;
+	}
 	client = c;
 	(void)sigaction(SIGTERM, &(struct sigaction){ .sa_handler = on_sigterm }, NULL);
 	int code = run(&w, argv[1], &options);

@@ -2,11 +2,12 @@
 //
 // Usage: worker.mjs async|blocking|batch QUEUE. A blocking job never returns to the event loop.
 
-import { appendFileSync, existsSync } from "node:fs";
+import { appendFileSync, existsSync, readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, defineTask, text } from "../../clientlib/node/build/src/index.mjs";
 
 const [style, queue] = process.argv.slice(2);
+const { TABLE_TLS_CA, TABLE_SHARED_QUEUE, TABLE_PREFETCH = 0 } = process.env;
 const never = new Int32Array(new SharedArrayBuffer(4));
 
 async function job(payload, context) {
@@ -25,16 +26,18 @@ async function job(payload, context) {
     throw error;
   }
   note(`finish ${context.attempt}`);
+  if (mode === "later") setTimeout(() => void client.submit(defineTask(`${queue}.later`), null), 1000);
   return String(context.attempt);
 }
 
-const client = new Client({ name: queue });
+const client = new Client({ name: queue, tls: TABLE_TLS_CA && { ca: readFileSync(TABLE_TLS_CA, "utf8") } });
 // A drained worker waits for its SIGTERM, because Node dies of a signal that arrives while it exits.
 const alive = setInterval(() => undefined, 1e6);
 process.on("SIGTERM", () => void client.close({ grace: Infinity }).then(() => clearInterval(alive)));
-const task = defineTask(queue, { codec: text });
+const task = defineTask(queue, { codec: text, queue: TABLE_SHARED_QUEUE });
+const options = { timeout: Infinity, prefetch: Number(TABLE_PREFETCH) };
 const batch = (payloads, contexts) => Promise.all(payloads.map((payload, i) => job(payload, contexts[i]).catch((error) => error)));
 const worker = style === "batch"
-  ? await client.workBatch(task, batch, { size: 2, wait: 1000, timeout: Infinity })
-  : await client.work(task, job, { concurrency: style === "blocking" ? 1 : 2, timeout: Infinity });
+  ? await client.workBatch(task, batch, { size: 2, wait: 1000, ...options })
+  : await client.work(task, job, { concurrency: style === "blocking" ? 1 : 2, ...options });
 await worker.closed;
