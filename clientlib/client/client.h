@@ -267,6 +267,7 @@ struct hlk_task {
 	uint32_t epoch;
 	bool started, lost, paused, known; /* known: to its handler */
 	bool cancelled, aborted;         /* by the broker; by a second hlk_stop */
+	bool taken;                      /* lost before its handler settled it: see stuck.c */
 	bool in_signal, ended;           /* ended: settled, and freed when its last user returns */
 	uint8_t users;                   /* callbacks that are running with it, in a shared loop */
 	uint64_t signals;                /* that the program has not received: see signals.c */

@@ -12,7 +12,7 @@ struct batch {
 	struct chain tasks;     /* while it waits */
 	struct chain_node node; /* in batcher.open or batcher.full; in neither once the handler has it */
 	uint64_t hash, bytes;
-	int64_t due_ms;
+	int64_t due_ms, wanted_ms;
 	uint32_t count;
 };
 
@@ -164,6 +164,13 @@ void batch_leave(struct hlk_task *task)
 }
 
 /* ---- running ---- */
+
+int64_t batch_wanted_ms(const struct hlk_task *task)
+{
+	if (task->batch && !task->lost)
+		task->batch->wanted_ms = task->client->now_ms;
+	return task->batch ? task->batch->wanted_ms : 0;
+}
 
 int64_t batch_due_ms(const struct entry *e)
 {

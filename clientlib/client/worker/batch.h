@@ -14,6 +14,8 @@ uint32_t batcher_size(const struct batcher *b); /* 0 for NULL */
 
 void batch_add(struct hlk_task *task);
 void batch_leave(struct hlk_task *task); /* the task is being freed */
+/* When this function last found that the task's batch has a task which is not lost; 0 without a batch. */
+int64_t batch_wanted_ms(const struct hlk_task *task);
 /* When the next batch of this registration can start: 0 if it can now, INT64_MAX if there is none. */
 int64_t batch_due_ms(const struct entry *e);
 /* Calls the handler with the batch that batch_due_ms has announced. */

@@ -14,6 +14,7 @@ struct handlers_seen {
 void stuck_watch(struct hlk_task *task)
 {
 	struct worker *w = &task->client->worker;
+	task->taken = true;
 	task->limit.end_ms = client_clock_ms();
 	if (task->users > 0 && w->stuck_due_ms == 0)
 		w->stuck_due_ms = task->limit.end_ms + SCAN_MS;
@@ -23,11 +24,11 @@ static struct handlers_seen look_at(const struct hlk *c, const struct entry *e)
 {
 	struct handlers_seen seen = { .all_hung = true };
 	for (const struct hlk_task *task = c->worker.live; task; task = task->next) {
-		if (task->entry != e || task->users == 0)
+		if (task->entry != e || task->users == 0 || (task->batch && task->ended && !task->taken))
 			continue;
-		int64_t from_ms = task->limit.end_ms + STUCK_MS;
-		bool hung = task->lost && from_ms <= c->now_ms;
-		seen.watched = seen.watched || task->lost;
+		int64_t from_ms = MAX_OF(task->limit.end_ms, batch_wanted_ms(task)) + STUCK_MS;
+		bool hung = task->taken && from_ms <= c->now_ms;
+		seen.watched = seen.watched || task->taken;
 		seen.all_hung = seen.all_hung && hung;
 		if (hung && (seen.stuck_ms == 0 || from_ms < seen.stuck_ms))
 			seen.stuck_ms = from_ms;

@@ -9,7 +9,7 @@ struct hlk_task;
 
 /* Valid only in a task that has started and has an execution limit. */
 struct time_limit {
-	int64_t end_ms; /* in a lost task: when it was lost */
+	int64_t end_ms; /* in a task that was taken away: when it was lost */
 	bool extended; /* by hlk_extend */
 	bool warned;   /* the task has had "deadline-soon" for this end_ms */
 };

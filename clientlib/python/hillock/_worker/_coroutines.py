@@ -103,7 +103,7 @@ class Coroutines:
     def send(self) -> None:
         jobs, self.new = self.new, []
         due = self.loop.time() + min(BLOCKED, *(job._execution_ms / 2000 or BLOCKED for job in jobs))
-        self.due.update(dict.fromkeys(jobs, due))
+        self.due.update((job, due) for job in jobs if job in self.held)
         self.watch_from(due)
         try:
             self.entry.loop.call_soon_threadsafe(self.launch, jobs)
