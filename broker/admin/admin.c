@@ -116,6 +116,7 @@ static enum err fill_payload(struct ask *a, const struct task_view *v, bool bodi
 		out->after_group = head.after_group;
 		out->payload_kind = head.payload;
 		out->head = r.head;
+		bodies = bodies && (head.subject_type.len == 0 || v->state < TASK_DONE || v->state == TASK_DEAD); /* no erase would find it */
 	}
 	out->size = (uint32_t)payload.len;
 	out->principal = r.submitter;

@@ -144,6 +144,8 @@ static enum err source_for_copy(struct edit *x, struct outcome *o, struct source
 		return e;
 	if (src->head_bytes.len == 0)
 		return refuse(o, ERR_WRONG_STATE, "what task %llu was submitted with is no longer stored, or cannot be read", task);
+	if (src->head.subject_type.len > 0)
+		return refuse(o, ERR_WRONG_STATE, "task %llu only holds data of another task, so it cannot be moved or run", task);
 	src->head.queue = queue;
 	src->head.vnet = strcmp(session->vnet, "default") == 0 ? span_of(NULL, 0) : span_str(session->vnet);
 	src->head.principal = src->submitter;
@@ -359,9 +361,9 @@ static enum err erase_by_filter(struct conn *c, const struct msg_request *m, uin
 	return ERR_OK;
 }
 
-/* Also erases the tasks that have this one as their subject. `e` is the outcome so far. If the subject is no longer known, the caller needs
- * the permission on each of them. */
-static enum err erase_about(struct edit *x, struct outcome *o, enum err e, bool known)
+/* Also erases the tasks that have this one as their subject. `e` is the outcome so far. If the subject is no longer known, `vnet` is
+ * empty, and the caller needs the permission on each of them. */
+static enum err erase_about(struct edit *x, struct outcome *o, enum err e, struct span vnet, bool known)
 {
 	uint64_t tasks[ABOUT_MAX + 1];
 	char why[256];
@@ -369,9 +371,10 @@ static enum err erase_about(struct edit *x, struct outcome *o, enum err e, bool 
 	for (uint32_t i = 0; i < count; i++) {
 		struct task_view view;
 		uint32_t records = 0;
-		if (!tasks_show(x->s->tasks, tasks[i], &view) || (!known && permit_task_change(x->c->session, tasks[i], why) != ERR_OK))
+		if (!known && permit_task_change(x->c->session, tasks[i], why) != ERR_OK)
 			continue;
-		struct span vnet = vnet_of(tasks_queue_name(x->s->tasks, view.queue));
+		if (tasks_show(x->s->tasks, tasks[i], &view)) /* otherwise it is only proposed, and in its subject's namespace */
+			vnet = vnet_of(tasks_queue_name(x->s->tasks, view.queue));
 		if (i == ABOUT_MAX || tasks_propose_erase(x->s->tasks, x->s->log, tasks[i], vnet, NULL, &x->released, &records, why) != ERR_OK)
 			return refuse(o, ERR_RESOURCE_EXHAUSTED, "more tasks hold data of task %llu; erase it again", (unsigned long long)o->task);
 		o->records += records;
@@ -394,13 +397,13 @@ static enum err edit_one(struct edit *x, struct outcome *o)
 	struct source src;
 	enum err e = log_has_room(x->s, RECORD_EXTRA_BYTES) ? source_find(x, o, &src) : ERR_AGAIN;
 	if (e == ERR_NOT_FOUND && x->m->verb == VERB_TASK_ERASE)
-		return erase_about(x, o, erase_unknown(x, o, e), false);
+		return erase_about(x, o, erase_unknown(x, o, e), span_of(NULL, 0), false);
 	if (e != ERR_OK)
 		return e;
 	switch (x->m->verb) {
 	case VERB_TASK_MOVE: return move(x, o, &src);
 	case VERB_TASK_RERUN: return rerun(x, o, &src);
-	case VERB_TASK_ERASE: return erase_about(x, o, erase(x, o, &src), true);
+	case VERB_TASK_ERASE: return erase_about(x, o, erase(x, o, &src), vnet_of(src.queue), true);
 	default: return drop(x, o);
 	}
 }

@@ -225,8 +225,8 @@ bool backlog_build_row(struct history *h, struct buf *out)
 		row.info.principal = r.submitter;
 		row.info.submitted_ms = dates_shown(h->config.dates, r.submitted_ms);
 		row.info.size = (uint32_t)payload.len;
-		row.info.payload = w->keeps_payload ? payload : span_of(NULL, 0);
-		row.has_payload = w->keeps_payload;
+		row.has_payload = w->keeps_payload && !head_has_subject(r.head); /* erasing the subject would not find this row */
+		row.info.payload = row.has_payload ? payload : span_of(NULL, 0);
 	} else {
 		history_lose(h, w->stream, w->settled_ms, w->task); /* only a search by id, queue or state can find it */
 		h->stats.damaged_total++;

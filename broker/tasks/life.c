@@ -26,8 +26,8 @@ struct life *life_of(struct tasks *t, struct hot *h)
 
 bool life_is_durable(const struct life *l)
 {
-	return l && (l->yields > 0 || (l->lease && l->lease->note.kind == LEASE_FIRST) || l->parent || l->close_ms || l->note_count > 0 ||
-		     l->adopter_count > 0);
+	return l && (l->yields > 0 || (l->lease && l->lease->note.kind == LEASE_FIRST) || l->parent || l->subject || l->close_ms ||
+		     l->note_count > 0 || l->adopter_count > 0);
 }
 
 void life_attempt_over(struct life *l)
@@ -41,25 +41,30 @@ void life_attempt_over(struct life *l)
 
 /* ---- families ---- */
 
+static struct map64 *siblings_of(struct tasks *t, const struct life *l)
+{
+	return l->subject ? &t->subjects.holders : &t->children;
+}
+
 void life_family(struct tasks *t, struct life *l, uint64_t parent, uint64_t root)
 {
-	l->parent = parent;
+	*(l->inherited && root == 0 ? &l->subject : &l->parent) = parent;
 	l->root = root;
 	if (!parent)
 		return;
-	struct map64_slot *slot = map64_find(&t->children, parent);
+	struct map64_slot *slot = map64_find(siblings_of(t, l), parent);
 	l->younger = slot ? (struct life *)(uintptr_t)slot->value : NULL;
 	if (l->younger)
 		l->younger->elder = l;
 	if (slot)
 		slot->value = (uintptr_t)l;
 	else
-		map64_add(&t->children, parent, (uintptr_t)l, &t->memory);
+		map64_add(siblings_of(t, l), parent, (uintptr_t)l, &t->memory);
 }
 
 static void family_leave(struct tasks *t, struct life *l)
 {
-	if (!l->parent)
+	if (!l->parent && !l->subject)
 		return;
 	if (l->younger)
 		l->younger->elder = l->elder;
@@ -67,11 +72,11 @@ static void family_leave(struct tasks *t, struct life *l)
 		l->elder->younger = l->younger;
 		return;
 	}
-	struct map64_slot *slot = map64_find(&t->children, l->parent);
+	struct map64_slot *slot = map64_find(siblings_of(t, l), l->parent | l->subject);
 	if (l->younger)
 		slot->value = (uintptr_t)l->younger;
 	else
-		map64_remove(&t->children, slot);
+		map64_remove(siblings_of(t, l), slot);
 }
 
 void life_free(struct tasks *t, struct hot *h)
@@ -113,15 +118,6 @@ void tasks_family(const struct tasks *t, uint64_t task, uint64_t enough, struct 
 			all[b] = task_a;
 		}
 	}
-}
-
-uint32_t tasks_about(const struct tasks *t, uint64_t subject, uint64_t *out, uint32_t most)
-{
-	uint32_t count = 0;
-	for (const struct life *l = subject ? ids_get(&t->children, subject) : NULL; l && count < most; l = l->younger)
-		if (l->inherited && l->root == 0)
-			out[count++] = l->task;
-	return count;
 }
 
 uint64_t tasks_child(const struct tasks *t, uint64_t parent, uint64_t after)
@@ -461,7 +457,7 @@ void lives_put(struct hot *const *hots, uint32_t count, struct buf *out)
 			continue;
 		const struct rec_lease_note none = { 0 }, *lease = l->lease && l->lease->note.kind == LEASE_FIRST ? &l->lease->note : &none;
 		const struct checkpoint_life c = {
-			.task = l->task, .parent = l->parent, .root = l->root, .close_ms = l->close_ms, .cancel_ms = lease->cancel_ms,
+			.task = l->task, .parent = l->parent | l->subject, .root = l->root, .close_ms = l->close_ms, .cancel_ms = lease->cancel_ms,
 			.lease_key = lease->key, .lease_attempt = lease->attempt, .lease_epoch = lease->epoch,
 			.runs = l->run_count, .notes = (uint16_t)l->note_count, .adopters = l->adopter_count, .inherited = l->inherited,
 		};

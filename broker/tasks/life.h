@@ -41,11 +41,11 @@ struct life {
 	struct attempt_note *notes; /* the last LIMIT_HISTORY, oldest first */
 	struct lease *lease;      /* lease.h: what the log knows of who has it; NULL = of nobody */
 	uint64_t parent, root, close_ms; /* 0 = none */
-	struct life *elder, *younger; /* of the same parent; younger: in the order of the list, newest first */
+	uint64_t subject;         /* see edit/subject.c. On disk it is an inherited parent without a root */
+	struct life *elder, *younger; /* of the same parent or subject; younger: in the order of the list, newest first */
 	struct adopter *adopters; /* oldest first; see flow/parents.c */
 	uint8_t adopter_count;
-	bool inherited;           /* `parent` was not named by the submitter, so cancelling it does not reach this task.
-				   * Without a root, `parent` is the task's subject */
+	bool inherited;           /* `parent` was not named by the submitter, so cancelling it does not reach this task */
 	/* (v) */
 	uint64_t whose;           /* portion_vnet, once it has yields */
 	uint32_t yields_next;     /* accepted or in a record under way */

@@ -380,6 +380,9 @@ void hots_free(struct tasks *t)
 	t->slabs_empty = 0;
 	pages_free(t);
 	map64_free(&t->children, &t->memory);
+	map64_free(&t->subjects.holders, &t->memory);
+	map64_free(&t->subjects.erasing, NULL);
+	buf_free(&t->subjects.proposed);
 	heap_free(t, &t->timers);
 }
 

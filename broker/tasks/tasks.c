@@ -180,7 +180,7 @@ static void show_hot(const struct tasks *t, const struct hot *h, struct task_vie
 		out->progress = l->progress;
 		out->progress_text = span_of(l->progress_text, l->progress_size);
 		out->yields = l->yields;
-		out->parent = l->parent;
+		out->parent = l->parent | l->subject;
 		out->root = l->root;
 	}
 	for (uint32_t i = l && h->final == TASK_CANCELLED && h->result_size == 0 ? l->note_count : 0; i > 0 && !out->asked.len; i--)

@@ -208,8 +208,6 @@ bool yield_record_next(const struct log_record *record, uint64_t task, uint32_t 
 enum err tasks_parent(struct tasks *t, uint64_t parent, const struct holder *holder, uint64_t *root, char text[256]) MUST_CHECK;
 /* The task and all below it that are known, parents first: their numbers (u64 each), all of them or at least `enough`. */
 void tasks_family(const struct tasks *t, uint64_t task, uint64_t enough, struct buf *out);
-/* The tasks that have this one as their subject, `most` at most. Returns how many. */
-uint32_t tasks_about(const struct tasks *t, uint64_t subject, uint64_t *out, uint32_t most);
 /* The child behind this one, newest first; `after` 0: the newest. 0: there is no other. Children with an inherited parent are skipped. */
 uint64_t tasks_child(const struct tasks *t, uint64_t parent, uint64_t after);
 

@@ -407,6 +407,11 @@ struct tasks {
 	uint64_t notes_kept;       /* failed attempts that are remembered, of all tasks */
 	struct leases leases;
 	struct map64 children;     /* parent -> the newest struct life of its children */
+	struct {                   /* edit/subject.c */
+		struct map64 holders; /* subject -> the newest struct life that has it */
+		struct map64 erasing; /* (v) tasks whose REC_ERASE is not applied yet */
+		struct buf proposed;  /* (v) */
+	} subjects;
 	struct retention retained; /* final and not dead */
 	struct retention inputs;   /* the same after their retention, while a later task needs them: see inputs.c */
 	struct map64 readers;      /* task -> the tasks that came after it */

@@ -161,6 +161,8 @@ static bool submit_append(struct tasks *t, struct log *log, struct submission *s
 		return false;
 	rec_submit_write(v, body);
 	t->proposed_task = v->first_task + count;
+	if (s->from->subject)
+		subject_proposed(t, s->from->subject, v->first_task, count);
 	t->edges_proposed += edges_of(v, count);
 	t->queues[s->queue - 1]->proposed += count;
 	if (v->principal.len > 0)
@@ -330,7 +332,7 @@ static void submit_same(const struct tasks *t, struct log *log, struct submissio
 	bool differs = payload_differs(same, s->once.payload), room = s->producer || producers_wait(t, s->once.whose, s->now_ms) == 0;
 	const struct rec_producer rec = { .differs = differs, .producer = s->m->producer, .seq = s->m->first_seq, .task = same->task,
 					  .resolved_below = s->resolved_below, .whose = s->once.whose };
-	if (rec.seq >= s->resolved_below && room && producer_propose_same(log, rec, parent_in_format_3(t, s, head)))
+	if (rec.seq >= s->resolved_below && room && producer_propose_same(log, rec, s->from->subject ? 0 : parent_in_format_3(t, s, head)))
 		out->records++;
 	else
 		answer(out, s, 1, ERR_OK, same->task, differs ? DUPLICATE_DIFFERS : DUPLICATE);
@@ -652,7 +654,7 @@ static void arrival_same(struct tasks *t, struct arrival *a, struct producer *p,
 {
 	if (p && a->v.fixed.version != REC_VERSION)
 		producer_same(t, p, a->v.fixed.first_seq, same->task);
-	if (a->v.fixed.version == REC_SUBMIT_FLOW)
+	if (a->v.fixed.version == REC_SUBMIT_FLOW && a->v.life.root != 0)
 		flow_adopt(t, a->v.life.parent, same->task);
 	a->duplicate = payload_differs(same, payload) ? DUPLICATE_DIFFERS : DUPLICATE;
 	arrival_refuse(t, a, a->v.fixed.count, ERR_OK, same->task, out);

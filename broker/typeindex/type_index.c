@@ -37,6 +37,11 @@ __attribute__((always_inline)) static inline struct span head_string(struct span
 	return span_of(head.data + at + sizeof size, size);
 }
 
+bool head_has_subject(struct span head)
+{
+	return head_string(head, HEAD_SUBJECT_TYPE).len > 0;
+}
+
 bool type_of_head(const struct type_index *x, struct span head, struct task_type *out)
 {
 	out->name = head_string(head, HEAD_TYPE);
@@ -65,7 +70,7 @@ struct type_entry *type_entry_for(struct type_index *x, struct task_type type)
 {
 	if (entry_is(x->last, type))
 		return x->last;
-	uint64_t hash = bytes_hash(type.name, x->seed) | 1;
+	uint64_t hash = bytes_hash(type.name, span_eq(type.name, type.resolved) ? x->seed : bytes_hash(type.resolved, x->seed)) | 1;
 	struct type_entry *entry;
 	for (; (entry = ids_get(&x->by_hash, hash)) != NULL; hash += 2)
 		if (entry_is(entry, type))

@@ -19,6 +19,8 @@ struct type_index;
 /* `resolved` equals `name` unless that was an alias. For a task with a subject, they are the subject's queue and type. */
 struct task_type { struct span name, resolved; };
 
+bool head_has_subject(struct span head); /* of an encoded TaskHead */
+
 /* Registers itself with `tasks`. Borrows the three parts. `seed` keys its hash table. */
 struct type_index *type_index_new(struct tasks *tasks, const struct types *types, const struct access *access, uint64_t seed);
 void type_index_free(struct type_index *x);

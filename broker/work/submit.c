@@ -2,6 +2,8 @@
  *
  * 1. What is refused for one item is answered for that item; what is refused for the broker as a whole, for all of them.
  * 2. Every check comes before the record, and is made once for each frame where its items do not differ. */
+#include "broker/tasks/edit/edit.h"
+#include "broker/tasks/finished/finished.h"
 #include "broker/blobs/blob_check.h"
 #include "broker/directory/directory.h"
 #include "broker/history/history.h"
@@ -288,12 +290,21 @@ static const struct submit_check *check_submit(struct conn *c, const struct msg_
 }
 
 /* A subject that the session may neither see nor serve is left out, like one that does not exist. */
-static uint64_t subject_of(const struct session *session, uint64_t task)
+static enum err check_subject(const struct session *session, uint64_t task, uint64_t *out, char text[256])
 {
 	struct task_view view;
 	struct tasks *tasks = session->shard->tasks;
-	bool known = tasks_show(tasks, task, &view) && span_eq(vnet_of(tasks_queue_name(tasks, view.queue)), span_str(session->vnet));
-	return known && (permit_queue(session, ACCESS_SEE, task, view.queue) || permit_queue(session, ACCESS_SERVE, task, view.queue)) ? task : 0;
+	bool known = tasks_show(tasks, task, &view);
+	if (known && !(span_eq(vnet_of(tasks_queue_name(tasks, view.queue)), span_str(session->vnet)) &&
+		       (permit_queue(session, ACCESS_SEE, task, view.queue) || permit_queue(session, ACCESS_SERVE, task, view.queue))))
+		return ERR_OK;
+	if (!known)
+		shard_looks(session->shard, MIN_OF(archive_erased_count(tasks), (uint64_t)ERASED_KEPT) / 64);
+	*out = known ? task : 0;
+	if (!tasks_is_erased(tasks, task, span_str(session->vnet)))
+		return ERR_OK;
+	(void)snprintf(text, 256, "the subject, task %llu, was erased", (unsigned long long)task);
+	return ERR_CANCELLED;
 }
 
 static enum err refuse_all(struct conn *c, const struct msg_submit *m, enum err code, const char *text)
@@ -357,8 +368,8 @@ static enum err submit(const struct request *r, const struct msg_submit *m, cons
 	if (e == ERR_AGAIN)
 		return e;
 	usage_submits(c->session, &from);
-	if (head->subject_task)
-		from.subject = subject_of(c->session, head->subject_task);
+	if (head->subject_task && e == ERR_OK)
+		e = check_subject(c->session, head->subject_task, &from.subject, why);
 	const struct submit_check *refused = check_submit(c, m, r->frame->payload, holder, e, &check, &from.root, why);
 	tasks_propose_checked(s->tasks, s->log, &from, c->session->scope ? &own : m, head, r->frame->payload, s->clock.wall_ms, refused,
 			      &s->work->answer);

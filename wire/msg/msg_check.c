@@ -91,8 +91,10 @@ static enum err check_record(const struct task_head *h, char text[128])
 	CHECK(check_length("subject's queue", h->subject_queue, LIMIT_NAME_BYTES, text));
 	if (h->replaces && h->dedup != DEDUP_UNIQUE)
 		return msg_refuse(text, ERR_INVALID_INPUT, "replaces requires a unique key");
-	if (h->subject_task && (h->parent || h->inherited_parent))
-		return msg_refuse(text, ERR_INVALID_INPUT, "a task cannot have both a subject and a parent");
+	if (h->replaces && h->key.len + h->after.len + h->after_back.len + h->group.len + h->after_group.len + h->order_key.len > 0)
+		return msg_refuse(text, ERR_INVALID_INPUT, "replaces cannot be combined with dependencies, groups, or idempotency or ordering keys");
+	if (h->subject_task && (h->parent || h->inherited_parent || h->subject_type.len == 0))
+		return msg_refuse(text, ERR_INVALID_INPUT, "subject_task requires subject_type, and cannot be combined with a parent");
 	if (h->subject_type.len > 0 ? h->queue.len > 0 : h->subject_queue.len > 0)
 		return msg_refuse(text, ERR_INVALID_INPUT, "subject_queue requires subject_type, which cannot be combined with a queue");
 	return ERR_OK;

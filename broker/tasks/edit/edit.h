@@ -45,6 +45,11 @@ enum err tasks_propose_erase_rows(struct log *log, struct span vnet, uint64_t lo
 bool tasks_propose_erase_mark(struct log *log) MUST_CHECK;
 bool tasks_is_erase_mark(const struct log_record *record); /* of a REC_ERASE */
 
+/* The tasks that have this one as their subject, also those that are only proposed. Returns how many, `most` at most. */
+uint32_t tasks_about(const struct tasks *t, uint64_t subject, uint64_t *out, uint32_t most);
+/* Is the task erased, or about to be? For a task that is no longer known, it searches the latest erasures of the namespace. */
+bool tasks_is_erased(struct tasks *t, uint64_t task, struct span vnet);
+
 /* How many payloads, results and yields are still needed of the segments below this one. */
 uint64_t tasks_held_below(const struct tasks *t, uint32_t segment);
 /* Unless tasks_compact is in the middle of a round, its next round copies all of them, however dense their segments are. */

@@ -11,14 +11,17 @@ uint32_t submit_propose_copy(struct tasks *t, struct log *log, const struct task
 
 /* tasks_purge.c: proposes a REC_PURGE of one dead letter. False: no room. */
 struct hot;
-bool purge_propose_task(struct tasks *t, struct log *log, uint64_t task) MUST_CHECK; /* it waits, and is withheld from now on */
 bool purge_propose_letter(struct tasks *t, struct log *log, const struct hot *letter) MUST_CHECK;
+bool purge_propose_task(struct tasks *t, struct log *log, uint64_t task) MUST_CHECK; /* the same for a waiting task, which it withholds */
 
 /* copy.c: in the apply of that record, before the copies arrive. Are the sources still as the proposal found them? */
 enum err copy_check_sources(struct tasks *t, const struct submit_view *v);
 /* After that. With ERR_OK the copies have arrived, from `first` on, and the sources end. Otherwise the sources stay. */
 void copy_applied(struct tasks *t, const struct submit_view *v, uint64_t first, uint64_t addr, enum err code, bool live,
 		  struct applied *out);
+
+/* subject.c: a REC_SUBMIT of tasks with this subject is on its way. */
+void subject_proposed(struct tasks *t, uint64_t subject, uint64_t first, uint32_t count);
 
 /* erase.c */
 void apply_erase(struct tasks *t, const struct log_record *record, bool live, struct applied *out);

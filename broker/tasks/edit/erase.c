@@ -92,6 +92,8 @@ enum err tasks_propose_erase(struct tasks *t, struct log *log, uint64_t task, st
 	struct release r = { log, released, 1 };
 	if (!erase_append(log, task, archive_vnet_hash(vnet), span_of(NULL, 0)))
 		return edit_no_room(text);
+	if (!map64_find(&t->subjects.erasing, task))
+		map64_add(&t->subjects.erasing, task, 1, NULL);
 	blobs_each_of_task(t->blobs, task, release_blob, &r);
 	struct blob *spared = h && retained_is_input(t, h) && h->spared_blob ? blobs_by_number(t->blobs, h->spared_blob) : NULL;
 	if (spared)
@@ -130,6 +132,9 @@ void apply_erase(struct tasks *t, const struct log_record *record, bool live, st
 		out->affected = 1;
 		return;
 	}
+	struct map64_slot *erasing = rec.task ? map64_find(&t->subjects.erasing, rec.task) : NULL;
+	if (erasing)
+		map64_remove(&t->subjects.erasing, erasing);
 	if (rec.task == 0 && t->archive.hooks.compacted)
 		t->archive.hooks.compacted(t->archive.hooks.ctx);
 	if (rec.task == 0 || task_in_doubt(t, rec.task) || task_wiped(t, rec.task) == WIPE_MOVED)

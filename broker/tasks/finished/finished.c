@@ -160,6 +160,14 @@ void archive_erase(struct tasks *t, uint64_t task, uint64_t vnet, struct span fi
 		a->hooks.erased(a->hooks.ctx, (struct erased){ task, vnet, a->erased_count }, filter);
 }
 
+bool archive_lists_erasure(const struct tasks *t, uint64_t task, uint64_t vnet)
+{
+	for (uint64_t i = 0; i < MIN_OF(t->archive.erased_count, (uint64_t)ERASED_KEPT); i++)
+		if (slot_of(&t->archive, i)->task == task)
+			return slot_of(&t->archive, i)->vnet == vnet;
+	return false;
+}
+
 uint64_t archive_erased_count(const struct tasks *t)
 {
 	return t->archive.erased_count;

@@ -78,6 +78,7 @@ uint64_t archive_vnet_hash(struct span vnet); /* 56 bits */
 /* ---- erasures, for a history that has missed some ---- */
 
 uint64_t archive_erased_count(const struct tasks *t);
+bool archive_lists_erasure(const struct tasks *t, uint64_t task, uint64_t vnet); /* among the last ERASED_KEPT */
 /* What to erase next after the first `done` erasures, which must be fewer than all. */
 struct erased archive_erased_after(const struct tasks *t, uint64_t done);
 void archive_put(const struct tasks *t, struct buf *out);

@@ -143,8 +143,12 @@ def a_record_is_read_replaced_hidden_and_erased_with_its_subject(w: World, first
             lab.rule("ann", target, verbs=255, deny=True)
             same((held(lab("ann"))[0], code(lab("ann").ask("TaskPeek", tasks=[new]))), ((new, b""), "NOT_FOUND"))
             lab.rule("ann", target, "RuleRemove", verbs=255, deny=True)
-    lab("ops").do("TaskErase", tasks=[subject])
-    same(held(lab("ann"))[0], (0, b""))
+    ann, ops = lab("ann"), lab("ops")
+    same([code(ops.ask("TaskMove", tasks=[new], target="s")["tasks"][0]), code(ops.ask("TaskRerun", tasks=[new])["tasks"][0])], ["WRONG_STATE"] * 2)
+    same(ops.do("TaskPeek", tasks=[old])["tasks"][0]["payload"] or b"", b"")
+    same([row["task"] for row in ops.do("TaskTree", tasks=[subject])["tasks"]], [subject])
+    ops.do("TaskErase", tasks=[subject])
+    same((code(ann.offer(payload=b"4", replaces=new, **record)), held(ann)[0]), ("CANCELLED", (0, b"")))
 
 
 @rule("11.4")
