@@ -409,7 +409,7 @@ def prefetched_tasks_do_not_start_once_cancelled_or_expired(scratch):
             eventually(lambda: site.is_idle() and not site.queue(f"brief-{pool}")["leased"], "the end of the leases")
             equal((tasks.echo.delay(1).get(WAIT_S), site.runs(pool), expired.state), (1, 1, "REVOKED"), f"the runs in {pool}")
             equal([len(rows(site, result, "--state", "cancelled")) for result in cancelled], [1, 1], "cancelled tasks")
-            equal((worker.end(signal.SIGTERM), "Traceback" in worker.text), (0, False), worker.text)
+            equal((worker.end(signal.SIGTERM), "Traceback" in worker.text, "reconnecting" in worker.text), (0, False, False), worker.text)
 
 
 def a_paused_worker_starts_nothing_that_another_has_run(scratch):
@@ -595,6 +595,40 @@ def erasing_a_task_erases_its_results(scratch):
             equal((site.app.AsyncResult(name).state, records_with(site, f"street-{name}")), ("PENDING", []), f"erased by its {name}")
 
 
+def a_task_that_is_erased_while_it_runs_leaves_no_state(scratch):
+    with Site(scratch) as site:
+        site.worker()
+        for number in range(5):  # most erasures meet an update that is not applied yet
+            result = tasks.chatter.delay(f"gate-{number}")
+            eventually(lambda: result.state == "BUSY", "the first state")
+            site.broker.run("task", "erase", rows(site, result)[0]["id"], "--yes")
+            equal(result.state, "PENDING", "the state while it runs")
+            (scratch / f"gate-{number}").touch()
+            eventually(lambda: site.runs(f"gate-{number}"), "the end of the function")
+        equal((tasks.echo.delay(1).get(WAIT_S), records_with(site, "gate-")), (1, []), "the records")
+
+
+def a_chord_fails_if_a_part_is_erased_or_hidden(scratch):
+    def fails(result, reason):
+        eventually(lambda: result.state == "FAILURE", f"the failure for: {reason}")
+        contains(str(result.result), reason)
+    with Site(scratch) as site:
+        site.worker()
+        for erased, reason in (0, "1 of its parts were erased"), (1, "was erased"):
+            result = celery.chord([tasks.echo.s(1), tasks.hold.s(f"gate-{erased}")])(tasks.echo.s())
+            eventually(lambda: [part.state for part in result.parent] == ["SUCCESS", "HOLDING"] and site.queue()["leased"] == 1, "the parts")
+            site.broker.run("task", "erase", "--header", f"celery-id={result.parent[erased].id}", "--yes")
+            (scratch / f"gate-{erased}").touch()
+            fails(result, reason)
+    broker, admin = Broker(scratch / "closed"), scratch / "admin"
+    admin.write_text(broker.ask("principal", "add", "ops", "--admin", "--with-token")["secret"])
+    token = broker.ask("principal", "add", "shop", "--with-token", "--token-file", admin)["secret"]
+    broker.run("acl", "add", "deny", "shop", "see", "note", "--token-file", admin)
+    with Site(scratch, broker, broker.url.replace("tcp://", f"hillock://:{token}@")) as site:
+        site.worker()
+        fails(celery.chord([tasks.note.s(1, "part"), tasks.echo.s(2)])(tasks.echo.s()), "hidden by a rule")
+
+
 def a_rule_on_a_task_or_its_queue_covers_its_results(scratch):
     with Site(scratch) as site:
         site.worker()
@@ -642,5 +676,6 @@ main([exchanges_route_to_the_queues_of_other_connections, queues_share_the_prefe
       a_lost_task_without_acks_late_fails_and_does_not_run_again, workers_share_an_auto_delete_queue,
       unread_rpc_results_expire_and_free_their_queues, bindings_end_with_their_queue,
       an_update_takes_one_write_and_a_read_none, erasing_a_task_erases_its_results,
-      a_rule_on_a_task_or_its_queue_covers_its_results,
+      a_rule_on_a_task_or_its_queue_covers_its_results, a_task_that_is_erased_while_it_runs_leaves_no_state,
+      a_chord_fails_if_a_part_is_erased_or_hidden,
       the_states_of_revoked_tasks_are_stored_together, a_task_that_exits_its_thread_fails])

@@ -68,6 +68,14 @@ def hold(self, name):
     return runs
 
 
+@shared_task(name="chatter", bind=True)
+def chatter(self, name):
+    while not os.path.exists(name):
+        self.update_state(state="BUSY", meta=name)
+    record(name)
+    return name
+
+
 @shared_task(name="gated")
 def gated(name):
     record(name)

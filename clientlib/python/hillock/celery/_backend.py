@@ -226,7 +226,8 @@ class Backend(KeyValueStoreBackend):
         if found := self._count_part(request, part):
             claim: Claim = found
             self._call_back(maybe_signature(request.chord, app=self.app), request.group, claim)
-            self._on_chord(request.group, lambda chord: chord.close(claim))
+            if not claim.failure:
+                self._on_chord(request.group, lambda chord: chord.close(claim))
 
     def _count_part(self, request: Any, part: bytes) -> Claim | None:
         """A repeat does no harm, so result_backend_always_retry applies here too."""
@@ -253,6 +254,8 @@ class Backend(KeyValueStoreBackend):
             SEND_ONCE.reset(before)
 
     def _header_values(self, group_id: str, claim: Claim) -> Any:
+        if claim.failure:
+            raise exceptions.ChordError(f"The chord cannot finish: {claim.failure}")
         if (header := self.restore_group(group_id, cache=False)) is not None:
             with allow_join_result():
                 return header.get(timeout=self.app.conf.result_chord_join_timeout)

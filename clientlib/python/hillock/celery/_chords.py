@@ -15,9 +15,9 @@ import json
 import time
 
 from ..client import Client
-from ..errors import Error
+from ..errors import Error, Permission
 from ._address import digest
-from ._store import UNIQUE, Store, Subject, each
+from ._store import SUBJECT_ERASED, UNIQUE, Store, Subject, each
 
 OPEN_S = 7 * 86400  # how long the parts of an unfinished chord are kept
 FINISHED_S = 86400
@@ -30,6 +30,7 @@ class Claim:
     round: int
     token: int  # the same for every delivery of the claiming part
     results: list[bytes]  # in the order of the header
+    failure: str  # why the chord can never be complete. Its round then stays open, so that no later part claims it again
 
 
 @dataclasses.dataclass
@@ -63,13 +64,21 @@ class Chord:
         round, size, read_at = _recent.pop((self.store.client, self.key), (0, 0, float("-inf")))
         if not (remembered := time.monotonic() - read_at < REMEMBER_S):
             round, size, read_at = await self.number("round") or 0, 0, time.monotonic()
-        group = self.group("chord", round)
         try:
-            await self.store.add(name + b"\n" + result, OPEN_S, subject, group=group)
+            await self.store.add(name + b"\n" + result, OPEN_S, subject, group=self.group("chord", round))
         except Error as error:
+            if error.name == SUBJECT_ERASED:
+                return await self.claim(name, round, [], f"the task {subject.id} was erased")
             if error.name != "WRONG_STATE":
                 raise
             return await self.finish_part(subject, index, result) if remembered else None  # another part has closed this round
+        try:
+            return await self.claim_if_complete(name, round, size, read_at)
+        except Permission as error:
+            return await self.claim(name, round, [], f"some of its parts are hidden by a rule: {error}")
+
+    async def claim_if_complete(self, name: bytes, round: int, size: int, read_at: float) -> Claim | None:
+        group = self.group("chord", round)
         size, count = await asyncio.gather(self.size(size), self.count(group))
         if not size or count < size:
             _recent[self.store.client, self.key] = round, size, read_at
@@ -80,14 +89,18 @@ class Chord:
             return None
         parts: dict[bytes, bytes] = {}
         members = (await self.store.request("group members", group, ("NOT_FOUND",))).get("tasks", ())
-        for record in filter(None, await each(self.store.read, [row["task"] for row in members])):
+        for record in (records := list(filter(None, await each(self.store.read, [row["task"] for row in members])))):
             parts.setdefault(*record.value.split(b"\n", 1))
-        if len(parts) < size:
-            return None
-        token, _ = await self.store.add(name, FINISHED_S, dedup=UNIQUE, dedup_key=digest(self.key, round))
-        if not (holder := await self.store.read(token)) or holder.value != name:
-            return None
-        return Claim(round, token, [parts[name] for name in sorted(parts, key=_position)])
+        if len(parts) >= size:
+            return await self.claim(name, round, [parts[name] for name in sorted(parts, key=_position)])
+        if len(records) < count and (await self.number("round") or 0) == round:  # closing a round removes its records too
+            return await self.claim(name, round, [], f"{count - len(records)} of its parts were erased, have expired, or are hidden by a rule")
+        return None
+
+    async def claim(self, part: bytes, round: int, results: list[bytes], failure: str = "") -> Claim | None:
+        token, _ = await self.store.add(part, FINISHED_S, dedup=UNIQUE, dedup_key=digest(self.key, round))
+        holder = await self.store.read(token)
+        return Claim(round, token, results, failure) if holder and holder.value == part else None
 
     async def close(self, claim: Claim) -> None:
         await self.store.delete(f"{self.key}/size")

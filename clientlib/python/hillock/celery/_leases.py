@@ -300,7 +300,7 @@ class Leases(Part):
             lease.prefetch.held -= not lease.acknowledged
             self.link.touch()
             if lease.ref:
-                self.report(lease.ref, verb, text)
+                self.report(lease.ref, verb, text if verb in CLASSES else b"")  # only a failure can have a text
             else:
                 self.remember(lease.task, verb, text)
 

@@ -3,7 +3,7 @@
 A record is a delayed task. Its payload is the value, its total timeout is the expiry, and its `unique` key finds it in constant time.
 
 1. A key has two slots. Its value is the record with the higher task id.
-2. A write names the newest record that it has seen, and replaces it in one step. If that is no longer there, the write stores nothing.
+2. A write names the newest record that it has seen, and replaces it in one step. If another record has its place, nothing is stored.
 3. A broker of version 0.3.0 cannot replace a record. There a write takes the other slot, so a crash never leaves the key without a value.
 4. Each write is announced by an event, which only the same principal gets, because rules on the task do not apply to events. Events can
    be lost, so a watch also reads after a reconnect and at long intervals."""
@@ -38,6 +38,7 @@ SUBSCRIPTIONS_MAX = 16  # a watch of more keys subscribes to all keys
 REREAD_S = 5
 QUICK_S = 1  # after this, a write takes the way that can wait out an outage
 REMEMBER_MAX = 4096
+SUBJECT_ERASED = "CANCELLED"  # the error code that refuses a record for that reason
 SCHEDULED = _wire.ENUMS["TaskState"]["Scheduled"]
 UNIQUE, RECORDS = _wire.ENUMS["Dedup"]["Unique"], _wire.ENUMS["Feature"]["Records"]
 _checked: weakref.WeakKeyDictionary[Client, bool] = weakref.WeakKeyDictionary()  # True: the records are known to be this principal's
@@ -154,8 +155,12 @@ class Store:
     async def holders(self, *slots: str) -> list[Table]:
         """A row for each slot. It has the record's id or 0, and from a broker of this version also its state and value."""
         if self.has_records():
-            rows = (await self.request("TaskUnique", QUEUE, ("NOT_FOUND",), type=QUEUE, text="\n".join(slots))).get("tasks")
-            return list(rows or [{"task": 0}] * len(slots))
+            try:
+                rows = (await self.request("TaskUnique", QUEUE, ("NOT_FOUND",), type=QUEUE, text="\n".join(slots))).get("tasks")
+                return list(rows or [{"task": 0}] * len(slots))
+            except Error as error:
+                if error.name != "UNSUPPORTED":  # an older node has become the leader
+                    raise
         return [{"task": task} for task in await each(self.find_by_submitting, slots)]
 
     async def find_by_submitting(self, slot: str) -> int:
@@ -200,7 +205,8 @@ class Store:
         return found.newest
 
     async def attempt(self, write: Write) -> bool:
-        """Returns True once the value is stored. Otherwise it updates `write.found`, and the caller decides whether to go on.
+        """Returns True once the value is stored, or if its subject was erased. Otherwise it updates `write.found`, and the caller decides
+        whether to go on.
 
         Most keys are written once, so a key that this process has not written is assumed to be new."""
         name, replacing = (self.client, self.client._link.welcome["store"], write.key), self.has_records()
@@ -208,14 +214,20 @@ class Store:
         slot = tasks.index(old := max(tasks) if replacing else min(tasks))
         if old and not replacing:
             await self.remove(old)
-        tasks[slot], duplicate = await self.add(write.value, write.expires, write.subject, dedup=UNIQUE,
-                                                dedup_key=_slots_of(write.key)[slot], replaces=old if replacing else 0)
-        if duplicate:
-            write.found = await self.look(write.key)
-            if write.found.newest != (tasks[slot], write.value):  # otherwise it is this write, sent again after a reconnect
-                return False
-        self.stored(write, tasks, slot)
-        return True
+        try:
+            tasks[slot], duplicate = await self.add(write.value, write.expires, write.subject, dedup=UNIQUE,
+                                                    dedup_key=_slots_of(write.key)[slot], replaces=old if replacing else 0)
+        except Error as error:
+            if error.name != SUBJECT_ERASED:
+                raise
+            return True
+        if not duplicate:
+            self.stored(write, tasks, slot)
+            return True
+        write.found = await self.look(write.key)
+        if write.found.newest == (tasks[slot], write.value):  # it may be this write, sent again after a reconnect
+            self.announce(write, tasks[slot])
+        return False
 
     def replace_from_thread(self, write: Write) -> bool:
         """The same as `attempt` for an update of this process's own small value, in a third of the loop's turns. If it returns False,
