@@ -11,6 +11,7 @@ from broker import equal, main
 from rules import PAGE, TESTED, TESTS
 
 UNUSED = {"15.10", "16.7", "17.3"}  # the package asks for none: sessions of gateways, blobs by URL, sessions with a follower
+UNUSED |= {"5.12"}  # only the Celery backend stores records, and long_celery.py tests them
 
 
 def every_rule_has_a_test(_: pathlib.Path) -> None:

@@ -60,8 +60,9 @@ def the_key_is_rotated_while_the_cluster_serves(scratch: pathlib.Path) -> None:
     contains(cluster.call(["node", "reload"], leader).stderr, "key 2 of")
     late = cluster.followers()[0]
     cluster.end(late)
+    complaints = cluster.said(leader).count("do not have the same cluster_key")
     cluster.start(late, cluster_key=install(cluster, late, OLD))
-    cluster.says(leader, "do not have the same cluster_key")
+    wait_until(lambda: cluster.said(leader).count("do not have the same cluster_key") > complaints, "the leader refuses the old key")
     reload(cluster, late, NEW)
     cluster.whole()
 
