@@ -204,12 +204,11 @@ static enum err move(struct edit *x, struct outcome *o, struct source *src)
 	return propose_copy(x, o, &copy);
 }
 
-/* Puts the payload of the request in the place of the source's. The caller becomes the submitter. */
+/* Puts the payload of the request in the place of the source's. */
 static enum err correct(struct edit *x, struct outcome *o, struct source *src, struct blob_ref *ref)
 {
 	const struct session *session = x->c->session;
 	struct blob_info info;
-	src->head.principal = span_str(session->scope != 0 ? session->who.name : "");
 	src->head.payload = x->m->spec.len > 0 ? PAYLOAD_BLOB : PAYLOAD_INLINE;
 	src->payload = x->m->payload;
 	if (x->m->payload.len > x->s->config.payload_max)
@@ -259,6 +258,7 @@ static enum err rerun(struct edit *x, struct outcome *o, struct source *src)
 {
 	struct blob_ref ref;
 	enum err e = source_for_copy(x, o, src, vnet_short(src->queue));
+	src->head.principal = span_str(x->c->session->scope != 0 ? x->c->session->who.name : "");
 	if (e == ERR_OK && x->m->has_payload)
 		e = correct(x, o, src, &ref);
 	else if (e == ERR_OK && !src->has_payload)

@@ -121,6 +121,15 @@ def what_acts_later_is_suspended_with_its_owner(w: World, first: Client) -> None
     same((ops.do("TopicList")["topics"][0]["owner"], ops.publish("crm.Secret")["receivers"]), ("ops", 1))
 
 
+@rule("15.8")
+def the_caller_is_the_submitter_of_a_rerun(w: World, first: Client) -> None:
+    lab = Lab(w, first)
+    ops, task = lab("ops"), lab("ann").put("pay")
+    ops.do("TaskCancel", tasks=[task])
+    ops.do("TaskRerun", tasks=[task])
+    same([row["principal"] for row in ops.do("QueuePeek", "pay")["tasks"]], ["ops"])
+
+
 @rule("5.12")
 def a_record_is_read_replaced_hidden_and_erased_with_its_subject(w: World, first: Client) -> None:
     def held(reader: Client) -> list[tuple[int, bytes]]:
