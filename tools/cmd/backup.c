@@ -16,12 +16,15 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <sys/file.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 #include "tools/cmd/backup/copy_check.h"
+#include "tools/cmd/backup/space.h"
+#include "tools/cmd/backup/stream.h"
 #include "wire/base/pin.h"
 
 enum { DEPTH_MAX = 8, LATE_BLOB_LOOKS = 100, LOOK_US = 50000 };
@@ -103,12 +106,21 @@ static bool names_list(const struct copying *c, const char *name, enum kind kind
 
 /* ---- the copy ---- */
 
+static volatile sig_atomic_t interrupted;
+
+static void on_interrupt(int number)
+{
+	interrupted = number;
+}
+
 static bool backup_file(struct copying *c, const char *name, bool grows)
 {
 	char text[HLK_DIGEST_TEXT];
 	uint8_t digest[SHA256_BYTES];
 	uint64_t size;
-	if (!copy_file(c, name, grows, digest, &size))
+	if (interrupted)
+		return false;
+	if (c->streams ? !stream_file(c, name, grows, digest, &size) : !space_for_file(c, name) || !copy_file(c, name, grows, digest, &size))
 		return false;
 	if (size == UINT64_MAX)
 		return true;
@@ -155,8 +167,8 @@ static bool backup_dirs(struct copying *c, const char *in, int depth)
 	bool good = names_list(c, in, KIND_DIR, &dirs);
 	for (size_t i = 0; good && depth < DEPTH_MAX && i < dirs.count; i++) {
 		const char *dir = dirs.at[i];
-		good = copy_join(from, c->from, dir) && copy_join(to, c->to, dir) && copy_dir(c, from, to) &&
-		       backup_kind(c, dir, KIND_OTHER) && backup_dirs(c, dir, depth + 1) && copy_sync_dir(to);
+		good = c->streams ? stream_dir(c, dir) : copy_join(from, c->from, dir) && copy_join(to, c->to, dir) && copy_dir(c, from, to);
+		good = good && backup_kind(c, dir, KIND_OTHER) && backup_dirs(c, dir, depth + 1) && (c->streams || copy_sync_dir(to));
 	}
 	names_free(&dirs);
 	return good;
@@ -173,9 +185,11 @@ static bool mark_member(struct copying *c)
 		(void)fclose(file);
 	if (read && !strstr(identity, "\nmember "))
 		return true;
-	file = copy_join(path, c->to, BACKUP_MARK) ? fopen(path, "wxe") : NULL;
+	struct stat st;
+	bool made = c->streams ? stat(path, &st) == 0 && stream_empty_file(BACKUP_MARK, &st)
+			       : copy_join(path, c->to, BACKUP_MARK) && (file = fopen(path, "wxe")) != NULL && fclose(file) == 0;
 	c->files++;
-	return (file && fclose(file) == 0 && fprintf(c->manifest, "%s 0 %s\n", of_nothing, BACKUP_MARK) > 0) || copy_failed(path, "write");
+	return (made && fprintf(c->manifest, "%s 0 %s\n", of_nothing, BACKUP_MARK) > 0) || copy_failed(path, "write");
 }
 
 /* A healthy follower can have the record of a blob a moment before its bytes. Waits 5 s in all for such files, and copies them. */
@@ -211,14 +225,21 @@ static bool backup_check(struct copying *c, struct copy_check *check)
 	return copy_join(lock, c->to, "lock") && (unlink(lock) == 0 || errno == ENOENT || copy_failed(lock, "remove"));
 }
 
+static bool backup_files(struct copying *c)
+{
+	return backup_kind(c, "", KIND_OTHER) && backup_log(c) && backup_dirs(c, "", 0) && mark_member(c) && backup_kind(c, "", KIND_IDENTITY);
+}
+
+static bool end_manifest(struct copying *c)
+{
+	bool good = fprintf(c->manifest, "end %llu\n", (unsigned long long)c->files) > 0 && fflush(c->manifest) == 0;
+	return good || copy_failed("manifest", "write");
+}
+
 static bool backup_all(struct copying *c, const char *target, struct copy_check *check)
 {
-	if (!copy_dir(c, c->from, c->to) || !backup_kind(c, "", KIND_OTHER) || !backup_log(c) || !backup_dirs(c, "", 0) ||
-	    !mark_member(c) || !backup_kind(c, "", KIND_IDENTITY) || !backup_check(c, check) || !copy_sync_dir(c->to))
-		return false;
-	bool good = fprintf(c->manifest, "end %llu\n", (unsigned long long)c->files) > 0 && fflush(c->manifest) == 0 &&
-		    fsync(fileno(c->manifest)) == 0;
-	return good ? copy_sync_dir(target) : copy_failed(target, "manifest");
+	return copy_dir(c, c->from, c->to) && backup_files(c) && backup_check(c, check) && !interrupted && copy_sync_dir(c->to) &&
+	       end_manifest(c) && (fsync(fileno(c->manifest)) == 0 || copy_failed(target, "manifest")) && copy_sync_dir(target);
 }
 
 /* ---- the locks ---- */
@@ -270,13 +291,40 @@ static int lock_dir(const char *dir, bool *live, int *code)
 	return -1;
 }
 
+static int backup_to_stream(struct cli *cli)
+{
+	struct copying c = { .from = cli->args.plain[0], .streams = true };
+	char *manifest = NULL;
+	size_t size = 0;
+	int code;
+	if (isatty(STDOUT_FILENO))
+		return cli_usage(cli, "standard output is a terminal; redirect it to a file or a pipe");
+	int lock = lock_dir(c.from, &c.live, &code);
+	if (lock < 0)
+		return code;
+	c.manifest = open_memstream(&manifest, &size);
+	ENSURE(c.manifest != NULL);
+	copy_begin(&c);
+	bool good = stream_dir(&c, "") && backup_files(&c) && end_manifest(&c) && stream_end(span_of(manifest, size));
+	copy_end(&c);
+	(void)fclose(c.manifest);
+	free(manifest);
+	(void)close(lock);
+	if (good)
+		cli_say("wrote %llu files with %llu bytes; hillock restore checks them", (unsigned long long)c.files, (unsigned long long)c.bytes);
+	return good ? CLI_OK : CLI_PARTIAL;
+}
+
 static int backup_run(struct cli *cli)
 {
 	const char *dir = cli->args.plain[0], *target = cli->args.plain[1];
 	char data[PATH_MAX], manifest[PATH_MAX];
 	struct copying c = { .from = dir, .to = data };
 	struct copy_check check = { .checked = false };
+	const struct sigaction stop = { .sa_handler = on_interrupt, .sa_flags = (int)(SA_RESETHAND | SA_RESTART) };
 	int code;
+	if (strcmp(target, "-") == 0)
+		return backup_to_stream(cli);
 	if (!copy_join(data, target, "data") || !copy_join(manifest, target, "manifest"))
 		return CLI_USAGE;
 	if (!copy_is_empty(target))
@@ -284,8 +332,10 @@ static int backup_run(struct cli *cli)
 	int lock = lock_dir(dir, &c.live, &code);
 	if (lock < 0)
 		return code;
+	(void)sigaction(SIGINT, &stop, NULL);
+	(void)sigaction(SIGTERM, &stop, NULL);
 	copy_begin(&c);
-	bool good = mkdir(target, 0750) == 0 || errno == EEXIST || copy_failed(target, "mkdir");
+	bool made = mkdir(target, 0750) == 0, good = (made || errno == EEXIST || copy_failed(target, "mkdir")) && space_for_all(&c, target);
 	c.manifest = good ? fopen(manifest, "wxe") : NULL;
 	if (good && !c.manifest)
 		good = copy_failed(manifest, "open");
@@ -295,8 +345,14 @@ static int backup_run(struct cli *cli)
 	if (c.manifest)
 		(void)fclose(c.manifest);
 	(void)close(lock);
-	if (!good)
+	if (!good && c.manifest) /* creating the manifest has made the directory this command's own */
+		space_give_back(target);
+	if (!good && made)
+		(void)rmdir(target);
+	if (!good) {
+		cli_say("no backup was made%s", interrupted ? ", because the command was interrupted" : "");
 		return CLI_PARTIAL;
+	}
 	copy_check_say(data, &check);
 	if (check.damaged) {
 		cli_say("%s is not a good backup: back up another node, or this one again when it is ready", target);
@@ -310,10 +366,12 @@ const struct command backup_command = {
 	"backup", NULL, "DATA-DIR TARGET", 2, 2, "Back up a broker's data directory, with its blobs, even while it runs",
 	"TARGET must be a new or empty directory. It receives the files, synced to disk, and a manifest with the digest of each file. A "
 	"directory without the manifest is not a valid backup. The backup contains everything that was confirmed before the command "
-	"started.\n"
+	"started. If the disk lacks the space for it, or the command fails, nothing is left in TARGET and the exit code is 3.\n"
+	"With the TARGET -, the backup goes to standard output as a tar archive, and is checked only when you restore it.\n"
 	"A running broker keeps working, but deletes no files until the command ends or is killed.\n"
 	"The copy is checked with hillockd fsck. If it lacks blobs or its log is damaged, it is kept and the exit code is 3. Blobs in an "
 	"S3 bucket are not in the data directory, so back up the bucket too.",
 	"hillock backup /var/lib/hillock /backup/$(date +%F)\tMake a nightly backup\n"
+	"hillock backup /var/lib/hillock - | gzip > backup.tar.gz\tMake a backup without a copy on this disk\n"
 	"hillock fsck /backup/2026-11-28/data\tInspect a backup", NULL, backup_run,
 };

@@ -252,14 +252,12 @@ def rendered_manifests_work_with_own_secrets_and_a_backup_is_restored(scratch: p
         printed = x.kubectl("exec", "hillock-0", "--", "hillock", "principal", "add", "my-app", "--with-token")
         client.run("sh", "-c", "cat >/tmp/app && hillock submit t.Kept --payload x --token-file /tmp/app", given=printed.encode())
 
-        x.kubectl("exec", leader, "--", "hillock", "backup", DATA, "/var/lib/hillock/backup")
-        backup = call("kubectl", "-n", x.namespace, "exec", leader, "--", "tar", "-C", "/var/lib/hillock", "-cz", "backup").stdout
+        backup = call("kubectl", "-n", x.namespace, "exec", leader, "--", "hillock", "backup", DATA, "-").stdout
         x.kubectl("delete", "-f", "-", given=manifests)
         x.kubectl("delete", "pvc,secret,job", "-l", "app.kubernetes.io/instance=hillock,app.kubernetes.io/name=hillock")
         x.helm("install", replicas=1, maintenance=True)
         eventually(x.rolled_out, "the pod is in maintenance")
-        x.kubectl("exec", "-i", "hillock-0", "--", "tar", "-C", "/var/lib/hillock", "-xz", given=backup)
-        x.kubectl("exec", "hillock-0", "--", "hillock", "restore", "/var/lib/hillock/backup", DATA)
+        x.kubectl("exec", "-i", "hillock-0", "--", "hillock", "restore", "-", DATA, given=backup)
         x.helm("upgrade", maintenance=False)
         x.whole()
         equal(kept(Client(x)), 6, "tasks on one node, from the backup of three")

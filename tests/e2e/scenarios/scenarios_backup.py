@@ -8,7 +8,7 @@ import pathlib
 import signal
 import subprocess
 
-from broker import Broker, HILLOCK, Process, WAIT_S, contains, equal, main, offline, wait_until
+from broker import Broker, HILLOCK, Process, Skip, WAIT_S, contains, equal, main, offline, wait_until
 
 SMALL = {"segment_size": "256KiB", "batch_size": "64KiB", "blob_grace": "1s"}
 EACH = 40
@@ -16,6 +16,12 @@ EACH = 40
 
 def command(*args, **more):
     return subprocess.run([str(HILLOCK), *map(str, args)], capture_output=True, text=True, timeout=WAIT_S, check=False, **more)
+
+
+def piped(*args, archive=b"", status=0):
+    done = subprocess.run([HILLOCK, *args], input=archive, capture_output=True, timeout=WAIT_S, check=False)
+    equal(done.returncode, status, done.stderr.decode())
+    return done
 
 
 def churn(broker):
@@ -43,9 +49,12 @@ def what_was_confirmed_before_is_in_a_copy_that_starts(scratch):
         big.write_bytes(os.urandom(2 << 20))
         broker.run("submit", "t.Big", "--file", big)
         backup, restored, out = (scratch / f"{name}{number}" for name in ("backup", "restored", "out"))
-        done = command("backup", broker.data, backup)
-        equal(done.returncode, 0, done.stderr)
-        equal(command("restore", backup, restored).returncode, 0, "restore")
+        if number == 0:
+            done = command("backup", broker.data, backup)
+            equal(done.returncode, 0, done.stderr)
+            equal(command("restore", backup, restored).returncode, 0, "restore")
+        else:
+            piped("restore", "-", restored, archive=piped("backup", broker.data, "-").stdout)
         looked = offline("fsck", str(restored))
         equal(looked.returncode, 0, looked.stdout + looked.stderr)
         again = Broker(restored, **SMALL)
@@ -105,7 +114,45 @@ def files_are_reused_but_not_those_that_have_a_second_name(scratch: pathlib.Path
     equal(len(before) > 1 and before == [link.read_bytes() for link in sealed], True, "the linked ones are as they were")
 
 
+def an_archive_is_a_backup_directory_and_is_refused_if_damaged(scratch):
+    broker = Broker(scratch / "data", **SMALL)
+    submit(broker, ["marked"])
+    archive = piped("backup", broker.data, "-").stdout
+    (scratch / "unpacked").mkdir()
+    subprocess.run(["tar", "-C", scratch / "unpacked", "-x"], input=archive, check=True)
+    equal(command("restore", scratch / "unpacked", scratch / "from-dir").returncode, 0, "the restore of what tar has unpacked")
+
+    def packed(*names):
+        return subprocess.check_output(["tar", "-C", scratch / "unpacked", "-c", *names])
+    piped("restore", "-", scratch / "repacked", archive=packed("manifest", "data"))
+    (scratch / "unpacked/data/extra").touch()
+    wrong = {"ends in the middle": archive[:len(archive) // 2], "is damaged": archive.replace(b"marked", b"forged"),
+             "not a tar archive": b"x" * 2000, "no valid last line": packed("data"), "does not list": packed("data", "manifest"),
+             "not part of a backup": packed("--absolute-names", "data/../manifest")}
+    for number, (reason, data) in enumerate(wrong.items()):
+        contains(piped("restore", "-", scratch / f"no{number}", archive=data, status=5).stderr.decode(), reason)
+        equal((scratch / f"no{number}/identity").exists(), False, f"an identity after: {reason}")
+
+
+def a_failed_backup_leaves_nothing(scratch):
+    broker, backup = Broker(scratch / "data", **SMALL), scratch / "backup"
+    (scratch / "big").write_bytes(os.urandom(64 << 20))
+    broker.run("blob", "put", scratch / "big", "--pin", "this")
+    copy = Process([HILLOCK, "backup", broker.data, backup])
+    wait_until((backup / "manifest").exists, "the copy has started", pause_s=0.001)
+    equal((copy.end(signal.SIGTERM), backup.exists()), (3, False), copy.text)
+    backup.mkdir()
+    small = ["unshare", "--map-root-user", "--mount", "sh", "-c", 'mount -t tmpfs -o size=32m tmpfs "$0" && "$@"; echo $? $(ls "$0")', backup]
+    done = subprocess.run([*small, HILLOCK, "backup", broker.data, backup], capture_output=True, text=True, timeout=WAIT_S, check=False)
+    if done.stderr.startswith(("unshare", "mount")):
+        raise Skip(f"cannot mount a small disk: {done.stderr}")
+    contains(done.stderr, "has 32 MiB free")
+    equal(done.stdout, "3\n", "the exit code, and what is left")
+
+
 main([
+    an_archive_is_a_backup_directory_and_is_refused_if_damaged,
+    a_failed_backup_leaves_nothing,
     files_are_reused_but_not_those_that_have_a_second_name,
     what_was_confirmed_before_is_in_a_copy_that_starts,
     nothing_is_removed_under_a_copy_and_its_end_is_the_end_of_that,

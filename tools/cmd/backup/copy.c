@@ -10,11 +10,12 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "wire/base/limits.h"
 
-enum { COPY_BYTES = 1 << 20, WINDOW = 8 << 20 };
+enum { WINDOW = 8 << 20 };
 
 void copy_begin(struct copying *c)
 {
@@ -55,7 +56,7 @@ bool copy_sync_dir(const char *path)
 }
 
 /* Where a file system has no owners, or root is nobody there, the copy is good all the same. */
-static bool keep_rights(struct copying *c, int copy, const struct stat *was, const char *path)
+bool copy_keep_rights(struct copying *c, int copy, const struct stat *was, const char *path)
 {
 	const struct stat *whose = c->owner ? c->owner : was;
 	bool root = geteuid() == 0;
@@ -177,6 +178,32 @@ static int open_source(struct copying *c, const char *path, bool grows, struct s
 	return -1;
 }
 
+int copy_open_still(struct copying *c, const char *name, bool grows, struct stat *st)
+{
+	char path[PATH_MAX];
+	errno = 0;
+	int in = copy_join(path, c->from, name) ? open_source(c, path, grows, st) : -1;
+	if (in < 0 || !grows)
+		return in;
+	int still = memfd_create("segment", MFD_CLOEXEC);
+	bool good = (still >= 0 && copy_backwards(c, in, still, (uint64_t)st->st_size)) || copy_failed(path, "copy");
+	(void)close(in);
+	if (!good && still >= 0)
+		(void)close(still);
+	return good ? still : -1;
+}
+
+bool copy_digest(struct copying *c, const char *name, uint8_t digest[SHA256_BYTES], uint64_t *size)
+{
+	char path[PATH_MAX];
+	int in = copy_join(path, c->to, name) ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+	bool good = (in >= 0 && copy_bytes(c, in, -1, UINT64_MAX, digest, size)) || copy_failed(path, "read");
+	if (in >= 0)
+		(void)close(in);
+	c->files += good;
+	return good;
+}
+
 bool copy_file(struct copying *c, const char *name, bool grows, uint8_t digest[SHA256_BYTES], uint64_t *size)
 {
 	char from[PATH_MAX], to[PATH_MAX];
@@ -189,7 +216,7 @@ bool copy_file(struct copying *c, const char *name, bool grows, uint8_t digest[S
 		return c->live && errno == ENOENT;
 	}
 	int out = open(to, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	bool good = out >= 0 && keep_rights(c, out, &st, to);
+	bool good = out >= 0 && copy_keep_rights(c, out, &st, to);
 	if (good && grows)
 		good = copy_backwards(c, in, out, (uint64_t)st.st_size) && copy_bytes(c, out, -1, UINT64_MAX, digest, size);
 	else
@@ -209,12 +236,15 @@ bool copy_file(struct copying *c, const char *name, bool grows, uint8_t digest[S
 bool copy_dir(struct copying *c, const char *from, const char *to)
 {
 	struct stat st;
-	if (stat(from, &st) != 0)
-		return copy_failed(from, "look");
+	return stat(from, &st) == 0 ? copy_make_dir(c, &st, to) : copy_failed(from, "look");
+}
+
+bool copy_make_dir(struct copying *c, const struct stat *like, const char *to)
+{
 	if (mkdir(to, 0700) != 0)
 		return errno == EEXIST || copy_failed(to, "mkdir");
 	int fd = open(to, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	bool good = (fd >= 0 && keep_rights(c, fd, &st, to)) || copy_failed(to, "mode");
+	bool good = (fd >= 0 && copy_keep_rights(c, fd, like, to)) || copy_failed(to, "mode");
 	if (fd >= 0)
 		(void)close(fd);
 	return good;
@@ -223,7 +253,7 @@ bool copy_dir(struct copying *c, const char *from, const char *to)
 bool copy_is_empty(const char *path)
 {
 	DIR *dir = opendir(path);
-	bool empty = true;
+	bool empty = dir || errno != EACCES;
 	for (const struct dirent *e; dir && empty && (e = readdir(dir)) != NULL;)
 		empty = strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0;
 	if (dir)

@@ -8,9 +8,12 @@
  * 3. Owner, group and mode of each file and directory are kept as far as who runs this may do that. */
 #include "copy.h"
 
+#include <fcntl.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "copy_check.h"
+#include "stream.h"
 
 static bool dirs_of(struct copying *c, const char *name)
 {
@@ -33,7 +36,7 @@ static bool restore_one(struct copying *c, const char *want, unsigned long long 
 		cli_say("the manifest names %s, which is outside the backup directory", name);
 		return false;
 	}
-	if (!dirs_of(c, name) || !copy_file(c, name, false, digest, &copied))
+	if (c->streams ? !copy_digest(c, name, digest, &copied) : !dirs_of(c, name) || !copy_file(c, name, false, digest, &copied))
 		return false;
 	hlk_digest_print(digest, is);
 	if (copied == size && strcmp(is, want) == 0)
@@ -70,7 +73,8 @@ static bool restore_all(struct copying *c, bool *whole)
 		cli_say("the backup is incomplete: its manifest has no valid last line");
 		good = false;
 	}
-	return good && copy_sync_dir(c->to) && restore_one(c, identity, identity_size, "identity") && copy_sync_dir(c->to);
+	return good && copy_sync_dir(c->to) && restore_one(c, identity, identity_size, c->streams ? STREAM_IDENTITY : "identity") &&
+	       copy_sync_dir(c->to);
 }
 
 /* The manifest lists only files, but an empty directory "blobs" is what tells fsck that the blobs are not in a bucket. */
@@ -95,17 +99,45 @@ static int restore_check(const char *dir)
 	return check.blobs > 0 ? CLI_PARTIAL : CLI_OK;
 }
 
+static bool accept_identity(const char *dir)
+{
+	char from[PATH_MAX], to[PATH_MAX];
+	int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	bool good = (fd >= 0 && syncfs(fd) == 0) || copy_failed(dir, "sync"); /* for the names in the inner directories */
+	if (fd >= 0)
+		(void)close(fd);
+	return good && copy_join(from, dir, STREAM_IDENTITY) && copy_join(to, dir, "identity") &&
+	       (rename(from, to) == 0 || copy_failed(to, "rename")) && copy_sync_dir(dir);
+}
+
+/* The manifest comes last, so the files are verified where they were unpacked. */
+static bool restore_stream(struct copying *c, bool *whole)
+{
+	uint64_t files = 0;
+	if (!stream_unpack(c, &files))
+		return false;
+	rewind(c->manifest);
+	if (!restore_all(c, whole))
+		return false;
+	if (files != c->files)
+		cli_say("the archive has files that its manifest does not list");
+	return files == c->files && accept_identity(c->to);
+}
+
 static int restore_run(struct cli *cli)
 {
 	const char *backup = cli->args.plain[0], *dir = cli->args.plain[1];
 	char data[PATH_MAX], manifest[PATH_MAX];
-	struct copying c = { .from = data, .to = dir };
+	struct copying c = { .to = dir, .streams = strcmp(backup, "-") == 0 };
 	bool whole = false;
 	if (!copy_join(data, backup, "data") || !copy_join(manifest, backup, "manifest"))
 		return CLI_USAGE;
 	if (!copy_is_empty(dir))
 		return cli_usage(cli, "%s is not empty; name a new or empty directory", dir);
-	c.manifest = fopen(manifest, "re");
+	if (c.streams && isatty(STDIN_FILENO))
+		return cli_usage(cli, "standard input is a terminal; redirect a backup to it");
+	c.from = c.streams ? dir : data;
+	c.manifest = c.streams ? fdopen(memfd_create("manifest", MFD_CLOEXEC), "w+") : fopen(manifest, "re");
 	if (!c.manifest) {
 		cli_say("cannot read %s: %m; the directory is not a complete backup", manifest);
 		return CLI_NOT_FOUND;
@@ -114,7 +146,7 @@ static int restore_run(struct cli *cli)
 	if (stat(dir, &there) == 0 && there.st_uid != 0)
 		c.owner = &there; /* the user of the service may have another number than where the backup was made */
 	copy_begin(&c);
-	bool good = copy_dir(&c, data, dir) && restore_blobs_dir(&c) && restore_all(&c, &whole);
+	bool good = c.streams ? restore_stream(&c, &whole) : copy_dir(&c, data, dir) && restore_blobs_dir(&c) && restore_all(&c, &whole);
 	copy_end(&c);
 	(void)fclose(c.manifest);
 	if (!good)
@@ -127,8 +159,10 @@ const struct command restore_command = {
 	"restore", NULL, "BACKUP DATA-DIR", 2, 2, "Restore a backup into a data directory, and verify every file",
 	"DATA-DIR must be a new or empty directory. Files get their original owners and modes. If you run the command as root and "
 	"DATA-DIR already belongs to another user, the files get that owner.\n"
+	"With the BACKUP -, it reads the tar archive that hillock backup has written to standard output.\n"
 	"If a file is damaged, the restore stops with exit code 5, and the broker refuses to start on the partial directory. A backup "
 	"that lacks blobs is restored as it is, with exit code 3.\n"
 	"Never run two brokers on two copies of one directory, because both would deliver the same tasks.",
-	"hillock restore /backup/2026-11-28 /var/lib/hillock\tRestore after a disk failure", NULL, restore_run,
+	"hillock restore /backup/2026-11-28 /var/lib/hillock\tRestore after a disk failure\n"
+	"gunzip < backup.tar.gz | hillock restore - /var/lib/hillock\tRestore from an archive", NULL, restore_run,
 };
