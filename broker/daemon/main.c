@@ -167,6 +167,11 @@ static void note_from_shard(void *ctx, enum shard_level level, const char *modul
 	note_line(&((struct process *)ctx)->note, (enum note_level)level, module, event, text);
 }
 
+static void audit_copy(struct span lines)
+{
+	host_say((const char *)lines.data, lines.len);
+}
+
 __attribute__((noreturn)) static void shard_fatal(void *ctx, const char *what, int errno_value)
 {
 	NOTE(&((struct process *)ctx)->note, NOTE_ERROR, "storage", "failed", NOTE_STR("what", what),
@@ -385,6 +390,7 @@ static enum err open_shard(void *ctx, const struct shard_cluster *cluster, bool 
 	k.note = note_from_shard;
 	k.fatal = shard_fatal;
 	k.process_stats = shard_cost;
+	k.audit_copy = audit_copy;
 	k.process_memory = shard_memory;
 	k.reload = reload;
 	k.blobs_open = open_blobs;

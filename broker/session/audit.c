@@ -10,11 +10,13 @@
 #include <stdarg.h>
 
 #include "admission.h"
+#include "broker/state/hash.h"
 #include "session.h"
 #include "sysevent.h"
 #include "wire/base/json_escape.h"
 
 enum { TEXT_BYTES = 512, DETAIL_NAME_BYTES = 64, RETRY_MS = 10000 };
+enum { REPEAT_SLOTS = 64, REPEATS_WRITTEN = 10, REPEAT_MS = 10000 };
 #define NO_COUNT UINT64_MAX
 
 struct audit_file {
@@ -23,7 +25,7 @@ struct audit_file {
 	const char *name, *older;
 	struct io_op op;
 	struct buf pending, writing;
-	uint64_t lost, offset, task_bytes, retry_ms;
+	uint64_t lost, offset, task_bytes, access_bytes, retry_ms;
 	int file; /* < 0: not open */
 	bool busy, broken;
 };
@@ -38,8 +40,18 @@ struct change {
 	struct buf who, object, place, args; /* object: as it came; the others are JSON */
 };
 
+/* A refusal that has occurred in the current REPEAT_MS. */
+struct repeat {
+	struct buf members; /* of its line */
+	uint64_t count;
+};
+
 struct audit {
-	struct audit_file main, tasks;
+	struct audit_file main, tasks, access;
+	struct buf members;
+	struct repeat repeats[REPEAT_SLOTS];
+	struct timer repeats_end;
+	bool unwritten;         /* a file may have lines to write */
 	struct change *current; /* its handler is running */
 	struct chain waiting, long_running;
 };
@@ -88,7 +100,7 @@ static bool ready(struct audit_file *a)
 	if (a->file >= 0 && a->offset >= AUDIT_BYTES) {
 		a->io->v->close(a->io, a->file);
 		a->file = -1;
-		a->task_bytes = 0;
+		a->task_bytes = a->access_bytes = 0;
 		(void)a->io->v->rename(a->io, a->name, a->older);
 	}
 	if (a->file >= 0)
@@ -124,13 +136,20 @@ static void file_run(struct audit_file *a)
 	write_more(a);
 }
 
+static bool file_waits(const struct audit_file *a)
+{
+	return a->pending.len + a->writing.len > 0;
+}
+
 void audit_run(struct shard *s)
 {
 	struct audit *a = s->audit;
-	if (!a || a->main.pending.len + a->main.writing.len + a->tasks.pending.len + a->tasks.writing.len == 0)
+	if (!a || !a->unwritten)
 		return;
 	file_run(&a->main);
 	file_run(&a->tasks);
+	file_run(&a->access);
+	a->unwritten = file_waits(&a->main) || file_waits(&a->tasks) || file_waits(&a->access);
 }
 
 static void file_close(struct audit_file *a)
@@ -203,6 +222,61 @@ static bool line_begin(struct audit_file *f, size_t limit)
 	return true;
 }
 
+/* Ends the lines that have been added to f->pending since it had `before` bytes. */
+static void line_end(struct audit_file *f, size_t before)
+{
+	const struct shard_config *config = &f->s->config;
+	put(&f->pending, "}\n");
+	f->s->audit->unwritten = true;
+	if (config->audit_stderr && config->audit_copy)
+		config->audit_copy(span_sub(buf_span(&f->pending), before, f->pending.len - before));
+}
+
+/* For logins and refusals, which any client can cause in any number. */
+static struct audit_file *access_file(struct audit *a)
+{
+	return a->main.access_bytes >= AUDIT_BYTES / 4 || a->main.pending.len >= AUDIT_PENDING / 2 ? &a->access : &a->main;
+}
+
+static void access_write(struct audit *a, struct span members, uint64_t repeats)
+{
+	struct audit_file *f = access_file(a);
+	size_t before = f->pending.len;
+	if (!line_begin(f, AUDIT_PENDING))
+		return;
+	buf_append(&f->pending, members.data, members.len);
+	if (repeats > 0)
+		put(&f->pending, ",\"repeats\":%llu", (unsigned long long)repeats);
+	line_end(f, before);
+	f->access_bytes += f->pending.len - before;
+}
+
+static void repeat_end(struct audit *a, struct repeat *r)
+{
+	if (r->count > REPEATS_WRITTEN)
+		access_write(a, buf_span(&r->members), r->count - REPEATS_WRITTEN);
+	r->members.len = r->count = 0;
+}
+
+static void repeats_end(struct shard *s, struct timer *t)
+{
+	(void)t;
+	for (size_t i = 0; i < REPEAT_SLOTS; i++)
+		repeat_end(s->audit, &s->audit->repeats[i]);
+}
+
+/* Counts a refusal. Returns true if enough equal ones have a line of their own. */
+static bool is_repeat(struct shard *s, struct span members)
+{
+	struct repeat *r = &s->audit->repeats[bytes_hash(members, 0) % REPEAT_SLOTS];
+	if (!span_eq(buf_span(&r->members), members)) {
+		repeat_end(s->audit, r);
+		buf_append(&r->members, members.data, members.len);
+	}
+	timer_sooner(s, &s->audit->repeats_end, s->clock.now_ms + REPEAT_MS);
+	return ++r->count > REPEATS_WRITTEN;
+}
+
 void audit(struct shard *s, const char *peer, const char *who, const char *what, const char *outcome, const char *format, ...)
 {
 	struct audit *a = s->audit;
@@ -215,16 +289,16 @@ void audit(struct shard *s, const char *peer, const char *who, const char *what,
 			return;
 		a->current->denied = true;
 	}
-	if (!line_begin(&a->main, AUDIT_PENDING))
-		return;
 	va_start(args, format);
 	(void)vsnprintf(text, sizeof text, format, args);
 	va_end(args);
-	put_member(&a->main.pending, "who", span_str(who));
-	put_member(&a->main.pending, "from", span_str(peer));
-	put(&a->main.pending, ",\"what\":\"%s\",\"outcome\":\"%s\"", what, outcome);
-	put_member(&a->main.pending, "detail", span_str(text));
-	put(&a->main.pending, "}\n");
+	a->members.len = 0;
+	put_member(&a->members, "who", span_str(who));
+	put_member(&a->members, "from", span_str(peer));
+	put(&a->members, ",\"what\":\"%s\",\"outcome\":\"%s\"", what, outcome);
+	put_member(&a->members, "detail", span_str(text));
+	if (strcmp(outcome, "refused") != 0 || !is_repeat(s, buf_span(&a->members)))
+		access_write(a, buf_span(&a->members), 0);
 }
 
 /* ---- changes ---- */
@@ -232,11 +306,12 @@ void audit(struct shard *s, const char *peer, const char *who, const char *what,
 static void change_write(struct audit *a, const struct change *x, const char *outcome, const struct audit_reply *reply)
 {
 	bool overflows = x->request.of_tasks && (a->main.task_bytes >= AUDIT_BYTES / 2 || a->main.pending.len >= AUDIT_PENDING / 2);
-	struct audit_file *f = overflows ? &a->tasks : &a->main;
+	bool refused = strcmp(outcome, "refused") == 0;
+	struct audit_file *f = overflows ? &a->tasks : refused && !x->request.of_tasks ? access_file(a) : &a->main;
 	struct buf *out = &f->pending;
 	size_t before = out->len;
 	char detail[DETAIL_NAME_BYTES + 256];
-	if (!line_begin(f, strcmp(outcome, "refused") == 0 ? AUDIT_PENDING : AUDIT_PENDING_CHANGES))
+	if (!line_begin(f, refused ? AUDIT_PENDING : AUDIT_PENDING_CHANGES))
 		return;
 	(void)snprintf(detail, sizeof detail, "%.*s %s", (int)MIN_OF(x->object.len, (size_t)DETAIL_NAME_BYTES),
 		       x->object.len ? (const char *)x->object.data : "", reply && !x->request.hides_text ? reply->text : "");
@@ -253,8 +328,9 @@ static void change_write(struct audit *a, const struct change *x, const char *ou
 		put(out, ",\"count\":%llu", (unsigned long long)(x->request.one_object ? reply->count > 0 : reply->count));
 	if (reply && reply->asked)
 		put(out, ",\"asked\":%llu", (unsigned long long)reply->asked);
-	put(out, "}\n");
+	line_end(f, before);
 	f->task_bytes += x->request.of_tasks ? out->len - before : 0;
+	f->access_bytes += refused && !x->request.of_tasks ? out->len - before : 0;
 }
 
 static void change_free(struct change *x)
@@ -398,6 +474,8 @@ struct audit *audit_new(struct shard *s, struct io *io)
 	struct audit *a = zalloc(sizeof *a);
 	a->main = (struct audit_file){ .s = s, .io = io, .name = "audit.log", .older = "audit.log.1", .file = -1 };
 	a->tasks = (struct audit_file){ .s = s, .io = io, .name = "audit-tasks.log", .older = "audit-tasks.log.1", .file = -1 };
+	a->access = (struct audit_file){ .s = s, .io = io, .name = "audit-access.log", .older = "audit-access.log.1", .file = -1 };
+	a->repeats_end.fire = repeats_end;
 	return a;
 }
 
@@ -408,8 +486,15 @@ void audit_free(struct audit *a)
 		change_write(a, x, "unknown", NULL);
 		change_free(x);
 	}
+	timer_clear(a->main.s, &a->repeats_end);
+	for (size_t i = 0; i < REPEAT_SLOTS; i++) {
+		repeat_end(a, &a->repeats[i]);
+		buf_free(&a->repeats[i].members);
+	}
 	file_close(&a->main);
 	file_close(&a->tasks);
+	file_close(&a->access);
+	buf_free(&a->members);
 	free(a);
 }
 

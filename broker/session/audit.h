@@ -1,6 +1,7 @@
 /* broker/session/audit.h: the record of what concerns security: who, from where, did what, and whether it was allowed. One JSON object a
  * line in the file audit.log of the data directory; at AUDIT_BYTES it becomes audit.log.1, in place of the one before. Lines about single
- * tasks may fill half of it; further ones go to audit-tasks.log, so that bulk work does not push other lines out.
+ * tasks may fill half of it; further ones go to audit-tasks.log, so that bulk work does not push other lines out. In the same way,
+ * logins and refusals may fill a quarter, and then go to audit-access.log.
  *
  * Never waits: lines gather in memory and are written by the ring in the background; what does not fit is counted, and the count is
  * the next line. It is not part of the log and promises nothing that the log promises. */

@@ -345,6 +345,7 @@ void shard_set_limits(struct shard *s, const struct shard_config *k)
 	struct shard_config *c = &s->config;
 	/* begin generated: reloaded settings (tools/generate.py) */
 	c->metrics_queues = k->metrics_queues;
+	c->audit_stderr = k->audit_stderr;
 	c->access_token_ms = k->access_token_ms;
 	c->principal_sessions_max = k->principal_sessions_max;
 	c->principal_entries_max = k->principal_entries_max;

@@ -67,6 +67,7 @@ struct shard_config {
 	int64_t admin_uid;            /* this user administers the broker over unix sockets, like root; -1: neither does */
 	uint32_t gateway_uid;         /* this user, too, is believed whose connection it passes on over a unix socket; 0 = nobody */
 	uint32_t metrics_queues;      /* so many queues have series of their own */
+	bool audit_stderr;
 	bool open;                    /* while there is no principal, clients on other machines may do everything too */
 	bool exposed;                 /* filled in: a listener for clients is neither on loopback nor a unix socket */
 	const char *admin_token;      /* a store without principals gets an administrator with this token; NULL = none */
@@ -105,6 +106,7 @@ struct shard_config {
 	enum err (*blobs_open)(void *ctx, uint64_t store, struct blob_backend **out, char text[256]);
 	/* One event for the operator: module and event are literals, text is escaped where it came from a peer. May be NULL. */
 	void (*note)(void *ctx, enum shard_level level, const char *module, const char *event, const char *text);
+	void (*audit_copy)(struct span lines); /* gets the lines of the audit log while audit_stderr is set. May be NULL. */
 	/* Storage is lost or lies. Must not return. */
 	void (*fatal)(void *ctx, const char *what, int errno_value);
 	/* Certificates and settings are read again (shard_set_tls, shard_set_limits). ERR_OK or why not; text for the operator in both cases.

@@ -296,6 +296,30 @@ static void lines_about_tasks_fill_half_of_the_file_and_then_another(void **stat
 	has(read_from(r, "audit-tasks.log", 0), "\"what\":\"task cancel\"");
 }
 
+static void equal_refusals_are_counted(void **state)
+{
+	struct realm *r = *state;
+	for (int i = 0; i < 1000; i++)
+		audit(r->w.shard, "peer", "web", "submit", "refused", "default/mail");
+	assert_int_equal(occurrences(new_lines(r), "\"refused\""), 10);
+	world_run(&r->w, 11 * SIM_S);
+	has(new_lines(r), "\"detail\":\"default/mail\",\"repeats\":990}");
+}
+
+static void different_refusals_push_no_change_out(void **state)
+{
+	struct realm *r = *state;
+	assert_int_equal(ask(r, VERB_QUEUE_CREATE, "first"), ERR_OK);
+	for (int i = 0; i < AUDIT_BYTES / 300; i++) {
+		audit(r->w.shard, "peer", "web", "submit", "refused", "%0250d", i);
+		if (i % 200 == 0)
+			world_run(&r->w, 10 * SIM_MS);
+	}
+	has(new_lines(r), "\"object\":\"first\"");
+	assert_in_range(r->read, AUDIT_BYTES / 4, AUDIT_BYTES / 4 + 2000);
+	has(read_from(r, "audit-access.log", 0), "\"refused\"");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -310,6 +334,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(a_change_without_an_outcome_at_the_stop_is_unknown, setup, teardown),
 		cmocka_unit_test_setup_teardown(lines_wait_while_the_disk_is_full, setup, teardown),
 		cmocka_unit_test_setup_teardown(lines_about_tasks_fill_half_of_the_file_and_then_another, setup, teardown),
+		cmocka_unit_test_setup_teardown(equal_refusals_are_counted, setup, teardown),
+		cmocka_unit_test_setup_teardown(different_refusals_push_no_change_out, setup, teardown),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
