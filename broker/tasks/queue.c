@@ -261,7 +261,7 @@ bool queue_create(struct tasks *t, const struct queue_view *v)
 	q->paused = q->guessed = false;
 	q->casual = rec->origin == APPLIED_INTERNAL;
 	q->submitted = q->done = q->failed = q->expired = q->cancelled = q->dead_total = 0;
-	q->waits = (struct queue_waits){ 0, 0 };
+	q->waits = (struct queue_waits){ .started = 0 };
 	q->settings = queue_settings_over(QUEUE_SETTINGS_BASE, v->settings);
 	flow_settings_changed(t, rec->queue);
 	if (existed) /* with settings that are forgotten */

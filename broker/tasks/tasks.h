@@ -482,7 +482,7 @@ struct queue_outcomes tasks_queue_outcomes(const struct tasks *t, uint32_t queue
 enum run_outcome { RUN_DONE, RUN_FAILED, RUN_CANCELLED, RUN_OUTCOMES };
 struct task_times { struct histogram wait, run[RUN_OUTCOMES]; };
 const struct task_times *tasks_times(const struct tasks *t);
-struct queue_waits { uint64_t started, wait_ms; };
+struct queue_waits { uint64_t started, wait_ms, ended[RUN_OUTCOMES], run_ms; };
 struct queue_waits tasks_queue_waits(const struct tasks *t, uint32_t queue);
 
 struct tasks_stats {

@@ -282,15 +282,19 @@ static void again(struct tasks *t, struct hot *h, uint32_t class, const struct s
 /* An attempt is over. One that was worked on without a word of its start began when it was handed out. */
 static void count_run(struct tasks *t, struct hot *h, const struct settlement *s)
 {
-	struct histogram *run = &t->times.run[RUN_DONE];
+	enum run_outcome outcome = RUN_DONE;
 	if (s->item.state != TASK_DONE) {
 		if (s->item.verb == REPORT_RELEASE || (!h->started_after && s->item.verb != REPORT_FAIL))
 			return;
-		run = &t->times.run[s->item.state == TASK_CANCELLED ? RUN_CANCELLED : RUN_FAILED];
+		outcome = s->item.state == TASK_CANCELLED ? RUN_CANCELLED : RUN_FAILED;
 	}
 	if (!h->started_after)
 		age_started(t, h, h->leased_ms);
-	histogram_add(run, &histogram_long_ms, ms_between(h->leased_ms + h->started_after - 1, s->time_ms));
+	struct queue_waits *of_queue = &t->queues[class_queue(h->class) - 1]->waits;
+	uint64_t run_ms = ms_between(h->leased_ms + h->started_after - 1, s->time_ms);
+	of_queue->ended[outcome]++;
+	of_queue->run_ms += run_ms;
+	histogram_add(&t->times.run[outcome], &histogram_long_ms, run_ms);
 }
 
 static enum err apply_item(struct tasks *t, const struct settlement *s)

@@ -212,6 +212,8 @@ static void take_queue(struct scrape *x, struct shard *s, uint32_t id, const str
 		[VALUE_AGE] = tasks_oldest_ready_ms(s->tasks, id, s->clock.wall_ms), [VALUE_SUBMITTED] = q->submitted_total,
 		[VALUE_DONE] = q->done_total, [VALUE_FAILED] = q->failed_total + q->dead_total, [VALUE_EXPIRED] = q->expired_total,
 		[VALUE_CANCELLED] = q->cancelled_total, [VALUE_DIED] = q->dead_total, [VALUE_STARTED] = waits.started, [VALUE_WAITED] = waits.wait_ms,
+		[VALUE_RUNS_DONE] = waits.ended[RUN_DONE], [VALUE_RUNS_FAILED] = waits.ended[RUN_FAILED],
+		[VALUE_RUNS_CANCELLED] = waits.ended[RUN_CANCELLED], [VALUE_RAN] = waits.run_ms,
 	} };
 	flow_held_ms(s->tasks, id, s->clock.wall_ms, &row.values[VALUE_HELD]);
 	scrape_label(&x->labels, "{vnet", vnet_of(q->name));

@@ -1,4 +1,4 @@
-# Alert rules of Prometheus for Hillock. HillockDown expects the job to be called "hillock".
+# Alert rules of Prometheus for Hillock. They expect the jobs to be called "hillock" and "hillock-gateway".
 groups:
   - name: hillock
     rules:
@@ -8,6 +8,18 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is unreachable."
+      - alert: HillockGone
+        expr: absent(up{job="hillock"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus finds no Hillock broker."
+      - alert: HillockGatewayDown
+        expr: count by (job) (max_over_time(up{job="hillock-gateway"}[1d])) unless on (job) up{job="hillock-gateway"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "No Hillock gateway answers."
       - alert: HillockNotReady
         expr: hillock_ready == 0
         for: 5m
@@ -30,6 +42,31 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A task of {{ $labels.vnet }}/{{ $labels.queue }} has waited over 15 minutes. See hillock task why."
+      - alert: HillockQueueStalled
+        expr: >-
+          hillock_queue_oldest_ready_age_seconds > 900 and hillock_queue_paused == 0
+          and ignoring (gate) increase(hillock_queue_held_seconds_total{gate=~"concurrency|key_concurrency"}[5m]) > 0
+          unless ignoring (outcome) increase(hillock_queue_attempts_total[15m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.vnet }}/{{ $labels.queue }} is at a concurrency limit, and no attempt has ended for 15 minutes."
+      - alert: HillockQueueFailing
+        expr: >-
+          increase(hillock_queue_attempts_total{outcome="failed"}[15m]) >= 3
+          > ignoring (outcome) increase(hillock_queue_attempts_total{outcome="done"}[15m])
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Most attempts in {{ $labels.vnet }}/{{ $labels.queue }} fail. See hillock doctor."
+      - alert: HillockTasksExpire
+        expr: >-
+          increase(hillock_queue_settled_total{outcome="expired"}[15m]) >= 3
+          > ignoring (outcome) increase(hillock_queue_settled_total{outcome="done"}[15m])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Most tasks of {{ $labels.vnet }}/{{ $labels.queue }} expire before they run."
       - alert: HillockDeadLetters
         expr: hillock_queue_tasks{state="dead"} > 0 unless ignoring (state) hillock_queue_dead_total == hillock_queue_dead_total offset 15m
         labels: {severity: warning}

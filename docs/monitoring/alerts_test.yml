@@ -205,3 +205,74 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations: {summary: "At this rate a will refuse new idempotency keys. Raise keys_max, or shorten the window."}
+  - interval: 1m
+    input_series:
+      - {series: 'up{instance="a",job="hillock"}', values: 1x5}
+    alert_rule_test:
+      - {alertname: HillockGone, eval_time: 1m}
+      - alertname: HillockGone
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: hillock}
+            exp_annotations: {summary: "Prometheus finds no Hillock broker."}
+  - interval: 1m
+    input_series:
+      - {series: 'up{instance="a",job="hillock-gateway"}', values: 1x5}
+    alert_rule_test:
+      - {alertname: HillockGatewayDown, eval_time: 1m}
+      - alertname: HillockGatewayDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: hillock-gateway}
+            exp_annotations: {summary: "No Hillock gateway answers."}
+  - interval: 1m
+    input_series:
+      - {series: 'hillock_queue_oldest_ready_age_seconds{vnet="default",queue="mail"}', values: 0+60x60}
+      - {series: 'hillock_queue_paused{vnet="default",queue="mail"}', values: 0x60}
+      - {series: 'hillock_queue_held_seconds_total{vnet="default",queue="mail",gate="concurrency"}', values: 0+60x60}
+      - {series: 'hillock_queue_attempts_total{vnet="default",queue="mail",outcome="done"}', values: 7x60}
+      - {series: 'hillock_queue_oldest_ready_age_seconds{vnet="default",queue="moving"}', values: 0+60x60}
+      - {series: 'hillock_queue_paused{vnet="default",queue="moving"}', values: 0x60}
+      - {series: 'hillock_queue_held_seconds_total{vnet="default",queue="moving",gate="concurrency"}', values: 0+60x60}
+      - {series: 'hillock_queue_attempts_total{vnet="default",queue="moving",outcome="done"}', values: 0+1x60}
+      - {series: 'hillock_queue_oldest_ready_age_seconds{vnet="default",queue="daily"}', values: 0+60x60}
+      - {series: 'hillock_queue_paused{vnet="default",queue="daily"}', values: 0x60}
+      - {series: 'hillock_queue_held_seconds_total{vnet="default",queue="daily",gate="rate"}', values: 0+60x60}
+      - {series: 'hillock_queue_attempts_total{vnet="default",queue="daily",outcome="done"}', values: 7x60}
+    alert_rule_test:
+      - {alertname: HillockQueueStalled, eval_time: 1m}
+      - alertname: HillockQueueStalled
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, vnet: default, queue: mail}
+            exp_annotations: {summary: "default/mail is at a concurrency limit, and no attempt has ended for 15 minutes."}
+  - interval: 1m
+    input_series:
+      - {series: 'hillock_queue_attempts_total{vnet="default",queue="mail",outcome="failed"}', values: 0+10x60}
+      - {series: 'hillock_queue_attempts_total{vnet="default",queue="mail",outcome="done"}', values: 0+1x60}
+      - {series: 'hillock_queue_attempts_total{vnet="default",queue="busy",outcome="failed"}', values: 0+10x60}
+      - {series: 'hillock_queue_attempts_total{vnet="default",queue="busy",outcome="done"}', values: 0+100x60}
+      - {series: 'hillock_queue_attempts_total{vnet="default",queue="rare",outcome="failed"}', values: 0x20 1x40}
+      - {series: 'hillock_queue_attempts_total{vnet="default",queue="rare",outcome="done"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: HillockQueueFailing, eval_time: 1m}
+      - alertname: HillockQueueFailing
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, vnet: default, queue: mail}
+            exp_annotations: {summary: "Most attempts in default/mail fail. See hillock doctor."}
+  - interval: 1m
+    input_series:
+      - {series: 'hillock_queue_settled_total{vnet="default",queue="mail",outcome="expired"}', values: 0+10x60}
+      - {series: 'hillock_queue_settled_total{vnet="default",queue="mail",outcome="done"}', values: 0+1x60}
+      - {series: 'hillock_queue_settled_total{vnet="default",queue="busy",outcome="expired"}', values: 0+10x60}
+      - {series: 'hillock_queue_settled_total{vnet="default",queue="busy",outcome="done"}', values: 0+100x60}
+      - {series: 'hillock_queue_settled_total{vnet="default",queue="rare",outcome="expired"}', values: 0x20 1x40}
+      - {series: 'hillock_queue_settled_total{vnet="default",queue="rare",outcome="done"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: HillockTasksExpire, eval_time: 1m}
+      - alertname: HillockTasksExpire
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, vnet: default, queue: mail}
+            exp_annotations: {summary: "Most tasks of default/mail expire before they run."}

@@ -15,7 +15,8 @@ from broker import HILLOCKD, Skip, contains, equal, main
 from kube import CHART
 
 EVERYTHING = {"definitions": {"queues": [{"name": "mail"}]}, "ingress": {"enabled": True, "host": "h.example", "tlsSecret": "web"},
-              "podMonitor": {"enabled": True, "tokenSecret": "prometheus"}}
+              "podMonitor": {"enabled": True, "tokenSecret": "prometheus"}, "prometheusRule": {"enabled": True},
+              "networkPolicy": {"enabled": True}}
 Objects = dict[tuple[str, str], Any]
 
 
@@ -53,6 +54,28 @@ def an_ingress_path_sets_the_public_url(scratch: pathlib.Path) -> None:
         args = pod(objects, "Deployment")["spec"]["containers"][0]["args"]
         equal([arg.partition("=")[2] for arg in args if arg.startswith("--public-url=")], urls, f"the public URL with {values}")
         equal(objects["Ingress", "hillock-gateway"]["spec"]["rules"][0]["http"]["paths"][0]["path"], path, "the path")
+
+
+def the_network_policy_admits_the_listed_peers(scratch):
+    def admitted(name, **lists):
+        rules = render(networkPolicy={"enabled": True, **lists})["NetworkPolicy", name]["spec"]["ingress"]
+        return {rule["ports"][0]["port"]: rule.get("from") for rule in rules}
+    shop, prometheus = ({"namespaceSelector": {"matchLabels": {"team": team}}} for team in ("shop", "monitoring"))
+    release = {"app.kubernetes.io/name": "hillock", "app.kubernetes.io/instance": "hillock"}
+    brokers = [{"podSelector": {"matchLabels": {**release, "app.kubernetes.io/component": "broker"}}}]
+    equal(admitted("hillock"), {4335: brokers, 4334: None, 4337: None}, "by default")
+    equal(admitted("hillock", clients=[shop], scrapers=[prometheus]),
+          {4335: brokers, 4334: [shop, {"podSelector": {"matchLabels": release}}], 4337: [prometheus]}, "with lists")
+    equal(admitted("hillock-gateway", gatewayClients=[shop], scrapers=[prometheus]), {4336: [shop, prometheus]}, "the gateway")
+
+
+def rules_and_further_containers_are_rendered(scratch):
+    more = {"initContainers": [{"name": "first", "image": "a"}], "sidecars": [{"name": "beside", "image": "b"}]}
+    objects = render(**more, gateway=more, prometheusRule={"enabled": True})
+    for spec in pod(objects)["spec"], pod(objects, "Deployment")["spec"]:
+        equal((spec["initContainers"], spec["containers"][1:]), tuple(more.values()), "the containers")
+    rules = importlib.import_module("yaml").safe_load((CHART / "files/alerts.yml").read_text())
+    equal(objects["PrometheusRule", "hillock"]["spec"], rules, "the rules")
 
 
 def the_chart_passes_lint(scratch: pathlib.Path) -> None:
@@ -162,4 +185,5 @@ def values_that_cannot_work_are_refused(scratch: pathlib.Path) -> None:
 
 main([the_chart_passes_lint, the_broker_accepts_the_rendered_settings_and_secrets, the_certificate_has_the_names_that_clients_use,
       existing_secrets_make_the_output_repeatable, any_release_name_gives_valid_and_distinct_names, values_arrive_unchanged,
-      selectors_pick_one_kind_of_pod, values_that_cannot_work_are_refused, an_ingress_path_sets_the_public_url])
+      selectors_pick_one_kind_of_pod, values_that_cannot_work_are_refused, an_ingress_path_sets_the_public_url,
+      the_network_policy_admits_the_listed_peers, rules_and_further_containers_are_rendered])

@@ -164,6 +164,7 @@ def rules_board_and_page_fit_the_table(scratch: pathlib.Path) -> None:
     equal((DOCS / "metrics.md").read_text() == TABLE, True, "metrics.md is what hillockd --print-metrics prints")
     promtool("test", "rules", DOCS / "alerts_test.yml")
     rules, board = (DOCS / "alerts.yml").read_text(), (DOCS / "grafana.json").read_text()
+    equal((ROOT / "tools/helm/hillock/files/alerts.yml").read_text() == rules, True, "the chart has a copy of the rules")
     equal(set(re.findall(r"alertname: (\w+)", (DOCS / "alerts_test.yml").read_text())), set(re.findall(r"alert: (\w+)", rules)), "tested")
     queries = [target["expr"].replace("$__rate_interval", "1m") for panel in json.loads(board)["panels"] for target in panel["targets"]]
     records = [{"record": f"query{i}", "expr": query} for i, query in enumerate(queries)]
@@ -172,6 +173,36 @@ def rules_board_and_page_fit_the_table(scratch: pathlib.Path) -> None:
     known = {row[0] + ("_bucket" if row[2] == "histogram" else "") for row in ROWS}
     for name in set(re.findall(r"\b(?:hillock|process)_\w+", rules + board + (DOCS / "README.md").read_text())) - known:
         contains((ROOT / "tools/gateway/meter.c").read_text(), name.removeprefix("hillock_gateway_").removesuffix("_bucket"))
+
+
+def outages_of_a_real_broker_raise_their_alerts(scratch: pathlib.Path) -> None:
+    """Each queue has one outage. What happens between two scrapes is repeated every minute for an hour."""
+    broker = Broker(scratch / "data", flags=HTTP)
+    broker.run("queue", "create", "hanging", "--concurrency", 1)
+    broker.run("queue", "create", "retried", "--backoff-min", "1h", "--backoff-max", "1h")
+    for queue, script in ("well", "true"), ("failing", "exit 65"), ("retried", "exit 1"), ("hanging", "sleep 600"):
+        broker.worker(queue, script, "--concurrency", 2)
+    before = scrape(broker)
+    for queue, *options in ["well"], ["failing"], ["retried"], ["hanging"], ["hanging"], ["unserved"], ["expiring", "--expires", "1ms"]:
+        broker.run("submit", queue, *options)
+    ends = 'attempts_total{vnet="default",queue="%s",outcome="%s"}'
+    awaited = [ends % ("well", "done"), ends % ("failing", "failed"), ends % ("retried", "failed"),
+               'settled_total{vnet="default",queue="expiring",outcome="expired"}',
+               'held_seconds_total{vnet="default",queue="hanging",gate="concurrency"}',
+               'oldest_ready_age_seconds{vnet="default",queue="unserved"}']
+    wait_until(lambda: all(scrape(broker)[f"hillock_queue_{name}"] for name in awaited), "every outage shows")
+    series = []
+    for name, value in scrape(broker).items():
+        step = value - before.get(name, 0) if "_total{" in name else 60 if "_age_" in name and value else 0
+        if name.startswith("hillock_queue_"):
+            series.append({"series": name, "values": f"{value:f}+{step:f}x60"})
+    expected = {"failing": "QueueFailing", "retried": "QueueFailing", "hanging": "QueueStalled", "expiring": "TasksExpire"}
+    firing = [*expected.items(), ("unserved", "QueueNotServed"), ("unserved", "QueueOld")]
+    test = {"expr": 'count by (alertname, queue) (ALERTS{alertstate="firing",queue!=""})', "eval_time": "25m",
+            "exp_samples": [{"labels": f'{{alertname="Hillock{alert}",queue="{queue}"}}', "value": 1} for queue, alert in firing]}
+    (scratch / "test.yml").write_text(json.dumps({"rule_files": [str(DOCS / "alerts.yml")],
+                                                  "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": [test]}]}))
+    promtool("test", "rules", scratch / "test.yml")
 
 
 def every_connection_that_is_closed_at_a_limit_is_counted(scratch):
@@ -196,4 +227,4 @@ def every_connection_that_is_closed_at_a_limit_is_counted(scratch):
 
 main([series_tell_what_has_happened, odd_requests_get_clear_answers, a_closed_broker_shows_what_the_token_may_see,
       https_follows_the_settings_of_tls_and_a_reload, every_node_answers_and_the_leader_has_the_whole_table,
-      rules_board_and_page_fit_the_table, every_connection_that_is_closed_at_a_limit_is_counted])
+      rules_board_and_page_fit_the_table, outages_of_a_real_broker_raise_their_alerts, every_connection_that_is_closed_at_a_limit_is_counted])

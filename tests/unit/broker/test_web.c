@@ -151,7 +151,7 @@ static void ten_thousand_queues_go_in_pieces(void **state)
 		for (size_t i = 0; i + 3 < piece.len; i++)
 			lines += piece.data[i] == '{' && piece.data[i + 1] == 'v' && piece.data[i + 2] == 'n';
 	}
-	assert_int_equal(lines, 24 * 10000);
+	assert_int_equal(lines, 28 * 10000);
 	assert_true(looks >= 10000 / SCRAPE_PIECE_QUEUES);
 	scrape_free(scrape);
 	buf_free(&piece);
@@ -232,6 +232,8 @@ static void a_task_is_timed_from_ready_to_its_end(void **state)
 	report(x, ref, REPORT_COMPLETE, 0);
 	assert_int_equal(value_of(x, "hillock_queue_started_total" OF_T), 2);
 	assert_int_equal(value_of(x, "hillock_queue_wait_seconds_total" OF_T), 15 + 4 + 2);
+	assert_int_equal(value_of(x, "hillock_queue_run_seconds_total" OF_T), 7);
+	assert_int_equal(value_of(x, "hillock_queue_attempts_total{vnet=\"default\",queue=\"t\",outcome=\"failed\"}"), 1);
 	assert_int_equal(value_of(x, "hillock_task_wait_seconds_bucket{le=\"15\"}"), 1);
 	assert_int_equal(value_of(x, "hillock_task_run_seconds_sum{outcome=\"done\"}"), 7);
 	assert_int_equal(value_of(x, "hillock_task_run_seconds_count{outcome=\"failed\"}"), 1);

@@ -105,6 +105,9 @@ extraEnv: []
 extraEnvFrom: []
 extraVolumes: []
 extraVolumeMounts: []
+# More containers for each broker's pod. They can mount its volumes, such as `run`, which has the broker's unix socket.
+initContainers: []
+sidecars: []
 
 # Lets a drain evict only one broker at a time. It is not created for one node.
 podDisruptionBudget:
@@ -181,6 +184,8 @@ gateway:
   extraEnvFrom: []
   extraVolumes: []
   extraVolumeMounts: []
+  initContainers: []
+  sidecars: []
 
 # An Ingress for the gateway. The broker's own protocol is not HTTP: expose it with service.type.
 ingress:
@@ -202,6 +207,22 @@ podMonitor:
   interval: 30s
   # The labels that your Prometheus selects, such as {release: kube-prometheus-stack}.
   labels: {}
+
+# The alert rules, as a PrometheusRule of the Prometheus Operator. They cover every release that this Prometheus scrapes, so enable them once.
+prometheusRule:
+  enabled: false
+  labels: {}
+
+# Only the brokers can reach each other's cluster port. The three lists have entries of a NetworkPolicy's `from`, such as
+# {namespaceSelector: {matchLabels: {team: shop}}}. An empty list admits everybody.
+networkPolicy:
+  enabled: false
+  # To the brokers' client port, besides the pods of this release.
+  clients: []
+  # To the brokers' metrics port.
+  scrapers: []
+  # To the gateway, besides the scrapers.
+  gatewayClients: []
 
 # Labels for all objects.
 commonLabels: {}

@@ -36,6 +36,7 @@ spec:
     spec:
       {{- include "hillock.pod" . | nindent 6 }}
       {{- include "hillock.present" (list 6 (pick $gateway "affinity" "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName")) }}
+      {{- include "hillock.present" (list 6 (pick $gateway "initContainers")) }}
       containers:
         - name: gateway
           {{- include "hillock.container" . | nindent 10 }}
@@ -80,6 +81,9 @@ spec:
             {{- with $gateway.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+        {{- with $gateway.sidecars }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
         {{- include "hillock.caVolume" . | nindent 8 }}
         {{- with $gateway.tlsSecret }}

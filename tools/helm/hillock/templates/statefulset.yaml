@@ -48,6 +48,7 @@ spec:
       {{- include "hillock.pod" . | nindent 6 }}
       {{- include "hillock.present" (list 6 (dict "affinity" $affinity)) }}
       {{- include "hillock.present" (list 6 (pick .Values "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName")) }}
+      {{- include "hillock.present" (list 6 (pick .Values "initContainers")) }}
       terminationGracePeriodSeconds: {{ .Values.maintenance | ternary 1 (int .Values.terminationGracePeriodSeconds) }}
       containers:
         - name: hillockd
@@ -91,6 +92,9 @@ spec:
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+        {{- with .Values.sidecars }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
         - {name: run, emptyDir: {medium: Memory, sizeLimit: 1Mi}}
         - {name: tmp, emptyDir: {}}

@@ -1,0 +1,136 @@
+# Alert rules of Prometheus for Hillock. They expect the jobs to be called "hillock" and "hillock-gateway".
+groups:
+  - name: hillock
+    rules:
+      - alert: HillockDown
+        expr: up{job="hillock"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is unreachable."
+      - alert: HillockGone
+        expr: absent(up{job="hillock"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus finds no Hillock broker."
+      - alert: HillockGatewayDown
+        expr: count by (job) (max_over_time(up{job="hillock-gateway"}[1d])) unless on (job) up{job="hillock-gateway"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "No Hillock gateway answers."
+      - alert: HillockNotReady
+        expr: hillock_ready == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} serves no clients. See its /readyz for the reason."
+      - alert: HillockQueueNotServed
+        expr: >-
+          hillock_queue_tasks{state="ready"} > 0 and ignoring (state) hillock_queue_workers + hillock_queue_paused == 0
+          unless ignoring (state) hillock_queue_demand == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.vnet }}/{{ $labels.queue }} has tasks and no worker."
+      - alert: HillockQueueOld
+        expr: >-
+          hillock_queue_oldest_ready_age_seconds > 900 and hillock_queue_paused == 0
+          unless ignoring (gate) increase(hillock_queue_held_seconds_total[5m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A task of {{ $labels.vnet }}/{{ $labels.queue }} has waited over 15 minutes. See hillock task why."
+      - alert: HillockQueueStalled
+        expr: >-
+          hillock_queue_oldest_ready_age_seconds > 900 and hillock_queue_paused == 0
+          and ignoring (gate) increase(hillock_queue_held_seconds_total{gate=~"concurrency|key_concurrency"}[5m]) > 0
+          unless ignoring (outcome) increase(hillock_queue_attempts_total[15m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.vnet }}/{{ $labels.queue }} is at a concurrency limit, and no attempt has ended for 15 minutes."
+      - alert: HillockQueueFailing
+        expr: >-
+          increase(hillock_queue_attempts_total{outcome="failed"}[15m]) >= 3
+          > ignoring (outcome) increase(hillock_queue_attempts_total{outcome="done"}[15m])
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Most attempts in {{ $labels.vnet }}/{{ $labels.queue }} fail. See hillock doctor."
+      - alert: HillockTasksExpire
+        expr: >-
+          increase(hillock_queue_settled_total{outcome="expired"}[15m]) >= 3
+          > ignoring (outcome) increase(hillock_queue_settled_total{outcome="done"}[15m])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Most tasks of {{ $labels.vnet }}/{{ $labels.queue }} expire before they run."
+      - alert: HillockDeadLetters
+        expr: hillock_queue_tasks{state="dead"} > 0 unless ignoring (state) hillock_queue_dead_total == hillock_queue_dead_total offset 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.vnet }}/{{ $labels.queue }} has new dead letters. See hillock dlq ls."
+      - alert: HillockDiskFillsUp
+        expr: predict_linear(hillock_disk_free_bytes[1h], 4 * 3600) < 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} will be full within 4 hours."
+      - alert: HillockDiskFull
+        expr: hillock_log_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses new tasks because its disk is full."
+      - alert: HillockLogDamaged
+        expr: hillock_log_damaged_segments > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The log of {{ $labels.instance }} has damage that has not been repaired."
+      - alert: HillockSlowSyncs
+        expr: histogram_quantile(0.99, rate(hillock_log_sync_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} often takes over 100 ms for a write."
+      - alert: HillockMemoryPressure
+        expr: hillock_memory_pressure >= 2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is near memory_cap, and slows or refuses new work."
+      - alert: HillockLimitNear
+        expr: hillock_limit_used / (hillock_limit_max > 0) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has used 80 % of its limit on {{ $labels.limit }}. See hillock doctor."
+      - alert: HillockKeysWillRunOut
+        expr: hillock_keys_projected > ignoring(limit) hillock_limit_max{limit="keys"}
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "At this rate {{ $labels.instance }} will refuse new idempotency keys. Raise keys_max, or shorten the window."
+      - alert: HillockCertificateEnds
+        expr: (hillock_tls_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} has less than 14 days left."
+      - alert: HillockBlobStoreFailing
+        expr: >-
+          hillock_blob_s3_reads_failing_since_seconds + hillock_blob_s3_writes_failing_since_seconds
+          + hillock_blob_s3_listings_failing_since_seconds + hillock_blob_s3_objects_missing > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The S3 blob store of {{ $labels.instance }} is failing. See hillock doctor and the broker's log."
+      - alert: HillockClusterAtRisk
+        expr: hillock_cluster_may_lose == 0 and hillock_cluster_leads == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster that {{ $labels.instance }} leads stops if one more node fails. See hillock cluster show."

@@ -1,0 +1,36 @@
+{{/* Limits who can connect to the brokers and the gateway. Outgoing connections stay open, because S3 and DNS differ in every cluster. */}}
+{{- if (.Values.networkPolicy).enabled }}
+{{- $policy := .Values.networkPolicy }}
+{{- $brokers := include "hillock.selector" (list . "broker") | fromYaml }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {{- include "hillock.metadata" (list . "broker" "") | nindent 2 }}
+spec:
+  podSelector: {matchLabels: {{ toJson $brokers }}}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 4335}]
+      from: [{podSelector: {matchLabels: {{ toJson $brokers }}}}]
+    - ports: [{port: 4334}]
+      {{- with $policy.clients }}
+      from: {{ append . (dict "podSelector" (dict "matchLabels" (omit $brokers "app.kubernetes.io/component"))) | toJson }}
+      {{- end }}
+    - ports: [{port: 4337}]
+      {{- with $policy.scrapers }}
+      from: {{ toJson . }}
+      {{- end }}
+{{- if .Values.gateway.enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {{- include "hillock.metadata" (list . "gateway" "-gateway") | nindent 2 }}
+spec:
+  podSelector: {matchLabels: {{ include "hillock.selector" (list . "gateway") | fromYaml | toJson }}}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 4336}]
+      {{- with $policy.gatewayClients }}
+      from: {{ concat . $policy.scrapers | toJson }}
+      {{- end }}
+{{- end }}
+{{- end }}
