@@ -26,9 +26,34 @@ def the_overview_shows_what_doctor_finds(scratch: pathlib.Path) -> None:
         for text in ("Tasks in mail are failing", "Tasks in mail match no worker", "No worker serves far (namespace shop)"):
             b.sees(text)
         equal(b.value(WELL), False, "all is well")
+        b.until("[...document.querySelectorAll('tr')].some(row => /^mail\\s+failing\\s/.test(row.innerText) && row.cells[6].innerText === '5')")
         b.press("Start a worker")
         b.sees("far", "h1")
         b.sees("Namespace: shop")
+    gateway.stop()
+
+
+def a_search_is_retried_moved_and_cancelled_as_a_whole(scratch):
+    def states(queue):
+        return [row["state"] for row in broker.ask("task", "ls", "--queue", queue, "--limit", 100)]
+    broker = Broker(scratch / "data")
+    gateway = Gateway(broker.url)
+    for queue in "mail", "other":
+        broker.run("queue", "create", queue, "--retention", "1h")
+        submit(broker, queue, ["x"] * 60)
+    broker.worker("mail", "exit 65", "--quiet", "--count", 60).end()
+    with Browser(scratch) as b:
+        for search, verb, result, fields in (("mail&state=failed", "Retry", "retried", {}), ("mail", "Move", "moved", {"target": "later"}),
+                                             ("later", "Cancel", "cancelled", {})):
+            b.open(f"{gateway.url}/#/tasks?queue={search}")
+            b.press(f"{verb} all…")
+            b.sees(f"{verb} 60 tasks?")
+            if verb == "Cancel":
+                broker.run("submit", "later")
+            b.fill(**fields)
+            b.click(verb, "dialog button")
+            b.sees(f"60 tasks {result}.")
+    equal((states("later").count("ready"), states("other")), (1, ["ready"] * 60), "the tasks that were not counted")
     gateway.stop()
 
 
@@ -94,5 +119,6 @@ def many_queues_give_a_short_report(scratch: pathlib.Path) -> None:
     gateway.stop()
 
 
-main([the_overview_shows_what_doctor_finds, frozen_processes_are_not_live, it_opens_and_logs_in_without_a_majority,
+main([a_search_is_retried_moved_and_cancelled_as_a_whole,
+      the_overview_shows_what_doctor_finds, frozen_processes_are_not_live, it_opens_and_logs_in_without_a_majority,
       workers_that_take_nothing_are_found, many_queues_give_a_short_report])

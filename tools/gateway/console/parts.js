@@ -8,7 +8,7 @@ const TONES = {
   busy: ['started', 'leased', 'running', 'leader'],
   warn: ['paused', 'draining', 'stopping', 'away', 'stuck', 'expired', 'late', 'warning', 'not checked'],
   bad: ['failed', 'dead', 'lost', 'down', 'stalled', 'deny', 'denied', 'no worker', 'blocked', 'disabled', 'urgent', 'offline', 'fails',
-    'suspended'],
+    'suspended', 'failing'],
 };
 
 export const tone = word => Object.keys(TONES).find(name => TONES[name].includes(word)) ?? 'plain';

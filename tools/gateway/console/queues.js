@@ -1,5 +1,5 @@
 // The list of queues, and one queue.
-import { ask, live, rates } from './api.js';
+import { ask, live, rates, vnet } from './api.js';
 import { charts } from './charts.js';
 import { h, url } from './dom.js';
 import { busiestKeys, demand, exceptions, limitTable } from './limits.js';
@@ -40,9 +40,18 @@ const SETTINGS = Object.entries({
 });
 
 export const allQueues = () => live('queues',
-  { sort: 'name', fields: 'name,paused,ready,oldest_ready_ms,leased,scheduled,dead,workers,submitted_total,done_total,dead_total' });
+  { sort: 'name',
+    fields: 'name,paused,ready,oldest_ready_ms,leased,scheduled,dead,workers,submitted_total,done_total,failed_total,dead_total' });
 
-export function queueState(q) {
+// Returns a function that gives a queue's state. Whether a queue is failing is a finding of `hillock doctor`.
+function queueStates() {
+  const findings = (live('doctor', { queues: true }).body ?? []).flatMap(row => row.findings ?? []);
+  const failing = new Set(findings.filter(one => one.problem === 'failing' && (!one.vnet || one.vnet === (vnet || 'default')))
+    .map(one => one.queue));
+  return q => !q.paused && failing.has(q.name) ? 'failing' : serviceState(q);
+}
+
+function serviceState(q) {
   if (q.paused) return 'paused';
   if (!q.workers) return q.ready ? 'no worker' : 'idle';
   return q.oldest_ready_ms > LATE_MS ? 'late' : 'served';
@@ -50,16 +59,17 @@ export function queueState(q) {
 
 const oldest = q => q.ready && q.oldest_ready_ms ? span(q.oldest_ready_ms) : dim('–');
 
-export const queueColumns = rate => [
+export const queueColumns = (rate, queueState = queueStates()) => [
   ['Queue', q => link(q.name, ['queues', q.name]), '', q => q.name],
   ['State', q => badge(queueState(q)), 'short', queueState],
   numbers('Ready', q => q.ready), numbers('Oldest', q => q.oldest_ready_ms, oldest), numbers('Running', q => q.leased),
-  numbers('Scheduled', q => q.scheduled), numbers('Dead', q => q.dead), numbers('Workers', q => q.workers),
-  numbers('In/s', q => rate(q, 'submitted_total')), numbers('Done/s', q => rate(q, 'done_total')),
+  numbers('Scheduled', q => q.scheduled), numbers('Failed', q => q.failed_total), numbers('Dead', q => q.dead),
+  numbers('Workers', q => q.workers), numbers('In/s', q => rate(q, 'submitted_total')), numbers('Done/s', q => rate(q, 'done_total')),
 ];
 
 export function queues({ query }) {
-  const list = allQueues(), fits = q => holds(q.name, query.filter) && (!query.state || queueState(q) === query.state);
+  const list = allQueues(), queueState = queueStates();
+  const fits = q => holds(q.name, query.filter) && (!query.state || queueState(q) === query.state);
   return [
     head('Queues', 'Where tasks wait for a worker.', asks('New queue', {
       verb: 'Create', fields: field('Name', 'name', { required: true }), run: ({ name }) => ask('POST', ['queues', name]),
@@ -67,8 +77,8 @@ export function queues({ query }) {
     })),
     card('', [
       filters(filter('Name', 'filter', { type: 'search', placeholder: 'Any part of it' }),
-        filter('State', 'state', { choices: ['', 'served', 'no worker', 'late', 'paused', 'idle'] })),
-      loaded(list, rows => paged('Queues', rows.filter(fits), q => q.name, queueColumns(rates(list)),
+        filter('State', 'state', { choices: ['', 'served', 'failing', 'no worker', 'late', 'paused', 'idle'] })),
+      loaded(list, rows => paged('Queues', rows.filter(fits), q => q.name, queueColumns(rates(list), queueState),
         rows.length ? empty('No matching queues', '', jump('Show all', 'queues'))
           : empty('No queues yet', 'A queue is created automatically with its first task or worker.', jump('Send a task', 'try')))),
     ]),
@@ -125,7 +135,7 @@ function advice({ name, workers }) {
 }
 
 export function queue({ name, query, state: pageState }) {
-  const one = live(['queues', name]), q = one.body, state = q && queueState(q);
+  const one = live(['queues', name]), q = one.body, state = q && queueStates()(q);
   const tasks = (n, only) => link(number(n), 'tasks', { queue: name, state: only });
   return [
     head([name, ' ', q && badge(state)], link('All queues', 'queues'), q && [

@@ -1,5 +1,6 @@
 // The search for tasks.
 import { live } from './api.js';
+import { bulkActions } from './bulk.js';
 import { h, refine } from './dom.js';
 import {
   PAGE, asks, badge, button, byCursor, card, dim, empty, field, filter, filters, head, jump, link, loaded, row, table, tabs, time,
@@ -38,10 +39,11 @@ export function tasks({ query }) {
   const list = live('tasks', { ...chosen, newest: !oldest, cursor, limit: PAGE }), filtered = Object.values(chosen).some(Boolean);
   const since = ms => refine({ from: date(Date.now() - ms).slice(0, -3).replace(' ', 'T'), to: '' });
   return [
-    head('Tasks', 'Search the tasks that are waiting, running or finished.', filtered && jump('Show all', 'tasks'), asks('Open by id', {
-      verb: 'Open', fields: field('Id of the task', 'id', { required: true, pattern: '#?[0-9]+', inputmode: 'numeric' }),
-      run: async ({ id }) => { location.hash = `#/tasks/${id.replace('#', '')}`; },
-    })),
+    head('Tasks', 'Search the tasks that are waiting, running or finished.',
+      filtered && [jump('Show all', 'tasks'), bulkActions(chosen, list.body ?? [])], asks('Open by id', {
+        verb: 'Open', fields: field('Id of the task', 'id', { required: true, pattern: '#?[0-9]+', inputmode: 'numeric' }),
+        run: async ({ id }) => { location.hash = `#/tasks/${id.replace('#', '')}`; },
+      })),
     card('', [
       filters(filter('Queue', 'queue'), filter('Type', 'type'), filter('State', 'state', { choices: ['', ...OPEN, ...FINAL] }),
         classFilter(), filter('Idempotency key', 'key'), filter('Flow key', 'flow_key'),

@@ -1,0 +1,48 @@
+// Retries, cancels or moves the tasks that a search finds. It changes only those that it has counted for the confirmation.
+import { ask, request } from './api.js';
+import { action, dialog, field } from './parts.js';
+import { count, number } from './words.js';
+
+const TASKS_MAX = 10000, PAGE_MAX = 1000, AT_ONCE = 4;
+// [the states that it applies to, the word for the result, the fields of its dialog]
+const CHANGES = {
+  Retry: [['failed', 'cancelled', 'expired', 'lost', 'dead'], 'retried'],
+  Cancel: [['scheduled', 'ready', 'leased', 'started'], 'cancelled', () => field('Reason', 'reason')],
+  Move: [['scheduled', 'ready', 'dead'], 'moved', () => field('Target queue', 'target', { required: true })],
+};
+
+async function find(chosen, states) {
+  const ids = [];
+  for (let cursor = ''; cursor !== null;) {
+    const page = await request('GET', 'tasks', { ...chosen, cursor, fields: 'id,state', limit: PAGE_MAX });
+    ids.push(...(await page.json()).filter(task => states.includes(task.state)).map(task => task.id));
+    if (ids.length > TASKS_MAX) throw new Error(`The search finds more than ${number(TASKS_MAX)} tasks. Narrow it, or use the hillock command.`);
+    cursor = page.headers.get('X-Next-Cursor');
+  }
+  return ids;
+}
+
+// Returns the errors of the tasks that were not changed.
+async function change(verb, ids, values) {
+  const left = [...ids], errors = [];
+  await Promise.all(Array.from({ length: AT_ONCE }, async () => {
+    while (left.length) await ask('POST', ['tasks', left.shift(), verb.toLowerCase()], values).catch(error => errors.push(error));
+  }));
+  if (errors.length === ids.length) throw errors[0];
+  return errors;
+}
+
+async function confirm(verb, chosen) {
+  const [states, result, fields] = CHANGES[verb], ids = await find(chosen, states);
+  if (!ids.length) throw new Error(`The search finds no task that can be ${result}.`);
+  dialog({
+    title: `${verb} ${count(ids.length, 'task')}?`, verb, danger: verb === 'Cancel', fields: fields?.(),
+    text: 'This covers all pages of the search. Keep the tab open until it is done.', run: values => change(verb, ids, values),
+    done: errors => `${count(ids.length - errors.length, 'task')} ${result}.` +
+      (errors.length ? ` ${number(errors.length)} refused, the first with: ${errors[0].message}` : ''),
+  });
+}
+
+// Offers the changes that apply to some of the rows.
+export const bulkActions = (chosen, rows) => Object.entries(CHANGES).map(([verb, [states]]) =>
+  rows.some(task => states.includes(task.state)) && action(`${verb} all…`, () => confirm(verb, chosen)));
