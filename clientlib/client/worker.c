@@ -190,7 +190,7 @@ static struct hlk_task *task_new(struct hlk *c, struct entry *e, struct delivery
 	task->entry = e;
 	task->ctx = NULL;
 	task->epoch = epoch;
-	task->started = task->lost = task->paused = task->known = task->cancelled = task->aborted = task->ended = false;
+	task->started = task->lost = task->paused = task->known = task->cancelled = task->aborted = task->ended = task->taken = false;
 	task->signals = 0;
 	task->progress = 0;
 	task->fetch = 0;
