@@ -114,6 +114,8 @@ static bool ready(struct audit_file *a)
 	}
 	int64_t size = a->io->v->size(a->io, a->file);
 	a->offset = size > 0 ? (uint64_t)size : 0;
+	a->task_bytes += a->offset; /* what an earlier run has written may be of either kind */
+	a->access_bytes += a->offset;
 	return true;
 }
 

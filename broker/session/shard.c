@@ -394,6 +394,41 @@ bool url_is_local(const char *url)
 	return false;
 }
 
+/* Before a shard exists and after its end, the connections of the I/O layer have no owner. */
+static void *dead_accepted(void *owner, struct io_conn io, const char *peer, enum io_peer kind)
+{
+	(void)owner;
+	(void)io;
+	(void)peer;
+	(void)kind;
+	return NULL;
+}
+
+static void dead_received(void *owner, void *ctx, struct span bytes)
+{
+	(void)owner;
+	(void)ctx;
+	(void)bytes;
+}
+
+static void dead_sent(void *owner, void *ctx, int res)
+{
+	(void)owner;
+	(void)ctx;
+	(void)res;
+}
+
+static const struct io_net_events dead_events = {
+	.accepted = dead_accepted, .received = dead_received, .sent = dead_sent, .closed = dead_sent,
+};
+
+void conns_disown(struct io *io)
+{
+	io->net = &dead_events;
+	io->net_owner = NULL;
+	io->net_prefetch = NULL;
+}
+
 enum err shard_listen(struct io *io, const char *url, uint16_t *port, char text[256])
 {
 	if (!io->net)
