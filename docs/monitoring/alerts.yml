@@ -9,13 +9,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is unreachable."
       - alert: HillockGone
-        expr: absent(up{job="hillock"})
+        expr: >-
+          absent(up{job="hillock"})
+          or (count by (job, namespace) (max_over_time(up{job="hillock"}[1d])) unless on (job, namespace) up{job="hillock"})
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "Prometheus finds no Hillock broker."
       - alert: HillockGatewayDown
-        expr: count by (job) (max_over_time(up{job="hillock-gateway"}[1d])) unless on (job) up{job="hillock-gateway"} == 1
+        expr: >-
+          count by (job, namespace) (max_over_time(up{job="hillock-gateway"}[1d]))
+          unless on (job, namespace) up{job="hillock-gateway"} == 1
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -46,7 +50,7 @@ groups:
         expr: >-
           hillock_queue_oldest_ready_age_seconds > 900 and hillock_queue_paused == 0
           and ignoring (gate) increase(hillock_queue_held_seconds_total{gate=~"concurrency|key_concurrency"}[5m]) > 0
-          unless ignoring (outcome) increase(hillock_queue_attempts_total[15m]) > 0
+          unless ignoring (outcome, instance, pod) increase(hillock_queue_attempts_total[15m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -61,7 +65,7 @@ groups:
           summary: "Most attempts in {{ $labels.vnet }}/{{ $labels.queue }} fail. See hillock doctor."
       - alert: HillockTasksExpire
         expr: >-
-          increase(hillock_queue_settled_total{outcome="expired"}[15m]) >= 3
+          increase(hillock_queue_settled_total{outcome="expired",queue!="celery.results"}[15m]) >= 3
           > ignoring (outcome) increase(hillock_queue_settled_total{outcome="done"}[15m])
         for: 5m
         labels: {severity: warning}

@@ -276,3 +276,16 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, vnet: default, queue: mail}
             exp_annotations: {summary: "Most tasks of default/mail expire before they run."}
+  - interval: 1m
+    input_series:
+      - {series: 'up{instance="a",job="hillock",namespace="shop"}', values: 1x5}
+      - {series: 'up{instance="b",job="hillock",namespace="test"}', values: 1x60}
+      - {series: 'hillock_queue_settled_total{vnet="default",queue="celery.results",outcome="expired"}', values: 0+10x60}
+      - {series: 'hillock_queue_settled_total{vnet="default",queue="celery.results",outcome="done"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: HillockTasksExpire, eval_time: 30m}
+      - alertname: HillockGone
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: hillock, namespace: shop}
+            exp_annotations: {summary: "Prometheus finds no Hillock broker."}

@@ -153,7 +153,8 @@ def a_record_is_read_replaced_hidden_and_erased_with_its_subject(w: World, first
             same((held(lab("ann"))[0], code(lab("ann").ask("TaskPeek", tasks=[new]))), ((new, b""), "NOT_FOUND"))
             lab.rule("ann", target, "RuleRemove", verbs=255, deny=True)
     ann, ops = lab("ann"), lab("ops")
-    same([code(ops.ask("TaskMove", tasks=[new], target="s")["tasks"][0]), code(ops.ask("TaskRerun", tasks=[new])["tasks"][0])], ["WRONG_STATE"] * 2)
+    for verb, target in ("TaskMove", "s"), ("TaskRerun", ""):
+        same(code(ops.ask(verb, tasks=[new], target=target)["tasks"][0]), "WRONG_STATE")
     same(ops.do("TaskPeek", tasks=[old])["tasks"][0]["payload"] or b"", b"")
     same([row["task"] for row in ops.do("TaskTree", tasks=[subject])["tasks"]], [subject])
     ops.do("TaskErase", tasks=[subject])

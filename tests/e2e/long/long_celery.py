@@ -165,6 +165,12 @@ def results_are_replaced_forgotten_and_expire(scratch):
         backend.expires = 0.05
         backend.store_result("brief", 1, "SUCCESS")
         eventually(lambda: result("brief").state == "PENDING", "the expiry")
+        equal("attempts failed" in site.broker.run("doctor", "--queues"), False, "doctor takes an expired result for a failure")
+        backend.expires = 3600
+        backend.set(b"same", b"same-value")
+        ids = records_with(site, "same-value")
+        backend.set(b"same", b"same-value")
+        equal(len(ids) == 1 and records_with(site, "same-value") != ids, True, "an equal value is stored again, to renew its expiry")
 
 
 def a_wait_is_woken_by_events_and_outlasts_a_crash(scratch):
@@ -616,7 +622,7 @@ def a_chord_fails_if_a_part_is_erased_or_hidden(scratch):
         site.worker()
         for erased, reason in (0, "1 of its parts were erased"), (1, "was erased"):
             result = celery.chord([tasks.echo.s(1), tasks.hold.s(f"gate-{erased}")])(tasks.echo.s())
-            eventually(lambda: [part.state for part in result.parent] == ["SUCCESS", "HOLDING"] and site.queue()["leased"] == 1, "the parts")
+            eventually(lambda: [part.state for part in result.parent] == ["SUCCESS", "HOLDING"] and site.queue()["leased"] == 1, "parts")
             site.broker.run("task", "erase", "--header", f"celery-id={result.parent[erased].id}", "--yes")
             (scratch / f"gate-{erased}").touch()
             fails(result, reason)

@@ -26,7 +26,8 @@ def the_overview_shows_what_doctor_finds(scratch: pathlib.Path) -> None:
         for text in ("Tasks in mail are failing", "Tasks in mail match no worker", "No worker serves far (namespace shop)"):
             b.sees(text)
         equal(b.value(WELL), False, "all is well")
-        b.until("[...document.querySelectorAll('tr')].some(row => /^mail\\s+failing\\s/.test(row.innerText) && row.cells[6].innerText === '5')")
+        b.until("[...document.querySelectorAll('tr')]"
+                ".some(row => /^mail\\s+failing\\s/.test(row.innerText) && row.cells[6].innerText === '5')")
         b.press("Start a worker")
         b.sees("far", "h1")
         b.sees("Namespace: shop")

@@ -142,7 +142,8 @@ def a_failed_backup_leaves_nothing(scratch):
     wait_until((backup / "manifest").exists, "the copy has started", pause_s=0.001)
     equal((copy.end(signal.SIGTERM), backup.exists()), (3, False), copy.text)
     backup.mkdir()
-    small = ["unshare", "--map-root-user", "--mount", "sh", "-c", 'mount -t tmpfs -o size=32m tmpfs "$0" && "$@"; echo $? $(ls "$0")', backup]
+    script = 'mount -t tmpfs -o size=32m tmpfs "$0" && "$@"; echo $? $(ls "$0")'
+    small = ["unshare", "--map-root-user", "--mount", "sh", "-c", script, backup]
     done = subprocess.run([*small, HILLOCK, "backup", broker.data, backup], capture_output=True, text=True, timeout=WAIT_S, check=False)
     if done.stderr.startswith(("unshare", "mount")):
         raise Skip(f"cannot mount a small disk: {done.stderr}")

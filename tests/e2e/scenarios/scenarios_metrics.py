@@ -227,4 +227,5 @@ def every_connection_that_is_closed_at_a_limit_is_counted(scratch):
 
 main([series_tell_what_has_happened, odd_requests_get_clear_answers, a_closed_broker_shows_what_the_token_may_see,
       https_follows_the_settings_of_tls_and_a_reload, every_node_answers_and_the_leader_has_the_whole_table,
-      rules_board_and_page_fit_the_table, outages_of_a_real_broker_raise_their_alerts, every_connection_that_is_closed_at_a_limit_is_counted])
+      rules_board_and_page_fit_the_table, outages_of_a_real_broker_raise_their_alerts,
+      every_connection_that_is_closed_at_a_limit_is_counted])

@@ -59,6 +59,10 @@ static void found(struct queue_findings *f, enum queue_problem problem, const st
 /* A queue has recovered once it has had as many successes in a row as failures. While retries wait, failures do not grow old. */
 static bool is_failing(const struct queue_facts *x)
 {
+	const uint8_t *slash = x->q.name.len > 0 ? memchr(x->q.name.data, '/', x->q.name.len) : NULL;
+	const size_t skip = slash ? (size_t)(slash - x->q.name.data) + 1 : 0;
+	if (span_eq(span_sub(x->q.name, skip, x->q.name.len - skip), span_str("celery.results"))) /* a stored result ends by expiring */
+		return false;
 	if (x->done_since >= x->failures || (x->failure_age_ms > FAILURE_MS && x->q.scheduled == x->q.blocked))
 		return false;
 	return x->failures == x->outcomes || (x->failures >= FAILURES_MIN && x->failures * 100 >= x->outcomes * FAILING_PERCENT);

@@ -16,7 +16,7 @@ async function find(chosen, states) {
   for (let cursor = ''; cursor !== null;) {
     const page = await request('GET', 'tasks', { ...chosen, cursor, fields: 'id,state', limit: PAGE_MAX });
     ids.push(...(await page.json()).filter(task => states.includes(task.state)).map(task => task.id));
-    if (ids.length > TASKS_MAX) throw new Error(`The search finds more than ${number(TASKS_MAX)} tasks. Narrow it, or use the hillock command.`);
+    if (ids.length > TASKS_MAX) throw new Error(`The search finds more than ${number(TASKS_MAX)} tasks. Narrow it.`);
     cursor = page.headers.get('X-Next-Cursor');
   }
   return ids;

@@ -9,7 +9,7 @@ import {
 } from './parts.js';
 import { commandLine, count, duration, holds, number, rateText, span } from './words.js';
 
-const LATE_MS = 300000;
+const LATE_MS = 300000, FINDINGS_MAX = 10;
 // [label, what 0 means or the choices]
 const SETTINGS = Object.entries({
   // begin generated: queue settings (tools/generate.py)
@@ -46,9 +46,13 @@ export const allQueues = () => live('queues',
 // Returns a function that gives a queue's state. Whether a queue is failing is a finding of `hillock doctor`.
 function queueStates() {
   const findings = (live('doctor', { queues: true }).body ?? []).flatMap(row => row.findings ?? []);
-  const failing = new Set(findings.filter(one => one.problem === 'failing' && (!one.vnet || one.vnet === (vnet || 'default')))
-    .map(one => one.queue));
-  return q => !q.paused && failing.has(q.name) ? 'failing' : serviceState(q);
+  const all = findings.filter(one => one.problem === 'failing'), cut = all.length >= FINDINGS_MAX;
+  const failing = new Set(all.filter(one => !one.vnet || one.vnet === (vnet || 'default')).map(one => one.queue));
+  return q => {
+    const state = serviceState(q);
+    if (!q.paused && failing.has(q.name)) return 'failing';
+    return cut && state === 'served' ? 'not checked' : state;
+  };
 }
 
 function serviceState(q) {

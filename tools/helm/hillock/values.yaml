@@ -208,7 +208,7 @@ podMonitor:
   # The labels that your Prometheus selects, such as {release: kube-prometheus-stack}.
   labels: {}
 
-# The alert rules, as a PrometheusRule of the Prometheus Operator. They cover every release that this Prometheus scrapes, so enable them once.
+# The alert rules, as a PrometheusRule of the Prometheus Operator. They apply to all releases that this Prometheus scrapes.
 prometheusRule:
   enabled: false
   labels: {}

@@ -94,7 +94,8 @@ class Chord:
         if len(parts) >= size:
             return await self.claim(name, round, [parts[name] for name in sorted(parts, key=_position)])
         if len(records) < count and (await self.number("round") or 0) == round:  # closing a round removes its records too
-            return await self.claim(name, round, [], f"{count - len(records)} of its parts were erased, have expired, or are hidden by a rule")
+            lost = count - len(records)
+            return await self.claim(name, round, [], f"{lost} of its parts were erased, have expired, or are hidden by a rule")
         return None
 
     async def claim(self, part: bytes, round: int, results: list[bytes], failure: str = "") -> Claim | None:
