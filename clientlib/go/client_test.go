@@ -242,6 +242,7 @@ func TestSenselessFramesDoNoHarm(t *testing.T) {
 	c, _ := peerClient(t, url)
 	ctx, random := testContext(t), mathrand.New(mathrand.NewSource(1))
 	w := NewWorker(c, WorkerOptions{})
+	w.hungAfter = time.Millisecond
 	Define[Raw, Raw]("a", WithQueue("q")).Handle(w, func(ctx context.Context, job *Job, _ Raw) (Raw, error) {
 		job.Progress(1, "")
 		return nil, job.Yield(ctx, 1)

@@ -16,7 +16,10 @@ func (h *handler) watchForHang(job *Job) {
 		}
 	}
 	c.after(h.w.hungAfter, func() {
-		if job.more(); job.ended.Load() || job.rare.hung {
+		if !h.isRunning(job) {
+			return
+		}
+		if job.more(); job.rare.hung {
 			return
 		}
 		if h.leaveLine(job); !job.rare.lent {
@@ -32,4 +35,14 @@ func (h *handler) watchForHang(job *Job) {
 		h.handOver()
 		h.dispatch()
 	})
+}
+
+// isRunning is also false for a job that was given back before it started.
+func (h *handler) isRunning(job *Job) bool {
+	for s := range h.running {
+		if s.job == job {
+			return true
+		}
+	}
+	return false
 }
