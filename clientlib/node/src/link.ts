@@ -58,6 +58,7 @@ export class Link {
   move: number = MoveStage.None;
   /** The client has ended once, so it may have dropped leases that the broker still knows. */
   forgetful = false;
+  #arrived = 0;
   /** True while a worker of this client has a call. */
   servesCalls = (): boolean => false;
   readonly timeout: number;
@@ -339,7 +340,7 @@ export class Link {
     if (this.ended) return;
     this.#receiving = true;
     try {
-      if (message.type === "data") this.#read(message.data);
+      if (message.type === "data") this.#read(message);
       else if (message.type === "up") this.#up(message);
       else if (message.type === "stuck") for (const part of this.#parts) part.stuck?.(message.released);
       else if (message.type === "written" && message.connection === this.#connection) this.#awaitingWrite.shift()?.();
@@ -356,7 +357,13 @@ export class Link {
     }
   }
 
-  #read(data: Uint8Array): void {
+  /** Milliseconds for which the frame that is being handled has waited for this thread. */
+  get frameAge(): number {
+    return (process.uptime() - this.#arrived) * 1000;
+  }
+
+  #read({ data, at }: { data: Uint8Array; at: number }): void {
+    this.#arrived = at;
     try {
       this.#reader?.push(Buffer.from(data.buffer, data.byteOffset, data.length));
       for (let frame; (frame = this.#reader?.next()); ) this.#dispatch(frame);

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { test, type TestContext } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Client, type Task } from "../src/index.js";
 import { CLAIMS, Claims } from "../src/thread/claims.js";
 import { range, shared } from "./clients.js";
@@ -60,6 +61,22 @@ test("the time limit of a task does not run while another handler keeps it from 
   assert.equal(await states(waiting), "leased leased");
   worker.child.stdin.write("\n");
   await results(waiting);
+});
+
+test("a task's expiry runs while the event loop is blocked, also if the broker says nothing", async (t) => {
+  const worker = await blockable(t, "expiring", {});
+  const blocker = await the.client.submit("expiring", "block");
+  await until("it blocks", () => worker.called);
+  const late = await the.client.submit("expiring", "late", { expires: 500 });
+  await until("it is delivered", async () => (await late.state()) !== "ready");
+  process.kill(the.broker.pid!, "SIGSTOP");
+  await sleep(900);
+  worker.child.stdin.write("\n");
+  await sleep(200);
+  process.kill(the.broker.pid!, "SIGCONT");
+  await blocker.result();
+  await assert.rejects(late.result(), { code: "EXPIRED" });
+  assert.equal(worker.called, "block ");
 });
 
 test("killTimeout ends a process that stays blocked", async (t) => {

@@ -130,7 +130,7 @@ class Session {
         frame: (frame) => this.#observe(attempt, frame),
         data: (data) => {
           Atomics.add(counters, Counter.Unread, data.length);
-          this.#post({ type: "data", data });
+          this.#post({ type: "data", data, at: process.uptime() });
         },
         congested: () => Atomics.load(counters, Counter.Unread) > UNREAD_MAX,
       });

@@ -48,7 +48,8 @@ export type ToThread =
 
 export type FromThread =
   | { type: "up"; connection: number; welcome: wire.Welcome; url: string; lastTask: number }
-  | { type: "data"; data: Uint8Array }
+  /** `at` is the time of arrival by `process.uptime()`, which both threads share. */
+  | { type: "data"; data: Uint8Array; at: number }
   | { type: "written"; connection: number }
   /** The event loop is blocked. The thread has withdrawn the credit and given back these tasks. */
   | { type: "stuck"; released: wire.TaskRef[] }
