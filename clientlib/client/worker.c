@@ -140,7 +140,7 @@ static struct hlk_task_info info_of(const struct msg_deliver *m, const struct ta
 		d->headers[i] = (struct hlk_header){ text_of(head->headers[i].name), text_of(head->headers[i].value) };
 	d->head = m->head;
 	d->after = head->after;
-	d->start = (struct start_rules){ m->start_first, head->max_attempts == 1, m->expires_ms ? client_clock_ms() + m->expires_ms : 0 };
+	d->start = (struct start_rules){ m->start_first, head->max_attempts == 1, m->expires_ms ? client_clock_ms() + m->expires_ms - 1 : 0 };
 	const char *type = text_of(head->type);
 	const char *own = head->queue.len ? text_of(head->queue) : type;
 	return (struct hlk_task_info){

@@ -364,7 +364,7 @@ func (l *leases) onDeliver(f wire.Frame) error {
 	m := f.Message.(*wire.Deliver)
 	from := &delivery{leases: l, queue: m.Queue, principal: m.Principal, once: m.Once, startFirst: m.StartFirst}
 	if m.ExpiresMs > 0 {
-		from.startBy = time.Now().Add(fromMilliseconds(uint64(m.ExpiresMs)))
+		from.startBy = time.Now().Add(fromMilliseconds(uint64(m.ExpiresMs - 1)))
 	}
 	var giveBackAfter time.Duration
 	if r := l.find(func(r *registration) bool { return r.entry.ID == m.Entry }); r != nil {

@@ -89,7 +89,8 @@ class Context:
         self._stream = m.get("stream", True)
         self._once = m.get("once") or head.get("redelivery") == 1
         if m.get("start_first"):
-            self._start_first, self._start_by = not self._once, m["expires_ms"] and worker.link.loop.time() + m["expires_ms"] / 1000
+            self._start_first = not self._once
+            self._start_by = m["expires_ms"] and worker.link.loop.time() + (m["expires_ms"] - 1) / 1000
         self._max_attempts: int = head.get("max_attempts", 0)
         self._execution_ms: int = head.get("execution_ms", 0)
 

@@ -199,7 +199,7 @@ export class Registry implements Part {
       priority: head.priority, once: message.once || head.redelivery === wire.Redelivery.Never,
       repeatable: head.redelivery === wire.Redelivery.Safe, maxAttempts: head.maxAttempts, attemptTimeout: head.executionMs,
       heartbeat: head.heartbeatMs, startFirst: message.startFirst,
-      startBy: message.expiresMs ? performance.now() + message.expiresMs - this.link.frameAge : Infinity,
+      startBy: message.expiresMs ? performance.now() + message.expiresMs - 1 - this.link.frameAge : Infinity,
     };
     const registration = this.#registrations.get(message.entry);
     const creditor = registration?.worker;

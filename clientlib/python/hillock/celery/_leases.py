@@ -313,7 +313,7 @@ class Leases(Part):
     def on_deliver(self, m: Table) -> None:
         one, kind = self.registrations.get(m["entry"]), _wire.decode("TaskHead", m["head"])["payload"]
         arrived: list[tuple[bytes, Lease]] = []
-        start_by, yields = m["expires_ms"] and self.link.loop.time() + m["expires_ms"] / 1000, iter(m["yields"])
+        start_by, yields = m["expires_ms"] and self.link.loop.time() + (m["expires_ms"] - 1) / 1000, iter(m["yields"])
         for (task, attempt, _), data in zip(m["items"], m["parts"]):
             ref, marks = (task, attempt, m["epoch"]), next(yields, 0)
             if one:
