@@ -259,8 +259,13 @@ set(table_arguments ${PROJECT_BINARY_DIR})
 if(HILLOCK_SANITIZE STREQUAL "thread") # the C columns, against the broker of the release preset
   set(table_arguments ${PROJECT_SOURCE_DIR}/build/release --c-worker $<TARGET_FILE:table_worker> "*/c_*")
 endif()
-add_test(NAME worker_table COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/workers/table.py ${table_arguments})
-set_tests_properties(worker_table PROPERTIES LABELS "e2e;threads" TIMEOUT 600 PROCESSORS 2) # it runs forty workers at a time
+set(table Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/workers/table.py ${table_arguments})
+add_test(NAME worker_table COMMAND ${table}) # it runs forty workers at a time
+set_tests_properties(worker_table PROPERTIES LABELS "e2e;threads" TIMEOUT 600 PROCESSORS 2)
+if(NOT HILLOCK_SANITIZE) # for the commit suite; the full suite has the whole table
+  add_test(NAME worker_table_short COMMAND ${table} --without clear_token,shared_queue,hung_handler,expired_prefetch,late_submission)
+  set_tests_properties(worker_table_short PROPERTIES TIMEOUT 600 PROCESSORS 2)
+endif()
 # The delivery guarantees, judged from the journals of clients in four languages.
 add_executable(ledger_peer ledger/peer.c ${client_objects})
 target_link_libraries(ledger_peer PRIVATE Threads::Threads ${CLIENT_TLS_LIBRARIES})
