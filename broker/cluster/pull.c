@@ -131,11 +131,12 @@ static bool is_good(struct pull *p, const struct node_msg *m)
 	return memcmp(digest, p->order.file.digest, sizeof digest) == 0;
 }
 
+/* Each piece of a history file is synced, because one large sync would hold up the log's syncs on the same disk. */
 static void write_on(struct pull *p)
 {
 	if (p->bytes.len > 0)
 		submit(p, PULL_WRITE, IO_WRITE, p->bytes.data, p->bytes.len);
-	else if (p->order.file.offset < p->order.file.size)
+	else if (p->order.file.offset < p->order.file.size && p->order.file.kind != FILE_HISTORY)
 		ask(p);
 	else
 		submit(p, PULL_SYNC, IO_SYNC, NULL, 0);
@@ -199,6 +200,8 @@ static void step(struct pull *p)
 		p->order.file.offset += (uint64_t)res;
 		buf_consume(&p->bytes, (size_t)res);
 		write_on(p);
+	} else if (p->stage == PULL_SYNC && p->order.file.offset < p->order.file.size) {
+		ask(p);
 	} else if (p->stage == PULL_SYNC) {
 		give_name(p);
 	} else if (p->stage == PULL_SYNC_DIR && p->name[0]) {

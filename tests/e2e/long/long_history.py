@@ -115,6 +115,7 @@ def a_large_history_is_copied_beside_the_clients(scratch: pathlib.Path) -> None:
     subprocess.run([BUILD / "tests/history_load", cluster.url("a"), str(TASKS)], check=True, timeout=1200)
     cluster.run("compact", at="a")
     cluster.wipe("c")
+    os.sync()  # the load and the deletions would otherwise still occupy the disk
     cluster.start("c").whole()
     began, during, covered = time.monotonic(), confirm_p99_us(), lacks()
     wait_until(lambda: not lacks(), "the end of the copy", wait_s=600, pause_s=0.5)
