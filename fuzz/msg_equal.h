@@ -153,7 +153,7 @@ static inline bool entry_equal(const struct wire_entry *a, const struct wire_ent
 {
 	return a->id == b->id && a->by_queue == b->by_queue && a->credit == b->credit && a->capacity == b->capacity &&
 	       a->cost == b->cost && a->pool == b->pool && a->next == b->next && a->batch == b->batch && a->leaving == b->leaving &&
-	       a->stuck == b->stuck &&
+	       a->stuck == b->stuck && a->awaits_start == b->awaits_start &&
 	       span_eq(a->service, b->service) && span_eq(a->params, b->params) && span_eq(a->types, b->types) &&
 	       names_equal(a->vnets, a->vnet_count, b->vnets, b->vnet_count) &&
 	       names_equal(a->hot, a->hot_count, b->hot, b->hot_count);
@@ -237,7 +237,7 @@ static inline bool submit_equal(const struct msg_submit *a, const struct msg_sub
 static inline bool deliver_equal(const struct msg_deliver *a, const struct msg_deliver *b)
 {
 	return a->entry == b->entry && a->epoch == b->epoch && a->lease_ms == b->lease_ms &&
-	       a->start_first == b->start_first && a->expires_ms == b->expires_ms &&
+	       a->start_first == b->start_first && a->await_start == b->await_start && a->expires_ms == b->expires_ms &&
 	       span_eq(a->head, b->head) && span_eq(a->queue, b->queue) && span_eq(a->principal, b->principal) &&
 	       bytes_equal(a->items, a->count, b->items, b->count, sizeof *a->items) &&
 	       bytes_equal(a->yields, a->yield_count, b->yields, b->yield_count, sizeof *a->yields);

@@ -263,7 +263,8 @@ set(table Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/workers/table.py ${ta
 add_test(NAME worker_table COMMAND ${table}) # it runs forty workers at a time
 set_tests_properties(worker_table PROPERTIES LABELS "e2e;threads" TIMEOUT 600 PROCESSORS 2)
 if(NOT HILLOCK_SANITIZE) # for the commit suite; the full suite has the whole table
-  add_test(NAME worker_table_short COMMAND ${table} --without clear_token,shared_queue,hung_handler,expired_prefetch,late_submission)
+  add_test(NAME worker_table_short COMMAND ${table}
+           --without clear_token,shared_queue,hung_handler,expired_prefetch,unheard_start,late_submission)
   set_tests_properties(worker_table_short PROPERTIES TIMEOUT 600 PROCESSORS 2)
 endif()
 # The delivery guarantees, judged from the journals of clients in four languages.

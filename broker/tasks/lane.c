@@ -175,7 +175,7 @@ void view_enter(struct tasks *t, struct hot *h, uint64_t now_ms, bool front)
 	h->cancelling = h->cancelling || h->superseded;
 	h->overrun_ms = h->cancel_ms = 0;
 	h->seen_ms = 0;
-	h->warned = h->starts_first = h->borrows = h->has_lent = false;
+	h->warned = h->starts_first = h->awaits_start = h->borrows = h->has_lent = false;
 	if (h->life)
 		life_attempt_over(h->life);
 	if (h->final == TASK_DEAD) {

@@ -314,6 +314,7 @@ enum holder_heard {
 };
 void tasks_holder_heard(struct holder *holder, enum holder_heard heard);
 /* Its client had an earlier session, in which it may have reported. */
+void tasks_holder_awaits_starts(struct holder *holder); /* also for the leases that it has kept from an earlier leader */
 void tasks_holder_resumes(struct holder *holder);
 /* It has answered a PING that was sent at `asked_ms`, so it has read the signals before that. */
 void tasks_holder_answered(struct holder *holder, uint64_t asked_ms);
@@ -369,9 +370,14 @@ struct span tasks_slot_requires(const struct tasks *t, uint32_t queue, uint32_t 
 /* Leases the first `count` of what tasks_peek just showed. */
 void tasks_lease(struct tasks *t, uint32_t queue, uint32_t count, struct holder *holder, uint64_t execution_ms, uint64_t now_ms);
 
-/* Right behind tasks_lease: what DELIVER says about the start of these tasks. `features` are those of the holder's client. */
-struct start_terms { bool first; uint32_t expires_ms; };
-struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint32_t count, uint64_t features, uint64_t now_ms);
+/* Has this waiting task expired, although tasks_tick has not got to it yet? */
+bool tasks_is_overdue(struct tasks *t, uint64_t task, uint64_t now_ms);
+
+/* Right behind tasks_lease: what DELIVER says about the start of these tasks. `features` are those of the holder's client, and
+ * `can_await` is Entry.awaits_start. */
+struct start_terms { bool first, awaited; uint32_t expires_ms; };
+struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint32_t count, uint64_t features, bool can_await,
+				     uint64_t now_ms);
 
 /* Right behind tasks_lease, for tasks that are never handed out again: their leases go to the log, and the tasks may leave when `committed`
  * has been called for them. False: no room in the log; ask tasks_commit_room before. */

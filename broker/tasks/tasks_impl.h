@@ -133,6 +133,7 @@ struct hot {
 	bool fixed : 1;                 /* options are only here (the table was full) */
 	bool superseded : 1;            /* a newer task of its key replaces it, once no worker has it: dedup/exclusive.h */
 	bool starts_first : 1;          /* (v) its holder reports the start before it runs: start.h */
+	bool awaits_start : 1;          /* (v) it does not run before its Start is answered */
 	bool unsure : 1;                /* (v) it may have run once without being counted */
 	bool borrows : 1, has_lent : 1; /* (v) in this attempt: flow/parents.c */
 	/* durable */

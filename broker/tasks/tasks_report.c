@@ -205,7 +205,7 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 {
 	if (i->verb == REPORT_START) {
 		report_start(t, h, now_ms);
-		return AT_ONCE;
+		return i->flags & REPORT_FLAG_AWAIT ? ANSWERED : AT_ONCE;
 	}
 	uint64_t delay = i->flags & REPORT_FLAG_DELAY ? i->delay_ms : NEVER;
 	item_begin(item, h, TASK_UNKNOWN, ERR_OK);

@@ -253,6 +253,7 @@ static struct consumer *consumer_new(struct session *session, const struct wire_
 	x->entry = e->id;
 	x->credit = e->credit;
 	x->batch = e->batch > 1 ? (uint16_t)MIN_OF(e->batch, (uint32_t)UINT16_MAX) : 0;
+	x->awaits_start = e->awaits_start;
 	x->sent = MAX_OF(old ? old->sent : 0, e->next ? e->next - 1 : 0);
 	x->sent_at = old ? old->sent_at : 0;
 	x->able = !session->draining && session->holder && tasks_holder_leases(session->holder) > 0;
@@ -551,6 +552,10 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	bool unfinished = false;
 	if (portion == 0 || !peek(s, o, MIN_OF(portion, outlet_credit_max(o)), &run, &unfinished))
 		return unfinished;
+	if (tasks_is_overdue(s->tasks, run.first_task, s->clock.wall_ms)) {
+		chain_append(&s->work->throttles.held, &o->throttle.held); /* until the next turn, which its timer asks for */
+		return false;
+	}
 	enum err e = log_fetch(s->log, run.addr, &record);
 	if (e == ERR_OK)
 		e = run.addr == o->last_addr ? submit_record_reopen(&record, &r) : submit_record_open(&record, &r);
@@ -593,8 +598,10 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		tasks_commit_leases(s->tasks, s->log, run.first_task, count);
 		once_hold(s, x, s->work->items, count);
 	} else {
-		const struct start_terms start = tasks_start_terms(s->tasks, run.first_task, count, x->session->features, s->clock.wall_ms);
+		const struct start_terms start =
+			tasks_start_terms(s->tasks, run.first_task, count, x->session->features, x->awaits_start, s->clock.wall_ms);
 		m.start_first = start.first;
+		m.await_start = start.awaited;
 		m.expires_ms = start.expires_ms;
 		msg_encode_deliver(conn_out(c), &m, &payload, 1);
 	}

@@ -67,7 +67,7 @@ static enum err leave(struct shard *s, const struct committed *x)
 	int64_t lease_ms = MIN_OF(queue.settings.lease_ms, (int64_t)UINT32_MAX);
 	const struct deliver_item item = { x->task, x->attempt, (uint32_t)payload.len };
 	uint32_t yields = tasks_yields_next(s->tasks, x->task);
-	const struct start_terms start = tasks_start_terms(s->tasks, x->task, 1, session->features, s->clock.wall_ms);
+	const struct start_terms start = tasks_start_terms(s->tasks, x->task, 1, session->features, false, s->clock.wall_ms);
 	const struct msg_deliver m = {
 		.start_first = start.first, .expires_ms = start.expires_ms,
 		.entry = x->entry, .epoch = s->epoch, .lease_ms = lease_ms > 0 ? (uint32_t)lease_ms : s->config.lease_ms,

@@ -37,6 +37,11 @@ static void hold(struct conn *c, const struct msg_serve *m)
 		tasks_holder_begun(s->tasks, holder, m->held, m->held_count);
 	if (m->has_held)
 		tasks_holder_keep(s->tasks, s->log, holder, m->held, m->held_count, s->clock.wall_ms);
+	bool awaits = m->held_count > 0 && m->count > 0;
+	for (uint32_t i = 0; awaits && i < m->count; i++)
+		awaits = m->entries[i].awaits_start;
+	if (awaits)
+		tasks_holder_awaits_starts(holder);
 	confirm_encode(c);
 }
 

@@ -26,7 +26,8 @@ struct consumer {
 	uint32_t entry, queue, credit;
 	uint16_t batch;      /* Entry.batch; 0: it takes single tasks */
 	uint8_t bucket;
-	bool able;           /* it is for tasks, and not on its way out: had credit since it was declared, or work from before */
+	bool awaits_start : 1; /* Entry.awaits_start */
+	bool able : 1;       /* it is for tasks, and not on its way out: had credit since it was declared, or work from before */
 };
 
 struct watch { uint64_t task; struct session_ref session; };

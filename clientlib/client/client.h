@@ -37,6 +37,7 @@
 #include "loop.h"
 #include "clientlib/client/worker/report_timing.h"
 #include "resolve.h"
+#include "clientlib/client/worker/start.h"
 #include "clientlib/client/worker/stuck.h"
 #include "clientlib/client/worker/time_limit.h"
 
@@ -230,6 +231,7 @@ struct entry {
 	bool stands;                     /* the broker has taken it */
 	char *service, *only_type;       /* only_type: of a queue's tasks; NULL = all */
 	bool by_queue, manual_start, gone, fast, leaving; /* leaving: it takes no new calls */
+	bool awaits_start;               /* whoever starts its tasks calls start_ask first */
 	bool stuck, halted;              /* see stuck.h */
 	uint64_t stuck_abort_ms;
 	uint8_t untimed;                 /* handlers that may still run before the clock is read again */
@@ -269,6 +271,7 @@ struct hlk_task {
 	bool cancelled, aborted;         /* by the broker; by a second hlk_stop */
 	bool taken;                      /* lost before its handler settled it: see stuck.c */
 	bool in_signal, ended;           /* ended: settled, and freed when its last user returns */
+	uint8_t start_answer;            /* enum start_answer */
 	uint8_t users;                   /* callbacks that are running with it, in a shared loop */
 	uint64_t signals;                /* that the program has not received: see signals.c */
 	struct chain_node waiting;       /* for its handler; a known one: for its signals */
@@ -322,6 +325,7 @@ struct worker {
 	uint64_t kept_bytes;             /* of the frames that are kept */
 	int64_t again_ms;
 	int64_t limits_due_ms;           /* when time_limit.c scans the tasks next; 0: never */
+	bool asks_starts;                /* the program calls start_ask for its entries with manual_start */
 	int64_t stuck_due_ms;            /* the same for stuck.c */
 	struct dropped *dropped;         /* settled although lost: told at the next step */
 	uint32_t dropped_count, dropped_cap;
@@ -624,6 +628,7 @@ int64_t worker_clock_us(void);
 int64_t worker_hand_over(struct hlk *c, struct hlk_task *task, int64_t before_us); /* runs its handler; returns the time after it */
 void worker_wind_down(struct hlk *c);  /* worker_run.c: after a stop, takes no more tasks and returns those that have not started */
 void worker_give_back(struct hlk *c, const struct entry *e); /* releases the tasks that no handler has got */
+bool worker_can_hand_over(const struct hlk *c); /* the next task for the loop's thread does not wait for its Start */
 void worker_close(struct hlk *c);
 void task_free(struct hlk_task *task);
 void delivery_drop(struct delivery *d);
@@ -632,6 +637,7 @@ void task_unuse(struct hlk_task *task);
 
 /* ---- signals.c ---- */
 void worker_signals(struct hlk *c, const struct msg_signals *m);
+void worker_start_answered(struct hlk *c, const struct task_ref *ref);
 void worker_lost(struct hlk *c, const struct task_ref *ref); /* a start or extension was refused */
 void worker_deadline_soon(struct hlk *c, struct hlk_task *task);
 void signals_run(struct hlk *c);       /* those that wait */

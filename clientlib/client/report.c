@@ -204,7 +204,10 @@ static inline void start(struct hlk_task *task, bool may_wait)
 	task->started = true;
 	if (task->info.execution_ms > 0)
 		time_limit_start(task);
-	add_plain(task, REPORT_START, (struct span){ NULL, 0 }, may_wait);
+	if (task->start_answer == START_ASKED)
+		report_add(task, &(struct report_item){ .verb = REPORT_START, .flags = REPORT_FLAG_AWAIT }, (struct span){ NULL, 0 });
+	else
+		add_plain(task, REPORT_START, (struct span){ NULL, 0 }, may_wait);
 }
 
 int hlk_start(struct hlk_task *task)
@@ -215,7 +218,7 @@ int hlk_start(struct hlk_task *task)
 
 void report_start_held(struct hlk_task *task)
 {
-	start(task, !task->client->mock && !report_start_is_urgent(task, true));
+	start(task, !task->client->mock && !start_is_urgent(task, true));
 }
 
 int hlk_extend(struct hlk_task *task, uint32_t lease_ms)
@@ -569,6 +572,8 @@ void report_reported(struct hlk *c, const struct msg_reported *m)
 		if (!is_kept(item->verb)) {
 			if (item->code != ERR_OK)
 				worker_lost(c, &item->ref);
+			else if (item->verb == REPORT_START)
+				worker_start_answered(c, &item->ref);
 			continue;
 		}
 		c->worker.gave_up = false;

@@ -343,6 +343,7 @@ void session_down(struct hlk *c)
 	directory_down(c);
 	binding_down(c);
 	holder_down(c);
+	starts_down(c);
 	caller_down(c);
 	c->worker.serve_correlation = 0;
 }

@@ -7,7 +7,7 @@
  * 4. A task that is lost stays valid until its handler settles it; that settles nothing at the broker.
  * 5. A handler that returned within 200 us is trusted to be fast: the start of the next task then travels with other
  *    reports. Otherwise the start is on its way before the handler runs, so that a crash there counts as an attempt.
- *    That is also so for the tasks that report_start_is_urgent selects.
+ *    That is also so for the tasks that start_is_urgent selects.
  *    Where the keeper bounds the delay of a start, the quickest handlers are timed in groups: the clock is a tenth of their cost. */
 #include <time.h>
 
@@ -52,6 +52,8 @@ void task_free(struct hlk_task *task)
 		chain_leave(&task->waiting);
 		return;
 	}
+	if (task->start_answer == START_ASKED)
+		start_wait_ends(task, START_UNANSWERED);
 	if (ids_get(&w->tasks, task->info.id) == task)
 		(void)ids_take(&w->tasks, task->info.id);
 	*(task->prev ? &task->prev->next : &w->live) = task->next;
@@ -140,7 +142,8 @@ static struct hlk_task_info info_of(const struct msg_deliver *m, const struct ta
 		d->headers[i] = (struct hlk_header){ text_of(head->headers[i].name), text_of(head->headers[i].value) };
 	d->head = m->head;
 	d->after = head->after;
-	d->start = (struct start_rules){ m->start_first, head->max_attempts == 1, m->expires_ms ? client_clock_ms() + m->expires_ms - 1 : 0 };
+	d->start = (struct start_rules){ .first = m->start_first, .awaited = m->await_start, .single_attempt = head->max_attempts == 1,
+					 .by_ms = m->expires_ms ? client_clock_ms() + m->expires_ms : 0 };
 	const char *type = text_of(head->type);
 	const char *own = head->queue.len ? text_of(head->queue) : type;
 	return (struct hlk_task_info){
@@ -191,6 +194,7 @@ static struct hlk_task *task_new(struct hlk *c, struct entry *e, struct delivery
 	task->ctx = NULL;
 	task->epoch = epoch;
 	task->started = task->lost = task->paused = task->known = task->cancelled = task->aborted = task->ended = task->taken = false;
+	task->start_answer = START_NOT_ASKED;
 	task->signals = 0;
 	task->progress = 0;
 	task->fetch = 0;
@@ -211,25 +215,10 @@ void worker_queue(struct hlk *c, struct hlk_task *task)
 		chain_append(&c->handlers.tasks, &task->waiting);
 }
 
-bool report_start_is_urgent(const struct hlk_task *task, bool bounded)
-{
-	const struct start_rules *start = &task->delivery->start;
-	return task->info.attempt > 1 || start->first || start->single_attempt || (task->info.execution_ms > 0 && !bounded);
-}
-
-bool report_start_is_barred(const struct hlk_task *task)
-{
-	const struct start_rules *start = &task->delivery->start;
-	if (!start->first || task->started)
-		return false;
-	const struct hlk *c = task->client;
-	return (start->by_ms && client_clock_ms() >= start->by_ms) || (!task->info.never_again && (!net_ready(c) || c->worker.unclaimed));
-}
-
 static int64_t call_handler(struct hlk *c, struct hlk_task *task, int64_t before_us)
 {
 	struct entry *e = task->entry;
-	bool quick = e->fast && (e->manual_start || !report_start_is_urgent(task, c->loop->shared.on));
+	bool quick = e->fast && (e->manual_start || !start_is_urgent(task, c->loop->shared.on));
 	if (!e->manual_start && quick && e->threads)
 		report_start_held(task);
 	else if (!e->manual_start)
@@ -256,7 +245,7 @@ static int64_t call_handler(struct hlk *c, struct hlk_task *task, int64_t before
 int64_t worker_hand_over(struct hlk *c, struct hlk_task *task, int64_t before_us)
 {
 	struct credit *credit = task->entry->credit;
-	if (task->entry->gone || (credit->manual && credit->limit == 0) || report_start_is_barred(task)) {
+	if (task->entry->gone || (credit->manual && credit->limit == 0) || start_is_barred(task)) {
 		(void)hlk_release(task, -1);
 		return before_us;
 	}
@@ -315,6 +304,27 @@ static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliv
 	}
 }
 
+/* If the entry's handler returns before its tasks end, they overlap anyway, so their Starts share one round trip. */
+static bool waits_for_start(struct hlk_task *task)
+{
+	bool asked_before = task->started;
+	if (!start_ask(task))
+		return false;
+	const struct credit *credit = task->entry->credit;
+	for (struct chain_node *n = task->waiting.next; n && !asked_before && credit->held > credit->coming; n = n->next) {
+		struct hlk_task *later = CONTAINER_OF(n, struct hlk_task, waiting);
+		if (later->entry == task->entry)
+			(void)start_ask(later);
+	}
+	return true;
+}
+
+bool worker_can_hand_over(const struct hlk *c)
+{
+	const struct chain_node *first = c->handlers.tasks.first;
+	return first && CONTAINER_OF(first, struct hlk_task, waiting)->start_answer != START_ASKED;
+}
+
 void worker_run_handlers(struct hlk *c)
 {
 	struct handlers *h = &c->handlers;
@@ -329,6 +339,8 @@ void worker_run_handlers(struct hlk *c)
 		if (!h->tasks.first)
 			return;
 		struct hlk_task *task = CONTAINER_OF(h->tasks.first, struct hlk_task, waiting);
+		if (task->delivery->start.awaited && !task->entry->manual_start && waits_for_start(task))
+			return;
 		chain_leave(&task->waiting);
 		handler_enter(c);
 		time_us = worker_hand_over(c, task, time_us);

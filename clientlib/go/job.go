@@ -38,6 +38,7 @@ type delivery struct {
 	principal    string
 	once         bool // at most once
 	startFirst   bool
+	awaitStart   bool
 	startBy      time.Time // when the tasks expire, or zero
 	call         bool
 	stream       bool     // a call that can be answered in parts
@@ -77,6 +78,8 @@ type rareState struct {
 	arrived        time.Time
 	batch          *Job
 	stoppedMembers int // of a batch
+
+	unanswered bool // it waits for the broker to answer its Start
 
 	limit    *time.Timer
 	limitAt  time.Time

@@ -166,6 +166,8 @@ func (l *leases) down(err *Error) {
 	l.each(nil, func(job *Job) {
 		if l.c.over != nil || job.IsCall() {
 			l.lose(job, err)
+		} else if job.rare != nil && job.rare.unanswered {
+			l.giveBack(job)
 		}
 	})
 	for _, w := range l.workers {
@@ -241,7 +243,7 @@ func (l *leases) sendServe() {
 	for _, r := range l.registrations {
 		r.granted, r.entry.Leaving = r.room(), r.handler.w.leaving
 		r.entry.Credit, r.entry.Next, r.entry.Capacity = uint32(r.granted), r.received+1, uint32(min(r.handler.window+r.lent, creditMax))
-		r.entry.Types, r.entry.Stuck = l.typesOf(r), r.handler.hung > 0
+		r.entry.Types, r.entry.Stuck, r.entry.AwaitsStart = l.typesOf(r), r.handler.hung > 0, true
 		m.Entries = append(m.Entries, r.entry)
 	}
 	if l.claiming {
@@ -362,9 +364,9 @@ func (l *leases) serving(name string) *registration {
 
 func (l *leases) onDeliver(f wire.Frame) error {
 	m := f.Message.(*wire.Deliver)
-	from := &delivery{leases: l, queue: m.Queue, principal: m.Principal, once: m.Once, startFirst: m.StartFirst}
+	from := &delivery{leases: l, queue: m.Queue, principal: m.Principal, once: m.Once, startFirst: m.StartFirst, awaitStart: m.AwaitStart}
 	if m.ExpiresMs > 0 {
-		from.startBy = time.Now().Add(fromMilliseconds(uint64(m.ExpiresMs - 1)))
+		from.startBy = time.Now().Add(fromMilliseconds(uint64(m.ExpiresMs)))
 	}
 	var giveBackAfter time.Duration
 	if r := l.find(func(r *registration) bool { return r.entry.ID == m.Entry }); r != nil {
@@ -476,10 +478,20 @@ func (l *leases) announce(job *Job) {
 		return
 	}
 	job.started = true
-	l.queue(job, report{ReportItem: wire.ReportItem{Verb: wire.ReportVerbStart}})
+	start := report{ReportItem: wire.ReportItem{Verb: wire.ReportVerbStart}}
+	if job.from.awaitStart {
+		start.Flags, job.more().unanswered = wire.ReportFlagAwait, true
+	}
+	l.queue(job, start)
 	if limit := orDefault(fromMilliseconds(job.from.head.ExecutionMs), job.from.handler.timeLimit); limit > 0 {
 		l.limitTime(job, limit)
 	}
+}
+
+// giveBack releases a task that has a slot, but whose handler must not be called.
+func (l *leases) giveBack(job *Job) {
+	job.stop(errStopping)
+	l.settle(job, job.interruption())
 }
 
 // limitTime ends the attempt after d. If the broker knows the limit too, it gets a margin to act first.
@@ -595,6 +607,9 @@ func (l *leases) onReported(f wire.Frame) error {
 		switch {
 		case code == ErrStaleLease || code == ErrLateResult:
 			l.lose(job, newError(code, "the task's lease has ended"))
+		case item.Verb == wire.ReportVerbStart && code == 0 && job.rare != nil:
+			job.rare.unanswered = false
+			job.poke()
 		case code.temporary() && (isOutcome || isYield):
 			l.stall(job, job.outcome != nil)
 			if s := job.more(); !s.retrying {

@@ -192,12 +192,16 @@ func (h *handler) begin(job *Job) {
 	case !ordinary || h.score < quickScore:
 		job.each(func(task *Job) {
 			if by := task.from.startBy; !by.IsZero() && !time.Now().Before(by) {
-				task.stop(errStopping) // it has expired while it waited
-				c.leases.settle(task, task.interruption())
+				c.leases.giveBack(task) // it has expired while it waited
 			}
 			c.leases.announce(task)
 		})
 		c.awaitWrite(c.closing)
+		job.each(func(task *Job) {
+			if task.rare != nil && task.rare.unanswered && task.await(c.closing, func() bool { return !task.rare.unanswered }) != nil {
+				c.leases.giveBack(task)
+			}
+		})
 	case !h.lateStart:
 		h.lateStart = true
 		c.after(lateStartAfter, func() {

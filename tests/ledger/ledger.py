@@ -66,6 +66,9 @@ class Queue:
         has_default = self.expires or self.attempts == broker_attempts
         self.place = "task" if setting == "order" else draw.choice(["task", "queue", "broker"][:2 + has_default])
         self.relayed, self.latency_ms, self.burst_size = draw.random() < 0.7, draw.choice([0, 10, 25]), draw.randrange(100, 200)
+        self.open_max = OPEN_MAX
+        if self.latency_ms and (self.expires or self.attempts < DEFAULT_ATTEMPTS) and not arguments.released:
+            self.open_max = self.burst_size = 20  # each start takes a round trip
         self.name = f"q{number}.{library}.{setting}.on_{self.place}.{'relayed' if self.relayed else 'direct'}.ms{self.latency_ms}"
         self.workers: list[peers.Peer] = []
         self.former: list[peers.Peer] = []
@@ -124,7 +127,7 @@ class Round:
             operator = asyncio.ensure_future(asyncio.to_thread(self.operate))
             for turn in itertools.takewhile(lambda _: not operator.done(), itertools.count()):
                 for queue in self.queues:  # a steady flow, so that at-most-once tasks are on their way at any moment
-                    if queue.open < OPEN_MAX and (queue.once and self.operating or turn % 8 == 0):
+                    if queue.open < queue.open_max and (queue.once and self.operating or turn % 8 == 0):
                         self.submit(queue, [0] if queue.once else [0] * 4)
                 await asyncio.sleep(0.01)
             await asyncio.gather(operator, *self.pending)
@@ -145,7 +148,7 @@ class Round:
 
     def burst(self, queue: Queue, ms: int) -> None:
         """One special task among many quick ones, where a worker may put off the report of its start."""
-        self.loop.call_soon_threadsafe(self.submit, queue, [0] * queue.burst_size + [ms] + [0] * 30)
+        self.loop.call_soon_threadsafe(self.submit, queue, [0] * queue.burst_size + [ms] + [0] * (queue.burst_size // 5))
 
     def wait_for_work(self) -> None:
         for worker, size in [(worker, worker.path.stat().st_size) for queue in self.queues for worker in queue.workers]:

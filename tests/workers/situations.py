@@ -274,6 +274,26 @@ def expired_prefetch(cell: Cell) -> None:
     equal(late.runs(), (), "its runs")
 
 
+@situation(Outcome("done", ("finished", "finished"), acquired=2, failed=("INTERNAL",)), grace_s=2)
+def unheard_start(cell: Cell) -> None:
+    """Guarantee 9: a prefetched task with one attempt neither runs unknown to the broker nor loses that attempt."""
+    url, proxy, cell.variables = cell.url, cell.use_proxy(), {"TABLE_PREFETCH": "2"}
+    cell.start_jobs()
+    late = Job(cell.row, cell.folder / "job.late", cell.column.queue, "silent", max_attempts=1)
+    late.finish()
+    cell.wait(lambda: late.state() == "leased" or cell.column.name == "c_loop", "the task is prefetched")
+    proxy.silence()
+    cell.finish_jobs()
+    cell.wait(lambda: all(job.runs() == ("finished",) for job in cell.jobs), "the jobs have finished")
+    time.sleep(1.5)  # longer than a batch waits
+    cell.workers[0].kill_group()
+    proxy.cut()
+    cell.url = url
+    cell.start_worker()
+    cell.wait(lambda: late.state() in ("done", "dead"), "the task has ended")
+    equal((late.state(), late.runs()), ("done", ("finished",)), "its state and its runs")
+
+
 @situation(UNDISTURBED, applies=lambda column: column.inherits)
 def late_submission(cell: Cell) -> None:
     """A flow key ends with its task, also for a timer that the handler has left behind."""

@@ -48,6 +48,7 @@ struct job {
 	int input, output, error, events; /* our ends; -1 once closed */
 	struct job_events reports;
 	bool paused;
+	bool awaits_start;        /* the broker has not yet answered the Start of its tasks */
 	bool selected;            /* with --batch: the program has named `task` on descriptor 3 */
 	uint64_t pause_key_ms;    /* from a pause-key line on descriptor 3; 0: there was none */
 	size_t written;           /* of the payload */

@@ -10,6 +10,7 @@
  * 3. After the first signal nothing new is started; after the grace, or the second one, nothing is left running. */
 #include "clientlib/client/admin/key_pause.h"
 #include "clientlib/client/worker/report_timing.h"
+#include "clientlib/client/worker/start.h"
 #include "commands.h"
 
 #include <sys/wait.h>
@@ -231,19 +232,24 @@ static void job_begin(struct work *work, struct job *job, struct hlk_task *task)
 		return; /* jobs_start comes back to it */
 	uint32_t count;
 	struct hlk_task *const *tasks = job_tasks(job, &count);
-	bool urgent = false, barred = false;
+	bool urgent = false, barred = false, waits = false;
 	for (uint32_t i = 0; i < count; i++) {
-		urgent = urgent || report_start_is_urgent(tasks[i], true);
-		barred = barred || report_start_is_barred(tasks[i]);
+		urgent = urgent || start_is_urgent(tasks[i], true);
+		barred = barred || start_is_barred(tasks[i]);
 	}
 	if (barred) {
 		slot_release(work, job, 0);
 		return;
 	}
+	for (uint32_t i = 0; i < count; i++)
+		waits = start_ask(tasks[i]) || waits;
 	for (uint32_t i = 0; i < count && urgent; i++)
 		(void)hlk_start(tasks[i]);
-	if (urgent)
+	if (urgent && !job->awaits_start)
 		(void)hlk_flush(work->client);
+	job->awaits_start = waits;
+	if (waits)
+		return; /* jobs_start comes back to it */
 	if (job_start(job, task)) {
 		job->begun_ns = clock_ns();
 		if (work->quick)
@@ -304,13 +310,13 @@ static void job_take(struct work *work, struct job *job, struct hlk_task *task)
 		job_begin(work, job, task);
 }
 
-/* With --keep a task may be waiting in its slot for a new program. A batch always starts from its slot. */
+/* A task may be waiting in its slot for the answer to its Start, or with --keep for a new program. A batch always starts from its slot. */
 static void jobs_restart(struct work *work)
 {
-	for (uint32_t i = 0; i < work->crew.count && (work->crew.keeps || work->crew.batch); i++) {
+	for (uint32_t i = 0; i < work->crew.count; i++) {
 		struct job *job = &work->crew.jobs[i];
 		struct hlk_task *task = job->task;
-		if (!task || job_prepared(job) || job->files.transfer)
+		if (!task || !(work->crew.keeps || work->crew.batch || job->awaits_start) || job_prepared(job) || job->files.transfer)
 			continue;
 		if (work->stopping)
 			slot_release(work, job, 0);
@@ -331,7 +337,7 @@ static void jobs_start(struct work *work)
 		struct hlk_task *task = work->waiting[work->waiting_first];
 		work->waiting_first = (work->waiting_first + 1) % work->waiting_room;
 		work->waiting_count--;
-		if (report_start_is_barred(task)) {
+		if (start_is_barred(task)) {
 			(void)hlk_release(task, -1);
 			continue;
 		}
@@ -514,6 +520,7 @@ static int work_open(struct work *work)
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "cannot connect to %s", cli->url);
 	cli_params(&cli->args, &params);
+	starts_asked_by_program(work->client);
 	struct hlk_serve_options serve = { .type = cli->args.plain_count ? cli->args.plain[0] : NULL, .queue = queue,
 					   .credit = work->credit, .manual_start = true, .task = task_arrived,
 					   .signal = task_signal, .ctx = work,

@@ -45,8 +45,9 @@ struct deliver_meta {
 	uint32_t entry, epoch, lease_ms, head, queue, items, crc, yields, once, principal;
 };
 struct deliver_start_meta { /* the same, with terms for the start */
-	TEMPLATE_HEAD(12, 4); /* its table is 8 bytes further on, so vectors are aligned in the same way */
-	uint32_t same[10], start_first, expires_ms;
+	TEMPLATE_HEAD(13, 2); /* its table is 8 bytes further on, so vectors are aligned in the same way */
+	uint32_t same[10], expires_ms;
+	uint8_t start_first, await_start, end[2];
 };
 struct checked_meta { /* UPDATES, REPORT */
 	TEMPLATE_HEAD(2, 0);
@@ -252,8 +253,10 @@ void msg_encode_credit(struct buf *out, const struct msg_credit *m)
 static struct hot begin_deliver_start(struct buf *out, const struct msg_deliver *m, const struct deliver_meta *plain, size_t more)
 {
 	struct deliver_start_meta t = {
-		CONSTANTS(deliver_start_meta, 12, [12] = FIELD(deliver_start_meta, start_first), FIELD(deliver_start_meta, expires_ms)),
+		CONSTANTS(deliver_start_meta, 13, [12] = FIELD(deliver_start_meta, start_first), FIELD(deliver_start_meta, expires_ms),
+			  FIELD(deliver_start_meta, await_start)),
 		.start_first = m->start_first,
+		.await_start = m->await_start,
 		.expires_ms = m->expires_ms,
 	};
 	memcpy(&t.vtable[2], &plain->vtable[2], sizeof plain->vtable - 4);

@@ -152,6 +152,7 @@ static enum err read(const hw::Deliver *m, struct msg_deliver *out, char text[12
 	out->crc_known = false; // to encode it again is to sum it up again
 	out->once = m->once();
 	out->start_first = m->start_first();
+	out->await_start = m->await_start();
 	out->expires_ms = m->expires_ms();
 	out->principal = text_of(m->principal());
 	(void)borrow(m->yields(), &out->yields, &out->yield_count); // 4-aligned by the Verifier

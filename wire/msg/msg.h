@@ -32,7 +32,7 @@ enum report_verb { REPORT_NONE, REPORT_START, REPORT_COMPLETE, REPORT_FAIL, REPO
 		   REPORT_LAST = REPORT_RESUMED };
 enum signal_kind { SIGNAL_NONE, SIGNAL_CANCEL, SIGNAL_LEASE_LOST, SIGNAL_DEADLINE_SOON, SIGNAL_DRAIN, SIGNAL_INTERRUPT,
 		   SIGNAL_PAUSE, SIGNAL_RESUME, SIGNAL_STEP, SIGNAL_STOP, SIGNAL_POSTPONED, SIGNAL_LAST = SIGNAL_POSTPONED };
-enum { REPORT_FLAG_DELAY = 1, REPORT_FLAG_BLOB = 2, REPORT_FLAG_REFERENCE = 4, REPORT_FLAG_PAUSE_KEY = 8 };
+enum { REPORT_FLAG_DELAY = 1, REPORT_FLAG_BLOB = 2, REPORT_FLAG_REFERENCE = 4, REPORT_FLAG_PAUSE_KEY = 8, REPORT_FLAG_AWAIT = 32 };
 /* What the bytes of a payload, a result, a yield or an answer are. */
 enum payload_kind { PAYLOAD_INLINE, PAYLOAD_BLOB, PAYLOAD_REFERENCE, PAYLOAD_KINDS };
 /* What the flags of a report say of its bytes. */
@@ -137,7 +137,7 @@ struct msg_results {
 struct wire_entry {
 	uint32_t id; struct span service; bool by_queue; uint32_t credit, capacity, cost; struct span params;
 	const struct span *vnets, *hot; uint32_t vnet_count, hot_count; /* decoded: in msg_serve.texts, so not for copies of it */
-	uint64_t pool, next; uint32_t batch; bool leaving, stuck;
+	uint64_t pool, next; uint32_t batch; bool leaving, stuck, awaits_start;
 	struct span types;
 };
 struct msg_serve {
@@ -161,7 +161,7 @@ struct msg_deliver {
 	const struct deliver_item *items; uint32_t count; uint32_t crc; bool crc_known; /* to encode: not summed up again */
 	const uint32_t *yields; uint32_t yield_count; /* none, or one for each item */
 	bool once; /* they are never handed out again */
-	bool start_first; uint32_t expires_ms;
+	bool start_first, await_start; uint32_t expires_ms;
 	struct span principal;
 };
 struct msg_report { const struct report_item *items; uint32_t count; uint32_t crc; };

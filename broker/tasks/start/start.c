@@ -27,30 +27,42 @@ void outcome_of_expiry(const struct hot *h, struct rec_settle_item *item)
 	item->code = h->unsure ? ERR_INTERNAL : ERR_EXPIRED;
 }
 
+bool tasks_is_overdue(struct tasks *t, uint64_t task, uint64_t now_ms)
+{
+	const struct hot *h = t->timers.count > 0 && t->timers.items[0].due <= now_ms ? hot_find(t, task) : NULL;
+	return h && task_expired(h, now_ms);
+}
+
 static bool is_ordered(struct tasks *t, const struct hot *h) { return class_extra(h->class) && hot_order(t, h) != 0; }
 
-/* With few attempts, a task cannot spare one for a crash that it had no part in. */
-static bool must_start_first(struct tasks *t, const struct hot *h)
+/* Is a wrong guess about the start too costly? With few attempts, a task cannot spare one for a crash that it had no part in. */
+static bool start_must_be_known(const struct tasks *t, const struct hot *h)
 {
 	uint64_t max = attempts_max(t, h);
 	const struct life *l = h->life;
-	return (max > 0 && max < QUEUE_DEFAULT_max_attempts) || h->acquired > 1 || task_expiry(h) || is_ordered(t, h) ||
-	       (l && (l->heartbeat_ms || l->silence_ms));
+	return (max > 0 && max < QUEUE_DEFAULT_max_attempts) || h->acquired > 1 || task_expiry(h) || (l && (l->heartbeat_ms || l->silence_ms));
 }
 
-struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint32_t count, uint64_t features, uint64_t now_ms)
+struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint32_t count, uint64_t features, bool can_await,
+				     uint64_t now_ms)
 {
-	struct start_terms terms = { must_start_first(t, hot_find(t, first_task)), 0 }; /* the tasks of a run have one head and attempt */
-	for (uint32_t i = 0; terms.first && i < count; i++) {
+	const struct hot *first = hot_find(t, first_task); /* the tasks of a run have one head and attempt */
+	bool known = start_must_be_known(t, first);
+	if (!known && !is_ordered(t, first))
+		return (struct start_terms){ 0 };
+	bool obeys = features & FEATURE_START_FIRST;
+	struct start_terms terms = { .first = true, .awaited = obeys && can_await && known };
+	for (uint32_t i = 0; i < count; i++) {
 		struct hot *h = hot_find(t, first_task + i);
+		h->awaits_start = terms.awaited;
 		/* The libraries of version 0.3.0 do it unasked for a redelivery, and for a task whose own limit is one attempt. */
-		h->starts_first = features & FEATURE_START_FIRST || h->acquired > 1 || h->max_attempts == 1;
+		h->starts_first = (obeys && known) || h->acquired > 1 || h->max_attempts == 1;
 		if (task_expiry(h))
 			terms.expires_ms = (uint32_t)MIN_OF(MAX_OF(ms_between(now_ms, h->expires_ms), 1u), (uint64_t)UINT32_MAX);
 	}
 	if (terms.expires_ms == UINT32_MAX)
 		terms.expires_ms = 0; /* too far off for the field; a recall still ends the wait */
-	return features & FEATURE_START_FIRST ? terms : (struct start_terms){ false, 0 };
+	return obeys ? terms : (struct start_terms){ 0 };
 }
 
 /* ---- a holder that is lost ---- */
@@ -59,9 +71,18 @@ void tasks_holder_heard(struct holder *holder, enum holder_heard heard) { holder
 
 void tasks_holder_resumes(struct holder *holder) { holder->has_reported = true; }
 
+void tasks_holder_awaits_starts(struct holder *holder)
+{
+	for (struct hot *h = holder->held.first; h; h = h->next)
+		if (h->epoch != holder->tasks->config.epoch)
+			h->awaits_start = start_must_be_known(holder->tasks, h);
+}
+
 bool may_have_started(const struct hot *h)
 {
 	const struct holder *holder = h->holder;
+	if (h->awaits_start)
+		return false;
 	return holder->heard == HEARD_SOME || (holder->heard == HEARD_WRITTEN && holder->has_reported && !h->starts_first);
 }
 

@@ -24,6 +24,7 @@ struct batcher {
 	uint32_t in_work, waiting; /* batches that the handler has; tasks in the others */
 	uint64_t max_bytes;
 	struct chain open, full; /* oldest first */
+	struct batch *starting;  /* a full one whose Starts have been asked for: it runs next */
 	struct map64 by_hash;    /* the open ones */
 };
 
@@ -158,6 +159,8 @@ void batch_leave(struct hlk_task *task)
 	if (--batch->count > 0)
 		return;
 	b->in_work -= batch->node.in == NULL;
+	if (b->starting == batch)
+		b->starting = NULL;
 	close_batch(batch, NULL);
 	free(batch);
 	wake(b);
@@ -172,9 +175,20 @@ int64_t batch_wanted_ms(const struct hlk_task *task)
 	return task->batch ? task->batch->wanted_ms : 0;
 }
 
+/* Asks for the Starts that must be awaited. Returns true until they are all answered. */
+static bool waits_for_starts(const struct batch *batch)
+{
+	bool waits = false;
+	for (struct chain_node *n = batch->tasks.first; n; n = n->next)
+		waits = start_ask(CONTAINER_OF(n, struct hlk_task, waiting)) || waits;
+	return waits;
+}
+
 int64_t batch_due_ms(const struct entry *e)
 {
 	const struct batcher *b = e->batcher;
+	if (b->starting)
+		return waits_for_starts(b->starting) ? INT64_MAX : 0;
 	const struct batch *oldest = first_batch(&b->open);
 	if ((!oldest && !b->full.first) || (b->in_work >= b->concurrency && !e->gone))
 		return INT64_MAX;
@@ -205,12 +219,17 @@ static size_t expand(struct hlk *c, struct hlk_task **tasks, size_t count, bool 
 void batch_run(struct hlk *c, struct entry *e)
 {
 	struct batcher *b = e->batcher;
-	struct batch *batch = next_batch(b);
+	struct batch *batch = b->starting ? b->starting : next_batch(b);
+	b->starting = !e->manual_start && waits_for_starts(batch) ? batch : NULL;
+	if (b->starting) {
+		close_batch(batch, &b->full);
+		return;
+	}
 	size_t count = batch->count;
 	for (struct chain_node *n = batch->tasks.first, *next; n; n = next) {
 		struct hlk_task *task = CONTAINER_OF(n, struct hlk_task, waiting);
 		next = n->next;
-		if (e->gone || report_start_is_barred(task)) {
+		if (e->gone || start_is_barred(task)) {
 			count--;
 			(void)hlk_release(task, -1);
 		}

@@ -187,6 +187,7 @@ static void send_serve(struct hlk *c)
 				.id = e->id, .service = span_str(e->service), .by_queue = e->by_queue, .credit = entry_room(e),
 				.params = span_str(d->params), .capacity = d->capacity, .cost = d->cost, .pool = e->credit->pool,
 				.batch = batcher_size(e->batcher), .leaving = e->leaving, .stuck = e->stuck, .types = span_str(e->only_type),
+				.awaits_start = e->awaits_start,
 				.next = e->received + 1, .vnets = spans_of(d->vnets, d->vnet_count, msg->serve.texts, &used),
 				.vnet_count = d->vnet_count, .hot = spans_of(d->hot, d->hot_count, msg->serve.texts, &used), .hot_count = d->hot_count };
 	}
@@ -432,6 +433,7 @@ int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *
 	w->entries = entries;
 	*e = (struct entry){ .id = ++w->last_entry, .service = service, .by_queue = by_queue,
 			     .credit = credit_get(w, options), .is = description_new(options), .max = UINT64_MAX,
+			     .awaits_start = !options->manual_start || c->worker.asks_starts,
 			     .manual_start = options->manual_start, .task = options->task, .stuck_abort_ms = options->stuck_abort_ms,
 			     .signal = options->signal, .call = options->call, .call_cancelled = options->call_cancelled,
 			     .ctx = options->ctx, .call_type_count = (uint32_t)options->call_type_count };

@@ -64,7 +64,7 @@ void handlers_frame(struct hlk *c, const struct frame *frame, struct span bytes)
 bool handlers_waiting(const struct hlk *c)
 {
 	const struct handlers *h = &c->handlers;
-	return h->notices.len > 0 || h->later.len > 0 || h->signalled.first || h->tasks.first || h->calls.first;
+	return h->notices.len > 0 || h->later.len > 0 || h->signalled.first || worker_can_hand_over(c) || h->calls.first;
 }
 
 static void queues_run(struct hlk *c)

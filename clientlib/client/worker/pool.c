@@ -29,11 +29,22 @@ static void wake_one(struct pool *p)
 		pool_wake(p);
 }
 
+/* Asks for the Starts that the free threads will need. Returns true if the first ready task must wait for its answer. */
+static bool ask_for_starts(const struct pool *p)
+{
+	struct chain_node *n = p->ready.first;
+	if (!start_ask(CONTAINER_OF(n, struct hlk_task, waiting)))
+		return false;
+	for (uint32_t asked = 1; asked < p->count - p->busy && (n = n->next) != NULL; asked++)
+		(void)start_ask(CONTAINER_OF(n, struct hlk_task, waiting));
+	return true;
+}
+
 /* How long a thread may sleep: 0 if there is work, -1 if it is woken when there is. */
 static int idle_ms(const struct pool *p)
 {
 	if (!p->entry->batcher)
-		return p->ready.first ? 0 : -1;
+		return p->ready.first && !ask_for_starts(p) ? 0 : -1;
 	int64_t due_ms = batch_due_ms(p->entry);
 	return due_ms == INT64_MAX ? -1 : (int)MIN_OF(MAX_OF(due_ms - client_clock_ms(), 0), INT32_MAX);
 }

@@ -19,18 +19,6 @@ struct report_timing {
 	bool late_sent;        /* the broker may be delaying an acknowledgement */
 };
 
-/* Of the tasks in one DELIVER. */
-struct start_rules {
-	bool first;          /* DELIVER.start_first */
-	bool single_attempt; /* they have max_attempts 1, for which an older broker does not set that */
-	int64_t by_ms;       /* when they expire; 0: never */
-};
-
-/* Must the task go back instead of starting? It has expired, or the broker would not hear of its start. Defined in worker.c. */
-bool report_start_is_barred(const struct hlk_task *task);
-/* Must the Start of this task be written before its work begins, however quick the previous task was? `bounded`: the caller makes sure
- * that a deferred Start leaves within milliseconds. Defined in worker.c. */
-bool report_start_is_urgent(const struct hlk_task *task, bool bounded);
 /* hlk_start for a task that probably ends within REPORT_HOLD_MS. The loop must keep running meanwhile. Defined in report.c. */
 void report_start_held(struct hlk_task *task);
 void report_hold(struct hlk *c);

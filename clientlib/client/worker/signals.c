@@ -99,6 +99,13 @@ void worker_lost(struct hlk *c, const struct task_ref *ref)
 	signal_task(c, task, SIGNAL_LEASE_LOST);
 }
 
+void worker_start_answered(struct hlk *c, const struct task_ref *ref)
+{
+	struct hlk_task *task = task_by_ref(&c->worker, ref);
+	if (task)
+		start_wait_ends(task, START_ANSWERED);
+}
+
 void worker_deadline_soon(struct hlk *c, struct hlk_task *task)
 {
 	signal_task(c, task, SIGNAL_DEADLINE_SOON);

@@ -58,6 +58,7 @@ class Context:
     _overdue = False  # it was stopped by its time limit
     _plain = False  # it may run before its Start is sent
     _start_first, _start_by = False, 0.0  # it starts only on a live connection; when it expires in loop time, or 0
+    _awaits_start = False  # it runs only after the broker has answered its Start
     _slot = _lent = _vacated = False  # it holds a slot; it has lent it; it has given back its slot and its credit for good
     _done = _pinned = _chained = False  # its handler has returned; its slot must come back to the loop; its slot went on to the next job
     _ended = False  # its handler has ended. Unlike _done, it stays false while a cancelled handler cleans up
@@ -89,8 +90,8 @@ class Context:
         self._stream = m.get("stream", True)
         self._once = m.get("once") or head.get("redelivery") == 1
         if m.get("start_first"):
-            self._start_first = not self._once
-            self._start_by = m["expires_ms"] and worker.link.loop.time() + (m["expires_ms"] - 1) / 1000
+            self._start_first, self._awaits_start = not self._once, m["await_start"]
+            self._start_by = m["expires_ms"] and worker.link.loop.time() + m["expires_ms"] / 1000
         self._max_attempts: int = head.get("max_attempts", 0)
         self._execution_ms: int = head.get("execution_ms", 0)
 

@@ -165,13 +165,11 @@ def an_automatic_prefetch_goes_back_behind_a_slow_task(scratch: pathlib.Path) ->
 def a_task_that_crashes_its_worker_in_a_batch_is_charged_alone(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data", session_grace="100ms")
     source = f"""
-        import os, time, hillock
+        import os, hillock
         hillock._worker._entry.QUICK = 0.5
         app = hillock.App("app")
         @app.register(prefetch=100)
-        def step(poison: bool | None) -> None:
-            if poison is None:  # a reset right after a burst of reports would count for the neighbours too
-                time.sleep(0.1)
+        def step(poison: bool) -> None:
             if poison:
                 os.write(os.open({str(scratch / "crashes")!r}, os.O_WRONLY | os.O_APPEND | os.O_CREAT), b"x")
                 os._exit(1)
@@ -183,7 +181,7 @@ def a_task_that_crashes_its_worker_in_a_batch_is_charged_alone(scratch: pathlib.
     for options, most in (({}, 2), ({"max_attempts": 1}, 1), ({"never_again": True}, 1), ({"execution": 60}, 1)):
         (scratch / "crashes").write_text("")
         broker.run("queue", "pause", "app.step")
-        quick, poison = submit_all(step, [False] * 39 + [None]), step.options(**options).submit(True)
+        quick, poison = submit_all(step, [False] * 40), step.options(**options).submit(True)
         quick += submit_all(step, [False] * 5)
         broker.run("queue", "resume", "app.step")
         with contextlib.suppress(hillock.Error):

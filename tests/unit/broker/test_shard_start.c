@@ -91,10 +91,12 @@ static void a_default_queue_lets_a_start_wait_unless_order_depends_on_it(void **
 {
 	(void)state;
 	open_scene((struct queue_settings){ .max_attempts = 5 }, CURRENT);
+	client_serve_as(&s->worker, (struct serve_args){ .service = "job", .credit = 100, .awaits_start = true });
 	(void)submit(NULL);
 	assert_false(s->worker.msg.deliver.start_first);
 	(void)submit("key");
 	assert_true(s->worker.msg.deliver.start_first);
+	assert_false(s->worker.msg.deliver.await_start);
 }
 
 static void a_worker_that_reports_first_loses_no_attempt_of_a_prefetched_task(void **state)
@@ -106,6 +108,24 @@ static void a_worker_that_reports_first_loses_no_attempt_of_a_prefetched_task(vo
 	assert_true(s->worker.msg.deliver.start_first);
 	replace_worker(3, CURRENT);
 	assert_int_equal(delivered().task, ref.task);
+}
+
+static void a_worker_that_awaits_its_start_loses_no_attempt_however_it_is_lost(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 1 }, CURRENT);
+	client_serve_as(&s->worker, (struct serve_args){ .service = "job", .credit = 100, .awaits_start = true });
+	const struct task_ref started = submit(NULL), prefetched = submit(NULL);
+	assert_true(s->worker.msg.deliver.await_start);
+	const struct report_item start = { .ref = started, .verb = REPORT_START, .flags = REPORT_FLAG_AWAIT };
+	client_send(&s->worker, &(struct msg){ .kind = FRAME_REPORT, .report = { .items = &start, .count = 1 } }, 0, span_of(NULL, 0));
+	const struct reported_item answer = client_expect(&s->worker, FRAME_REPORTED)->reported.items[0];
+	assert_true(answer.verb == REPORT_START && answer.code == ERR_OK && answer.ref.task == started.task);
+	sim_peer_send(s->worker.peer, span_str("this is not a frame, so the broker closes the connection"));
+	replace_worker(3, CURRENT);
+	expect_end(started, TASK_DEAD);
+	assert_int_equal(delivered().task, prefetched.task);
+	assert_false(s->worker.msg.deliver.await_start);
 }
 
 static void reset_after(uint32_t frames, uint64_t quiet_ms, uint8_t next_worker)
@@ -226,6 +246,24 @@ static void expiry_ends_at_the_first_start(void **state)
 	finish(second);
 }
 
+static void no_task_is_delivered_while_a_mass_expiry_is_being_written(void **state)
+{
+	const struct sim_latency slow = { 100 * SIM_MS, 100 * SIM_MS };
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 5, .expires_ms = 500 }, RELEASED);
+	client_serve(&s->worker, "job", 0);
+	for (uint64_t seq = 1; seq < 4000; seq += 500)
+		client_submit(&s->producer, (struct submit_args){ .type = "job", .producer = 1, .first_seq = seq, .count = 500 });
+	world_run(&s->w, 400 * SIM_MS);
+	sim_disk_speed(s->w.sim, 0, (struct sim_disk_speed){ slow, slow, slow });
+	world_run(&s->w, 200 * SIM_MS);
+	client_credit(&s->worker, 100);
+	world_run(&s->w, 2 * SIM_S);
+	assert_false(client_poll(&s->worker));
+	client_submit(&s->producer, (struct submit_args){ .type = "job", .producer = 1, .first_seq = 4001, .count = 1 });
+	assert_int_equal(delivered().task, 4001);
+}
+
 static void a_held_task_expires_only_after_its_worker_has_read_the_recall(void **state)
 {
 	(void)state;
@@ -315,6 +353,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(a_default_queue_lets_a_start_wait_unless_order_depends_on_it),
 		TEST(a_worker_that_reports_first_loses_no_attempt_of_a_prefetched_task),
+		TEST(a_worker_that_awaits_its_start_loses_no_attempt_however_it_is_lost),
 		TEST(a_reset_right_after_a_burst_can_discard_a_start),
 		TEST(a_released_worker_may_have_used_the_only_attempt),
 		TEST(a_released_worker_loses_no_attempt_where_it_reports_first_by_itself),
@@ -323,6 +362,7 @@ int main(void)
 		TEST(an_unreported_run_counts_against_the_limit),
 		TEST(a_task_that_may_have_run_is_not_called_expired),
 		TEST(expiry_ends_at_the_first_start),
+		TEST(no_task_is_delivered_while_a_mass_expiry_is_being_written),
 		TEST(a_held_task_expires_only_after_its_worker_has_read_the_recall),
 		TEST(a_goodbye_returns_the_at_most_once_tasks_that_it_does_not_list),
 		TEST(only_a_complete_list_returns_an_at_most_once_task_after_a_reconnect),

@@ -214,6 +214,7 @@ const (
 	ReportFlagReference = 4
 	ReportFlagPauseKey  = 8
 	ReportFlagLateAck   = 16
+	ReportFlagAwait     = 32
 )
 
 const (

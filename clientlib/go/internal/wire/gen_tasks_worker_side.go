@@ -21,21 +21,22 @@ func (m *TaskRef) put(b []byte) {
 }
 
 type Entry struct {
-	ID       uint32
-	Service  string
-	ByQueue  bool
-	Credit   uint32
-	Params   string
-	Vnets    []string
-	Capacity uint32
-	Cost     uint32
-	Hot      []string
-	Pool     uint64
-	Next     uint64
-	Batch    uint32
-	Leaving  bool
-	Types    string
-	Stuck    bool
+	ID          uint32
+	Service     string
+	ByQueue     bool
+	Credit      uint32
+	Params      string
+	Vnets       []string
+	Capacity    uint32
+	Cost        uint32
+	Hot         []string
+	Pool        uint64
+	Next        uint64
+	Batch       uint32
+	Leaving     bool
+	Types       string
+	Stuck       bool
+	AwaitsStart bool
 }
 
 func (m *Entry) visit(c *codec) {
@@ -54,6 +55,7 @@ func (m *Entry) visit(c *codec) {
 	boolean(c, 2, &m.ByQueue)
 	boolean(c, 12, &m.Leaving)
 	boolean(c, 14, &m.Stuck)
+	boolean(c, 15, &m.AwaitsStart)
 }
 
 type CreditItem struct {
@@ -197,6 +199,7 @@ type Deliver struct {
 	Principal  string
 	StartFirst bool
 	ExpiresMs  uint32
+	AwaitStart bool
 }
 
 func (m *Deliver) visit(c *codec) {
@@ -212,6 +215,7 @@ func (m *Deliver) visit(c *codec) {
 	integer(c, 11, &m.ExpiresMs, 4, 0)
 	boolean(c, 8, &m.Once)
 	boolean(c, 10, &m.StartFirst)
+	boolean(c, 12, &m.AwaitStart)
 }
 
 func (m *Deliver) payloadPart() (size uint64, crc *uint32) {

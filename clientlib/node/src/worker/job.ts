@@ -41,6 +41,8 @@ export interface Delivery {
   heartbeat: number;
   /** The Start must have left the process before the handler runs. */
   startFirst: boolean;
+  /** The broker must have answered the Start before the handler runs. */
+  awaitStart: boolean;
   /** When the task expires, by `performance.now()`. */
   startBy: number;
 }
@@ -64,6 +66,9 @@ export class Job {
   unacknowledged: Report | undefined;
   /** Called if it is settled while its handler runs. */
   onAbandoned: (() => void) | undefined;
+
+  /** Set while it waits for the answer to its Start. */
+  onStartAnswered: (() => void) | undefined;
 
   #context: Running | undefined;
   #controller: AbortController | undefined;
@@ -108,9 +113,21 @@ export class Job {
   start(): void {
     this.started = true;
     if (this.isCall) return;
-    this.leases.report(reportOf(this.ref, ReportVerb.Start));
+    const report = reportOf(this.ref, ReportVerb.Start);
+    if (this.delivery.awaitStart) report.flags = ReportFlag.Await;
+    this.leases.report(report);
     const limit = this.delivery.attemptTimeout || this.worker.attemptTimeout;
     if (limit) this.#setLimit(limit, false);
+  }
+
+  /** Resolves when the broker has answered the Start, or the job is settled. */
+  startAnswered(): Promise<void> {
+    return new Promise((resolve) => {
+      this.onStartAnswered = () => {
+        this.onStartAnswered = undefined;
+        resolve();
+      };
+    });
   }
 
   /** The last step before the handler is called. If the connection thread has given the task up, this settles the job. */
@@ -204,6 +221,7 @@ export class Job {
   #settle(report?: Report): void {
     if (this.settled) return;
     this.settled = true;
+    this.onStartAnswered?.();
     this.#limit?.cancelTimer();
     this.#limit = undefined;
     this.worker.settled(this);

@@ -101,7 +101,10 @@ export class Leases {
   }
 
   down(error: HillockError): void {
-    for (const job of this.jobs.values()) if (job.isCall || this.link.ended) job.lose(error);
+    for (const job of this.jobs.values()) {
+      if (job.isCall || this.link.ended) job.lose(error);
+      else if (job.onStartAnswered) job.giveUp();
+    }
     this.#reports = [];
     this.#answers = [];
   }
@@ -128,6 +131,8 @@ export class Leases {
       const matches = report?.verb === verb && (verb !== ReportVerb.Yield || report.appCode === number);
       if (isVoid(code)) {
         job?.lose(errorOf(code, "the broker has ended the lease"));
+      } else if (verb === ReportVerb.Start && !code) {
+        job?.onStartAnswered?.();
       } else if (job && matches && isTemporary(code)) {
         setTimeout(() => job.unacknowledged === report && this.repeat(report), Math.min(retryAfterMs || 100, 60_000)).unref();
       } else if (job && matches) {

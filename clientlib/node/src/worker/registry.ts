@@ -35,7 +35,7 @@ function deliveryOf(head: wire.EventHead, principal: string): Delivery {
   return {
     type: head.type, trace: head.trace, principal, headers: Object.freeze(headers), payloadKind: head.payload,
     queue: "", flowKey: "", priority: 0, stream: true, once: false, repeatable: false, maxAttempts: 0, attemptTimeout: 0,
-    heartbeat: 0, startFirst: false, startBy: Infinity,
+    heartbeat: 0, startFirst: false, awaitStart: false, startBy: Infinity,
   };
 }
 
@@ -157,7 +157,7 @@ export class Registry implements Part {
       worker.freed = Math.min(worker.room, 0);
       const credit = worker.closing || this.#stuck ? 0 : Math.min(Math.max(worker.room, 0), CREDIT_MAX);
       const capacity = entry.capacity + worker.lentByCalls;
-      return { ...entry, capacity, credit, next: BigInt(received + 1), leaving: worker.closing, types: types[index] };
+      return { ...entry, capacity, credit, next: BigInt(received + 1), leaving: worker.closing, types: types[index], awaitsStart: true };
     });
     const leaving = sent.filter(({ worker }) => worker.closing);
     [this.#changed, this.#serving, this.#hasServed] = [false, true, true];
@@ -198,8 +198,8 @@ export class Registry implements Part {
       ...deliveryOf(head, message.principal), queue: message.queue || head.queue || head.type, flowKey: head.flowKey,
       priority: head.priority, once: message.once || head.redelivery === wire.Redelivery.Never,
       repeatable: head.redelivery === wire.Redelivery.Safe, maxAttempts: head.maxAttempts, attemptTimeout: head.executionMs,
-      heartbeat: head.heartbeatMs, startFirst: message.startFirst,
-      startBy: message.expiresMs ? performance.now() + message.expiresMs - 1 - this.link.frameAge : Infinity,
+      heartbeat: head.heartbeatMs, startFirst: message.startFirst, awaitStart: message.awaitStart,
+      startBy: message.expiresMs ? performance.now() + message.expiresMs - this.link.frameAge : Infinity,
     };
     const registration = this.#registrations.get(message.entry);
     const creditor = registration?.worker;

@@ -282,6 +282,14 @@ export class LocalWorker {
       this.#quick = performance.now() - before < QUICK_MS * groups.length;
       if (this.#freeSlots > 0) this.pump();
     };
+    const awaited = careful ? groups.flat().filter((job) => job.delivery.awaitStart) : [];
+    if (awaited.length > 0) {
+      // Handlers that wait for I/O overlap anyway, so their Starts need not take turns.
+      this.#awaitsWrite = !this.#quick || this.#returnedQuickly;
+      if (!this.#awaitsWrite && this.#freeSlots > 0) this.pump();
+      void Promise.all(awaited.map((job) => job.startAnswered())).then(() => setImmediate(runAll));
+      return link.flush();
+    }
     // The wait for the write blocks, because other code that ran meanwhile could block the event loop with the Start already sent.
     const written = careful ? link.flushAndWait() : undefined;
     if (!careful) link.flush(undefined, startsCanWait);

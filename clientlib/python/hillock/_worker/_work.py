@@ -30,8 +30,8 @@ from ._queues import name_types
 from ._retry import Failures, log_failure
 
 VERBS = _wire.ENUMS["ReportVerb"]
-COMPLETE = VERBS["Complete"]
-PAUSE_KEY = _wire.ENUMS["ReportFlag"]["PauseKey"]
+START, COMPLETE = VERBS["Start"], VERBS["Complete"]
+PAUSE_KEY, AWAIT = _wire.ENUMS["ReportFlag"]["PauseKey"], _wire.ENUMS["ReportFlag"]["Await"]
 LATE_ACK = _wire.ENUMS["ReportFlag"]["LateAck"]
 KEPT = ("Complete", "Fail", "Reject", "Release", "Cancelled", "Yield")
 EXPIRED = _wire.ENUMS["ErrorCode"]["Expired"]
@@ -58,6 +58,7 @@ class Worker(Part):
         self.intakes: dict[tuple[str, bool], Callable[[Table, Table], Table | None]] = {}
         self.reports: list[Report] = []
         self.kept: dict[tuple[Ref, int, int], Report] = {}
+        self.starting: dict[Ref, Context] = {}  # jobs that wait for the broker's answer, by the last Start that they need
         self.packing: set[Context] = set()  # jobs whose result or item is being stored
         self.serving: list[Entry] | None = None
         self.dirty = self.claims = False
@@ -142,13 +143,17 @@ class Worker(Part):
         for job in list(self.jobs.values()):
             if self.link.over or not job.task:
                 self.stop(job, lost=True)
+        while self.starting:
+            _, job = self.starting.popitem()
+            self.turn_away(job) if job.cancelled else self.release(job)
         for entry in list(self.entries.values()) if self.link.over else ():
             self.drop(entry, error)
 
     def serve(self) -> None:
         self.serving, self.dirty, number = list(self.entries.values()), False, next(self.link.numbers)
         values: Table = {"entries": [{**e.declared, "credit": 0 if e.leaving or e.halted else max(e.room, 0), "next": e.received + 1,
-                                      "capacity": e.declared["capacity"] + e.lent_by_calls, "leaving": e.leaving, "stuck": e.stuck}
+                                      "capacity": e.declared["capacity"] + e.lent_by_calls, "leaving": e.leaving, "stuck": e.stuck,
+                                      "awaits_start": True}
                                      for e in self.serving]}
         name_types(self.serving, values["entries"])
         for entry in self.serving:
@@ -224,10 +229,10 @@ class Worker(Part):
     # ---- what is said of jobs
 
     def report(self, ref: Ref, verb: str, data: bytes = b"", number: int = 0, code: int = 0, kind: int = 0, delay_ms: int = 0,
-               pause_key: bool = False) -> None:
+               pause_key: bool = False, flags: int = 0) -> None:
         if verb in ("Extend", "Progress", "Log", "Yield") and (job := self.jobs.get(ref)):
             self.started(job)  # if it was deferred; a later Start would undo an Extend
-        report = (*ref, len(data), number, delay_ms, VERBS[verb], (delay_ms > 0) | kind << 1 | pause_key * PAUSE_KEY, code), data
+        report = (*ref, len(data), number, delay_ms, VERBS[verb], (delay_ms > 0) | kind << 1 | pause_key * PAUSE_KEY | flags, code), data
         if verb in KEPT:
             self.kept[ref, VERBS[verb], number if verb == "Yield" else 0] = report
         if self.link.connection:
@@ -256,7 +261,9 @@ class Worker(Part):
             void = error and error.name in ("STALE_LEASE", "LATE_RESULT")
             if job and void:
                 self.stop(job, lost=True)
-            elif job and was_kept:
+            if verb == START and (starting := self.starting.pop(key[0], None)):
+                self.load_and_run(starting)
+            elif job and was_kept and not void:
                 job._news.put(error)
             elif error and was_kept and not void and verb == COMPLETE:
                 log.error("task %d, attempt %d, failed: the broker has refused the result: %s", task, attempt, error)
@@ -358,7 +365,10 @@ class Worker(Part):
             job._slot, entry.free = True, entry.free - 1
             if not (job._plain and entry.defers_start and entry.may_batch()):
                 self.started(job)
-            self.load_and_run(job)
+            if not job._plain and (awaited := [one._ref for one in members(job) if one._awaits_start and not one._lost]):
+                self.starting[awaited[-1]] = job
+            else:
+                self.load_and_run(job)
 
     def load_and_run(self, job: Context) -> None:
         if job.blob and job._entry.load:
@@ -379,7 +389,7 @@ class Worker(Part):
                 for member in job.batch:
                     self.started(member)
             elif job.task:
-                self.report(job._ref, "Start")
+                self.report(job._ref, "Start", flags=job._awaits_start * AWAIT)
             if job._execution_ms:
                 self.limits.start(job, job._execution_ms)
 

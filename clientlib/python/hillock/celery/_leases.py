@@ -26,11 +26,11 @@ from .._net._wire import Table
 from .._tasks import FRAME_ITEMS
 from ..errors import Error, InvalidInput, Permanent, Transient
 
-VERBS = {**_wire.ENUMS["ReportVerb"], "FailFinally": _wire.ENUMS["ReportVerb"]["Fail"]}
+VERBS = {**_wire.ENUMS["ReportVerb"], "FailFinally": _wire.ENUMS["ReportVerb"]["Fail"], "AwaitedStart": _wire.ENUMS["ReportVerb"]["Start"]}
 # Only the classes for bad input end a task as failed. The others retry it or make it a dead letter.
 CLASSES = {"Reject": Permanent.code, "Fail": Transient.code, "FailFinally": InvalidInput.code}
 SIGNALS = _wire.ENUMS["Signal"]
-FLAGS = {"Complete": _wire.ENUMS["ReportFlag"]["LateAck"]}
+FLAGS = {"Complete": _wire.ENUMS["ReportFlag"]["LateAck"], "AwaitedStart": _wire.ENUMS["ReportFlag"]["Await"]}
 CREDIT_MAX = 65536
 ACKNOWLEDGED_MAX = 65536
 MARK_S = 0.005  # most tasks end within this time, and then need no mark
@@ -90,6 +90,7 @@ class Leases(Part):
         self.acknowledged: collections.OrderedDict[int, tuple[str, bytes]] = collections.OrderedDict()  # too late: the lease was lost
         self.reports: list[tuple[Ref, str, bytes, int]] = []
         self.unmarked: list[Lease] = []
+        self.starting: dict[Ref, tuple[int, Lease, int, bytes]] = {}  # the arguments of `arrive`, until the broker answers the Start
         self.confirmed_until = 0.0  # the loop's time up to which the broker keeps this connection's leases
         self.downloads: set[asyncio.Task[None]] = set()
         self.serving: list[int] | None = None
@@ -142,7 +143,7 @@ class Leases(Part):
         for one in self.registrations.values():
             one.prefetch.credit = one.prefetch.room()
         values: Table = {"entries": [{"id": number, "service": one.queue, "by_queue": True, "pool": id(one.prefetch),
-                                      "credit": one.prefetch.credit, "next": one.received + 1}
+                                      "credit": one.prefetch.credit, "next": one.received + 1, "awaits_start": True}
                                      for number, one in self.registrations.items()]}
         if self.must_list:
             values.update(held=self.held(), complete=True)
@@ -214,6 +215,8 @@ class Leases(Part):
 
     def down(self, error: Error) -> None:
         self.serving, self.confirmed_until = None, 0
+        while self.starting:
+            self.settle(self.starting.popitem()[1][1], "Release")
         if self.link.over:
             for one in self.registrations.values():
                 one.answer.put(error)
@@ -238,7 +241,7 @@ class Leases(Part):
     # ---- messages
 
     def report(self, ref: Ref, verb: str, text: bytes = b"", number: int = 0) -> None:
-        if verb not in ("Start", "Yield"):
+        if verb not in ("Start", "AwaitedStart", "Yield"):
             self.unanswered[ref] = verb, text
         self.reports.append((ref, verb, text, number))
         self.link.touch()
@@ -313,7 +316,7 @@ class Leases(Part):
     def on_deliver(self, m: Table) -> None:
         one, kind = self.registrations.get(m["entry"]), _wire.decode("TaskHead", m["head"])["payload"]
         arrived: list[tuple[bytes, Lease]] = []
-        start_by, yields = m["expires_ms"] and self.link.loop.time() + (m["expires_ms"] - 1) / 1000, iter(m["yields"])
+        start_by, yields = m["expires_ms"] and self.link.loop.time() + m["expires_ms"] / 1000, iter(m["yields"])
         for (task, attempt, _), data in zip(m["items"], m["parts"]):
             ref, marks = (task, attempt, m["epoch"]), next(yields, 0)
             if one:
@@ -330,10 +333,11 @@ class Leases(Part):
             else:
                 lease = self.leases[task] = Lease(task, ref, one.queue, one.prefetch, attempt > 1, marks, start_by)
                 one.prefetch.held += 1
-                self.report(ref, "Start")
-                if kind:
-                    self.downloads.add(download := self.link.loop.create_task(self.download(m["entry"], lease, kind, data)))
-                    download.add_done_callback(self.downloads.discard)
+                self.report(ref, "AwaitedStart" if m["await_start"] else "Start")
+                if m["await_start"]:
+                    self.starting[ref] = m["entry"], lease, kind, data
+                elif kind:
+                    self.arrive(m["entry"], lease, kind, data)
                 else:
                     arrived.append((data, lease))
         if m["start_first"]:
@@ -341,6 +345,17 @@ class Leases(Part):
         if one:
             one.feed.extend(arrived)
         self.wake()
+
+    def arrive(self, number: int, lease: Lease, kind: int, data: bytes) -> None:
+        """Passes a message to its consumer, after a download if it is a blob."""
+        if kind:
+            self.downloads.add(download := self.link.loop.create_task(self.download(number, lease, kind, data)))
+            download.add_done_callback(self.downloads.discard)
+        elif one := self.registrations.get(number):
+            one.feed.append((data, lease))
+            self.wake()
+        else:
+            self.settle(lease, "Release")
 
     def close_marks(self, ref: Ref, marks: int, verb: str, text: bytes) -> None:
         """Ends a redelivered task without running it."""
@@ -354,11 +369,7 @@ class Leases(Part):
         except Error as error:
             log.warning("cannot download the message of task %d: %s", lease.task, error)
             return self.settle(lease, "Fail", clip(f"cannot download the message: {error}"))
-        if one := self.registrations.get(number):
-            one.feed.append((data, lease))
-            self.wake()
-        else:
-            self.settle(lease, "Release")
+        self.arrive(number, lease, 0, data)
 
     def lose(self, ref: Ref) -> None:
         if (lease := self.leases.get(ref[0])) and lease.ref == ref:
@@ -369,6 +380,8 @@ class Leases(Part):
     def on_reported(self, m: Table) -> None:
         for task, attempt, epoch, code, verb, _, _ in m["items"]:
             ref, name = (task, attempt, epoch), refusal({**m, "code": code}).name if code else ""
+            if verb == VERBS["Start"] and (starting := self.starting.pop(ref, None)):
+                self.settle(starting[1], "Release") if code else self.arrive(*starting)
             if name in PASSING:
                 self.link.loop.call_later(max(m["retry_after_ms"] / 1000, 0.1), self.report_again, ref)
             elif name == "STALE_LEASE":

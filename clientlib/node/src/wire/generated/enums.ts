@@ -107,6 +107,7 @@ export const ReportFlag = {
   Reference: 4,
   PauseKey: 8,
   LateAck: 16,
+  Await: 32,
 } as const;
 export type ReportFlag = (typeof ReportFlag)[keyof typeof ReportFlag];
 

@@ -36,6 +36,7 @@ export interface Entry {
   leaving: boolean;
   types: string;
   stuck: boolean;
+  awaitsStart: boolean;
 }
 export type EntryInit = fb.Init<Entry, "service">;
 export const Entry = new fb.Table<Entry, EntryInit>("Entry", [
@@ -54,6 +55,7 @@ export const Entry = new fb.Table<Entry, EntryInit>("Entry", [
   fb.scalar("leaving", fb.bool, false),
   fb.optional("types", fb.text),
   fb.scalar("stuck", fb.bool, false),
+  fb.scalar("awaitsStart", fb.bool, false),
 ]);
 
 export interface CreditItem {
@@ -204,6 +206,7 @@ export interface Deliver {
   principal: string;
   startFirst: boolean;
   expiresMs: number;
+  awaitStart: boolean;
 }
 export type DeliverInit = fb.Init<Deliver, "head" | "items">;
 export const Deliver = new fb.Table<Deliver, DeliverInit>("Deliver", [
@@ -219,6 +222,7 @@ export const Deliver = new fb.Table<Deliver, DeliverInit>("Deliver", [
   fb.optional("principal", fb.text),
   fb.scalar("startFirst", fb.bool, false),
   fb.scalar("expiresMs", fb.u32, 0),
+  fb.scalar("awaitStart", fb.bool, false),
 ]);
 
 export interface Report {

@@ -1,0 +1,47 @@
+/* clientlib/client/worker/start.c: see start.h. */
+#include "clientlib/client/client.h"
+
+bool start_is_urgent(const struct hlk_task *task, bool bounded)
+{
+	const struct start_rules *start = &task->delivery->start;
+	return task->info.attempt > 1 || start->first || start->single_attempt || (task->info.execution_ms > 0 && !bounded);
+}
+
+bool start_is_barred(const struct hlk_task *task)
+{
+	const struct start_rules *start = &task->delivery->start;
+	if (!start->first || task->started)
+		return start->awaited && task->start_answer == START_UNANSWERED;
+	const struct hlk *c = task->client;
+	return (start->by_ms && client_clock_ms() >= start->by_ms) || (!task->info.never_again && (!net_ready(c) || c->worker.unclaimed));
+}
+
+bool start_ask(struct hlk_task *task)
+{
+	if (!task->delivery->start.awaited || task->lost || task->entry->gone)
+		return false;
+	if (!task->started && !start_is_barred(task)) {
+		task->start_answer = START_ASKED;
+		(void)hlk_start(task);
+	}
+	return task->start_answer == START_ASKED;
+}
+
+void starts_asked_by_program(struct hlk *c) { c->worker.asks_starts = true; }
+
+void start_wait_ends(struct hlk_task *task, enum start_answer answer)
+{
+	if (task->start_answer != START_ASKED)
+		return;
+	task->start_answer = (uint8_t)answer;
+	if (task->entry->threads)
+		pool_wake(task->entry->threads);
+	else
+		client_touch(task->client);
+}
+
+void starts_down(struct hlk *c)
+{
+	for (struct hlk_task *task = c->worker.live; task; task = task->next)
+		start_wait_ends(task, START_UNANSWERED);
+}
