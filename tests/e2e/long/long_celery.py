@@ -136,6 +136,20 @@ def the_rpc_backend_works_too(scratch):
         equal(tasks.echo.delay(1).get(WAIT_S), 1, "a result")
 
 
+def erasing_a_task_erases_its_unread_rpc_result(scratch):
+    with Site(scratch, Broker(scratch / "data", heartbeat="20s", history="1d"), result_backend="rpc://") as site:
+        def replies():
+            return [row["id"] for row in site.broker.ask("task", "ls", "--state", "ready") if row["queue"] != "celery"]
+        site.worker()
+        results = [tasks.echo.s(name).apply_async(task_id=name) for name in ("header", "id", "kept")]
+        eventually(lambda: len(replies()) == 3 and site.queue()["done_total"] == 3, "the results")
+        by_id = site.broker.ask("task", "ls", "--header", "celery-id=id", "--queue", "celery")[0]["id"]
+        for left, selection in (2, ["--header", "celery-id=header"]), (1, [by_id]):
+            site.broker.run("task", "erase", *selection, "--yes")
+            equal(len(replies()), left, f"the results after erasing {selection}")
+        equal(results[2].get(WAIT_S), "kept", "the other result")
+
+
 def results_are_replaced_forgotten_and_expire(scratch):
     with Site(scratch) as site:
         backend, result = site.app.backend, site.app.AsyncResult
@@ -680,7 +694,7 @@ main([exchanges_route_to_the_queues_of_other_connections, queues_share_the_prefe
       prefetched_tasks_do_not_start_once_cancelled_or_expired, a_paused_worker_starts_nothing_that_another_has_run,
       prefetched_tasks_wait_for_the_end_of_an_outage, the_broker_sees_tasks_run_and_fail,
       a_lost_task_without_acks_late_fails_and_does_not_run_again, workers_share_an_auto_delete_queue,
-      unread_rpc_results_expire_and_free_their_queues, bindings_end_with_their_queue,
+      erasing_a_task_erases_its_unread_rpc_result, unread_rpc_results_expire_and_free_their_queues, bindings_end_with_their_queue,
       an_update_takes_one_write_and_a_read_none, erasing_a_task_erases_its_results,
       a_rule_on_a_task_or_its_queue_covers_its_results, a_task_that_is_erased_while_it_runs_leaves_no_state,
       a_chord_fails_if_a_part_is_erased_or_hidden,

@@ -38,7 +38,7 @@ from ._exchanges import Binding, TemporaryQueue
 from ._leases import CREDIT_MAX, Feed, Lease, Prefetch
 from ._outage import in_worker
 from ._session import Session
-from ._store import headers_for
+from ._store import SUBJECT_ERASED, Store, Subject, headers_for
 
 ATTEMPTS_MAX = 65535  # Celery has its own retries. Only a lost worker uses up an attempt, for its prefetched messages too
 NO_ACK_PREFETCH = 256
@@ -58,11 +58,23 @@ def _delay(headers: Table) -> float:
         return 0
 
 
-def _reply_lifetime(queue: str) -> float:
-    """Seconds for which a result of the rpc:// backend is kept, or 0 for another queue. Only the client declares its reply queue."""
-    if UUID.fullmatch(queue) and isinstance(backend := current_app.backend, RPCBackend):
-        return float(backend.expires or 0)
-    return 0
+def _reply_of(message: Table, queue: str) -> tuple[Subject, float] | None:
+    """If the message is a result of the rpc:// backend: its task, and the seconds for which it is kept.
+
+    The subject has the name of the reply queue, so that a rule on the task's name does not keep the client from receiving its result."""
+    if not (UUID.fullmatch(queue) and isinstance(backend := current_app.backend, RPCBackend)):
+        return None
+    task_id, request = str(message["properties"].get("correlation_id") or ""), getattr(current_task, "request", None)
+    origin = (getattr(request, "properties", None) or {}).get(ORIGIN, ()) if getattr(request, "id", None) == task_id else ()
+    return Subject(task_id, queue, "", *origin[1:]), float(backend.expires or 0)
+
+
+async def _store_reply(store: Store, payload: bytes, subject: Subject, lifetime: float) -> None:
+    try:
+        await store.add(payload, lifetime, subject, type=subject.name, delay_ms=0, max_attempts=ATTEMPTS_MAX)
+    except Error as error:
+        if error.name != SUBJECT_ERASED:
+            raise
 
 
 @dataclasses.dataclass(eq=False)
@@ -191,10 +203,11 @@ class Channel(virtual.Channel):
         task_id = str(headers.get("id") or "")
         options: Table = {"priority": self._get_message_priority(message), "delay": _delay(headers), "retention": 0, "inherit": False,
                           "max_attempts": ATTEMPTS_MAX, "headers": headers_for(task_id)}
-        if not (task_id or exchange):
-            options["total_timeout"] = _reply_lifetime(routing_key)
+        reply = None if task_id or exchange else _reply_of(message, routing_key)
 
         async def submit(queue: str) -> None:
+            if reply:
+                return await _store_reply(Store(session.client), payload, *reply)
             await session.client.submit(safe_name(str(headers.get("task") or queue)), payload, queue=safe_name(queue),
                                         key=digest(once, task_id, queue) if once and task_id else "", **options)
 
