@@ -43,7 +43,8 @@ export class HeldLeases {
       }
     } else if (frame.kind === FrameKind.Reported) {
       for (const { ref, code, verb } of frame.message.items) {
-        if (isVoid(code) || (code === ErrorCode.Ok && verb !== ReportVerb.Yield && verb !== ReportVerb.Start)) this.refs.delete(leaseKey(ref));
+        const goesOn = verb === ReportVerb.Yield || verb === ReportVerb.Start;
+        if (isVoid(code) || (code === ErrorCode.Ok && !goesOn)) this.refs.delete(leaseKey(ref));
       }
     } else if (frame.kind === FrameKind.Signals) {
       for (const { ref, signal } of frame.message.items) {
