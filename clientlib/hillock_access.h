@@ -28,6 +28,7 @@ struct hlk_access_row {
 	const char *why;                        /* hlk_rule_test: what decided; where a rule did, it is in the other fields */
 	const struct hlk_limit *limits; size_t limit_count; /* of the principal alone; others are as the broker's configuration says */
 	const struct hlk_limit *used; size_t used_count;    /* how much of each it takes now, over all its sessions */
+	const char *const *claims; size_t claim_count;      /* of a principal: by which an identity provider's users log in as it */
 };
 typedef void hlk_access_fn(const struct hlk_access_row *row, void *ctx);
 

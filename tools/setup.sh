@@ -22,9 +22,9 @@ GO_MIN=1.21
 
 WOLFSSL_MIN=5.5.4-2+deb12u3 # an earlier one of Debian 12 takes forged certificates
 
-packages_runtime="libconfuse2 libjansson4 libpcre2-8-0 libexpat1 libwslay1"
+packages_runtime="libconfuse2 libjansson4 libpcre2-8-0 libexpat1 libwslay1 libjose0"
 packages_build="$packages_runtime gcc g++ libc6-dev make cmake ninja-build pkg-config flatbuffers-compiler
-	libflatbuffers-dev liburing-dev libconfuse-dev libjansson-dev libpcre2-dev libxxhash-dev libwolfssl-dev
+	libflatbuffers-dev liburing-dev libconfuse-dev libjansson-dev libpcre2-dev libxxhash-dev libwolfssl-dev libjose-dev
 	libcurl4-openssl-dev libexpat1-dev libmicrohttpd-dev libwslay-dev nettle-dev jq curl" # the last two: for the lines of README.md
 # AES-GCM for TLS, some 50 times faster; looked for at run time.
 [ "$(dpkg --print-architecture 2>/dev/null || true)" != amd64 ] || packages_build="$packages_build libipsec-mb-dev"
@@ -199,7 +199,7 @@ list_needs() {
 	printf '%s\n' "  liburing 2.3 or later (static or shared), libConfuse, Jansson, PCRE2, Expat" \
 		"  for TLS: wolfSSL 5.5.4 or later, configured with --enable-distro or --enable-all (or build with -DHILLOCK_TLS=OFF)" \
 		"  for blobs in S3: libcurl 7.85 or later (optional)" "  for the gateway and console: libmicrohttpd, wslay, Nettle (optional)" \
-		"  for faster TLS on amd64: intel-ipsec-mb (optional)"
+		"  for single sign-on: libjose 11 or later, and libcurl (optional)" "  for faster TLS on amd64: intel-ipsec-mb (optional)"
 	case $1 in
 	test | full) printf '%s\n' "For the tests, by their Debian names:" "  $(printf '%s' "${packages_test#"$packages_build" }" | tr -s '\n\t' '  ') clang" ;;
 	package | release) printf '%s\n' "The Debian packages can only be built on Debian." ;;

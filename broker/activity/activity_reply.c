@@ -20,7 +20,7 @@ static bool is_included(struct answer *x, struct source *source)
 		const struct span name = source_name(source);
 		source->pass = x->activity->pass;
 		source->note = x->queue.len > 0 ? span_eq(name, x->queue)
-						: span_eq(vnet_of(name), span_str(x->caller->vnet)) && permit_sees(x->caller, vnet_short(name));
+						: span_eq(vnet_of(name), span_str(x->caller->vnet)) && permit_monitors(x->caller, vnet_short(name));
 		x->any = x->any || source->note != 0;
 	}
 	return source->note != 0;

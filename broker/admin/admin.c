@@ -464,7 +464,7 @@ static enum err ask_task_tree(struct ask *a)
 /* Lists have what is in the session's own vnet, as far as it may be seen. */
 static bool own_queue(struct ask *a, struct span full)
 {
-	return span_eq(vnet_of(full), span_str(a->c->session->vnet)) && permit_sees(a->c->session, vnet_short(full));
+	return span_eq(vnet_of(full), span_str(a->c->session->vnet)) && permit_monitors(a->c->session, vnet_short(full));
 }
 
 static enum err ask_queue_list(struct ask *a)

@@ -4,10 +4,13 @@
  * 2. A token that derives from another one never ends later than that one was made to. */
 #include "admin.h"
 #include "admin_login.h"
+#include "broker/permit/objects.h"
 #include "broker/session/admission.h"
 #include "broker/session/audit.h"
+#include "broker/session/feature.h"
 #include "broker/session/permit.h"
 #include "broker/session/quota.h"
+#include "wire/base/token.h"
 
 enum { ACCESS_PER_REPLY = 128 };
 
@@ -82,6 +85,10 @@ static enum err list(struct ask_access *a, item_of *item, uint32_t total)
 
 static enum err propose(struct ask_access *a, enum access_op op, const struct access_info *info)
 {
+	if (access_info_is_new(info) && !shard_may_write(a->s, 4)) {
+		(void)snprintf(a->text, sizeof a->text, "claims and the verb monitor need version 0.4.0 or later on every node of the cluster");
+		return ERR_UNSUPPORTED;
+	}
 	return access_propose(a->s->state.access, a->s->log, op, info, &a->records, a->text);
 }
 
@@ -155,6 +162,23 @@ static enum err with_secret(struct ask_access *a, struct new_token *t, struct ac
 	return e;
 }
 
+/* The caller has chosen the token's text. The same text may be declared again after it has ended, so an earlier record of it goes. */
+static enum err propose_declared(struct ask_access *a, struct new_token *t, struct access_info *info)
+{
+	struct access_info was;
+	t->text[0] = '\0';
+	if (!access_token_import(a->spec.secret, t->salt, &info->token, t->hash) || token_begins(a->spec.secret, "hla1_") ||
+	    token_begins(a->spec.secret, "hls1_")) {
+		(void)snprintf(a->text, sizeof a->text, "a token needs at least %d characters, and cannot be an access token", TOKEN_PLAIN_MIN);
+		return ERR_INVALID_INPUT;
+	}
+	info->target = span_str(TOKEN_DECLARED);
+	if (!access_token_find(a->s->state.access, info->token, &was) || !span_eq(was.name, info->name) || info->token == a->spec.token)
+		return propose(a, ACCESS_OP_TOKEN_ADD, info);
+	enum err e = propose(a, ACCESS_OP_TOKEN_REMOVE, &(struct access_info){ .token = info->token });
+	return e == ERR_OK ? access_propose_behind(a->s->log, ACCESS_OP_TOKEN_ADD, info, &a->records, a->text) : e;
+}
+
 static enum err token_add(struct ask_access *a)
 {
 	struct new_token t;
@@ -180,7 +204,7 @@ static enum err token_add(struct ask_access *a)
 	}
 	token_random(a, &t);
 	struct access_info info = token_info(a, &t, principal, end);
-	e = propose(a, ACCESS_OP_TOKEN_ADD, &info);
+	e = a->spec.secret.len > 0 ? propose_declared(a, &t, &info) : propose(a, ACCESS_OP_TOKEN_ADD, &info);
 	if (e == ERR_OK && rotate)
 		e = propose(a, ACCESS_OP_TOKEN_END, &(struct access_info){ .token = a->spec.token,
 									   .expires_ms = MAX_OF(a->s->clock.wall_ms + a->spec.overlap_ms, 1u) });
@@ -275,6 +299,13 @@ static enum err test(struct ask_access *a)
 	struct verdict v;
 	uint32_t verb = a->spec.verbs ? (uint32_t)__builtin_ctz(a->spec.verbs) : 0;
 	struct access_info out = { .name = a->m->name };
+	if (span_eq(a->m->text, span_str("anywhere"))) {
+		for (verb = 0; verb < ACCESS_VERBS; verb++)
+			out.verbs |= (uint32_t)(verb != ACCESS_USE && permit_anything(a->c->session, (enum access_verb)verb, NULL)) << verb;
+		out.name = span_str(a->c->session->who.name);
+		reply_one(a, &out);
+		return ERR_OK;
+	}
 	if (a->spec.verbs == 0 || (a->spec.verbs & (a->spec.verbs - 1)) != 0 || a->spec.target.len == 0) {
 		(void)snprintf(a->text, sizeof a->text, "exactly one verb and a target are required");
 		admin_reply(a->c, a->correlation, ERR_INVALID_INPUT, a->text, 0);
@@ -288,7 +319,8 @@ static enum err test(struct ask_access *a)
 	const struct question q = { a->s, &who, verb == ACCESS_USE ? ACCESS_SUBMIT : (enum access_verb)verb, vnet, true };
 	access_decide_name(access, a->m->name, q.verb, judged, vnet, &v);
 	/* A scrape needs no login to the vnet (broker/web/scrape.c). The gateway asks this question for its own /metrics. */
-	bool scrapes = verb == ACCESS_SEE && span_eq(judged, span_str("hillock.metrics")) && span_eq(vnet, span_str("default"));
+	bool scrapes = (verb == ACCESS_SEE || verb == ACCESS_MONITOR) && span_eq(judged, span_str("hillock.metrics")) &&
+		       span_eq(vnet, span_str("default"));
 	bool foreign = !scrapes && v.why != VERDICT_OPEN && v.why != VERDICT_NOBODY && !access_has_vnet(access, &who, vnet);
 	who.guest = foreign && access_invites(access, &who, q.verb, judged, vnet);
 	if (v.allowed && foreign && !who.guest) {

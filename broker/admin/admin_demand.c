@@ -100,7 +100,7 @@ static enum err read_request(struct count *x, char text[256])
 
 static bool sees_every_type(const struct session *session, uint32_t queue)
 {
-	struct task_sieve *sieve = task_sieve_new(session, ACCESS_SEE, queue);
+	struct task_sieve *sieve = task_sieve_new(session, ACCESS_MONITOR, queue);
 	bool all = !sieve || task_sieve_queue(sieve) == SIEVE_ALL_PASS;
 	task_sieve_free(sieve);
 	return all;

@@ -126,8 +126,8 @@ static void add_queue(struct page *p, const struct session *caller, uint32_t id,
 static bool may_see(const struct session *caller, bool administrator, struct span name)
 {
 	if (span_eq(vnet_of(name), span_str(caller->vnet)))
-		return permit_sees(caller, vnet_short(name));
-	return administrator && (access_always(caller->shard->state.access, &caller->who, vnet_of(name)) >> ACCESS_SEE & 1) != 0;
+		return permit_monitors(caller, vnet_short(name));
+	return administrator && (access_always(caller->shard->state.access, &caller->who, vnet_of(name)) >> ACCESS_MONITOR & 1) != 0;
 }
 
 enum err admin_health(struct conn *c, uint64_t cursor, uint32_t correlation)

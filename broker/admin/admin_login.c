@@ -97,8 +97,11 @@ static bool log_in(struct change *x)
 	if (!room && x->records == 0)
 		return false;
 	x->s->io->v->random(x->s->io, &number, sizeof number);
-	access_login_record(&login, &q->who, number | 1, q->certificate, now);
-	login.info.expires_ms = idle_end(x, q->who.final_ms);
+	struct who who = q->who;
+	if (access_is_by_claim(access, &who))
+		who.final_ms = MIN_OF(who.final_ms, now + PROVIDER_LOGIN_MS);
+	access_login_record(&login, &who, number | 1, q->certificate, now);
+	login.info.expires_ms = idle_end(x, who.final_ms);
 	enum err e = propose(x, ACCESS_OP_TOKEN_ADD, &login.info);
 	access_login_text(access, login.info.token, q->certificate.len > 0 ? LOGIN_COOKIE : LOGIN_TOKEN, cookie);
 	note(x, "console login", e);

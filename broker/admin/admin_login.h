@@ -12,6 +12,8 @@
 /* A login lasts LOGIN_IDLE_MS after its last renewal, and up to LOGIN_SLACK_MS more: the log gets one record in that time at most. */
 enum { LOGIN_IDLE_MS = 30 * 60000, LOGIN_SLACK_MS = 5 * 60000, LOGINS_MAX = 4096, PRINCIPAL_LOGINS_MAX = 256 };
 
+enum { PROVIDER_LOGIN_MS = 60 * 60000 }; /* after this time at the latest, a user's identity provider is asked again */
+
 struct login_request {
 	struct conn *c;
 	uint32_t correlation;

@@ -147,7 +147,7 @@ bool permit_worker(const struct session *session, enum access_verb verb, const s
 	for (const struct dir_entry *e = worker->entries; e; e = e->session_next)
 		if (permit_denied_by_name(session, verb, e->line->service))
 			return false;
-	return verb == ACCESS_SEE || may_control_leases(session, worker);
+	return verb == ACCESS_MONITOR || may_control_leases(session, worker);
 }
 
 /* A change needs every session that the name selects. `show` needs one, and leaves out the others. */
@@ -161,7 +161,7 @@ static bool may_use_workers(const struct session *session, enum access_verb verb
 		if (worker && worker_is_selected(session, worker, name))
 			++*(permit_worker(session, verb, worker) ? &allowed : &denied);
 	}
-	if (name.len == 0 || (allowed > 0 && (denied == 0 || verb == ACCESS_SEE)))
+	if (name.len == 0 || (allowed > 0 && (denied == 0 || verb == ACCESS_MONITOR)))
 		return true;
 	return permit(session, verb, name, text) && (denied == 0 || permit_refuse(session, verb, "worker", name, text));
 }

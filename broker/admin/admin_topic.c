@@ -49,7 +49,7 @@ void admin_note_no_owner(struct conn *c, const char *what)
 
 static bool is_listed(const struct session *session, struct span queue)
 {
-	return queue.len > 0 && span_eq(vnet_of(queue), span_str(session->vnet)) && permit_sees(session, vnet_short(queue));
+	return queue.len > 0 && span_eq(vnet_of(queue), span_str(session->vnet)) && permit_monitors(session, vnet_short(queue));
 }
 
 /* Those of one queue, or all; cursor: the number of the first. */

@@ -127,7 +127,7 @@ static void put_worker(const struct session *caller, const struct session *sessi
 
 static bool is_shown(const struct conn *c, const struct session *worker, struct span name)
 {
-	return worker && worker_is_selected(c->session, worker, name) && permit_worker(c->session, ACCESS_SEE, worker);
+	return worker && worker_is_selected(c->session, worker, name) && permit_worker(c->session, ACCESS_MONITOR, worker);
 }
 
 /* The next one that is meant, from the slot `cursor` on: one fills a REPLY. */
@@ -189,7 +189,7 @@ static enum err list(struct conn *c, const struct msg_request *m, uint32_t corre
 	for (; slot < s->sessions.slot_count && count < limit && bytes < REPLY_BYTES; slot++) {
 		const struct session *session = s->sessions.slots[slot];
 		if (!session || !session->works || strcmp(session->vnet, c->session->vnet) != 0 ||
-		    !permit_worker(c->session, ACCESS_SEE, session))
+		    !permit_worker(c->session, ACCESS_MONITOR, session))
 			continue;
 		fill_worker(session, &infos[count]);
 		bytes += 256 + infos[count].name.len + infos[count].vnet.len;

@@ -21,6 +21,7 @@
 #include "offline.h"
 #include "own_address.h"
 #include "own_name.h"
+#include "providers.h"
 #include "sandbox.h"
 #include "broker/session/session.h"
 #include "broker/web/series.h"
@@ -155,6 +156,7 @@ struct process {
 	struct io *io;
 	struct blob_backend *blobs; /* NULL = none */
 	struct backend_check s3_check;
+	struct oidc *oidc;   /* NULL = no identity provider */
 	uint64_t store;      /* number of the store */
 	struct io_beacon *beacon; /* NULL = it does not announce itself */
 	uint64_t found_as;   /* what the beacon answers with; 0 while it does not lead */
@@ -380,6 +382,7 @@ static enum err open_shard(void *ctx, const struct shard_cluster *cluster, bool 
 	k.io = p->io;
 	k.tls = p->tls;
 	k.activity = p->activity;
+	k.providers = oidc_providers(p->oidc);
 	k.cluster = cluster;
 	k.ports_out = p->ports;
 	k.admin_uid = p->config->local_admin ? (int64_t)geteuid() : -1;
@@ -436,6 +439,7 @@ static void close_all(struct process *p)
 		node_close(p->node);
 	close_shard(p, p->shard);
 	backend_check_free(&p->s3_check, true);
+	oidc_close(p->oidc);
 	io_beacon_close(p->beacon);
 	tls_ctx_unref(p->tls);
 	certs_free_key(&p->key);
@@ -591,7 +595,7 @@ static int prepare(const struct config *c, struct process *p)
 	if (!c->core_dumps) /* behind the change of user, which undoes it */
 		sandbox_no_dumps();
 	const char *const key_files[LOOKUP_KEY_FILES] = { c->tls_cert, c->tls_key, c->tls_ca, c->tls_crl, c->tls_ocsp, c->cluster_key };
-	bool looks_up = c->cluster_count > 0 || c->blob_backend == CONFIG_BLOBS_S3 || c->tls_cert[0];
+	bool looks_up = c->cluster_count > 0 || c->blob_backend == CONFIG_BLOBS_S3 || c->tls_cert[0] || c->oidc[0];
 	if (c->sandbox && looks_up && lookup_start(key_files, note_lookup_lost) != 0)
 		note_lookup_lost();
 	own_address_wait(c, &p->note);
@@ -601,12 +605,12 @@ static int prepare(const struct config *c, struct process *p)
 }
 
 /* Gives up what is not needed once everything is open. False: that failed, and the line that says why was written. */
-static bool confine(const struct config *c, struct note *note)
+static bool confine(const struct config *c, const struct oidc *oidc, struct note *note)
 {
 	const char *const files[] = { c->tls_cert, c->tls_key, c->tls_ca, c->tls_crl, c->tls_ocsp, c->file ? c->file : "",
 				      c->cluster_count > 0 ? c->cluster_key : "" };
-	struct sandbox_path paths[4 + COUNT_OF(files) + CONFIG_LISTEN_MAX + BACKEND_PATHS] = { { c->data, SANDBOX_WRITE },
-												  { "/dev/null", SANDBOX_READ } };
+	struct sandbox_path paths[4 + COUNT_OF(files) + CONFIG_LISTEN_MAX + BACKEND_PATHS + PROVIDER_PATHS] = {
+		{ c->data, SANDBOX_WRITE }, { "/dev/null", SANDBOX_READ } };
 	char dirs[CONFIG_LISTEN_MAX][LIMIT_TEXT_BYTES], text[256];
 	uint32_t count = 2;
 	if (!c->sandbox) {
@@ -628,7 +632,8 @@ static bool confine(const struct config *c, struct note *note)
 		paths[count++] = (struct sandbox_path){ dirs[i], SANDBOX_SOCKETS };
 	}
 	count += backend_paths(c, paths + count);
-	enum err e = sandbox_confine(paths, count, c->blob_backend == CONFIG_BLOBS_S3 || c->cluster_count > 0, text);
+	count += providers_paths(oidc, paths + count);
+	enum err e = sandbox_confine(paths, count, c->blob_backend == CONFIG_BLOBS_S3 || c->cluster_count > 0 || oidc, text);
 	if (e == ERR_OK)
 		return true;
 	NOTE(note, e == ERR_UNSUPPORTED ? NOTE_WARN : NOTE_ERROR, "main", "no_sandbox", NOTE_STR("text", text));
@@ -735,17 +740,19 @@ static int run_broker(struct args *args)
 	/* Before recovery, so that a stop during a long one is not lost; it takes effect behind it. */
 	signals_bound_stop(c);
 	signals_install(io);
+	process.oidc = providers_open(c);
 	enum err e = open_all(&process, text);
 	if (e != ERR_OK) {
 		NOTE(note, NOTE_ERROR, "main", "refused", NOTE_STR("code", err_name(e)), NOTE_STR("text", text));
 		close_all(&process);
 		return e == ERR_LOCKED && signals.stop ? EXIT_GOOD : exit_of(e);
 	}
-	const bool confined = confine(c, note);
+	const bool confined = confine(c, process.oidc, note);
 	io_os_confined(io);
 	e = confined && (process.node || start_blobs(&process)) ? start_beacon(&process) : ERR_INVALID_INPUT;
 	e = e != ERR_OK ? e : io_setup_threads(c, io, note);
 	if (e == ERR_OK) {
+		oidc_start(process.oidc);
 		share_sockets(&process);
 		say_ready(c, process.ports);
 		backend_check_start(&process.s3_check, c, io, note);

@@ -59,7 +59,7 @@ static bool allowed_within(const struct session *session, enum access_verb verb,
 
 bool permit_anything(const struct session *session, enum access_verb verb, char text[256])
 {
-	return allowed_within(session, verb, span_str("*")) || permit(session, verb, span_str("*"), text);
+	return allowed_within(session, verb, span_str("*")) || (text && permit(session, verb, span_str("*"), text));
 }
 
 /* A producer needs no right on a queue that it reaches through a binding: it is enough that it may submit the task's type.

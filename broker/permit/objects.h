@@ -11,7 +11,7 @@ static inline bool permit_unrestricted(const struct session *session, enum acces
 
 /* True if a rule whose target is more than `*` denies the verb on this name, or on what the name stands for. */
 bool permit_denied_by_name(const struct session *session, enum access_verb verb, struct span name);
-/* True if the session has the verb on at least one name. */
+/* True if the session has the verb on at least one name. Without `text`, a refusal is silent. */
 bool permit_anything(const struct session *session, enum access_verb verb, char text[256]);
 /* True if the session has the verb on an existing task. For `submit`: if it could have submitted a task to that queue. */
 bool permit_known_task(const struct session *session, enum access_verb verb, uint64_t task, const struct task_view *view);

@@ -270,9 +270,11 @@ static enum door_verdict check_strong_credentials(const struct conn *c, const st
 		with.certificate = door_origin(c).certificate;
 	else if (!is_long(m->token))
 		return DOOR_WAIT;
-	if (access_login(c->s->state.access, &with, c->s->clock.wall_ms, &who) == ERR_OK)
+	enum err e = access_login(c->s->state.access, &with, c->s->clock.wall_ms, &who);
+	if (e == ERR_OK)
 		return who.kind == WHO_PRINCIPAL ? DOOR_OPEN : DOOR_WAIT;
-	return m->token.len > 0 && !c->s->idle ? DOOR_INVALID : DOOR_WAIT; /* a follower may not have received the token yet */
+	/* A follower may not have received the token yet. */
+	return e == ERR_PERMISSION && m->token.len > 0 && !c->s->idle ? DOOR_INVALID : DOOR_WAIT;
 }
 
 /* Clients behind one load balancer share an address, and a gateway on this machine is judged by the address of each caller. */

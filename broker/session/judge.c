@@ -58,7 +58,7 @@ static const struct topic *topics_behind(const struct question *q, struct span n
 	const struct topics *topics = tasks_topics(q->s->tasks);
 	const struct task_head head = { .queue = name, .vnet = vnet_said(q) };
 	char room[LIMIT_NAME_BYTES + 2];
-	if (name.len == 0 || !topics_first(topics) || (q->verb != ACCESS_SERVE && q->verb != ACCESS_SEE && q->verb != ACCESS_CONTROL))
+	if (name.len == 0 || !topics_first(topics) || (ACCESS_TASK_VERBS >> q->verb & 1) == 0)
 		return NULL;
 	return topics_of_queue(topics, tasks_submit_queue(q->s->tasks, &head, &name, room));
 }

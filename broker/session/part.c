@@ -107,7 +107,12 @@ static void levels_put(const struct state *x, struct buf *out) { flow_levels_put
 static enum err levels_get(struct state *x, struct span section, char text[256]) { return flow_levels_get(x->tasks, section, text); }
 
 static void access_put(const struct state *x, struct buf *out) { access_checkpoint(x->access, out); }
-static enum err access_get(struct state *x, struct span section, char text[256]) { return access_restore(x->access, section, text); }
+static enum err access_get(struct state *x, struct span section, char text[256])
+{
+	enum err e = access_restore(x->access, section, text);
+	x->format = MAX_OF(x->format, access_needs_format_4(x->access) ? 4u : 0);
+	return e;
+}
 
 static void blobs_put(const struct state *x, struct buf *out) { blobs_checkpoint(tasks_blobs(x->tasks), out); }
 static enum err blobs_get(struct state *x, struct span section, char text[256])

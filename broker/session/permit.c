@@ -14,6 +14,8 @@
 #include "broker/typeindex/type_index.h"
 #include "wire/base/sha256.h"
 
+enum { OUTAGE_LOOK_MS = 5000 };
+
 /* ---- names ---- */
 
 static const char plain[] = "default";
@@ -80,18 +82,25 @@ enum err permit_login(struct conn *c, const struct msg_hello *m, struct who *out
 		}
 		with = (struct credentials){ .token = m->token, .uid = -1 }; /* the rest is the gateway's own */
 	}
+	char note[128] = "";
+	with.note = note;
 	enum err e = access_login(s->state.access, &with, s->clock.wall_ms, out);
+	shard_looks(s, note[0] ? 4096 : 0); /* for the signature of a JWT */
+	if (e == ERR_UNAVAILABLE) {
+		memcpy(text, note, sizeof note);
+		return e;
+	}
 	*vnet = m->vnet.len ? m->vnet : access_default_vnet(s->state.access, out);
 	bool good = vnet->len <= VNET_BYTES && !vnet_slash(*vnet) && !memchr(vnet->data, '*', vnet->len);
 	if (e == ERR_OK && good && (access_has_vnet(s->state.access, out, *vnet) || guest_invited(s, out, *vnet))) {
 		if (out->kind != WHO_OPEN)
-			audit(s, door_peer(c), out->name, "login", "ok", "%.*s", (int)vnet->len, (const char *)vnet->data);
+			audit(s, door_peer(c), out->name, "login", "ok", "%.*s%s%s", (int)vnet->len, (const char *)vnet->data, note[0] ? " " : "", note);
 		return ERR_OK;
 	}
-	audit(s, door_peer(c), e == ERR_OK ? out->name : "", "login", e == ERR_OK ? "no such vnet" : "refused", "%.*s",
-	      (int)MIN_OF(vnet->len, 64u), (const char *)vnet->data);
+	audit(s, door_peer(c), e == ERR_OK ? out->name : "", "login", e == ERR_OK ? "no such vnet" : "refused", "%.*s%s%s",
+	      (int)MIN_OF(vnet->len, 64u), (const char *)vnet->data, note[0] ? " " : "", note);
 	sys_event(s, "auth.refused", "\"peer\":\"%s\"", door_peer(c));
-	(void)snprintf(text, 128, "the credentials are not valid for this namespace");
+	(void)snprintf(text, 128, "%s", e != ERR_OK && note[0] ? note : "the credentials are not valid for this namespace");
 	return ERR_PERMISSION;
 }
 
@@ -135,6 +144,8 @@ void permit_begin(struct session *session)
 	struct access_info token;
 	if (session->who.token && access_token_find(s->state.access, session->who.token, &token) && token.expires_ms)
 		end = MIN_OF(end, token.expires_ms);
+	if (end <= s->clock.wall_ms && access_valid(s->state.access, &session->who, s->clock.wall_ms))
+		end = s->clock.wall_ms + OUTAGE_LOOK_MS; /* its identity provider is down */
 	if (end == UINT64_MAX || end <= s->clock.wall_ms) /* already over: the session is waiting for new credentials */
 		return;
 	struct timer *expiry = &errands_of(session)->expiry;

@@ -26,6 +26,7 @@ static inline bool permit(const struct session *session, enum access_verb verb, 
 /* The same for lists, where what is not to be seen is left out without a word. */
 bool permit_quiet(const struct session *session, enum access_verb verb, struct span target);
 static inline bool permit_sees(const struct session *session, struct span target) { return permit_quiet(session, ACCESS_SEE, target); }
+static inline bool permit_monitors(const struct session *session, struct span name) { return permit_quiet(session, ACCESS_MONITOR, name); }
 /* For what lies behind a name that was allowed: it is refused only by a rule that names it (see below). */
 bool permit_behind(const struct session *session, enum access_verb verb, struct span target, char text[256]);
 /* Tasks with this head: their type, and the queue that they would wait in. */

@@ -301,6 +301,7 @@ static void open_tasks(struct shard *s)
 	FEATURES_CALL(s, hooks, &config.hooks);
 	config.limbo_ms = s->config.grace_ms;
 	state_open(&s->state, &config);
+	access_use_providers(s->state.access, s->config.providers);
 	s->tasks = s->state.tasks;
 	s->audit = audit_new(s, s->io);
 }

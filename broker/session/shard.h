@@ -70,6 +70,7 @@ struct shard_config {
 	bool audit_stderr;
 	bool open;                    /* while there is no principal, clients on other machines may do everything too */
 	bool exposed;                 /* filled in: a listener for clients is neither on loopback nor a unix socket */
+	struct providers *providers;  /* they check JWTs; NULL = none */
 	const char *admin_token;      /* a store without principals gets an administrator with this token; NULL = none */
 	uint64_t access_token_ms;     /* how long an access token is good (1 h) */
 

@@ -3,6 +3,7 @@
  * 1. Settings that cannot both hold are an error that names both. A default is no opinion: it gives way to what was set.
  * 2. Settings that the broker could start with, but that would leave something without effect for ever, are changed to what comes nearest,
  *    and a warning says so (config_settle). What started once starts always. */
+#include "broker/oidc/spec.h"
 #include "broker/session/defaults.h"
 #include "config_override.h"
 #include "storage/io/io.h"
@@ -158,6 +159,13 @@ static enum err check_listen(struct config *c, char text[CONFIG_TEXT])
 	return ERR_OK;
 }
 
+static enum err check_oidc(const struct config *c, char text[CONFIG_TEXT])
+{
+	struct oidc_spec spec;
+	char why[256];
+	return oidc_spec_read(c->oidc, &spec, why) == ERR_OK ? ERR_OK : relation(c, "oidc", why, text);
+}
+
 static enum err check_announce(const struct config *c, char text[CONFIG_TEXT])
 {
 	char why[256];
@@ -197,6 +205,8 @@ enum err config_check(struct config *c, char text[CONFIG_TEXT])
 		e = check_listen(c, text);
 	if (e == ERR_OK && c->announce[0])
 		e = check_announce(c, text);
+	if (e == ERR_OK)
+		e = check_oidc(c, text);
 	if (e == ERR_OK && c->cluster_count > 0)
 		e = config_check_cluster(c, text);
 	if (e != ERR_OK)

@@ -3,7 +3,7 @@
 #include "access_impl.h"
 #include "portion.h"
 
-enum { ACCESS_VERSION = 1, REC_ACCESS_USE = 2 }; /* the version of a record with that verb */
+enum { ACCESS_VERSION = 1, REC_ACCESS_USE = 2, REC_ACCESS_NEW = 3 }; /* of a record with the verb `use`, and where access_info_is_new */
 struct rec_access { uint8_t version, op, pad[6]; }; /* then the bytes of an AccessInfo */
 struct section_head { uint32_t version, count; };
 struct section_item { uint32_t op, size; };         /* then the same bytes, padded to 8 */
@@ -181,6 +181,9 @@ static enum err judge_principal(const struct access_info *info, char text[256])
 	for (uint32_t i = 0; i < info->certificate_count; i++)
 		if (!access_pattern_ok(info->certificates[i]) || info->certificates[i].data[0] == '*')
 			return no(text, ERR_INVALID_INPUT, "certificate name number %u is invalid: use a name, which may end in *", i + 1);
+	for (uint32_t i = 0; i < info->claim_count; i++)
+		if (!access_claim_ok(info->claims[i]))
+			return no(text, ERR_INVALID_INPUT, "claim number %u is invalid: use PROVIDER:CLAIM=VALUE, which may end in *", i + 1);
 	return ERR_OK;
 }
 
@@ -254,6 +257,10 @@ static void set_principal(struct access *a, const struct access_info *info)
 	if (info->set & ACCESS_SET_CERTIFICATES) {
 		memcpy(now.certificates, info->certificates, sizeof now.certificates);
 		now.certificate_count = info->certificate_count;
+	}
+	if (info->set & ACCESS_SET_CLAIMS) {
+		memcpy(now.claims, info->claims, sizeof now.claims);
+		now.claim_count = info->claim_count;
 	}
 	if (info->set & ACCESS_SET_UIDS) {
 		memcpy(now.uids, info->uids, sizeof now.uids);
@@ -346,7 +353,8 @@ enum err access_propose(const struct access *a, struct log *log, enum access_op 
 
 enum err access_propose_behind(struct log *log, enum access_op op, const struct access_info *info, uint32_t *records, char text[256])
 {
-	const struct rec_access rec = { .version = info->verbs > ACCESS_ALL ? REC_ACCESS_USE : ACCESS_VERSION, .op = (uint8_t)op };
+	const uint8_t version = access_info_is_new(info) ? REC_ACCESS_NEW : info->verbs > ACCESS_ALL ? REC_ACCESS_USE : ACCESS_VERSION;
+	const struct rec_access rec = { .version = version, .op = (uint8_t)op };
 	struct buf bytes = { NULL, 0, 0 };
 	uint64_t addr;
 	access_info_encode(&bytes, info);
@@ -370,7 +378,7 @@ void access_apply(struct access *a, const struct log_entry *entry, const struct 
 	char text[256];
 	(void)entry; /* all times are in the record */
 	read_into(&r, &rec, sizeof rec);
-	ENSURE(!r.failed && (rec.version == ACCESS_VERSION || rec.version == REC_ACCESS_USE));
+	ENSURE(!r.failed && rec.version >= ACCESS_VERSION && rec.version <= REC_ACCESS_NEW);
 	enum err e = access_info_decode(r.rest, &info, text); /* version 0.1.0 wrote rules with names that are too long */
 	out->origin = APPLIED_ADMIN;
 	a->effect = (struct access_effect){ .rights_changed = false };
@@ -408,6 +416,14 @@ void access_checkpoint(const struct access *a, struct buf *out)
 	for (uint32_t i = 0; i < COUNT_OF(lists); i++)
 		for (uint32_t k = 0; k < lists[i].list->count; k++)
 			put(out, lists[i].op, lists[i].list->at[k]->bytes);
+}
+
+bool access_needs_format_4(const struct access *a)
+{
+	bool needs = false;
+	for (uint32_t i = 0; i < a->principals.count + a->rules.count; i++)
+		needs = needs || access_info_is_new(&(i < a->rules.count ? a->rules.at[i] : a->principals.at[i - a->rules.count])->info);
+	return needs;
 }
 
 enum err access_restore(struct access *a, struct span section, char text[256])

@@ -32,7 +32,7 @@ struct who {
 	uint8_t kind;
 	bool guest;                     /* of the vnet of its session */
 	char name[PRINCIPAL_BYTES + 1]; /* "" of WHO_OPEN, "local" of WHO_LOCAL */
-	uint32_t source;                /* without a token: a hash of the certificate name or uid that it is known by; 0 = none */
+	uint32_t source;                /* without a token: a hash of the certificate name, uid or claim that it is known by; 0 = none */
 	uint64_t token;                 /* it came with, or the one its access token was made from; 0 = none */
 	uint64_t until_ms;              /* wall clock: the end of its access token; 0 = none */
 	uint64_t final_ms;              /* wall clock: its access token cannot be renewed beyond this; 0 = no limit */
@@ -41,8 +41,22 @@ struct credentials {
 	struct span token, certificate; /* as they came; empty: none */
 	int64_t uid;                    /* of the peer of a unix socket, else -1 */
 	bool admin;                     /* this uid administers the broker */
+	char *note;                     /* NULL, or 128 bytes. Of a JWT it gets the subject, or why it is refused */
 };
-/* ERR_PERMISSION for everything that is not accepted, with the same work whatever it is. */
+
+/* The identity providers of this node: broker/oidc/oidc.h. */
+struct providers {
+	/* Checks a JWT. Appends each of its claims as PROVIDER:CLAIM=VALUE and a zero byte, and says for how long it is valid. */
+	enum err (*verify)(struct providers *p, struct span token, struct buf *claims, uint64_t *left_ms, char note[128]);
+	/* For how long the provider has not answered; 0 if it does. */
+	uint64_t (*down_ms)(struct providers *p, struct span provider);
+};
+enum { PROVIDER_OUTAGE_MAX_MS = 12 * 3600 * 1000 }; /* for so long, what was made from a JWT outlives it if its provider is down */
+void access_use_providers(struct access *a, struct providers *providers);
+bool access_is_by_claim(const struct access *a, const struct who *who);
+
+/* ERR_PERMISSION for everything that is not accepted, with the same work for every stored token. ERR_UNAVAILABLE: the keys of a JWT's
+ * provider are not there yet. */
 enum err access_login(const struct access *a, const struct credentials *c, uint64_t wall_ms, struct who *out) MUST_CHECK;
 /* Is what it logged in with still good? */
 bool access_valid(const struct access *a, const struct who *who, uint64_t wall_ms);
@@ -68,6 +82,9 @@ void access_login_text(const struct access *a, uint64_t number, enum login_text 
 uint64_t access_login_number(const struct access *a, struct span text); /* of either text; 0 if this broker did not sign it */
 
 /* ---- what ---- */
+
+/* These verbs on a queue also concern the types of its tasks. */
+enum { ACCESS_TASK_VERBS = 1u << ACCESS_SEE | 1u << ACCESS_MONITOR | 1u << ACCESS_SERVE | 1u << ACCESS_CONTROL };
 
 enum verdict_why { VERDICT_OPEN, VERDICT_LOCAL, VERDICT_RULE, VERDICT_OWN_VNET, VERDICT_DEFAULT, VERDICT_NOBODY };
 struct verdict {
@@ -109,6 +126,7 @@ bool access_has_key(const struct access *a); /* to sign access tokens; made with
 /* One committed REC_ACCESS. Fills origin, affected, code of *out. */
 void access_apply(struct access *a, const struct log_entry *entry, const struct log_record *record, struct applied *out);
 void access_checkpoint(const struct access *a, struct buf *out);
+bool access_needs_format_4(const struct access *a);
 enum err access_restore(struct access *a, struct span section, char text[256]) MUST_CHECK;
 
 /* ---- looking: index below the count; borrowed until the next change ---- */

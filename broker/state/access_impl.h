@@ -24,6 +24,7 @@ struct access_list {
 struct access {
 	struct access_list principals, tokens, rules;
 	uint8_t key[32];
+	struct providers *providers; /* NULL: there are none */
 	bool has_key;
 	uint64_t revision;
 	struct access_effect effect;

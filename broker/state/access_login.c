@@ -28,24 +28,6 @@ static char *put_hex(char *at, const uint8_t *bytes, size_t count)
 	return at;
 }
 
-static int digit(uint8_t c)
-{
-	return c >= '0' && c <= '9' ? c - '0' : c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
-static bool get_hex(struct span text, uint8_t *out, size_t count)
-{
-	if (text.len != 2 * count)
-		return false;
-	for (size_t i = 0; i < count; i++) {
-		int high = digit(text.data[2 * i]), low = digit(text.data[2 * i + 1]);
-		if (high < 0 || low < 0)
-			return false;
-		out[i] = (uint8_t)(high * 16 + low);
-	}
-	return true;
-}
-
 static void hash_secret(const uint8_t salt[16], const uint8_t secret[32], uint8_t out[32])
 {
 	struct sha256 s;
@@ -65,51 +47,10 @@ void access_token_new(const uint8_t random[TOKEN_RANDOM], uint64_t *number, uint
 	(void)put_hex(text + len, random + 24, 32);
 }
 
-static bool begins(struct span text, const char *with)
-{
-	return text.len >= strlen(with) && memcmp(text.data, with, strlen(with)) == 0;
-}
-
-/* Stores keep the results, so this must never change. */
-static bool derive_token(struct span text, uint8_t number[8], uint8_t secret[32])
-{
-	struct sha256 s;
-	uint8_t digest[SHA256_BYTES], mac[SHA256_BYTES];
-	size_t count = 0;
-	sha256_begin(&s);
-	for (size_t i = 0; i < text.len; i++) {
-		if (memchr(TOKEN_SPACE, text.data[i], sizeof TOKEN_SPACE - 1))
-			continue;
-		sha256_add(&s, span_sub(text, i, 1));
-		count++;
-	}
-	sha256_end(&s, digest);
-	hmac_sha256(span_of(digest, sizeof digest), span_str("hillock token secret"), secret);
-	hmac_sha256(span_of(digest, sizeof digest), span_str("hillock token number"), mac);
-	memcpy(number, mac, 8);
-	number[7] |= 1; /* never 0 */
-	explicit_bzero(digest, sizeof digest);
-	explicit_bzero(&s, sizeof s);
-	return count >= TOKEN_PLAIN_MIN;
-}
-
-/* Returns the number of the token, or 0 if the text is no token. */
-static uint64_t read_token(struct span text, uint8_t secret[32])
-{
-	uint8_t number[8];
-	bool formed = !begins(text, "hlk1_") ? derive_token(text, number, secret) :
-		      text.len == 5 + 16 + 1 + 64 && text.data[21] == '_' && get_hex(span_sub(text, 5, 16), number, 8) &&
-		      get_hex(span_sub(text, 22, 64), secret, 32);
-	uint64_t id = 0;
-	for (int i = 0; formed && i < 8; i++)
-		id = id << 8 | number[i];
-	return id;
-}
-
 bool access_token_import(struct span text, const uint8_t salt[16], uint64_t *number, uint8_t hash[32])
 {
 	uint8_t secret[32] = { 0 };
-	*number = read_token(text, secret);
+	*number = token_parse(text, secret);
 	hash_secret(salt, secret, hash);
 	explicit_bzero(secret, sizeof secret);
 	return *number != 0;
@@ -140,7 +81,7 @@ static bool by_token(const struct access *a, struct span text, uint64_t wall_ms,
 {
 	static const uint8_t nobody[32] = { 0 };
 	uint8_t secret[32] = { 0 }, hash[32];
-	uint64_t id = read_token(text, secret);
+	uint64_t id = token_parse(text, secret);
 	const struct access_item *t = access_token_numbered(a, id);
 	hash_secret(t ? t->info.salt.data : nobody, secret, hash);
 	bool same = bytes_same(hash, t ? t->info.hash.data : nobody, sizeof hash);
@@ -192,8 +133,35 @@ static uint32_t source_hash(const struct access_info *principal, struct span cer
 	return (uint32_t)(digest[0] << 16 | digest[1] << 8 | digest[2]) % SOURCE_MAX + 1;
 }
 
+/* The principal's claim with this hash, or an empty span. */
+static struct span claim_of(const struct access_info *principal, uint32_t source)
+{
+	for (uint32_t i = 0; i < principal->claim_count; i++)
+		if (source_hash(principal, principal->claims[i], UINT32_MAX) == source)
+			return principal->claims[i];
+	return span_of(NULL, 0);
+}
+
+bool access_is_by_claim(const struct access *a, const struct who *who)
+{
+	const struct access_item *p = access_principal_named(a, span_str(who->name));
+	return p && claim_of(&p->info, who->source).len > 0;
+}
+
+/* A client cannot renew its JWT while the provider is down. So what came from a JWT lasts if it has ended within the present outage. */
+static bool outage_excuses(const struct access *a, const struct access_info *principal, uint32_t source, uint64_t late_ms)
+{
+	const struct span claim = a->providers ? claim_of(principal, source) : span_of(NULL, 0);
+	if (claim.len == 0 || late_ms >= PROVIDER_OUTAGE_MAX_MS)
+		return false;
+	const uint8_t *colon = memchr(claim.data, ':', claim.len);
+	return late_ms < a->providers->down_ms(a->providers, span_sub(claim, 0, (size_t)(colon - claim.data)));
+}
+
 static bool has_source(const struct access_info *principal, uint32_t source)
 {
+	if (claim_of(principal, source).len > 0)
+		return true;
 	for (uint32_t i = 0; i < principal->certificate_count; i++)
 		if (source_hash(principal, principal->certificates[i], 0) == source)
 			return true;
@@ -266,10 +234,10 @@ uint64_t access_login_number(const struct access *a, struct span text)
 {
 	uint8_t bytes[8];
 	char expected[TOKEN_TEXT];
-	if (!a->has_key || text.len != LOGIN_TEXT || !get_hex(span_sub(text, 5, 16), bytes, sizeof bytes))
+	if (!a->has_key || text.len != LOGIN_TEXT || !token_hex(span_sub(text, 5, 16), bytes, sizeof bytes))
 		return 0;
 	uint64_t number = __builtin_bswap64(get_u64(bytes));
-	access_login_text(a, number, begins(text, "hls1_") ? LOGIN_TOKEN : LOGIN_COOKIE, expected);
+	access_login_text(a, number, token_begins(text, "hls1_") ? LOGIN_TOKEN : LOGIN_COOKIE, expected);
 	bool same = bytes_same(text.data, (const uint8_t *)expected, LOGIN_TEXT);
 	explicit_bzero(expected, sizeof expected);
 	return same ? number : 0;
@@ -286,6 +254,9 @@ static bool login_good(const struct access *a, const struct access_info *princip
 {
 	uint64_t number = get_u64(login->salt.data), hash = get_u64(login->salt.data + 8);
 	const struct access_item *source = number ? access_token_numbered(a, number) : NULL;
+	bool idle = login->expires_ms != login->created_ms + login->lifetime_ms;
+	if (!token_good(login, wall_ms) && (idle || !outage_excuses(a, principal, (uint32_t)hash, wall_ms - login->expires_ms)))
+		return false;
 	if (number)
 		return source && token_good(&source->info, wall_ms) && span_eq(source->info.name, login->name);
 	return hash == 0 || has_source(principal, (uint32_t)hash);
@@ -295,10 +266,14 @@ static bool source_good(const struct access *a, const struct who *who, uint64_t 
 {
 	const struct access_item *t = who->token ? access_token_numbered(a, who->token) : NULL;
 	const struct access_item *p = access_principal_named(a, span_str(who->name));
-	return p && !p->info.disabled &&
-	       (who->until_ms == 0 || (wall_ms < who->until_ms && (who->source == 0 || has_source(&p->info, who->source)))) &&
-	       (who->token == 0 || (t && token_good(&t->info, wall_ms) && span_eq(t->info.name, span_str(who->name)))) &&
-	       (!t || !access_is_login(&t->info) || login_good(a, &p->info, &t->info, wall_ms));
+	if (!p || p->info.disabled || (who->until_ms != 0 && who->source != 0 && !has_source(&p->info, who->source)))
+		return false;
+	if (who->until_ms != 0 && wall_ms >= who->until_ms &&
+	    !(who->until_ms == who->final_ms && outage_excuses(a, &p->info, who->source, wall_ms - who->until_ms)))
+		return false;
+	if (who->token == 0 || !t || !span_eq(t->info.name, span_str(who->name)))
+		return who->token == 0;
+	return access_is_login(&t->info) ? login_good(a, &p->info, &t->info, wall_ms) : token_good(&t->info, wall_ms);
 }
 
 static bool by_login(const struct access *a, struct span text, uint64_t wall_ms, struct who *out)
@@ -316,7 +291,7 @@ static bool by_access_token(const struct access *a, struct span text, uint64_t w
 	uint8_t body[24 + PRINCIPAL_BYTES], mac[32], said[32] = { 0 };
 	size_t size = text.len > 5 + 65 ? (text.len - 5 - 65) / 2 : 0;
 	bool formed = a->has_key && size > 24 && size <= sizeof body && text.data[text.len - 65] == '_' &&
-		      get_hex(span_sub(text, 5, text.len - 70), body, size) && get_hex(span_sub(text, text.len - 64, 64), said, 32);
+		      token_hex(span_sub(text, 5, text.len - 70), body, size) && token_hex(span_sub(text, text.len - 64, 64), said, 32);
 	hmac_sha256(span_of(a->key, sizeof a->key), span_of(body, formed ? size : 0), mac);
 	if (!bytes_same(mac, said, sizeof mac) || !formed)
 		return false;
@@ -364,14 +339,68 @@ static bool by_uid(const struct access *a, int64_t uid, struct who *out)
 	return false;
 }
 
+/* A claim that names one person or workload wins over a group, a whole value over a prefix, and a longer prefix over a shorter. */
+static size_t claim_rank(struct span pattern)
+{
+	const uint8_t *colon = memchr(pattern.data, ':', pattern.len);
+	const struct span rest = span_sub(pattern, (size_t)(colon - pattern.data), pattern.len - (size_t)(colon - pattern.data));
+	if (pattern.data[pattern.len - 1] == '*')
+		return pattern.len;
+	return LIMIT_NAME_BYTES + (token_begins(rest, ":sub=") ? 3u : token_begins(rest, ":email=") ? 2 : 1);
+}
+
+static bool has_claim(struct span claims, struct span pattern)
+{
+	for (const char *at = (const char *)claims.data; at < (const char *)claims.data + claims.len; at += strlen(at) + 1)
+		if (access_pattern_matches(pattern, span_str(at)))
+			return true;
+	return false;
+}
+
+static bool by_claims(const struct access *a, struct span claims, struct who *out)
+{
+	const struct access_info *best = NULL;
+	size_t best_rank = 0;
+	for (uint32_t i = 0; i < a->principals.count; i++) {
+		const struct access_info *p = &a->principals.at[i]->info;
+		for (uint32_t k = 0; k < p->claim_count; k++)
+			if (claim_rank(p->claims[k]) > best_rank && has_claim(claims, p->claims[k])) {
+				best = p;
+				best_rank = claim_rank(p->claims[k]);
+				out->source = source_hash(p, p->claims[k], UINT32_MAX);
+			}
+	}
+	return best && !best->disabled && named(out, best->name);
+}
+
+static enum err by_jwt(const struct access *a, const struct credentials *c, uint64_t wall_ms, struct who *out)
+{
+	struct buf claims = { NULL, 0, 0 };
+	uint64_t left_ms = 0;
+	char note[128] = "this broker has no identity provider: see the setting oidc";
+	enum err e = a->providers ? a->providers->verify(a->providers, c->token, &claims, &left_ms, note) : ERR_PERMISSION;
+	bool unknown = e == ERR_OK && !by_claims(a, buf_span(&claims), out);
+	out->until_ms = out->final_ms = wall_ms + left_ms;
+	if (c->note)
+		(void)snprintf(c->note, 128, unknown ? "no enabled principal has a claim of %.90s" : "%s", note);
+	buf_free(&claims);
+	if (unknown || e != ERR_OK)
+		*out = (struct who){ .kind = WHO_OPEN };
+	return unknown ? ERR_PERMISSION : e;
+}
+
+void access_use_providers(struct access *a, struct providers *providers) { a->providers = providers; }
+
 enum err access_login(const struct access *a, const struct credentials *c, uint64_t wall_ms, struct who *out)
 {
 	*out = (struct who){ .kind = WHO_OPEN };
 	bool good = true;
-	if (begins(c->token, "hls1_") && !access_is_open(a)) {
+	if (token_begins(c->token, "hls1_") && !access_is_open(a)) {
 		good = by_login(a, c->token, wall_ms, out);
 	} else if (c->token.len > 0 && !access_is_open(a)) {
-		good = begins(c->token, "hla1_") ? by_access_token(a, c->token, wall_ms, out) : by_token(a, c->token, wall_ms, out);
+		good = token_begins(c->token, "hla1_") ? by_access_token(a, c->token, wall_ms, out) : by_token(a, c->token, wall_ms, out);
+		if (!good && token_begins(c->token, "eyJ") && memchr(c->token.data, '.', c->token.len))
+			return by_jwt(a, c, wall_ms, out);
 	} else if (c->certificate.len > 0 && by_certificate(a, c->certificate, out)) {
 		;
 	} else if (c->admin) {

@@ -4,7 +4,7 @@
 
 static bool applies(const struct access_info *r, struct span name, enum access_verb verb, struct span vnet)
 {
-	return (r->verbs >> verb & 1) != 0 && access_pattern_matches(r->name, name) && access_pattern_matches(r->vnet, vnet);
+	return (access_rule_verbs(r) >> verb & 1) != 0 && access_pattern_matches(r->name, name) && access_pattern_matches(r->vnet, vnet);
 }
 
 static bool applies_to_guest(const struct access_info *r, struct span name, enum access_verb verb, struct span vnet)
@@ -23,7 +23,7 @@ static void decide(const struct access *a, const struct who *who, enum access_ve
 		const struct access_info *r = &a->rules.at[i]->info;
 		if (!(who->guest ? applies_to_guest : applies)(r, name, verb, vnet) || !access_pattern_matches(r->target, target))
 			continue;
-		uint64_t w = access_rule_weight(r);
+		uint64_t w = 2 * access_rule_weight(r) + (r->verbs >> verb & 1); /* `allow monitor` is an exception to `deny see` */
 		if (!best || w > best_weight || (w == best_weight && r->deny)) {
 			best = r;
 			best_weight = w;
@@ -78,8 +78,9 @@ bool access_invites(const struct access *a, const struct who *who, enum access_v
 uint32_t access_always(const struct access *a, const struct who *who, struct span vnet)
 {
 	uint32_t always = ACCESS_ALL & ~(1u << ACCESS_ADMIN), seen = 0;
+	struct verdict monitor;
 	if (who->kind != WHO_PRINCIPAL)
-		return ACCESS_ALL;
+		return ACCESS_ALL | 1u << ACCESS_MONITOR;
 	if (who->guest)
 		return 0;
 	for (uint32_t i = 0; i < a->rules.count; i++) {
@@ -87,7 +88,7 @@ uint32_t access_always(const struct access *a, const struct who *who, struct spa
 		if (!access_pattern_matches(r->name, span_str(who->name)) || !access_pattern_matches(r->vnet, vnet))
 			continue;
 		if (r->deny)
-			always &= ~r->verbs;
+			always &= ~access_rule_verbs(r);
 		else if (span_eq(r->target, span_str("*")))
 			seen |= r->verbs;
 	}
@@ -95,6 +96,9 @@ uint32_t access_always(const struct access *a, const struct who *who, struct spa
 	for (uint32_t i = 0; i < a->rules.count; i++)
 		if (a->rules.at[i]->info.deny && applies(&a->rules.at[i]->info, span_str(who->name), ACCESS_ADMIN, vnet))
 			seen &= ~(1u << ACCESS_ADMIN);
+	decide(a, who, ACCESS_MONITOR, span_str("*"), vnet, true, &monitor);
+	if (monitor.allowed && !access_denied_within(a, who, ACCESS_MONITOR, span_str("*"), vnet, &monitor))
+		always |= 1u << ACCESS_MONITOR;
 	return always | (seen & 1u << ACCESS_ADMIN);
 }
 

@@ -8,7 +8,7 @@
 #include "broker/state/hash.h"
 #include "broker/state/types.h"
 
-enum { TASK_VERBS = 1u << ACCESS_SEE | 1u << ACCESS_SERVE | 1u << ACCESS_CONTROL, CLASS_UNKNOWN = 1, RULE_BITS = 11 };
+enum { CLASS_UNKNOWN = 1, RULE_BITS = 11 };
 _Static_assert(RULES_MAX < 1 << RULE_BITS, "a class has the numbers of four rules");
 
 /* The revision also grows with tokens and principals. Those leave the classes as they are, hence the digest. */
@@ -21,7 +21,7 @@ __attribute__((noinline)) static void read_rules(struct type_index *x)
 		struct access_info rule;
 		access_rule(x->access, i, &rule);
 		digest = bytes_hash(rule.name, bytes_hash(rule.vnet, bytes_hash(rule.target, digest + 2 * (uint64_t)rule.verbs + rule.deny)));
-		x->rules.exist = x->rules.exist || (rule.deny && (rule.verbs & TASK_VERBS) != 0 && !span_eq(rule.target, span_str("*")));
+		x->rules.exist = x->rules.exist || (rule.deny && (rule.verbs & ACCESS_TASK_VERBS) != 0 && !span_eq(rule.target, span_str("*")));
 	}
 	x->rules.version += x->rules.version == 0 || x->rules.digest != digest || x->rules.generation != generation;
 	x->rules.revision = counts.revision;

@@ -171,14 +171,15 @@ bool scrape_sees(const struct shard *s, const struct who *who, struct span name)
 {
 	struct verdict verdict;
 	bool own = access_has_vnet(s->state.access, who, vnet_of(name));
-	access_decide(s->state.access, who, ACCESS_SEE, vnet_short(name), vnet_of(name), own, &verdict);
+	access_decide(s->state.access, who, ACCESS_MONITOR, vnet_short(name), vnet_of(name), own, &verdict);
 	return verdict.allowed;
 }
 
 /* A requirement belongs to a task, and a rule may hide tasks of other types than the queue's own from the reader. */
 static bool sees_requirements(const struct scrape *x, struct shard *s, uint32_t id, struct span name)
 {
-	return tasks_mixed_from(s->tasks, id) == UINT64_MAX || (access_always(s->state.access, &x->of.who, vnet_of(name)) >> ACCESS_SEE & 1) != 0;
+	return tasks_mixed_from(s->tasks, id) == UINT64_MAX ||
+	       (access_always(s->state.access, &x->of.who, vnet_of(name)) >> ACCESS_MONITOR & 1) != 0;
 }
 
 static void take_demand(struct scrape *x, struct shard *s, uint32_t id, struct span name, struct queue_row *queue)

@@ -29,7 +29,7 @@ static void take(struct hlk *c, const struct msg_reply *m, void *arg)
 	(void)c;
 	rows->next = m->next;
 	for (uint32_t i = 0; i < m->spec_count && rows->each; i++) {
-		const char *certificates[ACCESS_CERTIFICATES], *vnets[ACCESS_VNETS];
+		const char *certificates[ACCESS_CERTIFICATES], *vnets[ACCESS_VNETS], *claims[ACCESS_CLAIMS];
 		struct hlk_limit limits[ACCESS_LIMITS], used[ACCESS_LIMITS];
 		if (access_info_decode(msg_reply_spec(m, i), &a, text) != ERR_OK) {
 			rows->bad = HLK_MALFORMED;
@@ -44,16 +44,29 @@ static void take(struct hlk *c, const struct msg_reply *m, void *arg)
 			certificates[k] = text_of(a.certificates[k]);
 		for (uint32_t k = 0; k < a.vnet_count; k++)
 			vnets[k] = text_of(a.vnets[k]);
+		for (uint32_t k = 0; k < a.claim_count; k++)
+			claims[k] = text_of(a.claims[k]);
 		const struct hlk_access_row row = {
 			.name = text_of(a.name), .certificates = certificates, .certificate_count = a.certificate_count, .vnets = vnets,
 			.vnet_count = a.vnet_count, .uids = a.uids, .uid_count = a.uid_count, .disabled = a.disabled, .denies = a.deny,
 			.verbs = a.verbs == ACCESS_ALL ? "*" : verbs, .target = text_of(a.target), .vnet = text_of(a.vnet), .token = a.token,
 			.created_ms = a.created_ms, .expires_ms = a.expires_ms, .secret = text_of(a.secret), .why = text_of(m->text),
 			.limits = limits, .limit_count = limits_of(a.limits, a.limit_mask, limits),
-			.used = used, .used_count = limits_of(a.used, a.used_mask, used),
+			.used = used, .used_count = limits_of(a.used, a.used_mask, used), .claims = claims, .claim_count = a.claim_count,
 		};
 		rows->each(&row, rows->ctx);
 	}
+}
+
+int access_request_check(struct hlk *c, const struct msg_request *r)
+{
+	struct access_info a;
+	char text[128];
+	bool is_access = r->verb >= VERB_PRINCIPAL_ADD && r->verb <= VERB_ACCESS_TEST;
+	if (!is_access || c->mock || c->session.features & FEATURE_RECORDS || access_info_decode(r->spec, &a, text) != ERR_OK ||
+	    !(access_info_is_new(&a) || a.secret.len > 0))
+		return HLK_OK;
+	return error_set(c, HLK_UNSUPPORTED, "claims, token files and the verb monitor need a broker of version 0.4.0 or later");
 }
 
 static int ask(struct hlk *c, enum verb verb, const char *name, const struct access_info *spec, bool question, hlk_access_fn *each,
@@ -286,7 +299,7 @@ static int put_rule(struct hlk *c, const struct hlk_rule *o, struct access_info 
 				   .vnet = span_str(o->vnet && o->vnet[0] ? o->vnet : "default") };
 	if (a->verbs == 0)
 		return error_set(c, HLK_INVALID_INPUT,
-				 "invalid verbs \"%.60s\": use * or any of submit, serve, publish, subscribe, call, see, control, admin",
+				 "invalid verbs \"%.60s\": use * or any of submit, serve, publish, subscribe, call, see, monitor, control, admin",
 				 o->verbs);
 	return HLK_OK;
 }
@@ -318,6 +331,13 @@ int hlk_identity_free(struct hlk *c, const char *identity, const char *vnet)
 int hlk_rule_list(struct hlk *c, hlk_access_fn *each, void *ctx)
 {
 	return ask(c, VERB_RULE_LIST, NULL, NULL, true, each, ctx, "acl ls");
+}
+
+int login_verbs(struct hlk *c, hlk_access_fn *each, void *ctx)
+{
+	struct rows rows = { each, ctx, 0, HLK_OK };
+	const struct msg_request r = { .verb = VERB_ACCESS_TEST, .name = span_str(hlk_principal(c)), .text = span_str("anywhere") };
+	return admin_ask(c, &r, true, "acl test", take, &rows);
 }
 
 int hlk_rule_test(struct hlk *c, const struct hlk_rule *question, hlk_access_fn *each, void *ctx)

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "move.h"
+#include "wire/base/token.h"
 
 int64_t client_clock_ms(void)
 {
@@ -143,8 +144,8 @@ static int start(struct hlk *c, const struct hlk_options *o, struct hlk_error *e
 		error_fill(error, HLK_INVALID_INPUT, "the namespace (options.vnet) is longer than %d bytes", LIMIT_NAME_BYTES);
 		return HLK_INVALID_INPUT;
 	}
-	if (c->token && strlen(c->token) > 2048) { /* HELLO must fit what a broker reads before it knows us */
-		error_fill(error, HLK_INVALID_INPUT, "the token (options.token) is longer than 2048 bytes");
+	if (c->token && strlen(c->token) > TOKEN_MAX) {
+		error_fill(error, HLK_INVALID_INPUT, "the token (options.token) is longer than %d bytes", TOKEN_MAX);
 		return HLK_INVALID_INPUT;
 	}
 	if (!random_fill(&c->random, sizeof c->random) || !random_fill(&c->producer.id, sizeof c->producer.id) ||

@@ -8,3 +8,9 @@
 int login_ask(struct hlk *c, const char *operation, const char *certificate, const char *cookie, hlk_access_token_fn *fn, void *ctx);
 /* If the client's token is a stored login, tells the broker that the login is in use. */
 void login_renew(struct hlk *c);
+
+/* Gives one row whose `verbs` are those that the caller has on at least one name. Brokers before version 0.4.0 refuse it. */
+int login_verbs(struct hlk *c, hlk_access_fn *each, void *ctx);
+/* HLK_UNSUPPORTED if the connected broker would ignore a part of this request about principals, tokens or rules. */
+struct msg_request;
+int access_request_check(struct hlk *c, const struct msg_request *r);

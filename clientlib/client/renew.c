@@ -12,7 +12,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-enum { TOKEN_MAX = 2048, FILE_MAX = 16384, RETRY_MS = 10000 };
+enum { FILE_MAX = 16384, RETRY_MS = 10000 };
 
 void token_set(struct hlk *c, const char *text, size_t len)
 {

@@ -28,8 +28,8 @@ void session_say_hello(struct hlk *c)
 	struct msg msg = { .kind = FRAME_HELLO };
 	msg.hello.versions[0] = 1;
 	msg.hello.version_count = 1;
-	msg.hello.features = FEATURES | FEATURE_NODES | FEATURE_START_FIRST | FEATURE_MOVES | (c->this_node ? FEATURE_THIS_NODE : 0) |
-			     (c->session.drained ? FEATURE_DRAINED : 0);
+	msg.hello.features = FEATURES | FEATURE_NODES | FEATURE_START_FIRST | FEATURE_MOVES | FEATURE_RECORDS |
+			     (c->this_node ? FEATURE_THIS_NODE : 0) | (c->session.drained ? FEATURE_DRAINED : 0);
 	memcpy(msg.hello.session, c->session.id, sizeof msg.hello.session);
 	msg.hello.client = span_str(c->name);
 	msg.hello.token = span_str(c->token);

@@ -16,7 +16,7 @@ FOLDERS: dict[str, tuple[set[str], list[list[str]]]] = {
     "storage": ({"wire"}, [["io"], ["raft", "blob"], ["log"]]),
     "broker": ({"storage", "wire"}, [["state"], ["records"], ["tasks"], ["schedule", "typeindex"], ["history"], ["session"], ["permit"],
                                      ["directory", "links", "clock", "activity"], ["blobs"], ["work", "calls", "events", "relay"],
-                                     ["admin", "web"], ["cluster"], ["settings"], ["daemon"]]),
+                                     ["admin", "web"], ["cluster", "oidc"], ["settings"], ["daemon"]]),
     "clientlib": ({"wire"}, [["mock"], ["client"]]),
     "tools": ({"clientlib", "wire"}, [["cmd"], ["bench", "definitions", "gateway"]]),
 }

@@ -40,6 +40,8 @@ static json_t *principal_json(const struct hlk_access_row *row)
 	cli_set(object, "name", json_string(row->name));
 	cli_set(object, "vnets", texts(row->vnets, row->vnet_count));
 	cli_set(object, "certificates", texts(row->certificates, row->certificate_count));
+	if (row->claim_count > 0)
+		cli_set(object, "claims", texts(row->claims, row->claim_count));
 	cli_set(object, "uids", json_string(uids));
 	cli_set(object, "disabled", json_boolean(row->disabled));
 	cli_set(object, "created_ms", cli_integer(row->created_ms));

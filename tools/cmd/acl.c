@@ -108,8 +108,8 @@ const struct command acl_ls_command = {
 };
 const struct command acl_add_command = {
 	"acl", "add", "allow|deny PRINCIPAL VERBS TARGET", 4, 4, "Add a permission rule, or change the effect of an existing one",
-	"VERBS is * or a comma-separated list of submit, serve, publish, subscribe, call, see, control and admin. TARGET is a type or a "
-	"queue. PRINCIPAL, TARGET and --namespace each take a name, or a prefix written as NAME*.\n"
+	"VERBS is * or a comma-separated list of submit, serve, publish, subscribe, call, monitor, see, control and admin. TARGET is a "
+	"type or a queue. PRINCIPAL, TARGET and --namespace each take a name, or a prefix written as NAME*.\n"
 	"If several rules match, the most specific one decides. Rules are compared by principal, then target, then namespace, then "
 	"number of verbs. In a tie, deny wins. If no rule matches, a principal may do everything except admin in its own namespaces, and "
 	"nothing in others. Changes apply to open sessions immediately.\n"

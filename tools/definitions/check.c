@@ -235,6 +235,10 @@ static bool check_principal(const struct access_info *principal, struct problems
 		if (!access_pattern_ok(principal->certificates[i]) || principal->certificates[i].data[0] == '*')
 			return problem(problems, "certificates: expected a name or a prefix with *, got %s",
 				       text_quote_bytes(principal->certificates[i]).text);
+	for (uint32_t i = 0; i < principal->claim_count; i++)
+		if (!access_claim_ok(principal->claims[i]))
+			return problem(problems, "claims: expected PROVIDER:CLAIM=VALUE, which may end in *, got %s",
+				       text_quote_bytes(principal->claims[i]).text);
 	return true;
 }
 

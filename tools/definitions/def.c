@@ -92,6 +92,8 @@ static const struct field principal_fields[] = {
 	TEXTS("vnets", access.vnets, access.vnet_count, VNET_BYTES),
 	TEXTS("certificates", access.certificates, access.certificate_count, LIMIT_NAME_BYTES),
 	{ "uids", FIELD_UIDS, AT(access.uids) },
+	TEXTS("claims", access.claims, access.claim_count, LIMIT_NAME_BYTES),
+	TEXT("token_file", token_file, LIMIT_TEXT_BYTES),
 	{ "disabled", FIELD_FLAG, AT(access.disabled) },
 	{ "limits", FIELD_LIMITS, AT(access.limits) },
 	{ 0 },

@@ -37,6 +37,7 @@ struct def {
 	bool cancel_running;
 	struct type_info type;
 	struct access_info access;
+	struct span token_file;         /* only in a file: see plan_tokens.c */
 };
 
 void def_init(struct def *def, enum def_kind kind); /* with every default */

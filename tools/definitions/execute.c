@@ -30,7 +30,8 @@ static void fail(struct window *w, struct change *change, int code, const char *
 static bool removes(enum verb verb)
 {
 	return verb == VERB_QUEUE_REMOVE || verb == VERB_QUEUE_UNBIND || verb == VERB_SUBSCRIPTION_REMOVE || verb == VERB_SCHEDULE_REMOVE ||
-	       verb == VERB_TYPE_REMOVE || verb == VERB_PRINCIPAL_REMOVE || verb == VERB_RULE_REMOVE || verb == VERB_WORKER_UNBLOCK;
+	       verb == VERB_TYPE_REMOVE || verb == VERB_PRINCIPAL_REMOVE || verb == VERB_RULE_REMOVE || verb == VERB_WORKER_UNBLOCK ||
+	       verb == VERB_TOKEN_REMOVE;
 }
 
 static void take_token(struct window *w, const struct msg_reply *reply)

@@ -189,7 +189,7 @@ static bool read_verbs(const struct reading *r, const json_t *value, uint64_t *o
 		const json_t *verb = json_is_array(value) ? json_array_get(value, i) : value;
 		uint32_t bits = word_of(verb) ? access_verbs_parse(word_of(verb)) : 0;
 		if (bits == 0)
-			return expected(r, "submit, serve, publish, subscribe, call, see, control, admin, use or *", verb);
+			return expected(r, "submit, serve, publish, subscribe, call, see, monitor, control, admin, use or *", verb);
 		*out |= bits;
 	}
 	return count > 0 || expected(r, "at least one verb", value);

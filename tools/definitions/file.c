@@ -199,6 +199,19 @@ static bool read_header(json_t *root, json_t *memory, struct defs *out, struct p
 	return true;
 }
 
+/* A relative token_file is beside the definitions file. */
+static void resolve_token_files(const char *path, json_t *principals)
+{
+	const char *key, *slash = strrchr(path, '/');
+	json_t *object;
+	json_object_foreach(principals, key, object) {
+		const char *file = def_text(object, "token_file");
+		json_t *resolved = slash && file[0] && file[0] != '/' ? json_sprintf("%.*s%s", (int)(slash + 1 - path), path, file) : NULL;
+		if (resolved)
+			cli_set(object, "token_file", resolved);
+	}
+}
+
 bool file_read(const char *path, const char *vnet, json_t *memory, struct defs *out, struct problems *problems)
 {
 	struct buf text = { NULL, 0, 0 };
@@ -215,6 +228,7 @@ bool file_read(const char *path, const char *vnet, json_t *memory, struct defs *
 		for (enum def_kind kind = 0; kind < DEF_KINDS; kind++)
 			if (member(root, def_section(kind)))
 				read_section(kind, member(root, def_section(kind)), out, problems);
+		resolve_token_files(path, out->of[DEF_PRINCIPAL]);
 	}
 	json_decref(root);
 	return problems->count == 0;

@@ -2,6 +2,7 @@
 #include "plan_impl.h"
 
 #include "clientlib/client/flow_options.h"
+#include "clientlib/client/login.h"
 
 #include <stdarg.h>
 
@@ -63,12 +64,13 @@ static json_t *comparable(const struct plan *plan, enum def_kind kind, json_t *o
 	return result;
 }
 
-/* An older broker would ignore the options of flow control. */
+/* An older broker would ignore the options of flow control, and the newer ways to log in. */
 static void check_support(struct plan *plan, uint32_t first_step)
 {
 	struct hlk *client = plan->remote->cli->client;
 	for (uint32_t i = first_step; client && i < plan_step_count(plan); i++)
-		if (flow_request_check(client, &plan_step(plan, i)->request) != HLK_OK) {
+		if (flow_request_check(client, &plan_step(plan, i)->request) != HLK_OK ||
+		    access_request_check(client, &plan_step(plan, i)->request) != HLK_OK) {
 			(void)problem(plan->problems, "%s", hlk_last_error(client)->text);
 			return;
 		}
@@ -83,6 +85,8 @@ static void add_change(struct plan *plan, enum def_kind kind, const char *key)
 	struct change change = { .kind = kind, .before = comparable(plan, kind, json_object_get(plan->snapshot->defs.of[kind], key)),
 				 .after = comparable(plan, kind, json_object_get(plan->final.of[kind], key)) };
 	struct def before, after;
+	if (kind == DEF_PRINCIPAL && change.after)
+		tokens_compare(plan, &change, key);
 	if (json_equal(change.before, change.after)) {
 		json_decref(change.before);
 		json_decref(change.after);
@@ -127,6 +131,7 @@ bool plan_make(struct plan *plan)
 	plan->notes = json_array();
 	plan->memory = json_array();
 	plan->type_names = json_object();
+	plan->new_tokens = json_object();
 	for (enum def_kind kind = 0; kind < DEF_KINDS; kind++) {
 		plan->final.of[kind] = json_object();
 		if (!plan->prune || !plan->wanted->of[kind])
@@ -158,4 +163,5 @@ void plan_free(struct plan *plan)
 	json_decref(plan->notes);
 	json_decref(plan->memory);
 	json_decref(plan->type_names);
+	json_decref(plan->new_tokens);
 }

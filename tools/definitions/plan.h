@@ -34,11 +34,13 @@ enum step_phase {
 	STEP_DENY,            /* a principal never exists without the rules that restrict it */
 	STEP_ALLOW,
 	STEP_PRINCIPAL,
+	STEP_TOKEN,
 	STEP_PRINCIPAL_REMOVE,
 	STEP_ALLOW_REMOVE,
 	STEP_DENY_REMOVE,
 	STEP_REVOKE_CALLER,
 	STEP_UPDATE_CALLER,
+	STEP_TOKEN_REMOVE,    /* the caller may have logged in with it */
 };
 
 struct change {
@@ -70,6 +72,7 @@ struct plan {
 	struct buf changes, steps; /* struct change, struct step */
 	json_t *notes, *memory;
 	const char *first_admin;   /* the principal that closes an open broker, or NULL */
+	json_t *new_tokens;        /* the number of a token that the plan declares -> its principal */
 	json_t *type_names;        /* each final name or alias of a type -> the type */
 };
 

@@ -58,8 +58,8 @@ static bool is_admin(const struct buf *rules, const json_t *principal)
 
 static bool has_credentials(const json_t *principal, const json_t *token_holders)
 {
-	return json_object_get(principal, "certificates") || json_object_get(principal, "uids") ||
-	       json_object_get(token_holders, def_name_key(def_text(principal, "name")).text);
+	return json_object_get(principal, "certificates") || json_object_get(principal, "uids") || json_object_get(principal, "claims") ||
+	       json_object_get(principal, "token_file") || json_object_get(token_holders, def_name_key(def_text(principal, "name")).text);
 }
 
 /* The name of the first one, or NULL. With `token_holders`, only one that has credentials counts. */
@@ -184,8 +184,8 @@ static void note_unusable(struct plan *plan)
 			plan_note(plan, "%s has no effect: there is no such principal", def_label(DEF_RULE, object).text);
 	}
 	json_object_foreach(plan->wanted->of[DEF_PRINCIPAL], key, object)
-		without_login += !json_object_get(plan->snapshot->defs.of[DEF_PRINCIPAL], key) && !json_object_get(object, "certificates") &&
-				 !json_object_get(object, "uids") && !span_eq(span_str(def_text(object, "name")), span_str(plan->first_admin));
+		without_login += !json_object_get(plan->snapshot->defs.of[DEF_PRINCIPAL], key) && !has_credentials(object, NULL) &&
+				 !span_eq(span_str(def_text(object, "name")), span_str(plan->first_admin));
 	if (without_login > 0)
 		plan_note(plan, "new principals without a certificate or uid (%zu) cannot log in until you run hillock token add NAME", without_login);
 }
@@ -219,7 +219,7 @@ void access_check_final(struct plan *plan)
 
 /* ---- steps ---- */
 
-static void add_access(struct plan *plan, uint32_t phase, enum verb verb, const struct access_info *spec)
+void add_access(struct plan *plan, uint32_t phase, enum verb verb, const struct access_info *spec)
 {
 	struct buf bytes = { NULL, 0, 0 };
 	access_info_encode(&bytes, spec);
@@ -293,6 +293,7 @@ void principal_steps(struct plan *plan, const struct def *before, const struct d
 	}
 	struct access_info spec = after->access;
 	bool is_caller = span_eq(spec.name, caller_of(plan));
+	token_steps(plan, before, after);
 	if (!before && is_caller) {
 		close_broker(plan, spec);
 		return;
@@ -304,7 +305,7 @@ void principal_steps(struct plan *plan, const struct def *before, const struct d
 			spec.limits[i] = ACCESS_LIMIT_INHERIT;
 			spec.limit_mask |= 1u << i;
 		}
-	spec.set = before ? ACCESS_SET_CERTIFICATES | ACCESS_SET_UIDS | ACCESS_SET_VNETS | ACCESS_SET_DISABLED : 0;
+	spec.set = before ? ACCESS_SET_CERTIFICATES | ACCESS_SET_UIDS | ACCESS_SET_VNETS | ACCESS_SET_DISABLED | ACCESS_SET_CLAIMS : 0;
 	add_access(plan, is_caller ? STEP_UPDATE_CALLER : STEP_PRINCIPAL, before ? VERB_PRINCIPAL_SET : VERB_PRINCIPAL_ADD, &spec);
 }
 

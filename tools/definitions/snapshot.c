@@ -9,6 +9,7 @@
 #include "key_limits.h"
 #include "tools/cmd/when.h"
 #include "wire/base/cron.h"
+#include "wire/base/token.h"
 #include "wire/schema/schema.h"
 
 struct reading {
@@ -195,6 +196,10 @@ static enum err take_access(struct reading *r, struct span spec, char why[128])
 		(void)snprintf(name, sizeof name, "%.*s", (int)access.name.len, (const char *)access.name.data);
 		if (access.expires_ms == 0 || access.expires_ms / 1000 > (uint64_t)time(NULL))
 			cli_set(r->snapshot->token_holders, def_name_key(name).text, json_true());
+		char number[24];
+		(void)snprintf(number, sizeof number, "%llx", (unsigned long long)access.token);
+		if (access.expires_ms == 0)
+			cli_set(r->snapshot->tokens, number, json_pack("{sssb}", "name", name, "declared", span_eq(access.target, span_str(TOKEN_DECLARED))));
 		return ERR_OK;
 	}
 	def_init(&def, r->verb == VERB_RULE_LIST ? DEF_RULE : DEF_PRINCIPAL);
@@ -358,7 +363,7 @@ static void read_access(struct reading *r)
 	begin(r, DEF_RULE);
 	list(r, VERB_PRINCIPAL_LIST);
 	list(r, VERB_RULE_LIST);
-	if (!remote_is_principal(r->remote) && !r->remote->open)
+	if (!r->remote->open)
 		list(r, VERB_TOKEN_LIST);
 }
 
@@ -372,7 +377,7 @@ static bool rules_may_hide(struct reading *r)
 	read_access(r);
 	json_object_foreach(r->snapshot->defs.of[DEF_RULE], key, object) {
 		def_load(&rule, DEF_RULE, object);
-		hides = hides || (rule.access.deny && (rule.access.verbs >> ACCESS_SEE & 1) &&
+		hides = hides || (rule.access.deny && (access_rule_verbs(&rule.access) >> ACCESS_SEE & 1) &&
 				  access_pattern_matches(rule.access.name, span_str(r->remote->caller)));
 		def_free(&rule);
 	}
@@ -506,7 +511,7 @@ int snapshot_read(struct snapshot *out, struct remote *remote, const struct defs
 {
 	struct reading r = { .snapshot = out, .remote = remote, .names = json_array(), .vnets = json_object() };
 	*out = (struct snapshot){ .defs.vnet = wanted->vnet, .defaults = QUEUE_SETTINGS_BASE, .tasks = json_object(),
-				  .old_fingerprints = json_object(), .token_holders = json_object() };
+				  .old_fingerprints = json_object(), .token_holders = json_object(), .tokens = json_object() };
 	int code = read_broker(&r, wanted, complete);
 	const char **vnets = defs_sorted(r.vnets);
 	for (size_t i = 0; vnets[i] && code == CLI_OK; i++) {
@@ -525,4 +530,5 @@ void snapshot_free(struct snapshot *snapshot)
 	json_decref(snapshot->tasks);
 	json_decref(snapshot->old_fingerprints);
 	json_decref(snapshot->token_holders);
+	json_decref(snapshot->tokens);
 }

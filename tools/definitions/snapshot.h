@@ -11,7 +11,8 @@ struct snapshot {
 	struct queue_settings defaults; /* of a new queue on this broker */
 	json_t *tasks;                  /* key of a queue that is not empty -> {"waiting", "running", "dead"} */
 	json_t *old_fingerprints;       /* key of a type that also accepts the fingerprints of earlier schemas -> true */
-	json_t *token_holders;          /* key of a principal that has a valid token -> true; read only for the local administrator */
+	json_t *token_holders;          /* key of a principal that has a valid token -> true */
+	json_t *tokens;                 /* the number of a token without an end, in hexadecimal -> {name, declared} */
 	bool old_broker;                /* version 0.2.0, which tells neither its vnets nor its defaults */
 };
 

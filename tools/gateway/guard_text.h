@@ -5,7 +5,9 @@
 
 #include "wire/base/span.h"
 
-enum { TOKEN_MAX = 1024, FROM_BYTES = 56 };
+#include "wire/base/token.h"
+
+enum { FROM_BYTES = 56 };
 
 /* Addresses of IPv4 are mapped ones. */
 struct net { struct in6_addr ip; uint32_t bits; };

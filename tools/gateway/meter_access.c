@@ -69,8 +69,10 @@ static void take_verdict(const struct hlk_access_row *row, void *ctx) { CONTAINE
 
 static int ask_verdict(struct errand *e, struct hlk *c)
 {
-	const struct hlk_rule question = { .principal = hlk_principal(c), .verbs = "see", .target = "hillock.metrics", .vnet = "default" };
-	return hlk_rule_test(c, &question, take_verdict, e);
+	struct hlk_rule question = { .principal = hlk_principal(c), .verbs = "monitor", .target = "hillock.metrics", .vnet = "default" };
+	int code = hlk_rule_test(c, &question, take_verdict, e);
+	question.verbs = "see"; /* for a broker before version 0.4.0 */
+	return code == HLK_UNSUPPORTED ? hlk_rule_test(c, &question, take_verdict, e) : code;
 }
 
 static void scrape_free(struct scrape *s)

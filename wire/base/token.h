@@ -1,8 +1,21 @@
 /* wire/base/token.h: what broker, gateway and library must agree on about the text of a token. */
 #pragma once
 
+#include "span.h"
+
+/* The longest token that a client sends. With it, HELLO still fits into LIMIT_HANDSHAKE_BYTES. */
+enum { TOKEN_MAX = 3072 };
+
 /* A token from admin_token_file may be any text of at least this many characters. Issued tokens begin with hlk1_ or hla1_. */
 enum { TOKEN_PLAIN_MIN = 16 };
 
 /* These characters in such a text are not part of the token. */
 #define TOKEN_SPACE " \t\r\n"
+
+/* The `target` of a stored token whose text its maker has chosen. */
+#define TOKEN_DECLARED "declared"
+
+bool token_begins(struct span text, const char *with);
+bool token_hex(struct span text, uint8_t *out, size_t count); /* reads exactly `count` bytes from lowercase hexadecimal digits */
+/* Of an hlk1_ token or a plain text: returns its number, or 0 if it is neither. */
+uint64_t token_parse(struct span text, uint8_t secret[32]);

@@ -1,7 +1,8 @@
 /* wire/msg/access.c: the words of permissions and limits, and the patterns of rules, the same for broker, library and command. */
 #include "wire/msg/msg_access.h"
 
-static const char *const names[ACCESS_VERBS] = { "submit", "serve", "publish", "subscribe", "call", "see", "control", "admin", "use" };
+static const char *const names[ACCESS_VERBS] = { "submit", "serve", "publish", "subscribe", "call", "see", "control", "admin", "use",
+						 "monitor" };
 
 const char *access_verb_name(uint32_t verb)
 {
@@ -55,6 +56,22 @@ bool access_pattern_matches(struct span p, struct span text)
 	if (p.len > 0 && p.data[p.len - 1] == '*')
 		return text.len >= p.len - 1 && (p.len == 1 || memcmp(p.data, text.data, p.len - 1) == 0);
 	return span_eq(p, text);
+}
+
+bool access_claim_ok(struct span claim)
+{
+	const uint8_t *colon = claim.len ? memchr(claim.data, ':', claim.len) : NULL;
+	const uint8_t *equals = claim.len ? memchr(claim.data, '=', claim.len) : NULL;
+	for (size_t i = 0; i < claim.len; i++)
+		if (claim.data[i] < ' ' || claim.data[i] == 127 || (claim.data[i] == '*' && i + 1 < claim.len))
+			return false;
+	return colon && equals && colon > claim.data && equals > colon + 1 && equals < claim.data + claim.len - 1 && claim.len <= LIMIT_NAME_BYTES;
+}
+
+uint32_t access_rule_verbs(const struct access_info *r)
+{
+	const uint32_t see = 1u << ACCESS_SEE, monitor = 1u << ACCESS_MONITOR;
+	return r->verbs | (r->verbs & see ? monitor : 0) | (r->deny && r->verbs & monitor ? see : 0);
 }
 
 /* How specific a pattern is: a name beats every prefix, a longer prefix a shorter one. */

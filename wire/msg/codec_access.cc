@@ -40,7 +40,8 @@ static enum err read(const hw::AccessInfo *m, struct access_info *out, char *tex
 	out->deny = m->deny();
 	if (m->verbs() & ~unsigned(ACCESS_ALL))
 		return msg_refuse(text, ERR_INVALID_INPUT, "AccessInfo.verbs: 0x%x is not one of its values", m->verbs());
-	out->verbs = m->verbs() | unsigned(m->use()) << ACCESS_USE; // apart on the wire: earlier clients refuse a list with more bits
+	// Apart on the wire, because earlier clients refuse a list with more bits.
+	out->verbs = m->verbs() | unsigned(m->use()) << ACCESS_USE | unsigned(m->monitor()) << ACCESS_MONITOR;
 	out->target = text_of(m->target());
 	out->vnet = text_of(m->vnet());
 	out->token = m->token();
@@ -61,6 +62,8 @@ static enum err read(const hw::AccessInfo *m, struct access_info *out, char *tex
 	enum err e = texts(m->certificates(), "AccessInfo.certificates", out->certificates, ACCESS_CERTIFICATES, &out->certificate_count, text);
 	if (e == ERR_OK)
 		e = texts(m->vnets(), "AccessInfo.vnets", out->vnets, ACCESS_VNETS, &out->vnet_count, text);
+	if (e == ERR_OK)
+		e = texts(m->claims(), "AccessInfo.claims", out->claims, ACCESS_CLAIMS, &out->claim_count, text);
 	if (e == ERR_OK)
 		e = limits(m->limits(), "AccessInfo.limits", out->limits, &out->limit_mask, text);
 	return e == ERR_OK ? limits(m->used(), "AccessInfo.used", out->used, &out->used_mask, text) : e;
@@ -127,9 +130,10 @@ extern "C" void access_info_encode(struct buf *out, const struct access_info *a)
 	auto salt = put_bytes(b, a->salt);
 	auto put = put_limits(b, a->limits, a->limit_mask);
 	auto used = put_limits(b, a->used, a->used_mask);
-	uint32_t verbs = a->verbs & ~(1u << ACCESS_USE);
+	auto claims = put_texts(b, a->claims, a->claim_count);
+	const uint32_t use = 1u << ACCESS_USE, monitor = 1u << ACCESS_MONITOR, verbs = a->verbs & ~(use | monitor);
 	b.Finish(hw::CreateAccessInfo(b, name, certificates, vnets, uids, a->set, a->disabled, a->deny, verbs, target, vnet, a->token,
 				      a->created_ms, a->expires_ms, a->lifetime_ms, a->overlap_ms, a->with_token, a->admin, secret, hash,
-				      salt, put, used, verbs != a->verbs));
+				      salt, put, used, (a->verbs & use) != 0, (a->verbs & monitor) != 0, claims));
 	buf_append(out, b.GetBufferPointer(), b.GetSize());
 }

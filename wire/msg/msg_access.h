@@ -6,11 +6,11 @@
 #include "wire/base/limits.h"
 #include "wire/base/span.h"
 
-enum { PRINCIPAL_BYTES = 64, ACCESS_CERTIFICATES = 8, ACCESS_UIDS = 8, ACCESS_VNETS = 16, VNET_BYTES = 64 };
+enum { PRINCIPAL_BYTES = 64, ACCESS_CERTIFICATES = 8, ACCESS_CLAIMS = 16, ACCESS_UIDS = 8, ACCESS_VNETS = 16, VNET_BYTES = 64 };
 
 /* What a session may want to do. Bits of access_info.verbs are 1 << verb. */
 enum access_verb { ACCESS_SUBMIT, ACCESS_SERVE, ACCESS_PUBLISH, ACCESS_SUBSCRIBE, ACCESS_CALL, ACCESS_SEE, ACCESS_CONTROL, ACCESS_ADMIN,
-		   ACCESS_USE, ACCESS_VERBS };
+		   ACCESS_USE, ACCESS_MONITOR, ACCESS_VERBS };
 enum { ACCESS_ALL = (1 << ACCESS_USE) - 1 }; /* `*`: it makes nobody a guest */
 /* "submit", "serve" ...; unknown values give "unknown". Static strings. */
 const char *access_verb_name(uint32_t verb);
@@ -27,13 +27,14 @@ const char *access_limit_name(uint32_t limit);
 /* Its number; ACCESS_LIMITS where there is none of this name. */
 uint32_t access_limit_find(struct span name);
 
-enum { ACCESS_SET_CERTIFICATES = 1, ACCESS_SET_UIDS = 2, ACCESS_SET_VNETS = 4, ACCESS_SET_DISABLED = 8 };
+enum { ACCESS_SET_CERTIFICATES = 1, ACCESS_SET_UIDS = 2, ACCESS_SET_VNETS = 4, ACCESS_SET_DISABLED = 8, ACCESS_SET_CLAIMS = 16 };
 
 struct access_info {
 	struct span name;             /* of a principal; of a rule: a pattern */
 	struct span certificates[ACCESS_CERTIFICATES], vnets[ACCESS_VNETS];
+	struct span claims[ACCESS_CLAIMS]; /* PROVIDER:CLAIM=VALUE, each a pattern */
 	uint32_t uids[ACCESS_UIDS];
-	uint32_t certificate_count, vnet_count, uid_count;
+	uint32_t certificate_count, vnet_count, uid_count, claim_count;
 	uint32_t set;                 /* of a change: which of the lists and the flag it is about */
 	bool disabled, deny;
 	uint32_t verbs;
@@ -55,5 +56,10 @@ enum err access_info_decode(struct span bytes, struct access_info *out, char tex
 /* A pattern is a text that stands for itself, or, with a * at its end, for everything that begins so. */
 bool access_pattern_ok(struct span pattern);
 bool access_pattern_matches(struct span pattern, struct span text);
+bool access_claim_ok(struct span claim);
+/* The verbs that a rule decides. `see` includes `monitor`, so a rule on `see` covers both, and so does one that denies `monitor`. */
+uint32_t access_rule_verbs(const struct access_info *r);
+/* Does it use something that version 0.3.0 does not know? */
+static inline bool access_info_is_new(const struct access_info *a) { return a->claim_count > 0 || (a->verbs >> ACCESS_MONITOR & 1) != 0; }
 /* Of the rules that match a request, the one with the highest weight decides. Among equals, deny wins. */
 uint64_t access_rule_weight(const struct access_info *r);

@@ -65,6 +65,7 @@ class Profile:
     may: Callable[[str, int], bool]
     home: str = VNET
     controls: bool = False  # it may change the denied objects and store their names, so only the secrets are checked
+    sees_names: bool = False  # only the secrets are checked, but it must change nothing
 
 
 DENY = {"verbs": ALL_VERBS, "deny": True}
@@ -78,6 +79,9 @@ GUEST = Profile("guest", [("open.*", {"use": True})], "others type", lambda *row
 # It may submit to and control the denied objects, but not serve, subscribe, call or see. So it can rebind, redrive and reschedule them.
 BLIND = Profile("blind", [(target, {"verbs": 2 | 8 | 16 | 32, "deny": True}) for target, _ in DENIED.rules], DENIED.families,
                 DENIED.may, controls=True)
+FIGURES = re.compile(r"Queue(List|Show|Demand|Activity)|Worker(List|Show)|TopicList")
+MONITOR = Profile("monitor", [("*", DENY), ("*", {"monitor": True})], DENIED.families, lambda name, _: bool(FIGURES.fullmatch(name)),
+                  sees_names=True)
 DESTROYS = re.compile("cancel|purge|kick|stop|drain|interrupt|move|delete|erase|rerun", re.I)
 # These come last, because they delete the denied blobs that no task holds any more, and the records of the denied tasks that are done.
 COLLECTS, COMPACTS = ("BlobCollect", "POST /v1/blobs/gc"), ("Compact", "POST /v1/compact")
@@ -120,7 +124,9 @@ class Run:
         return {family.label: family.snapshot() for family in self.denied}
 
     def no_leaks(self, leaks: list[str]) -> None:
-        leaks = [leak for leak in leaks if SECRET in leak and "digest" not in leak or not self.profile.controls]
+        only_secrets = self.profile.controls or self.profile.sees_names
+        leaks = [leak for leak in leaks if SECRET in leak and "digest" not in leak or not only_secrets]
+        leaks = [leak for leak in leaks if not (self.profile is MONITOR and leak.endswith("-parameter"))]  # they describe a worker
         assert not leaks, f"the principal has received {', '.join(leaks[:6])}"
 
     def check(self) -> None:
@@ -138,6 +144,8 @@ class Run:
     def step(self, name: str, number: int, row: Row, a: Family | None, b: Family | None) -> None:
         """None stands for a new allowed family. An administrator runs the allowed step of an administrator's row."""
         if a and (row in self.aimless or self.profile.controls and DESTROYS.search(name)):
+            return
+        if not a and self.profile is MONITOR and not self.profile.may(name, number):  # no object is allowed for this row
             return
         own = self.world.allowed(self.uploader, self.profile is GUEST)
         actor = self.root if row.admin and not a else self.actor

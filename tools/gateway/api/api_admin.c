@@ -30,7 +30,7 @@
 #define KEY_PATTERN MUST("pattern", "PATTERN", "a flow key, or a prefix followed by *")
 #define FLOW_KEY MUST("flow-key", "KEY", "a flow key")
 #define RULE(verbs)                                                                                                     \
-	MUST("principal", "NAME", "who"), MUST(verbs, "VERB", "submit, serve, publish, subscribe, call, see, control, admin, use"), \
+	MUST("principal", "NAME", "who"), MUST(verbs, "VERB", "submit, serve, publish, subscribe, call, monitor, see, control, admin, use"), \
 	MUST("target", "NAME", "a type or a queue")
 
 const struct route admin_routes[] = {

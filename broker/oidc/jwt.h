@@ -1,0 +1,19 @@
+/* broker/oidc/jwt.h: the parts and claims of a JWT. libjose checks the signature. */
+#pragma once
+
+#include <jansson.h>
+
+#include "spec.h"
+
+struct jwt { json_t *parts, *header, *claims; };
+
+/* These return what is wrong, or NULL. Call jwt_free in either case. */
+const char *jwt_read(struct span token, struct jwt *out);
+const char *jwt_check_times(const struct jwt *jwt, uint64_t now_ms, uint64_t *left_ms);
+void jwt_free(struct jwt *jwt);
+
+bool jwt_says(const struct jwt *jwt, const char *claim, const char *value); /* as its value, or in its list */
+enum jwt_signature { JWT_SIGNED, JWT_FORGED, JWT_KEY_UNKNOWN };
+enum jwt_signature jwt_check_signature(const struct jwt *jwt, const json_t *keys);
+/* Appends PROVIDER:CLAIM=VALUE and a zero byte for each text, whole number and boolean. Dots join the names of nested claims. */
+void jwt_list_claims(const struct jwt *jwt, const char *provider, struct buf *out);

@@ -1,0 +1,26 @@
+/* broker/oidc/spec.h: reads the setting oidc. */
+#pragma once
+
+#include "wire/base/err.h"
+#include "wire/base/span.h"
+
+enum { OIDC_PROVIDERS_MAX = 8, OIDC_SPEC_BYTES = 4096 };
+
+struct provider_spec {
+	const char *name, *issuer, *audience;
+	const char *keys;            /* a URL or an absolute path; NULL: the issuer's discovery document names it */
+	const char *ca, *token_file; /* may be NULL */
+	uint64_t refresh_ms;
+};
+
+struct oidc_spec {
+	struct provider_spec at[OIDC_PROVIDERS_MAX];
+	uint32_t count;
+	char text[OIDC_SPEC_BYTES]; /* the strings are in here */
+};
+
+/* ERR_INVALID_INPUT with the reason. */
+enum err oidc_spec_read(const char *setting, struct oidc_spec *out, char why[256]) MUST_CHECK;
+/* True for https, and for http to this machine. */
+bool oidc_url_is_safe(const char *url);
+bool oidc_built(void);

@@ -1,0 +1,98 @@
+/* tools/definitions/plan_tokens.c: plans the token that a principal's token_file declares.
+ *
+ * The broker keeps neither the path nor the text. A token's number follows from its text, so the list of tokens shows whether it is there.
+ * Tokens that were not declared are never touched. */
+#include "plan_impl.h"
+
+#include <errno.h>
+
+#include "wire/base/token.h"
+
+enum { FILE_BYTES = 1024, OVERLAP_MS = 10 * 60000 }; /* the time in which a changed secret reaches its users */
+
+struct declared { char text[FILE_BYTES + 1]; size_t size; uint64_t number; };
+
+static bool read_declared(const char *path, struct declared *out, struct problems *problems)
+{
+	uint8_t secret[32];
+	FILE *file = fopen(path, "re");
+	out->size = file ? fread(out->text, 1, sizeof out->text, file) : 0;
+	int error = !file || ferror(file) ? errno : 0;
+	if (file)
+		(void)fclose(file);
+	if (error)
+		return problem(problems, "token_file: cannot read %s: %s", text_quote_bytes(span_str(path)).text, strerror(error));
+	size_t from = out->size >= 3 && memcmp(out->text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0, size = 0;
+	bool printable = out->size <= FILE_BYTES;
+	for (; from < out->size; from++)
+		if (!memchr(TOKEN_SPACE, out->text[from], sizeof TOKEN_SPACE - 1)) {
+			printable = printable && out->text[from] > ' ' && out->text[from] < 127;
+			out->text[size++] = out->text[from];
+		}
+	out->size = size;
+	out->number = printable ? token_parse(span_of(out->text, size), secret) : 0;
+	explicit_bzero(secret, sizeof secret);
+	return out->number != 0 || problem(problems, "token_file: %s must hold %d to %d printable ASCII characters, such as the output of "
+					   "'openssl rand -hex 32'", text_quote_bytes(span_str(path)).text, TOKEN_PLAIN_MIN, FILE_BYTES);
+}
+
+/* The number of the principal's declared token, or 0. */
+static uint64_t declared_before(const struct plan *plan, struct span principal)
+{
+	const char *number;
+	json_t *token;
+	json_object_foreach(plan->snapshot->tokens, number, token)
+		if (json_is_true(json_object_get(token, "declared")) && span_eq(span_str(def_text(token, "name")), principal))
+			return strtoull(number, NULL, 16);
+	return 0;
+}
+
+/* Takes the reference to `object`. */
+static json_t *with_token_file(json_t *object, const char *text)
+{
+	json_t *copy = json_copy(object);
+	json_decref(object);
+	if (text)
+		cli_set(copy, "token_file", json_string(text));
+	else
+		(void)json_object_del(copy, "token_file");
+	return copy;
+}
+
+void tokens_compare(struct plan *plan, struct change *change, const char *key)
+{
+	const char *path = def_text(change->after, "token_file"), *name = def_text(change->after, "name");
+	struct problems *problems = plan_about(plan, DEF_PRINCIPAL, change->after);
+	struct declared token;
+	char number[24];
+	if (!path[0]) {
+		if (plan->prune && change->before && json_object_get(plan->wanted->of[DEF_PRINCIPAL], key) && declared_before(plan, span_str(name)))
+			change->before = with_token_file(change->before, "(a declared token)");
+		return;
+	}
+	bool good = read_declared(path, &token, problems);
+	(void)snprintf(number, sizeof number, "%llx", good ? (unsigned long long)token.number : 0);
+	explicit_bzero(&token, sizeof token);
+	const char *owner = def_text(json_object_get(plan->snapshot->tokens, number), "name");
+	if (!owner[0])
+		owner = def_text(plan->new_tokens, number);
+	if (good && owner[0] && strcmp(owner, name) != 0)
+		good = problem(problems, "token_file: this is the token of principal \"%s\"; each principal needs its own", owner);
+	if (!good || owner[0])
+		change->after = with_token_file(change->after, NULL);
+	else
+		cli_set(plan->new_tokens, number, json_string(name));
+}
+
+void token_steps(struct plan *plan, const struct def *before, const struct def *after)
+{
+	struct access_info spec = { .name = after->access.name, .token = declared_before(plan, after->access.name), .overlap_ms = OVERLAP_MS };
+	struct declared token;
+	if (before && before->token_file.len > 0)
+		add_access(plan, STEP_TOKEN_REMOVE, VERB_TOKEN_REMOVE, &spec);
+	if (after->token_file.len > 0 && read_declared((const char *)text_keep(plan->memory, after->token_file).data, &token, plan->problems)) {
+		spec.secret = span_of(token.text, token.size);
+		add_access(plan, STEP_TOKEN, spec.token ? VERB_TOKEN_ROTATE : VERB_TOKEN_ADD, &spec);
+	}
+	explicit_bzero(&token, sizeof token);
+}
