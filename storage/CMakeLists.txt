@@ -18,4 +18,5 @@ endif()
 set(HILLOCK_HAS_S3 ${CURL_FOUND} CACHE INTERNAL "")
 add_library(hillock_storage STATIC ${sources})
 target_include_directories(hillock_storage SYSTEM PRIVATE ${CURL_INCLUDE_DIRS})
-target_link_libraries(hillock_storage PUBLIC hillock_wire_tls ${URING_LIBRARY} ${CURL_LINK_LIBRARIES} ${EXPAT_LINK_LIBRARIES} Threads::Threads)
+target_link_libraries(hillock_storage PUBLIC hillock_wire_tls ${URING_LIBRARY} ${CURL_LINK_LIBRARIES} ${EXPAT_LINK_LIBRARIES} ${JANSSON}
+  Threads::Threads)

@@ -8,6 +8,7 @@ static const struct { const char *name, *figure; } KINDS[S3_KINDS] = {
 	[S3_KIND_WRITE] = { "writes", "blob_s3_writes_failing_since_seconds" },
 	[S3_KIND_LIST] = { "listings", "blob_s3_listings_failing_since_seconds" },
 	[S3_KIND_DELETE] = { "deletes", "blob_s3_deletes_failing_since_seconds" },
+	[S3_KIND_CREDENTIALS] = { "credentials", "blob_s3_credentials_failing_since_seconds" },
 };
 
 static void log_kind(struct shard *s, struct blob_kind_report *report, const struct s3_kind_health *now, const char *name)
@@ -35,6 +36,7 @@ static void refresh(struct blob_desk *d)
 	if (now.successes > health->successes)
 		health->answered_ms = d->s->clock.date_ms;
 	health->successes = now.successes;
+	health->credentials_expire_s = now.credentials_expire_s;
 	for (size_t k = 0; k < S3_KINDS; k++) {
 		struct blob_kind_report *report = &health->kinds[k];
 		if (!now.kinds[k].failing) {
@@ -82,6 +84,7 @@ void blob_health_figures(struct blob_desk *d, struct figures *out)
 	refresh(d);
 	for (size_t k = 0; k < S3_KINDS; k++)
 		figure(out, KINDS[k].figure, (double)d->health.kinds[k].since_ms / 1000);
+	figure(out, "blob_s3_credentials_expiry_seconds", (double)d->health.credentials_expire_s);
 	figure(out, "blob_s3_last_success_seconds", (double)d->health.answered_ms / 1000);
 	figure(out, "blob_s3_objects_missing", d->location == LOCATION_WRONG || d->health.empty);
 }

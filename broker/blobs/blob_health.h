@@ -16,6 +16,7 @@ struct blob_kind_report {
 
 struct blob_health {
 	struct blob_kind_report kinds[S3_KINDS];
+	int64_t credentials_expire_s; /* as in struct s3_health */
 	uint64_t successes, answered_ms; /* answered_ms: date at which `successes` last grew; 0 = never */
 	struct blob_job probe;
 	uint64_t probe_ms;               /* running clock at which the next probe is due */

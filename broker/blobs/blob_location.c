@@ -9,7 +9,8 @@ enum { KEY_DIGITS = 16, URL_ROOM = 4 * LIMIT_URL_BYTES };
 /* The URL that all keys of this store begin with, and a newline. Returns the length, or 0 if the URL is too long. */
 static size_t location_line(struct blob_desk *d, char out[URL_ROOM])
 {
-	if (d->backend->v->presign(d->backend, &(struct blob_key){ .number = 0 }, false, 1, out, URL_ROOM) != ERR_OK)
+	enum err e = d->backend->v->presign(d->backend, &(struct blob_key){ .number = 0 }, false, 1, out, URL_ROOM);
+	if (e != ERR_OK && e != ERR_UNAVAILABLE) /* without credentials, only the signature is wrong */
 		return 0;
 	size_t len = strcspn(out, "?") - KEY_DIGITS;
 	explicit_bzero(out + len, URL_ROOM - len); /* the signature */

@@ -9,6 +9,7 @@
 #include "broker/settings/config_variables.h"
 #include "early_log.h"
 #include "host.h"
+#include "transfer.h"
 
 #include <unistd.h>
 
@@ -19,6 +20,8 @@ static const char usage_text[] =
 	"       hillockd fsck DIR         check a data directory without changing it\n"
 	"       hillockd dump DIR         list the records in a data directory's log\n"
 	"       hillockd recover DIR      continue from this directory alone, after its cluster has permanently lost its majority\n"
+	"       hillockd upload URL       store the output of 'hillock backup DIR -' as s3://BUCKET/KEY, if it is complete\n"
+	"       hillockd download URL     write s3://BUCKET/KEY to standard output, for 'hillock restore - DIR'\n"
 	"\n"
 	"  --config FILE      settings file; default: HILLOCKD_CONFIG. -/PATH: read /PATH only if it exists\n"
 	"  --data DIR         data directory; created if it does not exist\n"
@@ -35,7 +38,7 @@ static const char usage_text[] =
 	"  --version, --help\n"
 	"\n"
 	"example: hillockd --data ./data --listen tcp://127.0.0.1:4333\n"
-	"exit:    0 stopped by a signal, 1 invalid usage or settings, 2 data directory refused, 3 storage failed\n"
+	"exit:    0 stopped by a signal, 1 invalid usage or settings, 2 data directory refused, 3 storage or a transfer failed\n"
 	"\n"
 	"Every setting is an option and a variable: queue_lease is --queue-lease 2m, and HILLOCKD_QUEUE_LEASE=2m. An option overrides\n"
 	"the variable, which overrides the file. Separate the items of a list with commas. --print-config explains the settings:\n";
@@ -89,7 +92,7 @@ struct option {
 
 static bool is_command(const char *word)
 {
-	return strcmp(word, "fsck") == 0 || strcmp(word, "dump") == 0 || strcmp(word, "recover") == 0;
+	return strcmp(word, "fsck") == 0 || strcmp(word, "dump") == 0 || strcmp(word, "recover") == 0 || transfer_is_command(word);
 }
 
 /* `word` is "--NAME" or "--NAME=VALUE". An error never quotes the value, which may be a secret. */
@@ -183,7 +186,7 @@ static enum err read_command_line(struct args *args, struct command_line *line, 
 	if (!is_command(args->command))
 		(void)snprintf(text, CONFIG_TEXT, "unknown command '%.100s'; see hillockd --help", args->command);
 	else if (line->words != 2)
-		(void)snprintf(text, CONFIG_TEXT, "%s takes one data directory", args->command);
+		(void)snprintf(text, CONFIG_TEXT, "%s takes one %s", args->command, transfer_is_command(args->command) ? "URL" : "data directory");
 	else
 		return ERR_OK;
 	return ERR_INVALID_INPUT;

@@ -14,7 +14,7 @@ enum exit_code {
 struct args {
 	struct config config;
 	bool check_config, print_metrics, print_config, accept_loss, blobs;
-	const char *command, *dir; /* "fsck", "dump" or "recover", and its directory; NULL = run the broker */
+	const char *command, *dir; /* such as "fsck", and its directory or URL; NULL = run the broker */
 	int argc;
 	char **argv; /* borrowed */
 };

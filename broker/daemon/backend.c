@@ -6,6 +6,7 @@
 
 #include "lookup.h"
 #include "storage/blob/blob_s3_health.h"
+#include "storage/blob/blob_s3_identity.h"
 #include "storage/log/segment.h"
 #include "wire/base/system_ca.h"
 
@@ -14,9 +15,9 @@ static const char *text_or_null(const char *text)
 	return text[0] ? text : NULL;
 }
 
-enum err backend_open(const struct config *c, struct io *io, struct blob_backend **out, char text[256])
+struct blob_s3_config backend_s3_config(const struct config *c)
 {
-	const struct blob_s3_config s3 = {
+	return (struct blob_s3_config){
 		.endpoint = text_or_null(c->blob_s3_endpoint),
 		.region = text_or_null(c->blob_s3_region),
 		.bucket = c->blob_s3_bucket,
@@ -25,6 +26,11 @@ enum err backend_open(const struct config *c, struct io *io, struct blob_backend
 		.credentials = text_or_null(c->blob_s3_credentials),
 		.ca_file = text_or_null(c->blob_s3_ca),
 	};
+}
+
+enum err backend_open(const struct config *c, struct io *io, struct blob_backend **out, char text[256])
+{
+	const struct blob_s3_config s3 = backend_s3_config(c);
 	char why[256] = "";
 	int err = 0;
 	*out = NULL;
@@ -104,8 +110,9 @@ uint32_t backend_paths(const struct config *c, struct sandbox_path out[BACKEND_P
 	for (size_t i = 0; i < COUNT_OF(trusted); i++)
 		out[count++] = (struct sandbox_path){ trusted[i], SANDBOX_READ };
 	const struct system_ca ca = c->blob_s3_ca[0] ? (struct system_ca){ .file = c->blob_s3_ca } : system_ca_find();
-	if (c->blob_s3_credentials[0])
-		out[count++] = (struct sandbox_path){ c->blob_s3_credentials, SANDBOX_REPLACEABLE };
+	const char *secret = c->blob_s3_credentials[0] ? c->blob_s3_credentials : blob_s3_token_file();
+	if (secret)
+		out[count++] = (struct sandbox_path){ secret, SANDBOX_REPLACEABLE };
 	if (ca.file)
 		out[count++] = (struct sandbox_path){ ca.file, SANDBOX_REPLACEABLE };
 	if (ca.dirs)

@@ -8,6 +8,8 @@
 
 #include "storage/blob/blob.h"
 
+/* The blob_s3_ settings. The result borrows their strings. */
+struct blob_s3_config backend_s3_config(const struct config *c);
 /* Opens what blob_backend names for the store of that number; *out NULL: there are no blobs. ERR_INVALID_INPUT: settings, or a build
  * that lacks it; ERR_IO. text says which. Credentials are read here. */
 enum err backend_open(const struct config *c, struct io *io, struct blob_backend **out, char text[256]) MUST_CHECK;

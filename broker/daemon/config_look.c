@@ -2,9 +2,11 @@
  * stands in config_look.h. */
 #include "config_look.h"
 
+#include "args.h"
 #include "backend.h"
 #include "certs.h"
 #include "broker/settings/config_table.h"
+#include "early_log.h"
 #include "host.h"
 #include "sandbox.h"
 
@@ -148,4 +150,17 @@ void config_look_disk(struct config *c)
 	config_value_format(CONFIG_SIZE, segments * c->segment_bytes, needs);
 	config_warn(c, "data: the file system of %s has a total of %s, but the broker needs %s to accept tasks; set a smaller segment_size "
 		    "(and batch_size), or fewer reserve_segments", c->data, has, needs);
+}
+
+int config_look_report(struct config *c)
+{
+	char text[CONFIG_TEXT];
+	config_settle(c);
+	enum err e = config_look(c, text);
+	early_log_warnings(buf_span(&c->warnings));
+	if (e != ERR_OK)
+		early_log(NOTE_ERROR, "refused", text);
+	else
+		(void)puts("the settings are valid");
+	return e == ERR_OK ? EXIT_GOOD : EXIT_USAGE;
 }

@@ -22,6 +22,7 @@
 #include "own_address.h"
 #include "own_name.h"
 #include "sandbox.h"
+#include "transfer.h"
 #include "broker/session/session.h"
 #include "broker/web/series.h"
 #include "broker/web/web.h"
@@ -760,19 +761,6 @@ static int run_broker(struct args *args)
 	return code;
 }
 
-static int check_config(struct config *c)
-{
-	char text[CONFIG_TEXT];
-	config_settle(c);
-	enum err e = config_look(c, text);
-	early_log_warnings(buf_span(&c->warnings));
-	if (e != ERR_OK)
-		early_log(NOTE_ERROR, "refused", text);
-	else
-		(void)puts("the settings are valid");
-	return e == ERR_OK ? EXIT_GOOD : EXIT_USAGE;
-}
-
 int main(int argc, char **argv)
 {
 	struct args args;
@@ -785,13 +773,13 @@ int main(int argc, char **argv)
 		return code;
 	}
 	if (args.command)
-		code = run_offline(&args);
+		code = transfer_is_command(args.command) ? transfer_run(&args.config, args.command, args.dir) : run_offline(&args);
 	else if (args.print_config)
 		config_print(&args.config, stdout);
 	else if (args.print_metrics)
 		series_print(stdout);
 	else if (args.check_config)
-		code = check_config(&args.config);
+		code = config_look_report(&args.config);
 	else
 		code = run_broker(&args);
 	args_free(&args);

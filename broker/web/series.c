@@ -189,6 +189,8 @@ const struct series series_table[] = {
 	STAT(LEAD, "blob_s3_writes_failing_since_seconds", "Unix time since which writes to S3 have been failing; 0: they are not."),
 	STAT(LEAD, "blob_s3_listings_failing_since_seconds", "Unix time since which listings of the bucket have been failing; 0: they are not."),
 	STAT(LEAD, "blob_s3_deletes_failing_since_seconds", "Unix time since which deletes in S3 have been failing; 0: they are not."),
+	STAT(LEAD, "blob_s3_credentials_failing_since_seconds", "Unix time since which fetching S3 credentials has been failing; 0: it is not."),
+	STAT(LEAD, "blob_s3_credentials_expiry_seconds", "Unix time at which the S3 credentials of the cloud identity expire; 0: there are none."),
 	STAT(LEAD, "blob_s3_last_success_seconds", "Unix time of the last successful request to S3; 0: none yet."),
 	STAT(LEAD, "blob_s3_objects_missing", "1 while none of the existing blobs can be found at the configured S3 location."),
 	STAT(STORE, "event_subscriptions", "Subscriptions to events."),

@@ -171,12 +171,10 @@ static void *helper(void *arg)
 	}
 }
 
-int blob_s3_start(struct blob_backend *b, uint64_t store, char text[256])
+static int start_helper(struct s3 *s3, char text[256])
 {
-	struct s3 *s3 = CONTAINER_OF(b, struct s3, b);
 	sigset_t all, before;
 	ENSURE(!s3->started);
-	(void)snprintf(s3->store_prefix, sizeof s3->store_prefix, "%.1000s%016llx/", s3->c.prefix, (unsigned long long)store);
 	(void)sigfillset(&all);
 	(void)pthread_sigmask(SIG_SETMASK, &all, &before);
 	int err = pthread_create(&s3->thread, NULL, helper, s3);
@@ -185,6 +183,22 @@ int blob_s3_start(struct blob_backend *b, uint64_t store, char text[256])
 		(void)snprintf(text, 256, "blob_backend: cannot start a thread: %s", strerror(err));
 	s3->started = err == 0;
 	return -err;
+}
+
+int blob_s3_start(struct blob_backend *b, uint64_t store, char text[256])
+{
+	struct s3 *s3 = CONTAINER_OF(b, struct s3, b);
+	(void)snprintf(s3->store_prefix, sizeof s3->store_prefix, "%.1000s%016llx/", s3->c.prefix, (unsigned long long)store);
+	return start_helper(s3, text);
+}
+
+int blob_s3_start_object(struct blob_backend *b, const char *key, char text[256])
+{
+	struct s3 *s3 = CONTAINER_OF(b, struct s3, b);
+	ENSURE(strlen(key) <= S3_OBJECT_KEY_MAX);
+	(void)snprintf(s3->store_prefix, sizeof s3->store_prefix, "%s", key);
+	s3->one_object = true;
+	return start_helper(s3, text);
 }
 
 /* ---- what the owner calls ---- */
@@ -313,6 +327,7 @@ static enum err presign(struct blob_backend *b, const struct blob_key *key, bool
 	struct buf query = { NULL, 0, 0 };
 	(void)pthread_mutex_lock(&s3->lock);
 	s3_presign(&what, &s3->keys, seconds, &query);
+	const bool valid = s3_keys_valid(s3);
 	(void)pthread_mutex_unlock(&s3->lock);
 	buf_append(&url, query.data, query.len); /* its zero, too */
 	enum err e = url.len <= room ? ERR_OK : ERR_TOO_BIG;
@@ -321,7 +336,7 @@ static enum err presign(struct blob_backend *b, const struct blob_key *key, bool
 	buf_free(&query);
 	buf_free(&path);
 	buf_free(&url);
-	return e;
+	return e == ERR_OK && !valid ? ERR_UNAVAILABLE : e; /* `out` has the URL even then, with a useless signature */
 }
 
 static void place_of(struct blob_backend *b, const struct blob_key *key, char *out, size_t room)
@@ -369,6 +384,11 @@ bool blob_s3_writers_wait(struct blob_backend *b)
 	return atomic_load_explicit(&CONTAINER_OF(b, struct s3, b)->writers_wait, memory_order_relaxed);
 }
 
+bool blob_s3_has_writers(struct blob_backend *b)
+{
+	return atomic_load(&CONTAINER_OF(b, struct s3, b)->writer_count) > 0;
+}
+
 static void tasks_free(struct s3_tasks *list)
 {
 	struct s3_task *t;
@@ -393,6 +413,7 @@ static void free_backend(struct blob_backend *b)
 	s3_writers_free(s3);
 	s3_readers_free(s3);
 	s3_listers_free(s3);
+	s3_renewal_cancel(s3);
 	tasks_free(&s3->todo);
 	tasks_free(&s3->done);
 	if (s3->multi)
@@ -420,13 +441,17 @@ static const struct blob_backend_v s3_v = {
 
 void s3_key_of(const struct s3 *s3, uint64_t number, char out[S3_KEY])
 {
-	int len = snprintf(out, S3_KEY, "%s%016llx", s3->store_prefix, (unsigned long long)number);
+	int len = s3->one_object ? snprintf(out, S3_KEY, "%s", s3->store_prefix)
+				 : snprintf(out, S3_KEY, "%s%016llx", s3->store_prefix, (unsigned long long)number);
 	ENSURE(len > 0 && len < S3_KEY);
 }
 
 bool s3_number_of(const struct s3 *s3, const char *key, uint64_t *number)
 {
 	size_t n = strlen(s3->store_prefix);
+	*number = 0;
+	if (s3->one_object)
+		return strcmp(key, s3->store_prefix) == 0;
 	if (strncmp(key, s3->store_prefix, n) != 0 || strlen(key + n) != KEY_DIGITS || strspn(key + n, "0123456789abcdef") != KEY_DIGITS)
 		return false;
 	*number = strtoull(key + n, NULL, 16);
@@ -461,6 +486,36 @@ void s3_query(struct s3_req *r, const char *name, const char *value)
 
 /* ---- open ---- */
 
+int s3_read_secret(const char *path, struct buf *out)
+{
+	int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+	struct stat st;
+	int err = fd < 0 || fstat(fd, &st) != 0 ? -errno : !S_ISREG(st.st_mode) || st.st_size > KEYS_FILE_MAX ? -EFBIG : 0;
+	if (err == 0) {
+		uint8_t *at = buf_extend(out, (size_t)st.st_size + 1);
+		ssize_t n = read(fd, at, (size_t)st.st_size);
+		out->len = n > 0 ? (size_t)n : 0;
+	}
+	if (fd >= 0)
+		(void)close(fd);
+	return err;
+}
+
+void s3_keys_publish(struct s3 *s3, const struct s3_grant *grant, const char *cause)
+{
+	struct s3_kind_health *health = &s3->health.kinds[S3_KIND_CREDENTIALS];
+	(void)pthread_mutex_lock(&s3->lock);
+	health->failing = grant == NULL;
+	if (grant) {
+		s3->keys = grant->keys;
+		s3->health.credentials_expire_s = grant->expires_s;
+	} else {
+		health->failures++;
+		(void)snprintf(health->cause, sizeof health->cause, "%s", cause);
+	}
+	(void)pthread_mutex_unlock(&s3->lock);
+}
+
 int s3_keys_load(struct s3 *s3, char text[256])
 {
 	struct s3_keys keys;
@@ -469,20 +524,13 @@ int s3_keys_load(struct s3 *s3, char text[256])
 	int err = 0;
 	const char *path = s3->c.credentials;
 	if (path) {
-		int fd = open(path, O_RDONLY | O_CLOEXEC);
-		struct stat st;
-		err = fd < 0 || fstat(fd, &st) != 0 ? -errno : !S_ISREG(st.st_mode) || st.st_size > KEYS_FILE_MAX ? -EFBIG : 0;
+		err = s3_read_secret(path, &file);
 		if (err == 0) {
-			uint8_t *at = buf_extend(&file, (size_t)st.st_size + 1);
-			ssize_t n = read(fd, at, (size_t)st.st_size);
-			file.len = n > 0 ? (size_t)n : 0;
 			err = s3_keys_parse(buf_span(&file), &keys, why);
 			explicit_bzero(file.data, file.cap);
 		} else {
 			(void)snprintf(why, sizeof why, "%s", strerror(-err));
 		}
-		if (fd >= 0)
-			(void)close(fd);
 	} else {
 		static const char *const names[] = { "aws_access_key_id=", "aws_secret_access_key=", "aws_session_token=" };
 		const char *values[] = { getenv("AWS_ACCESS_KEY_ID"), getenv("AWS_SECRET_ACCESS_KEY"), getenv("AWS_SESSION_TOKEN") };
@@ -599,6 +647,21 @@ static struct s3 *s3_new(struct io *io, const struct blob_s3_config *config)
 	return s3;
 }
 
+/* Temporary credentials are left to the helper, so that a source that is down does not delay or prevent a start. */
+static int find_keys(struct s3 *s3, char text[256])
+{
+	if (!s3->c.credentials && !s3_source_find(getenv, s3->c.region, &s3->source, text))
+		return -EINVAL;
+	return s3->source.kind == S3_SOURCE_FIXED_KEYS ? s3_keys_load(s3, text) : 0;
+}
+
+const char *blob_s3_token_file(void)
+{
+	struct s3_source source;
+	char text[S3_SOURCE_TEXT];
+	return s3_source_find(getenv, "any", &source, text) ? source.token_file : NULL;
+}
+
 int blob_s3_open(struct io *io, const struct blob_s3_config *config, struct blob_backend **out, char text[256])
 {
 	if (curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK) {
@@ -607,7 +670,7 @@ int blob_s3_open(struct io *io, const struct blob_s3_config *config, struct blob
 	}
 	struct s3 *s3 = s3_new(io, config);
 	const char *bad = bad_config(s3);
-	int err = bad ? -EINVAL : s3_keys_load(s3, text);
+	int err = bad ? -EINVAL : find_keys(s3, text);
 	if (bad)
 		(void)snprintf(text, 256, "%s", bad);
 	if (err == 0 && (s3->multi = curl_multi_init()) == NULL) {

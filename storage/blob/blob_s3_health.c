@@ -54,7 +54,7 @@ static void record_success(const struct s3_req *r, enum s3_kind kind)
 	struct s3_kind_health *kinds = s3->health.kinds;
 	const bool outage_ends = kind == S3_KIND_LIST && kinds[kind].failing;
 	s3->health.successes++;
-	for (enum s3_kind k = 0; k < S3_KINDS; k++) {
+	for (enum s3_kind k = 0; k < S3_KIND_CREDENTIALS; k++) {
 		struct s3_failure *failure = &s3->failures[k];
 		const bool comparable = k == kind && (moves_data(r) || !failure->moved_data) && r->body.len >= failure->refused_bytes;
 		if (kinds[k].failing && (comparable || (outage_ends && !failure->listed_since)))

@@ -9,7 +9,8 @@
 
 #include "blob.h"
 
-enum s3_kind { S3_KIND_READ, S3_KIND_WRITE, S3_KIND_LIST, S3_KIND_DELETE, S3_KINDS };
+/* S3_KIND_CREDENTIALS stands for the requests to the source of temporary credentials. It is failing while the last of them has failed. */
+enum s3_kind { S3_KIND_READ, S3_KIND_WRITE, S3_KIND_LIST, S3_KIND_DELETE, S3_KIND_CREDENTIALS, S3_KINDS };
 
 struct s3_kind_health {
 	bool failing;
@@ -21,6 +22,7 @@ struct s3_kind_health {
 struct s3_health {
 	struct s3_kind_health kinds[S3_KINDS];
 	uint64_t successes;        /* of all kinds, since the open */
+	int64_t credentials_expire_s; /* Unix time; 0 with fixed keys, and before the first temporary credentials */
 };
 
 void blob_s3_health(struct blob_backend *b, struct s3_health *out);

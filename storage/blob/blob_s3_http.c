@@ -20,6 +20,11 @@ uint64_t s3_now_ns(void)
 	return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
 }
 
+int64_t s3_wall_s(void)
+{
+	return time(NULL);
+}
+
 void s3_req_text(struct s3_req *r, const char *format, ...)
 {
 	char what[BLOB_JOB_TEXT];
@@ -27,7 +32,9 @@ void s3_req_text(struct s3_req *r, const char *format, ...)
 	va_start(args, format);
 	(void)vsnprintf(what, sizeof what, format, args);
 	va_end(args);
-	if (r->of_bucket)
+	if (r->s3->one_object)
+		(void)snprintf(r->text, sizeof r->text, "%s: %.140s", r->method, what);
+	else if (r->of_bucket)
 		(void)snprintf(r->text, sizeof r->text, "%s s3:%.40s: %.100s", r->method, r->s3->c.bucket, what);
 	else
 		(void)snprintf(r->text, sizeof r->text, "%s s3:%.40s %016llx: %.80s", r->method, r->s3->c.bucket, (unsigned long long)r->number, what);
@@ -232,19 +239,14 @@ static bool renew_keys(struct s3_req *r)
 	if (r->keys_renewed)
 		return false;
 	r->keys_renewed = true;
-	return s3_keys_load(r->s3, text) == 0;
+	if (r->s3->source.kind == S3_SOURCE_FIXED_KEYS)
+		return s3_keys_load(r->s3, text) == 0;
+	s3_renewal_hasten(r->s3);
+	return true;
 }
 
-static void over(struct s3_req *r, CURLcode res, bool stalled)
+static void retry_or_end(struct s3_req *r, struct verdict v)
 {
-	(void)curl_easy_getinfo(r->easy, CURLINFO_RESPONSE_CODE, &r->status);
-	struct verdict v = judge(r, res, stalled);
-	s3_try_end(r);
-	r->uncertain |= v.code != ERR_OK && (r->status < 300 || r->status >= 500);
-	if (v.code == ERR_SECURITY && r->status >= 400 && renew_keys(r)) {
-		wait_until(r, 0);
-		return;
-	}
 	bool again = (v.again && r->tries + 1 < r->s3->c.tries) || is_waited_out(r, v.code);
 	bool wanted = !again || !r->again || r->again(r); /* false: an idle stream was cut */
 	if (wanted) {
@@ -265,14 +267,37 @@ static void over(struct s3_req *r, CURLcode res, bool stalled)
 	r->done(r, v.code);
 }
 
+static void over(struct s3_req *r, CURLcode res, bool stalled)
+{
+	(void)curl_easy_getinfo(r->easy, CURLINFO_RESPONSE_CODE, &r->status);
+	struct verdict v = judge(r, res, stalled);
+	s3_try_end(r);
+	r->uncertain |= v.code != ERR_OK && (r->status < 300 || r->status >= 500);
+	if (v.code == ERR_SECURITY && r->status >= 400 && renew_keys(r))
+		wait_until(r, 0);
+	else
+		retry_or_end(r, v);
+}
+
+static void fail_without_keys(struct s3_req *r)
+{
+	s3_forget_outcome(r);
+	memcpy(r->text, r->s3->renewal.cause, sizeof r->text);
+	retry_or_end(r, (struct verdict){ ERR_UNAVAILABLE, true });
+}
+
 static void start_due(struct s3 *s3, uint64_t now)
 {
 	struct s3_req *r = s3->waiting, *next;
 	for (; r; r = next) {
 		next = r->next;
-		if (r->due_ns > now || (!r->stream && s3->active_count >= S3_ACTIVE_MAX))
+		if (r->due_ns > now || (!r->stream && s3->active_count >= S3_ACTIVE_MAX) || s3_renewal_holds(r))
 			continue;
 		wait_no_more(r);
+		if (s3->renewal.failures > 0 && !s3_keys_valid(s3)) {
+			fail_without_keys(r);
+			return; /* the list may have changed: the rest in the next turn */
+		}
 		s3_try_begin(r);
 	}
 }
@@ -289,9 +314,9 @@ static void end_stalled(struct s3 *s3, uint64_t now)
 
 static int idle_ms(const struct s3 *s3, uint64_t now)
 {
-	uint64_t next = now + POLL_MAX_MS * MS;
+	uint64_t next = MIN_OF(now + POLL_MAX_MS * MS, s3_renewal_due_ns(s3));
 	for (const struct s3_req *r = s3->waiting; r; r = r->next)
-		if (r->stream || s3->active_count < S3_ACTIVE_MAX)
+		if ((r->stream || s3->active_count < S3_ACTIVE_MAX) && !s3_renewal_holds(r))
 			next = MIN_OF(next, r->due_ns);
 	for (const struct s3_req *r = s3->active; r; r = r->next)
 		if (!r->paused)
@@ -306,7 +331,7 @@ static uint64_t failing_from(const struct s3 *s3)
 	uint64_t from = UINT64_MAX;
 	for (size_t i = 0; i < COUNT_OF(lists); i++)
 		for (const struct s3_req *r = lists[i]; r; r = r->next) {
-			if (r->patient && r->tries > 0)
+			if (r->patient && (r->tries > 0 || (r->state == S3_WAITING && s3_renewal_holds(r))))
 				return 1;
 			if (r->patient && r->state == S3_ACTIVE)
 				from = MIN_OF(from, r->moved_ns + FAILING_AFTER_MS * MS);
@@ -318,13 +343,17 @@ int s3_http_turn(struct s3 *s3)
 {
 	int left;
 	CURLMsg *m;
+	s3_renewal_turn(s3);
 	start_due(s3, s3_now_ns());
 	ENSURE(curl_multi_perform(s3->multi, &left) == CURLM_OK);
 	while ((m = curl_multi_info_read(s3->multi, &left)) != NULL) {
 		struct s3_req *r = NULL;
 		CURLcode res = m->data.result;
 		ENSURE(m->msg == CURLMSG_DONE && curl_easy_getinfo(m->easy_handle, CURLINFO_PRIVATE, &r) == CURLE_OK);
-		over(r, res, false);
+		if (m->easy_handle == s3->renewal.easy)
+			s3_renewal_done(s3, res);
+		else
+			over(r, res, false);
 	}
 	end_stalled(s3, s3_now_ns());
 	atomic_store_explicit(&s3->failing_ns, failing_from(s3), memory_order_relaxed);

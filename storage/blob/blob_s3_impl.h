@@ -16,8 +16,9 @@
 
 #include "wire/base/sha256.h"
 #include "blob_s3_health.h"
+#include "blob_s3_identity.h"
+#include "blob_s3_object.h"
 #include "blob_s3_outage.h"
-#include "blob_s3_sign.h"
 
 enum {
 	S3_PARTS_MAX = 10000,         /* of a multipart upload: S3's own limit */
@@ -74,6 +75,17 @@ struct s3_failure {
 	uint64_t refused_bytes; /* a body of this size got HTTP 413, so a smaller one proves nothing */
 };
 
+/* The state of blob_s3_renew.c. */
+struct s3_renewal {
+	CURL *easy;               /* the fetch under way; NULL = none */
+	struct buf sent, response; /* `sent` is the body for STS, or the text of `header` */
+	struct curl_slist header;
+	char error[CURL_ERROR_SIZE];
+	uint64_t due_ns, hasten_from_ns;
+	uint32_t failures;        /* fetches that have failed in a row */
+	char cause[BLOB_JOB_TEXT]; /* of the last one */
+};
+
 struct s3 {
 	struct blob_backend b; /* first */
 
@@ -83,6 +95,8 @@ struct s3 {
 	char base[S3_HOST + 16]; /* http(s)://HOST */
 	char bucket_path[128];   /* "/" or "/BUCKET", encoded */
 	char store_prefix[S3_KEY]; /* PREFIX/STORE/ as in keys; since the start */
+	bool one_object;         /* blob_s3_start_object: store_prefix is the whole key */
+	struct s3_source source;
 	struct s3_door *door;
 	pthread_t thread;
 	bool started;
@@ -97,11 +111,13 @@ struct s3 {
 	_Atomic uint64_t requests, retries, failed, sent, received, memory; /* figures */
 	_Atomic uint64_t failing_ns; /* from this moment on writes count as failing; 0 = no write is under way */
 	_Atomic bool writers_wait;   /* room_first is set */
+	_Atomic uint32_t writer_count;
 
 	/* the helper's */
 	struct s3_req *waiting, **waiting_end, *active;
 	uint32_t active_count;
 	uint64_t jitter;
+	struct s3_renewal renewal;
 	struct s3_failure failures[S3_KINDS];
 	struct blob_writer *writers, *room_first, *room_last;
 	struct blob_reader *readers;
@@ -161,6 +177,7 @@ struct s3_req {
 };
 
 uint64_t s3_now_ns(void);
+int64_t s3_wall_s(void);
 void s3_req_start(struct s3_req *r);
 void s3_req_cancel(struct s3_req *r); /* without done(); not from inside a sink */
 void s3_req_free(struct s3_req *r);   /* what it holds; it must be idle */
@@ -182,11 +199,28 @@ void s3_health_record(const struct s3_req *r, enum err code, bool retried);
 /* One try (blob_s3_try.c): into `active`, and out of it. */
 void s3_try_begin(struct s3_req *r);
 void s3_try_end(struct s3_req *r);
+void s3_forget_outcome(struct s3_req *r);
+/* A libcurl handle with the protocols, the connect timeout and the trusted CAs. */
+CURL *s3_easy_new(const struct s3 *s3);
+
+/* ---- temporary credentials, on the helper (blob_s3_renew.c) ---- */
+
+bool s3_keys_valid(const struct s3 *s3);       /* the owner may call it too, with the lock */
+uint64_t s3_renewal_due_ns(const struct s3 *s3); /* when the next fetch begins; UINT64_MAX = none is planned */
+void s3_renewal_turn(struct s3 *s3);           /* begins a fetch if one is due */
+void s3_renewal_done(struct s3 *s3, CURLcode result);
+void s3_renewal_cancel(struct s3 *s3);
+void s3_renewal_hasten(struct s3 *s3);         /* S3 has refused the credentials: fetch now, but not after every refusal */
+bool s3_renewal_holds(const struct s3_req *r); /* true while the request must wait for a fetch */
 
 /* ---- threads (blob_s3.c) ---- */
 
 void s3_task_done(struct s3 *s3, struct s3_task *t, enum err code, const char *text); /* helper: back to the owner */
 int s3_keys_load(struct s3 *s3, char text[256]);           /* reads the file or the environment again */
+/* Records the outcome of a fetch: new credentials, or NULL and the cause of its failure. */
+void s3_keys_publish(struct s3 *s3, const struct s3_grant *grant, const char *cause);
+/* Reads a regular file of at most 64 KiB into an empty buffer, and leaves space for one more byte. 0 or -errno. */
+int s3_read_secret(const char *path, struct buf *out);
 
 /* ---- what the verbs do, on the helper (blob_s3_write.c, _read.c, _list.c) ---- */
 

@@ -1,5 +1,7 @@
 /* storage/blob/blob_s3_none.c: a build without libcurl: there is no S3, and whoever asks for it is told. */
 #include "blob_s3_health.h"
+#include "blob_s3_identity.h"
+#include "blob_s3_object.h"
 #include "blob_s3_outage.h"
 
 #include <errno.h>
@@ -18,7 +20,24 @@ int blob_s3_start(struct blob_backend *b, uint64_t store, char text[256])
 	return -ENOTSUP;
 }
 
+const char *blob_s3_token_file(void)
+{
+	return NULL;
+}
+
 /* Never called: this build cannot open an S3 backend. */
+int blob_s3_start_object(struct blob_backend *b, const char *key, char text[256])
+{
+	(void)key;
+	return blob_s3_start(b, 0, text);
+}
+
+bool blob_s3_has_writers(struct blob_backend *b)
+{
+	(void)b;
+	return false;
+}
+
 void blob_s3_keep_trying(struct blob_writer *w)
 {
 	(void)w;

@@ -67,9 +67,12 @@ static void on_head(struct s3_req *q, enum err code)
 {
 	struct blob_reader *r = q->owner;
 	struct s3_task *t = r->task;
+	if (r->s3->one_object && q->length >= 0)
+		r->size = (uint64_t)q->length;
 	if (code == ERR_OK)
 		code = judge_head(r);
-	if (code == ERR_NOT_FOUND || (code == ERR_DAMAGED && !q->meta_got[0])) { /* nothing shows that S3 has sent this answer */
+	const bool unproven = code == ERR_NOT_FOUND || (code == ERR_DAMAGED && !q->meta_got[0]); /* a proxy may have sent this answer */
+	if (unproven && !r->s3->one_object) {
 		s3_confirm_loss(r->s3, t);
 		reader_free(r);
 		return;
@@ -125,7 +128,7 @@ static void job_full(struct blob_reader *r)
 {
 	struct s3_task *t = r->task;
 	uint8_t digest[BLOB_DIGEST];
-	if (t->offset + t->got < r->size || r->hashed != r->size) {
+	if (t->offset + t->got < r->size || r->hashed != r->size || r->s3->one_object) {
 		answer(r, ERR_OK, "");
 		return;
 	}

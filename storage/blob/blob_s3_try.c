@@ -47,7 +47,7 @@ static int64_t header_number(struct span value)
 	return value.len > 0 ? number : -1;
 }
 
-static void forget_outcome(struct s3_req *r)
+void s3_forget_outcome(struct s3_req *r)
 {
 	r->status = 0;
 	r->reply.len = 0;
@@ -63,7 +63,7 @@ static size_t on_header(char *data, size_t size, size_t count, void *ctx)
 	struct s3_req *r = ctx;
 	struct span line = span_of(data, size * count), v;
 	if (line.len >= 5 && memcmp(line.data, "HTTP/", 5) == 0)
-		forget_outcome(r); /* behind a 100 Continue, say */
+		s3_forget_outcome(r); /* behind a 100 Continue, say */
 	header_text(header_value(line, "etag:"), r->etag, sizeof r->etag);
 	header_text(header_value(line, "x-amz-meta-hillock-sha256:"), r->meta_got, sizeof r->meta_got);
 	header_text(header_value(line, "x-amz-bucket-region:"), r->region, sizeof r->region);
@@ -218,15 +218,14 @@ static void set_method(struct s3_req *r)
 	(void)curl_easy_setopt(e, CURLOPT_SEEKDATA, r);
 }
 
-static void set_rules(struct s3_req *r)
+CURL *s3_easy_new(const struct s3 *s3)
 {
-	CURL *e = r->easy;
-	const struct s3 *s3 = r->s3;
+	CURL *e = curl_easy_init();
+	ENSURE(e != NULL);
 	(void)curl_easy_setopt(e, CURLOPT_PROTOCOLS_STR, "http,https");
 	(void)curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L);
 	(void)curl_easy_setopt(e, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
 	(void)curl_easy_setopt(e, CURLOPT_PATH_AS_IS, 1L);
-	(void)curl_easy_setopt(e, CURLOPT_FRESH_CONNECT, r->alone ? 1L : 0L);
 	(void)curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS, (long)s3->c.connect_ms);
 	(void)curl_easy_setopt(e, CURLOPT_BUFFERSIZE, 64L << 10);
 	(void)curl_easy_setopt(e, CURLOPT_UPLOAD_BUFFERSIZE, 256L << 10);
@@ -242,6 +241,13 @@ static void set_rules(struct s3_req *r)
 		if (found.dirs)
 			(void)curl_easy_setopt(e, CURLOPT_CAPATH, found.dirs);
 	}
+	return e;
+}
+
+static void set_rules(struct s3_req *r)
+{
+	CURL *e = r->easy;
+	(void)curl_easy_setopt(e, CURLOPT_FRESH_CONNECT, r->alone ? 1L : 0L);
 	(void)curl_easy_setopt(e, CURLOPT_HEADERFUNCTION, on_header);
 	(void)curl_easy_setopt(e, CURLOPT_HEADERDATA, r);
 	(void)curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, on_body);
@@ -257,9 +263,8 @@ void s3_try_begin(struct s3_req *r)
 {
 	struct s3 *s3 = r->s3;
 	struct buf path = { NULL, 0, 0 }, url = { NULL, 0, 0 };
-	forget_outcome(r);
-	r->easy = curl_easy_init();
-	ENSURE(r->easy != NULL);
+	s3_forget_outcome(r);
+	r->easy = s3_easy_new(s3);
 	r->state = S3_ACTIVE;
 	r->paused = false;
 	r->body_sent = 0;

@@ -59,6 +59,7 @@ struct blob_writer *s3_writer_new(struct s3 *s3)
 	struct blob_writer *w = calloc(1, sizeof *w);
 	ENSURE(w != NULL);
 	w->s3 = s3;
+	atomic_fetch_add(&s3->writer_count, 1);
 	return w;
 }
 
@@ -203,6 +204,7 @@ static void writer_free(struct blob_writer *w)
 	drop_parts(w);
 	buf_free(&w->list);
 	free(w->etags);
+	atomic_fetch_sub(&w->s3->writer_count, 1);
 	free(w);
 }
 
@@ -245,7 +247,7 @@ static void on_aborted(struct s3_req *r, enum err code)
 	struct blob_writer *w = r->owner;
 	(void)code;
 	w->upload[0] = '\0';
-	if (!w->put_sent && !w->completing) {
+	if (w->s3->one_object || (!w->put_sent && !w->completing)) { /* the name of one object may be that of an older one */
 		taken_back(w);
 		return;
 	}

@@ -373,5 +373,6 @@ const struct command backup_command = {
 	"S3 bucket are not in the data directory, so back up the bucket too.",
 	"hillock backup /var/lib/hillock /backup/$(date +%F)\tMake a nightly backup\n"
 	"hillock backup /var/lib/hillock - | gzip > backup.tar.gz\tMake a backup without a copy on this disk\n"
+	"hillock backup /var/lib/hillock - | hillockd upload s3://my-backups/monday.tar\tMake a backup in S3\n"
 	"hillock fsck /backup/2026-11-28/data\tInspect a backup", NULL, backup_run,
 };

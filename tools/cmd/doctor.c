@@ -256,6 +256,20 @@ static double s3_failing_for(const struct doctor *d, const char *kind, double no
 	return since && *since > 0 ? fmax(0, now - *since) : -1;
 }
 
+/* Only a broker with a cloud identity has this row. */
+static void look_s3_credentials(struct doctor *d, double now)
+{
+	const double *expiry = figure(d, "blob_s3_credentials_expiry_seconds"), failing = s3_failing_for(d, "credentials", now);
+	const double left = expiry ? *expiry - now : 0;
+	static const char hint[] = "s3_failing in the broker's log has the cause";
+	if (failing >= 0 && left > 0)
+		row(d, "S3 identity", "warn", "renewing the credentials has failed for %.0f s, and they expire in %.0f s; %s", failing, left, hint);
+	else if (failing >= 0)
+		row(d, "S3 identity", "fail", "no valid credentials: STS or the container endpoint has given none for %.0f s; %s", failing, hint);
+	else if (left > 0)
+		row(d, "S3 identity", "ok", "the credentials are valid for %.0f s, and are renewed automatically", left);
+}
+
 static void look_blob_store(struct doctor *d)
 {
 	enum { SILENT_WARN_S = 45, SILENT_FAIL_S = 90 }; /* the broker probes every 30 s */
@@ -268,6 +282,7 @@ static void look_blob_store(struct doctor *d)
 		not_checked(d, "blob store", d->stats_code);
 		return;
 	}
+	look_s3_credentials(d, *now);
 	char failing[256] = "";
 	bool serious = *missing > 0; /* failing deletes only waste space */
 	for (size_t i = 0; i < COUNT_OF(kinds); i++) {
