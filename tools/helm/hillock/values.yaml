@@ -224,6 +224,33 @@ networkPolicy:
   # To the gateway, besides the scrapers.
   gatewayClients: []
 
+# Backups of broker 0 to S3. See "Back up to S3" in docs/operate/kubernetes.md.
+backup:
+  # A cron schedule in UTC, such as "0 3 * * *". "": no backups.
+  schedule: ""
+  # s3://BUCKET/PREFIX/. Each backup is one object there, named after its start, such as 20261224T030000Z.tar.
+  url: ""
+  # As the settings blob_s3_endpoint, blob_s3_region and blob_s3_style. The defaults are AWS, us-east-1 and path.
+  endpoint: ""
+  region: ""
+  style: ""
+  # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. "": use the cloud identity of the service account.
+  existingSecret: ""
+  # An existing service account for these pods. Default: that of the brokers.
+  serviceAccountName: ""
+  # The name of an object under `url`. With maintenance: true, a Job restores it to the empty volume of broker 0.
+  restore: ""
+  # How long a backup with its retries, or a restore, may take.
+  timeoutSeconds: 3600
+  # A backup needs about 100 MiB and one segment_size. A restore checks the log, and needs about as much as the broker.
+  resources:
+    requests: {cpu: 100m, memory: 192Mi}
+    limits: {memory: 512Mi}
+  podAnnotations: {}
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
 # Labels for all objects.
 commonLabels: {}
 # Replaces "hillock", or the whole prefix, in the names of objects. Do not change these after the install.

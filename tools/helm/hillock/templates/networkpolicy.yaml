@@ -17,7 +17,8 @@ spec:
       {{- end }}
     - ports: [{port: 4337}]
       {{- with $policy.scrapers }}
-      from: {{ toJson . }}
+      {{- $backups := dict "podSelector" (dict "matchLabels" (include "hillock.selector" (list $ "backup") | fromYaml)) }}
+      from: {{ ($.Values.backup).schedule | empty | ternary . (append . $backups) | toJson }}
       {{- end }}
 {{- if .Values.gateway.enabled }}
 ---
