@@ -264,7 +264,7 @@ add_test(NAME worker_table COMMAND ${table}) # it runs forty workers at a time
 set_tests_properties(worker_table PROPERTIES LABELS "e2e;threads" TIMEOUT 600 PROCESSORS 2)
 if(NOT HILLOCK_SANITIZE) # for the commit suite; the full suite has the whole table
   add_test(NAME worker_table_short COMMAND ${table}
-           --without clear_token,shared_queue,hung_handler,expired_prefetch,unheard_start,late_submission)
+           --without clear_token,shared_queue,hung_handler,expired_prefetch,unheard_start,unanswered_start,late_submission)
   set_tests_properties(worker_table_short PROPERTIES TIMEOUT 600 PROCESSORS 2)
 endif()
 # The delivery guarantees, judged from the journals of clients in four languages.

@@ -162,10 +162,9 @@ static enum err with_secret(struct ask_access *a, struct new_token *t, struct ac
 	return e;
 }
 
-/* The caller has chosen the token's text. The same text may be declared again after it has ended, so an earlier record of it goes. */
-static enum err propose_declared(struct ask_access *a, struct new_token *t, struct access_info *info)
+/* Replaces the random token with the one whose text the caller has chosen. */
+static enum err declare(struct ask_access *a, struct new_token *t, struct access_info *info)
 {
-	struct access_info was;
 	t->text[0] = '\0';
 	if (!access_token_import(a->spec.secret, t->salt, &info->token, t->hash) || token_begins(a->spec.secret, "hla1_") ||
 	    token_begins(a->spec.secret, "hls1_")) {
@@ -173,6 +172,15 @@ static enum err propose_declared(struct ask_access *a, struct new_token *t, stru
 		return ERR_INVALID_INPUT;
 	}
 	info->target = span_str(TOKEN_DECLARED);
+	return ERR_OK;
+}
+
+/* The same text may be declared again after it has ended, so an earlier record of it goes. */
+static enum err propose_declared(struct ask_access *a, struct new_token *t, struct access_info *info)
+{
+	struct access_info was;
+	if (declare(a, t, info) != ERR_OK)
+		return ERR_INVALID_INPUT;
 	if (!access_token_find(a->s->state.access, info->token, &was) || !span_eq(was.name, info->name) || info->token == a->spec.token)
 		return propose(a, ACCESS_OP_TOKEN_ADD, info);
 	enum err e = propose(a, ACCESS_OP_TOKEN_REMOVE, &(struct access_info){ .token = info->token });
@@ -234,7 +242,11 @@ static enum err principal_add(struct ask_access *a)
 	info.token = info.lifetime_ms = 0;
 	info.with_token = info.admin = info.deny = false;
 	info.used_mask = 0;
-	enum err e = sign_key(a);
+	token_random(a, &t);
+	struct access_info token = token_info(a, &t, a->m->name, asked_end(a));
+	enum err e = a->spec.with_token && a->spec.secret.len > 0 ? declare(a, &t, &token) : ERR_OK;
+	if (e == ERR_OK)
+		e = sign_key(a);
 	if (e == ERR_OK)
 		e = propose(a, ACCESS_OP_PRINCIPAL_ADD, &info);
 	if (e == ERR_OK && a->spec.admin)
@@ -242,8 +254,6 @@ static enum err principal_add(struct ask_access *a)
 									  .vnet = span_str("*"), .created_ms = a->s->clock.wall_ms });
 	if (e != ERR_OK || !a->spec.with_token)
 		return changed(a, e, NULL);
-	token_random(a, &t);
-	struct access_info token = token_info(a, &t, a->m->name, asked_end(a));
 	e = access_propose_behind(a->s->log, ACCESS_OP_TOKEN_ADD, &token, &a->records, a->text);
 	return e == ERR_OK ? with_secret(a, &t, token) : changed(a, e, NULL);
 }
@@ -380,7 +390,7 @@ static enum err access_token_ask(struct ask_access *a)
 		(void)snprintf(a->text, sizeof a->text, "this session is not authenticated");
 		return refuse_access_token(a, ERR_WRONG_STATE);
 	}
-	if (!access_valid(access, &who, now)) {
+	if (until <= now || !access_valid(access, &who, now)) {
 		(void)snprintf(a->text, sizeof a->text, "the credentials of this session have expired or were revoked; log in again");
 		return refuse_access_token(a, ERR_PERMISSION);
 	}

@@ -58,6 +58,14 @@ static uint64_t idle_end(const struct change *x, uint64_t final_ms)
 	return MIN_OF(x->s->clock.wall_ms + LOGIN_IDLE_MS + LOGIN_SLACK_MS, final_ms ? final_ms : UINT64_MAX);
 }
 
+/* It can be valid after its end, while its identity provider is down. */
+static bool is_valid(const struct change *x, const struct access_info *login)
+{
+	struct who who = { .kind = WHO_PRINCIPAL, .token = login->token };
+	memcpy(who.name, login->name.data, login->name.len);
+	return access_valid(x->s->state.access, &who, x->s->clock.wall_ms);
+}
+
 /* Removes the login that is replaced, and expired ones. At a limit it removes the principal's longest unused one. False: no room. */
 static bool make_room(struct change *x, uint64_t replaced)
 {
@@ -68,7 +76,7 @@ static bool make_room(struct change *x, uint64_t replaced)
 		access_token(access, i, &token);
 		if (!access_is_login(&token))
 			continue;
-		bool expired = token.expires_ms <= x->s->clock.wall_ms && x->records < SWEEP_MAX;
+		bool expired = token.expires_ms <= x->s->clock.wall_ms && x->records < SWEEP_MAX && !is_valid(x, &token);
 		if ((expired || token.token == replaced) && remove_login(x, token.token) == ERR_OK)
 			continue;
 		all++;
@@ -112,10 +120,8 @@ static bool log_in(struct change *x)
 
 static bool find_valid(const struct change *x, uint64_t number, struct access_info *out)
 {
-	struct who who = { .kind = WHO_PRINCIPAL, .token = number };
-	memcpy(who.name, x->q->who.name, sizeof who.name);
-	return access_token_find(x->s->state.access, number, out) && access_is_login(out) &&
-	       access_valid(x->s->state.access, &who, x->s->clock.wall_ms);
+	return access_token_find(x->s->state.access, number, out) && access_is_login(out) && span_eq(out->name, span_str(x->q->who.name)) &&
+	       is_valid(x, out);
 }
 
 static const char ended[] = "this login has ended";

@@ -299,7 +299,7 @@ static bool by_access_token(const struct access *a, struct span text, uint64_t w
 	(void)named(&who, span_of(body + 24, size - 24));
 	read_limits(get_u64(body + 16), &who);
 	*out = who;
-	return source_good(a, &who, wall_ms);
+	return wall_ms < who.until_ms && source_good(a, &who, wall_ms); /* an outage excuses only what is established */
 }
 
 static bool by_certificate(const struct access *a, struct span name, struct who *out)

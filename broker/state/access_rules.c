@@ -23,7 +23,7 @@ static void decide(const struct access *a, const struct who *who, enum access_ve
 		const struct access_info *r = &a->rules.at[i]->info;
 		if (!(who->guest ? applies_to_guest : applies)(r, name, verb, vnet) || !access_pattern_matches(r->target, target))
 			continue;
-		uint64_t w = 2 * access_rule_weight(r) + (r->verbs >> verb & 1); /* `allow monitor` is an exception to `deny see` */
+		uint64_t w = 2 * access_rule_weight(r) + (verb == ACCESS_MONITOR && r->verbs >> verb & 1); /* it is an exception to `see` */
 		if (!best || w > best_weight || (w == best_weight && r->deny)) {
 			best = r;
 			best_weight = w;

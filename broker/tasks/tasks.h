@@ -313,8 +313,8 @@ enum holder_heard {
 	HEARD_ALL,     /* it has said GOODBYE */
 };
 void tasks_holder_heard(struct holder *holder, enum holder_heard heard);
-/* Its client had an earlier session, in which it may have reported. */
 void tasks_holder_awaits_starts(struct holder *holder); /* also for the leases that it has kept from an earlier leader */
+/* Its client had an earlier session, in which it may have reported. */
 void tasks_holder_resumes(struct holder *holder);
 /* It has answered a PING that was sent at `asked_ms`, so it has read the signals before that. */
 void tasks_holder_answered(struct holder *holder, uint64_t asked_ms);

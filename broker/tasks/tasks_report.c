@@ -203,6 +203,11 @@ static enum decision recall_confirmed(struct tasks *t, struct hot *h, uint64_t n
 static enum decision decide(struct tasks *t, struct hot *h, const struct report_item *i, uint64_t now_ms,
 			    struct span data, struct rec_settle_item *item, enum err *code)
 {
+	if (i->verb == REPORT_START && i->flags & REPORT_FLAG_AWAIT && h->state == TASK_LEASED && task_expired(h, now_ms)) {
+		lease_give_back(t, h, now_ms); /* it has not run, and now it will not */
+		*code = ERR_STALE_LEASE;
+		return REFUSED;
+	}
 	if (i->verb == REPORT_START) {
 		report_start(t, h, now_ms);
 		return i->flags & REPORT_FLAG_AWAIT ? ANSWERED : AT_ONCE;
@@ -249,7 +254,10 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 		item->state = TASK_DEAD;
 		item->code = is_outcome_class(i->class_code) ? i->class_code : ERR_PERMANENT;
 		return SETTLES;
-	case REPORT_RELEASE: return release(t, h, i->flags & REPORT_FLAG_PAUSE_KEY, delay, now_ms, item);
+	case REPORT_RELEASE:
+		if (i->flags & REPORT_FLAG_AWAIT) /* it has not run, so its expiry still holds */
+			h->state = TASK_LEASED;
+		return release(t, h, i->flags & REPORT_FLAG_PAUSE_KEY, delay, now_ms, item);
 	case REPORT_CANCELLED:
 		if (!h->cancelling && h->life && h->life->recalled_ms)
 			return recall_confirmed(t, h, now_ms, item);
@@ -530,7 +538,9 @@ void tasks_holder_begun(struct tasks *t, struct holder *holder, const struct tas
 {
 	struct map64 listed = listed_leases(t, held, count);
 	for (struct hot *h = holder->held.first; h; h = h->next)
-		if (h->state == TASK_LEASED && h->life && !is_listed(&listed, h))
+		if (h->state == TASK_STARTED && h->awaits_start && !is_listed(&listed, h))
+			h->state = TASK_LEASED; /* the answer to its Start came too late */
+		else if (h->state == TASK_LEASED && h->life && !is_listed(&listed, h))
 			h->life->left = false;
 	map64_free(&listed, &t->memory);
 }

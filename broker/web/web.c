@@ -66,8 +66,15 @@ static bool admit(struct web *w, struct visit *v, const struct web_request *r, s
 	char name[TLS_NAME_BYTES + 1] = "";
 	if (v->tls)
 		(void)tls_peer_name(v->tls, name);
-	const struct credentials with = { .token = r->token, .certificate = span_str(name), .uid = -1 };
-	bool known = access_login(s->state.access, &with, s->clock.wall_ms, who) == ERR_OK;
+	char note[128] = "";
+	const struct credentials with = { .token = r->token, .certificate = span_str(name), .uid = -1, .note = note };
+	enum err e = access_login(s->state.access, &with, s->clock.wall_ms, who);
+	bool known = e == ERR_OK;
+	shard_looks(s, note[0] ? 4096 : 0); /* for the signature of a JWT */
+	if (e == ERR_UNAVAILABLE) {
+		answer(v, r, "503 Service Unavailable", note);
+		return false;
+	}
 	if (known && scrape_sees(s, who, span_str("hillock.metrics")))
 		return true;
 	s->counters.logins_failed_total += !known;
@@ -76,7 +83,7 @@ static bool admit(struct web *w, struct visit *v, const struct web_request *r, s
 		audit(s, v->peer, known ? who->name : "", "metrics", "refused", "default");
 	}
 	answer(v, r, known ? "403 Forbidden" : "401 Unauthorized\r\nWWW-Authenticate: Bearer",
-	       "this needs 'Authorization: Bearer TOKEN' of a principal that may see hillock.metrics in the namespace default");
+	       "this needs 'Authorization: Bearer TOKEN' of a principal that may monitor hillock.metrics in the namespace default");
 	return false;
 }
 

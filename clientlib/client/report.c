@@ -426,8 +426,9 @@ int hlk_fail(struct hlk_task *task, int class_code, uint32_t app_code, const cha
 
 int hlk_release(struct hlk_task *task, int64_t delay_ms)
 {
-	const struct report_item item = { .verb = REPORT_RELEASE, .flags = delay_ms < 0 ? 0 : REPORT_FLAG_DELAY,
-					  .delay_ms = bounded_ms(delay_ms) };
+	bool unrun = task->start_answer != START_NOT_ASKED && (task->start_answer != START_ANSWERED || !task->known);
+	const struct report_item item = { .verb = REPORT_RELEASE, .delay_ms = bounded_ms(delay_ms),
+					  .flags = (delay_ms < 0 ? 0 : REPORT_FLAG_DELAY) | (unrun ? REPORT_FLAG_AWAIT : 0) };
 	return settle(task, &item, (struct span){ NULL, 0 });
 }
 

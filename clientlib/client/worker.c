@@ -304,16 +304,17 @@ static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliv
 	}
 }
 
-/* If the entry's handler returns before its tasks end, they overlap anyway, so their Starts share one round trip. */
+/* If the entry's handler returns at once, before its tasks end, they overlap anyway, so their Starts share one round trip. */
 static bool waits_for_start(struct hlk_task *task)
 {
 	bool asked_before = task->started;
 	if (!start_ask(task))
 		return false;
-	const struct credit *credit = task->entry->credit;
-	for (struct chain_node *n = task->waiting.next; n && !asked_before && credit->held > credit->coming; n = n->next) {
+	const struct entry *e = task->entry;
+	bool overlap = !asked_before && e->fast && e->credit->held > e->credit->coming;
+	for (struct chain_node *n = task->waiting.next; n && overlap; n = n->next) {
 		struct hlk_task *later = CONTAINER_OF(n, struct hlk_task, waiting);
-		if (later->entry == task->entry)
+		if (later->entry == e)
 			(void)start_ask(later);
 	}
 	return true;

@@ -249,6 +249,8 @@ func (j *Job) interruption() report {
 	case j.from.once && j.started:
 		text := "its worker stopped, and an at-most-once task is not delivered again"
 		return report{wire.ReportItem{Verb: wire.ReportVerbFail, Class: uint16(ErrPermanent)}, []byte(text)}
+	case j.rare != nil && j.rare.unanswered: // it has not run
+		return report{ReportItem: wire.ReportItem{Verb: wire.ReportVerbRelease, Flags: wire.ReportFlagAwait}}
 	}
 	return withDelay(wire.ReportVerbRelease, 0)
 }

@@ -125,6 +125,9 @@ func (t *TaskType[In, Out]) HandleBatch(w *Worker, fn func(ctx context.Context, 
 	h.call = func(ctx context.Context, batch *Job) error {
 		items := make([]BatchItem[In, Out], 0, len(batch.from.members))
 		for _, job := range batch.from.members {
+			if cause := job.stopped.Load(); cause != nil && job.failure == nil { // it was given back or cancelled before the batch began
+				job.failure = classify(cause)
+			}
 			if job.failure != nil {
 				continue
 			}

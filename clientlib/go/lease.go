@@ -483,6 +483,12 @@ func (l *leases) announce(job *Job) {
 		start.Flags, job.more().unanswered = wire.ReportFlagAwait, true
 	}
 	l.queue(job, start)
+	if !job.from.awaitStart {
+		l.startLimit(job)
+	}
+}
+
+func (l *leases) startLimit(job *Job) {
 	if limit := orDefault(fromMilliseconds(job.from.head.ExecutionMs), job.from.handler.timeLimit); limit > 0 {
 		l.limitTime(job, limit)
 	}
@@ -607,8 +613,9 @@ func (l *leases) onReported(f wire.Frame) error {
 		switch {
 		case code == ErrStaleLease || code == ErrLateResult:
 			l.lose(job, newError(code, "the task's lease has ended"))
-		case item.Verb == wire.ReportVerbStart && code == 0 && job.rare != nil:
+		case item.Verb == wire.ReportVerbStart && code == 0 && job.rare != nil && job.rare.unanswered && !job.settled:
 			job.rare.unanswered = false
+			l.startLimit(job)
 			job.poke()
 		case code.temporary() && (isOutcome || isYield):
 			l.stall(job, job.outcome != nil)

@@ -294,6 +294,24 @@ def unheard_start(cell: Cell) -> None:
     equal((late.state(), late.runs()), ("done", ("finished",)), "its state and its runs")
 
 
+@situation(UNDISTURBED)
+def unanswered_start(cell: Cell) -> None:
+    """Guarantee 9: a task whose start got no answer has used neither its attempt nor its time, also in a batch with an ordinary task."""
+    proxy, cell.variables = cell.use_proxy(), {"TABLE_PREFETCH": "2"}
+    cell.start_jobs()
+    late = [Job(cell.row, cell.folder / f"job.late{number}", cell.column.queue, "silent", **options)
+            for number, options in enumerate(({"max_attempts": 1, "execution": 2}, {}))]
+    for job in late:
+        job.finish()
+    cell.wait(lambda: late[0].state() == "leased" or cell.column.name == "c_loop", "the task is prefetched")
+    proxy.silence()
+    cell.finish_jobs()
+    time.sleep(3.5)  # past its attempt timeout, and the second that the libraries add
+    proxy.cut()
+    cell.wait(lambda: all(job.state() in ("done", "dead") for job in late), "the tasks have ended")
+    equal((late[0].state(), late[0].runs()), ("done", ("finished",)), "its state and its runs")
+
+
 @situation(UNDISTURBED, applies=lambda column: column.inherits)
 def late_submission(cell: Cell) -> None:
     """A flow key ends with its task, also for a timer that the handler has left behind."""

@@ -318,7 +318,7 @@ static void jobs_restart(struct work *work)
 		struct hlk_task *task = job->task;
 		if (!task || !(work->crew.keeps || work->crew.batch || job->awaits_start) || job_prepared(job) || job->files.transfer)
 			continue;
-		if (work->stopping)
+		if (work->stopping && !(job->awaits_start && !start_ask(task))) /* once its Start is answered, it counts as running */
 			slot_release(work, job, 0);
 		else
 			job_begin(work, job, task);

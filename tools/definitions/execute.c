@@ -13,7 +13,8 @@ struct window {
 	bool progress;   /* in this round */
 	bool last_round; /* nothing is retried any more */
 	int code;        /* the first failure */
-	const char *token;
+	const char *token; /* of the first administrator */
+	bool declared;     /* it is from a token_file, so it must not be shown */
 };
 
 static void fail(struct window *w, struct change *change, int code, const char *text)
@@ -30,15 +31,15 @@ static void fail(struct window *w, struct change *change, int code, const char *
 static bool removes(enum verb verb)
 {
 	return verb == VERB_QUEUE_REMOVE || verb == VERB_QUEUE_UNBIND || verb == VERB_SUBSCRIPTION_REMOVE || verb == VERB_SCHEDULE_REMOVE ||
-	       verb == VERB_TYPE_REMOVE || verb == VERB_PRINCIPAL_REMOVE || verb == VERB_RULE_REMOVE || verb == VERB_WORKER_UNBLOCK ||
-	       verb == VERB_TOKEN_REMOVE;
+	       verb == VERB_TYPE_REMOVE || verb == VERB_PRINCIPAL_REMOVE || verb == VERB_RULE_REMOVE || verb == VERB_WORKER_UNBLOCK;
 }
 
-static void take_token(struct window *w, const struct msg_reply *reply)
+static void take_token(struct window *w, const struct step *step, const struct msg_reply *reply)
 {
 	struct access_info token;
 	char why[128];
-	if (reply->spec_count == 1 && access_info_decode(msg_reply_spec(reply, 0), &token, why) == ERR_OK)
+	w->declared = access_info_decode(step->request.spec, &token, why) == ERR_OK && token.secret.len > 0;
+	if (w->declared || (reply->spec_count == 1 && access_info_decode(msg_reply_spec(reply, 0), &token, why) == ERR_OK))
 		w->token = (const char *)text_keep(w->plan->memory, token.secret).data;
 }
 
@@ -58,7 +59,7 @@ static void on_reply(uint32_t index, int code, const char *text, const struct ms
 		step->done = w->progress = true;
 		change->done++;
 		if (step->phase == STEP_CLOSE)
-			take_token(w, reply);
+			take_token(w, step, reply);
 	} else if (code != HLK_RESOURCE_EXHAUSTED || step->no_retry || w->last_round) { /* it can mean that one batch of the log was full */
 		change->unknown = change->unknown || cli_exit_of(code) == CLI_UNAVAILABLE;
 		fail(w, change, code, text);
@@ -134,6 +135,6 @@ int plan_execute(struct plan *plan, struct remote *remote, const char **token)
 			remote_use_token(remote, w.token);
 	}
 	(void)close(stop.fd);
-	*token = w.token;
+	*token = w.declared ? NULL : w.token;
 	return code;
 }

@@ -86,7 +86,7 @@ static void add_change(struct plan *plan, enum def_kind kind, const char *key)
 				 .after = comparable(plan, kind, json_object_get(plan->final.of[kind], key)) };
 	struct def before, after;
 	if (kind == DEF_PRINCIPAL && change.after)
-		tokens_compare(plan, &change, key);
+		tokens_compare(plan, &change);
 	if (json_equal(change.before, change.after)) {
 		json_decref(change.before);
 		json_decref(change.after);

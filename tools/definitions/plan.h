@@ -40,7 +40,6 @@ enum step_phase {
 	STEP_DENY_REMOVE,
 	STEP_REVOKE_CALLER,
 	STEP_UPDATE_CALLER,
-	STEP_TOKEN_REMOVE,    /* the caller may have logged in with it */
 };
 
 struct change {

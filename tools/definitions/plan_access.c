@@ -111,6 +111,17 @@ static bool keeps_login(const struct hlk_options *login, const json_t *before_ob
 	return keeps;
 }
 
+/* A caller that has no token may have logged in with a JWT. The broker does not tell which claim matched, so all must stay. */
+static bool keeps_claims(const json_t *before, const json_t *after)
+{
+	const json_t *old = json_object_get(before, "claims"), *new = json_object_get(after, "claims");
+	size_t kept = 0;
+	for (size_t i = 0; i < json_array_size(old); i++)
+		for (size_t k = 0; k < json_array_size(new) && kept == i; k++)
+			kept += json_equal(json_array_get(old, i), json_array_get(new, k)) != 0;
+	return kept == json_array_size(old);
+}
+
 static void keep_unlisted(struct plan *plan, enum def_kind kind, const char *key)
 {
 	json_t *object = key ? json_object_get(plan->snapshot->defs.of[kind], key) : NULL;
@@ -151,7 +162,8 @@ static void protect_caller(struct plan *plan)
 	const char *reason = json_object_get(after, "disabled") ? "it disables this principal" :
 			     !is_admin(&rules, after) || !allowed_by(&rules, name, default_vnet(before)) ? "its rules do not allow it admin" :
 			     !keeps_login(&plan->remote->cli->connect, before, after) ? "it removes a certificate name or uid that you log in with" :
-			     NULL;
+			     !json_object_get(plan->snapshot->token_holders, def_name_key(name).text) && !keeps_claims(before, after) ?
+				     "it removes a claim that you may log in with" : NULL;
 	if (reason)
 		(void)problem(plan_about(plan, DEF_PRINCIPAL, after), "the file would lock you out: %s. Apply it as another administrator", reason);
 	buf_free(&rules);
@@ -293,11 +305,12 @@ void principal_steps(struct plan *plan, const struct def *before, const struct d
 	}
 	struct access_info spec = after->access;
 	bool is_caller = span_eq(spec.name, caller_of(plan));
-	token_steps(plan, before, after);
 	if (!before && is_caller) {
+		spec.secret = token_declared(plan, after);
 		close_broker(plan, spec);
 		return;
 	}
+	token_steps(plan, after);
 	if (is_caller)
 		join_vnets(plan, before, after);
 	for (uint32_t i = 0; before && i < ACCESS_LIMITS; i++)

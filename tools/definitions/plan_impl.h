@@ -34,6 +34,6 @@ void block_steps(struct plan *plan, const struct def *before, const struct def *
 void add_access(struct plan *plan, uint32_t phase, enum verb verb, const struct access_info *spec);
 
 /* plan_tokens.c */
-/* Sets or removes the field token_file on both sides of a principal's change, so that they differ in it only if a token must change. */
-void tokens_compare(struct plan *plan, struct change *change, const char *key);
-void token_steps(struct plan *plan, const struct def *before, const struct def *after);
+void tokens_compare(struct plan *plan, struct change *change); /* removes the field token_file if the broker has that token */
+struct span token_declared(struct plan *plan, const struct def *principal); /* its text, or an empty span */
+void token_steps(struct plan *plan, const struct def *after);

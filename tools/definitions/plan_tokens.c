@@ -47,29 +47,14 @@ static uint64_t declared_before(const struct plan *plan, struct span principal)
 	return 0;
 }
 
-/* Takes the reference to `object`. */
-static json_t *with_token_file(json_t *object, const char *text)
-{
-	json_t *copy = json_copy(object);
-	json_decref(object);
-	if (text)
-		cli_set(copy, "token_file", json_string(text));
-	else
-		(void)json_object_del(copy, "token_file");
-	return copy;
-}
-
-void tokens_compare(struct plan *plan, struct change *change, const char *key)
+void tokens_compare(struct plan *plan, struct change *change)
 {
 	const char *path = def_text(change->after, "token_file"), *name = def_text(change->after, "name");
 	struct problems *problems = plan_about(plan, DEF_PRINCIPAL, change->after);
 	struct declared token;
 	char number[24];
-	if (!path[0]) {
-		if (plan->prune && change->before && json_object_get(plan->wanted->of[DEF_PRINCIPAL], key) && declared_before(plan, span_str(name)))
-			change->before = with_token_file(change->before, "(a declared token)");
+	if (!path[0])
 		return;
-	}
 	bool good = read_declared(path, &token, problems);
 	(void)snprintf(number, sizeof number, "%llx", good ? (unsigned long long)token.number : 0);
 	explicit_bzero(&token, sizeof token);
@@ -78,21 +63,30 @@ void tokens_compare(struct plan *plan, struct change *change, const char *key)
 		owner = def_text(plan->new_tokens, number);
 	if (good && owner[0] && strcmp(owner, name) != 0)
 		good = problem(problems, "token_file: this is the token of principal \"%s\"; each principal needs its own", owner);
-	if (!good || owner[0])
-		change->after = with_token_file(change->after, NULL);
-	else
+	if (good && !owner[0]) {
 		cli_set(plan->new_tokens, number, json_string(name));
+		return;
+	}
+	json_t *same = json_copy(change->after);
+	(void)json_object_del(same, "token_file");
+	json_decref(change->after);
+	change->after = same;
 }
 
-void token_steps(struct plan *plan, const struct def *before, const struct def *after)
+struct span token_declared(struct plan *plan, const struct def *principal)
 {
-	struct access_info spec = { .name = after->access.name, .token = declared_before(plan, after->access.name), .overlap_ms = OVERLAP_MS };
 	struct declared token;
-	if (before && before->token_file.len > 0)
-		add_access(plan, STEP_TOKEN_REMOVE, VERB_TOKEN_REMOVE, &spec);
-	if (after->token_file.len > 0 && read_declared((const char *)text_keep(plan->memory, after->token_file).data, &token, plan->problems)) {
-		spec.secret = span_of(token.text, token.size);
-		add_access(plan, STEP_TOKEN, spec.token ? VERB_TOKEN_ROTATE : VERB_TOKEN_ADD, &spec);
-	}
+	const char *path = (const char *)text_keep(plan->memory, principal->token_file).data;
+	struct span text = path[0] && read_declared(path, &token, plan->problems) ? text_keep(plan->memory, span_of(token.text, token.size))
+										  : span_of(NULL, 0);
 	explicit_bzero(&token, sizeof token);
+	return text;
+}
+
+void token_steps(struct plan *plan, const struct def *after)
+{
+	const struct access_info spec = { .name = after->access.name, .secret = token_declared(plan, after),
+					  .token = declared_before(plan, after->access.name), .overlap_ms = OVERLAP_MS };
+	if (spec.secret.len > 0)
+		add_access(plan, STEP_TOKEN, spec.token ? VERB_TOKEN_ROTATE : VERB_TOKEN_ADD, &spec);
 }

@@ -93,7 +93,7 @@ static void on_verdict(struct errand *e)
 		metrics_forget(r);
 	}
 	if (e->served.code == HLK_OK)
-		request_refuse(r, 0, HLK_PERMISSION, "this token may not see hillock.metrics in the namespace default");
+		request_refuse(r, 0, HLK_PERMISSION, "this token may not monitor hillock.metrics in the namespace default");
 	else if (status_of(e->served.code) < 503 || !metrics_without_broker(r))
 		desk_refuse(e);
 	scrape_free(s);

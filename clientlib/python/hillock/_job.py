@@ -58,7 +58,7 @@ class Context:
     _overdue = False  # it was stopped by its time limit
     _plain = False  # it may run before its Start is sent
     _start_first, _start_by = False, 0.0  # it starts only on a live connection; when it expires in loop time, or 0
-    _awaits_start = False  # it runs only after the broker has answered its Start
+    _awaits_start = False  # it runs only after the broker has answered its Start, which is yet to happen
     _slot = _lent = _vacated = False  # it holds a slot; it has lent it; it has given back its slot and its credit for good
     _done = _pinned = _chained = False  # its handler has returned; its slot must come back to the loop; its slot went on to the next job
     _ended = False  # its handler has ended. Unlike _done, it stays false while a cancelled handler cleans up

@@ -12,7 +12,7 @@ class Site:
     def __init__(self, scratch):
         self.scratch, self.broker, self.login = scratch, Broker(scratch / "data"), ()
         (scratch / "root").write_text(ROOT)
-        self.apply(FIRST + "\n")
+        equal("hlk1_" in self.apply(FIRST + "\n"), False, "the first run prints a token")
         self.login = "--token-file", scratch / "root"
 
     def apply(self, secret, *options, status=0, **more):
@@ -47,11 +47,9 @@ def a_token_follows_its_file(scratch):
     equal((site.logs_in(FIRST), site.logs_in(SECOND), site.ends()), (True, True, [False, True]), "during the overlap")
     site.apply(FIRST)
     equal((site.logs_in(FIRST), site.ends()), (True, [False, True]), "after a change back")
-    issued = site.broker.ask("token", "add", "app", *site.login)["secret"]
-    site.apply(None)
-    equal(site.logs_in(FIRST), True, "the token, once the file names none")
     site.apply(None, "--prune")
-    equal((site.logs_in(FIRST), site.logs_in(issued)), (False, True), "the declared and the issued token after --prune")
+    equal(site.logs_in(FIRST), True, "the token, once the file names none")
+    equal(len(site.broker.ask("token", "ls", "root", *site.login)), 1, "the administrator's tokens")
     printed += site.broker.run("export", *site.login)
     site.broker.end(signal.SIGTERM)
     stored = b"".join(path.read_bytes() for path in site.broker.data.iterdir() if path.is_file() and path.name != "reserve")

@@ -211,6 +211,8 @@ def sessions_outlive_their_token_only_while_the_provider_is_down(scratch):
     time.sleep(3)
     equal((works(*during), works(*before), site.who(site.issuer.token())), ((True, True), (False, False), "ann"), "during the outage")
     contains(site.who(site.issuer.token(life=-1)), "has expired")
+    log_in(600)
+    equal(works(*during), (True, True), "after another login has removed the expired ones")
     site.issuer.down = False
     wait_until(lambda: works(*during) == (False, False), "both end after the outage", pause_s=0.2)
     after = log_in(600)

@@ -190,6 +190,20 @@ static int in_other_namespaces(struct edit *x, int (*step)(struct edit *x))
 	return code;
 }
 
+static void count_other_namespace(const char *name, void *count) { *(uint32_t *)count += strcmp(name, "default") != 0; }
+
+/* Only a principal's search reaches other namespaces by itself. */
+static void warn_of_other_namespaces(const struct edit *x)
+{
+	uint32_t others = 0;
+	if (x->cli->connect.vnet && x->cli->connect.vnet[0])
+		return;
+	const char *caller = hlk_principal(x->cli->client);
+	if ((!caller[0] || strcmp(caller, "local") == 0) && erase_each_namespace(x->cli->client, count_other_namespace, &others) == HLK_OK &&
+	    others > 0)
+		cli_say("only the namespace default was searched; use --namespace or --all-namespaces for the others");
+}
+
 /* `states` ends with NULL, and "" is any state. */
 static int select_matching(struct edit *x, const char *queue, const char *const *states)
 {
@@ -204,6 +218,8 @@ static int select_matching(struct edit *x, const char *queue, const char *const 
 	x->states = states;
 	if ((code = search(x)) == HLK_OK && x->everywhere)
 		code = in_other_namespaces(x, search);
+	else if (code == HLK_OK && x->deed == HLK_DEED_ERASE && !queue)
+		warn_of_other_namespaces(x);
 	return code == HLK_OK ? check_namespaces(x) : cli_failed(x->cli, code, "tasks%s%s", queue ? " of queue " : "", queue ? queue : "");
 }
 

@@ -116,6 +116,10 @@ export class Job {
     const report = reportOf(this.ref, ReportVerb.Start);
     if (this.delivery.awaitStart) report.flags = ReportFlag.Await;
     this.leases.report(report);
+    if (!this.delivery.awaitStart) this.#startLimit();
+  }
+
+  #startLimit(): void {
     const limit = this.delivery.attemptTimeout || this.worker.attemptTimeout;
     if (limit) this.#setLimit(limit, false);
   }
@@ -125,6 +129,7 @@ export class Job {
     return new Promise((resolve) => {
       this.onStartAnswered = () => {
         this.onStartAnswered = undefined;
+        if (!this.settled) this.#startLimit();
         resolve();
       };
     });
@@ -170,7 +175,8 @@ export class Job {
   /** Gives a task back without using an attempt. */
   release(delayMs = 0, pauseKey = false): void {
     if (this.isCall) return this.#answer(clip("the worker is shutting down"), { code: ErrorCode.NotDelivered });
-    const flags = (delayMs ? ReportFlag.Delay : 0) | (pauseKey ? ReportFlag.PauseKey : 0);
+    const unrun = this.delivery.awaitStart && !this.scope;
+    const flags = (delayMs ? ReportFlag.Delay : 0) | (pauseKey ? ReportFlag.PauseKey : 0) | (unrun ? ReportFlag.Await : 0);
     this.#settle({ ...reportOf(this.ref, ReportVerb.Release), delayMs, flags });
   }
 

@@ -113,7 +113,7 @@ class Pool:
     def room_to_compute(self) -> bool:
         self.promised = {job for job in self.promised if not job._done}
         coming = len(self.promised) + sum(not _is_asynchronous(job) for job in self.backlog)
-        computing = sum(not job._waits and not _is_asynchronous(job) for child in self.children
+        computing = sum(not (job._waits or job._lent) and not _is_asynchronous(job) for child in self.children
                         for job in itertools.islice(child.jobs.values(), None if child.shared else 1))
         if computing + coming >= self.size:
             return False

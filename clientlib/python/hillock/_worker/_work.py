@@ -232,6 +232,8 @@ class Worker(Part):
                pause_key: bool = False, flags: int = 0) -> None:
         if verb in ("Extend", "Progress", "Log", "Yield") and (job := self.jobs.get(ref)):
             self.started(job)  # if it was deferred; a later Start would undo an Extend
+        elif verb == "Release" and (job := self.jobs.get(ref)) and job._awaits_start:
+            flags = AWAIT  # it has not run
         report = (*ref, len(data), number, delay_ms, VERBS[verb], (delay_ms > 0) | kind << 1 | pause_key * PAUSE_KEY | flags, code), data
         if verb in KEPT:
             self.kept[ref, VERBS[verb], number if verb == "Yield" else 0] = report
@@ -262,7 +264,7 @@ class Worker(Part):
             if job and void:
                 self.stop(job, lost=True)
             if verb == START and (starting := self.starting.pop(key[0], None)):
-                self.load_and_run(starting)
+                self.start_answered(starting)
             elif job and was_kept and not void:
                 job._news.put(error)
             elif error and was_kept and not void and verb == COMPLETE:
@@ -370,6 +372,13 @@ class Worker(Part):
             else:
                 self.load_and_run(job)
 
+    def start_answered(self, job: Context) -> None:
+        for one in members(job):
+            if one._awaits_start and one._execution_ms and not one._lost:
+                self.limits.start(one, one._execution_ms)
+            one._awaits_start = False
+        self.load_and_run(job)
+
     def load_and_run(self, job: Context) -> None:
         if job.blob and job._entry.load:
             self.follow(job, self.blobs.unpack(job.kind, job._raw, None), self.run)
@@ -390,7 +399,7 @@ class Worker(Part):
                     self.started(member)
             elif job.task:
                 self.report(job._ref, "Start", flags=job._awaits_start * AWAIT)
-            if job._execution_ms:
+            if job._execution_ms and not job._awaits_start:
                 self.limits.start(job, job._execution_ms)
 
     def take_one(self, entry: Entry) -> Context | None:
@@ -435,9 +444,9 @@ class Worker(Part):
         """Gives a task that has not started, or each task of such a batch, back to its queue."""
         if job.batch:
             return self.finish(job, None, Failed(Failure(Internal.code, "", delay_ms=1, put_back=True)))
+        self.report(job._ref, "Release")
         del self.jobs[job._ref]
         job._done = True
-        self.report(job._ref, "Release")
         if job._entry.batcher:
             job._entry.batcher.clear(job)
         self.vacate(job)

@@ -26,11 +26,13 @@ from .._net._wire import Table
 from .._tasks import FRAME_ITEMS
 from ..errors import Error, InvalidInput, Permanent, Transient
 
-VERBS = {**_wire.ENUMS["ReportVerb"], "FailFinally": _wire.ENUMS["ReportVerb"]["Fail"], "AwaitedStart": _wire.ENUMS["ReportVerb"]["Start"]}
+VERBS = {**_wire.ENUMS["ReportVerb"], "FailFinally": _wire.ENUMS["ReportVerb"]["Fail"],
+         "AwaitedStart": _wire.ENUMS["ReportVerb"]["Start"], "ReleaseUnrun": _wire.ENUMS["ReportVerb"]["Release"]}
 # Only the classes for bad input end a task as failed. The others retry it or make it a dead letter.
 CLASSES = {"Reject": Permanent.code, "Fail": Transient.code, "FailFinally": InvalidInput.code}
 SIGNALS = _wire.ENUMS["Signal"]
-FLAGS = {"Complete": _wire.ENUMS["ReportFlag"]["LateAck"], "AwaitedStart": _wire.ENUMS["ReportFlag"]["Await"]}
+FLAGS = {"Complete": _wire.ENUMS["ReportFlag"]["LateAck"],
+         **dict.fromkeys(("AwaitedStart", "ReleaseUnrun"), _wire.ENUMS["ReportFlag"]["Await"])}
 CREDIT_MAX = 65536
 ACKNOWLEDGED_MAX = 65536
 MARK_S = 0.005  # most tasks end within this time, and then need no mark
@@ -216,7 +218,7 @@ class Leases(Part):
     def down(self, error: Error) -> None:
         self.serving, self.confirmed_until = None, 0
         while self.starting:
-            self.settle(self.starting.popitem()[1][1], "Release")
+            self.settle(self.starting.popitem()[1][1], "ReleaseUnrun")
         if self.link.over:
             for one in self.registrations.values():
                 one.answer.put(error)
