@@ -11,10 +11,12 @@ import subprocess
 from typing import Any
 
 from broker import HILLOCKD, contains, equal, main
-from chart import Objects, helm, render
+from chart import Objects, helm, manual_values, render
 from kube import CHART
 
-EVERYTHING = {"definitions": {"queues": [{"name": "mail"}]}, "ingress": {"enabled": True, "host": "h.example", "tlsSecret": "web"},
+CORP = "corp issuer=https://id.example audience=$(HOME)"
+EVERYTHING = {"definitions": {"queues": [{"name": "mail"}], "principals": [{"name": "web", "tokenSecret": "web", "claims": ["k8s:sub=a"]}]},
+              "ingress": {"enabled": True, "host": "h.example", "tlsSecret": "web"}, "serviceAccountLogin": {"enabled": True},
               "podMonitor": {"enabled": True, "tokenSecret": "prometheus"}, "prometheusRule": {"enabled": True},
               "networkPolicy": {"enabled": True}}
 
@@ -49,6 +51,44 @@ def the_network_policy_admits_the_listed_peers(scratch):
     equal(admitted("hillock", clients=[shop], scrapers=[prometheus]),
           {4335: brokers, 4334: [shop, {"podSelector": {"matchLabels": release}}], 4337: [prometheus]}, "with lists")
     equal(admitted("hillock-gateway", gatewayClients=[shop], scrapers=[prometheus]), {4336: [shop, prometheus]}, "the gateway")
+
+
+def outgoing_connections_are_not_limited(scratch: pathlib.Path) -> None:
+    equal([one["spec"]["policyTypes"] for (kind, _), one in render(**EVERYTHING).items() if kind == "NetworkPolicy"], [["Ingress"]] * 2,
+          "the directions of the policies")
+
+
+def principals_take_their_tokens_from_secrets(scratch: pathlib.Path) -> None:
+    values = manual_values("Monitor")
+    values["definitions"]["principals"] += [{"name": "none"}, {"name": "a", "tokenSecret": "shared", "tokenKey": "a.txt"},
+                                            {"name": "b", "tokenSecret": "shared"}]
+    objects = render(**values)
+    spec = pod(objects, "Job")["spec"]
+    folder = next(mount["mountPath"] for mount in spec["containers"][0]["volumeMounts"] if mount["name"] == "tokens")
+    sources = [one["secret"] for volume in spec["volumes"] if volume["name"] == "tokens" for one in volume["projected"]["sources"]]
+    files = {f"{folder}/{item['path']}": (source["name"], item["key"]) for source in sources for item in source["items"]}
+    principals = json.loads(objects["ConfigMap", "hillock-definitions"]["data"]["definitions.json"])["principals"]
+    scraper = objects["PodMonitor", "hillock"]["spec"]["podMetricsEndpoints"][0]["authorization"]["credentials"]
+    equal([files.get(one.get("token_file")) for one in principals],
+          [(scraper["name"], scraper["key"]), None, ("shared", "a.txt"), ("shared", "token")], "the Secrets and their keys")
+    equal({key for one in principals for key in one}, {"name", "vnets", "token_file"}, "the fields that `hillock apply` gets")
+
+
+def service_accounts_are_one_provider_among_others(scratch: pathlib.Path) -> None:
+    def providers(**values: Any) -> list[str]:
+        found = [one["value"] for one in pod(render(**values))["spec"]["containers"][0]["env"] if one["name"] == "HILLOCKD_OIDC"]
+        equal(len(found), 1, "variables HILLOCKD_OIDC")
+        return list(found[0].split("; "))
+    on, corp = {"enabled": True}, CORP.replace("$", "$$")
+    equal(providers(settings={"oidc": CORP}), [corp], "without the switch")
+    k8s, other = providers(settings={"oidc": CORP}, serviceAccountLogin=on | {"issuer": "https://eks.example/id/1"},
+                           definitions={"principals": [{"name": "a", "claims": ["corp:groups=a:b", "k8s:sub=a"]}]})
+    equal((k8s.split()[:2], other), (["k8s", "issuer=https://eks.example/id/1"], corp), "both")
+    contains(k8s, "keys=https://$(KUBERNETES_SERVICE_HOST):$(KUBERNETES_SERVICE_PORT)/")
+    (k8s,) = providers(serviceAccountLogin=on, clusterDomain="k8s.example", listenAddress="[::]")
+    contains(k8s, "issuer=https://kubernetes.default.svc.k8s.example audience=hillock keys=https://kubernetes.default.svc/")
+    for values, expected in (({}, []), (EVERYTHING, ["StatefulSet"])):
+        equal([kind for (kind, _), one in render(**values).items() if "serviceAccountToken" in str(one)], expected, "mounted tokens")
 
 
 def rules_and_further_containers_are_rendered(scratch):
@@ -121,10 +161,12 @@ def any_release_name_gives_valid_and_distinct_names(scratch: pathlib.Path) -> No
 def values_arrive_unchanged(scratch: pathlib.Path) -> None:
     text = "a: \"b\" # {{ c }} $(HOME) 'd'\nsecond line"
     notes, definitions = {"note": text}, {"queues": [{"name": text, "length_max": 10000000}], "rules": []}
+    variable = {"name": "SECRET", "valueFrom": {"secretKeyRef": {"name": "a", "key": "b"}}}
     shared = {"tolerations": [{"key": "k", "tolerationSeconds": 1000000}], "nodeSelector": {"disk": "true"}, "priorityClassName": "high"}
     objects = render(settings={"blob_s3_prefix": text}, podAnnotations=notes, service={"annotations": notes}, definitions=definitions,
                      podLabels={"team": "a", "app.kubernetes.io/component": "mine"}, persistence={"storageClass": "-"}, **shared,
-                     podSecurityContext={"runAsUser": 1000680000, "fsGroup": None}, gateway={"extraArgs": ["--sockets-max", 1000000]})
+                     podSecurityContext={"runAsUser": 1000680000, "fsGroup": None},
+                     gateway={"extraArgs": ["--sockets-max", 1000000], "extraEnv": [variable]})
     broker = pod(objects)
     equal(environment(objects)["HILLOCKD_BLOB_S3_PREFIX"], text.replace("$", "$$"), "a setting")
     equal([one["metadata"]["annotations"] for one in (broker, objects["Service", "hillock"])], [notes, notes], "annotations")
@@ -132,6 +174,7 @@ def values_arrive_unchanged(scratch: pathlib.Path) -> None:
     equal([broker["metadata"]["labels"][key] for key in ("team", "app.kubernetes.io/component")], ["a", "broker"], "labels")
     equal([repr(broker["spec"]["securityContext"].get(key)) for key in ("runAsUser", "fsGroup")], ["1000680000", "None"], "ids")
     equal(pod(objects, "Deployment")["spec"]["containers"][0]["args"][-1], "1000000", "an option of the gateway")
+    equal(pod(objects, "Deployment")["spec"]["containers"][0]["env"][-1], variable, "a variable of the gateway")
     equal(objects["StatefulSet", "hillock"]["spec"]["volumeClaimTemplates"][0]["spec"]["storageClassName"], "", "the storage class")
     equal(json.loads(objects["ConfigMap", "hillock-definitions"]["data"]["definitions.json"], parse_float=str), definitions, "definitions")
 
@@ -151,11 +194,18 @@ def selectors_pick_one_kind_of_pod(scratch: pathlib.Path) -> None:
 
 
 def values_that_cannot_work_are_refused(scratch: pathlib.Path) -> None:
+    def principal(**fields: Any) -> Any:
+        return {"definitions": {"principals": [{"name": "web", **fields}]}}
     for values, word in (({"replicas": 2}, "replicas"), ({"replicas": 0}, "replicas"), ({"replicaCount": 3}, "replicaCount"),
                          ({"gateway": {"enable": False}}, "enable"), ({"settings": {"memory_cpa": "1GiB"}}, "memory_cpa"),
                          ({"settings": {"data": "/tmp"}}, "the chart sets it"), ({"definitions": {"queue": []}}, "queue"),
                          ({"persistence": {"size": "8GB"}}, "size"), ({"image": {"repository": "r.example/hillock:1"}}, "repository"),
                          ({"ingress": {"enabled": True}}, "ingress.host"), ({"podMonitor": {"enabled": True}}, "tokenSecret"),
+                         (principal(tokenSecret="Web"), "tokenSecret"), (principal(tokenKey="a"), "tokenSecret"),
+                         (principal(tokenSecret="a", token_file="/a"), "both"), (principal(claims=["k8s:sub=a"]), "serviceAccountLogin"),
+                         (principal(claims=["crop:sub=a"]) | {"settings": {"oidc": CORP}}, "names no provider"),
+                         ({"serviceAccountLogin": {"issuer": "https://a b=c"}}, "issuer"),
+                         (EVERYTHING | {"settings": {"oidc": f"{CORP}; k8s issuer=https://a audience=b"}}, "already has"),
                          (EVERYTHING | {"gateway": {"enabled": False}}, "gateway.enabled"),
                          ({"tls": {"existingSecret": "a", "extraNames": ["b"]}}, "extraNames"),
                          ({"tls": {"extraNames": ["192.0.2.7"]}}, "extraNames"), ({"settings": {"tls_verify": "required"}}, "lock out"),
@@ -168,4 +218,5 @@ def values_that_cannot_work_are_refused(scratch: pathlib.Path) -> None:
 main([the_chart_passes_lint, the_broker_accepts_the_rendered_settings_and_secrets, the_certificate_has_the_names_that_clients_use,
       existing_secrets_make_the_output_repeatable, any_release_name_gives_valid_and_distinct_names, values_arrive_unchanged,
       selectors_pick_one_kind_of_pod, values_that_cannot_work_are_refused, an_ingress_path_sets_the_public_url,
-      the_network_policy_admits_the_listed_peers, rules_and_further_containers_are_rendered])
+      the_network_policy_admits_the_listed_peers, rules_and_further_containers_are_rendered, outgoing_connections_are_not_limited,
+      principals_take_their_tokens_from_secrets, service_accounts_are_one_provider_among_others])

@@ -31,7 +31,15 @@ definitions: {}
 #  queues:
 #    - {name: mail, max_attempts: 3, retention: 1d}
 #  principals:
-#    - {name: web, vnets: [default]}   # vnets: its namespaces
+#    # vnets: its namespaces. tokenSecret: a Secret with its token, under the key `token` unless you set tokenKey.
+#    - {name: web, vnets: [default], tokenSecret: web-hillock}
+#    - {name: mailer, claims: ["k8s:sub=system:serviceaccount:shop:mailer"]}   # needs serviceAccountLogin
+
+# Accept the tokens of this cluster's service accounts that have the audience "hillock". This adds the provider "k8s" to settings.oidc.
+serviceAccountLogin:
+  enabled: false
+  # The issuer that `kubectl get --raw /.well-known/openid-configuration` shows. Default: https://kubernetes.default.svc.<clusterDomain>.
+  issuer: ""
 
 # The Job that runs `hillock apply`. It uses the brokers' nodeSelector and tolerations.
 apply:
@@ -140,7 +148,7 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 
-# For all pods. Hillock does not use the Kubernetes API, so no token is mounted.
+# For all pods. Its token is mounted only with serviceAccountLogin, and only in the brokers.
 serviceAccount:
   create: true
   # Default: the chart's full name if `create` is true, otherwise "default".
@@ -201,7 +209,7 @@ ingress:
 # PodMonitors of the Prometheus Operator, for the brokers and the gateway.
 podMonitor:
   enabled: false
-  # Required: a Secret with the token of a principal that may see the metrics.
+  # Required: the tokenSecret of a principal with the permission `monitor`. See "Monitor" in docs/operate/kubernetes.md.
   tokenSecret: ""
   tokenKey: token
   interval: 30s
@@ -215,6 +223,7 @@ prometheusRule:
 
 # Only the brokers can reach each other's cluster port. The three lists have entries of a NetworkPolicy's `from`, such as
 # {namespaceSelector: {matchLabels: {team: shop}}}. An empty list admits everybody.
+# Outgoing connections, such as those to S3, an identity provider or the API server, are not limited.
 networkPolicy:
   enabled: false
   # To the brokers' client port, besides the pods of this release.

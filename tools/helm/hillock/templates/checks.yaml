@@ -41,6 +41,29 @@
 {{- if and (eq (toString .Values.settings.cluster_relay) "false") (eq (toString .Values.settings.cluster_advertise) "none") }}
 {{- fail "with settings.cluster_relay=false, clients must learn the pods' names; set settings.cluster_advertise to \"\"" }}
 {{- end }}
+
+{{- $login := .Values.serviceAccountLogin | default dict }}
+{{- $providers := list }}
+{{- range .Values.settings.oidc | default "" | toString | splitList ";" }}
+{{- $providers = append $providers (regexFind "\\S+" .) }}
+{{- end }}
+{{- if and $login.enabled (has "k8s" $providers) }}
+{{- fail "serviceAccountLogin adds the provider k8s, but settings.oidc already has one of that name; rename or remove that one" }}
+{{- end }}
+{{- $providers = $login.enabled | default false | ternary (append $providers "k8s") $providers }}
+{{- $elsewhere := or .Values.extraEnvFrom (contains "HILLOCKD_OIDC" (toJson .Values.extraEnv)) }}
+{{- range $principal := .Values.definitions.principals }}
+{{- if and .tokenSecret .token_file }}
+{{- fail (printf "principal %v has both tokenSecret and token_file; remove one of them" .name) }}
+{{- end }}
+{{- range .claims }}
+{{- if not (or $elsewhere (has (splitList ":" . | first) $providers)) }}
+{{- $remedy := hasPrefix "k8s:" . | ternary "set serviceAccountLogin.enabled" "add it to settings.oidc" }}
+{{- fail (printf "the claim %q of principal %v names no provider that the brokers have; %s" . $principal.name $remedy) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- range $key := list "node" "data" "listen" "user" "cluster" "cluster_listen" "cluster_key" "tls_cert" "tls_key" "tls_ca" "admin_token_file" }}
 {{- if hasKey $.Values.settings $key }}
 {{- fail (printf "settings.%s cannot be changed, because the chart sets it; remove it from your values" $key) }}

@@ -1,10 +1,20 @@
 {{/* The definitions as a file, and the hook that applies it. */}}
 {{- if and .Values.definitions (not .Values.maintenance) }}
+{{- /* A principal's tokenSecret becomes a token_file in the volume "tokens". */}}
+{{- $definitions := deepCopy .Values.definitions }}
+{{- $tokens := list }}
+{{- range $index, $principal := $definitions.principals }}
+{{- if .tokenSecret }}
+{{- $item := dict "key" (.tokenKey | default "token") "path" (toString $index) }}
+{{- $tokens = append $tokens (dict "secret" (dict "name" .tokenSecret "items" (list $item))) }}
+{{- $_ := set (unset (unset $principal "tokenSecret") "tokenKey") "token_file" (print "/etc/hillock/tokens/" $index) }}
+{{- end }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "hillock.metadata" (list . "definitions" "-definitions") | nindent 2 }}
 data:
-  definitions.json: {{ toRawJson .Values.definitions | toJson }}
+  definitions.json: {{ toRawJson $definitions | toJson }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -48,6 +58,9 @@ spec:
             - {name: ca, mountPath: /etc/hillock/ca, readOnly: true}
             - {name: admin, mountPath: /etc/hillock/admin, readOnly: true}
             - {name: definitions, mountPath: /etc/hillock/definitions, readOnly: true}
+            {{- if $tokens }}
+            - {name: tokens, mountPath: /etc/hillock/tokens, readOnly: true}
+            {{- end }}
       volumes:
         {{- include "hillock.caVolume" . | nindent 8 }}
         - name: admin
@@ -57,4 +70,8 @@ spec:
             items: [{key: {{ quote .Values.adminToken.key }}, path: token}]
         - name: definitions
           configMap: {name: {{ include "hillock.fullname" . }}-definitions}
+        {{- with $tokens }}
+        - name: tokens
+          projected: {defaultMode: 288, sources: {{ toJson . }}}
+        {{- end }}
 {{- end }}

@@ -1,4 +1,5 @@
-{{/* Limits who can connect to the brokers and the gateway. Outgoing connections stay open, because S3 and DNS differ in every cluster. */}}
+{{/* Limits who can connect to the brokers and the gateway. Outgoing connections stay open, because the addresses of DNS,
+S3, identity providers and the API server differ in every cluster. */}}
 {{- if (.Values.networkPolicy).enabled }}
 {{- $policy := .Values.networkPolicy }}
 {{- $brokers := include "hillock.selector" (list . "broker") | fromYaml }}

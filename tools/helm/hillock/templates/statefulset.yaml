@@ -21,6 +21,18 @@
 {{- end }}
 {{- end }}
 
+{{- /* Kubernetes fills in the API server's address, because its certificate may have no DNS name. IPv6 would lack the brackets. */}}
+{{- $login := .Values.serviceAccountLogin | default dict }}
+{{- $providers := "" }}
+{{- if $login.enabled }}
+{{- $api := eq $address "[::]" | ternary "kubernetes.default.svc" "$(KUBERNETES_SERVICE_HOST):$(KUBERNETES_SERVICE_PORT)" }}
+{{- $issuer := $login.issuer | default (print "https://kubernetes.default.svc." .Values.clusterDomain) }}
+{{- $providers = printf "k8s issuer=%s audience=hillock keys=https://%s/openid/v1/jwks" (replace "$" "$$" $issuer) $api }}
+{{- $providers = print $providers " ca=/etc/hillock/kubernetes/ca.crt token_file=/etc/hillock/kubernetes/token" }}
+{{- $providers = list $providers ($settings.oidc | default "" | toString | replace "$" "$$") | compact | join "; " }}
+{{- $_ = unset $settings "oidc" }}
+{{- end }}
+
 {{- $term := dict "topologyKey" .Values.antiAffinityTopologyKey "labelSelector" (dict "matchLabels" $selector) }}
 {{- $soft := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term)) }}
 {{- $hard := dict "requiredDuringSchedulingIgnoredDuringExecution" (list $term) }}
@@ -71,6 +83,10 @@ spec:
             - name: HILLOCKD_{{ upper $key }}
               value: {{ include "hillock.literal" $value }}
             {{- end }}
+            {{- with $providers }}
+            - name: HILLOCKD_OIDC
+              value: {{ toJson . }}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -88,6 +104,9 @@ spec:
             - {name: admin, mountPath: /etc/hillock/admin, readOnly: true}
             {{- if gt $replicas 1 }}
             - {name: cluster, mountPath: /etc/hillock/cluster, readOnly: true}
+            {{- end }}
+            {{- if $login.enabled }}
+            - {name: kubernetes, mountPath: /etc/hillock/kubernetes, readOnly: true}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
@@ -114,6 +133,13 @@ spec:
             secretName: {{ include "hillock.keySecret" . | quote }}
             defaultMode: 288
             items: [{key: {{ quote .Values.clusterKey.key }}, path: key}]
+        {{- end }}
+        {{- if $login.enabled }}
+        - name: kubernetes
+          projected:
+            sources:
+              - serviceAccountToken: {path: token}
+              - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
