@@ -101,15 +101,19 @@ class Release:
 
 
 class Client:
-    """A pod with the administrator's token. It has no DNS and knows only the Services' addresses, so it cannot bypass them."""
+    """A pod with the administrator's token, or with that of a service account.
 
-    def __init__(self, x: Release) -> None:
+    It has no DNS and knows only the Services' addresses, so it cannot bypass them."""
+
+    def __init__(self, x: Release, account: str = "") -> None:
         self.x, self.pod, self.url = x, f"client-{secrets.token_hex(3)}", f"tls://{x.name}:4334"
         brokers = x.get("statefulset", x.name)["spec"]["template"]["spec"]
-        mounted = [volume for volume in brokers["volumes"] if volume["name"] in ("tls", "admin")]
-        env = {"HILLOCK_URL": self.url, "HILLOCK_TLS_CA": "/tls/ca.crt", "HILLOCK_TOKEN_FILE": "/admin/token"}
+        volumes = {volume["name"]: volume for volume in brokers["volumes"]}
+        own = {"projected": {"sources": [{"serviceAccountToken": {"audience": "hillock", "path": "token"}}]}}
+        mounted = [volumes["tls"], (own if account else volumes["admin"]) | {"name": "login"}]
+        env = {"HILLOCK_URL": self.url, "HILLOCK_TLS_CA": "/tls/ca.crt", "HILLOCK_TOKEN_FILE": "/login/token"}
         x.create({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": self.pod}, "spec": {
-            "securityContext": brokers["securityContext"], "terminationGracePeriodSeconds": 0,
+            "securityContext": brokers["securityContext"], "terminationGracePeriodSeconds": 0, "serviceAccountName": account,
             "dnsPolicy": "None", "dnsConfig": {"nameservers": ["127.0.0.1"]},
             "hostAliases": [{"ip": service["spec"]["clusterIP"], "hostnames": [service["metadata"]["name"]]}
                             for service in x.get("services")["items"] if service["spec"]["clusterIP"] != "None"],
@@ -118,7 +122,7 @@ class Client:
                 "name": "client", "image": IMAGE, "imagePullPolicy": "IfNotPresent", "command": ["sleep", "infinity"],
                 "securityContext": brokers["containers"][0]["securityContext"], "resources": {"requests": {"cpu": "100m"}},
                 "env": [{"name": name, "value": value} for name, value in env.items()],
-                "volumeMounts": [{"name": name, "mountPath": f"/{name}"} for name in ("tls", "admin", "tmp")]}]}})
+                "volumeMounts": [{"name": name, "mountPath": f"/{name}"} for name in ("tls", "login", "tmp")]}]}})
         eventually(lambda: is_ready(x.get("pod", self.pod)), "the client's pod")
 
     def command(self, *args: object) -> list[str]:

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""A strict S3 server for tests, out of the standard library alone: `s3_server.py [--dir DIR] [--port N] [--min-part BYTES] [--page N] [--tls CERT KEY]`.
+"""A strict S3 server for tests, out of the standard library alone:
+`s3_server.py [--dir DIR] [--host ADDRESS] [--port N] [--min-part BYTES] [--page N] [--tls CERT KEY]`.
 
 It says "ready PORT" and serves one bucket, `bucket`, by path and by virtual host (bucket.localhost), until its standard input ends.
 It believes nothing: every request must be signed (AWS Signature Version 4, header or query, checked by code of its own), the bytes must
@@ -574,10 +575,10 @@ class Server(http.server.ThreadingHTTPServer):
             super().handle_error(request, client_address)
 
 
-def serve(directory, port=0, min_part=5 << 20, page=1000, tls=None):
+def serve(directory, port=0, min_part=5 << 20, page=1000, tls=None, host="127.0.0.1"):
     """A server that runs on a thread of its own; its port is server.server_address[1], what it has is server.store."""
     handler = type("Bound", (Handler,), {"store": Store(directory, min_part, page)})
-    server = Server(("127.0.0.1", port), handler)
+    server = Server((host, port), handler)
     server.store = handler.store
     if tls: # PEM files of certificate and key
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -590,13 +591,14 @@ def serve(directory, port=0, min_part=5 << 20, page=1000, tls=None):
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--dir")
+    parser.add_argument("--host", default="127.0.0.1")
     parser.add_argument("--port", type=int, default=0)
     parser.add_argument("--min-part", type=int, default=5 << 20)
     parser.add_argument("--page", type=int, default=1000)
     parser.add_argument("--tls", nargs=2, metavar=("CERT", "KEY"))
     args = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="hillock-s3-") as temporary:
-        server = serve(args.dir or temporary, args.port, args.min_part, args.page, args.tls)
+        server = serve(args.dir or temporary, args.port, args.min_part, args.page, args.tls, args.host)
         print(f"ready {server.server_address[1]}", flush=True)
         while sys.stdin.read(4096):
             pass

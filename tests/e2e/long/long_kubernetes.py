@@ -2,16 +2,21 @@
 
 It needs KUBECONFIG and HILLOCK_KUBE_IMAGE; see docs/testing.md. Usage: run.py long_kubernetes BUILD_DIR [TEST...]"""
 
+import contextlib
 import json
 import os
 import pathlib
 import re
 import select
 import subprocess
+import sys
 import time
+from collections.abc import Iterator
 from typing import Any
 
+import s3_server
 from broker import BUILD, HILLOCK, Process, contains, equal, main
+from chart import manual_values
 from kube import BROKERS, CHART, PREFIX, WAIT_S, Client, Release, call, eventually, is_ready, release, run
 
 DATA = "/var/lib/hillock/data"
@@ -263,6 +268,75 @@ def rendered_manifests_work_with_own_secrets_and_a_backup_is_restored(scratch: p
         equal(kept(Client(x)), 6, "tasks on one node, from the backup of three")
 
 
+@contextlib.contextmanager
+def bucket(x: Release) -> Iterator[str]:
+    """Runs the S3 test server on the address of the cluster's first node, and yields its URL."""
+    host = next(one["address"] for one in x.get("nodes")["items"][0]["status"]["addresses"] if one["type"] == "InternalIP")
+    command = [*PREFIX, sys.executable, s3_server.__file__, "--host", host]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as server:
+        assert server.stdout
+        yield f"http://{host}:{server.stdout.readline().split()[1]}"
+
+
+def a_site_is_installed_from_values_and_secrets_and_restored_from_s3(scratch: pathlib.Path) -> None:
+    with release(scratch) as x, bucket(x) as endpoint:
+        own_certificate(x, f"*.hillock-nodes.{x.namespace}.svc.cluster.local", f"hillock.{x.namespace}.svc.cluster.local", "hillock")
+        admin, key, web, monitor = (os.urandom(32).hex() for _ in range(4))
+        for name, data in (("own", {"token": admin, "cluster.key": key, "web": web}), ("hillock-monitor", {"token": monitor}),
+                           ("s3", {"AWS_ACCESS_KEY_ID": "AKTEST", "AWS_SECRET_ACCESS_KEY": "secret+/of_the_test"})):
+            x.create({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": data})
+        x.kubectl("create", "serviceaccount", "worker")
+        definitions = manual_values("Monitor")["definitions"] | {"queues": [{"name": "t.Kept", "retention": "1d"}]}
+        definitions["principals"] += [{"name": "web", "tokenSecret": "own", "tokenKey": "web"},
+                                      {"name": "worker", "claims": [f"k8s:sub=system:serviceaccount:{x.namespace}:worker"]}]
+        issuer = json.loads(x.kubectl("get", "--raw", "/.well-known/openid-configuration"))["issuer"]
+        x.helm("install", "--wait", tls={"existingSecret": "own-tls"}, clusterKey={"existingSecret": "own"}, minReadySeconds=0,
+               adminToken={"existingSecret": "own"}, definitions=definitions, serviceAccountLogin={"enabled": True, "issuer": issuer},
+               networkPolicy={"enabled": True}, backup={"schedule": "0 0 1 1 *", "url": f"s3://{s3_server.BUCKET}/site/",
+                                                        "endpoint": endpoint, "region": s3_server.REGION, "existingSecret": "s3"})
+        leader, worker = x.whole(), Client(x, "worker")
+
+        def http(client: Client, token: str, path: str, *args: str) -> tuple[str, str]:
+            body, _, status = client.run("curl", "-s", "-w", "\n%{http_code}", "-H", f"Authorization: Bearer {token}", *args,
+                                         f"http://{path}").rpartition("\n")
+            return status, body
+
+        def work(client: Client, count: int) -> None:
+            client.run("hillock", "work", "t.Kept", "--exec", "tr a-z A-Z", "--count", count)
+        payloads = [f"task {number}" for number in range(20)]
+        worker.run("sh", "-c", "cat >/tmp/web", given=web.encode())
+        ids = [json.loads(line)["id"] for line in worker.run("hillock", "submit", "t.Kept", "--lines", "-", "--token-file", "/tmp/web",
+                                                             "-o", "jsonl", given="\n".join(payloads).encode()).splitlines()]
+        work(worker, 5)
+        contains(worker.run("sh", "-c", "cat >/tmp/other && hillock queue ls --token-file /tmp/other", status=5,
+                            given=x.kubectl("create", "token", "default", "--audience=hillock").encode()), "no enabled principal")
+
+        gateway = "hillock-gateway:4336"
+        contains(http(worker, monitor, f"{x.pods()[leader]['status']['podIP']}:4337/metrics")[1], 'queue="t.Kept"')
+        equal(json.loads(http(worker, monitor, f"{gateway}/v1/queues/t.Kept/demand")[1])["demand"], 15, "the demand")
+        equal([http(worker, monitor, gateway + path, *args)[0] for path, *args in
+               (["/metrics"], ["/v1/queues"], [f"/v1/tasks/{ids[0]}"], ["/v1/submit/t.Kept", "-d", "x"])], ["200", "200", "404", "403"],
+              "the monitor's requests")
+
+        x.kubectl("create", "job", "first-backup", "--from=cronjob/hillock-backup")
+        x.kubectl("wait", "job/first-backup", "--for=condition=Complete", f"--timeout={WAIT_S}s")
+        (stored,) = json.loads(run("curl", "-sSf", "--noproxy", "*", f"{endpoint}/-/state"))["objects"]
+
+        run("helm", "-n", x.namespace, "uninstall", x.release)
+        x.kubectl("delete", "pvc,secret,job", "-l", "app.kubernetes.io/instance=hillock,app.kubernetes.io/name=hillock")
+        equal(x.get("pvc")["items"], [], "volumes")
+        x.helm("install", "--set", f"maintenance=true,backup.restore={stored.removeprefix('site/')}")
+        x.kubectl("delete", "statefulset", x.name, "--cascade=foreground")
+        x.helm("upgrade", "--wait")
+        x.whole()
+        worker = Client(x, "worker")
+        equal(kept(worker), 15, "waiting tasks")
+        work(worker, 15)
+        results = worker.run("sh", "-ec", 'for id; do hillock task wait "$id" -o raw; echo; done', "sh", *ids)
+        equal(results.splitlines(), [payload.upper() for payload in payloads], "the results from before and after the restore")
+        equal(http(worker, web, f"{gateway}/v1/submit/t.Kept", "-d", "x")[0], "202", "a submit with the token from the Secret")
+
+
 def resize(x: Release, replicas: int) -> None:
     x.kubectl("delete", "statefulset", x.name, "--cascade=orphan")
     x.kubectl("label", "pvc", "-l", BROKERS, f"hillock/replicas={replicas}", "--overwrite")
@@ -322,4 +396,5 @@ def a_node_without_a_quorum_waits_and_can_be_recovered(scratch: pathlib.Path) ->
 main([default_values_give_a_working_closed_cluster, no_confirmed_task_is_lost_with_the_default_back_end,
       no_confirmed_task_is_lost_with_epoll, secrets_and_tasks_outlive_upgrades_and_a_reinstall,
       definitions_are_applied_to_one_node_with_a_long_name_and_existing_secrets, the_number_of_nodes_changes_as_the_manual_says,
-      rendered_manifests_work_with_own_secrets_and_a_backup_is_restored, a_node_without_a_quorum_waits_and_can_be_recovered])
+      rendered_manifests_work_with_own_secrets_and_a_backup_is_restored, a_node_without_a_quorum_waits_and_can_be_recovered,
+      a_site_is_installed_from_values_and_secrets_and_restored_from_s3])
