@@ -47,6 +47,8 @@ struct hlk_queue_row {
 	const char *weights; /* PATTERN=WEIGHT lines; filled only by hlk_queue_show */
 	uint64_t oldest_ready_ms; /* the age of its oldest ready task; 0 = there is none */
 };
+/* Where a worker runs. For a library before 0.4.0 the host is its network address. host "" and pid 0: not known. */
+struct hlk_process_row { const char *host; uint64_t pid; };
 struct hlk_attempt_row { uint32_t attempt; uint64_t time_ms; int code; uint32_t app_code; const char *worker, *text; };
 struct hlk_task_row {
 	uint64_t task; const char *state, *type, *queue, *reason, *worker, *key;
@@ -66,6 +68,9 @@ struct hlk_task_row {
 	uint64_t replaced_by;                   /* the task that took its place; 0 = none */
 	bool erased, archived;                  /* its data was erased; this row comes from the history */
 	const char *vnet;                       /* its namespace; "" = that of the client */
+	const char *host; uint64_t pid;         /* of `worker`, as in hlk_process_row */
+	const struct hlk_process_row *attempt_processes; /* one for each of `attempts` */
+	const char *log; /* hlk_task_show: the last 4 KiB of the last failed attempt's log. Each line begins with its level as a digit */
 };
 struct hlk_worker_row {
 	const char *name, *address;
@@ -74,6 +79,7 @@ struct hlk_worker_row {
 	uint64_t credit, leased, connected_ms; /* connected_ms: since 1970 */
 	uint64_t session; bool away, draining; /* as in hlk_worker_show_row */
 	uint64_t stuck;                        /* 1: one of its handlers hangs */
+	const char *host; uint64_t pid;        /* as in hlk_process_row */
 };
 
 typedef void hlk_queue_fn(const struct hlk_queue_row *row, void *ctx);   /* rows are valid until the callback returns */
@@ -174,22 +180,31 @@ struct hlk_worker_show_row {
 	uint32_t calls_made;                   /* calls that it has made and that are not answered yet */
 	uint64_t delivered_total, completed_total, failed_total, returned_total, calls_total; /* since it connected */
 	uint64_t stuck;                        /* 1: one of its handlers hangs */
+	const char *host; uint64_t pid;        /* as in hlk_process_row */
 };
 typedef void hlk_worker_show_fn(const struct hlk_worker_show_row *row, void *ctx);      /* rows are valid until the callback returns */
 /* Shows every session with this client name, or the session with this number. */
 HLK_API int hlk_worker_show(struct hlk *c, const char *worker, hlk_worker_show_fn *each, void *ctx);
 
 /* A block durably stops clients from working. It applies to clients whose name or identity matches the pattern (* matches any bytes, ? one
- * byte). A session number stands for that session's name. Their registrations are removed at once, and new ones are refused with
- * HLK_BLOCKED. They may finish the tasks they have, and may still submit, publish and call. A block replaces one with the same pattern. */
+ * byte), in the namespace of options.vnet, or without that in all. A session number blocks only that worker: HLK_WRONG_STATE if the broker
+ * cannot tell it from another. Their registrations are removed at once, and new ones are refused with HLK_BLOCKED. They may finish the
+ * tasks they have, and may still submit, publish and call. A block replaces one with the same pattern, namespace and worker. */
 struct hlk_block_options {
 	const char *pattern, *reason; /* reason: sent to the clients; at most 200 bytes */
 	uint64_t for_ms;              /* 0: until hlk_worker_unblock */
 	bool now;                     /* requeue their tasks at once, and end their sessions */
 };
 HLK_FIT int hlk_worker_block(struct hlk *c, const struct hlk_block_options *options);
-HLK_API int hlk_worker_unblock(struct hlk *c, const char *pattern); /* the pattern exactly as it is listed */
-struct hlk_block_row { const char *pattern, *reason; uint64_t since_ms, until_ms; }; /* since 1970; until_ms 0: no end */
+/* `pattern` is the id of a block, the number of a blocked session, or a pattern exactly as it is listed. A pattern removes all blocks that
+ * have it, or with options.vnet those of that namespace. */
+HLK_API int hlk_worker_unblock(struct hlk *c, const char *pattern);
+struct hlk_block_row {
+	const char *pattern, *reason; uint64_t since_ms, until_ms; /* since 1970; until_ms 0: no end */
+	const char *id, *vnet;                 /* vnet "": every namespace */
+	const char *host; uint64_t pid;        /* "": any host; 0: any process */
+	uint64_t one_worker;                   /* 1: the pattern is one worker's exact name, or without a host its identity */
+};
 typedef void hlk_block_fn(const struct hlk_block_row *row, void *ctx);
 HLK_API int hlk_worker_blocked(struct hlk *c, hlk_block_fn *each, void *ctx);
 HLK_API int hlk_stats(struct hlk *c, hlk_stat_fn *each, void *ctx);

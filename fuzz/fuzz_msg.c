@@ -97,9 +97,9 @@ static size_t reply_items_read(struct msg_reply *m, struct reply_items *to)
 		struct task_info *t = &to->tasks[i];
 		msg_reply_task(m, i, t);
 		bytes += 256 + t->type.len + t->queue.len + t->reason.len + t->worker.len + t->result.len +
-			 t->payload.len + t->key.len + t->progress_text.len;
+			 t->payload.len + t->key.len + t->progress_text.len + t->process.host.len + t->log.len;
 		for (uint32_t k = 0; k < t->attempt_count; k++)
-			bytes += 96 + t->attempts[k].worker.len + t->attempts[k].text.len;
+			bytes += 96 + t->attempts[k].worker.len + t->attempts[k].text.len + t->attempts[k].process.host.len;
 	}
 	to->queues = items_new(m->queue_count, sizeof *to->queues);
 	for (uint32_t i = 0; i < m->queue_count; i++) {
@@ -110,7 +110,7 @@ static size_t reply_items_read(struct msg_reply *m, struct reply_items *to)
 	for (uint32_t i = 0; i < m->worker_count; i++) {
 		struct worker_info *w = &to->workers[i];
 		msg_reply_worker(m, i, w);
-		bytes += 256 + w->name.len + w->address.len + w->vnet.len;
+		bytes += 256 + w->name.len + w->address.len + w->vnet.len + w->process.host.len;
 		for (uint32_t j = 0; j < w->entry_count; j++)
 			bytes += 16 + w->entries[j].len;
 	}

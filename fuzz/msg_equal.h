@@ -34,13 +34,18 @@ static inline bool head_equal(const struct task_head *a, const struct task_head 
 	return same;
 }
 
+static inline bool process_equal(struct process_info a, struct process_info b)
+{
+	return span_eq(a.host, b.host) && a.pid == b.pid;
+}
+
 static inline bool attempts_equal(const struct task_info *a, const struct task_info *b)
 {
 	bool same = a->attempt_count == b->attempt_count;
 	for (uint32_t i = 0; same && i < a->attempt_count; i++) {
 		const struct attempt_info *x = &a->attempts[i], *y = &b->attempts[i];
 		same = x->time_ms == y->time_ms && x->attempt == y->attempt && x->app_code == y->app_code &&
-		       x->code == y->code && span_eq(x->worker, y->worker) && span_eq(x->text, y->text);
+		       x->code == y->code && span_eq(x->worker, y->worker) && span_eq(x->text, y->text) && process_equal(x->process, y->process);
 	}
 	return same;
 }
@@ -58,7 +63,8 @@ static inline bool task_info_equal(const struct task_info *a, const struct task_
 	       a->phase == b->phase && a->progress == b->progress && a->yields == b->yields &&
 	       span_eq(a->progress_text, b->progress_text) && attempts_equal(a, b) && a->waits == b->waits &&
 	       a->waits_for == b->waits_for && span_eq(a->group, b->group) && span_eq(a->after_group, b->after_group) &&
-	       a->payload_kind == b->payload_kind && a->result_kind == b->result_kind;
+	       a->payload_kind == b->payload_kind && a->result_kind == b->result_kind && process_equal(a->process, b->process) &&
+	       span_eq(a->log, b->log);
 }
 
 static inline bool queue_info_equal(const struct queue_info *a, const struct queue_info *b)
@@ -77,7 +83,8 @@ static inline bool worker_info_equal(const struct worker_info *a, const struct w
 	bool same = span_eq(a->name, b->name) && span_eq(a->address, b->address) &&
 		    a->entry_count == b->entry_count && a->credit == b->credit && a->leased == b->leased &&
 		    a->connected_ms == b->connected_ms && a->session == b->session && span_eq(a->vnet, b->vnet) &&
-		    a->calls == b->calls && a->away == b->away && a->draining == b->draining && a->stuck == b->stuck;
+		    a->calls == b->calls && a->away == b->away && a->draining == b->draining && a->stuck == b->stuck &&
+		    process_equal(a->process, b->process);
 	for (uint32_t i = 0; same && i < a->entry_count; i++)
 		same = span_eq(a->entries[i], b->entries[i]);
 	return same;
@@ -249,7 +256,7 @@ static inline bool hello_equal(const struct msg_hello *a, const struct msg_hello
 	       a->features == b->features && memcmp(a->session, b->session, sizeof a->session) == 0 &&
 	       span_eq(a->client, b->client) && span_eq(a->token, b->token) && a->resume == b->resume &&
 	       span_eq(a->vnet, b->vnet) && span_eq(a->identity, b->identity) && a->force == b->force &&
-	       span_eq(a->release, b->release) && span_eq(a->url, b->url);
+	       span_eq(a->release, b->release) && span_eq(a->url, b->url) && process_equal(a->process, b->process);
 }
 
 static inline bool events_equal(const struct msg_events *a, const struct msg_events *b)

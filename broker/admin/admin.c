@@ -139,8 +139,10 @@ static enum err fill_result(struct ask *a, const struct task_view *v, bool bodie
 	if (e != ERR_OK)
 		return fetch_again(a, e);
 	struct span bytes = settle_record_result(&record, out->task, &out->result_kind);
+	if (v->state != TASK_DONE && a->m->verb == VERB_TASK_PEEK)
+		out->log = settle_record_detail(&record, out->task).log;
 	if (v->state != TASK_DONE)
-		out->reason = a->m->verb == VERB_TASK_PEEK ? cut(bytes, 4096) : cut(failure_message(bytes), 1024);
+		out->reason = a->m->verb == VERB_TASK_PEEK ? cut(failure_shown(bytes, true), 4096) : cut(failure_message(bytes), 1024);
 	else if (bodies)
 		out->result = cut(bytes, PEEK_BYTES);
 	return ERR_OK;
@@ -190,8 +192,10 @@ static enum err fill_task(struct ask *a, uint64_t task, bool bodies, struct task
 	if (shows_attempts(a) || a->m->worker.len > 0)
 		out->attempt_count = tasks_history(a->s->tasks, task, out->attempts);
 	const struct session *worker = v.holder ? tasks_holder_ctx(v.holder) : NULL;
-	if (worker)
+	if (worker) {
 		out->worker = span_str(worker->client);
+		out->process = session_process(worker);
+	}
 	enum err e = fill_payload(a, &v, bodies, out);
 	task_hide_denied_names(a->c->session, out);
 	out->submitted_ms = shard_date(a->s, out->submitted_ms);
@@ -209,7 +213,7 @@ static size_t info_bytes(const struct task_info *i)
 {
 	return 304 + i->head.len + i->type.len + i->queue.len + i->reason.len + i->worker.len + i->result.len + i->payload.len + i->key.len +
 	       i->principal.len + i->vnet.len + i->progress_text.len + i->group.len + i->after_group.len +
-	       i->attempt_count * sizeof(struct attempt_info) * 4;
+	       i->process.host.len + i->log.len + i->attempt_count * sizeof(struct attempt_info) * 4;
 }
 
 /* Those of `tasks` that exist; `next` is what the caller goes on from where all fit. `some`: none of them may be left. `place`: of the

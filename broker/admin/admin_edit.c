@@ -194,9 +194,12 @@ static enum err move(struct edit *x, struct outcome *o, struct source *src)
 	struct task_copy copy = { .source = o->task, .move = true, .from = { .principal = src->submitter, .root = src->view.root },
 				  .head = &src->head, .head_bytes = src->head_bytes, .payload = src->payload };
 	e = src->view.state == TASK_DEAD ? fetch(x, src->view.result_addr, &record) : ERR_NOT_FOUND;
-	if (e == ERR_OK)
+	if (e == ERR_OK) {
 		copy.reason = settle_record_result(&record, o->task, NULL);
+		copy.log = settle_record_detail(&record, o->task).log;
+	}
 	size_t fixed = RECORD_EXTRA_BYTES + copy.head_bytes.len + copy.reason.len;
+	fixed += copy.log.len > 0 ? RECORD_EXTRA_BYTES + copy.reason.len + copy.log.len : 0; /* a second record has the log */
 	if (e == ERR_AGAIN || !log_has_room(x->s, fixed + copy.payload.len))
 		return ERR_AGAIN;
 	size_t room = log_append_room(x->s->log);

@@ -113,6 +113,7 @@ static void put_worker(const struct session *caller, const struct session *sessi
 	const struct worker_show show = {
 		.name = span_str(session->client), .address = span_str(session->conn ? door_peer(session->conn) : ""),
 		.identity = span_str(session->identity), .release = span_str(session_release(session)), .vnet = span_str(session->vnet),
+		.process = session_process(session),
 		.session = session->number, .connected_ms = shard_date(s, session->connected_wall_ms), .away = session->conn == NULL,
 		.draining = session->draining, .stuck = session->stuck, .blocked = block_fits(session), .entries_total = session->entry_count,
 		.leased = session->holder ? tasks_holder_leases(session->holder) : 0, .calls = calls_held(session),
@@ -171,6 +172,7 @@ static void fill_worker(const struct session *session, struct worker_info *out)
 		.away = session->conn == NULL,
 		.draining = session->draining,
 		.stuck = session->stuck,
+		.process = session_process(session),
 	};
 	for (const struct consumer *x = session->consumers; x; x = x->session_next) {
 		out->credit += x->credit;
@@ -192,7 +194,7 @@ static enum err list(struct conn *c, const struct msg_request *m, uint32_t corre
 		    !permit_worker(c->session, ACCESS_SEE, session))
 			continue;
 		fill_worker(session, &infos[count]);
-		bytes += 256 + infos[count].name.len + infos[count].vnet.len;
+		bytes += 256 + infos[count].process.host.len + infos[count].name.len + infos[count].vnet.len;
 		for (uint32_t i = 0; i < infos[count].entry_count; i++)
 			bytes += 16 + infos[count].entries[i].len;
 		count++;

@@ -32,12 +32,16 @@ struct task_searches {
 void task_hide_denied_names(const struct session *session, struct task_info *info)
 {
 	struct span *const names[] = { &info->group, &info->after_group, &info->worker };
+	if (permit_denied_by_name(session, ACCESS_SEE, info->worker))
+		info->process = (struct process_info){ .pid = 0 };
 	for (size_t i = 0; i < COUNT_OF(names); i++)
 		if (permit_denied_by_name(session, ACCESS_SEE, *names[i]))
 			*names[i] = span_of(NULL, 0);
 	for (uint32_t i = 0; i < info->attempt_count; i++)
-		if (permit_denied_by_name(session, ACCESS_SEE, info->attempts[i].worker))
+		if (permit_denied_by_name(session, ACCESS_SEE, info->attempts[i].worker)) {
 			info->attempts[i].worker = span_of(NULL, 0);
+			info->attempts[i].process = (struct process_info){ .pid = 0 };
+		}
 }
 
 void task_set_queue(const struct session *session, struct span queue, struct task_info *info)
@@ -55,7 +59,7 @@ static struct task_info shown(const struct session *session, const struct histor
 	info.archived = true;
 	info.gone = info.state == TASK_DONE && !has_result && !info.erased;
 	if (info.state != TASK_DONE && info.result.len > 0) {
-		info.reason = bodies == BODIES_NONE ? failure_message(info.result) : info.result;
+		info.reason = failure_shown(info.result, bodies != BODIES_NONE);
 		info.reason.len = MIN_OF(info.reason.len, bodies == BODIES_NONE ? 1024u : 4096u);
 	}
 	if (info.state != TASK_DONE || !has_result || bodies == BODIES_NONE)
@@ -85,6 +89,7 @@ bool task_search_fill(const struct task_search *x, bool known, struct task_info 
 	if (known && !stored.erased) {
 		fill_text(&stored.payload, info->payload);
 		fill_text(&stored.reason, info->reason);
+		fill_text(&stored.log, info->log);
 		if (info->attempt_count > stored.attempt_count) {
 			stored.attempt_count = info->attempt_count;
 			memcpy(stored.attempts, info->attempts, sizeof stored.attempts);

@@ -47,7 +47,7 @@ static void on_finished(void *ctx, struct finished *f)
 	struct waiting w = {
 		.index = log_applying(h->log), .task = f->info.task, .addr = f->addr, .result_addr = f->result_addr, .item = f->item,
 		.settled_ms = dates_shown(dates, f->info.settled_ms), .until_ms = f->until_ms, .keeps_payload = f->keeps_payload,
-		.stream = (uint8_t)stream_of(f),
+		.stream = (uint8_t)stream_of(f), .failed = f->info.state != TASK_DONE,
 	};
 	if (w.index <= h->m.through) /* a replay of what is on disk already */
 		return;
@@ -68,6 +68,8 @@ static void on_finished(void *ctx, struct finished *f)
 	size_t start = h->backlog.len;
 	(void)buf_extend(&h->backlog, sizeof w);
 	row_put_outcome(&h->backlog, &row);
+	w.outcome_bytes = (uint16_t)(h->backlog.len - start - sizeof w);
+	row_put_processes(&h->backlog, &row, w.result_addr && w.failed);
 	w.extra_bytes = (uint16_t)(h->backlog.len - start - sizeof w);
 	(void)buf_extend(&h->backlog, start + entry_bytes(&w) - h->backlog.len);
 	memcpy(h->backlog.data + start, &w, sizeof w);
@@ -233,12 +235,16 @@ bool backlog_build_row(struct history *h, struct buf *out)
 	}
 	if (w->result_addr && result == ERR_OK)
 		row.info.result = settle_record_next(&settled, w->task, &row.info.result_kind, &h->result_place);
+	if (w->result_addr && result == ERR_OK && w->failed)
+		row.info.log = settle_record_detail(&settled, w->task).log;
 	if (w->stream == STREAM_FAILURES)
 		row.info.result.len = MIN_OF(row.info.result.len, (size_t)ERROR_BYTES_MAX);
 	size_t start = out->len;
 	(void)buf_extend(out, sizeof(struct row_frame));
-	buf_append(out, w + 1, w->extra_bytes);
+	buf_append(out, w + 1, w->outcome_bytes);
 	row_put_submission(out, &row);
+	buf_append(out, (const uint8_t *)(w + 1) + w->outcome_bytes, w->extra_bytes - w->outcome_bytes);
+	row_put_log(out, &row);
 	row_seal(out->data + start, out->len - start, w->task);
 	return true;
 }

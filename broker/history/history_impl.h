@@ -49,7 +49,7 @@ struct stream {
 	bool closing;              /* `out` ends with the summaries */
 };
 
-/* An entry of the backlog. The outcome of its row, or the filter of an erasure, follows it, padded to 8 bytes. */
+/* An entry of the backlog. The outcome and the processes of its row, or the filter of an erasure, follows it, padded to 8 bytes. */
 struct waiting {
 	uint64_t index;            /* of the log entry */
 	uint64_t task;
@@ -60,8 +60,9 @@ struct waiting {
 	uint64_t settled_ms, until_ms;
 	uint32_t item;
 	uint16_t extra_bytes;      /* that follow it */
+	uint16_t outcome_bytes;    /* the part of those that is the outcome */
 	uint8_t stream;            /* STREAMS: it is an erasure */
-	bool keeps_payload;
+	bool keeps_payload, failed;
 };
 
 static inline bool is_erasure(const struct waiting *w) { return w->stream == STREAMS; }

@@ -77,6 +77,30 @@ void row_put_submission(struct buf *out, const struct history_row *row)
 	put_padding(out);
 }
 
+static void put_process(struct buf *out, const struct process_info *x)
+{
+	PUT_TEXT(host)
+	PUT_NUMBER(pid)
+}
+
+void row_put_processes(struct buf *out, const struct history_row *row, bool log_may_follow)
+{
+	bool needed = log_may_follow || row->info.process.host.len > 0;
+	for (uint32_t i = 0; i < row->info.attempt_count; i++)
+		needed = needed || row->info.attempts[i].process.host.len > 0;
+	for (uint32_t i = 0; needed && i <= row->info.attempt_count; i++)
+		put_process(out, i == 0 ? &row->info.process : &row->info.attempts[i - 1].process);
+}
+
+void row_put_log(struct buf *out, const struct history_row *row)
+{
+	const struct history_row *x = row;
+	if (x->info.log.len > 0) {
+		PUT_TEXT(info.log)
+	}
+	put_padding(out);
+}
+
 static uint32_t crc_of(struct span row)
 {
 	return crc32c(0, span_sub(row, offsetof(struct row_frame, task), row.len - offsetof(struct row_frame, task)));
@@ -96,6 +120,8 @@ void row_put(struct buf *out, const struct history_row *row)
 	(void)buf_extend(out, sizeof(struct row_frame));
 	row_put_outcome(out, row);
 	row_put_submission(out, row);
+	row_put_processes(out, row, row->info.log.len > 0);
+	row_put_log(out, row);
 	row_seal(out->data + start, out->len - start, row->info.task);
 }
 
@@ -119,6 +145,12 @@ static void get_attempt(struct reader *r, struct attempt_info *x)
 	ATTEMPT_TEXTS(GET_TEXT)
 }
 
+static void get_process(struct reader *r, struct process_info *x)
+{
+	GET_TEXT(host)
+	GET_NUMBER(pid)
+}
+
 bool row_read(struct span row, struct history_row *out)
 {
 	struct reader reader = { .rest = row }, *r = &reader;
@@ -139,7 +171,13 @@ bool row_read(struct span row, struct history_row *out)
 	uint64_t head_bytes = get_number(r);
 	(void)read_bytes(r, r->rest.len % ROW_ALIGN);
 	x->info.head = read_bytes(r, head_bytes);
-	return !r->failed; /* an erased row ends with zeros */
+	if (r->failed)
+		return false;
+	(void)read_bytes(r, r->rest.len % ROW_ALIGN);
+	for (uint32_t i = 0; i <= x->info.attempt_count; i++) /* the end of the row, and the zeros of an erased one, read as empty */
+		get_process(r, i == 0 ? &x->info.process : &x->info.attempts[i - 1].process);
+	GET_TEXT(info.log)
+	return true;
 }
 
 bool row_read_head(struct history_row *row, struct task_head *head)

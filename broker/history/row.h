@@ -1,6 +1,7 @@
 /* broker/history/row.h: one finished task, as the history stores it. docs/diskformat.md has the bytes.
  *
- * A row is a frame and two parts. The outcome is what memory knew when the task ended. The submission is read from the log later.
+ * A row is a frame and four parts. The outcome and the processes are what memory knew when the task ended. The submission and the log
+ * lines are read from the log later. Versions before 0.4.0 neither write nor read the processes and the log lines.
  * FlatBuffers reads a head in place, so rows and their heads begin at multiples of ROW_ALIGN, in files and in memory. */
 #pragma once
 
@@ -25,8 +26,12 @@ struct history_row {
 };
 
 void row_put_outcome(struct buf *out, const struct history_row *row);
-/* Ends the row, which must begin at an aligned offset of `out`. */
+/* The row must begin at an aligned offset of `out`. */
 void row_put_submission(struct buf *out, const struct history_row *row);
+/* Appends nothing if no process is known and no log lines can follow. */
+void row_put_processes(struct buf *out, const struct history_row *row, bool log_may_follow);
+/* Ends the row. */
+void row_put_log(struct buf *out, const struct history_row *row);
 /* Appends a whole row. */
 void row_put(struct buf *out, const struct history_row *row);
 /* Fills in the frame at the start of `row`. */

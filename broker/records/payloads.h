@@ -20,6 +20,9 @@ bool submit_record_payload(const struct submit_record *r, uint32_t place, struct
 uint64_t submit_record_offset(const struct submit_record *r, uint32_t index);
 /* The result bytes of a settled task inside its REC_SETTLE record; *kind (may be NULL): what they are. */
 struct span settle_record_result(const struct log_record *record, uint64_t task, uint8_t *kind);
-/* The same for one who asks for many: the search begins where the last one has ended. Begins as zeros. */
+/* Where an attempt ran, and the last lines of its log if it failed (as in TaskInfo.log). */
+struct attempt_detail { struct process_info process; struct span log; };
+struct attempt_detail settle_record_detail(const struct log_record *record, uint64_t task);
+/* As settle_record_result, for one who asks for many: the search begins where the last one has ended. Begins as zeros. */
 struct result_place { uint64_t addr; size_t offset; uint32_t item; };
 struct span settle_record_next(const struct log_record *record, uint64_t task, uint8_t *kind, struct result_place *at);

@@ -288,7 +288,49 @@ enum err rec_settle_read(struct span body, struct settle_view *out)
 		return ERR_DAMAGED;
 	out->results = span_of(r.rest.data, r.rest.len - worker_size);
 	out->worker = span_of(r.rest.data + out->results.len, worker_size);
+	out->details.item = UINT32_MAX;
 	return ERR_OK;
+}
+
+void rec_detail_put(struct buf *out, uint32_t item, const struct attempt_detail *detail)
+{
+	const struct rec_detail rec = { item, detail->process.pid, (uint16_t)detail->process.host.len, (uint16_t)detail->log.len };
+	buf_append(out, &rec, sizeof rec);
+	buf_append(out, detail->process.host.data, rec.host_size);
+	buf_append(out, detail->log.data, rec.log_size);
+}
+
+struct attempt_detail settle_detail(struct settle_view *v, uint64_t task)
+{
+	struct reader r = { .rest = v->results };
+	if (v->details.item == UINT32_MAX) {
+		for (uint32_t i = 0; i < v->fixed.count; i++)
+			(void)read_bytes(&r, v->items[i].size);
+		memset(&v->details, 0, sizeof v->details);
+		v->details.rest = r.failed ? span_of(NULL, 0) : r.rest;
+	}
+	while (v->details.item < v->fixed.count && v->items[v->details.item].task != task)
+		v->details.item++;
+	if (v->details.item == v->fixed.count)
+		return (struct attempt_detail){ .log.len = 0 };
+	for (r.rest = v->details.rest;; v->details.rest = r.rest) {
+		struct rec_detail rec;
+		read_into(&r, &rec, sizeof rec);
+		const struct span host = read_bytes(&r, rec.host_size), lines = read_bytes(&r, rec.log_size);
+		if (r.failed || rec.item > v->details.item || host.len > LIMIT_HOST_BYTES || lines.len > LIMIT_LOG_TAIL_BYTES)
+			break;
+		v->details.found = (struct attempt_detail){ { host, rec.pid }, lines };
+		v->details.found_item = rec.item;
+	}
+	return v->details.found_item == v->details.item ? v->details.found : (struct attempt_detail){ .process = v->details.found.process };
+}
+
+struct attempt_detail settle_record_detail(const struct log_record *record, uint64_t task)
+{
+	const struct log_record opened = keep_opened(record);
+	struct settle_view v;
+	bool settles = opened.kind == REC_SETTLE && rec_settle_read(opened.body, &v) == ERR_OK;
+	return settles ? settle_detail(&v, task) : (struct attempt_detail){ .log.len = 0 };
 }
 
 enum err rec_yield_read(struct span body, struct yield_view *out)

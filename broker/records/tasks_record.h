@@ -18,7 +18,7 @@
  *   REC_KEEP     rec_keep, and by what it is: u64 tasks[count] | u32 size | u32 size of submitter | submitter | head | one payload,
  *                that of all these tasks; or the body of a REC_SETTLE or a REC_YIELD that has this one task; or nothing
  *   REC_SETTLE   rec_settle | rec_settle_item[count] | u8 kinds[count] (version 3: what the results are, enum payload_kind) |
- *                results and error texts, one after the other | worker (from version 2 on)
+ *                results and error texts, one after the other | details (see rec_detail) | worker (from version 2 on)
  *   REC_QUEUE    rec_queue | i64 settings[setting_count] | name
  *                (version 1, still read: rec_queue without the last two fields, and seven settings; version 3: with settings of format 3)
  *   REC_YIELD    rec_yield | rec_yield_item[count] | u8 kinds[count] (version 2) | items, one after the other
@@ -318,14 +318,28 @@ enum err rec_keep_read(struct span body, struct keep_view *out) MUST_CHECK;
 /* The record as its readers know it: a REC_SETTLE or REC_YIELD that was kept is one again. */
 struct log_record keep_opened(const struct log_record *record);
 
+/* This, the host and the log lines, without padding. Details ascend by item. The process is also that of the following items, up to the
+ * next detail. Versions before 0.4.0 ignore the bytes behind the last result, so details need no format of their own. */
+struct rec_detail { uint32_t item, pid; uint16_t host_size, log_size; };
+_Static_assert(sizeof(struct rec_detail) == 12, "on disk");
+static inline size_t rec_detail_size(const struct attempt_detail *d)
+{
+	return sizeof(struct rec_detail) + d->process.host.len + d->log.len;
+}
+void rec_detail_put(struct buf *out, uint32_t item, const struct attempt_detail *detail);
+
 struct settle_view {
 	struct rec_settle fixed;
 	const struct rec_settle_item *items;
 	const uint8_t *kinds; /* NULL: all inline */
-	struct span results, worker;
+	struct span results, worker; /* the details are at the end of `results` */
+	/* Where settle_detail has got to. Only `item` is set before its first call, to UINT32_MAX. */
+	struct { uint32_t item, found_item; struct span rest; struct attempt_detail found; } details;
 };
 /* Opens the body of a REC_SETTLE. ERR_DAMAGED where it does not parse. Borrows. */
 enum err rec_settle_read(struct span body, struct settle_view *out) MUST_CHECK;
+/* The detail of one of its tasks; empty where there is none. Ask in the order of the items. */
+struct attempt_detail settle_detail(struct settle_view *v, uint64_t task);
 
 struct yield_view {
 	struct rec_yield fixed;

@@ -82,7 +82,13 @@ static enum err redrives_get(struct state *x, struct span section, char text[256
 }
 
 static void blocks_put(const struct state *x, struct buf *out) { blocks_checkpoint(x->blocks, out); }
-static enum err blocks_get(struct state *x, struct span section, char text[256]) { return blocks_restore(x->blocks, section, text); }
+static enum err blocks_get(struct state *x, struct span section, char text[256])
+{
+	enum err e = blocks_restore(x->blocks, section, text);
+	if (blocks_have_scopes(x->blocks))
+		x->format = MAX_OF(x->format, (uint32_t)FORMAT_BLOCK_SCOPES);
+	return e;
+}
 
 static void topics_section(const struct state *x, struct buf *out) { topics_put(tasks_topics(x->tasks), out); }
 static enum err topics_read(struct state *x, struct span section, char text[256]) { return topics_get(x->tasks, section, text); }
@@ -233,6 +239,8 @@ void parts_apply(struct state *x, const struct log_entry *entry, const struct lo
 		return;
 	}
 	*out = (struct applied){ .origin = APPLIED_ADMIN };
+	if (record->kind == REC_BLOCK && record_format(NULL, record) > x->format)
+		x->format = record_format(NULL, record);
 	if (record->kind == REC_ACCESS)
 		access_apply(x->access, entry, record, out);
 	else if (record->kind == REC_TYPE)

@@ -38,7 +38,7 @@ static const struct kind kinds[] = {
 	{ REC_SECRET, 1, 0, 0, false, { 1 } },
 	{ REC_ACCESS, 2, 1, ACCESS_OP_KEY, false, { 1, 2 } },
 	{ REC_REDRIVES, 2, 1, 4, false, { 1, 3 } },
-	{ REC_BLOCK, 1, 1, 3, false, { 1 } },
+	{ REC_BLOCK, 2, 1, 3, false, { 1, 4 } },
 	{ REC_BLOB, 1, 1, BLOB_OP_TIME, false, { 1 } },
 	{ REC_SETTINGS, 1, 0, 0, false, { 2 } },
 	{ REC_CLOCK, 1, 0, 0, false, { 2 } },

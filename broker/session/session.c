@@ -168,8 +168,9 @@ static void grace_over(struct shard *s, struct timer *t)
 		return;
 	}
 	s->counters.sessions_lost_total++;
-	shard_note(s, SHARD_INFO, "session", "lost", "client=%s leases=%u", session->client,
-		   session->holder ? tasks_holder_leases(session->holder) : 0);
+	shard_note(s, SHARD_INFO, "session", "lost", "client=%s leases=%u host=%s pid=%u", session->client,
+		   session->holder ? tasks_holder_leases(session->holder) : 0, (const char *)session_process(session).host.data,
+		   session_process(session).pid);
 	session_end(s, session);
 }
 
@@ -202,6 +203,7 @@ struct holder *session_holder(struct shard *s, struct session *session)
 		uint64_t key = bytes_hash_keyed(span_of(whose, MIN_OF((size_t)size, sizeof whose - 1)), &id, SESSION_LEASES);
 		uint64_t old_key = (id.half[0] ^ id.half[0] >> 31) * 0x9e3779b97f4a7c15u ^ id.half[1]; /* half of a secret's bits: no way back */
 		tasks_holder_known(session->holder, key, old_key ^ old_key >> 29, span_str(session->client));
+		tasks_holder_runs_in(session->holder, session_process(session));
 		if (session->features & FEATURE_KEEPS)
 			tasks_holder_keeps(session->holder);
 		if (session->resumes)
@@ -297,14 +299,35 @@ static struct session *session_find(struct shard *s, const uint8_t id[16])
 	return found;
 }
 
-/* That of the client, and behind its zero that of the release. */
-static char *names_new(const struct msg_hello *m)
+/* The host, and the process if it is known, of an address such as "10.0.0.7:4711", "[::1]:4711@b" or "unix:pid=1,uid=0". */
+static uint32_t process_of_peer(const char *peer, char host[LIMIT_HOST_BYTES + 1])
 {
-	size_t size = m->client.len + m->release.len + 2;
-	char *names = zalloc(size);
-	size_t first = (size_t)snprintf(names, size, "%.*s", (int)m->client.len, m->client.len ? (const char *)m->client.data : "") + 1;
-	(void)snprintf(names + first, size - first, "%.*s", (int)m->release.len, m->release.len ? (const char *)m->release.data : "");
+	const char *node = peer + strcspn(peer, "@"), *colon = memrchr(peer, ':', (size_t)(node - peer)), *pid = strstr(peer, ":pid=");
+	(void)snprintf(host, LIMIT_HOST_BYTES + 1, "%.*s%s", (int)((colon ? colon : node) - peer), peer, node);
+	return pid ? (uint32_t)strtoul(pid + strlen(":pid="), NULL, 10) : 0;
+}
+
+/* The names of the client, its release and its host, each followed by a zero, and then the process id. */
+static char *names_new(const struct conn *c, const struct msg_hello *m)
+{
+	char host[LIMIT_HOST_BYTES + 1] = "";
+	uint32_t pid = m->process.host.len > 0 ? m->process.pid : process_of_peer(door_peer(c), host);
+	for (size_t i = 0; i < MIN_OF(m->process.host.len, sizeof host - 1); i++)
+		host[i] = m->process.host.data[i] >= ' ' && m->process.host.data[i] <= '~' ? (char)m->process.host.data[i] : '?';
+	const struct span texts[] = { m->client, m->release, span_str(host[0] ? host : "?") };
+	char *names = zalloc(texts[0].len + texts[1].len + texts[2].len + COUNT_OF(texts) + sizeof pid), *at = names;
+	for (size_t i = 0; i < COUNT_OF(texts); i++)
+		at += snprintf(at, texts[i].len + 1, "%.*s", (int)texts[i].len, texts[i].len ? (const char *)texts[i].data : "") + 1;
+	memcpy(at, &pid, sizeof pid);
 	return names;
+}
+
+struct process_info session_process(const struct session *session)
+{
+	const char *release = session_release(session);
+	struct process_info process = { .host = span_str(release + strlen(release) + 1) };
+	memcpy(&process.pid, process.host.data + process.host.len + 1, sizeof process.pid);
+	return process;
 }
 
 /* An anonymous login, which is possible only while the store has no principal. ERR_AGAIN: it waits for the first one (first_admin.c). */
@@ -364,7 +387,7 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 	bool rival_lives = rival && rival->conn && s->clock.now_ms - rival->conn->in_ms <= s->config.heartbeat_ms;
 	if (rival_lives && !m->force)
 		return ERR_DUPLICATE_SESSION;
-	char *client = names_new(m);
+	char *client = names_new(c, m);
 	if (session && session->conn) {
 		struct conn *old = session->conn;
 		if (s->clock.now_ms - old->in_ms <= s->config.heartbeat_ms) {
@@ -405,6 +428,7 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 	c->session = session;
 	s->counters.sessions_resumed_total += resumed;
 	if (session->holder) {
+		tasks_holder_runs_in(session->holder, session_process(session));
 		tasks_holder_why(session->holder, "");
 		tasks_holder_heard(session->holder, HEARD_SOME);
 	}

@@ -238,7 +238,7 @@ struct session {
 	uint64_t claim;    /* its identity is judged when so many claims were applied */
 	uint64_t connected_wall_ms;
 	uint64_t number;   /* its address */
-	char *client;      /* behind it: see session_release */
+	char *client;      /* behind it: see session_release and session_process */
 	const char *vnet;
 	char *identity;    /* NULL: any number of its kind may live */
 	struct session_counts { uint64_t delivered, completed, failed, returned, calls; } counts;
@@ -259,6 +259,8 @@ struct session {
 struct errands *errands_of(struct session *session);
 /* Of its library, as it says. */
 static inline const char *session_release(const struct session *session) { return session->client + strlen(session->client) + 1; }
+/* As its client says, or else from its address. The host is never empty, and has only printable ASCII. */
+struct process_info session_process(const struct session *session);
 
 struct session *session_get(struct shard *s, struct session_ref ref);
 enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t correlation, char text[128]);

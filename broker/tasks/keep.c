@@ -89,6 +89,30 @@ static enum err keep_payload(struct tasks *t, struct log *log, const struct keep
 
 /* ---- results, and the last words of dead letters ---- */
 
+size_t keep_append_result(struct log *log, uint64_t from, const struct rec_settle_item *item, uint8_t kind, struct span result,
+			  struct span lines)
+{
+	const struct rec_keep rec = { .version = REC_VERSION, .what = KEEP_RESULT, .count = 1, .from = from };
+	const struct rec_settle settle = { .version = kind == PAYLOAD_INLINE ? REC_VERSION : REC_SETTLE_KINDS, .count = 1 };
+	const struct rec_detail detail = { .log_size = (uint16_t)lines.len };
+	size_t kinds = kind == PAYLOAD_INLINE ? 0 : 8;
+	size_t more = sizeof settle + sizeof *item + kinds + result.len + (lines.len > 0 ? sizeof detail + lines.len : 0);
+	uint8_t *out = append(log, &rec, more);
+	if (!out)
+		return 0;
+	memcpy(out, &settle, sizeof settle);
+	memcpy(out += sizeof settle, item, sizeof *item);
+	out += sizeof *item;
+	if (kinds > 0)
+		*out = kind;
+	memcpy(out += kinds, result.data, result.len);
+	if (lines.len > 0) {
+		memcpy(out += result.len, &detail, sizeof detail);
+		memcpy(out + sizeof detail, lines.data, lines.len);
+	}
+	return sizeof rec + more;
+}
+
 static enum err keep_result(struct tasks *t, struct log *log, const struct keep_item *i, size_t *bytes)
 {
 	const struct hot *h = hot_find(t, i->task);
@@ -102,22 +126,11 @@ static enum err keep_result(struct tasks *t, struct log *log, const struct keep_
 	struct span result = settle_record_result(&from, i->task, &kind);
 	if (result.len != h->result_size)
 		return ERR_DAMAGED;
-	const struct rec_keep rec = { .version = REC_VERSION, .what = KEEP_RESULT, .count = 1, .from = i->from };
-	const struct rec_settle settle = { .version = kind == PAYLOAD_INLINE ? REC_VERSION : REC_SETTLE_KINDS, .count = 1 };
 	const struct rec_settle_item item = { .task = i->task, .attempt = h->attempts, .size = h->result_size, .app_code = h->app_code,
 					      .code = h->code, .state = h->final };
-	size_t kinds = kind == PAYLOAD_INLINE ? 0 : 8, more = sizeof settle + sizeof item + kinds + result.len;
-	uint8_t *out = append(log, &rec, more);
-	if (!out)
-		return ERR_RESOURCE_EXHAUSTED;
-	memcpy(out, &settle, sizeof settle);
-	memcpy(out += sizeof settle, &item, sizeof item);
-	out += sizeof item;
-	if (kinds > 0)
-		*out = kind;
-	memcpy(out + kinds, result.data, result.len);
-	*bytes = sizeof rec + more;
-	return ERR_OK;
+	const struct span lines = h->final == TASK_DONE ? span_of(NULL, 0) : settle_record_detail(&from, i->task).log;
+	*bytes = keep_append_result(log, i->from, &item, kind, result, lines);
+	return *bytes > 0 ? ERR_OK : ERR_RESOURCE_EXHAUSTED;
 }
 
 /* ---- yields ---- */

@@ -271,7 +271,7 @@ void tasks_commit_undo(struct tasks *t, struct log *log, uint64_t task, uint32_t
 	if (!h || h->place != PLACE_HELD || h->acquired != attempt || h->settling || h->life->left)
 		return;
 	return_unsent(t, h);
-	orphans_propose(t, log, "", "", now_ms);
+	orphans_propose(t, log, NULL, "", now_ms);
 }
 
 /* ---- apply ---- */

@@ -7,6 +7,7 @@
  *  2. yields <= yields_next; they are equal when no record is under way. What lies between is not acknowledged to anybody.
  *  3. Every run pins its record until the task is forgotten; a task that has yields is kept after its end. */
 #include "life.h"
+#include "finished/details.h"
 #include "flow/hooks.h"
 #include "outage.h"
 
@@ -30,8 +31,10 @@ bool life_is_durable(const struct life *l)
 		     l->note_count > 0 || l->adopter_count > 0);
 }
 
-void life_attempt_over(struct life *l)
+void life_attempt_over(struct tasks *t, struct life *l)
 {
+	if (l->log)
+		log_tail_free(t, l);
 	l->phase = PHASE_NONE;
 	l->progress = l->progress_size = 0;
 	l->never = l->left = false;
@@ -85,6 +88,8 @@ void life_free(struct tasks *t, struct hot *h)
 	if (!l)
 		return;
 	h->life = NULL;
+	if (l->log)
+		log_tail_free(t, l);
 	lease_drop(t, l);
 	family_leave(t, l);
 	if (l->adopter_count > 0)
@@ -178,7 +183,8 @@ void history_add(struct tasks *t, struct hot *h, const struct settlement *s)
 	n->attempt = s->item.attempt;
 	n->app_code = s->item.app_code;
 	n->code = s->item.code;
-	n->worker_size = (uint8_t)note_text(n->worker, sizeof n->worker, s->worker);
+	n->worker_size = (uint8_t)note_text(n->worker, sizeof n->worker, settlement_worker(s));
+	note_set_process(n, settlement_process(s));
 	n->text_size = (uint8_t)note_text(n->text, sizeof n->text, s->text);
 }
 
@@ -189,7 +195,7 @@ uint32_t tasks_history(const struct tasks *t, uint64_t task, struct attempt_info
 	for (uint32_t i = 0; i < count; i++) {
 		const struct attempt_note *n = &h->life->notes[i];
 		out[i] = (struct attempt_info){ n->time_ms, n->attempt, n->app_code, n->code, span_of(n->worker, n->worker_size),
-						span_of(n->text, n->text_size) };
+						span_of(n->text, n->text_size), { span_of(n->host, n->host_size), n->pid } };
 	}
 	return count;
 }
@@ -211,6 +217,8 @@ void progress_take(struct tasks *t, struct hot *h, const struct report_item *i, 
 		l->progress_size = (uint8_t)MIN_OF(text.len, sizeof l->progress_text);
 		if (l->progress_size > 0)
 			memcpy(l->progress_text, text.data, l->progress_size);
+	} else {
+		log_tail_add(t, h, (uint8_t)MIN_OF(i->class_code, LOG_LEVELS - 1), text);
 	}
 	const struct update_item item = {
 		.task = h->task, .number = progress ? MIN_OF(i->app_code, 1000000u) : 0, .size = (uint32_t)text.len,
@@ -464,8 +472,8 @@ void lives_put(struct hot *const *hots, uint32_t count, struct buf *out)
 		buf_append(out, &c, sizeof c);
 		if (l->run_count > 0)
 			buf_append(out, l->runs, l->run_count * sizeof *l->runs);
-		if (l->note_count > 0)
-			buf_append(out, l->notes, l->note_count * sizeof *l->notes);
+		for (uint32_t k = 0; k < l->note_count; k++)
+			buf_append(out, &l->notes[k], NOTE_STORED_BYTES);
 		for (uint32_t k = 0; k < l->adopter_count; k++)
 			buf_append(out, &l->adopters[k].task, sizeof(uint64_t));
 	}
@@ -500,7 +508,7 @@ static bool get_notes(struct tasks *t, struct life *l, struct reader *r, uint32_
 	for (uint32_t i = 0; i < count; i++) {
 		struct attempt_note *n = &l->notes[i];
 		memset(n, 0, sizeof *n);
-		read_into(r, n, sizeof *n);
+		read_into(r, n, NOTE_STORED_BYTES);
 		if (r->failed || n->worker_size > sizeof n->worker || n->text_size > sizeof n->text)
 			return false;
 	}

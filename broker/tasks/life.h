@@ -16,14 +16,18 @@ struct yield_run { /* neighbours in one record */
 	uint32_t first, count;
 };
 
-struct attempt_note { /* one that failed; on disk as it is */
+struct attempt_note { /* one that failed; on disk as it is, up to `pid` */
 	uint64_t time_ms;
 	uint32_t attempt, app_code;
 	uint16_t code;
 	uint8_t worker_size, text_size;
 	char worker[44], text[104];
+	uint32_t pid;
+	uint8_t host_size;
+	char host[LIMIT_HOST_BYTES];
 };
-_Static_assert(sizeof(struct attempt_note) == 168, "on disk");
+enum { NOTE_STORED_BYTES = 168 };
+_Static_assert(offsetof(struct attempt_note, pid) == NOTE_STORED_BYTES, "on disk");
 
 /* A task that asked for this one without being its parent: its submission was a duplicate of this task, or was replaced by it. */
 struct adopter {
@@ -55,6 +59,7 @@ struct life {
 	uint64_t silence_ms, silent_ms; /* started or not: the same, where only the task renews its lease */
 	uint64_t postponed_ms;    /* when a wait for the blob store was last added to its deadlines */
 	uint64_t recalled_ms, recall_due_ms; /* start.h: when its holder was asked to give it back, 0 = never; the next look at that */
+	struct log_tail *log;     /* finished/details.h: the last log lines of this attempt; NULL = none */
 	uint32_t progress;        /* millionths */
 	bool recall_read;         /* the holder has answered a PING since then */
 	uint8_t phase, progress_size;
@@ -73,9 +78,13 @@ void life_family(struct tasks *t, struct life *l, uint64_t parent, uint64_t root
 void life_free(struct tasks *t, struct hot *h);       /* what it pins is let go */
 void history_add(struct tasks *t, struct hot *h, const struct settlement *s);
 bool life_is_durable(const struct life *l);
-void life_attempt_over(struct life *l);               /* what belonged to the attempt is forgotten */
+void life_attempt_over(struct tasks *t, struct life *l); /* what belonged to the attempt is forgotten */
 void lives_put(struct hot *const *hots, uint32_t count, struct buf *out);
 bool lives_get(struct tasks *t, struct reader *r);
+
+/* keep.c: appends a REC_KEEP that replaces the record at `from` as the place of a task's result or error. Returns its size; 0: no room. */
+size_t keep_append_result(struct log *log, uint64_t from, const struct rec_settle_item *item, uint8_t kind, struct span result,
+			  struct span lines);
 
 /* What a report of the rightful holder does; the answer, or ERR_OK and *wait where a record has to be applied first. */
 enum err yield_take(struct tasks *t, struct hot *h, const struct report_item *i, uint64_t offset, bool *wait);

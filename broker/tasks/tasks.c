@@ -80,6 +80,7 @@ void tasks_free(struct tasks *t)
 	buf_free(&t->archive.erased_older);
 	buf_free(&t->scratch_yields);
 	buf_free(&t->scratch_texts);
+	buf_free(&t->details.scratch);
 	buf_free(&t->scratch_items);
 	buf_free(&t->scratch_sources);
 	ENSURE(t->memory == sizeof *t);
@@ -451,7 +452,7 @@ uint64_t tasks_memory(const struct tasks *t)
 	uint64_t checkpoint = (uint64_t)t->hots.count * CHECKPOINT_BYTES + t->notes_kept * sizeof(struct attempt_note) +
 			      items * CHECKPOINT_ITEM_BYTES + entries * CHECKPOINT_ENTRY_BYTES + keys_checkpoint_size(t);
 	return t->memory + t->scratch_items.cap + t->scratch_sources.cap + t->scratch_yields.cap + t->scratch_texts.cap + t->found.cap +
-	       checkpoint;
+	       t->details.scratch.cap + checkpoint;
 }
 
 uint64_t tasks_unapplied(const struct tasks *t)

@@ -301,6 +301,8 @@ uint32_t tasks_holder_list(const struct holder *holder, uint64_t *tasks, uint32_
 void tasks_holder_known(struct holder *holder, uint64_t key, uint64_t old_key, struct span name);
 /* After a restart its client comes back with what it has begun: the log hears of leases that last. */
 void tasks_holder_keeps(struct holder *holder);
+/* The holder borrows the host. */
+void tasks_holder_runs_in(struct holder *holder, struct process_info process);
 /* Before a planned stop: records every lease of such clients, started or not, as far as this batch has room. Repeat it until the log
  * is idle. */
 void tasks_hand_over(struct tasks *t, struct log *log, uint64_t now_ms);

@@ -15,7 +15,7 @@
 #include "after.h"
 #include "broker/state/blob_index.h"
 #include "dedup/keys.h"
-#include "life.h"
+#include "finished/details.h"
 #include "wire/base/crc32c.h"
 
 enum { CHECKPOINT_MAGIC = 0x43544b48, CHECKPOINT_VERSION = 7 };
@@ -147,6 +147,7 @@ uint64_t tasks_checkpoint_size(const struct tasks *t)
 
 void tasks_checkpoint(struct tasks *t, struct buf *out)
 {
+	const size_t start = out->len;
 	uint32_t hots;
 	struct hot **sorted = hots_sorted(t, is_durable, &hots);
 	struct checkpoint_head head = {
@@ -172,6 +173,11 @@ void tasks_checkpoint(struct tasks *t, struct buf *out)
 		put_hot(t, out, sorted[i]);
 	producers_put(t, out);
 	buf_append(out, &no_keys, sizeof no_keys);
+	t->details.stored_at = out->len - start;
+	processes_put(t, sorted, hots, out);
+	t->details.stored_bytes = out->len - start - t->details.stored_at;
+	head.recent += (uint32_t)(t->details.stored_bytes / sizeof *t->recent);
+	memcpy(out->data + start, &head, sizeof head);
 	inputs_put_links(t, out);
 	for (uint32_t i = 0; i <= t->recent_mask; i++)
 		if (t->recent[i].task != 0)
@@ -183,11 +189,16 @@ void tasks_checkpoint(struct tasks *t, struct buf *out)
 	free(sorted);
 }
 
-/* A node whose checkpoint version 0.2.0 once wrote has lost `unmixed` of the queues of that time. */
+/* A node whose checkpoint version 0.2.0 once wrote has lost `unmixed` of the queues of that time. Versions before 0.4.0 have
+ * no processes of attempts, so the sum is that of a checkpoint without them. */
 uint32_t tasks_checkpoint_sum(const struct tasks *t, uint32_t sum, struct span checkpoint)
 {
 	struct buf queue = { NULL, 0, 0 };
-	size_t done = 0, at = sizeof(struct checkpoint_head) + sizeof(struct checkpoint_secret) + t->options_count * 2 * sizeof(uint64_t);
+	struct checkpoint_head head;
+	memcpy(&head, checkpoint.data, sizeof head);
+	head.recent -= (uint32_t)(t->details.stored_bytes / sizeof *t->recent);
+	sum = crc32c(sum, span_of(&head, sizeof head));
+	size_t done = sizeof head, at = sizeof head + sizeof(struct checkpoint_secret) + t->options_count * 2 * sizeof(uint64_t);
 	for (uint32_t i = 0, count = queues_applied(t); i < count; i++) {
 		size_t hint = at + offsetof(struct checkpoint_queue, unmixed);
 		sum = crc32c(sum, span_sub(checkpoint, done, hint - done));
@@ -197,6 +208,8 @@ uint32_t tasks_checkpoint_sum(const struct tasks *t, uint32_t sum, struct span c
 		at += queue.len;
 	}
 	buf_free(&queue);
+	sum = crc32c(sum, span_sub(checkpoint, done, t->details.stored_at - done));
+	done = t->details.stored_at + t->details.stored_bytes;
 	return crc32c(sum, span_sub(checkpoint, done, checkpoint.len - done));
 }
 
@@ -363,7 +376,7 @@ static bool get_recent(struct tasks *t, struct reader *r, uint32_t count)
 		read_into(r, &recent, sizeof recent);
 		if (r->failed || recent.task == 0 || recent.task >= t->next_task || recent.state >= TASK_STATES)
 			return false;
-		if (!inputs_get_link(t, &recent))
+		if (!inputs_get_link(t, &recent) && !processes_get_piece(t, &recent))
 			t->recent[recent.task & t->recent_mask] = recent;
 	}
 	return true;
@@ -411,6 +424,8 @@ static const char *restore_parts(struct tasks *t, struct reader *r)
 		return "the recent tasks";
 	if (head.version >= 3 && !lives_get(t, r))
 		return "the task details";
+	if (!processes_get(t))
+		return "the processes of attempts";
 	if (head.version >= 5 && !groups_get(t, r))
 		return "the groups";
 	if (head.version >= 5 && !after_get(t, r))

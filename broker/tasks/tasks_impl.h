@@ -320,6 +320,7 @@ struct holder {
 	uint64_t asked_ms;              /* when the latest PING that it has answered was sent */
 	struct holder *before, *behind; /* of those: see struct leases */
 	char *name, *lost;              /* lost: why, should it end. NULL = nothing is said */
+	struct process_info process;    /* borrowed: where its client runs */
 	struct hot_list held;
 };
 
@@ -406,6 +407,7 @@ struct tasks {
 	uint32_t slabs_empty;
 	uint64_t yields_kept;      /* of all tasks */
 	uint64_t notes_kept;       /* failed attempts that are remembered, of all tasks */
+	struct { uint64_t log_bytes; size_t stored_at, stored_bytes; struct buf scratch; } details; /* finished/details.c */
 	struct leases leases;
 	struct map64 children;     /* parent -> the newest struct life of its children */
 	struct {                   /* edit/subject.c */
@@ -755,7 +757,8 @@ void tasks_arrive(struct tasks *t, const struct log_entry *entry, uint32_t class
 struct settlement {
 	uint64_t time_ms, result_addr; /* address of the record */
 	struct rec_settle_item item;
-	struct span text, worker;      /* borrowed: what was said of it, and by whom */
+	struct span text;              /* borrowed: what was said of it */
+	struct settle_view *record;    /* has its worker and details; NULL = it comes from no REC_SETTLE */
 	uint64_t replaced_by;          /* the task that takes its place; 0 = none */
 	uint64_t keep_ms;              /* so long at least it can be retried by hand; 0 = it cannot */
 	bool live, purged;
@@ -792,5 +795,5 @@ void task_withhold(struct tasks *t, struct hot *h); /* it waits, and a record th
 enum err task_cancel(struct tasks *t, struct log *log, uint64_t task, uint64_t now_ms, enum applied_origin origin,
 		     uint32_t *records, char text[256]) MUST_CHECK;
 void orphan_add(struct tasks *t, struct hot *h); /* its holder is gone, and orphans_propose says what becomes of it */
-/* worker, why: whose they were, and what became of it; "" = not known any more. */
-void orphans_propose(struct tasks *t, struct log *log, const char *worker, const char *why, uint64_t now_ms);
+/* holder, why: whose they were, and what became of it; NULL and "" = not known any more. */
+void orphans_propose(struct tasks *t, struct log *log, const struct holder *holder, const char *why, uint64_t now_ms);

@@ -6,6 +6,7 @@
  *  1. Only the holder of the current (task, attempt, epoch) changes anything; everybody else gets a reason.
  *  2. From the append of its REC_SETTLE to the apply a task is `settling`: nobody else can settle or hand it out.
  *  3. If the log has no room, no item of the report that needs the log has changed anything. */
+#include "finished/details.h"
 #include "flow/hooks.h"
 #include "lease.h"
 #include "life.h"
@@ -14,6 +15,7 @@
 #include "broker/state/blob_index.h"
 #include "wire/base/backoff.h"
 #include "wire/base/failure_class.h"
+#include "wire/msg/failure_text.h"
 
 struct holder *tasks_holder_new(struct tasks *t, void *ctx)
 {
@@ -334,11 +336,48 @@ static uint64_t report_sort(struct tasks *t, struct holder *holder, const struct
 	return bytes;
 }
 
+/* Gives FAILURE_NO_TEXT to the failures that have only log lines. It goes behind a copy of the payload in scratch_texts, which is
+ * otherwise left empty. Returns the bytes that this adds. Like report_ending, it is kept out of the code that every report runs. */
+__attribute__((noinline)) static uint64_t report_fill_texts(struct tasks *t, const struct holder *holder, struct span payload)
+{
+	uint64_t bytes = 0;
+	struct rec_settle_item *items = (void *)t->scratch_items.data;
+	struct report_source *sources = (void *)t->scratch_sources.data;
+	t->scratch_texts.len = 0;
+	for (size_t k = 0; k < t->scratch_items.len / sizeof *items; k++) {
+		if (items[k].size > 0 || detail_of(holder, sources[k].hot, &items[k]).log.len == 0)
+			continue;
+		if (t->scratch_texts.len == 0) {
+			buf_append(&t->scratch_texts, payload.data, payload.len);
+			buf_append(&t->scratch_texts, FAILURE_NO_TEXT, strlen(FAILURE_NO_TEXT));
+		}
+		sources[k].offset = payload.len;
+		items[k].size = strlen(FAILURE_NO_TEXT);
+		bytes += items[k].size;
+	}
+	return bytes;
+}
+
+/* The end of a record that names its worker: the details, and then the name. `size` is that of all before it. */
+__attribute__((noinline)) static struct span report_ending(struct tasks *t, struct log *log, const struct holder *holder, size_t size)
+{
+	const struct rec_settle_item *items = (const void *)t->scratch_items.data;
+	const struct report_source *sources = (const void *)t->scratch_sources.data;
+	const struct span name = span_str(said(holder->name));
+	const size_t room = details_room(log, size + name.len);
+	t->details.scratch.len = 0;
+	for (uint32_t k = 0; k < t->scratch_items.len / sizeof *items; k++)
+		details_add(t, k, detail_of(holder, sources[k].hot, &items[k]), room);
+	buf_append(&t->details.scratch, name.data, name.len);
+	return buf_span(&t->details.scratch);
+}
+
 /* The items in the scratch buffers go into one REC_SETTLE. False: no room in the log (or `full`: in front of it), nothing is settled. */
-static bool report_append(struct tasks *t, struct log *log, const char *worker, struct span payload, uint64_t bytes, bool full,
+static bool report_append(struct tasks *t, struct log *log, const struct holder *holder, struct span payload, uint64_t bytes, bool full,
 			  struct reported_item *refused, uint32_t *refused_count)
 {
 	uint32_t count = (uint32_t)(t->scratch_items.len / sizeof(struct rec_settle_item));
+	const struct rec_settle_item *items = (const void *)t->scratch_items.data;
 	const struct report_source *sources = (const void *)t->scratch_sources.data;
 	bool named = t->archive.names_worker, kinds = false;
 	t->archive.names_worker = false;
@@ -347,11 +386,17 @@ static bool report_append(struct tasks *t, struct log *log, const char *worker, 
 		kinds = kinds || report_payload_kind(sources[k].item->flags) != PAYLOAD_INLINE;
 	}
 	size_t kinds_size = kinds ? align_up(count, 8) : 0;
-	uint16_t worker_size = named ? (uint16_t)strlen(worker) : 0; /* only the history asks for it */
 	struct rec_settle head = { .version = kinds ? REC_SETTLE_KINDS : named ? REC_SETTLE_WORKER : REC_VERSION,
-				   .origin = APPLIED_REPORT, .worker_size = worker_size, .count = count };
+				   .origin = APPLIED_REPORT, .count = count };
+	struct span ending = { NULL, 0 };
+	if (named) { /* only failures and the history ask for it */
+		head.worker_size = (uint16_t)strlen(said(holder->name));
+		bytes += report_fill_texts(t, holder, payload);
+		payload = t->scratch_texts.len > 0 ? buf_span(&t->scratch_texts) : payload;
+		ending = report_ending(t, log, holder, sizeof head + t->scratch_items.len + kinds_size + bytes);
+	}
 	uint64_t addr;
-	size_t size = sizeof head + t->scratch_items.len + kinds_size + bytes + worker_size;
+	size_t size = sizeof head + t->scratch_items.len + kinds_size + bytes + ending.len;
 	uint8_t *body = full ? NULL : log_append(log, REC_SETTLE, size, &addr);
 	if (!body) {
 		for (uint32_t k = 0; k < count; k++) {
@@ -367,15 +412,15 @@ static bool report_append(struct tasks *t, struct log *log, const char *worker, 
 	for (uint32_t k = 0; k < count; k++) {
 		if (kinds)
 			kind[k] = report_payload_kind(sources[k].item->flags);
-		struct span s = span_sub(payload, sources[k].offset, sources[k].item->size);
+		struct span s = span_sub(payload, sources[k].offset, items[k].size);
 		if (s.len > 0)
 			memcpy(result, s.data, s.len);
 		result += s.len;
 		if (sources[k].hot->heap_index)
 			view_timer(t, sources[k].hot);
 	}
-	if (worker_size > 0)
-		memcpy(result, worker, worker_size);
+	if (ending.len > 0)
+		memcpy(result, ending.data, ending.len);
 	return true;
 }
 
@@ -414,14 +459,15 @@ uint32_t tasks_propose_report(struct tasks *t, struct log *log, struct holder *h
 	if (t->flow)
 		report_times(t, m, now_ms);
 	if (t->scratch_items.len > 0)
-		records += report_append(t, log, said(holder->name), payload, bytes, full, refused, refused_count);
+		records += report_append(t, log, holder, payload, bytes, full, refused, refused_count);
 	return records;
 }
 
 /* ---- a holder that is gone ---- */
 
-void orphans_propose(struct tasks *t, struct log *log, const char *worker, const char *why, uint64_t now_ms)
+void orphans_propose(struct tasks *t, struct log *log, const struct holder *holder, const char *why, uint64_t now_ms)
 {
+	const char *worker = said(holder ? holder->name : NULL);
 	char text[256];
 	int size = snprintf(text, sizeof text, "its worker%s%.40s was lost%s%s", *worker ? " " : "", worker, *why ? ": " : "", why);
 	int unsure_size = size + snprintf(text + size, sizeof text - (size_t)size, "; the task may not have started");
@@ -443,7 +489,14 @@ void orphans_propose(struct tasks *t, struct log *log, const char *worker, const
 	}
 	if (count == 0)
 		return;
-	if (!settle_propose_texts(log, APPLIED_INTERNAL, (const void *)t->scratch_items.data, count, buf_span(&t->scratch_texts), worker)) {
+	const struct rec_settle_item *items = (const void *)t->scratch_items.data;
+	const size_t room = details_room(log, sizeof(struct rec_settle) + t->scratch_items.len + t->scratch_texts.len + strlen(worker));
+	const struct hot *orphan = t->orphans.first;
+	t->details.scratch.len = 0;
+	for (uint32_t k = 0; k < count; k++, orphan = orphan->next)
+		details_add(t, k, detail_of(holder, orphan, &items[k]), room);
+	buf_append(&t->scratch_texts, t->details.scratch.data, t->details.scratch.len);
+	if (!settle_propose_texts(log, APPLIED_INTERNAL, items, count, buf_span(&t->scratch_texts), worker)) {
 		t->retry_ms = now_ms + 10;
 		return;
 	}
@@ -485,7 +538,7 @@ void tasks_holder_lost(struct tasks *t, struct log *log, struct holder *holder, 
 		holder_drop(t, holder->held.last, true, now_ms);
 	ENSURE(holder->leases == 0);
 	holder_gone(t, holder);
-	orphans_propose(t, log, said(own ? holder->name : NULL), said(own ? holder->lost : NULL), now_ms);
+	orphans_propose(t, log, own ? holder : NULL, said(own ? holder->lost : NULL), now_ms);
 	free(holder->name);
 	free(holder->lost);
 	(void)mem_resize(t, holder, sizeof *holder, 0);
@@ -551,7 +604,7 @@ void tasks_holder_keep(struct tasks *t, struct log *log, struct holder *holder, 
 	map64_free(&attempts, &t->memory);
 	for (uint32_t i = 0; i < count; i++)
 		tell_void(t, holder, &held[i]);
-	orphans_propose(t, log, said(holder->name), "it reconnected without the task", now_ms);
+	orphans_propose(t, log, holder, "it reconnected without the task", now_ms);
 }
 
 void tasks_holder_remind(struct tasks *t, struct holder *holder, uint64_t now_ms)

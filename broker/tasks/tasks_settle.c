@@ -10,9 +10,11 @@
 #include "after.h"
 #include "broker/state/blob_index.h"
 #include "dedup/exclusive.h"
+#include "finished/details.h"
 #include "flow/hooks.h"
 #include "lease.h"
 #include "life.h"
+#include "wire/msg/failure_text.h"
 
 bool task_open(struct tasks *t, uint64_t task, uint32_t *class, struct hot **h)
 {
@@ -159,8 +161,10 @@ static void retain(struct tasks *t, struct hot *h, const struct settlement *s, u
 {
 	if (s->item.verb == REPORT_FAIL || s->item.verb == REPORT_REJECT || s->item.state == TASK_LOST)
 		history_add(t, h, s);
-	if (h->life)
+	if (h->life) {
 		lease_drop(t, h->life);
+		log_tail_free(t, h->life);
+	}
 	h->final = s->item.state;
 	h->settled_ms = s->time_ms;
 	h->code = s->item.code;
@@ -276,7 +280,7 @@ static void again(struct tasks *t, struct hot *h, uint32_t class, const struct s
 	else if (t->begin.prepares)
 		task_prepare(t, h, s->time_ms);
 	if (s->live && s->item.verb == REPORT_FAIL)
-		phase_say(t, h, PHASE_RETRY, s->item.code, s->text);
+		phase_say(t, h, PHASE_RETRY, s->item.code, failure_shown(s->text, true));
 }
 
 /* An attempt is over. One that was worked on without a word of its start began when it was handed out. */
@@ -360,7 +364,7 @@ void apply_settle(struct tasks *t, const struct log_entry *entry, const struct l
 	if (s.origin == APPLIED_REPORT)
 		reported_reserve(t, v.fixed.count);
 	size_t at = 0;
-	s.worker = v.worker;
+	s.record = &v;
 	for (uint32_t i = 0; i < v.fixed.count; i++) {
 		s.item = v.items[i];
 		s.kind = v.kinds ? v.kinds[i] : PAYLOAD_INLINE;

@@ -31,9 +31,10 @@ struct submission {
 	const struct producer *producer;
 	enum err after_code;        /* why new ones are refused */
 	char after_text[256];
+	uint32_t queue;
 	struct span payload, vnet;
 	uint64_t now_ms, resolved_below;
-	uint32_t queue;
+	uint64_t addr;              /* of its last record */
 	uint64_t payload_offset;    /* of item `done` */
 	uint8_t kind;               /* what the payloads are */
 	uint32_t done;              /* items answered or in records */
@@ -153,10 +154,9 @@ static bool submit_append(struct tasks *t, struct log *log, struct submission *s
 	for (uint32_t i = 0; i < count; i++)
 		bytes += v->sizes[i];
 	v->payload = span_sub(s->payload, s->payload_offset, bytes);
-	uint64_t addr;
 	/* A frame that becomes one record: the sum over its payload part was checked when it came. */
 	bool whole = s->m->crc_known && count == s->m->sizes.count && bytes >= LOG_SUMMED_MIN;
-	uint8_t *body = log_append_summed(log, REC_SUBMIT, rec_submit_size(v), whole ? (uint32_t)bytes : 0, s->m->crc, &addr);
+	uint8_t *body = log_append_summed(log, REC_SUBMIT, rec_submit_size(v), whole ? (uint32_t)bytes : 0, s->m->crc, &s->addr);
 	if (!body)
 		return false;
 	rec_submit_write(v, body);
@@ -456,7 +456,7 @@ void tasks_propose_checked(struct tasks *t, struct log *log, const struct submit
 }
 
 uint32_t submit_propose_copy(struct tasks *t, struct log *log, const struct task_copy *copy, struct span section, uint64_t now_ms,
-			     struct submit_answer *out)
+			     struct submit_answer *out, uint64_t *addr)
 {
 	const struct msg_submit m = { .first_seq = copy->source, .head = copy->head_bytes, .sizes = copy->sizes };
 	struct submission s = { .from = &copy->from, .m = &m, .payload = copy->payload, .now_ms = now_ms, .kind = copy->head->payload,
@@ -479,6 +479,7 @@ uint32_t submit_propose_copy(struct tasks *t, struct log *log, const struct task
 		submit_new(t, log, &s, m.sizes.count, out);
 	else
 		refuse(out, &s, m.sizes.count, code, "%s", text);
+	*addr = s.addr;
 	return out->records > 0 ? s.done : 0;
 }
 

@@ -8,10 +8,12 @@
  *  2. At most TICK_ITEMS_MAX tasks per call; tasks_next_ms says whether more are due.
  *  3. What a call proposed is applied before the next proposes more: else all that is due would become one entry, however many. */
 #include "after.h"
+#include "finished/details.h"
 #include "flow/hooks.h"
 #include "lease.h"
 #include "life.h"
 #include "start/start.h"
+#include "wire/msg/failure_text.h"
 
 static uint64_t timers_next_ms(const struct tasks *t)
 {
@@ -64,9 +66,9 @@ static void timers_tick(struct tasks *t, struct log *log, uint64_t now_ms)
 {
 	size_t room = log_append_room(log), fixed = sizeof(struct rec_settle) + LOG_RECORD_HEADER + 64;
 	size_t each = sizeof(struct rec_settle_item) + END_TEXT_MAX;
-	uint32_t settles_max = room <= fixed ? 0 : (uint32_t)MIN_OF((room - fixed) / each, TICK_ITEMS_MAX);
+	struct buf *details = &t->details.scratch;
 	uint32_t settles = 0;
-	t->scratch_items.len = t->scratch_texts.len = 0;
+	t->scratch_items.len = t->scratch_texts.len = details->len = 0;
 	for (uint32_t n = 0; n < TICK_ITEMS_MAX && t->timers.count > 0 && t->timers.items[0].due <= now_ms; n++) {
 		struct hot *h = t->timers.items[0].hot;
 		struct rec_settle_item item;
@@ -78,13 +80,18 @@ static void timers_tick(struct tasks *t, struct log *log, uint64_t now_ms)
 				view_ripe(t, h, now_ms);
 			continue;
 		}
-		if (settles == settles_max) {
+		const struct attempt_detail detail = detail_of(h->holder, h, &item);
+		if (fixed + (settles + 1) * each + details->len + rec_detail_size(&detail) > room) {
 			t->retry_ms = now_ms + 10;
 			break;
 		}
 		char text[END_TEXT_MAX];
 		item.size = h->blocked && item.code == ERR_DEPENDENCY ? after_text(t, h->task, text) : held_text(h, &item, now_ms, text);
+		if (item.size == 0 && detail.log.len > 0)
+			item.size = (uint32_t)snprintf(text, sizeof text, FAILURE_NO_TEXT);
 		buf_append(&t->scratch_texts, text, item.size);
+		if (h->holder || details->len > 0) /* an empty detail ends the process of the one before */
+			rec_detail_put(details, settles, &detail);
 		h->settling = true;
 		if (h->place != PLACE_HELD)
 			view_take(t, h);
@@ -94,6 +101,7 @@ static void timers_tick(struct tasks *t, struct log *log, uint64_t now_ms)
 	}
 	if (settles == 0)
 		return;
+	buf_append(&t->scratch_texts, details->data, details->len);
 	bool appended = settle_propose_texts(log, APPLIED_INTERNAL, (const void *)t->scratch_items.data, settles,
 					     buf_span(&t->scratch_texts), "");
 	ENSURE(appended); /* there was room for all of them */
@@ -109,7 +117,7 @@ void tasks_tick(struct tasks *t, struct log *log, uint64_t now_ms)
 		return;
 	t->retry_ms = 0;
 	size_t room = log_append_room(log);
-	orphans_propose(t, log, "", "", now_ms);
+	orphans_propose(t, log, NULL, "", now_ms);
 	if (groups_busy(t))
 		groups_tick(t, log, now_ms);
 	leases_tick(t, log, now_ms);

@@ -84,7 +84,7 @@ static struct archived_outcome outcome_of(const struct session *session, const s
 		out.bytes = info->result;
 		out.kind = info->result_kind;
 	} else if (!out.gone) {
-		out.bytes = info->result.len == 0 ? info->reason : session->features & FEATURE_DETAILS ? info->result : failure_message(info->result);
+		out.bytes = info->result.len == 0 ? info->reason : failure_shown(info->result, session->features & FEATURE_DETAILS);
 	}
 	out.item = (struct result_item){ .size = (uint32_t)out.bytes.len, .app_code = info->app_code, .code = info->code,
 					 .state = state_told(session->features, info->state, info->code),

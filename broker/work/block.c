@@ -2,14 +2,36 @@
  *
  * 1. A blocked client serves nothing: what it had declared is gone with the record, and SERVE is refused. What it holds it may finish,
  *    unless the block is meant to hold at once.
- * 2. It is its work that is refused: it may still submit, publish and call. */
+ * 2. It is its work that is refused: it may still submit, publish and call.
+ * 3. A block by session number covers no other worker that is connected when it is made. If there is no such block, it is refused. */
 #include "block.h"
 
 #include "broker/directory/directory.h"
+#include "broker/session/audit.h"
 #include "broker/session/feature.h"
 #include "broker/session/sysevent.h"
 
-enum { BLOCKS_PER_REPLY = 512 };
+enum { BLOCKS_PER_REPLY = 512, BLOCKS_AUDITED = 16, ID_BYTES = sizeof "block-0123456789ab" };
+
+static struct block_client client_of(const struct session *session)
+{
+	return (struct block_client){ span_str(session->client), span_str(session->identity), span_str(session->vnet), session_process(session) };
+}
+
+/* A name that is the same on every node, for as long as the block lasts. */
+static struct span id_of(const struct block_info *info, char id[ID_BYTES])
+{
+	const struct hash_key key = { { info->process.pid, info->one_worker } };
+	uint64_t hash = bytes_hash_keyed(info->pattern, &key, bytes_hash_keyed(info->vnet, &key, bytes_hash_keyed(info->process.host, &key, 0)));
+	(void)snprintf(id, ID_BYTES, "block-%012llx", (unsigned long long)(hash >> 16));
+	return span_str(id);
+}
+
+/* A client that has named its namespace sees only the blocks that apply there. */
+static bool is_visible(const struct session *caller, const struct block_info *info)
+{
+	return !caller->confined || info->vnet.len == 0 || span_eq(info->vnet, span_str(caller->vnet));
+}
 
 /* ---- verbs ---- */
 
@@ -28,7 +50,11 @@ static enum err list(struct conn *c, const struct msg_request *m, uint32_t corre
 	uint32_t total = blocks_count(blocks), at = (uint32_t)MIN_OF(m->cursor, (uint64_t)total), count = 0;
 	for (; at < total && count < BLOCKS_PER_REPLY; at++) {
 		struct block_info info;
+		char id[ID_BYTES];
 		blocks_info(blocks, at, &info);
+		if (!is_visible(c->session, &info))
+			continue;
+		info.id = id_of(&info, id);
 		info.since_ms = shard_date(c->s, info.since_ms);
 		info.until_ms = shard_date(c->s, info.until_ms);
 		block_info_encode(&bytes, &info);
@@ -44,38 +70,130 @@ static enum err list(struct conn *c, const struct msg_request *m, uint32_t corre
 	return ERR_OK;
 }
 
-/* A session's number stands for what it says it is: sessions come and go, the client stays. */
-static struct span pattern_meant(struct shard *s, struct span name)
+/* The session that has this number, if the name is one. */
+static const struct session *session_numbered(struct shard *s, struct span name)
 {
 	char *end = NULL, number[20] = "";
 	if (name.len == 0 || name.len >= sizeof number)
-		return name;
+		return NULL;
 	memcpy(number, name.data, name.len);
 	uint64_t session_number = strtoull(number, &end, 16);
-	const struct session *session = *end == '\0' ? directory_session(s, session_number) : NULL;
-	if (!session)
-		return name;
-	return span_str(session->identity ? session->identity : session->client);
+	return *end == '\0' ? directory_session(s, session_number) : NULL;
+}
+
+/* A session without a connection does not count: it is usually that of the same worker before its restart. */
+static bool covers_another(const struct session *worker, const struct block_info *info)
+{
+	const struct sessions *all = &worker->shard->sessions;
+	for (uint32_t i = 0; i < all->slot_count; i++) {
+		const struct session *other = all->slots[i];
+		if (!other || other == worker || !other->works || !other->conn)
+			continue;
+		const struct block_client who = client_of(other);
+		if (block_covers(info, &who))
+			return true;
+	}
+	return false;
+}
+
+/* Makes it the widest block that covers only this worker, so that it outlasts a restart of the process where that is possible. */
+static enum err limit_to_worker(const struct session *caller, const struct session *worker, struct block_info *info, char text[256])
+{
+	const struct block_client who = client_of(worker);
+	*info = (struct block_info){ .pattern = who.identity.len > 0 ? who.identity : who.name, .reason = info->reason, .for_ms = info->for_ms,
+				     .now = info->now, .vnet = who.vnet, .one_worker = true };
+	if (!is_visible(caller, info)) {
+		(void)snprintf(text, 256, "worker \"%llx\" not found in this namespace", (unsigned long long)worker->number);
+		return ERR_NOT_FOUND;
+	}
+	if (who.identity.len == 0) {
+		info->process.host = who.process.host;
+		info->process.pid = covers_another(worker, info) ? who.process.pid : 0;
+	}
+	if (!covers_another(worker, info))
+		return ERR_OK;
+	(void)snprintf(text, 256, "cannot block only worker %llx: another worker has the same name, host and process id, as far as the broker "
+		       "knows; give them different names, or block the name", (unsigned long long)worker->number);
+	return ERR_WRONG_STATE;
+}
+
+static void audit_block(struct shard *s, const struct block_info *info)
+{
+	char id[ID_BYTES];
+	audit_text(s, "block", id_of(info, id));
+	audit_text(s, "namespace", info->vnet.len > 0 ? info->vnet : span_str("*"));
+	audit_text(s, "worker", info->one_worker ? info->pattern : span_of(NULL, 0));
+	audit_text(s, "host", info->process.host);
+	if (info->process.pid != 0)
+		audit_number(s, "pid", info->process.pid);
+}
+
+static enum err add(const struct session *caller, const struct block_info *asked, uint32_t *records, char text[256])
+{
+	struct shard *s = caller->shard;
+	const struct session *worker = asked->vnet.len == 0 ? session_numbered(s, asked->pattern) : NULL;
+	struct block_info info = { .pattern = asked->pattern, .reason = asked->reason, .for_ms = asked->for_ms, .now = asked->now,
+				   .vnet = span_str(caller->confined && asked->vnet.len == 0 ? caller->vnet : NULL) };
+	enum err e = worker ? limit_to_worker(caller, worker, &info, text) : ERR_OK;
+	if (e != ERR_OK)
+		return e;
+	audit_block(s, &info);
+	if (info.vnet.len > 0 && !shard_may_write(s, FORMAT_BLOCK_SCOPES)) {
+		(void)snprintf(text, 256, "a block of one %s needs version 0.4.0 on every node of the cluster; until then you can only block a name "
+			       "in all namespaces", worker ? "worker" : "namespace");
+		return ERR_WRONG_STATE;
+	}
+	return blocks_propose_add(s->state.blocks, s->log, &info, s->clock.wall_ms, records, text);
+}
+
+/* `name` is an id, a pattern, or the number of a blocked session. `everywhere`: only a block of every namespace is meant. */
+static enum err lift(const struct session *caller, struct span name, bool everywhere, uint32_t *records, char text[256])
+{
+	struct shard *s = caller->shard;
+	const struct session *worker = session_numbered(s, name);
+	const struct block_client who = worker ? client_of(worker) : (struct block_client){ .name.len = 0 };
+	struct block_info *chosen = zalloc(sizeof *chosen * (blocks_count(s->state.blocks) + 1));
+	char id[ID_BYTES], wider[ID_BYTES] = "", ids[BLOCKS_AUDITED][ID_BYTES];
+	struct span audited[BLOCKS_AUDITED];
+	uint32_t count = 0;
+	for (uint32_t i = 0; i < blocks_count(s->state.blocks); i++) {
+		struct block_info *info = &chosen[count];
+		blocks_info(s->state.blocks, i, info);
+		bool by_pattern = span_eq(name, info->pattern) && (!everywhere || info->vnet.len == 0);
+		if (by_pattern && caller->confined && !everywhere && info->vnet.len == 0)
+			(void)id_of(info, wider);
+		else if (is_visible(caller, info))
+			count += by_pattern || span_eq(name, id_of(info, id)) || (worker && info->one_worker && block_covers(info, &who));
+	}
+	for (uint32_t i = 0; i < MIN_OF(count, (uint32_t)BLOCKS_AUDITED); i++)
+		audited[i] = id_of(&chosen[i], ids[i]);
+	if (count > 0)
+		audit_texts(s, "blocks", audited, MIN_OF(count, (uint32_t)BLOCKS_AUDITED));
+	enum err e = wider[0] ? ERR_WRONG_STATE : ERR_NOT_FOUND;
+	if (count > 0)
+		e = blocks_propose_remove(s->state.blocks, s->log, chosen, count, records, text);
+	if (e == ERR_WRONG_STATE)
+		(void)snprintf(text, 256, "that block applies in every namespace; to remove it everywhere, name no namespace, or unblock %s", wider);
+	else if (e == ERR_NOT_FOUND)
+		(void)snprintf(text, 256, "worker block \"%.*s\" not found", (int)MIN_OF(name.len, 150u), name.len ? (const char *)name.data : "");
+	free(chosen);
+	return e;
 }
 
 enum err admin_block(struct conn *c, const struct msg_request *m, uint32_t correlation)
 {
-	struct shard *s = c->s;
-	struct block_info info = { .now = false };
-	char text[256] = "", why[128];
+	struct block_info asked = { .now = false };
+	char text[256] = "";
 	uint32_t records = 0;
-	enum err e = ERR_OK;
 	if (m->verb == VERB_WORKER_BLOCKED)
 		return list(c, m, correlation);
-	if (m->verb == VERB_WORKER_UNBLOCK) {
-		e = blocks_propose_remove(s->state.blocks, s->log, m->name, &records, text);
-	} else {
-		e = block_info_decode(m->spec, &info, why);
-		if (e != ERR_OK)
-			return answer(c, correlation, e, why);
-		info.pattern = pattern_meant(s, info.pattern);
-		e = blocks_propose_add(s->state.blocks, s->log, &info, s->clock.wall_ms, &records, text);
-	}
+	enum err e = m->verb == VERB_WORKER_BLOCK || m->spec.len > 0 ? block_info_decode(m->spec, &asked, text) : ERR_OK;
+	if (e != ERR_OK)
+		return answer(c, correlation, e, text);
+	const bool everywhere = span_eq(asked.vnet, span_str("*"));
+	if (asked.one_worker || asked.process.host.len > 0 || asked.process.pid != 0 || (asked.vnet.len > 0 && !everywhere))
+		return answer(c, correlation, ERR_INVALID_INPUT, "BlockInfo: only the broker sets one_worker, host, pid and a namespace");
+	e = m->verb == VERB_WORKER_BLOCK ? add(c->session, &asked, &records, text) : lift(c->session, m->name, everywhere, &records, text);
 	if (e != ERR_OK)
 		return answer(c, correlation, e, text);
 	admin_wait(c, correlation, records);
@@ -87,7 +205,8 @@ enum err admin_block(struct conn *c, const struct msg_request *m, uint32_t corre
 static bool find(const struct session *session, struct block_info *out)
 {
 	const struct shard *s = session->shard;
-	return blocks_find(s->state.blocks, span_str(session->client), span_str(session->identity), s->clock.wall_ms, out);
+	const struct block_client who = client_of(session);
+	return blocks_find(s->state.blocks, &who, s->clock.wall_ms, out);
 }
 
 bool block_fits(const struct session *session)
@@ -127,20 +246,23 @@ static void block_applied(struct shard *s, const struct log_record *record, cons
 {
 	if (record->kind != REC_BLOCK || applied->code != ERR_OK)
 		return;
-	struct sys_text pattern, reason;
+	struct sys_text pattern, reason, vnet, host;
 	struct block_change change;
+	char id[ID_BYTES], scope[2 * sizeof vnet + 128];
 	blocks_record(record, &change);
-	const struct block_change *changed = &change;
-	const struct block_info *i = &changed->info;
-	shard_note(s, SHARD_INFO, "session", changed->set ? "blocked" : "unblocked", "pattern=%.*s", (int)i->pattern.len,
-		   (const char *)i->pattern.data);
-	if (!changed->set) {
-		sys_event(s, "worker.unblocked", "\"pattern\":\"%s\",\"ran_out\":%s", sys_quote(&pattern, i->pattern),
-			  changed->ran_out ? "true" : "false");
+	const struct block_info *i = &change.info;
+	(void)id_of(i, id);
+	shard_note(s, SHARD_INFO, "session", change.set ? "blocked" : "unblocked", "pattern=%.*s id=%s", (int)i->pattern.len,
+		   (const char *)i->pattern.data, id);
+	(void)snprintf(scope, sizeof scope, "\"id\":\"%s\",\"namespace\":\"%s\",\"host\":\"%s\",\"pid\":%u", id, sys_quote(&vnet, i->vnet),
+		       sys_quote(&host, i->process.host), i->process.pid);
+	if (!change.set) {
+		sys_event(s, "worker.unblocked", "\"pattern\":\"%s\",\"ran_out\":%s,%s", sys_quote(&pattern, i->pattern),
+			  change.ran_out ? "true" : "false", scope);
 		return;
 	}
-	sys_event(s, "worker.blocked", "\"pattern\":\"%s\",\"reason\":\"%s\",\"until_ms\":%llu", sys_quote(&pattern, i->pattern),
-		  sys_quote(&reason, i->reason), (unsigned long long)shard_date(s, i->until_ms));
+	sys_event(s, "worker.blocked", "\"pattern\":\"%s\",\"reason\":\"%s\",\"until_ms\":%llu,%s", sys_quote(&pattern, i->pattern),
+		  sys_quote(&reason, i->reason), (unsigned long long)shard_date(s, i->until_ms), scope);
 	s->work->blocks_changed = true;
 }
 
@@ -161,12 +283,11 @@ static void end_session(struct shard *s, struct session *session, const char *te
 		conn_close(c);
 }
 
-static bool blocks_enforce(struct shard *s)
+/* Not inlined: its caller runs in every turn. */
+__attribute__((noinline)) static void enforce_changes(struct shard *s)
 {
 	struct block_info info;
 	char text[128];
-	if (!s->work->blocks_changed)
-		return false;
 	s->work->blocks_changed = false;
 	for (uint32_t i = 0; i < s->sessions.slot_count; i++) {
 		struct session *session = s->sessions.slots[i];
@@ -179,6 +300,12 @@ static bool blocks_enforce(struct shard *s)
 			conn_error(session->conn, ERR_BLOCKED, text, FRAME_SERVE, 0, false);
 	}
 	blocks_enforced(s->state.blocks);
+}
+
+static bool blocks_enforce(struct shard *s)
+{
+	if (s->work->blocks_changed)
+		enforce_changes(s);
 	return false;
 }
 

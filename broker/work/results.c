@@ -321,8 +321,8 @@ static enum err item_of(struct session *session, uint64_t task, struct result_it
 		return ERR_OK;
 	}
 	*bytes = settle_record_next(&record, task, kind, &s->work->result_place);
-	if (view.state != TASK_DONE && !(session->features & FEATURE_DETAILS))
-		*bytes = failure_message(*bytes);
+	if (view.state != TASK_DONE)
+		*bytes = failure_shown(*bytes, session->features & FEATURE_DETAILS);
 	blob_grant_payload(session, *kind, *bytes);
 	item->size = (uint32_t)bytes->len;
 	return ERR_OK;

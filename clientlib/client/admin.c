@@ -204,10 +204,13 @@ static void task_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 		msg_reply_task(m, i, &t);
 		struct head_options sent;
 		struct hlk_attempt_row attempts[LIMIT_HISTORY];
-		for (uint32_t k = 0; k < t.attempt_count; k++)
+		struct hlk_process_row processes[LIMIT_HISTORY];
+		for (uint32_t k = 0; k < t.attempt_count; k++) {
+			processes[k] = (struct hlk_process_row){ text_of(t.attempts[k].process.host), t.attempts[k].process.pid };
 			attempts[k] = (struct hlk_attempt_row){ t.attempts[k].attempt, t.attempts[k].time_ms, t.attempts[k].code,
 								t.attempts[k].app_code, text_of(t.attempts[k].worker),
 								text_of(t.attempts[k].text) };
+		}
 		const struct hlk_task_row row = {
 			.task = t.task, .state = task_state_name(t.state), .type = text_of(t.type), .queue = text_of(t.queue),
 			.reason = text_of(t.reason), .worker = text_of(t.worker), .key = text_of(t.key),
@@ -223,7 +226,8 @@ static void task_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 			.result_total = t.result_size, .gone = t.gone, .principal = text_of(t.principal),
 			.leased_ms = t.leased_ms, .started_ms = t.started_ms,
 			.options = head_options_read(t.head, &sent), .replaced_by = t.replaced_by, .erased = t.erased, .archived = t.archived,
-			.vnet = text_of(t.vnet),
+			.vnet = text_of(t.vnet), .host = text_of(t.process.host), .pid = t.process.pid, .attempt_processes = processes,
+			.log = text_of(t.log),
 		};
 		rows->each(&row, rows->ctx);
 	}
@@ -242,7 +246,8 @@ static void worker_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 		for (uint32_t e = 0; e < w.entry_count; e++)
 			entries[e] = text_of(w.entries[e]);
 		const struct hlk_worker_row row = { text_of(w.name), text_of(w.address), entries, w.entry_count,
-						    w.credit, w.leased, w.connected_ms, w.session, w.away, w.draining, w.stuck };
+						    w.credit, w.leased, w.connected_ms, w.session, w.away, w.draining, w.stuck,
+						    text_of(w.process.host), w.process.pid };
 		rows->each(&row, rows->ctx);
 	}
 }

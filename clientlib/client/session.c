@@ -5,6 +5,8 @@
  * 2. After every WELCOME, resumed or not, entries, awaits and whatever has no answer yet are said again: each of these is
  *    idempotent at the broker, and which of them the cut swallowed cannot be known.
  * 3. Bytes from a broker never abort the client: what does not decode costs the connection, and the reason is told. */
+#include <unistd.h>
+
 #include "client.h"
 
 void session_send(struct hlk *c, const struct msg *msg, uint32_t correlation)
@@ -37,6 +39,9 @@ void session_say_hello(struct hlk *c)
 	msg.hello.resume = c->session.known;
 	msg.hello.identity = span_str(c->identity);
 	msg.hello.peer = span_str(c->peer);
+	char host[256] = "";
+	if (!c->peer && gethostname(host, sizeof host - 1) == 0) /* a gateway's process is not that of its caller */
+		msg.hello.process = (struct process_info){ span_str(host), (uint32_t)getpid() };
 	const struct node *to = &c->nodes[c->link.node];
 	char url[320] = "";
 	if (!c->link.stays && !to->find && (to->kind == NODE_TCP || to->kind == NODE_TLS))

@@ -4,6 +4,8 @@
  * 1. Rows borrow the frame, so they are handed out while it is read. */
 #include "client.h"
 
+#include "admin/blocks.h"
+
 static const char *text_of(struct span s)
 {
 	return s.data ? (const char *)s.data : ""; /* strings of a verified FlatBuffer end in a zero byte */
@@ -38,7 +40,7 @@ static void give_worker(const struct worker_show *w, const struct show_rows *row
 		.leases = leases, .lease_count = w->lease_count, .entries_total = w->entries_total, .leased = w->leased,
 		.calls = w->calls, .calls_made = w->calls_made, .delivered_total = w->delivered_total,
 		.completed_total = w->completed_total, .failed_total = w->failed_total, .returned_total = w->returned_total,
-		.calls_total = w->calls_total, .stuck = w->stuck,
+		.calls_total = w->calls_total, .stuck = w->stuck, .host = text_of(w->process.host), .pid = w->process.pid,
 	};
 	rows->each(&row, rows->ctx);
 	free(entries);
@@ -89,6 +91,11 @@ int hlk_worker_stop(struct hlk *c, const char *worker, uint64_t *count)
 
 /* ---- blocks ---- */
 
+bool blocks_know_namespaces(const struct hlk *c)
+{
+	return !broker_is_before_0_4(c);
+}
+
 int hlk_worker_block(struct hlk *c, const struct hlk_block_options *o)
 {
 	const struct block_info info = { .pattern = span_str(o->pattern), .reason = span_str(o->reason), .for_ms = o->for_ms,
@@ -124,7 +131,8 @@ static void block_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 			rows->bad = HLK_MALFORMED;
 			continue;
 		}
-		const struct hlk_block_row row = { text_of(info.pattern), text_of(info.reason), info.since_ms, info.until_ms };
+		const struct hlk_block_row row = { text_of(info.pattern), text_of(info.reason), info.since_ms, info.until_ms, text_of(info.id),
+						   text_of(info.vnet), text_of(info.process.host), info.process.pid, info.one_worker };
 		rows->each(&row, rows->ctx);
 	}
 }

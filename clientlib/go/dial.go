@@ -8,6 +8,7 @@ import (
 	"errors"
 	"math/rand"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -332,6 +333,9 @@ func (d *dialer) handshake(conn *connection, to endpoint, timeout time.Duration)
 	hello := wire.Hello{
 		Versions: []uint16{1}, Features: features, Session: d.c.session[:], Resume: d.hadSession, Token: d.renewed, Client: config.Name,
 		Vnet: config.Namespace, Identity: config.Identity, Force: config.Force, Release: "hillock for Go " + Version,
+	}
+	if host, err := os.Hostname(); err == nil {
+		hello.Host, hello.Pid = host, uint32(os.Getpid())
 	}
 	if d.c.drained.Load() {
 		hello.Features |= wire.FeatureDrained

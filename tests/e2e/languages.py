@@ -11,10 +11,11 @@ import json
 import os
 import pathlib
 import shutil
+import socket
 import sys
 
 import toolchains
-from broker import HILLOCK, Broker, Process, contains, equal, main
+from broker import HILLOCK, Broker, Process, contains, equal, main, wait_until
 
 HERE = pathlib.Path(__file__).resolve().parent
 WAIT_S = 120
@@ -60,8 +61,11 @@ def every_language_uses_the_functions_of_every_language(scratch: pathlib.Path) -
     peers = build_peers(scratch)
     broker = Broker(scratch / "data", heartbeat="30s", session_grace="60s")
     env = os.environ | {"HILLOCK_URL": broker.url, "PYTHONPATH": str(toolchains.ROOT / "clientlib/python")}
-    for worker in [Process(peer, env=env) for peer in peers.values()]:
+    workers = [Process(peer, env=env) for peer in peers.values()]
+    for worker in workers:
         worker.wait_for("serving\n", WAIT_S)
+    processes = {(socket.gethostname(), worker.process.pid) for worker in workers}
+    wait_until(lambda: {(row["host"], row.get("pid")) for row in broker.ask("worker", "ls")} == processes, "the host and pid of each worker")
     reports = {"command": [use_from_the_command(broker, scratch, app, mode) for app in LANGUAGES for mode in MODES]}
     for language, peer in peers.items():
         caller = Process([*peer, *LANGUAGES], env=env)

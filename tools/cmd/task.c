@@ -48,6 +48,28 @@ static void set_reason(json_t *object, const char *reason)
 	cli_set(object, "traceback", lines);
 }
 
+void cli_set_process(json_t *object, const char *host, uint64_t pid)
+{
+	if (host && host[0])
+		output_set_bytes(object, "host", host, strlen(host));
+	if (pid != 0)
+		cli_set(object, "pid", cli_integer(pid));
+}
+
+static json_t *log_json(const char *log)
+{
+	json_t *lines = json_array();
+	for (size_t size; *log; log += size + (log[size] == '\n')) {
+		size = strcspn(log, "\n");
+		if (size == 0)
+			continue;
+		json_t *line = json_pack("{si}", "level", log[0] - '0');
+		output_set_bytes(line, "text", log + 1, size - 1);
+		(void)json_array_append_new(lines, line);
+	}
+	return lines;
+}
+
 json_t *cli_task_json(struct cli *cli, const struct hlk_task_row *row)
 {
 	json_t *object = json_object();
@@ -76,6 +98,9 @@ json_t *cli_task_json(struct cli *cli, const struct hlk_task_row *row)
 		set_reason(object, row->reason);
 	if (row->worker && row->worker[0])
 		output_set_bytes(object, "worker", row->worker, strlen(row->worker));
+	cli_set_process(object, row->host, row->pid);
+	if (row->log && row->log[0])
+		cli_set(object, "log", log_json(row->log));
 	if (row->phase && row->phase[0])
 		cli_set(object, "phase", json_string(row->phase));
 	if (row->progress > 0)
@@ -114,6 +139,7 @@ json_t *cli_task_json(struct cli *cli, const struct hlk_task_row *row)
 		cli_set(one, "code", json_string(hlk_error_name(a->code)));
 		cli_set(one, "app_code", json_integer(a->app_code));
 		output_set_bytes(one, "worker", a->worker, strlen(a->worker));
+		cli_set_process(one, row->attempt_processes[i].host, row->attempt_processes[i].pid);
 		output_set_bytes(one, "text", a->text, strlen(a->text));
 		(void)json_array_append_new(attempts, one);
 	}
@@ -163,6 +189,8 @@ const struct column cli_task_fields[] = {
 	{ "failed", "failed attempts", COLUMN_NUMBER },
 	{ "max_attempts", "max attempts", COLUMN_NUMBER },
 	{ "worker", "worker", COLUMN_TEXT },
+	{ "host", "host", COLUMN_TEXT },
+	{ "pid", "pid", COLUMN_NUMBER },
 	{ "phase", "phase", COLUMN_STATE },
 	{ "progress", "progress", COLUMN_DECIMAL },
 	{ "progress_text", "progress text", COLUMN_TEXT },
@@ -182,6 +210,8 @@ const struct column cli_task_fields[] = {
 	{ "result", "result", COLUMN_TEXT },
 	{ "exception", "exception", COLUMN_TEXT },
 	{ "traceback", "traceback", COLUMN_LONG },
+	{ "attempt_lines", "attempts", COLUMN_LONG },
+	{ "log_lines", "log", COLUMN_LONG },
 };
 const uint32_t cli_task_field_count = COUNT_OF(cli_task_fields);
 
@@ -192,10 +222,53 @@ void cli_task_row(const struct hlk_task_row *row, void *ctx)
 		output_row(&cli->out, cli_task_json(cli, row));
 }
 
+static const char *text_in(const json_t *object, const char *key)
+{
+	const char *text = json_string_value(json_object_get(object, key));
+	return text ? text : "";
+}
+
+static json_t *attempt_line(const json_t *a)
+{
+	char pid[32] = "";
+	if (json_object_get(a, "pid"))
+		(void)snprintf(pid, sizeof pid, ", pid %lld", (long long)json_integer_value(json_object_get(a, "pid")));
+	return json_sprintf("%lld  %s  %s%s%s%s", (long long)json_integer_value(json_object_get(a, "attempt")), text_in(a, "code"),
+			    text_in(a, "worker")[0] ? text_in(a, "worker") : "a worker", text_in(a, "host")[0] ? " on " : "", text_in(a, "host"), pid);
+}
+
+static json_t *log_line(const json_t *line)
+{
+	static const char *const levels[] = { "debug", "info", "notice", "warning", "error" };
+	size_t level = (size_t)json_integer_value(json_object_get(line, "level"));
+	return json_sprintf("%-7s  %s", levels[MIN_OF(level, COUNT_OF(levels) - 1)],
+			    json_object_get(line, "text_base64") ? "(a line that is not UTF-8)" : text_in(line, "text"));
+}
+
+/* A table shows an array of objects as lines of text. */
+static void set_lines(json_t *object, const char *key, const json_t *items, json_t *(*line_of)(const json_t *item))
+{
+	json_t *lines = items ? json_array() : NULL;
+	for (size_t i = 0; i < json_array_size(items); i++)
+		(void)json_array_append_new(lines, line_of(json_array_get(items, i)));
+	if (lines)
+		cli_set(object, key, lines);
+}
+
+void cli_task_show(struct cli *cli, const struct hlk_task_row *row)
+{
+	json_t *object = cli_task_json(cli, row);
+	if (cli->out.format == OUTPUT_TABLE && !served) {
+		set_lines(object, "attempt_lines", json_object_get(object, "attempts"), attempt_line);
+		set_lines(object, "log_lines", json_object_get(object, "log"), log_line);
+	}
+	output_one(&cli->out, cli_task_fields, cli_task_field_count, object);
+}
+
 static void task_one(const struct hlk_task_row *row, void *ctx)
 {
 	struct cli *cli = ctx;
-	output_one(&cli->out, cli_task_fields, cli_task_field_count, cli_task_json(cli, row));
+	cli_task_show(cli, row);
 	if (row->gone && !row->erased && !row->replaced_by)
 		say_gone(row->task, row->state);
 	if (row->payload_size > 0 && row->payload_size < row->size)

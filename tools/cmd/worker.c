@@ -3,6 +3,8 @@
  * Data flow: name -> hlk_worker_... -> rows -> output. */
 #include "commands.h"
 
+#include "clientlib/client/admin/blocks.h"
+
 /* ---- rows ---- */
 
 static void worker_row(const struct hlk_worker_row *row, void *ctx)
@@ -10,6 +12,7 @@ static void worker_row(const struct hlk_worker_row *row, void *ctx)
 	json_t *object = json_object(), *entries = json_array();
 	output_set_bytes(object, "name", row->name, strlen(row->name));
 	output_set_bytes(object, "address", row->address, strlen(row->address));
+	cli_set_process(object, row->host, row->pid);
 	for (size_t i = 0; i < row->entry_count; i++) {
 		json_t *entry = json_string(row->entries[i]);
 		ENSURE(json_array_append_new(entries, entry ? entry : json_string("?")) == 0);
@@ -32,6 +35,13 @@ static void block_row(const struct hlk_block_row *row, void *ctx)
 	output_set_bytes(object, "reason", row->reason, strlen(row->reason));
 	cli_set(object, "since_ms", cli_integer(row->since_ms));
 	cli_set(object, "until_ms", cli_integer(row->until_ms));
+	if (row->id[0])
+		output_set_bytes(object, "id", row->id, strlen(row->id));
+	if (row->vnet[0])
+		output_set_bytes(object, "namespace", row->vnet, strlen(row->vnet));
+	if (row->one_worker)
+		cli_set(object, "one_worker", json_true());
+	cli_set_process(object, row->host, row->pid);
 	output_row(&((struct cli *)ctx)->out, object);
 }
 
@@ -39,7 +49,8 @@ static int blocked_ls(struct cli *cli)
 {
 	static const struct column columns[] = {
 		{ "pattern", "PATTERN", COLUMN_TEXT }, { "since_ms", "SINCE", COLUMN_TIME }, { "until_ms", "UNTIL", COLUMN_TIME },
-		{ "reason", "REASON", COLUMN_LONG },
+		{ "reason", "REASON", COLUMN_LONG },   { "namespace", "NAMESPACE", COLUMN_TEXT }, { "host", "HOST", COLUMN_TEXT },
+		{ "pid", "PID", COLUMN_NUMBER },       { "id", "ID", COLUMN_ID },
 	};
 	output_begin(&cli->out, columns, COUNT_OF(columns));
 	int code = hlk_worker_blocked(cli->client, block_row, cli);
@@ -57,6 +68,8 @@ static int worker_block(struct cli *cli)
 	int code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
+	if (cli->connect.vnet && cli->connect.vnet[0] && !blocks_know_namespaces(cli->client))
+		return cli_usage(cli, "%s blocks workers in all namespaces, so it cannot keep to --namespace", hlk_broker(cli->client));
 	code = hlk_worker_block(cli->client, &options);
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "worker block %s", args->plain[0]);
 }
@@ -78,15 +91,18 @@ static const struct option block_options[] = {
 };
 const struct command worker_block_command = {
 	"worker", "block", "WORKER", 1, 1, "Block workers from receiving tasks and calls, even across restarts",
-	"WORKER is a pattern for client names or identities, in which * matches any bytes and ? matches one. It can also be a session "
-	"number, which stands for that session's identity or name. A blocked worker may finish its current tasks, unless you pass --now.",
+	"WORKER is a pattern for client names or identities, in which * matches any bytes and ? matches one. The block applies in "
+	"every namespace, unless you name one. WORKER can also be a session number, which blocks only that worker: by its identity, or else by "
+	"its name and host, and by its process id if it shares these with another worker. A blocked worker may finish its current tasks, "
+	"unless you pass --now.",
 	"hillock worker block 'gpu-*' --for 2h --reason 'driver update'\t"
 	"Block workers for two hours, after which they resume automatically\n"
 	"hillock worker ls --blocked\tList the blocks and their reasons", block_options, worker_block,
 };
 const struct command worker_unblock_command = {
 	"worker", "unblock", "PATTERN", 1, 1, "Remove a block on workers",
-	"Write PATTERN exactly as hillock worker ls --blocked shows it.",
+	"Write PATTERN exactly as hillock worker ls --blocked shows it. This removes all blocks with that pattern, or only those of the "
+	"namespace that you name. To remove one block, pass its ID or the session number of its worker.",
 	"hillock worker unblock 'gpu-*'\tUnblock them. They register again within four seconds", NULL, worker_unblock,
 };
 
@@ -103,7 +119,8 @@ static int worker_ls(struct cli *cli)
 		{ "name", "NAME", COLUMN_TEXT },       { "address", "ADDRESS", COLUMN_ID },
 		{ "entries", "SERVES", COLUMN_LONG },  { "credit", "CREDIT", COLUMN_NUMBER },
 		{ "leased", "LEASED", COLUMN_NUMBER }, { "connected_ms", "CONNECTED", COLUMN_TIME },
-		{ "state", "STATE", COLUMN_TEXT },
+		{ "state", "STATE", COLUMN_TEXT },     { "host", "HOST", COLUMN_TEXT },
+		{ "pid", "PID", COLUMN_NUMBER },       { "session", "SESSION", COLUMN_ID },
 	};
 	int code = cli_connect(cli);
 	if (code != CLI_OK)
@@ -235,6 +252,7 @@ static void show_row(const struct hlk_worker_show_row *row, void *ctx)
 	output_set_bytes(object, "name", row->name, strlen(row->name));
 	output_set_bytes(object, "identity", row->identity, strlen(row->identity));
 	output_set_bytes(object, "address", row->address, strlen(row->address));
+	cli_set_process(object, row->host, row->pid);
 	output_set_bytes(object, "release", row->release, strlen(row->release));
 	output_set_bytes(object, "vnet", row->vnet, strlen(row->vnet));
 	cli_set(object, "connected_ms", cli_integer(row->connected_ms));
@@ -261,6 +279,7 @@ static void print_worker(struct cli *cli, json_t *object)
 {
 	static const struct column lines[] = {
 		{ "session", "session", COLUMN_TEXT }, { "name", "name", COLUMN_TEXT }, { "identity", "identity", COLUMN_TEXT },
+		{ "host", "host", COLUMN_TEXT }, { "pid", "pid", COLUMN_NUMBER },
 		{ "state", "state", COLUMN_STATE }, { "address", "address", COLUMN_TEXT }, { "release", "release", COLUMN_TEXT },
 		{ "vnet", "namespace", COLUMN_TEXT }, { "connected_ms", "since", COLUMN_TIME }, { "leased", "tasks held", COLUMN_NUMBER },
 		{ "calls", "calls in progress", COLUMN_NUMBER }, { "calls_made", "calls awaited", COLUMN_NUMBER },

@@ -329,10 +329,7 @@ void rule_steps(struct plan *plan, const struct def *before, const struct def *a
 void block_steps(struct plan *plan, const struct def *before, const struct def *after)
 {
 	struct buf bytes = { NULL, 0, 0 };
-	if (!after) {
-		(void)plan_add(plan, STEP_BLOCK, VERB_WORKER_UNBLOCK, before->pattern);
-		return;
-	}
-	block_info_encode(&bytes, &(struct block_info){ .pattern = after->pattern, .reason = after->reason });
-	plan_add(plan, STEP_BLOCK, VERB_WORKER_BLOCK, after->pattern)->request.spec = plan_keep(plan, &bytes);
+	const struct def *def = after ? after : before;
+	block_info_encode(&bytes, &(struct block_info){ .pattern = def->pattern, .reason = def->reason, .vnet = span_str("*") });
+	plan_add(plan, STEP_BLOCK, after ? VERB_WORKER_BLOCK : VERB_WORKER_UNBLOCK, def->pattern)->request.spec = plan_keep(plan, &bytes);
 }

@@ -204,13 +204,13 @@ static enum err take_access(struct reading *r, struct span spec, char why[128])
 	return ERR_OK;
 }
 
-/* A block that ends by itself is an operator's action, not a definition. */
+/* A block that ends by itself, or is limited to a namespace or worker, is an operator's action, not a definition. */
 static enum err take_block(struct reading *r, struct span spec, char why[128])
 {
 	struct block_info block;
 	struct def def;
 	enum err e = block_info_decode(spec, &block, why);
-	if (e != ERR_OK || block.until_ms != 0)
+	if (e != ERR_OK || block.until_ms != 0 || block.vnet.len > 0)
 		return e;
 	def_init(&def, DEF_BLOCK);
 	def.pattern = block.pattern;

@@ -23,6 +23,8 @@ enum {
 	LIMIT_STORED_KEY_BYTES = LIMIT_KEY_BYTES + 9, /* with whose it is in front */
 	LIMIT_TEXT_BYTES = 4096,          /* error text, reason */
 	LIMIT_REASON_BYTES = 200,         /* of a block: it is told to whom it keeps out */
+	LIMIT_HOST_BYTES = 64,            /* a worker's host name; a longer one is cut */
+	LIMIT_LOG_TAIL_BYTES = 4096,      /* the log lines that are stored with a failure */
 	LIMIT_HEAD_BYTES = 16 << 10,      /* one task head, headers included */
 	LIMIT_HEADERS = 64,
 	LIMIT_HISTORY = 8,                /* failed attempts that are remembered of a task */

@@ -135,12 +135,14 @@ extern "C" void msg_reply_task(const struct msg_reply *reply, uint32_t index, st
 	out->erased = t->erased();
 	out->archived = t->archived();
 	out->vnet = text_of(t->vnet());
+	out->process = { text_of(t->host()), t->pid() };
+	out->log = text_of(t->log());
 	uint32_t count = t->attempts() ? t->attempts()->size() : 0;
 	out->attempt_count = MIN_OF(count, (uint32_t)COUNT_OF(out->attempts));
 	for (uint32_t i = 0; i < out->attempt_count; i++) {
 		const hw::AttemptInfo *a = t->attempts()->Get(i);
 		out->attempts[i] = { a->time_ms(), a->attempt(), a->app_code(), a->code(), text_of(a->worker()),
-				     text_of(a->text()) };
+				     text_of(a->text()), { text_of(a->host()), a->pid() } };
 	}
 }
 
@@ -198,6 +200,7 @@ extern "C" void msg_reply_worker(const struct msg_reply *reply, uint32_t index, 
 	out->away = w->away();
 	out->draining = w->draining();
 	out->stuck = w->stuck();
+	out->process = { text_of(w->host()), w->pid() };
 }
 
 extern "C" void msg_reply_stat(const struct msg_reply *reply, uint32_t index, struct stat_item *out)
@@ -276,7 +279,8 @@ static fb::Offset<hw::AttemptInfo> put(builder &b, const struct attempt_info *a)
 {
 	auto worker = put_text(b, a->worker);
 	auto text = put_text(b, a->text);
-	return hw::CreateAttemptInfo(b, a->attempt, a->time_ms, a->code, a->app_code, worker, text);
+	auto host = put_text(b, a->process.host);
+	return hw::CreateAttemptInfo(b, a->attempt, a->time_ms, a->code, a->app_code, worker, text, host, a->process.pid);
 }
 
 static fb::Offset<hw::TaskInfo> put(builder &b, const struct task_info *t)
@@ -295,6 +299,8 @@ static fb::Offset<hw::TaskInfo> put(builder &b, const struct task_info *t)
 	auto after_group = put_text(b, t->after_group);
 	auto head = put_nested(b, t->head);
 	auto vnet = put_text(b, t->vnet);
+	auto host = put_text(b, t->process.host);
+	auto lines = put_text(b, t->log);
 	return hw::CreateTaskInfo(b, t->task, static_cast<hw::TaskState>(t->state), type, queue, t->priority,
 				  t->submitted_ms, t->ready_ms, t->expires_ms, t->settled_ms, t->acquired, t->failed,
 				  t->max_attempts, t->size, t->code, t->app_code, reason, worker, result, payload,
@@ -302,7 +308,7 @@ static fb::Offset<hw::TaskInfo> put(builder &b, const struct task_info *t)
 				  t->yields, attempts, t->waits, t->waits_for, group, after_group,
 				  static_cast<hw::PayloadKind>(t->payload_kind), static_cast<hw::PayloadKind>(t->result_kind),
 				  t->result_size, t->gone, put_text(b, t->principal), t->leased_ms, t->started_ms, head,
-				  t->replaced_by, t->erased, t->archived, vnet);
+				  t->replaced_by, t->erased, t->archived, vnet, host, t->process.pid, lines);
 }
 
 static fb::Offset<hw::QueueInfo> put(builder &b, const struct queue_info *q)
@@ -325,8 +331,9 @@ static fb::Offset<hw::WorkerInfo> put(builder &b, const struct worker_info *w)
 	auto address = put_text(b, w->address);
 	auto entries = b.CreateVector(services, w->entry_count);
 	auto vnet = put_text(b, w->vnet);
+	auto host = put_text(b, w->process.host);
 	return hw::CreateWorkerInfo(b, name, address, entries, w->credit, w->leased, w->connected_ms, w->session, vnet,
-				    w->calls, w->away, w->draining, w->stuck);
+				    w->calls, w->away, w->draining, w->stuck, host, w->process.pid);
 }
 
 static fb::Offset<hw::Stat> put(builder &b, const struct stat_item *s)

@@ -21,6 +21,7 @@ static enum err read(const hw::Hello *m, struct msg_hello *out, char text[128])
 	out->release = text_of(m->release());
 	out->peer = text_of(m->peer());
 	out->url = text_of(m->url());
+	out->process = { text_of(m->host()), m->pid() };
 	return ERR_OK;
 }
 
@@ -115,8 +116,9 @@ static void write(builder &b, const struct msg_hello *m)
 	auto release = put_text(b, m->release);
 	auto peer = put_text(b, m->peer);
 	auto url = put_text(b, m->url);
+	auto host = put_text(b, m->process.host);
 	b.Finish(hw::CreateHello(b, versions, m->features, session, client, token, m->resume, vnet, identity,
-				 m->force, release, peer, url));
+				 m->force, release, peer, url, host, m->process.pid));
 }
 
 static void write(builder &b, const struct msg_welcome *m)

@@ -18,6 +18,10 @@ static enum err read(const hw::BlockInfo *m, struct block_info *out, char *text)
 	out->until_ms = m->until_ms();
 	out->for_ms = m->for_ms();
 	out->now = m->now();
+	out->vnet = text_of(m->vnet());
+	out->one_worker = m->one_worker();
+	out->process = { text_of(m->host()), m->pid() };
+	out->id = text_of(m->id());
 	enum err e = check_length("BlockInfo.pattern", out->pattern, LIMIT_NAME_BYTES, text);
 	return e == ERR_OK ? check_length("BlockInfo.reason", out->reason, LIMIT_REASON_BYTES, text) : e;
 }
@@ -34,6 +38,7 @@ static enum err read(const hw::WorkerShow *m, struct worker_show *out, char *)
 	out->identity = text_of(m->identity());
 	out->release = text_of(m->release());
 	out->vnet = text_of(m->vnet());
+	out->process = { text_of(m->host()), m->pid() };
 	out->session = m->session();
 	out->connected_ms = m->connected_ms();
 	out->away = m->away();
@@ -88,7 +93,11 @@ extern "C" void block_info_encode(struct buf *out, const struct block_info *info
 	builder b(512, &memory);
 	auto pattern = put_text(b, info->pattern);
 	auto reason = put_text(b, info->reason);
-	b.Finish(hw::CreateBlockInfo(b, pattern, reason, info->since_ms, info->until_ms, info->for_ms, info->now));
+	auto vnet = put_text(b, info->vnet);
+	auto host = put_text(b, info->process.host);
+	auto id = put_text(b, info->id);
+	b.Finish(hw::CreateBlockInfo(b, pattern, reason, info->since_ms, info->until_ms, info->for_ms, info->now, vnet, info->one_worker,
+				     host, info->process.pid, id));
 	buf_append(out, b.GetBufferPointer(), b.GetSize());
 }
 
@@ -116,9 +125,10 @@ extern "C" void worker_show_encode(struct buf *out, const struct worker_show *s)
 	auto identity = put_text(b, s->identity);
 	auto release = put_text(b, s->release);
 	auto vnet = put_text(b, s->vnet);
+	auto host = put_text(b, s->process.host);
 	b.Finish(hw::CreateWorkerShow(b, name, address, identity, release, vnet, s->session, s->connected_ms, s->away, s->draining,
 				      s->blocked, entries, s->entries_total, leases, s->leased, s->calls, s->calls_made,
 				      s->delivered_total, s->completed_total, s->failed_total, s->returned_total, s->calls_total,
-				      s->stuck));
+				      s->stuck, host, s->process.pid));
 	buf_append(out, b.GetBufferPointer(), b.GetSize());
 }

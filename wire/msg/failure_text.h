@@ -2,12 +2,14 @@
  *
  * 1. A worker may follow its message with FAILURE_DETAILS, the exception's class, a newline and a traceback.
  * 2. The broker stores the text whole. Lists show only the message, so that equal causes are counted together.
- * 3. Results and answers have the details only for a client that asks for them, because released programs compare the text. */
+ * 3. Results and answers have the details only for a client that asks for them, because released programs compare the text.
+ * 4. The broker finds the log lines of a failure through its text, so it stores FAILURE_NO_TEXT for a failure that has only log lines. */
 #pragma once
 
 #include "later.h"
 
 #define FAILURE_DETAILS "\n\nException class: "
+#define FAILURE_NO_TEXT "\n\xe2\x80\xa6" /* a shortened separator: in every version its message is empty */
 
 /* The message without the details. The text may have been shortened with an ellipsis in the middle of the separator. */
 static inline struct span failure_message(struct span text)
@@ -21,4 +23,10 @@ static inline struct span failure_message(struct span text)
 		    memcmp(text.data + at, FAILURE_DETAILS, MIN_OF(end - at, mark)) == 0)
 			return span_of(text.data, at);
 	return text;
+}
+
+/* What a client gets of a stored text. */
+static inline struct span failure_shown(struct span text, bool details)
+{
+	return details && !span_eq(text, span_str(FAILURE_NO_TEXT)) ? text : failure_message(text);
 }

@@ -72,12 +72,15 @@ _Static_assert(sizeof(struct result_item) == 24 && sizeof(struct deliver_item) =
 _Static_assert(sizeof(struct report_item) == 32 && sizeof(struct reported_item) == 24, "wire layout");
 _Static_assert(sizeof(struct signal_item) == 24, "wire layout");
 
+/* Where a client runs. An empty host and a pid of 0 are not known. */
+struct process_info { struct span host; uint32_t pid; };
 struct msg_hello {
 	uint16_t versions[8]; uint32_t version_count; /* the first eight are enough */
 	uint64_t features; uint8_t session[16]; struct span client, token; bool resume;
 	struct span vnet;
 	struct span identity; bool force;
 	struct span release, peer, url;
+	struct process_info process;
 };
 /* Can it be a HELLO.peer? At most 127 bytes of visible ASCII, without quotes and backslashes: it goes into logs as it is. */
 bool peer_is_plain(struct span peer);
@@ -176,7 +179,7 @@ struct msg_request {
 	struct span key, group; uint64_t from_ms, to_ms;
 	struct span header, worker, flow_key, target, payload; bool newest_first, has_payload, unmatchable;
 };
-struct attempt_info { uint64_t time_ms; uint32_t attempt, app_code; uint16_t code; struct span worker, text; };
+struct attempt_info { uint64_t time_ms; uint32_t attempt, app_code; uint16_t code; struct span worker, text; struct process_info process; };
 struct task_info {
 	uint64_t task; uint8_t state, priority; struct span type, queue, reason, worker, result, payload, key;
 	uint64_t submitted_ms, ready_ms, expires_ms, settled_ms;
@@ -189,6 +192,7 @@ struct task_info {
 	struct span principal, vnet;
 	uint64_t leased_ms, started_ms;
 	struct span head; uint64_t replaced_by; bool erased, archived; /* head: TaskHead bytes, not verified by the decoder */
+	struct process_info process; struct span log;
 };
 /* Does it pass the filters of a VERB_TASK_FIND, but for queue and state? */
 bool task_info_fits(const struct task_info *task, const struct msg_request *filter);
@@ -203,7 +207,7 @@ struct queue_info {
 };
 struct worker_info {
 	struct span name, address; struct span entries[LIMIT_SESSION_ENTRIES]; uint32_t entry_count; uint64_t credit, leased, connected_ms;
-	uint64_t session; struct span vnet; uint32_t calls; bool away, draining, stuck;
+	uint64_t session; struct span vnet; uint32_t calls; bool away, draining, stuck; struct process_info process;
 };
 enum { TOPIC_KIND_TASKS = 1, TOPIC_KIND_EVENTS = 2 };
 struct topic_info { uint8_t kind; struct span queue, pattern, vnet, owner, suspended; };

@@ -7,12 +7,17 @@ struct block_info {
 	uint64_t since_ms, until_ms; /* since 1970; until 0 = for ever */
 	uint64_t for_ms;             /* where it is asked for; 0 = for ever */
 	bool now;
+	struct span vnet;            /* empty = every namespace */
+	bool one_worker;             /* the pattern is an exact name, or without a host an exact identity */
+	struct process_info process; /* of that worker; pid 0 = any process on the host */
+	struct span id;              /* only in the list */
 };
 
 struct worker_entry_info { struct wire_entry entry; uint32_t calls, tasks; };
 struct worker_lease_info { uint64_t task; uint32_t attempt; struct span queue; bool started; };
 struct worker_show {
 	struct span name, address, identity, release, vnet;
+	struct process_info process;
 	uint64_t session, connected_ms;
 	bool away, draining, blocked, stuck;
 	uint32_t entries_total, leased, calls, calls_made;

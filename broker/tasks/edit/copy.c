@@ -112,11 +112,16 @@ enum err tasks_propose_copy(struct tasks *t, struct log *log, const struct task_
 		own.from.guest = owner_of(t, copy->source) != 0;
 	}
 	*first_copy = tasks_next_number(t);
-	*count = submit_propose_copy(t, log, &own, buf_span(&section), now_ms, &answer);
+	uint64_t addr;
+	*count = submit_propose_copy(t, log, &own, buf_span(&section), now_ms, &answer, &addr);
 	buf_free(&section);
 	if (*count == 0) {
 		memcpy(text, answer.text, sizeof answer.text);
 		return (enum err)answer.runs[0].code;
+	}
+	if (rec.kind == COPY_MOVE_DEAD && copy->log.len > 0) { /* the copy's own record has no place for log lines */
+		const struct rec_settle_item item = { .task = *first_copy, .size = (uint32_t)copy->reason.len, .state = TASK_DEAD };
+		(void)keep_append_result(log, addr, &item, PAYLOAD_INLINE, copy->reason, copy->log);
 	}
 	for (uint64_t task = copy->source; replaces_open(rec.kind) && task < copy->source + *count; task++) {
 		uint32_t class;

@@ -1,6 +1,6 @@
 /* broker/tasks/finished/finished.c: decides which finished tasks the history keeps, and describes them. See finished.h. */
 #include "broker/state/hash.h"
-#include "broker/tasks/life.h"
+#include "details.h"
 
 void archive_attach(struct tasks *t, struct archive_hooks hooks)
 {
@@ -66,7 +66,7 @@ bool archive_wants_success(const struct tasks *t, uint32_t class, const struct h
 /* `v` describes the task as final. `s` is NULL for a task that has ended earlier. */
 static void hand_over(struct tasks *t, uint64_t task, const struct task_view *v, uint64_t retention_ms, const struct settlement *s)
 {
-	const struct span worker = s ? s->worker : span_of(NULL, 0);
+	const struct span worker = s ? settlement_worker(s) : span_of(NULL, 0);
 	const uint64_t replaced_by = s ? s->replaced_by : 0;
 	const struct queue *q = t->queues[v->queue - 1];
 	bool success = v->state == TASK_DONE, all = q->settings.history_payload == HISTORY_PAYLOAD_ALL;
@@ -86,6 +86,10 @@ static void hand_over(struct tasks *t, uint64_t task, const struct task_view *v,
 	};
 	f.result_addr = !success || f.result_until_ms ? v->result_addr : 0;
 	f.info.attempt_count = tasks_history(t, task, f.info.attempts);
+	if (s)
+		f.info.process = settlement_process(s);
+	if (worker.len == 0 && f.info.process.host.len == 0 && !success && f.info.attempt_count > 0)
+		f.info.process = f.info.attempts[f.info.attempt_count - 1].process;
 	if (worker.len == 0 && !success && f.info.attempt_count > 0)
 		f.info.worker = f.info.attempts[f.info.attempt_count - 1].worker;
 	t->archive.hooks.finished(t->archive.hooks.ctx, &f);

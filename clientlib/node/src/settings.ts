@@ -1,6 +1,7 @@
 // The options of a client, and the environment variables that stand in for them.
 
 import { randomBytes } from "node:crypto";
+import { hostname } from "node:os";
 import { basename, resolve } from "node:path";
 import type { Hooks } from "./context.js";
 import { errorOf, invalid } from "./errors.js";
@@ -112,7 +113,9 @@ export function threadSettings(options: ClientOptions): Pick<Settings, "urls" | 
   const { name: client, namespace: vnet, identity } = names;
   return {
     urls: addresses.map(({ url }) => url),
-    hello: { session: randomBytes(16), client, vnet, identity, force: options.force ?? false, release: RELEASE },
+    hello: {
+      session: randomBytes(16), client, vnet, identity, force: options.force ?? false, release: RELEASE, host: hostname(), pid: process.pid,
+    },
     watch: watchOf(options),
     credentials: credentialsOf(options, addresses.some(({ scheme }) => scheme === "tls")),
   };

@@ -4,6 +4,7 @@ import base64
 import json
 import os
 import pathlib
+import socket
 import re
 import signal
 import subprocess
@@ -135,10 +136,12 @@ def dead_letters(c: Console) -> None:
     assert c.broker.ask("dlq", "ls"), "the tab's job went on"
     crashed = c.submit("crash")
     (c.scratch / "traceback").write_text(f'KeyError: 1\n\nException class: KeyError\nTraceback:\n  File "{MARKUP}", line 3\nKeyError: 1')
-    c.broker.worker("crash", f"cat {c.scratch / 'traceback'} >&2; exit 100", "--count", 1, "--quiet").end()
+    (c.scratch / "log").write_text(f"log 3 {MARKUP}\n")
+    c.broker.worker("crash", f"cat {c.scratch / 'log'} >&3; cat {c.scratch / 'traceback'} >&2; exit 100", "--count", 1, "--quiet").end()
     c.go(f"tasks/{crashed}")
     c.sees("Traceback of KeyError")
-    c.check(".traceback")
+    c.sees(f" on {socket.gethostname()}, pid ", ".timeline")
+    c.check(".traceback", ".log")
 
 
 def schedules(c: Console) -> None:

@@ -160,7 +160,7 @@ static void verb_lease(struct run *r)
 static void verb_report(struct run *r)
 {
 	static const uint8_t verbs[] = { REPORT_START, REPORT_START, REPORT_COMPLETE, REPORT_COMPLETE, REPORT_COMPLETE, REPORT_FAIL, REPORT_FAIL,
-					 REPORT_REJECT, REPORT_RELEASE, REPORT_YIELD, REPORT_YIELD, REPORT_CANCELLED, REPORT_EXTEND };
+					 REPORT_REJECT, REPORT_RELEASE, REPORT_YIELD, REPORT_YIELD, REPORT_CANCELLED, REPORT_EXTEND, REPORT_LOG };
 	static const uint16_t classes[] = { ERR_TRANSIENT, ERR_INTERNAL, ERR_PERMANENT, ERR_INVALID_INPUT };
 	struct history *h = &r->h;
 	struct holder *holder = r->holders[roll(h, HOLDERS)];
@@ -176,6 +176,7 @@ static void verb_report(struct run *r)
 		x->ref.epoch -= chance(r, 8); /* it was held over a restart */
 		x->class_code = ANY(h, classes);
 		bool item = x->verb == REPORT_COMPLETE || x->verb == REPORT_YIELD, text = x->verb == REPORT_FAIL || x->verb == REPORT_REJECT;
+		text = text || x->verb == REPORT_LOG;
 		x->flags = item && chance(r, 5) ? REPORT_FLAG_BLOB : 0;
 		x->size = x->flags ? BLOB_REF_BYTES : item || text ? (uint32_t)roll(h, BLOB_REF_BYTES) : 0;
 		if (x->verb == REPORT_YIELD)
@@ -196,6 +197,7 @@ static void new_holder(struct run *r, uint32_t i)
 {
 	r->holders[i] = tasks_holder_new(tasks_of(r), r);
 	tasks_holder_known(r->holders[i], i + 1, i + 11, span_str(people[i]));
+	tasks_holder_runs_in(r->holders[i], (struct process_info){ span_str(people[i]), i });
 	if (i % 2 == 0)
 		tasks_holder_keeps(r->holders[i]);
 }
@@ -444,11 +446,16 @@ static void verb_block(struct run *r)
 {
 	struct history *h = &r->h;
 	struct blocks *b = h->live.blocks;
-	const struct block_info info = { .pattern = span_str(ANY(h, people)), .reason = span_str("too loud"), .for_ms = roll(h, 2) * 3000,
-					 .now = chance(r, 2) };
+	struct block_info info = { .pattern = span_str(ANY(h, people)), .reason = span_str("too loud"), .for_ms = roll(h, 2) * 3000,
+				   .now = chance(r, 2) };
+	if (chance(r, 2)) {
+		info.vnet = span_str("staging");
+		info.one_worker = chance(r, 2);
+		info.process = (struct process_info){ span_str(info.one_worker ? "pod-1" : ""), info.one_worker && chance(r, 2) };
+	}
 	char text[256];
 	uint32_t records;
-	enum err e = chance(r, 3) ? blocks_propose_remove(b, log_of(r), info.pattern, &records, text)
+	enum err e = chance(r, 3) ? blocks_propose_remove(b, log_of(r), &info, 1, &records, text)
 				  : blocks_propose_add(b, log_of(r), &info, now(r), &records, text);
 	assert_int_not_equal(e, ERR_INTERNAL);
 }

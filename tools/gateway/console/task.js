@@ -7,7 +7,7 @@ import {
 } from './parts.js';
 import { contentOf, sendLine, viewer } from './payload.js';
 import { FINAL, taskLink, taskTable } from './tasks.js';
-import { count, date, duration, span, textOf } from './words.js';
+import { count, date, duration, processOf, span, textOf } from './words.js';
 
 const LEVELS = ['debug', 'info', 'notice', 'warning', 'error'], LOG_LINES = 500;
 // The options that are shown as they are, by their fields in JSON.
@@ -45,16 +45,17 @@ function sentence(why, t) {
 }
 
 function timeline(t) {
-  const attempts = t.attempts ?? [], at = worker => worker && [' at ', workerLink(worker)], future = t.ready_ms > Date.now();
-  const omitted = t.failed - attempts.length, last = t.worker ?? attempts.find(a => a.time_ms >= t.leased_ms)?.worker;
+  const attempts = t.attempts ?? [], future = t.ready_ms > Date.now(), omitted = t.failed - attempts.length;
+  const on = a => a?.host && ` on ${processOf(a)}`, at = a => [a.worker && [' at ', workerLink(a.worker)], on(a)];
+  const last = t.worker ? t : attempts.find(a => a.time_ms >= t.leased_ms) ?? t;
   // [when, tone, what, detail]
   const steps = [
     [t.submitted_ms, 'plain', ['Submitted', t.principal && ` by ${t.principal}`]],
     [t.ready_ms, 'plain', future ? 'Will be ready' : t.failed ? 'Ready for the next attempt' : 'Ready'],
-    [t.leased_ms, 'busy', ['Delivered to ', last ? workerLink(last) : 'a worker']],
+    [t.leased_ms, 'busy', ['Delivered to ', last.worker ? workerLink(last.worker) : 'a worker', on(last)]],
     [t.started_ms, 'busy', t.failed ? 'The latest attempt started' : 'Started'],
-    ...attempts.map(a => [a.time_ms, 'bad', [`Attempt ${a.attempt} failed`, at(a.worker), `: ${a.code}`], a.text]),
-    [t.settled_ms, tone(t.state), [`Ended as ${t.state}`, t.state === 'done' && !t.leased_ms && at(t.worker)]],
+    ...attempts.map(a => [a.time_ms, 'bad', [`Attempt ${a.attempt} failed`, at(a), `: ${a.code}`], a.text]),
+    [t.settled_ms, tone(t.state), [`Ended as ${t.state}`, t.state === 'done' && !t.leased_ms && at(t)]],
   ].filter(([ms]) => ms).sort((a, b) => a[0] - b[0]);
   return card('Timeline', [h('ol.timeline', steps.map(([ms, kind, what, text], i) =>
     h('li', h(`span.dot.${kind}`), what, text && h('p', h('code', text)),
@@ -82,6 +83,9 @@ function follow(t, state) {
   }
 }
 
+const logLine = (line, key) => h('div', { key }, dim((LEVELS[line.level] ?? line.update).padEnd(8)),
+  line.text ?? line.item?.blob ?? line.item?.key ?? line.item);
+
 export function activity(t, state) {
   follow(t, state);
   const { progress = 0, text } = state.progress ?? { progress: t.progress, text: t.progress_text }, final = FINAL.includes(t.state);
@@ -94,12 +98,12 @@ export function activity(t, state) {
     t.reason && h('p', h('code.lines', t.reason))]),
     t.traceback && card(`Traceback of ${t.exception}`,
       h('div.content.traceback', { tabindex: 0, role: 'group', 'aria-label': 'Traceback' }, t.traceback.join('\n'))),
+    t.log && card('Log of the last failed attempt',
+      h('div.content.log', { role: 'group', 'aria-label': 'Stored log', tabindex: 0 }, h('div', t.log.map(logLine))), dim('The last 4 KiB')),
     (t.state === 'started' || state.lines) && card('Progress and log', [
       !final && Boolean(progress || text) && h('p', h('strong', `${Math.round(100 * progress)} % `), text,
         h('progress', { value: progress, 'aria-label': 'Progress' })),
-      h('div.content.log', { role: 'log', 'aria-label': 'Log', tabindex: 0 }, h('div', state.lines?.map(line =>
-        h('div', { key: line.key }, dim((LEVELS[line.level] ?? line.update).padEnd(8)),
-          line.text ?? line.item?.blob ?? line.item?.key ?? line.item))
+      h('div.content.log', { role: 'log', 'aria-label': 'Log', tabindex: 0 }, h('div', state.lines?.map(line => logLine(line, line.key))
         ?? dim('New log lines from the worker appear here.')))]),
     t.result !== undefined &&
       (t.result_kept === false ? card('Result', empty('It is no longer kept',
@@ -157,7 +161,7 @@ function actions(t) {
     !final && asks('Cancel task', { title: `Cancel task ${t.id}?`, text: 'If it is running, its worker is asked to stop.', danger: true,
       fields: field('Reason', 'reason'), run: values => tell('cancel', values), done: 'It is being cancelled.' }),
     asks('Erase', { title: `Erase task ${t.id}?`, danger: true, run: () => tell('erase', { yes: true }), done: 'It is erased.',
-      text: [!final && 'It is cancelled. ', 'Its payload, result, keys, headers and errors are erased, and you cannot undo that. ',
+      text: [!final && 'It is cancelled. ', 'Its payload, result, keys, headers, errors and log are erased, and you cannot undo that. ',
         'The bytes stay on the disk until the broker deletes their file, or you run ', h('code', 'hillock compact'), '.'] }),
   ];
 }

@@ -2,6 +2,9 @@
 import { vnet } from './api.js';
 
 export const number = n => n === undefined ? '–' : String(n < 10 ? +n.toFixed(1) : Math.round(n)).replace(/\B(?=(\d{3})+$)/g, ',');
+// Where a worker runs, such as 'pod-7, pid 1'. Empty if that is not known.
+export const processOf = ({ host, pid }) => [host, pid && `pid ${pid}`].filter(Boolean).join(', ');
+
 export const count = (n, noun) => `${number(n)} ${noun}${n === 1 ? '' : 's'}`;
 export const sum = (rows, of) => rows.reduce((total, row) => total + of(row), 0);
 export const holds = (text, words = '') => words.toLowerCase().split(' ').every(word => text.toLowerCase().includes(word));

@@ -5,7 +5,7 @@ import {
   action, asks, badge, card, copyable, dim, empty, facts, field, filter, filters, head, link, loaded, numbers, paged, table, time,
 } from './parts.js';
 import { taskLink } from './tasks.js';
-import { holds, number } from './words.js';
+import { holds, number, processOf } from './words.js';
 
 const TERMS_MAX = 8;
 
@@ -13,33 +13,36 @@ export function workers({ query }) {
   const blocks = live('workers', { blocked: true }, 'blocks').body ?? [];
   return [
     head('Workers', 'Connected workers and the tasks they hold.'),
-    card('', [filters(filter('Name, address or service', 'filter', { type: 'search' })), loaded(live('workers'), rows =>
-      paged('Workers', rows.filter(w => holds(`${w.name} ${w.address} ${w.entries}`, query.filter)), w => w.session, [
+    card('', [filters(filter('Name, host, address or service', 'filter', { type: 'search' })), loaded(live('workers'), rows =>
+      paged('Workers', rows.filter(w => holds(`${w.name} ${w.host} ${w.address} ${w.entries}`, query.filter)), w => w.session, [
         ['Worker', w => [link(w.name || 'no name', ['workers', w.session]), h('small', w.address)], '', w => w.name],
+        ['Host', w => [w.host, w.pid && h('small', `pid ${w.pid}`)], '', w => w.host ?? ''],
         ['State', w => badge(w.state), 'short', w => w.state], ['Serves', w => h('span.clamp', w.entries.join(', '))],
         numbers('Holds', w => w.leased), numbers('Free slots', w => w.credit),
         numbers('Connected', w => w.connected_ms, w => time(w.connected_ms)),
       ], rows.length ? empty('No matching workers')
         : empty('No worker is connected', 'Any program can be one.', copyable("hillock work demo.v1.Upper --exec 'tr a-z A-Z'"))))]),
-    blocks.length > 0 && card('Blocked', table('Blocks', blocks, b => b.pattern, [
-      ['Workers', b => b.pattern], ['Reason', b => b.reason], ['Since', b => time(b.since_ms)],
+    blocks.length > 0 && card('Blocked', table('Blocks', blocks, b => b.id ?? b.pattern, [
+      ['Workers', b => [b.pattern, h('small', processOf(b))]], ['Namespace', b => b.namespace ?? dim('all')],
+      ['Reason', b => b.reason], ['Since', b => time(b.since_ms)],
       ['Expires', b => b.until_ms ? time(b.until_ms) : 'when unblocked'],
-      ['Actions', b => action('Unblock', () => ask('POST', ['workers', b.pattern, 'unblock']), `${b.pattern} may serve again.`), 'actions'],
+      ['Actions', b => action('Unblock', () => ask('POST', ['workers', b.id ?? b.pattern, 'unblock']), `${b.pattern} may serve again.`),
+        'actions'],
     ])),
   ];
 }
 
 function oneSession(w) {
-  const order = (verb, text, done, fields, whom = w.session) => asks(verb, { title: `${verb} ${w.name}?`, text, done, fields, danger: true,
-    run: values => ask('POST', ['workers', whom, verb.toLowerCase()], values) });
+  const order = (verb, text, done, fields) => asks(verb, { title: `${verb} ${w.name}?`, text, done, fields, danger: true,
+    run: values => ask('POST', ['workers', w.session, verb.toLowerCase()], values) });
   return h('div.stack', { key: w.session },
-    card([`Session ${w.session} `, badge(w.state)], facts({ Address: w.address, Identity: w.identity, Release: w.release,
+    card([`Session ${w.session} `, badge(w.state)], facts({ Host: w.host, 'Process id': w.pid && String(w.pid), Address: w.address,
+      Identity: w.identity, Release: w.release,
       Connected: time(w.connected_ms), Done: number(w.completed_total), Failed: number(w.failed_total), Calls: number(w.calls_total) }),
     order('Drain', 'It gets no new tasks, and finishes its current ones.', 'It gets no more work.'),
     order('Stop', 'It is asked to exit after it has finished its current tasks.', 'It is asked to stop.'),
-    order('Block', `Workers known as ${w.identity || w.name} get no tasks, even after a restart.`, 'Blocked.',
-      [field('Reason', 'reason'), field('For how long', 'for', { hint: 'For example 2h. Leave it empty to block until you unblock it.' })],
-      w.identity || w.name)),
+    order('Block', 'This worker gets no tasks, even after it reconnects. Other workers continue.', 'Blocked.',
+      [field('Reason', 'reason'), field('For how long', 'for', { hint: 'For example 2h. Leave it empty to block until you unblock it.' })])),
     h('div.halves',
       card('Holds', table('Leases', w.leases, l => l.task, [
         ['Task', l => taskLink(l.task), 'short'], ['Queue', l => link(l.queue, ['queues', l.queue])],

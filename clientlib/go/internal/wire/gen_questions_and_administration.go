@@ -94,6 +94,8 @@ type AttemptInfo struct {
 	AppCode uint32
 	Worker  string
 	Text    string
+	Host    string
+	Pid     uint32
 }
 
 func (m *AttemptInfo) visit(c *codec) {
@@ -102,6 +104,8 @@ func (m *AttemptInfo) visit(c *codec) {
 	integer(c, 3, &m.AppCode, 4, 0)
 	text(c, 4, &m.Worker, optional)
 	text(c, 5, &m.Text, optional)
+	text(c, 6, &m.Host, optional)
+	integer(c, 7, &m.Pid, 4, 0)
 	integer(c, 2, &m.Code, 2, 0)
 }
 
@@ -118,6 +122,8 @@ type WorkerInfo struct {
 	Away        bool
 	Draining    bool
 	Stuck       bool
+	Host        string
+	Pid         uint32
 }
 
 func (m *WorkerInfo) visit(c *codec) {
@@ -130,6 +136,8 @@ func (m *WorkerInfo) visit(c *codec) {
 	texts(c, 2, &m.Entries, optional)
 	text(c, 7, &m.Vnet, optional)
 	integer(c, 8, &m.Calls, 4, 0)
+	text(c, 12, &m.Host, optional)
+	integer(c, 13, &m.Pid, 4, 0)
 	boolean(c, 9, &m.Away)
 	boolean(c, 10, &m.Draining)
 	boolean(c, 11, &m.Stuck)
@@ -506,6 +514,9 @@ type TaskInfo struct {
 	Erased       bool
 	Archived     bool
 	Vnet         string
+	Host         string
+	Pid          uint32
+	Log          string
 }
 
 func (m *TaskInfo) visit(c *codec) {
@@ -543,6 +554,9 @@ func (m *TaskInfo) visit(c *codec) {
 	text(c, 35, &m.Principal, optional)
 	byteVector(c, 38, &m.Head, optional)
 	text(c, 42, &m.Vnet, optional)
+	text(c, 43, &m.Host, optional)
+	integer(c, 44, &m.Pid, 4, 0)
+	text(c, 45, &m.Log, optional)
 	integer(c, 13, &m.Code, 2, 0)
 	integer(c, 1, &m.State, 1, 0)
 	integer(c, 4, &m.Priority, 1, 0)

@@ -15,6 +15,8 @@ type Hello struct {
 	Release  string
 	Peer     string
 	URL      string
+	Host     string
+	Pid      uint32
 }
 
 func (m *Hello) visit(c *codec) {
@@ -28,6 +30,8 @@ func (m *Hello) visit(c *codec) {
 	text(c, 9, &m.Release, optional)
 	text(c, 10, &m.Peer, optional)
 	text(c, 11, &m.URL, optional)
+	text(c, 12, &m.Host, optional)
+	integer(c, 13, &m.Pid, 4, 0)
 	boolean(c, 5, &m.Resume)
 	boolean(c, 8, &m.Force)
 }

@@ -3,12 +3,17 @@
 package wire
 
 type BlockInfo struct {
-	Pattern string
-	Reason  string
-	SinceMs uint64
-	UntilMs uint64
-	ForMs   uint64
-	Now     bool
+	Pattern   string
+	Reason    string
+	SinceMs   uint64
+	UntilMs   uint64
+	ForMs     uint64
+	Now       bool
+	Vnet      string
+	OneWorker bool
+	Host      string
+	Pid       uint32
+	ID        string
 }
 
 func (m *BlockInfo) visit(c *codec) {
@@ -17,7 +22,12 @@ func (m *BlockInfo) visit(c *codec) {
 	integer(c, 4, &m.ForMs, 8, 0)
 	text(c, 0, &m.Pattern, optional)
 	text(c, 1, &m.Reason, optional)
+	text(c, 6, &m.Vnet, optional)
+	text(c, 8, &m.Host, optional)
+	integer(c, 9, &m.Pid, 4, 0)
+	text(c, 10, &m.ID, optional)
 	boolean(c, 5, &m.Now)
+	boolean(c, 7, &m.OneWorker)
 }
 
 type WorkerLease struct {
@@ -69,6 +79,8 @@ type WorkerShow struct {
 	ReturnedTotal  uint64
 	CallsTotal     uint64
 	Stuck          bool
+	Host           string
+	Pid            uint32
 }
 
 func (m *WorkerShow) visit(c *codec) {
@@ -90,6 +102,8 @@ func (m *WorkerShow) visit(c *codec) {
 	integer(c, 13, &m.Leased, 4, 0)
 	integer(c, 14, &m.Calls, 4, 0)
 	integer(c, 15, &m.CallsMade, 4, 0)
+	text(c, 22, &m.Host, optional)
+	integer(c, 23, &m.Pid, 4, 0)
 	boolean(c, 7, &m.Away)
 	boolean(c, 8, &m.Draining)
 	boolean(c, 9, &m.Blocked)

@@ -21,7 +21,7 @@ export const THREAD_CORRELATIONS = 0xffff_fff0;
 
 export interface Settings {
   urls: string[];
-  hello: Pick<wire.HelloInit, "session" | "client" | "vnet" | "identity" | "force" | "release">;
+  hello: Pick<wire.HelloInit, "session" | "client" | "vnet" | "identity" | "force" | "release" | "host" | "pid">;
   credentials: CredentialSettings;
   counters: Int32Array;
   /** The ring of `Claims`. */

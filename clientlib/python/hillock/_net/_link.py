@@ -9,6 +9,7 @@ import logging
 import os
 import random
 import re
+import socket
 import ssl
 import urllib.parse
 from collections.abc import Callable
@@ -307,7 +308,8 @@ class Link:
 
     def greeting(self) -> bytes:
         url = "" if self.stays else as_advertised(self.url)
-        return _wire.frame("Hello", {**self.hello, "token": self.tokens[1], "resume": bool(self.welcome), "url": url})
+        return _wire.frame("Hello", {**self.hello, "token": self.tokens[1], "resume": bool(self.welcome), "url": url,
+                                     "host": socket.gethostname().encode("ascii", "replace").decode(), "pid": os.getpid()})
 
     async def converse(self, connection: Connection, patience: float, welcome_s: float) -> Error:
         """One connection, to its end. It gets `patience` seconds to connect, and `welcome_s` more for the broker's first answer."""

@@ -64,6 +64,8 @@ export interface AttemptInfo {
   appCode: number;
   worker: string;
   text: string;
+  host: string;
+  pid: number;
 }
 export type AttemptInfoInit = fb.Init<AttemptInfo, never>;
 export const AttemptInfo = new fb.Table<AttemptInfo, AttemptInfoInit>("AttemptInfo", [
@@ -73,6 +75,8 @@ export const AttemptInfo = new fb.Table<AttemptInfo, AttemptInfoInit>("AttemptIn
   fb.scalar("appCode", fb.u32, 0),
   fb.optional("worker", fb.text),
   fb.optional("text", fb.text),
+  fb.optional("host", fb.text),
+  fb.scalar("pid", fb.u32, 0),
 ]);
 
 export interface WorkerInfo {
@@ -88,6 +92,8 @@ export interface WorkerInfo {
   away: boolean;
   draining: boolean;
   stuck: boolean;
+  host: string;
+  pid: number;
 }
 export type WorkerInfoInit = fb.Init<WorkerInfo, never>;
 export const WorkerInfo = new fb.Table<WorkerInfo, WorkerInfoInit>("WorkerInfo", [
@@ -103,6 +109,8 @@ export const WorkerInfo = new fb.Table<WorkerInfo, WorkerInfoInit>("WorkerInfo",
   fb.scalar("away", fb.bool, false),
   fb.scalar("draining", fb.bool, false),
   fb.scalar("stuck", fb.bool, false),
+  fb.optional("host", fb.text),
+  fb.scalar("pid", fb.u32, 0),
 ]);
 
 export interface Stat {
@@ -463,6 +471,9 @@ export interface TaskInfo {
   erased: boolean;
   archived: boolean;
   vnet: string;
+  host: string;
+  pid: number;
+  log: string;
 }
 export type TaskInfoInit = fb.Init<TaskInfo, never, {
   attempts: AttemptInfoInit[];
@@ -511,6 +522,9 @@ export const TaskInfo = new fb.Table<TaskInfo, TaskInfoInit>("TaskInfo", [
   fb.scalar("erased", fb.bool, false),
   fb.scalar("archived", fb.bool, false),
   fb.optional("vnet", fb.text),
+  fb.optional("host", fb.text),
+  fb.scalar("pid", fb.u32, 0),
+  fb.optional("log", fb.text),
 ]);
 
 export interface ScheduleInfo {

@@ -15,6 +15,8 @@ export interface Hello {
   release: string;
   peer: string;
   url: string;
+  host: string;
+  pid: number;
 }
 export type HelloInit = fb.Init<Hello, "versions" | "session">;
 export const Hello = new fb.Table<Hello, HelloInit>("Hello", [
@@ -30,6 +32,8 @@ export const Hello = new fb.Table<Hello, HelloInit>("Hello", [
   fb.optional("release", fb.text),
   fb.optional("peer", fb.text),
   fb.optional("url", fb.text),
+  fb.optional("host", fb.text),
+  fb.scalar("pid", fb.u32, 0),
 ]);
 
 export interface Welcome {

@@ -9,6 +9,11 @@ export interface BlockInfo {
   untilMs: number;
   forMs: number;
   now: boolean;
+  vnet: string;
+  oneWorker: boolean;
+  host: string;
+  pid: number;
+  id: string;
 }
 export type BlockInfoInit = fb.Init<BlockInfo, never>;
 export const BlockInfo = new fb.Table<BlockInfo, BlockInfoInit>("BlockInfo", [
@@ -18,6 +23,11 @@ export const BlockInfo = new fb.Table<BlockInfo, BlockInfoInit>("BlockInfo", [
   fb.scalar("untilMs", fb.u64Number, 0),
   fb.scalar("forMs", fb.u64Number, 0),
   fb.scalar("now", fb.bool, false),
+  fb.optional("vnet", fb.text),
+  fb.scalar("oneWorker", fb.bool, false),
+  fb.optional("host", fb.text),
+  fb.scalar("pid", fb.u32, 0),
+  fb.optional("id", fb.text),
 ]);
 
 export interface WorkerLease {
@@ -71,6 +81,8 @@ export interface WorkerShow {
   returnedTotal: bigint;
   callsTotal: bigint;
   stuck: boolean;
+  host: string;
+  pid: number;
 }
 export type WorkerShowInit = fb.Init<WorkerShow, never, {
   entries: WorkerEntryInit[];
@@ -99,4 +111,6 @@ export const WorkerShow = new fb.Table<WorkerShow, WorkerShowInit>("WorkerShow",
   fb.scalar("returnedTotal", fb.u64, 0n),
   fb.scalar("callsTotal", fb.u64, 0n),
   fb.scalar("stuck", fb.bool, false),
+  fb.optional("host", fb.text),
+  fb.scalar("pid", fb.u32, 0),
 ]);
