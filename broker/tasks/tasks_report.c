@@ -257,8 +257,11 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 		item->code = is_outcome_class(i->class_code) ? i->class_code : ERR_PERMANENT;
 		return SETTLES;
 	case REPORT_RELEASE:
-		if (i->flags & REPORT_FLAG_AWAIT) /* it has not run, so its expiry still holds */
+		if (i->flags & REPORT_FLAG_AWAIT) { /* it has not run, so its expiry still holds */
 			h->state = TASK_LEASED;
+			h->warned = false;
+			view_timer(t, h);
+		}
 		return release(t, h, i->flags & REPORT_FLAG_PAUSE_KEY, delay, now_ms, item);
 	case REPORT_CANCELLED:
 		if (!h->cancelling && h->life && h->life->recalled_ms)
@@ -591,9 +594,7 @@ void tasks_holder_begun(struct tasks *t, struct holder *holder, const struct tas
 {
 	struct map64 listed = listed_leases(t, held, count);
 	for (struct hot *h = holder->held.first; h; h = h->next)
-		if (h->state == TASK_STARTED && h->awaits_start && !is_listed(&listed, h))
-			h->state = TASK_LEASED; /* the answer to its Start came too late */
-		else if (h->state == TASK_LEASED && h->life && !is_listed(&listed, h))
+		if (h->state == TASK_LEASED && h->life && !is_listed(&listed, h))
 			h->life->left = false;
 	map64_free(&listed, &t->memory);
 }

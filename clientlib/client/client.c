@@ -282,6 +282,11 @@ void hlk_close(struct hlk *c, int timeout_ms)
 	ENSURE(!loop_in_callback(c->loop));
 	c->closing = true;
 	int64_t deadline = client_deadline(c, timeout_ms);
+	for (struct hlk_task *task = c->worker.live, *next; task; task = next) {
+		next = task->next;
+		if (task->start_answer != START_NOT_ASKED && !task->known) /* the broker would count its Start as a run */
+			(void)hlk_release(task, -1);
+	}
 	entries_retire(c);
 	refusal_review(c);
 	while (closing_waits(c) && client_wait(c, deadline) == HLK_OK)

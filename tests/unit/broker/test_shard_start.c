@@ -258,18 +258,14 @@ static void a_task_that_is_given_back_before_its_start_is_answered_still_expires
 	expect_end(ref, TASK_EXPIRED);
 }
 
-static void an_awaited_start_counts_only_in_time_and_if_the_worker_goes_on(void **state)
+static void an_awaited_start_is_refused_after_the_expiry(void **state)
 {
 	(void)state;
-	open_scene((struct queue_settings){ .max_attempts = 1, .expires_ms = 5000 }, CURRENT);
+	open_scene((struct queue_settings){ .max_attempts = 1, .expires_ms = 500 }, CURRENT);
 	client_serve_as(&s->worker, (struct serve_args){ .service = "job", .credit = 100, .awaits_start = true });
-	struct report_item start = { .ref = submit(NULL), .verb = REPORT_START, .flags = REPORT_FLAG_AWAIT };
+	const struct report_item start = { .ref = submit(NULL), .verb = REPORT_START, .flags = REPORT_FLAG_AWAIT };
 	const struct msg report = { .kind = FRAME_REPORT, .report = { .items = &start, .count = 1 } };
-	client_send(&s->worker, &report, 0, span_of(NULL, 0));
-	client_send(&s->worker, &(struct msg){ .kind = FRAME_GOODBYE, .goodbye = { .has_held = true } }, 0, span_of(NULL, 0));
-	replace_worker(3, CURRENT);
-	start.ref = delivered();
-	world_run(&s->w, 4 * SIM_S);
+	world_run(&s->w, SIM_S);
 	(void)client_expect(&s->worker, FRAME_SIGNALS);
 	client_send(&s->worker, &report, 0, span_of(NULL, 0));
 	assert_int_equal(client_expect(&s->worker, FRAME_REPORTED)->reported.items[0].code, ERR_STALE_LEASE);
@@ -393,7 +389,7 @@ int main(void)
 		TEST(a_task_that_may_have_run_is_not_called_expired),
 		TEST(expiry_ends_at_the_first_start),
 		TEST(a_task_that_is_given_back_before_its_start_is_answered_still_expires),
-		TEST(an_awaited_start_counts_only_in_time_and_if_the_worker_goes_on),
+		TEST(an_awaited_start_is_refused_after_the_expiry),
 		TEST(no_task_is_delivered_while_a_mass_expiry_is_being_written),
 		TEST(a_held_task_expires_only_after_its_worker_has_read_the_recall),
 		TEST(a_goodbye_returns_the_at_most_once_tasks_that_it_does_not_list),

@@ -34,7 +34,8 @@ export function workers({ query }) {
 
 function oneSession(w) {
   const order = (verb, text, done, fields) => asks(verb, { title: `${verb} ${w.name}?`, text, done, fields, danger: true,
-    run: values => ask('POST', ['workers', w.session, verb.toLowerCase()], values) });
+    // The number of a session that has ended would be blocked as a name.
+    run: values => ask('GET', ['workers', w.session]).then(() => ask('POST', ['workers', w.session, verb.toLowerCase()], values)) });
   return h('div.stack', { key: w.session },
     card([`Session ${w.session} `, badge(w.state)], facts({ Host: w.host, 'Process id': w.pid && String(w.pid), Address: w.address,
       Identity: w.identity, Release: w.release,

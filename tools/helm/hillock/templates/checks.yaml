@@ -50,6 +50,9 @@
 {{- if and $login.enabled (has "k8s" $providers) }}
 {{- fail "serviceAccountLogin adds the provider k8s, but settings.oidc already has one of that name; rename or remove that one" }}
 {{- end }}
+{{- if and $login.enabled (contains "HILLOCKD_OIDC" (toJson .Values.extraEnv)) }}
+{{- fail "serviceAccountLogin sets HILLOCKD_OIDC itself; move your providers from extraEnv to settings.oidc" }}
+{{- end }}
 {{- $providers = $login.enabled | default false | ternary (append $providers "k8s") $providers }}
 {{- $elsewhere := or .Values.extraEnvFrom (contains "HILLOCKD_OIDC" (toJson .Values.extraEnv)) }}
 {{- range $principal := .Values.definitions.principals }}
