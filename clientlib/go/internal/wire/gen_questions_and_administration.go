@@ -626,6 +626,8 @@ type AccessInfo struct {
 	Limits       []AccessLimit
 	Used         []AccessLimit
 	Use          bool
+	Monitor      bool
+	Claims       []string
 }
 
 func (m *AccessInfo) visit(c *codec) {
@@ -647,11 +649,13 @@ func (m *AccessInfo) visit(c *codec) {
 	byteVector(c, 19, &m.Salt, optional)
 	structs(c, 20, &m.Limits, 16, optional)
 	structs(c, 21, &m.Used, 16, optional)
+	texts(c, 24, &m.Claims, optional)
 	boolean(c, 5, &m.Disabled)
 	boolean(c, 6, &m.Deny)
 	boolean(c, 15, &m.WithToken)
 	boolean(c, 16, &m.Admin)
 	boolean(c, 22, &m.Use)
+	boolean(c, 23, &m.Monitor)
 }
 
 type Reply struct {

@@ -585,6 +585,8 @@ export interface AccessInfo {
   limits: AccessLimit[];
   used: AccessLimit[];
   use: boolean;
+  monitor: boolean;
+  claims: string[];
 }
 export type AccessInfoInit = fb.Init<AccessInfo, never>;
 export const AccessInfo = new fb.Table<AccessInfo, AccessInfoInit>("AccessInfo", [
@@ -611,6 +613,8 @@ export const AccessInfo = new fb.Table<AccessInfo, AccessInfoInit>("AccessInfo",
   fb.optional("limits", fb.vector(AccessLimit)),
   fb.optional("used", fb.vector(AccessLimit)),
   fb.scalar("use", fb.bool, false),
+  fb.scalar("monitor", fb.bool, false),
+  fb.optional("claims", fb.vector(fb.text)),
 ]);
 
 export interface Reply {
