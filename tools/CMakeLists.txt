@@ -2,6 +2,10 @@ find_library(JANSSON jansson REQUIRED)
 file(GLOB sources CONFIGURE_DEPENDS cmd/*.c cmd/*/*.c definitions/*.c bench/bench_*.c bench/hist.c)
 add_library(hillock_commands OBJECT ${sources})
 target_link_libraries(hillock_commands PUBLIC hillock_json_schema Threads::Threads ${CLIENT_TLS_LIBRARIES} ${JANSSON} m)
+# `hillock login` loads libcurl when it needs it, so only the headers are used here.
+if(HILLOCK_HAS_S3)
+  set_source_files_properties(cmd/login/provider.c PROPERTIES COMPILE_DEFINITIONS HILLOCK_HAS_CURL INCLUDE_DIRECTORIES "${CURL_INCLUDE_DIRS}")
+endif()
 # Of objects, not of the archive: the commands also use what wire/ keeps inside.
 add_executable(hillock main.c ${client_objects})
 target_link_libraries(hillock PRIVATE hillock_commands)

@@ -13,6 +13,8 @@
 #include "cmd/commands.h"
 #include "cmd/contexts.h"
 #include "cmd/find.h"
+#include "cmd/rights.h"
+#include "tools/cmd/login/saved.h"
 #include "tools/cmd/output/outlet.h"
 #include "tools/cmd/output/say.h"
 #include "gateway/gateway.h"
@@ -74,12 +76,12 @@ const struct command *cli_commands[] = {
 	&principal_ls_command, &principal_show_command, &principal_add_command,
 	&principal_set_command, &principal_rm_command, &token_ls_command, &token_add_command,
 	&token_rotate_command, &token_rm_command, &token_access_command, &acl_ls_command,
-	&acl_add_command, &acl_rm_command, &acl_test_command, &identity_ls_command, &identity_free_command,
+	&acl_add_command, &acl_rm_command, &acl_test_command, &acl_mine_command, &identity_ls_command, &identity_free_command,
 	&blob_put_command, &blob_get_command, &blob_ls_command,
 	&blob_show_command, &blob_pin_command, &blob_unpin_command, &blob_rm_command, &blob_gc_command,
 	&blob_scrub_command,
 	&context_ls_command, &context_show_command, &context_use_command,
-	&context_add_command, &context_rm_command, &doctor_command,
+	&context_add_command, &context_rm_command, &login_command, &logout_command, &doctor_command,
 #define COMMAND(name, noun, word, ...) &noun##_##word##_command,
 #include "wire/msg/verbs.def"
 	NULL,
@@ -162,6 +164,8 @@ static int run(struct cli *cli, int argc, char **argv, char **all)
 	struct contexts contexts;
 	int code = contexts_read(&contexts) ? context_apply(cli, &contexts) : CLI_USAGE;
 	cli->connect.tls_ocsp_required = args_given(args, "tls-ocsp-required") || (ocsp && ocsp[0]);
+	if (code == CLI_OK)
+		code = saved_apply(cli, contexts.path);
 	if (code == CLI_OK)
 		code = command == &gateway_command ? run_gateway(cli, all) : command->run(cli);
 	if (cli->client)

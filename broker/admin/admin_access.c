@@ -303,6 +303,7 @@ static enum err test(struct ask_access *a)
 		for (verb = 0; verb < ACCESS_VERBS; verb++)
 			out.verbs |= (uint32_t)(verb != ACCESS_USE && permit_anything(a->c->session, (enum access_verb)verb, NULL)) << verb;
 		out.name = span_str(a->c->session->who.name);
+		out.vnet = span_str(a->c->session->vnet);
 		reply_one(a, &out);
 		return ERR_OK;
 	}

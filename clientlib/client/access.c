@@ -337,6 +337,8 @@ int login_verbs(struct hlk *c, hlk_access_fn *each, void *ctx)
 {
 	struct rows rows = { each, ctx, 0, HLK_OK };
 	const struct msg_request r = { .verb = VERB_ACCESS_TEST, .name = span_str(hlk_principal(c)), .text = span_str("anywhere") };
+	if (!(c->session.features & FEATURE_RECORDS)) /* it would log a refusal */
+		return error_set(c, HLK_UNSUPPORTED, "listing your own verbs needs a broker of version 0.4.0 or later");
 	return admin_ask(c, &r, true, "acl test", take, &rows);
 }
 

@@ -9,7 +9,7 @@ int login_ask(struct hlk *c, const char *operation, const char *certificate, con
 /* If the client's token is a stored login, tells the broker that the login is in use. */
 void login_renew(struct hlk *c);
 
-/* Gives one row whose `verbs` are those that the caller has on at least one name. Brokers before version 0.4.0 refuse it. */
+/* Gives one row whose `verbs` are those that the caller has on at least one name of its `vnet`. HLK_UNSUPPORTED before version 0.4.0. */
 int login_verbs(struct hlk *c, hlk_access_fn *each, void *ctx);
 /* HLK_UNSUPPORTED if the connected broker would ignore a part of this request about principals, tokens or rules. */
 struct msg_request;

@@ -107,7 +107,9 @@ static bool formed(const char *token)
 static void explain_token(const struct hlk *c, const char *from, char *out, size_t size)
 {
 	enum { NUMBER_AT = 5, NUMBER_BYTES = 16 };
-	if (!formed(c->token) && strncmp(c->token, "hlk1_", 5) != 0 && strlen(c->token) >= TOKEN_PLAIN_MIN)
+	if (token_begins(span_str(c->token), "eyJ") && strchr(c->token, '.')) /* a JWT: the broker names the cause */
+		out[0] = '\0';
+	else if (!formed(c->token) && strncmp(c->token, "hlk1_", 5) != 0 && strlen(c->token) >= TOKEN_PLAIN_MIN)
 		(void)snprintf(out, size, "the token of %s was revoked, or is not the one that admin_token_file had at the broker's first start", from);
 	else if (!formed(c->token))
 		(void)snprintf(out, size, "%s does not hold a complete token; tokens start with hlk1_ or hla1_", from);

@@ -20,7 +20,7 @@ NEEDS_NONE = {
     "cluster try": "runs brokers of its own",
     "backup": "copies a directory", "restore": "makes one out of a backup",
     "context ls": "reads a file of the user's", "context show": "the same", "context use": "the same", "context add": "the same",
-    "context rm": "the same",
+    "context rm": "the same", "login": "gets a token from a provider: see long_single_sign_on.py", "logout": "deletes a file of the user's",
 }
 # Arguments of a run that is permitted; {0} is replaced. Each ends by itself. A set of exits: all of them mean that the broker was asked and let it.
 RUNS = {
@@ -64,6 +64,7 @@ RUNS = {
     "principal rm": (["new", "--yes"], {0}),
     "token ls": ([], {0}), "token add": (["ops"], {0}), "token rotate": (["{token}"], {0}), "token rm": (["{token}"], {0}),
     "token access": ([], {0}),
+    "acl mine": (["--test", "see:x"], {0}),
     "acl ls": ([], {0}), "acl add": (["allow", "new", "see", "x"], {0}), "acl test": (["ops", "see", "x"], {0}),
     "acl rm": (["new", "see", "x"], {0}), "identity ls": ([], {0}), "identity free": (["nobody"], {2}),
     # UNSUPPORTED (5) where the broker keeps none

@@ -201,14 +201,20 @@ static bool write_all(const struct contexts *c, FILE *file)
 	return fflush(file) == 0 && !ferror(file) && fsync(fileno(file)) == 0;
 }
 
-static int contexts_write(const struct contexts *c)
+void contexts_make_folders(const char *path)
 {
-	char part[CONTEXT_VALUE + 8], folder[CONTEXT_VALUE];
-	(void)snprintf(folder, sizeof folder, "%s", c->path);
+	char folder[2 * CONTEXT_VALUE];
+	(void)snprintf(folder, sizeof folder, "%s", path);
 	for (char *at = folder + 1; (at = strchr(at, '/')) != NULL; *at++ = '/') {
 		*at = '\0';
 		(void)mkdir(folder, 0700); /* where that does not work opening the file says why */
 	}
+}
+
+static int contexts_write(const struct contexts *c)
+{
+	char part[CONTEXT_VALUE + 8];
+	contexts_make_folders(c->path);
 	(void)snprintf(part, sizeof part, "%s.new", c->path);
 	mode_t mask = umask(077);
 	FILE *file = fopen(part, "we");

@@ -30,6 +30,7 @@ struct contexts {
 /* Reads the file; one that is not there is empty. False after a message that names the line. Free in every case. */
 bool contexts_read(struct contexts *c) MUST_CHECK;
 void contexts_free(struct contexts *c);
+void contexts_make_folders(const char *path); /* those above this file, for their owner only */
 const struct context *context_find(const struct contexts *c, const char *name);
 /* Fills cli->connect's fields and the url by the rules above; what it points to lives as long as *c and the arguments. An exit code. */
 int context_apply(struct cli *cli, struct contexts *c);

@@ -6,6 +6,7 @@
  * 1. It changes nothing.
  * 2. Exit 0: nothing failed; 3: something did; 4: nobody answered. */
 #include "commands.h"
+#include "rights.h"
 
 #include <inttypes.h>
 #include <math.h>
@@ -25,6 +26,7 @@ struct doctor {
 	struct figure figures[FIGURES_MAX];
 	uint32_t figure_count;
 	int stats_code;
+	bool no_admin;
 	uint64_t broker_ms; /* its wall clock; 0 = not known */
 	struct queue_findings queues;
 	uint32_t near;
@@ -481,7 +483,7 @@ static bool queues_row(struct doctor *d, const char *check, enum queue_problem f
 
 static void look_limits(struct doctor *d)
 {
-	int code = hlk_principal_list(d->cli->client, NULL, take_principal, d);
+	int code = d->no_admin ? HLK_PERMISSION : hlk_principal_list(d->cli->client, NULL, take_principal, d);
 	if (d->near > 0)
 		row(d, "limits", "warn", "%u limits of principals are nearly reached: %s%s", d->near, d->near_name, d->near > 1 ? ", and others" : "");
 	else if (queues_row(d, "limits", PROBLEM_FULL, PROBLEM_FULL, "near their length_max: "))
@@ -570,7 +572,7 @@ static void look_queues(struct doctor *d)
 
 static void look_schedules(struct doctor *d)
 {
-	int code = hlk_schedule_list(d->cli->client, take_schedule, d);
+	int code = rights_lack(d->cli->client, "see", NULL) ? HLK_PERMISSION : hlk_schedule_list(d->cli->client, take_schedule, d);
 	if (code != HLK_OK)
 		not_checked(d, "schedules", code);
 	else if (d->missed > 0)
@@ -625,7 +627,8 @@ static int doctor_run(struct cli *cli)
 	output_begin(&cli->out, columns, COUNT_OF(columns));
 	int code = look_reachable(d);
 	if (code == CLI_OK) {
-		d->stats_code = hlk_stats(cli->client, take_figure, d);
+		d->no_admin = rights_lack(cli->client, "admin", "*");
+		d->stats_code = d->no_admin ? HLK_PERMISSION : hlk_stats(cli->client, take_figure, d);
 		if (!args_given(&cli->args, "queues"))
 			look_broker(d);
 		look_queues(d);

@@ -1,6 +1,7 @@
 /* tools/cmd/queue.c: `hillock queue`: look at queues, make and change them, stop and empty them. */
 #include "clientlib/client/admin/admin_private.h"
 #include "commands.h"
+#include "rights.h"
 #include "tools/cmd/queue/queue_flow.h"
 #include "tools/cmd/queue/queue_settings.h"
 #include "tools/cmd/output/rows.h"
@@ -111,7 +112,8 @@ static void queue_one(const struct hlk_queue_row *row, void *ctx)
 	struct shown *shown = ctx;
 	json_t *object = queue_json(row);
 	cli_set(object, "weights", weights_json(row->weights));
-	cli_set(object, "key_limits", json_incref(shown->key_limits));
+	if (shown->key_limits)
+		cli_set(object, "key_limits", json_incref(shown->key_limits));
 	cli_set(object, "bindings", json_incref(shown->bindings));
 	cli_set(object, "subscribes", json_incref(shown->fed));
 	bool for_people = !served && shown->cli->out.format == OUTPUT_TABLE;
@@ -124,7 +126,11 @@ static int show(struct cli *cli, const char *queue)
 {
 	struct shown shown = { cli, json_array(), json_array(), json_array(), json_array(), json_array() };
 	(void)hlk_topic_list(cli->client, queue, shown_topic, &shown); /* the mock has none */
-	int code = queue_limits_read(cli, queue, !served && cli->out.format == OUTPUT_TABLE, shown.key_limits);
+	if (rights_lack(cli->client, "see", queue)) { /* monitor shows no flow keys */
+		json_decref(shown.key_limits);
+		shown.key_limits = NULL;
+	}
+	int code = shown.key_limits ? queue_limits_read(cli, queue, !served && cli->out.format == OUTPUT_TABLE, shown.key_limits) : HLK_OK;
 	if (code == HLK_OK)
 		code = hlk_queue_show(cli->client, queue, queue_one, &shown);
 	json_decref(shown.key_limits);

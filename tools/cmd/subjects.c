@@ -7,7 +7,7 @@ const struct subject subjects[] = {
 	{ "Payloads", "type|blob" },
 	{ "Running a broker", "up|gateway|cluster|node|bridge|export|apply" },
 	{ "Monitoring", "doctor|top|stats|events|bench" },
-	{ "Access", "context|principal|token|acl|identity" },
+	{ "Access", "login|logout|context|principal|token|acl|identity" },
 	{ "Backup and repair", "backup|restore|checkpoint|fsck" },
 	{ "Other commands", NULL },
 	{ NULL, NULL },

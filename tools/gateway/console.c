@@ -1,6 +1,7 @@
-/* tools/gateway/console.c: serves the files of console/, which console.cmake has built in. */
+/* tools/gateway/console.c: serves the files of console/, which console.cmake has built in, and the console's identity provider. */
 #include "public_url.h"
 #include "route.h"
+#include "tools/cmd/login/provider.h"
 
 static const struct console_file { const char *name, *type, *tag; size_t size; const uint8_t *data; } files[] = {
 #include <console_files.inc>
@@ -29,8 +30,9 @@ static void serve(struct request *r)
 		if (strcmp(file->name, name) != 0)
 			continue;
 		request_add_header(r, "Content-Security-Policy",
-				   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; "
-				   "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'");
+				   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'%s; base-uri 'none'; "
+				   "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
+				   r->g->provider_origins);
 		request_add_header(r, "Cache-Control", "no-cache");
 		char prefix[PUBLIC_URL_BYTES];
 		if (!r->names[0] && public_url_prefix(r, prefix)[0]) {
@@ -44,7 +46,43 @@ static void serve(struct request *r)
 	request_refuse(r, 0, HLK_NOT_FOUND, "console file \"%.200s\" not found", name);
 }
 
+static void serve_provider(struct request *r)
+{
+	const struct args *args = &r->g->cli->args;
+	request_answer_json(r, 200, json_pack("{ss*ss*ss}", "issuer", args_text(args, "oidc-issuer"), "client_id",
+					      args_text(args, "oidc-client-id"), "scopes", args_text(args, "oidc-scopes")));
+}
+
+/* Adds the origin of the option's URL to the Content-Security-Policy. False after a message. */
+static bool allow_origin_of(struct gateway *g, const char *option)
+{
+	const char *text = args_text(&g->cli->args, option);
+	struct public_url url;
+	if (!text)
+		return true;
+	size_t size = provider_url_is_safe(text) ? 8 + strcspn(text + 8, "/") : 0, used = strlen(g->provider_origins);
+	if (size == 0 || !public_url_parse(span_of(text, size), &url)) {
+		(void)cli_usage(g->cli, "--%s %.200s: expected an https:// URL, or http:// to this machine", option, text);
+		return false;
+	}
+	(void)snprintf(g->provider_origins + used, sizeof g->provider_origins - used, " %.*s", (int)size, text);
+	return true;
+}
+
+static int console_open(struct gateway *g)
+{
+	const struct args *args = &g->cli->args;
+	bool any = args_given(args, "oidc-issuer") || args_given(args, "oidc-client-id") || args_given(args, "oidc-scopes") ||
+		   args_given(args, "oidc-token-origin");
+	if (any && !(args_given(args, "oidc-issuer") && args_given(args, "oidc-client-id")))
+		return cli_usage(g->cli, "a login through a provider needs both --oidc-issuer and --oidc-client-id");
+	return allow_origin_of(g, "oidc-issuer") && allow_origin_of(g, "oidc-token-origin") ? CLI_OK : CLI_USAGE;
+}
+
+const struct part console_part = { console_open, NULL };
+
 const struct route console_routes[] = {
+	{ .method = "GET", .path = "/console/provider.json", .handle = serve_provider, .flags = ROUTE_HIDDEN },
 	{ .method = "GET", .path = "/", .handle = serve, .flags = ROUTE_HIDDEN },
 	{ .method = "GET", .path = "/console/{file}", .handle = serve, .flags = ROUTE_HIDDEN },
 	{ 0 },

@@ -14,8 +14,8 @@
 enum { ROUNDS = 4 /* of timers that set each other, before descriptors are looked at again */, LONG_MS = 2000, GRID_MS = 60 };
 
 static const struct part *const parts[] = {
-	&meters_part, &scrapers_part, &guard_part, &clients_part, &logins_part, &desks_part, &rxon_part, &openapi_part, &peers_part,
-	&listeners_part,
+	&console_part, &meters_part, &scrapers_part, &guard_part, &clients_part, &logins_part, &desks_part, &rxon_part, &openapi_part,
+	&peers_part, &listeners_part,
 };
 
 bool watch_set(struct gateway *g, struct watch *w, uint32_t events)

@@ -251,12 +251,16 @@ bool guard_may_log_in(struct request *r)
 	return false;
 }
 
-void guard_refused(struct request *r)
+void guard_refused(struct request *r) { guard_refused_because(r, ""); }
+
+void guard_refused_because(struct request *r, const char *cause)
 {
 	if (may_be_guessed(r))
 		source_failed(r->source, r->token);
 	if (login_asks_quietly(r))
 		request_answer_json(r, 200, json_pack("{snsb}", "principal", "open", false));
+	else if (cause[0])
+		request_refuse(r, 401, HLK_PERMISSION, "%s", cause);
 	else if (strcmp(r->token, "-") == 0)
 		request_refuse(r, 401, HLK_PERMISSION, "this broker needs a token: log in, or send it as %s",
 			       r->route->token_header ? r->route->token_header : "Authorization: Bearer TOKEN");

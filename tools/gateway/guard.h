@@ -25,6 +25,7 @@ bool guard_take_token(struct request *r, struct span token); /* false: the reque
 bool guard_may_log_in(struct request *r);
 /* The broker did not take its credentials: counts that, and answers. */
 void guard_refused(struct request *r);
+void guard_refused_because(struct request *r, const char *cause); /* with the broker's reason, unless that is "" */
 void guard_too_far(struct request *r); /* answers a caller of another machine at an open broker */
 
 /* login.c */

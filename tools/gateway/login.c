@@ -30,6 +30,7 @@ struct login {
 	enum step step;
 	uint64_t id; /* 0: it is not in logins.by_id */
 	char cookie[COOKIE_BYTES], token[TOKEN_MAX + 1], principal[65], vnet[65], certificate[TLS_NAME_BYTES + 1], from[FROM_BYTES];
+	char cause[160]; /* why the broker has refused a JWT */
 	int64_t used_ms, renew_ms;
 	struct chain requests; /* of a local login */
 	struct chain waiting;  /* STEP_RESUME: the asker */
@@ -166,6 +167,16 @@ static void on_token(int code, const struct hlk_access_row *row, void *ctx)
 	exchanged(l, code);
 }
 
+/* The library's message is "URL: CAUSE (N attempts)". The broker's URL is not for a caller without a login. */
+static void keep_cause(struct login *l, const char *message)
+{
+	const char *url = strstr(message, "://"), *rest = url ? strstr(url, ": ") : NULL;
+	const char *cause = rest ? rest + 2 : message, *last = strrchr(cause, '(');
+	size_t size = last && last > cause && strstr(last, " attempt") ? (size_t)(last - 1 - cause) : strlen(cause);
+	if (strncmp(l->asker->token, "eyJ", 3) == 0 && strchr(l->asker->token, '.'))
+		(void)snprintf(l->cause, sizeof l->cause, "%.*s", (int)size, cause);
+}
+
 static void on_changed(struct client *c)
 {
 	static const char *const operations[] = { [STEP_LOGIN] = "login", [STEP_RESUME] = "resume", [STEP_LOGOUT] = "logout",
@@ -173,6 +184,8 @@ static void on_changed(struct client *c)
 	struct login *l = c->ctx;
 	const char *certificate = l->asker && l->certificate[0] ? l->certificate : NULL;
 	if (c->refused || !hlk_connected(c->hlk)) {
+		if (c->refused == HLK_PERMISSION && l->asker && l->asker->peer)
+			keep_cause(l, hlk_last_error(c->hlk)->text);
 		if (c->refused)
 			exchanged(l, c->refused);
 	} else if (!certificate && !c->named) {
@@ -235,7 +248,7 @@ static void answer_login(struct login *l, struct request *r)
 	else if (l->certificate[0])
 		request_refuse(r, 401, HLK_PERMISSION, "the certificate %s matches no principal, or the gateway is not an administrator", l->certificate);
 	else if (l->code != HLK_WRONG_STATE)
-		guard_refused(r);
+		guard_refused_because(r, l->cause);
 	else if (r->far)
 		guard_too_far(r);
 	else

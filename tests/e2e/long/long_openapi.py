@@ -5,12 +5,11 @@ npm installs them into ~/.cache/hillock once. Without npm or its registry the te
 import json
 import os
 import pathlib
-import shutil
 import subprocess
-import tempfile
 
 import openapi
-from broker import Skip, equal, main
+from broker import equal, main
+from npm_tools import installed
 
 PACKAGES = ["@redocly/cli@2.83.0", "openapi-typescript@7.13.0", "typescript@5.9.3"]
 QUIET = {"REDOCLY_TELEMETRY": "off", "REDOCLY_SUPPRESS_UPDATE_NOTICE": "true", "NO_UPDATE_NOTIFIER": "1"}
@@ -33,19 +32,7 @@ export const colour = task.colour;
 
 
 def tools() -> pathlib.Path:
-    cache = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache") / "hillock"
-    home = cache / "-".join(["openapi", *(package.rpartition("@")[2] for package in PACKAGES)])
-    if not shutil.which("npm"):
-        raise Skip("no npm: tools/setup.sh test brings it")
-    if not home.exists():
-        cache.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=cache) as folder:
-            done = subprocess.run(["npm", "install", "--prefix", f"{folder}/new", "--ignore-scripts", "--no-audit", "--no-fund", *PACKAGES],
-                                  capture_output=True, text=True, timeout=600, check=False)
-            if done.returncode != 0:
-                raise Skip(f"npm cannot install {PACKAGES}: {done.stderr[-300:]}")
-            pathlib.Path(folder, "new").rename(home)
-    return home / "node_modules/.bin"
+    return installed("openapi", *PACKAGES) / "node_modules/.bin"
 
 
 def run(folder: pathlib.Path, tool: str, *args: str) -> str:

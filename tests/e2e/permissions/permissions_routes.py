@@ -229,6 +229,7 @@ QUESTIONS = table("""
     GET /v1/blobs/{digest}              {a.blob}
     GET /v1/blobs/{digest}/get          {a.blob} {a.result_blob}
     GET /v1/acl/test                    -?principal={me}&verb=see&target={a.queue}
+    GET /v1/acl/mine
     GET /v1/login
     GET /v1/openapi.json
     GET /healthz

@@ -169,6 +169,7 @@ def use_access_and_rxon(site: Site) -> None:
     rule = "principal=bob&verbs=serve&target=x"
     made = send(gateway, "POST principals/bob, PATCH principals/bob?vnets=lab, GET principals, GET principals/bob,"
                 f"POST acl?effect=deny&{rule}, GET acl, GET acl/test?principal=bob&verb=serve&target=x, DELETE acl?{rule},"
+                "GET acl/mine?test=see:x,"
                 "POST tokens/access, GET tokens, GET login, POST tokens?principal=bob", token=token)
     made = send(gateway, f"POST tokens/{made['token']}/rotate", token=token)
     send(gateway, f"DELETE tokens/{made['token']}, DELETE principals/bob", token=token)

@@ -1,5 +1,6 @@
 /* tools/cmd/work/suspended.c: see suspended.h. */
 #include "suspended.h"
+#include "tools/cmd/rights.h"
 
 #include <inttypes.h>
 
@@ -71,7 +72,10 @@ int suspended_list(struct hlk *client, void (*each)(const char *line, void *ctx)
 {
 	struct listing l = { .each = each, .ctx = ctx };
 	const struct msg_request request = { .verb = VERB_VNET_LIST, .text = span_str("suspended"), .settings = QUEUE_SETTINGS_UNSET };
-	int code = many_ask(client, &request, 1, take_all_vnets, &l);
+	if (rights_lack(client, "see", NULL))
+		return HLK_PERMISSION;
+	l.code = rights_lack(client, "admin", "*") ? HLK_PERMISSION : HLK_OK;
+	int code = l.code == HLK_OK ? many_ask(client, &request, 1, take_all_vnets, &l) : HLK_OK;
 	if (code != HLK_OK || (l.code != HLK_PERMISSION && l.code != HLK_UNSUPPORTED))
 		return code != HLK_OK ? code : l.code;
 	code = hlk_topic_list(client, NULL, take_topic, &l);

@@ -3,6 +3,7 @@
  * A command that is named here must keep to tools/cmd/served.h, and `takes` names no option that is a file. */
 #include "tools/gateway/desk.h"
 #include "tools/cmd/commands.h"
+#include "tools/cmd/rights.h"
 #include "tools/cmd/task/filter.h"
 #include "wire/base/queue_settings.h"
 
@@ -138,6 +139,7 @@ const struct route admin_routes[] = {
 	{ DIRECT(POST, "acl", acl_add), OWN(MUST("effect", "allow|deny", "allow or deny"), RULE("verbs")) },
 	{ DIRECT(DELETE, "acl", acl_rm), OWN(RULE("verbs")) },
 	{ DIRECT(GET, "acl/test", acl_test), OWN(RULE("verb")) },
+	{ AS(GET, "acl/mine", acl_mine), .takes = "test" },
 	{ DIRECT(GET, "identities", identity_ls), OWN(SORTED, MAY("principal", "NAME", "only those of this principal")) },
 	{ DIRECT(POST, "identities/{name}/free", identity_free) },
 

@@ -400,7 +400,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "QueueDetail", NULL, "A queue with its counts and what is routed to it." },
 	{ "+", "Queue", NULL },
 	{ "weights", "[]string", "The weights for fair sharing, as PATTERN=WEIGHT." },
-	{ "key_limits", "[]KeyLimit", "The exceptions to its per-key limits." },
+	{ "key_limits?", "[]KeyLimit", "The exceptions to its per-key limits. Left out if the caller may only monitor the queue." },
 	{ "bindings", "[]string", "The patterns of the task types that are bound to it." },
 	{ "subscribes", "[]string", "The patterns of the events that it subscribes to." },
 	{ "owners", "[]QueueSource", "The owner of each binding and subscription." },
@@ -618,6 +618,11 @@ const struct openapi_field openapi_fields[] = {
 	{ "allowed", "boolean", "The decision." },
 	{ "why", "string", "The reason, for people." },
 	{ "rule", "string", "The rule that decided, or empty." },
+
+	{ "Rights", NULL, "What the caller may do in the namespace." },
+	{ "vnet", "string", "The namespace." },
+	{ "verbs", "[]string", "The verbs that it has on at least one name." },
+	{ "allowed", "[]string", "The values of test that are allowed." },
 
 	{ "Identity", NULL, "A worker identity and its owner." },
 	{ "identity", "text", "The identity." },

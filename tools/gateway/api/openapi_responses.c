@@ -141,6 +141,7 @@ const struct openapi_response openapi_responses[] = {
 	{ "POST /v1/acl", .type = "Done" },
 	{ "DELETE /v1/acl", .type = "Done" },
 	{ "GET /v1/acl/test", .type = "RuleTest" },
+	{ "GET /v1/acl/mine", .type = "Rights" },
 	{ "GET /v1/identities", .type = "[]Identity" },
 	{ "POST /v1/identities/{name}/free", .type = "Done" },
 

@@ -3,7 +3,7 @@ import { ask, connect, live, session } from './api.js';
 import { h } from './dom.js';
 import { asks, badge, card, copyable, dialog, dim, empty, field, filter, filters, head, loaded, paged, time } from './parts.js';
 
-const VERBS = ['submit', 'serve', 'publish', 'subscribe', 'call', 'see', 'control', 'admin', 'use'];
+const VERBS = ['submit', 'serve', 'publish', 'subscribe', 'call', 'monitor', 'see', 'control', 'admin', 'use'];
 
 function showToken({ principal, secret }) {
   dialog({ title: `The token of ${principal}`, text: 'Copy it now. It is not shown again.', fields: copyable(secret) });

@@ -5,12 +5,18 @@ import { PollingSocket } from './polling.js';
 const EVERY_MS = 2000, RATE_MS = 10000, REFUSED_MS = 60000;
 // A document is old without a sign of life for OLD_MS. The connection is given up after SILENT_MS, which exceeds the gateway's deadline.
 const HEARTBEAT_MS = 2000, OLD_MS = 8000, SILENT_MS = 15000;
-export const vnet = new URLSearchParams(location.search).get('vnet') ?? '';
+const vnetOfPage = () => new URLSearchParams(location.search).get('vnet') ?? '';
+export let vnet = vnetOfPage();
 // who: undefined until the gateway has said it; null: somebody must log in.
 export const session = { who: undefined, away: '', leaderless: false, frozen: false };
 // The gateway's path, with any prefix of a proxy. The page's own URL may lack the trailing slash, or hold a password, which fetch refuses.
 export const root = location.origin + new URL('..', import.meta.url).pathname;
 export const address = (parts, options) => `${root}v1/${url(parts, { vnet, ...options })}`;
+
+export function visit(place) {
+  history.replaceState(null, '', place);
+  vnet = vnetOfPage();
+}
 
 export async function request(method, parts, options, body, headers) {
   // Referer tells the gateway the page's port where a proxy drops it.
@@ -161,7 +167,7 @@ export function settle() {
   const all = [...watches.values()];
   const silent = socket && !session.frozen && !within(OLD_MS, heard) && 'The gateway does not answer.';
   const away = session.away || silent || all.map(stale).find(Boolean) || (session.leaderless && 'No leader answers.');
-  const times = all.filter(watch => watch.body && stale(watch)).map(watch => watch.confirmed);
+  const times = all.filter(watch => watch.body && !watch.aside && stale(watch)).map(watch => watch.confirmed);
   return { loading: all.some(watch => watch.loading), away, since: times.length > 0 && Math.min(...times),
     connected: socket?.readyState === WebSocket.OPEN && !all.some(watch => !watch.confirmed) };
 }

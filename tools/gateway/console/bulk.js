@@ -1,6 +1,7 @@
 // Retries, cancels or moves the tasks that a search finds. It changes only those that it has counted for the confirmation.
 import { ask, request } from './api.js';
 import { action, dialog, field } from './parts.js';
+import { may } from './rights.js';
 import { count, number } from './words.js';
 
 const TASKS_MAX = 10000, PAGE_MAX = 1000, AT_ONCE = 4;
@@ -43,6 +44,7 @@ async function confirm(verb, chosen) {
   });
 }
 
-// Offers the changes that apply to some of the rows.
-export const bulkActions = (chosen, rows) => Object.entries(CHANGES).map(([verb, [states]]) =>
-  rows.some(task => states.includes(task.state)) && action(`${verb} all…`, () => confirm(verb, chosen)));
+// Offers the changes that apply to some of the rows, if the user may change all of them.
+export const bulkActions = (chosen, rows) => rows.every(task => may('control', task.queue)) &&
+  Object.entries(CHANGES).map(([verb, [states]]) =>
+    rows.some(task => states.includes(task.state)) && action(`${verb} all…`, () => confirm(verb, chosen)));

@@ -5,6 +5,7 @@ import {
   PAGE, action, asks, badge, byCursor, card, dialog, empty, field, filter, filters, head, jump, link, loaded, numbers, ownership, paged,
   table, tell, time,
 } from './parts.js';
+import { may } from './rights.js';
 import { classFilter, taskTable } from './tasks.js';
 import { count, number, sum } from './words.js';
 
@@ -72,15 +73,15 @@ async function dropShown(causes, { type, code, text }) {
     text: 'This drops all that match the filter when you confirm. They can no longer be redriven.', run: () => total({ yes: true }) });
 }
 
-const dropOne = t => asks('Drop', { title: `Drop dead letter ${t.id}?`, text: 'It can no longer be redriven.', danger: true,
-  run: () => ask('DELETE', ['dlq', t.id], { yes: true }), done: 'Dropped.' });
+const dropOne = t => may('control', t.queue) && asks('Drop', { title: `Drop dead letter ${t.id}?`,
+  text: 'It can no longer be redriven.', danger: true, run: () => ask('DELETE', ['dlq', t.id], { yes: true }), done: 'Dropped.' });
 
 const jobTable = (title, jobs) => jobs.length > 0 && card(title, table(title, jobs, job => job.number, [
   ['Queue', job => link(job.queue, ['queues', job.queue])], ['State', job => [badge(job.state), ownership(job)]],
   ['Requeued', job => [number(job.redriven), job.limit > 0 && [` of ${number(job.limit)}`,
     !job.ended_ms && h('progress', { max: job.limit, value: job.redriven, 'aria-label': 'Requeued' })]]],
   ['Rate', job => `${number(job.rate)}/s`, 'number'], ['Started', job => time(job.started_ms), 'number'],
-  ['Actions', job => !job.ended_ms && action('Stop', () => halt(job), 'Stopped.'), 'actions'],
+  ['Actions', job => !job.ended_ms && may('control', job.queue) && action('Stop', () => halt(job), 'Stopped.'), 'actions'],
 ]));
 
 // The link to one cause. It names the text only where that makes a difference.
@@ -92,11 +93,11 @@ function only(cause, { body, next }) {
 export function deadLetters({ query: { queue, type, code, text, cursor } }) {
   const chosen = { queue, type, code, text }, counts = live('dlq', { ...chosen, counts: true }, 'causes'), some = counts.body?.length > 0;
   const list = live('dlq', { ...chosen, cursor, limit: PAGE }), jobs = [...ownJobs, ...live('redrives', { sort: '-number' }).body ?? []];
-  const filtered = Object.values(chosen).some(Boolean);
+  const filtered = Object.values(chosen).some(Boolean), mine = counts.body?.filter(cause => may('control', cause.queue));
   return [
     head('Dead letters', 'Tasks that failed permanently. Fix the cause, then redrive them.',
-      filtered && jump('Show all', 'dead'), some && !counts.loading &&
-        [redrive(counts.body, chosen), action('Drop what is shown…', () => dropShown(counts.body, chosen))]),
+      filtered && jump('Show all', 'dead'), mine?.length > 0 && !counts.loading &&
+        [redrive(mine, chosen), action('Drop what is shown…', () => dropShown(mine, chosen))]),
     counts.next && h('p.note.warn', 'There are too many to count at once. These are the causes of the oldest; name a queue to see more.'),
     jobTable('Redrives', jobs.filter(job => !job.ended_ms)),
     card('', [filters(filter('Queue', 'queue'), filter('Type', 'type'), classFilter(), filter('Error message', 'text')),

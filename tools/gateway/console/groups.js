@@ -3,6 +3,7 @@ import { ask, live } from './api.js';
 import { url } from './dom.js';
 import { ROWS, graph, groupNode, taskNode } from './graph.js';
 import { PAGE, asks, badge, byCursor, card, empty, filter, filters, head, link, loaded, numbers, paged, tiles } from './parts.js';
+import { may } from './rights.js';
 import { taskLink, taskTable } from './tasks.js';
 import { count, holds, number } from './words.js';
 
@@ -32,7 +33,7 @@ export function group({ name, query: { cursor } }) {
   const one = live(['groups', name]), g = one.body, page = live(['groups', name], { members: true, cursor, limit: PAGE }, 'members');
   return [
     head([`Group ${name} `, g && badge(g.state)], link('All groups', 'groups'),
-      g?.open > 0 && g.state !== 'cancelled' && asks('Cancel group', { title: `Cancel ${name}?`, danger: true,
+      g?.open > 0 && g.state !== 'cancelled' && may('control', name) && asks('Cancel group', { title: `Cancel ${name}?`, danger: true,
         text: 'Its unfinished members and its callback are cancelled, and new members are refused.',
         run: () => ask('POST', ['groups', name, 'cancel']), done: 'It is being cancelled.' })),
     loaded(one, () => {

@@ -2,6 +2,7 @@
 import { address, ask, live } from './api.js';
 import { h } from './dom.js';
 import { asks, card, dim, empty, facts, field, figure, link, loaded, table, time } from './parts.js';
+import { may } from './rights.js';
 import { number, rateText } from './words.js';
 
 // [option, label, the value of an exception as text]
@@ -22,9 +23,11 @@ export const exceptions = q => card('Exceptions by flow key', table('Exceptions'
   ['Flow keys', one => h('code', one.pattern)],
   ...FIELDS.map(([option, label, value]) => [label, one =>
     value(one) === undefined ? dim('inherited') : value(one) || (option === 'burst' ? 'the default' : 'no limit'), 'number']),
-  ['Actions', one => [edit(q.name, 'Edit', one), asks('Delete', { title: `Delete the exception for ${one.pattern}?`, danger: true,
+  ['Actions', one => may('control', q.name) && [edit(q.name, 'Edit', one),
+    asks('Delete', { title: `Delete the exception for ${one.pattern}?`, danger: true,
     run: () => ask('POST', ['queues', q.name, 'unlimit'], { pattern: one.pattern }), done: 'Deleted.' })], 'actions'],
-], empty('No exceptions', 'An exception gives some flow keys other limits or another weight.')), edit(q.name, 'Add an exception'));
+], empty('No exceptions', 'An exception gives some flow keys other limits or another weight.')),
+may('control', q.name) && edit(q.name, 'Add an exception'));
 
 const FAIR = { off: 'Fair sharing is off.', principal: 'Submitters share the workers fairly.', key: 'Flow keys share the workers fairly.' };
 
@@ -63,8 +66,9 @@ export function busiestKeys(queue) {
     ['Running', one => one.concurrency ? `${number(one.running)} of ${number(one.concurrency)}` : figure(one.running), 'number'],
     ['Rate', one => one.rate ? rateText(one.rate, one.rate_period_ms) : dim('no limit'), 'number'],
     ['Weight', one => one.weight, 'number'],
-    ['Actions', one => one.paused_until_ms > 0 ? resumeKey(queue, one.key) : pauseKey(queue, 'Pause', one.key), 'actions'],
-  ]), pauseKey(queue, 'Pause a flow key'));
+    ['Actions', one => may('control', queue) &&
+      (one.paused_until_ms > 0 ? resumeKey(queue, one.key) : pauseKey(queue, 'Pause', one.key)), 'actions'],
+  ]), may('control', queue) && pauseKey(queue, 'Pause a flow key'));
 }
 
 export const demand = name => card('Demand for workers', loaded(live(['queues', name, 'demand']), signal => [

@@ -6,8 +6,10 @@ import { deadLetters } from './dead.js';
 import { draw, h, here, redraw, url } from './dom.js';
 import { group, groups } from './groups.js';
 import { overview } from './overview.js';
-import { action, badge, button, card, closeDialog, dialog, field, form, head, link, overlays, row } from './parts.js';
+import { action, badge, button, card, closeDialog, dialog, field, form, head, link, loaded, overlays, row } from './parts.js';
+import { goToProvider, loginWorks, provider, renews, stayLoggedIn, tokenFromProvider } from './provider.js';
 import { queue, queues } from './queues.js';
+import { askRights, mayOpen, rightsKnown } from './rights.js';
 import { schedule, schedules } from './schedules.js';
 import { task } from './task.js';
 import { tasks } from './tasks.js';
@@ -32,7 +34,8 @@ const PAGES = new Map(Object.entries({
 const NOWHERE = ['No such page', '', () => head('No such page', link('Go to the overview', ''))];
 const brand = h('a.brand', { href: '#/' }, h('img', { src: `${root}console/icon.svg`, alt: '', width: 26, height: 26 }), 'Hillock');
 const toHeading = () => document.querySelector('h1')?.focus();
-let state = {};
+const RETRY_MS = 5000;
+let state = {}, returning; // returning: the promise of the provider's ID token, until the login page has taken it
 
 const vnetButton = () => button(`Namespace: ${vnet || 'your own'}`, () => dialog({
   title: 'Change the namespace', text: 'Each namespace has its own queues, tasks and workers.', verb: 'Change',
@@ -41,12 +44,13 @@ const vnetButton = () => button(`Namespace: ${vnet || 'your own'}`, () => dialog
 }), 'quiet');
 
 // Only a leader can store a login. Until there is one, any node accepts the token and says which nodes answer.
-async function enter({ token: typed }) {
+async function enter({ token: typed }, byProvider) {
   const token = typed.trim() || undefined, mine = state;
   while (state === mine) {
     try {
       await ask('POST', 'login', {}, JSON.stringify({ token }));
       mine.waiting = '';
+      stayLoggedIn(byProvider);
       return connect();
     } catch (error) {
       const passing = [502, 503, 504].includes(error.status);
@@ -61,15 +65,44 @@ async function enter({ token: typed }) {
   }
 }
 
+// Finishes a login through the provider, or renews one that has ended. While the provider does not answer, the page stays.
+async function resume() {
+  const mine = state, token = returning, show = error => { mine.refusal = error.message; };
+  returning = undefined;
+  while (state === mine) {
+    mine.provider = await provider().catch(() => undefined);
+    if (mine.provider !== undefined) break;
+    await new Promise(go => setTimeout(go, RETRY_MS));
+  }
+  redraw();
+  await token?.then(one => one && enter({ token: one }, true)).catch(show);
+  while (state === mine && session.who === null && mine.provider && renews()) {
+    await goToProvider(mine.provider, true).catch(show);
+    redraw();
+    await new Promise(go => setTimeout(go, RETRY_MS));
+  }
+  redraw();
+}
+
+function logOut() {
+  stayLoggedIn(false);
+  return ask('DELETE', 'login').then(connect);
+}
+
 function login() {
   const secure = location.protocol === 'https:';
   return h('main.login', { key: 'login' }, brand, card('', form(state, enter, [
     head('Log in', 'This broker requires authentication.'),
+    state.refusal && h('p.note.bad', { role: 'alert' }, state.refusal),
+    state.provider && row(button(`Log in with ${new URL(state.provider.issuer).host}`, () => goToProvider(state.provider).catch(error => {
+      state.refusal = error.message;
+      redraw();
+    }), 'primary')),
     state.waiting && h('div.note.bad', { role: 'alert' }, h('strong', 'You will be logged in when the broker is back. '), state.waiting),
     h('input', { hidden: true, autocomplete: 'username', value: 'hillock' }), // password managers want a name
     field('Token', 'token', { type: 'password', autocomplete: 'current-password', required: !secure,
       hint: ['An administrator creates one with ', h('code', 'hillock token add NAME'), '.', secure && ' Empty: use your certificate.'] }),
-  ], h('button.primary', 'Log in'), vnet && vnetButton())));
+  ], h(state.provider ? 'button.plain' : 'button.primary', 'Log in'), vnet && vnetButton())));
 }
 
 function freeze() {
@@ -84,21 +117,31 @@ function frame() {
     state.end?.();
     state = { key };
     if (who === null) queueMicrotask(() => document.querySelector('[name=token]').focus());
+    if (who === null) resume();
   }
   const heading = `${who === null ? 'Log in' : name ? `${name} · ${title}` : title} · Hillock`;
   if (document.title !== heading) document.title = heading;
-  const body = who === null ? login() : (name ? one : all)({ name, query, state });
-  const nodes = who && session.leaderless && page !== 'cluster' && live('cluster'), { loading, away, since, connected } = settle();
+  if (who) {
+    loginWorks();
+    returning = undefined;
+  }
+  const refused = rightsKnown() && { code: 'PERMISSION', text: 'Your principal lacks the permission for this page.' };
+  const body = who === null ? login() : !PAGES.has(page) || mayOpen(page) ? (name ? one : all)({ name, query, state })
+    : [head(title), loaded({ error: refused })];
+  const offered = [...PAGES].filter(([path]) => mayOpen(path));
+  askRights();
+  const nodes = who && session.leaderless && page !== 'cluster' && mayOpen('cluster') && live('cluster');
+  const { loading, away, since, connected } = settle();
   if (who === null) return [body, null, overlays()];
   return [
     h('header', button('Skip to the page', toHeading, 'skip'), brand,
-      h('nav', { 'aria-label': 'Pages' }, [...PAGES].map(([path, [text, d]]) =>
-        h('a', { href: `#/${path}`, 'aria-current': path === page && 'page' },
+      h('nav', { 'aria-label': 'Pages' }, offered.map(([path, [text, d]]) =>
+        h('a', { key: path, href: `#/${path}`, 'aria-current': path === page && 'page' },
           h('svg', { viewBox: '0 0 16 16', 'aria-hidden': true }, h('path', { d })), text))),
       h('div.session', row(badge(away ? 'offline' : frozen ? 'frozen' : connected ? 'live' : 'loading'),
         button(frozen ? 'Go live' : 'Freeze', freeze, 'quiet')),
-        vnetButton(), who?.principal && row(h('span', who.principal), action('Log out', () => ask('DELETE', 'login').then(connect))))),
-    h('main', { key, class: Boolean(since) && 'old', 'aria-busy': loading && !away }, away && h('div.note.bad', { role: 'alert' },
+        vnetButton(), who?.principal && row(h('span', who.principal), action('Log out', logOut)))),
+    h('main', { key, class: Boolean(since) && 'old', 'aria-busy': (loading || !who) && !away }, away && h('div.note.bad', { role: 'alert' },
       h('strong', 'No contact with the broker. '), 'The console keeps trying. ', nodes?.body && !nodes.away && clusterTrouble(nodes.body),
       h('small', away)),
     away && since && h('p.note', h('strong', 'This data is out of date. '), `Last updated: ${ago(since)}.`), body),
@@ -119,5 +162,7 @@ addEventListener('keydown', event => {
 });
 document.addEventListener('visibilitychange', () => draw());
 setInterval(() => session.frozen || redraw(), 1000);
+returning = tokenFromProvider();
+returning.catch(() => {}); // the login page shows it
 connect();
 draw(frame);

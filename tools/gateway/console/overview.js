@@ -1,10 +1,11 @@
 // The first page: what needs somebody, and how much is going on.
-import { live, rates, session, stale, vnet } from './api.js';
+import { live, rates, session, stale } from './api.js';
 import { charts } from './charts.js';
 import { clusterTrouble } from './cluster.js';
 import { h, url } from './dom.js';
 import { badge, card, copyable, empty, facts, head, jump, link, loaded, table, tiles } from './parts.js';
 import { allQueues, queueColumns } from './queues.js';
+import { may, namespace } from './rights.js';
 import { ago, count, number, size, sum } from './words.js';
 
 const OF_A_KIND = 3, DAY_MS = 864e5;
@@ -50,9 +51,10 @@ const capital = text => text[0].toUpperCase() + text.slice(1), sentence = text =
 
 function queueNeed({ problem, queue, vnet: its, text }) {
   const [level, heading, remedy] = PROBLEMS[problem], place = problem === 'dead' ? url('dead', { queue }) : url(['queues', queue]);
-  const other = its && its !== (vnet || 'default');
+  const other = its && its !== namespace();
   return [level, heading(other ? `${queue} (namespace ${its})` : queue), sentence(text),
-    h('a.button', { href: `${other ? url('', { vnet: its }) : ''}#/${place}` }, remedy)];
+    (problem !== 'dead' || may('see', !other && queue)) &&
+      h('a.button', { href: `${other ? url('', { vnet: its }) : ''}#/${place}` }, remedy)];
 }
 
 // What the rows of `hillock doctor --queues` say.
@@ -60,6 +62,7 @@ function doctorNeeds(rows) {
   const suspended = rows.filter(row => row.check === 'suspended' && row.state === 'warn');
   return [
     ...rows.filter(row => row.state !== 'ok' && !suspended.includes(row)).flatMap(({ check, detail, findings, count: all }) => {
+      if (detail.startsWith('not checked: you lack')) return []; // the row about queues tells a non-administrator once
       if (detail.startsWith('not checked: ')) return [['not checked', capital(check), sentence(detail.slice(13))]];
       if (!findings) return [['warning', `Check the ${check}`, sentence(detail)]];
       const shown = findings.filter((one, i) => findings[i - OF_A_KIND]?.problem !== one.problem);
@@ -84,7 +87,8 @@ const scheduleNeeds = schedules => few(schedules.filter(s => !s.paused && !s.sus
     s.last_code === 'OK' ? 'Its time has passed.' : `It was refused: ${s.last_code}.`, jump('Open it', 'schedules', { filter: s.name })]);
 
 export function overview({ query, state }) {
-  const list = allQueues(), rate = rates(list), broker = live('stats'), stats = broker.body, schedules = live('schedules');
+  const list = allQueues(), rate = rates(list), broker = may('admin') && live('stats'), stats = broker.body;
+  const schedules = may('see') && live('schedules');
   const doctor = live('doctor', { queues: true }), nodes = stats?.cluster_nodes > 0 && live('cluster');
   const needs = [...stats ? brokerNeeds(stats, nodes.body) : [], ...doctorNeeds(doctor.body ?? []), ...scheduleNeeds(schedules.body ?? []),
     ...unchecked({ 'Queues and workers': doctor, 'Disk, memory, certificate': broker, 'Runs of schedules': schedules, Nodes: nodes }),
@@ -103,7 +107,7 @@ export function overview({ query, state }) {
       queues.some(q => q.submitted_total || q.ready || q.dead)
         ? card('Busiest queues', table('Queues', longest.sort((a, b) => a.name < b.name ? -1 : 1), q => q.name,
           queueColumns(rate).map(column => column.slice(0, 3))), link('All queues', 'queues'))
-        : card('A first task',
+        : may('submit') && card('A first task',
           empty('Nothing was submitted yet', 'Any program can be a worker. Start one in a terminal, then send it a task.',
           copyable("hillock work demo.v1.Upper --exec 'tr a-z A-Z'"), jump('Send a task', 'try', { type: 'demo.v1.Upper' }))),
       stats && card('Broker', facts({ Connections: number(stats.conns), Queues: number(stats.queues), Memory: size(stats.memory_used_bytes),

@@ -1,5 +1,6 @@
 // What pages are made of: tables, fields, buttons, the dialog, the notice.
 import { draw, h, here, hereWith, redraw, refine, url } from './dom.js';
+import { mayOpen } from './rights.js';
 import { ago, date, number } from './words.js';
 
 export const PAGE = 50;
@@ -13,8 +14,9 @@ const TONES = {
 
 export const tone = word => Object.keys(TONES).find(name => TONES[name].includes(word)) ?? 'plain';
 export const badge = word => h(`span.badge.${tone(word)}`, word);
-export const link = (text, parts, query) => h('a', { href: `#/${url(parts, query)}` }, text);
-export const jump = (text, parts, query) => h('a.button', { href: `#/${url(parts, query)}` }, text);
+// To a page that the user may not open, a link is only its text, and a jump is left out.
+export const link = (text, parts, query) => mayOpen(parts, query) ? h('a', { href: `#/${url(parts, query)}` }, text) : h('span', text);
+export const jump = (text, parts, query) => mayOpen(parts, query) && h('a.button', { href: `#/${url(parts, query)}` }, text);
 export const button = (text, onclick, kind = 'plain') => h(`button.${kind}`, { type: 'button', onclick }, text);
 export const dim = (...text) => h('span.dim', text);
 // Of a binding, subscription, schedule or redrive.
@@ -46,8 +48,9 @@ export function loaded({ body, error }, show) {
 }
 
 // A column is [title, cell(row), class, value(row) to sort by].
-export function table(label, rows, key, columns, none) {
+export function table(label, rows, key, all, none) {
   if (!rows.length) return none;
+  const columns = all.filter(([, cell, kind]) => kind !== 'actions' || rows.some(cell));
   const { sort } = here().query;
   const heading = ([title, , kind, value]) => {
     const [first, second] = kind === 'number' ? [`-${title}`, title] : [title, `-${title}`];

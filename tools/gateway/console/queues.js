@@ -1,5 +1,5 @@
 // The list of queues, and one queue.
-import { ask, live, rates, vnet } from './api.js';
+import { ask, live, rates } from './api.js';
 import { charts } from './charts.js';
 import { h, url } from './dom.js';
 import { busiestKeys, demand, exceptions, limitTable } from './limits.js';
@@ -7,6 +7,7 @@ import {
   action, asks, badge, card, copyable, dialog, dim, empty, facts, field, filter, filters, head, jump, link, loaded, numbers, ownership,
   paged, tiles,
 } from './parts.js';
+import { may, namespace } from './rights.js';
 import { commandLine, count, duration, holds, number, rateText, span } from './words.js';
 
 const LATE_MS = 300000, FINDINGS_MAX = 10;
@@ -47,7 +48,7 @@ export const allQueues = () => live('queues',
 function queueStates() {
   const findings = (live('doctor', { queues: true }).body ?? []).flatMap(row => row.findings ?? []);
   const all = findings.filter(one => one.problem === 'failing'), cut = all.length >= FINDINGS_MAX;
-  const failing = new Set(all.filter(one => !one.vnet || one.vnet === (vnet || 'default')).map(one => one.queue));
+  const failing = new Set(all.filter(one => !one.vnet || one.vnet === namespace()).map(one => one.queue));
   return q => {
     const state = serviceState(q);
     if (!q.paused && failing.has(q.name)) return 'failing';
@@ -75,7 +76,7 @@ export function queues({ query }) {
   const list = allQueues(), queueState = queueStates();
   const fits = q => holds(q.name, query.filter) && (!query.state || queueState(q) === query.state);
   return [
-    head('Queues', 'Where tasks wait for a worker.', asks('New queue', {
+    head('Queues', 'Where tasks wait for a worker.', may('control') && asks('New queue', {
       verb: 'Create', fields: field('Name', 'name', { required: true }), run: ({ name }) => ask('POST', ['queues', name]),
       done: (answer, { name }) => { location.hash = `#/${url(['queues', name])}`; },
     })),
@@ -104,7 +105,7 @@ function settings(q, limits) {
   };
   return card(title, limits ? limitTable(q.settings)
     : facts(Object.fromEntries(rows.map(([key, [label, zero]]) => [label, !q.settings[key] && zero || typed(key)]))),
-    asks(limits ? 'Change limits' : 'Change', {
+    may('control', q.name) && asks(limits ? 'Change limits' : 'Change', {
       title: `${title} of ${q.name}`, verb: 'Save', run: save, done: 'Saved.',
       text: limits ? 'Rates are written as 100/s, 10/min or 5/10s. A key limit applies to each flow key separately.'
         : 'Times are written as 500ms, 30s, 5m, 2h or 7d.',
@@ -117,10 +118,12 @@ function bindings({ name, bindings: patterns, subscribes, owners }) {
   const owned = (kind, pattern) => ownership(owners.find(one => one.kind === kind && one.pattern === pattern));
   return card('Bindings', patterns.length + subscribes.length ? h('ul.list',
     patterns.map(pattern => h('li', { key: pattern }, h('div', dim('Tasks of '), pattern, owned('binding', pattern)),
-      action('Unbind', () => ask('POST', ['queues', name, 'unbind'], { pattern }), `${pattern} is unbound.`))),
+      may('control', name) &&
+        action('Unbind', () => ask('POST', ['queues', name, 'unbind'], { pattern }), `${pattern} is unbound.`))),
     subscribes.map(pattern => h('li', h('div', dim('Events of '), pattern, owned('subscription', pattern)))))
     : empty('No bindings', 'A binding sends tasks of other types to this queue.'),
-  asks('Bind', { title: `Send tasks to ${name}`, fields: field('Types', 'pattern', { required: true, hint: 'A type, or many: mail.*' }),
+  may('control', name) && asks('Bind', { title: `Send tasks to ${name}`,
+    fields: field('Types', 'pattern', { required: true, hint: 'A type, or many: mail.*' }),
     run: ({ pattern }) => ask('POST', ['queues', name, 'bind'], { pattern }), done: 'Bound.' }));
 }
 
@@ -142,8 +145,8 @@ export function queue({ name, query, state: pageState }) {
   const one = live(['queues', name]), q = one.body, state = q && queueStates()(q);
   const tasks = (n, only) => link(number(n), 'tasks', { queue: name, state: only });
   return [
-    head([name, ' ', q && badge(state)], link('All queues', 'queues'), q && [
-      jump('Its tasks', 'tasks', { queue: name }),
+    head([name, ' ', q && badge(state)], link('All queues', 'queues'), q && jump('Its tasks', 'tasks', { queue: name }),
+      q && may('control', name) && [
       action(q.paused ? 'Resume' : 'Pause', () => ask('POST', ['queues', name, q.paused ? 'resume' : 'pause']),
         q.paused ? 'Tasks are delivered again.' : 'Paused. New tasks are still accepted.'),
       action('Purge…', () => purge(name)),
@@ -156,7 +159,7 @@ export function queue({ name, query, state: pageState }) {
         Workers: number(q.workers) }),
       ['no worker', 'late'].includes(state) && advice(q),
       charts(name, query, pageState),
-      h('div.halves', settings(q, true), demand(name)), busiestKeys(name), exceptions(q),
+      h('div.halves', settings(q, true), demand(name)), may('see', name) && [busiestKeys(name), exceptions(q)],
       h('div.halves', settings(q, false), h('div.stack', bindings(q), card('So far', facts(Object.fromEntries(
         ['Submitted', 'Done', 'Failed', 'Cancelled', 'Expired', 'Dead'].map(word => [word, number(q[`${word.toLowerCase()}_total`])])))))),
     ]),

@@ -5,6 +5,7 @@ import {
   action, asks, badge, card, dim, empty, facts, field, filter, filters, head, link, loaded, numbers, ownership, paged, time,
 } from './parts.js';
 import { contentOf, viewer } from './payload.js';
+import { may } from './rights.js';
 import { sentWith } from './task.js';
 import { taskLink } from './tasks.js';
 import { date, duration, holds, number } from './words.js';
@@ -25,7 +26,7 @@ function add({ name, when: text, timezone, ...options }) {
   return ask('POST', ['schedules', name], { ...options, [kind]: text.trim(), timezone: kind !== 'every' && timezone });
 }
 
-const actions = ({ name, paused }) => [
+const actions = ({ name, paused }) => may('control', name) && [
   action('Run now', () => ask('POST', ['schedules', name, 'run']), `The task of ${name} is submitted.`),
   action(paused ? 'Resume' : 'Pause', () => ask('POST', ['schedules', name, paused ? 'resume' : 'pause']),
     paused ? 'Resumed.' : 'Paused.'),
@@ -36,7 +37,7 @@ const actions = ({ name, paused }) => [
 
 export const schedules = ({ query }) => [
   head('Schedules', `Tasks that the broker submits by the clock. Times are shown in ${zone()}.`,
-    asks('New schedule', { verb: 'Create', run: add, done: 'Scheduled.', fields: [
+    may('control') && may('submit') && asks('New schedule', { verb: 'Create', run: add, done: 'Scheduled.', fields: [
     field('Name', 'name', { required: true }), field('Type of its tasks', 'type', { required: true }),
     field('When', 'when', { required: true, hint: 'A period (15m), cron fields (0 3 * * *), or one time (2030-12-24 18:00).' }),
     field('Time zone', 'timezone', { value: zone() }), field('Payload', 'payload', { rows: 3 }),

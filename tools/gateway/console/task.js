@@ -6,6 +6,7 @@ import {
   PAGE, action, asks, badge, card, copyable, dim, empty, facts, field, head, jump, link, loaded, time, tone,
 } from './parts.js';
 import { contentOf, sendLine, viewer } from './payload.js';
+import { may } from './rights.js';
 import { FINAL, taskLink, taskTable } from './tasks.js';
 import { count, date, duration, span, textOf } from './words.js';
 
@@ -144,13 +145,16 @@ function runAgain(t) {
 
 function actions(t) {
   const tell = (verb, options) => ask('POST', ['tasks', t.id, verb], options), final = FINAL.includes(t.state);
+  const template = jump('Use as template', 'try', { like: t.id, type: t.type, ...optionsOf(t) });
+  if (!may('control', t.queue)) return !t.erased && template;
   return !t.erased && [
     t.state === 'started' && (t.phase?.startsWith('paus') ? action('Resume', () => tell('resume'), 'Its worker is asked to resume.')
       : action('Pause', () => tell('pause'), 'Its worker is asked to pause.')),
     t.state === 'scheduled' && !t.waits && !t.after_group && action('Run now', () => tell('run-now'), 'It is ready.'),
     final && t.state !== 'done' && !t.archived && !t.replaced_by && action('Retry', () => tell('retry'), 'It is back in its queue.'),
-    final && runAgain(t),
-    jump('Use as template', 'try', { like: t.id, type: t.type, ...optionsOf(t) }),
+    final && may('submit', t.type) && runAgain(t),
+    template,
+    may('submit') &&
     ['scheduled', 'ready', 'dead'].includes(t.state) && asks('Move', { title: `Move task ${t.id}?`, done: 'This is the moved task.',
       text: 'It gets a new id in the other queue.', fields: field('To the queue', 'target', { required: true }),
       run: values => tell('move', values).then(openNew) }),

@@ -4,6 +4,7 @@ import { draw, h, refine } from './dom.js';
 import { flatBytes, flatSchema } from './flat.js';
 import { badge, card, copyable, field, filter, form, head, loaded, row, tabs } from './parts.js';
 import { contentOf, hex, isBranch, parse, sendLine, viewer } from './payload.js';
+import { may } from './rights.js';
 import { activity } from './task.js';
 import { taskLink } from './tasks.js';
 import { bytesOf, commandLine, count, textOf } from './words.js';
@@ -111,17 +112,18 @@ function takeOver(id, state) {
 function outcome(sent) {
   if (sent.bytes) return viewer('Answer', sent.bytes, sent);
   if (!sent.id) return card('Published', h('p', `It went to ${count(sent.receivers, 'subscription')}.`));
-  const one = live(['tasks', sent.id]);
+  const one = may('see') && live(['tasks', sent.id]);
   return [card('Submitted', h('p', 'Task ', taskLink(sent.id), sent.duplicate ? ' has this key already. ' : ' is safe on disk. ',
-    one.body && badge(one.body.state))), loaded(one, t => activity(t, sent))];
+    one.body && badge(one.body.state))), one && loaded(one, t => activity(t, sent))];
 }
 
 export function tryIt({ query, state }) {
-  const verb = VERBS.has(query.verb) ? query.verb : 'submit', [send, takes] = VERBS.get(verb),
+  const offered = [...VERBS.keys()].filter(one => may(one));
+  const verb = offered.includes(query.verb) ? query.verb : offered[0], [send, takes] = VERBS.get(verb),
     note = query.like && takeOver(query.like, state);
   const options = Object.fromEntries(Object.keys(takes).map(name => [name, takes[name][1] === FLAG ? Boolean(query[name]) : query[name]]));
-  const types = live('types').body?.flatMap(one => [one.name, ...one.aliases]) ?? [];
-  const known = new Set([...types, ...live('directory', { limit: 1000 }).body?.map(entry => entry.service) ?? []]);
+  const listed = (...what) => may('see') && live(...what).body || [], types = listed('types').flatMap(one => [one.name, ...one.aliases]);
+  const known = new Set([...types, ...listed('directory', { limit: 1000 }).map(entry => entry.service)]);
   const type = query.type ?? '', spec = types.includes(type) ? live(['types', type]).body : null, payload = payloadOf(state, spec);
   state.end = () => state.sent?.end?.();
   const run = async () => {
@@ -133,7 +135,7 @@ export function tryIt({ query, state }) {
   return [
     head('Try it', 'Submit a task, publish an event, or call a service. These are real requests to the broker.'), note,
     h('div.halves', card('', form(state, run, [
-      tabs([...VERBS.keys()], verb, chosen => refine({ verb: chosen })),
+      tabs(offered, verb, chosen => refine({ verb: chosen })),
       filter(verb === 'call' ? 'Service' : 'Type', 'type', { required: true, list: 'types' }),
       h('datalist', { id: 'types' }, [...known].map(value => h('option', { value }))),
       editor(state, spec),

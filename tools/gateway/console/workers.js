@@ -4,13 +4,14 @@ import { h } from './dom.js';
 import {
   action, asks, badge, card, copyable, dim, empty, facts, field, filter, filters, head, link, loaded, numbers, paged, table, time,
 } from './parts.js';
+import { may } from './rights.js';
 import { taskLink } from './tasks.js';
 import { holds, number } from './words.js';
 
 const TERMS_MAX = 8;
 
 export function workers({ query }) {
-  const blocks = live('workers', { blocked: true }, 'blocks').body ?? [];
+  const blocks = may('admin') && live('workers', { blocked: true }, 'blocks').body || [];
   return [
     head('Workers', 'Connected workers and the tasks they hold.'),
     card('', [filters(filter('Name, address or service', 'filter', { type: 'search' })), loaded(live('workers'), rows =>
@@ -30,7 +31,8 @@ export function workers({ query }) {
 }
 
 function oneSession(w) {
-  const order = (verb, text, done, fields, whom = w.session) => asks(verb, { title: `${verb} ${w.name}?`, text, done, fields, danger: true,
+  const order = (verb, text, done, fields, whom = w.session) => (verb === 'Block' ? may('admin') : may('control', w.name)) &&
+    asks(verb, { title: `${verb} ${w.name}?`, text, done, fields, danger: true,
     run: values => ask('POST', ['workers', whom, verb.toLowerCase()], values) });
   return h('div.stack', { key: w.session },
     card([`Session ${w.session} `, badge(w.state)], facts({ Address: w.address, Identity: w.identity, Release: w.release,
@@ -41,7 +43,7 @@ function oneSession(w) {
       [field('Reason', 'reason'), field('For how long', 'for', { hint: 'For example 2h. Leave it empty to block until you unblock it.' })],
       w.identity || w.name)),
     h('div.halves',
-      card('Holds', table('Leases', w.leases, l => l.task, [
+      may('see') && card('Holds', table('Leases', w.leases, l => l.task, [
         ['Task', l => taskLink(l.task), 'short'], ['Queue', l => link(l.queue, ['queues', l.queue])],
         ['State', l => badge(l.started ? 'started' : 'leased'), 'short'], ['Attempt', l => l.attempt, 'number'],
       ], empty('No tasks at the moment'))),

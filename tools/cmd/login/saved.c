@@ -1,0 +1,234 @@
+/* tools/cmd/login/saved.c: see saved.h. */
+#include "saved.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <signal.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "wire/base/sha256.h"
+
+enum { EARLY_S = 60 /* before its expiry a token is renewed, or after two thirds of a shorter life */, RETRY_S = 5, SPARE_S = 1 };
+
+static _Thread_local sigset_t signals_before;
+
+bool saved_locate(struct saved *s, const char *config, const char *url)
+{
+	uint8_t hash[SHA256_BYTES];
+	hmac_sha256(span_str("hillock login"), span_str(url), hash);
+	int size = snprintf(s->base, sizeof s->base, "%s.logins/", config);
+	for (int i = 0; i < 16; i++)
+		size += snprintf(s->base + size, 3, "%02x", hash[i]);
+	(void)snprintf(s->token_file, sizeof s->token_file, "%s.token", s->base);
+	return config[0] != '\0';
+}
+
+int saved_lock(const struct saved *s)
+{
+	char path[sizeof s->token_file];
+	sigset_t all;
+	(void)snprintf(path, sizeof path, "%s.lock", s->base);
+	contexts_make_folders(path);
+	int lock = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+	if (lock < 0 || flock(lock, LOCK_EX) != 0) {
+		cli_say("%s: %s", path, strerror(errno));
+		if (lock >= 0)
+			(void)close(lock);
+		return -1;
+	}
+	(void)sigfillset(&all);
+	(void)pthread_sigmask(SIG_BLOCK, &all, &signals_before);
+	return lock;
+}
+
+void saved_unlock(int lock)
+{
+	(void)flock(lock, LOCK_UN); /* a forked child may share the descriptor */
+	(void)close(lock);
+	(void)pthread_sigmask(SIG_SETMASK, &signals_before, NULL);
+}
+
+json_t *saved_read(const struct saved *s)
+{
+	char path[sizeof s->token_file];
+	(void)snprintf(path, sizeof path, "%s.json", s->base);
+	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	json_t *login = fd >= 0 ? json_loadfd(fd, 0, NULL) : NULL;
+	if (fd >= 0)
+		(void)close(fd);
+	if (json_is_object(login))
+		return login;
+	json_decref(login);
+	return json_object();
+}
+
+static bool replace_file(const struct saved *s, const char *suffix, const char *text)
+{
+	char part[sizeof s->token_file], path[sizeof s->token_file];
+	(void)snprintf(part, sizeof part, "%s.new", s->base);
+	(void)snprintf(path, sizeof path, "%s.%s", s->base, suffix);
+	int fd = open(part, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+	bool good = fd >= 0 && dprintf(fd, "%s\n", text) > 0 && fsync(fd) == 0 && rename(part, path) == 0;
+	if (!good)
+		cli_say("%s: %s", path, strerror(errno));
+	if (fd >= 0)
+		(void)close(fd);
+	return good;
+}
+
+/* Unverified: the broker checks the token. */
+static json_t *claims_of(const char *jwt)
+{
+	static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+	struct buf text = { 0 };
+	uint32_t bits = 0, count = 0;
+	for (const char *at = strchr(jwt, '.'), *digit; at && *++at && (digit = strchr(digits, *at));) {
+		bits = (bits & 0xff) << 6 | (uint32_t)(digit - digits);
+		if ((count += 6) >= 8)
+			buf_append(&text, &(uint8_t){ (uint8_t)(bits >> (count -= 8)) }, 1);
+	}
+	json_t *claims = text.len > 0 ? json_loadb((const char *)text.data, text.len, 0, NULL) : NULL;
+	buf_free(&text);
+	return claims;
+}
+
+static double seconds_at(const json_t *object, const char *key) { return json_number_value(json_object_get(object, key)); }
+
+/* If this machine's clock disagrees with the provider's, the token's lifetime counts from now. */
+static void set_times(json_t *login, const char *jwt)
+{
+	json_t *claims = claims_of(jwt);
+	double now = (double)time(NULL), left = seconds_at(claims, "exp") - now, life = seconds_at(claims, "exp") - seconds_at(claims, "iat");
+	left = left > 0 ? MIN_OF(left, life) : life;
+	cli_set(login, "expires", json_real(now + left));
+	cli_set(login, "renew", json_real(now + left - MIN_OF(left / 3, (double)EARLY_S)));
+	json_decref(claims);
+}
+
+bool saved_write(const struct saved *s, json_t *login, const json_t *tokens)
+{
+	const char *jwt = text_of(tokens, "id_token");
+	if (!tokens) {
+		(void)json_object_del(login, "refresh_token");
+		if (unlink(s->token_file) != 0 && errno != ENOENT) {
+			cli_say("%s: %s", s->token_file, strerror(errno));
+			return false;
+		}
+	}
+	if (text_of(tokens, "refresh_token")[0])
+		cli_set(login, "refresh_token", json_string(text_of(tokens, "refresh_token")));
+	bool good = !jwt[0] || replace_file(s, "token", jwt); /* first, because other commands trust the times without the lock */
+	if (jwt[0] && good)
+		set_times(login, jwt);
+	char *text = json_dumps(login, JSON_INDENT(2));
+	ENSURE(text != NULL);
+	good = replace_file(s, "json", text) && good;
+	free(text);
+	return good;
+}
+
+/* ---- renewal ---- */
+
+static struct {
+	struct saved saved;
+	pthread_mutex_t busy; /* the process does not exit between a refresh and saving its answer */
+	pid_t owner;
+} current = { .busy = PTHREAD_MUTEX_INITIALIZER };
+
+static double seconds_until(const char *key)
+{
+	json_t *login = saved_read(&current.saved);
+	double left = seconds_at(login, key) - (double)time(NULL);
+	json_decref(login);
+	return left;
+}
+
+static int refresh(json_t *login, char why[WHY_BYTES])
+{
+	if (!text_of(login, "refresh_token")[0])
+		return CLI_REFUSED;
+	struct provider_answer a = provider_ask(text_of(login, "token_endpoint"), text_of(login, "issuer-ca"),
+						json_pack("{ssssss}", "grant_type", "refresh_token", "client_id", text_of(login, "client-id"),
+							  "refresh_token", text_of(login, "refresh_token")));
+	int code = a.body ? CLI_OK : a.error[0] && !a.passing ? CLI_REFUSED : CLI_UNAVAILABLE;
+	(void)snprintf(why, WHY_BYTES, "%s", a.body ? "the provider's answer has no ID token" : a.why);
+	if (a.body && !saved_write(&current.saved, login, a.body)) {
+		(void)snprintf(why, WHY_BYTES, "the new tokens cannot be saved");
+		code = CLI_REFUSED;
+	} else if (a.body && !text_of(a.body, "id_token")[0]) {
+		code = CLI_REFUSED;
+	}
+	json_decref(a.body);
+	return code;
+}
+
+/* Returns an exit code, and prints the reason if the login has ended, or with `report_outage`. */
+static int renew(bool report_outage)
+{
+	char why[WHY_BYTES] = "there is no refresh token";
+	int lock = saved_lock(&current.saved);
+	if (lock < 0)
+		return CLI_REFUSED;
+	json_t *login = saved_read(&current.saved);
+	int code = seconds_at(login, "renew") > (double)time(NULL) + SPARE_S ? CLI_OK : refresh(login, why); /* another command may have */
+	saved_unlock(lock);
+	if (code == CLI_REFUSED)
+		cli_say("your login cannot be renewed (%s); run hillock login", why);
+	else if (code != CLI_OK && report_outage)
+		cli_say("your login has expired, and the identity provider is unavailable: %s", why);
+	json_decref(login);
+	return code;
+}
+
+/* It looks at the clock often, because a sleep does not count the time for which the machine is suspended. */
+static void *keep_renewing(void *unused)
+{
+	for (int code = CLI_OK, before = CLI_OK; code != CLI_REFUSED; before = code) {
+		(void)sleep(code == CLI_OK ? 1 : RETRY_S);
+		(void)pthread_mutex_lock(&current.busy);
+		code = seconds_until("renew") > 0 ? CLI_OK : renew(false);
+		(void)pthread_mutex_unlock(&current.busy);
+		if (code == CLI_UNAVAILABLE && before == CLI_OK)
+			cli_say("cannot renew your login, because the identity provider is unavailable; retrying");
+	}
+	return unused;
+}
+
+static void finish_renewal(void)
+{
+	if (getpid() == current.owner)
+		(void)pthread_mutex_lock(&current.busy);
+}
+
+/* These commands do not connect to --server as the user. `bridge` connects to other URLs, which must not get the token. */
+static bool needs_no_login(const struct command *c)
+{
+	return choice_has("login|logout|context|up|gateway|bridge|fsck|backup|restore", c->noun) ||
+	       (c->verb && choice_has("cluster|bench", c->noun) && choice_has("try|disk|schema", c->verb));
+}
+
+int saved_apply(struct cli *cli, const char *config)
+{
+	struct hlk_options *o = &cli->connect;
+	if ((o->token && o->token[0]) || o->token_file || needs_no_login(cli->command) || !saved_locate(&current.saved, config, cli->url) ||
+	    access(current.saved.token_file, F_OK) != 0)
+		return CLI_OK;
+	int code = seconds_until("expires") > SPARE_S ? CLI_OK : renew(true);
+	if (code != CLI_OK)
+		return code;
+	o->token = NULL;
+	o->token_file = current.saved.token_file;
+	current.owner = getpid();
+	sigset_t all, before;
+	pthread_t thread;
+	(void)sigfillset(&all);
+	(void)pthread_sigmask(SIG_BLOCK, &all, &before);
+	if (atexit(finish_renewal) == 0 && pthread_create(&thread, NULL, keep_renewing, NULL) == 0)
+		(void)pthread_detach(thread);
+	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+	return CLI_OK;
+}

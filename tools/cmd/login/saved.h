@@ -1,0 +1,30 @@
+/* tools/cmd/login/saved.h: the login that `hillock login` has saved for a server, and its renewal.
+ *
+ * The folder CONFIG.logins, beside the contexts file, has three files for each server URL. They are named after the URL's hash:
+ *   NAME.json   the provider's settings, the refresh token, and the times
+ *   NAME.token  the ID token, which the client library reads at each connect. It exists while the user is logged in
+ *   NAME.lock   held from reading the refresh token to saving the next, because a provider may accept each one only once
+ *
+ * 1. Only the owner can read the files, and each is replaced as a whole.
+ * 2. A command never waits for the provider before it starts, unless its token has expired. */
+#pragma once
+
+#include "provider.h"
+#include "tools/cmd/contexts.h"
+
+struct saved { char base[CONTEXT_VALUE + 64], token_file[CONTEXT_VALUE + 80]; };
+
+extern const struct command login_command, logout_command;
+
+/* False if there is no place for the files, because HOME is not set. */
+bool saved_locate(struct saved *s, const char *config, const char *url);
+/* Returns the descriptor for saved_unlock, or -1 after a message. The thread's signals wait until then. */
+int saved_lock(const struct saved *s);
+void saved_unlock(int lock);
+/* An empty object if there is none. */
+json_t *saved_read(const struct saved *s);
+/* Saves `login` with the tokens of the provider's answer. With NULL it deletes the tokens. False after a message. */
+bool saved_write(const struct saved *s, json_t *login, const json_t *tokens);
+
+/* If the command has no token and a login is saved for its server, uses that, and renews it while the command runs. An exit code. */
+int saved_apply(struct cli *cli, const char *config);
