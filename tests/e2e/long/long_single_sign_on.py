@@ -303,6 +303,7 @@ def the_console_offers_only_what_is_allowed(scratch):
     seen = ["Overview", "Queues", "Tasks", "Groups", "Dead letters", "Workers", "Directory", "Schedules"]
     places = {"": None, "queues": "New queue…", "queues/mail": "Purge…", "queues/billing": "Purge…", "workers": None,
               "workers/postman": "Drain…", f"tasks/{team.task}": "Cancel task…", "tasks?queue=mail": "Retry all…", "dead": "Drop…",
+              "tasks?state=dead": "Move all…",
               "schedules": "Run now", "groups": None, "directory": None, "try": "Submit the task", "access": None, "cluster": None}
     with Browser(scratch) as browser:
         for name, pages, changeable in (("wall", ["Overview", "Queues", "Workers"], []), ("reader", seen, []),

@@ -47,4 +47,5 @@ async function confirm(verb, chosen) {
 // Offers the changes that apply to some of the rows, if the user may change all of them.
 export const bulkActions = (chosen, rows) => rows.every(task => may('control', task.queue)) &&
   Object.entries(CHANGES).map(([verb, [states]]) =>
-    rows.some(task => states.includes(task.state)) && action(`${verb} all…`, () => confirm(verb, chosen)));
+    rows.some(task => states.includes(task.state) && (verb !== 'Move' || may('submit', task.type))) &&
+    action(`${verb} all…`, () => confirm(verb, chosen)));

@@ -154,7 +154,7 @@ function actions(t) {
     final && t.state !== 'done' && !t.archived && !t.replaced_by && action('Retry', () => tell('retry'), 'It is back in its queue.'),
     final && may('submit', t.type) && runAgain(t),
     template,
-    may('submit') &&
+    may('submit', t.type) &&
     ['scheduled', 'ready', 'dead'].includes(t.state) && asks('Move', { title: `Move task ${t.id}?`, done: 'This is the moved task.',
       text: 'It gets a new id in the other queue.', fields: field('To the queue', 'target', { required: true }),
       run: values => tell('move', values).then(openNew) }),
