@@ -4,13 +4,14 @@ import { h } from './dom.js';
 import {
   action, asks, badge, card, copyable, dim, empty, facts, field, filter, filters, head, link, loaded, numbers, paged, table, time,
 } from './parts.js';
+import { may } from './rights.js';
 import { taskLink } from './tasks.js';
 import { holds, number, processOf } from './words.js';
 
 const TERMS_MAX = 8;
 
 export function workers({ query }) {
-  const blocks = live('workers', { blocked: true }, 'blocks').body ?? [];
+  const blocks = may('admin') && live('workers', { blocked: true }, 'blocks').body || [];
   return [
     head('Workers', 'Connected workers and the tasks they hold.'),
     card('', [filters(filter('Name, host, address or service', 'filter', { type: 'search' })), loaded(live('workers'), rows =>
@@ -33,9 +34,10 @@ export function workers({ query }) {
 }
 
 function oneSession(w) {
-  const order = (verb, text, done, fields) => asks(verb, { title: `${verb} ${w.name}?`, text, done, fields, danger: true,
-    // The number of a session that has ended would be blocked as a name.
-    run: values => ask('GET', ['workers', w.session]).then(() => ask('POST', ['workers', w.session, verb.toLowerCase()], values)) });
+  const order = (verb, text, done, fields) => (verb === 'Block' ? may('admin') : may('control', w.name)) &&
+    asks(verb, { title: `${verb} ${w.name}?`, text, done, fields, danger: true,
+      // The number of a session that has ended would be blocked as a name.
+      run: values => ask('GET', ['workers', w.session]).then(() => ask('POST', ['workers', w.session, verb.toLowerCase()], values)) });
   return h('div.stack', { key: w.session },
     card([`Session ${w.session} `, badge(w.state)], facts({ Host: w.host, 'Process id': w.pid && String(w.pid), Address: w.address,
       Identity: w.identity, Release: w.release,
@@ -45,7 +47,7 @@ function oneSession(w) {
     order('Block', 'This worker gets no tasks, even after it reconnects. Other workers continue.', 'Blocked.',
       [field('Reason', 'reason'), field('For how long', 'for', { hint: 'For example 2h. Leave it empty to block until you unblock it.' })])),
     h('div.halves',
-      card('Holds', table('Leases', w.leases, l => l.task, [
+      may('see') && card('Holds', table('Leases', w.leases, l => l.task, [
         ['Task', l => taskLink(l.task), 'short'], ['Queue', l => link(l.queue, ['queues', l.queue])],
         ['State', l => badge(l.started ? 'started' : 'leased'), 'short'], ['Attempt', l => l.attempt, 'number'],
       ], empty('No tasks at the moment'))),
