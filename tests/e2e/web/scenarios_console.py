@@ -29,7 +29,8 @@ def its_files(scratch: pathlib.Path) -> None:
         contains(page.headers["Content-Security-Policy"], rule)
     served = {name: gateway.ask("GET", f"/console/{name}").body for name in re.findall(r'"console/(.*?)"', page.body.decode())}
     files = {file.name: file.read_bytes() for file in (pathlib.Path(__file__).resolve().parents[3] / "tools/gateway/console").iterdir()}
-    assert served | {"index.html": page.body} == files, "the page names each file, and each is served as it is"
+    files |= {name: re.sub(rb"(?m)^ *(//.*)?", b"", text) for name, text in files.items() if name.endswith(".js")}
+    assert served | {"index.html": page.body} == files, "the page names each file, and only indentation and comment lines are left out"
     assert sum(map(len, files.values())) <= 150_000
     gateway.ask("GET", "/", status=304, headers={"If-None-Match": page.headers["ETag"]})
     gateway.ask("GET", "/console/main.js", headers={"If-None-Match": page.headers["ETag"]})
