@@ -3,7 +3,7 @@
 
 Exempt are the door itself (storage/io/io_os*, io_uring*, io_epoll*), the frame of the process (broker/daemon/main.c, broker/daemon/host.c,
 broker/daemon/sandbox.c, broker/daemon/lookup.c), what only gets memory (storage/io/pages.c), and what runs on a thread of its own outside
-of any io: the client of S3."""
+of any io: the client of S3, and the fetching of OpenID Connect keys."""
 
 import fnmatch
 
@@ -11,7 +11,7 @@ import tidy
 
 EXEMPT = ("storage/io/io_os*", "storage/io/io_uring*", "storage/io/io_epoll*",
           "broker/daemon/main.c", "broker/daemon/host.c", "broker/daemon/sandbox.c",
-          "broker/daemon/lookup.c",
+          "broker/daemon/lookup.c", "broker/oidc/oidc.c", "broker/oidc/fetch.c",
           "storage/io/pages.c", "storage/blob/blob_s3.c", "storage/blob/blob_s3_try.c", "storage/blob/blob_s3_http.c")
 CALLS = (
     "open openat creat fopen fdopen freopen opendir read pread readv preadv write pwrite writev pwritev close fsync fdatasync "

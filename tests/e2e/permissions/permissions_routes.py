@@ -235,6 +235,7 @@ QUESTIONS = table("""
     GET /healthz
     GET /readyz
     GET /
+    GET /console/provider.json
     GET /console/{file}                 index.html
     GET /api/v1/jobs/{id}               {a.done} {a.dead}
 """)
