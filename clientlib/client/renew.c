@@ -33,11 +33,12 @@ static struct span find_token(char *text, size_t len)
 		if (text[i])
 			text[to++] = text[i];
 	text[to] = '\0';
-	for (const char *at = text; (at = strstr(at, "hl")) != NULL; at++)
-		if (strncmp(at, "hlk1_", 5) == 0 || strncmp(at, "hla1_", 5) == 0)
-			return span_of(at, 5 + strspn(at + 5, "0123456789abcdef_"));
 	while (from < to && !isgraph((uint8_t)text[from]))
 		from++;
+	bool jwt = strncmp(text + from, "eyJ", 3) == 0; /* which can contain any letters */
+	for (const char *at = text; !jwt && (at = strstr(at, "hl")) != NULL; at++)
+		if (strncmp(at, "hlk1_", 5) == 0 || strncmp(at, "hla1_", 5) == 0)
+			return span_of(at, 5 + strspn(at + 5, "0123456789abcdef_"));
 	while (to > from && !isgraph((uint8_t)text[to - 1]))
 		to--;
 	return span_of(text + from, to - from);

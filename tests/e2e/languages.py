@@ -65,7 +65,7 @@ def every_language_uses_the_functions_of_every_language(scratch: pathlib.Path) -
     for worker in workers:
         worker.wait_for("serving\n", WAIT_S)
     processes = {(socket.gethostname(), worker.process.pid) for worker in workers}
-    wait_until(lambda: {(row["host"], row.get("pid")) for row in broker.ask("worker", "ls")} == processes, "the host and pid of each worker")
+    wait_until(lambda: {(row["host"], row.get("pid")) for row in broker.ask("worker", "ls")} == processes, "the workers' hosts and pids")
     reports = {"command": [use_from_the_command(broker, scratch, app, mode) for app in LANGUAGES for mode in MODES]}
     for language, peer in peers.items():
         caller = Process([*peer, *LANGUAGES], env=env)

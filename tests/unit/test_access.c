@@ -123,11 +123,12 @@ static bool naive_fits(const char *pattern, const char *text)
 	return pattern[len - 1] == '*' ? strncmp(pattern, text, len - 1) == 0 : strcmp(pattern, text) == 0;
 }
 
-static int naive_compare(const struct naive *a, const struct naive *b)
+static int naive_compare(const struct naive *a, const struct naive *b, uint32_t verb)
 {
-	const int parts[4] = { rank(a->name) - rank(b->name), rank(a->target) - rank(b->target), rank(a->vnet) - rank(b->vnet),
-			       __builtin_popcount(b->verbs) - __builtin_popcount(a->verbs) };
-	for (int i = 0; i < 4; i++)
+	const int parts[5] = { rank(a->name) - rank(b->name), rank(a->target) - rank(b->target), rank(a->vnet) - rank(b->vnet),
+			       __builtin_popcount(b->verbs) - __builtin_popcount(a->verbs),
+			       verb == ACCESS_MONITOR ? (int)(a->verbs >> verb & 1) - (int)(b->verbs >> verb & 1) : 0 };
+	for (int i = 0; i < 5; i++)
 		if (parts[i] != 0)
 			return parts[i];
 	return a->deny - b->deny;
@@ -139,8 +140,9 @@ static bool naive_decide(const struct naive *rules, uint32_t count, const char *
 	const struct naive *best = NULL;
 	for (uint32_t i = 0; i < count; i++) {
 		const struct naive *r = &rules[i];
-		if ((r->verbs >> verb & 1) && naive_fits(r->name, name) && naive_fits(r->target, target) && naive_fits(r->vnet, vnet) &&
-		    (!best || naive_compare(r, best) > 0))
+		bool implied = verb == ACCESS_MONITOR ? r->verbs >> ACCESS_SEE & 1 : verb == ACCESS_SEE && r->deny && r->verbs >> ACCESS_MONITOR & 1;
+		if ((implied || r->verbs >> verb & 1) && naive_fits(r->name, name) && naive_fits(r->target, target) && naive_fits(r->vnet, vnet) &&
+		    (!best || naive_compare(r, best, verb) > 0))
 			best = r;
 	}
 	return best ? !best->deny : own && verb != ACCESS_ADMIN;
@@ -160,7 +162,8 @@ static void decisions_are_those_of_a_naive_model(void **state)
 		for (uint32_t i = 0; i < 3; i++)
 			assert_int_equal(principal(a, names[i], i == 2 ? "live" : "lab"), ERR_OK);
 		for (uint32_t i = dice(24); i > 0; i--) {
-			struct naive r = { names[dice(7)], targets[dice(6)], vnets[dice(4)], 1u << dice(8) | 1u << dice(8), dice(2) == 0 };
+			struct naive r = { names[dice(7)], targets[dice(6)], vnets[dice(4)], 1u << dice(ACCESS_VERBS) | 1u << dice(ACCESS_VERBS),
+					   dice(2) == 0 };
 			bool twice = false;
 			for (uint32_t k = 0; k < count; k++)
 				twice = twice || (rules[k].name == r.name && rules[k].target == r.target && rules[k].vnet == r.vnet &&

@@ -283,6 +283,12 @@ json_t *cli_integer(uint64_t value)
 	return json_integer((json_int_t)value);
 }
 
+const char *cli_text(const json_t *object, const char *key)
+{
+	const char *text = json_string_value(json_object_get(object, key));
+	return text ? text : "";
+}
+
 void cli_set(json_t *object, const char *key, json_t *value)
 {
 	ENSURE(json_object_set_new(object, key, value ? value : json_string("?")) == 0); /* jansson makes no string of what is no UTF-8 */

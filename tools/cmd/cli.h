@@ -99,6 +99,8 @@ void cli_task_row(const struct hlk_task_row *row, void *ctx);
 int cli_task_list(struct cli *cli, const char *queue, const char *state) MUST_CHECK;
 
 json_t *cli_integer(uint64_t value);
+/* The member as text, or "". */
+const char *cli_text(const json_t *object, const char *key);
 /* json_object_set_new that aborts when memory is out. */
 void cli_set(json_t *object, const char *key, json_t *value);
 

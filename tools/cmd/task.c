@@ -222,19 +222,13 @@ void cli_task_row(const struct hlk_task_row *row, void *ctx)
 		output_row(&cli->out, cli_task_json(cli, row));
 }
 
-static const char *text_in(const json_t *object, const char *key)
-{
-	const char *text = json_string_value(json_object_get(object, key));
-	return text ? text : "";
-}
-
 static json_t *attempt_line(const json_t *a)
 {
 	char pid[32] = "";
 	if (json_object_get(a, "pid"))
 		(void)snprintf(pid, sizeof pid, ", pid %lld", (long long)json_integer_value(json_object_get(a, "pid")));
-	return json_sprintf("%lld  %s  %s%s%s%s", (long long)json_integer_value(json_object_get(a, "attempt")), text_in(a, "code"),
-			    text_in(a, "worker")[0] ? text_in(a, "worker") : "a worker", text_in(a, "host")[0] ? " on " : "", text_in(a, "host"), pid);
+	return json_sprintf("%lld  %s  %s%s%s%s", (long long)json_integer_value(json_object_get(a, "attempt")), cli_text(a, "code"),
+			    cli_text(a, "worker")[0] ? cli_text(a, "worker") : "a worker", cli_text(a, "host")[0] ? " on " : "", cli_text(a, "host"), pid);
 }
 
 static json_t *log_line(const json_t *line)
@@ -242,7 +236,7 @@ static json_t *log_line(const json_t *line)
 	static const char *const levels[] = { "debug", "info", "notice", "warning", "error" };
 	size_t level = (size_t)json_integer_value(json_object_get(line, "level"));
 	return json_sprintf("%-7s  %s", levels[MIN_OF(level, COUNT_OF(levels) - 1)],
-			    json_object_get(line, "text_base64") ? "(a line that is not UTF-8)" : text_in(line, "text"));
+			    json_object_get(line, "text_base64") ? "(a line that is not UTF-8)" : cli_text(line, "text"));
 }
 
 /* A table shows an array of objects as lines of text. */

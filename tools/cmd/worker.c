@@ -36,7 +36,7 @@ static void block_row(const struct hlk_block_row *row, void *ctx)
 	cli_set(object, "since_ms", cli_integer(row->since_ms));
 	cli_set(object, "until_ms", cli_integer(row->until_ms));
 	if (row->id[0])
-		output_set_bytes(object, "id", row->id, strlen(row->id));
+		output_set_bytes(object, "block_id", row->id, strlen(row->id));
 	if (row->vnet[0])
 		output_set_bytes(object, "namespace", row->vnet, strlen(row->vnet));
 	if (row->one_worker)
@@ -50,7 +50,7 @@ static int blocked_ls(struct cli *cli)
 	static const struct column columns[] = {
 		{ "pattern", "PATTERN", COLUMN_TEXT }, { "since_ms", "SINCE", COLUMN_TIME }, { "until_ms", "UNTIL", COLUMN_TIME },
 		{ "reason", "REASON", COLUMN_LONG },   { "namespace", "NAMESPACE", COLUMN_TEXT }, { "host", "HOST", COLUMN_TEXT },
-		{ "pid", "PID", COLUMN_NUMBER },       { "id", "ID", COLUMN_ID },
+		{ "pid", "PID", COLUMN_NUMBER },       { "block_id", "ID", COLUMN_ID },
 	};
 	output_begin(&cli->out, columns, COUNT_OF(columns));
 	int code = hlk_worker_blocked(cli->client, block_row, cli);

@@ -62,15 +62,19 @@ static bool has_credentials(const json_t *principal, const json_t *token_holders
 	       json_object_get(principal, "token_file") || json_object_get(token_holders, def_name_key(def_text(principal, "name")).text);
 }
 
-/* The name of the first one, or NULL. With `token_holders`, only one that has credentials counts. */
+/* The name of the first one with a token file, else of the first one, or NULL. With `token_holders`, only one that has credentials counts. */
 static const char *find_admin(const struct defs *defs, const json_t *token_holders)
 {
 	struct buf rules = admin_rules(defs->of[DEF_RULE]);
 	const char **keys = defs_sorted(defs->of[DEF_PRINCIPAL]), *name = NULL;
-	for (const char **key = keys; *key && !name; key++) {
+	bool declared = false;
+	for (const char **key = keys; *key && !declared; key++) {
 		const json_t *principal = json_object_get(defs->of[DEF_PRINCIPAL], *key);
-		if (is_admin(&rules, principal) && (!token_holders || has_credentials(principal, token_holders)))
+		bool has_file = json_object_get(principal, "token_file") != NULL;
+		if ((!name || has_file) && is_admin(&rules, principal) && (!token_holders || has_credentials(principal, token_holders))) {
 			name = def_text(principal, "name");
+			declared = has_file;
+		}
 	}
 	free(keys);
 	buf_free(&rules);

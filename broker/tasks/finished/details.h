@@ -9,6 +9,7 @@
 
 #include "broker/tasks/life.h"
 
+/* Appends the lines of `text` to the log of the task's current attempt. The oldest lines make room. */
 void log_tail_add(struct tasks *t, struct hot *h, uint8_t level, struct span text);
 void log_tail_free(struct tasks *t, struct life *l);
 
@@ -29,6 +30,7 @@ static inline struct process_info settlement_process(const struct settlement *s)
 	return s->record ? settle_detail(s->record, s->item.task).process : (struct process_info){ .pid = 0 };
 }
 
+/* Copies the host and the process id into the note. */
 void note_set_process(struct attempt_note *n, struct process_info process);
 
 /* The processes of attempt notes in a checkpoint, as entries at the start of its list of recent outcomes. */

@@ -21,10 +21,10 @@ class Site:
         if secret is not None:
             (self.scratch / "app").write_bytes(secret.encode())
             app["token_file"] = "app"
-        principals = [app, {"name": "root", "token_file": str(self.scratch / "root")},
+        principals = [{"name": "admin", "certificates": ["admin.example"]}, app, {"name": "root", "token_file": str(self.scratch / "root")},
                       *({"name": k, "token_file": v} for k, v in more.items())]
         rule = {"effect": "allow", "principal": "root", "verbs": ["*"], "target": "*", "vnet": "*"}
-        (self.scratch / "site.json").write_text(json.dumps({"principals": principals, "rules": [rule]}))
+        (self.scratch / "site.json").write_text(json.dumps({"principals": principals, "rules": [rule, rule | {"principal": "admin"}]}))
         done = self.broker.run("apply", "-f", self.scratch / "site.json", *self.login, *options, status=status)
         return done.stderr if status else done
 

@@ -3,6 +3,7 @@
 npm installs oidc-provider into ~/.cache/hillock once. Without npm or its registry those tests are skipped.
 Pictures go to BUILD_DIR/console. Usage: run.py long_single_sign_on BUILD_DIR [TEST...]"""
 
+import fcntl
 import json
 import os
 import pathlib
@@ -211,6 +212,9 @@ def the_command_logs_in_and_renews(scratch):
     site.run("queue", "ls")
     time.sleep(8)
     contains(site.run("queue", "ls", status=4), "the identity provider is unavailable")
+    with next(folder.glob("*.lock")).open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        contains(site.run("queue", "ls", "--timeout", "200ms", status=4), "another command is still waiting")
     site.set(down=False, life=3)
     site.run("queue", "ls")
     site.set(removed=["ann"])
@@ -221,6 +225,19 @@ def the_command_logs_in_and_renews(scratch):
     contains(site.run("queue", "ls", status=5), "no token was given")
     assert not any(re.search("refresh_token|eyJ", file.read_text()) for file in folder.iterdir()), "the tokens are deleted"
     Process([HILLOCK, "login"], env=site.env).wait_for("confirm the code")
+
+
+def a_running_command_takes_up_a_new_login(scratch):
+    site = Site(scratch, 20)
+    with Browser(scratch, ("localhost",)) as browser:
+        site.log_in(browser)
+        worker = Process([HILLOCK, "work", "job", "--exec", "echo done"], env=site.env)
+        site.set(removed=["ann"], life=4)
+        worker.wait_for("run hillock login")
+        site.set(removed=[])
+        site.log_in(browser)
+    time.sleep(12)  # both ID tokens expire, and only the worker can have renewed the second
+    contains(site.run("submit", "job", "--wait", "-o", "raw", "--token-file", scratch / "root.token"), "done")
 
 
 def a_failed_login_of_the_command_saves_nothing(scratch):
@@ -346,6 +363,7 @@ def the_console_offers_everything_with_an_older_broker(scratch):
 
 if __name__ == "__main__":
     main([a_browser_logs_in_and_out, the_console_shows_why_a_login_is_refused, the_console_renews_its_login_until_the_user_is_removed,
-          the_command_logs_in_and_renews, a_failed_login_of_the_command_saves_nothing, the_gateway_checks_its_provider_options,
+          the_command_logs_in_and_renews, a_running_command_takes_up_a_new_login,
+          a_failed_login_of_the_command_saves_nothing, the_gateway_checks_its_provider_options,
           a_monitor_uses_the_command_and_the_api, the_console_offers_only_what_is_allowed,
           the_console_offers_everything_with_an_older_broker])

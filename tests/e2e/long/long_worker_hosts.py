@@ -87,7 +87,8 @@ def hosts_and_log_follow_a_dead_letter_until_it_is_erased(scratch):
         ref = second.start("t", *[b"early %d" % n for n in range(1000)], "é".encode() * 2000, b"two\nsecret-line")
         second.settle("Fail", ref, b"two", **{"class": CODES["TRANSIENT"]})
     want = story(broker, task)
-    equal((*want[:3], want[3][-4:]), ("dead", "two", [("pod-1", 11), ("pod-2", 22)], ["early 999", "é" * 512, "two", "secret-line"]), "dead")
+    equal((*want[:3], want[3][-4:]),
+          ("dead", "two", [("pod-1", 11), ("pod-2", 22)], ["early 999", "é" * 512, "two", "secret-line"]), "dead")
     equal(4000 < sum(len(line.encode()) + 2 for line in want[3]) <= 4096, True, "the size of its log")
     for part in "2  TRANSIENT  w on pod-2, pid 22", "warning  secret-line":
         contains(broker.run("dlq", "show", task), part)
@@ -120,7 +121,8 @@ def every_kind_of_failure_keeps_its_log_and_its_error_text(scratch):
             worker.send("AWAIT", tasks=[task])
             equal(worker.expect("RESULTS").payload, text, "the error text")
         equal(story(broker, task), ("failed", "boom" if text else None, [("pod", 1)], ["line"]), "the task")
-    slow, late = submit(broker, "slow", "--max-attempts", 1, "--execution", "1s"), submit(broker, "late", "--close", "2s", "--retention", "1h")
+    slow = submit(broker, "slow", "--max-attempts", 1, "--execution", "1s")
+    late = submit(broker, "late", "--close", "2s", "--retention", "1h")
     lost, done = submit(broker, "lost", "--max-attempts", 1), submit(broker, "done", "--retention", "1h")
     with Worker(broker, "pod-s") as a, Worker(broker, "pod-t") as b, Worker(broker, "pod-l") as c:
         a.start("slow", b"slow line")
@@ -128,7 +130,8 @@ def every_kind_of_failure_keeps_its_log_and_its_error_text(scratch):
         c.settle("Complete", c.start("done", b"fine line"))
         c.start("lost", b"lost line")
         broker.run("worker", "kick", c.number)
-        wait_until(lambda: (a.round_trip(), b.round_trip()) and [story(broker, t)[0] for t in (slow, late)] == ["dead", "expired"], "their ends")
+        wait_until(lambda: (a.round_trip(), b.round_trip()) and [story(broker, t)[0] for t in (slow, late)] == ["dead", "expired"],
+                   "their ends")
     equal([story(broker, t)[2:] for t in (slow, lost)], [([("pod-s", 1)], ["slow line"]), ([("pod-l", 1)], ["lost line"])], "the attempts")
     equal(story(broker, late), ("expired", None, [], ["late line"]), "a total timeout")
     equal((story(broker, done)[3], files_with(broker, b"fine line")), ([], []), "the log of a success")
@@ -156,12 +159,12 @@ def a_block_by_number_keeps_to_its_worker(scratch):
     rows = broker.ask("worker", "ls", "--blocked")
     equal([(r["pattern"], r["namespace"], r.get("host"), r.get("pid")) for r in rows],
           [("g*", "default", None, None), ("w", "default", "big", 5), ("w", "default", "pod-1", None)], "the list")
-    broker.run("worker", "unblock", rows[1]["id"])
+    broker.run("worker", "unblock", rows[1]["block_id"])
     equal([worker.is_blocked() for worker in workers[:3]], [True, False, False], "after an unblock by id")
     broker.run("worker", "unblock", workers[0].number)
     equal([row["pattern"] for row in broker.ask("worker", "ls", "--blocked")], ["g*"], "after an unblock by number")
     lines = [json.loads(line) for line in (broker.data / "audit.log").read_text().splitlines()]
-    equal([line["args"]["pid"] for line in lines if line.get("args", {}).get("block") == rows[1]["id"]], [5], "the audit log")
+    equal([line["args"]["pid"] for line in lines if line.get("args", {}).get("block") == rows[1]["block_id"]], [5], "the audit log")
 
 
 def a_namespace_limits_block_list_and_unblock(scratch):

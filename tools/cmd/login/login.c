@@ -27,12 +27,12 @@ static int failed(const struct provider_answer *a)
 /* The options, and for those that are not given the values of the last login at the same issuer. */
 static int choose_provider(struct cli *cli, const json_t *last, json_t *login)
 {
-	bool same = !args_given(&cli->args, "issuer") || strcmp(args_text(&cli->args, "issuer"), text_of(last, "issuer")) == 0;
+	bool same = !args_given(&cli->args, "issuer") || strcmp(args_text(&cli->args, "issuer"), cli_text(last, "issuer")) == 0;
 	for (const struct option *o = login_options; o->name; o++) {
 		const char *given = args_text(&cli->args, o->name);
-		cli_set(login, o->name, json_string(given ? given : same ? text_of(last, o->name) : ""));
+		cli_set(login, o->name, json_string(given ? given : same ? cli_text(last, o->name) : ""));
 	}
-	if (!text_of(login, "issuer")[0] || !text_of(login, "client-id")[0])
+	if (!cli_text(login, "issuer")[0] || !cli_text(login, "client-id")[0])
 		return cli_usage(cli, "the first login to %s needs --issuer and --client-id", cli->url);
 	const char *ca = args_text(&cli->args, "issuer-ca");
 	char *path = ca ? realpath(ca, NULL) : NULL;
@@ -42,28 +42,29 @@ static int choose_provider(struct cli *cli, const json_t *last, json_t *login)
 		cli_set(login, "issuer-ca", json_string(path));
 	free(path);
 	cli_set(login, "server", json_string(cli->url));
+	cli_set(login, "certificates", json_integer(cli->connect.tls_cert != NULL));
 	return CLI_OK;
 }
 
 static int discover(json_t *login)
 {
 	static const char *const endpoints[] = { "device_authorization_endpoint", "token_endpoint", "revocation_endpoint" };
-	const char *issuer = text_of(login, "issuer"), *fault = NULL;
+	const char *issuer = cli_text(login, "issuer"), *fault = NULL;
 	char url[2048];
 	int size = (int)strlen(issuer);
 	(void)snprintf(url, sizeof url, "%.*s/.well-known/openid-configuration", size - (issuer[size - 1] == '/'), issuer);
-	struct provider_answer a = provider_ask(url, text_of(login, "issuer-ca"), NULL);
+	struct provider_answer a = provider_ask(url, cli_text(login, "issuer-ca"), NULL);
 	if (!a.body)
 		return failed(&a);
 	for (size_t i = 0; i < COUNT_OF(endpoints); i++) {
-		const char *endpoint = text_of(a.body, endpoints[i]);
+		const char *endpoint = cli_text(a.body, endpoints[i]);
 		cli_set(login, endpoints[i], json_string(endpoint));
 		if (endpoint[0] && issuer[4] == 's' && strncmp(endpoint, "https://", 8) != 0)
 			fault = "names an endpoint without https://";
 	}
-	if (!text_of(login, endpoints[0])[0])
+	if (!cli_text(login, endpoints[0])[0])
 		fault = "does not offer the device flow";
-	if (strcmp(text_of(a.body, "issuer"), issuer) != 0)
+	if (strcmp(cli_text(a.body, "issuer"), issuer) != 0)
 		fault = "names another issuer; --issuer must match it exactly";
 	json_decref(a.body);
 	if (fault)
@@ -74,7 +75,7 @@ static int discover(json_t *login)
 /* Some providers send numbers as text. */
 static unsigned seconds_of(const json_t *device, const char *key, unsigned otherwise)
 {
-	double seconds = json_number_value(json_object_get(device, key)) + strtod(text_of(device, key), NULL);
+	double seconds = json_number_value(json_object_get(device, key)) + strtod(cli_text(device, key), NULL);
 	return seconds >= 1 ? (unsigned)MIN_OF(seconds, (double)WAIT_MAX_S) : otherwise;
 }
 
@@ -86,9 +87,9 @@ static struct provider_answer await_approval(const struct cli *cli, const json_t
 		end_ms = MIN_OF(end_ms, clock_ns() / 1000000 + (uint64_t)cli->timeout_ms);
 	while (clock_ns() / 1000000 + interval * 1000ull <= end_ms) {
 		(void)sleep(interval);
-		struct provider_answer a = provider_ask(text_of(login, "token_endpoint"), text_of(login, "issuer-ca"),
+		struct provider_answer a = provider_ask(cli_text(login, "token_endpoint"), cli_text(login, "issuer-ca"),
 							json_pack("{ssssss}", "grant_type", "urn:ietf:params:oauth:grant-type:device_code", "client_id",
-								  text_of(login, "client-id"), "device_code", text_of(device, "device_code")));
+								  cli_text(login, "client-id"), "device_code", cli_text(device, "device_code")));
 		if (a.passing || strcmp(a.error, "slow_down") == 0)
 			interval += SLOW_DOWN_S;
 		else if (strcmp(a.error, "authorization_pending") != 0)
@@ -100,18 +101,18 @@ static struct provider_answer await_approval(const struct cli *cli, const json_t
 static struct provider_answer device_flow(const struct cli *cli, const json_t *login)
 {
 	char scopes[1024], text[1024];
-	(void)snprintf(scopes, sizeof scopes, "%s", text_of(login, "scopes")[0] ? text_of(login, "scopes") : "openid,email,offline_access");
+	(void)snprintf(scopes, sizeof scopes, "%s", cli_text(login, "scopes")[0] ? cli_text(login, "scopes") : "openid,email,offline_access");
 	for (char *comma = scopes; (comma = strchr(comma, ','));)
 		*comma = ' ';
-	struct provider_answer a = provider_ask(text_of(login, "device_authorization_endpoint"), text_of(login, "issuer-ca"),
-						json_pack("{ssss}", "client_id", text_of(login, "client-id"), "scope", scopes));
+	struct provider_answer a = provider_ask(cli_text(login, "device_authorization_endpoint"), cli_text(login, "issuer-ca"),
+						json_pack("{ssss}", "client_id", cli_text(login, "client-id"), "scope", scopes));
 	json_t *device = a.body;
 	if (!device)
 		return a;
-	const char *page = text_of(device, "verification_uri_complete");
-	page = page[0] ? page : text_of(device, "verification_uri");
-	if (page[0] && text_of(device, "user_code")[0]) {
-		(void)snprintf(text, sizeof text, "open %.800s and confirm the code %.64s", page, text_of(device, "user_code"));
+	const char *page = cli_text(device, "verification_uri_complete");
+	page = page[0] ? page : cli_text(device, "verification_uri");
+	if (page[0] && cli_text(device, "user_code")[0]) {
+		(void)snprintf(text, sizeof text, "open %.800s and confirm the code %.64s", page, cli_text(device, "user_code"));
 		cli_say("%s", make_printable(text));
 		a = await_approval(cli, login, device);
 	} else {
@@ -126,17 +127,17 @@ static int finish_login(struct cli *cli, const struct saved *saved, json_t *logi
 	static const struct column fields[] = { { "principal", "principal", COLUMN_TEXT }, { "server", "server", COLUMN_TEXT } };
 	bool overridden = cli->connect.token_file || (cli->connect.token && cli->connect.token[0]);
 	cli->connect.token_file = NULL;
-	cli->connect.token = text_of(tokens, "id_token");
+	cli->connect.token = cli_text(tokens, "id_token");
 	if (!cli->connect.token[0])
 		return failed(&(struct provider_answer){ .why = "the provider's answer has no ID token; --scopes must include openid" });
-	int code = cli_connect(cli), lock = code == CLI_OK ? saved_lock(saved) : -1;
+	int code = cli_connect(cli), lock = code == CLI_OK ? saved_lock(saved, SAVED_WAIT_MS) : -code;
 	if (lock < 0)
-		return code == CLI_OK ? CLI_REFUSED : code;
+		return -lock;
 	bool good = saved_write(saved, login, tokens);
 	saved_unlock(lock);
 	if (!good)
 		return CLI_REFUSED;
-	if (!text_of(tokens, "refresh_token")[0])
+	if (!cli_text(tokens, "refresh_token")[0])
 		cli_say("warning: the provider gave no refresh token, so this login ends with its ID token");
 	if (overridden)
 		cli_say("warning: commands do not use this login while a token or a token file is set");
@@ -184,16 +185,16 @@ static int logout_run(struct cli *cli)
 		cli_say("you are not logged in to %s", cli->url);
 		return CLI_OK;
 	}
-	int lock = saved_lock(&saved);
+	int lock = saved_lock(&saved, SAVED_WAIT_MS);
 	if (lock < 0)
-		return CLI_REFUSED;
+		return -lock;
 	json_t *login = saved_read(&saved);
-	json_t *form = json_pack("{ssssss}", "client_id", text_of(login, "client-id"), "token", text_of(login, "refresh_token"),
+	json_t *form = json_pack("{ssssss}", "client_id", cli_text(login, "client-id"), "token", cli_text(login, "refresh_token"),
 				 "token_type_hint", "refresh_token");
 	bool good = saved_write(&saved, login, NULL);
 	saved_unlock(lock);
-	if (text_of(form, "token")[0] && text_of(login, "revocation_endpoint")[0]) {
-		struct provider_answer a = provider_ask(text_of(login, "revocation_endpoint"), text_of(login, "issuer-ca"), json_incref(form));
+	if (cli_text(form, "token")[0] && cli_text(login, "revocation_endpoint")[0]) {
+		struct provider_answer a = provider_ask(cli_text(login, "revocation_endpoint"), cli_text(login, "issuer-ca"), json_incref(form));
 		if (a.status != 200)
 			cli_say("warning: the provider has not revoked the refresh token: %s", a.why);
 		json_decref(a.body);

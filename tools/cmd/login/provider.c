@@ -8,12 +8,6 @@
 #include <curl/curl.h>
 #endif
 
-const char *text_of(const json_t *object, const char *key)
-{
-	const char *text = json_string_value(json_object_get(object, key));
-	return text ? text : "";
-}
-
 char *make_printable(char *text)
 {
 	for (char *at = text; *at; at++)
@@ -124,8 +118,8 @@ struct provider_answer provider_ask(const char *url, const char *ca, json_t *for
 	else
 		(void)snprintf(a.why, sizeof a.why, "\"%.200s\" is not an https:// URL", url);
 	json_t *document = status > 0 && body.len > 0 ? json_loadb((const char *)body.data, body.len, 0, NULL) : NULL;
-	const char *detail = text_of(document, "error_description");
-	(void)snprintf(a.error, sizeof a.error, "%s", text_of(document, "error"));
+	const char *detail = cli_text(document, "error_description");
+	(void)snprintf(a.error, sizeof a.error, "%s", cli_text(document, "error"));
 	if (a.error[0])
 		(void)snprintf(a.why, sizeof a.why, "%s%s%.300s", a.error, detail[0] ? ": " : "", detail);
 	else if (status == 200 && json_is_object(document))

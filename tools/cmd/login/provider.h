@@ -16,8 +16,6 @@ struct provider_answer {
 	char why[WHY_BYTES];
 };
 
-/* The member as text, or "". */
-const char *text_of(const json_t *object, const char *key);
 /* Replaces each byte that is not printable ASCII with '?'. Returns `text`. */
 char *make_printable(char *text);
 bool provider_url_is_safe(const char *url);

@@ -13,6 +13,7 @@
 #include "wire/base/sha256.h"
 
 enum { EARLY_S = 60 /* before its expiry a token is renewed, or after two thirds of a shorter life */, RETRY_S = 5, SPARE_S = 1 };
+enum { LOCK_POLL_MS = 10 };
 
 static _Thread_local sigset_t signals_before;
 
@@ -27,18 +28,26 @@ bool saved_locate(struct saved *s, const char *config, const char *url)
 	return config[0] != '\0';
 }
 
-int saved_lock(const struct saved *s)
+int saved_lock(const struct saved *s, int wait_ms)
 {
 	char path[sizeof s->token_file];
 	sigset_t all;
 	(void)snprintf(path, sizeof path, "%s.lock", s->base);
 	contexts_make_folders(path);
 	int lock = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-	if (lock < 0 || flock(lock, LOCK_EX) != 0) {
+	if (lock < 0) {
 		cli_say("%s: %s", path, strerror(errno));
-		if (lock >= 0)
+		return -CLI_REFUSED;
+	}
+	for (int left_ms = wait_ms; flock(lock, LOCK_EX | LOCK_NB) != 0; left_ms -= LOCK_POLL_MS) {
+		bool held = errno == EWOULDBLOCK;
+		if (!held || left_ms <= 0) {
+			if (!held || wait_ms > 0)
+				cli_say("%s: %s", path, held ? "another command is still waiting for the identity provider" : strerror(errno));
 			(void)close(lock);
-		return -1;
+			return held ? -CLI_UNAVAILABLE : -CLI_REFUSED;
+		}
+		(void)usleep(LOCK_POLL_MS * 1000);
 	}
 	(void)sigfillset(&all);
 	(void)pthread_sigmask(SIG_BLOCK, &all, &signals_before);
@@ -111,7 +120,7 @@ static void set_times(json_t *login, const char *jwt)
 
 bool saved_write(const struct saved *s, json_t *login, const json_t *tokens)
 {
-	const char *jwt = text_of(tokens, "id_token");
+	const char *jwt = cli_text(tokens, "id_token");
 	if (!tokens) {
 		(void)json_object_del(login, "refresh_token");
 		if (unlink(s->token_file) != 0 && errno != ENOENT) {
@@ -119,8 +128,8 @@ bool saved_write(const struct saved *s, json_t *login, const json_t *tokens)
 			return false;
 		}
 	}
-	if (text_of(tokens, "refresh_token")[0])
-		cli_set(login, "refresh_token", json_string(text_of(tokens, "refresh_token")));
+	if (cli_text(tokens, "refresh_token")[0])
+		cli_set(login, "refresh_token", json_string(cli_text(tokens, "refresh_token")));
 	bool good = !jwt[0] || replace_file(s, "token", jwt); /* first, because other commands trust the times without the lock */
 	if (jwt[0] && good)
 		set_times(login, jwt);
@@ -139,46 +148,47 @@ static struct {
 	pid_t owner;
 } current = { .busy = PTHREAD_MUTEX_INITIALIZER };
 
-static double seconds_until(const char *key)
+static double saved_number(const char *key)
 {
 	json_t *login = saved_read(&current.saved);
-	double left = seconds_at(login, key) - (double)time(NULL);
+	double number = seconds_at(login, key);
 	json_decref(login);
-	return left;
+	return number;
 }
 
 static int refresh(json_t *login, char why[WHY_BYTES])
 {
-	if (!text_of(login, "refresh_token")[0])
+	if (!cli_text(login, "refresh_token")[0])
 		return CLI_REFUSED;
-	struct provider_answer a = provider_ask(text_of(login, "token_endpoint"), text_of(login, "issuer-ca"),
-						json_pack("{ssssss}", "grant_type", "refresh_token", "client_id", text_of(login, "client-id"),
-							  "refresh_token", text_of(login, "refresh_token")));
+	struct provider_answer a = provider_ask(cli_text(login, "token_endpoint"), cli_text(login, "issuer-ca"),
+						json_pack("{ssssss}", "grant_type", "refresh_token", "client_id", cli_text(login, "client-id"),
+							  "refresh_token", cli_text(login, "refresh_token")));
 	int code = a.body ? CLI_OK : a.error[0] && !a.passing ? CLI_REFUSED : CLI_UNAVAILABLE;
 	(void)snprintf(why, WHY_BYTES, "%s", a.body ? "the provider's answer has no ID token" : a.why);
 	if (a.body && !saved_write(&current.saved, login, a.body)) {
 		(void)snprintf(why, WHY_BYTES, "the new tokens cannot be saved");
 		code = CLI_REFUSED;
-	} else if (a.body && !text_of(a.body, "id_token")[0]) {
+	} else if (a.body && !cli_text(a.body, "id_token")[0]) {
 		code = CLI_REFUSED;
 	}
 	json_decref(a.body);
 	return code;
 }
 
-/* Returns an exit code, and prints the reason if the login has ended, or with `report_outage`. */
-static int renew(bool report_outage)
+/* Returns an exit code, and prints the reason of a failure. With `wait_ms` 0 the token is still valid: then an outage is not reported, and
+ * the renewal is left to a command that has already begun it. */
+static int renew(int wait_ms)
 {
 	char why[WHY_BYTES] = "there is no refresh token";
-	int lock = saved_lock(&current.saved);
+	int lock = saved_lock(&current.saved, wait_ms);
 	if (lock < 0)
-		return CLI_REFUSED;
+		return lock == -CLI_UNAVAILABLE && wait_ms == 0 ? CLI_OK : -lock;
 	json_t *login = saved_read(&current.saved);
 	int code = seconds_at(login, "renew") > (double)time(NULL) + SPARE_S ? CLI_OK : refresh(login, why); /* another command may have */
 	saved_unlock(lock);
 	if (code == CLI_REFUSED)
 		cli_say("your login cannot be renewed (%s); run hillock login", why);
-	else if (code != CLI_OK && report_outage)
+	else if (code != CLI_OK && wait_ms > 0)
 		cli_say("your login has expired, and the identity provider is unavailable: %s", why);
 	json_decref(login);
 	return code;
@@ -187,11 +197,15 @@ static int renew(bool report_outage)
 /* It looks at the clock often, because a sleep does not count the time for which the machine is suspended. */
 static void *keep_renewing(void *unused)
 {
-	for (int code = CLI_OK, before = CLI_OK; code != CLI_REFUSED; before = code) {
+	double refused_due = 0; /* a refused login is left alone until `hillock login` replaces it */
+	for (int code = CLI_OK, before = CLI_OK;; before = code) {
 		(void)sleep(code == CLI_OK ? 1 : RETRY_S);
 		(void)pthread_mutex_lock(&current.busy);
-		code = seconds_until("renew") > 0 ? CLI_OK : renew(false);
+		double due = saved_number("renew");
+		code = due > (double)time(NULL) || due <= refused_due ? CLI_OK : renew(0);
 		(void)pthread_mutex_unlock(&current.busy);
+		if (code == CLI_REFUSED)
+			refused_due = due;
 		if (code == CLI_UNAVAILABLE && before == CLI_OK)
 			cli_say("cannot renew your login, because the identity provider is unavailable; retrying");
 	}
@@ -217,7 +231,10 @@ int saved_apply(struct cli *cli, const char *config)
 	if ((o->token && o->token[0]) || o->token_file || needs_no_login(cli->command) || !saved_locate(&current.saved, config, cli->url) ||
 	    access(current.saved.token_file, F_OK) != 0)
 		return CLI_OK;
-	int code = seconds_until("expires") > SPARE_S ? CLI_OK : renew(true);
+	if (o->tls_cert && saved_number("certificates") < 1) /* the caller names another identity */
+		return CLI_OK;
+	int wait_ms = args_given(&cli->args, "timeout") ? (int)args_number(&cli->args, "timeout") : SAVED_WAIT_MS;
+	int code = saved_number("expires") > (double)time(NULL) + SPARE_S ? CLI_OK : renew(MAX_OF(wait_ms, 1));
 	if (code != CLI_OK)
 		return code;
 	o->token = NULL;

@@ -12,14 +12,16 @@
 #include "provider.h"
 #include "tools/cmd/contexts.h"
 
+enum { SAVED_WAIT_MS = 12000 }; /* for the lock: a little longer than a request to the provider can take */
+
 struct saved { char base[CONTEXT_VALUE + 64], token_file[CONTEXT_VALUE + 80]; };
 
 extern const struct command login_command, logout_command;
 
 /* False if there is no place for the files, because HOME is not set. */
 bool saved_locate(struct saved *s, const char *config, const char *url);
-/* Returns the descriptor for saved_unlock, or -1 after a message. The thread's signals wait until then. */
-int saved_lock(const struct saved *s);
+/* Returns the descriptor for saved_unlock, or a negated exit code after a message. The thread's signals wait until then. */
+int saved_lock(const struct saved *s, int wait_ms);
 void saved_unlock(int lock);
 /* An empty object if there is none. */
 json_t *saved_read(const struct saved *s);

@@ -476,7 +476,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "reason", "text", "Why they are blocked." },
 	TIME("since_ms", "When the block began"),
 	TIME_OR_0("until_ms", "When it ends"),
-	{ "id?", "text", "Names this block when you unblock." },
+	{ "block_id?", "text", "Names this block when you unblock." },
 	{ "namespace?", "text", "The only namespace in which it applies." },
 	{ "one_worker?", "boolean", "True if the pattern is the exact name of one worker, or without a host its identity." },
 	{ "+", "Process", NULL },

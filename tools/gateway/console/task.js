@@ -100,7 +100,8 @@ export function activity(t, state) {
     t.traceback && card(`Traceback of ${t.exception}`,
       h('div.content.traceback', { tabindex: 0, role: 'group', 'aria-label': 'Traceback' }, t.traceback.join('\n'))),
     t.log && card('Log of the last failed attempt',
-      h('div.content.log', { role: 'group', 'aria-label': 'Stored log', tabindex: 0 }, h('div', t.log.map(logLine))), dim('The last 4 KiB')),
+      h('div.content.log', { role: 'group', 'aria-label': 'Stored log', tabindex: 0 }, h('div', t.log.map(logLine))),
+      dim('The last 4 KiB')),
     (t.state === 'started' || state.lines) && card('Progress and log', [
       !final && Boolean(progress || text) && h('p', h('strong', `${Math.round(100 * progress)} % `), text,
         h('progress', { value: progress, 'aria-label': 'Progress' })),

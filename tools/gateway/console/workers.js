@@ -23,11 +23,12 @@ export function workers({ query }) {
         numbers('Connected', w => w.connected_ms, w => time(w.connected_ms)),
       ], rows.length ? empty('No matching workers')
         : empty('No worker is connected', 'Any program can be one.', copyable("hillock work demo.v1.Upper --exec 'tr a-z A-Z'"))))]),
-    blocks.length > 0 && card('Blocked', table('Blocks', blocks, b => b.id ?? b.pattern, [
+    blocks.length > 0 && card('Blocked', table('Blocks', blocks, b => b.block_id ?? b.pattern, [
       ['Workers', b => [b.pattern, h('small', processOf(b))]], ['Namespace', b => b.namespace ?? dim('all')],
       ['Reason', b => b.reason], ['Since', b => time(b.since_ms)],
       ['Expires', b => b.until_ms ? time(b.until_ms) : 'when unblocked'],
-      ['Actions', b => action('Unblock', () => ask('POST', ['workers', b.id ?? b.pattern, 'unblock']), `${b.pattern} may serve again.`),
+      ['Actions', b => action('Unblock', () => ask('POST', ['workers', b.block_id ?? b.pattern, 'unblock']),
+        `${b.pattern} may serve again.`),
         'actions'],
     ])),
   ];
@@ -45,7 +46,8 @@ function oneSession(w) {
     order('Drain', 'It gets no new tasks, and finishes its current ones.', 'It gets no more work.'),
     order('Stop', 'It is asked to exit after it has finished its current tasks.', 'It is asked to stop.'),
     order('Block', 'This worker gets no tasks, even after it reconnects. Other workers continue.', 'Blocked.',
-      [field('Reason', 'reason'), field('For how long', 'for', { hint: 'For example 2h. Leave it empty to block until you unblock it.' })])),
+      [field('Reason', 'reason'),
+        field('For how long', 'for', { hint: 'For example 2h. Leave it empty to block until you unblock it.' })])),
     h('div.halves',
       may('see') && card('Holds', table('Leases', w.leases, l => l.task, [
         ['Task', l => taskLink(l.task), 'short'], ['Queue', l => link(l.queue, ['queues', l.queue])],
