@@ -87,7 +87,8 @@ void location_listed(struct blob_desk *d, enum err code)
 	d->location = code == ERR_SECURITY ? LOCATION_UNKNOWN : LOCATION_WRONG; /* SeaweedFS would create a mistyped bucket upon a PUT */
 	size_t len = d->location == LOCATION_WRONG ? location_line(d, line) : 0;
 	if (len > 0)
-		shard_note(d->s, SHARD_ERROR, "blobs", "location", "url=%.*s text=%s", (int)len - 1, line, LOCATION_WRONG_TEXT);
+		shard_note(d->s, SHARD_ERROR, "blobs", "location", "url=%.*s text=%s%s", (int)len - 1, line, LOCATION_WRONG_TEXT,
+			   code == ERR_OK ? "" : ", unless s3_failing names another cause");
 }
 
 bool location_cannot_be_empty(const struct blob_desk *d)

@@ -51,6 +51,8 @@ void jwt_free(struct jwt *jwt)
 	json_decref(jwt->claims);
 }
 
+const char jwt_expired[] = "the JWT has expired";
+
 const char *jwt_check_times(const struct jwt *jwt, uint64_t now_ms, uint64_t *left_ms)
 {
 	static const char *const starts[] = { "nbf", "iat" };
@@ -59,7 +61,7 @@ const char *jwt_check_times(const struct jwt *jwt, uint64_t now_ms, uint64_t *le
 	if (!json_is_number(end))
 		return "the JWT has no expiry";
 	if (left <= 0)
-		return "the JWT has expired";
+		return jwt_expired;
 	for (size_t i = 0; i < COUNT_OF(starts); i++) {
 		const json_t *start = json_object_get(jwt->claims, starts[i]);
 		if (start && (!json_is_number(start) || json_number_value(start) > now + CLOCK_SKEW_S))

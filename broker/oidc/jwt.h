@@ -7,6 +7,8 @@
 
 struct jwt { json_t *parts, *header, *claims; };
 
+extern const char jwt_expired[]; /* one of the faults */
+
 /* These return what is wrong, or NULL. Call jwt_free in either case. */
 const char *jwt_read(struct span token, struct jwt *out);
 const char *jwt_check_times(const struct jwt *jwt, uint64_t now_ms, uint64_t *left_ms);

@@ -117,6 +117,18 @@ static struct provider *provider_for(struct oidc *o, const struct jwt *jwt, cons
 	return NULL;
 }
 
+static uint64_t down_ms(struct providers *providers, struct span name)
+{
+	struct oidc *o = CONTAINER_OF(providers, struct oidc, providers);
+	uint64_t ms = 0;
+	(void)pthread_mutex_lock(&o->lock);
+	for (const struct provider *p = o->at; p < o->at + o->spec.count; p++)
+		if (p->trouble[0] && (name.len == 0 || span_eq(name, span_str(p->spec->name))))
+			ms = MAX_OF(ms, clock_ms(CLOCK_MONOTONIC) - p->answered_ms);
+	(void)pthread_mutex_unlock(&o->lock);
+	return ms;
+}
+
 static enum err verify(struct providers *providers, struct span token, struct buf *claims, uint64_t *left_ms, char note[128])
 {
 	struct jwt jwt;
@@ -125,8 +137,12 @@ static enum err verify(struct providers *providers, struct span token, struct bu
 	if (p)
 		fault = jwt_check_times(&jwt, clock_ms(CLOCK_REALTIME), left_ms);
 	enum err e = !p || fault ? ERR_PERMISSION : check_signature(p, &jwt, note);
-	if (fault)
+	if (fault == jwt_expired && down_ms(providers, span_str(p->spec->name)) > 0) { /* the client cannot get a new one, so it should retry */
+		e = ERR_UNAVAILABLE;
+		(void)snprintf(note, 128, "%s, and the identity provider %s is unavailable", fault, p->spec->name);
+	} else if (fault) {
 		(void)snprintf(note, 128, "%s", fault);
+	}
 	if (e == ERR_OK) {
 		const char *subject = json_string_value(json_object_get(jwt.claims, "sub"));
 		(void)snprintf(note, 128, "%s:sub=%s", p->spec->name, subject ? subject : "");
@@ -136,18 +152,6 @@ static enum err verify(struct providers *providers, struct span token, struct bu
 	}
 	jwt_free(&jwt);
 	return e;
-}
-
-static uint64_t down_ms(struct providers *providers, struct span name)
-{
-	struct oidc *o = CONTAINER_OF(providers, struct oidc, providers);
-	uint64_t ms = 0;
-	(void)pthread_mutex_lock(&o->lock);
-	for (const struct provider *p = o->at; p < o->at + o->spec.count; p++)
-		if (p->trouble[0] && span_eq(name, span_str(p->spec->name)))
-			ms = clock_ms(CLOCK_MONOTONIC) - p->answered_ms;
-	(void)pthread_mutex_unlock(&o->lock);
-	return ms;
 }
 
 /* ---- the whole ---- */

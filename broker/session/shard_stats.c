@@ -13,7 +13,7 @@ void figure(struct figures *f, const char *name, double value)
 
 #define PUT(prefix, from, field) figure(o, prefix #field, (double)(from).field)
 
-static void put_tls(struct figures *o, const struct shard *s)
+static void put_security(struct figures *o, const struct shard *s)
 {
 	struct tls_heap_stats heap = { .used = 0 };
 	if (s->tls.ctx) /* else TLS was not even started */
@@ -23,6 +23,9 @@ static void put_tls(struct figures *o, const struct shard *s)
 	figure(o, "tls_library_version", s->tls.ctx ? tls_library_version() : 0);
 	figure(o, "tls_memory_bytes", (double)heap.used);
 	figure(o, "tls_memory_refused_total", (double)heap.refused_total);
+	struct providers *providers = s->config.providers;
+	if (providers) /* without a name: the longest outage */
+		figure(o, "oidc_down_seconds", (double)providers->down_ms(providers, span_of(NULL, 0)) / 1000);
 }
 
 static void put_io(struct figures *o, const struct io_choice *backend)
@@ -71,7 +74,7 @@ static void put_shard(struct shard *s, struct figures *o)
 	PUT("", c, tls_failed_total);
 	PUT("", c, tls_truncated_total);
 	PUT("", c, tls_distrusted_total);
-	put_tls(o, s);
+	put_security(o, s);
 	PUT("", c, conns_slow_total);
 	PUT("", c, conns_silent_total);
 	PUT("", c, conns_garbage_total);

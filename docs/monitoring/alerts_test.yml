@@ -156,6 +156,17 @@ tests:
             exp_annotations: {summary: "The certificate of a has less than 14 days left."}
   - interval: 1m
     input_series:
+      - {series: 'hillock_oidc_down_seconds{instance="a"}', values: 60+60x60}
+      - {series: 'hillock_oidc_down_seconds{instance="b"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: HillockIdentityProviderDown, eval_time: 1m}
+      - alertname: HillockIdentityProviderDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "a cannot reach an identity provider. Do not restart brokers or change the leader."}
+  - interval: 1m
+    input_series:
       - {series: 'hillock_cluster_may_lose{instance="a"}', values: 0x60}
       - {series: 'hillock_cluster_leads{instance="a"}', values: 1x60}
       - {series: 'hillock_cluster_may_lose{instance="follower"}', values: 0x60}

@@ -446,7 +446,8 @@ static void on_complete(struct s3_req *r, enum err code)
 		finished(w);
 		return;
 	}
-	if (!r->uncertain && code != ERR_NOT_FOUND && code != ERR_UNAVAILABLE && code != ERR_TIMEOUT) {
+	if (w->s3->one_object || /* a HEAD could find an older object of the same name and size */
+	    (!r->uncertain && code != ERR_NOT_FOUND && code != ERR_UNAVAILABLE && code != ERR_TIMEOUT)) {
 		fail(w, code, r->text);
 		return;
 	}

@@ -60,6 +60,10 @@ static int blocked_ls(struct cli *cli)
 	return CLI_OK;
 }
 
+static void ignore_worker(const struct hlk_worker_show_row *row, void *ctx) { (void)row, (void)ctx; }
+
+static bool looks_like_a_session(const char *text) { return strlen(text) > 8 && !text[strspn(text, "0123456789abcdef")]; }
+
 static int worker_block(struct cli *cli)
 {
 	const struct args *args = &cli->args;
@@ -70,6 +74,8 @@ static int worker_block(struct cli *cli)
 		return code;
 	if (cli->connect.vnet && cli->connect.vnet[0] && !blocks_know_namespaces(cli->client))
 		return cli_usage(cli, "%s blocks workers in all namespaces, so it cannot keep to --namespace", hlk_broker(cli->client));
+	if (looks_like_a_session(options.pattern) && hlk_worker_show(cli->client, options.pattern, ignore_worker, NULL) == HLK_NOT_FOUND)
+		cli_say("warning: no worker has the session number %s now, so it is blocked as a name", options.pattern);
 	code = hlk_worker_block(cli->client, &options);
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "worker block %s", args->plain[0]);
 }

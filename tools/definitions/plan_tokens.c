@@ -30,6 +30,8 @@ static bool read_declared(const char *path, struct declared *out, struct problem
 			out->text[size++] = out->text[from];
 		}
 	out->size = size;
+	if (size > 0 && memmem(out->text + 1, size - 1, "hlk1_", 5)) /* a client would send only the token that is inside */
+		return problem(problems, "token_file: %s must hold only the token", text_quote_bytes(span_str(path)).text);
 	out->number = printable ? token_parse(span_of(out->text, size), secret) : 0;
 	explicit_bzero(secret, sizeof secret);
 	return out->number != 0 || problem(problems, "token_file: %s must hold %d to %d printable ASCII characters, such as the output of "

@@ -54,6 +54,13 @@ def a_search_is_retried_moved_and_cancelled_as_a_whole(scratch):
             b.fill(**fields)
             b.click(verb, "dialog button")
             b.sees(f"60 tasks {result}.")
+        b.open(f"{gateway.url}/#/tasks?queue=other")
+        b.press("Cancel all…")
+        b.sees("Cancel 60 tasks?")
+        b.value("void (window.fetch = () => new Promise(() => {}))")
+        b.click("Cancel", "dialog button")
+        b.send("/refresh")  # as a new login does
+        b.sees("was interrupted before it had changed all 60 tasks")
     equal((states("later").count("ready"), states("other")), (1, ["ready"] * 60), "the tasks that were not counted")
     gateway.stop()
 

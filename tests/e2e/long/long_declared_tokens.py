@@ -59,7 +59,7 @@ def a_token_follows_its_file(scratch):
 def a_wrong_file_changes_nothing(scratch):
     site = Site(scratch)
     for secret, more, cause in (("short", {}, "16 to 1024"), ("", {}, "16 to 1024"), ("\u00e9" * 20, {}, "printable"),
-                                (ROOT, {}, 'of principal "root"'),
+                                (ROOT, {}, 'of principal "root"'), ('{"secret": "hlk1_0123456789abcdef"}', {}, "only the token"),
                                 (SECOND, {"other": "app"}, "needs its own"), (SECOND, {"other": "missing"}, "cannot read")):
         contains(site.apply(secret, status=5, **more), cause)
         equal((site.logs_in(FIRST), site.ends()), (True, [False]), f"the tokens after {cause!r}")

@@ -210,7 +210,10 @@ def sessions_outlive_their_token_only_while_the_provider_is_down(scratch):
     site.broker.wait_for("oidc down.*status 503")
     time.sleep(3)
     equal((works(*during), works(*before), site.who(site.issuer.token())), ((True, True), (False, False), "ann"), "during the outage")
-    contains(site.who(site.issuer.token(life=-1)), "has expired")
+    contains(site.who(site.issuer.token(life=-1)), "has expired, and the identity provider corp is unavailable")
+    (scratch / "expired").write_text(site.issuer.token(life=-1))
+    site.broker.run("queue", "ls", "--token-file", scratch / "expired", "--timeout", "1s", status=4)
+    contains(site.broker.run("doctor", "--token-file", scratch / "root.token", status=None).stdout, "an identity provider has not answered")
     log_in(600)
     equal(works(*during), (True, True), "after another login has removed the expired ones")
     site.issuer.down = False

@@ -120,8 +120,9 @@ def a_backup_that_fails_leaves_no_object(scratch):
     for data in archive[:35 * MIB], archive[:-1024], archive[:512] + bytes(1024), b"no archive" * 100:
         equal((upload(data), cloud.store.objects, cloud.store.uploads), (3, {}, {}), f"the outcome with {len(data)} bytes")
     equal(upload(archive), 0, "the exit code with the whole archive")
-    cloud.store.fault = {"mode": "403", "sub": "complete"}
-    equal((upload(archive), list(cloud.store.objects)), (3, ["a"]), "a failed upload keeps the older object of its name")
+    for mode in "403", "503":
+        cloud.store.fault = {"mode": mode, "sub": "complete"}
+        equal((upload(archive), list(cloud.store.objects)), (3, ["a"]), f"after {mode}, with an older object of the same name and size")
 
 
 def an_upload_needs_bounded_memory_while_s3_stalls(scratch):

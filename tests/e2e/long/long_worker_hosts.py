@@ -159,6 +159,8 @@ def a_block_by_number_keeps_to_its_worker(scratch):
     rows = broker.ask("worker", "ls", "--blocked")
     equal([(r["pattern"], r["namespace"], r.get("host"), r.get("pid")) for r in rows],
           [("g*", "default", None, None), ("w", "default", "big", 5), ("w", "default", "pod-1", None)], "the list")
+    contains(broker.run("worker", "block", "900000009", status=None).stderr, "blocked as a name")
+    broker.run("worker", "unblock", "900000009")
     broker.run("worker", "unblock", rows[1]["block_id"])
     equal([worker.is_blocked() for worker in workers[:3]], [True, False, False], "after an unblock by id")
     broker.run("worker", "unblock", workers[0].number)

@@ -1,6 +1,6 @@
 // Retries, cancels or moves the tasks that a search finds. It changes only those that it has counted for the confirmation.
-import { ask, request } from './api.js';
-import { action, dialog, field } from './parts.js';
+import { ask, request, root } from './api.js';
+import { action, dialog, field, tell } from './parts.js';
 import { may } from './rights.js';
 import { count, number } from './words.js';
 
@@ -23,12 +23,32 @@ async function find(chosen, states) {
   return ids;
 }
 
+// A new login reloads the page, so the tab's storage has what to say if a change never ends. Returns the text that was there.
+function keepWarning(text) {
+  try {
+    const key = `hillock bulk ${root}`, before = sessionStorage.getItem(key);
+    sessionStorage[text ? 'setItem' : 'removeItem'](key, text);
+    return before;
+  } catch { return null; /* the browser denies storage */ }
+}
+
+// Call it when a user has logged in.
+export function reportUnfinishedChange() {
+  const warning = keepWarning('');
+  if (warning) tell(warning, true);
+}
+
 // Returns the errors of the tasks that were not changed.
 async function change(verb, ids, values) {
-  const left = [...ids], errors = [];
+  const left = [...ids], errors = [], warning = `“${verb} all” was interrupted before it had changed all ${count(ids.length, 'task')}.`;
+  const loggedOut = () => errors.at(-1)?.status === 401;
+  keepWarning(warning);
   await Promise.all(Array.from({ length: AT_ONCE }, async () => {
-    while (left.length) await ask('POST', ['tasks', left.shift(), verb.toLowerCase()], values).catch(error => errors.push(error));
+    while (left.length && !loggedOut())
+      await ask('POST', ['tasks', left.shift(), verb.toLowerCase()], values).catch(error => errors.push(error));
   }));
+  if (loggedOut()) throw new Error(warning);
+  keepWarning('');
   if (errors.length === ids.length) throw errors[0];
   return errors;
 }

@@ -1,6 +1,7 @@
 // The frame of the console: navigation, login, and which page the URL means.
 import { access } from './access.js';
 import { ask, connect, live, request, root, session, settle, vnet } from './api.js';
+import { reportUnfinishedChange } from './bulk.js';
 import { cluster, clusterTrouble } from './cluster.js';
 import { deadLetters } from './dead.js';
 import { draw, h, here, redraw, url } from './dom.js';
@@ -35,6 +36,7 @@ const NOWHERE = ['No such page', '', () => head('No such page', link('Go to the 
 const brand = h('a.brand', { href: '#/' }, h('img', { src: `${root}console/icon.svg`, alt: '', width: 26, height: 26 }), 'Hillock');
 const toHeading = () => document.querySelector('h1')?.focus();
 const RETRY_MS = 5000;
+let loggedIn = false;
 let state = {}, returning; // returning: the promise of the provider's ID token, until the login page has taken it
 
 const vnetButton = () => button(`Namespace: ${vnet || 'your own'}`, () => dialog({
@@ -124,7 +126,9 @@ function frame() {
   if (who) {
     loginWorks();
     returning = undefined;
+    if (!loggedIn) reportUnfinishedChange();
   }
+  loggedIn = Boolean(who);
   const refused = rightsKnown() && { code: 'PERMISSION', text: 'Your principal lacks the permission for this page.' };
   const body = who === null ? login() : !PAGES.has(page) || mayOpen(page) ? (name ? one : all)({ name, query, state })
     : [head(title), loaded({ error: refused })];

@@ -124,6 +124,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} has less than 14 days left."
+      - alert: HillockIdentityProviderDown
+        expr: hillock_oidc_down_seconds > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach an identity provider. Do not restart brokers or change the leader."
       - alert: HillockBlobStoreFailing
         expr: >-
           hillock_blob_s3_reads_failing_since_seconds + hillock_blob_s3_writes_failing_since_seconds
