@@ -23,9 +23,8 @@ static void put_security(struct figures *o, const struct shard *s)
 	figure(o, "tls_library_version", s->tls.ctx ? tls_library_version() : 0);
 	figure(o, "tls_memory_bytes", (double)heap.used);
 	figure(o, "tls_memory_refused_total", (double)heap.refused_total);
-	struct providers *providers = s->config.providers;
-	if (providers) /* without a name: the longest outage */
-		figure(o, "oidc_down_seconds", (double)providers->down_ms(providers, span_of(NULL, 0)) / 1000);
+	struct providers *providers = s->config.providers; /* without a name, down_ms gives the longest outage */
+	figure(o, "oidc_down_seconds", providers ? (double)providers->down_ms(providers, span_of(NULL, 0)) / 1000 : 0);
 }
 
 static void put_io(struct figures *o, const struct io_choice *backend)

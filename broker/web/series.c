@@ -54,7 +54,7 @@ const struct series series_table[] = {
 	STAT(STORE, "tls_failed_total", "TLS handshakes that failed."),
 	STAT(STORE, "tls_truncated_total", "TLS streams that ended without close_notify."),
 	STAT(STORE, "tls_ocsp_stapling", "1 while there is a valid OCSP response to staple."),
-	STAT(STORE, "oidc_down_seconds", "For how long an identity provider has not answered; 0: all do. Only with the setting oidc."),
+	STAT(STORE, "oidc_down_seconds", "For how long an identity provider has not answered; 0: all do, or there is none."),
 	STAT_AS(STORE, "tls_certificate_expires_seconds", "tls_certificate_expiry_timestamp_seconds", "When tls_cert expires; 0: no certificate."),
 	STAT(STORE, "tls_library_version", "Version of wolfSSL: 5005004 is 5.5.4."),
 	STAT(STORE, "tls_memory_bytes", "Memory used by TLS."),

@@ -49,10 +49,20 @@ static uint64_t submit(struct hlk *c, const struct hlk_submit_options *o, const 
 	return task;
 }
 
+/* A handler may run before or after its submit is confirmed, so its lines wait here for the next result. */
+static char worked[4096];
+
+static void print_work(void)
+{
+	(void)fputs(worked, stdout);
+	worked[0] = '\0';
+}
+
 static void await_one(struct hlk *c, uint64_t task)
 {
 	struct hlk_result r;
 	int code = hlk_await_wait(c, task, WAIT_MS, &r);
+	print_work();
 	if (code != HLK_OK)
 		printf("await: %s\n", hlk_error_name(code));
 	else
@@ -81,7 +91,8 @@ static void obey(struct hlk *c, struct hlk_task *task, void *ctx)
 	(void)c;
 	(void)ctx;
 	(void)snprintf(word, sizeof word, "%.*s", (int)i->size, i->size ? (const char *)i->payload : "");
-	printf("work %s, attempt %u, priority %d\n", word, i->attempt, i->priority);
+	size_t used = strlen(worked);
+	(void)snprintf(worked + used, sizeof worked - used, "work %s, attempt %u, priority %d\n", word, i->attempt, i->priority);
 	if (strcmp(word, "fail") == 0) {
 		(void)hlk_fail(task, HLK_TRANSIENT, 7, "not now", 0);
 	} else if (strcmp(word, "invalid") == 0) {
@@ -229,6 +240,7 @@ static void a_stream_of_results(void)
 	serve(c, "d.v1.Stream", NULL);
 	uint64_t task = submit(c, &(struct hlk_submit_options){ .type = "d.v1.Stream", .retention_ms = 60000 }, "yield");
 	int code = hlk_await_updates_wait(c, task, 0, WAIT_MS, &r);
+	print_work();
 	printf("await: %s, %s\n", hlk_error_name(code), code == HLK_OK ? r.state : "");
 	hlk_close(c, 1000);
 }

@@ -599,14 +599,12 @@ static void look_suspended(struct doctor *d)
 		row(d, "suspended", "ok", "no binding, subscription, schedule or redrive is suspended");
 }
 
-/* Only a broker with the setting oidc has this row. */
+/* This row appears only during an outage. */
 static void look_providers(struct doctor *d)
 {
 	const double *down = figure(d, "oidc_down_seconds");
 	if (down && *down > 0)
 		row(d, "single sign-on", "warn", "an identity provider has not answered for %.0f s; 'oidc down' in the broker's log has the cause", *down);
-	else if (down)
-		row(d, "single sign-on", "ok", "every identity provider answered the last request for its keys");
 }
 
 static void look_broker(struct doctor *d)

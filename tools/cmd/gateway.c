@@ -16,7 +16,7 @@ static const struct option options[] = {
 	{ "open", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Let other machines use a broker whose authentication is off. They get all rights" },
 	{ "oidc-issuer", OPTION_TEXT, 0, "URL", NULL, 0, 0, "Issuer URL of the identity provider through which people log in to the console" },
 	{ "oidc-client-id", OPTION_TEXT, 0, "ID", NULL, 0, 0, "Client id of the console at that provider" },
-	{ "oidc-scopes", OPTION_TEXT, 0, "A,B", "openid,email", 0, 0, "Scopes that the console requests" },
+	{ "oidc-scopes", OPTION_TEXT, 0, "A,B", "openid,email", 0, 0, "OAuth scopes that the console requests" },
 	{ "oidc-token-origin", OPTION_TEXT, 0, "ORIGIN", NULL, 0, 0, "Origin of the provider's token endpoint, if it is not that of the issuer" },
 	{ "https-cert", OPTION_TEXT, 0, "FILE", NULL, 0, 0,
 	  "PEM file with the certificate for https://. The HTTPS files are reloaded when they change" },

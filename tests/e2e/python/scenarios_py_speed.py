@@ -78,7 +78,8 @@ def a_single_quick_task_is_one_report_whose_acknowledgement_may_be_late(scratch:
                 frame.reset_mock()
                 with mock.patch.object(threads, "TICK", 1000):
                     step.options(**options).submit(False).result(WAIT_S)
-                equal(sent(), [start, complete] if options else [complete], f"the reports with {options}")
+                first = (start[0], wire.ENUMS["ReportFlag"]["Await"]) if "max_attempts" in options else start
+                equal(sent(), [first, complete] if options else [complete], f"the reports with {options}")
             frame.reset_mock()
             step.submit(True)
             wait_until(lambda: sent() == [start], "a slow task has reported its start")

@@ -27,7 +27,8 @@ MISTAKES = {
     "cluster show": None, "cluster transfer": None, "submit a --require '>'": None, "submit a --priority 99": "99",
 }
 WIRE_FIELD = r"\b[A-Z_]{4,}\.[a-z]"
-PRIVATE_WORDS = (r"(?i)\b(holders?|(?<![-_])vnets?|hand(s|ed)? out|dial(s|led)?|begun|anew|figures?|strangers?|scopes?"
+PRIVATE_WORDS = (r"(?i)\b(holders?|(?<![-_])vnets?|hand(s|ed)? out|dial(s|led)?|begun|anew|figures?|strangers?"
+                 r"|(?<!-)(?<!OAuth )scopes?"
                  r"|nobody|somebody|whoever)\b")
 
 

@@ -12,7 +12,7 @@ enum { INTERVAL_S = 5, SLOW_DOWN_S = 5, WAIT_MAX_S = 3600 };
 static const struct option login_options[] = {
 	{ "issuer", OPTION_TEXT, 0, "URL", NULL, 0, 0, "The provider's issuer URL. Default: that of your last login to this server" },
 	{ "client-id", OPTION_TEXT, 0, "ID", NULL, 0, 0, "The client id of Hillock at the provider. Default: that of your last login" },
-	{ "scopes", OPTION_TEXT, 0, "A,B", NULL, 0, 0, "Scopes to request. Default: those of your last login, else openid,email,offline_access" },
+	{ "scopes", OPTION_TEXT, 0, "A,B", NULL, 0, 0, "OAuth scopes. Default: those of your last login, else openid,email,offline_access" },
 	{ "issuer-ca", OPTION_TEXT, 0, "FILE", NULL, 0, 0,
 	  "PEM file with the CAs to trust for the provider. Default: that of your last login, else the system's CAs" },
 	{ 0 },
