@@ -133,7 +133,7 @@ void report_add(struct hlk_task *task, const struct report_item *item, struct sp
 }
 
 /* What nearly every task says, built where it stays: a copy of what was just written has to wait for that. */
-static void add_plain(struct hlk_task *task, uint8_t verb, struct span data, bool may_wait)
+static inline void add_plain(struct hlk_task *task, uint8_t verb, struct span data, bool may_wait)
 {
 	if (task->client->worker.spills) {
 		report_add(task, &(struct report_item){ .verb = verb }, data);

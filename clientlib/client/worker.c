@@ -142,7 +142,8 @@ static struct hlk_task_info info_of(const struct msg_deliver *m, const struct ta
 		d->headers[i] = (struct hlk_header){ text_of(head->headers[i].name), text_of(head->headers[i].value) };
 	d->head = m->head;
 	d->after = head->after;
-	d->start = (struct start_rules){ .first = m->start_first, .awaited = m->await_start, .single_attempt = head->max_attempts == 1,
+	d->start = (struct start_rules){ .first = m->start_first || m->await_start, .awaited = m->await_start,
+					 .single_attempt = head->max_attempts == 1,
 					 .by_ms = m->expires_ms ? client_clock_ms() + m->expires_ms : 0 };
 	const char *type = text_of(head->type);
 	const char *own = head->queue.len ? text_of(head->queue) : type;
@@ -245,7 +246,7 @@ static int64_t call_handler(struct hlk *c, struct hlk_task *task, int64_t before
 int64_t worker_hand_over(struct hlk *c, struct hlk_task *task, int64_t before_us)
 {
 	struct credit *credit = task->entry->credit;
-	if (task->entry->gone || (credit->manual && credit->limit == 0) || start_is_barred(task)) {
+	if (task->entry->gone || (credit->manual && credit->limit == 0) || (task->delivery->start.first && start_is_barred(task))) {
 		(void)hlk_release(task, -1);
 		return before_us;
 	}

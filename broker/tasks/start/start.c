@@ -52,11 +52,12 @@ struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint3
 		return (struct start_terms){ 0 };
 	bool obeys = features & FEATURE_START_FIRST;
 	struct start_terms terms = { .first = true, .awaited = obeys && can_await && known };
+	/* The libraries of version 0.3.0 do it unasked for a redelivery, and for a task whose own limit is one attempt. */
+	const bool starts_first = (obeys && known) || first->acquired > 1 || first->max_attempts == 1;
 	for (uint32_t i = 0; i < count; i++) {
 		struct hot *h = hot_find(t, first_task + i);
 		h->awaits_start = terms.awaited;
-		/* The libraries of version 0.3.0 do it unasked for a redelivery, and for a task whose own limit is one attempt. */
-		h->starts_first = (obeys && known) || h->acquired > 1 || h->max_attempts == 1;
+		h->starts_first = starts_first;
 		if (task_expiry(h))
 			terms.expires_ms = (uint32_t)MIN_OF(MAX_OF(ms_between(now_ms, h->expires_ms), 1u), (uint64_t)UINT32_MAX);
 	}
