@@ -62,7 +62,7 @@ static bool has_credentials(const json_t *principal, const json_t *token_holders
 	       json_object_get(principal, "token_file") || json_object_get(token_holders, def_name_key(def_text(principal, "name")).text);
 }
 
-/* The name of the first one with a token file, else of the first one, or NULL. With `token_holders`, only one that has credentials counts. */
+/* The name of the first one with a token file, else of the first one, or NULL. With `token_holders`, it must have credentials. */
 static const char *find_admin(const struct defs *defs, const json_t *token_holders)
 {
 	struct buf rules = admin_rules(defs->of[DEF_RULE]);
