@@ -6,6 +6,8 @@ function(hillock_install_template template destination)
   install(CODE "configure_file([[${PROJECT_SOURCE_DIR}/${template}]] [[${made}]] @ONLY)")
   install(FILES ${made} DESTINATION ${destination})
 endfunction()
+# Installs of one build share the files in installed/, so they take turns.
+install(CODE "file(LOCK [[${PROJECT_BINARY_DIR}/install.lock]] RESULT_VARIABLE locked)")
 list(TRANSFORM CLIENT_TLS_LIBRARIES PREPEND -l OUTPUT_VARIABLE flags)
 list(JOIN flags " " flags)
 set(code "set(PROJECT_VERSION ${PROJECT_VERSION})\nset(CLIENT_TLS_FLAGS [[${flags}]])
