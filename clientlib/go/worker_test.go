@@ -586,6 +586,7 @@ func TestBatches(t *testing.T) {
 	t.Run("cancelling_all_tasks_stops_the_batch", func(t *testing.T) {
 		kind, w, events := typeOf[int, int](t), NewWorker(c, WorkerOptions{}), make(chan error, 2)
 		kind.HandleBatch(w, func(ctx context.Context, batch []BatchItem[int, int]) error {
+			events <- nil
 			<-batch[0].Job.Context().Done()
 			events <- ctx.Err()
 			<-ctx.Done()
@@ -594,6 +595,7 @@ func TestBatches(t *testing.T) {
 		startWorker(t, w)
 		tasks := got(kind.SubmitMany(ctx, c, []int{1, 2}))(t)
 		waitForState(t, tasks[1], StateStarted)
+		succeeds(t, receive(t, events)) // the broker knows of the start before the handler runs
 		succeeds(t, tasks[0].Cancel(ctx, ""))
 		succeeds(t, receive(t, events))
 		succeeds(t, tasks[1].Cancel(ctx, ""))
