@@ -188,10 +188,14 @@ def time_limit(cell: Cell) -> None:
     cell.start_jobs("check", execution=GRACE_S)
 
 
-@situation(second_run_after("TIMEOUT"))
+@situation(second_run_after("TIMEOUT"), grace_s=20)
 def time_limit_offline(cell: Cell) -> None:
     """Guarantee 5: the job stops at its execution limit while the broker is down, and that counts as a failed attempt."""
-    cell.start_jobs("check", execution=4)
+    cell.start_worker()
+    cell.wait(cell.connections, "the worker is connected")
+    cell.row.once(lambda: None)  # so that no job reaches its limit while the broker still waits for a slow worker
+    cell.submit_jobs("check", execution=6)
+    cell.wait(cell.jobs_have_started, "the jobs have started")
     cell.row.once(lambda: cell.row.brokers.end("a", signal.SIGTERM))
     cell.wait(lambda: all(job.runs()[0] == "stopped" for job in cell.jobs), "the jobs have stopped without a broker")
     cell.row.once(cell.row.brokers.start)
