@@ -159,7 +159,8 @@ static void declare(struct hlk_bridge *b, uint32_t watch, const struct hlk_entry
 		skip(b, row, b->to->error.code, b->to->error.text);
 		return;
 	}
-	worker_entry(b->to, id)->bridged = true;
+	struct entry *entry = worker_entry(b->to, id);
+	entry->bridged = entry->awaits_start = true;
 	struct mirror *m = calloc(1, sizeof *m);
 	ENSURE(m != NULL && (m->service = strdup(row->service)) != NULL);
 	m->watch = watch;

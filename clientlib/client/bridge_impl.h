@@ -51,7 +51,7 @@ struct errands {
 	uint32_t type_count, credit, cuts;
 	bool draining;
 	int64_t patience_ms, reached_ms, tell_ms; /* when `from` was last connected; when a refusal is told again */
-	struct chain all, due;
+	struct chain all, due, asking;        /* asking: they wait for the answer to their Start */
 	struct map64 above, below, questions; /* -> struct errand */
 };
 

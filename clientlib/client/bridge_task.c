@@ -71,6 +71,7 @@ void errand_free(struct errand *e)
 		(void)ids_take(&all->below, e->below);
 	chain_leave(&e->all);
 	chain_leave(&e->due);
+	chain_leave(&e->asking);
 	free(e);
 }
 
@@ -97,9 +98,25 @@ void errand_rest(struct errand *e, int code, const char *why)
 
 /* ---- from above ---- */
 
+static bool is_sent(const struct errand *e)
+{
+	return e->below || e->submitting;
+}
+
+static void give_back(struct errand *e)
+{
+	if (!is_sent(e))
+		start_withdraw(e->task);
+	(void)hlk_release(e->task, -1);
+}
+
 static void let_go(struct errand *e)
 {
-	(void)hlk_release(e->task, -1);
+	if (is_sent(e) && e->task->start_answer == START_ANSWERED)
+		(void)hlk_fail(e->task, HLK_TRANSIENT, 0, "bridge: the worker's broker is unreachable; the task may have run", -1);
+	else
+		give_back(e);
+	chain_leave(&e->asking);
 	e->task = NULL;
 	errand_rewind(e);
 	results_expect(e->bridge->to, e->above, true, false);
@@ -121,7 +138,7 @@ void errand_begin(struct hlk *to, struct hlk_task *task, void *bridge)
 	forget(to, e->above);
 	e->task = task;
 	e->since_ms = to->now_ms;
-	e->own = e->cancelled = false;
+	e->own = e->cancelled = e->begun = false;
 	e->look = e->below != 0;
 	e->order = 0;
 	hlk_task_set_ctx(task, e);
@@ -202,11 +219,33 @@ static void ended_below(struct hlk *from, const struct hlk_result *r, void *erra
 
 /* ---- steps ---- */
 
+/* True while the broker above has not acknowledged a Start that it must know of. Gives back a task that may no longer start. */
+static bool waits_for_start(struct errand *e)
+{
+	struct hlk_task *task = e->task;
+	if (!task || !task->delivery->start.awaited || e->cancelled)
+		return false;
+	if (!task->started && (e->resting || !net_ready(e->bridge->from)))
+		return true;
+	if (start_ask(task)) {
+		if (!e->asking.in) {
+			chain_append(&e->bridge->errands.asking, &e->asking);
+			errand_hold_limit(e);
+		}
+		return true;
+	}
+	if (start_is_barred(task))
+		let_go(e);
+	return false;
+}
+
 static void step(struct errand *e)
 {
 	struct hlk_bridge *b = e->bridge;
 	if (e->task && e->task->lost)
 		let_go(e);
+	if (waits_for_start(e))
+		return;
 	if (e->submitting)
 		return;
 	if (e->task ? e->cancelled && !e->below : e->ended || !e->below) {
@@ -220,7 +259,7 @@ static void step(struct errand *e)
 			errand_submit(e);
 		return;
 	}
-	bool order = e->order && !e->ended && (e->cancelled || e->recalled || (e->task && e->task->started));
+	bool order = e->order && !e->ended && (e->cancelled || e->recalled || (e->task && e->begun));
 	if (!e->resting && !e->watching && !e->ended && !e->words.first)
 		errand_watch(e);
 	if (!e->resting && !e->asked && (order || e->look))
@@ -235,7 +274,7 @@ static void tick(struct errand *e)
 {
 	struct hlk_bridge *b = e->bridge;
 	int64_t long_ago = b->to->now_ms - b->errands.patience_ms;
-	bool sent = e->below || e->submitting, late = e->since_ms <= long_ago || b->errands.draining;
+	bool sent = is_sent(e), late = e->since_ms <= long_ago || b->errands.draining;
 	if (e->task && !e->ended && !(sent && e->task->info.never_again)) {
 		if (b->errands.reached_ms <= long_ago || (late && !sent && e->resting))
 			let_go(e);
@@ -244,6 +283,7 @@ static void tick(struct errand *e)
 	}
 	e->resting = false;
 	beat(e);
+	errand_hold_limit(e);
 	errand_poke(e);
 }
 
@@ -259,6 +299,13 @@ void errands_step(struct hlk_bridge *b)
 		all->reached_ms = b->to->now_ms;
 	for (struct chain_node *n = all->all.first; n && (cut || due); n = n->next)
 		(cut ? errand_cut : tick)(CONTAINER_OF(n, struct errand, all));
+	while (all->asking.first) { /* the answers come in order */
+		struct errand *e = CONTAINER_OF(all->asking.first, struct errand, asking);
+		if (e->task->start_answer == START_ASKED)
+			break;
+		chain_leave(&e->asking);
+		errand_poke(e);
+	}
 	while (all->due.first) {
 		struct errand *e = CONTAINER_OF(all->due.first, struct errand, due);
 		chain_leave(&e->due);
@@ -297,10 +344,10 @@ void errands_end(struct hlk_bridge *b)
 	for (struct chain_node *n = b->errands.all.first, *next; n; n = next) {
 		struct errand *e = CONTAINER_OF(n, struct errand, all);
 		next = n->next;
-		if (e->task && e->task->info.never_again && (e->below || e->submitting))
+		if (e->task && e->task->info.never_again && is_sent(e))
 			(void)hlk_fail(e->task, HLK_PERMANENT, 0, "bridge: stopped; the task may have run", -1);
 		else if (e->task)
-			(void)hlk_release(e->task, -1);
+			give_back(e);
 		errand_free(e);
 	}
 	map64_free(&b->errands.above, NULL);

@@ -24,12 +24,13 @@ struct word {                             /* of the broker below */
 };
 
 struct errand {
-	struct chain_node all, due;
+	struct chain_node all, due, asking;
 	struct hlk_bridge *bridge;
 	struct hlk_task *task;            /* NULL: not ours any more; we stay to cancel it below, should it end above */
 	uint64_t above, below;            /* below 0: not confirmed there */
 	uint32_t generation, cuts;        /* of its key; the connection in which it was submitted */
 	bool submitting, watching, ended;
+	bool begun;                       /* it has started below during this delivery */
 	bool own;                         /* the run below is that of this attempt, not one that had ended before */
 	bool spent;                       /* the broker below does not run that task again */
 	bool cancelled, recalled, look;   /* above; by us, since nobody began it; its state below is to be asked for */
@@ -58,6 +59,9 @@ void errand_ask(struct errand *e, struct hlk *c, uint16_t verb);
 void errand_cut(struct errand *e);        /* a connection was lost */
 bool errands_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *m);
 /* bridge_task_up.c */
+bool errand_is_counted(const struct errand *e); /* its Start was reported before it was forwarded */
+void errand_hold_limit(struct errand *e); /* keeps the attempt timeout above from passing while it waits below */
+void errand_started(struct errand *e);
 void errand_pass_up(struct errand *e);    /* may free it */
 /* bridge_blob.c */
 /* HLK_OK: *out is good at `target`. HLK_AGAIN: the errand is poked when it may ask again. Else see ferry.error. */

@@ -83,6 +83,9 @@ static struct hlk_head *head_below(const struct errand *e, struct hlk_error *err
 	require(&requirements, h.requirements);
 	require(&requirements, span_str(e->bridge->where));
 	buf_append(&requirements, text, strlen(text) + 1);
+	const struct start_rules *start = &e->task->delivery->start;
+	if (start->by_ms)
+		h.expires_ms = (uint64_t)MAX_OF(start->by_ms - client_clock_ms(), (int64_t)1);
 	bool flow = !e->bridge->from->session.lacks_flow; /* an older broker has no limits to apply */
 	const struct hlk_submit_options o = {
 		.type = i->type, .queue = strcmp(i->type, e->task->entry->service) != 0 ? i->queue : NULL, .key = key, .max_attempts = 1,
@@ -183,8 +186,8 @@ static void shown(struct errand *e, const struct msg_reply *m)
 	if (!e->task || t.state == TASK_UNKNOWN || t.state >= TASK_DONE)
 		return;
 	e->own = e->own || (!e->ended && t.phase != PHASE_CANCELLING && t.phase != PHASE_INTERRUPTING);
-	if (t.state == TASK_STARTED && !e->task->started) {
-		(void)hlk_start(e->task);
+	if (t.state == TASK_STARTED && !e->begun) {
+		errand_started(e);
 		if (t.progress > 0)
 			(void)hlk_progress(e->task, t.progress / 1e6, (const char *)t.progress_text.data);
 	}

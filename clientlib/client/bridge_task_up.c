@@ -1,9 +1,35 @@
 /* clientlib/client/bridge_task_up.c: what becomes of a task below is said above, in the order in which it came.
  *
  * 1. A yield has the same number at both brokers.
- * 2. The task is begun above when it is below, so time limits do not run while it waits.
+ * 2. The task is begun above when it is below, so time limits do not run while it waits. A task whose Start is awaited is begun above
+ *    before it is forwarded, because it can then run at any time. Its attempt timeout is extended until it starts below.
  * 3. A bad end from before this attempt is not its outcome: the task is run again, once. */
 #include "bridge_task.h"
+
+enum { HOLD_MS = 5000 };
+
+bool errand_is_counted(const struct errand *e)
+{
+	return e->task && e->task->start_answer != START_NOT_ASKED;
+}
+
+static void extend(struct errand *e, uint64_t more_ms)
+{
+	if (errand_is_counted(e) && !e->begun && e->task->info.execution_ms > 0)
+		(void)hlk_extend(e->task, (uint32_t)MIN_OF(e->task->info.execution_ms + more_ms, (uint64_t)UINT32_MAX));
+}
+
+void errand_hold_limit(struct errand *e)
+{
+	extend(e, HOLD_MS);
+}
+
+void errand_started(struct errand *e)
+{
+	extend(e, 0);
+	e->begun = true;
+	(void)hlk_start(e->task);
+}
 
 /* A yield or a result. False: it waits, or the errand is gone. */
 static bool pass_item(struct errand *e, const struct word *w)
@@ -50,7 +76,9 @@ static void pass_bad_end(struct errand *e, const struct word *w)
 	if (is(w, "unknown") && err_retryable((uint32_t)w->is.code)) {
 		errand_rest(e, w->is.code, w->data);
 		errand_rewind(e);
-	} else if (e->cancelled || (e->recalled && is(w, "cancelled"))) {
+	} else if (e->cancelled || (e->recalled && is(w, "cancelled")) || (errand_is_counted(e) && e->own && is(w, "expired"))) {
+		if (!e->begun)
+			start_withdraw(e->task);
 		(void)(e->cancelled ? hlk_confirm_cancel(e->task) : hlk_release(e->task, -1));
 		errand_free(e);
 	} else if (!e->own) {
@@ -67,7 +95,7 @@ static void pass_bad_end(struct errand *e, const struct word *w)
 static void pass_news(struct errand *e, const struct word *w)
 {
 	if (w->is.kind != HLK_STATE || is(w, "started"))
-		(void)hlk_start(e->task);
+		errand_started(e);
 	if (w->is.kind == HLK_PROGRESS)
 		(void)hlk_progress(e->task, w->is.progress, w->data);
 	else if (w->is.kind == HLK_LOG)

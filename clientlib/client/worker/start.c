@@ -27,6 +27,12 @@ bool start_ask(struct hlk_task *task)
 	return task->start_answer == START_ASKED;
 }
 
+void start_withdraw(struct hlk_task *task)
+{
+	if (task->start_answer == START_ANSWERED)
+		task->start_answer = START_UNANSWERED;
+}
+
 void starts_asked_by_program(struct hlk *c) { c->worker.asks_starts = true; }
 
 void start_wait_ends(struct hlk_task *task, enum start_answer answer)

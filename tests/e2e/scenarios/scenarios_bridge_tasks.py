@@ -256,16 +256,50 @@ def a_stop_lets_work_end_and_gives_back_the_rest(w: World) -> None:
 @world
 def a_broker_that_is_full_or_away_costs_no_attempt(w: World) -> None:
     link = w.bridge("--patience", "100ms")
-    first = w.begun(max_attempts=1)
+    first = w.begun()
     w.below.run("queue", "set", "lab.held", "--length-max", 1)
     tasks = [w.find("held", max_attempts=1).submit() for _ in range(2)]
     link.wait_for("refused lab.held .*QUEUE_FULL")
     w.above.worker("lab.held", "echo 5", "--concurrency", "100")
     equal([task.result(WAIT_S) for task in tasks], [5, 5], "by another worker")
     w.below.kill_group()
-    equal(first.result(WAIT_S), 5, "and what was in work")
+    equal((first.result(WAIT_S), w.above.ask("task", "show", first.id)["failed"]), (5, 0), "and what was in work")
     w.restart("below")
     shows(w.below, w.runs[0].task, state="cancelled")
+    stop(link)
+
+
+@world
+def a_forwarded_task_with_one_attempt_never_runs_twice(w: World) -> None:
+    """The second task waits below, where it can start at any time without the broker above hearing of it."""
+    link = w.bridge()
+    tasks = [w.begun(max_attempts=1), w.find("held", max_attempts=1).submit()]
+    counts(w.below, "lab.held", ready=1)
+    link.kill_group()
+    w.above.worker("lab.held", "echo 5")
+    for task in tasks:
+        shows(w.above, task.id, state="dead", failed=1)
+
+
+@world
+def a_run_at_an_unreachable_broker_uses_its_attempt(w: World) -> None:
+    link = w.bridge("--start-timeout", "100ms")
+    task = w.begun(max_attempts=1)
+    w.above.worker("lab.held", "echo 5")
+    w.below.kill_group()
+    with raises("TRANSIENT", "may have run"):
+        task.result(WAIT_S)
+    stop(link)
+
+
+@world
+def waiting_below_uses_no_attempt_timeout_and_ends_at_the_expiry(w: World) -> None:
+    link = w.bridge()
+    first = w.begun()
+    timed, expiring = w.find("held", max_attempts=1, execution=2).submit(), w.find("held", expires=3).submit()
+    shows(w.above, expiring.id, state="expired", failed=0)
+    w.open = True
+    equal(([list(task.yields(WAIT_S)) for task in (first, timed)], len(w.runs)), ([[0, 1]] * 2, 2), "yields and runs")
     stop(link)
 
 
@@ -287,4 +321,6 @@ def no_task_goes_round_a_ring(w: World) -> None:
 main([a_task_goes_down_with_its_options_and_its_news_come_up, large_things_cross_as_blobs, retries_do_not_multiply, cancels_cross_both_ways,
       yields_go_on_where_another_worker_has_stopped, a_bridge_with_few_rights_says_so_and_loses_nothing,
       work_below_outlives_the_bridge_and_the_broker_above, a_storm_of_kills_loses_and_doubles_nothing,
-      a_stop_lets_work_end_and_gives_back_the_rest, a_broker_that_is_full_or_away_costs_no_attempt, no_task_goes_round_a_ring])
+      a_stop_lets_work_end_and_gives_back_the_rest, a_broker_that_is_full_or_away_costs_no_attempt, no_task_goes_round_a_ring,
+      a_forwarded_task_with_one_attempt_never_runs_twice, a_run_at_an_unreachable_broker_uses_its_attempt,
+      waiting_below_uses_no_attempt_timeout_and_ends_at_the_expiry])
