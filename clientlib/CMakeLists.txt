@@ -25,6 +25,8 @@ add_library(hillock_shared SHARED ${client_objects})
 set_target_properties(hillock_shared PROPERTIES OUTPUT_NAME hillock EXPORT_NAME hillock VERSION ${PROJECT_VERSION}
   SOVERSION 0 LINKER_LANGUAGE C LINK_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/exports.map)
 target_link_options(hillock_shared PRIVATE -Wl,--version-script=${CMAKE_CURRENT_SOURCE_DIR}/exports.map)
+# A look-up's thread, or wolfSSL, may run its code after dlclose: see client/module.h.
+target_link_options(hillock_shared PRIVATE -Wl,-z,nodelete)
 # Programs built beside it see the public headers and nothing else of this folder.
 set(headers hillock.h hillock_admin.h hillock_schedules.h hillock_tasks.h hillock_cluster.h hillock_access.h hillock_blob.h hillock_types.h
   hillock_bridge.h hillock_flow.h hillock_sized.h)

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "client.h"
+#include "module.h"
 #include "wire/base/system_ca.h"
 
 enum { FILE_BYTES_MAX = 16 << 20, PART_BYTES = 16 * TLS_RECORD_BYTES, FILE_TRIES = 4 };
@@ -196,6 +197,7 @@ static struct tls_ctx *make_context(struct hlk *c, uint8_t id[SHA256_BYTES])
 					       .key = buf_span(&files[CLIENT_TLS_KEY]), .crl = buf_span(&files[CLIENT_TLS_CRL]),
 					       .ocsp_required = c->tls_ocsp_required };
 	char text[256];
+	module_pin();
 	enum err e = good ? tls_ctx_new(&settings, &ctx, text) : ERR_OK;
 	if (e != ERR_OK)
 		context_fail(c, e, text);

@@ -16,6 +16,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "module.h"
 #include "wire/base/base.h"
 
 struct resolve_job {
@@ -86,6 +87,7 @@ struct resolve_job *resolve_start(const char *host, const char *port, const stru
 	job->wake_fd = fcntl(wake_fd, F_DUPFD_CLOEXEC, 0);
 	job->refs = 2;
 	pthread_t thread;
+	module_pin();
 	if (job->wake_fd >= 0 && thread_start(&thread, look_up, job)) {
 		(void)pthread_detach(thread);
 		return job;
