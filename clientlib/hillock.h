@@ -1,38 +1,70 @@
 /* hillock.h: the client library of Hillock, a durable task broker.
  *
- * A client is one session with a broker: it submits tasks, awaits results, and serves tasks that the broker pushes down
- * the same connection. It always dials; nothing ever dials it. It reconnects by itself, resumes its session, sends
- * unconfirmed submissions again under the same sequence and keeps results of finished tasks until the broker has them.
+ * Most programs need only the twelve functions that are declared first. Functions return 0 (HLK_OK) or an error code, and times are in
+ * milliseconds. Compile with: cc program.c $(pkg-config --cflags --libs hillock)
  *
- * Threads. A struct hlk is used by one thread at a time; different ones have nothing in common. Only hlk_wake and hlk_stop may be called
- * from any thread, and from a signal handler, at any time. Callbacks run on the thread that called the library. The one exception to both
- * rules is the task handler of hlk_worker_run_pool. The library starts a thread to look up a host name, and one for each running
- * hlk_worker_run or hlk_worker_run_pool; these call no callback and take no signal.
+ * A complete producer:
  *
- * Two ways to use it, freely mixed:
- *  - blocking calls, each with a deadline (the names that end in _wait, and everything under "administration");
- *  - an event loop: poll hlk_fd for reading; when it is readable call hlk_process, which calls your callbacks.
- * Callbacks run only inside hlk_process and inside blocking calls. They may call anything but hlk_close and the blocking
- * calls.
+ *     #include <hillock.h>
+ *     #include <stdio.h>
+ *     #include <string.h>
  *
- * Final refusals. When the broker refuses the client itself (a revoked or expired token, a disabled principal, an unsupported version,
- * HLK_DISPLACED), every blocking call ends with that error, whatever its timeout. An event loop asks hlk_refused; its outstanding callbacks
- * keep waiting. After a refused login the client redials slowly: after 5 to 10 s, and in the end every 160 to 320 s (1 to 64 times
- * backoff_max_ms). It redials at once when token_file or a TLS file changes.
+ *     int main(int argc, char **argv)
+ *     {
+ *         struct hlk *client;
+ *         struct hlk_error error;
+ *         struct hlk_result result;
+ *         uint64_t id;
+ *         const char *text = argc > 1 ? argv[1] : "";
+ *         // Results are not stored by default. Keep this one for an hour.
+ *         const struct hlk_submit_options options = { .type = "demo.v1.Upper", .retention_ms = 3600000 };
  *
- * fork. Nothing that a child does with an inherited client affects the parent's session, and hlk_close does nothing if the child has not
- * used it. A child that uses it connects by itself, with the same entries, subscriptions and hlk_fd. If the parent has exited by then, as
- * after daemon(), the child continues its session. Otherwise it gets a new one, and the tasks that were held stay with the parent.
- * Submissions that were unconfirmed at the fork make one task each. A client that was in a callback or a worker function at the fork
- * cannot be used in the child: its calls return HLK_CLOSED. Such a child must call exec or _exit, and not return from the callback.
+ *         int code = hlk_connect(NULL, 30000, &client, &error);
+ *         if (code == HLK_OK)
+ *             code = hlk_submit_wait(client, &options, text, strlen(text), 30000, &id, NULL);
+ *         if (code == HLK_OK)
+ *             code = hlk_await_wait(client, id, 30000, &result);
+ *         if (code == HLK_OK) // The task has ended. result.state shows how.
+ *             printf("%s: %.*s\n", result.state, (int)result.size, (const char *)result.data);
+ *         else
+ *             fprintf(stderr, "%s\n", client ? hlk_last_error(client)->text : error.text);
+ *         hlk_close(client, 1000);
+ *         return code != HLK_OK;
+ *     }
  *
- * HLK_AGAIN means that too much is under way. In the handler of a task, call, event, result or answer, try again: the client then works
- * under the call, and may call callbacks of confirms, but no handler and no signal. Under hlk_worker_run and hlk_worker_run_pool the call
- * waits for room itself, unless the worker is ending: after hlk_stop or a final refusal it waits for the client's timeout (10 s) at most,
- * and then returns HLK_AGAIN with nothing sent. All this holds for a client that is `beside` the handler's client too.
+ * A complete worker:
  *
- * Results. Functions return 0 (HLK_OK) or an error code; hlk_last_error tells kind and text. Times are milliseconds.
- * A deadline of HLK_FOREVER never passes. Strings are UTF-8, borrowed during the call unless said otherwise. */
+ *     #include <ctype.h>
+ *     #include <hillock.h>
+ *     #include <stdio.h>
+ *
+ *     static void upper(struct hlk *client, struct hlk_task *task, void *ctx)
+ *     {
+ *         const struct hlk_task_info *info = hlk_task_info(task);
+ *         char result[16];
+ *         if (info->size > sizeof result) { // HLK_INVALID_INPUT is not retried. HLK_TRANSIENT would be.
+ *             hlk_fail(task, HLK_INVALID_INPUT, 0, "the text is too long", -1);
+ *             return;
+ *         }
+ *         for (size_t i = 0; i < info->size; i++)
+ *             result[i] = toupper(((const unsigned char *)info->payload)[i]);
+ *         hlk_complete(task, result, info->size);
+ *     }
+ *
+ *     int main(void)
+ *     {
+ *         struct hlk *client;
+ *         struct hlk_error error;
+ *         const struct hlk_serve_options options = { .type = "demo.v1.Upper", .credit = 16, .task = upper };
+ *         int code = hlk_connect(NULL, HLK_FOREVER, &client, &error);
+ *         if (code == HLK_OK)
+ *             code = hlk_worker_run(client, &options, 0);
+ *         if (code != HLK_OK)
+ *             fprintf(stderr, "%s\n", client ? hlk_last_error(client)->text : error.text);
+ *         hlk_close(client, 1000);
+ *         return code != HLK_OK;
+ *     }
+ */
 #ifndef HILLOCK_H
 #define HILLOCK_H
 
@@ -66,8 +98,96 @@ struct hlk;       /* a client */
 struct hlk_head;  /* what equal submissions share, encoded once */
 struct hlk_task;  /* a task this client works on */
 struct hlk_call;  /* a call this client answers */
+/* These are defined below, each in its section. */
+struct hlk_error; struct hlk_submit_options; struct hlk_result; struct hlk_serve_options; struct hlk_task_info;
 
 #define HLK_FOREVER (-1)
+
+/* ---------------------------------------------------------------- the twelve functions that most programs need */
+
+/* Connects, and waits until the session is up. With a NULL url, the address and credentials come from the HILLOCK_* variables: see
+ * hlk_options. On failure *out is NULL and *error says why (`error` may be NULL). */
+HLK_FIT int hlk_connect(const char *url, int timeout_ms, struct hlk **out, struct hlk_error *error);
+/* Takes no more tasks, sends what is queued (waits at most timeout_ms for confirms and acknowledgements), says goodbye, and
+ * frees everything. Outstanding callbacks are called with HLK_CLOSED first; hlk_submit and hlk_await answer HLK_CLOSED from the
+ * beginning of the call on. Tasks, calls and topics of this client are valid in those callbacks, and a task that is settled there is still
+ * reported. After the call they are invalid, also in the callbacks of a client beside this one. The functions given to hlk_on_result and
+ * hlk_on_settled are not called for what is left. */
+HLK_API void hlk_close(struct hlk *c, int timeout_ms);
+/* The error of the last call on this client that returned non-zero; empty before. Valid until the next call. */
+HLK_API const struct hlk_error *hlk_last_error(const struct hlk *c);
+
+/* Submits one task and waits for the confirm. On any error, HLK_TIMEOUT included, the submission is withdrawn and is not sent later; for
+ * after_back it counts as refused, unless it did arrive. If hlk_last_error(c)->outcome_unknown is 0, there is no task and you can submit
+ * again. If it is 1, the task may exist: call hlk_submit_repeat_wait, or submit again with the same options->key (from any process). */
+HLK_FIT int hlk_submit_wait(struct hlk *c, const struct hlk_submit_options *options, const void *payload, size_t size,
+			    int timeout_ms, uint64_t *task_out, bool *duplicate_out);
+/* Waits for the result. *result borrows memory valid until the next call on this client. Returns HLK_OK when the task is final, whatever
+ * its outcome (look at result->code), HLK_TIMEOUT, HLK_NOT_FOUND. */
+HLK_FIT int hlk_await_wait(struct hlk *c, uint64_t task, int timeout_ms, struct hlk_result *result);
+
+/* A whole worker from one function: serves options->type or queue until hlk_stop, `count` tasks (0 = no limit) or a final error, and
+ * finishes the running task before it returns. Tasks that wait behind a slow handler are returned to the queue after hlk_stop.
+ * It then waits up to the client's timeout for the broker to acknowledge the results. A result that is not acknowledged does not change
+ * the return value, and its task may run again. Use hlk_on_settled to learn which results the broker has stored. */
+HLK_FIT int hlk_worker_run(struct hlk *c, const struct hlk_serve_options *options, uint64_t count);
+/* The task's id, payload and other properties. Valid until you settle the task. */
+HLK_API const struct hlk_task_info *hlk_task_info(const struct hlk_task *task);
+/* Settles a task as done, and frees it with its payload. The result is sent again until the broker acknowledges it: see hlk_on_settled.
+ * After an error, such as HLK_TOO_BIG for a result over the broker's limit, nothing was settled and the task is still yours. */
+HLK_API int hlk_complete(struct hlk_task *task, const void *result, size_t size);
+/* Settles a task as failed, in the same way. class_code is a failure class such as HLK_TRANSIENT; any other is HLK_INVALID_INPUT.
+ * retry_after_ms < 0: the queue's backoff. */
+HLK_API int hlk_fail(struct hlk_task *task, int class_code, uint32_t app_code, const char *text, int64_t retry_after_ms);
+/* Should the work on this task stop? True after the signals "cancel" and "interrupt", and once its lease is lost, for example to its time
+ * limit. Then settle it with hlk_confirm_cancel. It does not wait, and is cheap enough to call many times a second. */
+HLK_API bool hlk_task_cancelled(struct hlk_task *task);
+
+/* Makes hlk_worker_run finish its running tasks and return. It ends no other call. For callbacks, signal handlers and other threads. */
+HLK_API void hlk_stop(struct hlk *c);
+/* Ends the blocking call or hlk_run that is in progress, or else the next one, with HLK_INTERRUPTED. As after a timeout, the request is
+ * withdrawn and the client stays usable. A worker ends as after two hlk_stop. hlk_close stops waiting, but ignores an earlier interrupt.
+ * It covers the clients beside `c`. NULL means all clients of the process, which includes one inside hlk_connect. You may call it from a
+ * signal handler or any thread, even while the client is being closed. */
+HLK_API void hlk_interrupt(struct hlk *c);
+
+/* ---------------------------------------------------------------- conventions */
+
+/* A client is one session with a broker: it submits tasks, awaits results, and serves tasks that the broker pushes down
+ * the same connection. It always dials; nothing ever dials it. It reconnects by itself, resumes its session, sends
+ * unconfirmed submissions again under the same sequence and keeps results of finished tasks until the broker has them.
+ *
+ * Threads. A struct hlk is used by one thread at a time; different ones have nothing in common. Only hlk_interrupt, hlk_stop and
+ * hlk_wake may be called from any thread, and from a signal handler. Callbacks run on the thread that called the library. The one exception
+ * to both rules is the task handler of hlk_worker_run_pool. The library starts a thread to look up a host name, and one for each running
+ * hlk_worker_run or hlk_worker_run_pool; these call no callback and take no signal.
+ *
+ * dlclose is safe, also for a plugin that links libhillock.a. Such a plugin stays loaded once it has used TLS, a host name or find://.
+ *
+ * Two ways to use it, freely mixed:
+ *  - blocking calls, each with a deadline (the names that end in _wait, and everything under "administration");
+ *  - an event loop: poll hlk_fd for reading; when it is readable call hlk_process, which calls your callbacks.
+ * Callbacks run only inside hlk_process and inside blocking calls. They may call anything but hlk_close and the blocking
+ * calls.
+ *
+ * Final refusals. When the broker refuses the client itself (a revoked or expired token, a disabled principal, an unsupported version,
+ * HLK_DISPLACED), every blocking call ends with that error, whatever its timeout. An event loop asks hlk_refused; its outstanding callbacks
+ * keep waiting. After a refused login the client redials slowly: after 5 to 10 s, and in the end every 160 to 320 s (1 to 64 times
+ * backoff_max_ms). It redials at once when token_file or a TLS file changes.
+ *
+ * fork. Nothing that a child does with an inherited client affects the parent's session, and hlk_close does nothing if the child has not
+ * used it. A child that uses it connects by itself, with the same entries, subscriptions and hlk_fd. If the parent has exited by then, as
+ * after daemon(), the child continues its session. Otherwise it gets a new one, and the tasks that were held stay with the parent.
+ * Submissions that were unconfirmed at the fork make one task each. A client that was in a callback or a worker function at the fork
+ * cannot be used in the child: its calls return HLK_CLOSED. Such a child must call exec or _exit, and not return from the callback.
+ *
+ * HLK_AGAIN means that too much is under way. In the handler of a task, call, event, result or answer, try again: the client then works
+ * under the call, and may call callbacks of confirms, but no handler and no signal. Under hlk_worker_run and hlk_worker_run_pool the call
+ * waits for room itself, unless the worker is ending: after hlk_stop or a final refusal it waits for the client's timeout (10 s) at most,
+ * and then returns HLK_AGAIN with nothing sent. All this holds for a client that is `beside` the handler's client too.
+ *
+ * Results. Functions return 0 (HLK_OK) or an error code; hlk_last_error tells kind and text. Times are milliseconds.
+ * A deadline of HLK_FOREVER never passes. Strings are UTF-8, borrowed during the call unless said otherwise. */
 
 /* ---------------------------------------------------------------- errors */
 
@@ -85,6 +205,7 @@ enum {
 	 * Failed at once: INVALID_INPUT, INTEGRITY_MISMATCH. */
 	HLK_TRANSIENT = 60, HLK_INTERNAL = 64, HLK_PERMANENT = 61, HLK_DEPENDENCY = 62, HLK_SECURITY = 63,
 	HLK_EXPIRED = 65, HLK_LOST = 66, HLK_DAMAGED = 81, HLK_FOREIGN = 82, HLK_NETWORK = 90, HLK_CLOSED = 91, HLK_MEMORY = 92,
+	HLK_INTERRUPTED = 200, /* by hlk_interrupt; only this library has it */
 };
 
 enum hlk_error_kind { HLK_KIND_NONE, HLK_KIND_USAGE, HLK_KIND_NETWORK, HLK_KIND_AUTH, HLK_KIND_PROTOCOL,
@@ -106,8 +227,7 @@ struct hlk_error {
  *     late. This can come with any code: a refusal after a reconnect says nothing about the copy that was sent before.
  * In both cases the library does not send the request again. `retryable` does not say that a repeat is safe: see hlk_submit_repeat_wait. */
 
-/* The error of the last call on this client that returned non-zero; empty before. Valid until the next call. */
-HLK_API const struct hlk_error *hlk_last_error(const struct hlk *c);
+/* The name and the meaning of a code. */
 HLK_API const char *hlk_error_name(int code);   /* "QUEUE_FULL"; static */
 HLK_API const char *hlk_error_text(int code);   /* a sentence; static */
 
@@ -115,7 +235,9 @@ HLK_API const char *hlk_error_text(int code);   /* a sentence; static */
 
 struct hlk_options {
 	/* tcp://HOST[:4333], tcp://[V6]:PORT, tls://HOST[:4334], unix:///PATH, mock:// ; several, comma separated, are tried in turn.
-	 * find://[NAME] asks the local network; with a token or a tls_ option it dials only TLS, verified for tls_server_name, else NAME */
+	 * find://[NAME] asks the local network; with a token or a tls_ option it dials only TLS, verified for tls_server_name, else NAME.
+	 * NULL: HILLOCK_URL, or else tcp://127.0.0.1:4333. Only then do the options that you leave unset come from HILLOCK_TOKEN_FILE,
+	 * HILLOCK_TOKEN, HILLOCK_VNET, and HILLOCK_TLS_CA, _CERT, _KEY, _CRL, _SERVER_NAME and _OCSP_REQUIRED. */
 	const char *url;
 	const char *name;       /* of this program, for people; default: the process name */
 	const char *token;      /* shows who it is: a token or an access token; an access token is renewed before it ends */
@@ -147,16 +269,8 @@ struct hlk_options {
 
 /* Makes a client and starts to connect; does not wait. 0, or HLK_INVALID_INPUT (text in *error) with *out NULL. */
 HLK_FIT int hlk_open(const struct hlk_options *options, struct hlk **out, struct hlk_error *error);
-/* hlk_open and wait until the session is up. On failure *out is NULL and *error says why (`error` may be NULL). */
-HLK_FIT int hlk_connect(const char *url, int timeout_ms, struct hlk **out, struct hlk_error *error);
 /* Waits until connected. */
 HLK_API int hlk_ready_wait(struct hlk *c, int timeout_ms);
-/* Takes no more tasks, sends what is queued (waits at most timeout_ms for confirms and acknowledgements), says goodbye, and
- * frees everything. Outstanding callbacks are called with HLK_CLOSED first; hlk_submit and hlk_await answer HLK_CLOSED from the
- * beginning of the call on. Tasks, calls and topics of this client are valid in those callbacks, and a task that is settled there is still
- * reported. After the call they are invalid, also in the callbacks of a client beside this one. The functions given to hlk_on_result and
- * hlk_on_settled are not called for what is left. */
-HLK_API void hlk_close(struct hlk *c, int timeout_ms);
 
 HLK_API int hlk_fd(struct hlk *c);          /* one descriptor for the life of the client: poll it for reading */
 HLK_API int hlk_process(struct hlk *c);     /* does what is due; never blocks */
@@ -240,11 +354,6 @@ typedef void hlk_submit_fn(struct hlk *c, const struct hlk_confirmed *confirmed,
  * hlk_process, or when a frame is full. Works while disconnected. They leave before the end of a task that is said later, unless they have
  * no parent and wait for an upload. Only the confirm says that the broker took them. */
 HLK_API int hlk_submit(struct hlk *c, struct hlk_head *head, const void *payload, size_t size, hlk_submit_fn *fn, void *ctx);
-/* Submits one task and waits for the confirm. On any error, HLK_TIMEOUT included, the submission is withdrawn and is not sent later; for
- * after_back it counts as refused, unless it did arrive. If hlk_last_error(c)->outcome_unknown is 0, there is no task and you can submit
- * again. If it is 1, the task may exist: call hlk_submit_repeat_wait, or submit again with the same options->key (from any process). */
-HLK_FIT int hlk_submit_wait(struct hlk *c, const struct hlk_submit_options *options, const void *payload, size_t size,
-			    int timeout_ms, uint64_t *task_out, bool *duplicate_out);
 /* Repeats the last hlk_submit_wait or hlk_submit_payload_wait, whose outcome was unknown, under the same sequence number. That makes no
  * second task, with or without a key, within the broker's producer_idle (default: 1 day). If the first attempt arrived, you get its task.
  * After an error the outcome is still unknown, and you can repeat again. HLK_WRONG_STATE: there is nothing to
@@ -277,9 +386,6 @@ HLK_API int hlk_await(struct hlk *c, uint64_t task, int timeout_ms, hlk_result_f
 /* Ends the awaits of this task that have this ctx: their callbacks are not called. ctx NULL also ends what want_result has asked
  * for. The task goes on. HLK_NOT_FOUND: there is none. */
 HLK_API int hlk_await_cancel(struct hlk *c, uint64_t task, void *ctx);
-/* Waits for the result. *result borrows memory valid until the next call on this client. Returns HLK_OK when the task is final, whatever
- * its outcome (look at result->code), HLK_TIMEOUT, HLK_NOT_FOUND. */
-HLK_FIT int hlk_await_wait(struct hlk *c, uint64_t task, int timeout_ms, struct hlk_result *result);
 
 /* ---------------------------------------------------------------- what becomes known before the result */
 
@@ -385,9 +491,6 @@ HLK_API int hlk_unserve(struct hlk *c, uint32_t entry);
  * meant. On failure they stand as before. */
 HLK_API int hlk_unserve_service(struct hlk *c, const char *service, const char *where, uint64_t *count_out);
 
-/* What is known of a task this client works on, and a pointer of the caller's own that travels with it. The info is
- * borrowed for as long as the task is held. Never fail. */
-HLK_API const struct hlk_task_info *hlk_task_info(const struct hlk_task *task);
 /* The tasks that it came after, by id: up to `room` go to `out`. Returns how many there are. Their results can be awaited for as long as
  * they are kept. Never fails. */
 HLK_API size_t hlk_task_after(const struct hlk_task *task, uint64_t *out, size_t room);
@@ -397,12 +500,9 @@ HLK_FIT void hlk_task_inherit(const struct hlk_task *task, struct hlk_submit_opt
 /* The value for hlk_submit_options.parent_proof, with which another client of the same principal can submit children of `task`.
  * It is 0 if the broker is too old for that. */
 HLK_API uint64_t hlk_task_proof(const struct hlk_task *task);
+/* A pointer of your own that travels with the task. */
 HLK_API void hlk_task_set_ctx(struct hlk_task *task, void *ctx);
 HLK_API void *hlk_task_ctx(const struct hlk_task *task);
-
-/* Should the work on this task stop? True after the signals "cancel" and "interrupt", and once its lease is lost, for example to its time
- * limit. Then settle it with hlk_confirm_cancel. It does not wait, and is cheap enough to call many times a second. */
-HLK_API bool hlk_task_cancelled(struct hlk_task *task);
 
 HLK_API int hlk_start(struct hlk_task *task);
 /* Moves the task's execution limit to lease_ms from now, and also its lease in a queue with `--renew task`. 0: only a sign of life.
@@ -421,13 +521,7 @@ HLK_API int hlk_yield_on(struct hlk_task *task);
 /* The answers to the signals "pause", and "resume" or "step". */
 HLK_API int hlk_paused(struct hlk_task *task);
 HLK_API int hlk_resumed(struct hlk_task *task);
-/* The settling verbs. Each ends the task for this client and frees `task`; the payload must not be used any more. The report is kept and
- * sent again until the broker acknowledges it. `settled` callbacks: see hlk_on_settled. Only where one answers an error (HLK_TOO_BIG: the
- * result is over the broker's limit; HLK_INVALID_INPUT: not a class) nothing was settled and the task is still yours. */
-HLK_API int hlk_complete(struct hlk_task *task, const void *result, size_t size);
-/* retry_after_ms < 0: the queue's backoff. */
-HLK_API int hlk_fail(struct hlk_task *task, int class_code, uint32_t app_code, const char *text,
-		     int64_t retry_after_ms);
+/* Other ways to settle a task. The rules of hlk_complete apply. */
 HLK_API int hlk_release(struct hlk_task *task, int64_t delay_ms);   /* give back; counts as nothing */
 HLK_API int hlk_reject(struct hlk_task *task, const char *text);    /* never again: to the dead letters */
 HLK_API int hlk_confirm_cancel(struct hlk_task *task);
@@ -447,18 +541,13 @@ HLK_API void hlk_on_settled(struct hlk *c, hlk_settled_fn *fn, void *ctx);
  * the outstanding acknowledgements at once. Default: false. A client without that callback always allows the delay. */
 HLK_API void hlk_allow_late_acks(struct hlk *c, bool allow);
 
-/* A whole worker from one function: serves options->type or queue until hlk_stop, `count` tasks (0 = no limit) or a final error, and
- * finishes the running task before it returns. Tasks that wait behind a slow handler are returned to the queue after hlk_stop.
- * It then waits up to the client's timeout for the broker to acknowledge the results. A result that is not acknowledged does not change
- * the return value, and its task may run again. Use hlk_on_settled to learn which results the broker has stored.
- *
- * A handler may block as long as it likes. After 5 to 10 ms a library thread takes over the session of this client and of the clients
+/* Handlers that block under hlk_worker_run. After 5 to 10 ms a library thread takes over the session of this client and of the clients
  * beside it: it reconnects, renews the token, sends results, progress and submissions, and receives signals. Callbacks wait until the
  * handler returns, with two exceptions. The signal callback for the handler's own task runs inside hlk_task_cancelled, hlk_progress,
  * hlk_extend and hlk_log; if it settles the task, the task stays valid until the handler returns, and settling it again does nothing.
  * Confirms and changes of state may be reported inside a call that waits for room. The read and write callbacks of a blob transfer
  * wait too, so such a transfer pauses, and they must not block themselves. While over 64 MiB wait for callbacks, nothing more is read. */
-HLK_FIT int hlk_worker_run(struct hlk *c, const struct hlk_serve_options *options, uint64_t count);
+
 /* As hlk_worker_run, but the handler runs on `threads` threads (1 to 4096) that share this client's one connection. The default credit
  * fills each thread; more than that prefetches tasks, which is faster for short ones. A handler may call every function but hlk_close
  * and the blocking calls, and hlk_last_error is separate for each thread. The functions of a shape, and callbacks that a function calls
@@ -466,7 +555,6 @@ HLK_FIT int hlk_worker_run(struct hlk *c, const struct hlk_serve_options *option
  * on the calling thread, at the same time as handlers. It returns only when all handlers have returned: a second hlk_stop makes
  * hlk_task_cancelled true for them, and hlk_confirm_cancel then returns the task to its queue. */
 HLK_FIT int hlk_worker_run_pool(struct hlk *c, const struct hlk_serve_options *options, uint32_t threads, uint64_t count);
-HLK_API void hlk_stop(struct hlk *c); /* makes hlk_worker_run finish; from a callback, or any thread */
 /* Has the operator asked this program to end (hillock worker stop)? The state callback was told; hlk_worker_run finishes what it has and
  * returns HLK_OK, then and from then on at once. No more work will come. */
 HLK_API bool hlk_stop_asked(const struct hlk *c);

@@ -10,16 +10,18 @@ extern "C" {
 #endif
 
 /* Each is as the function without _sized. */
-HLK_API int hlk_open_sized(const struct hlk_options *options, size_t options_size, struct hlk **out,
-		struct hlk_error *error, size_t error_size);
 HLK_API int hlk_connect_sized(const char *url, int timeout_ms, struct hlk **out, struct hlk_error *error,
 		size_t error_size);
-HLK_API struct hlk_head *hlk_head_new_sized(const struct hlk_submit_options *options, size_t options_size,
-		struct hlk_error *error, size_t error_size);
 HLK_API int hlk_submit_wait_sized(struct hlk *c, const struct hlk_submit_options *options, size_t options_size,
 		const void *payload, size_t size, int timeout_ms, uint64_t *task_out, bool *duplicate_out);
 HLK_API int hlk_await_wait_sized(struct hlk *c, uint64_t task, int timeout_ms, struct hlk_result *result,
 		size_t result_size);
+HLK_API int hlk_worker_run_sized(struct hlk *c, const struct hlk_serve_options *options, size_t options_size,
+		uint64_t count);
+HLK_API int hlk_open_sized(const struct hlk_options *options, size_t options_size, struct hlk **out,
+		struct hlk_error *error, size_t error_size);
+HLK_API struct hlk_head *hlk_head_new_sized(const struct hlk_submit_options *options, size_t options_size,
+		struct hlk_error *error, size_t error_size);
 HLK_API int hlk_await_updates_wait_sized(struct hlk *c, uint64_t task, uint32_t from_yield, int timeout_ms,
 		struct hlk_result *result, size_t result_size);
 HLK_API int hlk_serve_sized(struct hlk *c, const struct hlk_serve_options *options, size_t options_size,
@@ -28,8 +30,6 @@ HLK_API int hlk_serve_describe_sized(struct hlk *c, uint32_t entry, const struct
 		size_t options_size);
 HLK_API void hlk_task_inherit_sized(const struct hlk_task *task, struct hlk_submit_options *options,
 		size_t options_size, bool priority);
-HLK_API int hlk_worker_run_sized(struct hlk *c, const struct hlk_serve_options *options, size_t options_size,
-		uint64_t count);
 HLK_API int hlk_worker_run_pool_sized(struct hlk *c, const struct hlk_serve_options *options, size_t options_size,
 		uint32_t threads, uint64_t count);
 HLK_API struct hlk_topic *hlk_topic_new_sized(struct hlk *c, const struct hlk_topic_options *options,
@@ -115,17 +115,9 @@ HLK_API int hlk_queue_demand_sized(struct hlk *c, const struct hlk_demand_query 
 		struct hlk_demand *total, size_t total_size, hlk_demand_fn *each, void *ctx);
 
 #ifndef HLK_PLAIN
-static __inline__ int hlk_open(const struct hlk_options *options, struct hlk **out, struct hlk_error *error)
-{
-	return hlk_open_sized(options, sizeof *options, out, error, sizeof *error);
-}
 static __inline__ int hlk_connect(const char *url, int timeout_ms, struct hlk **out, struct hlk_error *error)
 {
 	return hlk_connect_sized(url, timeout_ms, out, error, sizeof *error);
-}
-static __inline__ struct hlk_head *hlk_head_new(const struct hlk_submit_options *options, struct hlk_error *error)
-{
-	return hlk_head_new_sized(options, sizeof *options, error, sizeof *error);
 }
 static __inline__ int hlk_submit_wait(struct hlk *c, const struct hlk_submit_options *options, const void *payload,
 		size_t size, int timeout_ms, uint64_t *task_out, bool *duplicate_out)
@@ -135,6 +127,18 @@ static __inline__ int hlk_submit_wait(struct hlk *c, const struct hlk_submit_opt
 static __inline__ int hlk_await_wait(struct hlk *c, uint64_t task, int timeout_ms, struct hlk_result *result)
 {
 	return hlk_await_wait_sized(c, task, timeout_ms, result, sizeof *result);
+}
+static __inline__ int hlk_worker_run(struct hlk *c, const struct hlk_serve_options *options, uint64_t count)
+{
+	return hlk_worker_run_sized(c, options, sizeof *options, count);
+}
+static __inline__ int hlk_open(const struct hlk_options *options, struct hlk **out, struct hlk_error *error)
+{
+	return hlk_open_sized(options, sizeof *options, out, error, sizeof *error);
+}
+static __inline__ struct hlk_head *hlk_head_new(const struct hlk_submit_options *options, struct hlk_error *error)
+{
+	return hlk_head_new_sized(options, sizeof *options, error, sizeof *error);
 }
 static __inline__ int hlk_await_updates_wait(struct hlk *c, uint64_t task, uint32_t from_yield, int timeout_ms,
 		struct hlk_result *result)
@@ -152,10 +156,6 @@ static __inline__ int hlk_serve_describe(struct hlk *c, uint32_t entry, const st
 static __inline__ void hlk_task_inherit(const struct hlk_task *task, struct hlk_submit_options *options, bool priority)
 {
 	hlk_task_inherit_sized(task, options, sizeof *options, priority);
-}
-static __inline__ int hlk_worker_run(struct hlk *c, const struct hlk_serve_options *options, uint64_t count)
-{
-	return hlk_worker_run_sized(c, options, sizeof *options, count);
 }
 static __inline__ int hlk_worker_run_pool(struct hlk *c, const struct hlk_serve_options *options, uint32_t threads,
 		uint64_t count)

@@ -17,8 +17,8 @@ FROZEN = {"header", "limit", "blob", "reference", "attempt_row", "worker_entry_r
 # How a function's first parameter leads to its client.
 CLIENT_OF = {"hlk": "{}", "hlk_task": "{}->client", "hlk_call": "{}->client", "hlk_topic": "{0} ? {0}->client : NULL"}
 # These take no lock: they are for signal handlers, free the lock, or use only what belongs to the caller.
-UNLOCKED = {"hlk_wake", "hlk_stop", "hlk_close", "hlk_task_info", "hlk_task_after", "hlk_task_ctx", "hlk_task_set_ctx", "hlk_task_object",
-            "hlk_call_info", "hlk_call_ctx", "hlk_call_set_ctx"}
+UNLOCKED = {"hlk_wake", "hlk_stop", "hlk_interrupt", "hlk_close", "hlk_task_info", "hlk_task_after", "hlk_task_ctx", "hlk_task_set_ctx",
+            "hlk_task_object", "hlk_call_info", "hlk_call_ctx", "hlk_call_set_ctx"}
 
 
 def plain(text: str) -> str:

@@ -230,7 +230,7 @@ uint32_t put_memory(struct hlk *c, struct span data, bool patient, hlk_blob_fn *
 static int source_open(const struct hlk_blob_source *s, int *fd, uint64_t *size, struct hlk_error *error)
 {
 	struct stat st;
-	*fd = s->path ? open(s->path, O_RDONLY | O_CLOEXEC) : s->fd;
+	*fd = s->path ? open(s->path, O_RDONLY | O_CLOEXEC | O_NONBLOCK) : s->fd; /* a FIFO must not block it */
 	if (*fd < 0 || fstat(*fd, &st) != 0) {
 		error_fill(error, HLK_INVALID_INPUT, "%s: %s", s->path ? s->path : "the descriptor", strerror(errno));
 	} else if (!S_ISREG(st.st_mode)) {

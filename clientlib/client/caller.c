@@ -672,6 +672,10 @@ int hlk_call_wait(struct hlk *c, const struct hlk_call_options *options, const v
 		struct pending_call *p = told_find(&c->caller, number);
 		const struct hlk_error why = c->error;
 		ENSURE(p != NULL);
+		if (code == HLK_INTERRUPTED && !p->spilled && was_sent(c, p)) { /* its deadline has not passed for the worker */
+			buf_append(&c->caller.cancels, &p->number, sizeof p->number);
+			client_touch(c);
+		}
 		finish_with(c, p, code, why.text);
 	}
 	if (out->code == HLK_OK)

@@ -202,10 +202,11 @@ int hlk_connect(const char *url, int timeout_ms, struct hlk **out, struct hlk_er
 	code = hlk_ready_wait(*out, timeout_ms);
 	if (code == HLK_OK)
 		return HLK_OK;
+	struct hlk *c = *out;
+	*out = NULL; /* first, because a signal handler may read it */
 	if (error)
-		*error = (*out)->error;
-	hlk_close(*out, 0);
-	*out = NULL;
+		*error = c->error;
+	hlk_close(c, 0);
 	return code;
 }
 
@@ -281,6 +282,8 @@ void hlk_close(struct hlk *c, int timeout_ms)
 		return;
 	ENSURE(!loop_in_callback(c->loop));
 	c->closing = true;
+	/* An interrupt that came too late for another call must not cost the unconfirmed submissions. */
+	const bool interrupted_before = interrupt_take(c) != HLK_OK;
 	int64_t deadline = client_deadline(c, timeout_ms);
 	for (struct hlk_task *task = c->worker.live, *next; task; task = next) {
 		next = task->next;
@@ -289,7 +292,7 @@ void hlk_close(struct hlk *c, int timeout_ms)
 	}
 	entries_retire(c);
 	refusal_review(c);
-	while (closing_waits(c) && client_wait(c, deadline) == HLK_OK)
+	while (closing_waits(c) && !interrupt_pending(c) && client_turn(c, deadline) == HLK_OK)
 		;
 	c->in_step = c->loop->in_step = true;
 	handlers_close(c);
@@ -299,6 +302,9 @@ void hlk_close(struct hlk *c, int timeout_ms)
 	net_close(c);
 	close_parts(c);
 	c->loop->in_step = false;
+	(void)interrupt_take(c);
+	if (interrupted_before)
+		hlk_interrupt(c); /* for the clients beside it */
 	if (c->loop->clients > 1)
 		hlk_wake(c); /* its last callbacks may have given others something to send */
 	free_client(c);
@@ -397,10 +403,16 @@ int client_may_block(struct hlk *c)
 	if (loop_in_callback(c->loop))
 		return error_set(c, HLK_WRONG_STATE, "a blocking function cannot be called from a callback");
 	refusal_review(c);
-	return HLK_OK;
+	return interrupt_take(c);
 }
 
 int client_wait(struct hlk *c, int64_t deadline_ms)
+{
+	int code = interrupt_take(c);
+	return code == HLK_OK ? client_turn(c, deadline_ms) : code;
+}
+
+int client_turn(struct hlk *c, int64_t deadline_ms)
 {
 	int refused = hlk_refused(c);
 	if (refused != HLK_OK)
@@ -413,7 +425,7 @@ int client_wait(struct hlk *c, int64_t deadline_ms)
 				 c->session.last_text[0] ? c->session.last_text : "timed out while connecting");
 	}
 	hlk_pause_reading(c, false);
-	return hlk_run(c, (int)MIN_OF(left, 60000));
+	return loop_run(c, (int)MIN_OF(left, 60000));
 }
 
 void hlk_set_timeout(struct hlk *c, int timeout_ms)

@@ -32,6 +32,7 @@
 #include "clientlib/client/worker/batch.h"
 #include "outcome.h"
 #include "fork.h"
+#include "interrupt.h"
 #include "refusal.h"
 #include "clientlib/client/worker/handlers.h"
 #include "loop.h"
@@ -505,7 +506,8 @@ uint64_t client_random(struct hlk *c);
 uint64_t client_hash(struct span bytes); /* never 0 */
 uint32_t client_correlation(struct hlk *c);
 int64_t client_deadline(struct hlk *c, int timeout_ms);
-int client_wait(struct hlk *c, int64_t deadline_ms); /* one turn of a blocking call; fails at the deadline, or on a final refusal */
+int client_turn(struct hlk *c, int64_t deadline_ms); /* one turn of a blocking call; fails at the deadline, or on a final refusal */
+int client_wait(struct hlk *c, int64_t deadline_ms); /* client_turn, or HLK_INTERRUPTED */
 /* Something was put aside to be sent, outside of a callback: hlk_fd becomes readable, so that a poll loop comes to send it. */
 void client_touch(struct hlk *c);
 int client_may_block(struct hlk *c);

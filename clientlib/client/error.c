@@ -24,6 +24,7 @@ static enum hlk_error_kind kind_of(int code)
 	case HLK_INVALID_INPUT:
 	case HLK_TOO_BIG:
 	case HLK_CLOSED:
+	case HLK_INTERRUPTED:
 	case HLK_MEMORY: return HLK_KIND_USAGE;
 	default: return HLK_KIND_REFUSED;
 	}
@@ -77,12 +78,12 @@ const struct hlk_error *hlk_last_error(const struct hlk *c)
 
 const char *hlk_error_name(int code)
 {
-	return err_name((uint32_t)code);
+	return code == HLK_INTERRUPTED ? "INTERRUPTED" : err_name((uint32_t)code);
 }
 
 const char *hlk_error_text(int code)
 {
-	return err_text((uint32_t)code);
+	return code == HLK_INTERRUPTED ? "the wait was interrupted" : err_text((uint32_t)code);
 }
 
 const char *hlk_version(void)

@@ -6,11 +6,12 @@
 
 #include "client.h"
 
-/* A fork handler gets no context. */
+/* Fork handlers and signal handlers get no context. */
 static struct {
 	pthread_once_t once;
 	pthread_mutex_t lock;
-	struct chain clients;
+	struct hlk *_Atomic first;
+	_Atomic uint32_t visitors; /* calls of fork_visit that are in progress */
 	pid_t parent;
 } opened = { .once = PTHREAD_ONCE_INIT, .lock = PTHREAD_MUTEX_INITIALIZER };
 
@@ -54,8 +55,9 @@ static void in_child(void)
 {
 	static const char why[] = "the connection stays with the parent process";
 	int saved = errno;
-	for (struct chain_node *n = opened.clients.first; n; n = n->next) {
-		struct hlk *c = CONTAINER_OF(n, struct hlk, forked.opened);
+	opened.visitors = 0; /* their threads are gone */
+	for (struct hlk *c = opened.first; c; c = c->forked.next) {
+		c->loop->interrupt.pending = c->loop->interrupt.noticed = false; /* it was meant for the parent */
 		close_copy(&c->link.fd);
 		if (c->loop->shared.inherited || c->loop->in_step || c->loop->shared.on || !loop_reopen(c))
 			give_up(c);
@@ -80,15 +82,36 @@ void fork_watch(struct hlk *c)
 {
 	ENSURE(pthread_once(&opened.once, install) == 0);
 	lock();
-	chain_append(&opened.clients, &c->forked.opened);
+	struct hlk *next = opened.first;
+	c->forked.next = next;
+	if (next)
+		next->forked.prev = c;
+	opened.first = c;
 	unlock();
 }
 
 void fork_unwatch(struct hlk *c)
 {
 	lock();
-	chain_leave(&c->forked.opened);
+	struct hlk *prev = c->forked.prev, *next = c->forked.next;
+	if (next)
+		next->forked.prev = prev;
+	atomic_store(prev ? &prev->forked.next : &opened.first, next);
 	unlock();
+	while (opened.visitors > 0) /* one that began earlier may have reached `c` */
+		(void)usleep(1);
+}
+
+void fork_visit(const struct hlk *only, void (*fn)(struct hlk *c))
+{
+	int before;
+	(void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &before); /* a visit that never ends would block every close */
+	opened.visitors++;
+	for (struct hlk *c = opened.first; c; c = c->forked.next)
+		if (!only || c == only)
+			fn(c);
+	opened.visitors--;
+	(void)pthread_setcancelstate(before, &before);
 }
 
 int fork_error(struct hlk *c)
@@ -100,8 +123,7 @@ void fork_first_turn(struct loop *l)
 {
 	l->forked = false;
 	lock();
-	for (struct chain_node *n = opened.clients.first; n; n = n->next) {
-		struct hlk *c = CONTAINER_OF(n, struct hlk, forked.opened);
+	for (struct hlk *c = opened.first; c; c = c->forked.next) {
 		if (c->loop == l) {
 			c->forked.unused = false;
 			alarm_set(&l->due, &c->alarm, 0);

@@ -8,21 +8,23 @@
  * 4. A descriptor is taken out of its client before it is closed, because another thread may fork in between. */
 #pragma once
 
+#include <stdbool.h>
 #include <sys/types.h>
-
-#include "wire/base/chain.h"
 
 struct hlk;
 struct loop;
 
 struct forked {
-	struct chain_node opened;
+	struct hlk *_Atomic next;        /* in the list of open clients, which fork_visit reads without a lock */
+	struct hlk *prev;
 	pid_t session_of, producer_of;   /* the ancestor whose session and producer id these still are; 0: this process */
 	bool unused;                     /* the child has neither run it nor given it anything to send */
 };
 
 void fork_watch(struct hlk *c);   /* the client has its loop */
 void fork_unwatch(struct hlk *c); /* before its descriptors are closed for good */
+/* Calls `fn` for `only` if that client is open, or for all open clients if it is NULL. None is freed meanwhile. Async-signal-safe. */
+void fork_visit(const struct hlk *only, void (*fn)(struct hlk *c));
 int fork_error(struct hlk *c);    /* sets and returns the error for a call on an inherited client */
 void fork_first_turn(struct loop *l); /* in the child: all its clients are due */
 void fork_session(struct hlk *c); /* before HELLO */

@@ -234,7 +234,8 @@ int hlk_answer_part(struct hlk_call *call, const void *data, size_t size)
 	uint64_t number = call->number, max = c->loop->shared.on && c->loop->running ? 2 * CALL_WINDOW : SPILL_BYTES_MAX;
 	for (struct handler_wait wait = { .must = true }; call->queued > max;) {
 		if (!handler_wait(c, &wait))
-			return error_set(c, HLK_AGAIN, "cannot send a partial reply yet: the caller has not read the earlier ones");
+			return wait.interrupted ? interrupt_error(c) :
+			       error_set(c, HLK_AGAIN, "cannot send a partial reply yet: the caller has not read the earlier ones");
 		if (!call->client || call->number != number)
 			return error_set(c, HLK_WRONG_STATE, "cannot reply: a callback has already ended the call");
 	}

@@ -25,6 +25,11 @@
 	}
 
 LOCKED(const struct hlk_error *, hlk_last_error, (const struct hlk *c), (c), c, HLK_OK)
+LOCKED(int, hlk_complete, (struct hlk_task *task, const void *result, size_t size), (task, result, size), task->client,
+		returned)
+LOCKED(int, hlk_fail, (struct hlk_task *task, int class_code, uint32_t app_code, const char *text,
+		int64_t retry_after_ms), (task, class_code, app_code, text, retry_after_ms), task->client, returned)
+LOCKED(bool, hlk_task_cancelled, (struct hlk_task *task), (task), task->client, HLK_OK)
 LOCKED(int, hlk_ready_wait, (struct hlk *c, int timeout_ms), (c, timeout_ms), c, returned)
 LOCKED(int, hlk_fd, (struct hlk *c), (c), c, returned)
 LOCKED(int, hlk_process, (struct hlk *c), (c), c, returned)
@@ -53,7 +58,6 @@ LOCKED(int, hlk_unserve, (struct hlk *c, uint32_t entry), (c, entry), c, returne
 LOCKED(int, hlk_unserve_service, (struct hlk *c, const char *service, const char *where, uint64_t *count_out), (c,
 		service, where, count_out), c, returned)
 LOCKED(uint64_t, hlk_task_proof, (const struct hlk_task *task), (task), task->client, HLK_OK)
-LOCKED(bool, hlk_task_cancelled, (struct hlk_task *task), (task), task->client, HLK_OK)
 LOCKED(int, hlk_start, (struct hlk_task *task), (task), task->client, returned)
 LOCKED(int, hlk_extend, (struct hlk_task *task, uint32_t lease_ms), (task, lease_ms), task->client, returned)
 LOCKED(int, hlk_progress, (struct hlk_task *task, double done, const char *text), (task, done, text), task->client,
@@ -64,10 +68,6 @@ LOCKED(int, hlk_yield, (struct hlk_task *task, const void *data, size_t size), (
 LOCKED(int, hlk_yield_on, (struct hlk_task *task), (task), task->client, returned)
 LOCKED(int, hlk_paused, (struct hlk_task *task), (task), task->client, returned)
 LOCKED(int, hlk_resumed, (struct hlk_task *task), (task), task->client, returned)
-LOCKED(int, hlk_complete, (struct hlk_task *task, const void *result, size_t size), (task, result, size), task->client,
-		returned)
-LOCKED(int, hlk_fail, (struct hlk_task *task, int class_code, uint32_t app_code, const char *text,
-		int64_t retry_after_ms), (task, class_code, app_code, text, retry_after_ms), task->client, returned)
 LOCKED(int, hlk_release, (struct hlk_task *task, int64_t delay_ms), (task, delay_ms), task->client, returned)
 LOCKED(int, hlk_reject, (struct hlk_task *task, const char *text), (task, text), task->client, returned)
 LOCKED(int, hlk_confirm_cancel, (struct hlk_task *task), (task), task->client, returned)

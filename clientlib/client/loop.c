@@ -281,10 +281,17 @@ int hlk_process(struct hlk *c)
 		return fork_error(c);
 	if (loop_in_callback(c->loop))
 		return error_set(c, HLK_WRONG_STATE, "hlk_process cannot be called from a callback");
-	return turn(c, 0);
+	int code = turn(c, 0);
+	return c->loop->interrupt.noticed ? interrupt_take(c) : code;
 }
 
 int hlk_run(struct hlk *c, int timeout_ms)
+{
+	int code = loop_run(c, interrupt_pending(c) ? 0 : timeout_ms);
+	return code == HLK_OK ? interrupt_take(c) : code;
+}
+
+int loop_run(struct hlk *c, int timeout_ms)
 {
 	if (client_inherited(c))
 		return fork_error(c);

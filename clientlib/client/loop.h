@@ -4,6 +4,7 @@
 #include <sys/types.h>
 
 #include "alarm.h"
+#include "interrupt.h"
 #include "shared.h"
 #include "wire/base/chain.h"
 #include "wire/base/sha256.h"
@@ -18,6 +19,7 @@ struct loop {
 	int64_t armed_ms;
 	struct alarms due;
 	bool in_step, woken, polled;     /* polled: the program has asked for the descriptor */
+	struct interrupt interrupt;
 	struct buf spare_in;             /* lent to whoever reads */
 	uint8_t *spare_tls;
 	bool shares_tls;                 /* see link_share_tls */
@@ -40,6 +42,7 @@ bool loop_dial_begin(struct hlk *c);   /* false: too many do; it is due again wh
 void loop_dial_end(struct hlk *c);
 void loop_plan(struct hlk *c);         /* when it is due may have changed */
 void loop_flush(struct hlk *c);        /* hlk_flush, except for reports that are held */
+int loop_run(struct hlk *c, int timeout_ms); /* hlk_run, except that an interrupt stays pending */
 void loop_turn_under(struct loop *l, struct hlk *also, int timeout_ms); /* steps those that are due, and `also`, under a callback */
 
 static inline bool loop_in_callback(const struct loop *l) { return l->in_step || !shared_is_owner(&l->shared); }

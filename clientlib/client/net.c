@@ -611,13 +611,15 @@ void net_linger(struct hlk *c, int timeout_ms)
 	struct link *l = &c->link;
 	uint8_t dropped[4096];
 	for (int64_t end_ms = client_now(c) + timeout_ms; send_out(c);) {
+		if (interrupt_pending(c))
+			end_ms = MIN_OF(end_ms, c->now_ms);
 		ssize_t got = recv(l->fd, dropped, sizeof dropped, MSG_DONTWAIT);
 		int64_t left_ms = end_ms - client_now(c);
 		if (got == 0 || (got < 0 && errno != EAGAIN && errno != EINTR) || left_ms < (got < 0))
 			return;
 		bool unsent = l->out_sent < l->out.len || net_tls_unsent(c);
 		if (got < 0)
-			(void)poll(&(struct pollfd){ l->fd, unsent ? POLLIN | POLLOUT : POLLIN, 0 }, 1, (int)left_ms);
+			(void)poll(&(struct pollfd){ l->fd, unsent ? POLLIN | POLLOUT : POLLIN, 0 }, 1, (int)MIN_OF(left_ms, INTERRUPT_CHECK_MS));
 	}
 }
 

@@ -414,8 +414,9 @@ int producer_check(struct hlk *c, const struct hlk_head *head, size_t size)
 	p->reach = MAX_OF(p->reach, head->reach);
 	for (struct handler_wait wait = { .must = false }; (c->forked.producer_of && !fork_producer(c)) || is_full(c, head, size);)
 		if (!handler_wait(c, &wait))
-			return error_set(c, HLK_AGAIN, "too much is pending: %u submissions are unconfirmed, and %llu bytes are being uploaded", p->unresolved,
-					 (unsigned long long)p->spilled_bytes);
+			return wait.interrupted ? interrupt_error(c) :
+			       error_set(c, HLK_AGAIN, "too much is pending: %u submissions are unconfirmed, and %llu bytes are being uploaded",
+					 p->unresolved, (unsigned long long)p->spilled_bytes);
 	if (p->next_seq - p->resolved_below >= p->mask)
 		slots_grow(p);
 	if (!c->touched && (c->loop->polled || c->loop->clients > 1 || c->loop->shared.on)) /* else hlk_run sends it, and need not be woken */

@@ -365,7 +365,8 @@ static int room_check(struct hlk *c, size_t size)
 	while ((c->forked.producer_of && !fork_producer(c)) || e->unanswered + e->count >= WINDOW_EVENTS ||
 	       e->unanswered_bytes + e->payload.len > WINDOW_BYTES)
 		if (!handler_wait(c, &wait))
-			return error_set(c, HLK_AGAIN, "too much is pending: %u events are waiting for a confirm or a connection", e->unanswered + e->count);
+			return wait.interrupted ? interrupt_error(c) :
+			       error_set(c, HLK_AGAIN, "too much is pending: %u events are waiting for a confirm or a connection", e->unanswered + e->count);
 	return HLK_OK;
 }
 

@@ -10,6 +10,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <unistd.h>
 
 enum { FILE_MAX = 16384, RETRY_MS = 10000 };
@@ -54,13 +55,24 @@ void token_take(struct hlk *c, const char *text)
 	free(copy);
 }
 
-static ssize_t read_whole(const char *path, char *text, size_t size)
+/* The file may be a pipe whose writer is slow. An interrupt ends the wait with EINTR. */
+static ssize_t read_part(struct hlk *c, int fd, char *out, size_t size)
 {
-	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	while (poll(&(struct pollfd){ fd, POLLIN, 0 }, 1, INTERRUPT_CHECK_MS) <= 0)
+		if (interrupt_notice(c)) {
+			errno = EINTR;
+			return -1;
+		}
+	return read(fd, out, size);
+}
+
+static ssize_t read_whole(struct hlk *c, char *text, size_t size)
+{
+	int fd = open(c->token_file, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
 	size_t len = 0;
 	ssize_t got = fd >= 0 ? 1 : -1;
 	while (got > 0 && len < size) {
-		got = read(fd, text + len, size - len);
+		got = read_part(c, fd, text + len, size - len);
 		len += got > 0 ? (size_t)got : 0;
 	}
 	int error = errno;
@@ -77,7 +89,7 @@ bool token_read(struct hlk *c)
 	char text[FILE_MAX + 1];
 	if (!c->token_file)
 		return false;
-	ssize_t len = read_whole(c->token_file, text, FILE_MAX);
+	ssize_t len = read_whole(c, text, FILE_MAX);
 	struct span found = find_token(text, len > 0 ? (size_t)len : 0);
 	c->token_errno = len < 0 ? errno : found.len > TOKEN_MAX ? EFBIG : 0;
 	bool other = found.len > 0 && found.len <= TOKEN_MAX && client_hash(found) != c->token_file_hash;

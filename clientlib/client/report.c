@@ -306,7 +306,7 @@ static int yield(struct hlk_task *task, uint8_t flags, struct span data)
 			client_touch(c);
 		}
 		if (!handler_wait(c, &wait))
-			return error_set(c, HLK_AGAIN, "cannot yield yet: too many items are unacknowledged");
+			return wait.interrupted ? interrupt_error(c) : error_set(c, HLK_AGAIN, "cannot yield yet: too many items are unacknowledged");
 		if (!task->client || task->info.id != id)
 			return error_set(c, HLK_WRONG_STATE, "cannot yield: a callback has already finished the task");
 	}

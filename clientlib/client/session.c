@@ -5,6 +5,7 @@
  * 2. After every WELCOME, resumed or not, entries, awaits and whatever has no answer yet are said again: each of these is
  *    idempotent at the broker, and which of them the cut swallowed cannot be known.
  * 3. Bytes from a broker never abort the client: what does not decode costs the connection, and the reason is told. */
+#include <errno.h>
 #include <unistd.h>
 
 #include "client.h"
@@ -27,6 +28,10 @@ void session_say_hello(struct hlk *c)
 {
 	fork_session(c);
 	(void)token_read(c);
+	if (c->token_errno == EINTR) { /* a login without the token would be refused for good */
+		net_fail(c, HLK_NETWORK, "reading the token file was interrupted");
+		return;
+	}
 	struct msg msg = { .kind = FRAME_HELLO };
 	msg.hello.versions[0] = 1;
 	msg.hello.version_count = 1;

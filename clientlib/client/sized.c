@@ -26,30 +26,10 @@ static void back(void *given, size_t given_size, const void *from, size_t size)
 	memset((uint8_t *)given + common, 0, given_size - common);
 }
 
-int hlk_open_sized(const struct hlk_options *options, size_t options_size, struct hlk **out, struct hlk_error *error,
-		size_t error_size)
-{
-	struct hlk_options options_whole;
-	struct hlk_error error_whole;
-	int returned = hlk_open(WHOLE(options), out, WHOLE(error));
-	BACK(error);
-	return returned;
-}
-
 int hlk_connect_sized(const char *url, int timeout_ms, struct hlk **out, struct hlk_error *error, size_t error_size)
 {
 	struct hlk_error error_whole;
 	int returned = hlk_connect(url, timeout_ms, out, WHOLE(error));
-	BACK(error);
-	return returned;
-}
-
-struct hlk_head *hlk_head_new_sized(const struct hlk_submit_options *options, size_t options_size,
-		struct hlk_error *error, size_t error_size)
-{
-	struct hlk_submit_options options_whole;
-	struct hlk_error error_whole;
-	struct hlk_head *returned = hlk_head_new(WHOLE(options), WHOLE(error));
 	BACK(error);
 	return returned;
 }
@@ -71,6 +51,35 @@ int hlk_await_wait_sized(struct hlk *c, uint64_t task, int timeout_ms, struct hl
 	int returned = hlk_await_wait(c, task, timeout_ms, WHOLE(result));
 	shared_leave(locked, returned);
 	BACK(result);
+	return returned;
+}
+
+int hlk_worker_run_sized(struct hlk *c, const struct hlk_serve_options *options, size_t options_size, uint64_t count)
+{
+	struct hlk_serve_options options_whole;
+	struct hlk *locked = shared_enter(c);
+	int returned = hlk_worker_run(c, WHOLE(options), count);
+	shared_leave(locked, returned);
+	return returned;
+}
+
+int hlk_open_sized(const struct hlk_options *options, size_t options_size, struct hlk **out, struct hlk_error *error,
+		size_t error_size)
+{
+	struct hlk_options options_whole;
+	struct hlk_error error_whole;
+	int returned = hlk_open(WHOLE(options), out, WHOLE(error));
+	BACK(error);
+	return returned;
+}
+
+struct hlk_head *hlk_head_new_sized(const struct hlk_submit_options *options, size_t options_size,
+		struct hlk_error *error, size_t error_size)
+{
+	struct hlk_submit_options options_whole;
+	struct hlk_error error_whole;
+	struct hlk_head *returned = hlk_head_new(WHOLE(options), WHOLE(error));
+	BACK(error);
 	return returned;
 }
 
@@ -112,15 +121,6 @@ void hlk_task_inherit_sized(const struct hlk_task *task, struct hlk_submit_optio
 	hlk_task_inherit(task, WHOLE(options), priority);
 	shared_leave(locked, HLK_OK);
 	BACK(options);
-}
-
-int hlk_worker_run_sized(struct hlk *c, const struct hlk_serve_options *options, size_t options_size, uint64_t count)
-{
-	struct hlk_serve_options options_whole;
-	struct hlk *locked = shared_enter(c);
-	int returned = hlk_worker_run(c, WHOLE(options), count);
-	shared_leave(locked, returned);
-	return returned;
 }
 
 int hlk_worker_run_pool_sized(struct hlk *c, const struct hlk_serve_options *options, size_t options_size,

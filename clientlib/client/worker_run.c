@@ -37,7 +37,7 @@ void worker_wind_down(struct hlk *c)
 {
 	struct worker *w = &c->worker;
 	struct entry *e = w->running;
-	if (!atomic_load(&w->stop) && !w->draining && !w->stop_asked)
+	if (!atomic_load(&w->stop) && !w->draining && !w->stop_asked && !interrupt_pending(c))
 		return;
 	if (e->max > e->taken) {
 		e->max = e->taken;
@@ -61,11 +61,17 @@ void worker_give_back(struct hlk *c, const struct entry *e)
 /* While handlers run in a pool, a refusal of the session ends nothing: as under a blocking handler, a new token may still lift it. */
 static int wait_once(struct hlk *c, const struct entry *e, int64_t deadline_ms)
 {
-	return pool_busy(e->threads) ? hlk_run(c, HLK_FOREVER) : client_wait(c, deadline_ms);
+	return pool_busy(e->threads) ? loop_run(c, HLK_FOREVER) : client_turn(c, deadline_ms);
+}
+
+/* An interrupt stays pending until the worker returns, so that it also ends the drain and the waits of handlers. */
+static bool told_to_end(const struct hlk *c)
+{
+	return atomic_load(&c->worker.stop) || interrupt_pending(c);
 }
 
 /* No more tasks; what is in work is finished and acknowledged. The broker has the client's timeout for its part, or IDLE_STOP_MS
- * if nothing was in work. A second hlk_stop does not wait. */
+ * if nothing was in work. A second hlk_stop, or an interrupt, does not wait. */
 static void drain(struct hlk *c, struct entry *e)
 {
 	int64_t deadline = INT64_MAX;
@@ -73,13 +79,13 @@ static void drain(struct hlk *c, struct entry *e)
 	atomic_store(&c->worker.stop, false);
 	c->worker.draining = c->worker.serve_dirty = true;
 	e->max = e->taken;
-	if (e->threads || e->batcher)
+	if (e->threads || e->batcher || interrupt_pending(c))
 		worker_wind_down(c);
 	if (e->credit->refs > 1) /* the others of its pool go on */
 		(void)hlk_unserve(c, e->id);
 	bool idle = !has_results && !c->worker.spills && e->calls == 0 && (c->timeout_ms < 0 || c->timeout_ms > IDLE_STOP_MS);
-	while (!atomic_load(&c->worker.stop) && (!entry_leave(c, e->id) || (e->calls > 0 && !e->gone) || e->held > 0 || c->worker.spills ||
-						 c->worker.undone > 0 || c->worker.item_count > 0)) {
+	while (!told_to_end(c) && (!entry_leave(c, e->id) || (e->calls > 0 && !e->gone) || e->held > 0 || c->worker.spills ||
+				   c->worker.undone > 0 || c->worker.item_count > 0)) {
 		if (in_work(&c->worker, e)) {
 			deadline = INT64_MAX;
 			idle = false;
@@ -113,7 +119,7 @@ static int run(struct hlk *c, const struct hlk_serve_options *options, uint32_t 
 	shared_begin(c);
 	if (threads > 0)
 		code = pool_start(c, e, threads);
-	while (code == HLK_OK && !atomic_load(&c->worker.stop) && !c->worker.stop_asked && (e->taken < e->max || e->held > 0)) {
+	while (code == HLK_OK && !told_to_end(c) && !c->worker.stop_asked && (e->taken < e->max || e->held > 0)) {
 		code = wait_once(c, e, INT64_MAX);
 		if (code == HLK_OK && !pool_busy(e->threads))
 			code = final_error(c);
@@ -122,9 +128,11 @@ static int run(struct hlk *c, const struct hlk_serve_options *options, uint32_t 
 	drain(c, e);
 	shared_end(c);
 	c->worker.running = NULL;
-	(void)hlk_process(c); /* the callbacks that were still waiting */
-	if (code != HLK_OK)
-		c->error = why;
+	(void)loop_run(c, 0); /* the callbacks that were still waiting */
+	int interrupted = interrupt_take(c);
+	if (code == HLK_OK)
+		return interrupted;
+	c->error = why;
 	return code;
 }
 

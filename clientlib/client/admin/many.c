@@ -71,8 +71,9 @@ int many_ask(struct hlk *c, const struct msg_request *requests, uint32_t count, 
 	while (x->left > 0 && !x->broken && code == HLK_OK)
 		code = client_wait(c, deadline);
 	bool complete = x->left == 0; /* the last request may have ended the session */
-	const char *why = x->broken ? "the connection was lost before the broker replied; " OUTCOME_UNKNOWN_CHANGE
-				    : "timed out; " OUTCOME_UNKNOWN_CHANGE;
+	char why[MAP_ERROR_TEXT];
+	outcome_text(why, sizeof why, x->broken ? "the connection was lost before the broker replied" : hlk_error_text(code),
+		     OUTCOME_UNKNOWN_CHANGE);
 	for (uint32_t i = 0; i < x->count; i++)
 		if (!x->answered[i])
 			tell(x, i, x->broken ? HLK_NETWORK : code, span_str(why), NULL);

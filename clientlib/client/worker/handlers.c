@@ -8,7 +8,7 @@
 
 #include "clientlib/client/client.h"
 
-enum { BACKLOG_BYTES = 64 << 20, WAIT_MS = 10 };
+enum { BACKLOG_BYTES = 64 << 20, WAIT_MS = INTERRUPT_CHECK_MS };
 
 static bool is_for_handlers(uint16_t kind)
 {
@@ -160,7 +160,10 @@ bool handler_wait(struct hlk *c, struct handler_wait *w)
 {
 	struct shared *s = &c->loop->shared;
 	const struct link *l = &c->link;
-	if (!may_wait(c, w) || waited_too_long(c, w))
+	if (!may_wait(c, w))
+		return false;
+	w->interrupted = interrupt_notice(c);
+	if (w->interrupted || waited_too_long(c, w))
 		return false;
 	bool first = w->steps++ == 0, block = !first && !c->due;
 	if (!shared_is_owner(s)) {

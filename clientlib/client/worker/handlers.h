@@ -27,8 +27,9 @@ void handlers_run(struct hlk *c);      /* those that wait */
 void handlers_step_under(struct hlk *c); /* a step while a callback is running */
 bool handlers_backlog(const struct hlk *c); /* so much waits that the keeper stops reading */
 void handlers_close(struct hlk *c);    /* runs the callbacks of what has been received */
-/* There is no room for what the program says. True: the client has taken a step; look again. False: answer HLK_AGAIN. */
-struct handler_wait { bool must; uint32_t steps; int64_t until_ms; }; /* must: wait, also in an event loop */
+/* There is no room for what the program says. True: the client has taken a step; look again. False: return interrupt_error if
+ * `interrupted` is set, or else HLK_AGAIN. */
+struct handler_wait { bool must, interrupted; uint32_t steps; int64_t until_ms; }; /* must: wait, also in an event loop */
 bool handler_wait(struct hlk *c, struct handler_wait *w);
 
 /* ---- notices.c ---- */

@@ -127,7 +127,7 @@ void pool_end(struct pool *p)
 		task->aborted = task->entry == p->entry && task->users > 0;
 	worker_wind_down(c);
 	while (s->on && p->busy > 0)
-		(void)hlk_run(c, HLK_FOREVER);
+		(void)loop_run(c, HLK_FOREVER);
 	if (!s->on)
 		return; /* in the child of a fork */
 	p->ending = true;

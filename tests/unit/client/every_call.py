@@ -10,7 +10,7 @@ ENDS = {"hlk_close", "hlk_head_free", "hlk_topic_free", "hlk_bridge_close"}  # o
 HANDLES = {"struct hlk *": "x.c", "struct hlk_task *": "x.task", "struct hlk_call *": "x.call", "struct hlk_head *": "x.head",
            "struct hlk_topic *": "x.topic", "struct hlk_bridge *": "x.bridge", "struct hlk **": "&x.opened",
            "struct hlk_bridge **": "&x.bridged", "struct hlk_task *const *": "&x.task"}
-BY_NAME = {"url": "x.url", "timeout_ms": "(int)draw(3)", "deadline_ms": "1 + draw(3)", "ctx": "NULL", "to": "x.other"}
+BY_NAME = {"url": "x.url", "timeout_ms": "some_time(0)", "deadline_ms": "(uint32_t)some_time(1)", "ctx": "NULL", "to": "x.other"}
 NEEDED = {"url", "deadline_ms", "type", "service", "pattern", "from", "to", "data", "payload", "schema"}
 NUMBER = r"u?int\d*(_t)?|size_t|double|enum \w+"
 
