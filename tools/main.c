@@ -151,7 +151,7 @@ static int run(struct cli *cli, int argc, char **argv, char **all)
 			return cli_usage(cli, "argument %u is empty; check for an unset shell variable", i + 1);
 	if (args->plain_count > command->plain_max)
 		return cli_usage(cli, "unexpected argument \"%.60s\"", args->plain[command->plain_max]);
-	const char *format = args_text(args, "output"), *ocsp = getenv("HILLOCK_TLS_OCSP_REQUIRED");
+	const char *format = args_text(args, "output");
 	output_init(&cli->out, strcmp(format, "json") == 0  ? OUTPUT_JSON :
 			       strcmp(format, "jsonl") == 0 ? OUTPUT_JSONL :
 			       strcmp(format, "raw") == 0   ? OUTPUT_RAW :
@@ -163,7 +163,6 @@ static int run(struct cli *cli, int argc, char **argv, char **all)
 	cli->timeout_ms = (int)args_number(args, "timeout");
 	struct contexts contexts;
 	int code = contexts_read(&contexts) ? context_apply(cli, &contexts) : CLI_USAGE;
-	cli->connect.tls_ocsp_required = args_given(args, "tls-ocsp-required") || (ocsp && ocsp[0]);
 	if (code == CLI_OK)
 		code = saved_apply(cli, contexts.path);
 	if (code == CLI_OK)

@@ -8,6 +8,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "environment.h"
 #include "move.h"
 #include "wire/base/token.h"
 
@@ -187,9 +188,16 @@ static int open_client(const struct hlk_options *options, struct hlk **out, stru
 
 int hlk_open(const struct hlk_options *options, struct hlk **out, struct hlk_error *error)
 {
+	struct hlk_options filled = *options;
+	if (!options->url)
+		environment_fill(&filled);
+	struct hlk_options used = filled;
+	used.url = filled.url ? filled.url : DEFAULT_URL;
 	struct hlk *locked = shared_enter(options->beside);
-	int code = open_client(options, out, error);
+	int code = open_client(&used, out, error);
 	shared_leave(locked, HLK_OK);
+	if (code == HLK_INVALID_INPUT || code == HLK_UNSUPPORTED)
+		environment_explain(options, &filled, error);
 	return code;
 }
 

@@ -5,26 +5,23 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-static const struct { const char *option, *variable; } keys[CONTEXT_KEYS] = {
-	[CONTEXT_SERVER] = { "server", "HILLOCK_URL" },
-	[CONTEXT_VNET] = { "vnet", "HILLOCK_VNET" },
-	[CONTEXT_TOKEN_FILE] = { "token-file", "HILLOCK_TOKEN_FILE" },
-	[CONTEXT_TLS_CA] = { "tls-ca", "HILLOCK_TLS_CA" },
-	[CONTEXT_TLS_CERT] = { "tls-cert", "HILLOCK_TLS_CERT" },
-	[CONTEXT_TLS_KEY] = { "tls-key", "HILLOCK_TLS_KEY" },
-	[CONTEXT_TLS_CRL] = { "tls-crl", "HILLOCK_TLS_CRL" },
-	[CONTEXT_TLS_SERVER_NAME] = { "tls-server-name", "HILLOCK_TLS_SERVER_NAME" },
-};
+#include "clientlib/client/environment.h"
 
-static const char *set_variable(const char *name)
-{
-	const char *value = getenv(name);
-	return value && value[0] ? value : NULL;
-}
+static const struct { const char *option; size_t offset; } keys[CONTEXT_KEYS] = {
+	[CONTEXT_SERVER] = { "server", offsetof(struct hlk_options, url) },
+	[CONTEXT_VNET] = { "vnet", offsetof(struct hlk_options, vnet) },
+	[CONTEXT_TOKEN_FILE] = { "token-file", offsetof(struct hlk_options, token_file) },
+	[CONTEXT_TLS_CA] = { "tls-ca", offsetof(struct hlk_options, tls_ca) },
+	[CONTEXT_TLS_CERT] = { "tls-cert", offsetof(struct hlk_options, tls_cert) },
+	[CONTEXT_TLS_KEY] = { "tls-key", offsetof(struct hlk_options, tls_key) },
+	[CONTEXT_TLS_CRL] = { "tls-crl", offsetof(struct hlk_options, tls_crl) },
+	[CONTEXT_TLS_SERVER_NAME] = { "tls-server-name", offsetof(struct hlk_options, tls_server_name) },
+};
 
 static void find_path(struct contexts *c)
 {
-	const char *file = set_variable("HILLOCK_CONFIG"), *base = set_variable("XDG_CONFIG_HOME"), *home = set_variable("HOME");
+	const char *file = environment_value("HILLOCK_CONFIG"), *base = environment_value("XDG_CONFIG_HOME");
+	const char *home = environment_value("HOME");
 	if (file)
 		(void)snprintf(c->path, sizeof c->path, "%s", file);
 	else if (base)
@@ -130,16 +127,16 @@ void contexts_free(struct contexts *c)
 
 /* ---- which value counts ---- */
 
-static const char *pick(const struct cli *cli, enum context_key key, const struct context *first, const struct context *last)
+/* Sets the options that are still unset: from the command line, or else from `context`, which may be NULL. */
+static void fill(struct cli *cli, const struct context *context)
 {
-	const char *given = args_text(&cli->args, keys[key].option), *variable = set_variable(keys[key].variable);
-	if (given)
-		return given;
-	if (first && first->value[key][0])
-		return first->value[key];
-	if (variable)
-		return variable;
-	return last && last->value[key][0] ? last->value[key] : NULL;
+	for (uint32_t key = 0; key < CONTEXT_KEYS; key++) {
+		const char **option = (const char **)(void *)((char *)&cli->connect + keys[key].offset);
+		if (!*option)
+			*option = args_text(&cli->args, keys[key].option);
+		if (!*option && context && context->value[key][0])
+			*option = context->value[key];
+	}
 }
 
 /* The library refuses TLS options of the command line with a token and a tcp:// URL. Other settings only get a warning. */
@@ -158,7 +155,7 @@ static void check_unused_tls(struct cli *cli)
 
 int context_apply(struct cli *cli, struct contexts *c)
 {
-	const char *named = args_text(&cli->args, "context"), *variable = set_variable("HILLOCK_CONTEXT");
+	const char *named = args_text(&cli->args, "context"), *variable = environment_value("HILLOCK_CONTEXT");
 	const char *wanted = named ? named : variable ? variable : c->current[0] ? c->current : NULL;
 	const struct context *context = wanted ? context_find(c, wanted) : NULL;
 	if (wanted && !context && strcmp(cli->command->noun, "context") != 0) {
@@ -166,22 +163,13 @@ int context_apply(struct cli *cli, struct contexts *c)
 		return CLI_NOT_FOUND;
 	}
 	const struct context *first = named ? context : NULL, *last = named ? NULL : context;
-	if (args_given(&cli->args, "server") || (!named && set_variable("HILLOCK_URL")))
+	if (args_given(&cli->args, "server") || (!named && environment_value("HILLOCK_URL")))
 		first = last = NULL; /* another broker is meant: what we are known by elsewhere is none of its business */
-	const char *url = pick(cli, CONTEXT_SERVER, first, last), *token = getenv("HILLOCK_TOKEN");
-	cli->url = url ? url : "tcp://127.0.0.1:4333";
-	cli->connect = (struct hlk_options){
-		.url = cli->url,
-		.vnet = pick(cli, CONTEXT_VNET, first, last),
-		.token_file = pick(cli, CONTEXT_TOKEN_FILE, first, last),
-		.tls_ca = pick(cli, CONTEXT_TLS_CA, first, last),
-		.tls_cert = pick(cli, CONTEXT_TLS_CERT, first, last),
-		.tls_key = pick(cli, CONTEXT_TLS_KEY, first, last),
-		.tls_crl = pick(cli, CONTEXT_TLS_CRL, first, last),
-		.tls_server_name = pick(cli, CONTEXT_TLS_SERVER_NAME, first, last),
-	};
-	bool file_first = first && first->value[CONTEXT_TOKEN_FILE][0];
-	cli->connect.token = args_text(&cli->args, "token-file") || file_first ? NULL : token;
+	cli->connect = (struct hlk_options){ .tls_ocsp_required = args_given(&cli->args, "tls-ocsp-required") };
+	fill(cli, first);
+	environment_fill(&cli->connect);
+	fill(cli, last);
+	cli->url = cli->connect.url = cli->connect.url ? cli->connect.url : DEFAULT_URL;
 	check_unused_tls(cli);
 	return CLI_OK;
 }
