@@ -5,6 +5,7 @@
  *    and a warning says so (config_settle). What started once starts always. */
 #include "broker/oidc/spec.h"
 #include "broker/session/defaults.h"
+#include "broker/session/feature.h"
 #include "config_override.h"
 #include "storage/io/io.h"
 #include "wire/base/beacon.h"
@@ -166,18 +167,46 @@ static enum err check_oidc(const struct config *c, char text[CONFIG_TEXT])
 	return oidc_spec_read(c->oidc, &spec, why) == ERR_OK ? ERR_OK : relation(c, "oidc", why, text);
 }
 
+/* Can find:// lead to an address in listen? `from_afar`: also a client on another machine. */
+static bool can_be_found(const struct config *c, bool from_afar)
+{
+	for (uint32_t i = 0; i < c->listen_count; i++)
+		if (strncmp(c->listen[i], "unix://", 7) != 0 && !io_url_is_web(c->listen[i]) && !strchr(c->listen[i], '[') &&
+		    !(from_afar && url_is_local(c->listen[i])))
+			return true;
+	return false;
+}
+
+static void replace_text(char **at, const char *text)
+{
+	free(*at);
+	ENSURE((*at = strdup(text)) != NULL);
+}
+
+static enum err apply_announce_open(struct config *c, char text[CONFIG_TEXT])
+{
+	if (c->announce[0] && strcmp(c->announce, c->announce_open) != 0)
+		return relation(c, "announce_open", "announce has another name; set only one of them", text);
+	replace_text(&c->announce, c->announce_open);
+	c->open = 1;
+	for (uint32_t i = 0; i < c->listen_count; i++)
+		if (strcmp(c->listen[i], config_key_find("listen")->def_text) == 0)
+			replace_text(&c->listen[i], "tcp://0.0.0.0:4333");
+	return ERR_OK;
+}
+
 static enum err check_announce(const struct config *c, char text[CONFIG_TEXT])
 {
+	const char *key = c->announce_open[0] ? "announce_open" : "announce";
 	char why[256];
 	uint64_t on;
 	if (config_value_parse(CONFIG_BOOL, c->announce, &on, why) == ERR_OK)
-		return relation(c, "announce", "expected a name such as \"lab\", not true or false; \"\" turns discovery off", text);
+		return relation(c, key, "expected a name such as \"lab\", not true or false; \"\" turns discovery off", text);
 	if (!beacon_name_ok(c->announce))
-		return relation(c, "announce", "a name has " BEACON_NAME_RULE, text);
-	for (uint32_t i = 0; i < c->listen_count; i++)
-		if (strncmp(c->listen[i], "unix://", 7) != 0 && !io_url_is_web(c->listen[i]) && !strchr(c->listen[i], '['))
-			return ERR_OK;
-	return relation(c, "announce", "needs an IPv4 address in listen", text);
+		return relation(c, key, "a name has " BEACON_NAME_RULE, text);
+	if (c->announce_open[0] && !can_be_found(c, true))
+		return relation(c, key, "needs an IPv4 address in listen that other machines can reach, such as tcp://0.0.0.0:4333", text);
+	return can_be_found(c, false) ? ERR_OK : relation(c, key, "needs an IPv4 address in listen", text);
 }
 
 static enum err check_tls(const struct config *c, char text[CONFIG_TEXT])
@@ -201,6 +230,8 @@ enum err config_check(struct config *c, char text[CONFIG_TEXT])
 	if (!node_ok(c->node))
 		return relation(c, "node", "must not start with a space or contain a control character", text);
 	enum err e = check_tls(c, text);
+	if (e == ERR_OK && c->announce_open[0])
+		e = apply_announce_open(c, text);
 	if (e == ERR_OK)
 		e = check_listen(c, text);
 	if (e == ERR_OK && c->announce[0])
@@ -340,6 +371,9 @@ static void tell_idle(struct config *c)
 	}
 	if (!clients && c->listen_count > 0)
 		config_warn(c, "listen has only addresses for metrics: no client can connect; add one such as tcp://127.0.0.1:4333");
+	if (c->announce[0] && !can_be_found(c, true))
+		config_warn(c, "announce is set, but listen has only local addresses: other machines cannot find this broker; add an address "
+			       "to listen, or use announce_open on a trusted network");
 	if (!tls)
 		no_effect(c, "tls_cert", "there is no tls:// address in listen");
 	if (!c->tls_cert[0])

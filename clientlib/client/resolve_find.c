@@ -69,7 +69,8 @@ static void choose(const struct search *s, struct find *f)
 	if (s->error) {
 		fail(f, HLK_NETWORK, "cannot search the local network: %s", strerror(s->error));
 	} else if (!s->first.host[0]) {
-		fail(f, HLK_NETWORK, "no broker%s%.100s answers on the local network; is announce set, and does the firewall allow UDP port %d?",
+		fail(f, HLK_NETWORK, "no broker%s%.100s answers on the local network; it needs announce_open, or announce and a listen address in "
+		     "this network, and firewalls must allow UDP port %d",
 		     f->name[0] ? " named " : "", f->name, BEACON_PORT);
 	} else if (s->other.host[0]) {
 		fail(f, HLK_INVALID_INPUT,

@@ -89,8 +89,8 @@ class Finder:
         name = self.found if again else self.given
         heard = await ask(name)
         if not heard:
-            raise Network(f"no broker{name and ' named '}{name} answers on the local network; "
-                          f"check the broker's announce setting, and that UDP port {GROUP[1]} is open")
+            raise Network(f"no broker{name and ' named '}{name} answers on the local network; it needs announce_open, or announce and a "
+                          f"listen address in this network, and firewalls must allow UDP port {GROUP[1]}")
         first, *others = {answer.broker: f"{answer.name} at {answer.host}" for answer in heard}.values()
         if others:
             raise InvalidInput(f"several brokers answer, such as {first} and {others[0]}; "
