@@ -23,6 +23,7 @@ struct clients {
 	struct watch watch;
 	struct map64 shared;
 	struct chain all, connected; /* connected: to the leader, the latest last */
+	struct chain awaiting;       /* see client_await_input */
 	struct sighting seen;
 	struct timer follow;
 	int64_t followed_ms;
@@ -145,6 +146,7 @@ static void on_idle(struct gateway *g, struct timer *t)
 	withdraw(c);
 	(void)clients_last_seen(g);
 	chain_leave(&c->connected);
+	chain_leave(&c->awaiting);
 	hlk_close(c->hlk, 0);
 	timer_stop(g, &c->look);
 	timer_stop(g, &c->idle);
@@ -356,10 +358,18 @@ void client_rejoin(struct request *r, struct client **usual)
 	timer_set(r->g, &r->client->look, 0); /* ends the request if the leader has refused the caller */
 }
 
+void client_await_input(struct client *c) { chain_append(&c->g->clients->awaiting, &c->awaiting); }
+
 static void on_due(struct gateway *g, struct watch *w, uint32_t events)
 {
 	(void)w, (void)events;
 	(void)hlk_process(g->clients->root);
+	for (struct chain_node *n; (n = g->clients->awaiting.first);) {
+		struct client *c = CONTAINER_OF(n, struct client, awaiting);
+		chain_leave(n);
+		if (c->changed)
+			c->changed(c);
+	}
 }
 
 static int clients_open(struct gateway *g)

@@ -21,7 +21,7 @@ struct client {
 	uint32_t sessions; /* how often it has connected */
 	struct source *source;
 	struct chain waiting, requests;
-	struct chain_node node, connected;
+	struct chain_node node, connected, awaiting;
 	struct timer look, idle;
 };
 
@@ -38,6 +38,8 @@ void client_for(struct request *r);
 void client_rejoin(struct request *r, struct client **usual);
 /* One that nobody shares, held once. It counts for the address in options.peer. NULL: *error. */
 struct client *client_own(struct gateway *g, struct hlk_options options, struct hlk_error *error);
+/* Calls c->changed once, after the next frames from the broker are read. For an answer that the library has no callback for. */
+void client_await_input(struct client *c);
 void client_hold(struct client *c);
 /* After the last one it is closed from the loop, a shared one a minute later. Callbacks of the library that are owed come then. */
 void client_release(struct client *c);

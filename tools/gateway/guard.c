@@ -175,18 +175,30 @@ bool guard_take_token(struct request *r, struct span token)
 /* Basic and other schemes are meant for a proxy, which passes the header on. */
 static bool may_have_proxy(const struct request *r) { return r->proxied || r->g->guard->open || r->g->guard->public_url.host[0]; }
 
+static bool is_issued(const char *token) { return strstr(token, "hlk1_") || strstr(token, "hla1_") || strstr(token, "hls1_"); }
+
 /* A single sign-on proxy may pass on a Bearer token of its own. It cannot be told from the free text of admin_token_file. */
 static bool may_be_for_proxy(const struct request *r, const char *bearer)
 {
-	bool issued = strstr(bearer, "hlk1_") || strstr(bearer, "hla1_") || strstr(bearer, "hls1_");
-	return !issued && without_blanks(span_str(bearer)).len > 0 && may_have_proxy(r);
+	return !is_issued(bearer) && without_blanks(span_str(bearer)).len > 0 && may_have_proxy(r);
+}
+
+/* An RXON worker always sends a token. With a certificate that is a placeholder, or the access token that it got for the certificate. */
+static bool yields_to_certificate(const char *token)
+{
+	return !token || token_has_no_parent(token) || !(is_issued(token) || strstr(token, "eyJ"));
 }
 
 static void take_credentials(struct request *r, const char *said, bool foreign)
 {
 	const char *own = r->route->token_header ? request_header(r, r->route->token_header) : NULL;
 	const char *bearer = said && strncasecmp(said, "Bearer", 6) == 0 && (said[6] == ' ' || !said[6]) ? said + 6 : NULL;
-	if (own || (bearer && !may_be_for_proxy(r, bearer))) {
+	if (!foreign && yields_to_certificate(own ? own : bearer) && login_has_certificate(r)) {
+		const struct span fallback = without_blanks(span_str(own ? own : bearer));
+		if (!token_fault(fallback))
+			(void)guard_take_token(r, fallback);
+		login_by_certificate(r);
+	} else if (own || (bearer && !may_be_for_proxy(r, bearer))) {
 		(void)guard_take_token(r, span_str(own ? own : bearer));
 	} else if (!foreign && !r->route->token_header && login_by_cookie(r)) {
 		const char *mark = request_header(r, "X-Hillock");
@@ -261,6 +273,9 @@ void guard_refused_because(struct request *r, const char *cause)
 		request_answer_json(r, 200, json_pack("{snsb}", "principal", "open", false));
 	else if (cause[0])
 		request_refuse(r, 401, HLK_PERMISSION, "%s", cause);
+	else if (login_certificate_refused(r))
+		request_refuse(r, 401, HLK_PERMISSION, "the client certificate matches no principal, or the gateway has no administrator's "
+						       "--token-file; and the request has no valid token");
 	else if (strcmp(r->token, "-") == 0)
 		request_refuse(r, 401, HLK_PERMISSION, "this broker needs a token: log in, or send it as %s",
 			       r->route->token_header ? r->route->token_header : "Authorization: Bearer TOKEN");

@@ -30,4 +30,8 @@ void guard_too_far(struct request *r); /* answers a caller of another machine at
 
 /* login.c */
 bool login_by_cookie(struct request *r); /* true: the request acts as that login, and ends with it. It may be left waiting for its token */
+bool login_has_certificate(const struct request *r); /* a verified client certificate, on a route with ROUTE_CERTIFICATE */
+/* Gives the request a token of its certificate's principal, if there is one. The request may be left waiting for that token. */
+void login_by_certificate(struct request *r);
+bool login_certificate_refused(struct request *r); /* after a refusal. True: the certificate was tried, and has no principal */
 bool login_asks_quietly(const struct request *r);

@@ -117,6 +117,8 @@ uint64_t token_end_ms(const char *token)
 	return says ? __builtin_bswap64(end) : UINT64_MAX;
 }
 
+bool token_has_no_parent(const char *token) { return strncmp(token, "hla1_0000000000000000", 5 + 16) == 0; }
+
 const char *token_shown(const char *token)
 {
 	size_t visible = 0;

@@ -25,5 +25,6 @@ const char *origin_host(const char *origin); /* what follows http:// or https://
 struct span without_blanks(struct span text);
 const char *token_fault(struct span token); /* a sentence; NULL: it may be one */
 uint64_t token_end_ms(const char *token);   /* as an access token says of itself, since 1970; else UINT64_MAX */
+bool token_has_no_parent(const char *token); /* an access token that was made from a certificate, a user or a JWT */
 /* What the broker is shown: "-" for a text that cannot be a token. Never what the library would trim to nothing. */
 const char *token_shown(const char *token);

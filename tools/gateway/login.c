@@ -6,7 +6,9 @@
  *    login's token, and caches that.
  * 3. If the broker stores no login (version 0.2.0 does not), it returns an access token. Then the login is local: the access token stays
  *    here and is renewed before it ends, and the cookie is random.
- * 4. The gateway's own credentials are used here alone, for certificates that it has checked. */
+ * 4. The gateway's own credentials are used here alone, for certificates that it has checked.
+ * 5. The certificate of an RXON worker gets a local login without a cookie, which all requests with that certificate share. If the
+ *    certificate has no principal, its login has no token, and only keeps the gateway from asking again at each request. */
 #include <sys/random.h>
 #include <time.h>
 
@@ -16,8 +18,9 @@
 #include "guard.h"
 #include "route.h"
 #include "tunnel.h"
+#include "wire/base/sha256.h"
 
-enum { IDLE_MS = 30 * 60000, RENEW_MIN_MS = 2000, RENEW_MAX_MS = 10 * 60000, EXCHANGE_MS = 10000 };
+enum { IDLE_MS = 30 * 60000, RENEW_MIN_MS = 2000, RENEW_MAX_MS = 10 * 60000, EXCHANGE_MS = 10000, UNKNOWN_CERTIFICATE_MS = 5000 };
 enum { LOGINS_MAX = 16384, PRINCIPAL_LOGINS = 256 };
 enum { IN_USE_MS = 30000 }; /* how often the broker hears which stored logins are in use; less than an idle client stays open */
 enum { PREFIX_BYTES = 5, STORED_BYTES = PREFIX_BYTES + 16 + 1 + 64 };
@@ -40,6 +43,7 @@ struct login {
 	struct client *client; /* of an exchange */
 	int code;              /* how that ended */
 	bool asked, ended;     /* asked: the library owes a call */
+	bool of_worker;
 };
 
 struct logins {
@@ -131,7 +135,8 @@ static void keep(struct login *l)
 	uint32_t count = 0;
 	for (struct chain_node *n = x->all.last; n; n = n->prev) {
 		struct login *other = CONTAINER_OF(n, struct login, node);
-		if (other->id && (x->by_id.count >= LOGINS_MAX || strcmp(other->principal, l->principal) == 0))
+		bool competes = !l->of_worker && !other->of_worker && strcmp(other->principal, l->principal) == 0;
+		if (other->id && (x->by_id.count >= LOGINS_MAX || competes))
 			oldest = other, count++;
 	}
 	if (same || count >= PRINCIPAL_LOGINS)
@@ -182,7 +187,7 @@ static void on_changed(struct client *c)
 	static const char *const operations[] = { [STEP_LOGIN] = "login", [STEP_RESUME] = "resume", [STEP_LOGOUT] = "logout",
 						  [STEP_RENEW_LOCAL] = NULL };
 	struct login *l = c->ctx;
-	const char *certificate = l->asker && l->certificate[0] ? l->certificate : NULL;
+	const char *certificate = l->asker && l->certificate[0] ? l->certificate : NULL, *cookie = l->asker && !l->of_worker ? l->cookie : NULL;
 	if (c->refused || !hlk_connected(c->hlk)) {
 		if (c->refused == HLK_PERMISSION && l->asker && l->asker->peer)
 			keep_cause(l, hlk_last_error(c->hlk)->text);
@@ -191,7 +196,7 @@ static void on_changed(struct client *c)
 	} else if (!certificate && !c->named) {
 		exchanged(l, HLK_WRONG_STATE);
 	} else if (!l->asked) {
-		l->asked = login_ask(c->hlk, operations[l->step], certificate, l->asker ? l->cookie : NULL, on_token, l) == HLK_OK;
+		l->asked = login_ask(c->hlk, operations[l->step], certificate, cookie, on_token, l) == HLK_OK;
 	}
 }
 
@@ -267,6 +272,18 @@ static void go_on_resumed(struct login *l, struct request *r)
 	request_has_credentials(r);
 }
 
+static void go_on_as_worker(struct login *l, struct request *r)
+{
+	if (status_is_temporary(status_of(l->code))) {
+		request_refuse(r, 0, l->code, "no broker has checked the certificate");
+		return;
+	}
+	keep(l);
+	if (l->token[0])
+		(void)guard_take_token(r, span_str(l->token));
+	request_has_credentials(r);
+}
+
 static void answer_logout(const struct login *l, struct request *r)
 {
 	if (l->code == HLK_PERMISSION)
@@ -282,7 +299,9 @@ static void on_due(struct gateway *g, struct timer *t)
 	struct login *l = CONTAINER_OF(t, struct login, timer);
 	bool exchanging = l->client || l->asker;
 	if (l->asker && l->asker->peer && !l->asker->status) {
-		if (l->step == STEP_LOGIN)
+		if (l->of_worker)
+			go_on_as_worker(l, l->asker);
+		else if (l->step == STEP_LOGIN)
 			answer_login(l, l->asker);
 		else if (l->step == STEP_RESUME)
 			go_on_resumed(l, l->asker);
@@ -292,7 +311,10 @@ static void on_due(struct gateway *g, struct timer *t)
 	hang_up(l);
 	if (l->requests.first)
 		touch(l);
-	if (!l->id || l->code == HLK_PERMISSION || l->code == HLK_WRONG_STATE || g->now_ms - l->used_ms > IDLE_MS)
+	bool unknown = l->of_worker && !l->token[0];
+	if (unknown && l->id && exchanging)
+		timer_set(g, t, UNKNOWN_CERTIFICATE_MS);
+	else if (!l->id || unknown || l->code == HLK_PERMISSION || l->code == HLK_WRONG_STATE || g->now_ms - l->used_ms > IDLE_MS)
 		login_end(l);
 	else if (l->step == STEP_RESUME)
 		timer_set(g, t, RENEW_MAX_MS);
@@ -392,6 +414,50 @@ bool login_by_cookie(struct request *r)
 	if ((r->route->flags & ROUTE_CLIENT) || strcmp(r->route->path, "/metrics") == 0)
 		chain_append(&begin(r, STEP_RESUME, name)->waiting, &r->waiting);
 	return true;
+}
+
+bool login_has_certificate(const struct request *r)
+{
+	char name[TLS_NAME_BYTES + 1];
+	return r->peer && (r->route->flags & ROUTE_CERTIFICATE) && certificate_of(r, name);
+}
+
+/* The key takes the place of a cookie. No real cookie has a semicolon. */
+static struct login *worker_login_of(const struct request *r, char name[TLS_NAME_BYTES + 1], char key[COOKIE_BYTES])
+{
+	uint8_t digest[SHA256_BYTES];
+	unsigned long long id;
+	ENSURE(certificate_of(r, name));
+	hmac_sha256(span_str("worker"), span_str(name), digest);
+	memcpy(&id, digest, sizeof id);
+	(void)snprintf(key, COOKIE_BYTES, "%016llx;", id);
+	return login_of(r, key);
+}
+
+void login_by_certificate(struct request *r)
+{
+	char name[TLS_NAME_BYTES + 1], key[COOKIE_BYTES];
+	struct login *l = worker_login_of(r, name, key);
+	if (l && token_end_ms(l->token) / 1000 > (uint64_t)time(NULL)) {
+		touch(l);
+		if (l->token[0])
+			(void)guard_take_token(r, span_str(l->token));
+		return;
+	}
+	l = begin(r, STEP_RENEW_LOCAL, name);
+	l->of_worker = true;
+	l->vnet[0] = '\0';
+	memcpy(l->cookie, key, strlen(key) + 1);
+	chain_append(&l->waiting, &r->waiting);
+}
+
+bool login_certificate_refused(struct request *r)
+{
+	char name[TLS_NAME_BYTES + 1], key[COOKIE_BYTES];
+	struct login *l = login_has_certificate(r) ? worker_login_of(r, name, key) : NULL;
+	if (l && strcmp(l->token, r->token) == 0) /* as if it were idle: the next request asks again, and the principal may be back */
+		l->used_ms = r->g->now_ms - IDLE_MS - 1;
+	return l && !l->token[0];
 }
 
 static void who(struct request *r) { say_who(r, hlk_principal(r->client->hlk)); }

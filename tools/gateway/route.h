@@ -7,6 +7,7 @@ enum route_flags {
 	ROUTE_CLIENT = 1, /* the handler is called when the broker has let the caller in: request.client */
 	ROUTE_PIECES = 2, /* and before the body, which may have any size: it sets request.piece, or answers */
 	ROUTE_HIDDEN = 4, /* no part of the OpenAPI document */
+	ROUTE_CERTIFICATE = 8, /* a client certificate can take the place of a token */
 };
 
 struct route {

@@ -323,6 +323,7 @@ PARTIAL = table("""
     GET /api/v1/{list}                  jobs
     GET /api/v1/{list}/{name}/{part}    jobs/{a.done}/history
     POST /_public/webhooks/approval/{id} {a.ready}
+    POST /skills/call
 """, works=False)
 
 # The routes of the COMMAND rows. Each acts on the object that its noun names, unless one of the tables above has a row for it.

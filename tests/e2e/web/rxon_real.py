@@ -1,10 +1,11 @@
 """A worker on the rxon package, any release from 1.0b1 to 1.0b13: it does one task, is stopped in the second, and fails the third.
 
-Usage: rxon_real.py URL TOKEN. Ends with 77 where the package is not installed."""
+Usage: rxon_real.py URL TOKEN [CA CERTIFICATE KEY]. Ends with 77 where the package is not installed."""
 
 import asyncio
 import importlib
 import logging
+import ssl
 import sys
 
 try:
@@ -46,14 +47,17 @@ async def finish(link, task, status, **fields):
     assert await link.send_result(m.TaskResult(job_id=task.job_id, task_id=task.task_id, worker_id="w1", status=status, **fields))
 
 
-async def work(url, token):
-    link = rxon.create_transport(url, "w1", token)
+async def work(url, token, ca=None, *identity):
+    tls = ca and ssl.create_default_context(cafile=ca)
+    if tls:
+        tls.load_cert_chain(*identity)
+    link = rxon.create_transport(url, "w1", token, ssl_context=tls)
     await link.connect()
     commands = link.listen_for_commands()
     command = asyncio.ensure_future(anext(commands))
     await link.register(registration())
     task = await link.poll_task()
-    assert BETA < 3 or (await link.refresh_token()).access_token != token  # earlier ones ask without their token
+    assert (BETA < 3 and not tls) or (await link.refresh_token()).access_token != token  # earlier ones ask without their token
     assert await link.send_heartbeat(make(m.Heartbeat, worker_id="w1", status="busy", load=0.5, usage=None, current_tasks=[task.task_id],
                                           supported_tasks=SKILLS, supported_skills=SKILLS, hot_cache=["llama"]))
     for _ in range(2):

@@ -18,10 +18,13 @@ FITS = 'gpu == "NVIDIA A100" && vram_gb >= 80 && cpu_cores == 8 && software.pyth
 def the_real_client_works(scratch: pathlib.Path) -> None:
     """HILLOCK_RXON_PYTHON names a Python that can import the rxon package."""
     site = Site(scratch, closed=True)
+    run_the_real_client(site, site.gateway.url, site.token)
+
+
+def run_the_real_client(site: Site, *args: object) -> None:
     done, stopped, bad = (site.submit("--require", FITS + " && ram_gb > 62", payload=json.dumps({"picture": "A" * size}).encode())
                           for size in (1_200_000, 1, 1))
-    worker = Process([os.environ.get("HILLOCK_RXON_PYTHON", sys.executable), pathlib.Path(__file__).with_name("rxon_real.py"),
-                      site.gateway.url, site.token])
+    worker = Process([os.environ.get("HILLOCK_RXON_PYTHON", sys.executable), pathlib.Path(__file__).with_name("rxon_real.py"), *args])
     wait_until(lambda: worker.process.poll() is not None or site.ask("task", "show", stopped).get("progress") == 0.5, "progress")
     site.ask("task", "cancel", stopped)
     if worker.end() == 77:
@@ -160,6 +163,25 @@ def no_error_is_dropped(scratch: pathlib.Path) -> None:
     site.gateway.stop()
 
 
+def a_nested_result_means_the_same_as_a_flat_one(scratch: pathlib.Path) -> None:
+    site = Site(scratch)
+    w = Worker(site).register()
+    failure = {"status": "failure", "error": {"code": "INVALID_INPUT_ERROR", "message": "no file", "details": [7]}}
+    for body, state, words in (({"result": failure}, "failed", "no file [7]"), ({"result": failure, "status": None}, "failed", "no file"),
+                               ({"result": {"error": "no file"}, "data": {}}, "dead", "no file"),
+                               ({"result": {"status": "cancelled"}}, "dead", "stopped"),
+                               ({"result": failure, "result\0": 1}, "failed", "no file"),
+                               ({"result": {"status": "success", "data": {"n": 2}}}, "done", """'result': '{"n": 2}'"""),
+                               ({"result": {"n": 3}}, "done", """'result': '{"n": 3}'"""),
+                               ({"result": failure, "status": "success", "data": [4]}, "done", "'result': '[4]'")):
+        number = site.submit("--max-attempts", 1, "--retention", "1h")
+        w.settle(task := w.ask("poll"), raw=json.dumps(body | {"task_id": task["task_id"]}))
+        contains(str(site.until(number, state=state)), words)
+    contains(w.ask("success", raw=json.dumps({"task_id": "1.1.1", "result": {"status": False}}), want=400)["error"], "status")
+    contains(site.gateway.ask("POST", "/skills/call", {"skill_name": "echo", "params": {}}, 501).json["error"], "call_skill")
+    site.gateway.stop()
+
+
 def resources_of_each_release_become_parameters_or_a_warning(scratch: pathlib.Path) -> None:
     site = Site(scratch)
     w = Worker(site)
@@ -272,6 +294,6 @@ def an_orchestrators_client_submits_reads_and_cancels(scratch: pathlib.Path) -> 
 if __name__ == "__main__":
     main([the_real_client_works, both_dialects_work, outcomes_keep_their_meaning, payloads_arrive_whole,
           large_json_arrives_as_params_or_fails_with_the_cause, a_result_that_is_too_large_fails_its_task_with_the_cause,
-          no_error_is_dropped, resources_of_each_release_become_parameters_or_a_warning,
+          no_error_is_dropped, a_nested_result_means_the_same_as_a_flat_one, resources_of_each_release_become_parameters_or_a_warning,
           a_worker_with_a_bucket_gets_the_place, a_poll_takes_one_task_of_what_is_offered, who_may_not_gets_nothing,
           an_orchestrators_client_submits_reads_and_cancels])

@@ -19,6 +19,7 @@ from typing import Any
 from broker import WAIT_S, Process, at_the_same_time, equal, main, wait_until
 from cluster import Cluster
 from gateway import Gateway
+from proxy import Proxy
 from rxon_workers import Site, Worker
 
 
@@ -46,6 +47,66 @@ def a_task_that_does_not_arrive_counts_as_nothing(scratch: pathlib.Path) -> None
         reset(poll)
         site.until(number, state="ready", failed=0, acquired=1)
         w.settle(w.ask("poll"))
+    site.gateway.stop()
+
+
+def behind_a_proxy(site: Site) -> Proxy:
+    proxy = Proxy(site.broker.port)
+    site.gateway.stop()
+    site.gateway = Gateway(proxy.url)
+    return proxy
+
+
+def a_task_with_one_attempt_leaves_only_after_its_start_is_acknowledged(scratch: pathlib.Path) -> None:
+    site = Site(scratch, heartbeat="60s")
+    proxy, w = behind_a_proxy(site), Worker(site).register()
+    for hangs_up in False, True:
+        poll = w.begin("poll")
+        site.credit(1)
+        proxy.mute = b"\0"  # the Start is the next frame, and nothing is answered from then on
+        number = site.submit("--max-attempts", 1)
+        site.until(number, state="started")
+        w.ask("heartbeat", raw="")
+        equal(select.select([poll], [], [], 0)[0], [], "an answer to the poll")
+        if hangs_up:
+            poll.close()
+            site.until(number, state="ready", failed=0)
+        proxy.restore()
+        proxy.cut()
+        w.settle(w.ask("poll") if hangs_up else w.answer(poll))
+        site.until(number, state="done", failed=0, acquired=2)
+    site.gateway.stop()
+    proxy.close()
+
+
+def a_lost_gateway_costs_an_attempt_only_of_the_tasks_that_it_has_handed_out(scratch: pathlib.Path) -> None:
+    site = Site(scratch, heartbeat="2s", session_grace="100ms")
+    proxy, w = behind_a_proxy(site), Worker(site).register()
+    given = site.submit("--max-attempts", 1)
+    w.ask("poll")
+    with w.begin("poll"):
+        site.credit(1)
+        proxy.down = True
+        proxy.silence()
+        kept = site.submit("--max-attempts", 1)
+        site.until(given, state="dead", failed=1)
+        site.until(kept, state="ready", failed=0)
+    site.gateway.stop()
+    proxy.close()
+
+
+def a_task_that_does_not_arrive_keeps_its_only_attempt_and_its_expiry(scratch: pathlib.Path) -> None:
+    site = Site(scratch)
+    w = Worker(site).register()
+    with socket.socket() as poll:
+        poll.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1024)
+        poll.connect(("127.0.0.1", site.gateway.port))
+        poll.sendall(w.bytes_of("poll"))
+        site.credit(1)
+        number = site.submit("--max-attempts", 1, "--expires", "5s", payload=b"\1" * 6000)
+        equal(poll.recv(12), b"HTTP/1.1 200", "the beginning")
+        reset(poll)
+    site.until(number, state="expired", failed=0, acquired=1)
     site.gateway.stop()
 
 
@@ -277,5 +338,8 @@ def kills_at_any_moment_lose_nothing(scratch: pathlib.Path) -> None:
 
 if __name__ == "__main__":
     main([a_task_that_does_not_arrive_counts_as_nothing, a_task_that_its_worker_lacks_goes_back, a_result_is_answered_when_it_is_settled,
+          a_task_with_one_attempt_leaves_only_after_its_start_is_acknowledged,
+          a_lost_gateway_costs_an_attempt_only_of_the_tasks_that_it_has_handed_out,
+          a_task_that_does_not_arrive_keeps_its_only_attempt_and_its_expiry,
           each_request_bears_each_cut, work_outlives_its_gateway, a_repeat_is_known_when_the_session_is_gone,
           work_outlives_a_leader, a_crowd_that_waits_is_heard, kills_at_any_moment_lose_nothing])

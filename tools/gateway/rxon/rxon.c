@@ -70,6 +70,16 @@ static void on_over(struct request *r, bool sent)
 	free(v);
 }
 
+/* The access tokens of a certificate have nothing in common but their principal, and its workers must keep their sessions. */
+static void seed_of(const struct request *r, uint8_t seed[SHA256_BYTES])
+{
+	const char *principal = hlk_principal(r->client->hlk);
+	if (token_has_no_parent(r->token))
+		digest_of(span_of(principal, strlen(principal) + 1), r->vnet, seed);
+	else
+		deputy_seed(r->client->hlk, "rxon", seed);
+}
+
 static struct talk *begin(struct request *r, bool result)
 {
 	struct talk *v = r->ctx = zeros_new(sizeof *v);
@@ -85,7 +95,7 @@ static struct talk *begin(struct request *r, bool result)
 	} else if (known) {
 		v->pass = *known;
 	} else if (r->client) {
-		deputy_seed(r->client->hlk, "rxon", v->pass.seed);
+		seed_of(r, v->pass.seed);
 	} else {
 		request_refuse(r, 401, HLK_PERMISSION, "unauthorized: the last worker of this token has just disconnected");
 	}
@@ -104,7 +114,7 @@ struct talk *talk_begin_result(struct request *r) { return begin(r, true); }
 
 bool talk_name(struct talk *v, const char *id)
 {
-	const char *header = request_header(v->r, "X-Worker-ID"), *said = rxon_string(v->body, "worker_id");
+	const char *header = request_header(v->r, "X-Worker-ID"), *said = cli_text(v->body, "worker_id");
 	size_t size = strspn(id, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.:@");
 	if (size == 0 || size > WORKER_ID_MAX || id[size])
 		request_refuse(v->r, 0, HLK_INVALID_INPUT, "worker_id: expected 1 to %d letters, digits and _ - . : @", WORKER_ID_MAX);
@@ -204,6 +214,11 @@ bool rxon_knows(const struct request *r)
 
 /* ---- routes ---- */
 
+static void refuse_call(struct request *r)
+{
+	request_refuse(r, 501, HLK_UNSUPPORTED, "call_skill is not supported; submit a task with POST /v1/submit/SKILL?wait=30s");
+}
+
 static json_t *error_body(int code, const char *text)
 {
 	json_t *ours = error_json(code, text);
@@ -213,15 +228,15 @@ static json_t *error_body(int code, const char *text)
 	return body;
 }
 
-#define OF_WORKER .flags = ROUTE_CLIENT, .token_header = worker_token, .error = error_body
+#define OF_WORKER .flags = ROUTE_CLIENT | ROUTE_CERTIFICATE, .token_header = worker_token, .error = error_body
 #define OF_CLIENT .flags = ROUTE_CLIENT, .token_header = "X-Client-Token", .error = error_body
 #define LACKING rxon_lacking, .flags = ROUTE_HIDDEN, .error = error_body
 #define WITH_BODY .body = "application/json"
 
 const struct route rxon_routes[] = {
 	{ "GET", "/_worker/workers/{id}/tasks/next", rxon_poll, OF_WORKER, .summary = "RXON: waits for a task" },
-	{ "POST", "/_worker/tasks/result", rxon_result, .flags = ROUTE_CLIENT | ROUTE_PIECES, .token_header = worker_token, .error = error_body,
-	  WITH_BODY, .summary = "RXON: reports the result of a task" },
+	{ "POST", "/_worker/tasks/result", rxon_result, .flags = ROUTE_CLIENT | ROUTE_CERTIFICATE | ROUTE_PIECES,
+	  .token_header = worker_token, .error = error_body, WITH_BODY, .summary = "RXON: reports the result of a task" },
 	{ "PATCH", "/_worker/workers/{id}", rxon_heartbeat, OF_WORKER, WITH_BODY, .summary = "RXON: records a worker's heartbeat" },
 	{ "POST", "/_worker/workers/register", rxon_register, OF_WORKER, WITH_BODY, .summary = "RXON: registers a worker" },
 	{ "POST", "/_worker/events", rxon_event, OF_WORKER, WITH_BODY, .summary = "RXON: reports progress or a log line" },
@@ -233,6 +248,7 @@ const struct route rxon_routes[] = {
 	{ "GET", "/api/v1/jobs/{id}", rxon_show, OF_CLIENT, .summary = "RXON: returns the status and result of a job" },
 	{ "POST", "/api/v1/jobs/{id}/cancel", rxon_cancel, OF_CLIENT, .summary = "RXON: cancels a job" },
 	{ "POST", "/_worker/auth/token/refresh", LACKING },
+	{ "POST", "/skills/call", refuse_call, .flags = ROUTE_HIDDEN, .error = error_body },
 	{ "GET", "/api/v1/{list}", LACKING },
 	{ "GET", "/api/v1/{list}/{name}/{part}", LACKING },
 	{ "POST", "/_public/webhooks/approval/{id}", LACKING },

@@ -72,6 +72,7 @@ struct job {
 	struct buf fetched;   /* a large payload that may be a JSON object, until a poll takes it */
 	uint64_t reserved;    /* its share of rxon.fetched_bytes */
 	bool cancelled, reported;
+	bool start_asked;     /* the broker must acknowledge its Start before a poll gets it */
 	bool checking;        /* its failure waits until the broker has tried to read the payload */
 };
 

@@ -2,6 +2,7 @@
 #include <unistd.h>
 
 #include "rxon.h"
+#include "rxon_start.h"
 
 enum { PROBE_BYTES = 64 << 10, FETCH_AGAIN_MS = 500 };
 
@@ -64,7 +65,7 @@ void job_give_up(struct job *j)
 	else if (j->state == JOB_RUNNING)
 		(void)hlk_fail(j->task, HLK_INTERNAL, 0, "its worker no longer has it", -1);
 	else
-		(void)hlk_release(j->task, -1);
+		rxon_release_unrun(j->task);
 	job_enter(j, JOB_SETTLING);
 }
 

@@ -51,7 +51,7 @@ void rxon_submit(struct request *r)
 		.retention_ms = RETENTION_MS, .key = request_header(r, "Idempotency-Key"), .trace = request_header(r, "traceparent"),
 		.headers = &state, .header_count = tracestate_append(r, &state, 0),
 	};
-	if (rxon_string(v->body, "webhook_url")[0])
+	if (cli_text(v->body, "webhook_url")[0])
 		rxon_lacking(r);
 	if (r->status)
 		return;

@@ -122,10 +122,10 @@ static json_t *member(const json_t *object, const char *key) { return json_objec
 static void add_device(struct params *p, const json_t *device, json_t *types_seen)
 {
 	char type[NAME_ROOM], name[NAME_ROOM];
-	name_join(type, "", rxon_string(device, "type"));
+	name_join(type, "", cli_text(device, "type"));
 	for (char *c = type; *c; c++)
 		*c = (char)tolower((uint8_t)*c);
-	if (!rxon_string(device, "type")[0] || json_object_get(types_seen, type))
+	if (!cli_text(device, "type")[0] || json_object_get(types_seen, type))
 		return;
 	(void)json_object_set_new(types_seen, type, json_true());
 	add(p, type, json_is_string(member(device, "model")) ? member(device, "model") : json_true());
@@ -149,7 +149,7 @@ char *rxon_params_read(const json_t *registration, char warning[PARAMS_WARNING])
 	const json_t *resources = member(registration, "resources"), *devices = member(resources, "devices");
 	const json_t *gpu = member(resources, "gpu_info");
 	for (size_t i = json_array_size(devices); i-- > 0;)
-		if (strcasecmp(rxon_string(json_array_get(devices, i), "type"), "gpu") == 0)
+		if (strcasecmp(cli_text(json_array_get(devices, i), "type"), "gpu") == 0)
 			gpu = json_array_get(devices, i);
 	add(&p, "gpu", member(gpu, "model"));
 	add(&p, "vram_gb", member(gpu, "vram_gb"));

@@ -2,7 +2,9 @@
  *
  * 1. Each poll is one credit. That of one that has run out stays for a moment, as the next is on its way.
  * 2. A task has begun when the worker's machine has acknowledged all of it. Where the connection ends before, nothing has happened.
- *    One that must never run twice has begun as soon as it has left. */
+ *    One that must never run twice has begun as soon as it has left.
+ * 3. If the broker wants to acknowledge a Start first, the Start is reported when a poll is there to take the task, and the task leaves
+ *    after the answer. If the poll is gone by then, the task is released at once, which costs no attempt. */
 #include <fcntl.h>
 #include <linux/tcp.h>
 #include <poll.h>
@@ -10,6 +12,7 @@
 #include "tools/gateway/peer.h"
 #include "tools/gateway/public_url.h"
 #include "rxon.h"
+#include "rxon_start.h"
 
 enum { HOLD_MIN_MS = 50, HOLD_MS = 25000, LINGER_MS = 2000, ARRIVAL_MS = 50 /* an acknowledgement is delayed by up to 40 */ };
 
@@ -89,18 +92,38 @@ static void hand_over(struct job *j, struct talk *v)
 	free(uri);
 }
 
+/* Returns true if the poll is to wait for this job. */
+static bool offer_to(struct job *j, struct talk *v)
+{
+	enum clearance clearance = rxon_clearance(j->task);
+	if (clearance == CLEARANCE_GIVEN) {
+		hand_over(j, v);
+	} else if (clearance == CLEARANCE_DENIED) {
+		job_give_up(j);
+	} else {
+		j->start_asked = true;
+		client_await_input(j->worker->client);
+	}
+	return clearance == CLEARANCE_PENDING;
+}
+
 void polls_serve(struct rxon_worker *w)
 {
 	uint32_t want = 0, have = 0;
+	struct talk *v = talk_at(w->polls.last); /* an older one may be dead */
 	for (struct job *j = job_at(w->jobs.first); j; j = job_at(j->node.next)) {
 		if (j->state > JOB_READY)
 			continue;
-		if (w->draining || (!w->polls.first && w->linger_ms <= w->g->now_ms))
+		bool has_poll = v && !v->r->status;
+		if (w->draining || (!w->polls.first && w->linger_ms <= w->g->now_ms) || (j->start_asked && !has_poll)) {
 			job_give_up(j);
-		else if (j->state == JOB_READY && w->polls.last && !talk_at(w->polls.last)->r->status)
-			hand_over(j, talk_at(w->polls.last)); /* an older one may be dead */
-		else
+		} else if (j->state == JOB_READY && has_poll) {
+			struct talk *older = talk_at(v->node.prev);
+			have += offer_to(j, v);
+			v = j->state == JOB_SETTLING ? v : older;
+		} else {
 			have++;
+		}
 	}
 	for (const struct chain_node *n = w->polls.first; n && want < 256; n = n->next)
 		want++;

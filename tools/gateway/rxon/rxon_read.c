@@ -19,7 +19,6 @@ json_t *rxon_parse(struct span text, json_error_t *error)
 
 static const char *text_of(const json_t *value) { return json_is_string(value) ? json_string_value(value) : ""; }
 static const char *name_of(const json_t *value) { return text_of(json_is_object(value) ? json_object_get(value, "name") : value); }
-const char *rxon_string(const json_t *object, const char *key) { return text_of(json_object_get(object, key)); }
 
 /* The next key or value, without blanks around it. *at goes behind the sign that ends it. */
 static struct span next_part(struct span text, size_t *at)
@@ -49,7 +48,7 @@ static bool key_is(struct span quoted, const char *key)
 	if (!memchr(quoted.data, '\\', quoted.len))
 		return quoted.len > 1 && span_eq(span_sub(quoted, 1, quoted.len - 2), span_str(key));
 	json_t *plain = rxon_parse(quoted, NULL);
-	bool same = strcmp(text_of(plain), key) == 0;
+	bool same = span_eq(span_of(text_of(plain), json_string_length(plain)), span_str(key));
 	json_decref(plain);
 	return same;
 }
@@ -145,7 +144,7 @@ int rxon_offer_read(struct offer *o, const json_t *body, bool registration, char
 	}
 	if (registration || json_array_size(skills) > 0) { /* a busy worker says none, and polls again before it says more */
 		changed |= replace(&o->skills, names_add(json_array(), skills));
-		(void)replace(&o->hash, json_sprintf("%.128s", rxon_string(body, "skills_hash")));
+		(void)replace(&o->hash, json_sprintf("%.128s", cli_text(body, "skills_hash")));
 	}
 	if (json_array_size(cache) + json_array_size(hot) > 0 || (o->hot && (json_is_array(cache) || json_is_array(hot))))
 		changed |= replace(&o->hot, names_add(names_add(json_array(), cache), hot));
@@ -154,7 +153,7 @@ int rxon_offer_read(struct offer *o, const json_t *body, bool registration, char
 
 bool rxon_offer_stale(const struct offer *o, const json_t *heartbeat)
 {
-	const char *hash = rxon_string(heartbeat, "skills_hash");
+	const char *hash = cli_text(heartbeat, "skills_hash");
 	return hash[0] && strncmp(hash, text_of(o->hash), 128) != 0;
 }
 
@@ -244,36 +243,57 @@ static void result_of(const json_t *body, struct span text, bool own_status, str
 	rxon_put(out, "}");
 }
 
-int rxon_outcome_read(const json_t *body, struct span text, struct buf *out)
+static bool has_verdict(const json_t *object) { return cli_text(object, "status")[0] || has_error(object); }
+
+const json_t *rxon_outcome_object(const json_t *body)
+{
+	const json_t *nested = json_object_get(body, "result");
+	bool has_outcome = json_object_get(nested, "status") || has_error(nested) || json_object_get(nested, "data");
+	return !has_verdict(body) && (has_verdict(nested) || (has_outcome && !json_object_get(body, "data"))) ? nested : body;
+}
+
+static int outcome_read(const json_t *body, struct span text, struct buf *out)
 {
 	const json_t *error = json_object_get(body, "error");
-	const char *status = rxon_string(body, "status"), *message = json_is_string(error) ? text_of(error) : rxon_string(error, "message");
+	const char *status = cli_text(body, "status"), *message = json_is_string(error) ? text_of(error) : cli_text(error, "message");
 	bool cancelled = strcasecmp(status, "cancelled") == 0 || strcasecmp(status, "canceled") == 0;
 	if (!cancelled && !means_failure(status) && (status[0] || !has_error(body))) {
 		result_of(body, text, status[0] && strcmp(status, "success") != 0, out);
 		return HLK_OK;
 	}
 	char *line = (char *)buf_extend(out, LIMIT_TEXT_BYTES);
-	const char *words = message[0] ? message : rxon_string(error, "code");
+	const char *words = message[0] ? message : cli_text(error, "code");
 	if (words[0])
 		line_of(line, words, json_is_object(error) ? rxon_member(rxon_member(text, "error"), "details") : span_str(""));
 	else /* the cause is in members that RXON does not define */
 		line_of(line, status[0] ? status : "failure", rxon_member(text, has_error(body) ? "error" : "data"));
-	return cancelled ? HLK_CANCELLED : class_of(rxon_string(error, "code"));
+	return cancelled ? HLK_CANCELLED : class_of(cli_text(error, "code"));
+}
+
+int rxon_outcome_read(const json_t *body, struct span text, struct buf *out)
+{
+	const json_t *outcome = rxon_outcome_object(body);
+	if (!json_object_get(body, "result"))
+		return outcome_read(body, text, out);
+	const struct span nested = rxon_member(text, "result");
+	int class = outcome_read(outcome, outcome == body ? text : nested, out);
+	if (class == HLK_OK && outcome == body && out->len == 0) /* a function has returned a plain value */
+		buf_append(out, nested.data, nested.len);
+	return class;
 }
 
 bool rxon_news_read(const json_t *body, struct span text, struct news *out)
 {
-	const char *kind = rxon_string(body, "event_type");
+	const char *kind = cli_text(body, "event_type");
 	const json_t *about = kind[0] ? json_object_get(body, "payload") : body, *progress = json_object_get(about, "progress");
-	if (!rxon_lease_read(rxon_string(body, "target_task_id"), &out->lease) &&
-	    !rxon_lease_read(rxon_string(body, "origin_task_id"), &out->lease) && !rxon_lease_read(rxon_string(about, "task_id"), &out->lease))
+	if (!rxon_lease_read(cli_text(body, "target_task_id"), &out->lease) &&
+	    !rxon_lease_read(cli_text(body, "origin_task_id"), &out->lease) && !rxon_lease_read(cli_text(about, "task_id"), &out->lease))
 		return false;
 	double done = json_number_value(progress);
 	bool is_progress = json_is_number(progress) && (!kind[0] || strcmp(kind, "progress") == 0);
 	out->progress = is_progress ? fmin(fmax(done >= 2 ? done / 100 : done, 0), 1) : -1; /* some count in percent */
 	if (is_progress || !kind[0])
-		line_of(out->text, rxon_string(about, "message"), span_str(""));
+		line_of(out->text, cli_text(about, "message"), span_str(""));
 	else
 		line_of(out->text, kind, rxon_member(text, "payload"));
 	return true;

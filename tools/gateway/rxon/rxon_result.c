@@ -214,9 +214,9 @@ static void take_result(struct request *r, uint64_t too_large)
 	if (!v)
 		return;
 	v->too_large = too_large;
-	const char *task = rxon_string(v->body, "task_id"), *id = request_header(r, "X-Worker-ID");
-	const json_t *status = json_object_get(v->body, "status");
-	id = id ? id : rxon_string(v->body, "worker_id");
+	const char *task = cli_text(v->body, "task_id"), *id = request_header(r, "X-Worker-ID");
+	const json_t *status = json_object_get(rxon_outcome_object(v->body), "status");
+	id = id ? id : cli_text(v->body, "worker_id");
 	if (!task[0] || (status && !json_is_string(status)))
 		request_refuse(r, 0, HLK_INVALID_INPUT, "%s: expected a string", task[0] ? "status" : "task_id");
 	else if (!rxon_lease_read(task, &v->lease))
@@ -246,7 +246,7 @@ static size_t on_large_piece(struct request *r, struct span bytes)
 	r->over = NULL;
 	free(o);
 	json_t *body = rxon_parse(buf_span(&r->body), NULL);
-	if (rxon_string(body, "task_id")[0])
+	if (cli_text(body, "task_id")[0])
 		take_result(r, r->taken);
 	else
 		request_refuse(r, 0, HLK_TOO_BIG, "the body is larger than %llu bytes; see --body-max", (unsigned long long)r->g->body_max);

@@ -83,5 +83,5 @@ void rxon_event(struct request *r)
 {
 	struct talk *v = talk_begin(r);
 	if (v)
-		worker_meet(v, rxon_string(v->body, "worker_id"), take_event);
+		worker_meet(v, cli_text(v->body, "worker_id"), take_event);
 }

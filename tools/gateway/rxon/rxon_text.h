@@ -6,6 +6,7 @@
 #include <jansson.h>
 
 #include "clientlib/hillock.h"
+#include "tools/cmd/cli.h"
 #include "wire/msg/msg.h"
 
 enum { LEASE_TEXT = 48, WORKER_ID_MAX = 128, PARAMS_WARNING = 1024 };
@@ -13,7 +14,6 @@ enum { LEASE_TEXT = 48, WORKER_ID_MAX = 128, PARAMS_WARNING = 1024 };
 /* ---- rxon_read.c ---- */
 
 json_t *rxon_parse(struct span text, json_error_t *error); /* any value; all numbers are reals */
-const char *rxon_string(const json_t *object, const char *key); /* "": there is none */
 /* The text of a member of an object that rxon_parse has taken; empty: there is none, or it is null. */
 struct span rxon_member(struct span object, const char *key);
 bool rxon_lease_read(const char *text, struct task_ref *out);
@@ -31,6 +31,8 @@ int rxon_offer_read(struct offer *o, const json_t *body, bool registration, char
 bool rxon_offer_stale(const struct offer *o, const json_t *heartbeat); /* it has other skills than it has told */
 void rxon_offer_free(struct offer *o);
 
+/* The object with `status`, `data` and `error`: the body itself, or its member `result`, which the first Avtomatika SDK sends. */
+const json_t *rxon_outcome_object(const json_t *body);
 /* HLK_OK and the result; else HLK_CANCELLED or a class, and a text with its zero. */
 int rxon_outcome_read(const json_t *body, struct span text, struct buf *out);
 

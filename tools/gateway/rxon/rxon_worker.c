@@ -4,6 +4,7 @@
  *    time to name them.
  * 2. A heartbeat may be older than a task, and a result may be on its way. So a task is given up only when it is missed twice, with
  *    time between. A registration misses all: the worker may have started anew. */
+#include "clientlib/client/worker/start.h"
 #include "tools/gateway/guard.h"
 #include "rxon.h"
 #include "tools/cmd/output/say.h"
@@ -124,6 +125,7 @@ static struct rxon_worker *worker_new(struct talk *v, const char *id)
 	memcpy(w->id, id, strlen(id) + 1);
 	c->changed = on_changed;
 	w->state = deputy_listen(c->hlk, on_welcome);
+	starts_asked_by_program(c->hlk);
 	hlk_on_settled(c->hlk, rxon_settled, c);
 	ids_put(&r->g->rxon->workers, w->key, w);
 	chain_append(&r->g->rxon->all, &w->node);
@@ -278,7 +280,7 @@ static void enlist(struct talk *v)
 		return;
 	w->draining = w->offline = false;
 	w->linger_ms = 0;
-	w->has_bucket = rxon_string(json_object_get(v->body, "capabilities"), "s3_config_hash")[0];
+	w->has_bucket = cli_text(json_object_get(v->body, "capabilities"), "s3_config_hash")[0];
 	miss_all(w);
 	v->go = answer_registration;
 	answer_registration(v);
@@ -288,7 +290,7 @@ void rxon_register(struct request *r)
 {
 	struct talk *v = talk_begin(r);
 	if (v)
-		worker_meet(v, rxon_string(v->body, "worker_id"), enlist);
+		worker_meet(v, cli_text(v->body, "worker_id"), enlist);
 	if (v && v->worker && !hlk_connected(v->worker->client->hlk))
 		deputy_force(v->worker->client->hlk);
 }
@@ -338,7 +340,7 @@ static void beat(struct talk *v)
 {
 	struct rxon_worker *w = v->worker;
 	const json_t *tasks = json_object_get(v->body, "current_tasks");
-	const char *status = rxon_string(v->body, "status");
+	const char *status = cli_text(v->body, "status");
 	if (json_is_array(tasks))
 		compare_tasks(w, tasks);
 	if (status[0]) {
