@@ -25,7 +25,8 @@ This page lists everything that the `hillock` package exports. `help()` shows th
 Times are seconds or a `datetime.timedelta`. The type `When` also accepts a `datetime` with a time zone. `TaskId` is an id or a `Task`.
 `Payload` is bytes, text, a `Blob` or a path. `Where` is a predicate, or a dict of required parameter values."""
 SECTIONS = {
-    "Apps and functions": "App Function Remote find afind Reserved Task Update Context current_task RetryPolicy Batching Stream close",
+    "Apps and functions": "App Function Remote find afind Addressed Reserved Task Update Context current_task RetryPolicy "
+                          "Batching Stream close",
     "Workflows": "chain group Workflow Signature Chain Group GroupTask",
     "Events": "publish apublish subscribe asubscribe Namespace Event",
     "Values": "Codec structure Blob",

@@ -24,15 +24,16 @@ from .errors import (Cancelled, Closed, Error, Internal, InvalidInput, Network, 
 from .events import Namespace, apublish, asubscribe, publish, subscribe
 from .function import Function
 from .remote import Remote, afind, find
-from .reserved import Reserved
+from .reserved import Addressed, Reserved
 from .task import Task
 from .values import FLATBUFFERS, JSON, PICKLE, Codec, structure
 from .workflow import Chain, Group, GroupTask, Signature, Workflow, chain, group
 
 __version__ = VERSION
-__all__ = ["App", "Batching", "Blob", "Cancelled", "Chain", "Changes", "Client", "Closed", "Codec", "Context", "Demand", "Error", "Event",
-           "FLATBUFFERS", "FailedAttempt", "Function", "Group", "GroupTask", "Holder", "Internal", "InvalidInput", "JSON", "KeyLimit",
-           "KeyState", "Namespace", "Network", "NotDelivered", "NotFound", "PICKLE", "Permanent", "Permission", "QueueFull", "QueueLimits",
-           "RateLimited", "Reason", "Remote", "Reservation", "Reserved", "Retry", "RetryPolicy", "ScheduleRecord", "SearchResult",
-           "Signature", "Stream", "Task", "TaskRecord", "TimeLimitExceeded", "Timeout", "Transient", "Update", "Workflow", "afind",
-           "apublish", "asubscribe", "blocking", "chain", "close", "current_task", "find", "group", "publish", "structure", "subscribe"]
+__all__ = ["Addressed", "App", "Batching", "Blob", "Cancelled", "Chain", "Changes", "Client", "Closed", "Codec", "Context", "Demand",
+           "Error", "Event", "FLATBUFFERS", "FailedAttempt", "Function", "Group", "GroupTask", "Holder", "Internal", "InvalidInput", "JSON",
+           "KeyLimit", "KeyState", "Namespace", "Network", "NotDelivered", "NotFound", "PICKLE", "Permanent", "Permission", "QueueFull",
+           "QueueLimits", "RateLimited", "Reason", "Remote", "Reservation", "Reserved", "Retry", "RetryPolicy", "ScheduleRecord",
+           "SearchResult", "Signature", "Stream", "Task", "TaskRecord", "TimeLimitExceeded", "Timeout", "Transient", "Update", "Workflow",
+           "afind", "apublish", "asubscribe", "blocking", "chain", "close", "current_task", "find", "group", "publish", "structure",
+           "subscribe"]

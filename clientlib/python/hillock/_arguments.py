@@ -15,7 +15,7 @@ from ._annotations import signature_of
 from ._functions._decorators import POSITIONAL, may_change_arguments, parameter_lists
 from ._functions._inputs import Inputs, mapped
 from ._job import Context
-from ._structures import Step, has_methods, shrinker
+from ._structures import Step, methods_of, shrinker
 from ._values._decode import Reader, Unverifiable
 from ._values._encode import Form, Writer
 from ._values._hints import Unknown, is_ambiguous, limits_of, name_of, parts_of, read_hints
@@ -202,7 +202,7 @@ class Signature(Contract):
         hints = self._read_hints()
         for part in parts_of(tuple[tuple(hints.values())]):  # type: ignore[misc]
             if isinstance(part, type):
-                has_methods(part)  # from now on it is also expanded where there is no hint
+                methods_of(part)  # from now on it is also expanded where there is no hint
         return hints
 
     @functools.cached_property

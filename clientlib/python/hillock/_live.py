@@ -57,7 +57,7 @@ class Holder:
     """A worker's registration for one service, as `Client.directory` lists it.
 
     service: the type that the worker serves.
-    address: identifies the registration. Pass the Holder to `Client.call` to call this worker.
+    address: identifies the registration. Pass the Holder to `Remote.at` or `Client.call` to call this worker.
     params: the parameters that the worker has declared.
     client: the name of the worker's client.
     away: True while the worker is disconnected and its session can still resume."""
@@ -246,9 +246,9 @@ class Live(Part):
         one.box, one.unless_header = box, unless_header
         return number, one
 
-    async def is_wanted(self, type: str) -> bool:
+    async def is_wanted(self, type: str, timeout: float) -> bool:
         """By another session; in doubt it is. The broker need not answer the query, so a PING goes behind it."""
-        await self.link.ready(self.link.timeout)
+        await self.link.ready(timeout)
         (wanted, until), now = self.interest.get(type, (True, 0)), self.link.loop.time()
         if now < until:
             return wanted
@@ -262,7 +262,7 @@ class Live(Part):
         self.link.send("Ping", {}, correlation=number)
         self.link.requests[number] = answered
         with contextlib.suppress(Network):
-            return bool((await box.get(self.link.timeout)).get("wanted", True))
+            return bool((await box.get(timeout)).get("wanted", True))
         return True
 
     def on_pong(self, m: Table) -> None:

@@ -11,9 +11,10 @@ from typing import Any, overload
 
 from ._live import Event
 from ._loop import Stream, T
-from ._net._link import log
-from ._producer._outbox import Message, Outbox, outboxes
+from ._producer._frozen import freeze
+from ._producer._outbox import Kept, Message, Outbox, outboxes
 from ._shared import Shared
+from ._units import seconds
 from ._values import _notes
 from ._values._awaiting import awaiting
 from .client import Client
@@ -69,6 +70,15 @@ def _types_of(kind: type) -> tuple[str, ...]:
     return (f"{space.name}.{name}", name)[:1 if space.strict else 2]
 
 
+def _client_for(url: str, options: dict[str, Any]) -> tuple[Shared, float | None]:
+    """Objects are passed on only within one client, so a timeout applies to the operation and does not select another client.
+
+    An identity allows only one session, which an App with the same options may have already."""
+    if options.get("identity"):
+        return Shared(url, options), None
+    return Shared(url, {name: value for name, value in options.items() if name != "timeout"}), seconds(options.get("timeout"))
+
+
 # ---- publishing
 
 def _local_subscribers(client: Client, kind: type) -> list[Callable[[object], None]]:
@@ -80,21 +90,27 @@ def _local_subscribers(client: Client, kind: type) -> list[Callable[[object], No
     return [box.put for box in boxes]
 
 
-class _Publication:
-    """One call of publish. Its coroutines are for the client's loop; between them the caller's thread encodes the event."""
+def _message(event: object, key: str, codec: Codec) -> Message:
+    payload, space = encoded(codec, event, type(event).__name__), _namespace_of(type(event))
+    payload, options = _notes.with_header(payload, "", {"headers": {**marked(codec), **({HEADER: space.name} if space else {})}})
+    return Message(payload, key, options["headers"])
 
-    def __init__(self, event: object, key: str, retain: bool, local: bool, codec: Codec) -> None:
+
+class _Publication:
+    """One call of publish. Its coroutines are for the client's loop; between them the caller's thread packs the event."""
+
+    def __init__(self, event: object, key: str, retain: bool, local: bool, codec: Codec, timeout: float | None) -> None:
         if local and retain:
             raise ValueError("local=True cannot be combined with retain=True, because the broker keeps retained events")
         self.event, self.key, self.retain, self.local, self.codec = event, key, retain, local, codec
-        self.types, self.deferred = _types_of(type(event)), False
+        self.types, self.timeout, self.deferred = _types_of(type(event)), timeout, False
 
     def _deliver_locally(self, client: Client) -> None:
         for put in _local_subscribers(client, type(self.event)):
             put((None, self.event))
 
     async def prepare(self, client: Client) -> bool:
-        """Returns whether the event must be encoded. If not, it has been delivered."""
+        """Returns whether other processes may want the event. If not, it has been delivered."""
         if self.retain:
             return True
         if self.local:
@@ -108,37 +124,29 @@ class _Publication:
             self.deferred = True
             return True
         if outbox and client._link.connection and (not outbox.holding or outbox.types[self.types[0]]):  # it must not overtake them
-            await outbox.drain(client)
-        wanted = tuple([one for one in self.types if await client._live.is_wanted(one)])
+            await outbox.drain(client._time(self.timeout))
+        wanted = tuple([one for one in self.types if await client._live.is_wanted(one, client._time(self.timeout))])
         if not wanted or (not client._link.connection and _local_subscribers(client, type(self.event))):
             self._deliver_locally(client)
             self.deferred = True
         self.types = wanted
         return bool(wanted)
 
-    def encode(self) -> Message | Exception:
-        """An event that was delivered here and that nobody else is known to want need not be encodable."""
-        try:
-            payload = encoded(self.codec, self.event, type(self.event).__name__)
-        except Exception as error:
-            if self.deferred:
-                return error
-            raise
-        space = _namespace_of(type(self.event))
-        payload, options = _notes.with_header(payload, "", {"headers": {**marked(self.codec), **({HEADER: space.name} if space else {})}})
-        return Message(self.types, payload, self.key, options["headers"])
+    def pack(self) -> Message | Kept:
+        """No other process is known to want a deferred event, so it is not encoded yet."""
+        if not self.deferred:
+            return _message(self.event, self.key, self.codec)
+        (size, thaw), key, codec = freeze(self.event), self.key, self.codec
+        return Kept(self.types, size, lambda: _message(thaw(), key, codec))
 
-    async def send(self, client: Client, message: Message | Exception) -> None:
-        if isinstance(message, Exception):
-            if self.types[0] not in (logged := outboxes.setdefault(client, Outbox()).unencodable):
-                logged.add(self.types[0])
-                log.warning("an event %s cannot be encoded, so other processes will not get it: %s", self.types[0], message)
-        elif self.deferred:
-            outboxes.setdefault(client, Outbox()).add(client, message)
-        else:
-            self._deliver_locally(client)
-            for one in message.types:
-                await client.publish(one, message.payload, key=self.key, retain=self.retain, headers=message.headers, elsewhere=True)
+    async def send(self, client: Client, message: Message | Kept) -> None:
+        if isinstance(message, Kept):
+            outboxes.setdefault(client, Outbox()).add(client, message, client._time(self.timeout))
+            return
+        self._deliver_locally(client)
+        for one in self.types:
+            await client.publish(one, message.payload, key=self.key, retain=self.retain, headers=message.headers, elsewhere=True,
+                                 timeout=self.timeout)
 
 
 def publish(event: object, *, key: str = "", retain: bool = False, local: bool = False, codec: Codec = JSON, url: str = "",
@@ -154,25 +162,27 @@ def publish(event: object, *, key: str = "", retain: bool = False, local: bool =
     local: only subscribers in this process get it, and no broker is involved. Default: false.
     codec: how it is encoded. Default: JSON.
     url: the broker. Default: as for Client.
-    client: other options of Client. Subscribers count as local if they have the same url and options."""
-    shared, publication = Shared(url, client), _Publication(event, key, retain, local, codec)
+    client: other options of Client. Subscribers count as local if they have the same url and options, apart from `timeout`."""
+    shared, timeout = _client_for(url, client)
+    publication = _Publication(event, key, retain, local, codec, timeout)
     if shared.wait(publication.prepare):
-        message = publication.encode()
+        message = publication.pack()
         shared.wait(lambda c: publication.send(c, message))
 
 
 async def apublish(event: object, *, key: str = "", retain: bool = False, local: bool = False, codec: Codec = JSON, url: str = "",
                    **client: Any) -> None:
     """As `publish`, for asyncio."""
-    shared, publication = Shared(url, client), _Publication(event, key, retain, local, codec)
+    shared, timeout = _client_for(url, client)
+    publication = _Publication(event, key, retain, local, codec, timeout)
     if await shared.do(publication.prepare):
-        message = await awaiting(publication.encode)
+        message = await awaiting(publication.pack)
         await shared.do(lambda c: publication.send(c, message))
 
 
 # ---- subscribing
 
-async def _subscribe(client: Client, source: type | Namespace, retained: bool) -> Stream[Any]:
+async def _subscribe(client: Client, source: type | Namespace, retained: bool, wait: float | None) -> Stream[Any]:
     live = client._live
     patterns = (source.name + ".*",) if isinstance(source, Namespace) else _types_of(source)
     await live.await_dial(again=True)
@@ -193,7 +203,7 @@ async def _subscribe(client: Client, source: type | Namespace, retained: bool) -
     try:
         for _, one in parts:
             if client._link.connection:
-                await one.taken.get(client._link.timeout)
+                await one.taken.get(client._time(wait))
     except Error:
         stream.close()
         raise
@@ -236,7 +246,8 @@ def subscribe(kind: type | Namespace, *, retained: bool = False, codec: Codec = 
     codec: how events are decoded. Default: JSON.
     url: the broker. Default: as for Client.
     client: other options of Client."""
-    return _objects(Shared(url, client).wait(lambda c: _subscribe(c, kind, retained)), kind, codec)
+    shared, timeout = _client_for(url, client)
+    return _objects(shared.wait(lambda c: _subscribe(c, kind, retained, timeout)), kind, codec)
 
 
 @overload
@@ -251,4 +262,5 @@ async def asubscribe(kind: Namespace, *, retained: bool = ..., codec: Codec = ..
 
 async def asubscribe(kind: type | Namespace, *, retained: bool = False, codec: Codec = JSON, url: str = "", **client: Any) -> Stream[Any]:
     """As `subscribe`, for asyncio."""
-    return _objects(await Shared(url, client).do(lambda c: _subscribe(c, kind, retained)), kind, codec)
+    shared, timeout = _client_for(url, client)
+    return _objects(await shared.do(lambda c: _subscribe(c, kind, retained, timeout)), kind, codec)

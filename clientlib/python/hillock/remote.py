@@ -11,6 +11,7 @@ from ._arguments import Contract
 from ._functions import _descriptions, _options
 from ._functions._derived import EARLIER_RESULT, derivable, derived
 from ._functions._generic import Generic, Items, P, R
+from ._live import Holder
 from ._loop import Stream, T, runs_on
 from ._producer._batch import run_all
 from ._producer._flow import DEDUP
@@ -23,7 +24,7 @@ from ._values._notes import HEADER, STEP_HEADER, Typed, with_header
 from .client import Client, Target, task_head
 from .errors import Error, NotFound
 from .events import apublish, asubscribe, publish, subscribe  # noqa: F401 (programs may import them from here)
-from .reserved import Reserved, reserve
+from .reserved import Addressed, Reserved, reserve
 from .task import Task as Task
 from .values import JSON, Codec, marked
 from .workflow import Signature
@@ -107,6 +108,24 @@ class Remote(Generic[P, R]):
         """As `stream`, for asyncio."""
         payload = await awaiting(self._payload, args, named)
         return self._values(await self._shared.do(lambda c: self._ask(c, c.stream, payload)))
+
+    def workers(self) -> list[Holder]:
+        """Returns the workers that serve this function now, for `at`. The option `require` chooses among them."""
+        return self._shared.wait(lambda c: c.directory(self.service, self._of_calls.get("require", "")))
+
+    async def aworkers(self) -> list[Holder]:
+        """As `workers`, for asyncio."""
+        return await self._shared.do(lambda c: c.directory(self.service, self._of_calls.get("require", "")))
+
+    def at(self, worker: Holder) -> Addressed[P, R]:
+        """Returns the function at one worker's address, as in `f.at(worker).call(x)`. Set options first: `f.options(timeout=5).at(worker)`.
+
+        worker: an item of `workers()`, or of the directory of a Client."""
+        if not isinstance(worker, Holder):
+            raise TypeError(f"{self.service}: expected an item of workers(), got {worker!r:.80}")
+        if worker.service != self.service:
+            raise ValueError(f"{self.service}: this address belongs to {worker.service}; each function of a worker has its own")
+        return Addressed(self.options(), worker)
 
     def reserve(self, *, least: int = 1, desired: int = 1) -> Reserved[P, R]:
         """Reserves workers for calls, which makes them run `on_provide`. The option `require` chooses among them.

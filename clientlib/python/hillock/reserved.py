@@ -1,4 +1,4 @@
-"""A function together with a reservation of its workers: what `f.reserve()` returns."""
+"""A function whose calls go to chosen workers: what `f.at()` and `f.reserve()` return."""
 
 from __future__ import annotations
 
@@ -6,22 +6,18 @@ from typing import TYPE_CHECKING
 
 from ._functions._generic import Generic, Items, P, R
 from ._loop import Stream, T
-from .client import Client, Reservation
+from .client import Client, Reservation, Target
 
 if TYPE_CHECKING:
     from .remote import Remote
 
 
-class Reserved(Generic[P, R]):
-    """A function with reserved workers. Its calls go only to these workers, and wait up to their timeout while there are too few.
+class Addressed(Generic[P, R]):
+    """A function at one worker's address. Its calls go only to that worker, and raise NotDelivered once it is gone."""
 
-    `close`, the end of a `with` block and the end of the process release the workers. `states` is a stream of the latest state:
-    "waiting" (fewer workers than `least`), "degraded" (fewer than `desired`) or "active"."""
-
-    def __init__(self, remote: Remote[P, R], reservation: Reservation) -> None:
-        self.states: Stream[str] = reservation
+    def __init__(self, remote: Remote[P, R], target: Target) -> None:
         self._remote = remote
-        self._remote._target = reservation
+        self._remote._target = target
         self._remote._of_calls = {name: value for name, value in remote._of_calls.items() if name not in ("require", "wait")}
 
     def call(self, /, *args: P.args, **named: P.kwargs) -> R:
@@ -32,13 +28,24 @@ class Reserved(Generic[P, R]):
         """As Remote.acall."""
         return await self._remote.acall(*args, **named)
 
-    def stream(self: Reserved[P, Items[T]], /, *args: P.args, **named: P.kwargs) -> Stream[T]:
+    def stream(self: Addressed[P, Items[T]], /, *args: P.args, **named: P.kwargs) -> Stream[T]:
         """As Remote.stream."""
         return self._remote.stream(*args, **named)
 
-    async def astream(self: Reserved[P, Items[T]], /, *args: P.args, **named: P.kwargs) -> Stream[T]:
+    async def astream(self: Addressed[P, Items[T]], /, *args: P.args, **named: P.kwargs) -> Stream[T]:
         """As Remote.astream."""
         return await self._remote.astream(*args, **named)
+
+
+class Reserved(Addressed[P, R]):
+    """A function with reserved workers. Its calls go only to these workers, and wait up to their timeout while there are too few.
+
+    It has the methods of Addressed. `close`, the end of a `with` block and the end of the process release the workers. `states` is a
+    stream of the latest state: "waiting" (fewer workers than `least`), "degraded" (fewer than `desired`) or "active"."""
+
+    def __init__(self, remote: Remote[P, R], reservation: Reservation) -> None:
+        super().__init__(remote, reservation)
+        self.states: Stream[str] = reservation
 
     def close(self) -> None:
         """Releases the workers. Calls that are running finish; later calls raise NotDelivered."""

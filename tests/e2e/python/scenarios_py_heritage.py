@@ -1,10 +1,12 @@
-"""Provisions, stored descriptions of functions, namespaces of events, and events without a broker, in the Python package.
+"""Provisions, stored descriptions of functions, namespaces of events, events without a broker, calls to one address and rekuest's
+structures, in the Python package.
 
 Usage: run.py scenarios_py_heritage BUILD_DIR [TEST...]"""
 
 import asyncio
 import contextlib
 import dataclasses
+import datetime
 import functools
 import json
 import os
@@ -15,11 +17,12 @@ import subprocess
 import sys
 import textwrap
 import threading
+import unittest
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
 from unittest import mock
 
-from broker import WAIT_S, Broker, Process, equal, main, wait_until
+from broker import WAIT_S, Broker, Process, contains, equal, main, wait_until
 from package import hillock, program, python_with, raises
 
 
@@ -282,7 +285,7 @@ def events_flow_in_a_process_before_a_broker_and_to_others_after(scratch: pathli
         hillock.publish(kind(3), local=True)
         equal((next(here) is first, ids(here, 2)), (True, [2, 3]), "at once")
         with raises("TIMEOUT"):
-            hillock.publish(kind(0), timeout=0.05)  # a client without subscribers: it is meant for others
+            hillock.publish(kind(0), timeout=0.05, name="lonely")  # a client without subscribers: it is meant for others
         port = held.getsockname()[1]
         held.close()
         Broker(scratch / "data", port=port)
@@ -317,8 +320,120 @@ def events_that_no_broker_got_are_logged(_: pathlib.Path) -> None:
                     hillock.publish(Tick(n))
                     assert next(ticks).n is n""")
         equal(process.process.wait(WAIT_S), 0, "the exit code")
-        for words in ("were dropped", "cannot be encoded", "3 events published without a broker reached only this process"):
+        for words in ("were dropped", "4 events published without a broker reached only this process"):
             process.wait_for(words)
+
+
+class Counting:
+    """A codec."""
+    name, single, uses = "counting", True, 0
+
+    def encode(self, value: Any) -> bytes:
+        self.uses += 1
+        return json.dumps(vars(value)).encode()
+
+    def decode(self, data: bytes, hint: Any) -> Any:
+        return hint(**json.loads(data))
+
+
+def an_event_without_a_broker_is_encoded_only_when_another_process_wants_it(scratch: pathlib.Path) -> None:
+    kind, unwanted, codec, other = created(), created(__hillock_type__="Unwanted"), Counting(), {"name": "another process"}
+    with no_broker() as held, hillock.subscribe(kind, codec=codec), hillock.subscribe(unwanted, codec=codec), \
+            hillock.subscribe(kind, codec=codec, **other) as there, mock.patch("hillock._producer._outbox.log") as log:
+        hillock.publish(unwanted(0), codec=codec)
+        hillock.publish(kind(threading.Lock()), codec=codec)
+        hillock.publish(reused := kind([1]), codec=codec)
+        reused.id.append(2)
+        asyncio.run(hillock.apublish(reused, codec=codec))
+        equal(codec.uses, 0, "uses of the codec")
+        port = held.getsockname()[1]
+        held.close()
+        Broker(scratch / "data", port=port)
+        there._read, there.timeout = lambda event: json.loads(event.payload), WAIT_S
+        equal(([next(there)["id"] for _ in range(2)], codec.uses), ([[1], [1, 2]], 3), "the events as they were published")
+        contains(str(log.warning.call_args_list), "cannot be encoded")
+
+
+def waiting_events_shrink_nothing_and_count_with_their_size(_: pathlib.Path) -> None:
+    kind, picture = created(), structure_class("Picture", "@demo/picture")
+    with no_broker(), hillock.subscribe(kind), mock.patch.object(picture, "ashrink", autospec=True) as ashrink:
+        for large in (bytes(6 << 20), picture(bytes(6 << 20))) * 2:
+            hillock.publish(kind(large))
+        outbox = hillock._producer._outbox.outboxes[hillock._shared.Shared("", {}).client()]
+        equal((len(outbox.messages), outbox.dropped, ashrink.call_count), (2, 2, 0), "kept, dropped and shrunk")
+
+
+@both
+def a_timeout_does_not_turn_a_local_event_into_a_copy(_: Any) -> None:
+    kind = created()
+    with hillock.subscribe(kind) as plain, hillock.subscribe(kind, timeout=WAIT_S) as patient:
+        for options in ({}, {"timeout": WAIT_S + 1}, {"timeout": datetime.timedelta(minutes=1), "local": True}):
+            hillock.publish(first := kind(1), **options)
+            asyncio.run(hillock.apublish(second := kind(2), **options))
+            equal([next(events) is sent for events in (plain, patient) for sent in (first, second)], [True] * 4, f"with {options}")
+
+
+@dataclasses.dataclass
+class Point:
+    x: int
+
+
+@both
+def a_call_to_one_address_takes_and_returns_objects(_: Any) -> None:
+    def worker(step: int) -> tuple[Any, Any, Any]:
+        app = hillock.App("app", params={"step": step}, client_name=f"worker {step}")
+
+        def move(point: Point) -> Point:
+            return Point(point.x + step)
+
+        def walk(point: Point) -> Iterator[Point]:
+            yield move(point)
+        return app, app.register(move), app.register(walk)
+    (one, move, walk), (two, _, _) = worker(1), worker(2)
+    with one:
+        with two:
+            found = {holder.params["step"]: holder for holder in move.workers()}
+            equal([move.at(found[step]).call(Point(0)) for step in (2, 2, 1, 2)], [Point(2), Point(2), Point(1), Point(2)], "answers")
+            equal(asyncio.run(hillock.find("app", "move", returns=Point).at(found[2]).acall(Point(5))), Point(7), "without the code")
+            [walker] = asyncio.run(walk.options(require={"step": 2}).aworkers())
+            equal(list(walk.at(walker).stream(Point(1))), [Point(3)], "a stream")
+        wait_until(lambda: len(move.workers()) == 1, "the end of a worker")
+        with raises("NOT_DELIVERED"):
+            move.at(found[2]).call(Point(0))
+        equal(move.call(Point(0)), Point(1), "the function itself has no address")
+    for wrong, error, words in (walker, ValueError, "belongs to app.walk"), ("a/1/1", TypeError, "an item of workers()"):
+        with unittest.TestCase().assertRaises(error) as caught:
+            move.at(wrong)
+        contains(str(caught.exception), words)
+
+
+def structure_class(name: str, identifier: str = "") -> Any:
+    """A structure as rekuest defines them."""
+    async def ashrink(self: Any) -> str:
+        return f"key {self.id}"
+
+    async def aexpand(cls: Any, value: str) -> Any:
+        return cls(f"loaded {value}")
+    methods = {"ashrink": ashrink, "aexpand": classmethod(aexpand)}
+    named = {"get_identifier": classmethod(lambda _: identifier)} if identifier else {}
+    return dataclasses.make_dataclass(name, ["id"], namespace=methods | named)
+
+
+@both
+def structures_of_rekuest_travel_under_their_identifier(app: Any) -> None:
+    ours, theirs = structure_class("Image", "@lab/image"), structure_class("Photo", "@lab/image")
+    namesake, nameless = structure_class("Image", "@shop/image"), structure_class("Table")
+
+    @app.register
+    def show(images: list[ours], table: nameless) -> ours:  # type: ignore[valid-type]
+        return ours(f"{images} {table}")
+    with app:
+        remote, want = hillock.find("app", "show", returns=theirs), "loaded key [Image(id='loaded key 1')] Table(id='loaded key 2')"
+        equal(remote.call([theirs(1)], nameless(2)), theirs(want), "a call")
+        equal(asyncio.run(remote.acall([theirs(1)], nameless(2))), theirs(want), "an awaited call")
+        equal(show.submit([ours(1)], nameless(2)).result(WAIT_S), ours(want), "a task")
+        with raises("INVALID_INPUT", "@shop/image"):
+            remote.call([namesake(1)], nameless(2))
 
 
 main([the_first_reservation_loads_and_the_last_frees, calls_wait_for_the_load_and_the_release_waits_for_calls,
@@ -327,4 +442,7 @@ main([the_first_reservation_loads_and_the_last_frees, calls_wait_for_the_load_an
       each_child_process_loads_and_frees, a_signature_is_found_without_a_worker,
       a_description_survives_a_restart_and_leaves_the_type_free, a_worker_that_may_not_store_its_description_starts,
       namespaces_keep_classes_apart_and_still_meet_bare_names, events_flow_in_a_process_before_a_broker_and_to_others_after,
-      a_subscription_does_not_wait_for_the_next_dial_and_a_close_sends_the_rest, events_that_no_broker_got_are_logged])
+      a_subscription_does_not_wait_for_the_next_dial_and_a_close_sends_the_rest, events_that_no_broker_got_are_logged,
+      an_event_without_a_broker_is_encoded_only_when_another_process_wants_it, waiting_events_shrink_nothing_and_count_with_their_size,
+      a_timeout_does_not_turn_a_local_event_into_a_copy, a_call_to_one_address_takes_and_returns_objects,
+      structures_of_rekuest_travel_under_their_identifier])

@@ -8,6 +8,7 @@ import json
 import os
 import pathlib
 import random
+import re
 import select
 import shutil
 import signal
@@ -21,7 +22,7 @@ from unittest import mock
 
 from broker import BUILD, HILLOCK, HILLOCKD, RUN, WAIT_S, Broker, Process, Skip, contains, equal, main, offline, refused_start, wait_until
 from cluster import Cluster
-from package import hillock, raises
+from package import ROOT, hillock, raises
 
 Client = hillock.blocking.Client
 GROUP, CERTS = ("224.0.0.1", 4333), (BUILD / "tests/certs").resolve()
@@ -106,6 +107,42 @@ def one_is_found_and_of_several_the_named_one(scratch: pathlib.Path) -> None:
     both_submit("find://Office/")
     other.broker(scratch / "twin", "lab")
     both_refuse("find://lab", "several brokers answer")
+
+
+def manual_block(language: str, holding: str) -> str:
+    """A code block of the manual's section on two machines."""
+    text = (ROOT / "docs/guides/python/events.md").read_text().partition("## Between machines")[2]
+    return next(block for block in re.findall(rf"```{language}.*\n((?s:.*?))```", text) if holding in block)
+
+
+def two_machines_need_one_setting_as_the_manual_shows(scratch: pathlib.Path) -> None:
+    (scratch / "sensor.py").write_text(manual_block("python", "hillock.publish"))
+    first, second = Machine().plug(), Machine()
+    subprocess.run(["ip", "link", "set", f"to{first.number}", "netns", str(second.pid)], check=True)
+    there = f"addr add 10.0.{first.number}.1/24 dev to{first.number}\nlink set to{first.number} up\n"
+    subprocess.run([*second.enter, "ip", "-batch", "-"], input=there, text=True, check=True)
+    environ = os.environ | {"PATH": f"{BUILD}:{os.environ['PATH']}", "HILLOCKD_SEGMENT_SIZE": "4MiB"}
+
+    def start(machine: Machine, holding: str) -> Process:
+        line = next(line for line in manual_block("sh", holding).splitlines() if holding in line)
+        return Process([*machine.enter, "sh", "-c", line], cwd=scratch, env=environ)
+    start(first, "hillockd").wait_for("ready: listening")
+    (subscriber := start(first, "subscribe")).wait_for("subscribed")
+    sensor = start(second, "sensor.py")
+    equal(sensor.end(), 0, sensor.text)
+    equal(subscriber.end(), 0, "the subscriber's end after one event")
+    contains((scratch / "readings.log").read_text(), "21.5")
+
+
+def an_error_names_each_setting_that_is_missing(scratch: pathlib.Path) -> None:
+    machine = Machine().plug()
+    for flags, words, warning in (([], "announce and a listen address in this network", "other machines cannot find this broker"),
+                                  (["--listen", "tcp://0.0.0.0:0"], "there is no principal yet", "clients on other machines are refused")):
+        broker = Process([*machine.enter, HILLOCKD, "--data", scratch / "data", "--segment-size", "4MiB", "--announce", "lab", *flags])
+        broker.wait_for("ready: listening")
+        broker.wait_for(warning)
+        both_refuse("find://", words)
+        broker.end(signal.SIGTERM)
 
 
 def clients_follow_their_broker_to_another_machine_and_no_other_broker(scratch: pathlib.Path) -> None:
@@ -211,11 +248,20 @@ def mistakes_in_the_setting_are_named(scratch: pathlib.Path) -> None:
                         ('lab\nlisten = {"tcp://[::1]:0"}', "needs an IPv4 address")):
         (scratch / "conf").write_text(f"announce = {text}\n")
         contains(offline("--config", scratch / "conf", "--check-config").stderr, f"conf:1: announce: {words}")
+    for text, words in (("true", "expected a name"), ('lab\nannounce = "office"', "announce has another name"),
+                        ('lab\nlisten = {"tcp://127.0.0.1:5000"}', "needs an IPv4 address in listen that other machines can reach")):
+        (scratch / "conf").write_text(f"announce_open = {text}\n")
+        contains(offline("--config", scratch / "conf", "--check-config").stderr, f"conf:1: announce_open: {words}")
+    printed = offline("--config", ROOT / "tools/hillockd.conf", "--announce-open", "lab", "--print-config").stdout
+    contains(printed, 'listen = {"tcp://0.0.0.0:4333"}')
+    (scratch / "conf").write_text(printed)
+    equal(offline("--config", scratch / "conf", "--check-config").returncode, 0, "the printed settings are valid")
 
 
 if os.environ.get("HILLOCK_OWN_NET") == str(os.getpid()):
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     main([nobody_is_found_who_does_not_announce_or_listens_elsewhere, one_is_found_and_of_several_the_named_one,
+          two_machines_need_one_setting_as_the_manual_shows, an_error_names_each_setting_that_is_missing,
           clients_follow_their_broker_to_another_machine_and_no_other_broker, a_cluster_is_one_broker_whoever_leads,
           credentials_go_only_to_a_certificate_of_the_name_that_the_user_gave,
           who_merely_answers_is_not_dialled_with_credentials_and_bad_answers_do_not_count,

@@ -36,7 +36,7 @@ from ._times import Times
 CODES, STATES = ENUMS["ErrorCode"], ENUMS["TaskState"]
 COMPARE: Table = {"==": operator.eq, "!=": operator.ne, "<=": operator.le, ">=": operator.ge, "<": operator.lt, ">": operator.gt}
 TERM = rf"\s*([\w.-]+)\s*({'|'.join(COMPARE)})\s*({QUOTED}|[\w.:/+-]+)\s*"
-LACKING = ("all", "session", "wait", "descendants")
+LACKING = ("all", "wait", "descendants")
 RETRIED = [CODES[name] for name in ("Transient", "Timeout", "ResourceExhausted", "Internal")]
 BAD_INPUT = [CODES[name] for name in ("InvalidInput", "IntegrityMismatch")]  # these end as failed, not as dead letters
 MAX_ATTEMPTS = QUEUE_DEFAULTS["max_attempts"]
@@ -407,6 +407,8 @@ class Session(asyncio.Protocol):
             background().call_later(m["deadline_ms"] / 1000, self.broker.end_call, call, "Timeout")
             return
         call, holders = next(self.broker.numbers), self.broker.holders(admit(m)["service"], m["where"])
+        if m["session"]:
+            holders = [(session, entry) for session, entry in holders if (session.number, entry["id"]) == (m["session"], m["entry"])]
         if not (holders := [(session, entry) for session, entry in holders if not entry["by_queue"] and not entry["leaving"]]):
             raise error_of("NotDelivered", "no matching worker is connected")
         holder, entry = holders[call % len(holders)]
