@@ -1,15 +1,17 @@
 #!/usr/bin/env python3
 """Writes docs/reference/c-api.md from the public headers and c_api.txt. tests/tidy/docs_complete.py checks that the page is current.
 
-c_api.txt is Markdown with three directives, each on a line of its own:
+c_api.txt is Markdown with four directives, each on a line of its own:
   @ NAME...     the declarations with these names, without their comments. The text below them must name each field of a struct.
   @header FILE  all sections of that header, with its comments as the text.
   @contents     links to the sections.
+  @program NAME the "complete NAME" in the first comment of hillock.h. The tutorial must have the same program, because tests run that.
 Each declaration of the headers must appear, so a new function or field cannot stay undocumented."""
 
 import pathlib
 import re
 import sys
+import textwrap
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs/reference/c-api.md"
@@ -19,6 +21,7 @@ SECTION = re.compile(r"/\* -{20,} (.*?) \*/\n")
 # A macro, or a declaration up to its semicolon. Structs and enums contain no nested braces.
 DECLARATION = re.compile(r"^#define \w+ .*|^(?!#)\w[^;{]*(?:\{[^}]*\})?;", re.M)
 NAME = re.compile(r"#define (\w+)|(?:struct|enum) (\w+) \{|enum \{\s*(\w+)|[^(]*?(\w+)\(")
+PROGRAM_LINES_MAX = 30
 WRAPPERS = "hillock_sized.h"  # generated from the other headers
 
 
@@ -67,6 +70,16 @@ def header_text(header: str) -> str:
     return "\n\n".join(blocks)
 
 
+def program(name: str) -> str:
+    lines = re.findall(rf"(?m)^ \* A complete {name}:\n \*\n((?: \*(?: {{5}}.*)?\n)+)", (ROOT / "clientlib/hillock.h").read_text())[0]
+    code = textwrap.dedent(re.sub(r"(?m)^ \*", "", lines)).strip()
+    if f'```c title="{name}.c"\n{code}\n```' not in (ROOT / "docs/start/tutorial-c.md").read_text():
+        sys.exit(f"clientlib/hillock.h and docs/start/tutorial-c.md must have the same {name}")
+    if len(code.splitlines()) > PROGRAM_LINES_MAX:
+        sys.exit(f"clientlib/hillock.h: the {name} has more than {PROGRAM_LINES_MAX} lines")
+    return fenced(code)
+
+
 def page() -> str:
     source = (ROOT / "docs/man/c_api.txt").read_text()
     whole = re.findall(r"(?m)^@header (\S+)$", source)
@@ -84,6 +97,7 @@ def page() -> str:
     if left:
         sys.exit(f"docs/man/c_api.txt: describe {', '.join(left)}")
     text = re.sub(r"(?m)^@header (\S+)$", lambda match: header_text(match[1]), text)
+    text = re.sub(r"(?m)^@program (\w+)$", lambda match: program(match[1]), text)
     links = [f"- [{title}](#{title.lower().replace(',', '').replace(' ', '-')})" for title in re.findall(r"(?m)^## (.*)", text)]
     return NOTICE + text.replace("@contents", "\n".join(links))
 

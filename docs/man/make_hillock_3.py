@@ -29,7 +29,8 @@ def page():
     out = [f'.\\" made by docs/man/make_hillock_3.py\n.TH HILLOCK 3 "" "Hillock {version}" "Library Functions"',
            ".SH NAME\nhillock \\- the client library of Hillock, a durable task broker",
            ".SH SYNOPSIS\n.nf\n.B #include <hillock.h>\n.PP\n.B cc program.c $(pkg\\-config \\-\\-cflags \\-\\-libs hillock)\n.fi"]
-    for block in reference[reference.index("## Conventions"):].replace("## Conventions", "## Description").strip().split("\n\n"):
+    sections = re.sub(r"(?ms)^## Contents$.*?(?=^## )", "", reference[reference.index("## "):]).replace("## Essentials", "## Description")
+    for block in sections.strip().split("\n\n"):
         if block.startswith("## "):
             out.append(".SH " + escape(block[3:].upper()))
         elif block.startswith("### "):
