@@ -474,6 +474,7 @@ struct hlk_serve_options {
 	uint64_t batch_bytes;       /* the most payload bytes in a batch; a larger task comes alone. 0: no limit */
 	uint32_t batch_concurrency; /* the most batches that have unsettled tasks, for handlers that settle later. 0: no limit */
 	uint64_t stuck_abort_ms;    /* abort the process once a handler has been stuck for this long. 0: never */
+	bool await_start;           /* with manual_start: you begin a task's work only when hlk_start has returned HLK_OK */
 };
 /* Declares one more responsibility of this session; kept over reconnects. *entry_out may be NULL. */
 HLK_FIT int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *entry_out);

@@ -129,9 +129,12 @@ int hlk_bridge_process(struct hlk_bridge *b)
 int hlk_bridge_run(struct hlk_bridge *b, int timeout_ms)
 {
 	struct pollfd fds[2] = { { hlk_fd(b->from), POLLIN, 0 }, { hlk_fd(b->to), POLLIN, 0 } };
-	if (!b->from->loop->in_step && !b->to->loop->in_step)
+	if (b->from->loop->in_step || b->to->loop->in_step)
+		return hlk_bridge_process(b);
+	if (!interrupt_pending(b->from) && !interrupt_pending(b->to))
 		(void)poll(fds, 2, timeout_ms);
-	return hlk_bridge_process(b);
+	const int below = interrupt_take(b->from), above = interrupt_take(b->to);
+	return below != HLK_OK || above != HLK_OK ? HLK_INTERRUPTED : hlk_bridge_process(b);
 }
 
 void hlk_bridge_drain(struct hlk_bridge *b)

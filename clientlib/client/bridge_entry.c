@@ -159,8 +159,7 @@ static void declare(struct hlk_bridge *b, uint32_t watch, const struct hlk_entry
 		skip(b, row, b->to->error.code, b->to->error.text);
 		return;
 	}
-	struct entry *entry = worker_entry(b->to, id);
-	entry->bridged = entry->awaits_start = true;
+	worker_entry(b->to, id)->bridged = true;
 	struct mirror *m = calloc(1, sizeof *m);
 	ENSURE(m != NULL && (m->service = strdup(row->service)) != NULL);
 	m->watch = watch;
@@ -203,7 +202,7 @@ static void put(struct hlk_bridge *b, uint32_t watch, const struct hlk_entry_row
 			.type = row->service, .params = (const char *)params.data, .capacity = row->capacity, .cost = row->cost,
 			.hot = row->hot, .hot_count = row->hot_count, .call = passing_begin, .call_cancelled = passing_cancelled,
 			.fetch = BRIDGE_FETCH, .task = tasks ? errand_begin : NULL, .signal = errand_signal, .manual_start = true,
-			.credit = b->errands.credit, .pool = pool_of(row->service), .ctx = b }, at);
+			.await_start = true, .credit = b->errands.credit, .pool = pool_of(row->service), .ctx = b }, at);
 	} else {
 		if (*at)
 			drop(b, at, row->away ? "the worker has lost its connection" : text);

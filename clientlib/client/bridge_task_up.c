@@ -28,7 +28,7 @@ void errand_started(struct errand *e)
 {
 	extend(e, 0);
 	e->begun = true;
-	(void)hlk_start(e->task);
+	report_start(e->task);
 }
 
 /* A yield or a result. False: it waits, or the errand is gone. */

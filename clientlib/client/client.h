@@ -326,7 +326,6 @@ struct worker {
 	uint64_t kept_bytes;             /* of the frames that are kept */
 	int64_t again_ms;
 	int64_t limits_due_ms;           /* when time_limit.c scans the tasks next; 0: never */
-	bool asks_starts;                /* the program calls start_ask for its entries with manual_start */
 	int64_t stuck_due_ms;            /* the same for stuck.c */
 	struct dropped *dropped;         /* settled although lost: told at the next step */
 	uint32_t dropped_count, dropped_cap;

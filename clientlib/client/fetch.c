@@ -49,7 +49,7 @@ static void task_fetched(struct hlk *c, const struct hlk_blob_done *done, void *
 		return;
 	if (done->code != HLK_OK) {
 		(void)snprintf(text, sizeof text, "cannot download the payload: %.400s", done->text);
-		(void)hlk_start(task);
+		report_start(task);
 		(void)hlk_fail(task, class_of(done->code), 0, text, -1);
 		return;
 	}
@@ -67,7 +67,7 @@ bool fetch_task(struct hlk *c, struct hlk_task *task)
 	size_t max = MAX_OF(task->entry->fetch, shape_max(shape_find(c, i->type, false)));
 	const char *why = refused(c, task->entry, i->kind, i->payload, i->size);
 	if (why) {
-		(void)hlk_start(task);
+		report_start(task);
 		(void)hlk_fail(task, HLK_INVALID_INPUT, HLK_SCHEMA_MISMATCH, why, -1);
 		return true;
 	}

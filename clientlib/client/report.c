@@ -210,10 +210,9 @@ static inline void start(struct hlk_task *task, bool may_wait)
 		add_plain(task, REPORT_START, (struct span){ NULL, 0 }, may_wait);
 }
 
-int hlk_start(struct hlk_task *task)
+void report_start(struct hlk_task *task)
 {
 	start(task, false);
-	return HLK_OK;
 }
 
 void report_start_held(struct hlk_task *task)

@@ -67,7 +67,7 @@ bool shape_expand_task(struct hlk *c, struct hlk_task *task)
 	if (code == HLK_OK)
 		return true;
 	(void)snprintf(text, sizeof text, "the payload cannot be decoded as type %.200s (%s)", i->type, err_name((uint32_t)code));
-	(void)hlk_start(task);
+	report_start(task);
 	(void)hlk_fail(task, HLK_INVALID_INPUT, 0, text, -1);
 	return false;
 }

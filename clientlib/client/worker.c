@@ -223,7 +223,7 @@ static int64_t call_handler(struct hlk *c, struct hlk_task *task, int64_t before
 	if (!e->manual_start && quick && e->threads)
 		report_start_held(task);
 	else if (!e->manual_start)
-		(void)hlk_start(task);
+		report_start(task);
 	if (!quick) {
 		(void)client_now(c);
 		client_flush(c);

@@ -244,7 +244,7 @@ static void job_begin(struct work *work, struct job *job, struct hlk_task *task)
 	for (uint32_t i = 0; i < count; i++)
 		waits = start_ask(tasks[i]) || waits;
 	for (uint32_t i = 0; i < count && urgent; i++)
-		(void)hlk_start(tasks[i]);
+		report_start(tasks[i]);
 	if (urgent && !job->awaits_start)
 		(void)hlk_flush(work->client);
 	job->awaits_start = waits;
@@ -255,7 +255,7 @@ static void job_begin(struct work *work, struct job *job, struct hlk_task *task)
 		if (work->quick)
 			report_start_held(task);
 		for (uint32_t i = 0; i < count && !work->quick; i++)
-			(void)hlk_start(tasks[i]);
+			report_start(tasks[i]);
 		return;
 	}
 	crew_say(&work->crew, "cannot start a process for task %llu: %m; the task is requeued", (unsigned long long)hlk_task_info(task)->id);
@@ -275,7 +275,7 @@ static void unprepared(struct work *work, struct job *job, int code, const char 
 	work->settled += code != HLK_UNAVAILABLE;
 	work->failed += code != HLK_UNAVAILABLE;
 	credit_adjust(work);
-	(void)hlk_start(task);
+	report_start(task);
 	(void)hlk_fail(task, wrong ? HLK_INTEGRITY_MISMATCH : code == HLK_NOT_FOUND ? HLK_PERMANENT : HLK_TRANSIENT, 0, text, -1);
 }
 
@@ -520,9 +520,8 @@ static int work_open(struct work *work)
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "cannot connect to %s", cli->url);
 	cli_params(&cli->args, &params);
-	starts_asked_by_program(work->client);
 	struct hlk_serve_options serve = { .type = cli->args.plain_count ? cli->args.plain[0] : NULL, .queue = queue,
-					   .credit = work->credit, .manual_start = true, .task = task_arrived,
+					   .credit = work->credit, .manual_start = true, .await_start = true, .task = task_arrived,
 					   .signal = task_signal, .ctx = work,
 					   .reference_type = args_text(&cli->args, "reference-type"), .params = (const char *)params.data,
 					   .cost = (uint32_t)args_number(&cli->args, "cost"), .hot = &hot,

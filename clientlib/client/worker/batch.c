@@ -253,7 +253,7 @@ void batch_run(struct hlk *c, struct entry *e)
 	if (c->blobs.shapes)
 		count = expand(c, tasks, count, used);
 	for (size_t i = 0; i < count && !e->manual_start; i++)
-		(void)hlk_start(tasks[i]);
+		report_start(tasks[i]);
 	(void)client_now(c);
 	client_flush(c); /* a crash in the handler must count as an attempt, or the bad task would come back in a batch for ever */
 	bool opened = loop_open(c->loop, true);

@@ -394,6 +394,8 @@ static int serve_check(struct hlk *c, const struct hlk_serve_options *o)
 		return error_set(c, HLK_INVALID_INPUT, "a registration needs a handler, and a type or a queue");
 	if ((type && strlen(o->type) > LIMIT_NAME_BYTES) || (queue && strlen(o->queue) > LIMIT_NAME_BYTES))
 		return error_set(c, HLK_TOO_BIG, "the type or queue name is longer than %d bytes", LIMIT_NAME_BYTES);
+	if (o->await_start && !o->manual_start)
+		return error_set(c, HLK_INVALID_INPUT, "await_start needs manual_start; without that, the library awaits the start itself");
 	if (o->credit > LIMIT_ENTRY_CREDIT)
 		return error_set(c, HLK_TOO_BIG, "credit %u exceeds the limit of %d", o->credit, LIMIT_ENTRY_CREDIT);
 	if (live >= LIMIT_SESSION_ENTRIES)
@@ -433,7 +435,7 @@ int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *
 	w->entries = entries;
 	*e = (struct entry){ .id = ++w->last_entry, .service = service, .by_queue = by_queue,
 			     .credit = credit_get(w, options), .is = description_new(options), .max = UINT64_MAX,
-			     .awaits_start = !options->manual_start || c->worker.asks_starts,
+			     .awaits_start = !options->manual_start || options->await_start,
 			     .manual_start = options->manual_start, .task = options->task, .stuck_abort_ms = options->stuck_abort_ms,
 			     .signal = options->signal, .call = options->call, .call_cancelled = options->call_cancelled,
 			     .ctx = options->ctx, .call_type_count = (uint32_t)options->call_type_count };

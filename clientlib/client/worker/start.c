@@ -22,7 +22,7 @@ bool start_ask(struct hlk_task *task)
 		return false;
 	if (!task->started && !start_is_barred(task)) {
 		task->start_answer = START_ASKED;
-		(void)hlk_start(task);
+		report_start(task);
 	}
 	return task->start_answer == START_ASKED;
 }
@@ -33,7 +33,28 @@ void start_withdraw(struct hlk_task *task)
 		task->start_answer = START_UNANSWERED;
 }
 
-void starts_asked_by_program(struct hlk *c) { c->worker.asks_starts = true; }
+int start_clearance(struct hlk_task *task)
+{
+	(void)start_ask(task);
+	if (task->start_answer == START_ASKED && !task->lost)
+		return HLK_AGAIN;
+	bool unanswered = task->delivery->start.awaited && task->start_answer != START_ANSWERED;
+	return unanswered || start_is_barred(task) ? HLK_STALE_LEASE : HLK_OK;
+}
+
+/* The program may crash in its work before the loop runs again, so an urgent Start is written now. */
+int hlk_start(struct hlk_task *task)
+{
+	const bool reported = task->started, manual = task->entry->manual_start;
+	const int code = manual && task->entry->awaits_start ? start_clearance(task) : HLK_OK;
+	if (code == HLK_OK)
+		report_start(task);
+	if (manual && !reported && task->started && start_is_urgent(task, false))
+		(void)hlk_flush(task->client);
+	return code == HLK_STALE_LEASE ? error_set(task->client, code, "task %llu must not start: it has expired, or the connection was lost",
+						   (unsigned long long)task->info.id)
+				       : code;
+}
 
 void start_wait_ends(struct hlk_task *task, enum start_answer answer)
 {

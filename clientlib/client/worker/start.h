@@ -26,7 +26,9 @@ bool start_is_barred(const struct hlk_task *task);
 bool start_is_urgent(const struct hlk_task *task, bool bounded);
 /* Reports the Start if its answer must be awaited. Returns true until the wait ends; then ask start_is_barred. */
 bool start_ask(struct hlk_task *task);
+/* Both of these. HLK_AGAIN: the wait goes on. HLK_STALE_LEASE: give the task back. */
+int start_clearance(struct hlk_task *task);
+void report_start(struct hlk_task *task); /* at once and unconditionally, unless it was reported before */
 void start_withdraw(struct hlk_task *task); /* before hlk_release: the work has not begun, although its Start was answered */
-void starts_asked_by_program(struct hlk *c); /* before hlk_serve: the program calls start_ask although it sets manual_start */
 void start_wait_ends(struct hlk_task *task, enum start_answer answer); /* wakes whoever waits, if the Start was asked */
 void starts_down(struct hlk *c);

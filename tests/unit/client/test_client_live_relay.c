@@ -188,6 +188,24 @@ static void rows_tell_the_age_of_a_backlog_and_the_times_of_an_attempt(void **st
 	hlk_close(c, 0);
 }
 
+static void a_manual_start_can_wait_for_the_broker(void **state)
+{
+	struct hlk *c = live_client(*state);
+	struct hlk_serve_options serve = { .type = "awaited", .await_start = true, .task = hold_it };
+	struct hlk_task_row row;
+	uint64_t task;
+	assert_int_equal(hlk_serve(c, &serve, NULL), HLK_INVALID_INPUT);
+	serve.manual_start = true;
+	OK(hlk_serve(c, &serve, NULL));
+	OK(hlk_submit_wait(c, &((struct hlk_submit_options){ .type = "awaited", .max_attempts = 1 }), "x", 1, 5000, &task, NULL));
+	UNTIL(c, c->worker.live);
+	assert_int_equal(hlk_start(c->worker.live), c->mock ? HLK_OK : HLK_AGAIN);
+	UNTIL(c, hlk_start(c->worker.live) == HLK_OK);
+	OK(hlk_task_show(c, task, keep_task, &row));
+	assert_true(row.started_ms > 0);
+	hlk_close(c, 0);
+}
+
 struct granted { int calls, code; char secret[512]; };
 
 static void grant(int code, const struct hlk_access_row *row, void *ctx)
@@ -302,6 +320,7 @@ int main(void)
 		BOTH(a_paused_client_is_told_nothing_and_wakes_nobody),
 		BOTH(dead_letters_are_found_and_counted_over_pages),
 		BOTH(rows_tell_the_age_of_a_backlog_and_the_times_of_an_attempt),
+		BOTH(a_manual_start_can_wait_for_the_broker),
 		cmocka_unit_test_prestate(clients_beside_each_other_dial_a_part_at_a_time, real.url),
 		cmocka_unit_test(a_broker_that_knows_no_peer_is_left_at_once),
 		cmocka_unit_test(who_speaks_for_a_peer_has_the_rights_of_its_token_alone),

@@ -2,7 +2,7 @@
 #include <unistd.h>
 
 #include "rxon.h"
-#include "rxon_start.h"
+#include "clientlib/client/worker/start.h"
 
 enum { PROBE_BYTES = 64 << 10, FETCH_AGAIN_MS = 500 };
 
@@ -35,7 +35,7 @@ void job_enter(struct job *j, enum job_state state)
 	j->state = state;
 	j->missed_ms = 0;
 	if (state == JOB_RUNNING)
-		(void)hlk_start(j->task);
+		report_start(j->task);
 	if (state >= JOB_LOST)
 		j->task = NULL;
 }
@@ -52,6 +52,12 @@ void job_free(struct job *j)
 	free(j);
 }
 
+static void release_unrun(struct hlk_task *task)
+{
+	start_withdraw(task);
+	(void)hlk_release(task, -1);
+}
+
 void job_give_up(struct job *j)
 {
 	if (j->state == JOB_LOST) {
@@ -65,7 +71,7 @@ void job_give_up(struct job *j)
 	else if (j->state == JOB_RUNNING)
 		(void)hlk_fail(j->task, HLK_INTERNAL, 0, "its worker no longer has it", -1);
 	else
-		rxon_release_unrun(j->task);
+		release_unrun(j->task);
 	job_enter(j, JOB_SETTLING);
 }
 
@@ -139,7 +145,7 @@ static void on_fetched(struct hlk *c, const struct hlk_blob_done *done, void *ct
 	if (done->code != HLK_OK) {
 		bool damaged = done->code == HLK_INTEGRITY_MISMATCH || done->code == HLK_DAMAGED;
 		(void)snprintf(text, sizeof text, "the gateway could not read the payload: %.400s", done->text);
-		(void)hlk_start(j->task);
+		report_start(j->task);
 		job_fail(j, damaged ? HLK_INTEGRITY_MISMATCH : HLK_TRANSIENT, text);
 		return;
 	}
@@ -156,7 +162,7 @@ static void fetch_object(struct job *j, const struct hlk_blob *blob)
 	if (blob->size > g->body_max) {
 		(void)snprintf(text, sizeof text, "the JSON payload has %llu bytes, and the gateway passes at most %llu to an RXON worker: "
 			       "raise its --body-max", (unsigned long long)blob->size, (unsigned long long)g->body_max);
-		(void)hlk_start(j->task);
+		report_start(j->task);
 		job_fail(j, HLK_PERMANENT, text);
 	} else if ((g->rxon->fetched_bytes > 0 && g->rxon->fetched_bytes + blob->size > g->rxon->fetched_max) ||
 		   hlk_blob_get(client->hlk, blob->digest, &(struct hlk_blob_sink){ .max = blob->size }, on_fetched, client, &j->transfer)) {
@@ -236,5 +242,5 @@ static void on_signal(struct hlk *c, struct hlk_task *task, const char *signal, 
 struct hlk_serve_options job_options(struct rxon_worker *w)
 {
 	return (struct hlk_serve_options){ .task = on_task, .signal = on_signal, .ctx = w->client, .pool = 1, .fetch = 1 << 20,
-					   .manual_start = true, .manual_credit = true };
+					   .manual_start = true, .await_start = true, .manual_credit = true };
 }

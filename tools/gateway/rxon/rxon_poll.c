@@ -12,7 +12,7 @@
 #include "tools/gateway/peer.h"
 #include "tools/gateway/public_url.h"
 #include "rxon.h"
-#include "rxon_start.h"
+#include "clientlib/client/worker/start.h"
 
 enum { HOLD_MIN_MS = 50, HOLD_MS = 25000, LINGER_MS = 2000, ARRIVAL_MS = 50 /* an acknowledgement is delayed by up to 40 */ };
 
@@ -95,16 +95,16 @@ static void hand_over(struct job *j, struct talk *v)
 /* Returns true if the poll is to wait for this job. */
 static bool offer_to(struct job *j, struct talk *v)
 {
-	enum clearance clearance = rxon_clearance(j->task);
-	if (clearance == CLEARANCE_GIVEN) {
+	int clearance = start_clearance(j->task);
+	if (clearance == HLK_OK) {
 		hand_over(j, v);
-	} else if (clearance == CLEARANCE_DENIED) {
+	} else if (clearance != HLK_AGAIN) {
 		job_give_up(j);
 	} else {
 		j->start_asked = true;
 		client_await_input(j->worker->client);
 	}
-	return clearance == CLEARANCE_PENDING;
+	return clearance == HLK_AGAIN;
 }
 
 void polls_serve(struct rxon_worker *w)

@@ -125,7 +125,6 @@ static struct rxon_worker *worker_new(struct talk *v, const char *id)
 	memcpy(w->id, id, strlen(id) + 1);
 	c->changed = on_changed;
 	w->state = deputy_listen(c->hlk, on_welcome);
-	starts_asked_by_program(c->hlk);
 	hlk_on_settled(c->hlk, rxon_settled, c);
 	ids_put(&r->g->rxon->workers, w->key, w);
 	chain_append(&r->g->rxon->all, &w->node);
