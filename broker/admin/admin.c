@@ -21,6 +21,7 @@
 #include "admin_health.h"
 #include "admin_edit.h"
 #include "admin_permit.h"
+#include "admin_steps.h"
 #include "broker/tasks/finished/finished.h"
 #include "task_search.h"
 
@@ -629,6 +630,11 @@ static enum err ask_node_reload(struct ask *a)
 static enum err ask_type(struct ask *a)
 {
 	return admin_type(a->c, a->m, a->correlation);
+}
+
+static enum err ask_steps(struct ask *a)
+{
+	return admin_steps(a->c, a->m, a->correlation);
 }
 
 static enum err ask_task_why(struct ask *a)

@@ -41,7 +41,7 @@ static bool adds_state(enum verb verb)
 {
 	return verb == VERB_QUEUE_CREATE || verb == VERB_QUEUE_BIND || verb == VERB_SUBSCRIPTION_ADD || verb == VERB_TYPE_REGISTER ||
 	       verb == VERB_SCHEDULE_ADD || verb == VERB_SCHEDULE_SET || verb == VERB_SCHEDULE_RUN || verb == VERB_BLOB_PIN ||
-	       verb == VERB_TASK_MOVE || verb == VERB_TASK_RERUN;
+	       verb == VERB_TASK_MOVE || verb == VERB_TASK_RERUN || verb == VERB_TASK_SEND;
 }
 
 static enum err handle(const struct request *r, bool changes)

@@ -6,12 +6,14 @@
 #include "admin_flow.h"
 #include "broker/permit/objects.h"
 #include "broker/tasks/dedup/dedup.h"
+#include "broker/tasks/steps/steps.h"
 #include "broker/work/outlet.h"
 #include "task_search.h"
 
 #include "wire/base/params.h"
 #include "wire/base/predicate.h"
 #include "wire/msg/failure_text.h"
+#include "wire/msg/later.h"
 
 /* A reason quotes a requirement and a parameter, some kilobytes of text: the last one is far below the other half. */
 enum { WHY_MAX = 512, WHY_BYTES = LIMIT_META_BYTES / 2, WHY_TEXT_BYTES = 1024, WHY_READS = 128 };
@@ -85,7 +87,13 @@ static void say_entry(struct why *w, const struct consumer *x, struct span requi
 		say_requirement(w, x, failing);
 		return;
 	}
-	if (!x->session->conn || x->session->conn->starved)
+	char text[LIMIT_NAME_BYTES + 96];
+	if (!(x->session->features & FEATURE_STEPS) && steps_begun(w->s->tasks, w->task)) {
+		const bool hidden = permit_denied_by_name(w->caller, ACCESS_SEE, reason.worker);
+		(void)snprintf(text, sizeof text, "it has steps, and the library of worker %s is too old for them", hidden ? "(hidden)" : x->session->client);
+		reason.kind = WHY_STEP;
+		reason.text = span_str(text);
+	} else if (!x->session->conn || x->session->conn->starved)
 		reason.kind = WHY_AWAY;
 	else if (x->credit == 0)
 		reason.kind = WHY_NO_CREDIT;
@@ -179,6 +187,26 @@ static void say_limits(struct why *w)
 	}
 }
 
+static void say_steps(struct why *w, const struct steps_view *steps)
+{
+	static const char *const forms[][2] = {
+		[STEP_RUN] = { "step \"", "\" waits for its next attempt" },
+		[STEP_SLEEP] = { "it sleeps in step \"", "\"" },
+		[STEP_RECEIVE] = { "it waits for a message with the topic \"", "\"" },
+		[STEP_WAIT] = { "step \"", "\" waits for child tasks" },
+	};
+	char text[LIMIT_STEP_WAITS_BYTES + 64];
+	for (const uint8_t *at = steps->waits.data, *end; at && at < steps->waits.data + steps->waits.len; at = end + 1) {
+		end = memchr(at, '\n', (size_t)(steps->waits.data + steps->waits.len - at));
+		const size_t kind = (size_t)(*at - '0');
+		if (kind >= COUNT_OF(forms) || !forms[kind][0])
+			continue;
+		const struct span name = span_of(at + 1, (size_t)(end - at - 1));
+		(void)snprintf(text, sizeof text, "%s%.*s%s", forms[kind][0], (int)name.len, (const char *)name.data, forms[kind][1]);
+		say(w, &(struct why_reason){ .kind = WHY_STEP, .text = span_str(name.len ? text : "it waits for further steps"), .value = name });
+	}
+}
+
 static void say_state(struct why *w, uint64_t task, const struct task_view *v)
 {
 	const struct session *holder = v->holder ? tasks_holder_ctx(v->holder) : NULL;
@@ -194,6 +222,9 @@ static void say_state(struct why *w, uint64_t task, const struct task_view *v)
 	struct blocked_info blocked;
 	if (tasks_blocked(w->s->tasks, task, &blocked))
 		say_blocked(w, &blocked);
+	const struct steps_view steps = steps_show(w->s->tasks, task);
+	if (steps.suspended)
+		say_steps(w, &steps);
 	if (v->state == TASK_SCHEDULED && v->ready_ms > w->s->clock.wall_ms)
 		say(w, &(struct why_reason){ .kind = WHY_DELAYED, .at_ms = v->ready_ms });
 	uint64_t before = tasks_waits_for(w->s->tasks, task);
@@ -211,6 +242,7 @@ static void say_state(struct why *w, uint64_t task, const struct task_view *v)
 	const struct outlet *o = v->queue < w->s->work->outlet_cap ? w->s->work->outlets[v->queue] : NULL;
 	if (o && o->broken_task)
 		say(w, &(struct why_reason){ .kind = WHY_UNREADABLE, .task = o->broken_task });
+	w->limited = w->limited || steps.suspended;
 	say_entries(w, v->queue, tasks_requires(w->s->tasks, task));
 	if (v->expires_ms)
 		say(w, &(struct why_reason){ .kind = WHY_EXPIRES, .at_ms = v->expires_ms });

@@ -157,6 +157,7 @@ static const char *kind_name(uint16_t kind)
 	case REC_KEYS: return "keys";
 	case REC_TYPE_INDEX: return "type_index";
 	case REC_ERASE: return "erase";
+	case REC_STEP: return "step";
 	}
 	return "unknown";
 }

@@ -15,6 +15,7 @@
 #include "broker/tasks/finished/finished.h"
 #include "broker/tasks/flow/flow.h"
 #include "broker/tasks/loss.h"
+#include "broker/tasks/steps/steps.h"
 #include "broker/records/tasks_record.h"
 #include "broker/tasks/topics.h"
 #include "broker/typeindex/type_index.h"
@@ -134,6 +135,14 @@ static bool erased_there(const struct state *x) { return archive_erased_count(x-
 static void erased_put(const struct state *x, struct buf *out) { archive_put(x->tasks, out); }
 static enum err erased_get(struct state *x, struct span section, char text[256]) { return archive_get(x->tasks, section, text); }
 
+static bool journals_there(const struct state *x) { return steps_any(x->tasks); }
+static void journals_put(const struct state *x, struct buf *out) { steps_put(x->tasks, out); }
+static enum err journals_get(struct state *x, struct span section, char text[256])
+{
+	x->format = MAX_OF(x->format, (uint32_t)FORMAT_STEPS);
+	return steps_get(x->tasks, section, text);
+}
+
 static bool losses_there(const struct state *x) { return tasks_losses(x->tasks)->time_ms != 0; }
 static void losses_section(const struct state *x, struct buf *out) { losses_put(x->tasks, out); }
 static enum err losses_read(struct state *x, struct span section, char text[256]) { return losses_get(x->tasks, section, text); }
@@ -171,6 +180,7 @@ static const struct part parts[] = {
 	{ 25, "flow key exceptions", exceptions_there, exceptions_put, exceptions_get },
 	{ 26, "rate limit levels", levels_there, levels_put, levels_get },
 	{ 27, "unique and replaced tasks", dedup_there, dedup_put, dedup_get },
+	{ 30, "journals", journals_there, journals_put, journals_get },
 	{ 2, "types", NULL, types_put, types_get },
 	{ 3, "topics", NULL, topics_section, topics_read },
 	{ 16, "taken", taken_there, taken_put, taken_get },

@@ -105,15 +105,16 @@ enum err permit_login(struct conn *c, const struct msg_hello *m, struct who *out
 }
 
 /* The same for ever: it is in keys and numbers of producers that are in the log. Nobody can choose a name that has another's. */
-static uint64_t scope_of(const struct session *session)
+uint64_t permit_scope(uint8_t kind, struct span name, const char *vnet)
 {
 	struct sha256 s;
-	uint8_t out[SHA256_BYTES], kind = session->who.kind;
+	uint8_t out[SHA256_BYTES];
 	uint64_t scope;
 	sha256_begin(&s);
 	sha256_add(&s, span_of(&kind, 1));
-	sha256_add(&s, span_of(session->who.name, strlen(session->who.name) + 1));
-	sha256_add(&s, span_str(session->vnet));
+	sha256_add(&s, name);
+	sha256_add(&s, span_of("", 1));
+	sha256_add(&s, span_str(vnet));
 	sha256_end(&s, out);
 	memcpy(&scope, out, sizeof scope);
 	return scope | 1;
@@ -134,7 +135,7 @@ void permit_begin(struct session *session)
 {
 	struct shard *s = session->shard;
 	bool anybody = session->who.kind == WHO_OPEN && strcmp(session->vnet, plain) == 0;
-	session->scope = anybody ? 0 : scope_of(session);
+	session->scope = anybody ? 0 : permit_scope(session->who.kind, span_str(session->who.name), session->vnet);
 	session->who.guest = !access_has_vnet(s->state.access, &session->who, span_str(session->vnet));
 	_Static_assert(ACCESS_VERBS <= 16, "a bit for each");
 	session->always = (uint16_t)access_always(s->state.access, &session->who, span_str(session->vnet));

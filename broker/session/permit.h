@@ -47,6 +47,8 @@ bool permit_finished_task(const struct session *session, enum access_verb verb, 
 enum err permit_task(const struct session *session, enum access_verb verb, uint64_t task, char text[256]) MUST_CHECK;
 /* Is this queue, by its full name, outside the namespace to which the session has limited itself? Then `text` says so for the task. */
 bool permit_is_outside(const struct session *session, struct span queue, uint64_t task, char text[256]);
+/* Whose idempotency keys and producers these are. `kind` is an enum who_kind. */
+uint64_t permit_scope(uint8_t kind, struct span name, const char *vnet);
 /* permit_task for a request that changes the task. */
 enum err permit_task_change(const struct session *session, uint64_t task, char text[256]) MUST_CHECK;
 

@@ -51,6 +51,7 @@ static const struct kind kinds[] = {
 	{ REC_FLOW_EXCEPTION, 1, 0, 0, false, { 3 } },
 	{ REC_FLOW_LEVELS, 1, 0, 0, false, { 3 } },
 	{ REC_ERASE, 1, 0, 0, false, { 3 } },
+	{ REC_STEP, 1, 1, 4, false, { 4 } },
 };
 
 static const struct kind *kind_of(uint16_t kind)

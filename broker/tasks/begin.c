@@ -49,7 +49,7 @@ static bool has_object(const struct task_segment *s, uint32_t index)
 /* A fresh task waits as a number in a range of its lane, like a task without an object. */
 static bool is_fresh(const struct hot *h, uint64_t now_ms)
 {
-	return h->ready_ms <= now_ms && h->failed == 0 && h->attempts == 0 && !h->cancelling && !h->superseded && !h->blocked &&
+	return h->ready_ms <= now_ms && h->failed == 0 && h->attempts == 0 && !h->cancelling && !h->superseded && !h->blocked && !h->has_steps &&
 	       (!h->life || h->life->yields == 0);
 }
 

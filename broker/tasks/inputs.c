@@ -13,6 +13,7 @@
  *     readers that are gone.
  *  3. There are at most rules.retained_max inputs, and twice as many links in t->readers. */
 #include "after.h"
+#include "steps/journal.h"
 
 #include "broker/state/blob_index.h"
 
@@ -134,6 +135,8 @@ void inputs_keep_or_forget(struct tasks *t, struct hot *h)
 	retained_remove(t, h);
 	task_drop_payload(t, h->task);
 	blobs_drop_task(t->blobs, BLOB_OF_YIELD, h->task, t->time_ms);
+	if (h->has_journal)
+		journal_free(t, h);
 	h->spared_blob = blobs_spare_result(t->blobs, h->task, t->time_ms);
 	retained_add(t, &t->inputs, h, next_review(t, h));
 	if (t->inputs.count > t->rules.retained_max)

@@ -172,7 +172,7 @@ void view_enter(struct tasks *t, struct hot *h, uint64_t now_ms, bool front)
 	struct queue *q = queue_at(t, class_queue(h->class));
 	ENSURE(q != NULL);
 	h->settling = false;
-	h->cancelling = h->cancelling || h->superseded;
+	h->cancelling = h->cancelling || (h->superseded && !h->has_steps);
 	h->overrun_ms = h->cancel_ms = 0;
 	h->seen_ms = 0;
 	h->warned = h->starts_first = h->awaits_start = h->borrows = h->has_lent = false;
@@ -292,13 +292,13 @@ static uint32_t fresh_run(struct tasks *t, uint64_t first, uint32_t count, struc
 	return i - index;
 }
 
-/* The same for the head of a returned list. */
+/* The same for the head of a returned list. A task with steps goes alone: not every worker may get it, and it may need no token. */
 static uint32_t returned_run(struct tasks *t, const struct hot *h, uint32_t most, struct ready_run *out)
 {
 	bool found = task_locate(t, h->task, &out->addr, &out->item);
 	ENSURE(found);
 	uint32_t count = 1;
-	for (const struct hot *next = h->next; next && count < most; next = next->next, count++) {
+	for (const struct hot *next = h->next; next && count < most && !h->has_steps && !next->has_steps; next = next->next, count++) {
 		uint64_t addr;
 		uint32_t item;
 		if (next->task != h->task + count || next->acquired != h->acquired ||

@@ -94,6 +94,8 @@ void lane_return(struct tasks *t, struct queue *q, struct hot *h, bool front)
 		lane = flow_lane_of(t, q, lane, slot, class_priority(h->class), h->task);
 	h->place = PLACE_RETURNED;
 	(front ? hot_push_front : hot_push_back)(&lane->returned, h);
+	if (q->flow && h->suspended)
+		flow_woken(t, q, h);
 	if (q->flow)
 		flow_entered(t, q, lane, h->task, 1);
 	else

@@ -99,7 +99,8 @@ void life_free(struct tasks *t, struct hot *h)
 	t->yields_kept -= l->yields;
 	portion_give(&t->yield_portions, l->whose, l->yields);
 	t->notes_kept -= l->note_count;
-	blobs_drop_task(t->blobs, BLOB_OF_YIELD, l->task, t->time_ms);
+	if (l->yields > 0) /* a journal holds its blobs in the same way */
+		blobs_drop_task(t->blobs, BLOB_OF_YIELD, l->task, t->time_ms);
 	(void)mem_resize(t, l->runs, l->run_cap * sizeof *l->runs, 0);
 	(void)mem_resize(t, l->notes, l->note_count * sizeof *l->notes, 0);
 	(void)mem_resize(t, l, sizeof *l, 0);

@@ -254,7 +254,7 @@ bool tasks_behind_gap(struct tasks *t, const struct log_record *record, bool gua
 		return t->lane_class_live == 0;
 	}
 	bool doubt = t->salvage.doubt_count > 0 && t->next_task > t->salvage.doubt_first;
-	return !doubt || (kind != REC_LEASE && kind != REC_YIELD && kind != REC_MOVE && kind != REC_KEEP && kind != REC_PURGE);
+	return !doubt || (kind != REC_LEASE && kind != REC_YIELD && kind != REC_STEP && kind != REC_MOVE && kind != REC_KEEP && kind != REC_PURGE);
 }
 
 /* ---- payloads that cannot be read ---- */

@@ -8,6 +8,7 @@
  *  4. A slab of objects, or pages, that are all free is given back, but for one of each: memory follows what is there.
  *  5. Nothing on disk follows the order of the pages: hots_sorted orders by number. */
 #include "life.h"
+#include "steps/journal.h"
 #include "wire/base/heap.h"
 
 enum { SLAB_HOTS = 256, HOT_PAGE = 8, SLAB_PAGES = 63, PAGE_SLAB_BYTES = 4096 };
@@ -270,12 +271,27 @@ struct hot *hot_new(struct tasks *t, uint64_t task, uint32_t class)
 	return hot_make(t, task, class);
 }
 
+struct hot *task_object(struct tasks *t, uint64_t task)
+{
+	uint32_t class;
+	struct hot *h;
+	bool open = task_open(t, task, &class, &h);
+	ENSURE(open);
+	if (!h) {
+		h = hot_new(t, task, class);
+		h->place = t->begun ? PLACE_FRESH : PLACE_NONE;
+	}
+	return h;
+}
+
 void hot_free(struct tasks *t, struct hot *h)
 {
 	ENSURE(h->place == PLACE_NONE || h->place == PLACE_FRESH);
 	ENSURE(h->heap_index == 0);
 	ENSURE(h->holder == NULL);
 	life_free(t, h);
+	if (h->has_journal)
+		journal_free(t, h);
 	page_remove(t, h->task);
 	h->task = 0;
 	slab_give_back(t, h);
@@ -304,7 +320,7 @@ uint64_t hot_order(struct tasks *t, const struct hot *h)
 bool hot_is_plain(const struct hot *h)
 {
 	return h->final == TASK_UNKNOWN && h->ready_ms == 0 && h->expires_ms == 0 && h->failed == 0 &&
-	       h->attempts == 0 && h->result_addr == 0 && !h->cancel_noted && !h->fixed && !h->blocked && !h->counted &&
+	       h->attempts == 0 && h->result_addr == 0 && !h->cancel_noted && !h->fixed && !h->blocked && !h->counted && !h->has_journal &&
 	       !life_is_durable(h->life) && !(h->life && h->life->lease);
 }
 

@@ -13,6 +13,7 @@
 #include "flow/hooks.h"
 #include "lease.h"
 #include "life.h"
+#include "steps/journal.h"
 #include "topics.h"
 #include "wire/base/queue_settings_released.h"
 
@@ -56,6 +57,7 @@ void tasks_free(struct tasks *t)
 	flow_free(t);
 	retained_free(t);
 	inputs_free(t);
+	steps_free(t);
 	hots_free(t);
 	beginning_free(t);
 	leases_free(t);
@@ -137,6 +139,7 @@ void tasks_apply(struct tasks *t, const struct log_entry *entry, const struct lo
 	case REC_TAKEN: apply_taken(t, record, out); return;
 	case REC_LEASE: apply_lease(t, record, live); return;
 	case REC_YIELD: apply_yield(t, record, live, out); return;
+	case REC_STEP: apply_step(t, record, live, out); return;
 	case REC_SECRET: apply_secret(t, record); return;
 	case REC_SETTINGS: apply_rules(t, record); return;
 	case REC_KEYS: apply_keys(t); return;
@@ -162,7 +165,7 @@ void tasks_apply(struct tasks *t, const struct log_entry *entry, const struct lo
 static void show_hot(const struct tasks *t, const struct hot *h, struct task_view *out)
 {
 	out->state = h->final != TASK_UNKNOWN ? h->final : h->state;
-	out->ready_ms = h->ready_ms;
+	out->ready_ms = h->suspended && h->ready_ms == NEVER / 2 ? 0 : h->ready_ms;
 	out->expires_ms = task_expiry(h);
 	out->settled_ms = h->settled_ms;
 	out->leased_ms = h->leased_ms;
@@ -187,7 +190,7 @@ static void show_hot(const struct tasks *t, const struct hot *h, struct task_vie
 	for (uint32_t i = l && h->final == TASK_CANCELLED && h->result_size == 0 ? l->note_count : 0; i > 0 && !out->asked.len; i--)
 		if (l->notes[i - 1].code == ERR_CANCELLED)
 			out->asked = span_of(l->notes[i - 1].text, l->notes[i - 1].text_size);
-	if (h->cancelling && h->final == TASK_UNKNOWN && out->phase != PHASE_INTERRUPTING)
+	if ((h->cancelling || h->compensates) && h->final == TASK_UNKNOWN && out->phase != PHASE_INTERRUPTING)
 		out->phase = PHASE_CANCELLING;
 	const struct queue *q = queue_at(t, out->queue);
 	out->max_attempts = h->max_attempts ? h->max_attempts : q ? (uint32_t)q->settings.max_attempts : 0;
@@ -447,7 +450,8 @@ enum { CHECKPOINT_BYTES = 96, CHECKPOINT_ITEM_BYTES = 56, CHECKPOINT_ENTRY_BYTES
 
 uint64_t tasks_memory(const struct tasks *t)
 {
-	uint64_t items = (t->dedup ? t->dedup->by_task.count : 0) + t->producers.count + t->groups.count + t->waits.count;
+	uint64_t items = (t->dedup ? t->dedup->by_task.count : 0) + t->producers.count + t->groups.count + t->waits.count +
+			 2 * (uint64_t)t->steps.journals.count;
 	uint64_t entries = (uint64_t)t->edge_count + t->range_count + t->moved.count + (t->dedup ? t->dedup->forwards.count : 0);
 	uint64_t checkpoint = (uint64_t)t->hots.count * CHECKPOINT_BYTES + t->notes_kept * sizeof(struct attempt_note) +
 			      items * CHECKPOINT_ITEM_BYTES + entries * CHECKPOINT_ENTRY_BYTES + keys_checkpoint_size(t);
@@ -485,7 +489,8 @@ void tasks_memory_by_vnet(const struct tasks *t, struct map64 *out)
 	for (uint64_t i = 0; i < samples; i++) {
 		const struct hot *h = hots_next(t, &at, &task);
 		uint64_t life = h->life ? sizeof *h->life + 2 * sizeof(struct attempt_note) * MIN_OF(h->failed, (uint32_t)LIMIT_HISTORY) : 0;
-		uint64_t bytes = sizeof *h + CHECKPOINT_BYTES + life;
+		const struct journal *j = journal_of(t, h->task);
+		uint64_t bytes = sizeof *h + CHECKPOINT_BYTES + life + (j ? sizeof *j + j->n.part_count * sizeof *j->parts : 0);
 		portion_take(out, queue_portion(t->queues[class_queue(h->class) - 1]), bytes * t->hots.count / samples, NULL);
 	}
 }

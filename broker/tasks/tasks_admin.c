@@ -8,6 +8,7 @@
 #include "dedup/exclusive.h"
 #include "flow/hooks.h"
 #include "life.h"
+#include "steps/journal.h"
 #include "wire/base/rate.h"
 
 static enum err no_room(char text[256])
@@ -242,6 +243,8 @@ static bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms)
 		h->life->never = h->life->left = false;
 	}
 	h->acquired = MAX_OF(h->acquired, h->attempts);
+	if (h->has_steps)
+		steps_redriven(t, h);
 	if (t->begun)
 		view_enter(t, h, now_ms, false);
 	return true;
@@ -291,8 +294,8 @@ enum err tasks_propose_cancel(struct tasks *t, struct log *log, uint64_t task, u
 	return task_cancel(t, log, task, now_ms, APPLIED_ADMIN, records, text);
 }
 
-enum err task_cancel(struct tasks *t, struct log *log, uint64_t task, uint64_t now_ms, enum applied_origin origin,
-		     uint32_t *records, char text[256])
+static enum err terminate(struct tasks *t, struct log *log, uint64_t task, uint64_t now_ms, enum applied_origin origin,
+			  uint32_t *records, char text[256])
 {
 	uint32_t class;
 	struct hot *h;
@@ -329,6 +332,25 @@ enum err task_cancel(struct tasks *t, struct log *log, uint64_t task, uint64_t n
 	return ERR_OK;
 }
 
+/* A task with steps learns of the cancellation from its journal, and has all the time that it needs to compensate. */
+enum err task_cancel(struct tasks *t, struct log *log, uint64_t task, uint64_t now_ms, enum applied_origin origin,
+		     uint32_t *records, char text[256])
+{
+	struct hot *h = task ? hot_find(t, task) : NULL;
+	if (!h || !(h->has_steps || h->begins_steps) || h->final != TASK_UNKNOWN || h->cancelling)
+		return terminate(t, log, task, now_ms, origin, records, text);
+	const struct rec_settle_item item = { .task = task, .state = TASK_LEASED, .code = ERR_CANCELLED, .verb = REPORT_CANCELLED,
+					      .attempt = h->acquired, .size = (uint32_t)t->reason.len };
+	*records = 0;
+	if (h->compensates)
+		return ERR_OK;
+	if (!settle_propose_texts(log, origin, &item, 1, t->reason, ""))
+		return no_room(text);
+	*records = 1;
+	h->compensates = true;
+	return ERR_OK;
+}
+
 void task_withhold(struct tasks *t, struct hot *h)
 {
 	t->peeked.count = 0;
@@ -353,13 +375,13 @@ uint32_t tasks_group_held(const struct tasks *t, struct span name)
 bool tasks_is_asked(const struct tasks *t, uint64_t task)
 {
 	const struct hot *h = task ? hot_find(t, task) : NULL;
-	return h && h->cancelling && h->final == TASK_UNKNOWN;
+	return h && (h->cancelling || h->compensates) && h->final == TASK_UNKNOWN;
 }
 
 enum err tasks_propose_interrupt(struct tasks *t, struct log *log, uint64_t task, uint64_t now_ms, uint32_t *records,
 				 char text[256])
 {
-	enum err e = tasks_propose_cancel(t, log, task, now_ms, records, text);
+	enum err e = terminate(t, log, task, now_ms, APPLIED_ADMIN, records, text);
 	struct hot *h = hot_find(t, task);
 	if (e != ERR_OK || !h || !h->cancelling || !h->holder)
 		return e;

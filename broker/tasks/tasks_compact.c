@@ -16,9 +16,10 @@
  *  4. What was found not to be worth it, or cannot be read, is not looked at again until an eighth of it is gone. */
 #include "edit/edit.h"
 #include "life.h"
+#include "steps/journal.h"
 
 enum { SPARSE_DIVISOR = 8, VICTIMS_MAX = 256, ITEMS_MAX = 16, PINS_FEW = 1024, TRIES_MAX = 16 };
-enum { LOOKS_MAX = 4096, COMPACT_BYTES = 1 << 20 };
+enum { LOOKS_MAX = 4096, COMPACT_BYTES = 1 << 20, KEEP_JOURNAL = 0 /* a keep_item that needs no REC_KEEP */ };
 
 struct compaction {
 	enum { STEP_LOOK, STEP_PAYLOADS, STEP_MOVED, STEP_OBJECTS, STEP_END } step;
@@ -167,6 +168,7 @@ static bool is_victim(const struct compaction *c, uint64_t addr)
 	return low < c->victim_count && c->victims[low] == id;
 }
 
+static bool leaves(const void *c, uint64_t addr) { return is_victim(c, addr); }
 static bool has_room(const struct compaction *c) { return c->item_count < ITEMS_MAX; }
 
 static void found(struct compaction *c, enum keep_what what, uint64_t task, uint64_t from)
@@ -206,8 +208,8 @@ static bool walk_moved(const struct tasks *t, struct compaction *c, uint32_t *lo
 	return true;
 }
 
-/* False: there is no room for all of them. */
-static bool find_yields(struct compaction *c, const struct hot *h)
+/* Its yields and its journal. False: there is no room for all of them. */
+static bool find_yields(const struct tasks *t, struct compaction *c, const struct hot *h)
 {
 	c->yields_of = 0;
 	for (uint32_t i = 0; h && h->life && i < h->life->run_count; i++) {
@@ -219,13 +221,21 @@ static bool find_yields(struct compaction *c, const struct hot *h)
 		}
 		found(c, KEEP_YIELDS, h->task, h->life->runs[i].addr);
 	}
+	struct keep_item journal = { .task = h ? h->task : 0, .what = KEEP_JOURNAL };
+	if (!steps_next_leaving(t, (struct leaving){ leaves, c }, &journal))
+		return true;
+	if (!has_room(c)) {
+		c->yields_of = h->task;
+		return false;
+	}
+	c->items[c->item_count++] = journal;
 	return true;
 }
 
 static bool walk_objects(const struct tasks *t, struct compaction *c, uint32_t *looks)
 {
 	uint64_t task;
-	if (c->yields_of != 0 && !find_yields(c, hot_find(t, c->yields_of)))
+	if (c->yields_of != 0 && !find_yields(t, c, hot_find(t, c->yields_of)))
 		return false;
 	while (*looks < LOOKS_MAX && has_room(c)) {
 		const struct hot *h = hots_next(t, &c->at, &task);
@@ -234,7 +244,7 @@ static bool walk_objects(const struct tasks *t, struct compaction *c, uint32_t *
 			return true;
 		if (h->final != TASK_UNKNOWN && h->result_addr && is_victim(c, h->result_addr))
 			found(c, KEEP_RESULT, h->task, h->result_addr);
-		if (h->life && h->life->run_count > 0 && !find_yields(c, h))
+		if ((h->has_journal || (h->life && h->life->run_count > 0)) && !find_yields(t, c, h))
 			return false;
 	}
 	return false;
@@ -274,7 +284,10 @@ static void move(struct tasks *t, struct log *log, struct compaction *c)
 	for (uint32_t i = 0; i < c->item_count; i++) {
 		struct keep_item item = c->items[i];
 		size_t bytes = 0;
-		enum err e = c->flying < COMPACT_BYTES ? keep_propose(t, log, &item, &bytes) : ERR_AGAIN;
+		enum err e = ERR_AGAIN;
+		if (c->flying < COMPACT_BYTES)
+			e = item.what == KEEP_JOURNAL ? steps_keep(t, log, (struct leaving){ leaves, c }, &item, &bytes)
+						      : keep_propose(t, log, &item, &bytes);
 		c->flying += bytes;
 		c->written += bytes;
 		if (e == ERR_RESOURCE_EXHAUSTED && log_append_room(log) > 0 && ++item.tries >= TRIES_MAX)

@@ -127,7 +127,12 @@ struct hot {
 	uint8_t final;                  /* TASK_UNKNOWN while open, else the terminal state */
 	bool settling;                  /* (v) a record that settles it is under way */
 	bool cancelling;                /* (v) to be cancelled, from the proposal of that on */
-	bool cancel_noted;              /* the same, whoever leads */
+	bool cancel_noted : 1;          /* the same, whoever leads */
+	bool has_journal : 1;           /* see steps/journal.h */
+	bool has_steps : 1;             /* a worker has opened its journal, which may hold messages before that */
+	bool suspended : 1;             /* its last attempt has ended with a suspension */
+	bool begins_steps : 1;          /* (v) has_steps is proposed */
+	bool compensates : 1;           /* (v) its journal has a cancellation, or that is proposed */
 	uint8_t place_in_slab;          /* (v) */
 	bool warned : 1;                /* (v) the holder knows that a deadline is near */
 	bool fixed : 1;                 /* options are only here (the table was full) */
@@ -415,6 +420,12 @@ struct tasks {
 		struct map64 erasing; /* (v) tasks whose REC_ERASE is not applied yet */
 		struct buf proposed;  /* (v) */
 	} subjects;
+	struct {                   /* steps/journal.h */
+		struct map64 journals; /* task -> struct journal */
+		struct map64 by_key;   /* steps_key -> task */
+		struct buf scratch;    /* (v) */
+		bool suspends;         /* (v) the report that is being proposed has a suspension */
+	} steps;
 	struct retention retained; /* final and not dead */
 	struct retention inputs;   /* the same after their retention, while a later task needs them: see inputs.c */
 	struct map64 readers;      /* task -> the tasks that came after it */
@@ -502,6 +513,7 @@ void *mem_resize(struct tasks *t, void *old, size_t old_size, size_t new_size);
 struct hot *hot_find(const struct tasks *t, uint64_t task);
 struct hot *hot_new(struct tasks *t, uint64_t task, uint32_t class); /* not there yet */
 struct hot *hot_make(struct tasks *t, uint64_t task, uint32_t class); /* the caller sets the special bit */
+struct hot *task_object(struct tasks *t, uint64_t task); /* of an open task, found or made; it keeps its place */
 void hot_free(struct tasks *t, struct hot *h); /* in no list, heap or place; task_drop_payload follows */
 /* All objects and their numbers, in no order: from *at = 0 on, NULL = there are no more. None may come or go meanwhile. */
 struct hot *hots_next(const struct tasks *t, uint64_t *at, uint64_t *task);
@@ -585,7 +597,7 @@ void segment_set_moved(struct tasks *t, uint64_t task, uint64_t addr, uint64_t b
 /* keep.c: something that is needed of a segment that can go without it. */
 struct keep_item {
 	uint64_t task, from; /* from: address of its record */
-	uint32_t first;      /* of yields: the number of the first */
+	uint32_t first;      /* of a journal: the entry at which to go on */
 	uint8_t what;        /* enum keep_what */
 	uint8_t tries;       /* how often the log had no room for it */
 };

@@ -11,6 +11,7 @@
 #include "lease.h"
 #include "life.h"
 #include "start/start.h"
+#include "steps/journal.h"
 
 #include "broker/state/blob_index.h"
 #include "wire/base/backoff.h"
@@ -257,6 +258,12 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 		item->code = is_outcome_class(i->class_code) ? i->class_code : ERR_PERMANENT;
 		return SETTLES;
 	case REPORT_RELEASE:
+		if (i->flags & REPORT_FLAG_SUSPEND && !h->cancelling) {
+			if (steps_suspend(t, h, data, now_ms, item))
+				return SETTLES;
+			break;
+		}
+		item->size = 0;
 		if (i->flags & REPORT_FLAG_AWAIT) { /* it has not run, so its expiry still holds */
 			h->state = TASK_LEASED;
 			h->warned = false;
@@ -264,9 +271,9 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 		}
 		return release(t, h, i->flags & REPORT_FLAG_PAUSE_KEY, delay, now_ms, item);
 	case REPORT_CANCELLED:
-		if (!h->cancelling && h->life && h->life->recalled_ms)
+		if (!h->cancelling && !h->compensates && h->life && h->life->recalled_ms)
 			return recall_confirmed(t, h, now_ms, item);
-		if (!h->cancelling) {
+		if (!h->cancelling && !h->compensates) {
 			*code = ERR_WRONG_STATE;
 			return REFUSED;
 		}
@@ -339,8 +346,7 @@ static uint64_t report_sort(struct tasks *t, struct holder *holder, const struct
 			continue;
 		h->settling = true;
 		*source++ = (struct report_source){ offset, h, i };
-		item++;
-		bytes += i->size;
+		bytes += item++->size;
 	}
 	t->scratch_items.len = (size_t)((uint8_t *)item - t->scratch_items.data);
 	t->scratch_sources.len = (size_t)((uint8_t *)source - t->scratch_sources.data);
@@ -448,6 +454,15 @@ static void report_times(struct tasks *t, const struct msg_report *m, uint64_t n
 	}
 }
 
+__attribute__((noinline)) static void report_merge_journals(struct tasks *t, struct log *log)
+{
+	const struct report_source *sources = (const void *)t->scratch_sources.data;
+	t->steps.suspends = false;
+	for (size_t k = 0; k < t->scratch_sources.len / sizeof *sources; k++)
+		if (sources[k].item->flags & REPORT_FLAG_SUSPEND && sources[k].hot->has_steps)
+			steps_merge_tail(t, log, sources[k].hot->task);
+}
+
 uint32_t tasks_propose_report(struct tasks *t, struct log *log, struct holder *holder, const struct msg_report *m,
 			      struct span payload, uint64_t now_ms, struct reported_item *refused, uint32_t *refused_count)
 {
@@ -471,6 +486,8 @@ uint32_t tasks_propose_report(struct tasks *t, struct log *log, struct holder *h
 		report_times(t, m, now_ms);
 	if (t->scratch_items.len > 0)
 		records += report_append(t, log, holder, payload, bytes, full, refused, refused_count);
+	if (t->steps.suspends)
+		report_merge_journals(t, log);
 	return records;
 }
 

@@ -14,6 +14,7 @@
 #include "flow/hooks.h"
 #include "lease.h"
 #include "life.h"
+#include "steps/journal.h"
 #include "wire/msg/failure_text.h"
 
 bool task_open(struct tasks *t, uint64_t task, uint32_t *class, struct hot **h)
@@ -230,10 +231,13 @@ void task_finish(struct tasks *t, uint64_t task, struct hot *h, uint32_t class, 
 		q->alive--;
 	recent_note(t, class, h ? h->failed : 0, s->time_ms, &s->item);
 	uint64_t retention_ms = h ? h->retention_ms : t->options[class_options(class)].retention_ms;
-	if (h && h->life && h->life->yields > 0)
+	if (h && (h->has_journal || (h->life && h->life->yields > 0)))
 		retention_ms = MAX_OF(retention_ms, RETENTION_DEFAULT_MS);
-	if (h && h->life && (h->life->awaited || h->life->adopter_count > 0))
-		flow_child_finished(t, h->life);
+	if (h && h->life) {
+		if (h->life->awaited || h->life->adopter_count > 0)
+			flow_child_finished(t, h->life);
+		steps_child_ended(t, h, s);
+	}
 	retention_ms = MAX_OF(retention_ms, s->keep_ms);
 	if (state == TASK_DEAD || retention_ms > 0) {
 		retain(t, h ? h : hot_new(t, task, class), s, retention_ms, owner);
@@ -275,6 +279,8 @@ static void again(struct tasks *t, struct hot *h, uint32_t class, const struct s
 	h->result_size = s->item.size;
 	h->result_addr = s->item.size ? s->result_addr : 0; /* not pinned: only the last words of the dead are kept for sure */
 	recent_note(t, class, h->failed, s->time_ms, &s->item);
+	if (h->has_steps)
+		steps_again(t, h, s);
 	if (t->begun)
 		view_enter(t, h, s->time_ms, false);
 	else if (t->begin.prepares)
@@ -314,9 +320,13 @@ static enum err apply_item(struct tasks *t, const struct settlement *s)
 	}
 	if (s->item.state == TASK_LEASED) { /* remember that it is to be cancelled */
 		h = h ? h : hot_new(t, s->item.task, class);
-		h->cancel_noted = h->cancelling = true;
 		if (s->item.size > 0)
 			history_add(t, h, s); /* its worker has the last word: why it was asked is kept here */
+		if (s->item.verb == REPORT_CANCELLED && h->has_steps) {
+			steps_cancel(t, h);
+			return ERR_OK;
+		}
+		h->cancel_noted = h->cancelling = true;
 		if (h->life && h->life->lease)
 			h->life->lease->note.cancel_ms = s->item.ready_ms;
 		if (t->begun)

@@ -107,7 +107,7 @@ static bool verify_owner(void *ctx, enum blob_owner owner, uint64_t task)
 	static const char *const names[] = { "payload", "result", "yields" };
 	bool good = owner == BLOB_OF_PAYLOAD	? s && segment_is_live(s, index)
 		    : owner == BLOB_OF_RESULT	? h && h->final == TASK_DONE && h->result_addr != 0
-						: h && h->life && h->life->yields > 0;
+						: h && (h->has_journal || (h->life && h->life->yields > 0));
 	if (!good)
 		(void)damaged(v, "a blob is held by the %s of task %llu, which has none", names[owner], (unsigned long long)task);
 	return good;

@@ -1,16 +1,18 @@
 /* broker/work/restricted.h: delivery from a queue with several task types, to workers that name some of them or that a rule denies
- * some of them (ADR 50).
+ * some of them (ADR 50). In the same way, tasks with steps pass by the workers of older libraries.
  *
  * The entries of a restricted principal form groups of their own (outlet.h), each with a task_sieve. While a mixed queue has such a group,
  * tasks that no entry with credit may take are passed over: they move aside once, and keep their place for the other workers. */
 #pragma once
 
+#include "broker/tasks/steps/steps.h"
 #include "outlet.h"
 
 /* Must the types of this queue's tasks be checked? False for nearly all queues. */
 static inline bool restricted_applies(const struct shard *s, const struct outlet *o)
 {
-	return o->typed > 0 || (o->sieves > 0 && tasks_mixed_from(s->tasks, o->queue) != UINT64_MAX);
+	return o->typed > 0 || (o->sieves > 0 && tasks_mixed_from(s->tasks, o->queue) != UINT64_MAX) ||
+	       (o->lacking_steps > 0 && steps_any(s->tasks));
 }
 
 /* Do the group's types and rules let it take this task? */

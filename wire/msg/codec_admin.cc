@@ -36,6 +36,8 @@ static enum err read(const hw::Request *m, struct msg_request *out, char text[12
 	out->to_ms = m->to_ms();
 	out->newest_first = m->newest_first();
 	out->unmatchable = m->unmatchable();
+	out->attempt = m->attempt();
+	out->epoch = m->epoch();
 	out->header = text_of(m->header());
 	out->worker = text_of(m->worker());
 	out->flow_key = text_of(m->flow_key());
@@ -272,7 +274,8 @@ static void write(builder &b, const struct msg_request *m)
 	b.Finish(hw::CreateRequest(b, static_cast<hw::Verb>(m->verb), name, tasks,
 				   static_cast<hw::TaskState>(m->state), m->cursor, m->limit, m->rate, settings,
 				   text, type, m->code, m->tree, spec, m->session, key, group, m->from_ms, m->to_ms,
-				   m->newest_first, header, worker, flow_key, target, payload, m->has_payload, m->unmatchable));
+				   m->newest_first, header, worker, flow_key, target, payload, m->has_payload, m->unmatchable,
+				   m->attempt, m->epoch));
 }
 
 static fb::Offset<hw::AttemptInfo> put(builder &b, const struct attempt_info *a)

@@ -23,6 +23,7 @@ enum {
 	FEATURE_MOVES = 2048,    /* of HELLO: the client answers MOVE, obeys GOODBYE.stay, and sets FEATURE_DRAINED */
 	FEATURE_DRAINED = 4096,  /* of HELLO: an operator has drained this session */
 	FEATURE_RECORDS = 8192,  /* TaskUnique, and the fields `replaces` and `subject_...` of TaskHead */
+	FEATURE_STEPS = 16384,   /* journals and messages. Only a client with this bit gets a task that has begun its steps */
 	FEATURES = FEATURE_LATER_VALUES | FEATURE_KEEPS | FEATURE_SERVED | FEATURE_CALL_CREDIT | FEATURE_FLOW,
 };
 enum { TASK_STATES_FIRST = TASK_DEAD + 1 }; /* how many version 0.1.0 knew */

@@ -32,7 +32,8 @@ enum report_verb { REPORT_NONE, REPORT_START, REPORT_COMPLETE, REPORT_FAIL, REPO
 		   REPORT_LAST = REPORT_RESUMED };
 enum signal_kind { SIGNAL_NONE, SIGNAL_CANCEL, SIGNAL_LEASE_LOST, SIGNAL_DEADLINE_SOON, SIGNAL_DRAIN, SIGNAL_INTERRUPT,
 		   SIGNAL_PAUSE, SIGNAL_RESUME, SIGNAL_STEP, SIGNAL_STOP, SIGNAL_POSTPONED, SIGNAL_LAST = SIGNAL_POSTPONED };
-enum { REPORT_FLAG_DELAY = 1, REPORT_FLAG_BLOB = 2, REPORT_FLAG_REFERENCE = 4, REPORT_FLAG_PAUSE_KEY = 8, REPORT_FLAG_AWAIT = 32 };
+enum { REPORT_FLAG_DELAY = 1, REPORT_FLAG_BLOB = 2, REPORT_FLAG_REFERENCE = 4, REPORT_FLAG_PAUSE_KEY = 8, REPORT_FLAG_AWAIT = 32,
+       REPORT_FLAG_SUSPEND = 64 };
 /* What the bytes of a payload, a result, a yield or an answer are. */
 enum payload_kind { PAYLOAD_INLINE, PAYLOAD_BLOB, PAYLOAD_REFERENCE, PAYLOAD_KINDS };
 /* What the flags of a report say of its bytes. */
@@ -178,6 +179,7 @@ struct msg_request {
 	uint64_t session;
 	struct span key, group; uint64_t from_ms, to_ms;
 	struct span header, worker, flow_key, target, payload; bool newest_first, has_payload, unmatchable;
+	uint32_t attempt, epoch;
 };
 struct attempt_info { uint64_t time_ms; uint32_t attempt, app_code; uint16_t code; struct span worker, text; struct process_info process; };
 struct task_info {

@@ -271,12 +271,13 @@ static enum err deliver_check(const struct msg_deliver *m, struct span payload, 
 }
 
 /* How many bytes a verb may carry: a result, an error text, or nothing. */
-static uint32_t report_size_max(uint8_t verb)
+static uint32_t report_size_max(const struct report_item *item)
 {
+	const uint8_t verb = item->verb;
 	if (verb == REPORT_COMPLETE || verb == REPORT_YIELD)
 		return LIMIT_PAYLOAD_BYTES;
 	bool text = verb == REPORT_FAIL || verb == REPORT_REJECT || verb == REPORT_PROGRESS || verb == REPORT_LOG;
-	return text ? LIMIT_TEXT_BYTES : 0;
+	return text || (verb == REPORT_RELEASE && item->flags & REPORT_FLAG_SUSPEND) ? LIMIT_TEXT_BYTES : 0;
 }
 
 static enum err report_pieces_check(const struct msg_report *m, struct span payload, char text[128])
@@ -301,8 +302,8 @@ static enum err report_check(const struct msg_report *m, struct span payload, ch
 		uint8_t verb = m->items[i].verb;
 		if (verb == REPORT_NONE || verb > REPORT_LAST)
 			return check_range(text, "REPORT.items.verb", i, verb);
-		if (m->items[i].size > report_size_max(verb))
-			return size_refused(text, "REPORT.items", i, m->items[i].size, report_size_max(verb));
+		if (m->items[i].size > 0 && m->items[i].size > report_size_max(&m->items[i]))
+			return size_refused(text, "REPORT.items", i, m->items[i].size, report_size_max(&m->items[i]));
 		bytes += m->items[i].size;
 	}
 	CHECK(check_payload("REPORT", payload, bytes, m->crc, text));

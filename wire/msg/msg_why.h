@@ -26,6 +26,7 @@ enum why_kind {
 	WHY_CONCURRENCY, WHY_RATE, WHY_WORKER_PAUSE,        /* limits of the queue; at_ms is when the last two end */
 	WHY_KEY_CONCURRENCY, WHY_KEY_RATE, WHY_KEY_PAUSE,   /* the same for its flow key */
 	WHY_KEY_TURN,    /* the queue is fair by key, and other tasks go first */
+	WHY_STEP,        /* text is a sentence: what a step waits for, or that a worker is too old for steps. value: the step or topic */
 	WHY_KINDS
 };
 

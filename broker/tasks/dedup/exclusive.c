@@ -1,6 +1,7 @@
 /* broker/tasks/dedup/exclusive.c: see exclusive.h. */
 #include "exclusive.h"
 
+#include "broker/tasks/steps/journal.h"
 #include "broker/tasks/flow/hooks.h"
 #include "broker/tasks/lease.h"
 #include "keys.h"
@@ -122,20 +123,6 @@ void dedup_free(struct tasks *t)
 	t->dedup = mem_resize(t, d, sizeof *d, 0);
 }
 
-/* The object of an open task, which is made if the task has none. */
-static struct hot *object_of(struct tasks *t, uint64_t task)
-{
-	uint32_t class;
-	struct hot *h;
-	bool open = task_open(t, task, &class, &h);
-	ENSURE(open);
-	if (!h) {
-		h = hot_new(t, task, class);
-		h->place = t->begun ? PLACE_FRESH : PLACE_NONE;
-	}
-	return h;
-}
-
 static uint64_t retention_of(struct tasks *t, uint64_t task)
 {
 	uint32_t index;
@@ -144,6 +131,12 @@ static uint64_t retention_of(struct tasks *t, uint64_t task)
 		return h->retention_ms;
 	const struct task_segment *s = segment_of(t, task, &index);
 	return t->options[class_options(segment_class(s, index))].retention_ms;
+}
+
+/* A task with steps is not replaced between two of them. */
+static bool is_running(const struct hot *h)
+{
+	return is_held(h) || h->has_steps;
 }
 
 /* ---- proposals ---- */
@@ -192,7 +185,7 @@ static uint64_t debounce_max_ms(const struct task_head *head)
 bool exclusive_is_waiting(const struct tasks *t, const struct exclusive *k)
 {
 	const struct hot *h = hot_find(t, k->first);
-	return !h || (!is_held(h) && !h->settling && !h->cancelling);
+	return !h || (!is_running(h) && !h->settling && !h->cancelling);
 }
 
 void exclusive_prepare(struct tasks *t, const struct task_head *head, struct span type, struct span payload, struct submit_view *v)
@@ -234,13 +227,13 @@ bool exclusive_replaces(const struct tasks *t, const struct submit_view *v)
 {
 	const struct exclusive *k = exclusive_find(t, v->dedup.name);
 	const struct hot *h = k ? hot_find(t, k->first) : NULL;
-	return k && (k->unique || k->next || !h || !is_held(h));
+	return k && (k->unique || k->next || !h || !is_running(h));
 }
 
 void exclusive_proposed(struct tasks *t, const struct submit_view *v)
 {
 	if (v->dedup.withheld)
-		task_withhold(t, object_of(t, v->dedup.withheld));
+		task_withhold(t, task_object(t, v->dedup.withheld));
 }
 
 bool exclusive_is_replaceable(const struct tasks *t, uint64_t task)
@@ -255,7 +248,7 @@ void exclusive_retain(struct tasks *t, uint64_t task, uint64_t retention_ms)
 {
 	if (retention_ms <= retention_of(t, task))
 		return;
-	struct hot *h = object_of(t, task);
+	struct hot *h = task_object(t, task);
 	h->retention_ms = retention_ms;
 	h->fixed = true;
 }
@@ -283,7 +276,7 @@ static void inherit(struct tasks *t, struct exclusive *k, uint64_t task, uint64_
 
 static void cancel_now(struct tasks *t, uint64_t task, uint64_t by, bool live)
 {
-	struct hot *h = object_of(t, task);
+	struct hot *h = task_object(t, task);
 	const struct settlement s = { .time_ms = t->time_ms, .live = live, .replaced_by = by,
 				      .item = { .task = task, .state = TASK_CANCELLED, .code = ERR_CANCELLED, .ready_ms = SETTLE_SUPERSEDED } };
 	task_finish(t, task, h, h->class, &s);
@@ -291,14 +284,17 @@ static void cancel_now(struct tasks *t, uint64_t task, uint64_t by, bool live)
 
 static void supersede(struct tasks *t, struct exclusive *k, const struct rec_dedup *d)
 {
-	struct hot *h = object_of(t, k->first);
+	struct hot *h = task_object(t, k->first);
 	const bool acts = t->begun && !h->settling && !h->cancelling;
-	if (acts && !is_held(h)) {
+	if (acts && !is_running(h)) {
 		view_take(t, h);
 		h->cancelling = true;
 	}
 	h->superseded = h->fixed = true; /* fixed: so that a checkpoint has the object */
-	if (d->mode == DEDUP_LATEST_CANCEL) {
+	if (d->mode == DEDUP_LATEST_CANCEL && h->has_steps) {
+		k->cancels = true;
+		steps_cancel(t, h);
+	} else if (d->mode == DEDUP_LATEST_CANCEL) {
 		if (!h->cancel_noted && h->life && h->life->lease)
 			h->life->lease->note.cancel_ms = d->deadline_ms;
 		k->cancels = h->cancel_noted = h->cancelling = true;

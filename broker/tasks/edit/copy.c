@@ -8,10 +8,15 @@
 
 #include "broker/tasks/dedup/exclusive.h"
 #include "broker/tasks/flow/hooks.h"
+#include "broker/tasks/steps/journal.h"
 
 /* Why an open task cannot be replaced by a copy, or NULL. */
 static const char *tie_of(const struct tasks *t, uint64_t task, const struct hot *h)
 {
+	if (h && h->has_journal)
+		return "has steps or messages";
+	if (steps_parent(t, h))
+		return "is the child of a task with steps";
 	if (h && h->blocked)
 		return "waits for other tasks";
 	if (map64_find(&t->before, task))
@@ -57,7 +62,9 @@ static enum copy_kind kind_of(struct tasks *t, const struct task_copy *copy, cha
 	struct hot *h;
 	bool open = task_open(t, copy->source, &class, &h);
 	const char *obstacle = open ? obstacle_of(t, copy->source, h) : copy->move ? "has already finished" : NULL;
-	if (!open && h && h->final == TASK_DEAD)
+	if (!open && h && h->final == TASK_DEAD && copy->move && h->has_journal)
+		obstacle = tie_of(t, copy->source, h);
+	else if (!open && h && h->final == TASK_DEAD)
 		return copy->move ? COPY_MOVE_DEAD : COPY_REVIVE;
 	if (open && !copy->move && !copy->corrected)
 		(void)snprintf(text, 256, "task %llu has not finished yet", (unsigned long long)copy->source);

@@ -69,8 +69,9 @@ void flow_rejoin_passed(struct tasks *t, struct queue *q);
 /* The oldest task of the next flow key to be served in this lane; 0 = none. */
 uint64_t flow_front(const struct queue *q, uint32_t slot, uint32_t priority);
 
-/* ---- peek.c, leases.c ---- */
+/* ---- peek.c, leases.c, woken.c ---- */
 
+void flow_woken(struct tasks *t, struct queue *q, const struct hot *h); /* a task with hot.suspended has entered its lane */
 bool flow_peek(struct tasks *t, struct queue *q, const uint64_t *slots, uint32_t words, uint32_t most, struct ready_run *out);
 void flow_leased(struct tasks *t, struct queue *q, uint32_t count, uint64_t now_ms); /* the first `count` of t->peeked */
 void flow_lease_restored(struct tasks *t, struct queue *q, struct hot *h, uint64_t now_ms);

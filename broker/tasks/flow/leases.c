@@ -97,6 +97,8 @@ void flow_leased(struct tasks *t, struct queue *q, uint32_t count, uint64_t now_
 	uint32_t slot = t->peeked.slot, priority = t->peeked.priority;
 	uint64_t first = t->peeked.first, tokens = (uint64_t)count * task_flow(t, first).cost;
 	struct key_lane *kl = key_lane_from(t->peeked.lane);
+	if (t->peeked.returned && hot_find(t, first)->suspended)
+		tokens = 0;
 	(void)flow_clock(t, now_ms);
 	if (!kl) /* it may be a side lane */
 		kl = key_lane_get(t, fq, slot, priority, first);
@@ -222,6 +224,7 @@ void flow_lease_ended(struct tasks *t, struct queue *q, const struct hot *h)
 		key_update(t, kl->key);
 	}
 	key_update(t, fq->all);
-	if (fq->all->lenders > 0 && fq->all->concurrency > 0) /* a borrower may fit now, although the queue is still full */
+	/* A borrower or a woken task may fit now, although the queue is still held. */
+	if ((fq->all->lenders > 0 && fq->all->concurrency > 0) || (fq->woken.first && woken_front(t, fq)))
 		flow_wake(t, fq, TASKS_ANY_SLOT);
 }

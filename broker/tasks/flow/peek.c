@@ -270,6 +270,17 @@ static bool peek_preferred(const struct peek *p, uint32_t most)
 	return p->t->peeked.out_of_turn = true;
 }
 
+static void peek_alone(struct tasks *t, struct queue *q, struct hot *h, struct ready_run *out)
+{
+	*out = (struct ready_run){ .first_task = h->task, .count = 1, .attempt = h->acquired + 1, .slot = hot_slot(t, h), .returned = true };
+	bool found = task_locate(t, h->task, &out->addr, &out->item);
+	ENSURE(found);
+	t->peeked.priority = class_priority(h->class);
+	t->peeked.returned = t->peeked.out_of_turn = true;
+	t->peeked.borrows = false;
+	t->peeked.lane = lane_move_to_front(t, q, h);
+}
+
 static bool peek_borrower(const struct peek *p, struct flow_key *key, struct hot *h)
 {
 	struct tasks *t = p->t;
@@ -278,12 +289,8 @@ static bool peek_borrower(const struct peek *p, struct flow_key *key, struct hot
 	if (!is_wanted(p, slot) || (t->filter && !t->filter->takes(t->filter->ctx, slot, h->task, &bin)) ||
 	    (key->size > 0 && bucket_affords(&key->bucket, task_flow(t, h->task).cost, p->now_ms) == 0))
 		return false;
-	*p->out = (struct ready_run){ .first_task = h->task, .count = 1, .attempt = h->acquired + 1, .slot = slot, .returned = true };
-	bool found = task_locate(t, h->task, &p->out->addr, &p->out->item);
-	ENSURE(found);
-	t->peeked.priority = class_priority(h->class);
-	t->peeked.returned = t->peeked.borrows = t->peeked.out_of_turn = true;
-	t->peeked.lane = lane_move_to_front(t, p->fq->queue, h);
+	peek_alone(t, p->fq->queue, h, p->out);
+	t->peeked.borrows = true;
 	return true;
 }
 
@@ -358,22 +365,34 @@ static bool queue_affords(const struct peek *p)
 	return false;
 }
 
-bool flow_peek(struct tasks *t, struct queue *q, const uint64_t *slots, uint32_t words, uint32_t most, struct ready_run *out)
+static bool peek_with_tokens(struct tasks *t, struct queue *q, const uint64_t *slots, uint32_t words, uint32_t most, struct ready_run *out)
 {
 	struct flow_key *all = q->flow->all;
 	uint64_t wakes, now_ms = t->flow->now_ms;
 	do { /* a peek can open a lane that it has already passed */
 		uint32_t tokens = bucket_affords(&all->bucket, 1, now_ms);
-		struct peek p = { t, q->flow, slots, slots ? MIN_OF(words, q->slot_words) : q->slot_words, MIN_OF(most, tokens), now_ms, out };
+		struct peek p = { t, q->flow, slots, words, MIN_OF(most, tokens), now_ms, out };
 		wakes = t->flow->wakes;
-		if (all->paused_until_ms <= now_ms && tokens > 0 && peek_tasks(&p, key_room(all, 0)) && (tokens == UINT32_MAX || queue_affords(&p))) {
-			t->peeked.queue = q->flow->id;
-			t->peeked.count = out->count;
-			t->peeked.slot = out->slot;
-			t->peeked.first = out->first_task;
+		if (all->paused_until_ms <= now_ms && tokens > 0 && peek_tasks(&p, key_room(all, 0)) && (tokens == UINT32_MAX || queue_affords(&p)))
 			return true;
-		}
 		key_update(t, all);
 	} while (wakes != t->flow->wakes && !gave_up(t));
 	return false;
+}
+
+bool flow_peek(struct tasks *t, struct queue *q, const uint64_t *slots, uint32_t words, uint32_t most, struct ready_run *out)
+{
+	const bool has_woken = q->flow->woken.first && woken_front(t, q->flow);
+	words = slots ? MIN_OF(words, q->slot_words) : q->slot_words;
+	if (!peek_with_tokens(t, q, slots, words, most, out)) {
+		struct hot *h = has_woken && !gave_up(t) ? woken_next(t, q->flow, slots, words) : NULL;
+		if (!h)
+			return false;
+		peek_alone(t, q, h, out);
+	}
+	t->peeked.queue = q->flow->id;
+	t->peeked.count = out->count;
+	t->peeked.slot = out->slot;
+	t->peeked.first = out->first_task;
+	return true;
 }

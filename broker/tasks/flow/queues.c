@@ -175,6 +175,7 @@ void flow_queue_free(struct tasks *t, struct queue *q)
 	key_free(t, fq->all);
 	map64_free(&fq->keys, &t->memory);
 	chain_leave(&fq->outdated);
+	fifo_free(t, &fq->woken);
 	flow_lanes_free(t, fq);
 	levels_free(t, fq);
 	exceptions_free(t, fq);

@@ -211,6 +211,7 @@ struct flow_queue {
 	double borrowers_lead;
 	uint32_t borrowing_keys, open_lanes; /* the first as of the last borrower's start */
 	struct scarcity scarcity;
+	struct fifo woken;             /* see woken.c */
 	/* The next task costs more than the queue's bucket has. Only higher priorities may pass it, or it could wait for ever. */
 	uint32_t saving_cost, saving_priority;
 	uint32_t last_cost;            /* of the task that entered last: an estimate for the scaling signal */
@@ -287,6 +288,11 @@ static inline uint32_t key_room(const struct flow_key *key, uint32_t lent)
 	uint64_t running = (key->size > 0 ? key->running : key->queue->queue->leased) - lent;
 	return key->concurrency == 0 ? UINT32_MAX : key->concurrency - (uint32_t)MIN_OF(running, (uint64_t)key->concurrency);
 }
+
+/* ---- woken.c ---- */
+
+struct hot *woken_front(struct tasks *t, struct flow_queue *fq); /* drops those that have left; NULL: there is none */
+struct hot *woken_next(struct tasks *t, struct flow_queue *fq, const uint64_t *slots, uint32_t words); /* one that may start, or NULL */
 
 /* ---- waiting.c ---- */
 

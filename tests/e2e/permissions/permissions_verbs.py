@@ -6,6 +6,7 @@ from typing import Any, Callable
 from permissions_step import Row, Step, rows
 from permissions_world import BLOB, HOUR_MS, PIN, PLAIN_SCHEMA, VNET
 from rules import Table, code, spec, specs
+from step_entries import step_entry
 from wire import SCHEMA, decode
 
 Arguments = Callable[[Step], Table]
@@ -52,6 +53,14 @@ def request(verb: str, arguments: Arguments) -> Callable[[Step], str]:
             s.derived(made["secret"], made["expires_ms"])
         return s.outcome(reply)
     return run
+
+
+def record_step(s: Step) -> str:
+    """The lease is all that a worker needs, and the lease of another principal is of no use."""
+    worker, ref = (s.c, s.a.lease) if s.a.denied else s.leased()
+    lease = {"tasks": [ref["task"]], "attempt": ref["attempt"], "epoch": ref["epoch"]}
+    worker.ask("TaskJournal", **lease)
+    return s.outcome(worker.ask("TaskRecord", spec=step_entry("Run", "forged", b"forged"), **lease))
 
 
 def nothing(_: Step) -> Table:
@@ -134,6 +143,8 @@ QUESTIONS: dict[str, tuple[Arguments, ...]] = {
     "TaskShow": (every_task,),
     "TaskPeek": (every_task,),
     "TaskWhy": (task("ready"), task("dead"), task("held")),
+    "TaskJournal": (task("held"),),
+    "TaskSend": (task("ready", name="topic"),),
     "TaskTree": (task("held"),),
     "TaskList": (nothing, queue),
     "TaskFind": (queue, lambda s: {"type": s.a.type}, lambda s: {"group": s.a.group}),
@@ -249,4 +260,5 @@ VERBS: dict[str, list[Row]] = {
     **{verb: rows(request(verb, nothing), admin=True) for verb in ADMIN_QUESTIONS},
     **{verb: rows(request(verb, way), admin=True, changes=True) for verb, way in ADMIN_CHANGES.items()},
 }
+VERBS["TaskRecord"] = rows(record_step)
 VERBS["AccessToken"] += rows(stored_login(), stored_login("renew", "resume", "logout"), changes=True)

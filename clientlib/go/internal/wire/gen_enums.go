@@ -215,6 +215,7 @@ const (
 	ReportFlagPauseKey  = 8
 	ReportFlagLateAck   = 16
 	ReportFlagAwait     = 32
+	ReportFlagSuspend   = 64
 )
 
 const (
@@ -229,6 +230,7 @@ const (
 	FeatureMoves       = 2048
 	FeatureDrained     = 4096
 	FeatureRecords     = 8192
+	FeatureSteps       = 16384
 )
 
 type MoveStage uint8
@@ -477,6 +479,36 @@ var namesOfSignal = map[Signal]string{
 
 func (v Signal) String() string { return enumName(namesOfSignal, v) }
 
+type StepKind uint8
+
+const (
+	StepKindNone     StepKind = 0
+	StepKindRun      StepKind = 1
+	StepKindSleep    StepKind = 2
+	StepKindReceive  StepKind = 3
+	StepKindChild    StepKind = 4
+	StepKindWait     StepKind = 5
+	StepKindMessage  StepKind = 16
+	StepKindChildEnd StepKind = 17
+	StepKindCancel   StepKind = 18
+	StepKindRedrive  StepKind = 19
+)
+
+var namesOfStepKind = map[StepKind]string{
+	StepKindNone:     "NONE",
+	StepKindRun:      "RUN",
+	StepKindSleep:    "SLEEP",
+	StepKindReceive:  "RECEIVE",
+	StepKindChild:    "CHILD",
+	StepKindWait:     "WAIT",
+	StepKindMessage:  "MESSAGE",
+	StepKindChildEnd: "CHILD_END",
+	StepKindCancel:   "CANCEL",
+	StepKindRedrive:  "REDRIVE",
+}
+
+func (v StepKind) String() string { return enumName(namesOfStepKind, v) }
+
 type Overflow uint8
 
 const (
@@ -545,9 +577,12 @@ const (
 	VerbWorkerUnblock      Verb = 35
 	VerbWorkerBlocked      Verb = 36
 	VerbEntryRemove        Verb = 37
+	VerbTaskSend           Verb = 39
 	VerbTaskWhy            Verb = 40
 	VerbTaskFind           Verb = 41
 	VerbTaskUnique         Verb = 42
+	VerbTaskJournal        Verb = 43
+	VerbTaskRecord         Verb = 44
 	VerbTaskInterrupt      Verb = 45
 	VerbTaskPause          Verb = 46
 	VerbTaskResume         Verb = 47
@@ -653,9 +688,12 @@ var namesOfVerb = map[Verb]string{
 	VerbWorkerUnblock:      "WORKER_UNBLOCK",
 	VerbWorkerBlocked:      "WORKER_BLOCKED",
 	VerbEntryRemove:        "ENTRY_REMOVE",
+	VerbTaskSend:           "TASK_SEND",
 	VerbTaskWhy:            "TASK_WHY",
 	VerbTaskFind:           "TASK_FIND",
 	VerbTaskUnique:         "TASK_UNIQUE",
+	VerbTaskJournal:        "TASK_JOURNAL",
+	VerbTaskRecord:         "TASK_RECORD",
 	VerbTaskInterrupt:      "TASK_INTERRUPT",
 	VerbTaskPause:          "TASK_PAUSE",
 	VerbTaskResume:         "TASK_RESUME",

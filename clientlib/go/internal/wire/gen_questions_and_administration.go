@@ -394,6 +394,8 @@ type Request struct {
 	Payload     []byte
 	HasPayload  bool
 	Unmatchable bool
+	Attempt     uint32
+	Epoch       uint32
 }
 
 func NewRequest() (m Request) {
@@ -421,6 +423,8 @@ func (m *Request) visit(c *codec) {
 	text(c, 21, &m.FlowKey, optional)
 	text(c, 22, &m.Target, optional)
 	byteVector(c, 23, &m.Payload, optional)
+	integer(c, 26, &m.Attempt, 4, 0)
+	integer(c, 27, &m.Epoch, 4, 0)
 	integer(c, 0, &m.Verb, 2, 0)
 	integer(c, 10, &m.Code, 2, 0)
 	integer(c, 3, &m.State, 1, 0)

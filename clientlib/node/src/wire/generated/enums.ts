@@ -108,6 +108,7 @@ export const ReportFlag = {
   PauseKey: 8,
   LateAck: 16,
   Await: 32,
+  Suspend: 64,
 } as const;
 export type ReportFlag = (typeof ReportFlag)[keyof typeof ReportFlag];
 
@@ -123,6 +124,7 @@ export const Feature = {
   Moves: 2048n,
   Drained: 4096n,
   Records: 8192n,
+  Steps: 16384n,
 } as const;
 export type Feature = (typeof Feature)[keyof typeof Feature];
 
@@ -238,6 +240,20 @@ export const Signal = {
 } as const;
 export type Signal = (typeof Signal)[keyof typeof Signal];
 
+export const StepKind = {
+  None: 0,
+  Run: 1,
+  Sleep: 2,
+  Receive: 3,
+  Child: 4,
+  Wait: 5,
+  Message: 16,
+  ChildEnd: 17,
+  Cancel: 18,
+  Redrive: 19,
+} as const;
+export type StepKind = (typeof StepKind)[keyof typeof StepKind];
+
 export const Overflow = {
   Block: 0,
   DropOldest: 1,
@@ -284,9 +300,12 @@ export const Verb = {
   WorkerUnblock: 35,
   WorkerBlocked: 36,
   EntryRemove: 37,
+  TaskSend: 39,
   TaskWhy: 40,
   TaskFind: 41,
   TaskUnique: 42,
+  TaskJournal: 43,
+  TaskRecord: 44,
   TaskInterrupt: 45,
   TaskPause: 46,
   TaskResume: 47,

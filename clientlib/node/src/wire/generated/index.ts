@@ -3,6 +3,7 @@ export * from "./enums.js";
 export * from "./session.js";
 export * from "./tasks_worker_side.js";
 export * from "./tasks_producer_side.js";
+export * from "./steps.js";
 export * from "./events.js";
 export * from "./questions_and_administration.js";
 export * from "./directory.js";

@@ -352,6 +352,8 @@ export interface Request {
   payload: Uint8Array;
   hasPayload: boolean;
   unmatchable: boolean;
+  attempt: number;
+  epoch: number;
 }
 export type RequestInit = fb.Init<Request, never, {
   settings: QueueSettingsInit;
@@ -383,6 +385,8 @@ export const Request = new fb.Table<Request, RequestInit>("Request", [
   fb.optional("payload", fb.bytes),
   fb.scalar("hasPayload", fb.bool, false),
   fb.scalar("unmatchable", fb.bool, false),
+  fb.scalar("attempt", fb.u32, 0),
+  fb.scalar("epoch", fb.u32, 0),
 ]);
 
 export interface QueueInfo {

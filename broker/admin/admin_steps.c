@@ -1,0 +1,220 @@
+/* broker/admin/admin_steps.c: see admin_steps.h. The lease of a task is all that its worker needs to use the journal. */
+#include "admin_steps.h"
+
+#include "broker/permit/blob.h"
+#include "broker/session/permit.h"
+#include "broker/state/types.h"
+#include "broker/tasks/steps/steps.h"
+#include "task_search.h"
+
+enum { PAGE_BYTES = LIMIT_STEP_REQUEST, READ_RETRIES = 256 };
+
+struct steps_request {
+	struct conn *c;
+	struct shard *s;
+	const struct msg_request *m;
+	uint32_t correlation;
+	uint64_t task;
+	char text[256];
+};
+
+static enum err refuse(struct steps_request *r, enum err code, const char *why)
+{
+	(void)snprintf(r->text, sizeof r->text, "%s", why);
+	return code;
+}
+
+/* ERR_AGAIN holds the connection, so a disk that does not answer becomes an error. */
+static enum err unreadable(struct steps_request *r, enum err e)
+{
+	if (e == ERR_AGAIN && r->c->traffic->retries < READ_RETRIES)
+		return e;
+	if (e == ERR_AGAIN || e == ERR_IO || e == ERR_RESOURCE_EXHAUSTED)
+		return refuse(r, ERR_UNAVAILABLE, "the task cannot be read from the disk now; try again");
+	return refuse(r, ERR_DAMAGED, "the journal of the task cannot be read: the log is damaged");
+}
+
+static void reply_applied(struct pending *p, const struct applied *applied, bool inbox)
+{
+	struct shard *s = p->conn->s;
+	char text[256] = "";
+	if (applied->code != ERR_OK)
+		(void)snprintf(text, sizeof text, "%s", applied->code == ERR_WRONG_STATE ? "the task has just finished" : err_text(applied->code));
+	else if (steps_warning(s->tasks, p->asked, inbox, text) && p->affected == 0) /* affected: it was over 80 % before */
+		shard_note(s, SHARD_WARN, "steps", "limit", "%s", text);
+	admin_reply(p->conn, p->correlation, (enum err)applied->code, text, inbox ? p->asked : applied->affected);
+}
+
+static void entries_applied(struct shard *s, struct pending *p, const struct applied *applied)
+{
+	(void)s;
+	reply_applied(p, applied, false);
+}
+
+static void message_applied(struct shard *s, struct pending *p, const struct applied *applied)
+{
+	(void)s;
+	reply_applied(p, applied, true);
+}
+
+static enum err reply_when_applied(struct steps_request *r, enum err e)
+{
+	const bool inbox = r->m->verb == VERB_TASK_SEND;
+	if (e == ERR_OK)
+		confirm_push(r->s, &(struct pending){ .applied = inbox ? message_applied : entries_applied, .origin = APPLIED_ADMIN, .records = 1,
+						      .conn = r->c, .correlation = r->correlation, .asked = r->task,
+						      .affected = steps_warning(r->s->tasks, r->task, inbox, r->text) });
+	return e;
+}
+
+/* ---- workers ---- */
+
+/* A handler in a child process has a session of its own, so the same principal counts as the holder. */
+static enum err check_lease(struct steps_request *r)
+{
+	const struct task_ref ref = { r->task, r->m->attempt, r->m->epoch };
+	struct holder *holder;
+	enum err e = steps_holder(r->s->tasks, &ref, &holder, r->text);
+	if (e == ERR_OK && ((const struct session *)tasks_holder_ctx(holder))->scope != r->c->session->scope)
+		e = refuse(r, ERR_STALE_LEASE, "the lease of the task has ended");
+	if (e == ERR_OK)
+		steps_heard(r->s->tasks, r->task, r->s->clock.wall_ms);
+	return e;
+}
+
+static enum err begin(struct steps_request *r)
+{
+	struct task_view view;
+	struct log_record record;
+	struct submit_record submitted;
+	struct task_head head;
+	enum err e = tasks_show(r->s->tasks, r->task, &view) ? log_fetch(r->s->log, view.addr, &record) : ERR_NOT_FOUND;
+	if (e == ERR_OK)
+		e = submit_record_open(&record, &submitted);
+	if (e == ERR_OK)
+		e = task_head_receive(submitted.head, &head, r->text);
+	if (e != ERR_OK)
+		return unreadable(r, e);
+	const struct span vnet = vnet_of(tasks_queue_name(r->s->tasks, view.queue)), type = types_resolve(r->s->state.types, head.type);
+	const uint64_t key = head.key.len > 0 ? steps_key(r->s->tasks, vnet, submitted.submitter, type, head.key) : 0;
+	return reply_when_applied(r, steps_propose_begin(r->s->tasks, r->s->log, r->task, key, r->text));
+}
+
+static enum err record(struct steps_request *r)
+{
+	struct span rest = r->m->spec;
+	enum err e = check_lease(r);
+	if (e == ERR_OK && !log_has_room(r->s, 4096 + rest.len))
+		return ERR_AGAIN;
+	for (struct step s; e == ERR_OK && !permit_all_blobs(r->c->session) && step_next(&rest, &s);)
+		if (s.e.payload == PAYLOAD_BLOB && !permit_blob_refs(r->c->session, s.value, r->text))
+			e = ERR_NOT_FOUND;
+	if (e != ERR_OK)
+		return e;
+	return reply_when_applied(r, steps_propose_put(r->s->tasks, r->s->log, r->task, r->m->spec, r->s->clock.wall_ms, r->text));
+}
+
+/* Times become dates, and deadlines the time that is left. */
+static void prepare_for_client(const struct steps_request *r, struct buf *entries)
+{
+	const uint64_t now_ms = r->s->clock.wall_ms;
+	struct span rest = buf_span(entries);
+	uint8_t *at = entries->data;
+	for (struct step s; step_next(&rest, &s); at += step_size(&s)) {
+		s.e.time_ms = shard_date(r->s, s.e.time_ms);
+		if (s.e.state == TASK_SCHEDULED && s.e.ref != STEP_NO_DEADLINE)
+			s.e.ref -= MIN_OF(s.e.ref, now_ms);
+		memcpy(at, &s.e, sizeof s.e);
+		blob_grant_payload(r->c->session, s.e.payload, s.value);
+	}
+}
+
+static enum err journal(struct steps_request *r)
+{
+	struct shard *s = r->s;
+	const bool by_worker = r->m->attempt > 0;
+	enum err e = by_worker ? check_lease(r) : permit_task(r->c->session, ACCESS_SEE, r->task, r->text);
+	if (e != ERR_OK)
+		return e;
+	if (by_worker && !steps_begun(s->tasks, r->task))
+		return begin(r);
+	if (by_worker && r->m->cursor == 0 && steps_unapplied(s->tasks, r->task)) /* an earlier attempt may have written it */
+		return ERR_AGAIN;
+	struct buf entries = { NULL, 0, 0 };
+	const struct steps_view view = steps_show(s->tasks, r->task);
+	uint32_t next = (uint32_t)MIN_OF(r->m->cursor, (uint64_t)view.entries);
+	e = steps_read(s->tasks, s->log, r->task, &next, PAGE_BYTES, &entries);
+	if (e == ERR_OK) {
+		prepare_for_client(r, &entries);
+		const struct span page = buf_span(&entries);
+		s->answer.kind = FRAME_REPLY;
+		s->answer.reply = (struct msg_reply){ .count = view.arrivals, .next = next < view.entries ? next : 0, .specs = &page,
+						      .spec_count = page.len > 0 };
+		msg_encode(conn_out(r->c), &s->answer, r->correlation, NULL, 0);
+		conn_touch(r->c);
+	}
+	buf_free(&entries);
+	return e == ERR_OK ? e : unreadable(r, e);
+}
+
+/* ---- senders ---- */
+
+static enum err find_by_key(struct steps_request *r)
+{
+	const struct session *session = r->c->session;
+	const struct span type = types_resolve(r->s->state.types, r->m->type);
+	const struct span own = span_str(session->who.name), submitter = r->m->worker.len > 0 ? r->m->worker : own;
+	const struct span vnet = span_str(session->vnet);
+	const uint8_t kind = span_eq(submitter, span_str("local")) ? WHO_LOCAL : WHO_PRINCIPAL;
+	if (r->m->type.len == 0 || r->m->key.len == 0)
+		return refuse(r, ERR_INVALID_INPUT, "a message needs one task id, or the type and the idempotency key of a task");
+	const uint64_t scope = span_eq(submitter, own) ? session->scope : permit_scope(kind, submitter, session->vnet);
+	r->task = steps_find(r->s->tasks, scope, type, r->m->key, steps_key(r->s->tasks, vnet, submitter, type, r->m->key), r->s->clock.wall_ms);
+	return ERR_OK;
+}
+
+static enum err permit_send(struct steps_request *r)
+{
+	const struct session *session = r->c->session;
+	struct task_view view;
+	const bool known = r->task && tasks_show(r->s->tasks, r->task, &view);
+	if (known && permit_known_task(session, ACCESS_SUBMIT, r->task, &view))
+		return permit_is_outside(session, tasks_queue_name(r->s->tasks, view.queue), r->task, r->text) ? ERR_PERMISSION : ERR_OK;
+	enum err e = permit_task_change(session, r->task, r->text);
+	if (e == ERR_NOT_FOUND && r->m->tasks.count == 0)
+		return refuse(r, e, "no task of this type was submitted with this idempotency key; keys belong to the principal that submits");
+	return e;
+}
+
+static enum err send_message(struct steps_request *r)
+{
+	const struct msg_request *m = r->m;
+	const struct step message = { .e.payload = (uint8_t)MIN_OF(m->code, PAYLOAD_KINDS), .name = m->name, .value = m->payload };
+	enum err e = m->tasks.count == 0 ? find_by_key(r) : ERR_OK;
+	if (e == ERR_OK)
+		e = permit_send(r);
+	if (e == ERR_OK && m->code == PAYLOAD_BLOB && !permit_blob_refs(r->c->session, m->payload, r->text))
+		e = ERR_NOT_FOUND;
+	if (e != ERR_OK)
+		return e;
+	if (!log_has_room(r->s, 4096 + m->payload.len))
+		return ERR_AGAIN;
+	e = steps_propose_send(r->s->tasks, r->s->log, r->task, message, m->text, r->s->clock.wall_ms, r->text);
+	if (e != ERR_EXISTS)
+		return reply_when_applied(r, e);
+	admin_reply(r->c, r->correlation, ERR_OK, "", r->task);
+	return ERR_OK;
+}
+
+enum err admin_steps(struct conn *c, const struct msg_request *m, uint32_t correlation)
+{
+	struct steps_request r = { .c = c, .s = c->s, .m = m, .correlation = correlation, .task = m->tasks.count ? m->tasks.at[0] : 0 };
+	enum err e;
+	if (m->tasks.count > 1 || (m->tasks.count == 0 && m->verb != VERB_TASK_SEND))
+		e = refuse(&r, ERR_INVALID_INPUT, "exactly one task id is required");
+	else
+		e = m->verb == VERB_TASK_SEND ? send_message(&r) : m->verb == VERB_TASK_RECORD ? record(&r) : journal(&r);
+	if (e != ERR_OK && e != ERR_AGAIN)
+		admin_reply(c, correlation, e, r.text, 0);
+	return e == ERR_AGAIN ? e : ERR_OK;
+}

@@ -1,0 +1,81 @@
+/* broker/tasks/steps/checkpoint.c: the journals as part 30 of a checkpoint. docs/diskformat.md has the layout. */
+#include "journal.h"
+
+enum { SECTION_VERSION = 1, FLAG_BEGUN = 1, FLAG_SUSPENDED = 2, FLAG_CANCELLED = 4 };
+
+struct stored_journal { uint64_t task, flags; struct journal_counts n; };
+
+static bool has_journal(const struct hot *h) { return h->has_journal; }
+
+void steps_put(const struct tasks *t, struct buf *out)
+{
+	uint32_t count;
+	struct hot **hots = hots_sorted(t, has_journal, &count);
+	buf_append(out, &(uint64_t){ SECTION_VERSION }, sizeof(uint64_t));
+	for (uint32_t i = 0; i < count; i++) {
+		const struct hot *h = hots[i];
+		const struct journal *j = journal_of(t, h->task);
+		const struct stored_journal stored = {
+			h->task, (h->has_steps ? FLAG_BEGUN : 0) | (h->suspended ? FLAG_SUSPENDED : 0) | (j->cancelled ? FLAG_CANCELLED : 0), j->n };
+		buf_append(out, &stored, sizeof stored);
+		buf_append(out, j->parts, j->n.part_count * sizeof *j->parts);
+		buf_append(out, j->ids, j->n.id_count * sizeof *j->ids);
+		buf_append(out, j->waits, j->n.waits_size);
+	}
+	free(hots);
+}
+
+static void *copy_of(struct tasks *t, struct span bytes)
+{
+	void *copy = mem_resize(t, NULL, 0, bytes.len);
+	return bytes.len > 0 ? memcpy(copy, bytes.data, bytes.len) : NULL;
+}
+
+static bool part_is_valid(const struct journal *j, uint32_t i)
+{
+	const struct journal_part *p = &j->parts[i];
+	if ((i == 0 && p->first != 0) || p->first >= part_end(j, i) || p->bytes > LIMIT_STEP_REQUEST)
+		return false;
+	if (p->what == PART_ENTRIES)
+		return p->addr != 0;
+	return part_end(j, i) == p->first + 1 && (p->what >= TASK_DONE ? p->what <= TASK_DEAD : p->what <= PART_REDRIVE && p->addr == 0);
+}
+
+static bool get_journal(struct tasks *t, struct reader *r)
+{
+	struct stored_journal stored;
+	read_into(r, &stored, sizeof stored);
+	struct hot *h = r->failed || stored.task == 0 ? NULL : hot_find(t, stored.task);
+	if (!h || h->has_journal)
+		return false;
+	const struct span parts = read_bytes(r, stored.n.part_count * sizeof(struct journal_part));
+	const struct span ids = read_bytes(r, stored.n.id_count * sizeof(uint64_t)), waits = read_bytes(r, stored.n.waits_size);
+	if (r->failed || (waits.len > 0 && waits.data[waits.len - 1] != '\n') || (stored.n.entries > 0) != (stored.n.part_count > 0))
+		return false;
+	struct journal *j = journal_make(t, h);
+	*j = (struct journal){ .n = stored.n, .parts = copy_of(t, parts), .ids = copy_of(t, ids), .waits = copy_of(t, waits),
+			       .cancelled = stored.flags & FLAG_CANCELLED };
+	h->has_steps = stored.flags & FLAG_BEGUN;
+	h->suspended = stored.flags & FLAG_SUSPENDED;
+	h->compensates = j->cancelled;
+	journal_index(t, h->task, j->n.key);
+	bool valid = true;
+	for (uint32_t i = 0; i < j->n.part_count; i++) {
+		valid = valid && part_is_valid(j, i);
+		if (j->parts[i].addr)
+			pin_add(t, j->parts[i].addr, PIN_BYTES + j->parts[i].bytes);
+	}
+	return valid;
+}
+
+enum err steps_get(struct tasks *t, struct span section, char text[256])
+{
+	struct reader r = { .rest = section };
+	bool valid = read_u64(&r) == SECTION_VERSION;
+	while (valid && r.rest.len > 0)
+		valid = get_journal(t, &r);
+	if (valid)
+		return ERR_OK;
+	(void)snprintf(text, 256, "the checkpoint's section of journals is invalid at byte %zu", section.len - r.rest.len);
+	return ERR_DAMAGED;
+}

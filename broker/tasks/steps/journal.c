@@ -1,0 +1,357 @@
+/* broker/tasks/steps/journal.c: the durable state of journals, which only apply changes.
+ *
+ * Invariants
+ *  1. Entries are numbered from 0 and never change. The parts cover them without a gap.
+ *  2. A suspended task has read every arrival from before its suspension. A later one that it waits for makes it ready. */
+#include "journal.h"
+
+#include "broker/state/blob_index.h"
+#include "broker/tasks/lease.h"
+
+struct journal *journal_make(struct tasks *t, struct hot *h)
+{
+	if (h->has_journal)
+		return journal_of(t, h->task);
+	struct journal *j = mem_resize(t, NULL, 0, sizeof *j);
+	*j = (struct journal){ .parts = NULL };
+	map64_add(&t->steps.journals, h->task, (uintptr_t)j, &t->memory);
+	h->has_journal = true;
+	return j;
+}
+
+/* After its window, a key can be used for a second task. The newer one has it. */
+void journal_index(struct tasks *t, uint64_t task, uint64_t key)
+{
+	struct map64_slot *slot = key ? map64_find(&t->steps.by_key, key) : NULL;
+	if (slot)
+		slot->value = MAX_OF(slot->value, task);
+	else if (key)
+		map64_add(&t->steps.by_key, key, task, &t->memory);
+}
+
+static void set_waits(struct tasks *t, struct journal *j, struct span lines)
+{
+	j->waits = mem_resize(t, j->waits, j->n.waits_size, lines.len);
+	j->n.waits_size = (uint16_t)lines.len;
+	if (lines.len > 0)
+		memcpy(j->waits, lines.data, lines.len);
+}
+
+static void parts_resize(struct tasks *t, struct journal *j, uint32_t count)
+{
+	j->parts = mem_resize(t, j->parts, j->n.part_count * sizeof *j->parts, count * sizeof *j->parts);
+	j->n.part_count = count;
+}
+
+static void parts_unpin(struct tasks *t, const struct journal *j, uint32_t from, uint32_t end)
+{
+	for (uint32_t i = from; i < end; i++)
+		if (j->parts[i].addr)
+			pin_drop(t, j->parts[i].addr);
+}
+
+static void part_add(struct tasks *t, struct journal *j, struct journal_part part, uint32_t count)
+{
+	parts_resize(t, j, j->n.part_count + 1);
+	part.first = j->n.entries;
+	j->parts[j->n.part_count - 1] = part;
+	j->n.entries += count;
+	if (part.addr)
+		pin_add(t, part.addr, PIN_BYTES + part.bytes);
+}
+
+uint32_t journal_position(const struct journal *j, uint32_t entry)
+{
+	uint32_t low = 0;
+	for (uint32_t high = j->n.part_count; high - low > 1;) {
+		uint32_t middle = low + (high - low) / 2;
+		*(j->parts[middle].first <= entry ? &low : &high) = middle;
+	}
+	return low;
+}
+
+void journal_free(struct tasks *t, struct hot *h)
+{
+	struct map64_slot *slot = map64_find(&t->steps.journals, h->task);
+	struct journal *j = (struct journal *)(uintptr_t)slot->value;
+	map64_remove(&t->steps.journals, slot);
+	slot = j->n.key ? map64_find(&t->steps.by_key, j->n.key) : NULL;
+	if (slot && slot->value == h->task)
+		map64_remove(&t->steps.by_key, slot);
+	parts_unpin(t, j, 0, j->n.part_count);
+	parts_resize(t, j, 0);
+	set_waits(t, j, span_of(NULL, 0));
+	blobs_drop_task(t->blobs, BLOB_OF_YIELD, h->task, t->time_ms);
+	(void)mem_resize(t, j->ids, j->n.id_count * sizeof *j->ids, 0);
+	(void)mem_resize(t, j, sizeof *j, 0);
+	h->has_journal = h->has_steps = h->suspended = false;
+}
+
+void steps_free(struct tasks *t)
+{
+	uint64_t at = 0, task;
+	for (struct hot *h; t->steps.journals.count > 0 && (h = hots_next(t, &at, &task)) != NULL;)
+		if (h->has_journal)
+			journal_free(t, h);
+	map64_free(&t->steps.journals, &t->memory);
+	map64_free(&t->steps.by_key, &t->memory);
+	buf_free(&t->steps.scratch);
+}
+
+/* ---- limits ---- */
+
+struct usage_of_limit { uint64_t used, limit; const char *what; };
+
+/* Finds a limit of which more than `percent` would be used after `count` more entries. */
+static bool limit_passed(const struct journal *j, bool message, uint32_t count, size_t bytes, uint32_t percent, struct usage_of_limit *out)
+{
+	const struct journal_counts n = j ? j->n : (struct journal_counts){ 0 };
+	const struct usage_of_limit all[] = {
+		{ n.written + count, LIMIT_STEP_ENTRIES, "entries in its journal" },
+		{ n.bytes + bytes, LIMIT_STEP_BYTES, "bytes in its journal" },
+		{ n.messages + count, LIMIT_STEP_ENTRIES, "messages in all" },
+		{ n.message_bytes + bytes, LIMIT_STEP_BYTES, "bytes of messages in all" },
+		{ n.unread + count, LIMIT_STEP_INBOX, "unread messages" },
+	};
+	for (size_t i = message ? 2 : 0; i < (message ? 5 : 2); i++) {
+		*out = all[i];
+		if (out->used * 100 > out->limit * percent)
+			return true;
+	}
+	return false;
+}
+
+enum err journal_room(const struct journal *j, bool message, uint32_t count, size_t bytes, char text[256])
+{
+	struct usage_of_limit u;
+	if (!limit_passed(j, message, count, bytes, 100, &u))
+		return ERR_OK;
+	(void)snprintf(text, 256, "a task can have at most %llu %s", (unsigned long long)u.limit, u.what);
+	return u.limit == LIMIT_STEP_INBOX ? ERR_QUEUE_FULL : ERR_TOO_BIG;
+}
+
+bool steps_warning(const struct tasks *t, uint64_t task, bool inbox, char text[256])
+{
+	struct usage_of_limit u;
+	if (!limit_passed(journal_of(t, task), inbox, 0, 0, 80, &u))
+		return false;
+	(void)snprintf(text, 256, "task %llu has %llu of at most %llu %s", (unsigned long long)task, (unsigned long long)u.used,
+		       (unsigned long long)u.limit, u.what);
+	return true;
+}
+
+bool journal_has_message(const struct journal *j, uint64_t id)
+{
+	for (uint32_t i = 0; j && id && i < j->n.id_count; i++)
+		if (j->ids[i] == id)
+			return true;
+	return false;
+}
+
+/* ---- suspending and waking ---- */
+
+static void wake(struct tasks *t, struct hot *h)
+{
+	if (h->final != TASK_UNKNOWN || h->blocked)
+		return;
+	h->ready_ms = 0;
+	if (!t->begun) {
+		task_unprepare(t, h);
+	} else if (h->state == TASK_SCHEDULED && !h->settling) {
+		view_leave(t, h);
+		view_enter(t, h, t->time_ms, false);
+	}
+}
+
+/* A line without a topic stands for every topic. */
+static bool waits_for_topic(const struct journal *j, struct span topic)
+{
+	for (size_t from = 0, end = 0; from < j->n.waits_size; from = ++end) {
+		while (j->waits[end] != '\n')
+			end++;
+		if (j->waits[from] == '0' + STEP_RECEIVE && (end == from + 1 || span_eq(span_of(j->waits + from + 1, end - from - 1), topic)))
+			return true;
+	}
+	return false;
+}
+
+void steps_again(struct tasks *t, struct hot *h, const struct settlement *s)
+{
+	struct journal *j = journal_of(t, h->task);
+	struct reader r = { .rest = s->text };
+	struct step_suspend suspend;
+	read_into(&r, &suspend, sizeof suspend);
+	h->suspended = s->item.verb == REPORT_RELEASE && !r.failed;
+	j->n.children = h->suspended ? (uint16_t)MIN_OF(suspend.children, (uint32_t)UINT16_MAX) : 0;
+	set_waits(t, j, h->suspended ? r.rest : span_of(NULL, 0));
+	if (!h->suspended)
+		return;
+	h->result_addr = h->result_size = 0;
+	if (suspend.arrivals != j->n.arrivals)
+		h->ready_ms = 0;
+	if (h->life && !life_is_durable(h->life))
+		life_free(t, h);
+}
+
+static void arrive(struct tasks *t, struct journal *j, struct journal_part part)
+{
+	part_add(t, j, part, 1);
+	j->n.arrivals++;
+}
+
+void steps_cancel(struct tasks *t, struct hot *h)
+{
+	struct journal *j = journal_of(t, h->task);
+	if (j->cancelled)
+		return;
+	j->cancelled = h->compensates = true;
+	arrive(t, j, (struct journal_part){ .ref = t->time_ms, .what = PART_CANCEL });
+	wake(t, h);
+}
+
+void steps_redriven(struct tasks *t, struct hot *h)
+{
+	struct journal *j = journal_of(t, h->task);
+	j->cancelled = h->compensates = h->suspended = false;
+	arrive(t, j, (struct journal_part){ .ref = t->time_ms, .what = PART_REDRIVE });
+}
+
+struct hot *steps_parent(const struct tasks *t, const struct hot *child)
+{
+	const struct life *l = child ? child->life : NULL;
+	struct hot *h = l && l->parent && !l->inherited ? hot_find(t, l->parent) : NULL;
+	return h && h->has_steps ? h : NULL;
+}
+
+void steps_child_ended(struct tasks *t, const struct hot *child, const struct settlement *s)
+{
+	struct hot *h = steps_parent(t, child);
+	if (!h || h->final == TASK_DONE)
+		return;
+	struct journal *j = journal_of(t, h->task);
+	struct blob *blob = s->kind == PAYLOAD_BLOB ? task_blob(t, h->class, s->text) : NULL;
+	struct journal_part part = { .ref = child->task, .what = s->item.state & 15u, .code = (uint8_t)s->item.code };
+	bool fits = s->text.len <= LIMIT_STEP_VALUE && j->n.bytes + s->text.len <= LIMIT_STEP_BYTES && (blob || s->kind != PAYLOAD_BLOB);
+	if (s->record && s->text.len > 0 && fits) {
+		part.addr = s->result_addr;
+		part.bytes = s->text.len & 0xfffff;
+		j->n.bytes += part.bytes;
+		if (blob)
+			blobs_hold_task(t->blobs, BLOB_OF_YIELD, h->task, blob);
+	} else if (s->item.state == TASK_DONE && s->text.len > 0) {
+		part.code = ERR_TOO_BIG;
+	}
+	arrive(t, j, part);
+	if (h->suspended && j->n.children > 0 && --j->n.children == 0)
+		wake(t, h);
+}
+
+/* ---- REC_STEP ---- */
+
+static bool blobs_exist(const struct tasks *t, uint32_t class, struct span entries)
+{
+	for (struct step s; step_next(&entries, &s);)
+		if (s.e.payload == PAYLOAD_BLOB && !task_blob(t, class, s.value))
+			return false;
+	return true;
+}
+
+static void count_entry(struct tasks *t, struct hot *h, struct journal *j, const struct step *s)
+{
+	if (s->e.payload == PAYLOAD_BLOB)
+		blobs_hold_task(t->blobs, BLOB_OF_YIELD, h->task, task_blob(t, h->class, s->value));
+	if (s->e.kind == STEP_MESSAGE) {
+		j->n.message_bytes += (uint32_t)step_size(s);
+		j->n.messages++;
+		j->n.unread++;
+		j->n.arrivals++;
+		if (h->suspended && waits_for_topic(j, s->name))
+			wake(t, h);
+		return;
+	}
+	j->n.bytes += (uint32_t)step_size(s);
+	j->n.written++;
+	if (s->e.kind == STEP_RECEIVE && s->e.state == TASK_DONE && j->n.unread > 0)
+		j->n.unread--;
+	if (s->e.kind != STEP_RUN || s->e.state != TASK_SCHEDULED) { /* progress: the task has all its attempts again */
+		h->failed = 0;
+		h->unsure = false;
+	}
+}
+
+static enum err apply_entries(struct tasks *t, const struct rec_step *rec, struct span entries, uint64_t addr, bool live)
+{
+	struct journal *j = journal_of(t, rec->task);
+	const bool message = rec->op == STEP_OP_MESSAGE;
+	uint32_t class;
+	struct hot *h;
+	char text[256];
+	if (j && live && !message)
+		j->unapplied--;
+	if (message && journal_has_message(j, rec->extra))
+		return ERR_OK;
+	if (!task_open(t, rec->task, &class, &h) || (!message && !(h && h->has_steps)))
+		return message ? ERR_WRONG_STATE : ERR_STALE_LEASE;
+	enum err e = blobs_exist(t, class, entries) ? journal_room(j, message, rec->count, entries.len, text) : ERR_NOT_FOUND;
+	if (e != ERR_OK)
+		return e;
+	h = task_object(t, rec->task);
+	j = journal_make(t, h);
+	part_add(t, j, (struct journal_part){ .addr = addr, .bytes = entries.len & 0xfffff }, rec->count);
+	if (message && rec->extra) {
+		j->ids = mem_resize(t, j->ids, j->n.id_count * sizeof *j->ids, (j->n.id_count + 1u) * sizeof *j->ids);
+		j->ids[j->n.id_count++] = rec->extra;
+	}
+	for (struct step s; step_next(&entries, &s);)
+		count_entry(t, h, j, &s);
+	return ERR_OK;
+}
+
+static enum err apply_begin(struct tasks *t, const struct rec_step *rec)
+{
+	uint32_t class;
+	struct hot *h;
+	if (!task_open(t, rec->task, &class, &h))
+		return ERR_STALE_LEASE;
+	h = task_object(t, rec->task);
+	journal_make(t, h)->n.key = rec->extra;
+	journal_index(t, rec->task, rec->extra);
+	h->has_steps = true;
+	h->expires_ms = 0; /* it has started, even if no record says so */
+	if (t->begun)
+		view_timer(t, h);
+	return ERR_OK;
+}
+
+/* Another merge may have changed the parts since the proposal. This one counts only if it still replaces whole parts. */
+static void apply_merge(struct tasks *t, const struct rec_step *rec, struct span entries, uint64_t addr)
+{
+	struct journal *j = journal_of(t, rec->task);
+	if (!j || rec->count == 0 || rec->extra + rec->count > j->n.entries)
+		return;
+	const uint32_t first = (uint32_t)rec->extra, from = journal_position(j, first), last = journal_position(j, first + rec->count - 1);
+	if (j->parts[from].first != first || part_end(j, last) != first + rec->count)
+		return;
+	parts_unpin(t, j, from, last + 1);
+	j->parts[from] = (struct journal_part){ .addr = addr, .first = first, .bytes = entries.len & 0xfffff };
+	pin_add(t, addr, PIN_BYTES + entries.len);
+	memmove(j->parts + from + 1, j->parts + last + 1, (j->n.part_count - last - 1) * sizeof *j->parts);
+	parts_resize(t, j, j->n.part_count - (last - from));
+}
+
+void apply_step(struct tasks *t, const struct log_record *record, bool live, struct applied *out)
+{
+	struct reader r = { .rest = record->body };
+	struct rec_step rec;
+	read_into(&r, &rec, sizeof rec);
+	ENSURE(!r.failed);
+	if (rec.op == STEP_OP_MERGE) {
+		if (live && rec.compacts)
+			compaction_applied(t, record->body.len);
+		apply_merge(t, &rec, r.rest, record->addr);
+		return;
+	}
+	out->origin = APPLIED_ADMIN;
+	out->code = (uint16_t)(rec.op == STEP_OP_BEGIN ? apply_begin(t, &rec) : apply_entries(t, &rec, r.rest, record->addr, live));
+	out->affected = steps_show(t, rec.task).arrivals;
+}

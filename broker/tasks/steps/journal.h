@@ -1,0 +1,83 @@
+/* broker/tasks/steps/journal.h: the state of a journal, and what the task machine calls. Private to broker/tasks.
+ *
+ * Memory holds where the entries are, not what they say. A journal lives as long as its task's object, which has hot.has_journal. */
+#pragma once
+
+#include "broker/tasks/life.h"
+#include "steps.h"
+
+enum rec_step_op { STEP_OP_BEGIN = 1, STEP_OP_PUT, STEP_OP_MESSAGE, STEP_OP_MERGE };
+struct rec_step { /* `count` entries follow */
+	uint8_t version, op, compacts, pad;
+	uint32_t count;
+	uint64_t task;
+	uint64_t extra; /* BEGIN: the steps_key. MESSAGE: the hash of its idempotency key. MERGE: the number of its first entry */
+};
+
+/* journal_part.what is one of these, or the final state of a child. */
+enum { PART_ENTRIES, PART_CANCEL, PART_REDRIVE };
+
+/* Consecutive entries in a REC_STEP, or a single arrival that has no REC_STEP. */
+struct journal_part {
+	uint64_t addr;  /* pinned. For a child it is the REC_SETTLE with its result, or 0 */
+	uint64_t ref;   /* the child's id, or the time of a cancellation or redrive */
+	uint32_t first; /* number of its first entry */
+	uint32_t bytes : 20, what : 4;
+	uint8_t code;
+};
+
+struct journal_counts {
+	uint64_t key;
+	uint32_t entries, arrivals, part_count;
+	uint32_t bytes, message_bytes;
+	uint16_t written, messages, unread, id_count; /* written: entries of workers */
+	uint16_t children, waits_size;                /* of the last suspension */
+};
+_Static_assert(sizeof(struct rec_step) == 24 && sizeof(struct journal_part) == 24 && sizeof(struct journal_counts) == 40, "on disk");
+
+struct journal {
+	struct journal_counts n;
+	struct journal_part *parts;
+	uint64_t *ids; /* hashes of the idempotency keys of its messages */
+	uint8_t *waits;
+	uint32_t unapplied; /* (v) proposed records of its workers */
+	bool cancelled;
+};
+
+static inline struct journal *journal_of(const struct tasks *t, uint64_t task) { return task ? ids_get(&t->steps.journals, task) : NULL; }
+static inline uint32_t part_end(const struct journal *j, uint32_t i) { return i + 1 < j->n.part_count ? j->parts[i + 1].first : j->n.entries; }
+
+/* ---- journal.c ---- */
+
+struct journal *journal_make(struct tasks *t, struct hot *h); /* found or made */
+void journal_index(struct tasks *t, uint64_t task, uint64_t key);
+uint32_t journal_position(const struct journal *j, uint32_t entry); /* of the part that has it */
+/* Why these entries do not fit, or ERR_OK. `j` may be NULL. */
+enum err journal_room(const struct journal *j, bool message, uint32_t count, size_t bytes, char text[256]);
+bool journal_has_message(const struct journal *j, uint64_t id);
+void journal_free(struct tasks *t, struct hot *h);
+void steps_free(struct tasks *t);
+void apply_step(struct tasks *t, const struct log_record *record, bool live, struct applied *out);
+/* These three need hot.has_steps. */
+void steps_again(struct tasks *t, struct hot *h, const struct settlement *s); /* an attempt has ended, and the task stays open */
+void steps_cancel(struct tasks *t, struct hot *h);
+void steps_redriven(struct tasks *t, struct hot *h);
+/* The task whose journal gets the end of this one, or NULL. */
+struct hot *steps_parent(const struct tasks *t, const struct hot *child);
+void steps_child_ended(struct tasks *t, const struct hot *child, const struct settlement *s);
+
+/* ---- propose.c ---- */
+
+uint8_t *step_record_append(struct log *log, struct rec_step rec, struct span entries); /* returns their copy; NULL: no room */
+/* Fills in the settlement of a Release that suspends. False: the report is invalid. */
+bool steps_suspend(struct tasks *t, const struct hot *h, struct span data, uint64_t now_ms, struct rec_settle_item *item);
+
+/* ---- read.c ---- */
+
+/* Rewrites the small parts at the end as one record, so that a sleeping task needs little memory. */
+void steps_merge_tail(struct tasks *t, struct log *log, uint64_t task);
+/* For compaction. `goes` says whether a record must be left. */
+struct leaving { bool (*goes)(const void *ctx, uint64_t addr); const void *ctx; };
+bool steps_next_leaving(const struct tasks *t, struct leaving leaving, struct keep_item *item); /* sets `first` and `from` */
+/* As keep_propose. It returns ERR_AGAIN until all such parts from item.first on are rewritten. */
+enum err steps_keep(struct tasks *t, struct log *log, struct leaving leaving, struct keep_item *item, size_t *bytes);

@@ -1,0 +1,172 @@
+/* broker/tasks/steps/propose.c: checks what workers and senders want to add to a journal, and appends the records. */
+#include "journal.h"
+
+#include "broker/state/blob_index.h"
+#include "broker/tasks/dedup/keys.h"
+
+enum { DOMAIN_RUN_KEY = 0x73746570, DOMAIN_MESSAGE_KEY };
+
+static enum err refuse(enum err code, const char *why, char text[256])
+{
+	(void)snprintf(text, 256, "%s", why);
+	return code;
+}
+
+uint8_t *step_record_append(struct log *log, struct rec_step rec, struct span entries)
+{
+	uint64_t addr;
+	uint8_t *body = log_append(log, REC_STEP, sizeof rec + entries.len, &addr);
+	if (!body)
+		return NULL;
+	rec.version = REC_VERSION;
+	memcpy(body, &rec, sizeof rec);
+	if (entries.len > 0)
+		memcpy(body + sizeof rec, entries.data, entries.len);
+	return body + sizeof rec;
+}
+
+static enum err propose(const struct tasks *t, struct log *log, struct rec_step rec, struct span entries, char text[256])
+{
+	if (!tasks_may_write(t, FORMAT_STEPS))
+		return refuse(ERR_UNSUPPORTED, "steps and messages need version 0.4.0 on every node of the cluster; finish the upgrade first", text);
+	if (!step_record_append(log, rec, entries))
+		return refuse(ERR_RESOURCE_EXHAUSTED, "the log has no room now; try again", text);
+	return ERR_OK;
+}
+
+/* ---- of workers ---- */
+
+enum err steps_holder(struct tasks *t, const struct task_ref *ref, struct holder **out, char text[256])
+{
+	const struct hot *h = ref->task ? hot_find(t, ref->task) : NULL;
+	if (h && h->place == PLACE_LIMBO)
+		return refuse(ERR_UNAVAILABLE, "the worker has not claimed its lease since the broker restarted; try again", text);
+	if (!h || !h->holder || h->settling || h->acquired != ref->attempt || h->epoch != ref->epoch)
+		return refuse(ERR_STALE_LEASE, "the lease of the task has ended", text);
+	*out = h->holder;
+	return ERR_OK;
+}
+
+void steps_heard(struct tasks *t, uint64_t task, uint64_t now_ms)
+{
+	beat(t, hot_find(t, task), now_ms);
+}
+
+enum err steps_propose_begin(struct tasks *t, struct log *log, uint64_t task, uint64_t key, char text[256])
+{
+	struct hot *h = hot_find(t, task);
+	if (h->cancelling)
+		return refuse(ERR_CANCELLED, "the task was cancelled before its first step", text);
+	enum err e = propose(t, log, (struct rec_step){ .op = STEP_OP_BEGIN, .task = task, .extra = key }, span_of(NULL, 0), text);
+	h->begins_steps = h->begins_steps || e == ERR_OK;
+	return e;
+}
+
+static enum err check_value(const struct tasks *t, uint32_t class, const struct step *s, char text[256])
+{
+	struct blob *b;
+	if (!step_name_ok(s->name))
+		return refuse(ERR_INVALID_INPUT, "the name of a step or topic must have 1 to 255 bytes and no control character", text);
+	if (s->value.len > LIMIT_STEP_VALUE) {
+		(void)snprintf(text, 256, "the value has %zu bytes, and the limit is %d; store it as a blob", s->value.len, LIMIT_STEP_VALUE);
+		return ERR_TOO_BIG;
+	}
+	if (s->e.payload >= PAYLOAD_KINDS)
+		return refuse(ERR_INVALID_INPUT, "the payload kind of the value is unknown", text);
+	enum err e = payload_check("the value", s->e.payload, s->value, text);
+	if (e != ERR_OK || s->e.payload != PAYLOAD_BLOB)
+		return e;
+	return blobs_named(t->blobs, queue_vnet(queue_at(t, class_queue(class))), s->value, &b, text);
+}
+
+static bool is_step_state(uint8_t state)
+{
+	return state == TASK_SCHEDULED || (state >= TASK_DONE && state <= TASK_EXPIRED);
+}
+
+enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, struct span entries, uint64_t now_ms, char text[256])
+{
+	const struct hot *h = hot_find(t, task);
+	struct journal *j = journal_of(t, task);
+	struct rec_step rec = { .op = STEP_OP_PUT, .task = task };
+	enum err e = ERR_OK;
+	if (!h->has_steps)
+		return refuse(ERR_WRONG_STATE, "a worker must read the journal before it adds to it", text);
+	if (entries.len > LIMIT_STEP_REQUEST)
+		return refuse(ERR_TOO_BIG, "the entries of one request can have at most 768 KiB", text);
+	t->steps.scratch.len = 0;
+	for (struct step s; e == ERR_OK && step_next(&entries, &s); rec.count++) {
+		e = s.e.kind != STEP_NONE && s.e.kind <= STEP_WAIT && is_step_state(s.e.state)
+			    ? check_value(t, h->class, &s, text)
+			    : refuse(ERR_INVALID_INPUT, "a journal entry has a kind or a state that a worker cannot write", text);
+		s.e.time_ms = now_ms;
+		if (s.e.state == TASK_SCHEDULED && s.e.ref != STEP_NO_DEADLINE)
+			s.e.ref = ms_after(now_ms, s.e.ref);
+		step_append(&t->steps.scratch, s);
+	}
+	if (e == ERR_OK && (entries.len > 0 || rec.count == 0))
+		e = refuse(ERR_INVALID_INPUT, "the request does not consist of whole journal entries", text);
+	if (e == ERR_OK)
+		e = journal_room(j, false, rec.count, t->steps.scratch.len, text);
+	if (e == ERR_OK)
+		e = propose(t, log, rec, buf_span(&t->steps.scratch), text);
+	j->unapplied += e == ERR_OK;
+	return e;
+}
+
+bool steps_suspend(struct tasks *t, const struct hot *h, struct span data, uint64_t now_ms, struct rec_settle_item *item)
+{
+	struct reader r = { .rest = data };
+	struct step_suspend suspend;
+	read_into(&r, &suspend, sizeof suspend);
+	if (r.failed || !h->has_steps || r.rest.len > LIMIT_STEP_WAITS_BYTES || (r.rest.len > 0 && r.rest.data[r.rest.len - 1] != '\n'))
+		return false;
+	item->state = TASK_SCHEDULED;
+	item->ready_ms = ms_after(now_ms, suspend.delay_ms);
+	t->steps.suspends = true;
+	return true;
+}
+
+/* ---- of senders ---- */
+
+enum err steps_propose_send(struct tasks *t, struct log *log, uint64_t task, struct step message, struct span key, uint64_t now_ms,
+			    char text[256])
+{
+	const struct journal *j = journal_of(t, task);
+	const uint64_t id = key.len > 0 ? secret_hash(t, key, DOMAIN_MESSAGE_KEY, 0) | 1 : 0;
+	uint32_t class;
+	struct hot *h;
+	if (journal_has_message(j, id))
+		return ERR_EXISTS;
+	if (!task_open(t, task, &class, &h)) {
+		(void)snprintf(text, 256, "task %llu has already finished", (unsigned long long)task);
+		return ERR_WRONG_STATE;
+	}
+	if (log_room(log) != LOG_ROOM_OK)
+		return refuse(ERR_DISK_FULL, "the broker's disk is too full to accept messages", text);
+	enum err e = check_value(t, class, &message, text);
+	if (e == ERR_OK)
+		e = journal_room(j, true, 1, step_size(&message), text);
+	if (e != ERR_OK)
+		return e;
+	message.e = (struct step_entry){ .time_ms = now_ms, .kind = STEP_MESSAGE, .state = TASK_DONE, .payload = message.e.payload };
+	t->steps.scratch.len = 0;
+	step_append(&t->steps.scratch, message);
+	return propose(t, log, (struct rec_step){ .op = STEP_OP_MESSAGE, .count = 1, .task = task, .extra = id }, buf_span(&t->steps.scratch), text);
+}
+
+uint64_t steps_key(const struct tasks *t, struct span vnet, struct span principal, struct span type, struct span key)
+{
+	const struct span parts[] = { vnet, principal, type, key };
+	uint64_t hashes[COUNT_OF(parts)];
+	for (size_t i = 0; i < COUNT_OF(parts); i++)
+		hashes[i] = secret_hash(t, parts[i], DOMAIN_RUN_KEY, 0);
+	return secret_hash(t, span_of(hashes, sizeof hashes), DOMAIN_RUN_KEY, 0) | 1;
+}
+
+uint64_t steps_find(const struct tasks *t, uint64_t scope, struct span type, struct span key, uint64_t index_key, uint64_t now_ms)
+{
+	const uint64_t recent = key_find(t, key_name(scope, type, key), now_ms).task;
+	const struct map64_slot *slot = map64_find(&t->steps.by_key, index_key);
+	return recent || !slot ? recent : slot->value;
+}

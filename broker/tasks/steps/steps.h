@@ -1,0 +1,51 @@
+/* broker/tasks/steps/steps.h: durable steps: the journal of a task, its inbox, and its suspension. ADR 78 has the design.
+ *
+ * A journal is one list of entries in the log. The task's worker appends the outcomes of its steps. The broker appends the *arrivals*:
+ * messages, the ends of children, a cancellation and a redrive. The broker does not match names; the libraries do that. */
+#pragma once
+
+#include "broker/tasks/tasks.h"
+#include "wire/msg/steps.h"
+
+enum { FORMAT_STEPS = 4 };
+
+/* The holder of this lease, if it may use the journal. ERR_STALE_LEASE; ERR_UNAVAILABLE: the lease waits for its worker's SERVE. */
+enum err steps_holder(struct tasks *t, const struct task_ref *ref, struct holder **out, char text[256]) MUST_CHECK;
+void steps_heard(struct tasks *t, uint64_t task, uint64_t now_ms); /* a request of its holder counts as a heartbeat */
+bool steps_begun(const struct tasks *t, uint64_t task); /* a worker has opened its journal */
+bool steps_any(const struct tasks *t);                  /* some task has a journal */
+bool steps_unapplied(const struct tasks *t, uint64_t task);
+
+/* ---- proposals. Each appends one record with the origin APPLIED_ADMIN, whose `affected` is the number of arrivals. ---- */
+
+/* `key` is 0, or the steps_key under which the task can be found for as long as it has its journal. */
+enum err steps_propose_begin(struct tasks *t, struct log *log, uint64_t task, uint64_t key, char text[256]) MUST_CHECK;
+enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, struct span entries, uint64_t now_ms, char text[256]) MUST_CHECK;
+/* ERR_EXISTS: the task has a message with this idempotency key already. */
+enum err steps_propose_send(struct tasks *t, struct log *log, uint64_t task, struct step message, struct span key, uint64_t now_ms,
+			    char text[256]) MUST_CHECK;
+
+/* ---- reading ---- */
+
+/* Appends entries from number *next on, and advances it. It stops at `bytes_max`, or at a record that is not in memory. Returns
+ * ERR_AGAIN only if it has appended nothing. */
+enum err steps_read(struct tasks *t, struct log *log, uint64_t task, uint32_t *next, size_t bytes_max, struct buf *out) MUST_CHECK;
+
+struct steps_view {
+	uint32_t entries, arrivals, unread;
+	uint32_t children; /* of a suspended task: as in struct step_suspend */
+	bool suspended;
+	struct span waits; /* its lines; borrowed until the next change */
+};
+struct steps_view steps_show(const struct tasks *t, uint64_t task);
+/* Describes a limit of the journal, or of the inbox, that is 80 % used. Returns false if there is none. */
+bool steps_warning(const struct tasks *t, uint64_t task, bool inbox, char text[256]);
+
+uint64_t steps_key(const struct tasks *t, struct span vnet, struct span principal, struct span type, struct span key);
+/* The task that was submitted with this idempotency key, or 0. `scope` is the submitter's, and `index_key` the steps_key. */
+uint64_t steps_find(const struct tasks *t, uint64_t scope, struct span type, struct span key, uint64_t index_key, uint64_t now_ms);
+
+/* ---- part 30 of a checkpoint, which is read after the tasks ---- */
+
+void steps_put(const struct tasks *t, struct buf *out);
+enum err steps_get(struct tasks *t, struct span section, char text[256]) MUST_CHECK;

@@ -1,0 +1,41 @@
+/* wire/msg/steps.c: see steps.h. */
+#include "steps.h"
+
+bool step_next(struct span *rest, struct step *out)
+{
+	struct reader r = { .rest = *rest };
+	read_into(&r, &out->e, sizeof out->e);
+	if (r.failed)
+		return false;
+	out->name = read_bytes(&r, out->e.name_size);
+	out->value = read_bytes(&r, out->e.size);
+	if (!r.failed)
+		*rest = r.rest;
+	return !r.failed;
+}
+
+void step_append(struct buf *out, struct step s)
+{
+	s.e.name_size = (uint8_t)s.name.len;
+	s.e.size = (uint32_t)s.value.len;
+	buf_append(out, &s.e, sizeof s.e);
+	buf_append(out, s.name.data, s.name.len);
+	buf_append(out, s.value.data, s.value.len);
+}
+
+bool step_name_ok(struct span name)
+{
+	for (size_t i = 0; i < name.len; i++)
+		if (name.data[i] < ' ' || name.data[i] == 0x7f)
+			return false;
+	return name.len > 0 && name.len <= LIMIT_NAME_BYTES;
+}
+
+const char *step_kind_name(uint32_t kind)
+{
+	static const char *const names[] = {
+		[STEP_RUN] = "run", [STEP_SLEEP] = "sleep", [STEP_RECEIVE] = "receive", [STEP_CHILD] = "child", [STEP_WAIT] = "wait",
+		[STEP_MESSAGE] = "message", [STEP_CHILD_END] = "child_end", [STEP_CANCEL] = "cancel", [STEP_REDRIVE] = "redrive",
+	};
+	return kind < COUNT_OF(names) && names[kind] ? names[kind] : "unknown";
+}

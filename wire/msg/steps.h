@@ -1,0 +1,49 @@
+/* wire/msg/steps.h: the entries of a task's journal, and the report that suspends it. docs/protocol.md describes them under "Steps".
+ *
+ * An entry is a struct step_entry, its name and its value, without padding. The wire and the log have the same layout. */
+#pragma once
+
+#include "msg.h"
+
+enum step_kind {
+	STEP_NONE, STEP_RUN, STEP_SLEEP, STEP_RECEIVE, STEP_CHILD, STEP_WAIT, /* a worker writes these */
+	STEP_MESSAGE = 16, STEP_CHILD_END, STEP_CANCEL, STEP_REDRIVE,        /* the broker writes these, the *arrivals* */
+};
+
+enum {
+	LIMIT_STEP_ENTRIES = 10000,        /* that the workers of one task write; the same number of messages */
+	LIMIT_STEP_BYTES = 16 << 20,       /* of those entries and the results of children; the same for its messages */
+	LIMIT_STEP_VALUE = 512 << 10,      /* one value or message; a larger one must be a blob */
+	LIMIT_STEP_REQUEST = 768 << 10,    /* the entries of one request */
+	LIMIT_STEP_INBOX = 1000,           /* messages that no step has received */
+	LIMIT_STEP_WAITS_BYTES = 1024,     /* the lines of a suspension */
+};
+
+#define STEP_NO_DEADLINE UINT64_MAX
+
+struct step_entry {
+	uint64_t time_ms;     /* set by the broker */
+	uint64_t ref;         /* a time while the state is TASK_SCHEDULED; otherwise a message's entry number, or a child's id */
+	uint32_t size;        /* of the value */
+	uint32_t duration_ms; /* of an attempt of STEP_RUN */
+	uint16_t attempt, code;
+	uint8_t kind, state, payload, name_size;
+};
+
+struct step_suspend { /* lines follow: the kind of a waiting step as one digit, its name or topic, and a newline */
+	uint64_t delay_ms;
+	uint32_t arrivals; /* that the worker has read */
+	uint32_t children; /* wake the task after so many more have ended; 0 = it waits for none */
+};
+_Static_assert(sizeof(struct step_entry) == 32 && sizeof(struct step_suspend) == 16, "wire layout");
+
+struct step { struct step_entry e; struct span name, value; };
+
+static inline size_t step_size(const struct step *s) { return sizeof s->e + s->name.len + s->value.len; }
+/* Takes the next entry off `rest`, and borrows from it. False at the end, or if `rest` does not begin with a whole entry. */
+bool step_next(struct span *rest, struct step *out);
+/* Sets the two sizes from the spans. */
+void step_append(struct buf *out, struct step s);
+/* A name or topic has 1 to 255 bytes, and no control character. */
+bool step_name_ok(struct span name);
+const char *step_kind_name(uint32_t kind); /* "run", "sleep" ...; "unknown". Static strings. */
