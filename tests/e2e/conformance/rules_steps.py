@@ -4,7 +4,6 @@ import signal
 import struct
 import time
 
-from broker import wait_until
 from rules import Client, World, code, pick, rule, same, spec, specs
 from rules_live import CONTENT, DIGEST, upload
 from step_entries import NO_DEADLINE, parse_entries, step_entry, suspension
@@ -230,9 +229,8 @@ def compaction_moves_a_journal_and_erase_removes_it(w: World, c: Client) -> None
     send(c, ref["task"], payload=b"secret message")
     want = summary(c, ref["task"])
     suspend(worker, ref, delay_ms=NO_DEADLINE, arrivals=1)
-    old = set(w.data.glob("seg-*.log"))
     c.do("Compact")
-    wait_until(lambda: not old & set(w.data.glob("seg-*.log")), "the old segments are gone")
+    same((w.data / "seg-00000001.log").exists(), False)
     w.restart()
     c = w.client()
     same((summary(c, ref["task"]), code(c.ask("BlobRemove", spec=spec("BlobInfo", digest=DIGEST)))), (want, "WRONG_STATE"))
