@@ -80,6 +80,7 @@ struct hlk_worker_row {
 	uint64_t session; bool away, draining; /* as in hlk_worker_show_row */
 	uint64_t stuck;                        /* 1: one of its handlers hangs */
 	const char *host; uint64_t pid;        /* as in hlk_process_row */
+	uint64_t blocked;                      /* 1: an operator has blocked it */
 };
 
 typedef void hlk_queue_fn(const struct hlk_queue_row *row, void *ctx);   /* rows are valid until the callback returns */

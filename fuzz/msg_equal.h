@@ -84,7 +84,7 @@ static inline bool worker_info_equal(const struct worker_info *a, const struct w
 		    a->entry_count == b->entry_count && a->credit == b->credit && a->leased == b->leased &&
 		    a->connected_ms == b->connected_ms && a->session == b->session && span_eq(a->vnet, b->vnet) &&
 		    a->calls == b->calls && a->away == b->away && a->draining == b->draining && a->stuck == b->stuck &&
-		    process_equal(a->process, b->process);
+		    a->blocked == b->blocked && process_equal(a->process, b->process);
 	for (uint32_t i = 0; same && i < a->entry_count; i++)
 		same = span_eq(a->entries[i], b->entries[i]);
 	return same;

@@ -13,6 +13,7 @@
 #include "wire/base/params.h"
 
 enum { LEASES_SHOWN = 256, ENTRIES_BYTES = 512 << 10, LIST_MAX = 1000, REPLY_BYTES = 768 << 10 };
+enum { BLOCK_TESTS_MAX = 32 * BLOCKS_MAX }; /* for one page of the list, in which each worker is compared with each block */
 
 /* No new work for it; and it is told so, or that its program is to end. */
 static void drain(struct shard *s, struct session *session, enum signal_kind signal)
@@ -172,6 +173,7 @@ static void fill_worker(const struct session *session, struct worker_info *out)
 		.away = session->conn == NULL,
 		.draining = session->draining,
 		.stuck = session->stuck,
+		.blocked = block_fits(session),
 		.process = session_process(session),
 	};
 	for (const struct consumer *x = session->consumers; x; x = x->session_next) {
@@ -186,6 +188,7 @@ static enum err list(struct conn *c, const struct msg_request *m, uint32_t corre
 	struct shard *s = c->s;
 	uint32_t limit = m->limit ? MIN_OF(m->limit, (uint32_t)LIST_MAX) : LIST_MAX, count = 0;
 	uint32_t slot = (uint32_t)MIN_OF(m->cursor, (uint64_t)s->sessions.slot_count);
+	limit = MIN_OF(limit, BLOCK_TESTS_MAX / (blocks_count(s->state.blocks) + 1));
 	struct worker_info *infos = zalloc(sizeof *infos * limit);
 	size_t bytes = 0;
 	for (; slot < s->sessions.slot_count && count < limit && bytes < REPLY_BYTES; slot++) {

@@ -248,7 +248,7 @@ static void worker_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 			entries[e] = text_of(w.entries[e]);
 		const struct hlk_worker_row row = { text_of(w.name), text_of(w.address), entries, w.entry_count,
 						    w.credit, w.leased, w.connected_ms, w.session, w.away, w.draining, w.stuck,
-						    text_of(w.process.host), w.process.pid };
+						    text_of(w.process.host), w.process.pid, w.blocked };
 		rows->each(&row, rows->ctx);
 	}
 }

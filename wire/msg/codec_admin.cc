@@ -202,6 +202,7 @@ extern "C" void msg_reply_worker(const struct msg_reply *reply, uint32_t index, 
 	out->away = w->away();
 	out->draining = w->draining();
 	out->stuck = w->stuck();
+	out->blocked = w->blocked();
 	out->process = { text_of(w->host()), w->pid() };
 }
 
@@ -336,7 +337,7 @@ static fb::Offset<hw::WorkerInfo> put(builder &b, const struct worker_info *w)
 	auto vnet = put_text(b, w->vnet);
 	auto host = put_text(b, w->process.host);
 	return hw::CreateWorkerInfo(b, name, address, entries, w->credit, w->leased, w->connected_ms, w->session, vnet,
-				    w->calls, w->away, w->draining, w->stuck, host, w->process.pid);
+				    w->calls, w->away, w->draining, w->stuck, host, w->process.pid, w->blocked);
 }
 
 static fb::Offset<hw::Stat> put(builder &b, const struct stat_item *s)

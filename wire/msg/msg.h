@@ -209,7 +209,7 @@ struct queue_info {
 };
 struct worker_info {
 	struct span name, address; struct span entries[LIMIT_SESSION_ENTRIES]; uint32_t entry_count; uint64_t credit, leased, connected_ms;
-	uint64_t session; struct span vnet; uint32_t calls; bool away, draining, stuck; struct process_info process;
+	uint64_t session; struct span vnet; uint32_t calls; bool away, draining, stuck, blocked; struct process_info process;
 };
 enum { TOPIC_KIND_TASKS = 1, TOPIC_KIND_EVENTS = 2 };
 struct topic_info { uint8_t kind; struct span queue, pattern, vnet, owner, suspended; };

@@ -124,6 +124,7 @@ type WorkerInfo struct {
 	Stuck       bool
 	Host        string
 	Pid         uint32
+	Blocked     bool
 }
 
 func (m *WorkerInfo) visit(c *codec) {
@@ -141,6 +142,7 @@ func (m *WorkerInfo) visit(c *codec) {
 	boolean(c, 9, &m.Away)
 	boolean(c, 10, &m.Draining)
 	boolean(c, 11, &m.Stuck)
+	boolean(c, 14, &m.Blocked)
 }
 
 type Stat struct {

@@ -94,6 +94,7 @@ export interface WorkerInfo {
   stuck: boolean;
   host: string;
   pid: number;
+  blocked: boolean;
 }
 export type WorkerInfoInit = fb.Init<WorkerInfo, never>;
 export const WorkerInfo = new fb.Table<WorkerInfo, WorkerInfoInit>("WorkerInfo", [
@@ -111,6 +112,7 @@ export const WorkerInfo = new fb.Table<WorkerInfo, WorkerInfoInit>("WorkerInfo",
   fb.scalar("stuck", fb.bool, false),
   fb.optional("host", fb.text),
   fb.scalar("pid", fb.u32, 0),
+  fb.scalar("blocked", fb.bool, false),
 ]);
 
 export interface Stat {
