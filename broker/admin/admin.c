@@ -3,6 +3,7 @@
  * In the flow: frame -> ROUTE -> (propose ->) REPLY.
  *
  * 1. A REPLY stays under LIMIT_META_BYTES: lists are cut and say where to go on (next), payloads are cut at PEEK_BYTES.
+ *    A TaskPeek with a cursor gets a later part of the payload. In lists, long reasons end with an ellipsis at REASON_BYTES.
  * 2. A payload that has to be read from disk makes the request wait as a whole (ERR_AGAIN), a bounded number of times. */
 #include "admin.h"
 #include "broker/activity/activity.h"
@@ -25,7 +26,7 @@
 #include "broker/tasks/finished/finished.h"
 #include "task_search.h"
 
-enum { PEEK_BYTES = 64 << 10, REPLY_BYTES = 768 << 10, LIST_MAX = 1000, READ_RETRIES = 64 };
+enum { PEEK_BYTES = 64 << 10, REASON_BYTES = 1024, REPLY_BYTES = 768 << 10, LIST_MAX = 1000, READ_RETRIES = 64 };
 enum { HEADS_MAX = 16 }; /* a request for more ids than this gets no heads, so that its rows still fit into one reply */
 #define NO_PLACE UINT64_MAX
 
@@ -38,6 +39,7 @@ struct ask {
 	bool missing;   /* of the last one something could not be read in time */
 	struct task_search *search; /* what the history knows of the tasks; may be NULL */
 	uint64_t history_from_ms;
+	uint32_t offset; /* of a TaskPeek: where in the payload to begin */
 	char text[256];
 };
 
@@ -83,9 +85,11 @@ static enum err fetch_again(struct ask *a, enum err e)
 	return a->c->traffic->retries < (a->found ? READ_RETRIES : 2 * READ_RETRIES) ? ERR_AGAIN : ERR_OK;
 }
 
-static struct span cut(struct span s, size_t max)
+static void cut_bodies(const struct ask *a, struct task_info *info)
 {
-	return span_of(s.data, MIN_OF(s.len, max));
+	const size_t left = info->payload.len - MIN_OF(info->payload.len, (size_t)a->offset);
+	info->payload = left > 0 ? span_sub(info->payload, a->offset, MIN_OF(left, (size_t)PEEK_BYTES)) : span_of(NULL, 0);
+	info->result.len = a->offset > 0 ? 0 : MIN_OF(info->result.len, (size_t)PEEK_BYTES);
 }
 
 /* A head cannot be shown in part, so it is left out if it names a queue or group that the caller may not see. */
@@ -124,7 +128,7 @@ static enum err fill_payload(struct ask *a, const struct task_view *v, bool bodi
 	if (out->submitted_ms == 0)
 		out->submitted_ms = r.submitted_ms;
 	if (bodies)
-		out->payload = cut(payload, PEEK_BYTES);
+		out->payload = payload;
 	return ERR_OK;
 }
 
@@ -143,9 +147,9 @@ static enum err fill_result(struct ask *a, const struct task_view *v, bool bodie
 	if (v->state != TASK_DONE && a->m->verb == VERB_TASK_PEEK)
 		out->log = settle_record_detail(&record, out->task).log;
 	if (v->state != TASK_DONE)
-		out->reason = a->m->verb == VERB_TASK_PEEK ? cut(failure_shown(bytes, true), 4096) : cut(failure_message(bytes), 1024);
+		out->reason = failure_shown(bytes, a->m->verb == VERB_TASK_PEEK);
 	else if (bodies)
-		out->result = cut(bytes, PEEK_BYTES);
+		out->result = bytes;
 	return ERR_OK;
 }
 
@@ -222,6 +226,7 @@ static size_t info_bytes(const struct task_info *i)
 static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t count, bool some, bool bodies, uint64_t next, uint64_t place)
 {
 	struct task_info *infos = zalloc(size_mul(MAX_OF(count, 1u), sizeof *infos));
+	char (*reasons)[REASON_BYTES] = NULL; /* the shortened ones, by row */
 	uint32_t found = 0;
 	bool filters = a->m->verb == VERB_TASK_FIND, confined = a->c->session->confined && a->m->tasks.count == 0;
 	size_t bytes = 0;
@@ -239,6 +244,11 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 			infos[found].head = span_of(NULL, 0);
 		if (!shows_attempts(a))
 			infos[found].attempt_count = 0;
+		cut_bodies(a, &infos[found]);
+		if (fits && a->m->verb != VERB_TASK_PEEK && infos[found].reason.len > REASON_BYTES) {
+			reasons = reasons ? reasons : zalloc(size_mul(count, sizeof *reasons));
+			infos[found].reason = span_of(reasons[found], text_shorten(reasons[found], REASON_BYTES, infos[found].reason));
+		}
 		bytes += fits ? info_bytes(&infos[found]) : 0;
 		if (bytes > REPLY_BYTES || (filters && found == a->m->limit) || (a->missing && some && a->found > 0)) { /* on the next page */
 			next = place == NO_PLACE ? tasks[i] : place + i;
@@ -253,6 +263,7 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 		reply(a, &(struct msg_reply){ .code = (uint16_t)code, .text = span_str(none ? a->text : ""), .history_from_ms = a->history_from_ms,
 					      .count = found, .next = next, .tasks = infos, .task_count = found });
 	}
+	free(reasons);
 	free(infos);
 	return e == ERR_AGAIN ? e : ERR_OK;
 }
@@ -279,10 +290,11 @@ static enum err ask_task_show(struct ask *a)
 		return ERR_AGAIN;
 	uint32_t count = MIN_OF(a->m->tasks.count, (uint32_t)LIST_MAX);
 	bool bodies = a->m->verb == VERB_TASK_PEEK;
-	e = task_search_ids(a->c, a->m->tasks.at, count, bodies ? BODIES_CUT : BODIES_NONE, &a->search);
+	a->offset = bodies && count == 1 ? (uint32_t)MIN_OF(a->m->cursor, (uint64_t)LIMIT_PAYLOAD_BYTES) : 0;
+	e = task_search_ids(a->c, a->m->tasks.at, count, a->offset > 0 ? BODIES_WHOLE : bodies ? BODIES_CUT : BODIES_NONE, &a->search);
 	if (e == ERR_TOO_BIG)
 		return fail(a, e, "these tasks are too large for one reply; ask for fewer");
-	return e == ERR_OK ? reply_tasks(a, a->m->tasks.at, count, bodies, 0) : e;
+	return e == ERR_OK ? reply_tasks(a, a->m->tasks.at, count, bodies, a->offset > 0 ? a->offset + PEEK_BYTES : 0) : e;
 }
 
 static uint32_t queue_named(struct ask *a)
@@ -316,6 +328,7 @@ static enum err ask_task_unique(struct ask *a)
 		if (a->missing)
 			return fail(a, ERR_UNAVAILABLE, "the task cannot be read from the disk now; try again");
 		rows[count].head = span_of(NULL, 0);
+		cut_bodies(a, &rows[count]);
 	}
 	reply(a, &(struct msg_reply){ .count = count, .tasks = rows, .task_count = count });
 	return ERR_OK;

@@ -58,10 +58,8 @@ static struct task_info shown(const struct session *session, const struct histor
 	task_set_queue(session, row->queue, &info);
 	info.archived = true;
 	info.gone = info.state == TASK_DONE && !has_result && !info.erased;
-	if (info.state != TASK_DONE && info.result.len > 0) {
+	if (info.state != TASK_DONE && info.result.len > 0)
 		info.reason = failure_shown(info.result, bodies != BODIES_NONE);
-		info.reason.len = MIN_OF(info.reason.len, bodies == BODIES_NONE ? 1024u : 4096u);
-	}
 	if (info.state != TASK_DONE || !has_result || bodies == BODIES_NONE)
 		info.result = span_of(NULL, 0);
 	if (info.gone)

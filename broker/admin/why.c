@@ -136,7 +136,7 @@ static enum err say_settled(struct why *w, uint64_t task, const struct task_view
 	struct attempt_info attempts[LIMIT_HISTORY];
 	struct log_record record;
 	uint8_t kind;
-	char replaced[48];
+	char replaced[48], error[WHY_TEXT_BYTES];
 	reason.task = tasks_replaced_by(w->s->tasks, task);
 	(void)snprintf(replaced, sizeof replaced, "replaced by task %llu", (unsigned long long)reason.task);
 	if (reason.task)
@@ -153,7 +153,7 @@ static enum err say_settled(struct why *w, uint64_t task, const struct task_view
 			reason.worker = attempts[count - 1].worker;
 			reason.value = reason.value.len ? reason.value : attempts[count - 1].text;
 		}
-		reason.value.len = MIN_OF(failure_message(reason.value).len, (size_t)WHY_TEXT_BYTES);
+		reason.value = span_of(error, text_shorten(error, sizeof error, failure_message(reason.value)));
 	}
 	say(w, &reason);
 	return ERR_OK;
@@ -163,7 +163,7 @@ static void say_archived(struct why *w, const struct task_info *info)
 {
 	struct why_reason reason = { .kind = WHY_SETTLED, .text = span_str(task_state_name(info->state)), .code = info->code,
 				     .task = info->replaced_by };
-	char replaced[48];
+	char replaced[48], error[WHY_TEXT_BYTES];
 	(void)snprintf(replaced, sizeof replaced, "replaced by task %llu", (unsigned long long)reason.task);
 	if (reason.task)
 		reason.value = span_str(replaced);
@@ -171,6 +171,7 @@ static void say_archived(struct why *w, const struct task_info *info)
 		reason.at_ms = info->settled_ms;
 		reason.worker = info->worker;
 		reason.value = info->reason.len > 0 || info->attempt_count == 0 ? info->reason : info->attempts[info->attempt_count - 1].text;
+		reason.value = span_of(error, text_shorten(error, sizeof error, reason.value));
 	}
 	w->archived = true;
 	say(w, &reason);

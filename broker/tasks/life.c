@@ -7,6 +7,7 @@
  *  2. yields <= yields_next; they are equal when no record is under way. What lies between is not acknowledged to anybody.
  *  3. Every run pins its record until the task is forgotten; a task that has yields is kept after its end. */
 #include "life.h"
+#include "wire/msg/failure_text.h"
 #include "finished/details.h"
 #include "flow/hooks.h"
 #include "outage.h"
@@ -151,22 +152,6 @@ enum err tasks_parent(struct tasks *t, uint64_t parent, const struct holder *hol
 
 /* ---- history ---- */
 
-/* As much of a text as there is room for, in whole characters; an ellipsis says that there was more. */
-static size_t note_text(char *out, size_t room, struct span text)
-{
-	static const char more[] = "\xe2\x80\xa6";
-	size_t size = MIN_OF(text.len, room);
-	if (size < text.len)
-		for (size = room - (sizeof more - 1); size > 0 && (text.data[size] & 0xc0) == 0x80;)
-			size--;
-	if (size > 0)
-		memcpy(out, text.data, size);
-	if (size == text.len)
-		return size;
-	memcpy(out + size, more, sizeof more - 1);
-	return size + sizeof more - 1;
-}
-
 void history_add(struct tasks *t, struct hot *h, const struct settlement *s)
 {
 	struct life *l = life_of(t, h);
@@ -184,9 +169,9 @@ void history_add(struct tasks *t, struct hot *h, const struct settlement *s)
 	n->attempt = s->item.attempt;
 	n->app_code = s->item.app_code;
 	n->code = s->item.code;
-	n->worker_size = (uint8_t)note_text(n->worker, sizeof n->worker, settlement_worker(s));
+	n->worker_size = (uint8_t)text_shorten(n->worker, sizeof n->worker, settlement_worker(s));
 	note_set_process(n, settlement_process(s));
-	n->text_size = (uint8_t)note_text(n->text, sizeof n->text, s->text);
+	n->text_size = (uint8_t)text_shorten(n->text, sizeof n->text, s->text);
 }
 
 uint32_t tasks_history(const struct tasks *t, uint64_t task, struct attempt_info out[LIMIT_HISTORY])

@@ -25,6 +25,23 @@ static inline struct span failure_message(struct span text)
 	return text;
 }
 
+/* Copies a text of at most `room` bytes, which must be 3 or more. A longer one is cut between two characters and ends with an ellipsis.
+ * Returns the size of the copy, which has no terminating zero. */
+static inline size_t text_shorten(char *out, size_t room, struct span text)
+{
+	static const char more[] = "\xe2\x80\xa6";
+	size_t size = MIN_OF(text.len, room);
+	if (size < text.len)
+		for (size = room - (sizeof more - 1); size > 0 && (text.data[size] & 0xc0) == 0x80;)
+			size--;
+	if (size > 0)
+		memcpy(out, text.data, size);
+	if (size == text.len)
+		return size;
+	memcpy(out + size, more, sizeof more - 1);
+	return size + sizeof more - 1;
+}
+
 /* What a client gets of a stored text. */
 static inline struct span failure_shown(struct span text, bool details)
 {

@@ -1,5 +1,6 @@
 /* broker/tasks/finished/details.c: where an attempt ran, and the end of its log. See details.h. */
 #include "details.h"
+#include "wire/msg/failure_text.h"
 
 enum { LINE_BYTES = 1024, TAIL_STEP = 256, ALL_TAILS_BYTES = 256 << 20 };
 
@@ -40,12 +41,11 @@ static void tail_grow(struct tasks *t, struct life *l, size_t more)
 	*l->log = (struct log_tail){ (uint32_t)used, (uint32_t)cap };
 }
 
-/* Drops the oldest lines until this one fits. A long line is cut between two characters. */
+/* Drops the oldest lines until this one fits. A long line ends with an ellipsis. */
 static void tail_push(struct log_tail *tail, uint8_t level, struct span line)
 {
-	size_t size = MIN_OF(line.len, MIN_OF((size_t)LINE_BYTES, tail->cap - 2u)), from = 0;
-	while (size > 0 && size < line.len && (line.data[size] & 0xc0) == 0x80)
-		size--;
+	char text[LINE_BYTES];
+	size_t size = text_shorten(text, MIN_OF(sizeof text, tail->cap - 2u), line), from = 0;
 	while (tail->size - from + size + 2 > tail->cap)
 		from = (size_t)((uint8_t *)memchr(tail->lines + from, '\n', tail->size - from) - tail->lines) + 1;
 	if (from > 0)
@@ -53,7 +53,7 @@ static void tail_push(struct log_tail *tail, uint8_t level, struct span line)
 	uint8_t *at = tail->lines + tail->size - from;
 	*at++ = (uint8_t)('0' + level);
 	for (size_t i = 0; i < size; i++)
-		*at++ = line.data[i] ? line.data[i] : ' ';
+		*at++ = text[i] ? (uint8_t)text[i] : ' ';
 	*at++ = '\n';
 	tail->size = (uint32_t)(at - tail->lines);
 }

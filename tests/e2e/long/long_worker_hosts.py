@@ -88,7 +88,7 @@ def hosts_and_log_follow_a_dead_letter_until_it_is_erased(scratch):
         second.settle("Fail", ref, b"two", **{"class": CODES["TRANSIENT"]})
     want = story(broker, task)
     equal((*want[:3], want[3][-4:]),
-          ("dead", "two", [("pod-1", 11), ("pod-2", 22)], ["early 999", "é" * 512, "two", "secret-line"]), "dead")
+          ("dead", "two", [("pod-1", 11), ("pod-2", 22)], ["early 999", "é" * 510 + "…", "two", "secret-line"]), "dead")
     equal(4000 < sum(len(line.encode()) + 2 for line in want[3]) <= 4096, True, "the size of its log")
     for part in "2  TRANSIENT  w on pod-2, pid 22", "warning  secret-line":
         contains(broker.run("dlq", "show", task), part)
