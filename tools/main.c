@@ -24,7 +24,7 @@ const struct option cli_global_options[] = {
 	  "Broker to connect to: tcp://HOST:PORT, tls://HOST:PORT, unix:///PATH or find://[NAME]. Default: HILLOCK_URL, else "
 	  "tcp://127.0.0.1:4333" },
 	{ "output", OPTION_CHOICE, 'o', "table|json|jsonl|raw|id", "table", 0, 0,
-	  "Output format. raw prints only the bytes of the result (submit --wait, task wait, call, blob get). "
+	  "Output format. raw prints only the bytes of a result or payload (submit --wait, task wait, task payload, call, blob get). "
 	  "id prints only the task ID (submit)" },
 	{ "timeout", OPTION_DURATION, 0, "D", "10s", 1, 86400000ull * 24,
 	  "How long to wait for the broker. If you give it, it limits the whole command" },
@@ -47,7 +47,7 @@ const struct option cli_global_options[] = {
 };
 
 const struct command *cli_commands[] = {
-	&up_command, &submit_command, &work_command, &task_ls_command, &task_show_command, &task_wait_command,
+	&up_command, &submit_command, &work_command, &task_ls_command, &task_show_command, &task_payload_command, &task_wait_command,
 	&task_cancel_command, &task_retry_command, &task_run_now_command, &task_why_command, &task_watch_command,
 	&task_rerun_command, &task_move_command, &task_erase_command,
 	&task_interrupt_command, &task_pause_command, &task_resume_command, &task_step_command,
@@ -130,7 +130,8 @@ static int run_gateway(struct cli *cli, char **all)
 /* These commands receive a payload, which -o raw prints. */
 static bool has_raw_output(const struct command *command)
 {
-	return command == &submit_command || command == &task_wait_command || command == &call_command || command == &blob_get_command;
+	return command == &submit_command || command == &task_wait_command || command == &call_command || command == &blob_get_command ||
+	       command == &task_payload_command;
 }
 
 static int run(struct cli *cli, int argc, char **argv, char **all)
@@ -159,7 +160,7 @@ static int run(struct cli *cli, int argc, char **argv, char **all)
 	if (cli->out.format == OUTPUT_ID && command != &submit_command)
 		return cli_usage(cli, "-o id works only with submit; use -o json here");
 	if (cli->out.format == OUTPUT_RAW && !has_raw_output(command))
-		return cli_usage(cli, "-o raw works only with submit --wait, task wait, call and blob get; use -o json here");
+		return cli_usage(cli, "-o raw works only with submit --wait, task wait, task payload, call and blob get; use -o json here");
 	cli->timeout_ms = (int)args_number(args, "timeout");
 	struct contexts contexts;
 	int code = contexts_read(&contexts) ? context_apply(cli, &contexts) : CLI_USAGE;

@@ -30,7 +30,7 @@ RUNS = {
     "task ls": ([], {0}), "task show": (["{task}"], {0}), "task wait": (["{done}"], {0}), "task cancel": (["{task}"], {0, 3}),
     "task retry": (["{task}"], {0, 3, 5}), "task why": (["{task}"], {0}), "task watch": (["{done}"], {0, 2, 3}),
     "task interrupt": (["{task}"], {0, 3, 5}), "task pause": (["{task}"], {0, 3, 5}), "task resume": (["{task}"], {0, 3, 5}),
-    "task step": (["{task}"], {0, 3, 5}), "task tree": (["{task}"], {0}),
+    "task step": (["{task}"], {0, 3, 5}), "task tree": (["{task}"], {0}), "task payload": (["{task}"], {0}),
     "task run-now": (["{task}"], {5}), "task rerun": (["{task}", "--payload", "y"], {0}), "task graph": (["{task}"], {0}),
     "task move": (["{task}", "--target", "w.v1.A"], {0}), "task erase": (["{task}", "--yes"], {0}), "compact": ([], {0}),
     "queue activity": ([], {0}), "queue demand": (["w.v1.A"], {0}), "queue keys": (["w.v1.A"], {0}),

@@ -51,9 +51,10 @@ static json_t *principal_json(const struct hlk_access_row *row)
 }
 
 static const struct column principal_columns[] = {
-	{ "name", "NAME", COLUMN_TEXT }, { "vnets", "NAMESPACES", COLUMN_TEXT }, { "certificates", "CERTIFICATES", COLUMN_TEXT },
-	{ "uids", "UIDS", COLUMN_TEXT }, { "disabled", "DISABLED", COLUMN_TEXT }, { "created_ms", "CREATED", COLUMN_TIME },
-	{ "limits", "LIMITS", COLUMN_TEXT }, { "used", "USED", COLUMN_TEXT },
+	{ "name", "NAME", COLUMN_TEXT }, { "vnets", "NAMESPACES", COLUMN_TEXT },
+	{ "certificates", "CERTIFICATES", COLUMN_TEXT | COLUMN_SECONDARY }, { "uids", "UIDS", COLUMN_TEXT | COLUMN_SECONDARY },
+	{ "disabled", "DISABLED", COLUMN_TEXT }, { "created_ms", "CREATED", COLUMN_TIME | COLUMN_MINOR },
+	{ "limits", "LIMITS", COLUMN_TEXT | COLUMN_MINOR }, { "used", "USED", COLUMN_TEXT | COLUMN_MINOR },
 };
 
 static void principal_row(const struct hlk_access_row *row, void *ctx)
@@ -77,8 +78,8 @@ static json_t *token_json(const struct hlk_access_row *row)
 }
 
 static const struct column token_columns[] = {
-	{ "token", "TOKEN", COLUMN_TEXT }, { "principal", "PRINCIPAL", COLUMN_TEXT }, { "created_ms", "CREATED", COLUMN_TIME },
-	{ "expires_ms", "EXPIRES", COLUMN_TIME },
+	{ "token", "TOKEN", COLUMN_ID }, { "principal", "PRINCIPAL", COLUMN_TEXT },
+	{ "created_ms", "CREATED", COLUMN_TIME | COLUMN_MINOR }, { "expires_ms", "EXPIRES", COLUMN_TIME },
 };
 static const struct column secret_fields[] = {
 	{ "token", "token", COLUMN_TEXT }, { "principal", "principal", COLUMN_TEXT }, { "expires_ms", "expires", COLUMN_TIME },

@@ -164,10 +164,10 @@ static void row_out(const struct hlk_blob_row *row, void *ctx)
 }
 
 static const struct column list_columns[] = {
-	{ "digest", "DIGEST", COLUMN_TEXT },	     { "size", "BYTES", COLUMN_NUMBER },
-	{ "references", "REFERENCES", COLUMN_NUMBER }, { "pinned", "PINS", COLUMN_NUMBER },
-	{ "created_ms", "CREATED", COLUMN_TIME },    { "unreferenced_ms", "UNUSED SINCE", COLUMN_TIME },
-	{ "media_type", "MEDIA TYPE", COLUMN_TEXT }, { "principal", "FROM", COLUMN_TEXT },
+	{ "digest", "DIGEST", COLUMN_ID }, { "size", "BYTES", COLUMN_NUMBER },
+	{ "references", "REFERENCES", COLUMN_NUMBER | COLUMN_SECONDARY }, { "pinned", "PINS", COLUMN_NUMBER | COLUMN_SECONDARY },
+	{ "created_ms", "CREATED", COLUMN_TIME | COLUMN_MINOR }, { "unreferenced_ms", "UNUSED SINCE", COLUMN_TIME | COLUMN_MINOR },
+	{ "media_type", "MEDIA TYPE", COLUMN_TEXT | COLUMN_MINOR }, { "principal", "FROM", COLUMN_TEXT | COLUMN_MINOR },
 };
 
 static const struct option ls_options[] = {

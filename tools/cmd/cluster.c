@@ -69,9 +69,10 @@ static bool may_stop(const struct seen *seen, const json_t *row)
 static void print(struct cli *cli, const struct seen *seen)
 {
 	static const struct column columns[] = {
-		{ "name", "NAME", COLUMN_ID }, { "role", "ROLE", COLUMN_STATE }, { "state", "STATE", COLUMN_STATE }, { "lag", "LAG", COLUMN_NUMBER },
-		{ "disk", "DISK", COLUMN_NUMBER }, { "clock", "CLOCK", COLUMN_NUMBER }, { "release", "RELEASE", COLUMN_TEXT },
-		{ "url", "URL", COLUMN_TEXT }, { "stop", "MAY-STOP", COLUMN_TEXT },
+		{ "name", "NAME", COLUMN_TEXT }, { "role", "ROLE", COLUMN_STATE }, { "state", "STATE", COLUMN_STATE },
+		{ "lag", "LAG", COLUMN_NUMBER }, { "disk", "DISK", COLUMN_NUMBER | COLUMN_SECONDARY },
+		{ "clock", "CLOCK", COLUMN_NUMBER | COLUMN_SECONDARY }, { "release", "RELEASE", COLUMN_TEXT | COLUMN_MINOR },
+		{ "url", "URL", COLUMN_TEXT | COLUMN_SECONDARY }, { "stop", "MAY-STOP", COLUMN_TEXT },
 	};
 	output_begin(&cli->out, columns, COUNT_OF(columns));
 	for (size_t i = 0; i < json_array_size(seen->rows); i++) {

@@ -229,7 +229,7 @@ static json_t *context_json(const struct contexts *c, const struct context *cont
 
 static const struct column list_columns[] = {
 	{ "name", "NAME", COLUMN_TEXT }, { "current", "CURRENT", COLUMN_TEXT }, { "server", "SERVER", COLUMN_TEXT },
-	{ "vnet", "NAMESPACE", COLUMN_TEXT }, { "token-file", "TOKEN FILE", COLUMN_TEXT },
+	{ "vnet", "NAMESPACE", COLUMN_TEXT }, { "token-file", "TOKEN FILE", COLUMN_TEXT | COLUMN_MINOR },
 };
 static const struct column show_fields[] = {
 	{ "name", "name", COLUMN_TEXT }, { "current", "current", COLUMN_TEXT }, { "server", "server", COLUMN_TEXT },

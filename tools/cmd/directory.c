@@ -10,9 +10,9 @@ static const struct option options[] = {
 };
 
 static const struct column columns[] = {
-	{ "service", "SERVICE", COLUMN_TEXT }, { "client", "CLIENT", COLUMN_TEXT },    { "address", "ADDRESS", COLUMN_ID },
-	{ "params", "PARAMS", COLUMN_LONG },   { "busy", "BUSY", COLUMN_NUMBER }, { "capacity", "CAPACITY", COLUMN_NUMBER },
-	{ "away", "AWAY", COLUMN_TEXT },
+	{ "service", "SERVICE", COLUMN_TEXT }, { "client", "CLIENT", COLUMN_TEXT },
+	{ "address", "ADDRESS", COLUMN_ID | COLUMN_SECONDARY }, { "params", "PARAMS", COLUMN_LONG | COLUMN_SECONDARY },
+	{ "busy", "BUSY", COLUMN_NUMBER }, { "capacity", "CAPACITY", COLUMN_NUMBER | COLUMN_MINOR }, { "away", "AWAY", COLUMN_TEXT },
 };
 
 static json_t *names_json(const char *const *names, size_t count)

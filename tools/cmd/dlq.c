@@ -32,8 +32,8 @@ static void count_row(const struct hlk_dead_row *row, void *ctx)
 static int dlq_counts(struct cli *cli, const char *queue)
 {
 	static const struct column columns[] = {
-		{ "count", "COUNT", COLUMN_NUMBER }, { "queue", "QUEUE", COLUMN_TEXT },  { "type", "TYPE", COLUMN_TEXT },
-		{ "code", "CODE", COLUMN_TEXT },     { "last_ms", "LAST", COLUMN_TIME }, { "text", "TEXT", COLUMN_LONG },
+		{ "count", "COUNT", COLUMN_NUMBER }, { "queue", "QUEUE", COLUMN_TEXT }, { "type", "TYPE", COLUMN_TEXT },
+		{ "code", "CODE", COLUMN_ID }, { "last_ms", "LAST", COLUMN_TIME | COLUMN_MINOR }, { "text", "TEXT", COLUMN_LONG },
 	};
 	struct hlk_task_filter filter = { .queue = queue };
 	if (filter_read(cli, &filter) != CLI_OK)
@@ -97,7 +97,9 @@ static int dlq_show(struct cli *cli)
 }
 
 const struct command dlq_show_command = {
-	"dlq", "show", "ID", 1, 1, "Show a dead letter with its payload and error", NULL,
+	"dlq", "show", "ID", 1, 1, "Show a dead letter with its payload and error",
+	"It shows up to 64 KiB of the payload. If there is more, it warns on standard error, and JSON has payload_truncated. Use "
+	"hillock task payload to get all the bytes.",
 	"hillock dlq show 4711\tSee why the task failed", NULL, dlq_show,
 };
 

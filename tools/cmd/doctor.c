@@ -627,7 +627,7 @@ static void look_broker(struct doctor *d)
 static int doctor_run(struct cli *cli)
 {
 	static const struct column columns[] = { { "check", "CHECK", COLUMN_TEXT }, { "state", "STATE", COLUMN_TEXT },
-						 { "detail", "DETAIL", COLUMN_TEXT } };
+						 { "detail", "DETAIL", COLUMN_WRAPPED } };
 	if (served && cli_connect(cli) != CLI_OK)
 		return CLI_UNAVAILABLE;
 	struct doctor *d = calloc(1, sizeof *d);

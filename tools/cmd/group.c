@@ -27,9 +27,9 @@ static json_t *group_json(const struct hlk_group_row *row)
 }
 
 static const struct column columns[] = {
-	{ "name", "NAME", COLUMN_TEXT },	{ "state", "STATE", COLUMN_STATE },	 { "members", "MEMBERS", COLUMN_NUMBER },
-	{ "size", "SIZE", COLUMN_NUMBER },	{ "open", "OPEN", COLUMN_NUMBER },	 { "done", "DONE", COLUMN_NUMBER },
-	{ "bad", "BAD", COLUMN_NUMBER },	{ "callback", "CALLBACK", COLUMN_NUMBER },
+	{ "name", "NAME", COLUMN_TEXT }, { "state", "STATE", COLUMN_STATE }, { "members", "MEMBERS", COLUMN_NUMBER },
+	{ "size", "SIZE", COLUMN_NUMBER | COLUMN_MINOR }, { "open", "OPEN", COLUMN_NUMBER }, { "done", "DONE", COLUMN_NUMBER },
+	{ "bad", "BAD", COLUMN_NUMBER }, { "callback", "CALLBACK", COLUMN_NUMBER | COLUMN_MINOR },
 };
 static const struct column fields[] = {
 	{ "name", "name", COLUMN_TEXT },	  { "state", "state", COLUMN_STATE },

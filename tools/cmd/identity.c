@@ -16,8 +16,8 @@ static void identity_row(const struct hlk_access_row *row, void *ctx)
 static int ls_run(struct cli *cli)
 {
 	static const struct column columns[] = {
-		{ "identity", "IDENTITY", COLUMN_TEXT }, { "vnet", "NAMESPACE", COLUMN_TEXT }, { "principal", "PRINCIPAL", COLUMN_TEXT },
-		{ "since_ms", "SINCE", COLUMN_TIME },
+		{ "identity", "IDENTITY", COLUMN_TEXT }, { "vnet", "NAMESPACE", COLUMN_TEXT },
+		{ "principal", "PRINCIPAL", COLUMN_TEXT }, { "since_ms", "SINCE", COLUMN_TIME | COLUMN_MINOR },
 	};
 	int code = cli_connect_vnet(cli, NULL, "");
 	if (code != CLI_OK)

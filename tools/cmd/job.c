@@ -259,15 +259,18 @@ bool job_step(struct job *job, const struct pollfd *fds, uint64_t now_ns)
 	return (stays && job->stop == JOB_RUNS) || (job->gone && cause_known(job, now_ns));
 }
 
-/* The error text: the end of standard error from a line's start on, or how the process ended. */
+/* The error text: the end of standard error from a line's start on, behind an ellipsis if there was more; or how the process ended. */
 static void describe(const struct job *job, char *text, size_t size)
 {
+	static const char ellipsis[] = "\xe2\x80\xa6";
 	size_t from = 0, len = job->tail_len;
 	while (len > 0 && (job->tail[len - 1] == '\n' || job->tail[len - 1] == ' '))
 		len--;
 	if (job->tail_len == JOB_TAIL) {
 		const char *line = memchr(job->tail, '\n', len);
-		from = line ? (size_t)(line + 1 - job->tail) : 0;
+		from = MAX_OF(line ? (size_t)(line + 1 - job->tail) : 0, strlen(ellipsis));
+		while (from < len && ((uint8_t)job->tail[from] & 0xc0) == 0x80)
+			from++;
 	}
 	if (job->stop == JOB_OVERTIME)
 		(void)snprintf(text, size, "stopped at its time limit");
@@ -276,7 +279,7 @@ static void describe(const struct job *job, char *text, size_t size)
 	else if (job->stop == JOB_UNDELIVERED)
 		(void)snprintf(text, size, "%s", job->cause);
 	else if (len > from)
-		(void)snprintf(text, size, "%.*s", (int)(len - from), job->tail + from);
+		(void)snprintf(text, size, "%s%.*s", from > 0 ? ellipsis : "", (int)(len - from), job->tail + from);
 	else if (WIFSIGNALED(job->status))
 		(void)snprintf(text, size, "killed by signal %d", WTERMSIG(job->status));
 	else

@@ -54,3 +54,16 @@ size_t moment_shorten(char *text, size_t len)
 	memmove(text + UP_TO_SECONDS, text + UP_TO_SECONDS + FRACTION, zone);
 	return UP_TO_SECONDS + zone;
 }
+
+void moment_age(char text[MOMENT_TEXT], uint64_t ms)
+{
+	const unsigned long long s = ms / 1000;
+	if (s < 60)
+		(void)snprintf(text, MOMENT_TEXT, "%llus", s);
+	else if (s < 3600)
+		(void)snprintf(text, MOMENT_TEXT, "%llum%02llus", s / 60, s % 60);
+	else if (s < 86400)
+		(void)snprintf(text, MOMENT_TEXT, "%lluh%02llum", s / 3600, s / 60 % 60);
+	else
+		(void)snprintf(text, MOMENT_TEXT, "%llud%02lluh", s / 86400, s / 3600 % 24);
+}

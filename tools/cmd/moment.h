@@ -12,3 +12,6 @@ int moment_format(char text[MOMENT_TEXT], int64_t ms, const char *zone);
 
 /* Removes the milliseconds and the abbreviation after an offset, for a narrow terminal. Returns the new length. */
 size_t moment_shorten(char *text, size_t len);
+
+/* Writes a length of time in its two largest units, as in "45s", "5m02s", "3h10m" or "12d04h". */
+void moment_age(char text[MOMENT_TEXT], uint64_t ms);

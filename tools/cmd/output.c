@@ -10,6 +10,7 @@
 #include <stdarg.h>
 
 #include "tools/cmd/output/outlet.h"
+#include "tools/cmd/output/shorten.h"
 #include "served.h"
 
 void output_init(struct output *out, enum output_format format)

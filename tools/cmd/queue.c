@@ -43,11 +43,11 @@ static json_t *queue_json(const struct hlk_queue_row *row)
 }
 
 static const struct column columns[] = {
-	{ "name", "NAME", COLUMN_TEXT },	   { "ready", "READY", COLUMN_NUMBER },
-	{ "leased", "LEASED", COLUMN_NUMBER },	   { "scheduled", "SCHEDULED", COLUMN_NUMBER },
-	{ "dead", "DEAD", COLUMN_NUMBER },	   { "done_total", "DONE", COLUMN_NUMBER },
-	{ "failed_total", "FAILED", COLUMN_NUMBER }, { "workers", "WORKERS", COLUMN_NUMBER },
-	{ "paused", "PAUSED", COLUMN_TEXT },	   { "oldest_ready_ms", "OLDEST", COLUMN_DURATION },
+	{ "name", "NAME", COLUMN_TEXT }, { "ready", "READY", COLUMN_NUMBER }, { "leased", "LEASED", COLUMN_NUMBER },
+	{ "scheduled", "SCHEDULED", COLUMN_NUMBER | COLUMN_SECONDARY }, { "dead", "DEAD", COLUMN_NUMBER },
+	{ "done_total", "DONE", COLUMN_NUMBER | COLUMN_MINOR }, { "failed_total", "FAILED", COLUMN_NUMBER | COLUMN_MINOR },
+	{ "workers", "WORKERS", COLUMN_NUMBER }, { "paused", "PAUSED", COLUMN_TEXT },
+	{ "oldest_ready_ms", "OLDEST", COLUMN_DURATION | COLUMN_SECONDARY },
 };
 
 static const struct column fields[] = {
@@ -255,10 +255,9 @@ static const struct option peek_options[] = { ROWS_OPTIONS, { 0 } };
 static int queue_peek(struct cli *cli)
 {
 	static const struct column peek[] = {
-		{ "id", "ID", COLUMN_NUMBER },	       { "state", "STATE", COLUMN_STATE },
-		{ "type", "TYPE", COLUMN_TEXT },       { "priority", "PRIO", COLUMN_NUMBER },
-		{ "failed", "FAILED", COLUMN_NUMBER }, { "size", "SIZE", COLUMN_NUMBER },
-		{ "payload", "PAYLOAD", COLUMN_LONG },
+		{ "id", "ID", COLUMN_NUMBER }, { "state", "STATE", COLUMN_STATE }, { "type", "TYPE", COLUMN_TEXT },
+		{ "priority", "PRIO", COLUMN_NUMBER | COLUMN_MINOR }, { "failed", "FAILED", COLUMN_NUMBER | COLUMN_MINOR },
+		{ "size", "SIZE", COLUMN_NUMBER }, { "payload", "PAYLOAD", COLUMN_LONG },
 	};
 	int code = cli_connect(cli);
 	if (code != CLI_OK)
@@ -274,7 +273,9 @@ static int queue_peek(struct cli *cli)
 }
 
 const struct command queue_peek_command = {
-	"queue", "peek", "QUEUE", 1, 1, "Show waiting tasks with their payloads, oldest first, without removing them", NULL,
+	"queue", "peek", "QUEUE", 1, 1, "Show waiting tasks with their payloads, oldest first, without removing them",
+	"It shows up to 64 KiB of each payload, and JSON marks a longer one with payload_truncated. Use hillock task payload to get all the "
+	"bytes.",
 	"hillock queue peek mail --limit 3\tShow the three oldest tasks", peek_options, queue_peek,
 };
 

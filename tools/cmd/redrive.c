@@ -8,10 +8,12 @@
 #include <unistd.h>
 
 static const struct column columns[] = {
-	{ "number", "JOB", COLUMN_NUMBER }, { "queue", "QUEUE", COLUMN_TEXT },	{ "state", "STATE", COLUMN_TEXT },
-	{ "redriven", "DONE", COLUMN_NUMBER }, { "rate", "RATE", COLUMN_NUMBER }, { "limit", "LIMIT", COLUMN_NUMBER },
-	{ "type", "TYPE", COLUMN_TEXT }, { "code", "CODE", COLUMN_TEXT }, { "started_ms", "STARTED", COLUMN_TIME },
-	{ "ended_ms", "ENDED", COLUMN_TIME }, { "owner", "OWNER", COLUMN_TEXT }, { "suspended", "SUSPENDED", COLUMN_LONG },
+	{ "number", "JOB", COLUMN_NUMBER }, { "queue", "QUEUE", COLUMN_TEXT }, { "state", "STATE", COLUMN_TEXT },
+	{ "redriven", "DONE", COLUMN_NUMBER }, { "rate", "RATE", COLUMN_NUMBER | COLUMN_SECONDARY },
+	{ "limit", "LIMIT", COLUMN_NUMBER | COLUMN_MINOR }, { "type", "TYPE", COLUMN_TEXT | COLUMN_SECONDARY },
+	{ "code", "CODE", COLUMN_TEXT | COLUMN_MINOR }, { "started_ms", "STARTED", COLUMN_TIME | COLUMN_MINOR },
+	{ "ended_ms", "ENDED", COLUMN_TIME | COLUMN_MINOR }, { "owner", "OWNER", COLUMN_TEXT | COLUMN_MINOR },
+	{ "suspended", "SUSPENDED", COLUMN_LONG },
 };
 
 static json_t *job_json(const struct hlk_redrive_row *row)

@@ -42,10 +42,11 @@ static json_t *schedule_json(const struct hlk_schedule_row *row)
 }
 
 static const struct column columns[] = {
-	{ "name", "NAME", COLUMN_TEXT },	 { "when", "WHEN", COLUMN_TEXT },     { "type", "TYPE", COLUMN_TEXT },
-	{ "next_ms", "NEXT", COLUMN_CRON_TIME },	 { "last_ms", "LAST", COLUMN_CRON_TIME },  { "fired_total", "FIRED", COLUMN_NUMBER },
-	{ "skipped_total", "SKIPPED", COLUMN_NUMBER }, { "paused", "PAUSED", COLUMN_TEXT },
-	{ "owner", "OWNER", COLUMN_TEXT }, { "suspended", "SUSPENDED", COLUMN_LONG },
+	{ "name", "NAME", COLUMN_TEXT }, { "when", "WHEN", COLUMN_TEXT }, { "type", "TYPE", COLUMN_TEXT | COLUMN_SECONDARY },
+	{ "next_ms", "NEXT", COLUMN_CRON_TIME }, { "last_ms", "LAST", COLUMN_CRON_TIME | COLUMN_MINOR },
+	{ "fired_total", "FIRED", COLUMN_NUMBER | COLUMN_MINOR }, { "skipped_total", "SKIPPED", COLUMN_NUMBER | COLUMN_MINOR },
+	{ "paused", "PAUSED", COLUMN_TEXT }, { "owner", "OWNER", COLUMN_TEXT | COLUMN_MINOR },
+	{ "suspended", "SUSPENDED", COLUMN_LONG },
 };
 static const struct column fields[] = {
 	{ "name", "name", COLUMN_TEXT },	    { "when", "when", COLUMN_TEXT },

@@ -66,6 +66,9 @@ const char notation_text[] =
 	"A duration (D) needs a unit: 250ms, 5s, 5 min, 1.5h, 2d or 1h30m. A size counts in multiples of 1024: 512, 4k, 64KiB or 1 MB. "
 	"A count (N) counts in multiples of 1000: 100, 20k or 1M.\n"
 	"Tables print each time with its zone. JSON output gives times in milliseconds since 1970.\n"
+	"A table fits the width of its terminal. If it has to, it hides empty and minor columns, prints times as ages such as 5m02s ago, and "
+	"shortens names so that they still differ. An ellipsis marks each cut. To see everything, pipe the table into less -S or cat, or use "
+	"-o json.\n"
 	"Common synonyms work too: list for ls, delete for rm, get for show, update for set, and plurals such as queues for queue.";
 
 static const struct command *first_of_noun(const char *noun, size_t len)

@@ -99,7 +99,7 @@ static const struct column one_fields[] = {
 };
 static const struct column line_columns[] = {
 	{ "line", "LINE", COLUMN_NUMBER },  { "id", "ID", COLUMN_NUMBER },    { "state", "STATE", COLUMN_STATE },
-	{ "result", "RESULT", COLUMN_TEXT }, { "error", "ERROR", COLUMN_TEXT },
+	{ "result", "RESULT", COLUMN_LONG }, { "error", "ERROR", COLUMN_LONG },
 };
 static const struct column summary_fields[] = {
 	{ "tasks", "tasks", COLUMN_NUMBER },	     { "confirmed", "confirmed", COLUMN_NUMBER },

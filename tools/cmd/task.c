@@ -19,7 +19,23 @@ static size_t whole_characters(const void *data, size_t size, size_t total)
 	size_t end = size;
 	while (size < total && end > 0 && (bytes[end - 1] & 0xc0) == 0x80)
 		end--;
-	return end < size && end > 0 ? end - 1 : size;
+	bool splits = size < total && end > 0 && size - end < 4 && bytes[end - 1] >= 0xc0;
+	return splits ? end - 1 : size;
+}
+
+static bool payload_is_cut(const struct hlk_task_row *row) { return row->payload_size > 0 && row->payload_size < row->size; }
+static bool result_is_cut(const struct hlk_task_row *row) { return row->result_size > 0 && row->result_size < row->result_total; }
+
+/* For the reader of a table. JSON also has the fields payload_truncated and result_truncated. */
+static void say_cuts(const struct hlk_task_row *row)
+{
+	const unsigned long long task = row->task;
+	if (payload_is_cut(row))
+		cli_say("the first %zu of %u bytes of the payload are shown; hillock task payload %llu prints all of it",
+			whole_characters(row->payload, row->payload_size, row->size), row->size, task);
+	if (result_is_cut(row))
+		cli_say("the first %zu of %llu bytes of the result are shown; hillock task wait %llu prints all of it",
+			whole_characters(row->result, row->result_size, row->result_total), (unsigned long long)row->result_total, task);
 }
 
 static void say_gone(uint64_t task, const char *state)
@@ -150,8 +166,12 @@ json_t *cli_task_json(struct cli *cli, const struct hlk_task_row *row)
 			       whole_characters(row->result, row->result_size, row->result_total));
 	if (row->gone || (row->archived && !row->erased && strcmp(row->state, "done") != 0))
 		cli_set(object, "result_kept", json_false());
-	if (row->result_size < row->result_total && row->result_size > 0)
-		cli_set(object, "result_bytes", cli_integer(row->result_total)); /* here is only its beginning */
+	if (result_is_cut(row)) {
+		cli_set(object, "result_bytes", cli_integer(row->result_total));
+		cli_set(object, "result_truncated", json_true());
+	}
+	if (payload_is_cut(row))
+		cli_set(object, "payload_truncated", json_true());
 	if (row->payload_size > 0)
 		input_describe(cli->client, object, "payload", row->payload_kind, row->payload,
 			       whole_characters(row->payload, row->payload_size, row->size));
@@ -159,11 +179,10 @@ json_t *cli_task_json(struct cli *cli, const struct hlk_task_row *row)
 }
 
 const struct column cli_task_columns[] = {
-	{ "id", "ID", COLUMN_NUMBER },		{ "state", "STATE", COLUMN_STATE },
-	{ "type", "TYPE", COLUMN_TEXT },	{ "queue", "QUEUE", COLUMN_TEXT },
-	{ "priority", "PRIO", COLUMN_NUMBER },	{ "failed", "FAILED", COLUMN_NUMBER },
-	{ "size", "SIZE", COLUMN_NUMBER },	{ "submitted_ms", "SUBMITTED", COLUMN_TIME },
-	{ "reason", "REASON", COLUMN_LONG },
+	{ "id", "ID", COLUMN_NUMBER }, { "state", "STATE", COLUMN_STATE }, { "type", "TYPE", COLUMN_TEXT },
+	{ "queue", "QUEUE", COLUMN_TEXT }, { "priority", "PRIO", COLUMN_NUMBER | COLUMN_MINOR },
+	{ "failed", "FAILED", COLUMN_NUMBER | COLUMN_MINOR }, { "size", "SIZE", COLUMN_NUMBER | COLUMN_MINOR },
+	{ "submitted_ms", "SUBMITTED", COLUMN_TIME | COLUMN_SECONDARY }, { "reason", "REASON", COLUMN_LONG },
 };
 const uint32_t cli_task_column_count = COUNT_OF(cli_task_columns);
 
@@ -218,8 +237,11 @@ const uint32_t cli_task_field_count = COUNT_OF(cli_task_fields);
 void cli_task_row(const struct hlk_task_row *row, void *ctx)
 {
 	struct cli *cli = ctx;
-	if (rows_take(cli))
-		output_row(&cli->out, cli_task_json(cli, row));
+	if (!rows_take(cli))
+		return;
+	output_row(&cli->out, cli_task_json(cli, row));
+	if (!served && (cli->out.format != OUTPUT_TABLE || cli->out.table.room == 0)) /* on a terminal the cell ends with an ellipsis */
+		say_cuts(row);
 }
 
 static json_t *attempt_line(const json_t *a)
@@ -257,6 +279,7 @@ void cli_task_show(struct cli *cli, const struct hlk_task_row *row)
 		set_lines(object, "log_lines", json_object_get(object, "log"), log_line);
 	}
 	output_one(&cli->out, cli_task_fields, cli_task_field_count, object);
+	say_cuts(row);
 }
 
 static void task_one(const struct hlk_task_row *row, void *ctx)
@@ -265,11 +288,6 @@ static void task_one(const struct hlk_task_row *row, void *ctx)
 	cli_task_show(cli, row);
 	if (row->gone && !row->erased && !row->replaced_by)
 		say_gone(row->task, row->state);
-	if (row->payload_size > 0 && row->payload_size < row->size)
-		cli_say("the first %zu of %u bytes of the payload are shown", row->payload_size, row->size);
-	if (row->result_size > 0 && row->result_size < row->result_total)
-		cli_say("the first %zu of %llu bytes of the result are shown; hillock task wait %llu prints all of it", row->result_size,
-			(unsigned long long)row->result_total, (unsigned long long)row->task);
 }
 
 static const struct option ls_options[] = {
@@ -355,7 +373,9 @@ static int task_show(struct cli *cli)
 }
 
 const struct command task_show_command = {
-	"task", "show", "ID", 1, 1, "Show the details of a task", NULL,
+	"task", "show", "ID", 1, 1, "Show the details of a task",
+	"It shows up to 64 KiB each of the payload and the result. If there is more, it warns on standard error, and JSON has "
+	"payload_truncated or result_truncated. Use hillock task payload and hillock task wait to get all the bytes.",
 	"hillock task show 4711\tShow its state, options, headers, attempts, worker, payload and result\n"
 	"hillock task show 4711 -o json | jq -r .state\tPrint only its state",
 	NULL, task_show,
@@ -398,7 +418,7 @@ static int result_save(struct cli *cli, const struct hlk_result *result, const c
 	if (result->code != HLK_OK)
 		cli_say("task %llu has no result: its state is %s%s%.*s (%s)", (unsigned long long)result->task,
 			result->state && result->state[0] ? result->state : "unknown", result->size ? ": " : "",
-			(int)MIN_OF(result->size, (size_t)1024), result->size ? (const char *)result->data : "", hlk_error_name(result->code));
+			(int)result->size, result->size ? (const char *)result->data : "", hlk_error_name(result->code));
 	return CLI_PARTIAL; /* result_set reports a result that was not kept */
 }
 

@@ -58,9 +58,10 @@ static int rm_run(struct cli *cli) { return change(cli, hlk_subscription_remove,
 
 static int ls_run(struct cli *cli)
 {
-	static const struct column columns[] = { { "name", "NAME", COLUMN_TEXT }, { "pattern", "PATTERN", COLUMN_TEXT },
-						 { "vnet", "NAMESPACE", COLUMN_TEXT }, { "owner", "OWNER", COLUMN_TEXT },
-						 { "suspended", "SUSPENDED", COLUMN_LONG } };
+	static const struct column columns[] = {
+		{ "name", "NAME", COLUMN_TEXT }, { "pattern", "PATTERN", COLUMN_TEXT }, { "vnet", "NAMESPACE", COLUMN_TEXT },
+		{ "owner", "OWNER", COLUMN_TEXT | COLUMN_MINOR }, { "suspended", "SUSPENDED", COLUMN_LONG },
+	};
 	int code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;

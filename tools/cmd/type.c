@@ -45,9 +45,9 @@ static json_t *type_json(const struct hlk_type_row *row)
 }
 
 static const struct column columns[] = {
-	{ "name", "NAME", COLUMN_TEXT },	       { "policy", "POLICY", COLUMN_TEXT },
-	{ "fingerprint", "FINGERPRINT", COLUMN_TEXT }, { "known", "KNOWN", COLUMN_NUMBER },
-	{ "parent", "PARENT", COLUMN_TEXT },	       { "alias_list", "ALIASES", COLUMN_TEXT },
+	{ "name", "NAME", COLUMN_TEXT }, { "policy", "POLICY", COLUMN_TEXT },
+	{ "fingerprint", "FINGERPRINT", COLUMN_ID | COLUMN_SECONDARY }, { "known", "KNOWN", COLUMN_NUMBER | COLUMN_MINOR },
+	{ "parent", "PARENT", COLUMN_TEXT | COLUMN_MINOR }, { "alias_list", "ALIASES", COLUMN_TEXT | COLUMN_MINOR },
 };
 static const struct column fields[] = {
 	{ "name", "name", COLUMN_TEXT },
@@ -81,7 +81,7 @@ static void comment_add(struct span place, struct span title, struct span text, 
 /* A row for each line of each. */
 static void comments_print(struct cli *cli, const json_t *comments)
 {
-	static const struct column titles[] = { { "of", "OF", COLUMN_TEXT }, { "line", "COMMENT", COLUMN_ID } }; /* never cut */
+	static const struct column titles[] = { { "of", "OF", COLUMN_TEXT }, { "line", "COMMENT", COLUMN_WRAPPED } };
 	static const char *const parts[] = { "title", "text" };
 	(void)printf("\n");
 	output_begin(&cli->out, titles, COUNT_OF(titles));

@@ -1,5 +1,6 @@
 /* tools/cmd/why.c: `hillock task why`: what keeps a task from being worked on. */
 #include "commands.h"
+#include "wire/msg/failure_text.h"
 
 #include "moment.h"
 
@@ -48,6 +49,7 @@ static void explain(const struct hlk_why_row *row, char out[1024])
 		{ "away", "matches, but is disconnected or is not reading fast enough" },
 		{ "in_line", "matches and is free, so the task will be delivered soon" },
 	};
+	char error[800];
 	(void)snprintf(out, 1024, "%s", row->text);
 	for (size_t i = 0; i < COUNT_OF(texts); i++)
 		if (strcmp(row->reason, texts[i].reason) == 0)
@@ -56,7 +58,8 @@ static void explain(const struct hlk_why_row *row, char out[1024])
 		(void)snprintf(out, 1024, "the requirement %.600s is not met: %s%.200s", row->predicate,
 			       *row->value ? "the worker has " : "the worker has not declared that parameter", row->value);
 	else if (row->code)
-		(void)snprintf(out, 1024, "%.100s (%s): %.800s", row->text, hlk_error_name(row->code), row->value);
+		(void)snprintf(out, 1024, "%.100s (%s): %.*s", row->text, hlk_error_name(row->code),
+			       (int)text_shorten(error, sizeof error, span_str(row->value)), error);
 	else if (strcmp(row->reason, "order") == 0)
 		(void)snprintf(out, 1024, "task %llu has the same ordering key and runs first", (unsigned long long)row->task);
 	else if (strcmp(row->reason, "after") == 0)
@@ -85,7 +88,7 @@ static void why_row(const struct hlk_why_row *row, void *ctx)
 static int task_why(struct cli *cli)
 {
 	static const struct column columns[] = {
-		{ "reason", "REASON", COLUMN_TEXT }, { "worker", "WORKER", COLUMN_TEXT }, { "sentence", "WHY", COLUMN_LONG },
+		{ "reason", "REASON", COLUMN_TEXT }, { "worker", "WORKER", COLUMN_TEXT }, { "sentence", "WHY", COLUMN_WRAPPED },
 	};
 	uint64_t task;
 	int code = cli_task_id(cli, 0, &task);

@@ -7,6 +7,11 @@
 
 /* ---- rows ---- */
 
+static json_t *state_json(bool blocked, bool draining, bool away, bool stuck)
+{
+	return json_string(blocked ? "blocked" : draining ? "draining" : away ? "away" : stuck ? "stuck" : "serving");
+}
+
 static void worker_row(const struct hlk_worker_row *row, void *ctx)
 {
 	json_t *object = json_object(), *entries = json_array();
@@ -22,7 +27,7 @@ static void worker_row(const struct hlk_worker_row *row, void *ctx)
 	cli_set(object, "leased", cli_integer(row->leased));
 	cli_set(object, "connected_ms", cli_integer(row->connected_ms));
 	cli_set(object, "session", json_sprintf("%llx", (unsigned long long)row->session));
-	cli_set(object, "state", json_string(row->draining ? "draining" : row->away ? "away" : row->stuck ? "stuck" : "serving"));
+	cli_set(object, "state", state_json(row->blocked, row->draining, row->away, row->stuck));
 	output_row(&((struct cli *)ctx)->out, object);
 }
 
@@ -48,9 +53,10 @@ static void block_row(const struct hlk_block_row *row, void *ctx)
 static int blocked_ls(struct cli *cli)
 {
 	static const struct column columns[] = {
-		{ "pattern", "PATTERN", COLUMN_TEXT }, { "since_ms", "SINCE", COLUMN_TIME }, { "until_ms", "UNTIL", COLUMN_TIME },
-		{ "reason", "REASON", COLUMN_LONG },   { "namespace", "NAMESPACE", COLUMN_TEXT }, { "host", "HOST", COLUMN_TEXT },
-		{ "pid", "PID", COLUMN_NUMBER },       { "block_id", "ID", COLUMN_ID },
+		{ "pattern", "PATTERN", COLUMN_TEXT }, { "since_ms", "SINCE", COLUMN_TIME | COLUMN_MINOR },
+		{ "until_ms", "UNTIL", COLUMN_TIME }, { "reason", "REASON", COLUMN_LONG },
+		{ "namespace", "NAMESPACE", COLUMN_TEXT | COLUMN_SECONDARY }, { "host", "HOST", COLUMN_TEXT | COLUMN_SECONDARY },
+		{ "pid", "PID", COLUMN_NUMBER | COLUMN_MINOR }, { "block_id", "ID", COLUMN_ID },
 	};
 	output_begin(&cli->out, columns, COUNT_OF(columns));
 	int code = hlk_worker_blocked(cli->client, block_row, cli);
@@ -122,11 +128,11 @@ static const struct option ls_options[] = {
 static int worker_ls(struct cli *cli)
 {
 	static const struct column columns[] = {
-		{ "name", "NAME", COLUMN_TEXT },       { "address", "ADDRESS", COLUMN_ID },
-		{ "entries", "SERVES", COLUMN_LONG },  { "credit", "CREDIT", COLUMN_NUMBER },
-		{ "leased", "LEASED", COLUMN_NUMBER }, { "connected_ms", "CONNECTED", COLUMN_TIME },
-		{ "state", "STATE", COLUMN_TEXT },     { "host", "HOST", COLUMN_TEXT },
-		{ "pid", "PID", COLUMN_NUMBER },       { "session", "SESSION", COLUMN_ID },
+		{ "name", "NAME", COLUMN_TEXT }, { "address", "ADDRESS", COLUMN_ID | COLUMN_MINOR },
+		{ "entries", "SERVES", COLUMN_TEXT }, { "credit", "CREDIT", COLUMN_NUMBER | COLUMN_MINOR },
+		{ "leased", "LEASED", COLUMN_NUMBER }, { "connected_ms", "CONNECTED", COLUMN_TIME | COLUMN_MINOR },
+		{ "state", "STATE", COLUMN_TEXT }, { "host", "HOST", COLUMN_TEXT | COLUMN_SECONDARY },
+		{ "pid", "PID", COLUMN_NUMBER | COLUMN_MINOR }, { "session", "SESSION", COLUMN_ID },
 	};
 	int code = cli_connect(cli);
 	if (code != CLI_OK)
@@ -262,8 +268,7 @@ static void show_row(const struct hlk_worker_show_row *row, void *ctx)
 	output_set_bytes(object, "release", row->release, strlen(row->release));
 	output_set_bytes(object, "vnet", row->vnet, strlen(row->vnet));
 	cli_set(object, "connected_ms", cli_integer(row->connected_ms));
-	cli_set(object, "state", json_string(row->blocked ? "blocked" : row->draining ? "draining" : row->away ? "away"
-					     : row->stuck ? "stuck" : "serving"));
+	cli_set(object, "state", state_json(row->blocked, row->draining, row->away, row->stuck));
 	cli_set(object, "entries", entries_json(row));
 	cli_set(object, "entries_total", json_integer(row->entries_total));
 	cli_set(object, "leases", leases_json(row));
@@ -295,8 +300,9 @@ static void print_worker(struct cli *cli, json_t *object)
 	};
 	static const struct column entries[] = {
 		{ "entry", "REGISTRATION", COLUMN_NUMBER }, { "service", "SERVICE", COLUMN_TEXT }, { "queue", "QUEUE", COLUMN_TEXT },
-		{ "params", "PARAMS", COLUMN_TEXT }, { "credit", "CREDIT", COLUMN_NUMBER }, { "tasks", "TASKS", COLUMN_NUMBER },
-		{ "calls", "CALLS", COLUMN_NUMBER }, { "capacity", "CAPACITY", COLUMN_NUMBER },
+		{ "params", "PARAMS", COLUMN_TEXT }, { "credit", "CREDIT", COLUMN_NUMBER | COLUMN_MINOR },
+		{ "tasks", "TASKS", COLUMN_NUMBER }, { "calls", "CALLS", COLUMN_NUMBER },
+		{ "capacity", "CAPACITY", COLUMN_NUMBER | COLUMN_MINOR },
 	};
 	static const struct column leases[] = {
 		{ "task", "TASK", COLUMN_NUMBER }, { "attempt", "ATTEMPT", COLUMN_NUMBER }, { "queue", "QUEUE", COLUMN_TEXT },

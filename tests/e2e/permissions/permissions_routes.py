@@ -205,6 +205,7 @@ QUESTIONS = table("""
     GET /v1/tasks                       - -?queue={full}
     GET /v1/tasks/{id}                  {a.done} {a.dead}?wait=1s {a.held}
     GET /v1/tasks/{id}/result           {a.done} {a.done_with_blobs}
+    GET /v1/tasks/{id}/payload          {a.dead} {a.held}
     GET /v1/tasks/{id}/why              {a.dead}
     GET /v1/tasks/{id}/tree             {a.held}
     GET /v1/tasks/{id}/graph            {a.held}

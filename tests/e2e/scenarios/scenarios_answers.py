@@ -2,16 +2,13 @@
 
 Usage: run.py scenarios_answers BUILD_DIR [TEST...]"""
 
-import fcntl
 import itertools
 import json
 import os
-import pty
-import struct
 import subprocess
-import termios
 
 from broker import HILLOCK, Broker, contains, equal, main, wait_until
+from terminal import run_on_terminal
 from wire import Connection
 
 MANY = 4500  # more than a page, and than what a command line once took
@@ -20,21 +17,9 @@ producers = itertools.count(1000)
 
 def on_terminal(broker, *args, columns=100, **env):
     """What a run of the command shows on a terminal so wide; its lines."""
-    ours, theirs = pty.openpty()
-    fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", 50, columns, 0, 0))
-    process = subprocess.Popen([str(HILLOCK), "--server", broker.url, *map(str, args)], stdin=subprocess.DEVNULL, stdout=theirs,
-                               stderr=subprocess.PIPE, env={**os.environ, "NO_COLOR": "1", **env})
-    os.close(theirs)
-    shown = b""
-    while True:
-        try:
-            shown += os.read(ours, 65536)
-        except OSError:  # the other end is closed
-            break
-    os.close(ours)
-    equal((process.wait(), process.stderr.read()), (0, b""), f"{args} on a terminal")
-    process.stderr.close()
-    return shown.decode().replace("\r\n", "\n").splitlines()
+    code, lines, errors = run_on_terminal(broker, *args, columns=columns, **env)
+    equal((code, errors), (0, b""), f"{args} on a terminal")
+    return lines
 
 
 def submit(broker, kind, count, **head):

@@ -134,6 +134,9 @@ def use_workers(site: Site) -> None:
     task = gateway.ask("POST", "/v1/submit/up?wait=30s", b"x").json["id"]
     gateway.ask("POST", "/v1/submit/up?wait=30s", b"1\n", headers=LINES)
     gateway.ask("GET", f"/v1/tasks/{task}/result")
+    waiting = gateway.ask("POST", "/v1/submit/large", b"x" * 70_000, status=202).json["id"]
+    gateway.ask("GET", f"/v1/tasks/{waiting}")
+    gateway.ask("GET", f"/v1/tasks/{waiting}/payload")
     contains(gateway.ask("GET", f"/v1/tasks/{task}/updates").body.decode(), "event: yield")
     gateway.ask("POST", "/v1/call/echo?wait", b"x")
     gateway.ask("POST", "/v1/call/echo?all", b"x")

@@ -2,21 +2,22 @@
  *
  * Invariants:
  * 1. No control character of a row reaches a terminal, nor one that turns the text around it: names and payloads come from strangers.
- * 2. At most BLOCK_ROWS rows wait here: a list of any length takes the memory of a block.
+ * 2. At most one block of rows waits here: a list of any length takes the memory of a block.
  * 3. Widths are those of the screen: a character of Chinese takes two columns, an accent none. */
 #include "table.h"
 
 #include "tools/cmd/moment.h"
+#include "layout.h"
 #include "outlet.h"
+#include "shorten.h"
 #include "wire/base/rate.h"
 
 #include <locale.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
-#include <wchar.h>
 
-enum { BLOCK_ROWS = 256, NARROW = 10,
-       PAD_MAX = 64  /* in a pipe a longer value moves what follows it, and no other row */ };
+/* On a terminal, names are shortened so that they differ within a block. */
+enum { BLOCK_ROWS = 256, TERMINAL_BLOCK_ROWS = 1024 };
 
 void table_init(struct table *t)
 {
@@ -38,17 +39,6 @@ void table_init(struct table *t)
 
 /* ---- characters ---- */
 
-uint32_t char_read(const char *text, size_t len, size_t *bytes)
-{
-	const uint8_t *b = (const uint8_t *)text;
-	size_t more = b[0] >= 0xf0 ? 3 : b[0] >= 0xe0 ? 2 : b[0] >= 0xc0 ? 1 : 0;
-	uint32_t point = b[0] & (more ? 0x3fu >> more : 0x7fu);
-	*bytes = 1 + MIN_OF(more, len - 1);
-	for (size_t i = 1; i < *bytes; i++)
-		point = point << 6 | (b[i] & 0x3fu);
-	return point;
-}
-
 bool char_is_control(uint32_t c)
 {
 	return c < 0x20 || (c >= 0x7f && c < 0xa0) || c == 0x61c || c == 0x200e || c == 0x200f || (c >= 0x2028 && c <= 0x202e) ||
@@ -68,36 +58,6 @@ static void append_text(struct buf *cell, const char *text, size_t len)
 			(void)snprintf(escaped, sizeof escaped, c < 0x80 ? "\\x%02x" : "\\u%04x", c);
 		buf_append(cell, escaped, strlen(escaped));
 	}
-}
-
-/* Columns of the next character on the screen. */
-static size_t next_width(const struct buf *cell, size_t at, size_t *bytes)
-{
-	int width = wcwidth((wchar_t)char_read((const char *)cell->data + at, cell->len - at, bytes));
-	return width < 0 ? 1 : (size_t)width; /* below 0: newer than the C library */
-}
-
-static size_t width_of(const struct buf *cell)
-{
-	size_t width = 0;
-	for (size_t i = 0, bytes; i < cell->len; i += bytes)
-		width += next_width(cell, i, &bytes);
-	return width;
-}
-
-/* To `room` columns, with an ellipsis. */
-static void shorten(struct buf *cell, size_t room)
-{
-	size_t width = 0, at = 0, bytes;
-	while (at < cell->len) {
-		size_t more = next_width(cell, at, &bytes);
-		if (width + more > room - 1)
-			break;
-		width += more;
-		at += bytes;
-	}
-	cell->len = at;
-	buf_append(cell, "\xe2\x80\xa6", 3);
 }
 
 /* ---- cells ---- */
@@ -174,16 +134,17 @@ static void cell_pairs(struct buf *cell, const json_t *value)
 	}
 }
 
-static struct buf cell_of(const struct column *column, const json_t *row)
+static struct cell cell_of(const struct column *column, const json_t *row)
 {
 	struct buf cell = { 0 };
+	const enum column_kind kind = column_kind(column);
 	const json_t *value = json_at(row, column->key);
 	if (json_is_string(value) && json_string_length(value) > 0)
 		append_text(&cell, json_string_value(value), json_string_length(value));
-	else if (json_is_number(value) && column->kind == COLUMN_RATE)
+	else if (json_is_number(value) && kind == COLUMN_RATE)
 		cell_rate(&cell, column->key, value, row);
 	else if (json_is_number(value))
-		cell_number(&cell, column->kind, value, row);
+		cell_number(&cell, kind, value, row);
 	else if (json_is_boolean(value))
 		append_text(&cell, json_is_true(value) ? "yes" : "no", json_is_true(value) ? 3 : 2);
 	else if (json_is_array(value))
@@ -200,30 +161,32 @@ static struct buf cell_of(const struct column *column, const json_t *row)
 		cell_pairs(&cell, value);
 	if (cell.len == 0)
 		append_text(&cell, "-", 1);
-	return cell;
+	return (struct cell){ .text = cell, .time_ms = is_time(kind) ? json_integer_value(value) : 0,
+			      .blank = json_is_false(value) || span_eq(buf_span(&cell), span_str("-")) };
 }
 
-static const char *state_colour(const struct buf *cell)
+static const char *state_colour(struct span text)
 {
 	static const struct { const char *state, *colour; } colours[] = {
 		{ "done", "\033[32m" }, { "failed", "\033[31m" }, { "dead", "\033[31m" }, { "lost", "\033[31m" },
 		{ "expired", "\033[33m" }, { "cancelled", "\033[33m" }, { "started", "\033[36m" },
 		{ "leased", "\033[36m" } };
 	for (size_t i = 0; i < COUNT_OF(colours); i++)
-		if (span_eq(buf_span(cell), span_str(colours[i].state)))
+		if (span_eq(text, span_str(colours[i].state)))
 			return colours[i].colour;
 	return NULL;
 }
 
-static void put_cell(const struct table *t, const struct column *column, const struct buf *cell, size_t width, bool last)
+static void put_cell(const struct table *t, const struct column *column, struct span text, size_t width, bool last)
 {
-	size_t own = width_of(cell), pad = width > own ? width - own : 0;
-	bool right = column->kind == COLUMN_NUMBER || column->kind == COLUMN_DECIMAL;
-	const char *colour = t->colour && column->kind == COLUMN_STATE ? state_colour(cell) : NULL;
+	const enum column_kind kind = column_kind(column);
+	size_t own = text_width(text), pad = width > own ? width - own : 0;
+	bool right = kind == COLUMN_NUMBER || kind == COLUMN_DECIMAL;
+	const char *colour = t->colour && kind == COLUMN_STATE ? state_colour(text) : NULL;
 	if (right)
 		(void)fprintf(outlet_stream(), "%*s", (int)pad, "");
 	(void)fputs(colour ? colour : "", outlet_stream());
-	(void)fwrite(cell->data, 1, cell->len, outlet_stream());
+	(void)fwrite(text.data, 1, text.len, outlet_stream());
 	(void)fputs(colour ? "\033[0m" : "", outlet_stream());
 	if (!last)
 		(void)fprintf(outlet_stream(), "%*s  ", right ? 0 : (int)pad, "");
@@ -231,104 +194,79 @@ static void put_cell(const struct table *t, const struct column *column, const s
 
 /* ---- blocks ---- */
 
-/* How narrow a column may become, in this round: 0 as it is, 1 and 2 what is shortened first and last. */
-static size_t least_of(const struct table *t, uint32_t c, int round)
+static void put_wrapped(struct span text, size_t indent, size_t width)
 {
-	enum column_kind kind = t->columns[c].kind;
-	size_t least = MAX_OF(strlen(t->columns[c].title), (size_t)NARROW);
-	if (kind == COLUMN_LONG)
-		return least;
-	if (round == 2 && kind == COLUMN_TEXT && c > 0)
-		return least;
-	if (round != 2 || !is_time(kind))
-		return SIZE_MAX;
-	for (size_t row = 0; row < t->row_count; row++) {
-		const struct buf *cell = &t->cells[row * t->column_count + c];
-		char text[MOMENT_TEXT];
-		size_t len = MIN_OF(cell->len, sizeof text);
-		memcpy(text, cell->data, len);
-		least = MAX_OF(least, moment_shorten(text, len));
+	while (text.len > 0) {
+		const struct span line = wrap_line(&text, width);
+		(void)fwrite(line.data, 1, line.len, outlet_stream());
+		if (text.len > 0)
+			(void)fprintf(outlet_stream(), "\n%*s", (int)indent, "");
 	}
-	return least;
 }
 
-/* Takes from the widest that may become narrower until a row fits. */
-static void fit(struct table *t)
+/* `cells` NULL: the titles. */
+static void put_row(const struct table *t, const struct cell *cells)
 {
-	size_t total = 2 * (size_t)(t->column_count - 1);
-	for (uint32_t c = 0; c < t->column_count; c++)
-		total += t->widths[c];
-	for (int round = 1; round <= 2; round++)
-		while (total > t->room) {
-			size_t *widest = NULL;
-			for (uint32_t c = 0; c < t->column_count; c++)
-				if (t->widths[c] > least_of(t, c, round) && (!widest || t->widths[c] > *widest))
-					widest = &t->widths[c];
-			if (!widest)
-				break;
-			--*widest;
-			total--;
-		}
+	uint32_t end = t->column_count;
+	while (end > 0 && t->layout[end - 1].width == 0)
+		end--;
+	for (size_t c = 0, indent = 0; c < end; c++) {
+		const struct column *column = &t->columns[c];
+		const size_t width = t->layout[c].width;
+		if (width == 0)
+			continue;
+		const struct span text = cells ? buf_span(&cells[c].text) : span_str(column->title);
+		if (t->room > 0 && column_kind(column) == COLUMN_WRAPPED)
+			put_wrapped(text, indent, width);
+		else
+			put_cell(t, column, text, width, c + 1 == end);
+		indent += width + 2;
+	}
 }
 
-static void print_titles(struct table *t)
+static void free_cells(struct table *t)
 {
-	(void)fputs(t->colour ? "\033[1m" : "", outlet_stream());
-	for (uint32_t c = 0; c < t->column_count; c++) {
-		struct buf title = { 0 };
-		append_text(&title, t->columns[c].title, strlen(t->columns[c].title));
-		put_cell(t, &t->columns[c], &title, t->widths[c], c + 1 == t->column_count);
-		buf_free(&title);
-	}
-	(void)fputs(t->colour ? "\033[0m\n" : "\n", outlet_stream());
-	t->titled = true;
+	for (size_t i = 0; i < (size_t)t->row_count * t->column_count; i++)
+		buf_free(&t->cells[i].text);
+	t->row_count = 0;
 }
 
 static void print_block(struct table *t)
 {
-	size_t columns = t->column_count, count = t->row_count * columns;
-	for (size_t i = 0; i < count; i++) {
-		size_t width = width_of(&t->cells[i]), *widest = &t->widths[i % columns];
-		*widest = MAX_OF(*widest, t->room > 0 ? width : MIN_OF(width, (size_t)PAD_MAX));
+	uint64_t shown = 1;
+	layout_block(t);
+	for (uint32_t c = 0; c < t->column_count; c++)
+		shown = shown << 1 | (t->layout[c].width > 0);
+	if (shown != t->titled) {
+		(void)fputs(t->colour ? "\033[1m" : "", outlet_stream());
+		put_row(t, NULL);
+		(void)fputs(t->colour ? "\033[0m\n" : "\n", outlet_stream());
+		t->titled = shown;
 	}
-	if (t->room > 0)
-		fit(t);
-	if (!t->titled)
-		print_titles(t);
-	for (size_t i = 0; i < count; i++) {
-		const struct column *column = &t->columns[i % columns];
-		size_t width = t->widths[i % columns];
-		bool too_wide = t->room > 0 && width_of(&t->cells[i]) > width;
-		if (too_wide && is_time(column->kind))
-			t->cells[i].len = moment_shorten((char *)t->cells[i].data, t->cells[i].len);
-		else if (too_wide)
-			shorten(&t->cells[i], width);
-		put_cell(t, column, &t->cells[i], width, (i + 1) % columns == 0);
-		buf_free(&t->cells[i]);
-		if ((i + 1) % columns == 0)
-			(void)fputc('\n', outlet_stream());
+	for (size_t row = 0; row < t->row_count; row++) {
+		put_row(t, table_cell(t, row, 0));
+		(void)fputc('\n', outlet_stream());
 	}
-	t->row_count = 0;
+	free_cells(t);
 }
 
 void table_begin(struct table *t, const struct column *columns, uint32_t count)
 {
-	t->titled = false;
+	t->titled = 0;
+	t->time_form = TIME_FULL;
 	t->columns = columns;
 	t->column_count = count;
-	t->cells = calloc(size_mul(BLOCK_ROWS, count), sizeof *t->cells);
-	t->widths = calloc(count, sizeof *t->widths);
-	ENSURE(t->cells != NULL && t->widths != NULL && t->row_count == 0);
-	for (uint32_t c = 0; c < count; c++)
-		t->widths[c] = strlen(columns[c].title);
+	t->cells = calloc(size_mul(TERMINAL_BLOCK_ROWS, count), sizeof *t->cells);
+	t->layout = calloc(count, sizeof *t->layout);
+	ENSURE(t->cells != NULL && t->layout != NULL && t->row_count == 0 && count < 64);
 }
 
 void table_row(struct table *t, const json_t *row)
 {
-	if (t->row_count == BLOCK_ROWS)
+	if (t->row_count >= (t->room > 0 ? TERMINAL_BLOCK_ROWS : BLOCK_ROWS))
 		print_block(t);
 	for (uint32_t c = 0; c < t->column_count; c++)
-		t->cells[t->row_count * t->column_count + c] = cell_of(&t->columns[c], row);
+		*table_cell(t, t->row_count, c) = cell_of(&t->columns[c], row);
 	t->row_count++;
 }
 
@@ -340,13 +278,11 @@ void table_flush(struct table *t)
 
 void table_drop(struct table *t)
 {
-	for (size_t i = 0; i < (size_t)t->row_count * t->column_count; i++)
-		buf_free(&t->cells[i]);
-	t->row_count = 0;
+	free_cells(t);
 	free(t->cells);
-	free(t->widths);
+	free(t->layout);
 	t->cells = NULL;
-	t->widths = NULL;
+	t->layout = NULL;
 }
 
 void table_end(struct table *t)
@@ -380,13 +316,13 @@ void table_one(const struct table *t, const struct column *columns, uint32_t cou
 		const json_t *value = json_at(object, columns[i].key);
 		if (!value || json_is_null(value))
 			continue;
-		if (columns[i].kind == COLUMN_LONG && json_is_array(value)) {
+		if (column_kind(&columns[i]) == COLUMN_LONG && json_is_array(value)) {
 			put_lines(&columns[i], value);
 			continue;
 		}
-		struct buf cell = cell_of(&columns[i], object);
+		struct buf cell = cell_of(&columns[i], object).text;
 		(void)fprintf(outlet_stream(), "%-*s  ", (int)width, columns[i].title);
-		put_cell(t, &columns[i], &cell, 0, true);
+		put_cell(t, &columns[i], buf_span(&cell), 0, true);
 		(void)fputc('\n', outlet_stream());
 		buf_free(&cell);
 	}

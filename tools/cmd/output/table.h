@@ -2,8 +2,8 @@
  *
  *   output_row -> TABLE (a block of rows, their widths) -> stdout
  *
- * A pipe gets every value whole. On a terminal what is long is shortened until a row fits: first COLUMN_LONG, then COLUMN_TEXT but for
- * the first column, and the fractions of times; numbers, states and ids never. */
+ * A pipe gets every value whole. On a terminal, layout.h hides and shortens columns until a row fits.
+ * A table of one column is never cut. */
 #pragma once
 
 #include <jansson.h>
@@ -11,9 +11,10 @@
 #include "wire/base/span.h"
 
 enum column_kind {
-	COLUMN_TEXT,
+	COLUMN_TEXT,     /* a name: shortened so that it still differs from the others */
 	COLUMN_LONG,     /* free text: the first to be shortened */
-	COLUMN_ID,       /* text that other commands take */
+	COLUMN_WRAPPED,  /* free text in the last column: continued on further lines */
+	COLUMN_ID,       /* text that other commands take: whole or hidden */
 	COLUMN_NUMBER,   /* right-aligned */
 	COLUMN_DECIMAL,  /* a number with two decimals */
 	COLUMN_STATE,    /* coloured on a terminal */
@@ -23,19 +24,26 @@ enum column_kind {
 	COLUMN_RATE,     /* a count, shown as 100/s with the period in KEY_period_ms; 0 is shown as off */
 };
 
+/* Add one of these to the kind of a column that a narrow terminal can do without. Minor columns go first. */
+enum { COLUMN_MINOR = 0x100, COLUMN_SECONDARY = 0x200 };
+
 struct column {
 	const char *key, *title; /* key: may lead into nested objects, "confirm_us.p50" */
-	enum column_kind kind;
+	unsigned kind;           /* enum column_kind, and at most one of the flags above */
 };
+
+enum time_form { TIME_FULL, TIME_SECONDS, TIME_AGE };
 
 /* Rows wait until there is a block of them: what they have in common are the widths. */
 struct table {
-	bool colour, titled;     /* titled: the titles are printed */
+	bool colour;
+	uint64_t titled;         /* the columns whose titles were printed last, as bits after a leading 1; 0 = none yet */
+	enum time_form time_form;
 	size_t room;             /* columns of the terminal; 0 = no terminal */
 	const struct column *columns;
 	uint32_t column_count, row_count;
-	struct buf *cells;
-	size_t *widths;
+	struct cell *cells;
+	struct column_layout *layout;
 };
 
 /* What stdout is: a terminal, how wide (COLUMNS goes first), and may there be colours? */
@@ -48,7 +56,5 @@ void table_drop(struct table *t); /* does not */
 /* Lines of "title  value" of what is there. */
 void table_one(const struct table *t, const struct column *columns, uint32_t count, const json_t *object);
 
-/* The next character of UTF-8 text; *bytes: its length. */
-uint32_t char_read(const char *text, size_t len, size_t *bytes);
-/* Would a terminal obey it, or does it turn the text around it? */
+/* Would a terminal obey this character, or does it turn the text around it? */
 bool char_is_control(uint32_t c);

@@ -4,6 +4,7 @@
 #include <poll.h>
 #include <unistd.h>
 
+#include "tools/cmd/moment.h"
 #include "tools/cmd/progress.h"
 #include "top_screen.h"
 
@@ -16,13 +17,13 @@ static const struct { const char *word, *key; } figures[] = {
 	{ "failed", "failed_per_s" }, { "oldest", "oldest_ready_ms" }, { "workers", "workers" }, { "name", "name" },
 };
 static const struct column queue_columns[] = {
-	{ "name", "QUEUE", COLUMN_LONG }, { "ready", "READY", COLUMN_NUMBER }, { "leased", "LEASED", COLUMN_NUMBER },
+	{ "name", "QUEUE", COLUMN_TEXT }, { "ready", "READY", COLUMN_NUMBER }, { "leased", "LEASED", COLUMN_NUMBER },
 	{ "dead", "DEAD", COLUMN_NUMBER }, { "submitted_per_s", "IN/s", COLUMN_NUMBER }, { "done_per_s", "DONE/s", COLUMN_NUMBER },
 	{ "failed_per_s", "FAIL/s", COLUMN_NUMBER }, { "oldest_ready_ms", "OLDEST", COLUMN_NUMBER }, { "workers", "WORKERS", COLUMN_NUMBER },
 };
 static const size_t needs_width[] = { 0, 0, 64, 80, 64, 0, 80, 0, 0 }; /* of each: a narrower terminal goes without it */
 static const struct column worker_columns[] = {
-	{ "name", "WORKER", COLUMN_LONG }, { "leased", "LEASED", COLUMN_NUMBER }, { "entries", "SERVES", COLUMN_LONG },
+	{ "name", "WORKER", COLUMN_TEXT }, { "leased", "LEASED", COLUMN_NUMBER }, { "entries", "SERVES", COLUMN_TEXT },
 };
 
 struct line { char *name; double of[FIGURES]; uint64_t totals[FAILED - IN + 1]; bool paused; json_t *entries; };
@@ -121,9 +122,9 @@ static void look(struct top *t)
 
 static json_t *age_json(double ms)
 {
-	long s = (long)(ms / 1000);
-	return s < 60 ? json_sprintf("%lds", s) : s < 3600 ? json_sprintf("%ldm%02lds", s / 60, s % 60) :
-	       s < 86400 ? json_sprintf("%ldh%02ldm", s / 3600, s / 60 % 60) : json_sprintf("%ldd%02ldh", s / 86400, s / 3600 % 24);
+	char text[MOMENT_TEXT];
+	moment_age(text, (uint64_t)ms);
+	return json_string(text);
 }
 
 static json_t *figure_json(const struct top *t, const struct line *l, int figure)

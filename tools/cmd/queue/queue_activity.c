@@ -4,11 +4,11 @@
 #include "tools/cmd/served.h"
 
 static const struct column columns[] = {
-	{ "time_ms", "FROM", COLUMN_TIME },          { "covered_ms", "OBSERVED", COLUMN_DURATION },
-	{ "submitted", "SUBMITTED", COLUMN_NUMBER }, { "done", "DONE", COLUMN_NUMBER },
-	{ "failed", "FAILED", COLUMN_NUMBER },       { "failed_attempts", "FAILED ATTEMPTS", COLUMN_NUMBER },
-	{ "ready", "READY", COLUMN_DECIMAL },        { "wait_ms", "MEAN WAIT", COLUMN_DURATION },
-	{ "oldest_ready_ms", "OLDEST", COLUMN_DURATION },
+	{ "time_ms", "FROM", COLUMN_TIME }, { "covered_ms", "OBSERVED", COLUMN_DURATION | COLUMN_MINOR },
+	{ "submitted", "SUBMITTED", COLUMN_NUMBER }, { "done", "DONE", COLUMN_NUMBER }, { "failed", "FAILED", COLUMN_NUMBER },
+	{ "failed_attempts", "FAILED ATTEMPTS", COLUMN_NUMBER | COLUMN_MINOR }, { "ready", "READY", COLUMN_DECIMAL },
+	{ "wait_ms", "MEAN WAIT", COLUMN_DURATION | COLUMN_SECONDARY },
+	{ "oldest_ready_ms", "OLDEST", COLUMN_DURATION | COLUMN_MINOR },
 };
 
 struct reading { struct cli *cli; int code; char text[256]; };

@@ -160,9 +160,10 @@ static void key_row(const struct hlk_key_row *row, void *ctx)
 static int keys_run(struct cli *cli)
 {
 	static const struct column columns[] = {
-		{ "key", "KEY", COLUMN_TEXT },		{ "running", "RUNNING", COLUMN_NUMBER },	 { "waiting", "WAITING", COLUMN_NUMBER },
-		{ "held", "HELD BY", COLUMN_TEXT },	{ "concurrency", "CONCURRENCY", COLUMN_NUMBER }, { "rate", "RATE", COLUMN_RATE },
-		{ "weight", "WEIGHT", COLUMN_NUMBER },	{ "paused_until_ms", "PAUSED UNTIL", COLUMN_TIME },
+		{ "key", "KEY", COLUMN_TEXT }, { "running", "RUNNING", COLUMN_NUMBER }, { "waiting", "WAITING", COLUMN_NUMBER },
+		{ "held", "HELD BY", COLUMN_TEXT }, { "concurrency", "CONCURRENCY", COLUMN_NUMBER | COLUMN_SECONDARY },
+		{ "rate", "RATE", COLUMN_RATE | COLUMN_SECONDARY }, { "weight", "WEIGHT", COLUMN_NUMBER | COLUMN_MINOR },
+		{ "paused_until_ms", "PAUSED UNTIL", COLUMN_TIME },
 	};
 	const struct args *args = &cli->args;
 	int code = cli_connect(cli);

@@ -9,6 +9,7 @@
 #include "clientlib/client/admin/erase_rest.h"
 #include "tools/cmd/commands.h"
 #include "filter.h"
+#include "task_payload.h"
 #include "tools/cmd/input.h"
 #include "tools/cmd/served.h"
 
@@ -414,6 +415,11 @@ static int rerun_corrected(struct edit *x, const char *text, const char *file)
 	int code = body ? CLI_OK : input_read(cli, text, file, &in);
 	if (code == CLI_OK)
 		code = select_named(x);
+	if (code == CLI_OK && !args_number(&cli->args, "allow-truncated") &&
+	    task_payload_is_cut_copy(cli->client, ids_of(x)[0], body ? served->body : buf_span(&in.small)))
+		code = cli_usage(cli, "the new payload ends where the shown part of the old one ends, so it looks like a truncated copy; "
+				      "get the whole payload with hillock task payload %llu, or add --allow-truncated",
+				 (unsigned long long)ids_of(x)[0]);
 	if (code == CLI_OK && !body)
 		code = input_send(cli, &in);
 	if (code == CLI_OK) {
@@ -443,7 +449,9 @@ const struct command task_rerun_command = {
 	"the same type, queue, options and headers. It starts without a delay and without waiting for other tasks. Its idempotency key does "
 	"not make it a duplicate. The payload is validated against the current schema of its type.\n"
 	"The new task replaces a dead letter in one step, so a later redrive cannot run the old payload. With a corrected payload it also "
-	"replaces a waiting task, and keeps its remaining delay.",
+	"replaces a waiting task, and keeps its remaining delay.\n"
+	"To correct a payload, save it with hillock task payload. Other commands show only its first 64 KiB, and a copy of that part is "
+	"refused.",
 	"hillock task rerun 4711\tRun it again, and print the new id\n"
 	"hillock task rerun 4711 --payload '{\"to\":\"ann@example.org\"}'\tReplace a dead letter with a corrected task",
 	rerun_options, task_rerun,

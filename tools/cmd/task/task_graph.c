@@ -181,9 +181,11 @@ static int explore(struct graph *g, struct hlk *client, uint64_t task)
 
 static void print_graph(struct cli *cli, const struct graph *g)
 {
-	static const struct column columns[] = { { "id", "ID", COLUMN_NUMBER },    { "state", "STATE", COLUMN_STATE },
-						 { "type", "TYPE", COLUMN_TEXT },  { "after", "AFTER", COLUMN_LONG },
-						 { "group", "GROUP", COLUMN_TEXT }, { "after_group", "AFTER GROUP", COLUMN_TEXT } };
+	static const struct column columns[] = {
+		{ "id", "ID", COLUMN_NUMBER }, { "state", "STATE", COLUMN_STATE }, { "type", "TYPE", COLUMN_TEXT },
+		{ "after", "AFTER", COLUMN_LONG }, { "group", "GROUP", COLUMN_TEXT | COLUMN_SECONDARY },
+		{ "after_group", "AFTER GROUP", COLUMN_TEXT | COLUMN_SECONDARY },
+	};
 	output_begin(&cli->out, columns, COUNT_OF(columns));
 	for (const struct node *n = g->nodes; n < g->nodes + g->count; n++) {
 		if (!n->linked)

@@ -4,6 +4,7 @@
  * 2. If a batch of several tasks fails as a whole, they are requeued without losing an attempt, and the library then delivers each alone.
  *    At-most-once tasks fail instead, because the program may have run them. */
 #include "crew.h"
+#include "wire/msg/failure_text.h"
 
 enum { STATUS_AGAIN = 75 };
 
@@ -164,7 +165,7 @@ static void settle_answers(struct job *job, struct job_counts *counts)
 		char text[JOB_TAIL + 1];
 		(void)take_answer(job, &rest, &answer);
 		if (answer.status != 0 && answer.bytes.len > 0)
-			(void)snprintf(text, sizeof text, "%.*s", (int)MIN_OF(answer.bytes.len, (size_t)JOB_TAIL), (const char *)answer.bytes.data);
+			text[text_shorten(text, JOB_TAIL, answer.bytes)] = '\0';
 		else
 			(void)snprintf(text, sizeof text, "status %u", (unsigned)answer.status);
 		settle_one(job, batch->tasks[i], (int)answer.status << 8, answer.bytes, text, counts); /* as waitpid reports an exit code */

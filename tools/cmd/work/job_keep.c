@@ -15,14 +15,14 @@
 #include "crew.h"
 #include "tools/cmd/progress.h"
 #include "wire/base/backoff.h"
+#include "wire/msg/failure_text.h"
 
 enum { LINE_BYTES = JOB_ANSWER_LINE, STATUS_AGAIN = 75 };
 enum { FREE_STARTS = 2, START_DELAY_MS = 50, START_DELAY_MAX_MS = 800 };
 
 static void set_text(struct job *job, struct span text)
 {
-	job->tail_len = MIN_OF(text.len, (size_t)JOB_TAIL - 1);
-	memcpy(job->tail, text.data, job->tail_len);
+	job->tail_len = text_shorten(job->tail, JOB_TAIL - 1, text);
 }
 
 static bool map_payload(struct job *job)

@@ -64,7 +64,7 @@ const struct route admin_routes[] = {
 	{ AS(POST, "tasks/{id}/interrupt", task_interrupt), .takes = "reason" },
 	{ AS(POST, "tasks/{id}/retry", task_retry) },
 	{ AS(POST, "tasks/{id}/run-now", task_run_now) },
-	{ AS(POST, "tasks/{id}/rerun", task_rerun), .takes = "payload", .body = BYTES },
+	{ AS(POST, "tasks/{id}/rerun", task_rerun), .takes = "payload|allow-truncated", .body = BYTES },
 	{ AS(POST, "tasks/{id}/move", task_move), .takes = "target" },
 	{ AS(POST, "tasks/{id}/erase", task_erase), .takes = "yes" },
 	{ AS(POST, "tasks/move", task_move), .takes = "target|queue|state|yes|dry-run|" FILTER_NAMES },

@@ -8,6 +8,7 @@
 #include "tools/gateway/lines_type.h"
 #include "tools/cmd/commands.h"
 #include "tools/cmd/message.h"
+#include "tools/cmd/task/task_payload.h"
 #include "tools/gateway/tracestate.h"
 
 struct following {
@@ -19,6 +20,7 @@ struct following {
 	struct errand look;
 	bool hurried;
 	char state[16]; /* the desk's until `looked` */
+	struct task_payload payload; /* the same */
 };
 
 static void task_leave(struct visit *v)
@@ -78,19 +80,23 @@ static void look_done(struct errand *e)
 	struct following *f = CONTAINER_OF(e, struct following, look);
 	if (visit_open(&f->v))
 		f->looked(f);
+	buf_free(&f->payload.bytes);
 	visit_release(&f->v);
 }
 
-/* Asks for the state as it is now, which an await does not tell. It stays empty where that fails. Once. */
-static void look(struct following *f, void (*then)(struct following *f))
+/* Once for a request. */
+static void ask_desk(struct following *f, int (*work)(struct errand *e, struct hlk *c), void (*then)(struct following *f))
 {
 	struct request *r = f->v.r;
 	f->looked = then;
-	f->look = (struct errand){ .work = look_work, .done = look_done, .request = r };
+	f->look = (struct errand){ .work = work, .done = look_done, .request = r };
 	f->v.holds++;
 	visit_expect(&f->v);
 	desk_ask(r->g, &f->look, r->token, r->vnet);
 }
+
+/* Asks for the state as it is now, which an await does not tell. It stays empty where that fails. */
+static void look(struct following *f, void (*then)(struct following *f)) { ask_desk(f, look_work, then); }
 
 static bool looks_final(const struct following *f) { return f->state[0] && !choice_has("scheduled|ready|leased|started", f->state); }
 
@@ -335,6 +341,32 @@ static void result(struct request *r)
 		look(f, result_looked);
 }
 
+/* ---- payload ---- */
+
+static int payload_work(struct errand *e, struct hlk *c)
+{
+	struct following *f = CONTAINER_OF(e, struct following, look);
+	return task_payload_read(c, f->task, &f->payload);
+}
+
+static void payload_read(struct following *f)
+{
+	const struct task_payload *p = &f->payload;
+	if (f->look.served.code != HLK_OK)
+		desk_refuse(&f->look);
+	else if (p->kind == HLK_BLOB && p->vnet[0])
+		request_refuse(f->v.r, 0, HLK_INVALID_INPUT, "the payload is a blob of another namespace; add ?namespace=%s", p->vnet);
+	else
+		payload_answer(&f->v, p->kind, buf_span(&p->bytes));
+}
+
+static void payload_get(struct request *r)
+{
+	struct following *f = following_new(r);
+	if (f)
+		ask_desk(f, payload_work, payload_read);
+}
+
 /* ---- updates ---- */
 
 static void on_update(struct hlk *c, const struct hlk_update *update, void *ctx)
@@ -409,6 +441,7 @@ const struct route task_routes[] = {
 	  &task_show_command, .options = wait_options },
 	{ "GET", "/v1/tasks/{id}/result", result, ROUTE_CLIENT, "returns the bytes of a task's result",
 	  .options = wait_options, .answers = TYPE_BYTES },
+	{ "GET", "/v1/tasks/{id}/payload", payload_get, ROUTE_CLIENT, "returns all bytes of a task's payload", .answers = TYPE_BYTES },
 	{ "GET", "/v1/tasks/{id}/updates", updates, ROUTE_CLIENT, "streams the progress, log lines and yielded items of a task, then its outcome",
 	  &task_watch_command, "from", .answers = TYPE_EVENTS },
 	{ "POST", "/v1/blobs", blob_post, ROUTE_CLIENT | ROUTE_PIECES, "stores the body as a blob", .body = TYPE_BYTES },

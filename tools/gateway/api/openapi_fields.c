@@ -171,7 +171,9 @@ const struct openapi_field openapi_fields[] = {
 	{ "result?", "payload", "The result, or its beginning." },
 	{ "result_kept?", "boolean", "False if the result was not stored." },
 	{ "result_bytes?", "integer", "The full size of the result, if `result` is only its beginning." },
+	{ "result_truncated?", "boolean", "True if `result` is only the first 64 KiB. /v1/tasks/{id}/result has all of it." },
 	{ "payload?", "payload", "The payload, or its beginning if `size` is larger." },
+	{ "payload_truncated?", "boolean", "True if `payload` is only the first 64 KiB. /v1/tasks/{id}/payload has all of it." },
 
 	{ "Attempt", NULL, "A failed attempt of a task." },
 	{ "attempt", "integer", "Its number." },
@@ -465,7 +467,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "address", "text", "Its address." },
 	{ "+", "Process", NULL },
 	{ "session", "string", "Its session, in hexadecimal." },
-	{ "state", "=serving,draining,away,stuck", "Its state." },
+	{ "state", "=serving,draining,away,blocked,stuck", "Its state." },
 	{ "entries", "[]string", "What it serves." },
 	{ "credit", "integer", "How many more tasks it accepts." },
 	{ "leased", "integer", "Tasks that it holds." },

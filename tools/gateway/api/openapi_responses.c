@@ -27,6 +27,8 @@ const struct openapi_response openapi_responses[] = {
 	{ "GET /v1/tasks/{id}/updates", "progress:TaskUpdate log:TaskUpdate yield:TaskUpdate state:TaskUpdate result:Outcome" STREAM,
 	  "Server-Sent Events. The last one is result or failure.", .media = TYPE_EVENTS, .headers = "Retry-After" },
 	{ "POST /v1/blobs", "StoredBlob", .headers = "Location" },
+	{ "GET /v1/tasks/{id}/payload", "binary", "The payload, or JSON if it is stored outside the broker.", .media = TYPE_BYTES },
+	{ "GET /v1/tasks/{id}/payload", .type = "ReferenceResult" },
 	{ "GET /v1/blobs/{digest}/get", "binary", "The bytes of the blob.", .media = TYPE_BYTES },
 	{ "POST /v1/publish/{type}", .type = "Published" },
 	{ "GET /v1/events", "message:Event dropped:EventsDropped" STREAM, "Server-Sent Events. Published events have no name.",

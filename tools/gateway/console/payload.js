@@ -52,10 +52,11 @@ const dump = bytes => Array.from({ length: Math.ceil(bytes.length / 16) }, (_, i
   return `${(16 * i).toString(16).padStart(4, '0')}  ${hex(line).padEnd(48)} ${String.fromCharCode(...line).replace(/[^ -~]/g, '.')}`;
 }).join('\n');
 
+export const download = (...path) => h('a.button', { href: address(path), download: '' }, 'Download');
+
 export function viewer(title, content, state, total = content.length, ...actions) {
   if (!ArrayBuffer.isView(content)) {
-    return card(title, facts({ ...content, size: size(content.size) }),
-      content.blob && h('a.button', { href: address(['blobs', content.blob, 'get']), download: '' }, 'Download'));
+    return card(title, facts({ ...content, size: size(content.size) }), content.blob && download('blobs', content.blob, 'get'));
   }
   if (!content.length) return card(title, empty(total ? `Its ${size(total)} are no longer kept` : 'Empty'));
   const bytes = content.subarray(0, SHOWN_BYTES), text = textOf(content)?.slice(0, SHOWN_BYTES), value = parse(text);

@@ -5,7 +5,7 @@ import { graphOf } from './graph.js';
 import {
   PAGE, action, asks, badge, card, copyable, dim, empty, facts, field, head, jump, link, loaded, time, tone,
 } from './parts.js';
-import { contentOf, sendLine, viewer } from './payload.js';
+import { contentOf, download, sendLine, viewer } from './payload.js';
 import { may } from './rights.js';
 import { FINAL, taskLink, taskTable } from './tasks.js';
 import { count, date, duration, processOf, span, textOf } from './words.js';
@@ -110,8 +110,7 @@ export function activity(t, state) {
     t.result !== undefined &&
       (t.result_kept === false ? card('Result', empty('It is no longer kept',
         'The queue’s retention setting determines how long results are kept.'))
-      : viewer('Result', contentOf(t, 'result'), state, t.result_bytes,
-        h('a.button', { href: address(['tasks', t.id, 'result']), download: '' }, 'Download'))),
+      : viewer('Result', contentOf(t, 'result'), state, t.result_bytes, download('tasks', t.id, 'result'))),
   ];
 }
 
@@ -144,7 +143,8 @@ function runAgain(t) {
   };
   return asks('Run again', { title: `Run task ${t.id} again?`, run, done: 'This is the new task.', wide: true,
     text: ['This submits a new task with the same options and headers. ', t.state === 'dead' && 'It replaces the dead letter. ',
-      text === undefined ? 'It has the same payload, if that was kept, unless you enter another.' : 'You can correct its payload.'],
+      text === undefined ? 'It has the same payload, if that was kept, unless you enter another.' : 'You can correct its payload.',
+      t.payload_truncated && ' To correct it, download it first.'],
     fields: [field('Payload', 'payload', { rows: 8, value: text }), field('Or a file as the payload', 'file', { type: 'file' })] });
 }
 
@@ -179,7 +179,8 @@ export function task({ name, state }) {
       return [
         t.replaced_by > 0 && h('p.note.busy', 'Task ', taskLink(t.replaced_by), ' has replaced this task.'),
         t.erased ? h('p.note.warn', 'The data of this task was erased.') : [
-          h('div.halves', h('div.stack', activity(t, state), card('Sent with', sentWith(t)), viewer('Payload', payload, state, t.size)),
+          h('div.halves', h('div.stack', activity(t, state), card('Sent with', sentWith(t)),
+            viewer('Payload', payload, state, t.size, download('tasks', t.id, 'payload'))),
             h('div.stack', timeline(t),
               payload.length === t.size && card('The same in a terminal', copyable(sendLine('submit', t.type, optionsOf(t), payload))))),
           graphOf(t),

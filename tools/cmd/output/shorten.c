@@ -1,0 +1,146 @@
+/* tools/cmd/output/shorten.c: see shorten.h. */
+#include "shorten.h"
+
+#include <wchar.h>
+
+#define ELLIPSIS "\xe2\x80\xa6"
+
+uint32_t char_read(const char *text, size_t len, size_t *bytes)
+{
+	const uint8_t *b = (const uint8_t *)text;
+	size_t more = b[0] >= 0xf0 ? 3 : b[0] >= 0xe0 ? 2 : b[0] >= 0xc0 ? 1 : 0;
+	uint32_t point = b[0] & (more ? 0x3fu >> more : 0x7fu);
+	*bytes = 1 + MIN_OF(more, len - 1);
+	for (size_t i = 1; i < *bytes; i++)
+		point = point << 6 | (b[i] & 0x3fu);
+	return point;
+}
+
+static size_t char_width(struct span text, size_t at, size_t *bytes)
+{
+	int width = wcwidth((wchar_t)char_read((const char *)text.data + at, text.len - at, bytes));
+	return width < 0 ? 1 : (size_t)width; /* below 0: newer than the C library */
+}
+
+/* The width of the character at `at`. *bytes includes the accents that follow it. */
+static size_t glyph_width(struct span text, size_t at, size_t *bytes)
+{
+	size_t width = char_width(text, at, bytes), more;
+	while (at + *bytes < text.len && char_width(text, at + *bytes, &more) == 0)
+		*bytes += more;
+	return width;
+}
+
+size_t text_width(struct span text)
+{
+	size_t width = 0;
+	for (size_t at = 0, bytes; at < text.len; at += bytes)
+		width += char_width(text, at, &bytes);
+	return width;
+}
+
+/* The size in bytes of the longest start that fits. */
+static size_t fitting_bytes(struct span text, size_t room)
+{
+	size_t at = 0;
+	for (size_t width = 0, bytes; at < text.len && (width += glyph_width(text, at, &bytes)) <= room;)
+		at += bytes;
+	return at;
+}
+
+void shorten_end(struct span text, size_t room, struct buf *out)
+{
+	buf_append(out, text.data, fitting_bytes(text, room - 1));
+	buf_append(out, ELLIPSIS, strlen(ELLIPSIS));
+}
+
+struct span wrap_line(struct span *rest, size_t room)
+{
+	size_t size = fitting_bytes(*rest, room);
+	if (size == 0 && rest->len > 0)
+		(void)glyph_width(*rest, 0, &size);
+	const uint8_t *space = size < rest->len ? memrchr(rest->data + 1, ' ', size) : NULL;
+	const struct span line = span_sub(*rest, 0, space ? (size_t)(space - rest->data) : size);
+	size = line.len + (space != NULL);
+	*rest = span_sub(*rest, size, rest->len - size);
+	return line;
+}
+
+/* ---- names ---- */
+
+struct glyph {
+	size_t at, bytes, width;
+	size_t cost; /* the cheapest are kept */
+	bool kept;
+};
+
+/* A character costs its distance from the nearest difference, and twice that if it stands before it. */
+enum { COST_BEFORE = 2, COST_OF_START = 8, COST_OF_END = 6 };
+
+static int by_cost(const void *first, const void *second, void *ctx)
+{
+	const struct glyph *glyphs = ctx;
+	const size_t a = *(const size_t *)first, b = *(const size_t *)second;
+	if (glyphs[a].cost != glyphs[b].cost)
+		return glyphs[a].cost < glyphs[b].cost ? -1 : 1;
+	return (a > b) - (a < b);
+}
+
+static void set_costs(struct span name, const struct span *names, size_t name_count, struct glyph *glyphs, size_t count)
+{
+	bool *differs = calloc(name.len, sizeof *differs);
+	ENSURE(differs != NULL);
+	for (size_t i = 0; i < name_count; i++) {
+		size_t same = 0;
+		while (same < name.len && same < names[i].len && name.data[same] == names[i].data[same])
+			same++;
+		if (same < name.len || same < names[i].len)
+			differs[MIN_OF(same, name.len - 1)] = true;
+	}
+	for (size_t i = 0, cost = SIZE_MAX / 2; i < count; i++) {
+		cost = memchr(differs + glyphs[i].at, true, glyphs[i].bytes) ? 0 : cost + 1;
+		glyphs[i].cost = MIN_OF(cost, COST_OF_START + COST_BEFORE * i);
+	}
+	for (size_t i = count, cost = COST_OF_END; i-- > 0; cost += COST_BEFORE) {
+		cost = glyphs[i].cost == 0 ? 0 : cost;
+		glyphs[i].cost = MIN_OF(glyphs[i].cost, cost);
+	}
+	free(differs);
+}
+
+static void keep_cheapest(struct glyph *glyphs, size_t count, size_t room)
+{
+	size_t *order = calloc(count, sizeof *order), width = 1; /* at first, one ellipsis stands for everything */
+	ENSURE(order != NULL);
+	for (size_t i = 0; i < count; i++)
+		order[i] = i;
+	qsort_r(order, count, sizeof *order, by_cost, glyphs);
+	for (size_t k = 0; k < count; k++) {
+		const size_t i = order[k];
+		const size_t gaps = (size_t)(i > 0 && !glyphs[i - 1].kept) + (i + 1 < count && !glyphs[i + 1].kept);
+		const size_t wider = width + glyphs[i].width + gaps - 1; /* these gaps replace the one that it was in */
+		glyphs[i].kept = wider <= room;
+		width = glyphs[i].kept ? wider : width;
+	}
+	free(order);
+}
+
+void shorten_name(struct span name, const struct span *names, size_t count, size_t room, struct buf *out)
+{
+	struct glyph *glyphs = calloc(name.len, sizeof *glyphs);
+	size_t length = 0;
+	ENSURE(glyphs != NULL && name.len > 0);
+	for (size_t at = 0; at < name.len; at += glyphs[length++].bytes) {
+		glyphs[length].at = at;
+		glyphs[length].width = glyph_width(name, at, &glyphs[length].bytes);
+	}
+	set_costs(name, names, count, glyphs, length);
+	keep_cheapest(glyphs, length, room);
+	for (size_t i = 0; i < length; i++) {
+		if (glyphs[i].kept)
+			buf_append(out, name.data + glyphs[i].at, glyphs[i].bytes);
+		else if (i == 0 || glyphs[i - 1].kept)
+			buf_append(out, ELLIPSIS, strlen(ELLIPSIS));
+	}
+	free(glyphs);
+}
