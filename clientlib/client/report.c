@@ -7,6 +7,7 @@
  * 3. A full broker (a retryable refusal) refuses nothing for good: the frame is sent again a little later. */
 #include "blob_impl.h"
 #include "clientlib/client/admin/key_pause.h"
+#include "wire/msg/failure_text.h"
 #include "wire/msg/late_ack.h"
 
 /* These are answered, and kept until they are: settling verbs and yields. */
@@ -242,8 +243,8 @@ static int lost(const struct hlk_task *task, const char *what)
 
 static int say_text(struct hlk_task *task, struct report_item item, const char *text, const char *what)
 {
-	struct span s = span_str(text ? text : "");
-	s.len = MIN_OF(s.len, (size_t)LIMIT_TEXT_BYTES);
+	char room[LIMIT_TEXT_BYTES] __attribute__((uninitialized));
+	const struct span s = span_of(room, text_shorten(room, sizeof room, span_str(text)));
 	if (client_inherited(task->client))
 		return fork_error(task->client);
 	if (task->lost)
@@ -402,11 +403,10 @@ int report_check_class(struct hlk *c, int class_code)
 	return is_class(class_code) ? HLK_OK : error_set(c, HLK_INVALID_INPUT, "%d is not a failure class", class_code);
 }
 
-static struct span short_text(const char *text)
+static int settle_with_text(struct hlk_task *task, const struct report_item *item, const char *text)
 {
-	struct span s = span_str(text);
-	s.len = MIN_OF(s.len, (size_t)LIMIT_TEXT_BYTES);
-	return s;
+	char room[LIMIT_TEXT_BYTES] __attribute__((uninitialized));
+	return settle(task, item, span_of(room, text_shorten(room, sizeof room, span_str(text))));
 }
 
 static uint32_t bounded_ms(int64_t ms)
@@ -420,7 +420,7 @@ int hlk_fail(struct hlk_task *task, int class_code, uint32_t app_code, const cha
 					  .flags = retry_after_ms < 0 ? 0 : REPORT_FLAG_DELAY,
 					  .delay_ms = bounded_ms(retry_after_ms) };
 	int code = report_check_class(task->client, class_code);
-	return code != HLK_OK ? code : settle(task, &item, short_text(text));
+	return code != HLK_OK ? code : settle_with_text(task, &item, text);
 }
 
 int hlk_release(struct hlk_task *task, int64_t delay_ms)
@@ -451,7 +451,7 @@ int hlk_pause_key(struct hlk_task *task, int64_t pause_ms)
 int hlk_reject(struct hlk_task *task, const char *text)
 {
 	const struct report_item item = { .verb = REPORT_REJECT };
-	return settle(task, &item, short_text(text));
+	return settle_with_text(task, &item, text);
 }
 
 int hlk_confirm_cancel(struct hlk_task *task)
