@@ -85,7 +85,7 @@ static enum err list(struct ask_access *a, item_of *item, uint32_t total)
 
 static enum err propose(struct ask_access *a, enum access_op op, const struct access_info *info)
 {
-	if (access_info_is_new(info) && !shard_may_write(a->s, 4)) {
+	if (access_info_is_new(info) && !shard_may_write(a->s, FORMAT_CLAIMS)) {
 		(void)snprintf(a->text, sizeof a->text, "claims and the verb monitor need version 0.4.0 or later on every node of the cluster");
 		return ERR_UNSUPPORTED;
 	}

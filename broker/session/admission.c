@@ -271,7 +271,7 @@ static enum door_verdict check_strong_credentials(const struct conn *c, const st
 	else if (!is_long(m->token))
 		return DOOR_WAIT;
 	enum err e = access_login(c->s->state.access, &with, c->s->clock.wall_ms, &who);
-	shard_looks(c->s, token_begins(m->token, "eyJ") ? 4096 : 0); /* for the signature of a JWT */
+	shard_looks(c->s, token_is_jwt(m->token) ? 4096 : 0); /* for its signature */
 	if (e == ERR_OK)
 		return who.kind == WHO_PRINCIPAL ? DOOR_OPEN : DOOR_WAIT;
 	/* A follower may not have received the token yet. */

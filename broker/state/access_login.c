@@ -399,7 +399,7 @@ enum err access_login(const struct access *a, const struct credentials *c, uint6
 		good = by_login(a, c->token, wall_ms, out);
 	} else if (c->token.len > 0 && !access_is_open(a)) {
 		good = token_begins(c->token, "hla1_") ? by_access_token(a, c->token, wall_ms, out) : by_token(a, c->token, wall_ms, out);
-		if (!good && token_begins(c->token, "eyJ") && memchr(c->token.data, '.', c->token.len))
+		if (!good && token_is_jwt(c->token))
 			return by_jwt(a, c, wall_ms, out);
 	} else if (c->certificate.len > 0 && by_certificate(a, c->certificate, out)) {
 		;

@@ -68,8 +68,8 @@ static int call_wait(struct hlk *c, struct call *call, const char *what)
 		else if (!a->sent && store != 0 && store != c->session.store && call->msg.request.tasks.count > 0)
 			code = error_set(c, HLK_FOREIGN, "%s was not sent: the client is now connected to a different store, where the ids mean other tasks",
 					 what);
-		else if (!a->sent && net_ready(c) && (code = flow_request_check(c, &call->msg.request)) == HLK_OK)
-			code = access_request_check(c, &call->msg.request);
+		else if (!a->sent && net_ready(c))
+			code = request_supported(c, &call->msg.request);
 		if (code != HLK_OK)
 			break;
 		if (!a->sent && move_allows_requests(c)) {

@@ -2,6 +2,7 @@
 #include "flow_options.h"
 
 #include "client.h"
+#include "login.h"
 
 static bool given(const char *text)
 {
@@ -72,10 +73,11 @@ bool flow_supported(const struct hlk *c)
 	return !c->session.lacks_flow;
 }
 
-int flow_request_check(struct hlk *c, const struct msg_request *r)
+int request_supported(struct hlk *c, const struct msg_request *r)
 {
-	if (!c->session.lacks_flow)
-		return HLK_OK;
+	const int code = access_request_check(c, r);
+	if (code != HLK_OK || !c->session.lacks_flow)
+		return code;
 	const char *setting = r->verb == VERB_QUEUE_CREATE || r->verb == VERB_QUEUE_SET ? newer_setting(&r->settings) : NULL;
 	if (setting)
 		return error_set(c, HLK_UNSUPPORTED, "the queue setting %s needs a broker of version 0.3.0 or later", setting);

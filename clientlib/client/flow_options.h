@@ -24,5 +24,5 @@ static inline bool flow_head_needs_feature(const struct task_head *head)
 
 /* False if the broker that the client last connected to lacks FEATURE_FLOW. */
 bool flow_supported(const struct hlk *c);
-/* Returns HLK_OK, or sets the client's error if its broker is too old for the verb, a queue setting or a schedule's option. */
-int flow_request_check(struct hlk *c, const struct msg_request *request) MUST_CHECK;
+/* Returns HLK_OK, or sets the client's error if its broker is too old for the verb or one of its options. */
+int request_supported(struct hlk *c, const struct msg_request *request) MUST_CHECK;

@@ -36,7 +36,7 @@ static struct span find_token(char *text, size_t len)
 	text[to] = '\0';
 	while (from < to && !isgraph((uint8_t)text[from]))
 		from++;
-	bool jwt = strncmp(text + from, "eyJ", 3) == 0; /* which can contain any letters */
+	bool jwt = token_is_jwt(span_str(text + from)); /* which can contain any letters */
 	for (const char *at = text; !jwt && (at = strstr(at, "hl")) != NULL; at++)
 		if (strncmp(at, "hlk1_", 5) == 0 || strncmp(at, "hla1_", 5) == 0)
 			return span_of(at, 5 + strspn(at + 5, "0123456789abcdef_"));
@@ -120,7 +120,7 @@ static bool formed(const char *token)
 static void explain_token(const struct hlk *c, const char *from, char *out, size_t size)
 {
 	enum { NUMBER_AT = 5, NUMBER_BYTES = 16 };
-	if (token_begins(span_str(c->token), "eyJ") && strchr(c->token, '.')) /* a JWT: the broker names the cause */
+	if (token_is_jwt(span_str(c->token))) /* the broker names the cause */
 		out[0] = '\0';
 	else if (!formed(c->token) && strncmp(c->token, "hlk1_", 5) != 0 && strlen(c->token) >= TOKEN_PLAIN_MIN)
 		(void)snprintf(out, size, "the token of %s was revoked, or is not the one that admin_token_file had at the broker's first start", from);

@@ -223,15 +223,9 @@ json_t *def_write(const struct def *def)
 	return object;
 }
 
-const char *def_text(const json_t *object, const char *field)
-{
-	const char *text = json_string_value(json_object_get(object, field));
-	return text ? text : "";
-}
-
 const char *def_vnet(enum def_kind kind, const json_t *object)
 {
-	return !def_in_vnet(kind) ? NULL : json_object_get(object, "vnet") ? def_text(object, "vnet") : "default";
+	return !def_in_vnet(kind) ? NULL : json_object_get(object, "vnet") ? cli_text(object, "vnet") : "default";
 }
 
 /* Parts end with \1, so that a name sorts before the longer names that start with it. A part that is not a string starts with \2. */

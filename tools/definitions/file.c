@@ -205,7 +205,7 @@ static void resolve_token_files(const char *path, json_t *principals)
 	const char *key, *slash = strrchr(path, '/');
 	json_t *object;
 	json_object_foreach(principals, key, object) {
-		const char *file = def_text(object, "token_file");
+		const char *file = cli_text(object, "token_file");
 		json_t *resolved = slash && file[0] && file[0] != '/' ? json_sprintf("%.*s%s", (int)(slash + 1 - path), path, file) : NULL;
 		if (resolved)
 			cli_set(object, "token_file", resolved);

@@ -69,8 +69,7 @@ static void check_support(struct plan *plan, uint32_t first_step)
 {
 	struct hlk *client = plan->remote->cli->client;
 	for (uint32_t i = first_step; client && i < plan_step_count(plan); i++)
-		if (flow_request_check(client, &plan_step(plan, i)->request) != HLK_OK ||
-		    access_request_check(client, &plan_step(plan, i)->request) != HLK_OK) {
+		if (request_supported(client, &plan_step(plan, i)->request) != HLK_OK) {
 			(void)problem(plan->problems, "%s", hlk_last_error(client)->text);
 			return;
 		}

@@ -23,7 +23,7 @@ static struct buf admin_rules(json_t *rules)
 	json_object_foreach(rules, key, object) {
 		def_load(&def, DEF_RULE, object);
 		def.access.vnet = def.vnet;
-		const struct admin_rule rule = { key, span_str(def_text(object, "principal")), span_str(def_text(object, "vnet")),
+		const struct admin_rule rule = { key, span_str(cli_text(object, "principal")), span_str(cli_text(object, "vnet")),
 						 access_rule_weight(&def.access), def.access.deny };
 		if ((def.access.verbs >> ACCESS_ADMIN & 1) && span_eq(def.access.target, span_str("*")))
 			buf_append(&found, &rule, sizeof rule);
@@ -53,13 +53,13 @@ static const char *default_vnet(const json_t *principal)
 
 static bool is_admin(const struct buf *rules, const json_t *principal)
 {
-	return !json_object_get(principal, "disabled") && allowed_by(rules, def_text(principal, "name"), default_vnet(principal));
+	return !json_object_get(principal, "disabled") && allowed_by(rules, cli_text(principal, "name"), default_vnet(principal));
 }
 
 static bool has_credentials(const json_t *principal, const json_t *token_holders)
 {
 	return json_object_get(principal, "certificates") || json_object_get(principal, "uids") || json_object_get(principal, "claims") ||
-	       json_object_get(principal, "token_file") || json_object_get(token_holders, def_name_key(def_text(principal, "name")).text);
+	       json_object_get(principal, "token_file") || json_object_get(token_holders, def_name_key(cli_text(principal, "name")).text);
 }
 
 /* The name of the first one with a token file, else of the first one, or NULL. With `token_holders`, it must have credentials. */
@@ -72,7 +72,7 @@ static const char *find_admin(const struct defs *defs, const json_t *token_holde
 		const json_t *principal = json_object_get(defs->of[DEF_PRINCIPAL], *key);
 		bool has_file = json_object_get(principal, "token_file") != NULL;
 		if ((!name || has_file) && is_admin(&rules, principal) && (!token_holders || has_credentials(principal, token_holders))) {
-			name = def_text(principal, "name");
+			name = cli_text(principal, "name");
 			declared = has_file;
 		}
 	}
@@ -195,13 +195,13 @@ static void note_unusable(struct plan *plan)
 	json_t *object;
 	size_t without_login = 0;
 	json_object_foreach(plan->wanted->of[DEF_RULE], key, object) {
-		const char *name = def_text(object, "principal");
+		const char *name = cli_text(object, "principal");
 		if (!strchr(name, '*') && !principal_named(plan->final.of[DEF_PRINCIPAL], name))
 			plan_note(plan, "%s has no effect: there is no such principal", def_label(DEF_RULE, object).text);
 	}
 	json_object_foreach(plan->wanted->of[DEF_PRINCIPAL], key, object)
 		without_login += !json_object_get(plan->snapshot->defs.of[DEF_PRINCIPAL], key) && !has_credentials(object, NULL) &&
-				 !span_eq(span_str(def_text(object, "name")), span_str(plan->first_admin));
+				 !span_eq(span_str(cli_text(object, "name")), span_str(plan->first_admin));
 	if (without_login > 0)
 		plan_note(plan, "new principals without a certificate or uid (%zu) cannot log in until you run hillock token add NAME", without_login);
 }

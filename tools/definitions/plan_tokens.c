@@ -44,14 +44,14 @@ static uint64_t declared_before(const struct plan *plan, struct span principal)
 	const char *number;
 	json_t *token;
 	json_object_foreach(plan->snapshot->tokens, number, token)
-		if (json_is_true(json_object_get(token, "declared")) && span_eq(span_str(def_text(token, "name")), principal))
+		if (json_is_true(json_object_get(token, "declared")) && span_eq(span_str(cli_text(token, "name")), principal))
 			return strtoull(number, NULL, 16);
 	return 0;
 }
 
 void tokens_compare(struct plan *plan, struct change *change)
 {
-	const char *path = def_text(change->after, "token_file"), *name = def_text(change->after, "name");
+	const char *path = cli_text(change->after, "token_file"), *name = cli_text(change->after, "name");
 	struct problems *problems = plan_about(plan, DEF_PRINCIPAL, change->after);
 	struct declared token;
 	char number[24];
@@ -60,9 +60,9 @@ void tokens_compare(struct plan *plan, struct change *change)
 	bool good = read_declared(path, &token, problems);
 	(void)snprintf(number, sizeof number, "%llx", good ? (unsigned long long)token.number : 0);
 	explicit_bzero(&token, sizeof token);
-	const char *owner = def_text(json_object_get(plan->snapshot->tokens, number), "name");
+	const char *owner = cli_text(json_object_get(plan->snapshot->tokens, number), "name");
 	if (!owner[0])
-		owner = def_text(plan->new_tokens, number);
+		owner = cli_text(plan->new_tokens, number);
 	if (good && owner[0] && strcmp(owner, name) != 0)
 		good = problem(problems, "token_file: this is the token of principal \"%s\"; each principal needs its own", owner);
 	if (good && !owner[0]) {

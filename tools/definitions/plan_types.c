@@ -13,7 +13,7 @@ static json_t *type_named(json_t *types, const char *name)
 static uint32_t depth_of(json_t *types, const json_t *type)
 {
 	uint32_t depth = 0;
-	while (depth < TYPE_DEPTHS && (type = type_named(types, def_text(type, "parent"))) != NULL)
+	while (depth < TYPE_DEPTHS && (type = type_named(types, cli_text(type, "parent"))) != NULL)
 		depth++;
 	return depth;
 }
@@ -22,22 +22,22 @@ static void claim_name(struct plan *plan, json_t *type, const char *name)
 {
 	const json_t *other = json_object_get(plan->type_names, name);
 	if (other)
-		(void)problem(plan_about(plan, DEF_TYPE, type), "\"%s\" is already a name or an alias of type \"%s\"", name, def_text(other, "name"));
+		(void)problem(plan_about(plan, DEF_TYPE, type), "\"%s\" is already a name or an alias of type \"%s\"", name, cli_text(other, "name"));
 	else
 		cli_set(plan->type_names, name, json_incref(type));
 }
 
 static void check_parent(struct plan *plan, const json_t *type)
 {
-	const char *parent = def_text(type, "parent");
+	const char *parent = cli_text(type, "parent");
 	const json_t *found = json_object_get(plan->type_names, parent);
 	if (!parent[0])
 		return;
 	struct problems *problems = plan_about(plan, DEF_TYPE, type);
 	if (!found)
 		(void)problem(problems, "parent: type \"%s\" is not in the file%s", parent, plan->prune ? "" : " or on the broker");
-	else if (strcmp(def_text(found, "name"), parent) != 0)
-		(void)problem(problems, "parent: \"%s\" is an alias; write \"%s\"", parent, def_text(found, "name"));
+	else if (strcmp(cli_text(found, "name"), parent) != 0)
+		(void)problem(problems, "parent: \"%s\" is an alias; write \"%s\"", parent, cli_text(found, "name"));
 	else if (depth_of(plan->final.of[DEF_TYPE], type) == TYPE_DEPTHS)
 		(void)problem(problems, "parent: its ancestors form a cycle, or there are more than %d", TYPE_DEPTHS - 1);
 }
@@ -48,7 +48,7 @@ void types_check_final(struct plan *plan)
 	json_t *type;
 	json_object_foreach(plan->final.of[DEF_TYPE], key, type) {
 		const json_t *aliases = json_object_get(type, "aliases");
-		claim_name(plan, type, def_text(type, "name"));
+		claim_name(plan, type, cli_text(type, "name"));
 		for (size_t i = 0; i < json_array_size(aliases); i++)
 			claim_name(plan, type, json_string_value(json_array_get(aliases, i)));
 	}
@@ -90,7 +90,7 @@ static bool needs_replacing(struct plan *plan, const struct def *before, const s
 	if (!lost)
 		return false;
 	json_object_foreach(plan->snapshot->defs.of[DEF_TYPE], key, other)
-		is_parent = is_parent || strcmp(def_text(other, "parent"), name) == 0;
+		is_parent = is_parent || strcmp(cli_text(other, "parent"), name) == 0;
 	if (is_parent || (to->policy != TYPE_OPEN && json_object_get(plan->snapshot->old_fingerprints, def_name_key(name).text)))
 		(void)problem(plan->problems, "%s: removing it means registering the type again, but %s. Use hillock type rm first", lost,
 			      is_parent ? "other types have it as their parent" : "that drops the fingerprints of its earlier schemas");

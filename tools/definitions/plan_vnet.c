@@ -24,13 +24,13 @@ static void keep_used_queues(struct plan *plan)
 	json_t *user;
 	for (enum def_kind kind = DEF_BINDING; kind <= DEF_SCHEDULE; kind++)
 		json_object_foreach(plan->final.of[kind], key, user) {
-			const char *type = def_text(user, "type");
+			const char *type = cli_text(user, "type");
 			if (json_object_get(user, "queue")) {
-				keep_queue(plan, kind, user, def_text(user, "queue"));
+				keep_queue(plan, kind, user, cli_text(user, "queue"));
 				continue;
 			}
 			keep_queue(plan, kind, user, type);
-			keep_queue(plan, kind, user, def_text(json_object_get(plan->type_names, type), "name"));
+			keep_queue(plan, kind, user, cli_text(json_object_get(plan->type_names, type), "name"));
 		}
 }
 
@@ -48,10 +48,10 @@ static void check_payloads(struct plan *plan, const json_t *type_object, const j
 		struct span payload = schedule.schedule.payload;
 		if (type.type.policy == TYPE_FINGERPRINT && schedule.task.fingerprint == 0)
 			(void)problem(problems, "type \"%s\" has the policy fingerprint, so the field \"fingerprint\" is required",
-				      def_text(type_object, "name"));
+				      cli_text(type_object, "name"));
 		if (verify && schedule.task.payload == PAYLOAD_INLINE &&
 		    (schema.json ? json_schema_verify(schema.json, payload, why) : schema_verify(schema.flat, payload, why)) != ERR_OK)
-			(void)problem(problems, "payload: does not match the schema of type \"%s\": %s", def_text(type_object, "name"), why);
+			(void)problem(problems, "payload: does not match the schema of type \"%s\": %s", cli_text(type_object, "name"), why);
 		def_free(&schedule);
 	}
 	compiled_free(&schema);
@@ -64,14 +64,14 @@ static void check_schedules(struct plan *plan)
 	json_t *schedule, *list, *by_type = json_object();
 	json_object_foreach(plan->wanted->of[DEF_SCHEDULE], key, schedule) {
 		json_t *existing = json_object_get(plan->snapshot->defs.of[DEF_SCHEDULE], key);
-		const char *type = def_text(json_object_get(plan->type_names, def_text(schedule, "type")), "name");
+		const char *type = cli_text(json_object_get(plan->type_names, cli_text(schedule, "type")), "name");
 		if (json_equal(existing, schedule))
 			continue;
 		if (schedule_is_over(schedule) && !existing) {
 			plan_note(plan, "%s is not created: its time has passed", def_label(DEF_SCHEDULE, schedule).text);
 			(void)json_object_del(plan->final.of[DEF_SCHEDULE], key);
 		} else if (schedule_is_over(schedule) && plan_field_differs(existing, schedule, "at")) {
-			(void)problem(plan_about(plan, DEF_SCHEDULE, schedule), "at: %s has passed", def_text(schedule, "at"));
+			(void)problem(plan_about(plan, DEF_SCHEDULE, schedule), "at: %s has passed", cli_text(schedule, "at"));
 		} else if (type[0]) {
 			if (!json_object_get(by_type, type))
 				cli_set(by_type, type, json_array());
@@ -88,7 +88,7 @@ void vnets_check_final(struct plan *plan)
 	const char *key;
 	json_t *binding;
 	json_object_foreach(plan->wanted->of[DEF_BINDING], key, binding) {
-		const char *queue = def_text(binding, "queue");
+		const char *queue = cli_text(binding, "queue");
 		if (!json_object_get(plan->final.of[DEF_QUEUE], def_queue_key(def_vnet(DEF_BINDING, binding), queue).text))
 			(void)problem(plan_about(plan, DEF_BINDING, binding), "queue: \"%s\" is not in the file%s", queue,
 				      plan->prune && plan->wanted->of[DEF_QUEUE] ? "" : " or on the broker");

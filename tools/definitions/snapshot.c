@@ -32,7 +32,7 @@ bool schedule_is_over(const json_t *schedule)
 	uint64_t at_ms;
 	char why[256];
 	(void)clock_gettime(CLOCK_REALTIME, &now);
-	return json_object_get(schedule, "at") && when_parse(def_text(schedule, "at"), NULL, &at_ms, why) &&
+	return json_object_get(schedule, "at") && when_parse(cli_text(schedule, "at"), NULL, &at_ms, why) &&
 	       at_ms <= (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
 }
 
@@ -405,7 +405,7 @@ static void guess_vnets(struct reading *r)
 	read_access(r);
 	take_vnet(r, span_str("default"));
 	json_object_foreach(r->snapshot->defs.of[DEF_RULE], key, object)
-		take_vnet(r, span_str(def_text(object, "vnet")));
+		take_vnet(r, span_str(cli_text(object, "vnet")));
 	json_object_foreach(r->snapshot->defs.of[DEF_PRINCIPAL], key, object) {
 		const json_t *vnets = json_object_get(object, "vnets");
 		for (size_t i = 0; i < json_array_size(vnets); i++)
@@ -458,7 +458,7 @@ static void read_defaults(struct reading *r, const struct defs *wanted)
 		return;
 	json_object_foreach(wanted->of[DEF_QUEUE], key, queue)
 		if (r->lacks_defaults && strcmp(def_vnet(DEF_QUEUE, queue), r->vnet) == 0)
-			show_vnet(r, def_text(queue, "name"));
+			show_vnet(r, cli_text(queue, "name"));
 }
 
 static int read_vnet(struct reading *r, const struct defs *wanted, bool complete)

@@ -19,6 +19,7 @@
 #include "route.h"
 #include "tunnel.h"
 #include "wire/base/sha256.h"
+#include "wire/base/token.h"
 
 enum { IDLE_MS = 30 * 60000, RENEW_MIN_MS = 2000, RENEW_MAX_MS = 10 * 60000, EXCHANGE_MS = 10000, UNKNOWN_CERTIFICATE_MS = 5000 };
 enum { LOGINS_MAX = 16384, PRINCIPAL_LOGINS = 256 };
@@ -178,7 +179,7 @@ static void keep_cause(struct login *l, const char *message)
 	const char *url = strstr(message, "://"), *rest = url ? strstr(url, ": ") : NULL;
 	const char *cause = rest ? rest + 2 : message, *last = strrchr(cause, '(');
 	size_t size = last && last > cause && strstr(last, " attempt") ? (size_t)(last - 1 - cause) : strlen(cause);
-	if (strncmp(l->asker->token, "eyJ", 3) == 0 && strchr(l->asker->token, '.'))
+	if (token_is_jwt(span_str(l->asker->token)))
 		(void)snprintf(l->cause, sizeof l->cause, "%.*s", (int)size, cause);
 }
 

@@ -26,6 +26,11 @@ bool token_begins(struct span text, const char *with)
 	return text.len >= strlen(with) && memcmp(text.data, with, strlen(with)) == 0;
 }
 
+bool token_is_jwt(struct span text)
+{
+	return token_begins(text, "eyJ") && memchr(text.data, '.', text.len);
+}
+
 /* Stores keep the results, so this must never change. */
 static bool derive_token(struct span text, uint8_t number[8], uint8_t secret[32])
 {

@@ -16,6 +16,7 @@ enum { TOKEN_PLAIN_MIN = 16 };
 #define TOKEN_DECLARED "declared"
 
 bool token_begins(struct span text, const char *with);
+bool token_is_jwt(struct span text); /* by its form alone */
 bool token_hex(struct span text, uint8_t *out, size_t count); /* reads exactly `count` bytes from lowercase hexadecimal digits */
 /* Of an hlk1_ token or a plain text: returns its number, or 0 if it is neither. */
 uint64_t token_parse(struct span text, uint8_t secret[32]);

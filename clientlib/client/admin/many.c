@@ -52,7 +52,7 @@ int many_ask(struct hlk *c, const struct msg_request *requests, uint32_t count, 
 	while (code == HLK_OK && !move_allows_requests(c))
 		code = client_wait(c, deadline);
 	for (uint32_t i = 0; i < count && code == HLK_OK; i++)
-		code = flow_request_check(c, &requests[i]);
+		code = request_supported(c, &requests[i]);
 	if (code != HLK_OK)
 		return outcome_error(c, NULL);
 	if (c->correlation > UINT32_MAX - MANY_WINDOW)
