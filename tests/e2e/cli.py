@@ -428,7 +428,7 @@ def bench_task_measures_and_checks():
     done = data("bench", "task", "--shared", "--count", 200, "--window", 1, "--size", "1k")
     equal((done["tasks"], done["window"]), (200, 1))
     contains(hillock("bench", "task", "--count", 100, "--rate", 1000).stdout, "tasks/s", "confirm p50", "synced", "good")
-    hillock("bench", "task", "--size", 8, want=USAGE)
+    hillock("bench", "task", "--size", "1G", want=USAGE)
 
 
 def work_with_parameters_gets_the_tasks_that_require_them():

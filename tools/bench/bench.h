@@ -8,15 +8,14 @@
  * producer got round to it, so that a stall of the broker is charged to every task it delayed. */
 #pragma once
 
-#include "clientlib/hillock.h"
-#include "hist.h"
+#include "bench_measure.h"
 
-enum { BENCH_HEADER = 24, BENCH_THREADS = 256, BENCH_NAME = 320, BENCH_ERROR = 512 };
-
-struct broker_cpu { double all_s, main_thread_s; }; /* below 0 if unknown */
+enum { BENCH_THREADS = 256, BENCH_ERROR = 512 };
 
 struct bench_plan {
+	struct bench_watch *watch;
 	const char *queue;
+	const char *type;                     /* of the tasks that it submits and completes; a drain without one takes all */
 	struct hlk_options connect; /* as cli.connect */
 	uint32_t producers, workers, threads; /* threads 0: one per actor */
 	bool shared;                          /* producer i and worker i use one client */
@@ -24,39 +23,38 @@ struct bench_plan {
 	uint64_t count;                       /* tasks to submit; without producers: tasks to settle */
 	uint64_t rate;                        /* per second over all producers; 0: as fast as the window allows */
 	enum hlk_confirm confirm;
-	int timeout_ms, stall_ms;
+	int timeout_ms;
 	uint32_t lanes, first_lane, stretch;  /* kinds of tasks (0 = one), the number of the first; tasks of a kind in a row */
 	uint32_t queues;                      /* each kind has a queue of its own, QUEUE.N; 0 = no */
 	uint32_t flow_keys;                   /* each kind has a flow key of its own, keyN; 0 = no */
 	uint32_t entries;                     /* of each worker, spread over the lanes by a parameter; 0 = one, without */
 	bool alike;                           /* the same kinds, but they require nothing */
-	bool foreign;                         /* tasks of other runs and programs are settled and counted too */
+	bool named;                           /* the queue may have other tasks and workers, from which the run keeps apart */
+	bool drain;                           /* no producers; `size` is that of the first task */
+	bool until_empty;                     /* of a drain: `count` is only an upper bound */
 	bool spread;                          /* each connection uses one URL of connect.url, and stays with that node */
 	bool late_acks;                       /* workers use hlk_allow_late_acks until the last task is completed */
-	struct broker_cpu (*broker_cpu)(void *ctx); /* since the broker started */
-	/* Counts the unfinished tasks in the plan's queues. Returns NULL, or the reason why it could not. */
-	const char *(*count_queued)(const struct bench_plan *plan, uint64_t *count);
-	void *ctx;
+	/* Counts the tasks that the broker still has for this run, and may stop at `enough`. Returns a code of the library. */
+	int (*count_queued)(const struct bench_plan *plan, uint64_t enough, uint64_t *count);
 };
 
 struct bench_result {
-	uint64_t confirmed, refused, settled, duplicates, redelivered, corrupt, foreign, disorder;
+	uint64_t confirmed, refused, settled, duplicates, redelivered, corrupt, disorder;
+	uint64_t repeated;                    /* completions that the broker refused, so that the task ran again */
 	uint64_t missing;                     /* confirmed, but neither completed by our workers nor still queued */
 	uint64_t unknown;                     /* the other confirmed tasks that were not settled */
 	const char *unknown_cause;
 	double seconds, client_cpu_s;
-	struct broker_cpu broker_cpu;         /* without connecting and closing */
+	uint64_t pause_ns;                    /* the longest wait for a confirm or a task */
 	enum hlk_confirm level;               /* the weakest confirm that came */
 	struct hist confirm, e2e, settle;     /* nanoseconds: due to confirm, due to settled, received to settled */
 	struct hist deliver;                  /* nanoseconds: due to received */
-	uint32_t reconnects;
-	bool interrupted, stalled;
+	bool emptied;                         /* it ended because the broker had no more tasks for it */
+	bool unordered;                       /* a task came whose order cannot be checked */
 	char error[BENCH_ERROR];              /* of the last refusal */
 };
 
-const char *bench_queue(const struct bench_plan *plan, uint32_t kind, char room[BENCH_NAME]);
-
-/* Runs the plan to its end, to a signal, or until nothing has moved for stall_ms. HLK_OK, or why it could not start,
+/* Runs the plan to its end, to a signal, or until nothing has moved for --stall. HLK_OK, or why it could not start,
  * with a text in result->error. */
 int bench_run(const struct bench_plan *plan, struct bench_result *result) MUST_CHECK;
 

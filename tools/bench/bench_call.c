@@ -4,53 +4,60 @@
  * connection of their own, as two programs would.
  *
  * Invariants:
- * 1. Every answer is checked: its code, its size and the number in it. One that is missing ends the run at its deadline.
- * 2. A latency is from the moment a call is made to its answer in the caller's handler. */
+ * 1. Every answer is checked: its code, its size and the number in it. A wrong one ends the run.
+ * 2. A latency is from the moment a call is made to its answer in the caller's handler, or to the end of its download.
+ * 3. A call that a failover has cut off is counted as lost, and another one is made in its place. */
 #include "tools/cmd/commands.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
-#include <time.h>
 
-#include "wire/base/limits.h"
-#include "hist.h"
+#include "bench_measure.h"
+#include "tools/cmd/progress.h"
 
 enum { WINDOW_MAX = 65536, DEADLINE_MS = 10000 };
 
 static const struct option options[] = {
 	{ "count", OPTION_COUNT, 'n', "N", "500k", 1, 1ull << 32, "Total number of calls" },
-	{ "size", OPTION_SIZE, 0, "BYTES", "128", 16, LIMIT_PAYLOAD_BYTES, "Size of each request and each answer" },
+	{ "size", OPTION_SIZE, 0, "BYTES", "128", 0, BENCH_SIZE_MAX, "Size of each request and each answer" },
 	{ "window", OPTION_COUNT, 0, "N", "64", 1, WINDOW_MAX, "Number of calls in flight" },
+	OPTION_STALL,
 	{ 0 },
 };
 
-struct stamp { uint64_t number, made_ns; };
+struct pending { struct run *run; uint64_t index, made_ns; struct pending *next_free; };
 struct run {
 	struct cli *cli;
+	struct bench_watch watch;
 	struct hlk_call_options call;
-	struct hlk *holder;
+	struct hlk *caller, *holder;
 	char service[64];
-	uint64_t count, made, answered, wrong;
+	uint64_t count, made, answered, lost, last_ns;
 	uint32_t size, window;
-	int code;               /* of the first answer that was none */
+	int code;               /* of the last failure */
 	char text[160];
-	uint8_t *payload;
+	bool failed;            /* in a way that no failover explains */
+	struct bench_payloads payloads, expected;
+	struct pending *pendings, *free_pending;
 	_Atomic bool stop;
+	struct bench_pause pause;
 	struct hist latency;
+	struct buf seen;        /* of the holder's thread: a bit for each index */
+	uint64_t repeated;
 };
-
-static uint64_t clock_now(void)
-{
-	struct timespec t;
-	(void)clock_gettime(CLOCK_MONOTONIC, &t);
-	return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
-}
 
 static void on_call(struct hlk *c, struct hlk_call *call, void *ctx)
 {
 	const struct hlk_call_info *info = hlk_call_info(call);
+	struct run *run = ctx;
+	uint64_t index = bench_payload_stamp(info->payload, info->size).index;
 	(void)c;
-	(void)ctx;
+	if (info->size >= BENCH_NUMBERED && index >> 33 == 0) {
+		while (run->seen.len <= index / 8)
+			memset(buf_extend(&run->seen, 4096), 0, 4096);
+		run->repeated += run->seen.data[index / 8] >> index % 8 & 1;
+		run->seen.data[index / 8] |= (uint8_t)(1 << index % 8);
+	}
 	(void)hlk_answer(call, info->payload, info->size);
 }
 
@@ -64,72 +71,99 @@ static void *holder_main(void *arg)
 
 static int holder_open(struct run *run)
 {
-	struct hlk_options open = run->cli->connect;
-	open.name = "bench call holder";
-	const struct hlk_serve_options serve = { .type = run->service, .capacity = run->window, .call = on_call };
-	struct hlk_error error = { 0 };
-	int code = hlk_open(&open, &run->holder, &error);
-	if (code == HLK_OK)
-		code = hlk_ready_wait(run->holder, run->cli->timeout_ms);
-	if (code == HLK_OK)
-		code = hlk_serve(run->holder, &serve, NULL);
+	const struct hlk_serve_options serve = { .type = run->service, .capacity = run->window, .call = on_call, .ctx = run, .fetch = run->size };
+	int code = bench_client_open(&run->watch, &run->holder);
+	if (code != CLI_OK)
+		return code;
+	code = hlk_serve(run->holder, &serve, NULL);
 	if (code == HLK_OK)
 		code = hlk_serve_wait(run->holder, run->cli->timeout_ms);
 	if (code != HLK_OK)
-		cli_say("cannot start the benchmark's worker: %s", run->holder ? hlk_last_error(run->holder)->text : error.text);
-	return code == HLK_OK ? CLI_OK : cli_exit_of(code);
+		cli_say("cannot start the benchmark's worker: %s", hlk_last_error(run->holder)->text);
+	return cli_exit_of(code);
+}
+
+/* The broker's answer can come before a client has noticed that its connection is lost. */
+static void call_failed(struct run *run, int code, const void *text, size_t size)
+{
+	if (run->failed || run->stop)
+		return;
+	run->lost++;
+	run->failed = code == HLK_INTEGRITY_MISMATCH || (cli_exit_of(code) == CLI_REFUSED && run->watch.drops == 0);
+	run->code = code;
+	(void)snprintf(run->text, sizeof run->text, "%.*s", (int)MIN_OF(size, (size_t)150), size ? (const char *)text : "");
+}
+
+/* With a code other than HLK_OK, `data` is the error text. */
+static void call_ended(struct pending *pending, int code, const void *data, size_t size)
+{
+	static const char wrong[] = "an answer differs from its request";
+	struct run *run = pending->run;
+	pending->next_free = run->free_pending;
+	run->free_pending = pending;
+	if (code != HLK_OK) {
+		call_failed(run, code, data, size);
+	} else if (size != run->size || (size >= BENCH_NUMBERED && bench_payload_stamp(data, size).index != pending->index) ||
+		   !bench_payload_intact(&run->expected, data, size)) {
+		call_failed(run, HLK_INTEGRITY_MISMATCH, wrong, strlen(wrong));
+	} else {
+		run->answered++;
+		run->last_ns = clock_ns();
+		hist_record(&run->latency, run->last_ns - pending->made_ns);
+		bench_pause_note(&run->pause, run->watch.start_ns, run->last_ns);
+	}
+}
+
+static void on_download(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
+{
+	(void)c;
+	if (done->code == HLK_OK)
+		call_ended(ctx, HLK_OK, done->data, done->size);
+	else
+		call_ended(ctx, done->code, done->text, strlen(done->text));
 }
 
 static void on_answer(struct hlk *c, const struct hlk_answer *answer, void *ctx)
 {
-	struct run *run = ctx;
-	struct stamp stamp;
-	(void)c;
-	run->answered++;
-	if (answer->code != HLK_OK || answer->size != run->size) {
-		if (run->wrong++ == 0) {
-			run->code = answer->code;
-			(void)snprintf(run->text, sizeof run->text, "%.*s", (int)MIN_OF(answer->size, (size_t)150),
-				       answer->code == HLK_OK ? "an answer had the wrong size" : (const char *)answer->data);
-		}
+	const struct hlk_blob_sink sink = { .max = BENCH_SIZE_MAX };
+	struct hlk_payload payload;
+	if (answer->code != HLK_OK || answer->kind != HLK_BLOB) {
+		call_ended(ctx, answer->code, answer->data, answer->size);
 		return;
 	}
-	memcpy(&stamp, answer->data, sizeof stamp);
-	run->wrong += stamp.number >= run->made;
-	hist_record(&run->latency, clock_now() - stamp.made_ns);
+	int code = hlk_payload_of(c, HLK_BLOB, answer->data, answer->size, &payload);
+	if (code == HLK_OK)
+		code = hlk_payload_get(c, &payload, &sink, on_download, ctx, NULL);
+	if (code != HLK_OK)
+		call_ended(ctx, code, hlk_last_error(c)->text, strlen(hlk_last_error(c)->text));
 }
 
-static double call_all(struct run *run)
+static void call_all(struct run *run)
 {
-	struct hlk *c = run->cli->client;
-	uint64_t begin = clock_now();
-	while (run->answered < run->count && run->wrong == 0) {
-		while (run->made < run->count && run->made - run->answered < run->window) {
-			const struct stamp stamp = { run->made, clock_now() };
-			memcpy(run->payload, &stamp, sizeof stamp);
-			int code = hlk_call(c, &run->call, run->payload, run->size, on_answer, run, NULL);
-			if (code == HLK_AGAIN)
-				break;
-			if (code != HLK_OK) {
-				run->wrong++;
-				run->code = code;
-				(void)snprintf(run->text, sizeof run->text, "%.150s", hlk_last_error(c)->text);
-				break;
+	while (run->answered < run->count && !run->failed && bench_goes_on(&run->watch, run->answered)) {
+		run->call.wait = run->lost > 0; /* for the holder to reconnect */
+		while (run->made - run->lost < run->count && run->free_pending && !run->failed) {
+			struct pending *pending = run->free_pending;
+			run->free_pending = pending->next_free;
+			*pending = (struct pending){ .run = run, .index = run->made++, .made_ns = clock_ns() };
+			const struct bench_stamp stamp = { pending->index, pending->made_ns, run->watch.scope->id };
+			int code = hlk_call(run->caller, &run->call, bench_payload_make(&run->payloads, stamp), run->size, on_answer, pending, NULL);
+			if (code == HLK_OK)
+				continue;
+			if (code == HLK_AGAIN) {
+				run->made--;
+				pending->next_free = run->free_pending;
+				run->free_pending = pending;
+			} else {
+				call_ended(pending, code, hlk_last_error(run->caller)->text, strlen(hlk_last_error(run->caller)->text));
 			}
-			run->made++;
+			break;
 		}
-		(void)hlk_run(c, 1000);
+		(void)hlk_run(run->caller, 100);
 	}
-	return (double)(clock_now() - begin) / 1e9;
 }
 
-static void cpu_stat(const char *name, double value, void *ctx)
-{
-	if (strcmp(name, "process_cpu_seconds_total") == 0)
-		*(double *)ctx = value;
-}
-
-static int print(struct run *run, double seconds, double cpu_s)
+static int print(struct run *run)
 {
 	static const struct column columns[] = {
 		{ "calls", "calls", COLUMN_NUMBER }, { "size", "bytes each", COLUMN_NUMBER },
@@ -137,70 +171,85 @@ static int print(struct run *run, double seconds, double cpu_s)
 		{ "calls_per_s", "calls/s", COLUMN_NUMBER }, { "latency_us.p50", "latency p50 us", COLUMN_DECIMAL },
 		{ "latency_us.p99", "        p99 us", COLUMN_DECIMAL }, { "latency_us.max", "        max us", COLUMN_DECIMAL },
 		{ "broker_cpu_s_per_million", "broker CPU s per million", COLUMN_DECIMAL },
+		BENCH_FAILOVER_COLUMNS, { "lost", "lost", COLUMN_NUMBER }, { "repeated", "repeated", COLUMN_NUMBER },
 	};
-	static const struct { const char *name; double q; } quantiles[] = {
-		{ "p50", 0.5 }, { "p99", 0.99 }, { "p999", 0.999 }, { "max", 1 },
-	};
-	json_t *object = json_object(), *latency = json_object();
+	json_t *object = json_object();
+	double seconds = (double)(run->last_ns - run->watch.start_ns) / 1e9;
 	cli_set(object, "calls", cli_integer(run->answered));
 	cli_set(object, "size", json_integer(run->size));
 	cli_set(object, "window", json_integer(run->window));
-	cli_set(object, "seconds", json_real(seconds));
-	cli_set(object, "calls_per_s", json_integer((json_int_t)((double)run->answered / seconds)));
-	for (size_t i = 0; i < COUNT_OF(quantiles); i++)
-		cli_set(latency, quantiles[i].name, json_real((double)hist_quantile(&run->latency, quantiles[i].q) / 1e3));
-	cli_set(object, "latency_us", latency);
-	cli_set(object, "broker_cpu_s_per_million", json_real(cpu_s * 1e6 / (double)MAX_OF(run->answered, (uint64_t)1)));
+	if (run->answered > 0)
+		cli_set(object, "seconds", json_real(seconds));
+	bench_set_rate(object, "calls_per_s", run->answered, seconds);
+	bench_set_quantiles(object, "latency_us", &run->latency);
+	bench_set_cpu(object, "broker_cpu_s_per_million", run->watch.cpu.all_s, run->answered);
+	bench_set_failover(object, &run->watch, run->pause.longest_ns);
+	cli_set(object, "lost", cli_integer(run->lost));
+	if (run->size >= BENCH_NUMBERED)
+		cli_set(object, "repeated", cli_integer(run->repeated));
 	output_one(&run->cli->out, columns, COUNT_OF(columns), object);
-	if (run->wrong > 0)
+	bool unexplained = run->failed || (run->lost > 0 && run->watch.reconnects == 0);
+	if (unexplained)
 		cli_report("", run->text, run->code);
-	return run->wrong > 0 ? CLI_PARTIAL : CLI_OK;
+	return bench_report_cut(&run->watch) || unexplained || run->repeated > 0 ? CLI_PARTIAL : CLI_OK;
 }
 
 static int measure(struct run *run)
 {
 	pthread_t thread;
-	double cpu_before = 0, cpu_after = 0;
-	int code = hlk_stats(run->cli->client, cpu_stat, &cpu_before);
-	if (code != HLK_OK)
-		return cli_exit_of(code);
+	bench_watch_start(&run->watch);
 	ENSURE(pthread_create(&thread, NULL, holder_main, run) == 0);
-	double seconds = call_all(run);
+	call_all(run);
 	atomic_store(&run->stop, true);
 	hlk_wake(run->holder);
 	(void)pthread_join(thread, NULL);
-	(void)hlk_stats(run->cli->client, cpu_stat, &cpu_after);
-	return print(run, seconds, cpu_after - cpu_before);
+	bench_watch_stop(&run->watch);
+	return print(run);
 }
 
 static int bench_call(struct cli *cli)
 {
 	const struct args *args = &cli->args;
+	int code = cli_connect(cli);
+	if (code != CLI_OK)
+		return code;
+	struct bench_scope *scope = bench_begin(cli);
 	struct run *run = calloc(1, sizeof *run);
 	ENSURE(run != NULL);
 	run->cli = cli;
-	run->count = args_number(args, "count");
 	run->size = (uint32_t)args_number(args, "size");
-	run->window = (uint32_t)args_number(args, "window");
-	run->payload = calloc(1, run->size);
-	ENSURE(run->payload != NULL);
-	(void)snprintf(run->service, sizeof run->service, "hillock_bench.v1.Echo%llu", (unsigned long long)clock_now());
-	run->call = (struct hlk_call_options){ .service = run->service, .deadline_ms = DEADLINE_MS };
-	int code = cli_connect(cli);
+	run->count = bench_scaled(args, "count", run->size, BENCH_RUN_BYTES);
+	run->window = (uint32_t)bench_scaled(args, "window", run->size, BENCH_FLIGHT_BYTES);
+	run->free_pending = run->pendings = calloc(run->window, sizeof *run->pendings);
+	ENSURE(run->pendings != NULL);
+	for (uint32_t i = 1; i < run->window; i++)
+		run->pendings[i - 1].next_free = &run->pendings[i];
+	bench_payloads_init(&run->payloads, run->size);
+	bench_payloads_init(&run->expected, run->size);
+	bench_watch_init(&run->watch, scope);
+	bench_mark(scope, scope->id, run->size);
+	(void)snprintf(run->service, sizeof run->service, "hillock_bench.v1.Echo%llu", (unsigned long long)scope->id);
+	bool blobs = scope->mark_count > 0; /* their transfers count against the deadline */
+	run->call = (struct hlk_call_options){ .service = run->service, .deadline_ms = blobs ? (uint32_t)run->watch.stall_ms : DEADLINE_MS };
+	code = holder_open(run);
 	if (code == CLI_OK)
-		code = holder_open(run);
+		code = bench_client_open(&run->watch, &run->caller);
 	if (code == CLI_OK)
 		code = measure(run);
-	if (run->holder)
-		hlk_close(run->holder, 0);
-	free(run->payload);
+	hlk_close(run->caller, 0);
+	hlk_close(run->holder, 0);
+	free(run->payloads.bytes);
+	free(run->expected.bytes);
+	free(run->pendings);
+	buf_free(&run->seen);
 	free(run);
-	return code;
+	return bench_end(scope, code);
 }
 
 const struct command bench_call_command = {
 	"bench", "call", "", 0, 0, "Measure call throughput and latency, with one caller and one worker",
-	"Calls are not stored. Every answer is verified.",
+	"Calls are not stored. Every answer is verified. A failover ends the calls in progress: the command counts them as lost, makes "
+	"others in their place, and reports the longest pause. Any other failure gives exit code 3.\n" BENCH_LARGE_HELP,
 	"hillock bench call --count 500k --window 64\tMeasure throughput with 64 calls in flight\n"
 	"hillock bench call --window 1 --count 20000\tMeasure the round trip of a single call",
 	options, bench_call,

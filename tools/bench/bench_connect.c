@@ -5,7 +5,6 @@
 #include "bench_connect.h"
 
 #include <poll.h>
-#include <stdatomic.h>
 #include <sys/resource.h>
 
 #include "clientlib/client/link.h"
@@ -57,14 +56,6 @@ static int failed(const struct opening *o, int code, const char *cause)
 	return code;
 }
 
-static void count_session(struct hlk *c, bool connected, const char *detail, void *ctx)
-{
-	struct bench_clients *clients = ctx;
-	(void)c;
-	(void)detail;
-	atomic_fetch_add(&clients->sessions, connected);
-}
-
 /* The URLs of the list in rotation. The caller frees the result. */
 static char *take_url(struct opening *o)
 {
@@ -79,16 +70,13 @@ static int open_next(struct opening *o)
 {
 	struct bench_clients *clients = o->clients;
 	const struct bench_plan *plan = clients->plan;
-	struct hlk_options options = plan->connect;
+	struct hlk_options options = bench_client_options(plan->watch);
 	struct hlk_error error = { 0 };
 	uint32_t index = o->opened;
 	char *url = plan->spread ? take_url(o) : NULL;
 	options.url = url ? url : options.url;
-	options.name = "hillock bench";
 	options.window = plan->window;
 	options.beside = clients->at[index % clients->loops];
-	options.state = count_session;
-	options.ctx = clients;
 	int code = hlk_open(&options, &clients->at[index], &error);
 	free(url);
 	if (code != HLK_OK)
@@ -154,6 +142,10 @@ int bench_connect(struct bench_clients *clients, char error[BENCH_ERROR])
 			continue;
 		}
 		uint32_t pending_before = o.pending_count;
+		if (bench_stop_asked(clients->plan->watch->scope)) {
+			(void)snprintf(error, BENCH_ERROR, "it was interrupted");
+			return HLK_CANCELLED;
+		}
 		run_loops(&o);
 		code = remove_ready(&o);
 		if (o.pending_count < pending_before)

@@ -11,8 +11,7 @@ struct bench_clients {
 	/* Called for each new client before it connects. Returns HLK_OK, or the code of the client's last error. */
 	int (*prepare)(uint32_t index, struct hlk *client, void *ctx);
 	void *ctx;
-	struct hlk **at;           /* NULL where a client is not open */
-	_Atomic uint32_t sessions; /* successful connects, so the excess over `count` is the number of reconnects */
+	struct hlk **at; /* NULL where a client is not open */
 };
 
 /* Returns HLK_OK once every client has a session and the broker has accepted its registrations. Otherwise `error` has the reason. */

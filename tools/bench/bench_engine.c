@@ -4,19 +4,17 @@
  *
  * Invariants:
  * 1. A task counts as settled once: its bit in `seen` goes from 0 to 1. A second time is a duplicate, and reported.
+ *    A payload that is too small for an index is known only by its task's id.
  * 2. The clock stops at the last confirm or settle, not when the threads have noticed.
  * 3. A lane and its actors belong to one thread, until that has been joined. It adds its counts to the totals after each turn.
  * 4. A turn costs nothing for an actor that has nothing to do. */
 #include "bench_connect.h"
 
-#include <errno.h>
 #include <poll.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <sys/eventfd.h>
 #include <sys/resource.h>
-#include <sys/signalfd.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -24,13 +22,14 @@
 #include "clientlib/client/link.h"
 #include "tools/cmd/progress.h"
 
-enum { FILL_MAX = 4096, PATTERN = 64, IDLE_MS = 50, FLIGHT_EMPTY = 0, CLOCK_SHARE = 8, CACHE_LINES = 128 };
+enum { FILL_MAX = 4096, IDLE_MS = 50, FLIGHT_EMPTY = 0, CLOCK_SHARE = 8, CACHE_LINES = 128, ASK_AFTER_MS = 1000 };
 
 /* What we remember of a task between its arrival and the broker's word that it is settled. */
 struct flight {
 	uint64_t task; /* FLIGHT_EMPTY: free */
-	uint64_t due_ns, received_ns, index;
-	bool ours;
+	uint64_t due_ns, received_ns, index; /* due_ns 0: the payload does not tell */
+	uint32_t open;                       /* unanswered completions: a new leader can deliver a task again before it answers */
+	bool settled;
 };
 
 struct flights { /* open addressing */
@@ -65,14 +64,18 @@ struct lane {
 	uint32_t first;
 	pthread_t thread;
 	struct alarms fills; /* when its producers submit next, in nanoseconds */
-	uint8_t *payload;
+	struct bench_payloads payloads;
 	uint32_t credit;     /* of each worker of a drain */
 	bool late_acks;
 	const struct actor *now_actor; /* for which now_ns was read in this turn */
 	uint64_t now_ns, last_ns;
 	uint32_t now_uses;
 	uint64_t counts[COUNTERS]; /* not yet in bench.totals */
-	uint64_t order_run, order_index, refused, duplicates, redelivered, corrupt, foreign, disorder;
+	uint64_t open;             /* unanswered completions */
+	uint64_t refused, duplicates, redelivered, repeated, corrupt, disorder;
+	struct bench_stamp previous; /* of a drain: the last task's */
+	bool unordered;
+	struct bench_pause confirms, arrivals;
 	enum hlk_confirm level;
 	char error[256];
 	struct hist confirm, deliver, e2e, settle;
@@ -80,12 +83,14 @@ struct lane {
 
 struct bench {
 	const struct bench_plan *plan;
-	uint64_t run, start_ns;
-	uint8_t *pattern;
+	struct bench_scope *scope;
+	pthread_mutex_t marking; /* for bench_mark */
+	uint64_t start_ns;
+	struct bench_payloads expected;
 	_Atomic uint64_t *seen;
 	struct hlk_head **heads; /* one for each kind of tasks */
 	uint32_t head_count;
-	_Atomic bool stop, all_completed;
+	_Atomic bool stop, all_completed, emptied;
 	struct bench_clients clients;
 	struct actor *actors;
 	uint32_t actor_count;
@@ -97,12 +102,6 @@ struct bench {
 	_Atomic uint64_t totals[COUNTERS];
 };
 
-/* The head of every payload; the rest is a slice of the pattern that depends on the index. */
-struct bench_header {
-	uint64_t run, index, due_ns;
-};
-_Static_assert(sizeof(struct bench_header) == BENCH_HEADER, "what --size must hold at least");
-
 /* The time, at most CLOCK_SHARE callbacks old: a look at the clock costs more than the rest of a callback. */
 static uint64_t now_of(struct actor *actor)
 {
@@ -113,6 +112,14 @@ static uint64_t now_of(struct actor *actor)
 	if (lane->now_uses++ % CLOCK_SHARE == 0)
 		lane->now_ns = clock_ns();
 	return lane->now_ns;
+}
+
+/* As now_of, but later than `from_ns`, so that no latency is 0 for lack of a look at the clock. */
+static uint64_t now_after(struct actor *actor, uint64_t from_ns)
+{
+	if (now_of(actor) <= from_ns)
+		actor->lane->now_ns = clock_ns();
+	return actor->lane->now_ns;
 }
 
 /* Sets a flag that every lane must act on. */
@@ -162,8 +169,11 @@ static void flight_add(struct flights *f, struct flight flight)
 		*f = grown;
 	}
 	struct flight *slot = flight_find(f, flight.task);
-	f->count += slot->task == FLIGHT_EMPTY;
-	*slot = flight;
+	if (slot->task == FLIGHT_EMPTY) {
+		f->count++;
+		*slot = flight;
+	}
+	slot->open++;
 }
 
 /* Frees a slot and moves up those that had to step over it. */
@@ -198,8 +208,9 @@ static void confirmed(struct hlk *c, const struct hlk_confirmed *confirmed, void
 	struct pending *pending = ctx;
 	struct actor *actor = pending->actor;
 	struct lane *lane = actor->lane;
-	uint64_t now = now_of(actor);
+	uint64_t now = now_after(actor, pending->due_ns);
 	(void)c;
+	bench_pause_note(&lane->confirms, pending->due_ns, now);
 	if (confirmed->code == HLK_OK) {
 		hist_record(&lane->confirm, now - MIN_OF(now, pending->due_ns));
 		lane->level = MAX_OF(lane->level, confirmed->level);
@@ -221,17 +232,6 @@ static void confirmed(struct hlk *c, const struct hlk_confirmed *confirmed, void
 		alarm_set(&lane->fills, &actor->fill, 0);
 }
 
-/* lane.payload is room for a header and the pattern: the header lies over what is in front of the slice, for a moment. */
-static int submit_one(struct actor *actor, struct hlk_head *head, struct bench_header header, struct pending *pending)
-{
-	uint8_t *payload = actor->lane->payload + header.index % PATTERN, covered[sizeof header];
-	memcpy(covered, payload, sizeof covered);
-	memcpy(payload, &header, sizeof header);
-	int code = hlk_submit(actor->client, head, payload, actor->bench->plan->size, confirmed, pending);
-	memcpy(payload, covered, sizeof covered);
-	return code;
-}
-
 /* Submits what is due and fits into the window. Returns when the next one is due, 0 where it waits for a confirm. */
 static uint64_t producer_fill(struct actor *actor)
 {
@@ -246,10 +246,14 @@ static uint64_t producer_fill(struct actor *actor)
 			return MAX_OF(due, now);
 		*pending = (struct pending){ .actor = actor, .due_ns = due, .next_free = pending->next_free };
 		uint64_t kind = b->head_count > 1 ? actor->next / actor->step / MAX_OF(b->plan->stretch, 1u) % b->head_count : 0;
-		int code = submit_one(actor, b->heads[kind], (struct bench_header){ b->run, actor->next, due }, pending);
+		const struct bench_stamp stamp = { actor->next, due, b->scope->id | (uint16_t)(actor->next % actor->step + kind * actor->step) };
+		const void *payload = bench_payload_make(&actor->lane->payloads, stamp);
+		int code = hlk_submit(actor->client, b->heads[kind], payload, b->plan->size, confirmed, pending);
 		if (code != HLK_OK) {
 			if (code != HLK_AGAIN) {
-				(void)snprintf(actor->lane->error, sizeof actor->lane->error, "submit: %s", hlk_error_name(code));
+				(void)snprintf(actor->lane->error, sizeof actor->lane->error, "%s: %.200s", hlk_error_name(code),
+					       hlk_last_error(actor->client)->text);
+				actor->lane->refused++;
 				announce(b, &b->stop);
 			}
 			return 0;
@@ -269,19 +273,22 @@ static void producer_run(struct actor *actor)
 
 /* ---------------------------------------------------------------- working */
 
-static bool payload_intact(const struct bench *b, const struct bench_header *header, const struct hlk_task_info *info)
+/* A drain knows only the payloads that have a whole stamp. Downloads and flow keys change the order in which tasks arrive. */
+static void drained_check(struct lane *lane, const struct hlk_task_info *info, struct bench_stamp stamp)
 {
-	return info->size == b->plan->size && header->index < b->plan->count &&
-	       memcmp((const uint8_t *)info->payload + sizeof *header, b->pattern + header->index % PATTERN,
-		      info->size - sizeof *header) == 0;
-}
-
-static void order_check(struct lane *lane, const struct bench_header *header, uint32_t attempt)
-{
-	if (header->run == lane->order_run && header->index <= lane->order_index && attempt <= 1)
-		lane->disorder++;
-	lane->order_run = header->run;
-	lane->order_index = header->index;
+	struct bench *b = lane->bench;
+	bool known = stamp.sender >> 48 == BENCH_MAGIC, blob = b->scope->blob_above > 0 && info->size > b->scope->blob_above;
+	lane->unordered |= !known || blob || info->flow_key[0];
+	if (!known)
+		return;
+	lane->corrupt += !bench_payload_intact(&b->expected, info->payload, info->size);
+	lane->disorder += stamp.sender == lane->previous.sender && stamp.index <= lane->previous.index && info->attempt <= 1;
+	lane->previous = stamp;
+	if (blob) {
+		(void)pthread_mutex_lock(&b->marking);
+		bench_mark(b->scope, stamp.sender, info->size);
+		(void)pthread_mutex_unlock(&b->marking);
+	}
 }
 
 /* A worker of --count has credit only while something is left to take: what it is sent beyond that it would give back, and
@@ -290,7 +297,7 @@ static void credit_follow(struct lane *lane)
 {
 	struct bench *b = lane->bench;
 	uint32_t credit = atomic_load(&b->taken) < b->plan->count && !b->stop ? b->plan->prefetch : 0;
-	if (!b->plan->foreign || credit == lane->credit)
+	if (!b->plan->drain || credit == lane->credit)
 		return;
 	lane->credit = credit;
 	for (uint32_t i = lane->first; i < b->actor_count; i += b->lane_count)
@@ -303,61 +310,71 @@ static void task_arrived(struct hlk *c, struct hlk_task *task, void *ctx)
 	struct lane *lane = actor->lane;
 	struct bench *b = actor->bench;
 	const struct hlk_task_info *info = hlk_task_info(task);
-	struct bench_header header = { 0 };
+	const struct bench_plan *plan = b->plan;
+	struct bench_stamp stamp = bench_payload_stamp(info->payload, info->size);
 	(void)c;
-	if (info->size >= sizeof header)
-		memcpy(&header, info->payload, sizeof header);
-	bool ours = header.run == b->run;
-	if (ours && !payload_intact(b, &header, info))
-		lane->corrupt++;
-	lane->foreign += !ours;
-	lane->redelivered += info->attempt > 1;
-	if (b->plan->foreign && b->plan->workers == 1)
-		order_check(lane, &header, info->attempt);
-	if (!ours && !b->plan->foreign) {
+	if (!plan->named && strcmp(info->type, plan->type) != 0) {
 		(void)hlk_release(task, 1000); /* somebody else's: not ours to settle */
 		return;
 	}
-	if (b->plan->foreign && atomic_fetch_add(&b->taken, 1) >= b->plan->count) {
+	if (plan->drain && atomic_fetch_add(&b->taken, 1) >= plan->count) {
 		atomic_fetch_sub(&b->taken, 1);
 		(void)hlk_release(task, -1); /* fetched beyond --count: back to where it was, at once */
 		credit_follow(lane);
 		return;
 	}
-	flight_add(&actor->flights, (struct flight){ info->id, header.due_ns, now_of(actor), header.index, ours });
+	if (plan->drain) {
+		drained_check(lane, info, stamp);
+		stamp.due_ns = 0;
+	} else if (info->size != plan->size || stamp.index >= plan->count || !bench_payload_intact(&b->expected, info->payload, info->size)) {
+		lane->corrupt++;
+		stamp.due_ns = 0;
+	}
+	uint64_t now = now_after(actor, stamp.due_ns);
+	if (plan->drain || stamp.due_ns)
+		bench_pause_note(&lane->arrivals, MAX_OF(stamp.due_ns, b->start_ns), now);
+	lane->redelivered += info->attempt > 1;
+	flight_add(&actor->flights, (struct flight){ .task = info->id, .due_ns = stamp.due_ns, .received_ns = now, .index = stamp.index });
 	(void)hlk_complete(task, NULL, 0);
+	lane->open++;
 	lane->counts[COMPLETED]++;
+}
+
+static void settled_count(struct actor *actor, const struct flight *flight)
+{
+	struct lane *lane = actor->lane;
+	uint64_t now = now_after(actor, flight->received_ns), bit = (uint64_t)1 << (flight->index & 63);
+	if (flight->due_ns) {
+		if (atomic_fetch_or_explicit(&actor->bench->seen[flight->index / 64], bit, memory_order_relaxed) & bit) {
+			lane->duplicates++;
+			return;
+		}
+		hist_record(&lane->deliver, flight->received_ns - MIN_OF(flight->received_ns, flight->due_ns));
+		hist_record(&lane->e2e, now - MIN_OF(now, flight->due_ns));
+	}
+	hist_record(&lane->settle, now - flight->received_ns);
+	lane->counts[SETTLED]++;
+	lane->last_ns = now;
 }
 
 static void settled(struct hlk *c, uint64_t task, uint32_t attempt, int code, void *ctx)
 {
 	struct actor *actor = ctx;
-	struct lane *lane = actor->lane;
-	struct bench *b = actor->bench;
 	struct flight *flight = flight_find(&actor->flights, task);
 	(void)c;
 	(void)attempt;
 	if (flight->task == FLIGHT_EMPTY)
 		return; /* a release, or a second answer */
-	if (code == HLK_OK) {
-		uint64_t now = now_of(actor);
-		uint64_t bit = (uint64_t)1 << (flight->index & 63);
-		bool checked = b->seen && flight->ours && flight->index < b->plan->count;
-		if (checked && (atomic_fetch_or_explicit(&b->seen[flight->index / 64], bit, memory_order_relaxed) & bit)) {
-			lane->duplicates++;
-		} else {
-			if (flight->ours) {
-				hist_record(&lane->deliver, flight->received_ns - MIN_OF(flight->received_ns, flight->due_ns));
-				hist_record(&lane->e2e, now - MIN_OF(now, flight->due_ns));
-			}
-			hist_record(&lane->settle, now - flight->received_ns);
-			lane->counts[SETTLED]++;
-			lane->last_ns = now;
-		}
+	if (code == HLK_OK && !flight->settled) {
+		flight->settled = true;
+		settled_count(actor, flight);
 	} else {
-		atomic_fetch_sub(&b->taken, 1); /* it will come again, to us or to another */
+		actor->lane->repeated++;
+		atomic_fetch_sub(&actor->bench->taken, 1); /* it comes again, or has come, to us or to another */
 	}
-	flight_remove(&actor->flights, flight);
+	actor->lane->open--;
+	if (--flight->open == 0)
+		flight_remove(&actor->flights, flight);
 }
 
 /* ---------------------------------------------------------------- lanes */
@@ -407,7 +424,7 @@ static void lane_wait(struct lane *lane)
 	struct hlk *client = lane->bench->actors[lane->first].client;
 	lane->now_actor = NULL;
 	if (lane->fills.count == 0) {
-		(void)hlk_run(client, lane->bench->plan->foreign ? IDLE_MS : HLK_FOREVER); /* a change of bench.taken wakes no lane */
+		(void)hlk_run(client, lane->bench->plan->drain ? IDLE_MS : HLK_FOREVER); /* a change of bench.taken wakes no lane */
 		return;
 	}
 	int64_t left_ns = alarms_next(&lane->fills) - (int64_t)clock_ns();
@@ -420,8 +437,8 @@ static void *lane_run(void *ctx)
 {
 	struct lane *lane = ctx;
 	struct bench *b = lane->bench;
-	while (!b->stop) {
-		if (lane->late_acks && b->all_completed)
+	while (!b->stop && !(b->emptied && lane->open == 0)) {
+		if (lane->late_acks && (b->all_completed || b->emptied))
 			lane_request_acks(lane);
 		credit_follow(lane);
 		lane_fill(lane);
@@ -438,31 +455,28 @@ static void *lane_run(void *ctx)
 
 /* ---------------------------------------------------------------- set-up */
 
-const char *bench_queue(const struct bench_plan *plan, uint32_t kind, char room[BENCH_NAME])
-{
-	if (plan->queues == 0)
-		return plan->queue;
-	(void)snprintf(room, BENCH_NAME, "%s.%u", plan->queue, kind % plan->queues);
-	return room;
-}
-
-/* A head for each kind: with a requirement that only entries of its lane meet, or only different. */
+/* A head for each kind: with a requirement that only entries of its lane meet, or only different.
+ * In a named queue the header lets the clean-up find the run's tasks, and a requirement keeps them from the queue's other workers.
+ * The tasks of a backlog are for any worker, and a drain takes all of its lanes. */
 static int heads_make(struct bench *b, struct bench_result *result)
 {
 	const struct bench_plan *plan = b->plan;
 	struct hlk_error error;
-	struct hlk_submit_options submit = { .type = "bench.v1.Task", .confirm = plan->confirm };
+	const struct hlk_header header = { BENCH_TASK_HEADER, b->scope->name };
+	struct hlk_submit_options submit = { .type = plan->type, .confirm = plan->confirm, .headers = &header, .header_count = plan->named };
+	const char *guard = plan->named && plan->workers > 0 ? "bench == 1" : NULL;
+	const char *besides = guard ? " && bench == 1" : plan->named ? " || drain == 1" : "";
 	char text[64], key[16], queue[BENCH_NAME];
 	b->head_count = MAX_OF(plan->lanes + plan->queues + plan->flow_keys, 1u);
 	b->heads = calloc(b->head_count, sizeof(struct hlk_head *));
 	ENSURE(b->heads != NULL);
 	for (uint32_t i = 0; i < b->head_count; i++) {
-		(void)snprintf(text, sizeof text, "lane == %u", plan->first_lane + i);
+		(void)snprintf(text, sizeof text, "lane == %u%s", plan->first_lane + i, besides);
 		(void)snprintf(key, sizeof key, "key%u", i);
 		submit.flow_key = plan->flow_keys ? key : NULL;
-		submit.queue = bench_queue(plan, i, queue);
+		submit.queue = bench_queue(plan->queue, plan->queues, i, queue);
 		submit.correlation = plan->lanes && plan->alike ? text : NULL;
-		submit.requirements = plan->lanes && !plan->alike ? text : NULL;
+		submit.requirements = plan->lanes && !plan->alike ? text : guard;
 		b->heads[i] = hlk_head_new(&submit, &error);
 		if (!b->heads[i]) {
 			(void)snprintf(result->error, sizeof result->error, "%.200s (%s)", error.text, hlk_error_name(error.code));
@@ -476,14 +490,15 @@ static int entries_make(struct actor *actor)
 {
 	const struct bench_plan *plan = actor->bench->plan;
 	uint32_t count = MAX_OF(plan->entries, 1u), first = (uint32_t)(actor - actor->bench->actors) * count;
-	struct hlk_serve_options serve = { .task = task_arrived, .ctx = actor };
+	struct hlk_serve_options serve = { .type = plan->named ? plan->type : NULL, .task = task_arrived, .ctx = actor, .fetch = BENCH_SIZE_MAX };
+	const char *role = plan->drain ? "drain=1" : plan->named ? "bench=1" : NULL;
 	char params[64], queue[BENCH_NAME];
 	int code = HLK_OK;
 	serve.credit = MAX_OF(plan->prefetch / count, 1u);
 	for (uint32_t i = first; i < first + count && code == HLK_OK; i++) {
-		(void)snprintf(params, sizeof params, "lane=%u, number=%u", i % MAX_OF(plan->lanes, 1u), i);
-		serve.queue = bench_queue(plan, i, queue);
-		serve.params = plan->entries ? params : NULL;
+		(void)snprintf(params, sizeof params, "lane=%u, number=%u%s", i % MAX_OF(plan->lanes, 1u), i, role ? ", bench=1" : "");
+		serve.queue = bench_queue(plan->queue, plan->queues, i, queue);
+		serve.params = plan->entries ? params : role;
 		code = hlk_serve(actor->client, &serve, &actor->entry);
 	}
 	return code;
@@ -511,30 +526,18 @@ static int actor_prepare(uint32_t index, struct hlk *client, void *ctx)
 	hlk_on_settled(client, settled, actor);
 	hlk_allow_late_acks(client, plan->late_acks);
 	int code = entries_make(actor);
-	return code == HLK_OK && plan->foreign ? hlk_serve_credit(client, actor->entry, 0) : code; /* until the clock runs */
-}
-
-static uint64_t mix(uint64_t x)
-{
-	x = (x ^ x >> 30) * 0xbf58476d1ce4e5b9ull;
-	x = (x ^ x >> 27) * 0x94d049bb133111ebull;
-	return x ^ x >> 31;
+	return code == HLK_OK && plan->drain ? hlk_serve_credit(client, actor->entry, 0) : code; /* until the clock runs */
 }
 
 static void bench_init(struct bench *b, const struct bench_plan *plan)
 {
-	struct timespec wall;
-	(void)clock_gettime(CLOCK_REALTIME, &wall);
-	*b = (struct bench){ .plan = plan };
-	b->run = mix((uint64_t)wall.tv_sec * 1000000000 + (uint64_t)wall.tv_nsec + ((uint64_t)getpid() << 48)) | 1;
+	*b = (struct bench){ .plan = plan, .scope = plan->watch->scope, .marking = PTHREAD_MUTEX_INITIALIZER };
 	b->actor_count = plan->shared ? MAX_OF(plan->producers, plan->workers) : plan->producers + plan->workers;
 	b->actors = aligned_alloc(CACHE_LINES, b->actor_count * sizeof *b->actors);
-	b->pattern = malloc(plan->size + PATTERN);
 	b->finished = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-	ENSURE(b->actors != NULL && b->pattern != NULL && b->finished >= 0);
+	ENSURE(b->actors != NULL && b->finished >= 0);
 	memset(b->actors, 0, b->actor_count * sizeof *b->actors);
-	for (size_t i = 0; i < plan->size + PATTERN; i++)
-		b->pattern[i] = (uint8_t)mix(i + 1);
+	bench_payloads_init(&b->expected, plan->size);
 	if (plan->producers > 0 && plan->workers > 0) {
 		b->seen = calloc(plan->count / 64 + 1, sizeof *b->seen);
 		ENSURE(b->seen != NULL);
@@ -552,11 +555,8 @@ static void lanes_make(struct bench *b)
 		lane->bench = b;
 		lane->first = i;
 		lane->late_acks = b->plan->late_acks;
-		if (i >= b->plan->producers)
-			continue;
-		lane->payload = calloc(1, b->plan->size + PATTERN);
-		ENSURE(lane->payload != NULL);
-		memcpy(lane->payload + BENCH_HEADER, b->pattern, b->plan->size + PATTERN - BENCH_HEADER);
+		if (i < b->plan->producers)
+			bench_payloads_init(&lane->payloads, b->plan->size);
 	}
 }
 
@@ -567,7 +567,7 @@ static void bench_free(struct bench *b)
 		free(b->actors[i].flights.slots);
 	}
 	for (uint32_t i = 0; i < b->lane_count; i++) {
-		free(b->lanes[i].payload);
+		free(b->lanes[i].payloads.bytes);
 		free(b->lanes[i].fills.at);
 	}
 	for (uint32_t i = 0; i < b->head_count; i++)
@@ -576,29 +576,44 @@ static void bench_free(struct bench *b)
 	free(b->heads);
 	free(b->lanes);
 	free(b->actors);
-	free(b->pattern);
+	free(b->expected.bytes);
 	free(b->seen);
 }
 
-/* The main thread while the lanes run: the progress bar, signals, and a run in which nothing moves any more. */
-static void watch(struct bench *b, int signals, struct bench_result *result)
+/* The workers wait for tasks. Does the broker have none, because they were lost or belong to somebody else? Without a failover, a task
+ * that was confirmed before its sync may just not be counted yet. */
+static bool waits_in_vain(const struct bench *b)
 {
+	const struct bench_plan *plan = b->plan;
+	struct hlk *client = b->scope->cli->client;
+	uint64_t queued = 0;
+	bool all_stored = b->totals[RESOLVED] == plan->count &&
+			  (plan->confirm == HLK_CONFIRM_DURABLE || plan->watch->connects >= 2 * plan->watch->clients);
+	if (plan->workers == 0 || b->scope->mock || !hlk_connected(client) || !(plan->drain ? plan->until_empty : all_stored))
+		return false;
+	hlk_set_timeout(client, ASK_AFTER_MS);
+	int code = plan->count_queued(plan, 1, &queued);
+	hlk_set_timeout(client, plan->timeout_ms);
+	return code == HLK_OK && queued == 0;
+}
+
+/* The main thread while the lanes run: the progress bar, signals, and a run in which nothing moves any more. */
+static void supervise(struct bench *b)
+{
+	struct bench_watch *watch = b->plan->watch;
 	struct progress bar;
-	uint64_t before = UINT64_MAX, moved_ns = clock_ns();
-	struct pollfd fds[2] = { { b->finished, POLLIN, 0 }, { signals, POLLIN, 0 } };
+	uint64_t asked_ns = 0;
+	struct pollfd fds[2] = { { b->finished, POLLIN, 0 }, { b->scope->stop_fd, POLLIN, 0 } };
 	progress_begin(&bar, b->plan->workers > 0 ? "settled" : "confirmed", b->plan->count);
-	while (!fds[0].revents) {
-		(void)poll(fds, 2, 200);
-		uint64_t now = clock_ns(), done = b->totals[b->plan->workers > 0 ? SETTLED : RESOLVED];
-		uint64_t moving = b->totals[RESOLVED] + b->totals[COMPLETED] + b->totals[SETTLED];
-		progress_step(&bar, done);
-		if (moving != before)
-			moved_ns = now;
-		before = moving;
-		result->interrupted |= fds[1].revents != 0;
-		result->stalled |= now - moved_ns > (uint64_t)b->plan->stall_ms * 1000000;
-		if (result->interrupted || result->stalled)
+	while (poll(fds, watch->interrupted ? 1 : 2, 200) < 0 || !fds[0].revents) {
+		progress_step(&bar, b->totals[b->plan->workers > 0 ? SETTLED : RESOLVED]);
+		if (!bench_goes_on(watch, b->totals[RESOLVED] + b->totals[COMPLETED] + b->totals[SETTLED])) {
 			announce(b, &b->stop);
+		} else if (!b->emptied && clock_ns() - MAX_OF(watch->moved_ns, asked_ns) > ASK_AFTER_MS * 1000000ull) {
+			if (waits_in_vain(b))
+				announce(b, &b->emptied);
+			asked_ns = clock_ns();
+		}
 	}
 	progress_end(&bar);
 }
@@ -611,13 +626,18 @@ static double cpu_seconds(void)
 	       (double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6;
 }
 
-/* A task is missing only if the broker's own count shows that. A completed task may be counted twice, so `missing` is a lower bound. */
-static void classify_unsettled(const struct bench *b, struct bench_result *result)
+/* A task is missing only if the broker's own count shows that. A task with an unanswered completion may also be queued, so `missing` is a
+ * lower bound. */
+static void classify_unsettled(const struct bench *b, uint64_t open, struct bench_result *result)
 {
-	uint64_t queued = 0, completed = b->totals[COMPLETED];
-	result->unknown_cause = result->interrupted ? "the run was interrupted" : b->plan->count_queued(b->plan, &queued);
-	if (!result->unknown_cause) {
-		result->missing = result->confirmed - MIN_OF(result->confirmed, completed + queued);
+	uint64_t queued = 0;
+	if (b->plan->watch->interrupted) {
+		result->unknown_cause = "the run was interrupted";
+	} else if (b->plan->count_queued(b->plan, UINT64_MAX, &queued) != HLK_OK) {
+		bool connected = hlk_connected(b->scope->cli->client);
+		result->unknown_cause = connected ? "the broker did not report the length of the queue" : "the broker is unreachable";
+	} else {
+		result->missing = result->confirmed - MIN_OF(result->confirmed, result->settled + open + queued);
 		result->unknown_cause = "they are still queued, or their completion was not acknowledged";
 	}
 	result->unknown = result->confirmed - result->settled - result->missing;
@@ -625,17 +645,21 @@ static void classify_unsettled(const struct bench *b, struct bench_result *resul
 
 static void collect(const struct bench *b, struct bench_result *result)
 {
-	uint64_t last = b->start_ns;
+	uint64_t last = b->start_ns, open = 0;
 	result->confirmed = b->totals[CONFIRMED];
 	result->settled = b->totals[SETTLED];
-	result->reconnects = b->clients.sessions - b->actor_count;
+	result->emptied = b->emptied;
+	result->unordered = b->plan->workers > 1 || b->plan->watch->reconnects > 0;
 	for (uint32_t i = 0; i < b->lane_count; i++) {
 		const struct lane *lane = &b->lanes[i];
 		result->refused += lane->refused;
 		result->duplicates += lane->duplicates;
 		result->redelivered += lane->redelivered;
 		result->corrupt += lane->corrupt;
-		result->foreign += lane->foreign;
+		result->repeated += lane->repeated;
+		result->unordered |= lane->unordered;
+		result->pause_ns = MAX_OF(result->pause_ns, MAX_OF(lane->confirms.longest_ns, lane->arrivals.longest_ns));
+		open += lane->open;
 		result->disorder += lane->disorder;
 		result->level = MAX_OF(result->level, lane->level);
 		hist_merge(&result->confirm, &lane->confirm);
@@ -647,45 +671,46 @@ static void collect(const struct bench *b, struct bench_result *result)
 			(void)snprintf(result->error, sizeof result->error, "%s", lane->error);
 	}
 	if (b->seen && result->settled < result->confirmed)
-		classify_unsettled(b, result);
+		classify_unsettled(b, open, result);
+	if (b->seen && b->totals[RESOLVED] == b->plan->count && result->settled > b->plan->count) { /* of payloads without an index */
+		result->duplicates += result->settled - b->plan->count;
+		result->settled = b->plan->count;
+	}
+	if (result->unordered)
+		result->disorder = 0;
 	result->seconds = (double)(last - b->start_ns) / 1e9;
 }
 
 int bench_run(const struct bench_plan *plan, struct bench_result *result)
 {
 	struct bench b;
-	sigset_t set;
-	ENSURE(plan->size >= BENCH_HEADER && plan->count > 0);
+	ENSURE(plan->count > 0);
 	bench_init(&b, plan);
 	lanes_make(&b);
 	b.clients = (struct bench_clients){ .plan = plan, .count = b.actor_count, .loops = b.lane_count, .prepare = actor_prepare, .ctx = &b };
-	int code = heads_make(&b, result);
+	int code = plan->drain ? HLK_OK : heads_make(&b, result);
 	if (code == HLK_OK)
 		code = bench_connect(&b.clients, result->error);
 	if (code == HLK_OK) {
-		const struct broker_cpu before = plan->broker_cpu(plan->ctx);
-		(void)sigemptyset(&set);
-		(void)sigaddset(&set, SIGINT);
-		(void)sigaddset(&set, SIGTERM);
-		(void)pthread_sigmask(SIG_BLOCK, &set, NULL); /* before the threads, which inherit it */
-		int signals = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
+		bench_watch_start(plan->watch);
 		b.lanes_running = b.lane_count;
 		result->client_cpu_s = -cpu_seconds();
 		b.start_ns = clock_ns();
 		for (uint32_t i = 0; i < b.lane_count; i++)
 			ENSURE(pthread_create(&b.lanes[i].thread, NULL, lane_run, &b.lanes[i]) == 0);
-		watch(&b, signals, result);
+		supervise(&b);
 		for (uint32_t i = 0; i < b.lane_count; i++)
 			(void)pthread_join(b.lanes[i].thread, NULL);
 		result->client_cpu_s += cpu_seconds();
-		/* A broker that was restarted meanwhile counts from 0 again. */
-		const struct broker_cpu after = plan->broker_cpu(plan->ctx);
-		result->broker_cpu.all_s = before.all_s < 0 ? -1 : after.all_s - before.all_s;
-		result->broker_cpu.main_thread_s = before.main_thread_s < 0 ? -1 : after.main_thread_s - before.main_thread_s;
-		(void)close(signals);
+		bench_watch_stop(plan->watch);
 		collect(&b, result);
 	}
+	b.stop = true; /* confirms that arrive while the clients close start nothing new */
 	bench_disconnect(&b.clients);
+	uint64_t accepted = result->confirmed;
+	for (uint32_t i = 0; i < b.lane_count; i++)
+		accepted += b.lanes[i].counts[CONFIRMED];
+	b.scope->submitted = plan->confirm == HLK_CONFIRM_DURABLE ? accepted : 0;
 	bench_free(&b);
 	return code;
 }

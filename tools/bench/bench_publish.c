@@ -5,79 +5,118 @@
  *
  * Invariants:
  * 1. The clock runs from the first publish to the last event received by the last subscriber.
- * 2. A subscriber is touched by its thread alone; `received` is read by others. */
+ * 2. A subscriber is touched by its thread alone; `received` and `ended` are read by others.
+ * 3. Events may be lost in a failover. A subscriber that gets an end marker, which follows the last event, waits for no more. */
 #include "tools/cmd/commands.h"
 
 #include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <time.h>
 
-#include "wire/base/limits.h"
-#include "hist.h"
+#include "bench_measure.h"
+#include "tools/cmd/progress.h"
+#include "tools/cmd/rights.h"
 
-enum { SUBSCRIBERS_MAX = 1000, THREADS_MAX = 64, IDLE_MS = 50 };
+enum { SUBSCRIBERS_MAX = 1000, THREADS_MAX = 64, IDLE_MS = 50, MARKER_EVERY_MS = 200, SAMPLES_MIN = 1000, SAMPLE_MASK_MAX = 127 };
 
 static const struct option options[] = {
 	{ "subscribers", OPTION_COUNT, 'S', "N", "1", 1, SUBSCRIBERS_MAX, "Number of subscriber connections" },
 	{ "count", OPTION_COUNT, 'n', "N", "1M", 1, 1ull << 34, "Total number of events" },
-	{ "size", OPTION_SIZE, 0, "BYTES", "128", 16, LIMIT_PAYLOAD_BYTES, "Size of each payload" },
+	{ "size", OPTION_SIZE, 0, "BYTES", "128", 0, BENCH_SIZE_MAX, "Size of each payload" },
 	{ "threads", OPTION_COUNT, 0, "N", "1", 1, THREADS_MAX, "Number of threads for the subscribers" },
 	{ "flight", OPTION_COUNT, 0, "N", "8k", 1, 1 << 20, "Number of unacknowledged events in flight" },
+	OPTION_STALL,
+	{ "yes", OPTION_FLAG, 'y', NULL, NULL, 0, 0, "Publish in this namespace even if other subscribers would get the events" },
 	{ 0 },
 };
 
 struct listener {
 	struct run *run;
 	struct hlk *client;
-	uint64_t next, lost;
-	bool stands;
+	uint64_t next, repeated, corrupt, last_ns;
+	struct buf blobs; /* of events that wait for their download, in order; the first one's is under way */
+	bool marked;      /* an end marker has come */
+	struct bench_pause pause;
 	_Atomic uint64_t received;
+	_Atomic bool ended;
 };
 struct crew { struct run *run; pthread_t thread; uint32_t first, step; };
 struct run {
 	struct cli *cli;
+	struct bench_watch watch;
 	char type[64];
+	struct hlk *publisher;
 	struct listener *listeners;
 	uint32_t count, threads;
-	uint64_t events, answered, refused;
+	uint64_t events, sent, answered, refused;
+	uint64_t sample_mask; /* a subscriber reads the clock for an event if its count has none of these bits */
 	uint32_t size, flight;
+	int code;             /* of the last refusal */
+	char text[160];
 	_Atomic bool stop;
-	_Atomic uint64_t last_ns;
+	struct bench_payloads payloads, expected;
 	struct hist *latency;
 };
-struct stamp { uint64_t number, sent_ns; };
 
-static uint64_t clock_now(void)
+static void take_event(struct listener *x, const void *payload, size_t size)
 {
-	struct timespec t;
-	(void)clock_gettime(CLOCK_MONOTONIC, &t);
-	return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
+	struct run *run = x->run;
+	const struct bench_stamp stamp = bench_payload_stamp(payload, size);
+	x->corrupt += size != run->size || !bench_payload_intact(&run->expected, payload, size);
+	if (size >= BENCH_NUMBERED && stamp.index < x->next) {
+		x->repeated++;
+		return;
+	}
+	x->next = stamp.index + 1;
+	uint64_t received = atomic_load_explicit(&x->received, memory_order_relaxed) + 1;
+	if ((received & run->sample_mask) == 0 || received == run->events) {
+		x->last_ns = clock_ns();
+		bench_pause_note(&x->pause, run->watch.start_ns, x->last_ns);
+		if (stamp.due_ns && x == &run->listeners[0])
+			hist_record(run->latency, x->last_ns - stamp.due_ns);
+	}
+	atomic_store_explicit(&x->received, received, memory_order_relaxed);
+	if (received == run->events || x->next == run->events)
+		x->ended = true;
+}
+
+static void download_next(struct listener *x);
+
+/* An event whose blob cannot be downloaded is lost. */
+static void on_download(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
+{
+	struct listener *x = ctx;
+	(void)c;
+	if (done->code == HLK_OK)
+		take_event(x, done->data, done->size);
+	buf_consume(&x->blobs, sizeof(struct hlk_blob));
+	download_next(x);
+}
+
+static void download_next(struct listener *x)
+{
+	const struct hlk_blob_sink sink = { .max = BENCH_SIZE_MAX };
+	while (x->blobs.len > 0 && hlk_blob_get(x->client, x->blobs.data, &sink, on_download, x, NULL) != HLK_OK)
+		buf_consume(&x->blobs, sizeof(struct hlk_blob));
+	if (x->marked && x->blobs.len == 0)
+		x->ended = true;
 }
 
 static void on_event(struct hlk *c, const struct hlk_event *e, void *ctx)
 {
 	struct listener *x = ctx;
-	struct stamp stamp;
-	(void)c;
-	memcpy(&stamp, e->payload, sizeof stamp);
-	x->lost += stamp.number != x->next;
-	x->next = stamp.number + 1;
-	uint64_t received = atomic_load_explicit(&x->received, memory_order_relaxed) + 1;
-	if ((received & 127) == 0 && x == &x->run->listeners[0])
-		hist_record(x->run->latency, clock_now() - stamp.sent_ns);
-	if (received == x->run->events)
-		atomic_store(&x->run->last_ns, clock_now());
-	atomic_store_explicit(&x->received, received, memory_order_relaxed);
-}
-
-static void on_state(struct hlk *c, uint32_t id, int code, const struct hlk_subscription_counts *counts, void *ctx)
-{
-	struct listener *x = ctx;
-	(void)c;
-	(void)id;
-	(void)counts;
-	x->stands = code == HLK_OK;
+	struct hlk_payload payload;
+	bool idle = x->blobs.len == 0;
+	if (e->kind == HLK_INLINE && !e->key[0]) {
+		take_event(x, e->payload, e->size);
+		return;
+	}
+	if (e->key[0])
+		x->marked = true;
+	else if (hlk_payload_of(c, e->kind, e->payload, e->size, &payload) == HLK_OK)
+		buf_append(&x->blobs, &payload.blob, sizeof payload.blob);
+	if (idle)
+		download_next(x);
 }
 
 static void *crew_main(void *arg)
@@ -99,25 +138,30 @@ static void *crew_main(void *arg)
 
 static int listeners_open(struct run *run)
 {
-	struct hlk_options open = run->cli->connect;
-	open.name = "bench publish";
 	for (uint32_t i = 0; i < run->count; i++) {
 		struct listener *x = &run->listeners[i];
-		struct hlk_error error = { 0 };
+		const struct hlk_subscribe_options o = { .pattern = run->type, .overflow = HLK_BLOCK, .credit = 65536, .event = on_event, .ctx = x };
 		x->run = run;
-		int code = hlk_open(&open, &x->client, &error);
-		if (code == HLK_OK)
-			code = hlk_ready_wait(x->client, run->cli->timeout_ms);
-		const struct hlk_subscribe_options o = { .pattern = run->type, .overflow = HLK_BLOCK, .credit = 65536,
-							 .event = on_event, .state = on_state, .ctx = x };
-		if (code == HLK_OK)
-			code = hlk_subscribe_wait(x->client, &o, run->cli->timeout_ms, NULL);
+		int code = bench_client_open(&run->watch, &x->client);
+		if (code != CLI_OK)
+			return code;
+		code = hlk_subscribe_wait(x->client, &o, run->cli->timeout_ms, NULL);
 		if (code != HLK_OK) {
-			cli_say("subscriber %u: %s", i, x->client ? hlk_last_error(x->client)->text : error.text);
+			cli_say("subscriber %u: %s", i, hlk_last_error(x->client)->text);
 			return cli_exit_of(code);
 		}
 	}
 	return CLI_OK;
+}
+
+/* A failure after a lost connection only loses the event. */
+static void publish_failed(struct run *run, int code, const char *text)
+{
+	if (run->stop || (run->watch.drops > 0 && code != HLK_PERMISSION))
+		return;
+	run->refused++;
+	run->code = code;
+	(void)snprintf(run->text, sizeof run->text, "%.150s", text && text[0] ? text : hlk_error_text(code));
 }
 
 static void was_published(struct hlk *c, const struct hlk_published *p, void *ctx)
@@ -125,138 +169,209 @@ static void was_published(struct hlk *c, const struct hlk_published *p, void *ct
 	struct run *run = ctx;
 	(void)c;
 	run->answered++;
-	run->refused += p->code != HLK_OK;
+	if (p->code != HLK_OK)
+		publish_failed(run, p->code, p->text);
 }
 
-static bool all_received(const struct run *run)
+/* Returns false once it has to wait for answers. */
+static bool publish_some(struct run *run, struct hlk_topic *topic)
 {
-	for (uint32_t i = 0; i < run->count; i++)
-		if (atomic_load_explicit(&run->listeners[i].received, memory_order_relaxed) < run->events)
+	uint64_t now = clock_ns();
+	for (uint32_t i = 0; i < 512; i++) {
+		if (run->sent == run->events || run->sent - run->answered >= run->flight)
 			return false;
+		const void *payload = bench_payload_make(&run->payloads, (struct bench_stamp){ run->sent, now, run->watch.scope->id });
+		int code = hlk_publish(run->publisher, topic, payload, run->size, was_published, run);
+		if (code != HLK_OK && code != HLK_AGAIN)
+			publish_failed(run, code, hlk_last_error(run->publisher)->text);
+		if (code != HLK_OK)
+			return false;
+		run->sent++;
+	}
 	return true;
 }
 
-/* Seconds from the first publish to the last delivery; below 0 where something is missing. */
-static double publish_all(struct run *run, struct hlk_topic *topic)
+static uint64_t count_received(const struct run *run, bool *all_ended)
 {
-	struct hlk *c = run->cli->client;
-	uint8_t *payload = calloc(1, run->size);
-	ENSURE(payload != NULL);
-	uint64_t begin = clock_now(), sent = 0, moved_ns = begin;
-	while (sent < run->events || run->answered < run->events) {
-		uint64_t before = run->answered;
-		uint64_t now = clock_now();
-		for (uint32_t i = 0; i < 512 && sent < run->events && sent - run->answered < run->flight; i++) {
-			const struct stamp stamp = { sent, now };
-			memcpy(payload, &stamp, sizeof stamp);
-			if (hlk_publish(c, topic, payload, run->size, was_published, run) != HLK_OK)
-				break;
-			sent++;
-		}
-		bool full = sent == run->events || sent - run->answered >= run->flight;
-		(void)hlk_run(c, full ? 100 : 0);
-		if (run->answered != before)
-			moved_ns = clock_now();
-		if (clock_now() - moved_ns > 30000000000u)
-			break;
+	uint64_t received = 0;
+	*all_ended = true;
+	for (uint32_t i = 0; i < run->count; i++) {
+		*all_ended &= run->listeners[i].ended;
+		received += atomic_load_explicit(&run->listeners[i].received, memory_order_relaxed);
 	}
-	free(payload);
-	const struct timespec wait = { 0, 200000 };
-	while (!all_received(run) && clock_now() - moved_ns < 30000000000u)
-		(void)nanosleep(&wait, NULL);
-	return all_received(run) ? (double)(atomic_load(&run->last_ns) - begin) / 1e9 : -1;
+	return received;
 }
 
-static void cpu_stat(const char *name, double value, void *ctx)
+static void publish_all(struct run *run, struct hlk_topic *topic, struct hlk_topic *marker)
 {
-	if (strcmp(name, "process_cpu_seconds_total") == 0)
-		*(double *)ctx = value;
+	while (run->answered < run->events && run->refused == 0 && bench_goes_on(&run->watch, run->answered))
+		(void)hlk_run(run->publisher, publish_some(run, topic) ? 0 : 100);
+	uint64_t marked_ns = clock_ns();
+	bool all_ended = false;
+	while (run->refused == 0 && bench_goes_on(&run->watch, run->answered + count_received(run, &all_ended)) && !all_ended) {
+		if (clock_ns() - marked_ns > MARKER_EVERY_MS * 1000000ull) {
+			marked_ns = clock_ns();
+			(void)hlk_publish(run->publisher, marker, "", 0, NULL, NULL);
+		}
+		(void)hlk_run(run->publisher, 5);
+	}
 }
 
-static int print(struct run *run, double seconds, double cpu_s)
+static int print(struct run *run)
 {
 	static const struct column columns[] = {
 		{ "subscribers", "subscribers", COLUMN_NUMBER }, { "events", "events", COLUMN_NUMBER },
 		{ "size", "bytes each", COLUMN_NUMBER }, { "seconds", "seconds", COLUMN_DECIMAL },
 		{ "events_per_s", "events/s", COLUMN_NUMBER }, { "deliveries_per_s", "deliveries/s", COLUMN_NUMBER },
 		{ "latency_us.p50", "latency p50 us", COLUMN_DECIMAL }, { "latency_us.p99", "        p99 us", COLUMN_DECIMAL },
-		{ "broker_cpu_us_per_event", "broker CPU us per event", COLUMN_DECIMAL }, { "checked", "checked", COLUMN_TEXT },
+		{ "broker_cpu_us_per_event", "broker CPU us per event", COLUMN_DECIMAL }, BENCH_FAILOVER_COLUMNS,
+		{ "lost", "lost deliveries", COLUMN_NUMBER }, { "repeated", "repeated deliveries", COLUMN_NUMBER },
+		{ "checked", "checked", COLUMN_TEXT },
 	};
-	uint64_t lost = 0, received = 0;
+	bool all_ended;
+	uint64_t received = count_received(run, &all_ended), expected = run->events * run->count, published = run->answered - run->refused;
+	uint64_t repeated = 0, corrupt = 0, last_ns = 0, pause_ns = 0;
 	for (uint32_t i = 0; i < run->count; i++) {
-		lost += run->listeners[i].lost;
-		received += run->listeners[i].received;
+		const struct listener *x = &run->listeners[i];
+		repeated += x->repeated;
+		corrupt += x->corrupt;
+		last_ns = MAX_OF(last_ns, x->last_ns);
+		pause_ns = MAX_OF(pause_ns, x->pause.longest_ns);
 	}
-	bool good = seconds > 0 && lost == 0 && run->refused == 0;
-	json_t *object = json_object(), *latency = json_object();
+	uint64_t lost = expected - MIN_OF(expected, received);
+	bool good = all_ended && corrupt + run->refused == 0 && (lost + repeated == 0 || run->watch.reconnects > 0);
+	double seconds = last_ns ? (double)(last_ns - run->watch.start_ns) / 1e9 : 0;
+	json_t *object = json_object();
 	cli_set(object, "subscribers", json_integer(run->count));
-	cli_set(object, "events", cli_integer(run->events));
+	cli_set(object, "events", cli_integer(published));
 	cli_set(object, "size", json_integer(run->size));
-	cli_set(object, "seconds", json_real(seconds));
-	cli_set(object, "events_per_s", json_integer(good ? (json_int_t)((double)run->events / seconds) : 0));
-	cli_set(object, "deliveries_per_s", json_integer(good ? (json_int_t)((double)received / seconds) : 0));
-	cli_set(latency, "p50", json_real((double)hist_quantile(run->latency, 0.5) / 1e3));
-	cli_set(latency, "p99", json_real((double)hist_quantile(run->latency, 0.99) / 1e3));
-	cli_set(object, "latency_us", latency);
-	cli_set(object, "broker_cpu_us_per_event", json_real(cpu_s * 1e6 / (double)run->events));
-	char checked[128];
-	(void)snprintf(checked, sizeof checked, "%s: received %llu of %llu, out of order %llu, refused %llu", good ? "good" : "BAD",
-		       (unsigned long long)received, (unsigned long long)(run->events * run->count), (unsigned long long)lost,
-		       (unsigned long long)run->refused);
+	if (seconds > 0)
+		cli_set(object, "seconds", json_real(seconds));
+	bench_set_rate(object, "events_per_s", received / run->count, seconds);
+	bench_set_rate(object, "deliveries_per_s", received, seconds);
+	bench_set_quantiles(object, "latency_us", run->latency);
+	bench_set_cpu(object, "broker_cpu_us_per_event", run->watch.cpu.all_s, published);
+	bench_set_failover(object, &run->watch, pause_ns);
+	if (all_ended)
+		cli_set(object, "lost", cli_integer(lost));
+	if (run->size >= BENCH_NUMBERED)
+		cli_set(object, "repeated", cli_integer(repeated));
+	char checked[192];
+	(void)snprintf(checked, sizeof checked, "%s: received %llu of %llu, corrupt %llu, refused %llu", good ? "good" : "BAD",
+		       (unsigned long long)received, (unsigned long long)expected, (unsigned long long)corrupt, (unsigned long long)run->refused);
 	cli_set(object, "checked", json_string(checked));
 	output_one(&run->cli->out, columns, COUNT_OF(columns), object);
-	return good ? CLI_OK : CLI_PARTIAL;
+	if (run->refused > 0)
+		cli_report("", run->text, run->code);
+	return !bench_report_cut(&run->watch) && good ? CLI_OK : CLI_PARTIAL;
 }
 
 static int measure(struct run *run)
 {
 	struct crew crews[THREADS_MAX];
-	const struct hlk_topic_options o = { .type = run->type };
-	struct hlk_topic *topic = hlk_topic_new(run->cli->client, &o, NULL);
-	ENSURE(topic != NULL);
-	double cpu_before = 0, cpu_after = 0;
-	(void)hlk_stats(run->cli->client, cpu_stat, &cpu_before);
+	struct hlk_topic *topic = hlk_topic_new(run->publisher, &(struct hlk_topic_options){ .type = run->type }, NULL);
+	struct hlk_topic *marker = hlk_topic_new(run->publisher, &(struct hlk_topic_options){ .type = run->type, .key = "end" }, NULL);
+	ENSURE(topic != NULL && marker != NULL);
+	bench_watch_start(&run->watch);
 	for (uint32_t i = 0; i < run->threads; i++) {
 		crews[i] = (struct crew){ .run = run, .first = i, .step = run->threads };
 		ENSURE(pthread_create(&crews[i].thread, NULL, crew_main, &crews[i]) == 0);
 	}
-	double seconds = publish_all(run, topic);
+	publish_all(run, topic, marker);
 	atomic_store(&run->stop, true);
 	for (uint32_t i = 0; i < run->threads; i++)
 		(void)pthread_join(crews[i].thread, NULL);
 	hlk_topic_free(topic);
-	(void)hlk_stats(run->cli->client, cpu_stat, &cpu_after);
-	return print(run, seconds, cpu_after - cpu_before);
+	hlk_topic_free(marker);
+	bench_watch_stop(&run->watch);
+	return print(run);
+}
+
+enum audience { AUDIENCE_NONE, AUDIENCE_OTHERS, AUDIENCE_DENIED };
+
+/* Would a subscription with a pattern such as * get the events? A yes arrives before the reply to any later request, but a no may never
+ * come. The question has its own session, because a client that has heard a no delays new subscriptions while it is not processed. */
+static enum audience audience_in(const struct cli *cli, const char *vnet, const char *type)
+{
+	struct hlk_options options = cli->connect;
+	struct hlk *client = NULL;
+	enum audience audience = AUDIENCE_DENIED;
+	options.vnet = vnet;
+	if (hlk_open(&options, &client, NULL) == HLK_OK && hlk_ready_wait(client, cli->timeout_ms) == HLK_OK &&
+	    !rights_lack(client, "publish", type) && !rights_lack(client, "subscribe", type)) {
+		struct hlk_queue_row row;
+		struct hlk_topic *topic = hlk_topic_new(client, &(struct hlk_topic_options){ .type = type }, NULL);
+		ENSURE(topic != NULL);
+		bool answered = hlk_topic_ask(topic) == HLK_OK && cli_exit_of(bench_queue_show(client, type, &row)) != CLI_UNAVAILABLE;
+		audience = answered && hlk_topic_wanted(topic) != 1 ? AUDIENCE_NONE : AUDIENCE_OTHERS;
+		hlk_topic_free(topic);
+	}
+	hlk_close(client, cli->timeout_ms);
+	return audience;
+}
+
+/* Namespaces do not see each other's events, so the run moves to a spare one if it has to. A run without permission fails by itself. */
+static int avoid_subscribers(struct cli *cli, const char *type)
+{
+	static const char spare[] = "hillock-bench";
+	if (audience_in(cli, cli->connect.vnet, type) != AUDIENCE_OTHERS)
+		return CLI_OK;
+	if (audience_in(cli, spare, type) != AUDIENCE_NONE)
+		return cli_sure(cli, "Sending the benchmark's events to the other subscribers of this namespace");
+	cli_say("other subscribers would get the events, so the benchmark uses the namespace %s", spare);
+	hlk_close(cli->client, 0);
+	cli->client = NULL;
+	cli->connect.vnet = spare;
+	return cli_connect(cli);
 }
 
 static int bench_publish(struct cli *cli)
 {
 	const struct args *args = &cli->args;
-	struct run run = { .cli = cli, .count = (uint32_t)args_number(args, "subscribers"), .events = args_number(args, "count"),
-			   .size = (uint32_t)args_number(args, "size"), .flight = (uint32_t)args_number(args, "flight"),
-			   .threads = (uint32_t)args_number(args, "threads") };
+	struct run run = { .cli = cli, .count = (uint32_t)args_number(args, "subscribers"), .size = (uint32_t)args_number(args, "size") };
+	run.events = bench_scaled(args, "count", run.size, BENCH_RUN_BYTES);
+	run.flight = (uint32_t)bench_scaled(args, "flight", run.size, BENCH_FLIGHT_BYTES);
+	run.threads = MIN_OF((uint32_t)args_number(args, "threads"), run.count);
+	while (run.sample_mask < SAMPLE_MASK_MAX && run.events / (run.sample_mask + 1) >= 2 * SAMPLES_MIN && run.size <= 1024 && run.flight > 1)
+		run.sample_mask = 2 * run.sample_mask + 1;
+	(void)snprintf(run.type, sizeof run.type, "hillock_bench.v1.Event%llu", (unsigned long long)clock_ns());
 	int code = cli_connect(cli);
+	if (code == CLI_OK && !args_number(args, "yes"))
+		code = avoid_subscribers(cli, run.type);
 	if (code != CLI_OK)
 		return code;
-	run.threads = MIN_OF(run.threads, run.count);
-	(void)snprintf(run.type, sizeof run.type, "hillock_bench.v1.Event%llu", (unsigned long long)clock_now());
+	struct bench_scope *scope = bench_begin(cli);
+	bench_watch_init(&run.watch, scope);
+	bench_mark(scope, scope->id, run.size);
+	bench_payloads_init(&run.payloads, run.size);
+	bench_payloads_init(&run.expected, run.size);
 	run.listeners = calloc(run.count, sizeof *run.listeners);
 	run.latency = calloc(1, sizeof *run.latency);
 	ENSURE(run.listeners && run.latency);
 	code = listeners_open(&run);
 	if (code == CLI_OK)
+		code = bench_client_open(&run.watch, &run.publisher);
+	if (code == CLI_OK)
 		code = measure(&run);
-	for (uint32_t i = 0; i < run.count; i++)
+	hlk_close(run.publisher, 0);
+	for (uint32_t i = 0; i < run.count; i++) {
 		hlk_close(run.listeners[i].client, 0);
+		buf_free(&run.listeners[i].blobs);
+	}
+	free(run.payloads.bytes);
+	free(run.expected.bytes);
 	free(run.listeners);
 	free(run.latency);
-	return code;
+	return bench_end(scope, code);
 }
 
 const struct command bench_publish_command = {
 	"bench", "publish", "", 0, 0, "Measure event throughput and latency, with one publisher and many subscribers",
 	"The subscribers use the policy block, so no event is dropped. Each one verifies order and completeness. Latency is measured "
-	"from the publish call to the handler.",
+	"from the publish call to the handler, for payloads of at least 16 bytes. In a failover, events can be lost: the command counts "
+	"them, and reports the longest pause.\n"
+	"If another subscription, such as one to *, would get the events, the command uses the namespace hillock-bench. If it may not, it "
+	"asks first.\n" BENCH_LARGE_HELP,
 	"hillock bench publish --subscribers 10 --count 1M\tSend a million events to ten subscribers\n"
 	"hillock bench publish --subscribers 1 --flight 1 --count 20000\tMeasure the latency of a single event",
 	options, bench_publish,

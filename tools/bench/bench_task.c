@@ -5,19 +5,19 @@
 #include "tools/cmd/commands.h"
 
 #include <errno.h>
-#include <time.h>
-#include <unistd.h>
 
 #include "wire/base/limits.h"
 #include "bench.h"
+#include "bench_queues.h"
 
-#define OPTION_PAYLOAD { "size", OPTION_SIZE, 0, "BYTES", "128", BENCH_HEADER, LIMIT_PAYLOAD_BYTES, "Size of each payload" }
+#define OPTION_PAYLOAD { "size", OPTION_SIZE, 0, "BYTES", "128", 0, BENCH_SIZE_MAX, "Size of each payload" }
 #define OPTION_RATE { "rate", OPTION_COUNT, 0, "R", "0", 0, 0, "Tasks per second, on a fixed schedule. 0 means no limit" }
-#define OPTION_STALL { "stall", OPTION_DURATION, 0, "D", "60s", 100, 86400000, "Give up after this long without progress" }
+#define OPTION_YES { "yes", OPTION_FLAG, 'y', NULL, NULL, 0, 0, "Do not ask before using a queue that has other tasks or workers" }
 #define OPTION_THREADS(fallback)                                                                             \
 	{ "threads", OPTION_COUNT, 0, "N", fallback, 0, BENCH_THREADS, "Number of client threads. 0 means one per producer and worker" }
 #define OPTION_OWN_QUEUE                                                                                     \
-	{ "queue", OPTION_TEXT, 'q', "QUEUE", NULL, 0, 0, "Queue to use. Default: a temporary queue that is removed afterwards" }
+	{ "queue", OPTION_TEXT, 'q', "QUEUE", NULL, 0, 0, "Queue to use. Default: a temporary queue that is removed afterwards" }, \
+	OPTION_YES
 #define OPTION_HISTORY                                                                                       \
 	{ "history", OPTION_DURATION, 0, "D", "0", 0, 0, "Keep the tasks in the history for this long, to measure what that costs" }
 #define OPTIONS_LOAD                                                                                         \
@@ -28,7 +28,7 @@
 #define OPTIONS_LANES                                                                                        \
 	{ "lanes", OPTION_COUNT, 0, "N", "0", 0, 10000, "Number of task kinds (lanes), each with its own requirement. 0 means no requirements" }, \
 	{ "flow-keys", OPTION_COUNT, 0, "N", "0", 0, 10000000, "Number of task kinds, each with its own flow key. 0 means no flow keys" }, \
-	{ "limits", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Turn on every limit of the queue and --fair key, with values that hold no task back" }, \
+	{ "limits", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Turn on every limit of a new queue and --fair key, with values that hold no task back" }, \
 	{ "stretch", OPTION_COUNT, 0, "N", "64", 1, 0, "Number of consecutive tasks of one kind. With --flow-keys, the default is 1" }
 #define OPTION_PREFETCH                                                                                      \
 	{ "prefetch", OPTION_COUNT, 0, "N", "8192", 1, LIMIT_ENTRY_CREDIT, "Number of tasks in flight to each worker" }
@@ -41,7 +41,7 @@ static const struct option task_options[] = {
 	OPTIONS_LOAD,
 	OPTION_PREFETCH,
 	OPTIONS_LANES,
-	{ "queues", OPTION_COUNT, 0, "N", "0", 0, 60000,
+	{ "queues", OPTION_COUNT, 0, "N", "0", 0, BENCH_QUEUES_MAX,
 	  "Use this many queues, one for each task kind, instead of lanes. 0 means one queue for all" },
 	{ "entries", OPTION_COUNT, 0, "N", "0", 0, LIMIT_SESSION_ENTRIES, "Number of registrations per worker, spread over the lanes or queues" },
 	{ "alike", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Use the same task kinds without requirements, to show the cost of matching" },
@@ -76,7 +76,8 @@ static const struct option submit_options[] = {
 	OPTIONS_LANES,
 	{ "first-lane", OPTION_COUNT, 0, "N", "0", 0, 1u << 30,
 	  "Number of the first lane. Use a lane without workers to build a backlog that no worker matches" },
-	{ "queue", OPTION_TEXT, 'q', "QUEUE", "bench", 0, 0, "Queue to fill" },
+	{ "queue", OPTION_TEXT, 'q', "QUEUE", BENCH_BACKLOG_QUEUE, 0, 0, "Queue to fill" },
+	OPTION_YES,
 	OPTIONS_RUN,
 	{ 0 },
 };
@@ -84,7 +85,8 @@ static const struct option drain_options[] = {
 	{ "workers", OPTION_COUNT, 'W', "N", "1", 1, 10000, "Number of worker connections" },
 	{ "count", OPTION_COUNT, 'n', "N", "0", 0, 1ull << 34, "Number of tasks to complete. 0 means all that are ready now" },
 	OPTION_PREFETCH,
-	{ "queue", OPTION_TEXT, 'q', "QUEUE", "bench", 0, 0, "Queue to empty" },
+	{ "queue", OPTION_TEXT, 'q', "QUEUE", BENCH_BACKLOG_QUEUE, 0, 0, "Queue to empty" },
+	{ "yes", OPTION_FLAG, 'y', NULL, NULL, 0, 0, "Also complete tasks that no benchmark has submitted, without running them" },
 	OPTIONS_RUN,
 	{ 0 },
 };
@@ -110,59 +112,16 @@ static const struct column task_fields[] = {
 	{ "broker_cpu_s_per_million", "broker CPU s per million", COLUMN_DECIMAL },
 	{ "broker_main_thread_cpu_s_per_million", "  on its main thread", COLUMN_DECIMAL },
 	{ "client_cpu_s_per_million", "client CPU s per million", COLUMN_DECIMAL },
+	BENCH_FAILOVER_COLUMNS,
 	{ "durable", "confirm level", COLUMN_TEXT },
 	{ "acks", "acknowledgements", COLUMN_TEXT },
 	{ "order", "order", COLUMN_TEXT },
 	{ "checked", "checked", COLUMN_TEXT },
 };
 
-static void cpu_stat(const char *name, double value, void *ctx)
+static int count_queued(const struct bench_plan *plan, uint64_t enough, uint64_t *count)
 {
-	struct broker_cpu *cpu = ctx;
-	if (strcmp(name, "process_cpu_seconds_total") == 0)
-		cpu->all_s = value;
-	else if (strcmp(name, "main_thread_cpu_seconds_total") == 0)
-		cpu->main_thread_s = value;
-}
-
-/* CPU seconds of the broker so far; below 0 where it does not say. */
-static struct broker_cpu broker_cpu(void *ctx)
-{
-	struct cli *cli = ctx;
-	struct broker_cpu cpu = { -1, -1 };
-	return hlk_stats(cli->client, cpu_stat, &cpu) == HLK_OK ? cpu : (struct broker_cpu){ -1, -1 };
-}
-
-static void ready_count(const struct hlk_queue_row *row, void *ctx)
-{
-	*(uint64_t *)ctx = row->ready;
-}
-
-static void add_queued(const struct hlk_queue_row *row, void *ctx)
-{
-	*(uint64_t *)ctx += row->ready + row->leased + row->scheduled + row->dead;
-}
-
-static const char *count_queued(const struct bench_plan *plan, uint64_t *count)
-{
-	const struct cli *cli = plan->ctx;
-	char name[BENCH_NAME];
-	for (uint32_t i = 0; i < MAX_OF(plan->queues, 1u); i++) {
-		int code = hlk_queue_show(cli->client, bench_queue(plan, i, name), add_queued, count);
-		if (code != HLK_OK && code != HLK_NOT_FOUND)
-			return hlk_connected(cli->client) ? "the broker did not report the length of the queue" : "the broker is unreachable";
-	}
-	return NULL;
-}
-
-static json_t *quantiles(const struct hist *hist)
-{
-	json_t *object = json_object();
-	cli_set(object, "p50", json_real((double)hist_quantile(hist, 0.5) / 1e3));
-	cli_set(object, "p99", json_real((double)hist_quantile(hist, 0.99) / 1e3));
-	cli_set(object, "p999", json_real((double)hist_quantile(hist, 0.999) / 1e3));
-	cli_set(object, "max", json_real((double)hist->max / 1e3));
-	return object;
+	return bench_count_queued(plan->watch->scope, enough, count);
 }
 
 static const char *level_name(enum hlk_confirm level)
@@ -192,39 +151,39 @@ static void plan_set(json_t *object, const struct bench_plan *plan)
 	cli_set(object, "entries", json_integer(plan->entries));
 }
 
+static bool ran_to_end(const struct bench_plan *plan, const struct bench_result *r)
+{
+	uint64_t done = plan->drain ? r->settled : r->confirmed + r->refused;
+	return (done == plan->count || r->emptied) && !plan->watch->interrupted && !plan->watch->stalled;
+}
+
 static bool result_good(const struct bench_plan *plan, const struct bench_result *r)
 {
-	uint64_t done = plan->producers > 0 ? r->confirmed : r->settled;
-	return done == plan->count && r->missing + r->unknown + r->duplicates + r->corrupt + r->disorder + r->refused == 0 &&
-	       !r->interrupted && !r->stalled;
+	return ran_to_end(plan, r) && r->missing + r->unknown + r->duplicates + r->corrupt + r->disorder + r->refused == 0;
 }
 
 static json_t *result_json(const struct bench_plan *plan, const struct bench_result *r)
 {
 	json_t *object = json_object();
 	uint64_t tasks = plan->workers > 0 ? r->settled : r->confirmed;
-	double millions = (double)MAX_OF(tasks, (uint64_t)1) / 1e6;
-	char checked[160];
+	char checked[224];
 	cli_set(object, "tasks", cli_integer(tasks));
-	cli_set(object, "seconds", json_real(r->seconds));
-	cli_set(object, "tasks_per_s", json_integer(r->seconds > 0 ? (json_int_t)((double)tasks / r->seconds) : 0));
-	if (plan->producers > 0)
-		cli_set(object, "confirm_us", quantiles(&r->confirm));
-	if (plan->producers > 0 && plan->workers > 0) {
-		cli_set(object, "deliver_us", quantiles(&r->deliver));
-		cli_set(object, "e2e_us", quantiles(&r->e2e));
-	}
-	if (plan->workers > 0) {
-		cli_set(object, "settle_us", quantiles(&r->settle));
+	if (r->seconds > 0)
+		cli_set(object, "seconds", json_real(r->seconds));
+	bench_set_rate(object, "tasks_per_s", tasks, r->seconds);
+	bench_set_quantiles(object, "confirm_us", &r->confirm);
+	bench_set_quantiles(object, "deliver_us", &r->deliver);
+	bench_set_quantiles(object, "e2e_us", &r->e2e);
+	bench_set_quantiles(object, "settle_us", &r->settle);
+	if (plan->workers > 0)
 		cli_set(object, "acks", json_string(plan->late_acks ? "late" : "prompt"));
-	}
-	const struct broker_cpu cpu = r->broker_cpu;
-	cli_set(object, "broker_cpu_s_per_million", cpu.all_s >= 0 ? json_real(cpu.all_s / millions) : json_null());
-	cli_set(object, "broker_main_thread_cpu_s_per_million", cpu.main_thread_s >= 0 ? json_real(cpu.main_thread_s / millions) : json_null());
-	cli_set(object, "client_cpu_s_per_million", json_real(r->client_cpu_s / millions));
-	cli_set(object, "durable", json_string(level_name(r->level)));
-	if (plan->foreign)
-		cli_set(object, "order", json_string(plan->workers > 1 ? "unchecked" : r->disorder ? "broken" : "kept"));
+	bench_set_cpu(object, "broker_cpu_s_per_million", plan->watch->cpu.all_s, tasks);
+	bench_set_cpu(object, "broker_main_thread_cpu_s_per_million", plan->watch->cpu.main_thread_s, tasks);
+	bench_set_cpu(object, "client_cpu_s_per_million", r->client_cpu_s, tasks);
+	if (r->confirmed + r->settled > 0)
+		cli_set(object, "durable", json_string(level_name(r->level)));
+	if (plan->drain)
+		cli_set(object, "order", json_string(r->unordered || tasks == 0 ? "unchecked" : r->disorder ? "broken" : "kept"));
 	plan_set(object, plan);
 	cli_set(object, "confirmed", cli_integer(r->confirmed));
 	cli_set(object, "refused", cli_integer(r->refused));
@@ -232,7 +191,9 @@ static json_t *result_json(const struct bench_plan *plan, const struct bench_res
 	cli_set(object, "unknown", cli_integer(r->unknown));
 	cli_set(object, "duplicates", cli_integer(r->duplicates));
 	cli_set(object, "redelivered", cli_integer(r->redelivered));
-	cli_set(object, "reconnects", cli_integer(r->reconnects));
+	if (plan->workers > 0)
+		cli_set(object, "repeated", cli_integer(r->repeated));
+	bench_set_failover(object, plan->watch, r->pause_ns);
 	cli_set(object, "corrupt", cli_integer(r->corrupt));
 	cli_set(object, "disorder", cli_integer(r->disorder));
 	(void)snprintf(checked, sizeof checked, "%s: missing %llu, settled twice %llu, corrupt %llu, refused %llu",
@@ -240,11 +201,13 @@ static json_t *result_json(const struct bench_plan *plan, const struct bench_res
 		       (unsigned long long)r->duplicates, (unsigned long long)r->corrupt, (unsigned long long)r->refused);
 	if (r->unknown > 0)
 		(void)snprintf(checked + strlen(checked), sizeof checked - strlen(checked), ", unknown %llu", (unsigned long long)r->unknown);
+	if (r->repeated > 0)
+		(void)snprintf(checked + strlen(checked), sizeof checked - strlen(checked), ", repeated %llu", (unsigned long long)r->repeated);
 	cli_set(object, "checked", json_string(checked));
 	return object;
 }
 
-static void disk_add(struct cli *cli, const char *dir, json_t *object)
+static void disk_add(const char *dir, json_t *object)
 {
 	struct hist *hist = calloc(1, sizeof *hist);
 	ENSURE(hist != NULL);
@@ -252,57 +215,59 @@ static void disk_add(struct cli *cli, const char *dir, json_t *object)
 	if (error == EINVAL || error == EOPNOTSUPP) /* no O_DIRECT on this file system */
 		error = disk_append_buffered(dir, 500, false, hist);
 	if (error == 0)
-		cli_set(object, "disk_append_us", quantiles(hist));
+		bench_set_quantiles(object, "disk_append_us", hist);
 	else
 		cli_say("--disk %s: %s", dir, strerror(error));
-	(void)cli;
 	free(hist);
 }
 
 /* Runs the plan and prints what came out. */
-static int bench_go(struct cli *cli, struct bench_plan *plan, const char *disk)
+static int bench_go(struct bench_scope *scope, struct bench_plan plan, const char *disk)
 {
 	struct bench_result *result = calloc(1, sizeof *result);
+	struct bench_watch watch;
 	ENSURE(result != NULL);
-	int code = bench_run(plan, result);
+	bench_watch_init(&watch, scope);
+	plan.watch = &watch;
+	int code = bench_run(&plan, result);
 	if (code != HLK_OK) {
 		cli_say("the benchmark could not start: %s", result->error);
 		free(result);
-		return cli_exit_of(code);
+		return code == HLK_CANCELLED ? CLI_PARTIAL : cli_exit_of(code);
 	}
-	json_t *object = result_json(plan, result);
-	if (disk)
-		disk_add(cli, disk, object);
-	output_one(&cli->out, task_fields, COUNT_OF(task_fields), object);
-	if (result->interrupted)
-		cli_say("interrupted: the results cover only the work done so far");
-	if (result->stalled)
-		cli_say("gave up after %d s without progress", plan->stall_ms / 1000);
+	bool good = result_good(&plan, result);
+	scope->unfinished |= !good;
+	scope->keeps_backlog = plan.workers == 0 && ran_to_end(&plan, result) && result->confirmed > 0;
+	json_t *object = result_json(&plan, result);
+	if (disk && !watch.interrupted)
+		disk_add(disk, object);
+	output_one(&scope->cli->out, task_fields, COUNT_OF(task_fields), object);
+	(void)bench_report_cut(&watch);
 	if (result->unknown > 0)
 		cli_say("the outcome of %llu confirmed tasks is unknown: %s", (unsigned long long)result->unknown, result->unknown_cause);
-	if (plan->spread && result->reconnects > 0)
-		cli_say("%u connections were lost and opened again, possibly to another node", result->reconnects);
+	if (plan.spread && watch.reconnects > 0)
+		cli_say("%u connections were lost and opened again, possibly to another node", watch.reconnects);
 	if (result->error[0])
 		cli_say("%llu tasks were refused; the last: %s", (unsigned long long)result->refused, result->error);
-	bool good = result_good(plan, result);
+	if (scope->keeps_backlog && !good)
+		cli_say("the other tasks stay in queue \"%s\" for hillock bench drain", plan.queue);
 	free(result);
 	return good ? CLI_OK : CLI_PARTIAL;
 }
 
-static struct bench_plan plan_common(struct cli *cli)
+static struct bench_plan plan_common(struct cli *cli, uint64_t size)
 {
 	const struct args *args = &cli->args;
 	return (struct bench_plan){
 		.connect = cli->connect,
-		.broker_cpu = broker_cpu,
 		.count_queued = count_queued,
-		.ctx = cli,
 		.timeout_ms = cli->timeout_ms,
 		.threads = (uint32_t)args_number(args, "threads"),
-		.stall_ms = (int)args_number(args, "stall"),
-		.count = args_number(args, "count"),
+		.count = bench_scaled(args, "count", size, BENCH_RUN_BYTES),
 		.queue = args_text(args, "queue"),
-		.size = BENCH_HEADER,
+		.named = args_text(args, "queue") != NULL,
+		.type = BENCH_TYPE,
+		.size = (uint32_t)size,
 		.window = 1,
 		.prefetch = 1,
 	};
@@ -312,8 +277,7 @@ static void plan_load(const struct args *args, struct bench_plan *plan)
 {
 	const char *confirm = args_text(args, "confirm");
 	plan->producers = (uint32_t)args_number(args, "producers");
-	plan->size = (uint32_t)args_number(args, "size");
-	plan->window = (uint32_t)args_number(args, "window");
+	plan->window = (uint32_t)bench_scaled(args, "window", plan->size, BENCH_FLIGHT_BYTES / plan->producers);
 	plan->rate = args_number(args, "rate");
 	plan->lanes = (uint32_t)args_number(args, "lanes");
 	plan->flow_keys = (uint32_t)args_number(args, "flow-keys");
@@ -322,75 +286,43 @@ static void plan_load(const struct args *args, struct bench_plan *plan)
 			strcmp(confirm, "accepted") == 0 ? HLK_CONFIRM_ACCEPTED : HLK_CONFIRM_DURABLE;
 }
 
-/* With --limits. Each limit is counted, but is too high to be reached. The period is a day, so that a key stays in memory between tasks. */
-static int limits_set(struct cli *cli, const char *queue)
-{
-	enum { DAY_MS = 86400000, FAIR_BY_KEY = 2 };
-	static const struct hlk_setting limits[] = {
-		{ "concurrency", 10000000 }, { "key_concurrency", 10000000 }, { "rate", 2000000000 }, { "key_rate", 1000 },
-		{ "key_rate_period_ms", DAY_MS }, { "key_rate_burst", 1000000000 }, { "fair", FAIR_BY_KEY },
-	};
-	const struct hlk_queue_settings settings = HLK_QUEUE_UNCHANGED;
-	int code = hlk_queue_create(cli->client, queue, &settings);
-	if (code == HLK_OK || code == HLK_EXISTS)
-		code = hlk_queue_configure(cli->client, queue, limits, COUNT_OF(limits));
-	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "setting the limits of queue %s", queue);
-}
-
-/* Without a duration, the history is turned off. A broker that refuses that has no history. */
-static int history_set(struct cli *cli, const char *queue, uint64_t ms)
-{
-	const struct hlk_setting settings[] = { { "history_ms", (int64_t)MAX_OF(ms, 1u) }, { "failure_history_ms", (int64_t)MAX_OF(ms, 1u) } };
-	int code = hlk_queue_configure(cli->client, queue, settings, COUNT_OF(settings));
-	return code == HLK_UNSUPPORTED && ms == 0 ? HLK_OK : code;
-}
-
-/* Runs producers and workers, in temporary queues unless the plan names one. */
+/* Runs producers, in temporary queues unless the plan names one. */
 static int bench_in_queues(struct cli *cli, struct bench_plan plan, bool limits, const char *disk)
 {
-	struct hlk_queue_settings settings = HLK_QUEUE_UNCHANGED;
-	char own[64], name[BENCH_NAME];
+	static struct bench_queues queues; /* large */
+	char type[64];
 	bool mock = strncmp(cli->url, "mock:", 5) == 0; /* every mock client is a broker of its own */
+	queues = (struct bench_queues){ .name = plan.queue, .count = plan.queues, .limits = limits };
+	queues.history_ms = plan.workers > 0 ? args_number(&cli->args, "history") : 0;
 	plan.shared = plan.shared || mock;
-	if (mock && (plan.producers != 1 || plan.workers != 1))
+	if (mock && plan.workers > 0 && (plan.producers != 1 || plan.workers != 1))
 		return cli_usage(cli, "mock:// has one producer and one worker");
-	uint64_t history_ms = args_number(&cli->args, "history");
-	bool temporary = !plan.queue;
-	if (history_ms > 0 && (!temporary || mock))
+	if (queues.history_ms > 0 && (plan.named || mock))
 		return cli_usage(cli, "--history needs a real broker and a temporary queue, so leave out --queue");
 	int code = cli_connect(cli);
+	if (code == CLI_OK)
+		code = bench_queues_check(cli, &queues);
 	if (code != CLI_OK)
 		return code;
-	if (temporary) {
-		(void)snprintf(own, sizeof own, "bench-%d-%lld", (int)getpid(), (long long)time(NULL)); /* the history knows this form */
-		plan.queue = own;
+	struct bench_scope *scope = bench_begin(cli);
+	code = bench_queues_make(scope, &queues);
+	plan.queue = scope->queue;
+	if (plan.named && plan.workers > 0) { /* its workers must not get a backlog, or the tasks of another run */
+		(void)snprintf(type, sizeof type, BENCH_TYPE "%llu", (unsigned long long)(uint32_t)(scope->id >> 16));
+		plan.type = type;
 	}
-	uint32_t queues = temporary ? MAX_OF(plan.queues, 1u) : 0;
-	for (uint32_t i = 0; i < queues; i++) {
-		code = hlk_queue_create(cli->client, bench_queue(&plan, i, name), &settings);
-		if (code == HLK_OK && !mock)
-			code = history_set(cli, bench_queue(&plan, i, name), history_ms);
-		if (code != HLK_OK)
-			return cli_failed(cli, code, "making queue %s", bench_queue(&plan, i, name));
-	}
-	for (uint32_t i = 0; i < MAX_OF(plan.queues, 1u) && limits && code == CLI_OK; i++)
-		code = limits_set(cli, bench_queue(&plan, i, name));
-	if (code == CLI_OK)
-		code = bench_go(cli, &plan, disk);
-	for (uint32_t i = 0; i < queues && code != CLI_PARTIAL && hlk_connected(cli->client) && !mock; i++)
-		if (hlk_queue_remove(cli->client, bench_queue(&plan, i, name)) != HLK_OK)
-			cli_say("queue %s was not removed, because it is not empty", bench_queue(&plan, i, name));
-	return code;
+	bench_mark(scope, scope->id, plan.size);
+	return bench_end(scope, code == CLI_OK ? bench_go(scope, plan, disk) : code);
 }
 
 static int bench_task(struct cli *cli)
 {
 	const struct args *args = &cli->args;
-	struct bench_plan plan = plan_common(cli);
+	struct bench_plan plan = plan_common(cli, args_number(args, "size"));
 	const char *acks = args_text(args, "acks");
 	plan_load(args, &plan);
 	plan.workers = (uint32_t)args_number(args, "workers");
-	plan.prefetch = (uint32_t)args_number(args, "prefetch");
+	plan.prefetch = (uint32_t)bench_scaled(args, "prefetch", plan.size, BENCH_FLIGHT_BYTES / plan.workers);
 	plan.shared = args_number(args, "shared");
 	plan.late_acks = strcmp(acks, "auto") == 0 ? plan.workers > 1 && plan.prefetch == 1 && plan.rate == 0 : strcmp(acks, "late") == 0;
 	plan.entries = (uint32_t)args_number(args, "entries");
@@ -400,6 +332,8 @@ static int bench_task(struct cli *cli)
 		return cli_usage(cli, "--queues cannot be combined with --lanes, and needs a registration for each queue; see --workers and --entries");
 	if (plan.flow_keys > 0 && plan.lanes + plan.queues > 0)
 		return cli_usage(cli, "--flow-keys cannot be combined with --lanes or --queues");
+	if (!plan.alike && plan.lanes > plan.workers * plan.entries)
+		return cli_usage(cli, "--lanes needs a registration for each lane; see --workers and --entries");
 	return bench_in_queues(cli, plan, args_number(args, "limits"), args_text(args, "disk"));
 }
 
@@ -411,7 +345,10 @@ const struct command bench_task_command = {
 	"--rate, a task is due when the window has space for it.\n"
 	"The command verifies that every task is completed exactly once, with its payload intact. Exit code 3 means that the run was "
 	"incomplete or failed this check. A confirmed task counts as missing if no worker of the run completed it and its queue no longer "
-	"holds it. Other unfinished tasks count as unknown, for example if the broker has stopped.",
+	"holds it. Other unfinished tasks count as unknown, for example if the broker has stopped. After a failover it also reports the "
+	"longest pause, and how many tasks were repeated.\n"
+	"The command removes its tasks, and the queues that it has created, however it ends. In a named queue, its tasks and workers keep "
+	"apart from the others, and it asks first if there are any.\n" BENCH_LARGE_HELP,
 	"hillock bench task --producers 1 --workers 1 --size 128 --count 1M\tMeasure throughput\n"
 	"hillock bench task --window 1 --count 2000 --disk /var/lib/hillock\tCompare the latency of one confirm with that of the disk\n"
 	"hillock bench task --lanes 100 --entries 250 --workers 4\t"
@@ -424,10 +361,9 @@ const struct command bench_task_command = {
 static int bench_fleet(struct cli *cli)
 {
 	const struct args *args = &cli->args;
-	struct bench_plan plan = plan_common(cli);
+	struct bench_plan plan = plan_common(cli, args_number(args, "size"));
 	plan.producers = (uint32_t)args_number(args, "producers");
 	plan.workers = (uint32_t)args_number(args, "workers");
-	plan.size = (uint32_t)args_number(args, "size");
 	plan.rate = args_number(args, "rate");
 	plan.spread = args_number(args, "spread");
 	plan.late_acks = strcmp(args_text(args, "acks"), "late") == 0;
@@ -451,49 +387,117 @@ const struct command bench_fleet_command = {
 
 static int bench_submit(struct cli *cli)
 {
-	struct bench_plan plan = plan_common(cli);
+	struct bench_plan plan = plan_common(cli, args_number(&cli->args, "size"));
 	plan_load(&cli->args, &plan);
 	plan.first_lane = (uint32_t)args_number(&cli->args, "first-lane");
 	if (plan.flow_keys > 0 && plan.lanes > 0)
 		return cli_usage(cli, "--flow-keys cannot be combined with --lanes");
-	int code = cli_connect(cli);
-	if (code == CLI_OK && !args_given(&cli->args, "queue") && hlk_queue_create(cli->client, plan.queue, NULL) == HLK_OK)
-		(void)history_set(cli, plan.queue, 0);
-	if (code == CLI_OK && args_number(&cli->args, "limits"))
-		code = limits_set(cli, plan.queue);
-	return code == CLI_OK ? bench_go(cli, &plan, NULL) : code;
+	return bench_in_queues(cli, plan, args_number(&cli->args, "limits"), NULL);
 }
 
 const struct command bench_submit_command = {
-	"bench", "submit", "", 0, 0, "Measure how fast a backlog is built", NULL,
+	"bench", "submit", "", 0, 0, "Measure how fast a backlog is built",
+	"The tasks have the type " BENCH_TYPE ", and stay for bench drain. A run that is cut short removes them. Any worker of the queue can "
+	"receive them, so the command asks first if the queue has workers or other tasks.\n" BENCH_LARGE_HELP,
 	"hillock bench submit --count 10M --size 128\tPut ten million tasks into the queue bench\n"
 	"hillock bench drain\tEmpty it again", submit_options, bench_submit,
 };
 
+/* The first task that a drain could take, or that a worker holds. */
+struct first_task {
+	uint64_t id, size;
+	bool found;
+	struct hlk *client;
+};
+
+static void first_id(const struct hlk_task_row *row, void *ctx)
+{
+	struct first_task *first = ctx;
+	if (first->found || choice_has("scheduled|dead", row->state))
+		return;
+	first->id = row->task;
+	first->found = true;
+}
+
+static void first_size(const struct hlk_task_row *row, void *ctx)
+{
+	struct first_task *first = ctx;
+	struct hlk_payload payload;
+	bool blob = row->payload_kind == HLK_BLOB && hlk_payload_of(first->client, HLK_BLOB, row->payload, row->payload_size, &payload) == HLK_OK;
+	first->size = MIN_OF(blob ? payload.size : row->size, (uint64_t)BENCH_SIZE_MAX);
+}
+
+static int first_find(struct hlk *client, const char *queue, const char *type, struct first_task *first)
+{
+	*first = (struct first_task){ .client = client };
+	return bench_each_open_task(client, (struct hlk_task_filter){ .queue = queue, .type = type }, first_id, first, &first->found);
+}
+
+static int count_drainable(const struct bench_plan *plan, uint64_t enough, uint64_t *count)
+{
+	struct first_task first;
+	ENSURE(enough == 1);
+	int code = first_find(plan->watch->scope->cli->client, plan->queue, plan->type, &first);
+	*count = first.found;
+	return code;
+}
+
+static int drain_go(struct cli *cli, struct bench_plan plan)
+{
+	struct hlk_queue_row row;
+	struct bench_scope *scope = bench_begin(cli);
+	int code = bench_end(scope, bench_go(scope, plan, NULL));
+	if ((code != CLI_OK && !hlk_connected(cli->client)) || bench_queue_show(cli->client, plan.queue, &row) != HLK_OK)
+		return code;
+	if (bench_open_tasks(&row) == 0 && bench_queue_is_backlog(cli->client, plan.queue))
+		(void)hlk_queue_remove(cli->client, plan.queue);
+	else if (code == CLI_OK && plan.until_empty && plan.type && row.ready > 0)
+		cli_say("%llu other tasks stay in queue \"%s\"", (unsigned long long)row.ready, plan.queue);
+	return code;
+}
+
 static int bench_drain(struct cli *cli)
 {
-	struct bench_plan plan = plan_common(cli);
-	plan.workers = (uint32_t)args_number(&cli->args, "workers");
-	plan.prefetch = (uint32_t)args_number(&cli->args, "prefetch");
-	plan.foreign = true;
+	const struct args *args = &cli->args;
+	const char *queue = args_text(args, "queue"), *type = args_number(args, "yes") ? NULL : BENCH_TYPE;
+	struct hlk_queue_row row;
+	struct first_task first = { 0 };
 	int code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
-	if (plan.count == 0) {
-		code = hlk_queue_show(cli->client, plan.queue, ready_count, &plan.count);
-		if (code != HLK_OK)
-			return cli_failed(cli, code, "queue %s", plan.queue);
+	code = bench_queue_show(cli->client, queue, &row);
+	if (code == HLK_OK && row.ready > 0)
+		code = first_find(cli->client, queue, type, &first);
+	if (code != HLK_OK && (args_number(args, "count") == 0 || (code != HLK_NOT_FOUND && code != HLK_PERMISSION)))
+		return cli_failed(cli, code, "queue %s", queue);
+	if (row.ready == 0 && args_number(args, "count") == 0) {
+		cli_say("queue \"%s\" has no ready tasks", queue);
+		return CLI_NOT_FOUND;
 	}
-	if (plan.count > 0)
-		return bench_go(cli, &plan, NULL);
-	cli_say("queue \"%s\" has no ready tasks", plan.queue);
-	return CLI_NOT_FOUND;
+	if (code == HLK_OK && row.ready > 0 && !first.found) {
+		code = cli_sure(cli, "Completing %llu tasks of queue %s without running them", (unsigned long long)row.ready, queue);
+		if (code != CLI_OK)
+			return code;
+		type = NULL;
+	}
+	if (first.found)
+		(void)hlk_task_show(cli->client, first.id, first_size, &first);
+	struct bench_plan plan = plan_common(cli, first.size);
+	plan.workers = (uint32_t)args_number(args, "workers");
+	plan.prefetch = (uint32_t)bench_scaled(args, "prefetch", plan.size, BENCH_FLIGHT_BYTES / plan.workers);
+	plan.type = type;
+	plan.drain = true;
+	plan.until_empty = plan.count == 0;
+	plan.count = plan.until_empty ? row.ready : plan.count;
+	plan.count_queued = count_drainable;
+	return drain_go(cli, plan);
 }
 
 const struct command bench_drain_command = {
 	"bench", "drain", "", 0, 0, "Measure how fast a queue is emptied",
-	"The command completes every task in the queue, including tasks that no benchmark submitted, so choose the queue with care. With "
-	"one worker, it also verifies the order.",
+	"The command completes the tasks of bench submit, and leaves all others alone. If the queue has only other tasks, it asks whether to "
+	"complete them. With --yes, it completes every task in the queue. It removes the queue bench once that is empty.\n"
+	"With one worker, it also verifies the order, unless the tasks have flow keys, blobs or fewer than 24 bytes, or there was a failover.",
 	"hillock bench drain --queue bench\tComplete all ready tasks\n"
 	"hillock bench drain --queue bench --count 1M --workers 4\tComplete a million tasks with four workers", drain_options, bench_drain,
 };

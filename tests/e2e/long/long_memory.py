@@ -147,7 +147,7 @@ def bench(site: Site, *args: object, status: int = 0) -> str:
 
 
 def drain(site: Site, count: int) -> None:
-    bench(site, "drain", "--queue", "t", "--count", count, "--workers", 4, "--prefetch", 65536)
+    bench(site, "drain", "--queue", "t", "--count", count, "--workers", 4, "--prefetch", 65536, "--yes")
 
 
 def purge(site: Site, queue: str = "t") -> None:
