@@ -122,12 +122,15 @@ static int run_ways(struct bench_watch *watch, struct way *ways, uint32_t count)
 {
 	pthread_t threads[2];
 	int code = CLI_OK;
+	for (uint32_t i = 0; i < count && code == CLI_OK; i++)
+		code = ways[i].client ? CLI_OK : bench_client_open(watch, &ways[i].client);
+	if (code != CLI_OK)
+		return code;
 	bench_watch_start(watch);
 	for (uint32_t i = 0; i < count; i++) {
 		ways[i].done = 0;
 		ways[i].bytes = 0;
 		ways[i].seconds = 0;
-		ways[i].pause = (struct bench_pause){ 0 };
 		ways[i].stop = ways[i].ended = false;
 		ENSURE(pthread_create(&threads[i], NULL, run, &ways[i]) == 0);
 	}
@@ -187,14 +190,15 @@ static int bench_blob(struct cli *cli)
 	scope->uploads = true;
 	bench_watch_init(&watch, scope);
 	for (uint32_t i = 0; i < count; i++) {
-		ways[i] = (struct way){ .watch = &watch, .up = true, .size = args_number(args, "size"), .count = (uint32_t)args_number(args, "count"),
+		ways[i] = (struct way){ .watch = &watch,
+					.up = true,
+					.size = args_number(args, "size"),
+					.count = (uint32_t)args_number(args, "count"),
 					.seed = mix(clock_ns() + i) };
 		ways[i].blobs = calloc(ways[i].count, sizeof *ways[i].blobs);
 		ENSURE(ways[i].blobs != NULL);
-		if (code == CLI_OK)
-			code = bench_client_open(&watch, &ways[i].client);
 	}
-	if (code == CLI_OK && down) { /* what is to come down goes up before the clock runs */
+	if (down) { /* what is to come down goes up before the clock runs */
 		code = run_ways(&watch, last, 1);
 		last->up = false;
 	}

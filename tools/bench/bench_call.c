@@ -71,7 +71,9 @@ static void *holder_main(void *arg)
 
 static int holder_open(struct run *run)
 {
-	const struct hlk_serve_options serve = { .type = run->service, .capacity = run->window, .call = on_call, .ctx = run, .fetch = run->size };
+	const struct hlk_serve_options serve = {
+		.type = run->service, .capacity = run->window, .call = on_call, .ctx = run, .fetch = run->size
+	};
 	int code = bench_client_open(&run->watch, &run->holder);
 	if (code != CLI_OK)
 		return code;
@@ -147,7 +149,8 @@ static void call_all(struct run *run)
 			run->free_pending = pending->next_free;
 			*pending = (struct pending){ .run = run, .index = run->made++, .made_ns = clock_ns() };
 			const struct bench_stamp stamp = { pending->index, pending->made_ns, run->watch.scope->id };
-			int code = hlk_call(run->caller, &run->call, bench_payload_make(&run->payloads, stamp), run->size, on_answer, pending, NULL);
+			int code = hlk_call(run->caller, &run->call, bench_payload_make(&run->payloads, stamp), run->size, on_answer,
+					    pending, NULL);
 			if (code == HLK_OK)
 				continue;
 			if (code == HLK_AGAIN) {
@@ -230,7 +233,8 @@ static int bench_call(struct cli *cli)
 	bench_mark(scope, scope->id, run->size);
 	(void)snprintf(run->service, sizeof run->service, "hillock_bench.v1.Echo%llu", (unsigned long long)scope->id);
 	bool blobs = scope->mark_count > 0; /* their transfers count against the deadline */
-	run->call = (struct hlk_call_options){ .service = run->service, .deadline_ms = blobs ? (uint32_t)run->watch.stall_ms : DEADLINE_MS };
+	run->call =
+	    (struct hlk_call_options){ .service = run->service, .deadline_ms = blobs ? (uint32_t)run->watch.stall_ms : DEADLINE_MS };
 	code = holder_open(run);
 	if (code == CLI_OK)
 		code = bench_client_open(&run->watch, &run->caller);

@@ -246,7 +246,8 @@ static uint64_t producer_fill(struct actor *actor)
 			return MAX_OF(due, now);
 		*pending = (struct pending){ .actor = actor, .due_ns = due, .next_free = pending->next_free };
 		uint64_t kind = b->head_count > 1 ? actor->next / actor->step / MAX_OF(b->plan->stretch, 1u) % b->head_count : 0;
-		const struct bench_stamp stamp = { actor->next, due, b->scope->id | (uint16_t)(actor->next % actor->step + kind * actor->step) };
+		const struct bench_stamp stamp = { actor->next, due,
+						   b->scope->id | (uint16_t)(actor->next % actor->step + kind * actor->step) };
 		const void *payload = bench_payload_make(&actor->lane->payloads, stamp);
 		int code = hlk_submit(actor->client, b->heads[kind], payload, b->plan->size, confirmed, pending);
 		if (code != HLK_OK) {
@@ -326,7 +327,8 @@ static void task_arrived(struct hlk *c, struct hlk_task *task, void *ctx)
 	if (plan->drain) {
 		drained_check(lane, info, stamp);
 		stamp.due_ns = 0;
-	} else if (info->size != plan->size || stamp.index >= plan->count || !bench_payload_intact(&b->expected, info->payload, info->size)) {
+	} else if (info->size != plan->size || stamp.index >= plan->count ||
+		   !bench_payload_intact(&b->expected, info->payload, info->size)) {
 		lane->corrupt++;
 		stamp.due_ns = 0;
 	}
@@ -463,7 +465,9 @@ static int heads_make(struct bench *b, struct bench_result *result)
 	const struct bench_plan *plan = b->plan;
 	struct hlk_error error;
 	const struct hlk_header header = { BENCH_TASK_HEADER, b->scope->name };
-	struct hlk_submit_options submit = { .type = plan->type, .confirm = plan->confirm, .headers = &header, .header_count = plan->named };
+	struct hlk_submit_options submit = {
+		.type = plan->type, .confirm = plan->confirm, .headers = &header, .header_count = plan->named
+	};
 	const char *guard = plan->named && plan->workers > 0 ? "bench == 1" : NULL;
 	const char *besides = guard ? " && bench == 1" : plan->named ? " || drain == 1" : "";
 	char text[64], key[16], queue[BENCH_NAME];
@@ -490,7 +494,9 @@ static int entries_make(struct actor *actor)
 {
 	const struct bench_plan *plan = actor->bench->plan;
 	uint32_t count = MAX_OF(plan->entries, 1u), first = (uint32_t)(actor - actor->bench->actors) * count;
-	struct hlk_serve_options serve = { .type = plan->named ? plan->type : NULL, .task = task_arrived, .ctx = actor, .fetch = BENCH_SIZE_MAX };
+	struct hlk_serve_options serve = {
+		.type = plan->named ? plan->type : NULL, .task = task_arrived, .ctx = actor, .fetch = BENCH_SIZE_MAX
+	};
 	const char *role = plan->drain ? "drain=1" : plan->named ? "bench=1" : NULL;
 	char params[64], queue[BENCH_NAME];
 	int code = HLK_OK;

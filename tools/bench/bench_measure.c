@@ -77,8 +77,10 @@ void bench_watch_start(struct bench_watch *watch)
 {
 	watch->scope->unfinished = true;
 	watch->cpu = broker_cpu(watch);
-	watch->connects = watch->clients; /* a reconnect during the set-up is not part of the run */
-	watch->drops = 0;
+	if (watch->start_ns == 0) { /* a reconnect during the set-up is not part of the run */
+		watch->connects = watch->clients;
+		watch->drops = 0;
+	}
 	watch->start_ns = watch->moved_ns = clock_ns();
 }
 

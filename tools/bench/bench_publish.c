@@ -26,7 +26,7 @@ static const struct option options[] = {
 	{ "threads", OPTION_COUNT, 0, "N", "1", 1, THREADS_MAX, "Number of threads for the subscribers" },
 	{ "flight", OPTION_COUNT, 0, "N", "8k", 1, 1 << 20, "Number of unacknowledged events in flight" },
 	OPTION_STALL,
-	{ "yes", OPTION_FLAG, 'y', NULL, NULL, 0, 0, "Publish in this namespace even if other subscribers would get the events" },
+	{ "yes", OPTION_FLAG, 'y', NULL, NULL, 0, 0, "Stay in this namespace even if other subscribers get the events" },
 	{ 0 },
 };
 
@@ -140,7 +140,9 @@ static int listeners_open(struct run *run)
 {
 	for (uint32_t i = 0; i < run->count; i++) {
 		struct listener *x = &run->listeners[i];
-		const struct hlk_subscribe_options o = { .pattern = run->type, .overflow = HLK_BLOCK, .credit = 65536, .event = on_event, .ctx = x };
+		const struct hlk_subscribe_options o = {
+			.pattern = run->type, .overflow = HLK_BLOCK, .credit = 65536, .event = on_event, .ctx = x
+		};
 		x->run = run;
 		int code = bench_client_open(&run->watch, &x->client);
 		if (code != CLI_OK)
@@ -258,7 +260,8 @@ static int print(struct run *run)
 		cli_set(object, "repeated", cli_integer(repeated));
 	char checked[192];
 	(void)snprintf(checked, sizeof checked, "%s: received %llu of %llu, corrupt %llu, refused %llu", good ? "good" : "BAD",
-		       (unsigned long long)received, (unsigned long long)expected, (unsigned long long)corrupt, (unsigned long long)run->refused);
+		       (unsigned long long)received, (unsigned long long)expected, (unsigned long long)corrupt,
+		       (unsigned long long)run->refused);
 	cli_set(object, "checked", json_string(checked));
 	output_one(&run->cli->out, columns, COUNT_OF(columns), object);
 	if (run->refused > 0)
@@ -332,7 +335,8 @@ static int bench_publish(struct cli *cli)
 	run.events = bench_scaled(args, "count", run.size, BENCH_RUN_BYTES);
 	run.flight = (uint32_t)bench_scaled(args, "flight", run.size, BENCH_FLIGHT_BYTES);
 	run.threads = MIN_OF((uint32_t)args_number(args, "threads"), run.count);
-	while (run.sample_mask < SAMPLE_MASK_MAX && run.events / (run.sample_mask + 1) >= 2 * SAMPLES_MIN && run.size <= 1024 && run.flight > 1)
+	while (run.sample_mask < SAMPLE_MASK_MAX && run.events / (run.sample_mask + 1) >= 2 * SAMPLES_MIN && run.size <= 1024 &&
+	       run.flight > 1)
 		run.sample_mask = 2 * run.sample_mask + 1;
 	(void)snprintf(run.type, sizeof run.type, "hillock_bench.v1.Event%llu", (unsigned long long)clock_ns());
 	int code = cli_connect(cli);

@@ -86,7 +86,7 @@ static const struct option drain_options[] = {
 	{ "count", OPTION_COUNT, 'n', "N", "0", 0, 1ull << 34, "Number of tasks to complete. 0 means all that are ready now" },
 	OPTION_PREFETCH,
 	{ "queue", OPTION_TEXT, 'q', "QUEUE", BENCH_BACKLOG_QUEUE, 0, 0, "Queue to empty" },
-	{ "yes", OPTION_FLAG, 'y', NULL, NULL, 0, 0, "Also complete tasks that no benchmark has submitted, without running them" },
+	{ "yes", OPTION_FLAG, 'y', NULL, NULL, 0, 0, "Also complete the tasks of other programs, without running them" },
 	OPTIONS_RUN,
 	{ 0 },
 };
@@ -202,7 +202,8 @@ static json_t *result_json(const struct bench_plan *plan, const struct bench_res
 	if (r->unknown > 0)
 		(void)snprintf(checked + strlen(checked), sizeof checked - strlen(checked), ", unknown %llu", (unsigned long long)r->unknown);
 	if (r->repeated > 0)
-		(void)snprintf(checked + strlen(checked), sizeof checked - strlen(checked), ", repeated %llu", (unsigned long long)r->repeated);
+		(void)snprintf(checked + strlen(checked), sizeof checked - strlen(checked), ", repeated %llu",
+			       (unsigned long long)r->repeated);
 	cli_set(object, "checked", json_string(checked));
 	return object;
 }
@@ -397,8 +398,8 @@ static int bench_submit(struct cli *cli)
 
 const struct command bench_submit_command = {
 	"bench", "submit", "", 0, 0, "Measure how fast a backlog is built",
-	"The tasks have the type " BENCH_TYPE ", and stay for bench drain. A run that is cut short removes them. Any worker of the queue can "
-	"receive them, so the command asks first if the queue has workers or other tasks.\n" BENCH_LARGE_HELP,
+	"The tasks have the type " BENCH_TYPE ", and stay for bench drain. A run that is cut short removes them. Any worker of the "
+	"queue can receive them, so the command asks first if the queue has workers or other tasks.\n" BENCH_LARGE_HELP,
 	"hillock bench submit --count 10M --size 128\tPut ten million tasks into the queue bench\n"
 	"hillock bench drain\tEmpty it again", submit_options, bench_submit,
 };
@@ -423,7 +424,8 @@ static void first_size(const struct hlk_task_row *row, void *ctx)
 {
 	struct first_task *first = ctx;
 	struct hlk_payload payload;
-	bool blob = row->payload_kind == HLK_BLOB && hlk_payload_of(first->client, HLK_BLOB, row->payload, row->payload_size, &payload) == HLK_OK;
+	bool blob =
+	    row->payload_kind == HLK_BLOB && hlk_payload_of(first->client, HLK_BLOB, row->payload, row->payload_size, &payload) == HLK_OK;
 	first->size = MIN_OF(blob ? payload.size : row->size, (uint64_t)BENCH_SIZE_MAX);
 }
 
@@ -495,9 +497,11 @@ static int bench_drain(struct cli *cli)
 
 const struct command bench_drain_command = {
 	"bench", "drain", "", 0, 0, "Measure how fast a queue is emptied",
-	"The command completes the tasks of bench submit, and leaves all others alone. If the queue has only other tasks, it asks whether to "
-	"complete them. With --yes, it completes every task in the queue. It removes the queue bench once that is empty.\n"
-	"With one worker, it also verifies the order, unless the tasks have flow keys, blobs or fewer than 24 bytes, or there was a failover.",
+	"The command completes the tasks of bench submit, and leaves all others alone. If the queue has only other tasks, it asks "
+	"whether to complete them. With --yes, it completes every task in the queue. It removes the queue bench once that "
+	"is empty.\n"
+	"With one worker, it also verifies the order, unless the tasks have flow keys, blobs or fewer than 24 bytes, or there was a "
+	"failover.",
 	"hillock bench drain --queue bench\tComplete all ready tasks\n"
 	"hillock bench drain --queue bench --count 1M --workers 4\tComplete a million tasks with four workers", drain_options, bench_drain,
 };

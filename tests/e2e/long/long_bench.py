@@ -31,6 +31,10 @@ def a_drain_takes_every_backlog_of_submit(scratch: pathlib.Path) -> None:
         equal((report["tasks"], report["order"], state(ask)), (20000, order, before), words)
 
 
+def broker_figures(report: dict[str, Any]) -> list[str]:
+    return [name for name, value in report.items() if name.startswith("broker_") and value is not None]
+
+
 def is_under_way(ask: Ask, form: str, before: dict[str, float]) -> bool:
     now = ask("stats")
     counters = {"publish": "event_published_total", "call": "calls_total", "drain": "tasks_done_total", "blob": "blob_uploads_total"}
@@ -72,7 +76,7 @@ def every_form_survives_a_failover_with_every_size(scratch: pathlib.Path) -> Non
                     equal(ask("bench", "drain")["tasks"], count, "the backlog")
                 count *= 2
             check_figures(report)
-            equal([name for name, value in report.items() if name.startswith("broker_") and value is not None], [], "CPU of two brokers")
+            equal(broker_figures(report), [], "the CPU time of two brokers")
             equal(("pause_ms" in report, report.get("missing", 0), report.get("duplicates", 0)), (True, 0, 0), report)
             equal(state(ask), before, f"the cluster after {words} with {size}")
 
@@ -121,7 +125,7 @@ def a_principal_that_is_no_admin_measures_in_its_namespace(scratch: pathlib.Path
     ann = asker(broker.url, *as_ann)
     for words, field in FORMS:
         report = ann("bench", *words, *([] if words == ["drain"] else ["--size", "300k", "-n", 2]))
-        equal((report[field], [value for name, value in report.items() if name.startswith("broker_") and value is not None]), (2, []), words)
+        equal((report[field], broker_figures(report)), (2, []), words)
     equal((ask("queue", "ls"), ask("blob", "ls")), ([], []), "what is left")
     ask("subscription", "add", "audit", "*")
     contains(broker.run(*as_ann, "bench", "publish", status=1).stderr, "add --yes")
@@ -132,6 +136,6 @@ def a_principal_that_is_no_admin_measures_in_its_namespace(scratch: pathlib.Path
 
 
 if __name__ == "__main__":
-    main([every_form_runs_with_every_size_on_one_node, a_drain_takes_every_backlog_of_submit, every_form_survives_a_failover_with_every_size,
-          a_failover_accounts_for_every_task_that_was_not_synced, blobs_are_removed_after_a_signal, a_run_names_what_it_could_not_remove,
-          a_principal_that_is_no_admin_measures_in_its_namespace])
+    main([every_form_runs_with_every_size_on_one_node, a_drain_takes_every_backlog_of_submit,
+          every_form_survives_a_failover_with_every_size, a_failover_accounts_for_every_task_that_was_not_synced,
+          blobs_are_removed_after_a_signal, a_run_names_what_it_could_not_remove, a_principal_that_is_no_admin_measures_in_its_namespace])
