@@ -81,6 +81,25 @@ def every_form_survives_a_failover_with_every_size(scratch: pathlib.Path) -> Non
             equal(state(ask), before, f"the cluster after {words} with {size}")
 
 
+def tasks_that_a_new_leader_delivers_again_are_counted_once(scratch: pathlib.Path) -> None:
+    """The run is held until tasks wait unread in its worker's socket, and is let go only when there is a new leader."""
+    cluster = Cluster(scratch, cluster_election="1s").start()
+    leader = cluster.whole()
+    cluster.run("queue", "create", "held")
+    cluster.run("queue", "pause", "held")
+    run = cluster.beside("bench", "task", "-q", "held", "-n", 1000, "--stall", "20s", "-o", "json")
+    wait_until(lambda: cluster.ready("held") == 1000, "the tasks")
+    run.process.send_signal(signal.SIGSTOP)
+    cluster.run("queue", "resume", "held")
+    wait_until(lambda: cluster.ready("held") == 0, "their delivery")
+    cluster.end(leader)
+    wait_until(lambda: cluster.leader() != leader, "a new leader")
+    equal(run.end(signal.SIGCONT), 0, run.output() + run.text)
+    report = json.loads(run.output())
+    equal((report["tasks"], report["duplicates"], cluster.ask("queue", "show", "held")["done_total"]), (1000, 0, 1000), report)
+    equal(report["repeated"] > 0, True, report)
+
+
 def a_failover_accounts_for_every_task_that_was_not_synced(scratch: pathlib.Path) -> None:
     """Such tasks can be lost. The run then ends without waiting for --stall."""
     cluster = Cluster(scratch, cluster_election="1s").start()
@@ -138,4 +157,5 @@ def a_principal_that_is_no_admin_measures_in_its_namespace(scratch: pathlib.Path
 if __name__ == "__main__":
     main([every_form_runs_with_every_size_on_one_node, a_drain_takes_every_backlog_of_submit,
           every_form_survives_a_failover_with_every_size, a_failover_accounts_for_every_task_that_was_not_synced,
-          blobs_are_removed_after_a_signal, a_run_names_what_it_could_not_remove, a_principal_that_is_no_admin_measures_in_its_namespace])
+          tasks_that_a_new_leader_delivers_again_are_counted_once, blobs_are_removed_after_a_signal, a_run_names_what_it_could_not_remove,
+          a_principal_that_is_no_admin_measures_in_its_namespace])
