@@ -56,7 +56,6 @@ json_t *def_write(const struct def *def);
 
 /* The vnet of a canonical object; NULL for the kinds that belong to the whole broker. */
 const char *def_vnet(enum def_kind kind, const json_t *object);
-/* The text of a field of a canonical object, or "" (also for base64). */
 /* What identifies a definition within its kind. Exports are sorted by it. */
 struct def_key { char text[2048]; };
 struct def_key def_key(enum def_kind kind, const json_t *object);
