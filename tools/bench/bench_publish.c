@@ -296,11 +296,11 @@ enum audience { AUDIENCE_NONE, AUDIENCE_OTHERS, AUDIENCE_DENIED };
  * come. The question has its own session, because a client that has heard a no delays new subscriptions while it is not processed. */
 static enum audience audience_in(const struct cli *cli, const char *vnet, const char *type)
 {
-	struct hlk_options options = cli->connect;
+	struct hlk_options session = cli->connect;
 	struct hlk *client = NULL;
 	enum audience audience = AUDIENCE_DENIED;
-	options.vnet = vnet;
-	if (hlk_open(&options, &client, NULL) == HLK_OK && hlk_ready_wait(client, cli->timeout_ms) == HLK_OK &&
+	session.vnet = vnet;
+	if (hlk_open(&session, &client, NULL) == HLK_OK && hlk_ready_wait(client, cli->timeout_ms) == HLK_OK &&
 	    !rights_lack(client, "publish", type) && !rights_lack(client, "subscribe", type)) {
 		struct hlk_queue_row row;
 		struct hlk_topic *topic = hlk_topic_new(client, &(struct hlk_topic_options){ .type = type }, NULL);
