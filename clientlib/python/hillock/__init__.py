@@ -20,20 +20,21 @@ from ._tasks import Update
 from .app import App
 from .client import VERSION, Client, Reservation
 from .errors import (Cancelled, Closed, Error, Internal, InvalidInput, Network, NotDelivered, NotFound, Permanent, Permission, QueueFull,
-                     RateLimited, Retry, TimeLimitExceeded, Timeout, Transient)
+                     RateLimited, Retry, StepFailed, TimeLimitExceeded, Timeout, Transient)
 from .events import Namespace, apublish, asubscribe, publish, subscribe
 from .function import Function
 from .remote import Remote, afind, find
 from .reserved import Addressed, Reserved
+from .steps import Child, Steps, Suspended
 from .task import Task
 from .values import FLATBUFFERS, JSON, PICKLE, Codec, structure
 from .workflow import Chain, Group, GroupTask, Signature, Workflow, chain, group
 
 __version__ = VERSION
-__all__ = ["Addressed", "App", "Batching", "Blob", "Cancelled", "Chain", "Changes", "Client", "Closed", "Codec", "Context", "Demand",
-           "Error", "Event", "FLATBUFFERS", "FailedAttempt", "Function", "Group", "GroupTask", "Holder", "Internal", "InvalidInput", "JSON",
-           "KeyLimit", "KeyState", "Namespace", "Network", "NotDelivered", "NotFound", "PICKLE", "Permanent", "Permission", "QueueFull",
-           "QueueLimits", "RateLimited", "Reason", "Remote", "Reservation", "Reserved", "Retry", "RetryPolicy", "ScheduleRecord",
-           "SearchResult", "Signature", "Stream", "Task", "TaskRecord", "TimeLimitExceeded", "Timeout", "Transient", "Update", "Workflow",
-           "afind", "apublish", "asubscribe", "blocking", "chain", "close", "current_task", "find", "group", "publish", "structure",
-           "subscribe"]
+__all__ = ["Addressed", "App", "Batching", "Blob", "Cancelled", "Chain", "Changes", "Child", "Client", "Closed", "Codec", "Context",
+           "Demand", "Error", "Event", "FLATBUFFERS", "FailedAttempt", "Function", "Group", "GroupTask", "Holder", "Internal",
+           "InvalidInput", "JSON", "KeyLimit", "KeyState", "Namespace", "Network", "NotDelivered", "NotFound", "PICKLE", "Permanent",
+           "Permission", "QueueFull", "QueueLimits", "RateLimited", "Reason", "Remote", "Reservation", "Reserved", "Retry", "RetryPolicy",
+           "ScheduleRecord", "SearchResult", "Signature", "StepFailed", "Steps", "Stream", "Suspended", "Task", "TaskRecord",
+           "TimeLimitExceeded", "Timeout", "Transient", "Update", "Workflow", "afind", "apublish", "asubscribe", "blocking", "chain",
+           "close", "current_task", "find", "group", "publish", "structure", "subscribe"]

@@ -42,6 +42,8 @@ class Failure(NamedTuple):
     misfit: bool = False  # the package raised it: the arguments, the codec or the result do not fit the function
     put_back: bool = False  # the function raised Retry
     pause_key: bool = False  # it was RateLimited
+    suspension: bytes = b""  # the task waits in a step: the bytes of its report
+    compensated: bool = False  # a step has raised the task's cancellation, and the function has passed it on
 
     def message(self) -> bytes:
         """The error text for the broker. `errors.remote_error` takes it apart again."""
@@ -157,6 +159,8 @@ def _classify(error: BaseException) -> Failure:
     if isinstance(error, Retry):
         return Failure(Internal.code, _message(error), delay_ms=min(max(ms(error.delay), 1), 0xFFFFFFFF), put_back=True,
                        pause_key=isinstance(error, RateLimited))
+    if isinstance(error, Error) and error._final:
+        return Failure(ENUMS["ErrorCode"]["Dependency" if error._remote else "Permanent"], error.text, deliberate=True)
     inner = isinstance(error, Error) and _is_inner(error)
     if not isinstance(error, Error) or (inner and error.code not in LASTING):
         return Failure(Internal.code, f"{type(error).__name__}: {_message(error)}")

@@ -122,7 +122,8 @@ class Hooks:
         if job._overdue:
             cause, error = error, TimeLimitExceeded(f"task {job.task} has exceeded its time limit")
             error.__cause__ = cause
-        failed = job._overdue or not (error is None or job.cancelled or isinstance(error, (Retry, GeneratorExit)))
+        failed = job._overdue or not (error is None or job.cancelled or isinstance(error, (Retry, GeneratorExit))
+                                      or (job._steps and job._steps._pause(error)))
         failures = [(job, error)] if failed else [
             (member, member._outcome.original) for member in job.batch
             if isinstance(member._outcome, Failed) and not (member.cancelled or member._outcome.failure.put_back)]

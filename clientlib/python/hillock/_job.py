@@ -9,7 +9,7 @@ import logging
 import signal
 import threading
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from ._blobs import BLOB, Blob, File
 from ._failure import Failed, failure_of
@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     from ._worker._entry import Entry
     from ._worker._retry import History
     from ._worker._work import Worker
+    from .client import Client
+    from .steps import Steps
 
 Ref = tuple[int, int, int]  # task, attempt, epoch; of a call: its number and zeros
 LATEST_CANCEL = ENUMS["Dedup"]["LatestCancel"]
@@ -67,6 +69,8 @@ class Context:
     _limit_at, _extended = 0.0, False  # the end of its execution limit in loop time, once it has started; 0: none
     _progress = "", 0
     _history: History | None = None  # once the retry policy has asked for it
+    _steps: Steps | None = None  # in the process that runs the handler
+    _has_steps = False
     _running: asyncio.Task[Any] | None = None  # not while a thread has it: that cannot be stopped
 
     def __init__(self, worker: Worker, entry: Entry, ref: Ref, m: Table, head: Table, payload: bytes) -> None:
@@ -103,6 +107,14 @@ class Context:
     def _session(self) -> bytes:
         """The id of the session that holds the task."""
         return self._worker.link.session
+
+    @property
+    def step(self) -> Steps:
+        """The task's durable steps. A call and a batch have none."""
+        if self._steps is None:
+            from .steps import Steps  # it imports this module
+            vars(self).setdefault("_steps", Steps(self))  # threads may race for it
+        return cast("Steps", self._steps)
 
     def check(self) -> None:
         """Raises Cancelled if the task or call was cancelled. A coroutine does not need this, because it is cancelled directly."""
@@ -146,6 +158,19 @@ class Context:
     async def asave(self, sink: File) -> None:
         """As `save`, for asyncio."""
         await hop(self._worker.link.loop, self._worker.blobs.save(self.kind, self._raw, sink, None))
+
+    def _client(self) -> Client:
+        return self._worker.client
+
+    def _begin_steps(self) -> None:
+        """On the link's loop. A stored step resets the count of failed attempts, so the retry policy must ask for it again."""
+        self._has_steps, self._history = True, None
+        self._worker.started(self)
+
+    def _stop(self, lost: bool) -> None:
+        """On the link's loop: the broker has answered a step with a cancellation, or with the end of the lease."""
+        if self._worker.jobs.get(self._ref) is self:
+            self._worker.stop(self, lost)
 
     def _uses(self, service: str) -> None:
         if service not in self._entry.uses:

@@ -67,6 +67,8 @@ class Attempt:
             member.end(outcome.original if isinstance(outcome, Failed) else error)
         if self.job._overdue:
             self.fail("hillock.errors.TimeLimitExceeded", "the attempt has exceeded its time limit")
+        elif self.job._steps and (pause := self.job._steps._pause(error)):
+            self.span.set_attribute("hillock.outcome", pause)
         elif isinstance(error, Retry) or (error is not None and self.job.cancelled):
             self.span.set_attribute("hillock.outcome", "postponed" if isinstance(error, Retry) else "cancelled")
         elif error is not None:

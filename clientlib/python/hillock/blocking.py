@@ -51,6 +51,7 @@ class Client:
     state = _waits(client.Client.state)
     updates = _waits(client.Client.updates)
     cancel = _waits(client.Client.cancel)
+    send = _waits(client.Client.send)
     serve = _waits(client.Client.serve)
     served = _waits(client.Client.served)
     withdraw = _waits(client.Client.withdraw)

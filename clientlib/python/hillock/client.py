@@ -29,15 +29,18 @@ from ._producer._flow import flow_field_in, flow_fields, require_flow
 from ._producer._inherit import inherit, with_trace
 from ._producer._order import Order
 from ._producer._state import state_of, time_for_result
+from ._steps._requests import Receiver, message_bytes, send_message
 from ._task_admin import TaskAdmin
 from ._tasks import Producer, Results, Update
 from ._tracing import traced
 from ._units import Seconds, TaskId, When, milliseconds, seconds, task_id, task_ids
+from ._values._awaiting import awaiting
 from ._waits import RUNNING
 from ._worker._batch_handlers import of_contexts
 from ._worker._entry import AUTOMATIC
 from ._worker._work import Entry, Worker
 from .errors import Closed, Error, InvalidInput, NotDelivered, Timeout, before_sending, with_outcome
+from .values import JSON, Codec
 
 VERSION = "0.4.0"
 Where = Union[str, Mapping[str, object]]  # a predicate, or parameters that must be equal
@@ -103,7 +106,7 @@ class Client(TaskAdmin):
         url = url or os.environ.get("HILLOCK_URL", "")
         self._link = link = Link(url, hello, lambda: _local.token_in(token or "") or _local.token_from_environment(), tls, seconds(timeout))
         self._blobs, self._producer, self._results, self._live = Blobs(link), Producer(link), Results(link), Live(link)
-        self._worker, self._order = Worker(self._blobs), Order(link)
+        self._worker, self._order = Worker(self), Order(link)
 
     def _time(self, timeout: Seconds | None) -> float:
         return self._link.timeout if timeout is None else seconds(timeout)
@@ -271,6 +274,19 @@ class Client(TaskAdmin):
         task: a task or its id.
         reason: text that is kept with the task (default: none)."""
         await self.request("task cancel", tasks=[task_id(task)], text=reason)
+
+    async def send(self, task: Receiver, topic: str, value: Any = None, *, key: str = "", codec: Codec = JSON,
+                   timeout: Seconds | None = None) -> int:
+        """Sends a message to a task that has not ended, for its `ctx.step.receive`. Returns the task's id once the message is durable.
+
+        task: a task or its id, or `(type, key)` with the idempotency key of its submission. If another principal has submitted it,
+            give `(type, key, principal)`.
+        topic: what the task receives it by.
+        value: the message, which is encoded, unlike a payload (default None).
+        key: an idempotency key; the task gets only one message with this key (default: none).
+        codec: how the value is encoded; it must match the receiver's (default JSON).
+        timeout: seconds to wait for the confirm (default: the client's timeout)."""
+        return await send_message(self._blobs, task, topic, await awaiting(message_bytes, codec, value), key, self._time(timeout))
 
     # ---- serving
 

@@ -28,6 +28,7 @@ class Error(Exception):
     retry_after: float = 0
     app_code = task = 0
     _remote = False  # it is the outcome of a task or call
+    _final = False  # a step has raised it, and every replay would
     code = ENUMS["ErrorCode"]["Internal"]
     outcome_unknown = False  # True: the request was sent and may have taken effect. Either way the client does not send it again.
 
@@ -82,6 +83,12 @@ def with_outcome(error: Error, unknown: bool, what: str = "it may have been carr
     return copy
 
 
+def final(error: Error) -> Error:
+    """Marks the error so that a task which fails with it is not retried."""
+    error._final = True
+    return error
+
+
 @contextlib.contextmanager
 def before_sending() -> Iterator[None]:
     """Marks the errors of the steps that come before a request is sent."""
@@ -101,6 +108,16 @@ class Transient(Error):
 
 class Permanent(Error):
     """Raise it in a handler to make the task a dead letter at once."""
+
+
+class StepFailed(Permanent):
+    """A step has failed for good. If the handler does not catch it, the task becomes a dead letter, and a redrive tries the step again.
+
+    `step` is its name and `attempts` their number. `reason` is the error of the last one, with its code and its text.
+    `exception_class` and `traceback` describe the exception that the step's function raised."""
+
+    step, attempts, _final = "", 0, True
+    reason: Error
 
 
 class Internal(Error):

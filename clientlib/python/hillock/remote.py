@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncGenerator, AsyncIterable, Callable, Generator, Iterable
+from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Generator, Iterable
 from typing import TYPE_CHECKING, Any, overload
 
 from . import _django
@@ -18,6 +18,7 @@ from ._producer._flow import DEDUP
 from ._producer._inherit import inherit
 from ._producer._lazy_map import Window, async_lazy_map, lazy_map
 from ._shared import Shared
+from ._steps._requests import Receiver, message_bytes, send_message
 from ._units import TaskId, task_id
 from ._values._awaiting import awaiting
 from ._values._notes import HEADER, STEP_HEADER, Typed, with_header
@@ -195,6 +196,26 @@ class Remote(Generic[P, R]):
 
         id: the task's id, or a Task."""
         return Task(self, task_id(id))
+
+    def _sending(self, to: Receiver, topic: str, data: bytes, key: str) -> Callable[[Client], Awaitable[int]]:
+        return lambda c: send_message(c._blobs, to, topic, data, key, c._time(self._options.get("timeout")))
+
+    def send_to(self, task_key: str, topic: str, value: Any = None, *, key: str = "", submitter: str = "", codec: Codec = JSON) -> Task[R]:
+        """As `Task.send`, for the task that was submitted with an idempotency key. Returns that task.
+
+        task_key: the option `key` of its submission.
+        topic: what the task receives the message by.
+        value: the message (default None).
+        key: an idempotency key; the task gets only one message with this key (default: none).
+        submitter: the principal that has submitted the task (default: this client's).
+        codec: how the value is encoded; it must match the receiver's (default JSON)."""
+        return Task(self, self._shared.wait(self._sending((self.service, task_key, submitter), topic, message_bytes(codec, value), key)))
+
+    async def asend_to(self, task_key: str, topic: str, value: Any = None, *, key: str = "", submitter: str = "",
+                       codec: Codec = JSON) -> Task[R]:
+        """As `send_to`, for asyncio."""
+        data = await awaiting(message_bytes, codec, value)
+        return Task(self, await self._shared.do(self._sending((self.service, task_key, submitter), topic, data, key)))
 
     async def _map(self, client: Client, items: list[tuple[bytes, dict[str, Any]]]) -> list[bytes]:
         options, payloads = [one for _, one in items], [payload for payload, _ in items]

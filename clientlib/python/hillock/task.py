@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from ._functions._generic import Generic, Items, R
 from ._loop import Stream, T
 from ._producer._state import has_outcome
+from ._steps._requests import message_bytes
 from ._task_records import Reason, TaskRecord
 from ._tasks import Update, is_id
 from ._units import Seconds
@@ -20,6 +21,7 @@ from ._values._awaiting import awaiting
 from ._values._notes import with_trailer
 from .client import Client
 from .errors import Error
+from .values import JSON, Codec
 
 if TYPE_CHECKING:
     from .remote import Remote
@@ -183,6 +185,19 @@ class Task(Generic[R]):
         """As `rerun`, for asyncio."""
         payload = with_trailer(await awaiting(self.function._payload, args, named)) if args or named else None
         return Task(self.function, await self.function._shared.do(lambda c: c.rerun(self.id, payload)))
+
+    def send(self, topic: str, value: Any = None, *, key: str = "", codec: Codec = JSON) -> None:
+        """Sends the task a message for its `ctx.step.receive`. It is durable when this returns, and is kept until the task reads it.
+
+        topic: what the task receives it by.
+        value: the message (default None).
+        key: an idempotency key; the task gets only one message with this key (default: none).
+        codec: how the value is encoded; it must match the receiver's (default JSON)."""
+        self.function._shared.wait(self.function._sending(self.id, topic, message_bytes(codec, value), key))
+
+    async def asend(self, topic: str, value: Any = None, *, key: str = "", codec: Codec = JSON) -> None:
+        """As `send`, for asyncio."""
+        await self.function._shared.do(self.function._sending(self.id, topic, await awaiting(message_bytes, codec, value), key))
 
     def cancel(self, reason: str = "") -> None:
         """Cancels the task. If it is running, its worker is asked to stop.

@@ -1,6 +1,6 @@
 """The broker behind mock://NAME: in memory, for the clients of this process that use that name, until the last of them has gone.
 
-It has tasks, flow control, groups, schedules, calls, reservations, events and a look at the directory.
+It has tasks, flow control, groups, steps, schedules, calls, reservations, events and a look at the directory.
 Retries come at once, unless the worker names a delay.
 
 What it does not have it refuses with UNSUPPORTED."""
@@ -31,6 +31,7 @@ from ._flows import Flows
 from ._limits import Limits, Scope
 from ._live import Bindings, type_request
 from ._schedules import Schedules
+from ._steps import Journals
 from ._times import Times
 
 CODES, STATES = ENUMS["ErrorCode"], ENUMS["TaskState"]
@@ -134,7 +135,7 @@ class Broker:
         self.bindings = Bindings(self)
         self.types: dict[str, bytes] = {}
         self.flows, self.times = Flows(self.tasks), Times(self)
-        self.limits, self.dedup = Limits(self), Dedup(self)
+        self.limits, self.dedup, self.journals = Limits(self), Dedup(self), Journals(self)
         self.awaited_children: dict[tuple[Task, Task], None] = {}  # child and parent
         self.due = False
         self.schedules = Schedules(lambda head, payload: self.add(head, decode("TaskHead", head), payload), self.cancel)
@@ -153,11 +154,15 @@ class Broker:
         task.parent = parent if parent and parent.holder else None
         if task.parent:
             task.parent.children.append(task)
+        if parent and head["parent"]:
+            task.at_end.append(functools.partial(self.journals.child_ended, parent, task))
         task.at_end.append(self.deliver_soon)
         self.flows.add(task, functools.partial(background().call_at, background().time() + self.dedup.add(task), self.ready, task))
         return task
 
     def cancel(self, task: Task) -> None:
+        if self.journals.has_steps(task):
+            return self.journals.cancel(task)
         task.cancelling = True
         if task.holder:
             task.holder.send("Signals", items=[(task.id, task.attempt, 1, ENUMS["Signal"]["Cancel"], 0, 0)])
@@ -274,7 +279,8 @@ class Session(asyncio.Protocol):
 
     def on_hello(self, m: Table) -> None:
         self.client = m["client"]
-        self.send("Welcome", version=1, features=ENUMS["Feature"]["Flow"], heartbeat_ms=3_600_000, payload_max=4 << 20, window_max=65536)
+        features = ENUMS["Feature"]["Flow"] | ENUMS["Feature"]["Steps"]
+        self.send("Welcome", version=1, features=features, heartbeat_ms=3_600_000, payload_max=4 << 20, window_max=65536)
 
     def on_ping(self, m: Table) -> None:
         self.send("Pong", b"", m["correlation"])
@@ -325,6 +331,8 @@ class Session(asyncio.Protocol):
             self.broker.times.settings(m["name"])
             self.broker.limits.changed()
             return self.send("Reply", b"", m["correlation"], **self.broker.limits.request(verb, m))
+        if verb in ("TaskSend", "TaskJournal", "TaskRecord"):
+            return self.send("Reply", b"", m["correlation"], **self.broker.journals.request(verb, m))
         if verb == "TaskFind":
             if m["worker"]:
                 raise lack("a search by worker")
@@ -373,7 +381,10 @@ class Session(asyncio.Protocol):
                 watcher.update(task, name, number, code, data)
             retry = name == "Fail" and code in RETRIED and task.failed < (task.head["max_attempts"] or MAX_ATTEMPTS)
             retry = retry and task.head["redelivery"] != 1
-            if flags & ENUMS["ReportFlag"]["PauseKey"]:
+            task.cancelling |= name == "Cancelled" and self.broker.journals.has_steps(task)
+            if flags & ENUMS["ReportFlag"]["Suspend"]:
+                self.broker.journals.suspend(task, data)
+            elif flags & ENUMS["ReportFlag"]["PauseKey"]:
                 self.broker.limits.pause(task, delay_ms)
                 self.broker.ready(task)
             elif delay_ms and (retry or name == "Release") and not task.cancelling and not self.broker.dedup.successor(task):

@@ -74,7 +74,7 @@ class Times:
         return task.id in self.held
 
     def ended(self, task: Task, queue: str) -> None:
-        for name in ("expires", "close", "execution", "heartbeat"):
+        for name in ("expires", "close", "execution", "heartbeat", "wake"):
             self.set(task, name, 0)
         line = self.lines.get((queue, task.head["order_key"]))
         while line and line[0].outcome:

@@ -161,6 +161,14 @@ class Child:
         if job := self.running(ticket):
             (job if place is None else job.batch[place]).extend(seconds)
 
+    def on_steps(self, ticket: int) -> None:
+        if job := self.jobs.get(ticket):
+            job._begin_steps()
+
+    def on_stop(self, ticket: int, lost: bool) -> None:
+        if job := self.jobs.get(ticket):
+            job._stop(lost)
+
     def on_uses(self, ticket: int, service: str) -> None:
         if job := self.jobs.get(ticket):
             job._uses(service)

@@ -27,12 +27,14 @@ from .._loop import background, block, resolve, tell
 from .._loops._green import native_queue, spawn
 from .._loops._own_loop import COROUTINES
 from .._net._link import ms
+from .._shared import Shared
 from .._sink import is_stream, open_stream, replacing
 from .._tracing import traced
 from .._units import Seconds
 from .._waits import RUNNING, interrupt_waits
 from .._worker._leftovers import abandon_everything
 from ..app import App
+from ..client import Client
 from ..errors import Cancelled, error_of
 from . import _targets
 from ._pipes import FIELDS, claim_ticket, frame, read_messages
@@ -48,6 +50,7 @@ class ChildContext(Context):
     """A Context whose worker is at the other end of a pipe. Messages are written at once, because the caller may keep the GIL next."""
 
     _progress_at = 0.0
+    _service = ""  # of the function that runs it
     _task: asyncio.Task[None] | None = None  # only keeps it alive. A task that is cancelled before its first step would report nothing
 
     def __init__(self, executor: Executor, ticket: int, fields: tuple[Any, ...], members: Sequence[tuple[Any, ...]] = (),
@@ -94,6 +97,19 @@ class ChildContext(Context):
     def _say(self, verb: str, text: str, **more: int) -> None:
         self._executor.send("say", self._ticket, verb, clip(text).decode(), more, self._place)
 
+    def _client(self) -> Client:
+        async def itself(client: Client) -> Client:
+            return client
+        shared = self._executor.shared[self._service]
+        return shared.client() or shared.wait(itself)
+
+    def _begin_steps(self) -> None:
+        self._executor.send("steps", self._ticket)
+
+    def _stop(self, lost: bool) -> None:
+        self._executor.send("stop", self._ticket, lost)
+        self._executor.on_cancel(self._ticket, False)
+
     def _uses(self, service: str) -> None:
         if service not in (used := vars(self).setdefault("_used", set())):
             used.add(service)
@@ -120,6 +136,7 @@ class Executor:
         self.questions: dict[int, asyncio.Future[None]] = {}
         self.numbers = itertools.count(1)
         self.handlers: dict[str, Handler] = {}
+        self.shared: dict[str, Shared] = {}  # by service: the client of its app, which steps use
         self.provisions: dict[str, Any] = {}
 
     @property
@@ -187,7 +204,7 @@ class Executor:
             if self.ticket != ticket:
                 del self.jobs[ticket]
                 return
-            self.ticket = 0
+            self.ticket, job._service = 0, service
             yield self.handlers[service], job
 
     def finish(self, job: ChildContext, began: float, out: Any, error: BaseException | None) -> None:
@@ -197,6 +214,8 @@ class Executor:
             os._exit(code if isinstance(code, int) else code is not None)
         if not self.jobs.pop(job._ticket, None):  # a signal handler has raised while the main thread waited for its coroutine
             return
+        if job._steps:
+            error = job._steps._end(error)
         if job._progress_due:
             job._say_progress()
         self.send("done", job._ticket, time.perf_counter() - began, out, None if error is None else failure_of(error))
@@ -294,7 +313,7 @@ class Executor:
         for app in apps:
             app._shared.options = {name: value for name, value in app._shared.options.items() if name not in SUPERVISORS_OWN}
             for function, _ in app._functions.values():
-                self.handlers[function.service] = app._handler(function)
+                self.handlers[function.service], self.shared[function.service] = app._handler(function), app._shared
                 if function._provision:
                     self.provisions[function.service] = function._provision
                     function._provision.start(self.loop)

@@ -3,7 +3,8 @@
 1. `Context.attempt` counts deliveries, including those that were given back. Only the broker knows how many attempts have failed, so
    a policy asks it. Nothing is asked for a task that succeeds on its first delivery.
 2. The broker makes a task a dead letter at its queue's `max_attempts`. If the policy allows more, the further failures are reported as
-   Release, and are counted as the deliveries since the last failure that the broker has recorded."""
+   Release, and are counted as the deliveries since the last failure that the broker has recorded.
+3. A task with steps is delivered at each wake-up, so its deliveries are never counted. Its queue's `max_attempts` is its upper limit."""
 
 from __future__ import annotations
 
@@ -16,6 +17,7 @@ from .._failure import TEXT_MAX, Failed, Failure, failure_of
 from .._net._link import PASSING, log
 from .._net._wire import ENUMS
 from .._producer._flow import has_flow
+from .._steps._entries import unpack
 from ..errors import DETAILS, Cancelled, Error, Internal, Transient, error_of
 
 if TYPE_CHECKING:
@@ -65,13 +67,25 @@ class Failures:
 
     def deliveries_since(self, job: Context, attempt: int) -> int:
         """Those between that one and the present one, except where the function is known to have put the task back."""
+        if job._has_steps:
+            return 0
         return max(job.attempt - attempt - 1 - bin(self.put_back.get(job.task, 0) >> attempt + 1).count("1"), 0)
+
+    async def has_steps(self, job: Context) -> bool:
+        link = self.worker.link
+        if job._has_steps or job.attempt == 1 or not link.welcome["features"] & ENUMS["Feature"]["Steps"]:
+            return job._has_steps
+        pages = (await link.request("TaskJournal", {"tasks": [job.task]}, 30))["specs"]
+        return any(not entry.is_arrival for page in pages for entry in unpack(page["bytes"]))
 
     async def history(self, job: Context) -> History:
         """Waits as long as the broker is away: the job is cancelled when its lease ends."""
         while True:
             try:
                 info = (await self.worker.link.request("TaskShow", {"tasks": [job.task]}, 30))["tasks"][0]
+                at_limit = 0 < info["max_attempts"] <= info["failed"] + 1
+                if at_limit and self.limit(job) > info["max_attempts"] and await self.has_steps(job):
+                    at_limit = False
                 break
             except Error as error:
                 if error.name == "PERMISSION" or (error.name not in (*PASSING, "NETWORK", "TIMEOUT")) or self.worker.link.over:
@@ -82,7 +96,6 @@ class Failures:
                     return History(self.deliveries_since(job, 0))
             await asyncio.sleep(0.2)
         note = (info["attempts"] or [{"attempt": 0, "code": 0, "text": ""}])[-1]
-        at_limit = 0 < info["max_attempts"] <= info["failed"] + 1
         text = note["text"].partition(DETAILS[:3])[0]
         last = Failure(note["code"] if note["code"] in RETRIED else Internal.code, text) if info["failed"] else None
         beyond = self.deliveries_since(job, note["attempt"]) if at_limit and self.limit(job) > info["max_attempts"] else 0
@@ -134,6 +147,10 @@ class Failures:
             worker.answer(job._ref[0], plain.message(), Transient.code if failure.put_back else failure.code, failure.app_code)
         elif job.cancelled:  # a task that is being cancelled ends so by either verb
             worker.report(job._ref, "Release" if job._entry.leaving else "Cancelled")
+        elif failure.compensated:
+            worker.report(job._ref, "Cancelled")
+        elif failure.suspension:
+            worker.report(job._ref, "Release", failure.suspension, flags=ENUMS["ReportFlag"]["Suspend"])
         elif failure.put_back:
             self.note_put_back(job)
             if failure.pause_key:

@@ -12,9 +12,9 @@ from __future__ import annotations
 import asyncio
 import functools
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from .._blobs import Blobs, Payload
+from .._blobs import Payload
 from .._failure import Failed, Failure
 from .._job import Context, Handler, Ref, carry_out, clip, is_async
 from .._net import _wire
@@ -28,6 +28,9 @@ from ._leftovers import abandon_coroutine
 from ._limits import TimeLimits
 from ._queues import name_types
 from ._retry import Failures, log_failure
+
+if TYPE_CHECKING:
+    from ..client import Client
 
 VERBS = _wire.ENUMS["ReportVerb"]
 START, COMPLETE = VERBS["Start"], VERBS["Complete"]
@@ -49,9 +52,9 @@ def is_call(job: Context) -> bool:
 
 
 class Worker(Part):
-    def __init__(self, blobs: Blobs) -> None:
-        super().__init__(blobs.link)
-        self.blobs = blobs
+    def __init__(self, client: Client) -> None:
+        super().__init__(client._link)
+        self.client, self.blobs = client, client._blobs
         self.entries: dict[int, Entry] = {}
         self.jobs: dict[Ref, Context] = {}
         # By service and by_queue: sees each delivery first, and returns the head to use, or None if it has dealt with the tasks.
@@ -516,6 +519,8 @@ class Worker(Part):
         job._done = True
         if job.batch and job._entry.batcher:
             return job._entry.batcher.finish(job, error)
+        if job._steps:
+            error = job._steps._end(error)
         if error is not None:
             if self.failures.must_count(job, error):
                 return self.follow(job, self.failures.count(job), lambda *_: self.finish(job, None, error))

@@ -1,0 +1,1 @@
+"""Durable steps: the journal of a task, and its replay. Section 18."""

@@ -1,0 +1,228 @@
+"""The steps of one delivery: each gets its stored outcome or makes one, and the task suspends when all of them wait.
+
+1. The coroutines run on the link's loop. They run no code of the application, and return entries.
+2. A step is in `active` from the call until its value is decoded. The task can suspend only if all active steps are in `waits`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import threading
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, NamedTuple
+
+from .._loop import Loop, hop, resolve, tell
+from .._net._wire import Table
+from .._waits import RUNNING
+from .._worker._retry import ONCE_BY_WORKER
+from ..errors import Error
+from ._entries import NO_DEADLINE, Entry, suspension
+from ._lease import Lease, Over
+
+if TYPE_CHECKING:
+    from .._job import Context
+    from ..client import Client
+
+STAY = 1.0  # seconds; a wait with less time left stays in the worker
+POLL = 0.5  # seconds between two reads while steps wait in the worker
+QUIET = 0.01  # seconds in which no step must have begun or ended before a suspension
+QUIET_BRANCHES = 0.25  # the same if another branch is likely to be on its way to a step
+
+
+class Wait(NamedTuple):
+    kind: str
+    name: str
+    topic: str
+    deadline: float
+    children: int  # how many more must end
+
+
+class Replay:
+    def __init__(self, job: Context, client: Client) -> None:
+        self.job, self.loop, self.lease = job, client._link.loop, Lease(job, client, self.wake_all)
+        self.journal = self.lease.journal
+        self.used: set[str] = set()
+        self.active: set[object] = set()
+        self.activity = 0  # it changes whenever a step begins, waits or ends
+        self.waits: dict[asyncio.Future[None], Wait] = {}
+        self.branches: set[Loop | int] = set()  # the loops and threads that have taken steps; 0: one that the handler has started
+        self.watcher: asyncio.Task[None] | None = None
+        self.stirred: asyncio.Future[None] | None = None
+        self.suspension = b""
+
+    # ---- for any thread
+
+    @contextlib.contextmanager
+    def taking_step(self) -> Iterator[None]:
+        self.branches.add(asyncio._get_running_loop() or (threading.get_ident() if RUNNING.get() is self.job else 0))
+        self.active.add(step := object())
+        self.activity += 1
+        try:
+            yield
+        finally:
+            self.activity += 1
+            self.active.remove(step)
+            if self.waits:
+                tell(self.loop, self.stir)
+
+    def close(self) -> None:
+        self.lease.over = True
+        if self.active:
+            tell(self.loop, self.wake_all)
+
+    # ---- steps
+
+    async def begin(self, kind: str, name: str) -> Entry | None:
+        """Returns the step's outcome if it has one."""
+        await self.lease.read(name)
+        if name in self.used:
+            raise self.lease.fail(name, "the name is used twice in this task; in a loop, put a counter into the name")
+        self.used.add(name)
+        if (step := self.journal.steps.get(name)) and step.kind != kind:
+            raise self.lease.fail(name, f"the journal has it as a {step.kind.lower()} step, but the code now has a {kind.lower()} step; "
+                                        "give the new step another name")
+        return step.outcome if step else None
+
+    async def run(self, name: str, attempt: Entry | None) -> Entry:
+        """Stores the attempt that has just ended, if any. Returns the step's outcome, or a Scheduled entry when an attempt is due."""
+        if outcome := await (self.lease.store(attempt) if attempt else self.begin("Run", name)):
+            if outcome.state != "Scheduled":
+                return await self.lease.value(name, outcome)
+        while True:
+            await self.lease.read(name)
+            if self.journal.cancels(name):
+                return await self.lease.store(Entry("Run", name, "Cancelled"))
+            if not (step := self.journal.steps.get(name)) or step.deadline <= self.loop.time():
+                return Entry("Run", name, "Scheduled", attempt=step.failures if step else 0)
+            await self.pause(Wait("Run", name, "", step.deadline, 0))
+
+    async def sleep(self, name: str, delay_ms: int) -> Entry:
+        return await self.wait(Entry("Sleep", name, "Scheduled", delay_ms), lambda: None)
+
+    async def receive(self, name: str, topic: str, timeout_ms: int) -> Entry:
+        """Returns the message, unless the step has expired or was cancelled."""
+        scheduled = Entry("Receive", name, "Scheduled", timeout_ms, topic.encode())
+        outcome = await self.wait(scheduled, lambda: self.journal.next_message(topic))
+        return await self.lease.value(name, self.journal.messages[outcome.ref]) if outcome.state == "Done" else outcome
+
+    async def submit(self, name: str, type: str, payload: bytes, options: Table) -> Entry:
+        if outcome := await self.begin("Child", name):
+            return outcome
+        if self.journal.cancels(name):
+            return await self.lease.store(Entry("Child", name, "Cancelled"))
+        return await self.lease.store(Entry("Child", name, ref=await self.lease.submit(name, type, payload, options)))
+
+    async def children(self, name: str, children: set[int], first: bool) -> Entry:
+        ends = self.journal.child_ends
+
+        def missing() -> int:
+            count = sum(child not in ends for child in children)
+            return int(count == len(children)) if first else count
+
+        def finished() -> int | None:
+            return None if missing() else min((ends[child][0], child) for child in children if child in ends)[1] if first else 0
+        outcome = await self.wait(Entry("Wait", name, "Scheduled", NO_DEADLINE), finished, missing)
+        if outcome.state == "Done" and (outcome.ref not in children if first else missing()):
+            raise self.lease.fail(name, "the journal has it as a wait for other children; give the new step another name")
+        return outcome
+
+    async def child_ends(self, name: str, children: list[int]) -> list[Entry]:
+        return [await self.lease.value(name, self.journal.child_ends[child][1]) for child in children]
+
+    # ---- waiting
+
+    async def wait(self, scheduled: Entry, finished: Callable[[], int | None], missing: Callable[[], int] = int) -> Entry:
+        """`finished` returns the `ref` of the Done entry once the arrivals allow one, and `missing` counts the children until then."""
+        kind, name, asked = scheduled.kind, scheduled.name, False
+        if outcome := await self.begin(kind, name):
+            return outcome
+        while True:
+            step = self.journal.steps.get(name)
+            is_due = step.deadline <= self.loop.time() if step else scheduled.ref == 0
+            if self.journal.cancels(name):
+                return await self.lease.store(scheduled._replace(state="Cancelled", ref=0))
+            if (ref := finished()) is not None:
+                return await self.lease.store(scheduled._replace(state="Done", ref=ref))
+            if is_due and (asked or kind == "Sleep"):
+                return await self.lease.store(scheduled._replace(state="Done" if kind == "Sleep" else "Expired", ref=0))
+            if not is_due:
+                await (self.pause(Wait(kind, name, scheduled.value.decode(), step.deadline, missing())) if step else
+                       self.lease.store(scheduled))
+            await self.lease.read(name, ask=(asked := is_due))  # a message wins over the timeout
+
+    async def pause(self, wait: Wait) -> None:
+        """Returns at the deadline, after an arrival, and when the delivery is over."""
+        self.waits[woken := self.loop.create_future()] = wait
+        timer = self.loop.call_at(wait.deadline, self.wake, woken) if wait.deadline < math.inf else None
+        if not self.watcher or self.watcher.done():
+            self.watcher = self.loop.create_task(self.watch())
+        self.stir()
+        try:
+            await woken
+        finally:
+            self.wake(woken)
+            if timer:
+                timer.cancel()
+
+    def stir(self) -> None:
+        self.activity += 1
+        if self.stirred:
+            resolve(self.stirred)
+
+    def wake(self, woken: asyncio.Future[None]) -> None:
+        if self.waits.pop(woken, None):
+            resolve(woken)
+            self.stir()
+
+    def wake_all(self) -> None:
+        for woken in list(self.waits):
+            self.wake(woken)
+
+    def time_left(self) -> float:
+        return min(wait.deadline for wait in self.waits.values()) - self.loop.time()
+
+    def may_suspend(self) -> bool:
+        stay = 0 if self.lease.link.url.startswith("mock://") else STAY  # the mock skips the time for which a task is suspended
+        return 0 < len(self.waits) == len(self.active) and self.time_left() >= stay
+
+    async def stays_quiet(self) -> bool:
+        """Gives the other branches of the handler the time to begin their next step."""
+        async def turns() -> None:
+            for _ in range(10):
+                await asyncio.sleep(0)
+        before, branches = self.activity, self.branches.copy()
+        has_threads = len(branches) > 1 or 0 in branches
+        self.stirred = self.loop.create_future()
+        await asyncio.wait([self.stirred], timeout=QUIET_BRANCHES if has_threads or self.journal.scheduled - self.used else QUIET)
+        for loop in branches if self.activity == before else ():
+            if isinstance(loop, Loop) and loop.is_running():  # it may be too busy to have run them yet
+                await asyncio.wait([asyncio.ensure_future(hop(loop, turns())), self.stirred], return_when=asyncio.FIRST_COMPLETED)
+        return self.activity == before
+
+    async def watch(self) -> None:
+        """Runs while steps wait. It suspends the task, or else looks for arrivals."""
+        next_read = self.loop.time() + POLL
+        with contextlib.suppress(Error, Over):  # the waiting steps get it from `Lease.check`
+            while self.waits:
+                self.lease.check()
+                if not self.may_suspend():
+                    self.stirred = self.loop.create_future()
+                    await asyncio.wait([self.stirred], timeout=next_read - self.loop.time())
+                elif await self.stays_quiet() and self.may_suspend():
+                    self.suspend()
+                if self.waits and self.loop.time() >= next_read:
+                    await self.lease.read(next(iter(self.waits.values())).name, ask=True)
+                    next_read = self.loop.time() + POLL
+        self.wake_all()
+
+    def suspend(self) -> None:
+        self.lease.check()
+        waits, left = self.waits.values(), self.time_left()
+        if self.job._once == ONCE_BY_WORKER:
+            raise self.lease.fail(next(iter(waits)).name, "the function has at_most_once, so its worker would refuse the delivery after the "
+                                                          "wait; first run `hillock queue set QUEUE --redelivery never`")
+        self.suspension = suspension(NO_DEADLINE if left == math.inf else math.ceil(max(left, 0) * 1000), self.journal.arrivals,
+                                     min((wait.children for wait in waits if wait.children), default=0),
+                                     [(wait.kind, wait.topic or wait.name) for wait in waits])
+        self.close()
