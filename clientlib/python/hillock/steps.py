@@ -69,6 +69,12 @@ async def _settled(out: Awaitable[T]) -> T:
     return await out
 
 
+def _time_left(option: str, given: When) -> int:
+    """In milliseconds. A handler that subtracts the present time from a deadline gets a negative one in a replay."""
+    left = seconds(cast(Seconds, given))
+    return 0 if isinstance(left, (int, float)) and left < 0 else milliseconds(option, given)
+
+
 def _value(codec: Codec, data: bytes, returns: Any, path: str) -> Any:
     try:
         return checked(decoded(codec, data, returns, path), returns, path)
@@ -141,8 +147,8 @@ class Steps:
         """Waits without holding a worker, and returns None. The time counts from the first call.
 
         name: the name of the step.
-        seconds: how long, also as a timedelta, or until when as a datetime with a time zone."""
-        delay_ms = self._valid(name, lambda: milliseconds("delay", seconds))
+        seconds: how long, also as a timedelta, or until when as a datetime with a time zone. A negative time counts as 0."""
+        delay_ms = self._valid(name, lambda: _time_left("delay", seconds))
 
         async def sleep() -> None:
             await self._outcome_of(self._replay.sleep(name, delay_ms))
@@ -158,7 +164,7 @@ class Steps:
         timeout: seconds to wait, counted from the first call (default: no limit).
         returns: the type to convert the message to (default: the type that was sent).
         codec: the sender's codec (default JSON)."""
-        timeout_ms = NO_DEADLINE if timeout is None else self._valid(name, lambda: milliseconds("timeout", timeout))
+        timeout_ms = NO_DEADLINE if timeout is None else self._valid(name, functools.partial(_time_left, "timeout", timeout))
         if topic is not None and not is_name(topic, TOPIC_MAX):
             raise self._misuse(name, f"a topic must have 1 to {TOPIC_MAX} bytes and no control character, got {topic!r:.80}")
 

@@ -37,7 +37,7 @@ def a_replay_returns_the_stored_values_and_is_no_failure(app):
     @app.register(max_attempts=1)
     def plain(ctx: Context):
         seen.append([ctx.step.run("a", lambda: ran.append("a") or receipt), ctx.step.run("b", later), ctx.step.key("a")])
-        ctx.step.sleep("short", 0.01)
+        ctx.step.sleep("short", 0.01 if ctx.attempt == 1 else -5)
         return ctx.step.receive("go")
 
     @app.register(max_attempts=1)
@@ -298,7 +298,7 @@ def changed_code_keeps_its_results_and_misuse_is_final(app):
             'step "a": the name is used twice': lambda step: [step.run("a", int) for _ in range(2)],
             'step "b": it is inside the function of step "a"': lambda step: step.run("a", lambda: step.sleep("b", 0)),
             "1 to 200 bytes": lambda step: step.sleep("a" * 201, 0),
-            "0 or more seconds": lambda step: step.sleep("a", -1),
+            "seconds or a timedelta": lambda step: step.sleep("a", "1d"),
             "expected a function": lambda step: step.run("a", 5),
             "max_attempts must be": lambda step: step.run("a", int, max_attempts=0),
             "cannot have the option unique": lambda step: step.submit("a", called.options(unique="x")),

@@ -138,7 +138,8 @@ class Lease:
 
     async def submit(self, name: str, type: str, payload: bytes, options: Table) -> int:
         def submit() -> Awaitable[int]:
-            return self.client.submit(type, payload, **{**options, "key": self.key(name), "parent": self.job.task})
+            return self.client.submit(type, payload, **options)
+        options = {**options, "key": self.key(name), "parent": self.job.task}
         RUNNING.set(self.job)  # the step may come from a thread that the handler has started
         try:
             return await self.repeat(submit)

@@ -220,8 +220,8 @@ class Replay:
         self.lease.check()
         waits, left = self.waits.values(), self.time_left()
         if self.job._once == ONCE_BY_WORKER:
-            raise self.lease.fail(next(iter(waits)).name, "the function has at_most_once, so its worker would refuse the delivery after the "
-                                                          "wait; first run `hillock queue set QUEUE --redelivery never`")
+            raise self.lease.fail(next(iter(waits)).name, "the function has at_most_once, so its worker would refuse the delivery after "
+                                                          "the wait; first run `hillock queue set QUEUE --redelivery never`")
         self.suspension = suspension(NO_DEADLINE if left == math.inf else math.ceil(max(left, 0) * 1000), self.journal.arrivals,
                                      min((wait.children for wait in waits if wait.children), default=0),
                                      [(wait.kind, wait.topic or wait.name) for wait in waits])
