@@ -103,19 +103,17 @@ static bool is_sent(const struct errand *e)
 	return e->below || e->submitting;
 }
 
-static void give_back(struct errand *e)
+/* A task whose runs must be counted uses an attempt once it has been sent, because it goes on below. `why` is then its error. */
+static void give_back(struct errand *e, const char *why)
 {
 	if (!is_sent(e))
 		start_withdraw(e->task);
-	(void)hlk_release(e->task, -1);
+	(void)(e->task->start_answer == START_ANSWERED ? hlk_fail(e->task, HLK_TRANSIENT, 0, why, -1) : hlk_release(e->task, -1));
 }
 
 static void let_go(struct errand *e)
 {
-	if (is_sent(e) && e->task->start_answer == START_ANSWERED)
-		(void)hlk_fail(e->task, HLK_TRANSIENT, 0, "bridge: the worker's broker is unreachable; the task may have run", -1);
-	else
-		give_back(e);
+	give_back(e, "bridge: the worker's broker is unreachable; the task may have run");
 	chain_leave(&e->asking);
 	e->task = NULL;
 	errand_rewind(e);
@@ -347,7 +345,7 @@ void errands_end(struct hlk_bridge *b)
 		if (e->task && e->task->info.never_again && is_sent(e))
 			(void)hlk_fail(e->task, HLK_PERMANENT, 0, "bridge: stopped; the task may have run", -1);
 		else if (e->task)
-			give_back(e);
+			give_back(e, "bridge: stopped; the task may have run");
 		errand_free(e);
 	}
 	map64_free(&b->errands.above, NULL);

@@ -26,7 +26,7 @@ bool start_is_barred(const struct hlk_task *task);
 bool start_is_urgent(const struct hlk_task *task, bool bounded);
 /* Reports the Start if its answer must be awaited. Returns true until the wait ends; then ask start_is_barred. */
 bool start_ask(struct hlk_task *task);
-/* Both of these. HLK_AGAIN: the wait goes on. HLK_STALE_LEASE: give the task back. */
+/* Calls start_ask, and then start_is_barred. HLK_AGAIN: the wait goes on. HLK_STALE_LEASE: give the task back. */
 int start_clearance(struct hlk_task *task);
 void report_start(struct hlk_task *task); /* at once and unconditionally, unless it was reported before */
 void start_withdraw(struct hlk_task *task); /* before hlk_release: the work has not begun, although its Start was answered */

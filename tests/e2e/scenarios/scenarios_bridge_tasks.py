@@ -254,7 +254,7 @@ def a_stop_lets_work_end_and_gives_back_the_rest(w: World) -> None:
 
 
 @world
-def a_broker_that_is_full_or_away_costs_no_attempt(w: World) -> None:
+def an_ordinary_task_loses_no_attempt_to_a_full_or_absent_broker(w: World) -> None:
     link = w.bridge("--patience", "100ms")
     first = w.begun()
     w.below.run("queue", "set", "lab.held", "--length-max", 1)
@@ -279,6 +279,15 @@ def a_forwarded_task_with_one_attempt_never_runs_twice(w: World) -> None:
     w.above.worker("lab.held", "echo 5")
     for task in tasks:
         shows(w.above, task.id, state="dead", failed=1)
+
+
+@world
+def a_run_that_the_bridge_leaves_behind_uses_its_attempt(w: World) -> None:
+    link = w.bridge("--grace", "0")
+    task = w.begun(max_attempts=1)
+    stop(link)
+    with raises("TRANSIENT", "stopped; the task may have run"):
+        task.result(WAIT_S)
 
 
 @world
@@ -321,6 +330,7 @@ def no_task_goes_round_a_ring(w: World) -> None:
 main([a_task_goes_down_with_its_options_and_its_news_come_up, large_things_cross_as_blobs, retries_do_not_multiply, cancels_cross_both_ways,
       yields_go_on_where_another_worker_has_stopped, a_bridge_with_few_rights_says_so_and_loses_nothing,
       work_below_outlives_the_bridge_and_the_broker_above, a_storm_of_kills_loses_and_doubles_nothing,
-      a_stop_lets_work_end_and_gives_back_the_rest, a_broker_that_is_full_or_away_costs_no_attempt, no_task_goes_round_a_ring,
+      a_stop_lets_work_end_and_gives_back_the_rest, an_ordinary_task_loses_no_attempt_to_a_full_or_absent_broker,
+      no_task_goes_round_a_ring, a_run_that_the_bridge_leaves_behind_uses_its_attempt,
       a_forwarded_task_with_one_attempt_never_runs_twice, a_run_at_an_unreachable_broker_uses_its_attempt,
       waiting_below_uses_no_attempt_timeout_and_ends_at_the_expiry])
