@@ -12,7 +12,7 @@ import threading
 from unittest import mock
 
 import pooled
-from broker import WAIT_S, Broker, Process, equal, main, wait_until
+from broker import WAIT_S, Broker, Process, Skip, equal, main, wait_until
 from package import hillock, raises
 from step_support import journal, logged, new_app, on_broker, suspended_in
 
@@ -191,6 +191,27 @@ def an_at_most_once_task_can_wait_if_the_broker_knows_of_the_option(app, broker)
             hillock.find("s", "once", url=broker.url).submit().result(WAIT_S)
 
 
+@on_broker
+def a_task_group_passes_on_the_suspension_and_a_final_failure(app, _):
+    if not hasattr(asyncio, "TaskGroup"):
+        raise Skip("TaskGroup needs Python 3.11")
+
+    @app.register(max_attempts=9)
+    async def grouped(ctx: Context):
+        async def branch():
+            await ctx.step.receive("go")
+            await ctx.step.run("divide", lambda: 1 / 0, max_attempts=1)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(branch())
+            group.create_task(ctx.step.sleep("rest", 86400))
+    with app:
+        suspended_in(task := grouped.submit(), "go")
+        task.send("go")
+        with raises("PERMANENT", 'step "divide" failed: ZeroDivisionError'):
+            task.result(WAIT_S)
+        equal(len(task.show().failures), 1, "the failed attempts")
+
+
 def a_handler_on_the_loop_of_its_client_has_steps(scratch):
     async def handler(job):
         first = await job.step.run("a", lambda: job.attempt)
@@ -212,4 +233,5 @@ main([only_the_running_step_is_repeated_after_a_worker_is_killed, no_step_is_rep
       a_full_journal_warns_once_and_then_fails_the_task, many_waits_and_pages_fit_into_a_suspension_and_a_replay,
       wake_ups_use_no_attempts_of_a_retry_policy, a_worker_in_a_namespace_needs_only_the_permission_to_serve,
       wake_ups_are_no_failures_where_the_policy_allows_more_attempts_than_the_queue,
+      a_task_group_passes_on_the_suspension_and_a_final_failure,
       an_at_most_once_task_can_wait_if_the_broker_knows_of_the_option, a_handler_on_the_loop_of_its_client_has_steps])
