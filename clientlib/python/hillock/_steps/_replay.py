@@ -153,7 +153,8 @@ class Replay:
 
     async def pause(self, wait: Wait) -> None:
         """Returns at the deadline, after an arrival, and when the delivery is over."""
-        self.waits[woken := self.loop.create_future()] = wait
+        woken = self.loop.create_future()
+        self.waits[woken] = wait
         timer = self.loop.call_at(wait.deadline, self.wake, woken) if wait.deadline < math.inf else None
         if not self.watcher or self.watcher.done():
             self.watcher = self.loop.create_task(self.watch())
