@@ -9,6 +9,11 @@
 // [TaskType.Submit] stores a task durably, and [Task.Result] waits for its output. [TaskType.Handle] registers a handler with a
 // [Worker]. A task can run more than once, so make handlers idempotent. [TaskType.Schedule] makes the broker submit a task periodically.
 //
+// # Durable steps
+//
+// A handler that wraps its work in [Step] goes on where it stopped after a crash. It can wait for days without a worker, with [Sleep],
+// [Receive], and [WaitAll] or [WaitAny] for the children of [TaskType.SubmitChild]. [TestWorker] runs such a handler in a unit test.
+//
 // # Calls
 //
 // Every handler also answers calls. [TaskType.Call] and [TaskType.Stream] run it at once, and nothing is stored or retried.

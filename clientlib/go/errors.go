@@ -106,6 +106,7 @@ const (
 	fromHandler origin = iota
 	fromLibrary        // an operation that the handler has used has failed
 	fromCodec          // the task's own input or output does not fit the handler
+	fromJournal        // a stored outcome of a step or child, which a retry would only repeat
 	fromSnooze
 	fromRateLimit
 )

@@ -85,8 +85,18 @@ func classify(err error) *failure {
 	}
 	f := &failure{code: ErrInternal, message: err.Error()}
 	var e *Error
-	if !errors.As(err, &e) {
+	var step *StepError
+	hasError := errors.As(err, &e)
+	if errors.As(err, &step) && (!hasError || e.origin == fromLibrary || e.origin == fromJournal) {
+		f.code, f.reject = step.Code, true
+		return f
+	}
+	if !hasError {
 		errors.As(err, &f.code)
+		return f
+	}
+	if e.origin == fromJournal {
+		f.code = ErrDependency
 		return f
 	}
 	if e.origin == fromLibrary {
@@ -104,6 +114,13 @@ func classify(err error) *failure {
 		f.delay = max(f.delay, time.Millisecond)
 	}
 	return f
+}
+
+// normalize moves a code that is no class of a task's failure into the text.
+func (f *failure) normalize() {
+	if !f.code.retried() && !f.code.lasting() {
+		f.code, f.message = ErrInternal, (&Error{Code: f.code, Message: f.message}).Error()
+	}
 }
 
 // text is the failure for the broker. remoteError takes it apart again.
@@ -135,12 +152,16 @@ type history struct {
 }
 
 // historyOf asks the broker, for as long as the job is not stopped. Without the permission to ask, it counts deliveries.
+// The deliveries of a task with steps include its wake-ups, so they are never counted, and the queue's limit applies instead.
 func (h *handler) historyOf(job *Job) history {
 	c := h.w.c
 	info, err := c.showTask(job.Context(), job.ID())
 	for err != nil {
 		code := asError(err, ErrInternal).Code
 		if !(code.temporary() || code == ErrNetwork || code == ErrTimeout) || !sleep(job.Context(), 200*time.Millisecond) {
+			if h.usesSteps.Load() {
+				return history{}
+			}
 			if code == ErrPermission {
 				h.warnOnce.Do(func() {
 					c.log.Warn(`hillock: the retry policy counts deliveries, because this worker lacks the permission "see"`, "type", h.name)
@@ -158,7 +179,9 @@ func (h *handler) historyOf(job *Job) history {
 	past.last, _, _ = strings.Cut(last.Text, detailsMark)
 	// Failures beyond the queue's limit are reported as Release, so they show only as deliveries.
 	if past.lastAllowed && h.attemptLimit(job) > int(info.MaxAttempts) {
-		past.failures += max(job.Attempt()-int(last.Attempt)-1, 0)
+		if past.lastAllowed = !job.hasJournal(); past.lastAllowed {
+			past.failures += max(job.Attempt()-int(last.Attempt)-1, 0)
+		}
 	}
 	return past
 }
@@ -179,8 +202,8 @@ func (h *handler) decide(job *Job) {
 	if f.putBack || (job.stopped.Load() != nil && f.stack == "") {
 		return
 	}
-	if !job.IsCall() && !f.code.retried() && !f.code.lasting() {
-		f.code, f.message = ErrInternal, (&Error{Code: f.code, Message: f.message}).Error()
+	if !job.IsCall() {
+		f.normalize()
 	}
 	if !job.IsCall() && f.code.retried() && !f.reject {
 		var past history
@@ -246,6 +269,8 @@ func (j *Job) interruption() report {
 		return report{wire.ReportItem{Class: uint16(ErrNotDelivered)}, []byte(errStopping.Message)}
 	case j.stopped.Load() == errJobCancelled:
 		return withDelay(wire.ReportVerbCancelled, 0)
+	case j.stopped.Load() == errSuspended:
+		return *j.steps.Load().suspension.Load()
 	case j.from.once && j.started:
 		text := "its worker stopped, and an at-most-once task is not delivered again"
 		return report{wire.ReportItem{Verb: wire.ReportVerbFail, Class: uint16(ErrPermanent)}, []byte(text)}

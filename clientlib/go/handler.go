@@ -70,9 +70,15 @@ func ExponentialBackoff(first, longest time.Duration) func(failures int) time.Du
 // ctx ends when the task is cancelled, exceeds its time limit or loses its lease, or when the worker's grace period is over.
 // context.Cause has the reason. Tasks that you submit with ctx are children of the running task: see WithInherit.
 func (t *TaskType[In, Out]) Handle(w *Worker, fn func(ctx context.Context, job *Job, input In) (Out, error), options HandlerOptions) {
+	h := &handler{backlog: &fifo{}, size: 1, call: singleCall(fn)}
+	options.Concurrency = orDefault(options.Concurrency, 16)
+	h.register(w, t.name, t.defaults, options, requireFunction(fn != nil))
+}
+
+// singleCall returns handler.call for a handler of single tasks.
+func singleCall[In, Out any](fn func(context.Context, *Job, In) (Out, error)) func(context.Context, *Job) error {
 	decode, encode := inputDecoder[In](), outputEncoder[Out]()
-	h := &handler{backlog: &fifo{}, size: 1}
-	h.call = func(ctx context.Context, job *Job) error {
+	return func(ctx context.Context, job *Job) error {
 		input, err := decode(ctx, job)
 		if err != nil {
 			return err
@@ -83,8 +89,6 @@ func (t *TaskType[In, Out]) Handle(w *Worker, fn func(ctx context.Context, job *
 		}
 		return encode(job, output)
 	}
-	options.Concurrency = orDefault(options.Concurrency, 16)
-	h.register(w, t.name, t.defaults, options, requireFunction(fn != nil))
 }
 
 // BatchOptions holds the settings of a batch handler. The first limit that is reached starts a batch.

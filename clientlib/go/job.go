@@ -53,8 +53,9 @@ type Job struct {
 
 	stopped atomic.Pointer[Error]
 	real    atomic.Pointer[realContext]
-	uploads atomic.Bool // it waits for its output or an item to be stored
-	ended   atomic.Bool // its handler has returned
+	steps   atomic.Pointer[steps] // nil until its first durable step
+	uploads atomic.Bool           // it waits for its output or an item to be stored
+	ended   atomic.Bool           // its handler has returned
 
 	// These belong to the goroutine that runs the handler.
 	output     []byte
@@ -111,7 +112,13 @@ func (j *Job) more() *rareState {
 	return j.rare
 }
 
-func (j *Job) client() *Client { return j.from.leases.c }
+// client returns nil for a job of a unit test.
+func (j *Job) client() *Client {
+	if j.from.leases == nil {
+		return nil
+	}
+	return j.from.leases.c
+}
 
 // ID returns the task's id, or 0 for a call.
 func (j *Job) ID() uint64 {
@@ -124,7 +131,8 @@ func (j *Job) ID() uint64 {
 // IsCall reports whether the job is a call instead of a task.
 func (j *Job) IsCall() bool { return j.from.call }
 
-// Attempt returns the number of this delivery, from 1. Deliveries that ended with Snooze count too. It is 0 for a call.
+// Attempt returns the number of this delivery, from 1. Deliveries that ended with Snooze or a suspension count too.
+// It is 0 for a call.
 func (j *Job) Attempt() int { return int(j.ref.Attempt) }
 
 // Type returns the name of the task's type.
@@ -331,6 +339,9 @@ func (j *Job) poke() {
 
 // pack uploads a large output or item. For a task, it keeps trying while the blob store is full or failing.
 func (j *Job) pack(p payload) (payload, error) {
+	if j.detached() {
+		return p, nil
+	}
 	if int64(len(p.data)) > j.client().inlineMax.Load() {
 		j.uploads.Store(true)
 		defer j.uploads.Store(false)

@@ -11,6 +11,7 @@ package hillock
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -89,6 +90,7 @@ type handler struct {
 	timeLimit                 time.Duration
 	backoff                   func(failures int) time.Duration
 	warnOnce                  sync.Once
+	usesSteps                 atomic.Bool // one of its jobs has used a durable step
 
 	// Client.mu guards the rest.
 	backlog   backlog
@@ -226,7 +228,11 @@ func (h *handler) execute(job *Job) {
 	if cause := job.stopped.Load(); cause != nil {
 		job.failure = classify(cause)
 	} else if job.failure == nil {
-		job.failure = classify(h.invoke(job.Context(), job, h.w.options.Middleware))
+		err := h.invoke(job.Context(), job, h.w.options.Middleware)
+		if s := job.steps.Load(); s != nil {
+			err = s.end(err)
+		}
+		job.failure = classify(err)
 	}
 }
 
@@ -237,6 +243,9 @@ func (h *handler) invoke(ctx context.Context, job *Job, middleware []Middleware)
 	defer func() {
 		if value := recover(); value != nil {
 			err = panicError(value)
+		}
+		if s := job.steps.Load(); s != nil {
+			err = s.verdict(err)
 		}
 	}()
 	return h.call(ctx, job)

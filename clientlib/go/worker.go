@@ -14,7 +14,7 @@ import (
 // Middleware runs around each attempt, call and batch. Use it for tracing, metrics or logging. It must call next at most once, and
 // should return its error. Job.Trace has the submitter's trace. For a batch, Job.Batch lists the tasks.
 //
-// A panic in the handler reaches the middleware as an error.
+// A panic in the handler reaches the middleware as an error. A task that suspends has the error ErrSuspended, which is no failure.
 type Middleware func(ctx context.Context, job *Job, next func(context.Context) error) error
 
 // WorkerOptions holds the settings of a Worker. The zero value is ready to use.

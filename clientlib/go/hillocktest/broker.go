@@ -6,6 +6,8 @@
 //	}
 //
 // The program hillockd is taken from [WithBinary], else from the environment variable HILLOCKD, else from PATH. It runs on Linux only.
+//
+// To test a handler with durable steps without a broker, and to skip its sleeps, use [hillock.invalid/hillock.TestWorker].
 package hillocktest
 
 import (

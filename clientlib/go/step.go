@@ -1,0 +1,268 @@
+// Durable steps: the functions that run code, sleep, and receive messages.
+
+package hillock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"hillock.invalid/hillock/internal/wire"
+)
+
+// ErrSuspended is the error of a step that has to wait, and of every later step of that delivery. Return it from the handler, which
+// runs again from the top when the wait is over. The job's context ends too, and the worker ignores what the handler returns.
+var ErrSuspended = errors.New("the task is suspended until its wait is over")
+
+// StepError is the final failure of a Step. It is stored, so it is the same in every replay, and does not wrap the original error.
+// If a handler returns it, the task becomes a dead letter without a retry.
+type StepError struct {
+	Step     string // the name of the step
+	Code     Code   // the class of the last error, such as ErrPermanent; ErrInternal for an error without a class
+	Message  string // the text of the last error
+	Attempts int
+}
+
+// Error returns the name of the step and the text of its last error.
+func (e *StepError) Error() string {
+	return fmt.Sprintf("step %q failed in attempt %d: %s", e.Step, e.Attempts, e.Message)
+}
+
+// Is matches the error's Code.
+func (e *StepError) Is(target error) bool { return target == error(e.Code) }
+
+// StepOption is a setting of one Step.
+type StepOption func(*stepOptions)
+
+type stepOptions struct {
+	maxAttempts int
+	backoff     func(failures int) time.Duration
+}
+
+// StepMaxAttempts sets the number of failed attempts after which the step's failure is final, from 1 to 65,535. Default: 5.
+func StepMaxAttempts(attempts int) StepOption {
+	return func(o *stepOptions) { o.maxAttempts = attempts }
+}
+
+// StepBackoff sets the pause before the next attempt, after that many failed attempts. RetryAfter overrides it.
+// Default: 1 s, doubling up to 5 minutes.
+func StepBackoff(backoff func(failures int) time.Duration) StepOption {
+	return func(o *stepOptions) { o.backoff = backoff }
+}
+
+func defaultStepBackoff(failures int) time.Duration {
+	return min(time.Second<<min(failures-1, 9), 5*time.Minute)
+}
+
+// Step runs fn and stores its value, encoded like an output. When the handler runs again, after a crash, a retry or a suspension, Step
+// returns that value without running fn. It returns the decoded value the first time too.
+//
+// The name identifies the step within its task, so use each name once. It has 1 to 200 bytes and no control character.
+// Steps can run in parallel goroutines, but fn cannot contain steps. fn can run more than once: see Job.StepKey.
+//
+// An error of fn has the same meaning as that of a handler, except that RateLimited only snoozes. The final failure is a *StepError.
+// If ctx ends first, Step stores no failure, and a replay runs fn again.
+//
+// Every kind of step can also return ErrSuspended, or an error that matches ErrCancelled. After the task has been cancelled, the next
+// step and those that are waiting return the latter. Later steps run as usual, so that the handler can undo its work.
+func Step[T any](ctx context.Context, job *Job, name string, fn func(context.Context) (T, error), options ...StepOption) (T, error) {
+	o := stepOptions{maxAttempts: 5}
+	for _, option := range options {
+		if option != nil {
+			option(&o)
+		}
+	}
+	if o.backoff == nil {
+		o.backoff = defaultStepBackoff
+	}
+	var none T
+	s, outcome, err := job.step(ctx, wire.StepKindRun, name, func(s *steps, state *stepState) error {
+		if fn == nil || o.maxAttempts < 1 || o.maxAttempts > math.MaxUint16 {
+			return s.misuse(name, "it needs a function, and StepMaxAttempts must be from 1 to %d", math.MaxUint16)
+		}
+		return s.run(ctx, state, o, func(ctx context.Context) (any, error) { return fn(ctx) })
+	})
+	if err != nil {
+		return none, err
+	}
+	if outcome.State != wire.TaskStateDone {
+		last := remoteError(Code(outcome.Code), outcome.Value, 0)
+		return none, &StepError{Step: name, Code: last.Code, Message: last.Message, Attempts: int(outcome.Attempt)}
+	}
+	return decodeStep[T](s, name, "its value", outcome)
+}
+
+// run makes attempts until the step has an outcome.
+func (s *steps) run(ctx context.Context, state *stepState, o stepOptions, fn func(context.Context) (any, error)) error {
+	for state.outcome == nil {
+		if state.scheduled > 0 {
+			if err := s.wait(ctx, &stepWait{state: state, line: state.name}); err != nil || state.outcome != nil {
+				return err
+			}
+		}
+		if ctx.Err() != nil {
+			return s.interrupted(ctx, state)
+		}
+		var entry wire.Step
+		attempt := state.failures + 1
+		s.unlocked(func() { entry = s.attempt(ctx, state.name, attempt, o, fn) })
+		if entry.State != wire.TaskStateDone && (ctx.Err() != nil || s.refusal() != nil) { // the failure is not the step's own
+			return s.interrupted(ctx, state)
+		}
+		if err := s.store(state, entry); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// attempt runs fn once, and returns the entry for its outcome. It is called without s.mu.
+func (s *steps) attempt(ctx context.Context, name string, attempt int, o stepOptions, fn func(context.Context) (any, error)) wire.Step {
+	began := time.Now()
+	value, err := callStepFunction(context.WithValue(ctx, insideStepKey{}, s), fn)
+	entry := stepEntry(wire.TaskStateDone, 0)
+	// The duration is rounded down, so that the step never seems to have begun before the one that precedes it.
+	entry.Attempt, entry.DurationMs = uint16(attempt), uint32(min(time.Since(began).Milliseconds(), math.MaxUint32))
+	f := classify(err)
+	if f == nil {
+		entry.Payload, entry.Value = value.kind, value.data
+		return entry
+	}
+	f.normalize()
+	entry.State, entry.Code, entry.Value = wire.TaskStateFailed, wire.ErrorCode(f.code), f.text()
+	if f.putBack {
+		entry.State, entry.Ref, entry.Attempt = wire.TaskStateScheduled, toMilliseconds(f.delay), uint16(attempt-1)
+		return entry
+	}
+	if f.code.retried() && !f.reject && attempt < o.maxAttempts {
+		if f.delay <= 0 {
+			f.delay = o.backoff(attempt)
+		}
+		entry.State, entry.Ref = wire.TaskStateScheduled, toMilliseconds(f.delay)
+	}
+	if s.client != nil && ctx.Err() == nil {
+		attributes := s.job.logAttributes("step", name, "step_attempt", attempt, "error", f.message, "code", f.code.Error())
+		if f.stack != "" {
+			attributes = append(attributes, "stack", f.stack)
+		}
+		s.client.log.WarnContext(ctx, "hillock: step failed", attributes...)
+	}
+	return entry
+}
+
+// callStepFunction returns the encoded value of fn. insideStep looks for its frame on the stack.
+func callStepFunction(ctx context.Context, fn func(context.Context) (any, error)) (p payload, err error) {
+	defer func() {
+		if value := recover(); value != nil {
+			err = panicError(value)
+		}
+	}()
+	value, err := fn(ctx)
+	if err != nil {
+		return p, err
+	}
+	if p, err = encodeValue(value); err != nil {
+		return p, misfit("%s", asError(err, ErrInvalidInput).Message)
+	}
+	return p, nil
+}
+
+// StepKey returns a key that is the same in every attempt of the step, and differs for every other step and task. Pass it to other
+// services as an idempotency key.
+func (j *Job) StepKey(name string) string {
+	var store uint64
+	if !j.detached() {
+		c := j.client()
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		store = c.welcome.Store
+	}
+	return fmt.Sprintf("%016x-%d-%s", store, j.ID(), name)
+}
+
+// Sleep is a step that ends after d, counted from its first call. If a second or more is left, it returns ErrSuspended, and the task
+// waits without a worker. See Step for the name and the other errors.
+func Sleep(ctx context.Context, job *Job, name string, d time.Duration) error {
+	_, _, err := job.step(ctx, wire.StepKindSleep, name, func(s *steps, state *stepState) error {
+		first := stepEntry(wire.TaskStateScheduled, toMilliseconds(d))
+		if err := s.wait(ctx, &stepWait{state: state, line: name, first: first}); err != nil || state.outcome != nil {
+			return err
+		}
+		return s.store(state, stepEntry(wire.TaskStateDone, 0))
+	})
+	return err
+}
+
+// ReceiveOptions holds the settings of Receive.
+type ReceiveOptions struct {
+	// Topic is the topic of the message. Default: the name of the step.
+	Topic string
+
+	// Timeout limits the wait, counted from the first call. If it is negative, Receive does not wait. Default: no limit.
+	Timeout time.Duration
+}
+
+// Receive is a step that takes the oldest message of a topic, even one that Task.Send or Client.Send has sent before the call.
+// If there is none, it waits like Sleep. After the timeout, ok is false. options can be nil.
+//
+// A message that does not fit T is consumed, and the error matches ErrInvalidInput. See Step for the name and the other errors.
+func Receive[T any](ctx context.Context, job *Job, name string, options *ReceiveOptions) (message T, ok bool, err error) {
+	o := orZero(options)
+	topic := orDefault(o.Topic, name)
+	s, outcome, err := job.step(ctx, wire.StepKindReceive, name, func(s *steps, state *stepState) error {
+		if !validStepName(topic, topicMax) {
+			return s.misuse(name, "its topic must have 1 to %d bytes and no control character", topicMax)
+		}
+		entry := stepEntry(wire.TaskStateScheduled, wire.NoDeadline)
+		if entry.Value = []byte(topic); o.Timeout != 0 {
+			entry.Ref = toMilliseconds(o.Timeout)
+		}
+		arrived := func() bool {
+			_, found := s.oldestMessage(topic)
+			return found
+		}
+		if err := s.wait(ctx, &stepWait{state: state, line: topic, first: entry, arrived: arrived}); err != nil || state.outcome != nil {
+			return err
+		}
+		entry.State, entry.Ref = wire.TaskStateExpired, 0
+		if number, found := s.oldestMessage(topic); found {
+			entry.State, entry.Ref = wire.TaskStateDone, number
+		}
+		return s.store(state, entry)
+	})
+	if err != nil || outcome.State != wire.TaskStateDone {
+		return message, false, err
+	}
+	s.mu.Lock()
+	taken := s.messages[outcome.Ref]
+	if taken == nil {
+		err = s.misuse(name, "its message is not in the journal")
+	}
+	s.mu.Unlock()
+	if err == nil {
+		message, err = decodeStep[T](s, name, "the message", taken)
+	}
+	return message, err == nil, err
+}
+
+// decodeStep decodes the value of an entry. It is called without s.mu.
+func decodeStep[T any](s *steps, name, what string, entry *wire.Step) (value T, err error) {
+	p := payload{entry.Payload, entry.Value}
+	if _, wantsBlob := any(&value).(*Blob); s.client == nil && wantsBlob != (p.kind == wire.PayloadKindBlob) {
+		return value, misfit("step %q: a TestWorker has no blob store", name)
+	}
+	err = persist(s.job.Context(), func() (err error) {
+		value, err = decoderOf[T](unmarshalValue)(s.job.Context(), s.client, p)
+		return err
+	})
+	if bad := (undecodable{}); errors.As(err, &bad) {
+		return *new(T), misfit("step %q: cannot decode %s: %v", name, what, bad.error)
+	} else if err != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return value, s.abort(name, err)
+	}
+	return value, nil
+}

@@ -1,0 +1,124 @@
+// What the entries of a journal mean: the state of each step, the inbox, the ends of children, and the cancellation.
+// The rules are those of "How a library replays" in section 18 of the protocol.
+
+package hillock
+
+import (
+	"slices"
+	"time"
+
+	"hillock.invalid/hillock/internal/wire"
+)
+
+// stepState is what the journal holds for one name.
+type stepState struct {
+	name      string
+	kind      wire.StepKind
+	outcome   *wire.Step // nil until the step has ended
+	scheduled int        // the position of its first Scheduled entry, or 0
+	deadline  time.Time  // of its wait; zero for none
+	failures  int        // of a Run
+	used      bool       // by this delivery
+}
+
+type childEnd struct {
+	*wire.Step
+	number uint64
+	waited bool // a wait of this delivery has returned it
+}
+
+type journalIndex struct {
+	states    map[string]*stepState
+	messages  map[uint64]*wire.Step // by the number of their entry
+	inbox     map[string][]uint64   // by topic, oldest first; it can still list messages that are taken
+	taken     map[uint64]bool
+	childEnds map[uint64]*childEnd
+	arrivals  uint64
+
+	position    int          // counts the entries of workers
+	cancelling  bool         // there is a Cancel, and no Redrive after it
+	cancelledAt int          // the position of the first Cancelled entry after that Cancel, or 0
+	redrivable  []*stepState // they have failed or were cancelled, and no other step has begun since
+}
+
+func newJournalIndex() journalIndex {
+	return journalIndex{states: map[string]*stepState{}, messages: map[uint64]*wire.Step{}, inbox: map[string][]uint64{},
+		taken: map[uint64]bool{}, childEnds: map[uint64]*childEnd{}}
+}
+
+func stepEntry(state wire.TaskState, ref uint64) wire.Step {
+	return wire.Step{StepEntry: wire.StepEntry{State: state, Ref: ref}}
+}
+
+func isArrival(entry *wire.Step) bool { return entry.Kind >= wire.StepKindMessage }
+
+func (x *journalIndex) addArrival(entry *wire.Step, number uint64) {
+	x.arrivals++
+	switch entry.Kind {
+	case wire.StepKindMessage:
+		x.messages[number], x.inbox[entry.Name] = entry, append(x.inbox[entry.Name], number)
+	case wire.StepKindChildEnd:
+		if x.childEnds[entry.Ref] == nil {
+			x.childEnds[entry.Ref] = &childEnd{Step: entry, number: number}
+		}
+	case wire.StepKindCancel:
+		x.cancelling = true
+	case wire.StepKindRedrive:
+		for _, state := range x.redrivable {
+			delete(x.states, state.name)
+		}
+		x.cancelling, x.cancelledAt, x.redrivable = false, 0, nil
+	}
+}
+
+// addEarlier adds an entry that an earlier delivery has stored.
+func (x *journalIndex) addEarlier(entry *wire.Step, now time.Time) {
+	state := x.states[entry.Name]
+	if state == nil {
+		state = &stepState{name: entry.Name, kind: entry.Kind}
+		x.states[entry.Name] = state
+		x.redrivable = slices.DeleteFunc(x.redrivable, func(ended *stepState) bool {
+			return ended.outcome.TimeMs+uint64(entry.DurationMs) <= entry.TimeMs
+		})
+	}
+	if state.outcome != nil {
+		return
+	}
+	if x.add(state, entry, now); entry.State == wire.TaskStateFailed || entry.State == wire.TaskStateCancelled {
+		x.redrivable = append(x.redrivable, state)
+	}
+}
+
+// add adds an entry of a step that has no outcome.
+func (x *journalIndex) add(state *stepState, entry *wire.Step, now time.Time) {
+	x.position++
+	switch {
+	case entry.State == wire.TaskStateScheduled:
+		state.scheduled, state.failures, state.deadline = orDefault(state.scheduled, x.position), int(entry.Attempt), time.Time{}
+		if entry.Ref != wire.NoDeadline {
+			state.deadline = now.Add(fromMilliseconds(entry.Ref))
+		}
+		return
+	case entry.State == wire.TaskStateCancelled && x.cancelling:
+		x.cancelledAt = orDefault(x.cancelledAt, x.position)
+	case entry.State == wire.TaskStateDone && entry.Kind == wire.StepKindReceive:
+		x.taken[entry.Ref] = true
+	}
+	state.outcome = entry
+}
+
+// mustCancel reports whether a step that has no outcome ends as Cancelled.
+func (x *journalIndex) mustCancel(state *stepState) bool {
+	return x.cancelling && (x.cancelledAt == 0 || (state.scheduled > 0 && state.scheduled < x.cancelledAt))
+}
+
+// oldestMessage returns the number of the first message of the topic that no Receive has taken.
+func (x *journalIndex) oldestMessage(topic string) (number uint64, found bool) {
+	for queue := x.inbox[topic]; len(queue) > 0; queue = queue[1:] {
+		if !x.taken[queue[0]] {
+			return queue[0], true
+		}
+		x.inbox[topic] = queue[1:]
+	}
+	return 0, false
+}

@@ -1,0 +1,304 @@
+// The steps of one delivery: what every kind of step does, and how steps decide the outcome of the handler.
+//
+//  1. A step returns only after its outcome is durable.
+//  2. Once a step has been refused, all later ones are, and the handler's own outcome is ignored. So a handler that mistakes a suspension
+//     or a lost lease for the failure of a step cannot act on that.
+//  3. The journal is read and written with the job's context, never with that of a step, which a parallel branch may cancel.
+//  4. steps.mu is taken before Client.mu. The methods of steps need it unless their comment says otherwise.
+
+package hillock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode"
+
+	"hillock.invalid/hillock/internal/wire"
+)
+
+const (
+	stepNameMax = 200
+	topicMax    = 255
+)
+
+// journal is where the entries of a task are stored: in the broker, or in a TestWorker. Its methods are called without steps.mu.
+type journal interface {
+	// read returns entries from the cursor on, whether more follow, and the number of arrivals in the whole journal.
+	read(cursor uint64) (entries []wire.Step, more bool, arrivals uint64, err error)
+	// record returns the number of arrivals once the entry is durable.
+	record(entry wire.Step) (arrivals uint64, err error)
+	// stop ends the job's context.
+	stop(cause *Error)
+}
+
+type steps struct {
+	job     *Job
+	client  *Client // nil in a TestWorker
+	journal journal
+	now     func() time.Time
+
+	reading sync.Mutex // held during a read, and taken before mu
+
+	mu sync.Mutex
+	journalIndex
+	cursor    uint64
+	loaded    bool  // the entries of earlier deliveries are in the index
+	refused   error // why no step can run any more
+	active    int   // calls of step functions that have not returned
+	unclaimed int   // steps that wait since an earlier delivery, and that this one has not reached
+	stored    bool  // this delivery has added an entry
+	waits
+
+	suspension atomic.Pointer[report]
+}
+
+func newSteps(job *Job, c *Client, j journal, now func() time.Time) *steps {
+	return &steps{job: job, client: c, journal: j, now: now, journalIndex: newJournalIndex(), waits: newWaits()}
+}
+
+// openSteps creates the job's steps on first use.
+func (j *Job) openSteps(name string) (*steps, error) {
+	switch {
+	case j == nil || j.from == nil:
+		return nil, misfit("step %q: the job is nil; pass the job of the handler", name)
+	case j.steps.Load() != nil:
+	case j.detached():
+		return nil, misfit("step %q: a job from NewTestJob has no journal; run the handler with a TestWorker", name)
+	case j.IsCall() || j.from.handler.batches != nil:
+		return nil, misfit("step %q: steps need a single task, and cannot run in a call or a batch handler", name)
+	default:
+		j.from.handler.usesSteps.Store(true)
+		j.tell(func(*leases, *Job) {}) // reports the Start
+		j.steps.CompareAndSwap(nil, newSteps(j, j.client(), &brokerJournal{job: j}, time.Now))
+	}
+	return j.steps.Load(), nil
+}
+
+func validStepName(name string, most int) bool {
+	return name != "" && len(name) <= most && !strings.ContainsFunc(name, unicode.IsControl)
+}
+
+// step returns the outcome of a step, unless that is Cancelled. If there is none yet, it calls perform with steps.mu held, which must
+// store one or return an error.
+func (j *Job) step(ctx context.Context, kind wire.StepKind, name string, perform func(*steps, *stepState) error) (
+	*steps, *wire.Step, error) {
+	s, err := j.openSteps(name)
+	if err != nil {
+		return nil, nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.refusal(); err != nil {
+		s.noteLateStep(name)
+		return nil, nil, err
+	}
+	s.active++
+	defer func() {
+		s.active--
+		s.moved()
+	}()
+	state, err := s.claim(ctx, kind, name)
+	switch {
+	case err != nil || state.outcome != nil:
+	case s.mustCancel(state):
+		err = s.store(state, stepEntry(wire.TaskStateCancelled, 0))
+	case ctx.Err() != nil:
+		err = s.interrupted(ctx, state)
+	default:
+		err = perform(s, state)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	if state.outcome.State == wire.TaskStateCancelled {
+		return nil, nil, &Error{Code: ErrCancelled, Message: fmt.Sprintf("the task was cancelled at step %q", name), origin: fromJournal}
+	}
+	outcome := *state.outcome
+	state.outcome.Value = nil // it can be large, and this delivery cannot ask for it again
+	return s, &outcome, nil
+}
+
+// claim reserves the name for one call of this delivery.
+func (s *steps) claim(ctx context.Context, kind wire.StepKind, name string) (*stepState, error) {
+	if !validStepName(name, stepNameMax) {
+		return nil, s.misuse(clip(name, stepNameMax), "a name must have 1 to %d bytes and no control character", stepNameMax)
+	}
+	if ctx.Value(insideStepKey{}) == s || (s.active > len(s.parked)+1 && insideStep()) {
+		return nil, s.misuse(name, "a step cannot run inside the function of another step")
+	}
+	if err := s.read(name, func() bool { return !s.loaded }); err != nil {
+		return nil, err
+	}
+	state := s.states[name]
+	switch {
+	case state == nil:
+		state = &stepState{name: name, kind: kind}
+		s.states[name] = state
+	case state.used:
+		return nil, s.misuse(name, "the name is used twice; in a loop, add the index to it")
+	case state.kind != kind:
+		return nil, s.misuse(name, "it is stored with the kind %s, and now has the kind %s; give the new step another name",
+			strings.ToLower(state.kind.String()), strings.ToLower(kind.String()))
+	case state.outcome == nil:
+		s.unclaimed--
+	}
+	state.used = true
+	return state, s.refusal()
+}
+
+// insideStepKey marks the context that the function of a Step gets.
+type insideStepKey struct{}
+
+// insideStep reports whether this goroutine runs the function of a Step, which may have passed on the handler's context instead of its own.
+func insideStep() bool {
+	wanted := runtime.FuncForPC(reflect.ValueOf(callStepFunction).Pointer()).Name()
+	var callers [64]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers[:])])
+	for {
+		if frame, more := frames.Next(); frame.Function == wanted || !more {
+			return frame.Function == wanted
+		}
+	}
+}
+
+func (s *steps) unlocked(do func()) {
+	s.mu.Unlock()
+	defer s.mu.Lock()
+	do()
+}
+
+// read reads to the end of the journal, if that is still needed once other reads have finished.
+func (s *steps) read(name string, needed func() bool) error {
+	if !needed() {
+		return nil
+	}
+	s.unlocked(s.reading.Lock)
+	defer s.reading.Unlock()
+	for more, empty := needed(), 0; more; {
+		var entries []wire.Step
+		var arrivals uint64
+		var err error
+		cursor, before := s.cursor, s.arrivals
+		if s.unlocked(func() { entries, more, arrivals, err = s.journal.read(cursor) }); err != nil {
+			return s.abort(name, err)
+		}
+		for i := range entries {
+			if entry := &entries[i]; isArrival(entry) {
+				s.addArrival(entry, s.cursor)
+			} else if !s.loaded { // later ones are this delivery's own
+				s.addEarlier(entry, s.now())
+			}
+			s.cursor++
+		}
+		if s.arrivals != before {
+			s.wakeAll()
+		}
+		if more = more || s.arrivals < arrivals; more && len(entries) == 0 { // only the reply that begins the steps is like that
+			if empty++; empty > 1 {
+				return s.abort(name, badReply("entries of the journal are missing"))
+			}
+		}
+	}
+	if !s.loaded {
+		s.loaded = true
+		for _, state := range s.states {
+			if state.outcome == nil {
+				s.unclaimed++
+			}
+		}
+	}
+	return nil
+}
+
+// store adds an entry of a step, and returns once it is durable. The index has it at once, so that no other step takes the same message
+// or the same cancellation meanwhile.
+func (s *steps) store(state *stepState, entry wire.Step) (err error) {
+	entry.Kind, entry.Name = state.kind, state.name
+	cancelledAt := s.cancelledAt
+	if s.add(state, &entry, s.now()); s.cancelledAt != cancelledAt {
+		s.wakeAll()
+	}
+	var arrivals uint64
+	if s.unlocked(func() { arrivals, err = s.journal.record(entry) }); err != nil {
+		return s.abort(state.name, err)
+	}
+	s.stored = true
+	return s.read(state.name, func() bool { return s.arrivals < arrivals })
+}
+
+// refusal returns the error with which all steps end, or nil.
+func (s *steps) refusal() error {
+	if cause := s.job.stopped.Load(); cause != nil && s.refused == nil {
+		s.refuse(newError(cause.Code, "%s: %w", cause.Message, context.Canceled))
+	}
+	return s.refused
+}
+
+// refuse ends all steps. The first reason counts.
+func (s *steps) refuse(reason error) error {
+	if s.refused == nil {
+		s.refused = reason
+		s.wakeAll()
+		s.idle.fire()
+	}
+	return s.refused
+}
+
+// misuse ends all steps, and makes the task a dead letter.
+func (s *steps) misuse(name, format string, args ...any) error {
+	return s.refuse(misfit("step %q: %s", name, fmt.Sprintf(format, args...)))
+}
+
+// abort ends all steps because the journal or a blob cannot be used. The task is retried unless it has reached a limit.
+func (s *steps) abort(name string, cause error) error {
+	if err := s.refusal(); err != nil {
+		return err
+	}
+	e := asError(cause, ErrInternal)
+	err := newError(e.Code, "step %q: %s", name, e.Message)
+	if e.Code == ErrTooBig || e.Code == ErrInvalidInput {
+		err.origin = fromCodec
+	}
+	return s.refuse(err)
+}
+
+// interrupted returns the error of a step whose context has ended.
+func (s *steps) interrupted(ctx context.Context, state *stepState) error {
+	if err := s.refusal(); err != nil {
+		return err
+	}
+	return fmt.Errorf("step %q was interrupted: %w", state.name, ctx.Err())
+}
+
+// verdict replaces the error of a handler whose steps have been refused. It is called without s.mu.
+func (s *steps) verdict(err error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.refused != nil {
+		return s.refused
+	}
+	return err
+}
+
+// end follows the return of the handler and its middleware, and returns the error that counts. It is called without s.mu.
+func (s *steps) end(err error) error {
+	var failed *StepError
+	cancelled := errors.Is(err, ErrCancelled) && !errors.As(err, &failed) // a failed compensation must become a dead letter
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.refused != nil {
+		return s.refused
+	}
+	// After a redrive, a replay can still meet a cancelled step. The broker no longer accepts Cancelled then, so the task fails.
+	if s.refuse(errJobEnded); cancelled && s.cancelling {
+		s.journal.stop(errJobCancelled)
+	}
+	return err
+}

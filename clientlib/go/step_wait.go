@@ -1,0 +1,229 @@
+// Steps that wait, and when their task suspends.
+//
+//  1. The task suspends only while every active step is parked. Whatever may end a wait unparks all of them first, so the suspension
+//     never counts an arrival that a step has not looked at.
+//  2. While steps wait in the worker, one goroutine reads the journal for all of them.
+
+package hillock
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"hillock.invalid/hillock/internal/wire"
+)
+
+const (
+	shortWait    = time.Second // a wait with less time left stays in the worker
+	pollInterval = 500 * time.Millisecond
+	linesMax     = 1024 // bytes that tell the broker what a task waits for
+
+	// Parallel branches get this many ticks to begin their next step. A stall of the whole process counts as only one.
+	// They get longer to reach a step that is already waiting, because the suspension would leave out its deadline and its topic.
+	quietTicks   = 5
+	patientTicks = 250
+	quietTick    = 2 * time.Millisecond
+)
+
+// errSuspended is the cause with which the context of a suspended job ends.
+var errSuspended = &Error{Code: ErrAgain, Message: ErrSuspended.Error(), cause: ErrSuspended}
+
+type stepWait struct {
+	state    *stepState
+	line     string      // the name of the step, or the topic of a Receive
+	first    wire.Step   // the Scheduled entry to store if there is none yet
+	arrived  func() bool // reports whether the journal has what the step waits for; nil if only its deadline ends the wait
+	children func() int  // returns how many more children must end; nil unless it waits for children
+}
+
+// waits is the part of steps that belongs to this file.
+type waits struct {
+	parked     map[*stepWait]context.Context
+	news       chan struct{} // closed by wakeAll
+	idle       wakeup        // tells supervise that every active step may be parked
+	moves      int           // counts the steps that have parked or returned
+	waiting    int           // calls of wait that have not returned
+	supervised bool
+	suspended  wire.StepSuspend
+	lines      string
+}
+
+func newWaits() waits {
+	return waits{parked: map[*stepWait]context.Context{}, news: make(chan struct{}), idle: newWakeup()}
+}
+
+// wakeAll makes the parked steps check their conditions.
+func (s *steps) wakeAll() {
+	if len(s.parked) > 0 {
+		clear(s.parked)
+		close(s.news)
+		s.news = make(chan struct{})
+	}
+}
+
+func (s *steps) moved() {
+	if s.moves++; len(s.parked) == s.active {
+		s.idle.fire()
+	}
+}
+
+// wait returns nil when the step's condition holds, its deadline has passed, or it has got the outcome Cancelled.
+func (s *steps) wait(ctx context.Context, w *stepWait) error {
+	state := w.state
+	s.waiting++
+	defer func() { s.waiting-- }()
+	for due, checked := false, false; ; {
+		if state.scheduled == 0 {
+			due = w.first.Ref == 0
+		} else if !state.deadline.IsZero() && !s.now().Before(state.deadline) {
+			due = true
+		}
+		var err error
+		switch {
+		case s.refusal() != nil:
+			return s.refused
+		case s.mustCancel(state):
+			return s.store(state, stepEntry(wire.TaskStateCancelled, 0))
+		case w.arrived != nil && w.arrived(), due && (checked || w.arrived == nil):
+			return nil
+		case ctx.Err() != nil:
+			return s.interrupted(ctx, state)
+		case due: // a message wins over a timeout
+			checked, err = true, s.read(state.name, func() bool { return true })
+		case state.scheduled == 0:
+			err = s.store(state, w.first)
+		default:
+			due = s.park(ctx, w)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// park releases s.mu until something has changed, and reports whether the deadline has come.
+func (s *steps) park(ctx context.Context, w *stepWait) (due bool) {
+	var deadline <-chan time.Time
+	if !w.state.deadline.IsZero() {
+		left := w.state.deadline.Sub(s.now())
+		if s.client == nil { // the clock of a TestWorker moves only at a suspension, so that should come first
+			left = max(left, shortWait)
+		}
+		timer := time.NewTimer(left)
+		defer timer.Stop()
+		deadline = timer.C
+	}
+	s.parked[w] = ctx
+	defer delete(s.parked, w)
+	if s.moved(); !s.supervised {
+		s.supervised = true
+		go s.supervise(w.state.name)
+	}
+	news := s.news
+	s.unlocked(func() {
+		select {
+		case <-deadline:
+			due = true
+		case <-news:
+		case <-ctx.Done():
+		case <-s.job.Context().Done():
+		}
+	})
+	return due
+}
+
+// supervise suspends the task as soon as it can, and until then looks for arrivals. It is called without s.mu.
+func (s *steps) supervise(name string) {
+	poll := time.NewTicker(pollInterval)
+	defer poll.Stop()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for quiet, moves := 0, s.moves; s.waiting > 0 && s.refused == nil; {
+		if moves != s.moves {
+			quiet, moves = 0, s.moves
+		}
+		switch able := s.canSuspend(); {
+		case able && quiet >= quietTicks && (s.unclaimed == 0 || quiet >= patientTicks):
+			s.suspend()
+		case able:
+			s.unlocked(func() { time.Sleep(quietTick) })
+			quiet++
+		default:
+			polling := false
+			s.unlocked(func() {
+				select {
+				case <-poll.C:
+					polling = true
+				case <-s.idle:
+				}
+			})
+			_ = s.read(name, func() bool { return polling && s.waiting > 0 && s.refused == nil }) // an error refuses all steps
+		}
+	}
+	s.supervised = false
+}
+
+func (s *steps) canSuspend() bool {
+	if len(s.parked) < s.active || len(s.parked) == 0 {
+		return false
+	}
+	soon := s.now()
+	if s.client != nil { // a TestWorker skips short waits too
+		soon = soon.Add(shortWait)
+	}
+	for w, ctx := range s.parked {
+		if ctx.Err() != nil || (!w.state.deadline.IsZero() && w.state.deadline.Before(soon)) {
+			return false
+		}
+	}
+	return true
+}
+
+func (s *steps) suspend() {
+	s.suspended = wire.StepSuspend{DelayMs: wire.NoDeadline, Arrivals: uint32(s.arrivals)}
+	var topics, others []string
+	for w := range s.parked {
+		if deadline := w.state.deadline; !deadline.IsZero() {
+			s.suspended.DelayMs = min(s.suspended.DelayMs, toMilliseconds(deadline.Sub(s.now())))
+		}
+		if w.children != nil {
+			missing := uint32(w.children())
+			s.suspended.Children = min(orDefault(s.suspended.Children, missing), missing)
+		}
+		if line := fmt.Sprintf("%d%s\n", w.state.kind, w.line); w.state.kind == wire.StepKindReceive {
+			topics = append(topics, line)
+		} else {
+			others = append(others, line)
+		}
+	}
+	slices.Sort(topics)
+	slices.Sort(others)
+	if s.lines = strings.Join(slices.Compact(topics), ""); len(s.lines) > linesMax {
+		s.lines = fmt.Sprintf("%d\n", wire.StepKindReceive) // every topic
+	}
+	for _, line := range others { // these only inform operators
+		if len(s.lines)+len(line) <= linesMax {
+			s.lines += line
+		}
+	}
+	s.prepareSuspension()
+	s.refuse(ErrSuspended)
+	s.journal.stop(errSuspended)
+}
+
+func (s *steps) prepareSuspension() {
+	item := wire.ReportItem{Verb: wire.ReportVerbRelease, Flags: wire.ReportFlagSuspend}
+	s.suspension.Store(&report{item, wire.MarshalSuspend(s.suspended, s.lines)})
+}
+
+// noteLateStep wakes the task at once if a parallel branch may have missed the suspension only because it was slow. That needs progress
+// in this delivery, so a handler that goes on after every suspension costs one more replay, and does not loop.
+func (s *steps) noteLateStep(name string) {
+	if state := s.states[name]; s.refused == ErrSuspended && s.stored && (state == nil || !state.used) {
+		s.suspended.DelayMs = 0
+		s.prepareSuspension()
+	}
+}

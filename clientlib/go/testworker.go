@@ -1,0 +1,292 @@
+// A worker for unit tests, which runs handlers with steps without a broker. It shares the replay code with the real worker.
+
+package hillock
+
+import (
+	"context"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"hillock.invalid/hillock/internal/wire"
+)
+
+const (
+	never          = time.Duration(math.MaxInt64)
+	stepEntriesMax = 10000 // the broker's limit
+)
+
+// TestWorker runs handlers with steps in a unit test. It keeps their journals in memory, and has a clock of its own, so sleeps, timeouts
+// and the pauses between the attempts of a step take no time. Each wait suspends the handler and replays it from the top, which shows
+// whether it is deterministic.
+//
+// Tasks run only during Advance and TestTask.Result, one at a time. A task ends with the first error that its handler returns, except
+// for Snooze and RateLimited.
+type TestWorker struct {
+	mu       sync.Mutex
+	handlers map[string]func(context.Context, *Job) error
+	tasks    []*testTask
+	elapsed  time.Duration
+}
+
+// NewTestWorker returns a TestWorker without handlers. Add them with TaskType.HandleTest.
+func NewTestWorker() *TestWorker {
+	return &TestWorker{handlers: map[string]func(context.Context, *Job) error{}}
+}
+
+// testTask is guarded by TestWorker.mu.
+type testTask struct {
+	worker     *TestWorker
+	id         uint64
+	parent     *testTask
+	head       wire.TaskHead
+	input      []byte
+	deliveries int
+	wakeAt     time.Duration
+	suspended  bool
+	waitsFor   string
+
+	entries  []wire.Step // a Scheduled one has its deadline by the worker's clock
+	arrivals uint64
+
+	end *wire.Step // what its parent gets; nil until it has ended
+	err error
+}
+
+// TestTask is a task of a TestWorker.
+type TestTask[Out any] struct {
+	ID   uint64
+	task *testTask
+}
+
+// HandleTest makes a TestWorker run fn for the tasks of this type, including children. fn is the real handler or a fake.
+func (t *TaskType[In, Out]) HandleTest(w *TestWorker, fn func(ctx context.Context, job *Job, input In) (Out, error)) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.handlers[t.name] = singleCall(fn)
+}
+
+// SubmitTest creates a task in a TestWorker. Of the options, only the delay, the headers, the queue and the flow key have an effect.
+func (t *TaskType[In, Out]) SubmitTest(w *TestWorker, input In, options ...Option) (TestTask[Out], error) {
+	o, err := t.optionsFor(input, options)
+	if err != nil {
+		return TestTask[Out]{}, err
+	}
+	id, err := t.submitTest(w, nil, input, o)
+	if err != nil {
+		return TestTask[Out]{}, err
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return TestTask[Out]{ID: id, task: w.tasks[id-1]}, nil
+}
+
+func (t *TaskType[In, Out]) submitTest(w *TestWorker, parent *testTask, input In, o *taskOptions) (uint64, error) {
+	p, err := encodeArguments(input)
+	if err != nil {
+		return 0, err
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.handlers[t.name] == nil {
+		return 0, newError(ErrNotDelivered, "the TestWorker has no handler for %s; add one with HandleTest", t.name)
+	}
+	task := &testTask{worker: w, id: uint64(len(w.tasks) + 1), parent: parent, head: o.head, input: p.data, wakeAt: w.after(o.head.DelayMs)}
+	if task.head.Type, task.head.Payload = t.name, p.kind; parent != nil && o.inherit&InheritFlowKey != 0 {
+		task.head.FlowKey = orDefault(task.head.FlowKey, parent.head.FlowKey)
+	}
+	w.tasks = append(w.tasks, task)
+	return task.id, nil
+}
+
+// Elapsed returns the time that has passed on the worker's clock.
+func (w *TestWorker) Elapsed() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.elapsed
+}
+
+// Advance moves the worker's clock forward by d, and runs the tasks that are due until then. It fails only if ctx ends.
+func (w *TestWorker) Advance(ctx context.Context, d time.Duration) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	until := w.after(toMilliseconds(d))
+	for ctx.Err() == nil && w.runNext(ctx, until) {
+	}
+	if ctx.Err() == nil {
+		w.elapsed = until
+	}
+	return ctx.Err()
+}
+
+// Result runs tasks and moves the clock until this task has ended. It returns the output of the handler, or its error as it is.
+// If the task waits for something that can no longer happen, such as a message without a timeout, the error matches ErrWrongState.
+func (t TestTask[Out]) Result(ctx context.Context) (output Out, err error) {
+	task, w := t.task, t.task.worker
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for task.end == nil {
+		if ctx.Err() != nil {
+			return output, ctx.Err()
+		}
+		if !w.runNext(ctx, never-1) {
+			return output, newError(ErrWrongState, "task %d would wait forever for %q", t.ID, task.waitsFor)
+		}
+	}
+	if task.err != nil {
+		return output, task.err
+	}
+	return decoderOf[Out](unmarshalValue)(ctx, nil, payload{task.end.Payload, task.end.Value})
+}
+
+// Send gives the task a message, which it keeps until a Receive takes it.
+func (t TestTask[Out]) Send(topic string, value any) error {
+	p, err := encodeMessage(topic, value)
+	if err != nil {
+		return err
+	}
+	return t.task.notify(wire.Step{StepEntry: wire.StepEntry{Kind: wire.StepKindMessage, Payload: p.kind}, Name: topic, Value: p.data})
+}
+
+// Cancel cancels the task. Its handler learns that at its next step.
+func (t TestTask[Out]) Cancel() error {
+	return t.task.notify(wire.Step{StepEntry: wire.StepEntry{Kind: wire.StepKindCancel}})
+}
+
+// Steps returns the names of the task's steps that have ended, in that order.
+func (t TestTask[Out]) Steps() (names []string) {
+	t.task.worker.mu.Lock()
+	defer t.task.worker.mu.Unlock()
+	for i := range t.task.entries {
+		if entry := &t.task.entries[i]; !isArrival(entry) && entry.State != wire.TaskStateScheduled {
+			names = append(names, entry.Name)
+		}
+	}
+	return names
+}
+
+// notify is arrive for callers without TestWorker.mu.
+func (t *testTask) notify(entry wire.Step) error {
+	t.worker.mu.Lock()
+	defer t.worker.mu.Unlock()
+	if t.end != nil {
+		return newError(ErrWrongState, "task %d has already finished", t.id)
+	}
+	t.arrive(entry)
+	return nil
+}
+
+// arrive wakes the task for every arrival. If it waits for something else, that costs only a replay.
+func (t *testTask) arrive(entry wire.Step) {
+	if t.entries, t.arrivals = append(t.entries, entry), t.arrivals+1; t.suspended {
+		t.wakeAt = t.worker.elapsed
+	}
+}
+
+// after returns the time on the worker's clock after a delay.
+func (w *TestWorker) after(ms uint64) time.Duration {
+	if d := fromMilliseconds(ms); ms != wire.NoDeadline && d < never-w.elapsed {
+		return w.elapsed + d
+	}
+	return never
+}
+
+// runNext delivers the task that is due first, unless that is later than until. It releases w.mu while the handler runs.
+func (w *TestWorker) runNext(ctx context.Context, until time.Duration) bool {
+	var task *testTask
+	for _, t := range w.tasks {
+		if t.wakeAt <= until && t.wakeAt != never && (task == nil || t.wakeAt < task.wakeAt) {
+			task = t
+		}
+	}
+	if task == nil {
+		return false
+	}
+	w.elapsed, task.wakeAt, task.suspended = max(w.elapsed, task.wakeAt), never, false
+	task.deliveries++
+	job := NewTestJob(TestJob{ID: task.id, Attempt: task.deliveries, Queue: orDefault(task.head.Queue, task.head.Type)})
+	job.from.head, job.input = &task.head, slices.Clone(task.input)
+	now := clockOrigin.Add(w.elapsed)
+	s := newSteps(job, nil, &testJournal{task, job}, func() time.Time { return now })
+	job.steps.Store(s)
+	call := w.handlers[task.head.Type]
+	f, err := func() (*failure, error) {
+		w.mu.Unlock()
+		defer w.mu.Lock()
+		defer job.stop(errJobEnded)
+		defer context.AfterFunc(ctx, func() { job.stop(errStopping) })()
+		err := s.end(call(job.Context(), job))
+		return classify(err), err
+	}()
+	s.mu.Lock() // a goroutine of the handler may be left
+	defer s.mu.Unlock()
+	w.conclude(task, s, f, err)
+	return true
+}
+
+// conclude applies the outcome of a delivery. It needs s.mu too, which is never held while w.mu is taken.
+func (w *TestWorker) conclude(task *testTask, s *steps, f *failure, err error) {
+	end := wire.Step{StepEntry: wire.StepEntry{Kind: wire.StepKindChildEnd, Ref: task.id, State: wire.TaskStateDone}}
+	switch stopped := s.job.stopped.Load(); {
+	case f == nil:
+		end.Payload, end.Value = s.job.outputKind, s.job.output
+	case stopped == errSuspended:
+		task.suspended, task.wakeAt = true, w.after(s.suspended.DelayMs)
+		if task.waitsFor, _, _ = strings.Cut(s.lines[1:], "\n"); uint64(s.suspended.Arrivals) != task.arrivals {
+			task.wakeAt = w.elapsed
+		}
+		return
+	case stopped == errStopping || f.putBack:
+		task.wakeAt = w.after(toMilliseconds(f.delay))
+		return
+	case stopped == errJobCancelled:
+		end.State, end.Code = wire.TaskStateCancelled, wire.ErrorCodeCancelled
+	default:
+		f.normalize()
+		if end.State, end.Code, end.Value = wire.TaskStateDead, wire.ErrorCode(f.code), f.text(); f.code == ErrInvalidInput && !f.reject {
+			end.State = wire.TaskStateFailed
+		}
+	}
+	if task.end, task.err = &end, err; task.parent != nil && task.parent.end == nil {
+		task.parent.arrive(end)
+	}
+}
+
+// testJournal is the journal of a testTask during one delivery.
+type testJournal struct {
+	*testTask
+	job *Job
+}
+
+func (j *testJournal) read(cursor uint64) ([]wire.Step, bool, uint64, error) {
+	j.worker.mu.Lock()
+	defer j.worker.mu.Unlock()
+	entries, now := slices.Clone(j.entries[cursor:]), toMilliseconds(j.worker.elapsed)
+	for i := range entries {
+		e := &entries[i]
+		if e.Value = slices.Clone(e.Value); e.State == wire.TaskStateScheduled && e.Ref != wire.NoDeadline {
+			e.Ref -= min(e.Ref, now)
+		}
+	}
+	return entries, false, j.arrivals, nil
+}
+
+func (j *testJournal) record(entry wire.Step) (uint64, error) {
+	j.worker.mu.Lock()
+	defer j.worker.mu.Unlock()
+	if cause := j.job.stopped.Load(); cause != nil {
+		return 0, cause
+	}
+	if uint64(len(j.entries))-j.arrivals >= stepEntriesMax {
+		return 0, newError(ErrTooBig, "a journal can have at most %d entries", stepEntriesMax)
+	}
+	if entry.Value = slices.Clone(entry.Value); entry.State == wire.TaskStateScheduled && entry.Ref != wire.NoDeadline {
+		entry.Ref += toMilliseconds(j.worker.elapsed)
+	}
+	j.entries = append(j.entries, entry)
+	return j.arrivals, nil
+}
+
+func (j *testJournal) stop(cause *Error) { j.job.stop(cause) }
