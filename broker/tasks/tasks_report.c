@@ -273,7 +273,7 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 	case REPORT_CANCELLED:
 		if (!h->cancelling && !h->compensates && h->life && h->life->recalled_ms)
 			return recall_confirmed(t, h, now_ms, item);
-		if (!h->cancelling && !h->compensates) {
+		if (!h->cancelling && !h->has_steps) { /* after a redrive, a replay can still end at a cancelled step */
 			*code = ERR_WRONG_STATE;
 			return REFUSED;
 		}

@@ -37,6 +37,7 @@ type journalIndex struct {
 
 	position    int          // counts the entries of workers
 	cancelling  bool         // there is a Cancel, and no Redrive after it
+	hadCancel   bool         // there is a Cancel, so a replay can meet a cancelled step even after a Redrive
 	cancelledAt int          // the position of the first Cancelled entry after that Cancel, or 0
 	redrivable  []*stepState // they have failed or were cancelled, and no other step has begun since
 }
@@ -62,7 +63,7 @@ func (x *journalIndex) addArrival(entry *wire.Step, number uint64) {
 			x.childEnds[entry.Ref] = &childEnd{Step: entry, number: number}
 		}
 	case wire.StepKindCancel:
-		x.cancelling = true
+		x.cancelling, x.hadCancel = true, true
 	case wire.StepKindRedrive:
 		for _, state := range x.redrivable {
 			delete(x.states, state.name)

@@ -296,8 +296,7 @@ func (s *steps) end(err error) error {
 	if s.refused != nil {
 		return s.refused
 	}
-	// After a redrive, a replay can still meet a cancelled step. The broker no longer accepts Cancelled then, so the task fails.
-	if s.refuse(errJobEnded); cancelled && s.cancelling {
+	if s.refuse(errJobEnded); cancelled && s.hadCancel {
 		s.journal.stop(errJobCancelled)
 	}
 	return err

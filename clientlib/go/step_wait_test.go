@@ -304,8 +304,8 @@ func TestStepsAreCancelled(t *testing.T) {
 		waitForState(t, task, StateCancelled)
 		waitForEntry(t, task, "rest:cancelled")
 
-		redrive(t, task) // the compensation cannot be undone, and the broker would refuse Cancelled now
-		failsWith(t, errorOf(t, task), "dead letter", `cancelled at step "go"`)
+		redrive(t, task) // the compensation cannot be undone, so the replay ends in the same way
+		waitForState(t, task, StateCancelled)
 		same(t, ran.String(), "refund")
 	})
 
