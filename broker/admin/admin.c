@@ -449,11 +449,6 @@ static enum err each_task(struct ask *a)
 	return admin_tree(a->c, a->m, a->correlation);
 }
 
-static enum err ask_edit(struct ask *a)
-{
-	return admin_edit(a->c, a->m, a->correlation);
-}
-
 /* cursor: how many to pass over. The second page collects the whole tree, and later pages take it from there. */
 static enum err ask_task_tree(struct ask *a)
 {
@@ -543,26 +538,6 @@ static enum err ask_queue_activity(struct ask *a)
 	return activity_reply(a->c, a->m, a->correlation);
 }
 
-static enum err ask_queue_limit(struct ask *a)
-{
-	return admin_queue_limit(a->c, a->m, a->correlation);
-}
-
-static enum err ask_queue_pause_key(struct ask *a)
-{
-	return admin_queue_pause_key(a->c, a->m, a->correlation);
-}
-
-static enum err ask_queue_limits(struct ask *a)
-{
-	return admin_queue_limits(a->c, a->m, a->correlation);
-}
-
-static enum err ask_topic(struct ask *a)
-{
-	return admin_topic(a->c, a->m, a->correlation);
-}
-
 static enum err ask_dlq_redrive_queue(struct ask *a)
 {
 	uint32_t records = 0;
@@ -589,16 +564,6 @@ static enum err ask_stats(struct ask *a)
 		items[i] = (struct stat_item){ span_str(stats[i].name), stats[i].value };
 	reply(a, &(struct msg_reply){ .count = count, .stats = items, .stat_count = count });
 	return ERR_OK;
-}
-
-static enum err ask_worker(struct ask *a)
-{
-	return admin_worker(a->c, a->m, a->correlation);
-}
-
-static enum err ask_block(struct ask *a)
-{
-	return admin_block(a->c, a->m, a->correlation);
 }
 
 /* Of the session's own: whoever is somebody else has no word in it. */
@@ -638,36 +603,6 @@ static enum err ask_node_reload(struct ask *a)
 	enum err e = k->reload ? k->reload(k->ctx, text) : ERR_UNSUPPORTED;
 	admin_reply(a->c, a->correlation, e, text[0] || e == ERR_OK ? text : err_text(e), 0);
 	return ERR_OK;
-}
-
-static enum err ask_type(struct ask *a)
-{
-	return admin_type(a->c, a->m, a->correlation);
-}
-
-static enum err ask_steps(struct ask *a)
-{
-	return admin_steps(a->c, a->m, a->correlation);
-}
-
-static enum err ask_task_why(struct ask *a)
-{
-	return admin_why(a->c, a->m, a->correlation);
-}
-
-static enum err ask_schedule(struct ask *a)
-{
-	return admin_schedule(a->c, a->m, a->correlation);
-}
-
-static enum err ask_purge(struct ask *a)
-{
-	return admin_purge(a->c, a->m, a->correlation);
-}
-
-static enum err ask_redrive(struct ask *a)
-{
-	return admin_redrive(a->c, a->m, a->correlation);
 }
 
 /* ---- groups ---- */
@@ -751,25 +686,28 @@ static enum err ask_group_cancel(struct ask *a)
 	return ERR_OK;
 }
 
-static enum err ask_access(struct ask *a)
-{
-	return admin_access(a->c, a->m, a->correlation);
-}
+/* ---- verbs that other files answer ---- */
 
-static enum err ask_queue_demand(struct ask *a)
-{
-	return admin_demand(a->c, a->m, a->correlation);
-}
+#define FORWARD(handler, function) \
+	static enum err handler(struct ask *a) { return function(a->c, a->m, a->correlation); }
 
-static enum err ask_vnet(struct ask *a)
-{
-	return admin_vnet(a->c, a->m, a->correlation);
-}
-
-static enum err ask_blob(struct ask *a)
-{
-	return admin_blob(a->c, a->m, a->correlation);
-}
+FORWARD(ask_edit, admin_edit)
+FORWARD(ask_queue_limit, admin_queue_limit)
+FORWARD(ask_queue_pause_key, admin_queue_pause_key)
+FORWARD(ask_queue_limits, admin_queue_limits)
+FORWARD(ask_topic, admin_topic)
+FORWARD(ask_worker, admin_worker)
+FORWARD(ask_block, admin_block)
+FORWARD(ask_type, admin_type)
+FORWARD(ask_steps, admin_steps)
+FORWARD(ask_task_why, admin_why)
+FORWARD(ask_schedule, admin_schedule)
+FORWARD(ask_purge, admin_purge)
+FORWARD(ask_redrive, admin_redrive)
+FORWARD(ask_access, admin_access)
+FORWARD(ask_queue_demand, admin_demand)
+FORWARD(ask_vnet, admin_vnet)
+FORWARD(ask_blob, admin_blob)
 
 static enum err ask_cluster(struct ask *a)
 {

@@ -36,8 +36,16 @@ def enums(schema: Schema) -> list[str]:
         if not typed:
             lines += constants
             continue
-        names = [(f"{name}{label}:", f'"{re.sub("(?<=.)(?=[A-Z])", "_", label).upper()}",') for label in enum.values]
         lines += ["", f"type {name} {TYPES[enum.base]}", *constants]
+    return lines
+
+
+def enum_names(schema: Schema) -> list[str]:
+    lines = []
+    for name, enum in schema.enums.items():
+        if name in BIT_MASKS:
+            continue
+        names = [(f"{name}{label}:", f'"{re.sub("(?<=.)(?=[A-Z])", "_", label).upper()}",') for label in enum.values]
         lines += ["", f"var namesOf{name} = map[{name}]string{{", *columns(names), "}"]
         lines += ["", f"func (v {name}) String() string {{ return enumName(namesOf{name}, v) }}"]
     return lines
@@ -93,7 +101,8 @@ def declare(schema: Schema, record: Record) -> list[str]:
 
 def files(schema: Schema) -> dict[str, str]:
     cases = [line for kind, table in schema.kinds.items() for line in (f"case FrameKind{kind}:", f"\treturn new({table})")]
-    parts = {"enums": enums(schema), "kinds": function("newMessage(kind FrameKind) Table", ["switch kind {", *cases, "}", "return nil"])}
+    parts = {"enums": enums(schema), "enum_names": enum_names(schema),
+             "kinds": function("newMessage(kind FrameKind) Table", ["switch kind {", *cases, "}", "return nil"])}
     parts |= {section: [line for record in records for line in declare(schema, record)] for section, records in schema.sections().items()}
     return {f"clientlib/go/internal/wire/gen_{name}.go": "\n".join([NOTICE, "", "package wire", *lines, ""])
             for name, lines in parts.items()}

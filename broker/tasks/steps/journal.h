@@ -45,7 +45,10 @@ struct journal {
 };
 
 static inline struct journal *journal_of(const struct tasks *t, uint64_t task) { return task ? ids_get(&t->steps.journals, task) : NULL; }
-static inline uint32_t part_end(const struct journal *j, uint32_t i) { return i + 1 < j->n.part_count ? j->parts[i + 1].first : j->n.entries; }
+static inline uint32_t part_end(const struct journal *j, uint32_t i)
+{
+	return i + 1 < j->n.part_count ? j->parts[i + 1].first : j->n.entries;
+}
 
 /* ---- journal.c ---- */
 

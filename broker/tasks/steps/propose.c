@@ -152,7 +152,8 @@ enum err steps_propose_send(struct tasks *t, struct log *log, uint64_t task, str
 	message.e = (struct step_entry){ .time_ms = now_ms, .kind = STEP_MESSAGE, .state = TASK_DONE, .payload = message.e.payload };
 	t->steps.scratch.len = 0;
 	step_append(&t->steps.scratch, message);
-	return propose(t, log, (struct rec_step){ .op = STEP_OP_MESSAGE, .count = 1, .task = task, .extra = id }, buf_span(&t->steps.scratch), text);
+	return propose(t, log, (struct rec_step){ .op = STEP_OP_MESSAGE, .count = 1, .task = task, .extra = id },
+		       buf_span(&t->steps.scratch), text);
 }
 
 uint64_t steps_key(const struct tasks *t, struct span vnet, struct span principal, struct span type, struct span key)

@@ -20,7 +20,8 @@ bool steps_unapplied(const struct tasks *t, uint64_t task);
 
 /* `key` is 0, or the steps_key under which the task can be found for as long as it has its journal. */
 enum err steps_propose_begin(struct tasks *t, struct log *log, uint64_t task, uint64_t key, char text[256]) MUST_CHECK;
-enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, struct span entries, uint64_t now_ms, char text[256]) MUST_CHECK;
+enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, struct span entries, uint64_t now_ms,
+			   char text[256]) MUST_CHECK;
 /* ERR_EXISTS: the task has a message with this idempotency key already. */
 enum err steps_propose_send(struct tasks *t, struct log *log, uint64_t task, struct step message, struct span key, uint64_t now_ms,
 			    char text[256]) MUST_CHECK;
@@ -47,5 +48,6 @@ uint64_t steps_find(const struct tasks *t, uint64_t scope, struct span type, str
 
 /* ---- part 30 of a checkpoint, which is read after the tasks ---- */
 
+/* Writes every journal, or nothing if there is none. steps_get refuses a part that contradicts the tasks, and `text` says why. */
 void steps_put(const struct tasks *t, struct buf *out);
 enum err steps_get(struct tasks *t, struct span section, char text[256]) MUST_CHECK;
