@@ -7,7 +7,7 @@
 #include "broker/tasks/steps/steps.h"
 #include "task_search.h"
 
-enum { PAGE_BYTES = LIMIT_STEP_REQUEST, READ_RETRIES = 256 };
+enum { PAGE_BYTES = LIMIT_STEP_REQUEST, READ_RETRIES = 256, RECORD_OVERHEAD = 4096 };
 
 struct steps_request {
 	struct conn *c;
@@ -32,6 +32,16 @@ static enum err unreadable(struct steps_request *r, enum err e)
 	if (e == ERR_AGAIN || e == ERR_IO || e == ERR_RESOURCE_EXHAUSTED)
 		return refuse(r, ERR_UNAVAILABLE, "the task cannot be read from the disk now; try again");
 	return refuse(r, ERR_DAMAGED, "the journal of the task cannot be read: the log is damaged");
+}
+
+/* ERR_AGAIN: the next batch has room. With small segments, no batch may have room for a value that is within the protocol's limit. */
+static enum err check_room(struct steps_request *r, size_t bytes)
+{
+	const size_t most = r->s->config.batch_bytes - RECORD_OVERHEAD;
+	if (bytes <= most)
+		return log_has_room(r->s, RECORD_OVERHEAD + bytes) ? ERR_OK : ERR_AGAIN;
+	(void)snprintf(r->text, sizeof r->text, "the request has %zu bytes, and batch_size allows %zu; store large values as blobs", bytes, most);
+	return ERR_TOO_BIG;
 }
 
 static void reply_applied(struct pending *p, const struct applied *applied, bool inbox)
@@ -104,8 +114,8 @@ static enum err record(struct steps_request *r)
 {
 	struct span rest = r->m->spec;
 	enum err e = check_lease(r);
-	if (e == ERR_OK && !log_has_room(r->s, 4096 + rest.len))
-		return ERR_AGAIN;
+	if (e == ERR_OK)
+		e = check_room(r, rest.len);
 	for (struct step s; e == ERR_OK && !permit_all_blobs(r->c->session) && step_next(&rest, &s);)
 		if (s.e.payload == PAYLOAD_BLOB && !permit_blob_refs(r->c->session, s.value, r->text))
 			e = ERR_NOT_FOUND;
@@ -195,10 +205,10 @@ static enum err send_message(struct steps_request *r)
 		e = permit_send(r);
 	if (e == ERR_OK && m->code == PAYLOAD_BLOB && !permit_blob_refs(r->c->session, m->payload, r->text))
 		e = ERR_NOT_FOUND;
+	if (e == ERR_OK)
+		e = check_room(r, m->payload.len);
 	if (e != ERR_OK)
 		return e;
-	if (!log_has_room(r->s, 4096 + m->payload.len))
-		return ERR_AGAIN;
 	e = steps_propose_send(r->s->tasks, r->s->log, r->task, message, m->text, r->s->clock.wall_ms, r->text);
 	if (e != ERR_EXISTS)
 		return reply_when_applied(r, e);

@@ -138,6 +138,7 @@ void key_free(struct tasks *t, struct flow_key *key)
 	chain_leave(&key->unlogged);
 	chain_leave(&key->borrowing);
 	flow_heap_free(t, &key->borrowers);
+	fifo_free(t, &key->woken);
 	if (key->size > 0) {
 		flow_map_remove(t, &key->queue->keys, key->hash);
 		flow_count_units(t, key->queue, -KEY_UNITS);

@@ -221,6 +221,8 @@ void flow_lease_ended(struct tasks *t, struct queue *q, const struct hot *h)
 	fq->all->lenders -= lent;
 	if (kl) {
 		kl->key->lenders -= lent;
+		if (kl->key->woken.first)
+			woken_place_free(t, kl->key);
 		key_update(t, kl->key);
 	}
 	key_update(t, fq->all);

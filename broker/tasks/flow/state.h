@@ -163,6 +163,7 @@ struct flow_key {
 	struct chain_node recent, unlogged, borrowing;
 	struct key_lane own;         /* most keys need only this lane; it is in use if its `key` is set */
 	struct flow_heap borrowers;  /* children that may use a lender's place; the tie is the task. Entries may be stale */
+	struct fifo woken;           /* woken tasks that wait for a place of this key: see woken.c */
 	uint16_t weight;
 	uint8_t held;                /* enum flow_gate; GATES = by none */
 	uint8_t size, name[];
@@ -292,6 +293,7 @@ static inline uint32_t key_room(const struct flow_key *key, uint32_t lent)
 /* ---- woken.c ---- */
 
 struct hot *woken_front(struct tasks *t, struct flow_queue *fq); /* drops those that have left; NULL: there is none */
+void woken_place_free(struct tasks *t, struct flow_key *key);     /* brings one task back from the key's list */
 struct hot *woken_next(struct tasks *t, struct flow_queue *fq, const uint64_t *slots, uint32_t words); /* one that may start, or NULL */
 
 /* ---- waiting.c ---- */

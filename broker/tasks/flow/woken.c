@@ -1,10 +1,11 @@
 /* broker/tasks/flow/woken.c: a suspended task that wakes up needs a place under the concurrency limits, but no token of a rate limit.
  *
  * It waits in its lane like any other task. An empty bucket closes that lane, so the queue also lists such tasks, and a peek that has
- * found nothing looks at this list. The list may name tasks that have left their lane. */
+ * found nothing looks at this list. A task whose key has no free place moves to the key's list, so that it hides no task of another key.
+ * Each lease of that key that ends brings one task back. The lists may name tasks that have left their lane. */
 #include "state.h"
 
-enum { LOOKS_MAX = 16 };
+enum { LOOKS_MAX = 16, MOVES_MAX = 4096 };
 
 void flow_woken(struct tasks *t, struct queue *q, const struct hot *h)
 {
@@ -17,27 +18,53 @@ static struct hot *still_woken(struct tasks *t, const struct flow_queue *fq, uin
 	return h && h->suspended && h->place == PLACE_RETURNED && class_queue(h->class) == fq->id ? h : NULL;
 }
 
-struct hot *woken_front(struct tasks *t, struct flow_queue *fq)
+static struct hot *front_of(struct tasks *t, const struct flow_queue *fq, struct fifo *list)
 {
 	uint64_t first;
 	uint32_t count;
-	for (; fifo_front(t, &fq->woken, &first, &count); fifo_consume(&fq->woken, 1))
+	for (; fifo_front(t, list, &first, &count); fifo_consume(list, 1))
 		if (still_woken(t, fq, first))
 			return hot_find(t, first);
 	return NULL;
 }
 
-static bool may_start(struct tasks *t, struct flow_queue *fq, const struct hot *h, const uint64_t *slots, uint32_t words)
+struct hot *woken_front(struct tasks *t, struct flow_queue *fq)
+{
+	return front_of(t, fq, &fq->woken);
+}
+
+static void move_front(struct tasks *t, const struct hot *h, struct fifo *from, struct fifo *to)
+{
+	fifo_consume(from, 1);
+	fifo_push(t, to, h->task, 1);
+}
+
+void woken_place_free(struct tasks *t, struct flow_key *key)
+{
+	const struct hot *h = front_of(t, key->queue, &key->woken);
+	if (h)
+		move_front(t, h, &key->woken, &key->queue->woken);
+}
+
+/* The list in which the task has to wait, or NULL if it may start. */
+static struct fifo *list_to_wait_in(struct tasks *t, struct flow_queue *fq, const struct hot *h, const uint64_t *slots, uint32_t words)
 {
 	const uint32_t slot = hot_slot(t, h);
 	uint64_t bin;
 	if (slot / 64 >= words || (slots && !(slots[slot / 64] >> slot % 64 & 1)) ||
 	    (t->filter && !t->filter->takes(t->filter->ctx, slot, h->task, &bin)))
-		return false;
+		return &fq->woken;
 	const struct key_lane *kl = key_lane_get(t, fq, slot, class_priority(h->class), h->task);
-	if (kl && kl->key->version != fq->version)
-		key_update(t, kl->key);
-	return !kl || (key_room(kl->key, 0) > 0 && kl->key->paused_until_ms <= t->flow->now_ms);
+	if (!kl)
+		return NULL;
+	struct flow_key *key = kl->key;
+	if (key->version != fq->version)
+		key_update(t, key);
+	if (key_room(key, 0) == 0)
+		return &key->woken;
+	if (key_room(key, 0) > 1) /* its limit may have been raised */
+		woken_place_free(t, key);
+	return key->paused_until_ms > t->flow->now_ms ? &fq->woken : NULL;
 }
 
 struct hot *woken_next(struct tasks *t, struct flow_queue *fq, const uint64_t *slots, uint32_t words)
@@ -45,11 +72,12 @@ struct hot *woken_next(struct tasks *t, struct flow_queue *fq, const uint64_t *s
 	struct hot *h;
 	if (key_room(fq->all, 0) == 0 || fq->all->paused_until_ms > t->flow->now_ms)
 		return NULL;
-	for (uint32_t i = 0; i < LOOKS_MAX && (h = woken_front(t, fq)) != NULL; i++) {
-		if (may_start(t, fq, h, slots, words))
+	for (uint32_t looks = 0, moves = 0; looks < LOOKS_MAX && moves < MOVES_MAX && (h = woken_front(t, fq)) != NULL; moves++) {
+		struct fifo *list = list_to_wait_in(t, fq, h, slots, words);
+		if (!list)
 			return h;
-		fifo_consume(&fq->woken, 1);
-		fifo_push(t, &fq->woken, h->task, 1);
+		looks += list == &fq->woken;
+		move_front(t, h, &fq->woken, list);
 	}
 	return NULL;
 }

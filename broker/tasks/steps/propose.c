@@ -28,7 +28,8 @@ uint8_t *step_record_append(struct log *log, struct rec_step rec, struct span en
 static enum err propose(const struct tasks *t, struct log *log, struct rec_step rec, struct span entries, char text[256])
 {
 	if (!tasks_may_write(t, FORMAT_STEPS))
-		return refuse(ERR_UNSUPPORTED, "steps and messages need version 0.4.0 on every node of the cluster; finish the upgrade first", text);
+		return refuse(ERR_UNSUPPORTED, "steps and messages need version 0.4.0 on every node of the cluster, and one node is older or "
+					       "has not been reached yet; upgrade or start that node", text);
 	if (!step_record_append(log, rec, entries))
 		return refuse(ERR_RESOURCE_EXHAUSTED, "the log has no room now; try again", text);
 	return ERR_OK;
@@ -39,9 +40,10 @@ static enum err propose(const struct tasks *t, struct log *log, struct rec_step 
 enum err steps_holder(struct tasks *t, const struct task_ref *ref, struct holder **out, char text[256])
 {
 	const struct hot *h = ref->task ? hot_find(t, ref->task) : NULL;
-	if (h && h->place == PLACE_LIMBO)
+	const bool current = h && !h->settling && h->acquired == ref->attempt && h->epoch == ref->epoch;
+	if (current && h->place == PLACE_LIMBO)
 		return refuse(ERR_UNAVAILABLE, "the worker has not claimed its lease since the broker restarted; try again", text);
-	if (!h || !h->holder || h->settling || h->acquired != ref->attempt || h->epoch != ref->epoch)
+	if (!current || !h->holder)
 		return refuse(ERR_STALE_LEASE, "the lease of the task has ended", text);
 	*out = h->holder;
 	return ERR_OK;

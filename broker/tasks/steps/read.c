@@ -93,8 +93,9 @@ static enum err merge(struct tasks *t, struct log *log, uint64_t task, uint32_t 
 {
 	const struct journal *j = journal_of(t, task);
 	const uint32_t first = j->parts[*at].first;
+	const size_t room = log_append_room(log), most = MIN_OF(room - MIN_OF(room, sizeof(struct rec_step)), (size_t)MERGE_BYTES_MAX);
 	t->steps.scratch.len = 0;
-	enum err e = parts_read(log, j, at, end, 0, MERGE_BYTES_MAX, &t->steps.scratch);
+	enum err e = parts_read(log, j, at, end, 0, most, &t->steps.scratch);
 	if (e != ERR_OK)
 		return e;
 	const struct rec_step rec = { .op = STEP_OP_MERGE, .compacts = compacts, .count = part_end(j, *at - 1) - first, .task = task,

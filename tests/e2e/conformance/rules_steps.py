@@ -113,6 +113,32 @@ def the_limits_of_a_journal_warn_and_then_refuse(w: World, c: Client) -> None:
     assert any("of at most 1000 unread" in (reply["text"] or "") for reply in replies)
 
 
+@rule("18.2 18.4", segment_size="1MiB")
+def a_value_that_no_batch_can_hold_is_refused_for_good(w: World, c: Client) -> None:
+    worker, ref = running(w, c)
+    for size, want in ((512 * 1024, "TOO_BIG"), (500 * 1024, "OK")):
+        replies = record(worker, ref, step_entry("Run", "a", bytes(size))), send(c, ref["task"], payload=bytes(size))
+        same([code(reply) for reply in replies], [want] * 2)
+
+
+@rule("18.2", segment_size="256KiB")
+def compaction_moves_a_journal_that_is_larger_than_a_batch(w: World, c: Client) -> None:
+    worker, ref = running(w, c)
+    for number in range(8):
+        same(code(record(worker, ref, step_entry("Run", f"s{number}", bytes(50000)))), "OK")
+    want, oldest = summary(c, ref["task"]), min(w.data.glob("seg-*.log"))
+    c.do("Compact")
+    wait_until(lambda: not oldest.exists(), "the oldest segment is gone")
+    same(summary(c, ref["task"]), want)
+
+
+@rule("18.1")
+def only_a_lease_that_can_come_back_is_told_to_wait(w: World, c: Client) -> None:
+    _, ref = running(w, c)
+    w.restart(signal.SIGTERM)
+    same([code(w.client().ask("TaskJournal", **lease({**ref, "attempt": attempt}))) for attempt in (1, 2)], ["UNAVAILABLE", "STALE_LEASE"])
+
+
 @rule("18.3 18.4")
 def a_suspended_task_wakes_for_what_it_waits_for(w: World, c: Client) -> None:
     worker, ref = running(w, c)
@@ -148,6 +174,24 @@ def a_wake_up_needs_a_place_but_no_token(w: World, c: Client) -> None:
         same(worker.settle("Complete", ref := worker.ref())[0], "OK")
         same(ref["task"], task)
         worker.no_task()
+
+
+@rule("18.3")
+def a_wake_up_passes_any_number_that_cannot_start(w: World, c: Client) -> None:
+    c.do("QueueCreate", "t", settings={"rate": 41, "rate_period_ms": 3600000, "key_concurrency": 1})
+    worker = w.client(features=STEPS).work()
+    for key in ["busy"] * 40 + ["idle"]:
+        last = c.put(flow_key=key)
+        suspend(worker, begin(worker), ("Receive", "go"))
+    for task in range(last - 40, last + 1):
+        send(c, task)
+    refs = [worker.ref(), worker.ref()]
+    same([ref["task"] for ref in refs], [last - 40, last])
+    worker.settle("Complete", refs[0])
+    same((ref := worker.ref())["task"], last - 39)
+    c.do("QueueSet", "t", settings={"key_concurrency": 40})
+    worker.settle("Complete", ref)
+    same([worker.ref()["task"] for _ in range(38)], list(range(last - 38, last)))
 
 
 @rule("18.4", key_window="1s")
