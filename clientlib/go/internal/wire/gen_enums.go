@@ -54,58 +54,6 @@ const (
 	FrameKindBlobMore    FrameKind = 118
 )
 
-var namesOfFrameKind = map[FrameKind]string{
-	FrameKindHello:       "HELLO",
-	FrameKindWelcome:     "WELCOME",
-	FrameKindError:       "ERROR",
-	FrameKindPing:        "PING",
-	FrameKindPong:        "PONG",
-	FrameKindGoodbye:     "GOODBYE",
-	FrameKindMove:        "MOVE",
-	FrameKindSubmit:      "SUBMIT",
-	FrameKindConfirms:    "CONFIRMS",
-	FrameKindAwait:       "AWAIT",
-	FrameKindForget:      "FORGET",
-	FrameKindResults:     "RESULTS",
-	FrameKindUpdates:     "UPDATES",
-	FrameKindServe:       "SERVE",
-	FrameKindCredit:      "CREDIT",
-	FrameKindDeliver:     "DELIVER",
-	FrameKindReport:      "REPORT",
-	FrameKindReported:    "REPORTED",
-	FrameKindSignals:     "SIGNALS",
-	FrameKindRequest:     "REQUEST",
-	FrameKindReply:       "REPLY",
-	FrameKindWatch:       "WATCH",
-	FrameKindUnwatch:     "UNWATCH",
-	FrameKindChanges:     "CHANGES",
-	FrameKindSubscribe:   "SUBSCRIBE",
-	FrameKindSubscribed:  "SUBSCRIBED",
-	FrameKindUnsubscribe: "UNSUBSCRIBE",
-	FrameKindPublish:     "PUBLISH",
-	FrameKindPublished:   "PUBLISHED",
-	FrameKindEvents:      "EVENTS",
-	FrameKindEventCredit: "EVENT_CREDIT",
-	FrameKindInterest:    "INTEREST",
-	FrameKindCall:        "CALL",
-	FrameKindAnswer:      "ANSWER",
-	FrameKindInvoke:      "INVOKE",
-	FrameKindCallCancel:  "CALL_CANCEL",
-	FrameKindBind:        "BIND",
-	FrameKindBinding:     "BINDING",
-	FrameKindUnbind:      "UNBIND",
-	FrameKindCallCredit:  "CALL_CREDIT",
-	FrameKindBlobPut:     "BLOB_PUT",
-	FrameKindBlobState:   "BLOB_STATE",
-	FrameKindBlobChunk:   "BLOB_CHUNK",
-	FrameKindBlobEnd:     "BLOB_END",
-	FrameKindBlobGet:     "BLOB_GET",
-	FrameKindBlobData:    "BLOB_DATA",
-	FrameKindBlobMore:    "BLOB_MORE",
-}
-
-func (v FrameKind) String() string { return enumName(namesOfFrameKind, v) }
-
 type ErrorCode uint16
 
 const (
@@ -157,57 +105,6 @@ const (
 	ErrorCodeMemory            ErrorCode = 92
 )
 
-var namesOfErrorCode = map[ErrorCode]string{
-	ErrorCodeOk:                "OK",
-	ErrorCodeAgain:             "AGAIN",
-	ErrorCodeMalformed:         "MALFORMED",
-	ErrorCodeTooBig:            "TOO_BIG",
-	ErrorCodeUnknownKind:       "UNKNOWN_KIND",
-	ErrorCodeVersion:           "VERSION",
-	ErrorCodeNotReady:          "NOT_READY",
-	ErrorCodeInvalidInput:      "INVALID_INPUT",
-	ErrorCodeIntegrityMismatch: "INTEGRITY_MISMATCH",
-	ErrorCodeTimeout:           "TIMEOUT",
-	ErrorCodeNotFound:          "NOT_FOUND",
-	ErrorCodeExists:            "EXISTS",
-	ErrorCodeQueueFull:         "QUEUE_FULL",
-	ErrorCodeDiskFull:          "DISK_FULL",
-	ErrorCodeResourceExhausted: "RESOURCE_EXHAUSTED",
-	ErrorCodeStaleLease:        "STALE_LEASE",
-	ErrorCodeLateResult:        "LATE_RESULT",
-	ErrorCodeWrongState:        "WRONG_STATE",
-	ErrorCodeStaleSubmit:       "STALE_SUBMIT",
-	ErrorCodeDuplicateSession:  "DUPLICATE_SESSION",
-	ErrorCodePermission:        "PERMISSION",
-	ErrorCodeUnavailable:       "UNAVAILABLE",
-	ErrorCodeCancelled:         "CANCELLED",
-	ErrorCodeUnsupported:       "UNSUPPORTED",
-	ErrorCodeNotDelivered:      "NOT_DELIVERED",
-	ErrorCodeDoesNotUnderstand: "DOES_NOT_UNDERSTAND",
-	ErrorCodeSchemaMismatch:    "SCHEMA_MISMATCH",
-	ErrorCodeAmbiguous:         "AMBIGUOUS",
-	ErrorCodeIncompatible:      "INCOMPATIBLE",
-	ErrorCodeBlocked:           "BLOCKED",
-	ErrorCodeDisplaced:         "DISPLACED",
-	ErrorCodeSpill:             "SPILL",
-	ErrorCodeTransient:         "TRANSIENT",
-	ErrorCodePermanent:         "PERMANENT",
-	ErrorCodeDependency:        "DEPENDENCY",
-	ErrorCodeSecurity:          "SECURITY",
-	ErrorCodeInternal:          "INTERNAL",
-	ErrorCodeExpired:           "EXPIRED",
-	ErrorCodeLost:              "LOST",
-	ErrorCodeIo:                "IO",
-	ErrorCodeDamaged:           "DAMAGED",
-	ErrorCodeForeign:           "FOREIGN",
-	ErrorCodeLocked:            "LOCKED",
-	ErrorCodeNetwork:           "NETWORK",
-	ErrorCodeClosed:            "CLOSED",
-	ErrorCodeMemory:            "MEMORY",
-}
-
-func (v ErrorCode) String() string { return enumName(namesOfErrorCode, v) }
-
 const (
 	ReportFlagDelay     = 1
 	ReportFlagBlob      = 2
@@ -241,14 +138,6 @@ const (
 	MoveStageEverything MoveStage = 2
 )
 
-var namesOfMoveStage = map[MoveStage]string{
-	MoveStageNone:       "NONE",
-	MoveStageCalls:      "CALLS",
-	MoveStageEverything: "EVERYTHING",
-}
-
-func (v MoveStage) String() string { return enumName(namesOfMoveStage, v) }
-
 type PayloadKind uint8
 
 const (
@@ -256,14 +145,6 @@ const (
 	PayloadKindBlob      PayloadKind = 1
 	PayloadKindReference PayloadKind = 2
 )
-
-var namesOfPayloadKind = map[PayloadKind]string{
-	PayloadKindInline:    "INLINE",
-	PayloadKindBlob:      "BLOB",
-	PayloadKindReference: "REFERENCE",
-}
-
-func (v PayloadKind) String() string { return enumName(namesOfPayloadKind, v) }
 
 type Redelivery uint8
 
@@ -273,27 +154,12 @@ const (
 	RedeliverySafe    Redelivery = 2
 )
 
-var namesOfRedelivery = map[Redelivery]string{
-	RedeliveryDefault: "DEFAULT",
-	RedeliveryNever:   "NEVER",
-	RedeliverySafe:    "SAFE",
-}
-
-func (v Redelivery) String() string { return enumName(namesOfRedelivery, v) }
-
 type OnFailure uint8
 
 const (
 	OnFailureCancel OnFailure = 0
 	OnFailureRun    OnFailure = 1
 )
-
-var namesOfOnFailure = map[OnFailure]string{
-	OnFailureCancel: "CANCEL",
-	OnFailureRun:    "RUN",
-}
-
-func (v OnFailure) String() string { return enumName(namesOfOnFailure, v) }
 
 type Dedup uint8
 
@@ -305,16 +171,6 @@ const (
 	DedupLatestCancel Dedup = 4
 )
 
-var namesOfDedup = map[Dedup]string{
-	DedupNone:         "NONE",
-	DedupUnique:       "UNIQUE",
-	DedupDebounce:     "DEBOUNCE",
-	DedupLatest:       "LATEST",
-	DedupLatestCancel: "LATEST_CANCEL",
-}
-
-func (v Dedup) String() string { return enumName(namesOfDedup, v) }
-
 type Confirm uint8
 
 const (
@@ -322,14 +178,6 @@ const (
 	ConfirmAccepted Confirm = 1
 	ConfirmNone     Confirm = 2
 )
-
-var namesOfConfirm = map[Confirm]string{
-	ConfirmDurable:  "DURABLE",
-	ConfirmAccepted: "ACCEPTED",
-	ConfirmNone:     "NONE",
-}
-
-func (v Confirm) String() string { return enumName(namesOfConfirm, v) }
 
 type TaskState uint8
 
@@ -347,22 +195,6 @@ const (
 	TaskStateDead      TaskState = 10
 )
 
-var namesOfTaskState = map[TaskState]string{
-	TaskStateUnknown:   "UNKNOWN",
-	TaskStateScheduled: "SCHEDULED",
-	TaskStateReady:     "READY",
-	TaskStateLeased:    "LEASED",
-	TaskStateStarted:   "STARTED",
-	TaskStateDone:      "DONE",
-	TaskStateFailed:    "FAILED",
-	TaskStateCancelled: "CANCELLED",
-	TaskStateExpired:   "EXPIRED",
-	TaskStateLost:      "LOST",
-	TaskStateDead:      "DEAD",
-}
-
-func (v TaskState) String() string { return enumName(namesOfTaskState, v) }
-
 type UpdateKind uint8
 
 const (
@@ -372,16 +204,6 @@ const (
 	UpdateKindYield    UpdateKind = 3
 	UpdateKindState    UpdateKind = 4
 )
-
-var namesOfUpdateKind = map[UpdateKind]string{
-	UpdateKindNone:     "NONE",
-	UpdateKindProgress: "PROGRESS",
-	UpdateKindLog:      "LOG",
-	UpdateKindYield:    "YIELD",
-	UpdateKindState:    "STATE",
-}
-
-func (v UpdateKind) String() string { return enumName(namesOfUpdateKind, v) }
 
 type Phase uint8
 
@@ -396,20 +218,6 @@ const (
 	PhaseStepping     Phase = 7
 	PhaseRetry        Phase = 8
 )
-
-var namesOfPhase = map[Phase]string{
-	PhaseNone:         "NONE",
-	PhaseStarted:      "STARTED",
-	PhaseCancelling:   "CANCELLING",
-	PhaseInterrupting: "INTERRUPTING",
-	PhasePausing:      "PAUSING",
-	PhasePaused:       "PAUSED",
-	PhaseResuming:     "RESUMING",
-	PhaseStepping:     "STEPPING",
-	PhaseRetry:        "RETRY",
-}
-
-func (v Phase) String() string { return enumName(namesOfPhase, v) }
 
 type ReportVerb uint8
 
@@ -429,24 +237,6 @@ const (
 	ReportVerbResumed   ReportVerb = 12
 )
 
-var namesOfReportVerb = map[ReportVerb]string{
-	ReportVerbNone:      "NONE",
-	ReportVerbStart:     "START",
-	ReportVerbComplete:  "COMPLETE",
-	ReportVerbFail:      "FAIL",
-	ReportVerbRelease:   "RELEASE",
-	ReportVerbReject:    "REJECT",
-	ReportVerbExtend:    "EXTEND",
-	ReportVerbCancelled: "CANCELLED",
-	ReportVerbProgress:  "PROGRESS",
-	ReportVerbLog:       "LOG",
-	ReportVerbYield:     "YIELD",
-	ReportVerbPaused:    "PAUSED",
-	ReportVerbResumed:   "RESUMED",
-}
-
-func (v ReportVerb) String() string { return enumName(namesOfReportVerb, v) }
-
 type Signal uint8
 
 const (
@@ -463,22 +253,6 @@ const (
 	SignalPostponed    Signal = 10
 )
 
-var namesOfSignal = map[Signal]string{
-	SignalNone:         "NONE",
-	SignalCancel:       "CANCEL",
-	SignalLeaseLost:    "LEASE_LOST",
-	SignalDeadlineSoon: "DEADLINE_SOON",
-	SignalDrain:        "DRAIN",
-	SignalInterrupt:    "INTERRUPT",
-	SignalPause:        "PAUSE",
-	SignalResume:       "RESUME",
-	SignalStep:         "STEP",
-	SignalStop:         "STOP",
-	SignalPostponed:    "POSTPONED",
-}
-
-func (v Signal) String() string { return enumName(namesOfSignal, v) }
-
 type StepKind uint8
 
 const (
@@ -494,21 +268,6 @@ const (
 	StepKindRedrive  StepKind = 19
 )
 
-var namesOfStepKind = map[StepKind]string{
-	StepKindNone:     "NONE",
-	StepKindRun:      "RUN",
-	StepKindSleep:    "SLEEP",
-	StepKindReceive:  "RECEIVE",
-	StepKindChild:    "CHILD",
-	StepKindWait:     "WAIT",
-	StepKindMessage:  "MESSAGE",
-	StepKindChildEnd: "CHILD_END",
-	StepKindCancel:   "CANCEL",
-	StepKindRedrive:  "REDRIVE",
-}
-
-func (v StepKind) String() string { return enumName(namesOfStepKind, v) }
-
 type Overflow uint8
 
 const (
@@ -518,15 +277,6 @@ const (
 	OverflowReject     Overflow = 3
 )
 
-var namesOfOverflow = map[Overflow]string{
-	OverflowBlock:      "BLOCK",
-	OverflowDropOldest: "DROP_OLDEST",
-	OverflowDropNewest: "DROP_NEWEST",
-	OverflowReject:     "REJECT",
-}
-
-func (v Overflow) String() string { return enumName(namesOfOverflow, v) }
-
 type PublishStatus uint8
 
 const (
@@ -535,15 +285,6 @@ const (
 	PublishStatusDuplicate    PublishStatus = 2
 	PublishStatusRefused      PublishStatus = 3
 )
-
-var namesOfPublishStatus = map[PublishStatus]string{
-	PublishStatusAccepted:     "ACCEPTED",
-	PublishStatusNoSubscriber: "NO_SUBSCRIBER",
-	PublishStatusDuplicate:    "DUPLICATE",
-	PublishStatusRefused:      "REFUSED",
-}
-
-func (v PublishStatus) String() string { return enumName(namesOfPublishStatus, v) }
 
 type Verb uint16
 
@@ -658,119 +399,6 @@ const (
 	VerbBlobScrub          Verb = 166
 )
 
-var namesOfVerb = map[Verb]string{
-	VerbNone:               "NONE",
-	VerbTaskShow:           "TASK_SHOW",
-	VerbTaskList:           "TASK_LIST",
-	VerbTaskCancel:         "TASK_CANCEL",
-	VerbTaskRetry:          "TASK_RETRY",
-	VerbTaskPeek:           "TASK_PEEK",
-	VerbQueueList:          "QUEUE_LIST",
-	VerbQueueShow:          "QUEUE_SHOW",
-	VerbQueueCreate:        "QUEUE_CREATE",
-	VerbQueueSet:           "QUEUE_SET",
-	VerbQueuePurge:         "QUEUE_PURGE",
-	VerbQueuePause:         "QUEUE_PAUSE",
-	VerbQueueResume:        "QUEUE_RESUME",
-	VerbQueuePeek:          "QUEUE_PEEK",
-	VerbQueueRemove:        "QUEUE_REMOVE",
-	VerbDlqList:            "DLQ_LIST",
-	VerbDlqRedrive:         "DLQ_REDRIVE",
-	VerbDlqPurge:           "DLQ_PURGE",
-	VerbStats:              "STATS",
-	VerbWorkerList:         "WORKER_LIST",
-	VerbCheckpoint:         "CHECKPOINT",
-	VerbWorkerDrain:        "WORKER_DRAIN",
-	VerbWorkerKick:         "WORKER_KICK",
-	VerbWorkerShow:         "WORKER_SHOW",
-	VerbWorkerStop:         "WORKER_STOP",
-	VerbWorkerBlock:        "WORKER_BLOCK",
-	VerbWorkerUnblock:      "WORKER_UNBLOCK",
-	VerbWorkerBlocked:      "WORKER_BLOCKED",
-	VerbEntryRemove:        "ENTRY_REMOVE",
-	VerbTaskSend:           "TASK_SEND",
-	VerbTaskWhy:            "TASK_WHY",
-	VerbTaskFind:           "TASK_FIND",
-	VerbTaskUnique:         "TASK_UNIQUE",
-	VerbTaskJournal:        "TASK_JOURNAL",
-	VerbTaskRecord:         "TASK_RECORD",
-	VerbTaskInterrupt:      "TASK_INTERRUPT",
-	VerbTaskPause:          "TASK_PAUSE",
-	VerbTaskResume:         "TASK_RESUME",
-	VerbTaskStep:           "TASK_STEP",
-	VerbTaskTree:           "TASK_TREE",
-	VerbTaskMove:           "TASK_MOVE",
-	VerbTaskRerun:          "TASK_RERUN",
-	VerbTaskErase:          "TASK_ERASE",
-	VerbDlqRemove:          "DLQ_REMOVE",
-	VerbCompact:            "COMPACT",
-	VerbTypeRegister:       "TYPE_REGISTER",
-	VerbTypeList:           "TYPE_LIST",
-	VerbTypeShow:           "TYPE_SHOW",
-	VerbTypeCheck:          "TYPE_CHECK",
-	VerbTypeDiff:           "TYPE_DIFF",
-	VerbTypeRemove:         "TYPE_REMOVE",
-	VerbQueueBind:          "QUEUE_BIND",
-	VerbQueueUnbind:        "QUEUE_UNBIND",
-	VerbTopicList:          "TOPIC_LIST",
-	VerbSubscriptionAdd:    "SUBSCRIPTION_ADD",
-	VerbSubscriptionRemove: "SUBSCRIPTION_REMOVE",
-	VerbScheduleAdd:        "SCHEDULE_ADD",
-	VerbScheduleList:       "SCHEDULE_LIST",
-	VerbScheduleShow:       "SCHEDULE_SHOW",
-	VerbScheduleRemove:     "SCHEDULE_REMOVE",
-	VerbSchedulePause:      "SCHEDULE_PAUSE",
-	VerbScheduleResume:     "SCHEDULE_RESUME",
-	VerbScheduleRun:        "SCHEDULE_RUN",
-	VerbScheduleSet:        "SCHEDULE_SET",
-	VerbGroupList:          "GROUP_LIST",
-	VerbGroupShow:          "GROUP_SHOW",
-	VerbGroupMembers:       "GROUP_MEMBERS",
-	VerbGroupCancel:        "GROUP_CANCEL",
-	VerbRedriveStart:       "REDRIVE_START",
-	VerbRedriveList:        "REDRIVE_LIST",
-	VerbRedriveStop:        "REDRIVE_STOP",
-	VerbNodeReload:         "NODE_RELOAD",
-	VerbClusterShow:        "CLUSTER_SHOW",
-	VerbClusterAdd:         "CLUSTER_ADD",
-	VerbClusterRemove:      "CLUSTER_REMOVE",
-	VerbClusterTransfer:    "CLUSTER_TRANSFER",
-	VerbPrincipalAdd:       "PRINCIPAL_ADD",
-	VerbPrincipalSet:       "PRINCIPAL_SET",
-	VerbPrincipalRemove:    "PRINCIPAL_REMOVE",
-	VerbPrincipalList:      "PRINCIPAL_LIST",
-	VerbTokenAdd:           "TOKEN_ADD",
-	VerbTokenRotate:        "TOKEN_ROTATE",
-	VerbTokenRemove:        "TOKEN_REMOVE",
-	VerbTokenList:          "TOKEN_LIST",
-	VerbRuleAdd:            "RULE_ADD",
-	VerbRuleRemove:         "RULE_REMOVE",
-	VerbRuleList:           "RULE_LIST",
-	VerbAccessTest:         "ACCESS_TEST",
-	VerbAccessToken:        "ACCESS_TOKEN",
-	VerbIdentityList:       "IDENTITY_LIST",
-	VerbIdentityFree:       "IDENTITY_FREE",
-	VerbCertificateToken:   "CERTIFICATE_TOKEN",
-	VerbQueueWeigh:         "QUEUE_WEIGH",
-	VerbQueueLimit:         "QUEUE_LIMIT",
-	VerbQueueLimits:        "QUEUE_LIMITS",
-	VerbQueueDemand:        "QUEUE_DEMAND",
-	VerbQueueActivity:      "QUEUE_ACTIVITY",
-	VerbVnetList:           "VNET_LIST",
-	VerbVnetShow:           "VNET_SHOW",
-	VerbQueuePauseKey:      "QUEUE_PAUSE_KEY",
-	VerbQueueResumeKey:     "QUEUE_RESUME_KEY",
-	VerbBlobList:           "BLOB_LIST",
-	VerbBlobShow:           "BLOB_SHOW",
-	VerbBlobPin:            "BLOB_PIN",
-	VerbBlobUnpin:          "BLOB_UNPIN",
-	VerbBlobRemove:         "BLOB_REMOVE",
-	VerbBlobCollect:        "BLOB_COLLECT",
-	VerbBlobScrub:          "BLOB_SCRUB",
-}
-
-func (v Verb) String() string { return enumName(namesOfVerb, v) }
-
 type TopicKind uint8
 
 const (
@@ -778,14 +406,6 @@ const (
 	TopicKindTasks  TopicKind = 1
 	TopicKindEvents TopicKind = 2
 )
-
-var namesOfTopicKind = map[TopicKind]string{
-	TopicKindNone:   "NONE",
-	TopicKindTasks:  "TASKS",
-	TopicKindEvents: "EVENTS",
-}
-
-func (v TopicKind) String() string { return enumName(namesOfTopicKind, v) }
 
 type ChangeKind uint8
 
@@ -796,15 +416,6 @@ const (
 	ChangeKindLeft    ChangeKind = 3
 )
 
-var namesOfChangeKind = map[ChangeKind]string{
-	ChangeKindNone:    "NONE",
-	ChangeKindJoined:  "JOINED",
-	ChangeKindChanged: "CHANGED",
-	ChangeKindLeft:    "LEFT",
-}
-
-func (v ChangeKind) String() string { return enumName(namesOfChangeKind, v) }
-
 type BindingState uint8
 
 const (
@@ -814,13 +425,3 @@ const (
 	BindingStateDegraded BindingState = 3
 	BindingStateEnded    BindingState = 4
 )
-
-var namesOfBindingState = map[BindingState]string{
-	BindingStateNone:     "NONE",
-	BindingStateWaiting:  "WAITING",
-	BindingStateActive:   "ACTIVE",
-	BindingStateDegraded: "DEGRADED",
-	BindingStateEnded:    "ENDED",
-}
-
-func (v BindingState) String() string { return enumName(namesOfBindingState, v) }
