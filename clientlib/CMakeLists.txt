@@ -29,7 +29,7 @@ target_link_options(hillock_shared PRIVATE -Wl,--version-script=${CMAKE_CURRENT_
 target_link_options(hillock_shared PRIVATE -Wl,-z,nodelete)
 # Programs built beside it see the public headers and nothing else of this folder.
 set(headers hillock.h hillock_admin.h hillock_schedules.h hillock_tasks.h hillock_cluster.h hillock_access.h hillock_blob.h hillock_types.h
-  hillock_bridge.h hillock_flow.h hillock_sized.h)
+  hillock_bridge.h hillock_flow.h hillock_steps.h hillock_sized.h)
 foreach(header ${headers})
   configure_file(${header} include/${header} COPYONLY)
   set_property(TARGET hillock_shared APPEND PROPERTY PUBLIC_HEADER ${CMAKE_CURRENT_SOURCE_DIR}/${header})

@@ -790,6 +790,7 @@ HLK_API const char *hlk_version(void); /* "0.1.0" */
 #include "hillock_blob.h"
 #include "hillock_types.h"
 #include "hillock_bridge.h"
+#include "hillock_steps.h"
 #include "hillock_sized.h"
 
 #endif

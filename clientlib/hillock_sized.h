@@ -113,6 +113,20 @@ HLK_API int hlk_queue_limit_sized(struct hlk *c, const char *queue, const struct
 		size_t limit_size);
 HLK_API int hlk_queue_demand_sized(struct hlk *c, const struct hlk_demand_query *query, size_t query_size,
 		struct hlk_demand *total, size_t total_size, hlk_demand_fn *each, void *ctx);
+HLK_API int hlk_step_get_sized(struct hlk_task *task, const char *name, struct hlk_step *step, size_t step_size);
+HLK_API int hlk_step_put_sized(struct hlk_task *task, struct hlk_step *step, size_t step_size, const void *data,
+		size_t size);
+HLK_API int hlk_step_fail_sized(struct hlk_task *task, struct hlk_step *step, size_t step_size,
+		const struct hlk_step_failure *failure, size_t failure_size);
+HLK_API int hlk_step_receive_sized(struct hlk_task *task, const char *name, const char *topic, int64_t timeout_ms,
+		struct hlk_step *message, size_t message_size);
+HLK_API int hlk_step_submit_sized(struct hlk_task *task, const char *name, const struct hlk_submit_options *options,
+		size_t options_size, const void *payload, size_t size, uint64_t *child_out);
+HLK_API int hlk_step_wait_sized(struct hlk_task *task, const char *name, const uint64_t *children, size_t count,
+		struct hlk_step *failed, size_t failed_size);
+HLK_API int hlk_step_result_sized(struct hlk_task *task, uint64_t child, struct hlk_step *result, size_t result_size);
+HLK_API int hlk_task_send_sized(struct hlk *c, const struct hlk_message *message, size_t message_size,
+		uint64_t *task_out);
 
 #ifndef HLK_PLAIN
 static __inline__ int hlk_connect(const char *url, int timeout_ms, struct hlk **out, struct hlk_error *error)
@@ -368,6 +382,42 @@ static __inline__ int hlk_queue_demand(struct hlk *c, const struct hlk_demand_qu
 		hlk_demand_fn *each, void *ctx)
 {
 	return hlk_queue_demand_sized(c, query, sizeof *query, total, sizeof *total, each, ctx);
+}
+static __inline__ int hlk_step_get(struct hlk_task *task, const char *name, struct hlk_step *step)
+{
+	return hlk_step_get_sized(task, name, step, sizeof *step);
+}
+static __inline__ int hlk_step_put(struct hlk_task *task, struct hlk_step *step, const void *data, size_t size)
+{
+	return hlk_step_put_sized(task, step, sizeof *step, data, size);
+}
+static __inline__ int hlk_step_fail(struct hlk_task *task, struct hlk_step *step,
+		const struct hlk_step_failure *failure)
+{
+	return hlk_step_fail_sized(task, step, sizeof *step, failure, sizeof *failure);
+}
+static __inline__ int hlk_step_receive(struct hlk_task *task, const char *name, const char *topic, int64_t timeout_ms,
+		struct hlk_step *message)
+{
+	return hlk_step_receive_sized(task, name, topic, timeout_ms, message, sizeof *message);
+}
+static __inline__ int hlk_step_submit(struct hlk_task *task, const char *name, const struct hlk_submit_options *options,
+		const void *payload, size_t size, uint64_t *child_out)
+{
+	return hlk_step_submit_sized(task, name, options, sizeof *options, payload, size, child_out);
+}
+static __inline__ int hlk_step_wait(struct hlk_task *task, const char *name, const uint64_t *children, size_t count,
+		struct hlk_step *failed)
+{
+	return hlk_step_wait_sized(task, name, children, count, failed, sizeof *failed);
+}
+static __inline__ int hlk_step_result(struct hlk_task *task, uint64_t child, struct hlk_step *result)
+{
+	return hlk_step_result_sized(task, child, result, sizeof *result);
+}
+static __inline__ int hlk_task_send(struct hlk *c, const struct hlk_message *message, uint64_t *task_out)
+{
+	return hlk_task_send_sized(c, message, sizeof *message, task_out);
 }
 #endif
 

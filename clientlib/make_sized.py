@@ -12,7 +12,7 @@ import textwrap
 
 HERE = pathlib.Path(__file__).resolve().parent
 HEADERS = ("hillock.h", "hillock_admin.h", "hillock_schedules.h", "hillock_tasks.h", "hillock_cluster.h", "hillock_access.h",
-           "hillock_blob.h", "hillock_types.h", "hillock_bridge.h", "hillock_flow.h")
+           "hillock_blob.h", "hillock_types.h", "hillock_bridge.h", "hillock_flow.h", "hillock_steps.h")
 FROZEN = {"header", "limit", "blob", "reference", "attempt_row", "worker_entry_row", "worker_lease_row", "queue_settings", "setting"}
 # How a function's first parameter leads to its client.
 CLIENT_OF = {"hlk": "{}", "hlk_task": "{}->client", "hlk_call": "{}->client", "hlk_topic": "{0} ? {0}->client : NULL"}

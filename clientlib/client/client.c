@@ -58,7 +58,7 @@ int64_t client_deadline(struct hlk *c, int timeout_ms)
 	return timeout_ms < 0 ? INT64_MAX : client_now(c) + timeout_ms;
 }
 
-static bool random_fill(void *out, size_t size)
+bool random_fill(void *out, size_t size)
 {
 	return getrandom(out, size, 0) == (ssize_t)size;
 }

@@ -281,6 +281,8 @@ struct hlk_task {
 	struct time_limit limit;
 	uint32_t fetch;                  /* the transfer that brings its payload; until then the handler does not know of it */
 	struct buf fetched;
+	pthread_t handler_thread;        /* that is in its task handler now; 0: none */
+	struct replay *steps;            /* NULL: that handler has used no step */
 	void *object;                    /* what its shape made of the payload */
 	struct hlk_task_info info;
 };
@@ -305,6 +307,7 @@ struct worker {
 	bool listed;                              /* this connection has carried the list of its leases */
 	bool any_gone, draining, gave_up, forgot; /* gave_up: on acknowledgements. forgot: leases that the broker may still know */
 	struct chain batchers;           /* of the entries that have one */
+	struct chain step_requests;      /* that wait for their reply: see steps/exchange.c */
 	struct entry *running;           /* that of hlk_worker_run */
 	uint32_t serve_correlation;      /* of the last one, until it is answered */
 	int serve_code;
@@ -502,6 +505,7 @@ void error_fill(struct hlk_error *error, int code, const char *format, ...) PRIN
 int64_t client_clock_ms(void);
 int64_t client_now(struct hlk *c);     /* reads the clock and remembers it */
 uint64_t client_random(struct hlk *c);
+bool random_fill(void *out, size_t size); /* from the system */
 uint64_t client_hash(struct span bytes); /* never 0 */
 uint32_t client_correlation(struct hlk *c);
 int64_t client_deadline(struct hlk *c, int timeout_ms);

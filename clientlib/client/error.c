@@ -25,6 +25,8 @@ static enum hlk_error_kind kind_of(int code)
 	case HLK_TOO_BIG:
 	case HLK_CLOSED:
 	case HLK_INTERRUPTED:
+	case HLK_SUSPENDED:
+	case HLK_STEP_RUN:
 	case HLK_MEMORY: return HLK_KIND_USAGE;
 	default: return HLK_KIND_REFUSED;
 	}
@@ -76,14 +78,28 @@ const struct hlk_error *hlk_last_error(const struct hlk *c)
 	return &per_thread()->error;
 }
 
+/* The codes that only this library has, from HLK_INTERRUPTED on. */
+static const struct { const char *name, *text; } own_codes[] = {
+	{ "INTERRUPTED", "the wait was interrupted" },
+	{ "SUSPENDED", "the task must wait, so its handler has to return" },
+	{ "STEP_RUN", "the step has no outcome, and has to run" },
+	{ "STEP_FAILED", "a step or a child has failed for good" },
+};
+_Static_assert(HLK_INTERRUPTED + COUNT_OF(own_codes) == HLK_STEP_FAILED + 1, "a row for each code");
+
+static bool is_own(int code)
+{
+	return code >= HLK_INTERRUPTED && code <= HLK_STEP_FAILED;
+}
+
 const char *hlk_error_name(int code)
 {
-	return code == HLK_INTERRUPTED ? "INTERRUPTED" : err_name((uint32_t)code);
+	return is_own(code) ? own_codes[code - HLK_INTERRUPTED].name : err_name((uint32_t)code);
 }
 
 const char *hlk_error_text(int code)
 {
-	return code == HLK_INTERRUPTED ? "the wait was interrupted" : err_text((uint32_t)code);
+	return is_own(code) ? own_codes[code - HLK_INTERRUPTED].text : err_text((uint32_t)code);
 }
 
 const char *hlk_version(void)

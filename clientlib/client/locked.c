@@ -273,3 +273,9 @@ LOCKED(int, hlk_queue_limits, (struct hlk *c, const char *queue, hlk_key_limit_f
 		ctx), c, returned)
 LOCKED(int, hlk_queue_keys, (struct hlk *c, const char *queue, const char *key, uint32_t limit, hlk_key_fn *each,
 		void *ctx), (c, queue, key, limit, each, ctx), c, returned)
+LOCKED(int, hlk_step_key, (const struct hlk_task *task, const char *name, char key[HLK_STEP_KEY_BYTES]), (task, name,
+		key), task->client, returned)
+LOCKED(int, hlk_step_sleep, (struct hlk_task *task, const char *name, int64_t duration_ms), (task, name, duration_ms),
+		task->client, returned)
+LOCKED(int, hlk_step_wait_any, (struct hlk_task *task, const char *name, const uint64_t *children, size_t count,
+		uint64_t *first_out), (task, name, children, count, first_out), task->client, returned)

@@ -8,6 +8,7 @@
 #include "blob_impl.h"
 #include "clientlib/client/admin/key_pause.h"
 #include "wire/msg/failure_text.h"
+#include "steps/hooks.h"
 #include "wire/msg/late_ack.h"
 
 /* These are answered, and kept until they are: settling verbs and yields. */
@@ -184,6 +185,8 @@ static int settle(struct hlk_task *task, const struct report_item *item, struct 
 	ENSURE(c != NULL); /* settled twice */
 	if (client_inherited(c))
 		return fork_error(c);
+	if (task->steps)
+		steps_overrule(task);
 	if (task->ended)
 		return HLK_OK; /* by its handler or its signal callback, while the other was running */
 	if (task->lost)
@@ -351,6 +354,8 @@ static int complete(struct hlk_task *task, uint8_t flags, struct span data)
 {
 	struct hlk *c = task->client;
 	ENSURE(c != NULL); /* settled twice */
+	if (task->steps)
+		steps_overrule(task);
 	uint32_t yields = MAX_OF(task->next_yield, task->info.yielded);
 	const struct report_item item = { .verb = REPORT_COMPLETE, .flags = (uint8_t)(flags | (yields ? REPORT_FLAG_DELAY : 0)),
 					  .delay_ms = yields };
@@ -429,6 +434,11 @@ int hlk_release(struct hlk_task *task, int64_t delay_ms)
 	const struct report_item item = { .verb = REPORT_RELEASE, .delay_ms = bounded_ms(delay_ms),
 					  .flags = (delay_ms < 0 ? 0 : REPORT_FLAG_DELAY) | (unrun ? REPORT_FLAG_AWAIT : 0) };
 	return settle(task, &item, (struct span){ NULL, 0 });
+}
+
+void report_suspend(struct hlk_task *task, struct span waits)
+{
+	(void)settle(task, &(struct report_item){ .verb = REPORT_RELEASE, .flags = REPORT_FLAG_SUSPEND }, waits);
 }
 
 int hlk_pause_key(struct hlk_task *task, int64_t pause_ms)

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "client.h"
+#include "steps/hooks.h"
 
 void session_send(struct hlk *c, const struct msg *msg, uint32_t correlation)
 {
@@ -200,7 +201,8 @@ static void refused(struct hlk *c, uint32_t correlation, const struct msg_error 
 	}
 	if (correlation == 0 || producer_refused(c, correlation, code, text) || report_refused(c, correlation, code) ||
 	    publish_refused(c, correlation, code, text) || subscribe_refused(c, correlation, code, text) ||
-	    blob_refused(c, correlation, code, text) || binding_refused(c, correlation, code, text))
+	    blob_refused(c, correlation, code, text) || binding_refused(c, correlation, code, text) ||
+	    steps_reply(c, correlation, &(struct msg_reply){ .code = (uint16_t)code, .text = text }))
 		return;
 	const struct refusal_of r = { correlation, code };
 	if (callback_postponed(c))
@@ -248,7 +250,8 @@ static void ready_frame(struct hlk *c, const struct frame *frame, const struct m
 	case FRAME_CALL_CANCEL: holder_cancelled(c, &m->call_cancel); return;
 	case FRAME_CALL_CREDIT: holder_credit(c, &m->call_credit); return;
 	case FRAME_REPLY:
-		if (!entries_taken(c, frame->correlation) && !renew_reply(c, frame->correlation, &m->reply))
+		if (!entries_taken(c, frame->correlation) && !renew_reply(c, frame->correlation, &m->reply) &&
+		    !steps_reply(c, frame->correlation, &m->reply))
 			admin_take_reply(c, frame->correlation, &m->reply);
 		return;
 	case FRAME_HELLO:
@@ -350,6 +353,7 @@ void session_down(struct hlk *c)
 	blob_down(c);
 	publish_down(c);
 	admin_down(c);
+	steps_down(c);
 	directory_down(c);
 	binding_down(c);
 	holder_down(c);

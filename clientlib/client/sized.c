@@ -589,3 +589,86 @@ int hlk_queue_demand_sized(struct hlk *c, const struct hlk_demand_query *query, 
 	BACK(total);
 	return returned;
 }
+
+int hlk_step_get_sized(struct hlk_task *task, const char *name, struct hlk_step *step, size_t step_size)
+{
+	struct hlk_step step_whole;
+	struct hlk *locked = shared_enter(task->client);
+	int returned = hlk_step_get(task, name, WHOLE(step));
+	shared_leave(locked, returned);
+	BACK(step);
+	return returned;
+}
+
+int hlk_step_put_sized(struct hlk_task *task, struct hlk_step *step, size_t step_size, const void *data, size_t size)
+{
+	struct hlk_step step_whole;
+	struct hlk *locked = shared_enter(task->client);
+	int returned = hlk_step_put(task, WHOLE(step), data, size);
+	shared_leave(locked, returned);
+	BACK(step);
+	return returned;
+}
+
+int hlk_step_fail_sized(struct hlk_task *task, struct hlk_step *step, size_t step_size,
+		const struct hlk_step_failure *failure, size_t failure_size)
+{
+	struct hlk_step step_whole;
+	struct hlk_step_failure failure_whole;
+	struct hlk *locked = shared_enter(task->client);
+	int returned = hlk_step_fail(task, WHOLE(step), WHOLE(failure));
+	shared_leave(locked, returned);
+	BACK(step);
+	return returned;
+}
+
+int hlk_step_receive_sized(struct hlk_task *task, const char *name, const char *topic, int64_t timeout_ms,
+		struct hlk_step *message, size_t message_size)
+{
+	struct hlk_step message_whole;
+	struct hlk *locked = shared_enter(task->client);
+	int returned = hlk_step_receive(task, name, topic, timeout_ms, WHOLE(message));
+	shared_leave(locked, returned);
+	BACK(message);
+	return returned;
+}
+
+int hlk_step_submit_sized(struct hlk_task *task, const char *name, const struct hlk_submit_options *options,
+		size_t options_size, const void *payload, size_t size, uint64_t *child_out)
+{
+	struct hlk_submit_options options_whole;
+	struct hlk *locked = shared_enter(task->client);
+	int returned = hlk_step_submit(task, name, WHOLE(options), payload, size, child_out);
+	shared_leave(locked, returned);
+	return returned;
+}
+
+int hlk_step_wait_sized(struct hlk_task *task, const char *name, const uint64_t *children, size_t count,
+		struct hlk_step *failed, size_t failed_size)
+{
+	struct hlk_step failed_whole;
+	struct hlk *locked = shared_enter(task->client);
+	int returned = hlk_step_wait(task, name, children, count, WHOLE(failed));
+	shared_leave(locked, returned);
+	BACK(failed);
+	return returned;
+}
+
+int hlk_step_result_sized(struct hlk_task *task, uint64_t child, struct hlk_step *result, size_t result_size)
+{
+	struct hlk_step result_whole;
+	struct hlk *locked = shared_enter(task->client);
+	int returned = hlk_step_result(task, child, WHOLE(result));
+	shared_leave(locked, returned);
+	BACK(result);
+	return returned;
+}
+
+int hlk_task_send_sized(struct hlk *c, const struct hlk_message *message, size_t message_size, uint64_t *task_out)
+{
+	struct hlk_message message_whole;
+	struct hlk *locked = shared_enter(c);
+	int returned = hlk_task_send(c, WHOLE(message), task_out);
+	shared_leave(locked, returned);
+	return returned;
+}

@@ -13,6 +13,7 @@
 
 #include "client.h"
 #include "clientlib/client/admin/key_pause.h"
+#include "steps/hooks.h"
 
 enum { TIMED_GROUP = 8 };
 
@@ -67,6 +68,7 @@ void task_free(struct hlk_task *task)
 		batch_leave(task);
 	task->entry->credit->coming -= !task->known;
 	entry_hold(task->client, task->entry, -1);
+	task->handler_thread = 0;
 	task->client = NULL; /* a second settling of it is noticed */
 	task->next = w->free;
 	w->free = task;
@@ -229,9 +231,13 @@ static int64_t call_handler(struct hlk *c, struct hlk_task *task, int64_t before
 		client_flush(c);
 		before_us = worker_clock_us();
 	}
+	task->handler_thread = pthread_self();
 	bool opened = loop_open(c->loop, true);
 	e->task(c, task, e->ctx);
 	callback_leave(c, opened);
+	task->handler_thread = 0; /* if the task was freed, its slab is still there */
+	if (task->steps)
+		steps_finish(task);
 	if (e->untimed > 0 && opened && c->handlers.tasks.first && !e->threads) {
 		e->untimed--;
 		return before_us;

@@ -166,7 +166,7 @@ static enum err family_verb(struct mock *m, struct answer *a, const struct msg_r
 	uint32_t count = mock_family(m, t->id, tree ? UINT32_MAX : 1, false, &family);
 	enum err first = ERR_OK;
 	for (uint32_t i = 0; i < count; i++) {
-		enum err e = (interrupt ? mock_interrupt : mock_task_cancel)(m, family[i], r->text);
+		enum err e = (interrupt ? mock_interrupt : mock_steps_cancel)(m, family[i], r->text);
 		a->msg.reply.count += e == ERR_OK;
 		if (e != ERR_OK && (i == 0 && !tree))
 			first = refuse(a, e, "the task has already finished");
@@ -269,6 +269,10 @@ void mock_request(struct mock *m, const struct msg_request *r, uint32_t correlat
 {
 	if (r->verb >= VERB_BLOB_LIST && r->verb <= VERB_BLOB_SCRUB) {
 		mock_blob_request(m, r, correlation);
+		return;
+	}
+	if (r->verb == VERB_TASK_JOURNAL || r->verb == VERB_TASK_RECORD || r->verb == VERB_TASK_SEND) {
+		mock_steps_request(m, r, correlation);
 		return;
 	}
 	struct answer *a = calloc(1, sizeof *a);

@@ -99,7 +99,7 @@ static bool gate_allows(const struct mock *m, const struct mock_task *t, const s
 		return false;
 	if (l.concurrency > 0 && gate->running >= l.concurrency && gate->running - lent_places(m, t, gate) >= l.concurrency)
 		return false;
-	return l.rate == 0 || spent_now(m, gate, l) + (double)MIN_OF((int64_t)t->cost, l.burst) <= (double)l.burst + rounding;
+	return l.rate == 0 || t->cost == 0 || spent_now(m, gate, l) + (double)MIN_OF((int64_t)t->cost, l.burst) <= (double)l.burst + rounding;
 }
 
 bool mock_flow_allows(const struct mock *m, const struct mock_task *t)

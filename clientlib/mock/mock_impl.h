@@ -1,6 +1,6 @@
 /* clientlib/mock/mock_impl.h: the broker in memory behind mock://. Private to mock.c (frames), mock_tasks.c (the task machine),
  * mock_life.c (what becomes known of a task in work), mock_directory.c (entries, watches, reservations), mock_call.c (calls),
- * mock_event.c (events), mock_blob.c (blobs) and mock_admin.c (requests).
+ * mock_event.c (events), mock_blob.c (blobs), mock_steps.c (journals) and mock_admin.c (requests).
  *
  * 1. It speaks the wire protocol to the client above it, so the client's own code paths are what a test runs.
  * 2. Its clock moves by hlk_mock_advance alone, and nothing in it is random: a test repeats exactly.
@@ -48,7 +48,7 @@ struct mock_task {
 	char *type, *key, *reason, *order_key, *progress_text, *principal;
 	char *unique_key;
 	struct mock_gate *gate;          /* of its flow key; NULL: it has none */
-	uint32_t cost;
+	uint32_t cost;                   /* 0 while it is suspended */
 	uint64_t key_until_ms;           /* when its idempotency key is forgotten */
 	uint32_t progress;               /* millionths */
 	uint64_t parent, root, close_at_ms, heartbeat_ms, silent_at_ms;
@@ -57,6 +57,7 @@ struct mock_task {
 	struct buf *yields;
 	uint8_t *yield_kinds;
 	uint32_t yield_count;
+	struct mock_journal *journal;    /* NULL: it has neither steps nor messages */
 };
 
 struct mock_entry {
@@ -208,6 +209,15 @@ void mock_blob_request(struct mock *m, const struct msg_request *r, uint32_t cor
 bool mock_payload_there(const struct mock *m, uint8_t kind, struct span bytes); /* false: a blob that is not there */
 void mock_blobs_forget(struct mock *m);
 void mock_blobs_free(struct mock *m);
+
+/* ---- mock_steps.c ---- */
+void mock_steps_request(struct mock *m, const struct msg_request *r, uint32_t correlation);
+uint64_t mock_steps_suspend(struct mock *m, struct mock_task *t, struct span data); /* returns the task's delay */
+void mock_steps_delivered(struct mock_task *t);
+void mock_steps_ended(struct mock *m, const struct mock_task *child); /* adds its end to its parent's journal */
+enum err mock_steps_cancel(struct mock *m, struct mock_task *t, struct span reason); /* mock_task_cancel, if it has no steps */
+void mock_steps_redriven(struct mock *m, struct mock_task *t);
+void mock_steps_free(struct mock_task *t);
 
 /* ---- mock_admin.c ---- */
 void mock_request(struct mock *m, const struct msg_request *r, uint32_t correlation);

@@ -223,6 +223,7 @@ void mock_task_settle(struct mock *m, struct mock_task *t, enum task_state state
 	t->queue->expired_total += state == TASK_EXPIRED;
 	t->queue->dead_total += state == TASK_DEAD;
 	mock_task_state(m, t, state);
+	mock_steps_ended(m, t);
 	if (t->want_result || t->awaited)
 		mock_send_result(m, t);
 	t->awaited = false;
@@ -296,6 +297,7 @@ enum err mock_task_report(struct mock *m, const struct report_item *item, struct
 		return ERR_NOT_FOUND;
 	if (item->verb == REPORT_COMPLETE && delay > t->yield_count)
 		return ERR_AGAIN;
+	const uint64_t release_ms = item->flags & REPORT_FLAG_SUSPEND ? mock_steps_suspend(m, t, data) : (uint64_t)MAX_OF(delay, 0);
 	switch ((enum report_verb)item->verb) {
 	case REPORT_START: started(m, t); break;
 	case REPORT_PROGRESS:
@@ -305,7 +307,7 @@ enum err mock_task_report(struct mock *m, const struct report_item *item, struct
 	case REPORT_YIELD: code = mock_yield(m, t, item->app_code, kind, data); break;
 	case REPORT_COMPLETE: t->app_code = item->app_code; mock_task_done(m, t, kind, data); break;
 	case REPORT_FAIL: t->app_code = item->app_code; mock_task_failed(m, t, (enum err)item->class_code, delay, data); break;
-	case REPORT_RELEASE: release(m, t, (uint64_t)MAX_OF(delay, 0), item->flags & REPORT_FLAG_PAUSE_KEY); break;
+	case REPORT_RELEASE: release(m, t, release_ms, item->flags & REPORT_FLAG_PAUSE_KEY); break;
 	case REPORT_REJECT: t->app_code = item->app_code; mock_task_settle(m, t, TASK_DEAD, ERR_PERMANENT, data); break;
 	case REPORT_CANCELLED: mock_task_settle(m, t, TASK_CANCELLED, ERR_CANCELLED, data); break;
 	case REPORT_EXTEND: /* leases of a live session do not end here */
@@ -337,6 +339,7 @@ void mock_task_again(struct mock *m, struct mock_task *t)
 	t->failed = 0;
 	t->code = 0;
 	t->settled_ms = t->expires_ms = t->cancel_ms = 0;
+	mock_steps_redriven(m, t);
 	back_to_waiting(m, t, 0);
 }
 
@@ -413,6 +416,7 @@ static void deliver(struct mock *m, struct mock_entry *e, struct mock_task *t)
 	t->started_ms = 0;
 	mock_task_state(m, t, TASK_LEASED);
 	mock_flow_delivered(m, t);
+	mock_steps_delivered(t);
 	const struct deliver_item item = { t->id, t->attempt, (uint32_t)t->payload.len };
 	const struct msg_deliver d = { .entry = e->id, .epoch = m->epoch, .lease_ms = (uint32_t)MIN_OF(t->queue->settings.lease_ms, UINT32_MAX),
 				       .principal = span_str(t->principal), .head = buf_span(&t->head), .queue = span_str(t->queue->name),
@@ -443,6 +447,7 @@ void mock_tasks_free(struct mock *m)
 		buf_free(&t->result);
 		buf_free(&t->requirements);
 		buf_free(&t->adopters);
+		mock_steps_free(t);
 		for (uint32_t y = 0; y < t->yield_count; y++)
 			buf_free(&t->yields[y]);
 		free(t->yields);

@@ -3,6 +3,7 @@
 
 Usage: examples.py BUILD_DIR [TEST...]"""
 
+import re
 import signal
 import subprocess
 
@@ -65,6 +66,20 @@ def the_pool_worker_cancels_one_job_and_returns_another_at_a_second_signal(scrat
     equal(worker.end(), 0, "exit")
     row = broker.ask("task", "show", returned)
     equal((row["state"], row["failed"]), ("ready", 0), "the job that was returned")
+
+
+def the_steps_worker_charges_once_and_refunds_after_a_cancel(scratch):
+    broker = Broker(scratch / "data")
+    task = int(run("submit", broker.url, "t.Order", "x"))
+    with subprocess.Popen([PATHS["example_steps"], broker.url, "t.Order"], stdout=subprocess.PIPE, text=True) as worker:
+        try:
+            wait_until(lambda: broker.ask("task", "show", task)["state"] == "scheduled", "the suspension")
+            broker.ask("task", "cancel", task)
+            wait_until(lambda: broker.ask("task", "show", task)["state"] == "cancelled", "the cancellation")
+        finally:
+            worker.kill()
+        printed = re.sub("[0-9a-f]{16}", "STORE", worker.communicate()[0])
+    equal(printed, f"charge STORE-{task}-charge\nrefund STORE-{task}-refund\n", "the calls to the bank")
 
 
 def the_asynchronous_pair_moves_many(scratch):
@@ -137,7 +152,7 @@ def without_a_broker_they_say_so(_):
 
 main([submit_worker_and_await_pass_a_result_on, a_file_goes_in_and_a_file_comes_out, a_sensor_leaves_its_last_value_to_those_who_come_later,
       the_synchronous_worker_stops_on_a_signal, the_asynchronous_pair_moves_many,
-      the_pool_worker_cancels_one_job_and_returns_another_at_a_second_signal,
+      the_pool_worker_cancels_one_job_and_returns_another_at_a_second_signal, the_steps_worker_charges_once_and_refunds_after_a_cancel,
       the_generator_streams_its_items_in_order, many_parts_are_put_together_by_one_callback,
       a_gpu_worker_gets_what_it_has_the_hardware_for, add_one_is_found_through_the_directory_and_called,
       a_reservation_heals_when_a_holder_is_killed, the_mock_needs_no_broker, without_a_broker_they_say_so])

@@ -156,6 +156,11 @@ static bool may_wait(struct hlk *c, const struct handler_wait *w)
 	return again && w->steps == 0;
 }
 
+bool handler_may_block(struct hlk *c)
+{
+	return may_wait(c, &(struct handler_wait){ .must = true });
+}
+
 bool handler_wait(struct hlk *c, struct handler_wait *w)
 {
 	struct shared *s = &c->loop->shared;

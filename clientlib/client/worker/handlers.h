@@ -31,6 +31,7 @@ void handlers_close(struct hlk *c);    /* runs the callbacks of what has been re
  * `interrupted` is set, or else HLK_AGAIN. */
 struct handler_wait { bool must, interrupted; uint32_t steps; int64_t until_ms; }; /* must: wait, also in an event loop */
 bool handler_wait(struct hlk *c, struct handler_wait *w);
+bool handler_may_block(struct hlk *c); /* can handler_wait take steps here, with `must`? */
 
 /* ---- notices.c ---- */
 /* Appends a call of `fn` to handlers.notices or handlers.later. `args` and `data` are copied; `data` gets a zero byte behind it. */

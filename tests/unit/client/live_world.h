@@ -17,6 +17,19 @@
 
 struct live { pid_t pid; char dir[40], url[64]; };
 
+static inline void live_run(struct live *b)
+{
+	char path[64];
+	(void)snprintf(path, sizeof path, "%s/conf", b->dir);
+	b->pid = fork();
+	assert_true(b->pid >= 0);
+	if (b->pid > 0)
+		return;
+	(void)prctl(PR_SET_PDEATHSIG, SIGKILL);
+	(void)execl(HILLOCKD, "hillockd", "--config", path, "--listen", b->url, (char *)NULL);
+	_exit(127);
+}
+
 static inline void live_start(struct live *b, const char *settings)
 {
 	char path[64];
@@ -28,13 +41,15 @@ static inline void live_start(struct live *b, const char *settings)
 	assert_non_null(file);
 	(void)fprintf(file, "data = \"%s/data\"\nlog_level = error\nsandbox = false\n%s", b->dir, settings);
 	assert_int_equal(fclose(file), 0);
-	b->pid = fork();
-	assert_true(b->pid >= 0);
-	if (b->pid > 0)
-		return;
-	(void)prctl(PR_SET_PDEATHSIG, SIGKILL);
-	(void)execl(HILLOCKD, "hillockd", "--config", path, "--listen", b->url, (char *)NULL);
-	_exit(127);
+	live_run(b);
+}
+
+/* Kills the broker, and starts it again with its data. */
+static inline void live_restart(struct live *b)
+{
+	assert_int_equal(kill(b->pid, SIGKILL), 0);
+	assert_int_equal(waitpid(b->pid, NULL, 0), b->pid);
+	live_run(b);
 }
 
 static inline int live_remove(const char *path, const struct stat *info, int kind, struct FTW *where)

@@ -187,6 +187,7 @@ static int unserve_service(void) { return hlk_unserve_service(x.c, "t", NULL, NU
 static int list_tasks(void) { return hlk_task_list(x.c, "t", "ready", 1, room, no_hlk_task_row_fn, NULL); }
 static int configure_queue(void) { return hlk_queue_configure(x.c, "t", &(struct hlk_setting){ "max_attempts", 1 }, 1); }
 static int limit_keys(void) { return hlk_queue_limit(x.c, "t", &(struct hlk_key_limit){ .pattern = "k", .concurrency = 1 }); }
+static int send_message(void) { return hlk_task_send(x.c, &(struct hlk_message){ .task = 1, .topic = "t" }, NULL); }
 static int read_payload(void) { return hlk_payload_read_wait(x.c, &absent_blob, 1, PATIENCE_MS, &(const void *){ 0 }, &(size_t){ 0 }); }
 static int save_payload(void) { return hlk_payload_file_wait(x.c, &absent_blob, "payload", PATIENCE_MS); }
 
@@ -204,6 +205,7 @@ static const struct function *with_arguments_that_wait(const struct function *fu
 		{ "hlk_task_list", list_tasks, "" },
 		{ "hlk_queue_configure", configure_queue, "" },
 		{ "hlk_queue_limit", limit_keys, "" },
+		{ "hlk_task_send", send_message, "" },
 		{ "hlk_payload_read_wait", read_payload, "" },
 		{ "hlk_payload_file_wait", save_payload, "" },
 		{ "hlk_blob_put_wait", put_blob, "" },
@@ -224,10 +226,11 @@ static void a_signal_ends_every_function_that_waits_and_the_client_works_on(void
 		const struct function *function = with_arguments_that_wait(&functions[i]);
 		one_round(frozen.url, function, BROKER_FROZEN, i);
 		waited += x.waited;
-		if (!x.waited && (function != &functions[i] || strstr(function->name, "_wait")))
+		/* Steps wait only in a handler of hlk_worker_run: test_client_live_steps_workers.c interrupts each of them. */
+		if (!x.waited && (function != &functions[i] || (strstr(function->name, "_wait") && !strstr(function->name, "hlk_step_"))))
 			fail_msg("%s did not wait", function->name);
 	}
-	assert_true(waited >= 126);
+	assert_true(waited >= 127);
 	live_kill(&frozen);
 }
 

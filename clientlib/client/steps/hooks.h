@@ -1,0 +1,24 @@
+/* clientlib/client/steps/hooks.h: what the rest of the client calls for durable steps. Private.
+ *
+ *   calls.c (the public functions) -> replay.c (one delivery) -> journal.c (the entries, by name)
+ *   send.c, replay.c -> exchange.c (requests and blobs that a handler waits for) */
+#pragma once
+
+#include "clientlib/client/client.h"
+
+/* ---- replay.c, for a task whose `steps` is not NULL ---- */
+/* The handler is about to settle the task. If a step has ended the delivery, this settles it first.
+ */
+void steps_overrule(struct hlk_task *task);
+/* The handler has returned. Settles the task if that is still open, and frees its steps. */
+void steps_finish(struct hlk_task *task);
+
+/* ---- exchange.c ---- */
+/* Takes the answer to a request of steps. False: the correlation belongs to something else. */
+bool steps_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *reply);
+void steps_down(struct hlk *c); /* the connection is gone, so its requests are sent again */
+
+/* ---- report.c ---- */
+/* Settles the task with a Release that suspends it. `waits` is a struct step_suspend and its lines.
+ */
+void report_suspend(struct hlk_task *task, struct span waits);

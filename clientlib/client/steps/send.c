@@ -1,0 +1,66 @@
+/* clientlib/client/steps/send.c: messages for tasks. Each has a key, so the request can be repeated
+ * after a reconnect. */
+#include "exchange.h"
+
+static int message_check(struct hlk *c, const struct hlk_message *m)
+{
+	const size_t type = span_str(m->type).len, task_key = span_str(m->task_key).len,
+		     submitter = span_str(m->submitter).len;
+	if (m->task ? type + task_key + submitter > 0 : type == 0 || task_key == 0)
+		return error_set(
+		    c, HLK_INVALID_INPUT,
+		    "a message needs either a task's id, or its type and its idempotency key");
+	if (!step_name_ok(span_str(m->topic)))
+		return error_set(c, HLK_INVALID_INPUT,
+				 "a topic must have 1 to %d bytes and no control character",
+				 LIMIT_NAME_BYTES);
+	if (MAX_OF(type, submitter) > LIMIT_NAME_BYTES)
+		return error_set(c, HLK_TOO_BIG,
+				 "the type or the submitter is longer than %d bytes",
+				 LIMIT_NAME_BYTES);
+	if (MAX_OF(task_key, span_str(m->key).len) > LIMIT_KEY_BYTES)
+		return error_set(c, HLK_TOO_BIG,
+				 "the key of the task or of the message is longer than %d bytes",
+				 LIMIT_KEY_BYTES);
+	return exchange_allowed(c);
+}
+
+int hlk_task_send(struct hlk *c, const struct hlk_message *message, uint64_t *task_out)
+{
+	struct exchange x = { .client = c, .deadline_ms = client_deadline(c, c->timeout_ms) };
+	struct exchange_reply reply = { .count = 0 };
+	struct step entry = { .value = span_of(message->data, message->size) };
+	struct blob_ref ref;
+	uint64_t random[2];
+	char random_key[2 * sizeof random + 1];
+	int code = message_check(c, message);
+	if (code == HLK_OK && !random_fill(random, sizeof random))
+		code = error_set(c, HLK_RESOURCE_EXHAUSTED,
+				 "cannot get random bytes for the key of the message");
+	if (code == HLK_OK)
+		code = exchange_spill(&x, &entry, &ref);
+	if (code != HLK_OK)
+		return outcome_error(c, NULL);
+	hex_print((const uint8_t *)random, sizeof random, random_key);
+	const struct msg_request request = {
+		.verb = VERB_TASK_SEND,
+		.tasks = { &message->task, message->task != 0 },
+		.type = span_str(message->type),
+		.key = span_str(message->task_key),
+		.worker = span_str(message->submitter),
+		.name = span_str(message->topic),
+		.text = span_str(message->key && *message->key ? message->key : random_key),
+		.code = entry.e.payload,
+		.payload = entry.value,
+		.has_payload = true
+	};
+	code = exchange_request(&x, &request, &reply);
+	buf_free(&reply.page);
+	if (code != HLK_OK)
+		return x.unanswered ? outcome_error(c, OUTCOME_UNKNOWN_CHANGE) : code;
+	if (reply.text[0])
+		notify_state(c, true, reply.text);
+	if (task_out)
+		*task_out = reply.count;
+	return HLK_OK;
+}

@@ -1,0 +1,105 @@
+/* hillock_steps.h: the part of hillock.h about durable steps. Programs include hillock.h, which includes this file. */
+#include "hillock.h"
+#ifndef HILLOCK_STEPS_H
+#define HILLOCK_STEPS_H
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/* ---------------------------------------------------------------- durable steps */
+
+/* A handler with steps runs from the top after each failure or wait, and a finished step returns its stored outcome. A step's name has 1
+ * to 200 bytes without control characters, and one delivery can use it once. Call these functions from the task's own handler, under
+ * hlk_worker_run or hlk_worker_run_pool. They block until the broker has stored the outcome, also across reconnects. In an event loop, a
+ * batch handler or another thread they return HLK_WRONG_STATE.
+ *
+ * When a step returns anything but HLK_OK or HLK_STEP_RUN, the handler can simply return, and the library settles the task. So a handler
+ * with steps cannot keep its task to settle it later: returning with neither an error nor a result makes the task a dead letter.
+ *
+ * HLK_STEP_FAILED, HLK_TIMEOUT and HLK_CANCELLED are stored outcomes, after which you can run more steps, for example to compensate. If
+ * you then return without settling, the last of them counts: HLK_CANCELLED cancels the task, and the other two make it a dead letter.
+ *
+ * Every other code ends the delivery: later steps return it again, and the library ignores how you settle the task. After HLK_SUSPENDED
+ * the task waits at the broker, and after HLK_INTERRUPTED it returns to its queue. Neither uses an attempt. A temporary error fails the
+ * attempt. Misuse and HLK_TOO_BIG make the task a dead letter. HLK_CANCELLED also ends the delivery if the task was interrupted, or was
+ * cancelled before its first step. */
+enum {
+	HLK_SUSPENDED = 201,   /* the task must wait: return from the handler */
+	HLK_STEP_RUN = 202,    /* the step has no outcome: do its work, then call hlk_step_put or hlk_step_fail */
+	HLK_STEP_FAILED = 203, /* the step or the child has failed for good */
+};
+
+/* The outcome of a step. Its pointers are valid until the handler returns. */
+struct hlk_step {
+	const char *name;
+	const void *data;           /* the value, or the error text after HLK_STEP_FAILED; a zero byte follows it */
+	size_t size;
+	enum hlk_payload_kind kind; /* HLK_INLINE, since blobs are downloaded; HLK_REFERENCE if a child or a sender gave one */
+	int code;                   /* after HLK_STEP_FAILED: the failure class */
+	uint32_t attempt;           /* the attempt that is due, or the last one; the first is 1 */
+	uint64_t child;             /* the child whose result or error this is; otherwise 0 */
+};
+
+/* Returns the stored outcome of a step, or HLK_STEP_RUN. The step is then open until you put it or fail it. Several steps can be open at
+ * once, and you can still put or fail them after HLK_SUSPENDED. */
+HLK_FIT int hlk_step_get(struct hlk_task *task, const char *name, struct hlk_step *step);
+/* Stores the value of an open step, and fills *step as a replay would. A large value becomes a blob. */
+HLK_FIT int hlk_step_put(struct hlk_task *task, struct hlk_step *step, const void *data, size_t size);
+
+struct hlk_step_failure {
+	int code;                /* a failure class, as for hlk_fail. A class that is not retried there is final here */
+	const char *text;
+	uint32_t max_attempts;   /* of this step, up to 65535; 0 = 5 */
+	uint64_t backoff_min_ms; /* the delay after the first attempt, which then doubles; 0 = 1 second */
+	uint64_t backoff_max_ms; /* 0 = 5 minutes */
+	uint64_t retry_after_ms; /* the delay this time, in place of the backoff; 0 = none */
+};
+/* Stores a failed attempt of an open step. Returns HLK_STEP_FAILED if that was final. Otherwise it waits as hlk_step_sleep does, and
+ * returns HLK_STEP_RUN when the next attempt is due. */
+HLK_FIT int hlk_step_fail(struct hlk_task *task, struct hlk_step *step, const struct hlk_step_failure *failure);
+
+#define HLK_STEP_KEY_BYTES 240
+/* Writes a text that is the same in every attempt of this step. Pass it to other services as an idempotency key. It does not wait, and
+ * its only error, HLK_INVALID_INPUT for a bad name, does not end the delivery. */
+HLK_API int hlk_step_key(const struct hlk_task *task, const char *name, char key[HLK_STEP_KEY_BYTES]);
+
+/* Returns HLK_OK once duration_ms have passed since the step began. With a second or more left it returns HLK_SUSPENDED. */
+HLK_API int hlk_step_sleep(struct hlk_task *task, const char *name, int64_t duration_ms);
+/* Takes the oldest message of `topic` (NULL: the step's name), also one that was sent before the call. Returns HLK_TIMEOUT if none has
+ * come within timeout_ms, which can be HLK_FOREVER. It waits as hlk_step_sleep does. `message` may be NULL. */
+HLK_FIT int hlk_step_receive(struct hlk_task *task, const char *name, const char *topic, int64_t timeout_ms, struct hlk_step *message);
+
+/* Submits a child task once, and gives its id to *child_out (may be NULL). The child inherits the trace and the flow key. The options key,
+ * unique, debounce, latest, parent, after_back and confirm are refused. */
+HLK_FIT int hlk_step_submit(struct hlk_task *task, const char *name, const struct hlk_submit_options *options, const void *payload,
+			    size_t size, uint64_t *child_out);
+/* Returns HLK_SUSPENDED until all these children have ended. If one is not done, it returns HLK_STEP_FAILED, and *failed (may be NULL) has
+ * the error of the first such child in the array. */
+HLK_FIT int hlk_step_wait(struct hlk_task *task, const char *name, const uint64_t *children, size_t count, struct hlk_step *failed);
+/* Returns HLK_SUSPENDED until one of these children has ended in any way. *first_out (may be NULL) is the one that ended first. */
+HLK_API int hlk_step_wait_any(struct hlk_task *task, const char *name, const uint64_t *children, size_t count, uint64_t *first_out);
+/* Gives the result of a child that you have waited for, or HLK_STEP_FAILED and its error. That is HLK_TOO_BIG if the child is done but
+ * its result did not fit into the journal. */
+HLK_FIT int hlk_step_result(struct hlk_task *task, uint64_t child, struct hlk_step *result);
+
+/* A message for hlk_step_receive. Set either `task`, or `type` and `task_key`. */
+struct hlk_message {
+	uint64_t task;
+	const char *type, *task_key; /* the type and the idempotency key with which the task was submitted */
+	const char *submitter;       /* with task_key: the principal that submitted the task; NULL = yours */
+	const char *topic;           /* 1 to 255 bytes without control characters */
+	const void *data;            /* a large message becomes a blob */
+	size_t size;
+	const char *key;             /* the task drops a second message with the same key; NULL = a random key */
+};
+/* Stores a message for an unfinished task, and gives the task's id to *task_out (may be NULL). It waits for the client's timeout at most,
+ * and repeats the request after a reconnect. Unlike other blocking calls, it also works in the handlers of hlk_worker_run and
+ * hlk_worker_run_pool. Returns HLK_WRONG_STATE if the task has finished, and HLK_QUEUE_FULL if it has 1,000 unread messages. */
+HLK_FIT int hlk_task_send(struct hlk *c, const struct hlk_message *message, uint64_t *task_out);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif
