@@ -227,14 +227,16 @@ static int attempt_close(struct call *call, struct hlk_task *task, const struct 
 	return HLK_OK;
 }
 
-/* A redrive tells a parallel step from a compensation by when it began, which the time that its
- * entry takes to reach the broker makes too late. So an attempt that was open when another step
- * failed is stored as a little longer than it was. */
+/* A redrive tells a parallel step from a compensation by its entry's time minus its duration. So
+ * the duration is rounded down, or a compensation could seem to begin before the failure. An
+ * attempt that was open when another step failed gets a margin instead, for the time that its entry
+ * takes to reach the broker. */
 static struct step_entry attempt_entry(const struct call *call, enum task_state state)
 {
 	const struct journal_step *step = call->step;
-	const uint64_t ms = replay_now_ms(call->replay) - step->opened_ms +
-			    (step->opened_at < call->replay->journal.failed_at ? OVERLAP_MS : 0);
+	const uint64_t ticks = replay_now_ms(call->replay) - step->opened_ms;
+	const bool overlaps = step->opened_at < call->replay->journal.failed_at;
+	const uint64_t ms = overlaps ? ticks + OVERLAP_MS : ticks - MIN_OF(ticks, 1u);
 	return (struct step_entry){ .kind = STEP_RUN,
 				    .state = (uint8_t)state,
 				    .duration_ms = (uint32_t)MIN_OF(ms, (uint64_t)UINT32_MAX),
