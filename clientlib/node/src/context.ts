@@ -5,6 +5,7 @@ import { createHmac } from "node:crypto";
 import { sharedByCopies } from "./copies.js";
 import { invalid } from "./errors.js";
 import { headerList, type Inherited, type TaskOptions } from "./options.js";
+import type { Steps } from "./steps/types.js";
 import type * as wire from "./wire/index.js";
 import type { Wait } from "./worker/lending.js";
 
@@ -15,7 +16,7 @@ export interface Context {
   /** The task's id in decimal, or the empty string in a call. */
   readonly id: string;
   readonly isCall: boolean;
-  /** The number of this delivery, from 1. It also counts deliveries that were given back. In a call it is 0. */
+  /** The number of this delivery, from 1. It also counts deliveries that were given back or suspended. In a call it is 0. */
   readonly attempt: number;
   readonly type: string;
   /** The task's queue, or the empty string in a call. */
@@ -37,6 +38,8 @@ export interface Context {
   readonly log: (text: string, level?: LogLevel) => void;
   /** Moves the attempt timeout to this many milliseconds from now, and also the lease in a queue with `--renew task`. */
   readonly extend: (milliseconds: number) => void;
+  /** Durable steps, with which the handler goes on where it stopped. A call or a batch handler cannot use them. */
+  readonly step: Steps;
 }
 
 /** Connects a client to a tracing library. */

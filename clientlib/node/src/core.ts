@@ -10,6 +10,8 @@ import { checkOptions, digestKey, TASK_OPTIONS, taskId, timeoutOf, WAIT_OPTIONS,
 import type { SubmitOptions, TaskIdLike } from "./options.js";
 import { Results } from "./results.js";
 import type { ClientOptions } from "./settings.js";
+import { send } from "./steps/requests.js";
+import type { SendOptions, TaskByKey } from "./steps/types.js";
 import { Submitter, type Head } from "./submitter.js";
 import { TaskHandle, type Task, type TaskServices } from "./task.js";
 import { startTimer } from "./timing.js";
@@ -66,7 +68,7 @@ export class TaskClient implements AsyncDisposable {
     this.hooks = options.hooks ?? {};
     this.blobs = new Blobs(link);
     this.#submitter = new Submitter(link, this.blobs, this.hooks);
-    this.#registry = new Registry(link, this.blobs, this.hooks);
+    this.#registry = new Registry(link, this.blobs, this.hooks, this.#submitter);
     this.#services = { link, blobs: this.blobs, results: new Results(link) };
   }
 
@@ -146,6 +148,14 @@ export class TaskClient implements AsyncDisposable {
   task<Output = unknown, Yield = unknown>(id: TaskIdLike, target?: Target<never, Output, Yield>): Task<Output, Yield> {
     const definition = target === undefined ? undefined : definitionOf(target);
     return new TaskHandle(this.#services, definition ?? UNTYPED, taskId(id), definition?.name ?? "");
+  }
+
+  /**
+   * Gives an unfinished task a message for `step.receive`, and returns the task's id once the message is durable.
+   * Name the task by its id, or by its type and idempotency key. After a lost connection it is resent until the timeout, and arrives once.
+   */
+  send(task: TaskIdLike | TaskByKey, topic: string, value?: unknown, options: SendOptions = {}): Promise<string> {
+    return send(this.#services, task, topic, value, options);
   }
 
   /**

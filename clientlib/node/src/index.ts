@@ -11,6 +11,8 @@ export type { WaitOptions } from "./link.js";
 export type { FromInput, Inherited, Params, SubmitOptions, TaskIdLike, TaskOptions } from "./options.js";
 export type { StandardSchema } from "./schema.js";
 export type { ClientOptions, Logger, TlsOptions } from "./settings.js";
+export { StepFailed } from "./steps/errors.js";
+export type { Child, ChildOptions, ReceiveOptions, RunOptions, SendOptions, Steps, TaskByKey } from "./steps/types.js";
 export type { CancelOptions, Task, TaskState, Update } from "./task.js";
 export type { BatchHandler, BatchOptions, CloseOptions, Handler, Worker, WorkOptions } from "./worker/types.js";
 export type { BlobSource, ByteStream } from "./blobs.js";

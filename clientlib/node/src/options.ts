@@ -178,7 +178,7 @@ function computed(option: unknown, input: unknown): unknown {
   return typeof option === "function" ? (option as (input: unknown) => unknown)(input) : option;
 }
 
-function keyText(name: string, key: unknown): string {
+export function keyText(name: string, key: unknown): string {
   if (typeof key === "string" || typeof key === "bigint" || Number.isFinite(key)) return String(key);
   if (key === undefined || key === null) return "";
   throw invalid(`${name} must be a string or a number, got ${shown(key)}`);

@@ -7,6 +7,8 @@ import { errorOf, HillockError } from "./errors.js";
 import type { Link, WaitOptions } from "./link.js";
 import { checkOptions, timeoutOf, WAIT_OPTIONS } from "./options.js";
 import { stateName, unknownTask, type Results, type Watcher } from "./results.js";
+import { send } from "./steps/requests.js";
+import type { SendOptions } from "./steps/types.js";
 import * as wire from "./wire/index.js";
 
 const { UpdateKind } = wire;
@@ -53,8 +55,10 @@ export interface Task<Output = unknown, Yield = unknown> {
   yields(options?: WaitOptions): AsyncGenerator<Yield, void, undefined>;
   /** Asks the broker for the task's current state. */
   state(options?: WaitOptions): Promise<TaskState>;
-  /** Cancels the task. If it is running, its handler's signal aborts. */
+  /** Cancels the task. If it is running, its handler's signal aborts. If it has begun its steps, a step rejects instead. */
   cancel(options?: CancelOptions): Promise<void>;
+  /** Gives the task a message for `step.receive`, and resolves once that is durable. It is kept until a step takes it. */
+  send(topic: string, value?: unknown, options?: SendOptions): Promise<void>;
 }
 
 /** @internal */
@@ -111,6 +115,10 @@ export class TaskHandle<Output, Yield> implements Task<Output, Yield> {
   async cancel(options: CancelOptions = {}): Promise<void> {
     checkOptions("cancel", options, [...WAIT_OPTIONS, "reason", "tree"]);
     await this.#request({ verb: wire.Verb.TaskCancel, text: options.reason, tree: options.tree }, options);
+  }
+
+  async send(topic: string, value?: unknown, options: SendOptions = {}): Promise<void> {
+    await send(this.#services, this.#id, topic, value, options);
   }
 
   #request(request: wire.RequestInit, options: WaitOptions): Promise<wire.Reply> {

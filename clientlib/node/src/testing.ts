@@ -1,4 +1,4 @@
-// `hillock/testing`: runs a real hillockd on a temporary directory, for your tests.
+// `hillock/testing`: runs a real hillockd on a temporary directory, or handlers with steps without one, for your tests.
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import type { Socket } from "node:net";
@@ -6,6 +6,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { clearTimeout, setTimeout } from "./timing.js";
+
+export { StepTester, type TestTask } from "./steps/kit.js";
 
 /** Options of {@link startBroker}. */
 export interface BrokerOptions {

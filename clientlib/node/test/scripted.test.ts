@@ -38,6 +38,20 @@ function confirm({ message }: wire.FrameOf<typeof FrameKind.Submit>, code = 0): 
   return encodeFrame(FrameKind.Confirms, { runs: [run] });
 }
 
+test("a broker without steps refuses a message and a step", async (t) => {
+  const client = clientFor(t, { url: await peer(t, (frame, socket) => {
+    if (frame.kind === FrameKind.Hello) socket.write(welcome());
+    if (frame.kind !== FrameKind.Serve) return;
+    socket.write(encodeFrame(FrameKind.Reply, {}, [], frame.correlation));
+    const [head, entry] = [wire.encode(wire.TaskHead, { type: "a" }), frame.message.entries[0]?.id];
+    if (entry) socket.write(encodeFrame(FrameKind.Deliver, { head, entry, items: [{ task: 1n, attempt: 1, size: 0 }] }));
+  }) });
+  await assert.rejects(client.send("1", "go"), { code: "UNSUPPORTED", message: /too old for steps/ });
+  const refusal = latch<HillockError>();
+  await client.work("a", (_, { step }) => step.run("one", () => 1).catch((error: HillockError) => refusal.open(error)));
+  assert.equal((await refusal).code, "UNSUPPORTED");
+});
+
 test("each bad frame is logged and followed by a reconnect, which repeats the submission under its number", async (t) => {
   const item = { task: 1n, attempt: 1, size: 1 };
   const deliver = (head: Uint8Array): Buffer => encodeFrame(FrameKind.Deliver, { head, items: [item] }, [Buffer.of(1)]);

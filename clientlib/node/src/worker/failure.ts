@@ -2,8 +2,10 @@
 
 import { codeNumber, DETAILS, HillockError, isError, isFromLibrary, messageOf, RateLimited, RetryLater } from "../errors.js";
 import { milliseconds, UINT_MAX } from "../options.js";
+import { replayedErrors, StepFailed } from "../steps/errors.js";
 import * as wire from "../wire/index.js";
 import type { Job } from "./job.js";
+import { hasJournal } from "./steps.js";
 
 const { ErrorCode, ReportVerb } = wire;
 /** The bytes that the broker keeps of an error. */
@@ -11,7 +13,7 @@ const TEXT_MAX = 4096;
 /** The bytes of a message that its stack trace never displaces. */
 const MESSAGE_MIN = 1024;
 const CAUSES_MAX = 5;
-const RETRIED: number[] = [ErrorCode.Transient, ErrorCode.Timeout, ErrorCode.ResourceExhausted, ErrorCode.Internal];
+export const RETRIED: number[] = [ErrorCode.Transient, ErrorCode.Timeout, ErrorCode.ResourceExhausted, ErrorCode.Internal];
 const FINAL: number[] = [
   ErrorCode.InvalidInput, ErrorCode.IntegrityMismatch, ErrorCode.Permanent, ErrorCode.Security, ErrorCode.Dependency,
 ];
@@ -34,6 +36,8 @@ interface Failure {
   retryAfter?: number;
   /** The handler chose the code. */
   deliberate?: boolean;
+  /** A retry would replay the same error, so the task becomes a dead letter whatever the code is. */
+  final?: boolean;
 }
 
 function className(error: unknown): string {
@@ -43,12 +47,16 @@ function className(error: unknown): string {
 }
 
 /** An error that the library threw to the handler belongs to an inner operation, so its code is not the task's own. */
-function classify(error: unknown, isCall: boolean): Failure {
+export function classify(error: unknown, isCall: boolean): Failure {
   if (error instanceof Mismatch) return { code: ErrorCode.InvalidInput, text: error.message, deliberate: true };
   if (error instanceof RetryLater) return { code: ErrorCode.Transient, text: error.message, deliberate: true };
   if (!(error instanceof HillockError)) return { code: ErrorCode.Internal, text: `${className(error)}: ${messageOf(error)}` };
   const code = codeNumber(error);
   const appCode = error.appCode >>> 0;
+  if (error instanceof StepFailed) {
+    return { code: RETRIED.includes(code) || FINAL.includes(code) ? code : ErrorCode.Permanent, text: error.message, final: true };
+  }
+  if (replayedErrors.has(error)) return { code: error.taskId ? ErrorCode.Dependency : ErrorCode.Permanent, text: error.text, final: true };
   if (isFromLibrary(error) && FINAL.includes(code)) {
     return { code: ErrorCode.Dependency, text: `an inner call or task failed: ${error.text || error.code}`, appCode };
   }
@@ -78,7 +86,8 @@ function withDetails(text: string, error: unknown): Buffer {
 }
 
 /** The failed attempts before this one. Deliveries that were given back do not count, so only the broker knows the number. */
-async function history({ ref, leases, signal }: Job): Promise<Pick<wire.TaskInfo, "failed" | "attempts">> {
+async function history(job: Job): Promise<Pick<wire.TaskInfo, "failed" | "attempts">> {
+  const { ref, leases, signal } = job;
   while (ref.attempt > 1) {
     try {
       const [info] = (await leases.link.request({ verb: wire.Verb.TaskShow, tasks: [ref.task] }, { signal, timeout: Infinity })).tasks;
@@ -88,14 +97,15 @@ async function history({ ref, leases, signal }: Job): Promise<Pick<wire.TaskInfo
       if (signal.aborted || !(error instanceof HillockError) || error.code !== "NETWORK") break; // such as without the permission "see"
     }
   }
-  return { failed: ref.attempt - 1, attempts: [] };
+  // The deliveries of a task with steps say nothing about its failures, so only the queue's limit applies to it.
+  return { failed: ref.attempt === 1 || (await hasJournal(job)) ? 0 : ref.attempt - 1, attempts: [] };
 }
 
 /** A crash or a time limit fails an attempt without this worker, so the broker may deliver a task that has no attempts left. */
 export async function rejectIfExhausted(job: Job): Promise<void> {
   const limit = job.worker.attemptLimit(job);
   const { failed, attempts } = await history(job);
-  if (failed < limit && !job.worker.isOnce(job)) return;
+  if (failed < limit && (!job.worker.isOnce(job) || (await hasJournal(job)))) return;
   const last = attempts.at(-1);
   const text = `no attempts are left (the limit is ${limit})${last ? `; the last failure: ${last.text}` : ""}`;
   job.leases.link.log.error(`${job.description} is not run: ${text}`);
@@ -114,14 +124,15 @@ async function retryDelay(job: Job, error: unknown, { code, retryAfter }: Failur
 
 async function report(job: Job, error: unknown): Promise<void> {
   if (error instanceof RetryLater && !job.isCall) return job.worker.postpone(job, Math.ceil(error.delay), error instanceof RateLimited);
+  if (job.replay?.isCancellation(error)) return job.reportCancelled();
   const failure = classify(error, job.isCall);
-  const { code, text, appCode, deliberate } = failure;
+  const { code, text, appCode, deliberate, final } = failure;
   const plain = error instanceof Mismatch || (job.isCall && deliberate);
-  const retried = RETRIED.includes(code);
+  const retried = RETRIED.includes(code) && !final;
   const delay = retried && !job.isCall ? await retryDelay(job, error, failure) : 0;
   if (job.settled) return;
   if (job.stopReason) return job.reportCancelled();
-  const rejected = delay === undefined || error instanceof Mismatch;
+  const rejected = delay === undefined || error instanceof Mismatch || final;
   const outcome = job.isCall || (retried && !rejected) ? "" : " and will not be retried";
   const line = `${job.description} failed${outcome}: ${text.slice(0, 1000)}`.replace(/\p{Cc}/gu, " ");
   if (deliberate && !outcome) job.leases.link.log.warn(line);

@@ -4,6 +4,8 @@ import type { Context, LogLevel, Running } from "../context.js";
 import type { Payload } from "../definition.js";
 import { errorOf, type HillockError } from "../errors.js";
 import { milliseconds, UINT_MAX } from "../options.js";
+import { Replay } from "../steps/replay.js";
+import type { Steps } from "../steps/types.js";
 import { LOG_LEVELS } from "../task.js";
 import { leaseKey } from "../thread/held.js";
 import { performance, startTimer } from "../timing.js";
@@ -12,6 +14,7 @@ import type { Group } from "./backlog.js";
 import { clip, Mismatch } from "./failure.js";
 import type { Wait } from "./lending.js";
 import { reportOf, type Leases, type Report } from "./leases.js";
+import { BrokerHost, refusedSteps } from "./steps.js";
 import type { LocalWorker } from "./worker.js";
 
 const { ErrorCode, ReportFlag, ReportVerb, Signal } = wire;
@@ -66,6 +69,10 @@ export class Job {
   unacknowledged: Report | undefined;
   /** Called if it is settled while its handler runs. */
   onAbandoned: (() => void) | undefined;
+  /** Called if its handler will never return, because it awaits a step of a delivery that has ended. */
+  onParked: (() => void) | undefined;
+  /** Its steps, once the handler has asked for them. */
+  replay: Replay | undefined;
 
   /** Set while it waits for the answer to its Start. */
   onStartAnswered: (() => void) | undefined;
@@ -103,6 +110,14 @@ export class Job {
     this.#controller ??= new AbortController();
     if (this.stopReason) this.#controller.abort(this.stopReason);
     return this.#controller.signal;
+  }
+
+  get steps(): Steps {
+    const refused = refusedSteps(this);
+    if (refused) return refused;
+    this.replay ??= new Replay(new BrokerHost(this));
+    if (this.settled) this.replay.halt();
+    return this.replay.api;
   }
 
   get description(): string {
@@ -180,6 +195,12 @@ export class Job {
     this.#settle({ ...reportOf(this.ref, ReportVerb.Release), delayMs, flags });
   }
 
+  /** Gives a task back until what its steps wait for has happened. */
+  suspend(suspension: Uint8Array): void {
+    this.worker.noteHarmless(this);
+    this.#settle({ ...reportOf(this.ref, ReportVerb.Release, suspension), flags: ReportFlag.Suspend });
+  }
+
   /** The broker asks the worker to stop. A handler that runs may still complete the task. */
   cancel(): void {
     this.#stop(errorOf(ErrorCode.Cancelled, `task ${this.ref.task} was cancelled`));
@@ -227,6 +248,7 @@ export class Job {
   #settle(report?: Report): void {
     if (this.settled) return;
     this.settled = true;
+    this.replay?.halt();
     this.onStartAnswered?.();
     this.#limit?.cancelTimer();
     this.#limit = undefined;
@@ -249,6 +271,7 @@ export class Job {
 
   #stop(reason: HillockError): void {
     this.stopReason ??= reason;
+    if (this.replay?.begun) this.replay.halt(); // otherwise, the first step rejects with the reason
     this.#controller?.abort(this.stopReason);
     this.#wake?.();
   }
@@ -394,6 +417,10 @@ class JobContext implements Running {
 
   get signal(): AbortSignal {
     return this.#job.signal;
+  }
+
+  get step(): Steps {
+    return this.#job.steps;
   }
 
   get session(): Uint8Array {

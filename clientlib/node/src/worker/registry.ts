@@ -6,6 +6,7 @@ import type { Blobs } from "../blobs.js";
 import type { Hooks } from "../context.js";
 import { invalid, isTemporary, messageOf, refusal, type HillockError } from "../errors.js";
 import type { Link, Part } from "../link.js";
+import type { Submitter } from "../submitter.js";
 import { leaseKey } from "../thread/held.js";
 import { clearTimeout, performance, setImmediate, setTimeout } from "../timing.js";
 import * as wire from "../wire/index.js";
@@ -54,7 +55,7 @@ export class Registry implements Part {
   #stuck = false;
   #serveAgain: NodeJS.Timeout | undefined;
 
-  constructor(readonly link: Link, readonly blobs: Blobs, readonly hooks: Hooks) {
+  constructor(readonly link: Link, readonly blobs: Blobs, readonly hooks: Hooks, readonly submitter: Submitter) {
     this.leases = new Leases(link, () => void this.close(Infinity));
     link.add(this);
     link.servesCalls = () => [...this.#workers].some((worker) => worker.hasCalls);

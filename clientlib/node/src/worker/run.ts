@@ -3,10 +3,10 @@
 import { BlobRef } from "../blobs.js";
 import { running } from "../context.js";
 import { decodeInput, encodeOutput, unpack, type Payload } from "../definition.js";
-import { codeNumber, HillockError, isError, isTemporary, RetryLater } from "../errors.js";
+import { codeNumber, errorOf, HillockError, isError, isTemporary, RetryLater } from "../errors.js";
 import { inlineMax } from "../submitter.js";
 import { sleep } from "../timing.js";
-import { PayloadKind } from "../wire/index.js";
+import { ErrorCode, PayloadKind } from "../wire/index.js";
 import { fail, Mismatch, rejectIfExhausted } from "./failure.js";
 import type { Job } from "./job.js";
 import { NO_BYTES } from "./leases.js";
@@ -42,7 +42,7 @@ function inputOf(job: Job): unknown {
 }
 
 /** While the blob store is full or failing, a task's upload is repeated, so that its work is not lost. */
-async function upload(job: Job, data: Uint8Array): Promise<Payload> {
+async function uploadPatiently(job: Job, data: Uint8Array): Promise<Payload> {
   for (const { signal } = job; ; await sleep(1000, signal)) {
     try {
       return { kind: PayloadKind.Blob, bytes: await job.worker.registry.blobs.store(data, { timeout: Infinity, signal }) };
@@ -50,6 +50,12 @@ async function upload(job: Job, data: Uint8Array): Promise<Payload> {
       if (job.isCall || !(error instanceof HillockError) || !isTemporary(codeNumber(error))) throw error;
     }
   }
+}
+
+/** @internal */
+export function upload(job: Job, data: Uint8Array): Promise<Payload> {
+  job.leases.uploading.add(job);
+  return uploadPatiently(job, data).finally(() => job.leases.uploading.delete(job));
 }
 
 function pack(job: Job, value: unknown): Payload | Promise<Payload> {
@@ -62,11 +68,10 @@ function pack(job: Job, value: unknown): Payload | Promise<Payload> {
   }
   if (content instanceof BlobRef) return { kind: PayloadKind.Blob, bytes: content.toBytes() };
   if (content.length <= inlineMax(job.leases.link.welcome!)) return { kind: PayloadKind.Inline, bytes: content };
-  job.leases.uploading.add(job);
-  return upload(job, content).finally(() => job.leases.uploading.delete(job));
+  return upload(job, content);
 }
 
-function isGenerator(value: unknown): value is AsyncGenerator | Generator {
+export function isGenerator(value: unknown): value is AsyncGenerator | Generator {
   const tag = typeof value === "object" && (value as { [Symbol.toStringTag]?: string } | null)?.[Symbol.toStringTag];
   return tag === "AsyncGenerator" || tag === "Generator";
 }
@@ -96,7 +101,11 @@ function invoke(jobs: Job[], body: () => unknown): unknown {
   return running.run(context, async () => {
     let outcome: Promise<unknown> | undefined;
     const run = (): Promise<void> => {
-      const done = (outcome ??= Promise.resolve().then(body)).then(() => undefined);
+      const done = (outcome ??= new Promise((resolve, reject) => {
+        const job = jobs[0]!;
+        job.onParked = () => resolve(undefined); // for the hook, a suspension is the end of a run
+        Promise.resolve().then(body).finally(() => void job.replay?.handlerEnded()).then(resolve, reject);
+      })).then(() => undefined);
       done.catch(() => undefined); // the hook may fail to await it
       return done;
     };
@@ -130,9 +139,15 @@ async function runOne(job: Job, handler: Handler<unknown, unknown, unknown>): Pr
     });
     if (job.settled) return;
     if (isError(result)) throw result;
+    void job.replay?.handlerEnded();
     const payload = pack(job, result);
     job.complete(payload instanceof Promise ? await payload : payload);
+    if (job.replay?.busy) {
+      job.abandon(errorOf(ErrorCode.Closed, "the handler has returned"));
+      await job.replay.handlerEnded();
+    }
   } catch (error) {
+    if (job.replay) await job.replay.handlerEnded(); // parallel steps store their values, so that a retry does not repeat them
     await fail(job, error);
   }
 }

@@ -318,6 +318,7 @@ export class LocalWorker {
       }, ABANDON_MS).unref();
     };
     for (const job of jobs) job.onAbandoned = onAbandoned;
+    jobs[0]!.onParked = freeSlot;
     void run(jobs, this.handlers).then(freeSlot);
   }
 
@@ -327,6 +328,10 @@ export class LocalWorker {
   get runsCaller(): boolean {
     const context = running.getStore();
     return context !== undefined && [...this.#jobs].some((job) => !job.settled && job.scope === context);
+  }
+
+  get runsBatches(): boolean {
+    return "batch" in this.handlers;
   }
 
   get hasCalls(): boolean {

@@ -1,0 +1,99 @@
+// What the entries of a journal mean: the state of each step, the unread messages, the ends of children, and the cancellation.
+// These are rules 2 to 5 of "How a library replays" in the protocol.
+
+import { StepKind, TaskState } from "../wire/index.js";
+import { NO_DEADLINE, type Entry } from "./entries.js";
+
+/** An entry with its place in the journal. */
+export interface Numbered {
+  entry: Entry;
+  number: number;
+}
+
+export interface StepState {
+  readonly kind: number;
+  /** The place of its first entry, and the broker's time at which it began. */
+  readonly first: number;
+  readonly began: number;
+  outcome?: Numbered;
+  /** The end of its wait or of the delay before its next attempt, by the clock that `add` gets. */
+  deadline: number;
+  /** The failed attempts of a Run. */
+  failures: number;
+  /** It was waiting when another step took the cancellation, so it ends as Cancelled too. */
+  doomed: boolean;
+}
+
+export class History {
+  readonly steps = new Map<string, StepState>();
+  /** By their place in the journal. */
+  readonly messages = new Map<number, Entry>();
+  readonly childEnds = new Map<bigint, Numbered>();
+  arrivals = 0;
+  /** The task was cancelled, and not redriven since. */
+  cancelled = false;
+  /** No step has ended as Cancelled since then. */
+  #cancelIsDue = false;
+  readonly #topics = new Map<string, { numbers: number[]; next: number }>();
+  readonly #taken = new Set<number>();
+
+  /** The place of a worker's own new entry is not known. It matters only to a Redrive, which cannot arrive during a delivery. */
+  add(entry: Entry, number: number, now: number): void {
+    if (entry.kind < StepKind.Message) return this.#addToStep(entry, number, now);
+    this.arrivals++;
+    if (entry.kind === StepKind.Message) {
+      this.messages.set(number, entry);
+      if (!this.#topics.has(entry.name)) this.#topics.set(entry.name, { numbers: [], next: 0 });
+      this.#topics.get(entry.name)!.numbers.push(number);
+    } else if (entry.kind === StepKind.ChildEnd) {
+      if (!this.childEnds.has(entry.ref)) this.childEnds.set(entry.ref, { entry, number });
+    } else if (entry.kind === StepKind.Cancel) {
+      this.#cancelIsDue ||= !this.cancelled;
+      this.cancelled = true;
+    } else if (entry.kind === StepKind.Redrive) {
+      this.#redrive();
+    }
+  }
+
+  /** For a step without an outcome. */
+  mustCancel(name: string): boolean {
+    return this.#cancelIsDue || this.steps.get(name)?.doomed === true;
+  }
+
+  /** The place of the topic's oldest message that no step has taken. */
+  nextMessage(topic: string): number | undefined {
+    const queue = this.#topics.get(topic);
+    while (queue && this.#taken.has(queue.numbers[queue.next] ?? -1)) queue.next++;
+    return queue?.numbers[queue.next];
+  }
+
+  #addToStep(entry: Entry, number: number, now: number): void {
+    let step = this.steps.get(entry.name);
+    if (!step) {
+      const began = Math.max(entry.timeMs - entry.durationMs, 0);
+      this.steps.set(entry.name, (step = { kind: entry.kind, first: number, began, deadline: 0, failures: 0, doomed: false }));
+    }
+    if (step.outcome) return;
+    if (entry.state === TaskState.Scheduled) {
+      step.deadline = entry.ref === NO_DEADLINE ? Infinity : now + Number(entry.ref);
+      step.failures = entry.attempt;
+      return;
+    }
+    step.outcome = { entry, number };
+    if (entry.kind === StepKind.Receive && entry.state === TaskState.Done) this.#taken.add(Number(entry.ref));
+    if (entry.state !== TaskState.Cancelled || !this.#cancelIsDue) return;
+    this.#cancelIsDue = false;
+    for (const other of this.steps.values()) other.doomed = !other.outcome;
+  }
+
+  #redrive(): void {
+    this.cancelled = this.#cancelIsDue = false;
+    const all = [...this.steps.values()];
+    for (const [name, step] of this.steps) {
+      step.doomed = false;
+      const { entry, number = 0 } = step.outcome ?? {};
+      if (entry?.state !== TaskState.Failed && entry?.state !== TaskState.Cancelled) continue;
+      if (!all.some(({ first, began }) => first > number && began >= entry.timeMs)) this.steps.delete(name);
+    }
+  }
+}

@@ -1,0 +1,82 @@
+// The public types of durable steps.
+
+import type { BlobRef } from "../blobs.js";
+import type { Codec } from "../codec.js";
+import type { Target } from "../definition.js";
+import type { WaitOptions } from "../link.js";
+import type { TaskOptions } from "../options.js";
+
+export interface RunOptions {
+  /** Failed attempts after which the step rejects with `StepFailed`. Default 5. */
+  maxAttempts?: number;
+  /** Returns the milliseconds before the next attempt. `failures` counts from 1. Default: 1,000, doubling up to 300,000. */
+  backoff?: (failures: number, error: unknown) => number;
+  /** Return false to make a failure final. It is not asked about a `TransientError`. */
+  retryIf?: (error: unknown) => boolean;
+  /** The codec of the value. Default: `json`. */
+  codec?: Codec;
+}
+
+export interface ReceiveOptions {
+  /** Default: the name of the step. */
+  topic?: string;
+  /** Milliseconds to wait, or a deadline. Default: no limit. */
+  timeout?: number | Date;
+  /** The codec of the message. Default: `json`. */
+  codec?: Codec;
+}
+
+export interface SendOptions extends WaitOptions {
+  /** An idempotency key. The task gets only the first message that has it. Default: a random one. */
+  key?: string;
+  /** The codec of the message. Default: `json`. */
+  codec?: Codec;
+}
+
+/** Names a task by the idempotency key with which it was submitted. */
+export interface TaskByKey {
+  type: string | { readonly name: string };
+  key: string | number | bigint;
+  /** The principal that submitted the task. Default: your own. */
+  submitter?: string;
+}
+
+/** The step sets the child's idempotency key and parent, so the options that would conflict with those are missing. */
+export type ChildOptions<Input = unknown> =
+  Omit<TaskOptions<Input>, "key" | "parent" | "unique" | "debounce" | "debounceMax" | "latest" | "cancelRunning">;
+
+/** A task that `step.submit` has submitted. */
+export interface Child<Output = unknown> {
+  readonly id: string;
+  /** Returns the child's result, or rejects with its error. Call it after `wait` has covered the child, or `waitAny` has returned it. */
+  result(): Promise<Output>;
+}
+
+/**
+ * The durable steps of a task. After a crash or a long wait the handler runs again from the top, and each finished step returns its
+ * stored outcome. A name has 1 to 200 bytes, and must be unique within the task.
+ *
+ * During a wait of a second or more, the task leaves the worker. The promise of the step then never settles, so neither `catch` nor
+ * `finally` runs. If the task is cancelled, the waiting steps or else the next step reject with `CANCELLED`, and later steps work as usual.
+ */
+export interface Steps {
+  /** Runs `fn` with its own retries, and stores its value. You get the decoded value in the first run too, so a `Date` is a string. */
+  run<T>(name: string, fn: () => T | PromiseLike<T>, options?: RunOptions): Promise<T>;
+  /** A key that is the same at each attempt of this step, and unique otherwise. Pass it to other services as an idempotency key. */
+  key(name: string): string;
+  /** Waits for this many milliseconds, or until this date. */
+  sleep(name: string, time: number | Date): Promise<void>;
+  /** Returns the oldest unread message of the topic, or `undefined` after the timeout. A message without a value is `null`. */
+  receive<T = unknown>(name: string, options?: ReceiveOptions & { timeout?: undefined }): Promise<T>;
+  receive<T = unknown>(name: string, options: ReceiveOptions): Promise<T | undefined>;
+  /** Submits a child task once. If the broker refuses it, this rejects with `StepFailed`. */
+  submit<Input, Output>(
+    name: string, task: Target<Input, Output>, input: NoInfer<Input> | BlobRef, options?: ChildOptions<NoInfer<Input>>,
+  ): Promise<Child<Output>>;
+  /** Waits until all children have ended. Returns their results in the given order, or rejects with the first error in that order. */
+  wait<const All extends readonly Child[]>(
+    name: string, children: All,
+  ): Promise<{ -readonly [At in keyof All]: All[At] extends Child<infer Output> ? Output : never }>;
+  /** Returns the child that ended first, whether it succeeded or not. The others go on. */
+  waitAny<One extends Child>(name: string, children: readonly One[]): Promise<One>;
+}

@@ -1,0 +1,130 @@
+// Connects the steps of a job to the broker: its journal, its blobs, its children, and its suspension.
+
+import type { BlobRef } from "../blobs.js";
+import type { Codec } from "../codec.js";
+import { unpack, type AnyDefinition, type Payload } from "../definition.js";
+import { codeNumber, errorOf, HillockError, messageOf } from "../errors.js";
+import type { TaskOptions } from "../options.js";
+import { decodeEntries, encodeEntries, encodeSuspension, type Entry, type Suspension } from "../steps/entries.js";
+import type { StepHost } from "../steps/replay.js";
+import { fitsInline, hasSteps, persist, requireSteps } from "../steps/requests.js";
+import type { Steps } from "../steps/types.js";
+import { performance } from "../timing.js";
+import * as wire from "../wire/index.js";
+import { clip, Mismatch } from "./failure.js";
+import type { Job } from "./job.js";
+import { upload } from "./run.js";
+
+const { ErrorCode, PayloadKind, ReportVerb, Verb } = wire;
+
+function leaseOf({ ref }: Job): wire.RequestInit {
+  return { tasks: [ref.task], attempt: ref.attempt, epoch: ref.epoch };
+}
+
+/**
+ * True if the task has begun its steps, in any delivery. A read would begin them, so this sends an empty write. The broker refuses
+ * that as invalid if there is a journal, and with WRONG_STATE otherwise.
+ * @internal
+ */
+export async function hasJournal(job: Job): Promise<boolean> {
+  const { link } = job.leases;
+  if (job.replay?.begun) return true;
+  if (!hasSteps(link)) return false;
+  const refusal = await persist(link, { verb: Verb.TaskRecord, ...leaseOf(job) }, { signal: job.signal }).catch((error: unknown) => error);
+  return refusal instanceof HillockError && refusal.code === "INVALID_INPUT";
+}
+
+/**
+ * The steps of a call or a batch, which all fail. It is undefined for a job that can have steps.
+ * @internal
+ */
+export function refusedSteps({ isCall, worker, delivery: { type } }: Job): Steps | undefined {
+  if (!isCall && !worker.runsBatches) return undefined;
+  const why = isCall ? "a call cannot use steps; submit it as a task" : "a batch handler cannot use steps; use work instead of workBatch";
+  const key = (): never => {
+    throw new Mismatch(`${type}: ${why}`);
+  };
+  const step = (): Promise<never> => new Promise(key);
+  return { key, run: step, sleep: step, receive: step, submit: step, wait: step, waitAny: step };
+}
+
+/** @internal */
+export class BrokerHost implements StepHost {
+  readonly shortWait = 1000;
+  readonly keyPrefix: string;
+  #warned = false;
+
+  constructor(private readonly job: Job) {
+    this.keyPrefix = `${job.leases.link.welcome!.store.toString(16).padStart(16, "0")}-${job.ref.task}`;
+  }
+
+  now(): number {
+    return performance.now();
+  }
+
+  async read(cursor: number): Promise<{ entries: Entry[]; more: boolean; arrivals: number }> {
+    requireSteps(this.job.leases.link);
+    const { specs, next, count } = await this.#request({ verb: Verb.TaskJournal, cursor: BigInt(cursor) });
+    return { entries: specs[0] ? decodeEntries(specs[0].bytes) : [], more: next !== 0n, arrivals: Number(count) };
+  }
+
+  async record(entries: Entry[]): Promise<number> {
+    const { count, text } = await this.#request({ verb: Verb.TaskRecord, spec: encodeEntries(entries) });
+    if (text && !this.#warned) this.job.leases.link.log.warn(text);
+    this.#warned ||= text !== "";
+    return Number(count);
+  }
+
+  async #request(request: wire.RequestInit): Promise<wire.Reply> {
+    const { job } = this;
+    try {
+      const reply = await persist(job.leases.link, Object.assign(request, leaseOf(job)), { signal: job.signal });
+      if (job.stopReason) throw job.stopReason; // it has arrived right behind the reply
+      return reply;
+    } catch (error) {
+      if (job.settled || !(error instanceof HillockError)) throw error;
+      if (error.code === "STALE_LEASE") job.lose(error);
+      else if (error.code === "CANCELLED") job.cancel();
+      throw error;
+    }
+  }
+
+  pack(data: Uint8Array): Payload | Promise<Payload> {
+    return fitsInline(this.job.leases.link, data) ? { kind: PayloadKind.Inline, bytes: data } : upload(this.job, data);
+  }
+
+  async fetch(payload: Payload, codec: Codec): Promise<Uint8Array | BlobRef> {
+    const { worker, signal } = this.job;
+    return (await unpack(worker.registry.blobs, codec, payload, { timeout: Infinity, signal }, (data) => data)) as Uint8Array | BlobRef;
+  }
+
+  submit(definition: AnyDefinition, input: unknown, options: TaskOptions<never>): Promise<bigint> {
+    const { worker, signal, context } = this.job;
+    const all = { ...options, parent: context, timeout: Infinity, signal };
+    return worker.registry.submitter.submit(definition, input, all, undefined, context);
+  }
+
+  attemptFailed(text: string, error: unknown): void {
+    this.job.leases.link.log.warn(`${this.job.description} ${text.slice(0, 1000)}`.replace(/\p{Cc}/gu, " "), error);
+  }
+
+  suspend(suspension: Suspension): void {
+    this.job.suspend(encodeSuspension(suspension));
+  }
+
+  abort(error: unknown): void {
+    const { job } = this;
+    const code = error instanceof HillockError ? codeNumber(error) : ErrorCode.Internal;
+    const text = messageOf(error);
+    const final = code === ErrorCode.InvalidInput || code === ErrorCode.TooBig;
+    job.leases.link.log.error(`${job.description} failed${final ? " and will not be retried" : ""}: ${text}`);
+    if (final) job.fail(ReportVerb.Reject, code === ErrorCode.TooBig ? ErrorCode.Permanent : code, clip(text));
+    else job.fail(ReportVerb.Fail, ErrorCode.Internal, clip(text));
+    job.abandon(errorOf(code, text));
+  }
+
+  parked(): void {
+    this.job.reportCancelled(); // an interrupted job is the only one that has no outcome yet
+    this.job.onParked?.();
+  }
+}
