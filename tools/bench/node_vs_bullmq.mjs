@@ -5,11 +5,11 @@
 // follow one warm-up round.
 import { fork, spawn } from "node:child_process";
 import { once } from "node:events";
-import { createServer } from "node:net";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Queue, Worker } from "bullmq";
 import { Client, defineTask } from "hillock";
+import { freePort, supervise } from "./processes.mjs";
 
 const CONCURRENCY = 300, BULK = 1000, ROUNDS = 3;
 const REDIS = ["--bind", "127.0.0.1", "--save", "", "--appendonly", "yes", "--appendfsync", "always"];
@@ -52,23 +52,6 @@ const WAYS = {
   "batches of 1,000 (`submitMany`, `addBulk`), 4 in flight": [4, BULK],
   "single tasks (`submit`, `add`), 256 in flight": [256, 1],
 };
-
-async function freePort() {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address();
-  await once(server.close(), "close");
-  return String(port);
-}
-
-/** Ends the child with this process, and this process with the child. */
-function supervise(name, child) {
-  process.on("exit", () => child.kill("SIGKILL"));
-  return child.on("exit", (status) => {
-    console.error(`${name} has ended with status ${status}`);
-    process.exit(1);
-  });
-}
 
 async function start(name) {
   const port = await freePort(), server = supervise(`the server of ${name}`, spawn(...SYSTEMS[name].server(port)));
