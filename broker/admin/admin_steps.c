@@ -6,6 +6,7 @@
 #include "broker/state/types.h"
 #include "broker/tasks/steps/steps.h"
 #include "task_search.h"
+#include "wire/msg/step_fold.h"
 
 enum { PAGE_BYTES = LIMIT_STEP_REQUEST, READ_RETRIES = 256, RECORD_OVERHEAD = 4096 };
 
@@ -139,11 +140,56 @@ static void prepare_for_client(const struct steps_request *r, struct buf *entrie
 	}
 }
 
+/* All times become dates, and values are cut. */
+static void prepare_for_operator(const struct steps_request *r, struct buf *entries)
+{
+	struct buf shown = { NULL, 0, 0 };
+	struct span rest = buf_span(entries);
+	for (struct step s; step_next(&rest, &s);) {
+		s.e.time_ms = shard_date(r->s, s.e.time_ms);
+		if (s.e.state == TASK_SCHEDULED && s.e.ref != STEP_NO_DEADLINE)
+			s.e.ref = shard_date(r->s, s.e.ref);
+		s.value.len = MIN_OF(s.value.len, (size_t)STEP_SHOWN_BYTES);
+		blob_grant_payload(r->c->session, s.e.payload, s.value);
+		step_append(&shown, s);
+	}
+	buf_free(entries);
+	*entries = shown;
+}
+
+static void reply_page(struct steps_request *r, struct span page, uint32_t arrivals, uint32_t next)
+{
+	r->s->answer.kind = FRAME_REPLY;
+	r->s->answer.reply = (struct msg_reply){ .count = arrivals, .next = next, .specs = &page, .spec_count = page.len > 0 };
+	msg_encode(conn_out(r->c), &r->s->answer, r->correlation, NULL, 0);
+	conn_touch(r->c);
+}
+
+/* For a task that has no journal in memory. `known`: the caller may see the task there. */
+static enum err archived_journal(struct steps_request *r, bool known)
+{
+	struct task_search *search;
+	struct history_row row;
+	if (r->m->cursor > 0)
+		return refuse(r, ERR_UNAVAILABLE, "the journal was removed while it was being read; try again");
+	if (task_search_ids(r->c, &r->task, 1, BODIES_CUT, &search) == ERR_AGAIN)
+		return ERR_AGAIN;
+	enum err e = task_search_row(search, r->task, ACCESS_SEE, &row, r->text);
+	if (e == ERR_DAMAGED)
+		return refuse(r, e, "a part of the history cannot be read");
+	if (e != ERR_OK && !known)
+		return e;
+	reply_page(r, e == ERR_OK ? row.steps : span_of(NULL, 0), 0, 0);
+	return ERR_OK;
+}
+
 static enum err journal(struct steps_request *r)
 {
 	struct shard *s = r->s;
-	const bool by_worker = r->m->attempt > 0;
+	const bool by_worker = r->m->attempt > 0, by_operator = !by_worker && span_eq(r->m->text, span_str(STEP_FOR_OPERATORS));
 	enum err e = by_worker ? check_lease(r) : permit_task(r->c->session, ACCESS_SEE, r->task, r->text);
+	if (by_operator && (e != ERR_OK || steps_show(s->tasks, r->task).entries == 0))
+		return archived_journal(r, e == ERR_OK);
 	if (e != ERR_OK)
 		return e;
 	if (by_worker && !steps_begun(s->tasks, r->task))
@@ -155,13 +201,8 @@ static enum err journal(struct steps_request *r)
 	uint32_t next = (uint32_t)MIN_OF(r->m->cursor, (uint64_t)view.entries);
 	e = steps_read(s->tasks, s->log, r->task, &next, PAGE_BYTES, &entries);
 	if (e == ERR_OK) {
-		prepare_for_client(r, &entries);
-		const struct span page = buf_span(&entries);
-		s->answer.kind = FRAME_REPLY;
-		s->answer.reply = (struct msg_reply){ .count = view.arrivals, .next = next < view.entries ? next : 0, .specs = &page,
-						      .spec_count = page.len > 0 };
-		msg_encode(conn_out(r->c), &s->answer, r->correlation, NULL, 0);
-		conn_touch(r->c);
+		(by_operator ? prepare_for_operator : prepare_for_client)(r, &entries);
+		reply_page(r, buf_span(&entries), view.arrivals, next < view.entries ? next : 0);
 	}
 	buf_free(&entries);
 	return e == ERR_OK ? e : unreadable(r, e);

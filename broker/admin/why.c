@@ -228,7 +228,8 @@ static void say_state(struct why *w, uint64_t task, const struct task_view *v)
 	if (steps.suspended)
 		say_steps(w, &steps);
 	if (v->state == TASK_SCHEDULED && v->ready_ms > w->s->clock.wall_ms)
-		say(w, &(struct why_reason){ .kind = WHY_DELAYED, .at_ms = v->ready_ms });
+		say(w, &(struct why_reason){ .kind = steps.suspended ? WHY_STEP : WHY_DELAYED, .at_ms = v->ready_ms,
+					     .text = span_str(steps.suspended ? "it goes on by itself" : NULL) });
 	uint64_t before = tasks_waits_for(w->s->tasks, task);
 	if (before)
 		say(w, &(struct why_reason){ .kind = WHY_ORDER, .task = before });

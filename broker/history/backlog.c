@@ -5,15 +5,17 @@
 #include "broker/state/portion.h"
 #include "broker/state/vnet.h"
 #include "broker/tasks/finished/finished.h"
+#include "broker/tasks/steps/steps.h"
 #include "broker/typeindex/type_index.h"
 #include "history_impl.h"
 
 enum { BEHIND_BYTES = 16 << 20, BACKLOG_BYTES_MAX = 128 << 20, KEPT_BYTES = 256 << 10 };
 enum { ERROR_BYTES_MAX = 4096, READ_AHEAD = 64, STUCK_MS = 5000, LASTING_MS = 2 * 24 * 3600 * 1000 };
+enum { STEPS_BYTES_MAX = 64 << 10, STEPS_PAGE_BYTES = 256 << 10 };
 
 static size_t entry_bytes(const struct waiting *w)
 {
-	return sizeof *w + align_up(w->extra_bytes, 8);
+	return sizeof *w + align_up(w->extra_bytes, 8) + w->journal_bytes;
 }
 
 /* ---- from apply ---- */
@@ -69,9 +71,13 @@ static void on_finished(void *ctx, struct finished *f)
 	(void)buf_extend(&h->backlog, sizeof w);
 	row_put_outcome(&h->backlog, &row);
 	w.outcome_bytes = (uint16_t)(h->backlog.len - start - sizeof w);
-	row_put_processes(&h->backlog, &row, w.result_addr && w.failed);
+	row_put_processes(&h->backlog, &row, (w.result_addr && w.failed) || f->journal.len > 0);
 	w.extra_bytes = (uint16_t)(h->backlog.len - start - sizeof w);
 	(void)buf_extend(&h->backlog, start + entry_bytes(&w) - h->backlog.len);
+	if (f->journal.len > 0) {
+		buf_append(&h->backlog, f->journal.data, f->journal.len);
+		w.journal_bytes = (uint32_t)f->journal.len;
+	}
 	memcpy(h->backlog.data + start, &w, sizeof w);
 	h->added++;
 }
@@ -147,6 +153,11 @@ void backlog_pop(struct history *h)
 	h->taken++;
 	h->stuck_ms = 0;
 	h->taken_index = w->index;
+	if (w->journal_bytes > 0) {
+		step_fold_free(&h->steps.fold);
+		h->steps.read = 0;
+		h->steps.done = false;
+	}
 	h->backlog_at += entry_bytes(w);
 	if (h->backlog_at == h->backlog.len || (h->backlog_at > KEPT_BYTES && h->backlog_at > h->backlog.len / 2)) {
 		buf_consume(&h->backlog, h->backlog_at);
@@ -211,10 +222,51 @@ static bool waits_for_records(struct history *h, enum err head, enum err result)
 	return false;
 }
 
+/* Folds the journal of the first entry. False: its records are being read, and the next call goes on from there. */
+static bool fold_journal(struct history *h, const struct waiting *w)
+{
+	const size_t left = w->journal_bytes - h->steps.read;
+	struct span places = span_of((const uint8_t *)w + entry_bytes(w) - left, left);
+	struct buf page = { NULL, 0, 0 };
+	enum err e = ERR_OK;
+	while (places.len > 0 && (e = steps_read_places(h->log, &places, STEPS_PAGE_BYTES, &page)) == ERR_OK) {
+		struct span rest = buf_span(&page);
+		for (struct step s; step_next(&rest, &s);) {
+			s.e.time_ms = dates_shown(h->config.dates, s.e.time_ms);
+			step_fold_add(&h->steps.fold, &s);
+		}
+		page.len = 0;
+		h->stuck_ms = 0;
+	}
+	buf_free(&page);
+	h->steps.read = w->journal_bytes - (uint32_t)places.len;
+	if (waits_for_records(h, e, ERR_OK))
+		return false;
+	step_fold_end(&h->steps.fold);
+	h->steps.fold.code = e == ERR_OK ? ERR_OK : ERR_DAMAGED;
+	h->stats.damaged_total += e != ERR_OK;
+	h->stuck_ms = 0;
+	return h->steps.done = true;
+}
+
+/* Ends a row that has `used` bytes. Its steps get only the room that is left, because no version reads a larger row. */
+static void put_log_and_steps(const struct history *h, struct history_row *row, size_t used, struct buf *out)
+{
+	enum { LENGTHS_AND_PADDING = 16 };
+	struct buf steps = { NULL, 0, 0 };
+	const size_t room = ROW_BYTES_MAX - MIN_OF(used + row->info.log.len + LENGTHS_AND_PADDING, (size_t)ROW_BYTES_MAX);
+	step_fold_put(&h->steps.fold, MIN_OF(room, (size_t)STEPS_BYTES_MAX), &steps);
+	row->steps = span_of(steps.data, steps.len <= room ? steps.len : 0);
+	row_put_log(out, row);
+	buf_free(&steps);
+}
+
 bool backlog_build_row(struct history *h, struct buf *out)
 {
 	const struct waiting *w = backlog_first(h);
 	struct log_record submitted, settled;
+	if (w->journal_bytes > 0 && !h->steps.done && !fold_journal(h, w))
+		return false;
 	enum err head = w->addr ? log_fetch(h->log, w->addr, &submitted) : ERR_NOT_FOUND;
 	enum err result = w->result_addr ? log_fetch(h->log, w->result_addr, &settled) : ERR_OK;
 	if (waits_for_records(h, head, result))
@@ -244,7 +296,10 @@ bool backlog_build_row(struct history *h, struct buf *out)
 	buf_append(out, w + 1, w->outcome_bytes);
 	row_put_submission(out, &row);
 	buf_append(out, (const uint8_t *)(w + 1) + w->outcome_bytes, w->extra_bytes - w->outcome_bytes);
-	row_put_log(out, &row);
+	if (w->journal_bytes > 0)
+		put_log_and_steps(h, &row, out->len - start, out);
+	else
+		row_put_log(out, &row);
 	row_seal(out->data + start, out->len - start, w->task);
 	return true;
 }

@@ -3,6 +3,7 @@
 
 #include "history.h"
 #include "summary.h"
+#include "wire/msg/step_fold.h"
 
 #define HISTORY_DIR "history"
 enum { FILE_NAME_BYTES = 32, FILE_BYTES_MAX = 64 << 20 };
@@ -49,7 +50,8 @@ struct stream {
 	bool closing;              /* `out` ends with the summaries */
 };
 
-/* An entry of the backlog. The outcome and the processes of its row, or the filter of an erasure, follows it, padded to 8 bytes. */
+/* An entry of the backlog. The outcome and the processes of its row, or the filter of an erasure, follows it, padded to 8 bytes.
+ * Then come the steps_places of its journal. */
 struct waiting {
 	uint64_t index;            /* of the log entry */
 	uint64_t task;
@@ -63,6 +65,7 @@ struct waiting {
 	uint16_t outcome_bytes;    /* the part of those that is the outcome */
 	uint8_t stream;            /* STREAMS: it is an erasure */
 	bool keeps_payload, failed;
+	uint32_t journal_bytes;
 };
 
 static inline bool is_erasure(const struct waiting *w) { return w->stream == STREAMS; }
@@ -136,6 +139,7 @@ struct history {
 	uint64_t overdue;          /* until `taken` has reached this, no entry waits for a repair of the log */
 	struct { uint64_t addr, offset; uint32_t item; } payload_place;
 	struct result_place result_place;
+	struct { struct step_fold fold; uint32_t read; bool done; } steps; /* of the first entry; `read` counts its journal_bytes */
 
 	/* The writer. It has one transfer under way at a time. */
 	struct transfer transfer;

@@ -95,8 +95,11 @@ void row_put_processes(struct buf *out, const struct history_row *row, bool log_
 void row_put_log(struct buf *out, const struct history_row *row)
 {
 	const struct history_row *x = row;
-	if (x->info.log.len > 0) {
+	if (x->info.log.len + x->steps.len > 0) {
 		PUT_TEXT(info.log)
+	}
+	if (x->steps.len > 0) {
+		PUT_TEXT(steps)
 	}
 	put_padding(out);
 }
@@ -120,7 +123,7 @@ void row_put(struct buf *out, const struct history_row *row)
 	(void)buf_extend(out, sizeof(struct row_frame));
 	row_put_outcome(out, row);
 	row_put_submission(out, row);
-	row_put_processes(out, row, row->info.log.len > 0);
+	row_put_processes(out, row, row->info.log.len + row->steps.len > 0);
 	row_put_log(out, row);
 	row_seal(out->data + start, out->len - start, row->info.task);
 }
@@ -177,6 +180,7 @@ bool row_read(struct span row, struct history_row *out)
 	for (uint32_t i = 0; i <= x->info.attempt_count; i++) /* the end of the row, and the zeros of an erased one, read as empty */
 		get_process(r, i == 0 ? &x->info.process : &x->info.attempts[i - 1].process);
 	GET_TEXT(info.log)
+	GET_TEXT(steps)
 	return true;
 }
 

@@ -1,7 +1,7 @@
 /* broker/history/row.h: one finished task, as the history stores it. docs/diskformat.md has the bytes.
  *
  * A row is a frame and four parts. The outcome and the processes are what memory knew when the task ended. The submission and the log
- * lines are read from the log later. Versions before 0.4.0 neither write nor read the processes and the log lines.
+ * lines are read from the log later, and so are the steps. Versions before 0.4.0 neither write nor read processes, log lines and steps.
  * FlatBuffers reads a head in place, so rows and their heads begin at multiples of ROW_ALIGN, in files and in memory. */
 #pragma once
 
@@ -22,15 +22,16 @@ struct history_row {
 	struct span resolved;     /* the type that its type was an alias of, or empty */
 	uint64_t until_ms;        /* log time at which the row expires */
 	uint64_t result_until_ms; /* the same for the result of a success; 0 = it was not stored */
+	struct span steps;        /* from step_fold_put, or empty */
 	bool has_payload;
 };
 
 void row_put_outcome(struct buf *out, const struct history_row *row);
 /* The row must begin at an aligned offset of `out`. */
 void row_put_submission(struct buf *out, const struct history_row *row);
-/* Appends nothing if no process is known and no log lines can follow. */
+/* Appends nothing if no process is known and neither log lines nor steps can follow. */
 void row_put_processes(struct buf *out, const struct history_row *row, bool log_may_follow);
-/* Ends the row. */
+/* Appends the log lines and the steps, which ends the row. */
 void row_put_log(struct buf *out, const struct history_row *row);
 /* Appends a whole row. */
 void row_put(struct buf *out, const struct history_row *row);

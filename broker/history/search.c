@@ -193,6 +193,7 @@ static void keep(struct history_search *x, struct history_row *row)
 		return;
 	row->info.payload.len = MIN_OF(row->info.payload.len, most);
 	row->info.log.len = most > 0 ? row->info.log.len : 0;
+	row->steps.len = most > 0 ? row->steps.len : 0;
 	if (row->info.state == TASK_DONE)
 		row->info.result.len = MIN_OF(row->info.result.len, most);
 	row_put(&f.row, row);

@@ -1,6 +1,7 @@
 /* broker/session/shard_stats.c: every figure of a shard by name, for VERB_STATS and for metrics: one list, so that they agree.
  * What each means is in broker/web/series.c. */
 #include "broker/tasks/loss.h"
+#include "broker/tasks/steps/steps.h"
 #include "feature.h"
 #include "memory.h"
 #include "storage/log/scrub.h"
@@ -114,6 +115,7 @@ static void put_tasks(struct shard *s, struct figures *o)
 	PUT("tasks_", t, scheduled);
 	PUT("tasks_", t, blocked);
 	PUT("tasks_", t, groups);
+	figure(o, "tasks_journals", steps_journal_count(s->tasks));
 	PUT("tasks_", t, dead);
 	PUT("tasks_", t, retained);
 	PUT("tasks_", t, producers);

@@ -95,6 +95,7 @@ const struct series series_table[] = {
 	STAT(LEAD, "tasks_kept", "Leases that would outlive a restart."),
 	STAT(LEAD, "tasks_blocked", "Scheduled tasks that wait for other tasks."),
 	STAT(LEAD, "tasks_groups", "Groups of tasks."),
+	STAT(LEAD, "tasks_journals", "Tasks that have a journal of steps or messages, including finished ones that are still kept."),
 	STAT(LEAD, "tasks_retained", "Finished tasks that are retained."),
 	STAT(LEAD, "tasks_producers", "Producers tracked for deduplication."),
 	STAT(LEAD, "tasks_keys", "Idempotency keys stored."),

@@ -1,5 +1,6 @@
 /* broker/tasks/finished/finished.c: decides which finished tasks the history keeps, and describes them. See finished.h. */
 #include "broker/state/hash.h"
+#include "broker/tasks/steps/steps.h"
 #include "details.h"
 
 void archive_attach(struct tasks *t, struct archive_hooks hooks)
@@ -86,6 +87,8 @@ static void hand_over(struct tasks *t, uint64_t task, const struct task_view *v,
 	};
 	f.result_addr = !success || f.result_until_ms ? v->result_addr : 0;
 	f.info.attempt_count = tasks_history(t, task, f.info.attempts);
+	if (t->steps.journals.count > 0)
+		f.journal = steps_places(t, task);
 	if (s)
 		f.info.process = settlement_process(s);
 	if (worker.len == 0 && f.info.process.host.len == 0 && !success && f.info.attempt_count > 0)

@@ -17,6 +17,7 @@ struct finished {
 	uint32_t item;              /* its place in the first of those */
 	uint64_t until_ms;          /* the history keeps it until then, */
 	uint64_t result_until_ms;   /* and the result of a success until then; 0 = not at all */
+	struct span journal;        /* steps_places */
 	bool keeps_payload;
 	bool discarded;             /* it was replaced or purged, which is no failure of its own */
 };

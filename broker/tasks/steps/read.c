@@ -5,6 +5,8 @@ enum { READ_AHEAD = 16, MERGE_ALWAYS_BYTES = 4096, MERGE_BYTES_MAX = 256 << 10 }
 
 bool steps_any(const struct tasks *t) { return t->steps.journals.count > 0; }
 
+uint32_t steps_journal_count(const struct tasks *t) { return t->steps.journals.count; }
+
 bool steps_begun(const struct tasks *t, uint64_t task)
 {
 	const struct hot *h = task ? hot_find(t, task) : NULL;
@@ -83,6 +85,24 @@ enum err steps_read(struct tasks *t, struct log *log, uint64_t task, uint32_t *n
 	enum err e = parts_read(log, j, &at, j->n.part_count, *next - j->parts[at].first, bytes_max, out);
 	if (e == ERR_OK)
 		*next = part_end(j, at - 1);
+	return e;
+}
+
+struct span steps_places(const struct tasks *t, uint64_t task)
+{
+	const struct journal *j = journal_of(t, task);
+	return j ? span_of(j->parts, j->n.part_count * sizeof *j->parts) : span_of(NULL, 0);
+}
+
+enum err steps_read_places(struct log *log, struct span *places, size_t bytes_max, struct buf *out)
+{
+	const struct journal j = { .parts = (struct journal_part *)(uintptr_t)places->data };
+	struct log_record record;
+	uint32_t at = 0;
+	if (j.parts->addr && log_fetch(log, j.parts->addr, &record) == ERR_RESOURCE_EXHAUSTED)
+		return ERR_RESOURCE_EXHAUSTED;
+	enum err e = parts_read(log, &j, &at, (uint32_t)(places->len / sizeof *j.parts), 0, bytes_max, out);
+	*places = span_sub(*places, at * sizeof *j.parts, places->len - at * sizeof *j.parts);
 	return e;
 }
 

@@ -14,6 +14,7 @@ enum err steps_holder(struct tasks *t, const struct task_ref *ref, struct holder
 void steps_heard(struct tasks *t, uint64_t task, uint64_t now_ms); /* a request of its holder counts as a heartbeat */
 bool steps_begun(const struct tasks *t, uint64_t task); /* a worker has opened its journal */
 bool steps_any(const struct tasks *t);                  /* some task has a journal */
+uint32_t steps_journal_count(const struct tasks *t);
 bool steps_unapplied(const struct tasks *t, uint64_t task);
 
 /* ---- proposals. Each appends one record with the origin APPLIED_ADMIN, whose `affected` is the number of arrivals. ---- */
@@ -31,6 +32,12 @@ enum err steps_propose_send(struct tasks *t, struct log *log, uint64_t task, str
 /* Appends entries from number *next on, and advances it. It stops at `bytes_max`, or at a record that is not in memory. Returns
  * ERR_AGAIN only if it has appended nothing. */
 enum err steps_read(struct tasks *t, struct log *log, uint64_t task, uint32_t *next, size_t bytes_max, struct buf *out) MUST_CHECK;
+
+/* Where the entries are in the log, or empty. Borrowed until the next change. A copy that is aligned to 8 bytes can be read after the
+ * journal is freed, until the next checkpoint. */
+struct span steps_places(const struct tasks *t, uint64_t task);
+/* As steps_read, but advances *places, which must not be empty. It returns the errors of log_fetch. */
+enum err steps_read_places(struct log *log, struct span *places, size_t bytes_max, struct buf *out) MUST_CHECK;
 
 struct steps_view {
 	uint32_t entries, arrivals, unread;
