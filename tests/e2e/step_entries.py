@@ -21,9 +21,10 @@ class Entry:
     payload: int
 
 
-def step_entry(kind, name, value=b"", state="Done", ref=0, payload=0):
+def step_entry(kind, name, value=b"", state="Done", ref=0, payload=0, attempt=1, code=0, duration_ms=0):
     number = SCHEMA.enums["TaskState"][1][state]
-    return ENTRY.pack(0, ref, len(value), 0, 1, 0, KINDS[kind], number, payload, len(name.encode())) + name.encode() + value
+    head = ENTRY.pack(0, ref, len(value), duration_ms, attempt, code, KINDS[kind], number, payload, len(name.encode()))
+    return head + name.encode() + value
 
 
 def parse_entries(raw):

@@ -86,8 +86,8 @@ int cli_spread(const struct cli *cli, const char *key, char ***words, uint32_t *
 
 /* One row of a task as every command shows it, the columns of lists and of `show`. */
 json_t *cli_task_json(struct cli *cli, const struct hlk_task_row *row);
-/* Prints one task with all its fields. */
-void cli_task_show(struct cli *cli, const struct hlk_task_row *row);
+/* Begins to print one task with all its fields. Once the library's call has returned, pass the result to task_steps_show. */
+json_t *cli_task_show(struct cli *cli, const struct hlk_task_row *row);
 /* Sets "host" and "pid", each if it is known. */
 void cli_set_process(json_t *object, const char *host, uint64_t pid);
 extern const struct column cli_task_columns[], cli_task_fields[];

@@ -4,6 +4,7 @@
 #include "tools/cmd/output/rows.h"
 #include "served.h"
 #include "tools/cmd/task/task_edit.h"
+#include "tools/cmd/task/task_steps.h"
 
 static const struct option ls_options[] = {
 	FILTER_OPTIONS,
@@ -68,6 +69,7 @@ const struct command dlq_ls_command = {
 struct dead_row {
 	struct cli *cli;
 	bool dead;
+	json_t *task;
 };
 
 static void dead_one(const struct hlk_task_row *row, void *ctx)
@@ -75,12 +77,12 @@ static void dead_one(const struct hlk_task_row *row, void *ctx)
 	struct dead_row *found = ctx;
 	found->dead = strcmp(row->state, "dead") == 0;
 	if (found->dead)
-		cli_task_show(found->cli, row);
+		found->task = cli_task_show(found->cli, row);
 }
 
 static int dlq_show(struct cli *cli)
 {
-	struct dead_row found = { cli, false };
+	struct dead_row found = { cli, false, NULL };
 	uint64_t task;
 	int code = cli_task_id(cli, 0, &task);
 	if (code == CLI_OK)
@@ -88,6 +90,8 @@ static int dlq_show(struct cli *cli)
 	if (code != CLI_OK)
 		return code;
 	code = hlk_task_show(cli->client, task, dead_one, &found);
+	if (found.task)
+		return task_steps_show(cli, found.task);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "task %llu", (unsigned long long)task);
 	if (found.dead)
@@ -100,7 +104,7 @@ const struct command dlq_show_command = {
 	"dlq", "show", "ID", 1, 1, "Show a dead letter with its payload and error",
 	"It shows up to 64 KiB of the payload. If there is more, it warns on standard error, and JSON has payload_truncated. Use "
 	"hillock task payload to get all the bytes.",
-	"hillock dlq show 4711\tSee why the task failed", NULL, dlq_show,
+	"hillock dlq show 4711\tSee why the task failed", (const struct option[]){ STEPS_OPTION, { 0 } }, dlq_show,
 };
 
 static const struct option redrive_options[] = {

@@ -89,7 +89,7 @@ int64_t input_pipe(void *ctx, uint64_t offset, void *out, size_t room)
 
 int input_send(struct cli *cli, struct input *in)
 {
-	uint64_t above = hlk_blob_above(cli->client);
+	uint64_t above = MIN_OF(hlk_blob_above(cli->client), in->inline_max ? in->inline_max : UINT64_MAX);
 	in->payload = (struct hlk_payload){ .kind = HLK_INLINE, .data = in->small.data, .size = in->small.len };
 	if (!in->more && (above == 0 || in->small.len <= above))
 		return CLI_OK;

@@ -10,6 +10,7 @@ struct input {
 	struct buf small;            /* the beginning of it; all of it, unless `more` */
 	bool more, whole;            /* whole: a file, read from its beginning */
 	uint64_t size;               /* UINT64_MAX: not known */
+	uint64_t inline_max;         /* a limit below the broker's, above which it becomes a blob; 0 = none */
 	struct hlk_payload payload;  /* after input_send */
 };
 

@@ -10,6 +10,7 @@
 #include "served.h"
 #include "tools/cmd/task/task_edit.h"
 #include "tools/cmd/task/task_options.h"
+#include "tools/cmd/task/task_steps.h"
 #include "wire/msg/failure_text.h"
 
 /* Of the beginning of something longer: up to where its last character begins. */
@@ -271,21 +272,24 @@ static void set_lines(json_t *object, const char *key, const json_t *items, json
 		cli_set(object, key, lines);
 }
 
-void cli_task_show(struct cli *cli, const struct hlk_task_row *row)
+json_t *cli_task_show(struct cli *cli, const struct hlk_task_row *row)
 {
 	json_t *object = cli_task_json(cli, row);
 	if (cli->out.format == OUTPUT_TABLE && !served) {
 		set_lines(object, "attempt_lines", json_object_get(object, "attempts"), attempt_line);
 		set_lines(object, "log_lines", json_object_get(object, "log"), log_line);
+		output_one(&cli->out, cli_task_fields, cli_task_field_count, json_incref(object));
 	}
-	output_one(&cli->out, cli_task_fields, cli_task_field_count, object);
 	say_cuts(row);
+	return object;
 }
+
+struct shown { struct cli *cli; json_t *task; };
 
 static void task_one(const struct hlk_task_row *row, void *ctx)
 {
-	struct cli *cli = ctx;
-	cli_task_show(cli, row);
+	struct shown *shown = ctx;
+	shown->task = cli_task_show(shown->cli, row);
 	if (row->gone && !row->erased && !row->replaced_by)
 		say_gone(row->task, row->state);
 }
@@ -368,17 +372,24 @@ static int task_show(struct cli *cli)
 		code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
-	code = hlk_task_show(cli->client, task, task_one, cli);
+	struct shown shown = { cli, NULL };
+	code = hlk_task_show(cli->client, task, task_one, &shown);
+	if (shown.task)
+		return task_steps_show(cli, shown.task);
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "task %llu", (unsigned long long)task);
 }
+
+static const struct option show_options[] = { STEPS_OPTION, { 0 } };
 
 const struct command task_show_command = {
 	"task", "show", "ID", 1, 1, "Show the details of a task",
 	"It shows up to 64 KiB each of the payload and the result. If there is more, it warns on standard error, and JSON has "
-	"payload_truncated or result_truncated. Use hillock task payload and hillock task wait to get all the bytes.",
+	"payload_truncated or result_truncated. Use hillock task payload and hillock task wait to get all the bytes.\n"
+	"For a task with steps, it also lists the steps and the unread messages, with the beginning of each value. A step appears once it "
+	"waits or has ended an attempt. If the steps cannot be read, the exit code is 3, and JSON has steps_error.",
 	"hillock task show 4711\tShow its state, options, headers, attempts, worker, payload and result\n"
 	"hillock task show 4711 -o json | jq -r .state\tPrint only its state",
-	NULL, task_show,
+	show_options, task_show,
 };
 
 static const struct column result_fields[] = {
@@ -492,6 +503,7 @@ struct deed {
 	const char *key, *what; /* "cancelled", "cancel" */
 	uint64_t done, asked, refused;
 	int failed;
+	uint64_t first_asked[8]; /* the rest of the array is 0 */
 };
 
 static void deed_row(const struct hlk_deed_row *row, void *ctx)
@@ -507,7 +519,22 @@ static void deed_row(const struct hlk_deed_row *row, void *ctx)
 		return;
 	}
 	deed->asked += row->asked;
+	for (size_t i = 0; row->asked && i < COUNT_OF(deed->first_asked); i++)
+		if (deed->first_asked[i] == 0) {
+			deed->first_asked[i] = row->task;
+			break;
+		}
 	deed->done += deed->deed == HLK_DEED_CANCEL || deed->deed == HLK_DEED_CANCEL_TREE ? row->count - row->asked : 1;
+}
+
+/* The first task with steps among those that a cancellation has only asked to stop, or 0. */
+static uint64_t find_compensating(struct cli *cli, const struct deed *deed)
+{
+	const bool cancels = deed->deed == HLK_DEED_CANCEL || deed->deed == HLK_DEED_CANCEL_TREE;
+	for (size_t i = 0; cancels && !served && i < COUNT_OF(deed->first_asked) && deed->first_asked[i]; i++)
+		if (task_steps_cancelled(cli->client, deed->first_asked[i]))
+			return deed->first_asked[i];
+	return 0;
 }
 
 /* Does one deed for every id; says which ones failed and goes on. */
@@ -529,14 +556,18 @@ static int each_task(struct cli *cli, struct deed *deed, const char *reason)
 	if (code != CLI_OK)
 		return code;
 	bool stops = reason != NULL;
+	const unsigned long long compensating = find_compensating(cli, deed);
 	const struct column fields[] = { { deed->key, deed->key, COLUMN_NUMBER }, { "refused", "refused", COLUMN_NUMBER },
-					 { "asked", "workers asked to stop", COLUMN_NUMBER } };
+					 { "asked", compensating ? "tasks asked to stop" : "workers asked to stop", COLUMN_NUMBER } };
 	json_t *object = json_object();
 	cli_set(object, deed->key, cli_integer(deed->done));
 	cli_set(object, "refused", cli_integer(deed->refused));
 	if (stops)
 		cli_set(object, "asked", cli_integer(deed->asked));
 	output_one(&cli->out, fields, stops ? 3 : 2, object);
+	if (compensating)
+		cli_say("task %llu has steps, so it runs again and may compensate before it ends; hillock task interrupt %llu ends it now",
+			compensating, compensating);
 	return deed->refused == 0 ? CLI_OK : deed->refused < args->plain_count ? CLI_PARTIAL : deed->failed;
 }
 
@@ -578,7 +609,8 @@ static int task_run_now(struct cli *cli)
 const struct command task_run_now_command = {
 	"task", "run-now", "ID...|-", 1, ARGS_PLAIN, "Run delayed tasks now, or tasks that wait for their next attempt",
 	"The task becomes ready and keeps its id and its count of failed attempts. Its priority, its ordering key and the limits of its queue "
-	"still apply. A task that waits for other tasks is refused.",
+	"still apply. A task that waits for other tasks is refused. The command does not shorten a wait in a step: "
+	"the task wakes up and waits again.",
 	"hillock task run-now 4711\tEnd its delay or backoff\n"
 	"hillock task ls -q mail --state scheduled -o jsonl | hillock task run-now -\tDo that for a whole queue", NULL, task_run_now,
 };
@@ -588,6 +620,8 @@ const struct command task_cancel_command = {
 	"A waiting task is cancelled immediately. The worker of a running task is asked to stop, and can still report an outcome during "
 	"the broker's cancel_grace. The output counts these tasks separately, and hillock task wait ID shows how each one ends. hillock "
 	"task show prints the reason for as long as the task is kept.\n"
+	"A task with steps also counts as asked. It is woken, its next step ends as cancelled, and it may then run further steps "
+	"to compensate, without a time limit. Use hillock task interrupt to end it without that.\n"
 	"With -, the IDs are read from standard input, as numbers or as the JSON that a list command prints.",
 	"hillock task cancel 4711 4712\tCancel two tasks. The exit code is 3 if only one could be cancelled\n"
 	"hillock task cancel 4711 --tree\tCancel a task and its subtasks\n"
@@ -598,7 +632,8 @@ const struct command task_cancel_command = {
 
 const struct command task_interrupt_command = {
 	"task", "interrupt", "ID...|-", 1, ARGS_PLAIN, "Stop tasks and their subtasks immediately",
-	"A subtask is stopped only if its submitter named the parent, as with submit --parent. One that only inherited its parent goes on.",
+	"A subtask is stopped only if its submitter named the parent, as with submit --parent. One that only inherited its parent goes on. "
+	"A task with steps ends without compensating.",
 	"hillock task interrupt 4711\tMake its workers stop without finishing", interrupt_options, task_interrupt,
 };
 

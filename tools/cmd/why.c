@@ -69,6 +69,8 @@ static void explain(const struct hlk_why_row *row, char out[1024])
 		(void)snprintf(out, 1024, "it waits for group %.300s: %.100s", row->text, row->value);
 	else if (strcmp(row->reason, "unreadable") == 0)
 		(void)snprintf(out, 1024, "task %llu is ahead of it and cannot be read from the disk", (unsigned long long)row->task);
+	else if (strcmp(row->reason, "step") == 0 && row->at_ms)
+		explain_time("it goes on by itself at", row->at_ms, out);
 	else if (strcmp(row->reason, "delayed") == 0 || strcmp(row->reason, "expires") == 0)
 		explain_time(strcmp(row->reason, "delayed") == 0 ? "until" : "at", row->at_ms, out);
 	if (strcmp(row->reason, "delayed") == 0)
@@ -108,7 +110,8 @@ const struct command task_why_command = {
 	"task", "why", "ID", 1, 1, "Explain why a task is not running",
 	"For each worker of the task's queue, the command prints the first obstacle: a requirement that is not met (with the value that "
 	"the worker declared), no free capacity, or a lost connection. It also prints other causes, such as a paused queue, a delay, "
-	"an earlier task with the same ordering key, or a concurrency or rate limit.",
+	"an earlier task with the same ordering key, or a concurrency or rate limit. For a task with steps, it names each step or message "
+	"that the task waits for, and the time at which the first sleep, timeout or backoff ends.",
 	"hillock task why 4711\tList the reasons\n"
 	"hillock task why 4711 -o json | jq -r '.[] | select(.reason == \"requirement\") | .predicate'\t"
 	"List the requirements that are not met",

@@ -31,6 +31,7 @@ struct visit {
 	uint64_t notices;  /* blob_spill_notices, as of the last tick */
 	uint64_t moved; /* bytes of a blob that went up, or whose credit is owed */
 	uint32_t holds, transfer;
+	uint32_t inline_max; /* a body above this becomes a blob; 0 = the usual limit */
 	bool alone, stalled, events, browser;
 };
 

@@ -336,6 +336,8 @@ ROUTES: dict[str, list[Row]] = {
     **COMMANDS, **QUESTIONS, **CHANGES, **ADMIN_QUESTIONS, **ADMIN_CHANGES, **PARTIAL,
     "POST /v1/submit/{type}": lines("POST /v1/submit/{a.alias}?queue={b.queue}", "POST /v1/submit/{own.type}?after-group={a.group}",
                                     body=b"{}") + lines("POST /v1/submit/{own.type}?blob={a.blob}"),
+    "POST /v1/tasks/{id}/send": lines("POST /v1/tasks/{a.ready}/send?topic=go", body=b"{}"),
+    "POST /v1/tasks/send": lines("POST /v1/tasks/send?topic=go&type={a.alias}&key={a.ready_key}&principal=ops", body=b"{}"),
     "GET /v1/tasks/{id}/updates": rows(stream("/v1/tasks/{a.done}/updates", until=b"event: result"), stream("/v1/tasks/{a.held}/updates")),
     "POST /v1/tasks/move": rows(by_filter("move?target={own.paused_queue}&queue={full}&type={a.alias}", "moved"), changes=True),
     "POST /v1/tasks/erase": rows(by_filter("erase?queue={full}&type={a.alias}", "erased"), changes=True),

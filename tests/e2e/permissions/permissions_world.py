@@ -220,6 +220,11 @@ class Family:
     def ready(self) -> int:
         return self.submit("ready")
 
+    @property
+    def ready_key(self) -> str:
+        assert self.ready
+        return self.text("ready-key")
+
     @cached_property
     def delayed(self) -> int:
         return self.submit("delayed", delay_ms=HOUR_MS)

@@ -6,6 +6,9 @@ import re
 from broker import contains, equal, main
 from console_page import MARKUP, Console
 from gateway import Gateway
+from rules import Client
+from rules_steps import STEPS, begin, record, suspend
+from step_entries import step_entry
 
 
 def in_a_browser(scratch: pathlib.Path) -> None:
@@ -18,6 +21,16 @@ def in_a_browser(scratch: pathlib.Path) -> None:
         c.sees(MARKUP, ".facts")
         c.sees(MARKUP, "code")
         equal(c.texts("b"), [], "elements made of a user's text")
+        worker = Client(c.broker.port, features=STEPS).work("film")
+        ref = begin(worker)
+        record(worker, ref, step_entry("Run", MARKUP, MARKUP.encode()), step_entry("Receive", "ok", b"approval", "Scheduled", 3_600_000))
+        suspend(worker, ref, ("Receive", "approval"), delay_ms=3_600_000)
+        c.sees(f"Step {MARKUP} (run): done", ".timeline")
+        c.sees("Step ok (receive): waiting, topic approval, ends in", ".timeline")
+        c.sees("It goes on by itself in")
+        c.answer("Send message", payload=MARKUP)
+        c.sees("Unread message approval", ".timeline")
+        equal(c.texts("b"), [], "elements made of a step's text")
         equal(c.log(), [], "the browser's log")
     c.gateway.stop()
 

@@ -137,6 +137,9 @@ def use_workers(site: Site) -> None:
     waiting = gateway.ask("POST", "/v1/submit/large", b"x" * 70_000, status=202).json["id"]
     gateway.ask("GET", f"/v1/tasks/{waiting}")
     gateway.ask("GET", f"/v1/tasks/{waiting}/payload")
+    gateway.ask("POST", f"/v1/tasks/{waiting}/send?topic=go", b"x")
+    gateway.ask("POST", "/v1/submit/large?key=k", b"x", status=202)
+    gateway.ask("POST", "/v1/tasks/send?topic=go&type=large&key=k", b"x")
     contains(gateway.ask("GET", f"/v1/tasks/{task}/updates").body.decode(), "event: yield")
     gateway.ask("POST", "/v1/call/echo?wait", b"x")
     gateway.ask("POST", "/v1/call/echo?all", b"x")

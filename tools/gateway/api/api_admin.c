@@ -56,7 +56,7 @@ const struct route admin_routes[] = {
 	{ AS(GET, "activity", queue_activity), .takes = "last", OWN(MAY("queue", "NAME", "only this queue; default: the sum of all")) },
 
 	{ AS(GET, "tasks", task_ls), .takes = "queue|state|newest|" FILTER_NAMES, OWN(PAGES) },
-	{ AS(GET, "tasks/{id}", task_show) }, /* for /v1/live; requests go to the one that can wait */
+	{ AS(GET, "tasks/{id}", task_show), .takes = "steps" }, /* for /v1/live; requests go to the one that can wait */
 	{ AS(GET, "tasks/{id}/why", task_why), OWN(SORTED) },
 	{ AS(GET, "tasks/{id}/tree", task_tree), OWN(PAGES) },
 	{ AS(GET, "tasks/{id}/graph", task_graph) },
@@ -84,7 +84,7 @@ const struct route admin_routes[] = {
 	{ AS(GET, "directory/{service}/resolve", directory_resolve), .takes = "params", OWN(SORTED) },
 
 	{ AS(GET, "dlq", dlq_ls), .takes = "counts|" FILTER_NAMES, OWN(PAGES, MAY("queue", "NAME", "only those of this queue")) },
-	{ AS(GET, "dlq/{id}", dlq_show) },
+	{ AS(GET, "dlq/{id}", dlq_show), .takes = "steps" },
 	{ AS(POST, "dlq/{queue}/redrive", dlq_redrive), .takes = "limit|id|rate|detach|dry-run|" FILTER_NAMES },
 	{ AS(POST, "dlq/{queue}/purge", dlq_purge), .takes = "yes|dry-run|" FILTER_NAMES },
 	{ AS(DELETE, "dlq/{id}", dlq_rm), .takes = "yes" },

@@ -63,7 +63,7 @@ static void upload(struct visit *v)
 static size_t piece_take(struct request *r, struct span bytes)
 {
 	struct visit *v = r->ctx;
-	uint64_t window = MIN_OF(r->g->body_max, (uint64_t)WINDOW_BYTES);
+	uint64_t window = MIN_OF(r->g->body_max, (uint64_t)(v->inline_max ? v->inline_max : WINDOW_BYTES));
 	size_t size = (size_t)MIN_OF(bytes.len, window + 1 - r->body.len);
 	if ((size == 0 && bytes.len > 0) || !visit_keep(v, span_sub(bytes, 0, size)))
 		return 0;

@@ -9,6 +9,7 @@
 #include "tools/cmd/commands.h"
 #include "tools/cmd/message.h"
 #include "tools/cmd/task/task_payload.h"
+#include "tools/cmd/task/task_send.h"
 #include "tools/gateway/tracestate.h"
 
 struct following {
@@ -422,6 +423,7 @@ static void updates(struct request *r)
 }
 
 #define OPTION_WAIT { "wait", OPTION_DURATION, 0, "D", "0", 0, 86400000, "how long to wait for the task to finish" }
+#define OPTION_TOPIC { "topic", OPTION_TEXT, ARGUMENT, "TOPIC", NULL, 1, 0, "the topic of the message" }
 static const struct option wait_options[] = { OPTION_WAIT, { 0 } };
 static const struct option submit_options[] = {
 	OPTION_WAIT,
@@ -438,7 +440,11 @@ const struct route task_routes[] = {
 	  "flow-key|cost|unique|debounce|debounce-max|latest|cancel-running",
 	  submit_options, .body = TYPE_BYTES "|" TYPE_LINES },
 	{ "GET", "/v1/tasks/{id}", show, ROUTE_CLIENT, "shows a task, optionally after waiting for it to finish",
-	  &task_show_command, .options = wait_options },
+	  &task_show_command, "steps", wait_options },
+	{ "POST", "/v1/tasks/{id}/send", message_post, ROUTE_CLIENT | ROUTE_PIECES, "sends the body as a message to a task with steps",
+	  .options = (const struct option[]){ OPTION_TOPIC, OPTION_BLOB, { 0 } }, .body = TYPE_BYTES },
+	{ "POST", "/v1/tasks/send", message_post, ROUTE_CLIENT | ROUTE_PIECES, "sends a message to the task with this type and idempotency key",
+	  .options = (const struct option[]){ OPTION_TOPIC, SEND_BY_KEY_OPTIONS, OPTION_BLOB, { 0 } }, .body = TYPE_BYTES },
 	{ "GET", "/v1/tasks/{id}/result", result, ROUTE_CLIENT, "returns the bytes of a task's result",
 	  .options = wait_options, .answers = TYPE_BYTES },
 	{ "GET", "/v1/tasks/{id}/payload", payload_get, ROUTE_CLIENT, "returns all bytes of a task's payload", .answers = TYPE_BYTES },

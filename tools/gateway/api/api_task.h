@@ -14,3 +14,4 @@ void outcome_set(struct hlk *c, json_t *object, const struct hlk_result *result)
 static inline bool outcome_known(const struct hlk_result *result) { return strcmp(result->state, "unknown") != 0; }
 
 void submit_lines(struct request *r);
+void message_post(struct request *r);

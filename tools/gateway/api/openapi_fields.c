@@ -174,6 +174,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "result_truncated?", "boolean", "True if `result` is only the first 64 KiB. /v1/tasks/{id}/result has all of it." },
 	{ "payload?", "payload", "The payload, or its beginning if `size` is larger." },
 	{ "payload_truncated?", "boolean", "True if `payload` is only the first 64 KiB. /v1/tasks/{id}/payload has all of it." },
+#include "openapi_steps.def"
 
 	{ "Attempt", NULL, "A failed attempt of a task." },
 	{ "attempt", "integer", "Its number." },
@@ -218,7 +219,7 @@ const struct openapi_field openapi_fields[] = {
 
 	{ "TasksCancelled", NULL, "The effect of a cancellation." },
 	{ "cancelled", "integer", "Tasks that were cancelled." },
-	{ "asked", "integer", "Running tasks whose workers were asked to stop." },
+	{ "asked", "integer", "Running tasks whose workers were asked to stop, and tasks with steps, which may first compensate." },
 	{ "refused?", "integer", "Tasks that could not be cancelled." },
 
 	{ "TasksInterrupted", NULL, "The effect of an interruption." },

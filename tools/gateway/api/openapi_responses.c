@@ -26,6 +26,8 @@ const struct openapi_response openapi_responses[] = {
 	{ RESULT, "string", "The task ended without success. The body is its error message.", 422, "text/plain", "X-Task-State|X-Task-Code" },
 	{ "GET /v1/tasks/{id}/updates", "progress:TaskUpdate log:TaskUpdate yield:TaskUpdate state:TaskUpdate result:Outcome" STREAM,
 	  "Server-Sent Events. The last one is result or failure.", .media = TYPE_EVENTS, .headers = "Retry-After" },
+	{ "POST /v1/tasks/{id}/send", .type = "MessageSent" },
+	{ "POST /v1/tasks/send", .type = "MessageSent" },
 	{ "POST /v1/blobs", "StoredBlob", .headers = "Location" },
 	{ "GET /v1/tasks/{id}/payload", "binary", "The payload, or JSON if it is stored outside the broker.", .media = TYPE_BYTES },
 	{ "GET /v1/tasks/{id}/payload", .type = "ReferenceResult" },
@@ -189,6 +191,8 @@ const struct openapi_response openapi_responses[] = {
 
 const struct openapi_request openapi_requests[] = {
 	{ SUBMIT, .headers = "Idempotency-Key|traceparent|tracestate" },
+	{ "POST /v1/tasks/{id}/send", .headers = "Idempotency-Key" },
+	{ "POST /v1/tasks/send", .headers = "Idempotency-Key" },
 	{ "GET /v1/tasks/{id}/updates", .headers = "Last-Event-ID" },
 	{ "POST /v1/publish/{type}", .headers = "traceparent|tracestate" },
 	{ CALL, .headers = "traceparent|tracestate" },
@@ -206,7 +210,7 @@ const struct openapi_request openapi_requests[] = {
 };
 
 const struct openapi_field openapi_headers[] = {
-	{ "Idempotency-Key", "string", "The same key gives the same task, so the request is safe to repeat." },
+	{ "Idempotency-Key", "string", "The same key gives the same task or message, so the request is safe to repeat." },
 	{ "traceparent", "string", "A W3C trace context, passed on to the receiver." },
 	{ "tracestate", "string", "With traceparent: its W3C state of up to 512 characters, passed on as the header tracestate." },
 	{ "Last-Event-ID", "string", "The number of the last yield that you have. The stream resumes after it." },

@@ -99,7 +99,7 @@ export function graphOf(t) {
     for (const name of [one.group, one.after_group]) if (name && groups.size < ROWS) groups.set(name, live(['groups', name]).body);
   });
   add([t, ...tree.body ?? [], ...stepsAround(t.id)]);
-  if (t.parent && !tasks.has(t.parent)) add([live(['tasks', t.parent]).body ?? { id: t.parent, state: 'unknown' }]);
+  if (t.parent && !tasks.has(t.parent)) add([live(['tasks', t.parent], { steps: 1 }).body ?? { id: t.parent, state: 'unknown' }]);
   let crossed = 0;
   for (const [name, g] of groups) { // also those that are added meanwhile
     if (crossed++ < GROUPS_CROSSED) add(stepsBeyond(name, g, tasks));

@@ -10,7 +10,7 @@ import { may } from './rights.js';
 import { FINAL, taskLink, taskTable } from './tasks.js';
 import { count, date, duration, processOf, span, textOf } from './words.js';
 
-const LEVELS = ['debug', 'info', 'notice', 'warning', 'error'], LOG_LINES = 500;
+const LEVELS = ['debug', 'info', 'notice', 'warning', 'error'], LOG_LINES = 500, STEPS = 100;
 // The options that are shown as they are, by their fields in JSON.
 const OPTIONS = {
   cost: 'Cost', order_key: 'Ordering key', requirements: 'Workers must meet', dedup: 'Deduplication', dedup_key: 'Deduplication key',
@@ -40,9 +40,23 @@ function sentence(why, t) {
     unreadable: ['Task ', other, ' in front of it cannot be read from the disk.'],
     settled: 'It has just ended.',
     delayed: ['It is due ', time(why.at_ms), '.'],
+    step: why.at_ms && ['It goes on by itself ', time(why.at_ms), '.'],
     expires: ['It expires ', time(why.at_ms), '.'],
     leased: [who, ' has it.'],
   }[why.reason] ?? why.sentence?.replace(/^./, first => first.toUpperCase()).replace(/\.?$/, '.');
+}
+
+const waitsInStep = t => t.steps?.some(s => s.due_ms || s.state === 'waiting');
+const valueOf = ({ value, value_base64: binary, value_truncated: cut }) =>
+  value && (binary || value.size >= 0 ? '(not text)' : cut ? `${value}…` : value);
+
+function stepEvent(s) {
+  const kind = { waiting: 'busy', retrying: 'warn' }[s.state] ?? tone(s.state);
+  const what = [`Step ${s.name} (${s.kind}): ${s.state}`, s.ended_ms > s.started_ms && ` after ${span(s.ended_ms - s.started_ms)}`,
+    s.attempts > 1 && `, ${s.attempts} attempts`, s.topic && s.topic !== s.name && `, topic ${s.topic}`,
+    s.due_ms && [s.kind === 'run' ? ', next attempt ' : ', ends ', time(s.due_ms)],
+    s.child && [', task ', taskLink(s.child), s.child_state && ` is ${s.child_state}`]];
+  return [s.started_ms, kind, what, [valueOf(s), s.code && `${s.code}: ${s.error ?? ''}`].filter(Boolean).join(' · last error ')];
 }
 
 function timeline(t) {
@@ -52,16 +66,22 @@ function timeline(t) {
   // [when, tone, what, detail]
   const steps = [
     [t.submitted_ms, 'plain', ['Submitted', t.principal && ` by ${t.principal}`]],
-    [t.ready_ms, 'plain', future ? 'Will be ready' : t.failed ? 'Ready for the next attempt' : 'Ready'],
+    [!waitsInStep(t) && t.ready_ms, 'plain', future ? 'Will be ready' : t.failed ? 'Ready for the next attempt' : 'Ready'],
     [t.leased_ms, 'busy', ['Delivered to ', last.worker ? workerLink(last.worker) : 'a worker', on(last)]],
     [t.started_ms, 'busy', t.failed ? 'The latest attempt started' : 'Started'],
     ...attempts.map(a => [a.time_ms, 'bad', [`Attempt ${a.attempt} failed`, at(a), `: ${a.code}`], a.text]),
+    ...(t.steps ?? []).map(stepEvent),
+    ...(t.unread_messages ?? []).map(m => [m.sent_ms, 'plain', `Unread message ${m.topic}`, valueOf(m)]),
+    [t.cancel_requested_ms, 'warn', 'Cancellation requested'],
     [t.settled_ms, tone(t.state), [`Ended as ${t.state}`, t.state === 'done' && !t.leased_ms && at(t)]],
   ].filter(([ms]) => ms).sort((a, b) => a[0] - b[0]);
   return card('Timeline', [h('ol.timeline', steps.map(([ms, kind, what, text], i) =>
     h('li', h(`span.dot.${kind}`), what, text && h('p', h('code', text)),
       h('small', date(ms), i > 0 && ` · +${span(ms - steps[i - 1][0])}`)))),
-  omitted > 0 && h('div.foot', dim(`Not kept: ${count(omitted, 'earlier failed attempt')}.`))],
+  omitted > 0 && h('div.foot', dim(`Not kept: ${count(omitted, 'earlier failed attempt')}.`)),
+  t.steps_omitted && h('div.foot', dim(`Not shown: ${count(t.steps_omitted, 'earlier step')}.`)),
+  t.unread_messages_omitted && h('div.foot', dim(`Not shown: ${count(t.unread_messages_omitted, 'unread message')}.`)),
+  t.steps_error && h('p.note.bad', `Steps may be missing: ${t.steps_error}.`)],
   t.submitted_ms > 0 && t.settled_ms > 0 && dim(`${span(t.settled_ms - t.submitted_ms)} in all`));
 }
 
@@ -148,14 +168,22 @@ function runAgain(t) {
     fields: [field('Payload', 'payload', { rows: 8, value: text }), field('Or a file as the payload', 'file', { type: 'file' })] });
 }
 
+const sendMessage = t => asks('Send message', { title: `Send a message to task ${t.id}`, done: 'The message is stored.', wide: true,
+  fields: [field('Topic', 'topic', { required: true, value: t.steps.find(s => s.topic && s.state === 'waiting')?.topic }),
+    field('Payload', 'payload', { rows: 4, hint: 'Most handlers expect JSON, such as "yes".' })],
+  run: ({ topic, payload }) => ask('POST', ['tasks', t.id, 'send'], { topic }, new Blob([payload])) });
+
 function actions(t) {
   const tell = (verb, options) => ask('POST', ['tasks', t.id, verb], options), final = FINAL.includes(t.state);
   const template = jump('Use as template', 'try', { like: t.id, type: t.type, ...optionsOf(t) });
-  if (!may('control', t.queue)) return !t.erased && template;
+  const send = !final && t.steps && sendMessage(t);
+  if (!may('control', t.queue)) return !t.erased && [may('submit', t.type) && send, template];
   return !t.erased && [
+    send,
     t.state === 'started' && (t.phase?.startsWith('paus') ? action('Resume', () => tell('resume'), 'Its worker is asked to resume.')
       : action('Pause', () => tell('pause'), 'Its worker is asked to pause.')),
-    t.state === 'scheduled' && !t.waits && !t.after_group && action('Run now', () => tell('run-now'), 'It is ready.'),
+    t.state === 'scheduled' && !t.waits && !t.after_group && !waitsInStep(t) &&
+      action('Run now', () => tell('run-now'), 'It is ready.'),
     final && t.state !== 'done' && !t.archived && !t.replaced_by && action('Retry', () => tell('retry'), 'It is back in its queue.'),
     final && may('submit', t.type) && runAgain(t),
     template,
@@ -163,7 +191,8 @@ function actions(t) {
     ['scheduled', 'ready', 'dead'].includes(t.state) && asks('Move', { title: `Move task ${t.id}?`, done: 'This is the moved task.',
       text: 'It gets a new id in the other queue.', fields: field('To the queue', 'target', { required: true }),
       run: values => tell('move', values).then(openNew) }),
-    !final && asks('Cancel task', { title: `Cancel task ${t.id}?`, text: 'If it is running, its worker is asked to stop.', danger: true,
+    !final && asks('Cancel task', { title: `Cancel task ${t.id}?`, danger: true,
+      text: t.steps ? 'It is woken, and may run further steps to compensate.' : 'If it is running, its worker is asked to stop.',
       fields: field('Reason', 'reason'), run: values => tell('cancel', values), done: 'It is being cancelled.' }),
     asks('Erase', { title: `Erase task ${t.id}?`, danger: true, run: () => tell('erase', { yes: true }), done: 'It is erased.',
       text: [!final && 'It is cancelled. ', 'Its payload, result, keys, headers, errors and log are erased, and you cannot undo that. ',
@@ -172,7 +201,8 @@ function actions(t) {
 }
 
 export function task({ name, state }) {
-  const one = live(['tasks', name]), t = one.body, below = live(['tasks', name, 'tree'], { limit: PAGE + 1 }).body?.slice(1) ?? [];
+  const one = live(['tasks', name], { steps: STEPS }), t = one.body;
+  const below = live(['tasks', name, 'tree'], { limit: PAGE + 1 }).body?.slice(1) ?? [];
   return [head([`Task ${name} `, t && [badge(t.state), ' ', t.phase && badge(t.phase)]], link('All tasks', 'tasks'), t && actions(t)),
     loaded(one, () => {
       const payload = contentOf(t, 'payload');

@@ -1,0 +1,293 @@
+/* tools/cmd/task/task_steps.c: see task_steps.h.
+ *
+ * Data flow: pages of TaskJournal -> a fold -> fields of the task's JSON -> (tables). */
+#include "task_steps.h"
+
+#include "clientlib/client/client.h"
+#include "tools/cmd/input.h"
+#include "tools/cmd/moment.h"
+#include "tools/cmd/served.h"
+#include "wire/msg/failure_text.h"
+#include "wire/msg/step_fold.h"
+
+enum { TABLE_ROWS = 50, TABLE_VALUE_BYTES = 40 };
+
+/* ---- reading ---- */
+
+struct reading {
+	struct step_fold *fold;
+	uint64_t next;
+};
+
+static void take_page(struct hlk *c, const struct msg_reply *reply, void *arg)
+{
+	struct reading *r = arg;
+	struct span rest = reply->spec_count > 0 ? msg_reply_spec(reply, 0) : span_of(NULL, 0);
+	(void)c;
+	for (struct step entry; step_next(&rest, &entry);)
+		step_fold_add(r->fold, &entry);
+	if (rest.len > 0)
+		r->fold->code = ERR_MALFORMED;
+	r->next = reply->next > r->next ? reply->next : 0;
+}
+
+/* A guest of another namespace may see its task, but not the steps. For it, the fold stays empty.
+ */
+static int read_journal(struct hlk *c, uint64_t task, struct step_fold *fold)
+{
+	struct reading r = { fold, 0 };
+	int code;
+	if (!(c->session.features & FEATURE_STEPS))
+		return HLK_OK;
+	do {
+		const struct msg_request request = { .verb = VERB_TASK_JOURNAL,
+						     .tasks = { &task, 1 },
+						     .cursor = r.next,
+						     .text = span_str(STEP_FOR_OPERATORS) };
+		code = admin_ask(c, &request, true, "the steps of a task", take_page, &r);
+	} while (code == HLK_OK && r.next != 0);
+	step_fold_end(fold);
+	if (code == HLK_OK && fold->code != ERR_OK)
+		return error_set(
+		    c, fold->code,
+		    "a part of the journal could not be read, so later steps may be missing");
+	return code == HLK_PERMISSION && r.next == 0 ? HLK_OK : code;
+}
+
+bool task_steps_cancelled(struct hlk *c, uint64_t task)
+{
+	struct step_fold fold = { .entries = 0 };
+	const bool is_cancelled = read_journal(c, task, &fold) == HLK_OK && fold.cancelled_ms != 0;
+	step_fold_free(&fold);
+	return is_cancelled;
+}
+
+/* ---- JSON ---- */
+
+struct showing {
+	struct cli *cli;
+	struct step_fold fold;
+	bool has_ended;
+};
+
+static void set_text(const struct showing *x, json_t *object, const char *key,
+		     struct step_text place)
+{
+	const struct span text = step_text(&x->fold, place);
+	if (text.len > 0)
+		output_set_bytes(object, key, text.data, text.len);
+}
+
+static void set_number(json_t *object, const char *key, uint64_t number)
+{
+	if (number != 0)
+		cli_set(object, key, cli_integer(number));
+}
+
+static void set_value(const struct showing *x, json_t *object, const struct step_summary *s)
+{
+	const struct span value = step_text(&x->fold, s->value);
+	if (value.len > 0)
+		input_describe(x->cli->client, object, "value",
+			       s->is_cut ? HLK_INLINE : (enum hlk_payload_kind)s->payload,
+			       value.data, value.len);
+	if (s->is_cut)
+		cli_set(object, "value_truncated", json_true());
+}
+
+static json_t *step_json(const struct showing *x, const struct step_summary *s)
+{
+	const char *open = x->has_ended          ? "unfinished"
+			   : s->kind == STEP_RUN ? "retrying"
+						 : "waiting";
+	json_t *object = json_object();
+	set_text(x, object, "name", s->name);
+	cli_set(object, "kind", json_string(step_kind_name(s->kind)));
+	cli_set(object, "state",
+		json_string(s->state == TASK_SCHEDULED ? open : task_state_name(s->state)));
+	cli_set(object, "started_ms", cli_integer(s->started_ms));
+	cli_set(object, "ended_ms", cli_integer(s->ended_ms));
+	set_number(object, "due_ms", x->has_ended ? 0 : s->due_ms);
+	set_number(object, "attempts", s->kind == STEP_RUN ? s->attempts : 0);
+	set_text(x, object, "topic", s->topic);
+	set_number(object, "child", s->kind == STEP_CHILD || s->kind == STEP_WAIT ? s->ref : 0);
+	if (s->child_state != TASK_UNKNOWN)
+		cli_set(object, "child_state", json_string(task_state_name(s->child_state)));
+	if (s->code != ERR_OK)
+		cli_set(object, "code", json_string(hlk_error_name(s->code)));
+	set_text(x, object, "error", s->error);
+	set_value(x, object, s);
+	return object;
+}
+
+static json_t *message_json(const struct showing *x, const struct step_summary *s)
+{
+	json_t *object = json_object();
+	set_text(x, object, "topic", s->name);
+	cli_set(object, "sent_ms", cli_integer(s->started_ms));
+	set_value(x, object, s);
+	return object;
+}
+
+/* Sets task[key] to the last `most` summaries, unless there are none. Returns how many it has left
+ * out. */
+static size_t set_list(const struct showing *x, json_t *task, const char *key,
+		       const struct buf *list, uint64_t most)
+{
+	const size_t count = step_count(list),
+		     first = count - (size_t)MIN_OF(most, (uint64_t)count);
+	json_t *array = count > 0 ? json_array() : NULL;
+	for (size_t i = first; i < count; i++)
+		(void)json_array_append_new(
+		    array,
+		    (list == &x->fold.steps ? step_json : message_json)(x, step_at(list, i)));
+	if (array)
+		cli_set(task, key, array);
+	return first;
+}
+
+/* ---- tables ---- */
+
+static void PRINTF_LIKE(2, 3) add_detail(struct buf *detail, const char *format, ...)
+{
+	char text[512];
+	va_list args;
+	va_start(args, format);
+	(void)vsnprintf(text, sizeof text, format, args);
+	va_end(args);
+	buf_append(detail, "; ", detail->len > 0 ? 2 : 0);
+	buf_append(detail, text, strlen(text));
+}
+
+static void add_value(struct buf *detail, const json_t *row)
+{
+	const json_t *value = json_object_get(row, "value");
+	const struct span whole = span_of(json_string_value(value), json_string_length(value));
+	char text[TABLE_VALUE_BYTES];
+	if (json_is_object(value))
+		add_detail(detail, "(a %s of %lld bytes)",
+			   json_object_get(value, "blob") ? "blob" : "reference",
+			   (long long)json_integer_value(json_object_get(value, "size")));
+	else if (json_object_get(row, "value_base64") || whole.len > strlen(cli_text(row, "value")))
+		add_detail(detail, "(binary)");
+	else if (value)
+		add_detail(detail, "%.*s", (int)text_shorten(text, sizeof text, whole), text);
+}
+
+/* What a table has no column for. */
+static void set_detail(json_t *row)
+{
+	const json_t *due = json_object_get(row, "due_ms"), *child = json_object_get(row, "child");
+	const char *topic = cli_text(row, "topic"), *error = json_object_get(row, "error_base64")
+								 ? "(binary)"
+								 : cli_text(row, "error");
+	const char *child_state = cli_text(row, "child_state"), *code = cli_text(row, "code");
+	const bool is_run = strcmp(cli_text(row, "kind"), "run") == 0;
+	struct buf detail = { NULL, 0, 0 };
+	char time[MOMENT_TEXT];
+	if (topic[0] && json_object_get(row, "name") && strcmp(topic, cli_text(row, "name")) != 0)
+		add_detail(&detail, "topic %s", topic);
+	if (due)
+		add_detail(&detail, "%s %.*s", is_run ? "next attempt at" : "until",
+			   (int)moment_shorten(
+			       time, (size_t)moment_format(time, json_integer_value(due), NULL)),
+			   time);
+	if (child)
+		add_detail(&detail, "task %lld%s%s", (long long)json_integer_value(child),
+			   child_state[0] ? " is " : "", child_state);
+	add_value(&detail, row);
+	if (error[0] || code[0])
+		add_detail(&detail, "%s%s%s%s",
+			   is_run && strcmp(cli_text(row, "state"), "done") == 0 ? "last error "
+										 : "",
+			   code, code[0] && error[0] ? ": " : "", error);
+	if (detail.len > 0)
+		output_set_bytes(row, "detail", detail.data, detail.len);
+	buf_free(&detail);
+}
+
+static void print_list(struct cli *cli, const json_t *rows, const struct column *columns,
+		       uint32_t count)
+{
+	if (!rows)
+		return;
+	output_note(&cli->out, "%s", "");
+	output_begin(&cli->out, columns, count);
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		set_detail(json_array_get(rows, i));
+		output_row(&cli->out, json_incref(json_array_get(rows, i)));
+	}
+	output_end(&cli->out);
+}
+
+static void print_tables(const struct showing *x, const json_t *task, uint64_t most)
+{
+	static const struct column steps[] = {
+		{ "name", "STEP", COLUMN_TEXT },
+		{ "kind", "KIND", COLUMN_TEXT },
+		{ "state", "STATE", COLUMN_STATE },
+		{ "started_ms", "STARTED", COLUMN_TIME },
+		{ "ended_ms", "ENDED", COLUMN_TIME | COLUMN_MINOR },
+		{ "attempts", "ATTEMPTS", COLUMN_NUMBER },
+		{ "detail", "DETAIL", COLUMN_WRAPPED },
+	};
+	static const struct column messages[] = {
+		{ "topic", "UNREAD MESSAGE", COLUMN_TEXT },
+		{ "sent_ms", "SENT", COLUMN_TIME },
+		{ "detail", "PAYLOAD", COLUMN_LONG },
+	};
+	const struct step_fold *f = &x->fold;
+	const size_t longest = MAX_OF(step_count(&f->steps), step_count(&f->unread));
+	struct output *out = &x->cli->out;
+	char time[MOMENT_TEXT];
+	print_list(x->cli, json_object_get(task, "steps"), steps, COUNT_OF(steps));
+	if (step_count(&f->steps) > most)
+		output_note(out, "the last %llu of %zu steps", (unsigned long long)most,
+			    step_count(&f->steps));
+	if (f->steps_omitted)
+		output_note(out, "the history has not kept the first %llu steps",
+			    (unsigned long long)f->steps_omitted);
+	print_list(x->cli, json_object_get(task, "unread_messages"), messages, COUNT_OF(messages));
+	if (step_count(&f->unread) > most)
+		output_note(out, "the last %llu of %zu unread messages", (unsigned long long)most,
+			    step_count(&f->unread));
+	if (longest > most)
+		output_note(out, "add --steps %zu to see all", longest);
+	if (f->unread_omitted)
+		output_note(out, "messages that it never read: %u", f->unread_omitted);
+	if (f->cancelled_ms && moment_format(time, (int64_t)f->cancelled_ms, NULL) > 0)
+		output_note(out, "\ncancellation requested at %s", time);
+}
+
+int task_steps_show(struct cli *cli, json_t *task)
+{
+	const bool is_table = cli->out.format == OUTPUT_TABLE && !served;
+	const uint64_t id = (uint64_t)json_integer_value(json_object_get(task, "id"));
+	const uint64_t most = args_given(&cli->args, "steps") ? args_number(&cli->args, "steps")
+			      : is_table                      ? TABLE_ROWS
+							      : UINT64_MAX;
+	struct showing x = { .cli = cli,
+			     .has_ended = !choice_has("scheduled|ready|leased|started",
+						      cli_text(task, "state")) };
+	const int code =
+	    json_object_get(task, "erased") ? HLK_OK : read_journal(cli->client, id, &x.fold);
+	if (code != HLK_OK)
+		output_set_bytes(task, "steps_error", hlk_last_error(cli->client)->text,
+				 strlen(hlk_last_error(cli->client)->text));
+	set_number(task, "steps_omitted",
+		   set_list(&x, task, "steps", &x.fold.steps, most) + x.fold.steps_omitted);
+	set_number(task, "unread_messages_omitted",
+		   set_list(&x, task, "unread_messages", &x.fold.unread, most) +
+		       x.fold.unread_omitted);
+	set_number(task, "cancel_requested_ms", x.fold.cancelled_ms);
+	if (is_table)
+		print_tables(&x, task, most);
+	else
+		output_one(&cli->out, NULL, 0, json_incref(task));
+	if (code != HLK_OK)
+		cli_say("cannot show all steps of task %llu: %s (%s)", (unsigned long long)id,
+			cli_text(task, "steps_error"), hlk_error_name(code));
+	step_fold_free(&x.fold);
+	json_decref(task);
+	return code == HLK_OK ? CLI_OK : CLI_PARTIAL;
+}

@@ -1,0 +1,18 @@
+/* tools/cmd/task/task_steps.h: the steps, unread messages and cancellation of a task, as `task
+ * show` prints them. */
+#pragma once
+
+#include "tools/cmd/cli.h"
+
+#define STEPS_OPTION                                                                               \
+	{                                                                                          \
+		"steps", OPTION_COUNT, 0, "N", NULL, 1, 0,                                         \
+		    "Show only the last N steps and unread messages. Default: 50 in a table, all " \
+		    "in JSON"                                                                      \
+	}
+
+/* Ends the output of cli_task_show, whose object it takes. The command must have STEPS_OPTION.
+ * Returns an exit code. */
+int task_steps_show(struct cli *cli, json_t *task) MUST_CHECK;
+/* True if the task has steps and has been told of a cancellation through its journal. */
+bool task_steps_cancelled(struct hlk *c, uint64_t task);
