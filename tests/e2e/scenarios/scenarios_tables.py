@@ -9,6 +9,9 @@ from typing import Any
 
 from broker import HILLOCK, Broker, Process, contains, equal, main, wait_until
 from cluster import Cluster
+from rules import Client
+from rules_steps import STEPS, begin, record, suspend
+from step_entries import step_entry
 from terminal import run_on_terminal, screen_width
 from wire import Connection
 
@@ -23,7 +26,7 @@ ERROR = "smtp: the mailbox is full, and the server at mail.example.org asks us t
 
 # Each command that prints a table, and a column whose values must still differ in 80 columns. Task 1 is a dead letter, and task 5 waits.
 LISTS = {
-    "task ls": "TYPE", "task tree 1": "ID", "task graph 5": "TYPE", "task why 5": "REASON",
+    "task ls": "TYPE", "task tree 1": "ID", "task graph 5": "TYPE", "task why 5": "REASON", "task show STEPPED": "STEP",
     "queue ls": "NAME", f"queue peek waits.{FIRST}": "TYPE", f"queue activity {FIRST}": "FROM", f"queue keys waits.{FIRST}": "KEY",
     f"queue demand waits.{FIRST}": "DEMAND", "dlq ls": "TYPE", "dlq ls --counts": "QUEUE", "dlq jobs": "QUEUE", "schedule ls": "NAME",
     "group ls": "NAME", f"group show {GROUP} --members": "ID", "worker ls": "NAME", "worker ls --blocked": "PATTERN",
@@ -98,12 +101,24 @@ def busy_broker(scratch: pathlib.Path) -> Broker:
     return broker
 
 
+def task_with_steps(broker: Broker) -> int:
+    task = broker.ask("submit", "steps")["id"]
+    for name, wide in zip(NAMES, WIDE):
+        broker.run("task", "send", task, name, "--payload", wide[:10])
+    worker = Client(broker.port, features=STEPS, token=pathlib.Path(os.environ["HILLOCK_TOKEN_FILE"]).read_text()).work("steps")
+    ref = begin(worker)
+    record(worker, ref, *(step_entry("Run", name, ERROR.encode(), "Scheduled", 3_600_000) for name in NAMES))
+    suspend(worker, ref, arrivals=4)
+    worker.close()
+    return task
+
+
 def every_table_fits_its_terminal(scratch: pathlib.Path) -> None:
     try:
         broker = busy_broker(scratch)
-        seen = set(NEVER_A_TABLE)
+        seen, words = set(NEVER_A_TABLE), {"LINES": scratch / "lines", "STEPPED": task_with_steps(broker)}
         for command, title in LISTS.items():
-            args = [scratch / "lines" if word == "LINES" else word for word in command.split()]
+            args = [words.get(word, word) for word in command.split()]
             piped = broker.run(*args, status=None).stdout.splitlines()
             seen |= {tuple(cells(line)) for line in piped if is_titles(line)}
             equal("…" in "".join(piped), False, f"a cut in the piped output of {command}")

@@ -50,7 +50,8 @@ def order(w: World) -> tuple[Client, dict[str, Any], int]:
           step_entry("Receive", "greeting", b"early", ref=0), step_entry("Child", "ship", ref=child),
           step_entry("Run", "render", "é".encode() * 300, duration_ms=5000),
           step_entry("Run", "mail", b"no such user " * 30, "Failed", code=PERMANENT),
-          step_entry("Sleep", "rest", state="Scheduled", ref=HOUR_MS), step_entry("Receive", "approval", b"approval", "Scheduled", NO_DEADLINE))
+          step_entry("Sleep", "rest", state="Scheduled", ref=HOUR_MS),
+          step_entry("Receive", "approval", b"approval", "Scheduled", NO_DEADLINE))
     return worker, ref, child
 
 
@@ -81,7 +82,8 @@ def each_step_is_shown_once(scratch: pathlib.Path) -> None:
 
     why = w.broker.ask("task", "why", task)
     equal([(row["reason"], row["sentence"][:25]) for row in why],
-          [("step", 'it sleeps in step "rest"'), ("step", "it waits for a message wi"), ("step", "it goes on by itself at 2")], "the reasons")
+          [("step", 'it sleeps in step "rest"'), ("step", "it waits for a message wi"), ("step", "it goes on by itself at 2")],
+          "the reasons")
     gateway = Gateway(w.broker.url)
     equal(gateway.ask("GET", f"/v1/tasks/{task}").json, shown, "the task over HTTP")
     last = gateway.ask("GET", f"/v1/tasks/{task}?steps=2").json
@@ -134,11 +136,15 @@ def the_history_keeps_steps_without_values(scratch: pathlib.Path) -> None:
         shown = w.broker.ask("task", "show", task)
         equal((shown["steps"], shown["unread_messages_omitted"], shown["archived"]), (want, 1, True), "the steps in the history")
         w.restart(how)
+    worker, ref = running(w, w.client())
+    store(worker, ref, step_entry("Run", "of a success", b"secret value"))
+    worker.settle("Complete", ref)
     w.broker.run("compact")
 
     def on_disk(text: bytes) -> bool:
         return any(text in path.read_bytes() for path in w.data.glob("history/rows-*"))
     equal((on_disk(b"secret name"), on_disk(b"secret value"), on_disk(b"never read")), (True, False, False), "what the history has")
+    equal(on_disk(b"of a success"), True, "a step of a success, whose journal is still in memory")
     w.broker.run("task", "erase", task, "--yes")
     equal("steps" in w.broker.ask("task", "show", task), False, "steps after an erasure")
     w.broker.run("compact")

@@ -440,7 +440,7 @@ const struct route task_routes[] = {
 	  "flow-key|cost|unique|debounce|debounce-max|latest|cancel-running",
 	  submit_options, .body = TYPE_BYTES "|" TYPE_LINES },
 	{ "GET", "/v1/tasks/{id}", show, ROUTE_CLIENT, "shows a task, optionally after waiting for it to finish",
-	  &task_show_command, "steps", wait_options },
+	  &task_show_command, "steps", .options = wait_options },
 	{ "POST", "/v1/tasks/{id}/send", message_post, ROUTE_CLIENT | ROUTE_PIECES, "sends the body as a message to a task with steps",
 	  .options = (const struct option[]){ OPTION_TOPIC, OPTION_BLOB, { 0 } }, .body = TYPE_BYTES },
 	{ "POST", "/v1/tasks/send", message_post, ROUTE_CLIENT | ROUTE_PIECES, "sends a message to the task with this type and idempotency key",
