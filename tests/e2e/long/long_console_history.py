@@ -132,7 +132,7 @@ def graphs(c: Console) -> None:
     c.go("groups")
     c.check("td")
     c.press(f"{MARKUP}.all")
-    c.sees(f"#{callback}", ".graph")
+    c.sees(f"#{callback} scheduled", ".graph")
     equal(titles(c), ["10,000 unfinished", f"Group {MARKUP}.all", f"#{callback} scheduled"], "a large group")
     c.check("h1")
     c.answer("Cancel group")
