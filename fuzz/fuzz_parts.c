@@ -6,6 +6,7 @@
 #include "broker/schedule/redrive.h"
 #include "broker/schedule/schedule.h"
 #include "broker/state/types.h"
+#include "broker/tasks/steps/steps.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -79,14 +80,15 @@ static void as_blobs(struct span section)
 	blobs_free(x);
 }
 
-/* The tasks: whatever passes must stand a start. */
-static void as_tasks(struct span section)
+/* The tasks, and their journals if there are any: whatever passes must stand a start. */
+static void as_tasks(struct span section, struct span journals)
 {
 	const struct tasks_config config = { .queues_max = 16, .producers_max = 8, .keys_max = 64, .recent_max = 64,
 					     .defaults = QUEUE_SETTINGS_UNSET, .epoch = 7 };
 	struct tasks *t = tasks_new(&config);
 	char text[256] = "";
-	if (tasks_restore(t, section, text) == ERR_OK && tasks_verify(t, UINT32_MAX, text) == ERR_OK) {
+	if (tasks_restore(t, section, text) == ERR_OK && (journals.len == 0 || steps_get(t, journals, text) == ERR_OK) &&
+	    tasks_verify(t, UINT32_MAX, text) == ERR_OK) {
 		struct ready_run run;
 		tasks_begin(t, 1u << 20);
 		struct holder *h = tasks_holder_new(t, NULL);
@@ -124,10 +126,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	ENSURE(copy != NULL);
 	memcpy(copy, data + 8, size - 8);
 	struct span bytes = { copy, size - 8 };
-	if (data[0] == 253)
+	const size_t journals = MIN_OF((size_t)data[1], bytes.len); /* their size, at the end */
+	if (data[0] == 252)
+		as_tasks(span_sub(bytes, 0, bytes.len - journals), span_sub(bytes, bytes.len - journals, journals));
+	else if (data[0] == 253)
 		as_blobs(bytes);
 	else if (data[0] == 254)
-		as_tasks(bytes);
+		as_tasks(bytes, span_of(NULL, 0));
 	else if (data[0] == 255)
 		as_redrives(bytes);
 	else if (data[0] % 3 == 0)

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "wire/base/sha256.h"
-#include "wire/msg/msg.h"
+#include "wire/msg/steps.h"
 
 enum { KEPT = 4, PAYLOAD_MAX = 16 << 10, BLOBS_FROM = 55 };
 
@@ -111,7 +111,22 @@ static void serve_draft(struct msg_serve *m, struct guest *g)
 	}
 }
 
-static void request_draft(struct draft *d)
+/* A request under the guest's lease, or a message to its task. Each can write a REC_STEP. */
+static void steps_draft(struct draft *d, const struct guest *g)
+{
+	struct msg_request *r = &d->m.request;
+	const struct task_ref *ref = &g->refs[pick(KEPT)];
+	r->tasks = (struct u64s){ &ref->task, 1 };
+	r->attempt = ref->attempt;
+	r->epoch = ref->epoch;
+	r->cursor = pick(3);
+	struct step entry = { .e.kind = (uint8_t)pick(STEP_WAIT + 2) };
+	entry.e.state = (uint8_t)pick(TASK_STATES);
+	entry.name = some_name();
+	step_append(&d->nested, entry);
+}
+
+static void request_draft(struct draft *d, const struct guest *g)
 {
 	struct buf head = { 0 };
 	uint16_t verb = (uint16_t)(pick(2) ? pick(VERB_WORKER_DRAIN) : pick(VERB_LAST + 2));
@@ -134,6 +149,8 @@ static void request_draft(struct draft *d)
 		block_info_encode(&d->nested, &(struct block_info){ .pattern = some_name(), .for_ms = some_ms(), .now = pick(2) });
 	else if (verb == VERB_REDRIVE_START || verb == VERB_REDRIVE_STOP)
 		redrive_info_encode(&d->nested, &(struct redrive_info){ .number = pick(3), .queue = some_name(), .rate = 10 });
+	else if (verb == VERB_TASK_SEND || verb == VERB_TASK_JOURNAL || verb == VERB_TASK_RECORD)
+		steps_draft(d, g);
 	r->spec = buf_span(&d->nested);
 	d->correlation = verb;
 	buf_free(&head);
@@ -161,7 +178,7 @@ static void work_draft(struct draft *d, struct guest *g, uint32_t kind)
 		d->payload = d->report.size;
 		m->report = (struct msg_report){ .items = &d->report, .count = 1 };
 	} else if (kind == FRAME_REQUEST) {
-		request_draft(d);
+		request_draft(d, g);
 	} else if (kind == FRAME_GOODBYE) {
 		m->goodbye = (struct msg_goodbye){ .code = ERR_OK };
 	}
