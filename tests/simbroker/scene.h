@@ -81,6 +81,12 @@
 	M(FLOW_PAUSED, "pauses of a flow key")                                               \
 	M(FLOW_UNIQUE, "submissions that returned a unique task")                            \
 	M(FLOW_PROBED, "queues that had all their slots after healing")                      \
+	M(RUN_DONE, "runs of steps that ended with the right value")                         \
+	M(RUN_OVER_RESTART, "runs of steps that went on after a restart")                    \
+	M(RUN_COMPENSATED, "runs of steps that compensated after a cancellation")            \
+	M(MESSAGE_AGAIN, "messages that were sent again")                                    \
+	M(CHILD_AGAIN, "children that were submitted again")                                 \
+	M(SUSPENSION_OVERTAKEN, "suspensions that a message had overtaken")                  \
 	M(FAIR_START, "starts that were held against the bounds of a fair queue")             \
 	M(RESTORED, "backups restored")                                                      \
 	M(RESTORED_AGAIN, "backups restored a second time")                                  \
@@ -161,7 +167,7 @@ struct workload {
 	const char *(*waits)(void *state); /* for what, in words */
 };
 extern const struct workload workload_life, workload_directory, workload_events, workload_refusals, workload_timed, workload_blobs,
-	workload_removals, workload_backlog, workload_flow;
+	workload_removals, workload_backlog, workload_flow, workload_steps;
 
 struct shard;
 /* After each turn: marks what the broker does by itself. Returns how long the node must now stand still for the work that it has counted
