@@ -96,6 +96,9 @@ func Step[T any](ctx context.Context, job *Job, name string, fn func(context.Con
 
 // run makes attempts until the step has an outcome.
 func (s *steps) run(ctx context.Context, state *stepState, o stepOptions, fn func(context.Context) (any, error)) error {
+	if state.outcome == nil && state.scheduled == 0 {
+		state.unlisted, s.runs = true, append(s.runs, state)
+	}
 	for state.outcome == nil {
 		if state.scheduled > 0 {
 			if err := s.wait(ctx, &stepWait{state: state, line: state.name}); err != nil || state.outcome != nil {
@@ -123,7 +126,6 @@ func (s *steps) attempt(ctx context.Context, name string, attempt int, o stepOpt
 	began := time.Now()
 	value, err := callStepFunction(context.WithValue(ctx, insideStepKey{}, s), fn)
 	entry := stepEntry(wire.TaskStateDone, 0)
-	// The duration is rounded down, so that the step never seems to have begun before the one that precedes it.
 	entry.Attempt, entry.DurationMs = uint16(attempt), uint32(min(time.Since(began).Milliseconds(), math.MaxUint32))
 	f := classify(err)
 	if f == nil {

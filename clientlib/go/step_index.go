@@ -4,7 +4,6 @@
 package hillock
 
 import (
-	"slices"
 	"time"
 
 	"hillock.invalid/hillock/internal/wire"
@@ -18,6 +17,7 @@ type stepState struct {
 	scheduled int        // the position of its first Scheduled entry, or 0
 	deadline  time.Time  // of its wait; zero for none
 	failures  int        // of a Run
+	unlisted  bool       // a Run in progress without a durable entry
 	used      bool       // by this delivery
 }
 
@@ -78,9 +78,7 @@ func (x *journalIndex) addEarlier(entry *wire.Step, now time.Time) {
 	if state == nil {
 		state = &stepState{name: entry.Name, kind: entry.Kind}
 		x.states[entry.Name] = state
-		x.redrivable = slices.DeleteFunc(x.redrivable, func(ended *stepState) bool {
-			return ended.outcome.TimeMs+uint64(entry.DurationMs) <= entry.TimeMs
-		})
+		x.redrivable = nil
 	}
 	if state.outcome != nil {
 		return
@@ -95,7 +93,8 @@ func (x *journalIndex) add(state *stepState, entry *wire.Step, now time.Time) {
 	x.position++
 	switch {
 	case entry.State == wire.TaskStateScheduled:
-		state.scheduled, state.failures, state.deadline = orDefault(state.scheduled, x.position), int(entry.Attempt), time.Time{}
+		state.scheduled, state.deadline = orDefault(state.scheduled, x.position), time.Time{}
+		state.failures = max(state.failures, int(entry.Attempt))
 		if entry.Ref != wire.NoDeadline {
 			state.deadline = now.Add(fromMilliseconds(entry.Ref))
 		}

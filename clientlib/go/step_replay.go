@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -45,15 +46,17 @@ type steps struct {
 	now     func() time.Time
 
 	reading sync.Mutex // held during a read, and taken before mu
+	listing sync.Mutex // the same for listRuns
 
 	mu sync.Mutex
 	journalIndex
 	cursor    uint64
-	loaded    bool  // the entries of earlier deliveries are in the index
-	refused   error // why no step can run any more
-	active    int   // calls of step functions that have not returned
-	unclaimed int   // steps that wait since an earlier delivery, and that this one has not reached
-	stored    bool  // this delivery has added an entry
+	loaded    bool         // the entries of earlier deliveries are in the index
+	refused   error        // why no step can run any more
+	active    int          // calls of step functions that have not returned
+	unclaimed int          // steps that wait since an earlier delivery, and that this one has not reached
+	stored    bool         // this delivery has added an entry
+	runs      []*stepState // the Run steps that have started since the last failure was stored
 	waits
 
 	suspension atomic.Pointer[report]
@@ -225,12 +228,47 @@ func (s *steps) store(state *stepState, entry wire.Step) (err error) {
 	if s.add(state, &entry, s.now()); s.cancelledAt != cancelledAt {
 		s.wakeAll()
 	}
+	if entry.State == wire.TaskStateFailed || entry.State == wire.TaskStateCancelled {
+		err = s.listRuns(state)
+	}
 	var arrivals uint64
-	if s.unlocked(func() { arrivals, err = s.journal.record(entry) }); err != nil {
+	if err == nil {
+		s.unlocked(func() { arrivals, err = s.journal.record(entry) })
+	}
+	if err != nil {
 		return s.abort(state.name, err)
 	}
-	s.stored = true
+	s.stored, state.unlisted = true, false
 	return s.read(state.name, func() bool { return s.arrivals < arrivals })
+}
+
+// listRuns gives each parallel Run an entry before the failure, so that a redrive does not take it for a compensation.
+// The failed step then gets one too, because the failure of another may be stored before its own.
+func (s *steps) listRuns(failed *stepState) error {
+	s.unlocked(s.listing.Lock)
+	defer s.listing.Unlock()
+	runs := slices.DeleteFunc(s.runs, func(state *stepState) bool { return !state.unlisted })
+	if s.runs = nil; len(runs) == 1 && runs[0] == failed {
+		return nil
+	}
+	errs := make(chan error, len(runs))
+	for _, state := range runs {
+		entry := stepEntry(wire.TaskStateScheduled, 0)
+		entry.Kind, entry.Name = state.kind, state.name
+		go func() {
+			_, err := s.journal.record(entry)
+			errs <- err
+		}()
+	}
+	var first error
+	s.unlocked(func() {
+		for range runs {
+			if err := <-errs; first == nil {
+				first = err
+			}
+		}
+	})
+	return first
 }
 
 // refusal returns the error with which all steps end, or nil.

@@ -239,6 +239,36 @@ func TestStepsRunAndReplay(t *testing.T) {
 		})
 	}
 
+	t.Run("a_redrive_repeats_a_failed_step_despite_a_parallel_one", func(t *testing.T) {
+		var repaired atomic.Bool
+		task := startRun(t, c, func(ctx context.Context, job *Job) (string, error) {
+			started, failed, mailed := make(chan struct{}), make(chan struct{}), make(chan struct{})
+			go func() {
+				defer close(mailed)
+				_, _ = Step(ctx, job, "mail", func(context.Context) (none, error) {
+					close(started)
+					<-failed
+					return none{}, nil
+				})
+			}()
+			_, err := Step(ctx, job, "ship", func(context.Context) (none, error) {
+				if repaired.Load() {
+					return none{}, nil
+				}
+				<-started
+				return none{}, errors.New("no stock")
+			}, StepMaxAttempts(1))
+			close(failed)
+			<-mailed
+			return "shipped", err
+		})
+		diesAtOnce(t, task, "no stock")
+		same(t, storedSteps(t, c, task.ID)[2:], []string{"ship:failed", "mail:done"})
+		repaired.Store(true)
+		redrive(t, task)
+		same(t, got(task.Result(ctx))(t), "shipped")
+	})
+
 	t.Run("a_caught_suspension_changes_nothing_and_is_no_failure", func(t *testing.T) {
 		var ran effects
 		c, log := connectWithLog(t, broker.URL())

@@ -96,6 +96,9 @@ static void add_step(struct step_fold *f, const struct step *entry)
 	struct step_summary *s = step_named(f, entry);
 	if (s->state != TASK_SCHEDULED)
 		return;
+	if (e->kind == STEP_RUN && e->state == TASK_SCHEDULED && e->attempt == 0 && e->code == 0)
+		return; /* it only says that the step is in progress */
+	s->started_ms = MIN_OF(s->started_ms, e->time_ms - MIN_OF(e->time_ms, e->duration_ms));
 	const bool is_new =
 	    s->first == f->entries || (e->kind == STEP_RUN && e->attempt > s->attempts);
 	s->attempts = MAX_OF(s->attempts, e->attempt);
@@ -123,21 +126,17 @@ static void add_step(struct step_fold *f, const struct step *entry)
 
 /* ---- arrivals ---- */
 
-/* Within one millisecond, the order of the entries tells whether a step began after an outcome. */
 static void redrive(struct step_fold *f)
 {
-	struct step_summary latest = { .started_ms = 0 };
+	uint32_t last_begin = 0;
 	f->cancelled_ms = 0;
 	for (size_t i = 0; i < step_count(&f->steps); i++)
-		if (!step_at(&f->steps, i)->is_gone &&
-		    step_at(&f->steps, i)->started_ms >= latest.started_ms)
-			latest = *step_at(&f->steps, i);
+		if (!step_at(&f->steps, i)->is_gone)
+			last_begin = step_at(&f->steps, i)->first;
 	for (size_t i = 0; i < step_count(&f->steps); i++) {
 		struct step_summary *s = step_at(&f->steps, i);
-		const bool is_followed = latest.first > s->last && latest.started_ms >= s->ended_ms;
-		s->is_gone =
-		    s->is_gone ||
-		    ((s->state == TASK_FAILED || s->state == TASK_CANCELLED) && !is_followed);
+		if ((s->state == TASK_FAILED || s->state == TASK_CANCELLED) && s->last >= last_begin)
+			s->is_gone = true;
 	}
 }
 

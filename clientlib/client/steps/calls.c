@@ -12,7 +12,6 @@ enum {
 	DEFAULT_BACKOFF_MAX_MS = 300000,
 	SUSPEND_FROM_MS = 1000, /* a shorter wait stays in the worker */
 	READ_EVERY_MS = 500,    /* during such a wait */
-	OVERLAP_MS = 250,       /* see attempt_entry */
 };
 
 /* One call of a public function. */
@@ -198,7 +197,6 @@ static int run_next(const struct call *call, int code, struct hlk_step *out)
 		}
 		step->open = true;
 		step->opened_ms = replay_now_ms(call->replay);
-		step->opened_at = call->replay->journal.written;
 		*out = (struct hlk_step){ .name = step->name,
 					  .data = "",
 					  .attempt = step->history.attempt + 1u };
@@ -227,16 +225,10 @@ static int attempt_close(struct call *call, struct hlk_task *task, const struct 
 	return HLK_OK;
 }
 
-/* A redrive tells a parallel step from a compensation by its entry's time minus its duration. So
- * the duration is rounded down, or a compensation could seem to begin before the failure. An
- * attempt that was open when another step failed gets a margin instead, for the time that its entry
- * takes to reach the broker. */
 static struct step_entry attempt_entry(const struct call *call, enum task_state state)
 {
 	const struct journal_step *step = call->step;
-	const uint64_t ticks = replay_now_ms(call->replay) - step->opened_ms;
-	const bool overlaps = step->opened_at < call->replay->journal.failed_at;
-	const uint64_t ms = overlaps ? ticks + OVERLAP_MS : ticks - MIN_OF(ticks, 1u);
+	const uint64_t ms = replay_now_ms(call->replay) - step->opened_ms;
 	return (struct step_entry){ .kind = STEP_RUN,
 				    .state = (uint8_t)state,
 				    .duration_ms = (uint32_t)MIN_OF(ms, (uint64_t)UINT32_MAX),

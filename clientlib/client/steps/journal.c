@@ -72,7 +72,6 @@ static void outcome_add(struct journal *j, struct step_history *h, const struct 
 	    e->kind == STEP_RECEIVE && e->state == TASK_DONE ? journal_message(j, e->ref) : NULL;
 	h->ref = e->ref;
 	h->code = e->code;
-	h->ended_ms = e->time_ms;
 	value_set(&h->value, entry);
 	if (message)
 		message->taken = true;
@@ -80,8 +79,6 @@ static void outcome_add(struct journal *j, struct step_history *h, const struct 
 		((struct journal_item *)find_or_make(&j->children, e->ref,
 						     sizeof(struct journal_item)))
 		    ->submitted = true;
-	if (e->state == TASK_FAILED || e->state == TASK_CANCELLED)
-		j->failed_at = j->written;
 	if (e->state == TASK_CANCELLED && j->cancelling) {
 		j->cancelling = false;
 		j->cancelled_at = j->written;
@@ -98,10 +95,7 @@ void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
 		return;
 	const bool repeated = h->state == TASK_SCHEDULED && e->attempt <= h->attempt;
 	if (h->kind == STEP_NONE)
-		*h = (struct step_history){ .kind = e->kind,
-					    .first = j->written,
-					    .began_ms =
-						e->time_ms - MIN_OF(e->time_ms, e->duration_ms) };
+		*h = (struct step_history){ .kind = e->kind, .first = j->written };
 	h->state = e->state;
 	h->attempt = MAX_OF(h->attempt, e->attempt);
 	h->last = j->written;
@@ -111,28 +105,19 @@ void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
 		h->ref = e->ref > STEP_NO_DEADLINE - now_ms ? STEP_NO_DEADLINE : now_ms + e->ref;
 }
 
-static bool other_began_after(const struct journal *j, const struct step_history *outcome)
-{
-	for (uint32_t i = j->step_count; i-- > 0;)
-		if (j->steps[i]->history.first > outcome->last &&
-		    j->steps[i]->history.began_ms >= outcome->ended_ms)
-			return true;
-	return false;
-}
-
 static void redrive(struct journal *j)
 {
+	uint32_t last_begin = 0;
 	j->cancelling = false;
 	j->cancelled_at = 0;
+	for (uint32_t i = 0; i < j->step_count; i++)
+		last_begin = MAX_OF(last_begin, j->steps[i]->history.first);
 	for (uint32_t i = 0; i < j->step_count; i++) {
-		const struct step_history *h = &j->steps[i]->history;
-		j->steps[i]->removed = (h->state == TASK_FAILED || h->state == TASK_CANCELLED) &&
-				       !other_began_after(j, h);
-	}
-	for (uint32_t i = 0; i < j->step_count; i++) {
-		if (j->steps[i]->removed) {
-			buf_free(&j->steps[i]->history.value.bytes);
-			j->steps[i]->history = (struct step_history){ .kind = STEP_NONE };
+		struct step_history *h = &j->steps[i]->history;
+		if ((h->state == TASK_FAILED || h->state == TASK_CANCELLED) &&
+		    h->last >= last_begin) {
+			buf_free(&h->value.bytes);
+			*h = (struct step_history){ .kind = STEP_NONE };
 		}
 	}
 }

@@ -22,16 +22,13 @@ struct step_history {
 	uint64_t ref;         /* while it is scheduled: the deadline on the caller's clock, or
 				 STEP_NO_DEADLINE */
 	uint32_t first, last; /* the values of journal.written at its first and its last entry */
-	uint64_t began_ms, ended_ms; /* on the broker's clock */
 	struct journal_value value;
 };
 
 struct journal_step {
 	struct step_history history;
-	bool used, open, removed; /* by this delivery; an attempt is running; by the Redrive that is
-				     being applied */
+	bool used, open; /* by this delivery; an attempt is running */
 	uint64_t opened_ms;
-	uint32_t opened_at; /* journal.written at that time */
 	char name[];
 };
 
@@ -51,7 +48,6 @@ struct journal {
 	struct journal_step **steps; /* in the order of their first mention */
 	uint32_t step_count, step_cap;
 	uint32_t written, arrivals; /* how many entries of each sort were added */
-	uint32_t failed_at;         /* `written` at the last Failed or Cancelled outcome; 0: none */
 	bool cancelling;       /* there is a Cancel, and no step has ended as Cancelled since */
 	uint32_t cancelled_at; /* `written` at that step's entry; 0: none */
 };

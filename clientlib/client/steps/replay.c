@@ -170,8 +170,8 @@ int replay_read(struct replay *r, const char *name)
 	return code == HLK_OK ? code : replay_stop(r, name);
 }
 
-int replay_store(struct replay *r, const struct journal_step *step, struct step_entry entry,
-		 struct span value)
+static int store_one(struct replay *r, const struct journal_step *step, struct step_entry entry,
+		     struct span value)
 {
 	const struct step whole = { entry, span_str(step->name), value };
 	const uint64_t now_ms = replay_now_ms(r);
@@ -191,6 +191,22 @@ int replay_store(struct replay *r, const struct journal_step *step, struct step_
 		return replay_stop(r, step->name);
 	journal_add(&r->journal, &whole, now_ms);
 	return reply.count > r->journal.arrivals ? replay_read(r, step->name) : HLK_OK;
+}
+
+/* Each open step gets an entry before a failure, so that a redrive does not take it for a
+ * compensation. */
+int replay_store(struct replay *r, const struct journal_step *step, struct step_entry entry,
+		 struct span value)
+{
+	const struct step_entry running = { .kind = STEP_RUN, .state = TASK_SCHEDULED };
+	const bool fails = entry.state == TASK_FAILED || entry.state == TASK_CANCELLED;
+	int code = HLK_OK;
+	for (uint32_t i = 0; fails && code == HLK_OK && i < r->journal.step_count; i++) {
+		const struct journal_step *other = r->journal.steps[i];
+		if (other->open && other->history.kind == STEP_NONE)
+			code = store_one(r, other, running, span_of(NULL, 0));
+	}
+	return code == HLK_OK ? store_one(r, step, entry, value) : code;
 }
 
 int replay_fetch(struct replay *r, const char *name, struct journal_value *value)

@@ -333,7 +333,7 @@ class Steps:
         """"suspended" or "cancelled" if that is what the end of the handler means. Neither is a failure."""
         if self._replay.suspension and not self._replay.lease.error:
             return "suspended"
-        return "cancelled" if self._replay.journal.cancelling and any(isinstance(one, Cancelled) for one in _leaves(error)) else ""
+        return "cancelled" if self._replay.journal.had_cancel and any(isinstance(one, Cancelled) for one in _leaves(error)) else ""
 
     def _end(self, error: BaseException | None) -> BaseException | None:
         """The handler has ended. Stops the steps that it has left behind, and returns the error to report instead of its own."""

@@ -268,6 +268,36 @@ def a_redrive_repeats_a_failed_step_unless_it_was_compensated(app, broker):
             equal(ran, ["charge", "ship", last], "the steps")
 
 
+@on_broker
+def a_redrive_repeats_a_failed_step_despite_a_parallel_one(app, broker):
+    ran, may_end = [], threading.Event()
+
+    async def ship():
+        ran.append("ship")
+        if ran.count("ship") == 1:
+            raise hillock.Permanent("no stock")
+
+    async def mail():
+        await asyncio.to_thread(may_end.wait, WAIT_S)
+        ran.append("mail")
+
+    @app.register
+    async def order(ctx: Context):
+        shipped, _ = await asyncio.gather(ctx.step.run("ship", ship), ctx.step.run("mail", mail), return_exceptions=True)
+        if shipped:
+            raise shipped
+    with app:
+        task = order.submit()
+        wait_until(lambda: "no stock" in str(broker.ask("task", "show", task.id)), "the failure")
+        steps = broker.ask("task", "show", task.id)["steps"]
+        equal([(step["name"], step.get("error")) for step in steps], [("mail", None), ("ship", "no stock")], "the steps")
+        may_end.set()
+        wait_until(lambda: task.state == "dead", "the dead letter")
+        broker.run("task", "retry", task.id)
+        wait_until(lambda: task.state == "done", "the end")
+        equal(ran, ["ship", "mail", "ship"], "the steps")
+
+
 @on_both
 def changed_code_keeps_its_results_and_misuse_is_final(app):
     code = [lambda step: [step.run("old", lambda: 1), step.run("kept", lambda: 2), step.receive("go")]]
@@ -364,5 +394,6 @@ main([a_replay_returns_the_stored_values_and_is_no_failure, messages_wait_in_ord
       a_step_has_its_own_attempts_and_one_final_failure, a_branch_that_waits_does_not_hold_up_another,
       waits_end_in_the_worker_while_another_branch_runs, a_parent_waits_for_all_children_or_the_first, a_cancelled_task_compensates,
       a_cancellation_ends_every_wait_that_had_begun, a_handler_cannot_catch_the_suspension_or_leave_steps_behind,
+      a_redrive_repeats_a_failed_step_despite_a_parallel_one,
       a_redrive_repeats_a_failed_step_unless_it_was_compensated, changed_code_keeps_its_results_and_misuse_is_final,
       large_values_become_blobs, the_mock_skips_sleeps_and_chosen_timeouts, a_broker_without_steps_is_named_as_the_cause])

@@ -210,7 +210,6 @@ static void a_redrive_runs_the_failed_step_again(void **state)
 	assert_string_equal(work(declined), "STEP_RUN STEP_FAILED ");
 }
 
-/* With a broker, this would depend on how soon it reads the parallel step's entry. */
 static void a_redrive_runs_the_failed_step_again_despite_a_parallel_one(void **state)
 {
 	(void)state;
@@ -497,7 +496,7 @@ int main(void)
 		ON_BOTH(a_timeout_is_stored_and_only_the_right_topic_wakes_the_task),
 		ON_BOTH(early_messages_are_kept_in_order_and_once_for_each_key),
 		ON_BOTH(a_final_failure_that_was_compensated_stays_after_a_redrive),
-		STEPS_TEST(a_redrive_runs_the_failed_step_again_despite_a_parallel_one, mock),
+		ON_BOTH(a_redrive_runs_the_failed_step_again_despite_a_parallel_one),
 		ON_BOTH(a_redrive_runs_the_failed_step_again),
 		ON_BOTH(misuse_makes_a_dead_letter_that_names_the_step),
 		ON_BOTH(a_full_journal_makes_a_dead_letter),

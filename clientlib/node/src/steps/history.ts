@@ -12,9 +12,8 @@ export interface Numbered {
 
 export interface StepState {
   readonly kind: number;
-  /** The place of its first entry, and the broker's time at which it began. */
+  /** The place of its first entry. */
   readonly first: number;
-  readonly began: number;
   outcome?: Numbered;
   /** The end of its wait or of the delay before its next attempt, by the clock that `add` gets. */
   deadline: number;
@@ -30,8 +29,10 @@ export class History {
   readonly messages = new Map<number, Entry>();
   readonly childEnds = new Map<bigint, Numbered>();
   arrivals = 0;
-  /** The task was cancelled, and not redriven since. */
+  /** The task was cancelled. Even after a redrive, a replay can then meet a cancelled step. */
   cancelled = false;
+  /** It has not been redriven since. */
+  #cancelling = false;
   /** No step has ended as Cancelled since then. */
   #cancelIsDue = false;
   readonly #topics = new Map<string, { numbers: number[]; next: number }>();
@@ -48,8 +49,8 @@ export class History {
     } else if (entry.kind === StepKind.ChildEnd) {
       if (!this.childEnds.has(entry.ref)) this.childEnds.set(entry.ref, { entry, number });
     } else if (entry.kind === StepKind.Cancel) {
-      this.#cancelIsDue ||= !this.cancelled;
-      this.cancelled = true;
+      this.#cancelIsDue ||= !this.#cancelling;
+      this.cancelled = this.#cancelling = true;
     } else if (entry.kind === StepKind.Redrive) {
       this.#redrive();
     }
@@ -69,14 +70,11 @@ export class History {
 
   #addToStep(entry: Entry, number: number, now: number): void {
     let step = this.steps.get(entry.name);
-    if (!step) {
-      const began = Math.max(entry.timeMs - entry.durationMs, 0);
-      this.steps.set(entry.name, (step = { kind: entry.kind, first: number, began, deadline: 0, failures: 0, doomed: false }));
-    }
+    if (!step) this.steps.set(entry.name, (step = { kind: entry.kind, first: number, deadline: 0, failures: 0, doomed: false }));
     if (step.outcome) return;
     if (entry.state === TaskState.Scheduled) {
       step.deadline = entry.ref === NO_DEADLINE ? Infinity : now + Number(entry.ref);
-      step.failures = entry.attempt;
+      step.failures = Math.max(step.failures, entry.attempt);
       return;
     }
     step.outcome = { entry, number };
@@ -87,13 +85,13 @@ export class History {
   }
 
   #redrive(): void {
-    this.cancelled = this.#cancelIsDue = false;
-    const all = [...this.steps.values()];
+    this.#cancelling = this.#cancelIsDue = false;
+    const lastBegin = [...this.steps.values()].reduce((last, { first }) => Math.max(last, first), 0);
     for (const [name, step] of this.steps) {
       step.doomed = false;
       const { entry, number = 0 } = step.outcome ?? {};
       if (entry?.state !== TaskState.Failed && entry?.state !== TaskState.Cancelled) continue;
-      if (!all.some(({ first, began }) => first > number && began >= entry.timeMs)) this.steps.delete(name);
+      if (number >= lastBegin) this.steps.delete(name);
     }
   }
 }

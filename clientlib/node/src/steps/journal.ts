@@ -23,7 +23,6 @@ export interface JournalStore {
 
 interface Write {
   entry: Entry;
-  began: number | undefined;
   resolve(): void;
   reject(error: unknown): void;
 }
@@ -60,9 +59,10 @@ export class Journal {
 
   /** Resolves when the entry is durable and all earlier arrivals are read. `began` is the start of an attempt, by `performance.now()`. */
   write(entry: Entry, began?: number): Promise<void> {
+    if (began !== undefined) entry.durationMs = Math.min(Math.round(performance.now() - began), UINT_MAX);
     this.history.add(entry, Infinity, this.store.now());
     return new Promise((resolve, reject) => {
-      this.#writes.push({ entry, began, resolve, reject });
+      this.#writes.push({ entry, resolve, reject });
       if (!this.#writing) void this.#writeAll();
     });
   }
@@ -85,9 +85,6 @@ export class Journal {
       let size = 0;
       const tooMany = this.#writes.findIndex(({ entry }) => (size += sizeOf(entry)) > REQUEST_MAX);
       const batch = this.#writes.splice(0, tooMany < 0 ? Infinity : Math.max(tooMany, 1));
-      // A Redrive takes the broker's time minus the duration as the start of a step, so the duration runs until now.
-      const now = performance.now();
-      for (const { entry, began } of batch) if (began !== undefined) entry.durationMs = Math.min(Math.ceil(now - began), UINT_MAX);
       try {
         if ((await this.store.record(batch.map(({ entry }) => entry))) > this.history.arrivals) await this.refresh();
         for (const write of batch) write.resolve();

@@ -10,7 +10,7 @@ import { converted, decodeOutput, definitionOf, type AnyDefinition, type Payload
 import { codeNumber, errorOf, HillockError, invalid, messageOf, remoteError, RetryLater, type ErrorName } from "../errors.js";
 import { checkOptions, integer, milliseconds, TASK_OPTIONS, withDefaults, type TaskOptions } from "../options.js";
 import { stateName } from "../results.js";
-import { performance, setTimeout } from "../timing.js";
+import { performance } from "../timing.js";
 import { enumName, ErrorCode, PayloadKind, StepKind, TaskState } from "../wire/index.js";
 import { classify, clip, RETRIED } from "../worker/failure.js";
 import { checkName, codecOf, entryOf, NO_DEADLINE, type Entry } from "./entries.js";
@@ -23,12 +23,6 @@ const { Cancelled, Done, Expired, Failed, Scheduled } = TaskState;
 const BACKOFF_MIN = 1000;
 const BACKOFF_MAX = 300_000;
 const NOT_FOR_CHILDREN = ["key", "parent", "unique", "debounce", "latest"] as const;
-/**
- * A Redrive compares the broker's times of a failure and of the starts of other steps, which have network delays and whole milliseconds.
- * These pauses keep a failure clearly after the start of a parallel step, and clearly before the start of a compensation.
- */
-const PAUSE_BEFORE_FAILURE_MS = 50;
-const PAUSE_AFTER_FAILURE_MS = 3;
 
 /** The broker, or the test kit. */
 export interface StepHost extends JournalStore, SchedulerHost {
@@ -56,7 +50,6 @@ interface Waiting {
 }
 
 const insideStep = new AsyncLocalStorage<Replay>();
-const pause = (delay: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, delay));
 const kindName = (kind: number): string => (kind === StepKind.Child ? "submit" : enumName(StepKind, kind).toLowerCase());
 
 /** @internal */
@@ -64,6 +57,8 @@ export class Replay {
   readonly #journal: Journal;
   readonly #scheduler: Scheduler;
   readonly #names = new Set<string>();
+  /** The Run steps that were called since the last failure was stored. */
+  readonly #runs: string[] = [];
   /** The handles that `submit` has returned. `awaited` is set when a wait has seen the child's end. */
   readonly #children = new Map<Child, { id: bigint; definition: AnyDefinition; awaited: boolean }>();
   /** Nothing may be stored any more. */
@@ -160,12 +155,20 @@ export class Replay {
   }
 
   async #write(entry: Entry, began?: number): Promise<void> {
-    if (entry.state === Failed && this.#scheduler.busy > 1) await pause(PAUSE_BEFORE_FAILURE_MS);
     if (this.#halted) this.#checkOpen();
+    if (entry.state === Failed || entry.state === Cancelled) this.#listRuns(entry.name);
     const written = this.#orAbort(this.#journal.write(entry, began));
     if (entry.state === Cancelled) this.#scheduler.wakeAll();
     await written;
-    if (entry.state === Failed || entry.state === Cancelled) await pause(PAUSE_AFTER_FAILURE_MS);
+  }
+
+  /** Gives each parallel Run an entry before the failure, so that a redrive does not take it for a compensation. */
+  #listRuns(failed: string): void {
+    for (const name of this.#runs) {
+      if (name === failed || this.#journal.history.steps.has(name)) continue;
+      this.#orAbort(this.#journal.write(entryOf(StepKind.Run, name, Scheduled, {}))).catch(() => undefined);
+    }
+    this.#runs.length = 0;
   }
 
   /** Calls `advance` until the step has an outcome. Returns the outcome, or throws it if it is a failure or a cancellation. */
@@ -220,6 +223,7 @@ export class Replay {
       if (options[option] !== undefined && typeof options[option] !== "function") throw invalid(`${option} must be a function`);
     }
     const codec = codecOf(options);
+    this.#runs.push(name);
     return async () => {
       const entry = await this.#outcome(name, StepKind.Run, () => {
         const { deadline = -Infinity, failures = 0 } = this.#journal.history.steps.get(name) ?? {};

@@ -168,7 +168,7 @@ describe("steps on a broker", { concurrency: true }, () => {
     await assert.rejects(task.result(), { code: "CANCELLED", state: "cancelled" });
     assert.deepEqual(seen, [["refunded"]]);
     await redrive(task); // it has compensated, so it cannot go on
-    await assert.rejects(task.result(), { state: "dead", message: /cancelled at step "never"/ });
+    await assert.rejects(task.result(), { state: "cancelled" });
   });
 
   test("a cancellation lets a running step finish, and an interruption does not", async () => {
@@ -208,6 +208,19 @@ describe("steps on a broker", { concurrency: true }, () => {
     const { specs } = await the.client.admin("TaskJournal", { tasks: [BigInt(task.id)] });
     assert.deepEqual([decodeEntries(specs[0]!.bytes).map(({ kind, state }) => [kind, state]), later],
       [[[StepKind.Sleep, TaskState.Scheduled]], 0]);
+  });
+
+  test("a redrive repeats a failed step despite a parallel one", async () => {
+    const ran: string[] = [];
+    const task = await start("redrive.parallel", async (step) => {
+      const ship = step.run("ship", () => (ran.push("ship") === 1 ? Promise.reject(new Error("no van")) : 1), { maxAttempts: 1 });
+      await step.run("mail", () => ship.catch(() => ran.push("mail")));
+      await ship;
+    });
+    await assert.rejects(task.result(), { state: "dead" });
+    await redrive(task);
+    await task.result();
+    assert.deepEqual(ran, ["ship", "mail", "ship"]);
   });
 
   test("a redrive repeats the failed step, unless a later step has begun", async () => {

@@ -13,7 +13,6 @@ from ._entries import NO_DEADLINE, Entry
 class Step:
     kind: str
     place: int  # of its first entry, in the order in which the entries were added
-    began_ms: int
     outcome: Entry | None = None
     outcome_place: int = 0
     deadline: float = math.inf  # in loop time
@@ -29,7 +28,7 @@ class Journal:
         self.topics: dict[str, collections.deque[int]] = collections.defaultdict(collections.deque)
         self.taken: set[int] = set()
         self.child_ends: dict[int, tuple[int, Entry]] = {}  # by child: the number of the entry, and the entry
-        self.cancelling = False
+        self.cancelling = self.had_cancel = False  # a Redrive ends only the first
         self.cancelled_at = math.inf  # the place of the first Cancelled outcome since the Cancel
 
     def arrive(self, number: int, entry: Entry) -> None:
@@ -40,14 +39,14 @@ class Journal:
         elif entry.kind == "ChildEnd":
             self.child_ends.setdefault(entry.ref, (number, entry))
         elif entry.kind == "Cancel":
-            self.cancelling = True
+            self.cancelling = self.had_cancel = True
         elif entry.kind == "Redrive":
             self.redrive()
 
     def add(self, entry: Entry, now: float) -> None:
         """For an entry of a worker."""
         self.added += 1
-        step = self.steps.setdefault(entry.name, Step(entry.kind, self.added, entry.time_ms - entry.duration_ms))
+        step = self.steps.setdefault(entry.name, Step(entry.kind, self.added))
         if step.outcome:
             return
         if entry.state == "Scheduled":
@@ -64,9 +63,9 @@ class Journal:
 
     def redrive(self) -> None:
         self.cancelling, self.cancelled_at = False, math.inf
-        last_begin = max(((step.began_ms, step.place) for step in self.steps.values()), default=(0, 0))
+        last_begin = max((step.place for step in self.steps.values()), default=0)
         for name, step in list(self.steps.items()):
-            if step.outcome and step.outcome.state in ("Failed", "Cancelled") and (step.outcome.time_ms, step.outcome_place) >= last_begin:
+            if step.outcome and step.outcome.state in ("Failed", "Cancelled") and step.outcome_place >= last_begin:
                 del self.steps[name]
 
     def cancels(self, name: str) -> bool:

@@ -37,6 +37,7 @@ class Lease:
         self.cursor = self.announced = 0  # the number of the next entry to read; the arrivals that the broker has counted
         self.loaded = self.warned = self.over = False
         self.error: Error | None = None
+        self.runs: set[str] = set()  # the Run steps that were called since the last failure was stored
 
     @functools.cached_property
     def reading(self) -> asyncio.Lock:
@@ -122,8 +123,13 @@ class Lease:
         if entry.kind == "Run" and entry.state == "Done":
             kind, data = await self.essential(entry.name, lambda: pack_value(self.client._blobs, entry.value, self.link.timeout))
             stored = entry._replace(payload=kind, value=data)
-        self.journal.add(stored, self.link.loop.time())
-        await self.request(entry.name, "TaskRecord", spec=stored.pack())
+        entries = [stored]
+        if entry.state in ("Failed", "Cancelled"):  # rule 5: a redrive must not take a parallel step for a compensation
+            entries[:0] = [Entry("Run", name, "Scheduled") for name in self.runs - {entry.name} if name not in self.journal.steps]
+            self.runs.clear()
+        for one in entries:
+            self.journal.add(one, self.link.loop.time())
+        await self.request(entry.name, "TaskRecord", spec=b"".join(one.pack() for one in entries))
         return entry
 
     async def value(self, name: str, entry: Entry) -> Entry:

@@ -86,6 +86,7 @@ class Replay:
 
     async def run(self, name: str, attempt: Entry | None) -> Entry:
         """Stores the attempt that has just ended, if any. Returns the step's outcome, or a Scheduled entry when an attempt is due."""
+        self.lease.runs.add(name)
         if outcome := await (self.lease.store(attempt) if attempt else self.begin("Run", name)):
             if outcome.state != "Scheduled":
                 return await self.lease.value(name, outcome)
