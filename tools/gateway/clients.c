@@ -174,6 +174,14 @@ static void join(struct request *r, bool any_node);
 /* The console must be able to show a cluster without a leader. Every node checks credentials against its own copy of them. */
 static bool needs_no_leader(const struct request *r) { return choice_has("/v1/login|/v1/live", r->route->path); }
 
+static void leave_client(struct request *r)
+{
+	chain_leave(&r->waiting);
+	chain_leave(&r->of_client);
+	client_release(r->client);
+	r->client = NULL;
+}
+
 /* Returns how long the request may go on waiting for its client. If that is not above 0, it has left the client's list. */
 static int64_t wait_on(struct client *c, struct request *r)
 {
@@ -184,9 +192,7 @@ static int64_t wait_on(struct client *c, struct request *r)
 		return left_ms;
 	chain_leave(&r->waiting);
 	if (other && !c->refused) {
-		chain_leave(&r->of_client);
-		r->client = NULL;
-		client_release(c);
+		leave_client(r);
 		join(r, true);
 		if (r->client && !r->waiting.in)
 			request_go_on(r);
@@ -217,6 +223,11 @@ static void on_look(struct gateway *g, struct timer *t)
 			request_go_on(r);
 		} else if (c->too_far) {
 			guard_too_far(r);
+		} else if (c->refused == HLK_PERMISSION && guard_falls_back(r)) {
+			leave_client(r);
+			login_by_certificate(r);
+			if (!r->waiting.in)
+				request_has_credentials(r);
 		} else if (c->refused == HLK_PERMISSION) {
 			metrics_forget(r);
 			guard_refused(r);

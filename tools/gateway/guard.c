@@ -183,21 +183,28 @@ static bool may_be_for_proxy(const struct request *r, const char *bearer)
 	return !is_issued(bearer) && without_blanks(span_str(bearer)).len > 0 && may_have_proxy(r);
 }
 
-/* An RXON worker always sends a token. With a certificate that is a placeholder, or the access token that it got for the certificate. */
-static bool yields_to_certificate(const char *token)
+/* An RXON worker always sends a token. With a certificate that may be a placeholder, or the access token that it got for the certificate.
+ * If any other token is refused, the worker must get 401, so that it renews the token and keeps its principal. */
+static bool may_yield_to_certificate(const char *token)
 {
 	return !token || token_has_no_parent(token) || !(is_issued(token) || strstr(token, "eyJ"));
+}
+
+/* A token that may be valid goes to the broker first, and guard_falls_back follows if it is not. */
+static void take_token_or_certificate(struct request *r, struct span token)
+{
+	if (!token_fault(without_blanks(token)))
+		(void)guard_take_token(r, token);
+	if (strcmp(token_shown(r->token), "-") == 0 || token_end_ms(r->token) / 1000 < (uint64_t)time(NULL) || login_token_is_placeholder(r))
+		login_by_certificate(r);
 }
 
 static void take_credentials(struct request *r, const char *said, bool foreign)
 {
 	const char *own = r->route->token_header ? request_header(r, r->route->token_header) : NULL;
 	const char *bearer = said && strncasecmp(said, "Bearer", 6) == 0 && (said[6] == ' ' || !said[6]) ? said + 6 : NULL;
-	if (!foreign && yields_to_certificate(own ? own : bearer) && login_has_certificate(r)) {
-		const struct span fallback = without_blanks(span_str(own ? own : bearer));
-		if (!token_fault(fallback))
-			(void)guard_take_token(r, fallback);
-		login_by_certificate(r);
+	if (!foreign && may_yield_to_certificate(own ? own : bearer) && login_has_certificate(r)) {
+		take_token_or_certificate(r, span_str(own ? own : bearer));
 	} else if (own || (bearer && !may_be_for_proxy(r, bearer))) {
 		(void)guard_take_token(r, span_str(own ? own : bearer));
 	} else if (!foreign && !r->route->token_header && login_by_cookie(r)) {
@@ -261,6 +268,19 @@ bool guard_may_log_in(struct request *r)
 		return true;
 	}
 	return false;
+}
+
+bool guard_falls_back(struct request *r)
+{
+	const struct head h = { .at = { [ORIGIN] = request_header(r, "Origin"), [SITE] = request_header(r, "Sec-Fetch-Site") } };
+	struct public_url url;
+	if (r->status || !login_has_certificate(r) || !may_yield_to_certificate(r->token))
+		return false;
+	if (public_url_of(r, &url) || is_foreign(r, &h, &url) || !login_token_refused(r))
+		return false;
+	if (may_be_guessed(r))
+		source_failed(r->source, r->token);
+	return true;
 }
 
 void guard_refused(struct request *r) { guard_refused_because(r, ""); }

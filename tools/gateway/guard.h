@@ -28,10 +28,18 @@ void guard_refused(struct request *r);
 void guard_refused_because(struct request *r, const char *cause); /* with the broker's reason, unless that is "" */
 void guard_too_far(struct request *r); /* answers a caller of another machine at an open broker */
 
+/* After the broker has refused the token of a waiting request. True: counts that, and the request can go on with login_by_certificate. */
+bool guard_falls_back(struct request *r);
+
 /* login.c */
+/* Follows each access token that the gateway has got for a certificate. The library ignores it. It proves nothing, and grants nothing. */
+#define CERTIFICATE_MARK ".certificate"
 bool login_by_cookie(struct request *r); /* true: the request acts as that login, and ends with it. It may be left waiting for its token */
 bool login_has_certificate(const struct request *r); /* a verified client certificate, on a route with ROUTE_CERTIFICATE */
 /* Gives the request a token of its certificate's principal, if there is one. The request may be left waiting for that token. */
 void login_by_certificate(struct request *r);
+/* Remembers that the broker has refused the request's token. False: that is the certificate's own token, or the certificate has none. */
+bool login_token_refused(struct request *r);
+bool login_token_is_placeholder(const struct request *r); /* login_token_refused was called for it, and no new check is due */
 bool login_certificate_refused(struct request *r); /* after a refusal. True: the certificate was tried, and has no principal */
 bool login_asks_quietly(const struct request *r);

@@ -8,7 +8,9 @@
  *    here and is renewed before it ends, and the cookie is random.
  * 4. The gateway's own credentials are used here alone, for certificates that it has checked.
  * 5. The certificate of an RXON worker gets a local login without a cookie, which all requests with that certificate share. If the
- *    certificate has no principal, its login has no token, and only keeps the gateway from asking again at each request. */
+ *    certificate has no principal, its login has no token, and only keeps the gateway from asking again at each request.
+ * 6. A token that the broker accepts goes before that certificate. A refused one is remembered, so that a placeholder causes one failed
+ *    login in PLACEHOLDER_MS, and not one for each request. */
 #include <sys/random.h>
 #include <time.h>
 
@@ -22,7 +24,7 @@
 #include "wire/base/token.h"
 
 enum { IDLE_MS = 30 * 60000, RENEW_MIN_MS = 2000, RENEW_MAX_MS = 10 * 60000, EXCHANGE_MS = 10000, UNKNOWN_CERTIFICATE_MS = 5000 };
-enum { LOGINS_MAX = 16384, PRINCIPAL_LOGINS = 256 };
+enum { LOGINS_MAX = 16384, PRINCIPAL_LOGINS = 256, PLACEHOLDER_MS = 10 * 60000 };
 enum { IN_USE_MS = 30000 }; /* how often the broker hears which stored logins are in use; less than an idle client stays open */
 enum { PREFIX_BYTES = 5, STORED_BYTES = PREFIX_BYTES + 16 + 1 + 64 };
 
@@ -49,6 +51,7 @@ struct login {
 
 struct logins {
 	struct map64 by_id;
+	struct map64 placeholders; /* a hash of token and namespace -> when the broker refused it */
 	struct chain all; /* the longest unused first */
 	struct timer in_use;
 };
@@ -166,7 +169,7 @@ static void on_token(int code, const struct hlk_access_row *row, void *ctx)
 		return;
 	}
 	if (code == HLK_OK) {
-		(void)snprintf(l->token, sizeof l->token, "%s", row->secret);
+		(void)snprintf(l->token, sizeof l->token, "%s%s", row->secret, l->of_worker ? CERTIFICATE_MARK : "");
 		(void)snprintf(l->principal, sizeof l->principal, "%s", row->name);
 		l->renew_ms = MIN_OF(((int64_t)row->expires_ms - (int64_t)time(NULL) * 1000) / 3, RENEW_MAX_MS);
 	}
@@ -452,6 +455,35 @@ void login_by_certificate(struct request *r)
 	chain_append(&l->waiting, &r->waiting);
 }
 
+static uint64_t placeholder_id(const struct request *r)
+{
+	uint8_t digest[SHA256_BYTES];
+	uint64_t id;
+	hmac_sha256(span_str(r->own_vnet), span_str(r->token), digest);
+	memcpy(&id, digest, sizeof id);
+	return id | 1;
+}
+
+bool login_token_refused(struct request *r)
+{
+	char name[TLS_NAME_BYTES + 1], key[COOKIE_BYTES];
+	struct map64 *placeholders = &r->g->logins->placeholders;
+	const struct login *l = worker_login_of(r, name, key);
+	if (l && (!l->token[0] || strcmp(l->token, r->token) == 0))
+		return false;
+	if (placeholders->count >= LOGINS_MAX)
+		map64_free(placeholders, NULL);
+	ids_put(placeholders, placeholder_id(r), (void *)(uintptr_t)r->g->now_ms);
+	return true;
+}
+
+/* An address that is locked out could not have its token checked again. */
+bool login_token_is_placeholder(const struct request *r)
+{
+	const struct map64_slot *refused = map64_find(&r->g->logins->placeholders, placeholder_id(r));
+	return refused && (r->g->now_ms - (int64_t)refused->value < PLACEHOLDER_MS || r->source->closed_until_ms > r->g->now_ms);
+}
+
 bool login_certificate_refused(struct request *r)
 {
 	char name[TLS_NAME_BYTES + 1], key[COOKIE_BYTES];
@@ -507,6 +539,7 @@ static void logins_close(struct gateway *g)
 	}
 	timer_stop(g, &g->logins->in_use);
 	map64_free(&g->logins->by_id, NULL);
+	map64_free(&g->logins->placeholders, NULL);
 	free(g->logins);
 }
 

@@ -21,10 +21,16 @@ LISTENS = r"listens on https://127\.0\.0\.1:(\d+)\n"
 class TlsSite(Site):
     """The certificate client-dns belongs to the principal fleet, and the others to none."""
 
-    def __init__(self, scratch: pathlib.Path, closed: bool = True, admin: bool = True) -> None:
+    def __init__(self, scratch: pathlib.Path, closed: bool = True, admin: bool = True, plain_token: str = "") -> None:
         if not (CERTS / "ca.pem").exists():
             raise Skip(f"{HILLOCKD} was built without TLS")
-        super().__init__(scratch, closed=closed)
+        if plain_token:
+            (scratch / "first").write_text(plain_token)
+            super().__init__(scratch, admin_token_file=f'"{scratch}/first"')
+            self.token = plain_token
+            (scratch / "token").write_text(plain_token)
+        else:
+            super().__init__(scratch, closed=closed)
         if closed:
             self.add_fleet()
         self.flags = ("--listen", "https://127.0.0.1:0", "--https-cert", f"{CERTS}/server.pem", "--https-key", f"{CERTS}/server.key",
@@ -102,6 +108,49 @@ def a_certificate_gives_no_more_than_its_principal_has(scratch: pathlib.Path) ->
     site.gateway.stop()
 
 
+def a_valid_token_keeps_its_principal_beside_a_certificate(scratch: pathlib.Path) -> None:
+    site = TlsSite(scratch, plain_token="the-free-text-of-admin-token-file")
+    site.ask("principal", "add", "guest", "--certificates", "guest.example")
+    site.ask("acl", "add", "deny", "fleet", "serve", "secret")
+    parentless = site.ask("token", "access", "--certificate", "guest.example")["secret"]  # of the same form as one from a JWT
+    for number, token in enumerate((site.token, parentless)):
+        Certified(site, f"n{number}", token).register(supported_skills=["secret"])
+    expired = parentless[:21] + "01" + "0" * 14 + parentless[37:]
+    forged = parentless[:-8] + "0" * 8
+    for number, token in enumerate((expired, forged, "a-placeholder-of-many-characters")):
+        Certified(site, f"m{number}", token).ask("register", want=403, supported_skills=["secret"])
+    site.gateway.stop()
+
+
+def a_placeholder_is_one_failed_login(scratch: pathlib.Path) -> None:
+    site = TlsSite(scratch)
+    w = Certified(site, token="a-placeholder-of-many-characters").register()
+    before = site.ask("stats")["logins_failed_total"]
+    for _ in range(15):
+        w.register()
+        Certified(site, "w2").register()
+    equal((before <= 1, site.ask("stats")["logins_failed_total"]), (True, before), "failed logins")
+    Certified(site, token=w.token, certificate="client-cn").ask("register", want=401)
+    site.gateway.stop()
+
+
+def the_session_of_a_certificate_depends_on_a_secret(scratch: pathlib.Path) -> None:
+    def session(w: Worker) -> str:
+        w.register()
+        return str(wait_until(lambda: [row["session"] for row in site.ask("worker", "ls") if row["name"] == w.name], "the worker")[-1])
+    site = TlsSite(scratch)
+    w = Certified(site)
+    first = session(w)
+    site.new_gateway()
+    equal(session(w), first, "the session after a restart")
+    (scratch / "token").write_text(site.ask("token", "add", "ops")["secret"])
+    site.new_gateway()
+    equal(session(w) != first, True, "another session with another token of the gateway")
+    one, two = (Worker(site, name="w2", token=site.ask("token", "access", "--certificate", "worker.example")["secret"]) for _ in range(2))
+    equal(session(one) != session(two), True, "access tokens from elsewhere share no session")
+    site.gateway.stop()
+
+
 def a_gateway_that_cannot_look_a_certificate_up_says_so(scratch: pathlib.Path) -> None:
     site = TlsSite(scratch, admin=False)
     contains(Certified(site).ask("register", want=401)["error"], "--token-file")
@@ -139,4 +188,6 @@ def the_real_client_works_with_a_certificate(scratch: pathlib.Path) -> None:
 
 main([a_certificate_is_enough_whatever_the_placeholder, work_outlives_a_new_access_token_and_a_new_gateway,
       a_certificate_gives_no_more_than_its_principal_has, a_gateway_that_cannot_look_a_certificate_up_says_so,
+      a_valid_token_keeps_its_principal_beside_a_certificate, a_placeholder_is_one_failed_login,
+      the_session_of_a_certificate_depends_on_a_secret,
       without_authentication_any_certificate_works, the_commands_of_the_manual_work, the_real_client_works_with_a_certificate])

@@ -1,10 +1,14 @@
 /* tools/gateway/rxon/rxon.c: the routes of RXON, and what their requests have in common: who asks, in which dialect, with which body. */
 #include "rxon.h"
 
+#include <fcntl.h>
 #include <nettle/sha2.h>
 #include <time.h>
+#include <unistd.h>
 
+#include "tools/gateway/guard.h"
 #include "tools/gateway/route.h"
+#include "wire/base/token.h"
 
 static const char worker_token[] = "X-Worker-Token";
 
@@ -70,14 +74,21 @@ static void on_over(struct request *r, bool sent)
 	free(v);
 }
 
-/* The access tokens of a certificate have nothing in common but their principal, and its workers must keep their sessions. */
+static bool is_of_certificate(const char *token) { return token_has_no_parent(token) && strstr(token, CERTIFICATE_MARK); }
+
+/* The access tokens of a certificate have nothing in common but their principal, and its workers must keep their sessions. The gateway's
+ * secret keeps other principals from working out a session's id, and opening it first. */
 static void seed_of(const struct request *r, uint8_t seed[SHA256_BYTES])
 {
+	const struct rxon *x = r->g->rxon;
 	const char *principal = hlk_principal(r->client->hlk);
-	if (token_has_no_parent(r->token))
-		digest_of(span_of(principal, strlen(principal) + 1), r->vnet, seed);
-	else
+	uint8_t whose[SHA256_BYTES];
+	if (!x->has_secret || !is_of_certificate(r->token)) {
 		deputy_seed(r->client->hlk, "rxon", seed);
+		return;
+	}
+	digest_of(span_of(principal, strlen(principal) + 1), r->vnet, whose);
+	hmac_sha256(span_of(x->secret, sizeof x->secret), span_of(whose, sizeof whose), seed);
 }
 
 static struct talk *begin(struct request *r, bool result)
@@ -191,10 +202,16 @@ static void on_token(struct talk *v, const struct msg_reply *m)
 	char text[128];
 	if (talk_refused(v, m))
 		return;
-	if (m->spec_count == 1 && access_info_decode(msg_reply_spec(m, 0), &a, text) == ERR_OK)
-		answer_token(v, a.secret, a.lifetime_ms);
-	else
+	if (m->spec_count != 1 || access_info_decode(msg_reply_spec(m, 0), &a, text) != ERR_OK) {
 		request_refuse(v->r, 502, HLK_MALFORMED, "the broker's reply has no token");
+		return;
+	}
+	struct buf token = { 0 };
+	buf_append(&token, a.secret.data, a.secret.len);
+	if (is_of_certificate(v->r->token))
+		buf_append(&token, CERTIFICATE_MARK, strlen(CERTIFICATE_MARK));
+	answer_token(v, buf_span(&token), a.lifetime_ms);
+	secret_free(&token);
 }
 
 static void give_token(struct request *r)
@@ -255,9 +272,33 @@ const struct route rxon_routes[] = {
 	{ 0 },
 };
 
+/* A JWT or an access token would be another one at the next start. */
+static bool secret_from_text(struct rxon *x, const char *text)
+{
+	if (!text || strlen(text) < TOKEN_PLAIN_MIN || token_is_jwt(span_str(text)) || strstr(text, "hla1_"))
+		return false;
+	size_t size = strlen(text);
+	hmac_sha256(span_of(text, size - (text[size - 1] == '\n')), span_str("rxon"), x->secret);
+	return true;
+}
+
+static bool secret_from_file(struct rxon *x, const char *path)
+{
+	char text[16 << 10] = "";
+	int fd = path ? open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK) : -1;
+	bool found = fd >= 0 && pread(fd, text, sizeof text - 1, 0) > 0 && secret_from_text(x, text); /* takes nothing from a pipe */
+	if (fd >= 0)
+		(void)close(fd);
+	explicit_bzero(text, sizeof text);
+	return found;
+}
+
 static int rxon_open(struct gateway *g)
 {
+	const struct hlk_options *own = &g->cli->connect;
 	g->rxon = zeros_new(sizeof *g->rxon);
+	g->rxon->has_secret = secret_from_file(g->rxon, own->token_file) || secret_from_text(g->rxon, own->token) ||
+			      secret_from_file(g->rxon, args_text(&g->cli->args, "https-key"));
 	g->rxon->silence_ms = (int64_t)args_number(&g->cli->args, "worker-silence");
 	g->rxon->fetched_max = gateway_option(g, "bodies-max", 8) / 2;
 	g->rxon->forget.due = verdicts_age;
@@ -280,6 +321,7 @@ static void rxon_close(struct gateway *g)
 	for (size_t i = 0; i < COUNT_OF(maps); i++)
 		map64_free(maps[i], NULL);
 	timer_stop(g, &x->forget);
+	explicit_bzero(x->secret, sizeof x->secret);
 	free(x);
 }
 

@@ -22,6 +22,8 @@ struct rxon {
 	struct map64 verdicts[2];      /* of results: the newer, the older */
 	struct timer forget;
 	struct chain all, nameless, asking; /* workers; sockets of b3; talks */
+	uint8_t secret[SHA256_BYTES];       /* from the gateway's token or HTTPS key, so that it is the same after a restart */
+	bool has_secret;
 };
 
 /* A token that the broker has taken. It is not shown again while a worker has it: the broker ends that one's session with it. */
