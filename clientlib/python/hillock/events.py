@@ -136,8 +136,8 @@ class _Publication:
         """No other process is known to want a deferred event, so it is not encoded yet."""
         if not self.deferred:
             return _message(self.event, self.key, self.codec)
-        (size, thaw), key, codec = freeze(self.event), self.key, self.codec
-        return Kept(self.types, size, lambda: _message(thaw(), key, codec))
+        (size, copy), key, codec = freeze(self.event), self.key, self.codec
+        return Kept(self.types, size, lambda: _message(copy, key, codec))
 
     async def send(self, client: Client, message: Message | Kept) -> None:
         if isinstance(message, Kept):

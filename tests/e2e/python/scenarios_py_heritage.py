@@ -354,6 +354,37 @@ def an_event_without_a_broker_is_encoded_only_when_another_process_wants_it(scra
         contains(str(log.warning.call_args_list), "cannot be encoded")
 
 
+def a_waiting_event_that_pickle_cannot_restore_is_kept(_: pathlib.Path) -> None:
+    @dataclasses.dataclass(frozen=True)
+    class Slotted:
+        __slots__ = ("id",)
+        id: int
+
+    class Pair(str):
+        def __new__(cls, left: str, right: str) -> "Pair":
+            return super().__new__(cls, left + right)
+
+    class Tag(str):
+        def __new__(cls, text: str) -> "Tag":
+            return super().__new__(cls, "#" + text)
+    kind = created()
+    with no_broker(), hillock.subscribe(kind), hillock.subscribe(Slotted):
+        for event in Slotted(1), kind(Pair("a", "b")), kind(Tag("c")):
+            hillock.publish(event)
+        outbox = hillock._producer._outbox.outboxes[hillock._shared.Shared("", {}).client()]
+        equal([json.loads(kept.encode().payload)["id"] for kept in outbox.messages], [1, "ab", "#c"], "what other processes get")
+
+
+def copying_an_event_runs_no_python_code_for_each_number(_: pathlib.Path) -> None:
+    event, calls = created()([n / 7 for n in range(10_000)]), []
+    sys.setprofile(lambda *what: calls.append(what[1]))
+    try:
+        copy = hillock._producer._frozen.freeze(event)[1]
+    finally:
+        sys.setprofile(None)
+    equal((len(calls) < 1000, copy == event, copy.id is event.id), (True, True, False), f"{len(calls)} calls, and the copy")
+
+
 def waiting_events_shrink_nothing_and_count_with_their_size(_: pathlib.Path) -> None:
     kind, picture = created(), structure_class("Picture", "@demo/picture")
     with no_broker(), hillock.subscribe(kind), mock.patch.object(picture, "ashrink", autospec=True) as ashrink:
@@ -444,5 +475,6 @@ main([the_first_reservation_loads_and_the_last_frees, calls_wait_for_the_load_an
       namespaces_keep_classes_apart_and_still_meet_bare_names, events_flow_in_a_process_before_a_broker_and_to_others_after,
       a_subscription_does_not_wait_for_the_next_dial_and_a_close_sends_the_rest, events_that_no_broker_got_are_logged,
       an_event_without_a_broker_is_encoded_only_when_another_process_wants_it, waiting_events_shrink_nothing_and_count_with_their_size,
+      a_waiting_event_that_pickle_cannot_restore_is_kept, copying_an_event_runs_no_python_code_for_each_number,
       a_timeout_does_not_turn_a_local_event_into_a_copy, a_call_to_one_address_takes_and_returns_objects,
       structures_of_rekuest_travel_under_their_identifier])
