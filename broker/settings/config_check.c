@@ -185,6 +185,9 @@ static void replace_text(char **at, const char *text)
 
 static enum err apply_announce_open(struct config *c, char text[CONFIG_TEXT])
 {
+	char origin[CONFIG_TEXT];
+	if (!c->open && config_origin(c, config_key_find("open"), origin))
+		return relation(c, "open", "is false, but announce_open turns it on; remove this setting, or use announce", text);
 	if (c->announce[0] && strcmp(c->announce, c->announce_open) != 0)
 		return relation(c, "announce_open", "announce has another name; set only one of them", text);
 	replace_text(&c->announce, c->announce_open);

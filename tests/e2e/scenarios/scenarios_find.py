@@ -252,7 +252,11 @@ def mistakes_in_the_setting_are_named(scratch: pathlib.Path) -> None:
                         ('lab\nlisten = {"tcp://127.0.0.1:5000"}', "needs an IPv4 address in listen that other machines can reach")):
         (scratch / "conf").write_text(f"announce_open = {text}\n")
         contains(offline("--config", scratch / "conf", "--check-config").stderr, f"conf:1: announce_open: {words}")
-    printed = offline("--config", ROOT / "tools/hillockd.conf", "--announce-open", "lab", "--print-config").stdout
+    (scratch / "conf").write_text("open = false\n")
+    for flags in (["--config", scratch / "conf"], ["--open=false"]):
+        contains(offline(*flags, "--announce-open", "lab", "--check-config").stderr, "open: is false, but announce_open turns it on")
+    contains(offline("--announce-open", "lab", "--print-config").stdout, "\nopen = true\n")
+    printed = offline("--config", ROOT / "tools/hillockd.conf", "--open", "--announce-open", "lab", "--print-config").stdout
     contains(printed, 'listen = {"tcp://0.0.0.0:4333"}')
     (scratch / "conf").write_text(printed)
     equal(offline("--config", scratch / "conf", "--check-config").returncode, 0, "the printed settings are valid")
