@@ -12,11 +12,6 @@ enum { GAP = 2, PAD_MAX = 64 /* in a pipe a longer value moves what follows it, 
 struct caps { size_t name, text; };
 static const struct caps generous = { 64, 32 }, modest = { 24, 24 }, least = { 12, 12 };
 
-static bool is_time(const struct column *column)
-{
-	return column_kind(column) == COLUMN_TIME || column_kind(column) == COLUMN_CRON_TIME;
-}
-
 static void shorten_time(struct cell *cell, enum time_form form)
 {
 	if (form == TIME_SECONDS)
@@ -71,7 +66,7 @@ static void shorten_times(struct table *t, enum time_form form)
 		return;
 	t->time_form = form;
 	for (uint32_t c = 0; c < t->column_count; c++)
-		if (is_time(&t->columns[c]))
+		if (is_time(column_kind(&t->columns[c])))
 			t->layout[c].wanted = 0;
 	measure(t);
 }

@@ -29,6 +29,11 @@ static inline enum column_kind column_kind(const struct column *column)
 	return (enum column_kind)(column->kind & ~(unsigned)(COLUMN_MINOR | COLUMN_SECONDARY));
 }
 
+static inline bool is_time(enum column_kind kind)
+{
+	return kind == COLUMN_TIME || kind == COLUMN_CRON_TIME;
+}
+
 static inline struct cell *table_cell(const struct table *t, size_t row, uint32_t column)
 {
 	return &t->cells[row * t->column_count + column];

@@ -83,11 +83,6 @@ static int format_duration(char *text, size_t size, int64_t ms)
 	return snprintf(text, size, "%s", shown);
 }
 
-static bool is_time(enum column_kind kind)
-{
-	return kind == COLUMN_TIME || kind == COLUMN_CRON_TIME;
-}
-
 static const char *cron_zone(const json_t *row)
 {
 	const json_t *zone = json_object_get(row, "zone");
@@ -118,7 +113,6 @@ static void cell_rate(struct buf *cell, const char *key, const json_t *count, co
 	buf_append(cell, text, strlen(text));
 }
 
-/* The text of one cell, without a terminating zero. */
 /* NAME=VALUE for each member that is a string. */
 static void cell_pairs(struct buf *cell, const json_t *value)
 {
@@ -134,6 +128,7 @@ static void cell_pairs(struct buf *cell, const json_t *value)
 	}
 }
 
+/* The text of the cell has no terminating zero. */
 static struct cell cell_of(const struct column *column, const json_t *row)
 {
 	struct buf cell = { 0 };
