@@ -30,6 +30,7 @@ struct bench_plan {
 	uint32_t entries;                     /* of each worker, spread over the lanes by a parameter; 0 = one, without */
 	bool alike;                           /* the same kinds, but they require nothing */
 	bool named;                           /* the queue may have other tasks and workers, from which the run keeps apart */
+	bool by_type;                         /* the broker delivers only `type`; otherwise the workers give other tasks back */
 	bool drain;                           /* no producers; `size` is that of the first task */
 	bool until_empty;                     /* of a drain: `count` is only an upper bound */
 	bool spread;                          /* each connection uses one URL of connect.url, and stays with that node */

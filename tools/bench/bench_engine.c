@@ -314,7 +314,7 @@ static void task_arrived(struct hlk *c, struct hlk_task *task, void *ctx)
 	const struct bench_plan *plan = b->plan;
 	struct bench_stamp stamp = bench_payload_stamp(info->payload, info->size);
 	(void)c;
-	if (!plan->named && strcmp(info->type, plan->type) != 0) {
+	if (plan->type && strcmp(info->type, plan->type) != 0) {
 		(void)hlk_release(task, 1000); /* somebody else's: not ours to settle */
 		return;
 	}
@@ -495,7 +495,7 @@ static int entries_make(struct actor *actor)
 	const struct bench_plan *plan = actor->bench->plan;
 	uint32_t count = MAX_OF(plan->entries, 1u), first = (uint32_t)(actor - actor->bench->actors) * count;
 	struct hlk_serve_options serve = {
-		.type = plan->named ? plan->type : NULL, .task = task_arrived, .ctx = actor, .fetch = BENCH_SIZE_MAX
+		.type = plan->by_type ? plan->type : NULL, .task = task_arrived, .ctx = actor, .fetch = BENCH_SIZE_MAX
 	};
 	const char *role = plan->drain ? "drain=1" : plan->named ? "bench=1" : NULL;
 	char params[64], queue[BENCH_NAME];
@@ -713,10 +713,6 @@ int bench_run(const struct bench_plan *plan, struct bench_result *result)
 	}
 	b.stop = true; /* confirms that arrive while the clients close start nothing new */
 	bench_disconnect(&b.clients);
-	uint64_t accepted = result->confirmed;
-	for (uint32_t i = 0; i < b.lane_count; i++)
-		accepted += b.lanes[i].counts[CONFIRMED];
-	b.scope->submitted = plan->confirm == HLK_CONFIRM_DURABLE ? accepted : 0;
 	bench_free(&b);
 	return code;
 }

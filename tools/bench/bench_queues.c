@@ -8,6 +8,10 @@ static const struct hlk_setting limits[] = {
 	{ "concurrency", 10000000 },      { "key_concurrency", 10000000 },  { "rate", 2000000000 },   { "key_rate", 1000 },
 	{ "key_rate_period_ms", DAY_MS }, { "key_rate_burst", 1000000000 }, { "fair", HLK_FAIR_KEY },
 };
+static const struct hlk_setting no_limits[COUNT_OF(limits)] = {
+	{ "concurrency", 0 },           { "key_concurrency", 0 }, { "rate", 0 },            { "key_rate", 0 },
+	{ "key_rate_period_ms", 1000 }, { "key_rate_burst", 0 },  { "fair", HLK_FAIR_OFF },
+};
 static const struct hlk_setting no_history[] = { { "history_ms", HISTORY_OFF_MS }, { "failure_history_ms", HISTORY_OFF_MS } };
 
 static bool has_settings(struct hlk *client, const char *queue, const struct hlk_setting *wanted, size_t count)
@@ -20,9 +24,13 @@ static bool has_settings(struct hlk *client, const char *queue, const struct hlk
 	return same;
 }
 
-bool bench_queue_is_backlog(struct hlk *client, const char *queue)
+/* --limits overwrites nothing in a queue that has these limits already, or in the one that bench submit has left without any. */
+static bool may_set_limits(struct hlk *client, const char *queue)
 {
-	return strcmp(queue, BENCH_BACKLOG_QUEUE) == 0 && has_settings(client, queue, no_history, COUNT_OF(no_history));
+	if (has_settings(client, queue, limits, COUNT_OF(limits)))
+		return true;
+	return strcmp(queue, BENCH_BACKLOG_QUEUE) == 0 && has_settings(client, queue, no_history, COUNT_OF(no_history)) &&
+	       has_settings(client, queue, no_limits, COUNT_OF(no_limits));
 }
 
 static void find_other_type(const struct hlk_task_row *row, void *ctx)
@@ -50,15 +58,16 @@ int bench_queues_check(struct cli *cli, struct bench_queues *queues)
 		if (code != HLK_OK && code != HLK_NOT_FOUND && code != HLK_PERMISSION)
 			return cli_failed(cli, code, "queue %s", queue);
 		queues->exists[i] = code != HLK_NOT_FOUND;
-		if (!queues->exists[i] || bench_queue_is_backlog(cli->client, queue))
+		if (!queues->exists[i])
 			continue;
-		if (queues->limits && !has_settings(cli->client, queue, limits, COUNT_OF(limits)))
+		if (queues->limits && !may_set_limits(cli->client, queue))
 			return cli_usage(cli, "--limits would overwrite the limits of queue \"%s\"; name a queue that does not exist",
 					 queue);
 		if (!confirmed && !used[0] && (code == HLK_PERMISSION || in_use(cli->client, queue, &row)))
 			(void)snprintf(used, sizeof used, "%s", queue);
 	}
-	return used[0] ? cli_sure(cli, "Adding benchmark tasks to queue %s, which may have other tasks or workers,", used) : CLI_OK;
+	const char *risk = queues->backlog ? "Its workers can run the benchmark's tasks" : "The benchmark can delay them";
+	return used[0] ? cli_sure(cli, "Queue %.120s may have other tasks or workers. %s, which", used, risk) : CLI_OK;
 }
 
 /* Without a duration, the history is turned off. A broker that refuses that has no history. */
@@ -83,7 +92,11 @@ static int make_queue(struct bench_scope *scope, const struct bench_queues *queu
 		if (code == HLK_OK && !scope->mock && (!queues->name || strcmp(queue, BENCH_BACKLOG_QUEUE) == 0))
 			code = set_history(client, queue, queues->history_ms);
 	}
-	return code == HLK_OK && queues->limits ? hlk_queue_configure(client, queue, limits, COUNT_OF(limits)) : code;
+	if (code == HLK_OK && queues->limits)
+		code = hlk_queue_configure(client, queue, limits, COUNT_OF(limits));
+	if (code == HLK_OK && queues->name && scope->created[index] && !scope->mock)
+		code = bench_queue_fingerprint(client, queue, &scope->fingerprints[index]);
+	return code;
 }
 
 int bench_queues_make(struct bench_scope *scope, const struct bench_queues *queues)

@@ -8,6 +8,7 @@ struct bench_queues {
 	const char *name; /* NULL: temporary queues */
 	uint32_t count;   /* as bench_scope.queues */
 	bool limits;
+	bool backlog; /* of bench submit: any worker can receive its tasks */
 	uint64_t history_ms;
 	bool exists[BENCH_QUEUES_MAX]; /* set by bench_queues_check */
 };
@@ -16,5 +17,3 @@ struct bench_queues {
 int bench_queues_check(struct cli *cli, struct bench_queues *queues) MUST_CHECK;
 /* Creates those that do not exist, and enters them in the scope. Returns an exit code, after a message. */
 int bench_queues_make(struct bench_scope *scope, const struct bench_queues *queues) MUST_CHECK;
-/* Is it the queue `bench`, with the settings that `bench submit` gives it? A user's queue of that name is not. */
-bool bench_queue_is_backlog(struct hlk *client, const char *queue);

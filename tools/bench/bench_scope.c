@@ -11,9 +11,13 @@
 #include <unistd.h>
 
 #include "bench_payload.h"
+#include "clientlib/client/client.h"
 #include "tools/cmd/progress.h"
+#include "wire/base/queue_settings.h"
+#include "wire/base/sha256.h"
 
 enum { PAGE_ROWS = 1000, MANY_TASKS = 100000, RETRY_MS = 50, LAST_UPLOADS_MS = 250, HEADER_TEXT = 64 };
+#define END_REASON "the benchmark ended"
 
 /* ---------------------------------------------------------------- finding the run's tasks */
 
@@ -92,9 +96,64 @@ int bench_count_queued(const struct bench_scope *scope, uint64_t enough, uint64_
 
 /* ---------------------------------------------------------------- queues */
 
+static void add_text(struct sha256 *sum, const char *text)
+{
+	sha256_add(sum, span_str(text));
+	sha256_add(sum, span_of("", 1));
+}
+
+static void add_queue(const struct hlk_queue_row *row, void *sum)
+{
+	add_text(sum, row->paused ? "paused" : "");
+	add_text(sum, row->weights);
+}
+
+static void add_key_limit(const struct hlk_key_limit *limit, void *sum)
+{
+	const int64_t values[] = { limit->concurrency, limit->rate, limit->rate_period_ms, limit->burst, limit->weight };
+	add_text(sum, limit->pattern);
+	sha256_add(sum, span_of(values, sizeof values));
+}
+
+static void add_binding(const struct hlk_topic_row *row, void *sum)
+{
+	add_text(sum, row->pattern);
+}
+
+/* An older broker lacks some settings, and the caller may not see all of them. Both hold for the whole run. */
+static bool was_answered(int code)
+{
+	return code == HLK_OK || code == HLK_UNSUPPORTED || code == HLK_PERMISSION;
+}
+
+int bench_queue_fingerprint(struct hlk *client, const char *queue, uint64_t *fingerprint)
+{
+#define SETTING(name, ...) { #name, 0 },
+	struct hlk_setting settings[] = { QUEUE_SETTINGS(SETTING) };
+#undef SETTING
+	struct sha256 sum;
+	uint8_t digest[SHA256_BYTES];
+	sha256_begin(&sum);
+	int code = hlk_queue_get(client, queue, settings, COUNT_OF(settings));
+	if (was_answered(code))
+		code = hlk_queue_show(client, queue, add_queue, &sum);
+	if (was_answered(code))
+		code = hlk_queue_limits(client, queue, add_key_limit, &sum);
+	if (was_answered(code))
+		code = hlk_topic_list(client, queue, add_binding, &sum);
+	if (!was_answered(code))
+		return code;
+	for (size_t i = 0; i < COUNT_OF(settings); i++)
+		sha256_add(&sum, span_of(&settings[i].value, sizeof settings[i].value));
+	sha256_end(&sum, digest);
+	memcpy(fingerprint, digest, sizeof *fingerprint);
+	*fingerprint |= 1;
+	return HLK_OK;
+}
+
 struct own_tasks {
 	struct buf open, dead; /* ids */
-	int code;              /* of the last one that could not be cancelled */
+	int code;              /* of the last one that could not be removed */
 };
 
 static void collect_task(const struct hlk_task_row *row, void *ctx)
@@ -114,24 +173,43 @@ static int end_tasks(struct hlk *client, enum hlk_deed deed, const struct buf *i
 {
 	if (ids->len == 0)
 		return HLK_OK;
-	return hlk_tasks_do(client, deed, (const void *)ids->data, ids->len / sizeof(uint64_t), "the benchmark ended", task_ended, tasks);
+	return hlk_tasks_do(client, deed, (const void *)ids->data, ids->len / sizeof(uint64_t), END_REASON, task_ended, tasks);
 }
 
-/* Returns HLK_AGAIN if there were any, because more may have arrived meanwhile.
- * A cancelled task keeps its blob for a retry and a purged one does not, so a new queue without other tasks is purged. */
-static int cancel_own_tasks(const struct bench_scope *scope, const char *queue, bool created)
+/* hlk_tasks_do would make a request and a line in the audit log for each task. The broker goes on past a task that has ended. */
+static int cancel_in_pages(struct hlk *client, const struct buf *ids)
+{
+	const uint64_t *tasks = (const void *)ids->data;
+	const size_t count = ids->len / sizeof *tasks;
+	struct msg_request request = { .verb = VERB_TASK_CANCEL, .text = span_str(END_REASON), .settings = QUEUE_SETTINGS_UNSET };
+	for (size_t done = 0; done < count; done += PAGE_ROWS) {
+		request.tasks = (struct u64s){ tasks + done, (uint32_t)MIN_OF(count - done, (size_t)PAGE_ROWS) };
+		int code = admin_ask(client, &request, false, "task cancel", NULL, NULL);
+		if (code != HLK_OK && code != HLK_WRONG_STATE && code != HLK_NOT_FOUND)
+			return code;
+	}
+	return HLK_OK;
+}
+
+/* A cancelled task keeps its blob for a retry, and an erased one does not. Tasks that cannot be erased are still cancelled. */
+static int erase_if_allowed(struct hlk *client, const struct buf *ids)
+{
+	struct own_tasks ignored = { 0 };
+	int code = end_tasks(client, HLK_DEED_ERASE, ids, &ignored);
+	return was_answered(code) ? HLK_OK : code;
+}
+
+/* By id, because a purge would also take a task that somebody else submits at this moment.
+ * Returns HLK_AGAIN if there were any, because more may have arrived meanwhile. */
+static int cancel_own_tasks(const struct bench_scope *scope, const char *queue)
 {
 	struct hlk *client = scope->cli->client;
 	struct own_tasks tasks = { 0 };
-	struct hlk_queue_row row;
-	uint64_t count;
 	int code = each_own_task(scope, queue, collect_task, &tasks, NULL);
+	if (code == HLK_OK && scope->mark_count > 0)
+		code = erase_if_allowed(client, &tasks.open);
 	if (code == HLK_OK)
-		code = bench_queue_show(client, queue, &row);
-	if (code == HLK_OK && created && row.submitted_total == tasks.open.len / sizeof(uint64_t))
-		code = hlk_queue_purge(client, queue, &count);
-	else if (code == HLK_OK)
-		code = end_tasks(client, HLK_DEED_CANCEL, &tasks.open, &tasks);
+		code = cancel_in_pages(client, &tasks.open);
 	if (code == HLK_OK)
 		code = end_tasks(client, HLK_DEED_DLQ_REMOVE, &tasks.dead, &tasks);
 	if (code == HLK_OK)
@@ -143,25 +221,38 @@ static int cancel_own_tasks(const struct bench_scope *scope, const char *queue, 
 	return code;
 }
 
-static int clean_queue(const struct bench_scope *scope, const char *queue, bool created)
+static int remove_own_tasks(const struct bench_scope *scope, const char *queue)
 {
 	struct hlk *client = scope->cli->client;
 	struct hlk_queue_row row;
 	uint64_t count;
-	bool temporary = scope->queue == scope->name;
-	int code = scope->unfinished ? bench_queue_show(client, queue, &row) : HLK_OK;
-	if (code == HLK_OK && scope->unfinished && bench_open_tasks(&row) > 0) {
-		bool all_ours = temporary || (created && row.submitted_total == scope->submitted);
-		if (!all_ours && bench_open_tasks(&row) > MANY_TASKS)
-			cli_say("removing the benchmark's tasks from queue \"%s\" one by one; this can take a while", queue);
-		code = all_ours ? hlk_queue_purge(client, queue, &count) : cancel_own_tasks(scope, queue, created);
-		if (code == HLK_OK && all_ours && row.dead > 0)
-			code = hlk_dlq_purge(client, queue, &count);
-	}
-	if (code != HLK_OK || !created)
+	int code = bench_queue_show(client, queue, &row);
+	if (code != HLK_OK || bench_open_tasks(&row) == 0)
 		return code;
+	if (scope->queue == scope->name) {
+		code = hlk_queue_purge(client, queue, &count);
+		return code == HLK_OK && row.dead > 0 ? hlk_dlq_purge(client, queue, &count) : code;
+	}
+	if (bench_open_tasks(&row) > MANY_TASKS)
+		cli_say("removing the benchmark's tasks from queue \"%s\"; this can take a while", queue);
+	return cancel_own_tasks(scope, queue);
+}
+
+static int clean_queue(const struct bench_scope *scope, const char *queue, uint32_t index)
+{
+	struct hlk *client = scope->cli->client;
+	uint64_t fingerprint = 0;
+	int code = scope->unfinished ? remove_own_tasks(scope, queue) : HLK_OK;
+	if (code == HLK_OK && scope->fingerprints[index])
+		code = bench_queue_fingerprint(client, queue, &fingerprint);
+	if (code != HLK_OK || !scope->created[index])
+		return code;
+	if (fingerprint != scope->fingerprints[index]) {
+		cli_say("queue \"%s\" was not removed: its settings were changed during the run", queue);
+		return HLK_OK;
+	}
 	code = hlk_queue_remove(client, queue);
-	if (temporary || (code != HLK_WRONG_STATE && code != HLK_PERMISSION))
+	if (scope->queue == scope->name || (code != HLK_WRONG_STATE && code != HLK_PERMISSION))
 		return code;
 	cli_say("queue \"%s\" was not removed: %s", queue, hlk_last_error(client)->text);
 	return HLK_OK;
@@ -203,11 +294,11 @@ static bool clean_queues(const struct bench_scope *scope)
 		do {
 			/* A session that could not say goodbye keeps its leases, and the broker may still be reading its submissions. */
 			code = scope->unfinished && !kicked
-				   ? hlk_worker_kick(scope->cli->client, scope->client, "the benchmark ended", &sessions)
+				   ? hlk_worker_kick(scope->cli->client, scope->client, END_REASON, &sessions)
 				   : HLK_OK;
 			kicked = code == HLK_OK || code == HLK_NOT_FOUND || code == HLK_PERMISSION;
 			if (kicked)
-				code = clean_queue(scope, queue, scope->created[i]);
+				code = clean_queue(scope, queue, i);
 		} while (retries(scope, code, &first_ns));
 		if (code == HLK_OK || code == HLK_NOT_FOUND)
 			continue;

@@ -1,8 +1,8 @@
 /* tools/bench/bench_scope.h: what one run of a benchmark has on the broker, and its removal.
  *
  * Invariants:
- * 1. A run removes only what it can recognize as its own: its temporary queues, a named queue that it has created and that is empty,
- *    tasks with its header, and blobs with its stamp or media type.
+ * 1. A run removes only what it can recognize as its own: its temporary queues, a named queue that it has created and that is empty
+ *    and unchanged, tasks with its header, and blobs with its stamp or media type.
  * 2. Between bench_begin and bench_end, SIGINT, SIGTERM and SIGHUP only stop the run.
  * 3. A queue or payload is entered here before it is sent. The scope is in memory that is shared with a guard process, which removes the
  *    same things if the benchmark is killed or crashes. */
@@ -30,7 +30,7 @@ struct bench_scope {
 	uint32_t queues;                /* if not 0, the queues are QUEUE.0, QUEUE.1 and so on */
 	bool created[BENCH_QUEUES_MAX]; /* by this run */
 	bool unfinished;                /* the run may still have sessions, uploads and tasks */
-	uint64_t submitted;             /* the broker has stored at least this many tasks of the run */
+	uint64_t fingerprints[BENCH_QUEUES_MAX]; /* of each named queue that it has created, once that is prepared; else 0 */
 	bool keeps_backlog;
 	bool uploads; /* the run may have blobs with `media_type` */
 	struct bench_mark {
@@ -59,6 +59,8 @@ int bench_each_open_task(struct hlk *client, struct hlk_task_filter filter, hlk_
 			 const bool *enough) MUST_CHECK;
 /* Fills in the counts of the row; its strings are not valid. */
 int bench_queue_show(struct hlk *client, const char *queue, struct hlk_queue_row *row) MUST_CHECK;
+/* A hash, never 0, of what a user can configure: settings, pause, weights, limits of flow keys, bindings and subscriptions. */
+int bench_queue_fingerprint(struct hlk *client, const char *queue, uint64_t *fingerprint) MUST_CHECK;
 static inline uint64_t bench_open_tasks(const struct hlk_queue_row *row)
 {
 	return row->ready + row->leased + row->scheduled + row->dead;

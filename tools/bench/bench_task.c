@@ -6,6 +6,7 @@
 
 #include <errno.h>
 
+#include "clientlib/client/client.h"
 #include "wire/base/limits.h"
 #include "bench.h"
 #include "bench_queues.h"
@@ -230,6 +231,7 @@ static int bench_go(struct bench_scope *scope, struct bench_plan plan, const cha
 	ENSURE(result != NULL);
 	bench_watch_init(&watch, scope);
 	plan.watch = &watch;
+	plan.by_type = plan.named && !broker_is_before_0_4(scope->cli->client);
 	int code = bench_run(&plan, result);
 	if (code != HLK_OK) {
 		cli_say("the benchmark could not start: %s", result->error);
@@ -293,7 +295,7 @@ static int bench_in_queues(struct cli *cli, struct bench_plan plan, bool limits,
 	static struct bench_queues queues; /* large */
 	char type[64];
 	bool mock = strncmp(cli->url, "mock:", 5) == 0; /* every mock client is a broker of its own */
-	queues = (struct bench_queues){ .name = plan.queue, .count = plan.queues, .limits = limits };
+	queues = (struct bench_queues){ .name = plan.queue, .count = plan.queues, .limits = limits, .backlog = plan.workers == 0 };
 	queues.history_ms = plan.workers > 0 ? args_number(&cli->args, "history") : 0;
 	plan.shared = plan.shared || mock;
 	if (mock && plan.workers > 0 && (plan.producers != 1 || plan.workers != 1))
@@ -348,8 +350,9 @@ const struct command bench_task_command = {
 	"incomplete or failed this check. A confirmed task counts as missing if no worker of the run completed it and its queue no longer "
 	"holds it. Other unfinished tasks count as unknown, for example if the broker has stopped. After a failover it also reports the "
 	"longest pause, and how many tasks were repeated.\n"
-	"The command removes its tasks, and the queues that it has created, however it ends. In a named queue, its tasks and workers keep "
-	"apart from the others, and it asks first if there are any.\n" BENCH_LARGE_HELP,
+	"The command removes its tasks, and the queues that it has created, however it ends. A named queue stays if you have "
+	"configured it meanwhile. In a named queue, its tasks and workers keep apart from the others, and it asks first if there are "
+	"any.\n" BENCH_LARGE_HELP,
 	"hillock bench task --producers 1 --workers 1 --size 128 --count 1M\tMeasure throughput\n"
 	"hillock bench task --window 1 --count 2000 --disk /var/lib/hillock\tCompare the latency of one confirm with that of the disk\n"
 	"hillock bench task --lanes 100 --entries 250 --workers 4\t"
@@ -449,11 +452,7 @@ static int drain_go(struct cli *cli, struct bench_plan plan)
 	struct hlk_queue_row row;
 	struct bench_scope *scope = bench_begin(cli);
 	int code = bench_end(scope, bench_go(scope, plan, NULL));
-	if ((code != CLI_OK && !hlk_connected(cli->client)) || bench_queue_show(cli->client, plan.queue, &row) != HLK_OK)
-		return code;
-	if (bench_open_tasks(&row) == 0 && bench_queue_is_backlog(cli->client, plan.queue))
-		(void)hlk_queue_remove(cli->client, plan.queue);
-	else if (code == CLI_OK && plan.until_empty && plan.type && row.ready > 0)
+	if (code == CLI_OK && plan.until_empty && plan.type && bench_queue_show(cli->client, plan.queue, &row) == HLK_OK && row.ready > 0)
 		cli_say("%llu other tasks stay in queue \"%s\"", (unsigned long long)row.ready, plan.queue);
 	return code;
 }
@@ -498,8 +497,7 @@ static int bench_drain(struct cli *cli)
 const struct command bench_drain_command = {
 	"bench", "drain", "", 0, 0, "Measure how fast a queue is emptied",
 	"The command completes the tasks of bench submit, and leaves all others alone. If the queue has only other tasks, it asks "
-	"whether to complete them. With --yes, it completes every task in the queue. It removes the queue bench once that "
-	"is empty.\n"
+	"whether to complete them. With --yes, it completes every task in the queue. The empty queue stays.\n"
 	"With one worker, it also verifies the order, unless the tasks have flow keys, blobs or fewer than 24 bytes, or there was a "
 	"failover.",
 	"hillock bench drain --queue bench\tComplete all ready tasks\n"

@@ -1,6 +1,6 @@
 """Every form of hillock bench with every size, on one node and over a failover, beside real queues. Also with few permissions.
 
-Usage: run.py long_bench BUILD_DIR [TEST...]"""
+Usage: run.py long_bench BUILD_DIR [TEST...]. The first run builds release 0.3.0 (tests/compat/release.sh)."""
 
 import json
 import pathlib
@@ -9,6 +9,7 @@ from typing import Any
 
 from broker import HILLOCK, Broker, Process, contains, equal, main, wait_until
 from cluster import Cluster
+from long_upgrade import release
 from scenarios_bench import FORMS, SIZES, Ask, add_real_work, asker, check_figures, live_broker, run_every_form, state
 
 # How many messages a run over a failover starts with, by size. The test doubles that if the run was over before the leader's death.
@@ -145,7 +146,8 @@ def a_principal_that_is_no_admin_measures_in_its_namespace(scratch: pathlib.Path
     for words, field in FORMS:
         report = ann("bench", *words, *([] if words == ["drain"] else ["--size", "300k", "-n", 2]))
         equal((report[field], broker_figures(report)), (2, []), words)
-    equal((ask("queue", "ls"), ask("blob", "ls")), ([], []), "what is left")
+    equal(([(row["name"], row["ready"]) for row in ask("queue", "ls")], ask("blob", "ls")), ([("bench", 0)], []), "what is left")
+    ask("queue", "rm", "bench", "--yes")
     ask("subscription", "add", "audit", "*")
     contains(broker.run(*as_ann, "bench", "publish", status=1).stderr, "add --yes")
     ask("acl", "add", "deny", "ann", "control,call,publish", "*")
@@ -154,8 +156,23 @@ def a_principal_that_is_no_admin_measures_in_its_namespace(scratch: pathlib.Path
     equal([(row["name"], row["submitted_total"]) for row in ask("queue", "ls")], [("audit", 0)], "the queues")
 
 
+def a_broker_of_0_3_0_is_measured_and_keeps_its_real_tasks(scratch: pathlib.Path) -> None:
+    """It cannot deliver only one type, so the benchmark's workers get the real tasks and must give them back."""
+    broker = Broker(scratch / "data", before=["sh", "-c", 'shift; exec "$0" "$@"', release("0.3.0") / "sbin/hillockd"])
+    ask = asker(broker.url)
+    ask("bench", "submit", "-n", 50)
+    equal([ask("bench", *words)["tasks"] for words in (["drain"], ["task", "-q", "new", "-n", 50])], [50, 50], "queues of its own")
+    real = [ask("submit", "mail.v1.Send", "--queue", "mail", *words)["id"] for words in ([], ["--max-attempts", 1], ["--never-again"])]
+    ask("bench", "submit", "-q", "mail", "-n", 5, "--yes")
+    for words, done, left in ((["task", "-n", 20, "--yes"], 20, 8), (["drain"], 5, 3)):
+        equal(ask("bench", *words, "-q", "mail")["tasks"], done, f"{words} in a queue in use")
+        wait_until(lambda left=left: ask("queue", "show", "mail")["ready"] == left, "the tasks that were given back")
+    equal([(row["state"], row["failed"]) for row in (ask("task", "show", task) for task in real)], [("ready", 0)] * 3, "the real tasks")
+    equal(ask("bench", "drain", "-q", "mail", "--yes")["tasks"], 3, "a confirmed drain")
+
+
 if __name__ == "__main__":
     main([every_form_runs_with_every_size_on_one_node, a_drain_takes_every_backlog_of_submit,
           every_form_survives_a_failover_with_every_size, a_failover_accounts_for_every_task_that_was_not_synced,
           tasks_that_a_new_leader_delivers_again_are_counted_once, blobs_are_removed_after_a_signal, a_run_names_what_it_could_not_remove,
-          a_principal_that_is_no_admin_measures_in_its_namespace])
+          a_principal_that_is_no_admin_measures_in_its_namespace, a_broker_of_0_3_0_is_measured_and_keeps_its_real_tasks])

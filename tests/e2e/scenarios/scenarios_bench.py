@@ -33,9 +33,9 @@ def add_real_work(ask: Ask, scratch: pathlib.Path) -> None:
 
 
 def state(ask: Ask) -> dict[str, Any]:
-    """Everything but the ages."""
+    """Everything but the ages, and the queue `bench` if it is empty, which a drain leaves."""
     queues = [{key: value for key, value in ask("queue", "show", row["name"]).items() if not key.startswith("oldest")}
-              for row in ask("queue", "ls")]
+              for row in ask("queue", "ls") if row["name"] != "bench" or row["ready"] + row["leased"] + row["scheduled"] > 0]
     return {"queues": queues, "tasks": [(row["id"], row["state"]) for row in ask("task", "ls", "--queue", "mail")],
             "blobs": [row["digest"] for row in ask("blob", "ls")], "spare": ask("blob", "ls", "--namespace", "hillock-bench")}
 
@@ -138,6 +138,44 @@ def a_run_that_is_cut_short_removes_what_it_has_made(scratch: pathlib.Path) -> N
     equal((closed.returncode, waiting()), (3, before), "a closed pipe")
 
 
+def the_queue_bench_stays_and_is_checked_like_any_other(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    for _ in range(2):
+        broker.run("bench", "submit", "-n", 3)
+    equal((broker.ask("bench", "drain")["tasks"], broker.ask("queue", "show", "bench")["ready"]), (6, 0), "a drain and its queue")
+    broker.run("queue", "set", "bench", "--concurrency", 2)
+    contains(broker.run("bench", "submit", "-n", 3, "--limits", status=1).stderr, "would overwrite the limits")
+    broker.run("queue", "set", "bench", "--concurrency", 0)
+    broker.run("bench", "submit", "-n", 3, "--limits")
+    broker.run("submit", "mail.v1.Send", "--queue", "bench")
+    contains(broker.run("bench", "submit", "-n", 3, status=1).stderr, "workers can run the benchmark's tasks, which cannot be undone")
+    contains(broker.run("bench", "task", "-q", "bench", "-n", 3, status=1).stderr, "can delay them, which cannot be undone")
+
+
+def a_new_queue_stays_if_somebody_has_configured_it(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    for queue, words in (("a", ["set", "a", "--rate", "5000/s"]), ("b", ["bind", "b", "shop.*"]), ("c", ["pause", "c"])):
+        run = Process([HILLOCK, "--server", broker.url, "bench", "task", "-q", queue, "-n", "100M", "--rate", 100])
+        wait_until(lambda queue=queue: any(row["name"] == queue and row["done_total"] for row in broker.ask("queue", "ls")), "the run")
+        broker.run("queue", *words)
+        equal(run.end(signal.SIGTERM), 3, run.text)
+        contains(run.text, "its settings were changed")
+    broker.run("bench", "task", "-q", "d", "-n", 3, "--limits")
+    equal(sorted((row["name"], row["ready"]) for row in broker.ask("queue", "ls")), [("a", 0), ("b", 0), ("c", 0)], "the queues")
+
+
+def a_named_queue_is_never_purged(scratch: pathlib.Path) -> None:
+    """A purge could take a task that has just arrived. The audit log shows whether there was one."""
+    broker = Broker(scratch / "data")
+    run = Process([HILLOCK, "--server", broker.url, "bench", "submit", "-q", "new", "-n", "100M", "--rate", 100])
+    wait_until(lambda: any(row["ready"] for row in broker.ask("queue", "ls")), "the run")
+    equal((run.end(signal.SIGTERM), broker.ask("queue", "ls")), (3, []), run.text)
+    log = wait_until(lambda: "queue rm" in (text := (broker.data / "audit.log").read_text()) and text, "the removal in the log")
+    equal("purge" in log, False, log)
+
+
 if __name__ == "__main__":
     main([every_form_runs_with_empty_and_large_payloads, a_figure_is_measured_or_left_out,
-          a_queue_in_use_needs_a_confirmation_and_keeps_its_tasks_and_limits, a_run_that_is_cut_short_removes_what_it_has_made])
+          a_queue_in_use_needs_a_confirmation_and_keeps_its_tasks_and_limits, a_run_that_is_cut_short_removes_what_it_has_made,
+          the_queue_bench_stays_and_is_checked_like_any_other, a_new_queue_stays_if_somebody_has_configured_it,
+          a_named_queue_is_never_purged])
