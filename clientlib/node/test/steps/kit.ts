@@ -70,17 +70,15 @@ test("the tester explains why a task cannot end", async () => {
 });
 
 test("a redrive removes the failures after which no step began", () => {
-  const left = (...steps: [name: string, state: number, timeMs: number, durationMs: number][]): string[] => {
+  const left = (...steps: [name: string, state: number][]): string[] => {
     const history = new History();
-    for (const [at, [name, state, timeMs, durationMs]] of steps.entries()) {
-      history.add(entryOf(StepKind.Run, name, state, { timeMs, durationMs }), at, 0);
-    }
+    for (const [at, [name, state]] of steps.entries()) history.add(entryOf(StepKind.Run, name, state), at, 0);
     history.add(entryOf(StepKind.Redrive, "", TaskState.Done), steps.length, 0);
     return [...history.steps.keys()];
   };
   const { Cancelled, Done, Failed, Scheduled } = TaskState;
-  assert.deepEqual(left(["a", Failed, 100, 5], ["parallel", Done, 200, 101]), ["parallel"]);
-  assert.deepEqual(left(["a", Failed, 100, 5], ["refund", Done, 100, 0]), ["a", "refund"]);
-  assert.deepEqual(left(["a", Failed, 100, 5], ["refund", Failed, 200, 5]), ["a"]);
-  assert.deepEqual(left(["a", Scheduled, 1, 0], ["b", Scheduled, 1, 0], ["a", Cancelled, 9, 0], ["b", Cancelled, 9, 0]), []);
+  assert.deepEqual(left(["parallel", Scheduled], ["a", Failed], ["parallel", Done]), ["parallel"]);
+  assert.deepEqual(left(["a", Failed], ["refund", Done]), ["a", "refund"]);
+  assert.deepEqual(left(["a", Failed], ["refund", Failed]), ["a"]);
+  assert.deepEqual(left(["a", Scheduled], ["b", Scheduled], ["a", Cancelled], ["b", Cancelled]), []);
 });
