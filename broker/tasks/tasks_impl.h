@@ -27,8 +27,8 @@
 #include "broker/state/vnet.h"
 #include "loss.h"
 #include "owner.h"
+#include "segment/segment.h"
 #include "tasks.h"
-#include "tasks_segment.h"
 #include "broker/records/tasks_record.h"
 
 enum {

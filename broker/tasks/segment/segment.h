@@ -1,7 +1,7 @@
-/* broker/tasks/tasks_segment.h: what is kept in memory about the tasks of one log segment. tasks_impl.h declares its functions. */
+/* broker/tasks/segment/segment.h: what is kept in memory about the tasks of one log segment. tasks_impl.h declares its functions. */
 #pragma once
 
-#include "tasks.h"
+#include "broker/tasks/tasks.h"
 
 enum {
 	OPTIONS_BITS = 10,
