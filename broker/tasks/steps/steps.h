@@ -27,6 +27,9 @@ enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, stru
 enum err steps_propose_send(struct tasks *t, struct log *log, uint64_t task, struct step message, struct span key, uint64_t now_ms,
 			    char text[256]) MUST_CHECK;
 
+/* Is this the key of one of the parent's steps? Such a key belongs to the parent, whose next worker may be another principal. */
+bool steps_is_child_key(const struct tasks *t, uint64_t parent, struct span key);
+
 /* ---- reading ---- */
 
 /* Appends entries from number *next on, and advances it. It stops at `bytes_max`, or at a record that is not in memory. Returns

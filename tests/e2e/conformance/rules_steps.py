@@ -4,7 +4,9 @@ import signal
 import struct
 import time
 
+from broker import wait_until
 from rules import Client, World, code, pick, rule, same, spec, specs
+from rules_admin import Realm
 from rules_live import CONTENT, DIGEST, upload
 from step_entries import NO_DEADLINE, parse_entries, step_entry, suspension
 from wire import SCHEMA, frame
@@ -225,6 +227,19 @@ def a_parent_gets_the_ends_of_its_children(w: World, c: Client) -> None:
     w.restart()
     same([(entry.ref - first, entry.state, entry.code, entry.value) for entry in journal(w.client(), ref["task"])],
          [(1, "Done", 0, b"second"), (0, "Dead", 61, b"broken"), (2, "Done", 11, b""), (3, "Cancelled", 42, b"")])
+
+
+@rule("18.5")
+def a_worker_of_another_principal_finds_the_same_child(w: World, c: Client) -> None:
+    realm, children = Realm(w, c), []
+    task = realm.ops.put()
+    for name in ("ann", "eve"):
+        worker = realm.enter(name, features=STEPS).work()
+        ref = begin(worker)
+        children.append([worker.put("child", parent=task, key=key) for key in (f"{0:016x}-{task}-ship", "its own")])
+        worker.close()
+        same(ref["task"], task)
+    same([first == second for first, second in zip(*children)], [True, False])
 
 
 @rule("18.6", cancel_grace="1ms")
