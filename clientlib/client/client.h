@@ -25,6 +25,7 @@
 #include "wire/tls/tls.h"
 #include "sized_impl.h"
 #define HLK_PLAIN
+#include "admin/ask.h"
 #include "alarm.h"
 #include "caller.h"
 #include "wire/base/chain.h"
@@ -394,7 +395,6 @@ struct events {
 	char text[MAP_ERROR_TEXT];
 };
 
-typedef void reply_fn(struct hlk *c, const struct msg_reply *reply, void *arg);
 struct admin {
 	uint32_t correlation;            /* of the request under way; 0 = none */
 	bool sent, done;
@@ -497,14 +497,12 @@ struct hlk {
 static inline bool client_inherited(const struct hlk *c) { return c->inherited; }
 
 /* ---- error.c ---- */
-int error_set(struct hlk *c, int code, const char *format, ...) PRINTF_LIKE(3, 4); /* returns code */
 void error_remember(const struct hlk *c); /* for hlk_last_error in this thread */
 void error_fill(struct hlk_error *error, int code, const char *format, ...) PRINTF_LIKE(3, 4);
 
 /* ---- client.c ---- */
 int64_t client_clock_ms(void);
 int64_t client_now(struct hlk *c);     /* reads the clock and remembers it */
-uint64_t client_random(struct hlk *c);
 bool random_fill(void *out, size_t size); /* from the system */
 uint64_t client_hash(struct span bytes); /* never 0 */
 uint32_t client_correlation(struct hlk *c);
@@ -774,8 +772,6 @@ void many_down(struct hlk *c);
 
 /* ---- admin.c ---- */
 void admin_down(struct hlk *c);
-/* One request and its answer, waited for; `fn` gets the reply where it says OK. A question may be asked again after a cut. */
-int admin_ask(struct hlk *c, const struct msg_request *request, bool question, const char *what, reply_fn *fn, void *arg);
 void admin_take_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *m);
 /* ---- renew.c ---- */
 bool broker_is_before_0_4(const struct hlk *c);

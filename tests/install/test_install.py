@@ -24,6 +24,7 @@ EXPECTED = (
     r"lib.*/libhillock\.so\.0", r"lib.*/pkgconfig/hillock\.pc", r"lib.*/cmake/Hillock/HillockConfig\.cmake",
     r"sbin/hillock-ocsp", r"lib/systemd/system/hillock-ocsp\.(service|timer)", r"lib/systemd/system/hillockd\.service", r"lib/sysusers\.d/hillock\.conf", r"share/doc/hillock/hillockd\.conf",
     r"include/hillock_schedules\.h",
+    r"include/hillock_steps\.h",
     r"bin/hillock-gateway", r"lib/systemd/system/hillock-gateway\.service", r"share/doc/hillock/monitoring/.*\.json",
     r"share/doc/hillock/LICENSE", r"share/man/man1/hillock\.1", r"share/man/man8/hillockd\.8", r"share/man/man3/.*\.3",
     r"share/bash-completion/completions/hillock", r"share/zsh/site-functions/_hillock", r"share/fish/vendor_completions\.d/hillock\.fish",

@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "bench_payload.h"
-#include "clientlib/client/client.h"
+#include "clientlib/client/admin/ask.h"
 #include "tools/cmd/progress.h"
 #include "wire/base/queue_settings.h"
 #include "wire/base/sha256.h"

@@ -2,6 +2,19 @@
  * after a reconnect. */
 #include "exchange.h"
 
+bool broker_has_steps(const struct hlk *c)
+{
+	return c->session.features & FEATURE_STEPS;
+}
+
+int admin_ask_change(struct hlk *c, const struct msg_request *request, const char *what,
+		     reply_fn *fn, void *arg)
+{
+	c->admin.done = true; /* stays so if the request is refused before it is sent */
+	const int code = admin_ask(c, request, true, what, fn, arg);
+	return code == HLK_OK || c->admin.done ? code : outcome_error(c, OUTCOME_UNKNOWN_CHANGE);
+}
+
 static int message_check(struct hlk *c, const struct hlk_message *m)
 {
 	const size_t type = span_str(m->type).len, task_key = span_str(m->task_key).len,

@@ -3,8 +3,7 @@
 
 #include <inttypes.h>
 
-#include "clientlib/client/client.h"
-#include "clientlib/client/outcome.h"
+#include "clientlib/client/admin/ask.h"
 #include "tools/cmd/commands.h"
 #include "tools/cmd/input.h"
 #include "wire/msg/steps.h"
@@ -24,7 +23,7 @@ int task_send(struct hlk *c, struct task_message *m)
 	const bool is_blob = m->payload.kind == HLK_BLOB;
 	struct blob_ref ref = { .size = m->payload.blob.size };
 	char random_key[40];
-	if (!(c->session.features & FEATURE_STEPS))
+	if (!broker_has_steps(c))
 		return error_set(c, HLK_UNSUPPORTED,
 				 "messages to tasks need a broker of version 0.4.0 or later");
 	if (!step_name_ok(span_str(m->topic)))
@@ -48,9 +47,7 @@ int task_send(struct hlk *c, struct task_message *m)
 		.payload = is_blob ? span_of(&ref, sizeof ref)
 				   : span_of(m->payload.data, (size_t)m->payload.size),
 	};
-	c->admin.done = true; /* stays so if the request is refused before it is sent */
-	const int code = admin_ask(c, &request, true, "task send", take_reply, m);
-	return code == HLK_OK || c->admin.done ? code : outcome_error(c, OUTCOME_UNKNOWN_CHANGE);
+	return admin_ask_change(c, &request, "task send", take_reply, m);
 }
 
 json_t *task_sent_json(const struct task_message *m)
