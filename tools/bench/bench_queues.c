@@ -41,7 +41,9 @@ static void find_other_type(const struct hlk_task_row *row, void *ctx)
 /* Also if the caller may not look. */
 static bool in_use(struct hlk *client, const char *queue, const struct hlk_queue_row *row)
 {
-	bool used = row->workers > 0;
+	static const struct hlk_setting no_rate[] = { { "rate", 0 } };
+	bool used = row->workers > 0 || /* the benchmark would use up the tokens of a real rate limit */
+		    !(has_settings(client, queue, no_rate, 1) || may_set_limits(client, queue));
 	if (used || bench_open_tasks(row) == 0)
 		return used;
 	return bench_each_open_task(client, (struct hlk_task_filter){ .queue = queue }, find_other_type, &used, &used) != HLK_OK || used;

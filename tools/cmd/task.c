@@ -34,6 +34,8 @@ static void say_cuts(const struct hlk_task_row *row)
 	if (payload_is_cut(row))
 		cli_say("the first %zu of %u bytes of the payload are shown; hillock task payload %llu prints all of it",
 			whole_characters(row->payload, row->payload_size, row->size), row->size, task);
+	if (row->payload_size > 0 && row->payload_kind == HLK_BLOB)
+		cli_say("the payload is a blob, so its digest and size are shown; hillock task payload %llu prints its content", task);
 	if (result_is_cut(row))
 		cli_say("the first %zu of %llu bytes of the result are shown; hillock task wait %llu prints all of it",
 			whole_characters(row->result, row->result_size, row->result_total), (unsigned long long)row->result_total, task);

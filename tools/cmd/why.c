@@ -58,7 +58,7 @@ static void explain(const struct hlk_why_row *row, char out[1024])
 		(void)snprintf(out, 1024, "the requirement %.600s is not met: %s%.200s", row->predicate,
 			       *row->value ? "the worker has " : "the worker has not declared that parameter", row->value);
 	else if (row->code)
-		(void)snprintf(out, 1024, "%.100s (%s): %.*s", row->text, hlk_error_name(row->code),
+		(void)snprintf(out, 1024, "%.100s (%s)%s%.*s", row->text, hlk_error_name(row->code), *row->value ? ": " : "",
 			       (int)text_shorten(error, sizeof error, span_str(row->value)), error);
 	else if (strcmp(row->reason, "order") == 0)
 		(void)snprintf(out, 1024, "task %llu has the same ordering key and runs first", (unsigned long long)row->task);

@@ -101,6 +101,8 @@ def a_queue_in_use_needs_a_confirmation_and_keeps_its_tasks_and_limits(scratch: 
     for form in ("task", "submit"):
         contains(broker.run("bench", form, "-q", "mail", "--limits", "--yes", status=1).stderr, "would overwrite the limits")
     equal(state(ask), before, "the broker after the refusals")
+    ask("queue", "create", "paced", "--rate", "60/h")
+    contains(broker.run("bench", "task", "-q", "paced", status=1).stderr, "add --yes")
     ask("bench", "submit", "-q", "mail", "-n", 5, "--yes")
     equal(ask("bench", "task", "-q", "mail", "-n", 20, "--yes")["tasks"], 20, "a run beside a backlog")
     equal(ask("bench", "drain", "-q", "mail")["tasks"], 5, "the backlog")

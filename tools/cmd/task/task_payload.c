@@ -5,7 +5,7 @@
 
 #include <unistd.h>
 
-#include "clientlib/client/client.h"
+#include "clientlib/client/admin/ask.h"
 #include "tools/cmd/commands.h"
 #include "tools/cmd/input.h"
 #include "tools/cmd/output/shorten.h"
@@ -78,13 +78,32 @@ static struct span without_last_newlines(struct span text)
 	return text;
 }
 
+/* In place of a blob, its digest and size are shown. */
+static bool describes_its_blob(struct hlk *c, uint64_t task, struct span candidate)
+{
+	struct task_payload stored = { .kind = HLK_INLINE };
+	struct hlk_payload p;
+	char digest[HLK_DIGEST_TEXT] = "";
+	json_t *shown = json_loadb((const char *)candidate.data, candidate.len, 0, NULL);
+	const char *named = json_string_value(json_object_get(shown, "blob"));
+	if (named && task_payload_read(c, task, &stored) == HLK_OK && stored.kind == HLK_BLOB &&
+	    hlk_payload_of(c, HLK_BLOB, stored.bytes.data, stored.bytes.len, &p) == HLK_OK)
+		hlk_digest_print(p.blob.digest, digest);
+	const bool same = digest[0] && strcmp(named, digest) == 0;
+	json_decref(shown);
+	buf_free(&stored.bytes);
+	return same;
+}
+
 bool task_payload_is_cut_copy(struct hlk *c, uint64_t task, struct span candidate)
 {
 	enum { TAIL_BYTES = 64, SLACK_BYTES = 8 }; /* the shown part ends before a split character */
 	struct task_payload stored = { .kind = HLK_INLINE };
 	bool is_copy = false;
 	candidate = without_last_newlines(candidate);
-	if (candidate.len < SHOWN_BYTES / 2 || candidate.len > 2 * (size_t)SHOWN_BYTES)
+	if (candidate.len < SHOWN_BYTES / 2)
+		return candidate.len > 0 && describes_its_blob(c, task, candidate);
+	if (candidate.len > 2 * (size_t)SHOWN_BYTES)
 		return false;
 	const bool has_all = task_payload_read(c, task, &stored) == HLK_OK;
 	const struct span whole = buf_span(&stored.bytes), trimmed = without_last_newlines(whole);
