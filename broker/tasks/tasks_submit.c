@@ -349,7 +349,7 @@ static bool submit_key(const struct tasks *t, struct log *log, struct submission
 		(void)producer_stretch(s->producer, s->m->first_seq, 1, &known, &task);
 	if (known)
 		return false;
-	const uint64_t whose = steps_is_child_key(t, head->parent, head->key) ? ~head->parent : head->scope;
+	const uint64_t whose = steps_is_child_key(head->parent, head->key) ? ~head->parent : head->scope;
 	s->once.key = key_name(whose, s->from->type.len ? s->from->type : head->type, head->key);
 	s->once.payload = payload_sum(head->payload, s->payload);
 	const struct key_entry same = submission_same(t, s, head);

@@ -159,7 +159,7 @@ func (h *handler) historyOf(job *Job) history {
 	for err != nil {
 		code := asError(err, ErrInternal).Code
 		if !(code.temporary() || code == ErrNetwork || code == ErrTimeout) || !sleep(job.Context(), 200*time.Millisecond) {
-			if h.usesSteps.Load() {
+			if job.hasJournal() {
 				return history{}
 			}
 			if code == ErrPermission {

@@ -11,7 +11,6 @@ package hillock
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -90,7 +89,6 @@ type handler struct {
 	timeLimit                 time.Duration
 	backoff                   func(failures int) time.Duration
 	warnOnce                  sync.Once
-	usesSteps                 atomic.Bool // one of its jobs has used a durable step
 
 	// Client.mu guards the rest.
 	backlog   backlog

@@ -96,8 +96,8 @@ func Step[T any](ctx context.Context, job *Job, name string, fn func(context.Con
 
 // run makes attempts until the step has an outcome.
 func (s *steps) run(ctx context.Context, state *stepState, o stepOptions, fn func(context.Context) (any, error)) error {
-	if state.outcome == nil && state.scheduled == 0 {
-		state.unlisted, s.runs = true, append(s.runs, state)
+	if err := s.start(state); err != nil {
+		return err
 	}
 	for state.outcome == nil {
 		if state.scheduled > 0 {

@@ -134,11 +134,12 @@ func (b *brokerJournal) stop(cause *Error) {
 	})
 }
 
-// hasJournal reports whether the task has used steps, in this delivery or an earlier one. The latter needs the permission "see".
+// hasJournal reports whether the task has used steps, in this delivery or an earlier one. The error for an empty write tells that.
 func (j *Job) hasJournal() bool {
-	if j.steps.Load() != nil {
-		return true
+	if j.steps.Load() != nil || j.Attempt() == 1 {
+		return j.steps.Load() != nil
 	}
-	reply, err := j.client().askSteps(j.Context(), &wire.Request{Verb: wire.VerbTaskJournal, Tasks: []uint64{j.ID()}})
-	return err == nil && len(reply.Specs) > 0
+	_, err := j.client().askSteps(j.Context(),
+		&wire.Request{Verb: wire.VerbTaskRecord, Tasks: []uint64{j.ref.Task}, Attempt: j.ref.Attempt, Epoch: j.ref.Epoch})
+	return errors.Is(err, ErrInvalidInput)
 }

@@ -30,6 +30,9 @@ func (c Child[Out]) child() (uint64, *steps) { return c.ID, c.steps }
 // If the broker refuses the child for good, the parent becomes a dead letter. See Step for the name and the other errors.
 func (t *TaskType[In, Out]) SubmitChild(ctx context.Context, job *Job, name string, input In, options ...Option) (Child[Out], error) {
 	s, outcome, err := job.step(ctx, wire.StepKindChild, name, func(s *steps, state *stepState) (err error) {
+		if err = s.start(state); err != nil {
+			return err
+		}
 		var id uint64
 		if s.unlocked(func() { id, err = t.submitChild(ctx, s, name, input, options) }); err == nil {
 			return s.store(state, stepEntry(wire.TaskStateDone, id))

@@ -17,14 +17,17 @@ type stepState struct {
 	scheduled int        // the position of its first Scheduled entry, or 0
 	deadline  time.Time  // of its wait; zero for none
 	failures  int        // of a Run
-	unlisted  bool       // a Run in progress without a durable entry
+	unlisted  bool       // a Run or Child in progress without a durable entry
+	listed    bool       // listOthers has given it one
 	used      bool       // by this delivery
 }
 
 type childEnd struct {
 	*wire.Step
-	number uint64
-	waited bool // a wait of this delivery has returned it
+	number   uint64
+	waited   bool       // a wait of this delivery has returned it
+	arrivals uint64     // how many the journal had with this one
+	latest   *wire.Step // a later end of a child that has not succeeded
 }
 
 type journalIndex struct {
@@ -40,6 +43,8 @@ type journalIndex struct {
 	hadCancel   bool         // there is a Cancel, so a replay can meet a cancelled step even after a Redrive
 	cancelledAt int          // the position of the first Cancelled entry after that Cancel, or 0
 	redrivable  []*stepState // they have failed or were cancelled, and no other step has begun since
+	waitedAt    uint64       // the arrivals before the last outcome of a Wait
+	actedAt     uint64       // the same for the last one that a step has followed
 }
 
 func newJournalIndex() journalIndex {
@@ -59,14 +64,21 @@ func (x *journalIndex) addArrival(entry *wire.Step, number uint64) {
 	case wire.StepKindMessage:
 		x.messages[number], x.inbox[entry.Name] = entry, append(x.inbox[entry.Name], number)
 	case wire.StepKindChildEnd:
-		if x.childEnds[entry.Ref] == nil {
-			x.childEnds[entry.Ref] = &childEnd{Step: entry, number: number}
+		if end := x.childEnds[entry.Ref]; end == nil {
+			x.childEnds[entry.Ref] = &childEnd{Step: entry, number: number, arrivals: x.arrivals}
+		} else if end.State != wire.TaskStateDone {
+			end.latest = entry
 		}
 	case wire.StepKindCancel:
 		x.cancelling, x.hadCancel = true, true
 	case wire.StepKindRedrive:
 		for _, state := range x.redrivable {
 			delete(x.states, state.name)
+		}
+		for _, end := range x.childEnds {
+			if end.latest != nil && end.arrivals > x.actedAt {
+				end.Step = end.latest
+			}
 		}
 		x.cancelling, x.cancelledAt, x.redrivable = false, 0, nil
 	}
@@ -78,19 +90,22 @@ func (x *journalIndex) addEarlier(entry *wire.Step, now time.Time) {
 	if state == nil {
 		state = &stepState{name: entry.Name, kind: entry.Kind}
 		x.states[entry.Name] = state
-		x.redrivable = nil
-	}
-	if state.outcome != nil {
+	} else if state.outcome != nil || (state.kind == wire.StepKindRun && isListing(entry)) {
 		return
 	}
-	if x.add(state, entry, now); entry.State == wire.TaskStateFailed || entry.State == wire.TaskStateCancelled {
-		x.redrivable = append(x.redrivable, state)
-	}
+	x.add(state, entry, now)
+}
+
+// isListing reports whether the entry of a Run only says that the step is in progress.
+func isListing(entry *wire.Step) bool {
+	return entry.State == wire.TaskStateScheduled && entry.Attempt == 0 && entry.Code == wire.ErrorCodeOk
 }
 
 // add adds an entry of a step that has no outcome.
 func (x *journalIndex) add(state *stepState, entry *wire.Step, now time.Time) {
-	x.position++
+	if x.position++; state.scheduled == 0 && !state.listed {
+		x.redrivable, x.actedAt = nil, x.waitedAt
+	}
 	switch {
 	case entry.State == wire.TaskStateScheduled:
 		state.scheduled, state.deadline = orDefault(state.scheduled, x.position), time.Time{}
@@ -104,7 +119,12 @@ func (x *journalIndex) add(state *stepState, entry *wire.Step, now time.Time) {
 	case entry.State == wire.TaskStateDone && entry.Kind == wire.StepKindReceive:
 		x.taken[entry.Ref] = true
 	}
-	state.outcome = entry
+	if entry.State == wire.TaskStateFailed || entry.State == wire.TaskStateCancelled {
+		x.redrivable = append(x.redrivable, state)
+	}
+	if state.outcome = entry; state.kind == wire.StepKindWait {
+		x.waitedAt = x.arrivals
+	}
 }
 
 // mustCancel reports whether a step that has no outcome ends as Cancelled.

@@ -46,7 +46,7 @@ type steps struct {
 	now     func() time.Time
 
 	reading sync.Mutex // held during a read, and taken before mu
-	listing sync.Mutex // the same for listRuns
+	listing sync.Mutex // the same for listOthers
 
 	mu sync.Mutex
 	journalIndex
@@ -56,7 +56,7 @@ type steps struct {
 	active    int          // calls of step functions that have not returned
 	unclaimed int          // steps that wait since an earlier delivery, and that this one has not reached
 	stored    bool         // this delivery has added an entry
-	runs      []*stepState // the Run steps that have started since the last failure was stored
+	runs      []*stepState // the Run and Child steps that have started since the last failure was stored
 	waits
 
 	suspension atomic.Pointer[report]
@@ -77,7 +77,6 @@ func (j *Job) openSteps(name string) (*steps, error) {
 	case j.IsCall() || j.from.handler.batches != nil:
 		return nil, misfit("step %q: steps need a single task, and cannot run in a call or a batch handler", name)
 	default:
-		j.from.handler.usesSteps.Store(true)
 		j.tell(func(*leases, *Job) {}) // reports the Start
 		j.steps.CompareAndSwap(nil, newSteps(j, j.client(), &brokerJournal{job: j}, time.Now))
 	}
@@ -229,7 +228,7 @@ func (s *steps) store(state *stepState, entry wire.Step) (err error) {
 		s.wakeAll()
 	}
 	if entry.State == wire.TaskStateFailed || entry.State == wire.TaskStateCancelled {
-		err = s.listRuns(state)
+		err = s.listOthers(state)
 	}
 	var arrivals uint64
 	if err == nil {
@@ -242,9 +241,21 @@ func (s *steps) store(state *stepState, entry wire.Step) (err error) {
 	return s.read(state.name, func() bool { return s.arrivals < arrivals })
 }
 
-// listRuns gives each parallel Run an entry before the failure, so that a redrive does not take it for a compensation.
+// start precedes the work of a Run or a Child. After a failure it may be a compensation, which a redrive must see even if it is cut short.
+func (s *steps) start(state *stepState) error {
+	if state.scheduled > 0 {
+		return nil
+	}
+	state.unlisted, s.runs = true, append(s.runs, state)
+	if len(s.redrivable) == 0 {
+		return nil
+	}
+	return s.store(state, stepEntry(wire.TaskStateScheduled, 0))
+}
+
+// listOthers gives each parallel step an entry before the failure, so that a redrive does not take it for a compensation.
 // The failed step then gets one too, because the failure of another may be stored before its own.
-func (s *steps) listRuns(failed *stepState) error {
+func (s *steps) listOthers(failed *stepState) error {
 	s.unlocked(s.listing.Lock)
 	defer s.listing.Unlock()
 	runs := slices.DeleteFunc(s.runs, func(state *stepState) bool { return !state.unlisted })
@@ -254,7 +265,7 @@ func (s *steps) listRuns(failed *stepState) error {
 	errs := make(chan error, len(runs))
 	for _, state := range runs {
 		entry := stepEntry(wire.TaskStateScheduled, 0)
-		entry.Kind, entry.Name = state.kind, state.name
+		entry.Kind, entry.Name, state.listed = state.kind, state.name, true
 		go func() {
 			_, err := s.journal.record(entry)
 			errs <- err

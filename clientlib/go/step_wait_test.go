@@ -128,7 +128,12 @@ func TestStepsWait(t *testing.T) {
 	t.Run("a_slow_branch_still_gets_its_message", func(t *testing.T) {
 		task := startRun(t, c, func(ctx context.Context, job *Job) (none, error) {
 			return none{}, inParallel(ctx,
-				func(ctx context.Context) error { return Sleep(ctx, job, "rest", day) },
+				func(ctx context.Context) error {
+					for job.Attempt() == 1 && len(storedSteps(t, c, job.ID())) == 0 {
+						time.Sleep(quietTick)
+					}
+					return Sleep(ctx, job, "rest", day)
+				},
 				func(ctx context.Context) error {
 					if job.Attempt() > 1 {
 						time.Sleep(6 * quietTicks * quietTick)
@@ -326,7 +331,7 @@ func TestStepsAreCancelled(t *testing.T) {
 		succeeds(t, task.Cancel(ctx, ""))
 		close(cancelled)
 		waitForState(t, task, StateCancelled)
-		same(t, storedSteps(t, c, task.ID), []string{"charge:done", "ship:cancelled", "refund:done"})
+		same(t, storedSteps(t, c, task.ID), []string{"charge:done", "ship:cancelled", "refund:scheduled", "refund:done"})
 	})
 
 	t.Run("and_a_redrive_goes_on", func(t *testing.T) {

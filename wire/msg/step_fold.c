@@ -96,7 +96,8 @@ static void add_step(struct step_fold *f, const struct step *entry)
 	struct step_summary *s = step_named(f, entry);
 	if (s->state != TASK_SCHEDULED)
 		return;
-	if (e->kind == STEP_RUN && e->state == TASK_SCHEDULED && e->attempt == 0 && e->code == 0)
+	if ((e->kind == STEP_RUN || e->kind == STEP_CHILD) && e->state == TASK_SCHEDULED &&
+	    e->attempt == 0 && e->code == 0)
 		return; /* it only says that the step is in progress */
 	s->started_ms = MIN_OF(s->started_ms, e->time_ms - MIN_OF(e->time_ms, e->duration_ms));
 	const bool is_new =
@@ -128,23 +129,24 @@ static void add_step(struct step_fold *f, const struct step *entry)
 
 static void redrive(struct step_fold *f)
 {
-	uint32_t last_begin = 0;
 	f->cancelled_ms = 0;
-	for (size_t i = 0; i < step_count(&f->steps); i++)
-		if (!step_at(&f->steps, i)->is_gone)
-			last_begin = step_at(&f->steps, i)->first;
 	for (size_t i = 0; i < step_count(&f->steps); i++) {
 		struct step_summary *s = step_at(&f->steps, i);
-		if ((s->state == TASK_FAILED || s->state == TASK_CANCELLED) && s->last >= last_begin)
+		if ((s->state == TASK_FAILED || s->state == TASK_CANCELLED) &&
+		    s->last >= step_at(&f->steps, step_count(&f->steps) - 1)->first)
 			s->is_gone = true;
 	}
 }
 
 static void add_child_end(struct step_fold *f, const struct step *entry)
 {
-	if (entry->e.ref == 0 || map64_find(&f->by_child, entry->e.ref))
+	struct map64_slot *known = entry->e.ref ? map64_find(&f->by_child, entry->e.ref) : NULL;
+	if (entry->e.ref == 0)
 		return;
-	map64_add(&f->by_child, entry->e.ref, step_count(&f->child_ends), NULL);
+	if (known) /* operators see how the child has ended last */
+		known->value = step_count(&f->child_ends);
+	else
+		map64_add(&f->by_child, entry->e.ref, step_count(&f->child_ends), NULL);
 	struct step_summary *end = summary_new(f, &f->child_ends, entry);
 	end->state = entry->e.state;
 	end->code = entry->e.code;

@@ -129,11 +129,11 @@ bool steps_suspend(struct tasks *t, const struct hot *h, struct span data, uint6
 	return true;
 }
 
-bool steps_is_child_key(const struct tasks *t, uint64_t parent, struct span key)
+bool steps_is_child_key(uint64_t parent, struct span key)
 {
 	enum { STORE_DIGITS = 16 };
 	char id[24];
-	if (parent == 0 || !steps_begun(t, parent))
+	if (parent == 0)
 		return false;
 	const size_t size = (size_t)snprintf(id, sizeof id, "-%llu-", (unsigned long long)parent);
 	return key.len > STORE_DIGITS + size && memcmp(key.data + STORE_DIGITS, id, size) == 0;

@@ -28,7 +28,7 @@ enum err steps_propose_send(struct tasks *t, struct log *log, uint64_t task, str
 			    char text[256]) MUST_CHECK;
 
 /* Is this the key of one of the parent's steps? Such a key belongs to the parent, whose next worker may be another principal. */
-bool steps_is_child_key(const struct tasks *t, uint64_t parent, struct span key);
+bool steps_is_child_key(uint64_t parent, struct span key);
 
 /* ---- reading ---- */
 

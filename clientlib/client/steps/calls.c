@@ -103,6 +103,14 @@ static bool is_pending(const struct call *call, int *code)
 	return *code == HLK_OK && !step_has_outcome(call->step);
 }
 
+/* Such a step may be a compensation, which a redrive must see even if it is cut short. */
+static bool follows_failure(const struct call *call)
+{
+	const struct journal *j = &call->replay->journal;
+	return call->step->history.kind == STEP_NONE && j->failed_at > 0 &&
+	       j->failed_at >= j->began_at;
+}
+
 static bool is_scheduled(const struct call *call)
 {
 	return call->step->history.state == TASK_SCHEDULED;
@@ -193,6 +201,10 @@ static int run_next(const struct call *call, int code, struct hlk_step *out)
 	while (is_pending(call, &code)) {
 		if (call->replay->stopped || (is_scheduled(call) && !is_due(call))) {
 			code = pass_time(call);
+			continue;
+		}
+		if (follows_failure(call)) {
+			code = store(call, TASK_SCHEDULED, 0);
 			continue;
 		}
 		step->open = true;
@@ -359,6 +371,8 @@ int hlk_step_submit(struct hlk_task *task, const char *name,
 			       o->after_back_count || o->confirm))
 		code = misuse(&call, "a child cannot have the options key, unique, debounce, "
 				     "latest, parent, after_back or confirm");
+	if (is_pending(&call, &code) && follows_failure(&call))
+		code = store(&call, TASK_SCHEDULED, 0);
 	if (is_pending(&call, &code))
 		code = child_submit(&call, options, span_of(payload, size));
 	code = outcome(&call, code, NULL);

@@ -79,6 +79,10 @@ static void outcome_add(struct journal *j, struct step_history *h, const struct 
 		((struct journal_item *)find_or_make(&j->children, e->ref,
 						     sizeof(struct journal_item)))
 		    ->submitted = true;
+	if (e->state == TASK_FAILED || e->state == TASK_CANCELLED)
+		j->failed_at = j->written;
+	if (e->kind == STEP_WAIT)
+		j->waited = j->arrivals;
 	if (e->state == TASK_CANCELLED && j->cancelling) {
 		j->cancelling = false;
 		j->cancelled_at = j->written;
@@ -94,8 +98,11 @@ void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
 	if (step_has_outcome(step))
 		return;
 	const bool repeated = h->state == TASK_SCHEDULED && e->attempt <= h->attempt;
-	if (h->kind == STEP_NONE)
+	if (h->kind == STEP_NONE) {
 		*h = (struct step_history){ .kind = e->kind, .first = j->written };
+		j->began_at = j->written;
+		j->acted = j->waited;
+	}
 	h->state = e->state;
 	h->attempt = MAX_OF(h->attempt, e->attempt);
 	h->last = j->written;
@@ -105,17 +112,43 @@ void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
 		h->ref = e->ref > STEP_NO_DEADLINE - now_ms ? STEP_NO_DEADLINE : now_ms + e->ref;
 }
 
+static void drop_later_end(struct journal_item *child)
+{
+	if (child->next)
+		buf_free(&child->next->value.bytes);
+	free(child->next);
+	child->next = NULL;
+}
+
+static void take_later_end(struct journal_item *child)
+{
+	const struct journal_value old = child->value;
+	child->state = child->next->state;
+	child->code = child->next->code;
+	child->value = child->next->value;
+	child->next->value = old;
+	drop_later_end(child);
+}
+
+static struct journal_item *child_at(const struct journal *j, uint32_t slot)
+{
+	const struct map64_slot *s = &j->children.slots[slot];
+	return s->key != 0 ? (struct journal_item *)(uintptr_t)s->value : NULL;
+}
+
 static void redrive(struct journal *j)
 {
-	uint32_t last_begin = 0;
 	j->cancelling = false;
-	j->cancelled_at = 0;
-	for (uint32_t i = 0; i < j->step_count; i++)
-		last_begin = MAX_OF(last_begin, j->steps[i]->history.first);
+	j->cancelled_at = j->failed_at = 0;
+	for (uint32_t i = 0; i < j->children.cap; i++) {
+		struct journal_item *child = child_at(j, i);
+		if (child && child->next && child->arrivals > j->acted)
+			take_later_end(child);
+	}
 	for (uint32_t i = 0; i < j->step_count; i++) {
 		struct step_history *h = &j->steps[i]->history;
 		if ((h->state == TASK_FAILED || h->state == TASK_CANCELLED) &&
-		    h->last >= last_begin) {
+		    h->last >= j->began_at) {
 			buf_free(&h->value.bytes);
 			*h = (struct step_history){ .kind = STEP_NONE };
 		}
@@ -136,9 +169,16 @@ static void message_add(struct journal *j, const struct step *entry, uint32_t nu
 static void child_end_add(struct journal *j, const struct step *entry, uint32_t number)
 {
 	struct journal_item *child = find_or_make(&j->children, entry->e.ref, sizeof *child);
-	if (child->state != TASK_UNKNOWN)
+	if (child->state == TASK_DONE)
 		return;
+	if (child->state != TASK_UNKNOWN) {
+		drop_later_end(child);
+		child->next = calloc(1, sizeof *child);
+		ENSURE(child->next != NULL);
+		child = child->next;
+	}
 	child->number = number;
+	child->arrivals = j->arrivals;
 	child->state = entry->e.state;
 	child->code = entry->e.code;
 	value_set(&child->value, entry);
@@ -177,5 +217,8 @@ void journal_free(struct journal *j)
 	objects_free(&j->names, false);
 	objects_free(&j->topics, false);
 	objects_free(&j->messages, true);
+	for (uint32_t i = 0; i < j->children.cap; i++)
+		if (child_at(j, i))
+			drop_later_end(child_at(j, i));
 	objects_free(&j->children, true);
 }

@@ -34,13 +34,14 @@ struct journal_step {
 
 /* A message, or a child. */
 struct journal_item {
-	struct journal_item *next; /* of the same topic */
+	struct journal_item *next; /* of the same topic; of a child: its latest end, or NULL */
 	uint32_t number;           /* of the entry of the message or of the child's end */
 	bool taken;                /* a Receive has the message */
 	bool submitted, counted;   /* a Child entry names the child; a wait is counting it */
 	uint8_t state;             /* how the child ended; TASK_UNKNOWN: it has not */
 	uint16_t code;
 	struct journal_value value;
+	uint32_t arrivals; /* journal.arrivals with the child's end */
 };
 
 struct journal {
@@ -48,6 +49,10 @@ struct journal {
 	struct journal_step **steps; /* in the order of their first mention */
 	uint32_t step_count, step_cap;
 	uint32_t written, arrivals; /* how many entries of each sort were added */
+	uint32_t began_at, failed_at; /* `written` at the last first entry, and at the last Failed or
+					 Cancelled outcome that a Redrive has not removed */
+	uint32_t waited, acted; /* `arrivals` at the last outcome of a Wait; the same for the last
+				   one that a step has followed */
 	bool cancelling;       /* there is a Cancel, and no step has ended as Cancelled since */
 	uint32_t cancelled_at; /* `written` at that step's entry; 0: none */
 };

@@ -141,7 +141,15 @@ class Steps:
             longest = max(300, milliseconds("backoff", backoff) / 1000) if backoff_max is None else seconds(backoff_max)
             return RetryPolicy(max_attempts=max_attempts, retry_on=retry_on, no_retry_on=no_retry_on, backoff=backoff, backoff_max=longest,
                                jitter=False)
-        return self._step(name, functools.partial(self._run, name, function, self._valid(name, policy), returns, codec))
+        retries = self._valid(name, policy)
+
+        async def run() -> Any:
+            try:
+                return await self._run(name, function, retries, returns, codec)
+            except BaseException:
+                tell(self._replay.loop, functools.partial(self._replay.attempt_ended, name))
+                raise
+        return self._step(name, run)
 
     def sleep(self, name: str, seconds: When) -> Any:
         """Waits without holding a worker, and returns None. The time counts from the first call.

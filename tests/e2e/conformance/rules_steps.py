@@ -196,12 +196,17 @@ def a_wake_up_passes_any_number_that_cannot_start(w: World, c: Client) -> None:
     same([worker.ref()["task"] for _ in range(38)], list(range(last - 38, last)))
 
 
+@rule("18.4")
+def a_message_finds_a_task_by_key_before_it_starts(w: World, c: Client) -> None:
+    task = c.put(key="order-17")
+    same(pick(send(c, 0, type="t", key="order-17"), "code count"), ("OK", task))
+
+
 @rule("18.4", key_window="1s")
 def a_message_finds_its_task_by_key_also_after_the_window(w: World, c: Client) -> None:
     task = c.put(key="order-17")
-    same(pick(send(c, 0, type="t", key="order-17"), "code count"), ("OK", task))
     worker = w.client(features=STEPS).work()
-    suspend(worker, begin(worker), arrivals=1)
+    suspend(worker, begin(worker))
     time.sleep(1.1)
     w.restart(signal.SIGTERM)
     c = w.client()

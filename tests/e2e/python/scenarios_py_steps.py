@@ -19,6 +19,10 @@ from step_support import DAY, journal, logged, new_app, on_both, on_broker, susp
 Context = hillock.Context
 
 
+class Crash(BaseException):
+    """It ends the delivery inside a step, which then stores nothing."""
+
+
 @dataclasses.dataclass
 class Receipt:
     cents: int
@@ -298,6 +302,97 @@ def a_redrive_repeats_a_failed_step_despite_a_parallel_one(app, broker):
         equal(ran, ["ship", "mail", "ship"], "the steps")
 
 
+@on_broker
+def a_compensation_that_was_cut_short_or_has_failed_keeps_the_failure(app, broker):
+    ran = []
+
+    def step(name, error):
+        ran.append(name)
+        raise error
+
+    @app.register(max_attempts=1)
+    def order(crashes: bool, ctx: Context):
+        try:
+            ctx.step.run("ship", lambda: step("ship", hillock.Permanent("no stock")))
+        except hillock.StepFailed:
+            if "refund" not in ran:
+                ctx.step.run("refund", lambda: step("refund", hillock.Permanent("down") if not crashes else Crash()))
+            raise
+    with app:
+        for crashes in (False, True):
+            ran.clear()
+            task = order.submit(crashes)
+            for _ in range(2):
+                wait_until(lambda: task.state == "dead", "the dead letter")
+                broker.run("task", "retry", task.id)
+            wait_until(lambda: task.state == "dead", "the dead letter")
+            equal(ran, ["ship", "refund"], "the steps")
+
+
+@on_broker
+def a_redrive_takes_the_result_of_a_repaired_child_unless_the_parent_has_acted(app, broker):
+    broken, children = {True}, []
+
+    @app.register
+    def child():
+        if broken:
+            raise hillock.Permanent("broken")
+        return 7
+
+    @app.register
+    def parent(compensates: bool, ctx: Context):
+        children.append(one := ctx.step.submit("child", child))
+        try:
+            return ctx.step.wait("all", [one])
+        except hillock.Error:
+            if compensates:
+                ctx.step.run("refund", int)
+            raise
+    with app:
+        for compensates, state in ((False, "done"), (True, "dead")):
+            broken.add(True)
+            task = parent.submit(compensates)
+            wait_until(lambda: task.state == "dead", "the dead letter")
+            broken.clear()
+            broker.run("task", "retry", children[-1].id)
+            wait_until(lambda: children[-1].task.state == "done", "the repaired child")
+            broker.run("task", "retry", task.id)
+            wait_until(lambda: task.state == state, state)
+
+
+@on_broker
+def a_compensation_waits_for_a_parallel_step_and_a_refused_child_allows_none(app, broker):
+    ran, running = [], threading.Event()
+
+    async def charge():
+        running.set()
+        await asyncio.sleep(0.8)
+        ran.append("charge")
+
+    @app.register
+    async def order(ctx: Context):
+        try:
+            await asyncio.gather(ctx.step.run("charge", charge), ctx.step.receive("never"))
+        except hillock.Cancelled:
+            await ctx.step.run("refund", lambda: ran.append("refund"))
+            raise
+
+    @app.register
+    def parent(ctx: Context):
+        try:
+            ctx.step.submit("child", order.options(after=[10**9]))
+        except hillock.Error:
+            ctx.step.run("refund", lambda: ran.append("wrong"))
+    with app:
+        task = order.submit()
+        assert running.wait(WAIT_S)
+        task.cancel()
+        wait_until(lambda: task.state == "cancelled", "the cancellation")
+        with raises("PERMANENT", 'step "child": cannot submit'):
+            parent.submit().result(WAIT_S)
+        equal(ran, ["charge", "refund"], "the steps")
+
+
 @on_both
 def changed_code_keeps_its_results_and_misuse_is_final(app):
     code = [lambda step: [step.run("old", lambda: 1), step.run("kept", lambda: 2), step.receive("go")]]
@@ -394,6 +489,8 @@ main([a_replay_returns_the_stored_values_and_is_no_failure, messages_wait_in_ord
       a_step_has_its_own_attempts_and_one_final_failure, a_branch_that_waits_does_not_hold_up_another,
       waits_end_in_the_worker_while_another_branch_runs, a_parent_waits_for_all_children_or_the_first, a_cancelled_task_compensates,
       a_cancellation_ends_every_wait_that_had_begun, a_handler_cannot_catch_the_suspension_or_leave_steps_behind,
-      a_redrive_repeats_a_failed_step_despite_a_parallel_one,
+      a_redrive_repeats_a_failed_step_despite_a_parallel_one, a_compensation_that_was_cut_short_or_has_failed_keeps_the_failure,
+      a_redrive_takes_the_result_of_a_repaired_child_unless_the_parent_has_acted,
+      a_compensation_waits_for_a_parallel_step_and_a_refused_child_allows_none,
       a_redrive_repeats_a_failed_step_unless_it_was_compensated, changed_code_keeps_its_results_and_misuse_is_final,
       large_values_become_blobs, the_mock_skips_sleeps_and_chosen_timeouts, a_broker_without_steps_is_named_as_the_cause])

@@ -3,7 +3,7 @@
  * Data flow: pages of TaskJournal -> a fold -> fields of the task's JSON -> (tables). */
 #include "task_steps.h"
 
-#include "clientlib/client/client.h"
+#include "clientlib/client/admin/ask.h"
 #include "tools/cmd/input.h"
 #include "tools/cmd/moment.h"
 #include "tools/cmd/served.h"
@@ -37,7 +37,7 @@ static int read_journal(struct hlk *c, uint64_t task, struct step_fold *fold)
 {
 	struct reading r = { fold, 0 };
 	int code;
-	if (!(c->session.features & FEATURE_STEPS))
+	if (!broker_has_steps(c))
 		return HLK_OK;
 	do {
 		const struct msg_request request = { .verb = VERB_TASK_JOURNAL,
@@ -97,8 +97,9 @@ static void set_value(const struct showing *x, json_t *object, const struct step
 
 static json_t *step_json(const struct showing *x, const struct step_summary *s)
 {
+	const char *attempting = s->due_ms ? "retrying" : "running";
 	const char *open = x->has_ended          ? "unfinished"
-			   : s->kind == STEP_RUN ? "retrying"
+			   : s->kind == STEP_RUN ? attempting
 						 : "waiting";
 	json_t *object = json_object();
 	set_text(x, object, "name", s->name);

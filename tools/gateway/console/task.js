@@ -51,7 +51,7 @@ const valueOf = ({ value, value_base64: binary, value_truncated: cut }) =>
   value && (binary || value.size >= 0 ? '(not text)' : cut ? `${value}…` : value);
 
 function stepEvent(s) {
-  const kind = { waiting: 'busy', retrying: 'warn' }[s.state] ?? tone(s.state);
+  const kind = { waiting: 'busy', running: 'busy', retrying: 'warn' }[s.state] ?? tone(s.state);
   const what = [`Step ${s.name} (${s.kind}): ${s.state}`, s.ended_ms > s.started_ms && ` after ${span(s.ended_ms - s.started_ms)}`,
     s.attempts > 1 && `, ${s.attempts} attempts`, s.topic && s.topic !== s.name && `, topic ${s.topic}`,
     s.due_ms && [s.kind === 'run' ? ', next attempt ' : ', ends ', time(s.due_ms)],

@@ -12,8 +12,6 @@ export interface Numbered {
 
 export interface StepState {
   readonly kind: number;
-  /** The place of its first entry. */
-  readonly first: number;
   outcome?: Numbered;
   /** The end of its wait or of the delay before its next attempt, by the clock that `add` gets. */
   deadline: number;
@@ -37,8 +35,15 @@ export class History {
   #cancelIsDue = false;
   readonly #topics = new Map<string, { numbers: number[]; next: number }>();
   readonly #taken = new Set<number>();
+  /** The Failed and Cancelled steps after whose outcome no step has begun. */
+  #redrivable: string[] = [];
+  /** The number of arrivals before the last outcome of a Wait, and the same for the last one that a step has followed. */
+  #waited = 0;
+  #acted = 0;
+  /** By child: the number of arrivals up to its first end, and its latest end. */
+  readonly #failedChildren = new Map<bigint, { arrivals: number; entry: Entry }>();
 
-  /** The place of a worker's own new entry is not known. It matters only to a Redrive, which cannot arrive during a delivery. */
+  /** The place of a worker's own new entry is not known. Only that of an arrival is used. */
   add(entry: Entry, number: number, now: number): void {
     if (entry.kind < StepKind.Message) return this.#addToStep(entry, number, now);
     this.arrivals++;
@@ -48,12 +53,19 @@ export class History {
       this.#topics.get(entry.name)!.numbers.push(number);
     } else if (entry.kind === StepKind.ChildEnd) {
       if (!this.childEnds.has(entry.ref)) this.childEnds.set(entry.ref, { entry, number });
+      if (this.childEnds.get(entry.ref)!.entry.state === TaskState.Done) return;
+      this.#failedChildren.set(entry.ref, { arrivals: this.#failedChildren.get(entry.ref)?.arrivals ?? this.arrivals, entry });
     } else if (entry.kind === StepKind.Cancel) {
       this.#cancelIsDue ||= !this.#cancelling;
       this.cancelled = this.#cancelling = true;
     } else if (entry.kind === StepKind.Redrive) {
       this.#redrive();
     }
+  }
+
+  /** True if this would be the first step to begin since a failure that a redrive can still remove. */
+  followsFailure(name: string): boolean {
+    return this.#redrivable.length > 0 && !this.steps.has(name);
   }
 
   /** For a step without an outcome. */
@@ -70,14 +82,20 @@ export class History {
 
   #addToStep(entry: Entry, number: number, now: number): void {
     let step = this.steps.get(entry.name);
-    if (!step) this.steps.set(entry.name, (step = { kind: entry.kind, first: number, deadline: 0, failures: 0, doomed: false }));
-    if (step.outcome) return;
+    if (!step) {
+      this.steps.set(entry.name, (step = { kind: entry.kind, deadline: 0, failures: 0, doomed: false }));
+      this.#redrivable = [];
+      this.#acted = this.#waited;
+    }
+    if (step.outcome || (entry.kind === StepKind.Run && entry.state === TaskState.Scheduled && !entry.attempt && !entry.code)) return;
     if (entry.state === TaskState.Scheduled) {
       step.deadline = entry.ref === NO_DEADLINE ? Infinity : now + Number(entry.ref);
       step.failures = Math.max(step.failures, entry.attempt);
       return;
     }
     step.outcome = { entry, number };
+    if (entry.state === TaskState.Failed || entry.state === TaskState.Cancelled) this.#redrivable.push(entry.name);
+    if (entry.kind === StepKind.Wait) this.#waited = this.arrivals;
     if (entry.kind === StepKind.Receive && entry.state === TaskState.Done) this.#taken.add(Number(entry.ref));
     if (entry.state !== TaskState.Cancelled || !this.#cancelIsDue) return;
     this.#cancelIsDue = false;
@@ -86,12 +104,8 @@ export class History {
 
   #redrive(): void {
     this.#cancelling = this.#cancelIsDue = false;
-    const lastBegin = [...this.steps.values()].reduce((last, { first }) => Math.max(last, first), 0);
-    for (const [name, step] of this.steps) {
-      step.doomed = false;
-      const { entry, number = 0 } = step.outcome ?? {};
-      if (entry?.state !== TaskState.Failed && entry?.state !== TaskState.Cancelled) continue;
-      if (number >= lastBegin) this.steps.delete(name);
-    }
+    for (const name of this.#redrivable.splice(0)) this.steps.delete(name);
+    for (const step of this.steps.values()) step.doomed = false;
+    for (const [child, { arrivals, entry }] of this.#failedChildren) if (arrivals > this.#acted) this.childEnds.get(child)!.entry = entry;
   }
 }

@@ -57,8 +57,10 @@ export class Replay {
   readonly #journal: Journal;
   readonly #scheduler: Scheduler;
   readonly #names = new Set<string>();
-  /** The Run steps that were called since the last failure was stored. */
-  readonly #runs: string[] = [];
+  /** The Run and Child steps that were called since the last failure was stored. */
+  readonly #called: { name: string; kind: number }[] = [];
+  /** Each ends when its attempt is stored or given up. */
+  readonly #attempts = new Set<Promise<void>>();
   /** The handles that `submit` has returned. `awaited` is set when a wait has seen the child's end. */
   readonly #children = new Map<Child, { id: bigint; definition: AnyDefinition; awaited: boolean }>();
   /** Nothing may be stored any more. */
@@ -79,7 +81,8 @@ export class Replay {
   constructor(private readonly host: StepHost) {
     this.#journal = new Journal(host, () => this.#scheduler.wakeAll());
     const readOn = (): void => void this.#orAbort(this.#journal.refresh()).catch(() => undefined);
-    this.#scheduler = new Scheduler(host, () => this.#journal.history.arrivals, readOn);
+    const hasUnreached = (): boolean => [...this.#journal.history.steps].some(([name, step]) => !step.outcome && !this.#names.has(name));
+    this.#scheduler = new Scheduler(host, () => this.#journal.history.arrivals, readOn, hasUnreached);
   }
 
   get begun(): boolean {
@@ -121,6 +124,7 @@ export class Replay {
         checkName("the name of a step", name);
         if (this.#names.has(name)) throw invalid(`step "${name}" is used twice; in a loop, add the index to the name`);
         this.#names.add(name);
+        if (kind === StepKind.Run || kind === StepKind.Child) this.#called.push({ name, kind });
         work = converted(`step "${name}"`, prepare);
       } catch (error) {
         throw this.#abort(error);
@@ -156,19 +160,18 @@ export class Replay {
 
   async #write(entry: Entry, began?: number): Promise<void> {
     if (this.#halted) this.#checkOpen();
-    if (entry.state === Failed || entry.state === Cancelled) this.#listRuns(entry.name);
+    if (entry.state === Failed || entry.state === Cancelled) this.#listOthers(entry.name);
     const written = this.#orAbort(this.#journal.write(entry, began));
     if (entry.state === Cancelled) this.#scheduler.wakeAll();
     await written;
   }
 
-  /** Gives each parallel Run an entry before the failure, so that a redrive does not take it for a compensation. */
-  #listRuns(failed: string): void {
-    for (const name of this.#runs) {
+  /** Gives each parallel step an entry before the failure, so that a redrive does not take it for a compensation. */
+  #listOthers(failed: string): void {
+    for (const { name, kind } of this.#called.splice(0)) {
       if (name === failed || this.#journal.history.steps.has(name)) continue;
-      this.#orAbort(this.#journal.write(entryOf(StepKind.Run, name, Scheduled, {}))).catch(() => undefined);
+      this.#orAbort(this.#journal.write(entryOf(kind, name, Scheduled))).catch(() => undefined);
     }
-    this.#runs.length = 0;
   }
 
   /** Calls `advance` until the step has an outcome. Returns the outcome, or throws it if it is a failure or a cancellation. */
@@ -179,7 +182,10 @@ export class Replay {
       this.#checkOpen();
       await (history.mustCancel(name) ? this.#write(entryOf(kind, name, Cancelled, { code: ErrorCode.Cancelled })) : advance());
     }
-    if (entry.state === Cancelled) throw replayed(errorOf(ErrorCode.Cancelled, `the task was cancelled at step "${name}"`));
+    if (entry.state === Cancelled) {
+      await Promise.allSettled(this.#attempts); // a compensation must not overtake them
+      throw replayed(errorOf(ErrorCode.Cancelled, `the task was cancelled at step "${name}"`));
+    }
     if (entry.state !== Failed) return entry;
     throw new StepFailed(name, enumName(ErrorCode, entry.code) as ErrorName, Buffer.from(entry.value).toString(), entry.attempt);
   }
@@ -223,12 +229,14 @@ export class Replay {
       if (options[option] !== undefined && typeof options[option] !== "function") throw invalid(`${option} must be a function`);
     }
     const codec = codecOf(options);
-    this.#runs.push(name);
     return async () => {
       const entry = await this.#outcome(name, StepKind.Run, () => {
         const { deadline = -Infinity, failures = 0 } = this.#journal.history.steps.get(name) ?? {};
         if (deadline > this.host.now()) return this.#scheduler.wait({ kind: StepKind.Run, name, deadline, children: 0 });
-        return this.#attempt(name, fn, failures + 1, codec, options);
+        if (this.#journal.history.followsFailure(name)) return this.#write(entryOf(StepKind.Run, name, Scheduled));
+        const attempt = this.#attempt(name, fn, failures + 1, codec, options);
+        this.#attempts.add(attempt);
+        return attempt.finally(() => this.#attempts.delete(attempt));
       });
       return this.#decode(entry, codec, (data) => converted(`the value of step "${name}"`, () => codec.decode(data)));
     };
@@ -306,13 +314,13 @@ export class Replay {
     if (conflict) throw invalid(`a child cannot have the option ${conflict}, because the step sets its key and its parent`);
     return async () => {
       const { ref: id } = await this.#outcome(name, StepKind.Child, () => {
+        if (this.#journal.history.followsFailure(name)) return this.#write(entryOf(StepKind.Child, name, Scheduled));
         const began = performance.now();
         return this.host.submit(definition, input, { ...options, key: this.#key(name) }).then(
           (ref) => this.#write(entryOf(StepKind.Child, name, Done, { ref }), began),
           (error: unknown) => {
-            if (!(error instanceof HillockError) || error.outcomeUnknown) throw this.#abort(error);
-            const failure = { attempt: 1, code: codeNumber(error), value: clip(error.text) };
-            return this.#write(entryOf(StepKind.Child, name, Failed, failure), began);
+            const isRefusal = error instanceof HillockError && !error.outcomeUnknown;
+            throw this.#abort(isRefusal ? invalid(`step "${name}": cannot submit ${definition.name}: ${error.text}`) : error);
           },
         );
       });

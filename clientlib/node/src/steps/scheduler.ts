@@ -9,6 +9,8 @@ import type { Suspension } from "./entries.js";
 const POLL_MS = 500;
 /** The turns of the event loop in which another branch can begin its next step. */
 const QUIET_TURNS = 4;
+/** The time in which a branch can reach a step that has been waiting since an earlier delivery. */
+const PATIENCE_MS = 250;
 
 export interface SchedulerHost {
   /** A wait with fewer milliseconds left stays in the worker. */
@@ -39,8 +41,14 @@ export class Scheduler {
   readonly #onIdle: (() => void)[] = [];
   #quiet: NodeJS.Immediate | undefined;
   #poll: NodeJS.Timeout | undefined;
+  #patience: NodeJS.Timeout | undefined;
 
-  constructor(private readonly host: SchedulerHost, private readonly arrivals: () => number, private readonly readOn: () => void) {}
+  constructor(
+    private readonly host: SchedulerHost,
+    private readonly arrivals: () => number,
+    private readonly readOn: () => void,
+    private readonly hasUnreached: () => boolean,
+  ) {}
 
   /** Returns the promise that the handler gets for a step. */
   track<T>(step: () => Promise<T>): Promise<T> {
@@ -112,6 +120,7 @@ export class Scheduler {
 
   #changed(): void {
     clearImmediate(this.#quiet);
+    clearTimeout(this.#patience);
     this.#quiet = undefined;
     if (this.busy > 0) return;
     for (const resolve of this.#onIdle.splice(0)) resolve();
@@ -119,12 +128,16 @@ export class Scheduler {
     else if (this.#hasParked && !this.#handlerEnded) this.#quiet = setImmediate(() => this.host.parked());
   }
 
-  #suspendAfter(turns: number): void {
+  #suspendAfter(turns: number, patient = true): void {
     if (this.busy > 0) return;
-    if (turns > 0) return void (this.#quiet = setImmediate(() => this.#suspendAfter(turns - 1)));
+    if (turns > 0) return void (this.#quiet = setImmediate(() => this.#suspendAfter(turns - 1, patient)));
     const waits = [...this.#waits.keys()];
     const delay = waits.reduce((least, { deadline }) => Math.min(least, deadline), Infinity) - this.host.now();
     if (delay < this.host.shortWait) return;
+    if (patient && this.hasUnreached()) {
+      this.#patience = setTimeout(() => this.#suspendAfter(QUIET_TURNS, false), PATIENCE_MS);
+      return;
+    }
     const children = waits.reduce((least, wait) => (least && wait.children ? Math.min(least, wait.children) : least || wait.children), 0);
     this.close();
     this.host.suspend({ delay, arrivals: this.arrivals(), children, waits });

@@ -147,7 +147,6 @@ describe("steps on a broker", { concurrency: true }, () => {
       const sizes = [await first.result(), ...(await step.wait("all", children))].map(({ length }) => length);
       assert.equal(await step.run("large", () => "y".repeat(900_000)), "y".repeat(900_000));
       assert.deepEqual([sizes, await step.wait("none", [])], [[2_000_000, 1, 2_000_000], []]);
-      await assert.rejects(step.submit("refused", "no such name", 1), { name: "StepFailed", code: "INVALID_INPUT" });
       await step.wait("failed", [children[0]!, await step.submit("bad", child, -1)]);
     });
     await assert.rejects(task.result(), { code: "DEPENDENCY", state: "dead", message: /is a dead letter: declined/ });
@@ -208,6 +207,43 @@ describe("steps on a broker", { concurrency: true }, () => {
     const { specs } = await the.client.admin("TaskJournal", { tasks: [BigInt(task.id)] });
     assert.deepEqual([decodeEntries(specs[0]!.bytes).map(({ kind, state }) => [kind, state]), later],
       [[[StepKind.Sleep, TaskState.Scheduled]], 0]);
+  });
+
+  test("a refused child ends the delivery, so the handler cannot compensate for what is not stored", async () => {
+    const task = await start("refused", (step) => step.submit("kid", "no such name", 1).catch(() => "caught"));
+    await assert.rejects(task.result(), { message: /step "kid": cannot submit no such name/ });
+  });
+
+  test("a redrive takes the result of a child that was repaired", async () => {
+    let runs = 0;
+    await the.client.work("repaired", () => (++runs === 1 ? decline() : "fine"));
+    let id = "";
+    const task = await start("repairs", async (step) => {
+      const child = await step.submit("kid", "repaired", undefined);
+      id = child.id;
+      return step.wait("all", [child]);
+    });
+    await assert.rejects(task.result(), { state: "dead" });
+    await redrive({ id } as Task);
+    await the.client.task(id).result();
+    await redrive(task);
+    assert.deepEqual(await task.result(), ["fine"]);
+  });
+
+  test("a compensation starts after the parallel step that was running at the cancellation", async () => {
+    const [ran, running] = [[] as string[], latch()];
+    const task = await start("cancel.parallel", async (step) => {
+      const charge = step.run("charge", async () => {
+        running.open();
+        await new Promise((resolve) => setTimeout(resolve, 800));
+        ran.push("charge");
+      });
+      await Promise.all([charge, step.receive("never")]).finally(() => step.run("refund", () => ran.push("refund")));
+    });
+    await running;
+    await task.cancel();
+    await assert.rejects(task.result(), { state: "cancelled" });
+    assert.deepEqual(ran, ["charge", "refund"]);
   });
 
   test("a redrive repeats a failed step despite a parallel one", async () => {

@@ -30,6 +30,9 @@ class Journal:
         self.child_ends: dict[int, tuple[int, Entry]] = {}  # by child: the number of the entry, and the entry
         self.cancelling = self.had_cancel = False  # a Redrive ends only the first
         self.cancelled_at = math.inf  # the place of the first Cancelled outcome since the Cancel
+        self.began_at = self.failed_at = 0  # the places of the last first entry, and of the last Failed or Cancelled outcome
+        self.waited = self.acted = 0  # the arrivals before the last outcome of a Wait; the same for the last one that a step has followed
+        self.failed_children: dict[int, tuple[int, Entry]] = {}  # by child: the arrivals up to its first end, and its latest end
 
     def arrive(self, number: int, entry: Entry) -> None:
         self.arrivals += 1
@@ -37,7 +40,8 @@ class Journal:
             self.messages[number] = entry
             self.topics[entry.name].append(number)
         elif entry.kind == "ChildEnd":
-            self.child_ends.setdefault(entry.ref, (number, entry))
+            if self.child_ends.setdefault(entry.ref, (number, entry))[1].state != "Done":
+                self.failed_children[entry.ref] = self.failed_children.get(entry.ref, (self.arrivals,))[0], entry
         elif entry.kind == "Cancel":
             self.cancelling = self.had_cancel = True
         elif entry.kind == "Redrive":
@@ -47,7 +51,9 @@ class Journal:
         """For an entry of a worker."""
         self.added += 1
         step = self.steps.setdefault(entry.name, Step(entry.kind, self.added))
-        if step.outcome:
+        if step.place == self.added:
+            self.began_at, self.acted = self.added, self.waited
+        elif step.outcome or (entry.state, entry.attempt, entry.code, entry.kind) == ("Scheduled", 0, 0, "Run"):
             return
         if entry.state == "Scheduled":
             self.scheduled.add(entry.name)
@@ -56,6 +62,10 @@ class Journal:
             return
         self.scheduled.discard(entry.name)
         step.outcome, step.outcome_place = entry, self.added
+        if entry.state in ("Failed", "Cancelled"):
+            self.failed_at = self.added
+        if entry.kind == "Wait":
+            self.waited = self.arrivals
         if entry.state == "Cancelled" and self.cancelling:
             self.cancelled_at = min(self.cancelled_at, self.added)
         elif entry.state == "Done" and entry.kind == "Receive":
@@ -63,10 +73,17 @@ class Journal:
 
     def redrive(self) -> None:
         self.cancelling, self.cancelled_at = False, math.inf
-        last_begin = max((step.place for step in self.steps.values()), default=0)
+        self.failed_at = 0
+        for child, (arrivals, end) in self.failed_children.items():
+            if arrivals > self.acted:
+                self.child_ends[child] = self.child_ends[child][0], end
         for name, step in list(self.steps.items()):
-            if step.outcome and step.outcome.state in ("Failed", "Cancelled") and step.outcome_place >= last_begin:
+            if step.outcome and step.outcome.state in ("Failed", "Cancelled") and step.outcome_place >= self.began_at:
                 del self.steps[name]
+
+    def follows_failure(self, name: str) -> bool:
+        """True if this would be the first step to begin since a failure that a redrive can still remove."""
+        return name not in self.steps and self.failed_at >= self.began_at > 0
 
     def cancels(self, name: str) -> bool:
         """True if this step, which has no outcome, must end as Cancelled."""

@@ -37,7 +37,7 @@ class Lease:
         self.cursor = self.announced = 0  # the number of the next entry to read; the arrivals that the broker has counted
         self.loaded = self.warned = self.over = False
         self.error: Error | None = None
-        self.runs: set[str] = set()  # the Run steps that were called since the last failure was stored
+        self.called: dict[str, str] = {}  # the kinds of the Run and Child steps that were called since the last failure was stored
 
     @functools.cached_property
     def reading(self) -> asyncio.Lock:
@@ -125,8 +125,9 @@ class Lease:
             stored = entry._replace(payload=kind, value=data)
         entries = [stored]
         if entry.state in ("Failed", "Cancelled"):  # rule 5: a redrive must not take a parallel step for a compensation
-            entries[:0] = [Entry("Run", name, "Scheduled") for name in self.runs - {entry.name} if name not in self.journal.steps]
-            self.runs.clear()
+            entries[:0] = [Entry(kind, name, "Scheduled") for name, kind in self.called.items()
+                           if name != entry.name and name not in self.journal.steps]
+            self.called.clear()
         for one in entries:
             self.journal.add(one, self.link.loop.time())
         await self.request(entry.name, "TaskRecord", spec=b"".join(one.pack() for one in entries))
@@ -151,6 +152,7 @@ class Lease:
             return await self.repeat(submit)
         except Error as error:
             if error.name != "WRONG_STATE":
-                raise
+                self.check()
+                raise self.fail(name, f"cannot submit {type}: {error.text}") from None
         await self.read(name, ask=True)  # the lease has ended, or the worker has yet to claim it after a restart of the broker
-        return await self.repeat(submit)
+        return await self.essential(name, submit)

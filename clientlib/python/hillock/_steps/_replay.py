@@ -50,6 +50,7 @@ class Replay:
         self.watcher: asyncio.Task[None] | None = None
         self.stirred: asyncio.Future[None] | None = None
         self.suspension = b""
+        self.attempts: dict[str, asyncio.Future[None]] = {}  # by step: ends when its running attempt is stored or given up
 
     # ---- for any thread
 
@@ -86,17 +87,33 @@ class Replay:
 
     async def run(self, name: str, attempt: Entry | None) -> Entry:
         """Stores the attempt that has just ended, if any. Returns the step's outcome, or a Scheduled entry when an attempt is due."""
-        self.lease.runs.add(name)
-        if outcome := await (self.lease.store(attempt) if attempt else self.begin("Run", name)):
-            if outcome.state != "Scheduled":
-                return await self.lease.value(name, outcome)
+        self.lease.called[name] = "Run"
+        outcome = await (self.lease.store(attempt) if attempt else self.begin("Run", name))
+        self.attempt_ended(name)
+        if outcome and outcome.state != "Scheduled":
+            return await self.lease.value(name, outcome)
         while True:
             await self.lease.read(name)
             if self.journal.cancels(name):
-                return await self.lease.store(Entry("Run", name, "Cancelled"))
-            if not (step := self.journal.steps.get(name)) or step.deadline <= self.loop.time():
+                return await self.cancel(Entry("Run", name))
+            if self.journal.follows_failure(name):
+                await self.lease.store(Entry("Run", name, "Scheduled"))
+            elif (step := self.journal.steps.get(name)) and step.deadline > self.loop.time():
+                await self.pause(Wait("Run", name, "", step.deadline, 0))
+            else:
+                self.attempts[name] = self.loop.create_future()
                 return Entry("Run", name, "Scheduled", attempt=step.failures if step else 0)
-            await self.pause(Wait("Run", name, "", step.deadline, 0))
+
+    def attempt_ended(self, name: str) -> None:
+        if ended := self.attempts.pop(name, None):
+            resolve(ended)
+
+    async def cancel(self, entry: Entry) -> Entry:
+        """Returns after the running attempts of other steps, so that a compensation cannot overtake them."""
+        outcome = await self.lease.store(entry._replace(state="Cancelled", ref=0))
+        if self.attempts:
+            await asyncio.wait(list(self.attempts.values()))
+        return outcome
 
     async def sleep(self, name: str, delay_ms: int) -> Entry:
         return await self.wait(Entry("Sleep", name, "Scheduled", delay_ms), lambda: None)
@@ -108,10 +125,13 @@ class Replay:
         return await self.lease.value(name, self.journal.messages[outcome.ref]) if outcome.state == "Done" else outcome
 
     async def submit(self, name: str, type: str, payload: bytes, options: Table) -> Entry:
+        self.lease.called[name] = "Child"
         if outcome := await self.begin("Child", name):
             return outcome
         if self.journal.cancels(name):
-            return await self.lease.store(Entry("Child", name, "Cancelled"))
+            return await self.cancel(Entry("Child", name))
+        if self.journal.follows_failure(name):
+            await self.lease.store(Entry("Child", name, "Scheduled"))
         return await self.lease.store(Entry("Child", name, ref=await self.lease.submit(name, type, payload, options)))
 
     async def children(self, name: str, children: set[int], first: bool) -> Entry:
@@ -142,7 +162,7 @@ class Replay:
             step = self.journal.steps.get(name)
             is_due = step.deadline <= self.loop.time() if step else scheduled.ref == 0
             if self.journal.cancels(name):
-                return await self.lease.store(scheduled._replace(state="Cancelled", ref=0))
+                return await self.cancel(scheduled)
             if (ref := finished()) is not None:
                 return await self.lease.store(scheduled._replace(state="Done", ref=ref))
             if is_due and (asked or kind == "Sleep"):

@@ -78,6 +78,16 @@ class Failures:
         pages = (await link.request("TaskJournal", {"tasks": [job.task]}, 30))["specs"]
         return any(not entry.is_arrival for page in pages for entry in unpack(page["bytes"]))
 
+    async def probe_steps(self, job: Context) -> bool:
+        """As `has_steps`, without the permission "see". The error for an empty write tells whether the task has steps."""
+        link, (task, attempt, epoch) = self.worker.link, job._ref
+        if not job._has_steps and job.attempt > 1 and link.welcome["features"] & ENUMS["Feature"]["Steps"]:
+            try:
+                await link.request("TaskRecord", {"tasks": [task], "attempt": attempt, "epoch": epoch}, 30)
+            except Error as error:
+                return error.name == "INVALID_INPUT"
+        return job._has_steps
+
     async def history(self, job: Context) -> History:
         """Waits as long as the broker is away: the job is cancelled when its lease ends."""
         while True:
@@ -89,6 +99,8 @@ class Failures:
                 break
             except Error as error:
                 if error.name == "PERMISSION" or (error.name not in (*PASSING, "NETWORK", "TIMEOUT")) or self.worker.link.over:
+                    if error.name == "PERMISSION" and await self.probe_steps(job):
+                        return History(0)
                     if not self.warned:
                         log.warning("%s: the retry policy cannot read the attempts of task %d (%s), so it counts deliveries instead; "
                                     "give this worker the permission \"see\"", job.type, job.task, error)
