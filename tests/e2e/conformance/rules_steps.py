@@ -239,11 +239,11 @@ def a_worker_of_another_principal_finds_the_same_child(w: World, c: Client) -> N
     realm, children = Realm(w, c), []
     task = realm.ops.put()
     for name in ("ann", "eve"):
-        worker = realm.enter(name, features=STEPS).work()
+        worker = realm.enter(name, features=STEPS).work(credit=1)
         ref = begin(worker)
         children.append([worker.put("child", parent=task, key=key) for key in (f"{0:016x}-{task}-ship", "its own")])
-        worker.close()
-        same(ref["task"], task)
+        same(code(worker.entries()), "OK")  # it takes no more tasks
+        suspend(worker, ref, delay_ms=0)
     same([first == second for first, second in zip(*children)], [True, False])
 
 
