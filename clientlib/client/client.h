@@ -774,7 +774,6 @@ void many_down(struct hlk *c);
 void admin_down(struct hlk *c);
 void admin_take_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *m);
 /* ---- renew.c ---- */
-bool broker_is_before_0_4(const struct hlk *c);
 void token_set(struct hlk *c, const char *text, size_t len); /* NULL: none */
 void token_take(struct hlk *c, const char *text); /* the token in it */
 bool token_read(struct hlk *c); /* from token_file, where there is one; true: it holds another token than before */

@@ -6,7 +6,7 @@
 
 #include <errno.h>
 
-#include "clientlib/client/client.h"
+#include "clientlib/client/admin/ask.h"
 #include "wire/base/limits.h"
 #include "bench.h"
 #include "bench_queues.h"

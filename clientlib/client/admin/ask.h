@@ -14,6 +14,7 @@ int admin_ask(struct hlk *c, const struct msg_request *request, bool question, c
  * is unknown. */
 int admin_ask_change(struct hlk *c, const struct msg_request *request, const char *what,
 		     reply_fn *fn, void *arg);
+bool broker_is_before_0_4(const struct hlk *c);
 bool broker_has_steps(const struct hlk *c);
 uint64_t client_random(struct hlk *c);
 /* Sets the client's last error, and returns `code`. */
