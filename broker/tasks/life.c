@@ -147,6 +147,8 @@ enum err tasks_parent(struct tasks *t, uint64_t parent, const struct holder *hol
 		return ERR_OK;
 	}
 	(void)snprintf(text, 256, "parent task %llu is not leased to this session", (unsigned long long)parent);
+	if (h && h->has_steps && h->place == PLACE_LIMBO) /* after a restart, a repeated submission can overtake the claim of the lease */
+		return ERR_UNAVAILABLE;
 	return h && h->final == TASK_UNKNOWN ? ERR_PERMISSION : ERR_WRONG_STATE;
 }
 

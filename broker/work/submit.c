@@ -263,7 +263,7 @@ static enum err check_parent(const struct session *session, const struct holder 
 {
 	char why[256];
 	enum err e = tasks_parent(session->shard->tasks, parent, holder, root, text);
-	bool hidden = e == ERR_PERMISSION && permit_task(session, ACCESS_SEE, parent, why) != ERR_OK &&
+	bool hidden = e != ERR_OK && permit_task(session, ACCESS_SEE, parent, why) != ERR_OK &&
 		      permit_task(session, ACCESS_SERVE, parent, why) != ERR_OK;
 	return hidden ? ERR_WRONG_STATE : e;
 }

@@ -139,6 +139,7 @@ def only_a_lease_that_can_come_back_is_told_to_wait(w: World, c: Client) -> None
     _, ref = running(w, c)
     w.restart(signal.SIGTERM)
     same([code(w.client().ask("TaskJournal", **lease({**ref, "attempt": attempt}))) for attempt in (1, 2)], ["UNAVAILABLE", "STALE_LEASE"])
+    same(code(w.client().offer("child", parent=ref["task"])), "UNAVAILABLE")
 
 
 @rule("18.3 18.4")

@@ -7,7 +7,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { BlobRef } from "../blobs.js";
 import type { Codec } from "../codec.js";
 import { converted, decodeOutput, definitionOf, type AnyDefinition, type Payload } from "../definition.js";
-import { codeNumber, errorOf, HillockError, invalid, messageOf, remoteError, RetryLater, type ErrorName } from "../errors.js";
+import { codeNumber, errorOf, HillockError, invalid, isTemporary, messageOf, remoteError, RetryLater, type ErrorName } from "../errors.js";
 import { checkOptions, integer, milliseconds, TASK_OPTIONS, withDefaults, type TaskOptions } from "../options.js";
 import { stateName } from "../results.js";
 import { performance } from "../timing.js";
@@ -319,7 +319,7 @@ export class Replay {
         return this.host.submit(definition, input, { ...options, key: this.#key(name) }).then(
           (ref) => this.#write(entryOf(StepKind.Child, name, Done, { ref }), began),
           (error: unknown) => {
-            const isRefusal = error instanceof HillockError && !error.outcomeUnknown;
+            const isRefusal = error instanceof HillockError && !error.outcomeUnknown && !isTemporary(codeNumber(error));
             throw this.#abort(isRefusal ? invalid(`step "${name}": cannot submit ${definition.name}: ${error.text}`) : error);
           },
         );
