@@ -2,17 +2,11 @@
  * after a reconnect. */
 #include "exchange.h"
 
+#include "clientlib/client/blob_impl.h"
+
 bool broker_has_steps(const struct hlk *c)
 {
 	return c->session.features & FEATURE_STEPS;
-}
-
-int admin_ask_change(struct hlk *c, const struct msg_request *request, const char *what,
-		     reply_fn *fn, void *arg)
-{
-	c->admin.done = true; /* stays so if the request is refused before it is sent */
-	const int code = admin_ask(c, request, true, what, fn, arg);
-	return code == HLK_OK || c->admin.done ? code : outcome_error(c, OUTCOME_UNKNOWN_CHANGE);
 }
 
 static int message_check(struct hlk *c, const struct hlk_message *m)
@@ -38,7 +32,8 @@ static int message_check(struct hlk *c, const struct hlk_message *m)
 	return exchange_allowed(c);
 }
 
-int hlk_task_send(struct hlk *c, const struct hlk_message *message, uint64_t *task_out)
+int message_send(struct hlk *c, const struct hlk_message *message, const struct hlk_blob *blob,
+		 uint64_t *task_out, char warning[256])
 {
 	struct exchange x = { .client = c, .deadline_ms = client_deadline(c, c->timeout_ms) };
 	struct exchange_reply reply = { .count = 0 };
@@ -50,7 +45,9 @@ int hlk_task_send(struct hlk *c, const struct hlk_message *message, uint64_t *ta
 	if (code == HLK_OK && !random_fill(random, sizeof random))
 		code = error_set(c, HLK_RESOURCE_EXHAUSTED,
 				 "cannot get random bytes for the key of the message");
-	if (code == HLK_OK)
+	if (blob)
+		entry = (struct step){ .e.payload = PAYLOAD_BLOB, .value = spill_ref(blob, &ref) };
+	else if (code == HLK_OK)
 		code = exchange_spill(&x, &entry, &ref);
 	if (code != HLK_OK)
 		return outcome_error(c, NULL);
@@ -71,9 +68,17 @@ int hlk_task_send(struct hlk *c, const struct hlk_message *message, uint64_t *ta
 	buf_free(&reply.page);
 	if (code != HLK_OK)
 		return x.unanswered ? outcome_error(c, OUTCOME_UNKNOWN_CHANGE) : code;
-	if (reply.text[0])
-		notify_state(c, true, reply.text);
+	memcpy(warning, reply.text, sizeof reply.text);
 	if (task_out)
 		*task_out = reply.count;
 	return HLK_OK;
+}
+
+int hlk_task_send(struct hlk *c, const struct hlk_message *message, uint64_t *task_out)
+{
+	char warning[256];
+	const int code = message_send(c, message, NULL, task_out, warning);
+	if (code == HLK_OK && warning[0])
+		notify_state(c, true, warning);
+	return code;
 }

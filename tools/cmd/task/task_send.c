@@ -1,53 +1,28 @@
 /* tools/cmd/task/task_send.c: `hillock task send`; see task_send.h. */
 #include "task_send.h"
 
-#include <inttypes.h>
-
 #include "clientlib/client/admin/ask.h"
+#include "clientlib/hillock_steps.h"
 #include "tools/cmd/commands.h"
 #include "tools/cmd/input.h"
 #include "wire/msg/steps.h"
 
-static void take_reply(struct hlk *c, const struct msg_reply *reply, void *arg)
-{
-	struct task_message *m = arg;
-	(void)c;
-	m->task = reply->count;
-	(void)snprintf(m->warning, sizeof m->warning, "%.*s", (int)reply->text.len,
-		       reply->text.len ? (const char *)reply->text.data : "");
-}
-
 int task_send(struct hlk *c, struct task_message *m)
 {
-	const uint64_t task = m->task;
-	const bool is_blob = m->payload.kind == HLK_BLOB;
-	struct blob_ref ref = { .size = m->payload.blob.size };
-	char random_key[40];
-	if (!broker_has_steps(c))
-		return error_set(c, HLK_UNSUPPORTED,
-				 "messages to tasks need a broker of version 0.4.0 or later");
-	if (!step_name_ok(span_str(m->topic)))
-		return error_set(c, HLK_INVALID_INPUT,
-				 "a topic must have 1 to 255 bytes and no control character");
+	const struct hlk_message message = { .task = m->task,
+					     .type = m->type,
+					     .task_key = m->key,
+					     .submitter = m->principal,
+					     .topic = m->topic,
+					     .data = m->payload.data,
+					     .size = (size_t)m->payload.size,
+					     .key = m->message_key };
 	if (m->message_key && (!m->message_key[0] || strlen(m->message_key) > LIMIT_KEY_BYTES))
 		return error_set(c, HLK_INVALID_INPUT,
 				 "the idempotency key of a message must have 1 to %d bytes",
 				 LIMIT_KEY_BYTES);
-	memcpy(ref.digest, m->payload.blob.digest, sizeof ref.digest);
-	(void)snprintf(random_key, sizeof random_key, "%016" PRIx64, client_random(c));
-	const struct msg_request request = {
-		.verb = VERB_TASK_SEND,
-		.tasks = { &task, task != 0 },
-		.type = span_str(m->type),
-		.key = span_str(m->key),
-		.worker = span_str(m->principal),
-		.name = span_str(m->topic),
-		.text = span_str(m->message_key ? m->message_key : random_key),
-		.code = is_blob ? PAYLOAD_BLOB : PAYLOAD_INLINE,
-		.payload = is_blob ? span_of(&ref, sizeof ref)
-				   : span_of(m->payload.data, (size_t)m->payload.size),
-	};
-	return admin_ask_change(c, &request, "task send", take_reply, m);
+	return message_send(c, &message, m->payload.kind == HLK_BLOB ? &m->payload.blob : NULL,
+			    &m->task, m->warning);
 }
 
 json_t *task_sent_json(const struct task_message *m)
