@@ -3,6 +3,7 @@
 
 #include "broker/permit/blob.h"
 #include "broker/session/permit.h"
+#include "broker/session/quota.h"
 #include "broker/state/types.h"
 #include "broker/tasks/steps/steps.h"
 #include "task_search.h"
@@ -250,7 +251,9 @@ static enum err send_message(struct steps_request *r)
 		e = check_room(r, m->payload.len);
 	if (e != ERR_OK)
 		return e;
-	e = steps_propose_send(r->s->tasks, r->s->log, r->task, message, m->text, r->s->clock.wall_ms, r->text);
+	struct submitter from = { .guest = false };
+	usage_submits(r->c->session, &from);
+	e = steps_propose_send(r->s->tasks, r->s->log, &from, r->task, message, m->text, r->s->clock.wall_ms, r->text);
 	if (e != ERR_EXISTS)
 		return reply_when_applied(r, e);
 	admin_reply(r->c, r->correlation, ERR_OK, "", r->task);

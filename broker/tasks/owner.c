@@ -70,12 +70,17 @@ uint64_t tasks_owner_tasks(const struct tasks *t, struct span principal, uint32_
 	return count_of(&t->owners.tasks, place_key(owner_hash(principal), queue));
 }
 
-void tasks_owner_charge(struct tasks *t, struct span principal, int64_t bytes)
+void owner_charge(struct tasks *t, uint64_t owner, int64_t bytes)
 {
 	if (bytes >= 0)
-		count_add(t, &t->owners.bytes, owner_hash(principal), (uint64_t)bytes);
+		count_add(t, &t->owners.bytes, owner, (uint64_t)bytes);
 	else
-		count_take(&t->owners.bytes, owner_hash(principal), (uint64_t)-bytes);
+		count_take(&t->owners.bytes, owner, (uint64_t)-bytes);
+}
+
+void tasks_owner_charge(struct tasks *t, struct span principal, int64_t bytes)
+{
+	owner_charge(t, owner_hash(principal), bytes);
 }
 
 /* Of the limits of a queue the lower one. 0 = none. */
@@ -101,13 +106,20 @@ uint32_t owner_fits(const struct tasks *t, uint32_t queue, const uint32_t *sizes
 			       (unsigned long long)tasks, o->name, (unsigned long long)max);
 		return 0;
 	}
+	if ((fits = owner_bytes_fit(t, sizes, fits, head, text)) == 0)
+		*limit = OWNER_LIMIT_STORED;
+	return fits;
+}
+
+uint32_t owner_bytes_fit(const struct tasks *t, const uint32_t *sizes, uint32_t count, size_t head, char text[256])
+{
+	const struct owners *o = &t->owners;
 	uint64_t stored = count_of(&o->bytes, o->owner) + count_of(&o->bytes_proposed, o->owner), bytes = head;
 	uint32_t n = 0;
-	while (n < fits && (o->limits.stored_bytes == 0 || stored + bytes + sizes[n] <= o->limits.stored_bytes))
+	while (n < count && (o->limits.stored_bytes == 0 || stored + bytes + sizes[n] <= o->limits.stored_bytes))
 		bytes += sizes[n++];
 	if (n > 0)
 		return n;
-	*limit = OWNER_LIMIT_STORED;
 	(void)snprintf(text, 256, "principal %s stores %llu bytes of tasks and results, and its stored-bytes limit is %llu", o->name,
 		       (unsigned long long)stored, (unsigned long long)o->limits.stored_bytes);
 	return 0;
@@ -118,8 +130,8 @@ bool owner_never_fits(const struct tasks *t, uint64_t bytes, char text[256])
 	const struct owners *o = &t->owners;
 	if (o->limits.stored_bytes == 0 || bytes <= o->limits.stored_bytes)
 		return false;
-	(void)snprintf(text, 256, "a task of %llu bytes exceeds the stored-bytes limit of principal %s, which is %llu", (unsigned long long)bytes,
-		       o->name, (unsigned long long)o->limits.stored_bytes);
+	(void)snprintf(text, 256, "a task or message of %llu bytes exceeds the stored-bytes limit of principal %s, which is %llu",
+		       (unsigned long long)bytes, o->name, (unsigned long long)o->limits.stored_bytes);
 	return true;
 }
 

@@ -44,6 +44,8 @@ void owner_submits(struct tasks *t, const struct submitter *from); /* what is pr
 /* How many of these may come; fewer than `count` with text. 0: none, and *limit says which. */
 uint32_t owner_fits(const struct tasks *t, uint32_t queue, const uint32_t *sizes, uint32_t count, size_t head, uint8_t *limit,
 		    char text[256]);
+uint32_t owner_bytes_fit(const struct tasks *t, const uint32_t *sizes, uint32_t count, size_t head, char text[256]); /* by stored bytes */
+void owner_charge(struct tasks *t, uint64_t owner, int64_t bytes); /* for what is neither a task nor a result */
 /* One task of so many bytes is above the limit of all of them together: it can never come. */
 bool owner_never_fits(const struct tasks *t, uint64_t bytes, char text[256]);
 void owner_proposed(struct tasks *t, uint64_t owner, uint32_t queue, uint32_t count, uint64_t bytes);

@@ -4,6 +4,7 @@
  *   apply(REC_SUBMIT) -> ONCE -> producer, key -> new, duplicate or refused */
 #include "dedup/dedup.h"
 #include "dedup/keys.h"
+#include "steps/steps.h"
 #include "storage/log/gap.h"
 #include "tasks_impl.h"
 
@@ -29,6 +30,8 @@ void once_judge(struct tasks *t, const struct submit_view *v, struct once *out)
 	bool checked = v->fixed.flags & SUBMIT_ONCE, has_key = o->key.at[0] != 0;
 	if (has_key)
 		out->same = key_find(t, o->key, t->time_ms);
+	if (has_key && !out->same.task)
+		out->same = (struct key_entry){ .task = steps_find_child(t, v->life.parent, o->key) };
 	if (!checked || producer_find(t, v->fixed.producer) || producers_wait(t, o->whose, t->time_ms) == 0)
 		out->producer = producer_use(t, v->fixed.producer, o->whose, t->time_ms);
 	out->full = !out->producer || (has_key && keys_wait(t, o->whose, t->time_ms) > 0);
@@ -36,6 +39,8 @@ void once_judge(struct tasks *t, const struct submit_view *v, struct once *out)
 
 void once_remember(struct tasks *t, const struct submit_view *v, uint64_t task)
 {
+	if (v->life.parent && v->once.key.at[0] != 0)
+		steps_child_accepted(t, v, task);
 	if (v->key.len > 0)
 		key_add_old(t, v->key, task, t->time_ms);
 	else if (v->once.key.at[0] != 0)

@@ -352,7 +352,9 @@ static bool submit_key(const struct tasks *t, struct log *log, struct submission
 	const uint64_t whose = steps_is_child_key(head->parent, head->key) ? ~head->parent : head->scope;
 	s->once.key = key_name(whose, s->from->type.len ? s->from->type : head->type, head->key);
 	s->once.payload = payload_sum(head->payload, s->payload);
-	const struct key_entry same = submission_same(t, s, head);
+	struct key_entry same = submission_same(t, s, head);
+	if (!same.task)
+		same = (struct key_entry){ .task = steps_find_child(t, head->parent, s->once.key) };
 	if (same.task) {
 		submit_same(t, log, s, head, &same, out);
 		return true;

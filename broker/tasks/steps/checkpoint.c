@@ -3,7 +3,7 @@
 
 enum { SECTION_VERSION = 1, FLAG_BEGUN = 1, FLAG_SUSPENDED = 2, FLAG_CANCELLED = 4 };
 
-struct stored_journal { uint64_t task, flags; struct journal_counts n; };
+struct stored_journal { uint64_t task; uint32_t flags; uint16_t charge_count, child_key_count; struct journal_counts n; };
 
 static bool has_journal(const struct hot *h) { return h->has_journal; }
 
@@ -16,19 +16,12 @@ void steps_put(const struct tasks *t, struct buf *out)
 		const struct hot *h = hots[i];
 		const struct journal *j = journal_of(t, h->task);
 		const struct stored_journal stored = {
-			h->task, (h->has_steps ? FLAG_BEGUN : 0) | (h->suspended ? FLAG_SUSPENDED : 0) | (j->cancelled ? FLAG_CANCELLED : 0), j->n };
+			h->task, (h->has_steps ? FLAG_BEGUN : 0) | (h->suspended ? FLAG_SUSPENDED : 0) | (j->cancelled ? FLAG_CANCELLED : 0),
+			j->charge_count, j->child_key_count, j->n };
 		buf_append(out, &stored, sizeof stored);
-		buf_append(out, j->parts, j->n.part_count * sizeof *j->parts);
-		buf_append(out, j->ids, j->n.id_count * sizeof *j->ids);
-		buf_append(out, j->waits, j->n.waits_size);
+		buf_append(out, j->parts, journal_offset(j, LIST_END));
 	}
 	free(hots);
-}
-
-static void *copy_of(struct tasks *t, struct span bytes)
-{
-	void *copy = mem_resize(t, NULL, 0, bytes.len);
-	return bytes.len > 0 ? memcpy(copy, bytes.data, bytes.len) : NULL;
 }
 
 static bool part_is_valid(const struct journal *j, uint32_t i)
@@ -41,6 +34,15 @@ static bool part_is_valid(const struct journal *j, uint32_t i)
 	return part_end(j, i) == p->first + 1 && (p->what >= TASK_DONE ? p->what <= TASK_DEAD : p->what <= PART_REDRIVE && p->addr == 0);
 }
 
+static bool charges_are_valid(const struct journal *j, struct span lists)
+{
+	struct reader r = { .rest = span_sub(lists, journal_offset(j, LIST_CHARGES), j->charge_count * sizeof(struct journal_pair)) };
+	while (r.rest.len > 0)
+		if (read_u64(&r) == 0 || read_u64(&r) > 2ull * LIMIT_STEP_BYTES)
+			return false;
+	return true;
+}
+
 static bool get_journal(struct tasks *t, struct reader *r)
 {
 	struct stored_journal stored;
@@ -48,13 +50,18 @@ static bool get_journal(struct tasks *t, struct reader *r)
 	struct hot *h = r->failed || stored.task == 0 ? NULL : hot_find(t, stored.task);
 	if (!h || h->has_journal)
 		return false;
-	const struct span parts = read_bytes(r, stored.n.part_count * sizeof(struct journal_part));
-	const struct span ids = read_bytes(r, stored.n.id_count * sizeof(uint64_t)), waits = read_bytes(r, stored.n.waits_size);
-	if (r->failed || (waits.len > 0 && waits.data[waits.len - 1] != '\n') || (stored.n.entries > 0) != (stored.n.part_count > 0))
+	const struct journal loaded = { .n = stored.n, .charge_count = stored.charge_count, .child_key_count = stored.child_key_count,
+					.cancelled = (stored.flags & FLAG_CANCELLED) != 0 };
+	const struct span lists = read_bytes(r, journal_offset(&loaded, LIST_END));
+	if (r->failed || (stored.n.waits_size > 0 && lists.data[lists.len - 1] != '\n') || (stored.n.entries > 0) != (stored.n.part_count > 0) ||
+	    !charges_are_valid(&loaded, lists))
 		return false;
 	struct journal *j = journal_make(t, h);
-	*j = (struct journal){ .n = stored.n, .parts = copy_of(t, parts), .ids = copy_of(t, ids), .waits = copy_of(t, waits),
-			       .cancelled = stored.flags & FLAG_CANCELLED };
+	*j = loaded;
+	j->parts = mem_resize(t, NULL, 0, lists.len);
+	if (lists.len > 0)
+		memcpy(j->parts, lists.data, lists.len);
+	journal_count_charges(t, j, 1);
 	h->has_steps = stored.flags & FLAG_BEGUN;
 	h->suspended = stored.flags & FLAG_SUSPENDED;
 	h->compensates = j->cancelled;

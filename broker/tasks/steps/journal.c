@@ -31,16 +31,17 @@ void journal_index(struct tasks *t, uint64_t task, uint64_t key)
 
 static void set_waits(struct tasks *t, struct journal *j, struct span lines)
 {
-	j->waits = mem_resize(t, j->waits, j->n.waits_size, lines.len);
+	journal_splice(t, j, LIST_WAITS, 0, j->n.waits_size, lines);
 	j->n.waits_size = (uint16_t)lines.len;
-	if (lines.len > 0)
-		memcpy(j->waits, lines.data, lines.len);
 }
 
-static void parts_resize(struct tasks *t, struct journal *j, uint32_t count)
+/* Replaces the parts from `from` to before `end` by this one. */
+static void parts_replace(struct tasks *t, struct journal *j, uint32_t from, uint32_t end, struct journal_part part)
 {
-	j->parts = mem_resize(t, j->parts, j->n.part_count * sizeof *j->parts, count * sizeof *j->parts);
-	j->n.part_count = count;
+	journal_splice(t, j, LIST_PARTS, from * sizeof part, (end - from) * sizeof part, span_of(&part, sizeof part));
+	j->n.part_count = j->n.part_count + 1 - (end - from);
+	if (part.addr)
+		pin_add(t, part.addr, PIN_BYTES + part.bytes);
 }
 
 static void parts_unpin(struct tasks *t, const struct journal *j, uint32_t from, uint32_t end)
@@ -52,12 +53,9 @@ static void parts_unpin(struct tasks *t, const struct journal *j, uint32_t from,
 
 static void part_add(struct tasks *t, struct journal *j, struct journal_part part, uint32_t count)
 {
-	parts_resize(t, j, j->n.part_count + 1);
 	part.first = j->n.entries;
-	j->parts[j->n.part_count - 1] = part;
+	parts_replace(t, j, j->n.part_count, j->n.part_count, part);
 	j->n.entries += count;
-	if (part.addr)
-		pin_add(t, part.addr, PIN_BYTES + part.bytes);
 }
 
 uint32_t journal_position(const struct journal *j, uint32_t entry)
@@ -79,10 +77,9 @@ void journal_free(struct tasks *t, struct hot *h)
 	if (slot && slot->value == h->task)
 		map64_remove(&t->steps.by_key, slot);
 	parts_unpin(t, j, 0, j->n.part_count);
-	parts_resize(t, j, 0);
-	set_waits(t, j, span_of(NULL, 0));
+	journal_count_charges(t, j, -1);
 	blobs_drop_task(t->blobs, BLOB_OF_YIELD, h->task, t->time_ms);
-	(void)mem_resize(t, j->ids, j->n.id_count * sizeof *j->ids, 0);
+	(void)mem_resize(t, j->parts, journal_offset(j, LIST_END), 0);
 	(void)mem_resize(t, j, sizeof *j, 0);
 	h->has_journal = h->has_steps = h->suspended = false;
 }
@@ -142,8 +139,9 @@ bool steps_warning(const struct tasks *t, uint64_t task, bool inbox, char text[2
 
 bool journal_has_message(const struct journal *j, uint64_t id)
 {
-	for (uint32_t i = 0; j && id && i < j->n.id_count; i++)
-		if (j->ids[i] == id)
+	const uint64_t *ids = j && id ? journal_list(j, LIST_IDS) : NULL;
+	for (uint32_t i = 0; ids && i < j->n.id_count; i++)
+		if (ids[i] == id)
 			return true;
 	return false;
 }
@@ -166,10 +164,11 @@ static void wake(struct tasks *t, struct hot *h)
 /* A line without a topic stands for every topic. */
 static bool waits_for_topic(const struct journal *j, struct span topic)
 {
+	const uint8_t *waits = journal_list(j, LIST_WAITS);
 	for (size_t from = 0, end = 0; from < j->n.waits_size; from = ++end) {
-		while (j->waits[end] != '\n')
+		while (waits[end] != '\n')
 			end++;
-		if (j->waits[from] == '0' + STEP_RECEIVE && (end == from + 1 || span_eq(span_of(j->waits + from + 1, end - from - 1), topic)))
+		if (waits[from] == '0' + STEP_RECEIVE && (end == from + 1 || span_eq(span_of(waits + from + 1, end - from - 1), topic)))
 			return true;
 	}
 	return false;
@@ -273,6 +272,8 @@ static void count_entry(struct tasks *t, struct hot *h, struct journal *j, const
 	j->n.written++;
 	if (s->e.kind == STEP_RECEIVE && s->e.state == TASK_DONE && j->n.unread > 0)
 		j->n.unread--;
+	if (s->e.kind == STEP_CHILD && s->e.state == TASK_DONE)
+		journal_child_stored(t, j, s->e.ref);
 	if (s->e.kind != STEP_RUN || s->e.state != TASK_SCHEDULED) { /* progress: the task has all its attempts again */
 		h->failed = 0;
 		h->unsure = false;
@@ -288,6 +289,8 @@ static enum err apply_entries(struct tasks *t, const struct rec_step *rec, struc
 	char text[256];
 	if (j && live && !message)
 		j->unapplied--;
+	if (live && rec->owner)
+		owner_arrived(t, rec->owner, 0, 0, entries.len);
 	if (message && journal_has_message(j, rec->extra))
 		return ERR_OK;
 	if (!task_open(t, rec->task, &class, &h) || (!message && !(h && h->has_steps)))
@@ -298,9 +301,10 @@ static enum err apply_entries(struct tasks *t, const struct rec_step *rec, struc
 	h = task_object(t, rec->task);
 	j = journal_make(t, h);
 	part_add(t, j, (struct journal_part){ .addr = addr, .bytes = entries.len & 0xfffff }, rec->count);
+	journal_charge(t, j, rec->owner, entries.len);
 	if (message && rec->extra) {
-		j->ids = mem_resize(t, j->ids, j->n.id_count * sizeof *j->ids, (j->n.id_count + 1u) * sizeof *j->ids);
-		j->ids[j->n.id_count++] = rec->extra;
+		journal_splice(t, j, LIST_IDS, j->n.id_count * sizeof rec->extra, 0, span_of(&rec->extra, sizeof rec->extra));
+		j->n.id_count++;
 	}
 	for (struct step s; step_next(&entries, &s);)
 		count_entry(t, h, j, &s);
@@ -333,10 +337,7 @@ static void apply_merge(struct tasks *t, const struct rec_step *rec, struct span
 	if (j->parts[from].first != first || part_end(j, last) != first + rec->count)
 		return;
 	parts_unpin(t, j, from, last + 1);
-	j->parts[from] = (struct journal_part){ .addr = addr, .first = first, .bytes = entries.len & 0xfffff };
-	pin_add(t, addr, PIN_BYTES + entries.len);
-	memmove(j->parts + from + 1, j->parts + last + 1, (j->n.part_count - last - 1) * sizeof *j->parts);
-	parts_resize(t, j, j->n.part_count - (last - from));
+	parts_replace(t, j, from, last + 1, (struct journal_part){ .addr = addr, .first = first, .bytes = entries.len & 0xfffff });
 }
 
 void apply_step(struct tasks *t, const struct log_record *record, bool live, struct applied *out)

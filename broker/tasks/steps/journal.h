@@ -12,6 +12,7 @@ struct rec_step { /* `count` entries follow */
 	uint32_t count;
 	uint64_t task;
 	uint64_t extra; /* BEGIN: the steps_key. MESSAGE: the hash of its idempotency key. MERGE: the number of its first entry */
+	uint64_t owner; /* PUT and MESSAGE: whose stored bytes the entries count as; 0 = nobody's */
 };
 
 /* journal_part.what is one of these, or the final state of a child. */
@@ -33,15 +34,25 @@ struct journal_counts {
 	uint16_t written, messages, unread, id_count; /* written: entries of workers */
 	uint16_t children, waits_size;                /* of the last suspension */
 };
-_Static_assert(sizeof(struct rec_step) == 24 && sizeof(struct journal_part) == 24 && sizeof(struct journal_counts) == 40, "on disk");
+_Static_assert(sizeof(struct rec_step) == 32 && sizeof(struct journal_part) == 24 && sizeof(struct journal_counts) == 40, "on disk");
+
+/* The lists of a journal follow each other in one allocation, which keeps a sleeping task small. */
+enum journal_list {
+	LIST_PARTS,
+	LIST_CHARGES,    /* pairs: an owner, and the bytes that count against its limit */
+	LIST_CHILD_KEYS, /* pairs: a step's key, and its child, until a Child entry names that child */
+	LIST_IDS,        /* hashes of the idempotency keys of its messages */
+	LIST_WAITS,      /* the lines of the last suspension */
+	LIST_END,
+};
+struct journal_pair { uint64_t key, value; };
 
 struct journal {
 	struct journal_counts n;
-	struct journal_part *parts;
-	uint64_t *ids; /* hashes of the idempotency keys of its messages */
-	uint8_t *waits;
-	uint32_t unapplied; /* (v) proposed records of its workers */
-	bool cancelled;
+	struct journal_part *parts; /* the first of the lists */
+	uint16_t charge_count, child_key_count;
+	uint32_t unapplied : 31; /* (v) proposed records of its workers */
+	uint32_t cancelled : 1;
 };
 
 static inline struct journal *journal_of(const struct tasks *t, uint64_t task) { return task ? ids_get(&t->steps.journals, task) : NULL; }
@@ -49,6 +60,16 @@ static inline uint32_t part_end(const struct journal *j, uint32_t i)
 {
 	return i + 1 < j->n.part_count ? j->parts[i + 1].first : j->n.entries;
 }
+
+/* ---- lists.c ---- */
+
+size_t journal_offset(const struct journal *j, enum journal_list list); /* with LIST_END: the size of all lists */
+void *journal_list(const struct journal *j, enum journal_list list);
+/* Replaces `removed` bytes at byte `at` of the list. The caller updates the list's count afterwards. */
+void journal_splice(struct tasks *t, struct journal *j, enum journal_list list, size_t at, size_t removed, struct span added);
+void journal_charge(struct tasks *t, struct journal *j, uint64_t owner, uint64_t bytes);
+void journal_count_charges(struct tasks *t, const struct journal *j, int64_t sign); /* 1 after a load, -1 before it is freed */
+void journal_child_stored(struct tasks *t, struct journal *j, uint64_t child);
 
 /* ---- journal.c ---- */
 

@@ -25,13 +25,15 @@ uint8_t *step_record_append(struct log *log, struct rec_step rec, struct span en
 	return body + sizeof rec;
 }
 
-static enum err propose(const struct tasks *t, struct log *log, struct rec_step rec, struct span entries, char text[256])
+static enum err propose(struct tasks *t, struct log *log, struct rec_step rec, struct span entries, char text[256])
 {
 	if (!tasks_may_write(t, FORMAT_STEPS))
 		return refuse(ERR_UNSUPPORTED, "steps and messages need version 0.4.0 on every node of the cluster, and one node is older or "
 					       "has not been reached yet; upgrade or start that node", text);
 	if (!step_record_append(log, rec, entries))
 		return refuse(ERR_RESOURCE_EXHAUSTED, "the log has no room now; try again", text);
+	if (rec.owner)
+		owner_proposed(t, rec.owner, 0, 0, entries.len);
 	return ERR_OK;
 }
 
@@ -90,7 +92,7 @@ enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, stru
 {
 	const struct hot *h = hot_find(t, task);
 	struct journal *j = journal_of(t, task);
-	struct rec_step rec = { .op = STEP_OP_PUT, .task = task };
+	struct rec_step rec = { .op = STEP_OP_PUT, .task = task, .owner = owner_of(t, task) };
 	enum err e = ERR_OK;
 	if (!h->has_steps)
 		return refuse(ERR_WRONG_STATE, "a worker must read the journal before it adds to it", text);
@@ -112,7 +114,8 @@ enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, stru
 		e = journal_room(j, false, rec.count, t->steps.scratch.len, text);
 	if (e == ERR_OK)
 		e = propose(t, log, rec, buf_span(&t->steps.scratch), text);
-	j->unapplied += e == ERR_OK;
+	if (e == ERR_OK)
+		j->unapplied++;
 	return e;
 }
 
@@ -129,20 +132,10 @@ bool steps_suspend(struct tasks *t, const struct hot *h, struct span data, uint6
 	return true;
 }
 
-bool steps_is_child_key(uint64_t parent, struct span key)
-{
-	enum { STORE_DIGITS = 16 };
-	char id[24];
-	if (parent == 0)
-		return false;
-	const size_t size = (size_t)snprintf(id, sizeof id, "-%llu-", (unsigned long long)parent);
-	return key.len > STORE_DIGITS + size && memcmp(key.data + STORE_DIGITS, id, size) == 0;
-}
-
 /* ---- of senders ---- */
 
-enum err steps_propose_send(struct tasks *t, struct log *log, uint64_t task, struct step message, struct span key, uint64_t now_ms,
-			    char text[256])
+enum err steps_propose_send(struct tasks *t, struct log *log, const struct submitter *from, uint64_t task, struct step message,
+			    struct span key, uint64_t now_ms, char text[256])
 {
 	const struct journal *j = journal_of(t, task);
 	const uint64_t id = key.len > 0 ? secret_hash(t, key, DOMAIN_MESSAGE_KEY, 0) | 1 : 0;
@@ -161,11 +154,16 @@ enum err steps_propose_send(struct tasks *t, struct log *log, uint64_t task, str
 		e = journal_room(j, true, 1, step_size(&message), text);
 	if (e != ERR_OK)
 		return e;
+	owner_submits(t, from);
+	if (t->owners.owner && owner_never_fits(t, step_size(&message), text))
+		return ERR_TOO_BIG;
+	if (t->owners.owner && owner_bytes_fit(t, &(uint32_t){ (uint32_t)step_size(&message) }, 1, 0, text) == 0)
+		return ERR_RESOURCE_EXHAUSTED;
 	message.e = (struct step_entry){ .time_ms = now_ms, .kind = STEP_MESSAGE, .state = TASK_DONE, .payload = message.e.payload };
 	t->steps.scratch.len = 0;
 	step_append(&t->steps.scratch, message);
-	return propose(t, log, (struct rec_step){ .op = STEP_OP_MESSAGE, .count = 1, .task = task, .extra = id },
-		       buf_span(&t->steps.scratch), text);
+	const struct rec_step rec = { .op = STEP_OP_MESSAGE, .count = 1, .task = task, .extra = id, .owner = t->owners.owner };
+	return propose(t, log, rec, buf_span(&t->steps.scratch), text);
 }
 
 uint64_t steps_key(const struct tasks *t, struct span vnet, struct span principal, struct span type, struct span key)

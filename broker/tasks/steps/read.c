@@ -26,7 +26,8 @@ struct steps_view steps_show(const struct tasks *t, uint64_t task)
 		return (struct steps_view){ 0 };
 	const struct hot *h = hot_find(t, task);
 	const bool suspended = h->suspended && h->final == TASK_UNKNOWN && h->state == TASK_SCHEDULED;
-	return (struct steps_view){ j->n.entries, j->n.arrivals, j->n.unread, j->n.children, suspended, span_of(j->waits, j->n.waits_size) };
+	const struct span waits = span_of(journal_list(j, LIST_WAITS), j->n.waits_size);
+	return (struct steps_view){ j->n.entries, j->n.arrivals, j->n.unread, j->n.children, suspended, waits };
 }
 
 static size_t part_size(const struct journal_part *p)

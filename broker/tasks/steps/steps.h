@@ -4,6 +4,7 @@
  * messages, the ends of children, a cancellation and a redrive. The broker does not match names; the libraries do that. */
 #pragma once
 
+#include "broker/records/tasks_record.h"
 #include "broker/tasks/tasks.h"
 #include "wire/msg/steps.h"
 
@@ -24,11 +25,16 @@ enum err steps_propose_begin(struct tasks *t, struct log *log, uint64_t task, ui
 enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, struct span entries, uint64_t now_ms,
 			   char text[256]) MUST_CHECK;
 /* ERR_EXISTS: the task has a message with this idempotency key already. */
-enum err steps_propose_send(struct tasks *t, struct log *log, uint64_t task, struct step message, struct span key, uint64_t now_ms,
-			    char text[256]) MUST_CHECK;
+enum err steps_propose_send(struct tasks *t, struct log *log, const struct submitter *from, uint64_t task, struct step message,
+			    struct span key, uint64_t now_ms, char text[256]) MUST_CHECK;
+
+/* ---- children ---- */
 
 /* Is this the key of one of the parent's steps? Such a key belongs to the parent, whose next worker may be another principal. */
 bool steps_is_child_key(uint64_t parent, struct span key);
+/* The parent keeps such a key beyond its window, until its journal has the child. Returns the child, or 0. */
+uint64_t steps_find_child(const struct tasks *t, uint64_t parent, struct key_name name);
+void steps_child_accepted(struct tasks *t, const struct submit_view *v, uint64_t child); /* for any task that has a parent and a key */
 
 /* ---- reading ---- */
 

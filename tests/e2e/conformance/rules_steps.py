@@ -13,6 +13,7 @@ from wire import SCHEMA, frame
 
 STEPS = 15 | 512 | 16384
 SUSPEND = 64
+STORED_BYTES = 7
 SEND = SCHEMA.enums["Verb"][1]["TaskSend"]
 DEDUP = SCHEMA.enums["Dedup"][1]
 
@@ -246,6 +247,39 @@ def a_worker_of_another_principal_finds_the_same_child(w: World, c: Client) -> N
         same(code(worker.entries()), "OK")  # it takes no more tasks
         suspend(worker, ref, delay_ms=0)
     same([first == second for first, second in zip(*children)], [True, False])
+
+
+@rule("18.5", key_window="1s")
+def the_key_of_a_child_lasts_until_the_journal_has_the_child(w: World, c: Client) -> None:
+    def children(worker, ref):
+        return [worker.put("child", parent=ref["task"], key=key) for key in (*(f"{0:016x}-{ref['task']}-{step}" for step in "ab"), "its own")]
+    worker, ref = running(w, c)
+    first = children(worker, ref)
+    same(code(record(worker, ref, step_entry("Child", "a", ref=first[0]))), "OK")
+    same(code(send(c, ref["task"], text="a key")), "OK")
+    suspend(worker, ref, ("Sleep", "rest"), delay_ms=1100, arrivals=1)
+    w.restart(signal.SIGTERM)
+    worker = w.client(features=STEPS).work()
+    same([old == new for old, new in zip(first, children(worker, begin(worker)))], [False, True, False])
+
+
+@rule("18.2 18.4")
+def a_journal_counts_as_stored_bytes(w: World, c: Client) -> None:
+    def fits(name):
+        return code(send(realm.enter(name), task, payload=bytes(4000)))
+    realm = Realm(w, c)
+    for name in ("ann", "eve"):
+        realm.ask("PrincipalSet", name, limits=[{"key": STORED_BYTES, "value": 10000}])
+    task = realm.enter("ann").put()
+    worker = realm.enter("ops", features=STEPS).work()
+    same(code(record(worker, begin(worker), step_entry("Run", "a", bytes(7000)))), "OK")
+    same([fits("ann"), fits("eve"), fits("eve"), fits("eve"), fits("ops")], ["RESOURCE_EXHAUSTED", "OK", "OK", "RESOURCE_EXHAUSTED", "OK"])
+    for how in (signal.SIGKILL, signal.SIGTERM):
+        w.restart(how)
+        same([fits("ann"), fits("eve")], ["RESOURCE_EXHAUSTED"] * 2)
+    realm.enter("ops").do("TaskErase", tasks=[task])
+    task = realm.enter("ann").put()
+    same([fits(name) for name in ("ann", "ann", "eve", "eve")], ["OK"] * 4)
 
 
 @rule("18.6", cancel_grace="1ms")

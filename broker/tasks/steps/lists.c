@@ -1,0 +1,111 @@
+/* broker/tasks/steps/lists.c: the memory of a journal's lists, and its two lists of pairs. */
+#include "journal.h"
+
+size_t journal_offset(const struct journal *j, enum journal_list list)
+{
+	const size_t sizes[LIST_END] = { j->n.part_count * sizeof *j->parts,
+					 j->charge_count * sizeof(struct journal_pair),
+					 j->child_key_count * sizeof(struct journal_pair),
+					 j->n.id_count * sizeof(uint64_t), j->n.waits_size };
+	size_t offset = 0;
+	for (size_t i = 0; i < (size_t)list; i++)
+		offset += sizes[i];
+	return offset;
+}
+
+void *journal_list(const struct journal *j, enum journal_list list)
+{
+	return j->parts ? (uint8_t *)j->parts + journal_offset(j, list) : NULL;
+}
+
+void journal_splice(struct tasks *t, struct journal *j, enum journal_list list, size_t at,
+		    size_t removed, struct span added)
+{
+	const size_t from = journal_offset(j, list) + at, before = journal_offset(j, LIST_END),
+		     after = before - removed + added.len;
+	if (after > before)
+		j->parts = mem_resize(t, j->parts, before, after);
+	uint8_t *bytes = (uint8_t *)j->parts;
+	if (from + removed < before)
+		memmove(bytes + from + added.len, bytes + from + removed, before - from - removed);
+	if (added.len > 0)
+		memcpy(bytes + from, added.data, added.len);
+	if (after < before)
+		j->parts = mem_resize(t, j->parts, before, after);
+}
+
+/* ---- stored bytes ---- */
+
+void journal_charge(struct tasks *t, struct journal *j, uint64_t owner, uint64_t bytes)
+{
+	struct journal_pair *charges = journal_list(j, LIST_CHARGES);
+	if (owner == 0)
+		return;
+	owner_charge(t, owner, (int64_t)bytes);
+	for (uint32_t i = 0; i < j->charge_count; i++) {
+		if (charges[i].key == owner) {
+			charges[i].value += bytes;
+			return;
+		}
+	}
+	journal_splice(t, j, LIST_CHARGES, 0, 0,
+		       span_of(&(struct journal_pair){ owner, bytes }, sizeof *charges));
+	j->charge_count++;
+}
+
+void journal_count_charges(struct tasks *t, const struct journal *j, int64_t sign)
+{
+	const struct journal_pair *charges = journal_list(j, LIST_CHARGES);
+	for (uint32_t i = 0; i < j->charge_count; i++)
+		owner_charge(t, charges[i].key, sign * (int64_t)charges[i].value);
+}
+
+/* ---- children that the journal does not name yet ---- */
+
+bool steps_is_child_key(uint64_t parent, struct span key)
+{
+	enum { STORE_DIGITS = 16 };
+	char id[24];
+	if (parent == 0)
+		return false;
+	const size_t size = (size_t)snprintf(id, sizeof id, "-%llu-", (unsigned long long)parent);
+	return key.len > STORE_DIGITS + size && memcmp(key.data + STORE_DIGITS, id, size) == 0;
+}
+
+uint64_t steps_find_child(const struct tasks *t, uint64_t parent, struct key_name name)
+{
+	const struct journal *j = journal_of(t, parent);
+	const struct journal_pair *keys = j ? journal_list(j, LIST_CHILD_KEYS) : NULL;
+	for (uint32_t i = 0; j && i < j->child_key_count; i++)
+		if (keys[i].key == name.at[0])
+			return keys[i].value;
+	return 0;
+}
+
+void steps_child_accepted(struct tasks *t, const struct submit_view *v, uint64_t child)
+{
+	struct journal *j = journal_of(t, v->life.parent);
+	struct task_head head;
+	char text[256];
+	if (!j || j->child_key_count >= LIMIT_STEP_ENTRIES ||
+	    task_head_decode(v->head, &head, text) != ERR_OK ||
+	    !steps_is_child_key(head.parent, head.key))
+		return;
+	const struct journal_pair pair = { v->once.key.at[0], child };
+	journal_splice(t, j, LIST_CHILD_KEYS, j->child_key_count * sizeof pair, 0,
+		       span_of(&pair, sizeof pair));
+	j->child_key_count++;
+}
+
+void journal_child_stored(struct tasks *t, struct journal *j, uint64_t child)
+{
+	const struct journal_pair *keys = journal_list(j, LIST_CHILD_KEYS);
+	for (uint32_t i = 0; i < j->child_key_count; i++) {
+		if (keys[i].value == child) {
+			journal_splice(t, j, LIST_CHILD_KEYS, i * sizeof *keys, sizeof *keys,
+				       span_of(NULL, 0));
+			j->child_key_count--;
+			return;
+		}
+	}
+}
