@@ -20,7 +20,7 @@ HOUR = 3600
 RELEASE = ROOT / "build/release"
 
 # One program for each main use and language. The full suite has all the others.
-MAIN_SCENARIOS = """daemon cli manual install worker_table_short e2e_conformance e2e_workers e2e_store e2e_scenarios_cluster
+MAIN_SCENARIOS = """daemon cli manual install worker_table_short e2e_workers e2e_store e2e_scenarios_cluster
     e2e_scenarios_blobs e2e_scenarios_events e2e_scenarios_tls e2e_scenarios_permissions e2e_scenarios_http e2e_scenarios_rxon
     e2e_scenarios_bench e2e_scenarios_bench_fleet e2e_scenarios_functions e2e_scenarios_py_package e2e_scenarios_celery node_tests go_tests
     compat_store compat_programs ledger e2e_scenarios_py_steps""".split()
@@ -51,6 +51,12 @@ def build(name: str) -> Job:
         options += ["-DCMAKE_C_COMPILER=clang", "-DCMAKE_CXX_COMPILER=clang++"]
     script = f'cmake --preset {preset} -B build/{name} "$@" && cmake --build build/{name} --parallel {CORES} --target {targets}'
     return Job(name, ["sh", "-c", script, "sh", *options], timeout=HOUR)
+
+
+def in_idle_time(job: Job) -> Job:
+    """A job has a session of its own, and the kernel may share the processors between sessions, so both priorities are lowered."""
+    script = 'echo 19 >/proc/self/autogroup; exec chrt --idle 0 "$@"'
+    return dataclasses.replace(job, command=["sh", "-c", script, "sh", *job.command])
 
 
 @functools.cache
@@ -103,7 +109,7 @@ def analyzer() -> list[Job]:
 
 def crashes() -> list[Job]:
     kill9 = tests("release", "kill9")
-    return [*tests("release", "sim"), *kill9, *under(EPOLL | THREADS, kill9, "_epoll_threads")]
+    return [*tests("release", "sim", *LARGE_UNIT_TESTS), *kill9, *under(EPOLL | THREADS, kill9, "_epoll_threads")]
 
 
 def sanitized() -> list[Job]:
@@ -173,15 +179,15 @@ class Part:
 WAITING = 2 * CORES  # end-to-end tests wait about as long as they compute
 COMMIT = {
     "style": Part("linters, type checkers and style rules", "release", lambda: linters() + tests("release", "tidy")),
-    "unit": Part("unit tests and the fuzzers' corpora", "release", lambda: tests("release", "unit", "corpus"), WAITING),
     "main": Part("each main use and language, the manual, and released programs and data", "release",
                  lambda: tests("release", *MAIN_SCENARIOS), WAITING),
-    "crashes": Part("a few simulator seeds, and kill -9 on both I/O back ends", "release", crashes),
+    "crashes": Part("a few simulator seeds, the large unit tests, and kill -9 on both I/O back ends", "release", crashes),
     "asan-unit": Part("unit tests, corpora and protocol conformance under ASan and UBSan", "asan",
                       lambda: under({"LOG_FAULTS_STRIDE": "5"}, tests("asan", "unit", "corpus", "e2e_conformance", but=LARGE_UNIT_TESTS)),
                       CORES + 1),
 }
 FULL = COMMIT | {
+    "unit": Part("unit tests and the fuzzers' corpora without sanitizers", "release", lambda: tests("release", "unit", "corpus"), WAITING),
     "scenarios": Part("all other scenarios and installation tests", "release", remaining, WAITING),
     "epoll": Part("all scenarios on epoll", "release", lambda: under(EPOLL, tests("release", "e2e")), WAITING),
     "io-threads": Part("all scenarios with I/O threads, and those with faults also on epoll", "release",

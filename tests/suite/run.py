@@ -2,6 +2,7 @@
 
 import argparse
 import collections
+import contextlib
 import dataclasses
 import fcntl
 import hashlib
@@ -14,9 +15,10 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
 
-from jobs import ROOT, Job, Outcome, run_jobs
-from parts import COMMIT, FULL, build, tracked
+from jobs import ROOT, Job, Outcome, Running, run_jobs
+from parts import COMMIT, FULL, build, in_idle_time, tracked
 
 LOGS = ROOT / "build/check"
 DEFAULTS = {
@@ -67,6 +69,19 @@ class Run:
                 self.outcomes[f"build/{job.name}"] = dataclasses.replace(outcome, verdict="failed")
                 show_failure("build", job, outcome)
         return self.built[job.name]
+
+    @contextlib.contextmanager
+    def building_ahead(self, part: str, later_parts: list[str]) -> Iterator[None]:
+        """Tests often wait. The next build that is needed uses that time, and prepare() finishes it."""
+        later = [needed for name in later_parts for needed in FULL[name].builds.split()
+                 if needed not in self.built and needed not in FULL[part].builds.split()]
+        (LOGS / "build").mkdir(exist_ok=True)
+        ahead = Running(in_idle_time(build(later[0])), LOGS / "build" / f"{later[0]}-ahead.log") if later else None
+        try:
+            yield
+        finally:
+            if ahead:
+                ahead.stop()
 
     def part(self, name: str) -> None:
         part, logs = FULL[name], LOGS / name
@@ -148,8 +163,9 @@ def main() -> int:
         for name in arguments.parts:
             shutil.rmtree(LOGS / name, ignore_errors=True)
     run = Run()
-    for name in arguments.parts:
-        run.part(name)
+    for index, name in enumerate(arguments.parts):
+        with run.building_ahead(name, arguments.parts[index + 1:] if name in COMMIT else []):
+            run.part(name)
     run.report(int(time.monotonic() - start))
 
     verdicts = {outcome.verdict for outcome in run.outcomes.values()}
