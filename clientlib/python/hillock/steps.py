@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import contextvars
 import functools
 import inspect
+import itertools
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import Any, cast
@@ -18,6 +18,7 @@ from ._loops._own_loop import COROUTINES
 from ._net._link import log
 from ._policy import Classes, RetryPolicy
 from ._producer._flow import DEDUP
+from ._steps._branches import INSIDE
 from ._steps._entries import NO_DEADLINE, Entry, is_name
 from ._steps._lease import Over
 from ._steps._replay import Replay
@@ -32,7 +33,6 @@ from .task import Task
 from .values import JSON, Codec, checked, decoded, encoded
 
 NAME_MAX = 200  # bytes
-_inside: contextvars.ContextVar[tuple[Steps, str] | None] = contextvars.ContextVar("hillock_step", default=None)
 
 
 class Suspended(BaseException):
@@ -165,7 +165,7 @@ class Steps:
     def receive(self, name: str, *, topic: str | None = None, timeout: Seconds | None = None, returns: Any = Any,
                 codec: Codec = JSON) -> Any:
         """Waits without holding a worker for the oldest unread message of a topic, and returns it. It returns None after the timeout.
-        A message that cannot be decoded counts as read, and raises InvalidInput.
+        A message that cannot be decoded counts as read, and raises InvalidInput. If that ends the task, a redrive takes the next message.
 
         name: the name of the step.
         topic: the topic that the sender gives (default: the name).
@@ -177,9 +177,15 @@ class Steps:
             raise self._misuse(name, f"a topic must have 1 to {TOPIC_MAX} bytes and no control character, got {topic!r:.80}")
 
         async def receive() -> Any:
-            if (message := await self._outcome_of(self._replay.receive(name, topic or name, timeout_ms))).state == "Expired":
-                return None
-            return await _convert(_value, codec, message.value, returns, f'the message of step "{name}"')
+            for number in itertools.count(1):
+                step = f"{name}#{number}" if number > 1 else name
+                if (message := await self._outcome_of(self._replay.receive(step, topic or name, timeout_ms))).state == "Expired":
+                    return None
+                try:
+                    return await _convert(_value, codec, message.value, returns, f'the message of step "{name}"')
+                except Error:
+                    if not self._replay.journal.steps[step].redriven:
+                        raise
         return self._step(name, receive)
 
     def submit(self, name: str, function: Remote[..., Any], /, *args: Any, **named: Any) -> Any:
@@ -257,7 +263,7 @@ class Steps:
             with self._replay.taking_step():
                 return await work()
         self._check_name(name)
-        if (outer := _inside.get()) and outer[0] is self:
+        if (outer := INSIDE.get()) and outer[0] is self:
             raise self._misuse(name, f'it is inside the function of step "{outer[1]}", which a replay does not run; move it out')
         if asyncio._get_running_loop():
             return step()
@@ -283,7 +289,7 @@ class Steps:
         return outcome
 
     async def _call(self, name: str, function: Callable[[], Any]) -> Any:
-        task, inside = asyncio.current_task() if asyncio._get_running_loop() else None, _inside.set((self, name))
+        task, inside = asyncio.current_task() if asyncio._get_running_loop() else None, INSIDE.set((self, name))
         if task:
             self._attempts.add(task)
         try:
@@ -292,7 +298,7 @@ class Steps:
             return await out if task else block(background(COROUTINES), _settled(out))
         finally:
             self._attempts -= {task}
-            _inside.reset(inside)
+            INSIDE.reset(inside)
 
     async def _run(self, name: str, function: Callable[[], Any], policy: RetryPolicy, returns: Any, codec: Codec) -> Any:
         path, attempt = f'the result of step "{name}"', None

@@ -81,6 +81,24 @@ def messages_wait_in_order_and_a_reminder_shares_their_topic(app):
             send()
 
 
+@on_broker
+def a_redrive_goes_past_a_message_that_cannot_be_decoded(app, broker):
+    @app.register
+    def count(ctx: Context):
+        return [ctx.step.receive("number", returns=int), ctx.step.receive("go")]
+    with app:
+        task = count.submit()
+        for bad in ("{", '"seven"'):
+            broker.run("task", "send", task.id, "number", "--payload", bad)
+            wait_until(lambda: task.state == "dead", "the dead letter")
+            broker.run("task", "retry", task.id)
+            wait_until(lambda: task.state == "scheduled", "the next wait")
+        task.send("number", 7)
+        suspended_in(task, "go")
+        task.send("go", 8)
+        equal(task.result(WAIT_S), [7, 8], "the messages")
+
+
 @on_both
 def a_step_has_its_own_attempts_and_one_final_failure(app):
     calls, errors = [], []
@@ -122,7 +140,6 @@ def a_branch_that_waits_does_not_hold_up_another(app):
     @app.register
     def threads(ctx: Context):
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            pool.submit(ctx.step.run, "first", int).result()
             work = pool.submit(lambda: [ctx.step.run(f"work-{n}", lambda: n) for n in range(3)])
             return [ctx.step.receive("go"), work.result()]
     with app:
@@ -486,6 +503,7 @@ def a_broker_without_steps_is_named_as_the_cause(_):
 
 
 main([a_replay_returns_the_stored_values_and_is_no_failure, messages_wait_in_order_and_a_reminder_shares_their_topic,
+      a_redrive_goes_past_a_message_that_cannot_be_decoded,
       a_step_has_its_own_attempts_and_one_final_failure, a_branch_that_waits_does_not_hold_up_another,
       waits_end_in_the_worker_while_another_branch_runs, a_parent_waits_for_all_children_or_the_first, a_cancelled_task_compensates,
       a_cancellation_ends_every_wait_that_had_begun, a_handler_cannot_catch_the_suspension_or_leave_steps_behind,

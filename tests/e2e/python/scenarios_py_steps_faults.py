@@ -88,10 +88,13 @@ def a_cancellation_compensates_and_an_interrupt_does_not(broker):
 def a_run_that_has_lost_its_lease_stores_nothing(app, _):
     second_began, outcomes = threading.Event(), []
 
-    @app.register(attempt_timeout=0.5, concurrency=2)
+    @app.register(attempt_timeout=2 * WAIT_S, concurrency=2)
     def slow(ctx: Context):
         def work():
-            second_began.wait(WAIT_S) if ctx.attempt == 1 else second_began.set()
+            if ctx.attempt == 1:
+                ctx.extend(0.001)  # only this attempt runs out of time
+                second_began.wait(WAIT_S)
+            second_began.set()
             return ctx.attempt
         try:
             return ctx.step.run("work", work)
@@ -99,7 +102,7 @@ def a_run_that_has_lost_its_lease_stores_nothing(app, _):
             outcomes.append(ctx.attempt)
             raise
     with app:
-        assert (task := slow.submit()).result(WAIT_S) > 1
+        equal((task := slow.submit()).result(WAIT_S), 2, "the attempt that has stored the step")
         wait_until(lambda: 1 in outcomes, "the end of the first run")
         equal(journal(task), [("work", "Done")], "the journal")
 
@@ -132,28 +135,32 @@ def many_waits_and_pages_fit_into_a_suspension_and_a_replay(app, _):
         equal(task.result(WAIT_S), (2_000_000, [*range(8)]), "the result")
 
 
-def fails_once_after_many_wake_ups(app, submitter):
+def fails_after_many_wake_ups(app, submitter):
     failures = []
 
-    @app.register(max_attempts=3)
+    @app.register(max_attempts=3, backoff=0)
     def patient(ctx: Context):
+        if ctx.attempt == 6:  # before this delivery has learned that the task has steps
+            failures.append(ctx.attempt)
+            raise OSError("before the steps")
         for n in range(5):
             ctx.step.receive(f"go-{n}")
-        if not failures:
+        if len(failures) == 1:
             failures.append(ctx.attempt)
-            raise OSError("once")
+            raise OSError("after the steps")
         return ctx.step.run("last", lambda: "done")
     with app:
-        task = submitter.patient.submit()
+        task = submitter.submit()  # it does not know the options, so the worker must apply them
         for n in range(5):
             suspended_in(task, f"go-{n}")
             task.send(f"go-{n}")
-        equal((task.result(WAIT_S), failures), ("done", [6]), "the result")
+        equal((task.result(WAIT_S), failures), ("done", [6, 7]), "the result")
+    return task
 
 
 @on_broker
 def wake_ups_use_no_attempts_of_a_retry_policy(app, broker):
-    fails_once_after_many_wake_ups(app, hillock.find("s", url=broker.url))
+    fails_after_many_wake_ups(app, hillock.find("s", "patient", url=broker.url))
 
 
 def wake_ups_are_no_failures_where_the_policy_allows_more_attempts_than_the_queue(_):
@@ -173,9 +180,11 @@ def a_worker_in_a_namespace_needs_only_the_permission_to_serve(scratch):
     with mock.patch.dict(os.environ, HILLOCK_TOKEN=admin):
         token, sender = (broker.ask("principal", "add", name, "--with-token", "--vnets", "lab")["secret"] for name in ("worker", "sender"))
         for action in ("see", "submit", "control"):
-            broker.run("acl", "add", "deny", "worker", action, "*")
+            broker.run("acl", "add", "deny", "worker", action, "*", "--namespace", "lab")
     with new_app(broker.url, token=token, namespace="lab") as app:
-        fails_once_after_many_wake_ups(app, hillock.find("s", url=broker.url, token=sender, namespace="lab"))
+        task = fails_after_many_wake_ups(app, hillock.find("s", "patient", url=broker.url, token=sender, namespace="lab"))
+        with raises("NOT_FOUND"):
+            hillock.find("s", "patient", url=broker.url, token=token, namespace="lab").task(task.id).show()
 
 
 @on_broker

@@ -58,6 +58,8 @@ class Journals:
         if m["attempt"] or verb == "TaskRecord":
             if not task.holder or task.attempt != m["attempt"]:
                 raise error_of("StaleLease", "the lease of the task has ended")
+            if verb == "TaskRecord" and not m["spec"]:
+                raise error_of("InvalidInput" if self.has_steps(task) else "WrongState", "the request has no entries")
             if task.cancelling:
                 raise error_of("Cancelled", "the task was cancelled before its first step")
             self.of(task).begun = True

@@ -17,6 +17,8 @@ class Step:
     outcome_place: int = 0
     deadline: float = math.inf  # in loop time
     failures: int = 0  # of a Run
+    topic: str = ""  # of a Receive that waits
+    redriven: bool = False  # a Redrive has followed its outcome before another step began
 
 
 class Journal:
@@ -59,6 +61,7 @@ class Journal:
             self.scheduled.add(entry.name)
             step.deadline = math.inf if entry.ref == NO_DEADLINE else now + entry.ref / 1000
             step.failures = max(step.failures, entry.attempt)
+            step.topic = entry.value.decode(errors="replace") if entry.kind == "Receive" else ""
             return
         self.scheduled.discard(entry.name)
         step.outcome, step.outcome_place = entry, self.added
@@ -78,8 +81,10 @@ class Journal:
             if arrivals > self.acted:
                 self.child_ends[child] = self.child_ends[child][0], end
         for name, step in list(self.steps.items()):
-            if step.outcome and step.outcome.state in ("Failed", "Cancelled") and step.outcome_place >= self.began_at:
-                del self.steps[name]
+            if step.outcome and step.outcome_place >= self.began_at:
+                step.redriven = True
+                if step.outcome.state in ("Failed", "Cancelled"):
+                    del self.steps[name]
 
     def follows_failure(self, name: str) -> bool:
         """True if this would be the first step to begin since a failure that a redrive can still remove."""

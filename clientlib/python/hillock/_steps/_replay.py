@@ -1,22 +1,23 @@
 """The steps of one delivery: each gets its stored outcome or makes one, and the task suspends when all of them wait.
 
 1. The coroutines run on the link's loop. They run no code of the application, and return entries.
-2. A step is in `active` from the call until its value is decoded. The task can suspend only if all active steps are in `waits`."""
+2. A step is in `active` from the call until its value is decoded. The task can suspend only if all active steps are in `waits`.
+3. A suspension also has the open waits of the journal that this delivery has not reached."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import math
-import threading
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
-from .._loop import Loop, hop, resolve, tell
+from .._loop import hop, resolve, tell
+from .._net._link import log
 from .._net._wire import Table
-from .._waits import RUNNING
 from .._worker._retry import ONCE_BY_WORKER
 from ..errors import Error
+from ._branches import BUSY, UNSURE, Branches
 from ._entries import NO_DEADLINE, Entry, suspension
 from ._lease import Lease, Over
 
@@ -27,7 +28,9 @@ if TYPE_CHECKING:
 STAY = 1.0  # seconds; a wait with less time left stays in the worker
 POLL = 0.5  # seconds between two reads while steps wait in the worker
 QUIET = 0.01  # seconds in which no step must have begun or ended before a suspension
-QUIET_BRANCHES = 0.25  # the same if another branch is likely to be on its way to a step
+PATIENCE, PATIENCE_MAX = 0.25, 8.0  # the same if a branch may be on its way to a step; it doubles with each delivery
+WARN_AFTER = 30.0  # seconds for which a busy branch has kept the task in the worker
+DAY = 86400.0
 
 
 class Wait(NamedTuple):
@@ -43,10 +46,11 @@ class Replay:
         self.job, self.loop, self.lease = job, client._link.loop, Lease(job, client, self.wake_all)
         self.journal = self.lease.journal
         self.used: set[str] = set()
-        self.active: set[object] = set()
+        self.active: dict[object, object] = {}  # the task or thread of each
         self.activity = 0  # it changes whenever a step begins, waits or ends
         self.waits: dict[asyncio.Future[None], Wait] = {}
-        self.branches: set[Loop | int] = set()  # the loops and threads that have taken steps; 0: one that the handler has started
+        self.branches, self.warned = Branches(job), False
+        self.is_mock = client._link.url.startswith("mock://")  # it skips the time for which a task is suspended
         self.watcher: asyncio.Task[None] | None = None
         self.stirred: asyncio.Future[None] | None = None
         self.suspension = b""
@@ -56,14 +60,14 @@ class Replay:
 
     @contextlib.contextmanager
     def taking_step(self) -> Iterator[None]:
-        self.branches.add(asyncio._get_running_loop() or (threading.get_ident() if RUNNING.get() is self.job else 0))
-        self.active.add(step := object())
+        step = object()
+        self.active[step] = self.branches.enter()
         self.activity += 1
         try:
             yield
         finally:
             self.activity += 1
-            self.active.remove(step)
+            del self.active[step]
             if self.waits:
                 tell(self.loop, self.stir)
 
@@ -205,45 +209,80 @@ class Replay:
         return min(wait.deadline for wait in self.waits.values()) - self.loop.time()
 
     def may_suspend(self) -> bool:
-        stay = 0 if self.lease.link.url.startswith("mock://") else STAY  # the mock skips the time for which a task is suspended
-        return 0 < len(self.waits) == len(self.active) and self.time_left() >= stay
+        return 0 < len(self.waits) == len(self.active) and self.time_left() >= (0 if self.is_mock else STAY)
 
-    async def stays_quiet(self) -> bool:
+    def unreached(self) -> tuple[list[Wait], bool]:
+        """Returns the waits of earlier deliveries that this one has not reached, and whether one of them could go on."""
+        journal, waits, overdue = self.journal, [], False
+        for name in journal.scheduled - self.used:
+            step = journal.steps[name]
+            has_arrived = journal.next_message(step.topic) is not None if step.topic else step.kind == "Wait" and bool(journal.child_ends)
+            is_due = step.deadline <= self.loop.time()
+            overdue = overdue or has_arrived or is_due or journal.cancels(name)
+            if step.topic or not is_due:
+                waits.append(Wait(step.kind, name, step.topic, math.inf if is_due else step.deadline, int(step.kind == "Wait")))
+        return waits, overdue
+
+    async def rest(self, seconds: float) -> asyncio.Future[None]:
+        """Ends early if a step begins to wait or ends. Returns the future that tells so."""
+        self.stirred = self.loop.create_future()
+        await asyncio.wait([self.stirred], timeout=seconds)
+        return self.stirred
+
+    async def stays_quiet(self, seconds: float) -> bool:
         """Gives the other branches of the handler the time to begin their next step."""
         async def turns() -> None:
             for _ in range(10):
                 await asyncio.sleep(0)
-        before, branches = self.activity, self.branches.copy()
-        has_threads = len(branches) > 1 or 0 in branches
-        self.stirred = self.loop.create_future()
-        await asyncio.wait([self.stirred], timeout=QUIET_BRANCHES if has_threads or self.journal.scheduled - self.used else QUIET)
-        for loop in branches if self.activity == before else ():
-            if isinstance(loop, Loop) and loop.is_running():  # it may be too busy to have run them yet
-                await asyncio.wait([asyncio.ensure_future(hop(loop, turns())), self.stirred], return_when=asyncio.FIRST_COMPLETED)
+        before = self.activity
+        stirred = await self.rest(seconds)
+        for loop in self.branches.loops() if self.activity == before else ():  # it may be too busy to have run them yet
+            await asyncio.wait([asyncio.ensure_future(hop(loop, turns())), stirred], return_when=asyncio.FIRST_COMPLETED)
         return self.activity == before
 
     async def watch(self) -> None:
         """Runs while steps wait. It suspends the task, or else looks for arrivals."""
-        next_read = self.loop.time() + POLL
+        next_read, quiet = self.loop.time() + POLL, 0.0
         with contextlib.suppress(Error, Over):  # the waiting steps get it from `Lease.check`
             while self.waits:
                 self.lease.check()
+                pause = min(max(quiet / 4, QUIET), POLL)
                 if not self.may_suspend():
-                    self.stirred = self.loop.create_future()
-                    await asyncio.wait([self.stirred], timeout=next_read - self.loop.time())
-                elif await self.stays_quiet() and self.may_suspend():
-                    self.suspend()
+                    quiet = 0
+                    await self.rest(next_read - self.loop.time())
+                elif await self.stays_quiet(pause) and self.may_suspend():
+                    self.suspend_if_idle(quiet := quiet + pause)
+                else:
+                    quiet = 0
                 if self.waits and self.loop.time() >= next_read:
                     await self.lease.read(next(iter(self.waits.values())).name, ask=True)
                     next_read = self.loop.time() + POLL
         self.wake_all()
 
-    def suspend(self) -> None:
+    def suspend_if_idle(self, quiet: float) -> None:
+        """If the handler may have more to do, the task is delivered again after a pause that doubles, and then gets more time."""
+        before, (state, branch) = self.activity, self.branches.examine(set(self.active.copy().values()))
+        if state == BUSY:
+            if quiet >= WARN_AFTER and not self.warned:
+                self.warned = True
+                log.warning("task %d (%s) cannot suspend, because %s is busy outside of steps", self.job.task, self.job.type, branch)
+            return
+        unreached, overdue = self.unreached()
+        growth, again = 2.0 ** min(self.job.attempt - 1, 20), math.inf
+        if overdue or state == UNSURE:
+            if quiet < min(PATIENCE * growth, PATIENCE_MAX, self.job._execution_ms / 2000 or math.inf):
+                return
+            if not self.is_mock or PATIENCE * growth < PATIENCE_MAX:
+                again = min(growth / 2, DAY)
+        if self.activity == before:
+            self.suspend([*self.waits.values(), *unreached], again)
+
+    def suspend(self, waits: list[Wait], longest: float) -> None:
         self.lease.check()
-        waits, left = self.waits.values(), self.time_left()
+        left = min(min(wait.deadline for wait in waits) - self.loop.time(), longest)
         if self.job._once == ONCE_BY_WORKER:
-            raise self.lease.fail(next(iter(waits)).name, "the function has at_most_once, so its worker would refuse the delivery after "
-                                                          "the wait; first run `hillock queue set QUEUE --redelivery never`")
+            raise self.lease.fail(waits[0].name, "the function has at_most_once, so its worker would refuse the delivery after "
+                                                 "the wait; first run `hillock queue set QUEUE --redelivery never`")
         self.suspension = suspension(NO_DEADLINE if left == math.inf else math.ceil(max(left, 0) * 1000), self.journal.arrivals,
                                      min((wait.children for wait in waits if wait.children), default=0),
                                      [(wait.kind, wait.topic or wait.name) for wait in waits])

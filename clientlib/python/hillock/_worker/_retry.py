@@ -17,7 +17,6 @@ from .._failure import TEXT_MAX, Failed, Failure, failure_of
 from .._net._link import PASSING, log
 from .._net._wire import ENUMS
 from .._producer._flow import has_flow
-from .._steps._entries import unpack
 from ..errors import DETAILS, Cancelled, Error, Internal, Transient, error_of
 
 if TYPE_CHECKING:
@@ -71,21 +70,17 @@ class Failures:
             return 0
         return max(job.attempt - attempt - 1 - bin(self.put_back.get(job.task, 0) >> attempt + 1).count("1"), 0)
 
-    async def has_steps(self, job: Context) -> bool:
-        link = self.worker.link
-        if job._has_steps or job.attempt == 1 or not link.welcome["features"] & ENUMS["Feature"]["Steps"]:
-            return job._has_steps
-        pages = (await link.request("TaskJournal", {"tasks": [job.task]}, 30))["specs"]
-        return any(not entry.is_arrival for page in pages for entry in unpack(page["bytes"]))
-
     async def probe_steps(self, job: Context) -> bool:
-        """As `has_steps`, without the permission "see". The error for an empty write tells whether the task has steps."""
+        """True if the task has begun its steps, in any delivery. The error for an empty write tells that, and needs no permission."""
         link, (task, attempt, epoch) = self.worker.link, job._ref
-        if not job._has_steps and job.attempt > 1 and link.welcome["features"] & ENUMS["Feature"]["Steps"]:
+        while not job._has_steps and job.attempt > 1 and link.welcome["features"] & ENUMS["Feature"]["Steps"]:
             try:
                 await link.request("TaskRecord", {"tasks": [task], "attempt": attempt, "epoch": epoch}, 30)
+                break
             except Error as error:
-                return error.name == "INVALID_INPUT"
+                if error.name not in (*PASSING, "NETWORK", "TIMEOUT") or link.over:
+                    return error.name == "INVALID_INPUT"
+            await asyncio.sleep(0.2)
         return job._has_steps
 
     async def history(self, job: Context) -> History:
@@ -94,12 +89,12 @@ class Failures:
             try:
                 info = (await self.worker.link.request("TaskShow", {"tasks": [job.task]}, 30))["tasks"][0]
                 at_limit = 0 < info["max_attempts"] <= info["failed"] + 1
-                if at_limit and self.limit(job) > info["max_attempts"] and await self.has_steps(job):
+                if at_limit and self.limit(job) > info["max_attempts"] and await self.probe_steps(job):
                     at_limit = False
                 break
             except Error as error:
                 if error.name == "PERMISSION" or (error.name not in (*PASSING, "NETWORK", "TIMEOUT")) or self.worker.link.over:
-                    if error.name == "PERMISSION" and await self.probe_steps(job):
+                    if await self.probe_steps(job):
                         return History(0)
                     if not self.warned:
                         log.warning("%s: the retry policy cannot read the attempts of task %d (%s), so it counts deliveries instead; "
