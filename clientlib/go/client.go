@@ -43,6 +43,7 @@ type Client struct {
 
 	inlineMax atomic.Int64 // the largest payload that is sent without a blob; 0 before the first WELCOME
 	drained   atomic.Bool  // by an operator
+	lateTasks lateTasks
 
 	mu        sync.Mutex
 	parts     []part

@@ -209,11 +209,20 @@ type ReceiveOptions struct {
 // Receive is a step that takes the oldest message of a topic, even one that Task.Send or Client.Send has sent before the call.
 // If there is none, it waits like Sleep. After the timeout, ok is false. options can be nil.
 //
-// A message that does not fit T is consumed, and the error matches ErrInvalidInput. See Step for the name and the other errors.
+// A message that does not fit T is consumed, and the error matches ErrInvalidInput. If that ends the task, a redrive takes the next
+// message. See Step for the name and the other errors.
 func Receive[T any](ctx context.Context, job *Job, name string, options *ReceiveOptions) (message T, ok bool, err error) {
-	o := orZero(options)
-	topic := orDefault(o.Topic, name)
-	s, outcome, err := job.step(ctx, wire.StepKindReceive, name, func(s *steps, state *stepState) error {
+	return receiveMessage[T](ctx, job, name, 1, orZero(options))
+}
+
+// receiveMessage is one round of Receive. Each round after the first is a step of its own.
+func receiveMessage[T any](ctx context.Context, job *Job, base string, round int, o ReceiveOptions) (message T, ok bool, err error) {
+	name, topic := base, orDefault(o.Topic, base)
+	if round > 1 {
+		name = fmt.Sprintf("%s#%d", base, round)
+	}
+	nameMax := stepNameMax + len(name) - len(base)
+	s, outcome, err := job.stepWithLimit(ctx, wire.StepKindReceive, name, nameMax, func(s *steps, state *stepState) error {
 		if !validStepName(topic, topicMax) {
 			return s.misuse(name, "its topic must have 1 to %d bytes and no control character", topicMax)
 		}
@@ -238,13 +247,15 @@ func Receive[T any](ctx context.Context, job *Job, name string, options *Receive
 		return message, false, err
 	}
 	s.mu.Lock()
-	taken := s.messages[outcome.Ref]
+	taken, redriven := s.messages[outcome.Ref], s.states[name].redriven
 	if taken == nil {
 		err = s.misuse(name, "its message is not in the journal")
 	}
 	s.mu.Unlock()
 	if err == nil {
-		message, err = decodeStep[T](s, name, "the message", taken)
+		if message, err = decodeStep[T](s, name, "the message", taken); err != nil && redriven {
+			return receiveMessage[T](ctx, job, base, round+1, o)
+		}
 	}
 	return message, err == nil, err
 }

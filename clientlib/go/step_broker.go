@@ -124,7 +124,10 @@ func (b *brokerJournal) stop(cause *Error) {
 		if job.more().limit != nil {
 			job.rare.limit.Stop()
 		}
-		job.rare.limit = l.c.after(job.from.handler.w.hungAfter, func() {
+		job.rare.limit = time.AfterFunc(job.from.handler.w.hungAfter, func() {
+			job.steps.Load().giveUpOnHandler()
+			l.c.mu.Lock()
+			defer l.c.mu.Unlock()
 			if !job.settled {
 				l.c.warn("hillock: a handler has not returned after ErrSuspended", job.logAttributes()...)
 				l.settle(job, job.interruption())

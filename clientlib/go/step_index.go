@@ -17,6 +17,8 @@ type stepState struct {
 	scheduled int        // the position of its first Scheduled entry, or 0
 	deadline  time.Time  // of its wait; zero for none
 	failures  int        // of a Run
+	topic     string     // of a Receive that waits
+	redriven  bool       // a Receive whose outcome a Redrive has followed before another step began
 	unlisted  bool       // a Run or Child in progress without a durable entry
 	listed    bool       // listOthers has given it one
 	used      bool       // by this delivery
@@ -43,6 +45,7 @@ type journalIndex struct {
 	hadCancel   bool         // there is a Cancel, so a replay can meet a cancelled step even after a Redrive
 	cancelledAt int          // the position of the first Cancelled entry after that Cancel, or 0
 	redrivable  []*stepState // they have failed or were cancelled, and no other step has begun since
+	received    []*stepState // the same for those that have taken a message
 	waitedAt    uint64       // the arrivals before the last outcome of a Wait
 	actedAt     uint64       // the same for the last one that a step has followed
 }
@@ -75,6 +78,9 @@ func (x *journalIndex) addArrival(entry *wire.Step, number uint64) {
 		for _, state := range x.redrivable {
 			delete(x.states, state.name)
 		}
+		for _, state := range x.received {
+			state.redriven = true
+		}
 		for _, end := range x.childEnds {
 			if end.latest != nil && end.arrivals > x.actedAt {
 				end.Step = end.latest
@@ -104,12 +110,15 @@ func isListing(entry *wire.Step) bool {
 // add adds an entry of a step that has no outcome.
 func (x *journalIndex) add(state *stepState, entry *wire.Step, now time.Time) {
 	if x.position++; state.scheduled == 0 && !state.listed {
-		x.redrivable, x.actedAt = nil, x.waitedAt
+		x.redrivable, x.received, x.actedAt = nil, nil, x.waitedAt
 	}
 	switch {
 	case entry.State == wire.TaskStateScheduled:
 		state.scheduled, state.deadline = orDefault(state.scheduled, x.position), time.Time{}
 		state.failures = max(state.failures, int(entry.Attempt))
+		if state.kind == wire.StepKindReceive {
+			state.topic = string(entry.Value)
+		}
 		if entry.Ref != wire.NoDeadline {
 			state.deadline = now.Add(fromMilliseconds(entry.Ref))
 		}
@@ -117,7 +126,7 @@ func (x *journalIndex) add(state *stepState, entry *wire.Step, now time.Time) {
 	case entry.State == wire.TaskStateCancelled && x.cancelling:
 		x.cancelledAt = orDefault(x.cancelledAt, x.position)
 	case entry.State == wire.TaskStateDone && entry.Kind == wire.StepKindReceive:
-		x.taken[entry.Ref] = true
+		x.taken[entry.Ref], x.received = true, append(x.received, state)
 	}
 	if entry.State == wire.TaskStateFailed || entry.State == wire.TaskStateCancelled {
 		x.redrivable = append(x.redrivable, state)

@@ -50,20 +50,21 @@ type steps struct {
 
 	mu sync.Mutex
 	journalIndex
-	cursor    uint64
-	loaded    bool         // the entries of earlier deliveries are in the index
-	refused   error        // why no step can run any more
-	active    int          // calls of step functions that have not returned
-	unclaimed int          // steps that wait since an earlier delivery, and that this one has not reached
-	stored    bool         // this delivery has added an entry
-	runs      []*stepState // the Run and Child steps that have started since the last failure was stored
+	cursor  uint64
+	loaded  bool         // the entries of earlier deliveries are in the index
+	refused error        // why no step can run any more
+	active  int          // calls of step functions that have not returned
+	stored  bool         // this delivery has added an entry
+	runs    []*stepState // the Run and Child steps that have started since the last failure was stored
 	waits
+	branches
 
 	suspension atomic.Pointer[report]
 }
 
-func newSteps(job *Job, c *Client, j journal, now func() time.Time) *steps {
-	return &steps{job: job, client: c, journal: j, now: now, journalIndex: newJournalIndex(), waits: newWaits()}
+func newSteps(job *Job, c *Client, j journal, now func() time.Time, late *lateTasks) *steps {
+	return &steps{job: job, client: c, journal: j, now: now, journalIndex: newJournalIndex(), waits: newWaits(),
+		branches: branches{late: late, unreached: map[*stepState]bool{}}}
 }
 
 // openSteps creates the job's steps on first use.
@@ -78,7 +79,7 @@ func (j *Job) openSteps(name string) (*steps, error) {
 		return nil, misfit("step %q: steps need a single task, and cannot run in a call or a batch handler", name)
 	default:
 		j.tell(func(*leases, *Job) {}) // reports the Start
-		j.steps.CompareAndSwap(nil, newSteps(j, j.client(), &brokerJournal{job: j}, time.Now))
+		j.steps.CompareAndSwap(nil, newSteps(j, j.client(), &brokerJournal{job: j}, time.Now, &j.client().lateTasks))
 	}
 	return j.steps.Load(), nil
 }
@@ -90,6 +91,12 @@ func validStepName(name string, most int) bool {
 // step returns the outcome of a step, unless that is Cancelled. If there is none yet, it calls perform with steps.mu held, which must
 // store one or return an error.
 func (j *Job) step(ctx context.Context, kind wire.StepKind, name string, perform func(*steps, *stepState) error) (
+	*steps, *wire.Step, error) {
+	return j.stepWithLimit(ctx, kind, name, stepNameMax, perform)
+}
+
+// stepWithLimit is step for a name of up to nameMax bytes.
+func (j *Job) stepWithLimit(ctx context.Context, kind wire.StepKind, name string, nameMax int, perform func(*steps, *stepState) error) (
 	*steps, *wire.Step, error) {
 	s, err := j.openSteps(name)
 	if err != nil {
@@ -105,8 +112,9 @@ func (j *Job) step(ctx context.Context, kind wire.StepKind, name string, perform
 	defer func() {
 		s.active--
 		s.moved()
+		s.noteSuspendedCaller()
 	}()
-	state, err := s.claim(ctx, kind, name)
+	state, err := s.claim(ctx, kind, name, nameMax)
 	switch {
 	case err != nil || state.outcome != nil:
 	case s.mustCancel(state):
@@ -128,8 +136,8 @@ func (j *Job) step(ctx context.Context, kind wire.StepKind, name string, perform
 }
 
 // claim reserves the name for one call of this delivery.
-func (s *steps) claim(ctx context.Context, kind wire.StepKind, name string) (*stepState, error) {
-	if !validStepName(name, stepNameMax) {
+func (s *steps) claim(ctx context.Context, kind wire.StepKind, name string, nameMax int) (*stepState, error) {
+	if !validStepName(name, nameMax) {
 		return nil, s.misuse(clip(name, stepNameMax), "a name must have 1 to %d bytes and no control character", stepNameMax)
 	}
 	if ctx.Value(insideStepKey{}) == s || (s.active > len(s.parked)+1 && insideStep()) {
@@ -148,9 +156,8 @@ func (s *steps) claim(ctx context.Context, kind wire.StepKind, name string) (*st
 	case state.kind != kind:
 		return nil, s.misuse(name, "it is stored with the kind %s, and now has the kind %s; give the new step another name",
 			strings.ToLower(state.kind.String()), strings.ToLower(kind.String()))
-	case state.outcome == nil:
-		s.unclaimed--
 	}
+	delete(s.unreached, state)
 	state.used = true
 	return state, s.refusal()
 }
@@ -210,9 +217,10 @@ func (s *steps) read(name string, needed func() bool) error {
 	}
 	if !s.loaded {
 		s.loaded = true
+		s.lateBefore, s.wasLate = s.late.take(s.job.ID())
 		for _, state := range s.states {
 			if state.outcome == nil {
-				s.unclaimed++
+				s.unreached[state] = true
 			}
 		}
 	}
@@ -331,6 +339,7 @@ func (s *steps) verdict(err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.refused != nil {
+		s.noteInterruptedBranch(err)
 		return s.refused
 	}
 	return err
@@ -343,6 +352,8 @@ func (s *steps) end(err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.refused != nil {
+		s.noteInterruptedBranch(err)
+		s.reported = true
 		return s.refused
 	}
 	if s.refuse(errJobEnded); cancelled && s.hadCancel {

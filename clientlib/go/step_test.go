@@ -526,10 +526,13 @@ func TestStepsNeedOnlyThePermissionToServe(t *testing.T) {
 	succeeds(t, ops.Request(ctx, "rule add", map[string]any{"Name": "worker", "Spec": rule}, nil))
 	c := connectWith(t, Config{URL: broker.URL(), Token: secret, Namespace: "lab"})
 
-	var failed atomic.Bool
+	var failed, failedEarly atomic.Bool
 	large := strings.Repeat("x", 2000)
 	serveWith(t, c, Define[none, bool]("limited", WithMaxAttempts(2)), HandlerOptions{Backoff: noPause},
 		func(ctx context.Context, job *Job, _ none) (bool, error) {
+			if job.Attempt() > 2 && !failedEarly.Swap(true) {
+				return false, errors.New("before this delivery has learned that the task has steps")
+			}
 			text, _ := Step(ctx, job, "large", func(context.Context) (string, error) { return large, nil })
 			_, _ = awaitMessage(ctx, job, "a")
 			if _, err := awaitMessage(ctx, job, "b"); err == nil && !failed.Swap(true) {
@@ -543,7 +546,7 @@ func TestStepsNeedOnlyThePermissionToServe(t *testing.T) {
 		waitForState(t, task, StateScheduled)
 		succeeds(t, task.Send(ctx, topic, "", nil))
 	}
-	same(t, got(task.Result(ctx))(t), true)
+	same(t, got(task.Result(ctx))(t) && failedEarly.Load(), true)
 	_, err := c.showTask(ctx, task.ID)
 	failsWith(t, err, ErrNotFound)
 }

@@ -22,10 +22,8 @@ const (
 	linesMax     = 1024 // bytes that tell the broker what a task waits for
 
 	// Parallel branches get this many ticks to begin their next step. A stall of the whole process counts as only one.
-	// They get longer to reach a step that is already waiting, because the suspension would leave out its deadline and its topic.
-	quietTicks   = 5
-	patientTicks = 250
-	quietTick    = 2 * time.Millisecond
+	quietTicks = 5
+	quietTick  = 2 * time.Millisecond
 )
 
 // errSuspended is the cause with which the context of a suspended job ends.
@@ -145,14 +143,20 @@ func (s *steps) supervise(name string) {
 		if moves != s.moves {
 			quiet, moves = 0, s.moves
 		}
+		polling := false
 		switch able := s.canSuspend(); {
-		case able && quiet >= quietTicks && (s.unclaimed == 0 || quiet >= patientTicks):
+		case able && quiet >= quietTicks && time.Duration(quiet)*quietTick >= s.patience():
 			s.suspend()
 		case able:
-			s.unlocked(func() { time.Sleep(quietTick) })
-			quiet++
+			ticks := 1 + quiet/16 // a long patience needs no precision
+			s.unlocked(func() { time.Sleep(time.Duration(ticks) * quietTick) })
+			quiet += ticks
+			select {
+			case <-poll.C:
+				polling = true
+			default:
+			}
 		default:
-			polling := false
 			s.unlocked(func() {
 				select {
 				case <-poll.C:
@@ -160,14 +164,14 @@ func (s *steps) supervise(name string) {
 				case <-s.idle:
 				}
 			})
-			_ = s.read(name, func() bool { return polling && s.waiting > 0 && s.refused == nil }) // an error refuses all steps
 		}
+		_ = s.read(name, func() bool { return polling && s.waiting > 0 && s.refused == nil }) // an error refuses all steps
 	}
 	s.supervised = false
 }
 
 func (s *steps) canSuspend() bool {
-	if len(s.parked) < s.active || len(s.parked) == 0 {
+	if len(s.parked) < s.active || len(s.parked) == 0 || s.holds > 0 {
 		return false
 	}
 	soon := s.now()
@@ -185,8 +189,15 @@ func (s *steps) canSuspend() bool {
 func (s *steps) suspend() {
 	s.suspended = wire.StepSuspend{DelayMs: wire.NoDeadline, Arrivals: uint32(s.arrivals)}
 	var topics, others []string
+	waits := s.unreachedWaits()
 	for w := range s.parked {
-		if deadline := w.state.deadline; !deadline.IsZero() {
+		waits = append(waits, w)
+	}
+	if s.isOverdue() {
+		s.suspended.DelayMs = s.recheckDelay()
+	}
+	for _, w := range waits {
+		if deadline := w.state.deadline; !deadline.IsZero() && (w.state.used || deadline.After(s.now())) {
 			s.suspended.DelayMs = min(s.suspended.DelayMs, toMilliseconds(deadline.Sub(s.now())))
 		}
 		if w.children != nil {
@@ -212,18 +223,11 @@ func (s *steps) suspend() {
 	s.prepareSuspension()
 	s.refuse(ErrSuspended)
 	s.journal.stop(errSuspended)
+	s.suspendedAt = time.Now()
+	time.Sleep(quietTick) // a group of goroutines returns its first error, which should be that of a branch that has been interrupted
 }
 
 func (s *steps) prepareSuspension() {
 	item := wire.ReportItem{Verb: wire.ReportVerbRelease, Flags: wire.ReportFlagSuspend}
 	s.suspension.Store(&report{item, wire.MarshalSuspend(s.suspended, s.lines)})
-}
-
-// noteLateStep wakes the task at once if a parallel branch may have missed the suspension only because it was slow. That needs progress
-// in this delivery, so a handler that goes on after every suspension costs one more replay, and does not loop.
-func (s *steps) noteLateStep(name string) {
-	if state := s.states[name]; s.refused == ErrSuspended && s.stored && (state == nil || !state.used) {
-		s.suspended.DelayMs = 0
-		s.prepareSuspension()
-	}
 }

@@ -66,6 +66,28 @@ func TestStepsWait(t *testing.T) {
 		same(t, got(task.Result(ctx))(t), []string{"first", "bad", "last", "extra"})
 	})
 
+	t.Run("a_redrive_goes_past_a_message_that_cannot_be_decoded", func(t *testing.T) {
+		task := startRun(t, c, func(ctx context.Context, job *Job) (string, error) {
+			first, err := awaitMessage(ctx, job, "text")
+			if err != nil {
+				return "", err
+			}
+			second, err := awaitMessage(ctx, job, "go")
+			return first + second, err
+		})
+		for _, bad := range []any{Raw("{"), 7} {
+			succeeds(t, task.Send(ctx, "text", bad, nil))
+			waitForState(t, task, StateDead)
+			redrive(t, task)
+			waitForState(t, task, StateScheduled)
+		}
+		succeeds(t, task.Send(ctx, "text", "a", nil))
+		waitForEntry(t, task, "go:scheduled")
+		waitForState(t, task, StateScheduled)
+		succeeds(t, task.Send(ctx, "go", "b", nil))
+		same(t, got(task.Result(ctx))(t), "ab")
+	})
+
 	t.Run("bad_messages_are_refused", func(t *testing.T) {
 		for text, to := range map[string]Recipient{"either an ID": {Type: "t"}, "or a Type": {ID: 1, Type: "t"}, "NOT_FOUND": {ID: 1 << 40}} {
 			_, err := c.Send(ctx, to, "go", 1, nil)
@@ -270,6 +292,40 @@ func TestStepsWithChildren(t *testing.T) {
 		failsWith(t, errorOf(t, task), ErrDependency, "dead letter", `step "child-1"`, "negative")
 		same(t, receive(t, seen), "[x ] INVALID_INPUT failed")
 		same(t, len(seen), 0)
+	})
+
+	t.Run("a_redrive_takes_the_result_of_a_repaired_child_unless_the_parent_has_acted", func(t *testing.T) {
+		fragile, submitted := Define[none, int]("fragile"), make(chan uint64, 100)
+		serveWith(t, c, fragile, HandlerOptions{}, func(_ context.Context, job *Job, _ none) (int, error) {
+			if job.Attempt() == 1 {
+				return 0, Permanent(errors.New("broken"))
+			}
+			return 7, nil
+		})
+		parent := typeOf[bool, []int](t)
+		serveWith(t, c, parent, HandlerOptions{}, func(ctx context.Context, job *Job, compensates bool) ([]int, error) {
+			one, _ := fragile.SubmitChild(ctx, job, "child", none{})
+			if job.Attempt() == 1 {
+				submitted <- one.ID
+			}
+			outputs, err := WaitAll(ctx, job, "all", []Child[int]{one})
+			if err != nil && compensates {
+				_, _ = new(effects).step(ctx, job, "refund")
+			}
+			return outputs, err
+		})
+		for _, compensates := range []bool{false, true} {
+			task := got(parent.Submit(ctx, c, compensates))(t)
+			waitForState(t, task, StateDead)
+			repaired := fragile.Task(c, receive(t, submitted))
+			redrive(t, repaired)
+			waitForState(t, repaired, StateDone)
+			if redrive(t, task); compensates {
+				failsWith(t, errorOf(t, task), "broken")
+			} else {
+				same(t, got(task.Result(ctx))(t), []int{7})
+			}
+		}
 	})
 
 	t.Run("a_child_without_its_entry_is_not_submitted_again", func(t *testing.T) {

@@ -29,6 +29,7 @@ type TestWorker struct {
 	handlers map[string]func(context.Context, *Job) error
 	tasks    []*testTask
 	elapsed  time.Duration
+	late     lateTasks
 }
 
 // NewTestWorker returns a TestWorker without handlers. Add them with TaskType.HandleTest.
@@ -209,7 +210,7 @@ func (w *TestWorker) runNext(ctx context.Context, until time.Duration) bool {
 	job := NewTestJob(TestJob{ID: task.id, Attempt: task.deliveries, Queue: orDefault(task.head.Queue, task.head.Type)})
 	job.from.head, job.input = &task.head, slices.Clone(task.input)
 	now := clockOrigin.Add(w.elapsed)
-	s := newSteps(job, nil, &testJournal{task, job}, func() time.Time { return now })
+	s := newSteps(job, nil, &testJournal{task, job}, func() time.Time { return now }, &w.late)
 	job.steps.Store(s)
 	call := w.handlers[task.head.Type]
 	f, err := func() (*failure, error) {
