@@ -19,6 +19,10 @@ export interface StepState {
   failures: number;
   /** It was waiting when another step took the cancellation, so it ends as Cancelled too. */
   doomed: boolean;
+  /** The topic of a Receive that waits. */
+  topic?: string;
+  /** It has taken a message, and a Redrive has followed before another step began. */
+  redriven?: boolean;
 }
 
 export class History {
@@ -37,6 +41,8 @@ export class History {
   readonly #taken = new Set<number>();
   /** The Failed and Cancelled steps after whose outcome no step has begun. */
   #redrivable: string[] = [];
+  /** The same for those that have taken a message. */
+  #received: StepState[] = [];
   /** The number of arrivals before the last outcome of a Wait, and the same for the last one that a step has followed. */
   #waited = 0;
   #acted = 0;
@@ -85,18 +91,23 @@ export class History {
     if (!step) {
       this.steps.set(entry.name, (step = { kind: entry.kind, deadline: 0, failures: 0, doomed: false }));
       this.#redrivable = [];
+      this.#received = [];
       this.#acted = this.#waited;
     }
     if (step.outcome || (entry.kind === StepKind.Run && entry.state === TaskState.Scheduled && !entry.attempt && !entry.code)) return;
     if (entry.state === TaskState.Scheduled) {
       step.deadline = entry.ref === NO_DEADLINE ? Infinity : now + Number(entry.ref);
       step.failures = Math.max(step.failures, entry.attempt);
+      if (entry.kind === StepKind.Receive) step.topic = Buffer.from(entry.value).toString();
       return;
     }
     step.outcome = { entry, number };
     if (entry.state === TaskState.Failed || entry.state === TaskState.Cancelled) this.#redrivable.push(entry.name);
     if (entry.kind === StepKind.Wait) this.#waited = this.arrivals;
-    if (entry.kind === StepKind.Receive && entry.state === TaskState.Done) this.#taken.add(Number(entry.ref));
+    if (entry.kind === StepKind.Receive && entry.state === TaskState.Done) {
+      this.#taken.add(Number(entry.ref));
+      this.#received.push(step);
+    }
     if (entry.state !== TaskState.Cancelled || !this.#cancelIsDue) return;
     this.#cancelIsDue = false;
     for (const other of this.steps.values()) other.doomed = !other.outcome;
@@ -106,6 +117,7 @@ export class History {
     this.#cancelling = this.#cancelIsDue = false;
     for (const name of this.#redrivable.splice(0)) this.steps.delete(name);
     for (const step of this.steps.values()) step.doomed = false;
+    for (const step of this.#received) step.redriven = true;
     for (const [child, { arrivals, entry }] of this.#failedChildren) if (arrivals > this.#acted) this.childEnds.get(child)!.entry = entry;
   }
 }

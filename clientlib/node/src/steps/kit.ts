@@ -60,6 +60,7 @@ class MemoryTask implements TestTask {
   suspension: Suspension | undefined;
   readonly #entries: Entry[] = [];
   readonly #messageKeys = new Set<string>();
+  readonly #lateTasks = new Map<string, number>();
   #arrivals = 0;
 
   constructor(
@@ -149,7 +150,13 @@ class MemoryTask implements TestTask {
     return {
       shortWait: 0,
       keyPrefix: `${"0".repeat(16)}-${this.id}`,
+      attempt: this.deliveries,
+      timeLimit: Infinity,
+      lateTasks: this.#lateTasks,
       now: () => world.now(),
+      wake: () => {
+        if (this.suspension && !this.outcome) this.due = world.now();
+      },
       read: (cursor) => {
         const left = (entry: Entry): bigint => BigInt(Math.max(entry.timeMs + Number(entry.ref) - world.now(), 0));
         const entries = this.#entries.slice(cursor).map((entry) => (hasDeadline(entry) ? { ...entry, ref: left(entry) } : entry));

@@ -15,8 +15,9 @@ import { enumName, ErrorCode, PayloadKind, StepKind, TaskState } from "../wire/i
 import { classify, clip, RETRIED } from "../worker/failure.js";
 import { checkName, codecOf, entryOf, NO_DEADLINE, type Entry } from "./entries.js";
 import { replayed, StepFailed } from "./errors.js";
+import type { StepState } from "./history.js";
 import { Journal, type JournalStore } from "./journal.js";
-import { Scheduler, type SchedulerHost } from "./scheduler.js";
+import { Scheduler, type SchedulerHost, type Unreached } from "./scheduler.js";
 import type { Child, ReceiveOptions, RunOptions, Steps } from "./types.js";
 
 const { Cancelled, Done, Expired, Failed, Scheduled } = TaskState;
@@ -26,8 +27,6 @@ const NOT_FOR_CHILDREN = ["key", "parent", "unique", "debounce", "latest"] as co
 
 /** The broker, or the test kit. */
 export interface StepHost extends JournalStore, SchedulerHost {
-  /** The store's number and the task's id, as a step's key begins. */
-  readonly keyPrefix: string;
   /** Stores a large value as a blob. */
   pack(data: Uint8Array): Payload | Promise<Payload>;
   /** Returns the content of a blob, or its reference if the codec wants that. */
@@ -70,6 +69,7 @@ export class Replay {
   readonly api = {
     run: (name: string, fn: () => unknown, options: RunOptions = {}) => this.#step(name, StepKind.Run, () => this.#run(name, fn, options)),
     key: (name: string) => this.#key(name),
+    hold: (work: PromiseLike<unknown>) => this.#scheduler.hold(work),
     sleep: (name: string, time: number | Date) => this.#step(name, StepKind.Sleep, () => this.#sleep(name, time)),
     receive: (name: string, options: ReceiveOptions = {}) => this.#step(name, StepKind.Receive, () => this.#receive(name, options)),
     submit: (name: string, task: AnyDefinition | string, input: unknown, options: TaskOptions<never> = {}) =>
@@ -81,8 +81,7 @@ export class Replay {
   constructor(private readonly host: StepHost) {
     this.#journal = new Journal(host, () => this.#scheduler.wakeAll());
     const readOn = (): void => void this.#orAbort(this.#journal.refresh()).catch(() => undefined);
-    const hasUnreached = (): boolean => [...this.#journal.history.steps].some(([name, step]) => !step.outcome && !this.#names.has(name));
-    this.#scheduler = new Scheduler(host, () => this.#journal.history.arrivals, readOn, hasUnreached);
+    this.#scheduler = new Scheduler(host, () => this.#journal.history.arrivals, readOn, () => this.#unreached());
   }
 
   get begun(): boolean {
@@ -109,6 +108,27 @@ export class Replay {
     return this.#scheduler.handlerEnded();
   }
 
+  /** The journal does not say which children a Wait needs, so the end of any child counts. */
+  #unreached(): Unreached {
+    const found: Unreached = { waits: [], overdue: false };
+    for (const [name, step] of this.#journal.history.steps) {
+      if (step.outcome || this.#names.has(name)) continue;
+      const { kind, topic } = step;
+      const isDue = step.deadline <= this.host.now();
+      found.overdue ||= this.#mayGoOn(name, step);
+      const deadline = isDue ? Infinity : step.deadline;
+      if (topic || !isDue) found.waits.push({ kind, name: topic ?? name, deadline, children: Number(kind === StepKind.Wait) });
+    }
+    return found;
+  }
+
+  /** True if the step might do more than wait. */
+  #mayGoOn(name: string, step: StepState | undefined): boolean {
+    const { history } = this.#journal;
+    if (!step || step.outcome || step.deadline <= this.host.now() || history.mustCancel(name)) return true;
+    return step.topic ? history.nextMessage(step.topic) !== undefined : step.kind === StepKind.Wait && history.childEnds.size > 0;
+  }
+
   // What all steps share
 
   /** `prepare` checks the arguments, and returns the function that does the step. */
@@ -118,6 +138,7 @@ export class Replay {
       refusal.catch(() => undefined);
       return refusal;
     }
+    if (this.#scheduler.closed && this.#mayGoOn(name, this.#journal.history.steps.get(name))) this.#scheduler.noteStep(name);
     return this.#scheduler.track(async () => {
       let work;
       try {
@@ -299,11 +320,18 @@ export class Replay {
       return number === undefined ? undefined : BigInt(number);
     };
     return async () => {
-      const { state, ref } = await this.#waitFor(name, StepKind.Receive, { ready, timeout, topic });
-      if (state === Expired) return undefined;
-      const message = history.messages.get(Number(ref));
-      if (!message) throw this.#abort(invalid(`step "${name}" has taken a message that is not in the journal`));
-      return this.#decode(message, codec, (data) => converted(`the message of step "${name}"`, () => codec.decode(data) ?? null));
+      for (let round = 1, step = name; ; step = `${name}#${++round}`) {
+        this.#names.add(step);
+        const { state, ref } = await this.#waitFor(step, StepKind.Receive, { ready, timeout, topic });
+        if (state === Expired) return undefined;
+        const message = history.messages.get(Number(ref));
+        if (!message) throw this.#abort(invalid(`step "${name}" has taken a message that is not in the journal`));
+        try {
+          return await this.#decode(message, codec, (data) => converted(`the message of step "${name}"`, () => codec.decode(data) ?? null));
+        } catch (error) {
+          if (!history.steps.get(step)!.redriven) throw error;
+        }
+      }
     };
   }
 

@@ -1,22 +1,40 @@
 // Tracks which steps of one delivery are busy and which wait, and suspends the task when all of them wait.
 //
 // Once it is closed, no promise of a step settles. Nothing refers to those promises, so the handler is collected as garbage.
+//
+// JavaScript cannot tell whether a branch of the handler still awaits something else. So:
+// 1. A suspension has all open waits of the journal, whether this delivery has reached them or not.
+// 2. If one of the latter could go on, the task is delivered again after a pause. That pause and the patience double with each delivery.
+// 3. A step that begins after the suspension wakes the task, and the next delivery waits twice as long as that branch took.
 
-import { clearImmediate, clearTimeout, setImmediate, setTimeout, startTimer } from "../timing.js";
+import { clearImmediate, clearTimeout, performance, setImmediate, setTimeout, startTimer } from "../timing.js";
 import type { Suspension } from "./entries.js";
 
 /** Waiting steps look for arrivals this often while the task stays in the worker. */
 const POLL_MS = 500;
 /** The turns of the event loop in which another branch can begin its next step. */
 const QUIET_TURNS = 4;
-/** The time in which a branch can reach a step that has been waiting since an earlier delivery. */
+/** The time in which a branch can reach a step that could go on. */
 const PATIENCE_MS = 250;
+const PATIENCE_MAX_MS = 8000;
+const RECHECK_MAX_MS = 86_400_000;
+const LATE_TASKS_MAX = 10_000;
 
 export interface SchedulerHost {
   /** A wait with fewer milliseconds left stays in the worker. */
   readonly shortWait: number;
+  /** The store's number and the task's id, as a step's key begins. */
+  readonly keyPrefix: string;
+  /** The number of this delivery. */
+  readonly attempt: number;
+  /** Its time limit in milliseconds, or Infinity. */
+  readonly timeLimit: number;
+  /** By `keyPrefix`: how long a late branch of the task took. Losing an entry costs a replay. */
+  readonly lateTasks: Map<string, number>;
   now(): number;
   suspend(suspension: Suspension): void;
+  /** Ends the suspension, which this step has missed. */
+  wake(step: string): void;
   /** The handler awaits a step that will never settle, and no step is busy. It may be called more than once. */
   parked(): void;
 }
@@ -28,6 +46,13 @@ export interface Wait {
   deadline: number;
   /** How many more children must end, or 0. */
   children: number;
+}
+
+/** The steps of earlier deliveries that are still open, and that this one has not reached. */
+export interface Unreached {
+  waits: Wait[];
+  /** One of them might do more than wait. */
+  overdue: boolean;
 }
 
 export class Scheduler {
@@ -42,13 +67,42 @@ export class Scheduler {
   #quiet: NodeJS.Immediate | undefined;
   #poll: NodeJS.Timeout | undefined;
   #patience: NodeJS.Timeout | undefined;
+  #holds = 0;
+  /** Since when the handler had been quiet when the task was suspended. */
+  #suspendedAfter: number | undefined;
+  #hasWoken = false;
+  readonly #lateBefore: number;
 
   constructor(
     private readonly host: SchedulerHost,
     private readonly arrivals: () => number,
     private readonly readOn: () => void,
-    private readonly hasUnreached: () => boolean,
-  ) {}
+    private readonly unreached: () => Unreached,
+  ) {
+    this.#lateBefore = host.lateTasks.get(host.keyPrefix) ?? 0;
+    host.lateTasks.delete(host.keyPrefix);
+  }
+
+  /** The task does not suspend before the promise has settled. */
+  async hold<T>(work: PromiseLike<T>): Promise<T> {
+    this.#holds++;
+    try {
+      return await work;
+    } finally {
+      this.#holds--;
+      this.#changed();
+    }
+  }
+
+  /** A step begins that could do more than wait. If the task is suspended already, that was too early. */
+  noteStep(name: string): void {
+    if (this.#suspendedAfter === undefined) return;
+    const { lateTasks, keyPrefix } = this.host;
+    if (lateTasks.size >= LATE_TASKS_MAX) lateTasks.clear();
+    lateTasks.set(keyPrefix, performance.now() - this.#suspendedAfter);
+    if (!this.#hasWoken) this.host.wake(name);
+    this.#hasWoken = true;
+  }
 
   /** Returns the promise that the handler gets for a step. */
   track<T>(step: () => Promise<T>): Promise<T> {
@@ -124,22 +178,28 @@ export class Scheduler {
     this.#quiet = undefined;
     if (this.busy > 0) return;
     for (const resolve of this.#onIdle.splice(0)) resolve();
-    if (this.#waits.size > 0) this.#suspendAfter(QUIET_TURNS);
+    if (this.#waits.size > 0) this.#suspendAfter(QUIET_TURNS, performance.now());
     else if (this.#hasParked && !this.#handlerEnded) this.#quiet = setImmediate(() => this.host.parked());
   }
 
-  #suspendAfter(turns: number, patient = true): void {
-    if (this.busy > 0) return;
-    if (turns > 0) return void (this.#quiet = setImmediate(() => this.#suspendAfter(turns - 1, patient)));
-    const waits = [...this.#waits.keys()];
-    const delay = waits.reduce((least, { deadline }) => Math.min(least, deadline), Infinity) - this.host.now();
-    if (delay < this.host.shortWait) return;
-    if (patient && this.hasUnreached()) {
-      this.#patience = setTimeout(() => this.#suspendAfter(QUIET_TURNS, false), PATIENCE_MS);
-      return;
-    }
+  #suspendAfter(turns: number, quietSince: number): void {
+    if (this.busy > 0 || this.#holds > 0) return;
+    if (turns > 0) return void (this.#quiet = setImmediate(() => this.#suspendAfter(turns - 1, quietSince)));
+    const { host } = this;
+    const timeLeft = (waits: Wait[]): number => waits.reduce((least, { deadline }) => Math.min(least, deadline), Infinity) - host.now();
+    const reached = [...this.#waits.keys()];
+    if (timeLeft(reached) < host.shortWait) return;
+    const { waits: unreached, overdue } = this.unreached();
+    const growth = 2 ** Math.min(host.attempt - 1, 20);
+    const forOverdue = overdue ? Math.min(PATIENCE_MS * growth, PATIENCE_MAX_MS, host.timeLimit / 2) : 0;
+    const patience = Math.max(forOverdue, this.#lateBefore && 2 * this.#lateBefore + PATIENCE_MS) - (performance.now() - quietSince);
+    if (patience > 0) return void (this.#patience = setTimeout(() => this.#suspendAfter(QUIET_TURNS, quietSince), patience));
+    const rechecks = overdue && (host.shortWait > 0 || PATIENCE_MS * growth < PATIENCE_MAX_MS); // the test kit would skip pauses for ever
+    const waits = [...reached, ...unreached];
+    const delay = Math.max(Math.min(timeLeft(waits), rechecks ? Math.min(500 * growth, RECHECK_MAX_MS) : Infinity), 0);
     const children = waits.reduce((least, wait) => (least && wait.children ? Math.min(least, wait.children) : least || wait.children), 0);
+    this.#suspendedAfter = quietSince;
     this.close();
-    this.host.suspend({ delay, arrivals: this.arrivals(), children, waits });
+    host.suspend({ delay, arrivals: this.arrivals(), children, waits });
   }
 }

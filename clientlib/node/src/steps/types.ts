@@ -64,9 +64,17 @@ export interface Steps {
   run<T>(name: string, fn: () => T | PromiseLike<T>, options?: RunOptions): Promise<T>;
   /** A key that is the same at each attempt of this step, and unique otherwise. Pass it to other services as an idempotency key. */
   key(name: string): string;
+  /**
+   * Returns the outcome of `work`, and keeps the task in the worker until then. Use it where a parallel branch awaits anything but a step.
+   * It is no step: nothing is stored, and every replay does the work again.
+   */
+  hold<T>(work: PromiseLike<T>): Promise<T>;
   /** Waits for this many milliseconds, or until this date. */
   sleep(name: string, time: number | Date): Promise<void>;
-  /** Returns the oldest unread message of the topic, or `undefined` after the timeout. A message without a value is `null`. */
+  /**
+   * Returns the oldest unread message of the topic, or `undefined` after the timeout. A message without a value is `null`.
+   * One that cannot be decoded counts as read, and rejects with `INVALID_INPUT`. If that ends the task, a redrive takes the next message.
+   */
   receive<T = unknown>(name: string, options?: ReceiveOptions & { timeout?: undefined }): Promise<T>;
   receive<T = unknown>(name: string, options: ReceiveOptions): Promise<T | undefined>;
   /** Submits a child task once. If the broker refuses it, this rejects with `StepFailed`. */

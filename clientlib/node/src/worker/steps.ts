@@ -9,13 +9,14 @@ import { decodeEntries, encodeEntries, encodeSuspension, type Entry, type Suspen
 import type { StepHost } from "../steps/replay.js";
 import { fitsInline, hasSteps, persist, requireSteps } from "../steps/requests.js";
 import type { Steps } from "../steps/types.js";
-import { performance } from "../timing.js";
+import { performance, sleep } from "../timing.js";
 import * as wire from "../wire/index.js";
 import { clip, Mismatch } from "./failure.js";
 import type { Job } from "./job.js";
 import { upload } from "./run.js";
 
 const { ErrorCode, PayloadKind, ReportVerb, Verb } = wire;
+const lateTasks = new Map<string, number>();
 
 function leaseOf({ ref }: Job): wire.RequestInit {
   return { tasks: [ref.task], attempt: ref.attempt, epoch: ref.epoch };
@@ -45,17 +46,22 @@ export function refusedSteps({ isCall, worker, delivery: { type } }: Job): Steps
     throw new Mismatch(`${type}: ${why}`);
   };
   const step = (): Promise<never> => new Promise(key);
-  return { key, run: step, sleep: step, receive: step, submit: step, wait: step, waitAny: step };
+  return { key, hold: (work) => Promise.resolve(work), run: step, sleep: step, receive: step, submit: step, wait: step, waitAny: step };
 }
 
 /** @internal */
 export class BrokerHost implements StepHost {
   readonly shortWait = 1000;
   readonly keyPrefix: string;
+  readonly attempt: number;
+  readonly timeLimit: number;
+  readonly lateTasks = lateTasks;
   #warned = false;
 
   constructor(private readonly job: Job) {
     this.keyPrefix = `${job.leases.link.welcome!.store.toString(16).padStart(16, "0")}-${job.ref.task}`;
+    this.attempt = job.ref.attempt;
+    this.timeLimit = job.delivery.attemptTimeout || job.worker.attemptTimeout || Infinity;
   }
 
   now(): number {
@@ -110,6 +116,22 @@ export class BrokerHost implements StepHost {
 
   suspend(suspension: Suspension): void {
     this.job.suspend(encodeSuspension(suspension));
+  }
+
+  /** The lease is over, so this needs the permission "control". A task that is not suspended any more is left alone. */
+  wake(step: string): void {
+    const { job } = this;
+    const { link } = job.leases;
+    const wake = async (): Promise<void> => {
+      while (job.unacknowledged && !link.ended) await sleep(10, new AbortController().signal);
+      const { code, text } = await persist(link, { verb: Verb.TaskRetry, tasks: [job.ref.task], state: wire.TaskState.Scheduled }, {});
+      if (code) throw errorOf(code, text);
+    };
+    wake().catch((error: unknown) => {
+      if (error instanceof HillockError && error.code === "WRONG_STATE") return;
+      link.log.error(`${job.description} reached step "${step}" after its suspension, and could not be woken (${messageOf(error)}); ` +
+        "pass what the branch awaits before that step to step.hold");
+    });
   }
 
   abort(error: unknown): void {

@@ -101,6 +101,62 @@ describe("steps on a broker", { concurrency: true }, () => {
     assert.deepEqual([await task.result(), ran], [7, [0, 1, 2]]);
   });
 
+  const hasEntry = (task: Task, name: string, state: number): Promise<boolean> => until(`the journal has ${name}`, async () => {
+    const { specs } = await the.client.admin("TaskJournal", { tasks: [BigInt(task.id)] });
+    return specs.some((page) => decodeEntries(page.bytes).some((entry) => entry.name === name && entry.state === state));
+  });
+
+  test("a branch that is late for its step wakes the task, and gets more time", async () => {
+    const task = await start("late", (step) => Promise.race([
+      step.sleep("rest", DAY), new Promise((resolve) => setTimeout(resolve, 300)).then(() => step.receive("go")),
+    ]));
+    await hasEntry(task, "go", TaskState.Scheduled);
+    await suspended(task);
+    await task.send("go", 7);
+    assert.equal(await task.result(), 7);
+    const { specs } = await the.client.admin("TaskJournal", { tasks: [BigInt(task.id)] });
+    assert.ok(decodeEntries(specs[0]!.bytes).every(({ kind }) => kind !== StepKind.Redrive));
+  });
+
+  test("a branch in hold needs no replay", async () => {
+    const task = await start("held", (step, { attempt }) => Promise.race([
+      step.sleep("rest", DAY), step.hold(new Promise((resolve) => setTimeout(resolve, 100))).then(() => step.run("slow", () => attempt)),
+    ]));
+    assert.equal(await task.result(), 1);
+  });
+
+  test("a wait that a replay has not reached still wakes the task", async () => {
+    let [names, deliveries] = [["a", "b"], 0];
+    const task = await start("unreached", (step, { attempt }) => {
+      deliveries = attempt;
+      return Promise.all([step.sleep("rest", DAY), ...names.map((name) => step.receive(name))]);
+    });
+    await suspended(task);
+    names = ["a"];
+    await task.send("a");
+    await hasEntry(task, "a", TaskState.Done);
+    await suspended(task);
+    await task.send("b");
+    await until("a replay misses the message", () => deliveries > 2);
+    names = ["a", "b"];
+    await hasEntry(task, "b", TaskState.Done);
+  });
+
+  test("a redrive goes past a message that cannot be decoded", async () => {
+    const task = await start("garbled", async (step) => [await step.receive("note"), await step.receive("go")]);
+    for (const bad of ["{", "}"]) {
+      await task.send("note", Buffer.from(bad), { codec: bytes });
+      await until("the task is dead", async () => (await task.state()) === "dead");
+      await redrive(task);
+      await suspended(task);
+    }
+    await task.send("note", 7);
+    await hasEntry(task, "go", TaskState.Scheduled);
+    await suspended(task);
+    await task.send("go", 8);
+    assert.deepEqual(await task.result(), [7, 8]);
+  });
+
   test("messages are kept, taken in order and once, and a wait can be repeated", async () => {
     const task = await the.client.submit("remind", undefined, { key: "order-17" });
     for (const value of ["first", "repeat"]) await task.send("note", value, { key: "once" });
