@@ -374,6 +374,49 @@ static void a_parent_waits_for_the_first_child_and_then_for_all(void **state)
 	assert_int_equal(children, 3);
 }
 
+static uint64_t fragile_id;
+
+HANDLER(fragile)
+{
+	fragile_id = hlk_task_info(task)->id;
+	OK(hlk_task_info(task)->attempt == 1 ? hlk_fail(task, HLK_PERMANENT, 0, "broken", -1)
+					     : hlk_complete(task, "whole", 5));
+}
+
+/* Variant 1 compensates for the failure of its child. */
+HANDLER(parent_of_fragile)
+{
+	const struct hlk_submit_options options = { .type = w.child_type };
+	struct hlk_step step;
+	uint64_t id;
+	OK(hlk_step_submit(task, "child", &options, "", 0, &id));
+	const int code = noted(hlk_step_wait(task, "all", &id, 1, NULL));
+	if (code == HLK_STEP_FAILED && w.variant == 1)
+		OK(run(task, "refund"));
+	if (code != HLK_OK)
+		return;
+	OK(hlk_step_result(task, id, &step));
+	note(&w.log, step.data);
+	OK(hlk_complete(task, "", 0));
+}
+
+static void a_redrive_takes_a_repaired_child_unless_the_parent_has_acted(void **state)
+{
+	(void)state;
+	for (w.variant = 0; w.variant < 2; w.variant++) {
+		submit(NULL);
+		assert_string_equal(work(parent_of_fragile), "SUSPENDED ");
+		work_on(w.child_type, fragile);
+		work_on(w.type, parent_of_fragile);
+		task_is("dead 1 child");
+		OK(hlk_task_retry(w.c, fragile_id));
+		work_on(w.child_type, fragile);
+		OK(hlk_task_retry(w.c, w.id));
+		assert_string_equal(work(parent_of_fragile),
+				    w.variant == 0 ? "OK whole " : "STEP_FAILED ");
+	}
+}
+
 /* ---- cancellation ---- */
 
 static void cancel_from_outside(void)
@@ -501,6 +544,7 @@ int main(void)
 		ON_BOTH(misuse_makes_a_dead_letter_that_names_the_step),
 		ON_BOTH(a_full_journal_makes_a_dead_letter),
 		ON_BOTH(a_parent_waits_for_the_first_child_and_then_for_all),
+		ON_BOTH(a_redrive_takes_a_repaired_child_unless_the_parent_has_acted),
 		ON_BOTH(a_cancellation_wakes_the_task_and_its_compensation_can_wait),
 		STEPS_TEST(a_cancellation_lets_the_running_step_finish, real.url),
 		STEPS_TEST(short_waits_stay_in_the_worker, real.url),
