@@ -139,7 +139,8 @@ def memory_of(broker):
 
 
 def fill(scratch, sleeping):
-    broker = Broker(scratch, heartbeat="1h", segment_size="64MiB", queue_retention="0")
+    """The log's cache is small, because only the journals would fill one of the default size."""
+    broker = Broker(scratch, heartbeat="1h", segment_size="64MiB", queue_retention="0", cache_size="8MiB")
     c, data = Bulk(broker.port, features=15 | 16384), suspension(("Sleep", "rest"), delay_ms=DAY_MS)
     c.work(credit=0)
     for _ in range(SLEEPERS // BATCH):
@@ -179,7 +180,7 @@ def a_sleeping_run_costs_little_more_than_a_delayed_task(scratch: pathlib.Path) 
         broker.end(signal.SIGKILL)
     more = [round((sleeper - delayed) / SLEEPERS) for delayed, sleeper in zip(*figures)]
     print(f"bytes more than a delayed task: counted {more[0]}, resident {more[1]}; after a restart {more[2]} and {more[3]}")
-    assert max(more[0], more[2]) <= 200, more
+    assert max(more) <= 200, more
 
 
 if __name__ == "__main__":
