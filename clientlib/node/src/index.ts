@@ -9,6 +9,8 @@ export { HillockError, InvalidInputError, PermanentError, RateLimited, RetryLate
 export type { ErrorName, HillockErrorOptions } from "./errors.js";
 export type { WaitOptions } from "./link.js";
 export type { FromInput, Inherited, Params, SubmitOptions, TaskIdLike, TaskOptions } from "./options.js";
+export { outboxTask, submitIn } from "./outbox.js";
+export type { Database, DatabaseClient, OutboxOptions, OutboxTask, SubmitInOptions } from "./outbox.js";
 export type { StandardSchema } from "./schema.js";
 export type { ClientOptions, Logger, TlsOptions } from "./settings.js";
 export { StepFailed } from "./steps/errors.js";
