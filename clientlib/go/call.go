@@ -143,7 +143,7 @@ func (c *Client) encodeEventHead(ctx context.Context, head wire.EventHead, list 
 	}
 	if head.Trace == "" {
 		var state string
-		if head.Trace, state = c.traceOf(ctx); state != "" && len(head.Headers) < headersMax {
+		if head.Trace, state = traceOf(ctx, c.config.InjectTrace); state != "" && len(head.Headers) < headersMax {
 			add(wire.Header{Name: traceStateHeader, Value: state})
 		}
 	}

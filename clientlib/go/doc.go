@@ -9,6 +9,8 @@
 // [TaskType.Submit] stores a task durably, and [Task.Result] waits for its output. [TaskType.Handle] registers a handler with a
 // [Worker]. A task can run more than once, so make handlers idempotent. [TaskType.Schedule] makes the broker submit a task periodically.
 //
+// [TaskType.SubmitTx] writes a task to the outbox in your PostgreSQL transaction, so that it exists exactly if that commits.
+//
 // # Durable steps
 //
 // A handler that wraps its work in [Step] goes on where it stopped after a crash. It can wait for days without a worker, with [Sleep],

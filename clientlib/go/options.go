@@ -22,6 +22,7 @@ type taskOptions struct {
 	head    wire.TaskHead
 	inherit Inherit
 	timely  bool // the head depends on the current time, so it cannot be reused
+	outbox  outboxSettings
 	err     *Error
 }
 
@@ -254,10 +255,10 @@ const (
 	headMax          = 16 << 10
 )
 
-// traceOf returns the trace that a task or call continues. It is called without c.mu.
-func (c *Client) traceOf(ctx context.Context) (parent, state string) {
-	if c.config.InjectTrace != nil {
-		parent, state = c.config.InjectTrace(ctx)
+// traceOf returns the trace that a task or call continues. It is called without Client.mu.
+func traceOf(ctx context.Context, inject func(context.Context) (string, string)) (parent, state string) {
+	if inject != nil {
+		parent, state = inject(ctx)
 	}
 	if job := JobFrom(ctx); parent == "" && job != nil {
 		parent, state = job.Trace()
@@ -275,9 +276,17 @@ type inheritance struct {
 	flow              bool // the broker has the feature Flow
 }
 
-func (c *Client) inheritanceOf(ctx context.Context) (from inheritance, err *Error) {
-	from.trace, from.traceState = c.traceOf(ctx)
+// runningTask returns the task that new ones inherit from, or nil.
+func runningTask(ctx context.Context) *Job {
 	if job := JobFrom(ctx); !job.detached() && !job.IsCall() && !job.ended.Load() {
+		return job
+	}
+	return nil
+}
+
+func (c *Client) inheritanceOf(ctx context.Context) (from inheritance, err *Error) {
+	from.trace, from.traceState = traceOf(ctx, c.config.InjectTrace)
+	if job := runningTask(ctx); job != nil {
 		if err := c.firstWelcome(ctx); err != nil {
 			return from, err
 		}

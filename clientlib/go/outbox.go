@@ -1,0 +1,193 @@
+// Submitting a task in the application's PostgreSQL transaction, as a row of the outbox.
+
+package hillock
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"hillock.invalid/hillock/internal/wire"
+)
+
+// Tx is a transaction of database/sql: a *sql.Tx, or a type that embeds one. A *sql.DB does not fit, because it would run the
+// statement outside your transaction.
+type Tx interface {
+	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
+	Commit() error // never called
+}
+
+// Row is the result of a query that returns one row, such as a *sql.Row or a pgx.Row.
+type Row interface{ Scan(dest ...any) error }
+
+// QueryFunc runs a query that returns one row, in your transaction. It connects TaskType.SubmitVia to any PostgreSQL driver.
+type QueryFunc func(ctx context.Context, query string, args ...any) Row
+
+// Pgx adapts a pgx.Tx for TaskType.SubmitVia. A pool or a connection does not fit.
+func Pgx[R Row](tx interface {
+	QueryRow(ctx context.Context, query string, args ...any) R
+	Commit(ctx context.Context) error // never called
+},
+) QueryFunc {
+	if tx == nil {
+		return nil
+	}
+	return func(ctx context.Context, query string, args ...any) Row { return tx.QueryRow(ctx, query, args...) }
+}
+
+// outboxSettings apply whenever a task is written to an outbox, or is looked up there.
+type outboxSettings struct {
+	schema      string
+	injectTrace func(context.Context) (traceparent, tracestate string)
+}
+
+// WithOutboxSchema names the PostgreSQL schema that SubmitTx, SubmitVia and TaskType.OutboxTask use. Default: "hillock".
+// Submit still goes straight to the broker.
+func WithOutboxSchema(name string) Option { return func(o *taskOptions) { o.outbox.schema = name } }
+
+// WithOutboxTrace is the Config.InjectTrace of SubmitTx and SubmitVia, which have no client.
+func WithOutboxTrace(inject func(ctx context.Context) (traceparent, tracestate string)) Option {
+	return func(o *taskOptions) { o.outbox.injectTrace = inject }
+}
+
+var schemaPattern = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`)
+
+func (s outboxSettings) quotedSchema() (string, error) {
+	name := orDefault(s.schema, "hillock")
+	if !schemaPattern.MatchString(name) {
+		return "", newError(ErrInvalidInput,
+			"invalid schema %q: expected up to 63 lower-case letters, digits and underscores, and no digit first", name)
+	}
+	return `"` + name + `"`, nil
+}
+
+// SubmitTx writes a task to the outbox, with one statement in your PostgreSQL transaction. The task exists exactly if the transaction
+// commits, and `hillock outbox run` then sends it to the broker. SubmitTx needs no Client, works while the broker is down, and never
+// commits.
+//
+// It refuses a Blob as the input, and WithAfter, WithAfterFailure, WithGroup, WithAfterGroup, WithParent and WithFailFast. In a
+// handler, the task inherits as it does with Submit, but gets no parent.
+//
+// An *Error matches ErrNotSubmitted, and leaves the transaction usable. Any other error wraps that of your driver.
+func (t *TaskType[In, Out]) SubmitTx(ctx context.Context, tx Tx, input In, options ...Option) (OutboxTask[Out], error) {
+	if tx == nil || tx == (*sql.Tx)(nil) {
+		return t.SubmitVia(ctx, nil, input, options...)
+	}
+	query := func(ctx context.Context, query string, args ...any) Row {
+		return tx.QueryRowContext(ctx, query, args...)
+	}
+	return t.SubmitVia(ctx, query, input, options...)
+}
+
+// SubmitVia is SubmitTx for a driver that does not use database/sql:
+//
+//	task, err := Confirm.SubmitVia(ctx, hillock.Pgx(tx), order)
+func (t *TaskType[In, Out]) SubmitVia(ctx context.Context, query QueryFunc, input In, options ...Option) (OutboxTask[Out], error) {
+	schema, args, err := t.outboxRow(ctx, input, options)
+	if err == nil && query == nil {
+		err = newError(ErrInvalidInput, "the transaction is nil")
+	}
+	if err != nil {
+		return OutboxTask[Out]{}, asError(err, ErrInvalidInput).withOutcome(false)
+	}
+	task := OutboxTask[Out]{name: t.name, schema: schema}
+	statement := "SELECT " + schema + ".submit($1::text, $2::bytea, $3::text::jsonb)::text, pg_current_xact_id()::text"
+	if err := query(ctx, statement, args...).Scan(&task.ID, &task.transaction); err != nil {
+		return OutboxTask[Out]{}, fmt.Errorf("cannot write %s to the outbox: %w", t.name, err)
+	}
+	return task, nil
+}
+
+// outboxRow returns the quoted schema, and the arguments of its function submit.
+func (t *TaskType[In, Out]) outboxRow(ctx context.Context, input In, options []Option) (schema string, args []any, err error) {
+	o, err := t.optionsFor(input, options)
+	if err != nil {
+		return "", nil, err
+	}
+	if schema, err = o.outbox.quotedSchema(); err != nil {
+		return "", nil, err
+	}
+	from := inheritance{job: runningTask(ctx), flow: true}
+	from.trace, from.traceState = traceOf(ctx, o.outbox.injectTrace)
+	o.inherit &^= InheritParent // the relay cannot name a parent, because it does not hold that task
+	h, err := newHead(t.name, o, from)
+	if err != nil {
+		return "", nil, err
+	}
+	stored, err := sqlOptions(h.fields)
+	if err != nil {
+		return "", nil, err
+	}
+	p, err := t.encode(input)
+	if err != nil {
+		return "", nil, err
+	}
+	if p.kind != wire.PayloadKindInline {
+		return "", nil, newError(ErrInvalidInput, "an outbox cannot keep a blob alive; pass the content itself")
+	}
+	if p.data == nil { // drivers send nil as NULL
+		p.data = []byte{}
+	}
+	return schema, []any{t.name, p.data, stored}, nil
+}
+
+// plainFields has the fields of a head that the SQL function takes as they are, with their names there.
+var plainFields = map[string]string{
+	"Queue": "queue", "Key": "key", "KeyWindowMs": "key_window_ms", "Priority": "priority", "DelayMs": "delay_ms",
+	"ExpiresMs": "expires_ms", "CloseMs": "close_ms", "ExecutionMs": "execution_ms", "HeartbeatMs": "heartbeat_ms",
+	"RetentionMs": "retention_ms", "MaxAttempts": "max_attempts", "Trace": "trace", "Requirements": "requirements",
+	"OrderKey": "order_key", "Hot": "hot", "Sticky": "sticky", "FlowKey": "flow_key", "Cost": "cost", "DebounceMaxMs": "debounce_max_ms",
+}
+
+var dedupOptions = map[wire.Dedup]string{
+	wire.DedupUnique: "unique", wire.DedupDebounce: "debounce", wire.DedupLatest: "latest", wire.DedupLatestCancel: "latest",
+}
+
+// sqlOptions returns the options of the SQL function as JSON. It refuses any field of the head that has no counterpart there.
+func sqlOptions(h wire.TaskHead) (string, error) {
+	options, texts := map[string]any{"priority": h.Priority}, []string{}
+	fields := reflect.ValueOf(h)
+	for i := 0; i < fields.NumField(); i++ {
+		name, value := fields.Type().Field(i).Name, fields.Field(i)
+		if value.IsZero() || (value.Kind() == reflect.Slice && value.Len() == 0) {
+			continue
+		}
+		if value.Kind() == reflect.String {
+			texts = append(texts, value.String())
+		}
+		switch {
+		case plainFields[name] != "":
+			options[plainFields[name]] = value.Interface()
+		case name == "Type" || name == "DedupKey":
+		case name == "Fingerprint":
+			options["fingerprint"] = strconv.FormatUint(h.Fingerprint, 10)
+		case name == "Redelivery" && h.Redelivery == wire.RedeliveryNever:
+			options["never_again"] = true
+		case name == "Dedup":
+			if options[dedupOptions[h.Dedup]] = h.DedupKey; h.Dedup == wire.DedupLatestCancel {
+				options["cancel_running"] = true
+			}
+		case name == "Headers":
+			headers := map[string]string{}
+			for _, header := range h.Headers {
+				headers[header.Name], texts = header.Value, append(texts, header.Name, header.Value)
+			}
+			options["headers"] = headers
+		default:
+			return "", newError(ErrInvalidInput, "an outbox does not support With%s", strings.Replace(name, "OnFailure", "AfterFailure", 1))
+		}
+	}
+	for _, text := range texts { // encoding/json would change the invalid bytes, and two keys could become one
+		if !utf8.ValidString(text) || strings.ContainsRune(text, 0) {
+			return "", newError(ErrInvalidInput, "PostgreSQL cannot store an option or header that contains NUL or is not UTF-8")
+		}
+	}
+	text, err := json.Marshal(options)
+	return string(text), err
+}
