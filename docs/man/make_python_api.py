@@ -29,6 +29,7 @@ SECTIONS = {
                           "Batching Stream close",
     "Workflows": "chain group Workflow Signature Chain Group GroupTask",
     "Durable steps": "Steps Child StepFailed Suspended",
+    "The outbox": "Outbox OutboxTask",
     "Events": "publish apublish subscribe asubscribe Namespace Event",
     "Values": "Codec structure Blob",
     "The client level": "Client blocking.Client Holder Reservation",
@@ -37,7 +38,7 @@ SECTIONS = {
                   "TimeLimitExceeded Transient Retry RateLimited",
 }
 DESCRIBED_ELSEWHERE = {"JSON", "FLATBUFFERS", "PICKLE", "blocking"}  # under Codec and blocking.Client
-CONSTRUCTED_BY_USERS = {"App", "Client", "blocking.Client", "Error", "Namespace", "RateLimited", "Retry", "RetryPolicy"}
+CONSTRUCTED_BY_USERS = {"App", "Client", "blocking.Client", "Error", "Namespace", "Outbox", "RateLimited", "Retry", "RetryPolicy"}
 PARTS_OF_CLIENT = ("_queue_admin", "_task_admin")  # modules with its base classes
 PARAMETER = re.compile(r"(\w+(?:, \w+)*): (.*)")
 

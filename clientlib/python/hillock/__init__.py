@@ -23,6 +23,7 @@ from .errors import (Cancelled, Closed, Error, Internal, InvalidInput, Network, 
                      RateLimited, Retry, StepFailed, TimeLimitExceeded, Timeout, Transient)
 from .events import Namespace, apublish, asubscribe, publish, subscribe
 from .function import Function
+from .outbox import Outbox, OutboxTask
 from .remote import Remote, afind, find
 from .reserved import Addressed, Reserved
 from .steps import Child, Steps, Suspended
@@ -33,8 +34,8 @@ from .workflow import Chain, Group, GroupTask, Signature, Workflow, chain, group
 __version__ = VERSION
 __all__ = ["Addressed", "App", "Batching", "Blob", "Cancelled", "Chain", "Changes", "Child", "Client", "Closed", "Codec", "Context",
            "Demand", "Error", "Event", "FLATBUFFERS", "FailedAttempt", "Function", "Group", "GroupTask", "Holder", "Internal",
-           "InvalidInput", "JSON", "KeyLimit", "KeyState", "Namespace", "Network", "NotDelivered", "NotFound", "PICKLE", "Permanent",
-           "Permission", "QueueFull", "QueueLimits", "RateLimited", "Reason", "Remote", "Reservation", "Reserved", "Retry", "RetryPolicy",
-           "ScheduleRecord", "SearchResult", "Signature", "StepFailed", "Steps", "Stream", "Suspended", "Task", "TaskRecord",
-           "TimeLimitExceeded", "Timeout", "Transient", "Update", "Workflow", "afind", "apublish", "asubscribe", "blocking", "chain",
-           "close", "current_task", "find", "group", "publish", "structure", "subscribe"]
+           "InvalidInput", "JSON", "KeyLimit", "KeyState", "Namespace", "Network", "NotDelivered", "NotFound", "Outbox", "OutboxTask",
+           "PICKLE", "Permanent", "Permission", "QueueFull", "QueueLimits", "RateLimited", "Reason", "Remote", "Reservation", "Reserved",
+           "Retry", "RetryPolicy", "ScheduleRecord", "SearchResult", "Signature", "StepFailed", "Steps", "Stream", "Suspended", "Task",
+           "TaskRecord", "TimeLimitExceeded", "Timeout", "Transient", "Update", "Workflow", "afind", "apublish", "asubscribe", "blocking",
+           "chain", "close", "current_task", "find", "group", "publish", "structure", "subscribe"]

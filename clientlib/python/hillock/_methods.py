@@ -96,6 +96,8 @@ class Bound:
         takes = signature_of(found).parameters
         if "columns" in takes:
             return functools.partial(found, itertools.repeat(self.__self__))
+        if "connection" in takes and "args" in takes:
+            return lambda connection, /, *args, **named: found(connection, self.__self__, *args, **named)
         return functools.partial(found, self.__self__) if "args" in takes else found
 
     def __reduce__(self) -> tuple[Any, ...]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import uuid
 from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Generator, Iterable
 from typing import TYPE_CHECKING, Any, overload
 
@@ -13,6 +14,7 @@ from ._functions._derived import EARLIER_RESULT, derivable, derived
 from ._functions._generic import Generic, Items, P, R
 from ._live import Holder
 from ._loop import Stream, T, runs_on
+from ._outbox._row import row_of
 from ._producer._batch import run_all
 from ._producer._flow import DEDUP
 from ._producer._inherit import inherit
@@ -25,6 +27,7 @@ from ._values._notes import HEADER, STEP_HEADER, Typed, with_header
 from .client import Client, Target, task_head
 from .errors import Error, NotFound
 from .events import apublish, asubscribe, publish, subscribe  # noqa: F401 (programs may import them from here)
+from .outbox import OutboxTask, outbox_of
 from .reserved import Addressed, Reserved, reserve
 from .task import Task as Task
 from .values import JSON, Codec, marked
@@ -172,6 +175,28 @@ class Remote(Generic[P, R]):
         args, named: the function's arguments. They are checked and encoded now."""
         payload, options = self._payload(args, named), self._task_options(args, named)
         _django.on_commit(lambda: self._submit(payload, options))
+
+    def submit_in(self, connection: Any, /, *args: P.args, **named: P.kwargs) -> OutboxTask[R]:
+        """Submits a task in your PostgreSQL transaction, so that the task exists exactly if the transaction commits.
+        It writes one row, which `hillock outbox run` sends on. It never commits, and does not connect to the broker.
+
+        connection: the connection of the transaction. It is the alias of a Django database, a Connection or Session of SQLAlchemy,
+            a connection of psycopg or psycopg2, or an Outbox. A pool or an Engine is refused.
+        args, named: the function's arguments. All options apply, except `parent`, `after`, `fail_fast` and those of groups."""
+        return outbox_of(connection)._submit(self, row_of(self.service, self._payload(args, named), self._task_options(args, named)))
+
+    async def asubmit_in(self, connection: Any, /, *args: P.args, **named: P.kwargs) -> OutboxTask[R]:
+        """As `submit_in`, for an AsyncConnection or AsyncSession of SQLAlchemy, an AsyncConnection of psycopg, a connection of asyncpg,
+        or the alias of a Django database."""
+        row = row_of(self.service, await awaiting(self._payload, args, named), self._task_options(args, named))
+        return await outbox_of(connection)._asubmit(self, row)
+
+    def outbox_task(self, connection: Any, id: uuid.UUID | str) -> OutboxTask[R]:
+        """Returns the handle of a task of this function that any process has submitted with `submit_in`.
+
+        connection: as for `submit_in` or `asubmit_in`. It may also be a pool or an Engine.
+        id: the `id` of the first handle."""
+        return outbox_of(connection)._task(self, uuid.UUID(str(id)))
 
     def _submit(self, payload: bytes, own: dict[str, Any] | None = None) -> Task[R]:
         client, options = self._shared.client(), own or self._of_tasks

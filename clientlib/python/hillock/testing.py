@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import Iterator
 from typing import Any
 
 from ._mock._broker import BROKERS
+from ._mock._outbox import MockOutbox
 from .client import Client
 from .errors import InvalidInput, NotFound
+from .outbox import Outbox
 from .task import Task
 
 
@@ -24,3 +28,17 @@ def time_out(task: Task[Any], step: str) -> None:
             raise NotFound(f"task {task.id} not found")
         broker.journals.time_out(broker.tasks[task.id], step)
     task.function._shared.wait(skip)
+
+
+@contextlib.contextmanager
+def outbox() -> Iterator[MockOutbox]:
+    """Stands in for the outbox and its relay. Inside it, `submit_in` runs no SQL and accepts any connection, even None.
+
+    The tasks wait in memory until you call `relay()` of the returned object, or wait for one of them. A rollback discards a task
+    only if the connection is a Django database."""
+    before = Outbox._mock
+    Outbox._mock = mock = MockOutbox()
+    try:
+        yield mock
+    finally:
+        Outbox._mock = before

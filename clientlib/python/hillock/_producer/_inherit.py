@@ -56,8 +56,10 @@ def _parent_proof(session: bytes, task: int) -> int:
     return int.from_bytes(hmac.digest(session, task.to_bytes(8, "little"), "sha256")[:8], "little") | 1
 
 
-def inherit(link: Link, options: Table) -> Table:
-    """Returns the options of Client.submit with the inherited values, for `task_head`. If there are none, it returns `options` itself."""
+def inherit(link: Link | None, options: Table) -> Table:
+    """Returns the options of Client.submit with the inherited values, for `task_head`. If there are none, it returns `options` itself.
+
+    `link` is None for a row of an outbox. That gets no parent, because the relay submits it."""
     job, names = _running(), inherited_names(options.get("inherit", True))
     if "trace" in names and not options.get("trace"):
         trace, headers = with_trace("", options.get("headers", {}))
@@ -66,9 +68,9 @@ def inherit(link: Link, options: Table) -> Table:
     if not job or not job.task:
         return options
     values: Table = {"priority": job._priority} if options.get("inherit_priority") else {}
-    if has_flow(link.welcome):
-        if "flow_key" in names and not options.get("flow_key"):
-            values["flow_key"] = job.flow_key
+    if "flow_key" in names and not options.get("flow_key") and (not link or has_flow(link.welcome)):
+        values["flow_key"] = job.flow_key
+    if link and has_flow(link.welcome):
         parent = task_id(options.get("parent") or 0)
         if "parent" in names and not parent:
             values["inherited_parent"] = job.task

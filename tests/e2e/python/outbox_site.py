@@ -1,0 +1,62 @@
+"""What the Python tests of the outbox share: a database with an outbox, a broker, and the relay between them."""
+
+import atexit
+import functools
+import os
+import pathlib
+import sys
+from collections.abc import Callable
+
+from broker import HILLOCK, RUN, Broker, Process, wait_until
+from package import hillock
+from postgres import Postgres
+
+
+def continue_with(python: str) -> None:
+    """Runs this test program in another interpreter."""
+    if python not in (sys.executable, os.environ.get("CONTINUED_WITH")):
+        os.execve(python, [python, "-B", str(RUN), *sys.argv], {**os.environ, "CONTINUED_WITH": python})
+
+
+@functools.cache
+def database() -> Postgres:
+    """One server for the whole program."""
+    atexit.register((server := Postgres()).close)
+    return server
+
+
+class Site:
+    def __init__(self, scratch: pathlib.Path) -> None:
+        self.scratch, self.database, self.broker = scratch, database(), Broker(scratch / "data", heartbeat="10s")
+        self.url, self.sql = self.database.url, self.database.sql
+        self.sql("SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity WHERE backend_type = 'client backend' "
+                 "AND pid <> pg_backend_pid(); DROP SCHEMA IF EXISTS hillock, billing, public CASCADE; CREATE SCHEMA public")
+        self.database.install_outbox()
+
+    def relay(self, *args: str) -> Process:
+        return Process([HILLOCK, "outbox", "run", "--database", self.url, *args], env={**os.environ, "HILLOCK_URL": self.broker.url})
+
+    def rows(self) -> int:
+        return int(self.sql("SELECT count(*) FROM hillock.outbox"))
+
+    def wait_for_relay(self) -> None:
+        wait_until(lambda: not self.rows(), "an empty outbox", pause_s=0.05)
+
+    def submitted(self, queue: str) -> int:
+        return self.broker.ask("queue", "show", queue)["submitted_total"]
+
+    def open_transactions(self) -> int:
+        """Those of the test's own connections, which it names "app"."""
+        return int(self.sql("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'app' AND state LIKE 'idle in transaction%'"))
+
+
+def with_site(test: Callable[[Site], None]) -> Callable[[pathlib.Path], None]:
+    @functools.wraps(test)
+    def run(scratch: pathlib.Path) -> None:
+        site = Site(scratch)
+        os.environ["HILLOCK_URL"] = site.broker.url
+        try:
+            test(site)
+        finally:
+            hillock.close()
+    return run
