@@ -6,6 +6,7 @@ import argparse
 import os
 import re
 import sys
+from typing import Any
 
 from ._units import parse_duration, parse_size
 from .client import VERSION
@@ -47,7 +48,7 @@ def _count(text: str) -> int:
     return int(text)
 
 
-def _names(text: str) -> list[str]:
+def name_list(text: str) -> list[str]:
     if not all(names := [name.strip() for name in text.split(",")]):
         raise argparse.ArgumentTypeError(f"expected names separated by commas, got {text!r}")
     return names
@@ -65,19 +66,12 @@ def _size(text: str) -> int:
     return max(int(size), 1)
 
 
-def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="python -m hillock", description="Hillock for Python.")
-    parser.add_argument("--version", action="version", version=VERSION)
-    worker = parser.add_subparsers(metavar="COMMAND", required=True).add_parser(
-        "worker", help="serve the functions of apps in child processes", description=DESCRIPTION, epilog=EPILOG,
-        formatter_class=argparse.RawDescriptionHelpFormatter)
-    add = worker.add_argument
-    add("targets", nargs="+", metavar="MODULE:APP",
-        help="a module and the name of a hillock.App in it. You can leave out :APP if the module has only one")
-    add("-Q", "--queues", type=_names, action="extend", default=[], metavar="NAMES",
-        help="serve only the functions of these queues, separated by commas (default: all)")
-    add("--functions", type=_names, action="extend", default=[], metavar="NAMES",
-        help="serve only these functions, as NAME or APP.NAME and separated by commas, and those that --queues selects (default: all)")
+def add_process_options(parser: argparse.ArgumentParser) -> list[str]:
+    """Adds the options that `manage.py hillock_worker` also has, and returns their names."""
+    names: list[str] = []
+
+    def add(*flags: str, **how: Any) -> None:
+        names.append(parser.add_argument(*flags, **how).dest)
     add("-p", "--processes", type=_count, metavar="N",
         help="plain functions that run at the same time, each in a process (default: the usable cores, within the cgroup's CPU quota)")
     add("--max-tasks", type=_count, default=0, metavar="N", help="replace a child process after N tasks and calls (default: never)")
@@ -91,15 +85,35 @@ def _parser() -> argparse.ArgumentParser:
     add("--log-level", type=str.lower, choices=["debug", "info", "warning", "error"], metavar="LEVEL",
         help="debug, info, warning or error (default: info, unless the application configures logging)")
     add("--reload", action="store_true", help="restart when a module of the application changes; for development")
+    return names
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="python -m hillock", description="Hillock for Python.")
+    parser.add_argument("--version", action="version", version=VERSION)
+    worker = parser.add_subparsers(metavar="COMMAND", required=True).add_parser(
+        "worker", help="serve the functions of apps in child processes", description=DESCRIPTION, epilog=EPILOG,
+        formatter_class=argparse.RawDescriptionHelpFormatter)
+    add = worker.add_argument
+    add("targets", nargs="+", metavar="MODULE:APP",
+        help="a module and the name of a hillock.App in it. You can leave out :APP if the module has only one")
+    add("-Q", "--queues", type=name_list, action="extend", default=[], metavar="NAMES",
+        help="serve only the functions of these queues, separated by commas (default: all)")
+    add("--functions", type=name_list, action="extend", default=[], metavar="NAMES",
+        help="serve only these functions, as NAME or APP.NAME and separated by commas, and those that --queues selects (default: all)")
+    add_process_options(worker)
     return parser
 
 
-def main() -> int:
-    options = vars(_parser().parse_args())
+def run_worker(options: dict[str, Any]) -> int:
     if os.name != "posix":
         sys.exit("hillock: child processes need Linux, macOS or another POSIX system; use app.run() here")
     from ._processes import _reload, _supervisor  # they import modules that only POSIX has
     return _reload.Reloader(options).run() if options.pop("reload") else _supervisor.main(options)
+
+
+def main() -> int:
+    return run_worker(vars(_parser().parse_args()))
 
 
 if __name__ == "__main__":

@@ -57,6 +57,7 @@ class Context:
     _yielded = _yielded_before = 0
     _begun = _lost = _pausing = _progress_due = False  # _begun: its Start has been reported
     _cancel_running = False  # it was submitted with that option
+    _key = ""  # its idempotency key
     _overdue = False  # it was stopped by its time limit
     _plain = False  # it may run before its Start is sent
     _start_first, _start_by = False, 0.0  # it starts only on a live connection; when it expires in loop time, or 0
@@ -87,6 +88,8 @@ class Context:
         self._priority: int = head.get("priority", 0)
         self._queue: str = m.get("queue", "")
         self._delayed = bool(head.get("delay_ms"))
+        if head.get("key"):
+            self._key = head["key"]
         if head.get("dedup") == LATEST_CANCEL:
             self._cancel_running = True
         self._after: Sequence[int] | None = head.get("after")

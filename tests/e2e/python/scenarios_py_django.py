@@ -100,6 +100,15 @@ def an_app_without_functions_discovers_them(scratch):
     equal(done.stdout, "4\n", done.stderr)
 
 
+def an_older_django_can_have_the_application_installed(scratch):
+    (scratch / "settings.py").write_text("SECRET_KEY = 'x'\nINSTALLED_APPS = ['hillock.django']")
+    done = subprocess.run([python_with("django"), "-B", "-m", "django", "hillock_worker", "--settings", "settings"], cwd=scratch,
+                          capture_output=True, text=True, timeout=WAIT_S, check=False)
+    equal(done.returncode, 1, done.stderr)
+    if "does not use hillock" not in done.stderr:  # as Django 6 answers
+        contains(done.stderr, "CommandError: django.tasks needs Django 6.0 or later")
+
+
 LOGGED = """
 import logging, hillock
 app = hillock.App("shop")
@@ -144,5 +153,5 @@ def submit_on_commit_without_django_says_so(_):
 
 
 main([the_example_runs_under_gunicorn_from_the_wheel, each_task_gets_a_working_connection_and_an_empty_query_log,
-      an_app_without_functions_discovers_them, submit_on_commit_without_django_says_so,
+      an_app_without_functions_discovers_them, an_older_django_can_have_the_application_installed, submit_on_commit_without_django_says_so,
       the_logging_configuration_is_kept_and_failures_are_still_logged, the_example_passes_its_own_tests])
