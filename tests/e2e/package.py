@@ -31,6 +31,16 @@ def raises(name: str, words: str = "") -> Iterator[None]:
         raise AssertionError(f"no {name} was raised")
 
 
+@contextlib.contextmanager
+def refused(kind: type[BaseException], words: str = "") -> Iterator[None]:
+    try:
+        yield
+    except kind as error:
+        contains(str(error), words)
+    else:
+        raise AssertionError(f"no {kind.__name__} was raised")
+
+
 @functools.cache
 def python_with(*modules: str) -> str:
     """An interpreter that has these packages: this one, or Debian's, for which tools/setup.sh installs them."""

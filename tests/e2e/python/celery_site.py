@@ -10,8 +10,9 @@ import pathlib
 import socket
 import sys
 
-from broker import RUN, Broker, Process, contains, wait_until
+from broker import RUN, Broker, Process, wait_until
 from package import python_with
+from package import refused as raises  # noqa: F401 (for the tests)
 
 if not importlib.util.find_spec("celery"):
     os.execv(python_with("celery"), [python_with("celery"), RUN, *sys.argv])
@@ -20,16 +21,6 @@ WAIT_S = 60
 celery, kombu, tasks = map(importlib.import_module, ("celery", "kombu", "celery_app"))
 hillock = importlib.import_module("hillock")
 eventually = functools.partial(wait_until, wait_s=WAIT_S)
-
-
-@contextlib.contextmanager
-def raises(kind, words=""):
-    try:
-        yield
-    except kind as error:
-        contains(str(error), words)
-    else:
-        raise AssertionError(f"no {kind.__name__} was raised")
 
 
 class Site:

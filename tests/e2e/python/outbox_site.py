@@ -4,10 +4,11 @@ import atexit
 import functools
 import os
 import pathlib
+import subprocess
 import sys
 from collections.abc import Callable
 
-from broker import HILLOCK, RUN, Broker, Process, wait_until
+from broker import HILLOCK, RUN, Broker, Process
 from package import hillock
 from postgres import Postgres
 
@@ -31,16 +32,16 @@ class Site:
         self.url, self.sql = self.database.url, self.database.sql
         self.sql("SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity WHERE backend_type = 'client backend' "
                  "AND pid <> pg_backend_pid(); DROP SCHEMA IF EXISTS hillock, billing, public CASCADE; CREATE SCHEMA public")
-        self.database.install_outbox()
+        self.sql(self.schema())
+
+    def schema(self, *args: str) -> str:
+        return subprocess.check_output([HILLOCK, "outbox", "schema", *args], text=True)
 
     def relay(self, *args: str) -> Process:
         return Process([HILLOCK, "outbox", "run", "--database", self.url, *args], env={**os.environ, "HILLOCK_URL": self.broker.url})
 
     def rows(self) -> int:
         return int(self.sql("SELECT count(*) FROM hillock.outbox"))
-
-    def wait_for_relay(self) -> None:
-        wait_until(lambda: not self.rows(), "an empty outbox", pause_s=0.05)
 
     def submitted(self, queue: str) -> int:
         return self.broker.ask("queue", "show", queue)["submitted_total"]

@@ -20,7 +20,7 @@ import uuid
 from broker import BUILD, RUN, WAIT_S, Process, contains, equal, main, wait_until
 from outbox_site import continue_with, database, with_site
 from package import hillock
-from postgres import SCHEMA, free_port
+from postgres import free_port
 
 if not os.environ.get("HILLOCK_DJANGO6_PYTHON"):
     print("skipped django_tasks: HILLOCK_DJANGO6_PYTHON does not name a Python with Django 6")
@@ -211,7 +211,7 @@ def a_row_that_the_broker_refuses_is_a_failed_result(site):
 def a_migration_installs_the_outbox_and_another_role_can_use_it(site):
     site.sql("DROP SCHEMA hillock CASCADE")
     with db.connection.schema_editor() as editor:
-        importlib.import_module("django.db.migrations").RunSQL([SCHEMA.read_text()]).database_forwards("orders", editor, None, None)
+        importlib.import_module("django.db.migrations").RunSQL([site.schema()]).database_forwards("orders", editor, None, None)
     site.sql("CREATE ROLE web; GRANT USAGE ON SCHEMA hillock TO web; GRANT EXECUTE ON FUNCTION hillock.submit, hillock.status TO web; "
              "GRANT SELECT ON hillock.outbox, hillock.outbox_failed TO web")
     db.connection.cursor().execute("SET ROLE web")

@@ -15,9 +15,9 @@ import socket
 import tempfile
 import uuid
 
-from broker import WAIT_S, contains, equal, main
+from broker import WAIT_S, equal, main
 from outbox_site import continue_with, database, with_site
-from package import hillock, program, python_with, raises
+from package import hillock, program, python_with, raises, refused
 
 MODULES = ("psycopg", "psycopg_pool", "psycopg2", "asyncpg", "sqlalchemy", "django")
 continue_with(python_with(*MODULES))
@@ -64,16 +64,6 @@ class Cart:
     @app.register
     def total(self, price: int) -> int:
         return self.items * price
-
-
-@contextlib.contextmanager
-def refused(kind, words):
-    try:
-        yield
-    except kind as error:
-        contains(str(error), words)
-    else:
-        raise AssertionError(f"no {kind.__name__} was raised")
 
 
 def engine(driver="psycopg2", **options):
@@ -324,7 +314,7 @@ def mistakes_are_refused_before_the_statement(site):
 
 @with_site
 def a_second_schema_serves_another_namespace(site):
-    site.database.install_outbox("billing")
+    site.sql(site.schema("--schema", "billing"))
     site.relay("--schema", "billing", "--namespace", "billing")
     billing = hillock.App("shop", namespace="billing")
     triple = billing.register(lambda n: 3 * n, name="double")
