@@ -294,7 +294,7 @@ struct hlk_header { const char *name, *value; };
 struct hlk_submit_options {
 	const char *type;         /* what the task is: "media.v1.Transcode" */
 	const char *queue;        /* default: the queue named like the type */
-	const char *key;          /* idempotency key: the same type and key within the broker's window give the same task */
+	const char *key;          /* idempotency key: the same type and key within the key window give the same task */
 	int priority;             /* 1..32: 32 is served first; 0 = default (as 5). The wire's 0..31 plus one */
 	uint64_t delay_ms, expires_ms, execution_ms, retention_ms;
 	uint32_t max_attempts;
@@ -334,6 +334,7 @@ struct hlk_submit_options {
 	bool cancel_running;      /* with latest: also cancel the running task */
 	uint64_t parent_proof;    /* from hlk_task_proof, if another client holds `parent` or `inherited_parent` */
 	uint64_t inherited_parent; /* a parent whose cancellation does not reach this task; left out, never refused, if it is not held */
+	uint64_t key_window_ms;   /* how long the idempotency key is kept, at most 365 days; 0 = the queue's or the broker's setting */
 };
 
 /* Encodes what equal tasks share, once. Belongs to the caller until hlk_head_free; may be used with any client. NULL and
@@ -354,6 +355,9 @@ typedef void hlk_submit_fn(struct hlk *c, const struct hlk_confirmed *confirmed,
  * hlk_process, or when a frame is full. Works while disconnected. They leave before the end of a task that is said later, unless they have
  * no parent and wait for an upload. Only the confirm says that the broker took them. */
 HLK_API int hlk_submit(struct hlk *c, struct hlk_head *head, const void *payload, size_t size, hlk_submit_fn *fn, void *ctx);
+/* As hlk_submit, with an idempotency key for this task, which is copied. The head must have no key. Tasks of one head travel together. */
+HLK_API int hlk_submit_keyed(struct hlk *c, struct hlk_head *head, const char *key, const void *payload, size_t size, hlk_submit_fn *fn,
+			     void *ctx);
 /* Repeats the last hlk_submit_wait or hlk_submit_payload_wait, whose outcome was unknown, under the same sequence number. That makes no
  * second task, with or without a key, within the broker's producer_idle (default: 1 day). If the first attempt arrived, you get its task.
  * After an error the outcome is still unknown, and you can repeat again. HLK_WRONG_STATE: there is nothing to

@@ -27,7 +27,8 @@ static inline bool head_equal(const struct task_head *a, const struct task_head 
 		    a->fail_fast == b->fail_fast && span_eq(a->flow_key, b->flow_key) && a->cost == b->cost && a->dedup == b->dedup &&
 		    span_eq(a->dedup_key, b->dedup_key) && a->debounce_max_ms == b->debounce_max_ms &&
 		    a->parent_proof == b->parent_proof && a->inherited_parent == b->inherited_parent && a->replaces == b->replaces &&
-		    a->subject_task == b->subject_task && span_eq(a->subject_type, b->subject_type) && span_eq(a->subject_queue, b->subject_queue);
+		    a->subject_task == b->subject_task && span_eq(a->subject_type, b->subject_type) && span_eq(a->subject_queue, b->subject_queue) &&
+		    a->key_window_ms == b->key_window_ms;
 	for (uint32_t i = 0; same && i < a->header_count; i++)
 		same = span_eq(a->headers[i].name, b->headers[i].name) &&
 		       span_eq(a->headers[i].value, b->headers[i].value);
@@ -238,7 +239,7 @@ static inline bool submit_equal(const struct msg_submit *a, const struct msg_sub
 {
 	return a->producer == b->producer && a->first_seq == b->first_seq &&
 	       a->resolved_below == b->resolved_below && a->confirm == b->confirm && span_eq(a->head, b->head) &&
-	       bytes_equal(a->sizes.at, a->sizes.count, b->sizes.at, b->sizes.count, 4);
+	       bytes_equal(a->sizes.at, a->sizes.count, b->sizes.at, b->sizes.count, 4) && span_eq(a->keys, b->keys);
 }
 
 static inline bool deliver_equal(const struct msg_deliver *a, const struct msg_deliver *b)

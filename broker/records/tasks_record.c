@@ -34,14 +34,14 @@ static struct span read_submitter(struct reader *r, uint64_t len)
 static bool read_dedup(struct reader *r, struct submit_view *v)
 {
 	read_into(r, &v->dedup, sizeof v->dedup);
-	return v->fixed.version == REC_SUBMIT_FLOW && v->fixed.count == 1 && v->dedup.mode != DEDUP_NONE && v->dedup.mode < DEDUP_MODES;
+	return v->fixed.version >= REC_SUBMIT_FLOW && v->fixed.count == 1 && v->dedup.mode != DEDUP_NONE && v->dedup.mode < DEDUP_MODES;
 }
 
 static bool read_flow(struct reader *r, struct submit_view *v)
 {
 	read_into(r, &v->flow, sizeof v->flow);
 	v->flow_key = read_padded(r, r->failed ? 0 : v->flow.key_size);
-	return !r->failed && v->fixed.version == REC_SUBMIT_FLOW && v->fixed.flags & SUBMIT_LANE && v->flow.cost > 0 &&
+	return !r->failed && v->fixed.version >= REC_SUBMIT_FLOW && v->fixed.flags & SUBMIT_LANE && v->flow.cost > 0 &&
 	       v->flow.key_size <= LIMIT_KEY_BYTES;
 }
 
@@ -58,7 +58,7 @@ enum err rec_submit_read(struct span body, struct submit_view *out)
 {
 	struct reader r = { .rest = body };
 	read_into(&r, &out->fixed, sizeof out->fixed);
-	bool numbered = out->fixed.version == REC_SUBMIT_NUMBERED || out->fixed.version == REC_SUBMIT_FLOW;
+	bool numbered = out->fixed.version >= REC_SUBMIT_NUMBERED && out->fixed.version <= REC_SUBMIT_WINDOW;
 	out->first_task = numbered ? read_u64(&r) : 0;
 	out->options = (struct rec_options){ 0 };
 	if (out->fixed.flags & SUBMIT_OPTIONS)
@@ -76,6 +76,9 @@ enum err rec_submit_read(struct span body, struct submit_view *out)
 	out->once = (struct rec_once){ 0 };
 	if (out->fixed.flags & SUBMIT_ONCE)
 		read_into(&r, &out->once, sizeof out->once);
+	out->key_window_ms = 0;
+	if (out->fixed.version == REC_SUBMIT_WINDOW && ((out->key_window_ms = read_u64(&r)) == 0 || out->once.key.at[0] == 0))
+		return ERR_DAMAGED;
 	if (out->fixed.flags & SUBMIT_DEDUP && !read_dedup(&r, out))
 		return ERR_DAMAGED;
 	if (out->fixed.flags & SUBMIT_FLOW && !read_flow(&r, out))
@@ -114,6 +117,7 @@ size_t rec_submit_size(const struct submit_view *v)
 	size += v->fixed.flags & SUBMIT_LIFE ? sizeof v->life : 0;
 	size += v->fixed.flags & SUBMIT_OWNER ? sizeof v->owner : 0;
 	size += v->fixed.flags & SUBMIT_ONCE ? sizeof v->once : 0;
+	size += v->fixed.version == REC_SUBMIT_WINDOW ? sizeof v->key_window_ms : 0;
 	size += v->fixed.flags & SUBMIT_DEDUP ? sizeof v->dedup : 0;
 	if (v->fixed.flags & SUBMIT_FLOW)
 		size += sizeof v->flow + align_up(v->flow_key.len, 8);
@@ -146,6 +150,8 @@ void rec_submit_write(const struct submit_view *v, uint8_t *out)
 		out = write_padded(out, &v->owner, sizeof v->owner);
 	if (v->fixed.flags & SUBMIT_ONCE)
 		out = write_padded(out, &v->once, sizeof v->once);
+	if (v->fixed.version == REC_SUBMIT_WINDOW)
+		out = write_padded(out, &v->key_window_ms, sizeof v->key_window_ms);
 	if (v->fixed.flags & SUBMIT_DEDUP)
 		out = write_padded(out, &v->dedup, sizeof v->dedup);
 	if (v->fixed.flags & SUBMIT_FLOW)

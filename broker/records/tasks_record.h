@@ -7,7 +7,7 @@
  *
  *   REC_SUBMIT   rec_submit | u64 number of the first task (from version 2 on) | rec_options (if SUBMIT_OPTIONS) |
  *                rec_lane (if SUBMIT_LANE) | rec_life (if SUBMIT_LIFE) | rec_after (if SUBMIT_AFTER) | u64 owner (if SUBMIT_OWNER) |
- *                rec_once (if SUBMIT_ONCE) | rec_dedup (if SUBMIT_DEDUP) | rec_flow, flow key (if SUBMIT_FLOW) |
+ *                rec_once (if SUBMIT_ONCE) | u64 key window (version 4) | rec_dedup (if SUBMIT_DEDUP) | rec_flow, flow key (if SUBMIT_FLOW) |
  *                u32 sizes[count] | key (version 1) | requirements | principal |
  *                u64 after[] | u32 backs[] | group | after_group (if SUBMIT_AFTER) | u64 size, submitter (if SUBMIT_BY) |
  *                u64 size, rec_copy, error text (if SUBMIT_COPY) | head | payloads
@@ -39,10 +39,11 @@ struct key_name { uint64_t at[2]; };
 /* REC_SETTLE_WORKER: the version of a REC_SETTLE with a worker. REC_SETTLE_KINDS, REC_YIELD_KINDS: with kinds. */
 /* REC_SETTLE_LOST: laid out as with a worker, who may be nobody; the lost ones in it can be retried. */
 enum { REC_VERSION = 1, REC_SETTLE_WORKER = 2, REC_SETTLE_KINDS = 3, REC_SETTLE_LOST = 4, REC_YIELD_KINDS = 2, REC_LEASE_NOTES = 2,
-       REC_QUEUE_VERSION = 2, REC_QUEUE_FLOW = 3, REC_QUEUE_SETTINGS_V1 = 7, REC_SUBMIT_NUMBERED = 2, REC_SUBMIT_FLOW = 3 };
+       REC_QUEUE_VERSION = 2, REC_QUEUE_FLOW = 3, REC_QUEUE_SETTINGS_V1 = 7, REC_SUBMIT_NUMBERED = 2, REC_SUBMIT_FLOW = 3,
+       REC_SUBMIT_WINDOW = 4 };
 
 /* SUBMIT_BLOB: each payload names a blob, as the head says. SUBMIT_ONCE, SUBMIT_BY: from version 2 on.
- * SUBMIT_INHERITED: in version 3; rec_life.parent is TaskHead.inherited_parent. */
+ * SUBMIT_INHERITED: from version 3 on; rec_life.parent is TaskHead.inherited_parent. */
 enum { SUBMIT_OPTIONS = 1, SUBMIT_LANE = 2, SUBMIT_LIFE = 32, SUBMIT_AFTER = 64, SUBMIT_OWNER = 128, SUBMIT_BLOB = 256, SUBMIT_ONCE = 512,
        SUBMIT_BY = 1024, SUBMIT_FLOW = 2048, SUBMIT_DEDUP = 4096, SUBMIT_COPY = 8192, SUBMIT_INHERITED = 16384 };
 struct rec_life {
@@ -282,6 +283,7 @@ struct submit_view {
 	struct rec_after after;
 	uint64_t owner; /* whose limits count it, see owner.h; 0 = nobody's */
 	struct rec_once once;
+	uint64_t key_window_ms; /* the task's own, exactly in version 4; else 0 */
 	struct rec_dedup dedup; /* set only with SUBMIT_DEDUP */
 	struct rec_flow flow;   /* these two are set only with SUBMIT_FLOW */
 	struct span flow_key;

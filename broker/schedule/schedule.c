@@ -119,7 +119,7 @@ static bool head_ok(struct span bytes)
 {
 	struct task_head head;
 	char why[128];
-	return task_head_decode(bytes, &head, why) == ERR_OK && head.key.len == 0;
+	return task_head_decode(bytes, &head, why) == ERR_OK && head.key.len == 0 && head.key_window_ms == 0;
 }
 
 /* Tied to other tasks: by then those are others, or gone. */
@@ -150,7 +150,7 @@ enum err schedule_make(struct span name, struct span spec, uint8_t version, uint
 		e = schedule_refuse(text, ERR_INVALID_INPUT, "a schedule needs exactly one of cron, every and at");
 	else if (i->head.len == 0 || !head_ok(i->head))
 		e = schedule_refuse(text, ERR_INVALID_INPUT,
-				    "a schedule needs a task without an idempotency key: with a key, every run would be a duplicate");
+				    "a schedule needs a task without an idempotency key or key window: with a key, every run would be a duplicate");
 	else if (i->every_ms > (uint64_t)366 * 86400000 || i->at_ms > (uint64_t)1 << 48 || (i->every_ms && i->every_ms < 1000))
 		e = schedule_refuse(text, ERR_INVALID_INPUT, "\"every\" must be from 1 s to 366 d, and \"at\" before the year 10000");
 	else if (i->cron.len > 0)

@@ -22,7 +22,7 @@ struct kind {
 
 static const struct kind kinds[] = {
 	{ REC_QUEUE, 3, 2, QUEUE_OP_WEIGH, false, { 1, 1, 3 } },
-	{ REC_SUBMIT, 3, 2, SUBMIT_OPTIONS | SUBMIT_LANE | SUBMIT_LIFE | SUBMIT_AFTER | SUBMIT_OWNER, true, { 1, 2, 3 } },
+	{ REC_SUBMIT, 4, 2, SUBMIT_OPTIONS | SUBMIT_LANE | SUBMIT_LIFE | SUBMIT_AFTER | SUBMIT_OWNER, true, { 1, 2, 3, 4 } },
 	{ REC_SETTLE, 4, 0, 0, false, { 1, 1, 1, 2 } },
 	{ REC_REDRIVE, 1, 0, 0, false, { 1 } },
 	{ REC_PURGE, 2, 0, 0, false, { 1, 1 } },

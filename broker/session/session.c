@@ -238,7 +238,7 @@ static void welcome(struct conn *c, bool resumed, bool forwarded, uint32_t corre
 	s->answer.kind = FRAME_WELCOME;
 	s->answer.welcome = (struct msg_welcome){
 		.version = 1,
-		.features = (c->session->features & (FEATURES | FEATURE_RESERVED | FEATURE_RECORDS | FEATURE_STEPS)) |
+		.features = (c->session->features & (FEATURES | FEATURE_RESERVED | FEATURE_RECORDS | FEATURE_STEPS | FEATURE_KEYS)) |
 			    (forwarded ? FEATURE_PEER : 0),
 		.principal = span_str(c->session->who.name),
 		.open = access_is_open(s->state.access),

@@ -45,7 +45,7 @@ void once_remember(struct tasks *t, const struct submit_view *v, uint64_t task)
 		key_add_old(t, v->key, task, t->time_ms);
 	else if (v->once.key.at[0] != 0)
 		key_add(t, (struct key_entry){ .name = v->once.key, .task = task, .whose = v->once.whose, .payload = v->once.payload },
-			(uint64_t)t->queues[v->fixed.queue - 1]->settings.dedup_window_ms);
+			v->key_window_ms ? v->key_window_ms : (uint64_t)t->queues[v->fixed.queue - 1]->settings.dedup_window_ms);
 }
 
 /* ---- keys, and whose producers are: a part of its own ---- */

@@ -393,6 +393,17 @@ static bool submit_exclusive(struct tasks *t, struct log *log, struct submission
 	return true;
 }
 
+/* Call it last: the other options set lower versions of the record. */
+static void submit_window(const struct tasks *t, struct submission *s, uint64_t window_ms)
+{
+	s->record.fixed.version = REC_SUBMIT_WINDOW;
+	s->record.key_window_ms = window_ms;
+	if (tasks_may_write(t, 4))
+		return;
+	s->after_code = ERR_UNSUPPORTED;
+	(void)snprintf(s->after_text, sizeof s->after_text, "a task's key window needs version 0.4.0 on every node of the cluster");
+}
+
 void tasks_propose_checked(struct tasks *t, struct log *log, const struct submitter *from, const struct msg_submit *m,
 			   const struct task_head *head, struct span payload, uint64_t now_ms, const struct submit_check *check, struct submit_answer *out)
 {
@@ -432,6 +443,8 @@ void tasks_propose_checked(struct tasks *t, struct log *log, const struct submit
 		s.after_code = flow_admit(t, &s.record, s.after_text);
 	if (head->dedup && submit_exclusive(t, log, &s, head, check != NULL, out))
 		return;
+	if (head->key_window_ms > 0 && head->key.len > 0)
+		submit_window(t, &s, head->key_window_ms);
 	if (s.record.fixed.flags & SUBMIT_AFTER)
 		s.base = s.record;
 	if (lane_class_find(t, s.queue, s.record.requires, s.record.principal) == LANE_CLASS_NONE &&
@@ -659,7 +672,7 @@ static void arrival_same(struct tasks *t, struct arrival *a, struct producer *p,
 {
 	if (p && a->v.fixed.version != REC_VERSION)
 		producer_same(t, p, a->v.fixed.first_seq, same->task);
-	if (a->v.fixed.version == REC_SUBMIT_FLOW && a->v.life.root != 0)
+	if (a->v.fixed.version >= REC_SUBMIT_FLOW && a->v.life.root != 0)
 		flow_adopt(t, a->v.life.parent, same->task);
 	a->duplicate = payload_differs(same, payload) ? DUPLICATE_DIFFERS : DUPLICATE;
 	arrival_refuse(t, a, a->v.fixed.count, ERR_OK, same->task, out);

@@ -14,6 +14,7 @@
 #include "broker/session/quota.h"
 #include "parent.h"
 #include "wire/msg/head_again.h"
+#include "wire/msg/submit_keys.h"
 
 /* The tasks of an alias are in the queue of its type. */
 static void see_type(struct shard *s, struct head_cache *cache)
@@ -315,6 +316,54 @@ static enum err refuse_all(struct conn *c, const struct msg_submit *m, enum err 
 	return ERR_OK;
 }
 
+static void propose(struct conn *c, const struct submitter *from, const struct msg_submit *m, const struct task_head *head,
+		    struct span payload, const struct submit_check *refused)
+{
+	struct shard *s = c->s;
+	struct msg_submit own; /* copied only where it differs */
+	if (c->session->scope != 0) {
+		own = *m;
+		own.producer = own_producer(c->session, m->producer);
+	}
+	tasks_propose_checked(s->tasks, s->log, from, c->session->scope ? &own : m, head, payload, s->clock.wall_ms, refused,
+			      &s->work->answer);
+	if (s->work->answer.replaced)
+		confirm_push(s, &(struct pending){ .origin = APPLIED_ADMIN, .records = 1 });
+	usage_submitted(c->session, (enum owner_limit)s->work->answer.limit);
+	s->counters.submits_total += m->sizes.count;
+	answer_submit(c, m, head->want_result || head->want_updates, head->want_updates);
+}
+
+/* Each task is proposed and answered as if it had come alone, with its key in the head. */
+static void propose_keyed(struct conn *c, const struct submitter *from, const struct msg_submit *m, struct task_head head,
+			  struct span payload, const struct submit_check *refused)
+{
+	struct keyed_head stored = keyed_head_new(m->head);
+	struct msg_submit one = { .producer = m->producer, .resolved_below = m->resolved_below, .confirm = m->confirm };
+	const uint64_t first_bit = 1;
+	const struct submit_check refusal = { &first_bit, refused ? refused->code : ERR_OK, refused ? refused->text : "" };
+	struct span keys = m->keys;
+	for (size_t i = 0, at = 0; i < m->sizes.count; at += m->sizes.at[i++]) {
+		const bool is_refused = refused && refused->refused[i / 64] >> (i % 64) & 1;
+		head.key = submit_keys_next(&keys);
+		one.head = keyed_head_with(&stored, head.key);
+		one.first_seq = m->first_seq + i;
+		one.sizes = (struct u32s){ m->sizes.at + i, 1 };
+		if (one.head.len > LIMIT_HEAD_BYTES)
+			(void)refuse_all(c, &one, ERR_TOO_BIG, "the task's options and headers are too large");
+		else
+			propose(c, from, &one, &head, span_sub(payload, at, m->sizes.at[i]), is_refused ? &refusal : NULL);
+	}
+	buf_free(&stored.bytes);
+}
+
+/* Room in the log. A task with a key has a record of its own, which has the head and repeats some of its fields. */
+static size_t log_bytes_needed(const struct msg_submit *m, struct span payload)
+{
+	size_t records = m->keys.len > 0 ? m->sizes.count * (2 * m->head.len + 512) + m->keys.len : m->head.len + 4 * (size_t)m->sizes.count;
+	return 4096 + records + payload.len;
+}
+
 static enum err submit_child(const struct request *r);
 
 /* `holder` must hold the parent, if the head names one. `m` is the request's own message unless submit_child has rewritten it. */
@@ -335,13 +384,13 @@ static enum err submit(const struct request *r, const struct msg_submit *m, cons
 		return e;
 	if (e != ERR_OK)
 		return refuse_all(c, m, e, text);
-	size_t need = 4096 + m->head.len + 4 * (size_t)m->sizes.count + r->frame->payload.len;
+	size_t need = log_bytes_needed(m, r->frame->payload);
 	if (history_is_behind(s->history) || !log_has_room(s, need) || c->traffic->unanswered >= s->config.producer_window)
 		return ERR_AGAIN;
 	const struct task_head *head = head_of(c, m->head);
 	if ((head->parent_proof | head->inherited_parent) && m == &r->msg->submit)
 		return submit_child(r);
-	bool names_others = head->after.len + head->after_group.len + head->key.len > 0 || head->subject_task;
+	bool names_others = head->after.len + head->after_group.len + head->key.len + m->keys.len > 0 || head->subject_task;
 	if ((names_others || head->payload == PAYLOAD_BLOB) && permit_waits(c->session))
 		return ERR_AGAIN; /* it may refer to an old task */
 	struct msg_submit own; /* copied only where it differs */
@@ -371,14 +420,11 @@ static enum err submit(const struct request *r, const struct msg_submit *m, cons
 	if (head->subject_task && e == ERR_OK)
 		e = check_subject(c->session, head->subject_task, &from.subject, why);
 	const struct submit_check *refused = check_submit(c, m, r->frame->payload, holder, e, &check, &from.root, why);
-	tasks_propose_checked(s->tasks, s->log, &from, c->session->scope ? &own : m, head, r->frame->payload, s->clock.wall_ms, refused,
-			      &s->work->answer);
-	if (s->work->answer.replaced)
-		confirm_push(s, &(struct pending){ .origin = APPLIED_ADMIN, .records = 1 });
-	usage_submitted(c->session, (enum owner_limit)s->work->answer.limit);
-	s->counters.submits_total += m->sizes.count;
 	hold_submitted(c);
-	answer_submit(c, m, head->want_result || head->want_updates, head->want_updates);
+	if (m->keys.len > 0)
+		propose_keyed(c, &from, m, *head, r->frame->payload, refused);
+	else
+		propose(c, &from, m, head, r->frame->payload, refused);
 	return ERR_OK;
 }
 

@@ -144,7 +144,8 @@ struct hlk_head {
 	_Atomic uint32_t refs, above;    /* above: payloads of more bytes are known to be refused inline; 0 = nothing is known */
 	struct buf bytes;
 	enum hlk_confirm confirm;
-	bool alone;                      /* has a key: one task per frame */
+	bool alone;                      /* one task per frame */
+	bool key, key_window;            /* it has these; a key window needs a broker with FEATURE_KEYS */
 	bool child;                      /* has a parent, which this client holds */
 	bool numbers;                    /* names tasks by their numbers */
 	bool flow;                       /* needs a broker with FEATURE_FLOW */
@@ -159,6 +160,7 @@ struct submit_frame {
 	uint32_t count, unresolved, correlation;
 	enum hlk_confirm confirm;
 	bool want_result, want_updates, queued, any_failed;
+	bool keyed;                      /* it has SUBMIT.keys */
 	bool sent_before;                /* a copy may have reached the broker, and its answer will not come: see outcome.h */
 	struct hlk_head *head;
 	struct spilled_task *spilled;    /* its payload goes up first, or went; NULL: it is in the frame */
@@ -185,7 +187,7 @@ struct producer {
 	struct repeatable *repeatable;   /* submit_wait.c; NULL = none */
 	uint32_t batch_count, sizes_cap;
 	uint32_t *sizes;
-	struct buf payload;
+	struct buf payload, keys;        /* keys: empty, or one for each task of the batch */
 };
 
 struct await {
@@ -578,6 +580,7 @@ void session_send(struct hlk *c, const struct msg *msg, uint32_t correlation);
 void producer_flush(struct hlk *c);
 void producer_up(struct hlk *c);       /* a connection: nothing of it has been sent there; producer_more follows */
 void producer_ahead(struct hlk *c); /* before a report: queues what was submitted, room or not */
+struct hlk_head *head_with_key(const struct hlk_head *head, struct span key); /* a copy; free it with hlk_head_free */
 void producer_abandon(struct hlk *c, void *ctx); /* producer_withdraw without the callback */
 void producer_sent_before(struct hlk *c); /* the last submission, which is alone in its frame, repeats one of unknown outcome */
 void submit_wait_close(struct hlk *c);    /* submit_wait.c: drops the copy that is kept for a repeat */
@@ -594,7 +597,7 @@ void producer_answer(struct hlk *c, struct submit_frame *f, uint64_t seq, const 
 int producer_spill(struct hlk *c, struct hlk_head *head, const void *payload, size_t size, hlk_submit_fn *fn, void *ctx);
 bool producer_refused(struct hlk *c, uint32_t correlation, int code, struct span text);
 void producer_written(struct hlk *c);  /* after a write: submissions without a confirm are resolved by it */
-void producer_refuse_flow(struct hlk *c); /* fails the pending submissions that need FEATURE_FLOW */
+void producer_refuse_unsupported(struct hlk *c); /* fails the pending submissions that need a feature which the broker lacks */
 void producer_close(struct hlk *c, bool tell);
 
 /* ---- results.c ---- */

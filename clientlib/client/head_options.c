@@ -1,4 +1,4 @@
-/* clientlib/client/head_options.c: see head_options.h. It is the inverse of encode_head in producer.c. */
+/* clientlib/client/head_options.c: see head_options.h. It is the inverse of encode_head in head.c. */
 #include "head_options.h"
 
 /* Strings of a verified FlatBuffer end in a zero byte. */
@@ -37,7 +37,7 @@ const struct hlk_submit_options *head_options_read(struct span bytes, struct hea
 		.group_size = h.group_size, .fail_fast = h.fail_fast, .flow_key = text_or_null(h.flow_key), .cost = h.cost,
 		.unique = h.dedup == DEDUP_UNIQUE ? dedup_key : NULL, .debounce = h.dedup == DEDUP_DEBOUNCE ? dedup_key : NULL,
 		.latest = h.dedup == DEDUP_LATEST || h.dedup == DEDUP_LATEST_CANCEL ? dedup_key : NULL,
-		.cancel_running = h.dedup == DEDUP_LATEST_CANCEL, .debounce_max_ms = h.debounce_max_ms,
+		.cancel_running = h.dedup == DEDUP_LATEST_CANCEL, .debounce_max_ms = h.debounce_max_ms, .key_window_ms = h.key_window_ms,
 	};
 	return &room->options;
 }

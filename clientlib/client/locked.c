@@ -40,6 +40,8 @@ LOCKED(int, hlk_refused, (struct hlk *c), (c), c, returned)
 LOCKED_VOID(hlk_pause_reading, (struct hlk *c, bool paused), (c, paused), c)
 LOCKED(int, hlk_submit, (struct hlk *c, struct hlk_head *head, const void *payload, size_t size, hlk_submit_fn *fn,
 		void *ctx), (c, head, payload, size, fn, ctx), c, returned)
+LOCKED(int, hlk_submit_keyed, (struct hlk *c, struct hlk_head *head, const char *key, const void *payload, size_t size,
+		hlk_submit_fn *fn, void *ctx), (c, head, key, payload, size, fn, ctx), c, returned)
 LOCKED(int, hlk_submit_repeat_wait, (struct hlk *c, int timeout_ms, uint64_t *task_out, bool *duplicate_out), (c,
 		timeout_ms, task_out, duplicate_out), c, returned)
 LOCKED(bool, hlk_payload_differs, (const struct hlk *c), (c), c, HLK_OK)

@@ -14,174 +14,7 @@
 #include "blob_impl.h"
 
 #include "flow_options.h"
-#include "wire/base/predicate.h"
-
-/* ---- heads ---- */
-
-static struct span optional(const char *text)
-{
-	return span_str(text);
-}
-
-static const char *too_long(const struct hlk_submit_options *o)
-{
-	const struct { const char *name, *value; size_t max; } checks[] = {
-		{ "type", o->type, LIMIT_NAME_BYTES }, { "queue", o->queue, LIMIT_NAME_BYTES },
-		{ "key", o->key, LIMIT_KEY_BYTES }, { "trace", o->trace, LIMIT_NAME_BYTES },
-		{ "correlation", o->correlation, LIMIT_NAME_BYTES },
-		{ "requirements", o->requirements, LIMIT_PREDICATE_BYTES }, { "worker", o->worker, LIMIT_NAME_BYTES },
-		{ "order_key", o->order_key, LIMIT_KEY_BYTES },
-		{ "hot", o->hot, LIMIT_NAME_BYTES }, { "sticky", o->sticky, LIMIT_KEY_BYTES },
-		{ "group", o->group, LIMIT_NAME_BYTES }, { "after_group", o->after_group, LIMIT_NAME_BYTES },
-	};
-	for (size_t i = 0; i < COUNT_OF(checks); i++)
-		if (checks[i].value && strlen(checks[i].value) > checks[i].max)
-			return checks[i].name;
-	for (size_t i = 0; i < o->header_count && i < LIMIT_HEADERS; i++)
-		if (strlen(o->headers[i].name) > LIMIT_NAME_BYTES || !*o->headers[i].name ||
-		    strlen(o->headers[i].value) > LIMIT_TEXT_BYTES)
-			return "headers";
-	return NULL;
-}
-
-/* Those it has, and that the worker is a certain one. The caller frees it. */
-static struct buf requirements_of(const struct hlk_submit_options *o)
-{
-	const struct param_value worker = { .kind = PARAM_STRING, .string = optional(o->worker) };
-	bool more = o->requirements && *o->requirements;
-	struct buf out = { NULL, 0, 0 };
-	if (worker.string.len > 0) {
-		buf_append(&out, PARAMS_IDENTITY " == ", strlen(PARAMS_IDENTITY " == "));
-		value_print(&worker, &out);
-		buf_append(&out, " && (", more ? 5 : 0);
-	}
-	if (more)
-		buf_append(&out, o->requirements, strlen(o->requirements));
-	buf_append(&out, ")", more && worker.string.len > 0);
-	return out;
-}
-
-/* What the broker would refuse, with the same words, before it gets there. */
-static bool requirements_good(const struct hlk_submit_options *o, struct hlk_error *error)
-{
-	struct buf packed = { NULL, 0, 0 }, source = requirements_of(o);
-	char text[128] = "";
-	enum err e = predicate_parse(optional(o->requirements), &packed, text); /* as they were said: positions are those */
-	if (e == ERR_OK && o->worker)
-		e = predicate_parse(buf_span(&source), &packed, text);
-	buf_free(&packed);
-	buf_free(&source);
-	if (e != ERR_OK)
-		error_fill(error, (int)e, "invalid requirements: %s", text);
-	return e == ERR_OK;
-}
-
-static bool after_good(const struct hlk_submit_options *o, struct hlk_error *error)
-{
-	bool callback = o->after_group && *o->after_group;
-	bool far = false;
-	for (size_t i = 0; i < o->after_back_count && i < LIMIT_AFTER; i++)
-		far = far || o->after_back[i] == 0 || o->after_back[i] > LIMIT_AFTER_BACK;
-	if (o->after_count > LIMIT_AFTER || o->after_back_count > LIMIT_AFTER)
-		error_fill(error, HLK_TOO_BIG, "a task can wait for at most %d tasks (after, after_back)", LIMIT_AFTER);
-	else if (far)
-		error_fill(error, HLK_INVALID_INPUT, "after_back must be from 1 to %d", LIMIT_AFTER_BACK);
-	else if (o->group_size > 0 && !callback)
-		error_fill(error, HLK_INVALID_INPUT, "group_size requires after_group");
-	else if (callback && o->group && strcmp(o->group, o->after_group) == 0)
-		error_fill(error, HLK_INVALID_INPUT, "a task cannot be a member of the group it waits for");
-	else if (callback && o->order_key && *o->order_key)
-		error_fill(error, HLK_INVALID_INPUT, "after_group cannot be combined with order_key");
-	else
-		return true;
-	return false;
-}
-
-static bool options_good(const struct hlk_submit_options *o, struct hlk_error *error)
-{
-	const char *field = too_long(o);
-	if (!o->type || !*o->type)
-		error_fill(error, HLK_INVALID_INPUT, "a task needs a type");
-	else if (field)
-		error_fill(error, HLK_TOO_BIG, "the task's %s is empty or too long", field);
-	else if (o->priority < 0 || o->priority > LIMIT_PRIORITY + 1)
-		error_fill(error, HLK_INVALID_INPUT, "invalid priority %d: use 1 to 32", o->priority);
-	else if (o->header_count > LIMIT_HEADERS)
-		error_fill(error, HLK_TOO_BIG, "the task has %zu headers; the limit is %d", o->header_count, LIMIT_HEADERS);
-	else if (o->max_attempts > UINT16_MAX)
-		error_fill(error, HLK_INVALID_INPUT, "max_attempts %u exceeds the limit of 65535", o->max_attempts);
-	else if (o->never_again && o->again)
-		error_fill(error, HLK_INVALID_INPUT, "never_again and again cannot both be set");
-	else if ((unsigned)o->confirm > HLK_CONFIRM_NONE)
-		error_fill(error, HLK_INVALID_INPUT, "unknown confirm mode %u", (unsigned)o->confirm);
-	else
-		return after_good(o, error) && flow_options_good(o, error) && requirements_good(o, error);
-	return false;
-}
-
-static void encode_head(struct hlk_head *head, const struct hlk_submit_options *o)
-{
-	struct buf requirements = requirements_of(o);
-	struct task_head t = {
-		.type = span_str(o->type), .queue = optional(o->queue), .key = optional(o->key),
-		.trace = optional(o->trace), .correlation = optional(o->correlation), .fingerprint = o->fingerprint,
-		.delay_ms = o->delay_ms, .expires_ms = o->expires_ms, .execution_ms = o->execution_ms,
-		.retention_ms = o->retention_ms, .max_attempts = (uint16_t)o->max_attempts,
-		.priority = o->priority ? (uint8_t)(o->priority - 1) : 4, .want_result = o->want_result || o->want_updates,
-		.want_updates = o->want_updates, .parent = o->parent, .heartbeat_ms = o->heartbeat_ms, .close_ms = o->close_ms,
-		.redelivery = o->never_again ? REDELIVERY_NEVER : o->again ? REDELIVERY_SAFE : REDELIVERY_DEFAULT,
-		.header_count = (uint32_t)o->header_count,
-		.requirements = buf_span(&requirements), .order_key = optional(o->order_key),
-		.hot = optional(o->hot), .sticky = optional(o->sticky),
-		.after = span_of(o->after, o->after_count * sizeof *o->after),
-		.after_back = span_of(o->after_back, o->after_back_count * sizeof *o->after_back),
-		.group = optional(o->group), .after_group = optional(o->after_group), .group_size = o->group_size,
-		.on_failure = o->run_on_failure ? ON_FAILURE_RUN : ON_FAILURE_CANCEL, .fail_fast = o->fail_fast,
-		.flow_key = optional(o->flow_key), .cost = o->cost, .parent_proof = o->parent_proof,
-		.inherited_parent = o->parent ? 0 : o->inherited_parent,
-	};
-	flow_options_dedup(o, &t);
-	head->flow = flow_head_needs_feature(&t);
-	head->alone = head->alone || t.dedup != DEDUP_NONE;
-	for (size_t i = 0; i < o->header_count; i++)
-		t.headers[i] = (struct task_header){ span_str(o->headers[i].name), span_str(o->headers[i].value) };
-	task_head_encode(&head->bytes, &t);
-	buf_free(&requirements);
-}
-
-struct hlk_head *hlk_head_new(const struct hlk_submit_options *options, struct hlk_error *error)
-{
-	if (error)
-		*error = (struct hlk_error){ 0 };
-	if (!options_good(options, error))
-		return NULL;
-	struct hlk_head *head = calloc(1, sizeof *head);
-	ENSURE(head != NULL);
-	atomic_init(&head->refs, 1);
-	head->confirm = options->confirm;
-	head->child = options->parent != 0 || options->inherited_parent != 0;
-	head->numbers = options->parent != 0 || options->after_count > 0;
-	head->alone = (options->key && *options->key) || (options->after_group && *options->after_group);
-	for (size_t i = 0; i < options->after_back_count; i++)
-		head->reach = MAX_OF(head->reach, options->after_back[i]);
-	head->want_result = options->want_result || options->want_updates;
-	head->want_updates = options->want_updates;
-	encode_head(head, options);
-	if (head->bytes.len <= LIMIT_HEAD_BYTES)
-		return head;
-	error_fill(error, HLK_TOO_BIG, "the task's options and headers take %zu bytes; the limit is %d", head->bytes.len,
-		   LIMIT_HEAD_BYTES);
-	hlk_head_free(head);
-	return NULL;
-}
-
-void hlk_head_free(struct hlk_head *head)
-{
-	if (!head || atomic_fetch_sub(&head->refs, 1) != 1)
-		return;
-	buf_free(&head->bytes);
-	free(head);
-}
+#include "wire/msg/submit_keys.h"
 
 /* ---- frames ---- */
 
@@ -243,7 +76,8 @@ static bool is_resolved(const struct producer *p, uint64_t seq)
 	return seq < p->resolved_below || p->resolved[seq & p->mask];
 }
 
-/* Sends only the tasks of a frame that have no answer: one that was reported as refused could be accepted this time. */
+/* Sends only the tasks of a frame that have no answer: one that was reported as refused could be accepted this time. Tasks with keys go
+ * one in each frame, which any broker understands. */
 static void queue_unresolved(struct hlk *c, struct submit_frame *f)
 {
 	struct msg *msg = calloc(1, sizeof *msg);
@@ -254,15 +88,17 @@ static void queue_unresolved(struct hlk *c, struct submit_frame *f)
 	ENSURE(msg != NULL);
 	bool decoded = frame_decode(buf_span(&f->bytes), LIMIT_FRAME_BYTES, &frame, &used, &need, text) == ERR_OK &&
 		       msg_decode(&frame, msg, text) == ERR_OK;
+	struct keyed_head keyed = decoded && f->keyed ? keyed_head_new(msg->submit.head) : (struct keyed_head){ .key_at = 0 };
 	for (uint32_t from = 0, to = 0; decoded && from < f->count; from = to) {
 		bool resolved = is_resolved(&c->producer, f->first_seq + from);
+		const struct span head = f->keyed ? keyed_head_with(&keyed, submit_keys_next(&msg->submit.keys)) : msg->submit.head;
 		size_t size = 0;
-		for (; to < f->count && is_resolved(&c->producer, f->first_seq + to) == resolved; to++)
+		for (; to < (f->keyed ? from + 1 : f->count) && is_resolved(&c->producer, f->first_seq + to) == resolved; to++)
 			size += msg->submit.sizes.at[to];
 		const struct span payload = span_sub(frame.payload, at, size);
 		const struct msg_submit m = { .producer = c->producer.id, .first_seq = f->first_seq + from,
 					      .resolved_below = msg->submit.resolved_below, .confirm = (uint8_t)f->confirm,
-					      .head = msg->submit.head, .sizes = { msg->submit.sizes.at + from, to - from } };
+					      .head = head, .sizes = { msg->submit.sizes.at + from, to - from } };
 		size_t begin = bytes.len;
 		at += size;
 		if (resolved)
@@ -272,13 +108,14 @@ static void queue_unresolved(struct hlk *c, struct submit_frame *f)
 	}
 	f->end = net_queue(c, buf_span(decoded ? &bytes : &f->bytes)); /* the broker refuses all of a frame that does not decode */
 	buf_free(&bytes);
+	buf_free(&keyed.bytes);
 	free(msg);
 }
 
 static void queue_frame(struct hlk *c, struct submit_frame *f)
 {
 	f->queued = true;
-	if (f->any_failed)
+	if (f->any_failed || (f->keyed && !(c->session.features & FEATURE_KEYS)))
 		queue_unresolved(c, f);
 	else
 		f->end = net_queue(c, buf_span(&f->bytes));
@@ -305,13 +142,14 @@ bool producer_more(struct hlk *c)
 }
 
 /* Encodes tasks of one head, and puts the frame behind the others. */
-static void encode(struct hlk *c, struct submit_frame *f, struct span head, struct u32s sizes, struct span payload)
+static void encode(struct hlk *c, struct submit_frame *f, struct span head, struct u32s sizes, struct span keys, struct span payload)
 {
 	struct producer *p = &c->producer;
 	uint64_t below = p->resolved_below > p->reach ? p->resolved_below - p->reach : 1;
 	p->told_below = MAX_OF(p->told_below, below);
 	const struct msg_submit m = { .producer = p->id, .first_seq = f->first_seq, .resolved_below = below,
-				      .confirm = (uint8_t)f->confirm, .head = head, .sizes = sizes };
+				      .confirm = (uint8_t)f->confirm, .head = head, .sizes = sizes, .keys = keys };
+	f->keyed = keys.len > 0;
 	f->bytes.len = 0;
 	msg_encode_submit(&f->bytes, &m, &payload, 1);
 	f->correlation = client_correlation(c);
@@ -349,10 +187,10 @@ static void batch_to_frame(struct hlk *c)
 	struct producer *p = &c->producer;
 	struct hlk_head *head = p->head;
 	struct submit_frame *f = frame_add(p, head, p->batch_seq, p->batch_count);
-	encode(c, f, buf_span(&head->bytes), (struct u32s){ p->sizes, p->batch_count }, buf_span(&p->payload));
+	encode(c, f, buf_span(&head->bytes), (struct u32s){ p->sizes, p->batch_count }, buf_span(&p->keys), buf_span(&p->payload));
 	p->head = NULL;
 	p->batch_count = 0;
-	p->payload.len = 0;
+	p->payload.len = p->keys.len = 0;
 	f->sent_before = p->batch_sent_before;
 	p->batch_sent_before = false;
 	add_unsent(c, f);
@@ -401,13 +239,24 @@ static bool is_full(const struct hlk *c, const struct hlk_head *head, size_t siz
 	       (p->spilled_bytes > 0 && p->spilled_bytes + size > SPILL_BYTES_MAX && spill_needed(c, size, atomic_load(&head->above)));
 }
 
-int producer_check(struct hlk *c, const struct hlk_head *head, size_t size)
+/* Why the broker that the client last connected to cannot take tasks of this head, or NULL. It would skip the fields. */
+static const char *unsupported(const struct hlk *c, const struct hlk_head *head)
+{
+	if (head->flow && c->session.lacks_flow)
+		return FLOW_TASK_REFUSAL;
+	if (head->key_window && c->session.known && !(c->session.features & FEATURE_KEYS))
+		return "a task's key window needs a broker of version 0.4.0 or later";
+	return NULL;
+}
+
+/* Can the client take one more task now? */
+static int admit(struct hlk *c, const struct hlk_head *head, size_t size)
 {
 	struct producer *p = &c->producer;
 	if (c->closing)
 		return error_set(c, HLK_CLOSED, "the client is closing");
-	if (head->flow && c->session.lacks_flow)
-		return error_set(c, HLK_UNSUPPORTED, FLOW_TASK_REFUSAL);
+	if (unsupported(c, head))
+		return error_set(c, HLK_UNSUPPORTED, "%s", unsupported(c, head));
 	if (head->reach && p->next_seq < MAX_OF(p->told_below, 1u) + head->reach)
 		return error_set(c, HLK_WRONG_STATE, "after_back %u refers to a submission that the client no longer tracks; use the task's id",
 				 head->reach);
@@ -422,6 +271,11 @@ int producer_check(struct hlk *c, const struct hlk_head *head, size_t size)
 	if (!c->touched && (c->loop->polled || c->loop->clients > 1 || c->loop->shared.on)) /* else hlk_run sends it, and need not be woken */
 		client_touch(c);
 	return HLK_OK;
+}
+
+int producer_check(struct hlk *c, const struct hlk_head *head, size_t size)
+{
+	return head->key_window && !head->key ? error_set(c, HLK_INVALID_INPUT, KEY_WINDOW_NEEDS_KEY) : admit(c, head, size);
 }
 
 static uint64_t take_seq(struct producer *p, hlk_submit_fn *fn, void *ctx)
@@ -448,7 +302,7 @@ struct submit_frame *producer_frame(struct hlk *c, struct hlk_head *head, hlk_su
 void producer_ready(struct hlk *c, struct submit_frame *f, struct span head, struct span payload)
 {
 	const uint32_t size = (uint32_t)payload.len;
-	encode(c, f, head, (struct u32s){ &size, 1 }, payload);
+	encode(c, f, head, (struct u32s){ &size, 1 }, span_of(NULL, 0), payload);
 	c->producer.held_count -= f->held;
 	f->held = false;
 	if (f->queued && net_ready(c))
@@ -458,19 +312,14 @@ void producer_ready(struct hlk *c, struct submit_frame *f, struct span head, str
 	report_spill_drain(c);
 }
 
-int hlk_submit(struct hlk *c, struct hlk_head *head, const void *payload, size_t size, hlk_submit_fn *fn, void *ctx)
+/* Adds an admitted task to the batch. An empty key is none. */
+static inline int collect(struct hlk *c, struct hlk_head *head, struct span key, struct span payload, hlk_submit_fn *fn, void *ctx)
 {
 	struct producer *p = &c->producer;
-	int code = producer_check(c, head, size);
-	if (code != HLK_OK)
-		return code;
-	if (spill_needed(c, size, atomic_load_explicit(&head->above, memory_order_relaxed)))
-		return producer_spill(c, head, payload, size, fn, ctx);
-	if (size > c->session.payload_max)
-		return error_set(c, HLK_TOO_BIG, "the payload of %zu bytes exceeds the limit of %u", size,
-				 c->session.payload_max);
+	if (payload.len > c->session.payload_max)
+		return error_set(c, HLK_TOO_BIG, "the payload of %zu bytes exceeds the limit of %u", payload.len, c->session.payload_max);
 	size_t batch_max = MIN_OF((size_t)BATCH_BYTES, (size_t)c->session.frame_payload_max);
-	if (p->head && (p->head != head || p->payload.len + size > batch_max))
+	if (p->head && (p->head != head || p->payload.len + payload.len > batch_max || (p->keys.len > 0) != (key.len > 0)))
 		seal(c);
 	if (!p->head) {
 		atomic_fetch_add(&head->refs, 1);
@@ -479,11 +328,49 @@ int hlk_submit(struct hlk *c, struct hlk_head *head, const void *payload, size_t
 	}
 	(void)take_seq(p, fn, ctx);
 	p->sizes = array_room(p->sizes, &p->sizes_cap, p->batch_count, sizeof *p->sizes);
-	p->sizes[p->batch_count++] = (uint32_t)size;
-	buf_append(&p->payload, payload, size);
-	if (p->batch_count == BATCH_TASKS || head->alone)
+	p->sizes[p->batch_count++] = (uint32_t)payload.len;
+	buf_append(&p->payload, payload.data, payload.len);
+	if (key.len > 0)
+		submit_keys_add(&p->keys, key);
+	if (p->batch_count == BATCH_TASKS || head->alone || (key.len > 0 && (p->batch_count + 1) * head->bytes.len > BATCH_BYTES))
 		seal(c);
 	return HLK_OK;
+}
+_Static_assert((int)BATCH_TASKS <= (int)SUBMIT_KEYS_MAX && (int)BATCH_BYTES <= (int)SUBMIT_KEYS_HEAD_BYTES, "a batch with keys fits");
+
+static bool must_spill(const struct hlk *c, const struct hlk_head *head, size_t size)
+{
+	return spill_needed(c, size, atomic_load_explicit(&head->above, memory_order_relaxed));
+}
+
+int hlk_submit(struct hlk *c, struct hlk_head *head, const void *payload, size_t size, hlk_submit_fn *fn, void *ctx)
+{
+	int code = producer_check(c, head, size);
+	if (code != HLK_OK)
+		return code;
+	if (must_spill(c, head, size))
+		return producer_spill(c, head, payload, size, fn, ctx);
+	return collect(c, head, span_of(NULL, 0), span_of(payload, size), fn, ctx);
+}
+
+int hlk_submit_keyed(struct hlk *c, struct hlk_head *head, const char *key, const void *payload, size_t size, hlk_submit_fn *fn, void *ctx)
+{
+	const struct span name = span_str(key);
+	if (head->key)
+		return error_set(c, HLK_INVALID_INPUT, "hlk_submit_keyed needs a head without a key");
+	if (name.len == 0 || name.len > LIMIT_KEY_BYTES)
+		return error_set(c, name.len ? HLK_TOO_BIG : HLK_INVALID_INPUT, "the task's key must have 1 to %d bytes", LIMIT_KEY_BYTES);
+	if (head->bytes.len + name.len + KEYED_HEAD_EXTRA > LIMIT_HEAD_BYTES)
+		return error_set(c, HLK_TOO_BIG, "the task's key, options and headers exceed the limit of %d bytes", LIMIT_HEAD_BYTES);
+	int code = admit(c, head, size);
+	if (code != HLK_OK)
+		return code;
+	if (!must_spill(c, head, size))
+		return collect(c, head, name, span_of(payload, size), fn, ctx);
+	struct hlk_head *own = head_with_key(head, name);
+	code = producer_spill(c, own, payload, size, fn, ctx);
+	hlk_head_free(own);
+	return code;
 }
 
 /* ---- answers ---- */
@@ -625,13 +512,13 @@ void producer_moved(struct hlk *c, const char *why)
 	}
 }
 
-void producer_refuse_flow(struct hlk *c)
+void producer_refuse_unsupported(struct hlk *c)
 {
 	producer_flush(c);
 	for (struct submit_frame *f = c->producer.first, *next; f; f = next) {
 		next = f->next;
-		if (f->head->flow)
-			resolve_frame(c, f, &(struct hlk_confirmed){ .code = HLK_UNSUPPORTED, .text = FLOW_TASK_REFUSAL });
+		if (unsupported(c, f->head))
+			resolve_frame(c, f, &(struct hlk_confirmed){ .code = HLK_UNSUPPORTED, .text = unsupported(c, f->head) });
 	}
 }
 
@@ -669,6 +556,7 @@ void producer_close(struct hlk *c, bool tell)
 	free(p->resolved);
 	free(p->sizes);
 	buf_free(&p->payload);
+	buf_free(&p->keys);
 }
 
 bool hlk_payload_differs(const struct hlk *c)

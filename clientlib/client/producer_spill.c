@@ -6,6 +6,8 @@
  *    remembers the size. */
 #include "blob_impl.h"
 
+#include "wire/msg/submit_keys.h"
+
 enum { SPILL_TRIES = 3 };
 
 struct spilled_task {
@@ -88,6 +90,18 @@ static bool find_task(const struct submit_frame *f, uint64_t seq, struct msg *ms
 	return true;
 }
 
+/* A new reference to the head of one task of a frame, with the task's key. */
+static struct hlk_head *head_of_task(const struct submit_frame *f, uint64_t seq, struct span keys)
+{
+	if (!f->keyed) {
+		atomic_fetch_add(&f->head->refs, 1);
+		return f->head;
+	}
+	for (uint64_t before = f->first_seq; before < seq; before++)
+		(void)submit_keys_next(&keys);
+	return head_with_key(f->head, submit_keys_next(&keys));
+}
+
 /* A new submission with the same callback; the old one is resolved without a word. */
 static bool spill_one(struct hlk *c, struct submit_frame *f, uint64_t seq)
 {
@@ -100,13 +114,12 @@ static bool spill_one(struct hlk *c, struct submit_frame *f, uint64_t seq)
 		    find_task(f, seq, msg, &payload);
 	if (good) {
 		const struct slot taken = *slot;
-		struct hlk_head *head = f->head;
+		struct hlk_head *head = head_of_task(f, seq, msg->submit.keys);
 		struct buf kept = { 0 };
-		uint32_t above = atomic_load(&head->above);
+		uint32_t above = atomic_load(&f->head->above);
 		buf_append(&kept, payload.data, payload.len);
-		atomic_fetch_add(&head->refs, 1);
 		if (!above || above >= payload.len)
-			atomic_store(&head->above, (uint32_t)MAX_OF(payload.len, (size_t)2) - 1);
+			atomic_store(&f->head->above, (uint32_t)MAX_OF(payload.len, (size_t)2) - 1);
 		slot->fn = NULL;
 		producer_answer(c, f, seq, &(struct hlk_confirmed){ .code = HLK_SPILL, .text = "" });
 		spill(c, producer_frame(c, head, taken.fn, taken.ctx), buf_span(&kept));

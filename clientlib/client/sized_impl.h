@@ -81,6 +81,7 @@
 #pragma redefine_extname hlk_refused whole_hlk_refused
 #pragma redefine_extname hlk_pause_reading whole_hlk_pause_reading
 #pragma redefine_extname hlk_submit whole_hlk_submit
+#pragma redefine_extname hlk_submit_keyed whole_hlk_submit_keyed
 #pragma redefine_extname hlk_submit_repeat_wait whole_hlk_submit_repeat_wait
 #pragma redefine_extname hlk_payload_differs whole_hlk_payload_differs
 #pragma redefine_extname hlk_unconfirmed whole_hlk_unconfirmed

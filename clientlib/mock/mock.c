@@ -2,6 +2,8 @@
  * flow: it takes the place of socket and broker. See mock_impl.h. */
 #include "mock_impl.h"
 
+#include "wire/msg/submit_keys.h"
+
 struct mock *mock_new(void)
 {
 	struct mock *m = calloc(1, sizeof *m);
@@ -102,7 +104,8 @@ static void hello(struct mock *m, const struct msg_hello *from)
 	struct msg *msg = calloc(1, sizeof *msg);
 	ENSURE(msg != NULL);
 	msg->kind = FRAME_WELCOME;
-	msg->welcome = (struct msg_welcome){ .version = 1, .features = FEATURE_SERVED | FEATURE_PEER | FEATURE_FLOW | FEATURE_STEPS,
+	msg->welcome = (struct msg_welcome){ .version = 1,
+		.features = FEATURE_SERVED | FEATURE_PEER | FEATURE_FLOW | FEATURE_STEPS | FEATURE_KEYS,
 		.node = span_str("mock"), .epoch = m->epoch,
 		.heartbeat_ms = 3600000, .payload_max = LIMIT_PAYLOAD_BYTES, .frame_payload_max = LIMIT_FRAME_PAYLOAD,
 		.window_max = LIMIT_PRODUCER_WINDOW, .broker = span_str("mock"), .address = m->session,
@@ -137,6 +140,18 @@ static void submit(struct mock *m, const struct msg_submit *s, struct span paylo
 	const struct msg_confirms confirms = { .producer = s->producer, .runs = runs, .run_count = s->sizes.count, .payload_differs = differs };
 	msg_encode_confirms(&m->output, &confirms);
 	free(runs);
+}
+
+static void submit_keyed(struct mock *m, const struct msg_submit *s, struct span payload)
+{
+	struct keyed_head head = keyed_head_new(s->head);
+	struct msg_submit one = *s;
+	for (size_t i = 0, at = 0; i < s->sizes.count; at += s->sizes.at[i++], one.first_seq++) {
+		one.head = keyed_head_with(&head, submit_keys_next(&one.keys));
+		one.sizes = (struct u32s){ s->sizes.at + i, 1 };
+		submit(m, &one, span_sub(payload, at, s->sizes.at[i]));
+	}
+	buf_free(&head.bytes);
 }
 
 static void await(struct mock *m, const struct msg_tasks *a)
@@ -213,7 +228,7 @@ static void one_frame(struct mock *m, const struct frame *f)
 	}
 	switch (msg->kind) {
 	case FRAME_HELLO: hello(m, &msg->hello); break;
-	case FRAME_SUBMIT: submit(m, &msg->submit, f->payload); break;
+	case FRAME_SUBMIT: (msg->submit.keys.len > 0 ? submit_keyed : submit)(m, &msg->submit, f->payload); break;
 	case FRAME_AWAIT: await(m, &msg->tasks); break;
 	case FRAME_FORGET: forget_tasks(m, &msg->tasks); break;
 	case FRAME_SERVE: mock_serve(m, &msg->serve, f->correlation); break;

@@ -106,7 +106,8 @@ static void task_fill(struct mock *m, struct mock_task *t, const struct task_hea
 	t->unique_key = mock_text(h->dedup_key);
 	t->gate = mock_gate_of(t->queue, h->flow_key);
 	t->cost = MAX_OF(h->cost, 1u);
-	t->key_until_ms = s->dedup_window_ms > 0 ? m->now_ms + (uint64_t)s->dedup_window_ms : UINT64_MAX;
+	const uint64_t window = h->key_window_ms ? h->key_window_ms : (uint64_t)MAX_OF(s->dedup_window_ms, 0);
+	t->key_until_ms = window ? m->now_ms + window : UINT64_MAX;
 	t->submitted_ms = m->now_ms;
 	t->ready_ms = m->now_ms + h->delay_ms;
 	t->expires_ms = expires ? m->now_ms + expires : 0;

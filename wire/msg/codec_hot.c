@@ -20,10 +20,11 @@
 	int32_t table
 
 struct submit_meta {
-	TEMPLATE_HEAD(7, 6);
+	TEMPLATE_HEAD(8, 4);
 	uint64_t producer, first_seq, resolved_below;
 	uint32_t head, sizes, crc;
 	uint8_t confirm, end[3];
+	uint32_t keys, tail; /* a frame without keys ends before these */
 };
 struct confirms_meta {
 	TEMPLATE_HEAD(3, 6);
@@ -79,7 +80,7 @@ struct reported_wait_meta {
 	.table = (int32_t)(TABLE(type) - offsetof(struct type, vtable))
 #define NO_HOLES(type, size) \
 	_Static_assert(sizeof(struct type) == (size) && offsetof(struct type, vtable) == 4, "template layout")
-NO_HOLES(submit_meta, 72);
+NO_HOLES(submit_meta, 80);
 NO_HOLES(confirms_meta, 40);
 NO_HOLES(confirms_wait_meta, 48);
 NO_HOLES(reported_wait_meta, 32);
@@ -181,18 +182,27 @@ void msg_encode_submit(struct buf *out, const struct msg_submit *m, const struct
 	for (uint32_t i = 0; i < m->sizes.count; i++)
 		expected += m->sizes.at[i];
 	size_t bytes = bytes_in(payload, payload_count);
-	const struct submit_meta t = {
-		CONSTANTS(submit_meta, 7, FIELD(submit_meta, producer), FIELD(submit_meta, first_seq),
+	struct submit_meta t = {
+		CONSTANTS(submit_meta, 8, FIELD(submit_meta, producer), FIELD(submit_meta, first_seq),
 			  FIELD(submit_meta, resolved_below), FIELD(submit_meta, confirm),
-			  FIELD(submit_meta, head), FIELD(submit_meta, sizes), FIELD(submit_meta, crc)),
+			  FIELD(submit_meta, head), FIELD(submit_meta, sizes), FIELD(submit_meta, crc), FIELD(submit_meta, keys)),
 		.producer = m->producer,
 		.first_seq = m->first_seq,
 		.resolved_below = m->resolved_below,
 		.confirm = m->confirm,
 	};
-	struct hot h = hot_begin(out, FRAME_SUBMIT, &t, sizeof t, m->head.len + 4u * m->sizes.count + bytes);
+	size_t size = sizeof t;
+	if (m->keys.len == 0) { /* the same bytes as before there was this field */
+		size = offsetof(struct submit_meta, keys);
+		t.vtable[0] -= 2;
+		t.vtable[1] = FIELD(submit_meta, keys);
+		t.vtable[9] = 0;
+	}
+	struct hot h = hot_begin(out, FRAME_SUBMIT, &t, size, m->head.len + 4u * m->sizes.count + m->keys.len + bytes);
 	put_vector(&h, offsetof(struct submit_meta, head), m->head.data, m->head.len, 1, 0);
 	put_vector(&h, offsetof(struct submit_meta, sizes), m->sizes.at, m->sizes.count, 4, 0);
+	if (m->keys.len > 0)
+		put_vector(&h, offsetof(struct submit_meta, keys), m->keys.data, m->keys.len, 1, 0);
 	put_payload(&h, offsetof(struct submit_meta, crc), payload, payload_count, expected);
 }
 

@@ -2,6 +2,7 @@
 // In the flow: frame -> VERIFY -> session, and back out. Invariants stand in codec.cc.
 #include "codec_impl.hh"
 #include "head_again.h"
+#include "submit_keys.h"
 
 // ---------------------------------------------------------------- layout
 
@@ -76,6 +77,7 @@ static enum err read(const hw::Submit *m, struct msg_submit *out, char *)
 	(void)borrow(m->sizes(), &out->sizes.at, &out->sizes.count); // 4-aligned by the Verifier
 	out->crc = m->crc();
 	out->crc_known = true; // once submit_check has looked
+	out->keys = bytes_of(m->keys());
 	return ERR_OK;
 }
 
@@ -258,6 +260,7 @@ __attribute__((flatten, noinline)) static enum err read_head(const hw::TaskHead 
 	out->subject_task = m->subject_task();
 	out->subject_type = text_of(m->subject_type());
 	out->subject_queue = text_of(m->subject_queue());
+	out->key_window_ms = m->key_window_ms();
 	out->vnet = out->principal = none();
 	out->scope = 0;
 	out->header_count = m->headers() ? m->headers()->size() : 0;
@@ -282,6 +285,11 @@ void task_head_reread(struct span head, struct task_head *out)
 	char text[128];
 	enum err e = read_head(fb::GetRoot<hw::TaskHead>(head.data), out, text);
 	ENSURE(e == ERR_OK);
+}
+
+size_t codec_head_key_field(struct span head)
+{
+	return static_cast<size_t>(fb::GetRoot<fb::Table>(head.data)->GetAddressOf(hw::TaskHead::VT_KEY) - head.data);
 }
 
 __attribute__((flatten)) struct head_terms task_head_terms(struct span head)
@@ -381,7 +389,8 @@ static void write(builder &b, const struct task_head *h)
 				    after_back, static_cast<hw::OnFailure>(h->on_failure), group, after_group, h->group_size,
 				    static_cast<hw::PayloadKind>(h->payload),
 				    h->fail_fast, flow_key, h->cost, static_cast<hw::Dedup>(h->dedup), dedup_key, h->debounce_max_ms,
-				    h->parent_proof, h->inherited_parent, h->replaces, h->subject_task, subject_type, subject_queue));
+				    h->parent_proof, h->inherited_parent, h->replaces, h->subject_task, subject_type, subject_queue,
+				    h->key_window_ms));
 }
 
 extern "C" void codec_head_write(struct buf *out, const struct task_head *head)

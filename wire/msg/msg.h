@@ -120,6 +120,7 @@ struct task_head {
 	uint8_t dedup; uint32_t cost; struct span flow_key, dedup_key; uint64_t debounce_max_ms; /* dedup: enum dedup_mode */
 	uint64_t parent_proof, inherited_parent;
 	uint64_t replaces, subject_task; struct span subject_type, subject_queue;
+	uint64_t key_window_ms;
 	struct span vnet; uint64_t scope; /* not sent: where the broker puts it, and whose keys they are; empty and 0: default, anybody's */
 	struct span principal;            /* not sent: who submits it */
 };
@@ -127,6 +128,7 @@ struct msg_submit {
 	uint64_t producer, first_seq, resolved_below; uint8_t confirm;
 	struct span head; /* TaskHead bytes, verified: task_head_decode cannot fail on them */
 	struct u32s sizes; uint32_t crc; bool crc_known; /* decoded: the crc is that of the payload part */
+	struct span keys; /* empty, or one for each task: see submit_keys.h */
 };
 struct msg_confirms {
 	uint64_t producer; const struct confirm_run *runs; uint32_t run_count; struct span text; uint32_t retry_after_ms;

@@ -8,6 +8,7 @@
 #include <stdarg.h>
 
 #include "check.h"
+#include "submit_keys.h"
 #include "wire/base/crc32c.h"
 
 /* A head is two kilobytes, and filled by its decoder: clearing it first would cost more than reading it. */
@@ -149,6 +150,8 @@ static enum err submit_check(const struct msg_submit *m, struct span payload, ch
 	if (head.key.len > 0 && m->sizes.count > 1)
 		return msg_refuse(text, ERR_INVALID_INPUT, "SUBMIT.head: a key is for one task, not for %u",
 				  m->sizes.count);
+	if (m->keys.len | head.key_window_ms)
+		CHECK(submit_keys_check(m, &head, text));
 	if (head.dedup != DEDUP_NONE && m->sizes.count > 1)
 		return msg_refuse(text, ERR_INVALID_INPUT, "unique, debounce and latest apply to one task, not to %u", m->sizes.count);
 	if (head.after_group.len > 0 && m->sizes.count > 1)

@@ -128,6 +128,7 @@ const (
 	FeatureDrained     = 4096
 	FeatureRecords     = 8192
 	FeatureSteps       = 16384
+	FeatureKeys        = 32768
 )
 
 type MoveStage uint8

@@ -38,6 +38,7 @@ type Submit struct {
 	Head          []byte
 	Sizes         []uint32
 	CRC           uint32
+	Keys          []byte
 }
 
 func (m *Submit) visit(c *codec) {
@@ -47,6 +48,7 @@ func (m *Submit) visit(c *codec) {
 	byteVector(c, 4, &m.Head, required)
 	integers(c, 5, &m.Sizes, 4, required)
 	integer(c, 6, &m.CRC, 4, 0)
+	byteVector(c, 7, &m.Keys, optional)
 	integer(c, 3, &m.Confirm, 1, 0)
 }
 
@@ -207,6 +209,7 @@ type TaskHead struct {
 	SubjectTask     uint64
 	SubjectType     string
 	SubjectQueue    string
+	KeyWindowMs     uint64
 }
 
 func NewTaskHead() (m TaskHead) {
@@ -229,6 +232,7 @@ func (m *TaskHead) visit(c *codec) {
 	integer(c, 37, &m.InheritedParent, 8, 0)
 	integer(c, 38, &m.Replaces, 8, 0)
 	integer(c, 39, &m.SubjectTask, 8, 0)
+	integer(c, 42, &m.KeyWindowMs, 8, 0)
 	text(c, 0, &m.Type, required)
 	text(c, 2, &m.Queue, optional)
 	text(c, 8, &m.Key, optional)

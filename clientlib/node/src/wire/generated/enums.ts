@@ -125,6 +125,7 @@ export const Feature = {
   Drained: 4096n,
   Records: 8192n,
   Steps: 16384n,
+  Keys: 32768n,
 } as const;
 export type Feature = (typeof Feature)[keyof typeof Feature];
 

@@ -37,6 +37,7 @@ export interface Submit {
   head: Uint8Array;
   sizes: number[];
   crc: number;
+  keys: Uint8Array;
 }
 export type SubmitInit = fb.Init<Submit, "head" | "sizes">;
 export const Submit = new fb.Table<Submit, SubmitInit>("Submit", [
@@ -47,6 +48,7 @@ export const Submit = new fb.Table<Submit, SubmitInit>("Submit", [
   fb.required("head", fb.bytes),
   fb.required("sizes", fb.vector(fb.u32)),
   fb.scalar("crc", fb.u32, 0),
+  fb.optional("keys", fb.bytes),
 ]);
 
 export interface ConfirmRun {
@@ -202,6 +204,7 @@ export interface TaskHead {
   subjectTask: bigint;
   subjectType: string;
   subjectQueue: string;
+  keyWindowMs: number;
 }
 export type TaskHeadInit = fb.Init<TaskHead, "type", {
   headers: HeaderInit[];
@@ -249,6 +252,7 @@ export const TaskHead = new fb.Table<TaskHead, TaskHeadInit>("TaskHead", [
   fb.scalar("subjectTask", fb.u64, 0n),
   fb.optional("subjectType", fb.text),
   fb.optional("subjectQueue", fb.text),
+  fb.scalar("keyWindowMs", fb.u64Number, 0),
 ]);
 
 export interface Confirms {

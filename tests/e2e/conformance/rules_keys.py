@@ -1,0 +1,68 @@
+"""A key for each task of a frame, and a task's own key window: rules 5.13 and 5.14 of docs/protocol.md."""
+
+from typing import Any
+
+from broker import wait_until
+from rules import Client, World, code, pick, rule, same, spec
+from wire import crc32c
+
+KEYS = 1 << 15
+
+
+def send(c: Client, keys: bytes, payloads: list[bytes], **head: Any) -> None:
+    body = b"".join(payloads)
+    c.send("SUBMIT", body, producer=c.producer, first_seq=c.seq, resolved_below=1, head=spec("TaskHead", **{"type": "t", **head}),
+           sizes=[len(payload) for payload in payloads], crc=crc32c(body), keys=keys)
+    c.seq += len(payloads)
+
+
+def submit(c: Client, keys: str, payloads: list[bytes] | None = None, **head: Any) -> list[tuple[int | str, bool]]:
+    """One task for each letter of `keys`. Returns the id or the refusal of each, and whether it is a duplicate."""
+    send(c, b"".join(b"\1" + key.encode() for key in keys), payloads or [b"x"] * len(keys), **head)
+    runs = sorted(c.confirms(len(keys)), key=lambda run: int(run["first_seq"]))
+    return [(code(run) if run["code"] else run["first_task"] + at, bool(run["duplicate"])) for run in runs for at in range(run["count"])]
+
+
+@rule("5.13")
+def a_frame_with_keys_is_one_frame_for_each_task(w: World, c: Client) -> None:
+    same(w.client(features=KEYS).welcome["features"], KEYS)
+    single = c.put(key="a")
+    same(submit(c, "bac"), [(2, False), (single, True), (3, False)])
+    same(pick(c.offer(key="c"), "first_task duplicate"), (3, True))
+    same([row["task"] for row in c.do("TaskFind", key="b")["tasks"]], [2])
+    same(submit(w.client(vnet="lab"), "a"), [(4, False)])
+    worker = w.client().work()
+    same([worker.task()["head"]["key"] for _ in range(3)], ["a", "b", "c"])
+    c.do("QueueCreate", "small", settings={"inline_max": 1})
+    same(submit(c, "de\0f", [b"x", b"xx", b"x", b"x"], queue="small"), [(5, False), ("SPILL", False), ("INVALID_INPUT", False), (6, False)])
+    c.do("TypeRegister", "number", spec=spec("TypeInfo", schema=b'{"type": "number"}', policy=2))
+    same(submit(c, "ghi", [b"1", b"no", b"3"], type="number"), [(7, False), ("SCHEMA_MISMATCH", False), (8, False)])
+    same(submit(c, "jk", parent=single), [("PERMISSION", False)] * 2)
+
+
+@rule("5.13")
+def a_bad_list_of_keys_refuses_the_frame(_: World, c: Client) -> None:
+    large = [{"name": name, "value": "v" * 4020} for name in "abcd"]
+    bad: list[tuple[bytes, int, dict[str, Any], str]] = [
+        (b"\1a", 2, {}, "INVALID_INPUT"), (b"\1a\1b", 1, {}, "INVALID_INPUT"), (b"\0\1a", 2, {}, "INVALID_INPUT"),
+        (b"\2a", 1, {}, "INVALID_INPUT"), (b"\1a", 1, {"key": "b"}, "INVALID_INPUT"),
+        (b"\1a", 1, {"replaces": 1, "dedup": 1, "dedup_key": "u"}, "INVALID_INPUT"),
+        (b"\1a" * 1025, 1025, {}, "TOO_BIG"), (b"\1a" * 65, 65, {"headers": large}, "TOO_BIG")]
+    for keys, count, head, refusal in bad:
+        send(c, keys, [b""] * count, **head)
+        same(c.error(), (refusal, False))
+    send(c, b"\xff" + b"k" * 255, [b""], headers=large)
+    same(code(c.confirms(1)[0]), "TOO_BIG")
+
+
+@rule("5.14", key_window="1s")
+def the_first_submission_of_a_key_chooses_its_window(w: World, c: Client) -> None:
+    c.do("QueueCreate", "long", settings={"dedup_window_ms": 3600000})
+    kept, short, usual = c.put(key="a", key_window_ms=3600000), c.put(key="b", queue="long", key_window_ms=1), c.put(key="c")
+    same(c.put(key="a", key_window_ms=1), kept)
+    w.restart()
+    c = w.client()
+    wait_until(lambda: c.put(key="c") != usual, "the end of the broker's window")
+    same((c.put(key="a"), c.put(key="b", queue="long") != short), (kept, True))
+    for head in {"key_window_ms": 1}, {"key": "d", "key_window_ms": 366 * 86400000}:
+        same(code(c.offer(**head)), "INVALID_INPUT")
