@@ -122,6 +122,7 @@ def mistakes_on_the_command_line_exit_1_and_name_the_option():
         (["submit", "t", "--priority", "32"], "--priority 32: at most 31"),
         (["submit", "t", "--payload", "a", "--file", "b"], "choose one"),
         (["submit", "t", "--lines", "--key", "k"], "--lines makes many tasks"),
+        (["submit", "t", "--key-window", "1h"], "--key-window needs --key"),
         (["submit", "t", "--header", "x"], "expected NAME=VALUE"),
         (["submit", "t", "--file", "/nonexistent/x"], "/nonexistent/x: No such file"),
         (["work", "--exec", "true"], "name a TYPE or a --queue QUEUE"),

@@ -518,7 +518,8 @@ static void look_capacity(struct doctor *d)
 	}
 	if (*projected >= *keys_max * warn_from)
 		(void)snprintf(forecast, sizeof forecast, "at the current rate of %.3g per second, idempotency keys will grow to %.0f, and new ones "
-			       "are refused from %.0f: raise keys_max, or shorten key_window or the queue's dedup window", *rate, *projected, *keys_max);
+			       "are refused from %.0f: raise keys_max, or shorten key_window, the queue's dedup window or the tasks' key window",
+			       *rate, *projected, *keys_max);
 	if (near[0])
 		row(d, "capacity", "warn", "nearly used up: %s (see docs/operate/sizing.md)%s%s", near, forecast[0] ? "; " : "", forecast);
 	else

@@ -29,6 +29,7 @@ bool message_submit_read(struct args *args, struct message_room *room, struct hl
 		.type = args->plain[0],
 		.queue = args_text(args, "queue"),
 		.key = args_text(args, "key"),
+		.key_window_ms = args_number(args, "key-window"),
 		.priority = (int)args_number(args, "priority") + 1,
 		.delay_ms = args_number(args, "delay"),
 		.expires_ms = args_number(args, "expires"),

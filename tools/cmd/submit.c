@@ -23,6 +23,8 @@ static const struct option options[] = {
 	{ "file", OPTION_TEXT, 'f', "FILE", NULL, 0, 0, "Read the payload from this file. Use - for standard input" },
 	{ "lines", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Submit one task for each line of the input, without its line ending" },
 	{ "key", OPTION_TEXT, 'k', "KEY", NULL, 0, 0, "Idempotency key. Submitting the same key again returns the existing task" },
+	{ "key-window", OPTION_DURATION, 0, "D", "0", 0, 0,
+	  "How long to remember the idempotency key, at most 365d. 0 uses the queue's or the broker's setting" },
 	{ "priority", OPTION_COUNT, 0, "N", "4", 0, LIMIT_PRIORITY, "Priority from 0 to 31. Higher priorities are delivered first" },
 	{ "delay", OPTION_DURATION, 0, "D", "0", 0, 0, "Deliver the task no earlier than this long from now" },
 	{ "expires", OPTION_DURATION, 0, "D", "0", 0, 0, "Expire the task if it has not started this long from now. 0 uses the queue's setting" },
@@ -143,6 +145,8 @@ static int request_read(struct cli *cli, struct request *request)
 		return cli_usage(cli, "--lines makes many tasks from a file or -, so it cannot be combined with --key or --payload");
 	if (!message_submit_read(&cli->args, &request->room, &request->options))
 		return cli_usage(cli, "%s", args->error);
+	if (request->options.key_window_ms > 0 && !request->options.key)
+		return cli_usage(cli, "--key-window needs --key");
 	request->options.want_updates = request->wait && args_number(args, "updates");
 	request->options.want_result = request->wait; /* also what keeps the result until we have it */
 	int code = many_read(cli, request);

@@ -25,6 +25,8 @@ TASK_OPTIONS = [TaskOption(*row) for row in (
     ("Priority, from 0 to 31. Higher is delivered first. In C it is 1 to 32, and 0 selects the default", "4", "number",
      "--priority", "priority", "priority", "priority"),
     ("Idempotency key. A repeat with the same type and key returns the first task", "none", "text", "--key", "key", "key", "key"),
+    ("How long the idempotency key is remembered, at most 365 days", "the queue's or the broker's", "duration",
+     "--key-window", "key-window", "key_window", "key_window_ms"),
     ("Tasks of one queue with the same key run one at a time, in order", "none", "text",
      "--order-key", "order-key", "order_key", "order_key"),
     ("A key, such as a customer id, to which the queue's [per-key limits](../guides/flow-control.md) apply", "none", "text",

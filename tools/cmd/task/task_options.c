@@ -73,6 +73,7 @@ void task_options_set(json_t *object, const struct hlk_submit_options *o)
 	set_text(object, "trace", o->trace);
 	set_text(object, "correlation", o->correlation);
 	set_text(object, "requirements", o->requirements);
+	set_number(object, "key_window_ms", o->key_window_ms);
 	set_text(object, "order_key", o->order_key);
 	set_flow(object, o);
 	set_text(object, "hot", o->hot);

@@ -19,4 +19,4 @@ void task_options_set(json_t *object, const struct hlk_submit_options *options);
 	{ "retention_ms", "retention", COLUMN_DURATION }, { "redelivery", "redelivery", COLUMN_TEXT },                  \
 	{ "fingerprint", "fingerprint", COLUMN_TEXT }, { "after", "comes after", COLUMN_TEXT },                         \
 	{ "on_failure", "on failure", COLUMN_TEXT }, { "group_size", "group size", COLUMN_NUMBER },                     \
-	{ "fail_fast", "fail fast", COLUMN_TEXT }
+	{ "fail_fast", "fail fast", COLUMN_TEXT }, { "key_window_ms", "key window", COLUMN_DURATION }

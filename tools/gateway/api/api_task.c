@@ -119,27 +119,32 @@ static void no_outcome(struct following *f, const struct hlk_result *result)
 
 /* ---- submit ---- */
 
+enum { LINES_KEY_MAX = LIMIT_KEY_BYTES - 21 }; /* a colon and the line's number follow it */
+
 const char *submit_key(const struct visit *v)
 {
 	const char *key = request_header(v->r, "Idempotency-Key");
 	return key ? key : args_text(&v->query.args, "key");
 }
 
-struct hlk_head *submit_head(struct visit *v, uint64_t line, bool chained)
+struct hlk_head *submit_head(struct visit *v, bool of_lines, bool chained)
 {
 	static const uint32_t one = 1;
 	struct message_room room __attribute__((uninitialized));
 	struct hlk_submit_options options;
 	struct hlk_error error;
-	char numbered[2 * LIMIT_KEY_BYTES];
 	const char *key = submit_key(v);
 	if (!message_submit_read(&v->query.args, &room, &options))
 		visit_bad_option(v);
 	else if (key && (!key[0] || (options.key && strcmp(key, options.key) != 0)))
 		visit_refuse(v, HLK_INVALID_INPUT, key[0] ? "Idempotency-Key and key= differ; give only one" : "Idempotency-Key is empty");
+	else if (key && of_lines && strlen(key) > LINES_KEY_MAX)
+		visit_refuse(v, HLK_INVALID_INPUT, "the key is too long: with a task for each line, the limit is 234 bytes");
+	else if (!key && options.key_window_ms > 0)
+		visit_refuse(v, HLK_INVALID_INPUT, "key-window needs Idempotency-Key or key=");
 	if (!visit_open(v))
 		return NULL;
-	options.key = key && line && snprintf(numbered, sizeof numbered, "%s:%llu", key, (unsigned long long)line) > 0 ? numbered : key;
+	options.key = of_lines ? NULL : key;
 	options.trace = request_header(v->r, "traceparent");
 	options.headers = room.headers.at;
 	options.header_count = tracestate_append(v->r, room.headers.at, options.header_count);
@@ -258,7 +263,7 @@ static void on_confirmed(struct hlk *c, const struct hlk_confirmed *confirmed, v
 
 static void submit_send(struct visit *v, const struct hlk_payload *payload)
 {
-	struct hlk_head *head = submit_head(v, 0, false);
+	struct hlk_head *head = submit_head(v, false, false);
 	if (head && visit_began(v, hlk_submit_payload(v->hlk, head, payload, on_confirmed, v))) {
 		v->r->doubt = OUTCOME_UNKNOWN_TASK "; " SAFE_REPEAT;
 		v->withdraw = producer_withdraw;
@@ -279,7 +284,7 @@ static void submit(struct request *r)
 	if (args_number(&v->query.args, "chain"))
 		visit_refuse(v, HLK_INVALID_INPUT, "chain requires Content-Type: " TYPE_LINES);
 	else if (r->length > LIMIT_PAYLOAD_BYTES) /* a wrong option is told before the upload */
-		hlk_head_free(submit_head(v, 0, false));
+		hlk_head_free(submit_head(v, false, false));
 	r->hurry = on_hurry;
 	payload_receive(v, submit_send);
 }
@@ -437,7 +442,7 @@ const struct route task_routes[] = {
 	  &submit_command,
 	  "queue|key|priority|delay|expires|execution|require|order-key|hot|sticky|max-attempts|retention|header|fingerprint|never-again|"
 	  "again|heartbeat|close|worker|fail-fast|after|chain|group|after-group|group-size|on-failure|"
-	  "flow-key|cost|unique|debounce|debounce-max|latest|cancel-running",
+	  "flow-key|cost|unique|debounce|debounce-max|latest|cancel-running|key-window",
 	  submit_options, .body = TYPE_BYTES "|" TYPE_LINES },
 	{ "GET", "/v1/tasks/{id}", show, ROUTE_CLIENT, "shows a task, optionally after waiting for it to finish",
 	  &task_show_command, "steps", .options = wait_options },

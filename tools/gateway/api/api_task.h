@@ -3,8 +3,9 @@
 
 #include "tools/gateway/visit.h"
 
-/* By query and headers. line: of many tasks, from 1; else 0. chained: after the task before. NULL: the request has its answer. */
-struct hlk_head *submit_head(struct visit *v, uint64_t line, bool chained);
+/* By query and headers. of_lines: without the key, since each line has its own. chained: after the task before. NULL: the request has
+ * its answer. */
+struct hlk_head *submit_head(struct visit *v, bool of_lines, bool chained);
 const char *submit_key(const struct visit *v);
 /* The state of a task that was just confirmed. NULL: only the broker knows, because it is a duplicate or comes after other tasks. */
 const char *submitted_state(const struct visit *v, bool duplicate, bool chained);

@@ -8,6 +8,7 @@
 #include "tools/gateway/desk.h"
 #include "tools/gateway/lines_type.h"
 #include "tools/cmd/lines.h"
+#include "wire/base/limits.h"
 
 enum { FLIGHT_BYTES = 4 << 20, ROWS_MAX = 100000, REFUSALS_MAX = 1000, LOOKUPS_MAX = 1000 };
 #define LINES_IN_DOUBT "outcome unknown: unconfirmed lines may have become tasks"
@@ -274,6 +275,16 @@ static const char *object_flaw(struct span text, bool unterminated)
 	return unterminated ? "ends inside a JSON object: the file is cut off" : NULL;
 }
 
+static int line_submit(struct line *l, struct span text)
+{
+	const struct batch *b = l->batch;
+	char key[LIMIT_KEY_BYTES + 1];
+	if (!b->keyed)
+		return hlk_submit(b->v.hlk, b->head, text.data, text.len, on_confirmed, l);
+	(void)snprintf(key, sizeof key, "%s:%llu", submit_key(&b->v), (unsigned long long)l->number);
+	return hlk_submit_keyed(b->v.hlk, b->head, key, text.data, text.len, on_confirmed, l);
+}
+
 /* The line in r->body. False: not now, or not at all. */
 static bool line_send(struct batch *b)
 {
@@ -296,14 +307,14 @@ static bool line_send(struct batch *b)
 		stop(b, HLK_TOO_BIG, "a response can have at most 100000 rows: to send more lines, omit wait= and Accept");
 	if (b->stopped || must_pause(b))
 		return false;
-	if (b->keyed || (b->chain && b->sent == 1)) {
+	if (b->chain && b->sent == 1) {
 		hlk_head_free(b->head);
-		if (!(b->head = submit_head(&b->v, b->line + 1, b->chain && b->sent > 0)))
+		if (!(b->head = submit_head(&b->v, true, true)))
 			return false;
 	}
 	struct line *l = zeros_new(sizeof *l);
 	*l = (struct line){ .batch = b, .number = b->line + 1, .size = text.len, .chained = b->chain && b->sent > 0 };
-	int code = hlk_submit(b->v.hlk, b->head, text.data, text.len, on_confirmed, l);
+	int code = line_submit(l, text);
 	if (code != HLK_OK) {
 		if (code != HLK_AGAIN)
 			stop(b, code, hlk_last_error(b->v.hlk)->text);
@@ -396,7 +407,7 @@ void submit_lines(struct request *r)
 	b->v.leave = batch_leave;
 	if (args_given(args, "blob") || args_given(args, "after-group"))
 		visit_refuse(&b->v, HLK_INVALID_INPUT, "blob and after-group make one task, " TYPE_LINES " many");
-	if (r->status || !(b->head = submit_head(&b->v, UINT64_MAX, false)) || !visit_alone(&b->v)) /* the longest key must fit */
+	if (r->status || !(b->head = submit_head(&b->v, true, false)) || !visit_alone(&b->v))
 		return;
 	b->wait_ms = (int)args_number(args, "wait");
 	b->by_row = b->wait_ms || wants_lines(b);

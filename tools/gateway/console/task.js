@@ -17,6 +17,7 @@ const OPTIONS = {
   delay_ms: 'Delay', debounce_max_ms: 'Longest debounce', expires_after_ms: 'Expires after', execution_ms: 'Timeout per attempt',
   close_ms: 'Total timeout', heartbeat_ms: 'Heartbeat', retention_ms: 'Retention', redelivery: 'Redelivery', hot: 'Cache affinity',
   sticky: 'Sticky key', group_size: 'Group size', on_failure: 'If an earlier task fails', fail_fast: 'Fail fast',
+  key_window_ms: 'Key window',
   fingerprint: 'Schema fingerprint', correlation: 'Correlation id', trace: 'Trace',
 };
 

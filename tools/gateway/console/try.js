@@ -15,7 +15,8 @@ const FLAG = { choices: ['', 'yes'], placeholder: 'no' };
 const VERBS = new Map(Object.entries({
   submit: ['Submit the task',
     { queue: ['Queue', { placeholder: 'that of the type' }], priority: ['Priority, 0 to 31', { placeholder: '4' }],
-    key: ['Idempotency key'], delay: ['Delay', { placeholder: 'as in 30s' }],
+    key: ['Idempotency key'], 'key-window': ['Key window', { placeholder: 'as in 1h' }],
+    delay: ['Delay', { placeholder: 'as in 30s' }],
     require: ['Workers must meet', { placeholder: 'a predicate' }], 'flow-key': ['Flow key', { placeholder: 'such as a customer id' }],
     cost: ['Cost, for rate limits', { placeholder: '1' }], header: ['Header', { placeholder: 'order=17' }],
     unique: ['Unique key', { hint: 'Not submitted while a task with this key is unfinished.' }],
