@@ -213,6 +213,7 @@ func (c *Client) writeWarnings() {
 }
 
 func (c *Client) hasFlow() bool { return c.welcome.Features&wire.FeatureFlow != 0 }
+func (c *Client) hasKeys() bool { return c.welcome.Features&wire.FeatureKeys != 0 }
 
 func (c *Client) nextNumber() uint32 {
 	c.number = max(c.number+1, 1)

@@ -59,8 +59,14 @@ func WithPriority(priority int) Option {
 	return func(o *taskOptions) { o.head.Priority = uint8(o.number("WithPriority", priority, 31)) }
 }
 
-// WithIdempotencyKey makes a repeated submission with this key return the first task, within the queue's deduplication window.
+// WithIdempotencyKey makes a repeated submission with this key return the first task, within the key window.
 func WithIdempotencyKey(key string) Option { return func(o *taskOptions) { o.head.Key = key } }
+
+// WithKeyWindow sets how long the broker remembers the task's idempotency key, at most 365 days. A task that has it needs such a key.
+// Default: the queue's or the broker's setting.
+func WithKeyWindow(d time.Duration) Option {
+	return func(o *taskOptions) { o.head.KeyWindowMs = o.milliseconds("WithKeyWindow", d) }
+}
 
 // WithOrderKey makes the tasks of one queue with this key run one at a time, in the order in which you submit them.
 func WithOrderKey(key string) Option { return func(o *taskOptions) { o.head.OrderKey = key } }
@@ -253,6 +259,7 @@ const (
 	traceStateHeader = "tracestate"
 	headersMax       = 64
 	headMax          = 16 << 10
+	keyMax           = 255
 )
 
 // traceOf returns the trace that a task or call continues. It is called without Client.mu.
@@ -331,6 +338,7 @@ func (from inheritance) apply(o *taskOptions) {
 type head struct {
 	fields     wire.TaskHead
 	encoded    []byte
+	keyBeside  bool // encoded lacks the idempotency key, so that tasks with different keys can share a frame
 	flowOption string
 	lane       lane
 }
@@ -343,7 +351,12 @@ func newHead(name string, o *taskOptions, from inheritance) (*head, error) {
 	from.apply(o)
 	h.fields = o.head
 	h.fields.Type = name
-	if h.encoded = wire.Marshal(&h.fields); len(h.encoded) > headMax {
+	// A task of a frame with keys can be accepted although an earlier one was refused, which would break the order.
+	if h.keyBeside = o.head.Key != "" && len(o.head.Key) <= keyMax && o.head.OrderKey == ""; h.keyBeside {
+		h.fields.Key = ""
+	}
+	h.encoded = wire.Marshal(&h.fields)
+	if h.fields.Key = o.head.Key; len(h.encoded) > headMax {
 		return nil, newError(ErrTooBig, "the options and headers take %d bytes, which is over the limit of %d", len(h.encoded), headMax)
 	}
 	return h, nil
@@ -352,7 +365,7 @@ func newHead(name string, o *taskOptions, from inheritance) (*head, error) {
 // forBlob returns the same head for a task whose payload is a blob.
 func (h *head) forBlob() *head {
 	blob := *h
-	blob.fields.Payload = wire.PayloadKindBlob
+	blob.fields.Payload, blob.keyBeside = wire.PayloadKindBlob, false
 	blob.encoded = wire.Marshal(&blob.fields)
 	return &blob
 }
@@ -360,4 +373,10 @@ func (h *head) forBlob() *head {
 // identifies reports whether all submissions with this head would stand for a single task.
 func (h *head) identifies() bool {
 	return h.fields.Key != "" || h.fields.Dedup != wire.DedupNone || h.fields.AfterGroup != ""
+}
+
+// alone reports whether a task with this head needs a frame of its own. hasKeys is whether the broker has the feature Keys.
+func (h *head) alone(hasKeys bool) bool {
+	f := &h.fields
+	return (f.Key != "" && !(h.keyBeside && hasKeys)) || f.Dedup != wire.DedupNone || f.AfterGroup != "" || len(f.After) > 0
 }

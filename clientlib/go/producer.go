@@ -85,6 +85,7 @@ type producer struct {
 
 	sizes    []uint32 // buffers for one frame
 	payloads [][]byte
+	keys     []byte
 }
 
 func newProducer(c *Client) *producer {
@@ -294,8 +295,8 @@ func (p *producer) flush() {
 		if s.state != unsent || s.prev != nil {
 			continue
 		}
-		if s.head.flowOption != "" && !c.hasFlow() {
-			p.fail(s, tooOld(s.head.flowOption))
+		if err := p.unsupported(s.head); err != nil {
+			p.fail(s, err)
 			failed = true
 			continue
 		}
@@ -306,27 +307,47 @@ func (p *producer) flush() {
 	}
 }
 
+// unsupported returns an error if the broker would ignore an option of this head.
+func (p *producer) unsupported(h *head) *Error {
+	switch {
+	case h.flowOption != "" && !p.c.hasFlow():
+		return tooOld(h.flowOption)
+	case h.fields.KeyWindowMs != 0 && !p.c.hasKeys():
+		return newError(ErrUnsupported, "this broker is too old for WithKeyWindow; upgrade it to version 0.4.0 or later")
+	}
+	return nil
+}
+
 // sendFrom sends one frame, with this submission and the following ones that have the same head.
 func (p *producer) sendFrom(first *submission) {
 	most := min(frameItems, int(p.c.welcome.WindowMax)-p.inFlight, int(p.lowest+sequenceSpan-first.sequence))
-	if first.head.identifies() || len(first.head.fields.After) > 0 {
+	encoded, keyed := first.head.encoded, first.head.keyBeside && p.c.hasKeys()
+	if first.head.alone(p.c.hasKeys()) {
 		most = 1
+	} else if keyed {
+		most = min(most, frameBytes/len(encoded)) // the broker stores a head for each key
+	}
+	if first.head.keyBeside && !keyed {
+		encoded = wire.Marshal(&first.head.fields)
 	}
 	frame, size := uint32(first.sequence), 0
-	p.sizes, p.payloads = p.sizes[:0], p.payloads[:0]
+	p.sizes, p.payloads, p.keys = p.sizes[:0], p.payloads[:0], p.keys[:0]
 	for s := first; ; {
 		s.state, s.frame = inFlight, frame
 		s.copies++
 		size += len(s.data)
 		p.sizes, p.payloads = append(p.sizes, uint32(len(s.data))), append(p.payloads, s.data)
+		if key := s.head.fields.Key; keyed {
+			p.keys = append(append(p.keys, byte(len(key))), key...)
+		}
 		s = p.at(s.sequence + 1)
 		if len(p.sizes) >= most || s == nil || s.state != unsent || size+len(s.data) > frameBytes ||
-			(s.head != first.head && !bytes.Equal(s.head.encoded, first.head.encoded)) {
+			(s.head != first.head && (s.head.keyBeside != keyed || !bytes.Equal(s.head.encoded, encoded))) {
 			break
 		}
 	}
 	p.inFlight += len(p.sizes)
-	m := wire.Submit{Producer: p.number, FirstSeq: first.sequence, ResolvedBelow: p.lowest, Head: first.head.encoded, Sizes: p.sizes}
+	m := wire.Submit{Producer: p.number, FirstSeq: first.sequence, ResolvedBelow: p.lowest, Head: encoded, Sizes: p.sizes, Keys: p.keys}
 	p.c.send(wire.FrameKindSubmit, frame, &m, p.payloads...)
 	clear(p.payloads)
 }

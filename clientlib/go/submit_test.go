@@ -28,6 +28,29 @@ func (c customerInput) TaskOptions() []Option {
 	return []Option{WithFlowKey(c.Customer), WithPriority(7)}
 }
 
+type keyedInput struct{ Key string }
+
+func (k keyedInput) TaskOptions() []Option { return []Option{WithIdempotencyKey(k.Key)} }
+
+func TestAnOlderBrokerGetsEachKeyInAHeadAndNoKeyWindow(t *testing.T) {
+	keys := make(chan string, 2)
+	c := scriptedPeer(t, func(f wire.Frame) []byte {
+		m, isSubmit := f.Message.(*wire.Submit)
+		var head wire.TaskHead
+		if !isSubmit || wire.Unmarshal(m.Head, &head) != nil {
+			return nil
+		}
+		keys <- head.Key + string(m.Keys)
+		run := wire.ConfirmRun{FirstSeq: m.FirstSeq, FirstTask: m.FirstSeq, Count: uint32(len(m.Sizes))}
+		return wire.AppendFrame(nil, wire.FrameKindConfirms, 0, &wire.Confirms{Runs: []wire.ConfirmRun{run}})
+	})
+	kind := typeOf[keyedInput, int](t)
+	got(kind.SubmitMany(testContext(t), c, []keyedInput{{"a"}, {"b"}}))(t)
+	same(t, receive(t, keys)+" "+receive(t, keys), "a b")
+	_, err := kind.Submit(testContext(t), c, keyedInput{"c"}, WithKeyWindow(time.Hour))
+	failsWith(t, err, ErrUnsupported, ErrNotSubmitted, "version 0.4.0")
+}
+
 func TestSubmitting(t *testing.T) {
 	ctx, broker, c := withBroker(t, "--producer-window", "500")
 
@@ -53,6 +76,15 @@ func TestSubmitting(t *testing.T) {
 		tasks := got(typeOf[customerInput, int](t).SubmitMany(ctx, c, []customerInput{{"a"}, {"b"}}, WithPriority(8)))(t)
 		head := storedHead(t, c, tasks[1].ID)
 		same(t, []any{head.FlowKey, head.Priority}, []any{"b", uint8(8)})
+	})
+
+	t.Run("tasks_of_one_frame_have_their_own_keys", func(t *testing.T) {
+		kind := typeOf[keyedInput, int](t)
+		tasks := got(kind.SubmitMany(ctx, c, []keyedInput{{"a"}, {"bb"}, {"a"}}, WithKeyWindow(time.Hour)))(t)
+		head := storedHead(t, c, tasks[1].ID)
+		same(t, []any{head.Key, head.KeyWindowMs, tasks[2].ID}, []any{"bb", uint64(3600000), tasks[0].ID})
+		_, err := kind.Submit(ctx, c, keyedInput{}, WithKeyWindow(time.Hour))
+		failsWith(t, err, ErrInvalidInput, "requires an idempotency key")
 	})
 
 	t.Run("bad_input_is_not_submitted", func(t *testing.T) {

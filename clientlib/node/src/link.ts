@@ -116,6 +116,10 @@ export class Link {
     return this.welcome !== undefined && (this.welcome.features & wire.Feature.Flow) !== 0n;
   }
 
+  get hasKeys(): boolean {
+    return this.welcome !== undefined && (this.welcome.features & wire.Feature.Keys) !== 0n;
+  }
+
   /** True if something is waiting for the next flush. */
   get flushDue(): boolean {
     return this.#dueFlush !== undefined;

@@ -25,8 +25,10 @@ export interface TaskOptions<Input = unknown> {
   queue?: string;
   /** 0 to 31, and higher goes first. Default 4. */
   priority?: number;
-  /** An idempotency key. A repeat within the broker's key window returns the first task. */
+  /** An idempotency key. A repeat within the key window returns the first task. */
   key?: FromInput<Input, Key>;
+  /** How long `key` is remembered, at most 365 days. Default: the queue's or the broker's setting. */
+  keyWindow?: number;
   /** The tasks of a queue that have the same ordering key run one at a time, in the order of your calls. */
   orderKey?: FromInput<Input, Key>;
   /** A key, such as a customer id, to which the queue applies its limits per key and its fairness. */
@@ -98,7 +100,7 @@ export const TASK_OPTIONS: readonly string[] = [
   "queue", "priority", "key", "orderKey", "flowKey", "cost", "unique", "debounce", "debounceMax", "latest", "cancelRunning", "delay",
   "expires", "attemptTimeout", "heartbeat", "totalTimeout", "retention", "maxAttempts", "atMostOnce", "failFast", "require", "after",
   "afterFailure", "group", "afterGroup", "groupSize", "parent", "inherit", "inheritPriority", "hot", "sticky", "headers", "trace",
-  "fingerprint",
+  "fingerprint", "keyWindow",
 ] satisfies (keyof TaskOptions)[];
 export const WAIT_OPTIONS: readonly string[] = ["timeout", "signal"];
 
@@ -233,6 +235,8 @@ export function taskHead(definition: AnyDefinition, input: unknown, given: TaskO
     headers: options.headers && headerList(options.headers),
   };
   if (options.groupSize && !afterGroup) throw invalid("groupSize needs afterGroup");
+  if (head.key) head.keyWindowMs = milliseconds("keyWindow", options.keyWindow);
+  else if (options.keyWindow && typeof options.key !== "function") throw invalid("keyWindow needs key");
   addDedup(head, input, options);
   return head;
 }
@@ -243,6 +247,6 @@ export function flowOptionIn(head: wire.TaskHeadInit): string {
   return head.flowKey ? "flowKey" : head.cost ? "cost" : "";
 }
 
-export function tooOld(what: string): HillockError {
-  return errorOf(wire.ErrorCode.Unsupported, `this broker is too old for ${what}; upgrade it to version 0.3.0 or later`);
+export function tooOld(what: string, version = "0.3.0"): HillockError {
+  return errorOf(wire.ErrorCode.Unsupported, `this broker is too old for ${what}; upgrade it to version ${version} or later`);
 }

@@ -6,7 +6,7 @@
 import { randomBytes } from "node:crypto";
 import { errorOf, isTemporary, type HillockError } from "./errors.js";
 import type { Link, Part } from "./link.js";
-import { tooOld } from "./options.js";
+import { flowOptionIn, tooOld } from "./options.js";
 import { performance, setTimeout } from "./timing.js";
 import * as wire from "./wire/index.js";
 
@@ -18,12 +18,13 @@ const WINDOW_BYTES = 32 << 20;
 const LAST_TRY_MS = 500;
 
 export interface Submission {
+  /** The encoded `fields`, without the idempotency key if that is in `key`. */
   readonly head: Buffer;
+  readonly fields: wire.TaskHeadInit;
+  readonly key: Buffer | undefined;
   readonly bytes: Uint8Array;
   /** It needs a frame of its own. */
   readonly alone: boolean;
-  /** An option that an old broker would ignore, or the empty string. */
-  readonly flowOption: string;
   readonly deadline: number;
   confirm(id: bigint): void;
   fail(error: HillockError): void;
@@ -32,6 +33,15 @@ export interface Submission {
   sequence: number;
   /** The correlation of the frame that carries it, or 0. */
   frame: number;
+}
+
+/**
+ * The idempotency key, if it can travel beside the head, so that tasks with different keys share a frame. It cannot with an ordering key,
+ * because a task of such a frame can be accepted although an earlier one was refused.
+ */
+export function keyBeside({ key, orderKey }: wire.TaskHeadInit): Buffer | undefined {
+  const bytes = key && !orderKey ? Buffer.from(key) : undefined;
+  return bytes && bytes.length <= 255 ? bytes : undefined;
 }
 
 export class Producer implements Part {
@@ -86,23 +96,26 @@ export class Producer implements Part {
       this.#openBytes += one.bytes.length;
       due.push(one);
     }
-    const { hasFlow } = this.link;
+    const { hasFlow, hasKeys } = this.link;
     let frame: Submission[] = [];
     let size = 0;
     for (const one of due) {
-      if (one.flowOption && !hasFlow) {
-        one.fail(tooOld(`the option ${one.flowOption}`));
+      const flowOption = hasFlow ? "" : flowOptionIn(one.fields);
+      if (flowOption || (one.fields.keyWindowMs && !hasKeys)) {
+        one.fail(flowOption ? tooOld(`the option ${flowOption}`) : tooOld("the option keyWindow", "0.4.0"));
         continue;
       }
       const [first] = frame;
-      const fits = frame.length < FRAME_ITEMS && size + one.bytes.length <= FRAME_BYTES;
-      const follows = first && !one.alone && one.sequence === first.sequence + frame.length;
+      const stored = one.bytes.length + (one.key ? one.head.length : 0); // the broker stores a head for each key
+      const fits = frame.length < FRAME_ITEMS && size + stored <= FRAME_BYTES;
+      const alone = one.alone || (one.key && !hasKeys);
+      const follows = first && !alone && !one.key === !first.key && one.sequence === first.sequence + frame.length;
       if (!fits || !follows || (one.head !== first.head && !one.head.equals(first.head))) {
         this.#send(frame);
         [frame, size] = [[], 0];
       }
       frame.push(one);
-      size += one.bytes.length;
+      size += stored;
     }
     this.#send(frame);
   }
@@ -118,7 +131,9 @@ export class Producer implements Part {
     const payloads = frame.map(({ bytes }) => bytes);
     const numbers = { producer: this.#number, firstSeq: BigInt(first.sequence), resolvedBelow: BigInt(this.#lowest) };
     const sizes = payloads.map(({ length }) => length);
-    this.link.send(wire.FrameKind.Submit, { ...numbers, head: first.head, sizes }, payloads, correlation);
+    const keys = first.key && this.link.hasKeys ? Buffer.concat(frame.flatMap(({ key }) => [Buffer.of(key!.length), key!])) : undefined;
+    const head = first.key && !keys ? wire.encode(wire.TaskHead, first.fields) : first.head;
+    this.link.send(wire.FrameKind.Submit, { ...numbers, head, sizes, keys }, payloads, correlation);
   }
 
   #confirms(message: wire.Confirms): void {

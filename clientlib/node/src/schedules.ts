@@ -12,7 +12,7 @@ import * as wire from "./wire/index.js";
 const OVERLAP = ["allow", "skip", "replace"] as const;
 const MISSED = ["skip", "once", "all"] as const;
 const NOT_IN_SCHEDULES = [
-  "key", "parent", "group", "after", "afterFailure", "afterGroup", "groupSize", "inherit", "inheritPriority",
+  "key", "keyWindow", "parent", "group", "after", "afterFailure", "afterGroup", "groupSize", "inherit", "inheritPriority",
 ] as const;
 const INLINE_MAX = 65_536;
 const DATED = ["delay", "expires", "totalTimeout"] as const;

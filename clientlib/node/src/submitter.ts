@@ -5,9 +5,9 @@ import { currentParent, inherit, type Hooks, type Running } from "./context.js";
 import { encodeInput, type AnyDefinition } from "./definition.js";
 import { HillockError, invalid, messageOf, withOutcome } from "./errors.js";
 import type { Link, WaitOptions } from "./link.js";
-import { flowOptionIn, taskHead, timeoutOf, withDefaults, type SubmitOptions } from "./options.js";
+import { taskHead, timeoutOf, withDefaults, type SubmitOptions } from "./options.js";
 import { Order } from "./order.js";
-import { Producer, type Submission } from "./producer.js";
+import { keyBeside, Producer, type Submission } from "./producer.js";
 import { performance } from "./timing.js";
 import * as wire from "./wire/index.js";
 
@@ -16,7 +16,9 @@ const MAY_EXIST = "the task may exist; submit with a key to make a repeat safe";
 
 export interface Head {
   fields: wire.TaskHeadInit;
+  /** The encoded `fields`, without the idempotency key if that is in `key`. */
   bytes: Buffer;
+  key: Buffer | undefined;
 }
 
 /** The id of a confirmed task, or the reason why there is none. */
@@ -89,7 +91,8 @@ export class Submitter {
   head(definition: AnyDefinition, input: unknown, options: SubmitOptions<never>, parent: Running | null): Head {
     const fields = taskHead(definition, input, options);
     inherit(fields, withDefaults(definition, options), this.hooks, this.link.hasFlow, parent);
-    return { fields, bytes: encodeHead(fields) };
+    const key = keyBeside(fields);
+    return { fields, key, bytes: encodeHead(key ? { ...fields, key: "" } : fields) };
   }
 
   /** Returns the task's id. Pass `known` if several tasks have the same head. */
@@ -150,7 +153,6 @@ export class Submitter {
     const { signal } = options;
     const outcomes = new Array<Outcome | undefined>(inputs.length).fill(undefined);
     const offers = new Map<number, Submission>();
-    const flowOption = flowOptionIn(head.fields);
     const deadline = performance.now() + timeoutOf(options.timeout, this.link.timeout);
     const left = (): WaitOptions => ({ timeout: Math.max(deadline - performance.now(), 0), signal });
     try {
@@ -166,7 +168,7 @@ export class Submitter {
           const bytes = encodedNow(definition, input);
           if (!bytes || bytes.length > sizeMax) break; // it and the rest are submitted singly
           const one: Submission = {
-            head: head.bytes, bytes, alone: false, flowOption, deadline, copies: 0, sequence: 0, frame: 0,
+            head: head.bytes, fields: head.fields, key: head.key, bytes, alone: false, deadline, copies: 0, sequence: 0, frame: 0,
             confirm: (id) => settle(at, id),
             fail: (error) => settle(at, error.code === "SPILL" && !one.copies ? undefined : { reason: reasonOf(error, signal, one) }),
           };
@@ -191,7 +193,7 @@ export class Submitter {
     const content = pending instanceof Promise ? await pending : pending;
     const welcome = this.link.welcome ?? (await this.link.ready(left()));
     const { key, afterGroup, after, dedup } = head.fields;
-    const alone = Boolean(key || afterGroup || after?.length || dedup);
+    const alone = Boolean((key && !head.key) || afterGroup || after?.length || dedup);
     for (let again = false; ; again = true) {
       const inline = !again && content instanceof Uint8Array && content.length <= inlineMax(welcome);
       const bytes = content instanceof BlobRef ? content.toBytes() : inline ? content : await this.blobs.store(content, left());
@@ -199,8 +201,8 @@ export class Submitter {
       try {
         return await this.link.wait<bigint>("a confirm", left(), (confirm, fail) => {
           const one: Submission = {
-            head: headBytes, bytes, alone: alone || !inline, flowOption: flowOptionIn(head.fields), deadline: progress.deadline,
-            confirm, fail, copies: 0, sequence: 0, frame: 0,
+            head: headBytes, fields: head.fields, key: inline ? head.key : undefined, bytes, alone: alone || !inline,
+            deadline: progress.deadline, confirm, fail, copies: 0, sequence: 0, frame: 0,
           };
           this.#producer.offer((progress.offer = one));
           return () => this.#producer.remove(one);

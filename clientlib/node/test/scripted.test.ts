@@ -38,6 +38,23 @@ function confirm({ message }: wire.FrameOf<typeof FrameKind.Submit>, code = 0): 
   return encodeFrame(FrameKind.Confirms, { runs: [run] });
 }
 
+test("keys share a frame, except for an older broker, which also gets no key window", async (t) => {
+  for (const [features, expected] of [[15n | wire.Feature.Keys, ["2 \x01a\x01b"]], [15n, ["1a ", "1b "]]] as const) {
+    const frames: string[] = [];
+    const client = clientFor(t, { url: await peer(t, (frame, socket) => {
+      if (frame.kind === FrameKind.Hello) socket.write(welcome({ features }));
+      if (frame.kind !== FrameKind.Submit) return;
+      const { firstSeq, sizes, head, keys } = frame.message;
+      frames.push(`${sizes.length}${wire.decode(wire.TaskHead, head).key} ${Buffer.from(keys).toString()}`);
+      const run = { firstSeq, firstTask: firstSeq, count: sizes.length, code: 0, level: 0, duplicate: false };
+      socket.write(encodeFrame(FrameKind.Confirms, { runs: [run] }));
+    }) });
+    await client.submitMany("t", ["a", "b"], { key: (input) => String(input) });
+    assert.deepEqual(frames, expected);
+    if (features === 15n) await assert.rejects(client.submit("t", 1, { key: "k", keyWindow: 1 }), { code: "UNSUPPORTED" });
+  }
+});
+
 test("a broker without steps refuses a message and a step", async (t) => {
   const client = clientFor(t, { url: await peer(t, (frame, socket) => {
     if (frame.kind === FrameKind.Hello) socket.write(welcome());

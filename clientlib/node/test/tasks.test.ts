@@ -41,6 +41,15 @@ test("schemas check the input on both sides, and the result in the caller", asyn
   await assert.rejects((await the.client.submit("schema.year", { at: 5 })).result(), { code: "INVALID_INPUT", state: "dead" });
 });
 
+test("tasks of one frame have their own keys, and a key has its own window", async () => {
+  const keyed = defineTask<number>("keys.many", { key: (n) => `é${n % 3}`, keyWindow: 3e6 });
+  const tasks = await the.client.submitMany(keyed, range(6));
+  assert.deepEqual(tasks.slice(3).map(({ id }) => id), tasks.slice(0, 3).map(({ id }) => id));
+  const heads = await Promise.all(tasks.slice(0, 3).map((task) => the.client.headOf(task)));
+  assert.deepEqual(heads.map(({ key, keyWindowMs }) => [key, keyWindowMs]), [["é0", 3e6], ["é1", 3e6], ["é2", 3e6]]);
+  await assert.rejects(the.client.submit("keys.none", 1, { keyWindow: 1 }), /keyWindow needs key/);
+});
+
 test("every option reaches the broker", async () => {
   const first = await the.client.submit("options.first", 1);
   const trace = `00-${"1".repeat(32)}-${"2".repeat(16)}-01`;

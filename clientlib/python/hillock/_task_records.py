@@ -15,7 +15,7 @@ from .errors import DETAILS, error_of
 REASONS = ("unknown settled leased paused delayed order unreadable no_entry requirement no_credit away in_line expires after group share "
            "denied concurrency rate worker_pause key_concurrency key_rate key_pause key_turn").split()
 OPTIONS = {"requirements": "require", "execution_ms": "attempt_timeout", "close_ms": "total_timeout",  # by field of a TaskHead
-           **{f"{name}_ms": name for name in "delay expires heartbeat retention debounce_max".split()},
+           **{f"{name}_ms": name for name in "delay expires heartbeat retention debounce_max key_window".split()},
            **{name: name for name in "queue priority key order_key flow_key cost max_attempts fail_fast after group after_group group_size "
                                      "parent hot sticky trace fingerprint correlation".split()}}
 

@@ -17,6 +17,7 @@ from ._loops._own_loop import inbox_for
 from ._net._link import PASSING, Link, Part, refusal
 from ._net._wire import NAMES, Table
 from ._producer._flow import flow_option_in, has_flow, too_old
+from ._producer._keys import KEYS, has_window, head_with_key, pack_keys
 from ._waits import OutcomeInbox, note_use
 from .errors import Error, NotFound, Timeout, before_sending, error_of, remote_error, with_outcome
 
@@ -33,6 +34,7 @@ class Submission:
     answer: Callable[[int | Error], None]
     until: float
     duplicates: list[int] | None = None  # gets the task's id if the broker already had it
+    key: bytes = b""  # an idempotency key that is not in the head
     sequence: int = 0
     frame: int = 0
     copies: int = 0  # how often it was sent and not refused; above 0, an error leaves the outcome unknown
@@ -60,11 +62,12 @@ class Producer(Part):
             if self.unsent:
                 self.link.touch()
 
-    async def submit(self, head: bytes, payload: bytes, alone: bool, timeout: float, duplicates: list[int] | None = None) -> int:
+    async def submit(self, head: bytes, payload: bytes, alone: bool, timeout: float, duplicates: list[int] | None = None, *,
+                     key: bytes = b"") -> int:
         """After an error or a cancellation the submission is not sent again."""
         with before_sending():
             box = self.link.inbox("a confirm")
-        self.offer(one := Submission(head, payload, alone, box.put, self.link.loop.time() + timeout, duplicates))
+        self.offer(one := Submission(head, payload, alone, box.put, self.link.loop.time() + timeout, duplicates, key))
         self.link.touch()
         try:
             with contextlib.suppress(Timeout):
@@ -118,23 +121,43 @@ class Producer(Part):
         while self.lowest < self.next and self.lowest not in self.open:
             self.lowest += 1
         end, old = self.lowest + self.link.welcome["window_max"], not has_flow(self.link.welcome)
-        while self.unsent and (first := self.unsent[0]) < end:
+        has_keys = self.link.welcome["features"] & KEYS
+        while self.unsent and self.unsent[0] < end:
             if not (lead := self.open.get(self.unsent.popleft())) or lead.withdrawn:
                 continue
             if old and (option := flow_option_in(lead.head)):
                 self.link.loop.call_soon(self.settle, lead, too_old(f"the option {option}"))
-                continue
-            lead.copies, self.frames = lead.copies + 1, self.frames + 1
-            lead.frame, payloads, size = first, [lead.payload], len(lead.payload)
-            while not lead.alone and self.unsent and self.unsent[0] == first + len(payloads) < min(end, first + FRAME_ITEMS):
-                one = self.open.get(self.unsent[0])
-                if not one or one.withdrawn or one.head != lead.head or (size := size + len(one.payload)) > FRAME_BYTES:
-                    break
-                one.frame, one.copies = first, one.copies + 1
-                payloads.append(one.payload)
-                self.unsent.popleft()
-            self.link.send("Submit", {"producer": self.number, "first_seq": first, "resolved_below": self.lowest, "head": lead.head,
-                                      "sizes": [len(payload) for payload in payloads]}, b"".join(payloads), first)
+            elif not has_keys and has_window(lead.head):
+                self.link.loop.call_soon(self.settle, lead, too_old("the option key_window", "0.4.0"))
+            elif lead.key and not has_keys:
+                self.send([lead], {"head": head_with_key(lead.head, lead.key)})
+            elif lead.key:
+                frame = self.frame_from(lead, end)
+                self.send(frame, {"head": lead.head, "keys": pack_keys(one.key for one in frame)})
+            else:
+                self.send(self.frame_from(lead, end), {"head": lead.head})
+
+    def frame_from(self, lead: Submission, end: int) -> list[Submission]:
+        """Takes the unsent submissions that can follow this one in its frame. Their sequences are below `end`."""
+        frame, first, size = [lead], lead.sequence, len(lead.payload)
+        extra = len(lead.head) if lead.key else 0  # the broker stores a head for each key
+        while not lead.alone and self.unsent and self.unsent[0] == first + len(frame) < min(end, first + FRAME_ITEMS):
+            one = self.open.get(self.unsent[0])
+            if not one or one.withdrawn or one.head != lead.head or (not one.key) != (not lead.key):
+                break
+            if (size := size + extra + len(one.payload)) > FRAME_BYTES:
+                break
+            frame.append(one)
+            self.unsent.popleft()
+        return frame
+
+    def send(self, frame: list[Submission], fields: Table) -> None:
+        first, self.frames = frame[0].sequence, self.frames + 1
+        for one in frame:
+            one.frame, one.copies = first, one.copies + 1
+        payloads = [one.payload for one in frame]
+        self.link.send("Submit", {"producer": self.number, "first_seq": first, "resolved_below": self.lowest, **fields,
+                                  "sizes": [len(payload) for payload in payloads]}, b"".join(payloads), first)
 
     def on_confirms(self, m: Table) -> None:
         for first, task, count, code, _, duplicate in m["runs"]:

@@ -27,6 +27,7 @@ from ._net._wire import Table
 from ._policy import RetryPolicy
 from ._producer._flow import flow_field_in, flow_fields, require_flow
 from ._producer._inherit import inherit, with_trace
+from ._producer._keys import split_key
 from ._producer._order import Order
 from ._producer._state import state_of, time_for_result
 from ._steps._requests import Receiver, message_bytes, send_message
@@ -44,7 +45,7 @@ from .values import JSON, Codec
 
 VERSION = "0.4.0"
 Where = Union[str, Mapping[str, object]]  # a predicate, or parameters that must be equal
-TIMES = "delay expires execution heartbeat close retention".split()
+TIMES = "delay expires execution heartbeat close retention key_window".split()
 AS_THEY_ARE = "queue key order_key max_attempts fail_fast group after_group group_size hot sticky trace fingerprint".split()
 UPDATES = ("progress", "log", "yield", "state", "result")
 SPECS = {"Type": "TypeInfo", "Schedule": "ScheduleInfo", "Redrive": "RedriveInfo", "Group": "GroupInfo", "Blob": "BlobInfo",
@@ -71,8 +72,10 @@ def _head(table: str, headers: tuple[tuple[str, str], ...], **fields: object) ->
     return _wire.encode(table, {**given, "headers": [{"name": name, "value": value} for name, value in headers]} if headers else given)
 
 
-def task_head(type: str, kind: int, options: Table) -> tuple[bytes, bool]:
-    """For all options of Client.submit; and whether such a task must be alone in its frame."""
+def task_head(type: str, kind: int, options: Table, key_beside: bool = False) -> tuple[bytes, bool]:
+    """For all options of Client.submit; and whether such a task must be alone in its frame. `key_beside`: see `split_key`."""
+    if options["key_window"] and not (options["key"] or key_beside):
+        raise ValueError("key_window needs key")
     times = {name + "_ms": milliseconds(name, options[name]) for name in TIMES if options[name]}
     after, parent = task_ids(options["after"]), task_id(options["parent"] or 0)
     flow = flow_fields(options)
@@ -144,7 +147,7 @@ class Client(TaskAdmin):
                      trace: str = "", fingerprint: int = 0, timeout: Seconds | None = None, attempt_timeout: Seconds | None = None,
                      total_timeout: When | None = None, at_most_once: bool | None = None, flow_key: str = "", cost: int = 0,
                      unique: str = "", debounce: str = "", debounce_max: Seconds = 0, latest: str = "", cancel_running: bool = False,
-                     inherit: bool | Collection[str] = True, inherit_priority: bool = False) -> int:
+                     inherit: bool | Collection[str] = True, inherit_priority: bool = False, key_window: Seconds = 0) -> int:
         """Submits a task and returns its id once it is durable. Concurrent submissions share one write to the disk.
 
         After an error or a cancellation the task is not sent later. If `error.outcome_unknown` is true, or the call was cancelled, it may
@@ -155,7 +158,8 @@ class Client(TaskAdmin):
         payload: bytes, text, a Blob, or a path that stands for the file's content (default: empty). A large payload becomes a blob.
         queue: the queue to wait in (default: the one named like the type).
         priority: 0 to 31; higher goes first (default 4).
-        key: an idempotency key; a repeat within the broker's key window returns the first task (default: none).
+        key: an idempotency key; a repeat within the key window returns the first task (default: none).
+        key_window: seconds for which `key` is remembered, at most 365 days (default 0: the queue's or the broker's setting).
         order_key: tasks of one queue with the same key run one at a time, in the order of the calls (default: none).
         flow_key: a key, such as a customer id, to which the queue applies its limits per key and its fairness (default: none).
         cost: the units that each delivery takes from the queue's rate limits (default 0, which counts as 1).
@@ -204,15 +208,15 @@ class Client(TaskAdmin):
 
     async def _submit(self, type: str, payload: Payload, options: Table, timeout: float) -> tuple[int, bool]:
         """Returns the task's id, and whether its payload went inline."""
-        spill = False
+        spill, (options, key) = False, split_key(options)
         while True:
             try:
                 kind, data = await self._blobs.pack(payload, timeout, spill)
             except Error as error:
                 raise with_outcome(error, False) from None
-            head, alone = task_head(type, kind, inherit(self._link, options))
+            head, alone = task_head(type, kind, inherit(self._link, options), bool(key))
             try:
-                return await self._producer.submit(head, data, alone, timeout), not kind
+                return await self._producer.submit(head, data, alone, timeout, key=key), not kind
             except Error as error:
                 if spill or error.name != ("NOT_FOUND" if kind else "SPILL"):  # its blob was collected, or the queue wants one
                     raise

@@ -448,6 +448,23 @@ def the_client_level_serves_batches(site):
     equal(site.client.state(bad), "failed", "the state")
 
 
+def tasks_with_keys_share_frames_and_have_their_own_window(site):
+    runs = []
+
+    @site.app.register(key=lambda n: str(n % 100), key_window=NEVER)
+    def once(n: int) -> int:
+        runs.append(n)
+        return n
+    site.serve()
+    equal(once.submit(0).show().options["key_window"], NEVER, "the window")
+    producer = once._shared.client()._producer
+    before = producer.frames
+    equal((once.map(range(200)), sorted(runs)), (2 * list(range(100)), list(range(100))), "results and runs")
+    equal(producer.frames - before, 1, "frames")
+    first = site.client.submit("t", key="k", key_window=0.001)
+    wait_until(lambda: site.client.submit("t", key="k") != first, "the end of the window")
+
+
 CASES = [keys_are_derived_on_every_path, a_full_key_is_passed_over_and_limits_change_while_work_runs, a_rate_counts_the_cost_of_each_task,
          rate_limited_pauses_the_key_and_uses_no_attempt, unique_debounce_and_latest_tasks, children_inherit_and_never_deadlock_on_a_limit,
          a_parent_waits_for_a_task_that_another_submitted, functions_and_header_texts_are_taken_where_users_pass_them,
@@ -456,7 +473,7 @@ CASES = [keys_are_derived_on_every_path, a_full_key_is_passed_over_and_limits_ch
          a_derived_key_is_equal_for_equal_calls_only, a_replaced_task_is_ready_when_its_replacement_is,
          only_the_caller_checks_a_result_against_its_hint, a_parent_can_wait_for_a_workflow_within_its_limit,
          cancelling_a_parent_ends_its_wait_for_children, a_parent_without_cancel_running_goes_on_waiting,
-         submitted_tasks_are_found_with_their_payloads]
+         submitted_tasks_are_found_with_their_payloads, tasks_with_keys_share_frames_and_have_their_own_window]
 
 
 def on(url_of, case):

@@ -35,7 +35,9 @@ def an_older_broker_gets_no_new_option(site):
     with older, hillock.blocking.Client(site.url) as client:
         site.serve()
         equal(client.show(work.submit(1).result(WAIT_S)).parent, 0, "the parent of a child")
-        for action in (lambda: client.submit("t", flow_key="a"), lambda: work.options(unique=True).map([1]),
+        equal(client.show(client.submit("t", key="k")).key, "k", "a key, which goes in the head")
+        for action in (lambda: client.submit("t", key="k", key_window=1), lambda: client.submit("t", flow_key="a"),
+                       lambda: work.options(unique=True).map([1]),
                        lambda: work.options(cost=2).submit(1), lambda: client.set_queue("q", rate="1/s"), client.search,
                        lambda: client.run_now(1),
                        lambda: client.request("schedule add", "s", spec={"every_ms": 1000, "head": {"type": "t", "flow_key": "a"}})):

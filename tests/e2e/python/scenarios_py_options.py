@@ -28,6 +28,8 @@ ROWS: dict[str, list[tuple[dict[str, Any], str, str]]] = {
     "queue": [({"queue": "a b"}, "echo", "INVALID_INPUT"), ({"queue": "unserved", "expires": SOON}, "echo", "EXPIRED")],
     "priority": [({"priority": 31}, "echo", "ok"), ({"priority": 32}, "echo", "INVALID_INPUT")],
     "key": [({"key": "k"}, "echo", "ok")],
+    "key_window": [({"key": "w", "key_window": 3600}, "echo", "ok"), ({"key_window": 1}, "echo", "ValueError"),
+                   ({"key": lambda x: None, "key_window": 1}, "echo", "ok"), ({"key": "w", "key_window": 4e7}, "echo", "INVALID_INPUT")],
     "order_key": [({"order_key": "k"}, "echo", "ok"), ({"order_key": LONG}, "echo", "TOO_BIG")],
     "require": [({"require": {"gpu": 1}, "expires": SOON}, "echo", "EXPIRED")],
     "delay": [({"delay": datetime.datetime(2200, 1, 1, tzinfo=UTC), "expires": SOON}, "echo", "EXPIRED"),

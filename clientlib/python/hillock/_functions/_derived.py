@@ -82,9 +82,9 @@ def _value(contract: Contract, option: str, derive: Any, args: tuple[Any, ...], 
 
 def derived(contract: Contract, options: dict[str, Any], derivers: dict[str, Any], args: tuple[Any, ...],
             named: dict[str, Any]) -> dict[str, Any]:
-    """The options of one task. If its debounce or latest key turns out empty, it is an ordinary task."""
+    """The options of one task. If its idempotency, debounce or latest key turns out empty, it is an ordinary task."""
     values = {option: _value(contract, option, derive, args, named) for option, derive in derivers.items()}
-    for option, companion in (("debounce", "debounce_max"), ("latest", "cancel_running")):
+    for option, companion in (("key", "key_window"), ("debounce", "debounce_max"), ("latest", "cancel_running")):
         if values.get(option) == "":
             values[companion] = 0
     return {**options, **values}

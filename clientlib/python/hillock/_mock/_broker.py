@@ -23,6 +23,7 @@ from typing import Any, cast
 from .._live import QUOTED, params_of, value_of
 from .._loop import background, hop
 from .._net._wire import ENUMS, KINDS, NAMES, Table, decode, frame, frames
+from .._producer._keys import KEYS, head_with_key, unpack_keys
 from .._queue_defaults import QUEUE_DEFAULTS
 from ..errors import Error, error_of
 from . import _rules, _search
@@ -279,7 +280,7 @@ class Session(asyncio.Protocol):
 
     def on_hello(self, m: Table) -> None:
         self.client = m["client"]
-        features = ENUMS["Feature"]["Flow"] | ENUMS["Feature"]["Steps"]
+        features = ENUMS["Feature"]["Flow"] | ENUMS["Feature"]["Steps"] | KEYS
         self.send("Welcome", version=1, features=features, heartbeat_ms=3_600_000, payload_max=4 << 20, window_max=65536)
 
     def on_ping(self, m: Table) -> None:
@@ -289,6 +290,12 @@ class Session(asyncio.Protocol):
         self.transport.close()
 
     def on_submit(self, m: Table) -> None:
+        for at, key in enumerate(unpack_keys(m["keys"])):
+            self.submit({"head": head_with_key(m["head"], key), "parts": [m["parts"][at]], "first_seq": m["first_seq"] + at})
+        if not m["keys"]:
+            self.submit(m)
+
+    def submit(self, m: Table) -> None:
         b, head = self.broker, admit(decode("TaskHead", m["head"]))
         for sequence, payload in enumerate(m["parts"], m["first_seq"]):
             try:
@@ -296,8 +303,10 @@ class Session(asyncio.Protocol):
             except Error as error:
                 self.send("Confirms", runs=[(sequence, 0, 1, error.code, 0, False)], text=error.text)
                 continue
-            if head["key"]:
-                b.keys[head["type"], head["key"]] = number
+            if head["key"] and (name := (head["type"], head["key"])) not in b.keys:
+                b.keys[name] = number
+                if head["key_window_ms"]:
+                    background().call_later(head["key_window_ms"] / 1000, b.keys.pop, name)
             task, parent = b.tasks[number], b.tasks.get(head["parent"] or head["inherited_parent"])
             if parent and parent not in (task, task.parent):
                 task.adopters.append(parent)

@@ -36,11 +36,13 @@ def _head(table: str, raw: bytes) -> Table:
     return head
 
 
-def _task(raw: bytes) -> None:
+def _task(raw: bytes, key_beside: bool) -> None:
     head = _head("TaskHead", raw)
     queue, callback = head["queue"] or head["type"], head["after_group"]
     _require(re.fullmatch(r"[\w-][\w.-]*", queue, re.ASCII), f"invalid queue name {queue!r}: use letters, digits, '_', '-' and '.'")
     _require(head["priority"] <= 31, f"priority must be from 0 to 31, got {head['priority']}")
+    _require(head["key"] or key_beside or not head["key_window_ms"], "a key window requires an idempotency key")
+    _require(head["key_window_ms"] <= 365 * 86_400_000, "the key window is longer than 365 days")
     _require(callback or not head["group_size"], "group_size needs after_group")
     _require(not callback or callback != head["group"], "a task cannot be a member of the group it waits for")
     _require(not callback or not head["order_key"], "after_group cannot be combined with order_key")
@@ -64,7 +66,7 @@ def _entry(entry: Table) -> None:
 def check(kind: str, m: Table) -> None:
     """Raises the error that a broker would answer this frame with."""
     if kind == "Submit":
-        _task(m["head"])
+        _task(m["head"], bool(m["keys"]))
     elif kind == "Call":
         _head("EventHead", m["head"])
         _require(m["deadline_ms"] <= 86_400_000, f"the timeout of a call can be at most 1 day, got {m['deadline_ms']} ms")

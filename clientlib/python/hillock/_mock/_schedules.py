@@ -81,7 +81,7 @@ class Schedules:
         head = decode("TaskHead", spec["head"])
         if sum(bool(spec[field]) for field in ("cron", "every_ms", "at_ms")) != 1 or 0 < spec["every_ms"] < 1000:
             raise error_of("InvalidInput", "a schedule needs exactly one of cron, every_ms (at least 1000) and at_ms")
-        if any(head[field] for field in ("key", "parent", "group", "after", "after_group")):
+        if any(head[field] for field in ("key", "key_window_ms", "parent", "group", "after", "after_group")):
             raise error_of("InvalidInput", "the tasks of a schedule cannot have a key, parent, group or after")
         if spec["cron"]:
             cron_matcher(spec["cron"])

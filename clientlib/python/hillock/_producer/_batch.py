@@ -20,6 +20,7 @@ from .._waits import OutcomeInbox, note_use, waiting
 from ..client import Client, task_head
 from ..errors import Error, before_sending
 from ._inherit import inherit
+from ._keys import split_key
 
 Outcome = tuple[int, int, Union[bytes, Error]]  # the item's place, its task (0: the submission failed), and its result or error
 
@@ -88,18 +89,19 @@ class Batch:
         if type(payload) is Typed:
             payload, options = with_header(payload, self.service, options)
             options = self.options if self.options and options == self.options else options
-        if options is not self.options:
-            inherited = self.context.copy().run(inherit, self.link, options)
-            self.head, self.alone = task_head(self.service, 0, {**(Client.submit.__kwdefaults__ or {}), **inherited})
+        shared, key = split_key(options)
+        if shared is not self.options and not (key and shared == self.options):
+            inherited = self.context.copy().run(inherit, self.link, shared)
+            self.head, self.alone = task_head(self.service, 0, {**(Client.submit.__kwdefaults__ or {}), **inherited}, bool(key))
             self.timeout = self.client._time(options.get("timeout"))
-            self.options = options if self.link.welcome else None  # what is inherited depends on the broker
+            self.options = shared if self.link.welcome else None  # what is inherited depends on the broker
             note_use("TaskHead", self.head)
         self.items.add(item := Item(self, place, options))
         link = self.link
         inline = link.welcome and type(payload) is bytes and self.client._blobs.is_small(payload)
         if link.over or not inline or options.get("order_key"):
             return self.submit_slowly(item, payload)
-        item.submission = Submission(self.head, payload, self.alone, item.confirmed, link.loop.time() + self.timeout)
+        item.submission = Submission(self.head, payload, self.alone, item.confirmed, link.loop.time() + self.timeout, key=key)
         self.client._producer.offer(item.submission)
         self.unconfirmed.append(item.submission)
         self.timer = self.timer or link.loop.call_at(item.submission.until, self.expire)

@@ -26,8 +26,8 @@ def has_flow(welcome: Table) -> bool:
     return bool(welcome.get("features", 0) & FLOW)
 
 
-def too_old(what: str) -> Error:
-    return error_of("Unsupported", f"this broker is too old for {what}; upgrade it to version 0.3.0 or later")
+def too_old(what: str, version: str = "0.3.0") -> Error:
+    return error_of("Unsupported", f"this broker is too old for {what}; upgrade it to version {version} or later")
 
 
 async def require_flow(link: Link, what: str, timeout: float) -> None:
