@@ -46,8 +46,9 @@ extern "C" void official_encode(struct buf *out, const struct msg *msg, uint32_t
 		const struct msg_submit *m = &msg->submit;
 		auto head = b.CreateVector(m->head.data, m->head.len);
 		auto sizes = b.CreateVector(m->sizes.at, m->sizes.count);
+		auto keys = m->keys.len > 0 ? b.CreateVector(m->keys.data, m->keys.len) : 0;
 		b.Finish(hw::CreateSubmit(b, m->producer, m->first_seq, m->resolved_below,
-					  static_cast<hw::Confirm>(m->confirm), head, sizes, crc));
+					  static_cast<hw::Confirm>(m->confirm), head, sizes, crc, keys));
 	} else if (msg->kind == FRAME_CONFIRMS) {
 		auto runs = put_structs<hw::ConfirmRun>(b, msg->confirms.runs, msg->confirms.run_count);
 		auto text = put_text(b, msg->confirms.text);
@@ -190,6 +191,7 @@ static void make_submit(struct values *v, struct reader *r, uint32_t count)
 		v->sizes[i] = take_piece(v, r, read_u16(r));
 	m->sizes.at = v->sizes;
 	m->sizes.count = count;
+	m->keys = read_text(r, 255);
 }
 
 static void make_deliver(struct values *v, struct reader *r, uint32_t count)

@@ -4,6 +4,7 @@
  * what decodes, encodes again, decodes again and says the same; a refusal has a text. A wrong checksum is the last
  * thing found, so a message refused for that alone is used as well, as the encoder computes its own. */
 #include "msg_equal.h"
+#include "wire/msg/submit_keys.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -198,6 +199,20 @@ static void check_head(struct span head, enum err (*decode)(struct span, struct 
 	buf_free(&out);
 }
 
+/* Its head, also with each of its keys. */
+static void check_submit(const struct msg_submit *m)
+{
+	static struct task_head head;
+	struct keyed_head keyed = keyed_head_new(m->head);
+	char text[128];
+	check_head(m->head, task_head_decode);
+	for (struct span rest = m->keys; rest.len > 0;) {
+		const struct span key = submit_keys_next(&rest), bytes = keyed_head_with(&keyed, key);
+		ENSURE(bytes.len > LIMIT_HEAD_BYTES || (task_head_decode(bytes, &head, text) == ERR_OK && span_eq(head.key, key)));
+	}
+	buf_free(&keyed.bytes);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	static struct msg m;
@@ -212,7 +227,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 			else
 				check_again(&m, &m, span_sub(p.frame.payload, 0, payload_bytes(&m)), e == ERR_OK);
 			if (m.kind == FRAME_SUBMIT)
-				check_head(m.submit.head, task_head_decode);
+				check_submit(&m.submit);
 			else if (m.kind == FRAME_DELIVER)
 				check_head(m.deliver.head, task_head_receive);
 		}

@@ -87,6 +87,7 @@ static struct span task_head_of(struct buf *out)
 		h.fail_fast = h.fail_fast || what == 39;
 	}
 	h.requirements = some_where();
+	h.key_window_ms = h.retention_ms % 2 ? h.retention_ms : 0;
 	task_head_encode(out, &h);
 	return buf_span(out);
 }
@@ -163,6 +164,8 @@ static void work_draft(struct draft *d, struct guest *g, uint32_t kind)
 		uint64_t first = seldom() ? pick(32) : g->seq + 1;
 		m->submit = (struct msg_submit){ .producer = 1 + pick(3), .first_seq = first, .resolved_below = seldom() ? first : 1,
 						 .confirm = (uint8_t)pick(3), .head = task_head_of(&d->nested), .sizes = some_sizes(d) };
+		if (m->submit.producer == 3) /* this one gives each task a key */
+			m->submit.keys = span_of("\1a\1b\1a\1c", 2 * (size_t)m->submit.sizes.count);
 		g->seq += m->submit.sizes.count;
 	} else if (kind == FRAME_AWAIT || kind == FRAME_FORGET) {
 		m->tasks = (struct msg_tasks){ .tasks = some_tasks(d), .want_updates = pick(2) };

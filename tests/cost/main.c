@@ -1,6 +1,6 @@
 /* tests/cost/main.c: what a task costs the broker, and what checks and matching add to it.
  *
- *   broker_cost CASE [TASKS]      cases: plain, verify, lanes, closed, single, rules, serial, heaps
+ *   broker_cost CASE [TASKS]      cases: plain, verify, lanes, closed, single, rules, serial, heaps, keys
  *                                 TASKS of each variant and round (6400)
  *
  * A whole broker in the simulated world, one seed, so that every run does the same. Time is counted only while the broker runs,
@@ -19,6 +19,7 @@
 #include "broker/session/shard.h"
 #include "broker/state/access.h"
 #include "tests/sim/io_sim.h"
+#include "wire/msg/submit_keys.h"
 
 #if defined(__has_include) && __has_include(<valgrind/callgrind.h>)
 #include <valgrind/callgrind.h>
@@ -38,6 +39,8 @@ struct client {
 	struct world *w;
 	struct sim_peer *peer;
 	struct buf in;
+	struct buf reports; /* of struct report_item, not sent yet */
+	uint32_t entry;     /* that they are for */
 	bool welcome;
 };
 
@@ -47,6 +50,7 @@ struct variant {
 	bool kinds, requirements; /* LANES kinds of tasks, told apart by a requirement or only different */
 	bool flow_keys;           /* each kind has its own */
 	uint64_t delay_ms;
+	enum { KEYS_NONE, KEYS_ALONE, KEYS_BATCHED } keys; /* each task has an idempotency key */
 };
 
 struct world {
@@ -103,6 +107,32 @@ static void send_msg(struct client *c, const struct msg *m, const struct span *p
 	buf_free(&out);
 }
 
+/* Sends the tasks of w->msg with a key each. */
+static void submit_keyed(struct world *w, struct span payload)
+{
+	struct msg_submit *m = &w->msg.submit;
+	struct keyed_head head = keyed_head_new(m->head);
+	struct buf keys = { NULL, 0, 0 }, out = { NULL, 0, 0 };
+	for (uint32_t i = 0; i < w->frame; i++) {
+		char key[40];
+		(void)snprintf(key, sizeof key, "%036llu", (unsigned long long)w->next_seq + i); /* as long as a UUID */
+		submit_keys_add(&keys, span_str(key));
+	}
+	struct span rest = buf_span(&keys);
+	if (w->variant->keys == KEYS_BATCHED) {
+		m->keys = rest;
+		msg_encode_submit(&out, m, &payload, 1);
+	}
+	for (m->sizes.count = 1, payload.len = PAYLOAD; w->variant->keys == KEYS_ALONE && rest.len > 0; m->first_seq++) {
+		m->head = keyed_head_with(&head, submit_keys_next(&rest));
+		msg_encode_submit(&out, m, &payload, 1);
+	}
+	sim_peer_send(w->producer.peer, buf_span(&out));
+	buf_free(&out);
+	buf_free(&keys);
+	buf_free(&head.bytes);
+}
+
 static void submit(struct world *w)
 {
 	while (w->to_send >= w->frame && w->unconfirmed + w->frame <= WINDOW) {
@@ -120,7 +150,10 @@ static void submit(struct world *w)
 		m->kind = FRAME_SUBMIT;
 		m->submit = (struct msg_submit){ .producer = 1, .first_seq = w->next_seq, .head = buf_span(head),
 						 .resolved_below = w->next_seq - w->unconfirmed, .sizes = { sizes, w->frame } };
-		send_msg(&w->producer, m, &payload);
+		if (w->variant->keys)
+			submit_keyed(w, payload);
+		else
+			send_msg(&w->producer, m, &payload);
 		w->next_seq += w->frame;
 		w->unconfirmed += w->frame;
 		w->to_send -= w->frame;
@@ -139,26 +172,35 @@ static void confirmed(struct world *w, const struct msg_confirms *m)
 	submit(w);
 }
 
-static void work(struct client *c, const struct msg_deliver *m)
+static void report(struct client *c)
 {
-	struct report_item *items = calloc(2 * m->count, sizeof *items);
-	ENSURE(items != NULL);
-	for (uint32_t i = 0; i < m->count; i++) {
-		items[2 * i].ref = items[2 * i + 1].ref = (struct task_ref){ m->items[i].task, m->items[i].attempt, m->epoch };
-		items[2 * i].verb = REPORT_START;
-		items[2 * i + 1].verb = REPORT_COMPLETE;
-	}
-	const struct credit_item credit = { m->entry, m->count };
+	const uint32_t count = (uint32_t)(c->reports.len / sizeof(struct report_item));
+	if (count == 0)
+		return;
+	const struct credit_item credit = { c->entry, count / 2 };
 	struct msg *out = calloc(1, sizeof *out);
 	ENSURE(out != NULL);
 	out->kind = FRAME_REPORT;
-	out->report = (struct msg_report){ .items = items, .count = 2 * m->count };
+	out->report = (struct msg_report){ .items = (const struct report_item *)(const void *)c->reports.data, .count = count };
 	send_msg(c, out, NULL);
 	out->kind = FRAME_CREDIT;
 	out->credit = (struct msg_credit){ &credit, 1 };
 	send_msg(c, out, NULL);
 	free(out);
-	free(items);
+	buf_free(&c->reports);
+}
+
+/* Each task with a key has its own DELIVER. Those of one read are reported together, as the libraries do. */
+static void work(struct client *c, const struct msg_deliver *m)
+{
+	for (uint32_t i = 0; i < m->count; i++) {
+		const struct task_ref ref = { m->items[i].task, m->items[i].attempt, m->epoch };
+		const struct report_item items[] = { { .ref = ref, .verb = REPORT_START }, { .ref = ref, .verb = REPORT_COMPLETE } };
+		buf_append(&c->reports, items, sizeof items);
+	}
+	c->entry = m->entry;
+	if (!c->w->variant->keys)
+		report(c);
 }
 
 static void keep_token(struct world *w, const struct msg_reply *m)
@@ -217,6 +259,7 @@ static void on_received(void *ctx, struct sim_peer *peer, struct span bytes)
 		on_frame(c, m);
 		at += used;
 	}
+	report(c);
 	buf_consume(&c->in, at);
 	free(m);
 	meter_set(&c->w->meter, true);
@@ -375,7 +418,7 @@ static void world_open(struct world *w, bool closed, bool rules, bool fair_keys)
 	const struct shard_config config = {
 		.io = w->io, .listen = urls, .listen_count = 1, .create = true, .note = note,
 		.history_max = 4ull << 30, .failure_history_ms = 7 * 24 * 3600000ull,
-		.tasks = { .queues_max = 1000, .producers_max = 1000, .keys_max = 1000, .recent_max = 65536, .producer_idle_ms = 3600000,
+		.tasks = { .queues_max = 1000, .producers_max = 1000, .keys_max = 10000000, .recent_max = 65536, .producer_idle_ms = 3600000,
 			   .key_window_ms = 3600000, .cancel_grace_ms = 5000, .auto_create = true,
 			   .defaults = { .max_attempts = 3, .lease_ms = 30000, .backoff_min_ms = 100, .backoff_max_ms = 10000,
 					 .fair = fair_keys ? FAIR_KEY : 0 } },
@@ -431,6 +474,8 @@ static const struct cost_case {
 	  .single = true, .serial = true },
 	{ "heaps", { .name = "100 flow keys, fair by key", .type = "cost.v1.Plain", .kinds = true, .flow_keys = true },
 	  { .name = "delayed by 50 ms", .type = "cost.v1.Plain", .delay_ms = 50 }, .entries = false },
+	{ "keys", { .name = "an idempotency key and a frame for each task", .type = "cost.v1.Plain", .keys = KEYS_ALONE },
+	  { .name = "64 tasks and their keys in a frame", .type = "cost.v1.Plain", .keys = KEYS_BATCHED }, .entries = false },
 };
 
 int main(int argc, char **argv)
@@ -443,7 +488,7 @@ int main(int argc, char **argv)
 	uint64_t tasks = argc >= 3 ? strtoull(argv[2], NULL, 10) / FRAME * FRAME : 6400;
 	const char *only = argc >= 4 ? argv[3] : "AB";
 	if (!k || tasks == 0) {
-		(void)fprintf(stderr, "broker_cost plain|verify|lanes|closed|single|rules|serial|heaps [TASKS [A|B]]\n");
+		(void)fprintf(stderr, "broker_cost plain|verify|lanes|closed|single|rules|serial|heaps|keys [TASKS [A|B]]\n");
 		return 1;
 	}
 	struct world *w = calloc(1, sizeof *w);

@@ -1,7 +1,10 @@
 /* tests/simbroker/producer.c: submits frames of equal tasks, keeps each until it has an answer, sends it again after a cut. */
 #include "link.h"
 
-enum { FRAME_TASKS_MAX = 24, UNRESOLVED_MAX = 400 };
+#include "wire/msg/submit_keys.h"
+
+enum { FRAME_TASKS_MAX = 24, UNRESOLVED_MAX = 400, KEYS = 40, KEYED_TASKS_MAX = 6 };
+enum { WINDOW_MS = 1900000000 }; /* another window than the broker's, which also outlasts every run */
 
 struct sent {
 	struct sent *next;
@@ -10,7 +13,7 @@ struct sent {
 	uint64_t serials[FRAME_TASKS_MAX];
 	bool answered[FRAME_TASKS_MAX];
 	uint32_t sizes[FRAME_TASKS_MAX];
-	struct buf head, payload;
+	struct buf head, payload, keys;
 };
 
 struct producer {
@@ -30,7 +33,7 @@ static void transmit(struct producer *p, const struct sent *s)
 	struct msg m = { .kind = FRAME_SUBMIT };
 	m.submit = (struct msg_submit){ .producer = p->id, .first_seq = s->first_seq,
 		.resolved_below = MAX_OF((p->first ? p->first->first_seq : s->first_seq) - 1, 1u), /* a link names the one before */
-		.head = buf_span(&s->head), .sizes = { s->sizes, s->count } };
+		.head = buf_span(&s->head), .sizes = { s->sizes, s->count }, .keys = buf_span(&s->keys) };
 	struct span payload = buf_span(&s->payload);
 	link_send(&p->link, &m, &payload, 1);
 }
@@ -61,6 +64,16 @@ static struct tie tie_of(struct producer *p)
 	}
 }
 
+/* Adds a key to the frame's list, and returns its number. */
+static uint64_t add_key(struct scene *sc, struct sent *s)
+{
+	const uint64_t key = 1 + sim_rand_below(sc->world, KEYS);
+	char text[32];
+	(void)snprintf(text, sizeof text, "key-%llu", (unsigned long long)key);
+	submit_keys_add(&s->keys, span_str(text));
+	return key;
+}
+
 static void submit_some(struct producer *p)
 {
 	struct scene *sc = p->link.scene;
@@ -71,7 +84,8 @@ static void submit_some(struct producer *p)
 	static const uint32_t back = 1;
 	char group_text[40];
 	(void)snprintf(group_text, sizeof group_text, "%s-%llu", p->name, (unsigned long long)(tie.group + tie.callback_of));
-	uint64_t key = !tied && sim_rand_below(sc->world, 1000) < sc->mood.key ? 1 + sim_rand_below(sc->world, 40) : 0;
+	uint64_t key = !tied && sim_rand_below(sc->world, 1000) < sc->mood.key ? 1 + sim_rand_below(sc->world, KEYS) : 0;
+	const bool batched = key && sim_rand_below(sc->world, 2) == 0;
 	bool ordered = !key && !tie.callback_of && sim_rand_below(sc->world, 6) == 0;
 	uint32_t order = ordered ? 1 + (uint32_t)sim_rand_below(sc->world, LEDGER_ORDERS) : 0;
 	uint8_t lane = !key && !order && sim_rand_below(sc->world, 4) == 0 ? (uint8_t)(1 + sim_rand_below(sc->world, LEDGER_LANES)) : 0;
@@ -81,7 +95,8 @@ static void submit_some(struct producer *p)
 	(void)snprintf(key_text, sizeof key_text, "key-%llu", (unsigned long long)key);
 	struct task_head head = { .type = span_str("sim.v1.Work"),
 		.priority = (uint8_t)(4 + sim_rand_below(sc->world, sc->priorities)),
-		.key = key ? span_str(key_text) : (struct span){ NULL, 0 },
+		.key = key && !batched ? span_str(key_text) : (struct span){ NULL, 0 },
+		.key_window_ms = key && sim_rand_below(sc->world, 2) == 0 ? WINDOW_MS : 0,
 		.order_key = order ? span_str(order_text) : (struct span){ NULL, 0 },
 		.requirements = lane ? span_str(lane_text) : (struct span){ NULL, 0 },
 		.after_back = tie.chain ? span_of(&back, sizeof back) : (struct span){ NULL, 0 },
@@ -92,7 +107,9 @@ static void submit_some(struct producer *p)
 	task_head_encode(&s->head, &head);
 	s->first_seq = p->next_seq;
 	s->count = key || tie.callback_of ? 1 : 1 + (uint32_t)sim_rand_below(sc->world, MIN_OF(sc->mood.batch_max, FRAME_TASKS_MAX));
+	s->count += batched ? (uint32_t)sim_rand_below(sc->world, KEYED_TASKS_MAX) : 0;
 	for (uint32_t i = 0; i < s->count; i++) {
+		key = batched ? add_key(sc, s) : key;
 		s->sizes[i] = LEDGER_PAYLOAD_MIN + (uint32_t)sim_rand_below(sc->world, sc->mood.payload_max);
 		struct ledger_task task = { s->sizes[i], head.priority, head.delay_ms != 0, key, order, lane,
 					    tie.chain ? p->last_serial : 0, tie.group ? p->id + tie.group : 0,
@@ -169,6 +186,7 @@ static void frame(void *owner, const struct msg *m, const struct frame *f)
 			p->last = &p->first;
 		buf_free(&s->head);
 		buf_free(&s->payload);
+		buf_free(&s->keys);
 		free(s);
 	}
 }
@@ -208,6 +226,7 @@ void producer_free(struct producer *p)
 		p->first = s->next;
 		buf_free(&s->head);
 		buf_free(&s->payload);
+		buf_free(&s->keys);
 		free(s);
 	}
 	free(p);

@@ -1,5 +1,5 @@
-/* tests/unit/broker/test_tasks_keys.c: the table of idempotency keys: its size, the windows of queues, and both layouts of its
- * checkpoint. */
+/* tests/unit/broker/test_tasks_keys.c: the table of idempotency keys: its size, the windows of queues and tasks, and both layouts
+ * of its checkpoint. */
 #include "broker/tasks/dedup/dedup.h"
 #include "broker/tasks/dedup/keys.h"
 #define order order_of_tasks /* the world has a struct of that name, too */
@@ -156,6 +156,75 @@ static void test_each_queue_has_its_window_over_restarts(void **state)
 	world_free(w);
 }
 
+/* The record's version also has to carry the options that raise it to 3. */
+static void test_the_window_of_the_first_submission_wins_over_restarts(void **state)
+{
+	(void)state;
+	enum { KEYS = 12, QUEUE_MS = 20000 };
+	const uint64_t windows_ms[] = { 0, 1, 3000, 200000 };
+	struct world *w = world_new();
+	struct { uint64_t task, until_ms; } model[KEYS] = { 0 };
+	struct queue_settings settings = QUEUE_SETTINGS_UNSET;
+	uint32_t records;
+	char text[256];
+	settings.dedup_window_ms = QUEUE_MS;
+	assert_int_equal(tasks_propose_queue(w->t, LOG(w), span_str("q"), &settings, true, &records, text), ERR_OK);
+	world_flush(w);
+	for (uint64_t step = 1; step <= 1000; step++) {
+		const uint64_t random = mix(step), window_ms = windows_ms[random % 4], key = (random >> 8) % KEYS;
+		w->now_ms += (random >> 16) % 3 * 1500;
+		(void)snprintf(text, sizeof text, "key %llu", (unsigned long long)key);
+		const struct order o = { .queue = "q", .seq = step, .resolved_below = step, .count = 1,
+					 .head = { .type = span_str("q"), .key = span_str(text), .key_window_ms = window_ms,
+						   .flow_key = span_str(step % 3 ? "" : "acme") } };
+		const uint64_t task = world_submit(w, &o);
+		const bool known = w->now_ms < model[key].until_ms;
+		assert_int_equal(task == model[key].task, known);
+		model[key].task = task;
+		model[key].until_ms = known ? model[key].until_ms : w->now_ms + (window_ms ? window_ms : QUEUE_MS);
+		if (step % 70 == 0)
+			world_checkpoint(w);
+		if (step % 90 == 0)
+			world_restart(w);
+	}
+	world_free(w);
+}
+
+static void test_the_projection_counts_the_window_of_each_task(void **state)
+{
+	(void)state;
+	uint64_t projected[2];
+	for (uint64_t i = 0; i < 2; i++) {
+		struct world *w = world_new();
+		const struct order o = { .queue = "q", .seq = 1, .count = 1, .head = { .key = span_str("k"), .key_window_ms = 3600000ull << 8 * i } };
+		(void)world_submit(w, &o);
+		projected[i] = keys_load(w->t, w->now_ms).projected;
+		world_free(w);
+	}
+	assert_in_range(projected[0], 10, 15); /* one key in five or six minutes, for an hour */
+	assert_int_equal(projected[1] >> 8, projected[0]);
+}
+
+static bool before_format_4(void *ctx, uint32_t format)
+{
+	(void)ctx;
+	return format < 4;
+}
+
+static void test_a_window_is_refused_while_a_node_is_older(void **state)
+{
+	(void)state;
+	struct world *w = world_new();
+	struct order o = { .queue = "q", .seq = 1, .count = 1, .head = { .key = span_str("k"), .key_window_ms = 1000 } };
+	w->config.hooks.may_write = before_format_4;
+	world_restart(w);
+	const struct submit_answer answer = world_propose(w, &o);
+	assert_true(answer.records == 0 && answer.runs[0].code == ERR_UNSUPPORTED && strstr(answer.text, "0.4.0"));
+	o.head.key_window_ms = 0;
+	assert_int_equal(world_submit(w, &o), 1);
+	world_free(w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -163,6 +232,9 @@ int main(void)
 		cmocka_unit_test(test_a_key_takes_under_32_bytes_and_expires_in_pieces),
 		cmocka_unit_test(test_a_gap_has_the_keys_of_the_moment_at_which_it_was_opened),
 		cmocka_unit_test(test_each_queue_has_its_window_over_restarts),
+		cmocka_unit_test(test_the_window_of_the_first_submission_wins_over_restarts),
+		cmocka_unit_test(test_the_projection_counts_the_window_of_each_task),
+		cmocka_unit_test(test_a_window_is_refused_while_a_node_is_older),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

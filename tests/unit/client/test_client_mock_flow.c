@@ -202,6 +202,21 @@ static void test_keys_are_free_after_the_task_or_the_window(void **state)
 	assert_int_not_equal(submit(w, keyed), first);
 }
 
+static void test_batched_keys_have_the_window_of_their_head(void **state)
+{
+	struct world *w = *state;
+	struct hlk_head *head = hlk_head_new(&(struct hlk_submit_options){ .type = "q", .key_window_ms = 1000 }, NULL);
+	const char *const keys[] = { "a", "bb", "a" };
+	const uint32_t delivered[] = { 2, 2, 4 };
+	for (size_t round = 0; round < 3; round++) {
+		for (size_t i = 0; i < 3; i++)
+			assert_int_equal(hlk_submit_keyed(w->c, head, keys[i], "x", 1, NULL, NULL), HLK_OK);
+		assert_int_equal(delivered_after(w, 600), delivered[round]);
+	}
+	assert_string_equal(hlk_task_info(w->held[1])->key, "bb");
+	hlk_head_free(head);
+}
+
 static void test_the_rest_is_refused(void **state)
 {
 	struct world *w = *state;
@@ -231,6 +246,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(test_a_pause_returns_the_prefetched_tasks_of_its_key, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_a_worker_pauses_only_its_key, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_keys_are_free_after_the_task_or_the_window, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_batched_keys_have_the_window_of_their_head, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_the_rest_is_refused, setup, teardown),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,4 +1,5 @@
-/* A broker without FEATURE_FLOW would skip the fields of flow control, so the client must refuse them and send nothing. */
+/* A broker without FEATURE_FLOW would skip the fields of flow control, so the client must refuse them and send nothing. The same holds
+ * for a key window without FEATURE_KEYS. */
 #include "tests/unit/client_world.h"
 
 #include "wire/msg/later.h"
@@ -55,11 +56,65 @@ static void test_settings_and_schedules_are_refused(void **state)
 	broker_free(b);
 }
 
+static void test_a_key_window_is_refused(void **state)
+{
+	const struct hlk_submit_options windowed = { .key = "k", .key_window_ms = 1000 };
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct log log = { .refusals = 0 };
+	(void)state;
+	assert_int_equal(submit(c, (struct hlk_submit_options){ .key_window_ms = 1000 }, &log), HLK_INVALID_INPUT);
+	assert_int_equal(submit(c, windowed, &log), HLK_OK);
+	welcome_with(b, c, false, 60000, FEATURE_FLOW);
+	assert_true(log.refusals == 1 && log.code == HLK_UNSUPPORTED && strstr(log.text, "version 0.4.0"));
+	assert_int_equal(submit(c, windowed, &log), HLK_UNSUPPORTED);
+	hlk_close(c, 0);
+	broker_free(b);
+}
+
+static void hear_single(struct broker *b, struct hlk *c, uint64_t seq, const char *key, uint8_t payload)
+{
+	struct task_head head;
+	char text[128];
+	hear(b, c, FRAME_SUBMIT);
+	assert_int_equal(task_head_decode(b->msg.submit.head, &head, text), ERR_OK);
+	assert_true(b->msg.submit.first_seq == seq && b->msg.submit.sizes.count == 1 && b->msg.submit.keys.len == 0);
+	assert_true(span_eq(head.key, span_str(key)) && b->frame.payload.data[0] == payload);
+}
+
+static void test_a_batch_with_keys_is_split_for_an_older_leader(void **state)
+{
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct hlk_head *head = hlk_head_new(&(struct hlk_submit_options){ .type = "t.X" }, NULL);
+	struct log log = { .refusals = 0 };
+	(void)state;
+	assert_int_equal(hlk_submit_keyed(c, head, "", "0", 1, on_confirm, &log), HLK_INVALID_INPUT);
+	assert_int_equal(hlk_submit_keyed(c, head, "a", "1", 1, on_confirm, &log), HLK_OK);
+	assert_int_equal(hlk_submit_keyed(c, head, "bb", "2", 1, on_confirm, &log), HLK_OK);
+	assert_int_equal(hlk_submit(c, head, "3", 1, on_confirm, &log), HLK_OK);
+	hlk_head_free(head);
+	welcome_with(b, c, false, 60000, FEATURE_KEYS);
+	hear(b, c, FRAME_SUBMIT);
+	assert_true(b->msg.submit.sizes.count == 2 && span_eq(b->msg.submit.keys, span_str("\1a\2bb")));
+	hear_single(b, c, 3, "", '3');
+
+	broker_cut(b);
+	welcome(b, c, false, 60000);
+	hear_single(b, c, 1, "a", '1');
+	hear_single(b, c, 2, "bb", '2');
+	hear_single(b, c, 3, "", '3');
+	hlk_close(c, 0);
+	broker_free(b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_tasks_that_waited_for_the_connection_are_refused_and_the_others_sent),
 		cmocka_unit_test(test_settings_and_schedules_are_refused),
+		cmocka_unit_test(test_a_key_window_is_refused),
+		cmocka_unit_test(test_a_batch_with_keys_is_split_for_an_older_leader),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
