@@ -355,9 +355,8 @@ typedef void hlk_submit_fn(struct hlk *c, const struct hlk_confirmed *confirmed,
  * hlk_process, or when a frame is full. Works while disconnected. They leave before the end of a task that is said later, unless they have
  * no parent and wait for an upload. Only the confirm says that the broker took them. */
 HLK_API int hlk_submit(struct hlk *c, struct hlk_head *head, const void *payload, size_t size, hlk_submit_fn *fn, void *ctx);
-/* As hlk_submit, with an idempotency key for this task, which is copied. The head must have no key. Tasks of one head travel together. */
 HLK_API int hlk_submit_keyed(struct hlk *c, struct hlk_head *head, const char *key, const void *payload, size_t size, hlk_submit_fn *fn,
-			     void *ctx);
+			     void *ctx); /* the same, with an idempotency key for this task, which is copied; the head must have none */
 /* Repeats the last hlk_submit_wait or hlk_submit_payload_wait, whose outcome was unknown, under the same sequence number. That makes no
  * second task, with or without a key, within the broker's producer_idle (default: 1 day). If the first attempt arrived, you get its task.
  * After an error the outcome is still unknown, and you can repeat again. HLK_WRONG_STATE: there is nothing to

@@ -7,8 +7,8 @@
  *
  *   REC_SUBMIT   rec_submit | u64 number of the first task (from version 2 on) | rec_options (if SUBMIT_OPTIONS) |
  *                rec_lane (if SUBMIT_LANE) | rec_life (if SUBMIT_LIFE) | rec_after (if SUBMIT_AFTER) | u64 owner (if SUBMIT_OWNER) |
- *                rec_once (if SUBMIT_ONCE) | u64 key window (version 4) | rec_dedup (if SUBMIT_DEDUP) | rec_flow, flow key (if SUBMIT_FLOW) |
- *                u32 sizes[count] | key (version 1) | requirements | principal |
+ *                rec_once (if SUBMIT_ONCE) | u64 key window (version 4) | rec_dedup (if SUBMIT_DEDUP) |
+ *                rec_flow, flow key (if SUBMIT_FLOW) | u32 sizes[count] | key (version 1) | requirements | principal |
  *                u64 after[] | u32 backs[] | group | after_group (if SUBMIT_AFTER) | u64 size, submitter (if SUBMIT_BY) |
  *                u64 size, rec_copy, error text (if SUBMIT_COPY) | head | payloads
  *   REC_ERASE    rec_erase
