@@ -1,7 +1,7 @@
 #!/bin/sh
 # tools/setup.sh [runtime|build|test|full|package|release]: installs the Debian packages that are missing, and nothing else.
 #
-#   runtime  what an installed hillockd, hillock and hillock-gateway need
+#   runtime  what an installed hillockd, hillock, hillock-gateway and hillock-outbox need
 #   build    what compiles them (the default)
 #   test     what ./tools/check.sh needs on top of that
 #   full     what ./tools/check.sh --full needs on top of that
@@ -15,6 +15,7 @@
 #
 # The tests need Go 1.21, and libraft 0.22.1 to build the first release. Debian 12 has both in its backports. They are added from
 # the mirror that serves main, and nothing else comes from there.
+# The tests start their own PostgreSQL and PgBouncer, so installing these leaves no server running.
 set -eu
 
 LIBRAFT_MIN=0.22.1
@@ -22,19 +23,20 @@ GO_MIN=1.21
 
 WOLFSSL_MIN=5.5.4-2+deb12u3 # an earlier one of Debian 12 takes forged certificates
 
-packages_runtime="libconfuse2 libjansson4 libpcre2-8-0 libexpat1 libwslay1 libjose0"
+packages_runtime="libconfuse2 libjansson4 libpcre2-8-0 libexpat1 libwslay1 libjose0 libpq5"
 packages_build="$packages_runtime gcc g++ libc6-dev make cmake ninja-build pkg-config flatbuffers-compiler
 	libflatbuffers-dev liburing-dev libconfuse-dev libjansson-dev libpcre2-dev libxxhash-dev libwolfssl-dev libjose-dev
-	libcurl4-openssl-dev libexpat1-dev libmicrohttpd-dev libwslay-dev nettle-dev jq curl" # the last two: for the lines of README.md
+	libcurl4-openssl-dev libexpat1-dev libmicrohttpd-dev libwslay-dev nettle-dev libpq-dev jq curl" # the last two: for the lines of README.md
 # AES-GCM for TLS, some 50 times faster; looked for at run time.
 [ "$(dpkg --print-architecture 2>/dev/null || true)" != amd64 ] || packages_build="$packages_build libipsec-mb-dev"
 packages_test="$packages_build ca-certificates ccache openssl gnutls-bin libcmocka-dev python3 procps util-linux file patch systemd git debootstrap
 	musl-dev iproute2 nftables faketime clang-tidy shellcheck flake8 mypy python3-pip python3-pydantic python3-flatbuffers libraft-dev
-	xz-utils python3-hypothesis python3-jsonschema python3-numpy python3-gevent python3-django python3-celery gunicorn
+	xz-utils python3-hypothesis python3-jsonschema python3-numpy python3-gevent python3-django python3-celery gunicorn postgresql
 	chromium chromium-headless-shell chromium-driver promtool eslint npm golang-go nginx-light haproxy libhiredis-dev librabbitmq-dev libnats-dev"
 packages_package="$packages_build build-essential debhelper dh-python python3"
 packages_full="$packages_test strace btrfs-progs testssl.sh podman runc docker-compose python3-yaml python3-ipython qemu-user
-	netavark aardvark-dns iptables zsh fish ruby python3-pandas python3-freezegun python3-pytest-django"
+	netavark aardvark-dns iptables zsh fish ruby python3-pandas python3-freezegun python3-pytest-django
+	pgbouncer python3-psycopg python3-psycopg2 python3-sqlalchemy python3-asyncpg golang-github-lib-pq-dev"
 [ "$(dpkg --print-architecture 2>/dev/null || true)" != amd64 ] || packages_full="$packages_full g++-aarch64-linux-gnu"
 
 usage() {
@@ -104,6 +106,8 @@ missing() {
 			command -v "$package" >/dev/null || echo "$package"
 		elif [ "$package" = golang-go ]; then
 			go_good || echo "$package"
+		elif [ "$package" = postgresql ]; then # any version
+			dpkg-query -W -f '${db:Status-Status}\n' 'postgresql-[1-9][0-9]' 2>/dev/null | grep -qx installed || echo "$package"
 		elif ! installed "$package" && ! installed "${package}t64"; then
 			echo "$package"
 		elif [ "$package" = libraft-dev ] && ! libraft_good; then
@@ -159,6 +163,17 @@ offer_backports() {
 unpack_promtool='(cd "$(mktemp -d)" && chown _apt . && apt-get -q download prometheus && dpkg-deb -x prometheus_*.deb . &&
 	install usr/bin/promtool /usr/local/bin && rm -r "$PWD")'
 
+# Commands for root, before and after these packages are installed. Otherwise postgresql would create a cluster and start it, and
+# pgbouncer would listen on port 6432. A server that the machine already had is not among the packages, and stays as it is.
+no_cluster_file=/etc/postgresql-common/createcluster.d/hillock.conf
+before_install() {
+	case " $* " in *" postgresql "*) echo "mkdir -p ${no_cluster_file%/*} && echo 'create_main_cluster = false' >$no_cluster_file" ;; esac
+}
+after_install() {
+	case " $* " in *" postgresql "*) echo "rm $no_cluster_file" ;; esac
+	case " $* " in *" pgbouncer "*) echo "invoke-rc.d pgbouncer stop; systemctl disable pgbouncer" ;; esac
+}
+
 # packaged NAME...: those that are packages in this release, by their names in it.
 packaged() {
 	for package in "$@"; do
@@ -181,7 +196,10 @@ ask_administrator() {
 			fi
 			;;
 		esac
-		printf '\napt-get update\napt-get install --no-install-recommends%s\n' "$(packaged "$@")"
+		printf '\napt-get update\n'
+		before_install "$@"
+		printf 'apt-get install --no-install-recommends%s\n' "$(packaged "$@")"
+		after_install "$@"
 		case "$codename $* " in bookworm*" promtool "*) echo "$unpack_promtool" ;; esac
 	} >&2
 	exit 1
@@ -199,7 +217,8 @@ list_needs() {
 	printf '%s\n' "  liburing 2.3 or later (static or shared), libConfuse, Jansson, PCRE2, Expat" \
 		"  for TLS: wolfSSL 5.5.4 or later, configured with --enable-distro or --enable-all (or build with -DHILLOCK_TLS=OFF)" \
 		"  for blobs in S3: libcurl 7.85 or later (optional)" "  for the gateway and console: libmicrohttpd, wslay, Nettle (optional)" \
-		"  for single sign-on: libjose 11 or later, and libcurl (optional)" "  for faster TLS on amd64: intel-ipsec-mb (optional)"
+		"  for single sign-on: libjose 11 or later, and libcurl (optional)" "  for faster TLS on amd64: intel-ipsec-mb (optional)" \
+		"  for the outbox relay: libpq (optional)"
 	case $1 in
 	test | full) printf '%s\n' "For the tests, by their Debian names:" "  $(printf '%s' "${packages_test#"$packages_build" }" | tr -s '\n\t' '  ') clang" ;;
 	package | release) printf '%s\n' "The Debian packages can only be built on Debian." ;;
@@ -249,7 +268,11 @@ case ${1:-build} in test | full) need_clang=yes ;; esac
 	fi
 	case " $(echo $todo) " in *" libraft-dev "* | *" golang-go "*) offer_backports ;; esac
 	say "installing:" $todo
-	apt install -y --no-install-recommends $(packaged $todo)
+	as_root sh -ec "$(before_install $todo)"
+	status=0
+	apt install -y --no-install-recommends $(packaged $todo) || status=$?
+	as_root sh -c "$(after_install $todo)" || say "this failed, so run it yourself as root: $(after_install $todo)"
+	[ "$status" = 0 ] || exit "$status"
 	[ "$(missing $wanted)" != promtool ] || as_root sh -c "$unpack_promtool"
 	todo=$(missing $wanted)
 	[ -z "$todo" ] || die "still missing after the install:" $todo

@@ -51,6 +51,13 @@ with tempfile.TemporaryDirectory(prefix="hillock_setup_") as scratch:
         sys.exit(f"tests need Go, which Debian 12 has under another name:\n{said}")
     if "promtool" not in said or re.search(r"apt-get install .*prometheus", said):
         sys.exit(f"tests need promtool, and no server:\n{said}")
+    if not re.search(r"create_main_cluster = false' >(\S+)\napt-get install .* postgresql .*\nrm \1\n", said) or "pgbouncer" in said:
+        sys.exit(f"tests need PostgreSQL's programs, and no cluster:\n{said}")
+    if not re.search(r"(?s)apt-get install .* pgbouncer .*pgbouncer stop; systemctl disable pgbouncer", said := setup(folder, "full")):
+        sys.exit(f"the full suite needs PgBouncer, and no service:\n{said}")
+    (folder / "dpkg-query").write_text('#!/bin/sh\ncase $4 in pgbouncer | postgresql-*) echo installed ;; *) exit 1 ;; esac\n')
+    if re.search("postgresql|pgbouncer", said := setup(folder, "full")):
+        sys.exit(f"servers that the machine already has must be left alone:\n{said}")
     for name in ("apt-get", "apt-cache", "dpkg", "dpkg-query"):  # first a system that has only dpkg, at last one that has neither
         (folder / name).unlink()
         for kind, part in (("runtime", "Shared libraries"), ("build", "CMake 3.25"), ("test", "cmocka")):
