@@ -218,7 +218,7 @@ list_needs() {
 		"  for TLS: wolfSSL 5.5.4 or later, configured with --enable-distro or --enable-all (or build with -DHILLOCK_TLS=OFF)" \
 		"  for blobs in S3: libcurl 7.85 or later (optional)" "  for the gateway and console: libmicrohttpd, wslay, Nettle (optional)" \
 		"  for single sign-on: libjose 11 or later, and libcurl (optional)" "  for faster TLS on amd64: intel-ipsec-mb (optional)" \
-		"  for the outbox relay: libpq (optional)"
+		"  for the outbox relay: libpq 14 or later, and libmicrohttpd (optional)"
 	case $1 in
 	test | full) printf '%s\n' "For the tests, by their Debian names:" "  $(printf '%s' "${packages_test#"$packages_build" }" | tr -s '\n\t' '  ') clang" ;;
 	package | release) printf '%s\n' "The Debian packages can only be built on Debian." ;;

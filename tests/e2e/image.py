@@ -27,7 +27,7 @@ TOP = pathlib.Path(__file__).resolve().parents[2]
 DOCKERFILE = TOP / "tools/container/Dockerfile"
 CACHE = pathlib.Path(os.environ.get("HILLOCK_CACHE") or
                      pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache") / "hillock") / "image"
-PROGRAMS = {"hillockd": "sbin", "hillock": "bin", "hillock-gateway": "bin"}
+PROGRAMS = {"hillockd": "sbin", "hillock": "bin", "hillock-gateway": "bin", "hillock-outbox": "bin"}
 
 
 class Unavailable(Exception):

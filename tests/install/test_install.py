@@ -26,6 +26,7 @@ EXPECTED = (
     r"include/hillock_schedules\.h",
     r"include/hillock_steps\.h",
     r"bin/hillock-gateway", r"lib/systemd/system/hillock-gateway\.service", r"share/doc/hillock/monitoring/.*\.json",
+    r"bin/hillock-outbox", r"lib/systemd/system/hillock-outbox@\.service",
     r"share/doc/hillock/LICENSE", r"share/man/man1/hillock\.1", r"share/man/man8/hillockd\.8", r"share/man/man3/.*\.3",
     r"share/bash-completion/completions/hillock", r"share/zsh/site-functions/_hillock", r"share/fish/vendor_completions\.d/hillock\.fish",
 )
@@ -128,17 +129,19 @@ def main(prefix, work):
         said = up.stdout.readline()
         up.terminate()
     check("is running" in said and up.returncode == 0, "hillock up finds the installed broker and gateway")
+    with_libpq = [path.name for path in [*prefix.glob("*bin/*"), library] if b"libpq.so" in path.read_bytes()]
+    check(with_libpq == ["hillock-outbox"], f"only the relay needs libpq {with_libpq}")
     stage = work / "stage"
     run("cmake", "--install", BUILD, "--prefix", "/opt/hillock", env=dict(os.environ, DESTDIR=str(stage)))
     texts = [p.read_text() for p in stage.rglob("*.pc")] + [p.read_text() for p in stage.rglob("*.service")]
-    check(len(texts) == 4 and all("/opt/hillock/" in text and str(stage) not in text for text in texts),
+    check(len(texts) == 5 and all("/opt/hillock/" in text and str(stage) not in text for text in texts),
           "with DESTDIR files say where they will be, not where they are put")
 
     check_manual(stage / "opt/hillock/share/doc/hillock")
 
     # Exposure 2.0 at most, in tenths. Offline: nothing of this machine is asked.
     if shutil.which("systemd-analyze"):
-        for name in ("hillockd.service", "hillock-gateway.service"):
+        for name in ("hillockd.service", "hillock-gateway.service", "hillock-outbox@.service"):
             run("systemd-analyze", "security", "--offline=true", "--threshold=20", "--no-pager", prefix / "lib/systemd/system" / name)
             check(True, f"systemd-analyze security: the exposure of {name} is 2.0 at most")
     else:

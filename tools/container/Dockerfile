@@ -1,4 +1,5 @@
-# The Hillock image: broker, gateway, console and the hillock command. See docs/operate/containers.md. Build it from the top of the tree:
+# The Hillock image: broker, gateway, console, outbox relay and the hillock command. See docs/operate/containers.md.
+# Build it from the top of the tree:
 #
 #   docker build -t hillock -f tools/container/Dockerfile .
 #
@@ -14,9 +15,9 @@ RUN sh tools/setup.sh build
 COPY . .
 # The flags of the release preset without -g, because the programs are stripped.
 RUN cmake --preset release -DCMAKE_C_FLAGS_RELWITHDEBINFO='-O2 -DNDEBUG' -DCMAKE_CXX_FLAGS_RELWITHDEBINFO='-O2 -DNDEBUG' \
- && cmake --build build/release --target hillockd hillock hillock-gateway \
+ && cmake --build build/release --target hillockd hillock hillock-gateway hillock-outbox \
  && install -D -s -t /out/sbin build/release/hillockd \
- && install -D -s -t /out/bin build/release/hillock build/release/hillock-gateway \
+ && install -D -s -t /out/bin build/release/hillock build/release/hillock-gateway build/release/hillock-outbox \
  && install -D -m 644 -t /out/share/doc/hillock LICENSE
 
 # Everything but the programs. tests/e2e/image.py adds programs that are already built to this stage.

@@ -50,6 +50,8 @@ hillock work upper --exec 'tr a-z A-Z' &
 echo "version: $(hillock --version)"
 echo "command: $(hillock submit upper --payload hello --wait -o raw)"
 echo "gateway: $(curl -sSf -d hello 'http://127.0.0.1:4336/v1/submit/upper?wait=30s' | jq -r .result)"
+ls /lib/systemd/system/hillock-outbox@.service && id hillock-outbox
+echo "outbox: $(hillock outbox status --database 'host=/nowhere' 2>&1 | grep -om1 /nowhere/.s.PGSQL)"
 echo "python: $(python3 task.py)"
 for example in submit await; do
     cc /usr/share/doc/hillock/clientlib/examples/$example.c -o $example $(pkg-config --cflags --libs hillock)
@@ -101,7 +103,7 @@ def mistakes_are_refused_before_anything_is_built(scratch: pathlib.Path) -> None
 def the_checksums_cover_every_file(_: pathlib.Path) -> None:
     verified = re.findall(r"(?m)^(.*): OK$", run(["sha256sum", "--check", "--strict", "SHA256SUMS"], released(), {"LC_ALL": "C"}))
     architecture = run(["dpkg", "--print-architecture"], ROOT).strip()
-    packages = ["hillock", "hillock-dbgsym", "libhillock0", "libhillock0-dbgsym", "libhillock-dev"]
+    packages = ["hillock", "hillock-dbgsym", "hillock-outbox", "hillock-outbox-dbgsym", "libhillock0", "libhillock0-dbgsym", "libhillock-dev"]
     expected = [f"hillock-{VERSION}{end}" for end in ("-source.tar.gz", "-py3-none-any.whl", ".tar.gz", ".tgz")]
     expected += [f"hillock-chart-{VERSION}.tgz", f"python3-hillock_{VERSION}_all.deb"]
     expected += [f"{package}_{VERSION}_{architecture}.deb" for package in packages]
@@ -114,6 +116,11 @@ def the_source_archive_has_exactly_the_committed_files(_: pathlib.Path) -> None:
         packed = {member.name for member in archive if not member.isdir()}
     committed = {f"hillock-{VERSION}/{name}" for name in run(["git", "ls-files", "-z"], clone()).split("\0") if name}
     equal(packed ^ committed, set(), "the files that are only in the archive or only in the commit")
+
+
+def only_the_relays_package_depends_on_libpq(_: pathlib.Path) -> None:
+    fields = [run(["dpkg-deb", "--field", package, "Package", "Depends", "Recommends"], ROOT) for package in released().glob("*.deb")]
+    equal([text.split()[1] for text in fields if "libpq" in text], ["hillock-outbox"], "the packages that depend on libpq")
 
 
 def the_debian_packages_run_tasks_in_a_fresh_root(scratch: pathlib.Path) -> None:
@@ -132,7 +139,7 @@ def the_debian_packages_run_tasks_in_a_fresh_root(scratch: pathlib.Path) -> None
         raise Skip(output.strip())
     equal(done.returncode, 0, f"the fresh root, which ended with:\n{output}\nits exit status")
     for line in (f"version: hillock {VERSION} (libhillock {VERSION})", "command: HELLO", "gateway: HELLO", "c: done HELLO",
-                 "python: 42 /usr/lib/python3/dist-packages/hillock/__init__.py"):
+                 "outbox: /nowhere/.s.PGSQL", "python: 42 /usr/lib/python3/dist-packages/hillock/__init__.py"):
         contains(output, f"\n{line}\n")
 
 
@@ -190,4 +197,5 @@ with KEPT:
     main([mistakes_are_refused_before_anything_is_built, npm_installs_from_a_git_url, the_checksums_cover_every_file,
           the_source_archive_has_exactly_the_committed_files, the_wheel_and_the_sdist_run_a_task, the_npm_package_runs_a_task,
           the_chart_has_the_files_that_the_kubernetes_tests_install,
-          helm_accepts_the_chart_and_it_names_the_image_of_this_version, the_debian_packages_run_tasks_in_a_fresh_root])
+          helm_accepts_the_chart_and_it_names_the_image_of_this_version, only_the_relays_package_depends_on_libpq,
+          the_debian_packages_run_tasks_in_a_fresh_root])
