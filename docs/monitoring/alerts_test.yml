@@ -300,3 +300,71 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: hillock, namespace: shop}
             exp_annotations: {summary: "Prometheus finds no Hillock broker."}
+  - interval: 1m
+    input_series:
+      # A standby takes over.
+      - {series: 'up{instance="a",job="hillock-outbox",outbox="well"}', values: 1x5 0x55}
+      - {series: 'hillock_outbox_active{instance="a",job="hillock-outbox",outbox="well"}', values: 1x5}
+      - {series: 'hillock_outbox_database_up{instance="a",job="hillock-outbox",outbox="well"}', values: 1x5}
+      - {series: 'hillock_outbox_broker_up{instance="a",job="hillock-outbox",outbox="well"}', values: 1x5}
+      - {series: 'up{instance="b",job="hillock-outbox",outbox="well"}', values: 1x60}
+      - {series: 'hillock_outbox_active{instance="b",job="hillock-outbox",outbox="well"}', values: 0x6 1x54}
+      - {series: 'hillock_outbox_database_up{instance="b",job="hillock-outbox",outbox="well"}', values: 1x60}
+      - {series: 'hillock_outbox_broker_up{instance="b",job="hillock-outbox",outbox="well"}', values: 1x60}
+      # The relay leaves service discovery, or has never answered.
+      - {series: 'up{instance="c",job="hillock-outbox",outbox="gone"}', values: 1x5}
+      - {series: 'hillock_outbox_active{instance="c",job="hillock-outbox",outbox="gone"}', values: 1x5}
+      - {series: 'hillock_outbox_database_up{instance="c",job="hillock-outbox",outbox="gone"}', values: 1x5}
+      - {series: 'hillock_outbox_broker_up{instance="c",job="hillock-outbox",outbox="gone"}', values: 1x5}
+      - {series: 'up{instance="d",job="hillock-outbox",outbox="dead"}', values: 0x60}
+      # One relay reaches only the database, and the other only the broker.
+      - {series: 'up{instance="e",job="hillock-outbox",outbox="split"}', values: 1x60}
+      - {series: 'hillock_outbox_active{instance="e",job="hillock-outbox",outbox="split"}', values: 1x60}
+      - {series: 'hillock_outbox_database_up{instance="e",job="hillock-outbox",outbox="split"}', values: 1x60}
+      - {series: 'hillock_outbox_broker_up{instance="e",job="hillock-outbox",outbox="split"}', values: 0x60}
+      - {series: 'up{instance="f",job="hillock-outbox",outbox="split"}', values: 1x60}
+      - {series: 'hillock_outbox_database_up{instance="f",job="hillock-outbox",outbox="split"}', values: 0x60}
+      - {series: 'hillock_outbox_broker_up{instance="f",job="hillock-outbox",outbox="split"}', values: 1x60}
+      # A relay that Prometheus does not know keeps the lock.
+      - {series: 'up{instance="g",job="hillock-outbox",outbox="locked"}', values: 1x60}
+      - {series: 'hillock_outbox_active{instance="g",job="hillock-outbox",outbox="locked"}', values: 0x60}
+      - {series: 'hillock_outbox_database_up{instance="g",job="hillock-outbox",outbox="locked"}', values: 1x60}
+      - {series: 'hillock_outbox_broker_up{instance="g",job="hillock-outbox",outbox="locked"}', values: 1x60}
+    alert_rule_test:
+      - {alertname: HillockOutboxDown, eval_time: 1m}
+      - alertname: HillockOutboxDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: hillock-outbox, outbox: gone}
+            exp_annotations: {summary: "The outbox gone has no relay that works. See the logs of its relays."}
+          - exp_labels: {severity: critical, job: hillock-outbox, outbox: dead}
+            exp_annotations: {summary: "The outbox dead has no relay that works. See the logs of its relays."}
+          - exp_labels: {severity: critical, job: hillock-outbox, outbox: split}
+            exp_annotations: {summary: "The outbox split has no relay that works. See the logs of its relays."}
+          - exp_labels: {severity: critical, job: hillock-outbox, outbox: locked}
+            exp_annotations: {summary: "The outbox locked has no relay that works. See the logs of its relays."}
+  - interval: 1m
+    input_series:
+      - {series: 'hillock_outbox_oldest_seconds{instance="a",outbox="shop"}', values: 0+60x60}
+      - {series: 'hillock_outbox_oldest_seconds{instance="b",outbox="shop"}', values: 0+60x60}
+      - {series: 'hillock_outbox_oldest_seconds{instance="c",outbox="busy"}', values: 2x60}
+      - {series: 'hillock_outbox_rows{instance="a",outbox="shop",state="failed"}', values: 0x10 1x50}
+      - {series: 'hillock_outbox_rows{instance="b",outbox="shop",state="failed"}', values: 0x10 1x50}
+      - {series: 'hillock_outbox_rows{instance="a",outbox="shop",state="held"}', values: 0x10 3x50}
+      - {series: 'hillock_outbox_rows{instance="c",outbox="busy",state="waiting"}', values: 900x60}
+      - {series: 'hillock_outbox_rows{instance="c",outbox="busy",state="failed"}', values: 0x60}
+    alert_rule_test:
+      - {alertname: HillockOutboxOld, eval_time: 1m}
+      - {alertname: HillockOutboxRowsSetAside, eval_time: 1m}
+      - alertname: HillockOutboxOld
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, outbox: shop}
+            exp_annotations: {summary: "A row of the outbox shop has waited over 5 minutes. See hillock outbox status."}
+      - alertname: HillockOutboxRowsSetAside
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, outbox: shop, state: failed}
+            exp_annotations: {summary: "The outbox shop has failed rows. See hillock outbox ls."}
+          - exp_labels: {severity: warning, outbox: shop, state: held}
+            exp_annotations: {summary: "The outbox shop has held rows. See hillock outbox ls."}

@@ -172,7 +172,10 @@ def rules_board_and_page_fit_the_table(scratch: pathlib.Path) -> None:
     promtool("check", "rules", scratch / "board.yml")
     known = {row[0] + ("_bucket" if row[2] == "histogram" else "") for row in ROWS}
     for name in set(re.findall(r"\b(?:hillock|process)_\w+", rules + board + (DOCS / "README.md").read_text())) - known:
-        contains((ROOT / "tools/gateway/meter.c").read_text(), name.removeprefix("hillock_gateway_").removesuffix("_bucket"))
+        if name.startswith("hillock_outbox_"):
+            contains((ROOT / "tools/outbox/monitor.c").read_text(), f'(out, "{name.removeprefix("hillock_outbox_")}", ')
+        else:
+            contains((ROOT / "tools/gateway/meter.c").read_text(), name.removeprefix("hillock_gateway_").removesuffix("_bucket"))
 
 
 def outages_of_a_real_broker_raise_their_alerts(scratch: pathlib.Path) -> None:

@@ -1,4 +1,4 @@
-# Alert rules of Prometheus for Hillock. They expect the jobs to be called "hillock" and "hillock-gateway".
+# Alert rules of Prometheus for Hillock. They expect the jobs to be called "hillock", "hillock-gateway" and "hillock-outbox".
 groups:
   - name: hillock
     rules:
@@ -144,3 +144,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The cluster that {{ $labels.instance }} leads stops if one more node fails. See hillock cluster show."
+      - alert: HillockOutboxDown
+        expr: >-
+          count by (job, namespace, outbox) (max_over_time(up{job="hillock-outbox"}[1d]))
+          unless on (job, namespace, outbox)
+          (hillock_outbox_active == 1 and hillock_outbox_database_up == 1 and hillock_outbox_broker_up == 1)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The outbox {{ $labels.outbox }} has no relay that works. See the logs of its relays."
+      - alert: HillockOutboxOld
+        expr: max by (job, namespace, outbox) (hillock_outbox_oldest_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A row of the outbox {{ $labels.outbox }} has waited over 5 minutes. See hillock outbox status."
+      - alert: HillockOutboxRowsSetAside
+        expr: max by (job, namespace, outbox, state) (hillock_outbox_rows{state=~"failed|held"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The outbox {{ $labels.outbox }} has {{ $labels.state }} rows. See hillock outbox ls."
