@@ -1,4 +1,4 @@
-"""What the Helm chart renders and refuses, without a cluster. It needs helm and PyYAML.
+"""What the Helm chart renders and refuses, without a cluster. It needs helm, PyYAML and PostgreSQL.
 
 Usage: run.py long_helm BUILD_DIR [TEST...]"""
 
@@ -8,13 +8,16 @@ import json
 import pathlib
 import re
 import subprocess
+import urllib.request
 from typing import Any
 
-from broker import HILLOCKD, contains, equal, main
+from broker import HILLOCK, HILLOCKD, Broker, Process, contains, equal, main, wait_until
 from chart import Objects, helm, manual_values, render
 from kube import CHART
+from postgres import Postgres
 
 CORP = "corp issuer=https://id.example audience=$(HOME)"
+OUTBOX = {"name": "shop", "databaseSecret": "db", "tokenSecret": "relay"}
 EVERYTHING = {"definitions": {"queues": [{"name": "mail"}], "principals": [{"name": "web", "tokenSecret": "web", "claims": ["k8s:sub=a"]}]},
               "ingress": {"enabled": True, "host": "h.example", "tlsSecret": "web"}, "serviceAccountLogin": {"enabled": True},
               "podMonitor": {"enabled": True, "tokenSecret": "prometheus"}, "prometheusRule": {"enabled": True},
@@ -100,8 +103,78 @@ def rules_and_further_containers_are_rendered(scratch):
     equal(objects["PrometheusRule", "hillock"]["spec"], rules, "the rules")
 
 
+def each_outbox_has_its_own_relays_and_secrets(scratch: pathlib.Path) -> None:
+    near = {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": []}}
+    other = {"name": "1", "databaseSecret": "both", "databaseKey": "uri", "tokenSecret": "both", "tokenKey": "t", "replicas": 0,
+             "affinity": near, "resources": {}, "podLabels": {"hillock/outbox": "shop"}, "sidecars": [{"name": "proxy", "image": "a"}]}
+    scrapers = [{"namespaceSelector": {}}]
+    objects = render(**EVERYTHING | {"outboxes": [OUTBOX, other], "networkPolicy": {"enabled": True, "scrapers": scrapers}})
+    specs = {name: one["spec"] for (kind, name), one in objects.items() if kind in ("Deployment", "StatefulSet")}
+
+    def picked(selector: Any) -> set[str]:
+        return {name for name, spec in specs.items() if selector["matchLabels"].items() <= spec["template"]["metadata"]["labels"].items()}
+    for name, replicas, database, token in (("hillock-outbox-shop", 2, ("db", "url"), ("relay", "token")),
+                                            ("hillock-outbox-1", 0, ("both", "uri"), ("both", "t"))):
+        spec = specs[name]["template"]["spec"]
+        apart = spec["affinity"].pop("podAntiAffinity")["preferredDuringSchedulingIgnoredDuringExecution"][0]["podAffinityTerm"]
+        equal((specs[name]["replicas"], picked(specs[name]["selector"]), picked(apart["labelSelector"])), (replicas, {name}, {name}), name)
+        equal([(key["name"], key["key"]) for one in spec["containers"][0]["env"] for key in one.get("valueFrom", {}).values()], [database],
+              "the database's Secret")
+        equal([(one["secret"]["secretName"], one["secret"]["items"][0]["key"]) for one in spec["volumes"]],
+              [("hillock-tls", "ca.crt"), token], "the mounted Secrets")
+    equal((spec["affinity"], spec["containers"][1:], "resources" in spec["containers"][0]), (near, other["sidecars"], False), "own values")
+    policy, monitor = (objects[kind, "hillock-outbox"]["spec"] for kind in ("NetworkPolicy", "PodMonitor"))
+    equal([picked(policy["podSelector"]), picked(monitor["selector"])], [{"hillock-outbox-shop", "hillock-outbox-1"}] * 2, "selectors")
+    equal(policy["ingress"], [{"ports": [{"port": 4338}], "from": scrapers}], "the admitted peers")
+    equal({rule["targetLabel"]: rule.get("replacement") or rule["sourceLabels"] for rule in monitor["podMetricsEndpoints"][0]["relabelings"]},
+          {"job": "hillock-outbox", "outbox": ["__meta_kubernetes_pod_label_hillock_outbox"]}, "the labels that the alert rules use")
+
+
+def a_relay_is_ready_before_its_principal_exists_and_during_an_outage(scratch: pathlib.Path) -> None:
+    """It runs with the command, environment and files of its pod. Only the addresses differ."""
+    values = manual_values("Outbox relays")
+    objects = render(**values | {"outboxes": [values["outboxes"][0] | {"schema": "shop outbox"}]})
+    spec = objects["Deployment", "hillock-outbox-shop"]["spec"]["template"]["spec"]
+    container, volumes = spec["containers"][0], {one["name"]: one["secret"] for one in spec["volumes"]}
+    secrets = {name: {key: base64.b64decode(data) for key, data in one["data"].items()}
+               for (kind, name), one in objects.items() if kind == "Secret"} | {"shop-outbox": {"token": b"t" * 64}}
+    files = {f"{mount['mountPath']}/{item['path']}": secrets[volumes[mount["name"]]["secretName"]][item["key"]]
+             for mount in container["volumeMounts"] for item in volumes[mount["name"]]["items"]}
+    definitions = objects["ConfigMap", "hillock-definitions"]["data"]["definitions.json"].replace('"/etc/', f'"{scratch}/etc/')
+    files |= {"/definitions.json": definitions.encode(), "/etc/hillock/tokens/0": secrets["shop-outbox"]["token"],
+              "/admin": secrets["hillock-admin"]["token"]} | {f"/{key}": data for key, data in secrets["hillock-tls"].items()}
+    for path, data in files.items():
+        (scratch / path[1:]).parent.mkdir(parents=True, exist_ok=True)
+        (scratch / path[1:]).write_bytes(data)
+    broker = Broker(scratch / "data", flags=("--listen", "tls://127.0.0.1:0", "--admin-token-file", scratch / "admin"),
+                    tls_cert=f'"{scratch}/tls.crt"', tls_key=f'"{scratch}/tls.key"')
+    with Postgres() as database:
+        database.install_outbox("shop outbox")
+        database.sql("""SELECT "shop outbox".submit('shop.Order', 'a')""")
+        env = {one["name"]: one.get("value", database.url).replace("/etc/", f"{scratch}/etc/") for one in container["env"]}
+        env["HILLOCK_URL"] = broker.wait_for(r"tls://127\.0\.0\.1:\d+")[0]
+        args = [arg.replace(f"0.0.0.0:{container['ports'][0]['containerPort']}", "127.0.0.1:0") for arg in container["args"]]
+        relay = Process([HILLOCK, *container["command"][1:], *args], env=env)
+        url = relay.wait_for(r"listening on (http://\S+)\n")[1]
+
+        def passes_its_probes_with(metric: str) -> None:
+            web = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+            wait_until(lambda: f"\nhillock_outbox_{metric}\n" in web.open(f"{url}/metrics").read().decode(), metric)
+            for probe in "livenessProbe", "readinessProbe":
+                equal(web.open(url + container[probe]["httpGet"]["path"]).status, 200, f"{probe} with {metric}")
+        relay.wait_for("PERMISSION|token")
+        passes_its_probes_with("broker_up 0")
+        broker.run("--token-file", scratch / "admin", "apply", "--file", scratch / "definitions.json")
+        passes_its_probes_with("sent_total 1")
+        task = broker.ask("--token-file", scratch / "admin", "--namespace", "shop", "task", "show", 1)
+        equal(task["type"], "shop.Order", "the task's type")
+        database.kill()
+        passes_its_probes_with("database_up 0")
+
+
 def the_chart_passes_lint(scratch: pathlib.Path) -> None:
-    for values in ({}, EVERYTHING, {"replicas": 1, "gateway": {"enabled": False}}, {"replicas": 5, "maintenance": True}):
+    for values in ({}, EVERYTHING, EVERYTHING | {"outboxes": [OUTBOX]}, {"replicas": 1, "gateway": {"enabled": False}},
+                   {"replicas": 5, "maintenance": True}):
         done = helm("lint", "--strict", CHART, values=values)
         equal(done.returncode, 0, f"helm lint with {values}, which said {done.stdout}")
 
@@ -149,7 +222,7 @@ def existing_secrets_make_the_output_repeatable(scratch: pathlib.Path) -> None:
 def any_release_name_gives_valid_and_distinct_names(scratch: pathlib.Path) -> None:
     seen: set[tuple[str, str]] = set()
     for release in ("a" * 53, "a" * 52 + "b", "a" * 41 + "-" + "c" * 11, "a.b", "a-b", "123", "true"):
-        objects = render(release, "456", **EVERYTHING)
+        objects = render(release, "456", **EVERYTHING, outboxes=[OUTBOX | {"name": name} for name in ("a", "b" * 62, "b" * 63)])
         equal(seen & set(objects), set(), "names that two releases share")
         seen |= set(objects)
         for (kind, name), one in objects.items():
@@ -209,6 +282,9 @@ def values_that_cannot_work_are_refused(scratch: pathlib.Path) -> None:
                          (EVERYTHING | {"gateway": {"enabled": False}}, "gateway.enabled"),
                          ({"tls": {"existingSecret": "a", "extraNames": ["b"]}}, "extraNames"),
                          ({"tls": {"extraNames": ["192.0.2.7"]}}, "extraNames"), ({"settings": {"tls_verify": "required"}}, "lock out"),
+                         ({"outboxes": [OUTBOX, OUTBOX]}, "two outboxes"), ({"outboxes": [{"name": "a"}]}, "databaseSecret"),
+                         ({"outboxes": [OUTBOX | {"name": "Shop"}]}, "name"), ({"outboxes": [OUTBOX | {"url": "postgresql://"}]}, "url"),
+                         ({"outboxes": [OUTBOX], "gateway": {"enabled": False}, "settings": {"tls_verify": "required"}}, "lock out"),
                          ({"service": {"nodePort": 30334}}, "service.type"), ({"settings": {"cluster_relay": False}}, "cluster_advertise")):
         done = helm("template", "hillock", CHART, values=values)
         equal(done.returncode, 1, f"the exit code with {values}")
@@ -219,4 +295,5 @@ main([the_chart_passes_lint, the_broker_accepts_the_rendered_settings_and_secret
       existing_secrets_make_the_output_repeatable, any_release_name_gives_valid_and_distinct_names, values_arrive_unchanged,
       selectors_pick_one_kind_of_pod, values_that_cannot_work_are_refused, an_ingress_path_sets_the_public_url,
       the_network_policy_admits_the_listed_peers, rules_and_further_containers_are_rendered, outgoing_connections_are_not_limited,
-      principals_take_their_tokens_from_secrets, service_accounts_are_one_provider_among_others])
+      principals_take_their_tokens_from_secrets, service_accounts_are_one_provider_among_others,
+      each_outbox_has_its_own_relays_and_secrets, a_relay_is_ready_before_its_principal_exists_and_during_an_outage])

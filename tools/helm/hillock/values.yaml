@@ -89,7 +89,7 @@ service:
 
 # The DNS domain of the Kubernetes cluster.
 clusterDomain: cluster.local
-# The address that brokers and gateways listen on. Use "[::]" if your pods' primary addresses are IPv6.
+# The address that all pods listen on. Use "[::]" if your pods' primary addresses are IPv6.
 listenAddress: 0.0.0.0
 
 # The broker sizes its caches and memory_cap from the memory limit. The smallest tested limit is 128Mi.
@@ -206,7 +206,24 @@ ingress:
   tlsSecret: ""
   annotations: {}
 
-# PodMonitors of the Prometheus Operator, for the brokers and the gateway.
+# Relays of PostgreSQL outboxes, with one Deployment for each entry. See "Outbox relays" in docs/operate/kubernetes.md.
+outboxes: []
+#  - name: shop                    # required: part of the Deployment's name, and the label `outbox` of its metrics
+#    databaseSecret: shop-db       # required: a Secret with the database's URL
+#    databaseKey: url
+#    tokenSecret: shop-outbox      # required: a Secret with the token of the relay's principal
+#    tokenKey: token
+#    schema: hillock               # the outbox's schema in the database
+#    vnet: default                 # the Hillock namespace of its tasks
+#    replicas: 2                   # one sends, and the others stand by
+#    extraArgs: []                 # more options of `hillock outbox run`
+#    resources:                    # the limit must hold several copies of the largest payload
+#      requests: {cpu: 50m, memory: 64Mi}
+#      limits: {memory: 512Mi}
+#    # As for the gateway: affinity, nodeSelector, tolerations, topologySpreadConstraints, priorityClassName, podLabels, podAnnotations,
+#    # extraEnv, extraEnvFrom, extraVolumes, extraVolumeMounts, initContainers and sidecars.
+
+# PodMonitors of the Prometheus Operator, for the brokers, the gateway and the outbox relays.
 podMonitor:
   enabled: false
   # Required: the tokenSecret of a principal with the permission `monitor`. See "Monitor" in docs/operate/kubernetes.md.
@@ -228,7 +245,7 @@ networkPolicy:
   enabled: false
   # To the brokers' client port, besides the pods of this release.
   clients: []
-  # To the brokers' metrics port.
+  # To the metrics ports of the brokers and the outbox relays.
   scrapers: []
   # To the gateway, besides the scrapers.
   gatewayClients: []

@@ -107,7 +107,7 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- include "hillock.present" (list 0 (dict "securityContext" .Values.securityContext)) }}
 {{- end }}
 
-{{/* The environment and the volume with which the gateway and the Job reach the brokers. They get no private key. */}}
+{{/* The environment and the volume with which the gateway, the relays and the Job reach the brokers. They get no private key. */}}
 {{- define "hillock.clientEnv" -}}
 - {name: HILLOCK_URL, value: {{ include "hillock.url" . | quote }}}
 - {name: HILLOCK_TLS_CA, value: /etc/hillock/ca/ca.crt}

@@ -35,8 +35,8 @@
 {{- if and .Values.tls.existingSecret (or .Values.tls.extraNames .Values.tls.extraAddresses) }}
 {{- fail "tls.extraNames and tls.extraAddresses apply only to the generated certificate; add them to the one in tls.existingSecret" }}
 {{- end }}
-{{- if and (eq (toString .Values.settings.tls_verify) "required") (or .Values.gateway.enabled .Values.definitions) }}
-{{- fail "settings.tls_verify=required would lock out the gateway and the definitions Job, which log in with tokens; use optional" }}
+{{- if and (eq (toString .Values.settings.tls_verify) "required") (or .Values.gateway.enabled .Values.definitions .Values.outboxes) }}
+{{- fail "settings.tls_verify=required would lock out the gateway, the outbox relays and the definitions Job, which log in with tokens; use optional" }}
 {{- end }}
 {{- if and (eq (toString .Values.settings.cluster_relay) "false") (eq (toString .Values.settings.cluster_advertise) "none") }}
 {{- fail "with settings.cluster_relay=false, clients must learn the pods' names; set settings.cluster_advertise to \"\"" }}

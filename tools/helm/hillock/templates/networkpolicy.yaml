@@ -1,5 +1,5 @@
-{{/* Limits who can connect to the brokers and the gateway. Outgoing connections stay open, because the addresses of DNS,
-S3, identity providers and the API server differ in every cluster. */}}
+{{/* Limits who can connect to the brokers, the gateway and the relays. Outgoing connections stay open, because the addresses of DNS,
+S3, databases, identity providers and the API server differ in every cluster. */}}
 {{- if (.Values.networkPolicy).enabled }}
 {{- $policy := .Values.networkPolicy }}
 {{- $brokers := include "hillock.selector" (list . "broker") | fromYaml }}
@@ -33,6 +33,20 @@ spec:
     - ports: [{port: 4336}]
       {{- with $policy.gatewayClients }}
       from: {{ concat . $policy.scrapers | toJson }}
+      {{- end }}
+{{- end }}
+{{- if .Values.outboxes }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {{- include "hillock.metadata" (list . "outbox" "-outbox") | nindent 2 }}
+spec:
+  podSelector: {matchLabels: {{ include "hillock.selector" (list . "outbox") | fromYaml | toJson }}}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 4338}]
+      {{- with $policy.scrapers }}
+      from: {{ toJson . }}
       {{- end }}
 {{- end }}
 {{- end }}

@@ -1,8 +1,9 @@
-{{/* One PodMonitor for the brokers and one for the gateway. The rules in docs/monitoring/alerts.yml expect the job "hillock". */}}
+{{/* One PodMonitor each for the brokers, the gateway and the relays, with the jobs that docs/monitoring/alerts.yml expects. */}}
 {{- if .Values.podMonitor.enabled }}
 {{- $monitor := .Values.podMonitor }}
-{{- range $component := .Values.gateway.enabled | ternary (list "broker" "gateway") (list "broker") }}
-{{- $suffix := eq $component "gateway" | ternary "-gateway" "" }}
+{{- range $component, $present := dict "broker" true "gateway" .Values.gateway.enabled "outbox" .Values.outboxes }}
+{{- $suffix := eq $component "broker" | ternary "" (print "-" $component) }}
+{{- if $present }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
@@ -15,7 +16,7 @@ spec:
     matchLabels: {{- include "hillock.selector" (list $ $component) | nindent 6 }}
   podMetricsEndpoints:
     - path: /metrics
-      {{- if eq $component "broker" }}
+      {{- if ne $component "gateway" }}
       port: metrics
       {{- else if $.Values.gateway.tlsSecret }}
       port: https
@@ -28,9 +29,15 @@ spec:
       port: http
       {{- end }}
       interval: {{ quote $monitor.interval }}
+      {{- if ne $component "outbox" }}
       authorization:
         credentials: {name: {{ quote $monitor.tokenSecret }}, key: {{ quote $monitor.tokenKey }}}
+      {{- end }}
       relabelings:
         - {action: replace, targetLabel: job, replacement: hillock{{ $suffix }}}
+        {{- if eq $component "outbox" }}
+        - {action: replace, targetLabel: outbox, sourceLabels: [__meta_kubernetes_pod_label_hillock_outbox]}
+        {{- end }}
+{{- end }}
 {{- end }}
 {{- end }}
