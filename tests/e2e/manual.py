@@ -24,6 +24,7 @@ import time
 import toolchains
 from broker import BUILD, HILLOCK, HILLOCKD, Process
 from manual_page import ROOT, Command, File, Page, PageError, difference, parse
+from postgres import Postgres
 
 AT_ONCE = 3
 COMMAND_WAIT_S = 60
@@ -118,9 +119,9 @@ def run_in(shell: subprocess.Popen[str], text: str, output: pathlib.Path) -> int
     return int(answer) if answer else None
 
 
-def run_steps(page: Page, scratch: pathlib.Path) -> list[str]:
+def run_steps(page: Page, scratch: pathlib.Path, database: Postgres | None) -> list[str]:
     """The failures. A wrong output does not stop the page, so that one run shows all of them. A wrong exit status does."""
-    env = environment(scratch)
+    env = environment(scratch) | ({"DATABASE": database.url} if database else {})
     add_languages(page, scratch, env)
     addresses = start_servers(page, scratch, env) if page.steps else {}
     shell = subprocess.Popen(["bash", "--norc", "-m"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
@@ -181,8 +182,9 @@ def run_page(text: str) -> tuple[list[str], int, float]:
         raise OSError("cannot become a subreaper")
     with tempfile.TemporaryDirectory(prefix="hillock_manual_") as scratch:
         try:
-            failures = run_steps(page, pathlib.Path(scratch))
-        except (AssertionError, BrokenPipeError) as error:
+            with Postgres() if page.postgres else contextlib.nullcontext() as database:
+                failures = run_steps(page, pathlib.Path(scratch), database)
+        except (AssertionError, BrokenPipeError, FileNotFoundError) as error:
             failures = [str(error)]
         finally:
             end_descendants()

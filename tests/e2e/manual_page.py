@@ -43,6 +43,7 @@ class Command:
 class Page:
     steps: list[File | Command] = dataclasses.field(default_factory=list)
     gateway: bool = False
+    postgres: bool = False
 
 
 def commands_of(first: int, lines: list[str]) -> list[Command]:
@@ -105,6 +106,8 @@ def parse(text: str) -> Page:
             raise PageError(number, "a hidden command must stand alone on one line")
         elif line.strip() == "<!-- gateway -->":
             page.gateway = True
+        elif line.strip() == "<!-- postgres -->":
+            page.postgres = True
         elif after_blank and re.match(r"( {4}|\t)\s*(?![-*] |\d+\. |<!--)\S", line):
             raise PageError(number, "indented code blocks are not run: use a fence")
         before, after_blank = line.strip() or before, not line.strip()
