@@ -14,7 +14,8 @@ import tempfile
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
 TRIPLE = subprocess.check_output(["gcc", "-dumpmachine"], text=True).strip()
 MUSL = pathlib.Path("/usr/include", TRIPLE.replace("-gnu", "-musl"))
-LIBRARIES = "linux asm asm-generic liburing* confuse.h jansson* pcre2.h xxh* wolfssl expat* microhttpd.h wslay nettle curl intel-ipsec-mb.h"
+LIBRARIES = """linux asm asm-generic liburing* confuse.h jansson* pcre2.h xxh* wolfssl expat* microhttpd.h wslay nettle curl
+    intel-ipsec-mb.h jose postgresql/*.h"""
 SYSTEM_HEADER = re.compile(r"(?m)^#include <(?!(?:std\w+|string|errno|limits|inttypes|ctype|math|jansson)\.h>)")
 
 if not MUSL.is_dir() or "-gnu" not in TRIPLE:
@@ -26,7 +27,8 @@ for entry in json.loads(pathlib.Path(sys.argv[1], "compile_commands.json").read_
     if path.suffix != ".c" or not path.is_relative_to(SOURCE) or {"tests", "fuzz", "examples"} & set(path.relative_to(SOURCE).parts):
         continue
     if any(one.exists() and SYSTEM_HEADER.search(one.read_text()) for one in (path, path.with_suffix(".h"))):
-        flags = tuple(word for word in shlex.split(entry["command"]) if word.startswith(("-D", "-I")) and "FORTIFY" not in word)
+        flags = tuple(word for word in shlex.split(entry["command"])
+                      if word.startswith(("-D", "-I")) and "FORTIFY" not in word and word != f"-I/usr/include/{TRIPLE}")
         groups.setdefault(flags, set()).add(str(path))
 with tempfile.TemporaryDirectory(prefix="hillock_musl_") as others:  # the headers of the libraries, without those of glibc
     for pattern in LIBRARIES.split():
