@@ -126,7 +126,8 @@ def each_outbox_has_its_own_relays_and_secrets(scratch: pathlib.Path) -> None:
     policy, monitor = (objects[kind, "hillock-outbox"]["spec"] for kind in ("NetworkPolicy", "PodMonitor"))
     equal([picked(policy["podSelector"]), picked(monitor["selector"])], [{"hillock-outbox-shop", "hillock-outbox-1"}] * 2, "selectors")
     equal(policy["ingress"], [{"ports": [{"port": 4338}], "from": scrapers}], "the admitted peers")
-    equal({rule["targetLabel"]: rule.get("replacement") or rule["sourceLabels"] for rule in monitor["podMetricsEndpoints"][0]["relabelings"]},
+    rules = monitor["podMetricsEndpoints"][0]["relabelings"]
+    equal({rule["targetLabel"]: rule.get("replacement") or rule["sourceLabels"] for rule in rules},
           {"job": "hillock-outbox", "outbox": ["__meta_kubernetes_pod_label_hillock_outbox"]}, "the labels that the alert rules use")
 
 

@@ -103,7 +103,8 @@ def mistakes_are_refused_before_anything_is_built(scratch: pathlib.Path) -> None
 def the_checksums_cover_every_file(_: pathlib.Path) -> None:
     verified = re.findall(r"(?m)^(.*): OK$", run(["sha256sum", "--check", "--strict", "SHA256SUMS"], released(), {"LC_ALL": "C"}))
     architecture = run(["dpkg", "--print-architecture"], ROOT).strip()
-    packages = ["hillock", "hillock-dbgsym", "hillock-outbox", "hillock-outbox-dbgsym", "libhillock0", "libhillock0-dbgsym", "libhillock-dev"]
+    packages = ["hillock", "hillock-dbgsym", "hillock-outbox", "hillock-outbox-dbgsym", "libhillock0", "libhillock0-dbgsym",
+                "libhillock-dev"]
     expected = [f"hillock-{VERSION}{end}" for end in ("-source.tar.gz", "-py3-none-any.whl", ".tar.gz", ".tgz")]
     expected += [f"hillock-chart-{VERSION}.tgz", f"python3-hillock_{VERSION}_all.deb"]
     expected += [f"{package}_{VERSION}_{architecture}.deb" for package in packages]
