@@ -13,11 +13,13 @@
 #include "cmd/commands.h"
 #include "cmd/contexts.h"
 #include "cmd/find.h"
+#include "cmd/outbox.h"
 #include "cmd/rights.h"
 #include "tools/cmd/login/saved.h"
 #include "tools/cmd/output/outlet.h"
 #include "tools/cmd/output/say.h"
 #include "gateway/gateway.h"
+#include "outbox/outbox.h"
 
 const struct option cli_global_options[] = {
 	{ "server", OPTION_TEXT, 's', "URL", NULL, 0, 0,
@@ -66,6 +68,8 @@ const struct command *cli_commands[] = {
 	&cluster_try_command, &cluster_show_command, &cluster_add_command, &cluster_rm_command, &cluster_transfer_command,
 	&bench_task_command, &bench_fleet_command, &bench_submit_command, &bench_drain_command,
 	&bench_disk_command, &bench_publish_command, &bench_call_command, &bench_schema_command, &bench_blob_command,
+	&outbox_schema_command, &outbox_run_command, &outbox_status_command, &outbox_ls_command, &outbox_retry_command,
+	&outbox_erase_command, &outbox_replay_command, &outbox_rebind_command,
 	&export_command, &apply_command,
 	&fsck_command, &backup_command, &restore_command, &publish_command, &subscribe_command, &events_command,
 	&subscription_add_command, &subscription_ls_command, &subscription_rm_command,
@@ -114,17 +118,21 @@ static bool asks_help(const struct command *command, int argc, char **argv)
 	return false;
 }
 
-/* This file is in two programs: hillock, and hillock-gateway, which it becomes with the same words. */
-static int run_gateway(struct cli *cli, char **all)
+/* This file is in three programs: hillock, and hillock-gateway and hillock-outbox, which it becomes with the same words. */
+static int run_elsewhere(struct cli *cli, char **all)
 {
-#ifdef HILLOCK_GATEWAY
-	(void)all;
-	return gateway_run(cli);
-#else
-	(void)cli;
-	cli_become("hillock-gateway", all);
-	return CLI_UNAVAILABLE;
+	const bool gateway = cli->command == &gateway_command;
+#if defined(HILLOCK_GATEWAY)
+	if (gateway)
+		return gateway_run(cli);
+#elif defined(HILLOCK_OUTBOX)
+	if (!gateway)
+		return outbox_run(cli);
 #endif
+	cli_become(gateway ? "hillock-gateway" : "hillock-outbox", all);
+	if (!gateway)
+		cli_say("a build from source includes hillock-outbox only if it finds libpq and libmicrohttpd");
+	return CLI_UNAVAILABLE;
 }
 
 /* These commands receive a payload, which -o raw prints. */
@@ -140,7 +148,8 @@ static int run(struct cli *cli, int argc, char **argv, char **all)
 	struct args *args = &cli->args;
 	args->tables[0] = cli_global_options;
 	args->tables[1] = command->options;
-	if ((command == &gateway_command || command == &up_command) && !say_choose_format(command->noun, argc, argv))
+	const bool server = command == &gateway_command || command == &up_command || command == &outbox_run_command;
+	if (server && !say_choose_format(command->noun, argc, argv))
 		return CLI_USAGE;
 	if (!args_parse(args, argc, argv))
 		return cli_usage(cli, "%s", args->error);
@@ -167,7 +176,7 @@ static int run(struct cli *cli, int argc, char **argv, char **all)
 	if (code == CLI_OK)
 		code = saved_apply(cli, contexts.path);
 	if (code == CLI_OK)
-		code = command == &gateway_command ? run_gateway(cli, all) : command->run(cli);
+		code = command->run ? command->run(cli) : run_elsewhere(cli, all);
 	if (cli->client)
 		hlk_close(cli->client, code == CLI_UNAVAILABLE ? 0 : cli->timeout_ms); /* it is not waited for twice */
 	contexts_free(&contexts);

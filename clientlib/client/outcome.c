@@ -34,3 +34,11 @@ bool outcome_unqueue(struct hlk *c, uint64_t end, size_t size)
 	}
 	return unwritten;
 }
+
+void producer_withdraw_all(struct hlk *c, const char *cause)
+{
+	if (net_ready(c))
+		net_fail(c, HLK_TIMEOUT, "%s", cause);
+	producer_close(c, true);
+	client_touch(c);
+}

@@ -27,3 +27,5 @@ bool outcome_unqueue(struct hlk *c, uint64_t end, size_t size);
  * `cause` and the outcome. Nothing happens if it has its answer already. */
 void producer_withdraw(struct hlk *c, const void *ctx, int code, const char *cause);
 void publish_withdraw(struct hlk *c, const void *ctx, int code, const char *cause);
+/* Withdraws all submissions, with HLK_CLOSED. It drops the connection, so that no further byte of them leaves, and then reconnects. */
+void producer_withdraw_all(struct hlk *c, const char *cause);

@@ -18,7 +18,7 @@ FOLDERS: dict[str, tuple[set[str], list[list[str]]]] = {
                                      ["directory", "links", "clock", "activity"], ["blobs"], ["work", "calls", "events", "relay"],
                                      ["admin", "web"], ["cluster", "oidc"], ["settings"], ["daemon"]]),
     "clientlib": ({"wire"}, [["mock"], ["client"]]),
-    "tools": ({"clientlib", "wire"}, [["cmd"], ["bench", "definitions", "gateway"]]),
+    "tools": ({"clientlib", "wire"}, [["cmd"], ["bench", "definitions", "gateway", "outbox"]]),
 }
 FILES_MAX = {"broker/tasks": 52}
 FILES_MAX_OTHER = 35  # of broker/: what a reader can hold in mind

@@ -21,7 +21,8 @@ IF to_regclass('outbox_meta') IS NULL THEN
     store      text,
     namespace  text,
     principal  text,
-    generation bigint NOT NULL DEFAULT 1);  -- raised by an operator's change, after which the relay reads the outbox again
+    moved_at   timestamptz NOT NULL DEFAULT '-infinity',  -- task ids from before this time belong to another store
+    generation bigint NOT NULL DEFAULT 1);                -- raised by an operator's change; the relay then reads the outbox again
   INSERT INTO outbox_meta (version) VALUES (1);
 
   -- Rows that wait for the relay.
@@ -39,6 +40,21 @@ IF to_regclass('outbox_meta') IS NULL THEN
     WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 10000, vacuum_truncate = false);
   CREATE INDEX outbox_lane ON outbox (lane, seq);
   CREATE INDEX outbox_xact ON outbox (xact);
+
+  -- The active relay, and the rows that it may be sending. Each change replaces the row with one that has the next number, which the
+  -- index finds at once, however many dead rows an old transaction keeps.
+  CREATE TABLE outbox_lease (
+    number     bigint PRIMARY KEY,
+    relay      text NOT NULL,
+    step       bigint NOT NULL,
+    backend    integer NOT NULL,
+    expires_at timestamptz NOT NULL,
+    claimed_at timestamptz NOT NULL,
+    sent_since timestamptz NOT NULL,  -- the time of the claim before, if this one still has its rows
+    window_ms  bigint NOT NULL,
+    claim      uuid[] NOT NULL)
+    WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 1000, vacuum_truncate = false);
+  ALTER TABLE outbox_lease ALTER claim SET STORAGE EXTERNAL;
 
   -- Rows that wait for an operator.
   CREATE TABLE outbox_failed (
@@ -79,6 +95,24 @@ ELSIF (SELECT version FROM outbox_meta) <> 1 THEN
   RAISE 'the outbox in schema % has version %, and this script is for version 1', schema_name, (SELECT version FROM outbox_meta);
 END IF;
 
+-- Checks the syntax of requirements: replaces each comparison with a mark, and then reduces the operators around the marks.
+CREATE OR REPLACE FUNCTION outbox_is_predicate(source text) RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+  name constant text := '[A-Za-z_][A-Za-z0-9_.-]*';
+  value constant text := E'(?:"(?:[^"\\\\[:cntrl:]]|\\\\["\\\\])*"|[A-Za-z_][A-Za-z0-9_.:/-]*'
+                         '|[-+]?(?:[0-9]+[.]?[0-9]*|[.][0-9]+)(?:[eE][-+]?[0-9]+)?)';
+  term constant text := format('has *[(] *%1$s *[)]|%1$s(?: *(?:[=!<>]=|[<>])| +(?:contains|glob)(?![A-Za-z0-9_])) *%2$s'
+                               '|%1$s +in *[[] *(?:%2$s *, *)*(?:%2$s *)?[]]', name, value);
+  rest text := replace(regexp_replace(translate(source, E'\t\r\n#', '   ?'), term, '#', 'g'), ' ', '');
+  previous text;
+BEGIN
+  WHILE rest IS DISTINCT FROM previous LOOP
+    previous := rest;
+    rest := regexp_replace(rest, '!#|[(]#[)]|#(&&|[|][|])#', '#', 'g');
+  END LOOP;
+  RETURN rest IN ('', '#');
+END $$;
+
 -- Returns what is wrong with the options of a task, or NULL.
 CREATE OR REPLACE FUNCTION outbox_mistake(options jsonb) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -99,6 +133,8 @@ BEGIN
         RETURN format('%s must be a string of at most %s bytes', name, maximum);
       ELSIF name = 'queue' AND string !~ '^([A-Za-z0-9_-][A-Za-z0-9._-]*)?$' THEN
         RETURN 'queue must consist of letters, digits, ".", "_" and "-", and cannot start with a dot';
+      ELSIF name = 'requirements' AND NOT outbox_is_predicate(string) THEN
+        RETURN 'invalid requirements: expected a condition such as gpu == "A100" && vram_gb >= 40';
       END IF;
       bytes := bytes + length(convert_to(string, 'UTF8')) + 12;
     ELSIF name IN ('priority', 'max_attempts', 'cost', 'key_window_ms', 'delay_ms', 'expires_ms', 'close_ms', 'execution_ms',
@@ -149,6 +185,10 @@ BEGIN
     WHEN num_nonnulls(nullif(options ->> 'unique', ''), nullif(options ->> 'debounce', ''), nullif(options ->> 'latest', '')) > 1
       THEN 'a task can have only one of unique, debounce and latest'
     WHEN options -> 'debounce_max_ms' > '0' AND coalesce(options ->> 'debounce', '') = '' THEN 'debounce_max_ms requires debounce'
+    WHEN options ->> 'debounce' <> '' AND coalesce(options -> 'delay_ms', '0') = '0'
+      THEN 'debounce requires delay_ms: the quiet time after the last submission'
+    WHEN options -> 'debounce_max_ms' > '0' AND options -> 'debounce_max_ms' < options -> 'delay_ms'
+      THEN 'debounce_max_ms must not be shorter than delay_ms'
     WHEN options -> 'cancel_running' = 'true' AND coalesce(options ->> 'latest', '') = '' THEN 'cancel_running requires latest'
     WHEN options -> 'key_window_ms' > '0' AND coalesce(options ->> 'key', '') = '' THEN 'key_window_ms requires key'
   END;
@@ -202,12 +242,15 @@ BEGIN
       'delay_ms', greatest(0, ceil(extract(epoch FROM (options ->> 'run_at')::timestamptz - called_at) * 1000))::bigint);
   END IF;
   queue := coalesce(nullif(options ->> 'queue', ''), type);
-  -- A lane is odd if its rows must reach the broker one after the other. Other rows share a lane if they are refused for the same reasons.
+  -- The high 20 bits of a lane stand for its queue. A lane is odd if its rows must reach the broker one after the other.
+  -- Other rows share a lane if the broker would make them wait for the same reasons.
   lane := hashtextextended(current_schema() || ' ' || queue || CASE
     WHEN options ->> 'order_key' <> '' THEN ' order ' || (options ->> 'order_key')
     WHEN options ->> 'latest' <> '' THEN ' latest ' || (options ->> 'latest')
     WHEN options ->> 'debounce' <> '' THEN ' debounce ' || (options ->> 'debounce')
-    ELSE concat(' type ', type, ' ', length(payload) > 16384, ' ', options ->> 'flow_key') END, 0) & ~1
+    WHEN length(payload) > 16384 THEN ' large ' || type
+    ELSE ' small ' || type END, 0) & ((1::bigint << 44) - 2)
+    | (hashtextextended(queue, 0) << 44)
     | (concat(options ->> 'order_key', options ->> 'latest', options ->> 'debounce') <> '')::integer;
   IF options ->> 'order_key' <> '' THEN
     PERFORM outbox_lock_key(lane);
@@ -219,11 +262,189 @@ END $$;
 -- The state of a row: waiting, sent, failed or held. No row: it was rolled back, is not committed yet, or is no longer kept.
 CREATE OR REPLACE FUNCTION status(id uuid) RETURNS TABLE (state text, task bigint, error text)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path FROM CURRENT AS $$
-  SELECT 'sent', s.task, NULL FROM outbox_sent s WHERE s.id = $1
+  SELECT 'sent', s.task, NULL FROM outbox_sent s WHERE s.id = $1 AND s.sent_at >= (SELECT moved_at FROM outbox_meta)
   UNION ALL SELECT 'waiting', NULL, NULL FROM outbox o WHERE o.id = $1
   UNION ALL SELECT f.state, NULL, f.error FROM outbox_failed f WHERE f.id = $1
   UNION ALL SELECT 'sent', r.task, NULL FROM outbox_receipts r WHERE r.id = $1
 $$;
+
+-- The functions below are the relay's. They run with its rights and its search_path. They fix their plans, because the statistics of a
+-- table that is empty in one second and has a million rows in the next are always wrong.
+
+-- The lanes of the rows that were committed after the snapshot `since`, or of all rows: lane, first seq, last seq and count, 8 bytes each.
+-- Sequence numbers cannot tell which rows are new, because transactions do not commit in their order.
+CREATE OR REPLACE FUNCTION outbox_news(since pg_snapshot, OUT snapshot text, OUT lanes bytea) LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+  present constant pg_snapshot := pg_current_snapshot();
+  ended constant xid8[] := ARRAY(SELECT x FROM pg_snapshot_xip(since) x WHERE pg_visible_in_snapshot(x, present));
+BEGIN
+  snapshot := present;
+  IF since IS NULL THEN
+    SELECT string_agg(int8send(lane) || int8send(low) || int8send(high) || int8send(n), '' ORDER BY low) INTO lanes
+    FROM (SELECT lane, min(seq) AS low, max(seq) AS high, count(*) AS n FROM outbox GROUP BY lane) l;
+  ELSE
+    SELECT string_agg(int8send(lane) || int8send(low) || int8send(high) || int8send(n), '' ORDER BY low) INTO lanes
+    FROM (SELECT lane, min(seq) AS low, max(seq) AS high, count(*) AS n
+          FROM (SELECT lane, seq FROM outbox WHERE xact >= pg_snapshot_xmax(since) AND xact < pg_snapshot_xmax(present)
+                UNION ALL SELECT lane, seq FROM outbox WHERE xact = ANY (ended)) r GROUP BY lane) l;
+  END IF;
+END $$;
+
+-- The next rows of these lanes, without large payloads. A held row stops its lane if that is ordered.
+CREATE OR REPLACE FUNCTION outbox_read(lanes bigint[], lows bigint[], highs bigint[], counts bigint[])
+RETURNS TABLE (place bigint, seq bigint, id uuid, tid tid, read_at timestamptz, created_at timestamptz, doubt_since timestamptz,
+               doubt_until timestamptz, type text, options text, size bigint, payload bytea) LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET plan_cache_mode = force_generic_plan AS $$
+BEGIN
+  RETURN QUERY
+  SELECT l.n, r.seq, r.id, r.ctid, now(), r.created_at, r.doubt_since, r.doubt_until, r.type, r.options::text,
+         length(r.payload)::bigint, CASE WHEN length(r.payload) <= 16384 THEN r.payload END
+  FROM unnest(lanes, lows, highs, counts) WITH ORDINALITY l(lane, low, high, wanted, n),
+       LATERAL (SELECT o.ctid, o.* FROM outbox o WHERE o.lane = l.lane AND o.seq BETWEEN l.low AND l.high ORDER BY o.seq LIMIT l.wanted) r
+  WHERE l.lane & 1 = 0 OR (SELECT true FROM outbox_failed f WHERE f.state = 'held' AND f.lane = l.lane LIMIT 1) IS NULL;
+END $$;
+
+-- Notes that rows of this claim may have been sent. A row keeps the time of its first attempt.
+CREATE OR REPLACE FUNCTION outbox_doubt(lease outbox_lease, ids uuid[]) RETURNS void LANGUAGE sql AS $$
+  UPDATE outbox
+  SET doubt_since = least(doubt_since, lease.sent_since),
+      doubt_until = least(doubt_until, lease.sent_since + interval '1 ms' *
+                          coalesce(nullif((options -> 'key_window_ms')::numeric, 0) * 0.9, lease.window_ms)::float8)
+  WHERE id = ANY (ids)
+$$;
+
+-- Waits for other changes of the lease, and returns it.
+CREATE OR REPLACE FUNCTION outbox_lock_lease() RETURNS outbox_lease LANGUAGE sql AS $$
+  SELECT pg_advisory_xact_lock(hashtextextended('hillock relay ' || current_schema(), 0));
+  SELECT * FROM outbox_lease ORDER BY number DESC LIMIT 1
+$$;
+
+-- Moves rows to outbox_sent, and returns how many. It finds them by their place in the table, which is faster than by their ids.
+CREATE OR REPLACE FUNCTION outbox_move_at(ids uuid[], tids tid[], tasks bigint[]) RETURNS bigint LANGUAGE plpgsql
+SET enable_indexscan = off SET enable_mergejoin = off AS $$
+DECLARE
+  moved bigint;
+BEGIN
+  WITH gone AS (DELETE FROM outbox o USING (SELECT unnest(ids) AS id, unnest(tasks) AS task) t
+                WHERE o.ctid = ANY (tids) AND o.id = t.id RETURNING o.*, t.task)
+  INSERT INTO outbox_sent SELECT seq, lane, task, created_at, now(), id, type, options, payload FROM gone;
+  GET DIAGNOSTICS moved = ROW_COUNT;
+  RETURN moved;
+END $$;
+
+CREATE OR REPLACE FUNCTION outbox_move(ids uuid[], tids tid[], tasks bigint[]) RETURNS void LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_nestloop = off SET plan_cache_mode = force_generic_plan AS $$
+BEGIN
+  IF outbox_move_at(ids, tids, tasks) < cardinality(ids) THEN  -- an update or VACUUM FULL has given rows another place
+    PERFORM outbox_move_at(ids, ARRAY(SELECT ctid FROM outbox WHERE id = ANY (ids)), tasks);
+  END IF;
+END $$;
+
+-- Moves claimed rows while their relay goes on. This must be on disk before the relay drops them from its claim.
+CREATE OR REPLACE FUNCTION outbox_move_ahead(relay text, ids uuid[], tids tid[], tasks bigint[]) RETURNS void LANGUAGE plpgsql
+SET enable_seqscan = off AS $$
+BEGIN
+  IF current_setting('synchronous_commit') = 'off' THEN
+    PERFORM set_config('synchronous_commit', 'on', true);
+  END IF;
+  IF relay = (SELECT l.relay FROM outbox_lease l ORDER BY number DESC LIMIT 1) THEN
+    PERFORM outbox_move(ids, tids, tasks);
+  END IF;
+END $$;
+
+-- Records what became of the rows of a claim. `others` has the members failed, held, unknown and absent: objects from id to error.
+CREATE OR REPLACE FUNCTION outbox_settle(lease outbox_lease, sent uuid[], tids tid[], tasks bigint[], others jsonb) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+  aside constant jsonb := (others -> 'failed') || (others -> 'held');
+BEGIN
+  PERFORM outbox_move(sent, tids, tasks);
+  IF others IS NULL THEN
+    RETURN;
+  END IF;
+  PERFORM outbox_doubt(lease, ARRAY(SELECT jsonb_object_keys(others -> 'unknown')::uuid));
+  UPDATE outbox SET doubt_since = NULL, doubt_until = NULL WHERE id = ANY (ARRAY(SELECT jsonb_object_keys(others -> 'absent')::uuid));
+  WITH gone AS (DELETE FROM outbox WHERE id = ANY (ARRAY(SELECT jsonb_object_keys(aside)::uuid)) RETURNING *)
+  INSERT INTO outbox_failed
+  SELECT seq, lane, created_at, doubt_since, doubt_until, now(), id, CASE WHEN others -> 'held' ? id::text THEN 'held' ELSE 'failed' END,
+         aside ->> id::text, type, options, payload FROM gone;
+  -- The relay cannot read on behind a held row, so the other doubtful rows of its lane are held with it. A claim has at most 64 of them.
+  WITH gone AS (DELETE FROM outbox WHERE doubt_until IS NOT NULL AND id = ANY (ARRAY(
+    SELECT unnest(ARRAY(SELECT o.id FROM outbox o WHERE o.lane = f.lane AND o.seq > f.seq ORDER BY o.seq LIMIT 64))
+    FROM outbox_failed f WHERE f.id = ANY (ARRAY(SELECT jsonb_object_keys(others -> 'held')::uuid)) AND f.lane & 1 = 1)) RETURNING *)
+  INSERT INTO outbox_failed
+  SELECT seq, lane, created_at, doubt_since, doubt_until, now(), id, 'held', 'it may already have been sent, after a row that is held',
+         type, options, payload FROM gone;
+END $$;
+
+-- Takes, renews or (with lease_ms 0) ends a relay's lease. The action 'claim' also claims the rows `ids`, and 'settle' ends the claim.
+-- 'extend' is a claim that includes rows of the one before.
+-- A relay numbers its calls: `step` is this one, and `known` is the last that was answered.
+-- Returns no row while another relay is active. `continued` is false if this relay was not active all the time since `known`.
+CREATE OR REPLACE FUNCTION outbox_step(relay text, step bigint, known bigint, lease_ms bigint, window_ms bigint, action text, others jsonb,
+                                       ids uuid[], tids tid[], tasks bigint[])
+RETURNS TABLE (continued boolean, generation bigint) LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_nestloop = off SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+  lease outbox_lease := outbox_lock_lease();
+  mine constant boolean := coalesce(lease.relay = relay, false);
+BEGIN
+  IF mine AND lease.step >= step THEN  -- a call that the relay has given up on
+    RETURN;
+  ELSIF NOT mine AND lease.expires_at > clock_timestamp() AND EXISTS (SELECT FROM pg_stat_get_activity(lease.backend)) THEN
+    RETURN;
+  END IF;
+  continued := mine AND lease.step >= known;
+  SELECT m.generation INTO generation FROM outbox_meta m;
+  IF NOT continued THEN
+    PERFORM outbox_doubt(lease, lease.claim);
+  END IF;
+  IF mine AND action = 'settle' THEN
+    PERFORM outbox_settle(lease, ids, tids, tasks, others);
+  END IF;
+  IF NOT continued OR action <> 'renew' THEN
+    lease.claim := coalesce(CASE WHEN continued AND action IN ('claim', 'extend') THEN ids END, '{}');
+    lease.sent_since := CASE WHEN continued AND action = 'extend' THEN lease.claimed_at ELSE clock_timestamp() END;
+    lease.claimed_at := clock_timestamp();
+  END IF;
+  -- A claim must be on disk before its rows are sent. If a crash undoes any other step, the claim is still there.
+  IF action NOT IN ('claim', 'extend') THEN
+    PERFORM set_config('synchronous_commit', 'off', true);
+  ELSIF current_setting('synchronous_commit') = 'off' THEN
+    PERFORM set_config('synchronous_commit', 'on', true);
+  END IF;
+  DELETE FROM outbox_lease l WHERE l.number = lease.number;
+  INSERT INTO outbox_lease VALUES (coalesce(lease.number, 0) + 1, relay, step, pg_backend_pid(),
+                                   clock_timestamp() + lease_ms * interval '1 ms', lease.claimed_at, lease.sent_since, window_ms,
+                                   lease.claim);
+  RETURN NEXT;
+END $$;
+
+-- Points the outbox at another store, namespace or principal, where the keys of earlier attempts are unknown. Returns the rows it holds.
+CREATE OR REPLACE FUNCTION outbox_rebind(new_store text, new_namespace text, new_principal text) RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE
+  lease constant outbox_lease := outbox_lock_lease();
+  held bigint;
+BEGIN
+  DELETE FROM outbox_receipts WHERE (SELECT store <> new_store FROM outbox_meta);
+  UPDATE outbox_meta
+  SET store = new_store, namespace = new_namespace, principal = new_principal, generation = generation + 1,
+      moved_at = CASE WHEN store <> new_store THEN clock_timestamp() ELSE moved_at END
+  WHERE (store, namespace, principal) IS DISTINCT FROM (new_store, new_namespace, new_principal);
+  IF NOT FOUND THEN
+    RETURN 0;
+  END IF;
+  PERFORM outbox_doubt(lease, lease.claim);
+  DELETE FROM outbox_lease;
+  UPDATE outbox_failed SET doubt_until = doubt_since WHERE doubt_since IS NOT NULL;
+  WITH gone AS (DELETE FROM outbox WHERE doubt_since IS NOT NULL RETURNING *)
+  INSERT INTO outbox_failed
+  SELECT seq, lane, created_at, doubt_since, doubt_since, now(), id, 'held', 'it may already have been sent, before the outbox was rebound',
+         type, options, payload FROM gone;
+  GET DIAGNOSTICS held = ROW_COUNT;
+  RETURN held;
+END $$;
 
 REVOKE ALL ON FUNCTION submit(text, bytea, jsonb), status(uuid) FROM PUBLIC;
 PERFORM set_config('search_path', callers_path, true);

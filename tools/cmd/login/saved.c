@@ -222,7 +222,8 @@ static void finish_renewal(void)
 static bool needs_no_login(const struct command *c)
 {
 	return choice_has("login|logout|context|up|gateway|bridge|fsck|backup|restore", c->noun) ||
-	       (c->verb && choice_has("cluster|bench", c->noun) && choice_has("try|disk|schema", c->verb));
+	       (c->verb && choice_has("cluster|bench", c->noun) && choice_has("try|disk|schema", c->verb)) ||
+	       (strcmp(c->noun, "outbox") == 0 && !choice_has("run|rebind", c->verb));
 }
 
 int saved_apply(struct cli *cli, const char *config)

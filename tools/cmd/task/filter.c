@@ -5,7 +5,7 @@
 
 #include "tools/cmd/when.h"
 
-static int moment_read(const struct cli *cli, const char *name, uint64_t *ms)
+int filter_moment(const struct cli *cli, const char *name, uint64_t *ms)
 {
 	const char *text = args_text(&cli->args, name);
 	char why[256];
@@ -33,8 +33,8 @@ int filter_read_texts(const struct cli *cli, struct hlk_task_filter *filter)
 	filter->flow_key = args_text(&cli->args, "flow-key");
 	if (filter->header && (filter->header[0] == '=' || !strchr(filter->header, '=')))
 		return cli_usage(cli, "--header %.60s: expected NAME=VALUE", filter->header);
-	int code = moment_read(cli, "from", &filter->from_ms);
-	return code == CLI_OK ? moment_read(cli, "to", &filter->to_ms) : code;
+	int code = filter_moment(cli, "from", &filter->from_ms);
+	return code == CLI_OK ? filter_moment(cli, "to", &filter->to_ms) : code;
 }
 
 int filter_read(const struct cli *cli, struct hlk_task_filter *filter)

@@ -21,3 +21,5 @@
 int filter_read(const struct cli *cli, struct hlk_task_filter *filter) MUST_CHECK;
 /* The same without the class. */
 int filter_read_texts(const struct cli *cli, struct hlk_task_filter *filter) MUST_CHECK;
+/* Reads the option `name`, a time or an age, as milliseconds since 1970, if it is given. CLI_OK or CLI_USAGE. */
+int filter_moment(const struct cli *cli, const char *name, uint64_t *ms) MUST_CHECK;

@@ -1,0 +1,15 @@
+/* tools/outbox/binding.h: where an outbox's tasks go. An idempotency key works only for one store, namespace and principal. */
+#pragma once
+
+#include "database.h"
+
+struct binding {
+	char store[17], namespace[256], principal[256];
+	bool may_submit; /* to at least one queue */
+};
+
+/* Asks the broker that the client is connected to. Returns a code of the library. */
+int binding_of_client(struct hlk *client, struct binding *out) MUST_CHECK;
+/* Checks the schema's version. With `mine`, it also checks that the outbox has this binding, and records it if there is none yet.
+ * Returns false with db->error; db->unusable then tells a refusal from an outage. */
+bool binding_check(struct database *db, const struct binding *mine) MUST_CHECK;

@@ -1,0 +1,42 @@
+/* tools/outbox/database.h: one connection to PostgreSQL.
+ *
+ * 1. Each statement is a transaction of its own, sent in one piece. Nothing outlives it, so PgBouncer's transaction mode works, and a
+ *    frozen process holds no lock.
+ * 2. The schema's name and all values travel as parameters. Statements name tables without a schema.
+ * 3. No error text contains the password. */
+#pragma once
+
+#include <libpq-fe.h>
+
+#include "tools/cmd/cli.h"
+
+struct database {
+	PGconn *conn; /* NULL: not connected */
+	char *url;
+	const char *schema;
+	int timeout_ms; /* of a statement; 0: none */
+	/* Waits until the socket is ready, or for a part of timeout_ms. False gives up the statement. NULL: poll. */
+	bool (*wait)(void *ctx, int fd, short events, int timeout_ms);
+	void *ctx;
+	char error[512];
+	bool timed_out; /* the last error was a timeout */
+	bool unusable;  /* the last error shows that the outbox is missing or may not be used */
+};
+
+/* Reads --database and --schema. Returns an exit code; after CLI_OK the caller frees db->url. */
+int database_configure(struct database *db, struct cli *cli) MUST_CHECK;
+/* Connects if necessary, and runs the statement. Parameters are text, results are binary. The caller frees the result with PQclear.
+ * After an error it returns NULL and closes the connection; the statement may or may not have been committed. */
+PGresult *database_run(struct database *db, const char *sql, int count, const char *const *values) MUST_CHECK;
+/* The same in two halves, with arrays as further parameters. An array without items is NULL. It frees the arrays. */
+void database_send(struct database *db, const char *sql, int count, const char *const *values, int array_count, struct buf *arrays);
+PGresult *database_receive(struct database *db) MUST_CHECK;
+void database_close(struct database *db);
+
+/* A bigint, or a timestamptz in microseconds. */
+int64_t database_integer(const PGresult *result, int row, int column);
+
+/* A binary array parameter. PostgreSQL takes longer to parse a UUID than to read its row. Start with zeros, and free it with buf_free. */
+enum item_type { ITEM_BIGINT = 20, ITEM_TID = 27, ITEM_UUID = 2950 };
+void array_add(struct buf *array, enum item_type type, const void *item);
+void array_add_integer(struct buf *array, int64_t item);

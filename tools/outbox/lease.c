@@ -1,0 +1,120 @@
+/* tools/outbox/lease.c: see lease.h. */
+#include "lease.h"
+
+#include <inttypes.h>
+#include <sys/random.h>
+#include <unistd.h>
+
+#include "clock.h"
+
+enum { LEASE_MS = 4500, LEASE_MAX_MS = 600000 };
+
+enum { IDS, TIDS, TASKS, ARRAYS };
+struct step { int64_t lease_ms; const char *action, *others; struct buf arrays[ARRAYS]; };
+
+void lease_init(struct lease *lease, int64_t window_ms)
+{
+	char host[64] = "";
+	uint32_t unique; /* containers can have the same host name and pid */
+	ENSURE(getrandom(&unique, sizeof unique, 0) == sizeof unique);
+	(void)gethostname(host, sizeof host - 1);
+	*lease = (struct lease){ .window_ms = window_ms, .length_ms = LEASE_MS };
+	(void)snprintf(lease->name, sizeof lease->name, "%s:%d:%08x", host, (int)getpid(), unique);
+}
+
+void lease_fit(struct lease *lease, int64_t read_ms)
+{
+	lease->length_ms = MAX_OF(MIN_OF(MIN_OF(2 * read_ms, 2 * lease->length_ms), LEASE_MAX_MS), LEASE_MS);
+}
+
+static enum lease_answer take_step(struct lease *lease, struct database *db, struct step step)
+{
+	const int64_t numbers[] = { ++lease->step, lease->known, step.lease_ms, lease->window_ms };
+	const int64_t asked_at = boot_ms(), span_ms = MIN_OF(step.lease_ms, lease->window_ms);
+	char texts[COUNT_OF(numbers)][24];
+	for (size_t i = 0; i < COUNT_OF(numbers); i++)
+		(void)snprintf(texts[i], sizeof texts[i], "%" PRId64, numbers[i]);
+	const char *const values[] = { lease->name, texts[0], texts[1], texts[2], texts[3], step.action, step.others };
+	database_send(db, "SELECT * FROM outbox_step($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)", COUNT_OF(values), values, ARRAYS, step.arrays);
+	PGresult *result = database_receive(db);
+	enum lease_answer answer = result ? LEASE_OTHER : LEASE_ERROR;
+	lease->valid_until = 0;
+	if (PQntuples(result) == 1) {
+		const int64_t generation = database_integer(result, 0, 1);
+		answer = lease->held && PQgetvalue(result, 0, 0)[0] && generation == lease->generation ? LEASE_KEPT : LEASE_NEW;
+		lease->generation = generation;
+		lease->known = lease->step;
+		lease->valid_until = PQgetvalue(result, 0, 0)[0] ? asked_at + span_ms : 0;
+		lease->renew_at = asked_at + MIN_OF(span_ms, LEASE_MS) / 5;
+	}
+	lease->held = PQntuples(result) == 1 && step.lease_ms > 0;
+	PQclear(result);
+	return answer;
+}
+
+enum lease_answer lease_renew(struct lease *lease, struct database *db)
+{
+	return take_step(lease, db, (struct step){ .lease_ms = lease->length_ms, .action = "renew" });
+}
+
+enum lease_answer lease_release(struct lease *lease, struct database *db)
+{
+	return take_step(lease, db, (struct step){ .lease_ms = 0, .action = "renew" });
+}
+
+enum lease_answer lease_claim(struct lease *lease, struct database *db, const struct batch *batch, const struct batch *moving)
+{
+	struct step step = { .lease_ms = lease->length_ms, .action = moving->count ? "extend" : "claim" };
+	for (uint32_t i = 0; i < batch->ready_count; i++)
+		array_add(&step.arrays[IDS], ITEM_UUID, batch->in_order[i]->uuid);
+	for (uint32_t i = 0; i < moving->count; i++)
+		array_add(&step.arrays[IDS], ITEM_UUID, moving->rows[i].uuid);
+	return take_step(lease, db, step);
+}
+
+static void add_sent(struct buf arrays[ARRAYS], const struct row *row)
+{
+	array_add(&arrays[IDS], ITEM_UUID, row->uuid);
+	array_add(&arrays[TIDS], ITEM_TID, row->tid);
+	array_add_integer(&arrays[TASKS], (int64_t)row->task);
+}
+
+void lease_start_move(const struct lease *lease, struct database *db, const struct batch *sent)
+{
+	struct buf arrays[ARRAYS] = { 0 };
+	for (uint32_t i = 0; i < sent->count; i++)
+		add_sent(arrays, &sent->rows[i]);
+	database_send(db, "SELECT outbox_move_ahead($1, $2, $3, $4)", 1, (const char *const[]){ lease->name }, ARRAYS, arrays);
+}
+
+/* The member of outbox_settle's `others` for a row that was not sent, or NULL if nothing changes for it. */
+static const char *outcome_of(const struct row *row)
+{
+	if (row->state == ROW_FAILED || row->state == ROW_HELD)
+		return row->state == ROW_HELD ? "held" : "failed";
+	if (row->outcome_unknown)
+		return "unknown";
+	/* A full queue still answers a duplicate, so the earlier attempt did not arrive. The row can now wait for any time. */
+	return row->in_doubt && row->state == ROW_REFUSED && row->code == HLK_QUEUE_FULL ? "absent" : NULL;
+}
+
+enum lease_answer lease_settle(struct lease *lease, struct database *db, const struct batch *batch)
+{
+	struct step step = { .lease_ms = lease->length_ms, .action = "settle" };
+	json_t *others = NULL;
+	for (const struct row *row = batch->rows; row < batch->rows + batch->count; row++) {
+		if (row->state == ROW_SENT) {
+			add_sent(step.arrays, row);
+		} else if (outcome_of(row)) {
+			others = others ? others : json_pack("{s{}s{}s{}s{}}", "failed", "held", "unknown", "absent");
+			cli_set(json_object_get(others, outcome_of(row)), row->id, json_string(row->error));
+		}
+	}
+	char *text = others ? json_dumps(others, JSON_COMPACT) : NULL;
+	ENSURE(text || !others);
+	step.others = text;
+	const enum lease_answer answer = take_step(lease, db, step);
+	free(text);
+	json_decref(others);
+	return answer;
+}

@@ -1,0 +1,239 @@
+/* tools/outbox/operator.c: see operator.h.
+ *
+ * 1. Each change is one statement, which returns its output as JSON.
+ * 2. A change that lets rows go out raises the generation in that statement, so the relay never reads a lane from the middle. */
+#include "operator.h"
+
+#include <inttypes.h>
+
+#include "binding.h"
+#include "selection.h"
+#include "tools/cmd/output/rows.h"
+#include "tools/cmd/output/say.h"
+#include "tools/cmd/task/filter.h"
+
+#define MS(time) "(extract(epoch FROM " time ") * 1000)::bigint"
+#define COUNT(rows) "(SELECT count(*) FROM " rows ")"
+#define NEXT_GENERATION "UPDATE outbox_meta SET generation = generation + 1"
+#define ROW_COLUMNS "seq, lane, created_at, id, type, options, payload"
+
+/* Returns NULL after a message, with the exit code in *code. */
+static PGresult *ask(struct cli *cli, struct database *db, const char *sql, int count, const char *const *values, int *code)
+{
+	const bool checked = db->conn || binding_check(db, NULL);
+	if (!args_given(&cli->args, "timeout"))
+		db->timeout_ms = 0; /* the server has answered, and the statement takes as long as its rows need */
+	PGresult *result = checked ? database_run(db, sql, count, values) : NULL;
+	*code = result ? CLI_OK : db->unusable ? CLI_REFUSED : CLI_UNAVAILABLE;
+	if (!result)
+		say_at(SAY_ERROR, "%s", db->error);
+	return result;
+}
+
+static json_t *row_json(const PGresult *result, int row)
+{
+	json_t *object = json_loads(PQgetvalue(result, row, 0), 0, NULL);
+	ENSURE(object != NULL);
+	return object;
+}
+
+static json_t *ask_one(struct cli *cli, struct database *db, const char *sql, int count, const char *const *values, int *code)
+{
+	PGresult *result = ask(cli, db, sql, count, values, code);
+	json_t *object = result ? row_json(result, 0) : NULL;
+	PQclear(result);
+	return object;
+}
+
+static json_int_t number_in(const json_t *object, const char *key)
+{
+	return json_integer_value(json_object_get(object, key));
+}
+
+int operator_status(struct cli *cli, struct database *db)
+{
+	static const struct column fields[] = {
+		{ "waiting", "waiting", COLUMN_NUMBER }, { "oldest_ms", "oldest waiting", COLUMN_DURATION },
+		{ "failed", "failed", COLUMN_NUMBER },   { "held", "held", COLUMN_NUMBER },
+		{ "sent", "sent and kept", COLUMN_NUMBER }, { "relay", "active relay", COLUMN_TEXT },
+		{ "store", "store", COLUMN_TEXT },       { "namespace", "namespace", COLUMN_TEXT },
+		{ "principal", "principal", COLUMN_TEXT }, { "version", "schema version", COLUMN_NUMBER },
+	};
+	static const char sql[] =
+		"SELECT json_build_object('waiting', w.n, 'oldest_ms', coalesce(" MS("now() - w.oldest") ", 0),"
+		" 'failed', " COUNT("outbox_failed WHERE state = 'failed'") ", 'held', " COUNT("outbox_failed WHERE state = 'held'") ","
+		" 'sent', " COUNT("outbox_sent") ", 'relay', (SELECT max(relay) FROM outbox_lease WHERE expires_at > now()),"
+		" 'store', store, 'namespace', namespace, 'principal', principal, 'version', version)"
+		" FROM outbox_meta, (SELECT count(*) AS n, min(created_at) AS oldest FROM outbox) w";
+	int code;
+	json_t *status = ask_one(cli, db, sql, 0, NULL, &code);
+	if (status)
+		output_one(&cli->out, fields, COUNT_OF(fields), status);
+	return code;
+}
+
+static int list_pages(struct cli *cli, struct database *db, struct selection *s)
+{
+	static const struct column columns[] = {
+		{ "id", "ID", COLUMN_ID }, { "state", "STATE", COLUMN_STATE }, { "type", "TYPE", COLUMN_TEXT },
+		{ "task", "TASK", COLUMN_NUMBER | COLUMN_SECONDARY }, { "created_ms", "CREATED", COLUMN_TIME | COLUMN_MINOR },
+		{ "own_key", "OWN KEY", COLUMN_TEXT | COLUMN_MINOR }, { "order_key", "ORDER KEY", COLUMN_TEXT | COLUMN_MINOR },
+		{ "error", "ERROR", COLUMN_WRAPPED },
+	};
+#define PAGE(table, state, task, error, selected)                                                                              \
+	"(SELECT id, type, options, created_at, length(payload) AS size, " state " AS state, " task " AS task, " error " AS error" \
+	" FROM " table " WHERE id > $8::uuid AND" selected "ORDER BY id LIMIT $9::bigint)"
+	static const char sql[] =
+		"SELECT json_build_object('id', id, 'state', state, 'type', type, 'task', task, 'created_ms', " MS("created_at") ","
+		" 'own_key', options -> 'key', 'order_key', options -> 'order_key', 'size', size, 'error', error), id::text FROM ("
+		PAGE("outbox_failed", "state", "NULL::bigint", "error", SELECTED_FAILED) " UNION ALL "
+		PAGE("outbox", "'waiting'", "NULL::bigint", "NULL", SELECTED_WAITING) " UNION ALL "
+		PAGE("outbox_sent", "'sent'", SENT_TASK, "NULL", SELECTED_SENT) ") r ORDER BY r.id LIMIT $9";
+	char after[40] = "00000000-0000-0000-0000-000000000000", limit[16] = "100";
+	int code = CLI_OK;
+	s->values[SELECT_COUNT] = after;
+	s->values[SELECT_COUNT + 1] = limit;
+	for (bool first = true, more = true; more; first = false) {
+		PGresult *page = ask(cli, db, sql, SELECT_COUNT + 2, s->values, &code);
+		if (!page)
+			return code;
+		if (first)
+			(void)rows_begin(cli, columns, COUNT_OF(columns));
+		for (int i = 0; i < PQntuples(page) && rows_take(cli); i++) {
+			output_row(&cli->out, row_json(page, i));
+			(void)snprintf(after, sizeof after, "%s", PQgetvalue(page, i, 1));
+		}
+		more = rows_go_on(cli, PQntuples(page) == strtol(limit, NULL, 10));
+		(void)snprintf(limit, sizeof limit, "%u", rows_more(cli));
+		PQclear(page);
+	}
+	rows_end(cli);
+	return code;
+}
+
+int operator_list(struct cli *cli, struct database *db)
+{
+	struct selection s;
+	int code = selection_read(&s, cli);
+	if (!s.any)
+		s.values[SELECT_STATES] = "failed,held";
+	if (code == CLI_OK)
+		code = list_pages(cli, db, &s);
+	buf_free(&s.ids);
+	return code;
+}
+
+/* Runs a statement that changes rows unless $8 is true, and reports their number as "rows". */
+static int change(struct cli *cli, struct database *db, struct selection *s, const char *sql, const char *done)
+{
+	const bool dry = args_number(&cli->args, "dry-run");
+	const struct column fields[] = { { "rows", dry ? "matching rows" : done, COLUMN_NUMBER } };
+	int code;
+	s->values[SELECT_COUNT] = dry ? "true" : "false";
+	json_t *outcome = ask_one(cli, db, sql, SELECT_COUNT + 1 + (s->values[SELECT_COUNT + 1] != NULL), s->values, &code);
+	if (!outcome)
+		return code;
+	const json_int_t rows = number_in(outcome, "rows"), waiting = number_in(outcome, "waiting");
+	output_one(&cli->out, fields, COUNT_OF(fields), outcome);
+	if (waiting > 0) {
+		cli_say("matching rows that still wait for the relay: %lld; erase them after they are sent", waiting);
+		return CLI_PARTIAL;
+	}
+	if (rows < (json_int_t)cli->args.plain_count) {
+		cli_say("only %lld of the %u ids name a row that can be %s; see hillock outbox ls ID", rows, cli->args.plain_count, done);
+		return rows > 0 ? CLI_PARTIAL : CLI_NOT_FOUND;
+	}
+	return CLI_OK;
+}
+
+static int confirm(const struct cli *cli, const char *what)
+{
+	return args_number(&cli->args, "dry-run") ? CLI_OK : cli_sure(cli, "%s", what);
+}
+
+/* A failed row keeps its doubt: the refusal of a second attempt says nothing about the first. The operator has judged a held row. */
+int operator_retry(struct cli *cli, struct database *db)
+{
+	static const char sql[] =
+		"WITH gone AS (DELETE FROM outbox_failed WHERE NOT $8::boolean AND" SELECTED_FAILED "RETURNING *),"
+		" back AS (INSERT INTO outbox (" ROW_COLUMNS ", doubt_since, doubt_until) SELECT " ROW_COLUMNS ","
+		"    CASE state WHEN 'failed' THEN doubt_since END, CASE state WHEN 'failed' THEN doubt_until END FROM gone),"
+		" woken AS (" NEXT_GENERATION " WHERE EXISTS (SELECT FROM gone))"
+		" SELECT json_build_object('rows', CASE WHEN $8 THEN " COUNT("outbox_failed WHERE" SELECTED_FAILED) " ELSE " COUNT("gone") " END)";
+	struct selection s;
+	int code = selection_read(&s, cli);
+	if (code == CLI_OK && !s.any && !args_number(&cli->args, "all"))
+		code = cli_usage(cli, "select the rows by id or with an option, or give --all");
+	if (!s.values[SELECT_STATES] && !s.values[SELECT_IDS])
+		s.values[SELECT_STATES] = "failed";
+	if (code == CLI_OK)
+		code = change(cli, db, &s, sql, "retried");
+	buf_free(&s.ids);
+	return code;
+}
+
+int operator_erase(struct cli *cli, struct database *db)
+{
+#define SELECTED_RECEIPTS \
+	" num_nonnulls($2, $3, $4, $5) = 0 AND coalesce($6, 'sent') = 'sent' AND coalesce(id = ANY ($1), true) AND coalesce(task = $7, true)"
+	static const char sql[] =
+		"WITH sent AS (DELETE FROM outbox_sent WHERE NOT $8::boolean AND" SELECTED_SENT "RETURNING id),"
+		" failed AS (DELETE FROM outbox_failed WHERE NOT $8 AND" SELECTED_FAILED "RETURNING state),"
+		" receipts AS (DELETE FROM outbox_receipts WHERE NOT $8 AND" SELECTED_RECEIPTS " RETURNING id),"
+		" woken AS (" NEXT_GENERATION " WHERE EXISTS (SELECT FROM failed WHERE state = 'held'))"
+		" SELECT json_build_object('waiting', " COUNT("outbox WHERE" SELECTED_WAITING) ", 'rows', CASE WHEN $8"
+		" THEN " COUNT("outbox_sent WHERE" SELECTED_SENT) " + " COUNT("outbox_failed WHERE" SELECTED_FAILED)
+		" + " COUNT("outbox_receipts WHERE" SELECTED_RECEIPTS) " ELSE " COUNT("sent") " + " COUNT("failed") " + " COUNT("receipts") " END)";
+	struct selection s;
+	int code = selection_read(&s, cli);
+	if (code == CLI_OK && !s.any)
+		code = cli_usage(cli, "select the rows by id or with an option");
+	if (code == CLI_OK && (code = confirm(cli, "erasing rows")) == CLI_OK)
+		code = change(cli, db, &s, sql, "erased");
+	buf_free(&s.ids);
+	return code;
+}
+
+int operator_replay(struct cli *cli, struct database *db)
+{
+#define REPLAYED "outbox_sent WHERE sent_at >= to_timestamp($9::bigint / 1000.0) AND" SELECTED_SENT
+	static const char sql[] =
+		"WITH gone AS (DELETE FROM " REPLAYED "AND NOT $8::boolean RETURNING *),"
+		" back AS (INSERT INTO outbox (" ROW_COLUMNS ") SELECT " ROW_COLUMNS " FROM gone),"
+		" woken AS (" NEXT_GENERATION " WHERE EXISTS (SELECT FROM gone))"
+		" SELECT json_build_object('rows', CASE WHEN $8 THEN " COUNT(REPLAYED) " ELSE " COUNT("gone") " END)";
+	struct selection s;
+	uint64_t since_ms = 0;
+	char since[24];
+	if (!args_given(&cli->args, "since"))
+		return cli_usage(cli, "--since is missing");
+	int code = selection_read(&s, cli);
+	if (code == CLI_OK && (code = filter_moment(cli, "since", &since_ms)) == CLI_OK)
+		code = confirm(cli, "sending rows again");
+	(void)snprintf(since, sizeof since, "%" PRIu64, since_ms);
+	s.values[SELECT_COUNT + 1] = since;
+	if (code == CLI_OK)
+		code = change(cli, db, &s, sql, "replayed");
+	buf_free(&s.ids);
+	return code;
+}
+
+int operator_rebind(struct cli *cli, struct database *db)
+{
+	static const struct column fields[] = {
+		{ "store", "store", COLUMN_TEXT }, { "namespace", "namespace", COLUMN_TEXT }, { "principal", "principal", COLUMN_TEXT },
+		{ "held", "held", COLUMN_NUMBER },
+	};
+	static const char sql[] = "SELECT json_build_object('store', $1::text, 'namespace', $2::text, 'principal', $3::text,"
+				  " 'held', outbox_rebind($1, $2, $3))";
+	struct binding b;
+	int code = cli_sure(cli, "sending the waiting rows to %s", cli->url);
+	if (code != CLI_OK || (code = cli_connect(cli)) != CLI_OK)
+		return code;
+	if ((code = binding_of_client(cli->client, &b)) != HLK_OK)
+		return cli_failed(cli, code, "outbox rebind");
+	json_t *outcome = ask_one(cli, db, sql, 3, (const char *const[]){ b.store, b.namespace, b.principal }, &code);
+	if (outcome)
+		output_one(&cli->out, fields, COUNT_OF(fields), outcome);
+	return code;
+}

@@ -1,0 +1,55 @@
+/* tools/outbox/outbox.c: finds the command, and prints the schema. */
+#include "outbox.h"
+
+#include "operator.h"
+#include "relay.h"
+#include "tools/cmd/outbox.h"
+
+static int print_schema(const char *name)
+{
+	static const unsigned char script[] = {
+#include <outbox_schema.inc>
+		0
+	};
+	static const char standard[] = "'hillock';";
+	const char *text = (const char *)script, *at = strstr(text, standard);
+	ENSURE(at != NULL);
+	(void)printf("%.*s'", (int)(at - text), text);
+	for (; *name; name++)
+		(void)printf("%s%c", *name == '\'' ? "'" : "", *name);
+	(void)printf("';%s", at + strlen(standard));
+	return CLI_OK;
+}
+
+static bool is_schema_name(const char *name)
+{
+	for (const char *c = name; *c; c++)
+		if ((unsigned char)*c < ' ' || *c == '$' || *c == '\\')
+			return false;
+	return strlen(name) <= 63;
+}
+
+int outbox_run(struct cli *cli)
+{
+	static const struct { const struct command *command; int (*run)(struct cli *cli, struct database *db); } operations[] = {
+		{ &outbox_status_command, operator_status }, { &outbox_ls_command, operator_list },
+		{ &outbox_retry_command, operator_retry },   { &outbox_erase_command, operator_erase },
+		{ &outbox_replay_command, operator_replay }, { &outbox_rebind_command, operator_rebind },
+		{ &outbox_run_command, relay_run },
+	};
+	struct database db;
+	const char *schema = args_text(&cli->args, "schema");
+	if (!is_schema_name(schema))
+		return cli_usage(cli, "--schema: a name has at most 63 bytes, and no '$', backslash or control character");
+	if (cli->command == &outbox_schema_command)
+		return print_schema(schema);
+	int code = database_configure(&db, cli);
+	if (code != CLI_OK)
+		return code;
+	for (size_t i = 0; i < COUNT_OF(operations); i++)
+		if (operations[i].command == cli->command)
+			code = operations[i].run(cli, &db);
+	database_close(&db);
+	free(db.url);
+	return code;
+}

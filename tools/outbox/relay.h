@@ -1,0 +1,40 @@
+/* tools/outbox/relay.h: `hillock outbox run`. A round finds new rows, reads some, claims them, sends them, and settles the claim. */
+#pragma once
+
+#include "binding.h"
+#include "lease.h"
+#include "monitor.h"
+
+/* A condition that is logged when it begins or changes, and not in every round. */
+struct complaint { char text[640]; int64_t said_at; };
+
+struct relay {
+	struct database *db;
+	struct hlk *client;
+	struct lease lease;
+	struct lanes lanes;
+	struct batch *batch;
+	struct batch *moving;  /* the full batch before it, while `mover` moves it to outbox_sent; else empty */
+	struct database mover; /* a second connection, because that move is half of the work of a round */
+	struct monitor monitor;
+	char *snapshot; /* in which the lanes were last brought up to date; NULL: read the whole outbox */
+	int64_t rescan_at;
+	struct binding binding;
+	bool identified; /* `binding` is that of the current connection to the broker, and may submit */
+	bool verified;   /* the outbox has that binding */
+	bool unsettled;  /* the database has not yet recorded what became of the batch */
+	uint32_t depth;  /* rows of an ordered lane in the next round */
+	int64_t send_until; /* of the pending rows, besides the lease's limit */
+	int stop_fd;
+	int64_t stop_at; /* after a signal: when to give up what is under way; else 0 */
+	struct complaint database_trouble, broker_trouble, refusal;
+};
+
+int relay_run(struct cli *cli, struct database *db);
+
+/* sender.c */
+/* Waits until `fd` (-1: none) is ready, the client has done something, or the time has passed. Only this lets the client run while rows
+ * are pending. It first withdraws them if they may no longer be sent. Returns false once the time to stop has run out. */
+bool sender_wait(void *relay, int fd, short events, int timeout_ms);
+/* Sends the claimed batch, and returns when no row is pending. Returns the worst answer to a renewal of the lease meanwhile. */
+enum lease_answer sender_send(struct relay *r) MUST_CHECK;

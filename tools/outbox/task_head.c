@@ -1,0 +1,100 @@
+/* tools/outbox/task_head.c: see task_head.h. The function submit in schema.sql has checked the names, types and ranges. */
+#include "task_head.h"
+
+#include "clock.h"
+#include "wire/base/limits.h"
+
+static const char *text_of(const json_t *options, const char *name)
+{
+	const char *text = cli_text(options, name);
+	return text[0] ? text : NULL;
+}
+
+static uint64_t number_of(const json_t *options, const char *name)
+{
+	return (uint64_t)json_number_value(json_object_get(options, name));
+}
+
+static struct hlk_submit_options options_of(const json_t *o)
+{
+	return (struct hlk_submit_options){
+		.queue = text_of(o, "queue"),
+		.key_window_ms = number_of(o, "key_window_ms"),
+		.priority = json_object_get(o, "priority") ? (int)number_of(o, "priority") + 1 : 0,
+		.delay_ms = number_of(o, "delay_ms"),
+		.expires_ms = number_of(o, "expires_ms"),
+		.close_ms = number_of(o, "close_ms"),
+		.execution_ms = number_of(o, "execution_ms"),
+		.heartbeat_ms = number_of(o, "heartbeat_ms"),
+		.retention_ms = number_of(o, "retention_ms"),
+		.max_attempts = (uint32_t)number_of(o, "max_attempts"),
+		.never_again = json_is_true(json_object_get(o, "never_again")),
+		.again = json_is_true(json_object_get(o, "again")),
+		.trace = text_of(o, "trace"),
+		.correlation = text_of(o, "correlation"),
+		.fingerprint = strtoull(cli_text(o, "fingerprint"), NULL, 10),
+		.requirements = text_of(o, "requirements"),
+		.order_key = text_of(o, "order_key"),
+		.hot = text_of(o, "hot"),
+		.sticky = text_of(o, "sticky"),
+		.flow_key = text_of(o, "flow_key"),
+		.cost = (uint32_t)number_of(o, "cost"),
+		.unique = text_of(o, "unique"),
+		.debounce = text_of(o, "debounce"),
+		.latest = text_of(o, "latest"),
+		.debounce_max_ms = number_of(o, "debounce_max_ms"),
+		.cancel_running = json_is_true(json_object_get(o, "cancel_running")),
+	};
+}
+
+/* Times count from the call of submit. A row that is already too late still gets its task, which ends in the broker as any other late
+ * task does. It gets a delay, so that no worker receives it in its last millisecond. */
+static void subtract_age(struct hlk_submit_options *o, uint64_t age_ms)
+{
+	enum { LATE_DELAY_MS = 60000, DEBOUNCE_MAX_MS = 60000 };
+	const bool late = (o->expires_ms && o->expires_ms <= age_ms) || (o->close_ms && o->close_ms <= age_ms);
+	if (o->debounce && !o->debounce_max_ms) /* the broker's default, which must not shrink with the delay */
+		o->debounce_max_ms = MAX_OF(10 * o->delay_ms, (uint64_t)DEBOUNCE_MAX_MS);
+	o->expires_ms -= o->expires_ms ? MIN_OF(age_ms, o->expires_ms - 1) : 0;
+	o->close_ms -= o->close_ms ? MIN_OF(age_ms, o->close_ms - 1) : 0;
+	o->delay_ms = late ? LATE_DELAY_MS : o->delay_ms > age_ms ? o->delay_ms - age_ms : o->debounce != NULL;
+	if (o->debounce)
+		o->debounce_max_ms = MAX_OF(o->debounce_max_ms, o->delay_ms);
+}
+
+bool row_head_set(struct row_head *h, const struct row *row, int64_t window_ms, struct hlk_error *error)
+{
+	struct hlk_header headers[LIMIT_HEADERS];
+	if (h->row && strcmp(h->row->options, row->options) == 0 && strcmp(h->row->type, row->type) == 0)
+		return true;
+	row_head_clear(h);
+	h->options = json_loads(row->options, 0, NULL);
+	json_t *given = json_object_get(h->options, "headers");
+	if (!json_is_object(h->options) || json_object_size(given) > LIMIT_HEADERS) {
+		*error = (struct hlk_error){ .code = HLK_INVALID_INPUT, .text = "the row has options that the function submit would refuse" };
+		return false;
+	}
+	struct hlk_submit_options o = options_of(h->options);
+	o.type = row->type;
+	o.headers = headers;
+	for (void *at = json_object_iter(given); at; at = json_object_iter_next(given, at))
+		headers[o.header_count++] = (struct hlk_header){ json_object_iter_key(at), cli_text(given, json_object_iter_key(at)) };
+	h->own_key = text_of(h->options, "key");
+	h->own_window_ms = o.key_window_ms;
+	h->queue = o.queue ? o.queue : o.type;
+	if (!h->own_key)
+		o.key_window_ms = (uint64_t)window_ms;
+	const bool timed = o.delay_ms || o.expires_ms || o.close_ms;
+	if (timed) /* 2 ms less, for what was rounded: a delay must not end early */
+		subtract_age(&o, (uint64_t)MAX_OF(boot_ms() - row->created_at - 2, 0));
+	h->head = hlk_head_new(&o, error);
+	h->row = h->head && !timed ? row : NULL;
+	return h->head != NULL;
+}
+
+void row_head_clear(struct row_head *h)
+{
+	hlk_head_free(h->head);
+	json_decref(h->options);
+	*h = (struct row_head){ 0 };
+}

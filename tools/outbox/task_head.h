@@ -1,0 +1,18 @@
+/* tools/outbox/task_head.h: turns the options of a row into the head of its task. */
+#pragma once
+
+#include "batch.h"
+
+/* The head of the last row. The next row shares it, and a frame, if it has the same type and options. Start with zeros. */
+struct row_head {
+	struct hlk_head *head;
+	const struct row *row;
+	json_t *options;
+	const char *own_key;    /* the application's idempotency key, or NULL */
+	const char *queue;
+	uint64_t own_window_ms; /* of that key; 0: the queue's */
+};
+
+/* `window_ms` is for a row without a key of its own. Returns false, with *error, if the library refuses the options. */
+bool row_head_set(struct row_head *h, const struct row *row, int64_t window_ms, struct hlk_error *error) MUST_CHECK;
+void row_head_clear(struct row_head *h);
