@@ -25,10 +25,14 @@ struct span steps_key_of(struct step_id id, char room[32])
 uint64_t steps_submit(struct link *link, struct steps_producer *producer, struct step_id id,
 		      uint64_t parent)
 {
-	char key[32];
+	char key[64];
+	/* A child's key has the form of a step's key, and no window to speak of: only its parent
+	 * keeps it. */
+	(void)snprintf(key, sizeof key, "%016d-%llu-%u", 0, (unsigned long long)parent, id.step);
 	const struct task_head head = { .type =
 					    span_str(parent ? STEPS_CHILD_TYPE : STEPS_RUN_TYPE),
-					.key = steps_key_of(id, key),
+					.key = parent ? span_str(key) : steps_key_of(id, key),
+					.key_window_ms = parent ? 1 : 0,
 					.priority = 4,
 					.retention_ms = parent ? 0 : RETENTION_MS,
 					.max_attempts = 1000,

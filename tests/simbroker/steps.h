@@ -64,7 +64,7 @@ static inline uint64_t steps_fold(uint64_t value, uint64_t outcome)
 {
 	return (value ^ outcome) * 0x9e3779b97f4a7c15u + 1;
 }
-/* The idempotency key of a run (step PLAN_MAX), a child or a message. */
+/* The idempotency key of a run (step PLAN_MAX) or a message. */
 struct span steps_key_of(struct step_id id, char room[32]);
 /* Submits a run, or with `parent` a child. Each call has a new sequence number, so only the key
  * prevents a second task. Returns that number. */
