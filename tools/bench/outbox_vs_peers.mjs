@@ -3,8 +3,9 @@
 // 1. Single commits: pgbench calls hillock.submit on one connection, once for each transaction.
 // 2. The relay's rate: from its start until a backlog is in the broker. No worker runs meanwhile.
 // 3. Latency: from before COMMIT to the start of the handler, for single tasks at random times.
-// 4. From transaction to finished job: 32 connections run BEGIN, one or 100 submissions, and COMMIT, through the same driver for both
-//    systems. A worker process runs an empty handler on batches of up to 1000 jobs. pg-boss polls at its shortest interval, with enough
+// 4. From transaction to finished job: 32 connections run BEGIN, one statement and COMMIT, through the same driver for both systems.
+//    The statement has one job (submitIn, send) or 100 (hillock.submit over a JSON array, insert).
+//    A worker process runs an empty handler on batches of up to 1000 jobs. pg-boss polls at its shortest interval, with enough
 //    workers that the interval does not limit it. The time ends when the system has recorded the last job as finished.
 //    The systems take turns, and each figure is the median of the rounds that follow one warm-up round.
 import { execFileSync, fork, spawn } from "node:child_process";
@@ -113,7 +114,7 @@ class Bench {
         const connection = await this.pool.connect();
         for (; performance.now() < begun + seconds * 1000; total += jobs) {
           await connection.query("BEGIN");
-          for (let count = 0; count < jobs; count++) await submit(connection);
+          await submit(connection, Array(jobs).fill(INPUT));
           await connection.query("COMMIT");
         }
         connection.release();
@@ -128,10 +129,16 @@ class Bench {
     const boss = await new PgBoss(this.database).start();
     await boss.createQueue("job");
     const unfinished = "SELECT FROM pgboss.job WHERE name = 'job' AND state < 'completed' LIMIT 1";
+    const many = "SELECT count(hillock.submit('job', convert_to(input::text, 'UTF8'))) FROM json_array_elements($1) input";
+    const ours = (db, inputs) => (inputs.length === 1 ? submitIn(db, "job", inputs[0]) : db.query(many, [JSON.stringify(inputs)]));
+    const theirs = (connection, inputs) => {
+      const options = { db: { executeSql: (...all) => connection.query(...all) } };
+      if (inputs.length === 1) return boss.send("job", inputs[0], options);
+      return boss.insert(inputs.map((data) => ({ name: "job", data })), options);
+    };
     return [
-      await this.system("Hillock", (connection) => submitIn(connection, "job", INPUT), (total) => this.queue("job").done_total >= total),
-      await this.system("pg-boss", (connection) => boss.send("job", INPUT, { db: { executeSql: (...all) => connection.query(...all) } }),
-        async () => (await this.pool.query(unfinished)).rowCount === 0),
+      await this.system("Hillock", ours, (total) => this.queue("job").done_total >= total),
+      await this.system("pg-boss", theirs, async () => (await this.pool.query(unfinished)).rowCount === 0),
     ];
   }
 }
