@@ -60,6 +60,12 @@ static bool fail(struct database *db, const char *text)
 	return false;
 }
 
+/* libpq would print it as it is: outside the log's format, and with any row that it quotes. */
+static void ignore_notice(void *ctx, const char *text)
+{
+	(void)ctx, (void)text;
+}
+
 /* This blocks, because libpq applies connect_timeout, and tries the next host, only then. The URL overrides the defaults before it. */
 static bool open_connection(struct database *db)
 {
@@ -69,6 +75,7 @@ static bool open_connection(struct database *db)
 				       "hillock-outbox", db->url, "UTF8", NULL };
 	db->conn = PQconnectdbParams(names, values, 1);
 	ENSURE(db->conn != NULL);
+	(void)PQsetNoticeProcessor(db->conn, ignore_notice, NULL);
 	return (PQstatus(db->conn) == CONNECTION_OK && PQsetnonblocking(db->conn, 1) == 0 && PQenterPipelineMode(db->conn)) ||
 	       fail(db, PQerrorMessage(db->conn));
 }

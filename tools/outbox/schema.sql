@@ -11,13 +11,15 @@ BEGIN
 PERFORM pg_advisory_xact_lock(hashtextextended('hillock outbox schema', 0));
 IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = schema_name) THEN
   EXECUTE format('CREATE SCHEMA %I', schema_name);
+ELSIF has_schema_privilege('public', schema_name, 'CREATE') THEN  -- submit would call their functions with its owner's rights
+  RAISE 'every role may create functions in schema %, so it is not safe for an outbox; use another schema', schema_name;
 END IF;
 PERFORM set_config('search_path', format('%I, pg_temp', schema_name), true);
 
 IF to_regclass('outbox_meta') IS NULL THEN
   -- One row. The first relay records where the tasks go, because idempotency keys only work for that store, namespace and principal.
   CREATE TABLE outbox_meta (
-    version    integer NOT NULL,
+    version    integer PRIMARY KEY,                       -- a table in a publication needs a key to be updated
     store      text,
     namespace  text,
     principal  text,
@@ -139,7 +141,8 @@ BEGIN
       bytes := bytes + length(convert_to(string, 'UTF8')) + 12;
     ELSIF name IN ('priority', 'max_attempts', 'cost', 'key_window_ms', 'delay_ms', 'expires_ms', 'close_ms', 'execution_ms',
                    'heartbeat_ms', 'retention_ms', 'debounce_max_ms') THEN
-      maximum := CASE name WHEN 'priority' THEN 31 WHEN 'max_attempts' THEN 65535 WHEN 'cost' THEN 4294967295 ELSE 3153600000000 END;
+      maximum := CASE name WHEN 'priority' THEN 31 WHEN 'max_attempts' THEN 65535 WHEN 'cost' THEN 4294967295
+                           WHEN 'key_window_ms' THEN 31536000000 ELSE 3153600000000 END;
       IF (CASE WHEN kind = 'number' THEN value::numeric NOT BETWEEN 0 AND maximum OR value::numeric % 1 <> 0 ELSE true END) THEN
         RETURN format('%s must be a whole number from 0 to %s', name, maximum);
       END IF;
@@ -364,7 +367,12 @@ BEGIN
     RETURN;
   END IF;
   PERFORM outbox_doubt(lease, ARRAY(SELECT jsonb_object_keys(others -> 'unknown')::uuid));
-  UPDATE outbox SET doubt_since = NULL, doubt_until = NULL WHERE id = ANY (ARRAY(SELECT jsonb_object_keys(others -> 'absent')::uuid));
+  -- An absent row was never sent, unless another relay has ended this claim and sent it since. Nor were the next rows of its ordering
+  -- key, except those from an older transaction: they may have gone ahead while it was a failed row.
+  UPDATE outbox SET doubt_since = NULL, doubt_until = NULL WHERE doubt_since IS NOT NULL AND id = ANY (ARRAY(
+    SELECT unnest(a.id || ARRAY(SELECT id FROM (SELECT id, xact FROM outbox WHERE lane = a.lane AND seq > a.seq ORDER BY seq LIMIT 64) o
+                                WHERE o.xact >= a.xact AND a.options ->> 'order_key' <> ''))
+    FROM outbox a WHERE a.id = ANY (ARRAY(SELECT jsonb_object_keys(others -> 'absent')::uuid INTERSECT SELECT unnest(lease.claim)))));
   WITH gone AS (DELETE FROM outbox WHERE id = ANY (ARRAY(SELECT jsonb_object_keys(aside)::uuid)) RETURNING *)
   INSERT INTO outbox_failed
   SELECT seq, lane, created_at, doubt_since, doubt_until, now(), id, CASE WHEN others -> 'held' ? id::text THEN 'held' ELSE 'failed' END,

@@ -53,6 +53,8 @@ static void subtract_age(struct hlk_submit_options *o, uint64_t age_ms)
 {
 	enum { LATE_DELAY_MS = 60000, DEBOUNCE_MAX_MS = 60000 };
 	const bool late = (o->expires_ms && o->expires_ms <= age_ms) || (o->close_ms && o->close_ms <= age_ms);
+	if (late) /* a later row would join this task, and expire with it */
+		o->unique = NULL;
 	if (o->debounce && !o->debounce_max_ms) /* the broker's default, which must not shrink with the delay */
 		o->debounce_max_ms = MAX_OF(10 * o->delay_ms, (uint64_t)DEBOUNCE_MAX_MS);
 	o->expires_ms -= o->expires_ms ? MIN_OF(age_ms, o->expires_ms - 1) : 0;

@@ -3,6 +3,8 @@
 Usage: run.py scenarios_outbox_faults BUILD_DIR [TEST...]"""
 
 import hashlib
+import itertools
+import json
 import pathlib
 import shutil
 import signal
@@ -29,7 +31,8 @@ def a_mistake_fails_in_the_callers_transaction(scratch: pathlib.Path) -> None:
                 '{"debounce": "k"}': "requires delay_ms", '{"unique": "a", "latest": "b"}': "only one", '{"run_at": "soon"}': "timestamp",
                 '{"fingerprint": "18446744073709551616"}': "64 bits", '{"key_window_ms": 5}': "requires key",
                 '{"requirements": "gpu =="}': "requirements", '{"requirements": "(a > 1"}': "requirements",
-                '{"requirements": "a = 1"}': "requirements", '{"key": "' + "é" * 128 + '"}': "255 bytes"}
+                '{"requirements": "a = 1"}': "requirements", '{"key": "' + "é" * 128 + '"}': "255 bytes",
+                '{"key": "k", "key_window_ms": 31536000001}': "0 to 31536000000"}
     for options, words in mistakes.items():
         contains(error_of(box, f"SELECT hillock.submit('t.A', '', {literal(options)})"), words)
     contains(error_of(box, "SELECT hillock.submit('t A', '')"), "invalid type")
@@ -58,6 +61,32 @@ def roles_need_only_the_documented_rights_in_a_schema_of_any_name(scratch: pathl
     box.has_exactly("t.A", 1)
     contains(error_of(box, f"SET ROLE app; TABLE {quoted}.outbox"), "permission denied")
     contains(error_of(box, f"SET ROLE relay; SELECT {quoted}.submit('t.A', '')"), "permission denied")
+
+
+def a_schema_in_which_every_role_can_create_functions_is_refused(scratch: pathlib.Path) -> None:
+    box = Outbox(scratch)
+    box.sql("GRANT CREATE ON SCHEMA public TO PUBLIC")  # the default before PostgreSQL 15
+    contains(error_of(box, box.broker.run("outbox", "schema", "--schema", "public")), "every role")
+
+
+def it_works_in_a_database_that_publishes_all_tables(scratch: pathlib.Path) -> None:
+    box = Outbox(scratch)
+    box.sql("CREATE PUBLICATION everything FOR ALL TABLES")
+    box.relay()
+    box.task_of(box.submit("t.A"))
+
+
+def it_works_in_a_database_that_is_not_utf8(scratch: pathlib.Path) -> None:
+    box = Outbox(scratch, encoding="LATIN1")
+    (schema := scratch / "schema.json").write_text('{"required": ["価格"], "additionalProperties": {"type": "string"}}')
+    box.broker.run("type", "register", "t.Order", "--schema", schema, "--policy", "verify")
+    bad = box.submit("t.Order", "{}")
+    box.sql(f"""SELECT hillock.submit('t.Order', '\\x{'{"価格": 1}'.encode().hex()}', '{{"priority": 1}}')""")
+    box.sql("SELECT hillock.submit('t.A', '', jsonb_build_object('order_key', chr(252)))")
+    box.relay()
+    box.reaches(waiting=0, sent=1, failed=2)
+    contains(box.status(bad)[2], "SCHEMA_MISMATCH")
+    equal(box.take("t.A", 1)[0]["head"]["order_key"], "ü", "the ordering key")
 
 
 def options_and_large_payloads_reach_the_worker(scratch: pathlib.Path) -> None:
@@ -93,6 +122,16 @@ def times_count_from_the_call(scratch: pathlib.Path) -> None:
         wait_until(lambda row=row: box.broker.ask("task", "show", box.task_of(row))["state"] not in ("scheduled", "ready"), "its end")
     box.take("t.Quiet", 1)
     assert not (scratch / "ran").exists(), "a task ran after its expiry"
+
+
+def an_expired_unique_row_does_not_absorb_a_later_one(scratch: pathlib.Path) -> None:
+    box = Outbox(scratch)
+    expired = box.submit("t.A", "old", unique="k", expires_ms=1)
+    fresh = box.submit("t.A", "new", unique="k")
+    box.sql("UPDATE hillock.outbox SET created_at = created_at - interval '1 minute'")
+    box.relay()
+    assert box.task_of(expired) != box.task_of(fresh), "the later row shares the task that expires"
+    equal(box.take("t.A", 1)[0]["payload"], b"new", "the payload")
 
 
 def overlapping_transactions_of_one_key_take_turns(scratch: pathlib.Path) -> None:
@@ -194,6 +233,51 @@ def a_long_outage_holds_only_the_rows_that_may_have_been_sent(scratch: pathlib.P
     box.ask("retry", "--state", "held")
     equal([task["payload"] for task in box.take("t.Ordered", 4)], [b"2", b"3", b"4", b"5"], "the ordering key")
     box.has_exactly("t.Work", 3000)
+
+
+def rows_behind_one_that_a_full_queue_refuses_are_not_held(scratch: pathlib.Path) -> None:
+    box = Outbox(scratch)
+    box.broker.run("queue", "create", "t.Full", "--length-max", "1")
+    box.broker.run("submit", "t.Full", "--payload", "1")
+    relay = box.relay().active()
+    box.broker.process.send_signal(signal.SIGSTOP)
+    box.fill("t.Full", 6, keys(1), first=2)
+    equal(box.claimed(), 5, "the claim")
+    relay.kill_group()
+    box.broker.process.send_signal(signal.SIGCONT)
+    box.relay().wait_for("QUEUE_FULL")
+    box.sql("UPDATE hillock.outbox SET doubt_until = doubt_until - interval '2 hours'")  # the queue stays full for this long
+    box.broker.run("queue", "set", "t.Full", "--length-max", "0")
+    box.reaches(waiting=0, held=0)
+    equal(box.has_exactly("t.Full", 6), [1, 2, 3, 4, 5, 6], "the order")
+
+
+def a_full_queue_clears_no_doubt_that_its_refusal_is_not_about(scratch: pathlib.Path) -> None:
+    """Plays two relays in SQL, because a real one cannot be stopped between a refusal and its record."""
+    box = Outbox(scratch)
+    first, second = box.submit("t.A", order_key="k"), box.submit("t.A", order_key="k")
+    steps = itertools.count(1)
+
+    def step(relay: str, action: str, *claim: str, **outcomes: dict[str, str]) -> None:
+        others = json.dumps({"failed": {}, "held": {}, "unknown": {}, "absent": {}, **outcomes})
+        box.sql(f"SET search_path = hillock; SELECT outbox_step('{relay}', {next(steps)}, 0, 0, 3600000, '{action}', '{others}',"
+                f" '{{{','.join(claim)}}}', NULL, NULL)")
+
+    def in_doubt() -> list[str]:
+        return box.sql("SELECT id FROM hillock.outbox WHERE doubt_since IS NOT NULL ORDER BY seq").split()
+
+    for relay in "frozen", "crashed":
+        step(relay, "renew")
+        step(relay, "claim", first, second)
+    step("frozen", "renew")
+    step("frozen", "settle", absent={first: "full"})
+    equal(in_doubt(), [first, second], "after a refusal from before the other relay's attempt")
+    step("frozen", "claim", first)
+    step("frozen", "settle", failed={first: "denied"})
+    box.ask("retry", first)
+    step("frozen", "claim", first)
+    step("frozen", "settle", absent={first: "full"})
+    equal(in_doubt(), [second], "after the refusal of a retried row, which the next row did not wait for")
 
 
 def an_own_key_is_trusted_only_for_its_own_window(scratch: pathlib.Path) -> None:
@@ -348,6 +432,13 @@ def a_wrong_schema_is_refused_and_no_password_is_shown(scratch: pathlib.Path) ->
     assert "hunter2" not in relay.text + pathlib.Path(f"/proc/{relay.process.pid}/cmdline").read_text()
 
 
+def notices_of_the_database_stay_out_of_the_log(scratch: pathlib.Path) -> None:
+    box = Outbox(scratch)
+    box.sql(f"ALTER DATABASE {box.name} SET client_min_messages = log; ALTER DATABASE {box.name} SET log_statement = 'all'")
+    done = box.broker.run("outbox", "ls", "--database", box.url, "--key", "private", status=None)
+    assert done.returncode == 0 and "private" not in done.stderr, done
+
+
 def only_the_relay_links_libpq(_: pathlib.Path) -> None:
     require_outbox()
     for name in "hillock", "hillockd", "hillock-outbox":
@@ -363,4 +454,8 @@ if __name__ == "__main__":
           a_frozen_relay_sends_nothing_when_it_wakes_after_the_window, a_long_outage_holds_only_the_rows_that_may_have_been_sent,
           an_own_key_is_trusted_only_for_its_own_window, outages_only_delay, missing_rights_set_a_row_aside_only_if_others_are_allowed,
           it_works_through_pgbouncer, another_store_is_refused_until_the_outbox_is_rebound, sent_rows_are_erased_and_pruned,
-          a_wrong_schema_is_refused_and_no_password_is_shown, only_the_relay_links_libpq])
+          a_wrong_schema_is_refused_and_no_password_is_shown, only_the_relay_links_libpq,
+          a_schema_in_which_every_role_can_create_functions_is_refused, it_works_in_a_database_that_publishes_all_tables,
+          it_works_in_a_database_that_is_not_utf8, an_expired_unique_row_does_not_absorb_a_later_one,
+          rows_behind_one_that_a_full_queue_refuses_are_not_held, a_full_queue_clears_no_doubt_that_its_refusal_is_not_about,
+          notices_of_the_database_stay_out_of_the_log])
