@@ -334,6 +334,18 @@ static enum err ask_task_unique(struct ask *a)
 	return ERR_OK;
 }
 
+static enum err ask_key_window(struct ask *a)
+{
+	const struct type *type = types_find(a->s->state.types, a->m->name);
+	const char *vnet = a->c->session->vnet;
+	const struct task_head head = { .type = a->m->name, .queue = type && a->m->target.len == 0 ? type_name(type) : a->m->target,
+					.vnet = span_str(strcmp(vnet, "default") == 0 ? NULL : vnet) };
+	if (!permit_submit(a->c->session, &head, a->text))
+		return fail(a, ERR_PERMISSION, a->text);
+	reply(a, &(struct msg_reply){ .count = tasks_key_window_ms(a->s->tasks, &head) });
+	return ERR_OK;
+}
+
 /* The history can have tasks of a queue that has been removed. */
 static enum err list_with_history(struct ask *a)
 {

@@ -363,6 +363,7 @@ var namesOfVerb = map[Verb]string{
 	VerbVnetShow:           "VNET_SHOW",
 	VerbQueuePauseKey:      "QUEUE_PAUSE_KEY",
 	VerbQueueResumeKey:     "QUEUE_RESUME_KEY",
+	VerbKeyWindow:          "KEY_WINDOW",
 	VerbBlobList:           "BLOB_LIST",
 	VerbBlobShow:           "BLOB_SHOW",
 	VerbBlobPin:            "BLOB_PIN",

@@ -391,6 +391,7 @@ const (
 	VerbVnetShow           Verb = 156
 	VerbQueuePauseKey      Verb = 157
 	VerbQueueResumeKey     Verb = 158
+	VerbKeyWindow          Verb = 159
 	VerbBlobList           Verb = 160
 	VerbBlobShow           Verb = 161
 	VerbBlobPin            Verb = 162

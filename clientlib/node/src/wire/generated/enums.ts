@@ -373,6 +373,7 @@ export const Verb = {
   VnetShow: 156,
   QueuePauseKey: 157,
   QueueResumeKey: 158,
+  KeyWindow: 159,
   BlobList: 160,
   BlobShow: 161,
   BlobPin: 162,
