@@ -21,6 +21,9 @@ NEEDS_NONE = {
     "backup": "copies a directory", "restore": "makes one out of a backup",
     "context ls": "reads a file of the user's", "context show": "the same", "context use": "the same", "context add": "the same",
     "context rm": "the same", "login": "gets a token from a provider: see long_single_sign_on.py", "logout": "deletes a file of the user's",
+    "outbox schema": "prints SQL", "outbox status": "asks only PostgreSQL", "outbox ls": "the same", "outbox retry": "the same",
+    "outbox erase": "the same", "outbox replay": "the same",
+    "outbox run": "needs PostgreSQL too: see scenarios_outbox_faults.py", "outbox rebind": "the same",
 }
 # Arguments of a run that is permitted; {0} is replaced. Each ends by itself. A set of exits: all of them mean that the broker was asked and let it.
 RUNS = {
@@ -36,7 +39,7 @@ RUNS = {
     "queue activity": ([], {0}), "queue demand": (["w.v1.A"], {0}), "queue keys": (["w.v1.A"], {0}),
     "queue limit": (["w.v1.A", "acme", "--weight", "2"], {0}), "queue unlimit": (["w.v1.A", "acme"], {0}),
     "queue pause-key": (["w.v1.A", "acme"], {0}), "queue resume-key": (["w.v1.A", "acme"], {0}),
-    "dlq rm": (["{task}", "--yes"], {5}),
+    "dlq rm": (["{task}", "--yes"], {5}), "task send": (["{task}", "topic"], {0}),
     "queue ls": ([], {0}), "queue show": (["w.v1.A"], {0}), "queue create": (["made"], {0}), "queue set": (["made", "--length-max", "7"], {0}),
     "queue peek": (["w.v1.A"], {0}), "queue purge": (["made", "--yes"], {0}), "queue pause": (["made"], {0}), "queue resume": (["made"], {0}),
     "queue bind": (["made", "w.v1.B"], {0}), "queue unbind": (["made", "w.v1.B"], {0}), "queue rm": (["made", "--yes"], {0}),

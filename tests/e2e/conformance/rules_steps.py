@@ -252,7 +252,8 @@ def a_worker_of_another_principal_finds_the_same_child(w: World, c: Client) -> N
 @rule("18.5", key_window="1s")
 def the_key_of_a_child_lasts_until_the_journal_has_the_child(w: World, c: Client) -> None:
     def children(worker, ref):
-        return [worker.put("child", parent=ref["task"], key=key) for key in (*(f"{0:016x}-{ref['task']}-{step}" for step in "ab"), "its own")]
+        prefix = f"{0:016x}-{ref['task']}-"
+        return [worker.put("child", parent=ref["task"], key=key) for key in (prefix + "a", prefix + "b", "its own")]
     worker, ref = running(w, c)
     first = children(worker, ref)
     same(code(record(worker, ref, step_entry("Child", "a", ref=first[0]))), "OK")

@@ -9,6 +9,7 @@ from typing import Any
 
 from broker import HILLOCK, Broker, Process, contains, equal, main, wait_until
 from cluster import Cluster
+from outbox import Outbox
 from rules import Client
 from rules_steps import STEPS, begin, record, suspend
 from step_entries import step_entry
@@ -34,6 +35,7 @@ LISTS = {
     "type ls": "NAME", f"type show typed.{FIRST}": "OF", "blob ls": "DIGEST", "cluster show": "NAME", "doctor": "CHECK", "stats": "NAME",
     "top --count 1 --every 50ms": "QUEUE", "context ls": "NAME", "principal ls": "NAME", "token ls": "TOKEN", "acl ls": "TARGET",
     "identity ls": "IDENTITY", f"submit lines.{FIRST} --file LINES --lines --wait": "LINE",
+    "outbox ls --state waiting --database OUTBOX": "ID",
 }
 NEVER_A_TABLE = {("ANSWER",)}  # `call` has this column only for JSON
 
@@ -117,6 +119,11 @@ def every_table_fits_its_terminal(scratch: pathlib.Path) -> None:
     try:
         broker = busy_broker(scratch)
         seen, words = set(NEVER_A_TABLE), {"LINES": scratch / "lines", "STEPPED": task_with_steps(broker)}
+        (scratch / "outbox").mkdir()
+        box = Outbox(scratch / "outbox")
+        for name in NAMES:
+            box.submit(name, key=name, order_key=name)
+        words["OUTBOX"] = box.url
         for command, title in LISTS.items():
             args = [words.get(word, word) for word in command.split()]
             piped = broker.run(*args, status=None).stdout.splitlines()
