@@ -342,6 +342,16 @@ int login_verbs(struct hlk *c, hlk_access_fn *each, void *ctx)
 	return admin_ask(c, &r, true, "acl test", take, &rows);
 }
 
+uint64_t login_store(const struct hlk *c)
+{
+	return c->session.store;
+}
+
+const char *login_vnet(const struct hlk *c)
+{
+	return c->vnet && c->vnet[0] ? c->vnet : "default";
+}
+
 int hlk_rule_test(struct hlk *c, const struct hlk_rule *question, hlk_access_fn *each, void *ctx)
 {
 	struct access_info a;

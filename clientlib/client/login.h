@@ -11,6 +11,8 @@ void login_renew(struct hlk *c);
 
 /* Gives one row whose `verbs` are those that the caller has on at least one name of its `vnet`. HLK_UNSUPPORTED before version 0.4.0. */
 int login_verbs(struct hlk *c, hlk_access_fn *each, void *ctx);
+uint64_t login_store(const struct hlk *c);   /* of the last connection */
+const char *login_vnet(const struct hlk *c); /* the one that the client asks for, or "default" */
 /* HLK_UNSUPPORTED if the connected broker would ignore a part of this request about principals, tokens or rules. */
 struct msg_request;
 int access_request_check(struct hlk *c, const struct msg_request *r);

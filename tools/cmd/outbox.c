@@ -36,8 +36,7 @@ static const struct option run_options[] = {
 	{ "keep-sent", OPTION_DURATION, 0, "D", "1d", 0, 3650 * 86400000ull,
 	  "Keep a sent row with its payload for this long, for hillock outbox replay. Only the id of a task with a retention stays longer" },
 	{ "key-window", OPTION_DURATION, 0, "D", "1h", 1000, 365 * 86400000ull,
-	  "Longest outage after which a row that may have been sent is safely sent again. The broker keeps a key for each row this long. "
-	  "If rows have keys of their own, do not exceed the broker's key_window" },
+	  "Longest outage after which a row that may have been sent is safely sent again. The broker keeps a key for each row this long" },
 	{ "log-format", OPTION_CHOICE, 0, "text|json", NULL, 0, 0,
 	  "Format of the log on standard error. json writes one object per line. Default: HILLOCK_LOG_FORMAT, else HILLOCKD_LOG_FORMAT, "
 	  "else text" },

@@ -16,10 +16,10 @@ bool batch_discover(struct database *db, struct lanes *lanes, char **snapshot)
 		return false;
 	struct reader news = { .rest = span_of(PQgetvalue(result, 0, 1), (size_t)PQgetlength(result, 0, 1)) };
 	while (news.rest.len > 0 && !news.failed) {
-		int64_t fields[4];
+		int64_t fields[5];
 		for (size_t i = 0; i < COUNT_OF(fields); i++)
 			fields[i] = (int64_t)be64toh(read_u64(&news));
-		lanes_add(lanes, fields[0], fields[1], fields[2], fields[3]);
+		lanes_add(lanes, fields[0], fields[1], fields[2], fields[3], (uint64_t)fields[4]);
 	}
 	free(*snapshot);
 	ENSURE((*snapshot = strdup(PQgetvalue(result, 0, 0))) != NULL);

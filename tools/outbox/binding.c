@@ -3,7 +3,6 @@
 
 #include <inttypes.h>
 
-#include "clientlib/client/client.h"
 #include "clientlib/client/login.h"
 
 enum { SCHEMA_VERSION = 1 };
@@ -18,8 +17,8 @@ static void take_verbs(const struct hlk_access_row *row, void *ctx)
 
 int binding_of_client(struct hlk *client, struct binding *out)
 {
-	(void)snprintf(out->store, sizeof out->store, "%016" PRIx64, client->session.store);
-	(void)snprintf(out->namespace, sizeof out->namespace, "%s", client->vnet && client->vnet[0] ? client->vnet : "default");
+	(void)snprintf(out->store, sizeof out->store, "%016" PRIx64, login_store(client));
+	(void)snprintf(out->namespace, sizeof out->namespace, "%s", login_vnet(client));
 	(void)snprintf(out->principal, sizeof out->principal, "%s", hlk_principal(client));
 	out->may_submit = !out->principal[0] || strcmp(out->principal, "local") == 0;
 	return out->may_submit ? HLK_OK : login_verbs(client, take_verbs, out);

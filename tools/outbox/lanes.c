@@ -2,7 +2,6 @@
 #include "lanes.h"
 
 enum {
-	QUEUE_SHIFT = 44,
 	PROBE_ROWS = 16, /* of a queue that refuses everything */
 	RETRY_MIN_MS = 20,
 	RETRY_MAX_MS = 1000,
@@ -25,9 +24,8 @@ static uint64_t lane_key(int64_t id)
 	return id ? (uint64_t)id : 2;
 }
 
-static struct lane_queue *queue_of(struct lanes *lanes, int64_t lane)
+static struct lane_queue *queue_of(struct lanes *lanes, uint64_t key)
 {
-	const uint64_t key = ((uint64_t)lane >> QUEUE_SHIFT) + 1;
 	struct lane_queue *q = ids_get(&lanes->queues, key);
 	if (q)
 		return q;
@@ -38,12 +36,12 @@ static struct lane_queue *queue_of(struct lanes *lanes, int64_t lane)
 	return q;
 }
 
-void lanes_add(struct lanes *lanes, int64_t id, int64_t low, int64_t high, int64_t count)
+void lanes_add(struct lanes *lanes, int64_t id, int64_t low, int64_t high, int64_t count, uint64_t queue)
 {
 	struct lane *lane = ids_get(&lanes->by_id, lane_key(id));
 	if (!lane) {
 		ENSURE((lane = malloc(sizeof *lane)) != NULL);
-		*lane = (struct lane){ .queue = queue_of(lanes, id), .id = id, .low = low, .high = high };
+		*lane = (struct lane){ .queue = queue_of(lanes, queue | 1), .id = id, .low = low, .high = high };
 		lane->queue->lane_count++;
 		ids_put(&lanes->by_id, lane_key(id), lane);
 		chain_append(&lane->queue->ready, &lane->node);

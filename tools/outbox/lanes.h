@@ -34,7 +34,8 @@ static inline bool lane_is_ordered(const struct lane *lane)
 	return lane->id & 1;
 }
 
-void lanes_add(struct lanes *lanes, int64_t id, int64_t low, int64_t high, int64_t count);
+/* `queue` is a hash. A lane with rows for several queues takes its turns with the first one. */
+void lanes_add(struct lanes *lanes, int64_t id, int64_t low, int64_t high, int64_t count, uint64_t queue);
 /* Fills lanes->round, with at most `depth` rows of an ordered lane. Call lanes_end_round or lanes_clear next. */
 void lanes_plan_round(struct lanes *lanes, uint32_t depth, int64_t now_ms);
 /* Forgets the lanes whose `low` has passed their `high`, and makes refused lanes wait. */

@@ -234,7 +234,7 @@ BEGIN
     WHEN length(convert_to(type, 'UTF8')) NOT BETWEEN 1 AND 255 THEN 'the type must have 1 to 255 bytes'
     WHEN coalesce(options ->> 'queue', '') = '' AND type !~ '^[A-Za-z0-9_-][A-Za-z0-9._-]*$'
       THEN format('invalid type "%s": use letters, digits, ".", "_" and "-", and do not start with a dot', type)
-    WHEN length(payload) > 512 * 1024 * 1024 THEN 'the payload is larger than 512 MiB'
+    WHEN length(payload) > 128 * 1024 * 1024 THEN 'the payload is larger than 128 MiB'
     WHEN options <> '{}' THEN outbox_mistake(options)
   END;
   IF mistake IS NOT NULL THEN
@@ -245,15 +245,14 @@ BEGIN
       'delay_ms', greatest(0, ceil(extract(epoch FROM (options ->> 'run_at')::timestamptz - called_at) * 1000))::bigint);
   END IF;
   queue := coalesce(nullif(options ->> 'queue', ''), type);
-  -- The high 20 bits of a lane stand for its queue. A lane is odd if its rows must reach the broker one after the other.
-  -- Other rows share a lane if the broker would make them wait for the same reasons.
-  lane := hashtextextended(current_schema() || ' ' || queue || CASE
+  -- A lane is odd if its rows must reach the broker one after the other. Other rows share a lane if the broker would make them wait for
+  -- the same reasons. An ordering key has one lane for all queues, because only the broker knows which queue a type is bound to.
+  lane := hashtextextended(current_schema() || CASE
     WHEN options ->> 'order_key' <> '' THEN ' order ' || (options ->> 'order_key')
-    WHEN options ->> 'latest' <> '' THEN ' latest ' || (options ->> 'latest')
-    WHEN options ->> 'debounce' <> '' THEN ' debounce ' || (options ->> 'debounce')
-    WHEN length(payload) > 16384 THEN ' large ' || type
-    ELSE ' small ' || type END, 0) & ((1::bigint << 44) - 2)
-    | (hashtextextended(queue, 0) << 44)
+    WHEN options ->> 'latest' <> '' THEN ' latest ' || queue || ' ' || (options ->> 'latest')
+    WHEN options ->> 'debounce' <> '' THEN ' debounce ' || queue || ' ' || (options ->> 'debounce')
+    WHEN length(payload) > 16384 THEN ' large ' || queue || ' ' || type
+    ELSE ' small ' || queue || ' ' || type END, 0) & -2
     | (concat(options ->> 'order_key', options ->> 'latest', options ->> 'debounce') <> '')::integer;
   IF options ->> 'order_key' <> '' THEN
     PERFORM outbox_lock_key(lane);
@@ -274,7 +273,8 @@ $$;
 -- The functions below are the relay's. They run with its rights and its search_path. They fix their plans, because the statistics of a
 -- table that is empty in one second and has a million rows in the next are always wrong.
 
--- The lanes of the rows that were committed after the snapshot `since`, or of all rows: lane, first seq, last seq and count, 8 bytes each.
+-- The lanes of the rows that were committed after the snapshot `since`, or of all rows. Each has five values of 8 bytes: lane, first seq,
+-- last seq, count, and a hash of the queue or type of one row.
 -- Sequence numbers cannot tell which rows are new, because transactions do not commit in their order.
 CREATE OR REPLACE FUNCTION outbox_news(since pg_snapshot, OUT snapshot text, OUT lanes bytea) LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan AS $$
@@ -284,13 +284,15 @@ DECLARE
 BEGIN
   snapshot := present;
   IF since IS NULL THEN
-    SELECT string_agg(int8send(lane) || int8send(low) || int8send(high) || int8send(n), '' ORDER BY low) INTO lanes
-    FROM (SELECT lane, min(seq) AS low, max(seq) AS high, count(*) AS n FROM outbox GROUP BY lane) l;
+    SELECT string_agg(int8send(lane) || int8send(low) || int8send(high) || int8send(n) || int8send(queue), '' ORDER BY low) INTO lanes
+    FROM (SELECT lane, min(seq) AS low, max(seq) AS high, count(*) AS n,
+                 min(hashtextextended(coalesce(nullif(options ->> 'queue', ''), type), 0)) AS queue FROM outbox GROUP BY lane) l;
   ELSE
-    SELECT string_agg(int8send(lane) || int8send(low) || int8send(high) || int8send(n), '' ORDER BY low) INTO lanes
-    FROM (SELECT lane, min(seq) AS low, max(seq) AS high, count(*) AS n
-          FROM (SELECT lane, seq FROM outbox WHERE xact >= pg_snapshot_xmax(since) AND xact < pg_snapshot_xmax(present)
-                UNION ALL SELECT lane, seq FROM outbox WHERE xact = ANY (ended)) r GROUP BY lane) l;
+    SELECT string_agg(int8send(lane) || int8send(low) || int8send(high) || int8send(n) || int8send(queue), '' ORDER BY low) INTO lanes
+    FROM (SELECT lane, min(seq) AS low, max(seq) AS high, count(*) AS n,
+                 min(hashtextextended(coalesce(nullif(options ->> 'queue', ''), type), 0)) AS queue
+          FROM (SELECT lane, seq, type, options FROM outbox WHERE xact >= pg_snapshot_xmax(since) AND xact < pg_snapshot_xmax(present)
+                UNION ALL SELECT lane, seq, type, options FROM outbox WHERE xact = ANY (ended)) r GROUP BY lane) l;
   END IF;
 END $$;
 

@@ -6,8 +6,8 @@
  * 3. A row is set aside only for a refusal that is about this row. Any other error makes it wait. */
 #include <poll.h>
 
+#include "clientlib/client/admin/ask.h"
 #include "clientlib/client/outcome.h"
-#include "clientlib/hillock_flow.h"
 #include "clock.h"
 #include "relay.h"
 #include "task_head.h"
@@ -68,25 +68,32 @@ static int64_t broker_window_ms(const struct relay *r)
 	return r->lease.window_ms + MIN_OF(r->lease.window_ms, 60000);
 }
 
-/* An application's key without a window has that of its queue, which can be shorter than the relay's. */
-static void apply_queue_windows(struct relay *r)
+static void take_window(struct hlk *c, const struct msg_reply *reply, void *window_ms)
+{
+	(void)c;
+	*(int64_t *)window_ms = (int64_t)reply->count;
+}
+
+/* An application's key without a window has that of its queue or of the broker, which can be shorter than the relay's. */
+static void apply_default_windows(struct relay *r)
 {
 	struct row_head h = { 0 };
 	struct hlk_error error;
-	struct hlk_setting window = { "dedup_window_ms", 0 };
-	char asked[256] = "";
+	int64_t window_ms = 0;
+	const struct lane *asked = NULL;
 	int code = HLK_OK;
-	for (uint32_t i = 0; i < r->batch->ready_count; i++) {
-		struct row *row = r->batch->in_order[i];
+	for (struct row *row = r->batch->rows; row < r->batch->rows + r->batch->count; row++) {
 		if (!row->in_doubt || !row_head_set(&h, row, 0, &error) || !h.own_key || h.own_window_ms)
 			continue;
-		if (strcmp(asked, h.queue) != 0 && code != HLK_TIMEOUT)
-			code = hlk_queue_get(r->client, h.queue, &window, 1);
-		(void)snprintf(asked, sizeof asked, "%s", h.queue);
-		if (code == HLK_OK && window.value > 0)
-			row->doubt_until = MIN_OF(row->doubt_until, row->doubt_since + window.value / 10 * 9);
-		else if (code != HLK_OK && code != HLK_NOT_FOUND && code != HLK_PERMISSION)
-			row_fail(row, ROW_REFUSED, "cannot read the dedup window of queue \"%s\" (%s)", asked, hlk_error_name(code));
+		const struct msg_request request = { .verb = VERB_KEY_WINDOW, .name = span_str(row->type), .target = span_str(h.queue) };
+		const bool is_known = row->lane == asked && !lane_is_ordered(asked); /* such a lane has one type and one queue */
+		if (!is_known && code != HLK_TIMEOUT)
+			code = admin_ask(r->client, &request, true, "key window", take_window, &window_ms);
+		asked = row->lane;
+		if (code == HLK_OK)
+			row->doubt_until = MIN_OF(row->doubt_until, row->doubt_since + window_ms / 10 * 9);
+		else if (code != HLK_PERMISSION) /* the submission would be refused in the same way */
+			row_fail(row, ROW_REFUSED, "cannot read the key window of type \"%s\" (%s)", row->type, hlk_error_name(code));
 	}
 	row_head_clear(&h);
 }
@@ -178,7 +185,7 @@ static uint32_t wave_size(const struct batch *batch)
 enum lease_answer sender_send(struct relay *r)
 {
 	enum lease_answer answer = LEASE_KEPT;
-	apply_queue_windows(r);
+	apply_default_windows(r);
 	hold_late_rows(r);
 	const int64_t begun = boot_ms();
 	const uint32_t first = wave_size(r->batch);

@@ -51,16 +51,17 @@ static struct hlk_submit_options options_of(const json_t *o)
  * task does. It gets a delay, so that no worker receives it in its last millisecond. */
 static void subtract_age(struct hlk_submit_options *o, uint64_t age_ms)
 {
-	enum { LATE_DELAY_MS = 60000, DEBOUNCE_MAX_MS = 60000 };
+	enum { LATE_DELAY_MS = 60000 };
 	const bool late = (o->expires_ms && o->expires_ms <= age_ms) || (o->close_ms && o->close_ms <= age_ms);
 	if (late) /* a later row would join this task, and expire with it */
 		o->unique = NULL;
-	if (o->debounce && !o->debounce_max_ms) /* the broker's default, which must not shrink with the delay */
-		o->debounce_max_ms = MAX_OF(10 * o->delay_ms, (uint64_t)DEBOUNCE_MAX_MS);
 	o->expires_ms -= o->expires_ms ? MIN_OF(age_ms, o->expires_ms - 1) : 0;
 	o->close_ms -= o->close_ms ? MIN_OF(age_ms, o->close_ms - 1) : 0;
-	o->delay_ms = late ? LATE_DELAY_MS : o->delay_ms > age_ms ? o->delay_ms - age_ms : o->debounce != NULL;
-	if (o->debounce)
+	if (late)
+		o->delay_ms = LATE_DELAY_MS;
+	else if (!o->debounce) /* the quiet time stays whole, so that rows which have waited together still become one task */
+		o->delay_ms -= MIN_OF(age_ms, o->delay_ms);
+	if (o->debounce_max_ms)
 		o->debounce_max_ms = MAX_OF(o->debounce_max_ms, o->delay_ms);
 }
 
@@ -83,7 +84,7 @@ bool row_head_set(struct row_head *h, const struct row *row, int64_t window_ms, 
 		headers[o.header_count++] = (struct hlk_header){ json_object_iter_key(at), cli_text(given, json_object_iter_key(at)) };
 	h->own_key = text_of(h->options, "key");
 	h->own_window_ms = o.key_window_ms;
-	h->queue = o.queue ? o.queue : o.type;
+	h->queue = o.queue;
 	if (!h->own_key)
 		o.key_window_ms = (uint64_t)window_ms;
 	const bool timed = o.delay_ms || o.expires_ms || o.close_ms;

@@ -29,16 +29,18 @@ static bool wait_or_stop(void *ctx, int fd, short events, int timeout_ms)
 static bool prune(struct upkeep *u, bool *more)
 {
 	static const char sql[] =
-		"WITH gone AS (DELETE FROM outbox_sent WHERE ctid = ANY (ARRAY("
-		"    SELECT ctid FROM outbox_sent WHERE sent_at < now() - $1::bigint * interval '1 ms'"
-		"    ORDER BY sent_at LIMIT 10000 FOR UPDATE SKIP LOCKED)) RETURNING id, task, sent_at, options),"
+		"WITH old AS (SELECT ctid AS tid, length(payload) AS size FROM outbox_sent WHERE sent_at < now() - $1::bigint * interval '1 ms'"
+		"    ORDER BY sent_at LIMIT 10000 FOR UPDATE SKIP LOCKED),"
+		" gone AS (DELETE FROM outbox_sent WHERE ctid = ANY (ARRAY(" /* at most 256 MiB, which fits into the timeout */
+		"    SELECT tid FROM (SELECT tid, sum(size) OVER (ROWS UNBOUNDED PRECEDING) AS bytes FROM old) o WHERE bytes <= 1 << 28))"
+		"    RETURNING id, task, sent_at, options),"
 		" kept AS (INSERT INTO outbox_receipts SELECT id, task, sent_at + interval '1 day' + interval '1 ms' *"
 		"    ((options -> 'retention_ms')::float8 + coalesce((options -> 'delay_ms')::float8, 0))"
 		"    FROM gone WHERE options -> 'retention_ms' > '0' AND sent_at >= (SELECT moved_at FROM outbox_meta) ON CONFLICT DO NOTHING),"
 		" expired AS (DELETE FROM outbox_receipts WHERE ctid = ANY (ARRAY("
 		"    SELECT ctid FROM outbox_receipts WHERE keep_until < now() ORDER BY keep_until LIMIT 10000 FOR UPDATE SKIP LOCKED))"
 		"    RETURNING id)"
-		" SELECT greatest((SELECT count(*) FROM gone), (SELECT count(*) FROM expired)) / 10000";
+		" SELECT greatest((SELECT greatest(count(*) / 10000, sum(size) >> 28) FROM old), (SELECT count(*) / 10000 FROM expired))";
 	char keep[24];
 	(void)snprintf(keep, sizeof keep, "%" PRId64, u->keep_sent_ms);
 	PGresult *result = binding_check(&u->db, NULL) ? database_run(&u->db, sql, 1, (const char *const[]){ keep }) : NULL;

@@ -113,14 +113,12 @@ def times_count_from_the_call(scratch: pathlib.Path) -> None:
     box = Outbox(scratch)
     due, later = box.submit("t.Due", delay_ms=3600000), box.submit("t.Later", delay_ms=3 * 3600000)
     late = [box.submit("t.Late", expires_ms=60000), box.submit("t.Late", close_ms=60000)]
-    box.submit("t.Quiet", debounce="k", delay_ms=60000)
     box.sql("UPDATE hillock.outbox SET created_at = created_at - interval '2 hours'")
     box.broker.worker("t.Late", f"touch {scratch}/ran")
     box.relay()
     equal([box.broker.ask("task", "show", box.task_of(row))["state"] for row in (due, later)], ["ready", "scheduled"], "the states")
     for row in late:
         wait_until(lambda row=row: box.broker.ask("task", "show", box.task_of(row))["state"] not in ("scheduled", "ready"), "its end")
-    box.take("t.Quiet", 1)
     assert not (scratch / "ran").exists(), "a task ran after its expiry"
 
 
@@ -140,7 +138,7 @@ def overlapping_transactions_of_one_key_take_turns(scratch: pathlib.Path) -> Non
     first = box.session("BEGIN; SELECT hillock.submit('t.A', '1', '{\"order_key\": \"k\"}')")
     second = Process([box.server.bin / "psql", box.url, "-c", "SELECT hillock.submit('t.A', '3', '{\"order_key\": \"k\"}')"])
     wait_until(lambda: box.sql("SELECT 1 FROM pg_locks WHERE NOT granted"), "the second transaction waits")
-    box.task_of(box.submit("t.B", order_key="k"))
+    box.task_of(box.submit("t.B", order_key="other"))
     first.communicate("SELECT hillock.submit('t.A', '2', '{\"order_key\": \"k\"}'); COMMIT")
     equal(second.end(), 0, "the second transaction")
     equal(box.has_exactly("t.A", 3), [1, 2, 3], "the order")
@@ -153,7 +151,7 @@ def a_full_queue_keeps_its_order_and_stops_no_other(scratch: pathlib.Path) -> No
     for queue in "t.Full", "t.Stuck":
         box.broker.run("queue", "create", queue, "--length-max", "7")
     box.fill("t.Stuck", 5000)
-    box.fill("t.Stuck", 5000, keys(5000))
+    box.fill("t.Stuck", 5000, "jsonb_build_object('order_key', 'stuck' || n)")
     box.fill("t.Full", 120, keys(4))
     relay = box.relay()
     relay.wait_for("QUEUE_FULL")
@@ -278,6 +276,45 @@ def a_full_queue_clears_no_doubt_that_its_refusal_is_not_about(scratch: pathlib.
     step("frozen", "claim", first)
     step("frozen", "settle", absent={first: "full"})
     equal(in_doubt(), [second], "after the refusal of a retried row, which the next row did not wait for")
+
+
+def debounced_rows_that_have_waited_become_one_task(scratch: pathlib.Path) -> None:
+    box = Outbox(scratch)
+    box.fill("t.A", 20, """'{"debounce": "k", "delay_ms": 600000}'""")
+    box.sql("UPDATE hillock.outbox SET created_at = created_at - interval '1 hour'")
+    box.relay()
+    box.reaches(waiting=0)
+    queue = box.broker.ask("queue", "show", "t.A")
+    equal([queue["scheduled"], queue["ready"]], [1, 0], "scheduled and ready tasks")
+
+
+def types_that_share_a_queue_keep_the_order_of_a_key(scratch: pathlib.Path) -> None:
+    box = Outbox(scratch)
+    box.broker.run("queue", "create", "t.A")
+    box.broker.run("queue", "bind", "t.A", "shop.*")
+    box.sql("""SELECT hillock.submit(CASE WHEN n < 90 THEN 'shop.Made' WHEN n < 95 THEN 'shop.Paid' ELSE 'other' END, n::text::bytea,
+        jsonb_build_object('order_key', 'k', 'queue', CASE WHEN n < 95 THEN '' ELSE 't.A' END)) FROM generate_series(1, 100) n""")
+    box.relay()
+    box.reaches(waiting=0)
+    equal(box.sql("SELECT bool_and(place = seq) FROM (SELECT seq, rank() OVER (ORDER BY task) AS place FROM hillock.outbox_sent) r"), "t",
+          "the tasks are in the order of the rows")
+
+
+def an_own_key_is_not_trusted_beyond_the_window_of_the_broker_or_of_a_bound_queue(scratch: pathlib.Path) -> None:
+    box = Outbox(scratch, key_window="1s")
+    for queue, window in ("Long", "1h"), ("Short", "1s"):
+        box.broker.run("queue", "create", queue, "--dedup-window", window)
+        box.broker.run("queue", "bind", queue, f"{queue}.*")
+    relay = box.relay().active()
+    box.broker.process.send_signal(signal.SIGSTOP)
+    rows = box.sql("""SELECT hillock.submit(type, '', '{"key": "a"}') FROM unnest('{t.A,Long.A,Short.A}'::text[]) type""").split()
+    equal(box.claimed(), 3, "the claim")
+    relay.kill_group()
+    box.broker.process.send_signal(signal.SIGCONT)
+    time.sleep(1.1)
+    box.relay()
+    box.reaches(waiting=0)
+    equal([box.status(row)[0] for row in rows], ["held", "sent", "held"], "the states")
 
 
 def an_own_key_is_trusted_only_for_its_own_window(scratch: pathlib.Path) -> None:
@@ -458,4 +495,6 @@ if __name__ == "__main__":
           a_schema_in_which_every_role_can_create_functions_is_refused, it_works_in_a_database_that_publishes_all_tables,
           it_works_in_a_database_that_is_not_utf8, an_expired_unique_row_does_not_absorb_a_later_one,
           rows_behind_one_that_a_full_queue_refuses_are_not_held, a_full_queue_clears_no_doubt_that_its_refusal_is_not_about,
-          notices_of_the_database_stay_out_of_the_log])
+          notices_of_the_database_stay_out_of_the_log, types_that_share_a_queue_keep_the_order_of_a_key,
+          debounced_rows_that_have_waited_become_one_task,
+          an_own_key_is_not_trusted_beyond_the_window_of_the_broker_or_of_a_bound_queue])
