@@ -15,7 +15,8 @@ from toolchains import CACHE
 
 OLDEST, NEWEST = "3.9", "3.14"
 PACKAGES = ("pandas", "pydantic", "freezegun", "hypothesis", "fastapi", "httpx")
-PROGRAMS = ("scenarios_py_libraries", "scenarios_py_values", "scenarios_functions", "scenarios_py_hooks", "scenarios_py_processes")
+PROGRAMS = ("scenarios_py_libraries", "scenarios_py_values", "scenarios_functions", "scenarios_py_hooks", "scenarios_py_processes",
+            "scenarios_py_steps_branches")
 
 
 def interpreter(version):

@@ -4,10 +4,14 @@ Usage: run.py scenarios_py_steps_branches BUILD_DIR [TEST...]"""
 
 import asyncio
 import concurrent.futures
+import importlib.util
+import sys
 import threading
 import time
+import weakref
+from unittest import mock
 
-from broker import equal, main, wait_until
+from broker import Skip, equal, main, wait_until
 from package import hillock
 from step_support import DAY, journal, on_broker, suspended_in
 
@@ -120,5 +124,103 @@ def a_wait_that_a_replay_has_not_reached_still_wakes_the_task(app, _):
         assert task.show().deliveries < 8, task.show()
 
 
+@on_broker
+def the_task_group_of_anyio_lets_the_task_suspend(app, _):
+    if not importlib.util.find_spec("anyio"):
+        raise Skip("anyio is not installed")
+
+    @app.register
+    async def grouped(ctx: Context):
+        async def receive(name):
+            await ctx.step.receive(name)
+        async with importlib.import_module("anyio").create_task_group() as group:
+            group.start_soon(receive, "a")
+            group.start_soon(receive, "b")
+    with app:
+        suspended_in(task := grouped.submit(), "b")
+        equal(task.show().deliveries, 1, "the deliveries")
+
+
+LIBRARY = """
+import asyncio
+
+async def keep_alive():
+    while True:
+        await asyncio.sleep(1)
+
+async def fetch(seconds):
+    await asyncio.sleep(seconds)
+
+def connect():
+    return [asyncio.ensure_future(work) for work in (keep_alive(), take(asyncio.Queue()))]
+
+async def take(queue):
+    await queue.get()
+"""
+
+
+@on_broker
+def the_background_tasks_of_a_library_are_no_branches(app, _):
+    library = {"__name__": "pool"}
+    exec(compile(LIBRARY, "/venv/site-packages/pool.py", "exec"), library)
+
+    @app.register
+    async def connected(ctx: Context):
+        async def branch():
+            await asyncio.ensure_future(library["fetch"](SLOW))
+            await ctx.step.receive("go")
+        connection = library["connect"]()
+        try:
+            await asyncio.gather(ctx.step.sleep("rest", DAY), branch())
+        finally:
+            for task in connection:
+                task.cancel()
+    with app:
+        suspended_in(task := connected.submit(), "go")
+        equal(task.show().deliveries, 1, "the deliveries")
+
+
+@on_broker
+def other_threads_are_neither_disturbed_nor_awaited(app, _):
+    touched, ended = [], threading.Event()
+
+    class Lazy:
+        """As `request.user` in Django, which runs a query for this."""
+        __class__ = property(touched.append)
+
+    def use_a_pool(*_):
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            while not ended.is_set():
+                pool.submit(sum, range(10_000)).result()
+
+    @app.register
+    def plain(ctx: Context):
+        ctx.step.receive("go")
+    for _ in range(8):
+        threading.Thread(target=use_a_pool, args=(Lazy(), weakref.proxy(Lazy()))).start()
+    try:
+        with app:
+            suspended_in(task := plain.submit(), "go")
+            equal((task.show().deliveries, len(touched)), (1, 0), "the deliveries, and the uses of another thread's argument")
+    finally:
+        ended.set()
+
+
+@on_broker
+def tasks_that_suspend_together_share_the_search_for_branches(app, _):
+    together = threading.Barrier(count := 100)
+
+    @app.register(concurrency=count)
+    def plain(ctx: Context):
+        ctx.step.run("meet", together.wait)
+        ctx.step.receive("go")
+    with app, mock.patch("sys._current_frames", wraps=sys._current_frames) as search:
+        for task in [plain.submit() for _ in range(count)]:
+            suspended_in(task, "go")
+        assert search.call_count < count, search.call_count
+
+
 main([a_slow_branch_reaches_its_step_and_is_woken_for_it, branches_that_wait_for_each_other_let_the_task_suspend,
-      a_wait_that_a_replay_has_not_reached_still_wakes_the_task])
+      a_wait_that_a_replay_has_not_reached_still_wakes_the_task, the_task_group_of_anyio_lets_the_task_suspend,
+      the_background_tasks_of_a_library_are_no_branches, other_threads_are_neither_disturbed_nor_awaited,
+      tasks_that_suspend_together_share_the_search_for_branches])

@@ -2,7 +2,8 @@
 
 1. The branches are the asyncio tasks that have inherited the handler's context, and the threads whose variables refer to the job.
 2. A branch that only waits for other branches is idle, because those are examined too.
-3. Python has no public interface for what a task or a thread waits for, so this reads frames. Anything unknown counts as work."""
+3. Python has no public interface for what a task or a thread waits for, so this reads frames. Anything unknown counts as work.
+4. Listing all tasks and threads is slow in a large worker, so one search serves all deliveries that have asked since the last one."""
 
 from __future__ import annotations
 
@@ -14,11 +15,12 @@ import gc
 import itertools
 import sys
 import threading
+import weakref
 from collections.abc import Callable, Collection, Iterator
 from types import CellType, FrameType, FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from .._loop import Loop
+from .._loop import Loop, resolve
 from .._waits import RUNNING
 
 if TYPE_CHECKING:
@@ -27,8 +29,10 @@ if TYPE_CHECKING:
 IDLE, UNSURE, BUSY = range(3)  # UNSURE: it waits for a lock, an event or a queue, which may depend on a step or not
 INSIDE: contextvars.ContextVar[tuple[object, str] | None] = contextvars.ContextVar("hillock_step", default=None)  # the Steps and the name
 LIBRARY = __name__.partition(".")[0]
-WAITING = ("threading", "queue", "concurrent.futures._base", "concurrent.futures.thread")
-CALL = ("_target", "_args", "_kwargs", "fn", "args", "kwargs")  # the attributes of a Thread, and of the work of an executor
+EXECUTOR = "concurrent.futures.thread"
+WAITING = ("threading", "queue", "concurrent.futures._base", EXECUTOR)
+JOINING = ("asyncio.tasks", "asyncio.taskgroups", "anyio._backends._asyncio")
+CALL = ("_target", "_args", "_kwargs", "fn", "args", "kwargs", "task")  # the attributes of a Thread, and of the work of an executor
 JOINABLE = (asyncio.Future, concurrent.futures.Future, threading.Thread)
 
 
@@ -41,8 +45,12 @@ def _module(frame: FrameType) -> str:
     return str(frame.f_globals.get("__name__"))
 
 
+def _package(frame: FrameType) -> str:
+    return _module(frame).partition(".")[0]
+
+
 def _is_application(frame: FrameType) -> bool:
-    return _module(frame).partition(".")[0] not in (LIBRARY, "asyncio", "threading", "concurrent")
+    return _package(frame) not in (LIBRARY, "asyncio", "threading", "concurrent")
 
 
 def _stack(frame: FrameType | None) -> Iterator[FrameType]:
@@ -69,19 +77,33 @@ def _context(task: asyncio.Task[Any]) -> contextvars.Context:
 
 
 def _parts(values: list[Any], depth: int = 5) -> list[Any]:
-    """The values, and what those contain that make up a call."""
-    inner = [part for value in values if isinstance(value, (tuple, dict, CellType, MethodType, functools.partial))
+    """The values, and what those contain that make up a call. It avoids `isinstance`, which would evaluate a lazy object."""
+    inner = [part for value in values if issubclass(type(value), (tuple, dict, CellType, MethodType, functools.partial))
              for part in gc.get_referents(value)[:20]]
-    inner += [cell for value in values if isinstance(value, FunctionType) for cell in value.__closure__ or ()]
+    inner += [cell for value in values if type(value) is FunctionType for cell in value.__closure__ or ()]
     return values + (_parts(inner, depth - 1) if inner and depth else [])
 
 
-def _takes_work(stack: list[FrameType]) -> bool:
-    """True for the moment in which a thread of an executor is about to begin some work, which may be a branch."""
-    if not stack or (_module(stack[0]), stack[0].f_code.co_name) != ("concurrent.futures.thread", "_worker"):
-        return False
+def _calls(holders: list[Any]) -> list[Any]:
+    return _parts([getattr(holder, name, None) for holder in holders for name in CALL])
+
+
+def _variables(frame: FrameType) -> list[Any]:
+    """What the frame has in its variables, or in the call that it is about to make."""
+    if _is_application(frame):
+        return list(frame.f_locals.values()) if frame.f_code.co_name != "<module>" else []
+    if _module(frame) in ("threading", EXECUTOR) and frame.f_code.co_name in ("run", "_bootstrap_inner"):
+        return _calls([frame.f_locals.get("self")])
+    return []
+
+
+def _next_work(stack: list[FrameType]) -> list[Any]:
+    """The same for the work that a free thread of an executor is about to begin. Before Python 3.13, its queue holds a list."""
+    if not stack or (_module(stack[0]), stack[0].f_code.co_name) != (EXECUTOR, "_worker"):
+        return []
     variables = stack[0].f_locals
-    return bool(variables.get("work_item")) or not variables["work_queue"].empty()
+    queued = [item for part in gc.get_referents(variables["work_queue"]) for item in (part if type(part) is list else [part])]
+    return _calls([variables.get("work_item"), *filter(None, queued)][:20])
 
 
 def _joined(frame: FrameType) -> list[Any]:
@@ -107,7 +129,7 @@ class Branches:
     def __init__(self, job: Context) -> None:
         self.job = job
         self.threads: dict[int, Loop | None] = {}  # those that have taken steps, each with the loop that it runs
-        self.tasks: set[asyncio.Task[Any]] = set()
+        self.packages = {_package(frame) for frame in _stack(sys._getframe())}  # they include that of the handler
 
     def enter(self) -> object:
         """Notes that the caller takes a step, and returns its task or thread."""
@@ -119,58 +141,38 @@ class Branches:
         loops = {*list(self.threads.values()), self.job._running and self.job._running.get_loop()}
         return [loop for loop in loops if loop and loop.is_running()]
 
-    def examine(self, in_steps: Collection[object]) -> Finding:
+    async def examine(self, in_steps: Collection[object]) -> Finding:
         """Returns the busiest branch."""
-        try:
-            return self.search(in_steps)
-        except (LookupError, ValueError, RuntimeError):  # a frame has changed meanwhile, or this Python has other internals
-            return Finding(UNSURE)
-
-    def search(self, in_steps: Collection[object]) -> Finding:
-        """Listing the tasks is slow in a large worker, so that is skipped while a known one is busy."""
-        self.tasks = {task for task in self.tasks if not task.done()}
-        for task in self.tasks.difference(in_steps):
-            if self.of_task(task, lambda one: isinstance(one, (asyncio.Task, concurrent.futures.Future))) == BUSY:
-                return Finding(BUSY, task.get_name())
-        self.tasks = {task for loop in self.loops() for task in asyncio.all_tasks(loop) if self.owns(task)}
-        return self.busiest(in_steps)
+        loop = asyncio.get_running_loop()
+        if loop not in _questions:
+            loop.call_soon(_answer_questions, loop, context=contextvars.Context())
+        _questions.setdefault(loop, []).append(question := Question(self, in_steps, loop.create_future(), set(), {}))
+        return await question.answer
 
     def owns(self, task: asyncio.Task[Any]) -> bool:
-        """A task of this library is no branch. Nor is one that the function of a step has started, such as for a connection pool."""
-        if (context := _context(task)).get(RUNNING) is not self.job or context.get(INSIDE) is not None:
-            return False
+        """For a task with the job's context. It is no branch if it runs only an installed library, such as for a connection."""
         frames = _awaits(task)
-        return any(map(_is_application, frames)) or all(_module(frame).startswith("asyncio.") for frame in frames)
+        return all(_module(frame).startswith("asyncio.") for frame in frames) or any(
+            "-packages" not in frame.f_code.co_filename or _package(frame) in self.packages
+            or any(value is self.job or value is self.job._steps for value in _variables(frame))
+            for frame in frames if _is_application(frame))
 
-    def busiest(self, in_steps: Collection[object]) -> Finding:
-        stacks = self.stacks(in_steps)
-        futures = [getattr(frame.f_locals.get("self"), "future", None) for stack in stacks.values() for frame in stack
-                   if _module(frame) == "concurrent.futures.thread"]
-        own = {*in_steps, *self.tasks, *stacks, *futures}.__contains__
-        found = [Finding(self.of_task(task, own), task.get_name()) for task in self.tasks if task not in in_steps]
-        found += [Finding(self.of_thread(stack, own), thread.name) for thread, stack in stacks.items() if thread not in in_steps]
+
+class Question(NamedTuple):
+    """What `_search` finds out for one delivery."""
+    branches: Branches
+    in_steps: Collection[object]
+    answer: asyncio.Future[Finding]
+    tasks: set[asyncio.Task[Any]]
+    stacks: dict[threading.Thread, list[FrameType]]
+
+    def busiest(self) -> Finding:
+        futures = [getattr(frame.f_locals.get("self"), "future", None) for stack in self.stacks.values() for frame in stack
+                   if _module(frame) == EXECUTOR]
+        own = {*self.in_steps, *self.tasks, *self.stacks, *futures}.__contains__
+        found = [Finding(self.of_task(task, own), task.get_name()) for task in self.tasks if task not in self.in_steps]
+        found += [Finding(self.of_thread(stack, own), thread.name) for thread, stack in self.stacks.items() if thread not in self.in_steps]
         return max(found, default=Finding())
-
-    def stacks(self, in_steps: Collection[object]) -> dict[threading.Thread, list[FrameType]]:
-        """Of the branches that are threads. One that runs a loop is represented by its tasks."""
-        frames, loops, stacks = sys._current_frames(), self.loops(), {}
-        frames.pop(threading.get_ident(), None)
-        for thread in threading.enumerate():
-            stack = list(_stack(frames.get(thread.ident or 0)))
-            runs_loop = self.threads.get(thread.ident or 0) in loops
-            if thread in in_steps or (not runs_loop and (_takes_work(stack) or any(map(self.refers, stack)))):
-                stacks[thread] = stack
-        return stacks
-
-    def refers(self, frame: FrameType) -> bool:
-        """True if the frame has the job in a variable, or is about to call a function that has it."""
-        if _is_application(frame):
-            values = list(frame.f_locals.values()) if frame.f_code.co_name != "<module>" else []
-        elif _module(frame) in WAITING and frame.f_code.co_name in ("run", "_bootstrap_inner"):
-            values = _parts([getattr(frame.f_locals.get("self"), name, None) for name in CALL])
-        else:
-            return False
-        return any(value is self.job or value is self.job._steps for value in values)
 
     def of_task(self, task: asyncio.Task[Any], own: Callable[[object], bool]) -> int:
         if not (waiter := getattr(task, "_fut_waiter", None)) or waiter.done():
@@ -178,7 +180,7 @@ class Branches:
         frames = _awaits(task)[-1:]
         if any(_module(frame) in ("asyncio.locks", "asyncio.queues") for frame in frames):
             return UNSURE
-        joined = [one for frame in frames if _module(frame) in ("asyncio.tasks", "asyncio.taskgroups") for one in _joined(frame)]
+        joined = [one for frame in frames if _module(frame) in JOINING for one in _joined(frame)]
         return self.of_join([source for one in joined or [waiter] for source in _sources(one)], own)
 
     def of_thread(self, stack: list[FrameType], own: Callable[[object], bool]) -> int:
@@ -194,3 +196,42 @@ class Branches:
         if foreign and all(isinstance(one, concurrent.futures.Future) and not one.running() for one in foreign):
             return UNSURE  # the executor has no free thread, and the waiting steps may be the reason
         return BUSY if foreign or not unfinished else IDLE
+
+
+_questions: weakref.WeakKeyDictionary[Loop, list[Question]] = weakref.WeakKeyDictionary()  # by the loop that has a search scheduled
+
+
+def _search(questions: list[Question]) -> None:
+    """Fills in their tasks and stacks. A task that the function of a step has started is no branch, and nor is a thread with a loop."""
+    by_id = {id(one): question for question in questions for one in (question.branches.job, question.branches.job._steps)}
+    loops = {loop for question in questions for loop in question.branches.loops()}
+    for task in [task for loop in loops for task in asyncio.all_tasks(loop)]:
+        context = _context(task)
+        if (question := by_id.get(id(context.get(RUNNING)))) and context.get(INSIDE) is None and question.branches.owns(task):
+            question.tasks.add(task)
+    frames = sys._current_frames()
+    frames.pop(threading.get_ident(), None)
+    in_steps = {branch: question for question in questions for branch in question.in_steps}
+    for thread in threading.enumerate():
+        stack = list(_stack(frames.get(thread.ident or 0)))
+        if question := in_steps.get(thread):
+            question.stacks[thread] = stack
+            continue
+        for value in itertools.chain(_next_work(stack), *map(_variables, stack)):
+            if (question := by_id.get(id(value))) and question.branches.threads.get(thread.ident or 0) not in loops:
+                question.stacks[thread] = stack
+
+
+def _answer_questions(loop: Loop) -> None:
+    """The pause after a search is four times as long as the search, up to half a second."""
+    if not (questions := _questions.pop(loop)):
+        return
+    began, _questions[loop] = loop.time(), []
+    try:
+        _search(questions)
+        findings = [question.busiest() for question in questions]
+    except Exception:  # a frame has changed meanwhile, or this Python has other internals
+        findings = [Finding(UNSURE)] * len(questions)
+    for question, finding in zip(questions, findings):
+        resolve(question.answer, finding)
+    loop.call_later(min(4 * (loop.time() - began), 0.5), _answer_questions, loop)

@@ -251,7 +251,11 @@ class Replay:
                     quiet = 0
                     await self.rest(next_read - self.loop.time())
                 elif await self.stays_quiet(pause) and self.may_suspend():
-                    self.suspend_if_idle(quiet := quiet + pause)
+                    before, asked = self.activity, self.loop.time()
+                    finding = await self.branches.examine(set(self.active.copy().values()))
+                    quiet = quiet + pause + self.loop.time() - asked if self.activity == before and self.may_suspend() else 0
+                    if quiet:
+                        self.suspend_if_idle(quiet, *finding)
                 else:
                     quiet = 0
                 if self.waits and self.loop.time() >= next_read:
@@ -259,9 +263,8 @@ class Replay:
                     next_read = self.loop.time() + POLL
         self.wake_all()
 
-    def suspend_if_idle(self, quiet: float) -> None:
+    def suspend_if_idle(self, quiet: float, state: int, branch: str) -> None:
         """If the handler may have more to do, the task is delivered again after a pause that doubles, and then gets more time."""
-        before, (state, branch) = self.activity, self.branches.examine(set(self.active.copy().values()))
         if state == BUSY:
             if quiet >= WARN_AFTER and not self.warned:
                 self.warned = True
@@ -274,8 +277,7 @@ class Replay:
                 return
             if not self.is_mock or PATIENCE * growth < PATIENCE_MAX:
                 again = min(growth / 2, DAY)
-        if self.activity == before:
-            self.suspend([*self.waits.values(), *unreached], again)
+        self.suspend([*self.waits.values(), *unreached], again)
 
     def suspend(self, waits: list[Wait], longest: float) -> None:
         self.lease.check()
