@@ -13,6 +13,7 @@ import type { Handler } from "../worker/types.js";
 import { entryOf, NO_DEADLINE, type Entry, type Suspension } from "./entries.js";
 import { Replay, type StepHost } from "./replay.js";
 import { encodeMessage } from "./requests.js";
+import type { LateBranch } from "./scheduler.js";
 import type { SendOptions } from "./types.js";
 
 type AnyHandler = Handler<unknown, unknown, unknown>;
@@ -60,7 +61,7 @@ class MemoryTask implements TestTask {
   suspension: Suspension | undefined;
   readonly #entries: Entry[] = [];
   readonly #messageKeys = new Set<string>();
-  readonly #lateTasks = new Map<string, number>();
+  readonly #lateTasks = new Map<string, LateBranch>();
   #arrivals = 0;
 
   constructor(

@@ -138,7 +138,7 @@ export class Replay {
       refusal.catch(() => undefined);
       return refusal;
     }
-    if (this.#scheduler.closed && this.#mayGoOn(name, this.#journal.history.steps.get(name))) this.#scheduler.noteStep(name);
+    this.#scheduler.noteStep(name, () => this.#mayGoOn(name, this.#journal.history.steps.get(name)));
     return this.#scheduler.track(async () => {
       let work;
       try {

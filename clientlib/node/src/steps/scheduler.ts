@@ -20,6 +20,12 @@ const PATIENCE_MAX_MS = 8000;
 const RECHECK_MAX_MS = 86_400_000;
 const LATE_TASKS_MAX = 10_000;
 
+/** The step that a branch was late for, and the milliseconds that the branch took. */
+export interface LateBranch {
+  step: string;
+  took: number;
+}
+
 export interface SchedulerHost {
   /** A wait with fewer milliseconds left stays in the worker. */
   readonly shortWait: number;
@@ -29,8 +35,8 @@ export interface SchedulerHost {
   readonly attempt: number;
   /** Its time limit in milliseconds, or Infinity. */
   readonly timeLimit: number;
-  /** By `keyPrefix`: how long a late branch of the task took. Losing an entry costs a replay. */
-  readonly lateTasks: Map<string, number>;
+  /** By `keyPrefix`. Losing an entry costs a replay. */
+  readonly lateTasks: Map<string, LateBranch>;
   now(): number;
   suspend(suspension: Suspension): void;
   /** Ends the suspension, which this step has missed. */
@@ -71,7 +77,10 @@ export class Scheduler {
   /** Since when the handler had been quiet when the task was suspended. */
   #suspendedAfter: number | undefined;
   #hasWoken = false;
-  readonly #lateBefore: number;
+  readonly #lateBefore: LateBranch | undefined;
+  readonly #began = performance.now();
+  /** Once the late branch has reached its step, the wait for further ones must not run into the time limit. */
+  #patienceEnds = Infinity;
 
   constructor(
     private readonly host: SchedulerHost,
@@ -79,7 +88,7 @@ export class Scheduler {
     private readonly readOn: () => void,
     private readonly unreached: () => Unreached,
   ) {
-    this.#lateBefore = host.lateTasks.get(host.keyPrefix) ?? 0;
+    this.#lateBefore = host.lateTasks.get(host.keyPrefix);
     host.lateTasks.delete(host.keyPrefix);
   }
 
@@ -94,12 +103,13 @@ export class Scheduler {
     }
   }
 
-  /** A step begins that could do more than wait. If the task is suspended already, that was too early. */
-  noteStep(name: string): void {
-    if (this.#suspendedAfter === undefined) return;
+  /** A step begins. If it could do more than wait and the task is suspended already, that was too early. */
+  noteStep(name: string, mayGoOn: () => boolean): void {
+    if (name === this.#lateBefore?.step) this.#patienceEnds = this.#began + 0.75 * this.host.timeLimit;
+    if (this.#suspendedAfter === undefined || !mayGoOn()) return;
     const { lateTasks, keyPrefix } = this.host;
     if (lateTasks.size >= LATE_TASKS_MAX) lateTasks.clear();
-    lateTasks.set(keyPrefix, performance.now() - this.#suspendedAfter);
+    lateTasks.set(keyPrefix, { step: name, took: performance.now() - this.#suspendedAfter });
     if (!this.#hasWoken) this.host.wake(name);
     this.#hasWoken = true;
   }
@@ -192,7 +202,8 @@ export class Scheduler {
     const { waits: unreached, overdue } = this.unreached();
     const growth = 2 ** Math.min(host.attempt - 1, 20);
     const forOverdue = overdue ? Math.min(PATIENCE_MS * growth, PATIENCE_MAX_MS, host.timeLimit / 2) : 0;
-    const patience = Math.max(forOverdue, this.#lateBefore && 2 * this.#lateBefore + PATIENCE_MS) - (performance.now() - quietSince);
+    const forLate = this.#lateBefore ? Math.min(2 * this.#lateBefore.took + PATIENCE_MS, this.#patienceEnds - quietSince) : 0;
+    const patience = Math.max(forOverdue, forLate) - (performance.now() - quietSince);
     if (patience > 0) return void (this.#patience = setTimeout(() => this.#suspendAfter(QUIET_TURNS, quietSince), patience));
     const rechecks = overdue && (host.shortWait > 0 || PATIENCE_MS * growth < PATIENCE_MAX_MS); // the test kit would skip pauses for ever
     const waits = [...reached, ...unreached];

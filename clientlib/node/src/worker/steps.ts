@@ -8,6 +8,7 @@ import type { TaskOptions } from "../options.js";
 import { decodeEntries, encodeEntries, encodeSuspension, type Entry, type Suspension } from "../steps/entries.js";
 import type { StepHost } from "../steps/replay.js";
 import { fitsInline, hasSteps, persist, requireSteps } from "../steps/requests.js";
+import type { LateBranch } from "../steps/scheduler.js";
 import type { Steps } from "../steps/types.js";
 import { performance, sleep } from "../timing.js";
 import * as wire from "../wire/index.js";
@@ -16,7 +17,7 @@ import type { Job } from "./job.js";
 import { upload } from "./run.js";
 
 const { ErrorCode, PayloadKind, ReportVerb, Verb } = wire;
-const lateTasks = new Map<string, number>();
+const lateTasks = new Map<string, LateBranch>();
 
 function leaseOf({ ref }: Job): wire.RequestInit {
   return { tasks: [ref.task], attempt: ref.attempt, epoch: ref.epoch };

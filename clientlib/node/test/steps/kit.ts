@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { currentContext, defineTask, PermanentError, type Context } from "../../src/index.js";
-import { entryOf } from "../../src/steps/entries.js";
+import { entryOf, type Suspension } from "../../src/steps/entries.js";
 import { History } from "../../src/steps/history.js";
+import { Scheduler } from "../../src/steps/scheduler.js";
 import { StepTester } from "../../src/testing.js";
 import { StepKind, TaskState } from "../../src/wire/index.js";
 
@@ -67,6 +68,17 @@ test("the tester explains why a task cannot end", async () => {
   const task = tester.submit(order, 1);
   task.send("approval", true);
   await assert.rejects(task.result(), /no handler for ship/);
+});
+
+test("the patience for a late branch ends before the time limit, once that branch has reached its step", async () => {
+  const lateTasks = new Map([["task", { step: "go", took: 3_600_000 }]]);
+  const host = { shortWait: 0, keyPrefix: "task", attempt: 2, timeLimit: 1, lateTasks, now: () => 0, wake: () => {}, parked: () => {} };
+  const { waits } = await new Promise<Suspension>((suspend) => {
+    const scheduler = new Scheduler({ ...host, suspend }, () => 0, () => {}, () => ({ waits: [], overdue: false }));
+    scheduler.noteStep("go", () => true);
+    void scheduler.track(() => scheduler.wait({ kind: StepKind.Receive, name: "go", deadline: Infinity, children: 0 }));
+  });
+  assert.deepEqual(waits.map(({ name }) => name), ["go"]);
 });
 
 test("a redrive removes the failures after which no step began", () => {
