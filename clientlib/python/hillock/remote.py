@@ -182,7 +182,8 @@ class Remote(Generic[P, R]):
 
         connection: the connection of the transaction. It is the alias of a Django database, a Connection or Session of SQLAlchemy,
             a connection of psycopg or psycopg2, or an Outbox. A pool or an Engine is refused.
-        args, named: the function's arguments. All options apply, except `parent`, `after`, `fail_fast` and those of groups."""
+        args, named: the function's arguments. `parent`, `after`, `fail_fast` and the options of groups are refused, and
+            `timeout` does not apply, because nothing waits for the broker."""
         return outbox_of(connection)._submit(self, row_of(self.service, self._payload(args, named), self._task_options(args, named)))
 
     async def asubmit_in(self, connection: Any, /, *args: P.args, **named: P.kwargs) -> OutboxTask[R]:

@@ -113,7 +113,7 @@ test("tasks are submitted both ways, for the comparison", async (t) => {
   await both("same.options", [1], {
     queue, priority: 0, key: BIG, orderKey: "o", flowKey: "\u{1f600}", cost: 2 ** 32 - 1, delay: 1, expires: 2 ** 33, heartbeat: 2 ** 34,
     attemptTimeout: 2 ** 35, totalTimeout: 2 ** 36, retention: 2 ** 37, maxAttempts: 7, atMostOnce: true, require: { gpu: "A100" },
-    hot: "h", sticky: "s", headers: { zebra: '"\\\n', a: "" }, fingerprint: BIG + 1n,
+    hot: "h", sticky: "s", headers: { zebra: '"\\\n', a: "" }, fingerprint: BIG + 1n, keyWindow: 2 ** 34,
   });
   await both(defineTask("same.unique", { queue, atMostOnce: true }), 1, { unique: true, atMostOnce: false, retention: 0 });
   await both("same.debounce", 1, { queue, debounce: "d", delay: 1, debounceMax: 2 ** 33 });

@@ -160,7 +160,8 @@ func TestTasksAreSubmittedBothWaysForTheComparison(t *testing.T) {
 		hillock.WithFlowKey("\U0001f600"), hillock.WithCost(math.MaxInt32), hillock.WithDelay(time.Millisecond), hillock.WithExpiry(long),
 		hillock.WithHeartbeat(2*long), hillock.WithAttemptTimeout(3*long), hillock.WithTotalTimeout(4*long), hillock.WithRetention(5*long),
 		hillock.WithMaxAttempts(7), hillock.WithAtMostOnce(), hillock.WithRequire(`gpu == "A100"`), hillock.WithHot("h"),
-		hillock.WithSticky("s"), hillock.WithHeader("zebra", "\"\\\n"), hillock.WithHeader("a", ""), hillock.WithFingerprint(math.MaxUint64))
+		hillock.WithSticky("s"), hillock.WithHeader("zebra", "\"\\\n"), hillock.WithHeader("a", ""), hillock.WithFingerprint(math.MaxUint64),
+		hillock.WithKeyWindow(2*long))
 	both(t, "same.unique", 1, queue, hillock.WithUnique("u"), hillock.WithRetention(0))
 	both(t, "same.debounce", 1, queue, hillock.WithDebounce("d", time.Millisecond, long))
 	both(t, "same.latest", 1, queue, hillock.WithLatest("l"), hillock.WithInherit(hillock.InheritNothing))

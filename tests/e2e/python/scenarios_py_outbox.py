@@ -7,7 +7,7 @@ import contextlib
 import dataclasses
 import datetime
 import decimal
-import importlib
+import importlib.util
 import json
 import os
 import signal
@@ -15,7 +15,7 @@ import socket
 import tempfile
 import uuid
 
-from broker import WAIT_S, equal, main
+from broker import WAIT_S, Skip, equal, main
 from outbox_site import continue_with, database, with_site
 from package import hillock, program, python_with, raises, refused
 
@@ -152,6 +152,29 @@ def each_asynchronous_driver_follows_its_transaction(site):
 
 
 @with_site
+def handles_of_one_connection_can_be_awaited_together(site):
+    async def check(connection, begin):
+        async with begin():
+            handles = [await double.asubmit_in(connection, n) for n in range(20)]
+        equal(await asyncio.gather(*handles), list(range(0, 40, 2)), connection)
+        equal(site.open_transactions(), 0, f"open transactions after the waits on {connection}")
+
+    async def run():
+        async with await psycopg.AsyncConnection.connect(URL) as connection:
+            await check(connection, connection.transaction)
+        async with asyncpg.create_pool(URL, min_size=1, max_size=1) as pool, pool.acquire() as connection:
+            await check(connection, connection.transaction)
+        source = aio.create_async_engine(site.url.replace(":", "+asyncpg:", 1))
+        async with source.connect() as connection, aio.AsyncSession(source) as session:
+            await check(connection, connection.begin)
+            await check(session, session.begin)
+        await source.dispose()
+    site.relay()
+    with app:
+        asyncio.run(run())
+
+
+@with_site
 def a_handle_outlives_its_connection_and_its_process(site):
     site.relay()
     with app, psycopg_pool.ConnectionPool(URL, min_size=2, open=False) as pool:
@@ -253,7 +276,7 @@ OPTIONS = [
      "at_most_once": True, "hot": "h", "sticky": "s", "headers": {"a": "b\n'%s"}, "fingerprint": 2**64 - 1, "flow_key": lambda value: "k",
      "cost": 7, "trace": f"00-{'1' * 32}-{'2' * 16}-01", "retention": datetime.timedelta(hours=1)},
     {"unique": True}, {"latest": "l", "cancel_running": True}, {"debounce": "d", "delay": 60, "debounce_max": 600},
-    {"key": "order-17"}, {"delay": 100, "expires": 200, "total_timeout": 300}]
+    {"key": "order-17", "key_window": 7200}, {"delay": 100, "expires": 200, "total_timeout": 300}]
 
 
 @with_site
@@ -264,11 +287,11 @@ def the_task_is_the_one_that_submit_would_send(site):
         for options in OPTIONS:
             relayed = client.show(describe.options(**options).submit_in(connection, value).task(WAIT_S), data=True)
             client.cancel(relayed.id)
-            direct = client.show(describe.options(**{**options, "key": ""}).submit(value), data=True)
+            direct = client.show(describe.options(**{**options, "key": "", "key_window": 0}).submit(value), data=True)
             client.cancel(direct.id)
             equal((relayed.type, relayed.payload), (direct.type, direct.payload), options)
             equal(relayed.options.pop("key") == "order-17", "key" in options, "the key")
-            relayed.options.pop("key_window", None)
+            equal(relayed.options.pop("key_window") == 7200, "key" in options, "the key's window")
             for name in {"delay", "expires", "total_timeout"} & options.keys():  # they count from the call
                 equal(0 <= direct.options.pop(name) - relayed.options.pop(name) < WAIT_S, True, name)
             equal(relayed.options, direct.options, options)
@@ -324,6 +347,23 @@ def a_second_schema_serves_another_namespace(site):
 
 
 @with_site
+def a_function_hands_a_task_on_to_celery(site):
+    if not importlib.util.find_spec("celery"):
+        raise Skip("this Python has no Celery")
+    celery_site = importlib.import_module("celery_site")
+    wrapper = hillock.App("wrapper")
+
+    @wrapper.register
+    def echo_later(value: str) -> str:
+        return celery_site.tasks.echo.delay(value).id
+    site.relay()
+    with celery_site.Site(site.scratch, site.broker) as other, wrapper, psycopg.connect(URL, autocommit=True) as connection:
+        id = echo_later.submit_in(connection, "a").result(WAIT_S)
+        other.worker()
+        equal(other.app.AsyncResult(id).get(celery_site.WAIT_S), "a", "the result of the Celery task")
+
+
+@with_site
 def unit_tests_need_no_broker_and_no_postgresql(site):
     site.broker.end(signal.SIGTERM)
     os.environ["HILLOCK_URL"] = "mock://"
@@ -350,4 +390,5 @@ def unit_tests_need_no_broker_and_no_postgresql(site):
 main([each_synchronous_driver_follows_its_transaction, each_asynchronous_driver_follows_its_transaction,
       a_handle_outlives_its_connection_and_its_process, a_savepoint_takes_only_its_own_tasks, a_wait_that_could_not_end_is_an_error,
       a_submission_needs_no_broker_and_only_the_right_to_execute, the_task_is_the_one_that_submit_would_send,
-      mistakes_are_refused_before_the_statement, a_second_schema_serves_another_namespace, unit_tests_need_no_broker_and_no_postgresql])
+      mistakes_are_refused_before_the_statement, a_second_schema_serves_another_namespace, unit_tests_need_no_broker_and_no_postgresql,
+      handles_of_one_connection_can_be_awaited_together, a_function_hands_a_task_on_to_celery])

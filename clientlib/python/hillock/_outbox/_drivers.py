@@ -7,10 +7,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import importlib
 import itertools
 import re
 import sys
+import weakref
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -19,6 +21,7 @@ from .. import _django
 Values = Sequence[Any]
 Fetched = Any  # the statement's first row as a sequence, or None
 IDLE = 0  # libpq's PQTRANS_IDLE
+_turns: weakref.WeakValueDictionary[int, asyncio.Lock] = weakref.WeakValueDictionary()  # by the id of a connection
 
 
 def _numbered(sql: str, prefix: str) -> str:
@@ -35,6 +38,11 @@ def _need_postgresql(vendor: str, subject: str) -> None:
     if vendor != "postgresql":
         raise TypeError(f"the outbox needs PostgreSQL, but {subject} is {vendor}; submit after the commit instead, "
                         "or use hillock.testing.outbox() in a test")
+
+
+def _turn_on(connection: Any) -> asyncio.Lock:
+    """Handles that are awaited together take turns, because a connection runs one statement and one transaction at a time."""
+    return _turns.setdefault(id(connection), asyncio.Lock())
 
 
 def _closed() -> ValueError:
@@ -113,12 +121,13 @@ class AsyncPsycopg(Driver):
     async def aread(self, sql: str, values: Values) -> Fetched:
         if self.connection.closed:
             raise _closed()
-        idle = self.connection.info.transaction_status == IDLE
-        try:
-            return await self.awrite(sql, values)
-        finally:
-            if idle and not self.connection.closed:
-                await self.connection.rollback()
+        async with _turn_on(self.connection):
+            idle = self.connection.info.transaction_status == IDLE
+            try:
+                return await self.awrite(sql, values)
+            finally:
+                if idle and not self.connection.closed:
+                    await self.connection.rollback()
 
     def for_reading(self) -> Driver:
         return AsyncPsycopgPool(pool) if (pool := getattr(self.connection, "_pool", None)) else self
@@ -159,7 +168,8 @@ class Asyncpg(Driver):
             return await AsyncpgPool(self.pool).aread(sql, values)
         if self.connection.is_closed():
             raise _closed()
-        return await self.awrite(sql, values)
+        async with _turn_on(self.connection):
+            return await self.awrite(sql, values)
 
 
 class AsyncpgPool(Pool):
@@ -211,7 +221,8 @@ class AsyncAlchemy(Driver):
         return await self.connection.run_sync(lambda inner: driver_of(inner).write(sql, values))
 
     async def aread(self, sql: str, values: Values) -> Fetched:
-        return await self.connection.run_sync(lambda inner: driver_of(inner).read(sql, values))
+        async with _turn_on(self.connection):
+            return await self.connection.run_sync(lambda inner: driver_of(inner).read(sql, values))
 
 
 class AsyncAlchemyEngine(Pool):
