@@ -125,17 +125,18 @@ def a_wait_that_a_replay_has_not_reached_still_wakes_the_task(app, _):
 
 
 @on_broker
-def the_task_group_of_anyio_lets_the_task_suspend(app, _):
+def the_tasks_and_threads_of_anyio_let_the_task_suspend(app, _):
     if not importlib.util.find_spec("anyio"):
         raise Skip("anyio is not installed")
+    anyio = importlib.import_module("anyio")
 
     @app.register
     async def grouped(ctx: Context):
         async def receive(name):
             await ctx.step.receive(name)
-        async with importlib.import_module("anyio").create_task_group() as group:
+        async with anyio.create_task_group() as group:
             group.start_soon(receive, "a")
-            group.start_soon(receive, "b")
+            group.start_soon(anyio.to_thread.run_sync, ctx.step.receive, "b")
     with app:
         suspended_in(task := grouped.submit(), "b")
         equal(task.show().deliveries, 1, "the deliveries")
@@ -221,6 +222,6 @@ def tasks_that_suspend_together_share_the_search_for_branches(app, _):
 
 
 main([a_slow_branch_reaches_its_step_and_is_woken_for_it, branches_that_wait_for_each_other_let_the_task_suspend,
-      a_wait_that_a_replay_has_not_reached_still_wakes_the_task, the_task_group_of_anyio_lets_the_task_suspend,
+      a_wait_that_a_replay_has_not_reached_still_wakes_the_task, the_tasks_and_threads_of_anyio_let_the_task_suspend,
       the_background_tasks_of_a_library_are_no_branches, other_threads_are_neither_disturbed_nor_awaited,
       tasks_that_suspend_together_share_the_search_for_branches])

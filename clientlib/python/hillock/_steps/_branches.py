@@ -107,8 +107,8 @@ def _next_work(stack: list[FrameType]) -> list[Any]:
 
 
 def _joined(frame: FrameType) -> list[Any]:
-    """The futures and threads that a function of the standard library waits for."""
-    values = [frame.f_locals.get(name) for name in ("self", "fut", "fs", "pending")]
+    """The futures and threads that a function of the standard library or of anyio waits for."""
+    values = [frame.f_locals.get(name) for name in ("self", "fut", "fs", "pending", "worker")]
     values.append(getattr(values[0], "_tasks", None))  # of a TaskGroup
     return [one for value in values for one in (list(value) if isinstance(value, (set, list)) else [value]) if isinstance(one, JOINABLE)]
 
@@ -153,9 +153,7 @@ class Branches:
         """For a task with the job's context. It is no branch if it runs only an installed library, such as for a connection."""
         frames = _awaits(task)
         return all(_module(frame).startswith("asyncio.") for frame in frames) or any(
-            "-packages" not in frame.f_code.co_filename or _package(frame) in self.packages
-            or any(value is self.job or value is self.job._steps for value in _variables(frame))
-            for frame in frames if _is_application(frame))
+            "-packages" not in frame.f_code.co_filename or _package(frame) in self.packages for frame in frames if _is_application(frame))
 
 
 class Question(NamedTuple):
@@ -192,7 +190,7 @@ class Question(NamedTuple):
 
     def of_join(self, joined: list[Any], own: Callable[[object], bool]) -> int:
         unfinished = [one for one in joined if (one.is_alive() if isinstance(one, threading.Thread) else not one.done())]
-        foreign = [one for one in unfinished if not own(one)]
+        foreign = [one for one in unfinished if not (own(one) or (isinstance(one, asyncio.Task) and self.of_task(one, own) == IDLE))]
         if foreign and all(isinstance(one, concurrent.futures.Future) and not one.running() for one in foreign):
             return UNSURE  # the executor has no free thread, and the waiting steps may be the reason
         return BUSY if foreign or not unfinished else IDLE
@@ -206,8 +204,8 @@ def _search(questions: list[Question]) -> None:
     by_id = {id(one): question for question in questions for one in (question.branches.job, question.branches.job._steps)}
     loops = {loop for question in questions for loop in question.branches.loops()}
     for task in [task for loop in loops for task in asyncio.all_tasks(loop)]:
-        context = _context(task)
-        if (question := by_id.get(id(context.get(RUNNING)))) and context.get(INSIDE) is None and question.branches.owns(task):
+        job = (context := _context(task)).get(RUNNING)
+        if (question := by_id.get(id(job))) and context.get(INSIDE) is None and question.branches.owns(task):
             question.tasks.add(task)
     frames = sys._current_frames()
     frames.pop(threading.get_ident(), None)
