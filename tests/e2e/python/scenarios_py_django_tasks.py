@@ -199,6 +199,19 @@ def a_worker_runs_only_declared_tasks_and_renews_connections(site):
 
 
 @with_project
+def a_result_follows_a_task_that_was_moved(site):
+    site.relay()
+    results = [tasks.wait_for_file.using(backend=backend).enqueue(str(site.scratch)) for backend in BOTH]
+    wait_until(lambda: site.broker.ask("queue", "show", "django.default")["ready"] == 2, "both tasks")
+    for source, target in ("django.default", "aside"), ("aside", "django.default"):
+        ids = [json.loads(line)["id"] for line in site.broker.run("queue", "peek", source, "-o", "jsonl").splitlines()]
+        site.broker.run("task", "move", *ids, "--target", target)
+    equal([reaching(result, "READY").args for result in results], [[str(site.scratch)]] * 2, "the arguments")
+    worker()
+    equal([finished(result).status for result in results], ["SUCCESSFUL"] * 2, "the results")
+
+
+@with_project
 def a_row_that_the_broker_refuses_is_a_failed_result(site):
     result = tasks.echo.enqueue(1)
     site.sql("""UPDATE hillock.outbox SET options = options || '{"requirements": "not a predicate"}'""")
@@ -256,4 +269,4 @@ main([a_view_sends_a_task_inside_atomic_and_a_rollback_sends_none, a_result_foll
       a_failure_has_its_class_and_traceback_and_is_retried_only_on_request, priority_run_after_and_queues_decide_what_runs,
       a_worker_runs_only_declared_tasks_and_renews_connections, a_row_that_the_broker_refuses_is_a_failed_result, wrong_settings_are_named,
       a_migration_installs_the_outbox_and_another_role_can_use_it, a_test_can_run_the_tasks_on_the_mock,
-      the_adapters_work_with_the_newer_drivers])
+      the_adapters_work_with_the_newer_drivers, a_result_follows_a_task_that_was_moved])

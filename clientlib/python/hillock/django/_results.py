@@ -89,6 +89,7 @@ class Stored(NamedTuple):
     record: TaskRecord
     details: str  # the class and traceback of the exception that it has ended with
     data: bytes  # the result if it has succeeded, and else the payload
+    moved: bool = False  # this is the copy that `hillock task move` has made, which has no idempotency key
 
     def last_delivery_has_failed(self) -> bool:
         return bool(self.record.failures) and self.record.failures[-1].attempt == self.record.deliveries
@@ -111,6 +112,8 @@ class Stored(NamedTuple):
 async def fetch(client: Client, task: int, with_data: bool = True) -> Stored:
     info = (await client.request("task peek", tasks=[task]))["tasks"][0]
     record, data, timeout = task_record(info), info["payload"], client._link.timeout
+    if record.replaced_by:
+        return (await fetch(client, record.replaced_by, with_data))._replace(moved=True)
     if with_data and record.state == "done":
         whole = info["result"] and not info["result_kind"] and len(info["result"]) == info["result_size"]
         data = info["result"] if whole else await client.result(task, timeout)

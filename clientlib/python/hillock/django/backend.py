@@ -137,7 +137,7 @@ class Backend(BaseTaskBackend):
             raise NotFound(f"task {task} is not one of this backend")
         data, done = json.loads(stored.data), stored.record.state == "done"
         call = data.get("call") if done and isinstance(data, dict) else data
-        if call_of(call).token != token or not (token or stored.record.key == id):
+        if call_of(call).token != token or not (token or stored.moved or stored.record.key == id):
             raise NotFound(f"task {task} has another id")
         result = self._result(id, call, stored)
         change(result, _return_value=data["value"] if done else None)
