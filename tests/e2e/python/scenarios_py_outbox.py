@@ -3,6 +3,7 @@
 Usage: run.py scenarios_py_outbox BUILD_DIR [TEST...]"""
 
 import asyncio
+import concurrent.futures
 import contextlib
 import dataclasses
 import datetime
@@ -347,6 +348,30 @@ def a_second_schema_serves_another_namespace(site):
 
 
 @with_site
+def a_wait_never_takes_part_in_a_transaction_that_begins_meanwhile(site):
+    async def run():
+        async with await psycopg.AsyncConnection.connect(URL) as connection:
+            async with connection.transaction():
+                first = await double.asubmit_in(connection, 0)
+            waiting = asyncio.create_task(first.atask())
+            for n in range(50):
+                await asyncio.sleep(0)
+                async with connection.transaction():
+                    await double.asubmit_in(connection, n)
+            waiting.cancel()
+            await asyncio.wait([waiting])
+            equal((site.rows(), site.open_transactions()), (51, 0), "committed rows and open transactions")
+    asyncio.run(run())
+    site.relay()
+    for driver in (psycopg, psycopg2):
+        with contextlib.closing(driver.connect(URL)) as connection, concurrent.futures.ThreadPoolExecutor(8) as threads:
+            handles = [double.submit_in(connection, n) for n in range(100)]
+            connection.commit()
+            equal(len({task.id for task in threads.map(lambda handle: handle.task(WAIT_S), handles)}), 100, driver.__name__)
+            equal(site.open_transactions(), 0, f"open transactions after the waits of {driver.__name__}")
+
+
+@with_site
 def a_function_hands_a_task_on_to_celery(site):
     if not importlib.util.find_spec("celery"):
         raise Skip("this Python has no Celery")
@@ -391,4 +416,5 @@ main([each_synchronous_driver_follows_its_transaction, each_asynchronous_driver_
       a_handle_outlives_its_connection_and_its_process, a_savepoint_takes_only_its_own_tasks, a_wait_that_could_not_end_is_an_error,
       a_submission_needs_no_broker_and_only_the_right_to_execute, the_task_is_the_one_that_submit_would_send,
       mistakes_are_refused_before_the_statement, a_second_schema_serves_another_namespace, unit_tests_need_no_broker_and_no_postgresql,
-      handles_of_one_connection_can_be_awaited_together, a_function_hands_a_task_on_to_celery])
+      handles_of_one_connection_can_be_awaited_together, a_function_hands_a_task_on_to_celery,
+      a_wait_never_takes_part_in_a_transaction_that_begins_meanwhile])

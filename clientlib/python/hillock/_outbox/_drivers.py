@@ -12,8 +12,9 @@ import importlib
 import itertools
 import re
 import sys
+import threading
 import weakref
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Generator, Sequence
 from typing import Any
 
 from .. import _django
@@ -21,7 +22,8 @@ from .. import _django
 Values = Sequence[Any]
 Fetched = Any  # the statement's first row as a sequence, or None
 IDLE = 0  # libpq's PQTRANS_IDLE
-_turns: weakref.WeakValueDictionary[int, asyncio.Lock] = weakref.WeakValueDictionary()  # by the id of a connection
+_turns: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()  # locks, by the id of a connection
+_turns_lock = threading.Lock()
 
 
 def _numbered(sql: str, prefix: str) -> str:
@@ -40,9 +42,10 @@ def _need_postgresql(vendor: str, subject: str) -> None:
                         "or use hillock.testing.outbox() in a test")
 
 
-def _turn_on(connection: Any) -> asyncio.Lock:
-    """Handles that are awaited together take turns, because a connection runs one statement and one transaction at a time."""
-    return _turns.setdefault(id(connection), asyncio.Lock())
+def _turn_on(connection: Any, kind: Callable[[], Any] = asyncio.Lock) -> Any:
+    """Handles that wait together take turns, because a connection runs one statement and one transaction at a time."""
+    with _turns_lock:
+        return _turns.setdefault(id(connection), kind())
 
 
 def _closed() -> ValueError:
@@ -84,6 +87,20 @@ class Pool(Driver):
         return self.write(sql, values)
 
 
+def _poll(connection: Any, sql: str, values: Values) -> Generator[Any, Any, Fetched]:
+    """A query for the method `wait` of a psycopg connection. Unlike a cursor, it begins no transaction, which another task or thread
+    could mistake for its own."""
+    if connection.pgconn.pipeline_status:
+        raise ValueError("cannot wait for a task while its connection is in pipeline mode; leave the pipeline first")
+    psycopg = sys.modules["psycopg"]
+    connection.pgconn.send_query_params(_numbered(sql, "$").encode(), [None if one is None else str(one).encode() for one in values])
+    [result] = yield from psycopg.generators.execute(connection.pgconn)
+    if result.status != psycopg.pq.ExecStatus.TUPLES_OK:
+        raise psycopg.errors.error_from_result(result, connection.info.encoding)
+    (rows := psycopg.adapt.Transformer(connection)).set_pgresult(result)
+    return rows.load_row(0, tuple)
+
+
 class Psycopg2(Driver):
     def cursor(self) -> Any:
         return self.connection.cursor(cursor_factory=sys.modules["psycopg2.extensions"].cursor)
@@ -96,17 +113,24 @@ class Psycopg2(Driver):
     def read(self, sql: str, values: Values) -> Fetched:
         if self.connection.closed:
             raise _closed()
-        idle = self.connection.info.transaction_status == IDLE
-        try:
-            return self.write(sql, values)
-        finally:
-            if idle and not self.connection.closed:
-                self.connection.rollback()
+        with _turn_on(self.connection, threading.Lock):
+            idle = self.connection.info.transaction_status == IDLE
+            try:
+                return self.write(sql, values)
+            finally:
+                if idle and not self.connection.closed:
+                    self.connection.rollback()
 
 
 class Psycopg(Psycopg2):
     def cursor(self) -> Any:
         return self.connection.cursor(row_factory=lambda _: tuple)
+
+    def read(self, sql: str, values: Values) -> Fetched:
+        if self.connection.closed:
+            raise _closed()
+        with self.connection.lock:
+            return self.connection.wait(_poll(self.connection, sql, values))
 
     def for_reading(self) -> Driver:
         return PsycopgPool(pool) if (pool := getattr(self.connection, "_pool", None)) else self
@@ -119,15 +143,12 @@ class AsyncPsycopg(Driver):
             return await cursor.fetchone()
 
     async def aread(self, sql: str, values: Values) -> Fetched:
+        async def poll() -> Fetched:
+            async with self.connection.lock:
+                return await self.connection.wait(_poll(self.connection, sql, values))
         if self.connection.closed:
             raise _closed()
-        async with _turn_on(self.connection):
-            idle = self.connection.info.transaction_status == IDLE
-            try:
-                return await self.awrite(sql, values)
-            finally:
-                if idle and not self.connection.closed:
-                    await self.connection.rollback()
+        return await asyncio.shield(poll())  # a cancelled query would leave the connection unusable
 
     def for_reading(self) -> Driver:
         return AsyncPsycopgPool(pool) if (pool := getattr(self.connection, "_pool", None)) else self
