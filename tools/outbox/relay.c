@@ -183,7 +183,7 @@ static enum lease_answer run_round(struct relay *r, int *pause_ms)
 	if (!read)
 		return LEASE_ERROR;
 	enum lease_answer answer = LEASE_KEPT;
-	*pause_ms = r->lanes.round_count ? 0 : POLL_MS;
+	const bool was_idle = r->lanes.round_count == 0;
 	if (r->batch->count > 0) {
 		r->unsettled = true;
 		answer = lease_claim(&r->lease, r->db, r->batch, r->moving);
@@ -191,6 +191,8 @@ static enum lease_answer run_round(struct relay *r, int *pause_ms)
 			answer = sender_send(r);
 	}
 	batch_end_round(r->batch, &r->lanes);
+	/* A round costs PostgreSQL as much as a hundred rows do, so a relay that has caught up lets new rows collect. */
+	*pause_ms = was_idle ? POLL_MS : r->lanes.turns.first ? 0 : (int)MAX_OF(begun + POLL_MS - boot_ms(), 0);
 	return answer;
 }
 

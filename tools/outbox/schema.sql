@@ -181,6 +181,9 @@ BEGIN
       RETURN format('unknown option "%s"', left(name, 80));
     END IF;
   END LOOP;
+  IF bytes <= 15800 AND NOT options ?| '{run_at,again,unique,debounce,latest,debounce_max_ms,cancel_running,key_window_ms}' THEN
+    RETURN NULL;  -- PostgreSQL would prepare the next expression anew in each transaction
+  END IF;
   RETURN CASE
     WHEN bytes > 15800 THEN 'the options and headers are too large: a task has about 15 KiB for them'
     WHEN options ?& '{delay_ms,run_at}' THEN 'delay_ms and run_at cannot both be set'
