@@ -16,6 +16,8 @@ import * as wire from "./wire/index.js";
 
 const { ErrorCode, FrameKind, MoveStage } = wire;
 const HELD_MAX = 32768;
+/** So many requests leave before the turn ends, so that the broker works while the other handlers run. */
+const EARLY_FLUSH_FRAMES = 16;
 /** The longest that `flushAndWait` blocks the event loop. */
 const WRITE_WAIT_MS = 100;
 
@@ -308,6 +310,7 @@ export class Link {
       reply = await this.wait<Answer>(what, left(), (resolve, reject) => {
         const correlation = this.ask(FrameKind.Request, request, { resolve, reject });
         sent = true;
+        if (this.#out.length >= EARLY_FLUSH_FRAMES && !this.#flushing) this.flush();
         return () => this.#replies.delete(correlation);
       });
     } catch (error) {

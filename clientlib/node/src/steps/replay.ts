@@ -154,7 +154,7 @@ export class Replay {
       this.#checkOpen();
       const stored = this.#journal.history.steps.get(name)?.kind ?? kind;
       if (stored !== kind) throw this.#abort(invalid(`step "${name}" was a ${kindName(stored)} and is now a ${kindName(kind)}; rename it`));
-      return work();
+      return await work();
     });
   }
 
@@ -182,9 +182,13 @@ export class Replay {
   async #write(entry: Entry, began?: number): Promise<void> {
     if (this.#halted) this.#checkOpen();
     if (entry.state === Failed || entry.state === Cancelled) this.#listOthers(entry.name);
-    const written = this.#orAbort(this.#journal.write(entry, began));
+    const written = this.#journal.write(entry, began);
     if (entry.state === Cancelled) this.#scheduler.wakeAll();
-    await written;
+    try {
+      await written;
+    } catch (error) {
+      throw this.#abort(error);
+    }
   }
 
   /** Gives each parallel step an entry before the failure, so that a redrive does not take it for a compensation. */
@@ -257,9 +261,11 @@ export class Replay {
         if (this.#journal.history.followsFailure(name)) return this.#write(entryOf(StepKind.Run, name, Scheduled));
         const attempt = this.#attempt(name, fn, failures + 1, codec, options);
         this.#attempts.add(attempt);
-        return attempt.finally(() => this.#attempts.delete(attempt));
+        const forget = (): void => void this.#attempts.delete(attempt);
+        attempt.then(forget, forget);
+        return attempt;
       });
-      return this.#decode(entry, codec, (data) => converted(`the value of step "${name}"`, () => codec.decode(data)));
+      return await this.#decode(entry, codec, (data) => converted(`the value of step "${name}"`, () => codec.decode(data)));
     };
   }
 
@@ -284,7 +290,7 @@ export class Replay {
       const code = error instanceof HillockError ? codeNumber(error) : ErrorCode.Internal;
       throw this.#abort(errorOf(code, `the value of step "${name}" cannot be stored: ${messageOf(error)}`));
     });
-    return this.#write(entryOf(StepKind.Run, name, Done, { attempt, payload: kind, value: bytes }), began);
+    await this.#write(entryOf(StepKind.Run, name, Done, { attempt, payload: kind, value: bytes }), began);
   }
 
   #failedAttempt(name: string, attempt: number, error: unknown, { maxAttempts = 5, backoff, retryIf }: RunOptions): Entry {
