@@ -18,9 +18,9 @@ struct mock *mock_new(void)
 
 char *mock_text(struct span s)
 {
-	char *text = strndup(s.len ? (const char *)s.data : "", s.len);
+	char *text = calloc(s.len + 1, 1);
 	ENSURE(text != NULL);
-	return text;
+	return s.len ? memcpy(text, s.data, s.len) : text;
 }
 
 /* What lives with the connection. */
