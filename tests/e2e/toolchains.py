@@ -156,7 +156,7 @@ def check(build: pathlib.Path, name: str) -> str:
                 raise AssertionError(f"run gofmt -w clientlib/go:\n{difference}")
             return ""
         if name == "go_vet":
-            return go("vet", "./...")
+            return go("vet", "-race", "./...")  # as in go_tests, so that the standard library is compiled once
         if name == "go_tests":
             return go_tests(GO, env)
     elif name == "node_types":
