@@ -334,18 +334,6 @@ static enum err ask_task_unique(struct ask *a)
 	return ERR_OK;
 }
 
-static enum err ask_key_window(struct ask *a)
-{
-	const struct type *type = types_find(a->s->state.types, a->m->name);
-	const char *vnet = a->c->session->vnet;
-	const struct task_head head = { .type = a->m->name, .queue = type && a->m->target.len == 0 ? type_name(type) : a->m->target,
-					.vnet = span_str(strcmp(vnet, "default") == 0 ? NULL : vnet) };
-	if (!permit_submit(a->c->session, &head, a->text))
-		return fail(a, ERR_PERMISSION, a->text);
-	reply(a, &(struct msg_reply){ .count = tasks_key_window_ms(a->s->tasks, &head) });
-	return ERR_OK;
-}
-
 /* The history can have tasks of a queue that has been removed. */
 static enum err list_with_history(struct ask *a)
 {
@@ -718,6 +706,8 @@ FORWARD(ask_purge, admin_purge)
 FORWARD(ask_redrive, admin_redrive)
 FORWARD(ask_access, admin_access)
 FORWARD(ask_queue_demand, admin_demand)
+FORWARD(ask_key_window, repeat_key_window)
+FORWARD(ask_fence, repeat_fence)
 FORWARD(ask_vnet, admin_vnet)
 FORWARD(ask_blob, admin_blob)
 

@@ -240,6 +240,7 @@ enum err admin_permit(const struct session *session, struct msg_request *m, stru
 	case OBJECT_CALLER:
 	case OBJECT_ROWS:
 	case OBJECT_TASKS: return ERR_OK;
+	case OBJECT_ANYTHING:
 	case OBJECT_SOME_ROWS: return permit_anything(session, verb, text) ? ERR_OK : ERR_PERMISSION;
 	case OBJECT_BLOB: return may_use_blob(session, verb, m, text);
 	case OBJECT_REDRIVE: return may_use_redrive(session, verb, m, text);

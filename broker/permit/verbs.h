@@ -15,6 +15,7 @@ enum verb_object {
 	OBJECT_CALLER,       /* the caller's own session or credentials: no permission is needed */
 	OBJECT_ROWS,         /* a list: the request is allowed, and rows that the caller may not see are left out */
 	OBJECT_SOME_ROWS,    /* the same, but a caller that may see nothing at all is refused */
+	OBJECT_ANYTHING,     /* the permission is needed on something, whatever that is */
 	OBJECT_BROKER,       /* the whole broker: the permission is needed on `*` */
 	OBJECT_PRINCIPAL,    /* REQUEST.name: the caller itself, or else as OBJECT_BROKER */
 	OBJECT_VNET,         /* REQUEST.name */

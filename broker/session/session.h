@@ -196,6 +196,7 @@ struct errands {
 	uint64_t grace_at_ms;
 	/* It is needed while any byte from here on is not zero. */
 	uint64_t producer; /* that it has submitted with last, as the log knows it; 0 = none */
+	uint64_t fence, submit_until_ms; /* of its last VERB_FENCE: a hash of the name, and the deadline or 0 */
 	uint64_t awaited;  /* results that it waits for, or has not been sent yet */
 	struct chain_node fetching; /* among those whose results or yields are being read */
 	uint64_t *results; /* settled tasks it waits for, not yet pushed: a ring */

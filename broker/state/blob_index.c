@@ -462,9 +462,16 @@ bool blobs_propose_collect(struct log *log, struct blob *b)
 	return append_end(log, b, BLOB_OP_COLLECT);
 }
 
+enum { TIME_PLAIN = 1, TIME_AWAITED }; /* the number in a BLOB_OP_TIME */
+
 bool blobs_propose_time(struct log *log)
 {
-	return append(log, (struct rec_blob){ .op = BLOB_OP_TIME, .number = 1 }, &(struct blob_view){ .vnet = span_of(NULL, 0) });
+	return append(log, (struct rec_blob){ .op = BLOB_OP_TIME, .number = TIME_PLAIN }, &(struct blob_view){ .vnet = span_of(NULL, 0) });
+}
+
+bool blobs_propose_awaited_time(struct log *log)
+{
+	return append(log, (struct rec_blob){ .op = BLOB_OP_TIME, .number = TIME_AWAITED }, &(struct blob_view){ .vnet = span_of(NULL, 0) });
 }
 
 enum err blobs_propose_remove(struct log *log, struct blob *b, char text[256])
@@ -622,7 +629,8 @@ void blobs_apply(struct blobs *x, const struct log_entry *entry, const struct lo
 	enum err e = rec_blob_read(record->body, &v);
 	ENSURE(e == ERR_OK);
 	enum blob_op op = (enum blob_op)v.fixed.op;
-	out->origin = op == BLOB_OP_ADD || op == BLOB_OP_COLLECT || op == BLOB_OP_TIME ? APPLIED_INTERNAL : APPLIED_ADMIN;
+	bool internal = op == BLOB_OP_ADD || op == BLOB_OP_COLLECT || (op == BLOB_OP_TIME && v.fixed.number == TIME_PLAIN);
+	out->origin = internal ? APPLIED_INTERNAL : APPLIED_ADMIN;
 	if (op == BLOB_OP_TIME)
 		return;
 	if (op == BLOB_OP_ADD) {

@@ -86,6 +86,7 @@ bool blobs_propose_collect(struct log *log, struct blob *b) MUST_CHECK;
 /* Time has passed: what the task machine keeps for a while ends with a record, and takes its blobs along. A broker that nobody uses has no
  * other records. */
 bool blobs_propose_time(struct log *log) MUST_CHECK;
+bool blobs_propose_awaited_time(struct log *log) MUST_CHECK; /* the same, with the origin APPLIED_ADMIN */
 /* WRONG_STATE: something refers to it, and text says what. */
 enum err blobs_propose_remove(struct log *log, struct blob *b, char text[256]) MUST_CHECK;
 /* The same for a blob whose last references end by records that are under way. */

@@ -415,6 +415,11 @@ uint32_t tasks_list(struct tasks *t, uint32_t queue, enum task_state state, uint
 	return count;
 }
 
+uint64_t tasks_time_ms(const struct tasks *t)
+{
+	return t->time_ms;
+}
+
 uint64_t tasks_newest(const struct tasks *t)
 {
 	return t->next_task - 1;

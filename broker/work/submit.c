@@ -16,14 +16,17 @@
 #include "wire/msg/head_again.h"
 #include "wire/msg/submit_keys.h"
 
-/* The tasks of an alias are in the queue of its type. */
-static void see_type(struct shard *s, struct head_cache *cache)
+const struct type *submit_resolve(const struct session *session, struct task_head *head)
 {
-	struct task_head *head = &cache->head;
-	cache->types_generation = types_generation(s->state.types);
-	cache->type = types_find(s->state.types, head->type);
-	if (cache->type && head->queue.len == 0)
-		head->queue = type_name(cache->type);
+	const struct type *type = types_find(session->shard->state.types, head->type);
+	if (session->scope != 0) {
+		head->scope = session->scope;
+		head->principal = span_str(session->who.name);
+		head->vnet = strcmp(session->vnet, "default") == 0 ? span_of(NULL, 0) : span_str(session->vnet);
+	}
+	if (type && head->queue.len == 0) /* the tasks of an alias are in the queue of its type */
+		head->queue = type_name(type);
+	return type;
 }
 
 static const struct task_head *head_of(struct conn *c, struct span bytes)
@@ -37,18 +40,20 @@ static const struct task_head *head_of(struct conn *c, struct span bytes)
 	cache->bytes.len = 0;
 	buf_append(&cache->bytes, bytes.data, bytes.len);
 	task_head_reread(buf_span(&cache->bytes), &cache->head); /* msg_decode has verified these bytes */
-	if (c->session->scope != 0) {
-		cache->head.scope = c->session->scope;
-		cache->head.principal = span_str(c->session->who.name);
-		cache->head.vnet = strcmp(c->session->vnet, "default") == 0 ? span_of(NULL, 0) : span_str(c->session->vnet);
-	}
-	see_type(c->s, cache);
+	cache->types_generation = types_generation(c->s->state.types);
+	cache->type = submit_resolve(c->session, &cache->head);
 	return &cache->head;
 }
 
 /* What makes the broker as a whole unable to take tasks now. */
-static enum err submit_refusal(struct shard *s, const struct tenant *tenant, const struct msg_submit *m, const char **text)
+static enum err submit_refusal(struct conn *c, const struct msg_submit *m, const char **text)
 {
+	struct shard *s = c->s;
+	const uint64_t until_ms = c->session->errands->submit_until_ms;
+	if (until_ms > 0 && MAX_OF(s->clock.wall_ms, tasks_time_ms(s->tasks)) >= until_ms) {
+		*text = "the submission has arrived after the deadline of its connection";
+		return ERR_TIMEOUT;
+	}
 	if (m->producer == SCHEDULE_PRODUCER) {
 		*text = "SUBMIT.producer: this id is reserved for schedules";
 		return ERR_INVALID_INPUT;
@@ -62,7 +67,7 @@ static enum err submit_refusal(struct shard *s, const struct tenant *tenant, con
 		limit_reached(s, SHARD_LIMIT_DISK, "disk", *text);
 		return ERR_DISK_FULL;
 	}
-	if (s->conns.buffer_bytes > s->config.memory_max && tenant->held[STOCK_BUFFER_BYTES] > s->config.memory_max / 8) {
+	if (s->conns.buffer_bytes > s->config.memory_max && c->tenant->held[STOCK_BUFFER_BYTES] > s->config.memory_max / 8) {
 		*text = "the broker's connection buffers are full (buffers_max); try again later";
 		limit_reached(s, SHARD_LIMIT_BUFFERS, "memory", *text);
 		return ERR_RESOURCE_EXHAUSTED;
@@ -373,7 +378,7 @@ static enum err submit(const struct request *r, const struct msg_submit *m, cons
 	struct shard *s = c->s;
 	char why[256];
 	const char *text = "";
-	enum err e = submit_refusal(s, c->tenant, m, &text);
+	enum err e = submit_refusal(c, m, &text);
 	if (e == ERR_OK && c->session->who.guest) { /* before a queue is looked for, or made */
 		e = permit_guest_submit(c->session, head_of(c, m->head), why);
 		text = why;

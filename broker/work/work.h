@@ -82,6 +82,13 @@ struct work {
 	struct result_place result_place; /* of the last one that was pushed */
 };
 
+/* Adds the session's namespace and principal to a head, and the queue of an alias. Returns the registered type, or NULL. */
+const struct type *submit_resolve(const struct session *session, struct task_head *head);
+
+/* VERB_KEY_WINDOW and VERB_FENCE. After the latter's reply, an earlier submission under its name is applied or never will be. */
+enum err repeat_key_window(struct conn *c, const struct msg_request *m, uint32_t correlation);
+enum err repeat_fence(struct conn *c, const struct msg_request *m, uint32_t correlation);
+
 /* Handlers of frames: submit.c, serve.c. */
 frame_handler on_submit, on_await, on_forget, on_serve, on_credit, on_report;
 

@@ -59,8 +59,9 @@ class Relay(Process):
 class Outbox:
     """A new database with an outbox, and a broker with these settings."""
 
-    def __init__(self, scratch: pathlib.Path, encoding: str = "UTF8", **settings: object) -> None:
-        self.server, self.name = server(), next(names)
+    def __init__(self, scratch: pathlib.Path, encoding: str = "UTF8", database: postgres.Postgres | None = None,
+                 **settings: object) -> None:
+        self.server, self.name = database or server(), next(names)
         self.server.sql(f"CREATE DATABASE {self.name} TEMPLATE template0 ENCODING {encoding}")
         self.url = self.server.url.rpartition("/")[0] + "/" + self.name
         self.broker = Broker(scratch / "data", **{"heartbeat": "20s", **settings})

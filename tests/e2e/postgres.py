@@ -45,10 +45,10 @@ def unprivileged() -> dict[str, Any]:
 class Postgres:
     """A running server. `settings` are those of postgresql.conf. Without `fsync`, commits survive kill() but not a power cut."""
 
-    def __init__(self, fsync: bool = False, **settings: object) -> None:
+    def __init__(self, fsync: bool = False, env: dict[str, str] | None = None, **settings: object) -> None:
         if not (found := programs()):
             raise FileNotFoundError("PostgreSQL is not installed")
-        self.bin = found
+        self.bin, self.env = found, {**os.environ, **(env or {})}
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="hillock_pg_"))
         self.data, self.log = self.folder / "data", self.folder / "log"
         self.host, self.port, self.user, self.name = "127.0.0.1", free_port(), "postgres", "postgres"
@@ -80,7 +80,7 @@ class Postgres:
                 with self.log.open("ab") as log:
                     self.process = subprocess.Popen(
                         [self.bin / "postgres", "-D", self.data, *(f"--{name}={value}" for name, value in self.settings.items())],
-                        stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.folder, **unprivileged())
+                        stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.folder, env=self.env, **unprivileged())
             if subprocess.run([self.bin / "pg_isready", "--quiet", "--dbname", self.url], check=False).returncode == 0:
                 return
             time.sleep(0.02)

@@ -4,6 +4,7 @@ from . import tables
 
 OBJECTS = {
     "CALLER": "", "ROWS": "each listed row", "SOME_ROWS": "each listed row", "BROKER": "the whole broker (`*`)",
+    "ANYTHING": "anything",
     "PRINCIPAL": "the whole broker, unless you ask about yourself", "VNET": "the namespace", "TYPE": "the type", "TASKS": "each task",
     "QUEUE": "the queue", "WHOLE_QUEUE": "the queue and the types of the tasks in it",
     "QUEUE_OR_ROWS": "the queue if one is named, else each row or task", "BINDING": "the queue and the matching types",

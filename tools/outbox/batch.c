@@ -73,8 +73,8 @@ static void take_row(struct batch *batch, const struct lanes *lanes, int64_t ask
 		.options = PQgetvalue(r, i, OPTIONS),
 		.payload = { PQgetisnull(r, i, PAYLOAD) ? NULL : (const uint8_t *)PQgetvalue(r, i, PAYLOAD), (size_t)database_integer(r, i, SIZE) },
 		.created_at = local_time(r, i, CREATED_AT, asked_at),
-		.doubt_since = local_time(r, i, DOUBT_SINCE, asked_at),
-		.doubt_until = local_time(r, i, DOUBT_UNTIL, asked_at),
+		.doubt_since = database_integer(r, i, DOUBT_SINCE),
+		.doubt_until = database_integer(r, i, DOUBT_UNTIL),
 		.in_doubt = !PQgetisnull(r, i, DOUBT_UNTIL),
 	};
 	print_uuid(row->uuid, row->id);

@@ -21,9 +21,10 @@ struct row {
 	char id[37];
 	const char *type, *options;
 	struct span payload; /* data is NULL if a large payload was left for another round */
-	/* By boot_ms, and never later than the truth. A row that may have been sent before has the last two. */
-	int64_t created_at, doubt_since, doubt_until;
-	bool in_doubt;
+	int64_t created_at;  /* by boot_ms, and never later than the truth */
+	int64_t window_ms;   /* of the application's own key; 0 = the row has none */
+	bool in_doubt;       /* it may have been sent before, and then has the next two, by the broker's clock */
+	int64_t doubt_since, doubt_until;
 	enum row_state state;
 	int code;
 	bool outcome_unknown;
@@ -36,6 +37,7 @@ struct batch {
 	struct row *in_order[ROUND_ROWS]; /* those that have their payload, by seq */
 	uint32_t count, ready_count;
 	size_t bytes;
+	int64_t sent_since; /* by the broker's clock: no row of the batch was sent before */
 	PGresult *small, *large;
 };
 

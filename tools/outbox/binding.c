@@ -37,13 +37,13 @@ static bool check_version(struct database *db)
 	return !db->unusable;
 }
 
-static bool check_binding(struct database *db, const struct binding *mine)
+static bool check_binding(struct database *db, struct binding *mine)
 {
 	static const char *const names[] = { "store", "namespace", "principal" };
 	const char *const values[] = { mine->store, mine->namespace, mine->principal };
 	PGresult *result = database_run(db, "UPDATE outbox_meta SET store = $1, namespace = $2, principal = $3 WHERE store IS NULL", 3, values);
 	PQclear(result);
-	if (!result || !(result = database_run(db, "SELECT store, namespace, principal FROM outbox_meta", 0, NULL)))
+	if (!result || !(result = database_run(db, "SELECT store, namespace, principal, name::text FROM outbox_meta", 0, NULL)))
 		return false;
 	for (int i = 0; i < 3 && !db->unusable; i++) {
 		const char *bound = PQntuples(result) ? PQgetvalue(result, 0, i) : "";
@@ -51,11 +51,12 @@ static bool check_binding(struct database *db, const struct binding *mine)
 			(void)snprintf(db->error, sizeof db->error, "this outbox belongs to %s \"%.100s\", but the relay has %s \"%.100s\"; "
 				       "if the change is intended, run hillock outbox rebind", names[i], bound, names[i], values[i]);
 	}
+	(void)snprintf(mine->outbox, sizeof mine->outbox, "%s", db->unusable ? "" : PQgetvalue(result, 0, 3));
 	PQclear(result);
 	return !db->unusable;
 }
 
-bool binding_check(struct database *db, const struct binding *mine)
+bool binding_check(struct database *db, struct binding *mine)
 {
 	return check_version(db) && (!mine || check_binding(db, mine));
 }

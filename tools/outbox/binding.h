@@ -5,6 +5,7 @@
 
 struct binding {
 	char store[17], namespace[256], principal[256];
+	char outbox[37]; /* the outbox's random name, from binding_check */
 	bool may_submit; /* to at least one queue */
 };
 
@@ -12,4 +13,4 @@ struct binding {
 int binding_of_client(struct hlk *client, struct binding *out) MUST_CHECK;
 /* Checks the schema's version. With `mine`, it also checks that the outbox has this binding, and records it if there is none yet.
  * Returns false with db->error; db->unusable then tells a refusal from an outage. */
-bool binding_check(struct database *db, const struct binding *mine) MUST_CHECK;
+bool binding_check(struct database *db, struct binding *mine) MUST_CHECK;

@@ -7,7 +7,7 @@
 #include "clock.h"
 
 enum { ANSWER_GRACE_MS = 2000 }; /* for the server's own report of a timeout */
-enum { PARAMETERS_MAX = 10 };
+enum { PARAMETERS_MAX = 11 };
 
 struct parameters { int count; const char *values[PARAMETERS_MAX]; int sizes[PARAMETERS_MAX], binary[PARAMETERS_MAX]; };
 

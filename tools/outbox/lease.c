@@ -10,7 +10,7 @@
 enum { LEASE_MS = 4500, LEASE_MAX_MS = 600000 };
 
 enum { IDS, TIDS, TASKS, ARRAYS };
-struct step { int64_t lease_ms; const char *action, *others; struct buf arrays[ARRAYS]; };
+struct step { int64_t lease_ms, sent_since; const char *action; json_t *others; struct buf arrays[ARRAYS]; };
 
 void lease_init(struct lease *lease, int64_t window_ms)
 {
@@ -29,13 +29,18 @@ void lease_fit(struct lease *lease, int64_t read_ms)
 
 static enum lease_answer take_step(struct lease *lease, struct database *db, struct step step)
 {
-	const int64_t numbers[] = { ++lease->step, lease->known, step.lease_ms, lease->window_ms };
-	const int64_t asked_at = boot_ms(), span_ms = MIN_OF(step.lease_ms, lease->window_ms);
+	const int64_t numbers[] = { ++lease->step, lease->known, step.lease_ms, lease->window_ms, step.sent_since };
+	const int64_t asked_at = boot_ms();
+	char *others = step.others ? json_dumps(step.others, JSON_COMPACT) : NULL;
+	ENSURE(others || !step.others);
+	json_decref(step.others);
 	char texts[COUNT_OF(numbers)][24];
 	for (size_t i = 0; i < COUNT_OF(numbers); i++)
 		(void)snprintf(texts[i], sizeof texts[i], "%" PRId64, numbers[i]);
-	const char *const values[] = { lease->name, texts[0], texts[1], texts[2], texts[3], step.action, step.others };
-	database_send(db, "SELECT * FROM outbox_step($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)", COUNT_OF(values), values, ARRAYS, step.arrays);
+	const char *const values[] = { lease->name, texts[0], texts[1], texts[2], texts[3], texts[4], step.action, others };
+	database_send(db, "SELECT * FROM outbox_step($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)", COUNT_OF(values), values, ARRAYS,
+		      step.arrays);
+	free(others);
 	PGresult *result = database_receive(db);
 	enum lease_answer answer = result ? LEASE_OTHER : LEASE_ERROR;
 	lease->valid_until = 0;
@@ -44,8 +49,8 @@ static enum lease_answer take_step(struct lease *lease, struct database *db, str
 		answer = lease->held && PQgetvalue(result, 0, 0)[0] && generation == lease->generation ? LEASE_KEPT : LEASE_NEW;
 		lease->generation = generation;
 		lease->known = lease->step;
-		lease->valid_until = PQgetvalue(result, 0, 0)[0] ? asked_at + span_ms : 0;
-		lease->renew_at = asked_at + MIN_OF(span_ms, LEASE_MS) / 5;
+		lease->valid_until = PQgetvalue(result, 0, 0)[0] ? asked_at + step.lease_ms : 0;
+		lease->renew_at = asked_at + MIN_OF(step.lease_ms, LEASE_MS) / 5;
 	}
 	lease->held = PQntuples(result) == 1 && step.lease_ms > 0;
 	PQclear(result);
@@ -62,13 +67,22 @@ enum lease_answer lease_release(struct lease *lease, struct database *db)
 	return take_step(lease, db, (struct step){ .lease_ms = 0, .action = "renew" });
 }
 
+static void add_claimed(struct step *step, const struct batch *batch)
+{
+	for (uint32_t i = 0; i < batch->ready_count; i++) {
+		const struct row *row = batch->in_order[i];
+		array_add(&step->arrays[IDS], ITEM_UUID, row->uuid);
+		if (row->window_ms > 0)
+			cli_set(step->others, row->id, json_integer(row->window_ms));
+	}
+}
+
 enum lease_answer lease_claim(struct lease *lease, struct database *db, const struct batch *batch, const struct batch *moving)
 {
-	struct step step = { .lease_ms = lease->length_ms, .action = moving->count ? "extend" : "claim" };
-	for (uint32_t i = 0; i < batch->ready_count; i++)
-		array_add(&step.arrays[IDS], ITEM_UUID, batch->in_order[i]->uuid);
-	for (uint32_t i = 0; i < moving->count; i++)
-		array_add(&step.arrays[IDS], ITEM_UUID, moving->rows[i].uuid);
+	struct step step = { .lease_ms = lease->length_ms, .sent_since = (moving->count ? moving : batch)->sent_since, .action = "claim",
+			     .others = json_object() };
+	add_claimed(&step, batch);
+	add_claimed(&step, moving);
 	return take_step(lease, db, step);
 }
 
@@ -94,7 +108,7 @@ static const char *outcome_of(const struct row *row)
 		return row->state == ROW_HELD ? "held" : "failed";
 	if (row->outcome_unknown)
 		return "unknown";
-	/* A full queue still answers a duplicate, so the earlier attempt did not arrive. The row can now wait for any time. */
+	/* A full queue still answers a duplicate, so the earlier attempt did not arrive, and after the fence it never will. */
 	return row->in_doubt && row->state == ROW_REFUSED && row->code == HLK_QUEUE_FULL ? "absent" : NULL;
 }
 
@@ -110,11 +124,6 @@ enum lease_answer lease_settle(struct lease *lease, struct database *db, const s
 			cli_set(json_object_get(others, outcome_of(row)), row->id, json_string(row->error));
 		}
 	}
-	char *text = others ? json_dumps(others, JSON_COMPACT) : NULL;
-	ENSURE(text || !others);
-	step.others = text;
-	const enum lease_answer answer = take_step(lease, db, step);
-	free(text);
-	json_decref(others);
-	return answer;
+	step.others = others;
+	return take_step(lease, db, step);
 }

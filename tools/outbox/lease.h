@@ -1,8 +1,8 @@
 /* tools/outbox/lease.h: the lease that makes one relay the active one, and the claim that it carries (outbox_step in schema.sql).
  *
  * 1. A row is sent only after a committed claim has named it.
- * 2. A claim that its relay does not settle puts its rows in doubt, from the time of the claim.
- * 3. A relay sends only until `valid_until`. That is before another relay can take an expired lease, and within the key window. */
+ * 2. A claim that its relay does not settle puts its rows in doubt, from a time of the broker before the claim.
+ * 3. A relay sends only until `valid_until`. That is before another relay can take an expired lease. */
 #pragma once
 
 #include "batch.h"

@@ -59,6 +59,7 @@ static void identify(struct relay *r)
 		return;
 	}
 	r->verified = false;
+	r->fence.time = 0;
 	r->identified = true; /* unless the connection changes during the question */
 	const int code = binding_of_client(r->client, &r->binding);
 	r->identified = r->identified && code == HLK_OK && r->binding.may_submit;
@@ -175,6 +176,22 @@ static bool read_round(struct relay *r)
 	return finish_move(r) && batch_read(r->batch, r->db, &r->lanes);
 }
 
+static bool may_claim(struct relay *r)
+{
+	const int code = r->verified ? fence_prepare(r) : HLK_OK;
+	if (code == HLK_OK && r->verified) {
+		recover(&r->broker_trouble, "the broker is available");
+		return true;
+	}
+	if (code == HLK_PERMISSION || code == HLK_TIMEOUT)
+		r->identified = false;
+	if (code != HLK_OK)
+		complain(&r->broker_trouble, "%s; rows wait", hlk_last_error(r->client)->text);
+	for (uint32_t i = 0; i < r->batch->count; i++)
+		r->batch->rows[i].state = ROW_UNTRIED;
+	return false;
+}
+
 static enum lease_answer run_round(struct relay *r, int *pause_ms)
 {
 	const int64_t begun = boot_ms();
@@ -184,6 +201,12 @@ static enum lease_answer run_round(struct relay *r, int *pause_ms)
 		return LEASE_ERROR;
 	enum lease_answer answer = LEASE_KEPT;
 	const bool was_idle = r->lanes.round_count == 0;
+	if (!may_claim(r)) {
+		batch_end_round(r->batch, &r->lanes);
+		batch_clear(r->batch);
+		*pause_ms = STANDBY_MS;
+		return LEASE_KEPT;
+	}
 	if (r->batch->count > 0) {
 		r->unsettled = true;
 		answer = lease_claim(&r->lease, r->db, r->batch, r->moving);

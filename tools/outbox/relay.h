@@ -22,6 +22,10 @@ struct relay {
 	struct binding binding;
 	bool identified; /* `binding` is that of the current connection to the broker, and may submit */
 	bool verified;   /* the outbox has that binding */
+	struct fence {   /* the last one of the current connection */
+		int64_t time, until; /* by the broker's clock: its answer or 0, and its deadline or 0 */
+		int64_t asked_at;
+	} fence;
 	bool unsettled;  /* the database has not yet recorded what became of the batch */
 	uint32_t depth;  /* rows of an ordered lane in the next round */
 	int64_t send_until; /* of the pending rows, besides the lease's limit */
@@ -31,6 +35,10 @@ struct relay {
 };
 
 int relay_run(struct cli *cli, struct database *db);
+
+/* fence.c */
+/* Call it before a batch is claimed, and when there is none. It holds rows whose keys have expired. Returns the client's error. */
+int fence_prepare(struct relay *r) MUST_CHECK;
 
 /* sender.c */
 /* Waits until `fd` (-1: none) is ready, the client has done something, or the time has passed. Only this lets the client run while rows

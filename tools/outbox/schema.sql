@@ -20,6 +20,7 @@ IF to_regclass('outbox_meta') IS NULL THEN
   -- One row. The first relay records where the tasks go, because idempotency keys only work for that store, namespace and principal.
   CREATE TABLE outbox_meta (
     version    integer PRIMARY KEY,                       -- a table in a publication needs a key to be updated
+    name       uuid NOT NULL DEFAULT gen_random_uuid(),   -- the broker lets one connection at a time submit under it
     store      text,
     namespace  text,
     principal  text,
@@ -33,8 +34,8 @@ IF to_regclass('outbox_meta') IS NULL THEN
     lane        bigint NOT NULL,                          -- a hash; the rows of a lane are read in order, and wait together
     xact        xid8 NOT NULL DEFAULT pg_current_xact_id(),
     created_at  timestamptz NOT NULL,
-    doubt_since timestamptz,                              -- it may have been sent at this time or later,
-    doubt_until timestamptz,                              -- and the broker recognizes a repeat until this time
+    doubt_since bigint,                                   -- it may have been sent at this time or later, by the broker's clock in ms,
+    doubt_until bigint,                                   -- and the broker recognizes a repeat until this time
     id          uuid PRIMARY KEY,                         -- the idempotency key, unless the options have one
     type        text NOT NULL,
     options     jsonb NOT NULL,
@@ -51,9 +52,9 @@ IF to_regclass('outbox_meta') IS NULL THEN
     step       bigint NOT NULL,
     backend    integer NOT NULL,
     expires_at timestamptz NOT NULL,
-    claimed_at timestamptz NOT NULL,
-    sent_since timestamptz NOT NULL,  -- the time of the claim before, if this one still has its rows
-    window_ms  bigint NOT NULL,
+    sent_since bigint NOT NULL,  -- by the broker's clock in ms: none of the claimed rows was sent before
+    window_ms  bigint NOT NULL,  -- of their keys,
+    windows    jsonb NOT NULL,   -- except for these rows: an object from id to milliseconds
     claim      uuid[] NOT NULL)
     WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 1000, vacuum_truncate = false);
   ALTER TABLE outbox_lease ALTER claim SET STORAGE EXTERNAL;
@@ -63,8 +64,8 @@ IF to_regclass('outbox_meta') IS NULL THEN
     seq         bigint NOT NULL,
     lane        bigint NOT NULL,
     created_at  timestamptz NOT NULL,
-    doubt_since timestamptz,
-    doubt_until timestamptz,
+    doubt_since bigint,
+    doubt_until bigint,
     failed_at   timestamptz NOT NULL DEFAULT clock_timestamp(),
     id          uuid PRIMARY KEY,
     state       text NOT NULL CHECK (state IN ('failed', 'held')),
@@ -301,8 +302,8 @@ END $$;
 
 -- The next rows of these lanes, without large payloads. A held row stops its lane if that is ordered.
 CREATE OR REPLACE FUNCTION outbox_read(lanes bigint[], lows bigint[], highs bigint[], counts bigint[])
-RETURNS TABLE (place bigint, seq bigint, id uuid, tid tid, read_at timestamptz, created_at timestamptz, doubt_since timestamptz,
-               doubt_until timestamptz, type text, options text, size bigint, payload bytea) LANGUAGE plpgsql STABLE
+RETURNS TABLE (place bigint, seq bigint, id uuid, tid tid, read_at timestamptz, created_at timestamptz, doubt_since bigint,
+               doubt_until bigint, type text, options text, size bigint, payload bytea) LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
   RETURN QUERY
@@ -317,8 +318,7 @@ END $$;
 CREATE OR REPLACE FUNCTION outbox_doubt(lease outbox_lease, ids uuid[]) RETURNS void LANGUAGE sql AS $$
   UPDATE outbox
   SET doubt_since = least(doubt_since, lease.sent_since),
-      doubt_until = least(doubt_until, lease.sent_since + interval '1 ms' *
-                          coalesce(nullif((options -> 'key_window_ms')::numeric, 0) * 0.9, lease.window_ms)::float8)
+      doubt_until = least(doubt_until, lease.sent_since + coalesce((lease.windows -> id::text)::bigint, lease.window_ms))
   WHERE id = ANY (ids)
 $$;
 
@@ -392,11 +392,11 @@ BEGIN
 END $$;
 
 -- Takes, renews or (with lease_ms 0) ends a relay's lease. The action 'claim' also claims the rows `ids`, and 'settle' ends the claim.
--- 'extend' is a claim that includes rows of the one before.
+-- `others` of a claim is the lease's `windows`.
 -- A relay numbers its calls: `step` is this one, and `known` is the last that was answered.
 -- Returns no row while another relay is active. `continued` is false if this relay was not active all the time since `known`.
-CREATE OR REPLACE FUNCTION outbox_step(relay text, step bigint, known bigint, lease_ms bigint, window_ms bigint, action text, others jsonb,
-                                       ids uuid[], tids tid[], tasks bigint[])
+CREATE OR REPLACE FUNCTION outbox_step(relay text, step bigint, known bigint, lease_ms bigint, window_ms bigint, sent_since bigint,
+                                       action text, others jsonb, ids uuid[], tids tid[], tasks bigint[])
 RETURNS TABLE (continued boolean, generation bigint) LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_bitmapscan = off SET enable_nestloop = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
@@ -417,19 +417,19 @@ BEGIN
     PERFORM outbox_settle(lease, ids, tids, tasks, others);
   END IF;
   IF NOT continued OR action <> 'renew' THEN
-    lease.claim := coalesce(CASE WHEN continued AND action IN ('claim', 'extend') THEN ids END, '{}');
-    lease.sent_since := CASE WHEN continued AND action = 'extend' THEN lease.claimed_at ELSE clock_timestamp() END;
-    lease.claimed_at := clock_timestamp();
+    lease.claim := coalesce(CASE WHEN continued AND action = 'claim' THEN ids END, '{}');
+    lease.windows := coalesce(CASE WHEN action = 'claim' THEN others END, '{}');
+    lease.sent_since := sent_since;
   END IF;
   -- A claim must be on disk before its rows are sent. If a crash undoes any other step, the claim is still there.
-  IF action NOT IN ('claim', 'extend') THEN
+  IF action <> 'claim' THEN
     PERFORM set_config('synchronous_commit', 'off', true);
   ELSIF current_setting('synchronous_commit') = 'off' THEN
     PERFORM set_config('synchronous_commit', 'on', true);
   END IF;
   DELETE FROM outbox_lease l WHERE l.number = lease.number;
   INSERT INTO outbox_lease VALUES (coalesce(lease.number, 0) + 1, relay, step, pg_backend_pid(),
-                                   clock_timestamp() + lease_ms * interval '1 ms', lease.claimed_at, lease.sent_since, window_ms,
+                                   clock_timestamp() + lease_ms * interval '1 ms', lease.sent_since, window_ms, lease.windows,
                                    lease.claim);
   RETURN NEXT;
 END $$;
@@ -450,10 +450,10 @@ BEGIN
   END IF;
   PERFORM outbox_doubt(lease, lease.claim);
   DELETE FROM outbox_lease;
-  UPDATE outbox_failed SET doubt_until = doubt_since WHERE doubt_since IS NOT NULL;
+  UPDATE outbox_failed SET doubt_until = 0 WHERE doubt_since IS NOT NULL;
   WITH gone AS (DELETE FROM outbox WHERE doubt_since IS NOT NULL RETURNING *)
   INSERT INTO outbox_failed
-  SELECT seq, lane, created_at, doubt_since, doubt_since, now(), id, 'held', 'it may already have been sent, before the outbox was rebound',
+  SELECT seq, lane, created_at, doubt_since, 0, now(), id, 'held', 'it may already have been sent, before the outbox was rebound',
          type, options, payload FROM gone;
   GET DIAGNOSTICS held = ROW_COUNT;
   RETURN held;

@@ -6,7 +6,6 @@
  * 3. A row is set aside only for a refusal that is about this row. Any other error makes it wait. */
 #include <poll.h>
 
-#include "clientlib/client/admin/ask.h"
 #include "clientlib/client/outcome.h"
 #include "clock.h"
 #include "relay.h"
@@ -62,50 +61,6 @@ static void on_confirmed(struct hlk *c, const struct hlk_confirmed *confirmed, v
 		refuse(row, confirmed->code, confirmed->text);
 }
 
-/* The broker's key lasts a little longer than the time in which the row may be sent again, for a submission that is on its way. */
-static int64_t broker_window_ms(const struct relay *r)
-{
-	return r->lease.window_ms + MIN_OF(r->lease.window_ms, 60000);
-}
-
-static void take_window(struct hlk *c, const struct msg_reply *reply, void *window_ms)
-{
-	(void)c;
-	*(int64_t *)window_ms = (int64_t)reply->count;
-}
-
-/* An application's key without a window has that of its queue or of the broker, which can be shorter than the relay's. */
-static void apply_default_windows(struct relay *r)
-{
-	struct row_head h = { 0 };
-	struct hlk_error error;
-	int64_t window_ms = 0;
-	const struct lane *asked = NULL;
-	int code = HLK_OK;
-	for (struct row *row = r->batch->rows; row < r->batch->rows + r->batch->count; row++) {
-		if (!row->in_doubt || !row_head_set(&h, row, 0, &error) || !h.own_key || h.own_window_ms)
-			continue;
-		const struct msg_request request = { .verb = VERB_KEY_WINDOW, .name = span_str(row->type), .target = span_str(h.queue) };
-		const bool is_known = row->lane == asked && !lane_is_ordered(asked); /* such a lane has one type and one queue */
-		if (!is_known && code != HLK_TIMEOUT)
-			code = admin_ask(r->client, &request, true, "key window", take_window, &window_ms);
-		asked = row->lane;
-		if (code == HLK_OK)
-			row->doubt_until = MIN_OF(row->doubt_until, row->doubt_since + window_ms / 10 * 9);
-		else if (code != HLK_PERMISSION) /* the submission would be refused in the same way */
-			row_fail(row, ROW_REFUSED, "cannot read the key window of type \"%s\" (%s)", row->type, hlk_error_name(code));
-	}
-	row_head_clear(&h);
-}
-
-static void hold_late_rows(struct relay *r)
-{
-	const int64_t now = boot_ms();
-	for (struct row *row = r->batch->rows; row < r->batch->rows + r->batch->count; row++)
-		if (row->state == ROW_UNTRIED && row->in_doubt && row->doubt_until <= now)
-			row_fail(row, ROW_HELD, "it may already have been sent, and its key window has passed");
-}
-
 static bool may_send(const struct relay *r)
 {
 	return r->identified && boot_ms() < MIN_OF(r->send_until, r->lease.valid_until);
@@ -125,9 +80,7 @@ static void submit_wave(struct relay *r)
 		struct row *row = r->batch->in_order[i];
 		if (!is_next(row))
 			continue;
-		if (row->in_doubt)
-			r->send_until = MIN_OF(r->send_until, row->doubt_until);
-		if (!row_head_set(&h, row, broker_window_ms(r), &error)) {
+		if (!row_head_set(&h, row, r->lease.window_ms, &error)) {
 			refuse(row, error.code, error.text);
 			continue;
 		}
@@ -185,8 +138,6 @@ static uint32_t wave_size(const struct batch *batch)
 enum lease_answer sender_send(struct relay *r)
 {
 	enum lease_answer answer = LEASE_KEPT;
-	apply_default_windows(r);
-	hold_late_rows(r);
 	const int64_t begun = boot_ms();
 	const uint32_t first = wave_size(r->batch);
 	uint32_t waves = 0, next = first;

@@ -162,6 +162,7 @@ QUESTIONS: dict[str, tuple[Arguments, ...]] = {
     "EntryRemove": (lambda s: {"name": s.a.service, "session": s.a.provider.welcome["address"] if s.a.denied else 0},),
     "TypeList": (nothing,),
     "TypeShow": (named("schema"), lambda s: {"name": s.a.alias if s.a.denied else s.a.schema}),
+    "Fence": (lambda s: {"name": "relay"},),
     "KeyWindow": (named("type"), lambda s: {"name": s.a.type, "target": s.a.queue}),
     "TypeCheck": (named("schema", TypeInfo={"payload": b"{}"}),),
     "TypeDiff": (named("schema", TypeInfo={"schema": PLAIN_SCHEMA}),),

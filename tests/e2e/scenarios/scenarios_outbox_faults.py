@@ -3,7 +3,6 @@
 Usage: run.py scenarios_outbox_faults BUILD_DIR [TEST...]"""
 
 import hashlib
-import itertools
 import json
 import pathlib
 import shutil
@@ -189,95 +188,6 @@ def large_payloads_of_one_queue_do_not_starve_those_of_another(scratch: pathlib.
     assert int(before) < 20, f"it waited for {before} rows of the other queue"
 
 
-def a_frozen_relay_sends_nothing_when_it_wakes_after_the_window(scratch: pathlib.Path) -> None:
-    box = Outbox(scratch)
-    frozen = box.relay("--key-window", "8s").active()
-    box.broker.process.send_signal(signal.SIGSTOP)
-    box.fill("t.Work", 200, "CASE WHEN n % 2 = 0 THEN jsonb_build_object('unique', n::text) ELSE '{}' END")
-    box.claimed()
-    frozen.process.send_signal(signal.SIGSTOP)
-    box.broker.end(signal.SIGKILL)
-    box.broker = Broker(scratch / "data", port=box.broker.port)
-    other = box.relay("--key-window", "8s")
-    wait_until(lambda: box.ask("status")["waiting"] == 0, "the takeover")
-    box.ask("retry", "--state", "held")  # if the machine was slow
-    box.has_exactly("t.Work", 200)
-    time.sleep(17)  # the broker forgets the keys
-    frozen.process.send_signal(signal.SIGCONT)
-    frozen.wait_for("no longer active")
-    other.end(signal.SIGTERM)
-    box.task_of(box.submit("t.Other"))
-    equal(box.broker.ask("queue", "show", "t.Work")["submitted_total"], 200, "the tasks")
-
-
-def a_long_outage_holds_only_the_rows_that_may_have_been_sent(scratch: pathlib.Path) -> None:
-    box = Outbox(scratch)
-    relay = box.relay("--key-window", "1s").active()
-    box.broker.process.send_signal(signal.SIGSTOP)
-    box.sql("BEGIN; SELECT hillock.submit('t.Ordered', n::text::bytea, '{\"order_key\": \"k\"}') FROM generate_series(1, 3) n;"
-            "SELECT count(hillock.submit('t.Work', n::text::bytea)) FROM generate_series(1, 3000) n; COMMIT")
-    claimed = box.claimed()
-    relay.kill_group()
-    box.broker.end(signal.SIGKILL)
-    box.fill("t.Ordered", 5, "'{\"order_key\": \"k\"}'", first=4)
-    time.sleep(1.1)
-    box.broker = Broker(scratch / "data")
-    relay = box.relay()
-    box.reaches(held=claimed, waiting=2, sent=3003 - claimed)
-    wait_until(lambda: relay.metrics().get('rows{state="held"}') == claimed, "the metric")
-    equal(box.ask("retry", "--all"), {"rows": 0}, "--all, which leaves held rows alone")
-    equal(len(box.ask("ls")), claimed, "the listed rows")
-    equal(box.ask("erase", box.ask("ls", "--order-key", "k")[0]["id"], "--yes")["rows"], 1, "erase")
-    box.ask("retry", "--state", "held")
-    equal([task["payload"] for task in box.take("t.Ordered", 4)], [b"2", b"3", b"4", b"5"], "the ordering key")
-    box.has_exactly("t.Work", 3000)
-
-
-def rows_behind_one_that_a_full_queue_refuses_are_not_held(scratch: pathlib.Path) -> None:
-    box = Outbox(scratch)
-    box.broker.run("queue", "create", "t.Full", "--length-max", "1")
-    box.broker.run("submit", "t.Full", "--payload", "1")
-    relay = box.relay().active()
-    box.broker.process.send_signal(signal.SIGSTOP)
-    box.fill("t.Full", 6, keys(1), first=2)
-    equal(box.claimed(), 5, "the claim")
-    relay.kill_group()
-    box.broker.process.send_signal(signal.SIGCONT)
-    box.relay().wait_for("QUEUE_FULL")
-    box.sql("UPDATE hillock.outbox SET doubt_until = doubt_until - interval '2 hours'")  # the queue stays full for this long
-    box.broker.run("queue", "set", "t.Full", "--length-max", "0")
-    box.reaches(waiting=0, held=0)
-    equal(box.has_exactly("t.Full", 6), [1, 2, 3, 4, 5, 6], "the order")
-
-
-def a_full_queue_clears_no_doubt_that_its_refusal_is_not_about(scratch: pathlib.Path) -> None:
-    """Plays two relays in SQL, because a real one cannot be stopped between a refusal and its record."""
-    box = Outbox(scratch)
-    first, second = box.submit("t.A", order_key="k"), box.submit("t.A", order_key="k")
-    steps = itertools.count(1)
-
-    def step(relay: str, action: str, *claim: str, **outcomes: dict[str, str]) -> None:
-        others = json.dumps({"failed": {}, "held": {}, "unknown": {}, "absent": {}, **outcomes})
-        box.sql(f"SET search_path = hillock; SELECT outbox_step('{relay}', {next(steps)}, 0, 0, 3600000, '{action}', '{others}',"
-                f" '{{{','.join(claim)}}}', NULL, NULL)")
-
-    def in_doubt() -> list[str]:
-        return box.sql("SELECT id FROM hillock.outbox WHERE doubt_since IS NOT NULL ORDER BY seq").split()
-
-    for relay in "frozen", "crashed":
-        step(relay, "renew")
-        step(relay, "claim", first, second)
-    step("frozen", "renew")
-    step("frozen", "settle", absent={first: "full"})
-    equal(in_doubt(), [first, second], "after a refusal from before the other relay's attempt")
-    step("frozen", "claim", first)
-    step("frozen", "settle", failed={first: "denied"})
-    box.ask("retry", first)
-    step("frozen", "claim", first)
-    step("frozen", "settle", absent={first: "full"})
-    equal(in_doubt(), [second], "after the refusal of a retried row, which the next row did not wait for")
-
-
 def debounced_rows_that_have_waited_become_one_task(scratch: pathlib.Path) -> None:
     box = Outbox(scratch)
     box.fill("t.A", 20, """'{"debounce": "k", "delay_ms": 600000}'""")
@@ -298,40 +208,6 @@ def types_that_share_a_queue_keep_the_order_of_a_key(scratch: pathlib.Path) -> N
     box.reaches(waiting=0)
     equal(box.sql("SELECT bool_and(place = seq) FROM (SELECT seq, rank() OVER (ORDER BY task) AS place FROM hillock.outbox_sent) r"), "t",
           "the tasks are in the order of the rows")
-
-
-def an_own_key_is_not_trusted_beyond_the_window_of_the_broker_or_of_a_bound_queue(scratch: pathlib.Path) -> None:
-    box = Outbox(scratch, key_window="1s")
-    for queue, window in ("Long", "1h"), ("Short", "1s"):
-        box.broker.run("queue", "create", queue, "--dedup-window", window)
-        box.broker.run("queue", "bind", queue, f"{queue}.*")
-    relay = box.relay().active()
-    box.broker.process.send_signal(signal.SIGSTOP)
-    rows = box.sql("""SELECT hillock.submit(type, '', '{"key": "a"}') FROM unnest('{t.A,Long.A,Short.A}'::text[]) type""").split()
-    equal(box.claimed(), 3, "the claim")
-    relay.kill_group()
-    box.broker.process.send_signal(signal.SIGCONT)
-    time.sleep(1.1)
-    box.relay()
-    box.reaches(waiting=0)
-    equal([box.status(row)[0] for row in rows], ["held", "sent", "held"], "the states")
-
-
-def an_own_key_is_trusted_only_for_its_own_window(scratch: pathlib.Path) -> None:
-    box = Outbox(scratch)
-    box.broker.run("queue", "create", "t.Short", "--dedup-window", "1s")
-    relay = box.relay().active()
-    box.broker.process.send_signal(signal.SIGSTOP)
-    rows = box.sql("""BEGIN; SELECT hillock.submit('t.Short', '', '{"key": "a"}'); SELECT hillock.submit('t.Short', '');
-        SELECT hillock.submit('t.A', '', '{"key": "b", "key_window_ms": 1000}'); SELECT hillock.submit('t.A', '', '{"key": "c"}');
-        COMMIT""").split()
-    equal(box.claimed(), 4, "the claim")
-    relay.kill_group()
-    box.broker.process.send_signal(signal.SIGCONT)
-    time.sleep(1.1)
-    box.relay()
-    box.reaches(waiting=0)
-    equal([box.status(row)[0] for row in rows], ["held", "sent", "held", "sent"], "the states")
 
 
 def outages_only_delay(scratch: pathlib.Path) -> None:
@@ -485,16 +361,11 @@ def only_the_relay_links_libpq(_: pathlib.Path) -> None:
 
 if __name__ == "__main__":
     main([a_mistake_fails_in_the_callers_transaction, roles_need_only_the_documented_rights_in_a_schema_of_any_name,
-          options_and_large_payloads_reach_the_worker, times_count_from_the_call, overlapping_transactions_of_one_key_take_turns,
-          a_full_queue_keeps_its_order_and_stops_no_other, neither_a_hot_key_nor_dead_rows_make_a_round_read_more,
-          large_payloads_of_one_queue_do_not_starve_those_of_another,
-          a_frozen_relay_sends_nothing_when_it_wakes_after_the_window, a_long_outage_holds_only_the_rows_that_may_have_been_sent,
-          an_own_key_is_trusted_only_for_its_own_window, outages_only_delay, missing_rights_set_a_row_aside_only_if_others_are_allowed,
-          it_works_through_pgbouncer, another_store_is_refused_until_the_outbox_is_rebound, sent_rows_are_erased_and_pruned,
-          a_wrong_schema_is_refused_and_no_password_is_shown, only_the_relay_links_libpq,
           a_schema_in_which_every_role_can_create_functions_is_refused, it_works_in_a_database_that_publishes_all_tables,
-          it_works_in_a_database_that_is_not_utf8, an_expired_unique_row_does_not_absorb_a_later_one,
-          rows_behind_one_that_a_full_queue_refuses_are_not_held, a_full_queue_clears_no_doubt_that_its_refusal_is_not_about,
-          notices_of_the_database_stay_out_of_the_log, types_that_share_a_queue_keep_the_order_of_a_key,
-          debounced_rows_that_have_waited_become_one_task,
-          an_own_key_is_not_trusted_beyond_the_window_of_the_broker_or_of_a_bound_queue])
+          it_works_in_a_database_that_is_not_utf8, options_and_large_payloads_reach_the_worker, times_count_from_the_call,
+          an_expired_unique_row_does_not_absorb_a_later_one, overlapping_transactions_of_one_key_take_turns,
+          a_full_queue_keeps_its_order_and_stops_no_other, neither_a_hot_key_nor_dead_rows_make_a_round_read_more,
+          large_payloads_of_one_queue_do_not_starve_those_of_another, debounced_rows_that_have_waited_become_one_task,
+          types_that_share_a_queue_keep_the_order_of_a_key, outages_only_delay, missing_rights_set_a_row_aside_only_if_others_are_allowed,
+          it_works_through_pgbouncer, another_store_is_refused_until_the_outbox_is_rebound, sent_rows_are_erased_and_pruned,
+          a_wrong_schema_is_refused_and_no_password_is_shown, notices_of_the_database_stay_out_of_the_log, only_the_relay_links_libpq])

@@ -371,6 +371,7 @@ var namesOfVerb = map[Verb]string{
 	VerbBlobRemove:         "BLOB_REMOVE",
 	VerbBlobCollect:        "BLOB_COLLECT",
 	VerbBlobScrub:          "BLOB_SCRUB",
+	VerbFence:              "FENCE",
 }
 
 func (v Verb) String() string { return enumName(namesOfVerb, v) }

@@ -399,6 +399,7 @@ const (
 	VerbBlobRemove         Verb = 164
 	VerbBlobCollect        Verb = 165
 	VerbBlobScrub          Verb = 166
+	VerbFence              Verb = 167
 )
 
 type TopicKind uint8

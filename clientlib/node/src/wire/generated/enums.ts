@@ -381,6 +381,7 @@ export const Verb = {
   BlobRemove: 164,
   BlobCollect: 165,
   BlobScrub: 166,
+  Fence: 167,
 } as const;
 export type Verb = (typeof Verb)[keyof typeof Verb];
 
