@@ -56,15 +56,15 @@ func WithOutboxTrace(inject func(ctx context.Context) (traceparent, tracestate s
 	return func(o *taskOptions) { o.outbox.injectTrace = inject }
 }
 
-var schemaPattern = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`)
+var schemaPattern = regexp.MustCompile(`^[^\x00-\x1f$\\]+$`)
 
 func (s outboxSettings) quotedSchema() (string, error) {
 	name := orDefault(s.schema, "hillock")
-	if !schemaPattern.MatchString(name) {
+	if !schemaPattern.MatchString(name) || len(name) > 63 {
 		return "", newError(ErrInvalidInput,
-			"invalid schema %q: expected up to 63 lower-case letters, digits and underscores, and no digit first", name)
+			"invalid schema %q: a name has 1 to 63 bytes, and no '$', backslash or control character", name)
 	}
-	return `"` + name + `"`, nil
+	return `"` + strings.ReplaceAll(name, `"`, `""`) + `"`, nil
 }
 
 // SubmitTx writes a task to the outbox, with one statement in your PostgreSQL transaction. The task exists exactly if the transaction

@@ -88,7 +88,7 @@ func TestAMistakeIsRefusedBeforeTheStatementRuns(t *testing.T) {
 	for text, option := range map[string]Option{
 		"WithAfter;": WithAfter(1), "WithAfterFailure;": WithAfterFailure(), "WithGroup;": WithGroup("g"), "WithParent;": WithParent(1),
 		"WithAfterGroup;": WithAfterGroup("g", 2), "WithFailFast;": WithFailFast(), "expected 0 to 31": WithPriority(32),
-		"invalid schema": WithOutboxSchema(`a"; DROP`), "NUL": WithHeader("a", "\x00"), "not UTF-8": WithUnique("\xff"),
+		"invalid schema": WithOutboxSchema("a$b"), "NUL": WithHeader("a", "\x00"), "not UTF-8": WithUnique("\xff"),
 	} {
 		_, err := typeOf[int, int](t).SubmitVia(ctx, Pgx(tx), 1, option)
 		refused(err, text)

@@ -99,8 +99,10 @@ function headOf(definition: AnyDefinition, input: unknown, options: TaskOptions<
 }
 
 function quotedSchema(schema: unknown = "hillock"): string {
-  if (typeof schema === "string" && /^[a-z_][a-z0-9_]{0,62}$/.test(schema)) return `"${schema}"`;
-  throw invalid(`invalid schema "${String(schema)}": expected up to 63 lower-case letters, digits and underscores, and no digit first`);
+  if (typeof schema === "string" && /^[ -#%-[\]-\uffff]+$/.test(schema) && Buffer.byteLength(schema) <= 63) {
+    return `"${schema.replaceAll('"', '""')}"`;
+  }
+  throw invalid(`invalid schema "${String(schema)}": a name has 1 to 63 bytes, and no "$", backslash or control character`);
 }
 
 function checkDatabase(what: string, database: Database): void {

@@ -23,10 +23,10 @@ if TYPE_CHECKING:
     from .remote import Remote
 
 # The casts keep the application's own adapters for uuid and jsonb out of it.
-SUBMIT = """SELECT CAST("{}".submit(%s, %s, CAST(CAST(%s AS text) AS jsonb)) AS text), txid_current()"""
+SUBMIT = """SELECT CAST({}.submit(%s, %s, CAST(CAST(%s AS text) AS jsonb)) AS text), txid_current()"""
 STATUS = """SELECT s.state, s.task, s.error, txid_current_if_assigned(), txid_visible_in_snapshot(%s, txid_current_snapshot()),
     CASE WHEN current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN CAST(now() AS text) END
-FROM (SELECT 1) AS one LEFT JOIN "{}".status(CAST(CAST(%s AS text) AS uuid)) AS s ON true"""
+FROM (SELECT 1) AS one LEFT JOIN {}.status(CAST(CAST(%s AS text) AS uuid)) AS s ON true"""
 POLL_MIN, POLL_MAX = 0.01, 0.25  # seconds
 
 
@@ -40,28 +40,30 @@ class Outbox:
     _mock: ClassVar[MockOutbox | None] = None  # inside testing.outbox()
 
     def __init__(self, connection: Any, schema: str = "hillock") -> None:
-        if not isinstance(schema, str) or not re.fullmatch("[a-z_][a-z0-9_]{0,62}", schema):
-            raise ValueError(f"invalid schema {schema!r}: expected up to 63 lowercase letters, digits and underscores")
+        if not isinstance(schema, str) or not re.fullmatch(r"[^\0-\x1f$\\]+", schema) or len(schema.encode()) > 63:
+            raise ValueError(f"invalid schema {schema!r}: a name has 1 to 63 bytes, and no '$', backslash or control character")
         self.connection, self.schema = connection, schema
+        # PostgreSQL's Unicode escapes also hide the characters that a driver would take for a placeholder.
+        self._quoted = 'U&"' + re.sub('["%:]', lambda match: f"\\{ord(match[0]):04x}", schema) + '"'
 
     def _submit(self, function: Remote[..., R], row: Row) -> OutboxTask[R]:
         if self._mock:
             return self._mock.add(function, self.connection, row)
         driver = driver_of(self.connection)
-        id, transaction = driver.write(SUBMIT.format(self.schema), row.arguments())
-        return OutboxTask(function, uuid.UUID(id), driver.for_reading(), self.schema, transaction)
+        id, transaction = driver.write(SUBMIT.format(self._quoted), row.arguments())
+        return OutboxTask(function, uuid.UUID(id), driver.for_reading(), self._quoted, transaction)
 
     async def _asubmit(self, function: Remote[..., R], row: Row) -> OutboxTask[R]:
         if self._mock:
             return await self._mock.aadd(function, self.connection, row)
         driver = driver_of(self.connection)
-        id, transaction = await driver.awrite(SUBMIT.format(self.schema), row.arguments())
-        return OutboxTask(function, uuid.UUID(id), driver.for_reading(), self.schema, transaction)
+        id, transaction = await driver.awrite(SUBMIT.format(self._quoted), row.arguments())
+        return OutboxTask(function, uuid.UUID(id), driver.for_reading(), self._quoted, transaction)
 
     def _task(self, function: Remote[..., R], id: uuid.UUID) -> OutboxTask[R]:
         if self._mock:
             return self._mock.task(function, id)
-        return OutboxTask(function, id, driver_of(self.connection), self.schema)
+        return OutboxTask(function, id, driver_of(self.connection), self._quoted)
 
 
 def outbox_of(connection: Any) -> Outbox:
@@ -87,7 +89,7 @@ class OutboxTask(Generic[R]):
 
     def __init__(self, function: Remote[..., R], id: uuid.UUID, driver: Driver, schema: str, transaction: int | None = None) -> None:
         self.function, self.id = function, id
-        self._driver, self._schema = driver, schema
+        self._driver, self._schema = driver, schema  # the schema is quoted
         self._transaction = transaction  # the id of the one that has written the row, if it is known
         self._snapshot: str | None = None  # when the transaction of the last poll began, if it keeps one snapshot
         self._sent: Task[R] | None = None

@@ -70,17 +70,27 @@ test("a row that the broker refuses gives its reason", async (t) => {
   await assert.rejects(row.result(connect(t), pool, wait), { code: "PERMANENT", message: /has refused the outbox row .*customer/ });
 });
 
+test("a wait on a client discards nothing that the client writes meanwhile", async (t) => {
+  const [client, db] = [connect(t), await pool.connect()];
+  t.after(() => db.release());
+  const waiting = (await submitIn(db, "nobody.serves", 1)).task(client, db, wait).catch((error) => assert.equal(error.code, "WRONG_STATE"));
+  await Promise.all(["BEGIN", "INSERT INTO orders (task) VALUES ('meanwhile')"].map((statement) => db.query(statement)));
+  await waiting;
+  await db.query("COMMIT");
+  assert.equal((await pool.query("SELECT FROM orders WHERE task = 'meanwhile'")).rowCount, 1);
+});
+
 test("a wait times out without a relay, and fails in a snapshot or for a held row", async (t) => {
   const client = connect(t);
-  const { id } = await transaction((db) => submitIn(db, next, { n: 1n }, { schema: "idle" }));
-  const row = outboxTask(id, next, { schema: "idle" });
+  const { id } = await transaction((db) => submitIn(db, next, { n: 1n }, { schema: 'Idle "é"' }));
+  const row = outboxTask(id, next, { schema: 'Idle "é"' });
   await assert.rejects(row.result(client, pool, { timeout: 50 }), { code: "TIMEOUT", message: /waiting for the relay/ });
   await transaction(async (db) => {
     await db.query("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ");
     await assert.rejects(row.result(client, db, wait), { code: "WRONG_STATE", message: /keeps its snapshot/ });
   });
-  await pool.query(`WITH moved AS (DELETE FROM idle.outbox RETURNING *)
-    INSERT INTO idle.outbox_failed (seq, lane, created_at, id, state, error, type, options, payload)
+  await pool.query(`WITH moved AS (DELETE FROM "Idle ""é""".outbox RETURNING *)
+    INSERT INTO "Idle ""é""".outbox_failed (seq, lane, created_at, id, state, error, type, options, payload)
     SELECT seq, lane, created_at, id, 'held', 'the reason', type, options, payload FROM moved`);
   await assert.rejects(row.result(client, pool, wait), { code: "WRONG_STATE", message: /held for an operator: the reason/ });
 });

@@ -102,7 +102,7 @@ func TestARowThatTheBrokerRefusesGivesItsReason(t *testing.T) {
 }
 
 func TestAWaitEndsWithItsContextWithoutARelayAndFailsForAHeldRow(t *testing.T) {
-	idle := next.With(hillock.WithOutboxSchema("idle"))
+	idle := next.With(hillock.WithOutboxSchema(`Idle "é"`))
 	row := idle.OutboxTask(commit(ctx, idle, 1).ID)
 	short, stop := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer stop()
@@ -110,8 +110,8 @@ func TestAWaitEndsWithItsContextWithoutARelayAndFailsForAHeldRow(t *testing.T) {
 	cancelled, stop := context.WithCancel(ctx)
 	time.AfterFunc(100*time.Millisecond, stop)
 	fails(t, cancelled, row, "shop", hillock.ErrCancelled, row.ID)
-	must(db.Exec(`WITH moved AS (DELETE FROM idle.outbox RETURNING *)
-		INSERT INTO idle.outbox_failed (seq, lane, created_at, id, state, error, type, options, payload)
+	must(db.Exec(`WITH moved AS (DELETE FROM "Idle ""é""".outbox RETURNING *)
+		INSERT INTO "Idle ""é""".outbox_failed (seq, lane, created_at, id, state, error, type, options, payload)
 		SELECT seq, lane, created_at, id, 'held', 'the reason', type, options, payload FROM moved`))
 	fails(t, ctx, row, "shop", hillock.ErrWrongState, "held for an operator: the reason")
 }

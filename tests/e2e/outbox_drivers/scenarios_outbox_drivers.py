@@ -1,7 +1,7 @@
 """The outbox from TypeScript with node-postgres, and from Go with database/sql and lib/pq, against PostgreSQL and the real relay.
 
 outbox.test.ts and outbox_test.go have the same tests. The relay serves the schema `hillock` and the namespace `shop`, and no relay
-serves the schema `idle`. Tasks for the queue `same` are submitted twice, also directly in the default namespace, and compared here."""
+serves the schema `Idle "é"`. Tasks for the queue `same` are submitted twice, also directly in the default namespace, and compared here."""
 
 import os
 import pathlib
@@ -50,7 +50,7 @@ def run_tests(scratch: pathlib.Path, command: list[str], only_first: str, types:
     if not postgres.programs() or not (BUILD / "hillock-outbox").exists():
         raise Skip("it needs PostgreSQL, and a build with libpq")
     with postgres.Postgres() as database:
-        for schema in "hillock", "idle":
+        for schema in "hillock", 'Idle "é"':
             database.sql(toolchains.run([HILLOCK, "outbox", "schema", "--schema", schema], scratch))
         database.sql("CREATE TABLE orders (number serial, task text)")
         env = {"DATABASE": f"{database.url}?sslmode=disable", "HILLOCK_URL": f"unix://{scratch}/no_broker"}

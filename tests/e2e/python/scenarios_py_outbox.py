@@ -321,8 +321,9 @@ def mistakes_are_refused_before_the_statement(site):
                 double.options(**options).submit_in(connection, 1)
         with raises("INVALID_INPUT", "argument n"):
             double.submit_in(connection, "one")
-        with refused(ValueError, "invalid schema"):
-            hillock.Outbox(connection, 'a"b')
+        for name in ("", "a$b", "a\\b", "a\0", "é" * 32, None):
+            with refused(ValueError, "invalid schema"):
+                hillock.Outbox(connection, name)
         with refused(TypeError, "use submit_in"):
             asyncio.run(double.asubmit_in(connection, 1))
         equal(connection.info.transaction_status.name, "IDLE", "the connection")
@@ -345,6 +346,23 @@ def a_second_schema_serves_another_namespace(site):
     with app, billing, psycopg.connect(URL, autocommit=True) as connection:
         handle = triple.submit_in(outbox := hillock.Outbox(connection, schema="billing"), 5)
         equal([handle.result(WAIT_S), triple.outbox_task(outbox, handle.id).result(WAIT_S), site.rows()], [15, 15, 0], "the results")
+
+
+@with_site
+def each_driver_takes_any_schema_name_that_the_command_takes(site):
+    async def run():
+        async with asyncpg.create_pool(URL, min_size=1, max_size=1) as pool, pool.acquire() as connection:
+            equal(await (await double.asubmit_in(hillock.Outbox(connection, name), 1)), 2, "asyncpg")
+    name = """My "own" o'box é %s :p1 {0}"""
+    site.sql(site.schema("--schema", name))
+    site.relay("--schema", name)
+    db.connections.close_all()
+    with app:
+        for connection in (psycopg2.connect(URL), psycopg.connect(URL), engine().connect(), db.connections["manual"]):
+            handle = double.submit_in(hillock.Outbox(connection, name), 1)
+            connection.commit()
+            equal(handle.result(WAIT_S), 2, connection)
+        asyncio.run(run())
 
 
 @with_site
@@ -417,4 +435,4 @@ main([each_synchronous_driver_follows_its_transaction, each_asynchronous_driver_
       a_submission_needs_no_broker_and_only_the_right_to_execute, the_task_is_the_one_that_submit_would_send,
       mistakes_are_refused_before_the_statement, a_second_schema_serves_another_namespace, unit_tests_need_no_broker_and_no_postgresql,
       handles_of_one_connection_can_be_awaited_together, a_function_hands_a_task_on_to_celery,
-      a_wait_never_takes_part_in_a_transaction_that_begins_meanwhile])
+      a_wait_never_takes_part_in_a_transaction_that_begins_meanwhile, each_driver_takes_any_schema_name_that_the_command_takes])

@@ -56,7 +56,7 @@ test("submitIn refuses a mistake before it runs a statement", async () => {
   const refused = (options: object, message: RegExp, input: unknown = 1): Promise<void> =>
     assert.rejects(submitIn(db, mail, input, options as SubmitInOptions), { code: "INVALID_INPUT", message });
   await refused({ timeout: 1 }, /unknown option "timeout"/);
-  await refused({ schema: 'a"; DROP' }, /invalid schema/);
+  for (const schema of ["", "a$b", "a\\b", "a\0", "é".repeat(32)]) await refused({ schema }, /invalid schema/);
   await refused({ headers: { a: "\0" } }, /NUL/);
   await refused({ headers: { a: "x".repeat(20_000) } }, /the limit is 16384/);
   await refused({}, /pass the content itself/, BlobRef.fromBytes(new Uint8Array(48)));

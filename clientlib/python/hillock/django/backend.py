@@ -43,9 +43,9 @@ OWN = ("OUTBOX", "SCHEMA", "NAME", "IMPORTS")
 NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9._-]{0,126}")  # two of them make the name of a queue
 HEADER = "django-task"
 # One statement, so that a row which the relay moves is seen in exactly one place.
-ROW = """SELECT s.state, s.task, s.error, r.type, r.payload FROM "{0}".status(%s) AS s LEFT JOIN (
-    SELECT type, payload FROM "{0}".outbox WHERE id = %s UNION ALL
-    SELECT type, payload FROM "{0}".outbox_failed WHERE id = %s) AS r ON true"""
+ROW = """SELECT s.state, s.task, s.error, r.type, r.payload FROM {0}.status(%s) AS s LEFT JOIN (
+    SELECT type, payload FROM {0}.outbox WHERE id = %s UNION ALL
+    SELECT type, payload FROM {0}.outbox_failed WHERE id = %s) AS r ON true"""
 
 
 def wire_priority(priority: int) -> int:
@@ -146,7 +146,7 @@ class Backend(BaseTaskBackend):
     def _from_outbox(self, outbox: Outbox, id: str) -> TaskResult:
         if Outbox._mock:
             return self._from_broker(id, self._function("default").outbox_task(outbox, id).task().id, "")
-        if not (row := Django(outbox.connection).read(ROW.format(outbox.schema), [id] * 3)):
+        if not (row := Django(outbox.connection).read(ROW.format(outbox._quoted), [id] * 3)):
             raise NotFound("the outbox has no such row")
         state, task, error, type, payload = row
         if state == "sent":
