@@ -143,9 +143,10 @@ class OutboxTask(Generic[R]):
         the name WRONG_STATE if the row is held for the operator, or if an open transaction would keep the wait from ending.
 
         timeout: seconds to wait (default: no limit). With 0 it looks once. After a Timeout the row is still sent."""
+        driver = self._driver.for_one_wait()
         for pause in self._pauses(_deadline(timeout)):
             time.sleep(pause)
-            self._learn(self._driver.read(*self._query()))
+            self._learn(driver.read(*self._query()))
         assert self._sent
         return self._sent
 

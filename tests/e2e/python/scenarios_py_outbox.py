@@ -14,9 +14,10 @@ import os
 import signal
 import socket
 import tempfile
+import unittest.mock
 import uuid
 
-from broker import WAIT_S, Skip, equal, main
+from broker import WAIT_S, Skip, equal, main, wait_until
 from outbox_site import continue_with, database, with_site
 from package import hillock, program, python_with, raises, refused
 
@@ -365,6 +366,89 @@ def each_driver_takes_any_schema_name_that_the_command_takes(site):
         asyncio.run(run())
 
 
+@contextlib.contextmanager
+def slow_polls(site):
+    """A poll sleeps until the block calls the second function. The first one waits until a poll sleeps."""
+    site.sql("""CREATE TABLE go (); ALTER FUNCTION hillock.status RENAME TO real_status;
+        CREATE FUNCTION hillock.status(uuid) RETURNS TABLE (state text, task bigint, error text) LANGUAGE plpgsql AS $$ BEGIN
+        WHILE NOT EXISTS (TABLE public.go) LOOP PERFORM pg_sleep(0.01); END LOOP;
+        RETURN QUERY SELECT s.state, s.task::bigint, s.error FROM hillock.real_status($1) AS s; END $$""")
+
+    def release():
+        site.sql("INSERT INTO go DEFAULT VALUES")
+    try:
+        yield lambda: wait_until(lambda: site.sql("SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), "a poll"), release
+    finally:
+        release()
+
+
+@with_site
+def a_poll_of_psycopg2_discards_no_write_of_another_thread(site):
+    class Overtaken(psycopg2.extensions.cursor):
+        def fetchone(self):
+            if armed:  # between a poll's statement and its end
+                armed.pop()
+                threads.submit(double.submit_in, connection, 2).result(WAIT_S)
+            return super().fetchone()
+    armed = []
+    with contextlib.closing(psycopg2.connect(URL)) as connection, concurrent.futures.ThreadPoolExecutor(1) as threads:
+        handle = double.submit_in(connection, 1)
+        connection.commit()
+        armed.append(True)
+        with unittest.mock.patch("psycopg2.extensions.cursor", Overtaken), raises("TIMEOUT", "has not been sent"):
+            handle.task(0)
+        connection.commit()
+    equal(site.rows(), 2, "committed rows")
+
+
+@with_site
+def a_poll_of_sqlalchemy_discards_no_write_of_another_coroutine(site):
+    async def run(polls, release):
+        source = aio.create_async_engine(site.url.replace(":", "+asyncpg:", 1))
+        async with source.connect() as connection:
+            handle = await double.asubmit_in(connection, 1)
+            await connection.commit()
+            waiting = asyncio.create_task(handle.atask(0))
+            await asyncio.to_thread(polls)
+            writing = asyncio.create_task(double.asubmit_in(connection, 2))
+            await asyncio.to_thread(release)
+            with raises("TIMEOUT", "has not been sent"):
+                await waiting
+            await writing
+            await connection.commit()
+        await source.dispose()
+    with slow_polls(site) as control:
+        asyncio.run(run(*control))
+    equal(site.rows(), 2, "committed rows")
+
+
+@with_site
+def a_cancelled_wait_does_not_abort_the_transaction_around_it(site):
+    async def run(polls, release):
+        async with asyncpg.create_pool(URL, min_size=1, max_size=1) as pool, pool.acquire() as connection:
+            handle = await double.asubmit_in(connection, 1)
+            async with connection.transaction():
+                await double.asubmit_in(connection, 2)
+                waiting = asyncio.create_task(handle.atask())
+                await asyncio.to_thread(polls)
+                waiting.cancel()
+                await asyncio.to_thread(release)
+                await asyncio.wait([waiting])
+                equal(waiting.cancelled(), True, "the wait is cancelled")
+    with slow_polls(site) as control:
+        asyncio.run(run(*control))
+    equal(site.rows(), 2, "committed rows")
+
+
+@with_site
+def a_connection_of_django_refuses_a_wait_in_another_thread(site):
+    db.connections.close_all()
+    handle = double.submit_in(connection := db.connections["manual"], 1)
+    connection.commit()
+    with concurrent.futures.ThreadPoolExecutor(1) as threads, refused(db.DatabaseError, "same thread"):
+        threads.submit(handle.task, 0).result()
+
+
 @with_site
 def a_wait_never_takes_part_in_a_transaction_that_begins_meanwhile(site):
     async def run():
@@ -387,6 +471,7 @@ def a_wait_never_takes_part_in_a_transaction_that_begins_meanwhile(site):
             connection.commit()
             equal(len({task.id for task in threads.map(lambda handle: handle.task(WAIT_S), handles)}), 100, driver.__name__)
             equal(site.open_transactions(), 0, f"open transactions after the waits of {driver.__name__}")
+            wait_until(lambda: site.sql("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'app'") == "1", "one connection")
 
 
 @with_site
@@ -435,4 +520,6 @@ main([each_synchronous_driver_follows_its_transaction, each_asynchronous_driver_
       a_submission_needs_no_broker_and_only_the_right_to_execute, the_task_is_the_one_that_submit_would_send,
       mistakes_are_refused_before_the_statement, a_second_schema_serves_another_namespace, unit_tests_need_no_broker_and_no_postgresql,
       handles_of_one_connection_can_be_awaited_together, a_function_hands_a_task_on_to_celery,
-      a_wait_never_takes_part_in_a_transaction_that_begins_meanwhile, each_driver_takes_any_schema_name_that_the_command_takes])
+      a_wait_never_takes_part_in_a_transaction_that_begins_meanwhile, each_driver_takes_any_schema_name_that_the_command_takes,
+      a_poll_of_psycopg2_discards_no_write_of_another_thread, a_poll_of_sqlalchemy_discards_no_write_of_another_coroutine,
+      a_cancelled_wait_does_not_abort_the_transaction_around_it, a_connection_of_django_refuses_a_wait_in_another_thread])

@@ -2,7 +2,7 @@
 
 1. No driver is imported. A connection is recognized by the names of its classes.
 2. `write` joins the caller's transaction, or begins one if the driver does so for any statement. It never commits.
-3. `read` leaves the connection as it found it: if there was no transaction, there is none afterwards.
+3. `read` leaves the connection as it found it. It never ends a transaction that another thread or coroutine could have joined.
 4. The synchronous drivers have `write` and `read`, and the asynchronous ones `awrite` and `aread`. Django has all four."""
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from .. import _django
 
 Values = Sequence[Any]
 Fetched = Any  # the statement's first row as a sequence, or None
-IDLE = 0  # libpq's PQTRANS_IDLE
-_turns: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()  # locks, by the id of a connection
+IDLE, IN_TRANSACTION, IN_ERROR = 0, 2, 3  # libpq's PQTRANS_IDLE, PQTRANS_INTRANS and PQTRANS_INERROR
+_turns: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()  # what the waits share, by the id of a connection
 _turns_lock = threading.Lock()
 
 
@@ -75,6 +75,10 @@ class Driver:
         """What a handle keeps. A connection from a pool may belong to another thread by the time that the handle waits."""
         return self
 
+    def for_one_wait(self) -> Driver:
+        """What a synchronous wait keeps until it ends."""
+        return self
+
 
 class Pool(Driver):
     """It can only read, because a write would not be in the caller's transaction."""
@@ -102,29 +106,41 @@ def _poll(connection: Any, sql: str, values: Values) -> Generator[Any, Any, Fetc
 
 
 class Psycopg2(Driver):
-    def cursor(self) -> Any:
-        return self.connection.cursor(cursor_factory=sys.modules["psycopg2.extensions"].cursor)
+    """Any statement would begin a transaction, and its rollback would discard what another thread has written meanwhile. So an idle
+    connection is polled through a second one. The waits on a connection share it, and it closes with the last of them."""
+
+    def __init__(self, connection: Any) -> None:
+        super().__init__(connection)
+        self.lock = threading.Lock()
+        self.second: Psycopg2 | None = None
 
     def write(self, sql: str, values: Values) -> Fetched:
-        with self.cursor() as cursor:
-            cursor.execute(_for_cursor(cursor, sql), values)
+        with self.connection.cursor(cursor_factory=sys.modules["psycopg2.extensions"].cursor) as cursor:
+            cursor.execute(sql, values)
             return cursor.fetchone()
 
     def read(self, sql: str, values: Values) -> Fetched:
         if self.connection.closed:
             raise _closed()
-        with _turn_on(self.connection, threading.Lock):
-            idle = self.connection.info.transaction_status == IDLE
-            try:
+        with self.lock:
+            info = self.connection.info
+            if self.connection.autocommit or info.transaction_status in (IN_TRANSACTION, IN_ERROR):
                 return self.write(sql, values)
-            finally:
-                if idle and not self.connection.closed:
-                    self.connection.rollback()
+            if not self.second:
+                self.second = Psycopg2(sys.modules["psycopg2"].connect(**info.dsn_parameters, password=info.password))
+                self.second.connection.autocommit = True
+            return self.second.write(sql, values)
+
+    def for_one_wait(self) -> Driver:
+        shared: Driver = _turn_on(self.connection, lambda: Psycopg2(self.connection))
+        return shared
 
 
-class Psycopg(Psycopg2):
-    def cursor(self) -> Any:
-        return self.connection.cursor(row_factory=lambda _: tuple)
+class Psycopg(Driver):
+    def write(self, sql: str, values: Values) -> Fetched:
+        with self.connection.cursor(row_factory=lambda _: tuple) as cursor:
+            cursor.execute(_for_cursor(cursor, sql), values)
+            return cursor.fetchone()
 
     def read(self, sql: str, values: Values) -> Fetched:
         if self.connection.closed:
@@ -170,9 +186,9 @@ class Psycopg2Pool(Pool):
     def read(self, sql: str, values: Values) -> Fetched:
         connection = self.connection.getconn()
         try:
-            return Psycopg2(connection).read(sql, values)
+            return Psycopg2(connection).write(sql, values)
         finally:
-            self.connection.putconn(connection)
+            self.connection.putconn(connection)  # this rolls back
 
 
 class Asyncpg(Driver):
@@ -190,7 +206,12 @@ class Asyncpg(Driver):
         if self.connection.is_closed():
             raise _closed()
         async with _turn_on(self.connection):
-            return await self.awrite(sql, values)
+            poll = asyncio.ensure_future(self.awrite(sql, values))
+            try:
+                return await asyncio.shield(poll)
+            except asyncio.CancelledError:  # a cancelled query would abort the caller's transaction, and its COMMIT would not say so
+                await asyncio.wait([poll])
+                raise
 
 
 class AsyncpgPool(Pool):
@@ -209,15 +230,9 @@ class Alchemy(Driver):
         return self.connection.execute(statement, {f"p{number}": value for number, value in enumerate(values, 1)}).first()
 
     def read(self, sql: str, values: Values) -> Fetched:
-        if self.connection.closed:
-            return AlchemyEngine(self.connection.engine).read(sql, values)
-        if self.connection.in_transaction():
+        if not self.connection.closed and self.connection.in_transaction():
             return self.write(sql, values)
-        transaction = self.connection.begin()
-        try:
-            return self.write(sql, values)
-        finally:
-            transaction.rollback()
+        return AlchemyEngine(self.connection.engine).read(sql, values)
 
 
 class AlchemySession(Driver):
@@ -232,7 +247,7 @@ class AlchemySession(Driver):
 class AlchemyEngine(Pool):
     def read(self, sql: str, values: Values) -> Fetched:
         with self.connection.connect() as connection:
-            return Alchemy(connection).read(sql, values)
+            return Alchemy(connection).write(sql, values)
 
 
 class AsyncAlchemy(Driver):
@@ -249,7 +264,7 @@ class AsyncAlchemy(Driver):
 class AsyncAlchemyEngine(Pool):
     async def aread(self, sql: str, values: Values) -> Fetched:
         async with self.connection.connect() as connection:
-            return await AsyncAlchemy(connection).aread(sql, values)
+            return await AsyncAlchemy(connection).awrite(sql, values)
 
 
 class Django(Driver):
