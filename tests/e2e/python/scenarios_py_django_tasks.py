@@ -201,14 +201,30 @@ def a_worker_runs_only_declared_tasks_and_renews_connections(site):
 @with_project
 def a_result_follows_a_task_that_was_moved(site):
     site.relay()
-    results = [tasks.wait_for_file.using(backend=backend).enqueue(str(site.scratch)) for backend in BOTH]
+    results = [tasks.introspect.using(backend=backend).enqueue(0) for backend in BOTH]
     wait_until(lambda: site.broker.ask("queue", "show", "django.default")["ready"] == 2, "both tasks")
     for source, target in ("django.default", "aside"), ("aside", "django.default"):
         ids = [json.loads(line)["id"] for line in site.broker.run("queue", "peek", source, "-o", "jsonl").splitlines()]
         site.broker.run("task", "move", *ids, "--target", target)
-    equal([reaching(result, "READY").args for result in results], [[str(site.scratch)]] * 2, "the arguments")
+    equal([reaching(result, "READY").args for result in results], [[0]] * 2, "the arguments")
     worker()
     equal([finished(result).status for result in results], ["SUCCESSFUL"] * 2, "the results")
+    outboxed, direct = (result.return_value[0] for result in results)
+    equal((outboxed, tasks.introspect.get_result(direct).return_value[0]), (results[0].id, direct), "the ids that the worker has seen")
+
+
+@with_project
+def a_task_sees_the_id_of_its_row_also_in_a_batch_or_a_rerun(site):
+    results = [tasks.introspect.enqueue() for _ in range(20)]
+    site.relay()
+    worker()
+    equal([finished(result).return_value[0] for result in results], [result.id for result in results], "the ids that the worker has seen")
+    failed = finished(tasks.introspect.enqueue(fail_before=2))
+    task = site.sql(f"SELECT task FROM hillock.status('{failed.id}')")
+    with hillock.blocking.Client() as client:
+        payload = {**json.loads(client.show(int(task), data=True).payload), "kwargs": {}}
+        copy = int(site.broker.run("task", "rerun", task, "--payload", json.dumps(payload)).split()[-1])
+        equal(json.loads(client.result(copy, WAIT_S))["value"][0], failed.id, "the id in a corrected task")
 
 
 @with_project
@@ -229,6 +245,13 @@ def a_migration_installs_the_outbox_and_another_role_can_use_it(site):
              "GRANT SELECT ON hillock.outbox, hillock.outbox_failed TO web")
     db.connection.cursor().execute("SET ROLE web")
     equal(tasks.echo.get_result(tasks.echo.enqueue(1).id).args, [1], "the arguments")
+
+
+@with_project
+def the_schema_can_have_any_name_that_the_command_takes(site):
+    site.sql(site.schema("--schema", name := 'My "own" %s'))
+    backend = type(framework.task_backends["default"])("default", {"QUEUES": [], "OPTIONS": {"OUTBOX": "default", "SCHEMA": name}})
+    equal((backend.get_result(backend.enqueue(tasks.echo, [1], {}).id).args, site.rows()), ([1], 0), "the arguments, and rows elsewhere")
 
 
 @with_project
@@ -269,4 +292,5 @@ main([a_view_sends_a_task_inside_atomic_and_a_rollback_sends_none, a_result_foll
       a_failure_has_its_class_and_traceback_and_is_retried_only_on_request, priority_run_after_and_queues_decide_what_runs,
       a_worker_runs_only_declared_tasks_and_renews_connections, a_row_that_the_broker_refuses_is_a_failed_result, wrong_settings_are_named,
       a_migration_installs_the_outbox_and_another_role_can_use_it, a_test_can_run_the_tasks_on_the_mock,
-      the_adapters_work_with_the_newer_drivers, a_result_follows_a_task_that_was_moved])
+      the_adapters_work_with_the_newer_drivers, a_result_follows_a_task_that_was_moved,
+      the_schema_can_have_any_name_that_the_command_takes, a_task_sees_the_id_of_its_row_also_in_a_batch_or_a_rerun])
