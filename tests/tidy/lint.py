@@ -21,6 +21,8 @@ import tidy
 
 GCC_ONLY = ("-ftrivial-auto-var-init=zero",)
 CLANG_ONLY = ("--extra-arg=-Wno-enum-enum-conversion", "--extra-arg=-Wno-enum-float-conversion")  # as in CMakeLists.txt
+# glibc's inline wrappers take a quarter of clang-tidy's time. The warnings that they add fail the release build.
+PLAIN_LIBC = ("--extra-arg=-O0", "--extra-arg=-U_FORTIFY_SOURCE")
 PROGRESS = re.compile(r"(warning|error)s? generated|^\[\d+/\d+\] Processing file")
 build = pathlib.Path(sys.argv[1])
 analyzer = "--analyzer" in sys.argv
@@ -83,7 +85,8 @@ def lint_c() -> None:
     names = [name for name, stamp in stamps.items() if not (stamp and stamp.exists())]
     with tempfile.TemporaryDirectory() as folder:
         pathlib.Path(folder, "compile_commands.json").write_text(json.dumps(commands))
-        run("clang-tidy", ["-p", folder, "--quiet", *CLANG_ONLY, *([] if analyzer else ["--checks=-clang-analyzer-*"])], names)
+        options = [] if analyzer else ["--checks=-clang-analyzer-*", *PLAIN_LIBC]
+        run("clang-tidy", ["-p", folder, "--quiet", *CLANG_ONLY, *options], names)
     for stamp in [] if findings else filter(None, stamps.values()):
         stamp.parent.mkdir(exist_ok=True)
         stamp.touch()
