@@ -94,6 +94,10 @@ foreach(test ${unit_tests})
     list(APPEND thread_tests ${name})
   endif()
 endforeach()
+# These measure growth or search large spaces. The commit suite runs them without sanitizers, and the full suite with them.
+set(large_unit_tests test_shard_growth test_shard_neighbours test_raft_search test_tasks_model)
+set(large_unit_tests ${large_unit_tests} PARENT_SCOPE)
+set_property(TEST ${large_unit_tests} APPEND PROPERTY LABELS large)
 file(GLOB public_headers ${PROJECT_SOURCE_DIR}/clientlib/hillock*.h)
 add_custom_command(OUTPUT every_call.inc
   COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/unit/client/every_call.py ${PROJECT_SOURCE_DIR}/clientlib every_call.inc

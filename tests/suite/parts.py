@@ -26,8 +26,6 @@ MAIN_SCENARIOS = """daemon cli manual install worker_table_short e2e_workers e2e
     compat_store compat_programs ledger e2e_scenarios_py_steps e2e_scenarios_outbox""".split()
 FAULT_SCENARIOS = """kill9 e2e_cluster_faults e2e_blobs_kill9 e2e_attack e2e_hostile e2e_scenarios_tls e2e_workers_tls
     e2e_scenarios_relay""".split()
-# These measure growth or search large spaces. The commit suite runs them without sanitizers, and the full suite with them.
-LARGE_UNIT_TESTS = ["test_shard_growth", "test_shard_neighbours", "test_raft_search"]
 EPOLL, THREADS = {"HILLOCKD_IO_BACKEND": "epoll"}, {"HILLOCKD_IO_THREADS": "2"}
 
 # Variables that make the full suite longer.
@@ -36,11 +34,12 @@ KILLS = int(os.environ.get("CHECK_KILLS", 5))
 FUZZ_SECONDS = int(os.environ.get("CHECK_FUZZ_SECONDS", 10))
 
 
-def build(name: str) -> Job:
-    """Configures and builds build/NAME."""
+def build(name: str, commit_only: bool) -> Job:
+    """Configures and builds build/NAME. A run that has only parts of the commit suite needs fewer programs."""
+    needed = "commit_suite" if commit_only else "all"
     preset, options, targets = {
-        "release": ("release", ["-DHILLOCK_TESTS=ON"], "all"),
-        "asan": ("asan", [], "all"),
+        "release": ("release", ["-DHILLOCK_TESTS=ON"], needed),
+        "asan": ("asan", [], needed),
         "tsan": ("tsan", [], "thread_tests hillock-gateway"),
         "fuzz": ("fuzz", [], "fuzzers"),
         "without-tls": ("release", ["-DHILLOCK_TLS=OFF", "-DHILLOCK_CLIENT_TLS=OFF", "-DCMAKE_BUILD_TYPE=Debug"], "hillockd hillock"),
@@ -109,13 +108,13 @@ def analyzer() -> list[Job]:
 
 def crashes() -> list[Job]:
     kill9 = tests("release", "kill9")
-    return [*tests("release", "sim", *LARGE_UNIT_TESTS), *kill9, *under(EPOLL | THREADS, kill9, "_epoll_threads")]
+    return [*tests("release", "sim", "large"), *kill9, *under(EPOLL | THREADS, kill9, "_epoll_threads")]
 
 
 def sanitized() -> list[Job]:
     """The scenarios with faults also run on epoll and with I/O threads, where buffers have other owners and lifetimes."""
     faults = tests("asan", "e2e_conformance", *FAULT_SCENARIOS)
-    return [*tests("asan", "e2e", "sim", "test_log_faults", *LARGE_UNIT_TESTS, but=["e2e_conformance"]),
+    return [*tests("asan", "e2e", "sim", "test_log_faults", "large", but=["e2e_conformance"]),
             *under(EPOLL, faults, "_epoll"), *under(THREADS, faults, "_threads")]
 
 
@@ -183,7 +182,7 @@ COMMIT = {
                  lambda: tests("release", *MAIN_SCENARIOS), WAITING),
     "crashes": Part("a few simulator seeds, the large unit tests, and kill -9 on both I/O back ends", "release", crashes),
     "asan-unit": Part("unit tests, corpora and protocol conformance under ASan and UBSan", "asan",
-                      lambda: under({"LOG_FAULTS_STRIDE": "5"}, tests("asan", "unit", "corpus", "e2e_conformance", but=LARGE_UNIT_TESTS)),
+                      lambda: under({"LOG_FAULTS_STRIDE": "5"}, tests("asan", "unit", "corpus", "e2e_conformance", but=["large"])),
                       CORES + 1),
 }
 FULL = COMMIT | {

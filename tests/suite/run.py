@@ -52,7 +52,8 @@ def show_failure(stage: str, job: Job, outcome: Outcome) -> None:
 class Run:
     """A job that passes leaves a record beside its log. A resumed run takes the record instead of running the job."""
 
-    def __init__(self) -> None:
+    def __init__(self, commit_only: bool = False) -> None:
+        self.commit_only = commit_only
         self.tree = tree_digest()
         self.outcomes: dict[str, Outcome] = {}
         self.built: dict[str, bool] = {}
@@ -76,7 +77,7 @@ class Run:
         later = [needed for name in later_parts for needed in FULL[name].builds.split()
                  if needed not in self.built and needed not in FULL[part].builds.split()]
         (LOGS / "build").mkdir(exist_ok=True)
-        ahead = Running(in_idle_time(build(later[0])), LOGS / "build" / f"{later[0]}-ahead.log") if later else None
+        ahead = Running(in_idle_time(build(later[0], self.commit_only)), LOGS / "build" / f"{later[0]}-ahead.log") if later else None
         try:
             yield
         finally:
@@ -85,7 +86,7 @@ class Run:
 
     def part(self, name: str) -> None:
         part, logs = FULL[name], LOGS / name
-        if not all(self.prepare(build(needed)) for needed in part.builds.split()):
+        if not all(self.prepare(build(needed, self.commit_only)) for needed in part.builds.split()):
             self.outcomes[name] = Outcome("failed", 0, [], "its build failed")
             return
         logs.mkdir(exist_ok=True)
@@ -156,13 +157,14 @@ def main() -> int:
 
     # Not a job, because sudo may have to ask for a password on the terminal.
     start = time.monotonic()
-    if subprocess.call([ROOT / "tools/setup.sh", "test" if set(arguments.parts) <= set(COMMIT) else "full"]) != 0:
+    commit_only = set(arguments.parts) <= set(COMMIT)
+    if subprocess.call([ROOT / "tools/setup.sh", "test" if commit_only else "full"]) != 0:
         return 1
 
     if not arguments.resume:
         for name in arguments.parts:
             shutil.rmtree(LOGS / name, ignore_errors=True)
-    run = Run()
+    run = Run(commit_only)
     for index, name in enumerate(arguments.parts):
         with run.building_ahead(name, arguments.parts[index + 1:] if name in COMMIT else []):
             run.part(name)
