@@ -78,11 +78,6 @@ void owner_charge(struct tasks *t, uint64_t owner, int64_t bytes)
 		count_take(&t->owners.bytes, owner, (uint64_t)-bytes);
 }
 
-void tasks_owner_charge(struct tasks *t, struct span principal, int64_t bytes)
-{
-	owner_charge(t, owner_hash(principal), bytes);
-}
-
 /* Of the limits of a queue the lower one. 0 = none. */
 static uint64_t queue_max(const struct owner_limits *l, const struct queue *q)
 {

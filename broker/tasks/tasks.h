@@ -182,8 +182,6 @@ uint64_t tasks_memory_of_scope(const struct tasks *t, uint64_t scope);
 void tasks_memory_by_vnet(const struct tasks *t, struct map64 *out);
 /* Bytes that tasks_checkpoint would give now, rather more than less. Looks at each segment. */
 uint64_t tasks_checkpoint_size(const struct tasks *t);
-/* Bytes that something else keeps for it (blobs), more or less of them. Volatile: who keeps them says so again behind tasks_begin. */
-void tasks_owner_charge(struct tasks *t, struct span principal, int64_t bytes);
 
 /* A worker's report. START, EXTEND, PROGRESS, LOG and RELEASE without delay change the volatile half at once. Settling verbs become one
  * REC_SETTLE, yields one REC_YIELD in front of it. Items that are refused (stale, late, foreign, unknown) are answered in `refused`, room

@@ -18,6 +18,12 @@ static void judge_old(struct tasks *t, const struct submit_view *v, struct once 
 	out->full = v->key.len && t->rules_said && keys_full(t, t->time_ms);
 }
 
+struct key_entry once_find(const struct tasks *t, struct key_name name, uint64_t parent, uint64_t now_ms)
+{
+	const struct key_entry same = key_find(t, name, now_ms);
+	return same.task ? same : (struct key_entry){ .task = steps_find_child(t, parent, name) };
+}
+
 void once_judge(struct tasks *t, const struct submit_view *v, struct once *out)
 {
 	out->producer = NULL;
@@ -29,9 +35,7 @@ void once_judge(struct tasks *t, const struct submit_view *v, struct once *out)
 	const struct rec_once *o = &v->once;
 	bool checked = v->fixed.flags & SUBMIT_ONCE, has_key = o->key.at[0] != 0;
 	if (has_key)
-		out->same = key_find(t, o->key, t->time_ms);
-	if (has_key && !out->same.task)
-		out->same = (struct key_entry){ .task = steps_find_child(t, v->life.parent, o->key) };
+		out->same = once_find(t, o->key, v->life.parent, t->time_ms);
 	if (!checked || producer_find(t, v->fixed.producer) || producers_wait(t, o->whose, t->time_ms) == 0)
 		out->producer = producer_use(t, v->fixed.producer, o->whose, t->time_ms);
 	out->full = !out->producer || (has_key && keys_wait(t, o->whose, t->time_ms) > 0);

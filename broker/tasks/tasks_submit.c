@@ -77,7 +77,7 @@ static void refuse(struct submit_answer *out, struct submission *s, uint32_t cou
 static struct key_entry submission_same(const struct tasks *t, const struct submission *s, const struct task_head *head)
 {
 	uint8_t old[LIMIT_STORED_KEY_BYTES] = { 0 };
-	const struct key_entry same = key_find(t, s->once.key, s->now_ms);
+	const struct key_entry same = once_find(t, s->once.key, head->parent, s->now_ms);
 	if (same.task || head->scope == 0)
 		return same.task ? same : key_find_old(t, head->key, s->now_ms);
 	memcpy(old + 1, &head->scope, sizeof head->scope);
@@ -353,8 +353,6 @@ static bool submit_key(const struct tasks *t, struct log *log, struct submission
 	s->once.key = key_name(whose, s->from->type.len ? s->from->type : head->type, head->key);
 	s->once.payload = payload_sum(head->payload, s->payload);
 	struct key_entry same = submission_same(t, s, head);
-	if (!same.task)
-		same = (struct key_entry){ .task = steps_find_child(t, head->parent, s->once.key) };
 	if (same.task) {
 		submit_same(t, log, s, head, &same, out);
 		return true;

@@ -71,5 +71,7 @@ struct once {
 	struct key_entry same;     /* the task that has the key */
 	bool full;                 /* a new one has to be refused */
 };
+/* The task that has this key: within its window, or later for as long as its parent keeps the key. For propose and apply alike. */
+struct key_entry once_find(const struct tasks *t, struct key_name name, uint64_t parent, uint64_t now_ms);
 void once_judge(struct tasks *t, const struct submit_view *v, struct once *out);
 void once_remember(struct tasks *t, const struct submit_view *v, uint64_t task); /* it became this task */

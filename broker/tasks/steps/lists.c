@@ -30,9 +30,8 @@ void journal_splice(struct tasks *t, struct journal *j, enum journal_list list, 
 		memmove(bytes + from + added.len, bytes + from + removed, before - from - removed);
 	if (added.len > 0)
 		memcpy(bytes + from, added.data, added.len);
-	if (after > 0 &&
-	    after <
-		before / 2) { /* shrinking in place would leave a gap beside each sleeping task */
+	if (after > 0 && after < before / 2) {
+		/* Shrinking in place would leave a gap beside each sleeping task. */
 		j->parts = memcpy(mem_resize(t, NULL, 0, after), bytes, after);
 		(void)mem_resize(t, bytes, before, 0);
 	} else if (after < before) {
