@@ -7,7 +7,7 @@
 #include "clock.h"
 
 enum { LARGE_BYTES = 16 << 20 }; /* large payloads of a round, beyond the first */
-enum { PLACE, SEQ, ID, TID, READ_AT, CREATED_AT, DOUBT_SINCE, DOUBT_UNTIL, TYPE, OPTIONS, SIZE, PAYLOAD }; /* columns of outbox_read */
+enum { PLACE, SEQ, ID, TID, READ_AT, CREATED_AT, DOUBT_UNTIL, TYPE, OPTIONS, SIZE, PAYLOAD }; /* columns of outbox_read */
 
 bool batch_discover(struct database *db, struct lanes *lanes, char **snapshot)
 {
@@ -73,7 +73,6 @@ static void take_row(struct batch *batch, const struct lanes *lanes, int64_t ask
 		.options = PQgetvalue(r, i, OPTIONS),
 		.payload = { PQgetisnull(r, i, PAYLOAD) ? NULL : (const uint8_t *)PQgetvalue(r, i, PAYLOAD), (size_t)database_integer(r, i, SIZE) },
 		.created_at = local_time(r, i, CREATED_AT, asked_at),
-		.doubt_since = database_integer(r, i, DOUBT_SINCE),
 		.doubt_until = database_integer(r, i, DOUBT_UNTIL),
 		.in_doubt = !PQgetisnull(r, i, DOUBT_UNTIL),
 	};

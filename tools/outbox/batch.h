@@ -23,8 +23,8 @@ struct row {
 	struct span payload; /* data is NULL if a large payload was left for another round */
 	int64_t created_at;  /* by boot_ms, and never later than the truth */
 	int64_t window_ms;   /* of the application's own key; 0 = the row has none */
-	bool in_doubt;       /* it may have been sent before, and then has the next two, by the broker's clock */
-	int64_t doubt_since, doubt_until;
+	bool in_doubt;       /* it may have been sent before, */
+	int64_t doubt_until; /* and its key lasts until then, by the broker's clock */
 	enum row_state state;
 	int code;
 	bool outcome_unknown;

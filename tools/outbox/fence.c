@@ -22,7 +22,7 @@ static int ask_fence(struct relay *r, int64_t until)
 	return admin_ask(r->client, &request, true, "fence", take_count, &r->fence.time);
 }
 
-/* An application's key without a window has that of its queue or of the broker. Both can change while a row is in doubt. */
+/* An application's key without a window has that of its queue or of the broker. Both can change, so the task gets it as its own. */
 static int find_windows(struct relay *r)
 {
 	struct row_head h = { 0 };
@@ -31,7 +31,7 @@ static int find_windows(struct relay *r)
 	int64_t window_ms = 0;
 	int code = HLK_OK;
 	for (struct row *row = r->batch->rows; row < r->batch->rows + r->batch->count && code == HLK_OK; row++) {
-		if (!strstr(row->options, "\"key\"") || !row_head_set(&h, row, 1, &error) || !h.own_key)
+		if (!strstr(row->options, "\"key\"") || !row_head_set(&h, row, 0, &error) || !h.own_key)
 			continue;
 		const struct msg_request request = { .verb = VERB_KEY_WINDOW, .name = span_str(row->type), .target = span_str(h.queue) };
 		if (!h.own_window_ms && !(span_eq(request.name, span_str(type)) && span_eq(request.target, span_str(queue)))) {
@@ -54,11 +54,10 @@ static int64_t hold_late_rows(struct batch *batch, int64_t now)
 {
 	int64_t earliest = INT64_MAX;
 	for (struct row *row = batch->rows; row < batch->rows + batch->count; row++) {
-		const int64_t until = row->window_ms ? MIN_OF(row->doubt_until, row->doubt_since + row->window_ms) : row->doubt_until;
-		if (row->in_doubt && until <= now)
+		if (row->in_doubt && row->doubt_until <= now)
 			row_fail(row, ROW_HELD, "it may already have been sent, and its key window has passed");
 		else if (row->in_doubt)
-			earliest = MIN_OF(earliest, until);
+			earliest = MIN_OF(earliest, row->doubt_until);
 	}
 	return earliest == INT64_MAX ? 0 : earliest;
 }

@@ -79,8 +79,7 @@ static void add_claimed(struct step *step, const struct batch *batch)
 
 enum lease_answer lease_claim(struct lease *lease, struct database *db, const struct batch *batch, const struct batch *moving)
 {
-	struct step step = { .lease_ms = lease->length_ms, .sent_since = (moving->count ? moving : batch)->sent_since, .action = "claim",
-			     .others = json_object() };
+	struct step step = { .lease_ms = lease->length_ms, .sent_since = batch->sent_since, .action = "claim", .others = json_object() };
 	add_claimed(&step, batch);
 	add_claimed(&step, moving);
 	return take_step(lease, db, step);

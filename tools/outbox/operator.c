@@ -156,8 +156,8 @@ int operator_retry(struct cli *cli, struct database *db)
 {
 	static const char sql[] =
 		"WITH gone AS (DELETE FROM outbox_failed WHERE NOT $8::boolean AND" SELECTED_FAILED "RETURNING *),"
-		" back AS (INSERT INTO outbox (" ROW_COLUMNS ", doubt_since, doubt_until) SELECT " ROW_COLUMNS ","
-		"    CASE state WHEN 'failed' THEN doubt_since END, CASE state WHEN 'failed' THEN doubt_until END FROM gone),"
+		" back AS (INSERT INTO outbox (" ROW_COLUMNS ", doubt_until) SELECT " ROW_COLUMNS ","
+		"    CASE state WHEN 'failed' THEN doubt_until END FROM gone),"
 		" woken AS (" NEXT_GENERATION " WHERE EXISTS (SELECT FROM gone))"
 		" SELECT json_build_object('rows', CASE WHEN $8 THEN " COUNT("outbox_failed WHERE" SELECTED_FAILED) " ELSE " COUNT("gone") " END)";
 	struct selection s;

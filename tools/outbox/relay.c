@@ -209,7 +209,11 @@ static enum lease_answer run_round(struct relay *r, int *pause_ms)
 	}
 	if (r->batch->count > 0) {
 		r->unsettled = true;
-		answer = lease_claim(&r->lease, r->db, r->batch, r->moving);
+		/* A claim has one time for all its rows. */
+		if (r->moving->sent_since != r->batch->sent_since && !finish_move(r))
+			answer = LEASE_ERROR;
+		else
+			answer = lease_claim(&r->lease, r->db, r->batch, r->moving);
 		if (answer == LEASE_KEPT && r->verified)
 			answer = sender_send(r);
 	}

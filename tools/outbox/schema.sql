@@ -34,8 +34,7 @@ IF to_regclass('outbox_meta') IS NULL THEN
     lane        bigint NOT NULL,                          -- a hash; the rows of a lane are read in order, and wait together
     xact        xid8 NOT NULL DEFAULT pg_current_xact_id(),
     created_at  timestamptz NOT NULL,
-    doubt_since bigint,                                   -- it may have been sent at this time or later, by the broker's clock in ms,
-    doubt_until bigint,                                   -- and the broker recognizes a repeat until this time
+    doubt_until bigint,                                   -- if it may have been sent: when its key can expire, in the broker's ms
     id          uuid PRIMARY KEY,                         -- the idempotency key, unless the options have one
     type        text NOT NULL,
     options     jsonb NOT NULL,
@@ -64,7 +63,6 @@ IF to_regclass('outbox_meta') IS NULL THEN
     seq         bigint NOT NULL,
     lane        bigint NOT NULL,
     created_at  timestamptz NOT NULL,
-    doubt_since bigint,
     doubt_until bigint,
     failed_at   timestamptz NOT NULL DEFAULT clock_timestamp(),
     id          uuid PRIMARY KEY,
@@ -302,12 +300,12 @@ END $$;
 
 -- The next rows of these lanes, without large payloads. A held row stops its lane if that is ordered.
 CREATE OR REPLACE FUNCTION outbox_read(lanes bigint[], lows bigint[], highs bigint[], counts bigint[])
-RETURNS TABLE (place bigint, seq bigint, id uuid, tid tid, read_at timestamptz, created_at timestamptz, doubt_since bigint,
-               doubt_until bigint, type text, options text, size bigint, payload bytea) LANGUAGE plpgsql STABLE
+RETURNS TABLE (place bigint, seq bigint, id uuid, tid tid, read_at timestamptz, created_at timestamptz, doubt_until bigint, type text,
+               options text, size bigint, payload bytea) LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
   RETURN QUERY
-  SELECT l.n, r.seq, r.id, r.ctid, now(), r.created_at, r.doubt_since, r.doubt_until, r.type, r.options::text,
+  SELECT l.n, r.seq, r.id, r.ctid, now(), r.created_at, r.doubt_until, r.type, r.options::text,
          length(r.payload)::bigint, CASE WHEN length(r.payload) <= 16384 THEN r.payload END
   FROM unnest(lanes, lows, highs, counts) WITH ORDINALITY l(lane, low, high, wanted, n),
        LATERAL (SELECT o.ctid, o.* FROM outbox o WHERE o.lane = l.lane AND o.seq BETWEEN l.low AND l.high ORDER BY o.seq LIMIT l.wanted) r
@@ -316,9 +314,7 @@ END $$;
 
 -- Notes that rows of this claim may have been sent. A row keeps the time of its first attempt.
 CREATE OR REPLACE FUNCTION outbox_doubt(lease outbox_lease, ids uuid[]) RETURNS void LANGUAGE sql AS $$
-  UPDATE outbox
-  SET doubt_since = least(doubt_since, lease.sent_since),
-      doubt_until = least(doubt_until, lease.sent_since + coalesce((lease.windows -> id::text)::bigint, lease.window_ms))
+  UPDATE outbox SET doubt_until = least(doubt_until, lease.sent_since + coalesce((lease.windows -> id::text)::bigint, lease.window_ms))
   WHERE id = ANY (ids)
 $$;
 
@@ -371,23 +367,23 @@ BEGIN
   IF others IS NULL THEN
     RETURN;
   END IF;
-  PERFORM outbox_doubt(lease, ARRAY(SELECT jsonb_object_keys(others -> 'unknown')::uuid));
+  PERFORM outbox_doubt(lease, ARRAY(SELECT jsonb_object_keys(others -> 'unknown')::uuid INTERSECT SELECT unnest(lease.claim)));
   -- An absent row was never sent, unless another relay has ended this claim and sent it since. Nor were the next rows of its ordering
   -- key, except those from an older transaction: they may have gone ahead while it was a failed row.
-  UPDATE outbox SET doubt_since = NULL, doubt_until = NULL WHERE doubt_since IS NOT NULL AND id = ANY (ARRAY(
+  UPDATE outbox SET doubt_until = NULL WHERE doubt_until IS NOT NULL AND id = ANY (ARRAY(
     SELECT unnest(a.id || ARRAY(SELECT id FROM (SELECT id, xact FROM outbox WHERE lane = a.lane AND seq > a.seq ORDER BY seq LIMIT 64) o
                                 WHERE o.xact >= a.xact AND a.options ->> 'order_key' <> ''))
     FROM outbox a WHERE a.id = ANY (ARRAY(SELECT jsonb_object_keys(others -> 'absent')::uuid INTERSECT SELECT unnest(lease.claim)))));
   WITH gone AS (DELETE FROM outbox WHERE id = ANY (ARRAY(SELECT jsonb_object_keys(aside)::uuid)) RETURNING *)
   INSERT INTO outbox_failed
-  SELECT seq, lane, created_at, doubt_since, doubt_until, now(), id, CASE WHEN others -> 'held' ? id::text THEN 'held' ELSE 'failed' END,
+  SELECT seq, lane, created_at, doubt_until, now(), id, CASE WHEN others -> 'held' ? id::text THEN 'held' ELSE 'failed' END,
          aside ->> id::text, type, options, payload FROM gone;
   -- The relay cannot read on behind a held row, so the other doubtful rows of its lane are held with it. A claim has at most 64 of them.
   WITH gone AS (DELETE FROM outbox WHERE doubt_until IS NOT NULL AND id = ANY (ARRAY(
     SELECT unnest(ARRAY(SELECT o.id FROM outbox o WHERE o.lane = f.lane AND o.seq > f.seq ORDER BY o.seq LIMIT 64))
     FROM outbox_failed f WHERE f.id = ANY (ARRAY(SELECT jsonb_object_keys(others -> 'held')::uuid)) AND f.lane & 1 = 1)) RETURNING *)
   INSERT INTO outbox_failed
-  SELECT seq, lane, created_at, doubt_since, doubt_until, now(), id, 'held', 'it may already have been sent, after a row that is held',
+  SELECT seq, lane, created_at, doubt_until, now(), id, 'held', 'it may already have been sent, after a row that is held',
          type, options, payload FROM gone;
 END $$;
 
@@ -450,10 +446,10 @@ BEGIN
   END IF;
   PERFORM outbox_doubt(lease, lease.claim);
   DELETE FROM outbox_lease;
-  UPDATE outbox_failed SET doubt_until = 0 WHERE doubt_since IS NOT NULL;
-  WITH gone AS (DELETE FROM outbox WHERE doubt_since IS NOT NULL RETURNING *)
+  UPDATE outbox_failed SET doubt_until = 0 WHERE doubt_until IS NOT NULL;
+  WITH gone AS (DELETE FROM outbox WHERE doubt_until IS NOT NULL RETURNING *)
   INSERT INTO outbox_failed
-  SELECT seq, lane, created_at, doubt_since, 0, now(), id, 'held', 'it may already have been sent, before the outbox was rebound',
+  SELECT seq, lane, created_at, 0, now(), id, 'held', 'it may already have been sent, before the outbox was rebound',
          type, options, payload FROM gone;
   GET DIAGNOSTICS held = ROW_COUNT;
   RETURN held;

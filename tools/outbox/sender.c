@@ -80,7 +80,7 @@ static void submit_wave(struct relay *r)
 		struct row *row = r->batch->in_order[i];
 		if (!is_next(row))
 			continue;
-		if (!row_head_set(&h, row, r->lease.window_ms, &error)) {
+		if (!row_head_set(&h, row, row->window_ms ? row->window_ms : r->lease.window_ms, &error)) {
 			refuse(row, error.code, error.text);
 			continue;
 		}

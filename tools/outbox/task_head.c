@@ -3,6 +3,7 @@
 
 #include "clock.h"
 #include "wire/base/limits.h"
+#include "wire/msg/submit_keys.h"
 
 static const char *text_of(const json_t *options, const char *name)
 {
@@ -68,7 +69,7 @@ static void subtract_age(struct hlk_submit_options *o, uint64_t age_ms)
 bool row_head_set(struct row_head *h, const struct row *row, int64_t window_ms, struct hlk_error *error)
 {
 	struct hlk_header headers[LIMIT_HEADERS];
-	if (h->row && strcmp(h->row->options, row->options) == 0 && strcmp(h->row->type, row->type) == 0)
+	if (h->row && strcmp(h->row->options, row->options) == 0 && strcmp(h->row->type, row->type) == 0 && h->window_ms == window_ms)
 		return true;
 	row_head_clear(h);
 	h->options = json_loads(row->options, 0, NULL);
@@ -85,7 +86,8 @@ bool row_head_set(struct row_head *h, const struct row *row, int64_t window_ms, 
 	h->own_key = text_of(h->options, "key");
 	h->own_window_ms = o.key_window_ms;
 	h->queue = o.queue;
-	if (!h->own_key)
+	h->window_ms = window_ms;
+	if ((uint64_t)window_ms <= KEY_WINDOW_MAX_MS)
 		o.key_window_ms = (uint64_t)window_ms;
 	const bool timed = o.delay_ms || o.expires_ms || o.close_ms;
 	if (timed) /* 2 ms less, for what was rounded: a delay must not end early */

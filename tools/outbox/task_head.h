@@ -11,8 +11,10 @@ struct row_head {
 	const char *own_key;    /* the application's idempotency key, or NULL */
 	const char *queue;      /* NULL: that of its type */
 	uint64_t own_window_ms; /* of that key; 0: the queue's */
+	int64_t window_ms;      /* of the head */
 };
 
-/* `window_ms` is for a row without a key of its own. Returns false, with *error, if the library refuses the options. */
+/* `window_ms` replaces the window in the options, unless it is longer than a task's own can be.
+ * Returns false, with *error, if the library refuses the options. */
 bool row_head_set(struct row_head *h, const struct row *row, int64_t window_ms, struct hlk_error *error) MUST_CHECK;
 void row_head_clear(struct row_head *h);

@@ -149,6 +149,19 @@ def a_longer_window_does_not_revive_an_expired_key(scratch: pathlib.Path) -> Non
     equal(box.status(row)[0], "held", "the state")
 
 
+def a_window_that_was_shorter_meanwhile_does_not_drop_a_key(scratch: pathlib.Path) -> None:
+    box = Outbox(scratch)
+    lose_confirm(box, key="a")
+    for window in "1s", "1d":
+        box.broker.end(signal.SIGTERM)
+        box.broker = Broker(scratch / "data", key_window=window)
+        time.sleep(1.1)
+        box.broker.run("submit", "t.Other")  # keys expire when a record is applied
+    box.relay()
+    box.reaches(sent=1)
+    box.has_exactly("t.Work", 1)
+
+
 def a_frozen_relay_sends_nothing_when_it_wakes_after_the_window(scratch: pathlib.Path) -> None:
     box = Outbox(scratch)
     frozen = (line := SlowLine(box)).relay("--key-window", "8s")
@@ -216,11 +229,11 @@ def a_full_queue_clears_no_doubt_that_its_refusal_is_not_about(scratch: pathlib.
 
     def step(relay: str, action: str, *claim: str, **outcomes: dict[str, str]) -> None:
         others = json.dumps({"failed": {}, "held": {}, "unknown": {}, "absent": {}, **outcomes})
-        box.sql(f"SET search_path = hillock; SELECT outbox_step('{relay}', {next(steps)}, 0, 0, 3600000, 1, '{action}',"
-                f" '{others}', '{{{','.join(claim)}}}', NULL, NULL)")
+        box.sql(f"SET search_path = hillock; SELECT outbox_step('{relay}', {next(steps)}, 0, 0, 3600000, {2 * bool(claim)},"
+                f" '{action}', '{others}', '{{{','.join(claim)}}}', NULL, NULL)")
 
     def in_doubt() -> list[str]:
-        return box.sql("SELECT id FROM hillock.outbox WHERE doubt_since IS NOT NULL ORDER BY seq").split()
+        return box.sql("SELECT id FROM hillock.outbox WHERE doubt_until IS NOT NULL ORDER BY seq").split()
 
     for relay in "frozen", "crashed":
         step(relay, "renew")
@@ -228,6 +241,8 @@ def a_full_queue_clears_no_doubt_that_its_refusal_is_not_about(scratch: pathlib.
     step("frozen", "renew")
     step("frozen", "settle", absent={first: "full"})
     equal(in_doubt(), [first, second], "after a refusal from before the other relay's attempt")
+    step("frozen", "settle", unknown={first: "repeated"})
+    equal(box.sql("SELECT min(doubt_until) FROM hillock.outbox"), "3600002", "the deadline after a settlement without a claim")
     step("frozen", "claim", first)
     step("frozen", "settle", failed={first: "denied"})
     box.ask("retry", first)
@@ -273,6 +288,7 @@ def an_own_key_is_trusted_only_for_its_own_window(scratch: pathlib.Path) -> None
 if __name__ == "__main__":
     main([a_repeat_that_arrives_after_the_key_window_is_refused, a_first_attempt_cannot_arrive_after_a_full_queue_has_refused_the_repeat,
           the_clock_of_the_database_does_not_decide_the_age_of_a_key, a_longer_window_does_not_revive_an_expired_key,
+          a_window_that_was_shorter_meanwhile_does_not_drop_a_key,
           a_frozen_relay_sends_nothing_when_it_wakes_after_the_window, a_long_outage_holds_only_the_rows_that_may_have_been_sent,
           rows_behind_one_that_a_full_queue_refuses_are_not_held, a_full_queue_clears_no_doubt_that_its_refusal_is_not_about,
           an_own_key_is_not_trusted_beyond_the_window_of_the_broker_or_of_a_bound_queue, an_own_key_is_trusted_only_for_its_own_window])
