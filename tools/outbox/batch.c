@@ -7,7 +7,7 @@
 #include "clock.h"
 
 enum { LARGE_BYTES = 16 << 20 }; /* large payloads of a round, beyond the first */
-enum { PLACE, SEQ, ID, TID, READ_AT, CREATED_AT, DOUBT_UNTIL, TYPE, OPTIONS, SIZE, PAYLOAD }; /* columns of outbox_read */
+enum { PLACE, SEQ, ID, TID, DOUBT_UNTIL, TYPE, OPTIONS, AGE_MS, SIZE, PAYLOAD }; /* columns of outbox_read */
 
 bool batch_discover(struct database *db, struct lanes *lanes, char **snapshot)
 {
@@ -41,12 +41,6 @@ static PGresult *read_lanes(struct database *db, const struct lanes *lanes)
 	return database_receive(db);
 }
 
-/* Only the difference to the database's own time counts, so the two machines' clocks need not agree. */
-static int64_t local_time(const PGresult *result, int i, int column, int64_t asked_at)
-{
-	return asked_at + (database_integer(result, i, column) - database_integer(result, i, READ_AT)) / 1000;
-}
-
 static void print_uuid(const uint8_t *uuid, char *out)
 {
 	static const size_t groups[] = { 4, 2, 2, 2, 6 };
@@ -70,9 +64,10 @@ static void take_row(struct batch *batch, const struct lanes *lanes, int64_t ask
 		.uuid = PQgetvalue(r, i, ID),
 		.tid = PQgetvalue(r, i, TID),
 		.type = PQgetvalue(r, i, TYPE),
-		.options = PQgetvalue(r, i, OPTIONS),
-		.payload = { PQgetisnull(r, i, PAYLOAD) ? NULL : (const uint8_t *)PQgetvalue(r, i, PAYLOAD), (size_t)database_integer(r, i, SIZE) },
-		.created_at = local_time(r, i, CREATED_AT, asked_at),
+		.options = PQgetisnull(r, i, OPTIONS) ? "{}" : PQgetvalue(r, i, OPTIONS),
+		.payload = PQgetisnull(r, i, PAYLOAD) ? (struct span){ NULL, (size_t)database_integer(r, i, SIZE) }
+						      : span_of(PQgetvalue(r, i, PAYLOAD), (size_t)PQgetlength(r, i, PAYLOAD)),
+		.created_at = asked_at - database_integer(r, i, AGE_MS),
 		.doubt_until = database_integer(r, i, DOUBT_UNTIL),
 		.in_doubt = !PQgetisnull(r, i, DOUBT_UNTIL),
 	};

@@ -299,14 +299,16 @@ BEGIN
 END $$;
 
 -- The next rows of these lanes, without large payloads. A held row stops its lane if that is ordered.
+-- Values that a row does not need are NULL, which costs nothing to send.
 CREATE OR REPLACE FUNCTION outbox_read(lanes bigint[], lows bigint[], highs bigint[], counts bigint[])
-RETURNS TABLE (place bigint, seq bigint, id uuid, tid tid, read_at timestamptz, created_at timestamptz, doubt_until bigint, type text,
-               options text, size bigint, payload bytea) LANGUAGE plpgsql STABLE
+RETURNS TABLE (place bigint, seq bigint, id uuid, tid tid, doubt_until bigint, type text, options text, age_ms bigint, size bigint,
+               payload bytea) LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
   RETURN QUERY
-  SELECT l.n, r.seq, r.id, r.ctid, now(), r.created_at, r.doubt_until, r.type, r.options::text,
-         length(r.payload)::bigint, CASE WHEN length(r.payload) <= 16384 THEN r.payload END
+  SELECT l.n, r.seq, r.id, r.ctid, r.doubt_until, r.type, nullif(r.options::text, '{}'),
+         CASE WHEN r.options ?| '{delay_ms,expires_ms,close_ms}' THEN (date_part('epoch', now() - r.created_at) * 1000)::bigint END,
+         CASE WHEN length(r.payload) > 16384 THEN length(r.payload)::bigint END, CASE WHEN length(r.payload) <= 16384 THEN r.payload END
   FROM unnest(lanes, lows, highs, counts) WITH ORDINALITY l(lane, low, high, wanted, n),
        LATERAL (SELECT o.ctid, o.* FROM outbox o WHERE o.lane = l.lane AND o.seq BETWEEN l.low AND l.high ORDER BY o.seq LIMIT l.wanted) r
   WHERE l.lane & 1 = 0 OR (SELECT true FROM outbox_failed f WHERE f.state = 'held' AND f.lane = l.lane LIMIT 1) IS NULL;
@@ -331,7 +333,7 @@ DECLARE
   moved bigint;
 BEGIN
   WITH gone AS (DELETE FROM outbox o USING (SELECT unnest(ids) AS id, unnest(tasks) AS task) t
-                WHERE o.ctid = ANY (tids) AND o.id = t.id RETURNING o.*, t.task)
+                WHERE o.ctid = ANY (tids) AND o.id = t.id RETURNING seq, lane, task, created_at, o.id, type, options, payload)
   INSERT INTO outbox_sent SELECT seq, lane, task, created_at, now(), id, type, options, payload FROM gone;
   GET DIAGNOSTICS moved = ROW_COUNT;
   RETURN moved;
