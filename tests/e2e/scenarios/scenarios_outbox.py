@@ -29,14 +29,15 @@ def a_task_exists_exactly_if_its_transaction_commits(scratch: pathlib.Path) -> N
 
 def a_relay_that_dies_before_its_confirms_leaves_no_duplicate(scratch: pathlib.Path) -> None:
     box = Outbox(scratch)
-    first = box.relay().active()
+    first = box.relay()
+    box.task_of(box.submit("t.First"))
     box.broker.process.send_signal(signal.SIGSTOP)
     box.fill("t.Work", 300, keys(30))
     box.claimed()
     box.relay()
     first.kill_group()
     box.broker.process.send_signal(signal.SIGCONT)
-    box.reaches(waiting=0, sent=300)
+    box.reaches(waiting=0, sent=301)
     check_order(box.has_exactly("t.Work", 300), 30)
 
 

@@ -258,15 +258,15 @@ def missing_rights_set_a_row_aside_only_if_others_are_allowed(scratch: pathlib.P
     box.reaches(waiting=1, failed=1)
 
 
-def a_guest_of_a_namespace_can_run_the_relay(scratch: pathlib.Path) -> None:
+def a_guest_of_a_namespace_is_told_that_it_cannot_run_the_relay(scratch: pathlib.Path) -> None:
     box = Outbox(scratch)
     (admin := scratch / "admin").write_text(box.broker.ask("principal", "add", "ops", "--admin", "--with-token")["secret"])
     (token := scratch / "token").write_text(
         box.broker.ask("--token-file", admin, "principal", "add", "relay", "--namespaces", "home", "--with-token")["secret"])
     box.broker.run("--token-file", admin, "acl", "add", "allow", "relay", "use", "t.*", "--namespace", "default")
-    box.broker.run("--token-file", admin, "queue", "create", "t.Work")
-    box.relay("--token-file", token, "--namespace", "default")
-    box.task_of(box.submit("t.Work", key="a"))
+    box.submit("t.Work")
+    box.relay("--token-file", token, "--namespace", "default").wait_for("is a guest in namespace default")
+    box.reaches(waiting=1)
 
 
 def it_works_through_pgbouncer(scratch: pathlib.Path) -> None:
@@ -379,5 +379,5 @@ if __name__ == "__main__":
           large_payloads_of_one_queue_do_not_starve_those_of_another, debounced_rows_that_have_waited_become_one_task,
           types_that_share_a_queue_keep_the_order_of_a_key, outages_only_delay, missing_rights_set_a_row_aside_only_if_others_are_allowed,
           it_works_through_pgbouncer,
-          a_guest_of_a_namespace_can_run_the_relay, another_store_is_refused_until_the_outbox_is_rebound, sent_rows_are_erased_and_pruned,
+          a_guest_of_a_namespace_is_told_that_it_cannot_run_the_relay, another_store_is_refused_until_the_outbox_is_rebound, sent_rows_are_erased_and_pruned,
           a_wrong_schema_is_refused_and_no_password_is_shown, notices_of_the_database_stay_out_of_the_log, only_the_relay_links_libpq])
