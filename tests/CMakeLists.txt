@@ -207,6 +207,12 @@ target_link_libraries(idle_workers PRIVATE Threads::Threads ${CLIENT_TLS_LIBRARI
 add_executable(history_load e2e/history_load.c ${client_objects})
 target_link_libraries(history_load PRIVATE Threads::Threads ${CLIENT_TLS_LIBRARIES})
 
+# The load and the fast clock of e2e/long/long_size.py.
+add_executable(steady_load e2e/steady_load.c ${client_objects})
+target_link_libraries(steady_load PRIVATE Threads::Threads ${CLIENT_TLS_LIBRARIES})
+add_library(stepped_clock MODULE e2e/stepped_clock.c)
+target_link_libraries(stepped_clock PRIVATE ${CMAKE_DL_LIBS})
+
 # Not a test: the broker that tools/bench/history.py measures. It is built only on request.
 add_executable(hillockd_timed EXCLUDE_FROM_ALL e2e/turn_clock.c ../broker/daemon/main.c ../broker/daemon/lookup.c
                $<TARGET_OBJECTS:hillock_wire>)

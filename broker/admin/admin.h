@@ -29,6 +29,7 @@ struct upkeep {
 	uint64_t schedules_retry_ms;
 	struct timer stranded;    /* for tasks_cancel_stranded */
 	uint32_t edits;           /* requests of admin_edit.c that wait for the log */
+	struct rates *rates;      /* broker/capacity/rates.h; NULL until it leads */
 	struct compact_job *compact; /* admin_compact.c; NULL: none is running */
 };
 bool purge_run(struct shard *s); /* true = there is more */

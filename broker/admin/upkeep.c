@@ -1,7 +1,8 @@
 /* broker/admin/upkeep.c: administration as a feature: requests, and what goes on by itself: schedules, redrives, purges, and the end of
  * retentions where nothing else happens. */
 #include "admin.h"
-#include "limit_figures.h"
+#include "broker/capacity/limit_figures.h"
+#include "broker/capacity/rates.h"
 #include "broker/history/history.h"
 #include "broker/tasks/dedup/dedup.h"
 #include "admin_edit.h"
@@ -97,6 +98,7 @@ static enum err upkeep_begin(struct shard *s, char text[256])
 	text[0] = 0;
 	s->upkeep->stranded.fire = stranded_timer;
 	timer_set(s, &s->upkeep->stranded, s->clock.now_ms + STRANDED_MS);
+	s->upkeep->rates = rates_begin(s);
 	return ERR_OK;
 }
 
@@ -107,6 +109,7 @@ static void upkeep_close(struct shard *s)
 	admin_compact_free(s);
 	trees_free(s);
 	buf_free(&s->upkeep->family);
+	free(s->upkeep->rates);
 	free(s->upkeep);
 	s->upkeep = NULL;
 }
@@ -147,13 +150,20 @@ static uint64_t upkeep_next_ms(const struct shard *s)
 static bool upkeep_run(struct shard *s)
 {
 	trees_run(s);
+	rates_run(s, s->upkeep->rates);
 	bool more = tasks_tend_keys(s->tasks, s->stop.stage == STOP_NOT ? s->log : NULL);
 	return purge_run(s) || more;
+}
+
+static void upkeep_figures(struct shard *s, struct figures *out)
+{
+	limit_figures(s, out);
+	rates_figures(s, s->upkeep->rates, out);
 }
 
 static const struct frame_row frames[] = { { FRAME_REQUEST, on_request }, { 0, NULL } };
 
 const struct feature admin_feature = {
 	.name = "admin", .frames = frames, .open = upkeep_open, .close = upkeep_close, .due = upkeep_due, .next_ms = upkeep_next_ms,
-	.begin = upkeep_begin, .run = upkeep_run, .figures = limit_figures,
+	.begin = upkeep_begin, .run = upkeep_run, .figures = upkeep_figures,
 };

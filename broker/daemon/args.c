@@ -256,6 +256,8 @@ static enum err take(struct args *args, int argc, char **argv, const struct cont
 	args->config.home = host_home();
 	args->config.environment = environ;
 	args->config.container = *container;
+	args->config.machine_bytes = host_memory_bytes();
+	args->config.files_max = host_files_max();
 	enum err e = read_command_line(args, line, text);
 	if (e == ERR_OK && !line->help && !line->version)
 		e = read_settings(line, &args->config, text);

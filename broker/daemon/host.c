@@ -149,6 +149,18 @@ uint64_t host_disk_bytes(const char *dir)
 	return statvfs(dir, &st) == 0 ? (uint64_t)st.f_blocks * st.f_frsize : 0;
 }
 
+uint64_t host_memory_bytes(void)
+{
+	const long pages = sysconf(_SC_PHYS_PAGES);
+	return pages > 0 ? (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
+}
+
+uint64_t host_files_max(void)
+{
+	struct rlimit limit;
+	return getrlimit(RLIMIT_NOFILE, &limit) == 0 ? limit.rlim_max : 0;
+}
+
 /* NULL = read, else why not. */
 static const char *read_all(int fd, size_t max, struct buf *out)
 {

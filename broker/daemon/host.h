@@ -38,6 +38,9 @@ struct host_dir { uint64_t device, inode; };
 bool host_which_dir(const char *dir, struct host_dir *out);
 /* Size of the whole file system of `dir`; 0 = not known. */
 uint64_t host_disk_bytes(const char *dir);
+/* The physical memory of the machine, and the hard limit on open files. 0 = not known. */
+uint64_t host_memory_bytes(void);
+uint64_t host_files_max(void);
 
 /* Appends the content of a regular file of at most `max` bytes to `out`. ERR_IO with text where it cannot be read. */
 enum err host_read_file(const char *path, size_t max, struct buf *out, char text[256]) MUST_CHECK;

@@ -265,7 +265,7 @@ static void note_warnings(struct note *note, struct config *c)
 static void note_limits(struct note *note, struct config *c)
 {
 	char line[CONFIG_TEXT];
-	if (c->container.memory_unknown && c->memory_cap_bytes == 0)
+	if (c->container.memory_unknown && (c->memory_cap_bytes == 0 || config_is_automatic(c, "memory_cap")))
 		NOTE(note, NOTE_INFO, "main", "limits", NOTE_STR("text", "the memory cgroup is not visible; if it has a limit, set memory_cap to half"));
 	for (int why = FIT_NONE + 1; why < FITS; why++)
 		if (config_fit_summary(c, (enum config_fit)why, line))

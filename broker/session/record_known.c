@@ -40,7 +40,7 @@ static const struct kind kinds[] = {
 	{ REC_REDRIVES, 2, 1, 4, false, { 1, 3 } },
 	{ REC_BLOCK, 2, 1, 3, false, { 1, 4 } },
 	{ REC_BLOB, 1, 1, BLOB_OP_TIME, false, { 1 } },
-	{ REC_SETTINGS, 1, 0, 0, false, { 2 } },
+	{ REC_SETTINGS, 2, 0, 0, false, { 2, 4 } },
 	{ REC_CLOCK, 1, 0, 0, false, { 2 } },
 	{ REC_KEEP, 1, 1, KEEP_PACE, false, { 2 } },
 	{ REC_TAKEN, 1, 0, 0, false, { 2 } },

@@ -215,7 +215,10 @@ void config_print(struct config *c, FILE *out)
 			config_value_format(k->type, *config_number(c, k), now);
 			(void)fprintf(out, "# From %s to %s.\n", min, max);
 			print_fit(c, k, out);
-			(void)fprintf(out, "%s = %s\n", k->name, now);
+			if (index == CONFIG_KEY_key_window && config_is_automatic(c, k->name)) /* any value here would override the store's */
+				(void)fputs("# Not set: the store decides. 'hillock doctor' shows its window.\n", out);
+			else
+				(void)fprintf(out, "%s = %s\n", k->name, now);
 		} else if (k->type == CONFIG_STRING) {
 			(void)fprintf(out, "%s = ", k->name);
 			print_quoted(*config_string(c, k), out);

@@ -25,8 +25,8 @@ enum {
 
 enum config_blobs { CONFIG_BLOBS_LOCAL, CONFIG_BLOBS_S3, CONFIG_BLOBS_NONE };
 
-/* What a default was lowered to fit: the container's memory limit, memory_cap, the data volume, or the container's CPU quota. */
-enum config_fit { FIT_NONE, FIT_MEMORY, FIT_CAP, FIT_VOLUME, FIT_CPU, FITS };
+/* What a default was derived from: the container's memory limit, the machine's memory, memory_cap, the data volume, or the CPU quota. */
+enum config_fit { FIT_NONE, FIT_MEMORY, FIT_MACHINE, FIT_CAP, FIT_VOLUME, FIT_CPU, FITS };
 
 /* A key that settings files of earlier versions may have, and what to say of it: it is a warning and does nothing. */
 struct config_retired { const char *name, *instead; };
@@ -48,8 +48,10 @@ struct config {
 	/* The line of the file where each key of the table was set; 0 = nowhere, or CONFIG_LINE_COMMAND, or CONFIG_LINE_ENVIRONMENT. */
 	uint32_t lines[CONFIG_KEYS_MAX];
 	uint8_t fitted[CONFIG_KEYS_MAX]; /* enum config_fit, of each key of the table */
-	struct container container;      /* set these two before config_check; zeros leave all defaults as they are */
+	struct container container;      /* set these four before config_check; zeros leave all defaults as they are */
 	uint64_t volume_bytes;           /* size of the file system of `data` */
+	uint64_t machine_bytes;          /* physical memory */
+	uint64_t files_max;              /* the hard limit on open files */
 	struct buf warnings; /* lines of text, from config_read and config_settle: what is taken, but not as it was meant */
 	const char *file; /* borrowed from config_read; NULL = none was read */
 	const char *home; /* borrowed: what ~/ in a path stands for; NULL = unknown */
@@ -70,8 +72,12 @@ enum err config_read(struct config *c, const char *file, struct span content, ch
 /* Sets one key from the command line. The value of a list may have several items; with `replace` they replace those that it has. */
 enum err config_set(struct config *c, const char *key, const char *value, bool replace, char text[CONFIG_TEXT]) MUST_CHECK;
 
-/* What defaults are sized by: the smaller of memory_cap and half of the container's limit. 0 = there is neither. */
+/* What defaults are sized by: the smaller of memory_cap and half of the container's limit. With size = auto and no memory_cap, half of
+ * the machine's memory counts too. 0 = there is none of these. */
 uint64_t config_memory_budget(const struct config *c);
+/* Does size = auto choose this setting? */
+bool config_is_automatic(const struct config *c, const char *name);
+enum { CONFIG_AUTO_KEY_WINDOW_MS = 3600 * 1000 }; /* the key_window that it gives a new store */
 /* For io_os_config.socket_bytes: the kernel's buffers count against a container's limit, too. */
 uint32_t config_socket_bytes(const struct config *c);
 /* One line with all defaults that were changed for this reason. False: there are none. */

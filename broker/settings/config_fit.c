@@ -1,8 +1,9 @@
-/* broker/settings/config_fit.c: lowers defaults to fit the container's memory limit and CPU quota, memory_cap, and the data volume.
+/* broker/settings/config_fit.c: derives defaults from the memory, the container's CPU quota, memory_cap, and the data volume.
  *
  * 1. A value that the operator has set is never changed here. If it cannot fit, there is a warning.
- * 2. Defaults only shrink, and stay within the bounds and relations of their settings. So what config_print writes can be read back.
+ * 2. Defaults stay within the bounds and relations of their settings. So what config_print writes can be read back.
  * 3. Nothing that is derived here is compared between the nodes of a cluster.
+ * 4. Defaults grow only with size = auto. What a smaller size means for an existing store is decided in broker/tasks/rules.c.
  *
  * memory_cap is half of the limit. The other half is for pages that are copied while a checkpoint is forked, for the kernel, for other
  * processes in the container, and for tasks that grow after they were accepted. */
@@ -22,12 +23,22 @@ static const struct share buffers[] = {
  * 320 bytes, a key 80, a producer 200 and a recent task 80. A connection takes 3 KiB here, and more than that in the kernel. */
 static const struct share counts[] = {
 	{ "retained_max", 1024 }, { "keys_max", 512 }, { "producers_max", 2048 }, { "recent_max", 4096 }, { "watches_max", 512 },
-	{ "conns_max", 32 * KIB },
+	{ "conns_max", 32 * KIB }, { "groups_max", 4096 },
+};
+/* With size = auto these replace the rows above, and also raise the default. recent_max does not grow: its table is allocated in advance,
+ * and some requests read all of it in one turn. */
+static const struct share automatic_counts[] = {
+	{ "retained_max", 1024 }, { "keys_max", 256 }, { "producers_max", 2048 }, { "watches_max", 512 }, { "groups_max", 4096 },
 };
 
-static bool is_set(struct config *c, const char *name)
+static bool is_set(const struct config *c, const char *name)
 {
-	return *config_line(c, config_key_find(name)) != 0;
+	return c->lines[config_key_find(name) - config_keys] != 0;
+}
+
+bool config_is_automatic(const struct config *c, const char *name)
+{
+	return c->size_auto && !is_set(c, name);
 }
 
 static void derive(struct config *c, const char *name, uint64_t value, enum config_fit why)
@@ -45,6 +56,22 @@ static void shrink(struct config *c, const char *name, uint64_t most, enum confi
 		derive(c, name, most, why);
 }
 
+static void grow(struct config *c, const char *name, uint64_t least, enum config_fit why)
+{
+	const struct config_key *k = config_key_find(name);
+	least = MIN_OF(k->type == CONFIG_SIZE ? least / MIB * MIB : least, k->max);
+	if (config_is_automatic(c, name) && least > *config_number(c, k))
+		derive(c, name, least, why);
+}
+
+/* The memory that the defaults follow; 0 = none. The machine's is rounded, because it differs a little between equal machines. */
+static uint64_t memory_limit(const struct config *c)
+{
+	const uint64_t container = c->container.memory_bytes, machine = c->machine_bytes / (64 * MIB) * (64 * MIB);
+	const bool has_cap = is_set(c, "memory_cap") && c->memory_cap_bytes > 0;
+	return c->size_auto && !has_cap && machine > 0 && (container == 0 || machine < container) ? machine : container;
+}
+
 static uint64_t power_of_two_below(uint64_t value)
 {
 	return value ? 1ull << (63 - __builtin_clzll(value)) : 0;
@@ -58,7 +85,7 @@ static const char *size_text(uint64_t bytes, char out[32])
 
 uint64_t config_memory_budget(const struct config *c)
 {
-	uint64_t half = c->container.memory_bytes ? MAX_OF(c->container.memory_bytes / 2 / MIB, 1u) * MIB : 0;
+	uint64_t half = memory_limit(c) ? MAX_OF(memory_limit(c) / 2 / MIB, 1u) * MIB : 0;
 	return half && c->memory_cap_bytes ? MIN_OF(half, c->memory_cap_bytes) : MAX_OF(half, c->memory_cap_bytes);
 }
 
@@ -95,10 +122,22 @@ uint32_t config_socket_bytes(const struct config *c)
 	return c->container.memory_bytes < GIB ? (uint32_t)(c->container.memory_bytes / 1024) : 0;
 }
 
+static void fit_automatic(struct config *c, uint64_t budget, enum config_fit why)
+{
+	for (const struct share *s = automatic_counts; s < automatic_counts + COUNT_OF(automatic_counts); s++) {
+		shrink(c, s->name, budget / s->divisor, why);
+		grow(c, s->name, budget / s->divisor, why);
+	}
+	/* Half of the descriptors are left for files and other listeners. */
+	grow(c, "conns_max", MIN_OF(MIN_OF(budget / (32 * KIB), c->files_max / 2), is_set(c, "sessions_max") ? c->sessions_max : UINT64_MAX), why);
+	grow(c, "sessions_max", 2 * c->conns_max, why);
+}
+
 static void fit_memory(struct config *c)
 {
 	const uint64_t budget = config_memory_budget(c);
-	const enum config_fit why = budget == c->memory_cap_bytes ? FIT_CAP : FIT_MEMORY;
+	const enum config_fit source = memory_limit(c) == c->container.memory_bytes ? FIT_MEMORY : FIT_MACHINE;
+	const enum config_fit why = budget == c->memory_cap_bytes ? FIT_CAP : source;
 	if (budget == 0)
 		return;
 	for (size_t i = 0; i < COUNT_OF(buffers); i++)
@@ -108,16 +147,18 @@ static void fit_memory(struct config *c)
 	shrink(c, "conn_out_max", MAX_OF(MAX_OF(budget / 8, 2 * BATCH_LEAST), align_up(c->conn_out_soft_bytes, MIB)), why);
 	if (budget < 64 * MIB) /* its usual table takes 5 MiB */
 		shrink(c, "recent_max", budget / 4096, why);
-	if (c->container.memory_bytes == 0) {
+	if (c->container.memory_bytes == 0 && !c->size_auto) {
 		shrink(c, "keys_max", MAX_OF(budget / 512, 1000000u), why); /* never below the default of version 0.2.0 */
 		return;
 	}
 	for (size_t i = 0; i < COUNT_OF(counts); i++)
 		shrink(c, counts[i].name, budget / counts[i].divisor, why);
 	shrink(c, "sessions_max", 2 * c->conns_max, why);
+	if (c->size_auto)
+		fit_automatic(c, budget, why);
 	if (is_set(c, "memory_cap"))
 		return;
-	derive(c, "memory_cap", MIN_OF(budget, 1024 * GIB), FIT_MEMORY);
+	derive(c, "memory_cap", MIN_OF(budget, 1024 * GIB), source);
 	while (c->memory_cap_bytes < 2 * config_memory_base(c)) /* a tiny limit, or large buffers that were set: config_warn_unfit */
 		c->memory_cap_bytes = align_up(2 * config_memory_base(c), MIB);
 }
@@ -133,6 +174,11 @@ static void fit_volume(struct config *c)
 		shrink(c, "batch_size", c->segment_bytes / 2, FIT_VOLUME);
 	if (c->cluster_count > 0)
 		shrink(c, "cluster_keep", c->volume_bytes / 4, FIT_VOLUME);
+	if (c->cluster_count > 0)
+		grow(c, "cluster_keep", c->volume_bytes / 16, FIT_VOLUME);
+	/* The part of the history's index that cannot be freed takes a byte for each 2 KiB, so at most a sixteenth of the budget. */
+	const uint64_t budget = config_memory_budget(c);
+	grow(c, "history_max", MIN_OF(c->volume_bytes / 4, budget ? 128 * budget : UINT64_MAX), FIT_VOLUME);
 }
 
 void config_fit(struct config *c)
@@ -172,6 +218,8 @@ void config_fit_reason(const struct config *c, enum config_fit why, char out[CON
 		(void)snprintf(out, CONFIG_FIT_TEXT, "the container's CPU quota of %g", (double)c->container.cpu_permille / 1000);
 	else if (why == FIT_VOLUME)
 		(void)snprintf(out, CONFIG_FIT_TEXT, "the data volume of %s", size_text(c->volume_bytes / MIB * MIB, size));
+	else if (why == FIT_MACHINE)
+		(void)snprintf(out, CONFIG_FIT_TEXT, "the machine's memory of %s", size_text(memory_limit(c), size));
 	else if (why == FIT_CAP)
 		(void)snprintf(out, CONFIG_FIT_TEXT, "memory_cap = %s", size_text(c->memory_cap_bytes, size));
 	else

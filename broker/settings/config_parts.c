@@ -19,7 +19,18 @@ struct shard_config shard_config_of(const struct config *c)
 		.lease_ms = (uint32_t)MIN_OF(c->queue_lease_ms, UINT32_MAX),
 		.frame_payload_max = (uint32_t)c->frame_payload_max_bytes,
 		.admin_token = c->admin_token[0] ? c->admin_token : NULL,
-		.tasks = { .memory_budget = c->container.memory_bytes ? config_memory_budget(c) : 0, .defaults = QUEUE_SETTINGS_BASE },
+		.tasks = {
+			.memory_budget = c->container.memory_bytes || c->size_auto ? config_memory_budget(c) : 0,
+			.defaults = QUEUE_SETTINGS_BASE,
+			.groups_max_set = c->lines[CONFIG_KEY_groups_max] != 0,
+			.automatic = {
+				.keys_max = config_is_automatic(c, "keys_max"),
+				.producers_max = config_is_automatic(c, "producers_max"),
+				.retained_max = config_is_automatic(c, "retained_max"),
+				.groups_max = config_is_automatic(c, "groups_max"),
+				.key_window_ms = config_is_automatic(c, "key_window") ? CONFIG_AUTO_KEY_WINDOW_MS : 0,
+			},
+		},
 	};
 #define SHARD(name, field, type, min, max, initial, when, member, doc) k.member = (__typeof__(k.member))c->field;
 #include "settings.def"

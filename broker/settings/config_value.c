@@ -18,6 +18,7 @@ static const char *const verify_names[] = { "none", "optional", "required", NULL
 static const char *const blobs_names[] = { "local", "s3", "none", NULL };           /* enum config_blobs */
 static const char *const io_names[] = { "auto", "io_uring", "epoll", NULL };        /* enum io_backend */
 static const char *const log_format_names[] = { "text", "json", NULL };
+static const char *const sizing_names[] = { "fixed", "auto", NULL };
 static const char *const style_names[] = { "path", "host", NULL };
 
 static enum unit_kind unit_of(enum config_type type)
@@ -32,6 +33,7 @@ static const char *const *words_of(enum config_type type)
 	case CONFIG_BOOL: return truths;
 	case CONFIG_LEVEL: return note_level_names;
 	case CONFIG_LOG_FORMAT: return log_format_names;
+	case CONFIG_SIZING: return sizing_names;
 	case CONFIG_VERIFY: return verify_names;
 	case CONFIG_BLOBS: return blobs_names;
 	case CONFIG_IO: return io_names;

@@ -4,7 +4,7 @@
 #include "wire/base/err.h"
 
 enum config_type { CONFIG_BOOL, CONFIG_INT, CONFIG_SIZE, CONFIG_MS, CONFIG_US, CONFIG_LEVEL, CONFIG_VERIFY, CONFIG_BLOBS, CONFIG_STYLE,
-		   CONFIG_IO, CONFIG_LOG_FORMAT, CONFIG_INT_OR_AUTO, CONFIG_STRING, CONFIG_LIST };
+		   CONFIG_IO, CONFIG_LOG_FORMAT, CONFIG_SIZING, CONFIG_INT_OR_AUTO, CONFIG_STRING, CONFIG_LIST };
 #define CONFIG_AUTO UINT64_MAX /* the value "auto" of CONFIG_INT_OR_AUTO */
 
 /* Reads one number of a type. ERR_INVALID_INPUT with what is wrong, and what would be right, in text. */

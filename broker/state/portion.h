@@ -29,7 +29,7 @@ static inline bool portion_spared(const struct map64 *m, uint64_t whose, uint64_
 /* What has no owner in the log, like a queue, counts for its vnet (empty: default). Never 0. */
 uint64_t portion_vnet(struct span vnet);
 
-/* ---- how much of each shared limit is used: for stats, /metrics and hillock doctor (broker/admin/limit_figures.c) ----
+/* ---- how much of each shared limit is used: for stats, /metrics and hillock doctor (broker/capacity/limit_figures.c) ----
  * A new limit needs a row here, and a call of limit_note next to the code that enforces it. */
 
 /* FIRST and NEXT differ only in the table of metrics. A limit that is a setting has its name, without "_max". */

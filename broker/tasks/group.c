@@ -11,6 +11,7 @@
  *  3. A closed group has at most `size` members, and those that come behind the callback wait for nothing.
  *  4. next_group_ms is not behind the first moment at which a group is forgotten. */
 #include "after.h"
+#include "limits/rules.h"
 #include "wire/base/heap.h"
 
 static uint64_t name_hash(const struct tasks *t, struct span name)
@@ -290,13 +291,13 @@ static bool groups_room(const struct tasks *t, const struct submit_view *v)
 	uint32_t more = 0;
 	for (uint32_t i = 0; i < 2; i++)
 		more += names[i].len > 0 && !group_find(t, names[i]);
-	return t->groups.count + more <= GROUPS_MAX;
+	return t->groups.count + more <= t->rules.groups_max;
 }
 
 enum err group_portion(const struct tasks *t, const struct submit_view *v, char text[256])
 {
 	struct span name = v->group.len > 0 && !group_find(t, v->group) ? v->group : v->after_group;
-	uint32_t ranges_max = (uint32_t)within_budget(t, MEMBER_RANGES_MAX, 512), groups_max = (uint32_t)within_budget(t, GROUPS_MAX, 4096);
+	uint32_t ranges_max = (uint32_t)within_budget(t, MEMBER_RANGES_MAX, 512), groups_max = groups_limit(t);
 	if (v->group.len > 0 &&
 	    !portion_fits(&t->range_portions, tasks_tenant(t, vnet_of(v->group)), 1, t->range_count - t->range_gone, ranges_max)) {
 		(void)snprintf(text, 256, "this namespace has reached its share of the %u ranges of group members", ranges_max);
@@ -305,7 +306,7 @@ enum err group_portion(const struct tasks *t, const struct submit_view *v, char 
 	if (name.len == 0 || group_find(t, name) ||
 	    portion_fits(&t->group_portions, tasks_tenant(t, vnet_of(name)), 1, t->groups.count, groups_max))
 		return ERR_OK;
-	(void)snprintf(text, 256, "this namespace has reached its share of the %u groups", groups_max);
+	(void)snprintf(text, 256, "this namespace has reached its share of the %u groups (groups_max)", groups_max);
 	return ERR_RESOURCE_EXHAUSTED;
 }
 
@@ -315,7 +316,7 @@ enum err group_admits(const struct tasks *t, const struct submit_view *v, bool t
 	if (e == ERR_OK && v->after_group.len)
 		e = admits_callback(group_find(t, v->after_group), v->after_group, v->after.group_size, text);
 	if (e == ERR_OK && !groups_room(t, v)) {
-		(void)snprintf(text, 256, "the limit of %u groups is reached", GROUPS_MAX);
+		(void)snprintf(text, 256, "the limit of %u groups is reached (groups_max)", (uint32_t)t->rules.groups_max);
 		e = ERR_RESOURCE_EXHAUSTED;
 	}
 	return e;
@@ -364,6 +365,8 @@ struct group *group_close(struct tasks *t, const struct submit_view *v, uint64_t
 	g->callback = callback;
 	g->size = v->after.group_size ? v->after.group_size : g->members;
 	g->keep_ms = MAX_OF(keep_ms, RETENTION_DEFAULT_MS);
+	t->totals.callbacks++;
+	t->totals.callback_ms += stay_ms(g->keep_ms);
 	map64_add(&t->callbacks, callback, g->number, &t->memory);
 	group_touch(t, g);
 	return g;
@@ -691,7 +694,7 @@ bool groups_get(struct tasks *t, struct reader *r)
 	for (uint32_t i = 0; !r->failed && i < head.groups; i++)
 		if (!get_group(t, r))
 			return false;
-	if (r->failed || head.numbers < t->group_numbers || head.groups > GROUPS_MAX)
+	if (r->failed || head.numbers < t->group_numbers || head.groups > GROUPS_EVER_MAX)
 		return false;
 	t->group_numbers = head.numbers;
 	for (uint32_t i = 0; i < head.ranges; i++) {

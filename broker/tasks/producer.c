@@ -92,8 +92,10 @@ struct producer *producer_use(struct tasks *t, uint64_t id, uint64_t whose, uint
 
 void producers_expire(struct tasks *t)
 {
-	while (t->producer_oldest && t->time_ms - t->producer_oldest->last_ms >= t->rules.producer_idle_ms)
+	while (t->producer_oldest && t->time_ms - t->producer_oldest->last_ms >= t->rules.producer_idle_ms) {
 		producer_free(t, t->producer_oldest);
+		t->totals.expired_producers++;
+	}
 }
 
 void producers_free(struct tasks *t)

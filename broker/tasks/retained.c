@@ -8,7 +8,7 @@
  * 1. No shelf is empty.
  * 2. Who goes next follows from what is kept, not from the order in which it came: a checkpoint does not know that. */
 #include "dedup/keys.h"
-#include "tasks_impl.h"
+#include "limits/rules.h"
 
 struct shelf {
 	uint64_t whose;
@@ -60,6 +60,10 @@ void retained_add(struct tasks *t, struct retention *r, struct hot *h, uint64_t 
 	}
 	shelf_set(t, h->shelf, h, until_ms);
 	r->count++;
+	if (r == &t->retained) {
+		t->totals.results++;
+		t->totals.result_ms += stay_ms(ms_between(t->time_ms, until_ms));
+	}
 	q->kept++;
 }
 

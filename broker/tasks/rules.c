@@ -8,20 +8,98 @@
  * Invariants
  *  1. The durable half reads t->rules, never the configuration of the process.
  *  2. A log without such a record is of a release that judged by its own settings, which nobody knows any more. What it had taken stays
- *     taken: see key_repeated. */
-#include "tasks_impl.h"
+ *     taken: see key_repeated.
+ *  3. size = auto never shortens a store's key window, and lowers a limit only while at most half of the new value is in use. So neither
+ *     a smaller machine nor a smaller leader drops a result, or starts to refuse the load that the store has.
+ *  4. Version 1 of the record has no groups_max, and means GROUPS_MAX. Version 2 needs store format 4, so it is written only if the
+ *     operator has set groups_max, or half of GROUPS_MAX is in use. */
+#include "limits/rules.h"
+
+#include "dedup/keys.h"
+#include "limits/limits.h"
+#include "wire/base/units.h"
 
 struct rec_settings {
 	uint8_t version, pad[7];
 	struct rules rules;
 };
-_Static_assert(sizeof(struct rec_settings) == 56, "on disk");
+enum { REC_SETTINGS_GROUPS = 2, REC_SETTINGS_FIRST_BYTES = 56 };
+_Static_assert(sizeof(struct rec_settings) == 64 && offsetof(struct rec_settings, rules.groups_max) == REC_SETTINGS_FIRST_BYTES, "on disk");
 
 static struct rules rules_of(const struct tasks_config *config)
 {
 	return (struct rules){ .keys_max = config->keys_max, .key_window_ms = config->key_window_ms,
 			       .producers_max = MAX_OF(config->producers_max, 1), .producer_idle_ms = config->producer_idle_ms,
-			       .recent_max = config->recent_max, .retained_max = config->retained_max ? config->retained_max : 1000000 };
+			       .recent_max = config->recent_max, .retained_max = config->retained_max ? config->retained_max : 1000000,
+			       .groups_max = GROUPS_MAX };
+}
+
+static uint64_t configured_groups(const struct tasks *t)
+{
+	return t->config.groups_max ? t->config.groups_max : within_budget(t, GROUPS_MAX, 4096);
+}
+
+/* Invariant 3. */
+static uint64_t lowered_safely(const struct tasks *t, bool automatic, uint64_t configured, uint64_t logged, uint64_t used)
+{
+	return automatic && t->rules_said && configured < logged && used > configured / 2 ? logged : configured;
+}
+
+/* A logged GROUPS_MAX does not tell what the limit was: a smaller derived limit is not logged, but applied to proposals. */
+static uint64_t allowed_groups(const struct tasks *t)
+{
+	const bool automatic = t->config.automatic.groups_max && t->rules.groups_max != GROUPS_MAX;
+	return lowered_safely(t, automatic, configured_groups(t), t->rules.groups_max, t->groups.count);
+}
+
+static uint64_t wanted_groups(const struct tasks *t)
+{
+	const uint64_t logged = t->rules.groups_max;
+	uint64_t wanted = allowed_groups(t);
+	if (!t->config.groups_max_set && (wanted < GROUPS_MAX || (logged == GROUPS_MAX && t->groups.count < GROUPS_MAX / 2)))
+		wanted = GROUPS_MAX;
+	return wanted == logged || tasks_may_write(t, 4) ? wanted : logged;
+}
+
+uint32_t groups_limit(const struct tasks *t)
+{
+	const uint64_t limit = allowed_groups(t);
+	return (uint32_t)(limit <= t->rules.groups_max || tasks_may_write(t, 4) ? limit : t->rules.groups_max);
+}
+
+struct rules rules_wanted(const struct tasks *t)
+{
+	const struct rules *logged = &t->rules;
+	struct rules r = rules_of(&t->config);
+	/* retained_max also bounds the inputs of later tasks, and the links to them: see inputs.c. */
+	const uint64_t results = MAX_OF(MAX_OF((uint64_t)t->retained.count, 2 * (uint64_t)t->inputs.count), t->reader_links);
+	r.keys_max = lowered_safely(t, t->config.automatic.keys_max, r.keys_max, logged->keys_max, key_table_count(t->keys->table));
+	r.producers_max = lowered_safely(t, t->config.automatic.producers_max, r.producers_max, logged->producers_max, t->producers.count);
+	r.retained_max = lowered_safely(t, t->config.automatic.retained_max, r.retained_max, logged->retained_max, results);
+	r.groups_max = wanted_groups(t);
+	if (t->config.automatic.key_window_ms > 0)
+		r.key_window_ms = MAX_OF(t->config.automatic.key_window_ms, logged->key_window_ms);
+	return r;
+}
+
+static size_t rec_size(uint8_t version)
+{
+	return version == REC_SETTINGS_GROUPS ? sizeof(struct rec_settings) : REC_SETTINGS_FIRST_BYTES;
+}
+
+static struct rec_settings rec_of(struct rules rules)
+{
+	return (struct rec_settings){ .version = rules.groups_max == GROUPS_MAX ? REC_VERSION : REC_SETTINGS_GROUPS, .rules = rules };
+}
+
+/* False: it is invalid. */
+static bool rec_read(struct reader *r, struct rules *out)
+{
+	struct rec_settings rec = { .rules.groups_max = GROUPS_MAX };
+	read_into(r, &rec, rec_size(r->rest.len > 0 ? r->rest.data[0] : 0));
+	*out = rec.rules;
+	return !r->failed && (rec.version == REC_VERSION || rec.version == REC_SETTINGS_GROUPS) && out->producers_max > 0 &&
+	       out->retained_max > 0 && out->groups_max > 0 && out->groups_max <= GROUPS_EVER_MAX;
 }
 
 /* As many settled tasks are remembered as the table has places; of two for one place the later one stays. */
@@ -58,30 +136,67 @@ void rules_begin(struct tasks *t)
 
 bool tasks_propose_rules(struct tasks *t, struct log *log)
 {
-	const struct rec_settings rec = { .version = REC_VERSION, .rules = rules_of(&t->config) };
+	const bool is_new = !t->rules_said && t->next_task == 1 && t->queue_count == 0;
+	if (is_new && t->config.automatic.key_window_ms > 0) /* at once, so that no client is told a longer window */
+		t->rules.key_window_ms = t->config.automatic.key_window_ms;
+	const struct rec_settings rec = rec_of(rules_wanted(t));
 	uint64_t addr;
 	if (t->rules_said && memcmp(&t->rules, &rec.rules, sizeof rec.rules) == 0)
 		return true;
-	uint8_t *body = log_append(log, REC_SETTINGS, sizeof rec, &addr);
+	uint8_t *body = log_append(log, REC_SETTINGS, (uint32_t)rec_size(rec.version), &addr);
 	if (!body)
 		return false;
-	memcpy(body, &rec, sizeof rec);
+	memcpy(body, &rec, rec_size(rec.version));
+	t->rules_proposed = true;
 	return true;
 }
 
-static bool rules_ok(const struct rules *rules)
+bool tasks_tend_rules(struct tasks *t, struct log *log)
 {
-	return rules->producers_max > 0 && rules->retained_max > 0;
+	if (t->rules_proposed || !t->rules_said)
+		return false;
+	return tasks_propose_rules(t, log) && t->rules_proposed;
+}
+
+void tasks_explain_rules(const struct tasks *t, void (*line)(void *ctx, bool warning, const char *text), void *ctx)
+{
+	const struct rules own = rules_of(&t->config), wanted = rules_wanted(t);
+	const struct { const char *name; bool automatic; uint64_t own, logged, wanted; } limits[] = {
+		{ "keys_max", t->config.automatic.keys_max, own.keys_max, t->rules.keys_max, wanted.keys_max },
+		{ "producers_max", t->config.automatic.producers_max, own.producers_max, t->rules.producers_max, wanted.producers_max },
+		{ "retained_max", t->config.automatic.retained_max, own.retained_max, t->rules.retained_max, wanted.retained_max },
+		{ "groups_max", t->config.automatic.groups_max && t->rules.groups_max != GROUPS_MAX, configured_groups(t), t->rules.groups_max,
+		  wanted.groups_max },
+	};
+	char text[256], window[32];
+	for (size_t i = 0; t->rules_said && i < COUNT_OF(limits); i++) {
+		const unsigned long long derived = limits[i].own, logged = limits[i].logged;
+		const bool stays = limits[i].wanted == logged;
+		if (!limits[i].automatic || derived >= logged)
+			continue;
+		if (stays)
+			(void)snprintf(text, sizeof text, "this node's memory allows %s = %llu, but the store keeps %llu until at most %llu are in "
+				       "use; give the node more memory, or set the limit", limits[i].name, derived, logged, derived / 2);
+		else
+			(void)snprintf(text, sizeof text, "%s goes from %llu to %llu, to fit this node's memory", limits[i].name, logged, derived);
+		line(ctx, stays, text);
+	}
+	if (t->config.automatic.key_window_ms == 0)
+		return;
+	units_format(UNIT_MS, wanted.key_window_ms, window);
+	(void)snprintf(text, sizeof text, "idempotency keys are remembered for %s, %s; set key_window to change that", window,
+		       wanted.key_window_ms > t->config.automatic.key_window_ms ? "as this store did before" : "the default with size = auto");
+	line(ctx, false, text);
 }
 
 void apply_rules(struct tasks *t, const struct log_record *record)
 {
-	struct rec_settings rec = { .version = 0 };
-	ENSURE(record->body.len >= sizeof rec);
-	memcpy(&rec, record->body.data, sizeof rec);
-	ENSURE(rec.version == REC_VERSION && rules_ok(&rec.rules));
-	rules_set(t, &rec.rules);
+	struct reader r = { .rest = record->body };
+	struct rules rules;
+	ENSURE(rec_read(&r, &rules));
+	rules_set(t, &rules);
 	t->rules_said = true;
+	t->rules_proposed = false;
 }
 
 /* ---- checkpoint: the body of the record ---- */
@@ -93,20 +208,19 @@ bool tasks_has_rules(const struct tasks *t)
 
 void tasks_rules_put(const struct tasks *t, struct buf *out)
 {
-	const struct rec_settings rec = { .version = REC_VERSION, .rules = t->rules };
-	buf_append(out, &rec, sizeof rec);
+	const struct rec_settings rec = rec_of(t->rules);
+	buf_append(out, &rec, rec_size(rec.version));
 }
 
 enum err tasks_rules_get(struct tasks *t, struct span section, char text[256])
 {
-	struct rec_settings rec = { .version = 0 };
 	struct reader r = { .rest = section };
-	read_into(&r, &rec, sizeof rec);
-	if (r.failed || r.rest.len > 0 || rec.version != REC_VERSION || !rules_ok(&rec.rules)) {
+	struct rules rules;
+	if (!rec_read(&r, &rules) || r.rest.len > 0) {
 		(void)snprintf(text, 256, "the checkpoint's settings section is invalid");
 		return ERR_DAMAGED;
 	}
-	rules_set(t, &rec.rules);
+	rules_set(t, &rules);
 	t->rules_said = true;
 	return ERR_OK;
 }

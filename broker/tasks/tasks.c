@@ -28,6 +28,9 @@ void tasks_set_defaults(struct tasks *t, const struct tasks_config *config)
 	t->config.producer_idle_ms = config->producer_idle_ms;
 	t->config.recent_max = config->recent_max;
 	t->config.retained_max = config->retained_max;
+	t->config.groups_max = config->groups_max;
+	t->config.groups_max_set = config->groups_max_set;
+	t->config.automatic = config->automatic;
 }
 
 struct tasks *tasks_new(const struct tasks_config *config)

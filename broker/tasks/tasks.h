@@ -49,6 +49,12 @@ struct tasks_config {
 	uint32_t retained_max;     /* settled tasks kept with their result; beyond, some go early. 0 = 1 million */
 	uint64_t producer_idle_ms; /* a producer's numbers are forgotten after this long unused (dedup window) */
 	uint64_t key_window_ms;    /* idempotency keys */
+	uint32_t groups_max;       /* 0 = 65,536, or fewer if memory_budget requires it */
+	bool groups_max_set;       /* by the operator */
+	struct {                   /* what size = auto has chosen, because the operator has not: see rules.c */
+		bool keys_max, producers_max, retained_max, groups_max;
+		uint64_t key_window_ms; /* of a new store; 0 = the key_window_ms above applies to every store */
+	} automatic;
 	uint64_t cancel_grace_ms;  /* a silent worker is overruled after this */
 	uint64_t limbo_ms;         /* after a restart: how long the holders of noted leases are waited for */
 	uint64_t memory_budget;    /* lowers the fixed limits on groups, yields and last values to fit so many bytes; 0 = it does not */

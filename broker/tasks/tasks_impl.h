@@ -39,7 +39,8 @@ enum {
 	FORGET_MAX = 1024, PACE_FROM = 4 * FORGET_MAX, /* results that one entry lets go; so many are kept when that begins to matter */
 	EDGES_MAX = 4 << 20, WAITS_MAX = 4 << 20, /* tasks that come after others: what is waited for, and who waits */
 	DEPENDENTS_MAX = 16384,                /* that come after one task: all of them hear of its end at once */
-	GROUPS_MAX = 65536, MEMBER_RANGES_MAX = 8 << 20,
+	GROUPS_MAX = 65536,                    /* unless the log has another groups_max */
+	MEMBER_RANGES_MAX = 8 << 20,
 	GROUP_IDLE_MS = 24 * 3600 * 1000,      /* a group without callback is forgotten so long after its last member ended */
 };
 #define RETENTION_DEFAULT_MS 600000u /* of results somebody wants, and of what can be retried */
@@ -280,7 +281,7 @@ struct holder {
 static inline const char *said(const char *text) { return text ? text : ""; }
 
 /* The settings by which apply judges (rules.c); as on disk. */
-struct rules { uint64_t keys_max, key_window_ms, producers_max, producer_idle_ms, recent_max, retained_max; };
+struct rules { uint64_t keys_max, key_window_ms, producers_max, producer_idle_ms, recent_max, retained_max, groups_max; };
 struct leases {                         /* lease.h */
 	struct lease *all;              /* that the log knows */
 	uint32_t count;
@@ -334,6 +335,10 @@ struct tasks {
 	struct losses losses;
 	struct rules rules;
 	bool rules_said;           /* by the log; else they are those of the process */
+	bool rules_proposed;       /* (v) a REC_SETTINGS is not applied yet */
+	struct {                   /* (v) sums for limits/limits.c; only their differences mean something */
+		uint64_t keys, key_ms, results, result_ms, callbacks, callback_ms, expired_producers;
+	} totals;
 	uint64_t next_task, time_ms;
 	uint64_t submitted_total, done_total, failed_total, duplicates_total, expired_total;
 	struct task_segment **segments; /* ascending */

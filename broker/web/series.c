@@ -14,6 +14,10 @@
 #define USED_NEXT(name) OF_LIMIT(used, name, NULL)
 #define MAX_FIRST(name) OF_LIMIT(max, name, "The use at which a limit first refuses a tenant; 0: no limit, or not needed so far.")
 #define MAX_NEXT(name) OF_LIMIT(max, name, NULL)
+#define OF_RATE(what, name, help) STAT_AS(LEAD, "rate_" #name "_" #what, "rate_" #what, help, LABEL(limit, name))
+#define OF_RATES(what, help) \
+	OF_RATE(what, keys, help), OF_RATE(what, groups, NULL), OF_RATE(what, results, NULL), OF_RATE(what, producers, NULL), \
+	OF_RATE(what, history, NULL)
 
 const struct series series_table[] = {
 	OWN(NOTHING, BUILD, "build_info", "Always 1. The label version names the release."),
@@ -101,6 +105,11 @@ const struct series series_table[] = {
 	STAT(LEAD, "tasks_keys", "Idempotency keys stored."),
 	STAT(LEAD, "keys_per_second", "New idempotency keys per second, over the last five minutes."),
 	STAT(LEAD, "keys_projected", "Idempotency keys that will be stored if that rate lasts for their window."),
+	STAT(LEAD, "rate_measured_seconds", "The time over which the rates are measured. Below 60, they are lower bounds."),
+	OF_RATES(seen, "New entries of a limit per second, over the last five minutes."),
+	OF_RATES(sustainable, "New entries per second that a limit can take from one tenant without end."),
+	OF_RATES(stay_seconds, "How long new entries of a limit stay, on average."),
+	OF_RATES(full_seconds, "The time until a limit is reached if its use keeps growing; -1: it will not be reached."),
 	LIMIT_NAMES(USED_FIRST, USED_NEXT)
 	LIMIT_NAMES(MAX_FIRST, MAX_NEXT)
 	STAT(LEAD, "tasks_segments", "Segments whose tasks are known in memory."),

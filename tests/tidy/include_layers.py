@@ -15,7 +15,7 @@ FOLDERS: dict[str, tuple[set[str], list[list[str]]]] = {
     "wire": (set(), [["base"], ["msg", "schema", "tls"]]),
     "storage": ({"wire"}, [["io"], ["raft", "blob"], ["log"]]),
     "broker": ({"storage", "wire"}, [["state"], ["records"], ["tasks"], ["schedule", "typeindex"], ["history"], ["session"], ["permit"],
-                                     ["directory", "links", "clock", "activity"], ["blobs"], ["work", "calls", "events", "relay"],
+                                     ["directory", "links", "clock", "activity", "capacity"], ["blobs"], ["work", "calls", "events", "relay"],
                                      ["admin", "web"], ["cluster", "oidc"], ["settings"], ["daemon"]]),
     "clientlib": ({"wire"}, [["mock"], ["client"]]),
     "tools": ({"clientlib", "wire"}, [["cmd"], ["bench", "definitions", "gateway", "outbox"]]),

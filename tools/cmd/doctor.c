@@ -526,6 +526,68 @@ static void look_capacity(struct doctor *d)
 		row(d, "capacity", forecast[0] ? "warn" : "ok", "%s", forecast[0] ? forecast : "every shared limit is used to less than 80 %");
 }
 
+/* A limit whose entries stay for a time. `name` is the broker's, in the figures rate_NAME_seen and so on. */
+struct rate_check { const char *check, *name, *when_full, *remedy; };
+
+static const double *rate_figure(const struct doctor *d, const struct rate_check *c, const char *what)
+{
+	char name[64];
+	(void)snprintf(name, sizeof name, "rate_%s_%s", c->name, what);
+	return figure(d, name);
+}
+
+static const char *about(double seconds, char out[32])
+{
+	const double unit = seconds >= 86400 ? 86400 : seconds >= 3600 ? 3600 : seconds >= 60 ? 60 : 1;
+	(void)snprintf(out, 32, "%.3g%s", seconds / unit, unit == 86400 ? "d" : unit == 3600 ? "h" : unit == 60 ? "m" : "s");
+	return out;
+}
+
+static int decimals(double rate)
+{
+	return rate >= 100 || rate == 0 ? 0 : rate >= 1 ? 1 : rate >= 0.01 ? 3 : 5;
+}
+
+static void look_rate(struct doctor *d, const struct rate_check *c)
+{
+	const double *measured = figure(d, "rate_measured_seconds"), *seen = rate_figure(d, c, "seen"), *most = rate_figure(d, c, "sustainable");
+	const double *stay = rate_figure(d, c, "stay_seconds"), *full = rate_figure(d, c, "full_seconds");
+	char rates[128], time[32], when[48] = "if that lasts";
+	if (!measured || !seen || !most || !stay || !full) {
+		not_checked(d, c->check, d->stats_code);
+		return;
+	}
+	const bool early = *measured < 60;
+	(void)snprintf(rates, sizeof rates, "sees %s%.*f/s, can sustain %.*f/s (each stays %s)", early ? "at least " : "",
+		       decimals(*seen), *seen, decimals(*most), *most, about(*stay, time));
+	if (*full == 0)
+		(void)snprintf(when, sizeof when, "now");
+	else if (*full > 0)
+		(void)snprintf(when, sizeof when, "in about %s", about(*full, time));
+	if (*seen > *most || (*full >= 0 && *full <= 3600))
+		row(d, c->check, "warn", "%s; %s %s: %s", rates, c->when_full, when, c->remedy);
+	else if (early)
+		row(d, c->check, "skip", "not checked: the rate is known after a minute; so far it %s", rates);
+	else
+		row(d, c->check, "ok", "%s", rates);
+}
+
+static void look_rates(struct doctor *d)
+{
+	static const struct rate_check checks[] = {
+		{ "key rate", "keys", "new idempotency keys can be refused", "raise keys_max or the memory, or shorten the key window" },
+		{ "group rate", "groups", "new groups can be refused",
+		  "raise groups_max or the memory, and give groups a callback (without one they stay for a day)" },
+		{ "result rate", "results", "results are dropped before their retention ends",
+		  "raise retained_max or the memory, or shorten the retention" },
+		{ "producer rate", "producers", "new producers can be refused",
+		  "close clients before they exit, raise producers_max, or shorten producer_idle" },
+		{ "history rate", "history", "the history loses its oldest tasks", "raise history_max or the volume's size, or shorten history" },
+	};
+	for (size_t i = 0; i < COUNT_OF(checks); i++)
+		look_rate(d, &checks[i]);
+}
+
 /* Which queues the other rows are about. */
 static void look_scope(struct doctor *d)
 {
@@ -646,6 +708,8 @@ static int doctor_run(struct cli *cli)
 		look_suspended(d);
 		look_limits(d);
 		look_capacity(d);
+		if (!args_given(&cli->args, "queues"))
+			look_rates(d);
 		queue_findings_free(&d->queues);
 		code = d->failed ? CLI_PARTIAL : CLI_OK;
 	}
@@ -663,7 +727,8 @@ const struct command doctor_command = {
 	"doctor", NULL, "", 0, 0, "Check the broker for common problems, and suggest what to do",
 	"The command checks the connection, TLS and certificate expiry, credentials, clocks, versions, disk, cluster, damage, history and memory. "
 	"It also looks for ready tasks that no worker can take, queues whose tasks fail, dead letters, paused and late queues, one-time "
-	"schedules that never ran, suspended objects, and limits that are nearly reached. It changes nothing. A check that cannot be "
+	"schedules that never ran, suspended objects, and limits that are nearly reached. For keys, groups, results, producers and the "
+	"history, it shows the current rate beside the rate that the limit can sustain. It changes nothing. A check that cannot be "
 	"made is reported as \"not checked\".\n"
 	"The exit code is 0 if nothing failed, 3 if a check or its request failed, and 4 if the broker did not answer.",
 	"hillock doctor\tCheck the current broker\n"

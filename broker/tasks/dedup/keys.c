@@ -1,7 +1,7 @@
 /* broker/tasks/dedup/keys.c: see keys.h. */
 #include "keys.h"
 
-#include "broker/tasks/tasks_impl.h"
+#include "broker/tasks/limits/rules.h"
 #include "dedup.h"
 #include "wire/base/crc32c.h"
 #include "wire/base/sha256.h"
@@ -136,7 +136,10 @@ void key_add(struct tasks *t, struct key_entry entry, uint64_t window_ms)
 	if (m->minute != minute)
 		*m = (struct key_minute){ .minute = minute };
 	m->keys++;
-	m->window_ms += MIN_OF(window_ms ? window_ms : t->rules.key_window_ms, 1ull << 35); /* over a year; keeps the sum from wrapping */
+	const uint64_t kept_ms = stay_ms(window_ms ? window_ms : t->rules.key_window_ms);
+	m->window_ms += kept_ms;
+	t->totals.keys++;
+	t->totals.key_ms += kept_ms;
 }
 
 void key_add_old(struct tasks *t, struct span key, uint64_t task, uint64_t time_ms)

@@ -3,6 +3,7 @@
 
 #include "broker/tasks/dedup/keys.h"
 #include "broker/tasks/life.h"
+#include "rules.h"
 
 static void note_by_vnet(const struct tasks *t, struct limit_uses *out, enum limit_name name, uint64_t used, uint64_t max,
 			 const struct map64 *portions)
@@ -27,7 +28,7 @@ struct key_forecast tasks_limit_uses(const struct tasks *t, uint64_t now_ms, str
 	limit_note(out, USE_producers, t->producers.count, t->rules.producers_max, portion_most(&t->producer_portions));
 	limit_note(out, USE_waiting_tasks, t->waits.count, WAITS_MAX, 0);
 	note_by_vnet(t, out, USE_queues, t->queue_names.count, t->config.queues_max, &t->queue_portions);
-	note_by_vnet(t, out, USE_groups, t->groups.count, within_budget(t, GROUPS_MAX, 4096), &t->group_portions);
+	note_by_vnet(t, out, USE_groups, t->groups.count, groups_limit(t), &t->group_portions);
 	note_by_vnet(t, out, USE_group_ranges, t->range_count - t->range_gone, within_budget(t, MEMBER_RANGES_MAX, 512), &t->range_portions);
 	note_by_vnet(t, out, USE_dependencies, t->edge_count, EDGES_MAX, &t->edge_portions);
 	note_by_vnet(t, out, USE_streamed_items, t->yields_kept, within_budget(t, YIELDS_KEPT_MAX, 256), &t->yield_portions);
@@ -35,4 +36,25 @@ struct key_forecast tasks_limit_uses(const struct tasks *t, uint64_t now_ms, str
 	topics_limit_uses(t, out);
 	flow_limit_uses(t, out);
 	return (struct key_forecast){ keys.per_hour, keys.projected };
+}
+
+static uint64_t one_share(uint64_t limit)
+{
+	return limit - limit / (PORTION_OF_REST + 1);
+}
+
+void tasks_rate_sources(const struct tasks *t, uint64_t now_ms, struct rate_source out[RATES])
+{
+	const struct rules rules = rules_wanted(t);
+	out[RATE_keys] = (struct rate_source){ .used = keys_load(t, now_ms).count, .capacity = one_share(rules.keys_max),
+					       .usual_ms = rules.key_window_ms, .added = t->totals.keys, .added_ms = t->totals.key_ms };
+	/* A group that gets no callback stays for GROUP_IDLE_MS. */
+	out[RATE_groups] = (struct rate_source){ .used = t->groups.count, .capacity = one_share(groups_limit(t)),
+						 .usual_ms = RETENTION_DEFAULT_MS, .least_ms = RETENTION_DEFAULT_MS, .added = t->group_numbers,
+						 .added_ms = t->totals.callback_ms + (t->group_numbers - t->totals.callbacks) * GROUP_IDLE_MS };
+	out[RATE_results] = (struct rate_source){ .used = t->retained.count, .capacity = rules.retained_max, .usual_ms = RETENTION_DEFAULT_MS,
+						  .added = t->totals.results, .added_ms = t->totals.result_ms };
+	/* A producer that closes cleanly takes back its addition. */
+	out[RATE_producers] = (struct rate_source){ .used = t->producers.count, .capacity = one_share(rules.producers_max),
+						    .usual_ms = rules.producer_idle_ms, .added = t->producers.count + t->totals.expired_producers };
 }

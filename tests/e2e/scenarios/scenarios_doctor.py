@@ -1,6 +1,7 @@
 """What `hillock doctor` finds in queues. long_console_health.py has the slow tests, and the console's. Usage: BUILD_DIR [TEST...]"""
 
 import pathlib
+import signal
 
 from broker import Broker, contains, equal, main, wait_until
 
@@ -63,5 +64,33 @@ def a_principal_is_told_what_was_not_checked(scratch: pathlib.Path) -> None:
     equal(len(problems(broker, "--token-file", admin)), 2, "the administrator's findings")
 
 
+def rates(broker: Broker) -> dict[str, tuple[str, str]]:
+    return {row["check"]: (row["state"], row["detail"]) for row in broker.ask("doctor") if row["check"].endswith(" rate")}
+
+
+def a_rate_is_unknown_at_first_unless_it_is_already_too_high(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", keys_max=9, groups_max=9)
+    broker.wait_for(r"the limits sustain, per second: .* keys \(kept for 1d\)")
+    found, measured = rates(broker), broker.ask("stats")["rate_measured_seconds"]
+    equal(list(found), ["key rate", "group rate", "result rate", "producer rate", "history rate"], "rows")
+    if measured < 60:
+        equal({state for state, _ in found.values()}, {"skip"}, "rates that are not measured yet")
+    for name in "abc":
+        broker.run("submit", "t", "--key", name, "--group", name)
+    found = rates(broker)
+    equal([check for check, (state, _) in found.items() if state == "warn"], ["key rate", "group rate"], f"warnings in {found}")
+    contains(found["group rate"][1], "(each stays 1d); new groups can be refused in about")
+
+
+def only_a_new_store_gets_the_short_key_window(scratch: pathlib.Path) -> None:
+    for store, settings, window in (("old", {}, "1d"), ("old", {"size": "auto"}, "1d"), ("new", {"size": "auto"}, "1h"),
+                                    ("old", {"size": "auto", "key_window": "2m"}, "2m")):
+        broker = Broker(scratch / store, **settings)
+        broker.run("submit", "t")
+        contains(rates(broker)["key rate"][1], f"(each stays {window})")
+        broker.end(signal.SIGTERM)
+
+
 if __name__ == "__main__":
-    main([failures_count_by_their_recent_share, stuck_tasks_are_found_in_every_vnet, a_principal_is_told_what_was_not_checked])
+    main([failures_count_by_their_recent_share, stuck_tasks_are_found_in_every_vnet, a_principal_is_told_what_was_not_checked,
+          a_rate_is_unknown_at_first_unless_it_is_already_too_high, only_a_new_store_gets_the_short_key_window])

@@ -144,5 +144,13 @@ def a_gateway_is_ready_while_its_broker_answers(scratch: pathlib.Path) -> None:
     gateway.stop()
 
 
+def a_directory_keeps_its_key_window(scratch: pathlib.Path) -> None:
+    for home, size, hours in ("old", {"HILLOCKD_SIZE": "fixed"}, 24), ("old", {}, 24), ("new", {}, 1):
+        up = Process([HILLOCK, "up", scratch / home, *ANY, "-o", "json"], env=os.environ | size)
+        metrics = get(json.loads(greeting(up))["metrics"])
+        contains(metrics, f'hillock_rate_stay_seconds{{limit="keys"}} {hours * 3600}\n')
+        equal(up.end(signal.SIGINT), 0, "Ctrl-C")
+
+
 main([what_it_prints_works_open_and_closed, servers_come_back_and_end_with_it, a_start_that_fails_says_why, default_ports_give_way,
-      a_gateway_counts_by_route, a_gateway_is_ready_while_its_broker_answers])
+      a_gateway_counts_by_route, a_gateway_is_ready_while_its_broker_answers, a_directory_keeps_its_key_window])

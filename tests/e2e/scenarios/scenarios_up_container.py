@@ -56,6 +56,7 @@ def the_first_start_makes_a_token_that_later_starts_keep(scratch: pathlib.Path) 
         equal((up.status(), up.status(host="localhost"), up.status(token)), (401, 401, 200), "without and with the token")
         up.admin("submit", "t.Kept", "-p", "x")
         equal(len(json.loads(up.admin("task", "ls", "-o", "json"))), start + 1, "tasks")
+        equal(json.loads(up.admin("stats", "-o", "json"))["rate_keys_stay_seconds"], 3600, "the key window of size = auto")
         if start == 1:
             up.admin("principal", "add", "ops", "--admin")
             up.admin("principal", "rm", "admin", "--yes")

@@ -121,6 +121,8 @@ static const char *fit(struct config *c, uint64_t limit, uint64_t volume, const 
 	config_init(c);
 	c->container = (struct container){ .memory_bytes = limit, .memory_kill_bytes = limit };
 	c->volume_bytes = volume;
+	c->machine_bytes = 32 * GIB + 4096;
+	c->files_max = 1 << 20;
 	if (config_read(c, "h.conf", span_str(settings), text) != ERR_OK || config_check(c, text) != ERR_OK)
 		fail_msg("limit %zu, volume %zu, %s: %s", (size_t)limit, (size_t)volume, strlen(settings) < 200 ? settings : "printed", text);
 	config_settle(c);
@@ -150,7 +152,8 @@ static void a_small_cap_alone_starts_and_changes_no_count(void **state)
 static void what_is_derived_is_valid_and_can_be_read_back(void **state)
 {
 	static const char *const settings[] = { "", "segment_size = 256KiB\n", "batch_size = 16MiB\n", "recv_buffer_size = 1MiB\n",
-						"conn_out_soft = 40MiB\n", "conns_max = 100000\n", "sessions_max = 10\n", "recv_buffers = 32768\n" };
+						"conn_out_soft = 40MiB\n", "conns_max = 100000\n", "sessions_max = 10\n", "recv_buffers = 32768\n",
+						"size = auto\nmemory_cap = 1024GiB\n", "size = auto\nmemory_cap = 1024GiB\nsessions_max = 20000\n" };
 	(void)state;
 	for (uint64_t limit = 3 * MIB; limit < 8192 * GIB; limit = limit * 4 + 4096) {
 		for (size_t i = 0; i < COUNT_OF(settings); i++) {
@@ -203,6 +206,55 @@ static void what_is_set_is_kept_with_a_warning_if_it_cannot_fit(void **state)
 	config_free(&c);
 }
 
+static void an_automatic_size_follows_the_machine(void **state)
+{
+	struct config c;
+	char line[CONFIG_TEXT];
+	(void)state;
+	assert_string_equal(fit(&c, 0, 1024 * GIB, "size = auto\n"), "");
+	assert_true(config_fit_summary(&c, FIT_MACHINE, line));
+	assert_string_equal(line, "derived from the machine's memory of 32GiB: conns_max=524288 sessions_max=1048576 watches_max=33554432 "
+			    "memory_cap=16GiB producers_max=8388608 keys_max=67108864 retained_max=16777216 groups_max=4194304");
+	assert_int_equal(c.history_max, 256 * GIB);
+	assert_true(tasks_config_of(&c).automatic.keys_max && tasks_config_of(&c).automatic.key_window_ms == HOUR);
+	config_free(&c);
+	(void)fit(&c, 0, 1024 * GIB, "size = auto\nkeys_max = 50000000\nkey_window = 1d\nhistory_max = 4GiB\n");
+	assert_true(c.keys_max == 50000000 && c.history_max == 4 * GIB && c.retained_max == 16777216);
+	assert_true(!tasks_config_of(&c).automatic.keys_max && tasks_config_of(&c).automatic.key_window_ms == 0);
+	config_free(&c);
+	(void)fit(&c, 0, 1024 * GIB, "memory_cap = 64GiB\n");
+	assert_memory_equal(c.fitted, (uint8_t[CONFIG_KEYS_MAX]){ FIT_NONE }, sizeof c.fitted);
+	config_free(&c);
+}
+
+static void an_automatic_size_is_the_same_for_a_container_and_for_half_its_limit_as_cap(void **state)
+{
+	struct config contained, capped;
+	(void)state;
+	(void)fit(&contained, 2 * GIB, 8 * GIB, "size = auto\n");
+	(void)fit(&capped, 0, 0, "size = auto\nmemory_cap = 1GiB\n");
+	assert_true(contained.keys_max == 4194304 && contained.groups_max == 262144 && contained.history_max == 4 * GIB);
+#define NUMBER(name, field, ...) assert_int_equal(contained.field, capped.field);
+#include "broker/settings/settings.def"
+	config_free(&contained);
+	config_free(&capped);
+}
+
+static void a_printed_automatic_size_leaves_the_key_window_to_the_store(void **state)
+{
+	struct config c;
+	char *printed;
+	size_t len;
+	FILE *out = open_memstream(&printed, &len);
+	(void)state;
+	(void)fit(&c, 0, 0, "size = auto\n");
+	config_print(&c, out);
+	assert_int_equal(fclose(out), 0);
+	assert_true(strstr(printed, "\nkeys_max = ") && !strstr(printed, "\nkey_window = "));
+	free(printed);
+	config_free(&c);
+}
+
 static void io_threads_follow_the_cores_the_quota_and_the_memory(void **state)
 {
 	static const struct { uint32_t cpus, permille; uint64_t limit; const char *settings; uint32_t threads; } rows[] = {
@@ -231,6 +283,9 @@ int main(void)
 		cmocka_unit_test(a_small_cap_alone_starts_and_changes_no_count),
 		cmocka_unit_test(what_is_derived_is_valid_and_can_be_read_back),
 		cmocka_unit_test(a_container_and_a_volume_size_the_defaults),
+		cmocka_unit_test(an_automatic_size_follows_the_machine),
+		cmocka_unit_test(an_automatic_size_is_the_same_for_a_container_and_for_half_its_limit_as_cap),
+		cmocka_unit_test(a_printed_automatic_size_leaves_the_key_window_to_the_store),
 		cmocka_unit_test(io_threads_follow_the_cores_the_quota_and_the_memory),
 		cmocka_unit_test(what_is_set_is_kept_with_a_warning_if_it_cannot_fit),
 	};

@@ -1,4 +1,8 @@
 /* tests/unit/broker/test_tasks_rules.c: apply judges by the settings in the log: a start with others loses nothing. */
+#define order lane_order /* the task machine and the test world each have a struct order */
+#include "broker/tasks/limits/rules.h"
+#undef order
+#include "broker/tasks/limits/limits.h"
 #include "tests/unit/tasks_world.h"
 
 /* The next start has this configuration. */
@@ -94,6 +98,112 @@ static void test_settings_are_in_the_log_once_and_outlive_a_checkpoint(void **st
 	world_free(w);
 }
 
+static void test_an_automatic_window_never_shortens_that_of_a_store(void **state)
+{
+	(void)state;
+	struct world *w = world_new();
+	struct tasks_config config = w->config;
+	config.automatic.key_window_ms = 1000;
+	restart_with(w, &config);
+	assert_int_equal(w->t->rules.key_window_ms, config.key_window_ms);
+	world_free(w);
+
+	w = world_new_silent(&config); /* the first release logged no settings */
+	assert_int_equal(submit_key(w, 1, 1, "k"), 1);
+	restart_with(w, &config);
+	assert_int_equal(w->t->rules.key_window_ms, config.key_window_ms);
+	world_free(w);
+
+	w = world_new_with(&config);
+	assert_int_equal(submit_key(w, 1, 1, "k"), 1);
+	restart_with(w, &config);
+	w->now_ms += 1000;
+	assert_int_equal(submit_key(w, 2, 1, "k"), 2);
+	world_free(w);
+}
+
+static void test_a_smaller_machine_drops_no_result(void **state)
+{
+	(void)state;
+	struct world *w = world_new();
+	struct tasks_config config = w->config;
+	struct holder *holder = tasks_holder_new(w->t, NULL);
+	uint64_t task;
+	world_submit(w, &(struct order){ .queue = "q", .seq = 1, .count = 20, .head.retention_ms = 5000 });
+	while (world_lease(w, "q", holder, 1, &task) == 1)
+		world_report(w, holder, task, REPORT_COMPLETE, 0);
+	tasks_holder_lost(w->t, LOG(w), holder, w->now_ms);
+	config.retained_max = 10;
+	config.automatic.retained_max = true;
+	restart_with(w, &config);
+	assert_false(tasks_tend_rules(w->t, LOG(w)));
+	world_submit(w, &(struct order){ .queue = "q", .seq = 21, .count = 1 });
+	assert_int_equal(w->t->retained.count, 20);
+	w->now_ms += 5000;
+	world_submit(w, &(struct order){ .queue = "q", .seq = 22, .count = 1 });
+	assert_true(tasks_tend_rules(w->t, LOG(w)));
+	assert_false(tasks_tend_rules(w->t, LOG(w))); /* it is under way */
+	world_flush(w);
+	assert_int_equal(w->t->rules.retained_max, 10);
+	world_free(w);
+}
+
+static bool before_format_4(void *ctx, uint32_t format)
+{
+	(void)ctx;
+	return format < 4;
+}
+
+static struct submit_answer propose_group(struct world *w, uint64_t producer, const char *name)
+{
+	return world_propose(w, &(struct order){ .queue = "q", .producer = producer, .seq = 1, .count = 1, .head.group = span_str(name) });
+}
+
+static void test_apply_judges_groups_by_the_log(void **state)
+{
+	(void)state;
+	struct world *w = world_new();
+	struct tasks_config config = w->config;
+	config.groups_max = 2;
+	config.groups_max_set = true;
+	restart_with(w, &config);
+	for (uint64_t i = 0; i < 3; i++) /* none of these proposals knows of the others */
+		assert_true(propose_group(w, i + 1, (const char *[]){ "a", "b", "c" }[i]).records > 0);
+	world_flush(w);
+	assert_int_equal(w->runs[2].code, ERR_RESOURCE_EXHAUSTED);
+	for (config.groups_max = 3; config.groups_max > 0; config.groups_max--) { /* from the log, and then from checkpoints */
+		restart_with(w, &config);
+		assert_int_equal(w->t->groups.count, 2);
+		world_checkpoint(w);
+	}
+	assert_non_null(strstr(propose_group(w, 4, "d").text, "groups_max"));
+	world_free(w);
+}
+
+static void test_more_groups_need_a_new_format_only_when_they_are_used(void **state)
+{
+	(void)state;
+	struct world *w = world_new();
+	struct tasks_config config = w->config;
+	const uint32_t records = w->count;
+	config.groups_max = 4 * GROUPS_MAX;
+	config.automatic.groups_max = true;
+	restart_with(w, &config);
+	assert_int_equal(w->count, records);
+	assert_int_equal(groups_limit(w->t), 4 * GROUPS_MAX);
+	w->t->groups.count += GROUPS_MAX / 2;
+	w->t->config.hooks.may_write = before_format_4;
+	assert_false(tasks_tend_rules(w->t, LOG(w)));
+	assert_int_equal(groups_limit(w->t), GROUPS_MAX);
+	w->t->config.hooks.may_write = NULL;
+	assert_true(tasks_tend_rules(w->t, LOG(w)));
+	w->t->groups.count -= GROUPS_MAX / 2;
+	world_flush(w);
+	world_restart(w);
+	assert_int_equal(w->t->rules.groups_max, 4 * GROUPS_MAX);
+	world_free(w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -101,6 +211,10 @@ int main(void)
 		cmocka_unit_test(test_a_longer_window_takes_back_no_task),
 		cmocka_unit_test(test_a_log_without_settings_still_finds_what_came_twice_at_once),
 		cmocka_unit_test(test_settings_are_in_the_log_once_and_outlive_a_checkpoint),
+		cmocka_unit_test(test_an_automatic_window_never_shortens_that_of_a_store),
+		cmocka_unit_test(test_a_smaller_machine_drops_no_result),
+		cmocka_unit_test(test_apply_judges_groups_by_the_log),
+		cmocka_unit_test(test_more_groups_need_a_new_format_only_when_they_are_used),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

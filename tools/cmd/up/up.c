@@ -106,14 +106,14 @@ static bool read_log(struct up *u, int which, off_t from, bool show)
 	return ready;
 }
 
-/* Has the user set `history`? An option would override both the variable and the settings file. */
-static bool history_is_chosen(const char *dir)
+/* Has the user set this setting? An option would override both its variable and the settings file. */
+static bool is_chosen(const char *dir, const char *setting, const char *variable)
 {
 	FILE *file = fopen(path_of(dir, "hillockd.conf", "").text, "re");
-	char line[1024], equals;
-	bool chosen = getenv("HILLOCKD_HISTORY") != NULL;
+	char line[1024], name[32], equals;
+	bool chosen = getenv(variable) != NULL;
 	while (file && !chosen && fgets(line, sizeof line, file))
-		chosen = sscanf(line, " history %c", &equals) == 1 && equals == '=';
+		chosen = sscanf(line, " %31[a-z_] %c", name, &equals) == 2 && equals == '=' && strcmp(name, setting) == 0;
 	if (file)
 		(void)fclose(file);
 	return chosen;
@@ -125,10 +125,13 @@ static bool start(struct up *u, int which)
 	struct local *l = &u->servers[which];
 	struct path log = path_of(u->dir, l->name, ".log"), data = path_of(u->dir, "data", ""), conf = path_of("-", u->dir + 1, "/hillockd.conf");
 	const char *socket = u->socket.text[0] ? u->socket.text : NULL;
-	const char *broker[13] = { "hillockd", "--config", conf.text, "--data", data.text, "--listen", u->urls[BROKER],
+	const char *broker[14] = { "hillockd", "--config", conf.text, "--data", data.text, "--listen", u->urls[BROKER],
 				   "--listen", u->urls[METRICS], socket ? "--listen" : NULL, socket, NULL };
-	if (!history_is_chosen(u->dir))
-		broker[socket ? 11 : 9] = "--history=1d";
+	const char **defaults = &broker[socket ? 11 : 9];
+	if (!is_chosen(u->dir, "history", "HILLOCKD_HISTORY"))
+		*defaults++ = "--history=1d";
+	if (!is_chosen(u->dir, "size", "HILLOCKD_SIZE"))
+		*defaults = "--size=auto";
 	const char *gateway[11] = { "hillock-gateway", "gateway", "--listen", u->urls[GATEWAY], "--server", socket ? socket : u->urls[BROKER] };
 	const char *const passed_on[] = { "--public-url", "--trust-proxy" };
 	for (size_t i = 0, count = 6; i < COUNT_OF(passed_on); i++) {

@@ -194,6 +194,8 @@ static bool plan_servers(struct up_plan *plan, const struct args *args, const ch
 		ENSURE(say_choose_format("up", 1, (char *const[]){ json }));
 	if (!is_chosen(settings, "history"))
 		add(&plan->broker, "--history=1d");
+	if (!is_chosen(settings, "size"))
+		add(&plan->broker, "--size=auto");
 	if (!is_chosen(settings, "data")) {
 		data = path_of(dir, "data", "");
 		add(&plan->broker, "--data=%s", data.text);

@@ -24,6 +24,9 @@ settings:
   cluster_advertise: none
   # Successful tasks stay in the history for a day. Failures stay for a week (failure_history).
   history: 1d
+  # The limits follow the memory limit and the volume. A new installation remembers idempotency keys for 1 hour, and an existing one
+  # keeps its window. Set key_window to choose another.
+  size: auto
 
 # Queues, types, schedules, principals, rules and so on, in the format of `hillock export`.
 # A Job applies them after each install, upgrade and rollback.
@@ -71,6 +74,7 @@ adminToken:
 
 # One volume for each node. Kubernetes does not let an upgrade change these three.
 persistence:
+  # At 500 tasks a second, 8Gi hold about 9 hours of history. A full day needs 48Gi.
   size: 8Gi
   # "": the default class. "-": no class, for volumes that you create yourself.
   storageClass: ""
@@ -92,11 +96,12 @@ clusterDomain: cluster.local
 # The address that all pods listen on. Use "[::]" if your pods' primary addresses are IPv6.
 listenAddress: 0.0.0.0
 
-# The broker sizes its caches and memory_cap from the memory limit. The smallest tested limit is 128Mi.
+# The broker sizes its caches and limits from the memory limit. 2Gi sustains 500 tasks a second with keys, groups and results.
+# The smallest tested limit is 128Mi. Without a memory request, Kubernetes requests the limit.
 # Avoid a CPU limit: a throttled leader misses heartbeats.
 resources:
-  requests: {cpu: 250m, memory: 512Mi}
-  limits: {memory: 512Mi}
+  requests: {cpu: 250m}
+  limits: {memory: 2Gi}
 
 # "soft" spreads the brokers over machines where it can. "hard" never puts two on one machine. "none" sets no rule.
 antiAffinity: soft
@@ -271,7 +276,7 @@ backup:
   # A backup needs about 100 MiB and one segment_size. A restore checks the log, and needs about as much as the broker.
   resources:
     requests: {cpu: 100m, memory: 192Mi}
-    limits: {memory: 512Mi}
+    limits: {memory: 2Gi}
   podAnnotations: {}
   extraEnv: []
   extraVolumes: []

@@ -1,4 +1,4 @@
-/* broker/admin/limit_figures.c: the figures limit_NAME_used and limit_NAME_max for each limit of broker/state/portion.h. */
+/* broker/capacity/limit_figures.c: the figures limit_NAME_used and limit_NAME_max for each limit of broker/state/portion.h. */
 #include "limit_figures.h"
 
 #include "broker/history/history.h"

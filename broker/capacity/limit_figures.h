@@ -1,4 +1,4 @@
-/* broker/admin/limit_figures.h: how much of each shared limit is used, as figures for stats and metrics. */
+/* broker/capacity/limit_figures.h: how much of each shared limit is used, as figures for stats and metrics. */
 #pragma once
 
 #include "broker/session/feature.h"
