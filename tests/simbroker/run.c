@@ -72,6 +72,8 @@ static void operate(struct run *r, struct shard_config *config)
 {
 	if (r->dice.retunes && r->scene.restarts > 0 && scene_one_in(&r->scene, 2)) {
 		config->tasks.keys_max = 4;
+		config->tasks.groups_max = r->scene.restarts % 3 ? 2 + (uint32_t)r->scene.restarts : 100000;
+		config->tasks.groups_max_set = true;
 		config->tasks.recent_max *= 2;
 		config->segment_bytes = (256u << 10) << sim_rand_below(r->world, 3);
 		scene_mark(&r->scene, MARK_OTHER_SETTINGS);
