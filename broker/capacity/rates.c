@@ -59,7 +59,7 @@ static struct forecast forecast_of(const struct rate_source *now, const struct r
 	f.stay_seconds = MAX_OF(added > 0 && added_ms > 0 ? added_ms / added : (double)now->usual_ms, (double)now->least_ms) / 1000;
 	f.sustainable = (double)now->capacity / MAX_OF(f.stay_seconds, 0.001);
 	/* The use rises by at most the entries of one stay, because then the new ones begin to expire. */
-	if (added > 0 && room == 0)
+	if (now->used > 0 && room == 0)
 		f.full_seconds = 0;
 	else if (net > 0 && f.seen * f.stay_seconds >= room)
 		f.full_seconds = room / net;

@@ -21,7 +21,8 @@ uint32_t config_change(struct config *now, struct config *next, char waits[CONFI
 		bool same = k->type == CONFIG_LIST  ? same_list(now, next, k) :
 			    config_is_number(k) ? *config_number(now, k) == *config_number(next, k) :
 						  strcmp(*config_string(now, k), *config_string(next, k)) == 0;
-		if (same)
+		/* An automatic key_window has the value of the default here, although the store may have another. */
+		if (same && (i != CONFIG_KEY_key_window || config_is_automatic(now, k->name) == config_is_automatic(next, k->name)))
 			continue;
 		if (k->reloads) {
 			*config_number(now, k) = *config_number(next, k);

@@ -91,6 +91,25 @@ def only_a_new_store_gets_the_short_key_window(scratch: pathlib.Path) -> None:
         broker.end(signal.SIGTERM)
 
 
+def a_full_limit_is_reported_although_nothing_is_added(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", keys_max=2)
+    for key in "ab":
+        broker.run("submit", "t", "--key", key)
+    broker.end(signal.SIGTERM)
+    state, detail = rates(Broker(scratch / "data", keys_max=2))["key rate"]
+    equal(state, "warn", detail)
+    contains(detail, "can be refused now")
+
+
+def a_reload_says_that_a_window_of_a_day_needs_a_restart(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", size="auto")
+    with (scratch / "data.conf").open("a") as file:
+        file.write("key_window = 1d\n")
+    broker.process.send_signal(signal.SIGHUP)
+    broker.wait_for("these need a restart: key_window")
+
+
 if __name__ == "__main__":
     main([failures_count_by_their_recent_share, stuck_tasks_are_found_in_every_vnet, a_principal_is_told_what_was_not_checked,
-          a_rate_is_unknown_at_first_unless_it_is_already_too_high, only_a_new_store_gets_the_short_key_window])
+          a_rate_is_unknown_at_first_unless_it_is_already_too_high, only_a_new_store_gets_the_short_key_window,
+          a_full_limit_is_reported_although_nothing_is_added, a_reload_says_that_a_window_of_a_day_needs_a_restart])
