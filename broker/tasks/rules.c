@@ -12,7 +12,8 @@
  *  3. size = auto never shortens a store's key window, and lowers a limit only while at most half of the new value is in use. So neither
  *     a smaller machine nor a smaller leader drops a result, or starts to refuse the load that the store has.
  *  4. Version 1 of the record has no groups_max, and means GROUPS_MAX. Version 2 needs store format 4, so it is written only if the
- *     operator has set groups_max, or half of GROUPS_MAX is in use. */
+ *     operator has set groups_max, or half of GROUPS_MAX is in use.
+ *  5. The keys of bridges and of Celery's chords last at least a day, unless the operator has chosen their window. */
 #include "limits/rules.h"
 
 #include "dedup/keys.h"
@@ -80,6 +81,26 @@ struct rules rules_wanted(const struct tasks *t)
 	if (t->config.automatic.key_window_ms > 0)
 		r.key_window_ms = MAX_OF(t->config.automatic.key_window_ms, logged->key_window_ms);
 	return r;
+}
+
+/* A bridge finds a forwarded task again by its key, and Celery sends a chord's callback under one. The released versions of both cannot
+ * ask for a window, so the broker recognizes their keys. */
+static bool key_must_last(const struct task_head *head)
+{
+	const struct span prefix = span_str("bridge/");
+	bool found = span_eq(span_of(head->key.data, MIN_OF(head->key.len, prefix.len)), prefix);
+	for (uint32_t i = 0; i < head->header_count && !found; i++)
+		found = span_eq(head->headers[i].name, span_str("celery-id"));
+	return found;
+}
+
+uint64_t rules_own_key_window_ms(const struct tasks *t, const struct task_head *head, uint32_t queue)
+{
+	enum { LASTING_MS = 24 * 3600 * 1000 };
+	if (head->key_window_ms > 0)
+		return head->key_window_ms;
+	const bool is_automatic = t->config.automatic.key_window_ms > 0 && t->queues[queue - 1]->settings.dedup_window_ms <= 0;
+	return is_automatic && t->rules.key_window_ms < LASTING_MS && key_must_last(head) && tasks_may_write(t, 4) ? LASTING_MS : 0;
 }
 
 static size_t rec_size(uint8_t version)

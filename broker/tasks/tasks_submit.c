@@ -17,6 +17,7 @@
 #include "edit/edit_apply.h"
 #include "flow/hooks.h"
 #include "life.h"
+#include "limits/rules.h"
 #include "steps/steps.h"
 #include "topics.h"
 
@@ -394,6 +395,8 @@ static bool submit_exclusive(struct tasks *t, struct log *log, struct submission
 /* Call it last: the other options set lower versions of the record. */
 static void submit_window(const struct tasks *t, struct submission *s, uint64_t window_ms)
 {
+	if (window_ms == 0)
+		return;
 	s->record.fixed.version = REC_SUBMIT_WINDOW;
 	s->record.key_window_ms = window_ms;
 	if (tasks_may_write(t, 4))
@@ -441,8 +444,8 @@ void tasks_propose_checked(struct tasks *t, struct log *log, const struct submit
 		s.after_code = flow_admit(t, &s.record, s.after_text);
 	if (head->dedup && submit_exclusive(t, log, &s, head, check != NULL, out))
 		return;
-	if (head->key_window_ms > 0 && head->key.len > 0)
-		submit_window(t, &s, head->key_window_ms);
+	if (head->key.len > 0)
+		submit_window(t, &s, rules_own_key_window_ms(t, head, s.queue));
 	if (s.record.fixed.flags & SUBMIT_AFTER)
 		s.base = s.record;
 	if (lane_class_find(t, s.queue, s.record.requires, s.record.principal) == LANE_CLASS_NONE &&

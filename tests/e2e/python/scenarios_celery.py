@@ -71,9 +71,18 @@ def the_broker_may_answer_an_ack_late_until_the_connection_closes(scratch):
         assert sent("Ping"), "closing did not ask for the answer"
 
 
+def the_key_of_a_chord_callback_outlasts_an_automatic_window(scratch):
+    broker = Broker(scratch / "data", size="auto")
+    with Site(scratch, broker) as site:
+        site.worker()
+        equal(celery.chord([tasks.echo.s(1), tasks.echo.s(2)])(tasks.echo.s()).get(WAIT_S), [1, 2], "a chord")
+        equal(broker.ask("stats")["rate_keys_stay_seconds"], 86400, "the window of the callback's key")
+
+
 def importing_hillock_does_not_import_celery(_):
     subprocess.run([sys.executable, "-c", "import sys, hillock; assert not {'celery', 'kombu'} & set(sys.modules)"], check=True)
 
 
 main([an_application_runs_and_survives_kill_9_of_broker_and_worker, the_broker_holds_etas_and_orders_by_priority,
-      the_broker_may_answer_an_ack_late_until_the_connection_closes, importing_hillock_does_not_import_celery])
+      the_broker_may_answer_an_ack_late_until_the_connection_closes, importing_hillock_does_not_import_celery,
+      the_key_of_a_chord_callback_outlasts_an_automatic_window])

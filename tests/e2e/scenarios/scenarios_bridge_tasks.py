@@ -164,6 +164,16 @@ def a_bridge_with_few_rights_says_so_and_loses_nothing(scratch: pathlib.Path) ->
     stop(link)
 
 
+def the_key_of_a_forwarded_task_outlasts_an_automatic_window(scratch: pathlib.Path) -> None:
+    below, above = Broker(scratch / "below", size="auto", **PATIENT), Broker(scratch / "above", **PATIENT)
+    equal(below.ask("stats")["rate_keys_stay_seconds"], 3600, "the broker's window")
+    below.worker("lab.x", "cat")
+    link = bridge(below, above)
+    shows(above, above.ask("submit", "lab.x", "-p", "x")["id"], state="done")
+    equal(below.ask("stats")["rate_keys_stay_seconds"], 86400, "the window of the bridge's key")
+    stop(link)
+
+
 @world
 def retries_do_not_multiply(w: World) -> None:
     link = w.bridge()
@@ -333,4 +343,4 @@ main([a_task_goes_down_with_its_options_and_its_news_come_up, large_things_cross
       a_stop_lets_work_end_and_gives_back_the_rest, an_ordinary_task_loses_no_attempt_to_a_full_or_absent_broker,
       no_task_goes_round_a_ring, a_run_that_the_bridge_leaves_behind_uses_its_attempt,
       a_forwarded_task_with_one_attempt_never_runs_twice, a_run_at_an_unreachable_broker_uses_its_attempt,
-      waiting_below_uses_no_attempt_timeout_and_ends_at_the_expiry])
+      waiting_below_uses_no_attempt_timeout_and_ends_at_the_expiry, the_key_of_a_forwarded_task_outlasts_an_automatic_window])

@@ -154,6 +154,41 @@ static bool before_format_4(void *ctx, uint32_t format)
 	return format < 4;
 }
 
+/* Is this task still a duplicate `later_ms` after its submission? */
+static bool is_remembered(struct world *w, struct task_head head, uint64_t later_ms)
+{
+	struct order o = { .queue = "q", .producer = w->now_ms + 1, .seq = 1, .count = 1, .head = head };
+	const uint64_t first = world_submit(w, &o);
+	w->now_ms += later_ms;
+	world_restart(w);
+	o.seq++;
+	return world_submit(w, &o) == first;
+}
+
+static void test_bridges_and_chords_keep_their_day_unless_a_window_was_chosen(void **state)
+{
+	(void)state;
+	const uint64_t day_ms = 86400000;
+	const struct task_head bridged = { .key = span_str("bridge/0123456789abcdef/7/0") };
+	const struct task_head callback = { .key = span_str("k"), .headers = { { span_str("celery-id"), span_str("7") } }, .header_count = 1 };
+	struct world *w = world_new();
+	struct tasks_config config = w->config;
+	assert_false(is_remembered(w, bridged, config.key_window_ms));
+	config.automatic.key_window_ms = 1000;
+	restart_with(w, &config);
+	w->now_ms += day_ms;
+	assert_true(is_remembered(w, bridged, day_ms - 1));
+	assert_true(is_remembered(w, callback, day_ms - 1));
+	assert_false(is_remembered(w, (struct task_head){ .key = span_str("other") }, config.key_window_ms));
+	assert_false(is_remembered(w, (struct task_head){ .key = span_str("bridge/own"), .key_window_ms = 10 }, 10));
+	w->t->config.hooks.may_write = before_format_4;
+	assert_false(is_remembered(w, (struct task_head){ .key = span_str("bridge/mixed-cluster") }, config.key_window_ms));
+	config.automatic.key_window_ms = 2 * day_ms;
+	restart_with(w, &config);
+	assert_true(is_remembered(w, (struct task_head){ .key = span_str("bridge/longer") }, 2 * day_ms - 1));
+	world_free(w);
+}
+
 static struct submit_answer propose_group(struct world *w, uint64_t producer, const char *name)
 {
 	return world_propose(w, &(struct order){ .queue = "q", .producer = producer, .seq = 1, .count = 1, .head.group = span_str(name) });
@@ -213,6 +248,7 @@ int main(void)
 		cmocka_unit_test(test_settings_are_in_the_log_once_and_outlive_a_checkpoint),
 		cmocka_unit_test(test_an_automatic_window_never_shortens_that_of_a_store),
 		cmocka_unit_test(test_a_smaller_machine_drops_no_result),
+		cmocka_unit_test(test_bridges_and_chords_keep_their_day_unless_a_window_was_chosen),
 		cmocka_unit_test(test_apply_judges_groups_by_the_log),
 		cmocka_unit_test(test_more_groups_need_a_new_format_only_when_they_are_used),
 	};
