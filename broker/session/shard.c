@@ -497,7 +497,7 @@ enum err shard_lead(struct shard *s, char text[256])
 	tasks_set_epoch(s->tasks, s->epoch);
 	tasks_begin(s->tasks, s->clock.wall_ms);
 	if (!tasks_propose_rules(s->tasks, s->log))
-		shard_note(s, SHARD_ERROR, "tasks", "settings", "the log has no space for the settings; the stored ones apply until the next start");
+		shard_note(s, SHARD_ERROR, "tasks", "settings", "the log has no space for the settings; the stored ones apply until it has");
 	propose_secret(s);
 	for (const struct feature *const *f = s->features; *f && e == ERR_OK; f++)
 		e = (*f)->begin ? (*f)->begin(s, text) : ERR_OK;

@@ -174,9 +174,7 @@ bool tasks_propose_rules(struct tasks *t, struct log *log)
 
 bool tasks_tend_rules(struct tasks *t, struct log *log)
 {
-	if (t->rules_proposed || !t->rules_said)
-		return false;
-	return tasks_propose_rules(t, log) && t->rules_proposed;
+	return !t->rules_proposed && tasks_propose_rules(t, log) && t->rules_proposed;
 }
 
 void tasks_explain_rules(const struct tasks *t, void (*line)(void *ctx, bool warning, const char *text), void *ctx)

@@ -122,6 +122,16 @@ static void test_an_automatic_window_never_shortens_that_of_a_store(void **state
 	world_free(w);
 }
 
+static void test_settings_that_could_not_be_logged_at_the_start_are_proposed_later(void **state)
+{
+	(void)state;
+	struct world *w = world_new_silent(NULL);
+	assert_true(tasks_tend_rules(w->t, LOG(w)));
+	world_flush(w);
+	assert_true(tasks_has_rules(w->t));
+	world_free(w);
+}
+
 static void test_a_smaller_machine_drops_no_result(void **state)
 {
 	(void)state;
@@ -247,6 +257,7 @@ int main(void)
 		cmocka_unit_test(test_a_log_without_settings_still_finds_what_came_twice_at_once),
 		cmocka_unit_test(test_settings_are_in_the_log_once_and_outlive_a_checkpoint),
 		cmocka_unit_test(test_an_automatic_window_never_shortens_that_of_a_store),
+		cmocka_unit_test(test_settings_that_could_not_be_logged_at_the_start_are_proposed_later),
 		cmocka_unit_test(test_a_smaller_machine_drops_no_result),
 		cmocka_unit_test(test_bridges_and_chords_keep_their_day_unless_a_window_was_chosen),
 		cmocka_unit_test(test_apply_judges_groups_by_the_log),
