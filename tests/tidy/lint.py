@@ -19,7 +19,7 @@ import tempfile
 
 import tidy
 
-GCC_ONLY = ("-ftrivial-auto-var-init=zero",)
+GCC_ONLY = ("-ftrivial-auto-var-init=zero", "-mstringop-strategy=libcall")
 CLANG_ONLY = ("--extra-arg=-Wno-enum-enum-conversion", "--extra-arg=-Wno-enum-float-conversion")  # as in CMakeLists.txt
 # glibc's inline wrappers take a quarter of clang-tidy's time. The warnings that they add fail the release build.
 PLAIN_LIBC = ("--extra-arg=-O0", "--extra-arg=-U_FORTIFY_SOURCE")
