@@ -77,7 +77,7 @@ static void test_amd64_and_arm64_use_the_instruction(void **state)
 #if defined(__x86_64__) || defined(__aarch64__)
 	if (!HAS_CRC)
 		skip();
-	assert_int_equal(~update_words(~0u, (const uint8_t *)"123456789", 9), 0xe3069283u);
+	assert_int_equal(finish_words(~0u, (const uint8_t *)"123456789", 9), 0xe3069283u);
 #else
 	skip();
 #endif

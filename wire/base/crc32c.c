@@ -83,15 +83,18 @@ static uint32_t update_table(uint32_t state, const uint8_t *at, size_t len)
 #endif
 
 #ifdef WITH_CRC
-WITH_CRC static uint32_t update_words(uint32_t state, const uint8_t *at, size_t len)
+/* Returns the finished sum, so that crc32c can jump here for short input. */
+WITH_CRC static uint32_t finish_words(uint32_t state, const uint8_t *at, size_t len)
 {
 	uint64_t wide = state;
+	for (; len >= 32; at += 32, len -= 32)
+		wide = CRC_U64(CRC_U64(CRC_U64(CRC_U64(wide, load_u64(at)), load_u64(at + 8)), load_u64(at + 16)), load_u64(at + 24));
 	for (; len >= 8; at += 8, len -= 8)
 		wide = CRC_U64(wide, load_u64(at));
 	state = (uint32_t)wide;
 	for (; len > 0; at++, len--)
 		state = CRC_U8(state, *at);
-	return state;
+	return ~state;
 }
 
 /* The register after it has passed over the zero bytes that `power` stands for. */
@@ -118,11 +121,11 @@ WITH_MULTIPLY static uint32_t update_lanes(uint32_t state, const uint8_t *at, si
 
 enum { LANE_LONG = 1024, LANE_SHORT = 128 };
 
-static uint32_t update(uint32_t state, const uint8_t *at, size_t len)
+__attribute__((noinline)) static uint32_t finish_any(uint32_t state, const uint8_t *at, size_t len)
 {
 	if (!HAS_CRC)
-		return update_table(state, at, len);
-	if (len >= (size_t)3 * LANE_SHORT && HAS_MULTIPLY) {
+		return ~update_table(state, at, len);
+	if (HAS_MULTIPLY) {
 		size_t blocks = len / ((size_t)3 * LANE_LONG), done = blocks * 3 * LANE_LONG;
 		state = update_lanes(state, at, blocks, LANE_LONG, 0x170076fa, 0xa51b6135);
 		at += done;
@@ -133,19 +136,21 @@ static uint32_t update(uint32_t state, const uint8_t *at, size_t len)
 		at += done;
 		len -= done;
 	}
-	return update_words(state, at, len);
+	return finish_words(state, at, len);
 }
-#else
-static uint32_t update(uint32_t state, const uint8_t *at, size_t len)
-{
-	return update_table(state, at, len);
-}
-#endif
 
 uint32_t crc32c(uint32_t crc, struct span bytes)
 {
-	return ~update(~crc, bytes.data, bytes.len);
+	if (bytes.len < (size_t)3 * LANE_SHORT && HAS_CRC)
+		return finish_words(~crc, bytes.data, bytes.len);
+	return finish_any(~crc, bytes.data, bytes.len);
 }
+#else
+uint32_t crc32c(uint32_t crc, struct span bytes)
+{
+	return ~update_table(~crc, bytes.data, bytes.len);
+}
+#endif
 
 /* ---- sums of parts, without the bytes ---- */
 

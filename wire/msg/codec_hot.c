@@ -101,8 +101,9 @@ struct hot {
 	size_t begin, meta; /* offsets in out: they survive its growth */
 };
 
-static struct hot hot_begin(struct buf *out, enum frame_kind kind, const void *template, size_t template_size,
-			    size_t more)
+/* Inlined, as is put_vector: most sizes are constants, which turn calls of memcpy and memset into a few stores. */
+__attribute__((always_inline)) static inline struct hot hot_begin(struct buf *out, enum frame_kind kind, const void *template,
+								  size_t template_size, size_t more)
 {
 	buf_reserve(out, size_add(size_add(LIMIT_FRAME_HEADER + 64, template_size), more));
 	struct hot h = { .out = out, .begin = frame_begin(out, kind, 0) };
@@ -118,14 +119,14 @@ static void put_u32(const struct hot *h, size_t at, uint32_t value)
 
 /* Appends a vector whose first byte is 8-aligned, and points the field at `field` (of the template) to it.
  * `tail` zero bytes follow: a string's terminator. */
-static void put_vector(const struct hot *h, size_t field, const void *items, size_t count, size_t item_size,
-		       size_t tail)
+__attribute__((always_inline)) static inline void put_vector(const struct hot *h, size_t field, const void *items, size_t count,
+							     size_t item_size, size_t tail)
 {
 	size_t bytes = size_mul(count, item_size);
-	size_t length_at = align_up(h->out->len - h->meta + 4, 8) - 4;
-	size_t gap = length_at - (h->out->len - h->meta);
+	size_t gap = (4 - (h->out->len - h->meta)) % 8, length_at = h->out->len - h->meta + gap;
 	uint8_t *at = buf_extend(h->out, size_add(gap + 4 + tail, bytes));
-	memset(at, 0, gap);
+	memset(at, 0, 4); /* these two stores cover a gap of 0 to 7 bytes, and the length overwrites the rest */
+	memset(at + gap / 4 * 4, 0, 4);
 	uint32_t length = (uint32_t)count;
 	memcpy(at + gap, &length, sizeof length);
 	if (bytes > 0)

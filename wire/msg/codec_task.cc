@@ -180,7 +180,7 @@ static enum err read(const hw::Signals *m, struct msg_signals *out, char text[12
 	return borrow(m->items(), &out->items, &out->count) ? ERR_OK : misaligned("SIGNALS.items", text);
 }
 
-static enum err read_kind(uint16_t kind, struct span meta, struct msg *out, char text[128])
+__attribute__((flatten)) static enum err read_kind(uint16_t kind, struct span meta, struct msg *out, char text[128])
 {
 	const char *name = frame_kind_name(kind);
 	switch (kind) {

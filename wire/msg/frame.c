@@ -96,12 +96,17 @@ enum err frame_decode(struct span in, size_t frame_max, struct frame *out, size_
 	return ERR_OK;
 }
 
+__attribute__((noinline)) static void append_zeros(struct buf *out, size_t count)
+{
+	memset(buf_extend(out, count), 0, count);
+}
+
 /* Relative to the frame's start: a frame is a multiple of 8 long wherever it begins. */
-static void pad_to_8(struct buf *out, size_t begin)
+static inline void pad_to_8(struct buf *out, size_t begin)
 {
 	size_t more = (size_t)-(out->len - begin) & 7;
 	if (more > 0)
-		memset(buf_extend(out, more), 0, more);
+		append_zeros(out, more);
 }
 
 size_t frame_begin(struct buf *out, uint32_t kind, uint32_t correlation)
