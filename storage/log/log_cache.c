@@ -154,11 +154,18 @@ struct cached *cache_push(struct log *log, const struct batch_head *head, uint8_
 	return cached;
 }
 
+static bool batch_has(const struct batch_head *head, uint64_t addr)
+{
+	return addr >= log_addr(head->segment, head->offset) && addr < log_addr(head->segment, head->offset + BATCH_HEADER + head->body_len);
+}
+
 static struct cached *find_batch(struct log *log, uint64_t addr)
 {
 	struct cache *c = &log->cache;
 	uint64_t low = c->first, high = c->next;
 
+	if (c->found >= low && c->found < high && batch_has(&cache_at(log, c->found)->head, addr))
+		return cache_at(log, c->found);
 	while (low < high) { /* the first batch that starts behind addr */
 		uint64_t middle = low + (high - low) / 2;
 		const struct batch_head *head = &cache_at(log, middle)->head;
@@ -169,9 +176,8 @@ static struct cached *find_batch(struct log *log, uint64_t addr)
 	}
 	if (low == c->first)
 		return NULL;
-	struct cached *cached = cache_at(log, low - 1);
-	uint64_t end = log_addr(cached->head.segment, cached->head.offset + BATCH_HEADER + cached->head.body_len);
-	return addr < end ? cached : NULL;
+	c->found = low - 1;
+	return batch_has(&cache_at(log, c->found)->head, addr) ? cache_at(log, c->found) : NULL;
 }
 
 /* ---- chunks ---- */

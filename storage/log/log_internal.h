@@ -56,6 +56,7 @@ struct chunk {
 struct cache {
 	struct cached *at;           /* a ring; numbers count all batches since start */
 	uint64_t first, next;        /* at[first % cap] .. at[(next - 1) % cap] */
+	uint64_t found;              /* the batch of the last fetch, which usually has the next record too; it may be gone */
 	uint32_t cap;
 	struct slab *oldest, *newest, *spare;
 	size_t slab_bytes;
