@@ -37,8 +37,9 @@ void confirm_push(struct shard *s, const struct pending *p)
 
 static void pending_wipe(struct pending *p)
 {
-	if (p->spec.cap > 0)
-		explicit_bzero(p->spec.data, p->spec.len);
+	if (p->spec.cap == 0)
+		return;
+	explicit_bzero(p->spec.data, p->spec.len);
 	buf_free(&p->spec);
 }
 
@@ -299,8 +300,10 @@ void confirm_encode(struct conn *c)
 {
 	if (c->traffic->signals.len > 0)
 		encode_signals(c);
-	encode_reported(c);
-	encode_confirms(c, "");
+	if (c->traffic->reported.len > 0)
+		encode_reported(c);
+	if (c->traffic->confirms.len > 0)
+		encode_confirms(c, "");
 }
 
 /* ---- what was applied ---- */

@@ -631,6 +631,20 @@ void conn_flush_dirty(struct shard *s)
 	s->conns.dirty = withheld;
 }
 
+/* A producer or worker that is in use has buffers until traffic_shrink anyway, so it also keeps a small one for its next frame. */
+static void release_sent(struct conn *c)
+{
+	struct traffic *tr = traffic_of(c);
+	if (tr->sending.cap > KEEP_BYTES && !conn_is_crowded(c))
+		return;
+	if (tr->out.cap == 0 && (tr->cache || tr->reported.cap > 0) && !c->encrypts && !conn_is_crowded(c)) {
+		tr->out = tr->sending;
+		tr->sending = (struct buf){ NULL, 0, 0 };
+	} else {
+		buf_free(&tr->sending);
+	}
+}
+
 static void on_sent(void *owner, void *ctx, int res)
 {
 	struct shard *s = owner;
@@ -640,8 +654,7 @@ static void on_sent(void *owner, void *ctx, int res)
 	traffic_of(c)->sending.len = 0;
 	conn_file_sent(c, res);
 	if (res == 0) {
-		if (c->traffic->sending.cap <= KEEP_BYTES || conn_is_crowded(c))
-			buf_free(&traffic_of(c)->sending);
+		release_sent(c);
 		if (s->config.memory_cap > 0 && c->tls && conn_is_crowded(c))
 			conn_tls_shrink(c);
 		if (!c->closing && conn_waiting(c) >= EARLY_BYTES)

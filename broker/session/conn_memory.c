@@ -20,6 +20,8 @@ void traffic_new(struct conn *c)
 
 void traffic_rest(struct conn *c)
 {
+	if (c->traffic->accounted > 0) /* the usual reason, and cheaper to find */
+		return;
 	if (!c->traffic->conn || !BLANK_FROM(c->traffic, &traffic_none, cache) || !c->session || c->closing || c->paused || c->slowed)
 		return;
 	free(traffic_of(c));
@@ -106,7 +108,9 @@ void conns_prefetch(void *const *conns, uint32_t count)
 void conn_account(struct conn *c)
 {
 	const struct traffic *tr = c->traffic;
-	size_t now = tr->in.cap + tr->out.cap + tr->sending.cap + tr->confirms.cap + tr->reported.cap + tr->signals.cap + conn_tls_memory(c);
+	size_t now = tr->in.cap + tr->out.cap + tr->sending.cap + tr->confirms.cap + tr->reported.cap + tr->signals.cap;
+	if (c->tls)
+		now += conn_tls_memory(c);
 	if (tr->calls)
 		now += sizeof *tr->calls + tr->calls->answers.cap + tr->calls->bytes.cap + tr->calls->cancels.cap;
 	if (tr->cache)
@@ -123,7 +127,7 @@ void conn_account(struct conn *c)
 
 size_t conn_waiting(const struct conn *c)
 {
-	return c->traffic->out.len + conn_tls_queued(c);
+	return c->traffic->out.len + (c->encrypts ? conn_tls_queued(c) : 0);
 }
 
 size_t conn_queued(const struct conn *c)

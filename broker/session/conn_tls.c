@@ -73,15 +73,15 @@ struct span conn_tls_principal(const struct conn *c)
 size_t conn_tls_queued(const struct conn *c)
 {
 	const struct conn_tls *t = c->tls;
-	return c->encrypts ? t->plain.len - t->plain_from + (t->tls ? tls_out(t->tls)->len : 0) : 0;
+	return t->plain.len - t->plain_from + (t->tls ? tls_out(t->tls)->len : 0);
 }
 
 size_t conn_tls_memory(const struct conn *c)
 {
 	const struct conn_tls *t = c->tls;
-	if (t && !c->encrypts)
+	if (!c->encrypts)
 		return MIN_OF(c->traffic->out.len + c->traffic->sending.len, (size_t)IO_TLS_SEND_BYTES);
-	return t ? t->plain.cap + (t->tls ? tls_out(t->tls)->cap : 0) : 0;
+	return t->plain.cap + (t->tls ? tls_out(t->tls)->cap : 0);
 }
 
 void conn_tls_shrink(struct conn *c)

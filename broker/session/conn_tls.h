@@ -16,8 +16,8 @@ void conn_tls_received(struct conn *c, struct span bytes);
 void conn_tls_fill(struct conn *c);
 void conn_tls_closed(struct conn *c, int res); /* by the io */
 void conn_tls_shrink(struct conn *c);
-size_t conn_tls_queued(const struct conn *c); /* beside out and sending */
-size_t conn_tls_memory(const struct conn *c);
+size_t conn_tls_queued(const struct conn *c); /* beside out and sending; only if c->encrypts */
+size_t conn_tls_memory(const struct conn *c); /* only if c->tls */
 /* The certificates of s->tls.ctx are new: every session is judged by them. A few each turn by conn_tls_run; true: there are more. */
 void conn_tls_reloaded(struct shard *s);
 bool conn_tls_run(struct shard *s);

@@ -60,11 +60,10 @@ struct feature {
 };
 
 /* Calls one of them of each feature that has it. */
-#define FEATURES_CALL(s, function, ...)                                               \
-	do {                                                                          \
-		for (const struct feature *const *f_ = (s)->features; *f_; f_++)      \
-			if ((*f_)->function)                                          \
-				(*f_)->function(__VA_ARGS__);                         \
+#define FEATURES_CALL(s, function, ...)                                                                                   \
+	do {                                                                                                              \
+		for (uint32_t f_ = (s)->features_with[offsetof(struct feature, function) / sizeof(void *)]; f_; f_ &= f_ - 1) \
+			(s)->features[__builtin_ctz(f_)]->function(__VA_ARGS__);                                          \
 	} while (0)
 
 /* shard_open with these features; the table is theirs who call it. */

@@ -102,8 +102,15 @@ static void rows_add(struct shard *s, const struct frame_row *row)
 void route_open(struct shard *s)
 {
 	rows_add(s, own);
-	for (const struct feature *const *f = s->features; *f; f++)
-		rows_add(s, (*f)->frames);
+	for (uint32_t i = 0; s->features[i]; i++) {
+		uintptr_t members[sizeof(struct feature) / sizeof(void *)];
+		_Static_assert(COUNT_OF(members) <= COUNT_OF(s->features_with), "one entry for each member");
+		ENSURE(i < 32);
+		memcpy(members, s->features[i], sizeof members);
+		for (size_t k = 0; k < COUNT_OF(members); k++)
+			s->features_with[k] |= (uint32_t)(members[k] != 0) << i;
+		rows_add(s, s->features[i]->frames);
+	}
 }
 
 bool route_knows(const struct shard *s, uint16_t kind)

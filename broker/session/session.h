@@ -404,6 +404,7 @@ struct shard_tls {
 struct shard {
 	struct shard_config config;
 	const struct feature *const *features; /* feature.h: in the order of a turn; the last one is NULL */
+	uint32_t features_with[32];            /* for each member of struct feature, a bit for each feature that sets it */
 	frame_handler *handlers[FRAME_KINDS];  /* of all features */
 	struct io *io;
 	struct log *log;

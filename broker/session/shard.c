@@ -106,7 +106,7 @@ static void on_apply(void *ctx, const struct log_entry *entry, const struct log_
 		followed(s, record);
 	if (!live || !s->live)
 		return;
-	if (s->applied.code == ERR_OK)
+	if (s->applied.code == ERR_OK && (record->kind == REC_ACCESS || record->kind == REC_TYPE))
 		tell_changed(s, record);
 	FEATURES_CALL(s, applied, s, record, &s->applied);
 	confirm_applied(s, record, &s->applied);
