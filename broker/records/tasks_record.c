@@ -10,19 +10,22 @@
 /* `len` bytes and the padding behind them. */
 __attribute__((always_inline)) static inline struct span read_padded(struct reader *r, size_t len)
 {
+	if (len == 0) /* most sections of most records */
+		return span_of(r->rest.data, 0);
 	struct span out = read_bytes(r, len);
 	if (len % 8 != 0)
 		(void)read_bytes(r, 8 - len % 8);
 	return out;
 }
 
-static uint8_t *write_padded(uint8_t *out, const void *data, size_t len)
+__attribute__((always_inline)) static inline uint8_t *write_padded(uint8_t *out, const void *data, size_t len)
 {
-	if (len > 0)
-		memcpy(out, data, len);
-	size_t pad = align_up(len, 8) - len;
-	memset(out + len, 0, pad);
-	return out + len + pad;
+	if (len == 0)
+		return out;
+	uint8_t *end = out + align_up(len, 8);
+	memset(end - 8, 0, 8);
+	memcpy(out, data, len);
+	return end;
 }
 
 static struct span read_submitter(struct reader *r, uint64_t len)

@@ -45,9 +45,11 @@ uint32_t submit_queue(struct tasks *t, struct log *log, const struct task_head *
 			return 0;
 		name = in_vnet(head->vnet, name, full);
 	}
-	id = queue_lookup(t, name);
-	if (id)
-		return id;
+	const struct queue *last = queue_at(t, t->queue_hint);
+	if (!last || !span_eq(span_of(last->name, last->name_size), name))
+		t->queue_hint = queue_lookup(t, name);
+	if (t->queue_hint)
+		return t->queue_hint;
 	if ((head->vnet.len == 0 && !name_ok(what, name, text)) || !queue_full_name_ok(name, text))
 		return 0;
 	if (check && check->code == ERR_PERMISSION) {

@@ -386,6 +386,7 @@ struct tasks {
 	struct queue **queues;     /* id - 1 */
 	uint32_t queue_count, queue_cap; /* count: slots used, also by proposed ones */
 	struct map64 queue_names;  /* (v) hash of name -> id, proposed ones included */
+	uint32_t queue_hint;       /* (v) the queue that the last submission named; it may have another name by now */
 	struct map64 queue_formers; /* (v) the same of removed ones */
 	bool ids_mixed;            /* (v) the checkpoint is of a version that gave ids again while tasks named them */
 	struct map64 producers, producer_portions;

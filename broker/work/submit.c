@@ -225,8 +225,6 @@ static enum err may_fail_fast(struct conn *c, char text[256])
 	struct shard *s = c->s;
 	struct span requires = span_of(NULL, 0), name;
 	char room[LIMIT_NAME_BYTES + 2], why[128];
-	if (!head->fail_fast)
-		return ERR_OK;
 	if (head->requirements.len > 0 && directory_where(s, head->requirements, &requires, why) != ERR_OK)
 		return ERR_OK; /* refused for that, with better words */
 	uint32_t queue = tasks_submit_queue(s->tasks, head, &name, room);
@@ -286,7 +284,7 @@ static const struct submit_check *check_submit(struct conn *c, const struct msg_
 		e = ERR_NOT_FOUND;
 	if (e == ERR_OK && parent)
 		e = check_parent(c->session, holder, parent, root, text);
-	if (e == ERR_OK)
+	if (e == ERR_OK && c->traffic->cache->head.fail_fast)
 		e = may_fail_fast(c, text);
 	if (e == ERR_OK)
 		return check_results(c, m->sizes.count, check_payloads(s, c->traffic->cache, m, payload, check, text), check);

@@ -70,14 +70,15 @@ static void work_hooks(struct tasks_hooks *h)
 
 static void work_applied(struct shard *s, const struct log_record *record, const struct applied *x)
 {
-	struct queue_view v;
 	s->work->types_changed = s->work->types_changed || record->kind == REC_TYPE;
 	if (record->kind == REC_IDENTITY)
 		identity_applied(s, x);
 	if ((record->kind == REC_TOPIC && !access_is_open(s->state.access)) || (record->kind == REC_TYPE && type_rules_exist(s->state.type_index)))
 		s->permits_due = true; /* a queue may hold other types now, or a name may stand for another type */
-	if (record->kind == REC_QUEUE && rec_queue_read(record->body, &v) == ERR_OK &&
-	    (v.fixed.op == QUEUE_OP_CREATE || v.fixed.op == QUEUE_OP_REMOVE)) {
+	if (record->kind != REC_QUEUE)
+		return;
+	struct queue_view v;
+	if (rec_queue_read(record->body, &v) == ERR_OK && (v.fixed.op == QUEUE_OP_CREATE || v.fixed.op == QUEUE_OP_REMOVE)) {
 		deliver_rebind(s, v.name);
 		idle_watch(s);
 	}
