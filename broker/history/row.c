@@ -28,6 +28,10 @@ static inline void put_number(struct buf *out, uint64_t value)
 
 static inline uint64_t get_number(struct reader *r)
 {
+	if (__builtin_expect(r->rest.len > 0 && r->rest.data[0] < 0x80, 1)) { /* most numbers of a row */
+		r->rest.len--;
+		return *r->rest.data++;
+	}
 	uint64_t value = 0;
 	for (size_t i = 0; i < r->rest.len && i < 10; i++) {
 		value |= (uint64_t)(r->rest.data[i] & 0x7f) << 7 * i;

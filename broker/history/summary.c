@@ -111,12 +111,12 @@ static bool repeats_last(struct open_chunk *c, const struct history_row *row)
 static void add_terms(struct open_chunk *c, uint64_t seed, struct history_row *row)
 {
 	uint8_t *keys = c->summary->filters, *terms = keys + KEY_BYTES;
-	struct task_head head;
 	filter_add(terms, TERM_BYTES, id_hash(seed, row->info.task));
 	for (uint32_t i = 0; i < row->info.attempt_count; i++)
 		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_WORKER, row->info.attempts[i].worker));
 	if (repeats_last(c, row))
 		return;
+	struct task_head head; /* two kilobytes, which are cleared where they are declared */
 	if (row_read_head(row, &head)) {
 		filter_add(keys, KEY_BYTES, term_hash(seed, TERM_KEY, head.key));
 		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_FLOW_KEY, head.flow_key));
