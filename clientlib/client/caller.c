@@ -154,7 +154,8 @@ void caller_flush(struct hlk *c)
 	batch_close(c);
 	if (w->stale)
 		drop_over(c);
-	cancels_close(c);
+	if (w->cancels.len > 0)
+		cancels_close(c);
 	if (w->unsent.len == 0 || !move_allows_calls(c))
 		return;
 	net_queue(c, buf_span(&w->unsent));

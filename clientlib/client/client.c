@@ -363,8 +363,10 @@ void client_flush(struct hlk *c)
 	results_flush(c);
 	subscribe_flush(c);
 	publish_flush(c);
-	directory_flush(c);
-	binding_flush(c);
+	if (c->directory.watches) /* these two have large stack frames, which cost a probe for each page */
+		directory_flush(c);
+	if (c->bindings.first)
+		binding_flush(c);
 	caller_flush(c);
 	holder_flush(c);
 	blob_flush(c); /* behind all else, and only as much as the socket takes */

@@ -361,7 +361,7 @@ void worker_deliver(struct hlk *c, const struct frame *from)
 	size_t size = size_add(from->meta.len, from->payload.len);
 	struct delivery *d = malloc(size_add(sizeof *d, size));
 	struct msg room __attribute__((uninitialized)), *m = &room;
-	struct task_head head;
+	struct task_head head __attribute__((uninitialized)); /* two kilobytes, which task_head_receive fills */
 	char text[128];
 	ENSURE(d != NULL);
 	d->refs = 1; /* ours */
