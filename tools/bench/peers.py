@@ -11,14 +11,13 @@ import statistics
 import subprocess
 import sys
 import time
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 QUIET, BUSY = "quiet", "beside a neighbour"
 PASSES = {"no": [QUIET], "yes": [QUIET, BUSY], "only": [BUSY]}
 RATE, CPU, SEGMENTS, MEDIAN, P99 = "tasks/s", "broker CPU µs per task", "TCP segments per task", "median µs", "p99 µs"
 DECIMALS = {CPU: 1, SEGMENTS: 2}
 OURS = "Hillock"
-OUR_OPTIONS = f"--history {os.environ.get('HILLOCKD_HISTORY', '1d')} -o json"
 
 
 class Peer(NamedTuple):
@@ -26,7 +25,11 @@ class Peer(NamedTuple):
     pid: str
     program: str  # the hillock command, or the prefix of the peer's drivers
     port: str
-    kind: str
+    kind: str  # an argument of the peer's drivers, or Hillock's history
+
+    @property
+    def ours(self) -> bool:
+        return self.name.startswith(OURS)
 
     @property
     def durable(self) -> bool:
@@ -59,7 +62,7 @@ PIPELINED = [Case("128 B, window 1", (RATE,), window=1, drawn=True), Case("128 B
              Case("16 KiB, window 256", (RATE,), size=16384, drawn=True)]
 STEADY = [Case(f"steady {rate:,}/s", (MEDIAN, P99), rate=rate) for rate in (1000, 5000)]
 FLEETS = [Case(f"fleet {producers:,} x {workers:,}", (RATE, CPU, SEGMENTS), producers=producers, workers=workers, drawn=True)
-          for producers, workers in ((16, 64), (100, 1000), (1000, 5000))]
+          for producers, workers in ((16, 64), (100, 100), (100, 1000), (1000, 5000))]
 TABLES = {
     "One producer and one worker, pipelined. Valkey and Redis use a stream.": PIPELINED,
     "Latency from the scheduled submit until the broker has answered the worker's acknowledgement. JetStream and RabbitMQ send no answer, "
@@ -99,6 +102,17 @@ def output_of(program: str, arguments: str) -> bytes:
     return subprocess.run([program, *arguments.split()], stdout=subprocess.PIPE, check=True, timeout=300).stdout
 
 
+def bench(peer: Peer, arguments: str) -> Any:
+    return json.loads(output_of(peer.program, f"bench {arguments} -s tcp://127.0.0.1:{peer.port} --history {peer.kind} -o json"))
+
+
+def takes_part(peer: Peer, case: Case) -> bool:
+    """The history costs most where tasks are cheapest, so only those cases also run without it."""
+    if peer.ours:
+        return peer.name == OURS or (case in PIPELINED and CPU in case.metrics)
+    return case not in FLEETS or os.path.exists(f"{peer.program}_fleet")
+
+
 def segments_sent() -> int:
     names, values = (line.split() for line in pathlib.Path("/proc/net/snmp").read_text().splitlines() if line.startswith("Tcp:"))
     return int(values[names.index("OutSegs")])
@@ -106,9 +120,8 @@ def segments_sent() -> int:
 
 def run_pair(peer: Peer, case: Case, count: int) -> Sample:
     before = peer.cpu_seconds()
-    if peer.name == OURS:
-        result = json.loads(output_of(peer.program, f"bench task -s tcp://127.0.0.1:{peer.port} -n {count} --window {case.window} "
-                                                    f"--prefetch {case.window} --size {case.size} --rate {case.rate} {OUR_OPTIONS}"))
+    if peer.ours:
+        result = bench(peer, f"task -n {count} --window {case.window} --prefetch {case.window} --size {case.size} --rate {case.rate}")
         rate, median, p99 = result["tasks_per_s"], result["e2e_us"]["p50"], result["e2e_us"]["p99"]
     else:
         arguments = f"{peer.port} {peer.kind} {count} {case.window} {case.size} {case.rate}"
@@ -118,9 +131,8 @@ def run_pair(peer: Peer, case: Case, count: int) -> Sample:
 
 def run_fleet(peer: Peer, case: Case, count: int) -> Sample:
     """The drivers read the broker's CPU time themselves, to leave out the cost of connecting."""
-    if peer.name == OURS:
-        arguments = f"bench fleet -s tcp://127.0.0.1:{peer.port} -P {case.producers} -W {case.workers} -n {count} {OUR_OPTIONS}"
-        result = json.loads(output_of(peer.program, arguments))
+    if peer.ours:
+        result = bench(peer, f"fleet -P {case.producers} -W {case.workers} -n {count}")
         return {RATE: result["tasks_per_s"], CPU: result["broker_cpu_s_per_million"]}
     rate, cpu = output_of(f"{peer.program}_fleet", f"{peer.port} {peer.kind} {count} {case.producers} {case.workers} {peer.pid}").split()
     return {RATE: float(rate), CPU: float(cpu)}
@@ -163,8 +175,7 @@ class Series:
 def measure(peers: list[Peer], settings: Settings, load: str, figures: Figures, failures: list[str]) -> None:
     for case in settings.cases:
         print(f"{load}: {case.title}", file=sys.stderr)
-        running = [Series(peer, case) for peer in peers
-                   if case not in FLEETS or peer.name == OURS or os.path.exists(f"{peer.program}_fleet")]
+        running = [Series(peer, case) for peer in peers if takes_part(peer, case)]
         for _ in range(1 + settings.rounds):
             for series in random.sample(running, len(running)):  # the order affects the rates
                 try:
@@ -192,13 +203,16 @@ def ratio(column: dict[Peer, float], metric: str, ours: Peer, others: list[Peer]
 def table(peers: list[Peer], cases: list[Case], load: str, figures: Figures) -> str:
     columns = [(case, metric) for case in cases for metric in case.metrics]
     rows = [[f"Broker ({load})", *(f"{case.title}: {metric}" for case, metric in columns)], ["---"] + ["---:"] * len(columns)]
-    rows += [[peer.name, *(cell(figures[load, case, metric].get(peer), metric) for case, metric in columns)] for peer in peers]
-    references = {peer.name: [peer] for peer in peers[1:2]}
-    durable = [peer for peer in peers[1:] if peer.durable]
+    rows += [[peer.name, *(cell(figures[load, case, metric].get(peer), metric) for case, metric in columns)]
+             for peer in peers if any(takes_part(peer, case) for case in cases)]
+    others = [peer for peer in peers if not peer.ours]
+    variants = [peer for peer in peers[1:] if peer.ours and any(takes_part(peer, case) for case in cases)]
+    references = {peer.name: [peer] for peer in variants + others[:1]}
+    durable = [peer for peer in others if peer.durable]
     if len(durable) > 1:
         references["the best durable peer"] = durable
-    rows += [[f"{OURS} / {name}", *(ratio(figures[load, case, metric], metric, peers[0], others) for case, metric in columns)]
-             for name, others in references.items()]
+    rows += [[f"{OURS} / {name}", *(ratio(figures[load, case, metric], metric, peers[0], group) for case, metric in columns)]
+             for name, group in references.items()]
     return "".join(f"| {' | '.join(row)} |\n" for row in rows)
 
 

@@ -1,6 +1,7 @@
 #!/bin/bash
 # tools/bench/peers.sh [BUILD-DIR [OUT-DIR]]: compares one node of Hillock with Valkey, Redis, NATS JetStream, RabbitMQ and beanstalkd, each
-# at its durable setting and at its default. Writes peers.md and peers.svg into OUT-DIR (default: BUILD-DIR). A full run takes over an hour.
+# at its durable setting and at its default. Hillock has the settings of `hillock up`, the image and the chart.
+# Writes peers.md and peers.svg into OUT-DIR (default: BUILD-DIR). A full run takes over an hour.
 #
 #   CASES        regular expression for the cases to run, such as 'fleet|5,000/s'. Default: all
 #   ONLY         regular expression for the peers to run, such as 'Valkey' or 'always|quorum'. Default: all
@@ -86,9 +87,10 @@ start_rabbit() {
 	peer "$1" "$(grep -o 'Starting RabbitMQ .*' rabbit1.log | version)" "$(cat rabbit1.pid)" ./rabbit 26301 "$2"
 }
 
-"$build/hillockd" --data hillock --listen tcp://127.0.0.1:26001 2>hillock.log &
+"$build/hillockd" --size auto --data hillock --listen tcp://127.0.0.1:26001 2>hillock.log &
 await 'ready: listening' hillock.log
-peer Hillock "$("$build/hillockd" --version | version), history = $HILLOCKD_HISTORY" $! "$build/hillock" 26001 -
+peer Hillock "$("$build/hillockd" --version | version), size = auto, history = $HILLOCKD_HISTORY" $! "$build/hillock" 26001 "$HILLOCKD_HISTORY"
+[ "$HILLOCKD_HISTORY" = 0 ] || printf '%s\t%s\t%s\t26001\t0\n' 'Hillock without history' $! "$build/hillock" >>peers
 
 always=(--save '' --appendonly yes --appendfsync always --auto-aof-rewrite-percentage 0)
 start_redis 'Valkey, fsync always' "${VALKEY_SERVER:-valkey-server}" 26008 "${always[@]}"
