@@ -18,6 +18,11 @@ static size_t entry_bytes(const struct waiting *w)
 	return sizeof *w + align_up(w->extra_bytes, 8) + w->journal_bytes;
 }
 
+static uint64_t backlog_bytes(const struct history *h)
+{
+	return h->backlog.len - h->backlog_at + h->follower_bytes;
+}
+
 /* ---- from apply ---- */
 
 /* `hillock bench` names its temporary queues bench-PID-TIME. */
@@ -51,9 +56,10 @@ static void on_finished(void *ctx, struct finished *f)
 		.settled_ms = dates_shown(dates, f->info.settled_ms), .until_ms = f->until_ms, .keeps_payload = f->keeps_payload,
 		.stream = (uint8_t)stream_of(f), .failed = f->info.state != TASK_DONE,
 	};
+	h->last.known = false;
 	if (w.index <= h->m.through) /* a replay of what is on disk already */
 		return;
-	if (h->backlog.len - h->backlog_at > BACKLOG_BYTES_MAX) {
+	if (backlog_bytes(h) > BACKLOG_BYTES_MAX) {
 		history_lose(h, w.stream, w.settled_ms, w.task);
 		h->stats.dropped_total++;
 		return;
@@ -80,10 +86,40 @@ static void on_finished(void *ctx, struct finished *f)
 	}
 	memcpy(h->backlog.data + start, &w, sizeof w);
 	h->added++;
+	h->last.at = start;
+	h->last.type = type;
+	h->last.known = true;
+}
+
+/* The task joins the last entry if it is the next one of the same record. Otherwise it gets a copy of that entry. */
+static bool on_alike(void *ctx, uint64_t task, uint64_t addr, uint32_t item)
+{
+	struct history *h = ctx;
+	if (!h->last.known || backlog_bytes(h) > BACKLOG_BYTES_MAX)
+		return false;
+	struct waiting *w = (void *)(h->backlog.data + h->last.at);
+	const size_t size = entry_bytes(w);
+	if (addr == w->addr && task == w->task + w->followers + 1 && item == w->item + w->followers + 1) {
+		w->followers++;
+		h->follower_bytes += size;
+	} else if (type_index_find(h->config.types, task) == h->last.type) {
+		w = (void *)buf_extend(&h->backlog, size);
+		memcpy(w, h->backlog.data + h->last.at, size);
+		h->last.at = h->backlog.len - size;
+		w->task = task;
+		w->addr = addr;
+		w->item = item;
+		w->followers = 0;
+	} else {
+		return false;
+	}
+	h->added++;
+	return true;
 }
 
 static void note_erasure(struct history *h)
 {
+	h->last.known = false;
 	h->added++;
 	h->erasure_index = MAX_OF(log_applying(h->log), log_applied(h->log));
 	h->copy.stale = h->copy.fetching;
@@ -119,7 +155,7 @@ static void on_erased(void *ctx, struct erased e, struct span filter)
 
 void backlog_attach(struct history *h)
 {
-	archive_attach(h->config.tasks, (struct archive_hooks){ h, on_finished, on_erased, backlog_add_scrub, spans_raised });
+	archive_attach(h->config.tasks, (struct archive_hooks){ h, on_finished, on_erased, backlog_add_scrub, spans_raised, on_alike });
 }
 
 /* ---- for the writer ---- */
@@ -131,7 +167,7 @@ static uint64_t behind_bytes(const struct history *h)
 
 bool history_is_behind(const struct history *h)
 {
-	return h && h->backlog.len - h->backlog_at > behind_bytes(h);
+	return h && backlog_bytes(h) > behind_bytes(h);
 }
 
 void history_limit_uses(const struct history *h, struct limit_uses *out)
@@ -139,7 +175,7 @@ void history_limit_uses(const struct history *h, struct limit_uses *out)
 	struct history_stats stats;
 	history_get_stats(h, &stats);
 	limit_note(out, USE_history, stats.bytes, stats.size_max, 0);
-	limit_note(out, USE_history_backlog, h->backlog.len - h->backlog_at, behind_bytes(h), 0);
+	limit_note(out, USE_history_backlog, backlog_bytes(h), behind_bytes(h), 0);
 }
 
 const struct waiting *backlog_first(const struct history *h)
@@ -147,12 +183,21 @@ const struct waiting *backlog_first(const struct history *h)
 	return h->backlog_at < h->backlog.len ? (const void *)(h->backlog.data + h->backlog_at) : NULL;
 }
 
-void backlog_pop(struct history *h)
+void backlog_pop(struct history *h, uint32_t tasks)
 {
-	const struct waiting *w = backlog_first(h);
-	h->taken++;
+	struct waiting *w = (void *)(h->backlog.data + h->backlog_at);
+	ENSURE(tasks <= w->followers + 1);
+	h->taken += tasks;
 	h->stuck_ms = 0;
 	h->taken_index = w->index;
+	h->last.known = false;
+	h->follower_bytes -= MIN_OF(tasks, w->followers) * entry_bytes(w);
+	if (tasks <= w->followers) {
+		w->task += tasks;
+		w->item += tasks;
+		w->followers -= tasks;
+		return;
+	}
 	if (w->journal_bytes > 0) {
 		step_fold_free(&h->steps.fold);
 		h->steps.read = 0;
@@ -261,6 +306,23 @@ static void put_log_and_steps(const struct history *h, struct history_row *row, 
 	buf_free(&steps);
 }
 
+/* A row that has only the entry's outcome. That is parsed only if it differs from the last one. */
+static struct history_row *begin_row(struct history *h, const struct waiting *w)
+{
+	const struct span outcome = span_of(w + 1, w->outcome_bytes);
+	struct history_row *row = &h->built.row;
+	if (!span_eq(outcome, buf_span(&h->built.outcome))) {
+		h->built.outcome.len = 0;
+		buf_append(&h->built.outcome, outcome.data, outcome.len);
+		const bool read = row_read_outcome(buf_span(&h->built.outcome), row);
+		ENSURE(read);
+	}
+	row_clear_submission(row);
+	row->info.task = w->task;
+	h->copyable.count = 0;
+	return row;
+}
+
 bool backlog_build_row(struct history *h, struct buf *out)
 {
 	const struct waiting *w = backlog_first(h);
@@ -271,35 +333,40 @@ bool backlog_build_row(struct history *h, struct buf *out)
 	enum err result = w->result_addr ? log_fetch(h->log, w->result_addr, &settled) : ERR_OK;
 	if (waits_for_records(h, head, result))
 		return false;
-	struct history_row row = { .info.task = w->task };
+	struct history_row *row = begin_row(h, w);
 	struct submit_record r;
 	struct span payload;
 	if (head == ERR_OK && submit_record_reopen(&submitted, &r) == ERR_OK && find_payload(h, &r, w, &payload)) {
-		row.info.head = r.head;
-		row.info.principal = r.submitter;
-		row.info.submitted_ms = dates_shown(h->config.dates, r.submitted_ms);
-		row.info.size = (uint32_t)payload.len;
-		row.has_payload = w->keeps_payload && !head_has_subject(r.head); /* erasing the subject would not find this row */
-		row.info.payload = row.has_payload ? payload : span_of(NULL, 0);
+		row->info.head = r.head;
+		row->info.principal = r.submitter;
+		row->info.submitted_ms = dates_shown(h->config.dates, r.submitted_ms);
+		row->info.size = (uint32_t)payload.len;
+		row->has_payload = w->keeps_payload && !head_has_subject(r.head); /* erasing the subject would not find this row */
+		row->info.payload = row->has_payload ? payload : span_of(NULL, 0);
+		if (!w->keeps_payload && !w->result_addr && w->followers > 0) {
+			const uint32_t next = submit_record_item(&r, w->item) + 1;
+			h->copyable.sizes = r.sizes + next;
+			h->copyable.count = MIN_OF(w->followers, r.count - next);
+		}
 	} else {
 		history_lose(h, w->stream, w->settled_ms, w->task); /* only a search by id, queue or state can find it */
 		h->stats.damaged_total++;
 	}
 	if (w->result_addr && result == ERR_OK)
-		row.info.result = settle_record_next(&settled, w->task, &row.info.result_kind, &h->result_place);
+		row->info.result = settle_record_next(&settled, w->task, &row->info.result_kind, &h->result_place);
 	if (w->result_addr && result == ERR_OK && w->failed)
-		row.info.log = settle_record_detail(&settled, w->task).log;
+		row->info.log = settle_record_detail(&settled, w->task).log;
 	if (w->stream == STREAM_FAILURES)
-		row.info.result.len = MIN_OF(row.info.result.len, (size_t)ERROR_BYTES_MAX);
+		row->info.result.len = MIN_OF(row->info.result.len, (size_t)ERROR_BYTES_MAX);
 	size_t start = out->len;
 	(void)buf_extend(out, sizeof(struct row_frame));
 	buf_append(out, w + 1, w->outcome_bytes);
-	row_put_submission(out, &row);
+	row_put_submission(out, row);
 	buf_append(out, (const uint8_t *)(w + 1) + w->outcome_bytes, w->extra_bytes - w->outcome_bytes);
 	if (w->journal_bytes > 0)
-		put_log_and_steps(h, &row, out->len - start, out);
+		put_log_and_steps(h, row, out->len - start, out);
 	else
-		row_put_log(out, &row);
+		row_put_log(out, row);
 	row_seal(out->data + start, out->len - start, w->task);
 	return true;
 }

@@ -35,7 +35,7 @@ static void begin_by_filter(struct history *h, const struct waiting *w)
 	selector_filter(&x->selector, &x->filter.match);
 	x->vnet = w->vnet;
 	x->count = w->erasures;
-	backlog_pop(h);
+	backlog_pop(h, 1);
 }
 
 void erasure_begin(struct history *h)
@@ -45,7 +45,7 @@ void erasure_begin(struct history *h)
 	x->selector = (struct selector){ .seed = h->m.store, .low = 1, .high = UINT64_MAX };
 	x->stage = w->erasures > 0 ? ERASURE_TASKS : ERASURE_EXPIRED;
 	if (x->stage == ERASURE_EXPIRED) {
-		backlog_pop(h);
+		backlog_pop(h, 1);
 		return;
 	}
 	if (!is_by_id(w)) {
@@ -54,7 +54,7 @@ void erasure_begin(struct history *h)
 	}
 	for (; x->count < BATCH_MAX && w && is_by_id(w); w = backlog_first(h), x->count++) {
 		buf_append(&x->names, &w->task, sizeof w->task);
-		backlog_pop(h);
+		backlog_pop(h, 1);
 	}
 	qsort(x->names.data, x->count, sizeof(uint64_t), by_id);
 	x->selector.ids = (const void *)x->names.data;

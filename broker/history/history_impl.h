@@ -66,6 +66,7 @@ struct waiting {
 	uint8_t stream;            /* STREAMS: it is an erasure */
 	bool keeps_payload, failed;
 	uint32_t journal_bytes;
+	uint32_t followers;        /* it also stands for so many tasks with the next ids and items */
 };
 
 static inline bool is_erasure(const struct waiting *w) { return w->stream == STREAMS; }
@@ -130,6 +131,10 @@ struct history {
 	/* The backlog. The three counts only grow: entries that were added, that have left it, and whose effect a search can see. */
 	struct buf backlog;
 	size_t backlog_at;
+	uint64_t follower_bytes;   /* what followers would take as entries of their own. The limits count it, since they bound the delay too */
+	struct { size_t at; const struct task_type *type; bool known; } last; /* the entry of the last finished task */
+	struct { struct history_row row; struct buf outcome; } built; /* the last row; it borrows `outcome` and the log's records */
+	struct { const uint32_t *sizes; uint32_t count; } copyable;   /* payload sizes of the followers whose rows are copies of it */
 	uint64_t added, taken, visible;
 	uint64_t awaited;          /* a search waits until `visible` has reached this */
 	uint64_t taken_index;      /* log entry of the last one that has left */
@@ -183,8 +188,8 @@ struct erased;
 void backlog_add_erasure(struct history *h, struct erased e, struct span filter); /* as archive_hooks.erased */
 void backlog_add_scrub(void *history);                                          /* as archive_hooks.compacted */
 const struct waiting *backlog_first(const struct history *h); /* NULL = it is empty */
-void backlog_pop(struct history *h);
-/* Appends the first entry's whole row. False: its records are being read. */
+void backlog_pop(struct history *h, uint32_t tasks); /* of the first entry: at most all of them */
+/* Appends the whole row of the first task, and sets h->built and h->copyable for this turn. False: its records are being read. */
 bool backlog_build_row(struct history *h, struct buf *out);
 
 /* writer.c */

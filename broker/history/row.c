@@ -16,14 +16,20 @@
 #define FILTER_TEXTS(X) \
 	X(vnet) X(match.name) X(match.type) X(match.key) X(match.group) X(match.text) X(match.header) X(match.worker) X(match.flow_key)
 
-static inline void put_number(struct buf *out, uint64_t value)
+enum { NUMBER_BYTES_MAX = 10 };
+
+static inline uint8_t *write_number(uint8_t *at, uint64_t value)
 {
-	buf_reserve(out, 10);
-	uint8_t *at = out->data + out->len;
 	for (; value >= 0x80; value >>= 7)
 		*at++ = (uint8_t)(value | 0x80);
 	*at++ = (uint8_t)value;
-	out->len = (size_t)(at - out->data);
+	return at;
+}
+
+static inline void put_number(struct buf *out, uint64_t value)
+{
+	buf_reserve(out, NUMBER_BYTES_MAX);
+	out->len = (size_t)(write_number(out->data + out->len, value) - out->data);
 }
 
 static inline uint64_t get_number(struct reader *r)
@@ -33,7 +39,7 @@ static inline uint64_t get_number(struct reader *r)
 		return *r->rest.data++;
 	}
 	uint64_t value = 0;
-	for (size_t i = 0; i < r->rest.len && i < 10; i++) {
+	for (size_t i = 0; i < r->rest.len && i < NUMBER_BYTES_MAX; i++) {
 		value |= (uint64_t)(r->rest.data[i] & 0x7f) << 7 * i;
 		if (r->rest.data[i] < 0x80) {
 			r->rest = (struct span){ r->rest.data + i + 1, r->rest.len - i - 1 };
@@ -46,6 +52,8 @@ static inline uint64_t get_number(struct reader *r)
 
 #define PUT_NUMBER(field) put_number(out, x->field);
 #define PUT_TEXT(field) put_number(out, x->field.len); buf_append(out, x->field.data, x->field.len);
+#define CLEAR_NUMBER(field) x->field = 0;
+#define CLEAR_TEXT(field) x->field = span_of(NULL, 0);
 #define GET_NUMBER(field) x->field = (__typeof__(x->field))get_number(r);
 #define GET_TEXT(field) x->field = read_bytes(r, get_number(r));
 
@@ -132,6 +140,26 @@ void row_put(struct buf *out, const struct history_row *row)
 	row_seal(out->data + start, out->len - start, row->info.task);
 }
 
+uint32_t row_put_copies(struct buf *out, size_t size, size_t outcome_bytes, uint64_t task, const uint32_t *payload_sizes, uint32_t count)
+{
+	buf_reserve(out, size * count);
+	const uint8_t *first = out->data + out->len - size;
+	struct reader r = { .rest = span_sub(span_of(first, size), sizeof(struct row_frame), size - sizeof(struct row_frame)) };
+	(void)read_bytes(&r, outcome_bytes);
+	(void)get_number(&r); /* the date of submission; the payload size is next */
+	const size_t size_at = size - r.rest.len;
+	(void)get_number(&r);
+	const size_t size_end = size - r.rest.len;
+	uint32_t i = 0;
+	for (; i < count; i++, out->len += size) {
+		uint8_t *copy = memcpy(out->data + out->len, first, size);
+		if (write_number(copy + size_at, payload_sizes[i]) != copy + size_end)
+			break;
+		row_seal(copy, size, task + 1 + i);
+	}
+	return i;
+}
+
 bool row_next(struct span *rest, struct span *row, uint64_t *task)
 {
 	struct row_frame frame;
@@ -158,6 +186,30 @@ static void get_process(struct reader *r, struct process_info *x)
 	GET_NUMBER(pid)
 }
 
+static inline bool get_outcome(struct reader *r, struct history_row *x)
+{
+	OUTCOME_NUMBERS(GET_NUMBER)
+	OUTCOME_TEXTS(GET_TEXT)
+	if (x->info.attempt_count > LIMIT_HISTORY || x->info.state >= TASK_STATES)
+		return false;
+	for (uint32_t i = 0; i < x->info.attempt_count; i++)
+		get_attempt(r, &x->info.attempts[i]);
+	return !r->failed;
+}
+
+bool row_read_outcome(struct span outcome, struct history_row *out)
+{
+	return get_outcome(&(struct reader){ .rest = outcome }, out);
+}
+
+void row_clear_submission(struct history_row *row)
+{
+	struct history_row *x = row;
+	SUBMISSION_NUMBERS(CLEAR_NUMBER)
+	SUBMISSION_TEXTS(CLEAR_TEXT)
+	x->info.head = x->info.log = x->steps = span_of(NULL, 0);
+}
+
 bool row_read(struct span row, struct history_row *out)
 {
 	struct reader reader = { .rest = row }, *r = &reader;
@@ -167,12 +219,8 @@ bool row_read(struct span row, struct history_row *out)
 	if (r->failed || frame.crc != crc_of(row))
 		return false;
 	*x = (struct history_row){ .info.task = frame.task };
-	OUTCOME_NUMBERS(GET_NUMBER)
-	OUTCOME_TEXTS(GET_TEXT)
-	if (x->info.attempt_count > LIMIT_HISTORY || x->info.state >= TASK_STATES)
+	if (!get_outcome(r, x))
 		return false;
-	for (uint32_t i = 0; i < x->info.attempt_count; i++)
-		get_attempt(r, &x->info.attempts[i]);
 	SUBMISSION_NUMBERS(GET_NUMBER)
 	SUBMISSION_TEXTS(GET_TEXT)
 	uint64_t head_bytes = get_number(r);

@@ -35,6 +35,9 @@ void row_put_processes(struct buf *out, const struct history_row *row, bool log_
 void row_put_log(struct buf *out, const struct history_row *row);
 /* Appends a whole row. */
 void row_put(struct buf *out, const struct history_row *row);
+/* `out` ends with the row of `task`, which has `size` bytes and neither payload nor result. Appends the same row for the next ids, with
+ * these payload sizes. Returns how many it has appended: it stops at a size that needs another number of bytes. */
+uint32_t row_put_copies(struct buf *out, size_t size, size_t outcome_bytes, uint64_t task, const uint32_t *payload_sizes, uint32_t count);
 /* Fills in the frame at the start of `row`. */
 void row_seal(uint8_t *row, size_t size, uint64_t task);
 
@@ -42,6 +45,10 @@ void row_seal(uint8_t *row, size_t size, uint64_t task);
 bool row_next(struct span *rest, struct span *row, uint64_t *task);
 /* False if the row is damaged. *out borrows `row`. It lacks what only the head has: see row_read_head. */
 bool row_read(struct span row, struct history_row *out);
+/* Reads what row_put_outcome has written, and leaves the other fields as they are. */
+bool row_read_outcome(struct span outcome, struct history_row *out);
+/* Empties the fields that row_put_submission and row_put_log write. */
+void row_clear_submission(struct history_row *row);
 /* Decodes the head, and sets the type, key and groups from it. False if the row has no head. */
 bool row_read_head(struct history_row *row, struct task_head *head);
 /* Overwrites all that a submitter or worker has written. The size stays. A damaged row becomes an expired one. */

@@ -34,9 +34,12 @@ static uint32_t probe(uint64_t hash, uint32_t i, uint32_t bytes)
 	return (uint32_t)(hash + i * (hash >> 32)) & (bytes * 8 - 1);
 }
 
-static void filter_add(uint8_t *filter, uint32_t bytes, uint64_t hash)
+static inline void filter_add(uint8_t *filter, uint32_t bytes, uint64_t hash)
 {
-	for (uint32_t i = 0; hash != 0 && i < PROBES; i++) {
+	if (hash == 0)
+		return;
+#pragma GCC unroll 6
+	for (uint32_t i = 0; i < PROBES; i++) {
 		uint32_t bit = probe(hash, i, bytes);
 		filter[bit / 8] |= (uint8_t)(1u << bit % 8);
 	}
@@ -147,6 +150,26 @@ void chunk_add(struct open_chunk *c, uint64_t seed, uint32_t offset, uint32_t si
 	s->until_ms = MAX_OF(s->until_ms, row->until_ms);
 	add_id(s, row->info.task);
 	add_terms(c, seed, row);
+}
+
+void chunk_add_copies(struct open_chunk *c, uint64_t seed, uint32_t size, uint64_t task, uint32_t count)
+{
+	struct summary *s = c->summary;
+	s->bytes += count * size;
+	s->rows = (uint16_t)(s->rows + count);
+	for (uint32_t i = 1; i <= count; i++)
+		filter_add(s->filters + KEY_BYTES, TERM_BYTES, id_hash(seed, task + i));
+	for (struct id_range *r = s->ids; r < s->ids + SUMMARY_RANGES; r++)
+		if (task >= r->low && task <= r->high) {
+			r->high = MAX_OF(r->high, task + count);
+			return;
+		}
+}
+
+uint32_t chunk_room(const struct open_chunk *c, uint32_t size)
+{
+	const struct summary *s = c->summary;
+	return chunk_is_full(c) ? 0 : MIN_OF((uint32_t)CHUNK_ROWS - s->rows, (CHUNK_BYTES - s->bytes + size - 1) / size);
 }
 
 bool chunk_is_full(const struct open_chunk *c)

@@ -30,6 +30,10 @@ struct open_chunk {
 
 /* Adds the row that takes `size` bytes at `offset`. A NULL row stands for padding. */
 void chunk_add(struct open_chunk *c, uint64_t seed, uint32_t offset, uint32_t size, struct history_row *row);
+/* Adds `count` rows of `size` bytes that differ from the last one, of `task`, only in having the next ids. */
+void chunk_add_copies(struct open_chunk *c, uint64_t seed, uint32_t size, uint64_t task, uint32_t count);
+/* How many more rows of this size make the open chunk full. */
+uint32_t chunk_room(const struct open_chunk *c, uint32_t size);
 bool chunk_is_full(const struct open_chunk *c);
 /* Shrinks the filters and appends the summary to `summaries`. Does nothing if there is no open chunk. */
 void chunk_close(struct open_chunk *c, struct buf *summaries);

@@ -101,34 +101,44 @@ static void stream_close(struct history *h, struct stream *s)
 	s->closing = h->flushing = true;
 }
 
-/* False: its records are being read. */
-static bool take_row(struct history *h, const struct waiting *w)
+/* Copies the last row, which has `size` bytes, for the entry's followers that fit into its chunk and file. Returns how many. */
+static uint32_t take_copies(struct history *h, struct stream *s, const struct waiting *w, uint32_t size)
+{
+	const uint64_t most = file_bytes_max(h), file_room = most - MIN_OF(most, s->file->e.bytes + s->out.len);
+	uint32_t count = (uint32_t)MIN_OF((uint64_t)MIN_OF(h->copyable.count, chunk_room(&s->chunk, size)), (file_room + size - 1) / size);
+	count = row_put_copies(&s->out, size, w->outcome_bytes, w->task, h->copyable.sizes, count);
+	chunk_add_copies(&s->chunk, h->m.store, size, w->task, count);
+	return count;
+}
+
+/* Returns how many tasks of the entry it has taken. 0: its records are being read. */
+static uint32_t take_rows(struct history *h, const struct waiting *w)
 {
 	struct stream *s = &h->streams[w->stream];
 	if (h->now_ms < h->pause_ms || (!s->file && !stream_open(h, s))) {
 		history_lose(h, w->stream, w->settled_ms, w->task);
 		h->stats.dropped_total++;
-		return true;
+		return 1;
 	}
 	struct file_entry *e = &s->file->e;
-	struct history_row row;
 	size_t start = s->out.len;
 	e->until_ms = MAX_OF(e->until_ms, w->until_ms);
 	s->file->until_low = MIN_OF(s->file->until_low, w->until_ms);
 	if (!backlog_build_row(h, &s->out))
-		return false;
-	const struct span bytes = span_sub(buf_span(&s->out), start, s->out.len - start);
-	chunk_add(&s->chunk, h->m.store, e->bytes + (uint32_t)start, (uint32_t)bytes.len, row_read(bytes, &row) ? &row : NULL);
-	e->rows++;
+		return 0;
+	const uint32_t size = (uint32_t)(s->out.len - start);
+	chunk_add(&s->chunk, h->m.store, e->bytes + (uint32_t)start, size, &h->built.row);
+	const uint32_t rows = 1 + (h->copyable.count > 0 ? take_copies(h, s, w, size) : 0);
+	e->rows += rows;
 	e->settled_high = MAX_OF(e->settled_high, w->settled_ms);
-	e->task_high = MAX_OF(e->task_high, w->task);
-	h->stats.written_total++;
+	e->task_high = MAX_OF(e->task_high, w->task + rows - 1);
+	h->stats.written_total += rows;
 	h->changed = true;
 	if (chunk_is_full(&s->chunk))
 		chunk_close(&s->chunk, &s->file->summaries);
 	if (e->bytes + s->out.len >= file_bytes_max(h) || is_old(h, e))
 		stream_close(h, s);
-	return true;
+	return rows;
 }
 
 static void rows_written(struct transfer *t, int res)
@@ -399,7 +409,7 @@ static bool take(struct history *h)
 	uint64_t rows = MIN_OF(MAX_OF((h->added - h->taken) / 2, (uint64_t)TAKE_ROWS_MIN), (uint64_t)TAKE_ROWS_MAX);
 	size_t unwritten = 0;
 	bool more = false;
-	for (;; rows--) {
+	for (uint32_t taken;; rows -= MIN_OF(rows, (uint64_t)taken)) {
 		const struct waiting *w = backlog_first(h);
 		unwritten = h->streams[0].out.len + h->streams[1].out.len + h->streams[2].out.len + h->streams[3].out.len;
 		if (h->flushing || commit_if_due(h, w) || !w)
@@ -410,9 +420,9 @@ static bool take(struct history *h)
 			break;
 		}
 		more = rows == 0 || unwritten >= TAKE_BYTES_MAX;
-		if (more || !take_row(h, w))
+		if (more || (taken = take_rows(h, w)) == 0)
 			break;
-		backlog_pop(h);
+		backlog_pop(h, taken);
 	}
 	h->flushing = h->flushing || unwritten >= FLUSH_BYTES || (h->awaited > h->visible && h->taken >= h->awaited);
 	return more;

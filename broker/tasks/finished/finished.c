@@ -64,16 +64,17 @@ bool archive_wants_success(const struct tasks *t, uint32_t class, const struct h
 	return t->archive.hooks.finished && (setting_ms(t, t->queues[class_queue(class) - 1], true) > 0 || retention_of(t, class, h) > 0);
 }
 
-/* `v` describes the task as final. `s` is NULL for a task that has ended earlier. */
-static void hand_over(struct tasks *t, uint64_t task, const struct task_view *v, uint64_t retention_ms, const struct settlement *s)
+/* `v` describes the task as final. `s` is NULL for a task that has ended earlier. False: it has expired already. */
+static bool hand_over(struct tasks *t, uint64_t task, const struct task_view *v, uint64_t retention_ms, const struct settlement *s)
 {
 	const struct span worker = s ? settlement_worker(s) : span_of(NULL, 0);
 	const uint64_t replaced_by = s ? s->replaced_by : 0;
 	const struct queue *q = t->queues[v->queue - 1];
 	bool success = v->state == TASK_DONE, all = q->settings.history_payload == HISTORY_PAYLOAD_ALL;
 	uint64_t until_ms = ms_after(v->settled_ms, MAX_OF(setting_ms(t, q, success), retention_ms));
+	t->archive.last.task = 0;
 	if (until_ms <= t->time_ms)
-		return;
+		return false;
 	struct finished f = {
 		.info = { .task = task, .state = (uint8_t)v->state, .priority = v->priority, .queue = tasks_queue_name(t, v->queue),
 			  .reason = v->asked, .worker = worker, .settled_ms = v->settled_ms, .leased_ms = v->leased_ms,
@@ -96,14 +97,61 @@ static void hand_over(struct tasks *t, uint64_t task, const struct task_view *v,
 	if (worker.len == 0 && !success && f.info.attempt_count > 0)
 		f.info.worker = f.info.attempts[f.info.attempt_count - 1].worker;
 	t->archive.hooks.finished(t->archive.hooks.ctx, &f);
+	return true;
+}
+
+/* False if the task is no success, or has more to tell than these facts. */
+static bool success_facts_of(const struct tasks *t, const struct hot *h, uint32_t class, const struct settlement *s,
+			     struct success_facts *out)
+{
+	const struct rec_settle_item *item = &s->item;
+	if (item->state != TASK_DONE || !s->record || s->replaced_by || s->purged || (h && h->life) ||
+	    (t->steps.journals.count > 0 && (!h || h->has_journal)))
+		return false;
+	const struct process_info process = settlement_process(s);
+	*out = (struct success_facts){ .record = s->result_addr, .started_ms = item->ready_ms, .retention_ms = retention_of(t, class, h),
+				       .host = process.host.data, .pid = process.pid, .queue = class_queue(class),
+				       .options = h ? UINT32_MAX : class_options(class), .priority = class_priority(class),
+				       .acquired = item->attempt, .code = item->code, .app_code = item->app_code, .result_size = item->size };
+	if (!h)
+		return true;
+	out->leased_ms = h->leased_ms;
+	out->started_ms = h->started_after ? h->leased_ms + h->started_after - 1 : item->ready_ms;
+	out->acquired = MAX_OF(out->acquired, (uint32_t)MAX_OF(h->acquired, h->attempts));
+	out->failed = h->failed;
+	out->max_attempts = h->max_attempts;
+	return true;
+}
+
+/* Hands over a task that has the facts of the last one. Finding a task's place in its record is a search, which its neighbour is spared. */
+static bool hand_over_alike(struct tasks *t, uint64_t task)
+{
+	struct archive *a = &t->archive;
+	uint32_t index;
+	const struct task_segment *s = segment_of(t, task, &index);
+	if (s && task == a->last.task + 1 && !s->moved && segment_is_live(s, index) &&
+	    ((uint64_t)s->id << 32 | s->offsets[index]) == a->last.addr)
+		a->last.item++;
+	else if (!task_locate(t, task, &a->last.addr, &a->last.item))
+		return false;
+	a->last.task = task;
+	return a->hooks.alike(a->hooks.ctx, task, a->last.addr, a->last.item);
 }
 
 void archive_finished(struct tasks *t, uint64_t task, const struct hot *h, uint32_t class, const struct settlement *s)
 {
 	const struct rec_settle_item *item = &s->item;
+	struct archive *a = &t->archive;
+	struct success_facts facts;
 	struct task_view v;
-	if (!t->archive.hooks.finished || t->archive.muted || item->state == TASK_DEAD || s->keep_ms > 0 ||
-	    (item->state == TASK_DONE && !archive_wants_success(t, class, h)) || !tasks_show(t, task, &v))
+	if (!a->hooks.finished || a->muted || item->state == TASK_DEAD || s->keep_ms > 0 ||
+	    (item->state == TASK_DONE && !archive_wants_success(t, class, h)))
+		return;
+	const bool plain = a->hooks.alike && success_facts_of(t, h, class, s, &facts);
+	if (plain && a->last.task != 0 && memcmp(&facts, &a->last.facts, sizeof facts) == 0 && hand_over_alike(t, task))
+		return;
+	a->last.task = 0;
+	if (!tasks_show(t, task, &v))
 		return;
 	v.state = item->state;
 	v.settled_ms = s->time_ms;
@@ -114,7 +162,12 @@ void archive_finished(struct tasks *t, uint64_t task, const struct hot *h, uint3
 	v.result_addr = item->size ? s->result_addr : 0;
 	if (item->state == TASK_DONE && v.started_ms == 0)
 		v.started_ms = item->ready_ms; /* only the leader has seen the start */
-	hand_over(t, task, &v, retention_of(t, class, h), s);
+	if (!hand_over(t, task, &v, retention_of(t, class, h), s) || !plain)
+		return;
+	a->last.facts = facts;
+	a->last.task = task;
+	a->last.addr = v.addr;
+	a->last.item = v.item;
 }
 
 void archive_forgotten(struct tasks *t, const struct hot *h)
@@ -122,7 +175,7 @@ void archive_forgotten(struct tasks *t, const struct hot *h)
 	struct task_view v;
 	bool moved = t->archive.muted && h->final == TASK_DEAD; /* a move can also make other tasks be forgotten, but no dead letters */
 	if (t->archive.hooks.finished && !moved && tasks_has_payload(t, h->task) && tasks_show(t, h->task, &v))
-		hand_over(t, h->task, &v, retention_of(t, h->class, h), NULL);
+		(void)hand_over(t, h->task, &v, retention_of(t, h->class, h), NULL);
 }
 
 /* ---- erasures ---- */

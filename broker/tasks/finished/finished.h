@@ -41,6 +41,15 @@ struct archive_hooks {
 	void (*compacted)(void *ctx); /* `hillock compact` runs: rows that have expired must leave the disk */
 	/* The queue now keeps its successes, or its other tasks, for longer than `old_span_ms`. */
 	void (*raised)(void *ctx, struct span queue, bool success, uint64_t old_span_ms);
+	/* The same log entry has ended another task, which differs from the last one only in these. False: call `finished` instead. */
+	bool (*alike)(void *ctx, uint64_t task, uint64_t addr, uint32_t item);
+};
+
+/* Everything that the description of a plain success depends on, except its id and its place. It has no padding. */
+struct success_facts {
+	uint64_t record, leased_ms, started_ms, retention_ms;
+	const uint8_t *host;
+	uint32_t pid, queue, options, priority, acquired, failed, max_attempts, code, app_code, result_size;
 };
 
 struct archive {
@@ -48,6 +57,7 @@ struct archive {
 	uint64_t success_ms, failure_ms; /* for queues without a setting of their own */
 	bool names_worker;               /* the report that is being proposed has a success whose worker the history wants */
 	bool muted;                      /* tasks that end now are left out, because they live on under another id */
+	struct { struct success_facts facts; uint64_t task, addr; uint32_t item; } last; /* handed over; task 0 = no plain success */
 	uint64_t erased_count;           /* durable: erasures so far */
 	struct buf erased;               /* durable: the last ERASED_KEPT, as id and namespace; erasure n is at n % ERASED_KEPT */
 	struct buf erased_older;         /* durable: per namespace, one struct erased that covers all its older ones; ascending by count */
