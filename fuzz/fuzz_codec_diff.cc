@@ -47,8 +47,9 @@ extern "C" void official_encode(struct buf *out, const struct msg *msg, uint32_t
 		auto head = b.CreateVector(m->head.data, m->head.len);
 		auto sizes = b.CreateVector(m->sizes.at, m->sizes.count);
 		auto keys = m->keys.len > 0 ? b.CreateVector(m->keys.data, m->keys.len) : 0;
+		auto flow_keys = m->flow_keys.len > 0 ? b.CreateVector(m->flow_keys.data, m->flow_keys.len) : 0;
 		b.Finish(hw::CreateSubmit(b, m->producer, m->first_seq, m->resolved_below,
-					  static_cast<hw::Confirm>(m->confirm), head, sizes, crc, keys));
+					  static_cast<hw::Confirm>(m->confirm), head, sizes, crc, keys, flow_keys));
 	} else if (msg->kind == FRAME_CONFIRMS) {
 		auto runs = put_structs<hw::ConfirmRun>(b, msg->confirms.runs, msg->confirms.run_count);
 		auto text = put_text(b, msg->confirms.text);
@@ -70,8 +71,9 @@ extern "C" void official_encode(struct buf *out, const struct msg *msg, uint32_t
 		fb::Offset<fb::Vector<uint32_t>> yields;
 		if (m->yield_count > 0)
 			yields = b.CreateVector(m->yields, m->yield_count);
+		auto flow_keys = m->flow_keys.len > 0 ? b.CreateVector(m->flow_keys.data, m->flow_keys.len) : 0;
 		b.Finish(hw::CreateDeliver(b, m->entry, m->epoch, m->lease_ms, head, queue, items, crc, yields, m->once, put_text(b, m->principal),
-					   m->start_first, m->expires_ms, m->await_start));
+					   m->start_first, m->expires_ms, m->await_start, flow_keys));
 	} else if (msg->kind == FRAME_REPORT) {
 		auto items = put_structs<hw::ReportItem>(b, msg->report.items, msg->report.count);
 		b.Finish(hw::CreateReport(b, items, crc));
@@ -192,6 +194,7 @@ static void make_submit(struct values *v, struct reader *r, uint32_t count)
 	m->sizes.at = v->sizes;
 	m->sizes.count = count;
 	m->keys = read_text(r, 255);
+	m->flow_keys = read_text(r, 255);
 }
 
 static void make_deliver(struct values *v, struct reader *r, uint32_t count)
@@ -203,6 +206,7 @@ static void make_deliver(struct values *v, struct reader *r, uint32_t count)
 	m->lease_ms = read_u32(r);
 	m->head = buf_span(&v->head);
 	m->queue = read_text(r, 255);
+	m->flow_keys = read_text(r, 255);
 	m->count = MAX_OF(count, 1u);
 	m->items = read_sized(v, r, v->deliver, m->count);
 	if (m->items[0].attempt % 2) {

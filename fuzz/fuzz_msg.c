@@ -200,17 +200,17 @@ static void check_head(struct span head, enum err (*decode)(struct span, struct 
 }
 
 /* Its head, also with each of its keys. */
-static void check_submit(const struct msg_submit *m)
+static void check_submit(const struct msg_submit *m, struct span payload)
 {
 	static struct task_head head;
-	struct keyed_head keyed = keyed_head_new(m->head);
 	char text[128];
 	check_head(m->head, task_head_decode);
-	for (struct span rest = m->keys; rest.len > 0;) {
-		const struct span key = submit_keys_next(&rest), bytes = keyed_head_with(&keyed, key);
-		ENSURE(bytes.len > LIMIT_HEAD_BYTES || (task_head_decode(bytes, &head, text) == ERR_OK && span_eq(head.key, key)));
+	for (struct submit_parts part = submit_parts_of(m, payload); submit_parts_next(&part);) {
+		if (part.one.head.len > LIMIT_HEAD_BYTES)
+			continue;
+		ENSURE(task_head_decode(part.one.head, &head, text) == ERR_OK);
+		ENSURE((m->keys.len == 0 || span_eq(head.key, part.key)) && (m->flow_keys.len == 0 || span_eq(head.flow_key, part.flow_key)));
 	}
-	buf_free(&keyed.bytes);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -227,7 +227,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 			else
 				check_again(&m, &m, span_sub(p.frame.payload, 0, payload_bytes(&m)), e == ERR_OK);
 			if (m.kind == FRAME_SUBMIT)
-				check_submit(&m.submit);
+				check_submit(&m.submit, p.frame.payload);
 			else if (m.kind == FRAME_DELIVER)
 				check_head(m.deliver.head, task_head_receive);
 		}

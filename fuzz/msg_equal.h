@@ -239,7 +239,8 @@ static inline bool submit_equal(const struct msg_submit *a, const struct msg_sub
 {
 	return a->producer == b->producer && a->first_seq == b->first_seq &&
 	       a->resolved_below == b->resolved_below && a->confirm == b->confirm && span_eq(a->head, b->head) &&
-	       bytes_equal(a->sizes.at, a->sizes.count, b->sizes.at, b->sizes.count, 4) && span_eq(a->keys, b->keys);
+	       bytes_equal(a->sizes.at, a->sizes.count, b->sizes.at, b->sizes.count, 4) && span_eq(a->keys, b->keys) &&
+	       span_eq(a->flow_keys, b->flow_keys);
 }
 
 static inline bool deliver_equal(const struct msg_deliver *a, const struct msg_deliver *b)
@@ -247,6 +248,7 @@ static inline bool deliver_equal(const struct msg_deliver *a, const struct msg_d
 	return a->entry == b->entry && a->epoch == b->epoch && a->lease_ms == b->lease_ms &&
 	       a->start_first == b->start_first && a->await_start == b->await_start && a->expires_ms == b->expires_ms &&
 	       span_eq(a->head, b->head) && span_eq(a->queue, b->queue) && span_eq(a->principal, b->principal) &&
+	       span_eq(a->flow_keys, b->flow_keys) &&
 	       bytes_equal(a->items, a->count, b->items, b->count, sizeof *a->items) &&
 	       bytes_equal(a->yields, a->yield_count, b->yields, b->yield_count, sizeof *a->yields);
 }

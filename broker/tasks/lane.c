@@ -511,7 +511,7 @@ bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t
 	if (!q || q->paused)
 		return false;
 	if (q->flow)
-		return flow_peek(t, q, slots, words, most, out);
+		return out->flow = flow_peek(t, q, slots, words, most, out);
 	for (uint32_t mask = q->lane_mask; mask != 0 && !(t->filter && t->filter->unfinished);) {
 		uint32_t priority = 31 - (uint32_t)__builtin_clz(mask);
 		if (peek_priority(t, q, priority, slots, words, most, out)) {
@@ -520,6 +520,7 @@ bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t
 			t->peeked.slot = out->slot;
 			t->peeked.priority = priority;
 			t->peeked.first = out->first_task;
+			out->flow = false;
 			return true;
 		}
 		mask &= ~(1u << priority);

@@ -351,6 +351,7 @@ struct ready_run {
 	uint32_t attempt;    /* the attempt these will be (same for all) */
 	uint32_t slot;       /* of the lane they are in */
 	bool returned;       /* they have been handed out before: there may be yields */
+	bool flow;           /* their queue has flow control */
 };
 /* Tasks that differ in their requirements (or, in a fair queue, their principal) wait in different lanes; a slot is the number
  * of such a lane within its queue, small and dense. Slot 0 has the plain tasks. Only slots whose bit is set in `slots` (`words`

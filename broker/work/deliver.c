@@ -15,6 +15,7 @@
 #include "broker/tasks/flow/flow.h"
 #include "broker/tasks/loss.h"
 #include "broker/typeindex/type_index.h"
+#include "join.h"
 #include "restricted.h"
 #include "wire/base/prefetch.h"
 #include "wire/msg/head_again.h"
@@ -603,7 +604,10 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		m.start_first = start.first;
 		m.await_start = start.awaited;
 		m.expires_ms = start.expires_ms;
-		msg_encode_deliver(conn_out(c), &m, &payload, 1);
+		if (run.flow && x->session->features & FEATURE_KEYS)
+			join_deliver(s, c, &m, payload);
+		else
+			msg_encode_deliver(conn_out(c), &m, &payload, 1);
 	}
 	if (o->batchers)
 		batch_sent(s, run.first_task, count);
@@ -663,6 +667,8 @@ bool deliver_run(struct shard *s)
 			more = deliver_one(s, o, &bytes);
 			frames++;
 		}
+		if (s->work->joined)
+			join_flush(s);
 		/* Not before: its own deliveries would list it again, and park() takes the same link. */
 		o->listed = false;
 		if (more)
@@ -683,4 +689,5 @@ void deliver_free(struct shard *s)
 			outlet_free(s, s->work->outlets[i]);
 	free(s->work->outlets);
 	free(s->work->batches);
+	join_free(s);
 }

@@ -337,34 +337,29 @@ static void propose(struct conn *c, const struct submitter *from, const struct m
 	answer_submit(c, m, head->want_result || head->want_updates, head->want_updates);
 }
 
-/* Each task is proposed and answered as if it had come alone, with its key in the head. */
-static void propose_keyed(struct conn *c, const struct submitter *from, const struct msg_submit *m, struct task_head head,
-			  struct span payload, const struct submit_check *refused)
+/* Each part is proposed and answered as if it had come alone, with its keys in the head. So if check_submit has refused any task of the
+ * frame, it is asked again for each part. `holder`, `so_far` and `text` are as for that function. */
+static void propose_keyed(struct conn *c, struct submitter *from, const struct msg_submit *m, struct span payload, bool any_refused,
+			  const struct holder *holder, enum err so_far, char text[256])
 {
-	struct keyed_head stored = keyed_head_new(m->head);
-	struct msg_submit one = { .producer = m->producer, .resolved_below = m->resolved_below, .confirm = m->confirm };
-	const uint64_t first_bit = 1;
-	const struct submit_check refusal = { &first_bit, refused ? refused->code : ERR_OK, refused ? refused->text : "" };
-	struct span keys = m->keys;
-	for (size_t i = 0, at = 0; i < m->sizes.count; at += m->sizes.at[i++]) {
-		const bool is_refused = refused && refused->refused[i / 64] >> (i % 64) & 1;
-		head.key = submit_keys_next(&keys);
-		one.head = keyed_head_with(&stored, head.key);
-		one.first_seq = m->first_seq + i;
-		one.sizes = (struct u32s){ m->sizes.at + i, 1 };
-		if (one.head.len > LIMIT_HEAD_BYTES)
-			(void)refuse_all(c, &one, ERR_TOO_BIG, "the task's options and headers are too large");
+	struct task_head head = c->traffic->cache->head;
+	struct submit_check check;
+	for (struct submit_parts part = submit_parts_of(m, payload); submit_parts_next(&part);) {
+		head.key = m->keys.len > 0 ? part.key : head.key;
+		head.flow_key = m->flow_keys.len > 0 ? part.flow_key : head.flow_key;
+		if (part.one.head.len > LIMIT_HEAD_BYTES)
+			(void)refuse_all(c, &part.one, ERR_TOO_BIG, "the task's options and headers are too large");
 		else
-			propose(c, from, &one, &head, span_sub(payload, at, m->sizes.at[i]), is_refused ? &refusal : NULL);
+			propose(c, from, &part.one, &head, part.payload,
+				any_refused ? check_submit(c, &part.one, part.payload, holder, so_far, &check, &from->root, text) : NULL);
 	}
-	buf_free(&stored.bytes);
 }
 
 /* Room in the log. A task with a key has a record of its own, which has the head and repeats some of its fields. */
 static size_t log_bytes_needed(const struct msg_submit *m, struct span payload)
 {
-	size_t records = m->keys.len > 0 ? m->sizes.count * (2 * m->head.len + 512) + m->keys.len : m->head.len + 4 * (size_t)m->sizes.count;
-	return 4096 + records + payload.len;
+	const size_t keys = m->keys.len + m->flow_keys.len;
+	return 4096 + payload.len + (keys > 0 ? m->sizes.count * (2 * m->head.len + 512) + 2 * keys : m->head.len + 4 * (size_t)m->sizes.count);
 }
 
 static enum err submit_child(const struct request *r);
@@ -424,8 +419,8 @@ static enum err submit(const struct request *r, const struct msg_submit *m, cons
 		e = check_subject(c->session, head->subject_task, &from.subject, why);
 	const struct submit_check *refused = check_submit(c, m, r->frame->payload, holder, e, &check, &from.root, why);
 	hold_submitted(c);
-	if (m->keys.len > 0)
-		propose_keyed(c, &from, m, *head, r->frame->payload, refused);
+	if (submit_has_keys(m))
+		propose_keyed(c, &from, m, r->frame->payload, refused != NULL, holder, e, why);
 	else
 		propose(c, &from, m, head, r->frame->payload, refused);
 	return ERR_OK;

@@ -40,6 +40,7 @@ struct work {
 	struct outlet *runnable, **runnable_tail;
 	struct throttles throttles;
 	struct batches *batches;     /* NULL until a batch worker gets a task */
+	struct joined *joined;       /* join.c; NULL until it holds a frame back */
 	struct outlet *parked;       /* wait for a read */
 	struct outlet *asking;       /* have pairs of group and slot that were not asked for yet */
 	uint32_t asks_left;

@@ -94,7 +94,7 @@ static struct hlk_head *head_below(const struct errand *e, struct hlk_error *err
 		.correlation = i->correlation, .headers = i->headers, .header_count = i->header_count, .fingerprint = i->fingerprint,
 		.requirements = (const char *)requirements.data, .order_key = (const char *)h.order_key.data,
 		.hot = (const char *)h.hot.data, .sticky = (const char *)h.sticky.data,
-		.flow_key = flow ? (const char *)h.flow_key.data : NULL, .cost = flow ? h.cost : 0 };
+		.flow_key = flow ? i->flow_key : NULL, .cost = flow ? h.cost : 0 };
 	struct hlk_head *head = hlk_head_new(&o, error);
 	buf_free(&requirements);
 	return head;

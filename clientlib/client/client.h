@@ -151,6 +151,7 @@ struct hlk_head {
 	bool flow;                       /* needs a broker with FEATURE_FLOW */
 	bool want_result, want_updates;
 	uint32_t reach;                  /* how far back it refers */
+	uint32_t flow_at;                /* where its flow key begins, as keyed_head.key_at; 0 = it shares no frame with other heads */
 };
 
 /* Submissions that travel together; kept until every one has its answer. */
@@ -160,7 +161,7 @@ struct submit_frame {
 	uint32_t count, unresolved, correlation;
 	enum hlk_confirm confirm;
 	bool want_result, want_updates, queued, any_failed;
-	bool keyed;                      /* it has SUBMIT.keys */
+	bool keyed;                      /* it has SUBMIT.keys or flow_keys */
 	bool sent_before;                /* a copy may have reached the broker, and its answer will not come: see outcome.h */
 	struct hlk_head *head;
 	struct spilled_task *spilled;    /* its payload goes up first, or went; NULL: it is in the frame */
@@ -187,7 +188,7 @@ struct producer {
 	struct repeatable *repeatable;   /* submit_wait.c; NULL = none */
 	uint32_t batch_count, sizes_cap;
 	uint32_t *sizes;
-	struct buf payload, keys;        /* keys: empty, or one for each task of the batch */
+	struct buf payload, keys, flow_keys; /* the keys: empty, or one for each task of the batch */
 };
 
 struct await {
@@ -260,7 +261,8 @@ struct delivery {
 	struct span head;
 	struct span after;               /* u64 each */
 	struct hlk_header headers[LIMIT_HEADERS];
-	struct hlk_task_info info; /* what its tasks have in common */
+	struct hlk_task_info info; /* what its tasks have in common; their flow keys may differ */
+	char *flow_keys;           /* owned: the texts of DELIVER.flow_keys, or NULL */
 	_Alignas(8) uint8_t bytes[];
 };
 struct hlk_task {
@@ -581,6 +583,7 @@ void producer_flush(struct hlk *c);
 void producer_up(struct hlk *c);       /* a connection: nothing of it has been sent there; producer_more follows */
 void producer_ahead(struct hlk *c); /* before a report: queues what was submitted, room or not */
 struct hlk_head *head_with_key(const struct hlk_head *head, struct span key); /* a copy; free it with hlk_head_free */
+struct hlk_head *head_with_bytes(const struct hlk_head *head, struct span bytes); /* the same, for other keys or flow keys */
 void producer_abandon(struct hlk *c, void *ctx); /* producer_withdraw without the callback */
 void producer_sent_before(struct hlk *c); /* the last submission, which is alone in its frame, repeats one of unknown outcome */
 void submit_wait_close(struct hlk *c);    /* submit_wait.c: drops the copy that is kept for a repeat */

@@ -108,6 +108,18 @@ static bool options_good(const struct hlk_submit_options *o, struct hlk_error *e
 	return false;
 }
 
+/* Lets the producer and the broker see by one comparison that two heads differ only in their flow keys. */
+static void encode_flow_key_last(struct hlk_head *head, const struct task_head *fields)
+{
+	struct keyed_head keyed = keyed_head_of(*fields, false, true);
+	if (keyed_head_with_both(&keyed, span_of(NULL, 0), fields->flow_key).len > LIMIT_HEAD_BYTES) {
+		buf_free(&keyed.bytes);
+		return;
+	}
+	head->bytes = keyed.bytes;
+	head->flow_at = (uint32_t)keyed.key_at;
+}
+
 static void encode_head(struct hlk_head *head, const struct hlk_submit_options *o)
 {
 	struct buf requirements = requirements_of(o);
@@ -134,7 +146,10 @@ static void encode_head(struct hlk_head *head, const struct hlk_submit_options *
 	head->alone = head->alone || t.dedup != DEDUP_NONE;
 	for (size_t i = 0; i < o->header_count; i++)
 		t.headers[i] = (struct task_header){ span_str(o->headers[i].name), span_str(o->headers[i].value) };
-	task_head_encode(&head->bytes, &t);
+	if (t.flow_key.len > 0 && !head->alone && !head->numbers && head->reach == 0)
+		encode_flow_key_last(head, &t);
+	if (head->flow_at == 0)
+		task_head_encode(&head->bytes, &t);
 	buf_free(&requirements);
 }
 
@@ -166,17 +181,30 @@ struct hlk_head *hlk_head_new(const struct hlk_submit_options *options, struct h
 	return NULL;
 }
 
+struct hlk_head *head_with_bytes(const struct hlk_head *head, struct span bytes)
+{
+	struct hlk_head *copy = malloc(sizeof *copy);
+	ENSURE(copy != NULL);
+	*copy = (struct hlk_head){ .refs = 1, .above = atomic_load(&head->above), .confirm = head->confirm, .alone = true,
+				   .key_window = head->key_window, .child = head->child, .numbers = head->numbers, .flow = head->flow,
+				   .want_result = head->want_result, .want_updates = head->want_updates, .reach = head->reach };
+	buf_append(&copy->bytes, bytes.data, bytes.len);
+	return copy;
+}
+
 struct hlk_head *head_with_key(const struct hlk_head *head, struct span key)
 {
 	struct keyed_head keyed = keyed_head_new(buf_span(&head->bytes));
-	struct hlk_head *copy = malloc(sizeof *copy);
-	ENSURE(copy != NULL);
-	(void)keyed_head_with(&keyed, key);
-	*copy = (struct hlk_head){ .refs = 1, .above = atomic_load(&head->above), .bytes = keyed.bytes, .confirm = head->confirm,
-				   .alone = true, .key = true, .key_window = head->key_window, .child = head->child,
-				   .numbers = head->numbers, .flow = head->flow, .want_result = head->want_result,
-				   .want_updates = head->want_updates, .reach = head->reach };
+	struct hlk_head *copy = head_with_bytes(head, keyed_head_with(&keyed, key));
+	buf_free(&keyed.bytes);
 	return copy;
+}
+
+struct hlk_head *head_apart(struct hlk_head *head)
+{
+	if (head)
+		head->flow_at = 0;
+	return head;
 }
 
 void hlk_head_free(struct hlk_head *head)

@@ -9,6 +9,7 @@
 #include <stdint.h>
 
 struct hlk;
+struct hlk_head;
 
 #define OUTCOME_NOT_SUBMITTED "not submitted"
 #define OUTCOME_UNKNOWN_TASK "outcome unknown: the task may exist"
@@ -23,6 +24,8 @@ void outcome_text(char *out, size_t size, const char *cause, const char *unknown
 /* Removes the frame of `size` bytes that ends at `end` (see net_queue) from the connection. False: some of it may have been written. */
 bool outcome_unqueue(struct hlk *c, uint64_t end, size_t size);
 
+/* Keeps the tasks of a new head out of the frames of other heads, so that they can be withdrawn. Returns `head`, which may be NULL. */
+struct hlk_head *head_apart(struct hlk_head *head);
 /* Withdraw the submission, or the event, that has this callback context and a frame to itself. Its callback is called at once, with `code`,
  * `cause` and the outcome. Nothing happens if it has its answer already. */
 void producer_withdraw(struct hlk *c, const void *ctx, int code, const char *cause);

@@ -76,39 +76,46 @@ static bool is_resolved(const struct producer *p, uint64_t seq)
 	return seq < p->resolved_below || p->resolved[seq & p->mask];
 }
 
-/* Sends only the tasks of a frame that have no answer: one that was reported as refused could be accepted this time. Tasks with keys go
- * one in each frame, which any broker understands. */
+/* Appends a frame for each stretch of tasks in `all` that have no answer. */
+static void encode_unresolved(const struct producer *p, const struct msg_submit *all, struct span payloads, uint32_t correlation,
+			      struct buf *out)
+{
+	size_t at = 0;
+	for (uint32_t from = 0, to = 0; from < all->sizes.count; from = to) {
+		const bool resolved = is_resolved(p, all->first_seq + from);
+		size_t size = 0;
+		for (; to < all->sizes.count && is_resolved(p, all->first_seq + to) == resolved; to++)
+			size += all->sizes.at[to];
+		const struct span payload = span_sub(payloads, at, size);
+		const size_t begin = out->len;
+		struct msg_submit m = *all;
+		m.first_seq += from;
+		m.sizes = (struct u32s){ all->sizes.at + from, to - from };
+		at += size;
+		if (resolved)
+			continue;
+		msg_encode_submit(out, &m, &payload, 1);
+		frame_set_correlation(out, begin, correlation);
+	}
+}
+
+/* Sends only the tasks of a frame that have no answer: one that was reported as refused could be accepted this time. Keys go into the
+ * heads, which any broker understands. */
 static void queue_unresolved(struct hlk *c, struct submit_frame *f)
 {
 	struct msg *msg = calloc(1, sizeof *msg);
 	struct buf bytes = { 0 };
 	struct frame frame;
-	size_t used, need, at = 0;
+	size_t used, need;
 	char text[128];
 	ENSURE(msg != NULL);
 	bool decoded = frame_decode(buf_span(&f->bytes), LIMIT_FRAME_BYTES, &frame, &used, &need, text) == ERR_OK &&
 		       msg_decode(&frame, msg, text) == ERR_OK;
-	struct keyed_head keyed = decoded && f->keyed ? keyed_head_new(msg->submit.head) : (struct keyed_head){ .key_at = 0 };
-	for (uint32_t from = 0, to = 0; decoded && from < f->count; from = to) {
-		bool resolved = is_resolved(&c->producer, f->first_seq + from);
-		const struct span head = f->keyed ? keyed_head_with(&keyed, submit_keys_next(&msg->submit.keys)) : msg->submit.head;
-		size_t size = 0;
-		for (; to < (f->keyed ? from + 1 : f->count) && is_resolved(&c->producer, f->first_seq + to) == resolved; to++)
-			size += msg->submit.sizes.at[to];
-		const struct span payload = span_sub(frame.payload, at, size);
-		const struct msg_submit m = { .producer = c->producer.id, .first_seq = f->first_seq + from,
-					      .resolved_below = msg->submit.resolved_below, .confirm = (uint8_t)f->confirm,
-					      .head = head, .sizes = { msg->submit.sizes.at + from, to - from } };
-		size_t begin = bytes.len;
-		at += size;
-		if (resolved)
-			continue;
-		msg_encode_submit(&bytes, &m, &payload, 1);
-		frame_set_correlation(&bytes, begin, f->correlation);
-	}
+	if (decoded)
+		for (struct submit_parts part = submit_parts_of(&msg->submit, frame.payload); submit_parts_next(&part);)
+			encode_unresolved(&c->producer, &part.one, part.payload, f->correlation, &bytes);
 	f->end = net_queue(c, buf_span(decoded ? &bytes : &f->bytes)); /* the broker refuses all of a frame that does not decode */
 	buf_free(&bytes);
-	buf_free(&keyed.bytes);
 	free(msg);
 }
 
@@ -141,15 +148,17 @@ bool producer_more(struct hlk *c)
 	return any;
 }
 
-/* Encodes tasks of one head, and puts the frame behind the others. */
-static void encode(struct hlk *c, struct submit_frame *f, struct span head, struct u32s sizes, struct span keys, struct span payload)
+/* Encodes the frame. `m` has its head, sizes and keys. */
+static void encode(struct hlk *c, struct submit_frame *f, struct msg_submit m, struct span payload)
 {
 	struct producer *p = &c->producer;
 	uint64_t below = p->resolved_below > p->reach ? p->resolved_below - p->reach : 1;
 	p->told_below = MAX_OF(p->told_below, below);
-	const struct msg_submit m = { .producer = p->id, .first_seq = f->first_seq, .resolved_below = below,
-				      .confirm = (uint8_t)f->confirm, .head = head, .sizes = sizes, .keys = keys };
-	f->keyed = keys.len > 0;
+	m.producer = p->id;
+	m.first_seq = f->first_seq;
+	m.resolved_below = below;
+	m.confirm = (uint8_t)f->confirm;
+	f->keyed = submit_has_keys(&m);
 	f->bytes.len = 0;
 	msg_encode_submit(&f->bytes, &m, &payload, 1);
 	f->correlation = client_correlation(c);
@@ -187,10 +196,11 @@ static void batch_to_frame(struct hlk *c)
 	struct producer *p = &c->producer;
 	struct hlk_head *head = p->head;
 	struct submit_frame *f = frame_add(p, head, p->batch_seq, p->batch_count);
-	encode(c, f, buf_span(&head->bytes), (struct u32s){ p->sizes, p->batch_count }, buf_span(&p->keys), buf_span(&p->payload));
+	encode(c, f, (struct msg_submit){ .head = buf_span(&head->bytes), .sizes = { p->sizes, p->batch_count }, .keys = buf_span(&p->keys),
+					  .flow_keys = buf_span(&p->flow_keys) }, buf_span(&p->payload));
 	p->head = NULL;
 	p->batch_count = 0;
-	p->payload.len = p->keys.len = 0;
+	p->payload.len = p->keys.len = p->flow_keys.len = 0;
 	f->sent_before = p->batch_sent_before;
 	p->batch_sent_before = false;
 	add_unsent(c, f);
@@ -302,7 +312,7 @@ struct submit_frame *producer_frame(struct hlk *c, struct hlk_head *head, hlk_su
 void producer_ready(struct hlk *c, struct submit_frame *f, struct span head, struct span payload)
 {
 	const uint32_t size = (uint32_t)payload.len;
-	encode(c, f, head, (struct u32s){ &size, 1 }, span_of(NULL, 0), payload);
+	encode(c, f, (struct msg_submit){ .head = head, .sizes = { &size, 1 } }, payload);
 	c->producer.held_count -= f->held;
 	f->held = false;
 	if (f->queued && net_ready(c))
@@ -312,6 +322,29 @@ void producer_ready(struct hlk *c, struct submit_frame *f, struct span head, str
 	report_spill_drain(c);
 }
 
+static struct span flow_key_of(const struct hlk_head *head)
+{
+	uint32_t length;
+	memcpy(&length, head->bytes.data + head->flow_at, sizeof length);
+	return span_sub(buf_span(&head->bytes), head->flow_at + sizeof length, length);
+}
+
+/* Can a task of this other head join the batch? The broker stores a head for each flow key, so their size is bounded too. */
+static bool differs_in_flow_key(const struct producer *p, const struct hlk_head *head)
+{
+	const struct hlk_head *first = p->head;
+	return head->flow_at > 0 && head->flow_at == first->flow_at && head->confirm == first->confirm &&
+	       (p->batch_count + 2) * first->bytes.len <= BATCH_BYTES && memcmp(head->bytes.data, first->bytes.data, head->flow_at) == 0;
+}
+
+/* Before the task is counted. The list begins with the first task that has another head than the batch. */
+static void add_flow_key(struct producer *p, const struct hlk_head *head)
+{
+	for (uint32_t missing = p->flow_keys.len == 0 ? p->batch_count : 0; missing > 0; missing--)
+		submit_keys_add(&p->flow_keys, flow_key_of(p->head));
+	submit_keys_add(&p->flow_keys, flow_key_of(head));
+}
+
 /* Adds an admitted task to the batch. An empty key is none. */
 static inline int collect(struct hlk *c, struct hlk_head *head, struct span key, struct span payload, hlk_submit_fn *fn, void *ctx)
 {
@@ -319,20 +352,24 @@ static inline int collect(struct hlk *c, struct hlk_head *head, struct span key,
 	if (payload.len > c->session.payload_max)
 		return error_set(c, HLK_TOO_BIG, "the payload of %zu bytes exceeds the limit of %u", payload.len, c->session.payload_max);
 	size_t batch_max = MIN_OF((size_t)BATCH_BYTES, (size_t)c->session.frame_payload_max);
-	if (p->head && (p->head != head || p->payload.len + payload.len > batch_max || (p->keys.len > 0) != (key.len > 0)))
+	if (p->head && ((p->head != head && !differs_in_flow_key(p, head)) || p->payload.len + payload.len > batch_max ||
+			(p->keys.len > 0) != (key.len > 0)))
 		seal(c);
 	if (!p->head) {
 		atomic_fetch_add(&head->refs, 1);
 		p->head = head;
 		p->batch_seq = p->next_seq;
 	}
+	if (p->head != head || p->flow_keys.len > 0)
+		add_flow_key(p, head);
 	(void)take_seq(p, fn, ctx);
 	p->sizes = array_room(p->sizes, &p->sizes_cap, p->batch_count, sizeof *p->sizes);
 	p->sizes[p->batch_count++] = (uint32_t)payload.len;
 	buf_append(&p->payload, payload.data, payload.len);
 	if (key.len > 0)
 		submit_keys_add(&p->keys, key);
-	if (p->batch_count == BATCH_TASKS || head->alone || (key.len > 0 && (p->batch_count + 1) * head->bytes.len > BATCH_BYTES))
+	if (p->batch_count == BATCH_TASKS || head->alone ||
+	    (key.len + p->flow_keys.len > 0 && (p->batch_count + 1) * p->head->bytes.len > BATCH_BYTES))
 		seal(c);
 	return HLK_OK;
 }
@@ -557,6 +594,7 @@ void producer_close(struct hlk *c, bool tell)
 	free(p->sizes);
 	buf_free(&p->payload);
 	buf_free(&p->keys);
+	buf_free(&p->flow_keys);
 }
 
 bool hlk_payload_differs(const struct hlk *c)

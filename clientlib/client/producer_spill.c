@@ -90,16 +90,18 @@ static bool find_task(const struct submit_frame *f, uint64_t seq, struct msg *ms
 	return true;
 }
 
-/* A new reference to the head of one task of a frame, with the task's key. */
-static struct hlk_head *head_of_task(const struct submit_frame *f, uint64_t seq, struct span keys)
+/* A new reference to the head of one task of a frame, with the task's keys. */
+static struct hlk_head *head_of_task(const struct submit_frame *f, uint64_t seq, const struct msg_submit *m)
 {
+	struct hlk_head *head = NULL;
 	if (!f->keyed) {
 		atomic_fetch_add(&f->head->refs, 1);
 		return f->head;
 	}
-	for (uint64_t before = f->first_seq; before < seq; before++)
-		(void)submit_keys_next(&keys);
-	return head_with_key(f->head, submit_keys_next(&keys));
+	for (struct submit_parts part = submit_parts_of(m, buf_span(&f->bytes)); submit_parts_next(&part);) /* only the heads are used */
+		if (seq - part.one.first_seq < part.one.sizes.count)
+			head = head_with_bytes(f->head, part.one.head);
+	return head;
 }
 
 /* A new submission with the same callback; the old one is resolved without a word. */
@@ -114,7 +116,7 @@ static bool spill_one(struct hlk *c, struct submit_frame *f, uint64_t seq)
 		    find_task(f, seq, msg, &payload);
 	if (good) {
 		const struct slot taken = *slot;
-		struct hlk_head *head = head_of_task(f, seq, msg->submit.keys);
+		struct hlk_head *head = head_of_task(f, seq, &msg->submit);
 		struct buf kept = { 0 };
 		uint32_t above = atomic_load(&f->head->above);
 		buf_append(&kept, payload.data, payload.len);

@@ -14,6 +14,7 @@
 #include "client.h"
 #include "clientlib/client/admin/key_pause.h"
 #include "steps/hooks.h"
+#include "wire/msg/submit_keys.h"
 
 enum { TIMED_GROUP = 8 };
 
@@ -40,8 +41,10 @@ static struct hlk_task *task_alloc(struct worker *w)
 
 void delivery_drop(struct delivery *d)
 {
-	if (--d->refs == 0)
-		free(d);
+	if (--d->refs > 0)
+		return;
+	free(d->flow_keys);
+	free(d);
 }
 
 void task_free(struct hlk_task *task)
@@ -269,12 +272,30 @@ int64_t worker_hand_over(struct hlk *c, struct hlk_task *task, int64_t before_us
 	return before_us;
 }
 
+/* The keys of a list as C strings, each at the offset of its length byte. */
+static char *flow_key_texts(struct span list)
+{
+	char *texts = calloc(list.len, 1);
+	ENSURE(texts != NULL);
+	for (char *at = texts; list.len > 0;) {
+		const struct span key = submit_keys_next(&list);
+		memcpy(at, key.data, key.len);
+		at += key.len + 1;
+	}
+	return texts;
+}
+
 static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliver *m, struct span payload, struct delivery *d)
 {
 	struct worker *w = &c->worker;
+	struct span flow_keys = m->flow_keys;
 	size_t at = 0;
 	for (uint32_t i = 0; i < m->count; i++) {
 		const struct deliver_item *item = &m->items[i];
+		if (flow_keys.len > 0) {
+			d->info.flow_key = d->flow_keys + (flow_keys.data - m->flow_keys.data);
+			(void)submit_keys_next(&flow_keys);
+		}
 		if (item->task == 0) {
 			net_fail(c, HLK_MALFORMED, "the broker delivered a task with the invalid id 0");
 			return;
@@ -365,6 +386,7 @@ void worker_deliver(struct hlk *c, const struct frame *from)
 	char text[128];
 	ENSURE(d != NULL);
 	d->refs = 1; /* ours */
+	d->flow_keys = NULL;
 	struct frame frame = *from;
 	frame.meta = span_of(d->bytes, from->meta.len);
 	frame.payload = span_of(d->bytes + from->meta.len, from->payload.len);
@@ -382,6 +404,8 @@ void worker_deliver(struct hlk *c, const struct frame *from)
 	struct entry *entry = worker_entry(c, m->deliver.entry);
 	if (m->deliver.entry > 0 && m->deliver.entry <= c->worker.last_entry) {
 		d->info = info_of(&m->deliver, &head, d);
+		if (m->deliver.flow_keys.len > 0)
+			d->flow_keys = flow_key_texts(m->deliver.flow_keys);
 		deliver_items(c, entry, &m->deliver, frame.payload, d);
 	} else {
 		net_fail(c, HLK_MALFORMED, "the broker delivered to registration %u, which does not exist", m->deliver.entry);

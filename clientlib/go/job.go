@@ -36,7 +36,8 @@ type delivery struct {
 	members      []*Job // set in the copy that belongs to a batch
 	queue        string
 	principal    string
-	once         bool // at most once
+	flowKey      string // if not empty, it replaces that of the head
+	once         bool   // at most once
 	startFirst   bool
 	awaitStart   bool
 	startBy      time.Time // when the tasks expire, or zero
@@ -142,7 +143,7 @@ func (j *Job) Type() string { return j.from.head.Type }
 func (j *Job) Queue() string { return j.from.queue }
 
 // FlowKey returns the task's flow key, or "".
-func (j *Job) FlowKey() string { return j.from.head.FlowKey }
+func (j *Job) FlowKey() string { return orDefault(j.from.flowKey, j.from.head.FlowKey) }
 
 // Principal returns the name with which the submitter has logged in, or "". The broker sets it, so you can trust it.
 func (j *Job) Principal() string { return j.from.principal }

@@ -362,6 +362,22 @@ func (l *leases) serving(name string) *registration {
 	return l.find(func(r *registration) bool { return !r.entry.ByQueue && r.entry.Service == name })
 }
 
+// splitKeys returns the keys of a list that has one for each of count tasks, or nil for an empty list.
+func splitKeys(list []byte, count int) ([]string, error) {
+	if len(list) == 0 {
+		return nil, nil
+	}
+	keys, rest := make([]string, 0, count), string(list)
+	for len(keys) < count && rest != "" && rest[0] > 0 && int(rest[0]) < len(rest) {
+		end := 1 + int(rest[0])
+		keys, rest = append(keys, rest[1:end]), rest[end:]
+	}
+	if len(keys) < count || rest != "" {
+		return nil, errors.New("a delivery does not have one flow key for each task")
+	}
+	return keys, nil
+}
+
 func (l *leases) onDeliver(f wire.Frame) error {
 	m := f.Message.(*wire.Deliver)
 	from := &delivery{leases: l, queue: m.Queue, principal: m.Principal, once: m.Once, startFirst: m.StartFirst, awaitStart: m.AwaitStart}
@@ -394,10 +410,18 @@ func (l *leases) onDeliver(f wire.Frame) error {
 	if r := from.registration; l.tasks.count > 1<<20 || (r != nil && r.held+len(m.Items) > r.tolerance()) {
 		return errors.New("it has more tasks than this worker has granted credit for")
 	}
-	jobs := make([]Job, len(m.Items))
+	flowKeys, err := splitKeys(m.FlowKeys, len(m.Items))
+	if err != nil {
+		return err
+	}
+	jobs, keyed := make([]Job, len(m.Items)), make([]delivery, len(flowKeys))
 	for i, item := range m.Items {
 		job := &jobs[i]
 		job.from, job.input = from, cutPayload(&f.Payload, item.Size)
+		if flowKeys != nil {
+			keyed[i] = *from
+			keyed[i].flowKey, job.from = flowKeys[i], &keyed[i]
+		}
 		if job.ref = (wire.TaskRef{Task: item.Task, Attempt: item.Attempt, Epoch: m.Epoch}); !l.tasks.add(job) {
 			continue
 		}

@@ -3,6 +3,7 @@
 package hillock
 
 import (
+	"bytes"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -339,6 +340,7 @@ type head struct {
 	fields     wire.TaskHead
 	encoded    []byte
 	keyBeside  bool // encoded lacks the idempotency key, so that tasks with different keys can share a frame
+	flowBeside bool // the same for the flow key
 	flowOption string
 	lane       lane
 }
@@ -355,8 +357,11 @@ func newHead(name string, o *taskOptions, from inheritance) (*head, error) {
 	if h.keyBeside = o.head.Key != "" && len(o.head.Key) <= keyMax && o.head.OrderKey == ""; h.keyBeside {
 		h.fields.Key = ""
 	}
+	if h.flowBeside = o.head.FlowKey != "" && len(o.head.FlowKey) <= keyMax && o.head.OrderKey == "" && !h.alone(true); h.flowBeside {
+		h.fields.FlowKey = ""
+	}
 	h.encoded = wire.Marshal(&h.fields)
-	if h.fields.Key = o.head.Key; len(h.encoded) > headMax {
+	if h.fields.Key, h.fields.FlowKey = o.head.Key, o.head.FlowKey; len(h.encoded) > headMax {
 		return nil, newError(ErrTooBig, "the options and headers take %d bytes, which is over the limit of %d", len(h.encoded), headMax)
 	}
 	return h, nil
@@ -365,7 +370,7 @@ func newHead(name string, o *taskOptions, from inheritance) (*head, error) {
 // forBlob returns the same head for a task whose payload is a blob.
 func (h *head) forBlob() *head {
 	blob := *h
-	blob.fields.Payload, blob.keyBeside = wire.PayloadKindBlob, false
+	blob.fields.Payload, blob.keyBeside, blob.flowBeside = wire.PayloadKindBlob, false, false
 	blob.encoded = wire.Marshal(&blob.fields)
 	return &blob
 }
@@ -373,6 +378,12 @@ func (h *head) forBlob() *head {
 // identifies reports whether all submissions with this head would stand for a single task.
 func (h *head) identifies() bool {
 	return h.fields.Key != "" || h.fields.Dedup != wire.DedupNone || h.fields.AfterGroup != ""
+}
+
+// sharesFrame reports whether a task with the other head can follow one with this head in a frame.
+func (h *head) sharesFrame(other *head, hasKeys bool) bool {
+	return h == other || (h.keyBeside == other.keyBeside && h.flowBeside == other.flowBeside && bytes.Equal(h.encoded, other.encoded) &&
+		(hasKeys || h.fields.FlowKey == other.fields.FlowKey))
 }
 
 // alone reports whether a task with this head needs a frame of its own. hasKeys is whether the broker has the feature Keys.

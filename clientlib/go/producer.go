@@ -86,6 +86,7 @@ type producer struct {
 	sizes    []uint32 // buffers for one frame
 	payloads [][]byte
 	keys     []byte
+	flowKeys []byte
 }
 
 func newProducer(c *Client) *producer {
@@ -321,17 +322,18 @@ func (p *producer) unsupported(h *head) *Error {
 // sendFrom sends one frame, with this submission and the following ones that have the same head.
 func (p *producer) sendFrom(first *submission) {
 	most := min(frameItems, int(p.c.welcome.WindowMax)-p.inFlight, int(p.lowest+sequenceSpan-first.sequence))
-	encoded, keyed := first.head.encoded, first.head.keyBeside && p.c.hasKeys()
-	if first.head.alone(p.c.hasKeys()) {
+	encoded, hasKeys := first.head.encoded, p.c.hasKeys()
+	keyed, flowKeyed := first.head.keyBeside && hasKeys, first.head.flowBeside && hasKeys
+	if first.head.alone(hasKeys) {
 		most = 1
-	} else if keyed {
+	} else if keyed || flowKeyed {
 		most = min(most, frameBytes/len(encoded)) // the broker stores a head for each key
 	}
-	if first.head.keyBeside && !keyed {
+	if (first.head.keyBeside || first.head.flowBeside) && !hasKeys {
 		encoded = wire.Marshal(&first.head.fields)
 	}
 	frame, size := uint32(first.sequence), 0
-	p.sizes, p.payloads, p.keys = p.sizes[:0], p.payloads[:0], p.keys[:0]
+	p.sizes, p.payloads, p.keys, p.flowKeys = p.sizes[:0], p.payloads[:0], p.keys[:0], p.flowKeys[:0]
 	for s := first; ; {
 		s.state, s.frame = inFlight, frame
 		s.copies++
@@ -340,14 +342,17 @@ func (p *producer) sendFrom(first *submission) {
 		if key := s.head.fields.Key; keyed {
 			p.keys = append(append(p.keys, byte(len(key))), key...)
 		}
+		if key := s.head.fields.FlowKey; flowKeyed {
+			p.flowKeys = append(append(p.flowKeys, byte(len(key))), key...)
+		}
 		s = p.at(s.sequence + 1)
-		if len(p.sizes) >= most || s == nil || s.state != unsent || size+len(s.data) > frameBytes ||
-			(s.head != first.head && (s.head.keyBeside != keyed || !bytes.Equal(s.head.encoded, encoded))) {
+		if len(p.sizes) >= most || s == nil || s.state != unsent || size+len(s.data) > frameBytes || !first.head.sharesFrame(s.head, hasKeys) {
 			break
 		}
 	}
 	p.inFlight += len(p.sizes)
-	m := wire.Submit{Producer: p.number, FirstSeq: first.sequence, ResolvedBelow: p.lowest, Head: encoded, Sizes: p.sizes, Keys: p.keys}
+	m := wire.Submit{Producer: p.number, FirstSeq: first.sequence, ResolvedBelow: p.lowest, Head: encoded, Sizes: p.sizes, Keys: p.keys,
+		FlowKeys: p.flowKeys}
 	p.c.send(wire.FrameKindSubmit, frame, &m, p.payloads...)
 	clear(p.payloads)
 }

@@ -51,6 +51,28 @@ func TestAnOlderBrokerGetsEachKeyInAHeadAndNoKeyWindow(t *testing.T) {
 	failsWith(t, err, ErrUnsupported, ErrNotSubmitted, "version 0.4.0")
 }
 
+func TestAnOlderBrokerGetsOneFrameForEachFlowKey(t *testing.T) {
+	a, _ := newHead("t", &taskOptions{head: wire.TaskHead{FlowKey: "a"}}, inheritance{})
+	b, _ := newHead("t", &taskOptions{head: wire.TaskHead{FlowKey: "b"}}, inheritance{})
+	none, _ := newHead("t", &taskOptions{}, inheritance{})
+	same(t, a.sharesFrame(b, true), true)
+	same(t, a.sharesFrame(b, false), false)
+	same(t, a.sharesFrame(none, true), false)
+}
+
+func TestTasksOfOneFrameHaveTheirOwnFlowKeys(t *testing.T) {
+	ctx, _, c := withBroker(t)
+	kind, seen := typeOf[customerInput, int](t), make(chan bool, 4)
+	got(kind.SubmitMany(ctx, c, []customerInput{{"a"}, {"é"}, {"é"}, {"c"}}))(t)
+	serveWith(t, c, kind, HandlerOptions{Prefetch: 10}, func(_ context.Context, job *Job, input customerInput) (int, error) {
+		seen <- job.FlowKey() == input.Customer
+		return 0, nil
+	})
+	for i := 0; i < 4; i++ {
+		same(t, receive(t, seen), true)
+	}
+}
+
 func TestSubmitting(t *testing.T) {
 	ctx, broker, c := withBroker(t, "--producer-window", "500")
 

@@ -142,16 +142,10 @@ static void submit(struct mock *m, const struct msg_submit *s, struct span paylo
 	free(runs);
 }
 
-static void submit_keyed(struct mock *m, const struct msg_submit *s, struct span payload)
+static void submit_in_parts(struct mock *m, const struct msg_submit *s, struct span payload)
 {
-	struct keyed_head head = keyed_head_new(s->head);
-	struct msg_submit one = *s;
-	for (size_t i = 0, at = 0; i < s->sizes.count; at += s->sizes.at[i++], one.first_seq++) {
-		one.head = keyed_head_with(&head, submit_keys_next(&one.keys));
-		one.sizes = (struct u32s){ s->sizes.at + i, 1 };
-		submit(m, &one, span_sub(payload, at, s->sizes.at[i]));
-	}
-	buf_free(&head.bytes);
+	for (struct submit_parts part = submit_parts_of(s, payload); submit_parts_next(&part);)
+		submit(m, &part.one, part.payload);
 }
 
 static void await(struct mock *m, const struct msg_tasks *a)
@@ -228,7 +222,7 @@ static void one_frame(struct mock *m, const struct frame *f)
 	}
 	switch (msg->kind) {
 	case FRAME_HELLO: hello(m, &msg->hello); break;
-	case FRAME_SUBMIT: (msg->submit.keys.len > 0 ? submit_keyed : submit)(m, &msg->submit, f->payload); break;
+	case FRAME_SUBMIT: submit_in_parts(m, &msg->submit, f->payload); break;
 	case FRAME_AWAIT: await(m, &msg->tasks); break;
 	case FRAME_FORGET: forget_tasks(m, &msg->tasks); break;
 	case FRAME_SERVE: mock_serve(m, &msg->serve, f->correlation); break;

@@ -20,11 +20,11 @@
 	int32_t table
 
 struct submit_meta {
-	TEMPLATE_HEAD(8, 4);
+	TEMPLATE_HEAD(9, 2);
 	uint64_t producer, first_seq, resolved_below;
 	uint32_t head, sizes, crc;
 	uint8_t confirm, end[3];
-	uint32_t keys, tail; /* a frame without keys ends before these */
+	uint32_t keys, flow_keys; /* a frame with neither ends before these */
 };
 struct confirms_meta {
 	TEMPLATE_HEAD(3, 6);
@@ -45,10 +45,13 @@ struct deliver_meta {
 	TEMPLATE_HEAD(10, 0);
 	uint32_t entry, epoch, lease_ms, head, queue, items, crc, yields, once, principal;
 };
-struct deliver_start_meta { /* the same, with terms for the start */
-	TEMPLATE_HEAD(13, 2); /* its table is 8 bytes further on, so vectors are aligned in the same way */
+struct deliver_start_meta { /* the same, with terms for the start or with flow keys */
+	uint32_t root;
+	uint16_t vtable[2 + 14];
+	int32_t table; /* 8 bytes further on, so vectors are aligned in the same way */
 	uint32_t same[10], expires_ms;
 	uint8_t start_first, await_start, end[2];
+	uint32_t flow_keys;
 };
 struct checked_meta { /* UPDATES, REPORT */
 	TEMPLATE_HEAD(2, 0);
@@ -86,7 +89,7 @@ NO_HOLES(confirms_wait_meta, 48);
 NO_HOLES(reported_wait_meta, 32);
 NO_HOLES(credit_meta, 20);
 NO_HOLES(deliver_meta, 72);
-NO_HOLES(deliver_start_meta, 88);
+NO_HOLES(deliver_start_meta, 92);
 NO_HOLES(checked_meta, 24);
 NO_HOLES(results_meta, 32);
 NO_HOLES(results_gone_meta, 36);
@@ -184,26 +187,30 @@ void msg_encode_submit(struct buf *out, const struct msg_submit *m, const struct
 		expected += m->sizes.at[i];
 	size_t bytes = bytes_in(payload, payload_count);
 	struct submit_meta t = {
-		CONSTANTS(submit_meta, 8, FIELD(submit_meta, producer), FIELD(submit_meta, first_seq),
+		CONSTANTS(submit_meta, 9, FIELD(submit_meta, producer), FIELD(submit_meta, first_seq),
 			  FIELD(submit_meta, resolved_below), FIELD(submit_meta, confirm),
-			  FIELD(submit_meta, head), FIELD(submit_meta, sizes), FIELD(submit_meta, crc), FIELD(submit_meta, keys)),
+			  FIELD(submit_meta, head), FIELD(submit_meta, sizes), FIELD(submit_meta, crc)),
 		.producer = m->producer,
 		.first_seq = m->first_seq,
 		.resolved_below = m->resolved_below,
 		.confirm = m->confirm,
 	};
 	size_t size = sizeof t;
-	if (m->keys.len == 0) { /* the same bytes as before there was this field */
+	const size_t key_bytes = m->keys.len + m->flow_keys.len;
+	t.vtable[9] = m->keys.len > 0 ? FIELD(submit_meta, keys) : 0;
+	t.vtable[10] = m->flow_keys.len > 0 ? FIELD(submit_meta, flow_keys) : 0;
+	if (key_bytes == 0) { /* the same bytes as before there were these fields */
 		size = offsetof(struct submit_meta, keys);
-		t.vtable[0] -= 2;
+		t.vtable[0] -= 4;
 		t.vtable[1] = FIELD(submit_meta, keys);
-		t.vtable[9] = 0;
 	}
-	struct hot h = hot_begin(out, FRAME_SUBMIT, &t, size, m->head.len + 4u * m->sizes.count + m->keys.len + bytes);
+	struct hot h = hot_begin(out, FRAME_SUBMIT, &t, size, m->head.len + 4u * m->sizes.count + key_bytes + bytes);
 	put_vector(&h, offsetof(struct submit_meta, head), m->head.data, m->head.len, 1, 0);
 	put_vector(&h, offsetof(struct submit_meta, sizes), m->sizes.at, m->sizes.count, 4, 0);
 	if (m->keys.len > 0)
 		put_vector(&h, offsetof(struct submit_meta, keys), m->keys.data, m->keys.len, 1, 0);
+	if (m->flow_keys.len > 0)
+		put_vector(&h, offsetof(struct submit_meta, flow_keys), m->flow_keys.data, m->flow_keys.len, 1, 0);
 	put_payload(&h, offsetof(struct submit_meta, crc), payload, payload_count, expected);
 }
 
@@ -264,15 +271,22 @@ void msg_encode_credit(struct buf *out, const struct msg_credit *m)
 static struct hot begin_deliver_start(struct buf *out, const struct msg_deliver *m, const struct deliver_meta *plain, size_t more)
 {
 	struct deliver_start_meta t = {
-		CONSTANTS(deliver_start_meta, 13, [12] = FIELD(deliver_start_meta, start_first), FIELD(deliver_start_meta, expires_ms),
-			  FIELD(deliver_start_meta, await_start)),
+		CONSTANTS(deliver_start_meta, 14, [12] = FIELD(deliver_start_meta, start_first), FIELD(deliver_start_meta, expires_ms),
+			  FIELD(deliver_start_meta, await_start), FIELD(deliver_start_meta, flow_keys)),
 		.start_first = m->start_first,
 		.await_start = m->await_start,
 		.expires_ms = m->expires_ms,
 	};
 	memcpy(&t.vtable[2], &plain->vtable[2], sizeof plain->vtable - 4);
 	memcpy(t.same, (const uint8_t *)plain + offsetof(struct deliver_meta, entry), sizeof t.same);
-	struct hot h = hot_begin(out, FRAME_DELIVER, &t, sizeof t, more);
+	if (m->flow_keys.len == 0) { /* as before there was this field */
+		t.vtable[0] -= 2;
+		t.vtable[1] = FIELD(deliver_start_meta, flow_keys);
+		t.vtable[15] = 0;
+	}
+	struct hot h = hot_begin(out, FRAME_DELIVER, &t, TABLE(deliver_start_meta) + t.vtable[1], more + m->flow_keys.len);
+	if (m->flow_keys.len > 0)
+		put_vector(&h, offsetof(struct deliver_start_meta, flow_keys), m->flow_keys.data, m->flow_keys.len, 1, 0);
 	h.meta += TABLE(deliver_start_meta) - TABLE(deliver_meta);
 	return h;
 }
@@ -308,8 +322,8 @@ void msg_encode_deliver(struct buf *out, const struct msg_deliver *m, const stru
 		t.vtable[11] = 0;
 	}
 	size_t more = m->head.len + m->queue.len + sizeof(struct deliver_item) * m->count + bytes;
-	struct hot h = m->start_first || m->expires_ms ? begin_deliver_start(out, m, &t, more)
-						       : hot_begin(out, FRAME_DELIVER, &t, TABLE(deliver_meta) + t.vtable[1], more);
+	struct hot h = m->start_first | m->expires_ms | m->flow_keys.len ? begin_deliver_start(out, m, &t, more)
+		: hot_begin(out, FRAME_DELIVER, &t, TABLE(deliver_meta) + t.vtable[1], more);
 	put_vector(&h, offsetof(struct deliver_meta, head), m->head.data, m->head.len, 1, 0);
 	put_vector(&h, offsetof(struct deliver_meta, items), m->items, m->count, sizeof(struct deliver_item), 0);
 	if (m->queue.len > 0)

@@ -78,6 +78,7 @@ static enum err read(const hw::Submit *m, struct msg_submit *out, char *)
 	out->crc = m->crc();
 	out->crc_known = true; // once submit_check has looked
 	out->keys = bytes_of(m->keys());
+	out->flow_keys = bytes_of(m->flow_keys());
 	return ERR_OK;
 }
 
@@ -155,6 +156,7 @@ static enum err read(const hw::Deliver *m, struct msg_deliver *out, char text[12
 	out->once = m->once();
 	out->start_first = m->start_first();
 	out->await_start = m->await_start();
+	out->flow_keys = bytes_of(m->flow_keys());
 	out->expires_ms = m->expires_ms();
 	out->principal = text_of(m->principal());
 	(void)borrow(m->yields(), &out->yields, &out->yield_count); // 4-aligned by the Verifier
@@ -287,9 +289,20 @@ void task_head_reread(struct span head, struct task_head *out)
 	ENSURE(e == ERR_OK);
 }
 
-size_t codec_head_key_field(struct span head)
+size_t codec_head_key_field(struct span head, bool flow)
 {
-	return static_cast<size_t>(fb::GetRoot<fb::Table>(head.data)->GetAddressOf(hw::TaskHead::VT_KEY) - head.data);
+	const auto field = flow ? hw::TaskHead::VT_FLOW_KEY : hw::TaskHead::VT_KEY;
+	return static_cast<size_t>(fb::GetRoot<fb::Table>(head.data)->GetAddressOf(field) - head.data);
+}
+
+__attribute__((flatten)) struct span codec_head_flow_key(struct span head)
+{
+	fb::Verifier v(head.data, head.len);
+	const fb::Table *table = v.VerifyOffset(0) ? fb::GetRoot<fb::Table>(head.data) : nullptr;
+	const auto *m = reinterpret_cast<const hw::TaskHead *>(table);
+	if (!table || !table->VerifyTableStart(v) || !table->VerifyOffset(v, hw::TaskHead::VT_FLOW_KEY) || !v.VerifyString(m->flow_key()))
+		return {};
+	return text_of(m->flow_key());
 }
 
 __attribute__((flatten)) struct head_terms task_head_terms(struct span head)

@@ -128,7 +128,7 @@ struct msg_submit {
 	uint64_t producer, first_seq, resolved_below; uint8_t confirm;
 	struct span head; /* TaskHead bytes, verified: task_head_decode cannot fail on them */
 	struct u32s sizes; uint32_t crc; bool crc_known; /* decoded: the crc is that of the payload part */
-	struct span keys; /* empty, or one for each task: see submit_keys.h */
+	struct span keys, flow_keys; /* empty, or one for each task: see submit_keys.h */
 };
 struct msg_confirms {
 	uint64_t producer; const struct confirm_run *runs; uint32_t run_count; struct span text; uint32_t retry_after_ms;
@@ -169,6 +169,7 @@ struct msg_deliver {
 	bool once; /* they are never handed out again */
 	bool start_first, await_start; uint32_t expires_ms;
 	struct span principal;
+	struct span flow_keys; /* empty, or one for each item: see submit_keys.h */
 };
 struct msg_report { const struct report_item *items; uint32_t count; uint32_t crc; };
 struct msg_reported { const struct reported_item *items; uint32_t count; struct span text; uint32_t retry_after_ms; };

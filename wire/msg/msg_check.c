@@ -150,7 +150,7 @@ static enum err submit_check(const struct msg_submit *m, struct span payload, ch
 	if (head.key.len > 0 && m->sizes.count > 1)
 		return msg_refuse(text, ERR_INVALID_INPUT, "SUBMIT.head: a key is for one task, not for %u",
 				  m->sizes.count);
-	if (m->keys.len | head.key_window_ms)
+	if (m->keys.len | m->flow_keys.len | head.key_window_ms)
 		CHECK(submit_keys_check(m, &head, text));
 	if (head.dedup != DEDUP_NONE && m->sizes.count > 1)
 		return msg_refuse(text, ERR_INVALID_INPUT, "unique, debounce and latest apply to one task, not to %u", m->sizes.count);
@@ -264,6 +264,8 @@ static enum err deliver_check(const struct msg_deliver *m, struct span payload, 
 	if (m->yield_count != 0 && m->yield_count != m->count)
 		return msg_refuse(text, ERR_INVALID_INPUT, "DELIVER.yields: %u for %u items", m->yield_count, m->count);
 	CHECK(task_head_receive(m->head, &head, text));
+	if (m->flow_keys.len > 0)
+		CHECK(key_list_check("DELIVER.flow_keys", m->flow_keys, m->count, text));
 	uint64_t bytes = 0;
 	for (uint32_t i = 0; i < m->count; i++) {
 		if (m->items[i].size > LIMIT_PAYLOAD_BYTES)

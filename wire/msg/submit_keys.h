@@ -1,6 +1,6 @@
-/* wire/msg/submit_keys.h: a SUBMIT whose tasks have one idempotency key each.
+/* wire/msg/submit_keys.h: a SUBMIT whose tasks have one idempotency key or one flow key each, and a DELIVER with flow keys.
  *
- * Such a frame means the same as one frame for each task, with the task's key in the head. The broker stores and delivers that head, and
+ * Such a frame means the same as one frame for each task, with the task's keys in the head. The broker stores that head, and
  * a client sends it to a broker without FEATURE_KEYS. */
 #pragma once
 
@@ -34,19 +34,43 @@ static inline struct span submit_keys_next(struct span *keys)
 	return key;
 }
 
+/* Does the list have one key for each of `count` tasks? `name` is that of its field. */
+enum err key_list_check(const char *name, struct span list, uint32_t count, char text[128]) MUST_CHECK;
 /* The rules for the keys and the key window of a SUBMIT. */
 enum err submit_keys_check(const struct msg_submit *m, const struct task_head *head, char text[128]) MUST_CHECK;
 
-/* An encoded TaskHead whose last bytes are its key, so that another key costs a copy and no encoding. Free `bytes` with buf_free. */
+static inline bool submit_has_keys(const struct msg_submit *m) { return (m->keys.len | m->flow_keys.len) != 0; }
+
+/* An encoded TaskHead whose last bytes are its key, its flow key or both, so that other keys cost a copy and no encoding.
+ * Free `bytes` with buf_free. */
 struct keyed_head {
 	struct buf bytes;
-	size_t key_at;
+	size_t key_at;                /* where they begin. Heads that differ only in those keys have the same bytes before it */
+	size_t key_field, flow_field; /* where their offsets are; 0 = that key is not at the end */
 };
-struct keyed_head keyed_head_new(struct span head); /* of bytes that task_head_decode accepts */
-/* The head with this key, valid until the next call. It may exceed LIMIT_HEAD_BYTES. */
-struct span keyed_head_with(struct keyed_head *head, struct span key);
+struct keyed_head keyed_head_of(struct task_head fields, bool key, bool flow_key);
+struct keyed_head keyed_head_new(struct span head); /* for the key only, of bytes that task_head_decode accepts */
+/* The head with these keys, valid until the next call. It may exceed LIMIT_HEAD_BYTES. */
+struct span keyed_head_with_both(struct keyed_head *head, struct span key, struct span flow_key);
+static inline struct span keyed_head_with(struct keyed_head *head, struct span key)
+{
+	return keyed_head_with_both(head, key, span_of(NULL, 0));
+}
 
-size_t codec_head_key_field(struct span head); /* where the offset of TaskHead.key is; the head must have a key */
+/* Splits a decoded SUBMIT into the frames without lists that it stands for. Neighbours without idempotency keys stay together if they
+ * have the same flow key. */
+struct submit_parts {
+	struct msg_submit one;              /* these four describe the current part */
+	struct span payload, key, flow_key; /* a key is empty if the frame has no such list */
+	struct msg_submit rest;
+	struct span rest_payload;
+	struct keyed_head head;
+};
+struct submit_parts submit_parts_of(const struct msg_submit *m, struct span payload);
+bool submit_parts_next(struct submit_parts *parts); /* false: there is no more, and its memory is freed */
+
+size_t codec_head_key_field(struct span head, bool flow); /* where the offset of TaskHead.key or flow_key is; the head must have it */
+struct span codec_head_flow_key(struct span head);        /* of any bytes; empty if they have none */
 
 #ifdef __cplusplus
 }

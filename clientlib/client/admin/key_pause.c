@@ -9,7 +9,8 @@ struct key_pause {
 	struct key_pause *next;
 	uint64_t task;             /* the attempt that reports it */
 	uint32_t attempt;
-	struct delivery *delivery; /* has the queue and the flow key */
+	struct delivery *delivery; /* has the queue and the bytes of the flow key */
+	const char *flow_key;
 	int64_t until_ms;
 };
 
@@ -23,7 +24,7 @@ static void drop(struct key_pause **at)
 
 static bool covers(const struct key_pause *pause, const struct hlk_task_info *task)
 {
-	return key_pause_covers(pause->delivery->info.queue, pause->delivery->info.flow_key, task);
+	return key_pause_covers(pause->delivery->info.queue, pause->flow_key, task);
 }
 
 const struct key_pause *key_pause_add(const struct hlk_task *task, int64_t pause_ms)
@@ -31,7 +32,8 @@ const struct key_pause *key_pause_add(const struct hlk_task *task, int64_t pause
 	struct hlk *c = task->client;
 	struct key_pause *pause = malloc(sizeof *pause);
 	ENSURE(pause != NULL);
-	*pause = (struct key_pause){ c->worker.pauses, task->info.id, task->info.attempt, task->delivery, client_now(c) + pause_ms };
+	*pause = (struct key_pause){ c->worker.pauses, task->info.id, task->info.attempt, task->delivery, task->info.flow_key,
+				     client_now(c) + pause_ms };
 	task->delivery->refs++;
 	return c->worker.pauses = pause;
 }

@@ -18,10 +18,11 @@ const WINDOW_BYTES = 32 << 20;
 const LAST_TRY_MS = 500;
 
 export interface Submission {
-  /** The encoded `fields`, without the idempotency key if that is in `key`. */
+  /** The encoded `fields`, without the keys that are in `key` and `flowKey`. */
   readonly head: Buffer;
   readonly fields: wire.TaskHeadInit;
   readonly key: Buffer | undefined;
+  readonly flowKey: Buffer | undefined;
   readonly bytes: Uint8Array;
   /** It needs a frame of its own. */
   readonly alone: boolean;
@@ -36,12 +37,17 @@ export interface Submission {
 }
 
 /**
- * The idempotency key, if it can travel beside the head, so that tasks with different keys share a frame. It cannot with an ordering key,
- * because a task of such a frame can be accepted although an earlier one was refused.
+ * The idempotency key or the flow key, if it can travel beside the head, so that tasks with different keys share a frame. It cannot with an
+ * ordering key, because a task of such a frame can be accepted although an earlier one was refused.
  */
-export function keyBeside({ key, orderKey }: wire.TaskHeadInit): Buffer | undefined {
-  const bytes = key && !orderKey ? Buffer.from(key) : undefined;
+export function keyBeside(fields: wire.TaskHeadInit, name: "key" | "flowKey"): Buffer | undefined {
+  const key = fields[name];
+  const bytes = key && !fields.orderKey ? Buffer.from(key) : undefined;
   return bytes && bytes.length <= 255 ? bytes : undefined;
+}
+
+function packKeys(frame: Submission[], name: "key" | "flowKey"): Buffer | undefined {
+  return frame[0]?.[name] && Buffer.concat(frame.flatMap(({ [name]: key }) => [Buffer.of(key!.length), key!]));
 }
 
 export class Producer implements Part {
@@ -106,10 +112,12 @@ export class Producer implements Part {
         continue;
       }
       const [first] = frame;
-      const stored = one.bytes.length + (one.key ? one.head.length : 0); // the broker stores a head for each key
+      const stored = one.bytes.length + (one.key || one.flowKey ? one.head.length : 0); // the broker stores a head for each key
       const fits = frame.length < FRAME_ITEMS && size + stored <= FRAME_BYTES;
       const alone = one.alone || (one.key && !hasKeys);
-      const follows = first && !alone && !one.key === !first.key && one.sequence === first.sequence + frame.length;
+      const sameLists = !one.key === !first?.key && !one.flowKey === !first?.flowKey;
+      const alike = sameLists && (hasKeys || one.fields.flowKey === first?.fields.flowKey);
+      const follows = first && !alone && alike && one.sequence === first.sequence + frame.length;
       if (!fits || !follows || (one.head !== first.head && !one.head.equals(first.head))) {
         this.#send(frame);
         [frame, size] = [[], 0];
@@ -131,9 +139,9 @@ export class Producer implements Part {
     const payloads = frame.map(({ bytes }) => bytes);
     const numbers = { producer: this.#number, firstSeq: BigInt(first.sequence), resolvedBelow: BigInt(this.#lowest) };
     const sizes = payloads.map(({ length }) => length);
-    const keys = first.key && this.link.hasKeys ? Buffer.concat(frame.flatMap(({ key }) => [Buffer.of(key!.length), key!])) : undefined;
-    const head = first.key && !keys ? wire.encode(wire.TaskHead, first.fields) : first.head;
-    this.link.send(wire.FrameKind.Submit, { ...numbers, head, sizes, keys }, payloads, correlation);
+    const lists = this.link.hasKeys ? { keys: packKeys(frame, "key"), flowKeys: packKeys(frame, "flowKey") } : undefined;
+    const head = (first.key || first.flowKey) && !lists ? wire.encode(wire.TaskHead, first.fields) : first.head;
+    this.link.send(wire.FrameKind.Submit, { ...numbers, head, sizes, ...lists }, payloads, correlation);
   }
 
   #confirms(message: wire.Confirms): void {

@@ -16,9 +16,10 @@ const MAY_EXIST = "the task may exist; submit with a key to make a repeat safe";
 
 export interface Head {
   fields: wire.TaskHeadInit;
-  /** The encoded `fields`, without the idempotency key if that is in `key`. */
+  /** The encoded `fields`, without the keys that are in `key` and `flowKey`. */
   bytes: Buffer;
   key: Buffer | undefined;
+  flowKey: Buffer | undefined;
 }
 
 /** The id of a confirmed task, or the reason why there is none. */
@@ -91,8 +92,9 @@ export class Submitter {
   head(definition: AnyDefinition, input: unknown, options: SubmitOptions<never>, parent: Running | null): Head {
     const fields = taskHead(definition, input, options);
     inherit(fields, withDefaults(definition, options), this.hooks, this.link.hasFlow, parent);
-    const key = keyBeside(fields);
-    return { fields, key, bytes: encodeHead(key ? { ...fields, key: "" } : fields) };
+    const [key, flowKey] = [keyBeside(fields, "key"), keyBeside(fields, "flowKey")];
+    const shared = key || flowKey ? { ...fields, key: key ? "" : fields.key, flowKey: flowKey ? "" : fields.flowKey } : fields;
+    return { fields, key, flowKey, bytes: encodeHead(shared) };
   }
 
   /** Returns the task's id. Pass `known` if several tasks have the same head. */
@@ -168,7 +170,8 @@ export class Submitter {
           const bytes = encodedNow(definition, input);
           if (!bytes || bytes.length > sizeMax) break; // it and the rest are submitted singly
           const one: Submission = {
-            head: head.bytes, fields: head.fields, key: head.key, bytes, alone: false, deadline, copies: 0, sequence: 0, frame: 0,
+            head: head.bytes, fields: head.fields, key: head.key, flowKey: head.flowKey, bytes, alone: false, deadline,
+            copies: 0, sequence: 0, frame: 0,
             confirm: (id) => settle(at, id),
             fail: (error) => settle(at, error.code === "SPILL" && !one.copies ? undefined : { reason: reasonOf(error, signal, one) }),
           };
@@ -201,8 +204,8 @@ export class Submitter {
       try {
         return await this.link.wait<bigint>("a confirm", left(), (confirm, fail) => {
           const one: Submission = {
-            head: headBytes, fields: head.fields, key: inline ? head.key : undefined, bytes, alone: alone || !inline,
-            deadline: progress.deadline, confirm, fail, copies: 0, sequence: 0, frame: 0,
+            head: headBytes, fields: head.fields, key: inline ? head.key : undefined, flowKey: inline ? head.flowKey : undefined,
+            bytes, alone: alone || !inline, deadline: progress.deadline, confirm, fail, copies: 0, sequence: 0, frame: 0,
           };
           this.#producer.offer((progress.offer = one));
           return () => this.#producer.remove(one);

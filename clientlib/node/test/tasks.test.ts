@@ -50,6 +50,13 @@ test("tasks of one frame have their own keys, and a key has its own window", asy
   await assert.rejects(the.client.submit("keys.none", 1, { keyWindow: 1 }), /keyWindow needs key/);
 });
 
+test("tasks of one frame have their own flow keys", async () => {
+  const keyed = defineTask<number, string>("flows.many", { flowKey: (n) => `é${n >> 1}` });
+  const tasks = await the.client.submitMany(keyed, range(6), { retention: 6e4 });
+  await the.client.work(keyed, (_, { flowKey }) => flowKey, { concurrency: 6 });
+  assert.deepEqual(await Promise.all(tasks.map((task) => task.result())), ["é0", "é0", "é1", "é1", "é2", "é2"]);
+});
+
 test("every option reaches the broker", async () => {
   const first = await the.client.submit("options.first", 1);
   const trace = `00-${"1".repeat(32)}-${"2".repeat(16)}-01`;

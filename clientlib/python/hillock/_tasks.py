@@ -35,6 +35,7 @@ class Submission:
     until: float
     duplicates: list[int] | None = None  # gets the task's id if the broker already had it
     key: bytes = b""  # an idempotency key that is not in the head
+    flow_key: bytes = b""  # the same for a flow key; it replaces that of the head
     sequence: int = 0
     frame: int = 0
     copies: int = 0  # how often it was sent and not refused; above 0, an error leaves the outcome unknown
@@ -63,11 +64,11 @@ class Producer(Part):
                 self.link.touch()
 
     async def submit(self, head: bytes, payload: bytes, alone: bool, timeout: float, duplicates: list[int] | None = None, *,
-                     key: bytes = b"") -> int:
+                     key: bytes = b"", flow_key: bytes = b"") -> int:
         """After an error or a cancellation the submission is not sent again."""
         with before_sending():
             box = self.link.inbox("a confirm")
-        self.offer(one := Submission(head, payload, alone, box.put, self.link.loop.time() + timeout, duplicates, key))
+        self.offer(one := Submission(head, payload, alone, box.put, self.link.loop.time() + timeout, duplicates, key, flow_key))
         self.link.touch()
         try:
             with contextlib.suppress(Timeout):
@@ -121,29 +122,35 @@ class Producer(Part):
         while self.lowest < self.next and self.lowest not in self.open:
             self.lowest += 1
         end, old = self.lowest + self.link.welcome["window_max"], not has_flow(self.link.welcome)
-        has_keys = self.link.welcome["features"] & KEYS
+        has_keys = bool(self.link.welcome["features"] & KEYS)
         while self.unsent and self.unsent[0] < end:
             if not (lead := self.open.get(self.unsent.popleft())) or lead.withdrawn:
                 continue
-            if old and (option := flow_option_in(lead.head)):
+            if old and (option := flow_option_in(lead.head) or (lead.flow_key and "flow_key")):
                 self.link.loop.call_soon(self.settle, lead, too_old(f"the option {option}"))
             elif not has_keys and has_window(lead.head):
                 self.link.loop.call_soon(self.settle, lead, too_old("the option key_window", "0.4.0"))
-            elif lead.key and not has_keys:
-                self.send([lead], {"head": head_with_key(lead.head, lead.key)})
-            elif lead.key:
-                frame = self.frame_from(lead, end)
-                self.send(frame, {"head": lead.head, "keys": pack_keys(one.key for one in frame)})
+            elif not (lead.key or lead.flow_key):
+                self.send(self.frame_from(lead, end, has_keys), {"head": lead.head})
+            elif not has_keys:
+                frame = [lead] if lead.key else self.frame_from(lead, end, has_keys)
+                self.send(frame, {"head": head_with_key(lead.head, lead.key, lead.flow_key)})
             else:
-                self.send(self.frame_from(lead, end), {"head": lead.head})
+                frame = self.frame_from(lead, end, has_keys)
+                lists = {"keys": pack_keys(one.key for one in frame)} if lead.key else {}
+                if lead.flow_key:
+                    lists["flow_keys"] = pack_keys(one.flow_key for one in frame)
+                self.send(frame, {"head": lead.head, **lists})
 
-    def frame_from(self, lead: Submission, end: int) -> list[Submission]:
+    def frame_from(self, lead: Submission, end: int, has_keys: bool) -> list[Submission]:
         """Takes the unsent submissions that can follow this one in its frame. Their sequences are below `end`."""
         frame, first, size = [lead], lead.sequence, len(lead.payload)
-        extra = len(lead.head) if lead.key else 0  # the broker stores a head for each key
+        extra = len(lead.head) if lead.key or lead.flow_key else 0  # the broker stores a head for each key
         while not lead.alone and self.unsent and self.unsent[0] == first + len(frame) < min(end, first + FRAME_ITEMS):
             one = self.open.get(self.unsent[0])
             if not one or one.withdrawn or one.head != lead.head or (not one.key) != (not lead.key):
+                break
+            if one.flow_key != lead.flow_key and not (has_keys and one.flow_key and lead.flow_key):
                 break
             if (size := size + extra + len(one.payload)) > FRAME_BYTES:
                 break

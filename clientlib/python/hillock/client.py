@@ -209,6 +209,7 @@ class Client(TaskAdmin):
     async def _submit(self, type: str, payload: Payload, options: Table, timeout: float) -> tuple[int, bool]:
         """Returns the task's id, and whether its payload went inline."""
         spill, (options, key) = False, split_key(options)
+        options, flow_key = split_key(options, "flow_key")
         while True:
             try:
                 kind, data = await self._blobs.pack(payload, timeout, spill)
@@ -216,7 +217,7 @@ class Client(TaskAdmin):
                 raise with_outcome(error, False) from None
             head, alone = task_head(type, kind, inherit(self._link, options), bool(key))
             try:
-                return await self._producer.submit(head, data, alone, timeout, key=key), not kind
+                return await self._producer.submit(head, data, alone, timeout, key=key, flow_key=flow_key), not kind
             except Error as error:
                 if spill or error.name != ("NOT_FOUND" if kind else "SPILL"):  # its blob was collected, or the queue wants one
                     raise

@@ -171,6 +171,17 @@ def a_map_with_a_key_runs_each_item_once(scratch: pathlib.Path) -> None:
         hillock.close()
 
 
+def the_items_of_a_map_have_their_own_flow_keys(scratch: pathlib.Path) -> None:
+    def key_of(x: int, ctx: hillock.Context) -> str:
+        return ctx.flow_key
+    for url in urls(scratch):
+        app = hillock.App("app", url)
+        keyed = app.register(key_of, flow_key=lambda x: f"é{x // 2}")
+        with app:
+            equal(keyed.map(range(40)), [f"é{x // 2}" for x in range(40)], "the flow keys that the worker saw")
+        hillock.close()
+
+
 def limits_of_register_hold_whoever_submits(scratch: pathlib.Path) -> None:
     for url in urls(scratch):
         app, found = hillock.App("app", url, grace=0), hillock.find("app", url=url)
@@ -285,7 +296,8 @@ def each_public_function_documents_its_options_and_their_defaults(_: pathlib.Pat
         contains(re.findall(rf"^ *{option}: .*", hillock.Client.submit.__doc__, re.M)[0], "seconds")
 
 
-main([each_option_works_or_is_refused_alike_on_each_path, a_map_with_a_key_runs_each_item_once, limits_of_register_hold_whoever_submits,
+main([each_option_works_or_is_refused_alike_on_each_path, a_map_with_a_key_runs_each_item_once, the_items_of_a_map_have_their_own_flow_keys,
+      limits_of_register_hold_whoever_submits,
       functions_share_a_queue_and_keep_their_concurrency, an_ordering_key_holds_over_the_first_connection_uploads_and_refusals,
       a_schedule_fires_in_its_zone, a_program_finds_hillock_up_and_reads_saved_tokens,
       an_alias_does_what_its_released_name_does_and_both_together_are_refused, an_option_of_celery_is_refused_with_its_replacement,

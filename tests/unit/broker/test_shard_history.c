@@ -42,6 +42,62 @@ static void a_success_keeps_its_head_worker_and_attempts_after_its_segment_is_go
 	realm_free(r);
 }
 
+enum { RUN_TASKS = 700 };
+
+/* Sizes whose varints have one and two bytes, in stretches. */
+static uint32_t run_size(uint64_t task)
+{
+	return task % 100 < 60 ? (uint32_t)(task % 7) : 128 + (uint32_t)(task % 5);
+}
+
+/* Submits tasks in one frame, and completes them in one report. */
+static void succeed_together(struct realm *r)
+{
+	static uint8_t payloads[RUN_TASKS * 256];
+	uint32_t sizes[RUN_TASKS], bytes = 0;
+	struct report_item items[RUN_TASKS];
+	struct buf head = { NULL, 0, 0 };
+	for (uint32_t i = 0; i < RUN_TASKS; i++)
+		bytes += sizes[i] = run_size(r->count + 1 + i);
+	task_head_encode(&head, &(struct task_head){ .type = span_str("shop.Bill"), .flow_key = span_str(r->count ? "later" : "first") });
+	struct msg m = { .kind = FRAME_SUBMIT, .submit = { .producer = 9, .first_seq = r->count + 1, .resolved_below = 1,
+							   .head = buf_span(&head), .sizes = { sizes, RUN_TASKS } } };
+	client_send(&r->c, &m, 0, span_of(payloads, bytes));
+	buf_free(&head);
+	assert_int_equal(expect(r, FRAME_CONFIRMS)->confirms.runs[0].code, ERR_OK);
+	client_serve(&r->c, "shop.Bill", RUN_TASKS);
+	for (uint32_t got = 0; got < RUN_TASKS;) {
+		const struct msg_deliver *d = &expect(r, FRAME_DELIVER)->deliver;
+		for (uint32_t i = 0; i < d->count; i++)
+			items[got++] = (struct report_item){ .ref = { d->items[i].task, d->items[i].attempt, d->epoch }, .verb = REPORT_COMPLETE };
+	}
+	m = (struct msg){ .kind = FRAME_REPORT, .report = { .items = items, .count = RUN_TASKS } };
+	client_send(&r->c, &m, 0, span_of(NULL, 0));
+	(void)expect(r, FRAME_REPORTED);
+	r->count += RUN_TASKS;
+}
+
+static void tasks_that_settle_together_keep_their_own_rows(void **state)
+{
+	struct realm *r = realm_new(DAY_MS);
+	struct task_info info;
+	uint64_t erased = 5;
+	(void)state;
+	succeed_together(r);
+	succeed_together(r); /* a chunk ends among these */
+	assert_int_equal(client_ask(&r->c, (struct msg_request){ .verb = VERB_TASK_ERASE, .tasks = { &erased, 1 } })->code, ERR_OK);
+	let_time_pass(r, HOUR_MS);
+	assert_int_equal(stats(r).tasks, r->count);
+	assert_int_equal(FIND(r, .flow_key = span_str("first")), RUN_TASKS - 1);
+	assert_int_equal(FIND(r, .flow_key = span_str("later")), RUN_TASKS);
+	for (uint64_t task = 1; task <= r->count; task += task < 10 ? 1 : 13) {
+		assert_int_equal(peek(r, task, &info), ERR_OK);
+		assert_true(info.archived && info.state == TASK_DONE && info.erased == (task == erased));
+		assert_int_equal(info.size, task == erased ? 0 : run_size(task));
+	}
+	realm_free(r);
+}
+
 static void a_plain_broker_keeps_retentions_and_failures_only(void **state)
 {
 	struct realm *r = realm_new(0);
@@ -664,6 +720,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_success_keeps_its_head_worker_and_attempts_after_its_segment_is_gone),
+		cmocka_unit_test(tasks_that_settle_together_keep_their_own_rows),
 		cmocka_unit_test(a_plain_broker_keeps_retentions_and_failures_only),
 		cmocka_unit_test(a_dead_letter_that_succeeds_later_has_one_row),
 		cmocka_unit_test(pages_run_over_open_and_archived_tasks_in_both_orders),

@@ -108,6 +108,75 @@ static void test_a_batch_with_keys_is_split_for_an_older_leader(void **state)
 	broker_free(b);
 }
 
+static void submit_with_flow_key(struct hlk *c, const char *type, const char *flow_key, struct log *log)
+{
+	struct hlk_head *head = hlk_head_new(&(struct hlk_submit_options){ .type = type, .flow_key = flow_key }, NULL);
+	assert_int_equal(hlk_submit(c, head, flow_key, 1, on_confirm, log), HLK_OK);
+	hlk_head_free(head);
+}
+
+static void hear_flow_key(struct broker *b, struct hlk *c, uint64_t seq, const char *flow_key, const char *payloads)
+{
+	struct task_head head;
+	char text[128];
+	hear(b, c, FRAME_SUBMIT);
+	assert_int_equal(task_head_decode(b->msg.submit.head, &head, text), ERR_OK);
+	assert_true(b->msg.submit.first_seq == seq && b->msg.submit.sizes.count == strlen(payloads) && b->msg.submit.flow_keys.len == 0);
+	assert_true(span_eq(head.flow_key, span_str(flow_key)) && span_eq(b->frame.payload, span_str(payloads)));
+}
+
+static void test_a_batch_with_flow_keys_is_split_for_an_older_leader(void **state)
+{
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct log log = { .refusals = 0 };
+	(void)state;
+	submit_with_flow_key(c, "t.X", "a", &log);
+	submit_with_flow_key(c, "t.X", "b-longer", &log);
+	submit_with_flow_key(c, "t.X", "b-longer", &log);
+	submit_with_flow_key(c, "t.Y", "c", &log);
+	welcome_with(b, c, false, 60000, FEATURE_FLOW | FEATURE_KEYS);
+	hear(b, c, FRAME_SUBMIT);
+	assert_true(b->msg.submit.sizes.count == 3 && span_eq(b->msg.submit.flow_keys, span_str("\001a\010b-longer\010b-longer")));
+	hear_flow_key(b, c, 4, "c", "c");
+
+	broker_cut(b);
+	welcome_with(b, c, false, 60000, FEATURE_FLOW);
+	hear_flow_key(b, c, 1, "a", "a");
+	hear_flow_key(b, c, 2, "b-longer", "bb");
+	hear_flow_key(b, c, 4, "c", "c");
+	hlk_close(c, 0);
+	broker_free(b);
+}
+
+static void test_a_delivery_with_flow_keys_pauses_only_the_key_of_its_task(void **state)
+{
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct log log = { .tasks = 0 };
+	struct buf head = { 0 };
+	const struct deliver_item items[] = { { 1, 1, 1 }, { 2, 1, 1 } }, later[] = { { 3, 1, 1 }, { 4, 1, 1 } };
+	(void)state;
+	serve(c, 8, true, &log);
+	welcome_with(b, c, false, 60000, FEATURE_FLOW | FEATURE_KEYS);
+	hear(b, c, FRAME_SERVE);
+	task_head_encode(&head, &(struct task_head){ .type = span_str("t.X"), .flow_key = span_str("replaced") });
+	struct msg msg = { .kind = FRAME_DELIVER, .deliver = { .entry = b->msg.serve.entries[0].id, .epoch = 1, .lease_ms = 1000,
+		.head = buf_span(&head), .items = items, .count = 2, .flow_keys = span_str("\001x\002yy") } };
+	say(b, &msg, 0, "12");
+	UNTIL(c, log.tasks == 2);
+	assert_string_equal(hlk_task_info(log.kept[0])->flow_key, "x");
+	assert_string_equal(hlk_task_info(log.kept[1])->flow_key, "yy");
+	assert_int_equal(hlk_pause_key(log.kept[0], 60000), HLK_OK);
+	msg.deliver.items = later;
+	say(b, &msg, 0, "34");
+	UNTIL(c, log.tasks == 3);
+	assert_int_equal(hlk_task_info(log.kept[2])->id, 4);
+	buf_free(&head);
+	hlk_close(c, 0);
+	broker_free(b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -115,6 +184,8 @@ int main(void)
 		cmocka_unit_test(test_settings_and_schedules_are_refused),
 		cmocka_unit_test(test_a_key_window_is_refused),
 		cmocka_unit_test(test_a_batch_with_keys_is_split_for_an_older_leader),
+		cmocka_unit_test(test_a_batch_with_flow_keys_is_split_for_an_older_leader),
+		cmocka_unit_test(test_a_delivery_with_flow_keys_pauses_only_the_key_of_its_task),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

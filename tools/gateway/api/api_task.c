@@ -263,7 +263,7 @@ static void on_confirmed(struct hlk *c, const struct hlk_confirmed *confirmed, v
 
 static void submit_send(struct visit *v, const struct hlk_payload *payload)
 {
-	struct hlk_head *head = submit_head(v, false, false);
+	struct hlk_head *head = head_apart(submit_head(v, false, false));
 	if (head && visit_began(v, hlk_submit_payload(v->hlk, head, payload, on_confirmed, v))) {
 		v->r->doubt = OUTCOME_UNKNOWN_TASK "; " SAFE_REPEAT;
 		v->withdraw = producer_withdraw;

@@ -39,6 +39,7 @@ type Submit struct {
 	Sizes         []uint32
 	CRC           uint32
 	Keys          []byte
+	FlowKeys      []byte
 }
 
 func (m *Submit) visit(c *codec) {
@@ -49,6 +50,7 @@ func (m *Submit) visit(c *codec) {
 	integers(c, 5, &m.Sizes, 4, required)
 	integer(c, 6, &m.CRC, 4, 0)
 	byteVector(c, 7, &m.Keys, optional)
+	byteVector(c, 8, &m.FlowKeys, optional)
 	integer(c, 3, &m.Confirm, 1, 0)
 }
 

@@ -200,6 +200,7 @@ type Deliver struct {
 	StartFirst bool
 	ExpiresMs  uint32
 	AwaitStart bool
+	FlowKeys   []byte
 }
 
 func (m *Deliver) visit(c *codec) {
@@ -213,6 +214,7 @@ func (m *Deliver) visit(c *codec) {
 	integers(c, 7, &m.Yields, 4, optional)
 	text(c, 9, &m.Principal, optional)
 	integer(c, 11, &m.ExpiresMs, 4, 0)
+	byteVector(c, 13, &m.FlowKeys, optional)
 	boolean(c, 8, &m.Once)
 	boolean(c, 10, &m.StartFirst)
 	boolean(c, 12, &m.AwaitStart)

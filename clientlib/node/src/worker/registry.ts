@@ -41,6 +41,17 @@ function deliveryOf(head: wire.EventHead, principal: string): Delivery {
 }
 
 /** @internal */
+/** The keys of a list that is empty, or has one for each of `count` tasks. */
+function splitKeys(list: Uint8Array, count: number): string[] {
+  const keys: string[] = [];
+  if (list.length === 0) return keys;
+  const bytes = Buffer.from(list.buffer, list.byteOffset, list.length);
+  let at = 0;
+  for (let size; (size = bytes[at]); at += 1 + size) keys.push(bytes.toString("utf8", at + 1, at + 1 + size));
+  if (at !== list.length || keys.length !== count) throw new Error("a delivery does not have one flow key for each task");
+  return keys;
+}
+
 export class Registry implements Part {
   readonly leases: Leases;
   readonly waits = new WaitGraph();
@@ -207,15 +218,18 @@ export class Registry implements Part {
     if (registration) registration.received += message.items.length;
     const shared = registration && registration !== creditor?.registrations[0];
     const worker = shared ? [creditor, ...this.#workers].find((one) => one?.definition.name === head.type && !one.closing) : creditor;
+    const flowKeys = splitKeys(message.flowKeys, message.items.length);
     let at = 0;
     message.items.forEach(({ task, attempt, size }, place) => {
+      const flowKey = flowKeys[place];
+      const own = flowKey ? { ...delivery, flowKey } : delivery;
       const ref = { task, attempt, epoch: message.epoch };
       const number = ++this.link.claims.last;
       const bytes = payload.subarray(at, (at += size));
       if (attempt === 0) throw new Error("a task has the attempt 0");
       if (worker && creditor && !creditor.closing) {
         if (creditor.room <= -CREDIT_MAX) throw new Error("far more tasks arrived than the worker has credit for");
-        worker.accept(new Job(this.leases, worker, creditor, ref, delivery, bytes, message.yields[place] ?? 0, number));
+        worker.accept(new Job(this.leases, worker, creditor, ref, own, bytes, message.yields[place] ?? 0, number));
       } else {
         this.leases.giveBack(ref, creditor && !creditor.closing ? FOREIGN_DELAY_MS : 0);
         if (creditor) creditor.freed++;

@@ -290,9 +290,9 @@ class Session(asyncio.Protocol):
         self.transport.close()
 
     def on_submit(self, m: Table) -> None:
-        for at, key in enumerate(unpack_keys(m["keys"])):
-            self.submit({"head": head_with_key(m["head"], key), "parts": [m["parts"][at]], "first_seq": m["first_seq"] + at})
-        if not m["keys"]:
+        for at, keys in enumerate(itertools.zip_longest(unpack_keys(m["keys"]), unpack_keys(m["flow_keys"]), fillvalue=b"")):
+            self.submit({"head": head_with_key(m["head"], *keys), "parts": [m["parts"][at]], "first_seq": m["first_seq"] + at})
+        if not m["keys"] and not m["flow_keys"]:
             self.submit(m)
 
     def submit(self, m: Table) -> None:

@@ -90,7 +90,8 @@ class Batch:
             payload, options = with_header(payload, self.service, options)
             options = self.options if self.options and options == self.options else options
         shared, key = split_key(options)
-        if shared is not self.options and not (key and shared == self.options):
+        shared, flow_key = split_key(shared, "flow_key")
+        if shared is not self.options and not ((key or flow_key) and shared == self.options):
             inherited = self.context.copy().run(inherit, self.link, shared)
             self.head, self.alone = task_head(self.service, 0, {**(Client.submit.__kwdefaults__ or {}), **inherited}, bool(key))
             self.timeout = self.client._time(options.get("timeout"))
@@ -101,7 +102,8 @@ class Batch:
         inline = link.welcome and type(payload) is bytes and self.client._blobs.is_small(payload)
         if link.over or not inline or options.get("order_key"):
             return self.submit_slowly(item, payload)
-        item.submission = Submission(self.head, payload, self.alone, item.confirmed, link.loop.time() + self.timeout, key=key)
+        item.submission = Submission(self.head, payload, self.alone, item.confirmed, link.loop.time() + self.timeout, key=key,
+                                     flow_key=flow_key)
         self.client._producer.offer(item.submission)
         self.unconfirmed.append(item.submission)
         self.timer = self.timer or link.loop.call_at(item.submission.until, self.expire)

@@ -20,6 +20,7 @@ from .._job import Context, Handler, Ref, carry_out, clip, is_async
 from .._net import _wire
 from .._net._link import PASSING, Part, log, refusal
 from .._net._wire import Table
+from .._producer._keys import split_delivery
 from .._tasks import FRAME_BYTES, FRAME_ITEMS
 from ..errors import Cancelled, Error, Internal, InvalidInput, Permanent, Timeout, error_of
 from ._entry import Entry as Entry
@@ -302,7 +303,13 @@ class Worker(Part):
     # ---- jobs
 
     def on_deliver(self, m: Table) -> None:
+        if m["flow_keys"]:
+            for part in split_delivery(m):
+                self.on_deliver(part)
+            return
         entry, head = self.entries.get(m["entry"]), head_of("TaskHead", m["head"])
+        if "flow_key" in m:
+            head = {**head, "flow_key": m["flow_key"]}
         if not entry or entry.leaving:
             for task, attempt, _ in m["items"]:
                 self.report((task, attempt, m["epoch"]), "Release")

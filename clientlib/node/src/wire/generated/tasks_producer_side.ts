@@ -38,6 +38,7 @@ export interface Submit {
   sizes: number[];
   crc: number;
   keys: Uint8Array;
+  flowKeys: Uint8Array;
 }
 export type SubmitInit = fb.Init<Submit, "head" | "sizes">;
 export const Submit = new fb.Table<Submit, SubmitInit>("Submit", [
@@ -49,6 +50,7 @@ export const Submit = new fb.Table<Submit, SubmitInit>("Submit", [
   fb.required("sizes", fb.vector(fb.u32)),
   fb.scalar("crc", fb.u32, 0),
   fb.optional("keys", fb.bytes),
+  fb.optional("flowKeys", fb.bytes),
 ]);
 
 export interface ConfirmRun {

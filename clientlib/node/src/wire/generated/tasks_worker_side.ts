@@ -207,6 +207,7 @@ export interface Deliver {
   startFirst: boolean;
   expiresMs: number;
   awaitStart: boolean;
+  flowKeys: Uint8Array;
 }
 export type DeliverInit = fb.Init<Deliver, "head" | "items">;
 export const Deliver = new fb.Table<Deliver, DeliverInit>("Deliver", [
@@ -223,6 +224,7 @@ export const Deliver = new fb.Table<Deliver, DeliverInit>("Deliver", [
   fb.scalar("startFirst", fb.bool, false),
   fb.scalar("expiresMs", fb.u32, 0),
   fb.scalar("awaitStart", fb.bool, false),
+  fb.optional("flowKeys", fb.bytes),
 ]);
 
 export interface Report {

@@ -1,0 +1,116 @@
+/* broker/work/join.c: see join.h. In the flow: deliver -> JOIN -> socket.
+ *
+ * 1. Tasks are chosen and leased as if each had its own frame. Only the encoding differs.
+ * 2. Only heads in the form of struct keyed_head are joined. Those are compared as bytes, without decoding. */
+#include "join.h"
+
+#include "wire/msg/submit_keys.h"
+
+enum { JOINED_BYTES_MAX = 32 << 10 }; /* of payloads. They are copied once more, which pays only while they are small */
+enum { RUN_TASKS_MAX = 16 };          /* more tasks of one key are worth a frame of their own */
+
+struct joined {
+	struct conn *conn;    /* NULL = no frame is held back */
+	struct msg_deliver m; /* without its texts and lists */
+	size_t key_at;        /* in `head` */
+	bool several;         /* frames were joined */
+	struct buf head, queue, principal, items, flow_keys, payload;
+	struct buf checked;   /* the bytes before the flow key that has_keyed_form was last asked about, */
+	bool keyed_form;      /* and its answer */
+};
+
+/* In a head from another encoder, other fields could lie in or behind the flow key, and differ between the tasks. */
+static bool has_keyed_form(struct joined *j, struct span head)
+{
+	const struct span before = span_sub(head, 0, j->key_at);
+	struct task_head fields;
+	char text[128];
+	if (span_eq(before, buf_span(&j->checked)))
+		return j->keyed_form;
+	j->checked.len = 0;
+	buf_append(&j->checked, before.data, before.len);
+	j->keyed_form = false;
+	if (task_head_decode(head, &fields, text) != ERR_OK)
+		return false;
+	struct keyed_head again = keyed_head_of(fields, false, true);
+	const struct span bytes = keyed_head_with_both(&again, span_of(NULL, 0), fields.flow_key);
+	j->keyed_form = span_eq(span_sub(bytes, 0, again.key_at), before);
+	buf_free(&again.bytes);
+	return j->keyed_form;
+}
+
+static bool can_follow(struct joined *j, const struct conn *c, const struct msg_deliver *m, size_t key_at, size_t bytes)
+{
+	const struct msg_deliver *first = &j->m;
+	return j->conn == c && m->entry == first->entry && m->lease_ms == first->lease_ms && m->start_first == first->start_first &&
+	       m->await_start == first->await_start && m->expires_ms == first->expires_ms && first->count + m->count <= DELIVER_TASKS_MAX &&
+	       j->payload.len + bytes <= JOINED_BYTES_MAX && span_eq(m->principal, buf_span(&j->principal)) && key_at == j->key_at &&
+	       memcmp(m->head.data, j->head.data, key_at) == 0 && (j->several || has_keyed_form(j, m->head));
+}
+
+static void begin(struct joined *j, struct conn *c, const struct msg_deliver *m, size_t key_at)
+{
+	j->conn = c;
+	j->m = (struct msg_deliver){ .entry = m->entry, .epoch = m->epoch, .lease_ms = m->lease_ms, .start_first = m->start_first,
+				     .await_start = m->await_start, .expires_ms = m->expires_ms };
+	j->key_at = key_at;
+	j->head.len = j->queue.len = j->principal.len = j->items.len = j->flow_keys.len = j->payload.len = 0;
+	buf_append(&j->head, m->head.data, m->head.len);
+	buf_append(&j->queue, m->queue.data, m->queue.len);
+	buf_append(&j->principal, m->principal.data, m->principal.len);
+}
+
+void join_deliver(struct shard *s, struct conn *c, const struct msg_deliver *m, struct span payload)
+{
+	const struct span key = codec_head_flow_key(m->head);
+	const size_t key_at = key.len > 0 ? (size_t)(key.data - m->head.data) - sizeof(uint32_t) : 0;
+	const bool is_last = key_at > 0 && m->head.len - key_at == align_up(sizeof(uint32_t) + key.len + 1, 8);
+	if (!is_last || key.len > LIMIT_KEY_BYTES || m->yield_count > 0 || m->count > RUN_TASKS_MAX || payload.len > JOINED_BYTES_MAX / 8) {
+		join_flush(s);
+		msg_encode_deliver(conn_out(c), m, &payload, 1);
+		return;
+	}
+	if (!s->work->joined)
+		s->work->joined = zalloc(sizeof *s->work->joined);
+	struct joined *j = s->work->joined;
+	const bool follows = can_follow(j, c, m, key_at, payload.len);
+	if (!follows) {
+		join_flush(s);
+		begin(j, c, m, key_at);
+	}
+	j->several = follows;
+	s->counters.deliver_frames_total -= follows; /* the caller counts one */
+	j->m.count += m->count;
+	buf_append(&j->items, m->items, m->count * sizeof *m->items);
+	buf_append(&j->payload, payload.data, payload.len);
+	for (uint32_t i = 0; i < m->count; i++)
+		submit_keys_add(&j->flow_keys, key);
+}
+
+void join_flush(struct shard *s)
+{
+	struct joined *j = s->work->joined;
+	if (!j || !j->conn)
+		return;
+	const struct span payload = buf_span(&j->payload);
+	j->m.head = buf_span(&j->head);
+	j->m.queue = buf_span(&j->queue);
+	j->m.principal = buf_span(&j->principal);
+	j->m.items = (const void *)j->items.data;
+	j->m.flow_keys = j->several ? buf_span(&j->flow_keys) : span_of(NULL, 0);
+	msg_encode_deliver(conn_out(j->conn), &j->m, &payload, 1);
+	if (s->config.memory_cap > 0)
+		conn_account(j->conn);
+	j->conn = NULL;
+}
+
+void join_free(struct shard *s)
+{
+	struct joined *j = s->work->joined;
+	if (!j)
+		return;
+	struct buf *const all[] = { &j->head, &j->queue, &j->principal, &j->items, &j->flow_keys, &j->payload, &j->checked };
+	for (size_t i = 0; i < COUNT_OF(all); i++)
+		buf_free(all[i]);
+	free(j);
+}
