@@ -92,23 +92,14 @@ static void add_id(struct summary *s, uint64_t task)
 	*nearest = (struct id_range){ MIN_OF(nearest->low, task), MAX_OF(nearest->high, task) };
 }
 
-/* True if the last row had the same head, queue and worker. Otherwise it remembers those of this row. */
-static bool repeats_last(struct open_chunk *c, const struct history_row *row)
+/* False if `last` has this text already. Otherwise it gets it. */
+static bool is_new(struct buf *last, struct span text)
 {
-	const struct span parts[] = { row->info.head, row->queue, row->info.worker };
-	struct reader r = { .rest = buf_span(&c->shared) };
-	bool same = row->info.head.len > 0;
-	for (size_t i = 0; same && i < COUNT_OF(parts); i++)
-		same = span_eq(read_bytes(&r, read_u64(&r)), parts[i]) && !r.failed;
-	if (same)
-		return true;
-	c->shared.len = 0;
-	for (size_t i = 0; i < COUNT_OF(parts); i++) {
-		uint64_t len = parts[i].len;
-		buf_append(&c->shared, &len, sizeof len);
-		buf_append(&c->shared, parts[i].data, parts[i].len);
-	}
-	return false;
+	if (span_eq(buf_span(last), text))
+		return false;
+	last->len = 0;
+	buf_append(last, text.data, text.len);
+	return true;
 }
 
 static void add_terms(struct open_chunk *c, uint64_t seed, struct history_row *row)
@@ -117,7 +108,11 @@ static void add_terms(struct open_chunk *c, uint64_t seed, struct history_row *r
 	filter_add(terms, TERM_BYTES, id_hash(seed, row->info.task));
 	for (uint32_t i = 0; i < row->info.attempt_count; i++)
 		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_WORKER, row->info.attempts[i].worker));
-	if (repeats_last(c, row))
+	if (is_new(&c->queue, row->queue))
+		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_QUEUE, row->queue));
+	if (is_new(&c->worker, row->info.worker))
+		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_WORKER, row->info.worker));
+	if (!is_new(&c->head, row->info.head) && row->info.head.len > 0)
 		return;
 	struct task_head head; /* two kilobytes, which are cleared where they are declared */
 	if (row_read_head(row, &head)) {
@@ -126,9 +121,8 @@ static void add_terms(struct open_chunk *c, uint64_t seed, struct history_row *r
 		for (uint32_t i = 0; i < head.header_count; i++)
 			filter_add(terms, TERM_BYTES, header_hash(seed, head.headers[i].name, head.headers[i].value));
 	}
-	filter_add(terms, TERM_BYTES, term_hash(seed, TERM_TYPE, row->info.type));
-	filter_add(terms, TERM_BYTES, term_hash(seed, TERM_QUEUE, row->queue));
-	filter_add(terms, TERM_BYTES, term_hash(seed, TERM_WORKER, row->info.worker));
+	if (is_new(&c->type, row->info.type))
+		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_TYPE, row->info.type));
 }
 
 void chunk_add(struct open_chunk *c, uint64_t seed, uint32_t offset, uint32_t size, struct history_row *row)
@@ -193,7 +187,10 @@ void chunk_free(struct open_chunk *c)
 {
 	free(c->summary);
 	c->summary = NULL;
-	buf_free(&c->shared);
+	buf_free(&c->head);
+	buf_free(&c->type);
+	buf_free(&c->queue);
+	buf_free(&c->worker);
 }
 
 void summaries_drop_filters(struct buf *summaries)

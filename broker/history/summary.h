@@ -25,7 +25,7 @@ static inline size_t summary_size(const struct summary *s) { return sizeof *s + 
 /* The summary of the chunk that is being filled. */
 struct open_chunk {
 	struct summary *summary; /* NULL = there is none */
-	struct buf shared;       /* head, queue and worker of the last row, whose terms the next row often repeats */
+	struct buf head, type, queue, worker; /* of the last row, whose terms the next row often repeats */
 };
 
 /* Adds the row that takes `size` bytes at `offset`. A NULL row stands for padding. */
