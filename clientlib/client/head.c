@@ -196,6 +196,7 @@ struct hlk_head *head_with_key(const struct hlk_head *head, struct span key)
 {
 	struct keyed_head keyed = keyed_head_new(buf_span(&head->bytes));
 	struct hlk_head *copy = head_with_bytes(head, keyed_head_with(&keyed, key));
+	copy->key = true;
 	buf_free(&keyed.bytes);
 	return copy;
 }

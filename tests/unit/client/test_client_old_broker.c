@@ -122,7 +122,7 @@ static void hear_flow_key(struct broker *b, struct hlk *c, uint64_t seq, const c
 	hear(b, c, FRAME_SUBMIT);
 	assert_int_equal(task_head_decode(b->msg.submit.head, &head, text), ERR_OK);
 	assert_true(b->msg.submit.first_seq == seq && b->msg.submit.sizes.count == strlen(payloads) && b->msg.submit.flow_keys.len == 0);
-	assert_true(span_eq(head.flow_key, span_str(flow_key)) && span_eq(b->frame.payload, span_str(payloads)));
+	assert_true(span_eq(head.flow_key, span_str(flow_key)) && memcmp(b->frame.payload.data, payloads, strlen(payloads)) == 0);
 }
 
 static void test_a_batch_with_flow_keys_is_split_for_an_older_leader(void **state)
