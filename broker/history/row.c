@@ -140,6 +140,23 @@ void row_put(struct buf *out, const struct history_row *row)
 	row_seal(out->data + start, out->len - start, row->info.task);
 }
 
+/* A CRC is linear: between rows that differ only in their ids, it changes by a value that depends only on the bits that flip. From one id
+ * to the next, those are given by the number of trailing zeros. So each change is computed once, and then reused. */
+static void seal_copy(uint8_t *row, size_t size, uint64_t task, uint32_t changes[64])
+{
+	struct row_frame frame, before;
+	uint32_t *change = &changes[__builtin_ctzll(task)];
+	memcpy(&before, row - size, sizeof before);
+	if (*change == 0) {
+		row_seal(row, size, task);
+		memcpy(&frame, row, sizeof frame);
+		*change = frame.crc ^ before.crc;
+		return;
+	}
+	frame = (struct row_frame){ .size = before.size, .crc = before.crc ^ *change, .task = task };
+	memcpy(row, &frame, sizeof frame);
+}
+
 uint32_t row_put_copies(struct buf *out, size_t size, size_t outcome_bytes, uint64_t task, const uint32_t *payload_sizes, uint32_t count)
 {
 	buf_reserve(out, size * count);
@@ -148,14 +165,17 @@ uint32_t row_put_copies(struct buf *out, size_t size, size_t outcome_bytes, uint
 	(void)read_bytes(&r, outcome_bytes);
 	(void)get_number(&r); /* the date of submission; the payload size is next */
 	const size_t size_at = size - r.rest.len;
-	(void)get_number(&r);
+	uint64_t last_size = get_number(&r);
 	const size_t size_end = size - r.rest.len;
-	uint32_t i = 0;
-	for (; i < count; i++, out->len += size) {
+	uint32_t i = 0, changes[64] = { 0 };
+	for (; i < count; last_size = payload_sizes[i++], out->len += size) {
 		uint8_t *copy = memcpy(out->data + out->len, first, size);
 		if (write_number(copy + size_at, payload_sizes[i]) != copy + size_end)
 			break;
-		row_seal(copy, size, task + 1 + i);
+		if (payload_sizes[i] == last_size)
+			seal_copy(copy, size, task + 1 + i, changes);
+		else
+			row_seal(copy, size, task + 1 + i);
 	}
 	return i;
 }

@@ -138,18 +138,13 @@ static bool hand_over_alike(struct tasks *t, uint64_t task)
 	return a->hooks.alike(a->hooks.ctx, task, a->last.addr, a->last.item);
 }
 
-void archive_finished(struct tasks *t, uint64_t task, const struct hot *h, uint32_t class, const struct settlement *s)
+/* Describes the task in full. With `facts`, later tasks that have the same ones need no description. */
+static __attribute__((noinline)) void hand_over_settled(struct tasks *t, uint64_t task, const struct hot *h, uint32_t class,
+							const struct settlement *s, const struct success_facts *facts)
 {
 	const struct rec_settle_item *item = &s->item;
 	struct archive *a = &t->archive;
-	struct success_facts facts;
 	struct task_view v;
-	if (!a->hooks.finished || a->muted || item->state == TASK_DEAD || s->keep_ms > 0 ||
-	    (item->state == TASK_DONE && !archive_wants_success(t, class, h)))
-		return;
-	const bool plain = a->hooks.alike && success_facts_of(t, h, class, s, &facts);
-	if (plain && a->last.task != 0 && memcmp(&facts, &a->last.facts, sizeof facts) == 0 && hand_over_alike(t, task))
-		return;
 	a->last.task = 0;
 	if (!tasks_show(t, task, &v))
 		return;
@@ -162,12 +157,24 @@ void archive_finished(struct tasks *t, uint64_t task, const struct hot *h, uint3
 	v.result_addr = item->size ? s->result_addr : 0;
 	if (item->state == TASK_DONE && v.started_ms == 0)
 		v.started_ms = item->ready_ms; /* only the leader has seen the start */
-	if (!hand_over(t, task, &v, retention_of(t, class, h), s) || !plain)
+	if (!hand_over(t, task, &v, retention_of(t, class, h), s) || !facts)
 		return;
-	a->last.facts = facts;
+	a->last.facts = *facts;
 	a->last.task = task;
 	a->last.addr = v.addr;
 	a->last.item = v.item;
+}
+
+void archive_finished(struct tasks *t, uint64_t task, const struct hot *h, uint32_t class, const struct settlement *s)
+{
+	const struct archive *a = &t->archive;
+	struct success_facts facts __attribute__((uninitialized));
+	if (!a->hooks.finished || a->muted || s->item.state == TASK_DEAD || s->keep_ms > 0 ||
+	    (s->item.state == TASK_DONE && !archive_wants_success(t, class, h)))
+		return;
+	const bool plain = a->hooks.alike && success_facts_of(t, h, class, s, &facts);
+	if (!plain || a->last.task == 0 || memcmp(&facts, &a->last.facts, sizeof facts) != 0 || !hand_over_alike(t, task))
+		hand_over_settled(t, task, h, class, s, plain ? &facts : NULL);
 }
 
 void archive_forgotten(struct tasks *t, const struct hot *h)

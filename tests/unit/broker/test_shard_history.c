@@ -44,10 +44,10 @@ static void a_success_keeps_its_head_worker_and_attempts_after_its_segment_is_go
 
 enum { RUN_TASKS = 700 };
 
-/* Sizes whose varints have one and two bytes, in stretches. */
+/* Sizes whose varints have one and two bytes, with stretches of equal sizes. */
 static uint32_t run_size(uint64_t task)
 {
-	return task % 100 < 60 ? (uint32_t)(task % 7) : 128 + (uint32_t)(task % 5);
+	return task % 100 < 60 ? (uint32_t)(task / 40 % 7) : 128 + (uint32_t)(task % 5);
 }
 
 /* Submits tasks in one frame, and completes them in one report. */
