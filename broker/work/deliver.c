@@ -432,14 +432,16 @@ static void see_record(struct shard *s, struct outlet *o, const struct submit_re
 static uint32_t measure(struct shard *s, const struct submit_record *r, const struct ready_run *run, uint32_t max,
 			uint64_t *bytes)
 {
+	const uint32_t *sizes = r->sizes + run->item, attempt = run->attempt; /* copies, which the stores below cannot change */
+	const uint64_t first_task = run->first_task;
+	struct deliver_item *items = s->work->items;
+	uint64_t sum = 0;
 	uint32_t count = 0;
-	for (*bytes = 0; count < max; count++) {
-		uint32_t size = r->sizes[run->item + count];
-		if (count > 0 && *bytes + size > DELIVER_BYTES_MAX)
-			break;
-		*bytes += size;
-		s->work->items[count] = (struct deliver_item){ run->first_task + count, run->attempt, size };
+	for (; count < max && (sum + sizes[count] <= DELIVER_BYTES_MAX || count == 0); count++) {
+		sum += sizes[count];
+		items[count] = (struct deliver_item){ first_task + count, attempt, sizes[count] };
 	}
+	*bytes = sum;
 	return count;
 }
 
