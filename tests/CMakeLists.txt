@@ -284,7 +284,8 @@ target_link_libraries(ledger_peer PRIVATE Threads::Threads ${CLIENT_TLS_LIBRARIE
 set(ledger Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/ledger/ledger.py ${PROJECT_BINARY_DIR})
 add_test(NAME ledger COMMAND ${ledger})
 add_test(NAME ledger_maintenance COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/ledger/maintenance.py ${PROJECT_BINARY_DIR})
-set_tests_properties(ledger ledger_maintenance PROPERTIES LABELS e2e TIMEOUT 600 PROCESSORS 2)
+add_test(NAME ledger_moving COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/ledger/moving.py ${PROJECT_BINARY_DIR})
+set_tests_properties(ledger ledger_maintenance ledger_moving PROPERTIES LABELS e2e TIMEOUT 600 PROCESSORS 2)
 add_test(NAME long_ledger CONFIGURATIONS Long COMMAND ${ledger} --seeds 40..87)
 set_tests_properties(long_ledger PROPERTIES LABELS long TIMEOUT 3600 PROCESSORS 2)
 # Long scenarios: `ctest -C Long -L long`, or `tools/check.sh long`. long_races is for the build with ThreadSanitizer, and only for it.

@@ -6,6 +6,7 @@
  *    A TaskPeek with a cursor gets a later part of the payload. In lists, long reasons end with an ellipsis at REASON_BYTES.
  * 2. A payload that has to be read from disk makes the request wait as a whole (ERR_AGAIN), a bounded number of times. */
 #include "admin.h"
+#include "broker/cells/cell.h"
 #include "broker/activity/activity.h"
 #include "broker/tasks/dedup/dedup.h"
 #include "broker/permit/own_task.h"
@@ -709,6 +710,8 @@ FORWARD(ask_queue_demand, admin_demand)
 FORWARD(ask_key_window, repeat_key_window)
 FORWARD(ask_fence, repeat_fence)
 FORWARD(ask_vnet, admin_vnet)
+FORWARD(ask_vnet_moves, admin_vnet_moves)
+FORWARD(ask_vnet_move, admin_vnet_move)
 FORWARD(ask_blob, admin_blob)
 
 static enum err ask_cluster(struct ask *a)
@@ -730,6 +733,8 @@ enum err admin_request(struct conn *c, const struct msg_request *m, uint32_t cor
 	struct ask a = { .c = c, .s = c->s, .m = &request, .correlation = correlation };
 	if (m->verb >= COUNT_OF(verbs) || !verbs[m->verb])
 		return fail(&a, ERR_UNSUPPORTED, "this broker does not support the request; it may be older than the client");
+	if (cell_refuses_request(c, &request, correlation))
+		return ERR_OK;
 	struct vnet_name room;
 	enum err e = admin_permit(c->session, &request, &room, a.text);
 	if (e == ERR_EXISTS) { /* allowed only because it changes nothing; a record could undo a change that is not applied yet */

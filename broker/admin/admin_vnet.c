@@ -5,6 +5,7 @@
  * 2. Only an administrator learns whether a hidden object exists. For other principals the answer depends on the rules alone. */
 #include "admin.h"
 #include "broker/permit/objects.h"
+#include "broker/state/cells.h"
 
 enum { NAMES_PER_REPLY = 1000 };
 
@@ -37,7 +38,7 @@ static struct span name_at(struct shard *s, uint64_t index)
 	return schedule.name;
 }
 
-/* A vnet can be listed more than once. */
+/* A vnet can be listed more than once. Those of other cells are left out. */
 static void list(struct conn *c, uint64_t cursor, uint32_t correlation)
 {
 	struct span vnets[NAMES_PER_REPLY];
@@ -45,7 +46,8 @@ static void list(struct conn *c, uint64_t cursor, uint32_t correlation)
 	uint32_t count = 0;
 	for (; at < total && count < NAMES_PER_REPLY; at++) {
 		struct span name = name_at(c->s, at);
-		if (name.len > 0 && (count == 0 || !span_eq(vnets[count - 1], vnet_of(name))))
+		if (name.len > 0 && (count == 0 || !span_eq(vnets[count - 1], vnet_of(name))) &&
+		    cells_service(c->s->state.cells, vnet_of(name), NULL) != SERVICE_NONE)
 			vnets[count++] = vnet_of(name);
 	}
 	struct stat_item *items = zalloc(sizeof *items * MAX_OF(count, 1u));

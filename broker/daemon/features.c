@@ -2,9 +2,10 @@
 #include "broker/session/feature.h"
 
 extern const struct feature blocks_feature, work_feature, blobs_feature, admin_feature, events_feature, calls_feature, directory_feature;
-extern const struct feature first_admin_feature, permit_feature, activity_feature, history_feature, move_feature;
+extern const struct feature first_admin_feature, permit_feature, activity_feature, history_feature, move_feature, cell_feature;
 
 static const struct feature *const features[] = {
+	&cell_feature,      /* namespaces that are paused, or belong to another cell */
 	&blocks_feature,    /* who is kept out of work */
 	&work_feature,      /* tasks to workers, results to those who wait */
 	&blobs_feature,     /* payloads that are too big for a frame */

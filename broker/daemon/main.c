@@ -131,7 +131,7 @@ static int run_offline(const struct args *args)
 		(void)fprintf(stderr, "hillockd: using %s: %s\n", io->backend.name, io->backend.reason);
 	(void)host_stamp_read(args->dir); /* a backup must still count as one when it has the file "lock" */
 	const struct tasks_config tasks = tasks_config_of(&args->config);
-	enum err e = recovers ? offline_recover(io, &tasks, args->blobs, args->accept_loss, stdout) :
+	enum err e = recovers ? offline_recover(io, &tasks, &args->config, args->blobs, args->accept_loss, stdout) :
 		     strcmp(args->command, "fsck") == 0 ? offline_fsck(io, &tasks, args->blobs, stdout) : offline_dump(io, stdout);
 	io->v->free(io);
 	return e == ERR_OK ? EXIT_GOOD : EXIT_DATA;

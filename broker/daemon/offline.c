@@ -60,7 +60,8 @@ static void say_last(const struct log_check *check, FILE *out)
 		      (unsigned long long)check->last.index, (unsigned long long)check->last.time_ms);
 }
 
-enum err offline_recover(struct io *io, const struct tasks_config *config, bool read_blobs, bool accept_loss, FILE *out)
+enum err offline_recover(struct io *io, const struct tasks_config *config, const struct config *settings, bool read_blobs, bool accept_loss,
+			 FILE *out)
 {
 	struct rehearsal x = { .out = out };
 	struct log_check check;
@@ -68,10 +69,17 @@ enum err offline_recover(struct io *io, const struct tasks_config *config, bool 
 	state_open(&x.state, config);
 	enum err e = rehearse(&x, io, &check);
 	enum err blobs = check.replayed ? offline_blobs(io, tasks_blobs(x.state.tasks), read_blobs, out) : ERR_OK;
+	struct log_origin origin;
+	enum err copy = check.replayed && settings && log_origin(io, &origin, text) == ERR_OK
+				? offline_prepare_copy(&(struct copy_plan){ io, settings, &x.state, origin.store, accept_loss }, text) : ERR_OK;
 	state_free(&x.state);
 	if (!check.replayed)
 		return e == ERR_OK ? ERR_NOT_FOUND : e;
 	say_last(&check, out);
+	if (copy != ERR_OK) {
+		(void)fprintf(out, "%s: %s\n", err_name(copy), text);
+		return copy;
+	}
 	if (blobs != ERR_OK && !accept_loss) {
 		(void)fputs("DAMAGED: this directory lacks the blobs listed above, and was not recovered. Blob files are the same on all nodes: copy "
 			    "them from the other nodes' directories to the same paths here, and run recover again. If no node has them, add "
@@ -158,6 +166,7 @@ static const char *kind_name(uint16_t kind)
 	case REC_TYPE_INDEX: return "type_index";
 	case REC_ERASE: return "erase";
 	case REC_STEP: return "step";
+	case REC_CELL: return "cell";
 	}
 	return "unknown";
 }

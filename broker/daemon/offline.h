@@ -3,6 +3,9 @@
 
 #include "broker/tasks/tasks.h"
 
+struct config;
+struct state;
+
 /* Checks every file of the directory, and the state that a start would make of them; changes nothing. Findings and a summary go to `out` in
  * plain words. ERR_OK = clean, or only a torn end that was never confirmed. read_blobs: their bytes, too, not only their sizes. */
 enum err offline_fsck(struct io *io, const struct tasks_config *config, bool read_blobs, FILE *out) MUST_CHECK;
@@ -14,4 +17,8 @@ enum err offline_dump(struct io *io, FILE *out) MUST_CHECK;
 
 /* Takes the directory out of its cluster, and says where its log ends. If it lacks blobs, they are named, and without accept_loss
  * the result is ERR_DAMAGED and nothing is changed. */
-enum err offline_recover(struct io *io, const struct tasks_config *config, bool read_blobs, bool accept_loss, FILE *out) MUST_CHECK;
+enum err offline_recover(struct io *io, const struct tasks_config *config, const struct config *settings, bool read_blobs, bool accept_loss,
+			 FILE *out) MUST_CHECK;
+/* Its part for a directory from `hillock restore --only`. It does nothing in any other. `state` is that of the directory. */
+struct copy_plan { struct io *io; const struct config *config; struct state *state; uint64_t store; bool accept_loss; };
+enum err offline_prepare_copy(const struct copy_plan *plan, char text[256]) MUST_CHECK;

@@ -6,6 +6,7 @@
  *  3. Apply takes a letter only if it is dead, in that queue, and died before the redrive began: whatever happened to it meanwhile. */
 #include "redrive.h"
 
+#include "broker/tasks/edit/freeze.h"
 #include "broker/state/portion.h"
 #include "broker/state/vnet.h"
 #include "broker/tasks/loss.h"
@@ -277,7 +278,9 @@ void redrives_run(struct redrives *r, struct tasks *t, struct log *log, uint64_t
 	uint32_t looks = 0;
 	for (uint32_t i = 0; i < r->count; i++) {
 		struct redrive *x = &r->all[i];
-		if (x->f.state == REDRIVE_RUNNING && !x->proposed && x->next_ms <= now_ms && looks < REDRIVE_LOOKS_MAX &&
+		if (x->next_ms <= now_ms && tasks_is_frozen(t, x->f.queue))
+			x->next_ms = now_ms + SUSPENDED_RETRY_MS;
+		else if (x->f.state == REDRIVE_RUNNING && !x->proposed && x->next_ms <= now_ms && looks < REDRIVE_LOOKS_MAX &&
 		    log_append_room(log) > sizeof(struct rec_redrives) + REDRIVE_STEP_MAX * sizeof(uint64_t) + 4096)
 			step(r, x, t, log, now_ms, &looks);
 		else if (x->next_ms <= now_ms)

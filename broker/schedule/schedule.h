@@ -34,6 +34,8 @@ enum err schedules_propose(struct schedules *s, struct log *log, struct span nam
  * and schedules_run does not ask it. */
 struct schedule_guard { void *ctx; bool (*may_fire)(void *ctx, const struct schedule_info *info); };
 void schedules_set_guard(struct schedules *s, const struct schedule_guard *guard);
+/* Schedules for whose name `holds` is true do not fire. Call it again whenever its answers may have changed. */
+void schedules_hold(struct schedules *s, bool (*holds)(void *ctx, struct span name), void *ctx);
 /* Gives one another spec. Its pause stays, and its next time where the spec leaves that; its counts begin anew. Readers see the one
  * before or the one after: the records are one write. ERR_AGAIN: another change of it is on its way; errors as above.
  * A spec that differs only in its principal changes nothing, unless `take_over` is set. */

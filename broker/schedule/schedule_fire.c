@@ -36,7 +36,8 @@ void schedule_forget(struct schedules *s, struct schedule *x)
 
 void schedule_settle(struct schedules *s, struct schedule *x)
 {
-	if (x->info.paused || x->proposed || x->changes > 0 || x->info.next_ms == NEVER) {
+	if (x->info.paused || x->proposed || x->changes > 0 || x->info.next_ms == NEVER ||
+	    (s->hold.holds && s->hold.holds(s->hold.ctx, span_str(x->name)))) {
 		schedule_forget(s, x);
 		return;
 	}
@@ -49,6 +50,14 @@ void schedule_settle(struct schedules *s, struct schedule *x)
 		x->due_place = ++s->due_count;
 	}
 	heap_sift(&by_due_time, s->due, s->due_count, x->due_place - 1, &x);
+}
+
+void schedules_hold(struct schedules *s, bool (*holds)(void *ctx, struct span name), void *ctx)
+{
+	s->hold.holds = holds;
+	s->hold.ctx = ctx;
+	for (uint32_t i = 0; i < s->count; i++)
+		schedule_settle(s, s->all[i]);
 }
 
 /* ---- times ---- */

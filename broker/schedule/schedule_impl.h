@@ -45,6 +45,7 @@ struct schedules {
 	struct schedule **due;    /* (v) a heap */
 	uint32_t due_count, due_cap;
 	struct schedule_guard guard; /* (v) */
+	struct { bool (*holds)(void *ctx, struct span name); void *ctx; } hold; /* (v) */
 };
 
 #define SHOWN(s) (int)MIN_OF((s).len, 150u), (s).len ? (const char *)(s).data : ""

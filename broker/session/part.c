@@ -10,6 +10,7 @@
 #include "broker/state/access.h"
 #include "broker/state/blob_index.h"
 #include "broker/state/blocks.h"
+#include "broker/state/cells.h"
 #include "broker/state/types.h"
 #include "broker/tasks/dedup/dedup.h"
 #include "broker/tasks/finished/finished.h"
@@ -143,6 +144,14 @@ static enum err journals_get(struct state *x, struct span section, char text[256
 	return steps_get(x->tasks, section, text);
 }
 
+static bool cells_there(const struct state *x) { return cells_are_stored(x->cells); }
+static void cells_put(const struct state *x, struct buf *out) { cells_checkpoint(x->cells, out); }
+static enum err cells_get(struct state *x, struct span section, char text[256])
+{
+	x->format = MAX_OF(x->format, (uint32_t)FORMAT_CELLS);
+	return cells_restore(x->cells, section, text);
+}
+
 static bool losses_there(const struct state *x) { return tasks_losses(x->tasks)->time_ms != 0; }
 static void losses_section(const struct state *x, struct buf *out) { losses_put(x->tasks, out); }
 static enum err losses_read(struct state *x, struct span section, char text[256]) { return losses_get(x->tasks, section, text); }
@@ -191,6 +200,7 @@ static const struct part parts[] = {
 	{ 9, "access", NULL, access_put, access_get },
 	{ 19, "pace", pace_there, pace_put, pace_get },
 	{ 29, "erased tasks", erased_there, erased_put, erased_get },
+	{ 28, "cells", cells_there, cells_put, cells_get },
 	{ 17, "losses", losses_there, losses_section, losses_read },
 	{ 21, "identities", identities_there, identities_put, identities_get },
 	{ 22, "owners of topics", owners_there, owners_put, owners_get },
@@ -207,6 +217,7 @@ void state_open(struct state *x, const struct tasks_config *config)
 	x->redrives = redrives_new();
 	x->blocks = blocks_new();
 	x->identities = identities_new();
+	x->cells = cells_new();
 	x->type_index = type_index_new(x->tasks, x->types, x->access, config->seed);
 	x->format = LOG_FORMAT;
 }
@@ -220,6 +231,7 @@ void state_free(struct state *x)
 	redrives_free(x->redrives);
 	blocks_free(x->blocks);
 	identities_free(x->identities);
+	cells_free(x->cells);
 	type_index_free(x->type_index);
 }
 
@@ -239,6 +251,10 @@ void parts_apply(struct state *x, const struct log_entry *entry, const struct lo
 	    (record->kind <= REC_SUBMIT && record->body.data[0] >= REC_SUBMIT_FLOW)) { /* the others need at most format 2 */
 		uint32_t needed = record_format(NULL, record);
 		x->format = MAX_OF(x->format, needed);
+	}
+	if (record->kind == REC_CELL) {
+		cells_apply(x->cells, record, out);
+		return;
 	}
 	if (record->kind == REC_TYPE_INDEX) {
 		*out = (struct applied){ .origin = APPLIED_INTERNAL };
@@ -439,6 +455,7 @@ static void on_rewound(void *ctx, uint64_t position)
 	struct state *x = ctx;
 	tasks_rewound(x->tasks, position);
 	redrives_rewound(x->redrives, position);
+	cells_rewound(x->cells);
 }
 
 static enum err on_load_segment(void *ctx, uint32_t segment, struct span index, char text[256])

@@ -19,6 +19,7 @@ struct state {
 	struct blocks *blocks;
 	struct identities *identities;
 	struct type_index *type_index;
+	struct cells *cells;
 	uint32_t format; /* of a store, that the records applied so far need; at least LOG_FORMAT. It never goes down */
 };
 

@@ -10,11 +10,12 @@
 #include "sysevent.h"
 #include "quota.h"
 
+#include "broker/state/cells.h"
 #include "broker/tasks/topics.h"
 #include "broker/typeindex/type_index.h"
 #include "wire/base/sha256.h"
 
-enum { OUTAGE_LOOK_MS = 5000 };
+enum { OUTAGE_LOOK_MS = 5000, EVICTED_RETRY_MS = 200 };
 
 /* ---- names ---- */
 
@@ -249,7 +250,8 @@ static bool reaches_queue(const struct session *session, enum access_verb verb, 
 		return session->who.kind != WHO_PRINCIPAL;
 	if (span_eq(vnet, span_str(session->vnet)))
 		return (session->always >> verb & 1) != 0 || ask(session, verb, name, vnet, true, NULL);
-	return session->who.kind == WHO_PRINCIPAL && ask(session, verb, name, vnet, false, NULL);
+	return session->who.kind == WHO_PRINCIPAL && !cells_refuse(session->shard->state.cells, vnet, NULL) &&
+	       ask(session, verb, name, vnet, false, NULL);
 }
 
 bool permit_queue(const struct session *session, enum access_verb verb, uint64_t task, uint32_t queue)
@@ -280,7 +282,7 @@ bool permit_finished_task(const struct session *session, enum access_verb verb, 
 			return false;
 	} else if (own && (session->always >> verb & 1) != 0) {
 		return true;
-	} else if (!(own || principal) || !ask(session, verb, name, vnet, own, NULL)) {
+	} else if (!(own || principal) || (!own && cells_refuse(s->state.cells, vnet, NULL)) || !ask(session, verb, name, vnet, own, NULL)) {
 		return false;
 	}
 	return !principal || !judge_type_denied(&(struct question){ s, &session->who, verb, vnet, own }, name, type);
@@ -300,9 +302,12 @@ enum err permit_task(const struct session *session, enum access_verb verb, uint6
 		return ERR_NOT_FOUND;
 	if (permit_queue(session, verb, task, view.queue))
 		return ERR_OK;
+	struct span queue = tasks_queue_name(s->tasks, view.queue);
+	if (session->who.kind == WHO_PRINCIPAL && !session->who.guest && queue.len > 0 &&
+	    ask(session, ACCESS_SEE, vnet_short(queue), vnet_of(queue), false, NULL) && cells_refuse(s->state.cells, vnet_of(queue), text))
+		return ERR_UNAVAILABLE;
 	if (verb == ACCESS_SEE || !permit_queue(session, ACCESS_SEE, task, view.queue))
 		return ERR_NOT_FOUND;
-	struct span queue = tasks_queue_name(s->tasks, view.queue);
 	bool by_type = reaches_queue(session, verb, task, view.queue);
 	const struct task_type *type = by_type ? type_index_find(s->state.type_index, task) : NULL;
 	struct span target = type ? type->resolved : vnet_short(queue);
@@ -377,6 +382,22 @@ void permit_end(struct session *session, const char *why)
 	session_end(s, session);
 	if (c)
 		conn_close(c);
+}
+
+void permit_evict(struct session *session, const char *why)
+{
+	struct shard *s = session->shard;
+	struct conn *c = session->conn;
+	session->evicted = true;
+	if (!c)
+		return;
+	confirm_encode(c);
+	FEATURES_CALL(s, flush, c);
+	s->answer.kind = FRAME_GOODBYE;
+	s->answer.goodbye = (struct msg_goodbye){ .code = ERR_UNAVAILABLE, .text = span_str(why), .retry_after_ms = EVICTED_RETRY_MS };
+	msg_encode(conn_out(c), &s->answer, 0, NULL, 0);
+	session_lost(session, "%s", why);
+	conn_close(c);
 }
 
 /* True if the session has leases to keep, and its principal could log in with other credentials. */

@@ -66,6 +66,8 @@ void permit_end(struct session *session, const char *why);
 /* The session's token or certificate is no longer valid, so its connection is closed. If it has leases and its principal is enabled, it
  * keeps its grace period, in which that principal can resume it with other credentials. Otherwise it ends, and the result is false. */
 bool permit_credentials_ended(struct session *session, const char *why);
+/* Its namespace is not served here. Its connection is closed with a retryable error, and the session stays in its grace period. */
+void permit_evict(struct session *session, const char *why);
 /* A HELLO that names this session was refused. If the session is waiting for new credentials, its client has none, and it ends. */
 void permit_resume_refused(struct session *session);
 /* A record of principals, tokens or rules was applied: told to operators, and looked at in this turn. */

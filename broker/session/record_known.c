@@ -9,6 +9,7 @@
 
 #include "broker/state/access.h"
 #include "broker/state/blob_index.h"
+#include "broker/state/cells.h"
 #include "broker/schedule/schedule.h"
 #include "broker/records/topics_record.h"
 
@@ -52,6 +53,7 @@ static const struct kind kinds[] = {
 	{ REC_FLOW_LEVELS, 1, 0, 0, false, { 3 } },
 	{ REC_ERASE, 1, 0, 0, false, { 3 } },
 	{ REC_STEP, 1, 1, 4, false, { 4 } },
+	{ REC_CELL, 1, 1, CELL_OP_MARK, false, { 4 } },
 };
 
 static const struct kind *kind_of(uint16_t kind)

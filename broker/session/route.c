@@ -7,6 +7,7 @@
  * 3. Refusals name the field; items that are refused alone are answered alone, the rest of the frame goes on. */
 #include "feature.h"
 #include "permit.h"
+#include "broker/state/cells.h"
 #include "wire/msg/node.h"
 
 enum err request_refuse(const struct request *r, enum err code, const char *text)
@@ -127,6 +128,17 @@ static bool waits_for_types(struct conn *c, uint16_t kind)
 	return true;
 }
 
+/* A visitor's requests are checked by their verb. */
+static bool evicts_visitor(struct conn *c, uint16_t kind)
+{
+	char why[CELL_TEXT];
+	if (kind == FRAME_REQUEST || kind == FRAME_PING || kind == FRAME_PONG || kind == FRAME_GOODBYE || kind == FRAME_MOVE ||
+	    !cells_refuse(c->s->state.cells, span_str(c->session->vnet), why))
+		return false;
+	permit_evict(c->session, why);
+	return true;
+}
+
 enum err route_frame(struct conn *c, const struct frame *frame, char text[128])
 {
 	struct shard *s = c->s;
@@ -149,6 +161,8 @@ enum err route_frame(struct conn *c, const struct frame *frame, char text[128])
 		e = msg_decode(frame, &s->msg, text);
 	if (e == ERR_OK && s->config.cluster && !admit_first)
 		e = s->config.cluster->admit(&r);
+	if (e == ERR_OK && c->session && c->session->visitor && evicts_visitor(c, (uint16_t)frame->kind))
+		return ERR_OK;
 	if (e == ERR_OK && c->session && waits_for_types(c, (uint16_t)frame->kind))
 		return ERR_AGAIN;
 	if (e == ERR_OK)

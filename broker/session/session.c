@@ -12,6 +12,8 @@
 
 #include <stdarg.h>
 
+#include "broker/state/cells.h"
+
 static const char vnet_default[] = "default"; /* most sessions are in it: theirs is not copied */
 
 static const struct errands errands_none;
@@ -347,6 +349,19 @@ static enum err admit_anonymous(const struct conn *c, const struct msg_hello *m,
 	return s->idle ? ERR_UNAVAILABLE : ERR_PERMISSION;
 }
 
+/* May the client connect although its namespace is not served? An administrator must be able to manage a cell that does not own its
+ * default namespace. A client that was disconnected by a pause keeps trying until it reaches the owner. */
+static bool may_visit(struct shard *s, const struct msg_hello *m, const struct who *who, struct span vnet, const struct session *session)
+{
+	struct verdict verdict;
+	if (m->features & FEATURE_THIS_NODE)
+		return true;
+	if (m->vnet.len > 0 || (session ? session->evicted : m->resume && cells_service(s->state.cells, vnet, NULL) == SERVICE_PAUSED))
+		return false;
+	(void)judge_name(&(struct question){ s, who, ACCESS_ADMIN, vnet, true }, span_str("*"), &verdict);
+	return verdict.allowed;
+}
+
 enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t correlation, char text[128])
 {
 	struct shard *s = c->s;
@@ -376,6 +391,11 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 		(void)snprintf(text, 128, "the credentials are not valid for the session that is being resumed");
 		return ERR_PERMISSION;
 	}
+	vnet = session ? span_str(session->vnet) : vnet;
+	const bool visitor = cells_refuse(s->state.cells, vnet, text);
+	if (visitor && !may_visit(s, m, &who, vnet, session))
+		return ERR_UNAVAILABLE;
+	text[0] = 0;
 	bool resumed = session != NULL, forwarded = m->peer.len > 0;
 	struct tenant *tenant = session ? session->tenant : tenant_get(s, tenant_key(s, &who, vnet));
 	if (!session && (tenant_room(tenant, STOCK_SESSIONS, s->config.sessions_max) == 0 ||
@@ -414,6 +434,7 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 	session->who = who;
 	session->features = m->features;
 	session->confined = m->vnet.len > 0;
+	session->visitor = visitor;
 	session->draining = session->draining || m->features & FEATURE_DRAINED;
 	usage_join(session);
 	permit_begin(session);

@@ -254,6 +254,8 @@ struct session {
 	bool moving : 1;   /* its client is about to connect to another node, and calls wait for it until move.until_ms */
 	bool confined : 1; /* its client has named the namespace, which then limits its searches and changes */
 	bool resumes : 1;  /* its client asked to resume a session when this one began */
+	bool visitor : 1;  /* its namespace is not served here, so it may only administer the broker as a whole */
+	bool evicted : 1;  /* it has been disconnected for that reason, and cannot resume until the namespace is served */
 	bool goodbye : 1;  /* it ends because its client said so */
 };
 
@@ -449,6 +451,7 @@ struct shard {
 	struct blob_desk *blobs;  /* NULL = there are no blobs */
 	struct permit_cache *permit_cache; /* broker/permit/cache.h */
 	struct upkeep *upkeep;
+	struct cell_work *cell;
 	struct task_searches *searches; /* broker/admin/task_search.h; NULL until the first */
 };
 

@@ -12,6 +12,7 @@
 #include "broker/tasks/edit/edit.h"
 #include "broker/state/blob_index.h"
 #include "broker/state/blocks.h"
+#include "broker/state/cells.h"
 #include "broker/tasks/finished/finished.h"
 #include "broker/tasks/loss.h"
 #include "broker/tasks/topics.h"
@@ -288,6 +289,24 @@ static enum err open_log(struct shard *s, char text[256])
 	return res == 0 ? ERR_OK : res == -ENOSPC || res == -EDQUOT ? ERR_DISK_FULL : ERR_IO;
 }
 
+/* A directory from `hillock restore --only` must never serve as the store that it was copied from. */
+static enum err open_cell(struct shard *s, char text[256])
+{
+	struct cells *cells = s->state.cells;
+	cells->name = s->config.cell ? s->config.cell : "";
+	cells->owners = s->config.cell_owners;
+	enum err e = copy_file_read(s->io, &cells->file, text);
+	if (e == ERR_NOT_FOUND)
+		return open_log(s, text);
+	if (e == ERR_OK && cells->file.ready)
+		e = open_log(s, text);
+	if (e != ERR_OK || (cells->file.ready && cells->copy == cells->file.id))
+		return e;
+	(void)snprintf(text, 256, "this directory was restored for namespace \"%s\" only; %s", cells->file.vnet,
+		       cells->file.ready ? "its log is not that of the backup" : "run hillockd recover on it first");
+	return ERR_FOREIGN;
+}
+
 static bool may_write(void *ctx, uint32_t format)
 {
 	return shard_may_write(ctx, format);
@@ -484,7 +503,8 @@ static void propose_secret(struct shard *s)
 
 enum err shard_lead(struct shard *s, char text[256])
 {
-	enum err e = s->config.blobs_open ? s->config.blobs_open(s->config.ctx, log_store(s->log), &s->config.blobs, text) : ERR_OK;
+	const uint64_t blob_store = log_store(s->log) ^ s->state.cells->copy; /* each cell has its own keys in S3 */
+	enum err e = s->config.blobs_open ? s->config.blobs_open(s->config.ctx, blob_store, &s->config.blobs, text) : ERR_OK;
 	if (e != ERR_OK)
 		return e;
 	struct log_stats stats;
@@ -524,7 +544,7 @@ enum err shard_open_with(const struct shard_config *config, const struct feature
 	route_open(s);
 	FEATURES_CALL(s, open, s);
 	open_tasks(s);
-	enum err e = open_log(s, text);
+	enum err e = open_cell(s, text);
 	s->live = e == ERR_OK;
 	if (e == ERR_OK && config->tls)
 		shard_set_tls(s, config->tls);

@@ -25,6 +25,7 @@ enum { SHARD_RELOAD_TEXT = 400 }; /* what a client shows of an answer */
 struct shard_config {
 	struct io *io;
 	const char *node;             /* name in WELCOME and in the identity file of a new store ("hillock") */
+	const char *cell, *cell_owners; /* the settings of these names; NULL = empty */
 	const char *broker;           /* what WELCOME says we are ("hillockd VERSION") */
 	const char *const *listen;    /* urls, see io.h; those for HTTP are left to the owner */
 	uint32_t listen_count;

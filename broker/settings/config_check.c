@@ -6,6 +6,7 @@
 #include "broker/oidc/spec.h"
 #include "broker/session/defaults.h"
 #include "broker/session/feature.h"
+#include "broker/state/cells.h"
 #include "config_override.h"
 #include "storage/io/io.h"
 #include "wire/base/beacon.h"
@@ -232,6 +233,11 @@ enum err config_check(struct config *c, char text[CONFIG_TEXT])
 		return relation(c, "node", "must be at most 255 bytes long", text);
 	if (!node_ok(c->node))
 		return relation(c, "node", "must not start with a space or contain a control character", text);
+	char why[256];
+	if (c->cell[0] && !cell_name_ok("cell", span_str(c->cell), why))
+		return relation(c, "cell", why, text);
+	if (!cell_owners_ok(c->cell, c->cell_owners, why))
+		return relation(c, "cell_owners", why, text);
 	enum err e = check_tls(c, text);
 	if (e == ERR_OK && c->announce_open[0])
 		e = apply_announce_open(c, text);

@@ -18,6 +18,7 @@ struct shard_config shard_config_of(const struct config *c)
 		.patience_ms = 3 * (uint32_t)c->heartbeat_ms,
 		.lease_ms = (uint32_t)MIN_OF(c->queue_lease_ms, UINT32_MAX),
 		.frame_payload_max = (uint32_t)c->frame_payload_max_bytes,
+		.cell = c->cell, .cell_owners = c->cell_owners,
 		.admin_token = c->admin_token[0] ? c->admin_token : NULL,
 		.tasks = {
 			.memory_budget = c->container.memory_bytes || c->size_auto ? config_memory_budget(c) : 0,

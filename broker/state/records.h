@@ -9,7 +9,7 @@ enum record_kind { REC_QUEUE = 1, REC_SUBMIT = 2, REC_SETTLE = 3, REC_REDRIVE = 
 		   REC_GROUP = 20, REC_SECRET = 24, REC_ACCESS = 25, REC_REDRIVES = 30, REC_BLOCK = 40, REC_BLOB = 50, REC_SETTINGS = 60,
 		   REC_TAKEN = 64, REC_CLOCK = 65, REC_KEEP = 67, REC_PRODUCER = 68, REC_IDENTITY = 69,
 		   REC_TYPE_INDEX = 70, REC_FLOW_EXCEPTION = 71, REC_FLOW_LEVELS = 72, REC_KEYS = 73, REC_ERASE = 77,
-		   REC_STEP = 78 };
+		   REC_STEP = 78, REC_CELL = 85 };
 
 enum { APPLIED_RUNS_MAX = 64 };
 /* Of a struct confirm_run. DIFFERS: accepted before, by its idempotency key, with another payload. The wire says that beside the run. */

@@ -508,7 +508,7 @@ bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t
 	struct queue *q = queue_at(t, queue);
 	ENSURE(t->begun);
 	t->peeked.count = 0;
-	if (!q || q->paused)
+	if (!q || q->paused || q->freeze)
 		return false;
 	if (q->flow)
 		return out->flow = flow_peek(t, q, slots, words, most, out);

@@ -13,6 +13,7 @@
  *  3. Among the tasks of a holder those whose note is right come first: who looks for the others begins at the end. */
 #include "lease.h"
 
+#include "edit/freeze.h"
 #include "flow/hooks.h"
 #include "life.h"
 #include "start/start.h"
@@ -111,9 +112,14 @@ void lease_give_back(struct tasks *t, struct hot *h, uint64_t now_ms)
 	view_enter(t, h, now_ms, true);
 }
 
+static bool hands_over(const struct tasks *t, const struct hot *h)
+{
+	return t->leases.hands_over || tasks_is_frozen(t, class_queue(h->class));
+}
+
 static bool lasts(const struct tasks *t, struct hot *h, uint64_t now_ms)
 {
-	if (h->settling || t->leases.hands_over)
+	if (h->settling || hands_over(t, h))
 		return !h->settling;
 	if (h->state != TASK_STARTED)
 		return false;
@@ -135,7 +141,7 @@ static bool holder_look(struct tasks *t, struct holder *holder, uint64_t now_ms,
 			continue;
 		}
 		struct rec_lease_note note = note_of(h, h->life && h->life->never ? LEASE_ONCE : LEASE_SOFT);
-		if (t->leases.hands_over)
+		if (hands_over(t, h))
 			add_hints(t, h, &note);
 		buf_append(&t->scratch_items, &note, sizeof note);
 		end++;
@@ -222,6 +228,13 @@ void tasks_hand_over(struct tasks *t, struct log *log, uint64_t now_ms)
 	do
 		leases_look(t, log, now_ms, UINT32_MAX);
 	while (t->scratch_items.len == NOTES_MAX * sizeof(struct rec_lease_note));
+}
+
+bool tasks_note_frozen(struct tasks *t, struct log *log, uint64_t now_ms)
+{
+	const uint32_t room = notes_room(log);
+	leases_look(t, log, now_ms, UINT32_MAX);
+	return t->scratch_items.len < room * sizeof(struct rec_lease_note);
 }
 
 /* ---- tasks that are handed out once ---- */
@@ -429,12 +442,34 @@ static void limbo_over(struct tasks *t, uint64_t now_ms)
 	t->leases.limbo_ends = true;
 	for (uint32_t n = 0; n < LOOKS_MAX && count > 0; n++) {
 		struct hot *h = in_limbo(t, all[--count].task);
-		if (h && !h->life->never)
+		if (h && !h->life->never && !tasks_is_frozen(t, class_queue(h->class)))
 			limbo_give_back(t, h, false, now_ms);
 	}
 	limbo->len = count * sizeof *all;
 	if (count == 0)
 		buf_free(limbo);
+}
+
+void lease_thaw(struct tasks *t, struct hot *h, uint64_t now_ms)
+{
+	const uint64_t back_ms = now_ms + t->config.limbo_ms;
+	if (h->place != PLACE_HELD && h->place != PLACE_LIMBO)
+		return;
+	h->overrun_ms = h->overrun_ms ? MAX_OF(h->overrun_ms, back_ms) : 0;
+	if (h->place == PLACE_HELD) {
+		beat(t, h, now_ms);
+	} else if (!h->settling) {
+		buf_append(&t->leases.limbo, &(struct waiting){ h->life->lease->note.key, h->task }, sizeof(struct waiting));
+		t->leases.limbo_ms = back_ms;
+		t->leases.limbo_ends = false;
+		due_in(t, back_ms);
+	}
+}
+
+void leases_thawed(struct tasks *t)
+{
+	if (!t->leases.limbo_ends)
+		leases_begin(t);
 }
 
 static void adopt(struct tasks *t, struct holder *holder, struct hot *h, uint64_t now_ms)

@@ -29,3 +29,6 @@ void leases_tick(struct tasks *t, struct log *log, uint64_t now_ms);
 void apply_lease(struct tasks *t, const struct log_record *record, bool live);
 void limbo_enter(struct tasks *t, struct hot *h, uint64_t now_ms); /* at the start, in place of view_enter */
 void leases_free(struct tasks *t);
+/* The task's queue is no longer frozen, so its worker gets time to return. Call leases_thawed after the last task. */
+void lease_thaw(struct tasks *t, struct hot *h, uint64_t now_ms);
+void leases_thawed(struct tasks *t);

@@ -71,6 +71,8 @@ void queue_names_set(struct tasks *t, uint32_t id, struct span name)
 	q->name_size = (uint8_t)name.len;
 	if (name.len > 0)
 		memcpy(q->name, name.data, name.len);
+	if (name.len > 0 && t->freezer.of)
+		q->freeze = t->freezer.of(t->freezer.ctx, vnet_of(name));
 }
 
 static struct span former_of(const struct queue *q)

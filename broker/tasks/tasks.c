@@ -156,6 +156,7 @@ void tasks_apply(struct tasks *t, const struct log_entry *entry, const struct lo
 	case REC_CLOCK:
 	case REC_BLOCK:
 	case REC_IDENTITY:
+	case REC_CELL:
 	case REC_TYPE_INDEX:
 	case REC_REDRIVES:
 	case REC_ACCESS: break;

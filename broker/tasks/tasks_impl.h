@@ -212,6 +212,7 @@ struct queue {
 	uint8_t former_size;
 	uint8_t *former;                /* the name of the queue that was removed from here, until there is another */
 	bool paused;
+	uint8_t freeze;                 /* (v) enum freeze: edit/freeze.h */
 	bool casual;                    /* made on first use, and nobody has said anything about it since */
 	bool proposed_create, leaving;  /* (v) */
 	bool guessed;                   /* (v) its name is: the record that made it was lost */
@@ -424,6 +425,7 @@ struct tasks {
 	struct { uint32_t queue, count, slot, priority; bool returned, borrows, out_of_turn; uint64_t first; struct lane *lane; } peeked;
 	uint64_t preferred; /* see tasks_prefer_key_of */
 	struct peek_filter *filter;
+	struct { uint8_t (*of)(void *ctx, struct span vnet); void *ctx; } freezer; /* edit/freeze.h */
 	struct { bool (*hook)(void *ctx, const struct arrived *a); void *ctx; } on_arrival;
 	struct reported_item *reported;
 	uint32_t reported_cap;

@@ -8,6 +8,7 @@
  *  2. At most TICK_ITEMS_MAX tasks per call; tasks_next_ms says whether more are due.
  *  3. What a call proposed is applied before the next proposes more: else all that is due would become one entry, however many. */
 #include "after.h"
+#include "edit/freeze.h"
 #include "finished/details.h"
 #include "flow/hooks.h"
 #include "lease.h"
@@ -73,6 +74,10 @@ static void timers_tick(struct tasks *t, struct log *log, uint64_t now_ms)
 		struct hot *h = t->timers.items[0].hot;
 		struct rec_settle_item item;
 		ENSURE(!h->settling);
+		if (t->queues[class_queue(h->class) - 1]->freeze == FREEZE_ALL) {
+			heap_set(t, &t->timers, h, NEVER);
+			continue;
+		}
 		if (!due_item(t, h, now_ms, &item)) {
 			if (h->state == TASK_LEASED || h->state == TASK_STARTED)
 				view_timer(t, h);

@@ -7,6 +7,8 @@
  * 3. What a bridge declared stands only while both ends are connected. */
 #include "bridge_impl.h"
 
+#include "wire/base/crc32c.h"
+
 #include <poll.h>
 
 void bridge_tell(struct hlk_bridge *b, const struct hlk_bridge_note *note)
@@ -39,15 +41,34 @@ static void stop(struct hlk_bridge *b, const char *why)
 	errands_end(b);
 }
 
+/* A moved namespace keeps its store id, so two cells can have the same. But a copy's term, which is the upper half of a session's address,
+ * has skipped far more than elections use. */
+static bool are_two_cells(const struct hlk *a, const struct hlk *b)
+{
+	enum { TERMS_APART = 1024 };
+	const uint64_t x = a->session.address >> 32, y = b->session.address >> 32;
+	return MAX_OF(x, y) - MIN_OF(x, y) > TERMS_APART;
+}
+
+static uint64_t id_with_namespace(const struct hlk *c)
+{
+	return c->session.store ^ crc32c(0, span_str(c->vnet ? c->vnet : ""));
+}
+
 static void begin(struct hlk_bridge *b)
 {
 	b->from_store = b->from->session.store;
 	b->to_store = b->to->session.store;
+	const bool same_store = b->from_store == b->to_store;
+	b->from_id = same_store ? id_with_namespace(b->from) : b->from_store;
+	b->to_id = same_store ? id_with_namespace(b->to) : b->to_store;
 	b->code = HLK_OK;
 	if (b->from_store == 0 || b->to_store == 0)
 		b->code = error_set(b->from, HLK_UNSUPPORTED, "cannot bridge: a broker does not report its store id");
-	else if (b->from_store == b->to_store)
+	else if (same_store && !are_two_cells(b->from, b->to))
 		b->code = error_set(b->from, HLK_INVALID_INPUT, "cannot bridge a broker to itself");
+	else if (b->from_id == b->to_id)
+		b->code = error_set(b->from, HLK_INVALID_INPUT, "cannot bridge two copies of one store unless each end names its own namespace");
 	if (b->code != HLK_OK)
 		return;
 	b->begun = true;

@@ -48,7 +48,7 @@ static bool put_way(const struct hlk_bridge *b, struct span packed, const char *
 {
 	struct param_value value, origin = { .kind = PARAM_STRING, .string = span_str(address) };
 	char room[20], own[20];
-	struct span to = store_name(b->to_store, room), store;
+	struct span to = store_name(b->to_id, room), store;
 	uint32_t hops = 1;
 	if (params_find(packed, span_str(PARAM_ORIGIN), &value) && value.kind == PARAM_STRING)
 		origin = value;
@@ -64,7 +64,7 @@ static bool put_way(const struct hlk_bridge *b, struct span packed, const char *
 		}
 	}
 	put_text(out, "\"");
-	put_text(out, (const char *)store_name(b->from_store, own).data);
+	put_text(out, (const char *)store_name(b->from_id, own).data);
 	put_text(out, "\"]");
 	return hops <= BRIDGE_HOPS;
 }

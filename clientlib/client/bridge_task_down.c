@@ -68,7 +68,7 @@ static void require(struct buf *out, struct span part)
 static struct hlk_head *head_below(const struct errand *e, struct hlk_error *error)
 {
 	const struct hlk_task_info *i = &e->task->info;
-	unsigned long long store = e->bridge->to_store;
+	unsigned long long store = e->bridge->to_id;
 	struct buf requirements = { 0 };
 	struct task_head h;
 	char key[64], text[128];

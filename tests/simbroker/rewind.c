@@ -128,7 +128,7 @@ static void run_recover(struct host *h)
 {
 	char said[1024] = "";
 	FILE *out = fmemopen(said, sizeof said - 1, "w");
-	enum err e = offline_recover(h->io, &tasks_config, false, false, out);
+	enum err e = offline_recover(h->io, &tasks_config, NULL, false, false, out);
 	(void)fclose(out);
 	if (e != ERR_OK)
 		on_fatal(h, said, 0);

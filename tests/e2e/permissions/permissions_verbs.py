@@ -229,11 +229,12 @@ CHANGES: dict[str, tuple[Arguments, ...]] = {
     "AccessToken": (nothing, lambda _: {"AccessInfo": {"lifetime_ms": HOUR_MS}}),
 }
 
-ADMIN_QUESTIONS = "Stats WorkerBlocked ClusterShow PrincipalList TokenList RuleList IdentityList VnetList".split()
+ADMIN_QUESTIONS = "Stats WorkerBlocked ClusterShow PrincipalList TokenList RuleList IdentityList VnetList VnetMoves".split()
 
 ADMIN_CHANGES: dict[str, Arguments] = {
     "Checkpoint": nothing,
     "Compact": nothing,
+    "VnetMove": lambda _: {"name": "elsewhere", "text": "resume"},
     "NodeReload": nothing,
     "BlobCollect": nothing,
     "BlobScrub": blob("blob"),

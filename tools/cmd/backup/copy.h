@@ -18,6 +18,7 @@ struct copying {
 	uint64_t spare_bytes;        /* backup: so much stays free for the broker */
 	bool streams;                /* the backup is an archive in a pipe: see stream.h */
 	const struct stat *owner;    /* restore: of a directory that was there, who gets all of it; NULL: whose it was */
+	const char *only;            /* restore: the one namespace that the directory is for; NULL: all */
 	bool disowned;               /* it was said that owners cannot be kept */
 	bool live;                   /* a broker uses `from` meanwhile: what is gone was not needed */
 	struct progress progress;

@@ -14,6 +14,7 @@
 
 #include "copy_check.h"
 #include "stream.h"
+#include "wire/base/name.h"
 
 static bool dirs_of(struct copying *c, const char *name)
 {
@@ -45,6 +46,19 @@ static bool restore_one(struct copying *c, const char *want, unsigned long long 
 	return false;
 }
 
+/* The broker refuses a directory with this file until `hillockd recover` has made it a new cell. */
+static bool mark_only(const struct copying *c)
+{
+	char path[PATH_MAX];
+	if (!copy_join(path, c->to, "only_namespace"))
+		return false;
+	const int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+	const bool good = (fd >= 0 && fchmod(fd, 0644) == 0 && dprintf(fd, "%s\n", c->only) > 0 && fsync(fd) == 0) || copy_failed(path, "write");
+	if (fd >= 0)
+		(void)close(fd);
+	return good;
+}
+
 /* The identity last. */
 static bool restore_all(struct copying *c, bool *whole)
 {
@@ -73,8 +87,8 @@ static bool restore_all(struct copying *c, bool *whole)
 		cli_say("the backup is incomplete: its manifest has no valid last line");
 		good = false;
 	}
-	return good && copy_sync_dir(c->to) && restore_one(c, identity, identity_size, c->streams ? STREAM_IDENTITY : "identity") &&
-	       copy_sync_dir(c->to);
+	return good && (!c->only || mark_only(c)) && copy_sync_dir(c->to) &&
+	       restore_one(c, identity, identity_size, c->streams ? STREAM_IDENTITY : "identity") && copy_sync_dir(c->to);
 }
 
 /* The manifest lists only files, but an empty directory "blobs" is what tells fsck that the blobs are not in a bucket. */
@@ -128,8 +142,11 @@ static int restore_run(struct cli *cli)
 {
 	const char *backup = cli->args.plain[0], *dir = cli->args.plain[1];
 	char data[PATH_MAX], manifest[PATH_MAX];
-	struct copying c = { .to = dir, .streams = strcmp(backup, "-") == 0 };
+	struct copying c = { .to = dir, .streams = strcmp(backup, "-") == 0, .only = args_text(&cli->args, "only") };
 	bool whole = false;
+	char why[256];
+	if (c.only && !name_ok("namespace", span_str(c.only), why))
+		return cli_usage(cli, "--only: %s", why);
 	if (!copy_join(data, backup, "data") || !copy_join(manifest, backup, "manifest"))
 		return CLI_USAGE;
 	if (!copy_is_empty(dir))
@@ -155,6 +172,12 @@ static int restore_run(struct cli *cli)
 	return restore_check(dir);
 }
 
+static const struct option restore_options[] = {
+	{ "only", OPTION_TEXT, 0, "NAMESPACE", NULL, 0, 0,
+	  "Make a new cell for this paused namespace. Run hillockd recover on the directory next; see hillock namespace move" },
+	{ 0 },
+};
+
 const struct command restore_command = {
 	"restore", NULL, "BACKUP DATA-DIR", 2, 2, "Restore a backup into a data directory, and verify every file",
 	"DATA-DIR must be a new or empty directory. Files get their original owners and modes. If you run the command as root and "
@@ -164,5 +187,5 @@ const struct command restore_command = {
 	"that lacks blobs is restored as it is, with exit code 3.\n"
 	"Never run two brokers on two copies of one directory, because both would deliver the same tasks.",
 	"hillock restore /backup/2026-11-28 /var/lib/hillock\tRestore after a disk failure\n"
-	"gunzip < backup.tar.gz | hillock restore - /var/lib/hillock\tRestore from an archive", NULL, restore_run,
+	"gunzip < backup.tar.gz | hillock restore - /var/lib/hillock\tRestore from an archive", restore_options, restore_run,
 };

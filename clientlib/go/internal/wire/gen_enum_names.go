@@ -372,6 +372,8 @@ var namesOfVerb = map[Verb]string{
 	VerbBlobCollect:        "BLOB_COLLECT",
 	VerbBlobScrub:          "BLOB_SCRUB",
 	VerbFence:              "FENCE",
+	VerbVnetMoves:          "VNET_MOVES",
+	VerbVnetMove:           "VNET_MOVE",
 }
 
 func (v Verb) String() string { return enumName(namesOfVerb, v) }

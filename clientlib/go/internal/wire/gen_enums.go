@@ -400,6 +400,8 @@ const (
 	VerbBlobCollect        Verb = 165
 	VerbBlobScrub          Verb = 166
 	VerbFence              Verb = 167
+	VerbVnetMoves          Verb = 170
+	VerbVnetMove           Verb = 171
 )
 
 type TopicKind uint8

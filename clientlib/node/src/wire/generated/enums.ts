@@ -382,6 +382,8 @@ export const Verb = {
   BlobCollect: 165,
   BlobScrub: 166,
   Fence: 167,
+  VnetMoves: 170,
+  VnetMove: 171,
 } as const;
 export type Verb = (typeof Verb)[keyof typeof Verb];
 

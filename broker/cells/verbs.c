@@ -1,0 +1,120 @@
+/* broker/cells/verbs.c: the verbs that list and change moves, and the requests that a visitor may make. docs/protocol.md has the fields. */
+#include "cell.h"
+
+#include <inttypes.h>
+
+#include "broker/permit/verbs.h"
+#include "broker/session/feature.h"
+
+enum { LINE_BYTES = 256 };
+
+enum err admin_vnet_moves(struct conn *c, const struct msg_request *m, uint32_t correlation)
+{
+	static const char *const states[] = { "", "draining", "paused", "moved", "arriving", "arrived" };
+	static const char *const cleanups[] = { "kept", "dropping", "dropped" };
+	struct shard *s = c->s;
+	const struct cells *cells = s->state.cells;
+	struct span *lines = zalloc((cells->count + 1) * sizeof *lines);
+	char (*room)[LINE_BYTES] = zalloc((cells->count + 1) * sizeof *room);
+	uint32_t count = 0;
+	for (const struct vnet_move *x = cells->moves; x < cells->moves + cells->count; x++) {
+		if (m->name.len > 0 && !span_eq(m->name, span_str(x->vnet)))
+			continue;
+		(void)snprintf(room[count], LINE_BYTES, "%s %s %s %016" PRIx64 " %016" PRIx64 " %s", x->vnet, states[x->state], cleanups[x->cleanup],
+			       x->pause, x->copy, x->cell);
+		lines[count] = span_str(room[count]);
+		count++;
+	}
+	s->answer.kind = FRAME_REPLY;
+	s->answer.reply = (struct msg_reply){ .count = count, .text = span_str(cells->name), .specs = lines, .spec_count = count };
+	msg_encode(conn_out(c), &s->answer, correlation, NULL, 0);
+	conn_touch(c);
+	free(room);
+	free(lines);
+	return ERR_OK;
+}
+
+static enum cell_op op_named(struct span word)
+{
+	static const char *const words[] = { [CELL_OP_DRAIN] = "pause", [CELL_OP_RESUME] = "resume", [CELL_OP_HAND_OVER] = "hand-over",
+					     [CELL_OP_ACTIVATE] = "activate", [CELL_OP_RELEASE] = "release" };
+	for (size_t i = 0; i < COUNT_OF(words); i++)
+		if (words[i] && span_eq(word, span_str(words[i])))
+			return (enum cell_op)i;
+	return CELL_OP_MARK;
+}
+
+static enum err check_pause(const struct shard *s, const struct vnet_move *move, char text[256])
+{
+	const struct cells *cells = s->state.cells;
+	if (span_eq(span_str(cells->name), span_str(move->cell))) {
+		(void)snprintf(text, 256, "this is cell \"%s\"; a namespace can move only to a new cell", move->cell);
+		return ERR_INVALID_INPUT;
+	}
+	if (!cells_find(cells, span_str(move->vnet)) && cells_refuse(cells, span_str(move->vnet), text))
+		return ERR_WRONG_STATE;
+	if (shard_may_write(s, FORMAT_CELLS))
+		return ERR_OK;
+	(void)snprintf(text, 256, "a namespace can move only when all nodes of the cluster run version 0.4.0 or later; see hillock cluster show");
+	return ERR_UNSUPPORTED;
+}
+
+static enum err read_request(const struct shard *s, const struct msg_request *m, struct rec_cell *rec, char text[256])
+{
+	*rec = (struct rec_cell){ .op = (uint8_t)op_named(m->text), .move = { .pause = m->cursor, .copy = m->session } };
+	if (rec->op == CELL_OP_MARK) {
+		(void)snprintf(text, 256, "the step of a move must be pause, resume, hand-over, activate or release");
+		return ERR_INVALID_INPUT;
+	}
+	if (!cell_name_ok("namespace", m->name, text) || (rec->op == CELL_OP_DRAIN && !cell_name_ok("cell", m->target, text)))
+		return ERR_INVALID_INPUT;
+	memcpy(rec->move.vnet, m->name.data, m->name.len);
+	if (rec->op == CELL_OP_HAND_OVER)
+		rec->move.replaced = m->from_ms;
+	if (rec->op != CELL_OP_DRAIN)
+		return ERR_OK;
+	memcpy(rec->move.cell, m->target.data, m->target.len);
+	rec->move.drain_until_ms = s->clock.wall_ms + MIN_OF(m->to_ms, (uint64_t)UINT32_MAX);
+	return check_pause(s, &rec->move, text);
+}
+
+enum err admin_vnet_move(struct conn *c, const struct msg_request *m, uint32_t correlation)
+{
+	struct shard *s = c->s;
+	struct rec_cell rec;
+	char text[256] = "";
+	if (s->state.cells->closing[0])
+		return ERR_AGAIN; /* the pause that is on its way must meet the state that it was made for */
+	enum err e = read_request(s, m, &rec, text);
+	if (e == ERR_OK)
+		e = cells_check(s->state.cells, &rec, text);
+	if (e == ERR_OK && !cells_propose(s->log, (enum cell_op)rec.op, &rec.move))
+		e = ERR_DISK_FULL;
+	s->cell->requests += e == ERR_OK;
+	if (e == ERR_OK || e == ERR_EXISTS)
+		admin_wait(c, correlation, e == ERR_OK);
+	else
+		admin_reply(c, correlation, e, text[0] ? text : err_text(e), 0);
+	return ERR_OK;
+}
+
+static bool is_broker_wide(uint16_t verb)
+{
+	struct verb_rule rule;
+	return !verb_rule(verb, &rule) || rule.object == OBJECT_BROKER || rule.object == OBJECT_PRINCIPAL || rule.object == OBJECT_TYPE ||
+	       verb == VERB_ACCESS_TOKEN || verb == VERB_TYPE_LIST || verb == VERB_VNET_SHOW;
+}
+
+/* After a move the connection is closed, so that its client looks the name up again. */
+bool cell_refuses_request(struct conn *c, const struct msg_request *m, uint32_t correlation)
+{
+	const struct cells *cells = c->s->state.cells;
+	const struct span vnet = span_str(c->session->vnet);
+	char text[CELL_TEXT];
+	if (!c->session->visitor || is_broker_wide(m->verb) || !cells_refuse(cells, vnet, text))
+		return false;
+	admin_reply(c, correlation, ERR_UNAVAILABLE, text, 0);
+	if (cells_find(cells, vnet))
+		conn_close(c);
+	return true;
+}

@@ -1,0 +1,72 @@
+/* broker/tasks/edit/freeze.c: see freeze.h. */
+#include "freeze.h"
+
+#include "broker/tasks/lease.h"
+
+static struct queue *queue_of(const struct tasks *t, const struct hot *h)
+{
+	return t->queues[class_queue(h->class) - 1];
+}
+
+/* tasks_tick has taken the timers that came due out of the heap. */
+static void thaw(struct tasks *t, const bool *thawed, uint64_t now_ms)
+{
+	uint64_t at = 0, task;
+	for (struct hot *h; (h = hots_next(t, &at, &task));) {
+		if (h->final != TASK_UNKNOWN || !thawed[class_queue(h->class) - 1])
+			continue;
+		lease_thaw(t, h, now_ms);
+		view_timer(t, h);
+	}
+	leases_thawed(t);
+}
+
+void tasks_freeze(struct tasks *t, uint8_t (*of)(void *ctx, struct span vnet), void *ctx, uint64_t now_ms)
+{
+	bool *thawed = calloc(t->queue_count + 1, sizeof *thawed), any = false;
+	ENSURE(thawed != NULL && t->begun);
+	t->freezer.of = of;
+	t->freezer.ctx = ctx;
+	for (uint32_t i = 0; i < t->queue_count; i++) {
+		struct queue *q = t->queues[i];
+		const uint8_t was = q->freeze;
+		q->freeze = q->name_size > 0 ? of(ctx, vnet_of(span_of(q->name, q->name_size))) : was;
+		thawed[i] = was == FREEZE_ALL && q->freeze != FREEZE_ALL;
+		any = any || thawed[i];
+		if (q->freeze < was && q->ready > 0)
+			view_ready_hook(t, i + 1, TASKS_ANY_SLOT);
+	}
+	if (any)
+		thaw(t, thawed, now_ms);
+	free(thawed);
+}
+
+bool tasks_is_frozen(const struct tasks *t, uint32_t queue)
+{
+	return queue > 0 && queue <= t->queue_count && t->queues[queue - 1]->freeze == FREEZE_ALL;
+}
+
+uint64_t tasks_leased_in(const struct tasks *t, struct span vnet)
+{
+	uint64_t leased = 0;
+	for (uint32_t i = 0; i < t->queue_count; i++)
+		if (t->queues[i]->leased > 0 && span_eq(vnet_of(tasks_queue_name(t, i + 1)), vnet))
+			leased += t->queues[i]->leased;
+	return leased;
+}
+
+bool tasks_holder_has_frozen(const struct holder *holder)
+{
+	const struct hot *h = holder->held.first;
+	while (h && queue_of(holder->tasks, h)->freeze != FREEZE_ALL)
+		h = h->next;
+	return h != NULL;
+}
+
+uint64_t tasks_next_object(const struct tasks *t, uint64_t *at, uint32_t *queue)
+{
+	uint64_t task = 0;
+	const struct hot *h = hots_next(t, at, &task);
+	*queue = h ? class_queue(h->class) : 0;
+	return h ? task : 0;
+}

@@ -1,0 +1,261 @@
+"""Cells: a broker refuses the namespaces that it does not own, and a namespace moves to a new cell.
+
+Usage: run.py scenarios_cells BUILD_DIR [TEST...]"""
+
+import json
+import os
+import pathlib
+import shutil
+import signal
+
+from broker import HILLOCK, HILLOCKD, Process, contains, equal, main, offline, refused_start, wait_until
+from cells import SETTINGS, Cell, ask, make_copy, moves, run
+from cluster import Cluster
+from gateway import Gateway
+from proxy import Proxy
+from scenarios_blobs_s3 import Bucket
+
+UNAVAILABLE, REFUSED = 4, 5
+DONE = [("shop", "moved", "dropped")], [("shop", "arrived", "dropped")]
+
+
+def refusal(url: str, vnet: str, *args: object) -> str:
+    return run(url, "--namespace", vnet, "--timeout", "500ms", *(args or ("submit", "t.Any", "-p", "x")), status=UNAVAILABLE)
+
+
+def fill(url: str, vnet: str, count: int) -> None:
+    run(url, "--namespace", vnet, "submit", "t.Wait", "--lines", lines="".join(f"{vnet}-secret-{n}\n" for n in range(count)))
+
+
+def ready(url: str, vnet: str) -> int:
+    return int(ask(url, vnet, "queue", "show", "t.Wait")["ready"])
+
+
+def has_bytes(directory: pathlib.Path, data: bytes) -> list[str]:
+    return [str(path) for path in directory.rglob("*") if path.is_file() and data in path.read_bytes()]
+
+
+def a_cell_refuses_other_namespaces_and_names_their_owner(scratch: pathlib.Path) -> None:
+    cell = Cell(scratch / "a", cell="a", cell_owners='"shop=a, billing=b, default=c"').start()
+    fill(cell.url, "shop", 1)
+    contains(refusal(cell.url, "billing"), 'namespace "billing" belongs to cell "b"')
+    contains(refusal(cell.url, "other"), 'namespace "other" has no owner')
+    for args in ("submit", "t.Any", "-p", "x"), ("queue", "create", "q"), ("publish", "e.Any", "-p", "x"):
+        contains(run(cell.url, "--timeout", "1s", *args, status=UNAVAILABLE), 'namespace "default" belongs to cell "c"')
+    contains(run(cell.url, "namespace", "pause", "billing", "--to", "c", status=REFUSED), 'belongs to cell "b"')
+    run(cell.url, "stats")
+    exported = json.loads(run(cell.url, "export"))
+    (scratch / "own.json").write_text(json.dumps(exported | {"queues": [{"name": "q", "vnet": "shop"}]}))
+    run(cell.url, "apply", scratch / "own.json")
+    (scratch / "other.json").write_text(json.dumps(exported | {"queues": [{"name": "q", "vnet": "billing"}]}))
+    contains(run(cell.url, "apply", scratch / "other.json", "--timeout", "1s", status=UNAVAILABLE), 'belongs to cell "b"')
+    gateway = Gateway(cell.url)
+    contains(gateway.ask("GET", "/v1/queues?vnet=billing", status=503).body.decode(), "belongs to cell")
+    gateway.ask("GET", "/v1/queues?vnet=shop")
+    for owners, why in ("shop", "has no cell"), ("shop=a,shop=b", "is listed twice"), ("a/b=c", "namespace"):
+        contains(refused_start(scratch / "x", cell="a", cell_owners=f'"{owners}"')[1], why)
+    contains(refused_start(scratch / "x", cell_owners='"shop=a"')[1], "does not name this cell")
+
+
+def a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest(scratch: pathlib.Path) -> None:
+    a, b, kept = Cell(scratch / "a", history="1h").start(), Cell(scratch / "b", history="1h"), {}
+    for vnet in "shop", "default":
+        fill(a.url, vnet, 10000)
+        (scratch / vnet).write_bytes(f"{vnet}-secret".encode() * 40000)
+        secret = "-p", f"{vnet}-secret"
+        kept[vnet] = {name: ask(a.url, vnet, "submit", *args)["id"] for name, args in {
+            "keyed": ("t.Key", "--key", "k", *secret), "late": ("t.Key", "--delay", "1h", *secret), "done": ("t.Done", *secret),
+            "dead": ("t.Dead", "--max-attempts", 1, *secret), "member": ("t.Key", "--group", "g", *secret),
+            "large": ("t.Large", "--file", scratch / vnet)}.items()}
+        run(a.url, "--namespace", vnet, "work", "t.Done", "--exec", "cat", "--count", 1)
+        run(a.url, "--namespace", vnet, "work", "t.Dead", "--exec", "exit 1", "--count", 1)
+        for args in (("schedule", "add", "nightly", "--every", "1h", "--type", "t.Key", *secret), ("publish", "e.Last", "--retain", *secret),
+                     ("subscription", "add", "events", "e.*"), ("blob", "put", scratch / vnet, "--pin", "kept")):
+            run(a.url, "--namespace", vnet, *args)
+    b.take(a, "shop")
+    equal((moves(a.url), moves(b.url)), DONE, "the moves")
+    contains(refusal(a.url, "shop"), 'namespace "shop" belongs to cell "b"')
+    contains(refusal(b.url, "default"), "has stayed in the cell")
+    equal(has_bytes(b.data, b"default-secret"), [], "files of the new cell with another tenant's data")
+    run(a.url, "compact")
+    wait_until(lambda: not has_bytes(a.data, b"shop-secret"), "the source has no bytes of the namespace")
+    for cell, vnet in (a, "default"), (b, "shop"):
+        cell.crash()
+        ids = kept[vnet]
+        equal(ready(cell.url, vnet), 10000, "the waiting tasks")
+        equal(ask(cell.url, vnet, "submit", "t.Key", "--key", "k", "-p", f"{vnet}-secret")["id"], ids["keyed"], "the task of a key")
+        equal([ask(cell.url, vnet, "task", "show", ids[name])["state"] for name in ("late", "dead", "done")],
+              ["scheduled", "dead", "done"], "the states")
+        equal(run(cell.url, "--namespace", vnet, "task", "wait", ids["done"], "-o", "raw"), f"{vnet}-secret", "the result")
+        equal([len(ask(cell.url, vnet, noun, "ls")) for noun in ("schedule", "group", "subscription", "blob")], [1] * 4, "the objects")
+        run(cell.url, "--namespace", vnet, "work", "t.Large", "--exec", f"cmp - {scratch / vnet}", "--count", 1)
+        equal(ask(cell.url, vnet, "task", "show", ids["large"])["state"], "done", "the task with a blob")
+    run(a.url, *b.move_arguments("shop"))
+    contains(run(a.url, "namespace", "resume", "shop", status=REFUSED), "cannot be undone")
+    contains(run(b.url, "namespace", "pause", "shop", "--to", "b", status=REFUSED), "has moved here")
+    c = Cell(scratch / "c").take(b, "shop")
+    equal(ready(c.url, "shop"), 10000, "the waiting tasks after a second move")
+
+
+def a_running_task_and_its_waiter_follow_the_namespace(scratch: pathlib.Path) -> None:
+    """The pause outlasts the session's grace period and the task's heartbeat, and the source crashes meanwhile."""
+    for outcome in "moved", "resumed", "resumed after a crash":
+        folder = scratch / outcome.replace(" ", "_")
+        folder.mkdir()
+        a, b = Cell(folder / "a", session_grace="2s").start(), Cell(folder / "b", session_grace="20s")
+        name = Proxy(a.port)
+        client = [HILLOCK, "--server", name.url, "--namespace", "shop"]
+        Process([*client, "work", "t.Slow", "--exec", f"echo >>{folder}/runs; until [ -e {folder}/go ]; do sleep 0.05; done; echo ok"])
+        waiter = Process([*client, "submit", "t.Slow", "-p", "x", "--wait", "--max-attempts", 1, "-o", "raw"])
+        wait_until((folder / "runs").exists, "the task runs")
+        run(a.url, "namespace", "pause", "shop", "--to", "b", "--drain", "100ms")
+        if outcome == "resumed after a crash":
+            a.crash()
+        run(a.url, "--namespace", "other", "submit", "t.Clock", "-p", "x", "--expires", "3s", "--wait", status=3)
+        a.settings["session_grace"] = "20s"
+        if outcome == "moved":
+            b.take(a, "shop")
+            name.to = ("127.0.0.1", b.port)
+        else:
+            run(a.url, "namespace", "resume", "shop")
+        (folder / "go").touch()
+        equal((waiter.end(), waiter.output(), (folder / "runs").read_text()), (0, "ok\n", "\n"), f"the task of a namespace that {outcome}")
+        name.close()
+
+
+def wrong_and_stale_copies_are_refused(scratch: pathlib.Path) -> None:
+    a, b = Cell(scratch / "a").start(), Cell(scratch / "b").start()
+    fill(a.url, "shop", 3)
+    contains(run(a.url, *b.move_arguments("shop"), status=REFUSED), "is not a copy")
+    equal(moves(a.url), [], "the moves after a refusal")
+    b.broker.kill_group()
+    shutil.rmtree(b.data)
+    run(a.url, "backup", a.data, scratch / "early")
+    run(a.url, "restore", scratch / "early", b.data, "--only", "shop")
+    contains(offline("recover", b.data).stdout, "is not paused in this backup")
+    contains(refused_start(b.data)[1], "run hillockd recover")
+    shutil.rmtree(b.data)
+    contains(run(a.url, *b.move_arguments("shop"), "--copy", "exit 1", status=3), "still paused")
+    contains(refusal(a.url, "shop"), 'is paused for a move to cell "b"')
+    contains(run(a.url, "namespace", "pause", "shop", "--to", "c", status=REFUSED), "already paused")
+    make_copy(a.data, b.data, "shop")
+    b.start()
+    contains(refusal(b.url, "shop"), "is paused")
+    contains(run(b.url, "namespace", "resume", "shop", status=REFUSED), "is only a copy")
+    run(a.url, "namespace", "resume", "shop")
+    fill(a.url, "shop", 1)
+    contains(run(a.url, *b.move_arguments("shop"), status=REFUSED), "stale copy")
+    run(a.url, "namespace", "pause", "shop", "--to", "b")
+    contains(run(a.url, *b.move_arguments("shop"), status=REFUSED), "stale copy")
+    b.broker.kill_group()
+    for path in b.data, b.data.with_suffix(".backup"):
+        shutil.rmtree(path)
+    (scratch / "b.conf").write_text("".join(f"{key} = {value}\n" for key, value in SETTINGS.items()))
+    script = (f"{HILLOCK} backup {a.data} - | {HILLOCK} restore - {b.data} --only shop && {HILLOCKD} recover {b.data} && "
+              f"{{ {HILLOCKD} --data {b.data} --config {scratch}/b.conf --listen {b.url} >/dev/null 2>&1 & }}")
+    mover = b.begin_move(a.url, "shop", "--copy", script)
+    equal(mover.end(), 0, mover.text)
+    equal(ready(b.url, "shop"), 4, "the tasks in the new cell")
+
+
+def a_move_ends_the_same_wherever_it_is_killed(scratch: pathlib.Path) -> None:
+    """The command and both brokers die as soon as a broker has logged the step."""
+    for side, step in ("a", "draining"), ("a", "paused"), ("a", "moved"), ("b", "arrived"), ("a", "dropping"), ("b", "dropped"):
+        (folder := scratch / step).mkdir()
+        a, b = Cell(folder / "a").start(), Cell(folder / "b")
+        fill(a.url, "shop", 5000)
+        fill(a.url, "other", 5000)
+        mover = b.begin_move(a.url, "shop")
+        if copied := step not in ("draining", "paused"):
+            a.broker.wait_for("cell.*paused")
+            make_copy(a.data, b.data, "shop")
+            b.start()
+        {"a": a, "b": b}[side].broker.wait_for(f"cell.*{step}")
+        os.killpg(mover.process.pid, signal.SIGKILL)
+        a.crash()
+        if copied:
+            b.crash()
+            run(a.url, *b.move_arguments("shop"))
+        else:
+            b.take(a, "shop")
+        equal((moves(a.url), moves(b.url)), DONE, f"the moves after a crash at {step}")
+        equal((ready(a.url, "other"), ready(b.url, "shop")), (5000, 5000), f"the tasks after a crash at {step}")
+        for cell in a, b:
+            cell.broker.kill_group()
+
+
+def a_cluster_fails_over_during_a_move_and_each_time_of_a_schedule_fires_once(scratch: pathlib.Path) -> None:
+    (scratch / "old").mkdir()
+    (scratch / "new").mkdir()
+    old, new = (Cluster(scratch / name, cluster_advertise='"none"') for name in ("old", "new"))
+    old.start().whole()
+    fill(old.urls(), "shop", 1000)
+    fill(old.urls(), "other", 1000)
+    run(old.urls(), "--namespace", "shop", "schedule", "add", "tick", "--every", "1s", "--type", "t.Tick", "--misfire", "run-all")
+    mover = Process([HILLOCK, "--server", old.urls(), "namespace", "move", "shop", "--to", "new", "--to-url", new.urls()])
+    mover.wait_for("is paused")
+    old.end(first := old.leader())
+    fill(old.urls(), "other", 1)
+    make_copy(scratch / "old" / old.leader(), scratch / "new/a", "shop")
+    old.start(first).whole()
+    new.start("a")
+    mover.wait_for("now serves")
+    old.end(old.leader())
+    new.start("bc")
+    equal(mover.end(), 0, mover.text)
+    new.end(new.whole())
+    equal((moves(old.urls()), moves(new.urls())), DONE, "the moves")
+    equal((ready(old.urls(), "other"), ready(new.urls(), "shop")), (1001, 1000), "the tasks")
+    contains(refusal(new.urls(), "other"), "has stayed")
+    run(new.urls(), "--namespace", "shop", "schedule", "pause", "tick")
+    tick = ask(new.urls(), "shop", "schedule", "show", "tick")
+    equal(ask(new.urls(), "shop", "queue", "show", "t.Tick")["ready"], (tick["last_ms"] - tick["created_ms"]) // 1000, "the fired times")
+
+
+def other_namespaces_cannot_reach_a_paused_one(scratch: pathlib.Path) -> None:
+    a = Cell(scratch / "a").start()
+    (scratch / "ops").write_text(json.loads(run(a.url, "principal", "add", "ops", "--admin", "--namespaces", "*", "--with-token", "-o", "json"))["secret"])
+    ops = "--token-file", scratch / "ops"
+    (scratch / "guest").write_text(json.loads(run(a.url, *ops, "principal", "add", "guest", "--with-token", "-o", "json"))["secret"])
+    run(a.url, *ops, "--namespace", "shop", "acl", "add", "allow", "guest", "use", "t.Any")
+    as_guest = "--token-file", scratch / "guest", "submit", "t.Any", "-p", "x"
+    task = ask(a.url, "shop", *as_guest)["id"]
+    run(a.url, *ops, "namespace", "pause", "shop", "--to", "b")
+    contains(refusal(a.url, "shop", *as_guest), "is paused")
+    contains(run(a.url, *ops, "task", "cancel", task, status=UNAVAILABLE), "is paused")
+    run(a.url, *ops, "namespace", "resume", "shop")
+    equal(ask(a.url, "shop", *ops, "task", "show", task)["state"], "ready", "the task")
+
+
+def a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from(scratch: pathlib.Path) -> None:
+    a = Cell(scratch / "a").start()
+    b = Cell(scratch / "b").take(a, "shop")
+    Process([HILLOCK, "--server", b.url, "--namespace", "shop", "work", "t.Far", "--exec", "cat"])
+    Process([HILLOCK, "bridge", "--from", b.url, "--from-namespace", "shop", "--to", a.url, "--tasks", "t.Far"])
+    equal(run(a.url, "submit", "t.Far", "-p", "across", "--wait", "-o", "raw"), "across", "the result")
+
+
+def each_cell_has_its_own_objects_in_s3(scratch: pathlib.Path) -> None:
+    bucket = Bucket(scratch)
+    a, b = Cell(scratch / "a", **bucket.settings).start(), Cell(scratch / "b", **bucket.settings)
+    for vnet, size in ("shop", 400000), ("other", 500000):
+        (scratch / vnet).write_bytes(os.urandom(size))
+        run(a.url, "--namespace", vnet, "submit", "t.Large", "--file", scratch / vnet)
+    run(a.url, "namespace", "pause", "shop", "--to", "b")
+    run(a.url, "backup", a.data, scratch / "backup")
+    run(a.url, "restore", scratch / "backup", scratch / "plain", "--only", "shop")
+    contains(offline("recover", scratch / "plain").stdout, "has blobs in S3")
+    b.take(a, "shop", "--config", scratch / "a.conf")
+    wait_until(lambda: sorted(bucket.left()) == [400000, 500000], "one object for each namespace")
+    for cell, vnet in (a, "other"), (b, "shop"):
+        cell.crash()
+        run(cell.url, "--namespace", vnet, "work", "t.Large", "--exec", f"cmp - {scratch / vnet}", "--count", 1)
+        equal(ask(cell.url, vnet, "queue", "show", "t.Large")["done_total"], 1, "the tasks that found their blob")
+    c = Cell(scratch / "c", **bucket.settings).take(a, "empty", "--config", scratch / "a.conf")
+    run(c.url, "--namespace", "empty", "blob", "put", scratch / "shop")
+
+
+main([a_cell_refuses_other_namespaces_and_names_their_owner, a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest,
+      a_running_task_and_its_waiter_follow_the_namespace, wrong_and_stale_copies_are_refused, a_move_ends_the_same_wherever_it_is_killed,
+      a_cluster_fails_over_during_a_move_and_each_time_of_a_schedule_fires_once, other_namespaces_cannot_reach_a_paused_one,
+      a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from, each_cell_has_its_own_objects_in_s3])
