@@ -5,7 +5,7 @@
  * 2. Only an administrator learns whether a hidden object exists. For other principals the answer depends on the rules alone. */
 #include "admin.h"
 #include "broker/permit/objects.h"
-#include "broker/state/cells.h"
+#include "broker/ownership/cells.h"
 
 enum { NAMES_PER_REPLY = 1000 };
 

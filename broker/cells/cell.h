@@ -1,4 +1,4 @@
-/* broker/cells/cell.h: what the leader does about the ownership and the moves that broker/state/cells.h records.
+/* broker/cells/cell.h: what the leader does about the ownership and the moves that broker/ownership/cells.h records.
  *
  *   VERB_VNET_MOVE -> REC_CELL -> apply -> queues freeze or thaw, sessions are evicted or admitted, data is dropped
  *
@@ -9,7 +9,7 @@
 #pragma once
 
 #include "broker/session/session.h"
-#include "broker/state/cells.h"
+#include "broker/ownership/cells.h"
 
 enum drop_step { DROP_SCHEDULES, DROP_GROUPS, DROP_WAITING, DROP_OBJECTS, DROP_VALUES, DROP_QUEUES, DROP_BLOBS, DROP_HISTORY, DROP_STEPS };
 struct drop {

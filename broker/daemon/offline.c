@@ -5,8 +5,11 @@
  * The words of fsck are for an operator in trouble: what is wrong, where, and what would be lost. */
 #include "offline.h"
 
+#include <errno.h>
+
 #include "log_lines.h"
 #include "broker/history/history.h"
+#include "broker/ownership/cells.h"
 #include "broker/session/part.h"
 #include "broker/tasks/loss.h"
 #include "storage/log/group.h"
@@ -60,37 +63,65 @@ static void say_last(const struct log_check *check, FILE *out)
 		      (unsigned long long)check->last.index, (unsigned long long)check->last.time_ms);
 }
 
+/* Does nothing unless the directory is from `hillock restore --only`. */
+static enum err prepare_copy(const struct copy_plan *plan, char text[256])
+{
+	struct io *io = plan->io;
+	struct copy_file file;
+	enum err e = copy_file_read(io, &file, text);
+	if (e != ERR_OK || file.ready)
+		return e == ERR_NOT_FOUND ? ERR_OK : e;
+	const struct vnet_move *move = cells_find(plan->state->cells, span_str(file.vnet));
+	if (!move || move->state != VNET_PAUSED) {
+		(void)snprintf(text, 256, "namespace \"%s\" is not paused in this backup; run hillock namespace pause, and then back up the leader",
+			       file.vnet);
+		return ERR_WRONG_STATE;
+	}
+	if (file.id == 0) { /* it is stored first, so that a second run overwrites the objects of the first */
+		io->v->random(io, &file.id, sizeof file.id);
+		file.id |= 1;
+		e = copy_file_write(io, &file, text);
+	}
+	if (e == ERR_OK && io->v->size_of(io, "blobs") != -EISDIR)
+		e = offline_copy_blobs(plan, &file, text);
+	file.ready = true;
+	return e == ERR_OK ? copy_file_write(io, &file, text) : e;
+}
+
+static enum err make_alone(const struct copy_plan *plan, const struct log_check *check, FILE *out)
+{
+	char text[256];
+	enum err e = log_make_alone(plan->io, text);
+	if (e == ERR_OK && plan->config)
+		e = prepare_copy(plan, text);
+	(void)fprintf(out, "%s\n", e != ERR_OK ? text : "this directory is now a single-node cluster: data that only other nodes had is "
+		      "lost. Move their directories aside, and start them empty");
+	if (e == ERR_OK && check->would_lose_confirmed)
+		(void)fputs("it is damaged: its first start needs --accept-loss. Check first whether another node's directory is intact\n", out);
+	return e;
+}
+
 enum err offline_recover(struct io *io, const struct tasks_config *config, const struct config *settings, bool read_blobs, bool accept_loss,
 			 FILE *out)
 {
 	struct rehearsal x = { .out = out };
 	struct log_check check;
-	char text[256];
 	state_open(&x.state, config);
 	enum err e = rehearse(&x, io, &check);
 	enum err blobs = check.replayed ? offline_blobs(io, tasks_blobs(x.state.tasks), read_blobs, out) : ERR_OK;
-	struct log_origin origin;
-	enum err copy = check.replayed && settings && log_origin(io, &origin, text) == ERR_OK
-				? offline_prepare_copy(&(struct copy_plan){ io, settings, &x.state, origin.store, accept_loss }, text) : ERR_OK;
-	state_free(&x.state);
-	if (!check.replayed)
-		return e == ERR_OK ? ERR_NOT_FOUND : e;
-	say_last(&check, out);
-	if (copy != ERR_OK) {
-		(void)fprintf(out, "%s: %s\n", err_name(copy), text);
-		return copy;
-	}
-	if (blobs != ERR_OK && !accept_loss) {
+	if (check.replayed)
+		say_last(&check, out);
+	if (!check.replayed) {
+		e = e == ERR_OK ? ERR_NOT_FOUND : e;
+	} else if (blobs != ERR_OK && !accept_loss) {
 		(void)fputs("DAMAGED: this directory lacks the blobs listed above, and was not recovered. Blob files are the same on all nodes: copy "
 			    "them from the other nodes' directories to the same paths here, and run recover again. If no node has them, add "
 			    "--accept-loss: tasks that need them will fail\n", out);
-		return blobs;
+		e = blobs;
+	} else {
+		e = make_alone(&(struct copy_plan){ io, settings, &x.state, accept_loss }, &check, out);
 	}
-	e = log_make_alone(io, text);
-	(void)fprintf(out, "%s\n", e != ERR_OK ? text : "this directory is now a single-node cluster: data that only other nodes had is "
-		      "lost. Move their directories aside, and start them empty");
-	if (e == ERR_OK && check.would_lose_confirmed)
-		(void)fputs("it is damaged: its first start needs --accept-loss. Check first whether another node's directory is intact\n", out);
+	state_free(&x.state);
 	return e;
 }
 

@@ -1,14 +1,18 @@
-/* broker/daemon/offline_blob.c: fsck of blobs kept as files: is what the log knows of there?
+/* broker/daemon/offline_blob.c: blobs while no broker runs: checks those that are files, and copies those in S3 for a new cell.
  *
  * In the flow: none. Files that no record names are told, too: the next start removes them. */
 #include "offline.h"
 
 #include "wire/base/sha256.h"
+#include "backend.h"
+#include "broker/ownership/cells.h"
+#include "broker/session/part.h"
 #include "broker/state/blob_index.h"
+#include "storage/log/group.h"
 
 #include <errno.h>
 
-enum { PIECE_BYTES = 1 << 20 };
+enum { PIECE_BYTES = 1 << 20, POLL_NS = 20000000 };
 
 struct check {
 	struct io *io;
@@ -108,4 +112,99 @@ enum err offline_blobs(struct io *io, struct blobs *blobs, bool read, FILE *out)
 	if (read)
 		(void)fprintf(out, "blobs_damaged=%llu\n", (unsigned long long)c.wrong);
 	return c.missing + c.sized + c.wrong > 0 ? ERR_DAMAGED : ERR_OK;
+}
+
+/* ---- a new cell has its own keys in S3, so it never deletes an object of the source or of another copy ---- */
+
+struct copier {
+	struct blob_backend *from, *to;
+	struct blob_job job;
+	bool done;
+	enum err code;
+	struct buf chunk;
+};
+
+static void job_done(struct blob_job *job, enum err code)
+{
+	struct copier *c = job->ctx;
+	c->done = true;
+	c->code = code;
+}
+
+static bool job_succeeds(struct copier *c)
+{
+	while (!c->done)
+		(void)io_reap(c->from->io, io_now_ns(c->from->io) + POLL_NS);
+	c->done = false;
+	return c->code == ERR_OK;
+}
+
+static bool copy_blob(struct copier *c, const struct blob *b)
+{
+	const struct blob_backend_v *v = c->from->v;
+	struct blob_key key = { .number = b->number };
+	struct blob_reader *reader = NULL;
+	memcpy(key.digest, b->digest, sizeof key.digest);
+	v->open(c->from, &c->job, &key, b->size, &reader);
+	if (!job_succeeds(c))
+		return false;
+	struct blob_writer *writer = v->create(c->to, b->number, b->size, b->digest);
+	for (uint64_t at = 0; at < b->size && c->code == ERR_OK;) {
+		v->read(reader, &c->job, at, c->chunk.data, c->chunk.len);
+		if (!job_succeeds(c))
+			break;
+		const struct span bytes = span_of(c->chunk.data, c->job.got);
+		at += bytes.len ? bytes.len : b->size; /* finish refuses a blob that is too short */
+		v->write(writer, &c->job, bytes);
+		(void)job_succeeds(c);
+	}
+	v->close(reader);
+	if (c->code == ERR_OK)
+		v->finish(writer, &c->job, b->digest);
+	if (c->code == ERR_OK && job_succeeds(c))
+		return true;
+	v->abandon(writer);
+	return false;
+}
+
+static enum err open_both(struct copier *c, struct io *io, const struct config *config, uint64_t from, uint64_t to, char text[256])
+{
+	if (config->blob_backend != CONFIG_BLOBS_S3) {
+		(void)snprintf(text, 256, "the namespace has blobs in S3; run recover with blob_backend = s3 and the S3 settings of the source");
+		return ERR_INVALID_INPUT;
+	}
+	enum err e = backend_open(config, io, &c->from, text);
+	e = e == ERR_OK ? backend_open(config, io, &c->to, text) : e;
+	e = e == ERR_OK ? backend_start(config, c->from, from, text) : e;
+	(void)buf_extend(&c->chunk, PIECE_BYTES);
+	return e == ERR_OK ? backend_start(config, c->to, to, text) : e;
+}
+
+/* The source may have collected a blob without references since the backup. */
+enum err offline_copy_blobs(const struct copy_plan *plan, const struct copy_file *file, char text[256])
+{
+	struct copier c = { .job = { .done = job_done, .ctx = &c } };
+	char name[BLOB_NAME_BYTES];
+	struct log_origin origin;
+	uint64_t next = 0;
+	struct blob *b;
+	enum err e = log_origin(plan->io, &origin, text);
+	if (e != ERR_OK)
+		return e;
+	do {
+		if (blobs_list(tasks_blobs(plan->state->tasks), next, 1, &b, &next) == 0 ||
+		    !span_eq(b->vnet_size ? blob_vnet(b) : span_str("default"), span_str(file->vnet)))
+			continue;
+		e = c.from ? ERR_OK : open_both(&c, plan->io, plan->config, origin.store ^ plan->state->cells->copy, origin.store ^ file->id, text);
+		if (e != ERR_OK || copy_blob(&c, b) || (c.code == ERR_NOT_FOUND && (plan->accept_loss || b->references + b->pin_count == 0)))
+			continue;
+		(void)snprintf(text, 256, "cannot copy blob %s: %.160s", blob_name(b->digest, name), c.job.text);
+		e = c.code;
+	} while (next != 0 && e == ERR_OK);
+	if (c.from)
+		c.from->v->free(c.from);
+	if (c.to)
+		c.to->v->free(c.to);
+	buf_free(&c.chunk);
+	return e;
 }

@@ -10,7 +10,7 @@
 #include "broker/state/access.h"
 #include "broker/state/blob_index.h"
 #include "broker/state/blocks.h"
-#include "broker/state/cells.h"
+#include "broker/ownership/cells.h"
 #include "broker/state/types.h"
 #include "broker/tasks/dedup/dedup.h"
 #include "broker/tasks/finished/finished.h"
@@ -144,12 +144,15 @@ static enum err journals_get(struct state *x, struct span section, char text[256
 	return steps_get(x->tasks, section, text);
 }
 
+static void share_skip(struct state *x) { tasks_set_harmless_skip(x->tasks, (struct id_skip){ x->cells->skip_from, x->cells->skip_to }); }
 static bool cells_there(const struct state *x) { return cells_are_stored(x->cells); }
 static void cells_put(const struct state *x, struct buf *out) { cells_checkpoint(x->cells, out); }
 static enum err cells_get(struct state *x, struct span section, char text[256])
 {
 	x->format = MAX_OF(x->format, (uint32_t)FORMAT_CELLS);
-	return cells_restore(x->cells, section, text);
+	enum err e = cells_restore(x->cells, section, text);
+	share_skip(x);
+	return e;
 }
 
 static bool losses_there(const struct state *x) { return tasks_losses(x->tasks)->time_ms != 0; }
@@ -453,9 +456,11 @@ static uint32_t on_checkpoint_around(void *ctx, struct buf *out, struct gap *gap
 static void on_rewound(void *ctx, uint64_t position)
 {
 	struct state *x = ctx;
+	const uint64_t next = tasks_newest(x->tasks) + 1;
 	tasks_rewound(x->tasks, position);
 	redrives_rewound(x->redrives, position);
-	cells_rewound(x->cells);
+	cells_rewound(x->cells, next, tasks_newest(x->tasks) + 1);
+	share_skip(x);
 }
 
 static enum err on_load_segment(void *ctx, uint32_t segment, struct span index, char text[256])

@@ -10,7 +10,7 @@
 #include "sysevent.h"
 #include "quota.h"
 
-#include "broker/state/cells.h"
+#include "broker/ownership/cells.h"
 #include "broker/tasks/topics.h"
 #include "broker/typeindex/type_index.h"
 #include "wire/base/sha256.h"

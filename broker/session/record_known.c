@@ -9,7 +9,7 @@
 
 #include "broker/state/access.h"
 #include "broker/state/blob_index.h"
-#include "broker/state/cells.h"
+#include "broker/ownership/cells.h"
 #include "broker/schedule/schedule.h"
 #include "broker/records/topics_record.h"
 

@@ -7,7 +7,7 @@
  * 3. Refusals name the field; items that are refused alone are answered alone, the rest of the frame goes on. */
 #include "feature.h"
 #include "permit.h"
-#include "broker/state/cells.h"
+#include "broker/ownership/cells.h"
 #include "wire/msg/node.h"
 
 enum err request_refuse(const struct request *r, enum err code, const char *text)

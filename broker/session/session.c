@@ -12,7 +12,7 @@
 
 #include <stdarg.h>
 
-#include "broker/state/cells.h"
+#include "broker/ownership/cells.h"
 
 static const char vnet_default[] = "default"; /* most sessions are in it: theirs is not copied */
 

@@ -12,7 +12,7 @@
 #include "broker/tasks/edit/edit.h"
 #include "broker/state/blob_index.h"
 #include "broker/state/blocks.h"
-#include "broker/state/cells.h"
+#include "broker/ownership/cells.h"
 #include "broker/tasks/finished/finished.h"
 #include "broker/tasks/loss.h"
 #include "broker/tasks/topics.h"

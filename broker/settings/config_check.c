@@ -6,7 +6,7 @@
 #include "broker/oidc/spec.h"
 #include "broker/session/defaults.h"
 #include "broker/session/feature.h"
-#include "broker/state/cells.h"
+#include "broker/ownership/cells.h"
 #include "config_override.h"
 #include "storage/io/io.h"
 #include "wire/base/beacon.h"

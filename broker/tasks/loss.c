@@ -66,10 +66,21 @@ void tasks_rewound(struct tasks *t, uint64_t position)
 	t->next_task = rewind_skip(t->next_task, LIMIT_IDS, position);
 }
 
+void tasks_set_harmless_skip(struct tasks *t, struct id_skip skip)
+{
+	t->harmless_skip = skip;
+}
+
+/* How far the ids have advanced since this one, as evidence of a skip that may have lost something. */
+static uint64_t ids_since(const struct tasks *t, uint64_t task)
+{
+	return t->next_task - (task < t->harmless_skip.from ? t->harmless_skip.to : task);
+}
+
 bool tasks_issued(struct tasks *t, uint64_t task)
 {
 	struct task_view view;
-	return task != 0 && task < t->next_task && (t->next_task - task < TASKS_SKIPPED_MIN || tasks_show(t, task, &view));
+	return task != 0 && task < t->next_task && (ids_since(t, task) < TASKS_SKIPPED_MIN || tasks_show(t, task, &view));
 }
 
 /* How many numbers a damaged record has taken. Its count is believed where its sizes still add up to its length. */
@@ -309,7 +320,7 @@ enum { LOOK_AGAIN_MS = 10000, GO_ON_MS = 10 };
 static bool may_lack_members(const struct tasks *t, const struct group *g)
 {
 	uint64_t oldest = MIN_OF(g->members > 0 ? g->first_member : t->next_task, g->callback ? g->callback : t->next_task);
-	return !g->ended && (!g->callback || g->members < g->size) && t->next_task - oldest >= SKIP_MIN;
+	return !g->ended && (!g->callback || g->members < g->size) && ids_since(t, oldest) >= SKIP_MIN;
 }
 
 uint64_t tasks_cancel_stranded(struct tasks *t, struct log *log, uint64_t now_ms)

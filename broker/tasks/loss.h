@@ -22,6 +22,9 @@ enum err losses_get(struct tasks *t, struct span section, char text[256]) MUST_C
 #define LIMIT_IDS (1ull << 48)
 /* As log_config.rewound: task ids skip ahead. */
 void tasks_rewound(struct tasks *t, uint64_t position);
+/* The skip that made this store a new cell. It has lost nothing, so older ids count as issued, and their groups lack no members. */
+struct id_skip { uint64_t from, to; }; /* the first id that was left out, and the first after those */
+void tasks_set_harmless_skip(struct tasks *t, struct id_skip skip);
 /* False if this store has not issued the id, or if nothing is known of it and it is so old that a skip may have passed over it. */
 bool tasks_issued(struct tasks *t, uint64_t task);
 

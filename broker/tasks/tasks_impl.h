@@ -334,6 +334,7 @@ struct tasks {
 	struct salvage salvage;   /* (v) */
 	/* durable */
 	struct losses losses;
+	struct id_skip harmless_skip; /* stored by broker/ownership/cells.h */
 	struct rules rules;
 	bool rules_said;           /* by the log; else they are those of the process */
 	bool rules_proposed;       /* (v) a REC_SETTINGS is not applied yet */

@@ -138,6 +138,8 @@ static int publish_whole(struct publishing *run, struct input *in)
 	while (run->answered == 0 && now_ms() < deadline && (code = hlk_refused(cli->client)) == HLK_OK)
 		(void)hlk_run(cli->client, 100);
 	run->late = run->answered == 0;
+	if (run->late && code == HLK_OK && !hlk_connected(cli->client) && hlk_ready_wait(cli->client, 0) != HLK_OK)
+		cli_say("%s", hlk_last_error(cli->client)->text);
 	if (run->late)
 		publish_withdraw(cli->client, run, code ? code : HLK_TIMEOUT, code ? hlk_last_error(cli->client)->text : "no answer in time");
 	else if (run->in_doubt == 0)

@@ -46,9 +46,9 @@ def a_cell_refuses_other_namespaces_and_names_their_owner(scratch: pathlib.Path)
     run(cell.url, "stats")
     exported = json.loads(run(cell.url, "export"))
     (scratch / "own.json").write_text(json.dumps(exported | {"queues": [{"name": "q", "vnet": "shop"}]}))
-    run(cell.url, "apply", scratch / "own.json")
+    run(cell.url, "apply", "-f", scratch / "own.json")
     (scratch / "other.json").write_text(json.dumps(exported | {"queues": [{"name": "q", "vnet": "billing"}]}))
-    contains(run(cell.url, "apply", scratch / "other.json", "--timeout", "1s", status=UNAVAILABLE), 'belongs to cell "b"')
+    contains(run(cell.url, "apply", "-f", scratch / "other.json", "--timeout", "1s", status=UNAVAILABLE), 'belongs to cell "b"')
     gateway = Gateway(cell.url)
     contains(gateway.ask("GET", "/v1/queues?vnet=billing", status=503).body.decode(), "belongs to cell")
     gateway.ask("GET", "/v1/queues?vnet=shop")
@@ -214,9 +214,10 @@ def a_cluster_fails_over_during_a_move_and_each_time_of_a_schedule_fires_once(sc
 
 def other_namespaces_cannot_reach_a_paused_one(scratch: pathlib.Path) -> None:
     a = Cell(scratch / "a").start()
-    (scratch / "ops").write_text(json.loads(run(a.url, "principal", "add", "ops", "--admin", "--namespaces", "*", "--with-token", "-o", "json"))["secret"])
+    with_token = "--with-token", "-o", "json"
+    (scratch / "ops").write_text(json.loads(run(a.url, "principal", "add", "ops", "--admin", "--namespaces", "*", *with_token))["secret"])
     ops = "--token-file", scratch / "ops"
-    (scratch / "guest").write_text(json.loads(run(a.url, *ops, "principal", "add", "guest", "--with-token", "-o", "json"))["secret"])
+    (scratch / "guest").write_text(json.loads(run(a.url, *ops, "principal", "add", "guest", *with_token))["secret"])
     run(a.url, *ops, "--namespace", "shop", "acl", "add", "allow", "guest", "use", "t.Any")
     as_guest = "--token-file", scratch / "guest", "submit", "t.Any", "-p", "x"
     task = ask(a.url, "shop", *as_guest)["id"]

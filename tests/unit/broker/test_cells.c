@@ -4,7 +4,8 @@
 #include <errno.h>
 
 #include "broker/session/session.h"
-#include "broker/state/cells.h"
+#include "broker/ownership/cells.h"
+#include "broker/tasks/loss.h"
 #include "storage/log/rewind.h"
 
 enum { SECOND_NS = 1000000000, COPY = 0x1235 };
@@ -142,6 +143,42 @@ static void test_the_source_finishes_dropping_after_any_crash(void **state)
 	}
 }
 
+static void test_a_move_is_not_mistaken_for_a_loss(void **state)
+{
+	struct buf head = { NULL, 0, 0 };
+	struct task_view view;
+	struct world w;
+	struct client c;
+	(void)state;
+	(void)open_paused(&w, 1);
+	assert_int_equal(step(&w, "resume", (struct msg_request){ 0 }), ERR_OK);
+	client_open(&c, &w, 2);
+	task_head_encode(&head, &(struct task_head){ .type = span_str("t"), .after_group = span_str("slow"), .group_size = 1 });
+	struct msg m = { .kind = FRAME_SUBMIT };
+	m.submit = (struct msg_submit){ .producer = 2, .first_seq = 1, .resolved_below = 1, .head = buf_span(&head),
+					.sizes = { &(uint32_t){ 1 }, 1 } };
+	client_send(&c, &m, 0, span_str("x"));
+	const uint64_t callback = client_expect(&c, FRAME_CONFIRMS)->confirms.runs[0].first_task;
+	client_free(&c);
+	buf_free(&head);
+	assert_int_equal(step(&w, "pause", (struct msg_request){ 0 }), ERR_OK);
+	world_run(&w, SECOND_NS);
+	const struct msg_request ids = { .cursor = move_of(&w)->pause, .session = COPY };
+	make_copy(&w);
+	world_open(&w);
+	assert_int_equal(step(&w, "activate", ids), ERR_OK);
+	crash(&w);
+	world_open(&w);
+	world_run(&w, 3ull * STRANDED_MS * 1000000);
+	assert_true(tasks_show(shard_tasks(w.shard), callback, &view) && view.state < TASK_DONE);
+	assert_false(tasks_issued(shard_tasks(w.shard), callback + 1)); /* the source goes on with that id */
+	make_copy(&w); /* a restore can lose members */
+	world_open(&w);
+	world_run(&w, 3ull * STRANDED_MS * 1000000);
+	assert_false(tasks_show(shard_tasks(w.shard), callback, &view) && view.state < TASK_DONE);
+	world_close(&w);
+}
+
 static enum err restore(struct span section, struct buf *again)
 {
 	char text[256];
@@ -178,6 +215,7 @@ int main(void)
 		cmocka_unit_test(test_only_the_chosen_copy_of_the_current_pause_is_activated),
 		cmocka_unit_test(test_whichever_call_of_the_first_start_fails_a_copy_never_serves),
 		cmocka_unit_test(test_the_source_finishes_dropping_after_any_crash),
+		cmocka_unit_test(test_a_move_is_not_mistaken_for_a_loss),
 		cmocka_unit_test(test_a_section_is_restored_exactly_or_refused),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,4 +1,4 @@
-/* tools/cmd/backup/namespace.c: `hillock namespace ls`, `pause`, `resume` and `move`. broker/state/cells.h has the states of a move.
+/* tools/cmd/backup/namespace.c: `hillock namespace ls`, `pause`, `resume` and `move`. broker/ownership/cells.h has the states of a move.
  *
  *   pause the source -> backup, restore --only -> check the copy -> hand over in the source -> activate the copy -> both drop
  *
@@ -309,8 +309,8 @@ static int change_run(struct cli *cli)
 }
 
 #define TO_OPTION { "to", OPTION_TEXT, 0, "CELL", NULL, 0, 0, "The name of the new cell" }
-#define DRAIN_OPTION { "drain", OPTION_DURATION, 0, "TIME", "30s", 0, 86400000, "How long running tasks may take to finish before the pause" }
-#define WAIT_OPTION { "wait", OPTION_DURATION, 0, "TIME", "10m", 1, 86400000, "How long to wait for each step, also for a broker that is down" }
+#define DRAIN_OPTION { "drain", OPTION_DURATION, 0, "TIME", "30s", 0, 86400000, "How long running tasks may take to finish" }
+#define WAIT_OPTION { "wait", OPTION_DURATION, 0, "TIME", "10m", 1, 86400000, "How long to wait for each step or broker" }
 
 static const struct option pause_options[] = { TO_OPTION, DRAIN_OPTION, WAIT_OPTION, { 0 } };
 static const struct option resume_options[] = { WAIT_OPTION, { 0 } };
@@ -321,7 +321,7 @@ static const struct option move_options[] = {
 	  "A shell command that makes the backup, restores it and starts the new cell. It runs after the pause, unless --to-url answers" },
 	DRAIN_OPTION,
 	WAIT_OPTION,
-	{ "replace-copy", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Move to this copy although an earlier one was chosen. That one must never run again" },
+	{ "replace-copy", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Use this copy in place of an earlier one, which must never run again" },
 	{ 0 },
 };
 

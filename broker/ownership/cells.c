@@ -1,4 +1,4 @@
-/* broker/state/cells.c: see cells.h. */
+/* broker/ownership/cells.c: see cells.h. */
 #include "cells.h"
 
 #include <errno.h>
@@ -306,7 +306,7 @@ enum err copy_file_write(struct io *io, const struct copy_file *file, char text[
 	return res < 0 ? ERR_IO : ERR_OK;
 }
 
-void cells_rewound(struct cells *x)
+void cells_rewound(struct cells *x, uint64_t skip_from, uint64_t skip_to)
 {
 	const struct vnet_move *paused = find(x, span_str(x->file.vnet));
 	if (!x->file.ready || x->copy == x->file.id || !paused || paused->state != VNET_PAUSED)
@@ -314,17 +314,20 @@ void cells_rewound(struct cells *x)
 	struct vnet_move own = *paused;
 	own.state = VNET_ARRIVING;
 	own.copy = x->copy = x->file.id;
+	x->skip_from = skip_from;
+	x->skip_to = skip_to;
 	x->count = 0;
 	*add(x) = own;
 }
 
-/* ---- the checkpoint: u32 version, u32 count, u64 copy, and the moves ---- */
+/* ---- the checkpoint: u32 version, u32 count, u64 each for the copy and its skip, and the moves ---- */
 
 void cells_checkpoint(const struct cells *x, struct buf *out)
 {
 	const uint32_t head[2] = { CELLS_VERSION, x->count };
+	const uint64_t copy[3] = { x->copy, x->skip_from, x->skip_to };
 	buf_append(out, head, sizeof head);
-	buf_append(out, &x->copy, sizeof x->copy);
+	buf_append(out, copy, sizeof copy);
 	buf_append(out, x->moves, x->count * sizeof *x->moves);
 }
 
@@ -334,6 +337,8 @@ enum err cells_restore(struct cells *x, struct span section, char text[256])
 	uint32_t head[2];
 	read_into(&r, head, sizeof head);
 	x->copy = read_u64(&r);
+	x->skip_from = read_u64(&r);
+	x->skip_to = read_u64(&r);
 	bool good = !r.failed && head[0] == CELLS_VERSION && head[1] <= CELL_MOVES_MAX && r.rest.len == head[1] * sizeof *x->moves;
 	while (good && r.rest.len > 0) {
 		struct vnet_move m;

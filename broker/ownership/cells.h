@@ -1,4 +1,4 @@
-/* broker/state/cells.h: which namespaces this cell serves, and the moves of namespaces between cells. See docs/adr/0081.
+/* broker/ownership/cells.h: which namespaces this cell serves, and the moves of namespaces between cells. See docs/adr/0081.
  *
  *   source:  DRAINING -> PAUSED -> MOVED, kept -> MOVED, dropping -> MOVED, dropped        resume: before MOVED
  *                          | backup, restore --only
@@ -10,7 +10,7 @@
  * 4. A logged move overrides cell_owners. Settings alone never delete data. */
 #pragma once
 
-#include "records.h"
+#include "broker/state/records.h"
 
 enum { FORMAT_CELLS = 4, CELL_NAME_BYTES = 64, CELL_MOVES_MAX = 1024, CELL_TEXT = 128 };
 enum move_state { VNET_DRAINING = 1, VNET_PAUSED, VNET_MOVED, VNET_ARRIVING, VNET_ARRIVED };
@@ -43,6 +43,7 @@ struct cells {
 	struct vnet_move *moves;
 	uint32_t count;
 	uint64_t copy;                 /* the id of the copy that this store began as; 0 if it is an original */
+	uint64_t skip_from, skip_to;   /* how its task ids skipped then */
 	/* Not durable. */
 	const char *name, *owners;     /* the settings; NULL = empty */
 	struct copy_file file;         /* for cells_rewound */
@@ -51,6 +52,7 @@ struct cells {
 
 struct cells *cells_new(void);
 void cells_free(struct cells *x);
+/* The move of this namespace, or NULL. */
 const struct vnet_move *cells_find(const struct cells *x, struct span vnet);
 
 enum vnet_service { SERVICE_FULL, SERVICE_DRAINING, SERVICE_PAUSED, SERVICE_NONE };
@@ -81,8 +83,9 @@ void cells_apply(struct cells *x, const struct log_record *record, struct applie
 enum err copy_file_read(struct io *io, struct copy_file *out, char text[256]) MUST_CHECK;
 enum err copy_file_write(struct io *io, const struct copy_file *file, char text[256]) MUST_CHECK;
 /* As log_config.rewound: makes this store the copy that x->file describes, unless it is that copy already. */
-void cells_rewound(struct cells *x);
+void cells_rewound(struct cells *x, uint64_t skip_from, uint64_t skip_to);
 
 static inline bool cells_are_stored(const struct cells *x) { return x->count > 0 || x->copy != 0; }
+/* The section of a checkpoint. It is restored into empty cells, and ERR_DAMAGED names the place. */
 void cells_checkpoint(const struct cells *x, struct buf *out);
 enum err cells_restore(struct cells *x, struct span section, char text[256]) MUST_CHECK;
