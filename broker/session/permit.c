@@ -250,8 +250,9 @@ static bool reaches_queue(const struct session *session, enum access_verb verb, 
 		return session->who.kind != WHO_PRINCIPAL;
 	if (span_eq(vnet, span_str(session->vnet)))
 		return (session->always >> verb & 1) != 0 || ask(session, verb, name, vnet, true, NULL);
-	return session->who.kind == WHO_PRINCIPAL && !cells_refuse(session->shard->state.cells, vnet, NULL) &&
-	       ask(session, verb, name, vnet, false, NULL);
+	if (cells_refuse(session->shard->state.cells, vnet, NULL))
+		return false;
+	return session->who.kind == WHO_PRINCIPAL && ask(session, verb, name, vnet, false, NULL);
 }
 
 bool permit_queue(const struct session *session, enum access_verb verb, uint64_t task, uint32_t queue)

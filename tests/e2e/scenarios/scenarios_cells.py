@@ -12,7 +12,9 @@ from broker import HILLOCK, HILLOCKD, Process, contains, equal, main, offline, r
 from cells import SETTINGS, Cell, ask, make_copy, moves, run
 from cluster import Cluster
 from gateway import Gateway
+from package import program
 from proxy import Proxy
+from rxon_workers import Site, Worker
 from scenarios_blobs_s3 import Bucket
 
 UNAVAILABLE, REFUSED = 4, 5
@@ -121,6 +123,77 @@ def a_running_task_and_its_waiter_follow_the_namespace(scratch: pathlib.Path) ->
         (folder / "go").touch()
         equal((waiter.end(), waiter.output(), (folder / "runs").read_text()), (0, "ok\n", "\n"), f"the task of a namespace that {outcome}")
         name.close()
+
+
+WORKFLOW = """
+    import os, hillock
+    os.environ["HILLOCK_VNET"] = "{vnet}"
+    app = hillock.App("flow")
+
+    @app.register
+    def fulfil(ctx: hillock.Context) -> str:
+        ctx.step.run("charge", lambda: print("charged", flush=True))
+        return ctx.step.receive("paid")
+
+    app.run()
+"""
+
+
+def tasks_in_every_state_stay_on_one_side_and_leave_the_other(scratch: pathlib.Path) -> None:
+    a, b, flows = Cell(scratch / "a").start(), Cell(scratch / "b"), {}
+    name = Proxy(a.port)
+    for vnet, url in ("shop", name.url), ("other", a.url):
+        client = HILLOCK, "--server", url, "--namespace", vnet
+        flows[vnet] = program(url, WORKFLOW.format(vnet=vnet)), ask(a.url, vnet, "submit", "flow.fulfil", "-p", "{}")["id"]
+        wait_until(flows[vnet][0].output, "the first step")
+        first = ask(a.url, vnet, "submit", "t.Held", "-p", "x", "--order-key", "o", "--group", "g")["id"]
+        Process([*client, "work", "t.Held", "--exec", f"touch {scratch}/{vnet}; sleep 1000"])
+        for args in (("--order-key", "o"), ("--after", first), ("--after-group", "g", "--group-size", 2), ("--unique", "u"),
+                     ("--debounce", "d", "--delay", "1h"), ("--flow-key", "f"), ("--expires", "1h"), ("--at-most-once",)):
+            ask(a.url, vnet, "submit", "t.Held", "-p", "x", *args)
+        run(a.url, "--namespace", vnet, "submit", "t.Dead", "--max-attempts", 1, "--lines", lines="x\n" * 200)
+        run(a.url, "--namespace", vnet, "work", "t.Dead", "--exec", "exit 1", "--count", 200, "--concurrency", 4)
+        run(a.url, "--namespace", vnet, "dlq", "redrive", "t.Dead", "--rate", 1, "--detach")
+        wait_until((scratch / vnet).exists, "a task runs")
+    b.take(a, "shop")
+    name.to = ("127.0.0.1", b.port)
+    for cell, vnet in (a, "other"), (b, "shop"):
+        worker, task = flows[vnet]
+        run(cell.url, "--namespace", vnet, "task", "send", task, "paid", "-p", '"yes"')
+        equal((run(cell.url, "--namespace", vnet, "task", "wait", task, "-o", "raw"), worker.output()), ('"yes"', "charged\n"), "the steps")
+        held, dead = (ask(cell.url, vnet, "queue", "show", queue) for queue in ("t.Held", "t.Dead"))
+        equal((held["submitted_total"], held["cancelled_total"], dead["ready"] + dead["dead"]), (9, 0, 200), "the tasks")
+        wait_until(lambda: ask(cell.url, vnet, "queue", "show", "t.Dead")["dead"] < dead["dead"], "the redrive goes on")
+        equal(cell.broker.end(signal.SIGTERM), 0, cell.broker.text)
+        equal(offline("fsck", cell.data).returncode, 0, "fsck")
+    name.close()
+
+
+def draining_lets_running_tasks_finish_and_delivers_no_more(scratch: pathlib.Path) -> None:
+    a = Cell(scratch / "a").start()
+    fill(a.url, "shop", 3)
+    client = HILLOCK, "--server", a.url
+    Process([*client, "--namespace", "shop", "work", "t.Wait", "--prefetch", 0, "--exec",
+             f"echo >>{scratch}/runs; until [ -e {scratch}/go ]; do sleep 0.05; done"])
+    wait_until((scratch / "runs").exists, "a task runs")
+    pause = Process([*client, "namespace", "pause", "shop", "--to", "b", "--drain", "1h"])
+    a.broker.wait_for("cell.*draining")
+    fill(a.url, "shop", 1)
+    (scratch / "go").touch()
+    equal((pause.end(), (scratch / "runs").read_text()), (0, "\n"), "the runs before the pause")
+    run(a.url, "namespace", "resume", "shop")
+    wait_until(lambda: ask(a.url, "shop", "queue", "show", "t.Wait")["done_total"] == 4, "all tasks are done")
+    equal((scratch / "runs").read_text(), "\n" * 4, "the runs")
+
+
+def an_rxon_worker_gets_no_task_of_a_paused_namespace(scratch: pathlib.Path) -> None:
+    site = Site(scratch)
+    task = site.submit()
+    run(site.broker.url, "namespace", "pause", "default", "--to", "b")
+    worker = Worker(site)
+    worker.answer(worker.begin("register"), 503)
+    run(site.broker.url, "namespace", "resume", "default")
+    equal(site.ask("task", "show", task)["state"], "ready", "the task")
 
 
 def wrong_and_stale_copies_are_refused(scratch: pathlib.Path) -> None:
@@ -259,4 +332,6 @@ def each_cell_has_its_own_objects_in_s3(scratch: pathlib.Path) -> None:
 main([a_cell_refuses_other_namespaces_and_names_their_owner, a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest,
       a_running_task_and_its_waiter_follow_the_namespace, wrong_and_stale_copies_are_refused, a_move_ends_the_same_wherever_it_is_killed,
       a_cluster_fails_over_during_a_move_and_each_time_of_a_schedule_fires_once, other_namespaces_cannot_reach_a_paused_one,
-      a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from, each_cell_has_its_own_objects_in_s3])
+      a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from, each_cell_has_its_own_objects_in_s3,
+      tasks_in_every_state_stay_on_one_side_and_leave_the_other, draining_lets_running_tasks_finish_and_delivers_no_more,
+      an_rxon_worker_gets_no_task_of_a_paused_namespace])
