@@ -67,6 +67,8 @@ static void not_checked(struct doctor *d, const char *check, int code)
 		row(d, check, "skip", "not checked: you lack the permission; run doctor as an administrator");
 	else if (code == HLK_OK || code == HLK_UNSUPPORTED)
 		row(d, check, "skip", "not checked: this broker does not report it");
+	else if (code == HLK_UNAVAILABLE) /* the broker's text names the owner of a namespace that it does not serve */
+		row(d, check, "fail", "not checked: %s", hlk_last_error(d->cli->client)->text);
 	else
 		row(d, check, "fail", "not checked: the request failed: %s", hlk_error_text(code));
 }

@@ -2,13 +2,14 @@
 
 Usage: run.py scenarios_cells BUILD_DIR [TEST...]"""
 
+import functools
 import json
 import os
 import pathlib
 import shutil
 import signal
 
-from broker import HILLOCK, HILLOCKD, Process, contains, equal, main, offline, refused_start, wait_until
+from broker import HILLOCK, HILLOCKD, Process, at_the_same_time, contains, equal, main, offline, refused_start, wait_until
 from cells import SETTINGS, Cell, ask, make_copy, moves, run
 from cluster import Cluster
 from gateway import Gateway
@@ -45,7 +46,7 @@ def a_cell_refuses_other_namespaces_and_names_their_owner(scratch: pathlib.Path)
     for args in ("submit", "t.Any", "-p", "x"), ("queue", "create", "q"), ("publish", "e.Any", "-p", "x"):
         contains(run(cell.url, "--timeout", "1s", *args, status=UNAVAILABLE), 'namespace "default" belongs to cell "c"')
     contains(run(cell.url, "namespace", "pause", "billing", "--to", "c", status=REFUSED), 'belongs to cell "b"')
-    run(cell.url, "stats")
+    contains(cell.broker.run("doctor", status=3).stdout, 'not checked: namespace "default" belongs to cell "c"')
     exported = json.loads(run(cell.url, "export"))
     (scratch / "own.json").write_text(json.dumps(exported | {"queues": [{"name": "q", "vnet": "shop"}]}))
     run(cell.url, "apply", "-f", scratch / "own.json")
@@ -71,8 +72,9 @@ def a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest(scratch:
             "large": ("t.Large", "--file", scratch / vnet)}.items()}
         run(a.url, "--namespace", vnet, "work", "t.Done", "--exec", "cat", "--count", 1)
         run(a.url, "--namespace", vnet, "work", "t.Dead", "--exec", "exit 1", "--count", 1)
-        for args in (("schedule", "add", "nightly", "--every", "1h", "--type", "t.Key", *secret), ("publish", "e.Last", "--retain", *secret),
-                     ("subscription", "add", "events", "e.*"), ("blob", "put", scratch / vnet, "--pin", "kept")):
+        for args in (("schedule", "add", "nightly", "--every", "1h", "--type", "t.Key", *secret),
+                     ("publish", "e.Last", "--retain", *secret), ("subscription", "add", "events", "e.*"),
+                     ("blob", "put", scratch / vnet, "--pin", "kept")):
             run(a.url, "--namespace", vnet, *args)
     b.take(a, "shop")
     equal((moves(a.url), moves(b.url)), DONE, "the moves")
@@ -100,11 +102,11 @@ def a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest(scratch:
 
 
 def a_running_task_and_its_waiter_follow_the_namespace(scratch: pathlib.Path) -> None:
-    """The pause outlasts the session's grace period and the task's heartbeat, and the source crashes meanwhile."""
-    for outcome in "moved", "resumed", "resumed after a crash":
+    """The pause outlasts the session's grace period, which in turn is well above a client's longest wait between two connections."""
+    def pause_until(outcome: str) -> None:
         folder = scratch / outcome.replace(" ", "_")
         folder.mkdir()
-        a, b = Cell(folder / "a", session_grace="2s").start(), Cell(folder / "b", session_grace="20s")
+        a, b = Cell(folder / "a", session_grace="15s").start(), Cell(folder / "b")
         name = Proxy(a.port)
         client = [HILLOCK, "--server", name.url, "--namespace", "shop"]
         Process([*client, "work", "t.Slow", "--exec", f"echo >>{folder}/runs; until [ -e {folder}/go ]; do sleep 0.05; done; echo ok"])
@@ -113,8 +115,7 @@ def a_running_task_and_its_waiter_follow_the_namespace(scratch: pathlib.Path) ->
         run(a.url, "namespace", "pause", "shop", "--to", "b", "--drain", "100ms")
         if outcome == "resumed after a crash":
             a.crash()
-        run(a.url, "--namespace", "other", "submit", "t.Clock", "-p", "x", "--expires", "3s", "--wait", status=3)
-        a.settings["session_grace"] = "20s"
+        run(a.url, "--namespace", "other", "submit", "t.Clock", "-p", "x", "--expires", "16s", "--wait", status=3)
         if outcome == "moved":
             b.take(a, "shop")
             name.to = ("127.0.0.1", b.port)
@@ -123,6 +124,8 @@ def a_running_task_and_its_waiter_follow_the_namespace(scratch: pathlib.Path) ->
         (folder / "go").touch()
         equal((waiter.end(), waiter.output(), (folder / "runs").read_text()), (0, "ok\n", "\n"), f"the task of a namespace that {outcome}")
         name.close()
+
+    at_the_same_time(*(functools.partial(pause_until, outcome) for outcome in ("moved", "resumed", "resumed after a crash")))
 
 
 WORKFLOW = """
