@@ -40,7 +40,6 @@ function deliveryOf(head: wire.EventHead, principal: string): Delivery {
   };
 }
 
-/** @internal */
 /** The keys of a list that is empty, or has one for each of `count` tasks. */
 function splitKeys(list: Uint8Array, count: number): string[] {
   const keys: string[] = [];
@@ -52,6 +51,7 @@ function splitKeys(list: Uint8Array, count: number): string[] {
   return keys;
 }
 
+/** @internal */
 export class Registry implements Part {
   readonly leases: Leases;
   readonly waits = new WaitGraph();
