@@ -2,6 +2,7 @@
 #pragma once
 
 #include "wire/base/sha256.h"
+#include "wire/msg/later.h"
 #include "wire/msg/steps.h"
 
 enum { KEPT = 4, PAYLOAD_MAX = 16 << 10, BLOBS_FROM = 55 };
@@ -166,6 +167,8 @@ static void work_draft(struct draft *d, struct guest *g, uint32_t kind)
 						 .confirm = (uint8_t)pick(3), .head = task_head_of(&d->nested), .sizes = some_sizes(d) };
 		if (m->submit.producer == 3) /* this one gives each task a key */
 			m->submit.keys = span_of("\1a\1b\1a\1c", 2 * (size_t)m->submit.sizes.count);
+		if (m->submit.producer > 1 && first % 2 == 0)
+			m->submit.flow_keys = span_of("\1a\1b\1b\1c", 2 * (size_t)m->submit.sizes.count);
 		g->seq += m->submit.sizes.count;
 	} else if (kind == FRAME_AWAIT || kind == FRAME_FORGET) {
 		m->tasks = (struct msg_tasks){ .tasks = some_tasks(d), .want_updates = pick(2) };
@@ -278,5 +281,6 @@ static void hello_write(struct buf *out, uint8_t id, const char *token)
 	static struct msg m = { .kind = FRAME_HELLO };
 	m.hello = (struct msg_hello){ .versions = { 1 }, .version_count = 1, .features = pick(16), .session = { id, seldom() }, .resume = pick(2),
 				      .client = some_name(), .token = span_str(token), .vnet = some_vnet(), .identity = rare_name(), .force = pick(2) };
+	m.hello.features |= id % 2 ? FEATURE_KEYS : 0; /* so that deliveries are joined */
 	msg_encode(out, &m, 0, NULL, 0);
 }
