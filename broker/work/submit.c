@@ -45,6 +45,16 @@ static const struct task_head *head_of(struct conn *c, struct span bytes)
 	return &cache->head;
 }
 
+static const char payload_too_big[] = "the payload is larger than the broker's payload_max";
+
+static bool exceeds_payload_max(const struct shard *s, const struct msg_submit *m)
+{
+	for (uint32_t i = 0; s->config.payload_max < LIMIT_PAYLOAD_BYTES && i < m->sizes.count; i++)
+		if (m->sizes.at[i] > s->config.payload_max)
+			return true;
+	return false;
+}
+
 /* What makes the broker as a whole unable to take tasks now. */
 static enum err submit_refusal(struct conn *c, const struct msg_submit *m, const char **text)
 {
@@ -73,15 +83,10 @@ static enum err submit_refusal(struct conn *c, const struct msg_submit *m, const
 		return ERR_RESOURCE_EXHAUSTED;
 	}
 	limit_free(s, SHARD_LIMIT_DISK | SHARD_LIMIT_BUFFERS);
-	if (s->config.payload_max >= LIMIT_PAYLOAD_BYTES)
+	if (submit_has_keys(m) || !exceeds_payload_max(s, m)) /* propose_keyed asks for each part */
 		return ERR_OK;
-	for (uint32_t i = 0; i < m->sizes.count; i++) {
-		if (m->sizes.at[i] > s->config.payload_max) {
-			*text = "the payload is larger than the broker's payload_max";
-			return ERR_TOO_BIG;
-		}
-	}
-	return ERR_OK;
+	*text = payload_too_big;
+	return ERR_TOO_BIG;
 }
 
 /* confirm = ACCEPTED is answered before the sync: all sequences that have no answer yet. */
@@ -349,17 +354,19 @@ static void propose_keyed(struct conn *c, struct submitter *from, const struct m
 		head.flow_key = m->flow_keys.len > 0 ? part.flow_key : head.flow_key;
 		if (part.one.head.len > LIMIT_HEAD_BYTES)
 			(void)refuse_all(c, &part.one, ERR_TOO_BIG, "the task's options and headers are too large");
+		else if (exceeds_payload_max(c->s, &part.one))
+			(void)refuse_all(c, &part.one, ERR_TOO_BIG, payload_too_big);
 		else
 			propose(c, from, &part.one, &head, part.payload,
 				any_refused ? check_submit(c, &part.one, part.payload, holder, so_far, &check, &from->root, text) : NULL);
 	}
 }
 
-/* Room in the log. A task with a key has a record of its own, which has the head and repeats some of its fields. */
 static size_t log_bytes_needed(const struct msg_submit *m, struct span payload)
 {
-	const size_t keys = m->keys.len + m->flow_keys.len;
-	return 4096 + payload.len + (keys > 0 ? m->sizes.count * (2 * m->head.len + 512) + 2 * keys : m->head.len + 4 * (size_t)m->sizes.count);
+	if (submit_has_keys(m))
+		return submit_keys_log_bytes(m->sizes.count, m->head.len, payload.len + 2 * (m->keys.len + m->flow_keys.len));
+	return 4096 + payload.len + m->head.len + 4 * (size_t)m->sizes.count;
 }
 
 static enum err submit_child(const struct request *r);

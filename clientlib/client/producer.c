@@ -119,10 +119,17 @@ static void queue_unresolved(struct hlk *c, struct submit_frame *f)
 	free(msg);
 }
 
+/* Can this broker take the frame with its lists of keys? It refuses the tasks whose records do not fit into one log batch. */
+static bool takes_lists(const struct hlk *c, const struct submit_frame *f)
+{
+	return c->session.features & FEATURE_KEYS &&
+	       submit_keys_log_bytes(f->count, f->head->bytes.len, 2 * f->bytes.len) <= c->session.frame_payload_max;
+}
+
 static void queue_frame(struct hlk *c, struct submit_frame *f)
 {
 	f->queued = true;
-	if (f->any_failed || (f->keyed && !(c->session.features & FEATURE_KEYS)))
+	if (f->any_failed || (f->keyed && !takes_lists(c, f)))
 		queue_unresolved(c, f);
 	else
 		f->end = net_queue(c, buf_span(&f->bytes));

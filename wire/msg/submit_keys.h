@@ -41,6 +41,13 @@ enum err submit_keys_check(const struct msg_submit *m, const struct task_head *h
 
 static inline bool submit_has_keys(const struct msg_submit *m) { return (m->keys.len | m->flow_keys.len) != 0; }
 
+/* At most how much of the log such a frame needs. Each task may get a record, which has the head and repeats some of its fields.
+ * `own_bytes` counts the payloads once and the keys twice. */
+static inline size_t submit_keys_log_bytes(size_t count, size_t head_bytes, size_t own_bytes)
+{
+	return 4096 + count * (2 * head_bytes + 512) + own_bytes;
+}
+
 /* An encoded TaskHead whose last bytes are its key, its flow key or both, so that other keys cost a copy and no encoding.
  * Free `bytes` with buf_free. */
 struct keyed_head {

@@ -97,6 +97,13 @@ def tasks_with_flow_keys_are_refused_singly(_: World, c: Client) -> None:
         same(c.error(), (refusal, False))
 
 
+@rule("5.13 5.15", payload_max="64KiB")
+def a_payload_over_the_limit_does_not_refuse_its_neighbours(_: World, c: Client) -> None:
+    payloads = [b"x", bytes(65537), b"x"]
+    same(submit(c, "", payloads, "abc"), [(1, False), ("TOO_BIG", False), (2, False)])
+    same(submit(c, "abc", payloads), [(3, False), ("TOO_BIG", False), (4, False)])
+
+
 @rule("5.15")
 def one_delivery_has_several_flow_keys_but_one_head(w: World, c: Client) -> None:
     submit(c, "", [b"1", b"2", b"3"], "abc")

@@ -149,6 +149,25 @@ static void test_a_batch_with_flow_keys_is_split_for_an_older_leader(void **stat
 	broker_free(b);
 }
 
+/* The broker makes a record for each key, and waits for room only if they all fit into one log batch. */
+static void test_a_batch_with_flow_keys_is_split_for_a_broker_with_small_log_batches(void **state)
+{
+	const struct msg small = { .kind = FRAME_WELCOME, .welcome = { .version = 1, .epoch = 1, .features = FEATURE_FLOW | FEATURE_KEYS,
+		.heartbeat_ms = 60000, .payload_max = 1000, .frame_payload_max = 32 << 10, .window_max = 4096 } };
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct log log = { .refusals = 0 };
+	(void)state;
+	for (uint32_t i = 0; i < 100; i++)
+		submit_with_flow_key(c, "t.X", i % 2 ? "b" : "a", &log);
+	hear(b, c, FRAME_HELLO);
+	say(b, &small, 0, NULL);
+	for (uint32_t i = 0; i < 100; i++)
+		hear_flow_key(b, c, i + 1, i % 2 ? "b" : "a", i % 2 ? "b" : "a");
+	hlk_close(c, 0);
+	broker_free(b);
+}
+
 static void test_a_delivery_with_flow_keys_pauses_only_the_key_of_its_task(void **state)
 {
 	struct broker *b = broker_tcp();
@@ -185,6 +204,7 @@ int main(void)
 		cmocka_unit_test(test_a_key_window_is_refused),
 		cmocka_unit_test(test_a_batch_with_keys_is_split_for_an_older_leader),
 		cmocka_unit_test(test_a_batch_with_flow_keys_is_split_for_an_older_leader),
+		cmocka_unit_test(test_a_batch_with_flow_keys_is_split_for_a_broker_with_small_log_batches),
 		cmocka_unit_test(test_a_delivery_with_flow_keys_pauses_only_the_key_of_its_task),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
