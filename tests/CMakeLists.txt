@@ -300,7 +300,7 @@ foreach(program ${long_tests})
   get_filename_component(name ${program} NAME_WE)
   add_test(NAME ${name} CONFIGURATIONS Long COMMAND ${run_e2e} ${name} ${PROJECT_BINARY_DIR})
   set_tests_properties(${name} PROPERTIES LABELS long SKIP_RETURN_CODE 77 TIMEOUT 3600)
-  if(name MATCHES "^long_(races|arm64|container|kubernetes|links|bench_fleet)$") # they need every core, or measure time
+  if(name MATCHES "^long_(races|arm64|container|kubernetes.*|links|bench_fleet)$") # they need every core, or measure time
     set_tests_properties(${name} PROPERTIES RUN_SERIAL ON COST 100)
   endif()
   if(name STREQUAL long_arm64)

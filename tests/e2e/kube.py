@@ -9,9 +9,11 @@ import pathlib
 import secrets
 import shlex
 import subprocess
+import sys
 from collections.abc import Iterator
 from typing import Any
 
+import s3_server
 from broker import Skip, equal, wait_until
 
 CHART = pathlib.Path(__file__).resolve().parents[2] / "tools/helm/hillock"
@@ -42,6 +44,7 @@ def is_ready(pod: Any) -> bool:
 class Release:
     def __init__(self, scratch: pathlib.Path, release: str) -> None:
         self.scratch, self.release, self.namespace = scratch, release, f"hillock-test-{secrets.token_hex(3)}"
+        self.zone = f".{self.namespace}.svc.cluster.local"  # completes the name of a Service
         self.name = release  # of the StatefulSet, once it is installed
         repository, tag = IMAGE.rsplit(":", 1)
         self.values: dict[str, Any] = {"image": {"repository": repository, "tag": tag}, "resources": {"requests": {"cpu": "100m"}}}
@@ -115,7 +118,7 @@ class Client:
         x.create({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": self.pod}, "spec": {
             "securityContext": brokers["securityContext"], "terminationGracePeriodSeconds": 0, "serviceAccountName": account,
             "dnsPolicy": "None", "dnsConfig": {"nameservers": ["127.0.0.1"]},
-            "hostAliases": [{"ip": service["spec"]["clusterIP"], "hostnames": [service["metadata"]["name"]]}
+            "hostAliases": [{"ip": service["spec"]["clusterIP"], "hostnames": [service["metadata"]["name"] + end for end in ("", x.zone)]}
                             for service in x.get("services")["items"] if service["spec"]["clusterIP"] != "None"],
             "volumes": [*mounted, {"name": "tmp", "emptyDir": {}}],
             "containers": [{
@@ -151,3 +154,13 @@ def release(scratch: pathlib.Path, name: str = "hillock") -> Iterator[Release]:
     finally:
         x.kubectl("delete", "statefulsets,deployments,pods", "--all", "--wait=false")
         x.kubectl("delete", "namespace", x.namespace, "--wait=false")
+
+
+@contextlib.contextmanager
+def bucket(x: Release) -> Iterator[str]:
+    """Runs the S3 test server on the address of the cluster's first node, and yields its URL."""
+    host = next(one["address"] for one in x.get("nodes")["items"][0]["status"]["addresses"] if one["type"] == "InternalIP")
+    command = [*PREFIX, sys.executable, s3_server.__file__, "--host", host]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as server:
+        assert server.stdout
+        yield f"http://{host}:{server.stdout.readline().split()[1]}"

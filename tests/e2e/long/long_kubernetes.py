@@ -2,22 +2,19 @@
 
 It needs KUBECONFIG and HILLOCK_KUBE_IMAGE; see docs/testing.md. Usage: run.py long_kubernetes BUILD_DIR [TEST...]"""
 
-import contextlib
 import json
 import os
 import pathlib
 import re
 import select
 import subprocess
-import sys
 import time
-from collections.abc import Iterator
 from typing import Any
 
 import s3_server
 from broker import BUILD, HILLOCK, Process, contains, equal, main
 from chart import manual_values
-from kube import BROKERS, CHART, PREFIX, WAIT_S, Client, Release, call, eventually, is_ready, release, run
+from kube import BROKERS, CHART, PREFIX, WAIT_S, Client, Release, bucket, call, eventually, is_ready, release, run
 
 DATA = "/var/lib/hillock/data"
 
@@ -266,16 +263,6 @@ def rendered_manifests_work_with_own_secrets_and_a_backup_is_restored(scratch: p
         x.helm("upgrade", maintenance=False)
         x.whole()
         equal(kept(Client(x)), 6, "tasks on one node, from the backup of three")
-
-
-@contextlib.contextmanager
-def bucket(x: Release) -> Iterator[str]:
-    """Runs the S3 test server on the address of the cluster's first node, and yields its URL."""
-    host = next(one["address"] for one in x.get("nodes")["items"][0]["status"]["addresses"] if one["type"] == "InternalIP")
-    command = [*PREFIX, sys.executable, s3_server.__file__, "--host", host]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as server:
-        assert server.stdout
-        yield f"http://{host}:{server.stdout.readline().split()[1]}"
 
 
 def a_site_is_installed_from_values_and_secrets_and_restored_from_s3(scratch: pathlib.Path) -> None:

@@ -282,6 +282,21 @@ backup:
   extraVolumes: []
   extraVolumeMounts: []
 
+# Several clusters, each of which owns some Hillock namespaces. See "Cells" in docs/operate/kubernetes.md.
+# A cell has the values above, merged with its own. The cell `main` has the names and volumes of a release without cells.
+cells: {}
+#  main:
+#    namespaces: [default, "*"]    # required. "*": all that no cell lists. Each other entry gets the Service hillock-ns-NAME.
+#  big:
+#    namespaces: [shop]
+#    persistence: {size: 200Gi}
+#    # Also: image, replicas, settings, resources, maintenance, service, gateway, ingress, backup, and the values that place or extend
+#    # the brokers' pods. The other values, such as the Secrets and the definitions, are the same for all cells.
+# Namespaces that this upgrade may take from their cell without a move. Their data stays behind, and no client can reach it.
+abandonNamespaces: []
+# Set by tools/helm/hillock/move_namespace.sh. Do not set it yourself.
+move: {}
+
 # Labels for all objects.
 commonLabels: {}
 # Replaces "hillock", or the whole prefix, in the names of objects. Do not change these after the install.

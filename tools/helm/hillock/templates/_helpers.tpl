@@ -23,7 +23,7 @@ revision hash that Kubernetes appends to a StatefulSet's name. A hash keeps shor
 {{- define "hillock.selector" -}}
 {{- $root := first . -}}
 app.kubernetes.io/name: {{ include "hillock.name" $root | quote }}
-app.kubernetes.io/instance: {{ $root.Release.Name | quote }}
+app.kubernetes.io/instance: {{ $root.Instance | default $root.Release.Name | quote }}
 app.kubernetes.io/component: {{ index . 1 }}
 {{- end }}
 
@@ -55,24 +55,26 @@ labels: {{- include "hillock.labels" (list $root (index . 1)) | nindent 2 }}
 {{ $name }} {{ $name }}.{{ $root.Release.Namespace }} {{ $name }}.{{ $root.Release.Namespace }}.svc {{ include "hillock.host" . }}
 {{- end }}
 
+{{/* The URL of the brokers, or of the Service that the context names in `Service`. */}}
 {{- define "hillock.url" -}}
-tls://{{ include "hillock.host" (list . "") }}:{{ int .Values.service.port }}
+tls://{{ .Service | default (include "hillock.fullname" .) }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:{{ int .Values.service.port }}
 {{- end }}
 
+{{/* All cells share the Secrets and the service account, so that a client needs nothing new after a move. */}}
 {{- define "hillock.tlsSecret" -}}
-{{- .Values.tls.existingSecret | default (printf "%s-tls" (include "hillock.fullname" .)) -}}
+{{- .Values.tls.existingSecret | default (printf "%s-tls" (include "hillock.fullname" (.Root | default .))) -}}
 {{- end }}
 
 {{- define "hillock.keySecret" -}}
-{{- .Values.clusterKey.existingSecret | default (printf "%s-cluster-key" (include "hillock.fullname" .)) -}}
+{{- .Values.clusterKey.existingSecret | default (printf "%s-cluster-key" (include "hillock.fullname" (.Root | default .))) -}}
 {{- end }}
 
 {{- define "hillock.tokenSecret" -}}
-{{- .Values.adminToken.existingSecret | default (printf "%s-admin" (include "hillock.fullname" .)) -}}
+{{- .Values.adminToken.existingSecret | default (printf "%s-admin" (include "hillock.fullname" (.Root | default .))) -}}
 {{- end }}
 
 {{- define "hillock.serviceAccount" -}}
-{{- .Values.serviceAccount.name | default (.Values.serviceAccount.create | ternary (include "hillock.fullname" .) "default") -}}
+{{- .Values.serviceAccount.name | default (.Values.serviceAccount.create | ternary (include "hillock.fullname" (.Root | default .)) "default") -}}
 {{- end }}
 
 {{/* A user's value as a string in `env` or `args`. toJson prints 1000000 where toString prints 1e+06, and "$$" stops $(NAME) expansion. */}}

@@ -28,7 +28,8 @@ template:
         {{- include "hillock.container" $root | nindent 8 }}
         command: [sh, -ec, {{ last . | include "hillock.literal" }}]
         env:
-          - {name: BACKUP_URL, value: {{ printf "%s/" (trimSuffix "/" $backup.url) | include "hillock.literal" }}}
+          {{- $folder := $root.Cell | default "main" | eq "main" | ternary "" (print $root.Cell "/") }}
+          - {name: BACKUP_URL, value: {{ printf "%s/%s" (trimSuffix "/" $backup.url) $folder | include "hillock.literal" }}}
           {{- range $key, $value := pick $backup "endpoint" "region" "style" }}
           {{- if $value }}
           - {name: HILLOCKD_BLOB_S3_{{ upper $key }}, value: {{ include "hillock.literal" $value }}}
@@ -47,6 +48,7 @@ template:
     volumes: {{ prepend $backup.extraVolumes (dict "name" "data" "persistentVolumeClaim" $claim) | toJson }}
 {{- end }}
 
+{{- define "hillock.backup" }}
 {{- $backup := .Values.backup | default dict }}
 {{- $name := include "hillock.fullname" . }}
 {{- $data := "/var/lib/hillock/data" }}
@@ -124,3 +126,5 @@ spec:
   backoffLimit: 0
   {{- include "hillock.backupJob" (list . $script) | nindent 2 }}
 {{- end }}
+{{- end }}
+{{- include "hillock.eachCell" (list . "hillock.backup") }}

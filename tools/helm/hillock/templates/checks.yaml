@@ -1,4 +1,5 @@
 {{/* Refuses what values.schema.json cannot see: values that contradict each other or the installed release. It creates no object. */}}
+{{- define "hillock.checks" }}
 {{- $name := include "hillock.fullname" . }}
 {{- $replicas := int .Values.replicas | toString }}
 
@@ -72,3 +73,5 @@
 {{- fail (printf "settings.%s cannot be changed, because the chart sets it; remove it from your values" $key) }}
 {{- end }}
 {{- end }}
+{{- end }}
+{{- include "hillock.eachCell" (list . "hillock.checks") }}

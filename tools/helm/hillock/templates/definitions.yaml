@@ -1,7 +1,18 @@
 {{/* The definitions as a file, and the hook that applies it. */}}
-{{- if and .Values.definitions (not .Values.maintenance) }}
-{{- /* A principal's tokenSecret becomes a token_file in the volume "tokens". */}}
+{{- define "hillock.definitions" }}
+{{- if and .Values.definitions (not .Values.maintenance) (not (.Map).move) }}
 {{- $definitions := deepCopy .Values.definitions }}
+{{- /* A cell gets the objects of its own namespaces, and all that belong to no namespace. */}}
+{{- range $section, $objects := empty .Cell | ternary dict (pick $definitions "queues" "bindings" "subscriptions" "schedules") }}
+{{- $own := list }}
+{{- range $objects }}
+{{- if include "hillock.owner" (list $.Map.owners (.vnet | default "default" | toString)) | eq $.Cell }}
+{{- $own = append $own . }}
+{{- end }}
+{{- end }}
+{{- $_ := set $definitions $section $own }}
+{{- end }}
+{{- /* A principal's tokenSecret becomes a token_file in the volume "tokens". */}}
 {{- $tokens := list }}
 {{- range $index, $principal := $definitions.principals }}
 {{- if .tokenSecret }}
@@ -75,3 +86,5 @@ spec:
           projected: {defaultMode: 288, sources: {{ toJson . }}}
         {{- end }}
 {{- end }}
+{{- end }}
+{{- include "hillock.eachCell" (list . "hillock.definitions") }}

@@ -1,9 +1,16 @@
 {{/* The gateway, its Service and the Ingress. It has no token of its own: each request brings one. */}}
+{{- define "hillock.gateway" }}
 {{- if .Values.gateway.enabled }}
 {{- $gateway := .Values.gateway }}
 {{- $scheme := $gateway.tlsSecret | empty | ternary "http" "https" }}
 {{- $args := list (printf "--listen=%s://%s:4336" $scheme .Values.listenAddress) }}
 {{- $hosts := concat (include "hillock.hosts" (list . "-gateway") | splitList " ") $gateway.hosts }}
+{{- /* During a move, both cells accept the namespace's names. */}}
+{{- range $namespace, $cell := omit ((.Map).wanted | default dict) "*" }}
+{{- if has $.Cell (list $cell (get $.Map.owners $namespace)) }}
+{{- $hosts = concat $hosts (include "hillock.namespaceHosts" (list $.Root $namespace) | splitList " ") }}
+{{- end }}
+{{- end }}
 {{- range .Values.ingress.enabled | ternary (append $hosts .Values.ingress.host) $hosts | uniq }}
 {{- $args = append $args (print "--host=" .) }}
 {{- end }}
@@ -123,3 +130,5 @@ spec:
                 port: {name: {{ $scheme }}}
 {{- end }}
 {{- end }}
+{{- end }}
+{{- include "hillock.eachCell" (list . "hillock.gateway") }}

@@ -1,5 +1,6 @@
 {{/* Limits who can connect to the brokers, the gateway and the relays. Outgoing connections stay open, because the addresses of DNS,
 S3, databases, identity providers and the API server differ in every cluster. */}}
+{{- define "hillock.networkPolicies" }}
 {{- if (.Values.networkPolicy).enabled }}
 {{- $policy := .Values.networkPolicy }}
 {{- $brokers := include "hillock.selector" (list . "broker") | fromYaml }}
@@ -14,7 +15,16 @@ spec:
       from: [{podSelector: {matchLabels: {{ toJson $brokers }}}}]
     - ports: [{port: 4334}]
       {{- with $policy.clients }}
-      from: {{ append . (dict "podSelector" (dict "matchLabels" (omit $brokers "app.kubernetes.io/component"))) | toJson }}
+      {{- $release := dict "matchLabels" (omit $brokers "app.kubernetes.io/component") }}
+      {{- if $.Cell }}
+      {{- $instances := list $.Release.Name }}
+      {{- range $cell, $_ := omit $.Root.Values.cells "main" }}
+      {{- $instances = append $instances (include "hillock.cellName" (list $.Root $cell)) }}
+      {{- end }}
+      {{- $_ := set $release "matchLabels" (pick $brokers "app.kubernetes.io/name") }}
+      {{- $_ = set $release "matchExpressions" (list (dict "key" "app.kubernetes.io/instance" "operator" "In" "values" $instances)) }}
+      {{- end }}
+      from: {{ append . (dict "podSelector" $release) | toJson }}
       {{- end }}
     - ports: [{port: 4337}]
       {{- with $policy.scrapers }}
@@ -35,7 +45,10 @@ spec:
       from: {{ concat . $policy.scrapers | toJson }}
       {{- end }}
 {{- end }}
-{{- if .Values.outboxes }}
+{{- end }}
+{{- end }}
+{{- include "hillock.eachCell" (list . "hillock.networkPolicies") }}
+{{- if and (.Values.networkPolicy).enabled .Values.outboxes }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -45,8 +58,7 @@ spec:
   policyTypes: [Ingress]
   ingress:
     - ports: [{port: 4338}]
-      {{- with $policy.scrapers }}
+      {{- with .Values.networkPolicy.scrapers }}
       from: {{ toJson . }}
       {{- end }}
-{{- end }}
 {{- end }}

@@ -16,6 +16,15 @@
 {{- end }}
 {{- $term := dict "topologyKey" $.Values.antiAffinityTopologyKey "labelSelector" (dict "matchLabels" $selector) }}
 {{- $apart := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term)) }}
+{{- $client := $ }}
+{{- if $.Values.cells }}
+{{- /* The relay follows its namespace through that namespace's Service. One that is not listed has none, and cannot move. */}}
+{{- $owners := (include "hillock.map" $ | fromJson).wanted }}
+{{- $namespace := .vnet | default "default" }}
+{{- $service := include "hillock.namespaceHosts" (list $ $namespace) | splitList " " | first }}
+{{- $service = hasKey $owners $namespace | ternary $service (include "hillock.cellName" (list $ (get $owners "*"))) }}
+{{- $client = dict "Values" $.Values "Release" $.Release "Service" $service }}
+{{- end }}
 {{- $resources := dict "requests" (dict "cpu" "50m" "memory" "64Mi") "limits" (dict "memory" "512Mi") }}
 ---
 apiVersion: apps/v1
@@ -51,7 +60,7 @@ spec:
             - {{ include "hillock.literal" . }}
             {{- end }}
           env:
-            {{- include "hillock.clientEnv" $ | nindent 12 }}
+            {{- include "hillock.clientEnv" $client | nindent 12 }}
             - {name: HILLOCK_TOKEN_FILE, value: /etc/hillock/outbox/token}
             - name: HILLOCK_OUTBOX_DATABASE
               valueFrom:

@@ -1,7 +1,10 @@
 {{/* One PodMonitor each for the brokers, the gateway and the relays, with the jobs that docs/monitoring/alerts.yml expects. */}}
+{{- define "hillock.podMonitors" }}
 {{- if .Values.podMonitor.enabled }}
 {{- $monitor := .Values.podMonitor }}
-{{- range $component, $present := dict "broker" true "gateway" .Values.gateway.enabled "outbox" .Values.outboxes }}
+{{- $brokers := not .Values.cells }}
+{{- $relays := and (not .Cell) .Values.outboxes }}
+{{- range $component, $present := dict "broker" $brokers "gateway" (and $brokers .Values.gateway.enabled) "outbox" $relays }}
 {{- $suffix := eq $component "broker" | ternary "" (print "-" $component) }}
 {{- if $present }}
 ---
@@ -35,9 +38,18 @@ spec:
       {{- end }}
       relabelings:
         - {action: replace, targetLabel: job, replacement: hillock{{ $suffix }}}
+        {{- with $.Cell }}
+        - {action: replace, targetLabel: cell, replacement: {{ quote . }}}
+        {{- end }}
         {{- if eq $component "outbox" }}
         - {action: replace, targetLabel: outbox, sourceLabels: [__meta_kubernetes_pod_label_hillock_outbox]}
         {{- end }}
 {{- end }}
 {{- end }}
+{{- end }}
+{{- end }}
+{{- include "hillock.eachCell" (list . "hillock.podMonitors") }}
+{{- /* The relays belong to no cell. */}}
+{{- if .Values.cells }}
+{{- include "hillock.podMonitors" . }}
 {{- end }}

@@ -6,5 +6,7 @@ metadata:
   name: {{ include "hillock.fullname" . | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "hillock.labels" (list . "broker" .Values.prometheusRule.labels) | nindent 4 }}
-spec: {{- .Files.Get "files/alerts.yml" | nindent 2 }}
+{{- /* One cell that works must not hide another that has disappeared. */}}
+{{- $labels := empty .Values.cells | ternary "(job, namespace)" "(job, namespace, cell)" }}
+spec: {{- .Files.Get "files/alerts.yml" | replace "(job, namespace)" $labels | nindent 2 }}
 {{- end }}

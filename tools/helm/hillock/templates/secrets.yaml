@@ -15,8 +15,11 @@ data: {{- toYaml .data | nindent 2 }}
 
 {{- $name := include "hillock.fullname" . }}
 {{- $random := dict "-admin" .Values.adminToken }}
-{{- if gt (int .Values.replicas) 1 }}
-{{- $_ := set $random "-cluster-key" .Values.clusterKey }}
+{{- $cells := include "hillock.cellSummaries" . | fromJsonArray }}
+{{- range $cells }}
+{{- if gt (int .replicas) 1 }}
+{{- $_ := set $random "-cluster-key" $.Values.clusterKey }}
+{{- end }}
 {{- end }}
 {{- range $suffix, $values := $random }}
 {{- if not $values.existingSecret }}
@@ -42,6 +45,11 @@ data: {{- toYaml .data | nindent 2 }}
 {{- $names := include "hillock.hosts" (list . "") | splitList " " }}
 {{- range until 5 }}
 {{- $names = append $names (printf "%s-%d.%s" $name . (include "hillock.host" (list $ "-nodes"))) }}
+{{- end }}
+{{- /* A wildcard covers the Services of cells and namespaces, because the broker cannot load a certificate with many hundred names. */}}
+{{- $zone := printf "%s.svc.%s" .Release.Namespace .Values.clusterDomain }}
+{{- range $cell, $_ := .Values.cells }}
+{{- $names = concat $names (list (print "*." $zone) (printf "*.%s-nodes.%s" (include "hillock.cellName" (list $ $cell)) $zone)) }}
 {{- end }}
 {{- $names = concat $names (list "localhost") .Values.tls.extraNames | uniq }}
 {{- $addresses := concat (list "127.0.0.1" "::1") .Values.tls.extraAddresses | uniq }}

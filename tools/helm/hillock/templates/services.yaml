@@ -1,4 +1,5 @@
 {{/* The Service for clients, and the headless one that gives each broker its name. */}}
+{{- define "hillock.services" }}
 {{ include "hillock.service" (list . "broker" "" .Values.service "tls") }}
 ---
 apiVersion: v1
@@ -12,3 +13,5 @@ spec:
   ports:
     - {name: tls, port: 4334}
     - {name: tls-cluster, port: 4335}
+{{- end }}
+{{- include "hillock.eachCell" (list . "hillock.services") }}

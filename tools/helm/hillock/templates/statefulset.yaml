@@ -1,4 +1,29 @@
 {{/* The brokers and their disruption budget. Settings are variables of the pod, so that a change starts a rolling update. */}}
+
+{{/*
+Holds back the brokers of a cell that is the target of a move. move_namespace.sh restores the copy in this container, and then creates
+the file. Every cell has it, so that the end of a move restarts no pod. It gets the S3 settings, because `recover` copies the blobs there.
+*/}}
+{{- define "hillock.awaitCopy" }}
+name: await-copy
+{{ include "hillock.container" . }}
+command: [sh, -c, 'trap exit TERM; while [ "$TARGET" = {{ .Cell }} ] && [ ! -e /var/lib/hillock/start ]; do sleep 0.2; done']
+env:
+  - name: TARGET
+    valueFrom: {configMapKeyRef: {name: {{ include "hillock.fullname" .Root }}-cells, key: to}}
+  {{- range $key, $value := .Values.settings }}
+  {{- if and (regexMatch "^blob_(backend|s3_)" $key) (not (kindIs "invalid" $value)) }}
+  - {name: HILLOCKD_{{ upper $key }}, value: {{ include "hillock.literal" $value }}}
+  {{- end }}
+  {{- end }}
+  {{- with .Values.extraEnv }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+{{- include "hillock.present" (list 0 (dict "envFrom" .Values.extraEnvFrom "resources" .Values.resources)) }}
+volumeMounts: {{ prepend .Values.extraVolumeMounts (dict "name" "data" "mountPath" "/var/lib/hillock") | toJson }}
+{{- end }}
+
+{{- define "hillock.brokers" }}
 {{- $name := include "hillock.fullname" . }}
 {{- $replicas := int .Values.replicas }}
 {{- $selector := include "hillock.selector" (list . "broker") | fromYaml }}
@@ -33,6 +58,24 @@
 {{- $_ = unset $settings "oidc" }}
 {{- end }}
 
+{{- /*
+A broker reads the map at its start. The annotation restarts a cell only if it gains or loses a namespace without a move: a move is in
+the cell's log, and the rest of the map only names the owners in errors.
+*/}}
+{{- $annotations := deepCopy .Values.podAnnotations }}
+{{- $first := .Values.initContainers | default list }}
+{{- if .Cell }}
+{{- $_ = set $settings "cell" .Cell }}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $stamp := dig "spec" "template" "metadata" "annotations" "hillock/map" "" $installed }}
+{{- range without (concat (keys .Map.wanted) (keys .Map.installed)) .Map.move.namespace .Map.begun.namespace }}
+{{- $was := include "hillock.owner" (list $.Map.installed .) | eq $.Cell }}
+{{- $stamp = include "hillock.owner" (list $.Map.wanted .) | eq $.Cell | eq $was | ternary $stamp "" }}
+{{- end }}
+{{- $_ = set $annotations "hillock/map" ($stamp | default (toJson .Map.wanted | sha256sum | trunc 16)) }}
+{{- $first = append $first (include "hillock.awaitCopy" . | fromYaml) }}
+{{- end }}
+
 {{- $term := dict "topologyKey" .Values.antiAffinityTopologyKey "labelSelector" (dict "matchLabels" $selector) }}
 {{- $soft := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term)) }}
 {{- $hard := dict "requiredDuringSchedulingIgnoredDuringExecution" (list $term) }}
@@ -55,12 +98,12 @@ spec:
   template:
     metadata:
       labels: {{- include "hillock.labels" (list . "broker" .Values.podLabels) | nindent 8 }}
-      {{- include "hillock.present" (list 6 (dict "annotations" .Values.podAnnotations)) }}
+      {{- include "hillock.present" (list 6 (dict "annotations" $annotations)) }}
     spec:
       {{- include "hillock.pod" . | nindent 6 }}
       {{- include "hillock.present" (list 6 (dict "affinity" $affinity)) }}
       {{- include "hillock.present" (list 6 (pick .Values "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName")) }}
-      {{- include "hillock.present" (list 6 (pick .Values "initContainers")) }}
+      {{- include "hillock.present" (list 6 (dict "initContainers" $first)) }}
       terminationGracePeriodSeconds: {{ .Values.maintenance | ternary 1 (int .Values.terminationGracePeriodSeconds) }}
       containers:
         - name: hillockd
@@ -82,6 +125,10 @@ spec:
             {{- range $key, $value := $settings }}
             - name: HILLOCKD_{{ upper $key }}
               value: {{ include "hillock.literal" $value }}
+            {{- end }}
+            {{- if .Cell }}
+            - name: HILLOCKD_CELL_OWNERS
+              valueFrom: {configMapKeyRef: {name: {{ include "hillock.fullname" .Root }}-cells, key: owners}}
             {{- end }}
             {{- with $providers }}
             - name: HILLOCKD_OIDC
@@ -173,3 +220,5 @@ spec:
   selector:
     matchLabels: {{- toYaml $selector | nindent 6 }}
 {{- end }}
+{{- end }}
+{{- include "hillock.eachCell" (list . "hillock.brokers") }}
