@@ -13,6 +13,7 @@ struct uring_writer {
 	int fd;
 	int32_t res;
 	struct stint stint;
+	uint64_t ended_ns; /* of the last synced write */
 };
 
 struct uring {

@@ -43,7 +43,8 @@ static void written(void *ctx)
 	struct uring *u = ctx;
 	struct io_op *op = u->writer.op;
 	u->writer.op = NULL;
-	stint_thread_wrote(&u->writer.stint, (int64_t)(os_now() - op->impl[1]));
+	u->writer.ended_ns = os_now();
+	stint_thread_wrote(&u->writer.stint, (int64_t)(u->writer.ended_ns - op->impl[1]));
 	op->impl[1] = 0;
 	uring_op_done(u, op, u->writer.res);
 }
@@ -60,6 +61,8 @@ static bool writer_takes(struct uring *u, struct io_op *op, int fd)
 {
 	struct uring_writer *w = &u->writer;
 	op->impl[1] = op->kind == IO_WRITE && w->worker && !w->op && u->os.files[op->file].synced ? os_now() : 0;
+	if (op->impl[1])
+		stint_begin_write(&w->stint, op->impl[1] - w->ended_ns, op->len);
 	if (!op->impl[1] || w->stint.left == 0)
 		return false;
 	w->op = op;
@@ -87,7 +90,7 @@ void uring_submit(struct io *io, struct io_op *op)
 void uring_op_done(struct uring *u, struct io_op *op, int32_t res)
 {
 	if (op->impl[1]) {
-		const uint64_t now = os_now();
+		const uint64_t now = u->writer.ended_ns = os_now();
 		stint_ring_wrote(&u->writer.stint, (int64_t)(now - op->impl[1]));
 		os_synced_write_ended(&u->os, now);
 	}

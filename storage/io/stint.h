@@ -10,6 +10,8 @@ enum {
 	STINT_SLOW_NS = 900 * 1000, /* the shortest tick of a kernel is a millisecond */
 	STINT_MIN = 8,
 	STINT_MAX = 4096,
+	STINT_IDLE_NS = 300 * 1000, /* longer than a client needs to answer a confirm */
+	STINT_SMALL_BYTES = 8192,
 };
 
 struct stint {
@@ -17,6 +19,14 @@ struct stint {
 	uint64_t since;             /* writes of the ring since then */
 	int64_t ring_ns, thread_ns; /* running means */
 };
+
+/* A small write after a pause is part of a light load. That does not miss the time of two wake-ups, but a write that waits for a tick
+ * would be its slowest. So the thread makes this write and the next, which usually has the task's result. */
+static inline void stint_begin_write(struct stint *s, uint64_t idle_ns, uint64_t bytes)
+{
+	if (idle_ns >= STINT_IDLE_NS && bytes <= STINT_SMALL_BYTES && s->left < 2)
+		s->left = 2;
+}
 
 static inline void stint_thread_wrote(struct stint *s, int64_t ns)
 {

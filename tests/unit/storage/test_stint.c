@@ -67,11 +67,26 @@ static void test_what_is_over_is_forgotten(void **state)
 	assert_in_range(share(&s, (struct machine){ .disk_us = 150 }), 0, 5);
 }
 
+static void a_light_load_gets_the_thread_and_a_heavy_one_does_not(void **state)
+{
+	struct stint s = { 0 };
+	(void)state;
+	stint_begin_write(&s, 100000, 4096);   /* a producer that waits for each confirm */
+	stint_begin_write(&s, 1000000, 65536); /* a large batch */
+	assert_int_equal(s.left, 0);
+	stint_begin_write(&s, 600000, 4096);
+	assert_int_equal(s.left, 2);
+	s.left = 100;
+	stint_begin_write(&s, 600000, 4096);
+	assert_int_equal(s.left, 100);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_the_ring_keeps_the_writes_where_the_thread_is_no_quicker),
 		cmocka_unit_test(test_the_thread_has_them_where_the_ring_waits_for_ticks),
+		cmocka_unit_test(a_light_load_gets_the_thread_and_a_heavy_one_does_not),
 		cmocka_unit_test(test_what_is_over_is_forgotten),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
