@@ -87,6 +87,7 @@
 	M(MESSAGE_AGAIN, "messages that were sent again")                                    \
 	M(CHILD_AGAIN, "children that were submitted again")                                 \
 	M(SUSPENSION_OVERTAKEN, "suspensions that a message had overtaken")                  \
+	M(PAUSE_OVER_RESTART, "pauses of a namespace that lasted over a restart")            \
 	M(FAIR_START, "starts that were held against the bounds of a fair queue")             \
 	M(RESTORED, "backups restored")                                                      \
 	M(RESTORED_AGAIN, "backups restored a second time")                                  \
@@ -167,7 +168,7 @@ struct workload {
 	const char *(*waits)(void *state); /* for what, in words */
 };
 extern const struct workload workload_life, workload_directory, workload_events, workload_refusals, workload_timed, workload_blobs,
-	workload_removals, workload_backlog, workload_flow, workload_steps;
+	workload_removals, workload_backlog, workload_flow, workload_steps, workload_pauses;
 
 struct shard;
 /* After each turn: marks what the broker does by itself. Returns how long the node must now stand still for the work that it has counted
