@@ -283,8 +283,10 @@ static enum err ask_task_show(struct ask *a)
 {
 	if (a->m->tasks.count == 0)
 		return fail(a, ERR_INVALID_INPUT, "a task id is required");
-	bool unseen = a->m->tasks.count == 1 && permit_task(a->c->session, ACCESS_SEE, a->m->tasks.at[0], a->text) != ERR_OK;
-	enum err e = unseen ? own_task_refusal(a->c->session, a->m->tasks.at[0]) : ERR_OK;
+	enum err e = a->m->tasks.count == 1 ? permit_task(a->c->session, ACCESS_SEE, a->m->tasks.at[0], a->text) : ERR_OK;
+	if (e == ERR_UNAVAILABLE)
+		return fail(a, e, a->text);
+	e = e != ERR_OK ? own_task_refusal(a->c->session, a->m->tasks.at[0]) : ERR_OK;
 	if (e == ERR_PERMISSION)
 		return fail(a, e, "the task exists, but you need the permission \"see\" for its state and result");
 	if (fetch_again(a, e) == ERR_AGAIN)

@@ -35,11 +35,6 @@ static void update_session(struct shard *s, struct session *session)
 		er->grace_at_ms = service == SERVICE_PAUSED && !session->visitor ? UINT64_MAX / 2 : s->clock.now_ms + s->config.grace_ms;
 		timer_set(s, &er->grace, s->clock.now_ms + s->config.grace_ms);
 	}
-	/* A worker of another namespace will not follow the tasks that it shares, and could still report them here. */
-	if (service < SERVICE_PAUSED && session->holder && tasks_holder_has_frozen(session->holder)) {
-		permit_evict(session, "a namespace whose tasks this worker holds is paused for a move");
-		session_end(s, session);
-	}
 }
 
 static void update(struct shard *s)

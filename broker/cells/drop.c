@@ -164,27 +164,33 @@ static bool is_first_queue_of_vnet(struct piece *p, uint32_t queue)
 	return true;
 }
 
-/* Only the last pass erases the history. The namespaces are known from the names that their removed queues had. */
+static bool erase_rows(struct piece *p, struct span vnet)
+{
+	const struct row_filter all = { .low = 0, .high = tasks_newest(p->s->tasks), .vnet = vnet };
+	struct buf bytes = { NULL, 0, 0 };
+	row_filter_put(&bytes, &all);
+	const enum err e = tasks_propose_erase_rows(p->s->log, vnet, all.low, all.high, buf_span(&bytes), p->text);
+	buf_free(&bytes);
+	p->records += e == ERR_OK;
+	return e == ERR_OK;
+}
+
+/* Only the last pass erases the history. A copy erases the rows of "*NAME", which is every other namespace. A node that misses such a
+ * filter cannot make up for it, so the copy first names each namespace that it still knows from a removed queue. */
 static bool drop_history(struct piece *p)
 {
-	while (!p->drop->found && p->drop->at < tasks_queue_count(p->s->tasks)) {
+	const bool is_copy = p->move->state != VNET_MOVED;
+	char selected[sizeof p->move->vnet + 1];
+	if (p->drop->found || tasks_newest(p->s->tasks) == 0)
+		return true;
+	for (; is_copy && p->drop->at < tasks_queue_count(p->s->tasks); p->drop->at++) {
 		const uint32_t queue = (uint32_t)p->drop->at + 1;
 		const struct span name = tasks_queue_name(p->s->tasks, queue);
-		if (!goes_on(p))
+		if (!goes_on(p) || (drops_name(p, name) && is_first_queue_of_vnet(p, queue) && !erase_rows(p, vnet_of(name))))
 			return false;
-		if (drops_name(p, name) && is_first_queue_of_vnet(p, queue) && tasks_newest(p->s->tasks) > 0) {
-			const struct row_filter all = { .low = 0, .high = tasks_newest(p->s->tasks), .vnet = vnet_of(name) };
-			struct buf bytes = { NULL, 0, 0 };
-			row_filter_put(&bytes, &all);
-			const enum err e = tasks_propose_erase_rows(p->s->log, all.vnet, all.low, all.high, buf_span(&bytes), p->text);
-			buf_free(&bytes);
-			if (e != ERR_OK)
-				return false;
-			p->records++;
-		}
-		p->drop->at++;
 	}
-	return true;
+	(void)snprintf(selected, sizeof selected, "%s%s", is_copy ? "*" : "", p->move->vnet);
+	return erase_rows(p, span_str(selected));
 }
 
 enum drop_result drop_next(struct shard *s, struct drop *drop, const struct vnet_move *move)

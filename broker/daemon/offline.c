@@ -11,6 +11,7 @@
 #include "broker/history/history.h"
 #include "broker/ownership/cells.h"
 #include "broker/session/part.h"
+#include "broker/settings/config.h"
 #include "broker/tasks/loss.h"
 #include "storage/log/group.h"
 
@@ -63,6 +64,12 @@ static void say_last(const struct log_check *check, FILE *out)
 		      (unsigned long long)check->last.index, (unsigned long long)check->last.time_ms);
 }
 
+/* A store with S3 can still have a directory "blobs" from a start with other settings. */
+static bool uses_s3(const struct config *settings)
+{
+	return settings && settings->blob_backend == CONFIG_BLOBS_S3;
+}
+
 /* Does nothing unless the directory is from `hillock restore --only`. */
 static enum err prepare_copy(const struct copy_plan *plan, char text[256])
 {
@@ -82,7 +89,7 @@ static enum err prepare_copy(const struct copy_plan *plan, char text[256])
 		file.id |= 1;
 		e = copy_file_write(io, &file, text);
 	}
-	if (e == ERR_OK && io->v->size_of(io, "blobs") != -EISDIR)
+	if (e == ERR_OK && (uses_s3(plan->config) || io->v->size_of(io, "blobs") != -EISDIR))
 		e = offline_copy_blobs(plan, &file, text);
 	file.ready = true;
 	return e == ERR_OK ? copy_file_write(io, &file, text) : e;
@@ -108,7 +115,7 @@ enum err offline_recover(struct io *io, const struct tasks_config *config, const
 	struct log_check check;
 	state_open(&x.state, config);
 	enum err e = rehearse(&x, io, &check);
-	enum err blobs = check.replayed ? offline_blobs(io, tasks_blobs(x.state.tasks), read_blobs, out) : ERR_OK;
+	enum err blobs = check.replayed && !uses_s3(settings) ? offline_blobs(io, tasks_blobs(x.state.tasks), read_blobs, out) : ERR_OK;
 	if (check.replayed)
 		say_last(&check, out);
 	if (!check.replayed) {

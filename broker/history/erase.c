@@ -105,6 +105,12 @@ static void chunk_written(struct transfer *t, int res)
 		transfer_start(t, IO_SYNC, t->h->erasure.fd, NULL, 0, 0, chunk_over);
 }
 
+/* "*NAME" selects every namespace but NAME. No namespace has a star in its name. */
+static bool selects_vnet(struct span wanted, struct span vnet)
+{
+	return wanted.data[0] == '*' ? !span_eq(vnet, span_of(wanted.data + 1, wanted.len - 1)) : span_eq(vnet, wanted);
+}
+
 /* As a search would decide. */
 static bool filter_has_row(const struct row_filter *filter, struct history_row *row)
 {
@@ -113,7 +119,7 @@ static bool filter_has_row(const struct row_filter *filter, struct history_row *
 	(void)row_read_head(row, &head);
 	if (row->info.state != TASK_DONE && row->info.result.len > 0)
 		row->info.reason = failure_message(row->info.result);
-	return !row->info.erased && span_eq(vnet_of(row->queue), filter->vnet) && (m->name.len == 0 || span_eq(m->name, row->queue)) &&
+	return !row->info.erased && selects_vnet(filter->vnet, vnet_of(row->queue)) && (m->name.len == 0 || span_eq(m->name, row->queue)) &&
 	       (m->state == TASK_UNKNOWN || m->state == row->info.state) && task_info_fits(&row->info, m);
 }
 

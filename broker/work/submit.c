@@ -196,7 +196,7 @@ static const struct submit_check *check_payloads(struct shard *s, const struct h
 }
 
 /* Of another vnet are as those that are not known any more. */
-static bool may_come_after(struct conn *c, char text[256])
+static enum err may_come_after(struct conn *c, char text[256])
 {
 	struct span after = c->traffic->cache->head.after;
 	for (size_t at = 0; at + sizeof(uint64_t) <= after.len; at += sizeof(uint64_t)) {
@@ -206,11 +206,13 @@ static bool may_come_after(struct conn *c, char text[256])
 		bool known = task != 0 && tasks_show(c->s->tasks, task, &view);
 		if (known ? permit_queue(c->session, ACCESS_SEE, task, view.queue) : c->session->scope == 0 || task > tasks_newest(c->s->tasks))
 			continue;
+		if (known && permit_task(c->session, ACCESS_SEE, task, text) == ERR_UNAVAILABLE)
+			return ERR_UNAVAILABLE;
 		(void)snprintf(text, 256, "task %llu, which this task should wait for, has finished, and its outcome is no longer stored",
 			       (unsigned long long)task);
-		return false;
+		return ERR_NOT_FOUND;
 	}
-	return true;
+	return ERR_OK;
 }
 
 /* Numbers of producers are a principal's own, within a vnet, like keys. */
@@ -284,7 +286,7 @@ static const struct submit_check *check_submit(struct conn *c, const struct msg_
 {
 	struct shard *s = c->s;
 	uint64_t parent = head_parent(&c->traffic->cache->head);
-	enum err e = so_far != ERR_OK ? so_far : may_come_after(c, text) ? ERR_OK : ERR_NOT_FOUND;
+	enum err e = so_far != ERR_OK ? so_far : may_come_after(c, text);
 	if (e == ERR_OK && c->traffic->cache->head.payload == PAYLOAD_BLOB && !permit_blob_refs(c->session, payload, text))
 		e = ERR_NOT_FOUND;
 	if (e == ERR_OK && parent)

@@ -3,11 +3,6 @@
 
 #include "broker/tasks/lease.h"
 
-static struct queue *queue_of(const struct tasks *t, const struct hot *h)
-{
-	return t->queues[class_queue(h->class) - 1];
-}
-
 /* tasks_tick has taken the timers that came due out of the heap. */
 static void thaw(struct tasks *t, const bool *thawed, uint64_t now_ms)
 {
@@ -53,14 +48,6 @@ uint64_t tasks_leased_in(const struct tasks *t, struct span vnet)
 		if (t->queues[i]->leased > 0 && span_eq(vnet_of(tasks_queue_name(t, i + 1)), vnet))
 			leased += t->queues[i]->leased;
 	return leased;
-}
-
-bool tasks_holder_has_frozen(const struct holder *holder)
-{
-	const struct hot *h = holder->held.first;
-	while (h && queue_of(holder->tasks, h)->freeze != FREEZE_ALL)
-		h = h->next;
-	return h != NULL;
 }
 
 uint64_t tasks_next_object(const struct tasks *t, uint64_t *at, uint32_t *queue)

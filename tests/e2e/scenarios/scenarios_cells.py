@@ -17,6 +17,7 @@ from package import program
 from proxy import Proxy
 from rxon_workers import Site, Worker
 from scenarios_blobs_s3 import Bucket
+from wire import Connection
 
 UNAVAILABLE, REFUSED = 4, 5
 DONE = [("shop", "moved", "dropped")], [("shop", "arrived", "dropped")]
@@ -99,6 +100,23 @@ def a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest(scratch:
     contains(run(b.url, "namespace", "pause", "shop", "--to", "b", status=REFUSED), "has moved here")
     c = Cell(scratch / "c").take(b, "shop")
     equal(ready(c.url, "shop"), 10000, "the waiting tasks after a second move")
+
+
+def history_is_dropped_although_its_queues_are_forgotten(scratch: pathlib.Path) -> None:
+    """At queues_max, a new queue takes the place of a removed one, and with it the last name of its namespace."""
+    a = Cell(scratch / "a", history="1h", queues_max="2").start()
+    for vnet in "shop", "other":
+        run(a.url, "--namespace", vnet, "submit", "t.Old", "-p", f"{vnet}-secret", "--key", f"{vnet}-secret", "--retention", "1ms")
+        run(a.url, "--namespace", vnet, "work", "t.Old", "--exec", "true", "--count", 1)
+        run(a.url, "--namespace", vnet, "queue", "rm", "t.Old", "--yes")
+    run(a.url, "checkpoint")
+    wait_until(lambda: all(has_bytes(a.data / "history", f"{vnet}-secret".encode()) for vnet in ("shop", "other")), "the history is written")
+    for queue in "ab":
+        run(a.url, "queue", "create", queue)
+    b = Cell(scratch / "b", history="1h").take(a, "shop")
+    run(a.url, "compact")
+    equal([[bool(has_bytes(cell.data / "history", secret)) for secret in (b"shop-secret", b"other-secret")] for cell in (a, b)],
+          [[False, True], [True, False]], "whose history each cell has")
 
 
 def a_running_task_and_its_waiter_follow_the_namespace(scratch: pathlib.Path) -> None:
@@ -234,6 +252,31 @@ def wrong_and_stale_copies_are_refused(scratch: pathlib.Path) -> None:
     equal(ready(b.url, "shop"), 4, "the tasks in the new cell")
 
 
+def a_finished_move_is_not_reported_for_another_target(scratch: pathlib.Path) -> None:
+    a, twin = Cell(scratch / "a").start(), Cell(scratch / "twin")
+    run(a.url, "namespace", "pause", "shop", "--to", "b")
+    make_copy(a.data, twin.data, "shop")
+    Cell(scratch / "b").take(a, "shop")
+    for url in twin.start().url, a.url, Cell(scratch / "plain").start().url:
+        contains(run(a.url, "namespace", "move", "shop", "--to", "b", "--to-url", url, "--replace-copy", status=REFUSED), "is not the cell")
+
+
+def an_active_copy_is_not_called_stale_after_a_pause_of_its_own(scratch: pathlib.Path) -> None:
+    """The command has died after the activation, before it could release the source."""
+    a, b = Cell(scratch / "a").start(), Cell(scratch / "b")
+    run(a.url, "namespace", "pause", "shop", "--to", "b")
+    make_copy(a.data, b.data, "shop")
+    with Connection(a.port) as source, Connection(b.start().port) as target:
+        pause, copy = (int(word, 16) for word in target.ask("VnetMoves")["specs"][0]["bytes"].split()[3:5])
+        for side, step in (source, "hand-over"), (target, "activate"):
+            side.ask("VnetMove", name="shop", text=step, cursor=pause, session=copy)
+    b.broker.wait_for("cell.*dropped")
+    run(b.url, "namespace", "pause", "shop", "--to", "c")
+    run(b.url, "namespace", "resume", "shop")
+    run(a.url, *b.move_arguments("shop"))
+    equal((moves(a.url), moves(b.url)), DONE, "the moves")
+
+
 def a_move_ends_the_same_wherever_it_is_killed(scratch: pathlib.Path) -> None:
     """The command and both brokers die as soon as a broker has logged the step."""
     for side, step in ("a", "draining"), ("a", "paused"), ("a", "moved"), ("b", "arrived"), ("a", "dropping"), ("b", "dropped"):
@@ -299,7 +342,8 @@ def other_namespaces_cannot_reach_a_paused_one(scratch: pathlib.Path) -> None:
     task = ask(a.url, "shop", *as_guest)["id"]
     run(a.url, *ops, "namespace", "pause", "shop", "--to", "b")
     contains(refusal(a.url, "shop", *as_guest), "is paused")
-    contains(run(a.url, *ops, "task", "cancel", task, status=UNAVAILABLE), "is paused")
+    for args in ("task", "cancel", task), ("task", "show", task), ("submit", "t.Any", "-p", "x", "--after", task):
+        contains(run(a.url, *ops, *args, status=UNAVAILABLE), "is paused")
     run(a.url, *ops, "namespace", "resume", "shop")
     equal(ask(a.url, "shop", *ops, "task", "show", task)["state"], "ready", "the task")
 
@@ -332,9 +376,30 @@ def each_cell_has_its_own_objects_in_s3(scratch: pathlib.Path) -> None:
     run(c.url, "--namespace", "empty", "blob", "put", scratch / "shop")
 
 
+def objects_in_s3_move_although_the_copy_has_a_directory_for_blobs(scratch: pathlib.Path) -> None:
+    bucket = Bucket(scratch)
+    a, b = Cell(scratch / "a", **bucket.settings).start(), Cell(scratch / "b", **bucket.settings)
+    (scratch / "large").write_bytes(os.urandom(400000))
+    run(a.url, "--namespace", "shop", "submit", "t.Large", "--file", scratch / "large")
+    for size in 410000, 420000:
+        (scratch / "foreign").write_bytes(os.urandom(size))
+        run(a.url, "--namespace", "other", "submit", "t.Large", "--file", scratch / "foreign")
+    run(a.url, "namespace", "pause", "shop", "--to", "b")
+    run(a.url, "backup", a.data, scratch / "backup")
+    run(a.url, "restore", scratch / "backup", b.data, "--only", "shop")
+    (b.data / "blobs").mkdir()
+    equal(offline("recover", b.data, "--config", scratch / "a.conf", "--accept-loss").returncode, 0, "the exit code of recover")
+    equal(sorted(bucket.left()), [400000, 400000, 410000, 420000], "the objects")
+    run(a.url, *b.start().move_arguments("shop"))
+    run(b.url, "--namespace", "shop", "work", "t.Large", "--exec", f"cmp - {scratch}/large", "--count", 1)
+    equal(ask(b.url, "shop", "queue", "show", "t.Large")["done_total"], 1, "the tasks that found their blob")
+
+
 main([a_cell_refuses_other_namespaces_and_names_their_owner, a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest,
       a_running_task_and_its_waiter_follow_the_namespace, wrong_and_stale_copies_are_refused, a_move_ends_the_same_wherever_it_is_killed,
       a_cluster_fails_over_during_a_move_and_each_time_of_a_schedule_fires_once, other_namespaces_cannot_reach_a_paused_one,
       a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from, each_cell_has_its_own_objects_in_s3,
       tasks_in_every_state_stay_on_one_side_and_leave_the_other, draining_lets_running_tasks_finish_and_delivers_no_more,
-      an_rxon_worker_gets_no_task_of_a_paused_namespace])
+      an_rxon_worker_gets_no_task_of_a_paused_namespace, history_is_dropped_although_its_queues_are_forgotten,
+      a_finished_move_is_not_reported_for_another_target, objects_in_s3_move_although_the_copy_has_a_directory_for_blobs,
+      an_active_copy_is_not_called_stale_after_a_pause_of_its_own])

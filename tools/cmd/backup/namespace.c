@@ -186,9 +186,12 @@ static int check_copy(const struct side *source, const struct side *target)
 	const struct args *args = &source->cli->args;
 	const char *vnet = args->plain[0], *to = args_text(args, "to");
 	const bool handed_over = is(source, "moved");
+	if (handed_over && is(target, "arrived") && target->move.copy == source->move.copy)
+		return CLI_OK; /* it no longer has the id of this pause if it has had a pause of its own */
 	if (handed_over && strcmp(source->move.cleanup, "kept") != 0)
-		return CLI_OK; /* the copy has been active since before that */
-	if (target->name[0] && strcmp(target->name, to) != 0)
+		cli_say("namespace \"%s\" has already moved to cell \"%s\", and %s is not the cell that got it, or has passed it on", vnet,
+			source->move.cell, target->url);
+	else if (target->name[0] && strcmp(target->name, to) != 0)
 		cli_say("%s is cell \"%s\", not \"%s\"", target->url, target->name, to);
 	else if (!is(target, "arriving") && !is(target, "arrived"))
 		cli_say("%s is not a copy of namespace \"%s\"; a namespace moves only to a new cell, made in an empty directory by hillock restore "
@@ -225,9 +228,9 @@ static int prepare(struct side *source, struct side *target)
 
 static int switch_over(struct side *source, struct side *target)
 {
-	const struct msg_request ids = { .cursor = target->move.pause, .session = target->move.copy, .from_ms = source->move.copy };
+	const struct msg_request ids = { .cursor = source->move.pause, .session = target->move.copy, .from_ms = source->move.copy };
 	int code = step(source, "hand-over", ids);
-	if (code == CLI_OK)
+	if (code == CLI_OK && !is(target, "arrived"))
 		code = step(target, "activate", ids);
 	if (code != CLI_OK)
 		return code;
