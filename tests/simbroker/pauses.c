@@ -104,9 +104,10 @@ static void client_frame(void *owner, const struct msg *m, const struct frame *f
 	} else if (m->kind == FRAME_REPLY && p->counts) {
 		if (m->reply.queue_count > 0)
 			msg_reply_queue(&m->reply, 0, &info);
-		if (info.ready + info.scheduled != p->confirmed)
+		const uint64_t waiting = info.ready + info.scheduled;
+		if (waiting != p->confirmed)
 			scene_violate(sc, "N3: %llu tasks were confirmed, but the queue has %llu", (unsigned long long)p->confirmed,
-				      (unsigned long long)(info.ready + info.scheduled));
+				      (unsigned long long)waiting);
 		p->counts = sc->stop_submitting;
 		p->all_ready = p->counts && info.scheduled == 0;
 		p->client_asked = false;

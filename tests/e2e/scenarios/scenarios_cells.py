@@ -110,7 +110,7 @@ def history_is_dropped_although_its_queues_are_forgotten(scratch: pathlib.Path) 
         run(a.url, "--namespace", vnet, "work", "t.Old", "--exec", "true", "--count", 1)
         run(a.url, "--namespace", vnet, "queue", "rm", "t.Old", "--yes")
     run(a.url, "checkpoint")
-    wait_until(lambda: all(has_bytes(a.data / "history", f"{vnet}-secret".encode()) for vnet in ("shop", "other")), "the history is written")
+    wait_until(lambda: all(has_bytes(a.data / "history", f"{vnet}-secret".encode()) for vnet in ("shop", "other")), "the history")
     for queue in "ab":
         run(a.url, "queue", "create", queue)
     b = Cell(scratch / "b", history="1h").take(a, "shop")
