@@ -222,6 +222,14 @@ static size_t info_bytes(const struct task_info *i)
 	       i->process.host.len + i->log.len + i->attempt_count * sizeof(struct attempt_info) * 4;
 }
 
+/* Only a principal's search without a queue or a namespace reaches into other namespaces. */
+static bool spans_namespaces(const struct ask *a)
+{
+	const struct session *session = a->c->session;
+	return (a->m->verb == VERB_TASK_LIST || a->m->verb == VERB_TASK_FIND || a->m->verb == VERB_DLQ_LIST) && a->m->name.len == 0 &&
+	       !session->confined && session->who.kind == WHO_PRINCIPAL && !session->who.guest;
+}
+
 /* Those of `tasks` that exist; `next` is what the caller goes on from where all fit. `some`: none of them may be left. `place`: of the
  * first, where one goes on from a place and not from a number. */
 static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t count, bool some, bool bodies, uint64_t next, uint64_t place)
@@ -261,7 +269,8 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 	if (e != ERR_AGAIN) {
 		bool none = found == 0 && count > 0 && !some;
 		enum err code = none ? task_search_permit(a->search, tasks[0], ACCESS_SEE, a->text) : ERR_OK;
-		reply(a, &(struct msg_reply){ .code = (uint16_t)code, .text = span_str(none ? a->text : ""), .history_from_ms = a->history_from_ms,
+		const struct span text = spans_namespaces(a) ? cell_unreached(a->c->session, a->text) : span_str(none ? a->text : "");
+		reply(a, &(struct msg_reply){ .code = (uint16_t)code, .text = text, .history_from_ms = a->history_from_ms,
 					      .count = found, .next = next, .tasks = infos, .task_count = found });
 	}
 	free(reasons);

@@ -5,7 +5,7 @@
  * 2. Only an administrator learns whether a hidden object exists. For other principals the answer depends on the rules alone. */
 #include "admin.h"
 #include "broker/permit/objects.h"
-#include "broker/ownership/cells.h"
+#include "broker/cells/cell.h"
 
 enum { NAMES_PER_REPLY = 1000 };
 
@@ -38,12 +38,13 @@ static struct span name_at(struct shard *s, uint64_t index)
 	return schedule.name;
 }
 
-/* A vnet can be listed more than once. Those of other cells are left out. */
+/* A vnet can be listed more than once. Those of other cells are only in the reply's text. */
 static void list(struct conn *c, uint64_t cursor, uint32_t correlation)
 {
 	struct span vnets[NAMES_PER_REPLY];
 	uint64_t total = name_count(c->s), at = MIN_OF(cursor, total);
 	uint32_t count = 0;
+	char text[256];
 	for (; at < total && count < NAMES_PER_REPLY; at++) {
 		struct span name = name_at(c->s, at);
 		if (name.len > 0 && (count == 0 || !span_eq(vnets[count - 1], vnet_of(name))) &&
@@ -53,7 +54,8 @@ static void list(struct conn *c, uint64_t cursor, uint32_t correlation)
 	struct stat_item *items = zalloc(sizeof *items * MAX_OF(count, 1u));
 	for (uint32_t i = 0; i < count; i++)
 		items[i].name = vnets[i];
-	reply(c, correlation, &(struct msg_reply){ .count = count, .next = at < total ? at : 0, .stats = items, .stat_count = count });
+	reply(c, correlation, &(struct msg_reply){ .count = count, .next = at < total ? at : 0, .stats = items, .stat_count = count,
+						  .text = cell_unreached(c->session, text) });
 	free(items);
 }
 

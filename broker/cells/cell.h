@@ -32,5 +32,7 @@ enum drop_result drop_next(struct shard *s, struct drop *drop, const struct vnet
 
 enum err admin_vnet_moves(struct conn *c, const struct msg_request *m, uint32_t correlation);
 enum err admin_vnet_move(struct conn *c, const struct msg_request *m, uint32_t correlation);
+/* Names the namespaces that have data here but are not served, as far as the session may see them. Empty if there is none. */
+struct span cell_unreached(const struct session *session, char text[256]);
 /* Answers a request of a visitor that needs its namespace, and returns true. Returns false for any other request. */
 bool cell_refuses_request(struct conn *c, const struct msg_request *m, uint32_t correlation);

@@ -5,6 +5,9 @@
 
 #include "broker/permit/verbs.h"
 #include "broker/session/feature.h"
+#include "broker/session/permit.h"
+#include "broker/state/portion.h"
+#include "broker/tasks/edit/freeze.h"
 
 enum { LINE_BYTES = 256 };
 
@@ -96,6 +99,47 @@ enum err admin_vnet_move(struct conn *c, const struct msg_request *m, uint32_t c
 	else
 		admin_reply(c, correlation, e, text[0] ? text : err_text(e), 0);
 	return ERR_OK;
+}
+
+/* `named` has the namespaces that are in the text. Returns false if the text is full. */
+static bool name_unreached(const struct session *session, struct span vnet, struct span queue, struct map64 *named, char text[256])
+{
+	struct verdict verdict;
+	const size_t at = strlen(text);
+	if (map64_find(named, portion_vnet(vnet)))
+		return true;
+	(void)judge_name(&(struct question){ session->shard, &session->who, ACCESS_SEE, vnet, false }, queue, &verdict);
+	if (session->who.kind == WHO_PRINCIPAL && !verdict.allowed)
+		return true;
+	const bool fits = at + vnet.len + sizeof ", , ..." <= 256;
+	vnet = fits ? vnet : span_str("...");
+	(void)snprintf(text + at, 256 - at, "%s%.*s", at ? ", " : "", (int)vnet.len, (const char *)vnet.data);
+	map64_add(named, portion_vnet(vnet), 1, NULL);
+	return fits;
+}
+
+struct span cell_unreached(const struct session *session, char text[256])
+{
+	struct shard *s = session->shard;
+	const struct cells *cells = s->state.cells;
+	const uint32_t queues = cells_are_stored(cells) || span_str(cells->owners).len > 0 ? tasks_queue_count(s->tasks) : 0;
+	struct map64 named = { 0 };
+	bool has_room = true;
+	text[0] = 0;
+	for (uint32_t id = 1; id <= queues && has_room; id++) {
+		struct queue_info q;
+		if (!tasks_is_frozen(s->tasks, id))
+			continue;
+		tasks_queue_info(s->tasks, id, &q);
+		shard_looks(s, 1);
+		has_room = q.name.len == 0 || name_unreached(session, vnet_of(q.name), vnet_short(q.name), &named, text);
+	}
+	/* A namespace without queues can still have a history. */
+	for (const struct vnet_move *m = cells->moves; m < cells->moves + cells->count && has_room; m++)
+		if (cells_service(cells, span_str(m->vnet), NULL) == SERVICE_PAUSED)
+			has_room = name_unreached(session, span_str(m->vnet), span_str("*"), &named, text);
+	map64_free(&named, NULL);
+	return span_str(text);
 }
 
 static bool is_broker_wide(uint16_t verb)

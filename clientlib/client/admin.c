@@ -22,7 +22,7 @@ void admin_take_reply(struct hlk *c, uint32_t correlation, const struct msg_repl
 		return;
 	a->done = true;
 	a->code = m->code;
-	struct span text = m->text.len ? m->text : span_str(err_text(m->code));
+	struct span text = m->text.len || m->code == ERR_OK ? m->text : span_str(err_text(m->code));
 	(void)snprintf(a->text, sizeof a->text, "%.*s", (int)MIN_OF(text.len, 400u), (const char *)text.data);
 	if (m->code == ERR_OK && a->fn)
 		a->fn(c, m, a->arg);

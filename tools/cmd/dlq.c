@@ -1,5 +1,6 @@
 /* tools/cmd/dlq.c: `hillock dlq`: the dead letters of the queues: look, put back, drop. */
 #include "commands.h"
+#include "clientlib/client/admin/erase_rest.h"
 #include "tools/cmd/task/filter.h"
 #include "tools/cmd/output/rows.h"
 #include "served.h"
@@ -45,8 +46,12 @@ static int dlq_counts(struct cli *cli, const char *queue)
 	int code = hlk_dlq_count(cli->client, &filter, served ? PAGES_SERVED : 0, &cursor, count_row, cli);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "dlq ls");
+	char unreached[256] = "";
+	erase_note_unreached(cli->client, served ? served->unreached : unreached);
 	(void)rows_go_on(cli, cursor);
 	rows_end(cli);
+	if (unreached[0])
+		cli_say(FILTER_UNREACHED, unreached);
 	return CLI_OK;
 }
 

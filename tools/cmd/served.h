@@ -14,6 +14,7 @@ struct served {
 	bool far;               /* an open broker is not for this caller */
 
 	uint64_t history_from_ms; /* of a search: how far back it has reached; 0 = it was none */
+	char unreached[256];      /* of a search: the namespaces that it could not reach */
 	json_t *document; /* what it has put out; a list begins as [] */
 	char said[512];   /* the first of its messages, or the one of its failure */
 	int code;         /* of the library: why it failed */

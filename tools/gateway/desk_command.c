@@ -185,6 +185,15 @@ void order_free(struct order *o)
 	free(o);
 }
 
+/* A namespace's name can have bytes that a header cannot. */
+static const char *header_safe(char *text)
+{
+	for (char *at = text; *at; at++)
+		if ((uint8_t)*at < ' ' || (uint8_t)*at > '~')
+			*at = '?';
+	return text;
+}
+
 static void on_done(struct errand *e)
 {
 	struct order *o = CONTAINER_OF(e, struct order, errand);
@@ -196,6 +205,8 @@ static void on_done(struct errand *e)
 			request_add_header(r, "X-Next-Cursor", "%llu", (unsigned long long)o->next);
 		if (e->served.history_from_ms)
 			request_add_header(r, "X-History-From", "%llu", (unsigned long long)e->served.history_from_ms);
+		if (e->served.unreached[0])
+			request_add_header(r, "X-Unreached-Namespaces", "%s", header_safe(e->served.unreached));
 		if (o->total != SIZE_UNKNOWN)
 			request_add_header(r, "X-Total-Count", "%llu", (unsigned long long)o->total);
 		request_add_header(r, "Cache-Control", "no-store");

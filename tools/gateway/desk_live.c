@@ -63,8 +63,8 @@ static void tell(const struct view *v, const struct order *o)
 		(void)snprintf(next, sizeof next, "\"next\":%llu,", (unsigned long long)o->next);
 	if (o->total != SIZE_UNKNOWN)
 		(void)snprintf(total, sizeof total, "\"total\":%llu,", (unsigned long long)o->total);
-	ENSURE(asprintf(&text, "{\"id\":%lld,\"status\":200,%s%s%s\"body\":%.*s}", v->id, next, total, reach, (int)o->text.len - 1,
-			(const char *)o->text.data) > 0);
+	ENSURE(asprintf(&text, "{\"id\":%lld,\"status\":200,%s%s%s%s\"body\":%.*s}", v->id, next, total, reach,
+			s->unreached[0] ? "\"incomplete\":true," : "", (int)o->text.len - 1, (const char *)o->text.data) > 0);
 	ws_send_text(tab->ws, span_str(text));
 	free(text);
 }

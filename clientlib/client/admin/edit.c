@@ -125,6 +125,12 @@ int erase_each_namespace(struct hlk *c, void (*each)(const char *name, void *ctx
 	return code;
 }
 
+void erase_note_unreached(const struct hlk *c, char names[256])
+{
+	if (c->admin.done && c->admin.code == ERR_OK && c->admin.text[0])
+		(void)snprintf(names, 256, "%.255s", c->admin.text);
+}
+
 static void take_nodes(struct hlk *c, const struct msg_reply *m, void *nodes)
 {
 	(void)c;

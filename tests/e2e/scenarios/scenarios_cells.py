@@ -348,6 +348,30 @@ def other_namespaces_cannot_reach_a_paused_one(scratch: pathlib.Path) -> None:
     equal(ask(a.url, "shop", *ops, "task", "show", task)["state"], "ready", "the task")
 
 
+def a_search_names_the_namespaces_that_it_cannot_reach(scratch: pathlib.Path) -> None:
+    a = Cell(scratch / "a", history="1h").start()
+    for vnet in "shop", "billing", "default":
+        run(a.url, "--namespace", vnet, "submit", "t.Any", "-p", "x", "-H", "c=17")
+    a.settings |= {"cell": "a", "cell_owners": '"billing=c,*=a"'}
+    a.crash()
+    erase = "task", "erase", "--header", "c=17", "--yes"
+    contains(run(a.url, "task", "erase", "--header", "c=0", "--yes", "--all-namespaces", status=UNAVAILABLE), "another cell: billing")
+    add = "principal", "add", "--with-token", "-o", "json"
+    (scratch / "ops").write_text(secret := json.loads(run(a.url, *add, "ops", "--admin", "--namespaces", "default,shop"))["secret"])
+    ops = "--token-file", scratch / "ops"
+    (scratch / "user").write_text(json.loads(run(a.url, *ops, *add, "user"))["secret"])
+    run(a.url, *ops, "namespace", "pause", "shop", "--to", "b")
+    for args in ("task", "ls"), ("dlq", "ls"), ("dlq", "ls", "--counts"), (*erase, "--dry-run"):
+        contains(a.broker.run(*ops, *args, status=None).stderr, "another cell: shop, billing")
+    for options in ("--token-file", scratch / "user"), (*ops, "--namespace", "default"):
+        equal(a.broker.run(*options, "task", "ls", status=None).stderr, "", "the warning of a search that does not cover them")
+    contains(run(a.url, *ops, *erase, status=3), "another cell: shop, billing")
+    for args in erase, ("task", "move", "--header", "c=17", "--target", "q", "--yes"):
+        contains(run(a.url, *ops, *args, status=UNAVAILABLE), "another cell: shop, billing")
+    answer = Gateway(a.url).ask("GET", "/v1/tasks", headers={"Authorization": f"Bearer {secret}"})
+    equal(answer.headers["X-Unreached-Namespaces"], "shop, billing", "the header")
+
+
 def a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from(scratch: pathlib.Path) -> None:
     a = Cell(scratch / "a").start()
     b = Cell(scratch / "b").take(a, "shop")
@@ -396,6 +420,7 @@ def objects_in_s3_move_although_the_copy_has_a_directory_for_blobs(scratch: path
 
 
 main([a_cell_refuses_other_namespaces_and_names_their_owner, a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest,
+      a_search_names_the_namespaces_that_it_cannot_reach,
       a_running_task_and_its_waiter_follow_the_namespace, wrong_and_stale_copies_are_refused, a_move_ends_the_same_wherever_it_is_killed,
       a_cluster_fails_over_during_a_move_and_each_time_of_a_schedule_fires_once, other_namespaces_cannot_reach_a_paused_one,
       a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from, each_cell_has_its_own_objects_in_s3,

@@ -17,6 +17,8 @@
 	{ "worker", OPTION_TEXT, 0, "NAME", NULL, 0, 0, "Select only tasks that this worker holds, has completed, or has failed" }, \
 	{ "flow-key", OPTION_TEXT, 0, "KEY", NULL, 0, 0, "Select only tasks with this flow key" }
 
+#define FILTER_UNREACHED "these namespaces were not searched, because they are paused or belong to another cell: %s"
+
 /* Sets all but queue and state. CLI_OK or CLI_USAGE. */
 int filter_read(const struct cli *cli, struct hlk_task_filter *filter) MUST_CHECK;
 /* The same without the class. */

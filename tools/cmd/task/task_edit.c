@@ -35,6 +35,7 @@ struct edit {
 	struct buf vnets;       /* of the matches outside the client's namespace: names, each with its zero byte */
 	bool matches_own;       /* a match is in the client's namespace */
 	uint64_t unmatchable;   /* results that an erasure leaves, because its filters cannot be applied to them */
+	char unreached[256];    /* the namespaces that the search had to leave out */
 	uint64_t done, refused, new_task;
 	int code;               /* of the first refusal */
 	char text[256];
@@ -153,12 +154,15 @@ static int search(struct edit *x)
 	for (const char *const *state = x->states; *state && code == HLK_OK; state++) {
 		uint64_t cursor = 0;
 		filter.state = *state;
-		do
+		do {
 			code = hlk_task_find(x->cli->client, &filter, 1000, &cursor, select_row, x);
-		while (code == HLK_OK && cursor != 0);
+			erase_note_unreached(x->cli->client, x->unreached);
+		} while (code == HLK_OK && cursor != 0);
 	}
-	for (uint64_t cursor = UINT64_MAX; x->deed == HLK_DEED_ERASE && needs_submission(&filter) && code == HLK_OK && cursor != 0;)
+	for (uint64_t cursor = UINT64_MAX; x->deed == HLK_DEED_ERASE && needs_submission(&filter) && code == HLK_OK && cursor != 0;) {
 		code = erase_find_unmatchable(x->cli->client, &x->filter, &cursor, select_unmatchable, x);
+		erase_note_unreached(x->cli->client, x->unreached);
+	}
 	ids_sort(x);
 	return code;
 }
@@ -216,6 +220,8 @@ static int select_matching(struct edit *x, const char *queue, const char *const 
 		return cli_usage(x->cli, "%s searches all namespaces, so it needs --queue beside --namespace", hlk_broker(x->cli->client));
 	if (x->everywhere && (code = erase_each_namespace(x->cli->client, add_vnet, x)) != HLK_OK)
 		return cli_failed_at(x->cli, code, "--all-namespaces cannot list the namespaces");
+	if (x->everywhere)
+		erase_note_unreached(x->cli->client, x->unreached);
 	x->states = states;
 	if ((code = search(x)) == HLK_OK && x->everywhere)
 		code = in_other_namespaces(x, search);
@@ -323,6 +329,13 @@ static void refuse_unmatchable(struct edit *x)
 	edit_row(&(struct hlk_deed_row){ .code = HLK_WRONG_STATE, .text = text }, x);
 }
 
+static void refuse_unreached(struct edit *x)
+{
+	char text[400];
+	(void)snprintf(text, sizeof text, FILTER_UNREACHED, x->unreached);
+	edit_row(&(struct hlk_deed_row){ .code = HLK_UNAVAILABLE, .text = text }, x);
+}
+
 static int edit_send(struct edit *x)
 {
 	struct hlk *c = x->cli->client;
@@ -333,6 +346,8 @@ static int edit_send(struct edit *x)
 		code = send_filter(x);
 	if (code == HLK_OK && x->sends_filter && !x->everywhere && x->clustered && (code = in_other_namespaces(x, send_filter)) == HLK_OK)
 		refuse_if_shut_out(x);
+	if (code == HLK_OK && x->unreached[0])
+		refuse_unreached(x);
 	if (code == HLK_OK && x->unmatchable > 0)
 		refuse_unmatchable(x);
 	if (code == HLK_OK)
@@ -348,6 +363,10 @@ static int edit_run(struct edit *x, int code, const char *doing, const char *nou
 	bool dry = args_number(&x->cli->args, "dry-run");
 	const char *plural = count_of(x) == 1 ? "" : "s";
 	const char *rest = x->clustered ? ", and any older matches that only other nodes have" : "";
+	if (served)
+		memcpy(served->unreached, x->unreached, sizeof served->unreached);
+	if (code == CLI_OK && dry && !served && x->unreached[0])
+		cli_say(FILTER_UNREACHED, x->unreached);
 	if (code == CLI_OK && dry) {
 		cli_say("would %s %zu %s%s%s", x->verb, count_of(x), noun, plural, rest);
 		served_would(count_of(x));

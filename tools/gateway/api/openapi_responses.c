@@ -219,6 +219,7 @@ const struct openapi_field openapi_headers[] = {
 	{ "available_skills", "string", "Only tasks of these skills, separated by commas." },
 	{ "hot_skills", "string", "The skills that the worker has loaded, separated by commas." },
 	{ "Location", "string", "The path of the new task or blob. Absent for JSON Lines." },
+	{ "X-Unreached-Namespaces", "string", "The namespaces that were not searched, because they are paused or belong to another cell." },
 	{ "X-History-From", "integer", "If the history was searched: the time since which it is complete, in milliseconds since 1970." },
 	{ "X-Next-Cursor", "integer", "The cursor of the next page. Absent on the last page." },
 	{ "X-Total-Count", "integer", "The number of rows on all pages, if the gateway has read the whole list." },

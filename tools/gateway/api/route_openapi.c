@@ -169,6 +169,8 @@ static void response_add(json_t *responses, const struct openapi_response *row, 
 		headers_add(response, "X-Next-Cursor");
 	if (route->takes && strstr(route->takes, "newest"))
 		headers_add(response, "X-History-From");
+	if (route->takes && strstr(route->takes, "queue") && strstr(route->takes, "flow-key"))
+		headers_add(response, "X-Unreached-Namespaces");
 	if (route->handle == desk_answer && row->type && strchr(row->type, '['))
 		headers_add(response, "X-Total-Count");
 	if (route->error)

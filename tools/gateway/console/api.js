@@ -110,14 +110,15 @@ function heartbeat({ broker }) {
   if (!session.frozen) redraw();
 }
 
-function receive({ id, status, body, next, history_from_ms: reach }) {
+function receive({ id, status, body, next, history_from_ms: reach, incomplete }) {
   const watch = [...watches.values()].find(one => one.id === id), at = performance.now();
   if (!watch) return;
   if (status === 401) reconnect();
   watch.loading = false;
   watch.away = [503, 504].includes(status) && body.error.text;
   if (!watch.away) Object.assign(watch, { answered: id, confirmed: Date.now() });
-  if (!watch.away) Object.assign(watch, status < 400 ? { body, next, reach, error: null } : { body: undefined, error: body.error });
+  if (!watch.away) Object.assign(watch, status < 400 ? { body, next, reach, incomplete, error: null }
+    : { body: undefined, error: body.error });
   if (status < 400) {
     // Nothing comes while nothing changes: the last document was still true one period ago.
     const last = watch.past.at(-1);
@@ -144,7 +145,7 @@ function subscribe() {
   }
 }
 
-// {body, next, reach, error, loading}. When the options of a slot change, its old body stays until the new one is there.
+// {body, next, reach, incomplete, error, loading}. When the options of a slot change, its old body stays until the new one is there.
 export function live(parts, options, slot = url(parts), every = EVERY_MS) {
   const get = url(parts, options), watch = watches.get(slot) ?? {};
   if (watch.get !== get) stop(Object.assign(watch, { get, loading: true, every, past: [] }));

@@ -54,7 +54,8 @@ export function tasks({ query }) {
           name => refine({ order: name === 'Oldest first' && 'oldest' }))),
       loaded(list, rows => [taskTable(rows, list.next ? empty('None so far', 'The search has not reached the end. Go on with Next.')
         : filtered ? empty('No matching tasks', 'Names must match exactly. A type may end in *.')
-          : empty('No tasks', '', jump('Send a task', 'try'))), byCursor(list), !OPEN.includes(state) && reach(list.reach)]),
+          : empty('No tasks', '', jump('Send a task', 'try'))), byCursor(list), !OPEN.includes(state) && reach(list.reach),
+        list.incomplete && h('div.foot', 'Namespaces that are paused or belong to another cell were not searched.')]),
     ]),
   ];
 }
