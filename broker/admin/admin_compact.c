@@ -12,6 +12,8 @@
 #include "admin.h"
 #include "broker/history/history.h"
 #include "broker/session/feature.h"
+#include "broker/session/memory.h"
+#include "broker/state/portion.h"
 #include "broker/tasks/edit/edit.h"
 
 enum { LOOK_MS = 50, CHECKPOINT_AGAIN_MS = 5000, STALL_MS = 60000, NODES_MS = 30000 };
@@ -150,11 +152,25 @@ static void look(struct shard *s, struct timer *timer)
 		timer_set(s, timer, s->clock.now_ms + LOOK_MS);
 }
 
+/* Would the copied payloads' addresses leave the broker refusing work? The log's cache does not count, because it gives way.
+ * A tenant that has all the tasks is refused first, when its share is reached. */
+static bool lacks_memory(const struct shard *s, char text[256])
+{
+	const uint64_t cap = s->config.memory_cap, more = tasks_compact_memory(s->tasks);
+	(void)snprintf(text, 256, "rewriting the log needs %llu MiB more memory for the tasks that have not finished, and the broker would then "
+		       "refuse new ones; raise memory_cap or let tasks finish, and run hillock compact", (unsigned long long)(more >> 20) + 1);
+	const uint64_t reserve = (tasks_memory(s->tasks) + more) / PORTION_OF_REST;
+	return cap > 0 && more > cap / 256 && memory_used(s) - log_memory(s->log) + more + reserve >= cap - cap / 8;
+}
+
 enum err admin_compact(struct conn *c, uint32_t correlation)
 {
 	struct shard *s = c->s;
+	char text[256];
 	if (s->upkeep->compact) {
 		admin_reply(c, correlation, ERR_WRONG_STATE, "the log is being rewritten already; try again when that has finished", 0);
+	} else if (lacks_memory(s, text)) {
+		admin_reply(c, correlation, ERR_RESOURCE_EXHAUSTED, text, 0);
 	} else if (admin_may_edit(c, correlation)) {
 		struct compact_job *job = s->upkeep->compact = zalloc(sizeof *job);
 		*job = (struct compact_job){ .conn = c, .correlation = correlation, .progress_ms = s->clock.now_ms, .timer.fire = look };

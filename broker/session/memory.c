@@ -106,7 +106,7 @@ void memory_look(struct shard *s)
 	if (up > s->memory.level || down < s->memory.level)
 		enter(s, up > s->memory.level ? up : down);
 	bool small = s->memory.level >= MEMORY_SHORT || (s->memory.small && used > cap / 2);
-	if (small != s->memory.small) {
+	if (small != s->memory.small || s->memory.level >= MEMORY_TIGHT) { /* the cache may have grown again */
 		s->memory.small = small;
 		log_set_cache(s->log, small ? s->config.cache_bytes / 8 : s->config.cache_bytes);
 	}

@@ -5,6 +5,7 @@
  * Invariants
  *  1. Entry times do not go back; what time takes away (producers, keys, results) goes in apply, by entry time.
  *  2. Before tasks_begin no view is kept; after it every open task is counted in its queue. */
+#include "edit/edit.h"
 #include "after.h"
 #include "broker/state/blob_index.h"
 #include "dedup/exclusive.h"
@@ -466,6 +467,16 @@ uint64_t tasks_memory(const struct tasks *t)
 			      items * CHECKPOINT_ITEM_BYTES + entries * CHECKPOINT_ENTRY_BYTES + keys_checkpoint_size(t);
 	return t->memory + t->scratch_items.cap + t->scratch_sources.cap + t->scratch_yields.cap + t->scratch_texts.cap + t->found.cap +
 	       t->details.scratch.cap + checkpoint;
+}
+
+uint64_t tasks_compact_memory(const struct tasks *t)
+{
+	uint64_t payloads = 0, slots = t->moved.cap;
+	for (uint32_t i = 0; i < t->segment_count; i++)
+		payloads += t->segments[i]->live_count - t->segments[i]->moved;
+	while (t->moved.count + payloads > slots / 4 * 3)
+		slots = MAX_OF(2 * slots, 64u);
+	return (slots - t->moved.cap) * sizeof *t->moved.slots + payloads * CHECKPOINT_ENTRY_BYTES;
 }
 
 uint64_t tasks_unapplied(const struct tasks *t)

@@ -656,12 +656,6 @@ uint64_t log_memory(const struct log *log)
 	return c->bytes + c->chunk_total + (c->spare ? c->slab_bytes : 0) + (c->chunk_spare ? c->chunk_most : 0);
 }
 
-void log_set_cache(struct log *log, uint64_t bytes)
-{
-	log->config.cache_bytes = bytes;
-	cache_spare_free(log);
-}
-
 void log_checkpoint_now(struct log *log)
 {
 	log->checkpoint_wanted = true;

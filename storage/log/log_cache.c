@@ -81,12 +81,16 @@ void cache_free(struct log *log)
 
 /* ---- batches ---- */
 
-static bool slab_droppable(struct log *log)
+static bool oldest_is_unused(const struct log *log)
 {
-	struct cache *c = &log->cache;
-	struct slab *slab = c->oldest;
+	const struct cache *c = &log->cache;
 
-	return slab != c->newest && slab->pinned != log->turn && c->first + slab->batches <= log->apply_next;
+	return c->oldest->pinned != log->turn && c->first + c->oldest->batches <= log->apply_next;
+}
+
+static bool slab_droppable(const struct log *log)
+{
+	return log->cache.oldest != log->cache.newest && oldest_is_unused(log);
 }
 
 static void drop_oldest(struct cache *c)
@@ -102,6 +106,19 @@ static void drop_oldest(struct cache *c)
 	} else {
 		slab_free(slab);
 	}
+}
+
+/* The newest slab alone can be far above a small limit, and only new batches would replace it. */
+void log_set_cache(struct log *log, uint64_t bytes)
+{
+	struct cache *c = &log->cache;
+
+	log->config.cache_bytes = bytes;
+	while (c->bytes > bytes && !log->pending.data && !log->flying && oldest_is_unused(log)) {
+		drop_oldest(c);
+		c->newest = c->oldest ? c->newest : NULL;
+	}
+	cache_spare_free(log);
 }
 
 uint8_t *cache_reserve(struct log *log, size_t bytes)

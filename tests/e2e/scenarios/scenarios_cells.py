@@ -372,6 +372,23 @@ def a_search_names_the_namespaces_that_it_cannot_reach(scratch: pathlib.Path) ->
     equal(answer.headers["X-Unreached-Namespaces"], "shop, billing", "the header")
 
 
+def a_new_cell_near_its_memory_cap_accepts_tasks(scratch: pathlib.Path) -> None:
+    """The final compaction fits with the smaller number of tasks, and is refused with the larger one."""
+    for count, status in (36000, 0), (45000, 3):
+        (folder := scratch / str(count)).mkdir()
+        a, b = (Cell(folder / name, size='"auto"', memory_cap="32MiB", history="1d", segment_size="4MiB") for name in "ab")
+        del a.settings["batch_size"], b.settings["batch_size"]
+        run(a.start().url, "--namespace", "shop", "submit", "t.Wait", "--lines", "--delay", "1h", lines="x\n" * count)
+        run(a.url, "namespace", "pause", "shop", "--to", "b")
+        make_copy(a.data, b.data, "shop")
+        said = run(a.url, *b.start().move_arguments("shop"), status=status)
+        if status:
+            contains(said, "raise memory_cap")
+            contains(said, "the namespace has moved")
+        wait_until(lambda: ask(b.url, "shop", "stats")["memory_used_bytes"] < 27 << 20, "the new cell has room")
+        fill(b.url, "shop", 1)
+
+
 def a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from(scratch: pathlib.Path) -> None:
     a = Cell(scratch / "a").start()
     b = Cell(scratch / "b").take(a, "shop")
@@ -421,6 +438,7 @@ def objects_in_s3_move_although_the_copy_has_a_directory_for_blobs(scratch: path
 
 main([a_cell_refuses_other_namespaces_and_names_their_owner, a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest,
       a_search_names_the_namespaces_that_it_cannot_reach,
+      a_new_cell_near_its_memory_cap_accepts_tasks,
       a_running_task_and_its_waiter_follow_the_namespace, wrong_and_stale_copies_are_refused, a_move_ends_the_same_wherever_it_is_killed,
       a_cluster_fails_over_during_a_move_and_each_time_of_a_schedule_fires_once, other_namespaces_cannot_reach_a_paused_one,
       a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from, each_cell_has_its_own_objects_in_s3,

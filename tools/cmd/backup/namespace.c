@@ -252,9 +252,10 @@ static int move(struct side *source, struct side *target)
 		code = wait_while(source, source->move.cleanup, "dropping", wait_until(source->cli));
 	if (code == CLI_OK)
 		code = wait_while(target, target->move.cleanup, "dropping", wait_until(source->cli));
-	if (code == CLI_OK && is(target, "arrived")) /* its log files still have the other namespaces' bytes */
-		code = ask(target, &(struct msg_request){ .verb = VERB_COMPACT }, NULL);
-	return code;
+	if (code != CLI_OK || !is(target, "arrived") || ask(target, &(struct msg_request){ .verb = VERB_COMPACT }, NULL) == CLI_OK)
+		return code;
+	cli_say("the namespace has moved, but the new cell's log files may have bytes of other namespaces until hillock compact succeeds there");
+	return CLI_PARTIAL;
 }
 
 /* ---- the commands ---- */
