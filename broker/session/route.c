@@ -128,14 +128,21 @@ static bool waits_for_types(struct conn *c, uint16_t kind)
 	return true;
 }
 
-/* A visitor's requests are checked by their verb. */
-static bool evicts_visitor(struct conn *c, uint16_t kind)
+/* A visitor's requests are checked by their verb. If its namespace has moved, it is disconnected so that it follows. Otherwise new work
+ * is refused, because a disconnection would leave the outcome unknown. */
+static bool turns_visitor_away(struct conn *c, const struct frame *frame)
 {
+	const struct cells *cells = c->s->state.cells;
+	const struct span vnet = span_str(c->session->vnet);
+	const uint16_t kind = (uint16_t)frame->kind;
 	char why[CELL_TEXT];
 	if (kind == FRAME_REQUEST || kind == FRAME_PING || kind == FRAME_PONG || kind == FRAME_GOODBYE || kind == FRAME_MOVE ||
-	    !cells_refuse(c->s->state.cells, span_str(c->session->vnet), why))
+	    !cells_refuse(cells, vnet, why))
 		return false;
-	permit_evict(c->session, why);
+	if ((kind == FRAME_SUBMIT || kind == FRAME_PUBLISH || kind == FRAME_CALL) && !cells_find(cells, vnet))
+		conn_error(c, ERR_UNAVAILABLE, why, kind, frame->correlation, false);
+	else
+		permit_evict(c->session, why);
 	return true;
 }
 
@@ -161,7 +168,7 @@ enum err route_frame(struct conn *c, const struct frame *frame, char text[128])
 		e = msg_decode(frame, &s->msg, text);
 	if (e == ERR_OK && s->config.cluster && !admit_first)
 		e = s->config.cluster->admit(&r);
-	if (e == ERR_OK && c->session && c->session->visitor && evicts_visitor(c, (uint16_t)frame->kind))
+	if (e == ERR_OK && c->session && c->session->visitor && turns_visitor_away(c, frame))
 		return ERR_OK;
 	if (e == ERR_OK && c->session && waits_for_types(c, (uint16_t)frame->kind))
 		return ERR_AGAIN;

@@ -42,6 +42,7 @@ struct publishing {
 	uint32_t receivers;
 	const char *status;
 	bool late; /* the event is being withdrawn */
+	bool unavailable; /* the last refusal */
 	char error[600];
 };
 
@@ -62,6 +63,7 @@ static void was_published(struct hlk *c, const struct hlk_published *p, void *ct
 	if (p->code == HLK_OK)
 		return;
 	run->refused++;
+	run->unavailable = p->code == HLK_UNAVAILABLE;
 	(void)snprintf(run->error, sizeof run->error, "%s (%s)", p->text[0] ? p->text : hlk_error_text(p->code),
 		       hlk_error_name(p->code));
 }
@@ -112,7 +114,7 @@ static int publish_print(struct publishing *run)
 		return CLI_OK;
 	cli_say("%llu of %llu events were refused; the last: %s", (unsigned long long)run->refused,
 		(unsigned long long)run->published, run->error);
-	return run->refused == run->published ? CLI_REFUSED : CLI_PARTIAL;
+	return run->refused != run->published ? CLI_PARTIAL : run->unavailable ? CLI_UNAVAILABLE : CLI_REFUSED;
 }
 
 static int64_t now_ms(void)

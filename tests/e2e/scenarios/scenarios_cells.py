@@ -389,6 +389,14 @@ def a_new_cell_near_its_memory_cap_accepts_tasks(scratch: pathlib.Path) -> None:
         fill(b.url, "shop", 1)
 
 
+def work_for_an_unowned_default_namespace_is_not_in_doubt(scratch: pathlib.Path) -> None:
+    cell = Cell(scratch / "a", cell="a", cell_owners='"shop=a,*=b"').start()
+    for args in ("submit", "t.Any"), ("submit", "t.Any", "--wait"), ("publish", "e.Any"), ("call", "s.Any"):
+        said = run(cell.url, "--timeout", "2s", *args, "-p", "x", status=UNAVAILABLE)
+        contains(said, 'belongs to cell "b"')
+        equal("unknown" in said, False, f"whether the outcome is in doubt: {said}")
+
+
 def a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from(scratch: pathlib.Path) -> None:
     a = Cell(scratch / "a").start()
     b = Cell(scratch / "b").take(a, "shop")
@@ -439,6 +447,7 @@ def objects_in_s3_move_although_the_copy_has_a_directory_for_blobs(scratch: path
 main([a_cell_refuses_other_namespaces_and_names_their_owner, a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest,
       a_search_names_the_namespaces_that_it_cannot_reach,
       a_new_cell_near_its_memory_cap_accepts_tasks,
+      work_for_an_unowned_default_namespace_is_not_in_doubt,
       a_running_task_and_its_waiter_follow_the_namespace, wrong_and_stale_copies_are_refused, a_move_ends_the_same_wherever_it_is_killed,
       a_cluster_fails_over_during_a_move_and_each_time_of_a_schedule_fires_once, other_namespaces_cannot_reach_a_paused_one,
       a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from, each_cell_has_its_own_objects_in_s3,
