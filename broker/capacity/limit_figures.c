@@ -34,7 +34,7 @@ void limit_figures(struct shard *s, struct figures *out)
 #define NAMES(name) { "limit_" #name "_used", "limit_" #name "_max" },
 	static const char *const names[USES][2] = { LIMIT_NAMES(NAMES, NAMES) };
 	struct limit_uses uses = { 0 };
-	const struct key_forecast keys = tasks_limit_uses(s->tasks, s->clock.wall_ms, &uses);
+	tasks_limit_uses(s->tasks, s->clock.wall_ms, &uses);
 	note_stocks(s, &uses);
 	schedules_limit_uses(s->state.schedules, s->tasks, &uses);
 	access_limit_uses(s->state.access, &uses);
@@ -50,6 +50,4 @@ void limit_figures(struct shard *s, struct figures *out)
 		figure(out, names[i][0], (double)uses.of[i].used);
 	for (size_t i = 0; i < USES; i++)
 		figure(out, names[i][1], (double)uses.of[i].max);
-	figure(out, "keys_per_second", (double)keys.per_hour / 3600);
-	figure(out, "keys_projected", (double)keys.projected);
 }

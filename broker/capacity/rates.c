@@ -111,6 +111,9 @@ void rates_figures(const struct shard *s, struct rates *r, struct figures *out)
 	read_sources(s, now);
 	const uint64_t oldest = r->minutes - MIN_OF(r->minutes, (uint64_t)SAMPLES);
 	const double seconds = (double)(s->clock.now_ms - r->began_ms - oldest * MINUTE_MS) / 1000;
+	const struct forecast keys = forecast_of(&now[RATE_keys], &r->samples[oldest % SAMPLES][RATE_keys], MAX_OF(seconds, 60.0));
+	figure(out, "keys_per_second", keys.seen);
+	figure(out, "keys_projected", (double)(uint64_t)(keys.seen * keys.stay_seconds));
 	figure(out, "rate_measured_seconds", seconds);
 	for (size_t kind = 0; kind < COUNT_OF(names); kind++)
 		for (size_t i = 0; i < RATES; i++) {

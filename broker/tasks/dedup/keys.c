@@ -131,15 +131,8 @@ void key_add(struct tasks *t, struct key_entry entry, uint64_t window_ms)
 	if (entry.ring > 0)
 		k->due_ms = MIN_OF(k->due_ms, key_table_front(k->table, entry.ring));
 
-	uint64_t minute = t->time_ms / MINUTE_MS;
-	struct key_minute *m = &k->minutes[minute % KEY_RATE_MINUTES];
-	if (m->minute != minute)
-		*m = (struct key_minute){ .minute = minute };
-	m->keys++;
-	const uint64_t kept_ms = stay_ms(window_ms ? window_ms : t->rules.key_window_ms);
-	m->window_ms += kept_ms;
 	t->totals.keys++;
-	t->totals.key_ms += kept_ms;
+	t->totals.key_ms += stay_ms(window_ms ? window_ms : t->rules.key_window_ms);
 }
 
 void key_add_old(struct tasks *t, struct span key, uint64_t task, uint64_t time_ms)
@@ -177,22 +170,13 @@ uint64_t keys_forget_ms(const struct tasks *t)
 	return due_ms == NEVER ? NEVER : due_ms + MINUTE_MS;
 }
 
-struct keys_load keys_load(const struct tasks *t, uint64_t now_ms)
+uint64_t keys_unexpired(const struct tasks *t, uint64_t now_ms)
 {
 	const struct keys *k = t->keys;
-	const uint64_t span_ms = (KEY_RATE_MINUTES - 1) * (uint64_t)MINUTE_MS + now_ms % MINUTE_MS;
-	struct keys_load load = { .count = key_table_count(k->table) };
+	uint64_t count = key_table_count(k->table);
 	if (now_ms >= t->rules.key_window_ms && !k->large) /* an idle broker still has its expired keys */
-		load.count -= key_table_droppable(k->table, 0, now_ms - t->rules.key_window_ms);
-	for (const struct key_minute *m = k->minutes; m < k->minutes + KEY_RATE_MINUTES; m++) {
-		if (m->minute + KEY_RATE_MINUTES <= now_ms / MINUTE_MS)
-			continue;
-		load.per_hour += m->keys;
-		load.projected += m->window_ms;
-	}
-	load.per_hour = load.per_hour * 60 * MINUTE_MS / span_ms;
-	load.projected /= span_ms;
-	return load;
+		count -= key_table_droppable(k->table, 0, now_ms - t->rules.key_window_ms);
+	return count;
 }
 
 bool tasks_tend_keys(struct tasks *t, struct log *log)

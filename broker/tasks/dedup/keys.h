@@ -22,7 +22,6 @@
 enum {
 	KEYS_LARGE_FROM = 1000000, /* the default keys_max of version 0.2.0: a store that stays within it can still be downgraded */
 	KEYS_EXPIRE_MAX = 65536,
-	KEY_RATE_MINUTES = 6,
 	KEY_BYTES = 32, KEY_STORED_BYTES = 48, KEY_PACKED_BYTES = 28, /* at most: in memory, and in the two layouts of a checkpoint */
 };
 
@@ -34,7 +33,6 @@ struct keys {
 	/* volatile */
 	bool proposed;      /* the REC_KEYS */
 	void (*release)(struct span bytes); /* see tasks_keys_on_read */
-	struct key_minute { uint64_t minute, keys, window_ms; } minutes[KEY_RATE_MINUTES]; /* new keys, and the sum of their windows */
 };
 
 void keys_new(struct tasks *t);
@@ -55,9 +53,8 @@ void keys_expire(struct tasks *t);
 uint64_t keys_forget_ms(const struct tasks *t);
 void apply_keys(struct tasks *t);
 
-/* The keys that have not expired, the new keys per hour in the last five minutes, and how many that rate keeps within their windows. */
-struct keys_load { uint64_t count, per_hour, projected; };
-struct keys_load keys_load(const struct tasks *t, uint64_t now_ms);
+/* How many keys are still within their windows. */
+uint64_t keys_unexpired(const struct tasks *t, uint64_t now_ms);
 
 /* keys_checkpoint.c. The layout is the packed one if `large` is set. */
 uint64_t keys_checkpoint_size(const struct tasks *t);

@@ -21,10 +21,10 @@ uint64_t tenants_most(const struct tasks *t, const struct map64 *portions)
 	return most;
 }
 
-struct key_forecast tasks_limit_uses(const struct tasks *t, uint64_t now_ms, struct limit_uses *out)
+void tasks_limit_uses(const struct tasks *t, uint64_t now_ms, struct limit_uses *out)
 {
-	const struct keys_load keys = keys_load(t, now_ms);
-	limit_note(out, USE_keys, keys.count, t->rules.keys_max, MIN_OF(keys.count, key_table_most_owned(t->keys->table)));
+	const uint64_t keys = keys_unexpired(t, now_ms);
+	limit_note(out, USE_keys, keys, t->rules.keys_max, MIN_OF(keys, key_table_most_owned(t->keys->table)));
 	limit_note(out, USE_producers, t->producers.count, t->rules.producers_max, portion_most(&t->producer_portions));
 	limit_note(out, USE_waiting_tasks, t->waits.count, WAITS_MAX, 0);
 	note_by_vnet(t, out, USE_queues, t->queue_names.count, t->config.queues_max, &t->queue_portions);
@@ -35,7 +35,6 @@ struct key_forecast tasks_limit_uses(const struct tasks *t, uint64_t now_ms, str
 	lane_classes_limit_uses(t, out);
 	topics_limit_uses(t, out);
 	flow_limit_uses(t, out);
-	return (struct key_forecast){ keys.per_hour, keys.projected };
 }
 
 static uint64_t one_share(uint64_t limit)
@@ -46,7 +45,7 @@ static uint64_t one_share(uint64_t limit)
 void tasks_rate_sources(const struct tasks *t, uint64_t now_ms, struct rate_source out[RATES])
 {
 	const struct rules rules = rules_wanted(t);
-	out[RATE_keys] = (struct rate_source){ .used = keys_load(t, now_ms).count, .capacity = one_share(rules.keys_max),
+	out[RATE_keys] = (struct rate_source){ .used = keys_unexpired(t, now_ms), .capacity = one_share(rules.keys_max),
 					       .usual_ms = rules.key_window_ms, .added = t->totals.keys, .added_ms = t->totals.key_ms };
 	/* A group that gets no callback stays for GROUP_IDLE_MS. */
 	out[RATE_groups] = (struct rate_source){ .used = t->groups.count, .capacity = one_share(groups_limit(t)),

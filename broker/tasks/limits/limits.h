@@ -4,9 +4,8 @@
 #include "broker/state/portion.h"
 #include "broker/tasks/tasks.h"
 
-/* New idempotency keys per hour over the last five minutes, and how many keys that rate leaves within their windows. */
-struct key_forecast { uint64_t per_hour, projected; };
-struct key_forecast tasks_limit_uses(const struct tasks *t, uint64_t now_ms, struct limit_uses *out);
+/* Adds the use of each of these limits to `out`. */
+void tasks_limit_uses(const struct tasks *t, uint64_t now_ms, struct limit_uses *out);
 
 /* A limit whose entries stay for a time. Its capacity, divided by that time, is the rate that it can sustain. */
 enum rate_name { RATE_keys, RATE_groups, RATE_results, RATE_producers, RATE_history, RATES };

@@ -79,6 +79,8 @@ def a_rate_is_unknown_at_first_unless_it_is_already_too_high(scratch: pathlib.Pa
         broker.run("submit", "t", "--key", name, "--group", name)
     found = rates(broker)
     equal([check for check, (state, _) in found.items() if state == "warn"], ["key rate", "group rate"], f"warnings in {found}")
+    stats = broker.ask("stats")
+    equal(stats["keys_per_second"], stats["rate_keys_seen"], "the rate in the rows capacity and key rate")
     contains(found["group rate"][1], "(each stays 1d); new groups can be refused in about")
 
 
