@@ -3,9 +3,11 @@
 Usage: run.py scenarios_history BUILD_DIR [TEST...]"""
 
 import pathlib
+import shutil
 import signal
 
 from broker import Broker, contains, equal, main, wait_until
+from cluster import Cluster
 
 SMALL = {"segment_size": "256KiB", "batch_size": "128KiB", "history": "1d", "queue_retention": "0", "failure_history": "0"}
 
@@ -38,4 +40,29 @@ def finished_tasks_are_found_after_a_kill_and_in_a_backup(scratch: pathlib.Path)
     contains(broker.run("fsck", scratch / "data"), "history_tasks=3 ")
 
 
-main([finished_tasks_are_found_after_a_kill_and_in_a_backup])
+def tasks_that_only_the_log_has_outlast_a_restore_and_the_founding_of_a_cluster(scratch: pathlib.Path) -> None:
+    """These starts write a checkpoint before the history has read the replayed tasks from the log."""
+    broker = Broker(scratch / "data", **SMALL)
+    wanted = [f"order-{number}" for number in range(3)]
+    for key in wanted:
+        broker.run("submit", "shop.Bill", "-p", "x", "--key", key, "--header", "customer=acme")
+    broker.run("work", "shop.Bill", "--exec", "cat", "--count", len(wanted))
+    wait_until(lambda: keys(broker, "--state", "done") == wanted, "the tasks have finished")
+    broker.run("backup", scratch / "data", scratch / "backup")
+    broker.run("restore", scratch / "backup", scratch / "restored")
+    broker.end(signal.SIGKILL)
+    for data in ("restored", "data"):  # as if the first manifest had not been due yet
+        shutil.rmtree(scratch / data / "history")
+    broker = Broker(scratch / "restored", **SMALL)
+    equal(keys(broker, "--header", "customer=acme"), wanted, "after a restore")
+    wait_until(lambda: not (scratch / "restored/seg-00000001.log").exists(), "the replayed segment is deleted")
+    broker.end(signal.SIGKILL)
+    equal(keys(Broker(scratch / "restored", **SMALL), "--header", "customer=acme"), wanted, "after a restore and a kill")
+    (scratch / "data").rename(scratch / "a")
+    cluster = Cluster(scratch, **SMALL).start()
+    cluster.whole()
+    equal([row["key"] for row in cluster.ask("task", "ls", "--header", "customer=acme")], wanted, "in a new cluster")
+    wait_until(lambda: not (scratch / "a/seg-00000001.log").exists(), "the first node deletes the replayed segment")
+
+
+main([finished_tasks_are_found_after_a_kill_and_in_a_backup, tasks_that_only_the_log_has_outlast_a_restore_and_the_founding_of_a_cluster])
