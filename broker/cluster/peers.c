@@ -295,9 +295,21 @@ void peers_list(struct node *n)
 		add_peers(n, log_members(n->log));
 }
 
+/* True if no node can need a snapshot or the entries before this node's checkpoint. */
+static bool all_have_checkpoint(const struct node *n, const struct raft_members *members)
+{
+	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++)
+		if ((p->last.flags & (NODE_HAS_LOG | NODE_PULLS)) != NODE_HAS_LOG || p->last.index < n->standing.checkpoint ||
+		    members_find(members, p->last.id) < 0)
+			return false;
+	return true;
+}
+
 static void advise(struct node *n)
 {
 	const struct raft_members *members = log_members(n->log);
+	if (n->now_ms < n->pulled_ms && all_have_checkpoint(n, members))
+		n->pulled_ms = 0;
 	struct log_advice advice = { .pulled = n->now_ms < n->pulled_ms };
 	uint64_t has_space[RAFT_MEMBERS_MAX] = { 0 };
 	uint32_t clocks = 0, apart = 0, shorts = 0;

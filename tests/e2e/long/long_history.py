@@ -126,5 +126,13 @@ def a_large_history_is_copied_beside_the_clients(scratch: pathlib.Path) -> None:
     equal([len(cluster.ask("task", "ls", "--key", f"order-{number}")) for number in (1, TASKS // 2, TASKS - 1)], [1, 1, 1], "the rows on c")
 
 
+def compaction_does_not_wait_for_snapshots_that_are_installed(folder: pathlib.Path) -> None:
+    """Segments stay for up to ten election timeouts after a snapshot was copied, which here is longer than `compact` waits."""
+    cluster = Cluster(folder, cluster_election="7s").start()
+    cluster.whole()
+    equal(cluster.run("compact"), "", "the output of compact")
+
+
 main([every_member_has_the_history_and_a_new_one_says_what_it_lacks, an_erasure_reaches_tasks_that_only_the_followers_have,
-      a_large_history_takes_little_memory_and_few_reads, a_large_history_is_copied_beside_the_clients])
+      a_large_history_takes_little_memory_and_few_reads, a_large_history_is_copied_beside_the_clients,
+      compaction_does_not_wait_for_snapshots_that_are_installed])
