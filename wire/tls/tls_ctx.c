@@ -136,8 +136,8 @@ static enum err load_own(struct tls_ctx *ctx, const struct tls_settings *k, char
 }
 
 /* A handshake of the certificate with somebody who believes everything: it ends well only where the key is that of the certificate.
- * (wolfSSL_CTX_check_private_key of 5.5.4 does not look.) */
-static bool fits(struct span chain, struct span key)
+ * (wolfSSL_CTX_check_private_key of 5.5.4 does not look.) ERR_TOO_BIG: the peer refuses the chain for its size, whatever the key is. */
+static enum err try_handshake(struct span chain, struct span key)
 {
 	const struct tls_settings just_own = { .server = true, .chain = chain, .key = key };
 	struct tls_ctx *own = context(true), *trusting = context(false);
@@ -155,12 +155,12 @@ static bool fits(struct span chain, struct span key)
 			tls_feed(sides[i], buf_span(&sides[i - 1]->out));
 		(void)tls_read(sides[i], none, sizeof none);
 	}
-	bool good = a && b && b->phase == TLS_OPEN;
+	const enum err e = !a || !b ? ERR_INVALID_INPUT : b->phase == TLS_OPEN ? ERR_OK : b->failure == ERR_TOO_BIG ? ERR_TOO_BIG : ERR_SECURITY;
 	tls_free(a);
 	tls_free(b);
 	tls_ctx_unref(own);
 	tls_ctx_unref(trusting);
-	return good;
+	return e;
 }
 
 static enum err prove(const struct tls_settings *k, char text[256])
@@ -168,14 +168,18 @@ static enum err prove(const struct tls_settings *k, char text[256])
 	enum { LOOKED_AT = 8 };
 	static const char begin[] = "-----BEGIN CERTIFICATE-----";
 	struct span rest = k->chain;
-	if (fits(k->chain, k->key))
+	const enum err e = try_handshake(k->chain, k->key);
+	if (e == ERR_OK)
 		return ERR_OK;
+	if (e == ERR_TOO_BIG)
+		return tls_bad(text, "certificate: it is too large: with its chain it may take about 18 KB as DER, or 24 KB as PEM; "
+				     "use fewer names, or a wildcard", 0);
 	for (int i = 0; i < LOOKED_AT; i++) {
 		const uint8_t *next = memmem(rest.data + 1, rest.len - 1, begin, sizeof begin - 1);
 		if (!next)
 			break;
 		rest = span_of(next, rest.len - (size_t)(next - rest.data));
-		if (fits(rest, k->key))
+		if (try_handshake(rest, k->key) == ERR_OK)
 			return tls_bad(text, "certificate: the certificate of the private key must come first in the file, before the CA certificates", 0);
 	}
 	return tls_bad(text, "private key: it does not match the certificate", 0);
