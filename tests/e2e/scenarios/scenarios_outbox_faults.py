@@ -3,12 +3,10 @@
 Usage: run.py scenarios_outbox_faults BUILD_DIR [TEST...]"""
 
 import hashlib
-import json
 import pathlib
 import shutil
 import signal
 import subprocess
-import time
 
 import postgres
 from broker import HILLOCK, Broker, Process, Skip, contains, equal, main, wait_until
@@ -378,6 +376,6 @@ if __name__ == "__main__":
           a_full_queue_keeps_its_order_and_stops_no_other, neither_a_hot_key_nor_dead_rows_make_a_round_read_more,
           large_payloads_of_one_queue_do_not_starve_those_of_another, debounced_rows_that_have_waited_become_one_task,
           types_that_share_a_queue_keep_the_order_of_a_key, outages_only_delay, missing_rights_set_a_row_aside_only_if_others_are_allowed,
-          it_works_through_pgbouncer,
-          a_guest_of_a_namespace_is_told_that_it_cannot_run_the_relay, another_store_is_refused_until_the_outbox_is_rebound, sent_rows_are_erased_and_pruned,
+          it_works_through_pgbouncer, a_guest_of_a_namespace_is_told_that_it_cannot_run_the_relay,
+          another_store_is_refused_until_the_outbox_is_rebound, sent_rows_are_erased_and_pruned,
           a_wrong_schema_is_refused_and_no_password_is_shown, notices_of_the_database_stay_out_of_the_log, only_the_relay_links_libpq])
