@@ -567,17 +567,20 @@ static void note_result(struct io_op *op, int64_t res)
 	*(int64_t *)op->ctx = res;
 }
 
-/* The ring begins nothing before a reap: that makes a write slow, and shows one that the thread has made. */
+/* The ring begins nothing before a reap: that makes a write slow, and shows one that the thread has made.
+ * The last write goes to the thread for another reason: it follows a pause, and nobody is in a hurry for it. */
 static void test_behind_a_slow_synced_write_a_thread_has_the_next_ones_for_a_while(void **state)
 {
 	struct io *io = ((struct server *)*state)->io;
 	int file = io->v->open(io, "log", IO_CREATE | IO_DSYNC), read_only = io->v->open(io, "log", IO_READONLY | IO_DSYNC);
 	char byte = 'x';
 	io_os_confined(io);
-	for (int64_t i = 0; i < 10; i++) {
+	for (int64_t i = 0; i < 11; i++) {
 		int64_t res = 0;
 		bool by_thread = i != 0 && i != 9;
-		struct io_op op = { .kind = IO_WRITE, .file = file, .data = &byte, .len = 1, .offset = (uint64_t)i, .done = note_result, .ctx = &res };
+		struct io_op op = { .kind = IO_WRITE, .file = file, .data = &byte, .len = 1, .offset = (uint64_t)i, .done = note_result, .ctx = &res,
+				    .hurried = i < 10 };
+		(void)usleep(1000);
 		io_submit(io, &op);
 		for (int ms = 0; ms < (by_thread ? 60000 : 2) && io->v->size(io, file) == i; ms++)
 			(void)usleep(1000);
@@ -592,10 +595,11 @@ static void test_behind_a_slow_synced_write_a_thread_has_the_next_ones_for_a_whi
 	io->v->close(io, file);
 }
 
-/* How often the loop sleeps until a write has ended that cannot end for so long: the file is a pipe that is full. */
+/* How often the loop sleeps until a write has ended that cannot end for so long: the file is a pipe that is full.
+ * The write is too large for the thread that takes a light load. */
 static long sleeps_for_a_write(struct server *s, bool hurried, uint64_t ns)
 {
-	char path[128], block[4096] = { 0 }, byte = 0;
+	char path[128], block[16384] = { 0 };
 	struct rusage before, after;
 	int64_t res = 0;
 	(void)snprintf(path, sizeof path, "%s/pipe", s->dir);
@@ -603,7 +607,8 @@ static long sleeps_for_a_write(struct server *s, bool hurried, uint64_t ns)
 	const int fd = open(path, O_RDWR | O_NONBLOCK), file = s->io->v->open(s->io, "pipe", IO_DSYNC);
 	while (write(fd, block, sizeof block) > 0)
 		;
-	struct io_op op = { .kind = IO_WRITE, .file = file, .data = &byte, .len = 1, .done = note_result, .ctx = &res, .hurried = hurried };
+	struct io_op op = { .kind = IO_WRITE, .file = file, .data = block, .len = sizeof block, .done = note_result, .ctx = &res,
+			    .hurried = hurried };
 	const uint64_t until = io_now_ns(s->io) + ns;
 	io_submit(s->io, &op);
 	(void)io_reap(s->io, 0);
@@ -612,7 +617,7 @@ static long sleeps_for_a_write(struct server *s, bool hurried, uint64_t ns)
 	assert_int_equal(getrusage(RUSAGE_THREAD, &after), 0);
 	assert_int_equal(res, 0);
 	assert_int_equal(read(fd, block, sizeof block), sizeof block);
-	UNTIL(s, res == 1);
+	UNTIL(s, res == (int64_t)sizeof block);
 	s->io->v->close(s->io, file);
 	assert_true(close(fd) == 0 && unlink(path) == 0);
 	return after.ru_nvcsw - before.ru_nvcsw;
