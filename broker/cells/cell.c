@@ -51,7 +51,8 @@ static bool pause_drained(struct shard *s)
 {
 	struct cells *cells = s->state.cells;
 	bool draining = false;
-	for (const struct vnet_move *m = cells->moves; m < cells->moves + cells->count && !cells->closing[0]; m++) {
+	for (uint32_t i = 0; i < cells->count && !cells->closing[0]; i++) {
+		const struct vnet_move *m = &cells->moves[i];
 		draining = draining || m->state == VNET_DRAINING;
 		if (m->state == VNET_DRAINING && (s->clock.wall_ms >= m->drain_until_ms || tasks_leased_in(s->tasks, span_str(m->vnet)) == 0)) {
 			memcpy(cells->closing, m->vnet, sizeof cells->closing);

@@ -20,7 +20,8 @@ enum err admin_vnet_moves(struct conn *c, const struct msg_request *m, uint32_t 
 	struct span *lines = zalloc((cells->count + 1) * sizeof *lines);
 	char (*room)[LINE_BYTES] = zalloc((cells->count + 1) * sizeof *room);
 	uint32_t count = 0;
-	for (const struct vnet_move *x = cells->moves; x < cells->moves + cells->count; x++) {
+	for (uint32_t i = 0; i < cells->count; i++) {
+		const struct vnet_move *x = &cells->moves[i];
 		if (m->name.len > 0 && !span_eq(m->name, span_str(x->vnet)))
 			continue;
 		(void)snprintf(room[count], LINE_BYTES, "%s %s %s %016" PRIx64 " %016" PRIx64 " %s", x->vnet, states[x->state], cleanups[x->cleanup],
@@ -135,9 +136,11 @@ struct span cell_unreached(const struct session *session, char text[256])
 		has_room = q.name.len == 0 || name_unreached(session, vnet_of(q.name), vnet_short(q.name), &named, text);
 	}
 	/* A namespace without queues can still have a history. */
-	for (const struct vnet_move *m = cells->moves; m < cells->moves + cells->count && has_room; m++)
-		if (cells_service(cells, span_str(m->vnet), NULL) == SERVICE_PAUSED)
-			has_room = name_unreached(session, span_str(m->vnet), span_str("*"), &named, text);
+	for (uint32_t i = 0; i < cells->count && has_room; i++) {
+		const struct span vnet = span_str(cells->moves[i].vnet);
+		if (cells_service(cells, vnet, NULL) == SERVICE_PAUSED)
+			has_room = name_unreached(session, vnet, span_str("*"), &named, text);
+	}
 	map64_free(&named, NULL);
 	return span_str(text);
 }
