@@ -2,13 +2,13 @@
 #include "subjects.h"
 
 const struct subject subjects[] = {
-	{ "Tasks", "submit|work|task|queue|dlq|schedule|group|worker" },
+	{ "Tasks", "submit|work|task|queue|dlq|schedule|group|worker|outbox" },
 	{ "Calls and events", "call|serve|directory|bind|publish|subscribe|subscription" },
 	{ "Payloads", "type|blob" },
-	{ "Running a broker", "up|gateway|cluster|node|bridge|export|apply" },
+	{ "Running a broker", "up|gateway|cluster|namespace|node|bridge|export|apply" },
 	{ "Monitoring", "doctor|top|stats|events|bench" },
 	{ "Access", "login|logout|context|principal|token|acl|identity" },
-	{ "Backup and repair", "backup|restore|checkpoint|fsck" },
+	{ "Backup and repair", "backup|restore|checkpoint|compact|fsck" },
 	{ "Other commands", NULL },
 	{ NULL, NULL },
 };
@@ -26,6 +26,7 @@ static const struct term nouns[] = {
 	{ "blob", "Upload, download and manage large payloads" },
 	{ "cluster", "Show the cluster, add and remove nodes, and transfer leadership" },
 	{ "namespace", "Move a namespace to a new cell" },
+	{ "outbox", "Run and manage the relay of a PostgreSQL outbox" },
 	{ "node", "Reload a broker's certificates and settings" },
 	{ "bench", "Measure throughput and latency" },
 	{ "context", "Save connection settings under a name" },
