@@ -68,8 +68,7 @@ TABLES = {
     "Latency from the scheduled submit until the broker has answered the worker's acknowledgement. JetStream and RabbitMQ send no answer, "
     "so their time ends at the delivery.": STEADY,
     "Producers x workers, each with its own connection and one task in flight. Valkey and Redis use LPUSH and BLMOVE. TCP segments are "
-    "counted for the whole network namespace. Most workers are idle, and the cost of a task in Valkey grows with the number of idle "
-    "workers.": FLEETS,
+    "counted for the whole network namespace. The cost of a task in Valkey grows with the number of idle workers.": FLEETS,
 }
 Sample = dict[str, float]  # by metric
 Figures = dict[tuple[str, Case, str], dict[Peer, float]]  # by pass, case and metric
