@@ -13,6 +13,7 @@ from rules import PAGE, TESTED, TESTS
 UNUSED = {"15.10", "16.7", "17.3"}  # the package asks for none: sessions of gateways, blobs by URL, sessions with a follower
 UNUSED |= {"5.12"}  # only the Celery backend stores records, and long_celery.py tests them
 UNUSED |= {"5.13", "5.14"}  # flow_cases.py and scenarios_py_flow.py test them
+UNUSED |= {"5.15"}  # scenarios_py_options.py tests it
 UNUSED |= {"18.1", "18.2", "18.3", "18.4", "18.5", "18.6"}  # scenarios_py_steps.py and scenarios_py_steps_faults.py test them
 
 

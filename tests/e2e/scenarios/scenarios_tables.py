@@ -35,7 +35,7 @@ LISTS = {
     "type ls": "NAME", f"type show typed.{FIRST}": "OF", "blob ls": "DIGEST", "cluster show": "NAME", "doctor": "CHECK", "stats": "NAME",
     "top --count 1 --every 50ms": "QUEUE", "context ls": "NAME", "principal ls": "NAME", "token ls": "TOKEN", "acl ls": "TARGET",
     "identity ls": "IDENTITY", f"submit lines.{FIRST} --file LINES --lines --wait": "LINE",
-    "outbox ls --state waiting --database OUTBOX": "ID",
+    "outbox ls --state waiting --database OUTBOX": "ID", "namespace ls": "NAMESPACE",
 }
 NEVER_A_TABLE = {("ANSWER",)}  # `call` has this column only for JSON
 
@@ -124,6 +124,8 @@ def every_table_fits_its_terminal(scratch: pathlib.Path) -> None:
         for name in NAMES:
             box.submit(name, key=name, order_key=name)
         words["OUTBOX"] = box.url
+        for name in NAMES:
+            broker.run("namespace", "pause", name[:31] + name[-6:], "--to", "another-cell")
         for command, title in LISTS.items():
             args = [words.get(word, word) for word in command.split()]
             piped = broker.run(*args, status=None).stdout.splitlines()
