@@ -272,8 +272,6 @@ static void count_entry(struct tasks *t, struct hot *h, struct journal *j, const
 	j->n.written++;
 	if (s->e.kind == STEP_RECEIVE && s->e.state == TASK_DONE && j->n.unread > 0)
 		j->n.unread--;
-	if (s->e.kind == STEP_CHILD && s->e.state == TASK_DONE)
-		journal_child_stored(t, j, s->e.ref);
 	if (s->e.kind != STEP_RUN || s->e.state != TASK_SCHEDULED) { /* progress: the task has all its attempts again */
 		h->failed = 0;
 		h->unsure = false;

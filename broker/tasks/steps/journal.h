@@ -40,7 +40,7 @@ _Static_assert(sizeof(struct rec_step) == 32 && sizeof(struct journal_part) == 2
 enum journal_list {
 	LIST_PARTS,
 	LIST_CHARGES,    /* pairs: an owner, and the bytes that count against its limit */
-	LIST_CHILD_KEYS, /* pairs: a step's key, and its child, until a Child entry names that child */
+	LIST_CHILD_KEYS, /* pairs: a step's key, and its child */
 	LIST_IDS,        /* hashes of the idempotency keys of its messages */
 	LIST_WAITS,      /* the lines of the last suspension */
 	LIST_END,
@@ -69,7 +69,6 @@ void *journal_list(const struct journal *j, enum journal_list list);
 void journal_splice(struct tasks *t, struct journal *j, enum journal_list list, size_t at, size_t removed, struct span added);
 void journal_charge(struct tasks *t, struct journal *j, uint64_t owner, uint64_t bytes);
 void journal_count_charges(struct tasks *t, const struct journal *j, int64_t sign); /* 1 after a load, -1 before it is freed */
-void journal_child_stored(struct tasks *t, struct journal *j, uint64_t child);
 
 /* ---- journal.c ---- */
 

@@ -101,16 +101,3 @@ void steps_child_accepted(struct tasks *t, const struct submit_view *v, uint64_t
 		       span_of(&pair, sizeof pair));
 	j->child_key_count++;
 }
-
-void journal_child_stored(struct tasks *t, struct journal *j, uint64_t child)
-{
-	const struct journal_pair *keys = journal_list(j, LIST_CHILD_KEYS);
-	for (uint32_t i = 0; i < j->child_key_count; i++) {
-		if (keys[i].value == child) {
-			journal_splice(t, j, LIST_CHILD_KEYS, i * sizeof *keys, sizeof *keys,
-				       span_of(NULL, 0));
-			j->child_key_count--;
-			return;
-		}
-	}
-}
