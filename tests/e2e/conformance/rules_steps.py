@@ -250,7 +250,7 @@ def a_worker_of_another_principal_finds_the_same_child(w: World, c: Client) -> N
 
 
 @rule("18.5", key_window="1s")
-def the_key_of_a_child_lasts_until_the_journal_has_the_child(w: World, c: Client) -> None:
+def the_key_of_a_child_lasts_as_long_as_the_journal(w: World, c: Client) -> None:
     def children(worker, ref):
         prefix = f"{0:016x}-{ref['task']}-"
         return [worker.put("child", parent=ref["task"], key=key) for key in (prefix + "a", prefix + "b", "its own")]
@@ -261,7 +261,7 @@ def the_key_of_a_child_lasts_until_the_journal_has_the_child(w: World, c: Client
     suspend(worker, ref, ("Sleep", "rest"), delay_ms=1100, arrivals=1)
     w.restart(signal.SIGTERM)
     worker = w.client(features=STEPS).work()
-    same([old == new for old, new in zip(first, children(worker, begin(worker)))], [False, True, False])
+    same([old == new for old, new in zip(first, children(worker, begin(worker)))], [True, True, False])
 
 
 @rule("18.2 18.4")
