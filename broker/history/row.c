@@ -51,6 +51,14 @@ static inline uint64_t get_number(struct reader *r)
 }
 
 #define PUT_NUMBER(field) put_number(out, x->field);
+#define WRITE_NUMBER(field) at = write_number(at, x->field);
+#define ONE_BYTE(field) 0,
+/* Reserves the room for a whole list at once. */
+#define PUT_NUMBERS(LIST) \
+	buf_reserve(out, NUMBER_BYTES_MAX * sizeof (char[]){ LIST(ONE_BYTE) }); \
+	uint8_t *at = out->data + out->len; \
+	LIST(WRITE_NUMBER) \
+	out->len = (size_t)(at - out->data);
 #define PUT_TEXT(field) put_number(out, x->field.len); buf_append(out, x->field.data, x->field.len);
 #define CLEAR_NUMBER(field) x->field = 0;
 #define CLEAR_TEXT(field) x->field = span_of(NULL, 0);
@@ -66,7 +74,7 @@ static void put_attempt(struct buf *out, const struct attempt_info *x)
 void row_put_outcome(struct buf *out, const struct history_row *row)
 {
 	const struct history_row *x = row;
-	OUTCOME_NUMBERS(PUT_NUMBER)
+	PUT_NUMBERS(OUTCOME_NUMBERS)
 	OUTCOME_TEXTS(PUT_TEXT)
 	for (uint32_t i = 0; i < x->info.attempt_count; i++)
 		put_attempt(out, &x->info.attempts[i]);
@@ -81,7 +89,7 @@ static void put_padding(struct buf *out)
 void row_put_submission(struct buf *out, const struct history_row *row)
 {
 	const struct history_row *x = row;
-	SUBMISSION_NUMBERS(PUT_NUMBER)
+	PUT_NUMBERS(SUBMISSION_NUMBERS)
 	SUBMISSION_TEXTS(PUT_TEXT)
 	put_number(out, x->info.head.len);
 	put_padding(out);

@@ -114,7 +114,7 @@ static void add_terms(struct open_chunk *c, uint64_t seed, struct history_row *r
 		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_WORKER, row->info.worker));
 	if (!is_new(&c->head, row->info.head) && row->info.head.len > 0)
 		return;
-	struct task_head head; /* two kilobytes, which are cleared where they are declared */
+	struct task_head head __attribute__((uninitialized)); /* two kilobytes, and decoding sets all that is read */
 	if (row_read_head(row, &head)) {
 		filter_add(keys, KEY_BYTES, term_hash(seed, TERM_KEY, head.key));
 		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_FLOW_KEY, head.flow_key));

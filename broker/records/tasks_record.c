@@ -361,7 +361,8 @@ enum err rec_yield_read(struct span body, struct yield_view *out)
 	return bytes == r.rest.len ? ERR_OK : ERR_DAMAGED;
 }
 
-enum err submit_record_reopen(const struct log_record *record, struct submit_record *out)
+/* Flattened, so that the sections that it does not return are skipped and not copied. */
+__attribute__((flatten)) enum err submit_record_reopen(const struct log_record *record, struct submit_record *out)
 {
 	if (record->kind == REC_SUBMIT) {
 		struct submit_view v;

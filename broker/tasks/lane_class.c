@@ -56,8 +56,16 @@ static bool class_is(const struct tasks *t, uint32_t id, uint32_t queue, struct 
 	return c->queue == queue && span_eq(class_text(c), text) && span_eq(class_principal(c), principal);
 }
 
+/* Neighbouring records usually name the same class, and a comparison is cheaper than two hashes. */
+static bool is_last(const struct tasks *t, uint32_t queue, struct span text, struct span principal)
+{
+	return t->lane_class_last != 0 && class_is(t, t->lane_class_last, queue, text, principal);
+}
+
 uint32_t lane_class_find(const struct tasks *t, uint32_t queue, struct span text, struct span principal)
 {
+	if (is_last(t, queue, text, principal))
+		return t->lane_class_last;
 	uint32_t id = lane_class_by_hash(t, lane_class_hash(t, queue, text, principal));
 	return id != LANE_CLASS_NONE && class_is(t, id, queue, text, principal) ? id : LANE_CLASS_NONE;
 }
@@ -175,14 +183,14 @@ static void class_free(struct tasks *t, uint32_t id)
 
 uint32_t lane_class_intern(struct tasks *t, uint32_t queue, struct span text, struct span principal)
 {
-	char why[256];
-	uint32_t id = lane_class_by_hash(t, lane_class_hash(t, queue, text, principal));
+	uint32_t id = is_last(t, queue, text, principal) ? t->lane_class_last : lane_class_by_hash(t, lane_class_hash(t, queue, text, principal));
 	if (id == 0)
 		return id;
 	bool known = id != LANE_CLASS_NONE, same = known && class_is(t, id, queue, text, principal);
 	const struct lane_class *c = known ? &t->lane_classes[id] : NULL;
 	if (same && c->refs > 0)
-		return id;
+		return t->lane_class_last = id;
+	char why[256];
 	if (same)
 		return class_room(t, class_bytes(c->text_size, c->packed_size, c->principal_size)) ? id : LANE_CLASS_NONE;
 	if ((known && c->refs > 0) || lane_class_check(t, 0, text, principal, why) != ERR_OK)

@@ -350,6 +350,7 @@ struct tasks {
 	uint32_t options_count, options_last;
 	struct lane_class *lane_classes; /* by id; 0 is the plain one of every queue */
 	uint32_t lane_class_count, lane_class_cap, lane_class_free; /* (v) free: none below this is free */
+	uint32_t lane_class_last;  /* (v) a hint: the one that was interned last, whose number may be free or reused by now */
 	uint32_t lane_class_live;  /* so many are named by tasks; their texts: */
 	uint64_t lane_class_bytes;
 	uint32_t lane_idle_first, lane_idle_last, lane_idle_count; /* (v) kept for the next tasks of their kind, oldest first */

@@ -743,7 +743,7 @@ void apply_submit(struct tasks *t, const struct log_entry *entry, const struct l
 		a.lane = q ? lane_class_intern(t, fixed->queue, a.v.requires, a.v.principal) : LANE_CLASS_NONE;
 		bool made = a.lane != LANE_CLASS_NONE;
 		lane_class_ref(t, made ? a.lane : 0, fixed->count);
-		segment_append_extra(t, s, fixed->count, made ? lane_class_hash(t, fixed->queue, a.v.requires, a.v.principal) : 0, a.v.lane.order);
+		segment_append_extra(t, s, fixed->count, made && a.lane ? t->lane_classes[a.lane].hash : 0, a.v.lane.order);
 		if (fixed->flags & SUBMIT_FLOW) {
 			segment_flows_append(t, s, &a.v);
 			flow_enable(t, fixed->queue, entry->time_ms);
