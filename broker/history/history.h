@@ -33,7 +33,7 @@ struct history_config {
 
 /* Reads the directory, and changes nothing. Blocks. Call it after the checkpoint was restored and before the log is replayed. */
 struct history *history_load(const struct history_config *config, struct log *log);
-/* The log is open. Blocks. */
+/* The replay is over. Blocks. A second call does nothing. */
 void history_start(struct history *h);
 /* Waits for the I/O that is under way. All searches must have been freed. `h` may be NULL. */
 void history_free(struct history *h);
@@ -48,6 +48,8 @@ bool history_run(struct history *h, uint64_t now_ms, uint64_t time_ms);
 uint64_t history_next_ms(const struct history *h);
 /* May the checkpoint of this log entry be written? If not, the history hurries, and history_run returns true once it may. */
 bool history_covers(struct history *h, uint64_t index);
+/* For a checkpoint that the log takes while it opens: works toward history_covers until that has to wait for I/O. */
+void history_catch_up(struct history *h, uint64_t index);
 /* Is the backlog so long that whatever adds to the log should wait? `h` may be NULL. */
 bool history_is_behind(const struct history *h);
 /* Are erased tasks still to be overwritten on disk? `h` may be NULL. */

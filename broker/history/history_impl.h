@@ -150,7 +150,7 @@ struct history {
 	struct transfer transfer;
 	struct stream *busy_stream;
 	char name[FILE_NAME_BYTES]; /* that the transfer uses */
-	bool flushing;
+	bool started, flushing;
 	bool resting;              /* the last run has left nothing to do */
 	bool exists;               /* the directory does */
 	bool changed, names_changed; /* since the last manifest */

@@ -487,9 +487,13 @@ void history_start(struct history *h)
 {
 	struct io *io = h->config.io;
 	struct log_stats log;
+	if (h->started)
+		return;
+	h->started = true;
 	log_get_stats(h->log, &log);
 	if (h->m.through > log.index) { /* a restored backup has copied the history after the log */
-		h->covered = h->m.through = log.index;
+		h->m.through = log.index;
+		h->covered = 0; /* the old manifest would make a replay skip the next entries */
 		h->changed = true;
 	}
 	if (h->erasures_added > archive_erased_count(h->config.tasks) && log_applied(h->log) >= h->m.through)
@@ -503,4 +507,11 @@ void history_start(struct history *h)
 		if (res < 0)
 			stream_fail(h, s, 0, "open a file of the history", res);
 	}
+}
+
+void history_catch_up(struct history *h, uint64_t index)
+{
+	history_start(h);
+	while (!history_covers(h, index) && history_run(h, io_now_ns(h->config.io) / 1000000, log_time_ms(h->log)))
+		continue;
 }

@@ -152,13 +152,18 @@ static void on_replaying(void *ctx, struct log *log)
 static bool on_checkpoint_ready(void *ctx, uint64_t index)
 {
 	struct shard *s = shard_of(ctx);
-	return !s->history || history_covers(s->history, index);
+	if (!s->history)
+		return true;
+	if (!s->log) /* it is still opening, so there are no turns in which the history could run */
+		history_catch_up(s->history, index);
+	return history_covers(s->history, index);
 }
 
 static void on_fetched(void *ctx, uint64_t addr)
 {
 	struct shard *s = shard_of(ctx);
-	FEATURES_CALL(s, fetched, s, addr);
+	if (s->log) /* until then only the history reads */
+		FEATURES_CALL(s, fetched, s, addr);
 }
 
 static void on_fatal(void *ctx, const char *what, int errno_value)

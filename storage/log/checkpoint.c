@@ -176,10 +176,26 @@ static int read_back(struct io *io, const char *name, struct span written)
 	return res;
 }
 
+/* The owner may still need the replayed records, which no replay visits after a checkpoint. It has no turns while the log opens, so it
+ * does that work inside checkpoint_ready, and may fetch records there. */
+static void await_owner(struct log *log)
+{
+	enum { LOOK_NS = 10000000 };
+	struct io *io = log->config.io;
+
+	while (log->config.checkpoint_ready && !log->config.checkpoint_ready(log->config.ctx, log->applied_index)) {
+		(void)io_reap(io, io_now_ns(io) + LOOK_NS);
+		log->turn++;
+		cache_drive(log);
+		cache_trim(log);
+	}
+}
+
 int checkpoint_write(struct log *log)
 {
 	struct buf bytes = { NULL, 0, 0 };
 
+	await_owner(log);
 	take_head(log);
 	make(log, &bytes);
 	bytes.len -= sizeof(struct findings);

@@ -78,14 +78,6 @@ enum err recovery_cut_done(struct recovery *r)
 	return failed(r, "write the file \"vote\"", vote_keep(r->log, &r->vote));
 }
 
-static bool has_dead_segment(const struct segments *s)
-{
-	for (uint32_t i = 0; i < s->count; i++)
-		if (s->at[i].dead)
-			return true;
-	return false;
-}
-
 /* A checkpoint with these members, at an entry that is in no segment. `rewound`: ids skip ahead in it (rewind.h). */
 static enum err regroup(struct recovery *r, const struct raft_members *members, bool rewound)
 {
@@ -109,11 +101,7 @@ static enum err regroup(struct recovery *r, const struct raft_members *members, 
 	e = failed(r, "write a checkpoint", checkpoint_write(log));
 	if (e != ERR_OK)
 		return e;
-	/* The owner could not run during the replay, so it may still need the replayed records. The next checkpoint waits for it. */
-	if (log->config.checkpoint_ready && !log->config.checkpoint_ready(log->config.ctx, log->applied_index) && has_dead_segment(s))
-		log_checkpoint_now(log);
-	else
-		discard_begin(log);
+	discard_begin(log);
 	return failed(r, "write the file \"vote\"", vote_keep(log, &r->vote));
 }
 

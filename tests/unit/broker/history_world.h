@@ -59,7 +59,8 @@ static inline void crash(struct realm *r, enum sim_crash_pattern pattern)
 {
 	sim_crash(r->w.sim, 0, pattern);
 	sim_bury(r->w.sim, 0);
-	shard_close(r->w.shard);
+	if (r->w.shard)
+		shard_close(r->w.shard);
 	r->w.io->v->free(r->w.io);
 	r->w.io = sim_restart(r->w.sim, 0);
 }

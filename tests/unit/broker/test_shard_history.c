@@ -6,6 +6,7 @@
 
 #include "broker/tasks/edit/edit.h"
 #include "storage/log/log_internal.h"
+#include "storage/log/rewind.h"
 
 /* ---- what is kept ---- */
 
@@ -409,6 +410,34 @@ static void a_checkpoint_during_a_start_waits_for_the_history(void **state)
 }
 
 /* The log is idle while the fault is set, so the call that fails is one of the history. */
+/* From one call on, all calls fail, and then the power does. The last round crashes right after the start. */
+static void no_crash_of_the_first_start_after_a_restore_loses_a_task(void **state)
+{
+	char text[256];
+	(void)state;
+	for (uint32_t stored = 0; stored <= 2; stored += 2)
+		for (uint64_t call = 0, fired = true; fired; call++) {
+			struct realm *r = realm_new(DAY_MS);
+			succeed(r, stored, 0);
+			checkpoint(r);
+			succeed(r, 6, 0);
+			crash(r, SIM_KILL);
+			assert_int_equal(rewind_mark(r->w.io, text), ERR_OK);
+			sim_fail_kind(r->w.sim, SIM_ANY_CALL, call, EIO, true);
+			r->w.config.io = r->w.io;
+			r->w.shard = NULL;
+			const enum err e = shard_open(&r->w.config, &r->w.shard, text);
+			fired = sim_fault_fired(r->w.sim);
+			assert_true(e == ERR_OK || fired);
+			sim_fail_none(r->w.sim);
+			crash(r, (enum sim_crash_pattern)(call % SIM_CRASH_PATTERNS));
+			start(r);
+			assert_int_equal(FIND(r, .state = TASK_DONE, .type = span_str("shop.Bill")), r->count);
+			assert_true(stored == 0 || r->from_ms < r->reported_ms[1]);
+			realm_free(r);
+		}
+}
+
 static void a_failed_call_leaves_a_reported_gap_and_a_running_broker(void **state)
 {
 	static const struct { enum sim_call call; uint32_t nth; int error; } faults[] = {
@@ -732,6 +761,7 @@ int main(void)
 		cmocka_unit_test(a_task_that_a_move_pushes_out_of_memory_enters_the_history),
 		cmocka_unit_test(no_crash_loses_or_repeats_a_task),
 		cmocka_unit_test(a_checkpoint_during_a_start_waits_for_the_history),
+		cmocka_unit_test(no_crash_of_the_first_start_after_a_restore_loses_a_task),
 		cmocka_unit_test(a_failed_call_leaves_a_reported_gap_and_a_running_broker),
 		cmocka_unit_test(damage_costs_its_rows_and_is_reported),
 		cmocka_unit_test(the_oldest_part_goes_at_the_size_limit_but_not_during_a_backup),
