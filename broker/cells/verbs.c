@@ -24,8 +24,8 @@ enum err admin_vnet_moves(struct conn *c, const struct msg_request *m, uint32_t 
 		const struct vnet_move *x = &cells->moves[i];
 		if (m->name.len > 0 && !span_eq(m->name, span_str(x->vnet)))
 			continue;
-		(void)snprintf(room[count], LINE_BYTES, "%s %s %s %016" PRIx64 " %016" PRIx64 " %s", x->vnet, states[x->state], cleanups[x->cleanup],
-			       x->pause, x->copy, x->cell);
+		(void)snprintf(room[count], LINE_BYTES, "%s %s %s %016" PRIx64 " %016" PRIx64 " %016" PRIx64 " %s", x->vnet, states[x->state],
+			       cleanups[x->cleanup], x->pause, x->copy, cells->copy, x->cell);
 		lines[count] = span_str(room[count]);
 		count++;
 	}

@@ -16,3 +16,4 @@ void progress_end(struct progress *p);                 /* removes the bar */
 
 /* CLOCK_MONOTONIC in nanoseconds; the clock of everything the tools measure. */
 uint64_t clock_ns(void);
+static inline uint64_t clock_ms(void) { return clock_ns() / 1000000; }

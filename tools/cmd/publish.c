@@ -18,6 +18,7 @@
 #include "feed.h"
 #include "input.h"
 #include "message.h"
+#include "progress.h"
 #include "refused.h"
 
 enum { PRINTED_MAX = 64 << 20 }; /* bytes of events that wait for who reads them; beyond it nothing more is received */
@@ -117,13 +118,6 @@ static int publish_print(struct publishing *run)
 	return run->refused != run->published ? CLI_PARTIAL : run->unavailable ? CLI_UNAVAILABLE : CLI_REFUSED;
 }
 
-static int64_t now_ms(void)
-{
-	struct timespec t;
-	(void)clock_gettime(CLOCK_MONOTONIC, &t);
-	return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
-}
-
 /* All of a text or a file, of any size; a zero byte in it is a byte like any other. */
 static int publish_whole(struct publishing *run, struct input *in)
 {
@@ -131,13 +125,13 @@ static int publish_whole(struct publishing *run, struct input *in)
 	int code = input_send(cli, in);
 	if (code != CLI_OK)
 		return code;
-	int64_t deadline = now_ms() + cli_left_ms(cli, cli->timeout_ms);
+	uint64_t deadline = clock_ms() + (uint64_t)cli_left_ms(cli, cli->timeout_ms);
 	while ((code = hlk_publish_payload(cli->client, run->topic, &in->payload, was_published, run)) == HLK_AGAIN)
 		(void)hlk_run(cli->client, 100);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "event");
 	run->published = 1;
-	while (run->answered == 0 && now_ms() < deadline && (code = hlk_refused(cli->client)) == HLK_OK)
+	while (run->answered == 0 && clock_ms() < deadline && (code = hlk_refused(cli->client)) == HLK_OK)
 		(void)hlk_run(cli->client, 100);
 	run->late = run->answered == 0;
 	if (run->late && code == HLK_OK && !hlk_connected(cli->client) && hlk_ready_wait(cli->client, 0) != HLK_OK)

@@ -261,9 +261,11 @@ def a_finished_move_is_not_reported_for_another_target(scratch: pathlib.Path) ->
         contains(run(a.url, "namespace", "move", "shop", "--to", "b", "--to-url", url, "--replace-copy", status=REFUSED), "is not the cell")
 
 
-def an_active_copy_is_not_called_stale_after_a_pause_of_its_own(scratch: pathlib.Path) -> None:
-    """The command has died after the activation, before it could release the source."""
+def activate_without_release(scratch: pathlib.Path) -> tuple[Cell, Cell]:
+    """As if the command had died after the activation, before it could release the source."""
     a, b = Cell(scratch / "a").start(), Cell(scratch / "b")
+    fill(a.url, "shop", 3)
+    fill(a.url, "other", 3)
     run(a.url, "namespace", "pause", "shop", "--to", "b")
     make_copy(a.data, b.data, "shop")
     with Connection(a.port) as source, Connection(b.start().port) as target:
@@ -271,10 +273,28 @@ def an_active_copy_is_not_called_stale_after_a_pause_of_its_own(scratch: pathlib
         for side, step in (source, "hand-over"), (target, "activate"):
             side.ask("VnetMove", name="shop", text=step, cursor=pause, session=copy)
     b.broker.wait_for("cell.*dropped")
+    return a, b
+
+
+def an_active_copy_is_not_called_stale_after_a_pause_of_its_own(scratch: pathlib.Path) -> None:
+    a, b = activate_without_release(scratch)
     run(b.url, "namespace", "pause", "shop", "--to", "c")
     run(b.url, "namespace", "resume", "shop")
     run(a.url, *b.move_arguments("shop"))
     equal((moves(a.url), moves(b.url)), DONE, "the moves")
+
+
+def the_source_is_released_after_the_namespace_has_moved_on(scratch: pathlib.Path) -> None:
+    for state in "paused", "moved":
+        (folder := scratch / state).mkdir()
+        a, b = activate_without_release(folder)
+        run(b.url, "namespace", "pause", "shop", "--to", "c")
+        if state == "moved":
+            equal(ready(Cell(folder / "c").take(b, "shop").url, "shop"), 3, "the tasks in the third cell")
+        before = moves(b.url)
+        for _ in range(2):
+            run(a.url, *b.move_arguments("shop"))
+        equal((moves(a.url), moves(b.url), has_bytes(b.data, b"other-secret")), (DONE[0], before, []), f"when the second cell is {state}")
 
 
 def a_move_ends_the_same_wherever_it_is_killed(scratch: pathlib.Path) -> None:
@@ -454,4 +474,4 @@ main([a_cell_refuses_other_namespaces_and_names_their_owner, a_namespace_moves_w
       tasks_in_every_state_stay_on_one_side_and_leave_the_other, draining_lets_running_tasks_finish_and_delivers_no_more,
       an_rxon_worker_gets_no_task_of_a_paused_namespace, history_is_dropped_although_its_queues_are_forgotten,
       a_finished_move_is_not_reported_for_another_target, objects_in_s3_move_although_the_copy_has_a_directory_for_blobs,
-      an_active_copy_is_not_called_stale_after_a_pause_of_its_own])
+      an_active_copy_is_not_called_stale_after_a_pause_of_its_own, the_source_is_released_after_the_namespace_has_moved_on])

@@ -6,15 +6,16 @@
 #include <inttypes.h>
 #include <spawn.h>
 #include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "clientlib/client/admin/ask.h"
 #include "tools/cmd/commands.h"
+#include "tools/cmd/progress.h"
 
 enum { LOOK_MS = 50, ATTEMPT_MS = 3000, PROBE_MS = 500, WORD = 65 };
 
-struct move_row { char vnet[WORD], state[WORD], cleanup[WORD], cell[WORD]; uint64_t pause, copy; };
+/* `origin` is the id of the copy that the cell began as. Unlike `copy`, it outlasts the next move of the namespace. */
+struct move_row { char vnet[WORD], state[WORD], cleanup[WORD], cell[WORD]; uint64_t pause, copy, origin; };
 
 struct side {
 	struct cli *cli;
@@ -25,16 +26,9 @@ struct side {
 	struct move_row move; /* of the namespace; `state` is empty if there is none */
 };
 
-static uint64_t now_ms(void)
-{
-	struct timespec now;
-	(void)clock_gettime(CLOCK_MONOTONIC, &now);
-	return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
 static uint64_t wait_until(const struct cli *cli)
 {
-	return now_ms() + args_number(&cli->args, "wait");
+	return clock_ms() + args_number(&cli->args, "wait");
 }
 
 static bool read_row(struct span line, struct move_row *row)
@@ -42,8 +36,8 @@ static bool read_row(struct span line, struct move_row *row)
 	char text[512];
 	*row = (struct move_row){ .pause = 0 };
 	(void)snprintf(text, sizeof text, "%.*s", (int)MIN_OF(line.len, sizeof text), (const char *)line.data);
-	return sscanf(text, "%64s %64s %64s %" SCNx64 " %" SCNx64 " %64s", row->vnet, row->state, row->cleanup, &row->pause, &row->copy,
-		      row->cell) >= 5;
+	return sscanf(text, "%64s %64s %64s %" SCNx64 " %" SCNx64 " %" SCNx64 " %64s", row->vnet, row->state, row->cleanup, &row->pause,
+		      &row->copy, &row->origin, row->cell) >= 6;
 }
 
 static bool is(const struct side *side, const char *state)
@@ -103,7 +97,7 @@ static int ask(struct side *side, const struct msg_request *request, reply_fn *t
 		const int code = ask_once(side, request, ATTEMPT_MS, take);
 		if (code == HLK_OK)
 			return CLI_OK;
-		if (now_ms() >= until_ms || !(is_temporary(code) || (request->verb == VERB_COMPACT && code == HLK_WRONG_STATE)))
+		if (clock_ms() >= until_ms || !(is_temporary(code) || (request->verb == VERB_COMPACT && code == HLK_WRONG_STATE)))
 			return failed(side, code);
 		(void)usleep(LOOK_MS * 1000);
 	}
@@ -142,7 +136,7 @@ static int wait_while(struct side *side, const char *field, const char *value, u
 {
 	int code = look(side);
 	for (; code == CLI_OK && strcmp(field, value) == 0; code = look(side)) {
-		if (now_ms() >= until_ms) {
+		if (clock_ms() >= until_ms) {
 			cli_say("%s is still %s; run the command again to keep waiting", side->url, value);
 			return CLI_UNAVAILABLE;
 		}
@@ -186,11 +180,11 @@ static int check_copy(const struct side *source, const struct side *target)
 	const struct args *args = &source->cli->args;
 	const char *vnet = args->plain[0], *to = args_text(args, "to");
 	const bool handed_over = is(source, "moved");
-	if (handed_over && is(target, "arrived") && target->move.copy == source->move.copy)
-		return CLI_OK; /* it no longer has the id of this pause if it has had a pause of its own */
+	if (handed_over && target->move.origin == source->move.copy && !is(target, "arriving"))
+		return CLI_OK; /* it was activated, and may have paused the namespace or passed it on since */
 	if (handed_over && strcmp(source->move.cleanup, "kept") != 0)
-		cli_say("namespace \"%s\" has already moved to cell \"%s\", and %s is not the cell that got it, or has passed it on", vnet,
-			source->move.cell, target->url);
+		cli_say("namespace \"%s\" has already moved to cell \"%s\", and %s is not the cell that got it", vnet, source->move.cell,
+			target->url);
 	else if (target->name[0] && strcmp(target->name, to) != 0)
 		cli_say("%s is cell \"%s\", not \"%s\"", target->url, target->name, to);
 	else if (!is(target, "arriving") && !is(target, "arrived"))
@@ -228,14 +222,14 @@ static int prepare(struct side *source, struct side *target)
 
 static int switch_over(struct side *source, struct side *target)
 {
-	const struct msg_request ids = { .cursor = source->move.pause, .session = target->move.copy, .from_ms = source->move.copy };
+	const struct msg_request ids = { .cursor = source->move.pause, .session = target->move.origin, .from_ms = source->move.copy };
 	int code = step(source, "hand-over", ids);
-	if (code == CLI_OK && !is(target, "arrived"))
+	if (code == CLI_OK && is(target, "arriving"))
 		code = step(target, "activate", ids);
 	if (code != CLI_OK)
 		return code;
-	cli_say("cell \"%s\" now serves namespace \"%s\"; each cell is dropping the data that it does not own", source->move.cell,
-		source->move.vnet);
+	cli_say("cell \"%s\" %s namespace \"%s\"; each cell is dropping the data that it does not own", source->move.cell,
+		is(target, "arriving") || is(target, "arrived") ? "now serves" : "has received", source->move.vnet);
 	return step(source, "release", ids);
 }
 
@@ -252,7 +246,7 @@ static int move(struct side *source, struct side *target)
 		code = wait_while(source, source->move.cleanup, "dropping", wait_until(source->cli));
 	if (code == CLI_OK)
 		code = wait_while(target, target->move.cleanup, "dropping", wait_until(source->cli));
-	if (code != CLI_OK || !is(target, "arrived") || ask(target, &(struct msg_request){ .verb = VERB_COMPACT }, NULL) == CLI_OK)
+	if (code != CLI_OK || ask(target, &(struct msg_request){ .verb = VERB_COMPACT }, NULL) == CLI_OK)
 		return code;
 	cli_say("the namespace has moved, but the new cell's log files may have bytes of other namespaces until hillock compact succeeds there");
 	return CLI_PARTIAL;
