@@ -4,6 +4,8 @@
  *    reads to find a host. */
 #include "backend.h"
 
+#include <errno.h>
+
 #include "lookup.h"
 #include "storage/blob/blob_s3_health.h"
 #include "storage/blob/blob_s3_identity.h"
@@ -42,6 +44,51 @@ enum err backend_open(const struct config *c, struct io *io, struct blob_backend
 		return ERR_OK;
 	(void)snprintf(text, 256, "blob_backend: %.230s", why);
 	return c->blob_backend == CONFIG_BLOBS_S3 ? ERR_INVALID_INPUT : err_of_res(err);
+}
+
+struct file_list { bool uploads; unsigned dir; struct buf *numbers; };
+
+static void on_file(void *ctx, const char *name)
+{
+	const struct file_list *list = ctx;
+	struct blob_key key;
+	if (blob_local_parse(name, list->uploads, list->dir, &key))
+		buf_append(list->numbers, &key.number, sizeof key.number);
+}
+
+void backend_list_files(struct io *io, bool uploads, struct buf *numbers)
+{
+	for (struct file_list list = { uploads, 0, numbers }; list.dir < (uploads ? 1u : 256u); list.dir++) {
+		char dir[16];
+		(void)snprintf(dir, sizeof dir, uploads ? "blobs/up" : "blobs/%02x", list.dir);
+		(void)io->v->list(io, dir, on_file, &list);
+	}
+}
+
+static void record_switch_to_s3(struct io *io)
+{
+	struct buf numbers = { NULL, 0, 0 };
+	if (io->v->size_of(io, "blobs") != -EISDIR || io->v->size_of(io, BLOBS_BEFORE_S3) != -ENOENT)
+		return;
+	backend_list_files(io, false, &numbers);
+	const int res = io_replace_file(io, BLOBS_BEFORE_S3, buf_span(&numbers));
+	(void)res; /* a full disk must not stop the start; until the next one, checks report the blobs in S3 as missing */
+	buf_free(&numbers);
+}
+
+enum err backend_open_store(const struct config *c, struct io *io, struct blob_backend **out, char text[256])
+{
+	const bool switches_back = c->blob_backend == CONFIG_BLOBS_LOCAL && io->v->size_of(io, BLOBS_BEFORE_S3) >= 0;
+	const int res = switches_back ? io->v->unlink(io, BLOBS_BEFORE_S3) : 0; /* the local backend syncs the directory when it opens */
+	if (res < 0) {
+		*out = NULL;
+		(void)snprintf(text, 256, "cannot delete the file \"" BLOBS_BEFORE_S3 "\": %s", strerror(-res));
+		return err_of_res(res);
+	}
+	const enum err e = backend_open(c, io, out, text);
+	if (e == ERR_OK && c->blob_backend == CONFIG_BLOBS_S3)
+		record_switch_to_s3(io);
+	return e;
 }
 
 enum err backend_start(const struct config *c, struct blob_backend *b, uint64_t store, char text[256])

@@ -10,9 +10,16 @@
 
 /* The blob_s3_ settings. The result borrows their strings. */
 struct blob_s3_config backend_s3_config(const struct config *c);
+/* A data directory has this file while its store uses S3 and still has the directory "blobs". It lists the numbers of the blobs that were
+ * files at the switch, as u64. So a check without the settings can tell a lost file from a blob that is in S3. */
+#define BLOBS_BEFORE_S3 "blobs_before_s3"
+/* Appends the u64 number of each file in blobs/XX, or with `uploads` in blobs/up. */
+void backend_list_files(struct io *io, bool uploads, struct buf *numbers);
 /* Opens what blob_backend names for the store of that number; *out NULL: there are no blobs. ERR_INVALID_INPUT: settings, or a build
  * that lacks it; ERR_IO. text says which. Credentials are read here. */
 enum err backend_open(const struct config *c, struct io *io, struct blob_backend **out, char text[256]) MUST_CHECK;
+/* The same for the broker that has locked the data directory: it also creates or deletes BLOBS_BEFORE_S3. */
+enum err backend_open_store(const struct config *c, struct io *io, struct blob_backend **out, char text[256]) MUST_CHECK;
 /* Lets it go to work, behind the sandbox: its thread inherits that. ERR_OK, or ERR_IO with text. */
 enum err backend_start(const struct config *c, struct blob_backend *b, uint64_t store, char text[256]) MUST_CHECK;
 

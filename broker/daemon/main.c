@@ -347,7 +347,7 @@ static enum err reload(void *ctx, char text[SHARD_RELOAD_TEXT])
 static enum err open_blobs(void *ctx, uint64_t store, struct blob_backend **out, char text[256])
 {
 	struct process *p = ctx;
-	enum err e = backend_open(p->config, p->io, &p->blobs, text);
+	enum err e = backend_open_store(p->config, p->io, &p->blobs, text);
 	if (e == ERR_OK && p->node) /* it takes over: the sandbox is there */
 		e = backend_start(p->config, p->blobs, store, text);
 	p->store = p->found_as = store;
@@ -429,7 +429,7 @@ static enum err open_node(struct process *p, char text[256])
 	k.note = note_from_shard;
 	k.fatal = shard_fatal;
 	e = e != ERR_OK ? e : node_open(&k, &p->node, text);
-	e = e != ERR_OK ? e : backend_open(p->config, p->io, &p->blobs, text); /* its faults show now, not at a takeover */
+	e = e != ERR_OK ? e : backend_open_store(p->config, p->io, &p->blobs, text); /* its faults show now, not at a takeover */
 	close_blobs(p);
 	return e != ERR_OK ? e : load_link_tls(p, text);
 }

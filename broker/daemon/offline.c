@@ -7,6 +7,7 @@
 
 #include <errno.h>
 
+#include "backend.h"
 #include "log_lines.h"
 #include "broker/history/history.h"
 #include "broker/ownership/cells.h"
@@ -89,14 +90,15 @@ static enum err prepare_copy(const struct copy_plan *plan, char text[256])
 		file.id |= 1;
 		e = copy_file_write(io, &file, text);
 	}
-	if (e == ERR_OK && (uses_s3(plan->config) || io->v->size_of(io, "blobs") != -EISDIR))
+	if (e == ERR_OK && (uses_s3(plan->config) || io->v->size_of(io, "blobs") != -EISDIR || io->v->size_of(io, BLOBS_BEFORE_S3) >= 0))
 		e = offline_copy_blobs(plan, &file, text);
 	file.ready = true;
 	return e == ERR_OK ? copy_file_write(io, &file, text) : e;
 }
 
-static enum err make_alone(const struct copy_plan *plan, const struct log_check *check, FILE *out)
+static enum err make_alone(const struct copy_plan *plan, const struct log_check *check)
 {
+	FILE *out = plan->out;
 	char text[256];
 	enum err e = log_make_alone(plan->io, text);
 	if (e == ERR_OK && plan->config)
@@ -126,7 +128,7 @@ enum err offline_recover(struct io *io, const struct tasks_config *config, const
 			    "--accept-loss: tasks that need them will fail\n", out);
 		e = blobs;
 	} else {
-		e = make_alone(&(struct copy_plan){ io, settings, &x.state, accept_loss }, &check, out);
+		e = make_alone(&(struct copy_plan){ io, settings, &x.state, accept_loss, out }, &check);
 	}
 	state_free(&x.state);
 	return e;

@@ -21,5 +21,5 @@ enum err offline_dump(struct io *io, FILE *out) MUST_CHECK;
 enum err offline_recover(struct io *io, const struct tasks_config *config, const struct config *settings, bool read_blobs, bool accept_loss,
 			 FILE *out) MUST_CHECK;
 /* Its part for a new cell with S3: copies the namespace's objects to the keys of this copy. `state` is that of the directory. */
-struct copy_plan { struct io *io; const struct config *config; struct state *state; bool accept_loss; };
+struct copy_plan { struct io *io; const struct config *config; struct state *state; bool accept_loss; FILE *out; };
 enum err offline_copy_blobs(const struct copy_plan *plan, const struct copy_file *file, char text[256]) MUST_CHECK;

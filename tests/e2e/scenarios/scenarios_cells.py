@@ -464,6 +464,40 @@ def objects_in_s3_move_although_the_copy_has_a_directory_for_blobs(scratch: path
     equal(ask(b.url, "shop", "queue", "show", "t.Large")["done_total"], 1, "the tasks that found their blob")
 
 
+def a_store_that_has_switched_to_s3_is_backed_up_restored_and_moved(scratch: pathlib.Path) -> None:
+    """One blob is only in the data directory, and one is only in S3."""
+    bucket = Bucket(scratch)
+    a, b = Cell(scratch / "a").start(), Cell(scratch / "b", **bucket.settings)
+    for name, size in ("Old", 400000), ("New", 500000):
+        (scratch / name).write_bytes(os.urandom(size))
+        run(a.url, "--namespace", "shop", "submit", f"t.{name}", "--file", scratch / name)
+        if name == "Old":
+            a.settings |= bucket.settings
+            a.crash()
+            (a.data / "blob_location").write_text(a.broker.wait_for(r"location.*url=(\S+)")[1] + "\n")
+            a.crash()
+    run(a.url, "namespace", "pause", "shop", "--to", "b")
+    run(a.url, "backup", a.data, scratch / "backup")
+    for target in b.data, scratch / "lacking":
+        run(a.url, "restore", scratch / "backup", target, "--only", "shop")
+    contains(offline("recover", b.data).stdout, "has blobs in S3")
+    recovered = offline("recover", b.data, "--config", scratch / "a.conf")
+    equal(recovered.returncode, 0, recovered.stdout)
+    prefix = recovered.stdout.partition("s3://bucket/")[2].split()[0]
+    equal(sorted(one["size"] for key, one in bucket.store.objects.items() if prefix in key), [400000, 500000], "the objects of the copy")
+    run(a.url, *b.start().move_arguments("shop"))
+    for name in "Old", "New":
+        run(b.url, "--namespace", "shop", "work", f"t.{name}", "--exec", f"cmp - {scratch / name}", "--count", 1)
+        equal(ask(b.url, "shop", "queue", "show", f"t.{name}")["done_total"], 1, "the tasks that found their blob")
+    run(b.url, "backup", b.data, scratch / "of_the_new_cell")
+
+    next((scratch / "lacking").glob("blobs/??/*")).unlink()
+    contains(run(a.url, "backup", scratch / "lacking", scratch / "incomplete", status=3), "1 blobs are missing")
+    contains(offline("recover", scratch / "lacking", "--config", scratch / "a.conf").stdout, "cannot copy blob")
+    run(a.url, "restore", scratch / "backup", scratch / "local")
+    contains(run(Cell(scratch / "local").start().url, "backup", scratch / "local", scratch / "back", status=3), "1 blobs are missing")
+
+
 main([a_cell_refuses_other_namespaces_and_names_their_owner, a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest,
       a_search_names_the_namespaces_that_it_cannot_reach,
       a_new_cell_near_its_memory_cap_accepts_tasks,
@@ -474,4 +508,5 @@ main([a_cell_refuses_other_namespaces_and_names_their_owner, a_namespace_moves_w
       tasks_in_every_state_stay_on_one_side_and_leave_the_other, draining_lets_running_tasks_finish_and_delivers_no_more,
       an_rxon_worker_gets_no_task_of_a_paused_namespace, history_is_dropped_although_its_queues_are_forgotten,
       a_finished_move_is_not_reported_for_another_target, objects_in_s3_move_although_the_copy_has_a_directory_for_blobs,
-      an_active_copy_is_not_called_stale_after_a_pause_of_its_own, the_source_is_released_after_the_namespace_has_moved_on])
+      an_active_copy_is_not_called_stale_after_a_pause_of_its_own, the_source_is_released_after_the_namespace_has_moved_on,
+      a_store_that_has_switched_to_s3_is_backed_up_restored_and_moved])

@@ -99,7 +99,7 @@ tolerates_a_failure() { in_broker "$target-0" hillock cluster show >/dev/null 2>
 # The file `restored` marks a complete copy, which is never replaced. The lock keeps out what is left of a killed run.
 # Much of a backup is the empty part of its segments, so it is compressed.
 copy() {
-	local restore="rm -rf data; gzip -d | hillock restore - data --only $namespace; hillockd recover data; touch restored; sync ."
+	local restore="rm -rf data; gzip -d | hillock restore - data --only $namespace; hillockd recover data >&2; touch restored; sync ."
 	within "a leader of $source" find_leader
 	in_broker "$leader" sh -c "hillock backup $volume/data - | gzip -1" |
 		in_waiting_pod "$target-0" flock $volume sh -ec "cd $volume; [ ! -e restored ]; $restore" >/dev/null
