@@ -13,7 +13,6 @@
 #include "broker/history/history.h"
 #include "broker/session/feature.h"
 #include "broker/session/memory.h"
-#include "broker/state/portion.h"
 #include "broker/tasks/edit/edit.h"
 
 enum { LOOK_MS = 50, CHECKPOINT_AGAIN_MS = 5000, STALL_MS = 60000, NODES_MS = 30000 };
@@ -152,15 +151,12 @@ static void look(struct shard *s, struct timer *timer)
 		timer_set(s, timer, s->clock.now_ms + LOOK_MS);
 }
 
-/* Would the copied payloads' addresses leave the broker refusing work? The log's cache does not count, because it gives way.
- * A tenant that has all the tasks is refused first, when its share is reached. */
 static bool lacks_memory(const struct shard *s, char text[256])
 {
-	const uint64_t cap = s->config.memory_cap, more = tasks_compact_memory(s->tasks);
+	const uint64_t more = tasks_compact_memory(s->tasks);
 	(void)snprintf(text, 256, "rewriting the log needs %llu MiB more memory for the tasks that have not finished, and the broker would then "
 		       "refuse new ones; raise memory_cap or let tasks finish, and run hillock compact", (unsigned long long)(more >> 20) + 1);
-	const uint64_t reserve = (tasks_memory(s->tasks) + more) / PORTION_OF_REST;
-	return cap > 0 && more > cap / 256 && memory_used(s) - log_memory(s->log) + more + reserve >= cap - cap / 8;
+	return !memory_holds_compaction(s, more);
 }
 
 enum err admin_compact(struct conn *c, uint32_t correlation)

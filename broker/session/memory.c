@@ -5,6 +5,8 @@
 
 #include "audit.h"
 #include "broker/history/history.h"
+#include "broker/ownership/cells.h"
+#include "broker/tasks/edit/edit.h"
 #include "feature.h"
 #include "part.h"
 #include "sysevent.h"
@@ -65,6 +67,30 @@ static enum memory_level level_of(uint64_t used, uint64_t cap)
 	return used >= cap - cap / 16 ? MEMORY_FULL : used >= cap - cap / 8 ? MEMORY_TIGHT : used >= cap - cap / 4 ? MEMORY_SHORT : MEMORY_FINE;
 }
 
+/* A new cell must compact its log, and must then accept what its source did. So only FULL counts the addresses of the copies there. */
+static uint64_t without_copies(const struct shard *s, uint64_t used)
+{
+	return s->state.cells->copy != 0 ? used - MIN_OF(used, tasks_copied_memory(s->tasks)) : used;
+}
+
+static enum memory_level level_at(const struct shard *s, uint64_t used)
+{
+	const uint64_t cap = s->config.memory_cap;
+	const enum memory_level level = level_of(used, cap);
+	return level == MEMORY_TIGHT && level_of(without_copies(s, used), cap) < MEMORY_TIGHT ? MEMORY_SHORT : level;
+}
+
+bool memory_holds_compaction(const struct shard *s, uint64_t more)
+{
+	const uint64_t cap = s->config.memory_cap, used = memory_used(s) - log_memory(s->log) + more; /* the log's cache gives way */
+	if (cap == 0 || more <= cap / 256)
+		return true;
+	if (s->state.cells->copy != 0)
+		return level_of(used + cap / 64, cap) < MEMORY_FULL;
+	/* A tenant that has all the tasks is refused first, when its share is reached. */
+	return level_of(used + (tasks_memory(s->tasks) + more) / PORTION_OF_REST, cap) < MEMORY_TIGHT;
+}
+
 static void enter(struct shard *s, enum memory_level level)
 {
 	enum memory_level was = s->memory.level;
@@ -100,13 +126,13 @@ void memory_look(struct shard *s)
 	sample(s, used);
 	s->memory.used = used += s->memory.untracked;
 	s->memory.peak = MAX_OF(s->memory.peak, used);
-	enum memory_level up = level_of(used, cap), down = level_of(used + cap / 64, cap); /* a level is left a little below it */
+	enum memory_level up = level_at(s, used), down = level_at(s, used + cap / 64); /* a level is left a little below it */
 	if (down >= MEMORY_TIGHT && s->memory.level >= MEMORY_TIGHT && s->clock.now_ms - s->memory.tight_ms >= TIGHT_MS)
 		up = down = MEMORY_FULL;
 	if (up > s->memory.level || down < s->memory.level)
 		enter(s, up > s->memory.level ? up : down);
 	bool small = s->memory.level >= MEMORY_SHORT || (s->memory.small && used > cap / 2);
-	if (small != s->memory.small || s->memory.level >= MEMORY_TIGHT) { /* the cache may have grown again */
+	if (small != s->memory.small || MAX_OF(s->memory.level, level_of(used, cap)) >= MEMORY_TIGHT) { /* the cache may have grown again */
 		s->memory.small = small;
 		log_set_cache(s->log, small ? s->config.cache_bytes / 8 : s->config.cache_bytes);
 	}
@@ -133,7 +159,7 @@ static uint64_t held_by(struct shard *s, const struct session *session)
 static bool has_its_portion(struct shard *s, const struct session *session)
 {
 	uint64_t cap = s->config.memory_cap, mine = session->tenant->key ? held_by(s, session) : 0;
-	return mine >= cap / 64 && portion_room(session->tenant->key, mine, s->memory.used, cap - cap / 8) == 0;
+	return mine >= cap / 64 && portion_room(session->tenant->key, mine, without_copies(s, s->memory.used), cap - cap / 8) == 0;
 }
 
 bool memory_holds_tasks(const struct shard *s, uint64_t count)

@@ -28,6 +28,8 @@ enum err memory_gate(struct conn *c, const char **text) MUST_CHECK;
 const char *memory_refusal(struct shard *s);
 /* Under a cap: is there room for so many more tasks with an object each? */
 bool memory_holds_tasks(const struct shard *s, uint64_t count);
+/* Can a compaction take so many more bytes for the addresses of its copies, and leave the broker accepting work? */
+bool memory_holds_compaction(const struct shard *s, uint64_t more);
 /* `max`, or fewer under a cap: one for each `cap_each` bytes of it. */
 static inline uint64_t memory_bound(const struct shard *s, uint64_t max, uint64_t cap_each)
 {

@@ -479,6 +479,11 @@ uint64_t tasks_compact_memory(const struct tasks *t)
 	return (slots - t->moved.cap) * sizeof *t->moved.slots + payloads * CHECKPOINT_ENTRY_BYTES;
 }
 
+uint64_t tasks_copied_memory(const struct tasks *t)
+{
+	return t->moved.cap * sizeof *t->moved.slots + (uint64_t)t->moved.count * CHECKPOINT_ENTRY_BYTES;
+}
+
 uint64_t tasks_unapplied(const struct tasks *t)
 {
 	return tasks_next_number(t) - t->next_task;

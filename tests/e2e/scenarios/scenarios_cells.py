@@ -393,20 +393,25 @@ def a_search_names_the_namespaces_that_it_cannot_reach(scratch: pathlib.Path) ->
 
 
 def a_new_cell_near_its_memory_cap_accepts_tasks(scratch: pathlib.Path) -> None:
-    """The final compaction fits with the smaller number of tasks, and is refused with the larger one."""
-    for count, status in (36000, 0), (45000, 3):
+    """The source takes 48,000 delayed tasks. Ready tasks are so small that their new addresses can outgrow the whole cap."""
+    for count, delay, status, room_mib in (36000, "1h", 0, 27), (46000, "1h", 0, 29), (400000, "0s", 3, 27):
         (folder := scratch / str(count)).mkdir()
         a, b = (Cell(folder / name, size='"auto"', memory_cap="32MiB", history="1d", segment_size="4MiB") for name in "ab")
         del a.settings["batch_size"], b.settings["batch_size"]
-        run(a.start().url, "--namespace", "shop", "submit", "t.Wait", "--lines", "--delay", "1h", lines="x\n" * count)
+        run(a.start().url, "--namespace", "shop", "submit", "t.Wait", "--lines", "--delay", delay, lines="x\n" * count)
+        fill(a.url, "other", 1)
         run(a.url, "namespace", "pause", "shop", "--to", "b")
         make_copy(a.data, b.data, "shop")
         said = run(a.url, *b.start().move_arguments("shop"), status=status)
         if status:
             contains(said, "raise memory_cap")
             contains(said, "the namespace has moved")
-        wait_until(lambda: ask(b.url, "shop", "stats")["memory_used_bytes"] < 27 << 20, "the new cell has room")
-        fill(b.url, "shop", 1)
+        else:
+            equal(has_bytes(b.data, b"other-secret"), [], "files with another tenant's data")
+        for _ in range(2):
+            wait_until(lambda: ask(b.url, "shop", "stats")["memory_used_bytes"] < room_mib << 20, "the new cell has room")
+            fill(b.url, "shop", 1)
+            b.crash()
 
 
 def work_for_an_unowned_default_namespace_is_not_in_doubt(scratch: pathlib.Path) -> None:
