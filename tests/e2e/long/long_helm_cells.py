@@ -10,6 +10,7 @@ import subprocess
 from typing import Any
 
 from broker import HILLOCK, Broker, contains, equal, main
+from cells import Cell, ask, run
 from chart import Objects, helm, manual_values, render
 from kube import CHART
 
@@ -143,6 +144,28 @@ def cells_that_cannot_work_are_refused(scratch: pathlib.Path) -> None:
         contains(done.stderr, words)
 
 
+def a_rollback_past_a_move_keeps_the_volumes_and_the_owner(scratch: pathlib.Path) -> None:
+    """A rollback deletes the objects that the older revision lacks, and gives the brokers that revision's map."""
+    before, after = render(cells={"main": {"namespaces": ["shop", "*"]}}), render(cells=CELLS)
+    equal({kind for kind, _ in set(after) - set(before)} - {"Service", "Deployment", "PodDisruptionBudget", "ServiceAccount"},
+          {"StatefulSet"}, "the kinds that a rollback deletes")
+    policy = after["StatefulSet", "hillock-big"]["spec"].get("persistentVolumeClaimRetentionPolicy", {})
+    equal(policy.get("whenDeleted", "Retain"), "Retain", "what happens to the volumes")
+    old, new = (json.dumps(objects["ConfigMap", "hillock-cells"]["data"]["owners"]) for objects in (before, after))
+    source, target = (Cell(scratch / name, cell=name, cell_owners=old) for name in ("main", "big"))
+    task = ask(source.start().url, "shop", "submit", "t.Any", "-p", "x")["id"]
+    target.take(source, "shop")
+    for settings in {"cell_owners": new}, {"cell_owners": old}, {"cell": '""', "cell_owners": '""'}, {"cell": "main", "cell_owners": new}:
+        source.settings |= settings
+        target.settings["cell_owners"] = settings["cell_owners"]
+        source.crash()
+        target.crash()
+        contains(run(source.url, "--namespace", "shop", "--timeout", "500ms", "queue", "ls", status=4), 'belongs to cell "big"')
+        contains(run(source.url, "namespace", "resume", "shop", status=5), "cannot be undone")  # so --cancel deletes no volume
+        equal(ask(target.url, "shop", "task", "show", task)["state"], "ready", f"the task with {settings}")
+
+
 main([a_release_without_cells_has_no_trace_of_them_and_can_become_the_cell_main, each_cell_has_its_own_pods_and_values,
       a_namespace_leads_to_its_cell, one_set_of_secrets_covers_all_cells, long_names_stay_valid_and_distinct,
-      a_broker_serves_with_the_certificate_of_many_cells_and_namespaces, cells_that_cannot_work_are_refused])
+      a_broker_serves_with_the_certificate_of_many_cells_and_namespaces, cells_that_cannot_work_are_refused,
+      a_rollback_past_a_move_keeps_the_volumes_and_the_owner])

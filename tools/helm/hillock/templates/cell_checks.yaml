@@ -90,7 +90,7 @@
 {{- end }}
 {{- $claim := printf "data-%s-0" (include "hillock.cellName" (list $ .to)) }}
 {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}
-{{- fail (printf "a namespace can move only to a new cell, but the cell %s already has the volume %s; choose another name" .to $claim) }}
+{{- fail (printf "a namespace can move only to a new cell, but the cell %s already has the volume %s; choose another name. If helm rollback has removed that cell, its volumes may have the only copy of a namespace: keep them, and roll back to the revision that ended its move" .to $claim) }}
 {{- end }}
 {{- end }}
 {{- end }}
