@@ -452,7 +452,9 @@ def each_cell_has_its_own_objects_in_s3(scratch: pathlib.Path) -> None:
 
 def objects_in_s3_move_although_the_copy_has_a_directory_for_blobs(scratch: pathlib.Path) -> None:
     bucket = Bucket(scratch)
-    a, b = Cell(scratch / "a", **bucket.settings).start(), Cell(scratch / "b", **bucket.settings)
+    a, b = Cell(scratch / "a").start(), Cell(scratch / "b", **bucket.settings)
+    a.settings |= bucket.settings  # the first start has left an empty directory
+    a.crash()
     (scratch / "large").write_bytes(os.urandom(400000))
     run(a.url, "--namespace", "shop", "submit", "t.Large", "--file", scratch / "large")
     for size in 410000, 420000:
@@ -461,7 +463,7 @@ def objects_in_s3_move_although_the_copy_has_a_directory_for_blobs(scratch: path
     run(a.url, "namespace", "pause", "shop", "--to", "b")
     run(a.url, "backup", a.data, scratch / "backup")
     run(a.url, "restore", scratch / "backup", b.data, "--only", "shop")
-    (b.data / "blobs").mkdir()
+    equal((b.data / "blobs").is_dir(), True, "the directory for blobs")
     equal(offline("recover", b.data, "--config", scratch / "a.conf", "--accept-loss").returncode, 0, "the exit code of recover")
     equal(sorted(bucket.left()), [400000, 400000, 410000, 420000], "the objects")
     run(a.url, *b.start().move_arguments("shop"))
