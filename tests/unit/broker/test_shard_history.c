@@ -409,7 +409,6 @@ static void a_checkpoint_during_a_start_waits_for_the_history(void **state)
 	realm_free(r);
 }
 
-/* The log is idle while the fault is set, so the call that fails is one of the history. */
 /* From one call on, all calls fail, and then the power does. The last round crashes right after the start. */
 static void no_crash_of_the_first_start_after_a_restore_loses_a_task(void **state)
 {
@@ -438,6 +437,7 @@ static void no_crash_of_the_first_start_after_a_restore_loses_a_task(void **stat
 		}
 }
 
+/* The log is idle while the fault is set, so the call that fails is one of the history. */
 static void a_failed_call_leaves_a_reported_gap_and_a_running_broker(void **state)
 {
 	static const struct { enum sim_call call; uint32_t nth; int error; } faults[] = {
