@@ -215,7 +215,8 @@ HLK_API int hlk_checkpoint(struct hlk *c);
 
 /* A group is a set of member tasks, and a callback task that runs when all members have ended (see hlk_submit_options). Each member counts
  * once, with its first outcome. The broker forgets a group ten minutes after its callback has ended, or when the callback's result expires
- * if that is later. Without a callback, it forgets the group one day after the last member has ended. */
+ * if that is later. Without a callback, it forgets the group one day after the last member has ended. A store that was
+ * created with size = auto uses its key_window instead, from one hour to one day. */
 struct hlk_group_row {
 	const char *name;
 	uint64_t members, size, open;          /* accepted so far; expected in all (0 = not known yet); not ended yet */

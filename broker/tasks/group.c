@@ -9,8 +9,12 @@
  *  1. member_ranges ascend and do not overlap. Those of forgotten groups are swept when they are the half.
  *  2. open + done + failed + cancelled + expired + lost + dead == members: each member counts once, by its first end.
  *  3. A closed group has at most `size` members, and those that come behind the callback wait for nothing.
- *  4. next_group_ms is not behind the first moment at which a group is forgotten. */
+ *  4. next_group_ms is not behind the first moment at which a group is forgotten.
+ *  5. Until it has a callback, a group's keep_ms is the idle time that applied when it was made. 0 means GROUP_IDLE_MS.
+ *  6. If that time is shorter, the name of a group that is forgotten without a callback stays for the rest of GROUP_IDLE_MS. A callback
+ *     under that name would miss members, so it is refused. */
 #include "after.h"
+#include "dedup/keys.h"
 #include "limits/rules.h"
 #include "wire/base/heap.h"
 
@@ -137,6 +141,7 @@ static struct group *group_new(struct tasks *t, struct span name)
 {
 	struct group *g = mem_resize(t, NULL, 0, sizeof *g + name.len);
 	*g = (struct group){ .number = ++t->group_numbers, .name_size = (uint8_t)name.len };
+	g->keep_ms = group_idle_ms(&t->rules) < GROUP_IDLE_MS ? group_idle_ms(&t->rules) : 0;
 	memcpy(g->name, name.data, name.len);
 	map64_add(&t->groups, g->number, (uint64_t)(uintptr_t)g, &t->memory);
 	name_add(t, g);
@@ -154,7 +159,7 @@ static uint64_t group_due(const struct group *g)
 {
 	if (g->ended && !(g->cancelled_whole && g->open > 0))
 		return ms_after(g->ended_ms, g->keep_ms);
-	return g->callback || g->open > 0 || g->ended ? NEVER : ms_after(g->touched_ms, GROUP_IDLE_MS);
+	return g->callback || g->open > 0 || g->ended ? NEVER : ms_after(g->touched_ms, g->keep_ms ? g->keep_ms : GROUP_IDLE_MS);
 }
 
 static void group_touch(struct tasks *t, struct group *g)
@@ -193,6 +198,8 @@ static void link_members(struct tasks *t, const struct group *g)
 static void group_forget(struct tasks *t, struct group *g)
 {
 	link_members(t, g);
+	if (!g->ended && g->touched_ms + GROUP_IDLE_MS > t->time_ms)
+		forgotten_group_add(t, name_of(g), g->first_member, g->touched_ms + GROUP_IDLE_MS);
 	struct map64_slot *callback = g->callback ? map64_find(&t->callbacks, g->callback) : NULL;
 	t->range_gone += g->ranges;
 	if (g->ranges > 0)
@@ -268,8 +275,15 @@ static enum err admits_member(const struct tasks *t, const struct group *g, stru
 	return ERR_OK;
 }
 
-static enum err admits_callback(const struct group *g, struct span name, uint64_t size, char text[256])
+static enum err admits_callback(const struct tasks *t, const struct group *g, struct span name, uint64_t size, char text[256])
 {
+	/* A size that the present members fill shows that the name is in use for a new run. */
+	const uint64_t forgotten = g && (g->callback || g->members == size) ? 0 : forgotten_group_find(t, name);
+	if (forgotten) {
+		(void)snprintf(text, 256, "group \"%.*s\" was forgotten with its members from task %llu on, because no callback came in time; "
+			       "use a new name, and submit the callback earlier", SHOWN(name), (unsigned long long)forgotten);
+		return ERR_NOT_FOUND;
+	}
 	enum err e = !g && size == 0 ? ERR_NOT_FOUND : g && g->callback ? ERR_EXISTS : g && g->ended ? ERR_WRONG_STATE :
 		     g && size > 0 && size < g->members ? ERR_INVALID_INPUT : ERR_OK;
 	if (e == ERR_NOT_FOUND)
@@ -314,7 +328,7 @@ enum err group_admits(const struct tasks *t, const struct submit_view *v, bool t
 {
 	enum err e = v->group.len ? admits_member(t, group_find(t, v->group), v->group, tied, count, text) : ERR_OK;
 	if (e == ERR_OK && v->after_group.len)
-		e = admits_callback(group_find(t, v->after_group), v->after_group, v->after.group_size, text);
+		e = admits_callback(t, group_find(t, v->after_group), v->after_group, v->after.group_size, text);
 	if (e == ERR_OK && !groups_room(t, v)) {
 		(void)snprintf(text, 256, "the limit of %u groups is reached (groups_max)", (uint32_t)t->rules.groups_max);
 		e = ERR_RESOURCE_EXHAUSTED;
@@ -479,7 +493,7 @@ void apply_group(struct tasks *t, const struct log_record *record, struct applie
 		return;
 	g->cancelled_whole = true;
 	out->affected = g->open;
-	g->keep_ms = MAX_OF(g->keep_ms, RETENTION_DEFAULT_MS);
+	g->keep_ms = g->callback ? g->keep_ms : RETENTION_DEFAULT_MS;
 	if (!g->ended)
 		group_end(t, g);
 	if (t->begun)

@@ -9,6 +9,7 @@
  * 2. Who goes next follows from what is kept, not from the order in which it came: a checkpoint does not know that. */
 #include "dedup/keys.h"
 #include "limits/rules.h"
+#include "limits/rules.h"
 
 struct shelf {
 	uint64_t whose;
@@ -106,6 +107,8 @@ static uint64_t first_due_ms(const struct retention *r)
 uint64_t tasks_forget_ms(const struct tasks *t)
 {
 	uint64_t due_ms = MIN_OF(first_due_ms(&t->retained), first_due_ms(&t->inputs));
+	if (t->rules.group_idle == IDLE_KEY_WINDOW) /* so that a late callback is refused when it is proposed, with the reason */
+		due_ms = MIN_OF(due_ms, t->next_group_ms);
 	return t->keys->large ? MIN_OF(due_ms, keys_forget_ms(t)) : due_ms;
 }
 

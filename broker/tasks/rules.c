@@ -12,8 +12,10 @@
  *  3. size = auto never shortens a store's key window, and lowers a limit only while at most half of the new value is in use. So neither
  *     a smaller machine nor a smaller leader drops a result, or starts to refuse the load that the store has.
  *  4. Version 1 of the record has no groups_max, and means GROUPS_MAX. Version 2 needs store format 4, so it is written only if the
- *     operator has set groups_max, or half of GROUPS_MAX is in use.
- *  5. The keys of bridges and of Celery's chords last at least a day, unless the operator has chosen their window. */
+ *     operator has set groups_max, half of GROUPS_MAX is in use, or the store began with size = auto.
+ *  5. The keys of bridges and of Celery's chords last at least a day, unless the operator has chosen their window.
+ *  6. Only a store that began with size = auto gets IDLE_KEY_WINDOW. Until format 4 is allowed, version 1 notes that as IDLE_DAY_FOR_NOW,
+ *     which earlier versions read as padding. No apply depends on it, and a store that loses it keeps the day. */
 #include "limits/rules.h"
 
 #include "dedup/keys.h"
@@ -21,11 +23,12 @@
 #include "wire/base/units.h"
 
 struct rec_settings {
-	uint8_t version, pad[7];
-	struct rules rules;
+	uint8_t version, group_idle, pad[6];
+	struct rules rules; /* stored without rules.group_idle */
 };
-enum { REC_SETTINGS_GROUPS = 2, REC_SETTINGS_FIRST_BYTES = 56 };
-_Static_assert(sizeof(struct rec_settings) == 64 && offsetof(struct rec_settings, rules.groups_max) == REC_SETTINGS_FIRST_BYTES, "on disk");
+enum { REC_SETTINGS_GROUPS = 2, REC_SETTINGS_FIRST_BYTES = 56, REC_SETTINGS_BYTES = 64 };
+_Static_assert(offsetof(struct rec_settings, rules.groups_max) == REC_SETTINGS_FIRST_BYTES, "on disk");
+_Static_assert(offsetof(struct rec_settings, rules.group_idle) == REC_SETTINGS_BYTES, "on disk");
 
 static struct rules rules_of(const struct tasks_config *config)
 {
@@ -78,6 +81,7 @@ struct rules rules_wanted(const struct tasks *t)
 	r.producers_max = lowered_safely(t, t->config.automatic.producers_max, r.producers_max, logged->producers_max, t->producers.count);
 	r.retained_max = lowered_safely(t, t->config.automatic.retained_max, r.retained_max, logged->retained_max, results);
 	r.groups_max = wanted_groups(t);
+	r.group_idle = logged->group_idle == IDLE_DAY_FOR_NOW && tasks_may_write(t, 4) ? IDLE_KEY_WINDOW : logged->group_idle;
 	if (t->config.automatic.key_window_ms > 0)
 		r.key_window_ms = MAX_OF(t->config.automatic.key_window_ms, logged->key_window_ms);
 	return r;
@@ -105,12 +109,14 @@ uint64_t rules_own_key_window_ms(const struct tasks *t, const struct task_head *
 
 static size_t rec_size(uint8_t version)
 {
-	return version == REC_SETTINGS_GROUPS ? sizeof(struct rec_settings) : REC_SETTINGS_FIRST_BYTES;
+	return version == REC_SETTINGS_GROUPS ? REC_SETTINGS_BYTES : REC_SETTINGS_FIRST_BYTES;
 }
 
 static struct rec_settings rec_of(struct rules rules)
 {
-	return (struct rec_settings){ .version = rules.groups_max == GROUPS_MAX ? REC_VERSION : REC_SETTINGS_GROUPS, .rules = rules };
+	const bool is_old = rules.groups_max == GROUPS_MAX && rules.group_idle != IDLE_KEY_WINDOW;
+	return (struct rec_settings){ .version = is_old ? REC_VERSION : REC_SETTINGS_GROUPS, .group_idle = (uint8_t)rules.group_idle,
+				      .rules = rules };
 }
 
 /* False: it is invalid. */
@@ -119,8 +125,9 @@ static bool rec_read(struct reader *r, struct rules *out)
 	struct rec_settings rec = { .rules.groups_max = GROUPS_MAX };
 	read_into(r, &rec, rec_size(r->rest.len > 0 ? r->rest.data[0] : 0));
 	*out = rec.rules;
+	out->group_idle = rec.group_idle;
 	return !r->failed && (rec.version == REC_VERSION || rec.version == REC_SETTINGS_GROUPS) && out->producers_max > 0 &&
-	       out->retained_max > 0 && out->groups_max > 0 && out->groups_max <= GROUPS_EVER_MAX;
+	       out->retained_max > 0 && out->groups_max > 0 && out->groups_max <= GROUPS_EVER_MAX && out->group_idle <= IDLE_KEY_WINDOW;
 }
 
 /* As many settled tasks are remembered as the table has places; of two for one place the later one stays. */
@@ -160,6 +167,8 @@ bool tasks_propose_rules(struct tasks *t, struct log *log)
 	const bool is_new = !t->rules_said && t->next_task == 1 && t->queue_count == 0;
 	if (is_new && t->config.automatic.key_window_ms > 0) /* at once, so that no client is told a longer window */
 		t->rules.key_window_ms = t->config.automatic.key_window_ms;
+	if (is_new && (t->config.automatic.key_window_ms > 0 || t->config.automatic.groups_max))
+		t->rules.group_idle = IDLE_DAY_FOR_NOW;
 	const struct rec_settings rec = rec_of(rules_wanted(t));
 	uint64_t addr;
 	if (t->rules_said && memcmp(&t->rules, &rec.rules, sizeof rec.rules) == 0)
@@ -199,6 +208,12 @@ void tasks_explain_rules(const struct tasks *t, void (*line)(void *ctx, bool war
 		else
 			(void)snprintf(text, sizeof text, "%s goes from %llu to %llu, to fit this node's memory", limits[i].name, logged, derived);
 		line(ctx, stays, text);
+	}
+	if (wanted.group_idle == IDLE_KEY_WINDOW) {
+		units_format(UNIT_MS, group_idle_ms(&wanted), window);
+		(void)snprintf(text, sizeof text, "a group without a callback is forgotten %s after its last member has ended; that follows "
+			       "key_window, from 1h to 1d", window);
+		line(ctx, false, text);
 	}
 	if (t->config.automatic.key_window_ms == 0)
 		return;

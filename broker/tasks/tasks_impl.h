@@ -41,7 +41,7 @@ enum {
 	DEPENDENTS_MAX = 16384,                /* that come after one task: all of them hear of its end at once */
 	GROUPS_MAX = 65536,                    /* unless the log has another groups_max */
 	MEMBER_RANGES_MAX = 8 << 20,
-	GROUP_IDLE_MS = 24 * 3600 * 1000,      /* a group without callback is forgotten so long after its last member ended */
+	GROUP_IDLE_MS = 24 * 3600 * 1000,      /* a group without callback is forgotten at most so long after its last member ended */
 };
 #define RETENTION_DEFAULT_MS 600000u /* of results somebody wants, and of what can be retried */
 #define RETENTION_LOST_MS (7 * 24 * 3600000ull) /* of what only an operator can have run again: he may come after a weekend */
@@ -282,7 +282,7 @@ struct holder {
 static inline const char *said(const char *text) { return text ? text : ""; }
 
 /* The settings by which apply judges (rules.c); as on disk. */
-struct rules { uint64_t keys_max, key_window_ms, producers_max, producer_idle_ms, recent_max, retained_max, groups_max; };
+struct rules { uint64_t keys_max, key_window_ms, producers_max, producer_idle_ms, recent_max, retained_max, groups_max, group_idle; };
 struct leases {                         /* lease.h */
 	struct lease *all;              /* that the log knows */
 	uint32_t count;

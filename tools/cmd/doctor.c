@@ -580,7 +580,7 @@ static void look_rates(struct doctor *d)
 		{ "key rate", "keys", "for the tenant that has the most, new idempotency keys can be refused",
 		  "raise keys_max or the memory, or shorten the key window (keys of a namespace that has moved away count until they expire)" },
 		{ "group rate", "groups", "new groups can be refused",
-		  "raise groups_max or the memory, and give groups a callback (without one they stay for a day)" },
+		  "raise groups_max or the memory, and give groups a callback (without one they stay longer)" },
 		{ "result rate", "results", "results are dropped before their retention ends",
 		  "raise retained_max or the memory, or shorten the retention" },
 		{ "producer rate", "producers", "new producers can be refused",

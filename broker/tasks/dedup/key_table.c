@@ -302,7 +302,7 @@ void key_table_add(struct key_table *k, const struct key_entry *e)
 
 uint64_t key_table_count(const struct key_table *k)
 {
-	return k->count;
+	return k->count - k->rings[KEY_RING_GROUPS].count;
 }
 
 uint64_t key_table_ring_count(const struct key_table *k, uint32_t ring)

@@ -15,7 +15,7 @@
 #include "broker/records/tasks_record.h"
 #include "wire/base/map64.h"
 
-enum { KEY_RINGS = 161 };
+enum { KEY_RINGS = 161, KEY_RING_GROUPS = 1 }; /* that ring has no keys but the names of groups, which have no owner */
 
 struct key_entry {
 	struct key_name name;
@@ -37,7 +37,7 @@ void key_table_add(struct key_table *k, const struct key_entry *e);
 /* Of several entries with this name, the one with the highest task. */
 struct key_entry key_table_find(const struct key_table *k, struct key_name name);
 
-uint64_t key_table_count(const struct key_table *k);
+uint64_t key_table_count(const struct key_table *k); /* without KEY_RING_GROUPS */
 uint64_t key_table_ring_count(const struct key_table *k, uint32_t ring);
 uint64_t key_table_owned(const struct key_table *k, uint64_t whose);
 uint64_t key_table_most_owned(const struct key_table *k); /* by any one principal */

@@ -6,7 +6,7 @@
 #include "wire/base/crc32c.h"
 #include "wire/base/sha256.h"
 
-enum { NAME_OF_OLD_KEY, NAME_OF_KEY };
+enum { NAME_OF_OLD_KEY, NAME_OF_KEY, NAME_OF_GROUP };
 enum { PAYLOAD_SIZE_SHIFT = 32, PAYLOAD_KNOWN_SHIFT = 61, PAYLOAD_KIND_SHIFT = 62 };
 enum { MINUTE_MS = 60000, SWEEP_BLOCKS = 4 };
 #define PAYLOAD_SIZE_BITS ((1ull << PAYLOAD_KNOWN_SHIFT) - (1ull << PAYLOAD_SIZE_SHIFT))
@@ -38,13 +38,18 @@ struct key_name key_name(uint64_t whose, struct span type, struct span key)
 	return name_end(&s);
 }
 
+static struct key_name name_of_bytes(uint8_t kind, struct span bytes)
+{
+	struct sha256 s;
+	name_begin(&s, kind);
+	sha256_add(&s, bytes);
+	return name_end(&s);
+}
+
 /* As it stands in records of version 1: the key of anybody, or a zero byte, whose it is, and the key. */
 static struct key_name key_name_old(struct span key)
 {
-	struct sha256 s;
-	name_begin(&s, NAME_OF_OLD_KEY);
-	sha256_add(&s, key);
-	return name_end(&s);
+	return name_of_bytes(NAME_OF_OLD_KEY, key);
 }
 
 uint64_t payload_sum(uint8_t kind, struct span payload)
@@ -145,6 +150,29 @@ void key_add_old(struct tasks *t, struct span key, uint64_t task, uint64_t time_
 	t->keys->old_count = key_table_ring_count(t->keys->table, 0);
 }
 
+void keys_find_due(struct keys *k)
+{
+	k->due_ms = NEVER;
+	for (uint32_t ring = 1; ring < KEY_RINGS; ring++)
+		k->due_ms = MIN_OF(k->due_ms, key_table_front(k->table, ring));
+}
+
+void forgotten_group_add(struct tasks *t, struct span name, uint64_t first_member, uint64_t until_ms)
+{
+	struct keys *k = t->keys;
+	k->large = true;
+	key_table_add(k->table, &(struct key_entry){ .name = name_of_bytes(NAME_OF_GROUP, name), .task = first_member, .time_ms = until_ms,
+						     .ring = KEY_RING_GROUPS });
+	const uint64_t count = key_table_ring_count(k->table, KEY_RING_GROUPS), excess = count - MIN_OF(count, t->rules.keys_max / 4);
+	(void)key_table_drop(k->table, KEY_RING_GROUPS, NEVER, MIN_OF(excess, 2u)); /* a lowered limit is reached gradually */
+	keys_find_due(k);
+}
+
+uint64_t forgotten_group_find(const struct tasks *t, struct span name)
+{
+	return key_table_ring_count(t->keys->table, KEY_RING_GROUPS) > 0 ? key_find(t, name_of_bytes(NAME_OF_GROUP, name), t->time_ms).task : 0;
+}
+
 void keys_expire(struct tasks *t)
 {
 	struct keys *k = t->keys;
@@ -155,11 +183,9 @@ void keys_expire(struct tasks *t)
 		left -= dropped;
 	}
 	if (k->due_ms <= t->time_ms) {
-		k->due_ms = NEVER;
-		for (uint32_t ring = 1; ring < KEY_RINGS; ring++) {
+		for (uint32_t ring = 1; ring < KEY_RINGS; ring++)
 			left -= key_table_drop(k->table, ring, t->time_ms, left);
-			k->due_ms = MIN_OF(k->due_ms, key_table_front(k->table, ring));
-		}
+		keys_find_due(k);
 	}
 	(void)key_table_sweep(k->table, SWEEP_BLOCKS);
 }

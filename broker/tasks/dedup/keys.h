@@ -9,6 +9,7 @@
  * Ring 0 of the table has the keys that follow the broker's key_window, with the time of their submission. The other rings have the keys
  * of queues with a window of their own, with the time at which they expire. The windows in one ring differ by less than a quarter, so a
  * key waits at most that much longer for its memory to be freed.
+ * KEY_RING_GROUPS, which no window uses, has the names of groups that were forgotten early (group.c). They do not count as keys.
  *
  * Invariants
  *  1. A key is found until its window has passed, and never after.
@@ -52,6 +53,12 @@ void keys_expire(struct tasks *t);
 /* With `large`: when an idle broker should write a record, so that expired keys give their memory back; UINT64_MAX = never. */
 uint64_t keys_forget_ms(const struct tasks *t);
 void apply_keys(struct tasks *t);
+
+/* Remembers the name until that time. Beyond a quarter of keys_max, the oldest names go. It needs store format 4. */
+void forgotten_group_add(struct tasks *t, struct span name, uint64_t first_member, uint64_t until_ms);
+uint64_t forgotten_group_find(const struct tasks *t, struct span name); /* its first member, or 0 */
+/* Sets due_ms from the rings. */
+void keys_find_due(struct keys *k);
 
 /* How many keys are still within their windows. */
 uint64_t keys_unexpired(const struct tasks *t, uint64_t now_ms);

@@ -11,9 +11,14 @@ enum { PACKED_LEAST_BYTES = 24, PACKED_MOST_BYTES = 72, RELEASE_BYTES = 1 << 20 
 struct disk_key { struct key_name name; uint64_t task, time_ms, whose, payload; };
 _Static_assert(sizeof(struct disk_key) == KEY_STORED_BYTES, "on disk");
 
+static uint64_t entry_count(const struct keys *k)
+{
+	return key_table_count(k->table) + key_table_ring_count(k->table, KEY_RING_GROUPS);
+}
+
 uint64_t keys_checkpoint_size(const struct tasks *t)
 {
-	return key_table_count(t->keys->table) * (t->keys->large ? KEY_PACKED_BYTES : KEY_STORED_BYTES);
+	return entry_count(t->keys) * (t->keys->large ? KEY_PACKED_BYTES : KEY_STORED_BYTES);
 }
 
 /* ---- varints: seven bits in each byte, the lowest first ---- */
@@ -122,7 +127,7 @@ struct gap *tasks_keys_gap(const struct tasks *t)
 	struct writer *w = malloc(sizeof *w);
 	ENSURE(w != NULL);
 	*w = (struct writer){ .gap = { .rewind = writer_rewind, .next = writer_next, .close = writer_close },
-			      .snapshot = key_snapshot_new(k->table), .head = { key_table_count(k->table), k->old_count }, .packed = k->large };
+			      .snapshot = key_snapshot_new(k->table), .head = { entry_count(k), k->old_count }, .packed = k->large };
 	return &w->gap;
 }
 
@@ -197,8 +202,7 @@ bool keys_get(struct tasks *t, struct reader *r)
 		}
 	}
 	buf_free(&owners);
-	for (uint32_t ring = 1; ring < KEY_RINGS; ring++)
-		k->due_ms = MIN_OF(k->due_ms, key_table_front(k->table, ring));
+	keys_find_due(k);
 	k->old_count = old_count;
 	return i == count && old_count <= key_table_ring_count(k->table, 0);
 }

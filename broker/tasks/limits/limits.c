@@ -47,10 +47,10 @@ void tasks_rate_sources(const struct tasks *t, uint64_t now_ms, struct rate_sour
 	const struct rules rules = rules_wanted(t);
 	out[RATE_keys] = (struct rate_source){ .used = keys_unexpired(t, now_ms), .capacity = one_share(rules.keys_max),
 					       .usual_ms = rules.key_window_ms, .added = t->totals.keys, .added_ms = t->totals.key_ms };
-	/* A group that gets no callback stays for GROUP_IDLE_MS. */
+	const uint64_t idle_ms = (t->group_numbers - t->totals.callbacks) * group_idle_ms(&rules); /* of groups without a callback */
 	out[RATE_groups] = (struct rate_source){ .used = t->groups.count, .capacity = one_share(groups_limit(t)),
 						 .usual_ms = RETENTION_DEFAULT_MS, .least_ms = RETENTION_DEFAULT_MS, .added = t->group_numbers,
-						 .added_ms = t->totals.callback_ms + (t->group_numbers - t->totals.callbacks) * GROUP_IDLE_MS };
+						 .added_ms = t->totals.callback_ms + idle_ms };
 	out[RATE_results] = (struct rate_source){ .used = t->retained.count, .capacity = rules.retained_max, .usual_ms = RETENTION_DEFAULT_MS,
 						  .added = t->totals.results, .added_ms = t->totals.result_ms };
 	/* A producer that closes cleanly takes back its addition. */

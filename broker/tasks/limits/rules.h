@@ -5,6 +5,16 @@
 
 enum { GROUPS_EVER_MAX = MEMBER_RANGES_MAX }; /* no groups_max is larger */
 
+/* rules.group_idle: how long a group without a callback stays. A day, a day until all nodes know format 4, or the key window. */
+enum { IDLE_DAY, IDLE_DAY_FOR_NOW, IDLE_KEY_WINDOW };
+enum { GROUP_IDLE_LEAST_MS = 3600 * 1000 };
+
+static inline uint64_t group_idle_ms(const struct rules *rules)
+{
+	const uint64_t window_ms = MAX_OF(rules->key_window_ms, (uint64_t)GROUP_IDLE_LEAST_MS);
+	return rules->group_idle == IDLE_KEY_WINDOW && window_ms < GROUP_IDLE_MS ? window_ms : GROUP_IDLE_MS;
+}
+
 /* The rules that the leader has logged, or is about to log. */
 struct rules rules_wanted(const struct tasks *t);
 /* How many groups the leader admits. Apply judges by t->rules.groups_max. */

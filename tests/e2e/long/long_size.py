@@ -15,7 +15,7 @@ from cluster import Cluster
 from long_upgrade import Mixed, release
 
 SECONDS = int(float(os.environ.get("SIZE_HOURS", "3")) * 3600)
-TASKS_PER_SECOND = 550  # 500, and the callbacks of 50 groups
+TASKS_PER_SECOND = 525  # 500, and the callbacks of half of 50 groups
 
 
 def printed(*options: str) -> dict[str, str]:
@@ -36,9 +36,9 @@ def start(scratch: pathlib.Path, **settings: str) -> Broker:
     return Broker(scratch / "data", before, **({key: defaults[key] for key in FAST} | settings))
 
 
-def load(broker: Broker, seconds: int, every: int) -> None:
+def load(broker: Broker, seconds: int, every: int, callback_percent: int = 100) -> None:
     """Reads the broker's log meanwhile, so that its pipe never fills."""
-    command = [BUILD / "tests/steady_load", broker.url, broker.data.parent / "clock", str(seconds), str(every)]
+    command = [BUILD / "tests/steady_load", broker.url, broker.data.parent / "clock", str(seconds), str(every), str(callback_percent)]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as client:
         while client.poll() is None and broker.process.poll() is None:
             if select.select([broker.process.stderr], [], [], 0.2)[0]:
@@ -63,7 +63,7 @@ def the_defaults_of_the_chart_sustain_500_tasks_a_second(scratch: pathlib.Path) 
     defaults = printed()
     assert volume // 4 <= bytes_of(defaults["history_max"])
     broker = start(scratch, **({"memory_cap": f"{limit >> 21}MiB", "history_max": defaults["history_max"]} | settings))
-    load(broker, SECONDS, 10)
+    load(broker, SECONDS, 10, 50)
     stats, rows = broker.ask("stats"), rate_rows(broker)
     peak = int(re.findall(r"VmHWM:\s+(\d+) kB", pathlib.Path(f"/proc/{broker.process.pid}/status").read_text())[0]) << 10
     disk = sum(file.stat().st_size for file in broker.data.rglob("*"))
@@ -73,10 +73,26 @@ def the_defaults_of_the_chart_sustain_500_tasks_a_second(scratch: pathlib.Path) 
     equal((stats["memory_refused_total"], stats["memory_paused_total"], stats["history_dropped_total"]), (0, 0, 0), "signs of overload")
     assert 2 * peak < limit, "a checkpoint's process may copy every page"
     assert disk + bytes_of(defaults["cluster_keep"]) < volume
-    for figure, per_second, stay in (("tasks_keys", TASKS_PER_SECOND, 3600), ("tasks_retained", TASKS_PER_SECOND, 600),
-                                     ("tasks_groups", 50, 600)):
-        assert 0.9 < stats[figure] / (per_second * min(stay, SECONDS)) < 1.05, f"{figure} is {stats[figure]}"
+    for figure, per_second, stays in (("tasks_keys", TASKS_PER_SECOND, [3600]), ("tasks_retained", TASKS_PER_SECOND, [600]),
+                                      ("tasks_groups", 25, [600, 3600])):
+        assert 0.9 < stats[figure] / sum(per_second * min(stay, SECONDS) for stay in stays) < 1.05, f"{figure} is {stats[figure]}"
+    contains(rows["group rate"]["detail"], "(each stays 35m)")
     equal({rows[f"{name} rate"]["state"] for name in ("key", "group", "result", "producer")}, {"ok"}, "doctor")
+
+
+def a_callback_that_comes_too_late_is_refused(scratch: pathlib.Path) -> None:
+    broker = start(scratch, size="auto", memory_cap="1GiB")
+    broker.run("submit", "t.Part", "--group", "g")
+    broker.run("work", "t.Part", "--exec", "true", "--count", 1)
+    contains(rate_rows(broker)["group rate"]["detail"], "can sustain 64.7/s (each stays 1h)")
+    with (scratch / "clock").open("r+b") as clock:
+        clock.write((3700 * 10**9).to_bytes(8, "little"))
+    wait_until(lambda: broker.ask("stats")["tasks_groups"] == 0, "an idle broker forgets the group")
+    for ending in signal.SIGKILL, signal.SIGTERM, signal.SIGTERM:
+        refused = broker.run("submit", "t.Sum", "--after-group", "g", "--group-size", 1, status=None)
+        contains(refused.stderr, 'group "g" was forgotten')
+        broker.end(ending)
+        broker = start(scratch, size="auto", memory_cap="1GiB")
 
 
 def doctor_warns_an_hour_before_keys_are_refused(scratch: pathlib.Path) -> None:
@@ -106,6 +122,26 @@ def a_large_size_outlives_a_restart_on_a_small_one(scratch: pathlib.Path) -> Non
     contains(broker.text, "allows groups_max = 76800, but the store keeps 8000000")
 
 
+def a_new_cluster_shortens_the_time_of_groups_once_every_node_is_upgraded(scratch: pathlib.Path) -> None:
+    def stay_seconds(group: str) -> float:
+        cluster.run("submit", "t.Work", "--group", group)
+        return float(cluster.ask("stats", at="b")["rate_groups_stay_seconds"])
+
+    cluster = Mixed(scratch, release("0.3.0"))
+    for name in "ab":
+        cluster.old.remove(name)
+        cluster.start(name, size="auto")
+    cluster.start("c").whole()
+    cluster.lead("b")
+    equal(stay_seconds("mixed"), 86400, "the time of a group beside a node of 0.3.0")
+    cluster.end("c", signal.SIGTERM)
+    cluster.old.remove("c")
+    cluster.start("c", size="auto").whole()
+    cluster.lead("a")
+    cluster.lead("b")
+    equal(stay_seconds("upgraded"), 3600, "the time of a group after the upgrade")
+
+
 def a_failover_keeps_the_window_and_applies_the_logged_groups(scratch: pathlib.Path) -> None:
     cluster = Cluster(scratch, size="auto")
     for name, settings in ("a", {"groups_max": "2", "key_window": "2h"}), ("b", {"groups_max": "3"}), ("c", {"groups_max": "1"}):
@@ -133,8 +169,8 @@ def more_groups_wait_until_every_node_is_upgraded(scratch: pathlib.Path) -> None
     upgrade("a")
     cluster.lead("a")
     (scratch / "clock").write_bytes(bytes(8))  # no node reads it
-    refused = subprocess.run([BUILD / "tests/steady_load", cluster.url("a"), scratch / "clock", "140", "1"], capture_output=True, text=True,
-                             check=False)
+    refused = subprocess.run([BUILD / "tests/steady_load", cluster.url("a"), scratch / "clock", "140", "1", "100"], capture_output=True,
+                             text=True, check=False)
     contains(refused.stderr, f"after {2 * 65536} tasks: ")
     cluster.lead("b")
     equal(cluster.ask("stats", at="b")["tasks_groups"], 65536, "groups on a node of 0.3.0")
@@ -149,4 +185,5 @@ def more_groups_wait_until_every_node_is_upgraded(scratch: pathlib.Path) -> None
 if __name__ == "__main__":
     main([the_defaults_of_the_chart_sustain_500_tasks_a_second, doctor_warns_an_hour_before_keys_are_refused,
           a_large_size_outlives_a_restart_on_a_small_one, a_failover_keeps_the_window_and_applies_the_logged_groups,
-          more_groups_wait_until_every_node_is_upgraded])
+          more_groups_wait_until_every_node_is_upgraded, a_callback_that_comes_too_late_is_refused,
+          a_new_cluster_shortens_the_time_of_groups_once_every_node_is_upgraded])

@@ -552,6 +552,7 @@ static void run_seed(uint64_t seed)
 	config.recent_max = 256;
 	config.limbo_ms = 1000;
 	config.queues_max = 5;
+	config.automatic.groups_max = seed % 2 == 1; /* groups without a callback stay for an hour */
 	history_open(&r->h, seed, &config);
 	r->schema = schema_file("job_base.bfbs");
 	for (uint32_t i = 0; i < PRODUCERS; i++)

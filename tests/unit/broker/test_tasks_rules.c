@@ -1,5 +1,6 @@
 /* tests/unit/broker/test_tasks_rules.c: apply judges by the settings in the log: a start with others loses nothing. */
 #define order lane_order /* the task machine and the test world each have a struct order */
+#include "broker/tasks/dedup/keys.h"
 #include "broker/tasks/limits/rules.h"
 #undef order
 #include "broker/tasks/limits/limits.h"
@@ -249,6 +250,131 @@ static void test_more_groups_need_a_new_format_only_when_they_are_used(void **st
 	world_free(w);
 }
 
+enum { HOUR_MS = 3600000, DAY_MS = 24 * HOUR_MS };
+
+static struct submit_answer propose_head(struct world *w, struct task_head head)
+{
+	return world_propose(w, &(struct order){ .queue = "q", .seq = w->count, .resolved_below = w->count, .count = 1, .head = head });
+}
+
+/* Adds a member to the group, and ends it. */
+static void end_member(struct world *w, const char *group)
+{
+	assert_true(propose_head(w, (struct task_head){ .group = span_str(group) }).records > 0);
+	world_flush(w);
+	assert_int_equal(world_purge(w, "q", false), 1);
+}
+
+static void pass_time(struct world *w, uint64_t ms)
+{
+	w->now_ms += ms;
+	assert_true(blobs_propose_time(LOG(w)));
+	world_flush(w);
+	world_restart(w);
+}
+
+static void expect_group_stays(struct world *w, uint64_t ms)
+{
+	struct group_info info;
+	char name[32];
+	(void)snprintf(name, sizeof name, "g%u", w->count);
+	end_member(w, name);
+	pass_time(w, ms - 1);
+	assert_true(tasks_group(w->t, span_str(name), &info));
+	world_checkpoint(w);
+	pass_time(w, 1);
+	assert_false(tasks_group(w->t, span_str(name), &info));
+}
+
+static struct tasks_config automatic_config(void)
+{
+	struct tasks_config config = world_config(NULL);
+	config.automatic.key_window_ms = HOUR_MS;
+	return config;
+}
+
+static void test_only_a_new_store_keeps_a_group_for_its_key_window(void **state)
+{
+	(void)state;
+	struct tasks_config config = automatic_config();
+	struct world *w = world_new();
+	restart_with(w, &config);
+	expect_group_stays(w, DAY_MS);
+	world_free(w);
+
+	w = world_new_with(&config);
+	expect_group_stays(w, HOUR_MS);
+	config.automatic.key_window_ms = 0;
+	static const uint64_t windows_ms[][2] = { { 7200000, 7200000 }, { 172800000, DAY_MS }, { 1000, HOUR_MS } };
+	for (size_t i = 0; i < COUNT_OF(windows_ms); i++) {
+		config.key_window_ms = windows_ms[i][0];
+		restart_with(w, &config);
+		expect_group_stays(w, windows_ms[i][1]);
+	}
+	world_free(w);
+}
+
+static void test_groups_keep_their_day_while_a_node_is_older(void **state)
+{
+	(void)state;
+	struct group_info info;
+	struct tasks_config config = automatic_config();
+	config.hooks.may_write = before_format_4;
+	struct world *w = world_new_with(&config);
+	assert_int_equal(w->records[0].body[0], REC_VERSION);
+	expect_group_stays(w, DAY_MS);
+	end_member(w, "before");
+	config.hooks.may_write = NULL;
+	restart_with(w, &config);
+	expect_group_stays(w, HOUR_MS);
+	assert_true(tasks_group(w->t, span_str("before"), &info));
+	world_free(w);
+}
+
+static bool is_too_late(struct world *w, const char *group, uint64_t size)
+{
+	const struct submit_answer answer = propose_head(w, (struct task_head){ .after_group = span_str(group), .group_size = size });
+	world_flush(w);
+	assert_true(answer.records > 0 ? w->runs[0].code == ERR_OK : answer.runs[0].code == ERR_NOT_FOUND && strstr(answer.text, "forgotten"));
+	return answer.records == 0;
+}
+
+static void test_a_callback_that_would_miss_forgotten_members_is_refused(void **state)
+{
+	(void)state;
+	const struct tasks_config config = automatic_config();
+	struct world *w = world_new_with(&config);
+	end_member(w, "g");
+	end_member(w, "h");
+	w->now_ms += HOUR_MS; /* when this is proposed, the group is still there */
+	assert_true(propose_head(w, (struct task_head){ .after_group = span_str("g"), .group_size = 1 }).records > 0);
+	world_flush(w);
+	assert_int_equal(w->runs[0].code, ERR_NOT_FOUND);
+	world_checkpoint(w);
+	pass_time(w, DAY_MS - HOUR_MS - 1);
+	assert_true(is_too_late(w, "g", 0) && is_too_late(w, "g", 1));
+	assert_int_equal(key_table_count(w->t->keys->table), 0);
+	end_member(w, "g");
+	assert_true(is_too_late(w, "g", 0) && is_too_late(w, "g", 2));
+	assert_false(is_too_late(w, "g", 1));
+	pass_time(w, 1);
+	assert_false(is_too_late(w, "h", 1));
+	world_free(w);
+}
+
+static void test_the_names_of_forgotten_groups_are_bounded(void **state)
+{
+	(void)state;
+	struct tasks_config config = automatic_config();
+	config.keys_max = 8;
+	struct world *w = world_new_with(&config);
+	for (size_t i = 0; i < 3; i++)
+		end_member(w, (const char *[]){ "a", "b", "c" }[i]);
+	pass_time(w, HOUR_MS);
+	assert_true(is_too_late(w, "b", 1) && is_too_late(w, "c", 1) && !is_too_late(w, "a", 1));
+	world_free(w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -262,6 +388,10 @@ int main(void)
 		cmocka_unit_test(test_bridges_and_chords_keep_their_day_unless_a_window_was_chosen),
 		cmocka_unit_test(test_apply_judges_groups_by_the_log),
 		cmocka_unit_test(test_more_groups_need_a_new_format_only_when_they_are_used),
+		cmocka_unit_test(test_only_a_new_store_keeps_a_group_for_its_key_window),
+		cmocka_unit_test(test_groups_keep_their_day_while_a_node_is_older),
+		cmocka_unit_test(test_a_callback_that_would_miss_forgotten_members_is_refused),
+		cmocka_unit_test(test_the_names_of_forgotten_groups_are_bounded),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
