@@ -21,6 +21,7 @@
 #include "dedup/keys.h"
 #include "limits/limits.h"
 #include "wire/base/units.h"
+#include "wire/msg/lasting_keys.h"
 
 struct rec_settings {
 	uint8_t version, group_idle, pad[6];
@@ -87,15 +88,17 @@ struct rules rules_wanted(const struct tasks *t)
 	return r;
 }
 
-/* A bridge finds a forwarded task again by its key, and Celery sends a chord's callback under one. The released versions of both cannot
- * ask for a window, so the broker recognizes their keys. */
-static bool key_must_last(const struct task_head *head)
+static bool head_must_last(const struct task_head *head)
 {
-	const struct span prefix = span_str("bridge/");
-	bool found = span_eq(span_of(head->key.data, MIN_OF(head->key.len, prefix.len)), prefix);
+	bool found = key_must_last(head->key, span_of(NULL, 0));
 	for (uint32_t i = 0; i < head->header_count && !found; i++)
-		found = span_eq(head->headers[i].name, span_str("celery-id"));
+		found = key_must_last(head->key, head->headers[i].name);
 	return found;
+}
+
+static uint64_t queue_window_ms(const struct tasks *t, uint32_t queue)
+{
+	return queue ? (uint64_t)MAX_OF(t->queues[queue - 1]->settings.dedup_window_ms, 0) : 0;
 }
 
 uint64_t rules_own_key_window_ms(const struct tasks *t, const struct task_head *head, uint32_t queue)
@@ -103,8 +106,17 @@ uint64_t rules_own_key_window_ms(const struct tasks *t, const struct task_head *
 	enum { LASTING_MS = 24 * 3600 * 1000 };
 	if (head->key_window_ms > 0)
 		return head->key_window_ms;
-	const bool is_automatic = t->config.automatic.key_window_ms > 0 && t->queues[queue - 1]->settings.dedup_window_ms <= 0;
-	return is_automatic && t->rules.key_window_ms < LASTING_MS && key_must_last(head) && tasks_may_write(t, 4) ? LASTING_MS : 0;
+	const bool is_automatic = t->config.automatic.key_window_ms > 0 && queue_window_ms(t, queue) == 0;
+	return is_automatic && t->rules.key_window_ms < LASTING_MS && head_must_last(head) && tasks_may_write(t, 4) ? LASTING_MS : 0;
+}
+
+uint64_t tasks_key_window_ms(const struct tasks *t, const struct task_head *head)
+{
+	char room[LIMIT_NAME_BYTES + 2];
+	struct span name;
+	const uint32_t queue = tasks_submit_queue(t, head, &name, room);
+	const uint64_t own_ms = rules_own_key_window_ms(t, head, queue), queue_ms = queue_window_ms(t, queue);
+	return own_ms ? own_ms : queue_ms ? queue_ms : t->rules.key_window_ms;
 }
 
 static size_t rec_size(uint8_t version)

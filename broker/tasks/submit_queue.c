@@ -20,15 +20,6 @@ uint32_t tasks_submit_queue(const struct tasks *t, const struct task_head *head,
 	return id ? id : tasks_queue_find(t, *name);
 }
 
-uint64_t tasks_key_window_ms(const struct tasks *t, const struct task_head *head)
-{
-	char room[LIMIT_NAME_BYTES + 2];
-	struct span name;
-	const uint32_t queue = tasks_submit_queue(t, head, &name, room);
-	const int64_t own = queue ? t->queues[queue - 1]->settings.dedup_window_ms : 0;
-	return own > 0 ? (uint64_t)own : t->rules.key_window_ms;
-}
-
 /* The queue named by the head, made if policy allows. 0 = refused. */
 uint32_t submit_queue(struct tasks *t, struct log *log, const struct task_head *head, const struct submit_check *check,
 		      enum err *code, char text[256])

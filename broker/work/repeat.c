@@ -7,7 +7,7 @@
 enum err repeat_key_window(struct conn *c, const struct msg_request *m, uint32_t correlation)
 {
 	char text[256];
-	struct task_head head = { .type = m->name, .queue = m->target };
+	struct task_head head = { .type = m->name, .queue = m->target, .key = m->key, .headers = { { .name = m->header } }, .header_count = 1 };
 	(void)submit_resolve(c->session, &head);
 	if (permit_submit(c->session, &head, text))
 		admin_reply(c, correlation, ERR_OK, "", tasks_key_window_ms(c->s->tasks, &head));

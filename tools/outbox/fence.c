@@ -28,22 +28,27 @@ static int find_windows(struct relay *r)
 	struct row_head h = { 0 };
 	struct hlk_error error;
 	char type[LIMIT_NAME_BYTES + 1] = "", queue[LIMIT_NAME_BYTES + 1] = "";
-	int64_t window_ms = 0;
+	int64_t windows_ms[2] = { 0, 0 }; /* for that type and queue: of other keys, and of lasting ones. 0: not asked yet */
 	int code = HLK_OK;
 	for (struct row *row = r->batch->rows; row < r->batch->rows + r->batch->count && code == HLK_OK; row++) {
 		if (!strstr(row->options, "\"key\"") || !row_head_set(&h, row, 0, &error) || !h.own_key)
 			continue;
-		const struct msg_request request = { .verb = VERB_KEY_WINDOW, .name = span_str(row->type), .target = span_str(h.queue) };
+		const struct msg_request request = { .verb = VERB_KEY_WINDOW, .name = span_str(row->type), .target = span_str(h.queue),
+						     .key = span_str(h.own_key), .header = span_str(h.lasting) };
+		int64_t *window_ms = &windows_ms[h.lasting != NULL];
 		if (!h.own_window_ms && !(span_eq(request.name, span_str(type)) && span_eq(request.target, span_str(queue)))) {
 			(void)snprintf(type, sizeof type, "%s", row->type);
 			(void)snprintf(queue, sizeof queue, "%s", h.queue ? h.queue : "");
-			code = admin_ask(r->client, &request, true, "key window", take_count, &window_ms);
+			windows_ms[0] = windows_ms[1] = 0;
+		}
+		if (!h.own_window_ms && *window_ms == 0) {
+			code = admin_ask(r->client, &request, true, "key window", take_count, window_ms);
 			if (code == HLK_PERMISSION) { /* the submission will be refused in the same way */
-				window_ms = r->lease.window_ms;
+				*window_ms = r->lease.window_ms;
 				code = HLK_OK;
 			}
 		}
-		row->window_ms = MIN_OF(h.own_window_ms ? (int64_t)h.own_window_ms : window_ms, INT64_MAX / 2);
+		row->window_ms = MIN_OF(h.own_window_ms ? (int64_t)h.own_window_ms : *window_ms, INT64_MAX / 2);
 	}
 	row_head_clear(&h);
 	return code;

@@ -3,6 +3,7 @@
 
 #include "clock.h"
 #include "wire/base/limits.h"
+#include "wire/msg/lasting_keys.h"
 #include "wire/msg/submit_keys.h"
 
 static const char *text_of(const json_t *options, const char *name)
@@ -84,6 +85,10 @@ bool row_head_set(struct row_head *h, const struct row *row, int64_t window_ms, 
 	for (void *at = json_object_iter(given); at; at = json_object_iter_next(given, at))
 		headers[o.header_count++] = (struct hlk_header){ json_object_iter_key(at), cli_text(given, json_object_iter_key(at)) };
 	h->own_key = text_of(h->options, "key");
+	for (uint32_t i = 0; i <= o.header_count && !h->lasting; i++) {
+		const char *name = i > 0 ? headers[i - 1].name : "";
+		h->lasting = key_must_last(span_str(h->own_key), span_str(name)) ? name : NULL;
+	}
 	h->own_window_ms = o.key_window_ms;
 	h->queue = o.queue;
 	h->window_ms = window_ms;

@@ -9,6 +9,7 @@ struct row_head {
 	const struct row *row;
 	json_t *options;
 	const char *own_key;    /* the application's idempotency key, or NULL */
+	const char *lasting;    /* NULL, or key_must_last holds for that key with a header of this name, which may be empty */
 	const char *queue;      /* NULL: that of its type */
 	uint64_t own_window_ms; /* of that key; 0: the queue's */
 	int64_t window_ms;      /* of the head */

@@ -19,7 +19,8 @@ static inline uint64_t group_idle_ms(const struct rules *rules)
 struct rules rules_wanted(const struct tasks *t);
 /* How many groups the leader admits. Apply judges by t->rules.groups_max. */
 uint32_t groups_limit(const struct tasks *t);
-/* The window that the record of this keyed task names, or 0 if its queue's or the broker's applies. Only for proposals. */
+/* The window that the record of this keyed task names, or 0 if its queue's or the broker's applies. Only for proposals.
+ * `queue` is 0 if it does not exist yet. */
 uint64_t rules_own_key_window_ms(const struct tasks *t, const struct task_head *head, uint32_t queue);
 
 /* A duration for t->totals. It is cut at over a year, which keeps the sums from wrapping. */

@@ -285,10 +285,20 @@ def an_own_key_is_trusted_only_for_its_own_window(scratch: pathlib.Path) -> None
     equal([box.status(row)[0] for row in rows], ["held", "sent", "held", "sent"], "the states")
 
 
+def the_keys_of_bridges_and_chords_keep_their_day(scratch: pathlib.Path) -> None:
+    box = Outbox(scratch, size="auto")
+    rows = [box.submit("t.A", key="a"), box.submit("t.A", key="bridge/b"), box.submit("t.A", key="c"),
+            box.submit("t.A", key="d", headers={"a": "1", "celery-id": "7"}), box.submit("t.A", key="e", headers={"a": "1"})]
+    box.relay()
+    hours = [box.broker.ask("task", "show", box.task_of(row))["key_window_ms"] / 3600_000 for row in rows]
+    equal(hours, [1, 24, 1, 24, 1], "the windows")
+
+
 if __name__ == "__main__":
     main([a_repeat_that_arrives_after_the_key_window_is_refused, a_first_attempt_cannot_arrive_after_a_full_queue_has_refused_the_repeat,
           the_clock_of_the_database_does_not_decide_the_age_of_a_key, a_longer_window_does_not_revive_an_expired_key,
           a_window_that_was_shorter_meanwhile_does_not_drop_a_key, a_frozen_relay_sends_nothing_when_it_wakes_after_the_window,
           a_long_outage_holds_only_the_rows_that_may_have_been_sent, rows_behind_one_that_a_full_queue_refuses_are_not_held,
           a_full_queue_clears_no_doubt_that_its_refusal_is_not_about,
-          an_own_key_is_not_trusted_beyond_the_window_of_the_broker_or_of_a_bound_queue, an_own_key_is_trusted_only_for_its_own_window])
+          an_own_key_is_not_trusted_beyond_the_window_of_the_broker_or_of_a_bound_queue, an_own_key_is_trusted_only_for_its_own_window,
+          the_keys_of_bridges_and_chords_keep_their_day])
