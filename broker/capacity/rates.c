@@ -3,10 +3,12 @@
  * The sums of each limit are sampled once a minute. A rate is the difference between now and the sample of five minutes ago.
  *
  * 1. An idle broker takes no turns. The first turn after a pause fills in the minutes that it has missed, in which nothing was added.
- * 2. A rate is averaged over at least a minute. So until rate_measured_seconds is 60, it is a lower bound. */
+ * 2. A rate is averaged over at least a minute. So until rate_measured_seconds is 60, it is a lower bound.
+ * 3. The measurement begins again when a move has dropped its data, because the load of the dropped namespaces has left too. */
 #include "rates.h"
 
 #include "broker/history/history.h"
+#include "broker/ownership/cells.h"
 #include "broker/tasks/limits/limits.h"
 #include "wire/base/units.h"
 
@@ -16,6 +18,7 @@ enum { ROW_BYTES = 250, ROWS_MEASURED = 1000 }; /* a usual task in the history, 
 struct rates {
 	uint64_t began_ms, tend_ms;
 	uint64_t minutes; /* since began_ms, that have their sample */
+	uint32_t dropped; /* moves, at began_ms */
 	struct rate_source samples[SAMPLES][RATES];
 };
 
@@ -38,8 +41,19 @@ static void read_sources(const struct shard *s, struct rate_source out[RATES])
 	out[RATE_history] = history_source(s);
 }
 
+static uint32_t dropped_moves(const struct cells *cells)
+{
+	uint32_t count = 0;
+	for (uint32_t i = 0; i < cells->count; i++)
+		count += cells->moves[i].cleanup == CLEANUP_DROPPED;
+	return count;
+}
+
 static void sample(const struct shard *s, struct rates *r)
 {
+	const uint32_t dropped = dropped_moves(s->state.cells);
+	if (dropped != r->dropped)
+		*r = (struct rates){ .began_ms = s->clock.now_ms, .tend_ms = r->tend_ms, .dropped = dropped };
 	const uint64_t minutes = (s->clock.now_ms - r->began_ms) / MINUTE_MS + 1;
 	for (r->minutes = MAX_OF(r->minutes, minutes - MIN_OF(minutes, (uint64_t)SAMPLES)); r->minutes < minutes; r->minutes++)
 		read_sources(s, r->samples[r->minutes % SAMPLES]);

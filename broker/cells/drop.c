@@ -3,9 +3,11 @@
 #include "cell.h"
 
 #include "broker/history/row.h"
+#include "broker/session/permit.h"
 #include "broker/state/blob_index.h"
 #include "broker/state/vnet.h"
 #include "broker/tasks/edit/edit.h"
+#include "broker/tasks/edit/forget.h"
 #include "broker/tasks/edit/freeze.h"
 #include "broker/tasks/topics.h"
 
@@ -62,7 +64,6 @@ static bool drop_schedules(struct piece *p)
 	return true;
 }
 
-/* A cancelled group is forgotten when its time is over. */
 static bool drop_groups(struct piece *p)
 {
 	struct group_info page[PAGE];
@@ -70,8 +71,8 @@ static bool drop_groups(struct piece *p)
 		const uint32_t count = tasks_groups(p->s->tasks, p->drop->at, PAGE, page, &p->drop->at);
 		for (uint32_t i = 0; i < count; i++) {
 			uint32_t records = 0;
-			const enum err e = drops_name(p, page[i].name)
-						   ? tasks_propose_group_cancel(p->s->tasks, p->s->log, page[i].name, &records, p->text) : ERR_OK;
+			const enum err e = drops_name(p, page[i].name) ? tasks_propose_forget_group(p->s->tasks, p->s->log, page[i].name, &records)
+								       : ERR_OK;
 			if (e != ERR_OK || records > 0)
 				proposed(p, e, &records);
 		}
@@ -164,6 +165,44 @@ static bool is_first_queue_of_vnet(struct piece *p, uint32_t queue)
 	return true;
 }
 
+static void drop_keys_of(struct piece *p, uint64_t scope)
+{
+	uint32_t records = 0;
+	const enum err e = tasks_propose_forget_keys(p->s->tasks, p->s->log, scope, &records);
+	if (e != ERR_OK || records > 0)
+		proposed(p, e, &records);
+}
+
+/* A key has only a hash of its principal and namespace, so this tries every principal. The keys of a removed one are left to expire. */
+static void drop_keys_in(struct piece *p, struct span vnet)
+{
+	const uint32_t principals = access_counts(p->s->state.access).principals;
+	char name[VNET_BYTES + 1];
+	(void)snprintf(name, sizeof name, "%.*s", (int)vnet.len, vnet.data);
+	drop_keys_of(p, strcmp(name, "default") == 0 ? 0 : permit_scope(WHO_OPEN, span_of(NULL, 0), name));
+	drop_keys_of(p, permit_scope(WHO_LOCAL, span_str("local"), name));
+	for (uint32_t i = 0; i < principals && p->records < RECORDS_MAX; i++, p->looks++) {
+		struct access_info principal;
+		access_principal(p->s->state.access, i, &principal);
+		drop_keys_of(p, permit_scope(WHO_PRINCIPAL, principal.name, name));
+	}
+}
+
+/* A copy knows the other namespaces from their queues. */
+static bool drop_keys(struct piece *p)
+{
+	if (p->move->state == VNET_MOVED) {
+		drop_keys_in(p, span_str(p->move->vnet));
+		return true;
+	}
+	while (p->drop->at < tasks_queue_count(p->s->tasks) && goes_on(p)) {
+		const struct span name = tasks_queue_name(p->s->tasks, (uint32_t)++p->drop->at);
+		if (drops_name(p, name) && is_first_queue_of_vnet(p, (uint32_t)p->drop->at))
+			drop_keys_in(p, vnet_of(name));
+	}
+	return p->drop->at >= tasks_queue_count(p->s->tasks);
+}
+
 static bool erase_rows(struct piece *p, struct span vnet)
 {
 	const struct row_filter all = { .low = 0, .high = tasks_newest(p->s->tasks), .vnet = vnet };
@@ -197,7 +236,8 @@ enum drop_result drop_next(struct shard *s, struct drop *drop, const struct vnet
 {
 	static bool (*const steps[DROP_STEPS])(struct piece *p) = {
 		[DROP_SCHEDULES] = drop_schedules, [DROP_GROUPS] = drop_groups, [DROP_WAITING] = drop_waiting, [DROP_OBJECTS] = drop_objects,
-		[DROP_VALUES] = drop_values, [DROP_QUEUES] = drop_queues, [DROP_BLOBS] = drop_blobs, [DROP_HISTORY] = drop_history,
+		[DROP_VALUES] = drop_values, [DROP_KEYS] = drop_keys, [DROP_QUEUES] = drop_queues, [DROP_BLOBS] = drop_blobs,
+		[DROP_HISTORY] = drop_history,
 	};
 	struct piece p = { .s = s, .drop = drop, .move = move };
 	if (drop->step == DROP_STEPS && !drop->found)

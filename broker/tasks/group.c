@@ -15,6 +15,7 @@
  *     under that name would miss members, so it is refused. */
 #include "after.h"
 #include "dedup/keys.h"
+#include "edit/forget.h"
 #include "limits/rules.h"
 #include "wire/base/heap.h"
 
@@ -452,27 +453,40 @@ enum counted group_recalled(const struct tasks *t, uint64_t task, enum counted w
 
 /* ---- cancelling a whole group ---- */
 
+enum { REC_GROUP_FORGET = 2 }; /* the version of a cancellation after which the group is not kept */
+
+static enum err propose_cancel(struct log *log, uint8_t version, struct span name, uint32_t *records)
+{
+	const struct rec_group rec = { .version = version, .op = GROUP_OP_CANCEL, .name_size = (uint16_t)name.len };
+	uint64_t addr;
+	uint8_t *body = log_append(log, REC_GROUP, sizeof rec + name.len, &addr);
+	if (!body)
+		return ERR_RESOURCE_EXHAUSTED;
+	memcpy(body, &rec, sizeof rec);
+	memcpy(body + sizeof rec, name.data, name.len);
+	*records = 1;
+	return ERR_OK;
+}
+
 enum err tasks_propose_group_cancel(struct tasks *t, struct log *log, struct span name, uint32_t *records, char text[256])
 {
 	const struct group *g = name.len ? group_find(t, name) : NULL;
-	struct rec_group rec = { .version = REC_VERSION, .op = GROUP_OP_CANCEL, .name_size = (uint16_t)name.len };
-	uint64_t addr;
 	*records = 0;
 	if (!g) {
 		(void)snprintf(text, 256, "group \"%.*s\" not found", SHOWN(name));
 		return ERR_NOT_FOUND;
 	}
-	if (g->cancelled_whole)
-		return ERR_OK;
-	uint8_t *body = log_append(log, REC_GROUP, sizeof rec + name.len, &addr);
-	if (!body) {
+	const enum err e = g->cancelled_whole ? ERR_OK : propose_cancel(log, REC_VERSION, name, records);
+	if (e != ERR_OK)
 		(void)snprintf(text, 256, "the current log batch is full; try again");
-		return ERR_RESOURCE_EXHAUSTED;
-	}
-	memcpy(body, &rec, sizeof rec);
-	memcpy(body + sizeof rec, name.data, name.len);
-	*records = 1;
-	return ERR_OK;
+	return e;
+}
+
+enum err tasks_propose_forget_group(struct tasks *t, struct log *log, struct span name, uint32_t *records)
+{
+	const struct group *g = group_find(t, name);
+	*records = 0;
+	return !g || (g->cancelled_whole && g->keep_ms == 0) ? ERR_OK : propose_cancel(log, REC_GROUP_FORGET, name, records);
 }
 
 static void walk_start(struct tasks *t, struct group *g)
@@ -486,18 +500,22 @@ void apply_group(struct tasks *t, const struct log_record *record, struct applie
 	struct reader r = { .rest = record->body };
 	struct rec_group rec;
 	read_into(&r, &rec, sizeof rec);
-	ENSURE(!r.failed && rec.version == REC_VERSION && rec.op == GROUP_OP_CANCEL && rec.name_size == r.rest.len);
+	ENSURE(!r.failed && rec.version <= REC_GROUP_FORGET && rec.op == GROUP_OP_CANCEL && rec.name_size == r.rest.len);
 	struct group *g = group_find(t, r.rest);
 	out->origin = APPLIED_ADMIN;
-	if (!g || g->cancelled_whole)
-		return;
-	g->cancelled_whole = true;
-	out->affected = g->open;
-	g->keep_ms = g->callback ? g->keep_ms : RETENTION_DEFAULT_MS;
-	if (!g->ended)
-		group_end(t, g);
-	if (t->begun)
-		walk_start(t, g);
+	if (g && !g->cancelled_whole) {
+		g->cancelled_whole = true;
+		out->affected = g->open;
+		g->keep_ms = g->callback ? g->keep_ms : RETENTION_DEFAULT_MS;
+		if (!g->ended)
+			group_end(t, g);
+		if (t->begun)
+			walk_start(t, g);
+	}
+	if (g && rec.version == REC_GROUP_FORGET) {
+		g->keep_ms = 0;
+		group_touch(t, g);
+	}
 }
 
 void groups_begin(struct tasks *t)

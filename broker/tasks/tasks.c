@@ -146,7 +146,7 @@ void tasks_apply(struct tasks *t, const struct log_entry *entry, const struct lo
 	case REC_STEP: apply_step(t, record, live, out); return;
 	case REC_SECRET: apply_secret(t, record); return;
 	case REC_SETTINGS: apply_rules(t, record); return;
-	case REC_KEYS: apply_keys(t); return;
+	case REC_KEYS: apply_keys(t, record, out); return;
 	case REC_FLOW_EXCEPTION: apply_flow_exception(t, record, out); return;
 	case REC_FLOW_LEVELS: apply_flow_levels(t, record, live); return;
 	case REC_GROUP: apply_group(t, record, out); return;

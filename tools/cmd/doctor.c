@@ -578,7 +578,7 @@ static void look_rates(struct doctor *d)
 {
 	static const struct rate_check checks[] = {
 		{ "key rate", "keys", "for the tenant that has the most, new idempotency keys can be refused",
-		  "raise keys_max or the memory, or shorten the key window (keys of a namespace that has moved away count until they expire)" },
+		  "raise keys_max or the memory, or shorten the key window" },
 		{ "group rate", "groups", "new groups can be refused",
 		  "raise groups_max or the memory, and give groups a callback (without one they stay longer)" },
 		{ "result rate", "results", "results are dropped before their retention ends",

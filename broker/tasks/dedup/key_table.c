@@ -30,13 +30,14 @@ struct ring {
 
 /* Gives out small numbers from 1 on, and keeps a value for each. A free slot holds the next free number. */
 struct slots {
-	struct slot { uint64_t value, count; } *at;
+	struct slot { uint64_t value, count; bool forgotten; } *at;
 	uint32_t used, cap, free;
 };
 
 struct key_table {
 	struct tasks *t;
 	uint64_t seed, count, chained; /* chained: rows in chains, which includes those that have left their ring */
+	uint64_t forgotten;            /* rows of forgotten owners that are in a ring, and in `count` */
 	struct ring rings[KEY_RINGS];
 	struct block *spent;           /* blocks for key_table_sweep */
 	struct chain snapshots;
@@ -59,34 +60,50 @@ static uint32_t slot_take(struct tasks *t, struct slots *s, uint64_t value)
 		s->at = mem_resize(t, s->at, s->cap * sizeof *s->at, cap * sizeof *s->at);
 		s->cap = cap;
 	}
-	s->at[number] = (struct slot){ value, 0 };
+	s->at[number] = (struct slot){ .value = value };
 	return number;
 }
 
 static void slot_give(struct slots *s, uint32_t number)
 {
-	s->at[number] = (struct slot){ s->free, 0 };
+	s->at[number] = (struct slot){ .value = s->free };
 	s->free = number;
 }
 
-static uint32_t owner_take(struct key_table *k, uint64_t whose)
+/* A map has no key 0. The owners that a broker uses are odd. */
+static uint64_t owner_key(uint64_t whose)
 {
-	if (whose == 0)
+	return whose ? whose : UINT64_MAX - 1;
+}
+
+static uint32_t owner_take(struct key_table *k, const struct key_entry *e)
+{
+	if (e->ring == KEY_RING_GROUPS)
 		return 0;
-	const struct map64_slot *known = map64_find(&k->owner_numbers, whose);
-	uint32_t number = known ? (uint32_t)known->value : slot_take(k->t, &k->owners, whose);
+	const struct map64_slot *known = map64_find(&k->owner_numbers, owner_key(e->whose));
+	uint32_t number = known ? (uint32_t)known->value : slot_take(k->t, &k->owners, e->whose);
 	if (!known)
-		map64_add(&k->owner_numbers, whose, number, &k->t->memory);
+		map64_add(&k->owner_numbers, owner_key(e->whose), number, &k->t->memory);
 	k->owners.at[number].count++;
 	return number;
 }
 
 static void owner_give(struct key_table *k, uint32_t number)
 {
-	if (number == 0 || --k->owners.at[number].count > 0)
+	if (number == 0)
 		return;
-	map64_remove(&k->owner_numbers, map64_find(&k->owner_numbers, k->owners.at[number].value));
+	struct slot *owner = &k->owners.at[number];
+	k->forgotten -= owner->forgotten;
+	if (--owner->count > 0)
+		return;
+	if (!owner->forgotten)
+		map64_remove(&k->owner_numbers, map64_find(&k->owner_numbers, owner_key(owner->value)));
 	slot_give(&k->owners, number);
+}
+
+bool key_table_has_owner(const struct key_table *k, uint64_t whose)
+{
+	return map64_find(&k->owner_numbers, owner_key(whose)) != NULL;
 }
 
 uint64_t key_table_owned(const struct key_table *k, uint64_t whose)
@@ -99,7 +116,8 @@ uint64_t key_table_most_owned(const struct key_table *k)
 {
 	uint64_t most = 0;
 	for (uint32_t number = 1; number <= k->owners.used; number++)
-		most = MAX_OF(most, k->owners.at[number].count);
+		if (k->owners.at[number].value != 0 && !k->owners.at[number].forgotten)
+			most = MAX_OF(most, k->owners.at[number].count);
 	return most;
 }
 
@@ -167,6 +185,12 @@ static struct key_entry entry_of(const struct slot *owners, const struct block *
 		.whose = owner ? owners[owner].value : 0, .ring = b->ring,
 		.payload = (uint64_t)rotate((uint32_t)cell(b, COLUMN_SIZE, row), 32 - 3) << 32 | b->rows[row].crc,
 	};
+}
+
+static bool is_forgotten(const struct slot *owners, const struct block *b, uint32_t row)
+{
+	const uint64_t owner = cell(b, COLUMN_OWNER, row);
+	return owner != 0 && owners[owner].forgotten;
 }
 
 /* ---- the hash table ---- */
@@ -252,7 +276,7 @@ struct key_entry key_table_find(const struct key_table *k, struct key_name name)
 	for (uint32_t ref = k->buckets ? *bucket_of(k, name) : 0; ref != 0; ref = row_of(k, ref)->next) {
 		const struct block *b = block_of(k, ref);
 		const struct key_name *other = &b->rows[ref % ROWS].name;
-		if (other->at[0] != name.at[0] || other->at[1] != name.at[1] || ref % ROWS < b->first)
+		if (other->at[0] != name.at[0] || other->at[1] != name.at[1] || ref % ROWS < b->first || is_forgotten(k->owners.at, b, ref % ROWS))
 			continue;
 		const struct key_entry e = entry_of(k->owners.at, b, ref % ROWS);
 		if (e.task != found.task ? e.task > found.task : e.ring != found.ring ? e.ring > found.ring : e.time_ms > found.time_ms)
@@ -287,7 +311,7 @@ void key_table_add(struct key_table *k, const struct key_entry *e)
 {
 	struct ring *r = &k->rings[e->ring];
 	struct block *b = r->last && r->last->count < ROWS ? r->last : block_add(k, e->ring);
-	const uint64_t cells[COLUMNS] = { e->task, e->time_ms, rotate((uint32_t)(e->payload >> 32), 3), owner_take(k, e->whose) };
+	const uint64_t cells[COLUMNS] = { e->task, e->time_ms, rotate((uint32_t)(e->payload >> 32), 3), owner_take(k, e) };
 	uint32_t row = b->count++;
 	for (size_t c = 0; c < COLUMNS; c++)
 		b->words[c * ROWS + row] = cells[c];
@@ -302,7 +326,7 @@ void key_table_add(struct key_table *k, const struct key_entry *e)
 
 uint64_t key_table_count(const struct key_table *k)
 {
-	return k->count - k->rings[KEY_RING_GROUPS].count;
+	return k->count - k->forgotten - k->rings[KEY_RING_GROUPS].count;
 }
 
 uint64_t key_table_ring_count(const struct key_table *k, uint32_t ring)
@@ -316,23 +340,49 @@ uint64_t key_table_front(const struct key_table *k, uint32_t ring)
 	return b ? cell(b, COLUMN_TIME, b->first) : UINT64_MAX;
 }
 
+static void drop_oldest(struct key_table *k, struct ring *r)
+{
+	struct block *b = r->first;
+	owner_give(k, (uint32_t)cell(b, COLUMN_OWNER, b->first));
+	r->count--;
+	k->count--;
+	if (++b->first < b->count)
+		return;
+	r->first = b->next;
+	if (!r->first)
+		r->last = NULL;
+	b->next_spent = k->spent;
+	k->spent = b;
+}
+
+/* Invariant 5. */
+static void drop_forgotten(struct key_table *k, struct ring *r)
+{
+	while (k->forgotten > 0 && r->first && is_forgotten(k->owners.at, r->first, r->first->first))
+		drop_oldest(k, r);
+}
+
 uint64_t key_table_drop(struct key_table *k, uint32_t ring, uint64_t until_ms, uint64_t most)
 {
 	struct ring *r = &k->rings[ring];
 	uint64_t dropped = 0;
-	for (struct block *b; dropped < most && (b = r->first) != NULL && cell(b, COLUMN_TIME, b->first) <= until_ms; dropped++) {
-		owner_give(k, (uint32_t)cell(b, COLUMN_OWNER, b->first));
-		if (++b->first < b->count)
-			continue;
-		r->first = b->next;
-		if (!r->first)
-			r->last = NULL;
-		b->next_spent = k->spent;
-		k->spent = b;
+	for (; dropped < most && r->first && cell(r->first, COLUMN_TIME, r->first->first) <= until_ms; dropped++) {
+		drop_oldest(k, r);
+		drop_forgotten(k, r);
 	}
-	r->count -= dropped;
-	k->count -= dropped;
 	return dropped;
+}
+
+void key_table_forget_owner(struct key_table *k, uint64_t whose)
+{
+	struct map64_slot *known = map64_find(&k->owner_numbers, owner_key(whose));
+	if (!known)
+		return;
+	k->owners.at[known->value].forgotten = true;
+	k->forgotten += k->owners.at[known->value].count;
+	map64_remove(&k->owner_numbers, known);
+	for (uint32_t ring = 0; ring < KEY_RINGS; ring++)
+		drop_forgotten(k, &k->rings[ring]);
 }
 
 uint64_t key_table_droppable(const struct key_table *k, uint32_t ring, uint64_t until_ms)
@@ -368,6 +418,7 @@ bool key_table_sweep(struct key_table *k, uint32_t blocks)
 struct key_snapshot {
 	struct chain_node of_table;
 	struct cursor { const struct block *block; uint64_t left; uint32_t row; } start[KEY_RINGS], at[KEY_RINGS];
+	bool has_forgotten;
 	struct slot owners[]; /* a copy, because the table reuses the numbers */
 };
 
@@ -381,6 +432,7 @@ struct key_snapshot *key_snapshot_new(struct key_table *k)
 		const struct ring *r = &k->rings[ring];
 		s->start[ring] = (struct cursor){ r->first, r->count, r->first ? r->first->first : 0 };
 	}
+	s->has_forgotten = k->forgotten > 0;
 	chain_append(&k->snapshots, &s->of_table);
 	return s;
 }
@@ -398,7 +450,11 @@ void key_snapshot_rewind(struct key_snapshot *s)
 
 uint64_t key_snapshot_count(const struct key_snapshot *s, uint32_t ring)
 {
-	return s->start[ring].left;
+	uint64_t count = s->start[ring].left;
+	for (struct cursor c = s->start[ring]; s->has_forgotten && c.left > 0; c = (struct cursor){ c.block->next, c.left, 0 })
+		for (; c.left > 0 && c.row < ROWS; c.left--, c.row++)
+			count -= is_forgotten(s->owners, c.block, c.row);
+	return count;
 }
 
 bool key_snapshot_each(struct key_snapshot *s, uint32_t ring, void (*each)(void *ctx, const struct key_entry *e), void *ctx)
@@ -408,7 +464,8 @@ bool key_snapshot_each(struct key_snapshot *s, uint32_t ring, void (*each)(void 
 		return false;
 	for (; c->left > 0 && c->row < ROWS; c->left--, c->row++) {
 		const struct key_entry e = entry_of(s->owners, c->block, c->row);
-		each(ctx, &e);
+		if (!s->has_forgotten || !is_forgotten(s->owners, c->block, c->row))
+			each(ctx, &e);
 	}
 	*c = (struct cursor){ c->block->next, c->left, 0 };
 	return true;

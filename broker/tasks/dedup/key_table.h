@@ -9,7 +9,8 @@
  *  1. The table is lossless: key_table_find and key_snapshot_each return exactly what was added.
  *  2. A row that has left its ring is never found. It stays in its chain until key_table_sweep frees its block.
  *  3. Block boundaries, owner numbers and the order of a chain differ between nodes. No result depends on them.
- *  4. A row's values never change. So a snapshot copies no rows: it only keeps key_table_sweep from freeing blocks. */
+ *  4. A row's values never change. So a snapshot copies no rows: it only keeps key_table_sweep from freeing blocks.
+ *  5. The rows of a forgotten owner keep their memory until they leave their ring, but nothing else shows them. None is at the old end. */
 #pragma once
 
 #include "broker/records/tasks_record.h"
@@ -38,7 +39,7 @@ void key_table_add(struct key_table *k, const struct key_entry *e);
 struct key_entry key_table_find(const struct key_table *k, struct key_name name);
 
 uint64_t key_table_count(const struct key_table *k); /* without KEY_RING_GROUPS */
-uint64_t key_table_ring_count(const struct key_table *k, uint32_t ring);
+uint64_t key_table_ring_count(const struct key_table *k, uint32_t ring); /* with the rows of forgotten owners */
 uint64_t key_table_owned(const struct key_table *k, uint64_t whose);
 uint64_t key_table_most_owned(const struct key_table *k); /* by any one principal */
 
@@ -46,7 +47,10 @@ uint64_t key_table_most_owned(const struct key_table *k); /* by any one principa
 uint64_t key_table_front(const struct key_table *k, uint32_t ring);
 /* Removes at most `most` entries from the old end, while their time is at most `until_ms`. Returns how many. */
 uint64_t key_table_drop(struct key_table *k, uint32_t ring, uint64_t until_ms, uint64_t most);
-/* About how many entries key_table_drop would remove without a limit. */
+bool key_table_has_owner(const struct key_table *k, uint64_t whose);
+/* Removes all keys of this owner, which may be 0. Its later keys are not affected. */
+void key_table_forget_owner(struct key_table *k, uint64_t whose);
+/* About how many entries key_table_drop would remove without a limit, if no owner was forgotten. */
 uint64_t key_table_droppable(const struct key_table *k, uint32_t ring, uint64_t until_ms);
 /* Frees at most so many blocks whose rows have all been removed. Returns true if more are left. */
 bool key_table_sweep(struct key_table *k, uint32_t blocks);

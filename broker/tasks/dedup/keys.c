@@ -1,6 +1,7 @@
 /* broker/tasks/dedup/keys.c: see keys.h. */
 #include "keys.h"
 
+#include "broker/tasks/edit/forget.h"
 #include "broker/tasks/limits/rules.h"
 #include "dedup.h"
 #include "wire/base/crc32c.h"
@@ -8,7 +9,7 @@
 
 enum { NAME_OF_OLD_KEY, NAME_OF_KEY, NAME_OF_GROUP };
 enum { PAYLOAD_SIZE_SHIFT = 32, PAYLOAD_KNOWN_SHIFT = 61, PAYLOAD_KIND_SHIFT = 62 };
-enum { MINUTE_MS = 60000, SWEEP_BLOCKS = 4 };
+enum { MINUTE_MS = 60000, SWEEP_BLOCKS = 4, REC_KEYS_FORGET = 2 /* its version */ };
 #define PAYLOAD_SIZE_BITS ((1ull << PAYLOAD_KNOWN_SHIFT) - (1ull << PAYLOAD_SIZE_SHIFT))
 
 static struct key_name name_end(struct sha256 *s)
@@ -219,9 +220,39 @@ bool tasks_tend_keys(struct tasks *t, struct log *log)
 	return key_table_sweep(k->table, SWEEP_BLOCKS);
 }
 
-void apply_keys(struct tasks *t)
+/* old_count could not follow, so keys with old names are left to expire together with all others. */
+static bool can_forget(const struct keys *k, uint64_t whose)
 {
+	return k->old_count == 0 && key_table_has_owner(k->table, whose);
+}
+
+enum err tasks_propose_forget_keys(struct tasks *t, struct log *log, uint64_t whose, uint32_t *records)
+{
+	const uint64_t record[2] = { REC_KEYS_FORGET, whose };
+	uint64_t addr;
+	*records = 0;
+	if (!can_forget(t->keys, whose))
+		return ERR_OK;
+	uint8_t *body = log_append(log, REC_KEYS, sizeof record, &addr);
+	if (!body)
+		return ERR_RESOURCE_EXHAUSTED;
+	memcpy(body, record, sizeof record);
+	*records = 1;
+	return ERR_OK;
+}
+
+void apply_keys(struct tasks *t, const struct log_record *record, struct applied *out)
+{
+	struct reader r = { .rest = record->body };
 	t->keys->large = true;
+	if (read_u64(&r) != REC_KEYS_FORGET)
+		return;
+	const uint64_t whose = read_u64(&r);
+	ENSURE(!r.failed);
+	out->origin = APPLIED_ADMIN;
+	if (can_forget(t->keys, whose))
+		key_table_forget_owner(t->keys->table, whose);
+	keys_find_due(t->keys);
 }
 
 void keys_new(struct tasks *t)

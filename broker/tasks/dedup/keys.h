@@ -52,7 +52,7 @@ bool payload_differs(const struct key_entry *e, uint64_t sum);
 void keys_expire(struct tasks *t);
 /* With `large`: when an idle broker should write a record, so that expired keys give their memory back; UINT64_MAX = never. */
 uint64_t keys_forget_ms(const struct tasks *t);
-void apply_keys(struct tasks *t);
+void apply_keys(struct tasks *t, const struct log_record *record, struct applied *out);
 
 /* Remembers the name until that time. Beyond a quarter of keys_max, the oldest names go. It needs store format 4. */
 void forgotten_group_add(struct tasks *t, struct span name, uint64_t first_member, uint64_t until_ms);

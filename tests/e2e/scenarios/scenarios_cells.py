@@ -8,6 +8,7 @@ import os
 import pathlib
 import shutil
 import signal
+import unittest.mock
 
 from broker import HILLOCK, HILLOCKD, Process, at_the_same_time, contains, equal, main, offline, refused_start, wait_until
 from cells import SETTINGS, Cell, ask, make_copy, moves, run
@@ -100,6 +101,42 @@ def a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest(scratch:
     contains(run(b.url, "namespace", "pause", "shop", "--to", "b", status=REFUSED), "has moved here")
     c = Cell(scratch / "c").take(b, "shop")
     equal(ready(c.url, "shop"), 10000, "the waiting tasks after a second move")
+
+
+def keys_and_groups_of_dropped_namespaces_stop_counting(scratch: pathlib.Path) -> None:
+    def submit(cell: Cell, vnet: str, name: str) -> int:
+        return int(ask(cell.url, vnet, "submit", "t.Key", "--key", name, "--group", name)["id"])
+
+    def counts(cell: Cell) -> list[int]:
+        stats = cell.broker.ask("stats")
+        return [stats["limit_keys_used"], stats["limit_groups_used"]]
+
+    a, b = (Cell(scratch / name, keys_max="18", groups_max="18") for name in "ab")
+    a.start()
+    ids = {(vnet, n): submit(a, vnet, f"k{n}") for n in range(5) for vnet in ("shop", "default", "other")}
+    ask(a.url, "shop", "submit", "t.Key", "--after-group", "k0", "--retention", "7d")
+    b.take(a, "shop")
+    equal((counts(a), counts(b)), ([10, 10], [5, 5]), "keys and groups after the move")
+    equal([a.broker.ask("stats")[name] for name in ("keys_projected", "rate_groups_seen")], [0, 0], "the forecast of the source")
+    for cell, vnet, count in (a, "default", 15), (b, "shop", 10):
+        for n in range(5, 10):
+            submit(cell, vnet, f"k{n}")
+        for _ in "from the log", "from a checkpoint":
+            cell.crash()
+            equal(counts(cell), [count, count], "keys and groups after a restart")
+            equal([submit(cell, vnet, f"k{n}") for n in range(5)], [ids[vnet, n] for n in range(5)], "the tasks of the keys that stay")
+            run(cell.url, "checkpoint")
+
+
+def the_keys_of_a_principal_stop_counting_only_in_dropped_namespaces(scratch: pathlib.Path) -> None:
+    a, b, token = Cell(scratch / "a").start(), Cell(scratch / "b"), scratch / "ops"
+    token.write_text(a.broker.ask("principal", "add", "ops", "--admin", "--namespaces", "*", "--with-token")["secret"])
+    with unittest.mock.patch.dict(os.environ, HILLOCK_TOKEN_FILE=str(token)):
+        ids = {vnet: ask(a.url, vnet, "submit", "t.Key", "--key", "k")["id"] for vnet in ("shop", "default", "other")}
+        b.take(a, "shop")
+        equal([cell.broker.ask("stats")["limit_keys_used"] for cell in (a, b)], [2, 1], "keys after the move")
+        for cell, vnet in (a, "default"), (a, "other"), (b, "shop"):
+            equal(ask(cell.url, vnet, "submit", "t.Key", "--key", "k")["id"], ids[vnet], "the task of a key that stays")
 
 
 def history_is_dropped_although_its_queues_are_forgotten(scratch: pathlib.Path) -> None:
@@ -507,7 +544,8 @@ def a_store_that_has_switched_to_s3_is_backed_up_restored_and_moved(scratch: pat
 
 main([a_cell_refuses_other_namespaces_and_names_their_owner, a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest,
       a_search_names_the_namespaces_that_it_cannot_reach,
-      a_new_cell_near_its_memory_cap_accepts_tasks,
+      a_new_cell_near_its_memory_cap_accepts_tasks, keys_and_groups_of_dropped_namespaces_stop_counting,
+      the_keys_of_a_principal_stop_counting_only_in_dropped_namespaces,
       work_for_an_unowned_default_namespace_is_not_in_doubt,
       a_running_task_and_its_waiter_follow_the_namespace, wrong_and_stale_copies_are_refused, a_move_ends_the_same_wherever_it_is_killed,
       a_cluster_fails_over_during_a_move_and_each_time_of_a_schedule_fires_once, other_namespaces_cannot_reach_a_paused_one,

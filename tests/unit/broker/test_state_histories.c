@@ -3,6 +3,7 @@
  * Random steps over all verbs that leave something in the log, in any order and under way at the same time. After each of them the bytes
  * of a checkpoint are compared: of the running machine, of a replay of the whole log, and of what was read back from a checkpoint and
  * followed the log since (state_world.h). In the end the log is replayed with gaps (state_gaps.h). HISTORY_SEED=N repeats one seed. */
+#include "broker/tasks/edit/forget.h"
 #include "tests/unit/schema_files.h"
 #include "state_gaps.h"
 
@@ -239,7 +240,7 @@ static void verb_operate(struct run *r)
 	uint32_t records;
 	enum err e = ERR_OK;
 	tasks_set_reason(t, span_str(chance(r, 2) ? "it was in the way" : NULL));
-	switch (roll(&r->h, 8)) {
+	switch (roll(&r->h, 10)) {
 	case 0:
 	case 1:
 	case 2: e = tasks_propose_cancel(t, log_of(r), any_task(r), now(r), &records, text); break;
@@ -247,6 +248,8 @@ static void verb_operate(struct run *r)
 	case 4:
 	case 5: e = tasks_propose_retry(t, log_of(r), any_task(r), &records, text); break;
 	case 6: e = tasks_propose_redrive(t, log_of(r), any_queue(r), 0, 1 + (uint32_t)roll(&r->h, 5), &records, text); break;
+	case 7: e = tasks_propose_forget_keys(t, log_of(r), roll(&r->h, 3), &records); break;
+	case 8: e = tasks_propose_forget_group(t, log_of(r), span_str(ANY(&r->h, groups)), &records); break;
 	default: e = tasks_propose_group_cancel(t, log_of(r), span_str(ANY(&r->h, groups)), &records, text); break;
 	}
 	tasks_set_reason(t, span_str(NULL));

@@ -2,6 +2,7 @@
  * of its checkpoint. */
 #include "broker/tasks/dedup/dedup.h"
 #include "broker/tasks/dedup/keys.h"
+#include "broker/tasks/edit/forget.h"
 #define order order_of_tasks /* the world has a struct of that name, too */
 #include "broker/tasks/life.h"
 #undef order
@@ -56,7 +57,7 @@ static void test_a_key_takes_under_32_bytes_and_expires_in_pieces(void **state)
 	struct world *w = world_new();
 	struct tasks *t = w->t;
 	const uint64_t empty = t->memory;
-	apply_keys(t);
+	apply_keys(t, &(struct log_record){ .body = span_of(&(uint64_t){ REC_VERSION }, 8) }, &w->last);
 	for (uint64_t i = 1; i <= COUNT; i++, t->time_ms += 4)
 		key_add(t, (struct key_entry){ .name = name_of(i), .task = 1000 * i, .whose = 1 + i % 1000, .payload = mix(i) >> 12 | 1ull << 61 }, 0);
 	assert_in_range(t->memory - empty, 0, KEY_BYTES * COUNT);
@@ -205,6 +206,48 @@ static void test_the_projection_counts_the_window_of_each_task(void **state)
 	assert_int_equal(projected[1] >> 8, projected[0]);
 }
 
+/* world_restart compares the machine that has the forgotten rows with one from a checkpoint, which has not. */
+static void test_the_keys_of_an_owner_are_forgotten_among_those_of_others(void **state)
+{
+	(void)state;
+	enum { OWNERS = 3, KEYS = 300 };
+	static const uint64_t scopes[OWNERS] = { 0, 3, 5 }, windows_ms[] = { 0, 20000 };
+	struct tasks_config config = world_config(NULL);
+	config.keys_max = 2000;
+	struct world *w = world_new_with(&config);
+	struct { uint64_t task, until_ms; } model[OWNERS][KEYS] = { 0 };
+	for (uint64_t step = 1; step <= 3000; step++) {
+		const uint64_t random = mix(step), owner = random % OWNERS, key = (random >> 8) % KEYS, window_ms = windows_ms[key % 2];
+		char text[32];
+		w->now_ms += 40;
+		(void)snprintf(text, sizeof text, "key %llu", (unsigned long long)key);
+		const struct order o = { .queue = "q", .seq = step, .resolved_below = step, .count = 1,
+					 .head = { .key = span_str(text), .key_window_ms = window_ms, .scope = scopes[owner] } };
+		const uint64_t task = world_submit(w, &o);
+		const bool known = w->now_ms < model[owner][key].until_ms;
+		assert_int_equal(task == model[owner][key].task, known);
+		model[owner][key].task = task;
+		model[owner][key].until_ms = known ? model[owner][key].until_ms : w->now_ms + (window_ms ? window_ms : config.key_window_ms);
+		if (step % 470 == 0) {
+			const uint64_t gone = step / 470 % OWNERS, before = key_table_count(w->t->keys->table);
+			uint64_t had = 0;
+			uint32_t records;
+			for (size_t i = 0; i < KEYS; i++)
+				had += w->now_ms < model[gone][i].until_ms;
+			assert_true(tasks_propose_forget_keys(w->t, LOG(w), scopes[gone], &records) == ERR_OK && records == 1);
+			world_flush(w);
+			assert_true(had > 0 && key_table_count(w->t->keys->table) == before - had);
+			assert_true(tasks_propose_forget_keys(w->t, LOG(w), scopes[gone], &records) == ERR_OK && records == 0);
+			memset(model[gone], 0, sizeof model[gone]);
+		}
+		if (step % 500 == 0)
+			world_checkpoint(w);
+		if (step % 1400 == 0)
+			world_restart(w);
+	}
+	world_free(w);
+}
+
 static bool before_format_4(void *ctx, uint32_t format)
 {
 	(void)ctx;
@@ -234,6 +277,7 @@ int main(void)
 		cmocka_unit_test(test_each_queue_has_its_window_over_restarts),
 		cmocka_unit_test(test_the_window_of_the_first_submission_wins_over_restarts),
 		cmocka_unit_test(test_the_projection_counts_the_window_of_each_task),
+		cmocka_unit_test(test_the_keys_of_an_owner_are_forgotten_among_those_of_others),
 		cmocka_unit_test(test_a_window_is_refused_while_a_node_is_older),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
