@@ -197,6 +197,34 @@ static void a_head_takes_a_key_of_any_length(void **state)
 	buf_free(&bytes);
 }
 
+static uint64_t projected_keys(struct world *w)
+{
+	struct shard_stat stats[SHARD_STATS_MAX];
+	const uint32_t count = shard_stats(w->shard, stats, SHARD_STATS_MAX);
+	for (uint32_t i = 0; i < count; i++)
+		if (strcmp(stats[i].name, "keys_projected") == 0)
+			return (uint64_t)stats[i].value;
+	fail_msg("no keys_projected");
+	return 0;
+}
+
+static void the_forecast_counts_the_window_of_each_task_for_five_minutes(void **state)
+{
+	struct client c;
+	client_open(&c, *state, 1);
+	number_items(0);
+	submit(&c, (struct task_head){ .priority = 4 }, 1, 1);
+	assert_in_range(projected_keys(*state), 59, 60); /* one key in the first minute, for the broker's hour */
+	number_items(1);
+	submit(&c, (struct task_head){ .key_window_ms = 3600000ull * 99 }, 2, 1);
+	assert_in_range(projected_keys(*state), 5999, 6000);
+	client_free(&c);
+	world_run(*state, 300 * SIM_S);
+	assert_in_range(projected_keys(*state), 1190, 1200); /* the same keys in five minutes */
+	world_run(*state, 60 * SIM_S);
+	assert_int_equal(projected_keys(*state), 0);
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -205,6 +233,7 @@ int main(void)
 		TEST(keys_max_is_reached_within_a_frame_and_short_windows_make_room),
 		TEST(a_full_queue_refuses_the_new_tasks_of_a_frame_and_keeps_no_key_of_them),
 		TEST(the_worker_gets_each_key_with_all_other_options),
+		TEST(the_forecast_counts_the_window_of_each_task_for_five_minutes),
 		cmocka_unit_test(a_head_takes_a_key_of_any_length),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -191,21 +191,6 @@ static void test_the_window_of_the_first_submission_wins_over_restarts(void **st
 	world_free(w);
 }
 
-static void test_the_projection_counts_the_window_of_each_task(void **state)
-{
-	(void)state;
-	uint64_t projected[2];
-	for (uint64_t i = 0; i < 2; i++) {
-		struct world *w = world_new();
-		const struct order o = { .queue = "q", .seq = 1, .count = 1, .head = { .key = span_str("k"), .key_window_ms = 3600000ull << 8 * i } };
-		(void)world_submit(w, &o);
-		projected[i] = w->t->totals.key_ms / 300000;
-		world_free(w);
-	}
-	assert_in_range(projected[0], 10, 15); /* one key in five minutes, for an hour */
-	assert_int_equal(projected[1] >> 8, projected[0]);
-}
-
 /* world_restart compares the machine that has the forgotten rows with one from a checkpoint, which has not. */
 static void test_the_keys_of_an_owner_are_forgotten_among_those_of_others(void **state)
 {
@@ -276,7 +261,6 @@ int main(void)
 		cmocka_unit_test(test_a_gap_has_the_keys_of_the_moment_at_which_it_was_opened),
 		cmocka_unit_test(test_each_queue_has_its_window_over_restarts),
 		cmocka_unit_test(test_the_window_of_the_first_submission_wins_over_restarts),
-		cmocka_unit_test(test_the_projection_counts_the_window_of_each_task),
 		cmocka_unit_test(test_the_keys_of_an_owner_are_forgotten_among_those_of_others),
 		cmocka_unit_test(test_a_window_is_refused_while_a_node_is_older),
 	};
