@@ -67,6 +67,9 @@ static bool get_journal(struct tasks *t, struct reader *r)
 	h->compensates = j->cancelled;
 	journal_index(t, h->task, j->n.key);
 	bool valid = true;
+	const struct journal_pair *keys = journal_list(j, LIST_CHILD_KEYS);
+	for (uint32_t i = 1; i < j->child_key_count; i++)
+		valid = valid && keys[i - 1].key <= keys[i].key;
 	for (uint32_t i = 0; i < j->n.part_count; i++) {
 		valid = valid && part_is_valid(j, i);
 		if (j->parts[i].addr)

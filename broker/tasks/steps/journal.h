@@ -40,7 +40,7 @@ _Static_assert(sizeof(struct rec_step) == 32 && sizeof(struct journal_part) == 2
 enum journal_list {
 	LIST_PARTS,
 	LIST_CHARGES,    /* pairs: an owner, and the bytes that count against its limit */
-	LIST_CHILD_KEYS, /* pairs: a step's key, and its child */
+	LIST_CHILD_KEYS, /* pairs: a step's key, and its child; ascending by key */
 	LIST_IDS,        /* hashes of the idempotency keys of its messages */
 	LIST_WAITS,      /* the lines of the last suspension */
 	LIST_END,

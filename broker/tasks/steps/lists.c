@@ -65,7 +65,7 @@ void journal_count_charges(struct tasks *t, const struct journal *j, int64_t sig
 		owner_charge(t, charges[i].key, sign * (int64_t)charges[i].value);
 }
 
-/* ---- children that the journal does not name yet ---- */
+/* ---- the keys of children ---- */
 
 bool steps_is_child_key(uint64_t parent, struct span key)
 {
@@ -77,14 +77,29 @@ bool steps_is_child_key(uint64_t parent, struct span key)
 	return key.len > STORE_DIGITS + size && memcmp(key.data + STORE_DIGITS, id, size) == 0;
 }
 
+/* Where this key is in the list, or belongs. */
+static uint32_t child_key_position(const struct journal *j, uint64_t key)
+{
+	const struct journal_pair *keys = journal_list(j, LIST_CHILD_KEYS);
+	uint32_t low = 0, high = j->child_key_count;
+	while (low < high) {
+		const uint32_t middle = low + (high - low) / 2;
+		if (keys[middle].key < key)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
 uint64_t steps_find_child(const struct tasks *t, uint64_t parent, struct key_name name)
 {
 	const struct journal *j = journal_of(t, parent);
-	const struct journal_pair *keys = j ? journal_list(j, LIST_CHILD_KEYS) : NULL;
-	for (uint32_t i = 0; j && i < j->child_key_count; i++)
-		if (keys[i].key == name.at[0])
-			return keys[i].value;
-	return 0;
+	if (!j)
+		return 0;
+	const struct journal_pair *keys = journal_list(j, LIST_CHILD_KEYS);
+	const uint32_t at = child_key_position(j, name.at[0]);
+	return at < j->child_key_count && keys[at].key == name.at[0] ? keys[at].value : 0;
 }
 
 void steps_child_accepted(struct tasks *t, const struct submit_view *v, uint64_t child)
@@ -97,7 +112,7 @@ void steps_child_accepted(struct tasks *t, const struct submit_view *v, uint64_t
 	    !steps_is_child_key(head.parent, head.key))
 		return;
 	const struct journal_pair pair = { v->once.key.at[0], child };
-	journal_splice(t, j, LIST_CHILD_KEYS, j->child_key_count * sizeof pair, 0,
+	journal_splice(t, j, LIST_CHILD_KEYS, child_key_position(j, pair.key) * sizeof pair, 0,
 		       span_of(&pair, sizeof pair));
 	j->child_key_count++;
 }
