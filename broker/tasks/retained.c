@@ -9,7 +9,6 @@
  * 2. Who goes next follows from what is kept, not from the order in which it came: a checkpoint does not know that. */
 #include "dedup/keys.h"
 #include "limits/rules.h"
-#include "limits/rules.h"
 
 struct shelf {
 	uint64_t whose;
