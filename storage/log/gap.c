@@ -28,13 +28,19 @@ uint32_t gap_crc(uint32_t crc, struct span around, size_t from, size_t to, const
 	return crc32c(crc, span_sub(around, from, to - from));
 }
 
-void gap_read(struct gap_reader *r, uint8_t *to, size_t len)
+size_t gap_read(struct gap_reader *r, uint8_t *to, size_t len)
 {
+	enum { EMPTY_PIECES_MAX = 1024 };
+	const size_t wanted = len;
+	uint32_t empty = 0;
+
 	for (size_t taken; len > 0; to += taken, len -= taken) {
 		while (r->gap && r->at == r->gap->at && r->piece_at == r->piece.len) {
 			r->piece_at = r->piece.len = 0;
 			if (!r->gap->next(r->gap, &r->piece))
 				r->gap = NULL;
+			else if (r->piece.len == 0 && ++empty == EMPTY_PIECES_MAX)
+				return wanted - len;
 		}
 		if (r->piece_at < r->piece.len) {
 			taken = MIN_OF(len, r->piece.len - r->piece_at);
@@ -47,4 +53,5 @@ void gap_read(struct gap_reader *r, uint8_t *to, size_t len)
 			r->at += taken;
 		}
 	}
+	return wanted;
 }

@@ -10,7 +10,7 @@
 
 struct gap {
 	void (*rewind)(struct gap *gap);
-	bool (*next)(struct gap *gap, struct buf *out); /* appends a small piece; false: there is no more */
+	bool (*next)(struct gap *gap, struct buf *out); /* appends a small piece, which may be empty; false: there is no more */
 	void (*close)(struct gap *gap);
 	size_t at;      /* where it belongs in the buffer */
 	uint64_t bytes; /* this and its CRC-32C are set by gap_measure */
@@ -29,4 +29,5 @@ struct gap_reader {
 	struct buf piece;
 	size_t piece_at;
 };
-void gap_read(struct gap_reader *r, uint8_t *to, size_t len);
+/* Returns how many bytes it has read. They are fewer than `len` after many empty pieces, so that a call takes little time. */
+size_t gap_read(struct gap_reader *r, uint8_t *to, size_t len);

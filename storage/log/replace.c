@@ -82,9 +82,13 @@ static void submit(struct replace *r, enum io_op_kind kind)
 		ENSURE(r->piece != NULL);
 		size_t left_over = r->piece_to - r->written; /* after a short write */
 		r->op.data = memmove(r->piece, r->piece + (r->written - r->piece_from), left_over);
-		gap_read(&r->source, r->piece + left_over, len - left_over);
 		r->piece_from = r->written;
-		r->piece_to = r->written + len;
+		r->piece_to += gap_read(&r->source, r->piece + left_over, len - left_over);
+		if (r->piece_to < r->written + len) { /* the next turn goes on filling the piece */
+			r->step = REPLACE_WRITING;
+			completed(&r->op, -EAGAIN);
+			return;
+		}
 		memset(r->piece + len, 0, r->op.len - len);
 		r->op.offset = r->written;
 	} else if (kind == IO_READ) {

@@ -90,14 +90,9 @@ static uint32_t owner_take(struct key_table *k, const struct key_entry *e)
 
 static void owner_give(struct key_table *k, uint32_t number)
 {
-	if (number == 0)
+	if (number == 0 || --k->owners.at[number].count > 0)
 		return;
-	struct slot *owner = &k->owners.at[number];
-	k->forgotten -= owner->forgotten;
-	if (--owner->count > 0)
-		return;
-	if (!owner->forgotten)
-		map64_remove(&k->owner_numbers, map64_find(&k->owner_numbers, owner_key(owner->value)));
+	map64_remove(&k->owner_numbers, map64_find(&k->owner_numbers, owner_key(k->owners.at[number].value)));
 	slot_give(&k->owners, number);
 }
 
@@ -191,6 +186,23 @@ static bool is_forgotten(const struct slot *owners, const struct block *b, uint3
 {
 	const uint64_t owner = cell(b, COLUMN_OWNER, row);
 	return owner != 0 && owners[owner].forgotten;
+}
+
+/* How many of these rows are forgotten. One turn may pass over all rows of a ring, so this avoids `cell`, which is slower. */
+static uint32_t count_forgotten(const struct slot *owners, const struct block *b, uint32_t from, uint32_t to)
+{
+	const uint32_t bits = b->bits[COLUMN_OWNER];
+	uint32_t count = 0;
+	owners += b->base[COLUMN_OWNER];
+	if (bits == 0)
+		return owners->forgotten ? to - from : 0;
+	const uint64_t *words = b->words + words_before(b, COLUMN_OWNER), mask = UINT64_MAX >> (64 - bits);
+	for (uint32_t at = from * bits; at < to * bits; at += bits) {
+		const uint32_t shift = at % 64;
+		const uint64_t value = words[at / 64] >> shift | (shift + bits > 64 ? words[at / 64 + 1] << (64 - shift) : 0);
+		count += owners[value & mask].forgotten;
+	}
+	return count;
 }
 
 /* ---- the hash table ---- */
@@ -340,13 +352,14 @@ uint64_t key_table_front(const struct key_table *k, uint32_t ring)
 	return b ? cell(b, COLUMN_TIME, b->first) : UINT64_MAX;
 }
 
-static void drop_oldest(struct key_table *k, struct ring *r)
+/* The rows are all in its first block. */
+static void drop_oldest(struct key_table *k, struct ring *r, uint32_t rows)
 {
 	struct block *b = r->first;
-	owner_give(k, (uint32_t)cell(b, COLUMN_OWNER, b->first));
-	r->count--;
-	k->count--;
-	if (++b->first < b->count)
+	r->count -= rows;
+	k->count -= rows;
+	b->first += (uint16_t)rows;
+	if (b->first < b->count)
 		return;
 	r->first = b->next;
 	if (!r->first)
@@ -355,11 +368,17 @@ static void drop_oldest(struct key_table *k, struct ring *r)
 	k->spent = b;
 }
 
-/* Invariant 5. */
+/* Invariant 5. The numbers of forgotten owners are given back together, when the last such row has left. */
 static void drop_forgotten(struct key_table *k, struct ring *r)
 {
-	while (k->forgotten > 0 && r->first && is_forgotten(k->owners.at, r->first, r->first->first))
-		drop_oldest(k, r);
+	for (struct block *b; k->forgotten > 0 && (b = r->first) != NULL && is_forgotten(k->owners.at, b, b->first);) {
+		const uint32_t rows = b->first == 0 && count_forgotten(k->owners.at, b, 0, b->count) == b->count ? b->count : 1;
+		drop_oldest(k, r, rows);
+		k->forgotten -= rows;
+		for (uint32_t number = 1; k->forgotten == 0 && number <= k->owners.used; number++)
+			if (k->owners.at[number].forgotten)
+				slot_give(&k->owners, number);
+	}
 }
 
 uint64_t key_table_drop(struct key_table *k, uint32_t ring, uint64_t until_ms, uint64_t most)
@@ -367,7 +386,8 @@ uint64_t key_table_drop(struct key_table *k, uint32_t ring, uint64_t until_ms, u
 	struct ring *r = &k->rings[ring];
 	uint64_t dropped = 0;
 	for (; dropped < most && r->first && cell(r->first, COLUMN_TIME, r->first->first) <= until_ms; dropped++) {
-		drop_oldest(k, r);
+		owner_give(k, (uint32_t)cell(r->first, COLUMN_OWNER, r->first->first));
+		drop_oldest(k, r, 1);
 		drop_forgotten(k, r);
 	}
 	return dropped;
@@ -417,7 +437,9 @@ bool key_table_sweep(struct key_table *k, uint32_t blocks)
 
 struct key_snapshot {
 	struct chain_node of_table;
-	struct cursor { const struct block *block; uint64_t left; uint32_t row; } start[KEY_RINGS], at[KEY_RINGS];
+	struct cursor { const struct block *block; uint64_t left; uint32_t row; } start[KEY_RINGS], at[KEY_RINGS], counting;
+	uint64_t forgotten[KEY_RINGS];
+	uint32_t counted_rings; /* with the one that `counting` is in */
 	bool has_forgotten;
 	struct slot owners[]; /* a copy, because the table reuses the numbers */
 };
@@ -448,26 +470,42 @@ void key_snapshot_rewind(struct key_snapshot *s)
 	memcpy(s->at, s->start, sizeof s->at);
 }
 
+/* Moves the cursor to the next block. Returns the end of its rows in the one that it has left. */
+static uint32_t cursor_advance(struct cursor *c)
+{
+	const uint32_t end = (uint32_t)MIN_OF(c->row + c->left, (uint64_t)ROWS);
+	*c = (struct cursor){ c->block->next, c->left - (end - c->row), 0 };
+	return end;
+}
+
+bool key_snapshot_count_more(struct key_snapshot *s)
+{
+	while (s->has_forgotten && s->counting.left == 0 && s->counted_rings < KEY_RINGS)
+		s->counting = s->start[s->counted_rings++];
+	const struct cursor c = s->counting;
+	if (c.left > 0)
+		s->forgotten[s->counted_rings - 1] += count_forgotten(s->owners, c.block, c.row, cursor_advance(&s->counting));
+	return c.left > 0;
+}
+
 uint64_t key_snapshot_count(const struct key_snapshot *s, uint32_t ring)
 {
-	uint64_t count = s->start[ring].left;
-	for (struct cursor c = s->start[ring]; s->has_forgotten && c.left > 0; c = (struct cursor){ c.block->next, c.left, 0 })
-		for (; c.left > 0 && c.row < ROWS; c.left--, c.row++)
-			count -= is_forgotten(s->owners, c.block, c.row);
-	return count;
+	return s->start[ring].left - s->forgotten[ring];
 }
 
 bool key_snapshot_each(struct key_snapshot *s, uint32_t ring, void (*each)(void *ctx, const struct key_entry *e), void *ctx)
 {
-	struct cursor *c = &s->at[ring];
-	if (c->left == 0)
+	const struct cursor c = s->at[ring];
+	if (c.left == 0)
 		return false;
-	for (; c->left > 0 && c->row < ROWS; c->left--, c->row++) {
-		const struct key_entry e = entry_of(s->owners, c->block, c->row);
-		if (!s->has_forgotten || !is_forgotten(s->owners, c->block, c->row))
-			each(ctx, &e);
+	const uint32_t end = cursor_advance(&s->at[ring]), forgotten = s->has_forgotten ? count_forgotten(s->owners, c.block, c.row, end) : 0;
+	for (uint32_t row = c.row, left = end - c.row - forgotten; left > 0; row++) {
+		if (forgotten > 0 && is_forgotten(s->owners, c.block, row))
+			continue;
+		const struct key_entry e = entry_of(s->owners, c.block, row);
+		each(ctx, &e);
+		left--;
 	}
-	*c = (struct cursor){ c->block->next, c->left, 0 };
 	return true;
 }
 

@@ -60,6 +60,8 @@ struct key_snapshot;
 struct key_snapshot *key_snapshot_new(struct key_table *k);
 void key_snapshot_free(struct key_snapshot *s);
 void key_snapshot_rewind(struct key_snapshot *s);
+/* Counts at most 256 more rows. key_snapshot_count is valid once this has returned false. */
+bool key_snapshot_count_more(struct key_snapshot *s);
 uint64_t key_snapshot_count(const struct key_snapshot *s, uint32_t ring);
 /* Calls `each` for the ring's next entries, oldest first, and at most 256 of them. Returns false if none was left. */
 bool key_snapshot_each(struct key_snapshot *s, uint32_t ring, void (*each)(void *ctx, const struct key_entry *e), void *ctx);

@@ -100,6 +100,8 @@ static bool writer_next(struct gap *gap, struct buf *out)
 {
 	struct writer *w = CONTAINER_OF(gap, struct writer, gap);
 	w->out = out;
+	if (key_snapshot_count_more(w->snapshot))
+		return true;
 	if (w->next_ring == 0)
 		buf_append(out, w->head, sizeof w->head);
 	else if (key_snapshot_each(w->snapshot, w->next_ring - 1, w->packed ? put_packed : put_plain, w))

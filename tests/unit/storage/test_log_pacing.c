@@ -2,6 +2,7 @@
 #include "tests/unit/log_world.h"
 
 #include "storage/log/log_internal.h"
+#include "wire/base/crc32c.h"
 
 enum { SEGMENT_BYTES = 4 << 20, PIECE_BYTES = 64 << 10, ITEM_BYTES = 3000, SEGMENTS_MAX = 16 };
 
@@ -136,6 +137,56 @@ static void test_a_drained_backlog_is_deleted_without_waiting_for_a_full_segment
 	assert_int_equal(log_segments(w->m.log).oldest, 4);
 }
 
+/* One piece in SPARSE_EVERY has bytes, as among the keys of a namespace that has left. */
+enum { SPARSE_EVERY = 3000, SPARSE_PIECES = 10 * SPARSE_EVERY, SPARSE_BYTES = 20000 };
+static uint32_t sparse_at;
+
+static void sparse_rewind(struct gap *gap)
+{
+	(void)gap;
+	sparse_at = 0;
+}
+
+static bool sparse_next(struct gap *gap, struct buf *out)
+{
+	(void)gap;
+	if (++sparse_at % SPARSE_EVERY == 1 && sparse_at < SPARSE_PIECES)
+		memset(buf_extend(out, SPARSE_BYTES), (int)(sparse_at / SPARSE_EVERY), SPARSE_BYTES);
+	return sparse_at <= SPARSE_PIECES;
+}
+
+static void expect_done(void *ctx, struct replace_job *job, bool done)
+{
+	(void)ctx;
+	assert_true(done && job->res == 0);
+}
+
+static void test_the_empty_pieces_of_a_gap_take_many_turns(void **state)
+{
+	struct io *io = ((struct world *)*state)->m.config.io;
+	struct gap gap = { .rewind = sparse_rewind, .next = sparse_next, .at = 4 };
+	struct buf bytes = { NULL, 0, 0 };
+	struct replace r;
+
+	gap_measure(&gap);
+	buf_append(&bytes, "headtail", 8);
+	const uint32_t crc = gap_crc(0, buf_span(&bytes), 0, 8, &gap);
+	replace_init(&r, io, NULL, expect_done);
+	struct replace_job *job = replace_add(&r, "sparse", &bytes);
+	job->gap = &gap;
+	job->size += gap.bytes;
+	for (uint32_t before = 0; !replace_idle(&r); before = sparse_at) {
+		if (!replace_due(&r))
+			(void)io_reap(io, io_now_ns(io) + SIM_MS);
+		assert_int_equal(replace_drive(&r), 0);
+		assert_in_range(sparse_at - before, 0, SPARSE_EVERY / 2);
+	}
+	assert_int_equal(io_read_file(io, "sparse", SIZE_MAX, &bytes), 0);
+	assert_true(bytes.len == 8 + 10 * SPARSE_BYTES && crc32c(0, buf_span(&bytes)) == crc);
+	buf_free(&bytes);
+	replace_free(&r);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -144,6 +195,7 @@ int main(void)
 		TEST(test_zeros_come_in_small_pieces_and_still_stay_ahead_of_the_batches),
 		TEST(test_the_end_of_a_segment_that_sealing_cuts_off_gets_no_zeros),
 		TEST(test_a_small_checkpoint_is_written_and_verified_in_small_pieces),
+		TEST(test_the_empty_pieces_of_a_gap_take_many_turns),
 		TEST(test_a_dead_segment_waits_for_a_full_one_only_while_the_log_is_written),
 		TEST(test_a_drained_backlog_is_deleted_without_waiting_for_a_full_segment),
 	};
