@@ -12,7 +12,8 @@
  *  4. next_group_ms is not behind the first moment at which a group is forgotten.
  *  5. Until it has a callback, a group's keep_ms is the idle time that applied when it was made. 0 means GROUP_IDLE_MS.
  *  6. If that time is shorter, the name of a group that is forgotten without a callback stays for the rest of GROUP_IDLE_MS. A callback
- *     under that name would miss members, so it is refused. */
+ *     under that name would miss members, so it is refused.
+ *  7. A new group under such a name gets GROUP_IDLE_MS. Otherwise each refused callback would renew the name, and it would never go. */
 #include "after.h"
 #include "dedup/keys.h"
 #include "edit/forget.h"
@@ -142,7 +143,7 @@ static struct group *group_new(struct tasks *t, struct span name)
 {
 	struct group *g = mem_resize(t, NULL, 0, sizeof *g + name.len);
 	*g = (struct group){ .number = ++t->group_numbers, .name_size = (uint8_t)name.len };
-	g->keep_ms = group_idle_ms(&t->rules) < GROUP_IDLE_MS ? group_idle_ms(&t->rules) : 0;
+	g->keep_ms = group_idle_ms(&t->rules) < GROUP_IDLE_MS && !forgotten_group_find(t, name) ? group_idle_ms(&t->rules) : 0;
 	memcpy(g->name, name.data, name.len);
 	map64_add(&t->groups, g->number, (uint64_t)(uintptr_t)g, &t->memory);
 	name_add(t, g);

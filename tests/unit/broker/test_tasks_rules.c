@@ -362,6 +362,23 @@ static void test_a_callback_that_would_miss_forgotten_members_is_refused(void **
 	world_free(w);
 }
 
+/* A job runs every five hours under one name, and gives its callback no size. Its first run dies before the callback. */
+static void test_one_missed_callback_does_not_block_a_name_for_ever(void **state)
+{
+	(void)state;
+	struct group_info info;
+	const struct tasks_config config = automatic_config();
+	struct world *w = world_new_with(&config);
+	end_member(w, "g");
+	for (uint64_t run = 1; run <= 5; run++) {
+		pass_time(w, 5ull * HOUR_MS);
+		end_member(w, "g");
+		assert_int_equal(is_too_late(w, "g", 0), run < 5);
+	}
+	assert_true(tasks_group(w->t, span_str("g"), &info) && info.members == 5);
+	world_free(w);
+}
+
 static void test_the_names_of_forgotten_groups_are_bounded(void **state)
 {
 	(void)state;
@@ -391,6 +408,7 @@ int main(void)
 		cmocka_unit_test(test_only_a_new_store_keeps_a_group_for_its_key_window),
 		cmocka_unit_test(test_groups_keep_their_day_while_a_node_is_older),
 		cmocka_unit_test(test_a_callback_that_would_miss_forgotten_members_is_refused),
+		cmocka_unit_test(test_one_missed_callback_does_not_block_a_name_for_ever),
 		cmocka_unit_test(test_the_names_of_forgotten_groups_are_bounded),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
