@@ -39,6 +39,7 @@ static enum err read(const hw::Welcome *m, struct msg_welcome *out, char *)
 	out->window_max = m->window_max();
 	out->broker = text_of(m->broker());
 	out->address = m->address();
+	out->copy = m->copy();
 	out->blob_above = m->blob_above();
 	out->blob_max = m->blob_max();
 	out->blob_chunk = m->blob_chunk();
@@ -75,6 +76,7 @@ static enum err read(const hw::Goodbye *m, struct msg_goodbye *out, char text[12
 	out->retry_after_ms = m->retry_after_ms();
 	out->nodes = text_of(m->nodes());
 	out->stay = m->stay();
+	out->refused = m->refused();
 	out->has_held = m->held() != nullptr;
 	if (!borrow(m->held(), &out->held, &out->held_count))
 		return misaligned("GOODBYE.held", text);
@@ -129,7 +131,7 @@ static void write(builder &b, const struct msg_welcome *m)
 	b.Finish(hw::CreateWelcome(b, m->version, m->features, node, m->epoch, m->resumed, m->heartbeat_ms,
 				   m->grace_ms, m->payload_max, m->frame_payload_max, m->window_max, broker, m->address,
 				   m->blob_above, m->blob_max, m->blob_chunk,
-				   m->store, nodes, put_text(b, m->principal), m->open));
+				   m->store, nodes, put_text(b, m->principal), m->open, m->copy));
 }
 
 static void write(builder &b, const struct msg_error *m)
@@ -151,7 +153,7 @@ static void write(builder &b, const struct msg_goodbye *m)
 	fb::Offset<fb::Vector<const hw::TaskRef *>> held;
 	if (m->has_held)
 		held = b.CreateVectorOfStructs(reinterpret_cast<const hw::TaskRef *>(m->held), m->held_count);
-	b.Finish(hw::CreateGoodbye(b, m->code, text, m->retry_after_ms, nodes, held, m->stay));
+	b.Finish(hw::CreateGoodbye(b, m->code, text, m->retry_after_ms, nodes, held, m->stay, m->refused));
 }
 
 static void write_kind(builder &b, const struct msg *m)

@@ -25,6 +25,7 @@ enum {
 	FEATURE_RECORDS = 8192,  /* TaskUnique, and the fields `replaces` and `subject_...` of TaskHead */
 	FEATURE_STEPS = 16384,   /* journals and messages. Only a client with this bit gets a task that has begun its steps */
 	FEATURE_KEYS = 32768,    /* SUBMIT.keys, `flow_keys` of SUBMIT and DELIVER, and TaskHead.key_window_ms */
+	FEATURE_REASONS = 65536, /* of HELLO: an item of RESULTS with the state Unknown may have a text */
 	FEATURES = FEATURE_LATER_VALUES | FEATURE_KEEPS | FEATURE_SERVED | FEATURE_CALL_CREDIT | FEATURE_FLOW,
 };
 enum { TASK_STATES_FIRST = TASK_DEAD + 1 }; /* how many version 0.1.0 knew */

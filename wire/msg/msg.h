@@ -90,7 +90,7 @@ struct msg_welcome {
 	uint32_t heartbeat_ms, grace_ms, payload_max, frame_payload_max, window_max; struct span broker;
 	uint64_t address;
 	uint32_t blob_above, blob_chunk; uint64_t blob_max;
-	uint64_t store;
+	uint64_t store, copy;
 	struct span nodes, principal; bool open;
 };
 struct msg_error {
@@ -100,7 +100,7 @@ struct msg_error {
 struct msg_ping { uint64_t echo; };
 struct msg_goodbye {
 	uint16_t code; struct span text; uint32_t retry_after_ms; struct span nodes;
-	const struct task_ref *held; uint32_t held_count; bool has_held, stay;
+	const struct task_ref *held; uint32_t held_count; bool has_held, stay, refused;
 };
 enum move_stage { MOVE_NONE, MOVE_CALLS, MOVE_EVERYTHING };
 struct msg_move { uint8_t stage; };
@@ -181,7 +181,7 @@ struct msg_request {
 	struct span type; uint16_t code; bool tree; struct span spec;
 	uint64_t session;
 	struct span key, group; uint64_t from_ms, to_ms;
-	struct span header, worker, flow_key, target, payload; bool newest_first, has_payload, unmatchable;
+	struct span header, worker, flow_key, target, payload; bool newest_first, has_payload, unmatchable, partial;
 	uint32_t attempt, epoch;
 };
 struct attempt_info { uint64_t time_ms; uint32_t attempt, app_code; uint16_t code; struct span worker, text; struct process_info process; };

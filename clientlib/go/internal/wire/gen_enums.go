@@ -129,6 +129,7 @@ const (
 	FeatureRecords     = 8192
 	FeatureSteps       = 16384
 	FeatureKeys        = 32768
+	FeatureReasons     = 65536
 )
 
 type MoveStage uint8

@@ -398,6 +398,7 @@ type Request struct {
 	Unmatchable bool
 	Attempt     uint32
 	Epoch       uint32
+	Partial     bool
 }
 
 func NewRequest() (m Request) {
@@ -434,6 +435,7 @@ func (m *Request) visit(c *codec) {
 	boolean(c, 18, &m.NewestFirst)
 	boolean(c, 24, &m.HasPayload)
 	boolean(c, 25, &m.Unmatchable)
+	boolean(c, 28, &m.Partial)
 }
 
 type QueueInfo struct {

@@ -56,6 +56,7 @@ type Welcome struct {
 	Nodes           string
 	Principal       string
 	Open            bool
+	Copy            uint64
 }
 
 func (m *Welcome) visit(c *codec) {
@@ -63,6 +64,7 @@ func (m *Welcome) visit(c *codec) {
 	integer(c, 11, &m.Address, 8, 0)
 	integer(c, 13, &m.BlobMax, 8, 0)
 	integer(c, 15, &m.Store, 8, 0)
+	integer(c, 19, &m.Copy, 8, 0)
 	text(c, 2, &m.Node, optional)
 	integer(c, 3, &m.Epoch, 4, 0)
 	integer(c, 5, &m.HeartbeatMs, 4, 0)
@@ -125,6 +127,7 @@ type Goodbye struct {
 	Nodes        string
 	Held         []TaskRef
 	Stay         bool
+	Refused      bool
 }
 
 func (m *Goodbye) visit(c *codec) {
@@ -134,4 +137,5 @@ func (m *Goodbye) visit(c *codec) {
 	structs(c, 4, &m.Held, 16, optional)
 	integer(c, 0, &m.Code, 2, 0)
 	boolean(c, 5, &m.Stay)
+	boolean(c, 6, &m.Refused)
 }

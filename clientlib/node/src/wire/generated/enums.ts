@@ -126,6 +126,7 @@ export const Feature = {
   Records: 8192n,
   Steps: 16384n,
   Keys: 32768n,
+  Reasons: 65536n,
 } as const;
 export type Feature = (typeof Feature)[keyof typeof Feature];
 

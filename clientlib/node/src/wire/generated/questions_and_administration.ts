@@ -356,6 +356,7 @@ export interface Request {
   unmatchable: boolean;
   attempt: number;
   epoch: number;
+  partial: boolean;
 }
 export type RequestInit = fb.Init<Request, never, {
   settings: QueueSettingsInit;
@@ -389,6 +390,7 @@ export const Request = new fb.Table<Request, RequestInit>("Request", [
   fb.scalar("unmatchable", fb.bool, false),
   fb.scalar("attempt", fb.u32, 0),
   fb.scalar("epoch", fb.u32, 0),
+  fb.scalar("partial", fb.bool, false),
 ]);
 
 export interface QueueInfo {

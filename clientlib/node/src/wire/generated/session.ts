@@ -56,6 +56,7 @@ export interface Welcome {
   nodes: string;
   principal: string;
   open: boolean;
+  copy: bigint;
 }
 export type WelcomeInit = fb.Init<Welcome, never>;
 export const Welcome = new fb.Table<Welcome, WelcomeInit>("Welcome", [
@@ -78,6 +79,7 @@ export const Welcome = new fb.Table<Welcome, WelcomeInit>("Welcome", [
   fb.optional("nodes", fb.text),
   fb.optional("principal", fb.text),
   fb.scalar("open", fb.bool, false),
+  fb.scalar("copy", fb.u64, 0n),
 ]);
 
 export interface Error {
@@ -125,6 +127,7 @@ export interface Goodbye {
   nodes: string;
   held: TaskRef[];
   stay: boolean;
+  refused: boolean;
 }
 export type GoodbyeInit = fb.Init<Goodbye, never>;
 export const Goodbye = new fb.Table<Goodbye, GoodbyeInit>("Goodbye", [
@@ -134,4 +137,5 @@ export const Goodbye = new fb.Table<Goodbye, GoodbyeInit>("Goodbye", [
   fb.optional("nodes", fb.text),
   fb.optional("held", fb.vector(TaskRef)),
   fb.scalar("stay", fb.bool, false),
+  fb.scalar("refused", fb.bool, false),
 ]);
