@@ -255,6 +255,7 @@ static void welcome(struct conn *c, bool resumed, bool forwarded, uint32_t corre
 		.broker = span_str(k->broker),
 		.address = c->session->number,
 		.store = log_store(s->log),
+		.copy = s->state.cells->copy,
 		.nodes = k->cluster ? k->cluster->nodes(c) : span_of(NULL, 0),
 	};
 	FEATURES_CALL(s, welcome, s, &s->answer.welcome);

@@ -41,15 +41,13 @@ static void stop(struct hlk_bridge *b, const char *why)
 	errands_end(b);
 }
 
-/* A moved namespace keeps its store id, so two cells can have the same. But a copy's term, which is the upper half of a session's address,
- * has skipped far more than elections use. */
-static bool are_two_cells(const struct hlk *a, const struct hlk *b)
+/* A moved namespace keeps its store id, so two cells can have the same. */
+static bool is_one_broker(const struct hlk_bridge *b)
 {
-	enum { TERMS_APART = 1024 };
-	const uint64_t x = a->session.address >> 32, y = b->session.address >> 32;
-	return MAX_OF(x, y) - MIN_OF(x, y) > TERMS_APART;
+	return b->from->session.store == b->to->session.store && b->from->session.copy == b->to->session.copy;
 }
 
+/* Not by the copy's id, because the keys of tasks must stay the same when an end moves. */
 static uint64_t id_with_namespace(const struct hlk *c)
 {
 	return c->session.store ^ crc32c(0, span_str(c->vnet ? c->vnet : ""));
@@ -62,10 +60,11 @@ static void begin(struct hlk_bridge *b)
 	const bool same_store = b->from_store == b->to_store;
 	b->from_id = same_store ? id_with_namespace(b->from) : b->from_store;
 	b->to_id = same_store ? id_with_namespace(b->to) : b->to_store;
+	b->one_broker = is_one_broker(b);
 	b->code = HLK_OK;
 	if (b->from_store == 0 || b->to_store == 0)
 		b->code = error_set(b->from, HLK_UNSUPPORTED, "cannot bridge: a broker does not report its store id");
-	else if (same_store && !are_two_cells(b->from, b->to))
+	else if (b->one_broker)
 		b->code = error_set(b->from, HLK_INVALID_INPUT, "cannot bridge a broker to itself");
 	else if (b->from_id == b->to_id)
 		b->code = error_set(b->from, HLK_INVALID_INPUT, "cannot bridge two copies of one store unless each end names its own namespace");
@@ -118,15 +117,15 @@ static void look_at_serve(struct hlk_bridge *b)
 
 static void step(struct hlk_bridge *b)
 {
-	bool other = b->begun && ((net_ready(b->from) && b->from->session.store != b->from_store) ||
-				  (net_ready(b->to) && b->to->session.store != b->to_store));
+	const bool other = (net_ready(b->from) && b->from->session.store != b->from_store) ||
+			   (net_ready(b->to) && b->to->session.store != b->to_store) ||
+			   (net_ready(b->from) && net_ready(b->to) && is_one_broker(b) != b->one_broker);
 	if (look(b, b->from, &b->from_end, "from") && !b->from_end.up)
 		mirrors_drop(b, "the connection to its broker is lost");
 	(void)look(b, b->to, &b->to_end, "to");
 	if (other)
 		stop(b, "a different broker now answers at this address");
-	if (!b->begun && b->from_end.up && b->to_end.up &&
-	    (b->code == HLK_OK || b->from->session.store != b->from_store || b->to->session.store != b->to_store))
+	if (!b->begun && b->from_end.up && b->to_end.up && (b->code == HLK_OK || other))
 		begin(b);
 	passing_step(b);
 	feeds_step(b);

@@ -70,6 +70,7 @@ struct hlk_bridge {
 	bool refused;                     /* what is declared at `to` is: told once */
 	int code;                         /* why nothing can be bridged */
 	uint64_t from_store, to_store;    /* of those it has begun with */
+	bool one_broker;                  /* they were the same cell */
 	uint64_t from_id, to_id;          /* name the ends in keys and in bridge.via: the stores, unless those are the same */
 	struct mirror *mirrors;
 	struct passing *passing;

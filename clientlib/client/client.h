@@ -117,6 +117,7 @@ struct link {
 	uint32_t sent_to, sent_by;       /* nodes, from 1: the one that a refusal names; where the round goes on if that fails */
 	uint32_t drops;                  /* of its socket */
 	bool stays, kept;                /* until the next WELCOME it asks to be relayed; the broker's GOODBYE has kept the socket open */
+	bool took_nothing;               /* the broker's GOODBYE has said that it accepted no task or event of this connection */
 	bool trial;                      /* it follows a redirect of a node that would relay it otherwise */
 	uint32_t refused_by;             /* the node, from 1, whose UNAVAILABLE is `refusal` */
 	char *refusal;                   /* it says more than a failure to reach another node does; NULL: there is none */
@@ -137,7 +138,7 @@ struct session {
 	char **retired;                  /* earlier values of the last two, which a running handler may have borrowed */
 	uint32_t retired_count, retired_cap;
 	bool open, drained; uint8_t move; /* drained: by an operator. move: see move.h */
-	uint64_t address, store, features;
+	uint64_t address, store, copy, features;
 };
 
 struct hlk_head {

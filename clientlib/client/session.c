@@ -37,7 +37,7 @@ void session_say_hello(struct hlk *c)
 	msg.hello.versions[0] = 1;
 	msg.hello.version_count = 1;
 	msg.hello.features = FEATURES | FEATURE_NODES | FEATURE_START_FIRST | FEATURE_MOVES | FEATURE_RECORDS | FEATURE_STEPS |
-			     FEATURE_KEYS | (c->this_node ? FEATURE_THIS_NODE : 0) | (c->session.drained ? FEATURE_DRAINED : 0);
+			     FEATURE_KEYS | FEATURE_REASONS | (c->this_node ? FEATURE_THIS_NODE : 0) | (c->session.drained ? FEATURE_DRAINED : 0);
 	memcpy(msg.hello.session, c->session.id, sizeof msg.hello.session);
 	msg.hello.client = span_str(c->name);
 	msg.hello.token = span_str(c->token);
@@ -125,6 +125,7 @@ static void welcome(struct hlk *c, const struct msg_welcome *m)
 	bool keeps = m->features & FEATURE_KEEPS && m->store == s->store;
 	s->address = m->address;
 	s->store = m->store;
+	s->copy = m->copy;
 	s->refused_code = s->last_code = 0;
 	s->last_text[0] = 0;
 	s->heartbeat_ms = m->heartbeat_ms ? m->heartbeat_ms : 10000;
@@ -140,7 +141,7 @@ static void welcome(struct hlk *c, const struct msg_welcome *m)
 		producer_refuse_unsupported(c);
 	c->link.state = LINK_READY;
 	c->link.attempts = c->link.round = c->link.refused_by = 0;
-	c->link.stays = c->link.trial = false;
+	c->link.stays = c->link.trial = c->link.took_nothing = false;
 	bool resumed = m->resumed;
 	blob_up(c, resumed);
 	producer_up(c);
@@ -216,6 +217,7 @@ static void goodbye(struct hlk *c, const struct msg_goodbye *m)
 	net_fail(c, m->code ? m->code : HLK_UNAVAILABLE, "the broker closed the session: %.*s", (int)MIN_OF(m->text.len, 300u),
 		 m->text.len ? (const char *)m->text.data : "");
 	nodes_learn(c, m->nodes, false);
+	c->link.took_nothing = m->refused;
 	c->link.kept = m->stay && c->link.state == LINK_READY;
 	if (m->code == ERR_DISPLACED)
 		c->session.refused_code = m->code;

@@ -8,7 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "clientlib/hillock.h"
+#include "clientlib/client/client.h"
 
 struct world {
 	struct hlk *from, *to;
@@ -83,6 +83,26 @@ static int teardown(void **state)
 	hlk_close(w->from, 0);
 	free(w);
 	return 0;
+}
+
+/* The terms of the two ends, which are in their addresses, do not count. */
+static void ends_with_one_store_are_two_cells_if_their_copies_differ(void **state)
+{
+	struct world *w = *state;
+	struct hlk *to = w->to;
+	char shop[] = "shop";
+	to->vnet = shop;
+	to->session.store = w->from->session.store;
+	to->session.address = w->from->session.address;
+	to->session.copy = 1;
+	const int as_two = hlk_bridge_process(w->bridge);
+	to->session.address += 1ull << 50;
+	to->session.copy = 0;
+	const int as_one = hlk_bridge_process(w->bridge);
+	to->vnet = NULL;
+	assert_int_equal(as_two, HLK_OK);
+	assert_int_equal(as_one, HLK_INVALID_INPUT);
+	assert_non_null(strstr(hlk_last_error(w->from)->text, "to itself"));
 }
 
 static void on_call(struct hlk *c, struct hlk_call *call, void *ctx)
@@ -331,6 +351,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(events_cross_once, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_task_is_done_once_though_its_bridge_is_closed_at_any_step, setup, teardown),
 		cmocka_unit_test_setup_teardown(a_bridge_needs_two_ends, setup, teardown),
+		cmocka_unit_test_setup_teardown(ends_with_one_store_are_two_cells_if_their_copies_differ, setup, teardown),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
