@@ -28,6 +28,9 @@ struct hlk_task_filter {
 	bool newest_first;       /* list by descending id, and always include the history */
 	/* May be NULL. Receives the time since which the history is complete for this search, or 0 if the history was not searched. */
 	uint64_t *history_from_ms;
+	/* A search across namespaces fails with HLK_UNAVAILABLE if one of them is paused or belongs to another cell. To search the others
+	 * anyway, point this at an empty string with room for 256 bytes. A page that leaves namespaces out writes their names there. */
+	char *unreached;
 };
 /* As hlk_task_list, with a filter. The broker examines at most 1000 tasks for a page, so a page may be short or empty. The list ends only
  * when *cursor is 0. */

@@ -230,10 +230,24 @@ static bool spans_namespaces(const struct ask *a)
 	       !session->confined && session->who.kind == WHO_PRINCIPAL && !session->who.guest;
 }
 
+static enum err refuse_incomplete(struct ask *a, const char *unreached)
+{
+	char text[400];
+	(void)snprintf(text, sizeof text, "cannot search the namespaces that are paused or belong to another cell: %s; name a namespace, or "
+		       "ask for a partial search", unreached);
+	return fail(a, ERR_UNAVAILABLE, text);
+}
+
 /* Those of `tasks` that exist; `next` is what the caller goes on from where all fit. `some`: none of them may be left. `place`: of the
  * first, where one goes on from a place and not from a number. */
 static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t count, bool some, bool bodies, uint64_t next, uint64_t place)
 {
+	char unreached[256] = "";
+	if (spans_namespaces(a) && cell_unreached(a->c->session, unreached).len > 0 && !a->m->partial)
+		return refuse_incomplete(a, unreached);
+	for (uint32_t i = 0; !some && i < count; i++)
+		if (task_search_refusal(a->c->session, a->search, tasks[i], a->text) == ERR_UNAVAILABLE)
+			return fail(a, ERR_UNAVAILABLE, a->text);
 	struct task_info *infos = zalloc(size_mul(MAX_OF(count, 1u), sizeof *infos));
 	char (*reasons)[REASON_BYTES] = NULL; /* the shortened ones, by row */
 	uint32_t found = 0;
@@ -268,8 +282,8 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 	}
 	if (e != ERR_AGAIN) {
 		bool none = found == 0 && count > 0 && !some;
-		enum err code = none ? task_search_permit(a->search, tasks[0], ACCESS_SEE, a->text) : ERR_OK;
-		const struct span text = spans_namespaces(a) ? cell_unreached(a->c->session, a->text) : span_str(none ? a->text : "");
+		enum err code = none ? task_search_refusal(a->c->session, a->search, tasks[0], a->text) : ERR_OK;
+		const struct span text = span_str(none ? a->text : unreached);
 		reply(a, &(struct msg_reply){ .code = (uint16_t)code, .text = text, .history_from_ms = a->history_from_ms,
 					      .count = found, .next = next, .tasks = infos, .task_count = found });
 	}
@@ -293,8 +307,6 @@ static enum err ask_task_show(struct ask *a)
 	if (a->m->tasks.count == 0)
 		return fail(a, ERR_INVALID_INPUT, "a task id is required");
 	enum err e = a->m->tasks.count == 1 ? permit_task(a->c->session, ACCESS_SEE, a->m->tasks.at[0], a->text) : ERR_OK;
-	if (e == ERR_UNAVAILABLE)
-		return fail(a, e, a->text);
 	e = e != ERR_OK ? own_task_refusal(a->c->session, a->m->tasks.at[0]) : ERR_OK;
 	if (e == ERR_PERMISSION)
 		return fail(a, e, "the task exists, but you need the permission \"see\" for its state and result");

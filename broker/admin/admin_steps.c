@@ -189,7 +189,7 @@ static enum err journal(struct steps_request *r)
 	struct shard *s = r->s;
 	const bool by_worker = r->m->attempt > 0, by_operator = !by_worker && span_eq(r->m->text, span_str(STEP_FOR_OPERATORS));
 	enum err e = by_worker ? check_lease(r) : permit_task(r->c->session, ACCESS_SEE, r->task, r->text);
-	if (by_operator && (e != ERR_OK || steps_show(s->tasks, r->task).entries == 0))
+	if (by_operator && e != ERR_UNAVAILABLE && (e != ERR_OK || steps_show(s->tasks, r->task).entries == 0))
 		return archived_journal(r, e == ERR_OK);
 	if (e != ERR_OK)
 		return e;

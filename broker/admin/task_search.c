@@ -119,8 +119,10 @@ static bool accepts(void *ctx, struct history_row *row)
 		if (!task_info_fits(&info, m) || (sieve->session->confined && info.vnet.len > 0))
 			return false;
 	}
+	if (m && permit_is_unserved(sieve->session, row->queue, NULL)) /* a search by id keeps the row, for task_search_row */
+		return false;
 	/* Only after a restore can a task be in the history and still be open. */
-	return !tasks_has_payload(sieve->session->shard->tasks, row->info.task) && permit_history_row(sieve->session, ACCESS_SEE, row);
+	return !tasks_has_payload(sieve->session->shard->tasks, row->info.task) && rules_allow_row(sieve->session, ACCESS_SEE, row);
 }
 
 /* ---- searches ---- */
@@ -349,11 +351,13 @@ bool task_search_damaged(const struct task_search *x)
 
 enum err task_search_row(const struct task_search *x, uint64_t task, enum access_verb verb, struct history_row *row, char text[256])
 {
-	if (!x || !history_search_row(x->rows, task, row) || !permit_history_row(x->conn->session, ACCESS_SEE, row)) {
+	if (!x || !history_search_row(x->rows, task, row) || !rules_allow_row(x->conn->session, ACCESS_SEE, row)) {
 		(void)snprintf(text, 256, "task %llu not found%s", (unsigned long long)task,
 			       task_search_damaged(x) ? ", but a part of the history cannot be read" : "");
 		return task_search_damaged(x) ? ERR_DAMAGED : ERR_NOT_FOUND;
 	}
+	if (permit_is_unserved(x->conn->session, row->queue, text))
+		return ERR_UNAVAILABLE;
 	if (verb == ACCESS_CONTROL && permit_is_outside(x->conn->session, row->queue, task, text))
 		return ERR_PERMISSION;
 	if (permit_history_row(x->conn->session, verb, row))
@@ -364,10 +368,12 @@ enum err task_search_row(const struct task_search *x, uint64_t task, enum access
 	return ERR_PERMISSION;
 }
 
-enum err task_search_permit(const struct task_search *x, uint64_t task, enum access_verb verb, char text[256])
+enum err task_search_refusal(const struct session *session, const struct task_search *x, uint64_t task, char text[256])
 {
 	struct history_row row;
-	return task_search_row(x, task, verb, &row, text);
+	if (permit_task(session, ACCESS_SEE, task, text) == ERR_UNAVAILABLE)
+		return ERR_UNAVAILABLE;
+	return task_search_row(x, task, ACCESS_SEE, &row, text);
 }
 
 /* ---- the feature ---- */

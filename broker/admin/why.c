@@ -271,7 +271,7 @@ enum err admin_why(struct conn *c, const struct msg_request *m, uint32_t correla
 	if (task_search_fill(search, false, &stored)) {
 		say_archived(&w, &stored);
 	} else if (!known) {
-		admin_reply(c, correlation, task_search_permit(search, w.task, ACCESS_SEE, text), text, 0);
+		admin_reply(c, correlation, task_search_refusal(c->session, search, w.task, text), text, 0);
 		return ERR_OK;
 	} else if (v.state < TASK_DONE) {
 		say_state(&w, w.task, &v);

@@ -138,7 +138,8 @@ struct span cell_unreached(const struct session *session, char text[256])
 	/* A namespace without queues can still have a history. */
 	for (uint32_t i = 0; i < cells->count && has_room; i++) {
 		const struct span vnet = span_str(cells->moves[i].vnet);
-		if (cells_service(cells, vnet, NULL) == SERVICE_PAUSED)
+		const bool left_behind = cells->moves[i].state == VNET_MOVED && cells->moves[i].cleanup != CLEANUP_DROPPED;
+		if (left_behind || cells_service(cells, vnet, NULL) == SERVICE_PAUSED)
 			has_room = name_unreached(session, vnet, span_str("*"), &named, text);
 	}
 	map64_free(&named, NULL);

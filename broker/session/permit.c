@@ -239,7 +239,14 @@ bool permit_entry(const struct session *session, struct span service, struct spa
 	return ask(session, ACCESS_SERVE, service, vnet, own, text) || refused(session, ACCESS_SERVE, service);
 }
 
-static bool reaches_queue(const struct session *session, enum access_verb verb, uint64_t task, uint32_t queue)
+bool permit_is_unserved(const struct session *session, struct span queue, char text[256])
+{
+	const struct span vnet = vnet_of(queue);
+	return queue.len > 0 && !span_eq(vnet, span_str(session->vnet)) && cells_refuse(session->shard->state.cells, vnet, text);
+}
+
+/* `rules_only`: as if the queue's namespace were served. */
+static bool reaches_queue(const struct session *session, enum access_verb verb, uint64_t task, uint32_t queue, bool rules_only)
 {
 	struct span full = tasks_queue_name(session->shard->tasks, queue), vnet = vnet_of(full), name = vnet_short(full);
 	if (queue == 0)
@@ -250,15 +257,15 @@ static bool reaches_queue(const struct session *session, enum access_verb verb, 
 		return session->who.kind != WHO_PRINCIPAL;
 	if (span_eq(vnet, span_str(session->vnet)))
 		return (session->always >> verb & 1) != 0 || ask(session, verb, name, vnet, true, NULL);
-	if (cells_refuse(session->shard->state.cells, vnet, NULL))
+	if (!rules_only && permit_is_unserved(session, full, NULL))
 		return false;
 	return session->who.kind == WHO_PRINCIPAL && ask(session, verb, name, vnet, false, NULL);
 }
 
-bool permit_queue(const struct session *session, enum access_verb verb, uint64_t task, uint32_t queue)
+static bool reaches_task(const struct session *session, enum access_verb verb, uint64_t task, uint32_t queue, bool rules_only)
 {
 	struct shard *s = session->shard;
-	if (!reaches_queue(session, verb, task, queue))
+	if (!reaches_queue(session, verb, task, queue, rules_only))
 		return false;
 	if (session->who.kind != WHO_PRINCIPAL || task < tasks_mixed_from(s->tasks, queue))
 		return true;
@@ -266,6 +273,11 @@ bool permit_queue(const struct session *session, enum access_verb verb, uint64_t
 	bool own = span_eq(vnet, span_str(session->vnet));
 	return (own && (session->always >> verb & 1) != 0) ||
 	       !judge_task_denied(&(struct question){ s, &session->who, verb, vnet, own }, task, queue);
+}
+
+bool permit_queue(const struct session *session, enum access_verb verb, uint64_t task, uint32_t queue)
+{
+	return reaches_task(session, verb, task, queue, false);
 }
 
 bool permit_finished_task(const struct session *session, enum access_verb verb, struct span queue, const struct task_type *type,
@@ -283,7 +295,7 @@ bool permit_finished_task(const struct session *session, enum access_verb verb, 
 			return false;
 	} else if (own && (session->always >> verb & 1) != 0) {
 		return true;
-	} else if (!(own || principal) || (!own && cells_refuse(s->state.cells, vnet, NULL)) || !ask(session, verb, name, vnet, own, NULL)) {
+	} else if (!(own || principal) || !ask(session, verb, name, vnet, own, NULL)) {
 		return false;
 	}
 	return !principal || !judge_type_denied(&(struct question){ s, &session->who, verb, vnet, own }, name, type);
@@ -304,12 +316,11 @@ enum err permit_task(const struct session *session, enum access_verb verb, uint6
 	if (permit_queue(session, verb, task, view.queue))
 		return ERR_OK;
 	struct span queue = tasks_queue_name(s->tasks, view.queue);
-	if (session->who.kind == WHO_PRINCIPAL && !session->who.guest && queue.len > 0 &&
-	    ask(session, ACCESS_SEE, vnet_short(queue), vnet_of(queue), false, NULL) && cells_refuse(s->state.cells, vnet_of(queue), text))
+	if (reaches_task(session, ACCESS_SEE, task, view.queue, true) && permit_is_unserved(session, queue, text))
 		return ERR_UNAVAILABLE;
 	if (verb == ACCESS_SEE || !permit_queue(session, ACCESS_SEE, task, view.queue))
 		return ERR_NOT_FOUND;
-	bool by_type = reaches_queue(session, verb, task, view.queue);
+	bool by_type = reaches_queue(session, verb, task, view.queue, false);
 	const struct task_type *type = by_type ? type_index_find(s->state.type_index, task) : NULL;
 	struct span target = type ? type->resolved : vnet_short(queue);
 	if (by_type)
@@ -395,7 +406,8 @@ void permit_evict(struct session *session, const char *why)
 	confirm_encode(c);
 	FEATURES_CALL(s, flush, c);
 	s->answer.kind = FRAME_GOODBYE;
-	s->answer.goodbye = (struct msg_goodbye){ .code = ERR_UNAVAILABLE, .text = span_str(why), .retry_after_ms = EVICTED_RETRY_MS };
+	s->answer.goodbye = (struct msg_goodbye){ .code = ERR_UNAVAILABLE, .text = span_str(why), .retry_after_ms = EVICTED_RETRY_MS,
+						  .refused = session->visitor };
 	msg_encode(conn_out(c), &s->answer, 0, NULL, 0);
 	session_lost(session, "%s", why);
 	conn_close(c);

@@ -39,11 +39,15 @@ bool permit_pattern(const struct session *session, enum access_verb verb, struct
 bool permit_entry(const struct session *session, struct span service, struct span vnet, char text[256]);
 /* Does the session have the verb on this task, by its queue and by its type? For look-ups by id: false = it never was. */
 bool permit_queue(const struct session *session, enum access_verb verb, uint64_t task, uint32_t queue);
-/* The same for a task of the history, by the full name of its queue, its type (NULL: unknown) and its submitter. */
+/* Do the rules allow it for a task of the history? It has the full name of its queue, its type (NULL: unknown) and its submitter. */
 struct task_type;
 bool permit_finished_task(const struct session *session, enum access_verb verb, struct span queue, const struct task_type *type,
 			  struct span submitter);
-/* A task by its id; *queue may be NULL. ERR_NOT_FOUND for unknown and foreign ones alike, ERR_PERMISSION where it may be seen only. */
+/* Is this queue, by its full name, in another namespace that is paused or belongs to another cell? Then `text` has the reason, unless
+ * it is NULL. Only a session that may see a task gets that answer for it. */
+bool permit_is_unserved(const struct session *session, struct span queue, char text[256]);
+/* A task by its id. ERR_NOT_FOUND for unknown and foreign ones alike, ERR_PERMISSION where it may be seen only, and ERR_UNAVAILABLE
+ * as by permit_is_unserved. */
 enum err permit_task(const struct session *session, enum access_verb verb, uint64_t task, char text[256]) MUST_CHECK;
 /* Is this queue, by its full name, outside the namespace to which the session has limited itself? Then `text` says so for the task. */
 bool permit_is_outside(const struct session *session, struct span queue, uint64_t task, char text[256]);

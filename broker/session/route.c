@@ -128,8 +128,8 @@ static bool waits_for_types(struct conn *c, uint16_t kind)
 	return true;
 }
 
-/* A visitor's requests are checked by their verb. If its namespace has moved, it is disconnected so that it follows. Otherwise new work
- * is refused, because a disconnection would leave the outcome unknown. */
+/* A visitor's requests are checked by their verb. If its namespace is moving or has moved, it is disconnected so that it follows, and
+ * sends its tasks again. All other new work is refused. */
 static bool turns_visitor_away(struct conn *c, const struct frame *frame)
 {
 	const struct cells *cells = c->s->state.cells;
@@ -139,9 +139,11 @@ static bool turns_visitor_away(struct conn *c, const struct frame *frame)
 	if (kind == FRAME_REQUEST || kind == FRAME_PING || kind == FRAME_PONG || kind == FRAME_GOODBYE || kind == FRAME_MOVE ||
 	    !cells_refuse(cells, vnet, why))
 		return false;
-	if ((kind == FRAME_SUBMIT || kind == FRAME_PUBLISH || kind == FRAME_CALL) && !cells_find(cells, vnet))
+	const bool follows = cells_find(cells, vnet) != NULL;
+	const bool refused = kind == FRAME_PUBLISH || kind == FRAME_CALL || (kind == FRAME_SUBMIT && !follows);
+	if (refused)
 		conn_error(c, ERR_UNAVAILABLE, why, kind, frame->correlation, false);
-	else
+	if (follows || !refused)
 		permit_evict(c->session, why);
 	return true;
 }

@@ -53,7 +53,7 @@ static struct archived_lookup *lookup_new(struct session *session)
 static bool accepts(void *ctx, struct history_row *row)
 {
 	row->info.payload.len = 0;
-	return permit_history_row(ctx, ACCESS_SEE, row);
+	return rules_allow_row(ctx, ACCESS_SEE, row);
 }
 
 static bool lookup_covers(const struct archived_lookup *x, uint64_t task)
@@ -92,7 +92,7 @@ static struct archived_outcome outcome_of(const struct session *session, const s
 	return out;
 }
 
-enum err archived_outcome(struct session *session, uint64_t task, struct archived_outcome *out)
+enum err archived_outcome(struct session *session, uint64_t task, struct archived_outcome *out, char why[256])
 {
 	const struct archived_lookup *x = session->shard->work->archived;
 	struct history_row row;
@@ -100,8 +100,10 @@ enum err archived_outcome(struct session *session, uint64_t task, struct archive
 		return ERR_NOT_FOUND;
 	if (!x || x->session != session || !x->done || !lookup_covers(x, task))
 		return ERR_AGAIN;
-	if (!history_search_row(x->rows, task, &row) || !permit_history_row(session, ACCESS_SEE, &row))
+	if (!history_search_row(x->rows, task, &row) || !rules_allow_row(session, ACCESS_SEE, &row))
 		return history_search_found(x->rows).unread_ms ? ERR_DAMAGED : ERR_NOT_FOUND;
+	if (permit_is_unserved(session, row.queue, why))
+		return ERR_UNAVAILABLE;
 	*out = outcome_of(session, &row);
 	return ERR_OK;
 }

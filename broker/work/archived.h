@@ -13,8 +13,8 @@ struct archived_outcome {
 };
 
 /* ERR_AGAIN: put the session into work.archived_queue. ERR_NOT_FOUND: the history adds nothing that this session may see to what memory
- * knows. ERR_DAMAGED: a part of the history that might have the task cannot be read. */
-enum err archived_outcome(struct session *session, uint64_t task, struct archived_outcome *out) MUST_CHECK;
+ * knows. ERR_DAMAGED: a part of the history that might have the task cannot be read. ERR_UNAVAILABLE: see permit_is_unserved. */
+enum err archived_outcome(struct session *session, uint64_t task, struct archived_outcome *out, char why[256]) MUST_CHECK;
 /* While there is a lookup, or a session waits for one, call the first before results_run and the second after it. */
 static inline bool archived_busy(const struct work *w) { return w->archived || w->archived_queue.first; }
 void archived_begin_turn(struct shard *s);

@@ -262,11 +262,12 @@ void results_again(struct session *session, const struct confirm_run *run, bool 
 
 /* ---- pushing ---- */
 
-/* As item_of, from the history. ERR_NOT_FOUND, ERR_DAMAGED: it has no answer, and nothing was changed. */
-static enum err archived_item_of(struct session *session, uint64_t task, struct result_item *item, struct span *bytes, uint8_t *kind)
+/* As item_of, from the history. ERR_NOT_FOUND, ERR_DAMAGED, ERR_UNAVAILABLE: it has no answer, and the item is unchanged. */
+static enum err archived_item_of(struct session *session, uint64_t task, struct result_item *item, struct span *bytes, uint8_t *kind,
+				 char why[256])
 {
 	struct archived_outcome outcome;
-	enum err e = archived_outcome(session, task, &outcome);
+	enum err e = archived_outcome(session, task, &outcome, why);
 	if (e != ERR_OK)
 		return e == ERR_AGAIN ? ERR_NOT_READY : e;
 	outcome.item.task = item->task;
@@ -278,8 +279,8 @@ static enum err archived_item_of(struct session *session, uint64_t task, struct 
 }
 
 /* One item and the bytes that go with it. ERR_AGAIN: they are being read. ERR_NOT_READY: the history must be searched first.
- * ERR_WRONG_STATE: it is not final any more. */
-static enum err item_of(struct session *session, uint64_t task, struct result_item *item, struct span *bytes, uint8_t *kind)
+ * ERR_WRONG_STATE: it is not final any more. The bytes of a refusal are in `why`. */
+static enum err item_of(struct session *session, uint64_t task, struct result_item *item, struct span *bytes, uint8_t *kind, char why[256])
 {
 	struct shard *s = session->shard;
 	struct task_view view;
@@ -288,14 +289,19 @@ static enum err item_of(struct session *session, uint64_t task, struct result_it
 	*kind = PAYLOAD_INLINE;
 	task = tasks_result_source(s->tasks, task);
 	bool known = task != 0 && tasks_show(s->tasks, task, &view);
-	enum err archived = !known || view.gone ? archived_item_of(session, task, item, bytes, kind) : ERR_NOT_FOUND;
+	enum err archived = !known || view.gone ? archived_item_of(session, task, item, bytes, kind, why) : ERR_NOT_FOUND;
 	if (archived == ERR_OK || archived == ERR_NOT_READY)
 		return archived;
 	if (!known || !permit_queue(session, ACCESS_SEE, task, view.queue)) {
 		if (permit_waits(session))
 			return ERR_AGAIN;
-		enum err refusal = known ? own_task_refusal(session, task) : archived; /* those of other vnets are as those that never were */
-		item->code = (uint16_t)refusal; /* without a text, which released clients would take for the task's own failure */
+		enum err refusal = known ? permit_task(session, ACCESS_SEE, task, why) : archived;
+		if (known && refusal == ERR_NOT_FOUND) /* those of other vnets are as those that never were */
+			refusal = own_task_refusal(session, task);
+		if (refusal == ERR_UNAVAILABLE && session->features & FEATURE_REASONS) /* other clients take a text for the task's own failure */
+			*bytes = span_str(why);
+		item->code = (uint16_t)refusal;
+		item->size = (uint32_t)bytes->len;
 		return refusal == ERR_AGAIN ? refusal : ERR_OK;
 	}
 	if (!is_final(view.state))
@@ -350,6 +356,7 @@ static bool push_some(struct shard *s, struct session *session)
 	uint32_t count = 0, pieces = 0;
 	size_t bytes = 0;
 	bool kinds = false;
+	char why[256];
 	enum err e = ERR_OK;
 	struct conn *c = session->conn;
 	if (!c || c->closing || conn_behind(c))
@@ -357,7 +364,7 @@ static bool push_some(struct shard *s, struct session *session)
 	while (er->results_count > 0 && count < DELIVER_TASKS_MAX) {
 		uint64_t task = er->results[er->results_head];
 		struct span piece;
-		e = item_of(session, task, &s->work->result_items[count], &piece, &s->work->result_kinds[count]);
+		e = item_of(session, task, &s->work->result_items[count], &piece, &s->work->result_kinds[count], why);
 		if (e == ERR_WRONG_STATE) { /* a dead letter that was put back: the wait goes on */
 			results_watch(session, ring_pop(session), 1);
 			continue;
@@ -376,6 +383,8 @@ static bool push_some(struct shard *s, struct session *session)
 			s->work->result_pieces[pieces++] = piece;
 		count++;
 		(void)ring_pop(session);
+		if (piece.data == (const uint8_t *)why) /* the next item would overwrite it */
+			break;
 	}
 	if (count == 0) {
 		chain_append(e == ERR_NOT_READY ? &s->work->archived_queue : &s->work->fetching, &er->fetching);

@@ -191,7 +191,7 @@ static void queue_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 	}
 }
 
-struct task_rows { hlk_task_row_fn *each; void *ctx; uint64_t *cursor, *history_from_ms; };
+struct task_rows { hlk_task_row_fn *each; void *ctx; uint64_t *cursor, *history_from_ms; char *unreached; };
 static void task_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 {
 	const struct task_rows *rows = arg;
@@ -200,6 +200,8 @@ static void task_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 		*rows->cursor = m->next;
 	if (rows->history_from_ms)
 		*rows->history_from_ms = m->history_from_ms;
+	if (rows->unreached && m->text.len > 0)
+		(void)snprintf(rows->unreached, 256, "%.*s", (int)m->text.len, (const char *)m->text.data);
 	for (uint32_t i = 0; i < m->task_count; i++) {
 		struct task_info t;
 		msg_reply_task(m, i, &t);
@@ -359,7 +361,7 @@ struct task_query { enum verb verb; const char *queue, *what; uint64_t task; uin
 
 static int ask_tasks(struct hlk *c, const struct task_query *q, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)
 {
-	struct task_rows rows = { each, ctx, cursor, NULL };
+	struct task_rows rows = { .each = each, .ctx = ctx, .cursor = cursor };
 	struct call *call = call_new(q->verb, q->queue);
 	struct msg_request *r = &call->msg.request;
 	uint64_t task = q->task;
@@ -433,7 +435,8 @@ static int filter_request(struct hlk *c, const struct hlk_task_filter *filter, s
 	*r = (struct msg_request){ .name = span_str(filter->queue), .type = span_str(filter->type), .key = span_str(filter->key),
 				   .group = span_str(filter->group), .text = span_str(filter->text), .code = (uint16_t)filter->code,
 				   .from_ms = filter->from_ms, .to_ms = filter->to_ms, .header = span_str(filter->header),
-				   .worker = span_str(filter->worker), .flow_key = span_str(filter->flow_key) };
+				   .worker = span_str(filter->worker), .flow_key = span_str(filter->flow_key),
+				   .partial = filter->unreached != NULL };
 	if (r->code != filter->code)
 		return error_set(c, HLK_INVALID_INPUT, "unknown failure class %d", filter->code);
 	return state_named(c, filter->state, &r->state);
@@ -449,7 +452,7 @@ int hlk_task_find(struct hlk *c, const struct hlk_task_filter *filter, uint32_t 
 	r.limit = limit ? limit : 100;
 	r.cursor = cursor ? *cursor : 0;
 	r.newest_first = filter->newest_first;
-	struct task_rows rows = { each, ctx, cursor, filter->history_from_ms };
+	struct task_rows rows = { each, ctx, cursor, filter->history_from_ms, filter->unreached };
 	return code == HLK_OK ? admin_ask(c, &r, true, "task list", task_rows, &rows) : code;
 }
 
@@ -461,7 +464,7 @@ int erase_find_unmatchable(struct hlk *c, const struct hlk_task_filter *filter, 
 	r.unmatchable = r.newest_first = true;
 	r.limit = 1000;
 	r.cursor = *cursor;
-	struct task_rows rows = { each, ctx, cursor, NULL };
+	struct task_rows rows = { each, ctx, cursor, NULL, filter->unreached };
 	return code == HLK_OK ? admin_ask(c, &r, true, "task list", task_rows, &rows) : code;
 }
 

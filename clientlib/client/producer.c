@@ -575,7 +575,7 @@ void producer_down(struct hlk *c)
 {
 	c->producer.unsent = NULL; /* all of them, once there is a connection: producer_up */
 	for (struct submit_frame *f = c->producer.first; f; f = f->next) {
-		f->sent_before = f->sent_before || (f->queued && !f->held);
+		f->sent_before = f->sent_before || (f->queued && !f->held && !c->link.took_nothing);
 		f->queued = false;
 	}
 }

@@ -257,7 +257,7 @@ void publish_up(struct hlk *c)
 void publish_down(struct hlk *c)
 {
 	for (struct publish_frame *f = c->events.first; f; f = f->next) {
-		f->sent_before = f->sent_before || f->sent;
+		f->sent_before = f->sent_before || (f->sent && !c->link.took_nothing);
 		f->sent = false;
 	}
 	for (struct hlk_topic *t = c->events.topics; t; t = t->next) {

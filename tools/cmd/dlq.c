@@ -1,6 +1,5 @@
 /* tools/cmd/dlq.c: `hillock dlq`: the dead letters of the queues: look, put back, drop. */
 #include "commands.h"
-#include "clientlib/client/admin/erase_rest.h"
 #include "tools/cmd/task/filter.h"
 #include "tools/cmd/output/rows.h"
 #include "served.h"
@@ -37,7 +36,8 @@ static int dlq_counts(struct cli *cli, const char *queue)
 		{ "count", "COUNT", COLUMN_NUMBER }, { "queue", "QUEUE", COLUMN_TEXT }, { "type", "TYPE", COLUMN_TEXT },
 		{ "code", "CODE", COLUMN_ID }, { "last_ms", "LAST", COLUMN_TIME | COLUMN_MINOR }, { "text", "TEXT", COLUMN_LONG },
 	};
-	struct hlk_task_filter filter = { .queue = queue };
+	char unreached[256] = "";
+	struct hlk_task_filter filter = { .queue = queue, .unreached = served ? served->unreached : unreached };
 	if (filter_read(cli, &filter) != CLI_OK)
 		return CLI_USAGE;
 	uint64_t cursor = rows_begin(cli, columns, COUNT_OF(columns));
@@ -46,8 +46,6 @@ static int dlq_counts(struct cli *cli, const char *queue)
 	int code = hlk_dlq_count(cli->client, &filter, served ? PAGES_SERVED : 0, &cursor, count_row, cli);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "dlq ls");
-	char unreached[256] = "";
-	erase_note_unreached(cli->client, served ? served->unreached : unreached);
 	(void)rows_go_on(cli, cursor);
 	rows_end(cli);
 	if (unreached[0])

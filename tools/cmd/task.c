@@ -3,7 +3,6 @@
  * Also owns how a task looks in every listing (queue peek and dlq use the same row). */
 #include "commands.h"
 
-#include "clientlib/client/admin/erase_rest.h"
 #include "tools/cmd/task/filter.h"
 #include "input.h"
 #include "moment.h"
@@ -328,7 +327,8 @@ static int list_tasks(struct cli *cli, const char *queue, const char *state, boo
 {
 	uint64_t page_from_ms = 0, from_ms = 0;
 	char unreached[256] = "";
-	struct hlk_task_filter filter = { .queue = queue, .state = state, .newest_first = newest_first, .history_from_ms = &page_from_ms };
+	struct hlk_task_filter filter = { .queue = queue, .state = state, .newest_first = newest_first, .history_from_ms = &page_from_ms,
+					  .unreached = served ? served->unreached : unreached };
 	int code = filter_read(cli, &filter);
 	if (code != CLI_OK)
 		return code;
@@ -336,7 +336,6 @@ static int list_tasks(struct cli *cli, const char *queue, const char *state, boo
 	do {
 		code = hlk_task_find(cli->client, &filter, rows_more(cli), &cursor, cli_task_row, cli);
 		from_ms = MAX_OF(from_ms, page_from_ms);
-		erase_note_unreached(cli->client, served ? served->unreached : unreached);
 	} while (code == HLK_OK && rows_go_on(cli, cursor));
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "tasks%s%s", queue ? " of queue " : "", queue ? queue : "");

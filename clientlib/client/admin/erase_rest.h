@@ -15,7 +15,7 @@ int erase_find_unmatchable(struct hlk *c, const struct hlk_task_filter *filter, 
 bool erase_knows_namespaces(const struct hlk *c);
 /* The namespaces that have a queue or a schedule. A name can come more than once. */
 int erase_each_namespace(struct hlk *c, void (*each)(const char *name, void *ctx), void *ctx) MUST_CHECK;
-/* Call it after a page of a search, or of namespaces. If the broker has named namespaces that it could not reach, copies the names. */
+/* Call it after erase_each_namespace. If the broker has named namespaces that it does not serve, copies the names. */
 void erase_note_unreached(const struct hlk *c, char names[256]);
 /* As hlk_compact. `nodes` receives the names of the nodes that may still have the old files, separated by commas. */
 int erase_compact(struct hlk *c, char nodes[256]) MUST_CHECK;

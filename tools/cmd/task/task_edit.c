@@ -154,15 +154,12 @@ static int search(struct edit *x)
 	for (const char *const *state = x->states; *state && code == HLK_OK; state++) {
 		uint64_t cursor = 0;
 		filter.state = *state;
-		do {
+		do
 			code = hlk_task_find(x->cli->client, &filter, 1000, &cursor, select_row, x);
-			erase_note_unreached(x->cli->client, x->unreached);
-		} while (code == HLK_OK && cursor != 0);
+		while (code == HLK_OK && cursor != 0);
 	}
-	for (uint64_t cursor = UINT64_MAX; x->deed == HLK_DEED_ERASE && needs_submission(&filter) && code == HLK_OK && cursor != 0;) {
+	for (uint64_t cursor = UINT64_MAX; x->deed == HLK_DEED_ERASE && needs_submission(&filter) && code == HLK_OK && cursor != 0;)
 		code = erase_find_unmatchable(x->cli->client, &x->filter, &cursor, select_unmatchable, x);
-		erase_note_unreached(x->cli->client, x->unreached);
-	}
 	ids_sort(x);
 	return code;
 }
@@ -212,7 +209,7 @@ static void warn_of_other_namespaces(const struct edit *x)
 /* `states` ends with NULL, and "" is any state. */
 static int select_matching(struct edit *x, const char *queue, const char *const *states)
 {
-	x->filter = (struct hlk_task_filter){ .queue = queue, .state = x->one_state[0] };
+	x->filter = (struct hlk_task_filter){ .queue = queue, .state = x->one_state[0], .unreached = x->unreached };
 	int code = filter_read(x->cli, &x->filter); /* it keeps the times that an age such as 2h meant for the search */
 	if (code != CLI_OK || (code = cli_connect(x->cli)) != CLI_OK)
 		return code;
