@@ -194,6 +194,7 @@ func (c *Client) dispatch(f wire.Frame, learn func(nodes string, leaderFirst boo
 	case *wire.Welcome:
 		learn(m.Nodes, false)
 	case *wire.Goodbye:
+		c.producer.tookNothing = m.Refused
 		learn(m.Nodes, true)
 		if m.Stay && c.conn.SetWriteDeadline(time.Now().Add(keptTimeout)) == nil {
 			c.conn.kept.Store(true)

@@ -77,6 +77,8 @@ type producer struct {
 	inFlight, pending, pendingBytes int
 	asyncErr                        *Error // the first failure of SubmitAsync since the last Flush
 
+	tookNothing bool // the broker's GOODBYE has said that it accepted no task of that connection
+
 	uploads   []*submission
 	uploaders int
 
@@ -264,6 +266,13 @@ func (p *producer) up(bool) {
 }
 
 func (p *producer) down(err *Error) {
+	for _, s := range p.open {
+		if p.tookNothing && s != nil && s.state == inFlight {
+			s.state = unsent
+			s.copies--
+		}
+	}
+	p.tookNothing = false
 	if p.c.over == nil {
 		return
 	}
@@ -328,6 +337,8 @@ func (p *producer) sendFrom(first *submission) {
 		most = 1
 	} else if keyed || flowKeyed {
 		most = min(most, frameBytes/len(encoded)) // the broker stores a head for each key
+		// The records of all tasks must fit into one of the broker's log batches.
+		most = min(most, (int(orDefault(p.c.welcome.FramePayloadMax, 4<<20))-frameBytes-4096)/(2*len(encoded)+1536))
 	}
 	if (first.head.keyBeside || first.head.flowBeside) && !hasKeys {
 		encoded = wire.Marshal(&first.head.fields)

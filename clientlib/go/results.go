@@ -312,6 +312,8 @@ func resultError(item wire.ResultItem, text []byte, gone bool) *Error {
 		return newError(ErrNotFound, "task %d is done, but its result is no longer stored; submit with a longer retention", item.Task)
 	case item.Code == wire.ErrorCodeOk:
 		return nil
+	case item.State == wire.TaskStateUnknown && len(text) > 0:
+		return newError(Code(item.Code), "cannot wait for task %d: %s", item.Task, text)
 	case item.State == wire.TaskStateUnknown:
 		return unknownTask(Code(item.Code), item.Task)
 	}

@@ -382,6 +382,7 @@ export class Link {
   #dispatch(frame: wire.Frame): void {
     if (frame.kind === FrameKind.Goodbye || (frame.kind === FrameKind.Error && frame.message.fatal)) {
       this.#reader = undefined; // the thread has stopped reading here, too
+      if (frame.kind === FrameKind.Goodbye) this.#handlers.get(frame.kind)?.(frame as never);
     } else if (frame.kind === FrameKind.Move) {
       this.move = frame.message.stage;
       this.send(FrameKind.Move, frame.message);

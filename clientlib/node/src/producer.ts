@@ -60,10 +60,13 @@ export class Producer implements Part {
   #next = 1;
   #resend: Submission[] = [];
   #refused: Submission[] = [];
+  /** The broker's GOODBYE has said that it accepted no task of that connection. */
+  #tookNothing = false;
 
   constructor(private readonly link: Link) {
     link.add(this);
     link.on(wire.FrameKind.Confirms, ({ message }) => this.#confirms(message));
+    link.on(wire.FrameKind.Goodbye, ({ message }) => void (this.#tookNothing = message.refused));
     link.onRefusal(wire.FrameKind.Submit, (error, correlation) => {
       for (const one of this.#open.values()) if (one.frame === correlation) this.#refuse(one, error.code, error);
     });
@@ -87,6 +90,11 @@ export class Producer implements Part {
   }
 
   down(error: HillockError): void {
+    for (const one of this.#open.values()) {
+      if (one.frame !== 0 && this.#tookNothing) one.copies--;
+      one.frame = 0;
+    }
+    this.#tookNothing = false;
     if (this.link.ended) for (const one of [...this.#open.values(), ...this.#waiting]) one.fail(error);
   }
 
@@ -113,7 +121,8 @@ export class Producer implements Part {
       }
       const [first] = frame;
       const stored = one.bytes.length + (one.key || one.flowKey ? one.head.length : 0); // the broker stores a head for each key
-      const fits = frame.length < FRAME_ITEMS && size + stored <= FRAME_BYTES;
+      const most = (one.key || one.flowKey) && hasKeys ? Math.min(FRAME_ITEMS, this.#keyedTasksMax(one.head)) : FRAME_ITEMS;
+      const fits = frame.length < most && size + stored <= FRAME_BYTES;
       const alone = one.alone || (one.key && !hasKeys);
       const sameLists = !one.key === !first?.key && !one.flowKey === !first?.flowKey;
       const alike = sameLists && (hasKeys || one.fields.flowKey === first?.fields.flowKey);
@@ -126,6 +135,11 @@ export class Producer implements Part {
       size += stored;
     }
     this.#send(frame);
+  }
+
+  /** How many tasks a frame with keys may have, so that their records fit into one of the broker's log batches. */
+  #keyedTasksMax(head: Uint8Array): number {
+    return Math.floor(((this.link.welcome?.framePayloadMax || 4 << 20) - FRAME_BYTES - 4096) / (2 * head.length + 1536));
   }
 
   #send(frame: Submission[]): void {

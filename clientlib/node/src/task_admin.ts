@@ -110,6 +110,8 @@ export interface TaskFilter {
   limit?: number;
   /** The `cursor` of an earlier result, to continue that search. */
   cursor?: string;
+  /** Leave out the namespaces that are paused or belong to another cell. Default: a search that covers one fails with `UNAVAILABLE`. */
+  partial?: boolean;
 }
 
 /** One page of a search. */
@@ -120,6 +122,8 @@ export interface SearchResult {
   cursor: string | undefined;
   /** How far back the history reaches. Tasks that ended earlier may be missing. */
   historyFrom: Date | undefined;
+  /** Only present if a `partial` search has left namespaces out: their names. A long list ends with "...". */
+  unreached?: string[];
 }
 
 /** The outcome of a change for each task, by its id. */
@@ -130,7 +134,7 @@ export interface Changes {
 }
 
 const FILTERS = [
-  "queue", "type", "state", "key", "flowKey", "header", "worker", "group", "code", "error", "since", "until", "limit", "cursor",
+  "queue", "type", "state", "key", "flowKey", "header", "worker", "group", "code", "error", "since", "until", "limit", "cursor", "partial",
 ];
 
 function recordOf(info: wire.TaskInfo, withData = false): TaskRecord {
@@ -186,13 +190,15 @@ export class TaskAdmin {
       fromMs: timeOf("since", since), toMs: timeOf("until", until), newestFirst: true,
     };
     const tasks: TaskRecord[] = [];
+    let left: { unreached: string[] } | undefined;
     count("limit", limit, 1);
     for (let next = cursor === undefined ? 0n : taskId(cursor); ; ) {
       const page = await request(this.#link, "TaskFind", { ...fields, cursor: next, limit: Math.min(limit - tasks.length, PAGE) }, options);
       for (const info of page.tasks) tasks.push(recordOf(info));
       if (page.next && page.next === next) throw errorOf(ErrorCode.Malformed, "the broker repeats a page of the search");
       next = page.next;
-      if (!next || tasks.length >= limit) return { tasks, cursor: idOf(next), historyFrom: dateOf(page.historyFromMs) };
+      if (page.text) left = { unreached: page.text.split(", ") };
+      if (!next || tasks.length >= limit) return { tasks, cursor: idOf(next), historyFrom: dateOf(page.historyFromMs), ...left };
     }
   }
 

@@ -5,7 +5,7 @@ import { z } from "zod";
 import { BlobRef, blob, bytes, currentContext, defineTask, SubmitManyError, type SubmitOptions, type Task } from "../src/index.js";
 import * as wire from "../src/wire/index.js";
 import { clientFor, collect, latch, range, shared } from "./clients.js";
-import { until } from "./support.js";
+import { brokerFor, until } from "./support.js";
 
 const the = shared({ settings: { producer_window: 512 } });
 
@@ -48,6 +48,23 @@ test("tasks of one frame have their own keys, and a key has its own window", asy
   const heads = await Promise.all(tasks.slice(0, 3).map((task) => the.client.headOf(task)));
   assert.deepEqual(heads.map(({ key, keyWindowMs }) => [key, keyWindowMs]), [["é0", 3e6], ["é1", 3e6], ["é2", 3e6]]);
   await assert.rejects(the.client.submit("keys.none", 1, { keyWindow: 1 }), /keyWindow needs key/);
+});
+
+test("keyed tasks fit a broker with small log batches", async (t) => {
+  const client = clientFor(t, { url: (await brokerFor(t, { settings: { segment_size: "1MiB", batch_size: "256KiB" } })).url });
+  await client.submitMany(defineTask<number>("keys.long", { key: (n) => String(n).padStart(200) }), range(1000));
+  assert.equal((await client.admin("Stats")).stats.find(({ name }) => name === "submits_total")?.value, 1000);
+});
+
+test("a task for a paused default namespace is not in doubt", async (t) => {
+  const { url } = await brokerFor(t), control = clientFor(t, { url, namespace: "other" });
+  await control.admin("VnetMove", { name: "default", text: "pause", target: "b" });
+  await until("the pause", async () => Buffer.from((await control.admin("VnetMoves")).specs[0]!.bytes).includes("paused"));
+  const client = clientFor(t, { url });
+  const refused = assert.rejects(client.submit("any", 1), { outcomeUnknown: false, message: /not submitted/ });
+  await until("the broker's GOODBYE", () => client.lines.some((line) => line.includes("is paused")));
+  await client.close({ grace: 0 });
+  await refused;
 });
 
 test("tasks of one frame have their own flow keys", async () => {

@@ -55,7 +55,7 @@ class TaskAdmin(QueueAdmin):
 
     async def search(self, *, queue: str = "", type: str = "", state: str = "", key: str = "", flow_key: str = "", header: str = "",
                      worker: str = "", group: str = "", code: str = "", error: str = "", since: When | None = None,
-                     until: When | None = None, limit: int = 100, cursor: int = 0) -> SearchResult:
+                     until: When | None = None, limit: int = 100, cursor: int = 0, partial: bool = False) -> SearchResult:
         """Finds open tasks and those in the history, newest first. A task must match all filters.
 
         queue, flow_key, worker, group: the task's queue, flow key, worker and group (default: any).
@@ -68,22 +68,26 @@ class TaskAdmin(QueueAdmin):
         since, until: it was submitted at or after `since`, and before `until`. Each is a datetime with a time zone, or an age in
             seconds or as a timedelta (default: no limit).
         limit: the most tasks to return (default 100).
-        cursor: the `cursor` of an earlier result, to continue that search (default 0: start with the newest task)."""
+        cursor: the `cursor` of an earlier result, to continue that search (default 0: start with the newest task).
+        partial: leave out the namespaces that are paused or belong to another cell, and name them in `unreached` (default False: a
+            search that covers one raises an Error with the name UNAVAILABLE)."""
         if state and state not in STATES:
             raise ValueError(f"state must be one of {', '.join(STATES)}; got {state!r}")
         if not isinstance(limit, int) or limit < 1:
             raise ValueError(f"limit must be a whole number, 1 or more, got {limit!r}")
         filters = {"type": type, "state": STATES.get(state, 0), "key": key, "flow_key": flow_key, "header": header, "worker": worker,
                    "group": group, "code": code and _code(code), "text": error, "from_ms": _since_1970("since", since),
-                   "to_ms": _since_1970("until", until)}
+                   "to_ms": _since_1970("until", until), "partial": partial}
         filters = {name: value for name, value in filters.items() if value not in ("", 0)}
         tasks: list[TaskRecord] = []
+        unreached: tuple[str, ...] = ()
         while True:
             page = await self._new_request("a search of the history", "task find", queue, newest_first=True, cursor=cursor,
                                            limit=min(limit - len(tasks), PAGE_MAX), **filters)
             tasks += map(task_record, page["tasks"])
+            unreached = tuple(page["text"].split(", ")) if page["text"] else unreached
             if not (cursor := page["next"]) or len(tasks) >= limit:
-                return SearchResult(tasks, cursor, moment(page["history_from_ms"]))
+                return SearchResult(tasks, cursor, moment(page["history_from_ms"]), unreached)
 
     async def show(self, task: TaskId | TaskRecord, data: bool = False) -> TaskRecord:
         """Returns a task with its options and failed attempts. Raises NotFound if the broker does not know it, or no longer.

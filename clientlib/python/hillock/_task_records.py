@@ -122,10 +122,12 @@ class SearchResult:
 
     tasks: the matching tasks, newest first.
     cursor: pass it to `search`, with the same filters, to get older tasks. It is 0 if there are no more.
-    history_from: how far back the history reaches; tasks that ended earlier may be missing. None if the broker does not report it."""
+    history_from: how far back the history reaches; tasks that ended earlier may be missing. None if the broker does not report it.
+    unreached: the namespaces that a search with `partial` has left out. A long list ends with "..."."""
     tasks: list[TaskRecord]
     cursor: int
     history_from: datetime.datetime | None
+    unreached: tuple[str, ...] = ()
 
 
 @dataclasses.dataclass(frozen=True)

@@ -17,7 +17,7 @@ from ._loops._own_loop import inbox_for
 from ._net._link import PASSING, Link, Part, refusal
 from ._net._wire import NAMES, Table
 from ._producer._flow import flow_option_in, has_flow, too_old
-from ._producer._keys import KEYS, has_window, head_with_key, pack_keys
+from ._producer._keys import KEYS, has_window, head_with_key, keyed_tasks_max, pack_keys
 from ._waits import OutcomeInbox, note_use
 from .errors import Error, NotFound, Timeout, before_sending, error_of, remote_error, with_outcome
 
@@ -115,6 +115,8 @@ class Producer(Part):
             one.frame = 0
 
     def down(self, error: Error) -> None:
+        for one in self.open.values() if self.link.took_nothing else ():
+            one.frame, one.copies = 0, one.copies - bool(one.frame)
         for one in list(self.open.values()) if self.link.over else ():
             self.settle(one, error)
 
@@ -146,7 +148,8 @@ class Producer(Part):
         """Takes the unsent submissions that can follow this one in its frame. Their sequences are below `end`."""
         frame, first, size = [lead], lead.sequence, len(lead.payload)
         extra = len(lead.head) if lead.key or lead.flow_key else 0  # the broker stores a head for each key
-        while not lead.alone and self.unsent and self.unsent[0] == first + len(frame) < min(end, first + FRAME_ITEMS):
+        most = min(FRAME_ITEMS, keyed_tasks_max(self.link.welcome, lead.head, FRAME_BYTES)) if extra and has_keys else FRAME_ITEMS
+        while not lead.alone and self.unsent and self.unsent[0] == first + len(frame) < min(end, first + most):
             one = self.open.get(self.unsent[0])
             if not one or one.withdrawn or one.head != lead.head or (not one.key) != (not lead.key):
                 break
@@ -321,7 +324,9 @@ class Results(Part):
                 if short and self.lacks(watcher):
                     continue
                 self.forget(watcher, True)
-                if code and not state and not data:
+                if code and not state and data:
+                    watcher.box.put(error_of(code, f"cannot wait for task {task}: {bytes(data).decode(errors='replace')}"))
+                elif code and not state:
                     error = error_of(code, f"task {task} not found: it never existed, is no longer kept, or was lost in a restore")
                     unseen = f'task {task} exists, but you need the permission "see" for its state and result'
                     watcher.box.put(error_of(code, unseen) if error.name == "PERMISSION" else error)

@@ -2,6 +2,7 @@
 
 Usage: run.py scenarios_cells BUILD_DIR [TEST...]"""
 
+import asyncio
 import functools
 import json
 import os
@@ -14,10 +15,11 @@ from broker import HILLOCK, HILLOCKD, Process, at_the_same_time, contains, equal
 from cells import SETTINGS, Cell, ask, make_copy, moves, run
 from cluster import Cluster
 from gateway import Gateway
-from package import program
+from package import hillock, program, raises
 from proxy import Proxy
 from rxon_workers import Site, Worker
 from scenarios_blobs_s3 import Bucket
+from toolchains import make_node_project
 from wire import Connection
 
 UNAVAILABLE, REFUSED = 4, 5
@@ -429,6 +431,94 @@ def a_search_names_the_namespaces_that_it_cannot_reach(scratch: pathlib.Path) ->
     equal(answer.headers["X-Unreached-Namespaces"], "shop, billing", "the header")
 
 
+def add_principal(cell: Cell, name: str, *options: object) -> str:
+    """Returns its token, which is also in the file NAME beside the cell's directory."""
+    secret: str = json.loads(run(cell.url, "principal", "add", name, "--with-token", "-o", "json", *options))["secret"]
+    (cell.data.parent / name).write_text(secret)
+    return secret
+
+
+NODE_READER = """
+    import { Client } from "hillock";
+    const [url, token, task] = process.argv.slice(2), client = new Client({ url, token });
+    const say = (error) => console.log(error.code, error.message);
+    await client.tasks.search().catch(say);
+    const { tasks, unreached } = await client.tasks.search({ partial: true });
+    console.log(tasks.length, unreached.join("+"));
+    await client.task(task).result().catch(say);
+    await client.close();
+"""
+
+
+def a_library_never_takes_an_incomplete_search_for_a_whole_one(scratch: pathlib.Path) -> None:
+    a = Cell(scratch / "a", history="1h").start()
+    tasks = [ask(a.url, vnet, "submit", "t.Any", "-p", "x", "-H", "c=17")["id"] for vnet in ("shop", "billing", "default")]
+    secret = add_principal(a, "ops", "--admin", "--namespaces", "*")
+    for vnet in "shop", "billing":
+        run(a.url, "--token-file", scratch / "ops", "namespace", "pause", vnet, "--to", "b")
+    with hillock.blocking.Client(a.url, token=secret) as client, hillock.blocking.Client(a.url, token=secret, vnet="default") as confined:
+        for verb in "task list", "task find", "dlq list":
+            with raises("UNAVAILABLE", "another cell: shop, billing"):
+                client.request(verb)
+        with raises("UNAVAILABLE", "another cell: shop, billing"):
+            client.erase(client.search(header="c=17"))
+        for whole in confined.search(), client.search(queue="t.Any", partial=True):
+            equal(([task.id for task in whole.tasks], whole.unreached), (tasks[2:], ()), "a search that does not cover them")
+        found = client.search(header="c=17", partial=True)
+        equal(([task.id for task in found.tasks], found.unreached), (tasks[2:], ("shop", "billing")), "a partial search")
+    make_node_project(scratch)
+    (scratch / "reader.js").write_text(NODE_READER)
+    node = Process(["node", scratch / "reader.js", a.url, secret, tasks[0]])
+    equal(node.end(), 0, node.text)
+    for line, words in zip(node.output().splitlines(), ("another cell: shop, billing", "1 shop+billing", '"shop" is paused'), strict=True):
+        contains(line, words)
+
+
+def a_task_of_a_paused_namespace_is_unavailable_to_those_who_may_see_it(scratch: pathlib.Path) -> None:
+    """With recent_max = 1, only the history knows the oldest finished task."""
+    a = Cell(scratch / "a", history="1h", recent_max="1").start()
+    done = [ask(a.url, "shop", "submit", "t.Done", "-p", "x", "--retention", "1ms")["id"] for _ in range(40)]
+    run(a.url, "--namespace", "shop", "work", "t.Done", "--exec", "cat", "--count", len(done))
+    waiting, denied = (ask(a.url, "shop", "submit", name, "-p", "x", "--queue", "q")["id"] for name in ("t.Any", "t.Secret"))
+    own = ask(a.url, "default", "submit", "t.Any", "-p", "x")["id"]
+    secret, ops = add_principal(a, "ops", "--admin", "--namespaces", "*"), ("--token-file", scratch / "ops")
+    for name in "stranger", "guest":
+        add_principal(a, name, *ops)
+    for rule in ("allow", "guest", "see", "*"), ("deny", "guest", "see", "t.Secret"):
+        run(a.url, *ops, "--namespace", "shop", "acl", "add", *rule)
+    run(a.url, *ops, "namespace", "pause", "shop", "--to", "b")
+    gateway, paused = Gateway(a.url), 'namespace "shop" is paused for a move to cell "b"'
+    with hillock.blocking.Client(a.url, token=secret) as client:
+        for task in waiting, done[0]:
+            for verb in "wait", "show", "why":
+                contains(run(a.url, *ops, "task", verb, task, status=UNAVAILABLE), paused)
+                contains(a.broker.run("--token-file", scratch / "stranger", "task", verb, task, status=None).stderr, "NOT_FOUND")
+            for path in f"/v1/tasks/{task}", f"/v1/tasks/{task}/result?wait=1s":
+                contains(gateway.ask("GET", path, status=503, headers={"Authorization": f"Bearer {secret}"}).body.decode(), "is paused")
+            for action in (client.result, lambda task: client.request("task show", tasks=[own, task]),
+                           lambda task: client.request("TaskJournal", tasks=[task], text="show")):
+                with raises("UNAVAILABLE", paused):
+                    action(task)
+            equal(client.erase(task).refused[task].name, "UNAVAILABLE", "the refusal of an erasure")
+        with raises("UNAVAILABLE", paused):
+            client.request("task tree", tasks=[waiting])
+    for task, said in (waiting, paused), (denied, "NOT_FOUND"):
+        for verb in "wait", "show":
+            contains(a.broker.run("--token-file", scratch / "guest", "task", verb, task, status=None).stderr, said)
+
+
+def keyed_tasks_fit_a_broker_with_small_batches(scratch: pathlib.Path) -> None:
+    a = Cell(scratch / "a").start()
+
+    async def submit_all() -> None:
+        async with hillock.Client(a.url) as client:
+            for option in "key", "flow_key":
+                await asyncio.gather(*(client.submit("t.Wait", **{option: f"{n:0200}"}) for n in range(3000)))
+
+    asyncio.run(submit_all())
+    equal((ready(a.url, "default"), ask(a.url, "default", "stats")["submits_total"]), (6000, 6000), "the tasks, and the attempts")
+
+
 def a_new_cell_near_its_memory_cap_accepts_tasks(scratch: pathlib.Path) -> None:
     """The source takes 48,000 delayed tasks. Ready tasks are so small that their new addresses can outgrow the whole cap."""
     for count, delay, status, room_mib in (36000, "1h", 0, 27), (46000, "1h", 0, 29), (400000, "0s", 3, 27):
@@ -457,6 +547,56 @@ def work_for_an_unowned_default_namespace_is_not_in_doubt(scratch: pathlib.Path)
         said = run(cell.url, "--timeout", "2s", *args, "-p", "x", status=UNAVAILABLE)
         contains(said, 'belongs to cell "b"')
         equal("unknown" in said, False, f"whether the outcome is in doubt: {said}")
+
+
+def work_for_a_moving_default_namespace_is_not_in_doubt(scratch: pathlib.Path) -> None:
+    def is_refused(why: str) -> None:
+        for args in ("submit", "t.Any", "-px"), ("submit", "t.Any", "--lines"), ("publish", "e.Any", "-px"), ("call", "s.Any", "-px"):
+            said = run(a.url, "--timeout", "2s", *args, status=UNAVAILABLE, lines="x\n" * 3)
+            equal("unknown" in said, False, f"whether the outcome is in doubt: {said}")
+        with hillock.blocking.Client(a.url, timeout=2) as client, raises("TIMEOUT", "not submitted"):
+            client.submit("t.Any")
+        contains(run(a.url, "--timeout", "2s", "submit", "t.Any", "-p", "x", status=UNAVAILABLE), why)
+
+    a = Cell(scratch / "a").start()
+    run(a.url, "namespace", "pause", "default", "--to", "b")
+    is_refused("is paused")
+    b = Cell(scratch / "b").take(a, "default")
+    is_refused('belongs to cell "b"')
+    name = Proxy(a.port)
+    with hillock.blocking.Client(name.url) as client:
+        client.request("stats")
+        name.to = ("127.0.0.1", b.port)
+        client.submit("t.Wait")
+    equal(ready(b.url, "default"), 1, "the task that has followed the namespace")
+    name.close()
+
+
+def a_bridge_connects_two_copies_and_keeps_its_keys_when_an_end_moves(scratch: pathlib.Path) -> None:
+    def forwarded(cell: Cell, text: str) -> set[str]:
+        run(cell.url, "--namespace", "billing", "submit", "t.Far", "-p", text, "--wait")
+        return {row["key"].split("/")[1] for row in ask(b.url, "shop", "task", "ls", "--type", "t.Far")}
+
+    a = Cell(scratch / "a", history="1h").start()
+    b, c = (Cell(scratch / name, history="1h").take(a, vnet) for name, vnet in (("b", "shop"), ("c", "billing")))
+    name = Proxy(c.port)
+    Process([HILLOCK, "--server", b.url, "--namespace", "shop", "work", "t.Far", "--exec", "cat"])
+    Process([HILLOCK, "bridge", "--from", b.url, "--from-namespace", "shop", "--to", name.url, "--to-namespace", "billing",
+             "--tasks", "t.Far"])
+    before = forwarded(c, "first")
+    d = Cell(scratch / "d").take(c, "billing")
+    name.to = ("127.0.0.1", d.port)
+    equal(forwarded(d, "second"), before, "the id of the end in the keys")
+    name.close()
+
+
+def a_bridge_takes_a_broker_and_its_restored_backup_for_one(scratch: pathlib.Path) -> None:
+    a, twin = Cell(scratch / "a").start(), Cell(scratch / "twin")
+    run(a.url, "backup", a.data, scratch / "backup")
+    run(a.url, "restore", scratch / "backup", twin.data)
+    for url in a.url, twin.start().url:
+        bridge = Process([HILLOCK, "bridge", "--from", a.url, "--from-namespace", "x", "--to", url, "--to-namespace", "y", "--tasks", "t"])
+        bridge.wait_for("to itself")
 
 
 def a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from(scratch: pathlib.Path) -> None:
@@ -544,9 +684,11 @@ def a_store_that_has_switched_to_s3_is_backed_up_restored_and_moved(scratch: pat
 
 main([a_cell_refuses_other_namespaces_and_names_their_owner, a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest,
       a_search_names_the_namespaces_that_it_cannot_reach,
-      a_new_cell_near_its_memory_cap_accepts_tasks, keys_and_groups_of_dropped_namespaces_stop_counting,
-      the_keys_of_a_principal_stop_counting_only_in_dropped_namespaces,
-      work_for_an_unowned_default_namespace_is_not_in_doubt,
+      keys_and_groups_of_dropped_namespaces_stop_counting, the_keys_of_a_principal_stop_counting_only_in_dropped_namespaces,
+      a_library_never_takes_an_incomplete_search_for_a_whole_one, a_task_of_a_paused_namespace_is_unavailable_to_those_who_may_see_it,
+      a_new_cell_near_its_memory_cap_accepts_tasks, keyed_tasks_fit_a_broker_with_small_batches,
+      work_for_an_unowned_default_namespace_is_not_in_doubt, work_for_a_moving_default_namespace_is_not_in_doubt,
+      a_bridge_connects_two_copies_and_keeps_its_keys_when_an_end_moves, a_bridge_takes_a_broker_and_its_restored_backup_for_one,
       a_running_task_and_its_waiter_follow_the_namespace, wrong_and_stale_copies_are_refused, a_move_ends_the_same_wherever_it_is_killed,
       a_cluster_fails_over_during_a_move_and_each_time_of_a_schedule_fires_once, other_namespaces_cannot_reach_a_paused_one,
       a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from, each_cell_has_its_own_objects_in_s3,

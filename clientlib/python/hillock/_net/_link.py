@@ -24,7 +24,8 @@ from ._wire import Table
 
 log = logging.getLogger("hillock")
 # 64: a repeated Welcome names the new members of a cluster; 128: reservation notices; 256: tracebacks; 512: flow control
-FEATURES = 15 | 64 | 128 | 256 | 512 | sum(_wire.ENUMS["Feature"][name] for name in ("StartFirst", "Moves", "Records", "Steps", "Keys"))
+FEATURES = 15 | 64 | 128 | 256 | 512 | sum(_wire.ENUMS["Feature"][name]
+                                           for name in ("StartFirst", "Moves", "Records", "Steps", "Keys", "Reasons"))
 MOVE_CALLS, MOVE_EVERYTHING = _wire.ENUMS["MoveStage"]["Calls"], _wire.ENUMS["MoveStage"]["Everything"]
 HELD_MAX = 32768  # leases that one frame can list
 PASSING = ("AGAIN", "QUEUE_FULL", "DISK_FULL", "RESOURCE_EXHAUSTED", "UNAVAILABLE", "INTEGRITY_MISMATCH")
@@ -128,6 +129,7 @@ class Link:
         self.tls = tls or (_tls.FromEnvironment() if "tls" in [address_of(url)[0] for url in self.given] else None)
         self.finders = {url: _beacon.Finder(match[1]) for url in self.given if (match := _beacon.URL.fullmatch(url))}
         self.session = os.urandom(16)
+        self.took_nothing = False  # the broker's GOODBYE has said that it accepted no task of that connection
         self.hello: Table = {**hello, "versions": [1], "features": FEATURES, "session": self.session}
         self.parts: list[Part] = []
         self.handlers: dict[str, Callable[..., None]] = {"on_reply": self.on_reply, "refused_request": self.on_reply}
@@ -254,6 +256,7 @@ class Link:
                 if refusal(m).name == "RESOURCE_EXHAUSTED" and m["item"] == 1:  # the address is penalized, and the token is invalid
                     m = {**m, "code": _wire.ENUMS["ErrorCode"]["Permission"], "text": f"the token is not accepted; {m['text']}"}
                 connection.refused = refusal(m).name in ("PERMISSION", "VERSION")
+            self.took_nothing = m.get("refused", False)
             connection.fail(refusal(m))
         elif kind == "Ping":
             self.send("Pong", {"echo": m["echo"]}, correlation=m["correlation"])
@@ -268,6 +271,7 @@ class Link:
         moved = self.welcome.get("store", m["store"]) != m["store"]
         self.welcome, self.connection, self.trial, self.stays, self.refusal = m, connection, False, False, ("", "")
         self.refused.count = self.move = 0
+        self.took_nothing = False
         self.out.clear()
         log.info("connected to %s", self.url)
         for part in self.parts:

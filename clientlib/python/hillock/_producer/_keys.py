@@ -20,6 +20,11 @@ def split_key(options: Table, name: str = "key") -> tuple[Table, bytes]:
     return {**options, name: ""}, encoded
 
 
+def keyed_tasks_max(welcome: Table, head: bytes, payload_bytes: int) -> int:
+    """How many tasks a frame with keys may have, so that their records fit into one of the broker's log batches."""
+    return (int(welcome["frame_payload_max"] or 4 << 20) - payload_bytes - 4096) // (2 * len(head) + 1536)
+
+
 def pack_keys(keys: Iterable[bytes]) -> bytes:
     return b"".join([bytes((len(key),)) + key for key in keys])
 
