@@ -38,17 +38,18 @@ static struct span name_at(struct shard *s, uint64_t index)
 	return schedule.name;
 }
 
-/* A vnet can be listed more than once. Those of other cells are only in the reply's text. */
-static void list(struct conn *c, uint64_t cursor, uint32_t correlation)
+/* A vnet can be listed more than once. Those of other cells are only in the reply's text, and with `partial` the paused ones too. */
+static void list(struct conn *c, const struct msg_request *m, uint32_t correlation)
 {
+	const enum vnet_service left_out = m->partial ? SERVICE_PAUSED : SERVICE_NONE;
 	struct span vnets[NAMES_PER_REPLY];
-	uint64_t total = name_count(c->s), at = MIN_OF(cursor, total);
+	uint64_t total = name_count(c->s), at = MIN_OF(m->cursor, total);
 	uint32_t count = 0;
 	char text[256];
 	for (; at < total && count < NAMES_PER_REPLY; at++) {
 		struct span name = name_at(c->s, at);
 		if (name.len > 0 && (count == 0 || !span_eq(vnets[count - 1], vnet_of(name))) &&
-		    cells_service(c->s->state.cells, vnet_of(name), NULL) != SERVICE_NONE)
+		    cells_service(c->s->state.cells, vnet_of(name), NULL) < left_out)
 			vnets[count++] = vnet_of(name);
 	}
 	struct stat_item *items = zalloc(sizeof *items * MAX_OF(count, 1u));
@@ -98,7 +99,7 @@ enum err admin_vnet(struct conn *c, const struct msg_request *m, uint32_t correl
 	if (m->verb == VERB_VNET_LIST && span_eq(m->text, span_str("suspended")))
 		admin_suspended(c, correlation);
 	else if (m->verb == VERB_VNET_LIST)
-		list(c, m->cursor, correlation);
+		list(c, m, correlation);
 	else
 		show(c, correlation);
 	return ERR_OK;

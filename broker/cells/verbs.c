@@ -158,9 +158,10 @@ bool cell_refuses_request(struct conn *c, const struct msg_request *m, uint32_t 
 {
 	const struct cells *cells = c->s->state.cells;
 	const struct span vnet = span_str(c->session->vnet);
-	char text[CELL_TEXT];
-	if (!c->session->visitor || is_broker_wide(m->verb) || !cells_refuse(cells, vnet, text))
+	char why[CELL_TEXT], text[256];
+	if (!c->session->visitor || is_broker_wide(m->verb) || !cells_refuse(cells, vnet, why))
 		return false;
+	(void)snprintf(text, sizeof text, "%s; for other tasks and queues, name a namespace that this cell serves", why);
 	admin_reply(c, correlation, ERR_UNAVAILABLE, text, 0);
 	if (cells_find(cells, vnet))
 		conn_close(c);

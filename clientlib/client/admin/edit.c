@@ -119,10 +119,16 @@ int erase_each_namespace(struct hlk *c, void (*each)(const char *name, void *ctx
 {
 	struct namespaces x = { each, ctx, 0 };
 	int code;
-	do
-		code = admin_ask(c, &(struct msg_request){ .verb = VERB_VNET_LIST, .cursor = x.cursor }, true, "namespace list", take_namespaces, &x);
-	while (code == HLK_OK && x.cursor != 0);
+	do {
+		const struct msg_request request = { .verb = VERB_VNET_LIST, .cursor = x.cursor, .partial = true };
+		code = admin_ask(c, &request, true, "namespace list", take_namespaces, &x);
+	} while (code == HLK_OK && x.cursor != 0);
 	return code;
+}
+
+bool erase_was_turned_away(const struct hlk *c)
+{
+	return c->admin.done && c->admin.code == ERR_UNAVAILABLE;
 }
 
 void erase_note_unreached(const struct hlk *c, char names[256])

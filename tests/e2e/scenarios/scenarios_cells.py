@@ -431,6 +431,22 @@ def a_search_names_the_namespaces_that_it_cannot_reach(scratch: pathlib.Path) ->
     equal(answer.headers["X-Unreached-Namespaces"], "shop, billing", "the header")
 
 
+def an_erasure_of_all_namespaces_covers_those_that_the_cell_serves(scratch: pathlib.Path) -> None:
+    def erased(cell: Cell, number: int, status: int) -> int:
+        done = cell.broker.run("task", "erase", "--header", f"c={number}", "--yes", "--all-namespaces", "-o", "json", status=None)
+        equal((done.returncode, "another cell: shop" in done.stderr), (status, status != 0), f"the exit code, with {done.stderr}")
+        return int(json.loads(done.stdout)["erased"])
+
+    a = Cell(scratch / "a").start()
+    for vnet in "shop", "stay", "default":
+        run(a.url, "--namespace", vnet, "submit", "t.Any", "-p", "x", "-H", "c=17")
+    run(a.url, "namespace", "pause", "shop", "--to", "b")
+    equal(erased(a, 17, 3), 2, "erased during the pause")
+    b = Cell(scratch / "b").take(a, "shop")
+    equal((erased(a, 17, 0), erased(b, 17, 0)), (0, 1), "erased after the move")
+    contains(run(b.url, "task", "ls", status=UNAVAILABLE), "name a namespace that this cell serves")
+
+
 def add_principal(cell: Cell, name: str, *options: object) -> str:
     """Returns its token, which is also in the file NAME beside the cell's directory."""
     secret: str = json.loads(run(cell.url, "principal", "add", name, "--with-token", "-o", "json", *options))["secret"]
@@ -669,6 +685,8 @@ def a_store_that_has_switched_to_s3_is_backed_up_restored_and_moved(scratch: pat
     equal(recovered.returncode, 0, recovered.stdout)
     prefix = recovered.stdout.partition("s3://bucket/")[2].split()[0]
     equal(sorted(one["size"] for key, one in bucket.store.objects.items() if prefix in key), [400000, 500000], "the objects of the copy")
+    equal(list(b.data.glob("blobs/*/*")), [], "files in the copy, which could be of any tenant")
+    contains(recovered.stdout, "the source still has")
     run(a.url, *b.start().move_arguments("shop"))
     for name in "Old", "New":
         run(b.url, "--namespace", "shop", "work", f"t.{name}", "--exec", f"cmp - {scratch / name}", "--count", 1)
@@ -683,6 +701,7 @@ def a_store_that_has_switched_to_s3_is_backed_up_restored_and_moved(scratch: pat
 
 
 main([a_cell_refuses_other_namespaces_and_names_their_owner, a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest,
+      an_erasure_of_all_namespaces_covers_those_that_the_cell_serves,
       a_search_names_the_namespaces_that_it_cannot_reach,
       keys_and_groups_of_dropped_namespaces_stop_counting, the_keys_of_a_principal_stop_counting_only_in_dropped_namespaces,
       a_library_never_takes_an_incomplete_search_for_a_whole_one, a_task_of_a_paused_namespace_is_unavailable_to_those_who_may_see_it,

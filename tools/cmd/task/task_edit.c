@@ -29,6 +29,7 @@ struct edit {
 	struct hlk_task_filter filter;
 	const char *const *states, *one_state[2]; /* that are searched */
 	bool everywhere;        /* --all-namespaces */
+	bool visitor;           /* with that, the cell does not serve the client's own namespace */
 	bool shut_out;          /* of one of `vnets` */
 	bool sends_filter;      /* so that other nodes erase what only they have */
 	bool clustered;         /* and there are known to be other nodes */
@@ -220,7 +221,9 @@ static int select_matching(struct edit *x, const char *queue, const char *const 
 	if (x->everywhere)
 		erase_note_unreached(x->cli->client, x->unreached);
 	x->states = states;
-	if ((code = search(x)) == HLK_OK && x->everywhere)
+	code = search(x);
+	x->visitor = x->everywhere && code == HLK_UNAVAILABLE && erase_was_turned_away(x->cli->client);
+	if (x->everywhere && (code == HLK_OK || x->visitor))
 		code = in_other_namespaces(x, search);
 	else if (code == HLK_OK && x->deed == HLK_DEED_ERASE && !queue)
 		warn_of_other_namespaces(x);
@@ -288,8 +291,9 @@ static int send_filter(struct edit *x)
 
 static void refuse_if_shut_out(struct edit *x)
 {
-	const char *text = "other nodes may have older tasks in a namespace of which you are not a member";
-	if (x->shut_out && x->clustered)
+	const char *text = x->visitor ? "a namespace of which you are not a member was not searched"
+				      : "other nodes may have older tasks in a namespace of which you are not a member";
+	if (x->shut_out && (x->clustered || x->visitor))
 		edit_row(&(struct hlk_deed_row){ .code = HLK_PERMISSION, .text = text }, x);
 }
 
@@ -315,7 +319,7 @@ static int erase_everywhere(struct edit *x)
 	buf_append(&x->confirmed, x->ids.data, x->ids.len);
 	int code = in_other_namespaces(x, erase_matches);
 	refuse_if_shut_out(x);
-	return code == HLK_OK ? erase_matches(x) : code;
+	return code == HLK_OK && !x->visitor ? erase_matches(x) : code;
 }
 
 static void refuse_unmatchable(struct edit *x)
