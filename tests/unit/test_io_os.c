@@ -599,7 +599,7 @@ static void test_behind_a_slow_synced_write_a_thread_has_the_next_ones_for_a_whi
  * The write is too large for the thread that takes a light load. */
 static long sleeps_for_a_write(struct server *s, bool hurried, uint64_t ns)
 {
-	char path[128], block[16384] = { 0 };
+	char path[128], block[16384] = { 0 }, drained[sizeof block];
 	struct rusage before, after;
 	int64_t res = 0;
 	(void)snprintf(path, sizeof path, "%s/pipe", s->dir);
@@ -616,7 +616,7 @@ static long sleeps_for_a_write(struct server *s, bool hurried, uint64_t ns)
 	(void)io_reap(s->io, until);
 	assert_int_equal(getrusage(RUSAGE_THREAD, &after), 0);
 	assert_int_equal(res, 0);
-	assert_int_equal(read(fd, block, sizeof block), sizeof block);
+	assert_int_equal(read(fd, drained, sizeof drained), sizeof drained);
 	UNTIL(s, res == (int64_t)sizeof block);
 	s->io->v->close(s->io, file);
 	assert_true(close(fd) == 0 && unlink(path) == 0);
