@@ -100,7 +100,8 @@ def doctor_warns_an_hour_before_keys_are_refused(scratch: pathlib.Path) -> None:
     load(broker, 400, 10)  # one tenant's 2,400,000 keys last for 4,360 seconds
     row = rate_rows(broker)["key rate"]
     equal(row["state"], "warn", row["detail"])
-    contains(row["detail"], "can sustain 27.8/s (each stays 1d); new idempotency keys can be refused in about 1.")
+    contains(row["detail"], "can sustain 27.8/s (each stays 1d); for the tenant that has the most, "
+                            "new idempotency keys can be refused in about 1.")
 
 
 def a_large_size_outlives_a_restart_on_a_small_one(scratch: pathlib.Path) -> None:
