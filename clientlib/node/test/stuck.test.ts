@@ -16,6 +16,7 @@ async function blockable(t: TestContext, type: string, options: object, serve = 
     const { readSync, writeSync } = require("node:fs"), { Client } = require(${JSON.stringify(require.resolve("../src/index.js"))});
     const [type, url] = process.argv.slice(1);
     function handle(input, context) {
+      if (input === "slow") return Promise.resolve().then(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5));
       if (input !== "warm") writeSync(1, input + " ");
       for (const byte = Buffer.alloc(1); input === "block" && readSync(0, byte) && String(byte) === "p"; writeSync(1, "progress ")) {
         context.progress(0.5);
@@ -56,6 +57,7 @@ test("a stuck worker gives back what it has not started, takes no more, and reco
 
 test("the time limit of a task does not run while another handler keeps it from starting", async (t) => {
   const worker = await blockable(t, "limited", {});
+  await (await the.client.submit("limited", "slow", { maxAttempts: 1 })).result(); // it takes long, but does not wait for I/O
   const [blocker, ...waiting] = await the.client.submitMany("limited", ["block", "a", "b"], { attemptTimeout: 500, maxAttempts: 1 });
   await assert.rejects(blocker!.result(), { code: "TIMEOUT" });
   assert.equal(await states(waiting), "leased leased");

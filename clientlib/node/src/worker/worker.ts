@@ -88,6 +88,10 @@ export class LocalWorker {
   #quick = false;
   /** The last handler took less than QUICK_MS, including what it awaited. */
   #returnedQuickly = false;
+  /** The last handler let the event loop run before it returned. Its duration cannot tell, because the process may have been held up. */
+  #waitedForIo = false;
+  /** Grows after each turn of the event loop in which handlers with an answered Start were called. */
+  #turn = 0;
   #pumpDue = false;
   /** A Start is slow to leave the process. No other job starts until its handler has been called. */
   #awaitsWrite = false;
@@ -285,9 +289,12 @@ export class LocalWorker {
     const awaited = careful ? groups.flat().filter((job) => job.delivery.awaitStart) : [];
     if (awaited.length > 0) {
       // Handlers that wait for I/O overlap anyway, so their Starts need not take turns.
-      this.#awaitsWrite = !this.#quick || this.#returnedQuickly;
+      this.#awaitsWrite = !this.#quick || this.#returnedQuickly || !this.#waitedForIo;
       if (!this.#awaitsWrite && this.#freeSlots > 0) this.pump();
-      void Promise.all(awaited.map((job) => job.startAnswered())).then(() => setImmediate(runAll));
+      void Promise.all(awaited.map((job) => job.startAnswered())).then(() => {
+        setImmediate(runAll);
+        setImmediate(() => this.#turn++);
+      });
       return link.flush();
     }
     // The wait for the write blocks, because other code that ran meanwhile could block the event loop with the Start already sent.
@@ -303,7 +310,9 @@ export class LocalWorker {
     let timer: NodeJS.Timeout | undefined;
     let holdsSlot = true;
     const began = performance.now();
+    const turn = this.#turn;
     const freeSlot = (): void => {
+      this.#waitedForIo = this.#turn !== turn;
       this.#returnedQuickly = performance.now() - began < QUICK_MS;
       clearTimeout(timer);
       if (holdsSlot) this.#freeSlots++;
