@@ -6,6 +6,7 @@
 #include "admin.h"
 #include "broker/permit/objects.h"
 #include "broker/cells/cell.h"
+#include "task_search.h"
 
 enum { NAMES_PER_REPLY = 1000 };
 
@@ -38,26 +39,44 @@ static struct span name_at(struct shard *s, uint64_t index)
 	return schedule.name;
 }
 
-/* A vnet can be listed more than once. Those of other cells are only in the reply's text, and with `partial` the paused ones too. */
+static void reply_vnets(struct conn *c, uint32_t correlation, const struct span *vnets, uint32_t count, uint64_t next)
+{
+	struct stat_item *items = zalloc(sizeof *items * MAX_OF(count, 1u));
+	char text[256];
+	for (uint32_t i = 0; i < count; i++)
+		items[i].name = vnets[i];
+	reply(c, correlation, &(struct msg_reply){ .count = count, .next = next, .stats = items, .stat_count = count,
+						  .text = cell_unreached(c->session, text) });
+	free(items);
+}
+
+/* A vnet can be listed more than once. Those of other cells are only in the reply's text. `partial` is for a search of tasks: it leaves out
+ * the paused ones too, and adds those of removed queues, whose results can still be there. */
 static void list(struct conn *c, const struct msg_request *m, uint32_t correlation)
 {
 	const enum vnet_service left_out = m->partial ? SERVICE_PAUSED : SERVICE_NONE;
 	struct span vnets[NAMES_PER_REPLY];
 	uint64_t total = name_count(c->s), at = MIN_OF(m->cursor, total);
 	uint32_t count = 0;
-	char text[256];
 	for (; at < total && count < NAMES_PER_REPLY; at++) {
 		struct span name = name_at(c->s, at);
+		if (name.len == 0 && m->partial)
+			name = tasks_queue_name(c->s->tasks, (uint32_t)at + 1);
 		if (name.len > 0 && (count == 0 || !span_eq(vnets[count - 1], vnet_of(name))) &&
 		    cells_service(c->s->state.cells, vnet_of(name), NULL) < left_out)
 			vnets[count++] = vnet_of(name);
 	}
-	struct stat_item *items = zalloc(sizeof *items * MAX_OF(count, 1u));
-	for (uint32_t i = 0; i < count; i++)
-		items[i].name = vnets[i];
-	reply(c, correlation, &(struct msg_reply){ .count = count, .next = at < total ? at : 0, .stats = items, .stat_count = count,
-						  .text = cell_unreached(c->session, text) });
-	free(items);
+	reply_vnets(c, correlation, vnets, count, at < total ? at : 0);
+}
+
+static enum err list_in_history(struct conn *c, uint64_t cursor, uint32_t correlation)
+{
+	struct span vnets[TASK_PAGE_MAX];
+	uint32_t count = 0;
+	if (c->s->history && task_search_vnets(c, vnets, &count, &cursor) == ERR_AGAIN)
+		return ERR_AGAIN;
+	reply_vnets(c, correlation, vnets, count, c->s->history ? cursor : 0);
+	return ERR_OK;
 }
 
 static bool sees_everything(const struct session *session)
@@ -96,6 +115,8 @@ static void show(struct conn *c, uint32_t correlation)
 
 enum err admin_vnet(struct conn *c, const struct msg_request *m, uint32_t correlation)
 {
+	if (m->verb == VERB_VNET_LIST && span_eq(m->text, span_str("history")))
+		return list_in_history(c, m->cursor, correlation);
 	if (m->verb == VERB_VNET_LIST && span_eq(m->text, span_str("suspended")))
 		admin_suspended(c, correlation);
 	else if (m->verb == VERB_VNET_LIST)

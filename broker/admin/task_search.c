@@ -1,9 +1,11 @@
 /* broker/admin/task_search.c: see task_search.h. It is also the feature that reports the history's metrics. */
 #include "task_search.h"
 
+#include "broker/ownership/cells.h"
 #include "broker/permit/history_row.h"
 #include "broker/permit/objects.h"
 #include "broker/session/feature.h"
+#include "broker/state/portion.h"
 #include "broker/tasks/finished/finished.h"
 #include "wire/msg/failure_text.h"
 
@@ -19,6 +21,7 @@ struct task_search {
 	struct buf tasks;      /* u64: of a list, first those from memory and at the end all */
 	struct buf unfinished; /* u64: those of them that still had their payload */
 	uint64_t next;
+	struct map64 vnets;    /* of task_search_vnets: those that a row was kept for */
 };
 
 struct task_searches {
@@ -140,6 +143,7 @@ static void search_clear(struct task_search *x)
 	history_search_free(x->rows);
 	buf_free(&x->tasks);
 	buf_free(&x->unfinished);
+	map64_free(&x->vnets, NULL);
 	*x = (struct task_search){ .conn = x->conn, .restarts = x->restarts };
 }
 
@@ -177,7 +181,7 @@ static struct task_search *search_claim(struct conn *c)
 	return x;
 }
 
-static bool search_step(struct task_search *x, const struct msg_request *filter)
+static bool search_step_with(struct task_search *x, history_accept *wants, void *ctx)
 {
 	struct shard *s = x->conn->s;
 	struct task_searches *all = s->searches;
@@ -188,12 +192,16 @@ static bool search_step(struct task_search *x, const struct msg_request *filter)
 		all->turn = s->counters.turns_total;
 		all->looks = 0;
 	}
-	enum history_step step =
-		all->looks >= LOOKS_PER_TURN ? SEARCH_MORE : history_search_step(x->rows, accepts, &(struct sieve){ x->conn->session, filter }, &looks);
+	enum history_step step = all->looks >= LOOKS_PER_TURN ? SEARCH_MORE : history_search_step(x->rows, wants, ctx, &looks);
 	all->looks += looks;
 	shard_looks(s, looks);
 	s->more = s->more || step == SEARCH_MORE;
 	return x->done = step == SEARCH_DONE;
+}
+
+static bool search_step(struct task_search *x, const struct msg_request *filter)
+{
+	return search_step_with(x, accepts, &(struct sieve){ x->conn->session, filter });
 }
 
 /* ---- lists ---- */
@@ -299,6 +307,33 @@ enum err task_search_page(struct conn *c, const struct msg_request *m, uint32_t 
 	*out = x;
 	*page = (struct task_page){ (const void *)x->tasks.data, (uint32_t)(x->tasks.len / sizeof(uint64_t)), x->next,
 				    reach_ms(x, queue, (enum task_state)m->state) };
+	return ERR_OK;
+}
+
+static bool has_new_vnet(void *ctx, struct history_row *row)
+{
+	struct task_search *x = ctx;
+	const struct span vnet = vnet_of(row->queue);
+	if (row->info.erased || map64_find(&x->vnets, portion_vnet(vnet)) || cells_refuse(x->conn->s->state.cells, vnet, NULL))
+		return false;
+	map64_add(&x->vnets, portion_vnet(vnet), 1, NULL);
+	return true;
+}
+
+enum err task_search_vnets(struct conn *c, struct span vnets[TASK_PAGE_MAX], uint32_t *count, uint64_t *cursor)
+{
+	struct task_search *x = search_claim(c);
+	const struct history_query q = { .low = MAX_OF(*cursor, 1u), .high = UINT64_MAX, .limit = PAGE_ROWS_MAX, .time_ms = c->s->clock.wall_ms };
+	struct history_row row;
+	if (x && !x->rows)
+		x->rows = history_search_new(c->s->history, &q);
+	if (!x || !search_step_with(x, has_new_vnet, x))
+		return wait_for_history(c);
+	const struct history_found found = history_search_found(x->rows);
+	for (uint32_t i = *count = 0; i < found.count; i++)
+		if (history_search_row(x->rows, history_search_id(x->rows, i), &row))
+			vnets[(*count)++] = vnet_of(row.queue);
+	*cursor = found.next;
 	return ERR_OK;
 }
 

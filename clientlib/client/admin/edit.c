@@ -115,12 +115,12 @@ static void take_namespaces(struct hlk *c, const struct msg_reply *m, void *arg)
 	}
 }
 
-int erase_each_namespace(struct hlk *c, void (*each)(const char *name, void *ctx), void *ctx)
+int erase_each_namespace(struct hlk *c, const char *where, void (*each)(const char *name, void *ctx), void *ctx)
 {
 	struct namespaces x = { each, ctx, 0 };
 	int code;
 	do {
-		const struct msg_request request = { .verb = VERB_VNET_LIST, .cursor = x.cursor, .partial = true };
+		const struct msg_request request = { .verb = VERB_VNET_LIST, .text = span_str(where), .cursor = x.cursor, .partial = true };
 		code = admin_ask(c, &request, true, "namespace list", take_namespaces, &x);
 	} while (code == HLK_OK && x.cursor != 0);
 	return code;

@@ -13,8 +13,8 @@ int erase_find_unmatchable(struct hlk *c, const struct hlk_task_filter *filter, 
 			   void *ctx) MUST_CHECK;
 /* False for a broker of version 0.3.0 or older, whose searches reach into other namespaces without saying so. */
 bool erase_knows_namespaces(const struct hlk *c);
-/* The served namespaces that have a queue or a schedule. A name can come more than once. */
-int erase_each_namespace(struct hlk *c, void (*each)(const char *name, void *ctx), void *ctx) MUST_CHECK;
+/* The served namespaces that have a queue or a schedule, or with `where` = "history" a finished task. A name can come more than once. */
+int erase_each_namespace(struct hlk *c, const char *where, void (*each)(const char *name, void *ctx), void *ctx) MUST_CHECK;
 /* Call it after a partial search has failed. True: the broker answered, but does not serve the client's own namespace. */
 bool erase_was_turned_away(const struct hlk *c);
 /* Call it after erase_each_namespace. If the broker has named namespaces that it does not serve, copies the names. */

@@ -64,6 +64,16 @@ def all_namespaces_are_erased_or_the_command_is_refused(folder):
     contains(broker.run(*erase, "--token-file", folder / "token", status=5).stderr, "--all-namespaces")
 
 
+def all_namespaces_include_those_whose_queues_are_gone(folder):
+    """At queues_max, a new queue takes the place of a removed one. Only the history then knows the namespace."""
+    broker = Broker(folder / "data", history="1h", queues_max="2")
+    for vnet, retention in ("shop", "1ms"), ("lab", "1ms"), ("late", "1h"):
+        broker.run("submit", "mail", "-H", "customer=17", "--retention", retention, "--namespace", vnet)
+        broker.run("work", "mail", "--exec", "echo sent", "--count", 1, "--namespace", vnet)
+        broker.run("queue", "rm", "mail", "--yes", "--namespace", vnet)
+    equal(broker.ask("task", "erase", "--header", "customer=17", "-y", "--all-namespaces")["erased"], 3, "the erased tasks")
+
+
 def only_the_confirmed_tasks_of_all_namespaces_are_erased(folder):
     broker = Broker(folder / "data")
 
@@ -177,6 +187,7 @@ def an_operator_pauses_one_key_across_a_restart(folder):
 
 if __name__ == "__main__":
     main([a_namespace_that_is_given_limits_every_search_and_change, all_namespaces_are_erased_or_the_command_is_refused,
+          all_namespaces_include_those_whose_queues_are_gone,
           only_the_confirmed_tasks_of_all_namespaces_are_erased, a_result_without_its_submission_is_not_passed_over_in_silence,
           a_result_that_outlasts_its_history_is_not_passed_over, marked_bytes_leave_every_node_or_the_node_is_named,
           the_history_survives_the_replacement_of_every_node, an_operator_pauses_one_key_across_a_restart])
