@@ -245,7 +245,7 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 	char unreached[256] = "";
 	if (spans_namespaces(a) && cell_unreached(a->c->session, unreached).len > 0 && !a->m->partial)
 		return refuse_incomplete(a, unreached);
-	for (uint32_t i = 0; !some && i < count; i++)
+	for (uint32_t i = 0; !some && cells_may_refuse(a->c->s->state.cells) && i < count; i++)
 		if (task_search_refusal(a->c->session, a->search, tasks[i], a->text) == ERR_UNAVAILABLE)
 			return fail(a, ERR_UNAVAILABLE, a->text);
 	struct task_info *infos = zalloc(size_mul(MAX_OF(count, 1u), sizeof *infos));

@@ -179,7 +179,7 @@ static void drop_keys_in(struct piece *p, struct span vnet)
 	const uint32_t principals = access_counts(p->s->state.access).principals;
 	char name[VNET_BYTES + 1];
 	(void)snprintf(name, sizeof name, "%.*s", (int)vnet.len, vnet.data);
-	drop_keys_of(p, strcmp(name, "default") == 0 ? 0 : permit_scope(WHO_OPEN, span_of(NULL, 0), name));
+	drop_keys_of(p, permit_scope(WHO_OPEN, span_of(NULL, 0), name));
 	drop_keys_of(p, permit_scope(WHO_LOCAL, span_str("local"), name));
 	for (uint32_t i = 0; i < principals && p->records < RECORDS_MAX; i++, p->looks++) {
 		struct access_info principal;

@@ -123,7 +123,7 @@ struct span cell_unreached(const struct session *session, char text[256])
 {
 	struct shard *s = session->shard;
 	const struct cells *cells = s->state.cells;
-	const uint32_t queues = cells_are_stored(cells) || span_str(cells->owners).len > 0 ? tasks_queue_count(s->tasks) : 0;
+	const uint32_t queues = cells_may_refuse(cells) ? tasks_queue_count(s->tasks) : 0;
 	struct map64 named = { 0 };
 	bool has_room = true;
 	text[0] = 0;

@@ -86,6 +86,8 @@ enum err copy_file_write(struct io *io, const struct copy_file *file, char text[
 void cells_rewound(struct cells *x, uint64_t skip_from, uint64_t skip_to);
 
 static inline bool cells_are_stored(const struct cells *x) { return x->count > 0 || x->copy != 0; }
+/* False: every namespace is served. */
+static inline bool cells_may_refuse(const struct cells *x) { return cells_are_stored(x) || span_str(x->owners).len > 0; }
 /* The section of a checkpoint. It is restored into empty cells, and ERR_DAMAGED names the place. */
 void cells_checkpoint(const struct cells *x, struct buf *out);
 enum err cells_restore(struct cells *x, struct span section, char text[256]) MUST_CHECK;

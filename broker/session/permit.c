@@ -111,6 +111,8 @@ uint64_t permit_scope(uint8_t kind, struct span name, const char *vnet)
 	struct sha256 s;
 	uint8_t out[SHA256_BYTES];
 	uint64_t scope;
+	if (kind == WHO_OPEN && strcmp(vnet, plain) == 0)
+		return 0;
 	sha256_begin(&s);
 	sha256_add(&s, span_of(&kind, 1));
 	sha256_add(&s, name);
@@ -135,8 +137,7 @@ static void expired(struct shard *s, struct timer *t)
 void permit_begin(struct session *session)
 {
 	struct shard *s = session->shard;
-	bool anybody = session->who.kind == WHO_OPEN && strcmp(session->vnet, plain) == 0;
-	session->scope = anybody ? 0 : permit_scope(session->who.kind, span_str(session->who.name), session->vnet);
+	session->scope = permit_scope(session->who.kind, span_str(session->who.name), session->vnet);
 	session->who.guest = !access_has_vnet(s->state.access, &session->who, span_str(session->vnet));
 	_Static_assert(ACCESS_VERBS <= 16, "a bit for each");
 	session->always = (uint16_t)access_always(s->state.access, &session->who, span_str(session->vnet));

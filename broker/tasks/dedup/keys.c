@@ -165,8 +165,9 @@ void forgotten_group_add(struct tasks *t, struct span name, uint64_t first_membe
 	key_table_add(k->table, &(struct key_entry){ .name = name_of_bytes(NAME_OF_GROUP, name), .task = first_member, .time_ms = until_ms,
 						     .ring = KEY_RING_GROUPS });
 	const uint64_t count = key_table_ring_count(k->table, KEY_RING_GROUPS), excess = count - MIN_OF(count, t->rules.keys_max / 4);
-	(void)key_table_drop(k->table, KEY_RING_GROUPS, NEVER, MIN_OF(excess, 2u)); /* a lowered limit is reached gradually */
-	keys_find_due(k);
+	k->due_ms = MIN_OF(k->due_ms, key_table_front(k->table, KEY_RING_GROUPS));
+	if (key_table_drop(k->table, KEY_RING_GROUPS, NEVER, MIN_OF(excess, 2u)) > 0) /* a lowered limit is reached gradually */
+		keys_find_due(k);
 }
 
 uint64_t forgotten_group_find(const struct tasks *t, struct span name)
