@@ -153,7 +153,7 @@ static void look(struct shard *s, struct timer *timer)
 
 static bool lacks_memory(const struct shard *s, char text[256])
 {
-	const uint64_t more = tasks_compact_memory(s->tasks);
+	const uint64_t more = tasks_compact_memory(s->tasks, span_of(NULL, 0));
 	(void)snprintf(text, 256, "rewriting the log needs %llu MiB more memory for the tasks that have not finished, and the broker would then "
 		       "refuse new ones; raise memory_cap or let tasks finish, and run hillock compact", (unsigned long long)(more >> 20) + 1);
 	return !memory_holds_compaction(s, more);

@@ -5,8 +5,10 @@
 
 #include "broker/permit/verbs.h"
 #include "broker/session/feature.h"
+#include "broker/session/memory.h"
 #include "broker/session/permit.h"
 #include "broker/state/portion.h"
+#include "broker/tasks/edit/edit.h"
 #include "broker/tasks/edit/freeze.h"
 
 enum { LINE_BYTES = 256 };
@@ -67,7 +69,7 @@ static enum err read_request(const struct shard *s, const struct msg_request *m,
 {
 	*rec = (struct rec_cell){ .op = (uint8_t)op_named(m->text), .move = { .pause = m->cursor, .copy = m->session } };
 	if (rec->op == CELL_OP_MARK) {
-		(void)snprintf(text, 256, "the step of a move must be pause, resume, hand-over, activate or release");
+		(void)snprintf(text, 256, "the step of a move must be pause, resume, check, hand-over, activate or release");
 		return ERR_INVALID_INPUT;
 	}
 	if (!cell_name_ok("namespace", m->name, text) || (rec->op == CELL_OP_DRAIN && !cell_name_ok("cell", m->target, text)))
@@ -82,11 +84,29 @@ static enum err read_request(const struct shard *s, const struct msg_request *m,
 	return check_pause(s, &rec->move, text);
 }
 
+/* A copy must rewrite its log to get rid of the other tenants' bytes. Their memory counts as used, because it is freed only in part. */
+static void check_room(struct conn *c, struct span vnet, uint32_t correlation)
+{
+	const struct shard *s = c->s;
+	const uint64_t more = tasks_compact_memory(s->tasks, vnet), needed = memory_used(s) + more;
+	char text[256];
+	(void)snprintf(text, sizeof text, "the new cell needs a memory_cap of %llu MiB to remove the bytes of other namespaces from its log, "
+		       "because so many tasks of this one are open", (unsigned long long)((needed + needed / 8) >> 20) + 1);
+	if (memory_holds_compaction(s, more))
+		admin_reply(c, correlation, ERR_OK, "", 0);
+	else
+		admin_reply(c, correlation, ERR_RESOURCE_EXHAUSTED, text, 0);
+}
+
 enum err admin_vnet_move(struct conn *c, const struct msg_request *m, uint32_t correlation)
 {
 	struct shard *s = c->s;
 	struct rec_cell rec;
 	char text[256] = "";
+	if (span_eq(m->text, span_str("check"))) {
+		check_room(c, m->name, correlation);
+		return ERR_OK;
+	}
 	if (s->state.cells->closing[0])
 		return ERR_AGAIN; /* the pause that is on its way must meet the state that it was made for */
 	enum err e = read_request(s, m, &rec, text);

@@ -469,11 +469,14 @@ uint64_t tasks_memory(const struct tasks *t)
 	       t->details.scratch.cap + checkpoint;
 }
 
-uint64_t tasks_compact_memory(const struct tasks *t)
+uint64_t tasks_compact_memory(const struct tasks *t, struct span vnet)
 {
-	uint64_t payloads = 0, slots = t->moved.cap;
+	uint64_t payloads = 0, selected = 0, slots = t->moved.cap;
 	for (uint32_t i = 0; i < t->segment_count; i++)
 		payloads += t->segments[i]->live_count - t->segments[i]->moved;
+	for (uint32_t i = 0; i < t->queue_count && vnet.len > 0; i++)
+		selected += span_eq(vnet_of(tasks_queue_name(t, i + 1)), vnet) ? t->queues[i]->alive : 0;
+	payloads = vnet.len > 0 ? MIN_OF(payloads, selected) : payloads;
 	while (t->moved.count + payloads > slots / 4 * 3)
 		slots = MAX_OF(2 * slots, 64u);
 	return (slots - t->moved.cap) * sizeof *t->moved.slots + payloads * CHECKPOINT_ENTRY_BYTES;

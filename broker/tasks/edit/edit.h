@@ -53,8 +53,8 @@ bool tasks_is_erased(struct tasks *t, uint64_t task, struct span vnet);
 
 /* How many payloads, results and yields are still needed of the segments below this one. */
 uint64_t tasks_held_below(const struct tasks *t, uint32_t segment);
-/* By how much tasks_memory grows if every payload is copied. It stays so until the tasks finish. */
-uint64_t tasks_compact_memory(const struct tasks *t);
+/* By how much tasks_memory grows if every payload of the namespace (empty: of all) is copied. It stays so until the tasks finish. */
+uint64_t tasks_compact_memory(const struct tasks *t, struct span vnet);
 /* The part of tasks_memory that the payloads copied so far take. Constant time. */
 uint64_t tasks_copied_memory(const struct tasks *t);
 /* Unless tasks_compact is in the middle of a round, its next round copies all of them, however dense their segments are. */

@@ -537,7 +537,7 @@ def keyed_tasks_fit_a_broker_with_small_batches(scratch: pathlib.Path) -> None:
 
 def a_new_cell_near_its_memory_cap_accepts_tasks(scratch: pathlib.Path) -> None:
     """The source takes 48,000 delayed tasks. Ready tasks are so small that their new addresses can outgrow the whole cap."""
-    for count, delay, status, room_mib in (36000, "1h", 0, 27), (46000, "1h", 0, 29), (400000, "0s", 3, 27):
+    for count, delay, fits, room_mib in (36000, "1h", True, 27), (46000, "1h", True, 29), (400000, "0s", False, 0):
         (folder := scratch / str(count)).mkdir()
         a, b = (Cell(folder / name, size='"auto"', memory_cap="32MiB", history="1d", segment_size="4MiB") for name in "ab")
         del a.settings["batch_size"], b.settings["batch_size"]
@@ -545,12 +545,15 @@ def a_new_cell_near_its_memory_cap_accepts_tasks(scratch: pathlib.Path) -> None:
         fill(a.url, "other", 1)
         run(a.url, "namespace", "pause", "shop", "--to", "b")
         make_copy(a.data, b.data, "shop")
-        said = run(a.url, *b.start().move_arguments("shop"), status=status)
-        if status:
-            contains(said, "raise memory_cap")
-            contains(said, "the namespace has moved")
-        else:
-            equal(has_bytes(b.data, b"other-secret"), [], "files with another tenant's data")
+        b.start()
+        if not fits:
+            said = run(a.url, *b.move_arguments("shop"), status=REFUSED)
+            equal((moves(a.url), moves(b.url)), ([("shop", "paused", "kept")], [("shop", "arriving", "kept")]), "the moves")
+            cap_mib = int(said.partition("needs a memory_cap of ")[2].split()[0])
+            b.settings["memory_cap"], room_mib = f"{cap_mib}MiB", cap_mib * 59 // 64
+            b.crash()
+        run(a.url, *b.move_arguments("shop"))
+        equal(has_bytes(b.data, b"other-secret"), [], "files with another tenant's data")
         for _ in range(2):
             wait_until(lambda: ask(b.url, "shop", "stats")["memory_used_bytes"] < room_mib << 20, "the new cell has room")
             fill(b.url, "shop", 1)

@@ -220,6 +220,15 @@ static int prepare(struct side *source, struct side *target)
 	return CLI_OK;
 }
 
+static int check_room(const struct side *source, struct side *target)
+{
+	const bool decided = is(source, "moved") && source->move.copy == target->move.origin;
+	const int code = decided ? CLI_OK : step(target, "check", (struct msg_request){ .verb = 0 });
+	if (code != CLI_OK)
+		cli_say("namespace \"%s\" was not handed over to %s, and its clients are still waiting", source->move.vnet, target->url);
+	return code;
+}
+
 static int switch_over(struct side *source, struct side *target)
 {
 	const struct msg_request ids = { .cursor = source->move.pause, .session = target->move.origin, .from_ms = source->move.copy };
@@ -240,6 +249,8 @@ static int move(struct side *source, struct side *target)
 		code = look(target);
 	if (code == CLI_OK)
 		code = check_copy(source, target);
+	if (code == CLI_OK)
+		code = check_room(source, target);
 	if (code == CLI_OK && strcmp(source->move.cleanup, "kept") == 0)
 		code = switch_over(source, target);
 	if (code == CLI_OK)
