@@ -65,34 +65,6 @@ void backend_list_files(struct io *io, bool uploads, struct buf *numbers)
 	}
 }
 
-struct deletion { struct io *io; const char *dir; uint64_t files; int res; };
-
-static void delete_file(void *ctx, const char *name)
-{
-	struct deletion *d = ctx;
-	char path[BLOB_LOCAL_NAME + 256];
-	(void)snprintf(path, sizeof path, "%s/%s", d->dir, name);
-	const int res = d->io->v->unlink(d->io, path);
-	d->files += res == 0;
-	d->res = res < 0 ? res : d->res;
-}
-
-int backend_delete_files(struct io *io, uint64_t *files)
-{
-	char dir[16];
-	struct deletion d = { .io = io, .dir = dir };
-	*files = 0;
-	if (io->v->size_of(io, "blobs") != -EISDIR)
-		return 0;
-	d.res = io_replace_file(io, BLOBS_BEFORE_S3, span_of(NULL, 0)); /* first, so that no file is ever reported as missing */
-	for (unsigned i = 0; i <= 256 && d.res == 0; i++) {
-		(void)snprintf(dir, sizeof dir, i < 256 ? "blobs/%02x" : "blobs/up", i);
-		(void)io->v->list(io, dir, delete_file, &d);
-	}
-	*files = d.files;
-	return d.res;
-}
-
 static void record_switch_to_s3(struct io *io)
 {
 	struct buf numbers = { NULL, 0, 0 };

@@ -9,6 +9,7 @@
 #include "args.h"
 #include "backend.h"
 #include "broker/activity/activity.h"
+#include "broker/blobs/old_blobs.h"
 #include "broker/links/keys.h"
 #include "certs.h"
 #include "config_look.h"
@@ -157,6 +158,7 @@ struct process {
 	struct io *io;
 	struct blob_backend *blobs; /* NULL = none */
 	struct backend_check s3_check;
+	struct old_blobs old_blobs;
 	struct oidc *oidc;   /* NULL = no identity provider */
 	uint64_t store;      /* number of the store */
 	struct io_beacon *beacon; /* NULL = it does not announce itself */
@@ -440,6 +442,7 @@ static void close_all(struct process *p)
 		node_close(p->node);
 	close_shard(p, p->shard);
 	backend_check_free(&p->s3_check, true);
+	old_blobs_free(&p->old_blobs);
 	oidc_close(p->oidc);
 	io_beacon_close(p->beacon);
 	tls_ctx_unref(p->tls);
@@ -521,6 +524,8 @@ static void run_turns(struct process *p)
 			activity_autosave(p->activity, p->io);
 			host_reap_orphans();
 			backend_check_free(&p->s3_check, false);
+			if (p->shard && p->config->blob_backend == CONFIG_BLOBS_S3)
+				old_blobs_sweep(&p->old_blobs, p->shard);
 			enum file_news news = p->tls ? file_watch_look(&p->tls_files) : FILES_SAME;
 			if (news != FILES_SAME)
 				(void)reload_tls(p, news == FILES_RETRY, text);

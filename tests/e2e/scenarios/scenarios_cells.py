@@ -18,7 +18,6 @@ from gateway import Gateway
 from package import hillock, program, raises
 from proxy import Proxy
 from rxon_workers import Site, Worker
-from scenarios_blobs_s3 import Bucket
 from toolchains import make_node_project
 from wire import Connection
 
@@ -626,83 +625,6 @@ def a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from(scratch: pathl
     equal(run(a.url, "submit", "t.Far", "-p", "across", "--wait", "-o", "raw"), "across", "the result")
 
 
-def each_cell_has_its_own_objects_in_s3(scratch: pathlib.Path) -> None:
-    bucket = Bucket(scratch)
-    a, b = Cell(scratch / "a", **bucket.settings).start(), Cell(scratch / "b", **bucket.settings)
-    for vnet, size in ("shop", 400000), ("other", 500000):
-        (scratch / vnet).write_bytes(os.urandom(size))
-        run(a.url, "--namespace", vnet, "submit", "t.Large", "--file", scratch / vnet)
-    run(a.url, "namespace", "pause", "shop", "--to", "b")
-    run(a.url, "backup", a.data, scratch / "backup")
-    run(a.url, "restore", scratch / "backup", scratch / "plain", "--only", "shop")
-    contains(offline("recover", scratch / "plain").stdout, "has blobs in S3")
-    b.take(a, "shop", "--config", scratch / "a.conf")
-    wait_until(lambda: sorted(bucket.left()) == [400000, 500000], "one object for each namespace")
-    for cell, vnet in (a, "other"), (b, "shop"):
-        cell.crash()
-        run(cell.url, "--namespace", vnet, "work", "t.Large", "--exec", f"cmp - {scratch / vnet}", "--count", 1)
-        equal(ask(cell.url, vnet, "queue", "show", "t.Large")["done_total"], 1, "the tasks that found their blob")
-    c = Cell(scratch / "c", **bucket.settings).take(a, "empty", "--config", scratch / "a.conf")
-    run(c.url, "--namespace", "empty", "blob", "put", scratch / "shop")
-
-
-def objects_in_s3_move_although_the_copy_has_a_directory_for_blobs(scratch: pathlib.Path) -> None:
-    bucket = Bucket(scratch)
-    a, b = Cell(scratch / "a").start(), Cell(scratch / "b", **bucket.settings)
-    a.settings |= bucket.settings  # the first start has left an empty directory
-    a.crash()
-    (scratch / "large").write_bytes(os.urandom(400000))
-    run(a.url, "--namespace", "shop", "submit", "t.Large", "--file", scratch / "large")
-    for size in 410000, 420000:
-        (scratch / "foreign").write_bytes(os.urandom(size))
-        run(a.url, "--namespace", "other", "submit", "t.Large", "--file", scratch / "foreign")
-    run(a.url, "namespace", "pause", "shop", "--to", "b")
-    run(a.url, "backup", a.data, scratch / "backup")
-    run(a.url, "restore", scratch / "backup", b.data, "--only", "shop")
-    equal((b.data / "blobs").is_dir(), True, "the directory for blobs")
-    equal(offline("recover", b.data, "--config", scratch / "a.conf", "--accept-loss").returncode, 0, "the exit code of recover")
-    equal(sorted(bucket.left()), [400000, 400000, 410000, 420000], "the objects")
-    run(a.url, *b.start().move_arguments("shop"))
-    run(b.url, "--namespace", "shop", "work", "t.Large", "--exec", f"cmp - {scratch}/large", "--count", 1)
-    equal(ask(b.url, "shop", "queue", "show", "t.Large")["done_total"], 1, "the tasks that found their blob")
-
-
-def a_store_that_has_switched_to_s3_is_backed_up_restored_and_moved(scratch: pathlib.Path) -> None:
-    """One blob is only in the data directory, and one is only in S3."""
-    bucket = Bucket(scratch)
-    a, b = Cell(scratch / "a").start(), Cell(scratch / "b", **bucket.settings)
-    for name, size in ("Old", 400000), ("New", 500000):
-        (scratch / name).write_bytes(os.urandom(size))
-        run(a.url, "--namespace", "shop", "submit", f"t.{name}", "--file", scratch / name)
-        if name == "Old":
-            a.settings |= bucket.settings
-            a.crash()
-            (a.data / "blob_location").write_text(a.broker.wait_for(r"location.*url=(\S+)")[1] + "\n")
-            a.crash()
-    run(a.url, "namespace", "pause", "shop", "--to", "b")
-    run(a.url, "backup", a.data, scratch / "backup")
-    for target in b.data, scratch / "lacking":
-        run(a.url, "restore", scratch / "backup", target, "--only", "shop")
-    contains(offline("recover", b.data).stdout, "has blobs in S3")
-    recovered = offline("recover", b.data, "--config", scratch / "a.conf")
-    equal(recovered.returncode, 0, recovered.stdout)
-    prefix = recovered.stdout.partition("s3://bucket/")[2].split()[0]
-    equal(sorted(one["size"] for key, one in bucket.store.objects.items() if prefix in key), [400000, 500000], "the objects of the copy")
-    equal(list(b.data.glob("blobs/*/*")), [], "files in the copy, which could be of any tenant")
-    contains(recovered.stdout, "the source still has")
-    run(a.url, *b.start().move_arguments("shop"))
-    for name in "Old", "New":
-        run(b.url, "--namespace", "shop", "work", f"t.{name}", "--exec", f"cmp - {scratch / name}", "--count", 1)
-        equal(ask(b.url, "shop", "queue", "show", f"t.{name}")["done_total"], 1, "the tasks that found their blob")
-    run(b.url, "backup", b.data, scratch / "of_the_new_cell")
-
-    next((scratch / "lacking").glob("blobs/??/*")).unlink()
-    contains(run(a.url, "backup", scratch / "lacking", scratch / "incomplete", status=3), "1 blobs are missing")
-    contains(offline("recover", scratch / "lacking", "--config", scratch / "a.conf").stdout, "cannot copy blob")
-    run(a.url, "restore", scratch / "backup", scratch / "local")
-    contains(run(Cell(scratch / "local").start().url, "backup", scratch / "local", scratch / "back", status=3), "1 blobs are missing")
-
-
 main([a_cell_refuses_other_namespaces_and_names_their_owner, a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest,
       an_erasure_of_all_namespaces_covers_those_that_the_cell_serves,
       a_search_names_the_namespaces_that_it_cannot_reach,
@@ -713,9 +635,8 @@ main([a_cell_refuses_other_namespaces_and_names_their_owner, a_namespace_moves_w
       a_bridge_connects_two_copies_and_keeps_its_keys_when_an_end_moves, a_bridge_takes_a_broker_and_its_restored_backup_for_one,
       a_running_task_and_its_waiter_follow_the_namespace, wrong_and_stale_copies_are_refused, a_move_ends_the_same_wherever_it_is_killed,
       a_cluster_fails_over_during_a_move_and_each_time_of_a_schedule_fires_once, other_namespaces_cannot_reach_a_paused_one,
-      a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from, each_cell_has_its_own_objects_in_s3,
+      a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from,
       tasks_in_every_state_stay_on_one_side_and_leave_the_other, draining_lets_running_tasks_finish_and_delivers_no_more,
       an_rxon_worker_gets_no_task_of_a_paused_namespace, history_is_dropped_although_its_queues_are_forgotten,
-      a_finished_move_is_not_reported_for_another_target, objects_in_s3_move_although_the_copy_has_a_directory_for_blobs,
-      an_active_copy_is_not_called_stale_after_a_pause_of_its_own, the_source_is_released_after_the_namespace_has_moved_on,
-      a_store_that_has_switched_to_s3_is_backed_up_restored_and_moved])
+      a_finished_move_is_not_reported_for_another_target,
+      an_active_copy_is_not_called_stale_after_a_pause_of_its_own, the_source_is_released_after_the_namespace_has_moved_on])

@@ -1,0 +1,79 @@
+/* broker/blobs/old_blobs.c: see old_blobs.h. */
+#include "old_blobs.h"
+
+#include <errno.h>
+
+#include "broker/session/session.h"
+#include "broker/state/blob_index.h"
+#include "storage/log/group.h"
+
+enum { UPLOADS_DIR = 256, DIRS_AT_ONCE = 64, FILES_AT_ONCE = 4096 };
+
+struct look { struct old_blobs *o; const struct blobs *index; char dir[16]; uint32_t files; };
+
+static void look_at_file(void *ctx, const char *name)
+{
+	struct look *look = ctx;
+	struct old_blobs *o = look->o;
+	struct blob_key key;
+	look->files++;
+	if (!blob_local_parse(name, o->dir == UPLOADS_DIR, o->dir, &key))
+		return;
+	if (key.number >> 32 < o->term && !blobs_by_number(look->index, key.number))
+		(void)snprintf((char *)buf_extend(&o->paths, BLOB_LOCAL_NAME), BLOB_LOCAL_NAME, "%s/%s", look->dir, name);
+}
+
+static void unlink_last(struct old_blobs *o);
+
+static void unlinked(struct io_op *op, int64_t res)
+{
+	struct old_blobs *o = op->ctx;
+	if (res < 0 && res != -ENOENT)
+		o->ended = UINT64_MAX; /* another pass follows */
+	o->paths.len -= BLOB_LOCAL_NAME;
+	unlink_last(o);
+}
+
+static void unlink_last(struct old_blobs *o)
+{
+	o->busy = o->paths.len > 0 && !o->io->v->pinned(o->io); /* a backup may still copy the file */
+	if (!o->busy)
+		return;
+	o->unlink = (struct io_op){ .kind = IO_UNLINK, .data = o->paths.data + o->paths.len - BLOB_LOCAL_NAME, .done = unlinked, .ctx = o };
+	io_submit(o->io, &o->unlink);
+}
+
+static bool begins_pass(struct old_blobs *o, const struct shard *s)
+{
+	const uint64_t term = s->leads ? s->epoch : log_standing(s->log).index_term;
+	struct blobs_stats stats;
+	blobs_get_stats(tasks_blobs(s->tasks), &stats);
+	const bool changed = term != o->term || stats.added_total - stats.blobs != o->ended;
+	o->term = term;
+	o->ended = stats.added_total - stats.blobs;
+	return changed && o->io->v->size_of(o->io, "blobs") == -EISDIR;
+}
+
+void old_blobs_sweep(struct old_blobs *o, struct shard *s)
+{
+	struct look look = { .o = o, .index = tasks_blobs(s->tasks) };
+	o->io = s->io;
+	if (o->busy)
+		return;
+	if (o->paths.len == 0 && (o->dir > 0 || begins_pass(o, s))) {
+		for (const uint32_t end = MIN_OF(o->dir + DIRS_AT_ONCE, UPLOADS_DIR + 1u); o->dir < end && look.files < FILES_AT_ONCE; o->dir++) {
+			(void)snprintf(look.dir, sizeof look.dir, o->dir < UPLOADS_DIR ? "blobs/%02x" : "blobs/up", o->dir);
+			(void)o->io->v->list(o->io, look.dir, look_at_file, &look);
+		}
+		o->dir %= UPLOADS_DIR + 1;
+	}
+	unlink_last(o);
+}
+
+void old_blobs_free(struct old_blobs *o)
+{
+	o->paths.len = MIN_OF(o->paths.len, (size_t)BLOB_LOCAL_NAME);
+	while (o->busy)
+		(void)io_reap(o->io, UINT64_MAX);
+	buf_free(&o->paths);
+}
