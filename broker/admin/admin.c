@@ -243,7 +243,7 @@ static enum err refuse_incomplete(struct ask *a, const char *unreached)
 static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t count, bool some, bool bodies, uint64_t next, uint64_t place)
 {
 	char unreached[256] = "";
-	if (spans_namespaces(a) && cell_unreached(a->c->session, unreached).len > 0 && !a->m->partial)
+	if (spans_namespaces(a) && task_search_unreached(a->c->session, a->search, unreached).len > 0 && !a->m->partial)
 		return refuse_incomplete(a, unreached);
 	for (uint32_t i = 0; !some && cells_may_refuse(a->c->s->state.cells) && i < count; i++)
 		if (task_search_refusal(a->c->session, a->search, tasks[i], a->text) == ERR_UNAVAILABLE)

@@ -39,14 +39,15 @@ static struct span name_at(struct shard *s, uint64_t index)
 	return schedule.name;
 }
 
-static void reply_vnets(struct conn *c, uint32_t correlation, const struct span *vnets, uint32_t count, uint64_t next)
+static void reply_vnets(struct conn *c, uint32_t correlation, const struct span *vnets, uint32_t count, uint64_t next,
+			const struct task_search *search)
 {
 	struct stat_item *items = zalloc(sizeof *items * MAX_OF(count, 1u));
 	char text[256];
 	for (uint32_t i = 0; i < count; i++)
 		items[i].name = vnets[i];
 	reply(c, correlation, &(struct msg_reply){ .count = count, .next = next, .stats = items, .stat_count = count,
-						  .text = cell_unreached(c->session, text) });
+						  .text = task_search_unreached(c->session, search, text) });
 	free(items);
 }
 
@@ -66,16 +67,17 @@ static void list(struct conn *c, const struct msg_request *m, uint32_t correlati
 		    cells_service(c->s->state.cells, vnet_of(name), NULL) < left_out)
 			vnets[count++] = vnet_of(name);
 	}
-	reply_vnets(c, correlation, vnets, count, at < total ? at : 0);
+	reply_vnets(c, correlation, vnets, count, at < total ? at : 0, NULL);
 }
 
 static enum err list_in_history(struct conn *c, uint64_t cursor, uint32_t correlation)
 {
 	struct span vnets[TASK_PAGE_MAX];
+	struct task_search *search = NULL;
 	uint32_t count = 0;
-	if (c->s->history && task_search_vnets(c, vnets, &count, &cursor) == ERR_AGAIN)
+	if (c->s->history && task_search_vnets(c, vnets, &count, &cursor, &search) == ERR_AGAIN)
 		return ERR_AGAIN;
-	reply_vnets(c, correlation, vnets, count, c->s->history ? cursor : 0);
+	reply_vnets(c, correlation, vnets, count, search ? cursor : 0, search);
 	return ERR_OK;
 }
 

@@ -1,7 +1,7 @@
 /* broker/admin/task_search.c: see task_search.h. It is also the feature that reports the history's metrics. */
 #include "task_search.h"
 
-#include "broker/ownership/cells.h"
+#include "broker/cells/cell.h"
 #include "broker/permit/history_row.h"
 #include "broker/permit/objects.h"
 #include "broker/session/feature.h"
@@ -22,6 +22,7 @@ struct task_search {
 	struct buf unfinished; /* u64: those of them that still had their payload */
 	uint64_t next;
 	struct map64 vnets;    /* of task_search_vnets: those that a row was kept for */
+	char unreached[VNET_BYTES + 1]; /* a namespace that is not served, and has a row that the search would have found */
 };
 
 struct task_searches {
@@ -108,7 +109,21 @@ bool task_search_fill(const struct task_search *x, bool known, struct task_info 
 	return true;
 }
 
-struct sieve { const struct session *session; const struct msg_request *filter; };
+static void note_unreached(struct task_search *x, const struct history_row *row)
+{
+	const struct span vnet = vnet_of(row->queue);
+	if (!row->info.erased)
+		(void)snprintf(x->unreached, sizeof x->unreached, "%.*s", (int)vnet.len, (const char *)vnet.data);
+}
+
+struct span task_search_unreached(const struct session *session, const struct task_search *x, char text[256])
+{
+	if (cell_unreached(session, text).len == 0 && x)
+		(void)snprintf(text, 256, "%s", x->unreached);
+	return span_str(text);
+}
+
+struct sieve { const struct session *session; const struct msg_request *filter; struct task_search *search; };
 
 static bool accepts(void *ctx, struct history_row *row)
 {
@@ -122,10 +137,13 @@ static bool accepts(void *ctx, struct history_row *row)
 		if (!task_info_fits(&info, m) || (sieve->session->confined && info.vnet.len > 0))
 			return false;
 	}
-	if (m && permit_is_unserved(sieve->session, row->queue, NULL)) /* a search by id keeps the row, for task_search_row */
-		return false;
 	/* Only after a restore can a task be in the history and still be open. */
-	return !tasks_has_payload(sieve->session->shard->tasks, row->info.task) && rules_allow_row(sieve->session, ACCESS_SEE, row);
+	if (tasks_has_payload(sieve->session->shard->tasks, row->info.task) || !rules_allow_row(sieve->session, ACCESS_SEE, row))
+		return false;
+	if (!m || !permit_is_unserved(sieve->session, row->queue, NULL)) /* a search by id keeps the row, for task_search_row */
+		return true;
+	note_unreached(sieve->search, row);
+	return false;
 }
 
 /* ---- searches ---- */
@@ -201,7 +219,7 @@ static bool search_step_with(struct task_search *x, history_accept *wants, void 
 
 static bool search_step(struct task_search *x, const struct msg_request *filter)
 {
-	return search_step_with(x, accepts, &(struct sieve){ x->conn->session, filter });
+	return search_step_with(x, accepts, &(struct sieve){ x->conn->session, filter, x });
 }
 
 /* ---- lists ---- */
@@ -314,15 +332,18 @@ static bool has_new_vnet(void *ctx, struct history_row *row)
 {
 	struct task_search *x = ctx;
 	const struct span vnet = vnet_of(row->queue);
-	if (row->info.erased || map64_find(&x->vnets, portion_vnet(vnet)) || cells_refuse(x->conn->s->state.cells, vnet, NULL))
+	if (row->info.erased || map64_find(&x->vnets, portion_vnet(vnet)))
 		return false;
 	map64_add(&x->vnets, portion_vnet(vnet), 1, NULL);
-	return true;
+	if (!cells_refuse(x->conn->s->state.cells, vnet, NULL))
+		return true;
+	note_unreached(x, row);
+	return false;
 }
 
-enum err task_search_vnets(struct conn *c, struct span vnets[TASK_PAGE_MAX], uint32_t *count, uint64_t *cursor)
+enum err task_search_vnets(struct conn *c, struct span vnets[TASK_PAGE_MAX], uint32_t *count, uint64_t *cursor, struct task_search **out)
 {
-	struct task_search *x = search_claim(c);
+	struct task_search *x = *out = search_claim(c);
 	const struct history_query q = { .low = MAX_OF(*cursor, 1u), .high = UINT64_MAX, .limit = PAGE_ROWS_MAX, .time_ms = c->s->clock.wall_ms };
 	struct history_row row;
 	if (x && !x->rows)

@@ -22,7 +22,10 @@ bool task_list_has_history(const struct shard *s, const struct msg_request *m, e
 /* One page of a list, from memory and from the history. `queue` is the number of m->name, or 0 if no such queue exists any more. */
 enum err task_search_page(struct conn *c, const struct msg_request *m, uint32_t queue, struct task_search **out, struct task_page *page);
 /* The served namespaces that have rows in the history from the id *cursor on, which becomes the next page's. The names are borrowed. */
-enum err task_search_vnets(struct conn *c, struct span vnets[TASK_PAGE_MAX], uint32_t *count, uint64_t *cursor) MUST_CHECK;
+enum err task_search_vnets(struct conn *c, struct span vnets[TASK_PAGE_MAX], uint32_t *count, uint64_t *cursor,
+			   struct task_search **out) MUST_CHECK;
+/* As cell_unreached, or else a namespace that only the history knows, if the search has left out its rows. `x` may be NULL. */
+struct span task_search_unreached(const struct session *session, const struct task_search *x, char text[256]);
 /* Looks up those of the tasks that may be in the history. *out is NULL if none may be. ERR_TOO_BIG: their rows are too large together. */
 enum err task_search_ids(struct conn *c, const uint64_t *tasks, uint32_t count, enum history_bodies bodies, struct task_search **out);
 /* Adds what the history knows to `info`, or fills it if memory did not know the task. False: the session sees no row. `x` may be NULL. */

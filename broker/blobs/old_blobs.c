@@ -7,7 +7,7 @@
 #include "broker/state/blob_index.h"
 #include "storage/log/group.h"
 
-enum { UPLOADS_DIR = 256, DIRS_AT_ONCE = 64, FILES_AT_ONCE = 4096 };
+enum { UPLOADS_DIR = 256, DIRS_AT_ONCE = 64, FILES_AT_ONCE = 4096, RETRY_S = 30 };
 
 struct look { struct old_blobs *o; const struct blobs *index; char dir[16]; uint32_t files; };
 
@@ -19,8 +19,15 @@ static void look_at_file(void *ctx, const char *name)
 	look->files++;
 	if (!blob_local_parse(name, o->dir == UPLOADS_DIR, o->dir, &key))
 		return;
+	o->highest = MAX_OF(o->highest, key.number);
 	if (key.number >> 32 < o->term && !blobs_by_number(look->index, key.number))
 		(void)snprintf((char *)buf_extend(&o->paths, BLOB_LOCAL_NAME), BLOB_LOCAL_NAME, "%s/%s", look->dir, name);
+}
+
+static void note_result(struct old_blobs *o, int64_t res)
+{
+	if (res < 0 && res != -ENOENT)
+		o->failure = (int)res;
 }
 
 static void unlink_last(struct old_blobs *o);
@@ -28,8 +35,7 @@ static void unlink_last(struct old_blobs *o);
 static void unlinked(struct io_op *op, int64_t res)
 {
 	struct old_blobs *o = op->ctx;
-	if (res < 0 && res != -ENOENT)
-		o->ended = UINT64_MAX; /* another pass follows */
+	note_result(o, res);
 	o->paths.len -= BLOB_LOCAL_NAME;
 	unlink_last(o);
 }
@@ -43,15 +49,20 @@ static void unlink_last(struct old_blobs *o)
 	io_submit(o->io, &o->unlink);
 }
 
-static bool begins_pass(struct old_blobs *o, const struct shard *s)
+static bool begins_pass(struct old_blobs *o, struct shard *s)
 {
-	const uint64_t term = s->leads ? s->epoch : log_standing(s->log).index_term;
-	struct blobs_stats stats;
-	blobs_get_stats(tasks_blobs(s->tasks), &stats);
-	const bool changed = term != o->term || stats.added_total - stats.blobs != o->ended;
+	const uint64_t term = s->leads ? s->epoch : log_standing(s->log).index_term, now_ns = io_now_ns(o->io);
+	if (o->failure != 0) {
+		shard_note(s, SHARD_WARN, "blobs", "removal", "text=cannot delete old files in \"blobs\": %s", strerror(-o->failure));
+		o->retry_ns = now_ns + RETRY_S * 1000000000ull;
+		o->failure = 0;
+	}
+	if (now_ns < o->retry_ns)
+		return false;
+	const bool is_due = blobs_take_lowest_ended(tasks_blobs(s->tasks)) <= o->highest || term != o->term || o->retry_ns != 0;
 	o->term = term;
-	o->ended = stats.added_total - stats.blobs;
-	return changed && o->io->v->size_of(o->io, "blobs") == -EISDIR;
+	o->retry_ns = 0;
+	return is_due && o->io->v->size_of(o->io, "blobs") == -EISDIR;
 }
 
 void old_blobs_sweep(struct old_blobs *o, struct shard *s)
@@ -63,7 +74,7 @@ void old_blobs_sweep(struct old_blobs *o, struct shard *s)
 	if (o->paths.len == 0 && (o->dir > 0 || begins_pass(o, s))) {
 		for (const uint32_t end = MIN_OF(o->dir + DIRS_AT_ONCE, UPLOADS_DIR + 1u); o->dir < end && look.files < FILES_AT_ONCE; o->dir++) {
 			(void)snprintf(look.dir, sizeof look.dir, o->dir < UPLOADS_DIR ? "blobs/%02x" : "blobs/up", o->dir);
-			(void)o->io->v->list(o->io, look.dir, look_at_file, &look);
+			note_result(o, o->io->v->list(o->io, look.dir, look_at_file, &look));
 		}
 		o->dir %= UPLOADS_DIR + 1;
 	}

@@ -9,7 +9,10 @@
 struct old_blobs {
 	struct io *io;
 	uint32_t dir;         /* the next directory of this pass; 0 between two passes */
-	uint64_t term, ended; /* when the pass began: the applied term, and how many blobs had ended */
+	uint64_t term;        /* that was applied when the pass began */
+	uint64_t highest;     /* of the numbers of all files that were seen */
+	int failure;          /* not 0: a call of this pass has failed with this -errno */
+	uint64_t retry_ns;    /* not 0: when a pass that has failed is repeated */
 	struct buf paths;     /* of the files to delete, BLOB_LOCAL_NAME bytes each */
 	struct io_op unlink;
 	bool busy;

@@ -15,6 +15,8 @@ struct blob_s3_config backend_s3_config(const struct config *c);
 #define BLOBS_BEFORE_S3 "blobs_before_s3"
 /* Appends the u64 number of each file in blobs/XX, or with `uploads` in blobs/up. */
 void backend_list_files(struct io *io, bool uploads, struct buf *numbers);
+/* Deletes all those files, for a store whose blobs are all in S3, and counts them. Returns 0 or a negative errno. */
+int backend_delete_files(struct io *io, uint64_t *files) MUST_CHECK;
 /* Opens what blob_backend names for the store of that number; *out NULL: there are no blobs. ERR_INVALID_INPUT: settings, or a build
  * that lacks it; ERR_IO. text says which. Credentials are read here. */
 enum err backend_open(const struct config *c, struct io *io, struct blob_backend **out, char text[256]) MUST_CHECK;

@@ -71,6 +71,18 @@ static bool uses_s3(const struct config *settings)
 	return settings && settings->blob_backend == CONFIG_BLOBS_S3;
 }
 
+/* The files from before a switch to S3 belong to any tenant, and the copy has its own in S3 now. */
+static enum err drop_old_files(const struct copy_plan *plan, char text[256])
+{
+	uint64_t files = 0;
+	const int res = uses_s3(plan->config) ? backend_delete_files(plan->io, &files) : 0;
+	if (res < 0)
+		(void)snprintf(text, 256, "cannot delete the files in \"blobs\": %s; run recover again", strerror(-res));
+	else if (files > 0)
+		(void)fprintf(plan->out, "deleted %llu files from before the switch to S3\n", (unsigned long long)files);
+	return res < 0 ? ERR_IO : ERR_OK;
+}
+
 /* Does nothing unless the directory is from `hillock restore --only`, and is not a cell yet. Then it sets *is_copy. */
 static enum err prepare_copy(const struct copy_plan *plan, bool *is_copy, char text[256])
 {
@@ -80,8 +92,8 @@ static enum err prepare_copy(const struct copy_plan *plan, bool *is_copy, char t
 	if (e != ERR_OK)
 		return e == ERR_NOT_FOUND ? ERR_OK : e;
 	*is_copy = !file.ready || plan->state->cells->copy != file.id;
-	if (file.ready)
-		return ERR_OK;
+	if (file.ready) /* without that list, the earlier run may have relied on the files */
+		return *is_copy && io->v->size_of(io, BLOBS_BEFORE_S3) >= 0 ? drop_old_files(plan, text) : ERR_OK;
 	const struct vnet_move *move = cells_find(plan->state->cells, span_str(file.vnet));
 	if (!move || move->state != VNET_PAUSED) {
 		(void)snprintf(text, 256, "namespace \"%s\" is not paused in this backup; run hillock namespace pause, and then back up the leader",
@@ -96,7 +108,8 @@ static enum err prepare_copy(const struct copy_plan *plan, bool *is_copy, char t
 	if (e == ERR_OK && (uses_s3(plan->config) || io->v->size_of(io, "blobs") != -EISDIR || io->v->size_of(io, BLOBS_BEFORE_S3) >= 0))
 		e = offline_copy_blobs(plan, &file, text);
 	file.ready = true;
-	return e == ERR_OK ? copy_file_write(io, &file, text) : e;
+	e = e == ERR_OK ? copy_file_write(io, &file, text) : e;
+	return e == ERR_OK ? drop_old_files(plan, text) : e;
 }
 
 static enum err make_alone(const struct copy_plan *plan, const struct log_check *check)

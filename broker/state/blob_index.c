@@ -149,6 +149,13 @@ void blobs_get_stats(const struct blobs *x, struct blobs_stats *out)
 	out->memory = x->memory + sizeof *x;
 }
 
+uint64_t blobs_take_lowest_ended(struct blobs *x)
+{
+	const uint64_t number = x->lowest_ended;
+	x->lowest_ended = UINT64_MAX;
+	return number;
+}
+
 /* ---- coming and going ---- */
 
 void blob_idle_enter(struct blobs *x, struct blob *b, uint64_t now_ms)
@@ -561,6 +568,7 @@ static void apply_add(struct blobs *x, const struct blob_view *v, uint64_t time_
 	if (instead) {
 		map64_remove(&x->by_number, map64_find(&x->by_number, old->number));
 		blob_order_remove(&x->order, old, &x->memory);
+		x->lowest_ended = MIN_OF(x->lowest_ended, old->number);
 		old->number = v->fixed.number;
 		blob_order_add(&x->order, old, x->seed, &x->memory);
 		map64_add(&x->by_number, old->number, (uintptr_t)old, &x->memory);
@@ -589,6 +597,7 @@ static void apply_end(struct blobs *x, struct blob *b, const struct rec_blob *re
 		out->code = rec->op == BLOB_OP_REMOVE ? ERR_WRONG_STATE : ERR_OK;
 		return;
 	}
+	x->lowest_ended = MIN_OF(x->lowest_ended, b->number);
 	blob_remove(x, b);
 	x->sums.collected_total++;
 	out->affected = 1;

@@ -68,6 +68,8 @@ bool blobs_room_of(const struct blobs *x, struct span principal);      /* has it
 uint64_t blobs_bytes_of(const struct blobs *x, struct span principal); /* that it has uploaded and that are there */
 struct blobs_stats { uint64_t blobs, bytes, references, pins, idle, memory, added_total, collected_total; };
 void blobs_get_stats(const struct blobs *x, struct blobs_stats *out);
+/* The lowest number that has left the index since the last call, or UINT64_MAX. The first call returns 0. */
+uint64_t blobs_take_lowest_ended(struct blobs *x);
 /* "sha256:" and 64 digits. */
 enum { BLOB_NAME_BYTES = 7 + 2 * BLOB_DIGEST + 1 };
 const char *blob_name(const uint8_t digest[BLOB_DIGEST], char out[BLOB_NAME_BYTES]);

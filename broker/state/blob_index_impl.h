@@ -17,6 +17,7 @@ struct blobs {
 	struct map64 principals;         /* hash -> struct principal_bytes */
 	struct blob *idle_first, *idle_last;
 	uint64_t seed, memory;
+	uint64_t lowest_ended;           /* (v) see blobs_take_lowest_ended */
 	struct blobs_stats sums;
 	struct map64 marks[2][BLOB_MARKS]; /* (v) key -> time; the newer generation first */
 	uint32_t marked_generations;

@@ -99,7 +99,7 @@ bool erase_knows_namespaces(const struct hlk *c)
 	return !broker_is_before_0_4(c);
 }
 
-struct namespaces { void (*each)(const char *name, void *ctx); void *ctx; uint64_t cursor; };
+struct namespaces { void (*each)(const char *name, void *ctx); void *ctx; uint64_t cursor; char *unreached; };
 
 static void take_namespaces(struct hlk *c, const struct msg_reply *m, void *arg)
 {
@@ -107,6 +107,8 @@ static void take_namespaces(struct hlk *c, const struct msg_reply *m, void *arg)
 	char name[LIMIT_NAME_BYTES + 1];
 	(void)c;
 	x->cursor = m->next;
+	if (x->unreached && m->text.len > 0)
+		(void)snprintf(x->unreached, 256, "%.*s", (int)m->text.len, (const char *)m->text.data);
 	for (uint32_t i = 0; i < m->stat_count; i++) {
 		struct stat_item item;
 		msg_reply_stat(m, i, &item);
@@ -115,9 +117,9 @@ static void take_namespaces(struct hlk *c, const struct msg_reply *m, void *arg)
 	}
 }
 
-int erase_each_namespace(struct hlk *c, const char *where, void (*each)(const char *name, void *ctx), void *ctx)
+int erase_each_namespace(struct hlk *c, const char *where, void (*each)(const char *name, void *ctx), void *ctx, char *unreached)
 {
-	struct namespaces x = { each, ctx, 0 };
+	struct namespaces x = { each, ctx, 0, unreached };
 	int code;
 	do {
 		const struct msg_request request = { .verb = VERB_VNET_LIST, .text = span_str(where), .cursor = x.cursor, .partial = true };
@@ -129,12 +131,6 @@ int erase_each_namespace(struct hlk *c, const char *where, void (*each)(const ch
 bool erase_was_turned_away(const struct hlk *c)
 {
 	return c->admin.done && c->admin.code == ERR_UNAVAILABLE;
-}
-
-void erase_note_unreached(const struct hlk *c, char names[256])
-{
-	if (c->admin.done && c->admin.code == ERR_OK && c->admin.text[0])
-		(void)snprintf(names, 256, "%.255s", c->admin.text);
 }
 
 static void take_nodes(struct hlk *c, const struct msg_reply *m, void *nodes)

@@ -446,6 +446,18 @@ def an_erasure_of_all_namespaces_covers_those_that_the_cell_serves(scratch: path
     contains(run(b.url, "task", "ls", status=UNAVAILABLE), "name a namespace that this cell serves")
 
 
+def an_erasure_names_an_unowned_namespace_that_has_only_a_history(scratch: pathlib.Path) -> None:
+    cell = Cell(scratch / "a", history="1h").start()
+    for args in ("submit", "t.Any", "-H", "c=17"), ("work", "t.Any", "--exec", "true", "--count", 1), ("queue", "rm", "t.Any", "--yes"):
+        run(cell.url, "--namespace", "shop", *args)
+    cell.settings |= {"cell": "a", "cell_owners": '"shop=b,*=a"'}
+    cell.crash()
+    erase = "task", "erase", "--header", "c=17", "--yes"
+    contains(run(cell.url, *erase, "--all-namespaces", status=UNAVAILABLE), "another cell: shop")
+    add_principal(cell, "ops", "--admin", "--namespaces", "*")
+    contains(run(cell.url, "--token-file", scratch / "ops", *erase, status=UNAVAILABLE), "another cell: shop")
+
+
 def add_principal(cell: Cell, name: str, *options: object) -> str:
     """Returns its token, which is also in the file NAME beside the cell's directory."""
     secret: str = json.loads(run(cell.url, "principal", "add", name, "--with-token", "-o", "json", *options))["secret"]
@@ -626,7 +638,7 @@ def a_bridge_connects_a_cell_with_the_one_that_it_was_copied_from(scratch: pathl
 
 
 main([a_cell_refuses_other_namespaces_and_names_their_owner, a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest,
-      an_erasure_of_all_namespaces_covers_those_that_the_cell_serves,
+      an_erasure_of_all_namespaces_covers_those_that_the_cell_serves, an_erasure_names_an_unowned_namespace_that_has_only_a_history,
       a_search_names_the_namespaces_that_it_cannot_reach,
       keys_and_groups_of_dropped_namespaces_stop_counting, the_keys_of_a_principal_stop_counting_only_in_dropped_namespaces,
       a_library_never_takes_an_incomplete_search_for_a_whole_one, a_task_of_a_paused_namespace_is_unavailable_to_those_who_may_see_it,

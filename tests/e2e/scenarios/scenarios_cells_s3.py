@@ -75,6 +75,7 @@ def a_store_that_has_switched_to_s3_is_backed_up_restored_and_moved(scratch: pat
     equal(recovered.returncode, 0, recovered.stdout)
     prefix = recovered.stdout.partition("s3://bucket/")[2].split()[0]
     equal(sorted(one["size"] for key, one in bucket.store.objects.items() if prefix in key), [400000, 500000], "the objects of the copy")
+    equal(list(b.data.glob("blobs/*/*")), [], "files in the copy, which could be of any tenant")
     run(a.url, *b.start().move_arguments("shop"))
     for name in "Old", "New":
         run(b.url, "--namespace", "shop", "work", f"t.{name}", "--exec", f"cmp - {scratch / name}", "--count", 1)
@@ -115,9 +116,10 @@ def files_from_before_the_switch_go_with_their_blobs_on_every_node(scratch: path
     new = Cell(scratch / "new", **bucket.settings)
     make_copy(scratch / leader, new.data, "shop", ["--config", scratch / f"{leader}.conf"])
     run(cluster.urls(), *new.start().move_arguments("shop"))
+    equal(files(new.data), [set()], "the files of the new cell")
     cluster.start(absent)
-    wait_until(lambda: files(*nodes, new.data) == [{digests["kept"]}] * 3 + [{digests["moved"]}], "only the files of live blobs are left")
-    run(new.url, "backup", new.data, scratch / "backup")
+    wait_until(lambda: files(*nodes) == [{digests["kept"]}] * 3, "only the file of the live blob is left")
+    run(cluster.urls(), "backup", nodes[0], scratch / "backup")
 
 
 main([each_cell_has_its_own_objects_in_s3, objects_in_s3_move_although_the_copy_has_a_directory_for_blobs,

@@ -202,8 +202,8 @@ static void warn_of_other_namespaces(const struct edit *x)
 	if (x->cli->connect.vnet && x->cli->connect.vnet[0])
 		return;
 	const char *caller = hlk_principal(x->cli->client);
-	if ((!caller[0] || strcmp(caller, "local") == 0) && erase_each_namespace(x->cli->client, "", count_other_namespace, &others) == HLK_OK &&
-	    others > 0)
+	if ((!caller[0] || strcmp(caller, "local") == 0) &&
+	    erase_each_namespace(x->cli->client, "", count_other_namespace, &others, NULL) == HLK_OK && others > 0)
 		cli_say("only the namespace default was searched; use --namespace or --all-namespaces for the others");
 }
 
@@ -216,11 +216,9 @@ static int select_matching(struct edit *x, const char *queue, const char *const 
 		return code;
 	if (!queue && x->cli->connect.vnet && x->cli->connect.vnet[0] && !erase_knows_namespaces(x->cli->client))
 		return cli_usage(x->cli, "%s searches all namespaces, so it needs --queue beside --namespace", hlk_broker(x->cli->client));
-	if (x->everywhere && ((code = erase_each_namespace(x->cli->client, "", add_vnet, x)) != HLK_OK ||
-			      (code = erase_each_namespace(x->cli->client, "history", add_vnet, x)) != HLK_OK))
+	if (x->everywhere && ((code = erase_each_namespace(x->cli->client, "", add_vnet, x, x->unreached)) != HLK_OK ||
+			      (code = erase_each_namespace(x->cli->client, "history", add_vnet, x, x->unreached)) != HLK_OK))
 		return cli_failed_at(x->cli, code, "--all-namespaces cannot list the namespaces");
-	if (x->everywhere)
-		erase_note_unreached(x->cli->client, x->unreached);
 	x->states = states;
 	code = search(x);
 	x->visitor = x->everywhere && code == HLK_UNAVAILABLE && erase_was_turned_away(x->cli->client);
