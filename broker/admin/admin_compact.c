@@ -171,6 +171,7 @@ enum err admin_compact(struct conn *c, uint32_t correlation)
 		struct compact_job *job = s->upkeep->compact = zalloc(sizeof *job);
 		*job = (struct compact_job){ .conn = c, .correlation = correlation, .progress_ms = s->clock.now_ms, .timer.fire = look };
 		c->refs++;
+		s->memory.compacting = true;
 		timer_set(s, &job->timer, s->clock.now_ms);
 	}
 	return ERR_OK;
@@ -182,4 +183,5 @@ void admin_compact_free(struct shard *s)
 		timer_clear(s, &s->upkeep->compact->timer);
 	free(s->upkeep->compact);
 	s->upkeep->compact = NULL;
+	s->memory.compacting = false;
 }

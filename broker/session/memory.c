@@ -76,6 +76,8 @@ static uint64_t without_copies(const struct shard *s, uint64_t used)
 static enum memory_level level_at(const struct shard *s, uint64_t used)
 {
 	const uint64_t cap = s->config.memory_cap;
+	if (s->memory.compacting && s->state.cells->copy != 0) /* the copies fill the log's buffers, and refusing work would not free those */
+		used -= MIN_OF(used, log_memory(s->log));
 	const enum memory_level level = level_of(used, cap);
 	return level == MEMORY_TIGHT && level_of(without_copies(s, used), cap) < MEMORY_TIGHT ? MEMORY_SHORT : level;
 }
@@ -116,6 +118,12 @@ static void shrink_history(struct shard *s, uint64_t used)
 		history_free_memory(s->history, MIN_OF(held - kept, used - calm));
 }
 
+static void set_cache(struct shard *s, bool small)
+{
+	s->memory.small = small;
+	log_set_cache(s->log, small ? s->config.cache_bytes / 8 : s->config.cache_bytes);
+}
+
 void memory_look(struct shard *s)
 {
 	uint64_t cap = s->config.memory_cap;
@@ -124,6 +132,10 @@ void memory_look(struct shard *s)
 	shrink_history(s, s->memory.used);
 	uint64_t used = tracked(s);
 	sample(s, used);
+	if (MAX_OF(s->memory.level, level_of(used + s->memory.untracked, cap)) >= MEMORY_TIGHT) { /* the cache gives way before work does */
+		set_cache(s, true);
+		used = tracked(s);
+	}
 	s->memory.used = used += s->memory.untracked;
 	s->memory.peak = MAX_OF(s->memory.peak, used);
 	enum memory_level up = level_at(s, used), down = level_at(s, used + cap / 64); /* a level is left a little below it */
@@ -132,10 +144,8 @@ void memory_look(struct shard *s)
 	if (up > s->memory.level || down < s->memory.level)
 		enter(s, up > s->memory.level ? up : down);
 	bool small = s->memory.level >= MEMORY_SHORT || (s->memory.small && used > cap / 2);
-	if (small != s->memory.small || MAX_OF(s->memory.level, level_of(used, cap)) >= MEMORY_TIGHT) { /* the cache may have grown again */
-		s->memory.small = small;
-		log_set_cache(s->log, small ? s->config.cache_bytes / 8 : s->config.cache_bytes);
-	}
+	if (small != s->memory.small)
+		set_cache(s, small);
 	if (used > cap && s->conns.buffer_bytes > cap / 8)
 		conn_shed(s);
 	if (!s->idle)

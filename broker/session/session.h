@@ -360,6 +360,7 @@ struct memory { /* memory.h */
 	uint64_t used, peak, retry_ms;
 	enum memory_level level;
 	bool small; /* the cache of the log is */
+	bool compacting; /* `hillock compact` is running */
 	struct map64 by_vnet;
 	uint64_t survey_ms; /* until when that is good */
 	uint64_t tight_ms;  /* when the level last reached MEMORY_TIGHT */

@@ -548,7 +548,7 @@ def keyed_tasks_fit_a_broker_with_small_batches(scratch: pathlib.Path) -> None:
 
 def a_new_cell_near_its_memory_cap_accepts_tasks(scratch: pathlib.Path) -> None:
     """The source takes 48,000 delayed tasks. Ready tasks are so small that their new addresses can outgrow the whole cap."""
-    for count, delay, fits, room_mib in (36000, "1h", True, 27), (46000, "1h", True, 29), (400000, "0s", False, 0):
+    for count, delay, fits, room_mib in (36000, "1h", True, 27), (46000, "1h", True, 29), (500000, "0s", False, 0):
         (folder := scratch / str(count)).mkdir()
         a, b = (Cell(folder / name, size='"auto"', memory_cap="32MiB", history="1d", segment_size="4MiB") for name in "ab")
         del a.settings["batch_size"], b.settings["batch_size"]
@@ -565,6 +565,9 @@ def a_new_cell_near_its_memory_cap_accepts_tasks(scratch: pathlib.Path) -> None:
             b.crash()
         run(a.url, *b.move_arguments("shop"))
         equal(has_bytes(b.data, b"other-secret"), [], "files with another tenant's data")
+        b.broker.end(signal.SIGKILL)
+        equal([line for line in b.broker.text.splitlines() if "level=full" in line], [], "times at which the new cell refused tasks")
+        b.start()
         for _ in range(2):
             wait_until(lambda: ask(b.url, "shop", "stats")["memory_used_bytes"] < room_mib << 20, "the new cell has room")
             fill(b.url, "shop", 1)
