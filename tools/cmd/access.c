@@ -346,7 +346,8 @@ static const struct option add_options[] = {
 	{ "certificates", OPTION_TEXT, 0, "A,B", NULL, 0, 0, "Certificate names that authenticate as this principal. NAME* matches a prefix" },
 	{ "uids", OPTION_TEXT, 0, "N,M", NULL, 0, 0, "User IDs on the broker's machine that authenticate as this principal over a Unix socket" },
 	{ "with-token", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Also create a token, and print its secret" },
-	{ "admin", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Allow every operation in the namespaces that it belongs to. For all, add --namespaces '*'" },
+	{ "admin", OPTION_FLAG, 0, NULL, NULL, 0, 0,
+	  "Allow every operation, also on the tasks of other namespaces. To let it connect to all namespaces, add --namespaces '*'" },
 	{ "limit", OPTION_LIST, 0, "KEY=VALUE", NULL, 0, 0,
 	  "Set a limit to a number, none or default. Keys: sessions, entries (registrations), subscriptions, bytes-rate, frames-rate, "
 	  "queue-tasks, queue-permille, stored-bytes. Repeatable" },
