@@ -50,7 +50,7 @@ foreach(test ${unit_tests})
   else()
     target_link_libraries(${name} PRIVATE $<TARGET_NAME_IF_EXISTS:sim> hillock_broker Threads::Threads ${CMOCKA})
   endif()
-  if(NOT name MATCHES "_(histories|damage|nemesis|search|faults|growth|neighbours|model)$")
+  if(NOT name MATCHES "_(histories|damage|nemesis|search|faults|growth|neighbours|model|blob_s3|blob_local_disk|cron)$")
     target_compile_options(${name} PRIVATE -O0 -U_FORTIFY_SOURCE) # optimizing a short test takes longer than running it
   endif()
   if(name MATCHES "schema|types|schedule|histories")
@@ -273,11 +273,6 @@ endif()
 set(table Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/workers/table.py ${table_arguments})
 add_test(NAME worker_table COMMAND ${table}) # it runs forty workers at a time
 set_tests_properties(worker_table PROPERTIES LABELS "e2e;threads" TIMEOUT 600 PROCESSORS 2)
-if(NOT HILLOCK_SANITIZE) # for the commit suite; the full suite has the whole table
-  add_test(NAME worker_table_short COMMAND ${table}
-           --without clear_token,shared_queue,hung_handler,expired_prefetch,unheard_start,unanswered_start,late_submission)
-  set_tests_properties(worker_table_short PROPERTIES TIMEOUT 600 PROCESSORS 2)
-endif()
 # The delivery guarantees, judged from the journals of clients in four languages.
 add_executable(ledger_peer ledger/peer.c ${client_objects})
 target_link_libraries(ledger_peer PRIVATE Threads::Threads ${CLIENT_TLS_LIBRARIES})

@@ -29,6 +29,8 @@ static void advance(struct scanner *s, size_t count)
 		s->line += *s->at++ == '\n';
 }
 
+static bool at_variable(const struct scanner *s) { return s->at[0] == '$' && s->at[1] == '{'; }
+
 static void scan_variable(struct scanner *s)
 {
 	const char *name = s->at + 2;
@@ -52,7 +54,7 @@ static void scan_quoted(struct scanner *s)
 {
 	char quote = *s->at++;
 	while (*s->at && *s->at != quote) {
-		if (quote == '"' && strncmp(s->at, "${", 2) == 0)
+		if (quote == '"' && at_variable(s))
 			scan_variable(s);
 		else
 			advance(s, *s->at == '\\' ? 2 : 1);
@@ -67,8 +69,10 @@ void config_variables_find(struct config *c, const char *text)
 	c->variables.len = 0;
 	while (*s.at) {
 		const char *start = s.at;
-		size_t len = strcspn(start, " \t\n\"'={}(),+");
-		if (strncmp(start, "${", 2) == 0) {
+		size_t len = 0;
+		while (!strchr(" \t\n\"'={}(),+", start[len])) /* under ASan, each strcspn would read the whole rest of the file */
+			len++;
+		if (at_variable(&s)) {
 			scan_variable(&s);
 		} else if (*start == '"' || *start == '\'') {
 			scan_quoted(&s);

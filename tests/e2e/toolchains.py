@@ -96,11 +96,14 @@ def node_package() -> pathlib.Path:
 
 @functools.cache
 def go_environment() -> dict[str, str]:
-    """The variables that put Go on the PATH, offline and with the shared build cache."""
+    """The variables that put Go on the PATH, offline and with the shared build cache.
+
+    Every program gets the race detector, so that the standard library is compiled only once."""
     for program in shutil.which("go"), *sorted(glob.glob("/usr/lib/go-*/bin/go")):  # Debian's backport is not on the PATH
         if program and version(program, "version") >= GO_MIN:
             return {"PATH": f"{pathlib.Path(program).resolve().parent}:{os.environ['PATH']}", "GOCACHE": str(CACHE / "go-build"),
-                    "GOPROXY": "off", "GOTOOLCHAIN": "local", "GOWORK": "off", "GOFLAGS": "-buildvcs=false"}
+                    "GOPROXY": "off", "GOTOOLCHAIN": "local", "GOWORK": "off", "GOFLAGS": "-buildvcs=false -race",
+                    "GORACE": "atexit_sleep_ms=0"}
     raise AssertionError("the Go library needs Go {}.{} or later: tools/setup.sh test installs it".format(*GO_MIN))
 
 
@@ -156,7 +159,7 @@ def check(build: pathlib.Path, name: str) -> str:
                 raise AssertionError(f"run gofmt -w clientlib/go:\n{difference}")
             return ""
         if name == "go_vet":
-            return go("vet", "-race", "./...")  # as in go_tests, so that the standard library is compiled once
+            return go("vet", "./...")
         if name == "go_tests":
             return go_tests(GO, env)
     elif name == "node_types":

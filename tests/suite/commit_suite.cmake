@@ -1,10 +1,9 @@
 # The target commit_suite builds what the commit suite needs of this build. The full suite builds everything.
 #
 # With sanitizers, that is the unit tests except the large ones, the corpus replays, and the programs of the conformance test.
-# Without, it is everything, but the tests that ran with sanitizers are only compiled: that is enough for the compiler's warnings.
+# Without, it is all the rest.
 add_custom_target(commit_suite)
 add_dependencies(commit_suite hillockd hillock schemas certs)
-set(objects "")
 get_directory_property(folders SUBDIRECTORIES)
 foreach(folder ${folders})
   get_directory_property(targets DIRECTORY ${folder} BUILDSYSTEM_TARGETS)
@@ -18,10 +17,6 @@ foreach(folder ${folders})
       endif()
     elseif(HILLOCK_SANITIZE)
       add_dependencies(commit_suite ${target})
-    else()
-      list(APPEND objects $<TARGET_OBJECTS:${target}>)
     endif()
   endforeach()
 endforeach()
-add_custom_target(unit_test_objects DEPENDS ${objects})
-add_dependencies(commit_suite unit_test_objects)

@@ -20,7 +20,7 @@ HOUR = 3600
 RELEASE = ROOT / "build/release"
 
 # One program for each main use and language. The full suite has all the others.
-MAIN_SCENARIOS = """daemon cli manual install worker_table_short e2e_workers e2e_store e2e_scenarios_cluster
+MAIN_SCENARIOS = """daemon cli manual install e2e_workers e2e_store e2e_scenarios_cluster
     e2e_scenarios_blobs e2e_scenarios_events e2e_scenarios_tls e2e_scenarios_permissions e2e_scenarios_http e2e_scenarios_rxon
     e2e_scenarios_bench e2e_scenarios_bench_fleet e2e_scenarios_functions e2e_scenarios_py_package e2e_scenarios_celery node_tests go_tests
     compat_store compat_programs ledger e2e_scenarios_py_steps e2e_scenarios_outbox""".split()

@@ -17,7 +17,6 @@ import traceback
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("build", type=pathlib.Path, help="the build directory with hillockd and hillock; it must be the first argument")
 parser.add_argument("cells", nargs="*", metavar="SITUATION[/COLUMN]", help="shell patterns, such as cancel/python or '*/c_*'; default: all")
-parser.add_argument("--without", default="", metavar="A,B", help="situations to leave out")
 parser.add_argument("--c-worker", type=pathlib.Path, help="the program of the C columns; default: BUILD/tests/table_worker")
 arguments = parser.parse_intermixed_args()
 
@@ -79,8 +78,7 @@ def choose(known: list[Column]) -> dict[str, list[Column]]:
         wanted.update(found)
     rows: dict[str, list[Column]] = {}
     for name, column in (cells[cell] for cell in cells if cell in wanted):
-        if name not in arguments.without.split(","):
-            rows.setdefault(name, []).append(column)
+        rows.setdefault(name, []).append(column)
     return rows
 
 

@@ -29,7 +29,7 @@ def from_a_git_url(folder: pathlib.Path) -> None:
 def for_macos_and_windows(folder: pathlib.Path) -> None:
     module = by_a_local_path(folder)
     for system, processor, magic in ("darwin", "arm64", b"\xcf\xfa\xed\xfe"), ("windows", "386", b"MZ"):
-        env = toolchains.go_environment() | {"GOOS": system, "GOARCH": processor, "CGO_ENABLED": "0"}
+        env = toolchains.go_environment() | {"GOOS": system, "GOARCH": processor, "CGO_ENABLED": "0", "GOFLAGS": "-buildvcs=false"}
         toolchains.run(["go", "build", "hillock.invalid/hillock/..."], module, env)
         toolchains.run(["go", "build", "-o", system, "."], module, env)
         equal((module / system).read_bytes()[:len(magic)], magic, f"the start of the program for {system}")
