@@ -15,7 +15,8 @@ int erase_find_unmatchable(struct hlk *c, const struct hlk_task_filter *filter, 
 bool erase_knows_namespaces(const struct hlk *c);
 /* The served namespaces that have a queue or a schedule, or with `where` = "history" a finished task. A name can come more than once.
  * If the broker names namespaces that it does not serve, they are copied to the 256 bytes of `unreached`, which may be NULL. */
-int erase_each_namespace(struct hlk *c, const char *where, void (*each)(const char *name, void *ctx), void *ctx, char *unreached) MUST_CHECK;
+int erase_each_namespace(struct hlk *c, const char *where, void (*each)(const char *name, void *ctx), void *ctx,
+			 char *unreached) MUST_CHECK;
 /* Call it after a partial search has failed. True: the broker answered, but does not serve the client's own namespace. */
 bool erase_was_turned_away(const struct hlk *c);
 /* As hlk_compact. `nodes` receives the names of the nodes that may still have the old files, separated by commas. */
