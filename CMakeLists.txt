@@ -77,15 +77,15 @@ if(HILLOCK_PROGRAMS OR HILLOCK_TESTS)
   add_subdirectory(storage)
   add_subdirectory(broker)
   add_subdirectory(tools)
-  if(HILLOCK_SANITIZE MATCHES "address" AND NOT HILLOCK_FUZZ) # tests spend less time in these than the optimizer would
-    foreach(target hillock_objects hillock_commands hillock-gateway hillock-outbox)
+  if(HILLOCK_SANITIZE MATCHES "address" AND NOT HILLOCK_FUZZ) # tests spend less time in this code than the optimizer would
+    foreach(target hillock_objects hillock_commands hillock-gateway hillock-outbox hillock_storage hillock_json_schema
+        hillock_wire_tls_objects hillock_client_tls_objects)
       if(TARGET ${target})
         target_compile_options(${target} PRIVATE -O0)
       endif()
     endforeach()
     get_target_property(sources hillock_broker SOURCES)
-    # The folders that every task or event passes through stay optimized.
-    list(FILTER sources EXCLUDE REGEX "/broker/(clock|events|history|records|session|state|tasks|work)/[^/]+(/[^/]+)?$")
+    list(FILTER sources EXCLUDE REGEX "/broker/(records|tasks)/[^/]+$")
     set_source_files_properties(${sources} TARGET_DIRECTORY hillock_broker PROPERTIES COMPILE_OPTIONS -O0)
   endif()
 endif()

@@ -102,7 +102,8 @@ file(GLOB public_headers ${PROJECT_SOURCE_DIR}/clientlib/hillock*.h)
 add_custom_command(OUTPUT every_call.inc
   COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/unit/client/every_call.py ${PROJECT_SOURCE_DIR}/clientlib every_call.inc
   DEPENDS unit/client/every_call.py ${public_headers})
-target_sources(test_client_live_every PRIVATE every_call.inc)
+add_custom_target(every_call DEPENDS every_call.inc) # the linter needs it too
+add_dependencies(test_client_live_every every_call)
 target_include_directories(test_client_live_every SYSTEM PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 # What ThreadSanitizer looks at: the library that foreign programs use from several threads, and helper threads.
 add_custom_target(thread_tests DEPENDS ${thread_tests})
@@ -136,8 +137,11 @@ endif()
 
 # The code blocks of the manual. It has no e2e label, so it runs once and not again on epoll. Its C programs are built without sanitizers.
 if(NOT HILLOCK_SANITIZE)
-  add_test(NAME manual COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/e2e/manual.py ${PROJECT_BINARY_DIR})
-  set_tests_properties(manual PROPERTIES LABELS manual TIMEOUT 1200 COST 100)
+  set(manual Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/e2e/manual.py ${PROJECT_BINARY_DIR})
+  file(GLOB slow_pages CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/docs/guides/go*.md ${PROJECT_SOURCE_DIR}/docs/guides/typescript*.md)
+  add_test(NAME manual COMMAND ${manual} --except ${slow_pages})
+  add_test(NAME manual_go_typescript COMMAND ${manual} ${slow_pages})
+  set_tests_properties(manual manual_go_typescript PROPERTIES LABELS manual TIMEOUT 1200 COST 100)
 endif()
 
 # The TypeScript and Go libraries. They contain no C, so the sanitizer builds leave them out. A first run fills ~/.cache/hillock.

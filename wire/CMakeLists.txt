@@ -34,6 +34,9 @@ if(HILLOCK_SANITIZE MATCHES "undefined")
   list(APPEND codec_options -fno-sanitize=vptr) # both want type information
   if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
     list(APPEND codec_options -fno-sanitize=function)
+    if(NOT HILLOCK_FUZZ)
+      list(APPEND codec_options -O1 -fsanitize-address-outline-instrumentation) # half the time to compile
+    endif()
   endif()
 endif()
 set_source_files_properties(${codec_sources} PROPERTIES COMPILE_OPTIONS "${codec_options}")

@@ -49,7 +49,7 @@ def golang(project: pathlib.Path, programs: list[pathlib.Path], commit: str) -> 
         toolchains.go("mod", "edit", f"-replace={module}={released_source(commit, 'clientlib/go', project)}", folder=project)
 
     for source in (HERE / "surface.go", *programs):
-        toolchains.go("build", "-ldflags=-w", shutil.copy(source, project), folder=project)
+        toolchains.go("build", shutil.copy(source, project), folder=project)
     exports = toolchains.go("list", "-export", "-f", "{{.ImportPath}}={{.Export}}", module, f"{module}/hillocktest", folder=project)
     return toolchains.run([project / "surface", *exports.split()], project), [[project / one.stem] for one in programs]
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the code blocks of docs/start and docs/guides, and compares their output with what the pages show.
 
-Usage: manual.py BUILD_DIR [PAGE...]
+Usage: manual.py BUILD_DIR [--except] [PAGE...]
 
 Each page gets one bash, an empty working directory, and a new broker with default settings. docs/testing.md has the rules for pages."""
 
@@ -192,8 +192,9 @@ def run_page(text: str) -> tuple[list[str], int, float]:
 
 
 def main() -> int:
-    named = [pathlib.Path(name) if os.path.exists(name) else ROOT / name for name in sys.argv[2:]]
-    pages = named or sorted(page for folder in ("start", "guides") for page in (ROOT / "docs" / folder).rglob("*.md"))
+    given = [pathlib.Path(name if os.path.exists(name) else ROOT / name).resolve() for name in sys.argv[2:] if name != "--except"]
+    named = [] if "--except" in sys.argv else given
+    pages = named or sorted({page for folder in ("start", "guides") for page in (ROOT / "docs" / folder).rglob("*.md")} - set(given))
     failed = 0
     with concurrent.futures.ProcessPoolExecutor(AT_ONCE, multiprocessing.get_context("fork")) as pool:
         checks = [] if named else SELF_CHECKS

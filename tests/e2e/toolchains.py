@@ -98,12 +98,12 @@ def node_package() -> pathlib.Path:
 def go_environment() -> dict[str, str]:
     """The variables that put Go on the PATH, offline and with the shared build cache.
 
-    Every program gets the race detector, so that the standard library is compiled only once."""
+    Every program gets the race detector, so that the standard library is compiled only once. None needs debug data."""
     for program in shutil.which("go"), *sorted(glob.glob("/usr/lib/go-*/bin/go")):  # Debian's backport is not on the PATH
         if program and version(program, "version") >= GO_MIN:
             return {"PATH": f"{pathlib.Path(program).resolve().parent}:{os.environ['PATH']}", "GOCACHE": str(CACHE / "go-build"),
-                    "GOPROXY": "off", "GOTOOLCHAIN": "local", "GOWORK": "off", "GOFLAGS": "-buildvcs=false -race",
-                    "GORACE": "atexit_sleep_ms=0"}
+                    "GOPROXY": "off", "GOTOOLCHAIN": "local", "GOWORK": "off",
+                    "GOFLAGS": "-buildvcs=false -race -gcflags=all=-dwarf=false -ldflags=-w", "GORACE": "atexit_sleep_ms=0"}
     raise AssertionError("the Go library needs Go {}.{} or later: tools/setup.sh test installs it".format(*GO_MIN))
 
 

@@ -43,7 +43,7 @@ def build(scratch: pathlib.Path, programs: pathlib.Path, sources: pathlib.Path =
     toolchains.NODE, toolchains.GO = sources / "clientlib/node", sources / "clientlib/go"
     toolchains.make_node_project(scratch)
     toolchains.make_go_project(scratch)
-    toolchains.go("build", "-ldflags=-w", "peer.go", folder=scratch)
+    toolchains.go("build", "peer.go", folder=scratch)
     c = programs / "tests/ledger_peer"
     peers = {"c": [c], "python": [sys.executable, scratch / "peer.py"], "go": [scratch / "peer"],
              "typescript": ["node", scratch / "peer.mjs"]}

@@ -182,7 +182,7 @@ COMMIT = {
                  lambda: tests("release", *MAIN_SCENARIOS), WAITING),
     "crashes": Part("a few simulator seeds, the large unit tests, and kill -9 on both I/O back ends", "release", crashes),
     "asan-unit": Part("unit tests, corpora and protocol conformance under ASan and UBSan", "asan",
-                      lambda: under({"LOG_FAULTS_STRIDE": "5"}, tests("asan", "unit", "corpus", "e2e_conformance", but=["large"])),
+                      lambda: under({"LOG_FAULTS_STRIDE": "11"}, tests("asan", "unit", "corpus", "e2e_conformance", but=["large"])),
                       CORES + 1),
 }
 FULL = COMMIT | {
