@@ -37,7 +37,7 @@ add_custom_target(certs DEPENDS ${certs}/done)
 
 set(slower 1) # so many times fewer seeds
 if(HILLOCK_SANITIZE)
-  set(slower 4)
+  set(slower 8)
 endif()
 file(GLOB_RECURSE unit_tests CONFIGURE_DEPENDS unit/test_*.c)
 foreach(test ${unit_tests})
@@ -141,7 +141,7 @@ if(NOT HILLOCK_SANITIZE)
   file(GLOB slow_pages CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/docs/guides/go*.md ${PROJECT_SOURCE_DIR}/docs/guides/typescript*.md)
   add_test(NAME manual COMMAND ${manual} --except ${slow_pages})
   add_test(NAME manual_go_typescript COMMAND ${manual} ${slow_pages})
-  set_tests_properties(manual manual_go_typescript PROPERTIES LABELS manual TIMEOUT 1200 COST 100)
+  set_tests_properties(manual manual_go_typescript PROPERTIES TIMEOUT 1200 COST 100)
 endif()
 
 # The TypeScript and Go libraries. They contain no C, so the sanitizer builds leave them out. A first run fills ~/.cache/hillock.

@@ -3,7 +3,7 @@
 # With sanitizers, that is the unit tests except the large ones, the corpus replays, and the programs of the conformance test.
 # Without, it is all the rest.
 add_custom_target(commit_suite)
-add_dependencies(commit_suite hillockd hillock schemas certs)
+add_dependencies(commit_suite hillockd hillock schemas certs every_call)
 get_directory_property(folders SUBDIRECTORIES)
 foreach(folder ${folders})
   get_directory_property(targets DIRECTORY ${folder} BUILDSYSTEM_TARGETS)

@@ -23,6 +23,8 @@ GCC_ONLY = ("-ftrivial-auto-var-init=zero", "-mstringop-strategy=libcall")
 CLANG_ONLY = ("--extra-arg=-Wno-enum-enum-conversion", "--extra-arg=-Wno-enum-float-conversion")  # as in CMakeLists.txt
 # glibc's inline wrappers take a quarter of clang-tidy's time. The warnings that they add fail the release build.
 PLAIN_LIBC = ("--extra-arg=-O0", "--extra-arg=-U_FORTIFY_SOURCE")
+# The last three take a fifth of the time, and concern the suffix l, C++ string views and copies of a FILE.
+WITHOUT_SLOW_CHECKS = "--checks=-clang-analyzer-*,-cert-dcl16-c,-bugprone-dangling-handle,-cert-fio38-c"
 PROGRESS = re.compile(r"(warning|error)s? generated|^\[\d+/\d+\] Processing file")
 build = pathlib.Path(sys.argv[1])
 analyzer = "--analyzer" in sys.argv
@@ -85,7 +87,7 @@ def lint_c() -> None:
     names = [name for name, stamp in stamps.items() if not (stamp and stamp.exists())]
     with tempfile.TemporaryDirectory() as folder:
         pathlib.Path(folder, "compile_commands.json").write_text(json.dumps(commands))
-        options = [] if analyzer else ["--checks=-clang-analyzer-*", *PLAIN_LIBC]
+        options = [] if analyzer else [WITHOUT_SLOW_CHECKS, *PLAIN_LIBC]
         run("clang-tidy", ["-p", folder, "--quiet", *CLANG_ONLY, *options], names)
     for stamp in [] if findings else filter(None, stamps.values()):
         stamp.parent.mkdir(exist_ok=True)
