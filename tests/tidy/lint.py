@@ -7,6 +7,7 @@ A PATH is a file, a folder or a git pathspec. The files in before_lint.txt are e
 is not installed is a finding. The static analyzer takes seconds for each file, so it runs only with --analyzer, and then on its own.
 --built says that the build is up to date. A C file that has passed is then left out until it, its object file or the rules change."""
 
+import functools
 import hashlib
 import json
 import os
@@ -59,12 +60,20 @@ def run(tool: str, arguments: list[str], names: list[str]) -> None:
         findings.extend(lines or [f"{tool} ended with status {done.returncode}"])
 
 
+@functools.cache
+def newest_header() -> pathlib.Path:
+    names = subprocess.check_output(["git", "ls-files", "*.h", "*.def", "*.fbs", "*CMakeLists.txt"], cwd=tidy.ROOT, text=True).splitlines()
+    return max((path for name in names if (path := tidy.ROOT / name).exists()), key=lambda path: path.stat().st_mtime_ns)
+
+
 def pass_stamp(name: str, commands: list[dict[str, str]]) -> pathlib.Path | None:
     """The file that records a pass. The build rewrites an object when a header or a flag changes, so its time stands for those."""
     source = tidy.ROOT / name
     objects = [pathlib.Path(command["directory"], output) for command in commands if command["file"] == str(source)
                for output in re.findall(r" -o (\S+)", command.get("command", ""))]
     inputs = [path for path in objects if path.exists()]
+    if source.name.startswith(("test_", "fuzz_")):  # the commit suite does not compile most of these, so any header counts
+        inputs.append(newest_header())
     if not inputs or "--built" not in sys.argv:
         return None
     inputs += [source, tidy.ROOT / ".clang-tidy", pathlib.Path(__file__).resolve(), pathlib.Path(shutil.which("clang-tidy") or __file__)]

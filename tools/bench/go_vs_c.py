@@ -28,7 +28,7 @@ def main(count: int = 2_000_000, rounds: int = 5) -> None:
         folder = pathlib.Path(temporary)
         shutil.copy(HERE / "go_task.go", folder)
         toolchains.make_go_project(folder)
-        toolchains.go("build", "-o", "go_task", "go_task.go", folder=folder)
+        toolchains.go("build", "-race=false", "-o", "go_task", "go_task.go", folder=folder)
         clients: dict[str, list[object]] = {
             "C": [broker.HILLOCK, "bench", "task", "--history", os.environ["HILLOCKD_HISTORY"], "-o", "json"],
             "Go, raw bytes, `SubmitAsync`": [folder / "go_task"],
