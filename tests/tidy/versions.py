@@ -20,6 +20,7 @@ PLACES = [
     ("docs/reference/compatibility.md", rf"\| {NUMBER} \|.*\n\n"),
     ("docs/start/install.md", ARCHIVE),
     ("docs/start/install.md", rf"hillock {NUMBER}"),
+    ("package.json", rf'"version": "{NUMBER}"'),
     ("tools/container/Dockerfile", rf'image\.version="{NUMBER}"'),
     ("tools/helm/hillock/Chart.yaml", rf'(?m)^(?:version|appVersion): "?{NUMBER}'),
 ]

@@ -11,7 +11,7 @@ import { Credentials, PEM_NAMES, type CredentialSettings } from "./thread/creden
 import type { Settings } from "./thread/messages.js";
 import { ErrorCode } from "./wire/index.js";
 
-const RELEASE = "hillock for Node 0.4.0";
+const RELEASE = "hillock for Node 0.5.0";
 const NAMES = [
   "url", "token", "tokenFile", "namespace", "name", "identity", "force", "tls", "timeout", "stuckTimeout", "killTimeout", "logger", "hooks",
 ];
