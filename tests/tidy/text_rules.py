@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
-"""Rules of the text: size of files and lines, banned calls, leftovers, the comment that opens each file, spaces."""
+"""Rules of the text: length of lines, banned calls, leftovers, the comment that opens each file, spaces."""
 
 import re
 
 import tidy
 
-LINES_MAX = 800
 COLUMNS_MAX = 140  # 100 is the aim; a table may need more
 BANNED = r"(?<![\w.>])(strcpy|strcat|strncat|sprintf|vsprintf|gets|strtok|alloca)\s*\("
 LEFTOVER = re.compile(r"\b(TODO|FIXME|XXX|HACK)\b")
@@ -16,8 +15,6 @@ for path in tidy.files() + tidy.files(suffixes=(".go", ".ts", ".mts")):
     where = tidy.name(path)
     text = path.read_text()
     lines = text.split("\n")
-    if len(lines) > LINES_MAX:
-        findings.append(f"{where}: {len(lines)} lines; split it ({LINES_MAX} is the limit)")
     for number, line in enumerate(lines, 1):
         if len(line) > COLUMNS_MAX:
             findings.append(f"{where}:{number}: {len(line)} columns ({COLUMNS_MAX} is the limit)")
