@@ -117,7 +117,8 @@ foreach(rule include_layers kernel_calls text_rules public_headers global_state 
 endforeach()
 add_test(NAME tidy_generated COMMAND Python3::Interpreter -B ${PROJECT_SOURCE_DIR}/tools/generate.py --check ${PROJECT_BINARY_DIR})
 add_test(NAME suite_verdicts COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/suite/test_verdicts.py)
-set_tests_properties(tidy_generated suite_verdicts PROPERTIES LABELS tidy)
+add_test(NAME suite_selection COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/suite/test_selection.py)
+set_tests_properties(tidy_generated suite_verdicts suite_selection PROPERTIES LABELS tidy)
 
 # What a user builds asks for nothing that only tests need.
 add_test(NAME user_build COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/install/test_user_build.py ${PROJECT_SOURCE_DIR})

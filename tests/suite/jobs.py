@@ -33,6 +33,7 @@ class Outcome:
     seconds: float
     skips: list[str]
     cause: str = ""
+    cpu_seconds: float = 0  # of the program, and of the children that it has waited for
 
 
 class Running:
@@ -52,18 +53,26 @@ class Running:
 
     def outcome(self) -> Outcome | None:
         """None while the job runs."""
-        status, seconds = self.process.poll(), time.monotonic() - self.start
-        if status is None and seconds < self.job.timeout:
+        ended, wait_status, usage = os.wait4(self.process.pid, os.WNOHANG)
+        seconds = time.monotonic() - self.start
+        if not ended and seconds < self.job.timeout:
             return None
-        if status is None:
+        if not ended:
             self.stop()
             return Outcome("failed", seconds, [], f"no end after {self.job.timeout:.0f} s")
 
+        status = self.process.returncode = os.waitstatus_to_exitcode(wait_status)
         text = self.log.read_text(errors="replace")
         skips = list(dict.fromkeys(SKIP_LINE.findall(text)))  # cmocka lists each one twice
+        outcome = Outcome("passed", seconds, skips, cpu_seconds=usage.ru_utime + usage.ru_stime)
+
         if status == SKIPPED:
-            return Outcome("skipped", seconds, skips or text.strip().splitlines()[-1:] or ["it gave no reason"])
-        return Outcome("failed", seconds, skips, f"exit status {status}") if status else Outcome("passed", seconds, skips)
+            outcome.verdict = "skipped"
+            outcome.skips = skips or text.strip().splitlines()[-1:] or ["it gave no reason"]
+        elif status != 0:
+            outcome.verdict = "failed"
+            outcome.cause = f"exit status {status}"
+        return outcome
 
 
 def run_jobs(jobs: Sequence[Job], slots: int, logs: pathlib.Path) -> Iterator[tuple[Job, Outcome]]:

@@ -17,6 +17,7 @@ import sys
 import time
 from collections.abc import Iterator
 
+from changed import changed_files, parts_for
 from jobs import ROOT, Job, Outcome, Running, run_jobs
 from parts import COMMIT, FULL, build, in_idle_time, tracked
 
@@ -65,7 +66,7 @@ class Run:
             (LOGS / "build").mkdir(exist_ok=True)
             [(_, outcome)] = run_jobs([job], 1, LOGS / "build")
             self.built[job.name] = outcome.verdict == "passed"
-            print(f"{'build ' + job.name:18} {outcome.seconds:5.0f} s")
+            print(f"{'build ' + job.name:18} {outcome.seconds:5.0f} s, CPU {outcome.cpu_seconds:5.0f} s")
             if not self.built[job.name]:
                 self.outcomes[f"build/{job.name}"] = dataclasses.replace(outcome, verdict="failed")
                 show_failure("build", job, outcome)
@@ -106,7 +107,9 @@ class Run:
                 (logs / f"{job.name}.passed").write_text(json.dumps({"tree": self.tree, "outcome": dataclasses.asdict(outcome)}))
             elif outcome.verdict == "failed":
                 show_failure(name, job, outcome)
-        print(f"{name:18} {time.monotonic() - start:5.0f} s  {counts(outcomes)}")
+
+        cpu_seconds = sum(outcome.cpu_seconds for outcome in outcomes.values())
+        print(f"{name:18} {time.monotonic() - start:5.0f} s, CPU {cpu_seconds:5.0f} s  {counts(outcomes)}")
         self.outcomes |= {f"{name}/{job_name}": outcome for job_name, outcome in outcomes.items()}
 
     def report(self, seconds: int) -> None:
@@ -134,18 +137,32 @@ def parse_arguments() -> argparse.Namespace:
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("parts", nargs="*", metavar="PART", help="run only these parts")
     parser.add_argument("--full", action="store_true", help="run all parts")
+    parser.add_argument("--changed", metavar="COMMIT", help="run the commit suite, and the parts that the changes since COMMIT can reach")
+    parser.add_argument("--list", action="store_true", help="print the parts that would run, and run nothing")
     parser.add_argument("--resume", action="store_true", help="continue the last run: leave out the tests that have passed")
     parser.add_argument("--quick", dest="short", action="append_const", const="unit", help="the same as the part unit")
     parser.add_argument("--long", dest="short", action="append_const", const="long", help="the same as the part long")
     arguments = parser.parse_intermixed_args()
-    arguments.parts = list(dict.fromkeys(arguments.parts + (arguments.short or []))) or list(FULL if arguments.full else COMMIT)
-    if unknown := [name for name in arguments.parts if name not in FULL]:
+
+    named = list(dict.fromkeys(arguments.parts + (arguments.short or [])))
+    if unknown := [name for name in named if name not in FULL]:
         parser.error(f"unknown part {unknown[0]}; the parts are {', '.join(FULL)}")
+    if [bool(named), arguments.full, arguments.changed is not None].count(True) > 1:
+        parser.error("choose the parts in one way: by name, with --full, or with --changed")
+
+    if arguments.changed is not None:
+        arguments.parts = parts_for(changed_files(arguments.changed))
+    else:
+        arguments.parts = named or list(FULL if arguments.full else COMMIT)
     return arguments
 
 
 def main() -> int:
     arguments = parse_arguments()
+    print("parts:", *arguments.parts)
+    if arguments.list:
+        return 0
+
     for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
         signal.signal(number, lambda *_: sys.exit("stopped; add --resume to continue"))
     os.environ.update(DEFAULTS | os.environ)

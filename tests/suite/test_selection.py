@@ -1,0 +1,95 @@
+"""Which tests run: the parts that a change selects, and a test of each guarantee in the commit suite. Usage: test_selection.py"""
+
+import contextlib
+import io
+import pathlib
+import shutil
+import subprocess
+import sys
+import tempfile
+import unittest
+
+import changed
+from jobs import ROOT
+from parts import COMMIT, FULL, tracked
+
+
+class Table(unittest.TestCase):
+    def test_every_file_has_a_row(self):
+        table = changed.read_table()
+        self.assertEqual([str(file) for file in tracked() if not any(row.covers(str(file)) for row in table)], [])
+
+    def test_every_path_of_a_row_exists(self):
+        files = list(map(str, tracked()))
+        paths = [path for row in changed.read_table() for path in row.paths]
+        self.assertEqual([path for path in paths if not any(changed.matches(path, file) for file in files)], [])
+
+    def test_some_change_selects_each_part(self):
+        self.assertEqual(changed.parts_for(map(str, tracked())), list(FULL))
+
+    def test_a_file_without_a_row_selects_all_parts(self):
+        with contextlib.redirect_stderr(io.StringIO()) as said:
+            self.assertEqual(changed.parts_for(["brokerage/new.c"]), list(FULL))
+        self.assertIn("brokerage/new.c", said.getvalue())
+
+
+class Changed(unittest.TestCase):
+    """Runs the command in a small repository that has the runner and the page."""
+
+    def setUp(self):
+        self.top = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        shutil.copytree(ROOT / "tests/suite", self.top / "tests/suite")
+        self.write(changed.PAGE, (ROOT / changed.PAGE).read_text())
+        self.write("tests/planted/old.patch", "a file that git can recognize after a move\n")
+        self.git("init")
+        self.commit()
+
+    def write(self, name, text):
+        (self.top / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.top / name).write_text(text)
+
+    def git(self, *arguments):
+        settings = ["-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgSign=false"]
+        subprocess.run(["git", *settings, *arguments], cwd=self.top, check=True, capture_output=True)
+
+    def commit(self):
+        self.git("add", "--all")
+        self.git("commit", "--no-verify", "-m", "change")
+
+    def check(self, *arguments):
+        command = [sys.executable, "-B", "tests/suite/run.py", "--list", *arguments]
+        return subprocess.run(command, cwd=self.top, capture_output=True, text=True)
+
+    def added_parts(self, commit):
+        parts = self.check("--changed", commit).stdout.split()[1:]
+        self.assertEqual(parts[:len(COMMIT)], list(COMMIT))
+        return parts[len(COMMIT):]
+
+    def test_without_a_change_only_the_commit_suite_runs(self):
+        self.assertEqual(self.added_parts("HEAD"), [])
+
+    def test_new_changed_and_committed_files_count(self):
+        self.write("tests/compat/größe 1.sh", "")
+        self.assertEqual(self.added_parts("HEAD"), ["releases", "long"])
+
+        self.commit()
+        self.write("tests/planted/old.patch", "changed")
+        self.assertEqual(self.added_parts("HEAD"), ["planted"])
+        self.assertEqual(self.added_parts("HEAD~"), ["planted", "releases", "long"])
+
+    def test_a_moved_file_counts_at_both_places(self):
+        self.git("mv", "tests/planted/old.patch", "LICENSE")
+        self.commit()
+        self.assertEqual(self.added_parts("HEAD~"), ["planted", "long"])
+
+    def test_wrong_arguments_are_refused(self):
+        for arguments, cause in ((["--changed", "nothing"], "not a commit"), (["--changed", ""], "not a commit"),
+                                 (["--changed", "docs"], "not a commit"), (["--changed", "HEAD", "--full"], "in one way"),
+                                 (["--full", "asan"], "in one way")):
+            done = self.check(*arguments)
+            self.assertNotEqual(done.returncode, 0, arguments)
+            self.assertIn(cause, done.stderr)
+
+
+if __name__ == "__main__":
+    unittest.main()
