@@ -69,7 +69,9 @@ static int inline_get(struct hlk *c, const struct hlk_payload *p, const struct h
 	t->state = TRANSFER_ASKED;
 	t->credit = p->size;
 	t->manual = true;
-	get_data(c, t, &data, span_of((const uint8_t *)p->data + (data.size ? t->offset : 0), data.size));
+	/* An empty payload may have no buffer, and C allows no offset on a null pointer. */
+	const uint8_t *first = data.size > 0 ? (const uint8_t *)p->data + t->offset : NULL;
+	get_data(c, t, &data, span_of(first, data.size));
 	if (transfer_out)
 		*transfer_out = id;
 	return HLK_OK;

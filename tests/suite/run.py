@@ -8,6 +8,7 @@ import fcntl
 import hashlib
 import json
 import os
+import pathlib
 import re
 import shlex
 import shutil
@@ -22,6 +23,7 @@ from jobs import ROOT, Job, Outcome, Running, run_jobs
 from parts import COMMIT, FULL, build, in_idle_time, tracked
 
 LOGS = ROOT / "build/check"
+SECONDS = LOGS / "seconds"  # how long the last run has taken, with the runs that it resumed
 DEFAULTS = {
     "ASAN_OPTIONS": "strict_string_checks=1:detect_stack_use_after_return=1:allocator_may_return_null=1",
     "UBSAN_OPTIONS": "print_stacktrace=1",
@@ -40,6 +42,18 @@ def tree_digest() -> str:
     return digest.hexdigest()
 
 
+def describe_tree() -> str:
+    def git(*arguments: str) -> str:
+        return subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, text=True, check=False).stdout.strip()
+
+    commit = git("rev-parse", "--short=8", "HEAD")
+    return f"commit {commit}" + (" with uncommitted changes" if git("status", "--porcelain") else "")
+
+
+def minutes(seconds: float) -> str:
+    return f"{int(seconds) // 60} min {int(seconds) % 60} s"
+
+
 def show_failure(stage: str, job: Job, outcome: Outcome) -> None:
     log = LOGS / stage / f"{job.name}.log"
     lines = log.read_text(errors="replace").splitlines()
@@ -51,14 +65,17 @@ def show_failure(stage: str, job: Job, outcome: Outcome) -> None:
 
 
 class Run:
-    """A job that passes leaves a record beside its log. A resumed run takes the record instead of running the job."""
+    """A job that passes leaves a record beside its log. A resumed run takes the record instead of running the job.
+
+    A job that fails leaves its log under another name too, so that resuming cannot hide a test that fails only sometimes."""
 
     def __init__(self, commit_only: bool = False) -> None:
         self.commit_only = commit_only
-        self.tree = tree_digest()
+        self.tree, self.tree_name = tree_digest(), describe_tree()
         self.outcomes: dict[str, Outcome] = {}
         self.built: dict[str, bool] = {}
         self.resumed = self.from_other_tree = 0
+        self.flaky: list[pathlib.Path] = []  # the logs of failures that passed later, on the same tree
 
     def prepare(self, job: Job) -> bool:
         """Runs a step that tests depend on, once in each run. It counts as a test only if it fails."""
@@ -85,6 +102,9 @@ class Run:
             if ahead:
                 ahead.stop()
 
+    def failure_log(self, part: str, job_name: str) -> pathlib.Path:
+        return LOGS / part / f"{job_name}.failed-{self.tree[:8]}.log"
+
     def part(self, name: str) -> None:
         part, logs = FULL[name], LOGS / name
         if not all(self.prepare(build(needed, self.commit_only)) for needed in part.builds.split()):
@@ -106,22 +126,34 @@ class Run:
             if outcome.verdict == "passed":
                 (logs / f"{job.name}.passed").write_text(json.dumps({"tree": self.tree, "outcome": dataclasses.asdict(outcome)}))
             elif outcome.verdict == "failed":
+                shutil.copy(logs / f"{job.name}.log", self.failure_log(name, job.name))
                 show_failure(name, job, outcome)
+
+        passed = [job_name for job_name, outcome in outcomes.items() if outcome.verdict == "passed"]
+        self.flaky += [log for job_name in passed if (log := self.failure_log(name, job_name)).exists()]
 
         cpu_seconds = sum(outcome.cpu_seconds for outcome in outcomes.values())
         print(f"{name:18} {time.monotonic() - start:5.0f} s, CPU {cpu_seconds:5.0f} s  {counts(outcomes)}")
         self.outcomes |= {f"{name}/{job_name}": outcome for job_name, outcome in outcomes.items()}
 
-    def report(self, seconds: int) -> None:
+    def report(self, seconds: float, earlier_seconds: float) -> None:
         for name, outcome in self.outcomes.items():
             for skip in outcome.skips:
                 print(f"skipped {name}: {skip}")
         for name, outcome in self.outcomes.items():
             if outcome.verdict == "failed":
                 print(f"failed  {name}: {outcome.cause}")
+        for log in self.flaky:
+            print(f"flaky   {log.relative_to(ROOT)}: this test failed, and passed when it was repeated")
+
         if self.resumed:
             print(f"{self.resumed} results are from earlier runs, and {self.from_other_tree} of those from before the tree last changed")
-        print(f"took {seconds // 60} min {seconds % 60} s; the logs are in build/check\n{counts(self.outcomes)}")
+        if tree_digest() != self.tree:
+            print("the tree changed during this run, so the results are not those of one commit")
+
+        earlier = f", or {minutes(seconds + earlier_seconds)} with the earlier runs" if earlier_seconds else ""
+        print(f"{self.tree_name} took {minutes(seconds)}{earlier}; the logs are in build/check")
+        print(counts(self.outcomes))
 
 
 def counts(outcomes: dict[str, Outcome]) -> str:
@@ -179,13 +211,19 @@ def main() -> int:
         return 1
 
     if not arguments.resume:
+        SECONDS.unlink(missing_ok=True)
         for name in arguments.parts:
             shutil.rmtree(LOGS / name, ignore_errors=True)
+    earlier_seconds = float(SECONDS.read_text()) if SECONDS.exists() else 0
+
     run = Run(commit_only)
-    for index, name in enumerate(arguments.parts):
-        with run.building_ahead(name, arguments.parts[index + 1:] if name in COMMIT else []):
-            run.part(name)
-    run.report(int(time.monotonic() - start))
+    try:
+        for index, name in enumerate(arguments.parts):
+            with run.building_ahead(name, arguments.parts[index + 1:] if name in COMMIT else []):
+                run.part(name)
+    finally:
+        SECONDS.write_text(str(earlier_seconds + time.monotonic() - start))
+    run.report(time.monotonic() - start, earlier_seconds)
 
     verdicts = {outcome.verdict for outcome in run.outcomes.values()}
     return int("failed" in verdicts or "passed" not in verdicts)

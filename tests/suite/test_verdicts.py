@@ -32,7 +32,7 @@ class Verdicts(unittest.TestCase):
             [(_, outcome)] = run_jobs([Job("job", ["sh", "-c", script], timeout=0.1 if "sleep" in script else 60)], 1, self.folder)
             self.assertEqual((outcome.verdict, outcome.skips), (verdict, skips), script)
 
-    def test_a_resumed_run_repeats_what_has_not_passed_and_keeps_the_skips(self):
+    def test_a_resumed_run_repeats_what_has_not_passed_and_reports_the_skips_and_flaky_tests(self):
         def job(name, rest):
             return Job(name, ["sh", "-c", f"echo {name} >>ran; {rest}"], folder=self.folder)
         jobs = [job("good", "echo skipped half: why"), job("bad", "test -e fixed"), job("absent", "echo no tool; exit 77")]
@@ -43,6 +43,9 @@ class Verdicts(unittest.TestCase):
                 attempt.part("trial")
                 self.assertEqual(run.counts(attempt.outcomes), expected)
                 (self.folder / "fixed").touch()
+            attempt.report(1, 60)
+        self.assertRegex(self.output.getvalue(), r"(?m)^flaky   trial/bad\.failed-\w+\.log: .*\n1 results are from earlier runs")
+        self.assertIn("took 0 min 1 s, or 1 min 1 s with the earlier runs", self.output.getvalue())
         self.assertEqual((self.folder / "ran").read_text().split(), ["good", "bad", "absent", "bad", "absent"])
 
     def test_a_planted_bug_is_caught_only_by_a_failure_that_it_causes(self):
