@@ -320,6 +320,11 @@ static enum err admit(const struct request *r)
 	return e == ERR_OK ? dispatch_admit(node_of(r->c->s), r) : e;
 }
 
+static uint64_t release_buffers(struct shard *s)
+{
+	return links_release_buffers(&node_of(s)->links);
+}
+
 enum err node_open(const struct node_config *config, struct node **out, char text[256])
 {
 	enum err e = claim(config, text);
@@ -330,7 +335,7 @@ enum err node_open(const struct node_config *config, struct node **out, char tex
 	n->io = config->io;
 	n->cluster = (struct shard_cluster){ &n->group, admit, front_nodes, roster_request, view_metrics, copies_followed,
 					     config->local_blobs ? spread_done : NULL, copies_here, copies_damaged, takeover_date, &n->relay.port,
-					     peers_format, nodes_unpurged, move_alone };
+					     peers_format, nodes_unpurged, move_alone, release_buffers };
 	n->time.fresh_ms = 4 * config->election_ms;
 	n->state.format = LOG_FORMAT_NEWEST;
 	(void)snprintf(n->state.release, sizeof n->state.release, "%s", config->release);

@@ -10,7 +10,7 @@
 #include <stdarg.h>
 
 enum {
-	KEPT_BYTES = 256 << 10, SHRINK_MS = 1000, /* an empty buffer that is larger is freed within this time */
+	KEPT_BYTES = 256 << 10, SHRINK_MS = 1000, /* a larger buffer that is mostly empty shrinks within this time */
 	SILENT_ELECTIONS = 4, STRANGER_BYTES = 64 << 10, LAST_WORDS_MS = 100,
 	MESSAGE_BYTES = LIMIT_BATCH_BYTES + (64 << 10), QUEUED_BYTES = 8 * MESSAGE_BYTES,
 };
@@ -427,25 +427,40 @@ static void free_gone(struct links *all)
 	}
 }
 
-static void shrink_buffer(struct buf *b)
+/* A buffer that is at least half full stays, so a busy link is not copied again and again. Returns the bytes freed. */
+static size_t shrink_buffer(struct buf *b)
 {
-	if (b->len == 0 && b->cap > KEPT_BYTES)
-		buf_free(b);
+	if (b->cap <= KEPT_BYTES || b->len >= b->cap / 2)
+		return 0;
+
+	struct buf smaller = { NULL, 0, 0 };
+	buf_append(&smaller, b->data, b->len);
+	size_t freed = b->cap - smaller.cap;
+	buf_free(b);
+	*b = smaller;
+	return freed;
 }
 
 /* A burst leaves tens of megabytes in these, which would count against memory_cap for as long as the link lives. */
-static void shrink(struct node_link *l)
+static uint64_t shrink(struct node_link *l)
 {
-	struct buf *const buffers[] = { &l->in, &l->reading, &l->out, &l->sending };
-	for (size_t i = 0; i < COUNT_OF(buffers); i++)
-		shrink_buffer(buffers[i]);
+	uint64_t freed = shrink_buffer(&l->in) + shrink_buffer(&l->reading) + shrink_buffer(&l->out);
+	if (!l->busy) /* otherwise the kernel is reading it */
+		freed += shrink_buffer(&l->sending);
+
 	for (uint32_t i = 0; i < LANES; i++) {
-		struct lane *lane = &l->pace.lanes[i];
-		if (lane->at == lane->queue.len)
-			lane->at = lane->queue.len = 0;
-		shrink_buffer(&lane->queue);
-		shrink_buffer(&l->arriving[i].bytes);
+		pace_forget_sent(&l->pace, (enum lane_kind)i);
+		freed += shrink_buffer(&l->pace.lanes[i].queue) + shrink_buffer(&l->arriving[i].bytes);
 	}
+	return freed;
+}
+
+uint64_t links_release_buffers(struct links *all)
+{
+	uint64_t freed = 0;
+	for (struct node_link *l = all->first; l; l = l->next)
+		freed += shrink(l);
+	return freed;
 }
 
 void links_read(struct links *all)
@@ -457,10 +472,12 @@ void links_read(struct links *all)
 			read_messages(l);
 		if (l->connected && now > (l->stage == LINK_OPEN ? l->heard_ms : l->since_ms) + patience)
 			cut(l);
-		if (now >= all->shrink_ms)
-			shrink(l);
 	}
-	all->shrink_ms = now >= all->shrink_ms ? now + SHRINK_MS : all->shrink_ms;
+
+	if (now >= all->shrink_ms) {
+		all->shrink_ms = now + SHRINK_MS;
+		(void)links_release_buffers(all);
+	}
 	free_gone(all);
 }
 

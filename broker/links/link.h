@@ -63,7 +63,7 @@ struct links {
 	void (*ended)(struct node_link *l); /* it is freed behind this */
 
 	struct node_link *first;         /* the newest */
-	uint64_t shrink_ms;              /* when large buffers that are empty are freed next */
+	uint64_t shrink_ms;              /* when large buffers are next cut down to their content */
 	bool more;                       /* there is something to be read */
 	bool closed;                     /* to new ones */
 };
@@ -71,6 +71,8 @@ struct links {
 void links_open(struct links *all);
 void links_read(struct links *all);
 void links_write(struct links *all);
+/* Cuts large buffers down to their content, and returns the bytes freed. The callbacks of links_read must not call it. */
+uint64_t links_release_buffers(struct links *all);
 void links_close(struct links *all); /* reaps until they are gone; what is queued gets a moment */
 
 uint32_t links_set_key(struct links *all, struct span key); /* ends the links whose peer has proved none of its keys, and counts them */

@@ -22,14 +22,19 @@ void pace_free(struct pace *p)
 		buf_free(&p->lanes[i].queue);
 }
 
-void pace_queue(struct pace *p, enum lane_kind lane, const struct node_msg *m)
+void pace_forget_sent(struct pace *p, enum lane_kind lane)
 {
 	struct lane *x = &p->lanes[lane];
 	if (x->at > 0 && x->at >= pace_queued(p, lane)) {
 		buf_consume(&x->queue, x->at);
 		x->at = 0;
 	}
-	node_encode(&x->queue, m);
+}
+
+void pace_queue(struct pace *p, enum lane_kind lane, const struct node_msg *m)
+{
+	pace_forget_sent(p, lane);
+	node_encode(&p->lanes[lane].queue, m);
 }
 
 void pace_drop(struct pace *p, enum lane_kind lane)

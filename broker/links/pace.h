@@ -36,6 +36,7 @@ void pace_free(struct pace *p);
 
 void pace_queue(struct pace *p, enum lane_kind lane, const struct node_msg *m);
 void pace_drop(struct pace *p, enum lane_kind lane); /* all that has not been sent, including the rest of a message */
+void pace_forget_sent(struct pace *p, enum lane_kind lane); /* removes the sent bytes from the queue, once they are half of it */
 static inline size_t pace_queued(const struct pace *p, enum lane_kind lane) { return p->lanes[lane].queue.len - p->lanes[lane].at; }
 size_t pace_queued_all(const struct pace *p);
 bool pace_delivered(const struct pace *p, enum lane_kind lane); /* the peer has acknowledged all of it */

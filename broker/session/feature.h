@@ -102,6 +102,7 @@ struct shard_cluster {
 	/* Lists the other members that may still have segments below this one, or erased rows. Returns how many of them are worth waiting for. */
 	uint32_t (*unpurged)(const struct shard *s, uint32_t below, char names[256]);
 	void (*move)(struct conn *c);                        /* the follower that relays `c` is stopping: close it soon, at a good moment */
+	uint64_t (*release_buffers)(struct shard *s);        /* frees what the buffers of the links do not use, and returns how many bytes */
 };
 /* A connection that a follower relays to this node has no socket. Its io.slot has this bit. */
 #define CONN_SLOT_RELAYED 0x80000000u

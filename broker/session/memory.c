@@ -43,6 +43,13 @@ static uint64_t measured_beyond(const struct shard *s, uint64_t sum, bool trim)
 	return measured - MIN_OF(measured, sum);
 }
 
+static void trim_heap(struct shard *s, uint64_t sum)
+{
+	struct memory *m = &s->memory;
+	m->trimmed_untracked = m->untracked = measured_beyond(s, sum, true);
+	m->trim_ms = s->clock.now_ms + TRIM_MS;
+}
+
 /* Trimming walks the whole heap, so it is done only where free pages may be what keeps work out. */
 static void sample(struct shard *s, uint64_t sum)
 {
@@ -56,8 +63,7 @@ static void sample(struct shard *s, uint64_t sum)
 	bool grown = m->untracked > m->trimmed_untracked + cap / 32, stuck = m->level >= MEMORY_TIGHT && now_ms >= m->trim_ms;
 	if (m->untracked == 0 || sum + m->untracked < cap - cap / 4 || !(grown || stuck))
 		return;
-	m->trimmed_untracked = m->untracked = measured_beyond(s, sum, true);
-	m->trim_ms = now_ms + TRIM_MS;
+	trim_heap(s, sum);
 }
 
 static const char *const names[] = { "fine", "short", "tight", "full" };
@@ -124,6 +130,23 @@ static void set_cache(struct shard *s, bool small)
 	log_set_cache(s->log, small ? s->config.cache_bytes / 8 : s->config.cache_bytes);
 }
 
+/* Frees what nothing needs, before work has to wait or is refused. */
+static void give_way(struct shard *s)
+{
+	set_cache(s, true);
+	uint64_t freed = s->config.cluster ? s->config.cluster->release_buffers(s) : 0;
+	if (!s->config.process_memory)
+		return;
+
+	/* The last measurement still includes what was freed, and so does a new one until the heap is trimmed. */
+	uint64_t sum = tracked(s);
+	enum memory_level measured = level_at(s, sum + s->memory.untracked);
+	bool level_would_rise = measured >= MEMORY_TIGHT && measured > s->memory.level;
+	bool level_may_fall = freed >= s->config.memory_cap / 64;
+	if (level_would_rise || level_may_fall)
+		trim_heap(s, sum);
+}
+
 void memory_look(struct shard *s)
 {
 	uint64_t cap = s->config.memory_cap;
@@ -132,8 +155,8 @@ void memory_look(struct shard *s)
 	shrink_history(s, s->memory.used);
 	uint64_t used = tracked(s);
 	sample(s, used);
-	if (MAX_OF(s->memory.level, level_of(used + s->memory.untracked, cap)) >= MEMORY_TIGHT) { /* the cache gives way before work does */
-		set_cache(s, true);
+	if (MAX_OF(s->memory.level, level_of(used + s->memory.untracked, cap)) >= MEMORY_TIGHT) {
+		give_way(s);
 		used = tracked(s);
 	}
 	s->memory.used = used += s->memory.untracked;

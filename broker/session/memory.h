@@ -8,7 +8,8 @@
  *
  *   SHORT  3/4 of the cap      caches give back: the log keeps an eighth of cache_bytes, until half of the cap is free
  *                              new work of a tenant that has its portion is refused
- *   TIGHT  7/8                 connections that bring new work are read again after PAUSE_MS for each frame of it
+ *   TIGHT  7/8                 first the links of a cluster free unused buffers, and the heap is trimmed
+ *                              connections that bring new work are read again after PAUSE_MS for each frame of it
  *   FULL   15/16, or TIGHT     new work, definitions and subscriptions are refused, and schedules wait; settling, questions, credit
  *          for TIGHT_MS        and logins go on
  *   over the cap               the connection that holds most of the buffers is closed; deliveries slow down (broker/work/throttle.h)

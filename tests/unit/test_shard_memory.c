@@ -290,6 +290,34 @@ static void what_the_system_measures_counts_but_free_heap_pages_do_not(void **st
 	world_close(&w);
 }
 
+static void free_heap_pages_do_not_raise_the_level_soon_after_a_trim(void **state)
+{
+	struct world w;
+	struct client c;
+	uint64_t seq = 1;
+	(void)state;
+	open_capped(&w);
+	w.shard->config.process_memory = measure;
+	client_open(&c, &w, 1);
+
+	measured_bytes = CAP - CAP / 8 - CAP / 128;
+	world_run(&w, SIM_S / 10);
+	assert_int_equal(submit_one(&c, &seq), ERR_OK);
+	assert_int_equal(w.shard->memory.level, MEMORY_SHORT);
+
+	/* Too little to call for a trim by itself, but enough to reach the next level. */
+	free_heap_bytes = CAP / 40;
+	for (uint32_t i = 0; i < 8; i++) {
+		world_run(&w, SIM_S / 2);
+		assert_int_equal(submit_one(&c, &seq), ERR_OK);
+		assert_int_equal(w.shard->memory.level, MEMORY_SHORT);
+	}
+
+	measured_bytes = 0;
+	client_free(&c);
+	world_close(&w);
+}
+
 static void a_checkpoint_is_not_forked_if_copied_pages_might_not_fit(void **state)
 {
 	struct world w;
@@ -428,6 +456,7 @@ int main(void)
 		cmocka_unit_test(a_worker_cannot_prefetch_more_than_fits),
 		cmocka_unit_test(a_crowd_of_workers_waits_for_buffers_and_is_not_disconnected),
 		cmocka_unit_test(what_the_system_measures_counts_but_free_heap_pages_do_not),
+		cmocka_unit_test(free_heap_pages_do_not_raise_the_level_soon_after_a_trim),
 		cmocka_unit_test(a_checkpoint_is_not_forked_if_copied_pages_might_not_fit),
 		cmocka_unit_test(a_store_that_cannot_fit_is_refused_with_the_reason),
 		cmocka_unit_test(a_worker_that_waits_has_nothing_of_what_it_does_not_use),

@@ -455,7 +455,8 @@ def followers_survive_what_the_leader_accepts(scratch: pathlib.Path) -> None:
 
 
 def nodes_with_different_limits_form_a_cluster(scratch: pathlib.Path) -> None:
-    with boxes(scratch) as (box,):
+    """The limit is so low that the buffers which replication leaves behind would fill it."""
+    with boxes(scratch, mebibytes=LIMIT_MIB * 3 // 4) as (box,):
         cluster = Cluster(scratch, queue_retention="0s")
         del cluster.settings["segment_size"]
         cluster.before = {"a": box.enter, "b": on_a_volume(scratch / "b")}

@@ -1,4 +1,4 @@
-/* tests/unit/broker/test_cluster_links.c: pacing on paths of many kinds, files of keys, and settings that differ between nodes. */
+/* tests/unit/broker/test_cluster_links.c: pacing on paths of many kinds, buffers, files of keys, and settings that differ between nodes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,6 +7,7 @@
 
 #include "broker/cluster/conflict.h"
 #include "broker/links/keys.h"
+#include "broker/links/link.h"
 #include "broker/links/pace.h"
 
 enum { ELECTION_MS = 500, STEP_US = 1000, ACKS_MAX = 4096 };
@@ -124,6 +125,35 @@ static void an_ack_of_bytes_that_were_not_sent_is_refused(void **state)
 	path_free(p);
 }
 
+/* Makes a buffer that once held a burst, and now holds `rest`. */
+static struct buf after_a_burst(const char *rest)
+{
+	struct buf b = { NULL, 0, 0 };
+	buf_reserve(&b, 8 << 20);
+	buf_append(&b, rest, strlen(rest));
+	return b;
+}
+
+static void releasing_buffers_keeps_their_content_and_a_send_in_progress(void **state)
+{
+	(void)state;
+	struct node_link link = { .in = after_a_burst("half a message"), .sending = after_a_burst("being sent"), .busy = true };
+	link.pace.lanes[LANE_ENTRIES] = (struct lane){ .queue = after_a_burst("was sent|waits"), .at = strlen("was sent|") };
+	struct links all = { .first = &link };
+	const uint8_t *being_sent = link.sending.data;
+
+	assert_in_range(links_release_buffers(&all), 15 << 20, 16 << 20);
+	assert_true(span_eq(buf_span(&link.in), span_str("half a message")));
+	assert_true(span_eq(buf_span(&link.pace.lanes[LANE_ENTRIES].queue), span_str("waits")));
+	assert_int_equal(pace_queued(&link.pace, LANE_ENTRIES), strlen("waits"));
+	assert_ptr_equal(link.sending.data, being_sent);
+	assert_int_equal(links_release_buffers(&all), 0);
+
+	buf_free(&link.in);
+	buf_free(&link.sending);
+	pace_free(&link.pace);
+}
+
 static void only_the_separator_makes_several_keys(void **state)
 {
 	struct keys keys;
@@ -156,6 +186,7 @@ int main(void)
 		cmocka_unit_test(the_window_follows_a_slower_and_a_longer_route),
 		cmocka_unit_test(a_first_round_trip_behind_a_queue_is_corrected),
 		cmocka_unit_test(an_ack_of_bytes_that_were_not_sent_is_refused),
+		cmocka_unit_test(releasing_buffers_keeps_their_content_and_a_send_in_progress),
 		cmocka_unit_test(only_the_separator_makes_several_keys),
 		cmocka_unit_test(only_settings_that_both_nodes_report_can_conflict),
 	};
