@@ -113,6 +113,20 @@ static void test_a_big_task_and_its_big_result_are_read_like_small_ones(void **s
 	free(bytes);
 }
 
+static void test_an_empty_payload_needs_no_buffer(void **state)
+{
+	struct hlk *c = client();
+	struct hlk_payload p;
+	const void *data;
+	size_t got = 1;
+	(void)state;
+
+	assert_int_equal(hlk_payload_of(c, HLK_INLINE, NULL, 0, &p), HLK_OK);
+	assert_int_equal(hlk_payload_read_wait(c, &p, 0, WAIT_MS, &data, &got), HLK_OK);
+	assert_int_equal(got, 0);
+	hlk_close(c, WAIT_MS);
+}
+
 static void test_a_handler_that_asks_for_it_gets_the_bytes_with_the_task(void **state)
 {
 	struct hlk *c = client();
@@ -467,6 +481,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_a_big_task_and_its_big_result_are_read_like_small_ones),
+		cmocka_unit_test(test_an_empty_payload_needs_no_buffer),
 		cmocka_unit_test(test_a_handler_that_asks_for_it_gets_the_bytes_with_the_task),
 		cmocka_unit_test(test_a_file_goes_up_once_and_comes_down_whole),
 		cmocka_unit_test(test_nothing_is_a_content_too),
