@@ -375,6 +375,11 @@ def a_redrive_takes_the_result_of_a_repaired_child_unless_the_parent_has_acted(a
             wait_until(lambda: children[-1].task.state == "done", "the repaired child")
             broker.run("task", "retry", task.id)
             wait_until(lambda: task.state == state, state)
+            if compensates:
+                with raises("DEPENDENCY", "broken"):
+                    task.result(WAIT_S)
+            else:
+                equal(task.result(WAIT_S), [7], "the result of the repaired child")
 
 
 @on_broker

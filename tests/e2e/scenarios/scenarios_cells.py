@@ -617,6 +617,7 @@ def a_bridge_connects_two_copies_and_keeps_its_keys_when_an_end_moves(scratch: p
     Process([HILLOCK, "bridge", "--from", b.url, "--from-namespace", "shop", "--to", name.url, "--to-namespace", "billing",
              "--tasks", "t.Far"])
     before = forwarded(c, "first")
+    equal(len(before), 1, "ids of ends in the keys")
     d = Cell(scratch / "d").take(c, "billing")
     name.to = ("127.0.0.1", d.port)
     equal(forwarded(d, "second"), before, "the id of the end in the keys")
