@@ -12,6 +12,7 @@ import subprocess
 import sys
 from collections.abc import Callable
 
+from guarantees import named_cases
 from jobs import ROOT, Job
 
 CORES = len(os.sched_getaffinity(0))
@@ -22,7 +23,7 @@ RELEASE = ROOT / "build/release"
 # One program for each main use and language. The full suite has all the others.
 MAIN_SCENARIOS = """daemon cli manual install e2e_workers e2e_store e2e_scenarios_cluster
     e2e_scenarios_blobs e2e_scenarios_events e2e_scenarios_tls e2e_scenarios_permissions e2e_scenarios_http e2e_scenarios_rxon
-    e2e_scenarios_bench e2e_scenarios_bench_fleet e2e_scenarios_functions e2e_scenarios_py_package e2e_scenarios_celery node_tests go_tests
+    worker_table e2e_scenarios_functions e2e_scenarios_py_package e2e_scenarios_celery node_tests go_tests
     compat_store compat_programs ledger e2e_scenarios_py_steps e2e_scenarios_outbox""".split()
 FAULT_SCENARIOS = """kill9 e2e_cluster_faults e2e_blobs_kill9 e2e_attack e2e_hostile e2e_scenarios_tls e2e_workers_tls
     e2e_scenarios_relay""".split()
@@ -78,6 +79,12 @@ def tests(build_name: str, *wanted: str, but: list[str] = []) -> list[Job]:
     if unknown := set(wanted) - known:
         sys.exit(f"build/{build_name} has no test or label {', '.join(sorted(unknown))}")
     return [job for job, labels in registered(build_name) if {job.name, *labels} & set(wanted) and not {job.name, *labels} & set(but)]
+
+
+def main_scenarios() -> list[Job]:
+    cases = named_cases()
+    single_cases = [dataclasses.replace(job, command=[*job.command, *cases[job.name]]) for job in tests("release", *cases)]
+    return tests("release", *MAIN_SCENARIOS) + single_cases
 
 
 def remaining() -> list[Job]:
@@ -178,8 +185,7 @@ class Part:
 WAITING = 2 * CORES  # end-to-end tests wait about as long as they compute
 COMMIT = {
     "style": Part("linters, type checkers and style rules", "release", lambda: linters() + tests("release", "tidy")),
-    "main": Part("each main use and language, the manual, and released programs and data", "release",
-                 lambda: tests("release", *MAIN_SCENARIOS), WAITING),
+    "main": Part("each guarantee, main use and language, the manual, and released programs and data", "release", main_scenarios, WAITING),
     "crashes": Part("a few simulator seeds, the large unit tests, and kill -9 on both I/O back ends", "release", crashes),
     "asan-unit": Part("unit tests, corpora and protocol conformance under ASan and UBSan", "asan",
                       lambda: under({"LOG_FAULTS_STRIDE": "11"}, tests("asan", "unit", "corpus", "e2e_conformance", but=["large"])),

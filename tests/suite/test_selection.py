@@ -1,8 +1,11 @@
-"""Which tests run: the parts that a change selects, and a test of each guarantee in the commit suite. Usage: test_selection.py"""
+"""Which tests run: the parts that a change selects, and a test of each guarantee in the commit suite.
+
+Usage: test_selection.py, after build/release is configured."""
 
 import contextlib
 import io
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -10,8 +13,25 @@ import tempfile
 import unittest
 
 import changed
+from guarantees import GUARANTEES
 from jobs import ROOT
-from parts import COMMIT, FULL, tracked
+from parts import COMMIT, FULL, tests, tracked
+
+
+class Guarantees(unittest.TestCase):
+    def test_each_guarantee_has_a_test(self):
+        numbers = re.findall(r"(?m)^## (\d+[a-z]?)\. ", (ROOT / "docs/concepts/guarantees.md").read_text())
+        self.assertEqual([number for number, entries in GUARANTEES.items() if entries], numbers)
+
+    def test_the_commit_suite_runs_these_tests(self):
+        """The parts `crashes` and `asan-unit` run kill9 and every unit test. The ASan build may not exist yet."""
+        jobs = COMMIT["main"].jobs() + tests("release", "unit", "kill9")
+        whole = {job.name: job.command for job in tests("release", *(job.name for job in jobs))}
+        running = set()
+        for job in jobs:
+            cases = job.command[len(whole[job.name]):]
+            running |= {f"{job.name}: {case}" for case in cases} or {job.name}
+        self.assertEqual({entry for entries in GUARANTEES.values() for entry in entries} - running, set())
 
 
 class Table(unittest.TestCase):
