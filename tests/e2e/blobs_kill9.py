@@ -108,20 +108,7 @@ def what_it_has_is_whole(broker):
     return len(rows)
 
 
-def nothing_dangles_and_nothing_stays(scratch):
-    dice = random.Random(SEED)
-    print(f"seed {SEED}, {KILLS} kills", flush=True)
-    seen = 0
-    for _ in range(KILLS):
-        storm(Broker(scratch / "data", **SETTINGS), scratch, dice)
-        checked = offline("fsck", scratch / "data")
-        if checked.returncode >= 2:
-            raise AssertionError(f"fsck: exit {checked.returncode}\n{checked.stdout}{checked.stderr}")
-        broker = Broker(scratch / "data", **SETTINGS)
-        seen += what_it_has_is_whole(broker)
-        equal(broker.end(15), 0, f"a stop: {broker.text}")
-    if seen == 0:
-        raise AssertionError("no blob outlived a kill: the test sees nothing")
+def nothing_stays_after_all_is_released(scratch):
     broker = Broker(scratch / "data", **SETTINGS)
     for n in range(4):
         for row in broker.ask("blob", "ls", "--all"):
@@ -131,6 +118,27 @@ def nothing_dangles_and_nothing_stays(scratch):
     hillock(broker, "dlq", "purge", "t.Echo", "--yes")
     wait_until(lambda: not hillock(broker, "blob", "gc").returncode and not broker.ask("blob", "ls", "--all"), "the last blob to go", 60)
     wait_until(lambda: not files(broker), "the last file to go", 60)
+    equal(broker.end(15), 0, f"a stop: {broker.text}")
+
+
+def nothing_dangles_and_nothing_stays(scratch):
+    dice = random.Random(SEED)
+    print(f"seed {SEED}, {KILLS} kills", flush=True)
+    seen = 0
+    for kills in range(1, KILLS + 1):
+        storm(Broker(scratch / "data", **SETTINGS), scratch, dice)
+        checked = offline("fsck", scratch / "data")
+        if checked.returncode >= 2:
+            raise AssertionError(f"fsck: exit {checked.returncode}\n{checked.stdout}{checked.stderr}")
+        broker = Broker(scratch / "data", **SETTINGS)
+        seen += what_it_has_is_whole(broker)
+        equal(broker.end(15), 0, f"a stop: {broker.text}")
+
+        # Every blob is read after every kill, so the time would grow with the square of the kills if they piled up.
+        if kills % 20 == 0 or kills == KILLS:
+            nothing_stays_after_all_is_released(scratch)
+    if seen == 0:
+        raise AssertionError("no blob outlived a kill: the test sees nothing")
 
 
 main([nothing_dangles_and_nothing_stays])

@@ -159,7 +159,9 @@ def planted() -> list[Job]:
 def long() -> list[Job]:
     blobs = tests("release", "e2e_blobs_kill9", "e2e_scenarios_blobs", "e2e_scenarios_blobs_s3")
     long_forms = [dataclasses.replace(job, timeout=HOUR) for job in under({"HILLOCK_E2E_LONG": "1"}, blobs)]
-    return long_forms + tests("release", "long", but=["platforms"])
+
+    # A job that runs alone waits for all before it, so one in the middle would leave the processors idle.
+    return sorted(long_forms + tests("release", "long", but=["platforms"]), key=lambda job: job.slots == ALONE)
 
 
 def platforms() -> list[Job]:
@@ -208,5 +210,5 @@ FULL = COMMIT | {
     "releases": Part("the binaries of each release against this build", "release", releases),
     "platforms": Part("without TLS, inside another project, musl and arm64", "release without-tls", platforms),
     "fresh": Part("the README and the tutorials on a new Debian 12 and 13", "", fresh),
-    "long": Part("long scenarios: upgrades, limits, containers, the release's files", "release", long),
+    "long": Part("long scenarios: upgrades, limits, containers, the release's files", "release", long, WAITING),
 }
