@@ -161,7 +161,7 @@ class Round:
             self.replace(queue, queue.workers[0])
 
     def crash_worker(self, queue: Queue) -> None:
-        """The fatal task can expire before it runs, and is then submitted again."""
+        """On a busy machine the fatal task can expire before it runs. It is then submitted again, with fewer tasks ahead of it."""
         ms = -2 if queue.attempts == 2 else -1
 
         def is_over(first: int) -> bool:
@@ -174,6 +174,9 @@ class Round:
             first = len(queue.tasks)
             self.burst(queue, ms)
             wait_until(lambda: is_over(first), f"the end of the fatal task of {queue.name}", pause_s=0.05)
+            if not queue.former:
+                queue.burst_size //= 2
+                queue.open_max = max(queue.open_max // 2, 1)
             return bool(queue.former)
         wait_until(has_crashed, f"a crash in {queue.name}")
 
