@@ -381,6 +381,24 @@ def workers_shut_down_while_the_broker_is_down(scratch):
         equal([worker.end() for worker in workers], [0] * 4, "their exit statuses")
 
 
+def a_cold_shutdown_ends_although_a_process_gives_up_on_its_result(scratch):
+    """The main process is held, so the pool's process reports its error first. Nothing reads that report."""
+    with Site(scratch) as site:
+        site.settings.update(LONG_TIMEOUTS, result_backend_always_retry=True)
+        worker = site.worker()
+        tasks.gated.delay("gate")
+        eventually(lambda: site.runs("gate"), "the start")
+        site.broker.kill_group()
+        (scratch / "gate").touch()
+
+        worker.process.send_signal(signal.SIGQUIT)
+        worker.wait_for("Cold shutdown")
+        worker.process.send_signal(signal.SIGSTOP)
+        eventually(lambda: "Unreachable" in (scratch / "w.log").read_text(), "the error of the pool's process")
+        worker.process.send_signal(signal.SIGCONT)
+        eventually(lambda: worker.process.poll() is not None, "the end of the worker")
+
+
 def the_command_works_without_the_application(scratch):
     with Site(scratch) as site:
         site.worker()
@@ -691,6 +709,7 @@ main([exchanges_route_to_the_queues_of_other_connections, queues_share_the_prefe
       urls_select_tls_tokens_namespaces_and_sockets, a_cluster_loses_no_task_with_its_leader, a_long_task_keeps_its_lease,
       callers_keep_their_own_time_limits_while_the_broker_is_down, results_chains_and_chords_outlast_a_long_outage,
       workers_shut_down_while_the_broker_is_down, the_command_works_without_the_application, the_wheel_has_the_transport_and_the_backend,
+      a_cold_shutdown_ends_although_a_process_gives_up_on_its_result,
       prefetched_tasks_do_not_start_once_cancelled_or_expired, a_paused_worker_starts_nothing_that_another_has_run,
       prefetched_tasks_wait_for_the_end_of_an_outage, the_broker_sees_tasks_run_and_fail,
       a_lost_task_without_acks_late_fails_and_does_not_run_again, workers_share_an_auto_delete_queue,

@@ -27,7 +27,7 @@ from ..client import Client
 from ..errors import Error, Network, Timeout
 from ._address import address, split_url
 from ._chords import Chord, Claim
-from ._outage import Unreachable, in_worker, stopping, unless_down
+from ._outage import Unreachable, in_worker, make_room_for_error, stopping, unless_down
 from ._store import Store, Subject, Watch, Write, each
 from ._transport import ORIGIN, SEND_ONCE
 
@@ -105,7 +105,13 @@ class Backend(KeyValueStoreBackend):
                         raise Unreachable(error.text) if isinstance(error, Timeout) else error from None
                     logger.warning("the result backend is unreachable, trying again: %s", error)
                 await asyncio.sleep(0.5)
-        return self._address.wait(lambda client: unless_down(client._link, checked(client), until))
+
+        try:
+            return self._address.wait(lambda client: unless_down(client._link, checked(client), until))
+        except Error:
+            if stopping():
+                make_room_for_error()
+            raise
 
     # ---- values
 

@@ -17,6 +17,7 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+import billiard
 from celery import exceptions
 
 from .._loop import T, resolve
@@ -25,6 +26,7 @@ from ..errors import Error, Timeout
 
 GRACE_S = 5
 POLL_S = 0.1
+F_SETPIPE_SZ = 1031  # the module fcntl has this name since Python 3.10
 _stop: Any = [0.0]  # one float: when the worker was told to shut down. Infinite while it runs, and 0 without a worker
 
 
@@ -61,6 +63,16 @@ def in_worker() -> bool:
 
 def stopping() -> bool:
     return bool(0 < _stop[0] < math.inf)
+
+
+def make_room_for_error() -> None:
+    """A process of the pool reports its error to the main process through a pipe, which nothing reads in a cold shutdown. With its
+    traceback, the report is larger than a pipe's default size. The process would then never exit, and neither would the worker."""
+    with contextlib.suppress(ImportError, AttributeError, OSError):  # not Linux, or not a process of the pool
+        import fcntl
+
+        reports = billiard.current_process()._target.outq._writer
+        fcntl.fcntl(reports.fileno(), F_SETPIPE_SZ, 1 << 20)
 
 
 class Outage(Part):
