@@ -231,7 +231,8 @@ def away_and_back(c: Console) -> None:
     c.sees("back.again", "td")
     c.until("!document.querySelector('[role=alert]')")
     absent = "net::ERR_" if c.new_gateway is Gateway else r"net::ERR_|\b502\b"  # a proxy answers in its place
-    equal([line for line in c.log() if not re.search(absent, line)], [], "the log, but for the gateway's absence")
+    no_broker = r"/v1/login\?.*\b503\b"  # the console can reconnect to a gateway that has not stopped yet
+    equal([line for line in c.log() if not re.search(f"{absent}|{no_broker}", line)], [], "the log, but for the two outages")
 
 
 def access(c: Console) -> None:
