@@ -231,10 +231,11 @@ static void call_draft(struct draft *d, struct guest *g, uint32_t kind)
 	}
 }
 
+static const enum frame_kind blob_kinds[] = { FRAME_BLOB_PUT, FRAME_BLOB_CHUNK, FRAME_BLOB_END, FRAME_BLOB_GET, FRAME_BLOB_MORE };
+
 /* A blob is zeros, so its size says which one it is. */
 static void blob_draft(struct draft *d)
 {
-	static const enum frame_kind kinds[] = { FRAME_BLOB_PUT, FRAME_BLOB_CHUNK, FRAME_BLOB_END, FRAME_BLOB_GET, FRAME_BLOB_MORE };
 	struct msg *m = &d->m;
 	struct sha256 sha;
 	uint32_t id = 1 + seldom(), size = some_size(), offset = seldom() ? some_size() : 0;
@@ -242,7 +243,7 @@ static void blob_draft(struct draft *d)
 	sha256_begin(&sha);
 	sha256_add(&sha, span_of(zeros, size));
 	sha256_end(&sha, d->digest);
-	m->kind = kinds[pick(COUNT_OF(kinds))];
+	m->kind = blob_kinds[pick(COUNT_OF(blob_kinds))];
 	if (m->kind == FRAME_BLOB_PUT)
 		m->blob_put = (struct msg_blob_put){ id, size, seldom() ? pick(4) : 0, pick(2) ? digest : span_str(""), rare_name(), seldom() };
 	else if (m->kind == FRAME_BLOB_CHUNK)
@@ -256,16 +257,17 @@ static void blob_draft(struct draft *d)
 	d->payload = m->kind == FRAME_BLOB_CHUNK ? size : 0;
 }
 
+static const enum frame_kind drafted_kinds[] = {
+	FRAME_SUBMIT, FRAME_SUBMIT, FRAME_SUBMIT, FRAME_AWAIT, FRAME_FORGET, FRAME_SERVE, FRAME_SERVE, FRAME_CREDIT, FRAME_REPORT,
+	FRAME_REPORT, FRAME_REPORT, FRAME_REQUEST, FRAME_REQUEST, FRAME_REQUEST, FRAME_REQUEST, FRAME_SUBSCRIBE, FRAME_UNSUBSCRIBE,
+	FRAME_PUBLISH, FRAME_PUBLISH, FRAME_EVENT_CREDIT, FRAME_INTEREST, FRAME_WATCH, FRAME_UNWATCH, FRAME_CALL, FRAME_CALL, FRAME_ANSWER,
+	FRAME_CALL_CANCEL, FRAME_BIND, FRAME_UNBIND, FRAME_GOODBYE,
+};
+
 static void frame_write(struct buf *out, struct guest *g, uint32_t what)
 {
-	static const enum frame_kind kinds[] = {
-		FRAME_SUBMIT, FRAME_SUBMIT, FRAME_SUBMIT, FRAME_AWAIT, FRAME_FORGET, FRAME_SERVE, FRAME_SERVE, FRAME_CREDIT, FRAME_REPORT,
-		FRAME_REPORT, FRAME_REPORT, FRAME_REQUEST, FRAME_REQUEST, FRAME_REQUEST, FRAME_REQUEST, FRAME_SUBSCRIBE, FRAME_UNSUBSCRIBE,
-		FRAME_PUBLISH, FRAME_PUBLISH, FRAME_EVENT_CREDIT, FRAME_INTEREST, FRAME_WATCH, FRAME_UNWATCH, FRAME_CALL, FRAME_CALL, FRAME_ANSWER,
-		FRAME_CALL_CANCEL, FRAME_BIND, FRAME_UNBIND, FRAME_GOODBYE,
-	};
 	static struct draft d;
-	d.m.kind = kinds[what % COUNT_OF(kinds)];
+	d.m.kind = drafted_kinds[what % COUNT_OF(drafted_kinds)];
 	d.payload = d.correlation = 0;
 	if (what >= BLOBS_FROM)
 		blob_draft(&d);
