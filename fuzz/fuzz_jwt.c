@@ -1,0 +1,211 @@
+/* fuzz/fuzz_jwt.c: JWTs, which any client can send before it has logged in, the key sets that check them, and the setting oidc.
+ *
+ * The first byte chooses what the rest is. The harness encodes and signs a header and claims, because a fuzzer could do neither.
+ * Nothing is fetched: no provider's thread is started, and a key set is read from memory.
+ *
+ * Properties: only a token that was signed here logs in, and only with the provider's issuer and audience, before its expiry.
+ * A refusal has a reason and names no principal. The note for the log is printable. */
+#include <jose/jose.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "broker/oidc/oidc.c" /* to give the provider its keys without a fetch */
+#include "text.h"
+#include "wire/base/token.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+#define ISSUER "https://idp.invalid"
+#define AUDIENCE "hillock"
+
+enum input_kind { INPUT_TOKEN, INPUT_SIGNED, INPUT_FORGED, INPUT_KEY_SET, INPUT_SETTING, INPUT_KINDS };
+enum { WALL_MS = 1000 };
+
+static struct oidc *oidc;
+static struct access *realm;
+static json_t *signing_key;
+
+static void add_principal(const char *name, const char *claim)
+{
+	const uint8_t head[8] = { 3, ACCESS_OP_PRINCIPAL_ADD };
+	struct buf body = { 0 };
+	struct applied applied = { 0 };
+	buf_append(&body, head, sizeof head);
+	access_info_encode(&body, &(struct access_info){ .name = span_str(name), .claims = { span_str(claim) }, .claim_count = 1 });
+
+	access_apply(realm, &(struct log_entry){ 0 }, &(struct log_record){ .kind = REC_ACCESS, .body = buf_span(&body) }, &applied);
+	ENSURE(applied.code == ERR_OK);
+	buf_free(&body);
+}
+
+static void set_up(void)
+{
+	signing_key = json_pack("{ssss}", "alg", "ES256", "kid", "one");
+	ENSURE(jose_jwk_gen(NULL, signing_key));
+	json_t *public_key = json_deep_copy(signing_key);
+	ENSURE(jose_jwk_pub(NULL, public_key));
+
+	oidc = oidc_open("idp issuer=" ISSUER " audience=" AUDIENCE, NULL, NULL);
+	oidc->at[0].keys = json_pack("[o]", public_key);
+
+	realm = access_new();
+	access_use_providers(realm, oidc_providers(oidc));
+	add_principal("ann", "idp:sub=ann");
+	add_principal("bob", "idp:email=bob@example.com");
+	add_principal("staff", "idp:realm.roles=staff*");
+}
+
+/* ---- making tokens ---- */
+
+static struct span take_line(struct span *rest)
+{
+	const uint8_t *end = rest->len > 0 ? memchr(rest->data, '\n', rest->len) : NULL;
+	const struct span line = span_sub(*rest, 0, end ? (size_t)(end - rest->data) : rest->len);
+	const size_t taken = line.len + (end != NULL);
+	*rest = span_sub(*rest, taken, rest->len - taken);
+	return line;
+}
+
+static void append_base64(struct buf *out, struct span bytes)
+{
+	const size_t size = jose_b64_enc_buf(bytes.data, bytes.len, NULL, 0);
+	if (size > 0)
+		ENSURE(jose_b64_enc_buf(bytes.data, bytes.len, buf_extend(out, size), size) == size);
+}
+
+/* Appends the signature of the two parts in `token`. Returns false if the header does not allow one with the harness's key. */
+static bool append_signature(struct buf *token, size_t header_size)
+{
+	const char *text = (const char *)token->data;
+	json_t *jws = json_pack("{ss%}", "payload", text + header_size + 1, token->len - header_size - 2);
+	json_t *header = json_pack("{ss%}", "protected", text, header_size);
+	const bool is_signed = jose_jws_sig(NULL, jws, header, signing_key);
+
+	const json_t *signature = json_object_get(jws, "signature");
+	if (is_signed)
+		buf_append(token, json_string_value(signature), json_string_length(signature));
+	json_decref(header);
+	json_decref(jws);
+	return is_signed;
+}
+
+/* Takes a line each for the header and the claims, and appends both with their dots. Returns the size of the header. */
+static size_t append_header_and_claims(struct buf *token, struct span *lines)
+{
+	append_base64(token, take_line(lines));
+	const size_t header_size = token->len;
+	buf_append(token, ".", 1);
+	append_base64(token, take_line(lines));
+	buf_append(token, ".", 1);
+	return header_size;
+}
+
+/* ---- properties ---- */
+
+static void check_accepted_claims(struct span token)
+{
+	struct jwt jwt;
+	ENSURE(jwt_read(token, &jwt) == NULL);
+	const char *issuer = json_string_value(json_object_get(jwt.claims, "iss"));
+	ENSURE(issuer && strcmp(issuer, ISSUER) == 0 && jwt_says(&jwt, "aud", AUDIENCE));
+	ENSURE(json_number_value(json_object_get(jwt.claims, "exp")) + 60 > (double)time(NULL));
+	jwt_free(&jwt);
+}
+
+static void log_in(struct span token, bool is_signed)
+{
+	struct who who;
+	char note[128] = "";
+	const enum err e = access_login(realm, &(struct credentials){ .token = token, .uid = -1, .note = note }, WALL_MS, &who);
+	for (const char *c = note; *c; c++)
+		ENSURE(*c >= ' ' && *c <= '~');
+
+	if (e != ERR_OK) {
+		ENSURE(who.kind == WHO_OPEN && who.name[0] == '\0');
+		ENSURE(note[0] != '\0' || !token_is_jwt(token));
+		return;
+	}
+	ENSURE(is_signed && who.kind == WHO_PRINCIPAL && access_is_by_claim(realm, &who));
+	ENSURE(access_valid(realm, &who, WALL_MS) && !access_valid(realm, &who, who.until_ms));
+	check_accepted_claims(token);
+}
+
+/* A forged token gets the third line as its signature. */
+static void as_claims(struct span lines, bool signs)
+{
+	struct buf token = { 0 };
+	const size_t header_size = append_header_and_claims(&token, &lines);
+	if (!signs)
+		append_base64(&token, lines);
+	const bool is_signed = signs && append_signature(&token, header_size);
+
+	log_in(buf_span(&token), is_signed);
+	buf_free(&token);
+}
+
+static json_t *read_key_set(struct span document)
+{
+	char path[32], why[256] = "";
+	atomic_bool stop = false;
+	const int fd = memfd_create("keys", MFD_CLOEXEC);
+	ENSURE(fd >= 0 && write(fd, document.data, document.len) == (ssize_t)document.len);
+	(void)snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
+
+	json_t *keys = fetch_keys(&(struct provider_spec){ .keys = path }, &stop, why);
+	ENSURE(keys || why[0] != '\0');
+	(void)close(fd);
+	return keys;
+}
+
+/* Two lines make a token, and the rest is the key set. It cannot have the harness's key, which is new in each process. */
+static void as_key_set(struct span lines)
+{
+	struct buf token = { 0 };
+	struct jwt jwt;
+	const size_t header_size = append_header_and_claims(&token, &lines);
+	const bool is_signed = append_signature(&token, header_size);
+	if (!is_signed)
+		append_base64(&token, span_str("some bytes in place of a signature"));
+	json_t *keys = read_key_set(lines);
+
+	if (jwt_read(buf_span(&token), &jwt) == NULL)
+		ENSURE(jwt_check_signature(&jwt, keys) != JWT_SIGNED);
+	jwt_free(&jwt);
+	json_decref(keys);
+	buf_free(&token);
+}
+
+static void as_setting(struct span bytes)
+{
+	static struct oidc_spec spec;
+	char why[256] = "", *setting = text_copy(bytes.data, bytes.len);
+	const enum err e = oidc_spec_read(setting, &spec, why);
+	ENSURE(e == ERR_OK || why[0] != '\0');
+
+	for (const struct provider_spec *p = spec.at; e == ERR_OK && p < spec.at + spec.count; p++) {
+		const bool has_key_file = p->keys && p->keys[0] == '/';
+		ENSURE(p->name[0] && p->issuer[0] && p->audience[0]);
+		ENSURE(has_key_file || oidc_url_is_safe(p->keys ? p->keys : p->issuer));
+	}
+	free(setting);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+	if (size < 2)
+		return 0;
+	if (!oidc)
+		set_up();
+
+	const struct span rest = span_of(data + 1, size - 1);
+	const enum input_kind kind = data[0] % INPUT_KINDS;
+	if (kind == INPUT_TOKEN)
+		log_in(rest, false);
+	else if (kind == INPUT_KEY_SET)
+		as_key_set(rest);
+	else if (kind == INPUT_SETTING)
+		as_setting(rest);
+	else
+		as_claims(rest, kind == INPUT_SIGNED);
+	return 0;
+}
