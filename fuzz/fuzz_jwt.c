@@ -4,8 +4,10 @@
  * Nothing is fetched: no provider's thread is started, and a key set is read from memory.
  *
  * Properties: only a token that was signed here logs in, and only with the provider's issuer and audience, before its expiry.
- * A refusal has a reason and names no principal. The note for the log is printable. */
+ * A refusal has a reason and names no principal. The note for the log is printable.
+ * Nothing is written to standard error, which is the broker's log and has a fixed format. */
 #include <jose/jose.h>
+#include <stdio_ext.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -24,6 +26,12 @@ enum { WALL_MS = 1000 };
 static struct oidc *oidc;
 static struct access *realm;
 static json_t *signing_key;
+static jose_cfg_t *quiet_signer;
+
+static void ignore_signing_error(void *ctx, const char *file, int line, uint64_t code, const char *format, va_list arguments)
+{
+	(void)ctx, (void)file, (void)line, (void)code, (void)format, (void)arguments;
+}
 
 static void add_principal(const char *name, const char *claim)
 {
@@ -40,6 +48,8 @@ static void add_principal(const char *name, const char *claim)
 
 static void set_up(void)
 {
+	quiet_signer = jose_cfg();
+	jose_cfg_set_err_func(quiet_signer, ignore_signing_error, NULL);
 	signing_key = json_pack("{ssss}", "alg", "ES256", "kid", "one");
 	ENSURE(jose_jwk_gen(NULL, signing_key));
 	json_t *public_key = json_deep_copy(signing_key);
@@ -79,7 +89,7 @@ static bool append_signature(struct buf *token, size_t header_size)
 	const char *text = (const char *)token->data;
 	json_t *jws = json_pack("{ss%}", "payload", text + header_size + 1, token->len - header_size - 2);
 	json_t *header = json_pack("{ss%}", "protected", text, header_size);
-	const bool is_signed = jose_jws_sig(NULL, jws, header, signing_key);
+	const bool is_signed = jose_jws_sig(quiet_signer, jws, header, signing_key);
 
 	const json_t *signature = json_object_get(jws, "signature");
 	if (is_signed)
@@ -102,6 +112,20 @@ static size_t append_header_and_claims(struct buf *token, struct span *lines)
 
 /* ---- properties ---- */
 
+/* Output stays in the buffer, where expect_silence can see it. */
+static void hold_stderr(void)
+{
+	static char buffer[BUFSIZ];
+	ENSURE(setvbuf(stderr, buffer, _IOFBF, sizeof buffer) == 0);
+}
+
+static void expect_silence(void)
+{
+	const size_t written = __fpending(stderr);
+	ENSURE(fflush(stderr) == 0 && setvbuf(stderr, NULL, _IONBF, 0) == 0);
+	ENSURE(written == 0);
+}
+
 static void check_accepted_claims(struct span token)
 {
 	struct jwt jwt;
@@ -116,7 +140,9 @@ static void log_in(struct span token, bool is_signed)
 {
 	struct who who;
 	char note[128] = "";
+	hold_stderr();
 	const enum err e = access_login(realm, &(struct credentials){ .token = token, .uid = -1, .note = note }, WALL_MS, &who);
+	expect_silence();
 	for (const char *c = note; *c; c++)
 		ENSURE(*c >= ' ' && *c <= '~');
 
@@ -168,8 +194,11 @@ static void as_key_set(struct span lines)
 		append_base64(&token, span_str("some bytes in place of a signature"));
 	json_t *keys = read_key_set(lines);
 
-	if (jwt_read(buf_span(&token), &jwt) == NULL)
-		ENSURE(jwt_check_signature(&jwt, keys) != JWT_SIGNED);
+	hold_stderr();
+	const bool is_accepted = jwt_read(buf_span(&token), &jwt) == NULL && jwt_check_signature(&jwt, keys) == JWT_SIGNED;
+	expect_silence();
+	ENSURE(!is_accepted);
+
 	jwt_free(&jwt);
 	json_decref(keys);
 	buf_free(&token);

@@ -85,6 +85,23 @@ bool jwt_says(const struct jwt *jwt, const char *claim, const char *value)
 	return found;
 }
 
+static void ignore_error(void *ctx, const char *file, int line, uint64_t code, const char *format, va_list arguments)
+{
+	(void)ctx, (void)file, (void)line, (void)code, (void)format, (void)arguments;
+}
+
+/* By default libjose prints why a key does not fit. Any client could then fill the log with lines that are not in its format. */
+static bool is_signed_with(const struct jwt *jwt, const json_t *key)
+{
+	jose_cfg_t *quiet = jose_cfg();
+	ENSURE(quiet != NULL);
+	jose_cfg_set_err_func(quiet, ignore_error, NULL);
+
+	const bool is_signed = jose_jws_ver(quiet, jwt->parts, NULL, key, false);
+	jose_cfg_decref(quiet);
+	return is_signed;
+}
+
 enum jwt_signature jwt_check_signature(const struct jwt *jwt, const json_t *keys)
 {
 	const char *id = text_in(jwt->header, "kid"), *type = key_type_for(text_in(jwt->header, "alg"));
@@ -94,7 +111,7 @@ enum jwt_signature jwt_check_signature(const struct jwt *jwt, const json_t *keys
 		if ((id[0] && strcmp(id, text_in(key, "kid")) != 0) || strcmp(type, text_in(key, "kty")) != 0)
 			continue;
 		tried++;
-		if (jose_jws_ver(NULL, jwt->parts, NULL, key, false))
+		if (is_signed_with(jwt, key))
 			return JWT_SIGNED;
 	}
 	return id[0] && tried > 0 ? JWT_FORGED : JWT_KEY_UNKNOWN;
