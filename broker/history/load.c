@@ -54,10 +54,12 @@ const struct manifest *manifest_open(const struct buf *bytes)
 	    m->file_count > (bytes->len - sizeof *m) / sizeof(struct file_entry) || m->crc != manifest_crc(bytes->data, m->file_count))
 		return NULL;
 	const struct file_entry *e = manifest_entries(m);
-	for (uint32_t i = 0; i < m->file_count; i++)
+	for (uint32_t i = 0; i < m->file_count; i++) {
+		const uint32_t number_before = i > 0 ? e[i - 1].number : 0; /* files are numbered from 1, and a copy takes 0 for its end */
 		if (e[i].stream >= STREAMS_PROMISED || e[i].bytes > ROWS_BYTES_MAX || e[i].summary_bytes > ROWS_BYTES_MAX || e[i].number == UINT32_MAX ||
-		    e[i].spare > 1 || (i > 0 && e[i].number <= e[i - 1].number))
+		    e[i].spare > 1 || e[i].number <= number_before)
 			return NULL;
+	}
 	return m;
 }
 
