@@ -144,6 +144,12 @@ void keys_put(const struct tasks *t, struct buf *out)
 
 /* ---- reading ---- */
 
+/* Every layout must check this: a key that one of them lets in is written in another, and would be refused at the next start. */
+static bool was_submitted(const struct tasks *t, uint64_t task)
+{
+	return task != 0 && task < t->next_task;
+}
+
 /* `e` has the previous entry. */
 static bool get_plain(struct reader *r, struct key_entry *e)
 {
@@ -195,7 +201,7 @@ bool keys_get(struct tasks *t, struct reader *r)
 			e.ring = (uint32_t)ring;
 		}
 		bool good = k->large ? get_packed(r, &e, &owners) : get_plain(r, &e);
-		if (!good || r->failed || e.task == 0 || e.task >= t->next_task || !(e.name.at[0] & 1))
+		if (!good || r->failed || !was_submitted(t, e.task) || !(e.name.at[0] & 1))
 			break;
 		key_table_add(k->table, &e);
 		if (k->release && unreleased.len - r->rest.len >= RELEASE_BYTES) {
@@ -216,7 +222,7 @@ bool keys_get_old(struct tasks *t, struct reader *r)
 	for (uint64_t i = 0; i < count && !r->failed; i++) {
 		uint64_t head[3];
 		read_into(r, head, sizeof head);
-		if (head[2] == 0 || head[2] > LIMIT_STORED_KEY_BYTES || head[1] < newest_ms)
+		if (head[2] == 0 || head[2] > LIMIT_STORED_KEY_BYTES || head[1] < newest_ms || !was_submitted(t, head[0]))
 			return false;
 		struct span key = read_bytes(r, align_up(head[2], 8));
 		if (r->failed)
