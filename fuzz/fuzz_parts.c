@@ -224,10 +224,24 @@ static void as_tasks(struct span section, struct span journals)
 	start_if_valid(&r, tasks_restore(t, section, text) == ERR_OK && (journals.len == 0 || steps_get(t, journals, text) == ERR_OK), text);
 }
 
+/* The settings come first in a checkpoint. A large recent_max is valid, but filling its table would take most of the fuzzer's time. */
+static bool has_large_recent_max(struct span checkpoint)
+{
+	enum { PART_SETTINGS = 12, ENTRY_BYTES = 16, RECENT_MAX_OFFSET = 40, LARGE = 1 << 16 };
+	struct reader r = { .rest = checkpoint };
+	(void)read_u64(&r); /* magic and version */
+	const size_t part_count = (uint32_t)read_u64(&r);
+	struct reader first_entry = r;
+	(void)read_bytes(&r, part_count * ENTRY_BYTES + RECENT_MAX_OFFSET);
+	return read_u32(&first_entry) == PART_SETTINGS && read_u64(&r) > LARGE;
+}
+
 static void as_checkpoint(struct span checkpoint)
 {
 	struct restored r;
 	char text[256] = "";
+	if (has_large_recent_max(checkpoint))
+		return;
 	state_open(&r.state, &tasks_config);
 	start_if_valid(&r, parts_restore(&r.state, checkpoint, text) == ERR_OK, text);
 }
