@@ -215,7 +215,7 @@ static void make_deliver(struct values *v, struct reader *r, uint32_t count)
 	}
 	m->once = m->items[0].attempt % 3 == 0;
 	m->start_first = m->items[0].attempt % 5 < 2;
-	m->await_start = m->items[0].attempt % 10 < 2;
+	m->await_start = m->items[0].attempt % 10 < 3;
 	m->expires_ms = m->items[0].attempt % 5 == 0 ? m->lease_ms : 0;
 	m->principal = read_text(r, PRINCIPAL_BYTES);
 }

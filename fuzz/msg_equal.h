@@ -65,7 +65,7 @@ static inline bool task_info_equal(const struct task_info *a, const struct task_
 	       span_eq(a->progress_text, b->progress_text) && attempts_equal(a, b) && a->waits == b->waits &&
 	       a->waits_for == b->waits_for && span_eq(a->group, b->group) && span_eq(a->after_group, b->after_group) &&
 	       a->payload_kind == b->payload_kind && a->result_kind == b->result_kind && process_equal(a->process, b->process) &&
-	       span_eq(a->log, b->log);
+	       span_eq(a->log, b->log) && span_eq(a->vnet, b->vnet);
 }
 
 static inline bool queue_info_equal(const struct queue_info *a, const struct queue_info *b)
@@ -146,7 +146,7 @@ static inline bool welcome_equal(const struct msg_welcome *a, const struct msg_w
 	       a->grace_ms == b->grace_ms && a->payload_max == b->payload_max &&
 	       a->frame_payload_max == b->frame_payload_max && a->window_max == b->window_max &&
 	       span_eq(a->broker, b->broker) && a->address == b->address && a->blob_above == b->blob_above &&
-	       a->blob_max == b->blob_max && a->blob_chunk == b->blob_chunk && a->store == b->store;
+	       a->blob_max == b->blob_max && a->blob_chunk == b->blob_chunk && a->store == b->store && a->copy == b->copy;
 }
 
 static inline bool names_equal(const struct span *a, uint32_t a_count, const struct span *b, uint32_t b_count)
@@ -231,7 +231,10 @@ static inline bool request_equal(const struct msg_request *a, const struct msg_r
 	       a->cursor == b->cursor && a->limit == b->limit && a->rate == b->rate &&
 	       memcmp(&a->settings, &b->settings, sizeof a->settings) == 0 && span_eq(a->text, b->text) &&
 	       span_eq(a->type, b->type) && a->code == b->code && a->tree == b->tree && span_eq(a->spec, b->spec) &&
-	       a->session == b->session;
+	       a->session == b->session && span_eq(a->key, b->key) && span_eq(a->group, b->group) && a->from_ms == b->from_ms &&
+	       a->to_ms == b->to_ms && span_eq(a->header, b->header) && span_eq(a->worker, b->worker) && span_eq(a->flow_key, b->flow_key) &&
+	       span_eq(a->target, b->target) && a->newest_first == b->newest_first && a->unmatchable == b->unmatchable &&
+	       a->partial == b->partial && a->attempt == b->attempt && a->epoch == b->epoch;
 }
 
 /* The crc of a message is computed by the encoder, so it is left out. */
@@ -245,7 +248,7 @@ static inline bool submit_equal(const struct msg_submit *a, const struct msg_sub
 
 static inline bool deliver_equal(const struct msg_deliver *a, const struct msg_deliver *b)
 {
-	return a->entry == b->entry && a->epoch == b->epoch && a->lease_ms == b->lease_ms &&
+	return a->entry == b->entry && a->epoch == b->epoch && a->lease_ms == b->lease_ms && a->once == b->once &&
 	       a->start_first == b->start_first && a->await_start == b->await_start && a->expires_ms == b->expires_ms &&
 	       span_eq(a->head, b->head) && span_eq(a->queue, b->queue) && span_eq(a->principal, b->principal) &&
 	       span_eq(a->flow_keys, b->flow_keys) &&
@@ -359,6 +362,7 @@ static inline bool msg_equal(const struct msg *a, const struct msg *b)
 	case FRAME_GOODBYE:
 		return a->goodbye.code == b->goodbye.code && span_eq(a->goodbye.text, b->goodbye.text) &&
 		       a->goodbye.retry_after_ms == b->goodbye.retry_after_ms && a->goodbye.stay == b->goodbye.stay &&
+		       a->goodbye.refused == b->goodbye.refused && a->goodbye.has_held == b->goodbye.has_held &&
 		       bytes_equal(a->goodbye.held, a->goodbye.held_count, b->goodbye.held, b->goodbye.held_count, sizeof *a->goodbye.held);
 	case FRAME_MOVE: return a->move.stage == b->move.stage;
 	case FRAME_SUBMIT: return submit_equal(&a->submit, &b->submit);

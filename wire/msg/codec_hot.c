@@ -322,7 +322,8 @@ void msg_encode_deliver(struct buf *out, const struct msg_deliver *m, const stru
 		t.vtable[11] = 0;
 	}
 	size_t more = m->head.len + m->queue.len + sizeof(struct deliver_item) * m->count + bytes;
-	struct hot h = m->start_first | m->expires_ms | m->flow_keys.len ? begin_deliver_start(out, m, &t, more)
+	const bool has_later_fields = (m->start_first | m->await_start | m->expires_ms | m->flow_keys.len) != 0;
+	struct hot h = has_later_fields ? begin_deliver_start(out, m, &t, more)
 		: hot_begin(out, FRAME_DELIVER, &t, TABLE(deliver_meta) + t.vtable[1], more);
 	put_vector(&h, offsetof(struct deliver_meta, head), m->head.data, m->head.len, 1, 0);
 	put_vector(&h, offsetof(struct deliver_meta, items), m->items, m->count, sizeof(struct deliver_item), 0);
