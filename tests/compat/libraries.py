@@ -1,22 +1,25 @@
 #!/usr/bin/env python3
-"""Builds and runs the TypeScript and Go programs of a release, and compares the public API of both libraries with that release's.
+"""Builds and runs the TypeScript and Go programs of releases, and compares the public API of both libraries with theirs.
 
-Usage: libraries.py record|check FOLDER PREFIX [COMMIT]
+Usage: libraries.py record|check PREFIX COMMIT FOLDER...
 
-The programs (*.ts, *.go) use the broker at HILLOCK_URL, and names that begin with PREFIX. They get the libraries of COMMIT, or else those
-of this checkout. record writes released.typescript and released.golang into FOLDER, once. check fails if a line of those files is no
-longer true. Both print the number of checks."""
+The programs (*.ts, *.go) use the broker at HILLOCK_URL, and names that begin with PREFIX. They get the libraries of COMMIT, or those of
+this checkout if COMMIT is empty. record writes released.typescript and released.golang into FOLDER, once. check fails if a line of those
+files is no longer true. Both print the number of checks. All folders share one run of the TypeScript compiler, which takes seconds."""
 
 import importlib
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
 import tempfile
+from urllib.parse import quote
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "e2e"))
 toolchains = importlib.import_module("toolchains")
+LIB_PQ = "/usr/share/gocode/src/github.com/lib/pq"
 
 
 def released_source(commit: str, path: str, project: pathlib.Path) -> pathlib.Path:
@@ -25,9 +28,10 @@ def released_source(commit: str, path: str, project: pathlib.Path) -> pathlib.Pa
     return project / path
 
 
-def typescript(project: pathlib.Path, programs: list[pathlib.Path], commit: str) -> tuple[str, list[list[object]]]:
-    """Returns the library's API, and the command of each program."""
+def node_project(project: pathlib.Path, commit: str) -> None:
+    """Programs in the folder can then import node-postgres, and the library of that commit or else of this checkout."""
     toolchains.make_node_project(project)
+    (project / "node_modules/pg").symlink_to(toolchains.NODE / "node_modules/pg")
     if commit:
         package = released_source(commit, "clientlib/node", project)
         (package / "node_modules").symlink_to(toolchains.NODE / "node_modules")
@@ -35,43 +39,82 @@ def typescript(project: pathlib.Path, programs: list[pathlib.Path], commit: str)
         (project / "node_modules/hillock").unlink()
         (project / "node_modules/hillock").symlink_to(package)
 
-    for source in (HERE / "surface.mjs", *programs):
-        shutil.copy(source, project)
-    api = toolchains.run(["node", "surface.mjs", *(one.name for one in programs)], project)
-    return api, [["node", project / f"{one.stem}.js"] for one in programs]
 
-
-def golang(project: pathlib.Path, programs: list[pathlib.Path], commit: str) -> tuple[str, list[list[object]]]:
-    """Returns the library's API, and the command of each program."""
+def go_project(project: pathlib.Path, commit: str) -> str:
+    """Programs in the folder can then import lib/pq, and the library of that commit or else of this checkout. Returns its module."""
     toolchains.make_go_project(project)
     module = toolchains.go("list", "-m").strip()
+    edits = ["-require=github.com/lib/pq@v1.0.0", f"-replace=github.com/lib/pq={LIB_PQ}"]
     if commit:
-        toolchains.go("mod", "edit", f"-replace={module}={released_source(commit, 'clientlib/go', project)}", folder=project)
+        edits.append(f"-replace={module}={released_source(commit, 'clientlib/go', project)}")
+    toolchains.go("mod", "edit", *edits, folder=project)
+    return module
 
-    for source in (HERE / "surface.go", *programs):
-        toolchains.go("build", shutil.copy(source, project), folder=project)
+
+def typescript(project: pathlib.Path, programs: list[str], commit: str) -> tuple[str, list[list[object]]]:
+    """Compiles these files of the project. Returns the library's API, and the command of each program."""
+    node_project(project, commit)
+    shutil.copy(HERE / "surface.mjs", project)
+    api = toolchains.run(["node", "surface.mjs", *programs], project)
+    return api, [["node", (project / name).with_suffix(".js")] for name in programs]
+
+
+def golang(project: pathlib.Path, programs: list[str], commit: str) -> tuple[str, list[list[object]]]:
+    """Compiles these files of the project. Returns the library's API, and the command of each program."""
+    module = go_project(project, commit)
+    shutil.copy(HERE / "surface.go", project)
+    for name in "surface.go", *programs:
+        toolchains.go("build", name, folder=project)
     exports = toolchains.go("list", "-export", "-f", "{{.ImportPath}}={{.Export}}", module, f"{module}/hillocktest", folder=project)
-    return toolchains.run([project / "surface", *exports.split()], project), [[project / one.stem] for one in programs]
+    api = toolchains.run([project / "surface", *exports.split()], project)
+    return api, [[(project / name).with_suffix("")] for name in programs]
 
 
-def main(mode: str, release: str, prefix: str, commit: str = "") -> None:
-    folder, checks = pathlib.Path(release), 0
+def with_sorted_unions(fact: str) -> str:
+    """The compiler orders a union by when it first saw each member, which depends on the programs that it compiles."""
+    def sort(text: str) -> str:
+        parts = re.split(r"([,;:=])", text)
+        return "".join("|".join(sorted(member.strip() for member in part.split("|"))) for part in parts)
+
+    # From the inside out. The text in brackets is quoted, so that the level around it takes that as one word.
+    fact, count = fact.replace("=>", "=="), 1
+    while count:
+        fact, count = re.subn(r"[<({[][^<>(){}[\]]*[>)}\]]", lambda match: quote(f"{match[0][0]}{sort(match[0][1:-1])}"), fact)
+    return sort(fact)
+
+
+def compare(path: pathlib.Path, facts: set[str]) -> int:
+    released = path.read_text().splitlines()
+    gone = [fact for fact in released if fact not in facts]
+    if gone and path.suffix == ".typescript":
+        in_any_order = set(map(with_sorted_unions, facts))
+        gone = [fact for fact in gone if with_sorted_unions(fact) not in in_any_order]
+    if gone:
+        sys.exit("\n".join([f"{len(gone)} lines of {path} are no longer true:", *gone[:40]]))
+    return len(released)
+
+
+def main(mode: str, prefix: str, commit: str, *releases: str) -> None:
+    folders, checks = [pathlib.Path(release) for release in releases], 0
     for build, suffix in (typescript, "ts"), (golang, "go"):
-        with tempfile.TemporaryDirectory(prefix="hillock_compat.") as project:
-            api, commands = build(pathlib.Path(project), sorted(folder.glob(f"*.{suffix}")), commit)
-            for command in commands:
-                done = subprocess.run([*command, f"{prefix}.{suffix}"], stdout=subprocess.PIPE, timeout=120, check=True)
-                checks += int(done.stdout)
+        with tempfile.TemporaryDirectory(prefix="hillock_compat.") as name:
+            project = pathlib.Path(name)
+            sources = {f"{folder.name}-{path.name}": path for folder in folders for path in sorted(folder.glob(f"*.{suffix}"))}
+            for copy, source in sources.items():
+                shutil.copy(source, project / copy)
 
-        path, facts = folder / f"released.{build.__name__}", set(api.splitlines())
-        if mode == "record":
-            with path.open("x") as out:
-                out.writelines(f"{fact}\n" for fact in sorted(facts))
-        released = path.read_text().splitlines()
-        if gone := [fact for fact in released if fact not in facts]:
-            sys.exit("\n".join([f"{len(gone)} lines of {path} are no longer true:", *gone[:40]]))
-        checks += len(released)
+            api, commands = build(project, list(sources), commit)
+            for copy, command in zip(sources, commands):
+                checks += int(subprocess.run([*command, f"{prefix}.{copy}"], stdout=subprocess.PIPE, timeout=300, check=True).stdout)
+
+        facts = set(api.splitlines())
+        for path in (folder / f"released.{build.__name__}" for folder in folders):
+            if mode == "record":
+                with path.open("x") as out:
+                    out.writelines(f"{fact}\n" for fact in sorted(facts))
+            checks += compare(path, facts)
     print(checks)
 
 
-main(*sys.argv[1:])
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -33,7 +33,7 @@ HEADERS = ("Location", "Retry-After", "Set-Cookie", "X-Next-Cursor", "X-Total-Co
 # A default that was changed on purpose, and the fact that replaces it. With 30 s, Docker killed a worker before its tasks went back.
 CHANGED = {("App.__init__", "keyword grace=30"): "keyword grace=8"}
 # The classes whose constructors are public.
-MADE_BY_USERS = {"App", "Batching", "Blob", "Client", "Codec", "Error", "Namespace", "RateLimited", "Retry", "RetryPolicy"}
+MADE_BY_USERS = {"App", "Batching", "Blob", "Client", "Codec", "Error", "Namespace", "Outbox", "RateLimited", "Retry", "RetryPolicy"}
 HOST = f"127.{64 + (os.getpid() >> 16)}.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
 
 
@@ -65,7 +65,8 @@ def documents(text: str) -> Iterator[Any]:
 class Site:
     """What steps.py works with: processes, requests, and the facts that their answers show. {NAME} in a request stands for values[NAME]."""
 
-    def __init__(self, scratch: pathlib.Path, broker: pathlib.Path, clients: pathlib.Path):
+    def __init__(self, scratch: pathlib.Path, broker: pathlib.Path, clients: pathlib.Path, package: pathlib.Path):
+        self.package = package
         self.scratch, self.hillockd, self.hillock = scratch, broker / "sbin/hillockd", clients / "bin/hillock"
         self.facts: dict[str, dict[str, set[str]]] = {"answers": {}, "routes": {}, "metrics": {}, "python": {}}
         self.values: dict[str, object] = {"scratch": scratch}
@@ -120,6 +121,10 @@ class Site:
 
     def beside(self, words: str) -> None:
         self.spawn(self.hillock, "--server", self.url, *shlex.split(self.fill(words)))
+
+    def python(self, program: pathlib.Path, *args: object) -> None:
+        """Starts a program that uses the Python package and the broker."""
+        self.spawn("env", f"PYTHONPATH={self.package}", f"HILLOCK_URL={self.url}", sys.executable, program, *args)
 
     def command(self, words: str, lines: str = "", record: bool = True) -> Any:
         """Runs the command with -o json, and returns the last value that it has printed."""
@@ -204,7 +209,7 @@ def python_names(site: Site, name: str, thing: Any) -> None:
 
 def look(folder: pathlib.Path, broker: pathlib.Path, clients: pathlib.Path, package: pathlib.Path) -> dict[str, dict[str, set[str]]]:
     with tempfile.TemporaryDirectory(prefix="hillock_compat.") as scratch:
-        site = Site(pathlib.Path(scratch), broker, clients)
+        site = Site(pathlib.Path(scratch), broker, clients, package)
         try:
             runpy.run_path(str(folder / "steps.py"))["steps"](site)
         finally:

@@ -19,8 +19,8 @@ def digest(path: pathlib.Path) -> str:
 if sys.argv[1:2] == ["--freeze"]:
     folder = tidy.ROOT / "tests/compat" / sys.argv[2]
     with open(folder / "frozen.sha256", "x", encoding="ascii") as out:
-        for path in sorted([*folder.iterdir(), *(tidy.ROOT / "tests/golden").glob("*.hex")]):
-            if path.name != "frozen.sha256":
+        for path in sorted([*folder.rglob("*"), *(tidy.ROOT / "tests/golden").glob("*.hex")]):
+            if path.is_file() and path.name != "frozen.sha256" and path.suffix != ".pyc":
                 out.write(f"{digest(path)}  {tidy.name(path)}\n")
 findings, looked_at = [], 0
 for listed in sorted((tidy.ROOT / "tests/compat").glob("*/frozen.sha256")):
