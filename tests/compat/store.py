@@ -28,6 +28,7 @@ WAIT_S = 300
 MOVING = ("due", "late.redrive.running")
 # Of now, or moved on by the calendar: not stored.
 FLEETING = {"next_ms", "skipped_total", "workers", "oldest_ready_ms"}
+YEAR_9999_MS = 253370764800000  # an operator's pause of a flow key ends in that year
 
 
 def hillock(*args: object, vnet: str = "default", want: int | None = 0, **more: str) -> "subprocess.CompletedProcess[str]":
@@ -115,6 +116,7 @@ def look(ids: dict[str, list[int]], retained_counts: dict[str, int]) -> Row:
         "tokens": stable(ask("token", "ls"), "token"),
         "rules": stable(ask("acl", "ls")),
         "identities": stable(ask("identity", "ls")),
+        "moves": stable(ask("namespace", "ls"), "vnet"),
     }
 
 
@@ -187,8 +189,11 @@ def check_state(expected: Row) -> None:
     if is_a_day_old(expected):  # the longest pause of a flow key
         for rows in state["default"].get("flow_keys", {}).values():
             for row in rows:
-                if row["held"] == "key_pause":
+                if row["held"] == "key_pause" and row["paused_until_ms"] < YEAR_9999_MS:
                     row.update(held="", paused_until_ms=0)
+
+    # A look takes hundreds of commands, so it is not started while it must fail.
+    wait_until(lambda: ask("stats", "tasks_leased")["tasks_leased"] == 0, "the end of the stored leases")
     end = time.monotonic() + 20
     counts = {vnet: len(expected["state"][vnet]["retained"]) for vnet in VNETS}
     while True:
@@ -243,15 +248,35 @@ def check_repeats(expected: Row) -> None:
             raise SystemExit(f"{queue}: {' '.join(options)} made task {row['id']}, which is not task {number} or its replacement")
 
 
-WORK = 'd=$(sha256sum | cut -c1-64); [ "$HILLOCK_PAYLOAD_KIND" != reference ] || d=$(printf reference | sha256sum | cut -c1-64); ' \
-       'echo "$HILLOCK_VNET $HILLOCK_QUEUE $d" | tee -a "$OUT/order" >"$OUT/done/$HILLOCK_TASK_ID.$$"'
+def check_probes(expected: Row) -> None:
+    """Commands that show what no list does, such as the window of a key."""
+    for when, status, *args in expected.get("probes", []):
+        if when == "always" or not is_a_day_old(expected):
+            hillock(*args, want=int(status))
+
+
+# It starts only one process, because it runs for thousands of tasks. The line comes last, so it means that the payload's file is complete.
+WORK = 'name=$HILLOCK_TASK_ID.$$; cat >"$OUT/done/$name"; echo "$HILLOCK_VNET $HILLOCK_QUEUE $name $HILLOCK_PAYLOAD_KIND" >>"$OUT/order"'
+
+
+def worked_off(out: pathlib.Path) -> list[str]:
+    """A line "VNET QUEUE SHA-256" for each task that the workers have run, in that order."""
+    lines = []
+    for vnet, queue, name, *kind in map(str.split, (out / "order").read_text().splitlines()):
+        payload = b"reference" if kind == ["reference"] else (out / "done" / name).read_bytes()
+        lines.append(f"{vnet} {queue} {sha256(payload)}")
+    return lines
 
 
 def drain(expected: Row, out: pathlib.Path) -> int:
     """Everything that waits goes to workers, once, with the payload that was submitted."""
     due = sorted(expected["due"])
     (out / "done").mkdir()
+    (out / "order").touch()
     workers = []
+    for row in expected["state"].get("moves", []):
+        if row["state"] == "paused":
+            hillock("namespace", "resume", row["vnet"])
     for vnet in VNETS:
         for row in expected["state"][vnet]["schedules"]:
             hillock("schedule", "run", row["name"], vnet=vnet)
@@ -265,7 +290,7 @@ def drain(expected: Row, out: pathlib.Path) -> int:
                 [HILLOCK, "work", "--queue", queue, "--exec", WORK, "--quiet", "--param", "gpu=A100", "--param", "vram_gb=80", *more],
                 stdin=subprocess.DEVNULL, env=dict(os.environ, HILLOCK_VNET=vnet, OUT=str(out))))
         end = time.monotonic() + WAIT_S
-        while len(list((out / "done").iterdir())) < len(due) and time.monotonic() < end:
+        while (out / "order").read_text().count("\n") < len(due) and time.monotonic() < end:
             time.sleep(0.1)
         time.sleep(0.5)  # for those that should not come
     finally:
@@ -273,14 +298,14 @@ def drain(expected: Row, out: pathlib.Path) -> int:
             worker.terminate()
         for worker in workers:
             worker.wait()
-    done = sorted(path.read_text().strip() for path in (out / "done").iterdir())
+    order = worked_off(out)
+    done = sorted(order)
     if done != due:
         lost, new = list(due), []
         for line in done:
             lost.remove(line) if line in lost else new.append(line)
         raise SystemExit("\n".join([f"{len(done)} tasks came out of the queues, {len(due)} were due",
                                     *(f"did not come: {x}" for x in lost[:10]), *(f"came, and should not: {x}" for x in new[:10])]))
-    order = (out / "order").read_text().splitlines()
     for vnet, queue, *payloads in map(str.split, expected["orders"]):
         if [line.split()[2] for line in order if line.split()[:2] == [vnet, queue] and line.split()[2] in payloads] != payloads:
             raise SystemExit(f"{queue}: its tasks came in another order")
@@ -296,6 +321,7 @@ def check(expected_path: str, to: str) -> None:
     check_credentials(expected, out)
     keys = check_keys(expected)
     check_repeats(expected)
+    check_probes(expected)
     blobs = check_blobs(expected, out)
     drained = drain(expected, out)
     state = expected["state"]
@@ -311,13 +337,14 @@ def expect(notes: str) -> Row:
     """From make_store.sh's notes: what it was told, not what the broker shows now."""
     work = pathlib.Path(notes)
     lines = {name: (work / name).read_text().splitlines()
-             for name in ("due", "ids", "keys", "orders", "retained", "held", "repeats", "views")}
+             for name in ("due", "ids", "keys", "orders", "retained", "held", "repeats", "views", "probes")}
     ids = {vnet: sorted(int(line.split()[1]) for line in lines["ids"] if line.split()[0] == vnet) for vnet in VNETS}
     counts = {vnet: sum(line == vnet for line in lines["retained"]) for vnet in VNETS}
     return {
         "release": (work / "release").read_text().strip(), "made_ms": int(time.time() * 1000), "ids": ids, "due": lines["due"],
         "orders": lines["orders"], "held": lines["held"],
         "repeats": [line.split() for line in lines["repeats"]], "views": [line.split() for line in lines["views"]],
+        "probes": [line.split() for line in lines["probes"]],
         "keys": [[name, queue, int(number)] for name, queue, number in map(str.split, lines["keys"])],
         "secrets": {path.stem: [path.read_text().strip(), 5 if path.stem.endswith(".off") else 0] for path in sorted(work.glob("*.token"))},
         "state": look(ids, counts),

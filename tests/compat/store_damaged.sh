@@ -33,6 +33,7 @@ no() { # no NAME COMMAND...: damages $D/data by the command
 	"$HILLOCK" backup "$D/data" "$D/backup" >/dev/null || [ $? = 3 ] # whole as a backup, of what is not
 	tar -C "$D/backup" -cJf "$D/fixture/damaged/data.tar.xz" .
 	cp "$FOLDER/expected.json" "$D/fixture/damaged/"
+	[ ! -d "$FOLDER/workers" ] || cp -r "$FOLDER"/{workers,suspended.json} "$D/fixture/damaged/"
 	if said=$("$here/store.sh" "$BUILD" "$D/fixture/damaged" 2>&1); then
 		echo "NOT NOTICED: $name"
 		missed=1
