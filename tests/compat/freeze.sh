@@ -6,11 +6,12 @@ here=$(cd "$(dirname "$0")" && pwd)
 FOLDER=$here/${1:?the commit of the release}
 [ ! -e "$FOLDER/frozen.sha256" ] || { echo "freeze.sh: $1 is frozen already" >&2; exit 1; }
 PREFIX=$("$here/release.sh" "$1")
-HILLOCKD=$PREFIX/sbin/hillockd
+HILLOCKD=$PREFIX/sbin/hillockd PYTHON=$("$here/python.sh")
 LD_LIBRARY_PATH=$(dirname "$(find "$PREFIX" -name libhillock.so.0 | head -1)")
 T=$(mktemp -d /tmp/hillock_compat.XXXXXX)
-trap 'jobs -p | xargs -r kill; rm -rf "$T"' EXIT
-export HILLOCK=$PREFIX/bin/hillock LD_LIBRARY_PATH PYTHONDONTWRITEBYTECODE=1
+database=''
+trap 'kill $database $(jobs -p) 2>/dev/null || true; wait; rm -rf "$T"' EXIT
+export HILLOCK=$PREFIX/bin/hillock HILLOCKD HILLOCK_URL=unix://$T/s WORKERS=$T/workers LD_LIBRARY_PATH PYTHONDONTWRITEBYTECODE=1
 rm -f "$FOLDER"/released.*
 
 python3 "$here/released.py" "$PREFIX" >"$FOLDER/released.c"
@@ -28,9 +29,22 @@ for program in "$FOLDER"/*.c; do
 	[ "${program##*/}" = released.c ] || cc -I"$PREFIX/include" "$program" -L"$LD_LIBRARY_PATH" -lhillock -o "$T/$(basename "$program" .c)"
 done
 python3 "$here/surface.py" record "$FOLDER" "$PREFIX" "$PREFIX" "$PREFIX/python" "$T"
-HILLOCK_URL=unix://$T/s python3 "$here/libraries.py" record "$FOLDER" record "$1"
-cp "$FOLDER/pickles.py" "$T" # a pickled traceback has the program's path, which should not be that of your checkout
-HILLOCK_URL=unix://$T/s PYTHONPATH=$PREFIX/python "$("$here/python.sh")" "$T/pickles.py" --record
+
+# A pickled traceback has the paths of the program and the package, which should not be those of your machine.
+cp -r "$FOLDER/pickles.py" "$PREFIX/python/hillock" "$T"
+"$PYTHON" "$T/pickles.py" --record
 mv "$T/released.pickles" "$FOLDER"
+
+# The programs leave rows in an outbox that has no relay. Those rows are frozen with it.
+exec {url}< <(exec python3 "$here/database.py" "$HILLOCK")
+database=$!
+read -r -u "$url" DATABASE
+export DATABASE
+python3 "$here/make_outbox.py" begin "$FOLDER"
+PYTHONPATH=$PREFIX/python "$PYTHON" "$FOLDER/outbox.py" record
+python3 "$here/libraries.py" record record "$1" "$FOLDER"
+python3 "$here/make_outbox.py" end "$FOLDER"
+
+python3 "$here/build_workers.py" "$FOLDER" "$WORKERS" "$PREFIX" "$1"
 "$here/make_store.sh" "$PREFIX" "$FOLDER"
 "$here/make_store.sh" "$PREFIX" "$FOLDER" cluster

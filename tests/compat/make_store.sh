@@ -7,6 +7,9 @@
 # make_store.sh PREFIX FOLDER cluster: makes cluster.tar.xz and cluster.json instead: the data directories of three nodes after kill -9 of
 # all, one of them behind the others.
 #
+# Each of the two also writes the expected tasks with steps (suspended.py), and needs the release's workers in the directory WORKERS
+# (build_workers.py). The first also writes cells.tar.xz and cells.json, the new cells of two moves (moves.py).
+#
 # Needs libfaketime, to set the wall clock of a running broker. A fixture that was committed is never made anew: each release gets a directory of its own.
 # shellcheck disable=SC2016,SC2129 # texts for other shells
 set -euo pipefail
@@ -30,7 +33,8 @@ trap finish EXIT
 
 settings() { # settings SEGMENT_SIZE BATCH_SIZE
 	printf '%s\n' 'node = "fixture"' "segment_size = $1" "batch_size = $2" 'session_grace = 2s' 'heartbeat = 1s' 'queue_backoff_min = 1ms' \
-		'queue_backoff_max = 2ms' 'sandbox = false' >"$T/conf" # libfaketime reads its file again and again
+		'queue_backoff_max = 2ms' 'size = auto' 'memory_cap = 512MiB' \
+		'sandbox = false' >"$T/conf" # libfaketime reads its file again and again
 }
 clock() { # clock OFFSET: sets the broker's wall clock
 	echo "$1" >"$T/clock.new"
@@ -439,7 +443,7 @@ accepted_loss() {
 
 principals() { # The first principal closes the broker; we go on as its own user, over the unix socket.
 	"$HILLOCK" principal add ops --admin --with-token -o json 2>/dev/null | field secret >"$T/ops.token"
-	"$HILLOCK" principal add team --vnets default,lab --with-token --limit stored-bytes=10M --limit queue-tasks=1000 -o json 2>/dev/null | field secret >"$T/team.token"
+	"$HILLOCK" principal add team --vnets default,lab,shop --with-token --limit stored-bytes=10M --limit queue-tasks=1000 -o json 2>/dev/null | field secret >"$T/team.token"
 	chmod 600 "$T"/*.token
 }
 checkpoint() {
@@ -454,13 +458,16 @@ has_records() { # has_records DATA KIND...: fails unless the log has a record of
 		grep -q " kind=$kind " "$T/dump" || { echo "the log of $1 has no record of kind $kind" >&2; exit 1; }
 	done
 }
-pack() { tar --sort=name --owner=0 --group=0 --numeric-owner --mtime=@0 --sparse -cf - "$@" | xz -9e; }
+pack() { # pack DIRECTORY
+	! grep -rlF -e "$(git rev-parse --show-toplevel)/" -e "$PREFIX" "$1" >&2 || { echo 'these files have paths of this machine' >&2; exit 1; }
+	tar --sort=name --owner=0 --group=0 --numeric-owner --mtime=@0 --sparse -cf - -C "$1" . | xz -9e
+}
 
 # ---- three nodes
 
 declare -A node
-run_node() {
-	"$HILLOCKD" --config "$T/conf" --node "$1" --data "$T/nodes/$1" --listen "unix://$T/$1.s" 2>>"$T/log" &
+run_node() { # run_node NAME [OPTION]...
+	"$HILLOCKD" "${@:2}" --config "$T/conf" --node "$1" --data "$T/nodes/$1" --listen "unix://$T/$1.s" 2>>"$T/log" &
 	node[$1]=$!
 	jobs+=($!)
 }
@@ -488,7 +495,8 @@ three_nodes() {
 	local host=tcp://127.63.0.1 n
 	settings 256KiB 128KiB
 	(umask 077 && echo 'a key for tests, and long enough' >"$T/key")
-	printf '%s\n' "cluster = fixture=$host:20000, b=$host:20001, c=$host:20002" "cluster_key = $T/key" 'cluster_election = 2s' >>"$T/conf"
+	printf '%s\n' "cluster = fixture=$host:20000, b=$host:20001, c=$host:20002" "cluster_key = $T/key" 'cluster_election = 2s' \
+		'key_window = 1d' >>"$T/conf"
 	mkdir "$T/nodes"
 	for n in fixture b c; do run_node $n; done
 	lead fixture 3
@@ -500,11 +508,12 @@ three_nodes() {
 	end "${node[c]}" # it comes back as a new member, from a snapshot
 	rm -r "$T/nodes/c"
 	term second
-	run_node c
+	run_node c --groups-max 70000 # as the leader, it logs its own limit
 	lead c 3
 	term third
 	format_2 cluster
 	format_3 cluster
+	format_4 cluster "$T/nodes/c"
 	h cluster add d "$host:20003"
 	h cluster rm d
 	lead fixture 3
@@ -512,11 +521,12 @@ three_nodes() {
 	term fourth
 	in_order cluster.ready 'under first' 'under second' 'under third' 'under fourth'
 	python3 store.py look "$T" >"$FOLDER/cluster.json"
+	python3 suspended.py look "$T/suspended" >"$FOLDER/cluster_suspended.json"
 	end "${jobs[@]}"
 	jobs=()
 	rm -f "$T"/nodes/*/audit.log
-	has_records "$T/nodes/b" type_index 'flow exception' 'flow levels' erase
-	pack -C "$T/nodes" . >"$FOLDER/cluster.tar.xz"
+	has_records "$T/nodes/b" type_index 'flow exception' 'flow levels' erase step cell
+	pack "$T/nodes" >"$FOLDER/cluster.tar.xz"
 	ls -l "$FOLDER"/cluster.{tar.xz,json}
 }
 
@@ -526,34 +536,50 @@ bulk() {
 	h queue create bulk
 	for n in 1 2 3 4; do
 		id=$(submit bulk --payload "moved out of its segment, $n" --retention $LONG)
+		h task send "$id" greeting --payload '"moved with its task"'
 		work bulk 1 'echo "last words" >&2; exit 100'
 		h submit bulk - --lines <"$T/lines"
 	done
 	h queue purge bulk --yes
 }
 
+# From 4,096 kept results on, a store deletes results in steps, which checkpoint part 19 records. These have expired by the next start.
+many_results() {
+	local -x HILLOCK_VNET=shop
+	seq 4200 >"$T/lines"
+	h submit results - --lines --retention 30m <"$T/lines"
+	work results 4200 cat --batch 700 --lines
+}
+
+# shellcheck source=tests/compat/make_store_format_4.sh
+. ./make_store_format_4.sh
+
 more=$T/more
 cc -std=gnu11 -Wall -Wextra -I"$PREFIX/include" make_store.c "$(find "$PREFIX" -name libhillock.so | head -1)" -Wl,-rpath,"$(dirname "$(find "$PREFIX" -name libhillock.so | head -1)")" -o "$more"
 
-touch "$T"/{due,ids,keys,orders,retained,held,repeats,views}
+touch "$T"/{due,ids,keys,orders,retained,held,repeats,views,probes}
 basename "$FOLDER" >"$T/release"
 if [ "${3:-}" = cluster ]; then
 	three_nodes
 	exit
 fi
-clock -2h
+clock -4h
 start 256KiB 128KiB
 principals
 accepted_loss
+many_results
+short_lived_groups
 bulk
 clock -1h # one correction of the clock is in the checkpoint, and one in the log
 everything early
+format_4 early "$T/data"
 checkpoint
 end "$broker"
 
-start 8MiB 4MiB # from here on there is one segment and no checkpoint
+start 8MiB 4MiB --key-window 1d # from here on there is one segment and no checkpoint
 clock +0
 everything late
+format_4 late "$T/data"
 for queue in early.held late.held; do
 	until "$HILLOCK" queue show $queue -o json | grep -q '"leased": 1'; do sleep 0.05; done
 done
@@ -573,16 +599,19 @@ jobs=()
 rm "$T/data/audit.log" # names processes and users of this machine
 python3 store.py tear "$T/data"
 "$HILLOCKD" fsck "$T/data"
-has_records "$T/data" keys 'flow exception' 'flow levels' erase
 sleep 2
 
 # What is there now is what must be there ever after. The broker that tells it gets a copy.
 "$HILLOCK" backup "$T/data" "$T/backup" >/dev/null
-start 8MiB 4MiB
+python3 records.py "$(basename "$FOLDER")" "$T"/{backup,cells/early,cells/late}/data
+start 8MiB 4MiB --key-window 1d
 n=$("$HILLOCK" queue show burst.lines -o json | field ready) # of those without an answer
 head -n "$n" "$T/lines" | while read -r n; do echo "default burst.lines $(printf %s "$n" | sum)"; done >>"$T/due"
 until "$HILLOCK" dlq jobs -o json | grep -q '"redriven": 8'; do sleep 0.1; done
 until "$HILLOCK" task ls --state lost -o json | grep -c '"queue": "[a-z]*.once"' | grep -q 2; do sleep 0.1; done
 python3 store.py look "$T" >"$FOLDER/expected.json"
-pack -C "$T/backup" . >"$FOLDER/data.tar.xz"
-ls -l "$FOLDER/data.tar.xz" "$FOLDER/expected.json"
+python3 suspended.py look "$T/suspended" >"$FOLDER/suspended.json"
+jq --slurp --indent 1 add "$T"/*.cell >"$FOLDER/cells.json"
+pack "$T/backup" >"$FOLDER/data.tar.xz"
+pack "$T/cells" >"$FOLDER/cells.tar.xz"
+ls -l "$FOLDER"/{data.tar.xz,expected.json,suspended.json,cells.tar.xz,cells.json}
