@@ -13,7 +13,10 @@ import textwrap
 HERE = pathlib.Path(__file__).resolve().parent
 HEADERS = ("hillock.h", "hillock_admin.h", "hillock_schedules.h", "hillock_tasks.h", "hillock_cluster.h", "hillock_access.h",
            "hillock_blob.h", "hillock_types.h", "hillock_bridge.h", "hillock_flow.h", "hillock_steps.h")
-FROZEN = {"header", "limit", "blob", "reference", "attempt_row", "worker_entry_row", "worker_lease_row", "queue_settings", "setting"}
+FROZEN = {"header", "limit", "blob", "reference", "attempt_row", "worker_entry_row", "worker_lease_row", "queue_settings", "setting",
+          "process_row"}
+# Other structs point to exactly one of these. A declaration does not show that, so every other pointer is taken for an array.
+SINGLE = {"submit_options"}
 # How a function's first parameter leads to its client.
 CLIENT_OF = {"hlk": "{}", "hlk_task": "{}->client", "hlk_call": "{}->client", "hlk_topic": "{0} ? {0}->client : NULL"}
 # These take no lock: they are for signal handlers, free the lock, or use only what belongs to the caller.
@@ -36,13 +39,13 @@ def structs(text: str) -> dict[str, list[str]]:
 def inner(name: str, bodies: dict[str, list[str]]) -> list[tuple[str, str]]:
     """[(field, struct)]: single structs that may grow, to which one of this kind points."""
     found = []
-    for number, declaration in enumerate(bodies[name]):
+    for declaration in bodies[name]:
         for other, star, field in re.findall(r"struct hlk_(\w+) (\**)(\w+)", declaration):
             if other not in bodies or other in FROZEN or "(" in declaration:
                 continue
-            following = bodies[name][number + 1:number + 2]
-            if not star or any(re.search(r"_count$", text) for text in following):
-                sys.exit(f"struct hlk_{other} stands in hlk_{name}, itself or in an array, and can never grow: name it in FROZEN")
+            if not star or other not in SINGLE:
+                sys.exit(f"struct hlk_{other} stands in hlk_{name}, itself or in an array, and can never grow: name it in FROZEN. "
+                         f"If {field} points to a single one, name it in SINGLE")
             found.append((field, other))
     return found
 
