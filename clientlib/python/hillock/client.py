@@ -51,6 +51,7 @@ UPDATES = ("progress", "log", "yield", "state", "result")
 SPECS = {"Type": "TypeInfo", "Schedule": "ScheduleInfo", "Redrive": "RedriveInfo", "Group": "GroupInfo", "Blob": "BlobInfo",
          "Cluster": "MemberInfo", "TaskWhy": "WhyReason", "WorkerShow": "WorkerShow", "Worker": "BlockInfo", "QueueLimit": "FlowLimit",
          "TaskRerun": "BlobInfo", "": "AccessInfo"}
+PLAIN_SPECS = ("TaskJournal", "VnetMoves")  # the specs of these replies are not tables
 
 
 class Reservation(Stream[str]):
@@ -562,7 +563,9 @@ class Client(TaskAdmin):
             for rows in ("tasks", "queues", "workers", "topics", "specs"):
                 reply[rows] = reply[rows] or []
                 reply[rows] += page[rows]
-        return {**reply, "specs": [_wire.decode(table, item["bytes"]) for item in reply["specs"]]}
+
+        specs = [item["bytes"] for item in reply["specs"]]
+        return {**reply, "specs": [bytes(one) if verb in PLAIN_SPECS else _wire.decode(table, one) for one in specs]}
 
 
 def _label(enum: str, words: str) -> str:

@@ -199,6 +199,17 @@ def refusals_are_exceptions_and_cost_nothing_else(scratch: pathlib.Path) -> None
         c.submit("t.X")
 
 
+def specs_that_are_no_tables_come_as_bytes(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    with Client(broker.url) as c:
+        task = c.submit("t.Waits")
+        broker.run("task", "send", task, "approval", "--payload", "a marker")
+        assert b"a marker" in c.request("task journal", tasks=[task])["specs"][0], "the journal has the message"
+
+        broker.run("namespace", "pause", "shop", "--to", "b")
+        equal([line.split()[:2] for line in c.request("vnet moves")["specs"]], [[b"shop", b"paused"]], "the moves")
+
+
 def holders_are_found_reserved_and_asked(scratch: pathlib.Path) -> None:
     url, params = Broker(scratch / "data").url, {"gpu": 'A "100", [x]', "gb": 80, "load": 0.5, "spot": True, "models": ["a]", "b"]}
     with Client(url) as c, Client(url) as other, c.watch("t.Who") as changes, c.reserve("t.Who", "gb > 40") as kept:
@@ -282,4 +293,5 @@ main([every_golden_frame_is_read_and_written_and_damage_is_an_error, over_cuts_e
       it_follows_the_leader_from_one_url, blobs_go_on_over_cuts_also_from_a_pipe, refusals_are_exceptions_and_cost_nothing_else,
       holders_are_found_reserved_and_asked, an_operator_pauses_a_generator_and_drains_its_worker,
       tokens_are_shown_and_renewed_and_certificates_checked, a_file_goes_through_a_task_and_is_never_in_memory,
-      a_reader_that_is_cancelled_in_a_download_gets_that_event_later, tls_settings_with_a_tcp_url_refuse_a_token_or_warn])
+      a_reader_that_is_cancelled_in_a_download_gets_that_event_later, tls_settings_with_a_tcp_url_refuse_a_token_or_warn,
+      specs_that_are_no_tables_come_as_bytes])
