@@ -8,7 +8,9 @@
 # they had; the node that was behind answers. `cells` opens the new cells in cells.tar.xz (moves.py).
 #
 # If the release has workers, they get the libraries of this checkout, and must finish the tasks that its own libraries have suspended
-# (suspended.py). That doubles the cost of a store, so it is opened as `grown` only with LATER, which the full suite sets, or with HOW.
+# (suspended.py).
+#
+# `grown` costs the most. It runs only with LATER, which the full suite sets, or with HOW.
 #
 # The brokers' wall clock (libfaketime) starts an hour after the store was made, so that the result does not depend on today's date.
 # LATER=400d makes that 400 days.
@@ -40,7 +42,7 @@ if [ -z "${HOW:-}" ]; then
 		build_workers "${folder%/}" || { status=1; continue; }
 		for way in alone grown cluster cells; do
 			[[ $way != c* || -e $folder/$way.tar.xz ]] || continue
-			[[ $way != grown || ! -d $folder/workers || -n ${LATER:-} ]] || continue
+			[[ $way != grown || -n ${LATER:-} ]] || continue
 			HOW=$way "$0" "$BUILD" "$folder" &
 			runs+=($!)
 		done
