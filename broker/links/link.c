@@ -427,7 +427,7 @@ static void free_gone(struct links *all)
 	}
 }
 
-/* A buffer that is at least half full stays, so a busy link is not copied again and again. Returns the bytes freed. */
+/* A buffer that is at least half full stays as it is. Returns the bytes freed. */
 static size_t shrink_buffer(struct buf *b)
 {
 	if (b->cap <= KEPT_BYTES || b->len >= b->cap / 2)

@@ -16,6 +16,7 @@ enum {
 	TIGHT_MS = 3000,  /* if slowing down has not helped for so long, new work is refused */
 	SAMPLE_MS = 20,   /* between two measurements by the system */
 	TRIM_MS = 5000,   /* between two trims of the heap while memory is tight and nothing else calls for one */
+	RELEASE_MS = 100, /* after a trim, until the buffers of links are released again */
 	TASK_BYTES = 400, /* the most that applying one new task usually adds: its object, timer and share of a checkpoint */
 };
 
@@ -134,14 +135,20 @@ static void set_cache(struct shard *s, bool small)
 static void give_way(struct shard *s)
 {
 	set_cache(s, true);
-	uint64_t freed = s->config.cluster ? s->config.cluster->release_buffers(s) : 0;
-	if (!s->config.process_memory)
+	if (!s->config.process_memory) /* only the system's measurement sees the rest */
+		return;
+
+	/* A busy link needs its buffers again at once, so they are not taken away in every turn. */
+	const struct memory *m = &s->memory;
+	uint64_t sum = tracked(s);
+	enum memory_level measured = level_at(s, sum + m->untracked);
+	bool level_would_rise = measured >= MEMORY_TIGHT && measured > m->level;
+	bool has_just_trimmed = s->clock.now_ms + TRIM_MS < m->trim_ms + RELEASE_MS;
+	if (has_just_trimmed && !level_would_rise)
 		return;
 
 	/* The last measurement still includes what was freed, and so does a new one until the heap is trimmed. */
-	uint64_t sum = tracked(s);
-	enum memory_level measured = level_at(s, sum + s->memory.untracked);
-	bool level_would_rise = measured >= MEMORY_TIGHT && measured > s->memory.level;
+	uint64_t freed = s->config.cluster ? s->config.cluster->release_buffers(s) : 0;
 	bool level_may_fall = freed >= s->config.memory_cap / 64;
 	if (level_would_rise || level_may_fall)
 		trim_heap(s, sum);

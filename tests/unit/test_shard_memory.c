@@ -4,6 +4,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "broker/session/feature.h"
 #include "broker/session/memory.h"
 #include "broker/session/part.h"
 
@@ -318,6 +319,35 @@ static void free_heap_pages_do_not_raise_the_level_soon_after_a_trim(void **stat
 	world_close(&w);
 }
 
+static uint32_t releases;
+
+static uint64_t release_buffers(struct shard *s)
+{
+	(void)s;
+	releases++;
+	return CAP / 8;
+}
+
+static void a_tight_node_releases_the_buffers_of_its_links_but_not_in_every_turn(void **state)
+{
+	struct world w;
+	(void)state;
+	open_capped(&w);
+	w.shard->config.process_memory = measure;
+	w.shard->config.cluster = &(struct shard_cluster){ .release_buffers = release_buffers };
+	measured_bytes = CAP - CAP / 10;
+
+	/* A busy link fills its buffers again between any two turns. */
+	for (uint32_t ms = 0; ms < 1000; ms++, w.shard->clock.now_ms++)
+		memory_look(w.shard);
+	assert_int_equal(w.shard->memory.level, MEMORY_TIGHT);
+	assert_in_range(releases, 5, 15);
+
+	measured_bytes = 0;
+	w.shard->config.cluster = NULL;
+	world_close(&w);
+}
+
 static void a_checkpoint_is_not_forked_if_copied_pages_might_not_fit(void **state)
 {
 	struct world w;
@@ -457,6 +487,7 @@ int main(void)
 		cmocka_unit_test(a_crowd_of_workers_waits_for_buffers_and_is_not_disconnected),
 		cmocka_unit_test(what_the_system_measures_counts_but_free_heap_pages_do_not),
 		cmocka_unit_test(free_heap_pages_do_not_raise_the_level_soon_after_a_trim),
+		cmocka_unit_test(a_tight_node_releases_the_buffers_of_its_links_but_not_in_every_turn),
 		cmocka_unit_test(a_checkpoint_is_not_forked_if_copied_pages_might_not_fit),
 		cmocka_unit_test(a_store_that_cannot_fit_is_refused_with_the_reason),
 		cmocka_unit_test(a_worker_that_waits_has_nothing_of_what_it_does_not_use),
