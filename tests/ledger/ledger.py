@@ -175,7 +175,7 @@ class Round:
             self.burst(queue, ms)
             wait_until(lambda: is_over(first), f"the end of the fatal task of {queue.name}", pause_s=0.05)
             if not queue.former:
-                queue.burst_size //= 2
+                queue.burst_size = max(queue.burst_size // 2, 5)
                 queue.open_max = max(queue.open_max // 2, 1)
             return bool(queue.former)
         wait_until(has_crashed, f"a crash in {queue.name}")

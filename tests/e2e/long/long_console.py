@@ -230,9 +230,9 @@ def away_and_back(c: Console) -> None:
     c.submit("back.again")
     c.sees("back.again", "td")
     c.until("!document.querySelector('[role=alert]')")
-    absent = "net::ERR_" if c.new_gateway is Gateway else r"net::ERR_|\b502\b"  # a proxy answers in its place
-    no_broker = r"/v1/login\?.*\b503\b"  # the console can reconnect to a gateway that has not stopped yet
-    equal([line for line in c.log() if not re.search(f"{absent}|{no_broker}", line)], [], "the log, but for the two outages")
+    # A proxy answers in place of a gateway. The console can also reach the proxy's second gateway, which has no broker but still runs.
+    absent = "net::ERR_" if c.new_gateway is Gateway else r"net::ERR_|\b502\b|/v1/login\?.*\b503\b"
+    equal([line for line in c.log() if not re.search(absent, line)], [], "the log, but for the gateway's absence")
 
 
 def access(c: Console) -> None:
