@@ -10,7 +10,7 @@
 # If the release has workers, they get the libraries of this checkout, and must finish the tasks that its own libraries have suspended
 # (suspended.py).
 #
-# `grown` costs the most. It runs only with LATER, which the full suite sets, or with HOW.
+# `grown` costs the most. It runs only with LATER or HOW, and the full suite does both.
 #
 # The brokers' wall clock (libfaketime) starts an hour after the store was made, so that the result does not depend on today's date.
 # LATER=400d makes that 400 days.

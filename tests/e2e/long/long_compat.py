@@ -1,4 +1,4 @@
-"""The stores of all releases, opened with a wall clock that is 900 days ahead, and the first release's command against a cluster.
+"""The stores of all releases, grown to clusters and opened 900 days later, and the first release's command against a cluster.
 
 Usage: run.py long_compat BUILD_DIR [TEST...]"""
 
@@ -12,6 +12,13 @@ from cluster import Cluster
 from long_upgrade import release
 
 STORE = pathlib.Path(__file__).resolve().parents[2] / "compat/store.sh"
+
+
+def the_stores_grow_to_a_cluster(_: pathlib.Path) -> None:
+    """Years later, most keys and retentions have ended, so that run cannot show that a new node copies them."""
+    for archive in sorted(STORE.parent.glob("*/data.tar.xz")):
+        grown = subprocess.run([STORE, BUILD, archive.parent], env=os.environ | {"HOW": "grown"}, check=False)
+        equal(grown.returncode, 0, f"store.sh for {archive.parent.name}")
 
 
 def the_stores_compare_equal_years_later(_: pathlib.Path) -> None:
@@ -32,4 +39,4 @@ def programs_of_the_first_release_work_unchanged(scratch: pathlib.Path) -> None:
         cluster.start(leader)
 
 
-main([the_stores_compare_equal_years_later, programs_of_the_first_release_work_unchanged])
+main([the_stores_grow_to_a_cluster, the_stores_compare_equal_years_later, programs_of_the_first_release_work_unchanged])
