@@ -15,7 +15,7 @@ import unittest
 import changed
 from guarantees import GUARANTEES
 from jobs import ROOT
-from parts import COMMIT, FULL, tests, tracked
+from parts import COMMIT, FULL, tests
 
 
 class Guarantees(unittest.TestCase):
@@ -35,17 +35,25 @@ class Guarantees(unittest.TestCase):
 
 
 class Table(unittest.TestCase):
+    files = subprocess.check_output(["git", "ls-files"], cwd=ROOT, text=True).splitlines()  # without a contributor's own notes
+
     def test_every_file_has_a_row(self):
         table = changed.read_table()
-        self.assertEqual([str(file) for file in tracked() if not any(row.covers(str(file)) for row in table)], [])
+        self.assertEqual([file for file in self.files if not any(row.covers(file) for row in table)], [])
 
     def test_every_path_of_a_row_exists(self):
-        files = list(map(str, tracked()))
         paths = [path for row in changed.read_table() for path in row.paths]
-        self.assertEqual([path for path in paths if not any(changed.matches(path, file) for file in files)], [])
+        self.assertEqual([path for path in paths if not any(changed.matches(path, file) for file in self.files)], [])
 
     def test_some_change_selects_each_part(self):
-        self.assertEqual(changed.parts_for(map(str, tracked())), list(FULL))
+        self.assertEqual(changed.parts_for(self.files), list(FULL))
+
+    def test_a_scenario_that_catches_a_planted_bug_selects_that_part(self):
+        patches = "".join(path.read_text() for path in ROOT.glob("tests/planted/*.patch"))
+        programs = set(re.findall(r"(?m)^Caught-by: (\w+\.py)", patches))
+        files = [file for file in self.files if pathlib.Path(file).name in programs]
+        self.assertEqual(len(files), len(programs))
+        self.assertEqual([file for file in files if "planted" not in changed.parts_for([file])], [])
 
     def test_a_file_without_a_row_selects_all_parts(self):
         with contextlib.redirect_stderr(io.StringIO()) as said:
