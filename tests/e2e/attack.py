@@ -9,6 +9,8 @@ from broker import BUILD, Broker, Process, contains, equal, main, wait_until
 from wire import CODES, Connection
 
 MIB = 1 << 20
+# With sanitizers, a broker on a busy machine needs longer to accept the dials of one second than that second lasts.
+SLOWER = 8 if os.environ.get("HILLOCK_SANITIZE") else 1
 
 
 def flood(broker, mode, *args):
@@ -25,10 +27,10 @@ def work(broker, count):
 
 
 def stalled_handshakes_and_dials_keep_no_worker_from_its_tasks(scratch):
-    broker = Broker(scratch / "data", handshakes_max=64, address_rate=500, address_burst=500)
+    broker = Broker(scratch / "data", handshakes_max=64, address_rate=500 // SLOWER, address_burst=500)
     before = broker.memory()
-    stalled = flood(broker, "stall", "--conns", "500", "--addresses", "50", "--rate", "3000", "--seconds", "60")
-    churning = flood(broker, "churn", "--rate", "2000", "--seconds", "60")
+    stalled = flood(broker, "stall", "--conns", "500", "--addresses", "50", "--rate", 3000 // SLOWER, "--seconds", "60")
+    churning = flood(broker, "churn", "--rate", 2000 // SLOWER, "--seconds", "60")
     wait_until(lambda: stat(broker, "door_evicted_total") > 500, "stalled handshakes are evicted")
     wait_until(lambda: stat(broker, "door_hasty_total") > 100, "the address that dials too fast is turned away")
     work(broker, 20000)  # each of its own connections has to come in through the same door
@@ -85,7 +87,7 @@ def memory_stays_under_its_cap_while_tasks_are_settled(scratch):
     broker = Broker(scratch / "data", memory_cap="96MiB", recv_buffers=64, batch_size="2MiB", segment_size="8MiB", cache_size="8MiB",
                     heartbeat="1m", conn_out_max="8MiB", queue_retention="0ms")
     mute = flood(broker, "mute", "--seconds", "60")
-    stalled = flood(broker, "stall", "--conns", "200", "--addresses", "50", "--rate", "1000", "--seconds", "60")
+    stalled = flood(broker, "stall", "--conns", "200", "--addresses", "50", "--rate", 1000 // SLOWER, "--seconds", "60")
     with Connection(broker.port) as first:
         first.submit(8, 1, [b"x"] * 50, type="work")
         first.expect("CONFIRMS")
