@@ -262,6 +262,8 @@ foreach(program workers.py hostile.py store.py examples.py edges.py blobs_kill9.
   set_tests_properties(e2e_${name} PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT 300
     ENVIRONMENT "HILLOCK_SANITIZE=${HILLOCK_SANITIZE}")
 endforeach()
+# Its many moves take over three minutes on a busy machine, and longer with sanitizers. Each wait in it has a deadline of its own.
+set_tests_properties(e2e_scenarios_cells PROPERTIES TIMEOUT 900 COST 50)
 # The build fails if a verb, a kind of frame or a route has no row in the permission property test.
 file(GLOB_RECURSE permission_inputs CONFIGURE_DEPENDS e2e/permissions/permissions_*.py ${PROJECT_SOURCE_DIR}/tools/gateway/*.c)
 add_custom_command(OUTPUT permission_rows.stamp
