@@ -104,7 +104,7 @@ def memory_stays_under_its_cap_while_tasks_are_settled(scratch):
         assert figures["memory_used_bytes"] <= cap, figures["memory_used_bytes"]
         assert figures["memory_paused_total"] > 0 and figures["memory_refused_total"] > 0, figures
         assert peak <= cap, f"{peak} bytes resident, the cap is {cap}"
-        broker.run("queue", "purge", "hoard", "--yes")
+        broker.run("--timeout", "25s", "queue", "purge", "hoard", "--yes")  # with sanitizers, it can take longer than the default
         wait_until(lambda: stat(broker, "memory_level") < 3, "it has room again")
         equal(fill(greedy, seq, 1)[1], None, "and takes work")
     for process in (mute, stalled):
