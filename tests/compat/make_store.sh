@@ -599,6 +599,7 @@ jobs=()
 rm "$T/data/audit.log" # names processes and users of this machine
 python3 store.py tear "$T/data"
 "$HILLOCKD" fsck "$T/data"
+has_records "$T/data" keys 'flow exception' 'flow levels' erase
 sleep 2
 
 # What is there now is what must be there ever after. The broker that tells it gets a copy.
