@@ -69,9 +69,7 @@ static int inline_get(struct hlk *c, const struct hlk_payload *p, const struct h
 	t->state = TRANSFER_ASKED;
 	t->credit = p->size;
 	t->manual = true;
-	/* An empty payload may have no buffer, and C allows no offset on a null pointer. */
-	const uint8_t *first = data.size > 0 ? (const uint8_t *)p->data + t->offset : NULL;
-	get_data(c, t, &data, span_of(first, data.size));
+	get_data(c, t, &data, span_sub(span_of(p->data, (size_t)p->size), data.size ? (size_t)t->offset : 0, data.size));
 	if (transfer_out)
 		*transfer_out = id;
 	return HLK_OK;
