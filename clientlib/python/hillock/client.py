@@ -52,6 +52,7 @@ SPECS = {"Type": "TypeInfo", "Schedule": "ScheduleInfo", "Redrive": "RedriveInfo
          "Cluster": "MemberInfo", "TaskWhy": "WhyReason", "WorkerShow": "WorkerShow", "Worker": "BlockInfo", "QueueLimit": "FlowLimit",
          "TaskRerun": "BlobInfo", "": "AccessInfo"}
 PLAIN_SPECS = ("TaskJournal", "VnetMoves")  # the specs of these replies are not tables
+PAGED = ("List", "Members", "Tree", "Blocked", "Journal")  # the endings of the verbs whose pages request() joins
 
 
 class Reservation(Stream[str]):
@@ -540,7 +541,10 @@ class Client(TaskAdmin):
 
     async def request(self, /, verb: str, name: str = "", *, spec: Table | None = None, timeout: Seconds | None = None,
                       **fields: Any) -> Table:
-        """Sends an administrative request and returns the reply as a dict. A list comes with all its pages.
+        """Sends an administrative request and returns the reply as a dict.
+
+        Without a limit, the verbs that end in list, members, tree, blocked or journal return all their pages. After any other request,
+        there is more if the reply's "next" is not 0: ask again with that value as cursor.
 
         verb: a verb of docs/protocol.md, such as "queue show".
         name: the queue, schedule or other object that it is about (default: none).
@@ -557,10 +561,10 @@ class Client(TaskAdmin):
         if new := flow_field_in(fields, spec or {}):
             await require_flow(self._link, new, self._time(timeout))
         reply = await self._link.request(verb, {"name": name, **fields}, self._time(timeout))
-        while reply["next"] and verb.endswith(("List", "Members", "Tree", "Blocked")) and "limit" not in fields:
+        while reply["next"] and verb.endswith(PAGED) and "limit" not in fields:
             page = await self._link.request(verb, {"name": name, **fields, "cursor": reply["next"], "limit": 500}, self._time(timeout))
             reply["next"] = page["next"]
-            for rows in ("tasks", "queues", "workers", "topics", "specs"):
+            for rows in ("stats",) if verb == "VnetList" else ("tasks", "queues", "workers", "topics", "specs"):
                 reply[rows] = reply[rows] or []
                 reply[rows] += page[rows]
 

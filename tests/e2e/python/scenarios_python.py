@@ -210,6 +210,26 @@ def specs_that_are_no_tables_come_as_bytes(scratch: pathlib.Path) -> None:
         equal([line.split()[:2] for line in c.request("vnet moves")["specs"]], [[b"shop", b"paused"]], "the moves")
 
 
+def journals_and_namespaces_come_with_all_their_pages(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    with Client(broker.url) as c:
+        task = c.submit("t.Waits")
+        markers = [f"marker {number:03}." for number in range(30)]
+        for marker in markers:
+            broker.run("task", "send", task, "approval", "--payload", marker + "x" * 40_000)
+        assert c.request("task journal", tasks=[task], limit=0)["next"], "the journal needs several pages"
+        journal = b"".join(c.request("task journal", tasks=[task])["specs"])
+        equal([marker for marker in markers if marker.encode() not in journal], [], "missing messages")
+
+    names = {f"tenant{number}" for number in range(1001)}
+    for name in names:
+        with Client(broker.url, vnet=name) as c:
+            c.submit("t.Waits")
+    with Client(broker.url) as c:
+        assert c.request("vnet list", limit=0)["next"], "the list needs several pages"
+        equal(names - {row["name"] for row in c.request("vnet list")["stats"]}, set(), "missing namespaces")
+
+
 def holders_are_found_reserved_and_asked(scratch: pathlib.Path) -> None:
     url, params = Broker(scratch / "data").url, {"gpu": 'A "100", [x]', "gb": 80, "load": 0.5, "spot": True, "models": ["a]", "b"]}
     with Client(url) as c, Client(url) as other, c.watch("t.Who") as changes, c.reserve("t.Who", "gb > 40") as kept:
@@ -294,4 +314,4 @@ main([every_golden_frame_is_read_and_written_and_damage_is_an_error, over_cuts_e
       holders_are_found_reserved_and_asked, an_operator_pauses_a_generator_and_drains_its_worker,
       tokens_are_shown_and_renewed_and_certificates_checked, a_file_goes_through_a_task_and_is_never_in_memory,
       a_reader_that_is_cancelled_in_a_download_gets_that_event_later, tls_settings_with_a_tcp_url_refuse_a_token_or_warn,
-      specs_that_are_no_tables_come_as_bytes])
+      specs_that_are_no_tables_come_as_bytes, journals_and_namespaces_come_with_all_their_pages])
