@@ -45,6 +45,7 @@ def build(name: str, commit_only: bool) -> Job:
         "fuzz": ("fuzz", [], "fuzzers"),
         "without-tls": ("release", ["-DHILLOCK_TLS=OFF", "-DHILLOCK_CLIENT_TLS=OFF", "-DCMAKE_BUILD_TYPE=Debug"], "hillockd hillock"),
     }[name]
+    options += [f"-DPython3_EXECUTABLE={sys.executable}"]
     if shutil.which("ccache"):
         options += ["-DCMAKE_C_COMPILER_LAUNCHER=ccache", "-DCMAKE_CXX_COMPILER_LAUNCHER=ccache"]
     if preset != "release" and not shutil.which("clang-14"):  # the presets name clang 14, which Debian 13 does not have

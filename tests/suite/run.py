@@ -42,6 +42,18 @@ def tree_digest() -> str:
     return digest.hexdigest()
 
 
+def share_this_python() -> None:
+    """The tests start thousands of Python processes. A version manager's wrapper, or compiling the modules again in each process, would
+    cost more than most of them do."""
+    link = LOGS / "bin/python3"
+    link.parent.mkdir(exist_ok=True)
+    link.unlink(missing_ok=True)
+    link.symlink_to(sys.executable)
+
+    os.environ["PATH"] = f"{link.parent}:{os.environ['PATH']}"
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+
+
 def describe_tree() -> str:
     def git(*arguments: str) -> str:
         return subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, text=True, check=False).stdout.strip()
@@ -203,6 +215,8 @@ def main() -> int:
         fcntl.flock(os.open(LOGS, os.O_RDONLY), fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         sys.exit("another tools/check.sh is running in this checkout")
+
+    share_this_python()
 
     # Not a job, because sudo may have to ask for a password on the terminal.
     start = time.monotonic()
