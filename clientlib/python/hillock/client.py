@@ -564,7 +564,11 @@ class Client(TaskAdmin):
         while reply["next"] and verb.endswith(PAGED) and "limit" not in fields:
             page = await self._link.request(verb, {"name": name, **fields, "cursor": reply["next"], "limit": 500}, self._time(timeout))
             reply["next"] = page["next"]
-            for rows in ("stats",) if verb == "VnetList" else ("tasks", "queues", "workers", "topics", "specs"):
+            for fact in page["stats"]:
+                if verb == "QueueList" and fact["name"] == "row":  # an index into the queues of its own page
+                    fact["value"] += len(reply["queues"])
+
+            for rows in ("tasks", "queues", "workers", "topics", "specs", "stats"):
                 reply[rows] = reply[rows] or []
                 reply[rows] += page[rows]
 

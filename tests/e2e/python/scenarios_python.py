@@ -229,6 +229,10 @@ def journals_and_namespaces_come_with_all_their_pages(scratch: pathlib.Path) -> 
         assert c.request("vnet list", limit=0)["next"], "the list needs several pages"
         equal(names - {row["name"] for row in c.request("vnet list")["stats"]}, set(), "missing namespaces")
 
+        health = c.request("queue list", text="health")
+        rows = [fact["value"] for fact in health["stats"] if fact["name"] == "row"]
+        equal(rows, list(range(len(names) + 1)), "the queues that the facts are about")
+
 
 def holders_are_found_reserved_and_asked(scratch: pathlib.Path) -> None:
     url, params = Broker(scratch / "data").url, {"gpu": 'A "100", [x]', "gb": 80, "load": 0.5, "spot": True, "models": ["a]", "b"]}
