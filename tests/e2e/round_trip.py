@@ -1,6 +1,6 @@
-"""The round-trip rule of docs/guides/python/values.md, on generated hints and values. long_py_values.py runs it under each pydantic.
+"""The round-trip rule of docs/guides/python/values.md, on generated hints and values. long_py_values.py runs it.
 
-Usage: round_trip.py EXAMPLES [DIRECTORY_WITH_HYPOTHESIS]"""
+Usage: round_trip.py EXAMPLES"""
 
 import collections
 import dataclasses
@@ -22,7 +22,6 @@ from typing import Any, Generic, Literal, NamedTuple, Optional, TypedDict, TypeV
 from package import hillock, raises
 
 pydantic = importlib.import_module("pydantic")
-sys.path += sys.argv[2:]
 hypothesis, st = importlib.import_module("hypothesis"), importlib.import_module("hypothesis.strategies")
 TWO, T = pydantic.VERSION >= "2", TypeVar("T")
 validator = pydantic.field_validator if TWO else pydantic.validator

@@ -9,13 +9,10 @@ from broker import equal, main
 from package import python_with
 
 
-def round_trips(examples: int) -> None:
-    """Under each interpreter that has pydantic, since they have different versions of it. Hypothesis is pure Python."""
-    where = "import importlib.util; print(importlib.util.find_spec('hypothesis').origin.rsplit('/', 2)[0])"
-    packages = subprocess.check_output([python_with("hypothesis"), "-c", where], text=True).strip()
-    runs = [subprocess.Popen([python, pathlib.Path(__file__).parents[1] / "round_trip.py", str(examples), packages])
-            for python in {python_with("pydantic"), python_with("pydantic", "hypothesis")}]
-    equal({one.wait() for one in runs}, {0}, "exit codes")
+def round_trips(examples: int, python: object = None) -> None:
+    """Debian 12 has pydantic 1, so long_py_versions.py also runs this under a Python that has pydantic 2."""
+    program = pathlib.Path(__file__).parents[1] / "round_trip.py"
+    equal(subprocess.call([python or python_with("pydantic", "hypothesis"), program, str(examples)]), 0, "the exit code")
 
 
 def many_generated_values_arrive_as_they_were_sent(_: pathlib.Path) -> None:

@@ -10,6 +10,7 @@ import subprocess
 import sys
 
 from broker import BUILD, WAIT_S, Skip, equal, main
+from long_py_values import round_trips
 from package import ROOT
 from toolchains import CACHE
 
@@ -48,6 +49,10 @@ def the_scenarios_pass_on_the_newest_python(_):
     run_scenarios(NEWEST)
 
 
+def many_generated_values_arrive_with_the_newest_pydantic(_):
+    round_trips(400, interpreter(NEWEST))
+
+
 CLIENT = """
 from fastapi.testclient import TestClient
 from web import api, app, welcome
@@ -65,4 +70,5 @@ def the_fastapi_example_serves_during_its_lifespan(scratch):
     equal(done.stdout, "welcome, ada\n0\n", done.stderr)
 
 
-main([the_scenarios_pass_on_the_oldest_python, the_scenarios_pass_on_the_newest_python, the_fastapi_example_serves_during_its_lifespan])
+main([the_scenarios_pass_on_the_oldest_python, the_scenarios_pass_on_the_newest_python,
+      many_generated_values_arrive_with_the_newest_pydantic, the_fastapi_example_serves_during_its_lifespan])
