@@ -35,8 +35,11 @@ int getaddrinfo(const char *host, const char *port, const struct addrinfo *hints
 
 static bool main_thread_sleeps(void)
 {
-	char text[256] = "";
-	int fd = open("/proc/self/stat", O_RDONLY | O_CLOEXEC);
+	char path[64], text[256] = "";
+
+	/* Not /proc/self/stat, because qemu-user makes that file up, without a state. */
+	(void)snprintf(path, sizeof path, "/proc/self/task/%d/stat", (int)getpid());
+	int fd = open(path, O_RDONLY | O_CLOEXEC);
 	ENSURE(read(fd, text, sizeof text - 1) > 0 && close(fd) == 0);
 	return strstr(text, ") S ") != NULL;
 }
