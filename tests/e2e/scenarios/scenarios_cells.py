@@ -546,6 +546,7 @@ def keyed_tasks_fit_a_broker_with_small_batches(scratch: pathlib.Path) -> None:
     equal((ready(a.url, "default"), ask(a.url, "default", "stats")["submits_total"]), (6000, 6000), "the tasks, and the attempts")
 
 
+@unittest.mock.patch.dict(os.environ, HILLOCKD_IO_THREADS="auto")  # that is none here; two would take 5 MiB of the cap
 def a_new_cell_near_its_memory_cap_accepts_tasks(scratch: pathlib.Path) -> None:
     """The source takes 48,000 delayed tasks. Ready tasks are so small that their new addresses can outgrow the whole cap."""
     for count, delay, fits, room_mib in (36000, "1h", True, 27), (46000, "1h", True, 29), (500000, "0s", False, 0):
