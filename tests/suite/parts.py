@@ -186,6 +186,7 @@ class Part:
 
 
 WAITING = 2 * CORES  # end-to-end tests wait about as long as they compute
+MOSTLY_WAITING = 3 * CORES  # the scenarios outside the commit suite wait about twice as long
 COMMIT = {
     "style": Part("linters, type checkers and style rules", "release", lambda: linters() + tests("release", "tidy")),
     "main": Part("each guarantee, main use and language, the manual, and released programs and data", "release", main_scenarios, WAITING),
@@ -196,11 +197,11 @@ COMMIT = {
 }
 FULL = COMMIT | {
     "unit": Part("unit tests and the fuzzers' corpora without sanitizers", "release", lambda: tests("release", "unit", "corpus"), WAITING),
-    "scenarios": Part("all other scenarios and installation tests", "release", remaining, WAITING),
-    "epoll": Part("all scenarios on epoll", "release", lambda: under(EPOLL, tests("release", "e2e")), WAITING),
+    "scenarios": Part("all other scenarios and installation tests", "release", remaining, MOSTLY_WAITING),
+    "epoll": Part("all scenarios on epoll", "release", lambda: under(EPOLL, tests("release", "e2e")), MOSTLY_WAITING),
     "io-threads": Part("all scenarios with I/O threads, and those with faults also on epoll", "release",
                        lambda: under(THREADS, tests("release", "e2e") + under(EPOLL, tests("release", *FAULT_SCENARIOS), "_epoll")),
-                       WAITING),
+                       MOSTLY_WAITING),
     "asan": Part("all scenarios, the simulator and every log fault under ASan and UBSan", "asan", sanitized, CORES + 1),
     "tsan": Part("the client library, helper threads and I/O threads under TSan", "release tsan",
                  lambda: tests("tsan", "client", "threads", "long_races"), CORES + 1),
