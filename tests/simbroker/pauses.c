@@ -19,6 +19,7 @@ struct pauser {
 	bool operator_asked, client_asked;
 	bool counts, all_ready;        /* the client's next request is for the queue; its last one has found no delayed task */
 	bool sent_in_pause;
+	bool in_doubt;                 /* a connection has ended before the submission `seq` was answered */
 };
 
 static void operator_acts(struct pauser *p)
@@ -96,7 +97,15 @@ static void client_frame(void *owner, const struct msg *m, const struct frame *f
 	if (m->kind == FRAME_CONFIRMS && !p->counts && m->confirms.runs[0].first_seq == p->seq) {
 		if (p->sent_in_pause && m->confirms.runs[0].code == ERR_OK)
 			scene_violate(sc, "N2: task %llu was confirmed in a paused namespace", (unsigned long long)m->confirms.runs[0].first_task);
+
+		/* A full disk also refuses the repeat of a task that is stored, so only a confirm ends the doubt. */
+		if (p->in_doubt && m->confirms.runs[0].code == ERR_DISK_FULL) {
+			p->client_asked = false;
+			return;
+		}
+
 		p->confirmed += m->confirms.runs[0].code == ERR_OK;
+		p->in_doubt = false;
 		p->seq++;
 		p->delay_ms = (uint32_t)sim_rand_below(sc->world, DELAY_MS_MAX);
 		p->counts = true;
@@ -139,7 +148,9 @@ static void operator_down(void *owner)
 
 static void client_down(void *owner)
 {
-	((struct pauser *)owner)->client_asked = false;
+	struct pauser *p = owner;
+	p->in_doubt = p->in_doubt || (p->client_asked && !p->counts);
+	p->client_asked = false;
 }
 
 static void up(void *owner, bool resumed)
