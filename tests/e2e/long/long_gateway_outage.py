@@ -114,7 +114,7 @@ def the_console_is_served_without_a_majority(scratch: pathlib.Path) -> None:
     connect(gateway, token)
     cookie = {"Cookie": gateway.ask("POST", "/v1/login", {"token": token}).headers["Set-Cookie"].split(";")[0]}
     cluster.run("queue", "create", "t.AfterLogin")
-    wait_until(lambda: cluster.ask("stats", at="c")["queues"] == 1, "c has applied the login, which came before the queue")
+    wait_until(lambda: cluster.ask("stats", at="c")["queues"] == 2, "c has applied the login, which came before the second queue")
     cluster.end("ab")
     wait_until(lambda: gateway.ask("GET", "/readyz", status=None).status == 503, "no leader")
     for how in ({"token": token}, {"headers": cookie}):
