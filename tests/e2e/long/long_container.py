@@ -185,6 +185,10 @@ def the_tls_example_works(scratch: pathlib.Path) -> None:
 
 def the_console_works_under_any_name_and_port(scratch: pathlib.Path) -> None:
     c = Container("-p", "127.0.0.1:18080:4336").ready()
+
+    # Chromium aborts its requests when the machine gets an address, and the container's interfaces get theirs with a delay.
+    slowly(lambda: not run("ip", "-6", "address", "show", "tentative"), "the addresses of the container's network")
+
     with Browser(scratch, names=("localhost", "some-server.example")) as browser:
         for number, host in enumerate(("localhost", "127.0.0.1", "some-server.example")):
             browser.open(f"http://{host}:18080/#/access")
