@@ -563,17 +563,26 @@ class Client(TaskAdmin):
         reply = await self._link.request(verb, {"name": name, **fields}, self._time(timeout))
         while reply["next"] and verb.endswith(PAGED) and "limit" not in fields:
             page = await self._link.request(verb, {"name": name, **fields, "cursor": reply["next"], "limit": 500}, self._time(timeout))
-            reply["next"] = page["next"]
-            for fact in page["stats"]:
-                if verb == "QueueList" and fact["name"] == "row":  # an index into the queues of its own page
-                    fact["value"] += len(reply["queues"])
-
-            for rows in ("tasks", "queues", "workers", "topics", "specs", "stats"):
-                reply[rows] = reply[rows] or []
-                reply[rows] += page[rows]
+            _append_page(verb, reply, page)
 
         specs = [item["bytes"] for item in reply["specs"]]
         return {**reply, "specs": [bytes(one) if verb in PLAIN_SPECS else _wire.decode(table, one) for one in specs]}
+
+
+def _append_page(verb: str, reply: Table, page: Table) -> None:
+    reply["next"] = page["next"]
+    if verb != "TaskJournal":  # its count is about the task, not about the page
+        reply["count"] += page["count"]
+
+    if verb == "QueueList":  # the facts about health: a row is an index into its own page, and each page ends with its totals
+        totals = {fact["name"]: fact["value"] for fact in reply["stats"] if fact["name"] in ("checked", "hidden")}
+        reply["stats"] = [fact for fact in reply["stats"] if fact["name"] not in totals]
+        for fact in page["stats"]:
+            fact["value"] += len(reply["queues"]) if fact["name"] == "row" else totals.get(fact["name"], 0)
+
+    for rows in ("tasks", "queues", "workers", "topics", "specs", "stats"):
+        reply[rows] = reply[rows] or []
+        reply[rows] += page[rows]
 
 
 def _label(enum: str, words: str) -> str:

@@ -232,6 +232,8 @@ def journals_and_namespaces_come_with_all_their_pages(scratch: pathlib.Path) -> 
         health = c.request("queue list", text="health")
         rows = [fact["value"] for fact in health["stats"] if fact["name"] == "row"]
         equal(rows, list(range(len(names) + 1)), "the queues that the facts are about")
+        equal([fact["value"] for fact in health["stats"] if fact["name"] == "checked"], [len(rows)], "the totals")
+        equal(health["count"], len(rows), "the count")
 
 
 def holders_are_found_reserved_and_asked(scratch: pathlib.Path) -> None:
