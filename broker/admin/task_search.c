@@ -258,24 +258,28 @@ static void page_begin(struct task_search *x, const struct msg_request *m, uint3
 	x->rows = history_search_new(s->history, &q);
 }
 
-/* Has a listed task finished during the search, and lost its record? Then only a new search of the history can judge it. */
-static bool has_lost_a_head(const struct task_search *x)
+/* The first listed task that has finished during the search and lost its record, or 0. Only a new search of the history can judge it. */
+static uint64_t first_lost_head(const struct task_search *x)
 {
 	const uint64_t *tasks = (const void *)x->unfinished.data;
 	struct task_view v;
 	for (size_t i = 0; i < x->unfinished.len / sizeof *tasks; i++)
 		if (!tasks_show(x->conn->s->tasks, tasks[i], &v) || v.addr == 0)
-			return true;
-	return false;
+			return tasks[i];
+	return 0;
 }
 
-static void page_merge(struct task_search *x, const struct msg_request *m)
+/* Unless `end` is 0, the page ends before that task. */
+static void page_merge(struct task_search *x, const struct msg_request *m, uint64_t end)
 {
 	const struct history_found found = history_search_found(x->rows);
 	const uint64_t *live = (const void *)x->tasks.data, flip = m->newest_first ? UINT64_MAX : 0;
 	size_t count = x->tasks.len / sizeof *live, most = m->verb == VERB_TASK_FIND ? SIZE_MAX : MIN_OF(m->limit, (uint32_t)TASK_PAGE_MAX);
 	struct buf all = { NULL, 0, 0 };
 	x->next = found.next ? found.next : x->next;
+	if (end && (!x->next || (end ^ flip) < (x->next ^ flip)))
+		x->next = end;
+
 	for (uint32_t i = 0, k = 0; i < count || k < found.count;) {
 		uint64_t stored = k < found.count ? history_search_id(x->rows, k) : 0;
 		uint64_t task = stored == 0 || (i < count && (live[i] ^ flip) < (stored ^ flip)) ? live[i] : stored;
@@ -314,14 +318,17 @@ enum err task_search_page(struct conn *c, const struct msg_request *m, uint32_t 
 		page_begin(x, &filter, queue);
 	if (!x || !search_step(x, &filter))
 		return wait_for_history(c);
-	if (x->restarts < RESTARTS_MAX && has_lost_a_head(x)) {
+
+	/* While workers drain the queue, every attempt loses some. Then the next page begins with the first of those. */
+	const uint64_t lost = first_lost_head(x);
+	if (lost && x->restarts < RESTARTS_MAX) {
 		x->restarts++;
 		search_clear(x);
 		c->s->more = true;
 		return wait_for_history(c);
 	}
-	if (!x->merged)
-		page_merge(x, m);
+	if (!x->merged || lost)
+		page_merge(x, m, lost);
 	*out = x;
 	*page = (struct task_page){ (const void *)x->tasks.data, (uint32_t)(x->tasks.len / sizeof(uint64_t)), x->next,
 				    reach_ms(x, queue, (enum task_state)m->state) };

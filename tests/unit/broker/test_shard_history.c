@@ -163,7 +163,7 @@ static void pages_run_over_open_and_archived_tasks_in_both_orders(void **state)
 	assert_int_equal(FIND(r, .verb = VERB_TASK_LIST), 30 + 4); /* as in 0.2.0: open and retained tasks */
 	assert_int_equal(FIND(r, .key = span_str("order-17")), 1);
 	assert_int_equal(r->found[0], 17);
-	assert_int_equal(r->from_ms / 1000, (io_wall_ms(r->w.io) - DAY_MS) / 1000);
+	assert_in_range(io_wall_ms(r->w.io) - DAY_MS - r->from_ms, 0, 999);
 	uint64_t reads = stats(r).reads_total;
 	assert_int_equal(FIND(r, .key = span_str("absent")), 0);
 	assert_int_equal(FIND(r, .from_ms = io_wall_ms(r->w.io)), 0);
@@ -220,6 +220,50 @@ static void send_request(struct client *c, struct msg_request request, uint32_t 
 	struct msg m = { .kind = FRAME_REQUEST, .request = request };
 	m.request.settings = QUEUE_SETTINGS_UNSET;
 	client_send(c, &m, correlation, span_of(NULL, 0));
+}
+
+/* Reads are slow and tasks finish quickly, so each attempt at a page loses some of the open tasks that it has listed. */
+static void a_search_finds_the_tasks_that_finish_meanwhile(void **state)
+{
+	enum { DONE = 10, OPEN = 1500 };
+	struct realm *r = realm_new(DAY_MS);
+	struct msg_request request = { .verb = VERB_TASK_FIND, .type = span_str("shop.*"), .limit = 1000 };
+	struct task_ref held[OPEN];
+	struct client reader;
+	uint32_t leased = 0, finished = 0, found = 0;
+	(void)state;
+
+	succeed(r, DONE, 0);
+	r->padding = 1500;
+	for (uint32_t i = 0; i < OPEN; i++)
+		submit(r, "shop.Bill", 0);
+	checkpoint(r);
+	client_credit(&r->c, OPEN);
+	while (leased < OPEN) {
+		const struct msg_deliver *d = &expect(r, FRAME_DELIVER)->deliver;
+		for (uint32_t i = 0; i < d->count; i++)
+			held[leased++] = (struct task_ref){ d->items[i].task, d->items[i].attempt, d->epoch };
+	}
+
+	client_open(&reader, &r->w, 100);
+	log_set_cache(r->w.shard->log, 64 << 10);
+	sim_disk_speed(r->w.sim, 0, (struct sim_disk_speed){ .read = { 2 * SIM_MS, 2 * SIM_MS }, .write = { SIM_US, SIM_US },
+							    .sync = { SIM_US, SIM_US } });
+	do {
+		send_request(&reader, request, 1);
+		while (!client_poll(&reader) || reader.msg.kind != FRAME_REPLY) {
+			if (finished < OPEN)
+				client_report(&r->c, held[finished++], REPORT_COMPLETE, "paid");
+			world_run(&r->w, 100 * SIM_US);
+		}
+		assert_int_equal(reader.msg.reply.code, ERR_OK);
+		found += reader.msg.reply.task_count;
+		request.cursor = reader.msg.reply.next;
+	} while (request.cursor != 0);
+
+	assert_int_equal(found, DONE + OPEN);
+	client_free(&reader);
+	realm_free(r);
 }
 
 static void a_wait_gets_the_outcome_from_the_history(void **state)
@@ -754,6 +798,7 @@ int main(void)
 		cmocka_unit_test(a_dead_letter_that_succeeds_later_has_one_row),
 		cmocka_unit_test(pages_run_over_open_and_archived_tasks_in_both_orders),
 		cmocka_unit_test(archived_tasks_obey_namespaces_and_denied_types),
+		cmocka_unit_test(a_search_finds_the_tasks_that_finish_meanwhile),
 		cmocka_unit_test(a_wait_gets_the_outcome_from_the_history),
 		cmocka_unit_test(why_explains_a_task_that_only_the_history_has),
 		cmocka_unit_test(a_request_does_not_inherit_the_search_of_a_refused_one),
