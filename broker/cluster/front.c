@@ -39,7 +39,7 @@ static const struct node_link *leader_of(const struct node *n)
 	return l && (l->state.term >= n->standing.term || n->removed) ? l : NULL;
 }
 
-/* Why this node itself, leader or follower, would not count towards a majority. */
+/* Why this node itself, leader or follower, would not count towards a majority, or is no full replacement for another node. */
 static const char *own_trouble(const struct node *n)
 {
 	if (n->state.flags & NODE_STALLED)
@@ -48,7 +48,9 @@ static const char *own_trouble(const struct node *n)
 		return "this node's disk is full; free some space";
 	if (!members_is_voter(log_members(n->log), n->state.id))
 		return "this node is joining: it cannot vote until it has copied all data";
-	return n->state.flags & NODE_WHOLE ? NULL : "this node lacks blobs or log entries, and is copying them";
+	if (!(n->state.flags & NODE_WHOLE))
+		return "this node lacks blobs or log entries, and is copying them";
+	return n->state.flags & NODE_LACKS_HISTORY ? "this node serves clients, but is still copying the history" : NULL;
 }
 
 const char *node_unready(const struct node *n)

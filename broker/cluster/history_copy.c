@@ -33,6 +33,49 @@ uint32_t nodes_unpurged(const struct shard *s, uint32_t below, char names[256])
 	return awaited;
 }
 
+/* ---- who has what ---- */
+
+/* The state of a member that is connected and reports its history, or NULL. */
+static const struct node_state *reported_by(const struct node *n, const struct peer *p)
+{
+	const struct node_link *l = link_named(n, p->address.name);
+	return l && roster_named(n, p->address.name) && l->state.flags & NODE_SERVES_HISTORY ? &l->state : NULL;
+}
+
+/* A node that is down gives nothing, so nobody waits for it. */
+uint32_t history_flags(const struct node *n)
+{
+	const struct history *h = history_of(n);
+	const uint64_t own_gap_ms = h && history_has_room_for_copy(h) ? history_gap_ms(h) : 0;
+
+	for (const struct peer *p = n->peers; p < n->peers + n->peer_count && own_gap_ms > 0; p++) {
+		const struct node_state *other = reported_by(n, p);
+		if (other && other->history_gap_ms < own_gap_ms)
+			return NODE_LACKS_HISTORY;
+	}
+	return 0;
+}
+
+bool history_is_only_on(const struct node *n, const char *name)
+{
+	const struct node_link *l = link_named(n, name);
+	const bool is_self = strcmp(name, n->self.name) == 0;
+	if (!is_self && !(l && l->state.flags & NODE_SERVES_HISTORY))
+		return false;
+
+	const struct node_state *holder = is_self ? &n->state : &l->state;
+	bool awaited = false;
+	for (uint32_t i = 0; i <= n->peer_count; i++) {
+		const struct node_state *other = i < n->peer_count ? reported_by(n, &n->peers[i]) : &n->state;
+		if (!other || other->id == holder->id)
+			continue;
+		if (other->history_gap_ms <= holder->history_gap_ms)
+			return false;
+		awaited = awaited || other->flags & NODE_LACKS_HISTORY;
+	}
+	return awaited;
+}
+
 /* ---- the giver ---- */
 
 void history_list_asked(struct node *n, struct node_link *l, const struct node_file *m)

@@ -50,7 +50,7 @@ static enum err claim(const struct node_config *k, char text[256])
 	if (origin.store == 0 || origin.incarnation != 0 || label_is_of(k->nodes[0], k->name))
 		return ERR_OK;
 	(void)snprintf(text, 256, "node %s has an existing store, which only the first node in the \"cluster\" setting may have; name it "
-		       "first on all nodes, or empty its data directory", k->name);
+		       "first on all nodes, or move its data directory aside and keep it", k->name);
 	return ERR_FOREIGN;
 }
 

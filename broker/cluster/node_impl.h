@@ -30,6 +30,7 @@ struct peer {
 	uint64_t pause_ms;           /* The backoff after the next failure. At most half an election timeout. */
 	uint64_t trouble;            /* The hash of the last problem that was logged for it, so that it is logged once. */
 	char role[12], state[16];    /* The role and state that were last logged for it. */
+	bool was_member;             /* The members named it when the list of peers was last updated. */
 };
 
 /* ---- pull.c: copies one file from another node ---- */
@@ -105,6 +106,9 @@ struct history_copy {
 	bool tidied;               /* Leftovers of an earlier process are deleted. */
 };
 void history_fill_state(struct node *n);
+uint32_t history_flags(const struct node *n); /* NODE_LACKS_HISTORY, or 0 */
+/* Does another member still have to copy a part of the history that only this one has? */
+bool history_is_only_on(const struct node *n, const char *name);
 void history_list_asked(struct node *n, struct node_link *l, const struct node_file *m);
 void history_list_arrived(struct node *n, const struct node_link *l, const struct node_msg *m);
 void history_copy_run(struct node *n);

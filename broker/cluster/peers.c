@@ -137,7 +137,7 @@ static void send_state(struct node_link *l)
 void peers_send_state(struct node *n)
 {
 	struct log_stats stats = { 0 };
-	uint32_t flags = health_flags(n, own_flags(n)) | founding_flags(n);
+	uint32_t flags = health_flags(n, own_flags(n)) | founding_flags(n) | history_flags(n) | lineage_fill_state(n);
 	dispatch_resume(n);
 	if (flags == n->state.flags && n->standing.sum == n->state.sum && n->now_ms < n->state_ms)
 		return;
@@ -177,7 +177,7 @@ static void on_state(struct node *n, struct node_link *l, const struct node_stat
 		return;
 	p->last = *state;
 	if (is_foreign(n, state)) {
-		trouble(n, p, SHARD_ERROR, lineage_advice(n, state));
+		trouble(n, p, SHARD_ERROR, lineage_advice(n, l->peer.name, state));
 		return;
 	}
 	if (l->conflicts) {
@@ -284,9 +284,21 @@ static void add_peers(struct node *n, const struct raft_members *members)
 	}
 }
 
+static void note_removals(struct node *n)
+{
+	for (struct peer *p = n->peers; p < n->peers + n->peer_count; p++) {
+		const bool is_member = roster_named(n, p->address.name) != NULL;
+		if (p->was_member && !is_member)
+			lineage_note_removal(n, p->address.name);
+		p->was_member = is_member;
+	}
+}
+
 /* An address in the `cluster` setting takes precedence over the one in the log. */
 void peers_list(struct node *n)
 {
+	if (n->log)
+		note_removals(n);
 	for (uint32_t i = n->peer_count; i-- > 0;)
 		if (!founding_lists(n, n->peers[i].address.name) && !roster_named(n, n->peers[i].address.name))
 			n->peers[i] = n->peers[--n->peer_count];

@@ -57,7 +57,9 @@ static const char *state_of(const struct node *n, const struct node_state *node,
 		return "joining";
 	if (health == FOLLOWER_STALLED && !(node->flags & NODE_PULLS))
 		return "stalled";
-	return node->flags & NODE_WHOLE && health == FOLLOWER_UP ? "up" : "mending";
+
+	const bool has_everything = node->flags & NODE_WHOLE && !(node->flags & NODE_LACKS_HISTORY);
+	return has_everything && health == FOLLOWER_UP ? "up" : "mending";
 }
 
 /* Adds the row of a peer, or with NULL of this node. A peer that is no member gets none. */
@@ -116,7 +118,8 @@ static bool has_successor(const struct node *n, const struct node_report *report
 }
 
 /* A node may stop if it takes no part in the majority, or if the other voters that count are a majority. A node whose certificate has
- * expired may not, because it could not come back. Clients of 0.2.0 see only may_lose, so that is 0 then. */
+ * expired may not, because it could not come back. Nor may one that has the only copy of some history. Clients of 0.2.0 see only may_lose,
+ * so that is 0 then. */
 static void decide_stops(const struct node *n, struct node_report *report)
 {
 	const uint32_t up = voters_up(report), majority = report->voters / 2 + 1;
@@ -125,9 +128,11 @@ static void decide_stops(const struct node *n, struct node_report *report)
 	for (struct node_row *r = report->rows; r < report->rows + report->count; r++) {
 		bool needed = r->counts || strcmp(r->role, "leader") == 0;
 		bool spare = settled && up >= majority + r->counts && (successor || !needed);
-		if (r->certificate.expired && !r->may_stop)
+		bool only_history = history_is_only_on(n, r->name);
+
+		if ((r->certificate.expired && !r->may_stop) || only_history)
 			report->may_lose = 0;
-		r->may_stop = (led && (r->may_stop || spare) && !r->certificate.expired) || strcmp(r->role, "stale") == 0;
+		r->may_stop = (led && (r->may_stop || spare) && !r->certificate.expired && !only_history) || strcmp(r->role, "stale") == 0;
 	}
 }
 
@@ -176,10 +181,16 @@ static void report_of(const struct node *n, struct node_report *out)
 /* `p` is NULL for this node. */
 static const char *detail_of(const struct node *n, const struct peer *p, const struct node_row *r, char text[CONFLICT_TEXT])
 {
+	const uint32_t flags = p ? p->last.flags : n->state.flags;
+
 	_Static_assert((int)CERTIFICATE_TEXT <= (int)CONFLICT_TEXT, "either text fits");
 	if (strcmp(r->state, "incompatible") == 0)
 		return (p ? peer_conflicts(n, p, text) : node_conflicts(n, text)) ? text : "its log names the setting that differs";
-	return certificate_warning(n, r->certificate, text) ? text : "";
+	if (certificate_warning(n, r->certificate, text))
+		return text;
+	if (history_is_only_on(n, r->name))
+		return "it has the only complete history, which the other nodes are still copying";
+	return flags & NODE_LACKS_HISTORY && strcmp(r->state, "mending") == 0 ? "it serves clients, and is still copying the history; its log has any errors" : "";
 }
 
 static void encode_row(const struct conn *c, const struct node_row *r, struct buf *out)

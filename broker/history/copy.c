@@ -51,9 +51,11 @@ bool history_list(struct history *h, uint64_t index, struct buf *out)
 
 /* ---- the receiver ---- */
 
+bool history_has_room_for_copy(const struct history *h) { return h->stats.trimmed_files_total == 0; }
+
 bool history_copy_prepare(struct history *h, uint64_t index)
 {
-	if (h->stats.trimmed_files_total > 0 || history_erasing(h) || !seal(h, index))
+	if (!history_has_room_for_copy(h) || history_erasing(h) || !seal(h, index))
 		return false;
 	h->copy.own_below = h->sealed.below;
 	return true;

@@ -26,6 +26,8 @@ void history_file_name(uint32_t number, char name[32]);
 
 /* ---- the receiver ---- */
 
+/* False if this node has had to delete files early, so that it could not keep a copy. */
+bool history_has_room_for_copy(const struct history *h);
 /* Closes the files that a copy as of this log entry will replace. False: call it again soon. */
 bool history_copy_prepare(struct history *h, uint64_t index);
 /* False if the list is invalid, or the copy could only be trimmed again. */

@@ -1,5 +1,6 @@
 """What the tests of clusters share: nodes with their files, and the command against all of them."""
 
+import http.client
 import json
 import os
 import pathlib
@@ -123,3 +124,16 @@ class Cluster:
 
     def ready(self, kind: str) -> int:
         return int(self.ask("queue", "show", kind)["ready"])
+
+
+class Probed(Cluster):
+    """Node b also answers /readyz."""
+
+    def command(self, name: str, **settings: str) -> list[object]:
+        return [*super().command(name, **settings), *(["--listen", f"http://{HOST}:{self.port + 15}"] if name == "b" else [])]
+
+    def readyz(self) -> str:
+        link = http.client.HTTPConnection(HOST, self.port + 15, timeout=WAIT_S)
+        link.request("GET", "/readyz")
+        with link.getresponse() as answer:
+            return f"{answer.status} {answer.read().decode()}"

@@ -17,7 +17,8 @@ const char *cluster_split_advice(const struct hlk_node_row *row)
 		return "the nodes have diverged through a recovery or a restore, and cannot tell which side is the later one. Both may confirm "
 		       "tasks: stop one side now, and keep its data directories";
 	if (strcmp(row->role, "stale") == 0)
-		return "stale nodes have data from before a recovery. Stop them, move their data directories aside, and start them empty. If the "
+		return "stale nodes have data from before a recovery. If the recovered node has your tasks, stop them, move their data directories "
+		       "aside, and start them empty. Keep those directories: they may have the only copy of some tasks. If the "
 		       "recovery was a mistake, stop the recovered node instead";
 	return NULL;
 }

@@ -61,6 +61,7 @@ static enum err read(const hw::NodeState *m, struct node_state *out, char *)
 	out->subscriptions = m->subscriptions();
 	out->history_gap_ms = m->history_gap_ms();
 	out->purged_below = m->purged_below();
+	out->copy = m->copy();
 	out->blobs_decided = m->blobs_decided();
 	out->checkpoint = m->checkpoint();
 	out->sum = m->sum();
@@ -148,7 +149,7 @@ static void write(builder &b, const struct node_state *m)
 				     m->flags, m->format, release, urls, m->checkpoint, m->sum, settings, m->blobs_index, report,
 				     m->report.voters, m->report.may_lose, m->report.short_lists, m->time_ms, m->time_term,
 				     m->certificate.expires_ms, m->certificate.expired, m->subscriptions, m->history_gap_ms,
-				     m->purged_below));
+				     m->purged_below, m->copy));
 }
 
 static void write(builder &b, const struct node_raft *m)

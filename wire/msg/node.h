@@ -38,6 +38,8 @@ enum node_flag {
 	NODE_RELAYS = 1 << 17,  /* it takes RELAY */
 	NODE_TAKES_BACK = 1 << 18, /* it takes RELAY_AGAIN */
 	NODE_SERVES_HISTORY = 1 << 19, /* it answers a GET for its history, and sends history_gap_ms and purged_below */
+	NODE_KNOWS_COPY = 1 << 20,     /* it has opened its store, and sends `copy` */
+	NODE_LACKS_HISTORY = 1 << 21,  /* it is copying the history from another node, or is about to */
 };
 
 /* Texts are cut to size, and what is not printable in them is '?'. */
@@ -65,7 +67,7 @@ struct node_state {
 	uint64_t id, store, incarnation, term, index, lag, disk_free, wall_ms, blobs_decided, checkpoint, time_ms, time_term, history_gap_ms;
 	uint32_t flags, format, sum, subscriptions, purged_below;
 	char release[NODE_RELEASE], urls[NODE_URLS], settings[NODE_SETTINGS];
-	uint64_t blobs_index;
+	uint64_t blobs_index, copy;
 	struct node_certificate certificate;
 	struct node_report report;
 };

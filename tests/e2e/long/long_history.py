@@ -116,7 +116,8 @@ def a_large_history_is_copied_beside_the_clients(scratch: pathlib.Path) -> None:
     cluster.run("compact", at="a")
     cluster.wipe("c")
     os.sync()  # the load and the deletions would otherwise still occupy the disk
-    cluster.start("c").whole()
+    cluster.start("c")
+    wait_until(lambda: cluster.rows("a")["c"]["state"] == "up" or cluster.rows("a")["c"]["detail"], "c serves clients")
     began, during, covered = time.monotonic(), confirm_p99_us(), lacks()
     wait_until(lambda: not lacks(), "the end of the copy", wait_s=600, pause_s=0.5)
     took, after = time.monotonic() - began, confirm_p99_us()

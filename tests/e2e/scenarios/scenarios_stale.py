@@ -1,28 +1,15 @@
-"""Nodes from before a recovery come back with their old directories.
+"""Nodes from before a recovery come back with their old directories, and nodes that only look like a recovery stop nobody.
 
 Usage: run.py scenarios_stale BUILD_DIR [TEST...]"""
 
-import http.client
 import pathlib
 import shutil
 
-from broker import WAIT_S, contains, equal, main, offline, wait_until
-from cluster import HOST, Cluster
+from broker import contains, equal, main, offline, wait_until
+from cells import make_copy
+from cluster import Cluster, Probed
 
 FAST = {"cluster_election": "200ms"}
-
-
-class Probed(Cluster):
-    """Node b also answers /readyz."""
-
-    def command(self, name: str, **settings: str) -> list[object]:
-        return [*super().command(name, **settings), *(["--listen", f"http://{HOST}:{self.port + 15}"] if name == "b" else [])]
-
-    def readyz(self) -> str:
-        link = http.client.HTTPConnection(HOST, self.port + 15, timeout=WAIT_S)
-        link.request("GET", "/readyz")
-        with link.getresponse() as answer:
-            return f"{answer.status} {answer.read().decode()}"
 
 
 def recover(cluster: Cluster, name: str) -> None:
@@ -96,5 +83,55 @@ def two_recoveries_of_one_cluster_are_not_ranked(scratch: pathlib.Path) -> None:
     wait_until(lambda: seen(cluster, "a") == ["up", "down", "down"], "the warning ends when one side has stopped")
 
 
+def a_removed_node_that_is_recovered_stops_nobody(scratch: pathlib.Path) -> None:
+    """It keeps its name, its address, the key and the old list of nodes."""
+    cluster = Cluster(scratch, "abcd", **FAST).start()
+    cluster.whole()
+    cluster.lead("a")
+    cluster.fill("t.Old", 10)
+    cluster.run("cluster", "rm", "d")
+    wait_until(lambda: all("d" not in cluster.rows(name) for name in "abc"), "all nodes know of the removal")
+
+    cluster.end("d")
+    recover(cluster, "d")
+    cluster.start("d")
+    for name in "abc":
+        cluster.says(name, "it was removed from this cluster")
+        equal(seen(cluster, name), ["up", "up", "up"], f"the view of {name}")
+    equal(cluster.ask("queue", "show", "t.Old", at="abc")["ready"], 10, "tasks")
+
+
+def a_cell_on_the_machine_of_a_member_does_not_stop_its_source(scratch: pathlib.Path) -> None:
+    cluster = Cluster(scratch, **FAST).start()
+    cluster.whole()
+    cluster.lead("a")
+    cluster.fill("t.Old", 10)
+    cluster.run("--namespace", "shop", "submit", "t.Old", "--payload", "x")
+    cluster.run("namespace", "pause", "shop", "--to", "other", "--drain", "0s")
+
+    cluster.end("c")
+    cluster.wipe("c")
+    make_copy(scratch / "a", scratch / "c", "shop")
+    cluster.start("c", cluster=f'{{"c={cluster.address("c")}"}}')
+    for name in "ab":
+        cluster.says(name, "it belongs to another cell")
+        wait_until(lambda: seen(cluster, name) == ["up", "up", "foreign"], f"the view of {name}")
+        assert "is stale" not in cluster.said(name), cluster.said(name)
+    equal(cluster.ask("queue", "show", "t.Old", at="ab")["ready"], 10, "tasks")
+
+
+def a_recovery_under_a_new_name_stops_the_old_nodes_that_it_lists(scratch: pathlib.Path) -> None:
+    cluster = stopped_cluster(scratch)
+    shutil.move(scratch / "a", scratch / "d")
+    recover(cluster, "d")
+    cluster.start("bc")
+
+    cluster.names = "dbc"
+    cluster.start("d")
+    for name in "bc":
+        cluster.says(name, "this node is stale")
+
+
 main([the_side_from_before_a_recovery_stops_serving, a_recovery_by_mistake_ends_when_that_node_stops,
-      two_recoveries_of_one_cluster_are_not_ranked])
+      two_recoveries_of_one_cluster_are_not_ranked, a_removed_node_that_is_recovered_stops_nobody,
+      a_cell_on_the_machine_of_a_member_does_not_stop_its_source, a_recovery_under_a_new_name_stops_the_old_nodes_that_it_lists])

@@ -1,0 +1,63 @@
+"""A node with a new disk is no replacement for another until it has copied the history.
+
+Usage: run.py scenarios_history_copy BUILD_DIR [TEST...]"""
+
+import shutil
+
+from broker import contains, equal, main, wait_until
+from cluster import Probed
+
+SMALL = {"segment_size": "256KiB", "batch_size": "128KiB", "history": "1d", "queue_retention": "0", "cluster_keep": "0"}
+
+
+def cluster_with_old_history(scratch):
+    """Only the history has the task with the key order-17."""
+    cluster = Probed(scratch, **SMALL).start()
+    cluster.whole()
+    cluster.lead("a")
+    cluster.run("submit", "shop.Bill", "-p", "x", "--key", "order-17")
+    cluster.run("work", "shop.Bill", "--exec", "cat", "--count", 1)
+    cluster.run("submit", "other.Work", "-p", "x")
+    cluster.run("compact")
+    return cluster
+
+
+def replace_disk(cluster, name):
+    wait_until(lambda: cluster.rows().get(name, {}).get("may_stop"), f"{name} may stop")
+    cluster.end(name)
+    cluster.wipe(name)
+
+
+def the_node_with_the_only_history_may_not_stop(scratch):
+    cluster = cluster_with_old_history(scratch)
+    for name in "bc":
+        replace_disk(cluster, name)
+
+        # A directory in the place of the incoming file makes each attempt to copy fail.
+        (scratch / name / "history/incoming/obstacle").mkdir(parents=True)
+        cluster.start(name)
+        wait_until(lambda: "still copying the history" in cluster.rows("a").get(name, {}).get("detail", ""), f"{name} has joined")
+    wait_until(lambda: all(row["role"] != "standby" for row in cluster.rows("a").values()), "all nodes vote")
+    wait_until(lambda: cluster.rows("a")["b"]["may_stop"], "b may stop")
+
+    rows = cluster.rows("a")
+    equal({name: row["state"] for name, row in rows.items()}, {"a": "up", "b": "mending", "c": "mending"}, "the states")
+    equal(rows["a"]["may_stop"], False, "whether a may stop")
+    contains(cluster.run("cluster", "show", status=3), "it has the only complete history")
+    contains(cluster.readyz(), "503 this node serves clients, but is still copying the history")
+
+    cluster.lead("b")
+    cluster.fill("t.Meanwhile", 3)
+    contains(cluster.run("cluster", "rm", "a", status=5), "it has the only complete history")
+
+    for name in "bc":
+        shutil.rmtree(scratch / name / "history/incoming")
+    cluster.whole()
+    replace_disk(cluster, "a")
+    cluster.start("a").whole()
+    for name in "abc":
+        cluster.lead(name)
+        equal(len(cluster.ask("task", "ls", "--key", "order-17")), 1, f"what {name} finds")
+
+
+main([the_node_with_the_only_history_may_not_stop])
