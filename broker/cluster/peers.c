@@ -338,6 +338,7 @@ static void advise(struct node *n)
 	if (clocks >= 2) /* With only two clocks, either could be the wrong one. */
 		n->clock_off = 2 * apart > clocks;
 	advice.short_of_room = shorts > 0 && members_quorum(members, has_space) == 0;
+	advice.one_is_short = shorts > 0;
 	advice.shy = n->clock_off;
 	log_advise(n->log, &advice);
 }

@@ -423,7 +423,7 @@ struct shard {
 	struct clock clock;
 	struct wheel wheel;
 	struct { enum stop_stage stage; uint64_t at_ms; bool cut; } stop; /* cut: the time for it is over, connections were cut */
-	struct { struct timer timer; uint64_t batches; bool again, dating; } compaction;
+	struct { struct timer timer; uint64_t batches; bool again, dating, reclaim_due; } compaction;
 	struct hold hold;
 
 	struct conns conns;

@@ -492,6 +492,7 @@ static void compact_timer(struct shard *s, struct timer *t)
 	s->compaction.again = s->compaction.again || stats.batches != s->compaction.batches;
 	s->compaction.dating = true;
 	s->compaction.batches = stats.batches;
+	s->compaction.reclaim_due = true;
 	timer_set(s, t, s->clock.now_ms + COMPACT_MS);
 }
 
@@ -688,6 +689,26 @@ static void run_history(struct shard *s)
 		s->more = true;
 }
 
+/* Sparse segments come first, because they cost least. */
+static void run_compaction(struct shard *s)
+{
+	if (!s->compaction.again) {
+		const bool has_memory = s->memory.level < MEMORY_FULL; /* each copied payload takes some */
+		const uint64_t budget = has_memory ? log_copy_budget(s->log) : 0;
+
+		s->compaction.reclaim_due = false;
+		if (budget == 0)
+			return;
+		tasks_reclaim(s->tasks, budget);
+	}
+
+	const enum compacting state = tasks_compact(s->tasks, s->log);
+	if (state == COMPACT_FREED)
+		log_checkpoint_now(s->log);
+	s->compaction.again = state == COMPACT_WAITS || state == COMPACT_MORE;
+	s->more = s->more || state == COMPACT_MORE || state == COMPACT_FREED;
+}
+
 /* The turn of one that is idle. */
 static void follow(struct shard *s)
 {
@@ -717,6 +738,7 @@ void shard_work(struct shard *s)
 	shard_time(s);
 	s->counters.turns_total++;
 	wheel_run(s);
+	log_set_checkpoint_growth(s->log, tasks_checkpoint_growth(s->tasks));
 	if (s->idle) {
 		follow(s);
 		return;
@@ -733,11 +755,8 @@ void shard_work(struct shard *s)
 	memory_look(s);
 	if (s->conns.paused.first && memory_may_retry(s))
 		conn_retry_paused(s);
-	if (s->compaction.again && s->stop.stage == STOP_NOT) {
-		enum compacting state = tasks_compact(s->tasks, s->log);
-		s->compaction.again = state != COMPACT_REST;
-		s->more = s->more || state == COMPACT_MORE;
-	}
+	if ((s->compaction.again || s->compaction.reclaim_due) && s->stop.stage == STOP_NOT)
+		run_compaction(s);
 	if (s->compaction.dating && s->stop.stage == STOP_NOT) {
 		enum compacting state = tasks_date(s->tasks, s->log);
 		s->compaction.dating = state != COMPACT_REST;

@@ -48,7 +48,7 @@ static void sharers(struct tasks *t, const struct log_record *from, const struct
 		more = share(t, from->addr, task, r->queues > 1 ? task - place + item + (uint64_t)k * r->count : task);
 }
 
-static enum err keep_payload(struct tasks *t, struct log *log, const struct keep_item *i, size_t *bytes)
+static enum err keep_payload(struct tasks *t, struct log *log, struct keep_item *i, size_t *bytes)
 {
 	uint64_t addr;
 	uint32_t place;
@@ -84,6 +84,7 @@ static enum err keep_payload(struct tasks *t, struct log *log, const struct keep
 	if (payload.len > 0)
 		memcpy(out + 8 + head, payload.data, payload.len);
 	*bytes = sizeof rec + more;
+	i->overhead = (uint32_t)((LOG_RECORD_HEADER + *bytes - payload.len) / rec.count);
 	return ERR_OK;
 }
 
@@ -199,7 +200,7 @@ static enum err keep_yields(struct tasks *t, struct log *log, const struct keep_
 	return ERR_OK;
 }
 
-enum err keep_propose(struct tasks *t, struct log *log, const struct keep_item *i, size_t *bytes)
+enum err keep_propose(struct tasks *t, struct log *log, struct keep_item *i, size_t *bytes)
 {
 	*bytes = 0;
 	if (i->what == KEEP_PAYLOAD)

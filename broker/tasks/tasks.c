@@ -469,6 +469,12 @@ uint64_t tasks_memory(const struct tasks *t)
 	       t->details.scratch.cap + checkpoint;
 }
 
+/* A waiting task is one bit there, and one that has recently ended is a row. */
+uint64_t tasks_checkpoint_growth(const struct tasks *t)
+{
+	return MIN_OF(tasks_next_number(t), (uint64_t)t->recent_mask + 1) * sizeof *t->recent;
+}
+
 uint64_t tasks_compact_memory(const struct tasks *t, struct span vnet)
 {
 	uint64_t payloads = 0, selected = 0, slots = t->moved.cap;

@@ -178,6 +178,7 @@ uint64_t tasks_owner_tasks(const struct tasks *t, struct span principal, uint32_
 bool tasks_owned_by(struct tasks *t, uint64_t task, struct span principal);
 /* What the machine takes of memory, and what a checkpoint of it would take besides. */
 uint64_t tasks_memory(const struct tasks *t);
+uint64_t tasks_checkpoint_growth(const struct tasks *t); /* the most that a purge of all tasks adds to a checkpoint */
 /* Calls `grows` whenever a table or the pool of task objects has grown, before the new memory is touched. NULL ends that. */
 void tasks_on_growth(struct tasks *t, void (*grows)(void *ctx), void *ctx);
 /* Tasks that were proposed and are not applied yet. */
@@ -412,8 +413,12 @@ enum compacting {
 	COMPACT_REST,  /* nothing is left to do until something else is applied */
 	COMPACT_WAITS, /* for the disk, the log, or what it has appended: call it in the next turn, whatever that turn is caused by */
 	COMPACT_MORE,  /* call it again at once */
+	COMPACT_FREED, /* as COMPACT_REST, after a round for tasks_reclaim: a checkpoint now gives room back */
 };
 enum compacting tasks_compact(struct tasks *t, struct log *log);
+/* The disk is filling up. Unless tasks_compact is in the middle of a round, its next one copies about `budget` bytes at most, from the
+ * segments where that frees most, even if they are not sparse. */
+void tasks_reclaim(struct tasks *t, uint64_t budget);
 /* Reads how old the first tasks of the queues are, where they come from a checkpoint (uses log_fetch). Bounded work per call. */
 enum compacting tasks_date(struct tasks *t, struct log *log);
 

@@ -6,19 +6,21 @@
  * A round first looks at all segments that are sealed. Sparse is one of which less than an eighth is needed: of its payloads (that of an
  * event counts once, however many queues have it), and of its bytes by whatever else is pinned there. Results mostly end by
  * themselves: where a segment has many of them, they are moved only if the log takes up more than half of what it could have. Then
- * one walk over the payloads, the moved payloads and the objects of tasks finds all that is in those segments.
+ * one walk over the payloads, the moved payloads and the objects of tasks finds all that is in those segments. When the disk is filling
+ * up, reclaim.c chooses the segments instead.
  *
  * Invariants
  *  1. Nothing here decides what apply does, and nothing here is durable: a round that ends early, or misses something because a table was
  *     changed meanwhile, leaves it to the next.
- *  2. A round writes at most half of what it frees, and has at most COMPACT_BYTES under way.
+ *  2. A round writes at most half of what it frees, or the budget of tasks_reclaim, and has at most COMPACT_BYTES under way.
  *  3. A call looks at LOOKS_MAX numbers or objects at most.
  *  4. What was found not to be worth it, or cannot be read, is not looked at again until an eighth of it is gone. */
 #include "edit/edit.h"
 #include "life.h"
+#include "reclaim.h"
 #include "steps/journal.h"
 
-enum { SPARSE_DIVISOR = 8, VICTIMS_MAX = 256, ITEMS_MAX = 16, PINS_FEW = 1024, TRIES_MAX = 16 };
+enum { SPARSE_DIVISOR = 8, VICTIMS_MAX = RECLAIM_SEGMENTS_MAX, ITEMS_MAX = 16, PINS_FEW = 1024, TRIES_MAX = 16 };
 enum { LOOKS_MAX = 4096, COMPACT_BYTES = 1 << 20, KEEP_JOURNAL = 0 /* a keep_item that needs no REC_KEEP */ };
 
 struct compaction {
@@ -32,6 +34,7 @@ struct compaction {
 	uint64_t gain, written; /* bytes of the victims; of what was moved */
 	uint64_t flying;    /* appended, and not applied yet */
 	uint32_t below;     /* not 0: on request, this round takes every segment below this one, whatever that costs */
+	struct reclaim reclaim; /* its budget is 0, except in a round for tasks_reclaim */
 };
 
 /* Place of the first with this id or a later one. */
@@ -144,12 +147,19 @@ static bool look(struct tasks *t, struct log *log, const struct log_stats *stats
 		c->from = id + 1;
 		looks++;
 		uint64_t bytes = log_sealed_bytes(log, id);
+		if (bytes > 0 && c->reclaim.budget > 0) {
+			looks += reclaim_consider(&c->reclaim, id, bytes, segment_by_id(t, id), pinned_find(t, id));
+			continue;
+		}
 		if (bytes == 0 || (c->below ? id >= c->below || !tasks_segment_live(t, id)
 					    : !is_sparse(segment_by_id(t, id), pinned_find(t, id), bytes, pressed, &looks)))
 			continue;
 		c->victims[c->victim_count++] = id;
 		c->gain += bytes;
 	}
+
+	if (c->reclaim.budget > 0)
+		c->victim_count = reclaim_choose(&c->reclaim, c->victims, &c->gain);
 	return true;
 }
 
@@ -277,6 +287,18 @@ static void give_up(struct tasks *t, uint32_t id)
 		p->dense = p->count;
 }
 
+/* Tells reclaim.c what a copy has really cost. If that overturns its plan, the round ends, and the next one plans again. */
+static void learn_from(struct tasks *t, struct compaction *c, const struct keep_item *item, enum err e)
+{
+	const uint32_t id = log_addr_segment(item->from);
+	if (e == ERR_AGAIN || e == ERR_RESOURCE_EXHAUSTED || c->reclaim.budget == 0)
+		return;
+	if (e == ERR_OK)
+		reclaim_note_overhead(&c->reclaim, segment_by_id(t, id), item->overhead);
+	else
+		reclaim_note_failure(segment_by_id(t, id), pinned_find(t, id));
+}
+
 /* Appends what can be. The others stay: they are being read, or there is no room now. */
 static void move(struct tasks *t, struct log *log, struct compaction *c)
 {
@@ -292,6 +314,7 @@ static void move(struct tasks *t, struct log *log, struct compaction *c)
 		c->written += bytes;
 		if (e == ERR_RESOURCE_EXHAUSTED && log_append_room(log) > 0 && ++item.tries >= TRIES_MAX)
 			e = ERR_TOO_BIG; /* for any batch */
+		learn_from(t, c, &item, e);
 		if (e == ERR_AGAIN || e == ERR_RESOURCE_EXHAUSTED)
 			c->items[left++] = item;
 		else if (e != ERR_OK)
@@ -336,6 +359,20 @@ void tasks_compact_below(struct tasks *t, uint32_t segment)
 	*t->compaction = (struct compaction){ .step = STEP_LOOK, .below = segment };
 }
 
+void tasks_reclaim(struct tasks *t, uint64_t budget)
+{
+	if (t->compaction)
+		return;
+	tasks_compact_below(t, 0);
+	t->compaction->reclaim.budget = budget;
+}
+
+static void end_round(struct compaction *c)
+{
+	c->item_count = 0;
+	c->step = STEP_END;
+}
+
 enum compacting tasks_compact(struct tasks *t, struct log *log)
 {
 	tasks_compact_below(t, 0);
@@ -346,20 +383,29 @@ enum compacting tasks_compact(struct tasks *t, struct log *log)
 		if (!look(t, log, &stats))
 			return COMPACT_MORE;
 		c->from = 0;
-		c->step = is_worth_it(&stats, c->gain, c->below || log_room(log) != LOG_ROOM_OK) ? STEP_PAYLOADS : STEP_END;
+		const bool urgent = c->below || c->reclaim.budget > 0 || log_room(log) != LOG_ROOM_OK;
+		c->step = is_worth_it(&stats, c->gain, urgent) ? STEP_PAYLOADS : STEP_END;
 	}
 	walk(t, c);
 	move(t, log, c);
-	if (c->written * 2 > c->gain && (!c->below || log_room(log) != LOG_ROOM_OK)) { /* they weigh more than was thought */
+
+	if (c->reclaim.budget > 0) {
+		if (c->reclaim.misjudged || c->written > c->reclaim.budget)
+			end_round(c);
+	} else if (c->written * 2 > c->gain && (!c->below || log_room(log) != LOG_ROOM_OK)) { /* they weigh more than was thought */
 		for (uint32_t i = 0; i < c->victim_count; i++)
 			give_up(t, c->victims[i]);
-		c->item_count = 0;
-		c->step = STEP_END;
+		end_round(c);
 	}
+
 	if (c->item_count == ITEMS_MAX || (c->step == STEP_END && (c->item_count > 0 || c->flying > 0)))
 		return COMPACT_WAITS;
 	if (c->step != STEP_END)
 		return COMPACT_MORE;
+
+	bool freed = false;
+	for (uint32_t i = 0; i < c->victim_count && c->reclaim.budget > 0 && !freed; i++)
+		freed = !tasks_segment_live(t, c->victims[i]);
 	compaction_free(t);
-	return COMPACT_REST;
+	return freed ? COMPACT_FREED : COMPACT_REST;
 }

@@ -556,13 +556,14 @@ void segment_set_moved(struct tasks *t, uint64_t task, uint64_t addr, uint64_t b
 struct keep_item {
 	uint64_t task, from; /* from: address of its record */
 	uint32_t first;      /* of a journal: the entry at which to go on */
+	uint32_t overhead;   /* of a payload, set by keep_propose: the bytes of the new record besides the payload */
 	uint8_t what;        /* enum keep_what */
 	uint8_t tries;       /* how often the log had no room for it */
 };
 
 /* Appends the record that has it from now on; *bytes: of that. ERR_OK and 0 bytes: it is not needed there any more. ERR_AGAIN: it is being
  * read. ERR_RESOURCE_EXHAUSTED: no room now. Others: it cannot be read. */
-enum err keep_propose(struct tasks *t, struct log *log, const struct keep_item *i, size_t *bytes);
+enum err keep_propose(struct tasks *t, struct log *log, struct keep_item *i, size_t *bytes);
 
 /* pins.c */
 struct pinned {
@@ -570,6 +571,7 @@ struct pinned {
 	uint32_t ever;      /* (v) so many have been, of so many bytes together */
 	uint32_t dense;     /* (v) so many were left when it was last found not to be worth moving; 0 = not looked at */
 	uint64_t bytes;
+	struct burden burden;
 };
 enum { PIN_BYTES = 64 /* of a result or yield besides its payload */, PIN_GUESS = 1024 /* of one that is not known */ };
 void pin_add(struct tasks *t, uint64_t addr, uint64_t bytes);

@@ -47,6 +47,7 @@ struct log_advice {
 	uint64_t applied[RAFT_MEMBERS_MAX]; /* by each, as last heard; 0: not known */
 	bool pulled;                        /* somebody takes a snapshot from here */
 	bool short_of_room;                 /* the disks of a majority are filling up */
+	bool one_is_short;                  /* the disk of at least one is */
 	bool shy;                           /* it stands for election only where nobody else wins */
 };
 void log_advise(struct log *log, const struct log_advice *advice);

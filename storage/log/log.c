@@ -587,6 +587,11 @@ void log_set_reclaimable(struct log *log, uint64_t bytes)
 	log->reclaimable_bytes = bytes;
 }
 
+void log_set_checkpoint_growth(struct log *log, uint64_t bytes)
+{
+	log->growth_bytes = bytes;
+}
+
 uint64_t log_shortage(struct log *log, uint64_t margin)
 {
 	struct segments *s = &log->segments;
@@ -596,6 +601,35 @@ uint64_t log_shortage(struct log *log, uint64_t margin)
 	s->full = was_full && s->free_bytes < log->config.segment_bytes;
 	uint64_t needed = room_needed(log) + margin + (s->next == NEXT_NONE ? log->config.segment_bytes : 0);
 	return needed - MIN_OF(needed, s->free_bytes + log->reserve_bytes);
+}
+
+static bool is_about_to_delete(const struct log *log)
+{
+	if (log->checkpoint_wanted || log->checkpoint_forced || log->checkpoint_busy || log->discard.left > 0)
+		return true;
+	return log_room(log) != LOG_ROOM_OK && dead_bytes(log) > 0; /* see look_for_dead */
+}
+
+/* Copying starts well before tasks are refused, so that a disk with enough garbage refuses none. */
+uint64_t log_copy_budget(const struct log *log)
+{
+	enum { MARGIN_SEGMENTS = 2, MARGIN_PARTS = 8, SETTLE_PARTS = 4 };
+	const struct segments *s = &log->segments;
+	const uint64_t segment = log->config.segment_bytes, next = s->next == NEXT_NONE ? 0 : segment;
+
+	const uint64_t room = s->free_bytes + log->reserve_bytes + log->reclaimable_bytes + next, needed = room_needed(log) + segment;
+	const uint64_t surplus = log_room(log) == LOG_ROOM_OK ? room - MIN_OF(room, needed) : 0;
+	if (is_about_to_delete(log))
+		return 0;
+
+	/* A follower cannot make copies of its own, so the leader does it for a full one. */
+	if (surplus >= MARGIN_SEGMENTS * segment + s->count * segment / MARGIN_PARTS)
+		return log->member && log->member->advice.one_is_short ? segment : 0;
+
+	/* Without a surplus, the copies go into the segments that are allocated already. A part of those stays for settling. */
+	const uint64_t allocated = space_left(log) + next, spare = allocated - MIN_OF(allocated, segment / SETTLE_PARTS);
+	const uint64_t free_surplus = surplus - MIN_OF(surplus, log->reclaimable_bytes);
+	return MAX_OF(free_surplus / 2, MIN_OF(spare, segment));
 }
 
 uint64_t log_applied(const struct log *log) { return log->applied_index; }

@@ -195,6 +195,7 @@ struct log {
 	uint64_t refetch_ms;         /* when fetches that wait for a repair or a retry go on; UINT64_MAX: there are none */
 	uint64_t reserve_bytes;      /* of the file "reserve" */
 	uint64_t reclaimable_bytes;  /* see log_set_reclaimable */
+	uint64_t growth_bytes;       /* see log_set_checkpoint_growth */
 	uint64_t index_bytes;        /* of the newest index */
 	uint64_t sealed_ms;          /* when the last segment was */
 	uint64_t written_at_look;    /* stats.bytes_written at the last look for dead segments, which is once a second */

@@ -21,7 +21,8 @@ static uint64_t least(const struct log *log)
 
 uint64_t reserve_wanted(const struct log *log)
 {
-	uint64_t state = 2 * (log->checkpoint_bytes + log->index_bytes) + least(log);
+	uint64_t checkpoint = log->checkpoint_bytes + MAX_OF(log->checkpoint_bytes, log->growth_bytes);
+	uint64_t state = checkpoint + 2 * log->index_bytes + least(log);
 
 	return align_up((size_t)(log->config.segment_bytes + state), DISK_BLOCK);
 }

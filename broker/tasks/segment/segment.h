@@ -25,6 +25,14 @@ struct options {
 	uint32_t max_attempts;
 };
 
+/* What reclaim.c remembers about the payloads or the pins of one segment. It is not durable. */
+struct burden {
+	uint32_t seen;     /* how many were needed at the last look */
+	uint32_t weighed;  /* how many were needed when `bytes` was determined */
+	uint32_t bytes;    /* that they take in the segment; UINT32_MAX if they cannot be copied */
+	uint32_t overhead; /* the most that a copy has added to one of them */
+};
+
 struct segment_run {
 	uint32_t first, class; /* from index `first` on until the next run */
 };
@@ -55,4 +63,5 @@ struct task_segment {
 	bool inline_content;  /* restored from the checkpoint with offsets and runs: the index adds nothing */
 	bool closed;          /* a later segment exists: no more tasks come */
 	uint32_t dense_live;  /* (v) so many lived when it was last found not to be worth moving; 0 = not looked at */
+	struct burden burden;
 };

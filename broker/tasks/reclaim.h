@@ -1,0 +1,27 @@
+/* broker/tasks/reclaim.h: chooses the segments that tasks_compact.c empties when the disk is filling up.
+ *
+ * 1. It goes by bytes, and takes first the segments of which least is needed. Copying must free at least an eighth of a segment.
+ * 2. A copy is larger than the original, by much for a small task that came in a batch. That overhead is guessed until it is measured.
+ * 3. A segment that workers are emptying is left to them. */
+#pragma once
+
+#include "tasks_impl.h"
+
+enum { RECLAIM_SEGMENTS_MAX = 256 };
+
+struct reclaim {
+	uint64_t budget;
+	bool misjudged; /* a copy had more overhead than the plan allows for */
+	uint32_t count;
+	struct reclaim_candidate { uint32_t id, bytes, cost, worst_cost; } best[RECLAIM_SEGMENTS_MAX]; /* by cost per byte, ascending */
+};
+
+/* In these functions, `s` and `p` are the payloads and the pins of one sealed segment, and either may be NULL. */
+
+/* Returns how many tasks it has looked at. */
+uint32_t reclaim_consider(struct reclaim *r, uint32_t id, uint64_t bytes, struct task_segment *s, struct pinned *p);
+/* Writes the numbers of the best segments that fit into the budget, ascending, and returns their count. Adds their sizes to *gain. */
+uint32_t reclaim_choose(const struct reclaim *r, uint32_t *ids, uint64_t *gain);
+void reclaim_note_overhead(struct reclaim *r, struct task_segment *s, uint32_t overhead);
+/* The segment is passed over until less of it is needed. */
+void reclaim_note_failure(struct task_segment *s, struct pinned *p);
