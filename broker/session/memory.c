@@ -17,6 +17,7 @@ enum {
 	SAMPLE_MS = 20,   /* between two measurements by the system */
 	TRIM_MS = 5000,   /* between two trims of the heap while memory is tight and nothing else calls for one */
 	RELEASE_MS = 100, /* after a trim, until the buffers of links are released again */
+	SHRINK_MS = 1000, /* between two looks for unused memory */
 	TASK_BYTES = 400, /* the most that applying one new task usually adds: its object, timer and share of a checkpoint */
 };
 
@@ -154,8 +155,32 @@ static void give_way(struct shard *s)
 		trim_heap(s, sum);
 }
 
+/* Gives the system back what a purged or drained backlog has left unused. A load that comes and goes keeps its few megabytes. */
+static void shrink(struct shard *s)
+{
+	enum { KEPT_BYTES = 8 << 20 };
+	struct memory *m = &s->memory;
+	if (tasks_shrink(s->tasks)) {
+		s->more = true;
+		return;
+	}
+	m->shrink_ms = s->clock.now_ms + SHRINK_MS;
+	if (!s->config.process_memory)
+		return;
+
+	/* Freed memory leaves our sum, but not the system's measurement. The difference can be negative, because the sum includes reserves. */
+	const int64_t sum = (int64_t)(tracked(s) - s->config.memory_base);
+	const int64_t excess = (int64_t)s->config.process_memory(s->config.ctx, false) - sum;
+	m->least_excess = MIN_OF(m->least_excess, excess);
+	if (excess > m->least_excess + MAX_OF(sum / 4, (int64_t)KEPT_BYTES))
+		m->least_excess = (int64_t)s->config.process_memory(s->config.ctx, true) - sum;
+}
+
 void memory_look(struct shard *s)
 {
+	if (s->clock.now_ms >= s->memory.shrink_ms)
+		shrink(s);
+
 	uint64_t cap = s->config.memory_cap;
 	if (cap == 0)
 		return;

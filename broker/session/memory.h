@@ -16,7 +16,8 @@
  *
  * 1. Nothing that makes things smaller is ever refused or paused because of memory, but where it stands behind new work on the same
  *    connection: then it waits for PAUSE_MS at most.
- * 2. A cap of 0 is none, and costs a compare in a turn. */
+ * 2. A cap of 0 is none, and costs two compares in a turn.
+ * 3. With or without a cap, memory that has become unused goes back to the system within seconds. */
 #pragma once
 
 #include "session.h"

@@ -366,6 +366,8 @@ struct memory { /* memory.h */
 	uint64_t tight_ms;  /* when the level last reached MEMORY_TIGHT */
 	uint64_t untracked, sample_ms;       /* bytes that the system measured beyond our own sum; when to measure again */
 	uint64_t trimmed_untracked, trim_ms; /* `untracked` after the heap was last trimmed; when to trim it again */
+	uint64_t shrink_ms;                  /* when to look for unused memory again */
+	int64_t least_excess;                /* the lowest difference of the system's measurement and our sum since that last gave some back */
 	uint64_t state_checked;              /* while the store opens: size of the state at the last check against the limit */
 };
 

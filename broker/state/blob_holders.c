@@ -22,17 +22,6 @@ static uint64_t key_of(const struct blobs *x, struct blob_holder holder)
 	return holder.task * BLOB_OWNERS + holder.kind;
 }
 
-static void resize(struct blobs *x, struct map64 *map, uint32_t slots)
-{
-	struct map64 old = *map;
-	*map = (struct map64){ blob_must(calloc(slots, sizeof *map->slots)), slots, old.count };
-	x->memory += slots * sizeof *map->slots;
-	for (uint32_t i = 0; i < old.cap; i++)
-		if (old.slots[i].key)
-			map64_place(map, old.slots[i].key, old.slots[i].value);
-	map64_free(&old, &x->memory);
-}
-
 static struct named_holder *named_new(struct blobs *x, struct blob_holder holder)
 {
 	ENSURE(holder.name.len > 0 && holder.name.len <= UINT8_MAX);
@@ -54,7 +43,7 @@ void blob_holder_add(struct blobs *x, struct blob *b, struct blob_holder holder)
 	uint64_t key = key_of(x, holder);
 	struct map64_slot *slot = map64_find(&b->holders, key);
 	if (b->holders.cap == 0)
-		resize(x, &b->holders, SLOTS_MIN);
+		map64_resize(&b->holders, SLOTS_MIN, &x->memory);
 	if (!slot)
 		map64_add(&b->holders, key, key & NAMED ? (uintptr_t)named_new(x, holder) : 1, &x->memory);
 	else if (key & NAMED)
@@ -76,7 +65,7 @@ void blob_holder_remove(struct blobs *x, struct blob *b, struct blob_holder hold
 	if (b->holders.count == 0)
 		map64_free(&b->holders, &x->memory);
 	else if (b->holders.count < b->holders.cap / 8)
-		resize(x, &b->holders, b->holders.cap / 2);
+		map64_resize(&b->holders, b->holders.cap / 2, &x->memory);
 }
 
 void blob_holders_free(struct blobs *x, struct blob *b)

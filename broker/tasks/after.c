@@ -356,6 +356,15 @@ bool after_get(struct tasks *t, struct reader *r)
 	return true;
 }
 
+/* Edges name each other by their place, so the array can only go as a whole. */
+void after_shrink(struct tasks *t)
+{
+	if (t->edge_count > 0 || t->edge_cap <= 1024)
+		return;
+	t->edges = mem_resize(t, t->edges, t->edge_cap * sizeof *t->edges, 0);
+	t->edge_cap = t->edge_free = 0;
+}
+
 void after_free(struct tasks *t)
 {
 	for (uint32_t i = 0; i < t->waits.cap; i++)

@@ -88,6 +88,7 @@ uint32_t after_text(const struct tasks *t, uint64_t task, char out[AFTER_TEXT_MA
 uint64_t after_due(const struct tasks *t, const struct hot *h);
 void after_put(const struct tasks *t, struct buf *out);
 bool after_get(struct tasks *t, struct reader *r);
+void after_shrink(struct tasks *t);
 void after_free(struct tasks *t);
 
 /* ---- group.c ---- */

@@ -85,6 +85,11 @@ void retained_remove(struct tasks *t, struct hot *h)
 	t->queues[class_queue(h->class) - 1]->kept--;
 }
 
+struct heap *retained_heap(const struct hot *h)
+{
+	return &h->shelf->heap;
+}
+
 uint64_t retained_until(const struct hot *h)
 {
 	return h->shelf->heap.items[h->heap_index - 1].due;

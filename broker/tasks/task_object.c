@@ -2,7 +2,8 @@
  * retained. In the flow: apply and lease -> HOT. Owns the slabs, the pages by number, lists and heaps over them.
  *
  * Invariants
- *  1. A hot object is in `hots` from hot_new to hot_free; its pointer stays valid between.
+ *  1. A hot object is in `hots` from hot_new to hot_free. Only hots_pack moves it, so only its page, its list and its heap may keep its
+ *     address from one turn to the next.
  *  2. It is in at most one list and at most one heap; heap_index tells where in the heap.
  *  3. Where its payload is live, the special bit for it is set.
  *  4. A slab of objects, or pages, that are all free is given back, but for one of each: memory follows what is there.
@@ -206,6 +207,7 @@ static void slab_add(struct tasks *t)
 	slab->free = NULL;
 	slab->used = 0;
 	for (uint32_t i = SLAB_HOTS; i-- > 0;) {
+		slab->hots[i].task = 0;
 		slab->hots[i].place_in_slab = (uint8_t)i;
 		slab->hots[i].next = slab->free;
 		slab->free = &slab->hots[i];
@@ -213,6 +215,28 @@ static void slab_add(struct tasks *t)
 	PUSH(t->slabs, slab, next, prev);
 	PUSH(t->slab_room, slab, room_next, room_prev);
 	t->slabs_empty++;
+	t->slab_count++;
+}
+
+/* It is not in the list of those with room. */
+static void slab_free(struct tasks *t, struct hot_slab *slab)
+{
+	TAKE_OUT(t->slabs, slab, next, prev);
+	t->slab_count--;
+	t->memory -= sizeof *slab;
+	free(slab);
+}
+
+/* Some slab has room. */
+static inline struct hot *slab_take(struct tasks *t)
+{
+	struct hot_slab *slab = t->slab_room;
+	struct hot *h = slab->free;
+	slab->free = h->next;
+	t->slabs_empty -= slab->used++ == 0;
+	if (!slab->free)
+		TAKE_OUT(t->slab_room, slab, room_next, room_prev);
+	return h;
 }
 
 static void slab_give_back(struct tasks *t, struct hot *h)
@@ -225,9 +249,7 @@ static void slab_give_back(struct tasks *t, struct hot *h)
 	if (slab->used == 0 && t->slabs_empty > 0) {
 		if (listed)
 			TAKE_OUT(t->slab_room, slab, room_next, room_prev);
-		TAKE_OUT(t->slabs, slab, next, prev);
-		t->memory -= sizeof *slab;
-		free(slab);
+		slab_free(t, slab);
 		return;
 	}
 	t->slabs_empty += slab->used == 0;
@@ -242,12 +264,7 @@ struct hot *hot_make(struct tasks *t, uint64_t task, uint32_t class)
 {
 	if (t->slab_room == NULL)
 		slab_add(t);
-	struct hot_slab *slab = t->slab_room;
-	struct hot *h = slab->free;
-	slab->free = h->next;
-	t->slabs_empty -= slab->used++ == 0;
-	if (!slab->free)
-		TAKE_OUT(t->slab_room, slab, room_next, room_prev);
+	struct hot *h = slab_take(t);
 	uint32_t options = class_options(class);
 	const uint8_t place = h->place_in_slab;
 	for (size_t at = 0; at < sizeof *h; at += 64) /* all at once, gcc would take a string instruction, which is slow to start */
@@ -386,12 +403,8 @@ void hots_free(struct tasks *t)
 	uint64_t at = 0, task;
 	for (struct hot *h; (h = hots_next(t, &at, &task)) != NULL;)
 		life_free(t, h);
-	while (t->slabs) {
-		struct hot_slab *next = t->slabs->next;
-		t->memory -= sizeof *next;
-		free(t->slabs);
-		t->slabs = next;
-	}
+	while (t->slabs)
+		slab_free(t, t->slabs);
 	t->slab_room = NULL;
 	t->slabs_empty = 0;
 	pages_free(t);
@@ -402,11 +415,101 @@ void hots_free(struct tasks *t)
 	heap_free(t, &t->timers);
 }
 
+/* ---- packing: without it, one object that stays would keep a whole slab ---- */
+
+static struct heap *heap_of(struct tasks *t, const struct hot *h)
+{
+	if (h->heap_index == 0)
+		return NULL;
+	return hot_is_kept(h) ? retained_heap(h) : h->final == TASK_DEAD ? &t->begin.dead : &t->timers;
+}
+
+static bool is_in_list(const struct hot *h)
+{
+	return h->place != PLACE_NONE && h->place != PLACE_FRESH && h->place != PLACE_LIMBO;
+}
+
+/* A list points to its ends, and two more heaps to the first object of a shelf. An object does not know where those pointers are. */
+static bool can_move(struct tasks *t, const struct hot *h)
+{
+	const struct heap *heap = heap_of(t, h);
+	const bool ends_list = is_in_list(h) && !(h->prev && h->next), leads_shelf = hot_is_kept(h) && h->heap_index == 1;
+	const bool knows_heap = !heap || (h->heap_index <= heap->count && heap->items[h->heap_index - 1].hot == h);
+
+	return !ends_list && !leads_shelf && knows_heap;
+}
+
+static void move_object(struct tasks *t, struct hot *from, struct hot *to)
+{
+	const uint8_t place = to->place_in_slab;
+	*to = *from;
+	to->place_in_slab = place;
+	from->task = 0;
+
+	page_of(t, to->task)->at[to->task % HOT_PAGE] = to;
+	if (is_in_list(to))
+		to->prev->next = to->next->prev = to;
+
+	struct heap *heap = heap_of(t, to);
+	if (heap)
+		heap->items[to->heap_index - 1].hot = to;
+}
+
+/* Moves what it can into other slabs, and frees this one if that was everything. */
+static void slab_evacuate(struct tasks *t, struct hot_slab *slab)
+{
+	TAKE_OUT(t->slab_room, slab, room_next, room_prev);
+	t->slabs_empty -= slab->used == 0;
+
+	for (struct hot *h = slab->hots; h < slab->hots + SLAB_HOTS && slab->used > 0 && t->slab_room; h++) {
+		if (h->task == 0 || !can_move(t, h))
+			continue;
+		move_object(t, h, slab_take(t));
+		h->next = slab->free;
+		slab->free = h;
+		slab->used--;
+	}
+
+	if (slab->used == 0)
+		slab_free(t, slab);
+	else
+		PUSH(t->slab_room, slab, room_next, room_prev);
+}
+
+static bool has_much_room(const struct tasks *t)
+{
+	const uint64_t room = (uint64_t)t->slab_count * SLAB_HOTS - t->hots.count;
+	return room > t->hots.count / 4 + 2 * SLAB_HOTS;
+}
+
+bool hots_pack(struct tasks *t)
+{
+	enum { SLABS_MAX = 32 };
+	const uint32_t before = t->slab_count;
+
+	/* The first slab with room is the one that is filled. So the second is emptied, and one that cannot be is filled next. */
+	for (uint32_t i = 0; i < SLABS_MAX && has_much_room(t); i++)
+		slab_evacuate(t, t->slab_room->room_next);
+	return t->slab_count < before && has_much_room(t);
+}
+
 /* ---- heaps: by due time, then by number, so that equal times have one order ---- */
 
 void heap_free(struct tasks *t, struct heap *heap)
 {
 	(void)mem_resize(t, heap->items, heap->cap * sizeof *heap->items, 0);
+}
+
+void heap_shrink(struct tasks *t, struct heap *heap)
+{
+	uint32_t cap = heap->cap;
+	while (cap > 1024 && heap->count <= cap / 4)
+		cap /= 2;
+	if (cap == heap->cap)
+		return;
+
+	heap->items = mem_resize(t, heap->items, heap->cap * sizeof *heap->items, cap * sizeof *heap->items);
+	heap->cap = cap;
 }
 
 static bool heap_before(const void *x, const void *y)

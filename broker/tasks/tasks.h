@@ -179,6 +179,8 @@ bool tasks_owned_by(struct tasks *t, uint64_t task, struct span principal);
 /* What the machine takes of memory, and what a checkpoint of it would take besides. */
 uint64_t tasks_memory(const struct tasks *t);
 uint64_t tasks_checkpoint_growth(const struct tasks *t); /* the most that a purge of all tasks adds to a checkpoint */
+/* Frees the memory that tasks which have gone left unused. Call it between turns. True: there is more to do at once. */
+bool tasks_shrink(struct tasks *t);
 /* Calls `grows` whenever a table or the pool of task objects has grown, before the new memory is touched. NULL ends that. */
 void tasks_on_growth(struct tasks *t, void (*grows)(void *ctx), void *ctx);
 /* Tasks that were proposed and are not applied yet. */

@@ -329,6 +329,11 @@ void compaction_applied(struct tasks *t, uint64_t bytes)
 		t->compaction->flying -= MIN_OF(t->compaction->flying, bytes);
 }
 
+bool compaction_is_walking(const struct tasks *t)
+{
+	return t->compaction && (t->compaction->step == STEP_MOVED || t->compaction->step == STEP_OBJECTS);
+}
+
 void compaction_free(struct tasks *t)
 {
 	if (t->compaction)

@@ -365,7 +365,7 @@ struct tasks {
 	struct hots hots;
 	struct hot_slab *slabs;
 	struct hot_slab *slab_room; /* with free objects */
-	uint32_t slabs_empty;
+	uint32_t slab_count, slabs_empty;
 	uint64_t yields_kept;      /* of all tasks */
 	uint64_t notes_kept;       /* failed attempts that are remembered, of all tasks */
 	struct { uint64_t log_bytes; size_t stored_at, stored_bytes; struct buf scratch; } details; /* finished/details.c */
@@ -484,8 +484,10 @@ void hot_push_front(struct hot_list *list, struct hot *h);
 void hot_insert_after(struct hot_list *list, struct hot *before, struct hot *h); /* NULL = in front */
 void hot_unlink(struct hot_list *list, struct hot *h);
 void hots_free(struct tasks *t);
+bool hots_pack(struct tasks *t); /* frees slabs by moving objects; true: there is more to do */
 void heap_set(struct tasks *t, struct heap *heap, struct hot *h, uint64_t due); /* NEVER removes */
 void heap_free(struct tasks *t, struct heap *heap);
+void heap_shrink(struct tasks *t, struct heap *heap);
 /* All hot objects that `keep` accepts, ascending by task; the caller frees. */
 struct hot **hots_sorted(const struct tasks *t, bool (*keep)(const struct hot *h), uint32_t *count);
 
@@ -498,6 +500,7 @@ void retained_add(struct tasks *t, struct retention *r, struct hot *h, uint64_t 
 void retained_postpone(struct tasks *t, struct hot *h, uint64_t until_ms);
 bool retained_is_input(const struct tasks *t, const struct hot *h);
 void retained_remove(struct tasks *t, struct hot *h);
+struct heap *retained_heap(const struct hot *h);
 uint64_t retained_until(const struct hot *h);
 const struct heap *retained_shelf(const struct tasks *t, uint32_t index); /* of both kinds, from 0; NULL = there are no more */
 struct hot *retained_due(const struct tasks *t, const struct retention *r); /* whose time is over, or NULL */
@@ -714,6 +717,7 @@ void apply_purge(struct tasks *t, const struct log_entry *entry, const struct lo
 void apply_move(struct tasks *t, const struct log_record *record); /* keep.c, as the next */
 void apply_keep(struct tasks *t, const struct log_record *record, bool live);
 void compaction_applied(struct tasks *t, uint64_t bytes); /* tasks_compact.c: a REC_KEEP of this process */
+bool compaction_is_walking(const struct tasks *t); /* over the moved payloads or the objects */
 void compaction_free(struct tasks *t);
 void apply_group(struct tasks *t, const struct log_record *record, struct applied *out); /* group.c */
 /* topics.c, topics_taken.c, topics_events.c */

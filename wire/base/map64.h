@@ -45,25 +45,41 @@ static inline void map64_place(struct map64 *m, uint64_t key, uint64_t value)
 	m->slots[i] = (struct map64_slot){ key, value };
 }
 
-/* Adds a key that is not there. `memory` (may be NULL) follows what is allocated. */
+/* `cap` is a power of two with room for all keys. Here and below, `memory` (may be NULL) follows what is allocated. */
+static inline void map64_resize(struct map64 *m, uint32_t cap, uint64_t *memory)
+{
+	struct map64 old = *m;
+	ENSURE(cap > m->count);
+	m->cap = cap;
+	m->slots = (struct map64_slot *)calloc(m->cap, sizeof *m->slots);
+	ENSURE(m->slots != NULL);
+
+	for (uint32_t i = 0; i < old.cap; i++)
+		if (old.slots[i].key != 0)
+			map64_place(m, old.slots[i].key, old.slots[i].value);
+	if (memory)
+		*memory = *memory + m->cap * sizeof *m->slots - old.cap * sizeof *m->slots;
+	free(old.slots);
+}
+
+/* Adds a key that is not there. */
 static inline void map64_add(struct map64 *m, uint64_t key, uint64_t value, uint64_t *memory)
 {
 	ENSURE(key != 0);
-	if (m->count + 1 > m->cap / 4 * 3) {
-		struct map64 old = *m;
-		m->cap = old.cap ? old.cap * 2 : 64;
-		ENSURE(m->cap > old.cap);
-		m->slots = (struct map64_slot *)calloc(m->cap, sizeof *m->slots);
-		ENSURE(m->slots != NULL);
-		for (uint32_t i = 0; i < old.cap; i++)
-			if (old.slots[i].key != 0)
-				map64_place(m, old.slots[i].key, old.slots[i].value);
-		if (memory)
-			*memory += ((uint64_t)m->cap - old.cap) * sizeof *m->slots;
-		free(old.slots);
-	}
+	if (m->count + 1 > m->cap / 4 * 3)
+		map64_resize(m, m->cap ? m->cap * 2 : 64, memory);
 	map64_place(m, key, value);
 	m->count++;
+}
+
+/* Makes a large map smaller if seven eighths of it are empty. The number of keys can then still double before it grows again. */
+static inline void map64_shrink(struct map64 *m, uint64_t *memory)
+{
+	uint32_t cap = m->cap;
+	while (cap > 1024 && m->count <= cap / 8)
+		cap /= 2;
+	if (cap < m->cap)
+		map64_resize(m, cap, memory);
 }
 
 /* Removes the slot that map64_find gave. */

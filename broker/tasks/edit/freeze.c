@@ -52,8 +52,13 @@ uint64_t tasks_leased_in(const struct tasks *t, struct span vnet)
 
 uint64_t tasks_next_object(const struct tasks *t, uint64_t *at, uint32_t *queue)
 {
-	uint64_t task = 0;
-	const struct hot *h = hots_next(t, at, &task);
+	/* A table that was resized has another order, so the walk begins again. The cursor has the size in its highest byte. */
+	enum { SIZE_SHIFT = 56 };
+	const uint64_t size = (uint64_t)__builtin_ctz(t->hots.pages.cap | 1u << 31) << SIZE_SHIFT;
+	uint64_t task = 0, place = *at >> SIZE_SHIFT << SIZE_SHIFT == size ? *at - size : 0;
+
+	const struct hot *h = hots_next(t, &place, &task);
+	*at = size + place;
 	*queue = h ? class_queue(h->class) : 0;
 	return h ? task : 0;
 }

@@ -55,6 +55,7 @@ void flow_begin(struct tasks *t, uint64_t now_ms); /* before the first task does
 void flow_settings_changed(struct tasks *t, uint32_t queue);
 void flow_queue_free(struct tasks *t, struct queue *q);
 void flow_free(struct tasks *t);
+void flow_shrink(struct tasks *t);
 uint64_t flow_next_ms(const struct tasks *t); /* this one and the next need t->flow */
 void flow_tick(struct tasks *t, struct log *log, uint64_t now_ms);
 

@@ -182,6 +182,22 @@ void flow_queue_free(struct tasks *t, struct queue *q)
 	q->flow = mem_resize(t, fq, sizeof *fq, 0);
 }
 
+void flow_shrink(struct tasks *t)
+{
+	if (!t->flow)
+		return;
+	map64_shrink(&t->flow->parents, &t->memory);
+	map64_shrink(&t->flow->adopted, &t->memory);
+
+	for (uint32_t i = 0; i < t->queue_count; i++) {
+		struct flow_queue *fq = t->queues[i]->flow;
+		if (fq) {
+			map64_shrink(&fq->keys, &t->memory);
+			map64_shrink(&fq->levels, &t->memory);
+		}
+	}
+}
+
 void flow_free(struct tasks *t)
 {
 	if (!t->flow)

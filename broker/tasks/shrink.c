@@ -1,0 +1,48 @@
+/* broker/tasks/shrink.c: gives back the memory that a backlog leaves behind. Tables grow with their tasks, and do not shrink when one goes.
+ *
+ * Nothing here changes the state, so each node does it when it likes. */
+#include "after.h"
+#include "dedup/exclusive.h"
+#include "flow/hooks.h"
+
+static void shrink_maps(struct tasks *t)
+{
+	struct map64 *const maps[] = {
+		&t->orders, &t->children, &t->subjects.holders, &t->steps.journals, &t->steps.by_key, &t->readers, &t->producers, &t->waits,
+		&t->before, &t->groups, &t->group_names, &t->callbacks,
+	};
+	for (size_t i = 0; i < COUNT_OF(maps); i++)
+		map64_shrink(maps[i], &t->memory);
+
+	if (t->dedup) {
+		map64_shrink(&t->dedup->by_name, &t->memory);
+		map64_shrink(&t->dedup->by_task, &t->memory);
+		map64_shrink(&t->dedup->forwards, &t->memory);
+	}
+
+	/* A compaction walks over these two in several turns. */
+	if (!compaction_is_walking(t)) {
+		map64_shrink(&t->hots.pages, &t->memory);
+		map64_shrink(&t->moved, &t->memory);
+	}
+}
+
+static void shrink_shelves(struct tasks *t, const struct retention *r)
+{
+	for (uint32_t i = 0; i < r->soonest.count; i++)
+		heap_shrink(t, retained_heap(r->soonest.items[i].hot));
+}
+
+bool tasks_shrink(struct tasks *t)
+{
+	if (hots_pack(t))
+		return true;
+
+	shrink_maps(t);
+	heap_shrink(t, &t->timers);
+	shrink_shelves(t, &t->retained);
+	shrink_shelves(t, &t->inputs);
+	after_shrink(t);
+	flow_shrink(t);
+	return false;
+}
