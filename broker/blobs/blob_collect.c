@@ -11,7 +11,7 @@
 #include "wire/base/backoff.h"
 
 enum { COLLECTS_PER_TURN = 64, REMOVAL_RETRY_MS = 30000, SWEEP_RETRY_MS = 30000, MISSING_PER_TURN = 1024,
-       SWEEP_ROUNDS = 16, LOCATION_RETRY_MS = 5000 };
+       SWEEP_ROUNDS = 16, LOCATION_RETRY_MS = 5000, SHORT_GRACE_MS = 5000, SHORTAGE_MS = 60000 };
 
 /* ---- removals ---- */
 
@@ -169,7 +169,14 @@ static bool is_wanted(const struct blob_desk *d, const struct blob *b, uint64_t 
 	return b->users > 0 || touched + grace_ms > d->s->clock.wall_ms;
 }
 
-static uint32_t collect(struct blob_desk *d, uint64_t before_ms, uint64_t grace_ms, uint32_t max, bool *more)
+/* One that has never had a reference may still be waiting for its task. `principal` is that of the blob, or "" for any. */
+static bool is_released(const struct blob *b, const char *principal)
+{
+	return b->unreferenced_ms > b->created_ms && (!principal[0] || span_eq(blob_principal(b), span_str(principal)));
+}
+
+/* With `released_by` not NULL, it takes only the blobs that is_released names. */
+static uint32_t collect(struct blob_desk *d, uint64_t before_ms, uint64_t grace_ms, const char *released_by, uint32_t max, bool *more)
 {
 	struct shard *s = d->s;
 	const struct blobs *x = tasks_blobs(s->tasks);
@@ -179,7 +186,9 @@ static uint32_t collect(struct blob_desk *d, uint64_t before_ms, uint64_t grace_
 		next = blobs_idle(x, b, before_ms);
 		if (b->spared > 0)
 			continue;
-		if (b->ending || b->users > 0 || (grace_ms > 0 && is_wanted(d, b, grace_ms))) {
+
+		const bool is_selected = !released_by || is_released(b, released_by);
+		if (!is_selected || b->ending || b->users > 0 || (grace_ms > 0 && is_wanted(d, b, grace_ms))) {
 			if (++looks > 16 * max)
 				return count;
 			continue;
@@ -197,15 +206,40 @@ static uint32_t collect(struct blob_desk *d, uint64_t before_ms, uint64_t grace_
 
 uint32_t collect_now(struct blob_desk *d, uint32_t max, bool *more)
 {
-	return collect(d, UINT64_MAX, 0, max, more);
+	return collect(d, UINT64_MAX, 0, NULL, max, more);
+}
+
+void collect_sooner(struct blob_desk *d, const char *principal, uint64_t size)
+{
+	/* An upload that no collection could make room for must not shorten the grace period of other clients' blobs. */
+	struct blobs_stats stats;
+	blobs_get_stats(tasks_blobs(d->s->tasks), &stats);
+	if (size > stats.bytes)
+		return;
+
+	d->shortage.until_ms = d->s->clock.now_ms + SHORTAGE_MS;
+	(void)snprintf(d->shortage.principal, sizeof d->shortage.principal, "%s", principal);
+}
+
+static void collect_in_shortage(struct blob_desk *d)
+{
+	const struct shard *s = d->s;
+	const bool fills_disk = log_room(s->log) != LOG_ROOM_OK && strcmp(d->backend->v->name, "local") == 0;
+	const bool has_refused = s->clock.now_ms < d->shortage.until_ms;
+	bool more;
+
+	if ((fills_disk || has_refused) && s->config.blob_grace_ms > SHORT_GRACE_MS)
+		(void)collect(d, s->clock.wall_ms - SHORT_GRACE_MS, SHORT_GRACE_MS, fills_disk ? "" : d->shortage.principal, COLLECTS_PER_TURN, &more);
 }
 
 void collect_run(struct blob_desk *d)
 {
 	uint64_t grace = d->s->config.blob_grace_ms;
 	bool more;
-	if (d->s->clock.wall_ms > grace && d->s->stop.stage == STOP_NOT)
-		(void)collect(d, d->s->clock.wall_ms - grace, grace, COLLECTS_PER_TURN, &more);
+	if (d->s->clock.wall_ms > grace && d->s->stop.stage == STOP_NOT) {
+		(void)collect(d, d->s->clock.wall_ms - grace, grace, NULL, COLLECTS_PER_TURN, &more);
+		collect_in_shortage(d);
+	}
 	sweep_run(d);
 	look_for_missing(d);
 	removals_run(d);

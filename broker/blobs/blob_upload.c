@@ -430,6 +430,16 @@ static bool put_refused(struct conn *c, const struct msg_blob_put *m)
 	uint64_t coming = upload_bytes_coming(d), room = d->backend->v->room(d->backend);
 	bool may_be_result = c->session->holder && tasks_holder_leases(c->session->holder) > 0;
 	const char *full = may_be_result ? NULL : memory_refusal(s);
+
+	const bool lacks_disk = log_room(s->log) != LOG_ROOM_OK || room < coming || room - coming < size;
+	const bool lacks_store = k->blob_store_max > 0 && stats.bytes + coming + size > k->blob_store_max;
+	const bool lacks_count = c->session->who.kind == WHO_PRINCIPAL && !blobs_room_of(tasks_blobs(s->tasks), span_str(c->session->who.name));
+	const bool lacks_quota = !upload_may(d, c->session, size, text);
+	if (lacks_disk || lacks_store)
+		collect_sooner(d, "", size);
+	else if (lacks_count || lacks_quota)
+		collect_sooner(d, c->session->who.name, size);
+
 	if (s->stop.stage != STOP_NOT)
 		refuse(c, m->upload, ERR_UNAVAILABLE, k->stop_retry_ms, "the broker is stopping");
 	else if (full)
@@ -449,14 +459,14 @@ static bool put_refused(struct conn *c, const struct msg_blob_put *m)
 	else if (d->upload_count >= k->blob_uploads || tenant_room(c->tenant, STOCK_UPLOADS, k->blob_uploads) == 0)
 		refuse(c, m->upload, ERR_RESOURCE_EXHAUSTED, BLOB_RETRY_MS, "the broker already has the maximum of %u uploads (blob_uploads)",
 		       d->upload_count);
-	else if (log_room(s->log) != LOG_ROOM_OK || room < coming || room - coming < size)
+	else if (lacks_disk)
 		refuse(c, m->upload, ERR_DISK_FULL, BLOB_RETRY_MS, "the broker's disk is too full for another %llu bytes", (unsigned long long)size);
-	else if (k->blob_store_max > 0 && stats.bytes + coming + size > k->blob_store_max)
+	else if (lacks_store)
 		refuse(c, m->upload, ERR_RESOURCE_EXHAUSTED, BLOB_RETRY_MS, "the blob store is full: its limit is %llu bytes (blob_store_max)",
 		       (unsigned long long)k->blob_store_max);
-	else if (c->session->who.kind == WHO_PRINCIPAL && !blobs_room_of(tasks_blobs(s->tasks), span_str(c->session->who.name)))
+	else if (lacks_count)
 		refuse(c, m->upload, ERR_RESOURCE_EXHAUSTED, BLOB_RETRY_MS, "this principal has reached its share of the %d blobs", (int)BLOBS_MAX);
-	else if (!upload_may(d, c->session, size, text))
+	else if (lacks_quota)
 		refuse(c, m->upload, ERR_RESOURCE_EXHAUSTED, BLOB_RETRY_MS, "%s", text);
 	else
 		return false;
