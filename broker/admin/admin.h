@@ -28,12 +28,19 @@ struct upkeep {
 	uint64_t family_until_ms; /* after this it is too old to be used */
 	uint64_t schedules_retry_ms;
 	struct timer stranded;    /* for tasks_cancel_stranded */
+	struct group_sweep {
+		struct timer timer;
+		uint64_t cursor;
+		uint64_t cancelled_seen; /* 1 + the cancelled tasks when the last pass began; 0: there was none */
+		bool running;
+	} sweep;
 	uint32_t edits;           /* requests of admin_edit.c that wait for the log */
 	struct rates *rates;      /* broker/capacity/rates.h; NULL until it leads */
 	struct compact_job *compact; /* admin_compact.c; NULL: none is running */
 };
 bool purge_run(struct shard *s); /* true = there is more */
 void purges_free(struct shard *s);
+void group_sweep_timer(struct shard *s, struct timer *timer);
 void trees_run(struct shard *s);
 void trees_free(struct shard *s);
 uint64_t redrive_due_ms(const struct shard *s); /* monotonic */

@@ -98,6 +98,8 @@ static enum err upkeep_begin(struct shard *s, char text[256])
 	text[0] = 0;
 	s->upkeep->stranded.fire = stranded_timer;
 	timer_set(s, &s->upkeep->stranded, s->clock.now_ms + STRANDED_MS);
+	s->upkeep->sweep.timer.fire = group_sweep_timer;
+	timer_set(s, &s->upkeep->sweep.timer, s->clock.now_ms);
 	s->upkeep->rates = rates_begin(s);
 	return ERR_OK;
 }
@@ -105,6 +107,7 @@ static enum err upkeep_begin(struct shard *s, char text[256])
 static void upkeep_close(struct shard *s)
 {
 	timer_clear(s, &s->upkeep->stranded);
+	timer_clear(s, &s->upkeep->sweep.timer);
 	purges_free(s);
 	admin_compact_free(s);
 	trees_free(s);

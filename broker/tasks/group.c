@@ -490,8 +490,16 @@ enum err tasks_propose_forget_group(struct tasks *t, struct log *log, struct spa
 	return !g || (g->cancelled_whole && g->keep_ms == 0) ? ERR_OK : propose_cancel(log, REC_GROUP_FORGET, name, records);
 }
 
+bool tasks_groups_are_scarce(const struct tasks *t)
+{
+	return t->groups.count >= (uint64_t)groups_limit(t) * 3 / 4;
+}
+
+/* A group that is only to be forgotten may have got a member meanwhile, or one may have been retried. Those must still run. */
 static void walk_start(struct tasks *t, struct group *g)
 {
+	if (g->keep_ms == 0)
+		return;
 	chain_append(&t->groups_cancelling, &g->cancelling);
 	g->cursor = g->first_member;
 }
@@ -504,19 +512,20 @@ void apply_group(struct tasks *t, const struct log_record *record, struct applie
 	ENSURE(!r.failed && rec.version <= REC_GROUP_FORGET && rec.op == GROUP_OP_CANCEL && rec.name_size == r.rest.len);
 	struct group *g = group_find(t, r.rest);
 	out->origin = APPLIED_ADMIN;
-	if (g && !g->cancelled_whole) {
+	const bool cancels = g && !g->cancelled_whole;
+	if (cancels) {
 		g->cancelled_whole = true;
 		out->affected = g->open;
 		g->keep_ms = g->callback ? g->keep_ms : RETENTION_DEFAULT_MS;
 		if (!g->ended)
 			group_end(t, g);
-		if (t->begun)
-			walk_start(t, g);
 	}
 	if (g && rec.version == REC_GROUP_FORGET) {
 		g->keep_ms = 0;
 		group_touch(t, g);
 	}
+	if (cancels && t->begun)
+		walk_start(t, g);
 }
 
 void groups_begin(struct tasks *t)

@@ -111,8 +111,7 @@ static uint64_t first_due_ms(const struct retention *r)
 uint64_t tasks_forget_ms(const struct tasks *t)
 {
 	uint64_t due_ms = MIN_OF(first_due_ms(&t->retained), first_due_ms(&t->inputs));
-	if (t->rules.group_idle == IDLE_KEY_WINDOW) /* so that a late callback is refused when it is proposed, with the reason */
-		due_ms = MIN_OF(due_ms, t->next_group_ms);
+	due_ms = MIN_OF(due_ms, t->next_group_ms); /* at groups_max, no submission would bring the record that makes room */
 	return t->keys->large ? MIN_OF(due_ms, keys_forget_ms(t)) : due_ms;
 }
 
