@@ -12,7 +12,7 @@ void history_fill_state(struct node *n)
 {
 	const struct history *h = history_of(n);
 	const struct log_segments at = n->log ? log_segments(n->log) : (struct log_segments){ 0, 1, 0 };
-	n->state.history_gap_ms = h ? history_gap_ms(h) : UINT64_MAX;
+	n->state.history_gap_ms = h ? history_saved_gap_ms(h) : UINT64_MAX;
 	n->state.purged_below = history_erasing(h) ? 0 : MIN_OF(at.oldest, at.unsealed - 1);
 }
 
@@ -46,7 +46,7 @@ static const struct node_state *reported_by(const struct node *n, const struct p
 uint32_t history_flags(const struct node *n)
 {
 	const struct history *h = history_of(n);
-	const uint64_t own_gap_ms = h && history_has_room_for_copy(h) ? history_gap_ms(h) : 0;
+	const uint64_t own_gap_ms = h && history_has_room_for_copy(h) ? history_saved_gap_ms(h) : 0;
 
 	for (const struct peer *p = n->peers; p < n->peers + n->peer_count && own_gap_ms > 0; p++) {
 		const struct node_state *other = reported_by(n, p);
@@ -60,7 +60,7 @@ bool history_is_only_on(const struct node *n, const char *name)
 {
 	const struct node_link *l = link_named(n, name);
 	const bool is_self = strcmp(name, n->self.name) == 0;
-	if (!is_self && !(l && l->state.flags & NODE_SERVES_HISTORY))
+	if (lineage_is_stale(n) || (!is_self && !(l && l->state.flags & NODE_SERVES_HISTORY)))
 		return false;
 
 	const struct node_state *holder = is_self ? &n->state : &l->state;

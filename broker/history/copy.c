@@ -11,6 +11,11 @@ uint64_t history_gap_ms(const struct history *h)
 	return MIN_OF(MIN_OF(h->m.complete_ms[STREAM_SUCCESSES], h->m.complete_ms[STREAM_LASTING]), h->m.complete_ms[STREAM_FAILURES]);
 }
 
+uint64_t history_saved_gap_ms(const struct history *h)
+{
+	return MAX_OF(history_gap_ms(h), h->unsaved_gap_ms);
+}
+
 uint64_t history_lately_complete_from_task(const struct history *h)
 {
 	return MAX_OF(h->m.complete_task, h->now_ms < h->copied.ended_ms + LATELY_MS ? h->copied.complete_task : 0);
@@ -86,6 +91,9 @@ static const struct file_entry *entry_at_hand(const struct copy *x)
 static void finish(struct history *h)
 {
 	const struct copy *x = &h->copy;
+	h->unsaved_gap_ms = history_saved_gap_ms(h);
+	h->commit_ms = 0;
+
 	for (uint32_t i = h->file_count; i-- > 0;) {
 		struct history_file *f = h->files[i];
 		bool covered = f->e.stream == STREAM_SPARE || x->complete_ms[f->e.stream] <= dates_shown(h->config.dates, f->e.created_ms);

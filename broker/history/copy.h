@@ -13,6 +13,8 @@
 
 /* The date before which the history lacks tasks of every kind. 0 = it has no such gap. */
 uint64_t history_gap_ms(const struct history *h);
+/* The same, as a crash or a backup would leave it: copied files count once a manifest lists them. */
+uint64_t history_saved_gap_ms(const struct history *h);
 /* The last log entry that has asked for an erasure, as far as this process knows. */
 uint64_t history_erasure_index(const struct history *h);
 

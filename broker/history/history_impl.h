@@ -125,6 +125,7 @@ struct history {
 	uint64_t default_ms[2];    /* spans.c: the broker's settings for failures and successes, */
 	struct buf raises;         /* and when settings were raised */
 	struct copy copy;
+	uint64_t unsaved_gap_ms;   /* the gap that a copy has closed, until a manifest says so; else 0 */
 	struct { uint64_t count, ended_ms, complete_task; } copied; /* finished copies, and m.complete_task before the last one ended */
 	struct { uint64_t index; uint32_t below; } sealed; /* files below this number take no more rows */
 

@@ -207,6 +207,7 @@ static void commit_end(struct history *h, int res)
 		failed(h, "write the manifest of the history", res);
 	else
 		h->m.through = h->commit.through;
+	h->unsaved_gap_ms = res < 0 ? h->unsaved_gap_ms : 0;
 	h->m.sequence += res == 0 && h->exists; /* after a failure, the other manifest is the only good one */
 	h->changed = h->exists && (h->changed || res < 0);
 	h->released = h->wanted > h->covered;

@@ -4,7 +4,7 @@ Usage: run.py scenarios_history_copy BUILD_DIR [TEST...]"""
 
 import shutil
 
-from broker import contains, equal, main, wait_until
+from broker import Broker, contains, equal, main, wait_until
 from cluster import Probed
 
 SMALL = {"segment_size": "256KiB", "batch_size": "128KiB", "history": "1d", "queue_retention": "0", "cluster_keep": "0"}
@@ -60,4 +60,16 @@ def the_node_with_the_only_history_may_not_stop(scratch):
         equal(len(cluster.ask("task", "ls", "--key", "order-17")), 1, f"what {name} finds")
 
 
-main([the_node_with_the_only_history_may_not_stop])
+def a_node_that_is_up_has_the_history_on_its_disk(scratch):
+    cluster = cluster_with_old_history(scratch)
+    replace_disk(cluster, "b")
+    cluster.start("b")
+    wait_until(lambda: cluster.rows("b").get("b", {}).get("state") == "up", "b is up")
+    cluster.end("b")
+
+    cluster.run("backup", scratch / "b", scratch / "backup")
+    cluster.run("restore", scratch / "backup", scratch / "restored")
+    equal(len(Broker(scratch / "restored", history="1d").ask("task", "ls", "--key", "order-17")), 1, "what the backup has")
+
+
+main([the_node_with_the_only_history_may_not_stop, a_node_that_is_up_has_the_history_on_its_disk])
