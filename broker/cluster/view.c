@@ -190,7 +190,9 @@ static const char *detail_of(const struct node *n, const struct peer *p, const s
 		return text;
 	if (history_is_only_on(n, r->name))
 		return "it has the only complete history, which the other nodes are still copying";
-	return flags & NODE_LACKS_HISTORY && strcmp(r->state, "mending") == 0 ? "it serves clients, and is still copying the history; its log has any errors" : "";
+
+	const bool copies_history = flags & NODE_LACKS_HISTORY && strcmp(r->state, "mending") == 0;
+	return copies_history ? "it serves clients, and is still copying the history; its log has any errors" : "";
 }
 
 static void encode_row(const struct conn *c, const struct node_row *r, struct buf *out)

@@ -17,7 +17,7 @@
  *  4. What was found not to be worth it, or cannot be read, is not looked at again until an eighth of it is gone. */
 #include "edit/edit.h"
 #include "life.h"
-#include "reclaim.h"
+#include "segment/reclaim.h"
 #include "steps/journal.h"
 
 enum { SPARSE_DIVISOR = 8, VICTIMS_MAX = RECLAIM_SEGMENTS_MAX, ITEMS_MAX = 16, PINS_FEW = 1024, TRIES_MAX = 16 };

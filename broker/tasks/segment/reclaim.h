@@ -1,11 +1,11 @@
-/* broker/tasks/reclaim.h: chooses the segments that tasks_compact.c empties when the disk is filling up.
+/* broker/tasks/segment/reclaim.h: chooses the segments that tasks_compact.c empties when the disk is filling up.
  *
  * 1. It goes by bytes, and takes first the segments of which least is needed. Copying must free at least an eighth of a segment.
  * 2. A copy is larger than the original, by much for a small task that came in a batch. That overhead is guessed until it is measured.
  * 3. A segment that workers are emptying is left to them. */
 #pragma once
 
-#include "tasks_impl.h"
+#include "broker/tasks/tasks_impl.h"
 
 enum { RECLAIM_SEGMENTS_MAX = 256 };
 

@@ -1,4 +1,4 @@
-/* broker/tasks/reclaim.c: see reclaim.h. */
+/* broker/tasks/segment/reclaim.c: see reclaim.h. */
 #include "reclaim.h"
 
 enum {
@@ -10,7 +10,7 @@ enum {
 static uint32_t payload_count(const struct task_segment *s) { return s ? s->live_count - s->moved : 0; }
 static uint32_t capped(uint64_t bytes) { return (uint32_t)MIN_OF(bytes, (uint64_t)UINT32_MAX); }
 
-/* Only the offsets of the records are known. So a record is taken to reach to the next one with tasks, and its tasks to be equally large. */
+/* Only the offsets of records are known. So a record is taken to reach to the next one with tasks, and its tasks to be equally large. */
 static uint64_t payload_bytes(const struct task_segment *s, uint64_t segment_bytes)
 {
 	uint64_t sum = 0;

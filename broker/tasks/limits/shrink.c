@@ -1,9 +1,9 @@
-/* broker/tasks/shrink.c: gives back the memory that a backlog leaves behind. Tables grow with their tasks, and do not shrink when one goes.
+/* broker/tasks/limits/shrink.c: gives back the memory that a backlog leaves behind. Tables grow, but do not shrink when a task goes.
  *
  * Nothing here changes the state, so each node does it when it likes. */
-#include "after.h"
-#include "dedup/exclusive.h"
-#include "flow/hooks.h"
+#include "broker/tasks/after.h"
+#include "broker/tasks/dedup/exclusive.h"
+#include "broker/tasks/flow/hooks.h"
 
 static void shrink_maps(struct tasks *t)
 {
