@@ -3,7 +3,7 @@
  * 1. A node that hears a node recovered from its own history is stale: it serves no client and takes no Raft message. Its files stay.
  * 2. That state is not durable. It ends when the recovered node is emptied or has gone, because the recovery may have been a mistake.
  * 3. If neither side is known to come from the other, both keep serving, and both log it.
- * 4. A cell is made by a recovery, but does not replace its source. Nor does a machine that has left the cluster, or one without data. */
+ * 4. A cell is made by a recovery, but does not replace its source. Nor does a node that is no member, or has no data. */
 #include "broker/ownership/cells.h"
 #include "node_impl.h"
 #include "storage/log/incarnation.h"
@@ -30,40 +30,30 @@ enum lineage_relation lineage_of(const struct node *n, const struct node_state *
 		return LINEAGE_NONE;
 	bool earlier = incarnation_follows(own->incarnation, n->standing.term, other->incarnation, other->term);
 	bool later = incarnation_follows(other->incarnation, other->term, own->incarnation, n->standing.term);
+
+	/* The other side has removed this node, or never had it. It may have gone on, so it must not be called stale. */
+	if (earlier && other->flags & NODE_HAS_LOG && !(other->flags & NODE_NAMES_YOU))
+		return LINEAGE_UNKNOWN;
 	return earlier == later ? LINEAGE_UNKNOWN : earlier ? LINEAGE_EARLIER : LINEAGE_LATER;
 }
 
-void lineage_note_removal(struct node *n, const char *name)
-{
-	struct lineage *x = &n->lineage;
-	(void)snprintf(x->removed[x->removed_total++ % COUNT_OF(x->removed)], NODE_NAME, "%s", name);
-}
-
-static bool has_left(const struct node *n, const char *name)
-{
-	for (size_t i = 0; i < COUNT_OF(n->lineage.removed); i++)
-		if (strcmp(n->lineage.removed[i], name) == 0)
-			return !roster_named(n, name);
-	return false;
-}
-
-/* A store can also be recovered under a new name. That node shows by its list of members that it means to replace this cluster. */
 static bool replaces_this_cluster(const struct node *n, const struct node_link *l)
 {
 	const bool has_data = l->state.flags & NODE_HAS_LOG;
-	const bool claims_this_node = l->state.flags & NODE_NAMES_YOU && !has_left(n, l->peer.name);
-
-	return has_data && (roster_named(n, l->peer.name) || claims_this_node) && lineage_of(n, &l->state) == LINEAGE_LATER;
+	return has_data && roster_named(n, l->peer.name) && lineage_of(n, &l->state) == LINEAGE_LATER;
 }
 
 const char *lineage_advice(const struct node *n, const char *name, const struct node_state *other)
 {
-	if (has_left(n, name))
-		return "it was removed from this cluster, and now has other data. Take it out of the setting \"cluster\"";
 	if (is_other_cell(n, other))
 		return "it belongs to another cell, and both cells need their data. Remove it from this cluster and from the setting \"cluster\"";
 
-	switch (lineage_of(n, other)) {
+	const enum lineage_relation relation = lineage_of(n, other);
+	if (relation == LINEAGE_LATER && n->log && !roster_named(n, name))
+		return "it is not a member, and has a recovered copy of this store. Both sides may confirm tasks. If it was removed, stop it and "
+		       "take it out of the setting \"cluster\". If it replaces this cluster, stop this node and keep its data directory";
+
+	switch (relation) {
 	case LINEAGE_EARLIER:
 		return "it is stale: its data is from before a recovery, and this node has the recovered store. If this node has your tasks, stop "
 		       "the stale one, move its data directory aside, and start it empty. If the recovery was a mistake, stop this node instead";

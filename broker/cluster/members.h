@@ -33,15 +33,12 @@ enum lineage_relation {
 struct lineage {
 	char recovered[NODE_NAME]; /* the node that makes this one stale; "" = none */
 	uint64_t until_ms;         /* this node stops being stale then, unless it hears from a recovered node again */
-	char removed[NODE_ROWS][NODE_NAME]; /* a ring of the last members whose removal this process has seen */
-	uint32_t removed_total;
 };
 
 enum lineage_relation lineage_of(const struct node *n, const struct node_state *other);
 /* Returns the advice to log about a node with another store or incarnation. */
 const char *lineage_advice(const struct node *n, const char *name, const struct node_state *other);
 uint32_t lineage_fill_state(struct node *n); /* sets `copy`, and returns the flag for it */
-void lineage_note_removal(struct node *n, const char *name);
 void lineage_hear(struct node *n, const struct node_link *l);
 void lineage_tick(struct node *n);
 bool lineage_is_stale(const struct node *n);

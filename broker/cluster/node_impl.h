@@ -30,7 +30,6 @@ struct peer {
 	uint64_t pause_ms;           /* The backoff after the next failure. At most half an election timeout. */
 	uint64_t trouble;            /* The hash of the last problem that was logged for it, so that it is logged once. */
 	char role[12], state[16];    /* The role and state that were last logged for it. */
-	bool was_member;             /* The members named it when the list of peers was last updated. */
 };
 
 /* ---- pull.c: copies one file from another node ---- */

@@ -284,21 +284,9 @@ static void add_peers(struct node *n, const struct raft_members *members)
 	}
 }
 
-static void note_removals(struct node *n)
-{
-	for (struct peer *p = n->peers; p < n->peers + n->peer_count; p++) {
-		const bool is_member = roster_named(n, p->address.name) != NULL;
-		if (p->was_member && !is_member)
-			lineage_note_removal(n, p->address.name);
-		p->was_member = is_member;
-	}
-}
-
 /* An address in the `cluster` setting takes precedence over the one in the log. */
 void peers_list(struct node *n)
 {
-	if (n->log)
-		note_removals(n);
 	for (uint32_t i = n->peer_count; i-- > 0;)
 		if (!founding_lists(n, n->peers[i].address.name) && !roster_named(n, n->peers[i].address.name))
 			n->peers[i] = n->peers[--n->peer_count];

@@ -690,7 +690,7 @@ static enum err notice_copy(struct process *p, char text[256])
 	struct log_origin origin;
 	if (e == ERR_OK && stamp == STAMP_COPY && log_origin(p->io, &origin, text) == ERR_OK && origin.member != 0)
 		NOTE(&p->note, NOTE_WARN, "main", "copy", NOTE_STR("text", "this directory is a copy of a cluster member's. If the member has run "
-		     "since the copy was made, stop this node and empty the directory, or see hillockd recover"));
+		     "since the copy was made, stop this node and move the directory aside, or see hillockd recover"));
 	return e;
 }
 

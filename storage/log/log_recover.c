@@ -232,7 +232,7 @@ static enum err identify(struct recovery *r)
 	if (e == ERR_NOT_FOUND) {
 		if (r->found_count > 0 || r->other_files)
 			return say(r, ERR_DAMAGED, "the data directory has segments or a checkpoint but no file \"identity\": %s",
-				   log->config.group ? "if the other nodes have a leader, empty it and this node joins again; otherwise "
+				   log->config.group ? "if the other nodes have a leader, move it aside and this node joins again; otherwise "
 						       "restore it from a backup" : "restore it from a backup");
 		if (!log->config.create)
 			return say(r, ERR_NOT_FOUND, "there is no store in the data directory (no file \"identity\")");

@@ -28,7 +28,8 @@ enum err recovery_belongs(struct recovery *r)
 	if (mark < 0 && mark != -ENOENT)
 		return failed(r, "look for the file \"" BACKUP_MARK "\"", (int)mark);
 	if (mark >= 0) { /* it has forgotten what the member has promised since */
-		(void)snprintf(r->text, 256, "this is a backup of a cluster member: empty it if the cluster is running, otherwise see hillockd recover");
+		(void)snprintf(r->text, 256, "this is a backup of a cluster member: move it aside if the cluster is running, otherwise see "
+			       "hillockd recover");
 		log->identity.member = 0;
 		return log->config.group ? ERR_FOREIGN : log_make_alone(r->io, r->text);
 	}

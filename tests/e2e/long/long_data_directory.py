@@ -194,7 +194,7 @@ def a_member_without_an_identity_is_told_to_join_again(scratch):
     cluster.end("c")
     (scratch / "c" / "identity").unlink()
     equal(cluster.start("c").nodes["c"].end(), 2, "exit status")
-    contains(cluster.said("c"), "empty it and this node joins again")
+    contains(cluster.said("c"), "move it aside and this node joins again")
 
 
 CAN_MOUNT = subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode == 0

@@ -96,8 +96,20 @@ def a_removed_node_that_is_recovered_stops_nobody(scratch: pathlib.Path) -> None
     recover(cluster, "d")
     cluster.start("d")
     for name in "abc":
-        cluster.says(name, "it was removed from this cluster")
+        cluster.says(name, "it is not a member")
         equal(seen(cluster, name), ["up", "up", "up"], f"the view of {name}")
+    cluster.says("d", "diverged")
+    assert "is stale" not in cluster.said("d"), cluster.said("d")
+
+    # These processes have not seen the removal.
+    cluster.end("abc")
+    for name in "abc":
+        (scratch / f"{name}.log").unlink()
+    cluster.start("abc")
+    for name in "abc":
+        cluster.says(name, "it is not a member")
+        wait_until(lambda: seen(cluster, name) == ["up", "up", "up"], f"the view of {name}")
+        assert "is stale" not in cluster.said(name), cluster.said(name)
     equal(cluster.ask("queue", "show", "t.Old", at="abc")["ready"], 10, "tasks")
 
 
@@ -120,18 +132,6 @@ def a_cell_on_the_machine_of_a_member_does_not_stop_its_source(scratch: pathlib.
     equal(cluster.ask("queue", "show", "t.Old", at="ab")["ready"], 10, "tasks")
 
 
-def a_recovery_under_a_new_name_stops_the_old_nodes_that_it_lists(scratch: pathlib.Path) -> None:
-    cluster = stopped_cluster(scratch)
-    shutil.move(scratch / "a", scratch / "d")
-    recover(cluster, "d")
-    cluster.start("bc")
-
-    cluster.names = "dbc"
-    cluster.start("d")
-    for name in "bc":
-        cluster.says(name, "this node is stale")
-
-
 main([the_side_from_before_a_recovery_stops_serving, a_recovery_by_mistake_ends_when_that_node_stops,
       two_recoveries_of_one_cluster_are_not_ranked, a_removed_node_that_is_recovered_stops_nobody,
-      a_cell_on_the_machine_of_a_member_does_not_stop_its_source, a_recovery_under_a_new_name_stops_the_old_nodes_that_it_lists])
+      a_cell_on_the_machine_of_a_member_does_not_stop_its_source])
