@@ -90,7 +90,7 @@ static void try_manifest(struct span bytes)
 	put_crc(&list, files_end, list.len); /* the dates of raised settings */
 
 	struct history h = { .m.store = m.store, .time_ms = 1000 };
-	if (history_copy_begin(&h, buf_span(&list))) {
+	if (history_copy_begin(&h, buf_span(&list), 0)) {
 		for (uint32_t files = 0; history_copy_next(&h) != 0; files++) {
 			ENSURE(files < m.file_count);
 			history_copy_fetched(&h, ERR_NOT_FOUND);

@@ -56,24 +56,34 @@ uint32_t history_flags(const struct node *n)
 	return 0;
 }
 
+/* Of a member that is down, this is what it reported last. NULL if that is not known. */
+static const struct node_state *last_report_of(const struct node *n, const char *name)
+{
+	if (strcmp(name, n->self.name) == 0)
+		return &n->state;
+	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++)
+		if (strcmp(p->address.name, name) == 0 && p->last.store == n->state.store && p->last.flags & NODE_SERVES_HISTORY)
+			return &p->last;
+	return NULL;
+}
+
 bool history_is_only_on(const struct node *n, const char *name)
 {
-	const struct node_link *l = link_named(n, name);
-	const bool is_self = strcmp(name, n->self.name) == 0;
-	if (lineage_is_stale(n) || (!is_self && !(l && l->state.flags & NODE_SERVES_HISTORY)))
+	/* At history_max, each node drops its oldest tasks at a moment of its own. That is no reason to keep one running. */
+	const struct node_state *holder = last_report_of(n, name);
+	if (!holder || lineage_is_stale(n) || !history_of(n) || history_is_near_its_limit(history_of(n)))
 		return false;
 
-	const struct node_state *holder = is_self ? &n->state : &l->state;
-	bool awaited = false;
+	bool has_others = false;
 	for (uint32_t i = 0; i <= n->peer_count; i++) {
 		const struct node_state *other = i < n->peer_count ? reported_by(n, &n->peers[i]) : &n->state;
 		if (!other || other->id == holder->id)
 			continue;
 		if (other->history_gap_ms <= holder->history_gap_ms)
 			return false;
-		awaited = awaited || other->flags & NODE_LACKS_HISTORY;
+		has_others = true;
 	}
-	return awaited;
+	return has_others;
 }
 
 /* ---- the giver ---- */
@@ -135,7 +145,7 @@ void history_list_arrived(struct node *n, const struct node_link *l, const struc
 	x->due_ms = n->now_ms + (m->file.code == ERR_OK ? 0 : RETRY_MS);
 	if (m->file.code != ERR_OK)
 		return;
-	if (!history_copy_begin(history_of(n), m->bytes)) {
+	if (!history_copy_begin(history_of(n), m->bytes, l->state.history_gap_ms)) {
 		give_up(n);
 		return;
 	}
@@ -182,7 +192,7 @@ void history_copy_run(struct node *n)
 		x->tidied = true;
 	}
 	x->due_ms = n->now_ms + RETRY_MS;
-	if (x->stage == COPY_IDLE && !n->snapshot.active && (x->from = best_giver(n)) != 0) {
+	if (x->stage == COPY_IDLE && !n->snapshot.active && history_has_room_for_copy(h) && (x->from = best_giver(n)) != 0) {
 		x->index = log_applied(n->log);
 		x->stage = COPY_LISTING;
 		x->sealed = false;

@@ -106,7 +106,7 @@ struct history_copy {
 };
 void history_fill_state(struct node *n);
 uint32_t history_flags(const struct node *n); /* NODE_LACKS_HISTORY, or 0 */
-/* Does another member still have to copy a part of the history that only this one has? */
+/* Has this member a part of the history that no other connected member has? */
 bool history_is_only_on(const struct node *n, const char *name);
 void history_list_asked(struct node *n, struct node_link *l, const struct node_file *m);
 void history_list_arrived(struct node *n, const struct node_link *l, const struct node_msg *m);

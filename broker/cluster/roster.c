@@ -176,7 +176,7 @@ static enum err drop(struct node *n, const char *name, bool started, const char 
 		return started ? ERR_OK : with_text(text, ERR_NOT_FOUND, "it is not a member of the cluster; see hillock cluster show");
 	if (strcmp(name, n->self.name) == 0)
 		return with_text(text, ERR_WRONG_STATE, "it is the leader; run hillock cluster transfer first");
-	if (!started && history_is_only_on(n, name))
+	if (!started && link_named(n, name) && history_is_only_on(n, name)) /* one that is down may be lost for good */
 		return with_text(text, ERR_WRONG_STATE, "it has the only complete history; try again when cluster show lists another node as up");
 	enum err e = remove_member(n, named, true);
 	return e == ERR_OK ? ERR_AGAIN : e;

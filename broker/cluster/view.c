@@ -189,7 +189,8 @@ static const char *detail_of(const struct node *n, const struct peer *p, const s
 	if (certificate_warning(n, r->certificate, text))
 		return text;
 	if (history_is_only_on(n, r->name))
-		return "it has the only complete history, which the other nodes are still copying";
+		return strcmp(r->state, "down") == 0 ? "it had the only complete history; start it with its data, unless that is lost for good"
+						     : "it has the only complete history; the other nodes copy it if they have the space";
 
 	const bool copies_history = flags & NODE_LACKS_HISTORY && strcmp(r->state, "mending") == 0;
 	return copies_history ? "it serves clients, and is still copying the history; its log has any errors" : "";

@@ -8,7 +8,8 @@ enum { LATELY_MS = 3600 * 1000 };
 
 uint64_t history_gap_ms(const struct history *h)
 {
-	return MIN_OF(MIN_OF(h->m.complete_ms[STREAM_SUCCESSES], h->m.complete_ms[STREAM_LASTING]), h->m.complete_ms[STREAM_FAILURES]);
+	const uint64_t *complete_ms = h->m.complete_ms;
+	return MAX_OF(MIN_OF(MIN_OF(complete_ms[STREAM_SUCCESSES], complete_ms[STREAM_LASTING]), complete_ms[STREAM_FAILURES]), h->trims.gap_ms);
 }
 
 uint64_t history_saved_gap_ms(const struct history *h)
@@ -56,7 +57,8 @@ bool history_list(struct history *h, uint64_t index, struct buf *out)
 
 /* ---- the receiver ---- */
 
-bool history_has_room_for_copy(const struct history *h) { return h->stats.trimmed_files_total == 0; }
+bool history_has_room_for_copy(const struct history *h) { return !h->trims.for_limit && !h->trims.lacks_space; }
+bool history_is_near_its_limit(const struct history *h) { return h->trims.is_near_limit; }
 
 bool history_copy_prepare(struct history *h, uint64_t index)
 {
@@ -66,9 +68,10 @@ bool history_copy_prepare(struct history *h, uint64_t index)
 	return true;
 }
 
-bool history_copy_begin(struct history *h, struct span list)
+bool history_copy_begin(struct history *h, struct span list, uint64_t giver_gap_ms)
 {
 	struct copy *x = &h->copy;
+	x->giver_gap_ms = giver_gap_ms;
 	x->list.len = 0;
 	buf_append(&x->list, list.data, list.len);
 	const struct manifest *m = manifest_open(&x->list);
@@ -93,6 +96,8 @@ static void finish(struct history *h)
 	const struct copy *x = &h->copy;
 	h->unsaved_gap_ms = history_saved_gap_ms(h);
 	h->commit_ms = 0;
+	h->trims.gap_ms = MIN_OF(h->trims.gap_ms, x->giver_gap_ms);
+	h->trims.bytes = 0;
 
 	for (uint32_t i = h->file_count; i-- > 0;) {
 		struct history_file *f = h->files[i];

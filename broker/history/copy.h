@@ -11,7 +11,7 @@
 
 #define HISTORY_INCOMING "history/incoming"
 
-/* The date before which the history lacks tasks of every kind. 0 = it has no such gap. */
+/* The date before which the history lacks tasks of every kind, or has given tasks up for a full disk. 0 = it has no such gap. */
 uint64_t history_gap_ms(const struct history *h);
 /* The same, as a crash or a backup would leave it: copied files count once a manifest lists them. */
 uint64_t history_saved_gap_ms(const struct history *h);
@@ -28,12 +28,13 @@ void history_file_name(uint32_t number, char name[32]);
 
 /* ---- the receiver ---- */
 
-/* False if this node has had to delete files early, so that it could not keep a copy. */
+/* False if history_max has made this node delete files early, or if a full disk has and there is still no space for them. */
 bool history_has_room_for_copy(const struct history *h);
+bool history_is_near_its_limit(const struct history *h);
 /* Closes the files that a copy as of this log entry will replace. False: call it again soon. */
 bool history_copy_prepare(struct history *h, uint64_t index);
 /* False if the list is invalid, or the copy could only be trimmed again. */
-bool history_copy_begin(struct history *h, struct span list);
+bool history_copy_begin(struct history *h, struct span list, uint64_t giver_gap_ms);
 /* Is the writer between two operations? Call history_copy_next only then, because it may delete files. */
 bool history_copy_may_finish(const struct history *h);
 /* The number of the giver's file that is to be put at HISTORY_INCOMING next. 0: the copy is complete. */

@@ -102,6 +102,7 @@ struct erasure {
 };
 
 struct copy { /* copy.c */
+	uint64_t giver_gap_ms;
 	struct buf list;               /* the giver's manifest */
 	uint32_t left;                 /* its files that are still to come */
 	uint32_t own_below;            /* the copy replaces this node's files below this number */
@@ -125,6 +126,11 @@ struct history {
 	uint64_t default_ms[2];    /* spans.c: the broker's settings for failures and successes, */
 	struct buf raises;         /* and when settings were raised */
 	struct copy copy;
+	struct {                   /* of files that were deleted before their time, since the start */
+		uint64_t gap_ms, bytes; /* for a full disk, and not copied back yet: the date of their last task, and their size */
+		bool lacks_space;       /* for copying them back */
+		bool for_limit, is_near_limit; /* history_max has taken some; three quarters of it are in use */
+	} trims;
 	uint64_t unsaved_gap_ms;   /* the gap that a copy has closed, until a manifest says so; else 0 */
 	struct { uint64_t count, ended_ms, complete_task; } copied; /* finished copies, and m.complete_task before the last one ended */
 	struct { uint64_t index; uint32_t below; } sealed; /* files below this number take no more rows */

@@ -363,8 +363,9 @@ static bool goes_before(const struct file_entry *a, const struct file_entry *b, 
 }
 
 /* Dooms one file, and returns its size. */
-static uint64_t trim(struct history *h, uint64_t bytes[STREAMS], const char *why)
+static uint64_t trim(struct history *h, uint64_t bytes[STREAMS], bool for_disk)
 {
+	const char *why = for_disk ? "the disk is nearly full" : "history_max is reached";
 	struct history_file *f = h->files[0];
 	for (uint32_t i = 1; i < h->file_count; i++)
 		if (goes_before(&h->files[i]->e, &f->e, bytes))
@@ -374,6 +375,12 @@ static uint64_t trim(struct history *h, uint64_t bytes[STREAMS], const char *why
 		history_note(h, "trimmed", "%s, so the oldest tasks of the history are deleted before their time", why);
 	bytes[f->e.stream] -= size;
 	history_lose(h, f->e.stream, f->e.settled_high, f->e.task_high);
+
+	if (for_disk && !f->e.spare && f->e.stream < STREAMS_PROMISED) {
+		h->trims.gap_ms = MAX_OF(h->trims.gap_ms, h->m.complete_ms[f->e.stream]);
+		h->trims.bytes += size;
+	}
+	h->trims.for_limit = h->trims.for_limit || (!for_disk && !f->e.spare);
 	file_doom(h, f);
 	return size;
 }
@@ -393,13 +400,18 @@ static void tidy(struct history *h)
 			replaced += (uint64_t)f->e.bytes + f->e.summary_bytes;
 	}
 	while (h->file_count > 0 && total > replaced && total - replaced > h->config.size_max)
-		total -= trim(h, bytes, "history_max is reached");
+		total -= trim(h, bytes, false);
 	uint64_t shortage = h->doomed.len == 0 ? log_shortage(h->log, h->config.disk_margin) : 0;
 	while (h->file_count > 0 && freed < shortage)
-		freed += trim(h, bytes, "the disk is nearly full");
+		freed += trim(h, bytes, true);
+
+	/* A copy lies beside this node's own files until it is complete. */
+	h->trims.is_near_limit = total >= h->config.size_max / 4 * 3;
+	h->trims.lacks_space = h->trims.bytes > 0 && h->copy.list.len == 0 && log_shortage(h->log, h->config.disk_margin + h->trims.bytes + total) > 0;
+
 	bool undeletable = h->unlink_ms != 0 && h->now_ms < h->unlink_ms + PAUSE_MS; /* this runs just before the next try */
 	log_set_reclaimable(h->log, undeletable ? 0 : total);
-	h->tidy_ms = h->file_count + h->doomed.len > 0 ? h->now_ms + TIDY_MS : UINT64_MAX;
+	h->tidy_ms = h->file_count + h->doomed.len > 0 || h->trims.lacks_space ? h->now_ms + TIDY_MS : UINT64_MAX;
 }
 
 /* ---- the turn ---- */

@@ -6,8 +6,10 @@ import shutil
 
 from broker import Broker, contains, equal, main, wait_until
 from cluster import Probed
+from disks import small_disk
 
-SMALL = {"segment_size": "256KiB", "batch_size": "128KiB", "history": "1d", "queue_retention": "0", "cluster_keep": "0"}
+SMALL = {"segment_size": "256KiB", "batch_size": "128KiB", "history": "1d", "queue_retention": "0", "cluster_keep": "0",
+         "payload_max": "32KiB"}
 
 
 def cluster_with_old_history(scratch):
@@ -50,6 +52,11 @@ def the_node_with_the_only_history_may_not_stop(scratch):
     cluster.fill("t.Meanwhile", 3)
     contains(cluster.run("cluster", "rm", "a", status=5), "it has the only complete history")
 
+    cluster.end("a")
+    wait_until(lambda: cluster.rows("b")["a"]["state"] == "down" and cluster.rows("b")["c"]["state"] == "up", "a is down")
+    equal(cluster.rows("b")["a"]["may_stop"], False, "whether the disk of a may be replaced")
+    cluster.start("a")
+
     for name in "bc":
         shutil.rmtree(scratch / name / "history/incoming")
     cluster.whole()
@@ -72,4 +79,24 @@ def a_node_that_is_up_has_the_history_on_its_disk(scratch):
     equal(len(Broker(scratch / "restored", history="1d").ask("task", "ls", "--key", "order-17")), 1, "what the backup has")
 
 
-main([the_node_with_the_only_history_may_not_stop, a_node_that_is_up_has_the_history_on_its_disk])
+def history_that_full_disks_have_taken_is_copied_back(scratch):
+    with small_disk(scratch, "b") as b, small_disk(scratch, "c") as c:
+        cluster = cluster_with_old_history(scratch)
+        for disk in (b, c):
+            wait_until(lambda: list(disk.glob("history/rows-*")), "the history is on the disk")
+            (disk / "ballast").write_bytes(bytes(shutil.disk_usage(disk).free - 20_000))
+        for name in "bc":
+            cluster.says(name, "deleted before their time")
+        wait_until(lambda: "only complete history" in cluster.rows("a")["a"]["detail"], "a knows that it has the only copy")
+
+        for disk in (b, c):
+            (disk / "ballast").unlink()
+        replace_disk(cluster, "a")
+        cluster.start("a").whole()
+        for name in "abc":
+            cluster.lead(name)
+            wait_until(lambda: cluster.ask("task", "ls", "--key", "order-17"), f"{name} finds the task")
+
+
+main([the_node_with_the_only_history_may_not_stop, a_node_that_is_up_has_the_history_on_its_disk,
+      history_that_full_disks_have_taken_is_copied_back])
