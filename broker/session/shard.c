@@ -699,7 +699,7 @@ static void run_compaction(struct shard *s)
 		s->compaction.reclaim_due = false;
 		if (budget == 0)
 			return;
-		tasks_reclaim(s->tasks, budget);
+		tasks_reclaim(s->tasks, budget, s->config.segment_bytes / 8);
 	}
 
 	const enum compacting state = tasks_compact(s->tasks, s->log);

@@ -419,8 +419,8 @@ enum compacting {
 };
 enum compacting tasks_compact(struct tasks *t, struct log *log);
 /* The disk is filling up. Unless tasks_compact is in the middle of a round, its next one copies about `budget` bytes at most, from the
- * segments where that frees most, even if they are not sparse. */
-void tasks_reclaim(struct tasks *t, uint64_t budget);
+ * segments where that frees most, even if they are not sparse. It does nothing if that frees less than `least_gain`. */
+void tasks_reclaim(struct tasks *t, uint64_t budget, uint64_t least_gain);
 /* Reads how old the first tasks of the queues are, where they come from a checkpoint (uses log_fetch). Bounded work per call. */
 enum compacting tasks_date(struct tasks *t, struct log *log);
 

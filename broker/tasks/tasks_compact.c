@@ -364,12 +364,13 @@ void tasks_compact_below(struct tasks *t, uint32_t segment)
 	*t->compaction = (struct compaction){ .step = STEP_LOOK, .below = segment };
 }
 
-void tasks_reclaim(struct tasks *t, uint64_t budget)
+void tasks_reclaim(struct tasks *t, uint64_t budget, uint64_t least_gain)
 {
 	if (t->compaction)
 		return;
 	tasks_compact_below(t, 0);
 	t->compaction->reclaim.budget = budget;
+	t->compaction->reclaim.least_gain = least_gain;
 }
 
 static void end_round(struct compaction *c)

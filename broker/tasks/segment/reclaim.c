@@ -92,12 +92,17 @@ static int by_number(const void *a, const void *b)
 /* A round that exceeds the budget may free nothing, and the costs are estimates. So only a single segment may use over half of it. */
 uint32_t reclaim_choose(const struct reclaim *r, uint32_t *ids, uint64_t *gain)
 {
-	uint64_t planned = 0;
+	uint64_t planned = 0, cost = 0;
 	uint32_t count = 0;
 	for (; count < r->count && (count == 0 || planned + r->best[count].worst_cost <= r->budget / 2); count++) {
 		planned += r->best[count].worst_cost;
+		cost += r->best[count].cost;
 		*gain += r->best[count].bytes;
 		ids[count] = r->best[count].id;
+	}
+	if (*gain < cost + r->least_gain) {
+		*gain = 0;
+		return 0;
 	}
 
 	qsort(ids, count, sizeof *ids, by_number);

@@ -4,28 +4,17 @@ Usage: run.py scenarios_reclaim BUILD_DIR [TEST...]. The disk is a small tmpfs, 
 
 import contextlib
 import os
+import shutil
 import signal
-import subprocess
 
-from broker import Broker, Skip, equal, main, wait_until
+from broker import Broker, equal, main, wait_until
 from cells import Cell, ask, make_copy, run
 from cluster import Cluster
+from disks import small_disk
 from wire import CODES, Connection
 
 SETTINGS = {"segment_size": "256KiB", "batch_size": "64KiB", "cache_size": "1MiB", "payload_max": "32KiB", "queue_retention": "0s",
             "history": "0s", "heartbeat": "10m"}
-
-
-@contextlib.contextmanager
-def small_disk(scratch, name="disk"):
-    disk = scratch / name
-    disk.mkdir()
-    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=6m", "tmpfs", disk], capture_output=True, check=False).returncode != 0:
-        raise Skip("mounting a tmpfs is not allowed here")
-    try:
-        yield disk
-    finally:
-        subprocess.run(["umount", "-l", disk], check=True)
 
 
 class Producer:
@@ -115,6 +104,21 @@ def tasks_whose_copies_would_be_larger_stay_where_they_are(scratch):
         wait_until(lambda: producer.submit("t.Later", 1, 10), "room for new tasks")
 
 
+def a_disk_that_stays_nearly_full_comes_to_rest(scratch):
+    """Each round ends with a short segment that has only its copies."""
+    with small_disk(scratch) as disk:
+        broker = Broker(disk / "data", **SETTINGS)
+        producer = Producer(broker)
+        producer.submit("t.Kept", 1, 100)
+        broker.run("compact")
+        (disk / "ballast").write_bytes(bytes(shutil.disk_usage(disk).free - 400_000))
+
+        start = broker.ask("stats")
+        wait_until(lambda: broker.ask("stats")["time_seconds"] > start["time_seconds"] + 10, "several rounds")
+        checkpoints = broker.ask("stats")["log_checkpoints_total"] - start["log_checkpoints_total"]
+        assert checkpoints <= 2, f"{checkpoints} checkpoints were written"
+
+
 def compact_works_right_after_the_purge(scratch):
     with small_disk(scratch) as disk:
         broker = Broker(disk / "data", **SETTINGS)
@@ -185,5 +189,6 @@ def a_leader_with_room_frees_a_full_follower(scratch):
 
 main([a_purge_frees_segments_of_which_a_fifth_is_needed, a_purge_frees_segments_of_which_over_half_is_needed,
       a_purge_frees_segments_in_which_most_tasks_stay_but_few_bytes, tasks_whose_copies_would_be_larger_stay_where_they_are,
-      compact_works_right_after_the_purge, moving_a_namespace_out_of_a_full_cell_frees_its_room, a_cluster_of_full_disks_recovers,
+      a_disk_that_stays_nearly_full_comes_to_rest, compact_works_right_after_the_purge,
+      moving_a_namespace_out_of_a_full_cell_frees_its_room, a_cluster_of_full_disks_recovers,
       a_leader_with_room_frees_a_full_majority, a_leader_with_room_frees_a_full_follower])
