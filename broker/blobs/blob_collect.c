@@ -169,10 +169,11 @@ static bool is_wanted(const struct blob_desk *d, const struct blob *b, uint64_t 
 	return b->users > 0 || touched + grace_ms > d->s->clock.wall_ms;
 }
 
-/* One that has never had a reference may still be waiting for its task. `principal` is that of the blob, or "" for any. */
-static bool is_released(const struct blob *b, const char *principal)
+/* A blob that has never had a reference, or was uploaded again, may be waiting for its task. `principal` is the blob's, or "" for any. */
+static bool is_released(const struct shard *s, const struct blob *b, const char *principal)
 {
-	return b->unreferenced_ms > b->created_ms && (!principal[0] || span_eq(blob_principal(b), span_str(principal)));
+	const bool may_be_awaited = b->unreferenced_ms <= b->created_ms || b->promised_ms + s->config.blob_grace_ms > s->clock.wall_ms;
+	return !may_be_awaited && (!principal[0] || span_eq(blob_principal(b), span_str(principal)));
 }
 
 /* With `released_by` not NULL, it takes only the blobs that is_released names. */
@@ -187,7 +188,7 @@ static uint32_t collect(struct blob_desk *d, uint64_t before_ms, uint64_t grace_
 		if (b->spared > 0)
 			continue;
 
-		const bool is_selected = !released_by || is_released(b, released_by);
+		const bool is_selected = !released_by || is_released(s, b, released_by);
 		if (!is_selected || b->ending || b->users > 0 || (grace_ms > 0 && is_wanted(d, b, grace_ms))) {
 			if (++looks > 16 * max)
 				return count;

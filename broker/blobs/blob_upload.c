@@ -572,7 +572,7 @@ enum err blob_put(struct conn *c, const struct msg_blob_put *put)
 			       (unsigned long long)b->size, (unsigned long long)m->size);
 			return ERR_OK;
 		}
-		b->touched_ms = s->clock.wall_ms;
+		b->promised_ms = b->touched_ms = s->clock.wall_ms;
 		blob_grant(c->session, b);
 		struct upload *old = find(c->session, m->upload), *begun = resumed(c, m);
 		if (old)

@@ -88,7 +88,7 @@ void blobs_touch(struct blobs *x, struct span vnet, struct span payload, uint64_
 	char text[256];
 	if (x->by_name.count == 0 || blobs_named(x, vnet, payload, &b, text) != ERR_OK)
 		return;
-	b->touched_ms = MAX_OF(b->touched_ms, now_ms);
+	b->promised_ms = b->touched_ms = MAX_OF(b->touched_ms, now_ms);
 	b->carried = true;
 }
 
@@ -558,6 +558,8 @@ enum err rec_blob_read(struct span body, struct blob_view *out)
 static void apply_add(struct blobs *x, const struct blob_view *v, uint64_t time_ms, struct applied *out)
 {
 	struct blob *old = blobs_find(x, v->vnet, v->fixed.digest);
+	if (old)
+		old->promised_ms = MAX_OF(old->promised_ms, time_ms);
 	if (old && old->unreferenced_ms != 0) { /* its grace begins anew */
 		blob_idle_leave(x, old);
 		blob_idle_enter(x, old, time_ms);

@@ -39,6 +39,7 @@ struct blob {
 	uint32_t users;               /* (v) reads of it; it is not collected meanwhile */
 	uint32_t spared;              /* (v) results that name it without a reference; it is not collected meanwhile */
 	uint64_t touched_ms;          /* (v) when it was last relied on without a reference */
+	uint64_t promised_ms;         /* (v) the last of those that was no read: an upload that found it there, an event or a call */
 	char text[];                  /* vnet, media type, principal */
 };
 

@@ -185,10 +185,13 @@ def blobs_of_purged_tasks_make_room_but_a_fresh_upload_stays(scratch):
         return {"code": CODES["RESOURCE_EXHAUSTED" if done.returncode else "OK"], "text": done.stderr}
 
     fresh = broker.ask("blob", "put", new_file())
+    broker.run("submit", "runaway", "--file", new_file())
+    again = broker.ask("blob", "put", scratch / "large")
     count = until_refused(submit, "blob_store_max")
     purge(broker)
     accepts_again(submit, 0, count)
-    broker.run("blob", "show", fresh["digest"])
+    for blob in (fresh, again):
+        broker.run("blob", "show", blob["digest"])
 
 
 main([
