@@ -1,4 +1,4 @@
-/* broker/admin/group_sweep.c: while groups_max is nearly reached, forgets the groups of which every member was cancelled or purged.
+/* broker/admin/group_sweep.c: while groups_max is nearly reached, forgets the groups that a cancellation or a purge has ended.
  *
  * They would otherwise wait up to a day for a callback, and a purge would not end the refusals. */
 #include "admin.h"
@@ -8,14 +8,6 @@
 
 enum { REST_MS = 1000, STEP_MS = 10, PAGE = 256, PAGES_MAX = 16 };
 
-/* A group that was cancelled as a whole must go on refusing members, and goes after ten minutes anyway. */
-static bool is_abandoned(const struct shard *s, const struct group_info *g)
-{
-	const bool has_open_callback = g->callback != 0 && g->ended_ms == 0;
-	return g->members > 0 && g->cancelled == g->members && !g->cancelled_whole && !has_open_callback &&
-	       cells_service(s->state.cells, vnet_of(g->name), NULL) == SERVICE_FULL;
-}
-
 /* Only a cancellation can abandon a group. So after its first pass, a leader begins another only if there has been one. */
 static bool begins_pass(struct shard *s, struct group_sweep *x)
 {
@@ -24,7 +16,7 @@ static bool begins_pass(struct shard *s, struct group_sweep *x)
 		return false;
 
 	tasks_get_stats(s->tasks, &stats);
-	if (x->cancelled_seen == stats.cancelled_total + 1 || !tasks_may_write(s->tasks, FORMAT_CELLS))
+	if (x->cancelled_seen == stats.cancelled_total + 1 || !tasks_may_write(s->tasks, FORMAT_RETIRE))
 		return false;
 	x->cancelled_seen = stats.cancelled_total + 1;
 	return true;
@@ -38,11 +30,12 @@ static bool sweep_page(struct shard *s, struct group_sweep *x)
 	const uint32_t count = tasks_groups(s->tasks, x->cursor, PAGE, page, &next);
 
 	for (uint32_t i = 0, records; i < count; i++) {
-		if (!is_abandoned(s, &page[i]))
+		if (page[i].cancelled == 0 || cells_service(s->state.cells, vnet_of(page[i].name), NULL) != SERVICE_FULL)
 			continue;
-		if (tasks_propose_forget_group(s->tasks, s->log, page[i].name, &records) != ERR_OK)
+		if (tasks_propose_retire_group(s->tasks, s->log, page[i].name, &records) != ERR_OK)
 			return false;
-		confirm_push(s, &(struct pending){ .records = records });
+		if (records > 0)
+			confirm_push(s, &(struct pending){ .records = records });
 	}
 	x->cursor = next;
 	x->running = next != 0;

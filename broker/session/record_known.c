@@ -35,7 +35,7 @@ static const struct kind kinds[] = {
 	{ REC_YIELD, 2, 0, 0, false, { 1, 1 } },
 	{ REC_SCHEDULE, 2, 1, SCHEDULE_FIRE, false, { 1, 2 } },
 	{ REC_RETAIN, 2, 0, 0, false, { 1, 1 } },
-	{ REC_GROUP, 2, 1, GROUP_OP_CANCEL, false, { 1, 4 } },
+	{ REC_GROUP, 3, 1, GROUP_OP_CANCEL, false, { 1, 4, 5 } },
 	{ REC_SECRET, 1, 0, 0, false, { 1 } },
 	{ REC_ACCESS, 3, 1, ACCESS_OP_KEY, false, { 1, 2, 4 } },
 	{ REC_REDRIVES, 2, 1, 4, false, { 1, 3 } },

@@ -112,6 +112,15 @@ static const struct heap_kind by_expiry = {
 	.position_offset = offsetof(struct group, due_place),
 };
 
+static void group_expiry_remove(struct tasks *t, const struct group *g)
+{
+	if (g->due_place == 0)
+		return;
+	heap_remove(&by_expiry, expiry_slots(t), expiry_count(t), g->due_place - 1);
+	t->group_expiry.len -= sizeof(struct group *);
+	t->next_group_ms = expiry_count(t) > 0 ? expiry_slots(t)[0]->due_ms : NEVER;
+}
+
 /* Only ever makes its key earlier. */
 static void group_expiry_set(struct tasks *t, struct group *g, uint64_t due_ms)
 {
@@ -131,9 +140,7 @@ static struct group *group_expiry_take(struct tasks *t, uint64_t now_ms)
 	if (t->next_group_ms > now_ms)
 		return NULL;
 	struct group *first = expiry_slots(t)[0];
-	heap_remove(&by_expiry, expiry_slots(t), expiry_count(t), 0);
-	t->group_expiry.len -= sizeof(struct group *);
-	t->next_group_ms = expiry_count(t) > 0 ? expiry_slots(t)[0]->due_ms : NEVER;
+	group_expiry_remove(t, first);
 	return first;
 }
 
@@ -454,7 +461,10 @@ enum counted group_recalled(const struct tasks *t, uint64_t task, enum counted w
 
 /* ---- cancelling a whole group ---- */
 
-enum { REC_GROUP_FORGET = 2 }; /* the version of a cancellation after which the group is not kept */
+enum {
+	REC_GROUP_FORGET = 2, /* the version of a cancellation after which the group is not kept */
+	REC_GROUP_RETIRE = 3, /* the version that cancels nothing, and forgets the group at once if it is abandoned */
+};
 
 static enum err propose_cancel(struct log *log, uint8_t version, struct span name, uint32_t *records)
 {
@@ -495,11 +505,31 @@ bool tasks_groups_are_scarce(const struct tasks *t)
 	return t->groups.count >= (uint64_t)groups_limit(t) * 3 / 4;
 }
 
-/* A group that is only to be forgotten may have got a member meanwhile, or one may have been retried. Those must still run. */
+/* A group that was cancelled as a whole must go on refusing members. One under a forgotten name stays for invariant 7. */
+static bool is_abandoned(const struct tasks *t, const struct group *g)
+{
+	const bool has_open_callback = g->callback && !g->ended;
+	return g->open == 0 && g->cancelled > 0 && !has_open_callback && !g->cancelled_whole && !forgotten_group_find(t, name_of(g));
+}
+
+enum err tasks_propose_retire_group(struct tasks *t, struct log *log, struct span name, uint32_t *records)
+{
+	const struct group *g = group_find(t, name);
+	*records = 0;
+	return g && is_abandoned(t, g) ? propose_cancel(log, REC_GROUP_RETIRE, name, records) : ERR_OK;
+}
+
+/* Its name stays for as long as the group would have, so that a late callback is refused and does not miss the cancelled members. */
+static void retire(struct tasks *t, struct group *g)
+{
+	if (g->ended)
+		forgotten_group_add(t, name_of(g), g->first_member, group_due(g));
+	group_expiry_remove(t, g);
+	group_forget(t, g);
+}
+
 static void walk_start(struct tasks *t, struct group *g)
 {
-	if (g->keep_ms == 0)
-		return;
 	chain_append(&t->groups_cancelling, &g->cancelling);
 	g->cursor = g->first_member;
 }
@@ -509,23 +539,28 @@ void apply_group(struct tasks *t, const struct log_record *record, struct applie
 	struct reader r = { .rest = record->body };
 	struct rec_group rec;
 	read_into(&r, &rec, sizeof rec);
-	ENSURE(!r.failed && rec.version <= REC_GROUP_FORGET && rec.op == GROUP_OP_CANCEL && rec.name_size == r.rest.len);
+	ENSURE(!r.failed && rec.version <= REC_GROUP_RETIRE && rec.op == GROUP_OP_CANCEL && rec.name_size == r.rest.len);
 	struct group *g = group_find(t, r.rest);
 	out->origin = APPLIED_ADMIN;
-	const bool cancels = g && !g->cancelled_whole;
-	if (cancels) {
+	if (rec.version == REC_GROUP_RETIRE) {
+		if (g && is_abandoned(t, g)) /* a member or the callback may have come since it was proposed */
+			retire(t, g);
+		return;
+	}
+
+	if (g && !g->cancelled_whole) {
 		g->cancelled_whole = true;
 		out->affected = g->open;
 		g->keep_ms = g->callback ? g->keep_ms : RETENTION_DEFAULT_MS;
 		if (!g->ended)
 			group_end(t, g);
+		if (t->begun)
+			walk_start(t, g);
 	}
 	if (g && rec.version == REC_GROUP_FORGET) {
 		g->keep_ms = 0;
 		group_touch(t, g);
 	}
-	if (cancels && t->begun)
-		walk_start(t, g);
 }
 
 void groups_begin(struct tasks *t)

@@ -170,6 +170,15 @@ def only_groups_without_a_task_left_are_forgotten(scratch):
         wait_until(lambda: {row["name"] for row in broker.ask("group", "ls")} == {"waiting", "mixed"}, "the other groups are gone")
         equal([c.state(task) for task in (waiting, mixed, retried)], ["Ready"] * 3, "the tasks that were not purged")
 
+    # A callback must neither run without the purged member nor wait for it, also after the record is replayed.
+    broker.end(signal.SIGKILL)
+    broker = Broker(scratch / "data", **SETTINGS, groups_max="32")
+    with Producer(broker.port) as c:
+        c.put("kept", group="g0")
+        for size in (0, 2):
+            contains(c.offer("callback", after_group="g0", group_size=size)["text"], "was forgotten")
+    contains((scratch / "data/identity").read_text(), "format 5")
+
 
 # ---- blobs ----
 
