@@ -7,7 +7,9 @@
  *
  * memory_cap is half of the limit. The other half is for pages that are copied while a checkpoint is forked, for the kernel, for other
  * processes in the container, and for tasks that grow after they were accepted. */
+#include "broker/links/address.h"
 #include "broker/session/defaults.h"
+#include "broker/session/feature.h"
 #include "config_table.h"
 #include "storage/io/io_os.h"
 
@@ -122,15 +124,49 @@ uint32_t config_socket_bytes(const struct config *c)
 	return c->container.memory_bytes < GIB ? (uint32_t)(c->container.memory_bytes / 1024) : 0;
 }
 
+/* A listener without TLS on the network has clients too, and they must not be held to the number that TLS allows. */
+static bool clients_use_tls(const struct config *c)
+{
+	bool has_tls = false, has_plain = false;
+	for (uint32_t i = 0; i < c->listen_count; i++) {
+		has_tls = has_tls || url_is_tls(c->listen[i]);
+		has_plain = has_plain || (strncmp(c->listen[i], "tcp://", 6) == 0 && !url_is_local(c->listen[i]));
+	}
+	return has_tls && !has_plain;
+}
+
+/* How many sessions tls_memory_max admits. One takes 55 KB, or 65 KB with RSA keys and a client certificate. */
+static uint64_t tls_sessions(const struct config *c)
+{
+	const uint64_t session_bytes = 72 * KIB, thread_bytes = 4 * MIB; /* for tables of elliptic curves */
+	const uint64_t for_handshakes = c->tls_memory_max_bytes - c->tls_memory_max_bytes / 8;
+	const uint64_t tables = (config_io_threads(c) + 1) * thread_bytes;
+	return (for_handshakes - MIN_OF(for_handshakes, tables)) / session_bytes;
+}
+
+/* The other limits on connections follow conns_max, in the proportions of their defaults. */
+static void fit_connections(struct config *c, uint64_t budget, enum config_fit why)
+{
+	/* Half of the descriptors are left for files and other listeners. */
+	grow(c, "conns_max", MIN_OF(MIN_OF(budget / (32 * KIB), c->files_max / 2), is_set(c, "sessions_max") ? c->sessions_max : UINT64_MAX), why);
+	if (c->tls_cert[0])
+		grow(c, "tls_memory_max", budget / 2, why);
+	if (clients_use_tls(c))
+		shrink(c, "conns_max", tls_sessions(c), why);
+
+	grow(c, "sessions_max", 2 * c->conns_max, why);
+	shrink(c, "sessions_max", 2 * c->conns_max, why);
+	grow(c, "address_conns_max", c->conns_max, why);    /* a load balancer gives all clients one address */
+	shrink(c, "handshakes_max", c->conns_max / 2, why); /* or stalled handshakes could take every connection */
+}
+
 static void fit_automatic(struct config *c, uint64_t budget, enum config_fit why)
 {
 	for (const struct share *s = automatic_counts; s < automatic_counts + COUNT_OF(automatic_counts); s++) {
 		shrink(c, s->name, budget / s->divisor, why);
 		grow(c, s->name, budget / s->divisor, why);
 	}
-	/* Half of the descriptors are left for files and other listeners. */
-	grow(c, "conns_max", MIN_OF(MIN_OF(budget / (32 * KIB), c->files_max / 2), is_set(c, "sessions_max") ? c->sessions_max : UINT64_MAX), why);
-	grow(c, "sessions_max", 2 * c->conns_max, why);
+	fit_connections(c, budget, why);
 }
 
 static void fit_memory(struct config *c)

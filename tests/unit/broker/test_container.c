@@ -213,8 +213,9 @@ static void an_automatic_size_follows_the_machine(void **state)
 	(void)state;
 	assert_string_equal(fit(&c, 0, 1024 * GIB, "size = auto\n"), "");
 	assert_true(config_fit_summary(&c, FIT_MACHINE, line));
-	assert_string_equal(line, "derived from the machine's memory of 32GiB: conns_max=524288 sessions_max=1048576 watches_max=33554432 "
-			    "memory_cap=16GiB producers_max=8388608 keys_max=67108864 retained_max=16777216 groups_max=4194304");
+	assert_string_equal(line, "derived from the machine's memory of 32GiB: conns_max=524288 sessions_max=1048576 "
+			    "address_conns_max=524288 watches_max=33554432 memory_cap=16GiB producers_max=8388608 keys_max=67108864 "
+			    "retained_max=16777216 groups_max=4194304");
 	assert_int_equal(c.history_max, 256 * GIB);
 	assert_true(tasks_config_of(&c).automatic.keys_max && tasks_config_of(&c).automatic.key_window_ms == HOUR);
 	config_free(&c);
@@ -238,6 +239,30 @@ static void an_automatic_size_is_the_same_for_a_container_and_for_half_its_limit
 #include "broker/settings/settings.def"
 	config_free(&contained);
 	config_free(&capped);
+}
+
+#define WITH_TLS "size = auto\ntls_cert = \"c\"\ntls_key = \"k\"\n"
+
+static void the_automatic_limits_on_connections_agree(void **state)
+{
+	enum { LARGEST_SESSION = 65000 };
+	struct config c;
+	(void)state;
+	for (uint64_t limit = 64 * MIB; limit < 1024 * GIB; limit = limit * 2 + 4096) {
+		(void)fit(&c, limit, 0, WITH_TLS "listen = {\"tls://0.0.0.0:4334\", \"tcp://127.0.0.1:4333\"}\n");
+		assert_true(c.conns_max * LARGEST_SESSION + 4 * MIB <= c.tls_memory_max_bytes / 8 * 7);
+		assert_true(c.conns_max * LARGEST_SESSION + config_memory_base(&c) < c.memory_cap_bytes / 4 * 3);
+		assert_true(c.sessions_max >= c.conns_max && c.address_conns_max >= c.conns_max && c.handshakes_max <= c.conns_max / 2);
+		config_free(&c);
+	}
+
+	(void)fit(&c, 2 * GIB, 0, WITH_TLS "listen = {\"tls://0.0.0.0:4334\", \"tcp://0.0.0.0:4333\"}\n");
+	assert_int_equal(c.conns_max, 32768);
+	config_free(&c);
+
+	(void)fit(&c, 2 * GIB, 0, WITH_TLS "listen = {\"tls://0.0.0.0:4334\"}\n");
+	assert_int_equal(c.conns_max, 6314);
+	config_free(&c);
 }
 
 static void a_printed_automatic_size_leaves_the_key_window_to_the_store(void **state)
@@ -285,6 +310,7 @@ int main(void)
 		cmocka_unit_test(a_container_and_a_volume_size_the_defaults),
 		cmocka_unit_test(an_automatic_size_follows_the_machine),
 		cmocka_unit_test(an_automatic_size_is_the_same_for_a_container_and_for_half_its_limit_as_cap),
+		cmocka_unit_test(the_automatic_limits_on_connections_agree),
 		cmocka_unit_test(a_printed_automatic_size_leaves_the_key_window_to_the_store),
 		cmocka_unit_test(io_threads_follow_the_cores_the_quota_and_the_memory),
 		cmocka_unit_test(what_is_set_is_kept_with_a_warning_if_it_cannot_fit),
