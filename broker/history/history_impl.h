@@ -159,7 +159,7 @@ struct history {
 	char name[FILE_NAME_BYTES]; /* that the transfer uses */
 	bool started, flushing;
 	bool resting;              /* the last run has left nothing to do */
-	bool exists;               /* the directory does */
+	bool exists;               /* the directory does, or the next manifest creates it */
 	bool changed, names_changed; /* since the last manifest */
 	bool unlinked;             /* and the directory is not synced yet */
 	bool erased_whole;         /* a file is doomed for an erasure */

@@ -306,8 +306,10 @@ static bool commit_if_due(struct history *h, const struct waiting *next)
 
 bool history_covers(struct history *h, uint64_t index)
 {
-	if (!h->exists && h->added == h->taken)
+	if (!h->exists && h->added == h->taken && tasks_newest(h->config.tasks) == 0)
 		return true;
+
+	h->exists = true; /* without a manifest, the next start could not tell an empty history from a lost one */
 	h->wanted = MAX_OF(h->wanted, index);
 	return index <= h->covered;
 }

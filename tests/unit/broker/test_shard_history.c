@@ -106,7 +106,10 @@ static void a_plain_broker_keeps_retentions_and_failures_only(void **state)
 	(void)state;
 	succeed(r, 10, 0);
 	checkpoint(r);
-	assert_int_equal(r->w.io->v->size_of(r->w.io, "history"), -ENOENT);
+	assert_true(stats(r).files == 0 && stats(r).bytes == 0);
+	crash(r, SIM_CRASH_SEEDED);
+	start(r);
+	assert_int_equal(history_complete_from(r->w.shard->history, TASK_UNKNOWN), 0); /* an empty history is not a lost one */
 	succeed(r, 20, 30ull * DAY_MS); /* more than retained_max */
 	submit(r, "shop.Bill", 0);
 	attempt(r, REPORT_REJECT, "no such customer");
