@@ -465,6 +465,22 @@ static uint64_t history_memory_of(const struct shard *s)
 	return s->history ? history_memory(s->history) : 0;
 }
 
+/* For how long the history may lack tasks in this state that some queue would still keep. */
+static uint64_t gap_ms(const struct shard *s, enum task_state state)
+{
+	const uint64_t complete_from_ms = history_complete_from(s->history, state);
+	const bool had_tasks = history_complete_from_task(s->history) > 1;
+	if (complete_from_ms == 0 || !had_tasks)
+		return 0;
+
+	uint64_t span_ms = 0;
+	for (uint32_t queue = 0; queue <= tasks_queue_count(s->tasks); queue++) /* 0 stands for the broker's settings */
+		span_ms = MAX_OF(span_ms, archive_span_ms(s->tasks, queue, state));
+
+	const uint64_t now_ms = shard_date(s, s->clock.wall_ms), complete_ms = now_ms - MIN_OF(now_ms, complete_from_ms);
+	return span_ms - MIN_OF(span_ms, complete_ms);
+}
+
 static void history_figures(struct shard *s, struct figures *out)
 {
 	struct history_stats h = { 0 };
@@ -476,6 +492,7 @@ static void history_figures(struct shard *s, struct figures *out)
 	figure(out, "history_memory_bytes", (double)h.memory_bytes);
 	figure(out, "history_backlog_tasks", (double)h.backlog);
 	figure(out, "history_complete_from_seconds", s->history ? (double)history_complete_from(s->history, TASK_UNKNOWN) / 1000 : 0);
+	figure(out, "history_gap_seconds", s->history ? (double)MAX_OF(gap_ms(s, TASK_DONE), gap_ms(s, TASK_FAILED)) / 1000 : 0);
 	figure(out, "history_written_total", (double)h.written_total);
 	figure(out, "history_dropped_total", (double)h.dropped_total);
 	figure(out, "history_trimmed_files_total", (double)h.trimmed_files_total);

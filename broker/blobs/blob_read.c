@@ -8,6 +8,7 @@
  *    socket is compared by the client, who says so (BLOB_MORE.damaged), and then the broker reads it itself. */
 #include "blob_service.h"
 #include "broker/permit/blob.h"
+#include "broker/session/audit.h"
 #include "broker/session/conn_file.h"
 #include "broker/state/blob_marks.h"
 
@@ -59,6 +60,8 @@ static void refuse(struct conn *c, uint32_t id, enum err code, const char *forma
 	va_start(args, format);
 	(void)vsnprintf(text, sizeof text, format, args);
 	va_end(args);
+	if (c)
+		limit_refused_with(c->s, code, span_str(text));
 	say(c, &(struct msg_blob_data){ .read = id, .code = (uint16_t)code, .text = span_str(text) });
 }
 

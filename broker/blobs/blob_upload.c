@@ -9,6 +9,7 @@
  * 3. It is freed when the backend and the helper thread are done with it. */
 #include "blob_upload.h"
 #include "broker/permit/blob.h"
+#include "broker/session/audit.h"
 #include "broker/session/memory.h"
 
 #include <stdarg.h>
@@ -21,6 +22,7 @@ static void say(struct conn *c, const struct msg_blob_state *m)
 {
 	if (!c || c->closing || c->gone)
 		return;
+	limit_refused_with(c->s, (enum err)m->code, m->text);
 	c->s->answer.kind = FRAME_BLOB_STATE;
 	c->s->answer.blob_state = *m;
 	msg_encode(conn_out(c), &c->s->answer, 0, NULL, 0);
@@ -454,7 +456,7 @@ static bool put_refused(struct conn *c, const struct msg_blob_put *m)
 	else if (m->direct && size > 5ull << 30)
 		refuse(c, m->upload, ERR_TOO_BIG, 0, "S3 accepts at most 5 GiB per URL; send the blob through the broker");
 	else if (c->session->errands->upload_count >= k->blob_session_uploads)
-		refuse(c, m->upload, ERR_RESOURCE_EXHAUSTED, BLOB_RETRY_MS, "this session already has the maximum of %u uploads",
+		refuse(c, m->upload, ERR_RESOURCE_EXHAUSTED, BLOB_RETRY_MS, "this session already has the maximum of %u uploads (blob_session_uploads)",
 		       c->session->errands->upload_count);
 	else if (d->upload_count >= k->blob_uploads || tenant_room(c->tenant, STOCK_UPLOADS, k->blob_uploads) == 0)
 		refuse(c, m->upload, ERR_RESOURCE_EXHAUSTED, BLOB_RETRY_MS, "the broker already has the maximum of %u uploads (blob_uploads)",

@@ -2,6 +2,7 @@
  *
  * In the flow: ANSWER, a deadline or a loss -> the caller's connection. A call is over with its last answer. */
 #include "call_answer.h"
+#include "broker/session/audit.h"
 #include "wire/msg/failure_text.h"
 
 /* Also in the middle of a turn: the frame in hand is read from s->msg, which stays as it is. */
@@ -66,6 +67,7 @@ void call_refuse(struct conn *c, uint64_t number, enum err code, const char *tex
 	const struct answer_item item = { .call = number, .size = (uint32_t)bytes.len, .code = (uint16_t)code };
 	shard_looks(c->s, 1);
 	c->s->counters.calls_not_delivered_total += code == ERR_NOT_DELIVERED;
+	limit_refused_with(c->s, code, bytes);
 	answer_put(c, &item, bytes);
 }
 
@@ -125,6 +127,7 @@ void call_pass_on(struct shard *s, struct live_call *call, struct answer_item it
 void call_end(struct shard *s, struct live_call *call, enum err code, const char *text)
 {
 	struct span bytes = span_str(text);
+	limit_refused_with(s, code, bytes);
 	call_answer(s, call, (struct answer_item){ .size = (uint32_t)bytes.len, .code = (uint16_t)code }, bytes, true);
 }
 

@@ -1,8 +1,10 @@
-/* broker/capacity/limit_figures.c: the figures limit_NAME_used and limit_NAME_max for each limit of broker/state/portion.h. */
+/* broker/capacity/limit_figures.c: the figures limit_NAME_used and limit_NAME_max for each limit of broker/state/portion.h, and
+ * refusals_NAME_total and refusing_NAME for each cause of broker/refusals/refusals.h. */
 #include "limit_figures.h"
 
 #include "broker/history/history.h"
 #include "broker/schedule/schedule.h"
+#include "broker/session/admission.h"
 #include "broker/state/blocks.h"
 #include "broker/state/types.h"
 #include "broker/tasks/limits/limits.h"
@@ -29,13 +31,33 @@ static void note_stocks(const struct shard *s, struct limit_uses *out)
 	limit_note(out, USE_conns, s->counters.conns, s->config.conns_max, most[STOCK_CONNS]); /* also those without a session */
 }
 
+static void note_tls(const struct shard *s, struct limit_uses *out)
+{
+	struct tls_heap_stats heap = { .used = 0 };
+	if (s->tls.ctx)
+		tls_heap_get(&heap);
+	limit_note(out, USE_tls_memory, heap.used, heap.limit - heap.limit / 8, 0); /* new sessions get no more than that */
+}
+
+static void put_refusals(const struct shard *s, struct figures *out)
+{
+#define CAUSE(name) { "refusals_" #name "_total", "refusing_" #name },
+	static const char *const names[REFUSED_OTHER][2] = { REFUSAL_NAMES(CAUSE, CAUSE) };
+	for (size_t i = 0; i < REFUSED_OTHER; i++)
+		figure(out, names[i][0], (double)s->refusals.of[i].total);
+	for (size_t i = 0; i < REFUSED_OTHER; i++)
+		figure(out, names[i][1], s->clock.now_ms < s->refusals.of[i].recent_until_ms);
+}
+
 void limit_figures(struct shard *s, struct figures *out)
 {
 #define NAMES(name) { "limit_" #name "_used", "limit_" #name "_max" },
-	static const char *const names[USES][2] = { LIMIT_NAMES(NAMES, NAMES) };
+	static const char *const names[USES][2] = { LIMIT_NAMES(NAMES) };
 	struct limit_uses uses = { 0 };
 	tasks_limit_uses(s->tasks, s->clock.wall_ms, &uses);
 	note_stocks(s, &uses);
+	note_tls(s, &uses);
+	door_limit_uses(s, &uses);
 	schedules_limit_uses(s->state.schedules, s->tasks, &uses);
 	access_limit_uses(s->state.access, &uses);
 	identities_limit_uses(s->state.identities, &uses);
@@ -50,4 +72,5 @@ void limit_figures(struct shard *s, struct figures *out)
 		figure(out, names[i][0], (double)uses.of[i].used);
 	for (size_t i = 0; i < USES; i++)
 		figure(out, names[i][1], (double)uses.of[i].max);
+	put_refusals(s, out);
 }

@@ -3,4 +3,4 @@
 
 #include "broker/session/feature.h"
 
-void limit_figures(struct shard *s, struct figures *out); /* adds the use and the maximum of each limit */
+void limit_figures(struct shard *s, struct figures *out); /* adds the use and the maximum of each limit, and the refusals */

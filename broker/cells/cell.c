@@ -140,7 +140,27 @@ static void cell_close(struct shard *s)
 	s->cell = NULL;
 }
 
+/* The source is done once it has released the namespace. A copy serves its other namespaces only after its cleanup. */
+static bool is_unfinished(const struct vnet_move *m)
+{
+	return m->state == VNET_MOVED ? m->cleanup == CLEANUP_KEPT : m->cleanup != CLEANUP_DROPPED;
+}
+
+static void cell_figures(struct shard *s, struct figures *out)
+{
+	const struct cells *cells = s->state.cells;
+	uint32_t counts[VNET_ARRIVED + 1] = { 0 };
+	for (uint32_t i = 0; i < cells->count; i++)
+		counts[cells->moves[i].state] += is_unfinished(&cells->moves[i]);
+
+	figure(out, "moves_draining", counts[VNET_DRAINING]);
+	figure(out, "moves_paused", counts[VNET_PAUSED]);
+	figure(out, "moves_moved", counts[VNET_MOVED]);
+	figure(out, "moves_arriving", counts[VNET_ARRIVING]);
+	figure(out, "moves_arrived", counts[VNET_ARRIVED]);
+}
+
 const struct feature cell_feature = {
 	.name = "cell", .open = cell_open, .begin = cell_begin, .close = cell_close, .due = cell_due, .next_ms = cell_next_ms,
-	.applied = cell_applied,
+	.applied = cell_applied, .figures = cell_figures,
 };

@@ -2,6 +2,7 @@
 #include "io_setup.h"
 
 #include "broker/links/link.h"
+#include "broker/session/defaults.h"
 #include "broker/settings/config_value.h"
 #include "storage/io/io_os.h"
 
@@ -14,7 +15,7 @@ int io_setup_open(const struct config *c, uint32_t web_conns, struct io **out, c
 		.dir = c->data,
 		.backend = (enum io_backend)c->io_backend,
 		/* One more, so that the broker sees and counts a client beyond conns_max. */
-		.conns_max = (uint32_t)c->conns_max + 1 + web_conns + (c->cluster_count > 0 ? LINKS_MAX : 0),
+		.conns_max = (uint32_t)c->conns_max + ADMIN_SPARE_CONNS + 1 + web_conns + (c->cluster_count > 0 ? LINKS_MAX : 0),
 		.recv_buffers = (uint32_t)c->recv_buffers,
 		.recv_buffer_bytes = (uint32_t)c->recv_buffer_bytes,
 		.socket_bytes = config_socket_bytes(c),

@@ -9,6 +9,7 @@
  *    remembers it. */
 #include "broker/blobs/blob_check.h"
 #include "broker/permit/blob.h"
+#include "broker/session/audit.h"
 #include "event_publish.h"
 
 #include "broker/state/blob_index.h"
@@ -24,6 +25,7 @@ static void publish_answer(struct event_peer *p, struct published_item item, con
 	struct session *session = p->session;
 	if (!session || !session->conn)
 		return;
+	limit_refused_with(p->shard, (enum err)item.code, span_str(text));
 	if (text[0] != '\0' && p->answer_text[0] == '\0')
 		(void)snprintf(p->answer_text, sizeof p->answer_text, "%s", text);
 	buf_append(&p->answers, &item, sizeof item);

@@ -124,9 +124,12 @@ bool door_knock(struct shard *s, const char *peer, bool local)
 	d->found = source_find(s, key_of(d, peer, local));
 	struct source *x = &d->sources[d->found];
 	bucket_refill(&x->knocks, s->config.address_rate, s->config.address_burst, s->clock.now_ms);
-	if (is_crowded(s, x, peer))
+	if (is_crowded(s, x, peer)) {
+		limit_refused(s, REFUSED_address_conns_max, "a new connection was closed; the line \"door limit\" has its address");
 		return false;
+	}
 	if (!local && !bucket_take(&x->knocks, 1)) {
+		limit_refused(s, REFUSED_address_rate, "a new connection was closed; the line \"door limit\" has its address");
 		s->counters.door_hasty_total++;
 		tell(s, x, peer, "address_rate");
 		return false;
@@ -176,6 +179,7 @@ void door_enter(struct shard *s, struct conn *c)
 	if (!oldest)
 		return;
 	s->counters.door_evicted_total++;
+	limit_refused(s, REFUSED_handshakes_max, "the oldest connection without a session was closed");
 	waiting_leave(oldest);
 	conn_abort(oldest, "handshakes_max is reached, and this is the oldest handshake");
 }
@@ -195,6 +199,16 @@ void door_left(struct conn *c)
 		free((void *)(uintptr_t)forwarded->value);
 		map64_remove(&c->s->door->forwarded, forwarded);
 	}
+}
+
+void door_limit_uses(const struct shard *s, struct limit_uses *out)
+{
+	uint32_t most = 0;
+	for (size_t i = 0; i < SOURCES; i++)
+		most = MAX_OF(most, s->door->sources[i].conns);
+
+	limit_note(out, USE_address_conns, most, s->config.address_conns_max, 0);
+	limit_note(out, USE_handshakes, s->door->handshakes, s->config.handshakes_max, 0);
 }
 
 /* ---- who is there ---- */

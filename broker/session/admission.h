@@ -16,6 +16,7 @@
 struct door;
 struct conn;
 struct frame;
+struct limit_uses;
 
 struct door *door_new(struct shard *s);
 void door_free(struct door *door);
@@ -32,6 +33,8 @@ const char *door_peer(const struct conn *c);
 void door_passed(struct conn *c);
 /* It is gone. */
 void door_left(struct conn *c);
+/* Adds the handshakes, and the connections of the source that has the most. */
+void door_limit_uses(const struct shard *s, struct limit_uses *out);
 
 /* What the node that accepted a connection knows about its client, by that node's listeners and settings. */
 struct origin {

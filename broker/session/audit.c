@@ -509,3 +509,33 @@ void limit_reached(struct shard *s, enum shard_limit limit, const char *what, co
 		audit(s, "", "", "limit", "reached", "%s: %s", what, text);
 	s->limits_told |= limit;
 }
+
+static void add_refusals(struct shard *s, enum refusal cause, uint64_t count, struct span text)
+{
+	const uint64_t unlogged = refusals_add(&s->refusals, cause, count, s->clock.now_ms);
+	if (unlogged > 0)
+		shard_note(s, cause == REFUSED_OTHER ? SHARD_INFO : SHARD_WARN, "limit", "refused", "limit=%s count=%llu text=%.*s",
+			   refusal_name(cause), (unsigned long long)unlogged, (int)text.len, (const char *)text.data);
+}
+
+void limit_refused(struct shard *s, enum refusal cause, const char *text)
+{
+	add_refusals(s, cause, 1, span_str(text));
+}
+
+void limit_refused_with(struct shard *s, enum err code, struct span text)
+{
+	const enum refusal cause = refusal_named(code, text);
+	if (cause != REFUSED_NOT_AT_A_LIMIT)
+		add_refusals(s, cause, 1, text.len > 0 ? text : span_str(err_text(code)));
+}
+
+void limit_count_open_files(struct shard *s)
+{
+	const uint64_t closed = s->io->no_descriptor_total - s->conns.no_descriptor_seen;
+	if (closed == 0)
+		return;
+
+	s->conns.no_descriptor_seen = s->io->no_descriptor_total;
+	add_refusals(s, REFUSED_open_files, closed, span_str("no file descriptor is free for a new connection; raise ulimit -Hn"));
+}

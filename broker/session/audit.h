@@ -55,3 +55,10 @@ static inline void limit_free(struct shard *s, uint32_t limits)
 {
 	s->limits_told &= ~limits;
 }
+
+/* Counts and logs a refusal (broker/refusals/refusals.h) for which the client gets no message that names the setting. */
+void limit_refused(struct shard *s, enum refusal cause, const char *text);
+/* For each error that a client gets: the same, if it is a refusal at a limit. */
+void limit_refused_with(struct shard *s, enum err code, struct span text);
+/* Once a turn: counts the connections that the io has closed by itself. */
+void limit_count_open_files(struct shard *s);

@@ -70,6 +70,7 @@ void admin_reply(struct conn *c, uint32_t correlation, enum err code, const char
 void admin_reply_asked(struct conn *c, uint32_t correlation, enum err code, const char *text, uint64_t count, uint64_t asked)
 {
 	audit_replied(c->s, &(struct audit_reply){ code, text, count, asked });
+	limit_refused_with(c->s, code, span_str(text));
 	if (c->gone || c->closing)
 		return;
 	c->s->answer.kind = FRAME_REPLY;
@@ -174,9 +175,12 @@ void confirm_refused(struct conn *c, uint64_t producer, const struct confirm_run
 void confirm_runs(struct conn *c, uint64_t producer, const struct confirm_run *runs, uint32_t count, const char *text)
 {
 	struct traffic *tr = traffic_of(c);
-	for (uint32_t i = 0; i < count; i++)
-		if (runs[i].code != ERR_OK && runs[i].code < ERR_CODES_MAX)
-			c->s->submits.refused[runs[i].code] += runs[i].count;
+	for (uint32_t i = 0; i < count; i++) {
+		if (runs[i].code == ERR_OK || runs[i].code >= ERR_CODES_MAX)
+			continue;
+		c->s->submits.refused[runs[i].code] += runs[i].count;
+		limit_refused_with(c->s, (enum err)runs[i].code, span_str(text));
+	}
 	if (c->gone || c->closing || count == 0)
 		return;
 	if (tr->confirms.len > 0 && (tr->confirm_producer != producer || text[0] != '\0' ||

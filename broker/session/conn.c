@@ -13,6 +13,7 @@
 #include "conn_file.h"
 #include "conn_tls.h"
 #include "admission.h"
+#include "defaults.h"
 #include "feature.h"
 #include "quota.h"
 #include "storage/log/group.h"
@@ -114,6 +115,7 @@ void conn_refuse(struct conn *c, const struct msg_error *error, uint32_t correla
 		s->answer.error.retry_after_ms = err_retry_after_ms(error->code);
 	msg_encode(conn_out(c), &s->answer, correlation, NULL, 0);
 	s->counters.frames_refused_total++;
+	limit_refused_with(s, (enum err)error->code, error->text);
 	if (error->fatal) {
 		shard_note(s, error->nodes.len ? SHARD_DEBUG : SHARD_INFO, "conn", "refused", "peer=%s code=%s text=%.*s", c->peer, err_name(error->code),
 			   (int)error->text.len, (const char *)error->text.data);
@@ -216,6 +218,7 @@ static bool may_login(struct conn *c, const struct frame *frame)
 	if (verdict == DOOR_OPEN)
 		return true;
 	c->s->counters.handshakes_failed_total++;
+	limit_refused(c->s, REFUSED_login_failures_max, "an address has to wait after its failed logins");
 	conn_refuse(c, &(struct msg_error){ .code = ERR_RESOURCE_EXHAUSTED, .kind = (uint16_t)frame->kind, .fatal = true,
 		.text = span_str("too many failed logins from this address"), .retry_after_ms = retry_ms,
 		.item = verdict == DOOR_INVALID }, frame->correlation);
@@ -594,6 +597,7 @@ static void conn_flush(struct conn *c)
 	conn_account(c);
 	if (conn_queued(c) > s->config.out_buffer_max) {
 		s->counters.conns_slow_total++;
+		limit_refused(s, REFUSED_conn_out_max, "a connection was closed because its client does not read");
 		conn_abort(c, "slow reader: its send buffer exceeds conn_out_max");
 		return;
 	}
@@ -680,7 +684,12 @@ static void *on_accepted(void *owner, struct io_conn io, const char *peer, enum 
 	shard_time(s);
 	if (!s->live || !door_knock(s, peer, kind == IO_PEER_LOCAL))
 		return NULL;
-	if (s->counters.conns >= s->config.conns_max || s->stop.stage != STOP_NOT) {
+
+	/* session_hello keeps the spare connections for the administrator. */
+	const bool full = s->counters.conns >= (uint64_t)s->config.conns_max + (kind == IO_PEER_LOCAL ? ADMIN_SPARE_CONNS : 0);
+	if (full)
+		limit_refused(s, REFUSED_conns_max, "a new connection was closed");
+	if (full || s->stop.stage != STOP_NOT) {
 		s->counters.conns_refused_total++;
 		char text[64];
 		(void)snprintf(text, sizeof text, "%llu connections", (unsigned long long)s->counters.conns);
@@ -763,6 +772,12 @@ void conn_init(struct shard *s)
 	s->io->net = &conn_events;
 	s->io->net_owner = s;
 	s->io->net_prefetch = conns_prefetch;
+
+	/* A node of a cluster opens several shards in turn, and these two totals outlast them. */
+	struct tls_heap_stats heap;
+	tls_heap_get(&heap);
+	s->tls.heap_refusals = heap.refused_total;
+	s->conns.no_descriptor_seen = s->io->no_descriptor_total;
 }
 
 void conns_free(struct shard *s)

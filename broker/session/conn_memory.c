@@ -4,6 +4,7 @@
  * 2. One with nothing queued always takes a frame, so a send of its own ends each wait.
  * 3. Except under a memory_cap: there tasks and events wait while all output together takes half of memory_max, so that a crowd of
  *    good readers is not disconnected. If no buffer empties for PRESSED_MS, the connections that hold most are closed. */
+#include "audit.h"
 #include "conn_tls.h"
 #include "wire/base/prefetch.h"
 
@@ -166,6 +167,7 @@ static struct conn *heaviest(const struct shard *s)
 static void shed(struct conn *c)
 {
 	c->s->counters.conns_slow_total++;
+	limit_refused(c->s, REFUSED_buffers_max, "the connection with the largest buffers was closed");
 	conn_abort(c, "buffers_max is reached, and this connection uses the most memory");
 }
 

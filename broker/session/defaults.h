@@ -9,6 +9,8 @@
 #define MIB (1024 * KIB)
 #define GIB (1024 * MIB)
 
+#define ADMIN_SPARE_CONNS 4 /* beyond conns_max and sessions_max, so that the local administrator can look at a full broker */
+
 #define DEFAULT_CONNS_MAX 16384
 #define DEFAULT_MEMORY_MAX GIB
 #define DEFAULT_OUT_BUFFER_SOFT MIB

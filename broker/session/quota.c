@@ -82,12 +82,41 @@ static struct usage *usage_find(struct shard *s, const struct who *who)
 	return who->kind == WHO_PRINCIPAL ? usage_named(s, span_str(who->name)) : is_free(s, who) ? s->quota.spare : NULL;
 }
 
+/* Returns REFUSED_NOT_AT_A_LIMIT for a rate, which only slows a client down. */
+static enum refusal refusal_at(enum access_limit limit)
+{
+	switch (limit) {
+	case ACCESS_LIMIT_SESSIONS: return REFUSED_principal_sessions_max;
+	case ACCESS_LIMIT_ENTRIES: return REFUSED_principal_entries_max;
+	case ACCESS_LIMIT_SUBSCRIPTIONS: return REFUSED_principal_subscriptions_max;
+	case ACCESS_LIMIT_QUEUE_TASKS: return REFUSED_principal_queue_tasks_max;
+	case ACCESS_LIMIT_QUEUE_PERMILLE: return REFUSED_principal_queue_permille;
+	case ACCESS_LIMIT_STORED_BYTES: return REFUSED_principal_stored_bytes_max;
+	case ACCESS_LIMIT_BYTES_RATE:
+	case ACCESS_LIMIT_FRAMES_RATE:
+	case ACCESS_LIMITS: break;
+	}
+	return REFUSED_NOT_AT_A_LIMIT;
+}
+
+static void count_refusal(struct shard *s, const char *name, enum access_limit limit, uint64_t max)
+{
+	char text[160];
+	if (refusal_at(limit) == REFUSED_NOT_AT_A_LIMIT)
+		return;
+
+	(void)snprintf(text, sizeof text, "principal \"%s\" has reached its limit %s of %llu", name, access_limit_name(limit),
+		       (unsigned long long)max);
+	limit_refused(s, refusal_at(limit), text);
+}
+
 /* The first refusal, or pause, behind one that it did without. */
 static void tell(struct shard *s, struct usage *u, const char *peer, const char *name, enum access_limit limit)
 {
 	struct sys_text quoted;
 	uint64_t max = u->limits[limit];
 	s->counters.principal_limits_total++;
+	count_refusal(s, name, limit, max);
 	if (u->told >> limit & 1)
 		return;
 	u->told |= 1u << limit;

@@ -6,6 +6,8 @@
  * 2. Its id is a secret: it is compared in constant time, never logged, never sent.
  * 3. Leases belong to the session's holder, so a broken connection alone costs none. */
 #include "admission.h"
+#include "audit.h"
+#include "defaults.h"
 #include "feature.h"
 #include "permit.h"
 #include "quota.h"
@@ -363,6 +365,22 @@ static bool may_visit(struct shard *s, const struct msg_hello *m, const struct w
 	return verdict.allowed;
 }
 
+/* The name of the setting that has no room for this client, or NULL. */
+static const char *limit_in_the_way(const struct conn *c, const struct msg_hello *m, const struct tenant *tenant, bool resumed)
+{
+	const struct shard *s = c->s;
+	const bool lacks_session = !resumed && tenant_room(tenant, STOCK_SESSIONS, s->config.sessions_max) == 0;
+	const bool lacks_share = !resumed && tenant->key && tenant_room(tenant, STOCK_CONNS, s->config.conns_max) == 0;
+	const bool takes_spare = c->local && s->counters.conns > s->config.conns_max;
+	if (!lacks_session && !lacks_share && !takes_spare)
+		return NULL;
+
+	const bool is_local_admin = m->peer.len == 0 && door_origin(c).admin;
+	if (is_local_admin && s->counters.sessions < (uint64_t)s->config.sessions_max + ADMIN_SPARE_CONNS)
+		return NULL;
+	return lacks_session ? "sessions_max" : "conns_max";
+}
+
 enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t correlation, char text[128])
 {
 	struct shard *s = c->s;
@@ -394,14 +412,17 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 	}
 	vnet = session ? span_str(session->vnet) : vnet;
 	const bool visitor = cells_refuse(s->state.cells, vnet, text);
-	if (visitor && !may_visit(s, m, &who, vnet, session))
+	if (visitor && !may_visit(s, m, &who, vnet, session)) {
+		if (cells_service(s->state.cells, vnet, NULL) == SERVICE_NONE) /* a pause is reported as an unfinished move */
+			limit_refused(s, REFUSED_cell_owners, text);
 		return ERR_UNAVAILABLE;
+	}
 	text[0] = 0;
 	bool resumed = session != NULL, forwarded = m->peer.len > 0;
 	struct tenant *tenant = session ? session->tenant : tenant_get(s, tenant_key(s, &who, vnet));
-	if (!session && (tenant_room(tenant, STOCK_SESSIONS, s->config.sessions_max) == 0 ||
-			 (tenant->key && tenant_room(tenant, STOCK_CONNS, s->config.conns_max) == 0))) {
-		(void)snprintf(text, 128, "too many connections: sessions_max, conns_max or this principal's share of them is reached");
+	const char *full = limit_in_the_way(c, m, tenant, resumed);
+	if (full) {
+		(void)snprintf(text, 128, "too many connections: %s or this principal's share of it is reached", full);
 		return ERR_RESOURCE_EXHAUSTED;
 	}
 	struct session *rival = m->identity.len ? ids_get(&s->sessions.identities, identity_key(s, &who, vnet, m->identity)) : NULL;

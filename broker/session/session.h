@@ -13,6 +13,7 @@
 #include "wire/msg/later.h"
 #include "wire/base/map64.h"
 #include "wire/base/bucket.h"
+#include "broker/refusals/refusals.h"
 #include "broker/state/hash.h"
 #include "shard.h"
 #include "part.h"
@@ -386,6 +387,7 @@ struct conns {
 	struct chain paused, gone; /* gone: closed, and something still refers to them */
 	uint64_t buffer_bytes, input_bytes; /* of all buffers; of those for input alone */
 	uint64_t pressed_ms;      /* when conns_are_pressed first had something wait; 0 = nothing waits */
+	uint64_t no_descriptor_seen; /* how much of io.no_descriptor_total has been reported */
 	struct buf spare_in;      /* memory of the last frame that came in pieces (conn.c) */
 };
 
@@ -403,6 +405,7 @@ struct shard_tls {
 	struct tls_ctx *ctx;      /* what new TLS connections get; NULL = there is no such listener */
 	uint8_t *room;            /* one record, unwrapped */
 	uint32_t reloads;         /* how often certificates were read again */
+	uint64_t heap_refusals;   /* tls_heap_stats.refused_total when the last connection failed */
 	struct conn *recheck;     /* from here on they are to be judged by them; NULL = all were */
 };
 
@@ -439,6 +442,7 @@ struct shard {
 	struct audit *audit;
 	struct memory memory;
 	uint32_t limits_told;     /* audit.h */
+	struct refusals refusals; /* audit.h */
 	struct pendings pendings;
 	struct shard_counters counters;
 	struct { struct histogram confirm_times; uint64_t refused[ERR_CODES_MAX]; } submits; /* frames, by histogram_short_ns; tasks, by code */

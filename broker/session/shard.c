@@ -739,6 +739,7 @@ void shard_work(struct shard *s)
 	s->counters.turns_total++;
 	wheel_run(s);
 	log_set_checkpoint_growth(s->log, tasks_checkpoint_growth(s->tasks));
+	limit_count_open_files(s);
 	if (s->idle) {
 		follow(s);
 		return;

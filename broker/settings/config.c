@@ -23,7 +23,7 @@ const struct config_key config_keys[] = {
 	{ .name = #key, .type = CONFIG_STRING, .at = { AT(key), 0 }, .flags = (flags_), .def_text = (initial), .doc = (doc_) },
 #define LIST(key, initial, doc_) \
 	{ .name = #key, .type = CONFIG_LIST, .at = { AT(key), AT(key##_count) }, .def_text = (initial), .doc = (doc_) },
-#define NUMBER(key, field, type_, min_, max_, initial, when, doc_)                                                       \
+#define NUMBER(key, field, type_, min_, max_, initial, when, refuses, doc_)                                              \
 	{ .name = #key, .type = CONFIG_##type_, .at = { AT(field), 0 }, .min = (min_), .max = (max_), .def = (initial), \
 	  .reloads = (when), .doc = (doc_) },
 #include "settings.def"

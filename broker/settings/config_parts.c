@@ -33,7 +33,7 @@ struct shard_config shard_config_of(const struct config *c)
 			},
 		},
 	};
-#define SHARD(name, field, type, min, max, initial, when, member, doc) k.member = (__typeof__(k.member))c->field;
+#define SHARD(name, field, type, min, max, initial, when, member, refuses, doc) k.member = (__typeof__(k.member))c->field;
 #include "settings.def"
 	return k;
 }

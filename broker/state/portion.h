@@ -30,20 +30,25 @@ static inline bool portion_spared(const struct map64 *m, uint64_t whose, uint64_
 uint64_t portion_vnet(struct span vnet);
 
 /* ---- how much of each shared limit is used: for stats, /metrics and hillock doctor (broker/capacity/limit_figures.c) ----
- * A new limit needs a row here, and a call of limit_note next to the code that enforces it. */
+ * A setting gets its name here from settings.def, and any other limit needs one in LEADER_LIMITS. Both need a call of limit_note. */
 
-/* FIRST and NEXT differ only in the table of metrics. A limit that is a setting has its name, without "_max". */
-#define LIMIT_NAMES(FIRST, NEXT) \
-	FIRST(keys) NEXT(producers) NEXT(queues) NEXT(requirement_sets) NEXT(requirement_bytes) NEXT(groups) NEXT(group_ranges) \
-	NEXT(dependencies) NEXT(waiting_tasks) NEXT(streamed_items) NEXT(topics) NEXT(last_values) NEXT(last_value_bytes) NEXT(schedules) \
-	NEXT(schedule_bytes) NEXT(types) NEXT(schema_bytes) NEXT(principals) NEXT(tokens) NEXT(rules) NEXT(identities) NEXT(blocks) \
-	NEXT(blobs) NEXT(blob_store) NEXT(blob_principal) NEXT(blob_uploads) NEXT(blob_reads) NEXT(conns) NEXT(sessions) NEXT(buffers) \
-	NEXT(watches) NEXT(watched_tasks) NEXT(registrations) NEXT(registration_bytes) NEXT(registration_kinds) NEXT(directory_watches) \
-	NEXT(reservations) NEXT(calls) NEXT(call_bytes) NEXT(subscriptions) NEXT(publish_bytes) NEXT(purges) NEXT(tree_cancels) \
-	NEXT(flow_keys) NEXT(flow_exceptions) NEXT(queue_exceptions) NEXT(queue_prefixes) NEXT(history) NEXT(history_backlog)
+/* begin generated: gauges of settings */
+#define NODE_LIMITS(FIRST, NEXT) \
+	FIRST(tls_memory) NEXT(conns) NEXT(handshakes) NEXT(address_conns) NEXT(buffers)
+#define LEADER_SETTINGS(X) \
+	X(sessions) X(watches) X(queues) X(producers) X(keys) X(groups) X(blob_store) X(blob_principal) X(blob_uploads)
+/* end generated */
+
+#define LEADER_LIMITS(X) \
+	LEADER_SETTINGS(X) X(requirement_sets) X(requirement_bytes) X(group_ranges) X(dependencies) X(waiting_tasks) X(streamed_items) \
+	X(topics) X(last_values) X(last_value_bytes) X(schedules) X(schedule_bytes) X(types) X(schema_bytes) X(principals) X(tokens) \
+	X(rules) X(identities) X(blocks) X(blobs) X(blob_reads) X(watched_tasks) X(registrations) X(registration_bytes) \
+	X(registration_kinds) X(directory_watches) X(reservations) X(calls) X(call_bytes) X(subscriptions) X(publish_bytes) X(purges) \
+	X(tree_cancels) X(flow_keys) X(flow_exceptions) X(queue_exceptions) X(queue_prefixes) X(history) X(history_backlog)
+#define LIMIT_NAMES(X) NODE_LIMITS(X, X) LEADER_LIMITS(X)
 
 #define LIMIT_ENUM(name) USE_##name,
-enum limit_name { LIMIT_NAMES(LIMIT_ENUM, LIMIT_ENUM) USES };
+enum limit_name { LIMIT_NAMES(LIMIT_ENUM) USES };
 #undef LIMIT_ENUM
 
 /* `max` is the total use at which the first tenant is refused; 0 = there is no limit. */

@@ -1,6 +1,7 @@
 /* broker/web/series.c: the contract stands in series.h. Each figure of shard_stats has a row: a test holds them to that. */
 #include "series.h"
 #include "broker/state/portion.h"
+#include "broker/refusals/refusals.h"
 
 #include "broker/tasks/tasks.h"
 
@@ -9,11 +10,19 @@
 #define STAT(needs, name, help) STAT_AS(needs, name, name, help)
 #define OWN(when, from, called, ...) { "hillock_" called, .needs = NEEDS_##when, .source = SERIES_##from, .help = __VA_ARGS__ }
 #define OF_QUEUE(value, name, ...) OWN(LEAD, QUEUE, "queue_" name, __VA_ARGS__, .index = VALUE_##value)
-#define OF_LIMIT(what, name, help) STAT_AS(LEAD, "limit_" #name "_" #what, "limit_" #what, help, LABEL(limit, name)),
-#define USED_FIRST(name) OF_LIMIT(used, name, "How much of a shared limit is used.")
-#define USED_NEXT(name) OF_LIMIT(used, name, NULL)
-#define MAX_FIRST(name) OF_LIMIT(max, name, "The use at which a limit first refuses a tenant; 0: no limit, or not needed so far.")
-#define MAX_NEXT(name) OF_LIMIT(max, name, NULL)
+#define OF_LIMIT(needs, what, name, help) STAT_AS(needs, "limit_" #name "_" #what, "limit_" #what, help, LABEL(limit, name)),
+#define USED_FIRST(name) OF_LIMIT(STORE, used, name, "How much of a shared limit is used.")
+#define USED_NEXT(name) OF_LIMIT(STORE, used, name, NULL)
+#define USED_OF_LEADER(name) OF_LIMIT(LEAD, used, name, NULL)
+#define MAX_FIRST(name) OF_LIMIT(STORE, max, name, "The use at which a limit first refuses a tenant; 0: no limit, or not needed so far.")
+#define MAX_NEXT(name) OF_LIMIT(STORE, max, name, NULL)
+#define MAX_OF_LEADER(name) OF_LIMIT(LEAD, max, name, NULL)
+#define REFUSALS(name, help) STAT_AS(STORE, "refusals_" #name "_total", "refusals_total", help, LABEL(limit, name)),
+#define REFUSALS_FIRST(name) REFUSALS(name, "Requests and connections that were refused or closed at this limit.")
+#define REFUSALS_NEXT(name) REFUSALS(name, NULL)
+#define REFUSING(name, help) STAT_AS(STORE, "refusing_" #name, "refusing", help, LABEL(limit, name)),
+#define REFUSING_FIRST(name) REFUSING(name, "1 if this limit has refused a client in the last minute.")
+#define REFUSING_NEXT(name) REFUSING(name, NULL)
 #define OF_RATE(what, name, help) STAT_AS(LEAD, "rate_" #name "_" #what, "rate_" #what, help, LABEL(limit, name))
 #define OF_RATES(what, help) \
 	OF_RATE(what, keys, help), OF_RATE(what, groups, NULL), OF_RATE(what, results, NULL), OF_RATE(what, producers, NULL), \
@@ -110,8 +119,12 @@ const struct series series_table[] = {
 	OF_RATES(sustainable, "New entries per second that a limit can take from one tenant without end."),
 	OF_RATES(stay_seconds, "How long new entries of a limit stay, on average."),
 	OF_RATES(full_seconds, "The time until a limit is reached if its use keeps growing; -1: it will not be reached."),
-	LIMIT_NAMES(USED_FIRST, USED_NEXT)
-	LIMIT_NAMES(MAX_FIRST, MAX_NEXT)
+	NODE_LIMITS(USED_FIRST, USED_NEXT)
+	LEADER_LIMITS(USED_OF_LEADER)
+	NODE_LIMITS(MAX_FIRST, MAX_NEXT)
+	LEADER_LIMITS(MAX_OF_LEADER)
+	REFUSAL_NAMES(REFUSALS_FIRST, REFUSALS_NEXT)
+	REFUSAL_NAMES(REFUSING_FIRST, REFUSING_NEXT)
 	STAT(LEAD, "tasks_segments", "Segments whose tasks are known in memory."),
 	STAT(LEAD, "tasks_submitted_total", "Tasks that were accepted."),
 	STAT_AS(LEAD, "tasks_done_total", "tasks_settled_total", "Tasks that ended. Dead letters and lost tasks have failed.",
@@ -163,6 +176,7 @@ const struct series series_table[] = {
 	STAT(STORE, "history_memory_bytes", "Memory for the history's index and backlog."),
 	STAT(STORE, "history_backlog_tasks", "Finished tasks that wait to be written to the history."),
 	STAT(STORE, "history_complete_from_seconds", "The history has lost no task that finished after this time; 0: it has lost none."),
+	STAT(STORE, "history_gap_seconds", "For how much of the time that its settings cover, this node's history may lack tasks."),
 	STAT(STORE, "history_written_total", "Tasks that were written to the history."),
 	STAT(STORE, "history_dropped_total", "Tasks that could not be written to the history."),
 	STAT(STORE, "history_trimmed_files_total", "History files that were deleted early, for history_max or a full disk."),
@@ -216,6 +230,12 @@ const struct series series_table[] = {
 	STAT(STORE, "event_dropped_total", "Events that a slow subscriber has missed."),
 	STAT(STORE, "event_frames_encoded_total", "Event frames built."),
 	STAT(STORE, "event_frames_sent_total", "Event frames sent."),
+	STAT_AS(LEAD, "moves_draining", "moves_unfinished", "Namespaces whose move to another cell has not ended, and may keep clients waiting.",
+		LABEL(state, draining)),
+	STAT_AS(LEAD, "moves_paused", "moves_unfinished", NULL, LABEL(state, paused)),
+	STAT_AS(LEAD, "moves_moved", "moves_unfinished", NULL, LABEL(state, moved)),
+	STAT_AS(LEAD, "moves_arriving", "moves_unfinished", NULL, LABEL(state, arriving)),
+	STAT_AS(LEAD, "moves_arrived", "moves_unfinished", NULL, LABEL(state, arrived)),
 	STAT(STORE, "cluster_leads", "1 on the node that serves clients."),
 	STAT(STORE, "cluster_nodes", "Members of the cluster."),
 	STAT(STORE, "cluster_voters", "Members that vote."),

@@ -368,3 +368,30 @@ tests:
             exp_annotations: {summary: "The outbox shop has failed rows. See hillock outbox ls."}
           - exp_labels: {severity: warning, outbox: shop, state: held}
             exp_annotations: {summary: "The outbox shop has held rows. See hillock outbox ls."}
+  - interval: 1m
+    input_series:
+      - {series: 'hillock_refusing{instance="a",limit="tls_memory_max"}', values: 1x60}
+      - {series: 'hillock_refusing{instance="a",limit="payload_max"}', values: 0x28 1 1 0x30}
+      - {series: 'hillock_moves_unfinished{instance="a",state="paused"}', values: 1x60}
+      - {series: 'hillock_moves_unfinished{instance="b",state="paused"}', values: 0x25 1x5 0x30}
+      - {series: 'hillock_history_gap_seconds{instance="a"}', values: 90000-60x60}
+      - {series: 'hillock_history_gap_seconds{instance="b"}', values: 90000x20 0x40}
+    alert_rule_test:
+      - {alertname: HillockRefusesClients, eval_time: 1m}
+      - alertname: HillockRefusesClients
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, limit: tls_memory_max}
+            exp_annotations: {summary: "a refuses clients because of tls_memory_max. See hillock doctor."}
+      - {alertname: HillockNamespacePaused, eval_time: 5m}
+      - alertname: HillockNamespacePaused
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, state: paused}
+            exp_annotations: {summary: "The move of a namespace on a is still in the state paused. See hillock doctor."}
+      - {alertname: HillockHistoryGap, eval_time: 15m}
+      - alertname: HillockHistoryGap
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "The history of a lacks tasks that it should still have. See hillock doctor."}

@@ -55,6 +55,24 @@ def reloaded_settings() -> str:
     return with_part(read("broker/session/shard.c"), "reloaded settings", lines)
 
 
+def macro(head: str, items: list[str]) -> list[str]:
+    lines = [f"#define {head}", *textwrap.wrap(" ".join(items), 124, initial_indent="\t", subsequent_indent="\t")]
+    return [f"{line} \\" for line in lines[:-1]] + lines[-1:]
+
+
+def refusing_settings() -> str:
+    items = [f"X({setting.name})" for setting in tables.broker_settings() if setting.refuses != "NO_REFUSAL"]
+    return with_part(read("broker/refusals/refusals.h"), "settings that refuse", macro("REFUSING_SETTINGS(X)", items))
+
+
+def gauges_of_settings() -> str:
+    columns = " ".join(setting.refuses for setting in tables.broker_settings())
+    first, *others = re.findall(r"NODE_GAUGE\((\w+)\)", columns)
+    lines = macro("NODE_LIMITS(FIRST, NEXT)", [f"FIRST({first})", *(f"NEXT({label})" for label in others)])
+    lines += macro("LEADER_SETTINGS(X)", [f"X({label})" for label in re.findall(r"LEADER_GAUGE\((\w+)\)", columns)])
+    return with_part(read("broker/state/portion.h"), "gauges of settings", lines)
+
+
 def helm_schema() -> str:
     names = textwrap.wrap(" ".join(sorted(setting.name for setting in tables.broker_settings())), 88)
     rows = ",\n".join(f'        "^({line.replace(" ", "|")})$": {{"$ref": "#/definitions/setting"}}' for line in names)
@@ -65,4 +83,5 @@ def helm_schema() -> str:
 def files() -> dict[str, str]:
     return {"wire/schema/hillock.fbs": schema(), "tools/gateway/api/openapi_fields.c": openapi_fields(),
             "tools/gateway/console/queues.js": console(), "clientlib/python/hillock/_queue_defaults.py": python_defaults(),
-            "broker/session/shard.c": reloaded_settings(), "tools/helm/hillock/values.schema.json": helm_schema()}
+            "broker/session/shard.c": reloaded_settings(), "tools/helm/hillock/values.schema.json": helm_schema(),
+            "broker/refusals/refusals.h": refusing_settings(), "broker/state/portion.h": gauges_of_settings()}

@@ -37,6 +37,7 @@ class BrokerSetting(NamedTuple):
     reloads: bool
     member: str  # of struct shard_config, or ""
     doc: str
+    refuses: str = "NO_REFUSAL"  # as in settings.def
 
 
 class Verb(NamedTuple):
@@ -77,13 +78,16 @@ def queue_settings() -> list[QueueSetting]:
 
 def broker_settings() -> list[BrokerSetting]:
     settings, section = [], ""
-    for macro, row in rows("broker/settings/settings.def", {"SECTION": 1, "TEXT": 4, "LIST": 3, "NUMBER": 8, "SHARD": 9}):
+    for macro, row in rows("broker/settings/settings.def", {"SECTION": 1, "TEXT": 4, "LIST": 3, "NUMBER": 9, "SHARD": 10}):
         if macro == "SECTION":
             section = row[0]
         elif macro in ("TEXT", "LIST"):
             settings.append(BrokerSetting(row[0], section, macro, False, "", row[-1]))
+        elif re.fullmatch(r"NO_REFUSAL|REFUSES|(NODE|LEADER)_GAUGE\(\w+\)", row[-2]):
+            member = row[7] if macro == "SHARD" else ""
+            settings.append(BrokerSetting(row[0], section, row[2], row[6] == "RELOAD", member, row[-1], row[-2]))
         else:
-            settings.append(BrokerSetting(row[0], section, row[2], row[6] == "RELOAD", row[7] if macro == "SHARD" else "", row[-1]))
+            sys.exit(f"broker/settings/settings.def: {row[0]} has {row[-2]} in the column `refuses`; the top of the file lists its values")
     return settings
 
 

@@ -30,6 +30,18 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} serves no clients. See its /readyz for the reason."
+      - alert: HillockRefusesClients
+        expr: hillock_refusing == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses clients because of {{ $labels.limit }}. See hillock doctor."
+      - alert: HillockNamespacePaused
+        expr: hillock_moves_unfinished > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "The move of a namespace on {{ $labels.instance }} is still in the state {{ $labels.state }}. See hillock doctor."
       - alert: HillockQueueNotServed
         expr: >-
           hillock_queue_tasks{state="ready"} > 0 and ignoring (state) hillock_queue_workers + hillock_queue_paused == 0
@@ -94,6 +106,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The log of {{ $labels.instance }} has damage that has not been repaired."
+      - alert: HillockHistoryGap
+        expr: hillock_history_gap_seconds > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The history of {{ $labels.instance }} lacks tasks that it should still have. See hillock doctor."
       - alert: HillockSlowSyncs
         expr: histogram_quantile(0.99, rate(hillock_log_sync_seconds_bucket[5m])) > 0.1
         for: 10m
