@@ -70,6 +70,37 @@ static void list(struct conn *c, const struct msg_request *m, uint32_t correlati
 	reply_vnets(c, correlation, vnets, count, at < total ? at : 0, NULL);
 }
 
+/* The namespace of a queue, a schedule or another client, in that order of `index`. Empty if that place is unused. */
+static struct span vnet_at(const struct conn *c, uint64_t index)
+{
+	if (index < name_count(c->s)) {
+		const struct span name = name_at(c->s, index);
+		return name.len > 0 ? vnet_of(name) : name;
+	}
+
+	const struct session *session = c->s->sessions.slots[index - name_count(c->s)];
+	shard_looks(c->s, 1);
+	return span_str(session && session != c->session && !session->visitor ? session->vnet : NULL);
+}
+
+/* Also those that are not served here, which get the value 1. */
+static void list_all(struct conn *c, uint64_t cursor, uint32_t correlation)
+{
+	struct stat_item *items = zalloc(sizeof *items * NAMES_PER_REPLY);
+	uint64_t total = name_count(c->s) + c->s->sessions.slot_count, at = MIN_OF(cursor, total);
+	const uint64_t end = MIN_OF(total, at + 16 * (uint64_t)LOOKS_AT_ONCE);
+	uint32_t count = 0;
+
+	for (; at < end && count < NAMES_PER_REPLY; at++) {
+		const struct span vnet = vnet_at(c, at);
+		if (vnet.len > 0 && (count == 0 || !span_eq(items[count - 1].name, vnet)))
+			items[count++] = (struct stat_item){ vnet, cells_service(c->s->state.cells, vnet, NULL) == SERVICE_NONE };
+	}
+
+	reply(c, correlation, &(struct msg_reply){ .count = count, .next = at < total ? at : 0, .stats = items, .stat_count = count });
+	free(items);
+}
+
 static enum err list_in_history(struct conn *c, uint64_t cursor, uint32_t correlation)
 {
 	struct span vnets[TASK_PAGE_MAX];
@@ -121,6 +152,8 @@ enum err admin_vnet(struct conn *c, const struct msg_request *m, uint32_t correl
 		return list_in_history(c, m->cursor, correlation);
 	if (m->verb == VERB_VNET_LIST && span_eq(m->text, span_str("suspended")))
 		admin_suspended(c, correlation);
+	else if (m->verb == VERB_VNET_LIST && span_eq(m->text, span_str("all")))
+		list_all(c, m->cursor, correlation);
 	else if (m->verb == VERB_VNET_LIST)
 		list(c, m, correlation);
 	else

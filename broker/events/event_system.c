@@ -7,7 +7,7 @@
 #include "event_queue.h"
 #include "event_route.h"
 
-static const char prefix[] = "hillock.sys.";
+static const char prefix[] = SYS_EVENT_PREFIX;
 
 static struct route *route_of(struct events *e, const char *type)
 {

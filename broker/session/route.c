@@ -7,6 +7,7 @@
  * 3. Refusals name the field; items that are refused alone are answered alone, the rest of the frame goes on. */
 #include "feature.h"
 #include "permit.h"
+#include "sysevent.h"
 #include "broker/ownership/cells.h"
 #include "wire/msg/node.h"
 
@@ -128,6 +129,15 @@ static bool waits_for_types(struct conn *c, uint16_t kind)
 	return true;
 }
 
+/* System events are about the whole broker. A visitor has no other subscription, so the frames that follow one need no check. */
+static bool is_for_system_events(const struct msg *m, uint16_t kind)
+{
+	const struct span prefix = span_str(SYS_EVENT_PREFIX);
+	if (kind != FRAME_SUBSCRIBE)
+		return kind == FRAME_UNSUBSCRIBE || kind == FRAME_EVENT_CREDIT;
+	return m->subscribe.pattern.len >= prefix.len && span_eq(span_sub(m->subscribe.pattern, 0, prefix.len), prefix);
+}
+
 /* A visitor's requests are checked by their verb. If its namespace is moving or has moved, it is disconnected so that it follows, and
  * sends its tasks again. All other new work is refused. */
 static bool turns_visitor_away(struct conn *c, const struct frame *frame)
@@ -137,7 +147,7 @@ static bool turns_visitor_away(struct conn *c, const struct frame *frame)
 	const uint16_t kind = (uint16_t)frame->kind;
 	char why[CELL_TEXT];
 	if (kind == FRAME_REQUEST || kind == FRAME_PING || kind == FRAME_PONG || kind == FRAME_GOODBYE || kind == FRAME_MOVE ||
-	    !cells_refuse(cells, vnet, why))
+	    is_for_system_events(&c->s->msg, kind) || !cells_refuse(cells, vnet, why))
 		return false;
 	const bool follows = cells_find(cells, vnet) != NULL;
 	const bool refused = kind == FRAME_PUBLISH || kind == FRAME_CALL || (kind == FRAME_SUBMIT && !follows);

@@ -353,7 +353,8 @@ static enum err admit_anonymous(const struct conn *c, const struct msg_hello *m,
 }
 
 /* May the client connect although its namespace is not served? An administrator must be able to manage a cell that does not own its
- * default namespace. A client that was disconnected by a pause keeps trying until it reaches the owner. */
+ * default namespace. So must a gateway's caller who may read the metrics, because the gateway needs a session to check that. A client that
+ * was disconnected by a pause keeps trying until it reaches the owner. */
 static bool may_visit(struct shard *s, const struct msg_hello *m, const struct who *who, struct span vnet, const struct session *session)
 {
 	struct verdict verdict;
@@ -362,6 +363,12 @@ static bool may_visit(struct shard *s, const struct msg_hello *m, const struct w
 	if (m->vnet.len > 0 || (session ? session->evicted : m->resume && cells_service(s->state.cells, vnet, NULL) == SERVICE_PAUSED))
 		return false;
 	(void)judge_name(&(struct question){ s, who, ACCESS_ADMIN, vnet, true }, span_str("*"), &verdict);
+	if (verdict.allowed || m->peer.len == 0)
+		return verdict.allowed;
+
+	const struct span home = span_str(vnet_default);
+	const bool is_member = access_has_vnet(s->state.access, who, home);
+	access_decide(s->state.access, who, ACCESS_MONITOR, span_str("hillock.metrics"), home, is_member, &verdict);
 	return verdict.allowed;
 }
 

@@ -6,6 +6,8 @@
 
 #include "shard.h"
 
+#define SYS_EVENT_PREFIX "hillock.sys."
+
 /* Publishes an event of type hillock.sys.TYPE ("worker.joined": type names no more than that). The format makes the members of a
  * JSON object without the braces: "\"worker\":\"%s\",\"leases\":%u". Text that came from a peer goes through sys_quote. */
 void sys_event(struct shard *s, const char *type, const char *format, ...) PRINTF_LIKE(3, 4);
