@@ -9,20 +9,18 @@
 #include <unistd.h>
 
 #include "clientlib/client/admin/ask.h"
+#include "moves.h"
 #include "tools/cmd/commands.h"
 #include "tools/cmd/progress.h"
 
-enum { LOOK_MS = 50, ATTEMPT_MS = 3000, PROBE_MS = 500, WORD = 65 };
-
-/* `origin` is the id of the copy that the cell began as. Unlike `copy`, it outlasts the next move of the namespace. */
-struct move_row { char vnet[WORD], state[WORD], cleanup[WORD], cell[WORD]; uint64_t pause, copy, origin; };
+enum { LOOK_MS = 50, ATTEMPT_MS = 3000, PROBE_MS = 500 };
 
 struct side {
 	struct cli *cli;
 	const char *url;
 	struct hlk *client;
 	struct hlk_error error;
-	char name[WORD];      /* of its cell, or empty */
+	char name[MOVE_WORD]; /* of its cell, or empty */
 	struct move_row move; /* of the namespace; `state` is empty if there is none */
 };
 
@@ -263,38 +261,120 @@ static int move(struct side *source, struct side *target)
 	return CLI_PARTIAL;
 }
 
-/* ---- the commands ---- */
+/* ---- lists ---- */
 
-static void print_row(struct cli *cli, const struct move_row *row)
+struct listener { move_fn *each; void *ctx; };
+
+static void take_moves(struct hlk *c, const struct msg_reply *reply, void *arg)
 {
-	json_t *object = json_pack("{s:s, s:s, s:s, s:s}", "vnet", row->vnet, "state", row->state, "cell", row->cell, "cleanup", row->cleanup);
-	if (object)
-		output_row(&cli->out, object);
-}
-
-static const struct column columns[] = {
-	{ "vnet", "NAMESPACE", COLUMN_TEXT }, { "state", "STATE", COLUMN_STATE }, { "cell", "TO", COLUMN_TEXT },
-	{ "cleanup", "CLEANUP", COLUMN_TEXT },
-};
-
-static void take_rows(struct hlk *c, const struct msg_reply *reply, void *arg)
-{
-	struct cli *cli = arg;
+	const struct listener *listener = arg;
 	struct move_row row;
 	(void)c;
-	output_begin(&cli->out, columns, COUNT_OF(columns));
 	for (uint32_t i = 0; i < reply->spec_count; i++)
 		if (read_row(msg_reply_spec(reply, i), &row))
-			print_row(cli, &row);
+			listener->each(&row, listener->ctx);
+}
+
+int moves_list(struct hlk *client, move_fn *each, void *ctx)
+{
+	struct listener listener = { each, ctx };
+	return admin_ask(client, &(struct msg_request){ .verb = VERB_VNET_MOVES }, true, "namespace ls", take_moves, &listener);
+}
+
+struct listing {
+	struct buf rows; /* struct move_row */
+	json_t *names;   /* as a set: the namespaces that have a row */
+	uint64_t next;
+};
+
+static void add_row(const struct move_row *row, void *ctx)
+{
+	struct listing *listing = ctx;
+	if (json_object_get(listing->names, row->vnet))
+		return;
+
+	(void)json_object_set_new_nocheck(listing->names, row->vnet, json_true());
+	buf_append(&listing->rows, row, sizeof *row);
+}
+
+static void take_namespaces(struct hlk *c, const struct msg_reply *reply, void *arg)
+{
+	struct listing *listing = arg;
+	(void)c;
+	listing->next = reply->next;
+
+	for (uint32_t i = 0; i < reply->stat_count; i++) {
+		struct stat_item item;
+		struct move_row row = { .pause = 0 };
+		msg_reply_stat(reply, i, &item);
+		(void)snprintf(row.vnet, sizeof row.vnet, "%.*s", (int)item.name.len, (const char *)item.name.data);
+		(void)snprintf(row.state, sizeof row.state, "%s", item.value > 0 ? "foreign" : "served");
+		add_row(&row, listing);
+	}
+}
+
+static int by_namespace(const void *a, const void *b)
+{
+	return strcmp(((const struct move_row *)a)->vnet, ((const struct move_row *)b)->vnet);
+}
+
+/* A broker of version 0.4.0 ignores the text, and lists the served namespaces that have a queue or a schedule. */
+static int add_other_namespaces(struct hlk *client, struct listing *listing)
+{
+	int code;
+	do {
+		const struct msg_request request = { .verb = VERB_VNET_LIST, .text = span_str("all"), .cursor = listing->next };
+		code = admin_ask(client, &request, true, "namespace ls", take_namespaces, listing);
+	} while (code == HLK_OK && listing->next != 0);
+
+	if (listing->rows.len > 0)
+		qsort(listing->rows.data, listing->rows.len / sizeof(struct move_row), sizeof(struct move_row), by_namespace);
+	return code;
+}
+
+static void print_rows(struct cli *cli, const struct buf *rows)
+{
+	static const struct column columns[] = {
+		{ "vnet", "NAMESPACE", COLUMN_TEXT }, { "state", "STATE", COLUMN_STATE }, { "cell", "TO", COLUMN_TEXT },
+		{ "cleanup", "CLEANUP", COLUMN_TEXT },
+	};
+	output_begin(&cli->out, columns, COUNT_OF(columns));
+	for (size_t at = 0; at < rows->len; at += sizeof(struct move_row)) {
+		const struct move_row *row = (const void *)(rows->data + at);
+		json_t *object = json_object();
+		output_set_bytes(object, "vnet", row->vnet, strlen(row->vnet));
+		cli_set(object, "state", json_string(row->state));
+		cli_set(object, "cell", json_string(row->cell));
+		cli_set(object, "cleanup", json_string(row->cleanup));
+		output_row(&cli->out, object);
+	}
 	output_end(&cli->out);
 }
 
+/* ---- the commands ---- */
+
 static int ls_run(struct cli *cli)
 {
+	const bool all = args_given(&cli->args, "all");
 	int code = cli_connect_vnet(cli, NULL, "");
 	if (code != CLI_OK)
 		return code;
-	code = admin_ask(cli->client, &(struct msg_request){ .verb = VERB_VNET_MOVES }, true, "namespace ls", take_rows, cli);
+
+	struct listing listing = { .names = json_object() };
+	code = moves_list(cli->client, add_row, &listing);
+	if (code == HLK_OK && all)
+		code = add_other_namespaces(cli->client, &listing);
+
+	if (code == HLK_OK)
+		print_rows(cli, &listing.rows);
+	if (code == HLK_OK && listing.rows.len == 0 && cli->out.format == OUTPUT_TABLE) {
+		(void)fflush(stdout);
+		cli_say("%s", all ? "no namespace has a queue, a schedule or a client"
+				  : "no namespace is moving or has moved; add --all to list all namespaces");
+	}
+
+	json_decref(listing.names);
+	buf_free(&listing.rows);
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "namespace ls");
 }
 
@@ -321,6 +401,10 @@ static int change_run(struct cli *cli)
 #define DRAIN_OPTION { "drain", OPTION_DURATION, 0, "TIME", "30s", 0, 86400000, "How long running tasks may take to finish" }
 #define WAIT_OPTION { "wait", OPTION_DURATION, 0, "TIME", "10m", 1, 86400000, "How long to wait for each step or broker" }
 
+static const struct option ls_options[] = {
+	{ "all", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Also list every other namespace that has a queue, a schedule or a client" },
+	{ 0 },
+};
 static const struct option pause_options[] = { TO_OPTION, DRAIN_OPTION, WAIT_OPTION, { 0 } };
 static const struct option resume_options[] = { WAIT_OPTION, { 0 } };
 static const struct option move_options[] = {
@@ -335,10 +419,12 @@ static const struct option move_options[] = {
 };
 
 const struct command namespace_ls_command = {
-	"namespace", "ls", "", 0, 0, "List the namespaces that are moving or have moved between cells",
+	"namespace", "ls", "", 0, 0, "List the moves of namespaces between cells, or all namespaces",
 	"STATE is draining, paused or moved in the source, and arriving or arrived in the new cell. CLEANUP shows whether this cell has "
-	"dropped the data that it does not own.",
-	"hillock namespace ls\tSee how far a move has come", NULL, ls_run,
+	"dropped the data that it does not own. With --all, a namespace without a move is served, or foreign if this cell has data of it "
+	"but does not serve it.",
+	"hillock namespace ls\tSee how far a move has come\n"
+	"hillock namespace ls --all\tList all namespaces", ls_options, ls_run,
 };
 
 const struct command namespace_pause_command = {
