@@ -8,16 +8,19 @@
 #include "commands.h"
 #include "rights.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <math.h>
 #include <time.h>
 
 #include "cluster.h"
+#include "tools/cmd/backup/moves.h"
 #include "tools/cmd/queue/doctor_queues.h"
 #include "served.h"
 #include "tools/cmd/work/suspended.h"
 
-enum { FIGURES_MAX = 512, SKEW_MS = 5000, EXPIRY_DAYS = 14, DAMAGE_DAYS = 30, LAG_ENTRIES = 5000 };
+enum { FIGURES_MAX = 1024, SKEW_MS = 5000, EXPIRY_DAYS = 14, DAMAGE_DAYS = 30, LAG_ENTRIES = 5000 };
+enum { NODES_MAX = 16, NODE_WAIT_MS = 1500 };
 
 struct figure { char name[64]; double value; };
 struct doctor {
@@ -26,12 +29,13 @@ struct doctor {
 	struct figure figures[FIGURES_MAX];
 	uint32_t figure_count;
 	int stats_code;
+	char stats_reason[256];
 	bool no_admin;
 	uint64_t broker_ms; /* its wall clock; 0 = not known */
 	struct queue_findings queues;
 	uint32_t near;
 	char near_name[256], missed_name[256];
-	uint32_t schedules, missed, suspended;
+	uint32_t schedules, missed, suspended, unfinished_moves;
 	char principal[128];
 };
 
@@ -60,17 +64,30 @@ PRINTF_LIKE(4, 5) static void row(struct doctor *d, const char *check, const cha
 	put_row(d, check, state, text, NULL, 0);
 }
 
-/* `code`: that of the request which the check needs. HLK_OK: the answer lacks a figure. */
-static void not_checked(struct doctor *d, const char *check, int code)
+/* `code` and `reason`: those of the request which the check needs. HLK_OK: the answer lacks a figure. */
+static void not_checked_because(struct doctor *d, const char *check, int code, const char *reason)
 {
+	const bool needs_other_namespace = code == HLK_UNAVAILABLE && strstr(reason, "name a namespace that this cell serves");
+
 	if (code == HLK_PERMISSION)
 		row(d, check, "skip", "not checked: you lack the permission; run doctor as an administrator");
 	else if (code == HLK_OK || code == HLK_UNSUPPORTED)
 		row(d, check, "skip", "not checked: this broker does not report it");
-	else if (code == HLK_UNAVAILABLE) /* the broker's text names the owner of a namespace that it does not serve */
-		row(d, check, "fail", "not checked: %s", hlk_last_error(d->cli->client)->text);
+	else if (code == HLK_UNAVAILABLE && reason[0])
+		row(d, check, needs_other_namespace ? "skip" : "fail", "not checked: %s", reason);
 	else
 		row(d, check, "fail", "not checked: the request failed: %s", hlk_error_text(code));
+}
+
+/* After a request that has just failed. */
+static void not_checked(struct doctor *d, const char *check, int code)
+{
+	not_checked_because(d, check, code, hlk_last_error(d->cli->client)->text);
+}
+
+static void lacks_figures(struct doctor *d, const char *check)
+{
+	not_checked_because(d, check, d->stats_code, d->stats_reason);
 }
 
 static const double *figure(const struct doctor *d, const char *name)
@@ -121,7 +138,94 @@ static void take_schedule(const struct hlk_schedule_row *s, void *ctx)
 	}
 }
 
+static const char *about(double seconds, char out[32])
+{
+	const double unit = seconds >= 86400 ? 86400 : seconds >= 3600 ? 3600 : seconds >= 60 ? 60 : 1;
+	(void)snprintf(out, 32, "%.3g%s", seconds / unit, unit == 86400 ? "d" : unit == 3600 ? "h" : unit == 60 ? "m" : "s");
+	return out;
+}
+
+/* ---- what is wrong with a node, by its figures ---- */
+
+static const char *remedy_of(const char *cause)
+{
+	static const struct { const char *prefix, *remedy; } remedies[] = {
+		{ "disk", "free disk space, or finish or purge tasks" },
+		{ "open_files", "raise the broker's ulimit -Hn" },
+		{ "cell_owners", "point the clients at the cell that owns their namespace" },
+		{ "memory_cap", "finish or purge tasks, or add memory" },
+		{ "queue_length_max", "add workers, or raise the queue's length_max" },
+		{ "principal_", "raise the principal's limit with hillock principal set" },
+		{ "login_failures_max", "find the client with the wrong credentials" },
+		{ "conn_out_max", "find the client that does not read" },
+	};
+	for (size_t i = 0; i < COUNT_OF(remedies); i++)
+		if (strncmp(cause, remedies[i].prefix, strlen(remedies[i].prefix)) == 0)
+			return remedies[i].remedy;
+	return "raise that setting, or lower the load";
+}
+
+/* The broker reports refusing_NAME for each cause. Returns false if no client was refused lately. */
+static bool describe_refusals(const struct doctor *d, char *text, size_t size)
+{
+	static const char prefix[] = "refusing_";
+	text[0] = '\0';
+	for (const struct figure *f = d->figures; f < d->figures + d->figure_count; f++) {
+		if (f->value <= 0 || strncmp(f->name, prefix, strlen(prefix)) != 0)
+			continue;
+
+		const char *cause = f->name + strlen(prefix);
+		const size_t at = strlen(text);
+		(void)snprintf(text + at, size - at, "%s%s (%s)", at ? ", " : "", cause, remedy_of(cause));
+	}
+	return text[0] != '\0';
+}
+
+/* Returns false if the history has no gap that matters. */
+static bool describe_gap(const struct doctor *d, char *text, size_t size)
+{
+	const double *gap = figure(d, "history_gap_seconds"), *from = figure(d, "history_complete_from_seconds");
+	const double *now = figure(d, "time_seconds");
+	char ago[32];
+	if (!gap || !from || !now || *gap <= 0)
+		return false;
+
+	(void)snprintf(text, size, "tasks that finished more than %s ago may be missing", about(fmax(0, floor(*now - *from)), ago));
+	return true;
+}
+
+/* At these limits the broker cannot send a message. */
+static bool was_closed_at_once(const struct hlk_error *error)
+{
+	return strstr(error->text, "closed by the ") || strstr(error->text, strerror(ECONNRESET)) || strstr(error->text, strerror(EPIPE));
+}
+
+static const char closed_at_once[] =
+	"the connection was closed at once, as a broker does at conns_max, tls_memory_max, address_conns_max, address_rate or its limit on "
+	"open files. The line \"limit refused\" in the broker's log names the limit, and so does doctor over the broker's unix socket";
+
+/* A session with whichever node of `url` answers first. It needs no leader. Returns NULL, with *error, if none answers soon. */
+static struct hlk *connect_to_node(const struct cli *cli, const char *url, struct hlk_error *error)
+{
+	struct hlk_options options = cli->connect;
+	struct hlk *client = NULL;
+	options.url = url;
+	options.this_node = true;
+	if (hlk_open(&options, &client, error) != HLK_OK)
+		return NULL;
+
+	hlk_set_timeout(client, NODE_WAIT_MS);
+	if (hlk_ready_wait(client, NODE_WAIT_MS) == HLK_OK)
+		return client;
+
+	*error = *hlk_last_error(client);
+	hlk_close(client, 0);
+	return NULL;
+}
+
 /* ---- the checks ---- */
+
+static void look_without_leader(struct doctor *d);
 
 static bool finds(const struct cli *cli)
 {
@@ -156,7 +260,13 @@ static int look_reachable(struct doctor *d)
 	if (code == HLK_SECURITY && tls)
 		row(d, "tls", "fail", "%s", error.text);
 	else if (answered)
-		row(d, "credentials", "fail", "%s", error.text);
+		row(d, code == HLK_RESOURCE_EXHAUSTED ? "refusals" : "credentials", "fail", "%s", error.text);
+	else if (was_closed_at_once(&error))
+		row(d, "refusals", "warn", "%s", closed_at_once);
+
+	/* Of several nodes, the error is that of the last one that was tried. */
+	if (!answered && !served && (code == HLK_UNAVAILABLE || strchr(cli->url, ',')))
+		look_without_leader(d);
 	return answered ? CLI_PARTIAL : CLI_UNAVAILABLE;
 }
 
@@ -208,7 +318,7 @@ static void look_tls(struct doctor *d)
 	}
 	if (!until || *until <= 0) {
 		row(d, "tls", "ok", "the certificate chain is valid");
-		not_checked(d, "tls expiry", d->stats_code);
+		lacks_figures(d, "tls expiry");
 		return;
 	}
 	row(d, "tls", expiry_state(days), "the certificate chain is valid; the certificate expires in %.1f days", days);
@@ -231,7 +341,7 @@ static void look_clock(struct doctor *d)
 {
 	const double *seconds = figure(d, "time_seconds");
 	if (!seconds) {
-		not_checked(d, "clock", d->stats_code);
+		lacks_figures(d, "clock");
 		return;
 	}
 	double skew = *seconds - (double)time(NULL);
@@ -242,13 +352,13 @@ static void look_disk(struct doctor *d)
 {
 	const double *left = figure(d, "log_disk_free_bytes"), *full = figure(d, "log_full"), *used = figure(d, "log_segment_bytes_on_disk");
 	if (!left || !full || !used) {
-		not_checked(d, "disk", d->stats_code);
+		lacks_figures(d, "disk");
 		return;
 	}
 	const double *segment = figure(d, "log_segment_size_bytes"); /* smaller on a small volume */
 	bool few = *left < fmin(1 << 30, segment ? 16 * *segment : INFINITY) || *left < *used / 10;
 	row(d, "disk", *full > 0 ? "fail" : few ? "warn" : "ok", "%.1f GB are free, the log takes %.1f GB%s", *left / 1e9, *used / 1e9,
-	    *full > 0 ? ": new tasks are refused" : "");
+	    *full > 0 ? ": new tasks are refused; free disk space, or finish or purge tasks" : "");
 }
 
 /* Seconds since this kind of request to S3 started failing; negative if it is not failing. */
@@ -283,7 +393,7 @@ static void look_blob_store(struct doctor *d)
 	if (d->stats_code == HLK_OK && !figure(d, "blob_s3_requests_total"))
 		return;
 	if (!now || !success || !missing) {
-		not_checked(d, "blob store", d->stats_code);
+		lacks_figures(d, "blob store");
 		return;
 	}
 	look_s3_credentials(d, *now);
@@ -312,7 +422,7 @@ static void look_io(struct doctor *d)
 {
 	const double *epoll = figure(d, "io_backend_epoll"), *forced = figure(d, "io_backend_forced"), *error = figure(d, "io_uring_errno");
 	if (!epoll || !forced || !error)
-		not_checked(d, "io", d->stats_code);
+		lacks_figures(d, "io");
 	else if (*error >= 1 && *error < 4096)
 		row(d, "io", "ok", "epoll, because io_uring is not available: %s (the broker's log has details)", strerror((int)*error));
 	else
@@ -325,6 +435,9 @@ struct nodes_seen {
 	char leader[64], release[64], odd[400], expires_first[64];
 	const char *advice;  /* about the nodes in `split`, which a recovery has separated */
 	char split[256];
+	char absent[400];    /* all nodes that are not up, each after a comma */
+	uint32_t follower_count;
+	struct follower { char name[64], url[256]; } followers[NODES_MAX]; /* that run */
 };
 
 static void take_certificate(struct nodes_seen *seen, const struct hlk_node_row *node)
@@ -351,6 +464,19 @@ static void look_certificates(struct doctor *d, const struct nodes_seen *seen)
 		row(d, "certificates", expiry_state(days), "the first to expire is that of node %s, in %.1f days%s", seen->expires_first, days, unknown);
 }
 
+static void take_follower(struct nodes_seen *seen, const struct hlk_node_row *node)
+{
+	const size_t at = strlen(seen->absent);
+	if (strcmp(node->state, "up") != 0)
+		(void)snprintf(seen->absent + at, sizeof seen->absent - at, ", %.63s is %.20s", node->name, node->state);
+
+	if (strcmp(node->role, "leader") == 0 || strcmp(node->state, "down") == 0 || seen->follower_count == NODES_MAX)
+		return;
+	struct follower *f = &seen->followers[seen->follower_count++];
+	(void)snprintf(f->name, sizeof f->name, "%s", node->name);
+	(void)snprintf(f->url, sizeof f->url, "%s", node->url);
+}
+
 static void take_node(const struct hlk_node_row *node, void *ctx)
 {
 	struct nodes_seen *seen = ctx;
@@ -366,6 +492,7 @@ static void take_node(const struct hlk_node_row *node, void *ctx)
 	if (strcmp(node->role, "leader") == 0)
 		(void)snprintf(seen->leader, sizeof seen->leader, "%s", node->name);
 	take_certificate(seen, node);
+	take_follower(seen, node);
 	if (strcmp(node->state, "up") != 0)
 		(void)snprintf(seen->odd, sizeof seen->odd, "; %.63s is %.20s%s%.300s", node->name, node->state, node->detail[0] ? ": " : "",
 				node->detail);
@@ -378,19 +505,102 @@ static void take_node(const struct hlk_node_row *node, void *ctx)
 		(void)snprintf(seen->odd, sizeof seen->odd, "; they run different releases");
 }
 
+/* Fills in the figures of `node`. Returns NULL, or why it could not be asked. */
+static const char *ask_follower(const struct cli *cli, const char *url, struct doctor *node, struct hlk_error *error)
+{
+	if (strncmp(cli->url, "unix://", 7) == 0) /* an attempt elsewhere would count as a failed login */
+		return "the credentials of a unix socket count only on this node";
+	if (!url[0])
+		return "it advertises no address";
+
+	struct hlk *client = connect_to_node(cli, url, error);
+	if (!client)
+		return was_closed_at_once(error) ? closed_at_once : error->text;
+
+	const int code = hlk_stats(client, take_figure, node);
+	hlk_close(client, 0);
+	if (code != HLK_OK)
+		return hlk_error_text(code);
+	return figure(node, "history_gap_seconds") ? NULL : "its version does not report them";
+}
+
+/* Returns true, without a row, if all is well with it. */
+static bool look_follower(struct doctor *d, const struct follower *f)
+{
+	struct doctor *node = calloc(1, sizeof *node);
+	struct hlk_error error = { .code = HLK_OK };
+	char refusals[800], gap[128];
+	ENSURE(node != NULL);
+
+	const char *obstacle = ask_follower(d->cli, f->url, node, &error);
+	const bool refuses = describe_refusals(node, refusals, sizeof refusals), has_gap = describe_gap(node, gap, sizeof gap);
+	free(node);
+
+	if (obstacle == closed_at_once)
+		row(d, "nodes", "warn", "%s: %s", f->name, obstacle);
+	else if (obstacle)
+		row(d, "nodes", "skip", "not checked: the refusals and the history of %s: %s; see its metrics", f->name, obstacle);
+	if (refuses)
+		row(d, "nodes", "warn", "%s has refused clients in the last minute: %s", f->name, refusals);
+	if (has_gap)
+		row(d, "nodes", "warn", "the history of %s has a gap: %s", f->name, gap);
+	return !obstacle && !refuses && !has_gap;
+}
+
+/* All other rows are about the leader, but each node has its own connections and history. */
+static void look_followers(struct doctor *d, const struct nodes_seen *seen)
+{
+	uint32_t well = 0;
+	for (uint32_t i = 0; i < seen->follower_count; i++)
+		well += look_follower(d, &seen->followers[i]);
+
+	if (well > 0 && well == seen->follower_count)
+		row(d, "nodes", "ok", "no running follower refuses clients or has a gap in its history");
+}
+
+static void put_majority(struct doctor *d, const struct nodes_seen *seen, uint32_t may_lose)
+{
+	if (seen->leader[0])
+		row(d, "cluster", may_lose == 0 ? "fail" : seen->odd[0] ? "warn" : "ok", "%s leads %u nodes, of which %u more may fail%s",
+		    seen->leader, seen->count, may_lose, seen->odd);
+	else
+		row(d, "cluster", "fail", "there is no leader, so all clients are refused%s; an election needs a majority of the %u nodes",
+		    seen->absent, seen->count);
+}
+
+static void look_without_leader(struct doctor *d)
+{
+	struct nodes_seen seen = { 0 };
+	struct hlk_error error;
+	uint32_t may_lose = 0;
+	struct hlk *client = connect_to_node(d->cli, d->cli->connect.url, &error);
+	if (!client)
+		return;
+
+	if (hlk_cluster_show(client, &may_lose, take_node, &seen) == HLK_OK)
+		put_majority(d, &seen, may_lose);
+	if (seen.advice)
+		row(d, "recovery", "fail", "%s: %s", seen.split, seen.advice);
+	hlk_close(client, 0);
+}
+
 static void look_cluster(struct doctor *d)
 {
 	struct nodes_seen seen = { 0 };
 	uint32_t may_lose = 0;
 	if (d->stats_code == HLK_OK && !figure(d, "cluster_nodes"))
 		return;
-	int code = d->stats_code != HLK_OK ? d->stats_code : hlk_cluster_show(d->cli->client, &may_lose, take_node, &seen);
+	if (d->stats_code != HLK_OK) {
+		lacks_figures(d, "cluster");
+		return;
+	}
+	int code = hlk_cluster_show(d->cli->client, &may_lose, take_node, &seen);
 	if (code != HLK_OK) {
 		not_checked(d, "cluster", code);
 		return;
 	}
-	row(d, "cluster", may_lose == 0 ? "fail" : seen.odd[0] ? "warn" : "ok", "%s leads %u nodes, of which %u more may fail%s", seen.leader,
-	    seen.count, may_lose, seen.odd);
+	put_majority(d, &seen, may_lose);
+	look_followers(d, &seen);
 	look_certificates(d, &seen);
 	if (seen.advice)
 		row(d, "recovery", "fail", "%s: %s", seen.split, seen.advice);
@@ -406,7 +616,7 @@ static void look_damage(struct doctor *d)
 	const double *entries = figure(d, "damage_entries_lost_total"), *tasks = figure(d, "damage_tasks_lost_total");
 	const double *aside = figure(d, "damage_tasks_set_aside_total");
 	if (!when || !now || !entries || !tasks || !aside) {
-		not_checked(d, "damage", d->stats_code);
+		lacks_figures(d, "damage");
 	} else if (*when <= 0) {
 		row(d, "damage", "ok", "no damage was ever found");
 	} else {
@@ -421,14 +631,24 @@ static void look_history(struct doctor *d)
 	const double *tasks = figure(d, "history_tasks"), *bytes = figure(d, "history_bytes"), *max = figure(d, "history_max_bytes");
 	const double *dropped = figure(d, "history_dropped_total"), *damaged = figure(d, "history_damaged_total");
 	const double *errors = figure(d, "history_io_errors_total"), *trimmed = figure(d, "history_trimmed_files_total");
-	if (!tasks || !bytes || !max || !dropped || !damaged || !errors || !trimmed)
+	const double *from = figure(d, "history_complete_from_seconds");
+	char gap[128];
+	if (d->stats_code != HLK_OK)
+		lacks_figures(d, "history");
+	if (!tasks || !bytes || !max || !dropped || !damaged || !errors || !trimmed || !from)
 		return; /* an older broker has no history */
+
 	if (*dropped + *damaged + *errors > 0)
 		row(d, "history", "warn", "it has gaps: since the start, %.0f tasks were not written, damage was found %.0f times, and %.0f reads "
 		    "or writes failed; check the broker's log and the disk", *dropped, *damaged, *errors);
 	else if (*trimmed > 0)
 		row(d, "history", "warn", "its oldest tasks were deleted before their time; it has %.0f MB of a history_max of %.0f MB. Raise "
 		    "history_max, free disk space, or keep tasks for less time", *bytes / 1e6, *max / 1e6);
+	else if (describe_gap(d, gap, sizeof gap))
+		row(d, "history", "warn", "it has a gap: %s. A node of a cluster copies them if another node has them. Otherwise the warning ends "
+		    "when they would have expired", gap);
+	else if (*from > 0 && !figure(d, "history_gap_seconds"))
+		row(d, "history", "skip", "not checked: it may lack older tasks, and this broker does not report whether they have expired");
 	else
 		row(d, "history", "ok", "%.0f tasks take %.0f MB of a history_max of %.0f MB", *tasks, *bytes / 1e6, *max / 1e6);
 }
@@ -439,7 +659,7 @@ static void look_memory(struct doctor *d)
 	const double *level = figure(d, "memory_level"), *cap = figure(d, "memory_cap_bytes"), *used = figure(d, "memory_used_bytes");
 	const double *limit = figure(d, "memory_limit_bytes");
 	if (!level || !cap || !used)
-		not_checked(d, "memory", d->stats_code);
+		lacks_figures(d, "memory");
 	else if (limit && *limit > 0 && (*cap <= 0 || *cap > *limit * 3 / 4))
 		row(d, "memory", *level >= 3 ? "fail" : "warn", "%.0f MB are in use; memory_cap is off or too large for the container's limit of "
 		    "%.0f MB, so the broker can be killed", *used / 1e6, *limit / 1e6);
@@ -490,10 +710,64 @@ static void look_limits(struct doctor *d)
 		row(d, "limits", "warn", "%u limits of principals are nearly reached: %s%s", d->near, d->near_name, d->near > 1 ? ", and others" : "");
 	else if (queues_row(d, "limits", PROBLEM_FULL, PROBLEM_FULL, "near their length_max: "))
 		return;
-	else if (code != HLK_OK || d->queues.code != HLK_OK)
-		not_checked(d, "limits", code != HLK_OK ? code : d->queues.code);
+	else if (code != HLK_OK)
+		not_checked(d, "limits", code);
+	else if (d->queues.code != HLK_OK)
+		not_checked_because(d, "limits", d->queues.code, d->queues.reason);
 	else
 		row(d, "limits", "ok", "no limit of a principal or queue is nearly reached");
+}
+
+static void look_refusals(struct doctor *d)
+{
+	char causes[1000];
+	if (!figure(d, "refusing_disk"))
+		lacks_figures(d, "refusals");
+	else if (describe_refusals(d, causes, sizeof causes))
+		row(d, "refusals", "warn", "clients were refused in the last minute: %s; \"limit refused\" in the broker's log has details", causes);
+	else
+		row(d, "refusals", "ok", "no client was refused at a limit in the last minute");
+}
+
+/* What a move in this state means for clients, and what ends it. NULL: it keeps no client waiting. */
+static const char *move_trouble(const struct move_row *move)
+{
+	static const struct { const char *state, *cleanup, *text; } troubles[] = {
+		{ "draining", "kept",
+		  "its workers get no tasks. Finish the move with hillock namespace move, or cancel it with hillock namespace resume" },
+		{ "paused", "kept", "its clients are refused. Finish the move with hillock namespace move, or cancel it with hillock namespace resume" },
+		{ "moved", "kept", "the new cell may not serve it yet. Run the same hillock namespace move again" },
+		{ "arriving", "kept",
+		  "its clients are refused. Run hillock namespace move in the source, or delete this cell if the move was cancelled" },
+		{ "arrived", "dropping", "this cell serves no other namespace until it has dropped their old data, which needs no command" },
+	};
+	for (size_t i = 0; i < COUNT_OF(troubles); i++)
+		if (strcmp(move->state, troubles[i].state) == 0 && strcmp(move->cleanup, troubles[i].cleanup) == 0)
+			return troubles[i].text;
+	return NULL;
+}
+
+static void take_move(const struct move_row *move, void *ctx)
+{
+	struct doctor *d = ctx;
+	const char *trouble = move_trouble(move);
+	if (!trouble)
+		return;
+
+	d->unfinished_moves++;
+	row(d, "moves", "warn", "namespace \"%s\" is %s in a move to cell \"%s\": %s", move->vnet, move->state, move->cell, trouble);
+}
+
+static void look_moves(struct doctor *d)
+{
+	const int code = d->no_admin ? HLK_PERMISSION : moves_list(d->cli->client, take_move, d);
+	if (code == HLK_UNSUPPORTED)
+		return; /* an older broker has no moves */
+
+	if (code != HLK_OK)
+		not_checked(d, "moves", code);
+	else if (d->unfinished_moves == 0)
+		row(d, "moves", "ok", "no namespace is paused, and no move is unfinished");
 }
 
 /* The limits that all clients share. The broker reports limit_NAME_used and limit_NAME_max for each. */
@@ -503,7 +777,7 @@ static void look_capacity(struct doctor *d)
 	const double *keys_max = figure(d, "limit_keys_max"), *projected = figure(d, "keys_projected"), *rate = figure(d, "keys_per_second");
 	char near[800] = "", forecast[256] = "";
 	if (!keys_max || !projected || !rate) {
-		not_checked(d, "capacity", d->stats_code);
+		lacks_figures(d, "capacity");
 		return;
 	}
 	for (const struct figure *used = d->figures; used < d->figures + d->figure_count; used++) {
@@ -538,13 +812,6 @@ static const double *rate_figure(const struct doctor *d, const struct rate_check
 	return figure(d, name);
 }
 
-static const char *about(double seconds, char out[32])
-{
-	const double unit = seconds >= 86400 ? 86400 : seconds >= 3600 ? 3600 : seconds >= 60 ? 60 : 1;
-	(void)snprintf(out, 32, "%.3g%s", seconds / unit, unit == 86400 ? "d" : unit == 3600 ? "h" : unit == 60 ? "m" : "s");
-	return out;
-}
-
 static int decimals(double rate)
 {
 	return rate >= 100 || rate == 0 ? 0 : rate >= 1 ? 1 : rate >= 0.01 ? 3 : 5;
@@ -556,7 +823,7 @@ static void look_rate(struct doctor *d, const struct rate_check *c)
 	const double *stay = rate_figure(d, c, "stay_seconds"), *full = rate_figure(d, c, "full_seconds");
 	char rates[128], time[32], when[48] = "if that lasts";
 	if (!measured || !seen || !most || !stay || !full) {
-		not_checked(d, c->check, d->stats_code);
+		lacks_figures(d, c->check);
 		return;
 	}
 	const bool early = *measured < 60;
@@ -596,7 +863,7 @@ static void look_scope(struct doctor *d)
 {
 	const struct queue_findings *f = &d->queues;
 	if (f->code != HLK_OK)
-		not_checked(d, "queues", f->code);
+		not_checked_because(d, "queues", f->code, f->reason);
 	else if (f->old_broker)
 		row(d, "queues", "skip", "not checked: other namespaces; that needs a broker of version 0.3.0");
 	else if (!f->all_vnets)
@@ -626,7 +893,7 @@ static void look_queues(struct doctor *d)
 		if (queues_row(d, checks[i].check, checks[i].first, checks[i].last, lead))
 			continue;
 		if (f->code != HLK_OK)
-			not_checked(d, checks[i].check, f->code);
+			not_checked_because(d, checks[i].check, f->code, f->reason);
 		else if (f->old_broker && checks[i].unknown)
 			row(d, checks[i].check, "skip", "not checked: %s; that needs a broker of version 0.3.0", checks[i].unknown);
 		else if (f->fit_unknown > 0 && checks[i].first == PROBLEM_NO_WORKER)
@@ -704,12 +971,15 @@ static int doctor_run(struct cli *cli)
 	if (code == CLI_OK) {
 		d->no_admin = rights_lack(cli->client, "admin", "*");
 		d->stats_code = d->no_admin ? HLK_PERMISSION : hlk_stats(cli->client, take_figure, d);
+		(void)snprintf(d->stats_reason, sizeof d->stats_reason, "%.255s", hlk_last_error(cli->client)->text);
 		if (!args_given(&cli->args, "queues"))
 			look_broker(d);
 		look_queues(d);
-		look_schedules(d);
+		look_moves(d);
 		look_suspended(d);
 		look_limits(d);
+		look_schedules(d); /* the last request: a broker that refuses it for a moving namespace also closes the connection */
+		look_refusals(d);
 		look_capacity(d);
 		if (!args_given(&cli->args, "queues"))
 			look_rates(d);
@@ -722,7 +992,7 @@ static int doctor_run(struct cli *cli)
 }
 
 static const struct option doctor_options[] = {
-	{ "queues", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Check only queues, schedules, suspended objects and limits" },
+	{ "queues", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Check only queues, moves, schedules, suspended objects and limits" },
 	{ 0 },
 };
 
@@ -730,9 +1000,9 @@ const struct command doctor_command = {
 	"doctor", NULL, "", 0, 0, "Check the broker for common problems, and suggest what to do",
 	"The command checks the connection, TLS and certificate expiry, credentials, clocks, versions, disk, cluster, damage, history and memory. "
 	"It also looks for ready tasks that no worker can take, queues whose tasks fail, dead letters, paused and late queues, one-time "
-	"schedules that never ran, suspended objects, and limits that are nearly reached. For keys, groups, results, producers and the "
-	"history, it shows the current rate beside the rate that the limit can sustain. It changes nothing. A check that cannot be "
-	"made is reported as \"not checked\".\n"
+	"schedules that never ran, suspended objects, paused namespaces, and limits that refuse clients or are nearly reached. For keys, "
+	"groups, results, producers and the history, it shows the current rate beside the rate that the limit can sustain. It changes "
+	"nothing. A check that cannot be made is reported as \"not checked\".\n"
 	"The exit code is 0 if nothing failed, 3 if a check or its request failed, and 4 if the broker did not answer.",
 	"hillock doctor\tCheck the current broker\n"
 	"hillock doctor --context prod -o json\tCheck another broker, with JSON output", doctor_options, doctor_run,

@@ -34,6 +34,19 @@ def the_overview_shows_what_doctor_finds(scratch: pathlib.Path) -> None:
     gateway.stop()
 
 
+def a_cell_without_the_default_namespace_shows_its_problems(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", cell="big", cell_owners='"*=main,shop=big,lab=big"')
+    broker.run("submit", "far", "--vnet", "shop")
+    broker.run("namespace", "pause", "lab", "--to", "c")
+    gateway = Gateway(broker.url)
+    with Browser(scratch) as b:
+        b.open(gateway.url)
+        for text in "No worker serves far (namespace shop)", 'Check the move of namespace "lab"', 'belongs to cell "main"':
+            b.sees(text)
+        b.until(LIVE)
+    gateway.stop()
+
+
 def a_search_is_retried_moved_and_cancelled_as_a_whole(scratch):
     def states(queue):
         return [row["state"] for row in broker.ask("task", "ls", "--queue", queue, "--limit", 100)]
@@ -127,6 +140,6 @@ def many_queues_give_a_short_report(scratch: pathlib.Path) -> None:
     gateway.stop()
 
 
-main([a_search_is_retried_moved_and_cancelled_as_a_whole,
+main([a_search_is_retried_moved_and_cancelled_as_a_whole, a_cell_without_the_default_namespace_shows_its_problems,
       the_overview_shows_what_doctor_finds, frozen_processes_are_not_live, it_opens_and_logs_in_without_a_majority,
       workers_that_take_nothing_are_found, many_queues_give_a_short_report])

@@ -49,7 +49,7 @@ def a_cell_refuses_other_namespaces_and_names_their_owner(scratch: pathlib.Path)
     for args in ("submit", "t.Any", "-p", "x"), ("queue", "create", "q"), ("publish", "e.Any", "-p", "x"):
         contains(run(cell.url, "--timeout", "1s", *args, status=UNAVAILABLE), 'namespace "default" belongs to cell "c"')
     contains(run(cell.url, "namespace", "pause", "billing", "--to", "c", status=REFUSED), 'belongs to cell "b"')
-    contains(cell.broker.run("doctor", status=3).stdout, 'not checked: namespace "default" belongs to cell "c"')
+    contains(cell.broker.run("doctor"), 'not checked: namespace "default" belongs to cell "c"')
     exported = json.loads(run(cell.url, "export"))
     (scratch / "own.json").write_text(json.dumps(exported | {"queues": [{"name": "q", "vnet": "shop"}]}))
     run(cell.url, "apply", "-f", scratch / "own.json")

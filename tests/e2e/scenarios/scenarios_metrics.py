@@ -1,6 +1,5 @@
 """/metrics, /healthz and /readyz of real brokers, and the files of docs/monitoring. Usage: run.py scenarios_metrics BUILD_DIR [TEST...]"""
 
-import http.client
 import json
 import os
 import pathlib
@@ -9,42 +8,14 @@ import shutil
 import signal
 import socket
 import ssl
-import subprocess
 
 from broker import BUILD, WAIT_S, Broker, Process, Skip, contains, equal, main, offline, wait_until
 from cluster import Cluster
+from prometheus import DOCS, HTTP, ROOT, get, port_of, promtool, scrape
 from wire import Closed, Connection
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
-DOCS = ROOT / "docs/monitoring"
-HTTP = ("--listen", "http://127.0.0.1:0")
 TABLE = offline("--print-metrics").stdout
 ROWS = [[cell.strip(" `") for cell in line.split("|")[1:]] for line in TABLE.splitlines() if line.startswith("| `")]
-
-
-def port_of(process: Process) -> int:
-    return int(process.wait_for(r"listening on https?://127\.0\.0\.1:(\d+)\n").group(1))
-
-
-def get(process: Process, path: str, token: str = "", tls: ssl.SSLContext | None = None) -> tuple[int, str]:
-    link = (http.client.HTTPSConnection("localhost", port_of(process), timeout=WAIT_S, context=tls) if tls else
-            http.client.HTTPConnection("127.0.0.1", port_of(process), timeout=WAIT_S))
-    link.request("GET", path, headers={"Authorization": f"Bearer {token}"} if token else {})
-    with link.getresponse() as answer:
-        return answer.status, answer.read().decode()
-
-
-def scrape(process: Process, token: str = "") -> dict[str, float]:
-    status, text = get(process, "/metrics", token)
-    equal(status, 200, text)
-    pairs = [line.rsplit(" ", 1) for line in text.splitlines() if not line.startswith("#")]
-    equal(len(dict(pairs)), len(pairs), "series that differ")
-    return {name: float(value) for name, value in pairs}
-
-
-def promtool(*words: object, text: str = "") -> None:
-    done = subprocess.run(["promtool", *map(str, words)], input=text, capture_output=True, text=True, check=False)
-    equal(done.returncode, 0, done.stdout + done.stderr)
 
 
 def series_tell_what_has_happened(scratch: pathlib.Path) -> None:

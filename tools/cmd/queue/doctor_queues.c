@@ -121,8 +121,8 @@ static void take_page(uint32_t index, int code, const char *text, const struct m
 	struct reading *r = ctx;
 	struct queue_findings *f = r->f;
 	(void)index;
-	(void)text;
 	f->code = code;
+	(void)snprintf(f->reason, sizeof f->reason, "%s", text);
 	if (code != HLK_OK)
 		return;
 	struct queue_facts *rows = calloc((size_t)reply->queue_count + 1, sizeof *rows);

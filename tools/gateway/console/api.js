@@ -110,12 +110,15 @@ function heartbeat({ broker }) {
   if (!session.frozen) redraw();
 }
 
+// The broker answers, but does not serve the user's own namespace.
+export const isOfOtherCell = error => Boolean(error?.text?.includes('name a namespace that this cell serves'));
+
 function receive({ id, status, body, next, history_from_ms: reach, incomplete }) {
   const watch = [...watches.values()].find(one => one.id === id), at = performance.now();
   if (!watch) return;
   if (status === 401) reconnect();
   watch.loading = false;
-  watch.away = [503, 504].includes(status) && body.error.text;
+  watch.away = [503, 504].includes(status) && !isOfOtherCell(body.error) && body.error.text;
   if (!watch.away) Object.assign(watch, { answered: id, confirmed: Date.now() });
   if (!watch.away) Object.assign(watch, status < 400 ? { body, next, reach, incomplete, error: null }
     : { body: undefined, error: body.error });

@@ -1,12 +1,12 @@
 // The first page: what needs somebody, and how much is going on.
-import { live, rates, session, stale } from './api.js';
+import { isOfOtherCell, live, rates, session, stale } from './api.js';
 import { charts } from './charts.js';
 import { clusterTrouble } from './cluster.js';
 import { h, url } from './dom.js';
 import { badge, card, copyable, empty, facts, head, jump, link, loaded, table, tiles } from './parts.js';
 import { allQueues, queueColumns } from './queues.js';
 import { may, namespace } from './rights.js';
-import { ago, count, number, size, sum } from './words.js';
+import { ago, count, date, number, size, sum } from './words.js';
 
 const OF_A_KIND = 3, DAY_MS = 864e5;
 
@@ -28,6 +28,8 @@ function brokerNeeds(stats, nodes) {
     stats.damage_time_seconds * 1000 > Date.now() - 30 * DAY_MS && ['warning', 'Damage was found on the disk',
       `${count(stats.damage_tasks_lost_total, 'task')} lost, ${stats.damage_tasks_set_aside_total} set aside.`,
       jump('Dead letters', 'dead')],
+    stats.history_gap_seconds && ['warning', 'The history has a gap',
+      `Tasks that finished before ${date(stats.history_complete_from_seconds * 1000)} may be missing.`],
     trouble && ['urgent', 'The cluster is degraded', trouble, jump('See the nodes', 'cluster')],
   ].filter(Boolean);
 }
@@ -64,6 +66,7 @@ function doctorNeeds(rows) {
     ...rows.filter(row => row.state !== 'ok' && !suspended.includes(row)).flatMap(({ check, detail, findings, count: all }) => {
       if (detail.startsWith('not checked: you lack')) return []; // the row about queues tells a non-administrator once
       if (detail.startsWith('not checked: ')) return [['not checked', capital(check), sentence(detail.slice(13))]];
+      if (check === 'moves') return [['urgent', `Check the move of ${detail.split(' is ')[0]}`, sentence(detail)]];
       if (!findings) return [['warning', `Check the ${check}`, sentence(detail)]];
       const shown = findings.filter((one, i) => findings[i - OF_A_KIND]?.problem !== one.problem);
       const more = all - shown.length;
@@ -93,16 +96,18 @@ export function overview({ query, state }) {
   const needs = [...stats ? brokerNeeds(stats, nodes.body) : [], ...doctorNeeds(doctor.body ?? []), ...scheduleNeeds(schedules.body ?? []),
     ...unchecked({ 'Queues and workers': doctor, 'Disk, memory, certificate': broker, 'Runs of schedules': schedules, Nodes: nodes }),
     ...session.frozen ? [['not checked', 'Anything new', 'The page is frozen.']] : []];
-  return [head('Overview', 'Problems that need attention, and current activity.'), loaded(list, queues => {
+  const attention = card('Needs attention', needs.length ? h('ul.list', needs.map(([level, what, detail, remedy]) =>
+    h('li', { key: what }, badge(level), h('div', h('strong', what), h('p.dim', detail)), remedy)))
+    : h('p', h('span.badge.good', 'all is well'), ' Nothing needs you now.'));
+  const heading = head('Overview', 'Problems that need attention, and current activity.');
+  return [heading, isOfOtherCell(list.error) && attention, loaded(list, queues => {
     const total = name => number(sum(queues, q => q[name]));
     const flow = name => number(rate({}, name) === undefined ? undefined : sum(queues, q => rate(q, name)));
     const longest = [...queues].sort((a, b) => b.ready - a.ready || b.submitted_total - a.submitted_total).slice(0, 8);
     return [
       tiles({ Ready: total('ready'), 'Running': total('leased'), Scheduled: total('scheduled'), 'Dead letters': total('dead'),
         'Submitted/s': flow('submitted_total'), 'Done/s': flow('done_total') }),
-      card('Needs attention', needs.length ? h('ul.list', needs.map(([level, what, detail, remedy]) =>
-        h('li', { key: what }, badge(level), h('div', h('strong', what), h('p.dim', detail)), remedy)))
-        : h('p', h('span.badge.good', 'all is well'), ' Nothing needs you now.')),
+      attention,
       queues.length > 0 && charts('', query, state),
       queues.some(q => q.submitted_total || q.ready || q.dead)
         ? card('Busiest queues', table('Queues', longest.sort((a, b) => a.name < b.name ? -1 : 1), q => q.name,
