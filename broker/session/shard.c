@@ -693,11 +693,11 @@ static void run_history(struct shard *s)
 static void run_compaction(struct shard *s)
 {
 	if (!s->compaction.again) {
-		const bool has_memory = s->memory.level < MEMORY_FULL; /* each copied payload takes some */
-		const uint64_t budget = has_memory ? log_copy_budget(s->log) : 0;
+		const struct log_copy_budget budget = log_copy_budget(s->log);
+		const bool has_memory = s->memory.level < (budget.urgent ? MEMORY_FULL : MEMORY_SHORT); /* each copied payload takes some */
 
 		s->compaction.reclaim_due = false;
-		if (budget == 0)
+		if (budget.bytes == 0 || !has_memory)
 			return;
 		tasks_reclaim(s->tasks, budget, s->config.segment_bytes / 8);
 	}

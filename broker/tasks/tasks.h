@@ -415,12 +415,12 @@ enum compacting {
 	COMPACT_REST,  /* nothing is left to do until something else is applied */
 	COMPACT_WAITS, /* for the disk, the log, or what it has appended: call it in the next turn, whatever that turn is caused by */
 	COMPACT_MORE,  /* call it again at once */
-	COMPACT_FREED, /* as COMPACT_REST, after a round for tasks_reclaim: a checkpoint now gives room back */
+	COMPACT_FREED, /* as COMPACT_REST, after an urgent round for tasks_reclaim: a checkpoint now gives room back */
 };
 enum compacting tasks_compact(struct tasks *t, struct log *log);
 /* The disk is filling up. Unless tasks_compact is in the middle of a round, its next one copies about `budget` bytes at most, from the
  * segments where that frees most, even if they are not sparse. It does nothing if that frees less than `least_gain`. */
-void tasks_reclaim(struct tasks *t, uint64_t budget, uint64_t least_gain);
+void tasks_reclaim(struct tasks *t, struct log_copy_budget budget, uint64_t least_gain);
 /* Reads how old the first tasks of the queues are, where they come from a checkpoint (uses log_fetch). Bounded work per call. */
 enum compacting tasks_date(struct tasks *t, struct log *log);
 

@@ -364,12 +364,13 @@ void tasks_compact_below(struct tasks *t, uint32_t segment)
 	*t->compaction = (struct compaction){ .step = STEP_LOOK, .below = segment };
 }
 
-void tasks_reclaim(struct tasks *t, uint64_t budget, uint64_t least_gain)
+void tasks_reclaim(struct tasks *t, struct log_copy_budget budget, uint64_t least_gain)
 {
 	if (t->compaction)
 		return;
 	tasks_compact_below(t, 0);
-	t->compaction->reclaim.budget = budget;
+	t->compaction->reclaim.budget = budget.bytes;
+	t->compaction->reclaim.urgent = budget.urgent;
 	t->compaction->reclaim.least_gain = least_gain;
 }
 
@@ -410,7 +411,7 @@ enum compacting tasks_compact(struct tasks *t, struct log *log)
 		return COMPACT_MORE;
 
 	bool freed = false;
-	for (uint32_t i = 0; i < c->victim_count && c->reclaim.budget > 0 && !freed; i++)
+	for (uint32_t i = 0; i < c->victim_count && c->reclaim.urgent && !freed; i++)
 		freed = !tasks_segment_live(t, c->victims[i]);
 	compaction_free(t);
 	return freed ? COMPACT_FREED : COMPACT_REST;

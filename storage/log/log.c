@@ -610,26 +610,27 @@ static bool is_about_to_delete(const struct log *log)
 	return log_room(log) != LOG_ROOM_OK && dead_bytes(log) > 0; /* see look_for_dead */
 }
 
-/* Copying starts well before tasks are refused, so that a disk with enough garbage refuses none. */
-uint64_t log_copy_budget(const struct log *log)
+/* Copying starts well before tasks are refused or the history has to give way, so that neither happens on a disk with enough garbage. */
+struct log_copy_budget log_copy_budget(const struct log *log)
 {
-	enum { MARGIN_SEGMENTS = 2, MARGIN_PARTS = 8, SETTLE_PARTS = 4 };
+	enum { MARGIN_SEGMENTS = 2, MARGIN_PARTS = 8, SETTLE_PARTS = 4, CALM_SEGMENTS = 4 };
 	const struct segments *s = &log->segments;
-	const uint64_t segment = log->config.segment_bytes, next = s->next == NEXT_NONE ? 0 : segment;
-
-	const uint64_t room = s->free_bytes + log->reserve_bytes + log->reclaimable_bytes + next, needed = room_needed(log) + segment;
-	const uint64_t surplus = log_room(log) == LOG_ROOM_OK ? room - MIN_OF(room, needed) : 0;
+	const uint64_t segment = log->config.segment_bytes, next = s->next == NEXT_NONE ? 0 : segment, size = s->count * segment;
 	if (is_about_to_delete(log))
-		return 0;
+		return (struct log_copy_budget){ 0, false };
 
-	/* A follower cannot make copies of its own, so the leader does it for a full one. */
-	if (surplus >= MARGIN_SEGMENTS * segment + s->count * segment / MARGIN_PARTS)
-		return log->member && log->member->advice.one_is_short ? segment : 0;
+	const uint64_t room = s->free_bytes + log->reserve_bytes + next, needed = room_needed(log) + segment;
+	const uint64_t surplus = log_room(log) == LOG_ROOM_OK ? room - MIN_OF(room, needed) : 0;
 
 	/* Without a surplus, the copies go into the segments that are allocated already. A part of those stays for settling. */
 	const uint64_t allocated = space_left(log) + next, spare = allocated - MIN_OF(allocated, segment / SETTLE_PARTS);
-	const uint64_t free_surplus = surplus - MIN_OF(surplus, log->reclaimable_bytes);
-	return MAX_OF(free_surplus / 2, MIN_OF(spare, segment));
+	if (surplus < MARGIN_SEGMENTS * segment + size / MARGIN_PARTS)
+		return (struct log_copy_budget){ MAX_OF(surplus / 2, MIN_OF(spare, segment)), true };
+
+	/* A follower cannot make copies of its own, so the leader does it for a full one. */
+	if (log->member && log->member->advice.one_is_short)
+		return (struct log_copy_budget){ segment, true };
+	return (struct log_copy_budget){ surplus < size ? MIN_OF(surplus / 2, CALM_SEGMENTS * segment) : 0, false };
 }
 
 uint64_t log_applied(const struct log *log) { return log->applied_index; }

@@ -175,8 +175,9 @@ uint64_t log_shortage(struct log *log, uint64_t margin);
 /* By how much the checkpoint can grow through records that free disk space. The reserve has room for that. */
 void log_set_checkpoint_growth(struct log *log, uint64_t bytes);
 /* How many bytes the owner may append now to empty partly used segments. 0: the disk has room enough without that, or none for it, or
- * is about to get room back. */
-uint64_t log_copy_budget(const struct log *log);
+ * is about to get room back. Unless it is urgent, the log has only over half of the space that it could have. */
+struct log_copy_budget { uint64_t bytes; bool urgent; };
+struct log_copy_budget log_copy_budget(const struct log *log);
 
 /* The index of the last entry that was applied whole; and, from inside `apply`, of the entry that is being applied. */
 uint64_t log_applied(const struct log *log);

@@ -78,7 +78,8 @@ uint32_t reclaim_consider(struct reclaim *r, uint32_t id, uint64_t bytes, struct
 	}
 
 	const uint64_t cost = (payloads > 0 ? cost_of(&s->burden) : 0) + (p ? cost_of(&p->burden) : 0);
-	if (cost <= bytes - bytes / GAIN_PARTS && cost <= r->budget)
+	const uint64_t cost_max = r->urgent ? bytes - bytes / GAIN_PARTS : bytes / 2;
+	if (cost <= cost_max && cost <= r->budget)
 		add_candidate(r, (struct reclaim_candidate){ id, capped(bytes), capped(cost), capped(MAX_OF(cost, pins_most)) });
 	return looks;
 }

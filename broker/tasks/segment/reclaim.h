@@ -1,6 +1,7 @@
 /* broker/tasks/segment/reclaim.h: chooses the segments that tasks_compact.c empties when the disk is filling up.
  *
- * 1. It goes by bytes, and takes first the segments of which least is needed. Copying must free at least an eighth of a segment.
+ * 1. It goes by bytes, and takes first the segments of which least is needed. Copying must free half of a segment, or an eighth if
+ *    it is urgent.
  * 2. A copy is larger than the original, by much for a small task that came in a batch. That overhead is guessed until it is measured.
  * 3. A segment that workers are emptying is left to them.
  * 4. A round must free least_gain. It leaves a short segment behind, which would otherwise be worth the next round. */
@@ -12,6 +13,7 @@ enum { RECLAIM_SEGMENTS_MAX = 256 };
 
 struct reclaim {
 	uint64_t budget, least_gain;
+	bool urgent;
 	bool misjudged; /* a copy had more overhead than the plan allows for */
 	uint32_t count;
 	struct reclaim_candidate { uint32_t id, bytes, cost, worst_cost; } best[RECLAIM_SEGMENTS_MAX]; /* by cost per byte, ascending */

@@ -119,6 +119,15 @@ def a_disk_that_stays_nearly_full_comes_to_rest(scratch):
         assert checkpoints <= 2, f"{checkpoints} checkpoints were written"
 
 
+def most_of_the_purged_bytes_come_back(scratch):
+    """Otherwise the next burst would be refused, or would cost the history, before the broker had made room."""
+    with small_disk(scratch) as disk:
+        broker = Broker(disk / "data", **SETTINGS)
+        Producer(broker).fill_disk((1, 8000), (4, 8000))
+        broker.run("queue", "purge", "t.Runaway", "--yes")
+        wait_until(lambda: shutil.disk_usage(disk).free > 2_200_000, "over a third of the disk is free")
+
+
 def compact_works_right_after_the_purge(scratch):
     with small_disk(scratch) as disk:
         broker = Broker(disk / "data", **SETTINGS)
@@ -189,6 +198,6 @@ def a_leader_with_room_frees_a_full_follower(scratch):
 
 main([a_purge_frees_segments_of_which_a_fifth_is_needed, a_purge_frees_segments_of_which_over_half_is_needed,
       a_purge_frees_segments_in_which_most_tasks_stay_but_few_bytes, tasks_whose_copies_would_be_larger_stay_where_they_are,
-      a_disk_that_stays_nearly_full_comes_to_rest, compact_works_right_after_the_purge,
+      a_disk_that_stays_nearly_full_comes_to_rest, most_of_the_purged_bytes_come_back, compact_works_right_after_the_purge,
       moving_a_namespace_out_of_a_full_cell_frees_its_room, a_cluster_of_full_disks_recovers,
       a_leader_with_room_frees_a_full_majority, a_leader_with_room_frees_a_full_follower])
