@@ -91,12 +91,22 @@ static const struct file_entry *entry_at_hand(const struct copy *x)
 	return manifest_entries((const void *)x->list.data) + x->left - 1;
 }
 
+/* The giver may only have been restarted. So the next copies try again, until it looks as if nobody has this file. */
+static void miss_file(struct history *h, const struct file_entry *entry)
+{
+	enum { TRIES_MAX = 3 };
+	history_lose(h, entry_stream(entry), entry->settled_high, entry->task_high);
+	if (h->copied.with_holes < TRIES_MAX && !entry->spare)
+		h->copy.missed_ms = MAX_OF(h->copy.missed_ms, entry->settled_high + 1);
+}
+
 static void finish(struct history *h)
 {
 	const struct copy *x = &h->copy;
 	h->unsaved_gap_ms = history_saved_gap_ms(h);
 	h->commit_ms = 0;
-	h->trims.gap_ms = MIN_OF(h->trims.gap_ms, x->giver_gap_ms);
+	h->trims.gap_ms = MAX_OF(MIN_OF(h->trims.gap_ms, x->giver_gap_ms), x->missed_ms);
+	h->copied.with_holes = x->missed_ms ? h->copied.with_holes + 1 : 0;
 	h->trims.bytes = 0;
 
 	for (uint32_t i = h->file_count; i-- > 0;) {
@@ -124,7 +134,7 @@ uint32_t history_copy_next(struct history *h)
 	struct copy *x = &h->copy;
 	for (; x->left > 0 && (entry_at_hand(x)->summary_bytes == 0 || entry_at_hand(x)->until_ms <= h->time_ms); x->left--)
 		if (entry_at_hand(x)->until_ms > h->time_ms)
-			history_lose(h, entry_stream(entry_at_hand(x)), entry_at_hand(x)->settled_high, entry_at_hand(x)->task_high);
+			miss_file(h, entry_at_hand(x));
 	if (x->left == 0) {
 		finish(h);
 		return 0;
@@ -169,7 +179,7 @@ void history_copy_fetched(struct history *h, enum err e)
 	if ((e != ERR_OK && e != ERR_NOT_FOUND) || stale)
 		return;
 	if ((e == ERR_NOT_FOUND || !adopt(h, entry)) && entry.until_ms > h->time_ms)
-		history_lose(h, entry_stream(&entry), entry.settled_high, entry.task_high);
+		miss_file(h, &entry);
 	x->left--;
 }
 

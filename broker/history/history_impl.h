@@ -103,6 +103,7 @@ struct erasure {
 
 struct copy { /* copy.c */
 	uint64_t giver_gap_ms;
+	uint64_t missed_ms;            /* the date behind the last task of the files that could not be had; 0: there are none */
 	struct buf list;               /* the giver's manifest */
 	uint32_t left;                 /* its files that are still to come */
 	uint32_t own_below;            /* the copy replaces this node's files below this number */
@@ -127,12 +128,13 @@ struct history {
 	struct buf raises;         /* and when settings were raised */
 	struct copy copy;
 	struct {                   /* of files that were deleted before their time, since the start */
-		uint64_t gap_ms, bytes; /* for a full disk, and not copied back yet: the date of their last task, and their size */
+		uint64_t gap_ms, bytes; /* for a full disk, or missed by a copy: the date of their last task, and their size */
 		bool lacks_space;       /* for copying them back */
 		bool for_limit, is_near_limit; /* history_max has taken some; three quarters of it are in use */
 	} trims;
 	uint64_t unsaved_gap_ms;   /* the gap that a copy has closed, until a manifest says so; else 0 */
-	struct { uint64_t count, ended_ms, complete_task; } copied; /* finished copies, and m.complete_task before the last one ended */
+	/* Finished copies, how many in a row have missed a file, and m.complete_task before the last one ended. */
+	struct { uint64_t count, with_holes, ended_ms, complete_task; } copied;
 	struct { uint64_t index; uint32_t below; } sealed; /* files below this number take no more rows */
 
 	/* The backlog. The three counts only grow: entries that were added, that have left it, and whose effect a search can see. */
