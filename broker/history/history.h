@@ -26,6 +26,7 @@ struct history_config {
 	uint64_t size_max;     /* of all files */
 	uint64_t success_ms, failure_ms; /* the broker's settings `history` and `failure_history` */
 	uint64_t memory_cap;   /* of the broker; 0 = none */
+	bool is_alone;         /* no member of a cluster */
 	uint64_t disk_margin;  /* files are deleted while the log has less spare room than this */
 	void *ctx;
 	void (*note)(void *ctx, const char *event, const char *text); /* a warning for the operator */

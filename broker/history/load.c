@@ -182,6 +182,23 @@ static void catch_up_erasures(struct history *h)
 		backlog_add_erasure(h, archive_erased_after(h->config.tasks, h->erasures_added), span_of(NULL, 0));
 }
 
+/* Versions before 0.5.0 made no directory for an empty history. A member without one may have just joined, and must copy the history. */
+static bool has_always_been_empty(const struct history *h)
+{
+	struct tasks_stats stats;
+	if (h->exists || !h->config.is_alone)
+		return false;
+
+	tasks_get_stats(h->config.tasks, &stats);
+	uint64_t kept = stats.failed_total + stats.expired_total + (h->config.success_ms > 0 ? stats.done_total : 0);
+	for (uint32_t queue = 1; queue <= tasks_queue_count(h->config.tasks); queue++) {
+		struct queue_info info;
+		tasks_queue_info(h->config.tasks, queue, &info);
+		kept += info.cancelled_total + (info.settings.history_ms > 0 ? info.done_total : 0);
+	}
+	return kept == 0;
+}
+
 struct history *history_load(const struct history_config *config, struct log *log)
 {
 	struct history *h = calloc(1, sizeof *h);
@@ -211,7 +228,8 @@ struct history *history_load(const struct history_config *config, struct log *lo
 		if (h->exists)
 			history_note(h, "gap", "the history ends at log entry %llu and the log begins after entry %llu; tasks that finished in "
 				     "between are missing", (unsigned long long)h->m.through, (unsigned long long)log_applied(log));
-		history_lost_all(h);
+		if (!has_always_been_empty(h))
+			history_lost_all(h);
 		h->m.through = log_applied(log);
 		if (h->file_count > 0) /* it may have missed a `hillock compact` */
 			backlog_add_scrub(h);

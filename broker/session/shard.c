@@ -144,7 +144,8 @@ static void on_replaying(void *ctx, struct log *log)
 	const struct history_config config = { .io = s->io, .tasks = s->tasks, .types = s->state.type_index,
 					       .dates = schedules_dates(s->state.schedules), .size_max = s->config.history_max,
 					       .success_ms = s->config.history_ms, .failure_ms = s->config.failure_history_ms,
-					       .memory_cap = s->config.memory_cap, .disk_margin = s->config.segment_bytes, .ctx = s, .note = on_history_note };
+					       .memory_cap = s->config.memory_cap, .disk_margin = s->config.segment_bytes,
+					       .is_alone = !s->config.cluster, .ctx = s, .note = on_history_note };
 	archive_set_defaults(s->tasks, s->config.history_ms, s->config.failure_history_ms);
 	s->history = s->config.history_max > 0 ? history_load(&config, log) : NULL;
 }
