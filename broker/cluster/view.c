@@ -241,6 +241,7 @@ void view_metrics(struct shard *s, struct figures *out)
 		lag = MAX_OF(lag, report.rows[i].lag);
 	figure(out, "cluster_leads", !s->idle);
 	figure(out, "cluster_has_leader", has_leader(&report));
+	figure(out, "cluster_copies_history", (n->state.flags & NODE_LACKS_HISTORY) != 0);
 	figure(out, "cluster_nodes", report.count);
 	figure(out, "cluster_voters", report.voters);
 	figure(out, "cluster_voters_up", voters_up(&report));

@@ -237,6 +237,7 @@ const struct series series_table[] = {
 	STAT_AS(LEAD, "moves_arriving", "moves_unfinished", NULL, LABEL(state, arriving)),
 	STAT_AS(LEAD, "moves_arrived", "moves_unfinished", NULL, LABEL(state, arrived)),
 	STAT(STORE, "cluster_leads", "1 on the node that serves clients."),
+	STAT(STORE, "cluster_copies_history", "1 while this node lacks history that another node can give it."),
 	STAT(STORE, "cluster_nodes", "Members of the cluster."),
 	STAT(STORE, "cluster_voters", "Members that vote."),
 	STAT(STORE, "cluster_voters_up", "Voters that count towards a majority now."),

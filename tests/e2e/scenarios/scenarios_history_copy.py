@@ -2,9 +2,13 @@
 
 Usage: run.py scenarios_history_copy BUILD_DIR [TEST...]"""
 
+import json
 import shutil
+import signal
+import time
 
 from broker import Broker, contains, equal, main, wait_until
+from cells import Cell, make_copy, moves, run
 from cluster import Probed
 from disks import small_disk
 
@@ -79,6 +83,29 @@ def a_node_that_is_up_has_the_history_on_its_disk(scratch):
     equal(len(Broker(scratch / "restored", history="1d").ask("task", "ls", "--key", "order-17")), 1, "what the backup has")
 
 
+def a_copy_that_has_missed_a_file_is_made_again(scratch):
+    cluster = cluster_with_old_history(scratch)
+    after_the_task = time.time()
+    cluster.run("compact")
+    replace_disk(cluster, "c")
+    files = wait_until(lambda: list(scratch.glob("[ab]/history/rows-*")), "the history is on the disks")
+    for path in files:
+        path.rename(scratch / f"{path.parts[-3]}-{path.name}")
+
+    def has_missed_it():
+        stats = json.loads(cluster.call(["stats", "-o", "json"], "c").stdout or "{}")
+        return 0 < stats.get("history_complete_from_seconds", 0) < after_the_task
+
+    cluster.start("c")
+    wait_until(has_missed_it, "the first copy has ended")
+    for path in files:
+        (scratch / f"{path.parts[-3]}-{path.name}").rename(path)
+
+    cluster.whole()
+    cluster.lead("c")
+    equal(len(cluster.ask("task", "ls", "--key", "order-17")), 1, "what c finds")
+
+
 def history_that_full_disks_have_taken_is_copied_back(scratch):
     with small_disk(scratch, "b") as b, small_disk(scratch, "c") as c:
         cluster = cluster_with_old_history(scratch)
@@ -98,5 +125,32 @@ def history_that_full_disks_have_taken_is_copied_back(scratch):
             wait_until(lambda: cluster.ask("task", "ls", "--key", "order-17"), f"{name} finds the task")
 
 
+def a_move_does_not_leave_the_history_behind_unasked(scratch):
+    source = Cell(scratch / "a", history="1d").start()
+    for namespace in ("shop", "default"):
+        run(source.url, "--namespace", namespace, "submit", "shop.Bill", "-p", "x")
+        run(source.url, "--namespace", namespace, "work", "shop.Bill", "--exec", "cat", "--count", 1)
+    run(source.url, "compact")
+    run(source.url, "namespace", "pause", "shop", "--to", "b", "--drain", "0s")
+    make_copy(source.data, scratch / "b", "shop")
+    shutil.rmtree(scratch / "b/history")
+
+    move = Cell(scratch / "b", history="1d").start().move_arguments("shop")
+    contains(run(source.url, *move, status=5), "lacks history that the source has")
+    equal(moves(source.url), [("shop", "paused", "kept")], "the moves")
+    run(source.url, *move, "--accept-history-gap")
+
+
+def a_store_that_never_had_a_history_has_no_gap(scratch):
+    """That is how version 0.4.0 leaves it."""
+    broker = Broker(scratch / "data", queue_retention="0")
+    broker.run("submit", "shop.Bill", "-p", "x")
+    broker.run("work", "shop.Bill", "--exec", "cat", "--count", 1)
+    broker.end(signal.SIGTERM)
+    shutil.rmtree(scratch / "data/history")
+    equal(Broker(scratch / "data").ask("stats")["history_gap_seconds"], 0, "the gap")
+
+
 main([the_node_with_the_only_history_may_not_stop, a_node_that_is_up_has_the_history_on_its_disk,
-      history_that_full_disks_have_taken_is_copied_back])
+      a_copy_that_has_missed_a_file_is_made_again, history_that_full_disks_have_taken_is_copied_back,
+      a_move_does_not_leave_the_history_behind_unasked, a_store_that_never_had_a_history_has_no_gap])

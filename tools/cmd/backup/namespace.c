@@ -22,6 +22,7 @@ struct side {
 	struct hlk_error error;
 	char name[MOVE_WORD]; /* of its cell, or empty */
 	struct move_row move; /* of the namespace; `state` is empty if there is none */
+	struct { double complete_from, gap, copying; } history; /* figures of its leader */
 };
 
 static uint64_t wait_until(const struct cli *cli)
@@ -218,10 +219,52 @@ static int prepare(struct side *source, struct side *target)
 	return CLI_OK;
 }
 
-static int check_room(const struct side *source, struct side *target)
+static void take_history(struct hlk *c, const struct msg_reply *reply, void *arg)
 {
-	const bool decided = is(source, "moved") && source->move.copy == target->move.origin;
-	const int code = decided ? CLI_OK : step(target, "check", (struct msg_request){ .verb = 0 });
+	struct side *side = arg;
+	(void)c;
+	for (uint32_t i = 0; i < reply->stat_count; i++) {
+		struct stat_item item;
+		msg_reply_stat(reply, i, &item);
+		if (span_eq(item.name, span_str("history_complete_from_seconds")))
+			side->history.complete_from = item.value;
+		else if (span_eq(item.name, span_str("history_gap_seconds")))
+			side->history.gap = item.value;
+		else if (span_eq(item.name, span_str("cluster_copies_history")))
+			side->history.copying = item.value;
+	}
+}
+
+/* The source deletes its history of the namespace, and the backup may be from a node that did not have all of it. */
+static int check_history(struct side *source, struct side *target)
+{
+	const struct msg_request request = { .verb = VERB_STATS };
+	const uint64_t until_ms = wait_until(source->cli);
+	for (;;) {
+		int code = ask(source, &request, take_history);
+		if (code == CLI_OK)
+			code = ask(target, &request, take_history);
+		if (code != CLI_OK || target->history.gap <= 0)
+			return code;
+		if ((source->history.copying <= 0 && target->history.copying <= 0) || clock_ms() >= until_ms)
+			break;
+		(void)usleep(LOOK_MS * 1000);
+	}
+
+	if (source->history.copying <= 0 && target->history.complete_from <= source->history.complete_from)
+		return CLI_OK;
+	cli_say("%s lacks history that the source has; make a new copy from a node that is up, or add --accept-history-gap", target->url);
+	return CLI_REFUSED;
+}
+
+static int check_before_hand_over(struct side *source, struct side *target)
+{
+	if (is(source, "moved") && source->move.copy == target->move.origin)
+		return CLI_OK; /* it is decided */
+
+	int code = step(target, "check", (struct msg_request){ .verb = 0 });
+	if (code == CLI_OK && !args_given(&source->cli->args, "accept-history-gap"))
+		code = check_history(source, target);
 	if (code != CLI_OK)
 		cli_say("namespace \"%s\" was not handed over to %s, and its clients are still waiting", source->move.vnet, target->url);
 	return code;
@@ -248,7 +291,7 @@ static int move(struct side *source, struct side *target)
 	if (code == CLI_OK)
 		code = check_copy(source, target);
 	if (code == CLI_OK)
-		code = check_room(source, target);
+		code = check_before_hand_over(source, target);
 	if (code == CLI_OK && strcmp(source->move.cleanup, "kept") == 0)
 		code = switch_over(source, target);
 	if (code == CLI_OK)
@@ -415,6 +458,7 @@ static const struct option move_options[] = {
 	DRAIN_OPTION,
 	WAIT_OPTION,
 	{ "replace-copy", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Use this copy in place of an earlier one, which must never run again" },
+	{ "accept-history-gap", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Go on although the new cell lacks finished tasks that the source has" },
 	{ 0 },
 };
 
