@@ -29,7 +29,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} serves no clients. See its /readyz for the reason."
+          summary: "{{ $labels.instance }} is not ready. See its /readyz for the reason."
       - alert: HillockRefusesClients
         expr: hillock_refusing == 1
         for: 2m

@@ -23,7 +23,7 @@ tests:
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
-            exp_annotations: {summary: "a serves no clients. See its /readyz for the reason."}
+            exp_annotations: {summary: "a is not ready. See its /readyz for the reason."}
   - interval: 1m
     input_series:
       - {series: 'hillock_queue_tasks{vnet="default",queue="mail",state="ready"}', values: 3x60}
