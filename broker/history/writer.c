@@ -409,7 +409,8 @@ static void tidy(struct history *h)
 
 	/* A copy lies beside this node's own files until it is complete. */
 	h->trims.is_near_limit = total >= h->config.size_max / 4 * 3;
-	h->trims.lacks_space = h->trims.bytes > 0 && h->copy.list.len == 0 && log_shortage(h->log, h->config.disk_margin + h->trims.bytes + total) > 0;
+	const bool waits_for_space = h->trims.bytes > 0 && h->copy.list.len == 0;
+	h->trims.lacks_space = waits_for_space && log_shortage(h->log, h->config.disk_margin + h->trims.bytes + total) > 0;
 
 	bool undeletable = h->unlink_ms != 0 && h->now_ms < h->unlink_ms + PAUSE_MS; /* this runs just before the next try */
 	log_set_reclaimable(h->log, undeletable ? 0 : total);
