@@ -99,24 +99,20 @@ static void groups_are_listed_and_then_forgotten_one_after_the_other(void **stat
 	struct client c;
 	char name[32];
 	client_open(&c, w, 1);
-	for (uint64_t seq = 1; seq <= MANY; seq++) { /* each callback runs out of time at a moment of its own */
+	for (uint64_t seq = 1; seq <= MANY; seq++) { /* each callback runs out of time at a moment of its own, after the listing */
 		(void)snprintf(name, sizeof name, "g%llu", (unsigned long long)seq);
-		submit(&c, seq, (struct task_head){ .after_group = span_str(name), .group_size = 1, .close_ms = 600000 + seq / 4 });
+		submit(&c, seq, (struct task_head){ .after_group = span_str(name), .group_size = 1, .close_ms = 7200000 + seq / 4 });
 	}
 	assert_int_equal(count_in_pages(&c, (struct msg_request){ .verb = VERB_GROUP_LIST }), MANY);
 	client_free(&c);
-	world_run(w, 700 * SIM_S);
-	tasks_get_stats(shard_tasks(w->shard), &stats);
-	assert_true(stats.groups > 0);
-	for (uint64_t seq = MANY + 1; stats.groups > 0; seq++) { /* groups go when an entry is applied */
-		assert_true(seq < MANY + 2000);
-		client_open(&c, w, (uint8_t)seq);
-		submit(&c, seq, (struct task_head){ 0 });
-		world_run(w, SIM_MS);
-		client_free(&c);
+
+	/* Nothing is submitted any more, so the broker must write the entries that make them go. */
+	uint32_t minutes = 0;
+	for (tasks_get_stats(shard_tasks(w->shard), &stats); stats.groups > 0; tasks_get_stats(shard_tasks(w->shard), &stats)) {
+		assert_true(minutes++ < 135);
 		world_run(w, 60 * SIM_S);
-		tasks_get_stats(shard_tasks(w->shard), &stats);
 	}
+	assert_true(minutes > 10);
 }
 
 static void the_tree_of_a_task_with_many_children_is_listed(void **state)
