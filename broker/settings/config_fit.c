@@ -151,8 +151,8 @@ static void fit_connections(struct config *c, uint64_t budget, enum config_fit w
 	grow(c, "conns_max", MIN_OF(MIN_OF(budget / (32 * KIB), c->files_max / 2), is_set(c, "sessions_max") ? c->sessions_max : UINT64_MAX), why);
 	if (c->tls_cert[0])
 		grow(c, "tls_memory_max", budget / 2, why);
-	if (clients_use_tls(c))
-		shrink(c, "conns_max", tls_sessions(c), why);
+	if (clients_use_tls(c)) /* a client of a follower counts at the leader too, but takes no TLS memory there */
+		shrink(c, "conns_max", tls_sessions(c) * MAX_OF(c->cluster_count, 1u), why);
 
 	grow(c, "sessions_max", 2 * c->conns_max, why);
 	shrink(c, "sessions_max", 2 * c->conns_max, why);
