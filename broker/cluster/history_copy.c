@@ -46,6 +46,9 @@ static const struct node_state *reported_by(const struct node *n, const struct p
 uint32_t history_flags(const struct node *n)
 {
 	const struct history *h = history_of(n);
+	if (h && history_is_at_limit(h))
+		return NODE_HISTORY_AT_LIMIT;
+
 	const uint64_t own_gap_ms = h && history_has_room_for_copy(h) ? history_saved_gap_ms(h) : 0;
 
 	for (const struct peer *p = n->peers; p < n->peers + n->peer_count && own_gap_ms > 0; p++) {
@@ -69,9 +72,8 @@ static const struct node_state *last_report_of(const struct node *n, const char 
 
 bool history_is_only_on(const struct node *n, const char *name)
 {
-	/* At history_max, each node drops its oldest tasks at a moment of its own. That is no reason to keep one running. */
 	const struct node_state *holder = last_report_of(n, name);
-	if (!holder || lineage_is_stale(n) || !history_of(n) || history_is_near_its_limit(history_of(n)))
+	if (!holder || lineage_is_stale(n))
 		return false;
 
 	bool has_others = false;
@@ -79,7 +81,9 @@ bool history_is_only_on(const struct node *n, const char *name)
 		const struct node_state *other = i < n->peer_count ? reported_by(n, &n->peers[i]) : &n->state;
 		if (!other || other->id == holder->id)
 			continue;
-		if (other->history_gap_ms <= holder->history_gap_ms)
+
+		/* At history_max, each node drops its oldest tasks at a moment of its own. That is no reason to keep one running. */
+		if (other->history_gap_ms <= holder->history_gap_ms || other->flags & NODE_HISTORY_AT_LIMIT)
 			return false;
 		has_others = true;
 	}

@@ -105,7 +105,7 @@ struct history_copy {
 	bool tidied;               /* Leftovers of an earlier process are deleted. */
 };
 void history_fill_state(struct node *n);
-uint32_t history_flags(const struct node *n); /* NODE_LACKS_HISTORY, or 0 */
+uint32_t history_flags(const struct node *n); /* NODE_LACKS_HISTORY, NODE_HISTORY_AT_LIMIT, or 0 */
 /* Has this member a part of the history that no other connected member has? */
 bool history_is_only_on(const struct node *n, const char *name);
 void history_list_asked(struct node *n, struct node_link *l, const struct node_file *m);

@@ -9,7 +9,15 @@ enum { LATELY_MS = 3600 * 1000 };
 uint64_t history_gap_ms(const struct history *h)
 {
 	const uint64_t *complete_ms = h->m.complete_ms;
-	return MAX_OF(MIN_OF(MIN_OF(complete_ms[STREAM_SUCCESSES], complete_ms[STREAM_LASTING]), complete_ms[STREAM_FAILURES]), h->trims.gap_ms);
+	return MAX_OF(MIN_OF(MIN_OF(complete_ms[STREAM_SUCCESSES], complete_ms[STREAM_LASTING]), complete_ms[STREAM_FAILURES]), h->hole.gap_ms);
+}
+
+void history_note_hole(struct history *h, uint64_t gap_ms, uint64_t until_ms)
+{
+	h->hole.gap_ms = MAX_OF(h->hole.gap_ms, gap_ms);
+	h->hole.until_ms = MAX_OF(h->hole.until_ms, until_ms);
+	if (h->copy.list.len > 0)
+		h->copy.missed_ms = MAX_OF(h->copy.missed_ms, gap_ms);
 }
 
 uint64_t history_saved_gap_ms(const struct history *h)
@@ -57,8 +65,8 @@ bool history_list(struct history *h, uint64_t index, struct buf *out)
 
 /* ---- the receiver ---- */
 
-bool history_has_room_for_copy(const struct history *h) { return !h->trims.for_limit && !h->trims.lacks_space; }
-bool history_is_near_its_limit(const struct history *h) { return h->trims.is_near_limit; }
+bool history_has_room_for_copy(const struct history *h) { return !h->is_at_limit && !h->hole.lacks_space; }
+bool history_is_at_limit(const struct history *h) { return h->is_at_limit; }
 
 bool history_copy_prepare(struct history *h, uint64_t index)
 {
@@ -97,7 +105,7 @@ static void miss_file(struct history *h, const struct file_entry *entry)
 	enum { TRIES_MAX = 3 };
 	history_lose(h, entry_stream(entry), entry->settled_high, entry->task_high);
 	if (h->copied.with_holes < TRIES_MAX && !entry->spare)
-		h->copy.missed_ms = MAX_OF(h->copy.missed_ms, entry->settled_high + 1);
+		history_note_hole(h, entry->settled_high + 1, entry->until_ms);
 }
 
 static void finish(struct history *h)
@@ -105,9 +113,9 @@ static void finish(struct history *h)
 	const struct copy *x = &h->copy;
 	h->unsaved_gap_ms = history_saved_gap_ms(h);
 	h->commit_ms = 0;
-	h->trims.gap_ms = MAX_OF(MIN_OF(h->trims.gap_ms, x->giver_gap_ms), x->missed_ms);
+	h->hole.gap_ms = MAX_OF(MIN_OF(h->hole.gap_ms, x->giver_gap_ms), x->missed_ms);
 	h->copied.with_holes = x->missed_ms ? h->copied.with_holes + 1 : 0;
-	h->trims.bytes = 0;
+	h->hole.bytes = x->missed_ms ? h->hole.bytes : 0;
 
 	for (uint32_t i = h->file_count; i-- > 0;) {
 		struct history_file *f = h->files[i];

@@ -11,7 +11,7 @@
 
 #define HISTORY_INCOMING "history/incoming"
 
-/* The date before which the history lacks tasks of every kind, or has given tasks up for a full disk. 0 = it has no such gap. */
+/* The date before which the history lacks tasks of every kind, or has a hole that a copy could fill. 0 = it has no such gap. */
 uint64_t history_gap_ms(const struct history *h);
 /* The same, as a crash or a backup would leave it: copied files count once a manifest lists them. */
 uint64_t history_saved_gap_ms(const struct history *h);
@@ -30,7 +30,7 @@ void history_file_name(uint32_t number, char name[32]);
 
 /* False if history_max has made this node delete files early, or if a full disk has and there is still no space for them. */
 bool history_has_room_for_copy(const struct history *h);
-bool history_is_near_its_limit(const struct history *h);
+bool history_is_at_limit(const struct history *h); /* the first of those */
 /* Closes the files that a copy as of this log entry will replace. False: call it again soon. */
 bool history_copy_prepare(struct history *h, uint64_t index);
 /* False if the list is invalid, or the copy could only be trimmed again. */

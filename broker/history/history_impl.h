@@ -103,7 +103,7 @@ struct erasure {
 
 struct copy { /* copy.c */
 	uint64_t giver_gap_ms;
-	uint64_t missed_ms;            /* the date behind the last task of the files that could not be had; 0: there are none */
+	uint64_t missed_ms;            /* the gap of the holes that were noted during this copy */
 	struct buf list;               /* the giver's manifest */
 	uint32_t left;                 /* its files that are still to come */
 	uint32_t own_below;            /* the copy replaces this node's files below this number */
@@ -127,11 +127,14 @@ struct history {
 	uint64_t default_ms[2];    /* spans.c: the broker's settings for failures and successes, */
 	struct buf raises;         /* and when settings were raised */
 	struct copy copy;
-	struct {                   /* of files that were deleted before their time, since the start */
-		uint64_t gap_ms, bytes; /* for a full disk, or missed by a copy: the date of their last task, and their size */
-		bool lacks_space;       /* for copying them back */
-		bool for_limit, is_near_limit; /* history_max has taken some; three quarters of it are in use */
-	} trims;
+	/* Tasks of only some streams that another node may still have, such as those that a full disk has taken. */
+	struct hole {
+		uint64_t gap_ms;   /* the date behind the last of them; 0: there are none */
+		uint64_t until_ms; /* when all have expired, by the log's time */
+		uint64_t bytes;    /* the size of the history when it still had them, if that is known */
+		bool lacks_space;  /* for copying them back */
+	} hole;
+	bool is_at_limit;          /* history_max has taken files, and is still over half used */
 	uint64_t unsaved_gap_ms;   /* the gap that a copy has closed, until a manifest says so; else 0 */
 	/* Finished copies, how many in a row have missed a file, and m.complete_task before the last one ended. */
 	struct { uint64_t count, with_holes, ended_ms, complete_task; } copied;
@@ -186,6 +189,7 @@ void file_doom(struct history *h, struct history_file *f);                /* fre
 /* Appends the struct chunk_place of each chunk of the file that the selector wants. Returns how many chunks there are. */
 uint32_t file_select(const struct history *h, const struct history_file *f, const struct selector *x, bool descending, struct buf *out);
 /* Rows up to this date and id are missing from the stream. */
+void history_note_hole(struct history *h, uint64_t gap_ms, uint64_t until_ms); /* copy.c */
 void history_lose(struct history *h, uint8_t stream, uint64_t settled_ms, uint64_t task);
 void history_note(const struct history *h, const char *event, const char *format, ...) PRINTF_LIKE(3, 4);
 void transfer_start(struct transfer *t, enum io_op_kind kind, int fd, void *data, size_t len, uint64_t offset,

@@ -3,7 +3,9 @@
  * Two manifests are overwritten in turn, so a torn write leaves the previous one. If neither can be read, the history starts empty. */
 #include <errno.h>
 
+#include "broker/schedule/dates.h"
 #include "broker/tasks/finished/finished.h"
+#include "copy.h"
 #include "history_impl.h"
 #include "wire/base/crc32c.h"
 
@@ -182,13 +184,11 @@ static void catch_up_erasures(struct history *h)
 		backlog_add_erasure(h, archive_erased_after(h->config.tasks, h->erasures_added), span_of(NULL, 0));
 }
 
-/* Versions before 0.5.0 made no directory for an empty history. A member without one may have just joined, and must copy the history. */
-static bool has_always_been_empty(const struct history *h)
+/* Versions before 0.5.0 made no directory for an empty history. The counters tell whether tasks can be missing, except for successes that
+ * had a retention. A member may have just joined, so it must copy those. */
+static void lose_what_may_be_missing(struct history *h)
 {
 	struct tasks_stats stats;
-	if (h->exists || !h->config.is_alone)
-		return false;
-
 	tasks_get_stats(h->config.tasks, &stats);
 	uint64_t kept = stats.failed_total + stats.expired_total + (h->config.success_ms > 0 ? stats.done_total : 0);
 	for (uint32_t queue = 1; queue <= tasks_queue_count(h->config.tasks); queue++) {
@@ -196,7 +196,26 @@ static bool has_always_been_empty(const struct history *h)
 		tasks_queue_info(h->config.tasks, queue, &info);
 		kept += info.cancelled_total + (info.settings.history_ms > 0 ? info.done_total : 0);
 	}
-	return kept == 0;
+
+	if (h->exists || kept > 0)
+		history_lost_all(h);
+	else if (!h->config.is_alone)
+		history_lose(h, STREAM_LASTING, dates_shown(h->config.dates, log_time_ms(h->log)), tasks_newest(h->config.tasks));
+}
+
+/* The manifest does not say why a stream lacks tasks. Unless history_max may be the cause, another node may still have them. */
+static void find_hole(struct history *h)
+{
+	enum { SPAN_LEAST_MS = 24 * 3600 * 1000 };
+	uint64_t total = 0;
+	for (uint32_t i = 0; i < h->file_count; i++)
+		total += (uint64_t)h->files[i]->e.bytes + h->files[i]->e.summary_bytes;
+
+	const uint64_t gap_ms = history_complete_from(h, TASK_UNKNOWN), time_ms = log_time_ms(h->log);
+	const uint64_t span_ms = MAX_OF(MAX_OF(h->config.success_ms, h->config.failure_ms), (uint64_t)SPAN_LEAST_MS);
+	const uint64_t now_ms = dates_shown(h->config.dates, time_ms), age_ms = now_ms - MIN_OF(now_ms, gap_ms);
+	if (gap_ms > history_gap_ms(h) && age_ms < span_ms && total < h->config.size_max / 4 * 3)
+		history_note_hole(h, gap_ms, time_ms + span_ms - age_ms);
 }
 
 struct history *history_load(const struct history_config *config, struct log *log)
@@ -228,12 +247,12 @@ struct history *history_load(const struct history_config *config, struct log *lo
 		if (h->exists)
 			history_note(h, "gap", "the history ends at log entry %llu and the log begins after entry %llu; tasks that finished in "
 				     "between are missing", (unsigned long long)h->m.through, (unsigned long long)log_applied(log));
-		if (!has_always_been_empty(h))
-			history_lost_all(h);
+		lose_what_may_be_missing(h);
 		h->m.through = log_applied(log);
 		if (h->file_count > 0) /* it may have missed a `hillock compact` */
 			backlog_add_scrub(h);
 	}
+	find_hole(h);
 	h->covered = h->changed ? 0 : h->m.through;
 	catch_up_erasures(h);
 	backlog_attach(h);

@@ -378,13 +378,26 @@ static uint64_t trim(struct history *h, uint64_t bytes[STREAMS], bool for_disk)
 	bytes[f->e.stream] -= size;
 	history_lose(h, f->e.stream, f->e.settled_high, f->e.task_high);
 
-	if (for_disk && !f->e.spare && f->e.stream < STREAMS_PROMISED) {
-		h->trims.gap_ms = MAX_OF(h->trims.gap_ms, h->m.complete_ms[f->e.stream]);
-		h->trims.bytes += size;
-	}
-	h->trims.for_limit = h->trims.for_limit || (!for_disk && !f->e.spare);
+	if (for_disk && !f->e.spare && f->e.stream < STREAMS_PROMISED)
+		history_note_hole(h, h->m.complete_ms[f->e.stream], f->e.until_ms);
+	h->is_at_limit = h->is_at_limit || (!for_disk && !f->e.spare);
 	file_doom(h, f);
 	return size;
+}
+
+/* `total` is the size of the history before `freed` bytes of it went for a full disk. */
+static void look_at_hole(struct history *h, uint64_t total, uint64_t freed)
+{
+	struct hole *hole = &h->hole;
+	if (hole->gap_ms == 0 || hole->until_ms <= h->time_ms) {
+		*hole = (struct hole){ .gap_ms = 0 };
+		return;
+	}
+
+	/* A copy lies beside this node's own files until it is complete. */
+	hole->bytes = MAX_OF(hole->bytes, freed > 0 ? total : 0);
+	const uint64_t needed = h->config.disk_margin + hole->bytes + total - MIN_OF(total, freed);
+	hole->lacks_space = h->copy.list.len == 0 && log_shortage(h->log, needed) > 0;
 }
 
 static void tidy(struct history *h)
@@ -407,14 +420,12 @@ static void tidy(struct history *h)
 	while (h->file_count > 0 && freed < shortage)
 		freed += trim(h, bytes, true);
 
-	/* A copy lies beside this node's own files until it is complete. */
-	h->trims.is_near_limit = total >= h->config.size_max / 4 * 3;
-	const bool waits_for_space = h->trims.bytes > 0 && h->copy.list.len == 0;
-	h->trims.lacks_space = waits_for_space && log_shortage(h->log, h->config.disk_margin + h->trims.bytes + total) > 0;
+	h->is_at_limit = h->is_at_limit && total >= h->config.size_max / 2;
+	look_at_hole(h, total, freed);
 
 	bool undeletable = h->unlink_ms != 0 && h->now_ms < h->unlink_ms + PAUSE_MS; /* this runs just before the next try */
 	log_set_reclaimable(h->log, undeletable ? 0 : total);
-	h->tidy_ms = h->file_count + h->doomed.len > 0 || h->trims.lacks_space ? h->now_ms + TIDY_MS : UINT64_MAX;
+	h->tidy_ms = h->file_count + h->doomed.len > 0 || h->hole.gap_ms > 0 ? h->now_ms + TIDY_MS : UINT64_MAX;
 }
 
 /* ---- the turn ---- */

@@ -40,6 +40,7 @@ enum node_flag {
 	NODE_SERVES_HISTORY = 1 << 19, /* it answers a GET for its history, and sends history_gap_ms and purged_below */
 	NODE_KNOWS_COPY = 1 << 20,     /* it has opened its store, and sends `copy` */
 	NODE_LACKS_HISTORY = 1 << 21,  /* it is copying the history from another node, or is about to */
+	NODE_HISTORY_AT_LIMIT = 1 << 22, /* its history has lost tasks to history_max */
 };
 
 /* Texts are cut to size, and what is not printable in them is '?'. */

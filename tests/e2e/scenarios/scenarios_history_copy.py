@@ -16,9 +16,9 @@ SMALL = {"segment_size": "256KiB", "batch_size": "128KiB", "history": "1d", "que
          "payload_max": "32KiB"}
 
 
-def cluster_with_old_history(scratch):
+def cluster_with_old_history(scratch, **settings):
     """Only the history has the task with the key order-17."""
-    cluster = Probed(scratch, **SMALL).start()
+    cluster = Probed(scratch, **SMALL, **settings).start()
     cluster.whole()
     cluster.lead("a")
     cluster.run("submit", "shop.Bill", "-p", "x", "--key", "order-17")
@@ -34,17 +34,21 @@ def replace_disk(cluster, name):
     cluster.wipe(name)
 
 
-def the_node_with_the_only_history_may_not_stop(scratch):
-    cluster = cluster_with_old_history(scratch)
+def replace_with_nodes_that_cannot_copy(cluster):
     for name in "bc":
         replace_disk(cluster, name)
 
         # A directory in the place of the incoming file makes each attempt to copy fail.
-        (scratch / name / "history/incoming/obstacle").mkdir(parents=True)
+        (cluster.scratch / name / "history/incoming/obstacle").mkdir(parents=True)
         cluster.start(name)
         wait_until(lambda: "still copying the history" in cluster.rows("a").get(name, {}).get("detail", ""), f"{name} has joined")
     wait_until(lambda: all(row["role"] != "standby" for row in cluster.rows("a").values()), "all nodes vote")
     wait_until(lambda: cluster.rows("a")["b"]["may_stop"], "b may stop")
+
+
+def the_node_with_the_only_history_may_not_stop(scratch):
+    cluster = cluster_with_old_history(scratch)
+    replace_with_nodes_that_cannot_copy(cluster)
 
     rows = cluster.rows("a")
     equal({name: row["state"] for name, row in rows.items()}, {"a": "up", "b": "mending", "c": "mending"}, "the states")
@@ -106,7 +110,7 @@ def a_copy_that_has_missed_a_file_is_made_again(scratch):
     equal(len(cluster.ask("task", "ls", "--key", "order-17")), 1, "what c finds")
 
 
-def history_that_full_disks_have_taken_is_copied_back(scratch):
+def history_that_full_disks_have_taken_is_copied_back(scratch, restarts=False):
     with small_disk(scratch, "b") as b, small_disk(scratch, "c") as c:
         cluster = cluster_with_old_history(scratch)
         for disk in (b, c):
@@ -117,12 +121,32 @@ def history_that_full_disks_have_taken_is_copied_back(scratch):
         wait_until(lambda: "only complete history" in cluster.rows("a")["a"]["detail"], "a knows that it has the only copy")
 
         for disk in (b, c):
+            if restarts:
+                cluster.end(disk.name, signal.SIGTERM)
             (disk / "ballast").unlink()
+            if restarts:
+                cluster.start(disk.name)
         replace_disk(cluster, "a")
         cluster.start("a").whole()
         for name in "abc":
             cluster.lead(name)
             wait_until(lambda: cluster.ask("task", "ls", "--key", "order-17"), f"{name} finds the task")
+
+
+def it_is_also_copied_back_after_a_restart(scratch):
+    history_that_full_disks_have_taken_is_copied_back(scratch, restarts=True)
+
+
+def a_nearly_full_history_is_protected_too(scratch):
+    cluster = cluster_with_old_history(scratch, history_max="1MiB")
+    while cluster.ask("stats")["history_bytes"] < 800_000:
+        cluster.fill("t.Purged", 1000, 10)
+        cluster.run("queue", "purge", "t.Purged", "--yes")
+        wait_until(lambda: cluster.ask("stats")["history_backlog_tasks"] == 0, "the tasks are in the history")
+    cluster.run("compact")
+
+    replace_with_nodes_that_cannot_copy(cluster)
+    equal(cluster.rows("a")["a"]["may_stop"], False, "whether a may stop")
 
 
 def a_move_does_not_leave_the_history_behind_unasked(scratch):
@@ -150,7 +174,19 @@ def a_store_that_never_had_a_history_has_no_gap(scratch):
     shutil.rmtree(scratch / "data/history")
     equal(Broker(scratch / "data").ask("stats")["history_gap_seconds"], 0, "the gap")
 
+    cluster = Probed(scratch, queue_retention="0").start()
+    cluster.run("submit", "shop.Bill", "-p", "x")
+    cluster.run("work", "shop.Bill", "--exec", "cat", "--count", 1)
+    cluster.whole()
+    cluster.run("compact")
+    cluster.end("abc")
+    for name in "abc":
+        shutil.rmtree(scratch / name / "history", ignore_errors=True)
+    cluster.start().whole()
+    equal([cluster.ask("stats", at=name)["history_gap_seconds"] for name in "abc"], [0, 0, 0], "the gaps in a cluster")
+
 
 main([the_node_with_the_only_history_may_not_stop, a_node_that_is_up_has_the_history_on_its_disk,
       a_copy_that_has_missed_a_file_is_made_again, history_that_full_disks_have_taken_is_copied_back,
+      it_is_also_copied_back_after_a_restart, a_nearly_full_history_is_protected_too,
       a_move_does_not_leave_the_history_behind_unasked, a_store_that_never_had_a_history_has_no_gap])
