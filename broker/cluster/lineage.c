@@ -3,7 +3,7 @@
  * 1. A node that hears a node recovered from its own history is stale: it serves no client and takes no Raft message. Its files stay.
  * 2. That state is not durable. It ends when the recovered node is emptied or has gone, because the recovery may have been a mistake.
  * 3. If neither side is known to come from the other, both keep serving, and both log it.
- * 4. A cell is made by a recovery, but does not replace its source. Nor does a node that is no member, or has no data. */
+ * 4. A cell is made by a recovery, but does not replace its source. Nor does a node that is no voter, or has no data. */
 #include "broker/ownership/cells.h"
 #include "node_impl.h"
 #include "storage/log/incarnation.h"
@@ -37,10 +37,16 @@ enum lineage_relation lineage_of(const struct node *n, const struct node_state *
 	return earlier == later ? LINEAGE_UNKNOWN : earlier ? LINEAGE_EARLIER : LINEAGE_LATER;
 }
 
+/* A name that was only added has never had this cluster's data, whatever the machine with that name has. */
+static bool is_voter(const struct node *n, const char *name)
+{
+	return n->log && roster_may_vote(n, name);
+}
+
 static bool replaces_this_cluster(const struct node *n, const struct node_link *l)
 {
 	const bool has_data = l->state.flags & NODE_HAS_LOG;
-	return has_data && roster_named(n, l->peer.name) && lineage_of(n, &l->state) == LINEAGE_LATER;
+	return has_data && is_voter(n, l->peer.name) && lineage_of(n, &l->state) == LINEAGE_LATER;
 }
 
 const char *lineage_advice(const struct node *n, const char *name, const struct node_state *other)
@@ -49,9 +55,9 @@ const char *lineage_advice(const struct node *n, const char *name, const struct 
 		return "it belongs to another cell, and both cells need their data. Remove it from this cluster and from the setting \"cluster\"";
 
 	const enum lineage_relation relation = lineage_of(n, other);
-	if (relation == LINEAGE_LATER && n->log && !roster_named(n, name))
-		return "it is not a member, and has a recovered copy of this store. Both sides may confirm tasks. If it was removed, stop it and "
-		       "take it out of the setting \"cluster\". If it replaces this cluster, stop this node and keep its data directory";
+	if (relation == LINEAGE_LATER && n->log && !is_voter(n, name))
+		return "it is not a member that votes, and has a recovered copy of this store. Both sides may confirm tasks. If it was removed, "
+		       "stop it and move its data directory aside. If it replaces this cluster, stop this node and keep its data directory";
 
 	switch (relation) {
 	case LINEAGE_EARLIER:

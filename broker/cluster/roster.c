@@ -140,6 +140,14 @@ static const char *member_at(const struct node *n, const char *url)
 	return lists_endpoint(n->self.url, url) || lists_endpoint(n->state.urls, url) ? n->self.name : NULL;
 }
 
+static bool runs_recovered(const struct node *n, const char *name)
+{
+	for (const struct node_link *l = n->links.first; l; l = l->next)
+		if (!l->gone && strcmp(l->peer.name, name) == 0 && l->state.flags & NODE_HAS_LOG && lineage_of(n, &l->state) == LINEAGE_LATER)
+			return true;
+	return false;
+}
+
 static enum err add(struct node *n, const char *name, struct span url, const char **text, char why[WHY_BYTES])
 {
 	const struct raft_member *named = roster_named(n, name);
@@ -157,6 +165,10 @@ static enum err add(struct node *n, const char *name, struct span url, const cha
 		return with_text(text, ERR_EXISTS, "it is already a member, with another address; remove it first, or choose another name");
 	if (named)
 		return ERR_OK;
+
+	if (runs_recovered(n, name))
+		return with_text(text, ERR_WRONG_STATE, "it has a recovered store of its own; move its data directory aside, and start it empty");
+
 	const char *owner = member_at(n, address.url);
 	if (owner) {
 		(void)snprintf(why, WHY_BYTES, "member %.63s already uses this host and port; each node needs its own", owner);

@@ -110,6 +110,16 @@ def a_removed_node_that_is_recovered_stops_nobody(scratch: pathlib.Path) -> None
         cluster.says(name, "it is not a member")
         wait_until(lambda: seen(cluster, name) == ["up", "up", "up"], f"the view of {name}")
         assert "is stale" not in cluster.said(name), cluster.said(name)
+
+    # Adding it again is refused. If it is added while it is down, it still has no say.
+    contains(cluster.run("cluster", "add", "d", cluster.address("d"), at="abc", status=5), "it has a recovered store of its own")
+    cluster.end("d")
+    wait_until(lambda: cluster.call(["cluster", "add", "d", cluster.address("d")], "abc").returncode == 0, "d is added")
+    cluster.start("d")
+    for name in "abc":
+        wait_until(lambda: seen(cluster, name)[3:] not in ([], ["down"]), f"{name} sees d")
+        equal(seen(cluster, name)[:3], ["up", "up", "up"], f"the view of {name}")
+        assert "this node is stale" not in cluster.said(name), cluster.said(name)
     equal(cluster.ask("queue", "show", "t.Old", at="abc")["ready"], 10, "tasks")
 
 
