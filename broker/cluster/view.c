@@ -117,9 +117,18 @@ static bool has_successor(const struct node *n, const struct node_report *report
 	return false;
 }
 
+static void protect_history(const struct node *n, struct node_report *report)
+{
+	for (struct node_row *r = report->rows; r < report->rows + report->count; r++) {
+		if (strcmp(r->role, "stale") == 0 || !history_is_only_on(n, r->name))
+			continue;
+		r->may_stop = false;
+		report->may_lose = 0;
+	}
+}
+
 /* A node may stop if it takes no part in the majority, or if the other voters that count are a majority. A node whose certificate has
- * expired may not, because it could not come back. Nor may one that has the only copy of some history. Clients of 0.2.0 see only may_lose,
- * so that is 0 then. */
+ * expired may not, because it could not come back. Clients of 0.2.0 see only may_lose, so that is 0 then. */
 static void decide_stops(const struct node *n, struct node_report *report)
 {
 	const uint32_t up = voters_up(report), majority = report->voters / 2 + 1;
@@ -128,12 +137,11 @@ static void decide_stops(const struct node *n, struct node_report *report)
 	for (struct node_row *r = report->rows; r < report->rows + report->count; r++) {
 		bool needed = r->counts || strcmp(r->role, "leader") == 0;
 		bool spare = settled && up >= majority + r->counts && (successor || !needed);
-		bool only_history = history_is_only_on(n, r->name);
-
-		if ((r->certificate.expired && !r->may_stop) || only_history)
+		if (r->certificate.expired && !r->may_stop)
 			report->may_lose = 0;
-		r->may_stop = (led && (r->may_stop || spare) && !r->certificate.expired && !only_history) || strcmp(r->role, "stale") == 0;
+		r->may_stop = (led && (r->may_stop || spare) && !r->certificate.expired) || strcmp(r->role, "stale") == 0;
 	}
+	protect_history(n, report);
 }
 
 static void own_report(const struct node *n, struct node_report *out)
@@ -176,6 +184,7 @@ static void report_of(const struct node *n, struct node_report *out)
 	}
 	if (out->count == 0)
 		own_report(n, out);
+	protect_history(n, out); /* a leader of version 0.4.0 does not */
 }
 
 /* `p` is NULL for this node. */
@@ -189,7 +198,7 @@ static const char *detail_of(const struct node *n, const struct peer *p, const s
 	if (certificate_warning(n, r->certificate, text))
 		return text;
 	if (history_is_only_on(n, r->name))
-		return strcmp(r->state, "down") == 0 ? "it had the only complete history; start it with its data, unless that is lost for good"
+		return strcmp(r->state, "down") == 0 ? "it has history that the running nodes lack; start it with its data, unless that is lost"
 						     : "it has the only complete history; the other nodes copy it if they have the space";
 
 	const bool copies_history = flags & NODE_LACKS_HISTORY && strcmp(r->state, "mending") == 0;

@@ -202,7 +202,7 @@ static bool was_closed_at_once(const struct hlk_error *error)
 
 static const char closed_at_once[] =
 	"the connection was closed at once, as a broker does at conns_max, tls_memory_max, address_conns_max, address_rate or its limit on "
-	"open files. The line \"limit refused\" in the broker's log names the limit, and so does doctor over the broker's unix socket";
+	"open files, or before it has a store. The broker's log has the cause: a limit is in the line \"limit refused\"";
 
 /* A session with whichever node of `url` answers first. It needs no leader. Returns NULL, with *error, if none answers soon. */
 static struct hlk *connect_to_node(const struct cli *cli, const char *url, struct hlk_error *error)
@@ -358,7 +358,10 @@ static void look_disk(struct doctor *d)
 	const double *segment = figure(d, "log_segment_size_bytes"); /* smaller on a small volume */
 	bool few = *left < fmin(1 << 30, segment ? 16 * *segment : INFINITY) || *left < *used / 10;
 	row(d, "disk", *full > 0 ? "fail" : few ? "warn" : "ok", "%.1f GB are free, the log takes %.1f GB%s", *left / 1e9, *used / 1e9,
-	    *full > 0 ? ": new tasks are refused; free disk space, or finish or purge tasks" : "");
+	    *full <= 0			 ? ""
+	    : figure(d, "cluster_nodes") ? ": new tasks are refused, because the nodes that the row cluster names are full; free disk space "
+					   "there, or finish or purge tasks"
+					 : ": new tasks are refused; free disk space, or finish or purge tasks");
 }
 
 /* Seconds since this kind of request to S3 started failing; negative if it is not failing. */
@@ -493,9 +496,8 @@ static void take_node(const struct hlk_node_row *node, void *ctx)
 		(void)snprintf(seen->leader, sizeof seen->leader, "%s", node->name);
 	take_certificate(seen, node);
 	take_follower(seen, node);
-	if (strcmp(node->state, "up") != 0)
-		(void)snprintf(seen->odd, sizeof seen->odd, "; %.63s is %.20s%s%.300s", node->name, node->state, node->detail[0] ? ": " : "",
-				node->detail);
+	if (strcmp(node->state, "up") != 0) /* it names all nodes that are not up, and the detail of the last */
+		(void)snprintf(seen->odd, sizeof seen->odd, ";%.150s%s%.240s", seen->absent + 1, node->detail[0] ? ": " : "", node->detail);
 	else if (!seen->odd[0] && (node->clock_ms > SKEW_MS || node->clock_ms < -SKEW_MS))
 		(void)snprintf(seen->odd, sizeof seen->odd, "; the clock of %.63s is %+.0f s from the leader's", node->name,
 				(double)node->clock_ms / 1e3);
