@@ -4,6 +4,7 @@ Usage: run.py long_celery BUILD_DIR [TEST...]"""
 
 import importlib
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -15,6 +16,7 @@ from unittest import mock
 from broker import Broker, at_the_same_time, contains, equal, main
 from celery_site import WAIT_S, Reader, Site, celery, eventually, hillock, kombu, raises, tasks
 from cluster import Cluster
+from disks import small_disk
 from package import ROOT
 
 Exchange, Queue = kombu.Exchange, kombu.Queue
@@ -360,6 +362,22 @@ def results_chains_and_chords_outlast_a_long_outage(scratch):
         equal([one.get(WAIT_S) for one in results], ["gate", "gate", ["gate"]], "the results")
 
 
+def results_chains_and_chords_outlast_a_full_disk(scratch):
+    small = {"segment_size": "256KiB", "batch_size": "64KiB", "payload_max": "32KiB", "heartbeat": "20s"}
+    with small_disk(scratch) as disk, Site(scratch, Broker(disk / "data", **small)) as site:
+        site.worker("--concurrency", 3, "--without-mingle")
+        results = [tasks.gated.delay("gate"), (tasks.gated.s("gate") | tasks.echo.s())(),
+                   celery.chord([tasks.gated.s("gate")])(tasks.echo.s())]
+        eventually(lambda: site.runs("gate") == 3, "the starts")
+
+        (disk / "ballast").write_bytes(bytes(shutil.disk_usage(disk).free - 20_000))
+        eventually(lambda: site.broker.ask("stats")["log_full"], "a full disk")
+        (scratch / "gate").touch()
+        eventually(lambda: (scratch / "w.log").read_text().count("nearly full") >= 3, "the refusals")
+        (disk / "ballast").unlink()
+        equal([one.get(WAIT_S) for one in results], ["gate", "gate", ["gate"]], "the results")
+
+
 def workers_shut_down_while_the_broker_is_down(scratch):
     with Site(scratch) as site:
         site.settings.update(LONG_TIMEOUTS, result_backend_always_retry=True, worker_send_task_events=True)
@@ -702,7 +720,8 @@ def the_wheel_has_the_transport_and_the_backend(scratch):
     subprocess.run([sys.executable, "-c", "import hillock.celery._backend"], cwd=scratch, env={"PYTHONPATH": "site"}, check=True)
 
 
-main([exchanges_route_to_the_queues_of_other_connections, queues_share_the_prefetch_limit_and_it_can_change,
+main([results_chains_and_chords_outlast_a_full_disk, exchanges_route_to_the_queues_of_other_connections,
+      queues_share_the_prefetch_limit_and_it_can_change,
       every_pool_runs_tasks_and_stops_without_losing_any, revoke_events_broadcasts_and_mingle_work, the_rpc_backend_works_too,
       results_are_replaced_forgotten_and_expire, a_wait_is_woken_by_events_and_outlasts_a_crash, large_messages_groups_and_chords_work,
       concurrent_and_repeated_parts_send_one_callback, a_chord_survives_kill_9_around_its_callback, a_forked_child_has_its_own_session,

@@ -24,6 +24,7 @@ from ..client import Client
 from ..errors import Error, NotFound, Permission
 from ._address import digest, safe_name
 from ._leases import Feed
+from ._outage import until_accepted
 from ._store import Store, each
 
 BINDINGS = "celery.binding"
@@ -123,8 +124,8 @@ class Exchanges:
 
     async def store(self, binding: Binding, bound: bool) -> None:
         payload = json.dumps(binding[:4]).encode() if bound else b""
-        await self.client.publish(BINDINGS, payload, key=binding.event_key(), retain=True,
-                                  headers={"created": "1"} if binding.created else {})
+        await until_accepted(functools.partial(self.client.publish, BINDINGS, payload, key=binding.event_key(), retain=True,
+                                               headers={"created": "1"} if binding.created else {}))
         self.note(binding.event_key(), payload, binding.created)
 
     async def create(self, queue: str) -> bool:

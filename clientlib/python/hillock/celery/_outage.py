@@ -1,4 +1,4 @@
-"""Decides how long an operation waits for a broker that is down.
+"""Decides how long an operation waits for a broker that is down or full.
 
 A worker waits without limit, because Celery turns an error after a task's body into the failure of that task. Once the worker has been
 told to shut down, it waits for GRACE_S. Its pool's processes get no signal, so they learn that through shared memory."""
@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import itertools
 import math
 import mmap
 import signal
@@ -21,11 +22,12 @@ import billiard
 from celery import exceptions
 
 from .._loop import T, resolve
-from .._net._link import Link, Part
+from .._net._link import Link, Part, log
 from ..errors import Error, Timeout
 
 GRACE_S = 5
 POLL_S = 0.1
+REFUSED_S = 1
 F_SETPIPE_SZ = 1031  # the module fcntl has this name since Python 3.10
 _stop: Any = [0.0]  # one float: when the worker was told to shut down. Infinite while it runs, and 0 without a worker
 
@@ -83,6 +85,21 @@ class Outage(Part):
 
     def down(self, error: Error) -> None:
         self.since = min(self.since, time.monotonic())
+
+
+async def until_accepted(store: Callable[[], Awaitable[T]]) -> T:
+    """In a worker, waits out a full disk or a limit like an outage. `store` is called again after each refusal."""
+    for attempt in itertools.count():
+        try:
+            return await store()
+        except Error as error:
+            is_refusal = error.name in ("DISK_FULL", "RESOURCE_EXHAUSTED") and not error.outcome_unknown
+            if not is_refusal or not in_worker() or stopping():
+                raise
+            if attempt % 60 == 0:
+                log.warning("the broker refuses a result or a task; trying again: %s", error)
+        await asyncio.sleep(REFUSED_S)
+    raise AssertionError
 
 
 async def unless_down(link: Link, work: Awaitable[T], until: float = math.inf) -> T:

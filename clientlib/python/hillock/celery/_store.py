@@ -27,6 +27,7 @@ from .._net._wire import Table
 from ..client import Client
 from ..errors import Error, Network, NotFound, Permission, Timeout
 from ._address import digest, safe_name
+from ._outage import until_accepted
 
 QUEUE = "celery.results"
 NEVER_S = 100 * 365 * 86400
@@ -142,11 +143,14 @@ class Store:
         link, head = self.client._link, self.head_of(expires, subject, **fields)
         spill = len(value) > PEEK_MAX
         duplicates: list[int] = []
-        while True:
+
+        async def submit() -> int:
             head["payload"], data = await self.client._blobs.pack(value, link.timeout, spill)
+            return await self.client._producer.submit(_wire.encode("TaskHead", head), data, True, link.timeout, duplicates)
+
+        while True:
             try:
-                task = await self.client._producer.submit(_wire.encode("TaskHead", head), data, True, link.timeout, duplicates)
-                return task, bool(duplicates)
+                return await until_accepted(submit), bool(duplicates)
             except Error as error:
                 if spill or error.name != "SPILL":
                     raise

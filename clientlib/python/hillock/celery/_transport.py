@@ -7,6 +7,7 @@ from __future__ import annotations
 import asyncio
 import collections
 import contextlib
+import functools
 import contextvars
 import dataclasses
 import datetime
@@ -36,7 +37,7 @@ from ..errors import Closed, Error, Network, NotFound, Timeout
 from ._address import address, digest, safe_name, split_url
 from ._exchanges import Binding, TemporaryQueue
 from ._leases import CREDIT_MAX, Feed, Lease, Prefetch
-from ._outage import in_worker
+from ._outage import in_worker, until_accepted
 from ._session import Session
 from ._store import SUBJECT_ERASED, Store, Subject, headers_for
 
@@ -208,8 +209,9 @@ class Channel(virtual.Channel):
         async def submit(queue: str) -> None:
             if reply:
                 return await _store_reply(Store(session.client), payload, *reply)
-            await session.client.submit(safe_name(str(headers.get("task") or queue)), payload, queue=safe_name(queue),
-                                        key=digest(once, task_id, queue) if once and task_id else "", **options)
+            send = functools.partial(session.client.submit, safe_name(str(headers.get("task") or queue)), payload, queue=safe_name(queue),
+                                     key=digest(once, task_id, queue) if once and task_id else "", **options)
+            await (until_accepted(send) if task_id else send())
 
         async def route() -> None:
             queues = await session.exchanges.stored_queues(exchange, routing_key or "")
