@@ -365,6 +365,7 @@ def results_chains_and_chords_outlast_a_long_outage(scratch):
 def results_chains_and_chords_outlast_a_full_disk(scratch):
     small = {"segment_size": "256KiB", "batch_size": "64KiB", "payload_max": "32KiB", "heartbeat": "20s"}
     with small_disk(scratch) as disk, Site(scratch, Broker(disk / "data", **small)) as site:
+        site.settings.update(result_backend_transport_options={"timeout": 2}, broker_transport_options={"timeout": 2})
         site.worker("--concurrency", 3, "--without-mingle")
         results = [tasks.gated.delay("gate"), (tasks.gated.s("gate") | tasks.echo.s())(),
                    celery.chord([tasks.gated.s("gate")])(tasks.echo.s())]
