@@ -292,6 +292,10 @@ add_test(NAME ledger_moving COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOUR
 set_tests_properties(ledger ledger_maintenance ledger_moving PROPERTIES LABELS e2e TIMEOUT 600 PROCESSORS 2)
 add_test(NAME long_ledger CONFIGURATIONS Long COMMAND ${ledger} --seeds 40..87)
 set_tests_properties(long_ledger PROPERTIES LABELS long TIMEOUT 3600 PROCESSORS 2)
+# The operator's ledger. These two seeds have every procedure, and leave clients refused by a move and by a full disk.
+add_test(NAME long_operations CONFIGURATIONS Long
+         COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/ledger/operations.py ${PROJECT_BINARY_DIR} --seeds 13..14)
+set_tests_properties(long_operations PROPERTIES LABELS long SKIP_RETURN_CODE 77 TIMEOUT 1200)
 # Long scenarios: `ctest -C Long -L long`, or `tools/check.sh long`. long_races is for the build with ThreadSanitizer, and only for it.
 file(GLOB long_tests CONFIGURE_DEPENDS e2e/long/long_*.py)
 if(HILLOCK_SANITIZE STREQUAL "thread")
