@@ -24,7 +24,7 @@ Scrape = dict[str, str]  # the value of each series
 
 @dataclasses.dataclass(frozen=True)
 class Cause:
-    """Regular expressions for the client's error, for `CHECK: DETAIL` of a row of `doctor`, and for the name of an alert."""
+    """Regular expressions for the client's error, for `CHECK: DETAIL` of a row of `doctor`, and for an alert's name and limit."""
 
     name: str
     refusal: str
@@ -32,10 +32,10 @@ class Cause:
     alert: str
 
 
-CAUSES = (Cause("a full disk", "DISK_FULL", "^disk: ", "DiskFull"),
-          Cause("a full memory", "memory", "^memory: |^capacity: .*memory", "Memory|LimitNear"),
-          Cause("a move", 'namespace "{namespace}"', "^(?!.*not checked).*{namespace}.*(paused|arriving|mov)", "Namespace|Move"),
-          Cause("a lost majority", "no leader", "^reachable: .*no leader", "HillockDown|NotReady"),
+CAUSES = (Cause("a full disk", "DISK_FULL", "^disk: .*refused", "HillockDiskFull"),
+          Cause("a full memory", "memory", "^refusals: .*memory_cap", "HillockRefusesClients.*memory"),
+          Cause("a move", 'namespace "{namespace}"', "^moves: .*{namespace}", "HillockNamespacePaused"),
+          Cause("a lost majority", "no leader", "^(reachable|cluster): .*no leader", "HillockNotReady"),
           Cause("the loss of all nodes", "Connection refused", "^reachable: .*Connection refused", "HillockDown"))
 
 
@@ -61,13 +61,14 @@ def true_alerts(scrapes: list[Scrape]) -> set[str]:
 
     promtool has no command that evaluates an expression. So its test expects no alert, and its complaint lists those that there are."""
     series = [{"series": name, "values": " ".join(one.get(name, "stale") for one in scrapes)} for name in set().union(*scrapes)]
-    query = {"expr": "count by (alertname) (ALERTS)", "eval_time": f"{SCRAPE_S * (len(scrapes) - 1)}s", "exp_samples": []}
+    query = {"expr": "count by (alertname, limit) (ALERTS)", "eval_time": f"{SCRAPE_S * (len(scrapes) - 1)}s", "exp_samples": []}
     test = {"rule_files": [str(ROOT / "docs/monitoring/alerts.yml")], "evaluation_interval": f"{SCRAPE_S}s",
             "tests": [{"interval": f"{SCRAPE_S}s", "input_series": series, "promql_expr_test": [query]}]}
     done = subprocess.run(["promtool", "test", "rules", "/dev/stdin"], input=json.dumps(test), capture_output=True, text=True,
                           timeout=2 * WAIT_S, check=False)
 
-    alerts = set(re.findall(r'alertname="(\w+)"', done.stdout + done.stderr))
+    found = re.findall(r'alertname="(\w+)"(?:, limit="(\w+)")?', done.stdout + done.stderr)
+    alerts = {f"{name} {limit}".strip() for name, limit in found}
     if done.returncode != 0 and not alerts:
         raise AssertionError(f"promtool has failed: {done.stdout}{done.stderr}")
     return alerts
